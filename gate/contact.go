@@ -67,7 +67,7 @@ func (m *Machine) orders(now Moment) (Orders, bool) {
 	if !m.viewed || m.distrust != "" || m.banned != "" || (m.owner() && m.lease == (Moment{}) && m.view.Record.State != Shut) {
 		return Orders{}, false
 	}
-	o := Orders{At: now, Rev: m.view.RecordRev, Read: m.lastDone}
+	o := Orders{At: now, Rev: m.view.RecordRev, Read: m.lastRead}
 	r := m.view.Record
 	switch {
 	case r == nil:

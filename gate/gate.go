@@ -78,9 +78,10 @@ type Config struct {
 
 // Gate drives a Machine.
 type Gate struct {
-	cfg  Config
-	log  *slog.Logger
-	kick chan struct{}
+	cfg     Config
+	log     *slog.Logger
+	kick    chan struct{}
+	watched chan written
 
 	mu      sync.Mutex
 	m       *Machine
@@ -108,7 +109,7 @@ func New(c Config) *Gate {
 		m.Permitted(c.Clock.Now())
 	}
 	return &Gate{
-		cfg: c, log: c.Log.With("component", "gate"), kick: make(chan struct{}, 1),
+		cfg: c, log: c.Log.With("component", "gate"), kick: make(chan struct{}, 1), watched: make(chan written, 1),
 		m: m, change: make(chan struct{}),
 		trace: tracer{self: c.Self, done: c.Failover},
 	}
@@ -161,6 +162,10 @@ func (g *Gate) Run(ctx context.Context) error {
 			asking = false
 		case <-g.kick:
 			next = 0
+		case w := <-g.watched:
+			if next = 0; !busy {
+				next = g.dueAfter(w)
+			}
 		case <-t.C:
 		}
 	}
@@ -177,6 +182,18 @@ func (g *Gate) due(sent Moment) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return g.m.Due(sent).Mono
+}
+
+// dueAfter is when a transaction may go out once a watch has told of w: at once, unless
+// that stands for a read.
+func (g *Gate) dueAfter(w written) time.Duration {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	now := g.cfg.Clock.Now()
+	if !g.m.Watched(w.record, w.rev, now) {
+		return 0
+	}
+	return g.m.Due(now).Mono
 }
 
 func (g *Gate) next() Op {
@@ -452,6 +469,25 @@ func (g *Gate) Kick() {
 	case g.kick <- struct{}{}:
 	default:
 	}
+}
+
+// written is a record with its revision.
+type written struct {
+	record Record
+	rev    int64
+}
+
+// Watched takes the record's value and revision from a watch. The gate looks at once,
+// unless it is a plain beat.
+func (g *Gate) Watched(value []byte, rev int64) {
+	if r, err := ParseRecord(value); err == nil {
+		select {
+		case g.watched <- written{r, rev}:
+			return
+		default:
+		}
+	}
+	g.Kick()
 }
 
 // Ban shuts the gate for as long as this daemon lives, because of why.

@@ -42,7 +42,8 @@ type Want struct {
 //
 // The driver's part: Local for news of PostgreSQL; then Want, which is carried
 // out and reported with Applied; then Next, whose Op is sent and whose answer is
-// given to Done; and again. Between Next and Done the other calls are allowed.
+// given to Done; and again. Watched may spare it a round. Between Next and Done the other
+// calls are allowed.
 type Machine struct {
 	self   string
 	timers Timers
@@ -54,7 +55,8 @@ type Machine struct {
 
 	quorumSince Moment
 	quorum      bool
-	lastDone    Moment // when the last transaction that went through was sent
+	lastRead    Moment // when the last transaction that went through was sent
+	lastDone    Moment // that, or when a watch has told of a beat since
 
 	local    Local
 	turnedAt Moment // since when PostgreSQL does what it does
@@ -278,9 +280,8 @@ func (m *Machine) Next(now Moment) (Op, string) {
 
 // Due is when a transaction that follows one sent at the moment sent may go out,
 // unless something changes before. While all is as it should be, the owner has
-// its beats to send and nothing else, and a bystander reads once a beat: its
-// driver watches the record and asks at once when there is one. Each read is a
-// round of messages among all members of etcd.
+// its beats to send and nothing else, and a bystander reads when one is late: its
+// driver watches the record, see [Machine.Watched].
 func (m *Machine) Due(sent Moment) Moment {
 	next, r := sent.Add(m.timers.Poll), m.view.Record
 	switch {
@@ -416,7 +417,7 @@ func (m *Machine) Done(op Op, r Result, err error, now Moment) {
 	if !m.quorum || m.slept(op.At) {
 		m.quorum, m.quorumSince = true, now
 	}
-	m.lastDone = op.At
+	m.lastRead, m.lastDone = op.At, op.At
 	if r.Done && op.Kind != Read { // and none that was sent before can be committed any more
 		m.least = 0
 		m.contact.told = m.contact.told && op.Put.ContactMS > 0
@@ -457,6 +458,27 @@ func (m *Machine) Done(op Op, r Result, err error, now Moment) {
 	if m.view.Record.State == Shut {
 		m.lease = Moment{}
 	}
+}
+
+// readEvery is how often a bystander reads although its watch tells of every beat.
+const readEvery = 5 * time.Second
+
+// Watched takes a record that a watch has told of, and says whether that stands for a read,
+// which is a round of messages among all members of etcd. It does if it is a plain beat of
+// the owner that was read last, in time. now is the clock after it came: it may come late,
+// twice or out of order, but never before its commit.
+func (m *Machine) Watched(r Record, rev int64, now Moment) bool {
+	if !m.quorum || m.slept(now) || now.Sub(m.lastRead) >= readEvery || m.distrust != "" || m.view.Record == nil || m.owner() {
+		return false
+	}
+	was := *m.view.Record
+	was.Seq = r.Seq
+	// A heart that has just started needs a read, and contact rests on reads alone.
+	if r != was || r.State != Open || r.ContactMS > 0 || !m.contact.news.Known || rev <= m.view.RecordRev {
+		return false
+	}
+	m.view.Record, m.view.RecordRev, m.seenAt, m.lastDone = &r, rev, now, now
+	return true
 }
 
 // slept says whether this node had been stopped itself at the moment at: it has

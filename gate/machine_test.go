@@ -232,6 +232,56 @@ func TestDue(t *testing.T) {
 	}
 }
 
+// TestWatched: only a plain beat, told of in time, spares a bystander its read.
+func TestWatched(t *testing.T) {
+	type news struct {
+		Record
+		rev   int64
+		after time.Duration
+	}
+	for name, c := range map[string]struct {
+		with   func(*Machine, *news)
+		stands bool
+	}{
+		"the next beat":           {func(*Machine, *news) {}, true},
+		"a later one":             {func(_ *Machine, n *news) { n.Seq, n.rev = 5, 20 }, true},
+		"the one that was read":   {func(_ *Machine, n *news) { n.rev = 8 }, false},
+		"an older one":            {func(_ *Machine, n *news) { n.rev = 7 }, false},
+		"another owner":           {func(_ *Machine, n *news) { n.Owner = "n3" }, false},
+		"another epoch":           {func(_ *Machine, n *news) { n.Epoch++ }, false},
+		"a release":               {func(_ *Machine, n *news) { n.State = Shut }, false},
+		"a longer promise":        {func(_ *Machine, n *news) { n.PromiseMS = 12000 }, false},
+		"during a promotion":      {func(m *Machine, n *news) { m.view.Record.State, n.State = Promoting, Promoting }, false},
+		"with contact":            {func(m *Machine, n *news) { m.view.Record.ContactMS, n.ContactMS = 600, 600 }, false},
+		"its own":                 {func(m *Machine, n *news) { m.view.Record.Owner, n.Owner = "n1", "n1" }, false},
+		"after this node slept":   {func(_ *Machine, n *news) { n.after = 2 * time.Second }, false},
+		"long after a read":       {func(m *Machine, _ *news) { m.lastRead = m.lastRead.Add(-readEvery) }, false},
+		"after a read that fails": {func(m *Machine, _ *news) { m.Done(Op{Kind: Read}, Result{}, errNoAnswer, m.seenAt) }, false},
+		"beside a new heart":      {func(m *Machine, _ *news) { m.Heard(News{}, m.seenAt) }, false},
+		"from a damaged member":   {func(m *Machine, _ *news) { m.Distrust("it differs") }, false},
+		"before there was one":    {func(m *Machine, _ *news) { m.view.Record = nil }, false},
+	} {
+		t.Run(name, func(t *testing.T) {
+			m, v, read := owning(Open, Recovery)
+			v.Record.Owner = "n2"
+			m.Heard(News{Known: true}, read)
+			n := news{*v.Record, v.RecordRev + 1, m.timers.Beat}
+			n.Seq++
+			c.with(m, &n)
+			now, seen, rev := read.Add(n.after), read, v.RecordRev
+			if c.stands {
+				seen, rev = now, n.rev
+			}
+			if got := m.Watched(n.Record, n.rev, now); got != c.stands || m.seenAt != seen || m.view.RecordRev != rev {
+				t.Errorf("it stands for a read: %t; revision %d was seen %s ago", got, m.view.RecordRev, now.Sub(m.seenAt))
+			}
+			if o, ok := m.orders(now); ok && o.Read.Mono > read.Mono {
+				t.Error("the heart is told of a read that there was not")
+			}
+		})
+	}
+}
+
 // TestTriesAgain: an owner that has given up a promotion for the sake of others
 // tries again when none of them has taken over.
 func TestTriesAgain(t *testing.T) {

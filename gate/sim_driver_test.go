@@ -100,6 +100,18 @@ func (d *driver) kick() {
 	d.loop()
 }
 
+// watched takes a record from the watch.
+func (d *driver) watched(r Record, rev int64) {
+	now := d.h.clock()
+	if d.busy || d.inLoop || !d.m.Watched(r, rev, now) {
+		d.kick()
+		return
+	}
+	d.h.w.counts.watched++
+	d.next = d.m.Due(now).Mono
+	d.loop()
+}
+
 // loop is one round of Gate.Run.
 func (d *driver) loop() {
 	if d.m == nil || !d.alive {

@@ -139,14 +139,28 @@ func (e *etcd) setLeader(name string, lease int64) {
 		if h.pat.alive {
 			h.pat.after(e.w.between(5*time.Millisecond, 150*time.Millisecond), h.pat.wake)
 		}
-		e.tell(h)
+		e.tell(h, h.pgha.kick)
 	}
 }
 
-// tell is a watch of the gate's: now and then it is broken.
-func (e *etcd) tell(h *host) {
-	if d := &h.pgha; d.alive && !(d.m != nil && d.m.owner()) && !e.w.chance(10_000) {
-		d.after(e.w.between(time.Millisecond, 20*time.Millisecond), d.kick)
+// tell is a watch of the gate's: now and then it is broken, or says it once more, late.
+func (e *etcd) tell(h *host, news func()) {
+	d := &h.pgha
+	if !d.alive || (d.m != nil && d.m.owner()) {
+		return
+	}
+	if !e.w.chance(10_000) {
+		d.after(e.w.between(time.Millisecond, 20*time.Millisecond), news)
+	}
+	if e.w.chance(20_000) {
+		d.after(e.w.between(0, 3*time.Second), news)
+	}
+}
+
+// tellRecord is the watch of the record, which knows nothing while its member is cut off.
+func (e *etcd) tellRecord(h *host) {
+	if r, rev := *e.rec, e.rrev; e.part(h) {
+		e.tell(h, func() { h.pgha.watched(r, rev) })
 	}
 }
 
@@ -238,7 +252,7 @@ func (e *etcd) apply(h *host, op Op) (Result, error) {
 		e.rev++
 		e.rec, e.rrev = &put, e.rev
 		for _, other := range e.w.data {
-			e.tell(other)
+			e.tellRecord(other)
 		}
 		if op.TakeLeader != 0 {
 			e.setLeader(h.name, op.TakeLeader)

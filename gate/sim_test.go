@@ -243,7 +243,7 @@ func TestSimulation(t *testing.T) {
 		{"faults", c.faults, 1}, {"takeovers", c.takeovers, 4}, {"claims", c.claims, 30}, {"creations", c.creates, 20},
 		{"releases", c.releases, 5}, {"oaths", c.oaths, 10}, {"restarts of the daemon", c.restarts, 8},
 		{"admissions", c.admissions, 4}, {"promotions", c.promotions, 4}, {"writes acknowledged", c.acks, 1}, {"answers stopped", c.stopped, 40},
-		{"takeovers before the promise was over", c.soon, 40},
+		{"takeovers before the promise was over", c.soon, 40}, {"beats taken from the watch", c.watched, 1},
 	} {
 		if least.got < c.schedules/least.per {
 			t.Errorf("%d %s in %d schedules: fewer than one in %d", least.got, least.what, c.schedules, least.per)

@@ -100,7 +100,7 @@ func (w *world) themeOfContact(begin time.Duration, lost fault) {
 			add(fault{kind: cutDirect, host: -1 - w.rng.IntN(2), label: -1, at: at + w.between(-c, c), lasts: w.between(c, 2*span)})
 		}
 	}
-	switch w.rng.IntN(6) {
+	switch w.rng.IntN(7) {
 	case 0: // nothing but the loss of the owner
 		add(lost)
 	case 1: // only some hear the owner, whose beats do not come through
@@ -133,5 +133,9 @@ func (w *world) themeOfContact(begin time.Duration, lost fault) {
 		at := begin + w.between(c/2, 3*c)
 		add(fault{kind: refuse, host: -1, label: -1, at: begin, lasts: span})
 		add(fault{kind: cutHost, host: -1, label: -1, at: at, lasts: 2 * span})
+	case 6: // a new daemon leaves the kernel alone, as it knows nothing of PostgreSQL, and is cut off
+		add(fault{kind: planned, host: -1, label: -1, at: begin, lasts: w.between(0, time.Second), promise: w.between(2*t, 6*t)})
+		add(fault{kind: stopPostgres, host: -1, label: -1, at: begin + w.between(0, c), lasts: w.between(c, span)})
+		add(fault{kind: cutHost, host: -1, label: -1, at: begin + w.between(c, 2*t), lasts: 2 * span})
 	}
 }

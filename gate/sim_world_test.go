@@ -75,7 +75,7 @@ func (s *schedule) pop() event {
 // counts are what has happened in one or many schedules.
 type counts struct {
 	schedules, events, takeovers, claims, creates, releases, oaths, restarts int
-	admissions, promotions, acks, stopped, faults                            int
+	admissions, promotions, acks, stopped, faults, watched                   int
 	soon                                                                     int // takeovers before a promise was over
 }
 
@@ -94,6 +94,7 @@ func (c *counts) add(o counts) {
 	c.stopped += o.stopped
 	c.faults += o.faults
 	c.soon += o.soon
+	c.watched += o.watched
 }
 
 // world is a cluster under simulation.

@@ -157,18 +157,22 @@ func (g *Keeper) PromiseRestart() error {
 	return g.Gate.Extend(ctx, restartPromise)
 }
 
-// WatchEtcd has the gate look again as soon as its record or Patroni's leader
-// key changes. Its own reads would find the same a moment later.
+// WatchEtcd tells the gate of each new record, and has it look again as soon as Patroni's
+// keys change. Without it the gate's own reads would find the same a moment later.
 func (g *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
 	if g == nil {
 		return
 	}
-	for _, key := range []string{g.n.GateKey(), patroni.Prefix(g.n.Config.Cluster) + patroni.KeyLeader} {
+	for _, prefix := range []string{g.n.GateKey(), patroni.Prefix(g.n.Config.Cluster)} {
 		go func() {
 			for ctx.Err() == nil {
 				watched, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
-				for r := range c.Watch(watched, key) {
-					if r.Err() == nil && !g.Gate.Status().Self {
+				for r := range c.Watch(watched, prefix, clientv3.WithPrefix()) {
+					switch {
+					case r.Err() != nil || g.Gate.Status().Self:
+					case len(r.Events) == 1 && string(r.Events[0].Kv.Key) == g.n.GateKey():
+						g.Gate.Watched(r.Events[0].Kv.Value, r.Events[0].Kv.ModRevision)
+					default:
 						g.Gate.Kick()
 					}
 				}
