@@ -626,10 +626,25 @@ def send_at_once():
     etcd3.Etcd3.set_socket_options = without_delay(etcd3.Etcd3.set_socket_options)
 
 
+def only_what_is_new(original: Callable) -> Callable:
+    """Has the status written when it has changed. Patroni 3.0 compares it with a note that
+    says there are no slots, where the status says nothing of them: they always differ."""
+    def write_status(self, value):
+        self._last_status = {key: was for key, was in self._last_status.items() if was is not None or key in value}
+        return original(self, value)
+
+    return write_status
+
+
+def write_less() -> None:
+    from patroni import dcs
+    dcs.AbstractDCS.write_status = only_what_is_new(dcs.AbstractDCS.write_status)
+
+
 def main():
     from patroni.version import __version__
     for better, lack in ((look_sooner, 'loses more time than it has to'), (send_at_once, 'loses more time than it has to'),
-                         (start_at_home, 'starts PostgreSQL without its environment')):
+                         (start_at_home, 'starts PostgreSQL without its environment'), (write_less, 'writes more than it has to')):
         try:
             better()
         except Exception as e:  # it is safe all the same

@@ -17,8 +17,9 @@ const (
 	// peerUserTimeout is for how long a peer's kernel may leave data unanswered.
 	// Longer than an election, so that a short cut costs no connection.
 	peerUserTimeout = 5 * time.Second
-	// keepalive of a connection on which nothing is sent, in seconds.
-	peerIdle, peerInterval = 2, 1
+	// keepalive of a connection on which nothing is sent, in seconds: it is asked twice
+	// before that time is over.
+	peerIdle, peerInterval = 3, 1
 )
 
 // tunePeers has the kernel end this process's connections to and from peers when

@@ -25,8 +25,9 @@ func (n *Node) GateStore() gate.Store { return gateStore{n} }
 // GateKey is where the gate's record stands in etcd.
 func (n *Node) GateKey() string { return GatePrefix + n.State.ClusterID + "/record" }
 
-// Do implements gate.Store. Both branches of the transaction read everything,
-// so that a condition that fails also says why.
+// Do implements gate.Store. The transaction reads everything after its write, so that a
+// condition that fails also says why. A beat goes to every member's disk: the reads stand
+// in it once, and not in two branches.
 func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 	c, err := s.n.Etcd()
 	if err != nil {
@@ -54,19 +55,20 @@ func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 	if op.Lease != nil {
 		cmps = append(cmps, clientv3.Compare(clientv3.LeaseValue(member), "=", *op.Lease))
 	}
-	var writes []clientv3.Op
+	var write []clientv3.Op
 	if op.Kind != gate.Read {
-		writes = append(writes, clientv3.OpPut(s.n.GateKey(), op.Put.Encode()))
+		puts := []clientv3.Op{clientv3.OpPut(s.n.GateKey(), op.Put.Encode())}
+		if op.TakeLeader != 0 {
+			puts = append(puts, clientv3.OpPut(leader, s.n.Config.Name, clientv3.WithLease(clientv3.LeaseID(op.TakeLeader))))
+		}
+		write = append(write, clientv3.OpTxn(cmps, puts, nil))
 	}
-	if op.TakeLeader != 0 {
-		writes = append(writes, clientv3.OpPut(leader, s.n.Config.Name, clientv3.WithLease(clientv3.LeaseID(op.TakeLeader))))
-	}
-	resp, err := c.Txn(ctx).If(cmps...).Then(append(writes, reads...)...).Else(reads...).Commit()
+	resp, err := c.Txn(ctx).Then(append(write, reads...)...).Commit()
 	if err != nil {
 		return gate.Result{}, fmt.Errorf("%s the gate's record: %w", op.Kind, err)
 	}
-	got := resp.Responses[len(resp.Responses)-len(reads):]
-	r := gate.Result{Done: resp.Succeeded}
+	got := resp.Responses[len(write):]
+	r := gate.Result{Done: op.Kind == gate.Read || resp.Responses[0].GetResponseTxn().GetSucceeded()}
 	r.View, err = s.view(got[0].GetResponseRange().Kvs, got[1].GetResponseRange().Kvs)
 	return r, err
 }

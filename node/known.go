@@ -17,9 +17,9 @@ import (
 	"pgha/patroni"
 )
 
-// knownEvery is how old what a node has on disk about the cluster may get while
-// nothing but positions change.
-const knownEvery = 10 * time.Second
+// How old what a node has on disk about the cluster may get while nothing but positions
+// change, and while not even they do.
+const knownEvery, knownIdle = 10 * time.Second, time.Minute
 
 // Known is what a node last knew of the whole cluster, while that had a quorum.
 type Known struct {
@@ -76,7 +76,11 @@ func (n *Node) KeepKnown(w World, record []byte, revision int64, position uint64
 	defer n.memory.mu.Unlock()
 	k.Position = max(k.Position, n.memory.known.Position) // it never goes back, and a PostgreSQL that starts does not say
 	n.memory.known = k
-	if old := n.memory.saved; k.At.Sub(old.At) < knownEvery && fsx.SameJSON(old.material(), k.material()) {
+	old, every := n.memory.saved, knownEvery
+	if k.Optime == old.Optime && k.Position == old.Position {
+		every = knownIdle
+	}
+	if k.At.Sub(old.At) < every && fsx.SameJSON(old.material(), k.material()) {
 		return nil
 	}
 	if err := fsx.RenewJSON(n.Paths.Known(), k, 0o600); err != nil {

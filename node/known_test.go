@@ -1,9 +1,11 @@
 package node
 
 import (
+	"errors"
 	"os"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgha/cluster"
@@ -89,5 +91,26 @@ func TestKnownAnew(t *testing.T) {
 	}
 	if err := n.KeepKnown(World{}, nil, 1, 0); err != nil || len(n.Problems()) > 0 {
 		t.Errorf("written anew: %v, %v", err, n.Problems())
+	}
+}
+
+// A node in which nothing moves notes that seldom.
+func TestKnownIdle(t *testing.T) {
+	for _, c := range []struct {
+		age      time.Duration
+		position uint64
+		written  bool
+	}{{0, 2, false}, {2 * knownEvery, 2, true}, {2 * knownEvery, 1, false}, {knownIdle, 1, true}} {
+		synctest.Test(t, func(t *testing.T) {
+			n := New(config.Paths{Lib: t.TempDir()}, config.File{}, config.State{}, discardLog(), Host{})
+			first := n.KeepKnown(World{}, nil, 1, 1)
+			time.Sleep(c.age)
+			if err := errors.Join(first, n.KeepKnown(World{}, nil, 2, c.position), n.LoadKnown()); err != nil {
+				t.Fatal(err)
+			}
+			if written := n.LastKnown().Revision == 2; written != c.written {
+				t.Errorf("after %s at position %d it is written: %t", c.age, c.position, written)
+			}
+		})
 	}
 }

@@ -20,6 +20,9 @@ type Rhythm struct {
 	writes       bool // quick also while commits come
 }
 
+// Quick is the time between two looks while something happens.
+func (r Rhythm) Quick() time.Duration { return r.quick }
+
 // What is looked at less often while all is quiet.
 var (
 	// Looks are those at the local PostgreSQL: each costs it two queries, and wakes a dozen
@@ -32,6 +35,9 @@ var (
 	Reports = Rhythm{quick: 2 * time.Second, quiet: 4 * time.Second}
 	// Rounds are the daemon's. Whatever changes in the cluster's state begins one at once.
 	Rounds = Rhythm{quick: 2 * time.Second, quiet: 4 * time.Second}
+	// Meetings are those in which the members tell each other how far their disks are. Each
+	// costs a write; one is also due when PostgreSQL has written.
+	Meetings = Rhythm{quick: 3 * time.Second, quiet: 15 * time.Second}
 	// Sockets are the connections between the members of etcd, new ones among which need
 	// their timeouts.
 	Sockets = Rhythm{quick: time.Second, quiet: 10 * time.Second}

@@ -28,9 +28,8 @@ import (
 // anybody once they hear that they were replaced (docs/design.md).
 
 const (
-	// meetEvery is the pause between two meetings with the same node.
-	meetEvery = 3 * time.Second
-	// formerEvery is the same with a node that was lost: it may never come back.
+	// formerEvery is the pause between two meetings with a node that was lost: it may never
+	// come back.
 	formerEvery = 9 * time.Second
 
 	// KeyGeneration is where the generation stands, below the prefix of pgha's own keys.
@@ -337,9 +336,10 @@ func (n *Standing) mark() error {
 
 // Meet keeps the nodes acquainted until ctx ends or this node is barred.
 func (n *Standing) Meet(ctx context.Context) error {
-	t := time.NewTicker(meetEvery)
+	t := time.NewTicker(node.Meetings.Quick())
 	defer t.Stop()
-	lastFormer := time.Time{}
+	var last, lastFormer time.Time
+	var marked uint64 // how much WAL there was at the last mark
 	for {
 		select {
 		case <-ctx.Done():
@@ -349,8 +349,12 @@ func (n *Standing) Meet(ctx context.Context) error {
 			return nil
 		case <-t.C:
 		}
-		n.PartProblem(ctx, "start mark", n.mark())
-		whom := n.Others()
+		var whom []cluster.Member
+		if position := n.host.Position(); position != marked || n.Pace.Due(node.Meetings, last) {
+			last, marked = time.Now(), position
+			n.PartProblem(ctx, "start mark", n.mark())
+			whom = n.Others()
+		}
 		if time.Since(lastFormer) >= formerEvery {
 			lastFormer = time.Now()
 			whom = append(whom, n.former()...)

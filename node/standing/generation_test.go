@@ -5,11 +5,14 @@ import (
 	"os"
 	"os/exec"
 	"strings"
+	"sync/atomic"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgha/cluster"
 	"pgha/config"
+	"pgha/tests/wait"
 )
 
 // standIn is a node of which only the acquaintance with the others runs.
@@ -160,6 +163,32 @@ func TestCopyElsewhere(t *testing.T) {
 	if meet(other, peer); other.Barred() == nil {
 		t.Error("the copy is not told that the node has gone on")
 	}
+}
+
+// TestMarksKeepPace: marks are few only while nothing happens and PostgreSQL writes nothing.
+func TestMarksKeepPace(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		h := newHost(t, "n1", t.TempDir())
+		h.Config.Address = netip.MustParseAddr("127.0.0.1")
+		var position atomic.Uint64
+		h.host.Position = position.Load
+		wait.Run(t, h.Meet)
+		time.Sleep(time.Minute + time.Second)
+		for _, c := range []struct {
+			while string
+			each  func()
+			marks uint64
+		}{{"all is quiet", func() {}, 4}, {"PostgreSQL writes", func() { position.Add(1) }, 20}, {"something happens", h.Pace.Hurry, 20}} {
+			before := h.tell("n2").Mark.Beat
+			for range 20 {
+				c.each()
+				time.Sleep(3 * time.Second)
+			}
+			if got := h.tell("n2").Mark.Beat - before; got != c.marks {
+				t.Errorf("%d marks a minute while %s, want %d", got, c.while, c.marks)
+			}
+		}
+	})
 }
 
 // TestReplacedNodesHear: two nodes of the past hear of the new generation from

@@ -1,0 +1,27 @@
+package patroni
+
+import "testing"
+
+// statuses has a Patroni write its status, each time after it has read the one before.
+const statuses = `
+from patroni import dcs
+launcher.write_less()
+class Store:
+    cluster = None
+    _OPTIME = 'optime'
+    def _write_status(self, text):
+        print('writes', text)
+        return True
+    def __getattr__(self, name):
+        return lambda *args: []
+for read, value in (({'optime': 1, 'slots': None}, {'optime': 1}), ({'optime': 1, 'slots': None}, {'optime': 2}),
+                    ({'optime': 2, 'slots': None}, {'optime': 2, 'slots': {'a': 1}})):
+    store = Store()
+    store._last_status = read
+    dcs.AbstractDCS.write_status(store, value)
+    print('done')
+`
+
+func TestLauncherWritesOnlyWhatIsNew(t *testing.T) {
+	launch(t, statuses, "\ndone\nwrites {\"optime\":2}\ndone\nwrites {\"optime\":2,\"slots\":{\"a\":1}}\ndone\n")
+}
