@@ -134,7 +134,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 		Generation: func() uint64 { return n.standing.Generation().Number },
 		Stranger:   func() { n.standing.Doubt() },
 	})
-	n.Pace.Changed = useProcessors
+	n.Pace.Changed = economize
 	n.Server = server.New(n.Node, opts.Log, opts.Bundle)
 	n.standing = standing.New(n.Node, n.standingHost())
 	n.recovery = recovery.New(n.Node, recovery.Host{
@@ -158,19 +158,22 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	return n
 }
 
-// heapGrowth has the memory of the daemon collected when it has grown by that many percent,
-// not by 100: most of what it takes would be room for garbage.
-const heapGrowth = 50
+// By how many percent the daemon's memory grows before it is collected. While all is quiet,
+// most of it would be room for garbage; while something happens, time counts for more.
+const quietGrowth, busyGrowth = 50, 150
 
-// useProcessors leaves this process one of the host's processors while all is quiet. With
-// several, Go wakes a thread on another one for each moment's work: a tenth of all that an
-// idle node's daemon takes.
-func useProcessors(quiet bool) {
-	if quiet {
-		runtime.GOMAXPROCS(1)
-	} else {
+// economize has this process take little while all is quiet: less memory, and one of the
+// host's processors. With several, Go wakes a thread on another one for each moment's work:
+// a tenth of all that an idle node's daemon takes.
+func economize(quiet bool) {
+	if !quiet {
 		runtime.SetDefaultGOMAXPROCS()
+		debug.SetGCPercent(busyGrowth)
+		return
 	}
+	runtime.GOMAXPROCS(1)
+	debug.SetGCPercent(quietGrowth)
+	go debug.FreeOSMemory()
 }
 
 // Open reads and checks what is on disk. It changes nothing but missing
@@ -333,7 +336,7 @@ func (n *Daemon) Run(ctx context.Context) error {
 		return err
 	}
 	n.recall()
-	debug.SetGCPercent(heapGrowth)
+	economize(false)
 	// The firewall stands before anything listens.
 	n.firewall.Follow(ctx)
 	if n.Config.Role == cluster.RoleData {

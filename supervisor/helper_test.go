@@ -17,16 +17,10 @@ import (
 	"go.uber.org/goleak"
 
 	"pgha/internal/procstat"
-	"pgha/supervisor/confine"
 )
 
-// TestMain lets the test binary confine children, and be a supervisor in another
-// process, to be killed.
+// TestMain lets the test binary be a supervisor in another process, to be killed.
 func TestMain(m *testing.M) {
-	if shim, err := confine.Main(); shim {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(confine.FailedExit)
-	}
 	if len(os.Args) == 4 && os.Args[1] == "supervise" {
 		fmt.Fprintln(os.Stderr, superviseForever(os.Args[2], os.Args[3]))
 		os.Exit(1)

@@ -22,14 +22,9 @@ import (
 	"pgha/cluster"
 	"pgha/lab"
 	"pgha/node/ops/upgrade"
-	"pgha/supervisor/confine"
 )
 
 func main() {
-	if shim, err := confine.Main(); shim { // it executes another program, unless that fails
-		fmt.Fprintln(os.Stderr, "pgha: "+err.Error())
-		os.Exit(confine.FailedExit)
-	}
 	lab.MaybeInit() // does not return in the first process of a lab's host
 	os.Exit(run(os.Args))
 }

@@ -3,6 +3,7 @@ package heart
 import (
 	"io"
 	"log/slog"
+	"runtime/debug"
 	"strings"
 
 	"golang.org/x/sys/unix"
@@ -36,6 +37,7 @@ const niceness = -10
 // BeReady keeps the memory of this process from being swapped out, and gives it priority
 // where it may: an answer that comes late may cost a failover.
 func BeReady(log *slog.Logger) {
+	debug.FreeOSMemory() // what the rest of the program has left behind at its start would be kept, too
 	if err := unix.Mlockall(unix.MCL_CURRENT | unix.MCL_FUTURE | unix.MCL_ONFAULT); err != nil {
 		log.Debug("cannot keep memory from being swapped out", "err", err)
 	}

@@ -187,26 +187,22 @@ func (ps *Programs) validatePatroni(ctx context.Context, cfg patroni.Config, pat
 	if err != nil {
 		return err
 	}
-	keys := keysOf(text)
-	if keys == ps.validated {
+	if was, err := os.ReadFile(ps.n.Paths.PatroniYML()); err == nil && keysOf(was) == keysOf(text) {
 		return nil
 	}
 	if err := fsx.WriteFile(path, text, 0o640, 0, int(ps.host.Owners.Postgres.GID)); err != nil {
 		return err
 	}
-	err = errors.Join(patroni.Validate(ctx, patroni.Program, path), os.Remove(path))
-	if err == nil {
-		ps.validated = keys
-	}
-	return err
+	return errors.Join(patroni.Validate(ctx, patroni.Program, path), os.Remove(path))
 }
 
-// keysOf returns what stands before the values of a rendered configuration, each on its line.
+// keysOf returns the sections of a rendered configuration and their settings, each on its line.
+// What stands deeper and may change are PostgreSQL's parameters, of which Patroni checks nothing.
 func keysOf(text []byte) string {
 	var keys strings.Builder
 	for line := range strings.Lines(string(text)) {
 		key, _, ok := strings.Cut(line, ":")
-		if ok && !strings.HasPrefix(strings.TrimSpace(key), "-") {
+		if ok && !strings.HasPrefix(key, "   ") && !strings.HasPrefix(strings.TrimSpace(key), "-") {
 			keys.WriteString(key + "\n")
 		}
 	}

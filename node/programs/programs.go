@@ -74,7 +74,6 @@ type Programs struct {
 	version patroni.Version
 	hooks   Hooks
 
-	validated    string    // used by the reconciler: the keys of the last configuration that Patroni has checked
 	patient      time.Time // used by the reconciler: until when new sessions wait for long
 	haproxyStale bool      // used by the reconciler: HAProxy has not loaded its configuration
 	packages     packages

@@ -152,6 +152,7 @@ func TestKeysOf(t *testing.T) {
 	one := keysOf([]byte("name: n1\ntags:\n  nosync: true\npg_hba:\n  - \"hostssl all all ::/0 x\"\n"))
 	for text, same := range map[string]bool{
 		"name: n2\ntags:\n  nosync: false\npg_hba:\n  - a\n  - b\n": true,
+		"name: n1\ntags:\n  nosync:\n    work_mem: 1\npg_hba:\n":    true,
 		"name: n1\ntags:\nnosync: true\npg_hba:\n":                  false,
 		"name: n1\ntags:\n  nofailover: true\npg_hba:\n":            false,
 	} {

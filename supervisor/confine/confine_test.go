@@ -26,10 +26,6 @@ const nobody = 61001
 
 // TestMain lets the test binary be a program that is confined, and tries things.
 func TestMain(m *testing.M) {
-	if shim, err := Main(); shim {
-		fmt.Fprintln(os.Stderr, err)
-		os.Exit(FailedExit)
-	}
 	if len(os.Args) > 2 && os.Args[1] == "try" {
 		if err := json.NewEncoder(os.Stdout).Encode(tryAll(os.Args[2])); err != nil {
 			fmt.Fprintln(os.Stderr, err)

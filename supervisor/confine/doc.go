@@ -14,6 +14,6 @@
 //     What it has and refuses keeps the program from being executed.
 //   - The filter is the last thing that is set, and nothing but the execution of
 //     the program comes after it.
-//   - [Main] has to be called first of all by every program that starts others
-//     this way; one that has not been prepared so starts nothing.
+//   - Every program that imports this package can be that image: it never comes to
+//     its main then.
 package confine

@@ -3,7 +3,6 @@ package confine
 import (
 	"context"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"os/exec"
 )
@@ -56,15 +55,9 @@ const (
 	FailedExit = 126
 )
 
-// ErrNotPrepared says that this program does not call Main.
-var ErrNotPrepared = errors.New("this program cannot confine others: it does not call confine.Main")
-
 // Start returns the program and the whole argument vector that execute path with
-// args, confined as p says. It fails with ErrNotPrepared.
+// args, confined as p says.
 func (p Policy) Start(path string, args []string) (program string, argv []string, err error) {
-	if !prepared {
-		return "", nil, ErrNotPrepared
-	}
 	if _, ok := filters[p.Profile]; !ok {
 		return "", nil, fmt.Errorf("there is no profile %q", p.Profile)
 	}

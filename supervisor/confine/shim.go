@@ -11,19 +11,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// prepared says that this program calls Main.
-var prepared bool
-
-// Main has to be called before anything else in main. In a process that Policy
-// has started it confines that and executes the program; it returns true then,
-// and why it failed, and the process has to end with FailedExit. In any other it
-// returns false at once.
-func Main() (shim bool, err error) {
-	if len(os.Args) == 0 || os.Args[0] != shimName {
-		prepared = true
-		return false, nil
+// In a process that Policy has started, init confines that and executes the program. It is
+// not left to main: by then etcd and all else have set themselves up, which takes longer
+// than most of what is started this way.
+func init() {
+	if len(os.Args) > 0 && os.Args[0] == shimName {
+		fmt.Fprintln(os.Stderr, "pgha: "+run(os.Args[1:]).Error())
+		os.Exit(FailedExit)
 	}
-	return true, run(os.Args[1:])
 }
 
 // outcome is what is told on ReportFD.
