@@ -29,8 +29,9 @@ SUDO := $(if $(filter 0,$(shell id -u)),,sudo)
 ROOT_EXEC := $(if $(SUDO),-exec 'sudo -E')
 
 # Room for two cores that whole clusters share; a run that hangs shows its
-# goroutines. make test has vetted all before.
-GO_TEST = $(GO) test -vet=off -timeout 60m $(ROOT_EXEC)
+# goroutines. make test has vetted all before. No result is kept: go cannot know what
+# other programs a test runs, and would take a minute to note what files it reads.
+GO_TEST = $(GO) test -count=1 -vet=off -timeout 60m $(ROOT_EXEC)
 # The schedules of the gate's simulation are many, and have no goroutines to race.
 PLAYED = Simulation|Mutations
 # With a summary at its end; bin/NAME.log has the whole output.
@@ -41,7 +42,7 @@ UNIT = $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's/\.test 
 # Nor does it earn its time where one goroutine reads files or waits for another program.
 PLAIN = go.etcd.io/|^pgha/(assets|assets/grafana|harden|pgbackrest|pgbouncer|sqladmin|systemd|tests/deps)[[:space:]]
 # In an order in which so many at once end together.
-LANES ?= 3
+LANES ?= 4
 SCENARIOS = ./tests/e2e ./tests/day2 ./tests/systemd ./tests/backups ./tests/security ./tests/ordinary ./tests/faults ./tests/upgrade
 
 LINT = $(GO) tool -modfile=tools/go.mod golangci-lint
@@ -97,8 +98,8 @@ bin/runner: FORCE
 FORCE:
 
 # What runs in them is the program as it is shipped, compiled already; the race
-# detector would see the clients alone. Three packages at once keep two cores busy for
-# most of the time, and four all of it; where room to spare matters more, LANES=2.
+# detector would see the clients alone. Four packages at once keep two cores busy;
+# where room to spare matters more, LANES=2.
 # Clusters on hardened hosts take longest: make scan does them. What has two releases of
 # Debian is for make debian13.
 scenarios: build bin/runner ## test whole clusters and booted hosts

@@ -276,7 +276,8 @@ func TestRulesFire(t *testing.T) {
 			t.Fatal(err)
 		}
 		cmd := exec.Command("promtool", "test", "rules", path)
-		cmd.Env = append(os.Environ(), "TMPDIR=/dev/shm") // it makes a database for each test, and waits for the disk each time
+		// It makes a database for each test, and waits for the disk each time; and much garbage.
+		cmd.Env = append(os.Environ(), "TMPDIR=/dev/shm", "GOGC=800")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("promtool: %v: %s", err, out)
 		}

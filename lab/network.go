@@ -62,6 +62,12 @@ func (l *Lab) setUpSwitch() error {
 			return fmt.Errorf("set up bridge: %w", err)
 		}
 	}
+	// Each host has a table of TCP sessions of its own, as a small machine has. Before Linux
+	// 6.1 all share that of this machine, and whoever lists sessions goes through all of it.
+	err := os.WriteFile("/proc/sys/net/ipv4/tcp_child_ehash_entries", []byte("8192"), 0)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("give hosts their own tables of sessions: %w", err)
+	}
 	attrs := netlink.NewLinkAttrs()
 	attrs.Name, attrs.HardwareAddr = bridge, macOf(clientHost)
 	if err := netlink.LinkAdd(&netlink.Bridge{LinkAttrs: attrs}); err != nil {

@@ -199,7 +199,8 @@ func sshRun(ctx context.Context, t *testing.T, n *machine.Net, m *machine.Machin
 // owner and content, for parameters of the network, mounts, and units.
 const digestScript = `cd /etc
 find . -mindepth 1 ! -type f -printf '%p %y %#m %U:%G %l\n'
-find . -type f -printf '%p f %#m %U:%G ' -exec sh -c 'sha256sum <"$1"' - {} \;
+find . -type f -printf '%p f %#m %U:%G\n'
+find . -type f -exec sha256sum {} + | sed -E 's/^(\S+)  (.*)/\2 \1/'
 grep -r . /proc/sys/net/ipv4/conf/all /proc/sys/net/ipv4/conf/default /proc/sys/net/ipv4/conf/eth0 /proc/sys/net/ipv6/conf/all /proc/sys/net/ipv6/conf/default /proc/sys/net/ipv6/conf/eth0 2>/dev/null | grep -v secret
 findmnt --noheadings --output VFS-OPTIONS --mountpoint /dev/shm
 systemctl list-unit-files --no-legend --no-pager | awk '{ print "unit", $1, $2 }'
