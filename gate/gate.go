@@ -83,20 +83,21 @@ type Gate struct {
 	kick    chan struct{}
 	watched chan written
 
-	mu      sync.Mutex
-	m       *Machine
-	applied Want   // what the kernel has confirmed
-	sure    bool   // applied is still so, as far as is known
-	why     string // of what is not done
-	told    string // the last write that was logged
-	beat    time.Duration
-	helped  int
-	foreign Moment // since when another node has been the owner
-	failed  error  // the kernel's last error
-	ranOut  bool   // the promise that the kernel was told of has run out
-	fenced  uint64 // how often one has
-	change  chan struct{}
-	trace   tracer
+	mu        sync.Mutex
+	m         *Machine
+	applied   Want   // what the kernel has confirmed
+	sure      bool   // applied is still so, as far as is known
+	why       string // of what is not done
+	told      string // the last write that was logged
+	explained Moment // when the log last said why there is no takeover
+	beat      time.Duration
+	helped    int
+	foreign   Moment // since when another node has been the owner
+	failed    error  // the kernel's last error
+	ranOut    bool   // the promise that the kernel was told of has run out
+	fenced    uint64 // how often one has
+	change    chan struct{}
+	trace     tracer
 }
 
 // New makes a Gate. It does nothing before Run.
@@ -203,6 +204,9 @@ func (g *Gate) next() Op {
 	if why != g.why && why != "due" {
 		g.why = why
 	}
+	if op.Kind == Read {
+		g.explain(why)
+	}
 	if op.Kind != None && op.Kind != Read && op.Kind != Beat {
 		level := slog.LevelInfo
 		if told := string(op.Kind) + why; told == g.told { // without a quorum it is tried again and again
@@ -218,6 +222,20 @@ func (g *Gate) next() Op {
 		g.trace.sent(op, g.m)
 	}
 	return op
+}
+
+// explainEvery is how often the log says why a lost owner is not replaced.
+const explainEvery = 10 * time.Second
+
+// explain logs why this node leaves the gate to an owner that is long overdue: clients wait
+// meanwhile, and afterwards somebody will ask. g.mu is held.
+func (g *Gate) explain(why string) {
+	now, r := g.cfg.Clock.Now(), g.m.view.Record
+	if r == nil || g.m.owner() || !g.m.quorum || now.Sub(g.m.seenAt) < 2*r.Promise() || now.Sub(g.explained) < explainEvery {
+		return
+	}
+	g.explained = now
+	g.log.Warn("not taking over from "+r.Owner, "silent", now.Sub(g.m.seenAt).Round(time.Second), "why", why)
 }
 
 // takeoverText says what has become of the owner that a takeover replaces.
