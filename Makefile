@@ -43,7 +43,7 @@ UNIT = $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's/\.test 
 PLAIN = go.etcd.io/|^pgha/(assets|assets/grafana|harden|pgbackrest|pgbouncer|sqladmin|systemd|tests/deps)[[:space:]]
 # In an order in which so many at once end together.
 LANES ?= 4
-SCENARIOS = ./tests/e2e ./tests/day2 ./tests/systemd ./tests/backups ./tests/security ./tests/ordinary ./tests/faults ./tests/upgrade
+SCENARIOS = ./tests/e2e ./tests/day2 ./tests/systemd ./tests/security ./tests/ordinary ./tests/backups ./tests/faults ./tests/upgrade
 
 LINT = $(GO) tool -modfile=tools/go.mod golangci-lint
 

@@ -198,6 +198,8 @@ type PostgresReport struct {
 	Archive *ArchiveReport `json:"archive,omitempty"`
 	// Failure is why it does not start, in its own words, and what to do.
 	Failure string `json:"failure,omitempty"`
+	// NotStreaming says that it is a replica, and gets no WAL from a primary now.
+	NotStreaming bool `json:"not_streaming,omitempty"`
 	// Astray is why it will not follow the primary any more, in PostgreSQL's words.
 	Astray string `json:"astray,omitempty"`
 	// Evidence is what it does with commits; nil from a pgha that does not look.

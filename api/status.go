@@ -119,6 +119,8 @@ type MemberStatus struct {
 	State        string `json:"state"`     // Patroni's word: running, streaming, starting, stopped…
 	// StartFailure is why its PostgreSQL does not start, and what to do.
 	StartFailure string `json:"start_failure,omitempty"`
+	// NotStreaming says that it is a replica, and gets no WAL from a primary now.
+	NotStreaming bool `json:"not_streaming,omitempty"`
 	// Astray is why its PostgreSQL will not follow the primary any more.
 	Astray string `json:"astray,omitempty"`
 	// Fails is what it could not do for the databases as the primary.

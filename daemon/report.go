@@ -111,6 +111,7 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 	}
 	if n.keeper != nil {
 		if p := n.watcher.Latest(); p.Kind == postgres.Recovery && !p.Streaming {
+			r.Postgres.NotStreaming = true
 			r.Postgres.Astray = postgres.Astray(postgres.NewestLog(n.Paths.LogFiles().Postgres), time.Now())
 		}
 	}

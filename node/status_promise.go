@@ -105,7 +105,7 @@ func promiseOfCopies(o observation) api.Promise {
 				sync = append(sync, m.Name)
 			}
 		}
-		if runs {
+		if runs && !m.NotStreaming {
 			replicas++
 			lag = max(lag, m.LagBytes)
 		}

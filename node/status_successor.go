@@ -134,6 +134,8 @@ func unable(o observation, m api.MemberStatus) string {
 		return "the cluster is paused"
 	case !o.async && !m.Sync && m.Name != o.heir:
 		return m.Name + " is not in sync yet"
+	case o.async && o.leader != "" && m.NotStreaming: // however little it lacks, the gate would not let it
+		return m.Name + " does not stream from " + o.leader
 	case o.async && (m.LagBytes < 0 || m.LagBytes > o.maxLag):
 		return m.Name + " lags too far behind" + api.Paren(api.LagText(m.LagBytes))
 	}

@@ -111,6 +111,8 @@ func TestAssess(t *testing.T) {
 		{"async and close", func(o *observation) { o.async = true; o.members[1].Sync = false; o.members[1].LagBytes = 100 }, api.Healthy, true, "survivable", "", true},
 		{"async and far", func(o *observation) { o.async = true; o.members[1].Sync = false; o.members[1].LagBytes = 2 << 20 },
 			api.Degraded, false, "lags too far behind (2.0 MB)", "", true},
+		{"async, close, and no stream", func(o *observation) { o.async, o.members[1].NotStreaming = true, true },
+			api.Degraded, false, "the loss of n1 is not covered: n2 does not stream from n1", "wait until n2 streams", false},
 		{"async, lag unknown", func(o *observation) { o.async = true; o.members[1].LagBytes = -1 }, api.Degraded, false, "lags too far", "", true},
 		{"one node", func(o *observation) { o.members = o.members[:1] }, api.Degraded, false, "only etcd voter", "add a second data node", false},
 		{"two nodes, no witness", func(o *observation) { o.members = o.members[:2]; o.members[1].Etcd = api.EtcdLearner },
@@ -182,6 +184,7 @@ func TestPromise(t *testing.T) {
 		}}, false, "no primary now, and every acknowledged commit is on n1"},
 		{"async", []func(*observation){func(o *observation) { o.async = true; o.members[1].LagBytes = 1024 }}, false, "has not received (now 1.0 KB)"},
 		{"async, the replica is away", []func(*observation){func(o *observation) { o.async = true }, lose(1)}, true, "no replica streams"},
+		{"async, no stream", []func(*observation){func(o *observation) { o.async, o.members[1].NotStreaming = true, true }}, true, "no replica streams"},
 		{"async, the primary is away", []func(*observation){func(o *observation) { o.async = true }, lose(0)}, true, "on its disk alone"},
 		{"unknown", []func(*observation){func(o *observation) { o.viewed = false }}, false, "not known"},
 	} {

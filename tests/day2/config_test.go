@@ -318,6 +318,23 @@ func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != "" {
 		t.Errorf("commits still wait for %s", got)
 	}
+	// A replica that runs, lacks next to nothing, and does not stream: nobody begins that again.
+	replica := undertest.Other(s.Leader)
+	signal := func(process string, sig syscall.Signal) {
+		t.Helper()
+		n, err := r.Host(replica).SignalAll(func(p lab.Proc) bool { return p.Comm == "postgres" && strings.Contains(strings.Join(p.Cmdline, " "), process) }, sig)
+		if err != nil || n != 1 {
+			t.Fatalf("signal %d processes %s: %v", n, process, err)
+		}
+	}
+	r.Healthy(t)
+	signal(" startup ", syscall.SIGSTOP)
+	signal(" walreceiver ", syscall.SIGTERM)
+	r.Await(t, "witness", "word that "+replica+" does not stream", func(s api.Status) bool {
+		return s.Health == api.Degraded && s.Promise.AtRisk && strings.Contains(s.Verdict, replica+" does not stream from "+s.Leader)
+	})
+	signal(" startup ", syscall.SIGCONT)
+	r.Healthy(t)
 	r.setConfig(t, "set", "--json", "async=off")
 	r.Await(t, "n1", "synchronous replication", func(s api.Status) bool {
 		return s.Promise.Mode == "sync" && s.Promise.Holds
@@ -432,7 +449,8 @@ func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
 			t.Fatal(err)
 		}
 	}
-	for _, host := range hosts {
+	primary := r.Await(t, "n1", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
+	for _, host := range []string{undertest.Other(primary), primary} { // or the replica may take over in between
 		if _, err := r.Host(host).SignalAll(func(p lab.Proc) bool { return p.Comm == "postgres" }, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
