@@ -611,6 +611,23 @@ def look_sooner():
     postgresql.polling_loop = lambda timeout, interval=1: utils.polling_loop(timeout, interval / 5.0)
 
 
+def start_postmaster(conn: Any, cmdline: list, env: dict) -> None:
+    """Starts PostgreSQL and tells its process id, in a Python of its own that ends then.
+    For Patroni's function of that kind it would first load most of Patroni."""
+    os.setsid()
+    try:
+        conn.send(subprocess.Popen(cmdline, close_fds=True, env=env).pid)
+    except OSError as e:
+        sys.stderr.write('pgha: cannot start %s: %s\n' % (cmdline[0], e))
+        conn.send(None)
+
+
+def start_sooner() -> None:
+    from patroni.postgresql import postmaster
+    if list(inspect.signature(postmaster.pg_ctl_start).parameters) == ['conn', 'cmdline', 'env']:
+        postmaster.pg_ctl_start = start_postmaster
+
+
 def without_delay(original):
     def set_socket_options(self, sock, socket_options):
         original(self, sock, socket_options)
@@ -644,7 +661,8 @@ def write_less() -> None:
 def main():
     from patroni.version import __version__
     for better, lack in ((look_sooner, 'loses more time than it has to'), (send_at_once, 'loses more time than it has to'),
-                         (start_at_home, 'starts PostgreSQL without its environment'), (write_less, 'writes more than it has to')):
+                         (start_sooner, 'loses more time than it has to'), (write_less, 'writes more than it has to'),
+                         (start_at_home, 'starts PostgreSQL without its environment')):
         try:
             better()
         except Exception as e:  # it is safe all the same

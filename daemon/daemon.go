@@ -162,12 +162,15 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 // most of it would be room for garbage; while something happens, time counts for more.
 const quietGrowth, busyGrowth = 50, 150
 
+// processors are those that this process was given at its start, as by GOMAXPROCS.
+var processors = runtime.GOMAXPROCS(0)
+
 // economize has this process take little while all is quiet: less memory, and one of the
 // host's processors. With several, Go wakes a thread on another one for each moment's work:
 // a tenth of all that an idle node's daemon takes.
 func economize(quiet bool) {
 	if !quiet {
-		runtime.SetDefaultGOMAXPROCS()
+		runtime.GOMAXPROCS(processors)
 		debug.SetGCPercent(busyGrowth)
 		return
 	}

@@ -134,6 +134,25 @@ func TestLauncherKnowsWhichVersions(t *testing.T) {
 	launch(t, rules, "\n3.0.2 True True\n3.0.3 False True\n3.1.1 False True\n3.1.2 False False\n4.0.0 False False\n")
 }
 
+// starts has Patroni start a program in PostgreSQL's place, and one that is not there.
+const starts = `
+from patroni.postgresql import postmaster
+launcher.start_sooner()
+print(postmaster.pg_ctl_start.__name__)
+program = sys.argv[1] + '/postgres'
+print('none:', postmaster.PostmasterProcess.start(program, sys.argv[1], 'conf', []))
+with open(program, 'w') as f:
+    f.write('#!/bin/sh\nexec sleep 60 >&- 2>&-\n')
+launcher.os.chmod(program, 0o755)
+server = postmaster.PostmasterProcess.start(program, sys.argv[1], 'conf', [])
+print('its own:', server.ppid() != launcher.os.getpid(), launcher.os.getsid(server.pid) != launcher.os.getsid(0))
+server.kill()
+`
+
+func TestLauncherStartsPostgres(t *testing.T) {
+	launch(t, starts, "start_postmaster\n", "pgha: cannot start ", "none: None\n", "its own: True True\n")
+}
+
 func TestLauncherLosesNoTime(t *testing.T) {
 	launch(t, hurry, "\nslept 0.5\nslept 7\nof the clock\nslept 0.1\nhanded over at 7\n", "\netcd: 1 1\napi: True\n")
 }

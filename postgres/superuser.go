@@ -23,9 +23,10 @@ func AsSuperuser(socketDir string, port uint16) (*pgx.ConnConfig, error) {
 // Unmisled has a superuser's session find PostgreSQL's own functions and operators alone:
 // whoever may make objects in the schema public could have it run theirs. RESET
 // search_path gives it the usual one back. Time limits are for applications: pgha has its own.
+// Nor are its queries worth compiling, whatever the planner expects of a catalog.
 func Unmisled(c *pgx.ConnConfig) *pgx.ConnConfig {
 	c.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
-		sql := "SET search_path = pg_catalog"
+		sql := "SET search_path = pg_catalog; SET jit = off"
 		for _, limit := range []string{"statement_timeout", "lock_timeout", "idle_in_transaction_session_timeout"} {
 			if c.RuntimeParams[limit] == "" {
 				sql += "; SET " + limit + " = 0"
