@@ -1,6 +1,7 @@
 package postgres
 
 import (
+	"bytes"
 	"context"
 	"fmt"
 	"log/slog"
@@ -10,6 +11,7 @@ import (
 	"path/filepath"
 	"strconv"
 	"strings"
+	"sync"
 	"syscall"
 	"testing"
 	"time"
@@ -25,6 +27,29 @@ import (
 const patience = 2 * time.Minute
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
+
+// fresh is a new database as an archive, which takes a tenth of initdb's time to unpack.
+var fresh struct {
+	sync.Mutex
+	tar []byte
+}
+
+// initdb makes the server's data directory.
+func (s *server) initdb(t *testing.T) {
+	t.Helper()
+	fresh.Lock()
+	defer fresh.Unlock()
+	if fresh.tar != nil {
+		unpack := exec.Command("tar", "-C", s.dir, "-xpf", "-")
+		unpack.Stdin = bytes.NewReader(fresh.tar)
+		must(t, unpack.Run())
+		return
+	}
+	s.run(t, "initdb", "-D", s.data, "--no-sync", "-U", "postgres")
+	packed, err := exec.Command("tar", "-C", s.dir, "-Scf", "-", filepath.Base(s.data)).Output()
+	must(t, err)
+	fresh.tar = packed
+}
 
 func must(t *testing.T, err error) {
 	t.Helper()
@@ -84,7 +109,7 @@ func emptyServer(t *testing.T) *server {
 func newServer(t *testing.T, settings ...string) *server {
 	t.Helper()
 	s := emptyServer(t)
-	s.run(t, "initdb", "-D", s.data, "--no-sync", "-U", "postgres")
+	s.initdb(t)
 	s.write(t, "pg_hba.conf", "local all postgres peer map=test\nlocal replication postgres peer map=test\n")
 	s.write(t, "pg_ident.conf", "test postgres postgres\ntest root postgres\n")
 	s.set(t, "listen_addresses = ''", fmt.Sprintf("port = %d", testPort), "fsync = off", "shared_buffers = 16MB", "logging_collector = on")

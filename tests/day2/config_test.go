@@ -322,7 +322,9 @@ func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 	replica := undertest.Other(s.Leader)
 	signal := func(process string, sig syscall.Signal) {
 		t.Helper()
-		n, err := r.Host(replica).SignalAll(func(p lab.Proc) bool { return p.Comm == "postgres" && strings.Contains(strings.Join(p.Cmdline, " "), process) }, sig)
+		n, err := r.Host(replica).SignalAll(func(p lab.Proc) bool {
+			return p.Comm == "postgres" && strings.Contains(strings.Join(p.Cmdline, " "), process)
+		}, sig)
 		if err != nil || n != 1 {
 			t.Fatalf("signal %d processes %s: %v", n, process, err)
 		}
