@@ -1,7 +1,6 @@
 package security
 
 import (
-	"errors"
 	"fmt"
 	"math/rand/v2"
 	"os"
@@ -140,8 +139,10 @@ func (g *guarded) notConfirmed(t *testing.T, w *testbed.Writer) {
 func (g *guarded) daemonKilled(t *testing.T, w *testbed.Writer) {
 	g.Do(t, "n1", "firewall", "apply", "--mode", "host", "--confirm-within", "1m", "--yes")
 	g.shuts(t, "stranger", g.Addr("n2"), otherPort)
-	g.shuts(t, "stranger", g.Addr("witness"), otherPort)
-	if err := errors.Join(g.Kill("n2"), g.Run(t.Context(), "n2")); err != nil {
+	if err := g.Kill("n2"); err != nil {
+		t.Fatal(err)
+	}
+	if err := g.Run(t.Context(), "n2"); err != nil {
 		t.Fatal(err)
 	}
 	// The next daemon goes on with the trial, and with its end.
@@ -152,14 +153,17 @@ func (g *guarded) daemonKilled(t *testing.T, w *testbed.Writer) {
 	if s := g.firewall(t, "n2")["n2"]; s.Trial == nil || s.Trial.Left > time.Minute {
 		t.Errorf("n2 has forgotten the trial, or begun it again: %+v", s.Trial)
 	}
-	g.Await(t, "n2", "n2 to take part again", func(s api.Status) bool { return s.Survives })
+	g.awaitMode(t, "n2", config.FirewallPorts, false, "n2", "n1", "witness")
+	g.opens(t, "stranger", g.Addr("n2"), otherPort)
+	g.Healthy(t)
 
-	// Nobody starts the witness's daemon again: its host returns all the same.
+	// Nobody starts the daemon again: the host returns all the same.
+	g.Do(t, "n1", "firewall", "apply", "--mode", "host", "--node", "witness", "--confirm-within", "30s", "--yes")
+	g.shuts(t, "stranger", g.Addr("witness"), otherPort)
 	if err := g.Kill("witness"); err != nil {
 		t.Fatal(err)
 	}
 	g.opens(t, "stranger", g.Addr("witness"), otherPort)
-	g.opens(t, "stranger", g.Addr("n2"), otherPort)
 	if err := g.Run(t.Context(), "witness"); err != nil {
 		t.Fatal(err)
 	}
