@@ -138,7 +138,7 @@ func TestTogetherAwaits(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := func(d time.Duration, s Stream) Stream {
 			return func(ctx context.Context, q Query, to Sink) error {
-				<-time.After(d)
+				time.Sleep(d)
 				return s(ctx, q, to)
 			}
 		}

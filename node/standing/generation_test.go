@@ -173,7 +173,7 @@ func TestMarksKeepPace(t *testing.T) {
 		var position atomic.Uint64
 		h.host.Position = position.Load
 		wait.Run(t, h.Meet)
-		<-time.After(time.Minute + time.Second) // on the test's own clock: all is quiet then
+		time.Sleep(time.Minute + time.Second) // all is quiet then
 		for _, c := range []struct {
 			while string
 			each  func()

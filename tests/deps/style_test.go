@@ -163,7 +163,8 @@ func TestTestsWaitForConditions(t *testing.T) {
 	}
 }
 
-// sleeps gives the calls of time.Sleep in n that are in no loop.
+// sleeps gives the calls of time.Sleep in n that are in no loop, nor on synctest's clock,
+// where no real time passes.
 func sleeps(n ast.Node) []*ast.CallExpr {
 	var found []*ast.CallExpr
 	ast.Inspect(n, func(m ast.Node) bool {
@@ -174,6 +175,7 @@ func sleeps(n ast.Node) []*ast.CallExpr {
 			if callee(m) == "time.Sleep" {
 				found = append(found, m)
 			}
+			return callee(m) != "synctest.Test"
 		}
 		return true
 	})
