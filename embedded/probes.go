@@ -11,7 +11,7 @@ import (
 // says so every 30 s. Most probes are a connection of their own, for which both
 // sides prove who they are: a tenth of what an idle member does. Raft does not go by
 // them. There is no setting for it, so these are etcd's own variables.
-const probeEvery = 2 * time.Minute
+const probeEvery = 5 * time.Minute
 
 // proberInterval is the time between two probes.
 //
