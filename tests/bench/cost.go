@@ -47,6 +47,7 @@ const (
 // its way.
 const (
 	costMemory, costCPU         = "memory_mb", "cpu_percent"
+	costOwnMemory               = "own_memory_mb"
 	costEtcdWrites, costNetwork = "etcd_writes_mb_per_hour", "network_mb_per_hour"
 	costBinary                  = "binary_mb"
 	costInit, costJoin          = "init_seconds", "join_seconds"
@@ -78,6 +79,8 @@ var figures = []struct {
 	{"memory on the primary under writes through HAProxy", " MB", costMemory, onPrimary + under(loadOf("writes", "through HAProxy"))},
 	{"memory on the replica", " MB", costMemory, onReplica},
 	{"memory on the witness", " MB", costMemory, onWitness},
+	{"memory without the pages of programs' files, on the primary", " MB", costOwnMemory, onPrimary},
+	{"the same on the witness", " MB", costOwnMemory, onWitness},
 	{"what all etcd members write to disk in an hour", " MB", costEtcdWrites, ""},
 	{"what all hosts send in an hour", " MB", costNetwork, ""},
 	{"size of the program", " MB", costBinary, ""},
@@ -106,6 +109,7 @@ type usage struct {
 	at      time.Time
 	cpu     map[string]time.Duration // by what the host is for
 	memory  map[string]float64       // now, in MB
+	own     map[string]float64       // of that, what no file holds
 	etcd    float64                  // written by the processes that have etcd in them, in MB
 	network float64                  // sent by all hosts, in MB
 }
@@ -124,7 +128,7 @@ func runs(p lab.Proc, commands ...string) bool {
 }
 
 func (c *cluster) usage(primary string) (usage, error) {
-	u := usage{at: time.Now(), cpu: map[string]time.Duration{}, memory: map[string]float64{}}
+	u := usage{at: time.Now(), cpu: map[string]time.Duration{}, memory: map[string]float64{}, own: map[string]float64{}}
 	for _, h := range c.hosts().Hosts() {
 		procs, err := h.Processes()
 		if err != nil {
@@ -143,6 +147,7 @@ func (c *cluster) usage(primary string) (usage, error) {
 				return u, err
 			}
 			u.cpu[place] += of.CPU
+			u.own[place] += float64(of.Memory-of.Shared) / mega
 			if isHeart(p) { // the daemon's program once more
 				of.Memory -= of.Shared
 			}
@@ -234,7 +239,7 @@ func (c *cluster) idle(ctx context.Context, primary string) ([]Cost, error) {
 // hosts is what each host has taken since before, idle or under a load.
 func (u usage) hosts(before usage, load string) (costs []Cost) {
 	for _, h := range []string{onPrimary, onReplica, onWitness} {
-		costs = append(costs, Cost{What: costMemory, Of: h + load, Value: u.memory[h]},
+		costs = append(costs, Cost{What: costMemory, Of: h + load, Value: u.memory[h]}, Cost{What: costOwnMemory, Of: h + load, Value: u.own[h]},
 			Cost{What: costCPU, Of: h + load, Value: 100 * (u.cpu[h] - before.cpu[h]).Seconds() / u.at.Sub(before.at).Seconds()})
 	}
 	return costs

@@ -15,7 +15,7 @@
 //   - A run that is done is kept at once: an interrupted measurement goes on where
 //     it was, if it is of the same program.
 //   - A run that fails is tried once more at the end, and the others go on.
-//   - The results of one or two runs are printed, and not written.
+//   - The results of one or two runs, or with PROFILE, are printed, and not written.
 //
 // ROWS names what to measure, RUNS how often, SYSTEMS of which ("pgha", "stock"), and
 // SIZE the GB of the large database; PGHA_BIN is the program, PROFILE its profile. KEEP=1 keeps the logs

@@ -174,6 +174,15 @@ func (c *cluster) measure(whole context.Context, f row) (Run, error) {
 			return Run{}, err
 		}
 	}
+	if c.instant || f.instant {
+		if err := c.system.(*pghaSystem).beInstant(ctx, primary, f.instant); err != nil {
+			return Run{}, err
+		}
+		c.instant = f.instant
+		if primary, err = c.healthy(ctx); err != nil {
+			return Run{}, err
+		}
+	}
 	if f.before != nil {
 		if err := f.before(ctx, c); err != nil {
 			return Run{}, err

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"crypto/x509"
 	"encoding/json"
@@ -129,6 +130,24 @@ func (s *pghaSystem) replicate(ctx context.Context, primary string, synchronous 
 		async = "async=off"
 	}
 	return s.set(ctx, primary, async)
+}
+
+// beInstant switches to the profile instant or back, and waits until the gate goes by it.
+func (s *pghaSystem) beInstant(ctx context.Context, primary string, instant bool) error {
+	profile := cmp.Or(os.Getenv("PROFILE"), "fast")
+	if instant {
+		profile = "instant"
+	}
+	if err := s.set(ctx, primary, "profile="+profile); err != nil {
+		return err
+	}
+	return testbed.Until(ctx, "the profile "+profile, func() error {
+		st, err := s.Status(ctx, primary)
+		if err == nil && (st.Gate == nil || (st.Gate.Contact > 0) != (profile == "instant")) {
+			err = fmt.Errorf("the gate is %+v", st.Gate)
+		}
+		return err
+	})
 }
 
 // set changes settings of the cluster by way of a host.

@@ -61,10 +61,15 @@ func (p *progress) addCosts(costs []Cost) error {
 // the progress if all is done.
 func (p *progress) publish(o order, done bool) error {
 	fmt.Println(p.measured())
-	if o.runs < fewestRuns {
+	switch {
+	case o.runs < fewestRuns:
 		say("nothing is written for fewer than %d runs", fewestRuns)
-	} else if err := p.write(); err != nil {
-		return err
+	case os.Getenv("PROFILE") != "":
+		say("nothing is written with PROFILE: the page's rows say which profile they are of")
+	default:
+		if err := p.write(); err != nil {
+			return err
+		}
 	}
 	if !done {
 		return nil

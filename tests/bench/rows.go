@@ -4,6 +4,8 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os/exec"
+	"runtime"
 	"slices"
 	"strings"
 	"syscall"
@@ -30,6 +32,8 @@ type row struct {
 	through bool
 	// async has commits not wait for the replica.
 	async bool
+	// instant has the cluster run with that profile.
+	instant bool
 	// own is a row that only pgha has.
 	own bool
 	// before brings the cluster to where the fault is to find it.
@@ -52,6 +56,16 @@ var rows = []row{
 		},
 	},
 	{
+		name: "switchover-busy", title: "the same with half of the processors busy", goal: 800 * time.Millisecond, noErrors: true, own: true,
+		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
+			stop, err := occupy(ctx, max(runtime.NumCPU()/2, 1))
+			if err != nil {
+				return nil, err
+			}
+			return stop, c.switchover(ctx, primary)
+		},
+	},
+	{
 		name: "postgres-killed", title: "PostgreSQL killed", goal: 500 * time.Millisecond,
 		inject: func(_ context.Context, c *cluster, primary string) (func() error, error) {
 			match, err := postmaster(c.hosts().Host(primary))
@@ -69,17 +83,15 @@ var rows = []row{
 			return nil, c.signal(primary, isPatroni, syscall.SIGKILL)
 		},
 	},
+	{name: "power-off", title: "power-off of the primary's host", goal: 3 * time.Second, most: 6 * time.Second, away: true, inject: powerOff},
 	{
-		name: "power-off", title: "power-off of the primary's host", goal: 3 * time.Second, most: 6 * time.Second, away: true,
-		inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
-			return c.powerCycle(ctx, primary)
-		},
+		name: "power-off-instant", title: "the same with the profile instant", goal: 1200 * time.Millisecond, most: 1600 * time.Millisecond,
+		away: true, instant: true, own: true, inject: powerOff,
 	},
+	{name: "partition", title: "the primary cut off from all", goal: 3500 * time.Millisecond, away: true, inject: cutOff},
 	{
-		name: "partition", title: "the primary cut off from all", goal: 3500 * time.Millisecond, away: true,
-		inject: func(_ context.Context, c *cluster, primary string) (func() error, error) {
-			return func() error { return c.hosts().Rejoin(primary) }, c.hosts().Isolate(primary)
-		},
+		name: "partition-instant", title: "cut off with the profile instant", goal: 1200 * time.Millisecond, most: 1600 * time.Millisecond,
+		away: true, instant: true, own: true, inject: cutOff,
 	},
 	{
 		name: "haproxy-killed", title: "HAProxy killed, seen through its node", goal: time.Second, through: true, lasts: 3 * time.Second,
@@ -157,6 +169,35 @@ func hang(ctx context.Context, c *cluster, primary string) (func() error, error)
 		_, err := c.hosts().Host(primary).SignalAll(isStopped, syscall.SIGCONT)
 		return err
 	}, c.unhung(ctx, primary)
+}
+
+// occupy keeps so many processors busy with work of others, until it is stopped.
+func occupy(ctx context.Context, processors int) (stop func() error, err error) {
+	var others []*exec.Cmd
+	stop = func() error {
+		var errs []error
+		for _, other := range others {
+			errs = append(errs, other.Process.Kill())
+			_ = other.Wait() // it tells that it was killed
+		}
+		return errors.Join(errs...)
+	}
+	for range processors {
+		other := exec.CommandContext(ctx, "sh", "-c", "while :; do :; done")
+		if err := other.Start(); err != nil {
+			return nil, errors.Join(fmt.Errorf("keep a processor busy: %w", err), stop())
+		}
+		others = append(others, other)
+	}
+	return stop, nil
+}
+
+func powerOff(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	return c.powerCycle(ctx, primary)
+}
+
+func cutOff(_ context.Context, c *cluster, primary string) (func() error, error) {
+	return func() error { return c.hosts().Rejoin(primary) }, c.hosts().Isolate(primary)
 }
 
 // powerCycle takes a host's power, and gives it back when undone.

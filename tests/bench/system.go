@@ -75,6 +75,8 @@ type cluster struct {
 	ids  atomic.Int64
 	// async: commits do not wait for the replica.
 	async bool
+	// instant: a row has switched to that profile.
+	instant bool
 	// pooled: clients come by way of the pooler.
 	pooled bool
 	// demand is that of the clients.
