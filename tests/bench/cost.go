@@ -35,9 +35,10 @@ const (
 	// nodes look more often at everything for 30 s after something has happened, and keep
 	// their first snapshot after a minute.
 	settleTime = 75 * time.Second
-	// idleTime is how long an idle cluster is watched for one figure, some rounds of
-	// Patroni's, and loadTime how long pgbench runs for one.
-	idleTime, loadTime = 30 * time.Second, 10 * time.Second
+	// idleTime is how long an idle cluster is watched for one figure: etcd writes its
+	// database every 30 s and a snapshot every 50 s, so a shorter time has too many of them
+	// or too few. loadTime is how long pgbench runs for one.
+	idleTime, loadTime = 150 * time.Second, 10 * time.Second
 	// loadClients keep their sessions: what is measured is the way, not the log-in.
 	loadClients = 8
 	loadScale   = 10

@@ -51,7 +51,8 @@ func (f *field) costs(ctx context.Context, name string) ([]Cost, error) {
 	if err != nil {
 		return nil, err
 	}
-	ctx, cancel := context.WithTimeoutCause(ctx, patience, fmt.Errorf("not within %s", patience))
+	const within = settleTime + idleTime + patience
+	ctx, cancel := context.WithTimeoutCause(ctx, within, fmt.Errorf("not within %s", within))
 	defer cancel()
 	primary, err := c.healthy(ctx)
 	if err != nil {
