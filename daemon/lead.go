@@ -262,9 +262,11 @@ func (d *duties) placement(ctx context.Context, srv *embedded.Server, st embedde
 	if target == 0 || !d.followsNow(ctx, st, target) {
 		return nil
 	}
-	d.lastMove = time.Now()
-	d.n.Log.Info("moving etcd's leadership", "to", fmt.Sprintf("%x", target), "why", why)
-	return srv.MoveLeader(ctx, target)
+	return d.n.members.UnlessTakingOut(func() error {
+		d.lastMove = time.Now()
+		d.n.Log.Info("moving etcd's leadership", "to", fmt.Sprintf("%x", target), "why", why)
+		return srv.MoveLeader(ctx, target)
+	})
 }
 
 // followsNow asks a member whether its etcd member follows a leader at this moment. A

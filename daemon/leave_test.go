@@ -5,11 +5,14 @@ import (
 	"crypto/tls"
 	"errors"
 	"fmt"
+	"math"
 	"net"
 	"net/http"
+	"net/http/httptest"
 	"net/netip"
 	"path/filepath"
 	"strings"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -21,6 +24,7 @@ import (
 	"pgha/node"
 	"pgha/node/ops"
 	"pgha/node/ops/member"
+	"pgha/patroni"
 	"pgha/pki"
 	"pgha/tests/freeport"
 	"pgha/tests/wait"
@@ -247,6 +251,51 @@ func TestTakeOut(t *testing.T) {
 	}
 	if !locked() {
 		t.Error("an operation of n1 has lost its lock")
+	}
+}
+
+// A leader that leaves is relieved by the member that takes it out, which then leads and
+// would like nothing better than to give the leadership back.
+func TestTakeOutBesidePlacement(t *testing.T) {
+	l := newLeaving(t)
+	n1, id := l.servers["n1"], l.id("n2")
+	best := api.Report{Etcd: api.EtcdReport{MemberID: id, HasLeader: true, Applied: math.MaxUint32}}
+	n2 := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { api.Reply(w, best, nil) }))
+	n2.TLS = l.n.Certs.ServerConfig(tls.NoClientCert)
+	n2.StartTLS()
+	defer n2.Close()
+	roster, _, err := storeOf(t, l.n).Members(l.long())
+	l.must(err)
+	roster[1].Ports.API = netip.MustParseAddrPort(n2.Listener.Addr().String()).Port()
+	l.n.Remember(node.World{Members: roster, Viewed: true, View: patroni.ClusterView{Leader: "n1"}})
+	l.answers("n3")
+	var placed atomic.Bool
+	wait.Run(t, func(ctx context.Context) error {
+		for node.Sleep(ctx, 5*time.Millisecond) {
+			st, err := n1.Status(ctx)
+			if err != nil || !st.IsLeader {
+				placed.Store(st.LeaderID == id)
+				continue
+			}
+			for i, m := range st.Members {
+				if m.ID != id {
+					st.Members[i].ClientURL = "https://127.0.0.1:2379" // n2 alone looks like a witness
+				}
+			}
+			l.n.Peers.Ask(ctx, roster[1:2])
+			_ = (&duties{n: l.n}).placement(ctx, n1, st) // it fails once n2 is out
+		}
+		return nil
+	})
+	wait.Until(t, "the leadership is placed on n2", func() bool {
+		if st, err := l.servers["n3"].Status(l.long()); err == nil && st.IsLeader { // a busy machine has elections
+			_ = n1.MoveLeader(l.long(), l.id("n1"))
+		}
+		return placed.Load()
+	})
+	l.must(l.n.members.TakeOut(l.long(), member.Departure{Name: "n2", Member: id}))
+	if got, want := l.known(), "n1 n3 n4, etcd n1 n3 n4?"; got != want {
+		t.Errorf("without n2: %q, want %q", got, want)
 	}
 }
 

@@ -15,6 +15,8 @@ import (
 const (
 	retryMin = 100 * time.Millisecond
 	retryMax = 400 * time.Millisecond
+	// moveTimeout bounds a change of the leader, which takes 0.1 s.
+	moveTimeout = 5 * time.Second
 )
 
 // AddLearner adds the member with the given peer URL as a learner and returns
@@ -94,7 +96,8 @@ func (s *Server) Apply(ctx context.Context, a MembershipAction) error {
 
 // MoveLeader makes the voter to the leader and waits for it. Any member may
 // ask. It fails when to is no voter, and with ctx's error when to does not take
-// over in time; the old leader then stays or a new election settles it.
+// over within seconds; the old leader then stays or a new election settles it.
+// etcd looks ten times a second: it misses a leader that is moved on sooner.
 func (s *Server) MoveLeader(ctx context.Context, to uint64) error {
 	if err := s.ended(); err != nil {
 		return fmt.Errorf("move etcd leader: %w", err)
@@ -106,6 +109,8 @@ func (s *Server) MoveLeader(ctx context.Context, to uint64) error {
 	if lead == 0 {
 		return fmt.Errorf("move etcd leader: there is none now")
 	}
+	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	defer cancel()
 	if err := s.es.MoveLeader(ctx, lead, to); err != nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("move etcd leader to %s: %w (%w)", memberIDString(to), err, ctx.Err())

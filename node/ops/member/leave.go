@@ -24,8 +24,6 @@ const (
 	// askOutTimeout leaves its answer the time to arrive.
 	takeOutTimeout = 15 * time.Second
 	askOutTimeout  = takeOutTimeout + 5*time.Second
-	// handOverTimeout bounds a change of etcd's leader, which takes 0.1 s.
-	handOverTimeout = 5 * time.Second
 )
 
 // PathLeave is where a node asks a peer to take it out of the cluster.

@@ -76,6 +76,16 @@ func (ms *Members) TakeOut(ctx context.Context, d Departure) error {
 	return ms.forget(ctx, store, d, roster)
 }
 
+// UnlessTakingOut calls move, unless this node is taking a member out. It is for whoever
+// moves etcd's leadership: that might go to the very member which has just been relieved of it.
+func (ms *Members) UnlessTakingOut(move func() error) error {
+	if !ms.turn.TryLock() {
+		return nil
+	}
+	defer ms.turn.Unlock()
+	return move()
+}
+
 // forget takes what there is of a node, but its etcd member, out of the cluster.
 func (ms *Members) forget(ctx context.Context, store *cluster.Store, d Departure, roster []cluster.Member) error {
 	var entry cluster.Member
@@ -181,10 +191,7 @@ func (ms *Members) observeTakeOut(name string, roster []cluster.Member, st api.E
 // removal would leave that one without a quorum for ever.
 func removeFromEtcd(ctx context.Context, etcd Etcd, st api.EtcdStatus, id uint64) error {
 	if st.LeaderID == id && !st.Learner {
-		ctx, cancel := context.WithTimeout(ctx, handOverTimeout)
-		err := etcd.MoveLeader(ctx, st.MemberID)
-		cancel()
-		if err != nil {
+		if err := etcd.MoveLeader(ctx, st.MemberID); err != nil {
 			return err
 		}
 	}
