@@ -79,8 +79,9 @@ demo: build ## bring up a real three-node cluster on this machine and pull its p
 	$(SUDO) $(BIN) demo --yes
 
 test: deps build vet bin/runner ## install what the tests need and run them all
-# Whole clusters wait for much of their time: the packages' tests have what they leave.
-	@$(MAKE) --no-print-directory -j 2 UNDER='nice -n 10' unit scenarios
+# Whole clusters wait for much of their time: the packages' tests have what they leave,
+# and a third of a share if nothing is left: on less, the programs that they run time out.
+	@$(MAKE) --no-print-directory -j 2 UNDER='nice -n 5' unit scenarios
 
 unit: bin/runner ## test the packages
 # Four at once: some compile while others wait.

@@ -12,6 +12,7 @@ import (
 	"strings"
 	"syscall"
 	"testing"
+	"time"
 
 	"pgha/cluster"
 	"pgha/install"
@@ -146,9 +147,10 @@ func trying(t *testing.T, script string) *Programs {
 	return ps
 }
 
-// However many parameters change, they are tried in time: all at once, and each for its value.
+// However many parameters change, they are tried all at once and each for its value, and
+// the time that they may take grows with them.
 func TestTryMany(t *testing.T) {
-	ps := trying(t, `sleep 0.04; echo >>"${0%/*}/runs"; echo 8`)
+	ps := trying(t, `echo >>"${0%/*}/runs"; echo 8`)
 	runs := filepath.Join(ps.n.Config.Postgres.BinDir, "runs")
 	write(t, runs, "")
 	if err := os.Chown(runs, int(ps.host.Owners.Postgres.UID), -1); err != nil {
@@ -159,9 +161,12 @@ func TestTryMany(t *testing.T) {
 		name := fmt.Sprintf("app.p%d", i)
 		trial.Settings.Postgres[name], trial.Names = "8", append(trial.Names, name)
 	}
-	v := ps.trySettings(t.Context(), trial)
-	if v.Refusal != "" || v.Untried != "" || len(v.Values) != len(trial.Names) {
-		t.Errorf("%d values, refusal %q, untried %q", len(v.Values), v.Refusal, v.Untried)
+	if more := trial.limit() - (SettingsTrial{}).limit(); more < time.Minute {
+		t.Errorf("300 parameters may take %s longer than none", more)
+	}
+	values := map[string]string{}
+	if err := ps.tryPostgres(t.Context(), trial, values); err != nil || len(values) != len(trial.Names) {
+		t.Errorf("%d values, %v", len(values), err)
 	}
 	if lines, err := os.ReadFile(runs); err != nil || len(lines) > 310 {
 		t.Errorf("PostgreSQL was started %d times, %v", len(lines), err)
@@ -186,12 +191,15 @@ func TestTryWrong(t *testing.T) {
 		{"one that is set elsewhere too", map[string]string{"work_mem": "9XB"}, `invalid value for parameter "work_mem": "9XB": Valid units`},
 		{"an unknown one", map[string]string{"nosuch": "1", "work_mem": "9MB"}, `unrecognized configuration parameter "nosuch" in file`},
 	} {
-		v := ps.trySettings(t.Context(), SettingsTrial{Settings: cluster.Settings{Postgres: c.set}, Names: slices.Sorted(maps.Keys(c.set))})
-		if (v.Refusal == "") != (c.want == "") || !strings.HasPrefix(v.Refusal, c.want) || strings.Contains(v.Refusal, "; ") {
-			t.Errorf("%s: refusal %q, want %q", c.name, v.Refusal, c.want)
+		values, refusal := map[string]string{}, ""
+		if err := ps.tryPostgres(t.Context(), SettingsTrial{Settings: cluster.Settings{Postgres: c.set}, Names: slices.Sorted(maps.Keys(c.set))}, values); err != nil {
+			refusal = err.Error()
 		}
-		if c.want == "" && v.Values["work_mem"] != "9216" {
-			t.Errorf("%s: values %v", c.name, v.Values)
+		if (refusal == "") != (c.want == "") || !strings.HasPrefix(refusal, c.want) || strings.Contains(refusal, "; ") {
+			t.Errorf("%s: refusal %q, want %q", c.name, refusal, c.want)
+		}
+		if c.want == "" && values["work_mem"] != "9216" {
+			t.Errorf("%s: values %v", c.name, values)
 		}
 	}
 }

@@ -255,8 +255,12 @@ func TestDisks(t *testing.T) {
 		socket, b.n.Config.Ports.Postgres, pgbackrest.PushCommand(b.n.Paths.BackupConf())))
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 
-	// The other node answers.
-	b.n.Peers.Heard(map[string]api.Report{"n2": {At: time.Now()}})
+	// Nobody asks here again, so an answer has to last for the rest of the test.
+	answers := func(to *Backups, name string) {
+		to.n.Peers.Heard(map[string]api.Report{name: {At: time.Now().Add(time.Hour)}})
+	}
+	answers(b, "n2")
+	answers(other, "n1")
 	_, err = b.check(t.Context(), node.None{})
 	must(t, err)
 	if _, err := b.make(t.Context(), MakeRequest{Full: true}); err != nil {
@@ -295,7 +299,7 @@ func TestDisks(t *testing.T) {
 			t.Fatal("WAL waits for a node that is away")
 		}
 	}
-	b.n.Peers.Heard(map[string]api.Report{"n2": {At: time.Now()}})
+	answers(b, "n2")
 	must(t, b.tend(t.Context(), v, 0))
 	if in(2).Segments[missed].IsZero() {
 		t.Errorf("%s is not on the disk that was away", missed)
