@@ -73,5 +73,6 @@ func TestObjectStores(t *testing.T) {
 	config.DataDir, config.SocketDir = live.data(), live.socket()
 	config.Repos[0].Store.CA = ""
 	file := filepath.Join(live.data(), "pg_wal", live.ask(t, "SELECT pg_walfile_name(pg_switch_wal())"))
-	refused(t, site.runner(t, "trust.conf", config).Push(ctx, file), "unknown authority")
+	// Not with Push: of its 15 s pgBackRest tries this store for 5, and encrypts the file for the other.
+	refused(t, site.runner(t, "trust.conf", config).tell(ctx, short, nil, "archive-push", file), "unknown authority")
 }
