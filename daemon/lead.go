@@ -198,16 +198,26 @@ func (d *duties) promote(ctx context.Context, srv *embedded.Server, id uint64) e
 	}
 }
 
-// memberOf is the node's name of an etcd member, or its id.
+// memberOf is the node's name of an etcd member, or its id. etcd may not know the name yet.
 func (d *duties) memberOf(ctx context.Context, srv *embedded.Server, id uint64) string {
 	if st, err := srv.Status(ctx); err == nil {
-		for _, m := range st.Members {
-			if m.ID == id && m.Name != "" {
-				return m.Name
-			}
+		if m, ok := d.nodeOf(st, id); ok {
+			return m.Name
 		}
 	}
 	return fmt.Sprintf("%x", id)
+}
+
+// nodeOf finds the roster's entry of an etcd member.
+func (d *duties) nodeOf(st embedded.Status, id uint64) (cluster.Member, bool) {
+	for _, e := range st.Members {
+		for _, m := range d.n.World().Members {
+			if e.ID == id && m.PeerURL() == e.PeerURL {
+				return m, true
+			}
+		}
+	}
+	return cluster.Member{}, false
 }
 
 // dropAbandoned frees the names of joins that nobody finished. They are remembered, as the
@@ -273,15 +283,12 @@ func (d *duties) placement(ctx context.Context, srv *embedded.Server, st embedde
 // transfer to one that is only about to start would have raft drop every proposal until
 // it is given up, a second later.
 func (d *duties) followsNow(ctx context.Context, st embedded.Status, id uint64) bool {
-	for _, e := range st.Members {
-		for _, m := range d.n.World().Members {
-			if e.ID == id && m.PeerURL() == e.PeerURL {
-				etcd := d.n.Peers.Ask(ctx, []cluster.Member{m})[m.Name].Etcd
-				return etcd.MemberID == id && etcd.HasLeader
-			}
-		}
+	m, ok := d.nodeOf(st, id)
+	if !ok {
+		return false
 	}
-	return false
+	etcd := d.n.Peers.Ask(ctx, []cluster.Member{m})[m.Name].Etcd
+	return etcd.MemberID == id && etcd.HasLeader
 }
 
 // settling is how long a member's etcd may take to catch up after a start.
