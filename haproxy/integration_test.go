@@ -248,13 +248,18 @@ func TestCheckWantsTheNodesName(t *testing.T) {
 	n2.role.Store(roleReplica)
 	p := newProxy(t, ca, dir, uid, gid, n1, n2)
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": false})
-	stats, err := p.runtime.ShowStat(t.Context())
-	must(t, err)
-	for _, s := range stats {
-		if s.Backend == BackendReadOnly && s.Server == "n2" && (s.CheckStatus != "L6RSP" || s.CheckCode != 0) {
-			t.Errorf("n2 is down for another reason: %+v", s)
+	waitFor(t, "a check of n2 that ends in time", func(ctx context.Context) error {
+		stats, err := p.runtime.ShowStat(ctx)
+		if err != nil {
+			return err
 		}
-	}
+		for _, s := range stats {
+			if s.Backend == BackendReadOnly && s.Server == "n2" && (s.Up || s.CheckStatus != "L6RSP" || s.CheckCode != 0) {
+				return fmt.Errorf("n2 is not down for its certificate: %+v", s)
+			}
+		}
+		return nil
+	})
 }
 
 func TestStatusPage(t *testing.T) {

@@ -1,6 +1,7 @@
 package e2e
 
 import (
+	"fmt"
 	"slices"
 	"strings"
 
@@ -15,23 +16,29 @@ func (e edge) etcd(host string) *clientv3.Client {
 	return (&undertest.Cluster{Bed: e.bed}).Etcd(e.t, host)
 }
 
-// etcdMembers lists etcd's members by name, or by URL where one has never run;
-// learners have a question mark.
+// etcdMembers lists etcd's members by name; learners have a question mark. It waits for the
+// names: a new member votes at once, and if its word of who it is gets lost, repeats it after 7 s.
 func (e edge) etcdMembers(c *clientv3.Client) string {
 	e.t.Helper()
-	r, err := c.MemberList(e.long())
-	e.must(err)
 	var out []string
-	for _, m := range r.Members {
-		name := m.Name
-		if name == "" {
-			name = strings.Join(m.PeerURLs, ",")
+	e.until("etcd's members to have names", func() error {
+		r, err := c.MemberList(e.long())
+		if err != nil {
+			return err
 		}
-		if m.IsLearner {
-			name += "?"
+		out = nil
+		for _, m := range r.Members {
+			switch {
+			case m.Name == "":
+				return fmt.Errorf("%v has none", m.PeerURLs)
+			case m.IsLearner:
+				out = append(out, m.Name+"?")
+			default:
+				out = append(out, m.Name)
+			}
 		}
-		out = append(out, name)
-	}
+		return nil
+	})
 	slices.Sort(out)
 	return strings.Join(out, " ")
 }
