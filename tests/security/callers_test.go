@@ -270,6 +270,8 @@ func turnedAway(err error) bool {
 	switch {
 	case hungUp(err.Error()), errors.Is(err, io.EOF):
 		return true
+	case errors.Is(err, io.ErrUnexpectedEOF): // the kernel tells of a reset once: if the writer has heard it, the reader finds an end
+		return true
 	case strings.Contains(fmt.Sprint(err), "server closed idle connection"): // net/http's word for an EOF before the request
 		return true
 	case errors.As(err, &op) && op.Op == "remote error":
