@@ -40,7 +40,7 @@ RUN_TESTS = bin/runner bin/$(1).log $(GO_TEST)
 # compiler takes minutes for etcd: it looks at packages with that in make race.
 UNIT = $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's/\.test / /p' | grep -Ev '^pgha/tests/(major|systemd|day2|backups|upgrade|ordinary|e2e|security|faults) '
 # Nor does it earn its time where one goroutine reads files or waits for another program.
-PLAIN = go.etcd.io/|^pgha/(assets|assets/grafana|harden|pgbackrest|pgbouncer|sqladmin|systemd|tests/deps)[[:space:]]
+PLAIN = go.etcd.io/|^pgha/(assets|assets/grafana|haproxy|harden|pgbackrest|pgbouncer|sqladmin|systemd|tests/deps)[[:space:]]
 # In an order in which so many at once end together.
 LANES ?= 4
 SCENARIOS = ./tests/e2e ./tests/day2 ./tests/systemd ./tests/security ./tests/ordinary ./tests/backups ./tests/faults ./tests/upgrade
