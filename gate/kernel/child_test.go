@@ -153,13 +153,9 @@ func TestStoppedBeforeSending(t *testing.T) {
 	if s := h.state(); s.Role != Owner || s.Open || s.Remaining != 0 {
 		t.Errorf("state is %+v, want an owner's element, and shut", s)
 	}
-	_, err := h.dial(h.ways[0], moment)
-	s := h.state()
-	if s.Role != Owner {
+	h.dropsNew(h.ways[0])
+	if h.state().Role != Owner {
 		t.Fatal("the element ran out during the test: it shows nothing")
-	}
-	if !timedOut(err) || s.Dropped.Packets == 0 {
-		t.Errorf("connecting gives %v, want a timeout; state is %+v", err, s)
 	}
 	must(t, cmd.Wait())
 	// A new promise opens it again.

@@ -234,19 +234,24 @@ func (h *host) passesNothing(sessions []*session) {
 		if err := s.answer(moment); !timedOut(err) {
 			h.t.Errorf("%s: the client received an answer (error %v)", s.way.name, err)
 		}
-		if h.dropped() < before+2 {
-			h.t.Errorf("%s: nothing was counted as dropped", s.way.name)
-		}
+		eventually(h.t, s.way.name+": both are counted as dropped", func() bool { return h.dropped() >= before+2 })
 	}
 	for _, w := range h.ways {
-		before := h.dropped()
-		if _, err := h.dial(w, moment); !timedOut(err) {
-			h.t.Errorf("%s: connecting gives %v, want a timeout", w.name, err)
-		}
-		if h.dropped() == before {
-			h.t.Errorf("%s: nothing was counted as dropped", w.name)
-		}
+		h.dropsNew(w)
 	}
+}
+
+// dropsNew checks that a new connection is dropped, and counted. On a busy machine a
+// moment can be over before anything was sent: that shows nothing.
+func (h *host) dropsNew(w way) {
+	h.t.Helper()
+	before := h.dropped()
+	eventually(h.t, w.name+": a new connection is counted as dropped", func() bool {
+		if _, err := h.dial(w, moment); !timedOut(err) {
+			h.t.Fatalf("%s: connecting gives %v, want a timeout", w.name, err)
+		}
+		return h.dropped() > before
+	})
 }
 
 func timedOut(err error) bool { return errors.Is(err, os.ErrDeadlineExceeded) || isTimeout(err) }
