@@ -160,7 +160,7 @@ func (d *duties) membership(ctx context.Context, srv *embedded.Server, store *cl
 		}
 	}
 	for _, id := range act.Promote {
-		if err := d.promote(ctx, srv, id); err != nil {
+		if err := d.promote(ctx, srv, st, id); err != nil {
 			return err
 		}
 	}
@@ -184,11 +184,11 @@ func (d *duties) progress(st embedded.Status) (reachable map[uint64]bool, applie
 
 // promote makes a learner a voter. It insists: between two promotions the
 // cluster has an even number of voters, which is worse than either end.
-func (d *duties) promote(ctx context.Context, srv *embedded.Server, id uint64) error {
+func (d *duties) promote(ctx context.Context, srv *embedded.Server, st embedded.Status, id uint64) error {
 	for {
 		err := srv.Promote(ctx, id)
 		if err == nil {
-			d.n.Event(api.EventMembership, d.memberOf(ctx, srv, id), api.ActorPgha, "its etcd member votes now")
+			d.n.Event(api.EventMembership, d.memberOf(st, id), api.ActorPgha, "its etcd member votes now")
 			d.n.Wake()
 			return nil
 		}
@@ -199,11 +199,9 @@ func (d *duties) promote(ctx context.Context, srv *embedded.Server, id uint64) e
 }
 
 // memberOf is the node's name of an etcd member, or its id. etcd may not know the name yet.
-func (d *duties) memberOf(ctx context.Context, srv *embedded.Server, id uint64) string {
-	if st, err := srv.Status(ctx); err == nil {
-		if m, ok := d.nodeOf(st, id); ok {
-			return m.Name
-		}
+func (d *duties) memberOf(st embedded.Status, id uint64) string {
+	if m, ok := d.nodeOf(st, id); ok {
+		return m.Name
 	}
 	return fmt.Sprintf("%x", id)
 }
