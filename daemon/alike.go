@@ -31,7 +31,7 @@ const (
 	// damaged in the last seconds. But disks lose writes when they lose power, and
 	// after a start nobody is promoted here before a comparison that shows something.
 	alikeEvery = 10 * time.Second
-	// alikeSoon is the pause while members differ.
+	// alikeSoon is the pause while members differ, or a new daemon has found out nothing.
 	alikeSoon = 3 * time.Second
 	// alikeSeldom is the longest pause. A member takes no writes while it makes a
 	// hash; with a large database that is to be a thousandth of the time at the most.
@@ -118,7 +118,7 @@ func (n *Daemon) alikeLoop(ctx context.Context) error {
 				began = time.Now()
 			}
 			pause = n.compareEtcd(ctx, srv, time.Since(began))
-		case n.compared.Load():
+		case n.compared.Load() && !began.IsZero():
 			pause = alikeEvery // when etcd has a leader again, others need it first
 		default:
 			pause = alikeReady
@@ -139,18 +139,23 @@ func (n *Daemon) compareEtcd(ctx context.Context, srv *embedded.Server, tried ti
 	defer cancel()
 	c, err := srv.Compare(round)
 	unsure := n.barred()
-	pause, enough := alikeEvery, n.compared.Load() || decideCompared(c, err, tried, unsure != "")
+	shown := decideCompared(c, err, tried, unsure != "")
+	pause, enough := alikeEvery, n.compared.Load() || shown
+	switch {
+	case !enough:
+		pause = max(alikeReady, 10*c.Took)
+	case !shown: // a primary goes on meanwhile, by a member that its daemon has not yet checked
+		pause = alikeSoon
+	}
 	if enough {
 		defer n.hasCompared() // the gate hears first what was found
-	} else {
-		pause = max(alikeReady, 10*c.Took)
 	}
 	if err != nil {
 		n.Log.Debug("cannot compare etcd's members", "err", err)
 		return pause
 	}
 	st, err := srv.Status(ctx)
-	if err != nil {
+	if err != nil || n.mixed() { // after a start, the others may have answered only now
 		return pause
 	}
 	was := n.differing()

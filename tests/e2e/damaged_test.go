@@ -91,7 +91,7 @@ func (e edge) readOnlyDisk(host string) {
 
 // damagedPrimary does the same to the primary n1, while its PostgreSQL runs on.
 func (e edge) damagedPrimary() {
-	e.done("n1", "config", "set", "profile=wide", "--yes") // with time for it before the others act
+	e.done("n1", "config", "set", "profile=wide", "--yes") // with time to restart and compare before n2 acts
 	e.until("n1 to promise for long", func() error {
 		r, err := e.report("n1")
 		if err == nil && (r.Gate.Promise < 15*time.Second || r.Gate.OpenAs != string(gate.AsOwner)) {
