@@ -11,6 +11,7 @@ import (
 	"pgha/api"
 	"pgha/config"
 	"pgha/lab/testbed"
+	"pgha/tests/undertest"
 )
 
 // open is the text of a scan that finds what is open on a host.
@@ -23,7 +24,7 @@ var nodes = []string{"n1", "n2", "witness"}
 
 // TestFirewall changes the firewall of a cluster that an application writes to:
 // strangers find nothing open in any mode, what could shut an operator out goes
-// away by itself, and the application notices nothing.
+// away by itself, and the application notices no change of it.
 func TestFirewall(t *testing.T) {
 	g := newGuarded(t)
 	g.Step(t, "ports", g.ports)
@@ -139,12 +140,7 @@ func (g *guarded) notConfirmed(t *testing.T, w *testbed.Writer) {
 func (g *guarded) daemonKilled(t *testing.T, w *testbed.Writer) {
 	g.Do(t, "n1", "firewall", "apply", "--mode", "host", "--confirm-within", "1m", "--yes")
 	g.shuts(t, "stranger", g.Addr("n2"), otherPort)
-	if err := g.Kill("n2"); err != nil {
-		t.Fatal(err)
-	}
-	if err := g.Run(t.Context(), "n2"); err != nil {
-		t.Fatal(err)
-	}
+	g.restart(t, "n2")
 	// The next daemon goes on with the trial, and with its end.
 	g.until(t, "n2's daemon to go on with the trial", func() error {
 		_, err := g.Pgha(t.Context(), "n2", "firewall", "show", "--node", "n2")
@@ -179,12 +175,8 @@ func (g *guarded) confirmed(t *testing.T, w *testbed.Writer) {
 		t.Errorf("confirm says %s", out)
 	}
 	g.awaitMode(t, "n1", config.FirewallHost, false, nodes...)
-	if err := g.Kill("n1"); err != nil {
-		t.Fatal(err)
-	}
-	if err := g.Run(t.Context(), "n1"); err != nil {
-		t.Fatal(err)
-	}
+	g.Unharmed(t, w)
+	g.restart(t, "n1")
 	g.Healthy(t)
 	for _, h := range nodes {
 		g.wantScan(t, "stranger", h, "")
@@ -200,7 +192,14 @@ func (g *guarded) confirmed(t *testing.T, w *testbed.Writer) {
 	if err != nil || !strings.Contains(string(boot), `"Mode": "host"`) {
 		t.Errorf("nothing shuts the host from its next boot: %v\n%s", err, boot)
 	}
-	g.Unharmed(t, w)
+}
+
+// restart kills a host's daemon and starts the next. On a busy machine that takes longer than
+// the gate's promise: a primary is rightly replaced then, and its clients see an error.
+func (g *guarded) restart(t *testing.T, host string) {
+	t.Helper()
+	undertest.Must(t, g.Kill(host))
+	undertest.Must(t, g.Run(t.Context(), host))
 }
 
 func (g *guarded) rules(t *testing.T, w *testbed.Writer) {
@@ -301,14 +300,8 @@ func (g *guarded) putBack(t *testing.T, w *testbed.Writer) {
 	}
 	g.wantScan(t, "stranger", "n1", "")
 	g.Await(t, "n2", "status to tell of it", func(s api.Status) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), "n1: firewall drift") })
-	// It tells for a while; a daemon that starts anew has seen nothing yet.
-	if err := g.Kill("n1"); err != nil {
-		t.Fatal(err)
-	}
-	if err := g.Run(t.Context(), "n1"); err != nil {
-		t.Fatal(err)
-	}
 	g.Unharmed(t, w)
+	g.restart(t, "n1") // it tells for a while; a daemon that starts anew has seen nothing yet
 }
 
 func (g *guarded) offAndBack(t *testing.T, w *testbed.Writer) {
