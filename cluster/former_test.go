@@ -6,6 +6,7 @@ import (
 	"fmt"
 	"net/netip"
 	"slices"
+	"sync/atomic"
 	"testing"
 	"time"
 
@@ -129,11 +130,14 @@ func TestJoinReplaces(t *testing.T) {
 	}
 	var asked []Replacement
 	var refusal error
+	var spent atomic.Int64 // to take a member out takes time: here more than a token lives
+	s.srv.Now = func() time.Time { return time.Now().Add(time.Duration(spent.Load())) }
 	s.srv.Replace = func(ctx context.Context, r Replacement) error {
 		asked = append(asked, r)
 		if refusal != nil || r.DryRun {
 			return refusal
 		}
+		spent.Store(int64(365 * 24 * time.Hour))
 		ms, _, err := s.store.Members(ctx)
 		if err != nil {
 			return err
@@ -182,6 +186,7 @@ func TestJoinReplaces(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	spent.Store(0)
 	if _, err := join(t, tok, req); err != nil {
 		t.Errorf("the same again: %v", err)
 	}

@@ -152,7 +152,10 @@ func (s *Server) pgMajor() int {
 // for the count of wrong secrets; after it, the same request may be repeated
 // until it is answered. Other errors mean that etcd did not answer.
 func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (JoinResponse, error) {
-	if !s.fails.Allow(remote, s.now()) {
+	// A request is judged by the time at which it came: what the work on it takes, as to take
+	// out the member that it replaces, neither sets clocks apart nor lets its token expire.
+	came := s.now()
+	if !s.fails.Allow(remote, came) {
 		return JoinResponse{}, refuse(CodeTooManyAttempts, "too many failed attempts from %s: wait a minute", remote)
 	}
 	if !s.signs() {
@@ -167,7 +170,7 @@ func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (
 		return JoinResponse{}, fmt.Errorf("load sealing key: %w", err)
 	}
 	for range joinAttempts {
-		resp, done, err := s.tryJoin(ctx, remote, req, ca, key)
+		resp, done, err := s.tryJoin(ctx, remote, req, ca, key, came)
 		if done || err != nil {
 			return resp, err
 		}
@@ -177,7 +180,7 @@ func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (
 
 // tryJoin evaluates the request against one revision of the store. done is
 // false when the store has changed before the result could be written.
-func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest, ca *pki.CA, key SealingKey) (_ JoinResponse, done bool, err error) {
+func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest, ca *pki.CA, key SealingKey, now time.Time) (_ JoinResponse, done bool, err error) {
 	v, err := s.Store.joinView(ctx, req.TokenID)
 	if err != nil {
 		return JoinResponse{}, false, err
@@ -193,7 +196,6 @@ func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest
 	if err != nil {
 		return JoinResponse{}, false, err
 	}
-	now := s.now()
 	action, err := decideJoin(joinFacts{
 		token: v.token, members: v.members, node: s.Node, version: s.Version, pgMajor: s.pgMajor(), now: now,
 	}, req, hash)
