@@ -211,7 +211,9 @@ func (b *Bed) startAndRead(ctx context.Context, host string, v any, args ...stri
 		if err != nil {
 			return err
 		}
-		if err := json.NewDecoder(bytes.NewReader(out)).Decode(v); err == nil {
+		var printed struct{ Error any } // a failure is JSON too, and would pass for an empty result
+		decode := func(v any) bool { return json.NewDecoder(bytes.NewReader(out)).Decode(v) == nil }
+		if decode(&printed) && printed.Error == nil && decode(v) {
 			return nil
 		}
 		select {
