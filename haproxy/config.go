@@ -253,6 +253,7 @@ func Render(c Config) ([]byte, error) {
 	t, loopback := c.timers(), netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	type backend struct {
 		Name, Check string
+		Role        string        // what Patroni must say of PostgreSQL besides, as a pattern
 		Rise        int           // checks in a row that a server must pass to be up
 		DownInter   time.Duration // between two checks of one that is down
 		CutWhenDown bool
@@ -281,7 +282,10 @@ func Render(c Config) ([]byte, error) {
 			//
 			// A primary that has just handed over says for a moment longer that it is
 			// one. Whoever runs pgha knows better, and says so before it counts again.
-			{Name: BackendPrimary, Check: "/primary", Rise: 3, DownInter: t.LostInter},
+			//
+			// Its successor's Patroni says 200 as soon as it has the leader key, while
+			// PostgreSQL there still serves readers and would refuse every write.
+			{Name: BackendPrimary, Check: "/primary", Role: "primary|master|promoted", Rise: 3, DownInter: t.LostInter},
 			{Name: BackendReadOnly, Check: "/replica", Rise: 1, DownInter: t.Inter, CutWhenDown: true},
 		},
 	}

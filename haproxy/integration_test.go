@@ -87,7 +87,20 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 		t.Errorf("health without a primary: /lb %d, /lb/ro %d", a, b)
 	}
 
-	// The other one takes over.
+	// The other one has the leader key, and is not promoted yet.
+	n2.role.Store(roleChosen)
+	asked := n2.askedPrimary.Load()
+	waitFor(t, "more checks than make a primary", func(context.Context) error {
+		if n := n2.askedPrimary.Load() - asked; n < 4 {
+			return fmt.Errorf("there were %d", n)
+		}
+		return nil
+	})
+	if code := p.health(t, "/rw"); code != 503 {
+		t.Errorf("health before the promotion: /rw %d", code)
+	}
+
+	// It takes over.
 	n2.role.Store(rolePrimary)
 	n1.role.Store(roleReplica)
 	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": true, "be_ro/n1": true, "be_ro/n2": false})

@@ -28,6 +28,7 @@ const (
 	roleNone int32 = iota
 	rolePrimary
 	roleReplica
+	roleChosen // it has the leader key, and PostgreSQL is still in recovery
 )
 
 // fakeNode plays a data node: Patroni's REST API over mutual TLS, and a server
@@ -38,6 +39,8 @@ type fakeNode struct {
 	stalled atomic.Bool  // checks get no answer
 	client  atomic.Value // serial number of the last check's certificate, string
 	release chan struct{}
+
+	askedPrimary atomic.Int32 // how often
 }
 
 func newFakeNode(t *testing.T, ca *testCA, name, certName string) *fakeNode {
@@ -104,10 +107,17 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	n.client.Store(r.TLS.PeerCertificates[0].SerialNumber.String())
 	role := n.role.Load()
-	if r.Method == http.MethodOptions && (r.URL.Path == "/primary" && role == rolePrimary || r.URL.Path == "/replica" && role == roleReplica) {
-		return
+	if r.URL.Path == "/primary" {
+		n.askedPrimary.Add(1)
 	}
-	w.WriteHeader(http.StatusServiceUnavailable)
+	switch {
+	case r.URL.Path == "/primary" && role == rolePrimary:
+		_, _ = io.WriteString(w, `{"state": "running", "role": "master"}`)
+	case r.URL.Path == "/primary" && role == roleChosen, r.URL.Path == "/replica" && role == roleReplica:
+		_, _ = io.WriteString(w, `{"state": "running", "role": "replica"}`)
+	default:
+		w.WriteHeader(http.StatusServiceUnavailable)
+	}
 }
 
 // proxy is a real HAProxy under its own user.
