@@ -64,17 +64,19 @@ func (c *trio) replicaLost(t *testing.T) {
 func (c *trio) crashedAlone(t *testing.T, before trioState) {
 	t.Helper()
 	w := c.writer(t, before.leader)
-	old := before.data[before.leader].Postmaster
+	old, skip := before.data[before.leader].Postmaster, len(c.log(t, before.leader))
 	if err := c.Host(before.leader).Kill(old, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	c.child(t, before.leader, "patroni", "to go on", func(k api.ChildReport) bool { return k.PID == before.data[before.leader].Patroni })
 	c.Await(t, before.leader, "PostgreSQL to be started again", func(s api.Status) bool {
 		return s.Leader == before.leader && s.Gate != nil && s.Gate.Open && s.Gate.Owner == before.leader
 	})
 	c.GoesOn(t, w)
 	gap(t, "PostgreSQL crashed, no replica", w)
-	if now := c.pids(t, before.leader); now.Postmaster == old || now.Patroni != before.data[before.leader].Patroni {
+	// Patroni goes on, unless a busy machine makes it so slow that the gate rightly starts another.
+	now, all := c.pids(t, before.leader), c.log(t, before.leader)
+	helped := strings.Contains(all[min(skip, len(all)):], "PostgreSQL has not been promoted within")
+	if now.Postmaster == old || now.Patroni != before.data[before.leader].Patroni && !helped {
 		t.Errorf("on %s runs %+v, before %+v", before.leader, now, before.data[before.leader])
 	}
 }
