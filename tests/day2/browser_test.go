@@ -19,6 +19,7 @@ import (
 	"github.com/chromedp/cdproto/emulation"
 	"github.com/chromedp/chromedp"
 
+	"pgha/lab/testbed"
 	"pgha/tests/undertest"
 )
 
@@ -199,8 +200,15 @@ func (b *browser) looks(name string) {
 	b.do(scheme("dark"))
 	b.keep(name + "-dark")
 	b.do(scheme("light"), chromedp.EmulateViewport(360, 740, chromedp.EmulateScale(2), chromedp.EmulateMobile))
-	if wide := run(b, chromedp.Evaluate[int](`document.documentElement.scrollWidth`)); wide > 360 {
-		b.t.Errorf("the page %s is %d pixels wide on a phone of 360", name, wide)
+	// The curves keep their width until the browser's next frame.
+	err := testbed.Until(within(b.t, undertest.Wait), "the page "+name+" to fit a phone of 360 pixels", func() error {
+		if wide := run(b, chromedp.Evaluate[int](`document.documentElement.scrollWidth`)); wide > 360 {
+			return fmt.Errorf("it is %d wide", wide)
+		}
+		return nil
+	})
+	if err != nil {
+		b.t.Error(err)
 	}
 	b.keep(name + "-phone")
 	b.do(chromedp.EmulateReset(), chromedp.EmulateViewport(1240, 1000))
