@@ -115,9 +115,7 @@ func TestPackets(t *testing.T) {
 				if !timedOut(err) {
 					t.Errorf("%+v: error is %v, want a timeout", a, err)
 				}
-				if dropped(t, f, a.dropped) == before {
-					t.Errorf("%+v: counter %s did not rise", a, a.dropped)
-				}
+				counted(t, f, a.dropped, before, a)
 			}
 		})
 	}
@@ -144,9 +142,7 @@ func TestPackets(t *testing.T) {
 		if err := talk(conn, 100*time.Millisecond); !timedOut(err) {
 			t.Errorf("error is %v, want a timeout", err)
 		}
-		if dropped(t, f, "drop_postgres") == 0 {
-			t.Error("counter drop_postgres did not rise")
-		}
+		counted(t, f, "drop_postgres", 0, "the removed member")
 		apply(t, f, policy)
 		// Dropped, not reset: the session goes on where it stood.
 		if err := talk(conn, 30*time.Second); err != nil {
@@ -162,10 +158,10 @@ func timedOut(err error) bool {
 
 // talk sends a byte and waits for its echo.
 func talk(conn net.Conn, timeout time.Duration) error {
-	if err := conn.SetDeadline(time.Now().Add(timeout)); err != nil {
+	if _, err := conn.Write([]byte("x")); err != nil {
 		return err
 	}
-	if _, err := conn.Write([]byte("x")); err != nil {
+	if err := conn.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
 	_, err := conn.Read(make([]byte, 1))

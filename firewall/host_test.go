@@ -66,9 +66,7 @@ func TestHostMode(t *testing.T) {
 		if _, err := dial(t, client, a.from, a.to, a.port, 100*time.Millisecond); !timedOut(err) {
 			t.Errorf("%+v: error is %v, want a timeout", a, err)
 		}
-		if dropped(t, f, a.dropped) == before {
-			t.Errorf("%+v: counter %s did not rise", a, a.dropped)
-		}
+		counted(t, f, a.dropped, before, a)
 	}
 	for _, to := range []string{"127.0.0.1", "::1", server4, server6} {
 		if _, err := dial(t, server, "", to, other, 30*time.Second); err != nil {
@@ -92,9 +90,7 @@ func TestHostMode(t *testing.T) {
 		if udpReaches(t, server, client, 9201, 200*time.Millisecond) {
 			t.Error("a port that no rule names is reached")
 		}
-		if dropped(t, f, counterHost) == before {
-			t.Error("the datagram was not counted")
-		}
+		counted(t, f, counterHost, before, "the datagram")
 	})
 	t.Run("ICMP", func(t *testing.T) {
 		for _, to := range []string{server4, server6} {
@@ -113,9 +109,7 @@ func TestHostMode(t *testing.T) {
 		if _, err := dial(t, client, "127.0.0.99", server4, 5432, 100*time.Millisecond); err == nil {
 			t.Error("a neighbour with an address of the loopback is let in")
 		}
-		if dropped(t, f, counterHost) == before {
-			t.Error("the packet was not counted")
-		}
+		counted(t, f, counterHost, before, "the packet")
 	})
 }
 

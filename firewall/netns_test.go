@@ -2,14 +2,18 @@ package firewall
 
 import (
 	"context"
+	"errors"
+	"fmt"
 	"io"
 	"log/slog"
 	"net"
 	"net/netip"
+	"os"
 	"os/exec"
 	"runtime"
 	"strconv"
 	"strings"
+	"syscall"
 	"testing"
 	"time"
 
@@ -162,14 +166,23 @@ func dial(t *testing.T, ns netns.NsHandle, from, to string, port uint16, timeout
 	t.Helper()
 	var conn net.Conn
 	var dialErr error
+	ctx, cancel := context.WithCancel(context.Background())
+	defer cancel()
 	inNS(t, ns, func() error {
-		d := net.Dialer{Timeout: timeout}
+		// The time begins with the socket: a Dialer's own may be over before a packet was sent.
+		d := net.Dialer{Control: func(string, string, syscall.RawConn) error {
+			time.AfterFunc(timeout, cancel)
+			return nil
+		}}
 		if from != "" {
 			d.LocalAddr = &net.TCPAddr{IP: net.ParseIP(from)}
 		}
-		conn, dialErr = d.Dial("tcp", net.JoinHostPort(to, strconv.Itoa(int(port))))
+		conn, dialErr = d.DialContext(ctx, "tcp", net.JoinHostPort(to, strconv.Itoa(int(port))))
 		return nil
 	})
+	if errors.Is(dialErr, context.Canceled) {
+		dialErr = os.ErrDeadlineExceeded
+	}
 	if conn != nil {
 		t.Cleanup(func() { _ = conn.Close() })
 	}
@@ -218,6 +231,12 @@ func dropped(t *testing.T, f *Firewall, counter string) uint64 {
 		t.Fatalf("no counter %s in %v", counter, counters)
 	}
 	return c.Packets
+}
+
+// counted waits until a counter is above before: a busy kernel delivers packets late.
+func counted(t *testing.T, f *Firewall, counter string, before uint64, what any) {
+	t.Helper()
+	eventually(t, fmt.Sprintf("%s counts %+v", counter, what), func() bool { return dropped(t, f, counter) > before })
 }
 
 // eventually polls until ok, or fails the test after a generous time.

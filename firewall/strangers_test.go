@@ -132,9 +132,7 @@ func TestDenyInPortsMode(t *testing.T) {
 			}
 		}
 	}
-	if dropped(t, f, counterDenied) == 0 {
-		t.Error("what is denied was not counted")
-	}
+	counted(t, f, counterDenied, 0, "what is denied")
 	// Answers come back to ports that are denied.
 	conn, err := dial(t, server, "", stranger4, 50000, 30*time.Second)
 	if err == nil {
