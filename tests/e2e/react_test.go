@@ -28,7 +28,7 @@ func gap(t *testing.T, what string, w *testbed.Writer) {
 func (c *trio) said(t *testing.T, host, text string, skip int) {
 	t.Helper()
 	err := testbed.Until(within(t, trioWait), fmt.Sprintf("%s to say %q", host, text), func() error {
-		if all := c.log(t, host); strings.Contains(all[min(skip, len(all)):], text) {
+		if c.hasSaid(t, host, text, skip) {
 			return nil
 		}
 		return fmt.Errorf("it has not")
@@ -36,6 +36,13 @@ func (c *trio) said(t *testing.T, host, text string, skip int) {
 	if err != nil {
 		t.Fatal(err)
 	}
+}
+
+// hasSaid says whether a host's log has the text after its first skip bytes.
+func (c *trio) hasSaid(t *testing.T, host, text string, skip int) bool {
+	t.Helper()
+	all := c.log(t, host)
+	return strings.Contains(all[min(skip, len(all)):], text)
 }
 
 func (c *trio) log(t *testing.T, host string) string {

@@ -74,8 +74,8 @@ func (c *trio) crashedAlone(t *testing.T, before trioState) {
 	c.GoesOn(t, w)
 	gap(t, "PostgreSQL crashed, no replica", w)
 	// Patroni goes on, unless a busy machine makes it so slow that the gate rightly starts another.
-	now, all := c.pids(t, before.leader), c.log(t, before.leader)
-	helped := strings.Contains(all[min(skip, len(all)):], "PostgreSQL has not been promoted within")
+	now := c.pids(t, before.leader)
+	helped := c.hasSaid(t, before.leader, "PostgreSQL has not been promoted within", skip)
 	if now.Postmaster == old || now.Patroni != before.data[before.leader].Patroni && !helped {
 		t.Errorf("on %s runs %+v, before %+v", before.leader, now, before.data[before.leader])
 	}
