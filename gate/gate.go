@@ -61,9 +61,8 @@ type Config struct {
 	// that comes late could find the replica's gate of a new daemon open.
 	Permit    func() error
 	Permitted bool
-	// Changed is called, from the gate's own goroutine, when the owner, the
-	// record's state or what the kernel is asked for has changed. It must not
-	// block.
+	// Changed is called, one call at a time, when the owner, the record's state or
+	// what the kernel is asked for has changed. It must not block.
 	Changed func(Status)
 	// Failover is called once a change of owner to this node is complete.
 	Failover func(Failover)
@@ -590,11 +589,13 @@ func (g *Gate) Admit(ctx context.Context) error {
 
 // Extend makes one promise of d, for a planned restart of the daemon, and
 // returns when it is committed and the kernel knows. A node that is not the
-// owner has nothing to promise.
+// owner has nothing to promise, and keeps the gate open for its readers as long.
 func (g *Gate) Extend(ctx context.Context, d time.Duration) error {
 	g.mu.Lock()
 	if !g.m.owner() || !g.m.wasPrimary || g.m.distrust != "" {
+		g.m.KeepReaders(d)
 		g.mu.Unlock()
+		g.settle(ctx)
 		return nil
 	}
 	g.m.Extend(d)

@@ -73,6 +73,8 @@ type Machine struct {
 	kernelShut  bool   // the kernel is known to be shut
 	admitted    Moment // when a promotion was allowed that may still be to come
 
+	readers Moment // until when a replica's proof counts at least; see KeepReaders
+
 	contact contact
 
 	// least is the shortest promise of the beats that were sent since a transaction of this
@@ -183,7 +185,7 @@ func (m *Machine) want(now Moment) Want {
 	}
 	if m.local.Process == Recovery {
 		// Whoever is proved to be a replica now is one until pre_promote has asked.
-		if until := m.local.At.Add(m.timers.Promise); until.Mono > now.Mono {
+		if until := later(m.local.At.Add(m.timers.Promise), m.readers); until.Mono > now.Mono {
 			return Want{Pass: AsReplica, Until: until, Why: "PostgreSQL is in recovery"}
 		}
 	}
@@ -490,6 +492,14 @@ func (m *Machine) slept(at Moment) bool {
 // Extend asks for one promise of d, for a planned restart. Extended says when it
 // is given.
 func (m *Machine) Extend(d time.Duration) { m.extend, m.contact.ends = d, true }
+
+// KeepReaders is Extend for a replica: the last proof that PostgreSQL is in recovery counts
+// for d. Nobody has to be told, as no promotion is admitted before the gate is shut.
+func (m *Machine) KeepReaders(d time.Duration) {
+	if m.local.Process == Recovery {
+		m.readers = m.local.At.Add(d)
+	}
+}
 
 // GoOn ends what [Machine.Extend] began, where the daemon lives on.
 func (m *Machine) GoOn() { m.extend, m.contact.ends = 0, false }

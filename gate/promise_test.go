@@ -1,7 +1,9 @@
 package gate
 
 import (
+	"context"
 	"errors"
+	"log/slog"
 	"testing"
 	"time"
 )
@@ -106,6 +108,54 @@ func TestPromiseGivenUp(t *testing.T) {
 	r.m.GoOn()
 	if got, want := r.send(t).Put.Promise(), TimersOf("fast").Promise; got != want {
 		t.Errorf("the next beat promises %s, want %s", got, want)
+	}
+}
+
+// toldKernel notes what it was last told.
+type toldKernel struct {
+	pass  Pass
+	until Moment
+}
+
+func (k *toldKernel) Open(_ context.Context, as Pass, _ bool, until Moment) error {
+	k.pass, k.until = as, until
+	return nil
+}
+
+func (k *toldKernel) Shut(context.Context) error {
+	k.pass, k.until = Nobody, Moment{}
+	return nil
+}
+
+func (*toldKernel) Reset(context.Context, bool) error { return nil }
+
+// TestReadersOutlastARestart: before a planned restart a replica's gate is opened for as long
+// as an owner's. That holds for as long as PostgreSQL is a replica, and no longer.
+func TestReadersOutlastARestart(t *testing.T) {
+	const restart = 12 * time.Second
+	for _, does := range []Process{Primary, Starting, Gone} {
+		c, k := &handClock{now: Moment{Mono: time.Hour, Wall: int64(time.Hour)}}, &toldKernel{}
+		g := New(Config{Self: "n2", Timers: TimersOf("fast"), Kernel: k, Clock: c, Log: slog.New(slog.DiscardHandler)})
+		proved := c.now
+		g.Local(Local{At: proved, Process: Recovery})
+		g.m.Done(Op{Kind: Read, At: proved}, Result{View: newReign("fast").view}, nil, proved)
+		g.settle(t.Context())
+
+		c.now = c.now.Add(time.Second)
+		if err := g.Extend(t.Context(), restart); err != nil {
+			t.Fatal(err)
+		}
+		if got := k.until.Sub(proved); k.pass != AsReplica || got != restart {
+			t.Errorf("the kernel passes as %q until %s after the proof, want a replica for %s", k.pass, got, restart)
+		}
+
+		g.Local(Local{At: c.now, Process: does})
+		if err := g.Extend(t.Context(), restart); err != nil {
+			t.Fatal(err)
+		}
+		if k.pass != Nobody {
+			t.Errorf("PostgreSQL is %s, and the kernel passes as %q", does, k.pass)
+		}
 	}
 }
 

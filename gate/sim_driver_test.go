@@ -156,7 +156,9 @@ func (d *driver) rest() {
 	}
 	d.help()
 	d.inLoop = false
-	if f := d.longer; f != nil && !d.m.Extending() && d.sure && d.applied.Pass == AsOwner && d.applied.Until.Mono >= d.m.lease.Mono {
+	known := d.applied.Pass == AsOwner && d.applied.Until.Mono >= d.m.lease.Mono ||
+		d.applied.Pass == AsReplica && d.applied.Until.Mono >= d.m.readers.Mono
+	if f := d.longer; f != nil && !d.m.Extending() && d.sure && known {
 		d.longer = nil
 		f()
 		return
@@ -369,11 +371,15 @@ func (d *driver) restart(promise, back time.Duration) {
 	if d.m == nil || !d.running() {
 		return
 	}
-	if !d.m.owner() || !d.m.wasPrimary {
+	switch {
+	case d.m.owner() && d.m.wasPrimary:
+		d.m.Extend(promise)
+	case d.applied.Pass == AsReplica:
+		d.m.KeepReaders(promise)
+	default:
 		d.crash(back)
 		return
 	}
-	d.m.Extend(promise)
 	inc := d.inc
 	d.longer = func() {
 		d.h.w.logf(d.h, "a longer promise is given")
