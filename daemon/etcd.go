@@ -122,6 +122,10 @@ func (n *Daemon) setEtcd(srv *embedded.Server) {
 
 // superviseEtcd waits until the member is of use, then until it ends.
 func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal <-chan error) error {
+	// A removal stops the member that is in use. One that was just starting was not, yet.
+	if n.standing.Removal() != nil {
+		return errors.New("this node was removed")
+	}
 	ready := make(chan error, 1)
 	readyCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
