@@ -1,12 +1,39 @@
 package node
 
 import (
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"sync/atomic"
 	"testing"
 	"time"
 
 	"pgha/api"
+	"pgha/cluster"
 	"pgha/config"
 )
+
+// A task gets through although the member closes the connection that was kept just as it is sent.
+func TestTaskOverClosedConnection(t *testing.T) {
+	var requests atomic.Int32
+	member := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1) != 2 {
+			api.Reply(w, None{}, nil)
+		} else if conn, _, err := http.NewResponseController(w).Hijack(); err != nil || conn.Close() != nil {
+			t.Errorf("the connection was not closed: %v", err)
+		}
+	}))
+	defer member.Close()
+	n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{})
+	n.Peers.Client = member.Client()
+	at := netip.MustParseAddrPort(member.Listener.Addr().String())
+	m := cluster.Member{Name: "n2", Addr: at.Addr(), Ports: cluster.Ports{API: at.Port()}}
+	for i := range 2 {
+		if _, err := (Task[None, None]{Name: "halt"}).On(t.Context(), n, m, None{}); err != nil {
+			t.Errorf("task %d: %v", i, err)
+		}
+	}
+}
 
 // Since when a member's etcd has no leader is known by its answers.
 func TestLedAt(t *testing.T) {
