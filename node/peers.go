@@ -218,7 +218,8 @@ func (p *Peers) Archived() string {
 const again = 250 * time.Millisecond
 
 // reach is Call for a member that may just be starting its API anew. It is tried again for as
-// long as the member has answered lately, and only where it has heard nothing.
+// long as the member has answered lately, and only where it has heard nothing. Beside that,
+// see [repeatable].
 func (p *Peers) reach(ctx context.Context, m cluster.Member, method, path string, in, out any) error {
 	for began := time.Now(); ; {
 		var met atomic.Bool
