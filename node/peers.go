@@ -36,13 +36,24 @@ type Peers struct {
 }
 
 func (p *Peers) connect() {
-	p.Client = &http.Client{Transport: &http.Transport{
+	p.Client = &http.Client{Transport: repeatable{&http.Transport{
 		// Certificate and CAs are read at each connection, so new ones are used at
 		// once.
 		DialTLSContext:      p.n.Certs.DialTLS(AskTimeout, p.n.IsPeer),
 		MaxIdleConnsPerHost: 2, IdleConnTimeout: 30 * time.Second,
 		DisableCompression: true,
-	}}
+	}}}
+}
+
+// repeatable has a request sent again if a connection that was kept ends without an answer: a
+// member closes one that has brought no request for seconds, and one may be on its way just then.
+type repeatable struct{ *http.Transport }
+
+// RoundTrip implements [http.RoundTripper].
+func (t repeatable) RoundTrip(r *http.Request) (*http.Response, error) {
+	r = r.Clone(r.Context())
+	r.Header["Idempotency-Key"] = nil // tells the transport so, and is not sent
+	return t.Transport.RoundTrip(r)
 }
 
 // IsPeer accepts the node certificates of this cluster only.
@@ -224,23 +235,12 @@ func (p *Peers) reach(ctx context.Context, m cluster.Member, method, path string
 	for began := time.Now(); ; {
 		var met atomic.Bool
 		try := httptrace.WithClientTrace(ctx, &httptrace.ClientTrace{GotConn: func(httptrace.GotConnInfo) { met.Store(true) }})
-		err := api.Call(try, &http.Client{Transport: repeatable{p.Client.Transport}}, method, "https://"+m.APIAddr()+path, in, out)
+		err := p.Call(try, method, m.APIAddr(), path, in, out)
 		_, lately := p.Lately()[m.Name]
 		if err == nil || met.Load() || !lately || time.Since(began) > seenFresh || !Sleep(ctx, again) {
 			return err
 		}
 	}
-}
-
-// repeatable has a request sent again if a connection that was kept ends without an answer: a
-// member closes one that has brought no request for seconds, and one may be on its way just then.
-type repeatable struct{ http.RoundTripper }
-
-// RoundTrip implements [http.RoundTripper].
-func (t repeatable) RoundTrip(r *http.Request) (*http.Response, error) {
-	r = r.Clone(r.Context())
-	r.Header["Idempotency-Key"] = nil // tells the transport so, and is not sent
-	return t.RoundTripper.RoundTrip(r)
 }
 
 // Call speaks to a peer's API; an error answer becomes a *cluster.Error.

@@ -1,6 +1,7 @@
 package node
 
 import (
+	"net"
 	"net/http"
 	"net/http/httptest"
 	"net/netip"
@@ -13,11 +14,11 @@ import (
 	"pgha/config"
 )
 
-// A task gets through although the member closes the connection that was kept just as it is sent.
-func TestTaskOverClosedConnection(t *testing.T) {
+// A request gets through although the member closes the connection that was kept just as it is sent.
+func TestCallOverClosedConnection(t *testing.T) {
 	var requests atomic.Int32
-	member := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		if requests.Add(1) != 2 {
+	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
+		if requests.Add(1)%2 == 1 {
 			api.Reply(w, None{}, nil)
 		} else if conn, _, err := http.NewResponseController(w).Hijack(); err != nil || conn.Close() != nil {
 			t.Errorf("the connection was not closed: %v", err)
@@ -25,13 +26,24 @@ func TestTaskOverClosedConnection(t *testing.T) {
 	}))
 	defer member.Close()
 	n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{})
-	n.Peers.Client = member.Client()
+	n.Peers.connect()
+	transport, ok := n.Peers.Client.Transport.(repeatable)
+	if !ok {
+		t.Fatalf("the peers' transport is a %T", n.Peers.Client.Transport)
+	}
+	transport.DialTLSContext = new(net.Dialer).DialContext // this member has no certificate
 	at := netip.MustParseAddrPort(member.Listener.Addr().String())
 	m := cluster.Member{Name: "n2", Addr: at.Addr(), Ports: cluster.Ports{API: at.Port()}}
-	for i := range 2 {
-		if _, err := (Task[None, None]{Name: "halt"}).On(t.Context(), n, m, None{}); err != nil {
-			t.Errorf("task %d: %v", i, err)
+	for range 2 {
+		if err := n.Peers.Call(t.Context(), http.MethodPost, m.APIAddr(), "/v1/renew", None{}, nil); err != nil {
+			t.Errorf("a call: %v", err)
 		}
+		if _, err := (Task[None, None]{Name: "halt"}).On(t.Context(), n, m, None{}); err != nil {
+			t.Errorf("a task: %v", err)
+		}
+	}
+	if got := requests.Load(); got != 7 {
+		t.Errorf("%d requests came, want the first once and the three others twice", got)
 	}
 }
 

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"net/http"
 	"net/url"
 	"os"
@@ -277,11 +278,13 @@ func (n *Upgrades) sendProgram(ctx context.Context, m cluster.Member, req api.Up
 	}
 	ctx, cancel := context.WithTimeout(ctx, programTransfer)
 	defer cancel()
-	r, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+m.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), f)
+	whole := func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, st.Size())) }
+	r, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+m.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), whole())
 	if err != nil {
 		return fmt.Errorf("make request: %w", err)
 	}
 	r.ContentLength = st.Size()
+	r.GetBody = func() (io.ReadCloser, error) { return whole(), nil } // if a kept connection ends under it
 	return api.Do(n.Peers.Client, r, nil)
 }
 
