@@ -187,9 +187,13 @@ func (r *reactor) ping(ctx context.Context, name string) bool {
 }
 
 func (r *reactor) wakePatroni(ctx context.Context, why string, args ...any) {
+	w := r.g.n.World()
+	if w.Secrets == nil { // a daemon that starts has not read Patroni's password yet
+		return
+	}
 	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
 	defer cancel()
-	err := r.g.n.PatroniAt(r.g.n.World(), r.g.n.Config.Address, r.g.n.Config.Ports.Patroni).Wake(ctx)
+	err := r.g.n.PatroniAt(w, r.g.n.Config.Address, r.g.n.Config.Ports.Patroni).Wake(ctx)
 	r.g.n.Log.Info("Patroni is woken", append(args, "why", why, "err", err)...)
 }
 
