@@ -28,7 +28,7 @@ func TestBackedUp(t *testing.T) {
 		undertest.Must(t, os.Chmod(store, 0))
 		r.Finds(t, "witness", "backup-store", doctor.Warning, "cannot read the store", "pgha backup on file://"+store)
 		undertest.Must(t, os.Chmod(store, 0o700))
-		r.NothingWrong(t, "witness")
+		r.NothingWrong(t, "witness") // two minutes if the primary was looking at the store just then: it looks again after those
 		r.Unharmed(t, w)
 	})
 	r.Step(t, "a restore check has failed", func(t *testing.T, w *testbed.Writer) {
