@@ -16,7 +16,8 @@ import (
 )
 
 // Task is something that a node does or tells because another one asks, or the same. It can
-// be repeated.
+// be repeated. Whoever asks watches the node meanwhile: a host that has lost its power closes
+// no connection, and the operation would keep the cluster's lock.
 type Task[In, Out any] struct {
 	Name string
 	// Method and Path are of the API, for what version 34696d4 knows by others; "": POST, and
@@ -24,10 +25,17 @@ type Task[In, Out any] struct {
 	Method, Path string
 	Limit        time.Duration // how long it may take; 0: as long as who asks has
 	Witness      bool          // a witness does it too
-	// Silence is after what time without an answer to anything the node is taken for lost: a
-	// host that has lost its power closes no connection. 0: never.
-	Silence time.Duration
+	// Pressing: clients, a failover or an operator's next step wait for it, and so a silent
+	// node is given up sooner.
+	Pressing bool
 }
+
+// For how long a node may answer nothing during a task. One that copies a database is slow, and
+// giving it up costs what it has done.
+const (
+	silentFor         = 30 * time.Second
+	silentForPressing = 10 * time.Second
+)
 
 // None is a request or an answer that says nothing.
 type None = struct{}
@@ -71,14 +79,15 @@ func (t Task[In, Out]) On(ctx context.Context, n *Node, m cluster.Member, in In)
 	if t.method() != http.MethodGet {
 		req = in
 	}
-	if t.Silence > 0 {
-		watched, cancel := context.WithCancelCause(ctx)
-		defer cancel(nil)
-		go func() { cancel(n.awaitSilence(watched, m, t.Silence)) }()
-		ctx = watched
+	silence := silentFor
+	if t.Pressing {
+		silence = silentForPressing
 	}
-	err = n.Peers.reach(ctx, m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
-	if cause := context.Cause(ctx); err != nil && errors.Is(cause, ErrSilent) {
+	watched, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	go func() { cancel(n.awaitSilence(watched, m, silence)) }()
+	err = n.Peers.reach(watched, m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
+	if cause := context.Cause(watched); err != nil && errors.Is(cause, ErrSilent) {
 		err = cause
 	}
 	return out, err
@@ -89,7 +98,7 @@ var ErrSilent = errors.New("does not answer any more")
 
 // awaitSilence returns when a node has not answered for that long, or with the context.
 func (n *Node) awaitSilence(ctx context.Context, m cluster.Member, limit time.Duration) error {
-	for heard := time.Now(); Sleep(ctx, time.Second); {
+	for heard := time.Now(); Sleep(ctx, limit/10); {
 		if _, err := n.ReportOf(ctx, m); err == nil {
 			heard = time.Now()
 		} else if time.Since(heard) > limit {

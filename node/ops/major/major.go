@@ -79,19 +79,19 @@ func (m *Majors) Operations() []ops.Spec {
 // What a node does on its host.
 var (
 	// LookTask tells what the node has, and what the other version needs there.
-	LookTask = node.Task[Wish, Facts]{Name: "look-at-major", Limit: time.Minute, Silence: silentFor}
+	LookTask = node.Task[Wish, Facts]{Name: "look-at-major", Limit: time.Minute, Pressing: true}
 	// InstallTask installs the other version beside the one that runs.
-	InstallTask = node.Task[Wish, node.None]{Name: "install-major", Limit: 30 * time.Minute, Silence: silentFor}
+	InstallTask = node.Task[Wish, node.None]{Name: "install-major", Limit: 30 * time.Minute, Pressing: true}
 	// RehearseTask tries all of it on the primary's host, while clients work.
-	RehearseTask = node.Task[Wish, Rehearsed]{Name: "rehearse-major", Limit: 30 * time.Minute, Silence: silentFor}
+	RehearseTask = node.Task[Wish, Rehearsed]{Name: "rehearse-major", Limit: 30 * time.Minute, Pressing: true}
 	// ReadyTask returns when the node has done what the phase asks for.
-	ReadyTask = node.Task[node.None, node.None]{Name: "ready-for-major", Limit: time.Minute, Silence: silentFor}
+	ReadyTask = node.Task[node.None, node.None]{Name: "ready-for-major", Limit: time.Minute, Pressing: true}
 	// HaltTask stops PostgreSQL, and says at which checkpoint.
-	HaltTask = node.Task[node.None, Halted]{Name: "halt-for-major", Limit: ops.HaltTimeout + time.Minute, Silence: silentFor}
+	HaltTask = node.Task[node.None, Halted]{Name: "halt-for-major", Limit: ops.HaltTimeout + time.Minute, Pressing: true}
 	// LinkTask has the new version take the data over.
-	LinkTask = node.Task[node.None, Linked]{Name: "link-major", Limit: time.Hour, Silence: silentFor}
+	LinkTask = node.Task[node.None, Linked]{Name: "link-major", Limit: time.Hour, Pressing: true}
 	// ForgetTask removes the old version with its data.
-	ForgetTask = node.Task[Wish, node.None]{Name: "forget-major", Limit: 30 * time.Minute, Silence: silentFor}
+	ForgetTask = node.Task[Wish, node.None]{Name: "forget-major", Limit: 30 * time.Minute, Pressing: true}
 )
 
 // Wish names two versions.

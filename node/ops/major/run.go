@@ -21,8 +21,6 @@ import (
 const (
 	// pausePoll is the pause between two looks while nobody can write.
 	pausePoll = 200 * time.Millisecond
-	// silentFor is for how long a node that works may not answer.
-	silentFor = 10 * time.Second
 	// besides is what the pause takes beside the databases' definitions: the stops and starts
 	// of PostgreSQL, and that of pgha.
 	besides = 10 * time.Second

@@ -14,18 +14,14 @@ import (
 	"pgha/pgbackrest"
 )
 
-const (
-	// listTakes is for how long a node may look at the store: one with many terabytes of WAL
-	// takes minutes to list it.
-	listTakes = time.Hour
-	// silentFor is for how long a node that looks may not answer.
-	silentFor = 10 * time.Second
-)
+// listTakes is for how long a node may look at the store: one with many terabytes of WAL
+// takes minutes to list it.
+const listTakes = time.Hour
 
 // What a node does on its host.
 var (
 	// LookTask says whether a node can show the past, and what it shows.
-	LookTask = node.Task[LookRequest, Look]{Name: "look-at-past", Limit: listTakes, Silence: silentFor}
+	LookTask = node.Task[LookRequest, Look]{Name: "look-at-past", Limit: listTakes, Pressing: true}
 	// ShowTask shows the past beside the living database, and ends when it is there.
 	ShowTask = node.Task[Target, api.Beside]{Name: "show-past"}
 	// ProgressTask tells how far what a node restores is. It asks no store.

@@ -25,16 +25,16 @@ import (
 // What a node does on its host when the whole cluster is put back.
 var (
 	// ReadyTask says whether a node's data can be put back, and what that takes.
-	ReadyTask = node.Task[ReadyRequest, Ready]{Name: "look-at-restore", Limit: listTakes, Silence: silentFor}
+	ReadyTask = node.Task[ReadyRequest, Ready]{Name: "look-at-restore", Limit: listTakes, Pressing: true}
 	// HaltTask stops PostgreSQL, and keeps it stopped for as long as the cluster's way asks.
 	HaltTask = node.Task[node.None, Halted]{Name: "halt-for-restore", Limit: ops.HaltTimeout + time.Minute}
 	// RebuildTask makes the other state beside the data, and ends when it is whole.
-	RebuildTask = node.Task[node.None, Rebuilt]{Name: "rebuild", Silence: busyFor}
+	RebuildTask = node.Task[node.None, Rebuilt]{Name: "rebuild"}
 	// SwapTask puts it in the place of the data.
 	SwapTask = node.Task[node.None, Rebuilt]{Name: "swap-rebuilt", Limit: 2 * time.Minute}
 	// StoredTask says whether the primary's timeline is in the store: its history, and the
 	// first WAL. Without them a later restore would follow another history.
-	StoredTask = node.Task[node.None, Stored]{Name: "timeline-stored", Limit: listTakes, Silence: silentFor}
+	StoredTask = node.Task[node.None, Stored]{Name: "timeline-stored", Limit: listTakes, Pressing: true}
 )
 
 // idFormat is how journeys are told apart, by when they began.
@@ -46,9 +46,6 @@ const failoverTakes = 10 * time.Second
 // followTakes is for how long a replica is waited for: one that copies the whole database
 // must not keep other operations out.
 const followTakes = 3 * time.Minute
-
-// busyFor is for how long a node that restores may not answer.
-const busyFor = 30 * time.Second
 
 // goBackTimeout bounds the way back of whoever was cut off.
 const goBackTimeout = 2 * time.Minute

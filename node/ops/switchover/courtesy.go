@@ -39,8 +39,9 @@ var (
 	// CheckpointTask has a node's PostgreSQL write a checkpoint.
 	CheckpointTask = node.Task[node.None, node.None]{Name: "checkpoint", Path: "/v1/checkpoint", Limit: CheckpointTimeout}
 	// HoldTask has a primary's node hold new connections, and end the sessions that are
-	// there, as soon as Patroni is about to stop PostgreSQL.
-	HoldTask = node.Task[HoldRequest, node.None]{Name: "hold", Silence: silentFor}
+	// there, as soon as Patroni is about to stop PostgreSQL. In an upgrade nobody can take
+	// over until it has ended.
+	HoldTask = node.Task[HoldRequest, node.None]{Name: "hold", Pressing: true}
 	// LetGoTask ends what HoldTask has prepared, and says what came of it.
 	LetGoTask = node.Task[node.None, HoldResult]{Name: "let-go"}
 )
@@ -52,9 +53,6 @@ const (
 	// HeldFor bounds for how long the kernel holds new connections once sessions
 	// have ended: PostgreSQL stops in much less.
 	HeldFor = 10 * time.Second
-	// silentFor is when a primary that is asked for a hold counts as lost. In an upgrade
-	// nobody can take over from it until then.
-	silentFor = 15 * time.Second
 )
 
 // spare is how long a courtesy may take that would take up to most: half of the time that
