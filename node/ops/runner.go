@@ -82,11 +82,13 @@ func (r *Runner) begin(id string, cancel context.CancelCauseFunc) (end func()) {
 // Do runs an operation to its end. Its steps go to out, and that end as well.
 func (r *Runner) Do(ctx context.Context, spec Spec, req api.OperationRequest, out func(api.OperationLine)) api.OperationLine {
 	o := NewRun(spec.Name, req.Actor+"@"+r.n.Config.Name, r.n.Log, out)
+	defer func() { // after a panic too: a restart may be waiting for it
+		if o.then != nil {
+			o.then()
+		}
+	}()
 	end := r.do(ctx, spec, req, o)
 	out(end)
-	if o.then != nil {
-		o.then()
-	}
 	return end
 }
 

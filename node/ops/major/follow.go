@@ -157,10 +157,7 @@ func (m *Majors) stopLater() {
 // change has this node go by another major version: the daemon writes its configuration and
 // starts anew. PostgreSQL does not run.
 func (m *Majors) change(c course, major int) error {
-	m.mu.Lock()
-	busy := m.busy
-	m.mu.Unlock()
-	if busy {
+	if m.unanswered.Load() > 0 {
 		return nil // an operation that runs here ends first
 	}
 	cfg, err := config.Load(m.n.Paths.Config())

@@ -52,6 +52,10 @@ type Majors struct {
 	host   Host
 	course *ops.Course[course]
 
+	// unanswered counts the operations here whose operator has not heard how they have ended:
+	// until then the daemon must not start again.
+	unanswered atomic.Int32
+
 	tidying atomic.Bool
 	halting sync.Mutex // held while PostgreSQL is stopped for it
 	linking sync.Mutex // held while files of another version are written
@@ -61,7 +65,6 @@ type Majors struct {
 	release  func() // lets Patroni start; nil: it may
 	down     bool   // how it is held
 	stored   string // the system whose WAL the store takes, as far as this daemon has seen to it
-	busy     bool   // an operation runs here that the daemon must not end
 }
 
 // New makes the part of a node.

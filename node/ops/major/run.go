@@ -157,8 +157,11 @@ func (o outlook) words(req api.MajorRequest) api.Plan {
 // run is the operation. All that must not wait for an operator goes on by itself when it is
 // cut off: see [Majors.Follow] and [Majors.Carry].
 func (m *Majors) run(ctx context.Context, n *node.Node, run *ops.Run, req api.MajorRequest) (out api.MajorResult, err error) {
-	m.setBusy(true)
-	defer m.setBusy(false)
+	m.unanswered.Add(1)
+	run.Then(func() {
+		m.unanswered.Add(-1)
+		n.Wake()
+	})
 	c, _, err := m.course.Fresh(ctx)
 	if err != nil {
 		return out, err
@@ -189,13 +192,6 @@ func (m *Majors) run(ctx context.Context, n *node.Node, run *ops.Run, req api.Ma
 	}
 	out.From, out.To = o.from, req.To
 	return out, m.upgrade(ctx, n, run, o, req, &out)
-}
-
-func (m *Majors) setBusy(busy bool) {
-	m.mu.Lock()
-	m.busy = busy
-	m.mu.Unlock()
-	m.n.Wake()
 }
 
 func (m *Majors) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o outlook, req api.MajorRequest, out *api.MajorResult) error {
