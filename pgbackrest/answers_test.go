@@ -32,6 +32,7 @@ func TestFailure(t *testing.T) {
 		{28, "ERROR: [028]: backup and archive info files exist but do not match the database\n       HINT: is this the correct stanza?", "another database"},
 		{51, "ERROR: [051]: PostgreSQL version 15, system-id 7721756205037192416 do not match stanza version 15, system-id 7721755945215563672", "another database"},
 		{45, "ERROR: [045]: WAL file '000000010000000000000001' already exists in the repo1 archive with a different checksum", "another history"},
+		{39, "ERROR: [039]: expected value '2.45' for greeting key 'version' but got '2.55.1'", "different versions of pgBackRest"},
 		{50, "ERROR: [050]: unable to acquire lock on file '/s/lock/main-backup.lock': Resource temporarily unavailable", "a backup runs"},
 		{75, "ERROR: [075]: unable to find backup set with stop time less than '2020-01-01 00:00:00+00'", "before that time"},
 		{75, "ERROR: [075]: backup set 20201221-135658F is not valid", "no such backup"},

@@ -54,6 +54,7 @@ var meanings = []meaning{
 	{0, says(`ContainerNotFound`), "the container does not exist: create it with Azure's tools, or choose another"},
 	{0, says(`NoSuchBucket`), "the bucket does not exist: create it, or choose another"},
 	{0, says(`AuthorizationFailure|AuthenticationFailed|InvalidAccessKeyId|SignatureDoesNotMatch|AccessDenied|ExpiredToken|\b40[13] \((Forbidden|Unauthorized)`), refusesKey},
+	{0, says(`for greeting key 'version'`), "the data nodes have different versions of pgBackRest, which do not understand each other: bring both hosts to the same release of Debian, and upgrade the package pgbackrest on both"},
 	{0, says(`No space left on device|Disk quota exceeded`), "there is no room left in the store: make room, or keep backups for a shorter time"},
 	{0, says(`Permission denied`), "PostgreSQL's user may not write there: give the directory to the user postgres"},
 	{0, says(`Read-only file system`), "the directory is read-only: see that it is mounted to be written to, and lies below /mnt, /srv, /media or /var/backups, or is named in sandbox.writable in /etc/pgha/pgha.yml"},

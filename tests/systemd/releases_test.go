@@ -35,7 +35,7 @@ func TestTwoReleases(t *testing.T) {
 	}
 	enter(ctx, t, j.n2, 0, typed(joins[0])...)
 	enter(ctx, t, j.w, 0, typed(joins[1])...)
-	waitHealthy(t, j.all()...)
+	j.survivable(t)
 	if out := must(ctx, t, j.n2, "apt-get", "--simulate", "autoremove"); strings.Contains(out, "postgresql-15") {
 		t.Errorf("apt autoremove would take what runs:\n%s", out)
 	}
@@ -47,10 +47,25 @@ func TestTwoReleases(t *testing.T) {
 	w := j.writer(t, j.n1, j.n2)
 	for _, to := range []*machine.Machine{j.n2, j.n1} {
 		enter(ctx, t, j.n1, 0, "pgha", "switchover", to.Name())
-		waitStatus(t, j.w, to.Name()+" to be the primary", func(s api.Status) bool { return s.Health == api.Healthy && s.Leader == to.Name() })
+		waitStatus(t, j.w, to.Name()+" to be the primary", func(s api.Status) bool { return s.Leader == to.Name() })
+		j.survivable(t)
 		j.ack(t, w)
 	}
 	j.check(t, w)
+	waitStatus(t, j.n1, "the status to say why backups go to one disk", func(s api.Status) bool {
+		return strings.Contains(strings.Join(s.ToDo, "\n"), "different versions of pgBackRest")
+	})
+}
+
+// survivable waits for as much as data nodes with different releases come to. They are not
+// healthy: two versions of pgBackRest do not understand each other.
+func (j *journey) survivable(t *testing.T) {
+	t.Helper()
+	for _, m := range j.all() {
+		waitStatus(t, m, "the loss of any one node to be survivable", func(s api.Status) bool {
+			return strings.Contains(s.Verdict, "any one node is survivable")
+		})
+	}
 }
 
 // newMajor has PostgreSQL follow hosts that are on the new release: there, back, and there
@@ -111,15 +126,6 @@ func TestTwoReleasesInTurn(t *testing.T) {
 	waitHealthy(t, j.all()...)
 	j.clients(t)
 	w := j.writer(t, j.n1, j.n2)
-	// Not healthy: two versions of pgBackRest do not understand each other.
-	survivable := func() {
-		t.Helper()
-		for _, m := range j.all() {
-			waitStatus(t, m, "the loss of any one node to be survivable", func(s api.Status) bool {
-				return strings.Contains(s.Verdict, "any one node is survivable")
-			})
-		}
-	}
 	for _, m := range []*machine.Machine{j.n2, j.n1} {
 		mirrorNext(ctx, t, m)
 		enter(ctx, t, m, 0, "sh", "-c", "grep -rl bookworm /etc/apt/sources.list* | xargs sed -i 's/bookworm/trixie/g'")
@@ -129,7 +135,7 @@ func TestTwoReleasesInTurn(t *testing.T) {
 		if err := m.Reboot(ctx); err != nil {
 			t.Fatal(err)
 		}
-		survivable()
+		j.survivable(t)
 		j.ack(t, w)
 		if out := must(ctx, t, m, "sh", "-c", ". /etc/os-release; echo $VERSION_CODENAME; pgha psql --node $(hostname) -XAtc 'SHOW server_version'"); !strings.HasPrefix(out, "trixie\n15.") {
 			t.Errorf("%s has %s", m.Name(), out)
@@ -139,7 +145,7 @@ func TestTwoReleasesInTurn(t *testing.T) {
 		}
 		if m == j.n2 {
 			enter(ctx, t, m, 0, "pgha", "switchover", "--yes")
-			survivable()
+			j.survivable(t)
 		}
 	}
 	waitHealthy(t, j.all()...)
