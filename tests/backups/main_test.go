@@ -1,3 +1,5 @@
+//go:build full
+
 // Package backups tests backups and restores on whole clusters, under the load of a client
 // that writes all the time. The tests share a cluster, one after the other.
 package backups

@@ -1,3 +1,5 @@
+//go:build full
+
 // Package day2 tests what operators do with a cluster that runs, under the load of a
 // client that writes all the time. The tests share a cluster, one after
 // the other.

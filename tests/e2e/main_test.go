@@ -1,3 +1,5 @@
+//go:build full
+
 // Package e2e tests pgha as its users run it: the real program on hosts in
 // network namespaces, with real PostgreSQL, Patroni, HAProxy, etcd and nftables,
 // and real clients. Tests assert order and safety, never speed.

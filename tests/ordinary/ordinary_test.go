@@ -1,3 +1,5 @@
+//go:build full
+
 // Package ordinary tries what ordinary databases and their clients bring: settings,
 // rights, locales, extensions, slots and drivers. All parts share one cluster.
 package ordinary

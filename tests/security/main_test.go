@@ -1,3 +1,5 @@
+//go:build full
+
 // Package security tests that a cluster keeps out whom it should, and lets in
 // whom it must: firewall, certificates, confinement and hardened hosts.
 package security

@@ -12,61 +12,72 @@ import (
 
 	"pgha/lab"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 )
 
-// Bed makes an empty lab that ends with the test. When the test fails, the
-// ends of all hosts' logs are shown.
-func Bed(t *testing.T, bin string, opts ...func(*lab.Options)) *testbed.Bed {
+// Empty creates a lab without hosts, which will run the program bin. The lab is destroyed when
+// the test ends; if the test has failed, the end of each host's log is printed first.
+func Empty(t *testing.T, bin string, options ...func(*lab.Options)) *Cluster {
 	t.Helper()
-	bed, dir := newBed(t, bin, opts...)
+	r := &Cluster{bin: bin, options: options}
+	r.open(t)
 	t.Cleanup(func() {
-		if t.Failed() {
-			showLogs(t, dir)
-		}
-		if err := errors.Join(bed.Close(), os.RemoveAll(dir)); err != nil {
-			t.Errorf("clean up: %v", err)
-		}
+		r.showLogsIfFailed(t)
+		Must(t, r.destroy())
 	})
-	return bed
+	return r
 }
 
-// newBed makes an empty lab and the directory that goes with it.
-func newBed(t *testing.T, bin string, opts ...func(*lab.Options)) (bed *testbed.Bed, dir string) {
+// Bed is Empty for a test that needs only the hosts.
+func Bed(t *testing.T, bin string, options ...func(*lab.Options)) *testbed.Bed {
+	t.Helper()
+	return Empty(t, bin, options...).Bed
+}
+
+// open gives the cluster a new, empty lab.
+func (r *Cluster) open(t *testing.T) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgha-bed-")
-	if err != nil {
-		t.Fatal(err)
-	}
-	// PostgreSQL's user has to pass through it.
-	if err := os.Chmod(dir, 0o711); err != nil {
-		t.Fatal(err)
-	}
-	if bed, err = testbed.New(t.Context(), dir, bin, append(opts, lab.OneProcessor)...); err != nil {
-		t.Fatal(err)
-	}
-	return bed, dir
+	Must(t, err)
+	Must(t, os.Chmod(dir, 0o711)) // the postgres user must be able to traverse it
+	bed, err := testbed.New(t.Context(), dir, r.bin, append(r.options, lab.OneProcessor)...)
+	Must(t, err)
+	r.Bed, r.dir, r.Writes = bed, dir, nil
 }
 
-// showLogs prints the ends of every host's logs. Hosts keep their logs on disk,
-// so those of a dead host are there too.
-func showLogs(t *testing.T, dir string) {
+// destroy stops all hosts and deletes their disks.
+func (r *Cluster) destroy() error {
+	if err := errors.Join(r.Close(), os.RemoveAll(r.dir)); err != nil {
+		return fmt.Errorf("destroy the lab: %w", err)
+	}
+	return nil
+}
+
+func (r *Cluster) showLogsIfFailed(t *testing.T) {
 	t.Helper()
-	paths, err := filepath.Glob(filepath.Join(dir, "hosts", "*", "log", "pgha.log"))
-	if err != nil {
-		t.Errorf("find logs: %v", err)
+	if t.Failed() {
+		ShowLogs(t, r.dir)
 	}
-	errs, err := filepath.Glob(filepath.Join(dir, "*.err"))
-	if err != nil {
-		t.Errorf("find logs: %v", err)
-	}
-	for _, path := range append(errs, paths...) {
-		data, err := os.ReadFile(path)
-		if err != nil {
-			t.Errorf("read log: %v", err)
-			continue
+}
+
+// ShowLogs prints the end of each host's logs in a testbed's directory, also for hosts that are
+// powered off, and reports a panic of pgha as a safety violation.
+func ShowLogs(t *testing.T, dir string) {
+	t.Helper()
+	for _, pattern := range []string{"*.err", "hosts/*/log/pgha.log", "hosts/*/log/patroni.log"} {
+		paths, err := filepath.Glob(filepath.Join(dir, pattern))
+		Must(t, err)
+		for _, path := range paths {
+			data, err := os.ReadFile(path)
+			if err != nil {
+				t.Errorf("read log: %v", err)
+				continue
+			}
+			name := strings.TrimPrefix(path, dir)
+			safety.CheckNoPanic(t, name, string(data))
+			lines := strings.Split(strings.TrimSpace(string(data)), "\n")
+			t.Logf("the end of %s:\n%s", name, strings.Join(lines[max(0, len(lines)-50):], "\n"))
 		}
-		lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-		t.Logf("the end of %s:\n%s", strings.TrimPrefix(path, dir), strings.Join(lines[max(0, len(lines)-60):], "\n"))
 	}
 }
 

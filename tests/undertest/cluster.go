@@ -13,7 +13,9 @@ import (
 	"github.com/jackc/pgx/v5/pgproto3"
 
 	"pgha/api"
+	"pgha/lab"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 )
 
 // Wait bounds a wait for something that takes seconds on a machine that has
@@ -24,17 +26,14 @@ const Wait = 4 * time.Minute
 // application that writes.
 type Cluster struct {
 	*testbed.Bed
-	bin    string
-	nextID int64
+	bin     string
+	dir     string // holds the hosts' disks and logs
+	options []func(*lab.Options)
+	setups  []func(*testing.T)
+	nextID  int64
 
 	// Writes are those of the steps that have ended.
 	Writes []testbed.Write
-}
-
-// Empty makes a lab without a cluster, whose hosts are to run the program bin.
-func Empty(t *testing.T, bin string) *Cluster {
-	t.Helper()
-	return &Cluster{Bed: Bed(t, bin), bin: bin}
 }
 
 // Three makes a healthy cluster of the program bin, with an application's
@@ -42,7 +41,7 @@ func Empty(t *testing.T, bin string) *Cluster {
 func Three(t *testing.T, bin string, initArgs ...string) *Cluster {
 	t.Helper()
 	r := Empty(t, bin)
-	r.create(t, initArgs...)
+	r.Setup(t, func(t *testing.T) { r.create(t, initArgs...) })
 	return r
 }
 
@@ -60,34 +59,6 @@ func (r *Cluster) create(t *testing.T, initArgs ...string) {
 func (r *Cluster) NextID() int64 {
 	r.nextID += 1 << 32
 	return r.nextID
-}
-
-// Step runs a step of a test while an application writes through both data
-// nodes. Afterwards every commit that was ever acknowledged must be there, and
-// the longest time without one is printed. It ends the test if the step fails:
-// what follows would only say that the cluster is not as it should be.
-func (r *Cluster) Step(t *testing.T, name string, f func(t *testing.T, w *testbed.Writer)) {
-	t.Helper()
-	ok := t.Run(name, func(t *testing.T) {
-		r.Healthy(t)
-		w, err := r.StartWriter(t.Context(), r.NextID(), "n1", "n2")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { w.Stop() })
-		r.GoesOn(t, w)
-		f(t, w)
-		r.Healthy(t)
-		r.GoesOn(t, w)
-		writes := w.Stop()
-		gap, _, _ := testbed.Outage(writes)
-		t.Logf("%s: %d commits, %d errors, the longest time without a commit %s", name, len(testbed.Acked(writes)), len(testbed.Failed(writes)), gap.Round(time.Millisecond))
-		r.Writes = append(r.Writes, writes...)
-		r.NothingLost(t)
-	})
-	if !ok {
-		t.FailNow()
-	}
 }
 
 // Healthy waits until every node that is up says that any one may be lost.
@@ -159,7 +130,7 @@ func (r *Cluster) NothingLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(lost) > 0 {
-		t.Errorf("%d of %d acknowledged commits are lost, the first is %d", len(lost), len(testbed.Acked(r.Writes)), lost[0])
+		safety.LostCommits.Errorf(t, "%d of %d acknowledged commits are lost, the first is %d", len(lost), len(testbed.Acked(r.Writes)), lost[0])
 	}
 }
 

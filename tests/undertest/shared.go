@@ -1,49 +1,38 @@
 package undertest
 
 import (
-	"errors"
-	"fmt"
-	"os"
 	"testing"
 )
 
-// shared is the cluster of a package's tests, which run one after the other.
-var shared struct {
-	*Cluster
-	dir string
-}
+// shared is the cluster of a package's tests, which run sequentially.
+var shared *Cluster
 
-// Shared returns a healthy cluster as Three makes it, which other tests have used and
-// will use: a test leaves it as it has found it. After one that fails, the next gets
-// another.
+// Shared returns a healthy cluster like that of Three, which the tests of a package reuse.
+// Each test undoes its changes. After a failed test the next one gets a new cluster.
 func Shared(t *testing.T, bin string) *Cluster {
 	t.Helper()
 	t.Cleanup(func() {
-		if !t.Failed() {
+		if shared == nil || !t.Failed() {
 			return
 		}
-		showLogs(t, shared.dir)
-		if err := endShared(); err != nil {
-			t.Error(err)
-		}
+		shared.showLogsIfFailed(t)
+		Must(t, destroyShared())
 	})
-	if shared.Cluster == nil {
-		bed, dir := newBed(t, bin)
-		shared.Cluster, shared.dir = &Cluster{Bed: bed, bin: bin}, dir
-		shared.create(t)
+	if shared == nil {
+		c := &Cluster{bin: bin}
+		c.setups = append(c.setups, func(t *testing.T) { c.create(t) })
+		c.open(t)
+		shared = c
+		c.create(t)
 	}
 	shared.Healthy(t)
-	return shared.Cluster
+	return shared
 }
 
-func endShared() error {
-	if shared.Cluster == nil {
+func destroyShared() error {
+	if shared == nil {
 		return nil
 	}
-	err := errors.Join(shared.Close(), os.RemoveAll(shared.dir))
-	shared.Cluster = nil
-	if err != nil {
-		return fmt.Errorf("end the shared cluster: %w", err)
-	}
-	return nil
+	defer func() { shared = nil }()
+	return shared.destroy()
 }

@@ -48,7 +48,7 @@ func run(m *testing.M, bin *string) (code int, err error) {
 // runAll runs the tests, and ends the cluster that they have shared.
 func runAll(m *testing.M) (code int, err error) {
 	code = m.Run()
-	if err := endShared(); err != nil {
+	if err := destroyShared(); err != nil {
 		return 0, err
 	}
 	return code, nil
