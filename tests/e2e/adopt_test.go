@@ -17,6 +17,7 @@ import (
 
 	"pgha/api"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 )
 
 // The places of the old server, and what is in it.
@@ -91,7 +92,7 @@ func TestAdoptAndInterruptedJoin(t *testing.T) {
 	}
 	askOld(t, bed, "n2", "SELECT pg_drop_replication_slot('debezium')") // nobody reads on, and each new copy of the data would lack WAL for it
 	if n := oldRows(t, bed, "n2", oldPassword); n != 1010 {
-		t.Errorf("the old application finds %d rows, want 1010", n)
+		safety.LostCommits.Errorf(t, "the old application finds %d rows, want 1010", n)
 	}
 	if err := bed.PowerOn(ctx, "n1"); err != nil {
 		t.Fatal(err)
@@ -192,7 +193,8 @@ func losePrimary(t *testing.T, bed *testbed.Bed, primary, replica string) {
 		t.Fatal(err)
 	}
 	if len(lost) > 0 {
-		t.Errorf("%d of %d acknowledged commits are lost, the first is %d", len(lost), len(testbed.Acked(writes)), lost[0])
+		safety.LostCommits.Errorf(t, "%d of %d acknowledged commits are lost, the first is %d",
+			len(lost), len(testbed.Acked(writes)), lost[0])
 	}
 }
 

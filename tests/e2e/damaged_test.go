@@ -15,7 +15,7 @@ import (
 	"pgha/api"
 	"pgha/config"
 	"pgha/gate"
-	"pgha/lab/testbed"
+	"pgha/tests/safety"
 )
 
 // TestDamagedEtcd: the disk of n2 loses a write of etcd with its power, the last one of
@@ -113,7 +113,7 @@ func (e edge) damagedPrimary() {
 		both := []string{n1.Gate.OpenAs, n2.Gate.OpenAs}
 		switch {
 		case both[0] == both[1] && both[0] == string(gate.AsOwner):
-			return testbed.Stop(errors.New("both are open for writing"))
+			safety.TwoPrimaries.Fatalf(e.t, "n1 and n2 are both open for writing")
 		case both[1] != string(gate.AsOwner) || !n1.Etcd.Differs:
 			return fmt.Errorf("n1 is open as %q, n2 as %q", both[0], both[1])
 		}
@@ -141,7 +141,7 @@ func (e edge) keepsOff(host, why string) {
 			return err
 		}
 		if r.Postgres.Role == "primary" || r.Gate.Self || r.Gate.OpenAs == string(gate.AsOwner) {
-			return testbed.Stop(fmt.Errorf("PostgreSQL is a %s, and the gate says %+v", r.Postgres.Role, r.Gate))
+			safety.TwoPrimaries.Fatalf(e.t, "%s took over with damaged etcd data: role %s, gate %+v", host, r.Postgres.Role, r.Gate)
 		}
 		if r.Postgres.Role != "replica" || !r.Gate.Quorum || r.Gate.Silent < 10*time.Second || !strings.Contains(r.Gate.Waits, why) {
 			return fmt.Errorf("PostgreSQL is a %s, and the gate says %+v", r.Postgres.Role, r.Gate)

@@ -18,22 +18,20 @@ import (
 // TestHalfMadeBootstrap cuts off the first node's init while PostgreSQL's data
 // is being made. Each host is a cluster of its own.
 func TestHalfMadeBootstrap(t *testing.T) {
-	e := edge{t, newBed(t)}
-	e.hosts("early", "late", "killed", "orphan")
-	e.steps(
-		edgeStep{"PowerCutDuringInitdb", func(e edge) {
-			e.beginInit("early")
+	for _, s := range []struct {
+		name, host string
+		run        func(edge)
+	}{
+		{"power cut during initdb", "early", func(e edge) {
 			e.waitRunning("early", "initdb", "")
 			e.halfMade("early")
 			repairedAfterPowerCut(e, "early")
 		}},
-		edgeStep{"PowerCutAfterInitdb", func(e edge) {
-			e.beginInit("late")
+		{"power cut after initdb", "late", func(e edge) {
 			e.waitRunning("late", "postgres", "--config-file")
 			repairedAfterPowerCut(e, "late")
 		}},
-		edgeStep{"DaemonKilledDuringInitdb", func(e edge) {
-			e.beginInit("killed")
+		{"daemon killed during initdb", "killed", func(e edge) {
 			e.waitRunning("killed", "initdb", "")
 			e.must(e.bed.Kill("killed"))
 			if len(e.running("killed", "patroni")) != 1 {
@@ -42,8 +40,7 @@ func TestHalfMadeBootstrap(t *testing.T) {
 			e.must(e.bed.Run(e.long(), "killed"))
 			writable(e, "killed")
 		}},
-		edgeStep{"DaemonKilledAndPatroniAlone", func(e edge) {
-			e.beginInit("orphan")
+		{"Patroni left without etcd", "orphan", func(e edge) {
 			e.waitRunning("orphan", "initdb", "")
 			e.must(e.bed.Kill("orphan"))
 			// It is given the time to find that etcd, which holds the marker of its
@@ -61,7 +58,14 @@ func TestHalfMadeBootstrap(t *testing.T) {
 			e.must(e.bed.Run(e.long(), "orphan"))
 			writable(e, "orphan")
 		}},
-	)
+	} {
+		t.Run(s.name, func(t *testing.T) {
+			e := edge{t, newBed(t)}
+			e.hosts(s.host)
+			e.beginInit(s.host)
+			s.run(e)
+		})
+	}
 }
 
 type errRuns []lab.Proc

@@ -238,7 +238,10 @@ func (e edge) nft(host string, args ...string) string {
 }
 
 func checkFirewall(e edge) {
-	// A token is valid since the step before, and the nodes take a moment to open a port for it.
+	// A valid token keeps the rules constant. The nodes take a moment to open a port for it.
+	if !strings.Contains(e.done("n1", "token", "list", "--json"), `"valid"`) {
+		e.token("n1")
+	}
 	for _, host := range []string{"n1", "n2"} {
 		e.until("the firewall of "+host+" to let new nodes in", func() error {
 			if rules := e.nft(host, "list", "table", "inet", "pgha"); !strings.Contains(rules, "set joining") {

@@ -20,6 +20,7 @@ import (
 	"pgha/api"
 	"pgha/lab"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 )
 
 // edgeWait bounds one wait, on a machine that is busy with other clusters.
@@ -32,21 +33,6 @@ const edgeLook = 10 * time.Millisecond
 type edge struct {
 	t   *testing.T
 	bed *testbed.Bed
-}
-
-type edgeStep struct {
-	name string
-	run  func(edge)
-}
-
-// steps runs the parts of a scenario, each of which stands on the one before.
-func (e edge) steps(parts ...edgeStep) {
-	e.t.Helper()
-	for _, p := range parts {
-		if !e.t.Run(p.name, func(t *testing.T) { p.run(edge{t, e.bed}) }) {
-			e.t.Fatalf("the rest stands on %q", p.name)
-		}
-	}
 }
 
 func (e edge) must(err error) {
@@ -222,7 +208,7 @@ func (e edge) noneLost(host string, w *testbed.Writer) []testbed.Write {
 	lost, err := e.bed.Lost(e.long(), host, writes)
 	e.must(err)
 	if len(lost) > 0 {
-		e.t.Errorf("%d acknowledged commits are lost: %v", len(lost), lost)
+		safety.LostCommits.Errorf(e.t, "%d acknowledged commits are lost: %v", len(lost), lost)
 	}
 	return writes
 }

@@ -12,41 +12,96 @@ import (
 	"pgha/api"
 	"pgha/lab"
 	"pgha/lab/testbed"
+	"pgha/tests/undertest"
 )
 
 // TestTwoNodes is the life of a cluster that begins with two data nodes and
 // gets its witness later, and what an operator does to it then. Its hosts have
 // addresses of IPv6 alone.
 func TestTwoNodes(t *testing.T) {
-	e := edge{t, newBed(t, lab.IPv6)}
-	e.hosts("n1", "n2", "witness", "spare")
-	var r testbed.InitResult
-	e.steps(
-		edgeStep{"BringUp", func(e edge) {
-			r = e.init("n1")
-			joinLacking(e, "n2", r.Data.Token)
-			e.must(e.bed.CreateApp(e.long(), "n1"))
-		}},
-		edgeStep{"FirstIsNotCovered", func(e edge) {
+	c := undertest.Empty(t, bin, lab.IPv6)
+	g := &growingCluster{}
+	c.Setup(t, func(t *testing.T) {
+		e := edge{t, c.Bed}
+		e.hosts("n1", "n2", "witness", "spare")
+		*g = growingCluster{tokens: e.init("n1")}
+		e.must(e.bed.CreateApp(e.long(), "n1"))
+	})
+	// The cluster only grows, so the scenarios are ordered by the number of nodes that they need.
+	c.Scenario(t, "join with a missing library", func(t *testing.T) {
+		joinLacking(edge{t, c.Bed}, "n2", g.tokens.Data.Token)
+		g.hasReplica = true
+	})
+	n1Leads, n2Leads := g.threeNodesLedBy("n1"), g.threeNodesLedBy("n2")
+	for _, s := range []struct {
+		name         string
+		prepare, run func(edge)
+	}{
+		{"status without a witness", g.ensureReplica, func(e edge) {
 			firstNotCovered(e, "n1")
 			firstNotCovered(e, "n2")
 		}},
-		edgeStep{"LossOfTheSecond", lossOfTheSecond},
-		edgeStep{"WitnessLater", func(e edge) { witnessLater(e, r.Witness.Token) }},
-		edgeStep{"EtcdAlarms", endsAlarms},
-		edgeStep{"ThereAndBack", thereAndBack},
-		edgeStep{"SecondAddress", secondAddress},
-		edgeStep{"Psql", checkPsql},
-		edgeStep{"Tokens", checkTokens},
-		edgeStep{"JSON", checkJSON},
-		edgeStep{"Firewall", checkFirewall},
-		edgeStep{"StopAndRun", checkStopAndRun},
-		edgeStep{"ResetRefused", checkResetRefused},
-		edgeStep{"ResetWitness", checkResetWitness},
-		edgeStep{"ResetPrimary", checkResetPrimary},
-		edgeStep{"ResetOneOfTwoVoters", checkResetVoter},
-		edgeStep{"RemovedBehindItsBack", checkRemoved},
-	)
+		{"replica lost", g.ensureReplica, lossOfTheSecond},
+		{"witness joins", g.ensureReplica, func(e edge) {
+			witnessLater(e, g.tokens.Witness.Token)
+			g.hasWitness = true
+		}},
+		{"etcd alarms", n1Leads, endsAlarms},
+		{"switchover and back", n1Leads, thereAndBack},
+		{"second address", n1Leads, secondAddress},
+		{"psql", n1Leads, checkPsql},
+		{"tokens", n1Leads, checkTokens},
+		{"JSON", n1Leads, checkJSON},
+		{"firewall", n1Leads, checkFirewall},
+		{"stop and run", n1Leads, checkStopAndRun},
+		{"reset refused", n2Leads, checkResetRefused},
+		{"reset witness", n2Leads, checkResetWitness},
+		{"reset primary", n2Leads, checkResetPrimary},
+		{"reset one of two voters", n1Leads, checkResetVoter},
+		{"witness removed from etcd", n1Leads, checkRemoved},
+	} {
+		c.Scenario(t, s.name, func(t *testing.T) {
+			e := edge{t, c.Bed}
+			s.prepare(e)
+			s.run(e)
+		})
+	}
+}
+
+// growingCluster records which nodes have joined n1 in TestTwoNodes.
+type growingCluster struct {
+	tokens                 testbed.InitResult
+	hasReplica, hasWitness bool
+}
+
+// ensureReplica joins n2 if it is missing, and waits until it is a synchronous replica.
+func (g *growingCluster) ensureReplica(e edge) {
+	e.t.Helper()
+	if !g.hasReplica {
+		e.join("n2", g.tokens.Data.Token)
+		g.hasReplica = true
+	}
+	e.status("n1", "n2 to be in sync", func(s api.Status) bool { return edgeMember(s, "n2").Sync && s.Promise.Holds })
+}
+
+// threeNodesLedBy returns a function that joins the missing nodes and switches over if necessary.
+func (g *growingCluster) threeNodesLedBy(primary string) func(edge) {
+	return func(e edge) {
+		e.t.Helper()
+		if !g.hasWitness {
+			g.ensureReplica(e)
+			e.join("witness", g.tokens.Witness.Token, "--witness")
+			g.hasWitness = true
+		}
+		if e.healthy("n1").Leader != primary {
+			e.done("n1", "switchover", primary)
+		}
+		for _, host := range trioHosts {
+			e.status(host, "a healthy cluster led by "+primary, func(s api.Status) bool {
+				return s.Health == api.Healthy && s.Leader == primary
+			})
+		}
+	}
 }
 
 // firstNotCovered is what status must say of two data nodes, whichever is asked.

@@ -79,7 +79,7 @@ func TestInputFresh(t *testing.T) {
 		{name: "port out of range", args: start("--port", "postgres=65536"), want: []string{"--port postgres=65536", "1 to 65535"}},
 		{name: "port of nothing", args: start("--port", "mysql=3306"), want: []string{`no port "mysql"`, "etcd_peer"}},
 		{name: "two ports the same", args: start("--port", "postgres=5432"), want: []string{"5432 is the port of both postgres and read_write"}},
-		{name: "load balancer's name", args: start("--san", "not a name"), want: []string{"--san", "neither a host name nor an IP address"}},
+		{name: "load balancer name", args: start("--san", "not a name"), want: []string{"--san", "neither a host name nor an IP address"}},
 		{name: "memory that is none", args: start("--memory", "much"), want: []string{"--memory", "512MB or 4GB"}},
 		{name: "too little memory", args: start("--memory", "64MB"), want: []string{"64MB is out of range", "128MB"}},
 		{name: "nothing to adopt", args: start("--adopt", "/nowhere"), want: []string{"/nowhere is not a PostgreSQL data directory"}},

@@ -22,6 +22,7 @@ import (
 	"pgha/cluster"
 	"pgha/lab"
 	"pgha/lab/testbed"
+	"pgha/tests/undertest"
 )
 
 // inputClusters are a cluster of n1 and a witness, another cluster of o1, and a
@@ -31,26 +32,25 @@ type inputClusters struct {
 	mine testbed.InitResult
 	his  testbed.InitResult // o1's
 	etcd *clientv3.Client   // of n1
+
+	expiring     api.TokenAnswer // created during setup, so that its lifetime passes while other scenarios run
+	otherStopped bool            // the daemon of o1 does not run
 }
 
 // TestInputJoin gives bad input to nodes, and to a host that wants to be one.
 func TestInputJoin(t *testing.T) {
-	c := newInputClusters(t)
-	expiring := c.token(t, "n1", "--ttl", "1m", "--witness")
+	r := undertest.Empty(t, bin)
+	c := &inputClusters{}
+	r.Setup(t, func(t *testing.T) { c.create(t, r.Bed) })
 
-	t.Run("join", c.badJoins)
-	t.Run("in the middle", c.inTheMiddle)
-	t.Run("on nodes", c.onNodes)
-	t.Run("files", c.badFiles)
-	t.Run("foreign etcd data", c.foreignEtcd)
-	t.Run("unreachable", c.unreachable)
-	t.Run("expired", func(t *testing.T) {
-		until := time.Now().Add(2 * time.Minute)
-		for _, info := range c.tokens(t) {
-			if info.State == "valid" && info.Expires.Before(until) {
-				until = info.Expires
-			}
-		}
+	r.Scenario(t, "bad joins", c.badJoins)
+	r.Scenario(t, "wrong server certificate", c.inTheMiddle)
+	r.Scenario(t, "on nodes", c.onNodes)
+	r.Scenario(t, "files", c.badFiles)
+	r.Scenario(t, "foreign etcd data", c.foreignEtcd)
+	r.Scenario(t, "unreachable", c.unreachable)
+	r.Scenario(t, "expired", func(t *testing.T) {
+		expiring, until := c.expiring.Token, c.expiring.Expires
 		err := testbed.Until(within(t, inputWait), "the token to expire", func() error {
 			if time.Now().After(until) {
 				return nil
@@ -62,7 +62,7 @@ func TestInputJoin(t *testing.T) {
 		}
 		refuses(t, c.bed, "x1", []refusal{{name: "token", args: c.join("--witness", expiring), want: []string{"this token expired at", "pgha token create"}}}, inputRoster(c.etcd))
 	})
-	t.Run("and good input is taken", func(t *testing.T) {
+	r.Scenario(t, "valid join", func(t *testing.T) {
 		// Nothing of all that stands in the way.
 		if _, err := c.bed.Join(within(t, inputWait), "x1", c.token(t, "n1", "--witness"), "--witness"); err != nil {
 			t.Fatal(err)
@@ -70,9 +70,9 @@ func TestInputJoin(t *testing.T) {
 	})
 }
 
-func newInputClusters(t *testing.T) *inputClusters {
+func (c *inputClusters) create(t *testing.T, bed *testbed.Bed) {
 	t.Helper()
-	c := &inputClusters{bed: newBed(t)}
+	*c = inputClusters{bed: bed}
 	ctx := within(t, 2*inputWait)
 	if err := c.bed.AddHosts(ctx, "n1", "w1", "o1", "x1"); err != nil {
 		t.Fatal(err)
@@ -107,7 +107,16 @@ func newInputClusters(t *testing.T) *inputClusters {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return c
+	c.ask(t, &c.expiring, "n1", "token", "create", "--json", "--ttl", "1m", "--witness")
+}
+
+// stopOther stops the daemon of o1 if it runs.
+func (c *inputClusters) stopOther(t *testing.T) {
+	t.Helper()
+	if !c.otherStopped {
+		undertest.Must(t, c.bed.Signal("o1", syscall.SIGTERM))
+		c.otherStopped = true
+	}
 }
 
 // join are the arguments of a join of x1.
@@ -132,19 +141,6 @@ func (c *inputClusters) token(t *testing.T, host string, args ...string) string 
 	var a api.TokenAnswer
 	c.ask(t, &a, host, append([]string{"token", "create", "--json"}, args...)...)
 	return a.Token
-}
-
-// inputToken is a token as pgha token list shows it.
-type inputToken struct {
-	ID      string    `json:"id"`
-	State   string    `json:"state"`
-	Expires time.Time `json:"expires"`
-}
-
-func (c *inputClusters) tokens(t *testing.T) (list []inputToken) {
-	t.Helper()
-	c.ask(t, &list, "n1", "token", "list", "--json")
-	return list
 }
 
 // mistype changes one letter in the middle of a token.
@@ -174,7 +170,8 @@ func (c *inputClusters) badJoins(t *testing.T) {
 		{name: "a letter is missing in a file", args: c.join("--token-file", file), want: []string{"incomplete or mistyped"}},
 		{name: "a letter is wrong", args: c.join(mistype(data)), want: []string{"incomplete or mistyped"}},
 		{name: "cut in two", args: c.join(data[:50], data[50:]), want: []string{"join takes one token, but was given 2 arguments"}},
-		{name: "another version's", args: c.join(strings.Replace(data, "pgha1_", "pgha2_", 1)), want: []string{"of version 2, this pgha reads version 1"}},
+		{name: "token of another version", args: c.join(strings.Replace(data, "pgha1_", "pgha2_", 1)),
+			want: []string{"of version 2, this pgha reads version 1"}},
 		{name: "data token for a witness", args: c.join("--witness", data), want: []string{"for a data node: run pgha join TOKEN, without --witness"}},
 		{name: "witness token for a data node", args: c.join(free), want: []string{"for a witness node: run pgha join --witness TOKEN"}},
 		{name: "two tokens", args: c.join(free, free), want: []string{"join takes one token"}},
@@ -187,7 +184,7 @@ func (c *inputClusters) badJoins(t *testing.T) {
 			want: []string{"member w1 has the address " + c.bed.Addr("w1") + " already"}},
 		{name: "address of nobody", args: c.join("--witness", "--address", "10.123.0.200", free), want: []string{"10.123.0.200 is not on this host"}},
 		{name: "reserved name", args: c.join("--witness", "--name", "admin", free), want: []string{`"admin" is reserved`}},
-		{name: "load balancer's name", args: c.join("--san", "-", data), want: []string{"--san"}},
+		{name: "load balancer name", args: c.join("--san", "-", data), want: []string{"--san"}},
 		{name: "a flag of init", args: c.join("--cluster", "x", data), want: []string{"not defined: -cluster", "pgha join --help"}},
 		{name: "nobody to ask", args: []string{"join", "--no-service", "--name", "x1", data}, want: []string{"no terminal to ask on", "--yes"}},
 		{name: "packages missing, install refused", args: []string{"join", "--no-service", "--name", "x1", data}, before: both(apt, hide("/usr/bin/patroni", "/dev/null")),
@@ -222,8 +219,8 @@ func (c *inputClusters) inTheMiddle(t *testing.T) {
 	}
 	want := []string{apiOf(c.bed, "n1") + " does not prove that it is of the token's cluster", "someone in the middle", "nothing was sent"}
 	refuses(t, c.bed, "x1", []refusal{
-		{name: "with a certificate of his own", args: c.join(c.mine.Data.Token), before: answer(cert, key), want: want},
-		{name: "with another cluster's", args: c.join(c.mine.Data.Token), before: answer(bundle, bundle, "-cert_chain", bundle), want: want},
+		{name: "self-signed", args: c.join(c.mine.Data.Token), before: answer(cert, key), want: want},
+		{name: "from another cluster", args: c.join(c.mine.Data.Token), before: answer(bundle, bundle, "-cert_chain", bundle), want: want},
 	}, inputRoster(c.etcd))
 }
 
@@ -272,9 +269,7 @@ func (c *inputClusters) onNodes(t *testing.T) {
 
 // badFiles lets a node that is stopped start with files that are not its own.
 func (c *inputClusters) badFiles(t *testing.T) {
-	if err := c.bed.Signal("o1", syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	c.stopOther(t)
 	const config, state, pki = "/etc/pgha/pgha.yml", "/var/lib/pgha/state.json", "/var/lib/pgha/pki"
 	run := []string{"run"}
 	addr := "address: " + c.bed.Addr("o1")
@@ -289,15 +284,18 @@ func (c *inputClusters) badFiles(t *testing.T) {
 		{name: "out of range", args: run, before: change(config, "stats: 8404", "stats: 84040"), want: []string{config + ":", `key "ports.stats": 84040 is out of range`}},
 		{name: "port twice", args: run, before: change(config, "stats: 8404", "stats: 8405"), want: []string{config + ":", "8405 is the port of both stats and health"}},
 		{name: "bad address", args: run, before: change(config, addr, "address: o1"), want: []string{config + ":", `key "address"`, "not an IP address"}},
-		{name: "another node's name", args: run, before: change(config, "name: o1", "name: n1"), want: []string{`data node "n1" of cluster "other"`, `data node "o1" of cluster "other"`, "pgha reset"}},
-		{name: "another cluster's name", args: run, before: change(config, "cluster: other", "cluster: main"), want: []string{`of cluster "main"`, `of cluster "other"`}},
+		{name: "wrong node name", args: run, before: change(config, "name: o1", "name: n1"),
+			want: []string{`data node "n1" of cluster "other"`, `data node "o1" of cluster "other"`, "pgha reset"}},
+		{name: "wrong cluster name", args: run, before: change(config, "cluster: other", "cluster: main"),
+			want: []string{`of cluster "main"`, `of cluster "other"`}},
 		{name: "no configuration", args: run, before: away(config), want: []string{config + " does not exist"}},
 		{name: "no state", args: run, before: away(state), want: []string{"not a node of a cluster"}},
 		{name: "init without the state", args: []string{"init", "--no-service", "--yes", "--name", "o1", "--address", c.bed.Addr("o1")}, before: away(state),
 			want: []string{state + " is missing: restore that file"}},
 		{name: "CA missing", args: run, before: away(pki + "/ca.crt"), want: []string{pki + "/ca.crt", "restore it from a backup"}},
 		{name: "all certificates missing", args: run, before: away(pki), want: []string{pki + "/ca.crt", "restore it from a backup"}},
-		{name: "another cluster's certificates", args: run, before: foreign, want: []string{c.mine.ClusterID, c.his.ClusterID, "put this node's own files back"}},
+		{name: "foreign certificates", args: run, before: foreign,
+			want: []string{c.mine.ClusterID, c.his.ClusterID, "put this node's own files back"}},
 	}, nil)
 }
 
@@ -315,6 +313,7 @@ func (c *inputClusters) copyTree(t *testing.T, from string, to *lab.Host, path s
 func (c *inputClusters) foreignEtcd(t *testing.T) {
 	const dir = "/var/lib/pgha/etcd"
 	o1 := c.bed.Host("o1")
+	c.stopOther(t)
 	t.Run("refused", func(t *testing.T) {
 		away(dir)(t, o1)
 		c.copyTree(t, "n1", o1, dir)
@@ -350,6 +349,7 @@ func (c *inputClusters) foreignEtcd(t *testing.T) {
 	if err := c.bed.Run(within(t, inputWait), "o1"); err != nil {
 		t.Fatal(err)
 	}
+	c.otherStopped = false
 	_, err := c.bed.WaitStatus(within(t, inputWait), "o1", "the node to serve again on its own data", func(s api.Status) bool { return s.Leader == "o1" })
 	if err != nil {
 		t.Fatal(err)
@@ -361,9 +361,7 @@ func (c *inputClusters) foreignEtcd(t *testing.T) {
 func (c *inputClusters) unreachable(t *testing.T) {
 	args := c.join(c.his.Data.Token)
 	want := []string{"no member of the cluster can be reached", apiOf(c.bed, "o1")}
-	if err := c.bed.Signal("o1", syscall.SIGTERM); err != nil {
-		t.Fatal(err)
-	}
+	c.stopOther(t)
 	refuses(t, c.bed, "x1", []refusal{{name: "port closed", args: args, want: append(want, "refused")}}, nil)
 	if err := c.bed.PowerOff("o1"); err != nil {
 		t.Fatal(err)

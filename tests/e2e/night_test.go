@@ -51,19 +51,20 @@ type clue struct {
 }
 
 var troubles = []trouble{
-	{"a certificate about to expire", (*night).certificateEnds},
-	{"the witness lost", (*night).witnessDown},
-	{"a slot that nobody reads", (*night).slotForgotten},
-	{"a wrong rule in pg_hba.conf", (*night).everybodyRefused},
-	{"the leader's disk full", (*night).diskFullOfOldData},
+	{"certificate expires", (*night).certificateEnds},
+	{"witness down", (*night).witnessDown},
+	{"unused replication slot", (*night).slotForgotten},
+	{"wrong hba rule", (*night).everybodyRefused},
+	{"disk full of old data", (*night).diskFullOfOldData},
 }
 
 // atNight: whichever of its windows one looks through, pgha names what is wrong and
 // the command that mends it, and that command mends it.
 func (c *trio) atNight(t *testing.T) {
-	n := c.wake(t)
+	var n *night
+	c.Setup(t, func(t *testing.T) { n = c.wake(t) })
 	for _, x := range troubles {
-		t.Run(x.name, func(t *testing.T) {
+		c.scenario(t, x.name, func(t *testing.T) {
 			n.Healthy(t)
 			k := x.cause(n, t)
 			n.sees(t, k)

@@ -24,50 +24,54 @@ import (
 // The gaps that clients saw are printed.
 func TestThree(t *testing.T) {
 	began := time.Now()
-	c := newTrio(t)
+	c := &trio{Cluster: undertest.Empty(t, bin)}
+	c.Setup(t, c.create)
 	t.Logf("three commands and an application's database: %s", time.Since(began).Round(100*time.Millisecond))
 	for _, s := range []struct {
 		name string
 		run  func(*trio, *testing.T)
 	}{
-		{"journey", (*trio).journey},
+		{"clients and status", (*trio).journey},
 		{"metrics", (*trio).metrics},
 		{"ports", (*trio).reach},
-		{"replica's host lost", (*trio).replicaLost},
+		{"replica lost", (*trio).replicaLost},
 		{"witness lost", (*trio).witnessLost},
 		{"HAProxy killed", (*trio).haproxyKilled},
 		{"Patroni stopped", (*trio).patroniStopped},
-		{"settings cut off", (*trio).settingsCutOff},
+		{"settings file truncated", (*trio).settingsCutOff},
 		{"profile changed under load", (*trio).profileChanged},
 		{"pgha killed", (*trio).daemonsKilled},
 		{"certificates renewed", (*trio).certificatesRenewed},
-		{"triangle", (*trio).triangle},
+		{"link between data nodes cut", (*trio).triangle},
 		{"PostgreSQL crashed", (*trio).postgresCrashed},
 		{"PostgreSQL hung", (*trio).postgresHung},
 		{"leader powered off", (*trio).leaderLost},
 		{"all powered off", (*trio).allLost},
 		{"secrets", (*trio).secrets},
 		{"disk filling up", (*trio).diskFills},
-		{"disk full", (*trio).diskFull},
-		{"disk full of a replica's data", (*trio).replicaFull},
-		{"woken at night", (*trio).atNight},
+		{"primary disk full", (*trio).diskFull},
+		{"replica disk full", (*trio).replicaFull},
 	} {
-		ok := t.Run(s.name, func(t *testing.T) {
-			s.run(c, t)
-			c.Healthy(t)
-			c.nothingLost(t)
-		})
-		if !ok {
-			return // what follows would only say that the cluster is not as it should be
-		}
+		c.scenario(t, s.name, func(t *testing.T) { s.run(c, t) })
 	}
+	t.Run("alerts", c.atNight)
 }
 
-// newTrio makes the cluster, with an application's database. PostgreSQL has disks of
-// its own, which can be filled.
-func newTrio(t *testing.T) *trio {
+// scenario runs a Scenario that must leave the cluster healthy, with every acknowledged commit.
+func (c *trio) scenario(t *testing.T, name string, run func(*testing.T)) {
 	t.Helper()
-	c := &trio{Cluster: undertest.Empty(t, bin)}
+	c.Scenario(t, name, func(t *testing.T) {
+		run(t)
+		c.Healthy(t)
+		c.nothingLost(t)
+	})
+}
+
+// create makes the cluster, with an application's database. PostgreSQL has disks of
+// its own, which can be filled.
+func (c *trio) create(t *testing.T) {
+	t.Helper()
+	c.writers, c.recorders = nil, nil // those of a failed scenario wrote to the previous cluster
 	ctx := within(t, 2*trioWait)
 	for _, name := range trioHosts {
 		var o lab.HostOptions
@@ -85,7 +89,16 @@ func newTrio(t *testing.T) *trio {
 	if err := c.CreateApp(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
-	return c
+	c.witnessLeads(t, "n1")
+	// A join reloads HAProxy, and scenarios compare its process ids.
+	edge{t, c.Bed}.until("HAProxy's old workers to exit", func() error {
+		for _, h := range []string{"n1", "n2"} {
+			if workers := c.pids(t, h).Workers; len(workers) != 1 {
+				return fmt.Errorf("%s has the workers %v", h, workers)
+			}
+		}
+		return nil
+	})
 }
 
 // journey: the cluster serves clients on every node, and says of itself what
