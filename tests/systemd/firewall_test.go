@@ -22,36 +22,39 @@ import (
 )
 
 // bootedHost is a node of its own beside what a host has: services of the distribution
-// and other firewalls, from one boot to the next. Its steps build on each other.
+// and other firewalls, from one boot to the next.
 type bootedHost struct {
-	net *machine.Net
-	n1  *machine.Machine
+	net   *machine.Net
+	n1    *machine.Machine
+	units map[string]string // the state of Debian's services before pgha; nil until they are installed
+
+	// Preconditions that are already established on this machine.
+	initialized, adopted, hostMode, hasUFW bool
 }
 
 func TestBootedHost(t *testing.T) {
+	h := &bootedHost{}
+	runScenarios(t, h.boot, []scenario{
+		{"refused init restores Debian services", h.ensureServices, h.refusedInit},
+		{"init stops Debian services", h.ensureServices, h.initStopsServices},
+		{"reinstalled packages restart nothing", h.ensureNode, h.reinstall},
+		{"reset restores Debian services", h.ensureNode, h.resetRestoresServices},
+		{"nftables service while pgha runs", h.ensureAdopted, h.beside},
+		{"nftables service while pgha is down", h.ensureAdopted, h.flushed},
+		{"reboot in host mode", h.ensureHostMode, h.reboot},
+		{"ufw advice and reload", h.ensureUFW, h.besideUFW},
+		{"reboot with ufw", h.ensureUFW, h.rebootWithUFW},
+		{"reset with ufw", h.ensureUFW, h.reset},
+	})
+}
+
+func (h *bootedHost) boot(t *testing.T) []*machine.Machine {
 	n := machine.Network(t)
-	h := &bootedHost{net: n, n1: n.Boot(t, "n1")}
+	*h = bootedHost{net: n, n1: n.Boot(t, "n1")}
 	if err := h.n1.Copy(bin, program); err != nil {
 		t.Fatal(err)
 	}
-	for _, s := range []struct {
-		name string
-		run  func(*testing.T)
-	}{
-		{"services of the distribution", h.services},
-		{"beside nftables.service", h.beside},
-		{"nftables.service while pgha is down", h.flushed},
-		{"reboot", h.reboot},
-		{"beside ufw", h.besideUFW},
-		{"reboot with ufw", h.rebootWithUFW},
-		{"reset", h.reset},
-	} {
-		start := time.Now()
-		if !t.Run(s.name, s.run) {
-			return // the next step stands on this one
-		}
-		t.Logf("%s: %.1f s", s.name, time.Since(start).Seconds())
-	}
+	return []*machine.Machine{h.n1}
 }
 
 const (
@@ -167,9 +170,18 @@ func (h *bootedHost) makeData(ctx context.Context, t *testing.T) {
 		" && su postgres -c 'cd / && /usr/lib/postgresql/"+machine.Postgres()+"/bin/initdb -k -D "+adopted+"'")
 }
 
-// beside makes a node on a host whose nftables.service has Debian's own file.
-func (h *bootedHost) beside(t *testing.T) {
+// ensureAdopted provides a node with adopted data on a host that runs Debian's nftables.service.
+func (h *bootedHost) ensureAdopted(t *testing.T) {
+	t.Helper()
+	if h.adopted {
+		return
+	}
+	h.ensureServices(t)
 	ctx := within(t, 10*time.Minute)
+	if h.initialized {
+		enter(ctx, t, h.n1, 0, "pgha", "reset", "--yes")
+		h.initialized = false
+	}
 	h.makeData(ctx, t)
 	aptInstall(ctx, t, h.n1, "nftables")
 	if conf := must(ctx, t, h.n1, "cat", "/etc/nftables.conf"); !strings.Contains(conf, "flush ruleset") {
@@ -177,6 +189,13 @@ func (h *bootedHost) beside(t *testing.T) {
 	}
 	must(ctx, t, h.n1, "systemctl", "enable", "--now", "nftables")
 	enter(ctx, t, h.n1, 0, "pgha", "init", "--yes", "--adopt", adopted)
+	h.opens(t, portClients)
+	h.adopted = true
+}
+
+// beside checks the sandbox of a node with adopted data, and that its firewall survives nftables.service.
+func (h *bootedHost) beside(t *testing.T) {
+	ctx := within(t, 10*time.Minute)
 	s := waitStatus(t, h.n1, "the primary", func(s api.Status) bool { return s.Leader == "n1" })
 	if d := cmp.Diff(levels(ctx, t, h.n1), s.Members[0].Confinement); d != "" {
 		t.Errorf("children of a node with adopted data (-want +got):\n%s", d)
@@ -245,8 +264,13 @@ func (h *bootedHost) flushed(t *testing.T) {
 	h.opens(t, portClients)
 }
 
-// reboot boots the host with pgha down, in the mode that shuts all of it.
-func (h *bootedHost) reboot(t *testing.T) {
+// ensureHostMode provides a node whose firewall also blocks another service, which listens on portForeign.
+func (h *bootedHost) ensureHostMode(t *testing.T) {
+	t.Helper()
+	if h.hostMode {
+		return
+	}
+	h.ensureAdopted(t)
 	ctx := within(t, 8*time.Minute)
 	h.listen(t, portForeign)
 	h.opens(t, portForeign)
@@ -264,6 +288,12 @@ func (h *bootedHost) reboot(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	h.hostMode = true
+}
+
+// reboot boots the host with pgha down, in the mode that shuts all of it.
+func (h *bootedHost) reboot(t *testing.T) {
+	ctx := within(t, 8*time.Minute)
 	must(ctx, t, h.n1, "systemctl", "disable", "pgha")
 	if err := h.n1.Reboot(ctx); err != nil {
 		t.Fatal(err)
@@ -283,8 +313,13 @@ func (h *bootedHost) reboot(t *testing.T) {
 	h.shut(t, portForeign, portPeers)
 }
 
-// besideUFW switches on Debian's ufw, which drops what it does not allow.
-func (h *bootedHost) besideUFW(t *testing.T) {
+// ensureUFW provides a node behind Debian's ufw, with the rules that pgha advises.
+func (h *bootedHost) ensureUFW(t *testing.T) {
+	t.Helper()
+	if h.hasUFW {
+		return
+	}
+	h.ensureHostMode(t)
 	ctx := within(t, 8*time.Minute)
 	must(ctx, t, h.n1, "systemctl", "disable", "--now", "nftables")
 	aptInstall(ctx, t, h.n1, "ufw")
@@ -298,6 +333,12 @@ func (h *bootedHost) besideUFW(t *testing.T) {
 	o, _ := other(found, "ufw")
 	t.Logf("%s: %v\n%s", o.What, o.Blocks, o.Advice)
 	enter(ctx, t, h.n1, 0, "sh", "-ec", o.Advice)
+	h.hasUFW = true
+}
+
+// besideUFW checks that the advised rules admit clients, also after ufw is reloaded.
+func (h *bootedHost) besideUFW(t *testing.T) {
+	ctx := within(t, 8*time.Minute)
 	h.opens(t, portClients)
 	h.shut(t, portPeers, portForeign)
 	h.others(t, "ufw to be in nobody's way", func(all []api.OtherFirewall) bool {

@@ -22,6 +22,9 @@ import (
 	"pgha/tests/systemd/machine"
 )
 
+// password is what sudo asks for.
+const password = "correct-Horse-7-battery"
+
 // hardenable boots a host that has what pgha harden is tried on.
 func hardenable(ctx context.Context, t *testing.T, n *machine.Net, name string) *machine.Machine {
 	t.Helper()
@@ -33,102 +36,168 @@ func hardenable(ctx context.Context, t *testing.T, n *machine.Net, name string) 
 // TestHarden makes a host fit for an audit that is no node, and takes it back: the
 // operator's key opens it all along, and in the end every file is as it was.
 func TestHarden(t *testing.T) {
-	ctx := within(t, 15*time.Minute)
-	n := machine.Network(t)
+	h := &auditedHost{}
+	runScenarios(t, h.boot, []scenario{
+		{"nothing to revert", nil, h.nothingToRevert},
+		{"unknown profile or rule", nil, h.unknownNames},
+		{"check and plan change nothing", nil, h.checkAndPlan},
+		{"first apply", nil, h.apply},
+		{"second apply", h.ensureApplied, h.applyAgain},
+		{"manual edits", h.ensureApplied, h.changedSince},
+		{"reboot", h.ensureApplied, h.reboot},
+		{"strict", h.ensureApplied, h.strict},
+		{"forced revert", h.ensureEdited, h.revert},
+	})
+}
+
+// auditedHost is the machine of TestHarden.
+type auditedHost struct {
+	net    *machine.Net
+	m      *machine.Machine
+	key    ssh.Signer
+	before map[string]string // the digest before any hardening
+
+	// Preconditions that are already established on this machine.
+	applied, edited bool
+}
+
+func (h *auditedHost) boot(t *testing.T) []*machine.Machine {
+	n, ctx := machine.Network(t), within(t, 10*time.Minute)
 	m := hardenable(ctx, t, n, "audited")
 	if err := m.Copy(bin, program); err != nil {
 		t.Fatal(err)
 	}
-	key := operatorsKey(ctx, t, m)
-	login := func(t *testing.T) {
-		t.Helper()
-		if got := sshRun(ctx, t, n, m, key, "echo "+password+" | sudo -S -p '' id -un"); got != "root" {
-			t.Errorf("ssh with a key, then sudo, printed %q", got)
-		}
-	}
-	login(t)
-	before := hostDigest(ctx, t, m)
+	*h = auditedHost{net: n, m: m, key: operatorsKey(ctx, t, m)}
+	h.login(t)
+	h.before = hostDigest(ctx, t, m)
+	return []*machine.Machine{m}
+}
 
-	t.Run("nothing to revert", func(t *testing.T) {
-		out := enter(ctx, t, m, 1, "pgha", "harden", "revert", "--yes")
-		if strings.Count(strings.TrimSpace(out), "\n") != 0 || !strings.Contains(out, "nothing to revert") {
-			t.Error("not one clear line")
-		}
-	})
-	t.Run("what there is no such of", func(t *testing.T) {
-		for _, args := range [][]string{{"check", "--profile", "paranoid"}, {"apply", "--yes", "--rule", "sshd"}, {"show", "none"}} {
-			out := enter(ctx, t, m, 1, append([]string{"pgha", "harden"}, args...)...)
-			if strings.Count(strings.TrimSpace(out), "\n") != 0 {
-				t.Errorf("%v: not one clear line", args)
-			}
-		}
-	})
-	t.Run("check and plan change nothing", func(t *testing.T) {
-		enter(ctx, t, m, 2, "pgha", "harden", "check")
-		enter(ctx, t, m, 0, "pgha", "harden", "plan")
-		sameDigest(t, before, hostDigest(ctx, t, m))
-	})
-	t.Run("apply", func(t *testing.T) {
-		enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes")
-		enter(ctx, t, m, 0, "pgha", "harden", "check")
-		login(t)
-		if s := must(ctx, t, m, "/usr/sbin/sshd", "-T"); !strings.Contains(s, "maxauthtries 4\n") || !strings.Contains(s, "permitrootlogin no\n") {
-			t.Errorf("sshd runs with other settings:\n%s", s)
-		}
-	})
-	if t.Failed() {
+func (h *auditedHost) login(t *testing.T) {
+	t.Helper()
+	if got := sshRun(within(t, 5*time.Minute), t, h.net, h.m, h.key, "echo "+password+" | sudo -S -p '' id -un"); got != "root" {
+		t.Errorf("ssh with a key, then sudo, printed %q", got)
+	}
+}
+
+// ensureApplied provides a host with the default profile.
+func (h *auditedHost) ensureApplied(t *testing.T) {
+	t.Helper()
+	if !h.applied {
+		enter(within(t, 10*time.Minute), t, h.m, 0, "pgha", "harden", "apply", "--yes")
+		h.applied = true
+	}
+}
+
+// ensureEdited provides a hardened host on which apply --force has overridden manual edits.
+func (h *auditedHost) ensureEdited(t *testing.T) {
+	t.Helper()
+	if h.edited {
 		return
 	}
-	t.Run("apply again", func(t *testing.T) {
-		applied := hostDigest(ctx, t, m)
-		record := must(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json")
-		enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes")
-		sameDigest(t, applied, hostDigest(ctx, t, m))
-		if must(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json") != record {
-			t.Error("the record is another one")
+	h.ensureApplied(t)
+	ctx := within(t, 10*time.Minute)
+	h.editSSHConfig(ctx, t)
+	enter(ctx, t, h.m, 0, "pgha", "harden", "apply", "--yes", "--force")
+}
+
+func (h *auditedHost) editSSHConfig(ctx context.Context, t *testing.T) {
+	t.Helper()
+	must(ctx, t, h.m, "sed", "-i", "s/^MaxAuthTries 4$/MaxAuthTries 3/", "/etc/ssh/sshd_config")
+	must(ctx, t, h.m, "sh", "-c", "echo 'ClientAliveCountMax 30' >/etc/ssh/sshd_config.d/00-pgha.conf")
+	h.edited = true
+}
+
+func (h *auditedHost) nothingToRevert(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	out := enter(ctx, t, m, 1, "pgha", "harden", "revert", "--yes")
+	if strings.Count(strings.TrimSpace(out), "\n") != 0 || !strings.Contains(out, "nothing to revert") {
+		t.Error("not one clear line")
+	}
+}
+
+func (h *auditedHost) unknownNames(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	for _, args := range [][]string{{"check", "--profile", "paranoid"}, {"apply", "--yes", "--rule", "sshd"}, {"show", "none"}} {
+		out := enter(ctx, t, m, 1, append([]string{"pgha", "harden"}, args...)...)
+		if strings.Count(strings.TrimSpace(out), "\n") != 0 {
+			t.Errorf("%v: not one clear line", args)
 		}
-	})
-	t.Run("what somebody changed", func(t *testing.T) { changedSince(ctx, t, m) })
-	t.Run("reboot", func(t *testing.T) {
-		if err := m.Reboot(ctx); err != nil {
-			t.Fatal(err)
-		}
-		out := enter(ctx, t, m, 0, "pgha", "harden", "check", "--json")
-		var report struct{ Drift []harden.Finding }
-		if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Drift) > 0 {
-			t.Errorf("drift after a boot: %v, %v", report.Drift, err)
-		}
-		login(t)
-	})
-	t.Run("strict", func(t *testing.T) {
-		enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes", "--profile", "strict")
-		if err := m.Reboot(ctx); err != nil {
-			t.Fatal(err)
-		}
-		enter(ctx, t, m, 0, "pgha", "harden", "check", "--profile", "strict")
-		login(t)
-	})
-	t.Run("revert", func(t *testing.T) {
-		if out := enter(ctx, t, m, 1, "pgha", "harden", "revert", "--yes"); !strings.Contains(out, "--force") {
-			t.Error("revert takes away what somebody had added, or does not say how")
-		}
-		enter(ctx, t, m, 0, "pgha", "harden", "revert", "--yes", "--force")
-		sameDigest(t, before, hostDigest(ctx, t, m))
-		must(ctx, t, m, "test", "!", "-e", "/var/lib/pgha/harden")
-		login(t)
-		if err := m.Reboot(ctx); err != nil {
-			t.Fatal(err)
-		}
-		login(t)
-		sameDigest(t, before, hostDigest(ctx, t, m))
-	})
+	}
+}
+
+func (h *auditedHost) checkAndPlan(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	enter(ctx, t, m, 2, "pgha", "harden", "check")
+	enter(ctx, t, m, 0, "pgha", "harden", "plan")
+	sameDigest(t, h.before, hostDigest(ctx, t, m))
+}
+
+func (h *auditedHost) apply(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	h.ensureApplied(t)
+	enter(ctx, t, m, 0, "pgha", "harden", "check")
+	h.login(t)
+	if s := must(ctx, t, m, "/usr/sbin/sshd", "-T"); !strings.Contains(s, "maxauthtries 4\n") || !strings.Contains(s, "permitrootlogin no\n") {
+		t.Errorf("sshd runs with other settings:\n%s", s)
+	}
+}
+
+func (h *auditedHost) applyAgain(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	applied := hostDigest(ctx, t, m)
+	record := must(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json")
+	enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes")
+	sameDigest(t, applied, hostDigest(ctx, t, m))
+	if must(ctx, t, m, "cat", "/var/lib/pgha/harden/record.json") != record {
+		t.Error("the record is another one")
+	}
+}
+
+func (h *auditedHost) reboot(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	if err := m.Reboot(ctx); err != nil {
+		t.Fatal(err)
+	}
+	out := enter(ctx, t, m, 0, "pgha", "harden", "check", "--json")
+	var report struct{ Drift []harden.Finding }
+	if err := json.Unmarshal([]byte(out), &report); err != nil || len(report.Drift) > 0 {
+		t.Errorf("drift after a boot: %v, %v", report.Drift, err)
+	}
+	h.login(t)
+}
+
+func (h *auditedHost) strict(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	enter(ctx, t, m, 0, "pgha", "harden", "apply", "--yes", "--profile", "strict")
+	if err := m.Reboot(ctx); err != nil {
+		t.Fatal(err)
+	}
+	enter(ctx, t, m, 0, "pgha", "harden", "check", "--profile", "strict")
+	h.login(t)
+}
+
+func (h *auditedHost) revert(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	if out := enter(ctx, t, m, 1, "pgha", "harden", "revert", "--yes"); !strings.Contains(out, "--force") {
+		t.Error("revert takes away what somebody had added, or does not say how")
+	}
+	enter(ctx, t, m, 0, "pgha", "harden", "revert", "--yes", "--force")
+	sameDigest(t, h.before, hostDigest(ctx, t, m))
+	must(ctx, t, m, "test", "!", "-e", "/var/lib/pgha/harden")
+	h.login(t)
+	if err := m.Reboot(ctx); err != nil {
+		t.Fatal(err)
+	}
+	h.login(t)
+	sameDigest(t, h.before, hostDigest(ctx, t, m))
 }
 
 // changedSince has somebody change a file that pgha has changed: neither apply nor
 // revert touches it, and both show the difference.
-func changedSince(ctx context.Context, t *testing.T, m *machine.Machine) {
-	must(ctx, t, m, "sed", "-i", "s/^MaxAuthTries 4$/MaxAuthTries 3/", "/etc/ssh/sshd_config")
-	must(ctx, t, m, "sh", "-c", "echo 'ClientAliveCountMax 30' >/etc/ssh/sshd_config.d/00-pgha.conf")
+func (h *auditedHost) changedSince(t *testing.T) {
+	ctx, m := within(t, 10*time.Minute), h.m
+	h.editSSHConfig(ctx, t)
 	changed := hostDigest(ctx, t, m)
 	for _, verb := range []string{"apply", "revert"} {
 		out := enter(ctx, t, m, 1, "pgha", "harden", verb, "--yes")

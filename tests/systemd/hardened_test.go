@@ -1,4 +1,4 @@
-//go:build full
+//go:build full && extended
 
 package systemd_test
 
@@ -13,45 +13,65 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/lab/testbed"
 	"pgha/tests/systemd/machine"
 )
 
 // administrator is who comes through SSH, with a key, and uses sudo.
 const administrator = "ops"
 
-// password is what sudo asks for.
-const password = "correct-Horse-7-battery"
-
 // TestHardenedHosts hardens the hosts of a running cluster as strictly as there
 // is, and sees to it that nothing is lost by that: neither a client's connection
 // nor the administrator's, nor what the cluster survives.
 func TestHardenedHosts(t *testing.T) {
-	n, ctx := machine.Network(t), within(t, 10*time.Minute)
-	j := &hardened{journey{net: n, n1: hardenable(ctx, t, n, "n1"), n2: hardenable(ctx, t, n, "n2"), w: hardenable(ctx, t, n, "witness")}}
-	for _, s := range []struct {
-		name string
-		run  func(*testing.T)
-	}{
-		{"init and join", j.initAndJoin},
-		{"administrator", j.letIn},
-		{"apply under load", j.apply},
-		{"reboot of the leader", j.rebootLeader},
-		{"switchover", j.switchover},
-		{"power cut of the leader", j.powerCut},
-		{"all is as wanted", j.asWanted},
-		{"revert under load", j.revert},
-	} {
-		start := time.Now()
-		if !t.Run(s.name, s.run) {
-			return // the next step stands on this one
-		}
-		t.Logf("%s: %.1f s", s.name, time.Since(start).Seconds())
-	}
+	j := &hardened{}
+	runScenarios(t, j.boot, []scenario{
+		{"init and join", nil, j.initAndJoin},
+		{"administrator", j.ensureCluster, j.letIn},
+		{"apply under load", j.ensureAdministrator, j.apply},
+		{"reboot of the leader", j.ensureStrict, j.rebootLeader},
+		{"switchover", j.ensureStrict, j.switchover},
+		{"power cut of the leader", j.ensureStrict, j.powerCut},
+		{"strict check passes", j.ensureStrict, j.asWanted},
+		{"revert under load", j.ensureStrict, j.revert},
+	})
 }
 
 // hardened is a journey of hosts with SSH.
-type hardened struct{ journey }
+type hardened struct {
+	journey
+	hasAdministrator, strict bool
+}
+
+func (j *hardened) boot(t *testing.T) []*machine.Machine {
+	n, ctx := machine.Network(t), within(t, 10*time.Minute)
+	*j = hardened{journey: journey{
+		net: n, n1: hardenable(ctx, t, n, "n1"), n2: hardenable(ctx, t, n, "n2"), w: hardenable(ctx, t, n, "witness"),
+	}}
+	return j.all()
+}
+
+// ensureAdministrator provides a cluster whose hosts accept the administrator's key.
+func (j *hardened) ensureAdministrator(t *testing.T) {
+	t.Helper()
+	j.ensureSettled(t)
+	if !j.hasAdministrator {
+		j.letIn(t)
+	}
+}
+
+// ensureStrict provides a cluster whose hosts have the strict profile.
+func (j *hardened) ensureStrict(t *testing.T) {
+	t.Helper()
+	if j.strict {
+		return
+	}
+	j.ensureAdministrator(t)
+	for _, m := range j.all() {
+		enter(within(t, 5*time.Minute), t, m, 0, "pgha", "harden", "apply", "--yes", "--profile", "strict")
+	}
+	waitHealthy(t, j.all()...)
+	j.strict = true
+}
 
 // letIn gives all hosts an administrator with a key, and makes the
 // application's database.
@@ -74,9 +94,8 @@ func (j *hardened) letIn(t *testing.T) {
 		}
 	}
 	j.sshWorks(ctx, t)
-	for _, args := range testbed.AppSetup() {
-		must(ctx, t, j.n1, append([]string{"pgha"}, args...)...)
-	}
+	j.ensureApp(t)
+	j.hasAdministrator = true
 }
 
 // sshWorks comes in through SSH on all hosts, from another one, and becomes root.
@@ -110,6 +129,7 @@ func (j *hardened) apply(t *testing.T) {
 		t.Logf("harden apply took %.1f s on %s", time.Since(start).Seconds(), m.Name())
 		j.ack(t, w)
 	}
+	j.strict = true
 	j.sshWorks(ctx, t)
 	if s := waitHealthy(t, j.all()...); s.Leader != p.Name() {
 		t.Errorf("the leader is %q, was %q", s.Leader, p.Name())

@@ -23,6 +23,7 @@ import (
 	"pgha/config"
 	"pgha/doctor"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/systemd/machine"
 	"pgha/tests/undertest"
 )
@@ -31,54 +32,108 @@ import (
 const program = "/usr/local/bin/pgha"
 
 // journey is the README's quick start, and what comes after it in the life of
-// three hosts. Its steps build on each other.
+// three hosts.
 type journey struct {
 	net       *machine.Net
 	n1, n2, w *machine.Machine
 	founded   time.Time // or somewhat earlier
 	base      int64     // ids of the next writer
+
+	// Preconditions that are already established on these machines.
+	hasApp, settled, hasStorage bool
 }
 
 func TestQuickStart(t *testing.T) {
+	j := &journey{}
+	runScenarios(t, j.boot, []scenario{
+		{"Ansible role", nil, j.byRole},
+		{"cloud-init", nil, j.byCloudInit},
+		{"init and join", nil, j.initAndJoin},
+		{"clients", j.ensureCluster, j.clients},
+		{"ports", j.ensureCluster, j.ports},
+		{"unit properties", j.ensureCluster, j.unit},
+		{"automatic backups", j.ensureCluster, j.firstBackups},
+		{"doctor", j.ensureSettled, j.doctor},
+		{"restart in place and failed upgrades", j.ensureSettled, j.upgrades},
+		{"daemon restarted or killed or frozen", j.ensureSettled, j.restarts},
+		{"stop and start", j.ensureSettled, j.stopAndStart},
+		{"reboots", j.ensureSettled, j.reboots},
+		{"power cut of the primary", j.ensureSettled, j.powerCut},
+		{"power cut of all", j.ensureSettled, j.powerCutOfAll},
+		{"process confinement", j.ensureSettled, j.confinement},
+		{"file access", j.ensureSettled, j.files},
+		{"tablespace and archive and JIT", j.ensureStorage, j.database},
+		{"forbidden commands", j.ensureSettled, j.forbidden},
+		{"children survive the daemon", j.ensureStorage, j.livesOn},
+		{"new pgha version", j.ensureSettled, j.newVersion},
+		{"package upgrade", j.ensureSettled, j.packages},
+		{"unit file renewed", j.ensureSettled, j.unitFollows},
+		{"symlinked directories", j.ensureSettled, j.elsewhere},
+		{"backups after another archiver", j.ensureStorage, j.backups},
+	})
+}
+
+func (j *journey) boot(t *testing.T) []*machine.Machine {
 	n := machine.Network(t)
-	j := &journey{net: n, n1: n.Boot(t, "n1"), n2: n.Boot(t, "n2"), w: n.Boot(t, "witness")}
+	*j = journey{net: n, n1: n.Boot(t, "n1"), n2: n.Boot(t, "n2"), w: n.Boot(t, "witness")}
 	// One data node has a disk of its own for PostgreSQL, all along.
 	must(t.Context(), t, j.n2, "sh", "-c", "mkdir -p /disk /var/lib/pgha/postgres && echo '/disk /var/lib/pgha/postgres none bind 0 0' >>/etc/fstab && systemctl daemon-reload && mount -a")
-	for _, s := range []struct {
-		name string
-		run  func(*testing.T)
-	}{
-		{"by the Ansible role", j.byRole},
-		{"by cloud-init", j.byCloudInit},
-		{"init and join", j.initAndJoin},
-		{"clients", j.clients},
-		{"ports", j.ports},
-		{"unit", j.unit},
-		{"backups by themselves", j.firstBackups},
-		{"doctor", j.doctor},
-		{"another program in the daemon's process", j.upgrades},
-		{"restart, kill and freeze pgha", j.restarts},
-		{"stop and start", j.stopAndStart},
-		{"reboots", j.reboots},
-		{"power cut of the primary", j.powerCut},
-		{"power cut of all", j.powerCutOfAll},
-		{"what is left to each process", j.confinement},
-		{"files", j.files},
-		{"table spaces, archive and JIT", j.database},
-		{"what a child may not do", j.forbidden},
-		{"children live on", j.livesOn},
-		{"another version", j.newVersion},
-		{"packages", j.packages},
-		{"the unit follows", j.unitFollows},
-		{"directories elsewhere", j.elsewhere},
-		{"backups", j.backups},
-	} {
-		start := time.Now()
-		if !t.Run(s.name, s.run) {
-			return // the next step stands on this one
-		}
-		t.Logf("%s: %.1f s", s.name, time.Since(start).Seconds())
+	return j.all()
+}
+
+// ensureCluster creates a healthy cluster if there is none.
+func (j *journey) ensureCluster(t *testing.T) {
+	t.Helper()
+	if !j.founded.IsZero() {
+		return
 	}
+	ctx := within(t, 10*time.Minute)
+	j.founded = time.Now()
+	for _, m := range j.all() {
+		undertest.Must(t, m.Copy(bin, program))
+	}
+	joins := j.initFirstNode(ctx, t)
+	enter(ctx, t, j.n2, 0, typed(joins[0])...)
+	enter(ctx, t, j.w, 0, typed(joins[1])...)
+	waitHealthy(t, j.all()...)
+}
+
+// initFirstNode runs pgha init on n1 and returns the join commands for a data node and a witness.
+func (j *journey) initFirstNode(ctx context.Context, t *testing.T) []string {
+	t.Helper()
+	joins := joinCommand.FindAllString(enter(ctx, t, j.n1, 0, "pgha", "init", "--yes"), -1)
+	if len(joins) != 2 || !strings.Contains(joins[1], "--witness") {
+		t.Fatalf("init printed the join commands %q, want one for a data node and one for a witness", joins)
+	}
+	return joins
+}
+
+// ensureApp creates the application's user and database if they are missing.
+func (j *journey) ensureApp(t *testing.T) {
+	t.Helper()
+	if j.hasApp {
+		return
+	}
+	for _, args := range testbed.AppSetup() {
+		must(within(t, 5*time.Minute), t, j.n1, append([]string{"pgha"}, args...)...)
+	}
+	j.hasApp = true
+}
+
+// ensureSettled provides a cluster with the application's database, and waits for the background
+// work of a new cluster: the installation of pgBackRest, the first backups and HAProxy's reload.
+func (j *journey) ensureSettled(t *testing.T) {
+	t.Helper()
+	if j.settled {
+		return
+	}
+	j.ensureCluster(t)
+	j.ensureApp(t)
+	j.firstBackups(t)
+	for _, m := range []*machine.Machine{j.n1, j.n2} {
+		oneWorker(within(t, 5*time.Minute), t, m)
+	}
+	j.settled = true
 }
 
 func (j *journey) all() []*machine.Machine { return []*machine.Machine{j.n1, j.n2, j.w} }
@@ -94,10 +149,7 @@ func (j *journey) initAndJoin(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	joins := joinCommand.FindAllString(enter(ctx, t, j.n1, 0, "pgha", "init", "--yes"), -1)
-	if len(joins) != 2 || !strings.Contains(joins[1], "--witness") {
-		t.Fatalf("init printed the join commands %q, want one for a data node and one for a witness", joins)
-	}
+	joins := j.initFirstNode(ctx, t)
 	checkInstalled(ctx, t, j.n1)
 
 	statusSays(ctx, t, j.n1, api.Degraded)
@@ -179,9 +231,7 @@ func unitStates(ctx context.Context, t *testing.T, m *machine.Machine, unit stri
 
 func (j *journey) clients(t *testing.T) {
 	ctx := within(t, 5*time.Minute)
-	for _, args := range testbed.AppSetup() {
-		must(ctx, t, j.n1, append([]string{"pgha"}, args...)...)
-	}
+	j.ensureApp(t)
 	pool := certPool(t, j.w)
 	for _, m := range []*machine.Machine{j.n1, j.n2} {
 		for port, wantReplica := range map[uint16]bool{5432: false, 5433: true} {
@@ -458,7 +508,7 @@ func (j *journey) check(t *testing.T, w *testbed.Writer) (writes []testbed.Write
 		}
 	}
 	if len(lost) > 0 {
-		t.Errorf("%d acknowledged commits are lost: %v", len(lost), lost)
+		safety.LostCommits.Errorf(t, "%d acknowledged commits are lost: %v", len(lost), lost)
 	}
 	gap, _, _ := testbed.Outage(writes)
 	t.Logf("%d writes, %d failed, the longest pause was %.1f s", len(writes), len(testbed.Failed(writes)), gap.Seconds())

@@ -1,4 +1,4 @@
-//go:build full
+//go:build full && extended
 
 package systemd_test
 
@@ -28,10 +28,7 @@ func TestTwoReleases(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	joins := joinCommand.FindAllString(enter(ctx, t, j.n1, 0, "pgha", "init", "--yes"), -1)
-	if len(joins) != 2 {
-		t.Fatalf("init printed the join commands %q", joins)
-	}
+	joins := j.initFirstNode(ctx, t)
 	if out := enter(ctx, t, j.n2, 0, append(typed(joins[0]), "--dry-run")...); !strings.Contains(out, "Debian 12") {
 		t.Error("the dry run does not say that apt is told of Debian 12")
 	}
@@ -117,15 +114,7 @@ func TestTwoReleasesInTurn(t *testing.T) {
 	n := machine.Network(t)
 	j := &journey{net: n, n1: n.BootSuite(t, "n1", "bookworm"), n2: n.BootSuite(t, "n2", "bookworm"), w: n.BootSuite(t, "witness", "bookworm")}
 	ctx := within(t, time.Hour)
-	for _, m := range j.all() {
-		if err := m.Copy(bin, program); err != nil {
-			t.Fatal(err)
-		}
-	}
-	joins := joinCommand.FindAllString(enter(ctx, t, j.n1, 0, "pgha", "init", "--yes"), -1)
-	enter(ctx, t, j.n2, 0, typed(joins[0])...)
-	enter(ctx, t, j.w, 0, typed(joins[1])...)
-	waitHealthy(t, j.all()...)
+	j.ensureCluster(t)
 	j.clients(t)
 	w := j.writer(t, j.n1, j.n2)
 	for _, m := range []*machine.Machine{j.n2, j.n1} {

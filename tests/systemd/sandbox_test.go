@@ -205,7 +205,13 @@ func (j *journey) sql(ctx context.Context, t *testing.T, statements ...string) s
 	return must(ctx, t, j.n1, args...)
 }
 
-func (j *journey) database(t *testing.T) {
+// ensureStorage provides a cluster with a custom archive command, and the table "apart" in a tablespace.
+func (j *journey) ensureStorage(t *testing.T) {
+	t.Helper()
+	if j.hasStorage {
+		return
+	}
+	j.ensureSettled(t)
 	ctx := within(t, 5*time.Minute)
 	for _, m := range []*machine.Machine{j.n1, j.n2} {
 		must(ctx, t, m, "install", "--directory", "--owner=postgres", "/srv/space", "/srv/archive")
@@ -216,6 +222,11 @@ func (j *journey) database(t *testing.T) {
 	waitHealthy(t, j.n1, j.n2)
 	j.sql(ctx, t, "CREATE TABLESPACE space LOCATION '/srv/space'", "CREATE TABLE apart (n int) TABLESPACE space",
 		"INSERT INTO apart SELECT generate_series(1, 100000)", "CHECKPOINT", "SELECT pg_switch_wal()")
+	j.hasStorage = true
+}
+
+func (j *journey) database(t *testing.T) {
+	ctx := within(t, 5*time.Minute)
 	jit := j.sql(ctx, t, "SET jit_above_cost = 0; SET jit_inline_above_cost = 0; SET jit_optimize_above_cost = 0; EXPLAIN (ANALYZE) SELECT sum(n::numeric * n) FROM apart")
 	if !strings.Contains(jit, "JIT:") {
 		t.Errorf("no JIT:\n%s", jit)
@@ -242,6 +253,7 @@ func (j *journey) forbidden(t *testing.T) {
 	if s.Leader == "n2" {
 		primary = j.n2
 	}
+	must(ctx, t, primary, "sh", "-ec", "install --directory --owner=postgres /srv/archive; echo secret >/root/pgha-probe")
 	runs := func(command string) bool {
 		_, err := primary.Run(ctx, "pgha", "psql", "-X", "-v", "ON_ERROR_STOP=1", "-c", "COPY (SELECT 1) TO PROGRAM 'cat >/dev/null; "+strings.ReplaceAll(command, "'", "''")+"'")
 		return err == nil

@@ -16,6 +16,8 @@ import (
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/tests/safety"
 )
 
 const (
@@ -37,6 +39,7 @@ type Machine struct {
 	dir    string // disk (upper), its mount point (root), console.log
 	root   string // what its disk began as
 	cgroup string // prefix of the cgroups of its boots
+	closed sync.Once
 
 	mu    sync.Mutex
 	on    bool // a reboot is followed by a boot
@@ -44,6 +47,8 @@ type Machine struct {
 	boot  *boot         // nil when off
 	off   chan struct{} // closed when the machine has come to rest
 	err   error         // why a reboot failed to boot
+
+	expectedPanics []string // guarded by mu
 }
 
 // Boot starts a machine with the next address of the network and returns when
@@ -260,20 +265,48 @@ func (m *Machine) PowerOn(ctx context.Context) error {
 }
 
 // Close cuts the power for good. It is called at the end of the test.
+// If the test has failed, the first call logs the machine's state and reports a panic of pgha.
 func (m *Machine) Close() {
-	if m.t.Failed() {
-		m.logState()
+	m.closed.Do(func() {
+		if m.t.Failed() {
+			m.logState()
+			m.checkNoPanic()
+		}
+		m.PowerOff()
+	})
+}
+
+// ExpectPanic announces a panic that the test causes on purpose, so that Close does not report it.
+func (m *Machine) ExpectPanic(message string) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.expectedPanics = append(m.expectedPanics, message)
+}
+
+func (m *Machine) checkNoPanic() {
+	journal, err := m.journal("--unit=pgha.service", "--output=cat")
+	if err != nil {
+		m.t.Errorf("read pgha's journal on %s: %v: %s", m.name, err, tail(journal))
 	}
-	m.PowerOff()
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	for _, message := range m.expectedPanics {
+		journal = bytes.ReplaceAll(journal, []byte("panic: "+message), nil)
+	}
+	safety.CheckNoPanic(m.t, "journal of "+m.name, string(journal))
+}
+
+// journal runs journalctl on the machine's disk, which also works when the machine is off.
+func (m *Machine) journal(args ...string) ([]byte, error) {
+	dir := filepath.Join(m.dir, "upper/var/log/journal")
+	return exec.Command("journalctl", append([]string{"--no-pager", "--directory=" + dir}, args...)...).CombinedOutput()
 }
 
 // logState logs what helps to see why a test failed.
 func (m *Machine) logState() {
 	console, err := os.ReadFile(filepath.Join(m.dir, "console.log"))
 	m.t.Logf("console of %s (error %v):\n%s", m.name, err, tail(console))
-	// From the disk, so that a machine that is off is heard too.
-	journal, err := exec.Command("journalctl", "--no-pager", "--lines=200",
-		"--directory="+filepath.Join(m.dir, "upper/var/log/journal")).CombinedOutput()
+	journal, err := m.journal("--lines=200")
 	m.t.Logf("journal of %s (error %v):\n%s", m.name, err, journal)
 }
 
