@@ -263,7 +263,7 @@ func (c *compiler) host() []Rule {
 	c.set(messageSet("needed6", nftables.TypeICMP6Type, needed6))
 	rules := []Rule{
 		rule(state("established,related", expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
-		rule(protocol("pick_up"), notSYN(), accept()),
+		rule(notSYN(), protocol("pick_up"), accept()), // nft 1.1 rejects the opposite order
 		c.refused(counterHost, state("invalid", expr.CtStateBitINVALID)),
 		rule(icmp("needed4", false), accept()),
 		rule(icmp("needed6", true), accept()),
