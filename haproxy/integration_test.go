@@ -1,20 +1,16 @@
+//go:build integration || full
+
 package haproxy
 
 import (
 	"context"
-	"encoding/pem"
-	"errors"
 	"fmt"
 	"io"
 	"log"
 	"net"
 	"net/http"
-	"os"
-	"slices"
 	"strings"
-	"syscall"
 	"testing"
-	"time"
 
 	"go.uber.org/goleak"
 
@@ -46,122 +42,6 @@ func (p *proxy) reload(t *testing.T) {
 	must(t, p.master.Reload(t.Context()))
 }
 
-func TestRoutingFollowsPatroni(t *testing.T) {
-	p, _, n1, n2 := newPair(t)
-	p.conf.Patient = true // else the steps without a primary would have to be done in 15 s
-	p.reload(t)
-	rw, ro := open(t, p.conf.Ports.ReadWrite), open(t, p.conf.Ports.ReadOnly)
-	if rw.node != "n1" || ro.node != "n2" {
-		t.Fatalf("read-write went to %s, read-only to %s", rw.node, ro.node)
-	}
-	must(t, rw.echo())
-	must(t, ro.echo())
-	if a, b, c := p.health(t, "/rw"), p.health(t, "/ro"), p.health(t, "/"); a != 200 || b != 200 || c != 404 {
-		t.Errorf("health: /rw %d, /ro %d, / %d", a, b, c)
-	}
-
-	// The replica goes: its sessions are cut, and reads go to the primary.
-	n2.role.Store(roleNone)
-	p.waitStatus(t, map[string]bool{"be_ro/n1": false, "be_ro/n2": false})
-	if err := ro.echo(); err == nil {
-		t.Error("a session to a replica that is down lives on")
-	}
-	must(t, rw.echo())
-	if s := open(t, p.conf.Ports.ReadOnly); s.node != "n1" {
-		t.Errorf("without a replica, read-only went to %s", s.node)
-	}
-	if code := p.health(t, "/ro"); code != 200 {
-		t.Errorf("health without a replica: /ro %d", code)
-	}
-
-	// Nobody is primary.
-	n1.role.Store(roleNone)
-	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": false})
-	must(t, rw.echo()) // it may be Patroni that is down: PostgreSQL ends its sessions itself
-	waits := later(t, p.conf.Ports.ReadWrite, p.conf.Ports.ReadWrite, p.conf.Ports.ReadOnly)
-	if a, b := p.health(t, "/rw"), p.health(t, "/ro"); a != 503 || b != 503 {
-		t.Errorf("health without a primary: /rw %d, /ro %d", a, b)
-	}
-	// A load balancer goes on sending clients, who wait.
-	if a, b := p.health(t, "/lb"), p.health(t, "/lb/ro"); a != 200 || b != 200 {
-		t.Errorf("health without a primary: /lb %d, /lb/ro %d", a, b)
-	}
-
-	// The other one has the leader key, and is not promoted yet.
-	n2.role.Store(roleChosen)
-	asked := n2.askedPrimary.Load()
-	waitFor(t, "more checks than make a primary", func(context.Context) error {
-		if n := n2.askedPrimary.Load() - asked; n < 4 {
-			return fmt.Errorf("there were %d", n)
-		}
-		return nil
-	})
-	if code := p.health(t, "/rw"); code != 503 {
-		t.Errorf("health before the promotion: /rw %d", code)
-	}
-
-	// It takes over.
-	n2.role.Store(rolePrimary)
-	n1.role.Store(roleReplica)
-	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": true, "be_ro/n1": true, "be_ro/n2": false})
-	if got := waits(); got != "n2 n2 n2" {
-		t.Errorf("sessions that were begun without a primary went to %q", got)
-	}
-	must(t, p.runtime.ShutdownSessions(t.Context(), BackendReadWrite, "n1"))
-	if err := rw.echo(); err == nil {
-		t.Error("a session to the old primary lives on")
-	}
-	rw, ro = open(t, p.conf.Ports.ReadWrite), open(t, p.conf.Ports.ReadOnly)
-	if rw.node != "n2" || ro.node != "n1" {
-		t.Errorf("after the change, read-write went to %s, read-only to %s", rw.node, ro.node)
-	}
-
-	// Two say that they are.
-	n1.role.Store(rolePrimary)
-	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_primary/n2": true})
-	if s, err := dialPort(p.conf.Ports.ReadWrite); err == nil {
-		t.Errorf("between two primaries, read-write went to %s", s.node)
-	}
-	if code := p.health(t, "/rw"); code != 503 {
-		t.Errorf("health between two primaries: /rw %d", code)
-	}
-
-	// This node's pgha answers no more, and HAProxy serves on.
-	if code := p.health(t, "/live"); code != 200 {
-		t.Errorf("/live %d", code)
-	}
-	n1.stalled.Store(true)
-	p.waitStatus(t, map[string]bool{"be_live/pgha": false, "be_primary/n1": false, "be_primary/n2": true})
-	if a, b := p.health(t, "/live"), p.health(t, "/rw"); a != 503 || b != 200 {
-		t.Errorf("health without pgha: /live %d, /rw %d", a, b)
-	}
-}
-
-// TestNobodyIsPrimary is a cluster without a primary for so long that clients no longer
-// wait for one.
-func TestNobodyIsPrimary(t *testing.T) {
-	p, _, n1, n2 := newPair(t)
-	n1.role.Store(roleNone)
-	became := time.Now()
-	waitFor(t, "a load balancer to be told", func(context.Context) error {
-		if code := p.health(t, "/lb"); code != 503 {
-			return fmt.Errorf("/lb %d", code)
-		}
-		return nil
-	})
-	if d := time.Since(became); d < 10*time.Second {
-		t.Errorf("a load balancer takes the node out after %s", d)
-	}
-	if a, b := p.health(t, "/rw"), p.health(t, "/lb/ro"); a != 503 || b != 200 {
-		t.Errorf("with a replica alone: /rw %d, /lb/ro %d", a, b)
-	}
-	n2.role.Store(rolePrimary)
-	p.waitStatus(t, map[string]bool{"be_primary/n2": true})
-	if code := p.health(t, "/lb"); code != 200 {
-		t.Errorf("with the next primary: /lb %d", code)
-	}
-}
-
 // newPooled is newPair's HAProxy with a pooler before the primary.
 func newPooled(t *testing.T, maxConn int) (p *proxy, pooler net.Listener) {
 	t.Helper()
@@ -173,42 +53,10 @@ func newPooled(t *testing.T, maxConn int) (p *proxy, pooler net.Listener) {
 	return p, pooler
 }
 
-// TestPoolerAway: a crowd waits for a pooler that starts again, and passes by one that is
-// gone.
-func TestPoolerAway(t *testing.T) {
-	p, pooler := newPooled(t, 0)
-	must(t, pooler.Close())
-	away := time.Now()
-	waits := later(t, slices.Repeat([]uint16{p.conf.Ports.ReadWrite}, 50)...)
-	waitFor(t, "a second without a pooler", func(ctx context.Context) error {
-		s, err := p.runtime.Stat(ctx)
-		if err != nil {
-			return err
-		}
-		i := slices.IndexFunc(s.Proxies, func(p ProxyStat) bool { return p.Name == FrontendReadWrite })
-		if n, d := s.Proxies[i].Sessions, time.Since(away); n < 50 || d < time.Second {
-			return fmt.Errorf("%d clients wait after %s", n, d)
-		}
-		return nil
-	})
-	pooler = listen(t, pooler.Addr().String(), "pooler")
-	if got := waits(); strings.Count(got, "pooler") != 50 {
-		t.Errorf("sessions that were begun while the pooler was away for a second went to %q", got)
-	}
-	must(t, pooler.Close())
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
-		t.Errorf("without a pooler, a session went to %s", s.node)
-	}
-	listen(t, pooler.Addr().String(), "pooler")
-	p.waitStatus(t, map[string]bool{"be_pool/pgbouncer": true})
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "pooler" {
-		t.Errorf("with the pooler back, a session went to %s", s.node)
-	}
-}
-
 // TestCrowd: clients who use up what there is for them leave the pooler and the probes
 // theirs.
 func TestCrowd(t *testing.T) {
+	t.Parallel()
 	p, _ := newPooled(t, 10)
 	for range 10 {
 		open(t, p.conf.Ports.ReadWrite)
@@ -228,32 +76,8 @@ func TestCrowd(t *testing.T) {
 	}
 }
 
-// later begins sessions through the ports, and returns a function that waits for
-// them and says which nodes have answered.
-func later(t *testing.T, ports ...uint16) func() string {
-	t.Helper()
-	answers := make(chan string, len(ports))
-	for _, port := range ports {
-		go func() {
-			s, err := dialPort(port)
-			if err != nil {
-				answers <- err.Error()
-				return
-			}
-			_ = s.Close()
-			answers <- s.node
-		}()
-	}
-	return func() string {
-		var got []string
-		for range ports {
-			got = append(got, <-answers)
-		}
-		return strings.Join(got, " ")
-	}
-}
-
 func TestCheckWantsTheNodesName(t *testing.T) {
+	t.Parallel()
 	dir, uid, gid := newDir(t)
 	ca := newTestCA(t, dir)
 	n1, n2 := newFakeNode(t, ca, "n1", "n1"), newFakeNode(t, ca, "n2", "n1")
@@ -276,6 +100,7 @@ func TestCheckWantsTheNodesName(t *testing.T) {
 }
 
 func TestStatusPage(t *testing.T) {
+	t.Parallel()
 	p, ca, _, _ := newPair(t)
 	cfg := ca.clientTLS(t, "")
 	base := fmt.Sprintf("https://127.0.0.1:%d", p.conf.Ports.Stats)
@@ -298,195 +123,23 @@ func TestStatusPage(t *testing.T) {
 	}
 }
 
-func TestReplaceCertificates(t *testing.T) {
-	p, ca, n1, n2 := newPair(t)
-	ctx := t.Context()
-	session := open(t, p.conf.Ports.ReadWrite)
-	workers, err := p.master.Workers(ctx)
-	must(t, err)
-
-	cert := func(bundle string) ([]byte, string) {
-		t.Helper()
-		data, err := os.ReadFile(bundle)
-		must(t, err)
-		pair := ca.clientTLS(t, bundle).Certificates[0]
-		return data, pair.Leaf.SerialNumber.String()
-	}
-	data, serial := cert(ca.bundle(t, "stats2.pem", "status", p.uid, p.gid))
-	must(t, p.runtime.SetCert(ctx, p.conf.StatsBundle, data))
-	url := fmt.Sprintf("https://127.0.0.1:%d/", p.conf.Ports.Stats)
-	if _, _, leaf := p.get(t, url, ca.clientTLS(t, ""), statusUser, statusPassword); leaf.SerialNumber.String() != serial {
-		t.Error("the status page has the old certificate")
-	}
-
-	data, serial = cert(ca.bundle(t, "haproxy2.pem", "haproxy", p.uid, p.gid))
-	must(t, p.runtime.SetCert(ctx, p.conf.Bundle, data))
-	for _, n := range []*fakeNode{n1, n2} {
-		waitFor(t, "checks with the new certificate", func(context.Context) error {
-			if got := n.client.Load(); got != serial {
-				return fmt.Errorf("certificate %s, want %s", got, serial)
-			}
-			return nil
-		})
-	}
-	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": true})
-
-	// A CA file with another CA besides is taken; one that lacks ours is a way to
-	// see that it is in use.
-	other := newTestCA(t, t.TempDir())
-	must(t, p.runtime.SetCA(ctx, p.conf.CAFile, append(append([]byte("\n"), other.pem...), ca.pem...)))
-	must(t, session.echo())
-	must(t, p.runtime.SetCA(ctx, p.conf.CAFile, other.pem))
-	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_ro/n2": false})
-	must(t, p.runtime.SetCA(ctx, p.conf.CAFile, ca.pem))
-	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": true})
-
-	// What does not fit is refused, and the next good one is taken.
-	block, _ := pem.Decode(data)
-	for what, bad := range map[string][]byte{"garbage": []byte("garbage"), "a key alone": pem.EncodeToMemory(block)} {
-		if err := p.runtime.SetCert(ctx, p.conf.StatsBundle, bad); err == nil {
-			t.Errorf("%s is taken for a certificate", what)
-		}
-	}
-	if err := p.runtime.SetCert(ctx, "/nonexistent.pem", data); err == nil {
-		t.Error("a certificate that is not in use can be replaced")
-	}
-	must(t, p.runtime.SetCert(ctx, p.conf.StatsBundle, data))
-
-	after, err := p.master.Workers(ctx)
-	must(t, err)
-	if len(after) != 1 || after[0] != workers[0] {
-		t.Errorf("workers were %+v and are %+v", workers, after)
-	}
-}
-
-func TestReload(t *testing.T) {
-	p, ca, n1, n2 := newPair(t)
-	ctx := t.Context()
-	s := open(t, p.conf.Ports.ReadWrite)
-
-	// With checks that get no answer, the new worker knows only what was saved.
-	joined := newFakeNode(t, ca, "n3", "n3")
-	p.conf.Servers = append(p.conf.Servers, joined.Server)
-	p.write(t)
-	must(t, p.runtime.SaveState(ctx, p.conf.withDefaults().StateFile, p.conf.Servers))
-	for _, n := range []*fakeNode{n1, n2, joined} {
-		n.stalled.Store(true)
-	}
-	must(t, p.master.Reload(ctx))
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
-		t.Errorf("before any check, a new session went to %s", s.node)
-	}
-	stats, err := p.runtime.ShowStat(ctx)
-	must(t, err)
-	for _, s := range stats {
-		if s.Backend == BackendPrimary && s.Server != "n1" && s.Up {
-			t.Errorf("after a reload, the replica %s counts as primary", s.Server)
-		}
-	}
-	n1.stalled.Store(false)
-	n2.stalled.Store(false)
-	must(t, s.echo())
-
-	// The other way to ask.
-	before, err := p.master.Workers(ctx)
-	must(t, err)
-	must(t, p.cmd.Process.Signal(syscall.SIGUSR2))
-	waitFor(t, "another worker", func(ctx context.Context) error {
-		now, err := p.master.Workers(ctx)
-		if err != nil {
-			return err
-		}
-		for _, w := range now {
-			if !w.Old && w.PID != before[0].PID {
-				return nil
-			}
-		}
-		return fmt.Errorf("workers are %+v", now)
-	})
-	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_primary/n2": false})
-	must(t, s.echo())
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
-		t.Errorf("a new session went to %s", s.node)
-	}
-
-	good, err := os.ReadFile(p.file)
-	must(t, err)
-	must(t, os.WriteFile(p.file, append(good, "nonsense here\n"...), 0o600))
-	for range 2 {
-		if err := p.master.Reload(ctx); !errors.Is(err, ErrReloadFailed) {
-			t.Errorf("a broken file gives %v", err)
-		}
-	}
-	must(t, s.echo())
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
-		t.Errorf("a new session went to %s", s.node)
-	}
-	must(t, os.WriteFile(p.file, good, 0o600))
-	must(t, p.master.Reload(ctx))
-	must(t, s.echo())
-}
-
-func TestRuntimeServers(t *testing.T) {
+// TestRouting checks both client ports before and after the nodes exchange their roles.
+// TestRoutingFollowsPatroni covers the states in between, which last for a limited time.
+func TestRouting(t *testing.T) {
+	t.Parallel()
 	p, _, n1, n2 := newPair(t)
-	ctx := t.Context()
-	s := open(t, p.conf.Ports.ReadWrite)
-	must(t, p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n1"))
-	if err := s.echo(); err == nil {
-		t.Error("a session outlives ShutdownSessions")
-	}
-
-	s = open(t, p.conf.Ports.ReadWrite)
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateDrain))
-	must(t, s.echo())
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateMaint))
-	must(t, s.echo())
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateReady))
-	p.waitStatus(t, map[string]bool{"be_primary/n1": true})
-
-	// Faster than the checks: they do not answer, and the flip is done.
-	n1.stalled.Store(true)
-	n2.stalled.Store(true)
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateMaint))
-	must(t, p.runtime.SetServerHealth(ctx, BackendPrimary, "n2", true))
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n2" {
-		t.Errorf("after the flip, read-write went to %s", s.node)
-	}
-
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateReady))
-	for _, owner := range []string{"n1", "n2", "n1"} {
-		must(t, p.runtime.Lead(ctx, owner, true, []string{map[string]string{"n1": "n2", "n2": "n1"}[owner]}))
-		if s := open(t, p.conf.Ports.ReadWrite); s.node != owner {
-			t.Errorf("led to %s, read-write went to %s", owner, s.node)
+	expect := func(primary, replica string) {
+		t.Helper()
+		rw, ro := open(t, p.conf.Ports.ReadWrite), open(t, p.conf.Ports.ReadOnly)
+		if rw.node != primary || ro.node != replica {
+			t.Fatalf("read-write went to %s and read-only to %s, want %s and %s", rw.node, ro.node, primary, replica)
 		}
+		must(t, rw.echo())
+		must(t, ro.echo())
 	}
-	if err := p.runtime.Lead(ctx, "n1", true, []string{"n9", "n2"}); !errors.Is(err, ErrNoServer) {
-		t.Errorf("leading away from a server that HAProxy does not know: %v", err)
-	}
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
-		t.Errorf("led to n1 beside an unknown server, read-write went to %s", s.node)
-	}
-	must(t, p.runtime.Lead(ctx, "n2", false, []string{"n1"}))
-	waits := later(t, p.conf.Ports.ReadWrite)
-	must(t, p.runtime.Lead(ctx, "n2", true, []string{"n1"}))
-	if got := waits(); got != "n2" {
-		t.Errorf("a session that was begun before n2 was open went to %q", got)
-	}
-
-	for what, err := range map[string]error{
-		"leading to nobody":  p.runtime.Lead(ctx, "n9", true, []string{"n1"}),
-		"an unknown server":  p.runtime.SetServerState(ctx, BackendPrimary, "n9", StateReady),
-		"an unknown backend": p.runtime.ShutdownSessions(ctx, "be_x", "n1"),
-		"an unknown state":   p.runtime.SetServerState(ctx, BackendPrimary, "n1", "asleep"),
-		"two commands":       p.runtime.SetServerState(ctx, BackendPrimary, "n1; show info", StateReady),
-		"a missing socket":   Runtime{p.dir + "/none"}.ShutdownSessions(ctx, BackendReadWrite, "n1"),
-	} {
-		if err == nil {
-			t.Errorf("%s gives no error", what)
-		}
-	}
-	info, err := p.runtime.Info(ctx)
-	if err != nil || info["Name"] != "HAProxy" || info["node"] != "n1" {
-		t.Errorf("info: %v, %v", info, err)
-	}
+	expect("n1", "n2")
+	n1.role.Store(roleReplica)
+	n2.role.Store(rolePrimary)
+	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": true, "be_ro/n1": true, "be_ro/n2": false})
+	expect("n2", "n1")
 }

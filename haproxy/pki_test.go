@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package haproxy
 
 import (
@@ -87,11 +89,4 @@ func (ca *testCA) clientTLS(t *testing.T, bundle string) *tls.Config {
 		cfg.Certificates = []tls.Certificate{pair}
 	}
 	return cfg
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

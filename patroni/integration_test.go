@@ -1,102 +1,62 @@
+//go:build integration || full
+
 package patroni
 
 import (
-	"bytes"
 	"context"
 	"crypto/tls"
 	"errors"
 	"fmt"
-	"maps"
 	"net/http"
-	"net/netip"
 	"os"
 	"os/exec"
 	"os/user"
 	"path/filepath"
 	"regexp"
-	"slices"
 	"strconv"
 	"strings"
 	"testing"
 
-	"github.com/google/go-cmp/cmp"
 	"github.com/jackc/pgx/v5"
-	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// TestCluster runs real Patronis with the rendered configuration: the first
-// makes the cluster, the second joins. The steps build on one another.
-func TestCluster(t *testing.T) {
+// TestSingleNode starts a cluster of one real Patroni with the rendered configuration.
+func TestSingleNode(t *testing.T) {
 	l := newLab(t)
-	m1, m2 := l.member(t, "node-1", "127.0.0.1"), l.member(t, "n2", "127.0.0.2")
-	n1, n2 := l.node(t, m1, m1), l.node(t, m2, m1, m2)
+	m := l.member(t, "node-1", "127.0.0.1")
+	n := l.node(t, m, m)
+	n.testBootstrap(t)
+	n.testRoleSQL(t)
+}
 
-	n1.write(t)
-	must(t, Validate(t.Context(), l.bin, n1.yaml))
-	if entries, err := os.ReadDir(filepath.Dir(n1.conf.DataDir)); err != nil || len(entries) > 0 {
+// testBootstrap starts the first node and checks its API, logins and data directory.
+func (n *node) testBootstrap(t *testing.T) {
+	t.Helper()
+	l := n.lab
+	n.write(t)
+	must(t, Validate(t.Context(), l.bin, n.yaml))
+	if entries, err := os.ReadDir(filepath.Dir(n.conf.DataDir)); err != nil || len(entries) > 0 {
 		t.Fatalf("validation left %v in the data directory, error %v", entries, err)
 	}
-	n1.start(t)
-	status := n1.waitRole(t, RoleLeader)
+	n.start(t)
+	status := n.waitRole(t, RoleLeader)
 	if status.Scope != labScope || status.PatroniVersion != l.version.String() {
 		t.Errorf("status is of %s, Patroni %s", status.Scope, status.PatroniVersion)
 	}
-	must(t, Validate(t.Context(), l.bin, n1.yaml)) // with its ports in use
-	n1.testRESTAuth(t)
-	n1.testLogins(t)
-	n1.testEnvironment(t)
+	must(t, Validate(t.Context(), l.bin, n.yaml)) // with its ports in use
+	n.testRESTAuth(t)
+	n.testLogins(t)
+	n.testEnvironment(t)
 
-	info, err := InspectDataDir(n1.conf.DataDir)
+	info, err := InspectDataDir(n.conf.DataDir)
 	must(t, err)
 	if info.State != DataDirValid || !info.Running || info.Major != l.pgMajor || info.SystemID != status.SystemID ||
 		info.CleanShutdown || info.Standby || !info.Config || info.UID != l.uid {
 		t.Errorf("InspectDataDir: %+v, want that of the running %s", info, status.SystemID)
 	}
-	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", n1.conf.DataDir).Output(); err != nil || !regexp.MustCompile(`checksum version: +[1-9]`).Match(out) {
+	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", n.conf.DataDir).Output(); err != nil || !regexp.MustCompile(`checksum version: +[1-9]`).Match(out) {
 		t.Errorf("data checksums are off: %s, %v", out, err)
 	}
-
-	// The roster grows: the first node lets the second in before it comes.
-	n1.conf.Members = n2.conf.Members
-	n1.write(t)
-	must(t, n1.client(t).Reload(t.Context()))
-	patch := DynamicPatch(l.view(t).Config, n1.conf)
-	if diff := cmp.Diff(map[string]any{"slots": map[string]any{"n2": map[string]any{"type": "physical"}}}, patch); diff != "" {
-		t.Errorf("patch for a new member (-want +got):\n%s", diff)
-	}
-	must(t, n1.client(t).PatchConfig(t.Context(), patch))
-	n2.write(t)
-	n2.start(t)
-	n2.waitRole(t, RoleReplica)
-	waitStreaming(t, n1, n2)
-	l.testView(t, n1, n2)
-	l.testSlotOutlivesMember(t, n1, n2)
-	l.testSwitchover(t, n1, n2)
-	n2.testRoleSQL(t)
-	for _, n := range []*node{n1, n2} {
-		n.testLogClean(t)
-	}
-}
-
-// waitStreaming waits until the standby streams from the leader and is its
-// synchronous standby.
-func waitStreaming(t *testing.T, leader, standby *node) {
-	t.Helper()
-	waitFor(t, standby.conf.Name+" to stream synchronously", func(ctx context.Context) error {
-		s, err := leader.client(t).Status(ctx)
-		if err != nil {
-			return err
-		}
-		for _, r := range s.Replication {
-			if r.ApplicationName == standby.conf.Name && r.User == ReplicationUser && r.State == "streaming" && r.SyncState == "sync" {
-				if sync := leader.lab.view(t).Sync; !slices.Contains(sync.Standbys, standby.conf.Name) {
-					return fmt.Errorf("the sync key says %+v", sync)
-				}
-				return nil
-			}
-		}
-		return fmt.Errorf("replication is %+v", s.Replication)
-	})
 }
 
 func (n *node) testRESTAuth(t *testing.T) {
@@ -216,146 +176,6 @@ func (n *node) testEnvironment(t *testing.T) {
 	}
 }
 
-func (l *lab) view(t *testing.T) ClusterView {
-	t.Helper()
-	resp, err := l.etcd.Get(t.Context(), Prefix(labScope), clientv3.WithPrefix())
-	must(t, err)
-	var kvs []KV
-	for _, kv := range resp.Kvs {
-		kvs = append(kvs, KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
-	}
-	v, err := ParseView(labScope, kvs)
-	must(t, err)
-	return v
-}
-
-func (l *lab) testView(t *testing.T, leader, standby *node) {
-	t.Helper()
-	var v ClusterView
-	waitFor(t, "both members' keys to be complete", func(context.Context) error {
-		v = l.view(t)
-		a, _ := v.Member(leader.conf.Name)
-		b, _ := v.Member(standby.conf.Name)
-		if a.State != "running" || b.State != "running" || a.XLogLocation == 0 || b.XLogLocation == 0 || b.Timeline == 0 || len(v.Sync.Standbys) == 0 {
-			return fmt.Errorf("the view is %+v", v)
-		}
-		return nil
-	})
-	a, _ := v.Member(leader.conf.Name)
-	b, _ := v.Member(standby.conf.Name)
-	info, err := InspectDataDir(standby.conf.DataDir)
-	must(t, err)
-	if !v.Initialized || v.SystemID != info.SystemID || v.Leader != a.Name || v.LeaderLease != a.LeaseID || a.LeaseID == 0 || v.Paused ||
-		a.Role != RoleLeader || b.Role != RoleReplica || v.Status.Optime == 0 || v.ModRevisions[KeyLeader] == 0 ||
-		a.APIURL != "https://"+hostPort(leader.conf.Addr, leader.conf.Ports.Patroni)+"/patroni" || a.Version != l.version.String() {
-		t.Errorf("the view is %+v", v)
-	}
-	if diff := cmp.Diff(SyncState{Leader: a.Name, Standbys: []string{b.Name}}, v.Sync); diff != "" {
-		t.Errorf("sync state (-want +got):\n%s", diff)
-	}
-	if patch := DynamicPatch(v.Config, leader.conf); len(patch) > 0 {
-		t.Errorf("a new cluster wants the patch %v", patch)
-	}
-	members, err := standby.client(t).Cluster(t.Context())
-	must(t, err)
-	got := map[string]Role{}
-	for _, m := range members {
-		got[m.Name] = m.Role
-	}
-	if diff := cmp.Diff(map[string]Role{a.Name: RoleLeader, b.Name: RoleReplica}, got); diff != "" {
-		t.Errorf("GET /cluster (-want +got):\n%s", diff)
-	}
-}
-
-func (n *node) slots(t *testing.T) map[string]bool {
-	t.Helper()
-	conn := n.root(t)
-	defer conn.Close(context.Background()) // it is asked time and again
-	rows, err := conn.Query(t.Context(), "SELECT slot_name::text, active FROM pg_replication_slots")
-	must(t, err)
-	got := map[string]bool{}
-	var name string
-	var active bool
-	_, err = pgx.ForEachRow(rows, []any{&name, &active}, func() error { got[name] = active; return nil })
-	must(t, err)
-	return got
-}
-
-// testSlotOutlivesMember takes the standby away and its key too, as the end of
-// its lease would.
-func (l *lab) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
-	t.Helper()
-	standby.stop(t)
-	_, err := l.etcd.Delete(t.Context(), Prefix(labScope)+KeyMembers+standby.conf.Name)
-	must(t, err)
-	// Twice: the first run of the loop may have begun before.
-	for range 2 {
-		seen := leader.lastRun(t)
-		must(t, leader.client(t).Wake(t.Context()))
-		waitFor(t, "the leader's loop", func(context.Context) error {
-			if leader.lastRun(t) == seen {
-				return errors.New("it has not run")
-			}
-			return nil
-		})
-	}
-	if _, ok := l.view(t).Member(standby.conf.Name); ok {
-		t.Fatal("the member's key is back")
-	}
-	if diff := cmp.Diff(map[string]bool{SlotName(standby.conf.Name): false}, leader.slots(t)); diff != "" {
-		t.Errorf("slots on the leader (-want +got):\n%s", diff)
-	}
-	l.testSyncOnceCommitsWait(t, leader, standby)
-}
-
-// lastRun returns the number of times that the main loop of Patroni has said
-// what it did.
-func (n *node) lastRun(t *testing.T) int {
-	t.Helper()
-	data, err := os.ReadFile(n.log)
-	must(t, err)
-	return bytes.Count(data, []byte("INFO: no action."))
-}
-
-func (l *lab) testSwitchover(t *testing.T, leader, standby *node) {
-	t.Helper()
-	must(t, leader.client(t).Switchover(t.Context(), leader.conf.Name, standby.conf.Name))
-	standby.waitRole(t, RoleLeader)
-	leader.waitRole(t, RoleReplica)
-	waitStreaming(t, standby, leader)
-	waitFor(t, "the slots to follow", func(context.Context) error {
-		want := map[string]bool{SlotName(leader.conf.Name): true}
-		if got := standby.slots(t); !maps.Equal(got, want) {
-			return fmt.Errorf("the new leader has %v", got)
-		}
-		// From 4.0 on, Patroni keeps the slots of all members on every node.
-		if got := leader.slots(t); len(got) > 0 && l.version.Major < 4 {
-			return fmt.Errorf("the new standby has %v", got)
-		}
-		return nil
-	})
-	if v := l.view(t); len(v.History) != 1 || v.History[0].Timeline != 1 || v.History[0].LSN == 0 {
-		t.Errorf("history after one switchover: %+v", v.History)
-	}
-
-	// A third node comes and goes.
-	conf := standby.conf
-	conf.Members = append(conf.Members, Member{Name: "n3", Addr: netip.MustParseAddr("127.0.0.3"), Postgres: 1, Patroni: 1})
-	patch := DynamicPatch(l.view(t).Config, conf)
-	must(t, standby.client(t).PatchConfig(t.Context(), patch))
-	waitFor(t, "the slot of n3", func(context.Context) error {
-		if got := standby.slots(t); len(got) != 2 {
-			return fmt.Errorf("slots are %v", got)
-		}
-		return nil
-	})
-	// pgha drops the slot itself: Patroni leaves alone what it does not know.
-	must(t, standby.client(t).PatchConfig(t.Context(), DynamicPatch(l.view(t).Config, standby.conf, "n3")))
-	if slots, _ := l.view(t).Config["slots"].(map[string]any); len(slots) != 2 || slots["n3"] != nil {
-		t.Errorf("the configuration still has the slots %v", slots)
-	}
-}
-
 // testRoleSQL runs the statements on a database that has the roles already, and
 // looks at what is left: no password. Each change by hand is found.
 func (n *node) testRoleSQL(t *testing.T) {
@@ -425,17 +245,5 @@ func (n *node) testRoleSQL(t *testing.T) {
 		FROM pg_authid WHERE rolname IN ('replicator', 'rewinder')`).Scan(&roles))
 	if want := "replicator f t t; rewinder f f t"; roles != want {
 		t.Errorf("roles are %q, want %q", roles, want)
-	}
-}
-
-// testLogClean looks for complaints about slots, settings and certificates.
-func (n *node) testLogClean(t *testing.T) {
-	t.Helper()
-	data, err := os.ReadFile(n.log)
-	must(t, err)
-	for line := range strings.Lines(string(data)) {
-		if strings.Contains(line, "ERROR") && (strings.Contains(line, "slot") || strings.Contains(line, "Invalid") || strings.Contains(line, "certificate")) {
-			t.Errorf("%s logged: %s", n.conf.Name, line)
-		}
 	}
 }

@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package patroni
 
 import (
@@ -34,12 +36,6 @@ type lab struct {
 	admin    string // bundle of the operator
 	other    string // bundle of the same CA with a name that may do nothing
 }
-
-const (
-	labScope = "lab-one"
-	labUser  = "pgha"
-	labPass  = `p"a'ss: #{on} \1`
-)
 
 func newLab(t *testing.T) *lab {
 	t.Helper()

@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package patroni
 
 import "testing"
@@ -6,7 +8,7 @@ import "testing"
 // without whether it stands for election: before a comparison of etcd's data, after one
 // that has found nothing, and after one that has.
 const barred = `
-from patroni import ha
+from patroni import postgresql, ha  # Patroni 4 has an import cycle if ha comes first
 ha.Ha.enforce_primary_role = lambda self, *args: 'promoted'
 ha.Ha.is_healthiest_node = lambda self: True
 launcher.leave_the_lead_to_others()

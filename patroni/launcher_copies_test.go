@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package patroni
 
 import "testing"
@@ -6,7 +8,7 @@ import "testing"
 // no server runs on, with and without the label that a copy begins with.
 const recoverCrashed = `
 import os, tempfile, types
-from patroni import ha
+from patroni import postgresql, ha  # Patroni 4 has an import cycle if ha comes first
 launcher.start_copies_as_such()
 class Executor:
     def try_run_async(self, action, func):
@@ -17,6 +19,7 @@ for label in (True, False):
             open(os.path.join(data, 'backup_label'), 'w').close()
         node = types.SimpleNamespace(
             state_handler=types.SimpleNamespace(data_dir=data), _crash_recovery_executed=False, _async_executor=Executor(),
+            _crash_recovery_started=0,  # for Patroni 4
             cluster=types.SimpleNamespace(is_unlocked=lambda: True),
             _rewind=types.SimpleNamespace(can_rewind=True, ensure_clean_shutdown=None))
         print('a copy' if label else 'a crashed one', 'is started', 'by itself' if ha.Ha._handle_crash_recovery(node) else 'to follow')

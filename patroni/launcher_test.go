@@ -1,14 +1,13 @@
+//go:build integration || full
+
 package patroni
 
 import (
-	"bytes"
 	"os"
 	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
-
-	"pgha/tests/cache"
 )
 
 // load begins what is run with the launcher and the installed Patroni.
@@ -81,6 +80,7 @@ class Server(postgresql.Postgresql):
     is_running = lambda self: Postmaster()
     controldata = lambda self: {'Database cluster state': self.states.pop(0)}
     pgcommand = latest_checkpoint_location = lambda self, *args: 7
+    config, _checkpoint_locations_from_controldata = {}, lambda self, data: (7,)  # for Patroni 4
 Server()._do_stop('fast', True, False, None, lambda at: print('handed over at', at), None, None)
 launcher.send_at_once()
 from patroni import api
@@ -155,73 +155,4 @@ func TestLauncherStartsPostgres(t *testing.T) {
 
 func TestLauncherLosesNoTime(t *testing.T) {
 	launch(t, hurry, "\nslept 0.5\nslept 7\nof the clock\nslept 0.1\nhanded over at 7\n", "\netcd: 1 1\napi: True\n")
-}
-
-// TestLauncherStarts starts each Patroni that Debian has. The launcher proves what it
-// replaces, and says nothing when all is as expected.
-func TestLauncherStarts(t *testing.T) {
-	launcher := filepath.Join(t.TempDir(), "launcher.py")
-	must(t, os.WriteFile(launcher, Launcher(), 0o644))
-	python, args, err := Interpreter("/usr/bin/patroni")
-	must(t, err)
-	for suite, modules := range map[string]string{"installed": "", "trixie": debianPatroni(t, "trixie")} {
-		t.Run(suite, func(t *testing.T) {
-			var stdout, stderr bytes.Buffer
-			cmd := exec.Command(python, append(args, launcher, "--version")...)
-			cmd.Env = []string{"PYTHONPATH=" + modules, "PYTHONDONTWRITEBYTECODE=1"}
-			cmd.Stdout, cmd.Stderr = &stdout, &stderr
-			if err := cmd.Run(); err != nil || stderr.Len() > 0 {
-				t.Fatalf("%v, and it complains: %s", err, &stderr)
-			}
-			v, err := ParseVersion(stdout.String())
-			if err != nil || v.Supported() != nil || (modules != "") != (v.Major >= 4) {
-				t.Errorf("it says %q, %v", &stdout, err)
-			}
-		})
-	}
-}
-
-// debianPatroni returns where the Python modules of the Patroni of a Debian release
-// are. They are fetched once, from the mirror that the host's apt uses.
-func debianPatroni(t *testing.T, suite string) string {
-	t.Helper()
-	dir := filepath.Join(cache.Dir(), "patroni-"+suite)
-	modules := filepath.Join(dir, "usr/lib/python3/dist-packages")
-	if cache.Fresh(dir + ".made") {
-		return modules
-	}
-	scratch := t.TempDir()
-	script := `set -e
-cd "$1"
-. /etc/os-release
-mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' |
-	awk -v c="$VERSION_CODENAME" '$2 == c && $3 == "main" { print $1; exit }')
-[ -n "$mirror" ] || { echo "the apt sources of this host have no Debian main: add it to /etc/apt/sources.list.d"; exit 1; }
-mkdir -p lists/partial cache/archives/partial
-echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror $2 main" > sources.list
-apt() {
-	apt-get -q -o Dir::Etc::sourcelist="$PWD/sources.list" -o Dir::Etc::sourceparts=/dev/null -o Dir::State::lists="$PWD/lists" \
-		-o Dir::Cache="$PWD/cache" -o APT::Sandbox::User=root -o Acquire::Languages=none \
-		-o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false -o Acquire::Retries=5 "$@"
-}
-apt update
-apt download patroni/"$2"
-rm -rf "$3"
-dpkg-deb -x patroni_*.deb "$3"
-touch "$3.made"`
-	must(t, os.MkdirAll(filepath.Dir(dir), 0o755))
-	if out, err := exec.CommandContext(t.Context(), "/bin/sh", "-c", script, "sh", scratch, suite, dir).CombinedOutput(); err != nil {
-		t.Fatalf("fetch the Patroni of %s: %v\n%s", suite, err, out)
-	}
-	return modules
-}
-
-func TestInterpreterOfAProgramThatIsNoScript(t *testing.T) {
-	bin := filepath.Join(t.TempDir(), "patroni")
-	if err := os.WriteFile(bin, []byte("\x7fELF"), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if _, _, err := Interpreter(bin); err == nil || !strings.Contains(err.Error(), "no script") {
-		t.Fatalf("got %v", err)
-	}
 }

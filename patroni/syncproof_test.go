@@ -1,3 +1,5 @@
+//go:build full
+
 package patroni
 
 import (
@@ -9,6 +11,8 @@ import (
 	"slices"
 	"syscall"
 	"testing"
+
+	"pgha/tests/safety"
 )
 
 // testSyncOnceCommitsWait has a standby come back while the leader's checkpointer has
@@ -59,7 +63,8 @@ func (l *lab) testSyncOnceCommitsWait(t *testing.T, leader, standby *node) {
 	waitFor(t, "a commit to wait for the standby", func(ctx context.Context) error {
 		select {
 		case err := <-done:
-			t.Fatalf("a commit has not waited for the standby in the sync key: %v", err)
+			must(t, err)
+			safety.LostCommits.Fatalf(t, "a commit has not waited for the standby in the sync key")
 		default:
 		}
 		var waiting int

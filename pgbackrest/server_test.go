@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package pgbackrest
 
 import (
@@ -8,27 +10,13 @@ import (
 	"strings"
 	"syscall"
 	"testing"
-	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
 	"pgha/internal/host"
 )
 
-// patience is for what a busy machine takes long over.
-const patience = 2 * time.Minute
-
 const testPort = 5442 // names the socket; nothing listens on it
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // site is a directory of PostgreSQL's user, with servers and a repository in it.
 type site struct {
@@ -140,14 +128,4 @@ func (s server) ask(t *testing.T, sql string) string {
 	all, err := pgx.CollectRows(rows, pgx.RowTo[string])
 	must(t, err)
 	return strings.Join(all, "\n")
-}
-
-// waitFor polls until cond holds.
-func waitFor(t *testing.T, what string, cond func() bool) {
-	t.Helper()
-	for deadline := time.Now().Add(patience); !cond(); time.Sleep(50 * time.Millisecond) {
-		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %s", what)
-		}
-	}
 }

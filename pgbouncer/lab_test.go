@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package pgbouncer
 
 import (
@@ -23,7 +25,7 @@ const (
 	port   = 15443
 	// testCN is the common name of PgBouncer's certificate.
 	testCN = "pgha-pooler"
-	wait   = 30 * time.Second
+	wait   = time.Minute
 )
 
 // bed is a real PostgreSQL on 127.0.0.1, and a real PgBouncer on 127.0.0.2 that

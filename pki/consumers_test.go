@@ -1,6 +1,10 @@
+//go:build integration || full
+
 package pki
 
 import (
+	"bytes"
+	"context"
 	"crypto/rand"
 	"crypto/tls"
 	"crypto/x509"
@@ -12,6 +16,7 @@ import (
 	"path/filepath"
 	"regexp"
 	"strings"
+	"sync"
 	"testing"
 	"time"
 )
@@ -245,4 +250,65 @@ func TestHAProxyTakesTheBundle(t *testing.T) {
 	if got := string(buf[:n]); err != nil || !strings.Contains(got, " 200 OK") || !strings.HasSuffix(got, "\r\n\r\nn1") {
 		t.Errorf("haproxy answered %q, %v", got, err)
 	}
+}
+
+// run returns the combined output of a command.
+func run(t *testing.T, name string, args ...string) (string, error) {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	defer cancel()
+	cmd := exec.CommandContext(ctx, name, args...)
+	cmd.Env = append(os.Environ(), "LC_ALL=C") // messages are compared
+	out, err := cmd.CombinedOutput()
+	return string(out), err
+}
+
+func mustRun(t *testing.T, name string, args ...string) string {
+	t.Helper()
+	out, err := run(t, name, args...)
+	if err != nil {
+		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
+	}
+	return out
+}
+
+// start runs a command until the test ends and returns what it writes.
+func start(t *testing.T, cmd *exec.Cmd) *output {
+	t.Helper()
+	out := &output{exited: make(chan struct{})}
+	cmd.Stdout, cmd.Stderr = out, out
+	if err := cmd.Start(); err != nil {
+		t.Fatal(err)
+	}
+	go func() {
+		defer close(out.exited)
+		_ = cmd.Wait() // most are killed
+	}()
+	t.Cleanup(func() {
+		_ = cmd.Process.Kill() // an error means that it has ended already
+		<-out.exited
+		if t.Failed() {
+			t.Logf("%s:\n%s", cmd.Path, out)
+		}
+	})
+	return out
+}
+
+// output collects what a process writes.
+type output struct {
+	mu     sync.Mutex
+	buf    bytes.Buffer
+	exited chan struct{}
+}
+
+func (o *output) Write(p []byte) (int, error) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.buf.Write(p)
+}
+
+func (o *output) String() string {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	return o.buf.String()
 }

@@ -1,8 +1,6 @@
 package pki
 
 import (
-	"bytes"
-	"context"
 	"crypto/tls"
 	"fmt"
 	"io"
@@ -10,7 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"os"
-	"os/exec"
 	"sync"
 	"testing"
 	"time"
@@ -159,67 +156,6 @@ func named(cfg *tls.Config, name string) *tls.Config {
 	c := cfg.Clone()
 	c.ServerName = name
 	return c
-}
-
-// run returns the combined output of a command.
-func run(t *testing.T, name string, args ...string) (string, error) {
-	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
-	defer cancel()
-	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env = append(os.Environ(), "LC_ALL=C") // messages are compared
-	out, err := cmd.CombinedOutput()
-	return string(out), err
-}
-
-func mustRun(t *testing.T, name string, args ...string) string {
-	t.Helper()
-	out, err := run(t, name, args...)
-	if err != nil {
-		t.Fatalf("%s %v: %v\n%s", name, args, err, out)
-	}
-	return out
-}
-
-// start runs a command until the test ends and returns what it writes.
-func start(t *testing.T, cmd *exec.Cmd) *output {
-	t.Helper()
-	out := &output{exited: make(chan struct{})}
-	cmd.Stdout, cmd.Stderr = out, out
-	if err := cmd.Start(); err != nil {
-		t.Fatal(err)
-	}
-	go func() {
-		defer close(out.exited)
-		_ = cmd.Wait() // most are killed
-	}()
-	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // an error means that it has ended already
-		<-out.exited
-		if t.Failed() {
-			t.Logf("%s:\n%s", cmd.Path, out)
-		}
-	})
-	return out
-}
-
-// output collects what a process writes.
-type output struct {
-	mu     sync.Mutex
-	buf    bytes.Buffer
-	exited chan struct{}
-}
-
-func (o *output) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.Write(p)
-}
-
-func (o *output) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.String()
 }
 
 // eventually polls until ok, and fails the test when that takes too long.

@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package postgres
 
 import (
@@ -13,6 +15,8 @@ import (
 	"time"
 
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/procstat"
 )
 
 func checkGone(t *testing.T, dir string, want bool) {
@@ -87,8 +91,8 @@ func TestProveGoneWithoutServer(t *testing.T) {
 		{"works elsewhere", elsewhere, time.Now(), true},
 		{"works here, started later", here, time.Now().Add(-time.Hour), true},
 		{"works here, started earlier", here, time.Now().Add(time.Hour), true},
-		{"works here, started then", here, time.Now(), false},
-		{"single user", -here, time.Now(), false},
+		{"works here, started then", here, startTime(t, here), false},
+		{"single user", -here, startTime(t, here), false},
 		{"single user, recycled", -elsewhere, time.Now(), true},
 		{"ended", 1 << 30, time.Now(), true},
 	} {
@@ -206,4 +210,12 @@ func TestKill(t *testing.T) {
 	if err := Kill(ctx, s.data); !errors.Is(err, context.Canceled) || !strings.Contains(err.Error(), "postmaster.pid") {
 		t.Errorf("what cannot be proved: %v", err)
 	}
+}
+
+// startTime returns the time at which a process started.
+func startTime(t *testing.T, pid int) time.Time {
+	t.Helper()
+	stat, err := procstat.Read(pid)
+	must(t, err)
+	return stat.StartedAt()
 }

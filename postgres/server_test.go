@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package postgres
 
 import (
@@ -17,7 +19,6 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
 	"pgha/internal/pgdata"
 )
@@ -25,8 +26,6 @@ import (
 // patience is for what a busy machine takes long over; nothing is expected to
 // need it.
 const patience = 2 * time.Minute
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // fresh is a new database as an archive, which takes a tenth of initdb's time to unpack.
 var fresh struct {
@@ -49,13 +48,6 @@ func (s *server) initdb(t *testing.T) {
 	packed, err := exec.Command("tar", "-C", s.dir, "-Scf", "-", filepath.Base(s.data)).Output()
 	must(t, err)
 	fresh.tar = packed
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }
 
 // server is a real PostgreSQL in a directory of its own, on a unix socket alone.

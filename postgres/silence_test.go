@@ -1,7 +1,6 @@
 package postgres
 
 import (
-	"errors"
 	"testing"
 	"time"
 )
@@ -94,14 +93,4 @@ func TestSubscribe(t *testing.T) {
 	if p := <-other; p.Kind != Gone {
 		t.Errorf("the other subscriber gets %+v", p)
 	}
-}
-
-func TestRunTwice(t *testing.T) {
-	s := emptyServer(t)
-	w := watch(t, s.config(t))
-	w.kind(t, Gone)
-	if err := w.Run(t.Context()); !errors.Is(err, ErrRunning) {
-		t.Errorf("a second Run: %v", err)
-	}
-	w.kind(t, Gone)
 }

@@ -1,0 +1,117 @@
+//go:build integration || full
+
+package patroni
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+)
+
+// TestDataDir looks at a data directory from real initdb and spoils it.
+func TestDataDir(t *testing.T) {
+	l := &lab{}
+	for major := newestPostgres; major >= oldestPostgres && l.pgBin == ""; major-- {
+		if path := fmt.Sprintf("/usr/lib/postgresql/%d/bin", major); fileExists(path + "/initdb") {
+			l.pgBin, l.pgMajor = path, major
+		}
+	}
+	parent, err := os.MkdirTemp("", "pghadd")
+	must(t, err)
+	t.Cleanup(func() { must(t, os.RemoveAll(parent)) })
+	cred, err := osCredential()
+	must(t, err)
+	must(t, os.Chown(parent, int(cred.Uid), int(cred.Gid)))
+	dir := filepath.Join(parent, "pg")
+
+	inspect := func(want DataDirState) DataDirInfo {
+		t.Helper()
+		info, err := InspectDataDir(dir)
+		must(t, err)
+		if info.State != want {
+			t.Errorf("state %v, want %v", info.State, want)
+		}
+		return info
+	}
+	inspect(DataDirEmpty)
+
+	cmd := exec.Command(l.pgBin+"/initdb", "-D", dir, "--no-sync", "--auth=peer")
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: cred}
+	cmd.Dir = "/"
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("initdb: %v: %s", err, out)
+	}
+	info := inspect(DataDirValid)
+	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", dir).Output(); err != nil || info.SystemID == "" || !strings.Contains(string(out), info.SystemID) {
+		t.Errorf("system identifier %q, pg_controldata says %s, %v", info.SystemID, out, err)
+	}
+	if info.Major != l.pgMajor || !info.CleanShutdown || info.Running || info.Standby || !info.Config || info.Tablespaces || info.UID != int(cred.Uid) {
+		t.Errorf("after initdb: %+v", info)
+	}
+
+	must(t, os.WriteFile(dir+"/standby.signal", nil, 0o600))
+	must(t, os.Symlink("/nonexistent", dir+"/pg_tblspc/16384"))
+	// A pid that lives, but of a process elsewhere.
+	must(t, os.WriteFile(dir+"/postmaster.pid", fmt.Appendf(nil, "%d\n%s\n", os.Getpid(), dir), 0o600))
+	if info := inspect(DataDirValid); !info.Standby || !info.Tablespaces || info.Running {
+		t.Errorf("as a standby with a stale pid: %+v", info)
+	}
+
+	control := dir + "/global/pg_control"
+	data, err := os.ReadFile(control)
+	must(t, err)
+	for _, content := range [][]byte{data[:7], nil, make([]byte, len(data))} {
+		must(t, os.WriteFile(control, content, 0o600))
+		inspect(DataDirPartial)
+	}
+	must(t, os.Remove(control))
+	inspect(DataDirPartial)
+}
+
+func fileExists(path string) bool {
+	_, err := os.Stat(path)
+	return err == nil
+}
+
+// TestEmptyDataDir deletes what is elsewhere, too, and leaves the directories.
+func TestEmptyDataDir(t *testing.T) {
+	root := t.TempDir()
+	dir, space, wal, other := root+"/data", root+"/space", root+"/wal", root+"/other"
+	for _, d := range []string{dir + "/global", dir + "/pg_tblspc", dir + "/base/1", space + "/PG_15_202209061/5", wal + "/archive_status", other} {
+		must(t, os.MkdirAll(d, 0o700))
+	}
+	files := []string{dir + "/global/pg_control", dir + "/PG_VERSION", dir + "/base/1/2", space + "/PG_15_202209061/5/6", wal + "/000000010000000000000001", other + "/file"}
+	for _, f := range files {
+		must(t, os.WriteFile(f, nil, 0o600))
+	}
+	must(t, os.Symlink(space, dir+"/pg_tblspc/16384"))
+	must(t, os.Symlink(root+"/gone", dir+"/pg_tblspc/16385"))
+	must(t, os.Symlink(other, dir+"/base/link"))
+	must(t, os.Symlink(wal, dir+"/pg_wal"))
+
+	must(t, os.Chown(space, 12345, -1))
+	if err := EmptyDataDir(dir); err == nil || !strings.Contains(err.Error(), "not its owner's") {
+		t.Errorf("a link to what is another's: %v", err)
+	}
+	for _, f := range files {
+		if !fileExists(f) {
+			t.Errorf("%s was deleted all the same", f)
+		}
+	}
+	must(t, os.Chown(space, os.Getuid(), -1))
+	for range 2 {
+		must(t, EmptyDataDir(dir))
+		for _, d := range []string{dir, space, wal} {
+			if left, err := os.ReadDir(d); err != nil || len(left) > 0 {
+				t.Errorf("%s has %v, %v", d, left, err)
+			}
+		}
+	}
+	if !fileExists(other + "/file") {
+		t.Error("what a link in the data leads to was deleted")
+	}
+}

@@ -1,0 +1,131 @@
+//go:build integration || full
+
+package postgres
+
+import (
+	"context"
+	"os"
+	"path/filepath"
+	"strconv"
+	"testing"
+	"time"
+)
+
+// monitored lets root in as a role that may only read statistics.
+func (s *server) monitored(t *testing.T) *Reader {
+	t.Helper()
+	s.write(t, "pg_hba.conf", "local all postgres peer map=test\nlocal replication postgres peer map=test\nlocal postgres monitor peer map=test\n")
+	s.write(t, "pg_ident.conf", "test postgres postgres\ntest root postgres\ntest root monitor\n")
+	s.ctl(t, "start")
+	return s.reader(t, patience)
+}
+
+func (s *server) reader(t *testing.T, timeout time.Duration) *Reader {
+	t.Helper()
+	r := NewReader(ReaderConfig{SocketDir: s.dir, Port: testPort, User: "monitor", Timeout: timeout})
+	t.Cleanup(r.Close)
+	return r
+}
+
+func stats(t *testing.T, r *Reader) Stats {
+	t.Helper()
+	s, err := r.Stats(t.Context())
+	must(t, err)
+	return s
+}
+
+func TestStats(t *testing.T) {
+	s := newServer(t, "max_connections = 23", "archive_mode = on", "archive_command = 'false'")
+	r := s.monitored(t)
+	if _, err := r.Stats(t.Context()); err == nil {
+		t.Fatal("no error although the role does not exist")
+	}
+	s.exec(t, "CREATE ROLE monitor LOGIN IN ROLE pg_monitor")
+	s.exec(t, "SELECT pg_create_physical_replication_slot('s2', true)")
+	s.exec(t, "CREATE TABLE t ()")
+	holder, _ := s.session(t)
+	_, err := holder.Exec(t.Context(), "BEGIN; LOCK TABLE t")
+	must(t, err)
+	waiter, pid := s.session(t)
+	waits := make(chan error, 1)
+	go func() {
+		_, err := waiter.Exec(context.WithoutCancel(t.Context()), "SELECT FROM t")
+		waits <- err
+	}()
+	var got Stats
+	// The server may still end the sessions of what was executed before.
+	waitFor(t, "a session that waits for a lock, one idle and one idle in a transaction", func() bool {
+		got = stats(t, r)
+		return got.LocksWaiting == 1 && got.Connections == Connections{Active: 1, Idle: 1, IdleInTransaction: 1}
+	})
+	if got.ConnectionsMax != 23 || got.OldestTransaction <= 0 || got.WraparoundAge <= 0 {
+		t.Errorf("statistics are %+v", got)
+	}
+	if len(got.Slots) != 1 || got.Slots[0].Name != "s2" || got.Slots[0].Active {
+		t.Errorf("slots are %+v", got.Slots)
+	}
+	s.exec(t, "SELECT pg_terminate_backend("+strconv.Itoa(pid)+")")
+	if err := <-waits; err == nil {
+		t.Error("the waiting session got its lock")
+	}
+
+	// Commits of an application count, and pgha's own do not.
+	s.exec(t, "CREATE DATABASE app")
+	before := stats(t, r)
+	s.exec(t, "SELECT pg_switch_wal()")
+	s.exec(t, "CHECKPOINT")
+	s.run(t, "psql", "-h", s.dir, "-p", strconv.Itoa(testPort), "-d", "app", "-Xqc", "CREATE TABLE t AS SELECT generate_series(1, 1000)")
+	waitFor(t, "commits, checkpoints and a failed archiving to be counted", func() bool {
+		now := stats(t, r)
+		return now.Commits > before.Commits && now.CheckpointsRequested > before.CheckpointsRequested && now.ArchiveFails > 0 && now.ArchiveFailing && now.Archived == 0
+	})
+
+	sizes, err := r.Sizes(t.Context(), 1, patience)
+	must(t, err)
+	if sizes.WAL < 16<<20 || len(sizes.Databases) != 1 || sizes.Databases[0].Bytes < 1<<20 {
+		t.Errorf("sizes are %+v", sizes)
+	}
+}
+
+func TestStatsOfStandby(t *testing.T) {
+	s := newServer(t, "wal_level = logical")
+	s.monitored(t)
+	s.exec(t, "CREATE ROLE monitor LOGIN IN ROLE pg_monitor")
+	const slot = "pg_replslot/cdc/state"
+	s.exec(t, "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')")
+	early, err := os.ReadFile(filepath.Join(s.data, slot))
+	must(t, err)
+	for range 2 {
+		s.exec(t, "SELECT pg_switch_wal()")
+		s.exec(t, "CREATE TABLE IF NOT EXISTS t ()")
+	}
+
+	b := s.standby(t, "s2")
+	dir := filepath.Join(b.data, filepath.Dir(slot))
+	must(t, os.Mkdir(dir, 0o700))
+	must(t, os.Chown(dir, int(b.cred.Uid), int(b.cred.Gid)))
+	b.write(t, slot, string(early))
+	b.ctl(t, "start")
+	r := b.reader(t, patience)
+	var got Stats
+	waitFor(t, "the role to arrive", func() (ok bool) {
+		got, err = r.Stats(t.Context())
+		return err == nil
+	})
+	if len(got.Slots) != 1 || !got.Slots[0].Lost {
+		t.Errorf("a copy of a slot that begins before the standby's own WAL is %+v", got.Slots)
+	}
+
+	// Its reader catches up, and the copy is made anew.
+	s.exec(t, "SELECT pg_replication_slot_advance('cdc', pg_current_wal_lsn())")
+	s.exec(t, "CHECKPOINT")
+	late, err := os.ReadFile(filepath.Join(s.data, slot))
+	must(t, err)
+	b.ctl(t, "stop")
+	b.write(t, slot, string(late))
+	b.ctl(t, "start")
+	waitFor(t, "the copy to be of use", func() bool {
+		got, err = r.Stats(t.Context())
+		return err == nil && len(got.Slots) == 1 && !got.Slots[0].Lost
+	})
+}
