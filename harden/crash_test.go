@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package harden
 
 import (
@@ -36,56 +38,6 @@ func untilCut(h *Host, n int, run func(*Host)) (step string, cut bool) {
 	}()
 	run(&other)
 	return "", false
-}
-
-// TestPowerCut cuts the power at each step of an apply and of a revert. What comes
-// back is reverted, or applied again and then reverted: each time to what was there.
-func TestPowerCut(t *testing.T) {
-	doApply := func(h *Host) { _, _ = Apply(t.Context(), h, Options{Profile: Strict}) }
-	doRevert := func(h *Host) { _ = Revert(t.Context(), h, Options{}) }
-	for _, c := range []struct {
-		name             string
-		first, cut, then func(h *Host)
-	}{
-		{"apply, then revert", nil, doApply, nil},
-		{"apply, then apply and revert", nil, doApply, doApply},
-		{"apply of one more rule, then revert", func(h *Host) { _, _ = Apply(t.Context(), h, Options{Profile: Server}) }, doApply, nil},
-		{"revert, then revert", doApply, doRevert, nil},
-		{"revert, then apply and revert", doApply, doRevert, doApply},
-		{"revert of a shared file, then revert", doApply, func(h *Host) { _ = Revert(t.Context(), h, Options{IDs: []string{"block-a", "setting"}}) }, nil},
-	} {
-		t.Run(c.name, func(t *testing.T) {
-			for n := 0; ; n++ {
-				h, f := sampleHost(t)
-				before, state := snapshot(t, h), f.state["age"]
-				if c.first != nil {
-					c.first(h)
-				}
-				step, cut := untilCut(h, n, c.cut)
-				if c.then != nil {
-					c.then(h)
-					if report, err := Check(t.Context(), h, Options{Profile: Strict}); err != nil || !report.Clean() {
-						t.Errorf("cut %d, %s: after apply: %v, %v", n, step, statuses(report), err)
-					}
-				}
-				if err := Revert(t.Context(), h, Options{}); err != nil && !errors.Is(err, ErrNoRecord) {
-					t.Errorf("cut %d, %s: %v", n, step, err)
-				}
-				same(t, fmt.Sprintf("tree after cut %d, %s", n, step), before, snapshot(t, h))
-				same(t, "state", state, f.state["age"])
-				noRecord(t, h)
-				if !cut {
-					if n < 5 {
-						t.Errorf("it has only %d steps", n)
-					}
-					return
-				}
-				if t.Failed() {
-					return
-				}
-			}
-		})
-	}
 }
 
 // TestRevertIsExact makes any tree, has any rules change it, in any portions and

@@ -33,19 +33,6 @@ func files(t *testing.T, p config.Paths) map[string]string {
 	return out
 }
 
-// founder writes what init writes.
-func founder(t testing.TB) (config.Paths, config.State) {
-	t.Helper()
-	p := tempPaths(t)
-	cfg := testConfig("n1", cluster.RoleData)
-	cfg.Postgres.DataDir = DefaultDataDir(p, 15)
-	s, err := PrepareInit(t.Context(), p, cfg, testSettings, []string{"db.example.com"}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	return p, s
-}
-
 // tempPaths are a node's paths in a directory of the test's own.
 func tempPaths(t testing.TB) config.Paths {
 	t.Helper()
@@ -67,8 +54,6 @@ func testConfig(name string, role cluster.NodeRole) config.File {
 	}
 	return c
 }
-
-var testSettings = cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}}
 
 func write(t *testing.T, path, text string) {
 	t.Helper()

@@ -1,3 +1,5 @@
+//go:build full
+
 package systemd
 
 import (
@@ -18,11 +20,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// The tests of what systemd does run on a real one: the test binary boots a
-// container whose /usr is the host's and whose everything else is empty, and
-// runs itself in there. The container has no network.
 const (
-	insideEnv  = "PGHA_TEST_INSIDE" // set in the container to the name of the test
 	insideBin  = "/pgha-test"       // the test binary, as the container sees it
 	insideDir  = "/pgha-out"        // shared with the host
 	whyFile    = insideDir + "/why" // one line for each end of the daemon
@@ -122,26 +120,6 @@ func TestBooted(t *testing.T) {
 }
 
 func tail(b []byte, n int) []byte { return b[max(0, len(b)-n):] }
-
-// TestWithoutSystemd runs withoutSystemd where /run is empty, so that the
-// result does not depend on what the host was booted with.
-func TestWithoutSystemd(t *testing.T) {
-	if os.Getenv(insideEnv) == t.Name() {
-		withoutSystemd(t)
-		return
-	}
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	cmd := exec.Command("unshare", "--mount", "sh", "-c", `mount -t tmpfs none /run && exec "$0" "$@"`,
-		self, "-test.v", "-test.run", "^"+t.Name()+"$")
-	cmd.Env = append(os.Environ(), insideEnv+"="+t.Name())
-	out, err := cmd.CombinedOutput()
-	if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
-		t.Errorf("%v\n%s", err, out)
-	}
-}
 
 // inside is the part of TestBooted that runs in the container.
 func inside(t *testing.T) {

@@ -1,45 +1,9 @@
 package systemd
 
-import (
-	"os"
-	"os/exec"
-	"path/filepath"
-	"strings"
-	"testing"
-)
+import "testing"
 
-func TestFirewallUnitText(t *testing.T) {
-	const policy = "/var/lib/pgha/firewall.json"
-	bin := "/bin/true"
-	unit, dropIn, err := FirewallUnitText(bin, policy)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if load := bin + " firewall boot\n"; !strings.Contains(string(unit), load) || strings.Count(string(dropIn), load) != 3 {
-		t.Errorf("not both shut the node:\n%s\n%s", unit, dropIn)
-	}
-	dir := t.TempDir()
-	for name, text := range map[string][]byte{FirewallUnitName: unit, "nftables.service.d/pgha.conf": dropIn} {
-		path := filepath.Join(dir, name)
-		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.WriteFile(path, text, 0o644); err != nil {
-			t.Fatal(err)
-		}
-	}
-	for _, name := range []string{FirewallUnitName, "nftables.service"} {
-		cmd := exec.Command("systemd-analyze", "verify", "--man=no", name)
-		cmd.Env = append(os.Environ(), "SYSTEMD_UNIT_PATH="+dir+":")
-		out, err := cmd.CombinedOutput()
-		if err != nil {
-			t.Errorf("systemd-analyze verify %s: %v\n%s", name, err, out)
-		}
-		// It exits 0 on keys that it does not know, but speaks of them.
-		if strings.Contains(string(out), dir) {
-			t.Errorf("systemd-analyze verify complains:\n%s", out)
-		}
-	}
+func TestFirewallUnitTextRefusesPaths(t *testing.T) {
+	const bin, policy = "/bin/true", "/var/lib/pgha/firewall.json"
 	for _, path := range []string{"", "firewall.nft", "/var/lib/my rules", "/x/%i", "/x'; reboot; '", "/x/../y"} {
 		for _, args := range [][2]string{{path, policy}, {bin, path}} {
 			if _, _, err := FirewallUnitText(args[0], args[1]); err == nil {

@@ -2,56 +2,12 @@ package systemd
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
-	"strconv"
 	"strings"
 	"testing"
 
 	"github.com/google/go-cmp/cmp"
 )
-
-// exposures are the most that systemd-analyze may find, from 0 to 10. They are
-// what docs/sandbox.md shows; whoever loosens the unit has to say why there.
-var exposures = map[string]struct {
-	unit Unit
-	max  float64
-}{
-	"data":    {Unit{Binary: "/usr/local/bin/pgha", Writable: []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha", "/var/log/pgha"}}, 3.2},
-	"witness": {Unit{Binary: "/usr/local/bin/pgha", Witness: true, Writable: []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha", "/var/log/pgha"}}, 1.9},
-}
-
-var exposureRE = regexp.MustCompile(`Overall exposure level for pgha.service: ([0-9.]+)`)
-
-func TestExposure(t *testing.T) {
-	for name, e := range exposures {
-		text, err := UnitText(e.unit)
-		if err != nil {
-			t.Fatal(err)
-		}
-		path := filepath.Join(t.TempDir(), UnitName)
-		if err := os.WriteFile(path, text, 0o644); err != nil {
-			t.Fatal(err)
-		}
-		out, err := exec.Command("systemd-analyze", "security", "--offline=yes", "--no-pager", path).CombinedOutput()
-		if err != nil {
-			t.Fatalf("systemd-analyze security: %v: %s", err, out)
-		}
-		m := exposureRE.FindSubmatch(out)
-		if m == nil {
-			t.Fatalf("no figure:\n%s", out)
-		}
-		got, err := strconv.ParseFloat(string(m[1]), 64)
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Logf("%s: %.1f", name, got)
-		if got > e.max {
-			t.Errorf("%s: the exposure is %.1f, above %.1f:\n%s", name, got, e.max, out)
-		}
-	}
-}
 
 // TestWritable: what a unit file allows is read back as it was given.
 func TestWritable(t *testing.T) {

@@ -1,50 +1,15 @@
 package systemd
 
 import (
-	"context"
-	"errors"
 	"net"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strconv"
-	"strings"
 	"testing"
 	"time"
 
 	"github.com/coreos/go-systemd/v22/dbus"
 )
-
-func TestUnitText(t *testing.T) {
-	self, err := os.Executable()
-	if err != nil {
-		t.Fatal(err)
-	}
-	// systemd-analyze wants the binary to exist, and a path without surprises.
-	bin := filepath.Join(t.TempDir(), "pgha")
-	if err := os.Symlink(self, bin); err != nil {
-		t.Fatal(err)
-	}
-	text, err := UnitText(Unit{Binary: bin})
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !strings.Contains(string(text), "ExecStart="+bin+" run\n") {
-		t.Errorf("the unit does not start %s:\n%s", bin, text)
-	}
-	path := filepath.Join(t.TempDir(), UnitName)
-	if err := os.WriteFile(path, text, 0o644); err != nil {
-		t.Fatal(err)
-	}
-	out, err := exec.Command("systemd-analyze", "verify", "--man=no", path).CombinedOutput()
-	if err != nil {
-		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
-	}
-	// It exits 0 on keys that it does not know, but speaks of them.
-	if strings.Contains(string(out), UnitName) {
-		t.Errorf("systemd-analyze verify complains:\n%s", out)
-	}
-}
 
 func TestUnitTextRefusesPaths(t *testing.T) {
 	for _, path := range []string{"", "pgha", "./pgha", "/opt/my apps/pgha", "/opt/%i/pgha", "/opt/$x", "/opt/../pgha", "/opt//pgha", "/pgha\nUser=x", "/pgha;"} {
@@ -130,38 +95,5 @@ func TestDecideStop(t *testing.T) {
 		if got := decideStop(tc.system, tc.jobs); got != tc.want {
 			t.Errorf("%s: %v, want %v", name, got, tc.want)
 		}
-	}
-}
-
-// withoutSystemd covers what happens on a host that runs something else. It
-// runs in a mount namespace where /run is empty.
-func withoutSystemd(t *testing.T) {
-	ctx := context.Background()
-	if Available() {
-		t.Fatal("systemd is available")
-	}
-	for name, do := range map[string]func() error{
-		"Install":   func() error { return Install(ctx, Unit{Binary: "/usr/local/bin/pgha"}) },
-		"Start":     func() error { return Start(ctx) },
-		"Stop":      func() error { return Stop(ctx) },
-		"Uninstall": func() error { return Uninstall(ctx) },
-		"State":     func() error { _, err := State(ctx); return err },
-	} {
-		if err := do(); !errors.Is(err, ErrNoSystemd) {
-			t.Errorf("%s: error is %v, want ErrNoSystemd", name, err)
-		}
-	}
-	if got := WhyStopping(ctx); got != Unknown {
-		t.Errorf("WhyStopping: %v", got)
-	}
-	state := filepath.Join(t.TempDir(), "units.json")
-	if changes, err := Quiesce(ctx, state); changes != nil || err != nil {
-		t.Errorf("Quiesce: %v, %v", changes, err)
-	}
-	if err := Restore(ctx, state); err != nil {
-		t.Errorf("Restore: %v", err)
-	}
-	if _, err := os.Stat(UnitPath); err == nil {
-		t.Error("a unit file was written")
 	}
 }

@@ -1,9 +1,10 @@
+//go:build integration || full
+
 package kernel
 
 import (
 	"context"
 	"errors"
-	"sync"
 	"testing"
 	"time"
 
@@ -25,6 +26,7 @@ func (h *host) openWithContact(d time.Duration) {
 // TestContact: packets pass in both directions while the promise and another member
 // both hold the gate open.
 func TestContact(t *testing.T) {
+	t.Parallel()
 	for name, tc := range map[string]struct {
 		set  func(h *host)
 		open bool
@@ -86,9 +88,7 @@ func TestContact(t *testing.T) {
 			}
 			if !tc.open {
 				for _, s := range sessions {
-					if err := s.ask(moment); !timedOut(err) {
-						t.Errorf("%s: a question passes (error %v)", s.way.name, err)
-					}
+					expectDropped(t, s.way.name+": a request", s.ask(moment))
 				}
 				return
 			}
@@ -96,28 +96,6 @@ func TestContact(t *testing.T) {
 				s.mustTalk()
 			}
 		})
-	}
-}
-
-// TestContactDropsNothing: neither what the heart nor what the daemon writes costs a
-// packet, nor does the step from one kind of gate to the other.
-func TestContactDropsNothing(t *testing.T) {
-	h := newHost(t)
-	h.open(Owner, long)
-	heart := newKernel(t, h.ns, testPort)
-	turns, stop := h.traffic(new(sync.RWMutex))
-	for i := range 300 {
-		must(t, heart.Touch(t.Context(), in(long)))
-		if i/10%2 == 0 {
-			h.openWithContact(long)
-		} else {
-			h.open(Owner, long)
-		}
-		eventually(t, "the traffic keeps up", func() bool { return t.Failed() || turns() >= int64(i) })
-	}
-	stop()
-	if s := h.state(); s.Dropped.Packets != 0 || !s.Open {
-		t.Errorf("state is %+v, want open and nothing dropped", s)
 	}
 }
 

@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package kernel
 
 import (
@@ -19,6 +21,7 @@ import (
 	"github.com/vishvananda/netns"
 
 	"pgha/gate"
+	"pgha/tests/safety"
 )
 
 const (
@@ -228,12 +231,8 @@ func (h *host) passesNothing(sessions []*session) {
 	h.t.Helper()
 	for _, s := range sessions {
 		before := h.dropped()
-		if err := s.ask(moment); !timedOut(err) {
-			h.t.Errorf("%s: the server received a request (error %v)", s.way.name, err)
-		}
-		if err := s.answer(moment); !timedOut(err) {
-			h.t.Errorf("%s: the client received an answer (error %v)", s.way.name, err)
-		}
+		expectDropped(h.t, s.way.name+": a request", s.ask(moment))
+		expectDropped(h.t, s.way.name+": an answer", s.answer(moment))
 		eventually(h.t, s.way.name+": both are counted as dropped", func() bool { return h.dropped() >= before+2 })
 	}
 	for _, w := range h.ways {
@@ -247,10 +246,9 @@ func (h *host) dropsNew(w way) {
 	h.t.Helper()
 	before := h.dropped()
 	eventually(h.t, w.name+": a new connection is counted as dropped", func() bool {
-		if _, err := h.dial(w, moment); !timedOut(err) {
-			h.t.Fatalf("%s: connecting gives %v, want a timeout", w.name, err)
-		}
-		return h.dropped() > before
+		_, err := h.dial(w, moment)
+		expectDropped(h.t, w.name+": a new connection", err)
+		return !timedOut(err) || h.dropped() > before
 	})
 }
 
@@ -356,5 +354,15 @@ func must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
 		t.Fatal(err)
+	}
+}
+
+// expectDropped checks that traffic sent to a closed gate ended with a timeout.
+func expectDropped(t *testing.T, traffic string, err error) {
+	t.Helper()
+	if err == nil {
+		safety.TwoPrimaries.Errorf(t, "%s passed the closed gate", traffic)
+	} else if !timedOut(err) {
+		t.Errorf("%s failed with %v, want a timeout", traffic, err)
 	}
 }

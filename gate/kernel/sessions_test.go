@@ -1,13 +1,18 @@
+//go:build integration || full
+
 package kernel
 
 import (
 	"testing"
+
+	"pgha/tests/safety"
 )
 
 // TestEndSessions is a COMMIT that was finished too late, by a server that has
 // ended since: its answer lies in the socket and must not reach the client when
 // the gate opens again, under another ownership.
 func TestEndSessions(t *testing.T) {
+	t.Parallel()
 	h := newHost(t)
 	for _, w := range h.ways {
 		for name, end := range map[string]func(*session) error{
@@ -29,7 +34,7 @@ func TestEndSessions(t *testing.T) {
 				}
 				h.open(Replica, long)
 				if err := receive(s.client, s.fromServer, "COMMIT\n", 8*moment); err == nil {
-					t.Error("the client received the answer")
+					safety.TwoPrimaries.Errorf(t, "the client received the answer")
 				}
 				if name == "server living" {
 					if _, err := s.server.Write([]byte("COMMIT\n")); err == nil {

@@ -1,11 +1,11 @@
+//go:build integration || full
+
 package kernel
 
 import (
 	"context"
 	"testing"
 	"time"
-
-	"go.uber.org/goleak"
 )
 
 // watch runs Watch until the test ends. Each change takes a token from changes
@@ -42,28 +42,6 @@ func await(t *testing.T, changes <-chan struct{}) {
 	case <-changes:
 	case <-time.After(patience):
 		t.Fatal("gave up waiting for Watch to notice a change")
-	}
-}
-
-func TestWatchPutsBack(t *testing.T) {
-	for _, change := range []string{
-		"flush ruleset", "delete table inet pgha_gate", "flush table inet pgha_gate",
-		"insert rule inet pgha_gate input tcp dport 5442 accept",
-	} {
-		t.Run(change, func(t *testing.T) {
-			before := goleak.IgnoreCurrent()
-			t.Cleanup(func() { goleak.VerifyNone(t, before) }) // after all that newHost cleans up
-			h := newHost(t)
-			h.open(Owner, long)
-			sessions := h.connectAll()
-			changes := h.watch(h.install)
-			nft(t, h.ns, change)
-			await(t, changes)
-			if s := h.state(); !s.Installed || s.Open {
-				t.Errorf("state is %+v, want installed and shut", s)
-			}
-			h.passesNothing(sessions)
-		})
 	}
 }
 

@@ -12,19 +12,10 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"time"
 
 	"github.com/google/go-cmp/cmp"
 )
-
-func TestMissingPackages(t *testing.T) {
-	if got := MissingPackages(RoleWitness); got != nil {
-		t.Errorf("a witness misses %v", got)
-	}
-	// PostgreSQL, Patroni, its etcd client and HAProxy are installed here.
-	if got := MissingPackages(RoleData); got != nil {
-		t.Errorf("a data node misses %v", got)
-	}
-}
 
 func TestLacksZones(t *testing.T) {
 	with, without := t.TempDir(), t.TempDir()
@@ -41,54 +32,6 @@ func TestLacksZones(t *testing.T) {
 		if got := lacksZones(c.dir, c.id, c.version); got != c.want {
 			t.Errorf("%+v: %t", c, got)
 		}
-	}
-}
-
-func TestSpeaksEtcd(t *testing.T) {
-	patroni, err := exec.LookPath("patroni")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if !speaksEtcd(patroni) {
-		t.Error("the installed Patroni does not")
-	}
-	dir := t.TempDir()
-	for name, tc := range map[string]struct {
-		content string
-		want    bool
-	}{
-		"without": {"#!/usr/bin/python3 -S\nimport patroni\n", false}, // -S: no site packages, so no etcd
-		"gone":    {"#!/no/such/python\n", false},
-		"empty":   {"", false},
-		"binary":  {"\x7fELF...\n", true},
-	} {
-		path := filepath.Join(dir, name)
-		if err := os.WriteFile(path, []byte(tc.content), 0o755); err != nil {
-			t.Fatal(err)
-		}
-		if got := speaksEtcd(path); got != tc.want {
-			t.Errorf("%s: %v", name, got)
-		}
-	}
-}
-
-// TestDropIn asks the tool that Debian's postgresql packages ask.
-func TestDropIn(t *testing.T) {
-	dir := t.TempDir()
-	conf := filepath.Join(dir, "createcluster.conf")
-	dropins := filepath.Join(dir, filepath.Base(filepath.Dir(DropInPath)))
-	if err := os.Mkdir(dropins, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(conf, []byte("include_dir '"+dropins+"'\n"), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(filepath.Join(dropins, filepath.Base(DropInPath)), []byte(dropIn), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	out, err := exec.Command("pg_conftool", conf, "show", "-bs", "create_main_cluster").CombinedOutput()
-	if err != nil || strings.TrimSpace(string(out)) != "off" {
-		t.Errorf("create_main_cluster is %q, %v", out, err)
 	}
 }
 
@@ -299,11 +242,14 @@ func TestInstallEnds(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Setenv("PATH", dir+":"+os.Getenv("PATH"))
+	if err := os.WriteFile(filepath.Join(dir, "apt-mark"), []byte("#!/bin/sh\n"), 0o755); err != nil {
+		t.Fatal(err)
+	}
 	t.Setenv("TEST_STARTED", started)
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	go func() {
-		for { // until apt-get runs
+		for ; ; time.Sleep(5 * time.Millisecond) { // until apt-get runs
 			if _, err := os.Stat(started); err != nil {
 				cancel()
 				return

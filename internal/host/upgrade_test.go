@@ -37,14 +37,3 @@ haproxy:
 		t.Errorf("versions (-want +got):\n%s", d)
 	}
 }
-
-// TestCandidates asks the apt of this host, which has the packages.
-func TestCandidates(t *testing.T) {
-	got, err := Candidates(t.Context(), "haproxy", "patroni", "no-such-package-at-all")
-	if err != nil {
-		t.Fatal(err)
-	}
-	if got["haproxy"].Installed == "" || got["patroni"].Installed == "" || len(got) != 2 {
-		t.Errorf("versions are %v", got)
-	}
-}

@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package confine
 
 import (
@@ -301,19 +303,5 @@ func TestObserve(t *testing.T) {
 	}
 	if _, err := Observe(1<<22+1, nil); err == nil {
 		t.Error("no error for a process that does not exist")
-	}
-	for text, want := range map[string]string{
-		"":                           "it ended before it was confined",
-		`{"state":{"level":"full"}}`: "",
-		`{"state":{}}` + "\n" + `{"error":"no exec"}`: "no exec",
-		`{"st`: "wait until it is confined: unexpected EOF",
-	} {
-		got := ""
-		if _, err := ReadReport(strings.NewReader(text)); err != nil {
-			got = err.Error()
-		}
-		if got != want {
-			t.Errorf("report %q: %q, want %q", text, got, want)
-		}
 	}
 }

@@ -1,0 +1,71 @@
+//go:build integration || full
+
+package systemd
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"testing"
+)
+
+// The tests of what systemd does run on a real one: the test binary boots a
+// container whose /usr is the host's and whose everything else is empty, and
+// runs itself in there. The container has no network.
+const insideEnv = "PGHA_TEST_INSIDE" // set in the container to the name of the test
+
+// TestWithoutSystemd runs withoutSystemd where /run is empty, so that the
+// result does not depend on what the host was booted with.
+func TestWithoutSystemd(t *testing.T) {
+	if os.Getenv(insideEnv) == t.Name() {
+		withoutSystemd(t)
+		return
+	}
+	self, err := os.Executable()
+	if err != nil {
+		t.Fatal(err)
+	}
+	cmd := exec.Command("unshare", "--mount", "sh", "-c", `mount -t tmpfs none /run && exec "$0" "$@"`,
+		self, "-test.v", "-test.run", "^"+t.Name()+"$")
+	cmd.Env = append(os.Environ(), insideEnv+"="+t.Name())
+	out, err := cmd.CombinedOutput()
+	if err != nil || !bytes.Contains(out, []byte("--- PASS: "+t.Name())) {
+		t.Errorf("%v\n%s", err, out)
+	}
+}
+
+// withoutSystemd covers what happens on a host that runs something else. It
+// runs in a mount namespace where /run is empty.
+func withoutSystemd(t *testing.T) {
+	ctx := context.Background()
+	if Available() {
+		t.Fatal("systemd is available")
+	}
+	for name, do := range map[string]func() error{
+		"Install":   func() error { return Install(ctx, Unit{Binary: "/usr/local/bin/pgha"}) },
+		"Start":     func() error { return Start(ctx) },
+		"Stop":      func() error { return Stop(ctx) },
+		"Uninstall": func() error { return Uninstall(ctx) },
+		"State":     func() error { _, err := State(ctx); return err },
+	} {
+		if err := do(); !errors.Is(err, ErrNoSystemd) {
+			t.Errorf("%s: error is %v, want ErrNoSystemd", name, err)
+		}
+	}
+	if got := WhyStopping(ctx); got != Unknown {
+		t.Errorf("WhyStopping: %v", got)
+	}
+	state := filepath.Join(t.TempDir(), "units.json")
+	if changes, err := Quiesce(ctx, state); changes != nil || err != nil {
+		t.Errorf("Quiesce: %v, %v", changes, err)
+	}
+	if err := Restore(ctx, state); err != nil {
+		t.Errorf("Restore: %v", err)
+	}
+	if _, err := os.Stat(UnitPath); err == nil {
+		t.Error("a unit file was written")
+	}
+}
