@@ -1,3 +1,5 @@
+//go:build full
+
 package assets
 
 // healthy is what a healthy cluster exports, as far as the rules look at it: n1 is

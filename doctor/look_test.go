@@ -7,6 +7,7 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -45,17 +46,19 @@ func TestLook(t *testing.T) {
 }
 
 func TestTimeWrites(t *testing.T) {
-	dir := t.TempDir()
-	took, err := timeWrites(t.Context(), dir)
-	if err != nil || len(took) == 0 || len(took) > walWrites {
-		t.Errorf("%v, %v", took, err)
-	}
-	if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v, %v", left, err)
-	}
-	if _, err := timeWrites(t.Context(), filepath.Join(dir, "none")); err == nil {
-		t.Error("a directory that is not there can be written to")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		dir := t.TempDir()
+		took, err := timeWrites(t.Context(), dir)
+		if err != nil || len(took) == 0 || len(took) > walWrites {
+			t.Errorf("%v, %v", took, err)
+		}
+		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
+			t.Errorf("left behind: %v, %v", left, err)
+		}
+		if _, err := timeWrites(t.Context(), filepath.Join(dir, "none")); err == nil {
+			t.Error("a directory that is not there can be written to")
+		}
+	})
 }
 
 func TestSlowWrites(t *testing.T) {

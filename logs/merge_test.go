@@ -119,18 +119,20 @@ func stream(records string, err error) Stream {
 
 func TestTogether(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	off := errors.New("it is off")
-	o := &told{}
-	sources := []Source{{"n1", stream("a1 a3", nil)}, {"n2", stream("", off)}, {"w", stream("b2 b4", nil)}}
-	if err := Together(t.Context(), sources, Query{Lines: 3}, o.show, o.say); err != nil {
-		t.Fatal(err)
-	}
-	if diff := cmp.Diff([]string{"w:b2", "n1:a3", "w:b4", "n2 it is off"}, o.get()); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
-	}
-	if err := Together(t.Context(), sources[1:2], Query{Lines: 3}, o.show, o.say); !errors.Is(err, off) || !strings.Contains(err.Error(), "n2: it is off") {
-		t.Errorf("nobody answers: %v", err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		off := errors.New("it is off")
+		o := &told{}
+		sources := []Source{{"n1", stream("a1 a3", nil)}, {"n2", stream("", off)}, {"w", stream("b2 b4", nil)}}
+		if err := Together(t.Context(), sources, Query{Lines: 3}, o.show, o.say); err != nil {
+			t.Fatal(err)
+		}
+		if diff := cmp.Diff([]string{"w:b2", "n1:a3", "w:b4", "n2 it is off"}, o.get()); diff != "" {
+			t.Errorf("(-want +got):\n%s", diff)
+		}
+		if err := Together(t.Context(), sources[1:2], Query{Lines: 3}, o.show, o.say); !errors.Is(err, off) || !strings.Contains(err.Error(), "n2: it is off") {
+			t.Errorf("nobody answers: %v", err)
+		}
+	})
 }
 
 // Who keeps the others waiting is told, and when that is over.
@@ -157,50 +159,52 @@ func TestTogetherAwaits(t *testing.T) {
 // A node that goes away while it is followed is told once, and goes on where it was.
 func TestTogetherFollows(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	ctx, cancel := context.WithCancel(t.Context())
-	defer cancel()
-	calls := 0
-	flaky := func(ctx context.Context, q Query, to Sink) error {
-		calls++
-		records := "b2"
-		switch calls {
-		case 2:
-			return errors.New("gone")
-		case 3:
-			records = "b4"
-			if !q.Since.After(start.Add(2*time.Second)) || q.Since.After(start.Add(3*time.Second)) {
-				t.Errorf("it is asked again from %s on", q.Since)
+	synctest.Test(t, func(t *testing.T) {
+		ctx, cancel := context.WithCancel(t.Context())
+		defer cancel()
+		calls := 0
+		flaky := func(ctx context.Context, q Query, to Sink) error {
+			calls++
+			records := "b2"
+			switch calls {
+			case 2:
+				return errors.New("gone")
+			case 3:
+				records = "b4"
+				if !q.Since.After(start.Add(2*time.Second)) || q.Since.After(start.Add(3*time.Second)) {
+					t.Errorf("it is asked again from %s on", q.Since)
+				}
 			}
+			if err := stream(records, nil)(ctx, q, to); err != nil {
+				return err
+			}
+			if calls == 3 {
+				<-ctx.Done()
+				return nil
+			}
+			return errors.New("gone")
 		}
-		if err := stream(records, nil)(ctx, q, to); err != nil {
+		steady := func(ctx context.Context, q Query, to Sink) error {
+			err := stream("a1", nil)(ctx, q, to)
+			<-ctx.Done()
 			return err
 		}
-		if calls == 3 {
-			<-ctx.Done()
-			return nil
+		o, ended := &told{}, make(chan error, 1)
+		go func() {
+			ended <- Together(ctx, []Source{{"n1", steady}, {"n2", flaky}}, Query{Lines: 9, Follow: true}, o.show, o.say)
+		}()
+		for deadline := time.Now().Add(time.Minute); len(o.get()) < 5 && time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		}
-		return errors.New("gone")
-	}
-	steady := func(ctx context.Context, q Query, to Sink) error {
-		err := stream("a1", nil)(ctx, q, to)
-		<-ctx.Done()
-		return err
-	}
-	o, ended := &told{}, make(chan error, 1)
-	go func() {
-		ended <- Together(ctx, []Source{{"n1", steady}, {"n2", flaky}}, Query{Lines: 9, Follow: true}, o.show, o.say)
-	}()
-	for deadline := time.Now().Add(time.Minute); len(o.get()) < 5 && time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
-	}
-	cancel()
-	if err := <-ended; err != nil {
-		t.Error(err)
-	}
-	got := map[string]int{}
-	for _, l := range o.get() {
-		got[l]++
-	}
-	if diff := cmp.Diff(map[string]int{"n1:a1": 1, "n2:b2": 1, "n2 gone": 1, "n2 <nil>": 1, "n2:b4": 1}, got); diff != "" {
-		t.Errorf("(-want +got):\n%s", diff)
-	}
+		cancel()
+		if err := <-ended; err != nil {
+			t.Error(err)
+		}
+		got := map[string]int{}
+		for _, l := range o.get() {
+			got[l]++
+		}
+		if diff := cmp.Diff(map[string]int{"n1:a1": 1, "n2:b2": 1, "n2 gone": 1, "n2 <nil>": 1, "n2:b4": 1}, got); diff != "" {
+			t.Errorf("(-want +got):\n%s", diff)
+		}
+	})
 }

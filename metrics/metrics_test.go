@@ -15,6 +15,7 @@ import (
 	"sync/atomic"
 	"syscall"
 	"testing"
+	"testing/synctest"
 	"time"
 )
 
@@ -40,92 +41,99 @@ func has(t *testing.T, text string, lines ...string) {
 }
 
 func TestParts(t *testing.T) {
-	var log bytes.Buffer
-	fails := errors.New("no netlink")
-	asked := 0
-	r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Part{
-		{"firewall", func(_ context.Context, a *Answer) error {
-			asked++
-			a.Set("pgha_firewall_packets_total", 3, "drop_api")
-			if fails == nil {
-				a.Is("pgha_firewall_in_sync", true)
-			}
-			return fails
-		}},
-		{"postgres", func(_ context.Context, a *Answer) error {
-			a.OneOf("pgha_postgres_role", "replica", "primary", "replica")
-			a.Set("pgha_postgres_database_size_bytes", 7, "caf\xe9")
-			return nil
-		}},
-	}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	text := scrape(t, r)
-	has(t, text, `pgha_firewall_packets_total{rule="drop_api"} 3`, `# TYPE pgha_firewall_packets_total counter`, `pgha_scrape_ok{part="firewall"} 0`,
-		`pgha_scrape_ok{part="postgres"} 1`, `pgha_postgres_role{role="primary"} 0`, `pgha_postgres_role{role="replica"} 1`, "pgha_postgres_database_size_bytes{database=\"caf\uFFFD\"} 7")
-	for _, prefix := range []string{"go_goroutines ", "process_cpu_seconds_total "} {
-		if !strings.Contains(text, "\n"+prefix) {
-			t.Errorf("no %s", prefix)
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		fails := errors.New("no netlink")
+		asked := 0
+		r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Part{
+			{"firewall", func(_ context.Context, a *Answer) error {
+				asked++
+				a.Set("pgha_firewall_packets_total", 3, "drop_api")
+				if fails == nil {
+					a.Is("pgha_firewall_in_sync", true)
+				}
+				return fails
+			}},
+			{"postgres", func(_ context.Context, a *Answer) error {
+				a.OneOf("pgha_postgres_role", "replica", "primary", "replica")
+				a.Set("pgha_postgres_database_size_bytes", 7, "caf\xe9")
+				return nil
+			}},
+		}, nil)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if strings.Contains(text, "in_sync") {
-		t.Error("a number although it cannot be known")
-	}
-	scrape(t, r)
-	if n := strings.Count(log.String(), "no netlink"); n != 1 {
-		t.Errorf("the error was logged %d times:\n%s", n, &log)
-	}
-	fails = nil
-	has(t, scrape(t, r), `pgha_firewall_in_sync 1`, `pgha_scrape_ok{part="firewall"} 1`)
-	if asked != 3 {
-		t.Errorf("asked %d times in 3 scrapes", asked)
-	}
+		text := scrape(t, r)
+		has(t, text, `pgha_firewall_packets_total{rule="drop_api"} 3`, `# TYPE pgha_firewall_packets_total counter`, `pgha_scrape_ok{part="firewall"} 0`,
+			`pgha_scrape_ok{part="postgres"} 1`, `pgha_postgres_role{role="primary"} 0`, `pgha_postgres_role{role="replica"} 1`, "pgha_postgres_database_size_bytes{database=\"caf\uFFFD\"} 7")
+		for _, prefix := range []string{"go_goroutines ", "process_cpu_seconds_total "} {
+			if !strings.Contains(text, "\n"+prefix) {
+				t.Errorf("no %s", prefix)
+			}
+		}
+		if strings.Contains(text, "in_sync") {
+			t.Error("a number although it cannot be known")
+		}
+		scrape(t, r)
+		if n := strings.Count(log.String(), "no netlink"); n != 1 {
+			t.Errorf("the error was logged %d times:\n%s", n, &log)
+		}
+		fails = nil
+		has(t, scrape(t, r), `pgha_firewall_in_sync 1`, `pgha_scrape_ok{part="firewall"} 1`)
+		if asked != 3 {
+			t.Errorf("asked %d times in 3 scrapes", asked)
+		}
+	})
 }
 
 // TestSilentPart: a part that hangs delays no other, and is not asked twice.
 func TestSilentPart(t *testing.T) {
-	var began atomic.Int32
-	release := make(chan struct{})
-	r, err := New(slog.New(slog.DiscardHandler), []Part{
-		{"disks", func(_ context.Context, a *Answer) error {
-			began.Add(1)
-			<-release // whatever the context says
-			a.Set("pgha_disk_free_bytes", 5, "data")
-			return nil
-		}},
-		{"gate", func(_ context.Context, a *Answer) error { a.Is("pgha_gate_open", true); return nil }},
-	}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	for range 2 {
-		text := scrape(t, r)
-		has(t, text, `pgha_gate_open 1`, `pgha_scrape_ok{part="disks"} 0`, `pgha_scrape_ok{part="gate"} 1`)
-		if strings.Contains(text, "pgha_disk_free_bytes") {
-			t.Errorf("disks are told although they hang:\n%s", text)
+	synctest.Test(t, func(t *testing.T) {
+		var began atomic.Int32
+		release := make(chan struct{})
+		r, err := New(slog.New(slog.DiscardHandler), []Part{
+			{"disks", func(_ context.Context, a *Answer) error {
+				began.Add(1)
+				<-release // whatever the context says
+				a.Set("pgha_disk_free_bytes", 5, "data")
+				return nil
+			}},
+			{"gate", func(_ context.Context, a *Answer) error { a.Is("pgha_gate_open", true); return nil }},
+		}, nil)
+		if err != nil {
+			t.Fatal(err)
 		}
-	}
-	if n := began.Load(); n != 1 {
-		t.Errorf("%d questions are out", n)
-	}
-	close(release)
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(scrape(t, r), `pgha_disk_free_bytes{disk="data"} 5`); {
-		if time.Now().After(deadline) {
-			t.Fatal("the part is not asked again")
+		for range 2 {
+			text := scrape(t, r)
+			has(t, text, `pgha_gate_open 1`, `pgha_scrape_ok{part="disks"} 0`, `pgha_scrape_ok{part="gate"} 1`)
+			if strings.Contains(text, "pgha_disk_free_bytes") {
+				t.Errorf("disks are told although they hang:\n%s", text)
+			}
 		}
-	}
+		if n := began.Load(); n != 1 {
+			t.Errorf("%d questions are out", n)
+		}
+		close(release)
+		synctest.Wait()
+		for deadline := time.Now().Add(time.Minute); !strings.Contains(scrape(t, r), `pgha_disk_free_bytes{disk="data"} 5`); {
+			if time.Now().After(deadline) {
+				t.Fatal("the part is not asked again")
+			}
+		}
+	})
 }
 
 func TestUnknownMetric(t *testing.T) {
-	var log bytes.Buffer
-	r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Part{{"x", func(_ context.Context, a *Answer) error { a.Set("pgha_unheard_of", 1); return nil }}}, nil)
-	if err != nil {
-		t.Fatal(err)
-	}
-	if text := scrape(t, r); strings.Contains(text, "unheard") || !strings.Contains(log.String(), "pgha_unheard_of") {
-		t.Errorf("a metric that nothing describes was taken, or nobody is told:\n%s", &log)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var log bytes.Buffer
+		r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Part{{"x", func(_ context.Context, a *Answer) error { a.Set("pgha_unheard_of", 1); return nil }}}, nil)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if text := scrape(t, r); strings.Contains(text, "unheard") || !strings.Contains(log.String(), "pgha_unheard_of") {
+			t.Errorf("a metric that nothing describes was taken, or nobody is told:\n%s", &log)
+		}
+	})
 }
 
 // hungUp is the way to a client that has gone.

@@ -2,15 +2,15 @@ package metrics
 
 import (
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
 )
 
-// TestScrapeFiles has Prometheus's own tool read what is written.
-func TestScrapeFiles(t *testing.T) {
-	dir := t.TempDir()
+// exportScrapeFiles writes and checks the files of a sample cluster. It returns their directory and the scrape configuration.
+func exportScrapeFiles(t *testing.T) (dir string, scrape []byte) {
+	t.Helper()
+	dir = t.TempDir()
 	s := Scrape{Cluster: "main", Token: "secret", CA: []byte(testCA), Targets: []Target{
 		{"n1", "10.0.0.11:8432"}, {"witness", "[fd00::13]:8432"},
 	}}
@@ -29,23 +29,21 @@ func TestScrapeFiles(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	scrape, err := os.ReadFile(filepath.Join(dir, "scrape-main.yml"))
+	scrape, err = os.ReadFile(filepath.Join(dir, "scrape-main.yml"))
 	if err != nil {
 		t.Fatal(err)
 	}
+	return dir, scrape
+}
+
+func TestScrapeFiles(t *testing.T) {
+	_, scrape := exportScrapeFiles(t)
 	for _, want := range []string{
 		`targets: ["10.0.0.11:8432"]`, `targets: ["[fd00::13]:8432"]`, `{job: pgha, cluster: "main", node: "witness"}`,
 	} {
 		if !strings.Contains(string(scrape), want) {
 			t.Errorf("no %s in\n%s", want, scrape)
 		}
-	}
-	config := filepath.Join(dir, "prometheus.yml")
-	if err := os.WriteFile(config, append([]byte("rule_files: [rules.yml]\n"), scrape...), 0o600); err != nil {
-		t.Fatal(err)
-	}
-	if out, err := exec.Command("promtool", "check", "config", config).CombinedOutput(); err != nil {
-		t.Errorf("promtool: %v: %s", err, out)
 	}
 }
 

@@ -9,6 +9,7 @@ import (
 	"net/url"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"go.uber.org/goleak"
@@ -361,47 +362,51 @@ func TestUnwell(t *testing.T) {
 
 // TestDoctor: an examination is shown, and made once for those who ask at a time.
 func TestDoctor(t *testing.T) {
-	b := newBrowser(t, &fake{status: healthy()})
-	b.get("/page/enter?key=good")
-	if code, _, _ := b.get("/page/doctor"); code != http.StatusNotFound {
-		t.Errorf("without an examiner: %d", code)
-	}
-	made := 0
-	b.s.examiner.look = func(context.Context) ([]Finding, error) {
-		made++
-		return []Finding{{Tone: "bad", Nodes: []string{"n1", "n2"}, Found: "the disk is full", Why: "Nobody can write.", Command: "df -h", On: []string{"n1"}}}, nil
-	}
-	for range 2 {
-		if code, text, _ := b.get("/page/doctor"); code != http.StatusOK || !strings.Contains(text, "n1, n2: the disk is full") || !strings.Contains(text, "<code>df -h</code>") {
-			t.Errorf("%d %s", code, text)
+	synctest.Test(t, func(t *testing.T) {
+		b := newBrowser(t, &fake{status: healthy()})
+		b.get("/page/enter?key=good")
+		if code, _, _ := b.get("/page/doctor"); code != http.StatusNotFound {
+			t.Errorf("without an examiner: %d", code)
 		}
-	}
-	if _, text, _ := b.get("/"); made != 1 || !strings.Contains(text, `href="/page/doctor"`) {
-		t.Errorf("%d examinations, and the first page is %s", made, text)
-	}
+		made := 0
+		b.s.examiner.look = func(context.Context) ([]Finding, error) {
+			made++
+			return []Finding{{Tone: "bad", Nodes: []string{"n1", "n2"}, Found: "the disk is full", Why: "Nobody can write.", Command: "df -h", On: []string{"n1"}}}, nil
+		}
+		for range 2 {
+			if code, text, _ := b.get("/page/doctor"); code != http.StatusOK || !strings.Contains(text, "n1, n2: the disk is full") || !strings.Contains(text, "<code>df -h</code>") {
+				t.Errorf("%d %s", code, text)
+			}
+		}
+		if _, text, _ := b.get("/"); made != 1 || !strings.Contains(text, `href="/page/doctor"`) {
+			t.Errorf("%d examinations, and the first page is %s", made, text)
+		}
+	})
 }
 
 // TestOneQuestion: however many look at once, the daemon is asked once.
 func TestOneQuestion(t *testing.T) {
-	f := &fake{status: healthy()}
-	b := newBrowser(t, f)
-	b.get("/page/enter?key=good")
-	done := make(chan int)
-	for range 20 {
-		go func() {
-			r := httptest.NewRequest(http.MethodGet, "/", nil)
-			r.AddCookie(b.cookie)
-			w := httptest.NewRecorder()
-			b.s.ServeHTTP(w, r)
-			done <- w.Code
-		}()
-	}
-	for range 20 {
-		if code := <-done; code != http.StatusOK {
-			t.Errorf("one got %d", code)
+	synctest.Test(t, func(t *testing.T) {
+		f := &fake{status: healthy()}
+		b := newBrowser(t, f)
+		b.get("/page/enter?key=good")
+		done := make(chan int)
+		for range 20 {
+			go func() {
+				r := httptest.NewRequest(http.MethodGet, "/", nil)
+				r.AddCookie(b.cookie)
+				w := httptest.NewRecorder()
+				b.s.ServeHTTP(w, r)
+				done <- w.Code
+			}()
 		}
-	}
-	if f.asked > 5 { // a slow machine takes longer than an answer is good for
-		t.Errorf("the daemon was asked %d times", f.asked)
-	}
+		for range 20 {
+			if code := <-done; code != http.StatusOK {
+				t.Errorf("one got %d", code)
+			}
+		}
+		if f.asked > 5 {
+			t.Errorf("the daemon was asked %d times", f.asked)
+		}
+	})
 }

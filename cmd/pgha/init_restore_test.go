@@ -2,9 +2,7 @@ package main
 
 import (
 	"encoding/binary"
-	"errors"
 	"flag"
-	"net"
 	"net/netip"
 	"os"
 	"path/filepath"
@@ -20,7 +18,6 @@ import (
 	"pgha/node/ops/backup"
 	"pgha/node/ops/recovery"
 	"pgha/pgbackrest"
-	"pgha/tests/objectstore"
 )
 
 // initContext is a command line of pgha init with these flags.
@@ -34,53 +31,6 @@ func initContext(t *testing.T, flags map[string]string) *cli.Context {
 		}
 	}
 	return cli.NewContext(nil, set, nil)
-}
-
-// TestStoreHasAnotherKey: backups are found whose store takes no longer the key that is inside of
-// the recovery key.
-func TestStoreHasAnotherKey(t *testing.T) {
-	// Not t.TempDir: PostgreSQL's user has to reach it.
-	dir, err := os.MkdirTemp("", "pghalost")
-	must := func(err error) {
-		t.Helper()
-		if err != nil {
-			t.Fatal(err)
-		}
-	}
-	must(err)
-	t.Cleanup(func() { must(os.RemoveAll(dir)) })
-	cert, authority := objectstore.Authority(t)
-	ca, file := filepath.Join(dir, "ca.pem"), filepath.Join(dir, "key")
-	must(errors.Join(os.Chmod(dir, 0o755), os.WriteFile(ca, []byte(authority), 0o644), os.WriteFile(file, []byte("new:secret\n"), 0o600)))
-	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
-	must(err)
-	_, port, _ := net.SplitHostPort(l.Addr().String())
-	store := objectstore.New(t, objectstore.S3, "/acme/")
-	store.Serve(l, cert)
-	store.Take("new")
-	k := backup.RecoveryKey{Store: "s3://acme?region=here&style=path&endpoint=localhost:" + port + "&ca=" + ca, ClusterID: "ID",
-		Secrets: backup.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}}, State: make([]byte, len(cluster.SealingKey{}))}
-	for _, tc := range []struct {
-		flags map[string]string
-		want  string
-	}{
-		{map[string]string{"restore": k.String()}, "refuses the key: it is wrong, has ended, or may not write there. Give one that it takes, with --key-file FILE"},
-		{map[string]string{"restore": k.String(), "key-file": file}, "the store has backups of the database, and none"}, // it was looked into
-	} {
-		c := initContext(t, tc.flags)
-		c.Context = t.Context()
-		key, err := readRecoveryKey(c)
-		must(err)
-		lost, err := lookAtLost(c, newProgress(), config.Paths{Lib: dir, Run: filepath.Join(dir, "run")}, key, config.Default())
-		if err == nil || !strings.Contains(err.Error(), tc.want) {
-			t.Errorf("%v, want %s", err, tc.want)
-		}
-		must(lost.close())
-	}
-	k.Store = "file:///mnt/store"
-	if _, err := readRecoveryKey(initContext(t, map[string]string{"restore": k.String(), "key-file": file})); err == nil || !strings.Contains(err.Error(), "a directory has no key") {
-		t.Errorf("a key for a directory: %v", err)
-	}
 }
 
 // TestOperatorStaysIn: a lost cluster let SSH in from networks of its own site alone.

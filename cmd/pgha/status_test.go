@@ -192,6 +192,10 @@ func TestStatusDown(t *testing.T) {
 	state := config.State{ClusterID: "0b3e", ClusterName: "shop", Node: "n1", Role: cluster.RoleData, Phase: config.PhaseReady}
 	cfg := config.Default()
 	cfg.Cluster, cfg.Name, cfg.Address = "shop", "n1", netip.MustParseAddr("10.0.0.1")
+	damaged := "state.json"
+	if os.Geteuid() != 0 {
+		damaged = "sudo pgha status" // only root is told why the state is unreadable
+	}
 	for _, tc := range []struct {
 		name  string
 		files func(p config.Paths) error
@@ -208,7 +212,7 @@ func TestStatusDown(t *testing.T) {
 		{"a node that cannot read its configuration", func(p config.Paths) error {
 			return errors.Join(state.Save(p), os.WriteFile(p.Config(), []byte("name: n1\nnmae: n1\n"), 0o600))
 		}, api.ErrNotRunning, []string{"it cannot start: ", `pgha.yml:2: key "nmae": there is no such key`}},
-		{"a damaged state", func(p config.Paths) error { return os.WriteFile(p.State(), []byte("{"), 0o600) }, api.ErrNotRunning, []string{"state.json"}},
+		{"a damaged state", func(p config.Paths) error { return os.WriteFile(p.State(), []byte("{"), 0o600) }, api.ErrNotRunning, []string{damaged}},
 		{"a daemon that does not answer", func(p config.Paths) error { return state.Save(p) }, errors.Join(errors.New("get"), context.DeadlineExceeded),
 			[]string{"pgha runs on this host and has not answered within 15s", "pgha logs", "ask another node"}},
 		{"an unknown trouble", func(p config.Paths) error { return state.Save(p) }, errors.New("it hangs"), []string{"it hangs"}},
