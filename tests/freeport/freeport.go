@@ -6,6 +6,7 @@ import (
 	"net"
 	"os"
 	"sync"
+	"syscall"
 	"testing"
 )
 
@@ -27,6 +28,9 @@ func Next(t testing.TB) uint16 {
 	t.Helper()
 	mu.Lock()
 	defer mu.Unlock()
+	// A child forked during the probe would keep the port bound until its exec.
+	syscall.ForkLock.RLock()
+	defer syscall.ForkLock.RUnlock()
 	for range last - first {
 		if next++; next > last {
 			next = first

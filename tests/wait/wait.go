@@ -3,8 +3,12 @@ package wait
 
 import (
 	"context"
+	"fmt"
+	"os"
 	"testing"
 	"time"
+
+	"go.uber.org/goleak"
 )
 
 // Until calls f until it says that the condition holds.
@@ -29,4 +33,37 @@ func Run(t testing.TB, f func(context.Context) error) {
 			t.Error(err)
 		}
 	})
+}
+
+// NoLeaks fails the test if goroutines started after this call outlive the test.
+// Call NoLeaks first, so that the check follows all other cleanup functions.
+func NoLeaks(t testing.TB) {
+	t.Helper()
+	before := goleak.IgnoreCurrent()
+	t.Cleanup(func() {
+		if err := findLeaks(before); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// ExitWithoutLeaks ends TestMain with the given exit code, or with 1 if the tests leaked goroutines.
+func ExitWithoutLeaks(code int) {
+	if code == 0 {
+		if err := findLeaks(); err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			code = 1
+		}
+	}
+	os.Exit(code)
+}
+
+// findLeaks gives goroutines a minute to end. goleak alone waits for less than a second.
+func findLeaks(options ...goleak.Option) error {
+	deadline := time.Now().Add(time.Minute)
+	for {
+		if err := goleak.Find(options...); err == nil || time.Now().After(deadline) {
+			return err
+		}
+	}
 }
