@@ -40,7 +40,7 @@ func TestOutage(t *testing.T) {
 				w.run(w.todo[0].at)
 			}
 			if w.bad != "" {
-				t.Fatalf("PGHA_SEED=%d: %s", seed, w.bad)
+				reportBroken(t, failure{seed, w.bad}, "")
 			}
 			all = append(all, w.now-off)
 		}

@@ -3,13 +3,14 @@ package gate
 import (
 	"fmt"
 	"math/rand/v2"
-	"os"
 	"runtime"
 	"runtime/debug"
-	"strconv"
+	"strings"
 	"sync"
 	"testing"
 	"time"
+
+	"pgha/tests/safety"
 )
 
 // newWorld makes the cluster of a seed.
@@ -197,39 +198,33 @@ func explore(first uint64, n int, off guards) (counts, *failure) {
 	return total, found
 }
 
-// number reads a number from the environment.
-func number(t *testing.T, name string, otherwise int) int {
-	s := os.Getenv(name)
-	if s == "" {
-		return otherwise
+// TestShortSimulation plays the first schedules of TestSimulation.
+func TestShortSimulation(t *testing.T) { simulate(t, 1, 2_000) }
+
+// reportBroken fails the test with a broken invariant, and marks violations of the safety invariants.
+func reportBroken(t *testing.T, bad failure, trace string) {
+	t.Helper()
+	text := fmt.Sprintf("PGHA_SEED=%d: %s\n%s", bad.seed, bad.what, trace)
+	switch invariant, _, _ := strings.Cut(bad.what, ":"); invariant {
+	case "I1", "I4", "I6":
+		safety.TwoPrimaries.Fatalf(t, "%s", text)
+	case "I3":
+		safety.LostCommits.Fatalf(t, "%s", text)
+	default:
+		t.Fatal(text)
 	}
-	n, err := strconv.Atoi(s)
-	if err != nil {
-		t.Fatalf("%s=%s is not a number", name, s)
-	}
-	return n
 }
 
-// TestSimulation plays schedules of a cluster with faults in virtual time.
-// PGHA_SCHEDULES sets their number, PGHA_FIRST the first seed; PGHA_SEED plays
-// one and shows all of it.
-func TestSimulation(t *testing.T) {
-	if seed := number(t, "PGHA_SEED", -1); seed >= 0 {
-		w := newWorld(uint64(seed), guards(number(t, "PGHA_OFF", 0)), true).play()
-		t.Logf("%s\n%+v", w.trace(0), w.counts)
-		if w.bad != "" {
-			t.Fatal(w.bad)
-		}
-		return
-	}
+// simulate plays n schedules, starting at the seed first, and checks invariants and coverage.
+func simulate(t *testing.T, first uint64, n int) {
+	t.Helper()
 	// Little of what a schedule allocates is ever alive.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
 	begun := time.Now()
-	c, bad := explore(uint64(number(t, "PGHA_FIRST", 1)), number(t, "PGHA_SCHEDULES", simSchedules), 0)
+	c, bad := explore(first, n, 0)
 	took := time.Since(begun)
 	if bad != nil {
-		w := newWorld(bad.seed, 0, true).play()
-		t.Fatalf("PGHA_SEED=%d: %s\n%s", bad.seed, bad.what, w.trace(120))
+		reportBroken(t, *bad, newWorld(bad.seed, 0, true).play().trace(120))
 	}
 	t.Logf("%d schedules in %s (%.0f/s), %d events, %d faults: %d takeovers, %d claims, %d creations, %d releases, %d oaths, %d restarts of the daemon, %d admissions, %d promotions, %d writes acknowledged, %d answers stopped, %d takeovers before the promise was over",
 		c.schedules, took.Round(time.Second), float64(c.schedules)/took.Seconds(), c.events, c.faults, c.takeovers, c.claims, c.creates, c.releases,
