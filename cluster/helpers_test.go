@@ -13,10 +13,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"github.com/google/go-cmp/cmp/cmpopts"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/goleak"
 
 	"pgha/pki"
 	"pgha/tests/testetcd"
+	"pgha/tests/wait"
 )
 
 // etcd is the one real etcd that all tests of the package share.
@@ -24,14 +24,11 @@ var etcd *clientv3.Client
 
 func TestMain(m *testing.M) {
 	code, err := runWithEtcd(m)
-	if err == nil {
-		err = goleak.Find()
-	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		code = max(code, 1)
 	}
-	os.Exit(code)
+	wait.ExitWithoutLeaks(code)
 }
 
 func runWithEtcd(m *testing.M) (code int, err error) {

@@ -18,9 +18,8 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
-
 	"pgha/pki"
+	"pgha/tests/wait"
 )
 
 func breakSignature(t testing.TB, csrPEM []byte) []byte {
@@ -93,8 +92,7 @@ func (l *lockedBuffer) String() string {
 
 func newSite(t *testing.T) *site {
 	t.Helper()
-	leaks := goleak.IgnoreCurrent()
-	t.Cleanup(func() { goleak.VerifyNone(t, leaks) })
+	wait.NoLeaks(t)
 	f := newFixture(t)
 	s := &site{fixture: f, members: &members{urls: map[string]string{"node1": f.self.PeerURL()}}, logs: &lockedBuffer{}}
 	s.setNow(time.Now)

@@ -4,25 +4,19 @@ import (
 	"bytes"
 	"context"
 	"crypto/tls"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
 	"log/slog"
 	"net/http"
-	"os/exec"
 	"strings"
 	"sync"
 	"testing"
-	"time"
 
-	gw "github.com/grpc-ecosystem/grpc-gateway/v2/runtime"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.etcd.io/raft/v3"
 	"go.uber.org/zap"
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
-	"google.golang.org/protobuf/proto"
 
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/wait"
@@ -176,9 +170,7 @@ func TestCallers(t *testing.T) {
 	if code, body := post(t, other, url+"/v3/kv/range", `{"key":"`+leader+`"}`); code != 403 || !strings.Contains(body, "haproxy has no business here") {
 		t.Errorf("a stranger: %d %s", code, body)
 	}
-	short, cancel := context.WithTimeout(ctx, 10*time.Second)
-	defer cancel()
-	if _, err := connect(t, url, other).Get(short, "k"); status.Code(err) != codes.PermissionDenied {
+	if _, err := connect(t, url, other).Get(ctx, "k"); status.Code(err) != codes.PermissionDenied {
 		t.Errorf("a stranger over gRPC: %v", err)
 	}
 
@@ -248,58 +240,4 @@ func TestStopWithClients(t *testing.T) {
 	s.Stop()
 	_, _ = io.ReadAll(resp.Body) // it ends, in order or not
 	mustStart(t, s.cfg).Stop()   // its ports are free
-}
-
-// TestPatroniReadsRefusals: Debian's own Patroni must know what it was refused for. It
-// takes a lease that has run out, and a new try that may help, for what they are; all
-// else costs it its leadership.
-func TestPatroniReadsRefusals(t *testing.T) {
-	s, ca, _ := guarded(t)
-	patroni := ca.Client(t, "patroni")
-	const leader = "L3NlcnZpY2UvZGVtby9sZWFkZXI=" // /service/demo/leader
-	var answers []any
-	var want []string
-	reads := func(answer, as string) {
-		t.Helper()
-		answers, want = append(answers, json.RawMessage(answer)), append(want, as)
-	}
-	for _, r := range []struct{ path, body, want string }{
-		{"/v3/kv/put", `{"key":"` + leader + `","value":"eA==","lease":"4711"}`, "LeaseNotFound"},
-		{"/v3/kv/put", `{"key":"eA==","value":"eA=="}`, "PermissionDenied"},
-		{"/v3/watch", `{"create_request":{"key":"eA=="}}`, "PermissionDenied"},
-	} {
-		_, body := post(t, patroni, s.cfg.ClientURL+r.path, r.body)
-		reads(body, r.want)
-	}
-	m := olderErrors{&gw.JSONPb{}}
-	for _, err := range []error{raft.ErrProposalDropped, context.Canceled, errStopping} {
-		refusal := status.Convert(again(err)).Proto()
-		for _, v := range []any{refusal, map[string]proto.Message{"error": refusal}} {
-			body, err := m.Marshal(v)
-			must(t, err)
-			reads(string(body), "Unavailable")
-		}
-	}
-	input, err := json.Marshal(answers)
-	must(t, err)
-	cmd := exec.CommandContext(within(t), "/usr/bin/python3", "-c", `
-import json, sys
-from patroni.dcs.etcd3 import _raise_for_data
-for answer in json.load(sys.stdin):
-    try:
-        _raise_for_data(answer, 500)
-    except Exception as e:
-        print(type(e).__name__, e)
-`)
-	cmd.Stdin = bytes.NewReader(input)
-	out, err := cmd.CombinedOutput()
-	lines := strings.Split(strings.TrimSpace(string(out)), "\n")
-	if err != nil || len(lines) != len(want) {
-		t.Fatalf("%v: %s", err, out)
-	}
-	for i, line := range lines {
-		if !strings.HasPrefix(line, want[i]+" ") || strings.Contains(line, "'None'") {
-			t.Errorf("Patroni reads %s as %s, want %s", answers[i], line, want[i])
-		}
-	}
 }

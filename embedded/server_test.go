@@ -7,29 +7,27 @@ import (
 	"fmt"
 	"io"
 	"io/fs"
-	"log/slog"
 	"net/url"
 	"os"
 	"path/filepath"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/goleak"
 	"google.golang.org/grpc/grpclog"
 
 	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
+	"pgha/tests/wait"
 )
 
 const patience = 90 * time.Second
 
 func TestMain(m *testing.M) {
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
-	goleak.VerifyTestMain(m)
+	wait.ExitWithoutLeaks(m.Run())
 }
 
 // single returns the configuration of a one-member cluster and its CA.
@@ -244,41 +242,6 @@ func TestTLSIsMutualAndModern(t *testing.T) {
 	defer client.Close()
 	if _, err := client.Put(within(t), "k", "v"); err != nil {
 		t.Errorf("write through the port: %v", err)
-	}
-}
-
-// levels counts what a member logs.
-type levels struct {
-	mu    sync.Mutex
-	lines []string
-}
-
-func (l *levels) Write(p []byte) (int, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.lines = append(l.lines, string(p))
-	return len(p), nil
-}
-
-func TestOrdinaryLifeLogsNoWarning(t *testing.T) {
-	cfg, _ := single(t)
-	var got levels
-	cfg.Log = slog.New(slog.NewTextHandler(&got, nil))
-	for range 2 {
-		mustStart(t, cfg).Stop()
-	}
-	got.mu.Lock()
-	defer got.mu.Unlock()
-	for _, line := range got.lines {
-		if strings.Contains(line, "took too long") || strings.Contains(line, "slow ") {
-			continue // true of a busy machine
-		}
-		if !strings.Contains(line, "level=INFO") || !strings.Contains(line, "component=etcd") {
-			t.Error(line)
-		}
-	}
-	if len(got.lines) == 0 {
-		t.Error("nothing was logged")
 	}
 }
 

@@ -10,6 +10,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/internal/snapfile"
+	"pgha/tests/safety"
 )
 
 var withAll = []clientv3.OpOption{clientv3.WithFromKey()}
@@ -69,7 +70,7 @@ func TestSnapshotHoldsTheKeyspace(t *testing.T) {
 		t.Errorf("described as %+v and %+v, holds revision %d", meta, again, rev)
 	}
 	if len(keys) != 1 || string(keys["a"]) != "3" {
-		t.Errorf("keys are %q", keys)
+		safety.WrongRestoredData.Errorf(t, "keys are %q", keys)
 	}
 	if err := s.SaveSnapshot(within(t), file, meta); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("a second snapshot of the same name: %v", err)
@@ -123,7 +124,7 @@ func TestRestoreMakesAnotherCluster(t *testing.T) {
 		t.Fatal(err)
 	}
 	if len(r.Kvs) != 1 || string(r.Kvs[0].Key) != "a" || string(r.Kvs[0].Value) != "3" {
-		t.Errorf("keys are %v", r.Kvs)
+		safety.WrongRestoredData.Errorf(t, "keys are %v", r.Kvs)
 	}
 	if r.Header.Revision < meta.Revision+revisionBump {
 		t.Errorf("revision is %d", r.Header.Revision)

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -13,7 +12,6 @@ import (
 
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/goleak"
 	"google.golang.org/grpc/codes"
 	grpcstatus "google.golang.org/grpc/status"
 
@@ -24,24 +22,6 @@ import (
 
 // patience bounds every wait. It is no measure: a busy machine may need it.
 const patience = 90 * time.Second
-
-func TestMain(m *testing.M) {
-	if dir := os.Getenv(fillDirEnv); dir != "" {
-		os.Exit(fillDisk(dir))
-	}
-	if dir := os.Getenv(memberDirEnv); dir != "" {
-		os.Exit(runMember(dir))
-	}
-	code := m.Run()
-	// Connections between members that were stopped take up to 5 s to notice.
-	for deadline := time.Now().Add(patience); code == 0 && goleak.Find() != nil; {
-		if time.Now().After(deadline) {
-			fmt.Fprintln(os.Stderr, goleak.Find())
-			code = 1
-		}
-	}
-	os.Exit(code)
-}
 
 // testCluster makes the configurations of members that share a CA.
 type testCluster struct {
@@ -265,19 +245,4 @@ func promote(t *testing.T, leader *member, all ...*member) embedded.MembershipAc
 		})
 	}
 	return action
-}
-
-func leaderOf(t *testing.T, all []*member) *member {
-	t.Helper()
-	var leader *member
-	eventually(t, "a leader", func() bool {
-		for _, m := range all {
-			if st, err := m.Status(within(t)); err == nil && st.IsLeader {
-				leader = m
-				return true
-			}
-		}
-		return false
-	})
-	return leader
 }

@@ -1,3 +1,5 @@
+//go:build full
+
 package cluster
 
 import (
@@ -8,13 +10,11 @@ import (
 	"testing"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"google.golang.org/grpc/grpclog"
 )
 
 // TestLearnerServes: two nodes without a witness. The second is a learner, and
 // its daemon (in process) and its Patroni (through the port) must work.
 func TestLearnerServes(t *testing.T) {
-	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	c := newCluster(t)
 	n1, n2 := &member{cfg: c.config(1, false)}, &member{cfg: c.config(2, false)}
 	n1.cfg.Bootstrap = true

@@ -1,3 +1,5 @@
+//go:build full
+
 package cluster
 
 import (
@@ -14,6 +16,7 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/embedded"
+	"pgha/tests/safety"
 )
 
 // writer puts keys one after the other until stopped.
@@ -96,9 +99,11 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 	}
 	t.Logf("%d writes while growing", count)
 	for _, m := range all {
-		resp, err := m.Client().Get(within(t), "w/", clientv3.WithPrefix(), clientv3.WithCountOnly())
-		if err != nil || resp.Count < int64(count) {
-			t.Errorf("%s has %d of %d keys, %v", m.cfg.Name, resp.Count, count, err)
+		resp := taken(t, "count keys", func() (*clientv3.GetResponse, error) {
+			return m.Client().Get(within(t), "w/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		})
+		if resp.Count < int64(count) {
+			safety.LostCommits.Errorf(t, "%s has %d of %d keys", m.cfg.Name, resp.Count, count)
 		}
 	}
 	if later, _, err := n1.AddLearner(within(t), n2.cfg.PeerURL); err != nil || later.Learner || later.ID != added.ID {

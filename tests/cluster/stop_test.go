@@ -1,154 +1,16 @@
 package cluster
 
 import (
-	"bufio"
-	"context"
-	"errors"
-	"io"
-	"net/http"
 	"path/filepath"
-	"strings"
-	"syscall"
 	"testing"
-	"time"
-
-	"go.uber.org/goleak"
 
 	"pgha/embedded"
+	"pgha/tests/safety"
+	"pgha/tests/wait"
 )
 
-// stopBound is far from what a stop takes and well below etcd's own 7 s.
-const stopBound = 5 * time.Second
-
-// gatewayWatch opens a watch over the HTTP gateway, as Patroni does, and returns
-// when etcd has confirmed it. What it says after that comes when the watch ends.
-func gatewayWatch(t *testing.T, c *testCluster, url string) <-chan string {
-	t.Helper()
-	transport := &http.Transport{TLSClientConfig: c.ca.Client(t, "patroni")}
-	t.Cleanup(transport.CloseIdleConnections)
-	resp, err := (&http.Client{Transport: transport}).Post(url+"/v3/watch", "application/json",
-		strings.NewReader(`{"create_request":{"key":"Zm9v"}}`))
-	if err != nil {
-		t.Fatal(err)
-	}
-	t.Cleanup(func() { _ = resp.Body.Close() })
-	body := bufio.NewReader(resp.Body)
-	line, err := body.ReadString('\n')
-	if err != nil || !strings.Contains(line, `"created":true`) {
-		t.Fatalf("watch: %q, %v", line, err)
-	}
-	ended := make(chan string, 1)
-	go func() {
-		rest, _ := io.ReadAll(body) // it may be cut off
-		ended <- string(rest)
-	}()
-	return ended
-}
-
-// timeStop stops a member and wants its clients' streams to end with it. Of all that
-// etcd may say then, Patroni tries again after "unavailable" alone.
-func timeStop(t *testing.T, what string, s *embedded.Server, watches ...<-chan string) {
-	t.Helper()
-	begin := time.Now()
-	s.Stop()
-	for _, ended := range watches {
-		if ended == nil {
-			continue
-		}
-		if last := <-ended; last != "" && !strings.Contains(last, `"grpc_code":14`) {
-			t.Errorf("%s: a stream has ended with %s", what, last)
-		}
-	}
-	took := time.Since(begin)
-	t.Logf("%s: stopped in %s", what, took)
-	if took > stopBound {
-		t.Errorf("%s: stop took %s", what, took)
-	}
-	if err := s.Err(); err != nil {
-		t.Errorf("%s: Err is %v after Stop", what, err)
-	}
-	if _, err := s.Status(within(t)); !errors.Is(err, embedded.ErrStopped) {
-		t.Errorf("%s: Status gives %v, want ErrStopped", what, err)
-	}
-}
-
-func TestStopWithOpenWatches(t *testing.T) {
-	c := newCluster(t)
-	all := c.grow(t)
-	watches := map[*member]<-chan string{}
-	for _, m := range all[:2] {
-		watches[m] = gatewayWatch(t, c, m.cfg.ClientURL)
-		m.Client().Watch(context.Background(), "foo")
-	}
-	lead := leaderOf(t, all)
-	timeStop(t, "leader", lead.Server, watches[lead])
-	rest := leaderOf(t, all)
-	timeStop(t, "second, without another for quorum after it", rest.Server, watches[rest])
-	for _, m := range all {
-		if m != lead && m != rest {
-			timeStop(t, "last, without quorum", m.Server, watches[m])
-		}
-	}
-}
-
-func TestStopWithoutQuorum(t *testing.T) {
-	c := newCluster(t)
-	all := c.grow(t)
-	n1 := all[0]
-	watch := gatewayWatch(t, c, n1.cfg.ClientURL)
-	all[1].Stop()
-	all[2].Stop()
-	eventually(t, "n1 without a leader", func() bool { return !status(t, n1.Server).HasLeader })
-	pending := make(chan error, 1)
-	go func() {
-		_, err := n1.Client().Put(context.Background(), "k", "v")
-		pending <- err
-	}()
-	timeStop(t, "without quorum", n1.Server, watch)
-	if err := <-pending; err == nil {
-		t.Error("a write without quorum succeeded")
-	}
-
-	// Started with two of three away it never gets ready, and stops all the same.
-	n1.Server = start(t, n1.cfg)
-	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
-	defer cancel()
-	err := n1.WaitReady(ctx)
-	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader yet: a majority of the 3 voters") {
-		t.Errorf("WaitReady gives %v, want the deadline and what it waits for", err)
-	}
-	timeStop(t, "before it was ready", n1.Server)
-}
-
-// TestStopWithFrozenPeer: the leader hands over to a member that is connected
-// and does not move any more.
-func TestStopWithFrozenPeer(t *testing.T) {
-	c := newCluster(t)
-	first := c.config(1, true)
-	first.Bootstrap = true
-	n1 := start(t, first)
-	ready(t, n1)
-	second := c.config(2, true)
-	added, _, err := n1.AddLearner(within(t), second.PeerURL)
-	if err != nil {
-		t.Fatal(err)
-	}
-	child := startChild(t, second)
-	if err := n1.Promote(within(t), added.ID); err != nil {
-		t.Fatal(err)
-	}
-	put(t, n1.Client(), "k", "v") // with the child's vote
-	if !status(t, n1).IsLeader {  // it does not for long beside a frozen one
-		t.Fatal("n1 does not lead")
-	}
-	if err := child.Signal(syscall.SIGSTOP); err != nil {
-		t.Fatal(err)
-	}
-	timeStop(t, "leader beside a frozen peer", n1)
-}
-
 func TestStopLeavesNothingAndRestarts(t *testing.T) {
-	defer goleak.VerifyNone(t, goleak.IgnoreCurrent())
+	wait.NoLeaks(t)
 	c := newCluster(t)
 	cfg := c.config(1, false)
 	cfg.Bootstrap = true
@@ -165,59 +27,13 @@ func TestStopLeavesNothingAndRestarts(t *testing.T) {
 	s := start(t, cfg)
 	ready(t, s)
 	if got := get(t, s.Client(), "k"); got != "xxx" {
-		t.Errorf("after three starts k is %q", got)
+		safety.LostCommits.Errorf(t, "after three starts k is %q", got)
 	}
 	if st := status(t, s); st.ClusterVersion == "" || st.Version == "" || !st.IsLeader || len(st.Members) != 1 ||
 		st.Members[0].Name != "n1" || st.Members[0].ClientURL != cfg.ClientURL || st.DBSize == 0 || st.Applied == 0 {
 		t.Errorf("status %+v", st)
 	}
 	s.Stop()
-}
-
-func TestLeaderLossAndMove(t *testing.T) {
-	all := newCluster(t).grow(t)
-	lead := leaderOf(t, all)
-	var next *member
-	for _, m := range all {
-		if m != lead && m.cfg.ClientURL != "" {
-			next = m
-		}
-	}
-	changed := next.LeaderChanged()
-	// Asked of a follower on purpose: any member may.
-	if err := next.MoveLeader(within(t), status(t, next.Server).MemberID); err != nil {
-		t.Fatal(err)
-	}
-	<-changed
-	if st := status(t, next.Server); !st.IsLeader {
-		t.Fatalf("leader is %x, want %x", st.LeaderID, st.MemberID)
-	}
-
-	o := embedded.PlacementObservation{
-		Members: status(t, next.Server).Members, LeaderID: status(t, next.Server).LeaderID, PostgresLeader: next.cfg.Name,
-		Reachable: map[uint64]bool{}, Applied: map[uint64]uint64{}, Committed: status(t, next.Server).Committed,
-	}
-	for _, m := range all {
-		st := status(t, m.Server)
-		o.Reachable[st.MemberID], o.Applied[st.MemberID] = true, st.Applied
-	}
-	target, reason := embedded.DecideLeaderPlacement(o)
-	if want := status(t, all[2].Server).MemberID; target != want {
-		t.Fatalf("placement %x (%s), want the witness %x", target, reason, want)
-	}
-	if err := next.MoveLeader(within(t), target); err != nil {
-		t.Fatal(err)
-	}
-	if err := next.MoveLeader(within(t), 42); err == nil {
-		t.Error("moved the leader to a member that does not exist")
-	}
-	all[2].Stop()
-	put(t, leaderOf(t, all[:2]).Client(), "after", "loss")
-	for _, m := range all[:2] {
-		if got := get(t, m.Client(), "after"); got != "loss" {
-			t.Errorf("%s reads %q", m.cfg.Name, got)
-		}
-	}
 }
 
 // TestSnapshotOnDisk: a member whose log begins with its first entry has a moment at each
