@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package daemon
 
 import (
@@ -88,9 +90,10 @@ func FuzzRemoteAPI(f *testing.F) {
 	var all []node.Endpoint
 	var mux http.Handler
 	ask := func(asked *Daemon) {
+		asked.Config = n.Config
 		n = asked
 		n.image.Installed = program
-		n.Remember(node.World{Members: roster(), Settings: testSettings})
+		n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
 		all = slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who == node.Operator })
 		mux = n.Server.Remote(all)
 	}
@@ -142,7 +145,7 @@ func FuzzRemoteAPI(f *testing.F) {
 // for is checked all the same.
 func FuzzLocalAPI(f *testing.F) {
 	n := opened(f)
-	n.Remember(node.World{Members: roster(), Settings: testSettings})
+	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
 	all := slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who != node.Operator })
 	mux := server.Local(all)
 	for i, e := range all {
@@ -188,7 +191,7 @@ func FuzzCredentials(f *testing.F) {
 	n := opened(f)
 	const token = "right-token"
 	sum := sha256.Sum256([]byte(token))
-	n.Remember(node.World{Members: roster(), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
+	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
 		cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: "no bcrypt: none is right"},
 		cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: hex.EncodeToString(sum[:])},
 	}})
@@ -248,7 +251,7 @@ func sameToken(a, b string) bool {
 // where it would begin.
 func FuzzOperation(f *testing.F) {
 	n := opened(f)
-	n.Remember(node.World{Members: roster(), Settings: testSettings})
+	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
 	for _, kind := range n.runner.Names() {
 		for _, body := range []string{"", "{}", "[]", `{"name":"n2"}`, `{"node":"n2","force":true}`, `{"changes":[{"key":"async","value":"maybe"}]}`, `{"user":"app","password":"x"}`} {
 			f.Add(kind, []byte(body))
@@ -265,4 +268,13 @@ func FuzzOperation(f *testing.F) {
 		}
 		n.holds.Resume()
 	})
+}
+
+// onLoopback gives every member the closed local ports of n, so that no request leaves this host.
+func onLoopback(n *Daemon, members []cluster.Member) []cluster.Member {
+	members = slices.Clone(members)
+	for i := range members {
+		members[i].Addr, members[i].Ports = n.Config.Address, n.Config.Ports
+	}
+	return members
 }

@@ -1,3 +1,5 @@
+//go:build full
+
 package daemon
 
 import (
@@ -15,8 +17,6 @@ import (
 	"sync/atomic"
 	"testing"
 	"time"
-
-	"go.uber.org/goleak"
 
 	"pgha/api"
 	"pgha/cluster"
@@ -40,12 +40,8 @@ type leaving struct {
 
 func newLeaving(t *testing.T) leaving {
 	t.Helper()
-	before := goleak.IgnoreCurrent()
-	t.Cleanup(func() { // connections to members that have stopped take seconds to notice
-		wait.Until(t, "etcd is gone", func() bool { return goleak.Find(before) == nil })
-	})
+	wait.NoLeaks(t)
 	n := opened(t)
-	n.Config.Address = netip.MustParseAddr("127.0.0.1")
 	l := leaving{t, n, map[string]*embedded.Server{}}
 	initial := map[string]string{}
 	ctx := l.long()

@@ -46,7 +46,6 @@ func withOperations(n *Daemon, specs ...ops.Spec) { n.runner = ops.NewRunner(n.N
 func TestOperation(t *testing.T) {
 	n := bare(config.File{Name: "n1", Role: cluster.RoleData})
 	local := operationClient(t, n)
-	begun := make(chan struct{}, 1)
 	specs := []ops.Spec{
 		{Name: "add", Run: func(_ context.Context, _ *node.Node, o *ops.Run, req json.RawMessage) (any, error) {
 			var v struct{ A, B int }
@@ -56,12 +55,7 @@ func TestOperation(t *testing.T) {
 			o.Say("adding %d and %d for %s", v.A, v.B, o.Actor())
 			return v.A + v.B, nil
 		}},
-		{Name: "wait", Run: func(ctx context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
-			o.Leaves("half is done")
-			begun <- struct{}{}
-			<-ctx.Done()
-			return nil, ctx.Err()
-		}},
+		waitingOperation(func() {}),
 		{Name: "refuse", Run: func(_ context.Context, _ *node.Node, _ *ops.Run, _ json.RawMessage) (any, error) {
 			return nil, &cluster.Error{Code: cluster.CodeConflict, Message: "it cannot be"}
 		}},
@@ -124,13 +118,7 @@ func TestOperation(t *testing.T) {
 	refused("refuse", `null`, cluster.CodeConflict, "it cannot be")
 	refused("locked", `null`, cluster.CodeUnavailable)
 
-	// The operator goes away: the operation ends, and says what it has left.
-	ctx, cancel := context.WithCancel(t.Context())
-	go func() { <-begun; cancel() }()
 	var failed *api.OperationError
-	if err := local.Operate(ctx, "wait", api.OperationRequest{ID: "3"}, nil, note); !errors.As(err, &failed) || failed.Left != "half is done" || !strings.Contains(err.Error(), "interrupted") {
-		t.Errorf("interrupted: %v", err)
-	}
 	err := local.Operate(t.Context(), "wait", api.OperationRequest{ID: "4", Timeout: time.Millisecond}, nil, note)
 	if !errors.As(err, &failed) || failed.Left != "half is done" || !strings.Contains(err.Error(), "not done within 1ms") {
 		t.Errorf("too late: %v", err)
@@ -142,11 +130,12 @@ func TestOperation(t *testing.T) {
 	refused("data", `null`, cluster.CodeBadRequest, "run it on n1")
 }
 
-// TestPlans: every operation can say beforehand what it would do.
-func TestPlans(t *testing.T) {
-	for _, spec := range opened(t).operations() {
-		if spec.Plan == nil {
-			t.Errorf("%s has no plan", spec.Name)
-		}
-	}
+// waitingOperation calls begun and then blocks until its context ends.
+func waitingOperation(begun func()) ops.Spec {
+	return ops.Spec{Name: "wait", Run: func(ctx context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
+		o.Leaves("half is done")
+		begun()
+		<-ctx.Done()
+		return nil, ctx.Err()
+	}}
 }

@@ -4,20 +4,13 @@ import (
 	"errors"
 	"io/fs"
 	"log/slog"
-	"net/netip"
 	"os"
-	"path/filepath"
 	"testing"
 
-	"github.com/google/go-cmp/cmp/cmpopts"
-
 	"pgha/api"
-	"pgha/cluster"
 	"pgha/config"
 	"pgha/internal/fsx"
 )
-
-var cmpAddrs = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
 
 func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
@@ -38,16 +31,6 @@ func waitingEvents(t *testing.T, n *Daemon) (events []api.Event) {
 	return events
 }
 
-// storeOf is the store of a node whose etcd runs.
-func storeOf(t *testing.T, n *Daemon) *cluster.Store {
-	t.Helper()
-	s, err := n.Store()
-	if err != nil {
-		t.Fatal(err)
-	}
-	return s
-}
-
 // tempPaths are a node's paths in a directory of the test's own.
 func tempPaths(t testing.TB) config.Paths {
 	t.Helper()
@@ -59,14 +42,4 @@ func tempPaths(t testing.TB) config.Paths {
 		}
 	}
 	return p
-}
-
-func write(t *testing.T, path, text string) {
-	t.Helper()
-	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
-		t.Fatal(err)
-	}
-	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
-		t.Fatal(err)
-	}
 }

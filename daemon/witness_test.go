@@ -1,3 +1,5 @@
+//go:build full
+
 package daemon
 
 import (
@@ -35,7 +37,11 @@ func TestWitnessAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	useLoopback(t, n)
 	n.recall()
+	world := n.World()
+	world.Members = onLoopback(n, world.Members)
+	n.Remember(world)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	parts, ctx := errgroup.WithContext(ctx)

@@ -24,35 +24,37 @@ func newNode(name string) *Node {
 // A round that has read the roster before a member was let in must not shut the
 // firewall to it again.
 func TestAdmitDuringARound(t *testing.T) {
-	n := newNode("n1")
-	old, x := World{Members: roster()[:1:1]}, roster()[1]
-	names := func() (out []string) {
-		for _, m := range n.World().Members {
-			out = append(out, m.Name)
+	synctest.Test(t, func(t *testing.T) {
+		n := newNode("n1")
+		old, x := World{Members: roster()[:1:1]}, roster()[1]
+		names := func() (out []string) {
+			for _, m := range n.World().Members {
+				out = append(out, m.Name)
+			}
+			return out
 		}
-		return out
-	}
-	n.Remember(old)
-	n.Admit(x)
-	n.Admit(x) // its join is repeated
-	n.Remember(old)
-	if diff := cmp.Diff([]string{"n1", "n2"}, names()); diff != "" || len(old.Members) != 1 {
-		t.Errorf("after a round that had not read it (-want +got):\n%s", diff)
-	}
-	n.Remember(World{Members: roster()})
-	if diff := cmp.Diff([]string{"n1", "n2", "w"}, names()); diff != "" {
-		t.Errorf("after a round that had (-want +got):\n%s", diff)
-	}
-	n.Remember(old)
-	if diff := cmp.Diff([]string{"n1"}, names()); diff != "" {
-		t.Errorf("once it has left (-want +got):\n%s", diff)
-	}
-	n.Admit(x)
-	n.admitted[x.Name] = admission{x, time.Now().Add(-time.Second)}
-	n.Remember(old)
-	if diff := cmp.Diff([]string{"n1"}, names()); diff != "" || len(n.admitted) != 0 {
-		t.Errorf("when no roster shows it (-want +got):\n%s", diff)
-	}
+		n.Remember(old)
+		n.Admit(x)
+		n.Admit(x) // its join is repeated
+		n.Remember(old)
+		if diff := cmp.Diff([]string{"n1", "n2"}, names()); diff != "" || len(old.Members) != 1 {
+			t.Errorf("after a round that had not read it (-want +got):\n%s", diff)
+		}
+		n.Remember(World{Members: roster()})
+		if diff := cmp.Diff([]string{"n1", "n2", "w"}, names()); diff != "" {
+			t.Errorf("after a round that had (-want +got):\n%s", diff)
+		}
+		n.Remember(old)
+		if diff := cmp.Diff([]string{"n1"}, names()); diff != "" {
+			t.Errorf("once it has left (-want +got):\n%s", diff)
+		}
+		n.Admit(x)
+		n.admitted[x.Name] = admission{x, time.Now().Add(-time.Second)}
+		n.Remember(old)
+		if diff := cmp.Diff([]string{"n1"}, names()); diff != "" || len(n.admitted) != 0 {
+			t.Errorf("when no roster shows it (-want +got):\n%s", diff)
+		}
+	})
 }
 
 // What fails because the daemon stops is no problem, in the log least of all.

@@ -3,6 +3,7 @@ package node
 import (
 	"slices"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgha/gate"
@@ -83,27 +84,29 @@ func TestRhythm(t *testing.T) {
 
 // A node is in the quick rhythm when it starts, and again as soon as it sees something.
 func TestPace(t *testing.T) {
-	var told []bool
-	p := Pace{Changed: func(quiet bool) { told = append(told, quiet) }}
-	if got := p.Of(Looks); got != Looks.quiet {
-		t.Errorf("nothing has ever happened: every %s", got)
-	}
-	if last := time.Now().Add(-Liveness.quick); p.Due(Liveness, last) {
-		t.Error("a look is due in the quick rhythm while all is quiet")
-	}
-	p.See(Sight{Position: 1})
-	if got := p.Of(Looks); got != Looks.quick || p.Of(Reports) != Reports.quiet {
-		t.Errorf("there was a commit: a look every %s, a report every %s", got, p.Of(Reports))
-	}
-	p.See(Sight{Leader: "n1"})
-	if got := p.Of(Reports); got != Reports.quick {
-		t.Errorf("there is another leader: every %s", got)
-	}
-	if last := time.Now().Add(-Liveness.quick); !p.Due(Liveness, last) {
-		t.Error("no look is due after the quick rhythm's time")
-	}
-	p.Hurry()
-	if !slices.Equal(told, []bool{true, false}) {
-		t.Errorf("told that all is quiet: %v", told)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		var told []bool
+		p := Pace{Changed: func(quiet bool) { told = append(told, quiet) }}
+		if got := p.Of(Looks); got != Looks.quiet {
+			t.Errorf("nothing has ever happened: every %s", got)
+		}
+		if last := time.Now().Add(-Liveness.quick); p.Due(Liveness, last) {
+			t.Error("a look is due in the quick rhythm while all is quiet")
+		}
+		p.See(Sight{Position: 1})
+		if got := p.Of(Looks); got != Looks.quick || p.Of(Reports) != Reports.quiet {
+			t.Errorf("there was a commit: a look every %s, a report every %s", got, p.Of(Reports))
+		}
+		p.See(Sight{Leader: "n1"})
+		if got := p.Of(Reports); got != Reports.quick {
+			t.Errorf("there is another leader: every %s", got)
+		}
+		if last := time.Now().Add(-Liveness.quick); !p.Due(Liveness, last) {
+			t.Error("no look is due after the quick rhythm's time")
+		}
+		p.Hurry()
+		if !slices.Equal(told, []bool{true, false}) {
+			t.Errorf("told that all is quiet: %v", told)
+		}
+	})
 }

@@ -6,6 +6,7 @@ import (
 	"net/netip"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"github.com/google/go-cmp/cmp"
@@ -180,14 +181,16 @@ func onN2(leader bool) *Node {
 
 // Who has all commits is known by the gates, and who is being promoted by Patroni's keys.
 func TestJudgeWithoutPrimary(t *testing.T) {
-	replica := api.Report{Postgres: api.PostgresReport{Role: api.Replica}, Gate: &api.GateReport{Status: gate.Status{Owner: "n1", Last: "n1"}}}
-	for leader, want := range map[string]string{"": "n2 is not in sync yet; bring back n1", "n2": "wait: a replica is promoted"} {
-		w := World{Members: roster(), ViewedAt: time.Now(), View: patroni.ClusterView{Leader: leader, Sync: patroni.SyncState{Leader: "n1"}}}
-		s := onN2(true).Judge(t.Context(), w, map[string]api.Report{"n2": replica, "w": {}})
-		if todo := strings.Join(s.ToDo, "\n"); s.Health != api.NoLeader || !strings.Contains(todo, want) {
-			t.Errorf("%q has the leader key: %s, to do:\n%s\nwant %q", leader, s.Health, todo, want)
+	synctest.Test(t, func(t *testing.T) {
+		replica := api.Report{Postgres: api.PostgresReport{Role: api.Replica}, Gate: &api.GateReport{Status: gate.Status{Owner: "n1", Last: "n1"}}}
+		for leader, want := range map[string]string{"": "n2 is not in sync yet; bring back n1", "n2": "wait: a replica is promoted"} {
+			w := World{Members: roster(), ViewedAt: time.Now(), View: patroni.ClusterView{Leader: leader, Sync: patroni.SyncState{Leader: "n1"}}}
+			s := onN2(true).Judge(t.Context(), w, map[string]api.Report{"n2": replica, "w": {}})
+			if todo := strings.Join(s.ToDo, "\n"); s.Health != api.NoLeader || !strings.Contains(todo, want) {
+				t.Errorf("%q has the leader key: %s, to do:\n%s\nwant %q", leader, s.Health, todo, want)
+			}
 		}
-	}
+	})
 }
 
 // Of two that tell of the same owner, the one that has seen its gate open knows more.
@@ -203,31 +206,33 @@ func TestGateStatusLast(t *testing.T) {
 }
 
 func TestCutOff(t *testing.T) {
-	has := func(leader bool) api.Report {
-		return api.Report{Etcd: api.EtcdReport{State: EtcdRunning, MemberID: 1, HasLeader: leader}}
-	}
-	learner := has(true)
-	learner.Etcd.Learner = true
-	for _, tc := range []struct {
-		name   string
-		viewed time.Duration // since this node has read the cluster's state
-		n1     api.Report
-		want   api.Health
-	}{
-		{"the primary hears a leader", time.Minute, has(true), api.Unknown},
-		{"nobody does", time.Minute, has(false), api.NoLeader},
-		{"a learner believes so", time.Minute, learner, api.NoLeader},
-		{"an election", 0, has(true), api.Healthy},
-	} {
-		w := World{Members: roster(), ViewedAt: time.Now().Add(-tc.viewed), View: patroni.ClusterView{Leader: "n1", Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}}
-		tc.n1.Postgres.Role = api.Primary
-		replica := has(false)
-		replica.Postgres.Role = api.Replica
-		s := onN2(false).Judge(t.Context(), w, map[string]api.Report{"n1": tc.n1, "n2": replica, "w": has(false)})
-		if s.Health != tc.want || strings.Contains(strings.Join(s.ToDo, "\n"), "nobody can write") {
-			t.Errorf("%s: %s: %s, %q; want %s", tc.name, s.Health, s.Verdict, s.ToDo, tc.want)
+	synctest.Test(t, func(t *testing.T) {
+		has := func(leader bool) api.Report {
+			return api.Report{Etcd: api.EtcdReport{State: EtcdRunning, MemberID: 1, HasLeader: leader}}
 		}
-	}
+		learner := has(true)
+		learner.Etcd.Learner = true
+		for _, tc := range []struct {
+			name   string
+			viewed time.Duration // since this node has read the cluster's state
+			n1     api.Report
+			want   api.Health
+		}{
+			{"the primary hears a leader", time.Minute, has(true), api.Unknown},
+			{"nobody does", time.Minute, has(false), api.NoLeader},
+			{"a learner believes so", time.Minute, learner, api.NoLeader},
+			{"an election", 0, has(true), api.Healthy},
+		} {
+			w := World{Members: roster(), ViewedAt: time.Now().Add(-tc.viewed), View: patroni.ClusterView{Leader: "n1", Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}}
+			tc.n1.Postgres.Role = api.Primary
+			replica := has(false)
+			replica.Postgres.Role = api.Replica
+			s := onN2(false).Judge(t.Context(), w, map[string]api.Report{"n1": tc.n1, "n2": replica, "w": has(false)})
+			if s.Health != tc.want || strings.Contains(strings.Join(s.ToDo, "\n"), "nobody can write") {
+				t.Errorf("%s: %s: %s, %q; want %s", tc.name, s.Health, s.Verdict, s.ToDo, tc.want)
+			}
+		}
+	})
 }
 
 func TestEtcdAway(t *testing.T) {

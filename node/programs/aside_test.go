@@ -2,13 +2,10 @@ package programs
 
 import (
 	"log/slog"
-	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"golang.org/x/sys/unix"
 
 	"pgha/node"
 	"pgha/patroni"
@@ -79,31 +76,5 @@ func TestSetAsideStartsAnew(t *testing.T) {
 	}
 	if st := ps.Patroni.Status().State; st != supervisor.Stopped {
 		t.Errorf("it is %s, and the reconciler does not start it", st)
-	}
-}
-
-// TestIsMountPoint takes what is mounted on the host from itself, as systemd does.
-func TestIsMountPoint(t *testing.T) {
-	dir := filepath.Join(t.TempDir(), "data")
-	if err := os.Mkdir(dir, 0o700); err != nil {
-		t.Fatal(err)
-	}
-	is := func(want bool) {
-		t.Helper()
-		if got, err := isMountPoint(dir); got != want || err != nil {
-			t.Errorf("is a mount point: %t, %v, want %t", got, err, want)
-		}
-	}
-	is(false)
-	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
-		t.Fatal(err)
-	}
-	is(true)
-	if err := unix.Unmount(dir, 0); err != nil {
-		t.Fatal(err)
-	}
-	is(false)
-	if _, err := isMountPoint(dir + "-absent"); err == nil {
-		t.Error("what is not there is no error")
 	}
 }

@@ -63,19 +63,6 @@ func TestPatroniIsOfItsLauncher(t *testing.T) {
 	}
 }
 
-// A package may have replaced Patroni since the daemon started: what would start counts.
-func TestPatroniVersion(t *testing.T) {
-	want, err := patroni.ModuleVersion()
-	if err != nil {
-		t.Fatal(err)
-	}
-	ps := bare(t)
-	ps.version = patroni.Version{Major: 2}
-	if got := ps.PatroniVersion(); got != want.String() {
-		t.Errorf("Patroni is %s, want %s", got, want)
-	}
-}
-
 // Between an upgrade and the first look at the cluster an earlier version's child runs
 // on, and has to end with the node all the same.
 func TestLeftoverStops(t *testing.T) {

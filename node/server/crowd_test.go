@@ -8,7 +8,7 @@ import (
 	"testing"
 	"time"
 
-	"go.uber.org/goleak"
+	"pgha/tests/wait"
 )
 
 func TestMayEnter(t *testing.T) {
@@ -56,7 +56,7 @@ func TestSource(t *testing.T) {
 // TestCrowd: a stranger that holds all it can get open is refused more, a member
 // is not, and what is closed makes room.
 func TestCrowd(t *testing.T) {
-	defer goleak.VerifyNone(t)
+	wait.NoLeaks(t)
 	inner, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)

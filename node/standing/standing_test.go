@@ -2,24 +2,16 @@ package standing
 
 import (
 	"context"
-	"crypto/tls"
 	"errors"
 	"log/slog"
-	"net/http"
-	"net/netip"
-	"strings"
-	"sync/atomic"
 	"testing"
 	"time"
 
 	"pgha/api"
 	"pgha/cluster"
 	"pgha/config"
-	"pgha/install"
 	"pgha/node"
 	"pgha/node/programs"
-	"pgha/tests/founder"
-	"pgha/tests/wait"
 )
 
 // loaded is what a node with these files knows of its standing.
@@ -27,13 +19,6 @@ func loaded(t *testing.T, p config.Paths, cfg config.File, state config.State) *
 	t.Helper()
 	var s *Standing
 	return of(t, &s, node.New(p, cfg, state, slog.New(slog.DiscardHandler), hostOf(&s)))
-}
-
-// opened is the standing of a node that is not running: it has its files.
-func opened(t *testing.T) *Standing {
-	t.Helper()
-	var s *Standing
-	return of(t, &s, founder.New(t, hostOf(&s)))
 }
 
 func hostOf(s **Standing) node.Host {
@@ -87,65 +72,5 @@ func TestDecideStanding(t *testing.T) {
 				t.Errorf("removed %t: %+v", removed, f)
 			}
 		})
-	}
-}
-
-// A node in doubt asks until somebody can tell, and believes it.
-func TestWatchStanding(t *testing.T) {
-	n := opened(t)
-	var asked atomic.Int32
-	sock, err := tls.Listen("tcp", "127.0.0.1:0", n.Certs.ServerConfig(tls.RequireAndVerifyClientCert))
-	if err != nil {
-		t.Fatal(err)
-	}
-	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+pathStanding, func(w http.ResponseWriter, r *http.Request) {
-		var req question
-		err := api.Read(w, r, &req)
-		switch asked.Add(1) {
-		case 1:
-			err = errors.New("no majority")
-		case 2:
-			api.Reply(w, answer{}, err) // a member
-			return
-		}
-		api.Reply(w, answer{Removed: &cluster.FormerMember{Name: "n1", By: "root@n2", Why: "it was removed"}}, err)
-	})
-	wait.Run(t, func(ctx context.Context) error { return api.Serve(ctx, sock, mux, slog.New(slog.DiscardHandler)) })
-	at := netip.MustParseAddrPort(sock.Addr().String())
-	peer := cluster.Member{Name: "n2", Addr: at.Addr()}
-	peer.Ports.API = at.Port()
-	n.Remember(node.World{Members: []cluster.Member{install.SelfMember(n.Config, n.State), peer}})
-	n.doubtful(forEver)
-	wait.Run(t, n.Watch)
-	wait.Until(t, "the node believes it", func() bool { return n.Removal() != nil })
-	if r := n.Removal(); asked.Load() != 3 || r.By != "root@n2" || r.Why != "it was removed" {
-		t.Errorf("after %d questions: %+v", asked.Load(), r)
-	}
-	n.Peers.Client.CloseIdleConnections()
-}
-
-// TestBarOutlivesRestart: a node that was replaced knows it when it starts anew.
-func TestBarOutlivesRestart(t *testing.T) {
-	n := opened(t)
-	if err := n.SetGeneration(Generation{Number: 1}); err != nil {
-		t.Fatal(err)
-	}
-	n.met("n2", meeting{Generation: Generation{Number: 1}})
-	if n.Barred() != nil {
-		t.Fatal("barred by its equal")
-	}
-	n.met("n2", meeting{Generation: Generation{Number: 2, ID: "x", By: "n2", At: time.Unix(0, 0)}})
-	wait.Until(t, "the node is barred", func() bool { return n.Barred() != nil && n.host.Holds.Ended() })
-	again := loaded(t, n.Paths, n.Config, n.State)
-	b := again.Barred()
-	if b == nil || !strings.Contains(b.Text, "generation 1 of cluster") || !strings.Contains(b.Text, "n2 has replaced by generation 2 at 1970-01-01 00:00:00Z") {
-		t.Errorf("after a restart it says %+v", b)
-	}
-	if again.MayStartEtcd(t.Context()) {
-		t.Error("its etcd may start")
-	}
-	if s := again.Status(t.Context()); s.Health != api.Unknown || s.Verdict != b.Text || len(s.ToDo) == 0 {
-		t.Errorf("status is %s: %s %v", s.Health, s.Verdict, s.ToDo)
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"log/slog"
 	"strings"
 	"testing"
+	"testing/synctest"
 
 	"github.com/google/go-cmp/cmp"
 
@@ -105,32 +106,34 @@ func TestRefusals(t *testing.T) {
 
 // A node makes backups, and the oldest gives way when there is no room for another.
 func TestMake(t *testing.T) {
-	s := &shelf{}
-	n, b := newNode(t, cluster.RoleData, s, 2000)
-	var steps []string
-	r := ops.NewRun("backup-now", "root@n1", n.Log, func(l api.OperationLine) { steps = append(steps, l.Step) })
-	self := n.World().Members[0]
-	for _, kind := range []kind{full, incremental, full} {
-		out, err := makeOn(t.Context(), n, r, self, kind)
-		if err != nil || out.Node != "n1" || out.Backup.Full != (kind == full) {
-			t.Fatalf("%s: %+v, %v", kind, out, err)
+	synctest.Test(t, func(t *testing.T) {
+		s := &shelf{}
+		n, b := newNode(t, cluster.RoleData, s, 2000)
+		var steps []string
+		r := ops.NewRun("backup-now", "root@n1", n.Log, func(l api.OperationLine) { steps = append(steps, l.Step) })
+		self := n.World().Members[0]
+		for _, kind := range []kind{full, incremental, full} {
+			out, err := makeOn(t.Context(), n, r, self, kind)
+			if err != nil || out.Node != "n1" || out.Backup.Full != (kind == full) {
+				t.Fatalf("%s: %+v, %v", kind, out, err)
+			}
 		}
-	}
-	if len(steps) != 6 || !strings.Contains(steps[1], "is whole") {
-		t.Errorf("told: %q", steps)
-	}
-	b.host.Free = func() int64 { return 20 }
-	if _, err := makeOn(t.Context(), n, r, self, full); err != nil {
-		t.Fatal(err)
-	}
-	list, err := b.List(t.Context(), n)
-	var labels []string
-	for _, made := range list["n1"] {
-		labels = append(labels, made.Label)
-	}
-	if diff := cmp.Diff([]string{"1false", "2true", "3true"}, labels); err != nil || diff != "" {
-		t.Errorf("%v (-want +got):\n%s", err, diff)
-	}
+		if len(steps) != 6 || !strings.Contains(steps[1], "is whole") {
+			t.Errorf("told: %q", steps)
+		}
+		b.host.Free = func() int64 { return 20 }
+		if _, err := makeOn(t.Context(), n, r, self, full); err != nil {
+			t.Fatal(err)
+		}
+		list, err := b.List(t.Context(), n)
+		var labels []string
+		for _, made := range list["n1"] {
+			labels = append(labels, made.Label)
+		}
+		if diff := cmp.Diff([]string{"1false", "2true", "3true"}, labels); err != nil || diff != "" {
+			t.Errorf("%v (-want +got):\n%s", err, diff)
+		}
+	})
 }
 
 func TestMakeFails(t *testing.T) {
@@ -158,27 +161,29 @@ func TestMakeFails(t *testing.T) {
 
 // One at a time; how far it is can be asked meanwhile.
 func TestOneAtATime(t *testing.T) {
-	s := &shelf{hold: make(chan struct{}), begun: make(chan struct{})}
-	n, b := newNode(t, cluster.RoleData, s, -1)
-	self := n.World().Members[0]
-	first := make(chan error)
-	go func() {
-		_, err := MakeTask.On(t.Context(), n, self, MakeRequest{Full: true})
-		first <- err
-	}()
-	<-s.begun
-	_, err := MakeTask.On(t.Context(), n, self, MakeRequest{})
-	wants(t, "the second", err, "a backup runs on n1 already")
-	if p, err := ProgressTask.On(t.Context(), n, self, node.None{}); err != nil || p.Done != 0.25 {
-		t.Errorf("progress: %+v, %v", p, err)
-	}
-	close(s.hold)
-	if err := <-first; err != nil {
-		t.Error(err)
-	}
-	if state, err := b.state(t.Context()); err != nil || !state.On || len(state.Backups) != 1 || state.Size != 1000 {
-		t.Errorf("state: %+v, %v", state, err)
-	}
+	synctest.Test(t, func(t *testing.T) {
+		s := &shelf{hold: make(chan struct{}), begun: make(chan struct{})}
+		n, b := newNode(t, cluster.RoleData, s, -1)
+		self := n.World().Members[0]
+		first := make(chan error)
+		go func() {
+			_, err := MakeTask.On(t.Context(), n, self, MakeRequest{Full: true})
+			first <- err
+		}()
+		<-s.begun
+		_, err := MakeTask.On(t.Context(), n, self, MakeRequest{})
+		wants(t, "the second", err, "a backup runs on n1 already")
+		if p, err := ProgressTask.On(t.Context(), n, self, node.None{}); err != nil || p.Done != 0.25 {
+			t.Errorf("progress: %+v, %v", p, err)
+		}
+		close(s.hold)
+		if err := <-first; err != nil {
+			t.Error(err)
+		}
+		if state, err := b.state(t.Context()); err != nil || !state.On || len(state.Backups) != 1 || state.Size != 1000 {
+			t.Errorf("state: %+v, %v", state, err)
+		}
+	})
 }
 
 func TestWords(t *testing.T) {
@@ -189,5 +194,12 @@ func TestWords(t *testing.T) {
 	}
 	if got, want := words("n2", o, incremental).String(), "Make a backup on n2:\n  It copies what has changed since the last one.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }

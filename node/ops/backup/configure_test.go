@@ -1,11 +1,8 @@
 package backup
 
 import (
-	"errors"
 	"log/slog"
-	"os"
 	"strings"
-	"syscall"
 	"testing"
 
 	"pgha/cluster"
@@ -46,24 +43,6 @@ func TestConfigure(t *testing.T) {
 			if !strings.Contains(text, "\n"+line+"\n") {
 				t.Errorf("%s: no line %s in:\n%s", tc.name, line, text)
 			}
-		}
-	}
-}
-
-// An installation that has failed is no problem any more once pgBackRest is there, or not needed.
-func TestInstalledByHand(t *testing.T) {
-	for _, on := range []bool{true, false} {
-		if _, err := os.Stat(pgbackrest.Program); on && err != nil {
-			continue
-		}
-		n, b := newNode(t, cluster.RoleData, nil, -1)
-		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
-		b.host.User = func() *syscall.Credential { return &syscall.Credential{} }
-		b.stored.value.On = on
-		n.Problem(partInstall, errors.New("no network"))
-		_ = b.Follow(t.Context()) // it has no settings
-		if why := n.Problems()[partInstall]; why != "" {
-			t.Errorf("with backups on (%v): %s", on, why)
 		}
 	}
 }

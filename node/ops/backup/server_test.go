@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package backup
 
 import (
@@ -209,11 +211,4 @@ func mustInfo(t *testing.T, b *Backups) pgbackrest.Info {
 	info, err := read(t.Context(), engine, repo)
 	must(t, err)
 	return info
-}
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
 }

@@ -1,7 +1,8 @@
+//go:build integration || full
+
 package recovery
 
 import (
-	"cmp"
 	"context"
 	"encoding/binary"
 	"encoding/json"
@@ -16,7 +17,6 @@ import (
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
-	"go.uber.org/goleak"
 
 	"pgha/api"
 	"pgha/cluster"
@@ -31,6 +31,7 @@ import (
 	"pgha/pki"
 	"pgha/tests/founder"
 	"pgha/tests/freeport"
+	"pgha/tests/safety"
 	"pgha/tests/wait"
 )
 
@@ -102,8 +103,7 @@ func (a *alone) stop() {
 // found starts its etcd and writes the cluster's record.
 func (a *alone) found(t *testing.T) *clientv3.Client {
 	t.Helper()
-	before := goleak.IgnoreCurrent()
-	t.Cleanup(func() { wait.Until(t, "etcd is gone", func() bool { return goleak.Find(before) == nil }) })
+	wait.NoLeaks(t)
 	c := a.start(t)
 	secrets, err := os.ReadFile(a.Paths.Secrets())
 	if err != nil {
@@ -143,31 +143,6 @@ func (a *alone) hasDatabase(t *testing.T, major string, systemID uint64) {
 		os.WriteFile(filepath.Join(dir, "global", "pg_control"), control, 0o600))
 	if err != nil {
 		t.Fatal(err)
-	}
-}
-
-// TestOldestSnapshot: to save the present state first does not remove the one that is asked for.
-func TestOldestSnapshot(t *testing.T) {
-	n := newAlone(t)
-	n.found(t)
-	defer n.stop()
-	n.hasDatabase(t, "15", 7000000000000000001)
-	var oldest string
-	for range snapshotsKept {
-		file, err := n.saveSnapshot(t.Context(), reasonBefore+"-x")
-		if err != nil {
-			t.Fatal(err)
-		}
-		oldest = cmp.Or(oldest, file)
-	}
-	begun := errors.New("this far")
-	n.host.WithoutEtcd = func(context.Context, func(context.Context) error) error {
-		_, err := os.Stat(oldest)
-		return cmp.Or(err, begun)
-	}
-	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
-	if _, err := n.beginAnew(t.Context(), o, api.RecoverRequest{File: oldest, Older: true, AllowDataLoss: true}); !errors.Is(err, begun) {
-		t.Error(err)
 	}
 }
 
@@ -264,16 +239,16 @@ func TestReplaceEtcd(t *testing.T) {
 	}
 	for _, key := range past {
 		if v := get(key); v != "" {
-			t.Errorf("%s came back from the past: %s", key, v)
+			safety.WrongRestoredData.Errorf(t, "%s came back from the past: %s", key, v)
 		}
 	}
 	for key, want := range kept {
 		if v := get(key); v != want {
-			t.Errorf("%s is %q", key, v)
+			safety.WrongRestoredData.Errorf(t, "%s is %q", key, v)
 		}
 	}
 	if v := get(store.Prefix() + "secrets"); v != "new" {
-		t.Errorf("the snapshot has brought older secrets back: %q", v)
+		safety.WrongRestoredData.Errorf(t, "the snapshot has brought older secrets back: %q", v)
 	}
 	got, err := gate.ParseRecord([]byte(get(n.GateKey())))
 	if err != nil {
@@ -343,7 +318,7 @@ func TestReplaceEtcd(t *testing.T) {
 	}
 	c = n.start(t)
 	if v := get("k"); v != "v" {
-		t.Errorf("k is %q", v)
+		safety.WrongRestoredData.Errorf(t, "k is %q", v)
 	}
 	// Those of the last generation are on record as what they were.
 	if again, err := n.store(t).Former(t.Context()); err != nil || len(again) != 2 || !strings.Contains(again[0].Why, "generation 2") {

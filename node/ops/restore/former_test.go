@@ -13,7 +13,6 @@ import (
 
 	"pgha/config"
 	"pgha/node"
-	"pgha/supervisor"
 )
 
 func TestDecideFormer(t *testing.T) {
@@ -134,21 +133,4 @@ func TestFormerGone(t *testing.T) {
 			t.Errorf("%v, %v", err, n.Problems())
 		}
 	})
-}
-
-// What a restore check could not remove is removed later.
-func TestTidyCheck(t *testing.T) {
-	dir := t.TempDir()
-	file := config.File{Name: "n1"}
-	file.Postgres.DataDir = filepath.Join(dir, "data")
-	n := node.New(config.Paths{Run: filepath.Join(dir, "run")}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	r := New(n, Host{User: func() supervisor.User { return supervisor.User{} }})
-	r.busy = ""
-	left := r.place(checkName).Dir
-	must(t, os.MkdirAll(left, 0o700))
-	n.Problem(partScratch, errors.New("busy"))
-	r.tidyCheck(t.Context())
-	if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || r.busy != "" {
-		t.Errorf("%v, %v; %q", err, n.Problems(), r.busy)
-	}
 }

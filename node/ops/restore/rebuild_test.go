@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package restore
 
 import (
@@ -13,6 +15,7 @@ import (
 
 	"pgha/pgbackrest"
 	"pgha/postgres"
+	"pgha/tests/safety"
 )
 
 // serve starts the site's living server on the data that is there now, which has its
@@ -118,7 +121,7 @@ func TestRebuild(t *testing.T) {
 	leads(map[string]string{space: "pgha.20261221T140259-16384", wal: "pgha.20261221T140259-pg_wal"})
 	conn, stop := s.serve(t)
 	if got := ask(t, conn, rows); got != "1" {
-		t.Errorf("the restored database has the orders %q", got)
+		safety.WrongRestoredData.Errorf(t, "the restored database has the orders %q", got)
 	}
 	tell(t, conn, "INSERT INTO orders VALUES (3)")
 	tell(t, conn, "CREATE TABLESPACE short LOCATION '"+s.mkdir(t, "short")+"'") // younger than the backup
@@ -149,7 +152,7 @@ func TestRebuild(t *testing.T) {
 	leads(map[string]string{space: "space", wal: "wal"})
 	conn, stop = s.serve(t)
 	if got := ask(t, conn, rows); got != "1 2" {
-		t.Errorf("the way back leads to the orders %q", got)
+		safety.WrongRestoredData.Errorf(t, "the way back leads to the orders %q", got)
 	}
 	tell(t, conn, "INSERT INTO orders VALUES (4)")
 	must(t, sealWAL(ctx, conn))
@@ -167,7 +170,7 @@ func TestRebuild(t *testing.T) {
 	conn, err = past.connect(ctx, "postgres")
 	must(t, err)
 	if got := ask(t, conn, rows); got != "1 2 4" {
-		t.Errorf("the newest history ends with the orders %q", got)
+		safety.WrongRestoredData.Errorf(t, "the newest history ends with the orders %q", got)
 	}
 	must(t, conn.Close(ctx))
 	must(t, past.stop(ctx))
@@ -189,7 +192,7 @@ func TestRebuild(t *testing.T) {
 	leads(map[string]string{space: "space", wal: "wal"})
 	conn, stop = s.serve(t)
 	if got := ask(t, conn, rows); got != "1 3" {
-		t.Errorf("the history that was taken back ends with the orders %q", got)
+		safety.WrongRestoredData.Errorf(t, "the history that was taken back ends with the orders %q", got)
 	}
 	stop()
 }

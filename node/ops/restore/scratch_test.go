@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package restore
 
 import (
@@ -14,22 +16,13 @@ import (
 	"time"
 
 	"github.com/jackc/pgx/v5"
-	"go.uber.org/goleak"
 
 	"pgha/internal/host"
 	"pgha/pgbackrest"
 	"pgha/postgres"
 	"pgha/supervisor"
+	"pgha/tests/safety"
 )
-
-func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
-
-func must(t *testing.T, err error) {
-	t.Helper()
-	if err != nil {
-		t.Fatal(err)
-	}
-}
 
 // site is a host with a living PostgreSQL that archives into a directory.
 type site struct {
@@ -115,6 +108,7 @@ func newSite(t *testing.T) *site {
 	// has not, and more connections than PostgreSQL's default.
 	settings := fmt.Sprintf("listen_addresses = ''\nunix_socket_directories = '%s'\nshared_buffers = 16MB\nfsync = off\nmax_connections = 130\nsynchronous_standby_names = 'n2'\nsynchronous_commit = local\narchive_mode = on\narchive_command = '%s'\n",
 		socket, pgbackrest.PushCommand(conf))
+	settings += "autovacuum = off\n" // the tests count transactions
 	must(t, os.WriteFile(filepath.Join(data, "postgresql.auto.conf"), []byte(settings), 0o600))
 	must(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(uid), int(gid)))
 	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(dir, "live.log"))
@@ -199,8 +193,11 @@ func TestScratch(t *testing.T) {
 		must(t, err)
 		conn, err := past.connect(ctx, "postgres")
 		must(t, err)
-		if got := ask(t, conn, rows); got != "200 200" || copied != 1 {
-			t.Errorf("%s: the dropped table has %s, and %v was copied", name, got, copied)
+		if got := ask(t, conn, rows); got != "200 200" {
+			safety.WrongRestoredData.Errorf(t, "%s: the dropped table has %s", name, got)
+		}
+		if copied != 1 {
+			t.Errorf("%s: copy progress is %v, want 1", name, copied)
 		}
 		if _, err := conn.Exec(ctx, "DELETE FROM orders"); err == nil || !strings.Contains(err.Error(), "read-only") {
 			t.Errorf("%s: a change of the past: %v", name, err)
@@ -253,37 +250,5 @@ func TestScratch(t *testing.T) {
 	}
 	if err := sealWAL(ctx, s.live); !errors.Is(err, errGivenUp) {
 		t.Errorf("WAL that is given up is taken for stored: %v", err)
-	}
-}
-
-// TestScratchCutOff ends a copy on its way: by who has asked for it, and by a daemon that
-// finds it.
-func TestScratchCutOff(t *testing.T) {
-	s := newSite(t)
-	must(t, s.engine.Backup(t.Context(), 1, true, nil))
-	p := s.place()
-	interrupted := errors.New("interrupted")
-	for name, cut := range map[string]func(context.CancelCauseFunc){
-		"by who has asked": func(cancel context.CancelCauseFunc) { cancel(interrupted) },
-		"by another daemon": func(context.CancelCauseFunc) {
-			if pids, err := processes(p.data()); len(pids) == 0 || err != nil {
-				t.Errorf("the copy on its way is not found: %v", err)
-			}
-			must(t, endAll(t.Context(), p.data()))
-		},
-	} {
-		ctx, cancel := context.WithCancelCause(t.Context())
-		begun := false
-		_, err := p.make(ctx, s.engine, pgbackrest.Restore{Repo: 1}, false, hears{copied: func(float64) {
-			if !begun {
-				begun = true
-				cut(cancel)
-			}
-		}})
-		if err == nil || !begun {
-			t.Errorf("%s: the copy was made all the same", name)
-		}
-		cancel(nil)
-		gone(t, name, p)
 	}
 }

@@ -4,6 +4,7 @@ import (
 	"strings"
 	"testing"
 	"time"
+	_ "time/tzdata" // the host may have no time zone database
 
 	"pgha/pgbackrest"
 )

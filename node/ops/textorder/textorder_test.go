@@ -4,6 +4,7 @@ import (
 	"errors"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"pgha/cluster"
@@ -77,12 +78,14 @@ func TestPace(t *testing.T) {
 
 // An index that was made by other versions is made again.
 func TestMade(t *testing.T) {
-	m := &made{saved: time.Now()}
-	i := collation.Index{OID: 7}
-	if m.has(i) || m.add(i) || !m.has(i) {
-		t.Errorf("it remembers %+v", m)
-	}
-	if m.add(collation.Index{OID: 8, Locks: true}); len(m.Indexes) != 1 {
-		t.Error("it remembers an index that keeps its number, whenever it is made")
-	}
+	synctest.Test(t, func(t *testing.T) {
+		m := &made{saved: time.Now()}
+		i := collation.Index{OID: 7}
+		if m.has(i) || m.add(i) || !m.has(i) {
+			t.Errorf("it remembers %+v", m)
+		}
+		if m.add(collation.Index{OID: 8, Locks: true}); len(m.Indexes) != 1 {
+			t.Error("it remembers an index that keeps its number, whenever it is made")
+		}
+	})
 }

@@ -1,0 +1,40 @@
+//go:build integration || full
+
+package backup
+
+import (
+	"encoding/json"
+	"os"
+	"testing"
+	"time"
+
+	"pgha/cluster"
+	"pgha/config"
+	"pgha/internal/fsx"
+	"pgha/pgbackrest"
+)
+
+// TestRenew: a cluster that comes back opens its store with the key that it takes now, and asks
+// for another recovery key to be kept.
+func TestRenew(t *testing.T) {
+	paths, sealing := config.Paths{Lib: t.TempDir()}, cluster.SealingKey{1}
+	left := stored{On: true, Settings: Settings{Store: "s3://acme/pg?region=here"}, Secrets: Secrets{"open sesame", pgbackrest.Key{ID: "old", Secret: "x"}}, KeyShown: time.Now()}
+	s, err := left.seal(sealing, "ID")
+	must(t, err)
+	value, err := json.Marshal(s)
+	must(t, err)
+	keys := cluster.ReaderOf(map[string][]byte{cluster.NewStore(nil, "ID").Prefix() + KeyStored: value}, "ID", &sealing)
+	k := RecoveryKey{Store: "s3://other?region=here", ClusterID: "ID", Secrets: Secrets{left.Secrets.Passphrase, pgbackrest.Key{ID: "new", Secret: "y"}}}
+	must(t, k.Renew(t.Context(), paths, keys, sealing, -1))
+	if _, err := os.Stat(paths.BackupSettings()); err == nil {
+		t.Error("the key of another store is in the settings")
+	}
+	k.Store = left.Settings.Store
+	must(t, k.Renew(t.Context(), paths, keys, sealing, -1))
+	must(t, fsx.ReadJSON(paths.BackupSettings(), &s))
+	want := left
+	want.Secrets, want.KeyShown = k.Secrets, time.Time{}
+	if got, err := s.open(sealing, "ID"); err != nil || got != want {
+		t.Errorf("the settings are %+v, %v", got, err)
+	}
+}
