@@ -25,16 +25,58 @@ import (
 	"pgha/tests/undertest"
 )
 
-// backups go to a directory that all hosts see. The primary is lost with WAL that the
-// store does not have: its successor brings it there, and nothing is missing.
+// backups tests a shared directory and object stores as backup destinations.
 func backups(t *testing.T, c *undertest.Cluster) {
-	store := filepath.Join(reachable(t), "store")
+	var store string
+	var enabled bool
+	c.Setup(t, func(t *testing.T) { store, enabled = filepath.Join(reachable(t), "store"), false })
+	ensureEnabled := func(t *testing.T) {
+		t.Helper()
+		if enabled {
+			return
+		}
+		createStore(t, c, store)
+		c.Do(t, "n1", "backup", "on", "--yes", "--at", undertest.MuchLater(), "file://"+store)
+		c.Await(t, "n1", "the time of the next backup", func(s api.Status) bool { return s.Backups != nil && !s.Backups.Next.IsZero() })
+		enabled = true
+	}
+	c.Scenario(t, "enable and lose the primary", func(t *testing.T) {
+		enableAndLosePrimary(t, c, store)
+		enabled = true
+	})
+	c.Scenario(t, "schedule", func(t *testing.T) {
+		ensureEnabled(t)
+		scheduled(t, c, store)
+	})
+	c.Step(t, "object stores", func(t *testing.T, w *testbed.Writer) {
+		ensureEnabled(t)
+		last := objectStores(t, c)
+		c.Unharmed(t, w)
+		withoutStore(t, c, w, last)
+	})
+	c.Scenario(t, "disable", func(t *testing.T) {
+		ensureEnabled(t)
+		c.Do(t, "n2", "backup", "off", "--yes")
+		c.Await(t, "witness", "no backups", func(s api.Status) bool { return s.Backups != nil && !s.Backups.On })
+		if _, err := os.Stat(store); err != nil {
+			t.Errorf("the backups are gone: %v", err)
+		}
+	})
+}
+
+func createStore(t *testing.T, c *undertest.Cluster, store string) {
+	t.Helper()
+	_, err := c.Host("n1").Run(undertest.Within(t, undertest.Wait), "install", "--directory", "--owner=postgres", store)
+	undertest.Must(t, err)
+}
+
+// enableAndLosePrimary: backups go to a directory that all hosts see. The primary is lost with WAL that the
+// store does not have: its successor brings it there, and nothing is missing.
+func enableAndLosePrimary(t *testing.T, c *undertest.Cluster, store string) {
 	c.Refused(t, "n1", []string{"backup", "now"}, "backups are off", "pgha backup on")
 	c.Refused(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "there is no directory "+store)
 	c.Refused(t, "n1", []string{"backup", "on", "--yes", store}, "stores are")
-	if _, err := c.Host("n1").Run(undertest.Within(t, undertest.Wait), "install", "--directory", "--owner=postgres", store); err != nil {
-		t.Fatal(err)
-	}
+	createStore(t, c, store)
 	// A cluster that an older pgha has made does not archive.
 	c.Do(t, "n1", "config", "unset", "--yes", "--restart", "postgresql.archive_mode", "postgresql.archive_command")
 	c.Refused(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "archive_mode is off", "--restart")
@@ -50,14 +92,14 @@ func backups(t *testing.T, c *undertest.Cluster) {
 		t.Fatal(err)
 	}
 
-	c.Step(t, "on", func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		t.Logf("%s", c.Do(t, "n2", "backup", "on", "--yes", "file://"+store))
 		c.Unharmed(t, w)
 		c.Do(t, "n2", "backup", "on", "--yes", "file://"+store)
 		c.Refused(t, "n1", []string{"config", "set", "--yes", "postgresql.archive_command=cp %p /x"}, "pgha backup off")
 	})
 
-	c.Step(t, "loss of the primary", func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.Healthy(t).Leader
 		as := func(owner string) {
 			if _, err := c.Host(undertest.Other(lost)).Run(undertest.Within(t, undertest.Wait), "chown", "--recursive", owner, store); err != nil {
@@ -92,23 +134,12 @@ func backups(t *testing.T, c *undertest.Cluster) {
 		t.Errorf("the backups: %+v", list)
 	}
 	t.Logf("%s%s", c.Do(t, "n1", "backup"), c.Do(t, "n1", "backup", "list"))
-	scheduled(t, c, store)
-	c.Step(t, "object stores", func(t *testing.T, w *testbed.Writer) {
-		last := objectStores(t, c)
-		c.Unharmed(t, w)
-		withoutStore(t, c, w, last)
-	})
-	c.Do(t, "n2", "backup", "off", "--yes")
-	c.Await(t, "witness", "no backups", func(s api.Status) bool { return s.Backups != nil && !s.Backups.On })
-	if _, err := os.Stat(store); err != nil {
-		t.Errorf("the backups are gone: %v", err)
-	}
 }
 
 // scheduled has a backup and a restore check begin by themselves. The primary is lost before
 // the backup, and hands over after the check: each is made once.
 func scheduled(t *testing.T, c *undertest.Cluster, store string) {
-	c.Step(t, "by themselves", func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		s := c.Healthy(t)
 		old, next, began := s.Leader, undertest.Other(s.Leader), time.Now()
 		// They are later than the time that is set, by the same part of an hour each day.

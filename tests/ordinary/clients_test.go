@@ -20,9 +20,9 @@ import (
 // clients are slow, wait for locks, and have been there since before HAProxy's last
 // reload.
 func clients(t *testing.T, c *undertest.Cluster) {
-	t.Run("drivers", func(t *testing.T) { drivers(t, c) })
-	t.Run("slow", func(t *testing.T) { slowClients(t, c) })
-	t.Run("older than a reload", func(t *testing.T) { oldSessions(t, c) })
+	c.Scenario(t, "drivers", func(t *testing.T) { drivers(t, c) })
+	c.Scenario(t, "slow", func(t *testing.T) { slowClients(t, c) })
+	c.Scenario(t, "older than a reload", func(t *testing.T) { oldSessions(t, c) })
 }
 
 // pause is longer than data may wait for a peer that answers nothing.

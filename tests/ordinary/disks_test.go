@@ -11,13 +11,14 @@ import (
 
 	"pgha/api"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/undertest"
 )
 
 // disks keeps copies on the data nodes' own disks, loses the primary's host with its copy,
 // and goes back in time on the other. The one that was lost holds copies again afterwards.
 func disks(t *testing.T, c *undertest.Cluster) {
-	c.Step(t, "backups on the nodes' own disks", func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		t.Logf("%s", c.Do(t, "n1", "backup", "on", "--yes"))
 		c.Unharmed(t, w)
 	})
@@ -48,7 +49,7 @@ func disks(t *testing.T, c *undertest.Cluster) {
 		t.Helper()
 		return strings.TrimSpace(c.Do(t, host, append(append([]string{"psql"}, where...), "-d", testbed.AppDatabase, "-XAtqc", query)...))
 	}
-	c.Step(t, "loss of a host with its disk", func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.Healthy(t).Leader
 		left := undertest.Other(lost)
 		sql(left, "CREATE TABLE parcels AS SELECT generate_series(1, 1000) AS id")
@@ -60,7 +61,7 @@ func disks(t *testing.T, c *undertest.Cluster) {
 		c.GoesOn(t, w)
 		t.Logf("%s", c.Do(t, left, "restore", "--to", before, "--beside"))
 		if got := sql(left, "SELECT count(*) FROM parcels", "--beside"); got != "1000" {
-			t.Errorf("the dropped table has %s rows in the past", got)
+			safety.WrongRestoredData.Errorf(t, "the dropped table has %s rows in the past", got)
 		}
 		if err := c.PowerOn(undertest.Within(t, undertest.Wait), lost); err != nil {
 			t.Fatal(err)

@@ -22,6 +22,7 @@ import (
 	"pgha/api"
 	"pgha/lab"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/undertest"
 )
 
@@ -51,7 +52,7 @@ func logical(t *testing.T, c *undertest.Cluster) {
 	namesakes(t, c)
 
 	first := len(c.Writes)
-	c.Step(t, "switchover", func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		signal := func(sig syscall.Signal) {
 			t.Helper()
 			reader := func(p lab.Proc) bool { return p.Comm == "pg_recvlogical" }
@@ -66,7 +67,7 @@ func logical(t *testing.T, c *undertest.Cluster) {
 		signal(syscall.SIGCONT)
 		c.Brief(t, w)
 	})
-	c.Step(t, "power off", func(t *testing.T, w *testbed.Writer) {
+	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.Healthy(t).Leader
 		awaitSlots(t, m, undertest.Other(lost), "changes", "warehouse")
 		c.Report(t, undertest.Other(lost))
@@ -286,7 +287,7 @@ func (o *output) has(t *testing.T, writes []testbed.Write) {
 			last = max(last, at[acked[before].ID])
 		}
 		if at[w.ID] < last {
-			t.Fatalf("row %d came before one that was acknowledged earlier", w.ID)
+			safety.WrongHistory.Fatalf(t, "row %d came before one that was acknowledged earlier", w.ID)
 		}
 	}
 	t.Logf("%d changes came, in order", len(acked))

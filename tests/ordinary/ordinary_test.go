@@ -1,7 +1,7 @@
 //go:build full
 
 // Package ordinary tries what ordinary databases and their clients bring: settings,
-// rights, locales, extensions, slots and drivers. All parts share one cluster.
+// rights, locales, extensions, slots and drivers. Most tests share one cluster.
 package ordinary
 
 import (
@@ -20,29 +20,18 @@ func TestMain(m *testing.M) {
 	os.Exit(undertest.Main(m, &bin))
 }
 
-// parts are done in this order. Each finds the cluster healthy, and leaves it so.
-var parts = []struct {
-	name string
-	do   func(*testing.T, *undertest.Cluster)
-}{
-	{"clients", clients},
-	{"promise", promise},
-	{"logical", logical},
-	{"successor", successor},
-	{"pooled", pooled},
-	{"backups", backups},
-	{"disks", disks},
-}
+func TestClients(t *testing.T)             { onSharedCluster(t, clients) }
+func TestDurabilitySettings(t *testing.T)  { onSharedCluster(t, promise) }
+func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, logical) }
+func TestSuccessor(t *testing.T)           { onSharedCluster(t, successor) }
+func TestPooledClients(t *testing.T)       { onSharedCluster(t, pooled) }
+func TestBackupStores(t *testing.T)        { onSharedCluster(t, backups) }
+func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, disks) }
 
-func TestOrdinary(t *testing.T) {
-	c := undertest.Three(t, bin)
-	for _, p := range parts {
-		if !t.Run(p.name, func(t *testing.T) {
-			c.Healthy(t)
-			p.do(t, c)
-			c.Healthy(t)
-		}) {
-			t.FailNow() // what follows would only say that the cluster is not as it should be
-		}
-	}
+// onSharedCluster runs a test that must leave the shared cluster healthy.
+func onSharedCluster(t *testing.T, test func(*testing.T, *undertest.Cluster)) {
+	t.Helper()
+	c := undertest.Shared(t, bin)
+	test(t, c)
+	c.Healthy(t)
 }

@@ -22,12 +22,13 @@ import (
 // query, or sit in a transaction: they keep nobody else from the database, nor a
 // switchover from its end, and learn of the loss of the primary.
 func pooled(t *testing.T, c *undertest.Cluster) {
-	c.Do(t, "n1", "config", "set", "--yes", "pooler=transaction")
-	defer c.Do(t, "n1", "config", "set", "--yes", "pooler=off")
-	c.Do(t, "n1", "psql", "-d", "app", "-c", "CREATE TABLE wide AS SELECT repeat(md5(i::text), 8) AS pad FROM generate_series(1, 200000) i; GRANT SELECT ON wide TO app")
-	defer c.Do(t, "n1", "psql", "-d", "app", "-c", "DROP TABLE wide")
+	c.Setup(t, func(t *testing.T) {
+		c.Do(t, "n1", "config", "set", "--yes", "pooler=transaction")
+		c.Do(t, "n1", "psql", "-d", "app", "-c",
+			"CREATE TABLE wide AS SELECT repeat(md5(i::text), 8) AS pad FROM generate_series(1, 200000) i; GRANT SELECT ON wide TO app")
+	})
 
-	t.Run("switchover", func(t *testing.T) {
+	c.Scenario(t, "switchover", func(t *testing.T) {
 		ends := hold(t, c, "n1", 30)
 		w, err := c.StartHolder(t.Context(), c.NextID(), "n2")
 		if err != nil {
@@ -51,9 +52,10 @@ func pooled(t *testing.T, c *undertest.Cluster) {
 		})
 		c.Writes = append(c.Writes, w.Stop()...)
 		c.Healthy(t)
+		c.NothingLost(t)
 	})
 
-	t.Run("loss of the primary's host", func(t *testing.T) {
+	c.Scenario(t, "loss of the primary", func(t *testing.T) {
 		lost := c.Healthy(t).Leader
 		via := undertest.Other(lost)
 		ends := hold(t, c, via, 3)
@@ -75,6 +77,9 @@ func pooled(t *testing.T, c *undertest.Cluster) {
 		c.Writes = append(c.Writes, w.Stop()...)
 		c.NothingLost(t)
 	})
+
+	c.Do(t, "n1", "psql", "-d", "app", "-c", "DROP TABLE wide")
+	c.Do(t, "n1", "config", "set", "--yes", "pooler=off")
 }
 
 // held are clients that keep a connection to PostgreSQL, or wait for one.

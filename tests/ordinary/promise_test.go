@@ -17,9 +17,13 @@ import (
 // promise sets what lets commits be acknowledged too early, or takes from pgha what
 // it relies on, in every place where PostgreSQL takes a setting.
 func promise(t *testing.T, c *undertest.Cluster) {
-	primary := c.Healthy(t).Leader
-	replica := undertest.Other(primary)
-	sql := func(node string, statements ...string) string {
+	var primary, replica string
+	c.Setup(t, func(t *testing.T) {
+		primary = c.Healthy(t).Leader
+		replica = undertest.Other(primary)
+	})
+	sql := func(t *testing.T, node string, statements ...string) string {
+		t.Helper()
 		args := []string{"psql", "--node", node, "-XAtq"}
 		for _, s := range statements {
 			args = append(args, "-c", s)
@@ -28,12 +32,12 @@ func promise(t *testing.T, c *undertest.Cluster) {
 	}
 	reload := "SELECT pg_reload_conf()"
 
-	t.Run("told", func(t *testing.T) {
-		sql(primary, "ALTER SYSTEM SET synchronous_commit = off", "ALTER SYSTEM SET log_rotation_age = '3d'", reload,
+	c.Scenario(t, "unsafe settings are reported", func(t *testing.T) {
+		sql(t, primary, "ALTER SYSTEM SET synchronous_commit = off", "ALTER SYSTEM SET log_rotation_age = '3d'", reload,
 			`CREATE DATABASE "it's"`, `ALTER DATABASE "it's" SET synchronous_commit = remote_write`,
 			`CREATE ROLE "Night Run" LOGIN`, `ALTER ROLE "Night Run" SET synchronous_commit = local`,
 			`ALTER ROLE "Night Run" IN DATABASE "it's" SET synchronous_commit = false`)
-		sql(replica, "ALTER SYSTEM SET fsync = off", reload)
+		sql(t, replica, "ALTER SYSTEM SET fsync = off", reload)
 		wrong := []string{
 			primary + ": synchronous_commit=off: ", primary + ": log_rotation_age=3d: ", replica + ": fsync=off: ",
 			"synchronous_commit=remote_write of database it's: ", "synchronous_commit=local of role Night Run: ",
@@ -67,24 +71,25 @@ func promise(t *testing.T, c *undertest.Cluster) {
 		if s := c.Healthy(t); !s.Promise.Holds || len(s.Promise.Weakened) > 0 {
 			t.Errorf("healthy, and the promise is %+v", s.Promise)
 		}
-		sql(primary, `DROP DATABASE "it's"`, `DROP ROLE "Night Run"`)
+		sql(t, primary, `DROP DATABASE "it's"`, `DROP ROLE "Night Run"`)
 	})
 
-	t.Run("taken back", func(t *testing.T) {
+	c.Scenario(t, "reserved settings are reverted", func(t *testing.T) {
 		told := []string{"ALTER SYSTEM had set synchronous_standby_names", "ALTER SYSTEM had set ssl_cert_file", "ALTER SYSTEM had set unix_socket_directories"}
-		sql(primary, "ALTER SYSTEM SET synchronous_standby_names = ''", "ALTER SYSTEM SET ssl_cert_file = '/etc/ssl/certs/ssl-cert-snakeoil.pem'",
+		sql(t, primary, "ALTER SYSTEM SET synchronous_standby_names = ''",
+			"ALTER SYSTEM SET ssl_cert_file = '/etc/ssl/certs/ssl-cert-snakeoil.pem'",
 			"ALTER SYSTEM SET ssl_key_file = '/etc/ssl/private/ssl-cert-snakeoil.key'", "ALTER SYSTEM SET unix_socket_directories = '/tmp'", reload)
 		c.Await(t, "witness", "what was taken back", func(s api.Status) bool {
 			return !slices.ContainsFunc(told, func(text string) bool { return todo(s, text) == "" })
 		})
 		examined(t, c, doctor.Note, told...)
 		c.Healthy(t)
-		if got := strings.Trim(sql(primary, "SHOW synchronous_standby_names"), `"`); got != replica {
+		if got := strings.Trim(sql(t, primary, "SHOW synchronous_standby_names"), `"`); got != replica {
 			t.Errorf("commits wait for %q, not for %s", got, replica)
 		}
 	})
 
-	t.Run("smaller than the replica's", func(t *testing.T) {
+	c.Scenario(t, "limits are lowered", func(t *testing.T) {
 		// What ALTER SYSTEM had set would have counted from this restart on, and Patroni
 		// not found PostgreSQL.
 		args := []string{"config", "set", "--restart", "postgresql.max_connections=50", "postgresql.max_prepared_transactions=5"}
@@ -94,13 +99,14 @@ func promise(t *testing.T, c *undertest.Cluster) {
 			t.Errorf("%s leads, and there is to do: %q", s.Leader, s.ToDo)
 		}
 		for _, node := range []string{primary, replica} {
-			if got := sql(node, "SELECT current_setting('max_connections'), current_setting('max_prepared_transactions')"); got != "50|5" {
+			got := sql(t, node, "SELECT current_setting('max_connections'), current_setting('max_prepared_transactions')")
+			if got != "50|5" {
 				t.Errorf("%s has %s", node, got)
 			}
 		}
-		sql(primary, "BEGIN; CREATE TABLE prepared (); PREPARE TRANSACTION 'it'")
+		sql(t, primary, "BEGIN; CREATE TABLE prepared (); PREPARE TRANSACTION 'it'")
 		c.Refused(t, primary, []string{"config", "unset", "postgresql.max_prepared_transactions"}, primary+" would not start", "ROLLBACK PREPARED")
-		sql(primary, "ROLLBACK PREPARED 'it'")
+		sql(t, primary, "ROLLBACK PREPARED 'it'")
 	})
 }
 

@@ -1,0 +1,67 @@
+//go:build full && extended
+
+package ordinary
+
+import (
+	"os/exec"
+	"strings"
+	"testing"
+
+	"pgha/tests/undertest"
+)
+
+// TestCollationOfAnotherRelease upgrades the C library to a release that sorts text differently, and follows
+// pgha's advice to repair the indexes. The hosts keep the new library, so the test has its own cluster.
+func TestCollationOfAnotherRelease(t *testing.T) {
+	c := newNodePair(t, undertest.Three(t, bin))
+	next := nextDebian(t)
+	// All of it at once: its parts work with each other alone.
+	upgrade := "cp -a " + next + "/usr/lib/x86_64-linux-gnu /run/glibc; " +
+		"mount -t overlay overlay -o lowerdir=/run/glibc:/usr/lib/x86_64-linux-gnu /usr/lib/x86_64-linux-gnu; " +
+		"I18NPATH=" + next + "/usr/share/i18n localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8"
+	for _, host := range []string{c.primary, c.replica} { // PostgreSQL reads their list when it starts
+		c.on(t, host, "localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8")
+		c.Do(t, host, "restart", "--yes", host)
+		c.Healthy(t)
+	}
+	c.sql(t, "postgres", "CREATE DATABASE riga LOCALE 'lv_LV.utf8' TEMPLATE template0")
+	c.sql(t, "riga", "CREATE TABLE words AS SELECT chr(i) || chr(j) AS word FROM generate_series(97, 122) i, generate_series(97, 122) j",
+		"CREATE UNIQUE INDEX ON words (word)")
+
+	c.on(t, c.replica, upgrade)
+	c.Do(t, c.primary, "restart", c.replica)
+	const what = "the order has changed, so that indexes miss rows here and let duplicates in: "
+	mend := c.told(t, c.replica+" sorts lv_LV.utf8 otherwise than database riga", what,
+		"bring both data nodes to the same release of the system, then: pgha collation reindex riga")
+	c.on(t, c.primary, upgrade)
+	c.Do(t, c.primary, "restart", "--yes", c.primary)
+	c.Refused(t, c.primary, []string{"collation", "refresh", "riga"}, "pgha collation reindex riga")
+	_, mend, _ = strings.Cut(mend, "then: pgha ")
+	c.Do(t, c.primary, append(strings.Fields(mend), "--yes")...)
+	c.Healthy(t)
+	c.sql(t, "riga", "CREATE EXTENSION amcheck", "SELECT bt_index_check('words_word_idx', true)")
+	c.sql(t, "postgres", "DROP DATABASE riga")
+}
+
+// nextDebian returns a directory with the C library of the release after this one.
+func nextDebian(t *testing.T) string {
+	t.Helper()
+	dir := t.TempDir()
+	const script = `mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' | awk '$2 == "bookworm" && $3 == "main" { print $1; exit }')
+mkdir -p lists/partial cache/archives/partial
+echo "deb [signed-by=/usr/share/keyrings/debian-archive-keyring.gpg] $mirror trixie main" >sources.list
+apt() {
+	apt-get -q -o Dir::Etc::sourcelist="$PWD/sources.list" -o Dir::Etc::sourceparts=/dev/null -o Dir::State::lists="$PWD/lists" -o Dir::Cache="$PWD/cache" \
+		-o APT::Sandbox::User=root -o Acquire::Languages=none -o Acquire::IndexTargets::deb::DEP-11::DefaultEnabled=false -o Acquire::Retries=5 "$@"
+}
+apt update
+apt download libc6 locales
+for package in *.deb; do dpkg-deb -x "$package" .; done
+chmod 755 .`
+	cmd := exec.CommandContext(undertest.Within(t, undertest.Wait), "sh", "-ec", script)
+	cmd.Dir = dir
+	if out, err := cmd.CombinedOutput(); err != nil {
+		t.Fatalf("fetch the C library of the next release: %v: %s", err, out)
+	}
+	return dir
+}
