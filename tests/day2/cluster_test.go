@@ -23,7 +23,6 @@ func within(t *testing.T, d time.Duration) context.Context {
 // application that writes.
 type rig struct {
 	*undertest.Cluster
-	former int // nodes that had left before the test
 }
 
 // three returns the healthy cluster that the tests of this package share.

@@ -33,18 +33,32 @@ import (
 // every change can be taken back.
 func TestConfig(t *testing.T) {
 	r := three(t)
-	if err := r.AddHosts(within(t, wait), "outside"); err != nil {
-		t.Fatal(err)
-	}
+	r.Setup(t, func(t *testing.T) { undertest.Must(t, r.AddHosts(within(t, wait), "outside")) })
 	r.Step(t, "parameters", r.configParameters)
 	r.Step(t, "refusals", r.configRefusals)
 	r.Step(t, "clients and rules", r.configClients)
 	r.Step(t, "asynchronous and back", r.configAsync)
 	r.Step(t, "restart", r.configRestart)
-	r.Step(t, "editor", r.configEditor)
-	r.Step(t, "history, diff and rollback", r.configHistory)
-	r.Step(t, "behind pgha's back", r.configForeign)
+	r.Scenario(t, "edit and roll back", func(t *testing.T) {
+		r.ensureMaxConnections(t)
+		r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
+			r.configEditor(t, w)
+			r.configHistory(t, w)
+		})
+	})
+	r.Scenario(t, "changes made outside pgha", func(t *testing.T) {
+		r.ensureMaxConnections(t)
+		r.UnderWrites(t, r.configForeign)
+	})
 	r.Step(t, "no PostgreSQL starts", r.configDown)
+}
+
+// ensureMaxConnections sets max_connections to 111, unless configRestart has done so.
+func (r *rig) ensureMaxConnections(t *testing.T) {
+	t.Helper()
+	if r.show(t, "n1", "max_connections") != "111" {
+		r.Do(t, "n1", "config", "set", "--restart", "--yes", "postgresql.max_connections=111")
+	}
 }
 
 // setConfig changes settings and returns what came of it.
@@ -285,6 +299,7 @@ func (r *rig) configClients(t *testing.T, w *testbed.Writer) {
 		t.Errorf("after the rule was taken away: %v", err)
 	}
 	r.setConfig(t, "unset", "--json", "--yes", "hba")
+	r.setConfig(t, "set", "--json", "--yes", "clients="+r.Lab.Subnet().String())
 	r.Unharmed(t, w)
 }
 
@@ -424,7 +439,6 @@ func (r *rig) configForeign(t *testing.T, w *testbed.Writer) {
 	// As it was, for the tests that follow.
 	r.Do(t, "n1", "psql", "--node", primary, "-XAtqc", "ALTER SYSTEM RESET commit_delay")
 	r.patroniConfig(t, "postgresql.parameters.log_duration=null")
-	r.setConfig(t, "set", "--json", "--yes", "clients="+r.Lab.Subnet().String())
 	r.Unharmed(t, w)
 }
 

@@ -17,9 +17,11 @@ import (
 // doctorSteps breaks things and has the doctor find them. A new cluster comes first:
 // about that it must say nothing.
 func (r *rig) doctorSteps(t *testing.T) {
-	for _, host := range []string{"n1", "witness"} {
-		r.NothingWrong(t, host)
-	}
+	r.Scenario(t, "the doctor finds nothing in a healthy cluster", func(t *testing.T) {
+		for _, host := range []string{"n1", "witness"} {
+			r.NothingWrong(t, host)
+		}
+	})
 	r.Step(t, "the doctor finds what is set wrong", func(t *testing.T, _ *testbed.Writer) {
 		s := r.Healthy(t)
 		r.Do(t, "n1", "pause")
@@ -65,8 +67,10 @@ func (r *rig) doctorSteps(t *testing.T) {
 		r.NothingWrong(t, replica)
 	})
 	r.Step(t, "the doctor finds who has taken ports", r.takenPorts)
-	r.Refused(t, "n1", []string{"doctor", "--node", "n9"}, `no member "n9"`, "n1, n2, witness")
-	r.Refused(t, "n1", []string{"doctor", "explain", "x"}, `no check "x"`)
+	r.Scenario(t, "the doctor refuses unknown names", func(t *testing.T) {
+		r.Refused(t, "n1", []string{"doctor", "--node", "n9"}, `no member "n9"`, "n1, n2, witness")
+		r.Refused(t, "n1", []string{"doctor", "explain", "x"}, `no check "x"`)
+	})
 }
 
 // takenPorts boots a replica on which another program is faster.

@@ -54,9 +54,14 @@ var errNotTold = errors.New("it is not told")
 func TestEvents(t *testing.T) {
 	r := three(t)
 	r.Step(t, "web page", r.page)
+	r.Scenario(t, "loss of the primary", r.failoverIsReported)
+}
+
+// failoverIsReported checks the events, logs, alerts and dashboard after the primary loses power.
+func (r *rig) failoverIsReported(t *testing.T) {
 	p := r.prometheus(t)
 	p.sees(t)
-	r.Step(t, "the primary's host is lost", func(t *testing.T, w *testbed.Writer) {
+	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := r.Healthy(t).Leader
 		next := undertest.Other(lost)
 		for _, e := range []struct{ kind, subject, text string }{

@@ -23,11 +23,8 @@ import (
 // removes and replaces them, and has them leave.
 func TestMember(t *testing.T) {
 	r := three(t)
-	r.former = len(r.members(t, "n1").Former)
-	if err := r.AddHosts(within(t, wait), "spare"); err != nil {
-		t.Fatal(err)
-	}
-	r.Step(t, "what is refused", r.memberRefusals)
+	r.Setup(t, func(t *testing.T) { undertest.Must(t, r.AddHosts(within(t, wait), "spare")) })
+	r.Step(t, "refusals", r.memberRefusals)
 	r.Step(t, "ghosts", r.memberGhosts)
 	r.Step(t, "a dead data node is replaced", r.memberReplaced)
 	r.Step(t, "a dead witness is replaced", r.memberWitnessReplaced)
@@ -36,6 +33,7 @@ func TestMember(t *testing.T) {
 }
 
 func (r *rig) memberRefusals(t *testing.T, w *testbed.Writer) {
+	former := len(r.members(t, "n1").Former)
 	const even = "2 voters would remain"
 	r.Refused(t, "n1", []string{"member", "remove", "--yes", "n9"}, `there is no node "n9"`, "n1, n2, witness")
 	r.Refused(t, "n1", []string{"member", "remove", "--yes", "n1"}, "n1 is this node", "pgha leave")
@@ -59,7 +57,7 @@ func (r *rig) memberRefusals(t *testing.T, w *testbed.Writer) {
 		}
 		return nil
 	}))
-	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != r.former {
+	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != former {
 		t.Errorf("refusals have left %+v", l)
 	}
 	for _, m := range l.Members {
@@ -111,6 +109,7 @@ func (r *rig) memberGhosts(t *testing.T, w *testbed.Writer) {
 // memberReplaced loses the replica's VM. A new one, of the same name, takes its
 // place; the old one comes back. Then the new one leaves, and the old one joins.
 func (r *rig) memberReplaced(t *testing.T, w *testbed.Writer) {
+	former := len(r.members(t, "n1").Former)
 	if s := r.Healthy(t); s.Leader != "n1" { // another test has left it so
 		r.Do(t, "n1", "switchover", "n1")
 	}
@@ -134,7 +133,7 @@ func (r *rig) memberReplaced(t *testing.T, w *testbed.Writer) {
 	replaced := func(f cluster.FormerMember) bool {
 		return f.Addr.String() == r.Addr("n2") && strings.Contains(f.Why, "took its place")
 	}
-	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != r.former+1 || !slices.ContainsFunc(l.Former, replaced) {
+	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != former+1 || !slices.ContainsFunc(l.Former, replaced) {
 		t.Errorf("listed: %+v", l)
 	}
 	if err := r.PowerOn(within(t, wait), "n2"); err != nil {
@@ -150,6 +149,9 @@ func (r *rig) memberReplaced(t *testing.T, w *testbed.Writer) {
 	r.slotGone(t, "n2")
 	t.Logf("its slot is gone %s after the beginning of pgha leave", time.Since(began).Round(100*time.Millisecond))
 	r.Joins(t, "n2", ordinary) // the refusal has not used it up
+	if l := r.members(t, "n1"); len(l.Former) != former+2 {
+		t.Errorf("want %d former members, got %+v", former+2, l.Former)
+	}
 }
 
 // noneJoins waits until pgha join is refused with these words on a host that is no node.
@@ -208,6 +210,7 @@ func (r *rig) slotGone(t *testing.T, name string) {
 // memberWitnessReplaced loses the witness; a new host takes its place under its
 // name. That one is removed while it runs, and the old one joins again.
 func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
+	former := len(r.members(t, "n1").Former)
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
@@ -239,7 +242,7 @@ func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
 	r.Do(t, "n1", "member", "remove", "--yes", "--allow-even", "w2")
 	r.KnowsRemoved(t, "spare", "by root@n1", "it was removed")
 	r.Do(t, "spare", "reset", "--yes")
-	if l := r.members(t, "n2"); len(l.Members) != 2 || len(l.Ghosts) != 0 || len(l.Former) != r.former+4 {
+	if l := r.members(t, "n2"); len(l.Members) != 2 || len(l.Ghosts) != 0 || len(l.Former) != former+2 {
 		t.Errorf("listed: %+v", l)
 	}
 	r.Joins(t, "witness", r.Token(t, "n1", "token", "create", "--witness", "--json"), "--witness")

@@ -13,6 +13,7 @@ import (
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
 	"pgha/assets"
 	"pgha/lab/testbed"
@@ -94,10 +95,17 @@ func (p *prometheus) ask(t *testing.T, expr string) ([]series, error) {
 	return answer.Data.Result, nil
 }
 
+// firstPeerProbe is how long a new etcd member runs before it measures the round trip to its peers (embedded/probes.go).
+const firstPeerProbe = 5 * time.Minute
+
 // answers waits until an expression returns series that ok accepts.
 func (p *prometheus) answers(t *testing.T, what, expr string, ok func([]series) bool) {
 	t.Helper()
-	err := testbed.Until(within(t, wait), what, func() error {
+	limit := wait
+	if strings.Contains(expr, "etcd_network_peer_round_trip_time") {
+		limit += firstPeerProbe
+	}
+	err := testbed.Until(within(t, limit), what, func() error {
 		found, err := p.ask(t, expr)
 		if err == nil && !ok(found) {
 			err = fmt.Errorf("%s is %v", expr, found)

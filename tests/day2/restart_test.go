@@ -24,7 +24,7 @@ import (
 func TestRestart(t *testing.T) {
 	r := three(t)
 	r.doctorSteps(t)
-	r.Step(t, "what is refused", func(t *testing.T, _ *testbed.Writer) {
+	r.Step(t, "refusals", func(t *testing.T, _ *testbed.Writer) {
 		s := r.Healthy(t)
 		r.Refused(t, "n1", []string{"restart"}, "Name one of n1, n2", "--rolling")
 		r.Refused(t, "n1", []string{"restart", "n9"}, `no node "n9"`, "n1, n2, witness")

@@ -29,31 +29,46 @@ import (
 // are held open throughout: nothing restarts and no session ends.
 func TestSecrets(t *testing.T) {
 	r := three(t)
-	s := r.Healthy(t)
-	leader, replica := s.Leader, undertest.Other(s.Leader)
-
 	r.Step(t, "roles changed by hand are put right", func(t *testing.T, _ *testbed.Writer) {
-		r.rolesPutRight(t, leader)
+		before := r.Healthy(t)
+		r.rolesPutRight(t, before.Leader)
+		r.samePrimary(t, before)
 	})
-	held := r.hold(t, s)
-	r.Step(t, "certificates are listed and renewed", func(t *testing.T, w *testbed.Writer) {
-		r.certificatesRenewed(t, leader)
+
+	var before api.Status
+	var held *holding
+	r.Setup(t, func(t *testing.T) {
+		before = r.Healthy(t)
+		held = r.hold(t)
+	})
+	undisturbed := func(t *testing.T, w *testbed.Writer) {
+		t.Helper()
 		held.check(t)
 		r.Unharmed(t, w)
+		r.samePrimary(t, before)
+	}
+	r.Step(t, "certificates are listed and renewed", func(t *testing.T, w *testbed.Writer) {
+		r.certificatesRenewed(t, before.Leader)
+		undisturbed(t, w)
 	})
 	r.Step(t, "the CA is replaced", func(t *testing.T, w *testbed.Writer) {
-		r.replaceCA(t, leader, held)
-		held.check(t)
-		r.Unharmed(t, w)
+		r.replaceCA(t, before.Leader, held)
+		undisturbed(t, w)
 	})
-	if now := r.Healthy(t); now.Gate.Epoch != s.Gate.Epoch || now.Leader != leader {
-		t.Errorf("the primary was %s in epoch %d and is %s in epoch %d", leader, s.Gate.Epoch, now.Leader, now.Gate.Epoch)
-	}
-	held.forget(replica)
 	r.Step(t, "passwords are rotated while a node is off", func(t *testing.T, _ *testbed.Writer) {
-		r.rotatePasswords(t, leader, replica)
+		replica := undertest.Other(before.Leader)
+		held.forget(replica)
+		r.rotatePasswords(t, before.Leader, replica)
 		held.check(t)
 	})
+}
+
+// samePrimary fails if the primary or the epoch of its gate has changed.
+func (r *rig) samePrimary(t *testing.T, before api.Status) {
+	t.Helper()
+	if now := r.Healthy(t); now.Gate.Epoch != before.Gate.Epoch || now.Leader != before.Leader {
+		t.Errorf("the primary was %s in epoch %d and is %s in epoch %d", before.Leader, before.Gate.Epoch, now.Leader, now.Gate.Epoch)
+	}
 }
 
 // holding is what must outlive every rotation.
@@ -65,10 +80,11 @@ type holding struct {
 }
 
 // hold opens sessions through HAProxy and past it, on both nodes.
-func (r *rig) hold(t *testing.T, s api.Status) *holding {
+func (r *rig) hold(t *testing.T) *holding {
 	t.Helper()
 	h := &holding{r: r, sessions: map[string]*pgx.Conn{}, backends: map[string]int{}, pids: map[string][]int{}}
 	for _, host := range []string{"n1", "n2"} {
+		r.Reader(t, host) // in a new cluster, HAProxy may not have noticed the replica yet
 		h.pids[host] = r.pids(t, host)
 		for _, port := range []uint16{5432, 5433, 5442} {
 			key := fmt.Sprintf("%s:%d", host, port)

@@ -25,7 +25,7 @@ import (
 // does it on purpose.
 func TestSwitchover(t *testing.T) {
 	r := three(t)
-	r.Step(t, "switchover", r.switchover)
+	r.Step(t, "immediate switchover", r.switchover)
 	r.Step(t, "pgha watch", r.watch)
 	r.Step(t, "hold and release", r.holdAndRelease)
 	r.Step(t, "pooler", r.pooler)
@@ -33,7 +33,7 @@ func TestSwitchover(t *testing.T) {
 	r.Step(t, "pause and resume", r.pause)
 	r.Step(t, "maintenance of the primary", r.maintenance)
 	r.Step(t, "stop of the primary", r.stopPrimary)
-	r.failover(t)
+	r.Scenario(t, "manual failover", r.failover)
 }
 
 // operated is what an operation prints with --json.

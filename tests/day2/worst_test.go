@@ -15,6 +15,7 @@ import (
 
 	"pgha/api"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/undertest"
 )
 
@@ -22,6 +23,7 @@ import (
 type recovery struct {
 	*rig
 	lost, left string // the primary that is lost, and the node that goes on
+	recoveries int    // each one increments the generation of the cluster
 }
 
 // TestRecovery carries out the runbooks of what nobody hopes for: a VM put back
@@ -30,25 +32,20 @@ type recovery struct {
 // package, as it leaves one node alone.
 func TestRecovery(t *testing.T) {
 	r := &recovery{rig: three(t)}
-	t.Run("snapshots", r.snapshotsAreKept)
+	r.Setup(t, func(*testing.T) { r.recoveries = 0 })
+	r.Scenario(t, "snapshots", r.snapshotsAreKept)
 	r.Step(t, "a VM is put back from a snapshot", r.vmIsPutBack)
 	r.Step(t, "a disk is wiped", r.diskIsWiped)
-	steps := []struct {
-		name string
-		run  func(*testing.T)
-	}{
-		{"one node after a power cut", r.oneNodeAfterPowerCut},
-		{"recover quorum", r.quorumIsRecovered},
-		{"the lost come back", r.lostComeBack},
-		{"the lost join again", r.lostJoinAgain},
-		{"a snapshot is restored", r.snapshotIsRestored},
-		{"all hosts have new addresses", r.addressesAreNew},
-	}
-	for _, s := range steps {
-		if !t.Run(s.name, s.run) {
-			return // what follows stands on it
-		}
-	}
+	r.Scenario(t, "the majority is lost and returns", func(t *testing.T) {
+		r.oneNodeAfterPowerCut(t)
+		r.quorumIsRecovered(t)
+		r.lostComeBack(t)
+		r.lostJoinAgain(t)
+	})
+	r.Scenario(t, "a snapshot is restored and addresses change", func(t *testing.T) {
+		r.snapshotIsRestored(t)
+		r.addressesAreNew(t)
+	})
 }
 
 // snapshotsAreKept: docs/runbooks/recover.md.
@@ -172,8 +169,10 @@ func (r *recovery) oneNodeAfterPowerCut(t *testing.T) {
 	if s.Health != api.NoLeader && s.Health != api.Unknown {
 		t.Errorf("health is %s: %s", s.Health, s.Verdict)
 	}
-	if s.Leader != "" {
-		t.Errorf("%s leads without a majority", s.Leader)
+	if s.Leader == r.left {
+		safety.TwoPrimaries.Errorf(t, "%s leads without a majority", s.Leader)
+	} else if s.Leader != "" {
+		t.Errorf("status names %s as the primary, although its host is off", s.Leader)
 	}
 	r.noPostgres(t, r.left)
 }
@@ -199,6 +198,7 @@ func (r *recovery) quorumIsRecovered(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &result); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
+	r.recoveries++
 	got := result.Result
 	if got.Generation != 2 || len(got.Lost) != 2 || got.Leader != r.left || got.Snapshot == "" || got.OldEtcd == "" {
 		t.Errorf("recovered as %+v", got)
@@ -255,17 +255,18 @@ func (r *recovery) lostJoinAgain(t *testing.T) {
 	if _, err := r.Join(within(t, 2*wait), "witness", r.token(t, r.left, "--witness"), "--witness"); err != nil {
 		t.Fatal(err)
 	}
-	r.Healthy(t)
+	if leader := r.Healthy(t).Leader; leader != r.left {
+		t.Errorf("%s leads, not %s", leader, r.left)
+	}
 	r.nothingLostOn(t, r.left)
 }
 
 // snapshotIsRestored: docs/runbooks/recover.md, its second half.
 func (r *recovery) snapshotIsRestored(t *testing.T) {
+	r.left = r.Healthy(t).Leader
+	r.lost = undertest.Other(r.left)
+	r.takesWrites(t) // these commits must survive the restore
 	r.Do(t, r.left, "snapshot", "save", "/var/lib/pgha/two.snap")
-	leader := r.Healthy(t).Leader
-	if leader != r.left {
-		t.Fatalf("%s leads, not %s", leader, r.left)
-	}
 	r.off(t, r.lost)
 	r.off(t, "witness")
 	out := r.Do(t, r.left, "snapshot", "restore", "--yes", "--json", "/var/lib/pgha/two.snap")
@@ -275,7 +276,8 @@ func (r *recovery) snapshotIsRestored(t *testing.T) {
 	if err := json.Unmarshal([]byte(out), &result); err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	if result.Result.Generation != 3 || result.Result.Leader != r.left {
+	r.recoveries++
+	if int(result.Result.Generation) != 1+r.recoveries || result.Result.Leader != r.left {
 		t.Errorf("restored as %+v", result.Result)
 	}
 	r.takesWrites(t)
@@ -457,6 +459,7 @@ func (r *recovery) nothingLostOn(t *testing.T, host string) {
 		t.Fatal(err)
 	}
 	if len(lost) > 0 {
-		t.Errorf("%d of %d acknowledged commits are lost, the first is %d", len(lost), len(testbed.Acked(r.Writes)), lost[0])
+		safety.LostCommits.Errorf(t, "%d of %d acknowledged commits are lost, the first is %d",
+			len(lost), len(testbed.Acked(r.Writes)), lost[0])
 	}
 }
