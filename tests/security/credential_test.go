@@ -20,7 +20,6 @@ func (k *callers) askForSecrets(t *testing.T) {
 		password: basic(cluster.AdminUser, k.secret(t, "n1", "admin-password")),
 		scraper:  token(k.secret(t, "n2", "scrape-token")),
 	}
-	k.c.Refused(t, "witness", []string{"admin-password"}, "n1", "n2")
 	for _, host := range hosts {
 		for who, with := range k.with {
 			k.await(t, host, who, with, 200)

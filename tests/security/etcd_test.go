@@ -43,7 +43,7 @@ const etcdClients = "127.0.0.1:2379"
 // counted in the logs.
 func TestEtcd(t *testing.T) {
 	e := &etcdTest{Cluster: undertest.Shared(t, bin)}
-	e.load(t)
+	e.Setup(t, e.load)
 	e.Step(t, "the cluster works", e.works)
 	e.Step(t, "clients", e.clients)
 	e.Step(t, "peers", e.peers)
@@ -196,6 +196,7 @@ type etcdRequest struct {
 // clients tries each certificate with each operation, over gRPC and over the
 // gateway, on each data node.
 func (e *etcdTest) clients(t *testing.T, w *testbed.Writer) {
+	filtered := false // -run has excluded some certificates, so their refusals are not in the log
 	e.nodes = map[string]*clientv3.Client{}
 	for _, host := range []string{"n1", "n2"} {
 		root, err := clientv3.New(clientv3.Config{
@@ -207,27 +208,32 @@ func (e *etcdTest) clients(t *testing.T, w *testbed.Writer) {
 		e.nodes[host] = root
 		loop, elsewhere := netip.MustParseAddr("127.0.0.1"), undertest.Other(host)
 		for _, c := range []etcdCaller{
-			{"the node's own", e.onDisk(t, host, pki.RoleNode), etcdServed},
-			{"Patroni's", e.onDisk(t, host, pki.RolePatroni), etcdLimited},
-			{"HAProxy's", e.onDisk(t, host, pki.RoleHAProxy), etcdDenied},
-			{"PostgreSQL's", e.onDisk(t, host, pki.RolePostgres), etcdDenied},
-			{"the administrator's", e.onDisk(t, host, pki.RoleAdmin), etcdDenied},
-			{"the other data node's", e.onDisk(t, elsewhere, pki.RoleNode), etcdDenied},
-			{"the other Patroni's", e.onDisk(t, elsewhere, pki.RolePatroni), etcdDenied},
-			{"the witness's", e.onDisk(t, "witness", pki.RoleWitness), etcdDenied},
-			{"a witness's of an older version", e.sign(t, e.ca, "witness", pki.RoleNode, loop, time.Hour, time.Now()), etcdDenied},
-			{"a former member's", e.sign(t, e.ca, "gone", pki.RoleNode, loop, time.Hour, time.Now()), etcdDenied},
-			{"an expired", e.sign(t, e.ca, host, pki.RoleNode, loop, time.Second, time.Now().Add(-time.Minute)), etcdNoTLS},
-			{"another cluster's", e.other(t, loop), etcdNoTLS},
+			{"own node", e.onDisk(t, host, pki.RoleNode), etcdServed},
+			{"Patroni", e.onDisk(t, host, pki.RolePatroni), etcdLimited},
+			{"HAProxy", e.onDisk(t, host, pki.RoleHAProxy), etcdDenied},
+			{"PostgreSQL", e.onDisk(t, host, pki.RolePostgres), etcdDenied},
+			{"administrator", e.onDisk(t, host, pki.RoleAdmin), etcdDenied},
+			{"other data node", e.onDisk(t, elsewhere, pki.RoleNode), etcdDenied},
+			{"other Patroni", e.onDisk(t, elsewhere, pki.RolePatroni), etcdDenied},
+			{"witness", e.onDisk(t, "witness", pki.RoleWitness), etcdDenied},
+			{"old version witness", e.sign(t, e.ca, "witness", pki.RoleNode, loop, time.Hour, time.Now()), etcdDenied},
+			{"former member", e.sign(t, e.ca, "gone", pki.RoleNode, loop, time.Hour, time.Now()), etcdDenied},
+			{"expired", e.sign(t, e.ca, host, pki.RoleNode, loop, time.Second, time.Now().Add(-time.Minute)), etcdNoTLS},
+			{"other cluster", e.other(t, loop), etcdNoTLS},
 			{"no", e.anonymous(t), etcdNoTLS},
 		} {
-			t.Run(host+": "+c.name+" certificate", func(t *testing.T) { e.tries(t, host, c) })
+			ran := false
+			t.Run(host+" with "+c.name+" certificate", func(t *testing.T) {
+				ran = true
+				e.tries(t, host, c)
+			})
+			filtered = filtered || !ran
 		}
 	}
 	for _, host := range []string{"n1", "n2"} {
 		log := e.logOf(t, host)
 		for _, who := range []string{"etcd has refused patroni", "etcd has refused haproxy", "etcd has refused a connection from 127.0.0.1"} {
-			if n := strings.Count(log, who); n < 1 || n > 5 {
+			if n := strings.Count(log, who); n < 1 && !filtered || n > 5 {
 				t.Errorf("the log of %s says %d times that %s, want some and not each time", host, n, who)
 			}
 		}

@@ -45,9 +45,10 @@ func (g *guarded) v6(host string) string {
 	return fmt.Sprintf("fd00:123::%d", a[3])
 }
 
-func newGuarded(t *testing.T) *guarded {
+// prepare adds the outside hosts and starts the other services on the nodes.
+func (g *guarded) prepare(t *testing.T) {
 	t.Helper()
-	g := &guarded{Cluster: undertest.Shared(t, bin), dir: t.TempDir()}
+	g.dir = t.TempDir()
 	ctx := undertest.Within(t, undertest.Wait)
 	if err := g.AddHosts(ctx, "desk", "probe", "stranger"); err != nil {
 		t.Fatal(err)
@@ -69,7 +70,6 @@ func newGuarded(t *testing.T) *guarded {
 	// The lab's whole network are clients by default; here only the writer is one.
 	g.Do(t, "n1", "config", "set", "--yes", "clients=10.123.0.1/32", "probes="+g.Addr("probe"))
 	g.shuts(t, "stranger", g.Addr("witness"), 8432) // the command waits for the data nodes alone
-	return g
 }
 
 // serve starts what listens on a host beside pgha.

@@ -28,12 +28,13 @@ var nodes = []string{"n1", "n2", "witness"}
 // strangers find nothing open in any mode, what could shut an operator out goes
 // away by itself, and the application notices no change of it.
 func TestFirewall(t *testing.T) {
-	g := newGuarded(t)
+	g := &guarded{Cluster: undertest.Shared(t, bin)}
+	g.Setup(t, g.prepare)
 	g.Step(t, "ports", g.ports)
 	g.Step(t, "refusals", g.refusals)
-	g.Step(t, "not confirmed", g.notConfirmed)
+	g.Step(t, "trial expires", g.notConfirmed)
 	g.Step(t, "daemon killed", g.daemonKilled)
-	g.Step(t, "confirmed", g.confirmed)
+	g.Step(t, "trial is confirmed", g.confirmed)
 	g.Step(t, "rules", g.rules)
 	g.Step(t, "counted and logged", g.counted)
 	g.Step(t, "put back", g.putBack)
@@ -196,6 +197,17 @@ func (g *guarded) confirmed(t *testing.T, w *testbed.Writer) {
 	}
 }
 
+// ensureHostMode puts all nodes in host mode with the desk as manager, unless an earlier scenario has done so.
+func (g *guarded) ensureHostMode(t *testing.T) {
+	t.Helper()
+	if g.firewall(t, "n1")["n1"].Settings.Mode == config.FirewallHost {
+		return
+	}
+	g.Do(t, "n1", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.v6("desk"), "--confirm-within", "10m", "--yes")
+	g.Do(t, "n1", "firewall", "confirm")
+	g.awaitMode(t, "n1", config.FirewallHost, false, nodes...)
+}
+
 // restart kills a host's daemon and starts the next. On a busy machine that takes longer than
 // the gate's promise: a primary is rightly replaced then, and its clients see an error.
 func (g *guarded) restart(t *testing.T, host string) {
@@ -205,6 +217,7 @@ func (g *guarded) restart(t *testing.T, host string) {
 }
 
 func (g *guarded) rules(t *testing.T, w *testbed.Writer) {
+	g.ensureHostMode(t)
 	for _, a := range []string{g.Addr("stranger"), "fd00:123::/64"} {
 		g.Do(t, "n1", "firewall", "allow", "--yes", "tcp/9100", "from", a, "# of the test")
 	}
@@ -254,6 +267,7 @@ func (g *guarded) rules(t *testing.T, w *testbed.Writer) {
 }
 
 func (g *guarded) counted(t *testing.T, w *testbed.Writer) {
+	g.ensureHostMode(t)
 	for _, h := range []string{"n2", "witness"} {
 		before := g.metrics(t, h)
 		g.wantScan(t, "stranger", h, "")
@@ -289,6 +303,7 @@ func (g *guarded) counted(t *testing.T, w *testbed.Writer) {
 }
 
 func (g *guarded) putBack(t *testing.T, w *testbed.Writer) {
+	g.ensureHostMode(t)
 	was := metric(t, g.metrics(t, "n1"), `pgha_firewall_reapplied_total{reason="drift"}`)
 	for i := range 3 {
 		g.run(t, "n1", "nft", "delete", "table", "inet", "pgha")
@@ -307,6 +322,7 @@ func (g *guarded) putBack(t *testing.T, w *testbed.Writer) {
 }
 
 func (g *guarded) offAndBack(t *testing.T, w *testbed.Writer) {
+	g.ensureHostMode(t)
 	g.Do(t, "n1", "firewall", "apply", "--mode", "off", "--yes")
 	for _, h := range nodes {
 		if out := g.run(t, h, "nft", "list", "tables"); strings.Contains(out, "inet pgha\n") {

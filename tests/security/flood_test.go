@@ -33,7 +33,7 @@ func TestFlood(t *testing.T) {
 		malformed(t, c)
 		c.Unharmed(t, w)
 	})
-	c.Step(t, "from members, and a peer that is gone", func(t *testing.T, w *testbed.Writer) {
+	c.Step(t, "bad requests from members", func(t *testing.T, w *testbed.Writer) {
 		before := fenced(t, c)
 		spoilt(t, c)
 		// Without a third voter, a busy machine may keep the primary from its promise for a moment.
@@ -41,7 +41,7 @@ func TestFlood(t *testing.T) {
 			c.Unharmed(t, w)
 		}
 	})
-	c.Step(t, "slow, and many", func(t *testing.T, w *testbed.Writer) {
+	c.Step(t, "many slow connections", func(t *testing.T, w *testbed.Writer) {
 		slow(t, c)
 		c.Unharmed(t, w)
 	})

@@ -30,19 +30,19 @@ func TestEndpoints(t *testing.T) {
 	c := undertest.Shared(t, bin)
 	left := formerMember(t, c)
 	k := newCallers(t, c, "n1", "n2", left)
+	k.askForSecrets(t)
 	s := undertest.SecretsOf(t, c.Bed, "n1")
+	// A failed subtest leaves the cluster usable, so the next one needs no new lab.
 	t.Run("8432 API", k.api)
 	t.Run("8432 with wrong secrets", k.wrongSecrets)
 	t.Run("8008 Patroni", func(t *testing.T) { k.patroniREST(t, string(s["password patroni_rest"])) })
-	t.Run("2379 etcd's clients", k.etcdClients)
-	t.Run("2380 etcd's members", k.etcdPeers)
+	t.Run("2379 etcd clients", k.etcdClients)
+	t.Run("2380 etcd members", k.etcdPeers)
 	t.Run("8404 status page", func(t *testing.T) { k.statusPage(t, string(s["password stats_page"])) })
 	t.Run("8405 health", k.health)
 	t.Run("5432 5433 5442 PostgreSQL", k.postgres)
 	c.Healthy(t)
-	if lost, err := c.Lost(undertest.Within(t, undertest.Wait), "n1", c.Writes); err != nil || len(lost) > 0 {
-		t.Errorf("lost %v, %v", lost, err)
-	}
+	c.NothingLost(t)
 }
 
 // skipped stands for what would do something: that its owner may do it is shown
@@ -146,7 +146,7 @@ func (k *callers) api(t *testing.T) {
 	if have := slices.Sorted(slices.Values(daemon.Endpoints())); !slices.Equal(have, rows) {
 		t.Fatalf("the product has the endpoints %v, the table %v", have, rows)
 	}
-	k.askForSecrets(t)
+	k.c.Refused(t, "witness", []string{"admin-password"}, "n1", "n2")
 	for _, host := range []string{k.node, "witness"} {
 		base := "https://" + k.c.Addr(host) + ":8432"
 		for _, who := range append([]caller{password, scraper}, good...) {

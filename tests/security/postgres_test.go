@@ -36,9 +36,21 @@ var pgSet = map[string]map[string]string{
 func TestHardenPostgres(t *testing.T) {
 	c := undertest.Shared(t, bin)
 	rules := pgRules()
-	// What an operator had set before, of the parameters that rules are about.
-	c.Do(t, "n1", "config", "set", "--yes", "postgresql.log_disconnections=off", "postgresql.log_statement=none")
-	was := pgParameters(t, c)
+	var was map[string]string
+	var leader string
+	var applied bool
+	c.Setup(t, func(t *testing.T) {
+		// What an operator had set before, of the parameters that rules are about.
+		c.Do(t, "n1", "config", "set", "--yes", "postgresql.log_disconnections=off", "postgresql.log_statement=none")
+		was, leader, applied = pgParameters(t, c), c.Healthy(t).Leader, false
+	})
+	ensureApplied := func(t *testing.T) {
+		t.Helper()
+		if !applied {
+			c.Do(t, leader, append([]string{"harden", "apply", "--profile", "strict", "--yes"}, rules...)...)
+			applied = true
+		}
+	}
 
 	c.Step(t, "check", func(t *testing.T, _ *testbed.Writer) {
 		for _, host := range []string{"n1", "n2"} {
@@ -48,9 +60,8 @@ func TestHardenPostgres(t *testing.T) {
 			t.Errorf("a witness says something of PostgreSQL: %s", out)
 		}
 	})
-	leader := c.Healthy(t).Leader
 	c.Step(t, "apply", func(t *testing.T, w *testbed.Writer) {
-		c.Do(t, leader, append([]string{"harden", "apply", "--profile", "strict", "--yes"}, rules...)...)
+		ensureApplied(t)
 		c.Unharmed(t, w)
 		for _, host := range []string{"n1", "n2"} {
 			pgWrong(t, c, host, rules, nil)
@@ -64,6 +75,7 @@ func TestHardenPostgres(t *testing.T) {
 		}
 	})
 	c.Step(t, "apply again", func(t *testing.T, _ *testbed.Writer) {
+		ensureApplied(t)
 		before := pgHistory(t, c)
 		for _, host := range []string{"n1", "n2"} {
 			c.Do(t, host, append([]string{"harden", "apply", "--profile", "strict", "--yes"}, rules...)...)
@@ -72,7 +84,8 @@ func TestHardenPostgres(t *testing.T) {
 			t.Errorf("the settings went from change %d to %d, although nothing was to change", before, after)
 		}
 	})
-	c.Step(t, "what others do is seen", func(t *testing.T, _ *testbed.Writer) {
+	c.Step(t, "manual changes are detected", func(t *testing.T, _ *testbed.Writer) {
+		ensureApplied(t)
 		sql := func(text string) { c.Do(t, leader, "psql", "-XAtqc", text) }
 		sql("CREATE ROLE boss SUPERUSER LOGIN PASSWORD 'x'")
 		sql("CREATE ROLE copier REPLICATION")
@@ -86,6 +99,7 @@ func TestHardenPostgres(t *testing.T) {
 		pgWrong(t, c, leader, rules, nil)
 	})
 	c.Step(t, "revert", func(t *testing.T, w *testbed.Writer) {
+		ensureApplied(t)
 		c.Do(t, leader, "harden", "revert", "--yes")
 		c.Unharmed(t, w)
 		if diff := cmp.Diff(was, pgParameters(t, c)); diff != "" {

@@ -24,26 +24,36 @@ import (
 
 var hosts = []string{"n1", "n2", "witness"}
 
-// TestSecrets: after what operators do all day, no secret is anywhere but where it
-// belongs, and a daemon looks at that before it believes what it finds.
+func TestDocumentedFileModes(t *testing.T) { documented(t, undertest.Shared(t, bin)) }
+
+// TestSecrets: after what operators do all day, no secret is anywhere but where it belongs.
 func TestSecrets(t *testing.T) {
 	c := undertest.Shared(t, bin)
-	typed := undertest.Secrets{} // by operators, and nowhere since
-	typed.AddToken(t, "n2's token", c.Founded.Data.Token)
-	typed.AddToken(t, "the witness's token", c.Founded.Witness.Token)
-	t.Run("as SECURITY.md has it", func(t *testing.T) { documented(t, c) })
-	off := c.BacksUp(t)
-	c.Step(t, "a day's work", func(t *testing.T, w *testbed.Writer) {
-		maps.Copy(typed, undertest.SecretsOf(t, c.Bed, "n1")) // those that are replaced now
-		delete(typed, "the sealing key")
-		delete(typed, "the sealing key, raw")
-		delete(typed, "secret of backups") // it opens what was stored with it
-		work(t, c, typed)
+	var typed undertest.Secrets // by operators, and nowhere since
+	var backupsOff func()
+	c.Setup(t, func(t *testing.T) {
+		typed = undertest.Secrets{}
+		typed.AddToken(t, "n2's token", c.Founded.Data.Token)
+		typed.AddToken(t, "the witness's token", c.Founded.Witness.Token)
+		backupsOff = c.BacksUp(t)
+		c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
+			maps.Copy(typed, undertest.SecretsOf(t, c.Bed, "n1")) // those that are replaced now
+			delete(typed, "the sealing key")
+			delete(typed, "the sealing key, raw")
+			delete(typed, "secret of backups") // it opens what was stored with it
+			work(t, c, typed)
+		})
 	})
-	c.Step(t, "searched", func(t *testing.T, w *testbed.Writer) { searched(t, c, typed) })
-	c.Step(t, "a report", func(t *testing.T, w *testbed.Writer) { reported(t, c, typed) })
-	off()
-	c.Step(t, "modes and owners", func(t *testing.T, w *testbed.Writer) { modes(t, c) })
+	c.Step(t, "hosts and command output", func(t *testing.T, _ *testbed.Writer) { searched(t, c, typed) })
+	c.Step(t, "report", func(t *testing.T, _ *testbed.Writer) { reported(t, c, typed) })
+	backupsOff()
+}
+
+// TestWrongFileModes checks that a starting daemon verifies the modes and owners of its files.
+func TestWrongFileModes(t *testing.T) {
+	c := undertest.Shared(t, bin)
+	c.Do(t, "n2", "snapshot", "save") // a new node may not have the snapshot directory yet
+	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) { modes(t, c) })
 }
 
 // work does what handles secrets, and adds them.

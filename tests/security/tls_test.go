@@ -84,8 +84,9 @@ func TestTLS(t *testing.T) {
 		{"", c.Addr("n1") + ":5432", true, []string{"--starttls-psql"}}, {"", c.Addr("n1") + ":5433", true, []string{"--starttls-psql"}},
 		{"n2", c.Addr("n1") + ":5442", true, []string{"--starttls-psql"}},
 	}
+	names := strings.NewReplacer(c.Addr("n1")+":", "n1 ", c.Addr("witness")+":", "witness ", "127.0.0.1:", "loopback ")
 	for _, p := range ports {
-		t.Run(p.target, func(t *testing.T) {
+		t.Run(names.Replace(p.target), func(t *testing.T) {
 			args := append(append([]string{"--no-colour", "--xml=-", "--timeout=20", "--connect-timeout=20"}, p.args...), p.target)
 			ctx := undertest.Within(t, undertest.Wait)
 			cmd := c.Lab.Command(ctx, "/usr/bin/sslscan", args...)
