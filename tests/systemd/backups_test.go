@@ -42,6 +42,9 @@ func (j *journey) firstBackups(t *testing.T) {
 // is. One is looked into beside the living database.
 func (j *journey) backups(t *testing.T) {
 	ctx := within(t, 10*time.Minute)
+	for _, m := range j.all() { // pgha reacts to the custom archive command in the background
+		waitStatus(t, m, "automatic backups to be off", func(s api.Status) bool { return s.Backups == nil || !s.Backups.On })
+	}
 	// Another tool archives the WAL by now. What the refusal says ends that.
 	refusal := enter(ctx, t, j.n1, 1, "pgha", "backup", "on", "--yes")
 	const end = "pgha config set postgresql.archive_command=/bin/true"
