@@ -21,9 +21,13 @@ import (
 // new program and a node that is taken out and joins again.
 func TestBackedUp(t *testing.T) {
 	r := three(t)
-	defer r.BacksUp(t)()
-	s := r.Healthy(t)
-	primary, replica := s.Leader, undertest.Other(s.Leader)
+	defer r.withBackups(t)()
+	var s api.Status
+	var primary, replica string
+	r.Setup(t, func(t *testing.T) {
+		s = r.Healthy(t)
+		primary, replica = s.Leader, undertest.Other(s.Leader)
+	})
 	r.Step(t, "the store is out of reach", func(t *testing.T, w *testbed.Writer) {
 		r.NothingWrong(t, "witness")
 		store := strings.TrimPrefix(s.Backups.Store, "file://")
@@ -51,7 +55,7 @@ func TestBackedUp(t *testing.T) {
 		r.Healthy(t)
 		r.Unharmed(t, w)
 	})
-	r.Step(t, "pgha begins anew", func(t *testing.T, w *testbed.Writer) {
+	r.Step(t, "pgha restarts", func(t *testing.T, w *testbed.Writer) {
 		r.Do(t, primary, "upgrade", "--restart")
 		r.Healthy(t)
 		r.Do(t, primary, "backup", "now")

@@ -25,6 +25,13 @@ type rig struct {
 	*undertest.Cluster
 }
 
+// withBackups turns backups on until off is called, also on a cluster that replaces a failed one.
+func (r *rig) withBackups(t *testing.T) (off func()) {
+	t.Helper()
+	r.Setup(t, func(t *testing.T) { off = r.BacksUp(t) })
+	return off
+}
+
 // three returns the healthy cluster that the tests of this package share.
 func three(t *testing.T) *rig {
 	t.Helper()

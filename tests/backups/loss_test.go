@@ -15,6 +15,7 @@ import (
 	"pgha/api"
 	"pgha/config"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/undertest"
 )
 
@@ -46,8 +47,7 @@ func TestTotalLoss(t *testing.T) {
 	if s := r.Await(t, "n1", "the question for the key", func(s api.Status) bool { return strings.Contains(fmt.Sprint(s.ToDo), "pgha backup key") }); s.Backups.LastFull == nil {
 		t.Errorf("the backups: %+v", s.Backups)
 	}
-	key := filepath.Join(t.TempDir(), "key") // the lab's hosts share it
-	undertest.Must(t, os.WriteFile(key, []byte(r.Do(t, "n2", "backup", "key")), 0o600))
+	key := r.RecoveryKeyFile(t, "n2")
 	r.Await(t, "n1", "no more question for the key", func(s api.Status) bool { return !strings.Contains(fmt.Sprint(s.ToDo), "pgha backup key") })
 
 	old := r.Session(t, "n1", config.Default().Ports.ReadWrite)
@@ -95,11 +95,9 @@ func TestTotalLoss(t *testing.T) {
 	var rows int
 	var setting string
 	undertest.Must(t, conn.QueryRow(t.Context(), "SELECT count(*), current_setting('work_mem') FROM t").Scan(&rows, &setting))
-	if got := r.Do(t, "m1", "psql", "-d", testbed.AppDatabase, "-XAtqc", "SELECT count(*) FROM parcels"); strings.TrimSpace(got) != "1000" {
-		t.Errorf("the table space has %s rows", got)
-	}
+	r.CheckData(t, safety.WrongRestoredData, "m1", "SELECT count(*) FROM parcels", "1000")
 	if rows != 1000 || setting != "7MB" {
-		t.Errorf("there are %d rows, and work_mem is %s", rows, setting)
+		safety.WrongRestoredData.Errorf(t, "there are %d rows, and work_mem is %s", rows, setting)
 	}
 	_, err = conn.Exec(t.Context(), "INSERT INTO t VALUES (1001)")
 	undertest.Must(t, err)
@@ -143,18 +141,13 @@ func hourAgo(t *testing.T, store string) {
 func TestClone(t *testing.T) {
 	r := three(t)
 	defer r.BacksUp(t)()
-	key := filepath.Join(t.TempDir(), "key")
-	undertest.Must(t, os.WriteFile(key, []byte(r.Do(t, "n1", "backup", "key")), 0o600))
+	key := r.RecoveryKeyFile(t, "n1")
 	r.Refused(t, "witness", []string{"backup", "key"}, "a witness has no key to the store: run it on n1 or n2")
 	undertest.Must(t, r.AddHosts(within(t, wait), "copy"))
-	sql := func(host, query string) string {
-		t.Helper()
-		return strings.TrimSpace(r.Do(t, host, "psql", "-d", testbed.AppDatabase, "-XAtqc", query))
-	}
-	r.Step(t, "a copy", func(t *testing.T, w *testbed.Writer) {
-		sql("n1", "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false); CREATE TABLE copied AS SELECT generate_series(1, 100) AS id")
-		before := sql("n1", "SELECT clock_timestamp() AT TIME ZONE 'UTC'") + "+00"
-		sql("n1", "DROP TABLE copied; ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed")
+	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
+		r.Query(t, "n1", "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false); CREATE TABLE copied AS SELECT generate_series(1, 100) AS id")
+		before := r.RestoreTarget(t, "n1")
+		r.Query(t, "n1", "DROP TABLE copied; ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed")
 		r.Do(t, "n1", "backup", "point", "dropped") // once it is stored, so is all before it
 		made, err := r.Restore(within(t, wait), "copy", key, "--as", "staging", "--to", before)
 		t.Logf("%s", r.Errors("copy"))
@@ -163,10 +156,8 @@ func TestClone(t *testing.T) {
 		if made.Cluster != "staging" || made.ClusterID == s.ClusterID {
 			t.Errorf("the copy is cluster %s (%s)", made.Cluster, made.ClusterID)
 		}
-		if got := sql("copy", "SELECT count(*), current_setting('archive_command'), (SELECT count(*) FROM pg_subscription WHERE subenabled OR subslotname IS NOT NULL) FROM copied"); got != "100|/bin/true|0" {
-			t.Errorf("the copy says %s", got)
-		}
-		sql("copy", "INSERT INTO copied VALUES (101)")
+		r.CheckData(t, safety.WrongRestoredData, "copy", "SELECT count(*), current_setting('archive_command'), (SELECT count(*) FROM pg_subscription WHERE subenabled OR subslotname IS NOT NULL) FROM copied", "100|/bin/true|0")
+		r.Query(t, "copy", "INSERT INTO copied VALUES (101)")
 		if s, err := r.Status(within(t, wait), "copy"); err != nil || len(s.Members) != 1 || s.Backups != nil && s.Backups.On {
 			t.Errorf("the copy is %+v, %v", s, err)
 		}

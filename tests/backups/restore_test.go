@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/undertest"
 )
 
@@ -20,19 +21,16 @@ func TestRestoreBeside(t *testing.T) {
 	r := three(t)
 	r.Refused(t, "n1", []string{"restore", "--to", "latest", "--beside"}, "backups are off")
 	r.Refused(t, "n1", []string{"psql", "--beside"}, "pgha restore --to TIME --beside")
-	defer r.BacksUp(t)()
-	primary := r.Healthy(t).Leader
-	replica := undertest.Other(primary)
-	sql := func(node, query string, where ...string) string {
-		t.Helper()
-		return strings.TrimSpace(r.Do(t, node, append(append([]string{"psql"}, where...), "-d", testbed.AppDatabase, "-XAtqc", query)...))
-	}
-	var before string
-	r.Step(t, "a table is dropped, and had back", func(t *testing.T, w *testbed.Writer) {
-		sql("n1", "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")
-		before = sql("n1", "SELECT clock_timestamp() AT TIME ZONE 'UTC'") + "+00"
-		sql("n1", "DROP TABLE orders")
-
+	defer r.withBackups(t)()
+	var primary, replica, before string
+	r.Setup(t, func(t *testing.T) {
+		primary = r.Healthy(t).Leader
+		replica = undertest.Other(primary)
+		r.Query(t, "n1", "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")
+		before = r.RestoreTarget(t, "n1")
+		r.Query(t, "n1", "DROP TABLE orders")
+	})
+	r.Step(t, "a dropped table is recovered", func(t *testing.T, w *testbed.Writer) {
 		r.Refused(t, "n1", []string{"restore", "--to", "11:30", "--beside"}, "11:30 is ambiguous", "add a zone")
 		r.Refused(t, "n1", []string{"restore", "--to", "2020-01-01 00:00Z", "--beside"}, "the oldest time is")
 		r.Refused(t, "witness", []string{"restore", "--to", before, "--beside"}, "run it on n1 or n2")
@@ -47,9 +45,7 @@ func TestRestoreBeside(t *testing.T) {
 		if b.Node != replica || b.Newest.IsZero() {
 			t.Errorf("the past is told as %+v", b)
 		}
-		if got := sql(replica, "SELECT count(*) FROM orders", "--beside"); got != "1000" {
-			t.Errorf("the dropped table has %s rows in the past", got)
-		}
+		r.CheckData(t, safety.WrongRestoredData, replica, "SELECT count(*) FROM orders", "1000", "--beside")
 		r.Refused(t, replica, []string{"psql", "--beside", "-d", testbed.AppDatabase, "-c", "DELETE FROM orders"}, "read-only")
 		r.Refused(t, primary, []string{"psql", "--beside"}, "is on "+replica)
 		r.Refused(t, "n1", []string{"restore", "--to", "latest", "--beside"}, replica+" shows the state of", "pgha restore drop")
@@ -59,12 +55,8 @@ func TestRestoreBeside(t *testing.T) {
 		_, err = r.Host(replica).Run(within(t, wait), "/usr/bin/pg_dump", "-h", b.SocketDir, "-U", "postgres", "-t", "orders", "-f", dump, testbed.AppDatabase)
 		undertest.Must(t, err)
 		r.Do(t, "n1", "psql", "-d", testbed.AppDatabase, "-Xqf", dump)
-		if got := sql("n1", "SELECT count(*) FROM orders"); got != "1000" {
-			t.Errorf("the table was had back with %s rows", got)
-		}
-		r.Unharmed(t, w)
-	})
-	r.Step(t, "it ends", func(t *testing.T, w *testbed.Writer) {
+		r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM orders", "1000")
+
 		r.Do(t, "n1", "restore", "drop")
 		r.Do(t, "n2", "restore", "drop") // can be repeated
 		r.nothingBeside(t, replica)

@@ -14,6 +14,7 @@ import (
 
 	"pgha/api"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/undertest"
 )
 
@@ -24,7 +25,7 @@ func TestRestoreWhole(t *testing.T) {
 	r := three(t)
 	sql := func(query string) string {
 		t.Helper()
-		return strings.TrimSpace(r.Do(t, "n1", "psql", "-d", testbed.AppDatabase, "-XAtqc", query))
+		return r.Query(t, "n1", query)
 	}
 	const space = "/var/lib/pgha/fast"
 	for _, host := range []string{"n1", "n2"} {
@@ -35,7 +36,7 @@ func TestRestoreWhole(t *testing.T) {
 	defer r.BacksUp(t)()
 	now := func() time.Time {
 		t.Helper()
-		at, err := time.Parse("2006-01-02 15:04:05.999999-07", sql("SELECT clock_timestamp() AT TIME ZONE 'UTC'")+"+00")
+		at, err := time.Parse("2006-01-02 15:04:05.999999-07", r.RestoreTarget(t, "n1"))
 		undertest.Must(t, err)
 		return at
 	}
@@ -60,9 +61,7 @@ func TestRestoreWhole(t *testing.T) {
 	out, err := r.Host(undertest.Other(primary)).Command(within(t, wait), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
 	t.Logf("%s", out)
 	undertest.Must(t, err)
-	if got := sql("SELECT count(*) FROM invoices"); got != "1000" {
-		t.Errorf("the dropped table was had back with %s rows", got)
-	}
+	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")
 	served := time.Now()
 	r.GoesOn(t, w)
 	r.was(t, w, span{to: before})
@@ -101,9 +100,7 @@ func TestRestoreWhole(t *testing.T) {
 		return nil
 	}))
 	t.Logf("%s", r.Do(t, "n2", again...))
-	if got := sql("SELECT count(*) FROM invoices"); got != "1000" {
-		t.Errorf("the emptied table was had back with %s rows", got)
-	}
+	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")
 	r.was(t, w, span{to: before}, span{served, point.At})
 
 	// The node that has the former data is copied anew, and keeps it: also in the table space.
@@ -120,9 +117,7 @@ func TestRestoreWhole(t *testing.T) {
 	r.Do(t, "n2", "restore", "undo", "--yes") // can be repeated
 	undone := time.Now()
 	r.GoesOn(t, w)
-	if got := sql("SELECT count(*) FROM invoices"); got != "0" {
-		t.Errorf("the way back leads to a table with %s rows", got)
-	}
+	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "0")
 	r.was(t, w, span{to: before}, span{served, stopped})
 	w.Stop()
 	sql("DROP TABLE invoices")
@@ -170,7 +165,8 @@ func (r *rig) hostOfRestoreLost(t *testing.T) {
 	r.Refused(t, left, []string{"member", "replace", lost}, remove)
 	r.Do(t, left, "member", "remove", lost, "--allow-even", "--yes")
 	t.Logf("%s", r.Do(t, left, "restore", "undo", "--yes"))
-	r.Do(t, left, "psql", "-d", testbed.AppDatabase, "-Xqc", "DROP TABLE kept")
+	r.CheckData(t, safety.WrongRestoredData, left, "SELECT id FROM kept", "1")
+	r.Query(t, left, "DROP TABLE kept")
 
 	undertest.Must(t, r.PowerOn(within(t, wait), lost))
 	r.KnowsRemoved(t, lost, "by root@"+left)
@@ -195,7 +191,10 @@ func (r *rig) was(t *testing.T, w *testbed.Writer, spans ...span) {
 	lost, err := r.Lost(within(t, wait), "n1", kept)
 	undertest.Must(t, err)
 	t.Logf("%d commits were to be there, %d are not", len(kept), len(lost))
-	if len(lost) > 0 || len(kept) == 0 {
-		t.Errorf("%d of %d acknowledged commits are lost", len(lost), len(kept))
+	if len(kept) == 0 {
+		t.Error("no commit was acknowledged in these spans")
+	}
+	if len(lost) > 0 {
+		safety.WrongRestoredData.Errorf(t, "%d of %d acknowledged commits are lost", len(lost), len(kept))
 	}
 }

@@ -1,3 +1,5 @@
+//go:build full
+
 package faults
 
 import (
@@ -7,6 +9,7 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/tests/safety"
 )
 
 const (
@@ -42,7 +45,10 @@ func (c *cluster) asynchronous(t *testing.T) {
 	if len(lost) == 0 {
 		t.Error("nothing is lost: the old primary streamed what it could not")
 	}
-	if err := LostTail(rec.ops, lost, cut-behind); err != nil {
+	// A hole in the history is a bug. The length of the lost tail depends on the machine's load.
+	if err := LostTail(rec.ops, lost, 0); err != nil {
+		safety.LostCommits.Errorf(t, "%v", err)
+	} else if err := LostTail(rec.ops, lost, cut-behind); err != nil {
 		t.Error(err)
 	}
 	if rec.primary != r.replica || len(rec.reigns) != 2 {

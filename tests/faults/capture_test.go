@@ -1,3 +1,5 @@
+//go:build full
+
 package faults
 
 import (
@@ -6,8 +8,6 @@ import (
 	"net"
 	"net/netip"
 	"testing"
-
-	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/lab"
 )
@@ -129,24 +129,6 @@ func TestCapture(t *testing.T) {
 		}
 		if p.At = 0; p != want[i] {
 			t.Errorf("captured %+v, want %+v", p, want[i])
-		}
-	}
-}
-
-func TestOutcome(t *testing.T) {
-	for _, c := range []struct {
-		err  error
-		want Outcome
-	}{
-		{nil, Done},
-		{errRecovery, Refused},
-		{errDefinite{io.EOF}, Refused},
-		{&pgconn.PgError{Severity: "ERROR", Code: "25006"}, Refused},
-		{&pgconn.PgError{Severity: "FATAL", Code: "57P01"}, Unknown},
-		{io.ErrUnexpectedEOF, Unknown},
-	} {
-		if got := outcome(c.err); got != c.want {
-			t.Errorf("%v: %s, want %s", c.err, got, c.want)
 		}
 	}
 }

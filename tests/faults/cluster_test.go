@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package faults
 
 import (
@@ -9,7 +11,6 @@ import (
 	"maps"
 	"net"
 	"os"
-	"path/filepath"
 	"strconv"
 	"strings"
 	"sync/atomic"
@@ -24,6 +25,7 @@ import (
 	"pgha/lab"
 	"pgha/lab/testbed"
 	"pgha/pki"
+	"pgha/tests/undertest"
 )
 
 const (
@@ -68,7 +70,7 @@ func newCluster(t *testing.T, initArgs ...string) *cluster {
 	c := &cluster{Bed: bed, dir: dir}
 	t.Cleanup(func() { _ = bed.Close() })
 	if err := c.up(within(t, 3*patience), initArgs...); err != nil {
-		c.showLogs(t)
+		undertest.ShowLogs(t, c.dir)
 		c.close(t)
 		t.Fatal(err)
 	}
@@ -227,26 +229,6 @@ func (c *cluster) etcd(host string) (*clientv3.Client, error) {
 		return nil, fmt.Errorf("open etcd client: %w", err)
 	}
 	return client, nil
-}
-
-// showLogs prints the ends of every host's logs, which are kept on disk.
-func (c *cluster) showLogs(t *testing.T) {
-	t.Helper()
-	for _, pattern := range []string{"*.err", "hosts/*/log/pgha.log", "hosts/*/log/patroni.log"} {
-		paths, err := filepath.Glob(filepath.Join(c.dir, pattern))
-		if err != nil {
-			t.Errorf("find logs: %v", err)
-		}
-		for _, path := range paths {
-			data, err := os.ReadFile(path)
-			if err != nil {
-				t.Errorf("read log: %v", err)
-				continue
-			}
-			lines := strings.Split(strings.TrimSpace(string(data)), "\n")
-			t.Logf("the end of %s:\n%s", strings.TrimPrefix(path, c.dir), strings.Join(lines[max(0, len(lines)-40):], "\n"))
-		}
-	}
 }
 
 // within bounds one wait, generously: it ends a test that hangs and measures

@@ -1,21 +1,18 @@
+//go:build full
+
 package faults
 
 import (
+	"flag"
 	"fmt"
 	"math/rand/v2"
 	"os"
 	"strconv"
+	"strings"
 	"testing"
 	"time"
-)
 
-// expectation is what becomes of the primary.
-type expectation string
-
-const (
-	moves  expectation = "failover"
-	stays  expectation = "no failover"
-	either expectation = "either"
+	"pgha/tests/undertest"
 )
 
 // fault is one kind of trial.
@@ -58,7 +55,8 @@ func (f fault) run(c *cluster, t *testing.T, seed uint64) result {
 }
 
 // TestFaults does each quick fault once, or with PGHA_SOAK=N every fault N times
-// and writes the report. All share one cluster, until one of them breaks it.
+// and writes the report. -run can select any fault by name.
+// All share one cluster, until one of them breaks it.
 func TestFaults(t *testing.T) {
 	rounds, all := 1, false
 	if n := os.Getenv("PGHA_SOAK"); n != "" {
@@ -81,6 +79,7 @@ func TestFaults(t *testing.T) {
 	t.Logf("seed %d; to repeat: PGHA_SEED=%d", seed, seed)
 	rng := rand.New(rand.NewPCG(seed, 0))
 	report := report{}
+	selected := strings.Contains(flag.Lookup("test.run").Value.String(), "/")
 	var c *cluster
 	defer func() {
 		if c != nil {
@@ -90,7 +89,7 @@ func TestFaults(t *testing.T) {
 	for round := range rounds {
 		for _, f := range faults {
 			s := rng.Uint64()
-			if !all && !f.quick {
+			if !all && !f.quick && !selected {
 				continue
 			}
 			if c == nil {
@@ -101,7 +100,7 @@ func TestFaults(t *testing.T) {
 				defer func() {
 					report.add(f, res, t.Failed())
 					if t.Failed() && os.Getenv("PGHA_FAULTS_KEEP") == "" {
-						c.showLogs(t)
+						undertest.ShowLogs(t, c.dir)
 					}
 				}()
 				res = f.run(c, t, s)
@@ -119,7 +118,7 @@ func TestFaults(t *testing.T) {
 		}
 		defer func() {
 			if t.Failed() {
-				c.showLogs(t)
+				undertest.ShowLogs(t, c.dir)
 			}
 		}()
 		c.asynchronous(t)

@@ -1,3 +1,5 @@
+//go:build full
+
 package faults
 
 import (
@@ -11,6 +13,7 @@ import (
 	"pgha/api"
 	"pgha/gate"
 	"pgha/lab/testbed"
+	"pgha/tests/undertest"
 )
 
 // instantFaults are the faults that a cluster with the profile instant goes through.
@@ -31,17 +34,17 @@ func TestInstant(t *testing.T) {
 		instantFaults = append(slices.Clone(instantFaults), "pgha-killed")
 	}
 	c := newCluster(t, "--profile", "instant")
-	defer c.close(t)
+	defer func() { c.close(t) }()
 	for _, name := range instantFaults {
 		f := faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })]
 		var gaps []time.Duration
 		quick := f.expect != moves || calm == ""
 		// A host that is busy may have lost contact just before: then the promise counts.
 		for i := 0; i < times || !quick && i < times+2; i++ {
-			t.Run(fmt.Sprintf("%s/%d", name, i+1), func(t *testing.T) {
+			passed := t.Run(fmt.Sprintf("%s/%d", name, i+1), func(t *testing.T) {
 				defer func() {
 					if t.Failed() {
-						c.showLogs(t)
+						undertest.ShowLogs(t, c.dir)
 					}
 				}()
 				epoch := uint64(0)
@@ -55,6 +58,10 @@ func TestInstant(t *testing.T) {
 					quick = c.followed(t, epoch) || quick
 				}
 			})
+			if !passed {
+				c.close(t)
+				c = newCluster(t, "--profile", "instant")
+			}
 		}
 		if !quick && len(gaps) > 0 {
 			t.Errorf("%s: the next primary has always waited for the promise", name)

@@ -1,6 +1,7 @@
 package faults
 
 import (
+	"errors"
 	"fmt"
 	"math"
 	"time"
@@ -43,6 +44,9 @@ var register = porcupine.Model{
 	},
 }
 
+// errNotLinearizable tells a proven violation from a check that timed out.
+var errNotLinearizable = errors.New("not linearizable")
+
 // Linearizable checks that the operations on registers, which all hold 0 at
 // first, could have been done one after the other, each between its call and
 // its return. One whose outcome is unknown may have been done at any time after
@@ -71,5 +75,5 @@ func Linearizable(ops []Op, limit time.Duration) error {
 	case porcupine.Unknown:
 		return fmt.Errorf("cannot tell within %s whether %d operations are linearizable", limit, len(history))
 	}
-	return fmt.Errorf("%d operations are not linearizable: no order of them explains what was read", len(history))
+	return fmt.Errorf("%d operations are %w: no order of them explains what was read", len(history), errNotLinearizable)
 }

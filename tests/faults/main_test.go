@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package faults
 
 import (

@@ -1,3 +1,5 @@
+//go:build full
+
 package faults
 
 import (
@@ -128,11 +130,6 @@ func (r *trial) cutOneWay(ways ...pair) func() {
 			r.must(r.Lab.HealOneWay(w.from, w.to))
 		}
 	}
-}
-
-func (r *trial) cut(a, b string) func() {
-	r.must(r.Lab.Cut(a, b))
-	return func() { r.must(r.Lab.Heal(a, b)) }
 }
 
 var processFaults = []fault{

@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package faults
 
 import (
@@ -13,6 +15,16 @@ import (
 
 	"pgha/lab"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
+)
+
+// expectation is what becomes of the primary.
+type expectation string
+
+const (
+	moves  expectation = "failover"
+	stays  expectation = "no failover"
+	either expectation = "either"
 )
 
 // trial is one fault, done once, with its clients and captures.
@@ -149,6 +161,11 @@ func (r *trial) lasts(d time.Duration) {
 	}
 }
 
+func (r *trial) cut(a, b string) func() {
+	r.must(r.Lab.Cut(a, b))
+	return func() { r.must(r.Lab.Heal(a, b)) }
+}
+
 func (r *trial) powerOff(host string) {
 	r.Helper()
 	r.must(r.PowerOff(host))
@@ -205,11 +222,11 @@ func (r *trial) finish() recordings {
 	rec.have, err = r.rows(within(r.T, time.Minute), s.Leader, r.first)
 	r.must(err)
 	if unwanted := Unwanted(rec.ops, rec.have); len(unwanted) > 0 {
-		r.Errorf("%d refused rows are there: %v", len(unwanted), describe(rec.ops, unwanted))
+		safety.WrongHistory.Errorf(r.T, "%d refused rows are there: %v", len(unwanted), describe(rec.ops, unwanted))
 	}
 	rec.reigns, err = Reigns(rec.ops)
 	if err != nil {
-		r.Errorf("two primaries: %v", err)
+		safety.TwoPrimaries.Errorf(r.T, "%v", err)
 	}
 	for host, captures := range r.captures {
 		for _, c := range captures {
@@ -220,9 +237,23 @@ func (r *trial) finish() recordings {
 		slices.SortStableFunc(rec.sent[host], func(a, b Packet) int { return int(a.At - b.At) })
 	}
 	if err := Shut(rec.reigns, rec.sent); err != nil {
-		r.Errorf("the gate was open for too long: %v", err)
+		safety.TwoPrimaries.Errorf(r.T, "the gate was open for too long: %v", err)
 	}
 	return rec
+}
+
+// checkSynchronous verifies the guarantees of synchronous replication: no acknowledged row is lost,
+// and the history is linearizable.
+func (r *trial) checkSynchronous(rec recordings) {
+	r.Helper()
+	if lost := Lost(rec.ops, rec.have); len(lost) > 0 {
+		safety.LostCommits.Errorf(r.T, "%d acknowledged rows are lost: %v", len(lost), describe(rec.ops, lost))
+	}
+	if err := Linearizable(rec.ops, patience); errors.Is(err, errNotLinearizable) {
+		safety.WrongHistory.Errorf(r.T, "%v", err)
+	} else if err != nil {
+		r.Error(err)
+	}
 }
 
 // end finishes a trial of a synchronous cluster, in which nothing may be lost.
@@ -230,12 +261,7 @@ func (r *trial) end(expect expectation, bound time.Duration) result {
 	r.Helper()
 	rec := r.finish()
 	ops, reigns, sent := rec.ops, rec.reigns, rec.sent
-	if lost := Lost(ops, rec.have); len(lost) > 0 {
-		r.Errorf("%d acknowledged rows are lost: %v", len(lost), describe(ops, lost))
-	}
-	if err := Linearizable(ops, patience); err != nil {
-		r.Error(err)
-	}
+	r.checkSynchronous(rec)
 	res := result{moved: slices.ContainsFunc(reigns, func(g Reign) bool { return g.Server != reigns[0].Server })}
 	if expect == moves && len(reigns) > 0 && rec.primary == reigns[0].Server {
 		r.Errorf("%s has taken the primary's role back; reigns: %v", rec.primary, describeReigns(reigns))

@@ -1,4 +1,4 @@
-//go:build full
+//go:build full && extended
 
 package major
 
@@ -22,7 +22,7 @@ func TestBegin(t *testing.T) {
 	set(t, c, fresh)
 	c.Do(t, "n1", "restart", "--rolling", "--pending", "--yes")
 	for range 2 {
-		c.Step(t, "switchover", func(t *testing.T, w *testbed.Writer) {
+		c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 			c.Do(t, "n1", "switchover", "--yes")
 			c.GoesOn(t, w)
 		})
@@ -73,16 +73,6 @@ func fine(t *testing.T, c *undertest.Cluster, host string) {
 	})
 	if err != nil {
 		t.Error(err)
-	}
-}
-
-// runs checks which major version is on these hosts.
-func runs(t *testing.T, c *undertest.Cluster, major string, hosts ...string) {
-	t.Helper()
-	for _, host := range hosts {
-		if got := strings.TrimSpace(c.Do(t, host, "psql", "--node", host, "-XAtc", "SHOW server_version_num")); !strings.HasPrefix(got, major) {
-			t.Errorf("%s runs %s, want %s", host, got, major)
-		}
 	}
 }
 

@@ -1,4 +1,4 @@
-//go:build full
+//go:build full && extended
 
 package major
 
@@ -6,11 +6,8 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
-	"os"
-	"path/filepath"
 	"slices"
 	"strings"
-	"sync"
 	"testing"
 	"time"
 
@@ -19,42 +16,12 @@ import (
 	"pgha/tests/undertest"
 )
 
-// patience is for a whole upgrade, of which there are several parts that take a minute.
-const patience = 4 * undertest.Wait
-
-// onOlder makes a cluster of the older version.
-func onOlder(t *testing.T) *undertest.Cluster {
-	t.Helper()
-	back := withoutNewer(t)
-	defer back()
-	return undertest.Three(t, bin)
-}
-
-// withoutNewer hides the newer version until back is called: a cluster begins with the newest
-// one that is installed.
-func withoutNewer(t testing.TB) (back func()) {
-	t.Helper()
-	newer := "/usr/lib/postgresql/" + to + "/bin/postgres"
-	away := newer + ".away"
-	if err := os.Rename(newer, away); err != nil {
-		t.Fatal(err)
-	}
-	return sync.OnceFunc(func() {
-		if err := os.Rename(away, newer); err != nil {
-			t.Error(err)
-		}
-	})
-}
-
 // TestBackups: they go on with the new version, and a restore to a time before it says what it takes.
 // When all hosts are lost, that time can be had back, and the backups go on from there.
 func TestBackups(t *testing.T) {
 	c := onOlder(t)
 	c.Do(t, "n1", "backup", "on", "--yes", "file://"+undertest.StoreDir(t))
-	key := filepath.Join(t.TempDir(), "key")
-	if err := os.WriteFile(key, []byte(c.Do(t, "n1", "backup", "key")), 0o600); err != nil {
-		t.Fatal(err)
-	}
+	key := c.RecoveryKeyFile(t, "n1")
 	full := func(s api.Status, after time.Time) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(after) && s.Backups.Problem == ""
 	}
@@ -161,7 +128,7 @@ func TestMajor(t *testing.T) {
 		}
 	}
 
-	t.Run("refusals", func(t *testing.T) {
+	c.Scenario(t, "refusals", func(t *testing.T) {
 		c.Refused(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "there is no way back")
 		c.Refused(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", "14"}, "and not to 14")
 		c.Do(t, "n1", "psql", "-d", "app", "-X", "-c", "CREATE VIEW gone AS "+gone.query)
@@ -171,14 +138,17 @@ func TestMajor(t *testing.T) {
 		c.Do(t, "n1", "psql", "-d", "app", "-X", "-c", "DROP VIEW gone")
 		runs(t, c, from, "n1", "n2")
 	})
-	// The newer one sorts by another ICU.
-	c.Do(t, "n1", "psql", "-d", "app", "-X", "-c", `CREATE TABLE sorted (name text COLLATE "de-x-icu" PRIMARY KEY)`)
 	index := func(t *testing.T) string {
 		t.Helper()
 		return c.Do(t, "n1", "psql", "-d", "app", "-XAtc", "SELECT pg_relation_filenode('sorted_pkey')")
 	}
-	sorted := index(t)
-	c.Do(t, "n1", "config", "set", "--yes", gone.setting+"="+gone.value)
+	var sorted string
+	c.Setup(t, func(t *testing.T) {
+		// The newer one sorts by another ICU.
+		c.Do(t, "n1", "psql", "-d", "app", "-X", "-c", `CREATE TABLE sorted (name text COLLATE "de-x-icu" PRIMARY KEY)`)
+		sorted = index(t)
+		c.Do(t, "n1", "config", "set", "--yes", gone.setting+"="+gone.value)
+	})
 	for _, phase := range []string{"ready", "halt", "link"} {
 		c.Step(t, "a cut in phase "+phase, func(t *testing.T, w *testbed.Writer) {
 			off, other := cut(t, phase)
@@ -226,8 +196,10 @@ func TestMajor(t *testing.T) {
 		c.NothingLost(t)
 	}
 	for _, phase := range []string{"start", "copy"} {
-		c.Step(t, "a cut in phase "+phase, func(t *testing.T, w *testbed.Writer) { starts(t, w, phase) })
-		t.Run("back after "+phase, back)
+		c.Scenario(t, "a cut in phase "+phase+" and rollback", func(t *testing.T) {
+			c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) { starts(t, w, phase) })
+			back(t)
+		})
 	}
 	c.Step(t, "again, and no way back", func(t *testing.T, w *testbed.Writer) {
 		out := change(t, c.Healthy(t).Leader, "--to", to)

@@ -13,7 +13,10 @@ eval "$(apt-config shell http_proxy Acquire::http::Proxy https_proxy Acquire::ht
 export http_proxy https_proxy
 
 debootstrap --variant=minbase --include=systemd,iproute2,ca-certificates,procps,python3,mount,locales,passwd,e2fsprogs trixie "$root" "$mirror"
-printf 'deb %s %s main\n' "$mirror" trixie "$mirror" trixie-updates "$mirror" bookworm "$mirror" forky >"$root/etc/apt/sources.list"
+printf 'deb %s %s main\n' "$mirror" trixie "$mirror" trixie-updates "$mirror" bookworm >"$root/etc/apt/sources.list"
+for major; do
+	[ "$major" -lt 18 ] || echo "deb $mirror forky main" >"$root/etc/apt/sources.list.d/forky.list"
+done
 # What is newer than Debian 13 comes only with a PostgreSQL that needs it.
 printf 'Package: *\nPin: release n=forky\nPin-Priority: 100\n' >"$root/etc/apt/preferences.d/forky"
 apt-config dump Acquire | grep -Ev '::(IndexTargets|Changelogs|CompressionTypes)|""' >"$root/apt-host.conf"

@@ -2,6 +2,7 @@ package undertest
 
 import (
 	"os"
+	"path/filepath"
 	"testing"
 	"time"
 
@@ -49,4 +50,18 @@ func StoreDir(t *testing.T) string {
 		t.Fatal(err)
 	}
 	return dir
+}
+
+// RecoveryKeyFile saves the cluster's recovery key in a file that all hosts of the lab can read.
+func (r *Cluster) RecoveryKeyFile(t *testing.T, host string) string {
+	t.Helper()
+	path := filepath.Join(t.TempDir(), "key")
+	Must(t, os.WriteFile(path, []byte(r.Do(t, host, "backup", "key")), 0o600))
+	return path
+}
+
+// RestoreTarget returns the primary's current time as an argument for --to.
+func (r *Cluster) RestoreTarget(t *testing.T, host string) string {
+	t.Helper()
+	return r.Query(t, host, "SELECT clock_timestamp() AT TIME ZONE 'UTC'") + "+00"
 }

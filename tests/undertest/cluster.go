@@ -22,6 +22,10 @@ import (
 // nothing else to do.
 const Wait = 4 * time.Minute
 
+// TolerantProfile is the flag of pgha init for clusters in make test. With this profile's 15 s lease,
+// a process that waits for a busy CPU causes no failover.
+const TolerantProfile = "--profile=wide"
+
 // Cluster is a cluster of two data nodes, n1 and n2, and a witness, with an
 // application that writes.
 type Cluster struct {
@@ -41,11 +45,12 @@ type Cluster struct {
 func Three(t *testing.T, bin string, initArgs ...string) *Cluster {
 	t.Helper()
 	r := Empty(t, bin)
-	r.Setup(t, func(t *testing.T) { r.create(t, initArgs...) })
+	r.Setup(t, func(t *testing.T) { r.Create(t, initArgs...) })
 	return r
 }
 
-func (r *Cluster) create(t *testing.T, initArgs ...string) {
+// Create adds the hosts, the cluster and the database of Three to an empty lab.
+func (r *Cluster) Create(t *testing.T, initArgs ...string) {
 	t.Helper()
 	if err := r.Three(Within(t, 2*Wait), initArgs...); err != nil {
 		t.Fatal(err)

@@ -20,10 +20,10 @@ func Shared(t *testing.T, bin string) *Cluster {
 	})
 	if shared == nil {
 		c := &Cluster{bin: bin}
-		c.setups = append(c.setups, func(t *testing.T) { c.create(t) })
+		c.setups = append(c.setups, func(t *testing.T) { c.Create(t) })
 		c.open(t)
 		shared = c
-		c.create(t)
+		c.Create(t)
 	}
 	shared.Healthy(t)
 	return shared

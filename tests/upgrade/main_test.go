@@ -1,3 +1,5 @@
+//go:build integration || full
+
 // Package upgrade tests that a cluster takes over from another version of pgha, the
 // released one too, while an application writes.
 package upgrade

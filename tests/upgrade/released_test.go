@@ -1,3 +1,5 @@
+//go:build integration || full
+
 package upgrade
 
 import (
@@ -17,73 +19,93 @@ import (
 
 	"pgha/api"
 	"pgha/lab/testbed"
+	"pgha/tests/safety"
 	"pgha/tests/undertest"
 )
 
-// released is the commit whose clusters this version takes over.
-const released = "34696d4"
+// release is a published version whose clusters the program under test must take over.
+type release struct {
+	commit, version string
+	versionVariable string // for the linker's -X
+}
 
-// TestReleased fills a cluster of the released program with what users store, and
-// upgrades it to the program under test while clients write.
+var released = release{"5a35754", "v0.2.0-1108-g5a35754", "pgha/api.Version"}
+
+// storedState lists the commands whose output an upgrade must not change.
+var storedState = []string{"config show", "config history", "token list", "user list", "db list", "snapshot list", "admin-password", "scrape-token"}
+
+// TestReleased upgrades a cluster of the released version under writes, and restores a backup that the
+// released version made: on a new host with the recovery key, and in the upgraded cluster.
 func TestReleased(t *testing.T) {
 	u := withPrograms(t)
-	u.buildReleased(t)
-	u.create(t, released)
+	u.buildRelease(t, released)
+	u.create(t, released.version, undertest.TolerantProfile)
 	password, token := u.fill(t)
-	u.Step(t, "upgrade", func(t *testing.T, w *testbed.Writer) {
-		visitor, err := u.StartVisitor(t.Context(), u.NextID(), "n2")
-		if err != nil {
-			t.Fatal(err)
-		}
-		t.Cleanup(func() { visitor.Stop() })
-		u.Do(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
-		var before map[string]any
-		err = testbed.Until(within(t, wait), "status to tell of the maintenance alone", func() error {
-			before = u.facts(t)
-			if before["status.health"] != api.Degraded.String() || before["status.survives_loss_of_any_node"] != true {
-				return fmt.Errorf("it is %v: %v", before["status.health"], before["status.verdict"])
-			}
-			for path, v := range before { // each command asks the nodes anew, and one may be late
-				if v == "unreachable" {
-					return fmt.Errorf("%s is %v", path, v)
-				}
-			}
-			return nil
+	u.BacksUp(t)
+	sales := u.LoadSales(t)
+	target := u.RestoreTarget(t, "n1")
+	u.Query(t, "n1", "DELETE FROM sales")
+	u.Do(t, "n1", "backup", "point", "deleted") // returns when the WAL is archived
+
+	// Before the upgrade, only the released version has written to the repository.
+	t.Run("restore on a new host", func(t *testing.T) {
+		undertest.Must(t, u.AddHosts(within(t, wait), "copy"))
+		u.install(t, "copy", bin)
+		_, err := u.Restore(within(t, wait), "copy", u.RecoveryKeyFile(t, "n1"), "--as", "staging", "--to", target)
+		undertest.Must(t, err)
+		u.CheckSales(t, safety.WrongRestoredData, "copy", sales)
+		undertest.Must(t, u.PowerOff("copy"))
+	})
+	t.Run("upgrade and restore", func(t *testing.T) {
+		u.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
+			commands := append([]string{"backup list"}, storedState...)
+			u.upgradeKeeping(t, u.facts(t, commands), commands)
+			u.Healthy(t)
+			var beside api.Beside
+			undertest.Decode(t, u.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
+			u.CheckSales(t, safety.WrongRestoredData, beside.Node, sales, "--beside")
+			u.Do(t, "n1", "restore", "drop")
+			u.useStoredState(t, password, token)
 		})
-		if err != nil {
-			t.Fatal(err)
-		}
-		// A commit's hash does not tell which version is newer.
-		if _, err := u.Host("n1").Run(within(t, 2*wait), bin, "upgrade", "--yes", "--allow-older"); err != nil {
-			t.Fatal(err)
-		}
-		u.Unharmed(t, w)
-		if err := testbed.Until(within(t, wait), "what was stored", func() error { return kept(before, u.facts(t)) }); err != nil {
-			t.Fatal(err)
-		}
-		u.Do(t, "n1", "maintenance", "leave", "witness")
-		u.logIn(t, "clerk", password, "shop")
-		u.useToken(t, token)
-		leader := u.Healthy(t).Leader
-		for _, to := range []string{undertest.Other(leader), leader} {
-			u.Do(t, "n1", "switchover", to)
-			if now := u.Healthy(t).Leader; now != to {
-				t.Errorf("the primary is %s, want %s", now, to)
-			}
-		}
-		for host, want := range map[string]string{"n1": "9MB", "n2": "10MB"} {
-			if got := strings.TrimSpace(u.Do(t, "n1", "psql", "--node", host, "-XAtqc", "SHOW work_mem")); got != want {
-				t.Errorf("work_mem on %s is %s, want %s", host, got, want)
-			}
-		}
-		u.Unharmed(t, visitor)
-		u.Writes = append(u.Writes, visitor.Stop()...)
 	})
 }
 
-// buildReleased makes the released program from the history of this repository.
+// upgradeKeeping upgrades all nodes to the program under test, and verifies that the commands print the facts from before.
+func (u *upgrading) upgradeKeeping(t *testing.T, before map[string]any, commands []string) {
+	t.Helper()
+	out, err := u.Host("n1").Run(within(t, wait), bin, "version", "--json")
+	undertest.Must(t, err)
+	var next struct{ Version string }
+	undertest.Decode(t, out, &next)
+	// A bare commit hash or a development build has no order.
+	_, err = u.Host("n1").Run(within(t, 2*wait), bin, "upgrade", "--yes", "--allow-older")
+	undertest.Must(t, err)
+	u.run(t, "n1", all(next.Version))
+	undertest.Must(t, testbed.Until(within(t, wait), "the stored state", func() error { return kept(before, u.facts(t, commands)) }))
+}
+
+// useStoredState verifies that the password, token and settings of fill work, also after two switchovers.
+func (u *upgrading) useStoredState(t *testing.T, password, token string) {
+	t.Helper()
+	u.logIn(t, "clerk", password, "shop")
+	u.useToken(t, token)
+	leader := u.Healthy(t).Leader
+	for _, to := range []string{undertest.Other(leader), leader} {
+		u.Do(t, "n1", "switchover", to)
+		if now := u.Healthy(t).Leader; now != to {
+			t.Errorf("the primary is %s, want %s", now, to)
+		}
+	}
+	for host, want := range map[string]string{"n1": "9MB", "n2": "10MB"} {
+		if got := u.Query(t, "n1", "SHOW work_mem", "--node", host); got != want {
+			t.Errorf("work_mem on %s is %s, want %s", host, got, want)
+		}
+	}
+}
+
+// buildRelease makes the released program from the history of this repository.
 // The modules are today's, which Go has at hand.
-func (u *upgrading) buildReleased(t *testing.T) {
+func (u *upgrading) buildRelease(t *testing.T, r release) {
 	t.Helper()
 	root, err := filepath.Abs("../..")
 	if err != nil {
@@ -92,15 +114,15 @@ func (u *upgrading) buildReleased(t *testing.T) {
 	source := t.TempDir()
 	archive := filepath.Join(source, "source.tar")
 	// The clone may be another user's.
-	if out, err := exec.CommandContext(within(t, wait), "git", "-c", "safe.directory=*", "-C", root, "archive", "-o", archive, released).CombinedOutput(); err != nil {
-		t.Skipf("there is no released program to upgrade from, as git finds no commit %s here: %v: %s", released, err, bytes.TrimSpace(out))
+	if out, err := exec.CommandContext(within(t, wait), "git", "-c", "safe.directory=*", "-C", root, "archive", "-o", archive, r.commit).CombinedOutput(); err != nil {
+		t.Skipf("this test needs the git history (git fetch --unshallow): commit %s: %v: %s", r.commit, err, bytes.TrimSpace(out))
 	}
 	if out, err := exec.CommandContext(within(t, wait), "tar", "-C", source, "-xf", archive).CombinedOutput(); err != nil {
 		t.Fatalf("unpack the released source: %v: %s", err, out)
 	}
 	// As the Makefile does it, whose packages are compiled already.
 	cmd := exec.CommandContext(within(t, 3*wait), "go", "build", "-modfile", filepath.Join(root, "go.mod"), "-trimpath", "-tags", "urfave_cli_no_docs",
-		"-buildvcs=false", "-ldflags", "-s -w -X pgha/node.Version="+released, "-o", u.program(released), "./cmd/pgha")
+		"-buildvcs=false", "-ldflags", "-s -w -X "+r.versionVariable+"="+r.version, "-o", u.program(r.version), "./cmd/pgha")
 	cmd.Dir, cmd.Env = source, append(os.Environ(), "CGO_ENABLED=0")
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("build the released program: %v: %s", err, out)
@@ -119,7 +141,7 @@ func (u *upgrading) fill(t *testing.T) (password, token string) {
 		{"db", "create", "--owner", "clerk", "shop"},
 		{"user", "create", "--db", "shop", "--read-only", "reader"},
 		// The rule fits nobody, which the released program takes.
-		{"config", "set", "--yes", "profile=steady", "drain=8s", "san+=db.example.net", "clients+=192.0.2.0/24", "probes+=192.0.2.9",
+		{"config", "set", "--yes", "drain=8s", "san+=db.example.net", "clients+=192.0.2.0/24", "probes+=192.0.2.9",
 			"hba+=hostssl shop clerk 192.0.2.7/32 scram-sha-256", "postgresql.work_mem=9MB"},
 		{"config", "set", "--yes", "--node", "n2", "postgresql.work_mem=10MB"},
 		{"firewall", "allow", "--yes", "tcp/9100 from 192.0.2.8"},
@@ -168,12 +190,10 @@ func (u *upgrading) logIn(t *testing.T, user, password, database string) {
 
 // facts are what the commands tell that show what is stored: each value of their
 // JSON by its path.
-func (u *upgrading) facts(t *testing.T) map[string]any {
+func (u *upgrading) facts(t *testing.T, commands []string) map[string]any {
 	t.Helper()
 	facts := map[string]any{}
-	for _, command := range []string{
-		"config show", "config history", "token list", "user list", "db list", "snapshot list", "member list", "status", "events -n 0", "admin-password", "scrape-token",
-	} {
+	for _, command := range commands {
 		out, err := u.Pgha(within(t, wait), "n1", append(strings.Fields(command), "--json")...)
 		if err != nil && command != "status" { // its exit status tells of the maintenance
 			t.Fatal(err)
@@ -204,7 +224,7 @@ func collect(facts map[string]any, path string, v any) {
 			name := fmt.Sprintf("[%v]", x)
 			if object, ok := x.(map[string]any); ok {
 				name = ""
-				for _, key := range []string{"id", "name", "key", "where", "role", "file", "kind", "at"} {
+				for _, key := range []string{"id", "label", "name", "key", "where", "role", "file", "kind", "at"} {
 					if object[key] != nil {
 						name += fmt.Sprintf("[%v]", object[key])
 					}

@@ -1,3 +1,5 @@
+//go:build full
+
 package upgrade
 
 import (
@@ -7,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"path/filepath"
 	"slices"
 	"strings"
 	"syscall"
@@ -23,17 +24,6 @@ import (
 	"pgha/tests/undertest"
 )
 
-// installedPgha is where each host of an upgrading cluster has a pgha of its own,
-// which an upgrade replaces.
-const installedPgha = "/run/bin/pgha"
-
-// upgrading is a cluster whose hosts have their own programs.
-type upgrading struct {
-	*undertest.Cluster
-	dir  string // of the programs, by version
-	held []*heldSession
-}
-
 // TestUpgrade runs other versions of pgha on the nodes, good ones and bad ones.
 // PostgreSQL, Patroni, HAProxy and all sessions go on, and so does the process of
 // each daemon.
@@ -46,24 +36,15 @@ func TestUpgrade(t *testing.T) {
 	u.build(t, "v1.0.2", pgha, "-X pgha/api.Version=v1.0.2 -X go.etcd.io/etcd/api/v3/version.Version=3.4.0")
 	u.build(t, "v1.0.1", crash, "-X main.version=v1.0.1")
 	u.build(t, "v0.9.0", crash, "-X main.version=v0.9.0")
-	u.begin(t)
+	u.Setup(t, u.begin)
 
 	u.Step(t, "restart in place", u.restartInPlace)
 	u.Step(t, "a version that crashes", u.crashes)
 	u.Step(t, "a version that never becomes healthy", u.neverHealthy)
-	u.Step(t, "interrupted and repeated", u.interrupted)
-	u.Step(t, "and back", u.back)
-}
-
-// withPrograms makes a lab for a cluster of other versions.
-func withPrograms(t *testing.T) *upgrading {
-	t.Helper()
-	u := &upgrading{Cluster: undertest.Empty(t, installedPgha), dir: t.TempDir()}
-	// Programs are run by what is no child of this test's directories' owner alone.
-	if err := os.Chmod(u.dir, 0o755); err != nil {
-		t.Fatal(err)
-	}
-	return u
+	u.Scenario(t, "interrupted upgrade and downgrade", func(t *testing.T) {
+		u.UnderWrites(t, u.interrupted)
+		u.UnderWrites(t, u.back)
+	})
 }
 
 // build makes a program called by its version.
@@ -76,50 +57,15 @@ func (u *upgrading) build(t *testing.T, version, pkg, vars string) {
 	}
 }
 
-func (u *upgrading) program(version string) string { return filepath.Join(u.dir, version) }
-
-// install gives a host the program that it runs.
-func (u *upgrading) install(t *testing.T, host, program string) {
-	t.Helper()
-	if _, err := u.Host(host).Run(within(t, wait), "install", "-D", program, installedPgha); err != nil {
-		t.Fatal(err)
-	}
-}
-
-// create makes a healthy cluster of a version, with an application's database.
-func (u *upgrading) create(t *testing.T, version string) {
-	t.Helper()
-	ctx := within(t, 3*wait)
-	if err := u.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
-		t.Fatal(err)
-	}
-	for _, h := range []string{"n1", "n2", "witness"} {
-		u.install(t, h, u.program(version))
-	}
-	if err := u.Found(ctx); err != nil {
-		t.Fatal(err)
-	}
-	if err := u.CreateApp(ctx, "n1"); err != nil {
-		t.Fatal(err)
-	}
-	u.Healthy(t)
-}
-
 // begin makes the cluster of version v1.0.0, and sessions that stay.
 func (u *upgrading) begin(t *testing.T) {
 	u.create(t, "v1.0.0")
+	u.held = nil
 	for _, h := range []string{"n1", "n2"} {
 		for _, port := range []uint16{5432, 5433, 5442} {
 			u.hold(t, h, port)
 		}
 	}
-}
-
-// heldSession is a session that is opened once and has to live on.
-type heldSession struct {
-	name    string
-	conn    *pgx.Conn
-	backend uint32
 }
 
 // hold opens a session from the other data node, since PostgreSQL's own port is
@@ -212,24 +158,6 @@ func (u *upgrading) unchanged(t *testing.T, before map[string]hostProcesses, dae
 		t.Errorf("processes (-before +now):\n%s", d)
 	}
 	u.stillHeld(t)
-}
-
-// versions says what each node runs.
-func versions(s api.Status) map[string]string {
-	out := map[string]string{}
-	for _, m := range s.Members {
-		out[m.Name] = m.Version
-	}
-	return out
-}
-
-func (u *upgrading) run(t *testing.T, host string, want map[string]string) {
-	t.Helper()
-	u.Await(t, host, fmt.Sprintf("the versions %v", want), func(s api.Status) bool { return cmp.Equal(want, versions(s)) })
-}
-
-func all(version string) map[string]string {
-	return map[string]string{"n1": version, "n2": version, "witness": version}
 }
 
 // restartInPlace: each daemon runs its own program again, in its process.

@@ -23,6 +23,8 @@ func main() {
 			time.Sleep(time.Hour)
 		}
 	default:
-		panic("this is a broken pgha")
+		// The exit status of a panic without its stack trace, which the tests would report as a real crash.
+		fmt.Fprintln(os.Stderr, "this is a broken pgha")
+		os.Exit(2)
 	}
 }

@@ -1,0 +1,72 @@
+//go:build full
+
+package major
+
+import (
+	"os"
+	"strings"
+	"sync"
+	"testing"
+
+	"pgha/lab/testbed"
+	"pgha/tests/safety"
+	"pgha/tests/undertest"
+)
+
+// TestMajorUpgrade upgrades PostgreSQL under writes, and then makes the upgraded replica the primary.
+func TestMajorUpgrade(t *testing.T) {
+	c := onOlder(t)
+	sales := c.LoadSales(t)
+	runs(t, c, from, "n1", "n2")
+	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
+		_, err := c.Pgha(undertest.Within(t, patience), "n1", "upgrade", "postgres", "--yes", "--to", to)
+		undertest.Must(t, err)
+	})
+	runs(t, c, to, "n1", "n2")
+	c.CheckSales(t, safety.LostCommits, "n1", sales)
+	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
+		c.Do(t, "n1", "upgrade", "postgres", "--yes", "--finish")
+		c.Do(t, "n1", "switchover", "--yes")
+	})
+	c.CheckSales(t, safety.LostCommits, "n1", sales)
+}
+
+// patience is for a whole upgrade, of which there are several parts that take a minute.
+const patience = 4 * undertest.Wait
+
+// onOlder makes a cluster of the older version.
+func onOlder(t *testing.T) *undertest.Cluster {
+	t.Helper()
+	c := undertest.Empty(t, bin)
+	c.Setup(t, func(t *testing.T) {
+		defer withoutNewer(t)()
+		c.Create(t)
+	})
+	return c
+}
+
+// withoutNewer hides the newer version until back is called: a cluster begins with the newest
+// one that is installed.
+func withoutNewer(t testing.TB) (back func()) {
+	t.Helper()
+	newer := "/usr/lib/postgresql/" + to + "/bin/postgres"
+	away := newer + ".away"
+	if err := os.Rename(newer, away); err != nil {
+		t.Fatal(err)
+	}
+	return sync.OnceFunc(func() {
+		if err := os.Rename(away, newer); err != nil {
+			t.Error(err)
+		}
+	})
+}
+
+// runs checks which major version is on these hosts.
+func runs(t *testing.T, c *undertest.Cluster, major string, hosts ...string) {
+	t.Helper()
+	for _, host := range hosts {
+		if got := strings.TrimSpace(c.Do(t, host, "psql", "--node", host, "-XAtc", "SHOW server_version_num")); !strings.HasPrefix(got, major) {
+			t.Errorf("%s runs %s, want %s", host, got, major)
+		}
+	}
+}

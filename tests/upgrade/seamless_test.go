@@ -1,0 +1,55 @@
+//go:build full
+
+package upgrade
+
+import (
+	"fmt"
+	"testing"
+
+	"pgha/api"
+	"pgha/lab/testbed"
+	"pgha/tests/undertest"
+)
+
+// firstRelease stored format 1 and had no backups.
+var firstRelease = release{"34696d4", "34696d4", "pgha/node.Version"}
+
+func TestSeamlessUpgradeFromFirstRelease(t *testing.T) { upgradeSeamlessly(t, firstRelease) }
+
+func TestSeamlessUpgradeFromReleased(t *testing.T) { upgradeSeamlessly(t, released) }
+
+// upgradeSeamlessly adds the assertions that depend on timing to those of TestReleased: no client sees
+// an error, and status, members and events read as before.
+func upgradeSeamlessly(t *testing.T, from release) {
+	u := withPrograms(t)
+	u.buildRelease(t, from)
+	u.create(t, from.version)
+	u.Do(t, "n1", "config", "set", "--yes", "profile=steady")
+	password, token := u.fill(t)
+	commands := append([]string{"member list", "status", "events -n 0"}, storedState...)
+	u.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
+		visitor, err := u.StartVisitor(t.Context(), u.NextID(), "n2")
+		undertest.Must(t, err)
+		t.Cleanup(func() { visitor.Stop() })
+		u.Do(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
+		var before map[string]any
+		undertest.Must(t, testbed.Until(within(t, wait), "status to report only the maintenance", func() error {
+			before = u.facts(t, commands)
+			if before["status.health"] != api.Degraded.String() || before["status.survives_loss_of_any_node"] != true {
+				return fmt.Errorf("status is %v: %v", before["status.health"], before["status.verdict"])
+			}
+			for path, v := range before { // each command asks the nodes again, and one may answer late
+				if v == "unreachable" {
+					return fmt.Errorf("%s is %v", path, v)
+				}
+			}
+			return nil
+		}))
+		u.upgradeKeeping(t, before, commands)
+		u.Unharmed(t, w)
+		u.Do(t, "n1", "maintenance", "leave", "witness")
+		u.useStoredState(t, password, token)
+		u.Unharmed(t, visitor)
+		u.Writes = append(u.Writes, visitor.Stop()...)
+	})
+}
