@@ -1,4 +1,12 @@
-// Command runner runs go test and keeps its output readable: all of a test that
-// fails, a line of each that passes. It ends with each package's time, the slowest
-// tests, and once more what went wrong, so that the end of a long log is enough.
+// Command runner runs go test commands concurrently and keeps their output readable: one line for
+// a test that passes, the whole output of one that fails. The summary lists times and repeats all
+// failures and skips, so the end of a long log is enough.
+//
+//	runner [-retry] LOG COMMAND... -- PACKAGE... [+ LOG COMMAND... -- PACKAGE...]...
+//
+// COMMAND is go test with its flags. LOG receives its complete output.
+//
+// With -retry, each failed top-level test runs once more, alone, after all commands have ended.
+// A test that passes then is reported as FLAKY and does not fail the run. Safety violations
+// (see package safety), data races and panics are never retried.
 package main

@@ -1,24 +1,19 @@
 package main
 
 import (
+	"bufio"
 	"cmp"
+	"encoding/json"
+	"errors"
 	"fmt"
 	"io"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
 )
 
-const (
-	slowest = 10
-	// Of a test that failed, the end of the output repeats so many messages, of each
-	// so many lines from its beginning and its end: an error begins with what matters, a
-	// log ends with it.
-	messages, linesOfEach, endOfEach = 12, 4, 10
-	// Of a package that failed without a test that did, as by its time limit.
-	lastLines = 60
-)
+// lastLines limits the output of a package that failed outside of a test, as by a timeout.
+const lastLines = 60
 
 // event is one of go test -json: see go doc test2json.
 type event struct {
@@ -40,18 +35,56 @@ type ended struct {
 	took time.Duration
 }
 
+// failure is a failed top-level test, or a package that failed outside of its tests.
+type failure struct {
+	name
+	flaky  bool   // the retry passed
+	remark string // the result of the retry, or the reason against one
+}
+
+// report collects the events of one go test command.
 type report struct {
-	out, log io.Writer
-	output   map[name]*strings.Builder // of a top test and its subtests, as it came
-	own      map[name]*strings.Builder // of one test alone
-	failed   []name                    // in the order in which they ended, subtests first
-	tests    []ended                   // without those that have subtests
-	parents  map[name]bool
-	packages []ended
+	out, log      io.Writer
+	packageOutput map[name]*strings.Builder
+	output        map[name]*strings.Builder // of a top-level test with its subtests
+	own           map[name]*strings.Builder // of one test without its subtests
+	failed        []name                    // tests and subtests, in the order in which they ended
+	failures      []*failure
+	skipped       []name
+	passed        int  // top-level tests
+	matched       bool // at least one test matched -run
+	tests         []ended
+	parents       map[name]bool
+	packages      []ended
 }
 
 func newReport(out, log io.Writer) *report {
-	return &report{out: out, log: log, output: map[name]*strings.Builder{}, own: map[name]*strings.Builder{}, parents: map[name]bool{}}
+	return &report{
+		out: out, log: log, parents: map[name]bool{},
+		packageOutput: map[name]*strings.Builder{}, output: map[name]*strings.Builder{}, own: map[name]*strings.Builder{},
+	}
+}
+
+// follow reads events until EOF. Other lines are printed unchanged.
+func (r *report) follow(events io.Reader) error {
+	in := bufio.NewReader(events)
+	for {
+		line, err := in.ReadBytes('\n')
+		var e event
+		switch {
+		case len(line) == 0:
+		case json.Unmarshal(line, &e) != nil:
+			fmt.Fprintf(r.out, "%s", line)
+		default:
+			r.take(e)
+		}
+		if errors.Is(err, io.EOF) {
+			return nil
+		}
+		if err != nil {
+			return fmt.Errorf("read the output of go test: %w", err)
+		}
+	}
 }
 
 func add(to map[name]*strings.Builder, n name, text string) {
@@ -70,6 +103,7 @@ func (r *report) take(e event) {
 		fmt.Fprint(r.log, e.Output)
 		add(r.output, n.top(), e.Output)
 		add(r.own, n, e.Output)
+		add(r.packageOutput, name{pkg: n.pkg}, e.Output)
 	case "pass", "fail", "skip":
 		took := time.Duration(e.Elapsed * float64(time.Second))
 		if e.Test == "" {
@@ -85,35 +119,51 @@ func (r *report) endTest(n name, action string, took time.Duration) {
 		r.parents[name{n.pkg, n.test[:i]}] = true
 	}
 	r.tests = append(r.tests, ended{n, took})
-	switch {
-	case action == "fail":
+	switch action {
+	case "fail":
 		r.failed = append(r.failed, n)
+	case "skip":
+		r.skipped = append(r.skipped, n)
 	default:
 		delete(r.own, n)
 	}
 	if n != n.top() {
 		return
 	}
-	if action == "fail" {
+	switch action {
+	case "fail":
+		r.failures = append(r.failures, &failure{name: n})
 		fmt.Fprint(r.out, r.output[n])
-	} else if action == "skip" || took >= time.Second {
+		return
+	case "pass":
+		r.passed++
+	}
+	if took >= time.Second {
 		fmt.Fprintf(r.out, "%s  %s %s %s\n", action, n.pkg, n.test, seconds(took))
 	}
 	delete(r.output, n)
 }
 
 func (r *report) endPackage(n name, action string, took time.Duration) {
+	if action == "skip" || action == "pass" && strings.Contains(r.own[n].String(), "no tests to run") {
+		return
+	}
+	r.matched = true
 	r.packages = append(r.packages, ended{n, took})
-	word := map[string]string{"pass": "ok", "skip": "no tests", "fail": "FAIL"}[action]
-	if action == "fail" && !slices.ContainsFunc(r.failed, func(f name) bool { return f.pkg == n.pkg }) {
-		r.failed = append(r.failed, n)
-		for _, of := range r.unfinished(n.pkg) {
+	if action == "pass" {
+		fmt.Fprintf(r.out, "ok  %s  %s\n", n.pkg, seconds(took))
+		return
+	}
+	unfinished := r.unfinished(n.pkg)
+	if len(unfinished) > 1 || !slices.ContainsFunc(r.failures, func(f *failure) bool { return f.pkg == n.pkg }) {
+		r.failed, r.failures = append(r.failed, n), append(r.failures, &failure{name: n})
+		for _, of := range unfinished {
 			text := r.output[of].String()
 			fmt.Fprint(r.out, tail(text))
 			add(r.own, n, panicked(text))
 		}
 	}
-	fmt.Fprintf(r.out, "%s  %s  %s\n", word, n.pkg, seconds(took))
+	fmt.Fprintf(r.out, "FAIL  %s  %s\n", n.pkg, seconds(took))
 }
 
 // unfinished are the tests of a package that have printed something and not ended,
@@ -121,7 +171,7 @@ func (r *report) endPackage(n name, action string, took time.Duration) {
 func (r *report) unfinished(pkg string) []name {
 	var out []name
 	for n := range r.output {
-		if n.pkg == pkg {
+		if n.pkg == pkg && !slices.Contains(r.failed, n) {
 			out = append(out, n)
 		}
 	}
@@ -143,62 +193,3 @@ func tail(text string) string {
 	lines := strings.SplitAfter(text, "\n")
 	return strings.Join(lines[max(0, len(lines)-lastLines-1):], "")
 }
-
-// summary is what the end of a long log has to say.
-func (r *report) summary(idle string) {
-	byTime := func(a, b ended) int { return cmp.Compare(b.took, a.took) }
-	slices.SortStableFunc(r.packages, byTime)
-	fmt.Fprintf(r.out, "\nTime of each package (%s):\n", idle)
-	for _, p := range r.packages {
-		if p.took >= time.Second {
-			fmt.Fprintf(r.out, "%9s  %s\n", seconds(p.took), p.pkg)
-		}
-	}
-	alone := slices.DeleteFunc(slices.Clone(r.tests), func(t ended) bool { return r.parents[t.name] })
-	slices.SortStableFunc(alone, byTime)
-	fmt.Fprintln(r.out, "Slowest tests:")
-	for _, t := range alone[:min(slowest, len(alone))] {
-		fmt.Fprintf(r.out, "%9s  %s %s\n", seconds(t.took), t.pkg, t.test)
-	}
-	if len(r.failed) == 0 {
-		return
-	}
-	fmt.Fprintln(r.out, "FAILED:")
-	for _, n := range r.failed {
-		fmt.Fprintf(r.out, "%s %s\n", n.pkg, n.test)
-		if text := r.own[n]; text != nil {
-			fmt.Fprint(r.out, said(text.String()))
-		}
-	}
-}
-
-// message begins what a test says by t.Log, t.Error and their like.
-var message = regexp.MustCompile(`^ +[\w.-]+\.go:\d+: `)
-
-// said shortens a failed test's output to the beginnings and ends of its first messages.
-func said(output string) string {
-	var all [][]string
-	for text := range strings.Lines(output) {
-		if strings.HasPrefix(text, "=== ") || strings.HasPrefix(text, "--- ") {
-			continue
-		}
-		if message.MatchString(text) || len(all) == 0 {
-			all = append(all, nil)
-		}
-		all[len(all)-1] = append(all[len(all)-1], text)
-	}
-	var out strings.Builder
-	for i, lines := range all {
-		if i == messages {
-			out.WriteString("    …\n")
-			break
-		}
-		if cut := len(lines) - endOfEach; cut > linesOfEach {
-			lines = slices.Concat(lines[:linesOfEach], []string{"        …\n"}, lines[cut:])
-		}
-		out.WriteString(strings.Join(lines, ""))
-	}
-	return out.String()
-}
-
-func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }

@@ -30,7 +30,9 @@ func TestReport(t *testing.T) {
 	if err := r.follow(strings.NewReader(events)); err != nil {
 		t.Fatal(err)
 	}
-	r.summary("idle")
+	if failed := printSummary(&out, []*report{r}, "idle"); failed != 3 {
+		t.Errorf("%d failures, want one test and two packages", failed)
+	}
 	live, end, found := strings.Cut(out.String(), "Slowest tests:")
 	if !found {
 		t.Fatalf("no summary: %s", out.String())

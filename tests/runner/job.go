@@ -1,0 +1,61 @@
+package main
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"os/exec"
+	"slices"
+)
+
+// job is one go test command. The packages are separate because a retry replaces them.
+type job struct {
+	log      string
+	command  []string
+	packages []string
+}
+
+// parseJobs reads the command line that the package comment describes.
+func parseJobs(args []string) ([]job, error) {
+	var jobs []job
+	for rest := append(slices.Clone(args), "+"); len(rest) > 0; {
+		end := slices.Index(rest, "+")
+		dashes := slices.Index(rest[:end], "--")
+		if dashes < 2 || dashes == end-1 {
+			return nil, errors.New("usage: runner [-retry] LOG COMMAND... -- PACKAGE... [+ LOG COMMAND... -- PACKAGE...]")
+		}
+		jobs = append(jobs, job{log: rest[0], command: rest[1:dashes], packages: rest[dashes+1 : end]})
+		rest = rest[end+1:]
+	}
+	return jobs, nil
+}
+
+// run executes the job and always returns a report. Failed tests are in the report;
+// an error means that go test itself failed or that no test ran.
+func (j job) run(out io.Writer) (r *report, err error) {
+	log, err := os.Create(j.log)
+	r = newReport(out, log)
+	if err != nil {
+		return r, fmt.Errorf("create log: %w", err)
+	}
+	defer func() { err = errors.Join(err, log.Close()) }()
+	cmd := exec.Command(j.command[0], slices.Concat(j.command[1:], []string{"-json"}, j.packages)...)
+	cmd.Stdin, cmd.Stderr = os.Stdin, os.Stderr
+	events, err := cmd.StdoutPipe()
+	if err != nil {
+		return r, fmt.Errorf("prepare go test: %w", err)
+	}
+	if err := cmd.Start(); err != nil {
+		return r, fmt.Errorf("start go test: %w", err)
+	}
+	readErr := r.follow(events)
+	switch err := cmd.Wait(); {
+	case cmd.ProcessState.ExitCode() == 1 && len(r.failures) > 0:
+	case err != nil:
+		return r, fmt.Errorf("go test: %w", err)
+	case !r.matched:
+		return r, errors.New("no test has this name")
+	}
+	return r, readErr
+}

@@ -1,0 +1,95 @@
+package main
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strings"
+	"testing"
+
+	"pgha/tests/safety"
+)
+
+func TestWhyNoRetry(t *testing.T) {
+	const complete = "\nFAIL\n"
+	for _, c := range []struct{ test, restOfPackage, want string }{
+		{"a_test.go:1: not within 4m0s", complete, ""},
+		{"a_test.go:1: PANIC:  could not write to file", complete, ""}, // PostgreSQL on a full disk
+		{"a_test.go:1: " + safety.Marker, complete, "safety violation"},
+		{"a_test.go:1: timeout", "WARNING: DATA RACE" + complete, "data race"},
+		{"panic: nil map", "", "panic"},
+		{"a_test.go:1: exit status 2: panic: nil map\n    goroutine 1 [running]:", complete, "panic"},
+		{"a_test.go:1: timeout", "\nsignal: killed\nFAIL\tp\t1s\n", "the test binary ended early"},
+	} {
+		if got := whyNoRetry(c.test, c.test+c.restOfPackage); got != c.want {
+			t.Errorf("%q, then %q: got %q, want %q", c.test, c.restOfPackage, got, c.want)
+		}
+	}
+}
+
+// TestRetry runs the real go test on testdata/sample.
+func TestRetry(t *testing.T) {
+	for _, c := range []struct {
+		pattern       string
+		retry, passes bool
+		runs          int
+		summary       []string
+	}{
+		{"FailsOnce|Passes", true, true, 3, []string{"FLAKY", "TestFailsOnce/step", "first cause", "2 passed, 0 failed"}},
+		{"FailsOnce", false, false, 1, []string{"FAILED", "first cause"}},
+		{"FailsAlways", true, false, 2, []string{"failed twice", "0 passed, 1 failed"}},
+		{"LosesCommitsOnce", true, false, 1, []string{"not retried: safety violation"}},
+		{"PanicsOnce", true, false, 1, []string{"not retried: panic"}},
+		{"FailsOnce|Exits", true, false, 2, []string{"not retried: the test binary ended early"}},
+		{"Skips", false, true, 0, []string{"SKIPPED", "the reason"}},
+		{"FailsOnce/mistyped", false, false, 0, nil},
+	} {
+		t.Run(c.pattern, func(t *testing.T) {
+			dir := t.TempDir()
+			t.Setenv("SAMPLE_RUNS", dir)
+			var out strings.Builder
+			args := []string{filepath.Join(t.TempDir(), "log"), "go", "test", "-count=1", "-vet=off", "-run", c.pattern, "--", "./testdata/sample"}
+			if err := run(t.Context(), &out, args, c.retry); (err == nil) != c.passes {
+				t.Errorf("error %v, want success: %t\n%s", err, c.passes, &out)
+			}
+			if runs, err := os.ReadDir(dir); err != nil || len(runs) != c.runs {
+				t.Errorf("runs %v (%v), want %d", runs, err, c.runs)
+			}
+			_, summary, _ := strings.Cut(out.String(), "Slowest tests:")
+			for _, want := range c.summary {
+				if !strings.Contains(summary, want) {
+					t.Errorf("the summary lacks %q:\n%s", want, summary)
+				}
+			}
+		})
+	}
+}
+
+func TestParseJobs(t *testing.T) {
+	rng := rand.New(rand.NewPCG(1, 2))
+	words := func() (list []string) {
+		for range 1 + rng.IntN(4) {
+			list = append(list, fmt.Sprint("-w+", rng.Int()))
+		}
+		return list
+	}
+	for range 100 {
+		var want []job
+		var args []string
+		for _, log := range words() {
+			j := job{log, words(), words()}
+			want, args = append(want, j), slices.Concat(args, []string{"+", log}, j.command, []string{"--"}, j.packages)
+		}
+		if got, err := parseJobs(args[1:]); err != nil || !reflect.DeepEqual(got, want) {
+			t.Fatalf("%q: %v, %v", args[1:], got, err)
+		}
+	}
+	for _, line := range []string{"", "log go test", "log -- p", "log go test --", "log go test -- p +"} {
+		if jobs, err := parseJobs(strings.Fields(line)); err == nil {
+			t.Errorf("%q is accepted as %v", line, jobs)
+		}
+	}
+}
