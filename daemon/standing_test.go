@@ -35,6 +35,7 @@ func TestRemovalIsKept(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
+	useLoopback(t, again)
 	if got := again.Status(t.Context()).Verdict; got != text {
 		t.Errorf("after a restart: %s", got)
 	}

@@ -5,21 +5,17 @@ package programs
 import (
 	"context"
 	"fmt"
-	"net/netip"
 	"os"
 	"path/filepath"
 	"strings"
 	"testing"
 	"time"
-
-	"pgha/tests/freeport"
 )
 
 // TestSettingsState reads the settings of a real PostgreSQL as it is used by others, and
 // notices when that lets nobody in.
 func TestSettingsState(t *testing.T) {
 	ps := trialNode(t)
-	ps.n.Config.Address, ps.n.Config.Ports.Patroni = netip.MustParseAddr("127.0.0.1"), freeport.Next(t) // no Patroni runs
 	data, socket := filepath.Join(ps.n.Paths.Lib, "real"), ps.n.Paths.PostgresSocket()
 	for _, dir := range []string{data, socket} {
 		if err := os.Mkdir(dir, 0o700); err != nil {
