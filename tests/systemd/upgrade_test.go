@@ -40,7 +40,6 @@ func (j *journey) upgrades(t *testing.T) {
 	}
 	j.ack(t, w)
 
-	j.w.ExpectPanic("this is a broken pgha")
 	for i, version := range []string{"v99.0.0", "v99.0.0-rc1"} { // the one crashes, the other hangs
 		bad := filepath.Join(t.TempDir(), "pgha")
 		cmd := exec.CommandContext(ctx, "go", "build", "-trimpath", "-buildvcs=false", "-ldflags", "-X main.version="+version, "-o", bad, "pgha/tests/upgrade/testdata/crash")

@@ -47,8 +47,6 @@ type Machine struct {
 	boot  *boot         // nil when off
 	off   chan struct{} // closed when the machine has come to rest
 	err   error         // why a reboot failed to boot
-
-	expectedPanics []string // guarded by mu
 }
 
 // Boot starts a machine with the next address of the network and returns when
@@ -276,22 +274,10 @@ func (m *Machine) Close() {
 	})
 }
 
-// ExpectPanic announces a panic that the test causes on purpose, so that Close does not report it.
-func (m *Machine) ExpectPanic(message string) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	m.expectedPanics = append(m.expectedPanics, message)
-}
-
 func (m *Machine) checkNoPanic() {
 	journal, err := m.journal("--unit=pgha.service", "--output=cat")
 	if err != nil {
 		m.t.Errorf("read pgha's journal on %s: %v: %s", m.name, err, tail(journal))
-	}
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	for _, message := range m.expectedPanics {
-		journal = bytes.ReplaceAll(journal, []byte("panic: "+message), nil)
 	}
 	safety.CheckNoPanic(m.t, "journal of "+m.name, string(journal))
 }
