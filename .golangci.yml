@@ -1,6 +1,9 @@
 # make lint. What the linters cannot see (the import direction, doc comments,
-# file sizes, forbidden calls) is held by tests/deps, as part of make test.
+# file sizes, forbidden calls) is held by tests/deps, as part of go test.
 version: "2"
+
+run:
+  build-tags: [full, extended] # the files of all test tiers
 
 linters:
   default: standard # errcheck, govet, ineffassign, staticcheck, unused

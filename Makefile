@@ -1,7 +1,6 @@
-# GNU make. "make" alone tells what there is.
+# GNU make. "make" alone lists the targets; CONTRIBUTING.md describes the test tiers.
 #
-# Nothing has to be installed by hand but Go, git and make on Debian: demo and
-# test install the Debian packages that they miss, as root or through sudo.
+# Only Go, git and make must be installed. The targets install missing Debian packages, as root or through sudo.
 
 GO ?= $(or $(shell command -v go),/usr/local/go/bin/go)
 BIN ?= bin/pgha
@@ -13,12 +12,13 @@ VERSION ?= v$(shell cat VERSION)$(shell n=$$(git rev-list --count HEAD 2>/dev/nu
 export CGO_ENABLED = 0
 export GOFLAGS += -trimpath
 
-# What the tests run, beside what the Go programs among them bring along.
+# Debian packages for make test, and for all larger test targets.
 TEST_PACKAGES = \
 	postgresql patroni python3-etcd python3-dnspython python3-idna haproxy pgbouncer pgbackrest nftables \
-	debootstrap systemd systemd-container dbus util-linux mount iproute2 procps \
-	sslscan openssl ca-certificates python3 python3-yaml gcc libc6-dev e2fsprogs \
-	nmap openssh-server openssh-client ansible-core chromium prometheus locales \
+	util-linux mount iproute2 procps e2fsprogs openssl ca-certificates locales
+FULL_PACKAGES = $(TEST_PACKAGES) \
+	debootstrap systemd systemd-container dbus sslscan python3 python3-yaml gcc libc6-dev \
+	nmap openssh-server openssh-client ansible-core chromium prometheus \
 	python3-psycopg2 libpostgresql-jdbc-java bsh nodejs
 
 # Beside them, what it takes to boot a virtual machine.
@@ -26,34 +26,41 @@ SCAN_PACKAGES = qemu-system-x86 seabios openssh-client
 
 # As a user, only what needs it runs as root: compiling does not.
 SUDO := $(if $(filter 0,$(shell id -u)),,sudo)
-ROOT_EXEC := $(if $(SUDO),-exec 'sudo -E')
+GO_BIN = $(shell $(GO) env GOROOT)/bin
+# sudo resets PATH, and some tests run go.
+ROOT_EXEC = $(if $(SUDO),-exec 'sudo -E env PATH=$(GO_BIN):/usr/sbin:/usr/bin:/sbin:/bin')
 
-# Room for two cores that whole clusters share; a run that hangs shows its
-# goroutines. make test has vetted all before. No result is kept: go cannot know what
-# other programs a test runs, and would take a minute to note what files it reads.
-GO_TEST = $(GO) test -count=1 -vet=off -timeout 60m $(ROOT_EXEC)
-# The schedules of the gate's simulation are many, and have no goroutines to race.
-PLAYED = Simulation|Mutations
-# With a summary at its end; bin/NAME.log has the whole output.
-RUN_TESTS = bin/runner bin/$(1).log $(GO_TEST)
-# The packages with tests of their own, and what they are made of. The race detector's
-# compiler takes minutes for etcd: it looks at packages with that in make race.
-UNIT = $(GO) list -test -f '{{.ImportPath}} {{.Deps}}' ./... | sed -n 's/\.test / /p' | grep -Ev '^pgha/tests/(major|systemd|day2|backups|upgrade|ordinary|e2e|security|faults) '
-# Nor does it earn its time where one goroutine reads files or waits for another program.
-PLAIN = go.etcd.io/|^pgha/(assets|assets/grafana|haproxy|harden|pgbackrest|pgbouncer|sqladmin|systemd|tests/deps)[[:space:]]
-# In an order in which so many at once end together.
-LANES ?= 4
-SCENARIOS = ./tests/e2e ./tests/day2 ./tests/systemd ./tests/security ./tests/ordinary ./tests/backups ./tests/faults ./tests/upgrade
+# Results are not cached, because go cannot know which other programs a test runs. make check runs vet.
+GO_TEST = env PGHA_BIN=$(abspath $(BIN)) $(GO) test -count=1 -vet=off -timeout 60m $(ROOT_EXEC)
+ALL_TAGS = full,extended
 
-LINT = $(GO) tool -modfile=tools/go.mod golangci-lint
+# The number of clusters that run at once.
+LANES ?= 3
+# The suites with real clusters, longest first so that the lanes end together.
+CORE_SUITES = $(addprefix pgha/tests/,upgrade faults core)
+FULL_SUITES = $(addprefix pgha/tests/,e2e systemd day2 ordinary security backups faults upgrade major)
+# All other packages with tests.
+PACKAGES = $(filter-out $(CORE_SUITES) $(FULL_SUITES),\
+	$(shell $(GO) list -tags full -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
+# These have little concurrent code of their own, or spend their time inside etcd. Only make race checks them for data races.
+NO_RACE = $(addprefix pgha/,embedded tests/cluster assets assets/grafana harden pgbackrest haproxy pgbouncer sqladmin systemd \
+	api bundle cmd/pgha config doctor install watch web lab/testbed tests/bench tests/deps tests/scan)
+# Build tags add tests to the lower tiers. This pattern for -run selects the tests that the tag full adds.
+FULL_TESTS = $(shell grep -rl --include='*_test.go' '^//go:build full' . | xargs grep -ohP '^func \K(Test|Fuzz)\w+' | paste -sd '|')
+
+# The three files that are older than the Python checks are exempt.
+PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./tests/ordinary/testdata/psycopg.py,\
+	$(shell find . -name '*.py' -not -path './.git/*'))
+PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo test debian13 major soak scan bench unit race scenarios deps fuzz check fmt-check vet lint clean
+.PHONY: help install package release build demo unit test test-full scenario race debian13 major soak scan bench fuzz \
+	go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
-	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-10s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
+	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## / { printf "  make %-14s %s\n", $$1, $$2 }' $(MAKEFILE_LIST)
 
-build: ## build bin/pgha, one static binary
+build: go-version ## build bin/pgha, one static binary
 	$(GO) build -tags urfave_cli_no_docs -buildvcs=false -ldflags '-s -w -X pgha/api.Version=$(VERSION)' -o $(BIN) ./cmd/pgha
 	@LC_ALL=C ldd $(BIN) 2>&1 | grep -Eq 'not a dynamic|statically' || { echo "$(BIN) is not static" >&2; exit 1; }
 
@@ -78,44 +85,51 @@ release: ## make what is published, in dist/: programs, packages, an apt reposit
 demo: build ## bring up a real three-node cluster on this machine and pull its primary's plug
 	$(SUDO) $(BIN) demo --yes
 
-test: deps build vet bin/runner ## install what the tests need and run them all
-# Whole clusters wait for much of their time: the packages' tests have what they leave,
-# and a third of a share if nothing is left: on less, the programs that they run time out.
-	@$(MAKE) --no-print-directory -j 2 UNDER='nice -n 5' unit scenarios
+unit: go-version ## run go test ./... without privileges; root runs it as the user nobody
+	tests/unprivileged.sh $(GO) test ./...
 
-unit: bin/runner ## test the packages
-# Four at once: some compile while others wait.
-	CGO_ENABLED=1 $(UNDER) $(call RUN_TESTS,unit-race) -race -p 4 -skip '$(PLAYED)' $$($(UNIT) | grep -Ev '$(PLAIN)' | cut -d ' ' -f 1)
-	$(UNDER) $(call RUN_TESTS,unit) -p 4 $$($(UNIT) | grep -E '$(PLAIN)' | cut -d ' ' -f 1)
-	$(UNDER) $(GO) test -timeout 30m -v -run '$(PLAYED)' ./gate
+test: test-deps build bin/runner ## test the packages, the real programs, and clusters through the main job
+	@bin/runner bin/test.log $(GO_TEST) -tags integration -p 4 -- $(CORE_SUITES) ./...
 
-race: deps bin/runner ## test the packages, all of them with the race detector
-	CGO_ENABLED=1 $(call RUN_TESTS,race) -race -p 4 $$($(UNIT) | cut -d ' ' -f 1)
+# Clusters mostly wait, so the race detector runs beside them. It would see only the clients of a cluster.
+# gate is in both jobs because its long simulation is not built with the race detector.
+test-full: deps build bin/runner ## run the slow and timing-dependent tests, a major upgrade and the race detector
+	@bin/runner -retry \
+		bin/test-full.log $(GO_TEST) -tags full -p $(LANES) -run '^($(FULL_TESTS))$$' -- $(FULL_SUITES) pgha/gate $(NO_RACE) + \
+		bin/test-race.log nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 2 -- $(filter-out $(NO_RACE),$(PACKAGES))
 
-# Built each time: go knows what has changed.
-bin/runner: FORCE
+SCENARIO_FILES = $(shell grep -rl --include='*_test.go' --exclude-dir=testdata '^func $(firstword $(subst /, ,$(NAME)))\b' .)
+
+scenario: ## run one test or scenario of any tier: NAME=TestThree/witness_lost
+	$(if $(and $(NAME),$(SCENARIO_FILES)),,$(error No test is named "$(NAME)". Example: make scenario NAME=TestThree/witness_lost))
+	@$(MAKE) --no-print-directory $(if $(shell grep -l '^//go:build full' $(SCENARIO_FILES)),deps,test-deps) build bin/runner
+	@bin/runner bin/scenario.log $(GO_TEST) -tags $(ALL_TAGS) -run '^$(subst /,$$/^,$(subst ',.,$(NAME)))$$' -- $(sort $(dir $(SCENARIO_FILES)))
+
+race: deps bin/runner ## test all packages with the race detector
+	@bin/runner bin/race.log env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 4 -- $(PACKAGES)
+
+# Always built: go knows which sources have changed.
+bin/runner: go-version
 	@$(GO) build -buildvcs=false -o $@ ./tests/runner
 
-FORCE:
+bin/install-packages: go-version
+	@$(GO) build -buildvcs=false -o $@ ./tests/packages
 
-# What runs in them is the program as it is shipped, compiled already; the race
-# detector would see the clients alone. Four packages at once keep two cores busy;
-# where room to spare matters more, LANES=2.
-# Clusters on hardened hosts take longest: make scan does them. What has two releases of
-# Debian is for make debian13.
-scenarios: build bin/runner ## test whole clusters and booted hosts
-	PGHA_BIN=$(abspath $(BIN)) $(call RUN_TESTS,scenarios) -p $(LANES) -skip 'HardenedHosts|TwoReleases|TestOrdinary/.*/another_release' $(SCENARIOS)
+# An old Go, such as Debian 12's, would only report a syntax error in go.mod.
+go-version:
+	@$(GO) list -m >/dev/null || \
+		{ echo "pgha needs Go $$(sed -n 's/^go //p' go.mod) or newer: see https://go.dev/doc/install, or set GO=/path/to/go" >&2; exit 1; }
 
 debian13: deps build ## test booted hosts on Debian 13, and two data nodes with different releases' C library
-	PGHA_SUITE=trixie PGHA_BIN=$(abspath $(BIN)) $(GO_TEST) -v ./tests/systemd/...
-	PGHA_BIN=$(abspath $(BIN)) $(GO_TEST) -v -run 'TestOrdinary/successor/another_release' ./tests/ordinary
+	PGHA_SUITE=trixie $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/systemd/...
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run TestCollationOfAnotherRelease ./tests/ordinary
 
 # Any two that Debian has: 18 comes from its testing release.
 FROM ?= 15
 TO ?= 17
 
 major: deps build ## upgrade a cluster from PostgreSQL 15 (FROM) to 17 (TO), back, and there again, under writes
-	PGHA_FROM=$(FROM) PGHA_TO=$(TO) PGHA_BIN=$(abspath $(BIN)) $(GO_TEST) -v ./tests/major
+	PGHA_FROM=$(FROM) PGHA_TO=$(TO) $(GO_TEST) -tags $(ALL_TAGS) -v ./tests/major
 
 # A run takes hours: ROUNDS=1 does each fault once.
 ROUNDS ?= 20
@@ -123,17 +137,17 @@ ROUNDS ?= 20
 SCHEDULES ?= 5000000
 
 soak: deps build ## do every fault 20 times (ROUNDS) and write docs/FAULTS.md
-	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -timeout 48h -v -run Simulation ./gate
-	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/faults
-	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/faults
-	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -race -timeout 2h $(ROOT_EXEC) -v -run TestThree ./tests/e2e
-	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) $(GO) test -timeout 2h $(ROOT_EXEC) -v -run TestSwitchover ./tests/day2
+	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./gate
+	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/faults
+	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/faults
+	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 2h $(ROOT_EXEC) -v -run TestThree ./tests/e2e
+	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) $(GO) test -tags full -timeout 2h $(ROOT_EXEC) -v -run TestSwitchover ./tests/day2
 
 # It takes long, as the processor is emulated.
 SUITES ?= bookworm trixie
 
 scan: deps build ## run a cluster on hardened hosts; let OpenSCAP and Lynis look before and after; write docs/HARDENING.md
-	PGHA_BIN=$(abspath $(BIN)) $(GO_TEST) -v -run HardenedHosts ./tests/systemd
+	$(GO_TEST) -tags $(ALL_TAGS) -v -run HardenedHosts ./tests/systemd
 	@$(SUDO) bin/install-packages $(SCAN_PACKAGES)
 	$(GO) build -buildvcs=false -o bin/scan ./tests/scan
 	@set -e; for suite in $(SUITES); do \
@@ -149,7 +163,7 @@ RUNS ?= 5
 bench: deps build ## measure outages and costs of pgha and of Debian's packages (ROWS, RUNS); write docs/BENCHMARKS.md
 ifeq ($(ROWS),major)
 # On hosts of its own, and for the terminal alone.
-	PGHA_BIN=$(abspath $(BIN)) $(GO_TEST) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/major
+	$(GO_TEST) -tags $(ALL_TAGS) -run '^$$' -bench Pause -benchtime $(RUNS)x ./tests/major
 else
 	@$(SUDO) bin/install-packages $(BENCH_PACKAGES)
 	$(GO) build -buildvcs=false -o bin/bench ./tests/bench
@@ -162,25 +176,40 @@ fuzz: ## feed each decoder of what others send with made-up input for FUZZTIME
 	@set -e; for dir in $$(grep -rlE '^func Fuzz' --include='*_test.go' . | xargs -n 1 dirname | sort -u); do \
 		for name in $$(grep -ohE '^func Fuzz[A-Za-z0-9]+' $$dir/*_test.go | cut -d ' ' -f 2); do \
 			echo "$$dir $$name"; \
-			$(GO) test $(ROOT_EXEC) -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME) $$dir; \
+			$(GO) test -tags full $(ROOT_EXEC) -run '^$$' -fuzz "^$$name$$" -fuzztime $(FUZZTIME) $$dir; \
 		done; \
 	done
 
-deps: ## install the Debian packages that the tests need
-	@$(GO) build -buildvcs=false -o bin/install-packages ./tests/packages
-	@$(SUDO) bin/install-packages $(TEST_PACKAGES)
+test-deps: DEBIAN_PACKAGES = $(TEST_PACKAGES)
+deps: DEBIAN_PACKAGES = $(FULL_PACKAGES)
+deps: ## install the Debian packages of all test tiers
+test-deps deps:
+	@echo "These Debian packages are needed, and are installed if missing: $(DEBIAN_PACKAGES)" | fold -s
+	@$(MAKE) --no-print-directory bin/install-packages
+	@$(SUDO) bin/install-packages $(DEBIAN_PACKAGES)
 
-check: fmt-check vet lint ## format, vet and lint
+check: go-version fmt-check vet lint lint-python lint-workflows ## check the format, vet and lint, for all test tiers
 
 fmt-check:
-	@out=$$(find . -name '*.go' -not -path './.*' -exec gofmt -l {} +); \
+	@out=$$(find . -name '*.go' -not -path './.*' -exec $(GO_BIN)/gofmt -l {} +); \
 	if [ -n "$$out" ]; then echo "not formatted by gofmt:" >&2; echo "$$out" >&2; exit 1; fi
 
-vet: ## run go vet
+# Each tier must compile without the files of the higher ones.
+vet: ## run go vet on each test tier
 	$(GO) vet ./...
+	$(GO) vet -tags integration ./...
+	$(GO) vet -tags full ./...
+	$(GO) vet -tags $(ALL_TAGS) ./...
 
-lint: ## run the linters; the first run builds them
-	$(LINT) run
+lint: ## run the Go linters; the first run builds them
+	$(GO) tool -modfile=tools/go.mod golangci-lint run
+
+lint-python: bin/install-packages ## run flake8 on Python files, and mypy on those that are not tests
+	$(if $(PYTHON),$(SUDO) bin/install-packages flake8 mypy && /usr/bin/flake8 --max-line-length 140 $(PYTHON))
+	$(if $(PYTHON_SOURCE),/usr/bin/mypy --strict --cache-dir .cache/mypy $(PYTHON_SOURCE))
+
+lint-workflows: ## check the GitHub Actions workflows
+	$(GO) tool -modfile=tools/actionlint/go.mod actionlint .github/workflows/*.yml
 
 clean: ## remove what the build and the tests keep
 	$(SUDO) rm -rf bin .cache /var/cache/pgha-tests

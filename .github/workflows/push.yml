@@ -1,0 +1,15 @@
+name: push
+
+on:
+  push:
+    branches: ["**"]
+  pull_request:
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/make.yml
+    with:
+      targets: check unit test

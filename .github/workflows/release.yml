@@ -1,0 +1,20 @@
+# Builds unsigned binaries, packages and checksums as an artifact. make release GPG_KEY=... builds signed ones.
+name: release
+
+on:
+  push:
+    tags: ["v*"]
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/make.yml
+    with:
+      targets: check unit test test-full
+  release:
+    needs: test
+    uses: ./.github/workflows/make.yml
+    with:
+      targets: release
