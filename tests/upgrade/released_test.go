@@ -140,9 +140,8 @@ func (u *upgrading) fill(t *testing.T) (password, token string) {
 	for _, args := range [][]string{
 		{"db", "create", "--owner", "clerk", "shop"},
 		{"user", "create", "--db", "shop", "--read-only", "reader"},
-		// The rule fits nobody, which the released program takes.
 		{"config", "set", "--yes", "drain=8s", "san+=db.example.net", "clients+=192.0.2.0/24", "probes+=192.0.2.9",
-			"hba+=hostssl shop clerk 192.0.2.7/32 scram-sha-256", "postgresql.work_mem=9MB"},
+			"hba+=hostssl shop clerk all scram-sha-256", "postgresql.work_mem=9MB"},
 		{"config", "set", "--yes", "--node", "n2", "postgresql.work_mem=10MB"},
 		{"firewall", "allow", "--yes", "tcp/9100 from 192.0.2.8"},
 		{"switchover", "--at", "2099-01-01T00:00:00Z", "n2"},

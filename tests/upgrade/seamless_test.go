@@ -14,17 +14,20 @@ import (
 // firstRelease stored format 1 and had no backups.
 var firstRelease = release{"34696d4", "34696d4", "pgha/node.Version"}
 
-func TestSeamlessUpgradeFromFirstRelease(t *testing.T) { upgradeSeamlessly(t, firstRelease) }
+func TestSeamlessUpgradeFromFirstRelease(t *testing.T) {
+	// Only the first release accepts a rule that matches no client. The stored rule must survive the upgrade.
+	upgradeSeamlessly(t, firstRelease, "hba+=hostssl shop clerk 192.0.2.7/32 scram-sha-256")
+}
 
 func TestSeamlessUpgradeFromReleased(t *testing.T) { upgradeSeamlessly(t, released) }
 
 // upgradeSeamlessly adds the assertions that depend on timing to those of TestReleased: no client sees
 // an error, and status, members and events read as before.
-func upgradeSeamlessly(t *testing.T, from release) {
+func upgradeSeamlessly(t *testing.T, from release, settings ...string) {
 	u := withPrograms(t)
 	u.buildRelease(t, from)
 	u.create(t, from.version)
-	u.Do(t, "n1", "config", "set", "--yes", "profile=steady")
+	u.Do(t, "n1", append([]string{"config", "set", "--yes", "profile=steady"}, settings...)...)
 	password, token := u.fill(t)
 	commands := append([]string{"member list", "status", "events -n 0"}, storedState...)
 	u.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
