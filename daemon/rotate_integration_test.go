@@ -86,6 +86,7 @@ func newAlone(t *testing.T) (*Daemon, *embedded.Server) {
 	for _, port := range []*uint16{&n.Config.Ports.EtcdPeer, &n.Config.Ports.EtcdClient} {
 		*port = freeport.Next(t)
 	}
+	n.State.InitialCluster[n.Config.Name] = peerURL(n.Config.Address, n.Config.Ports)
 	srv := startAlone(t, n)
 	if err := n.found(t.Context()); err != nil {
 		t.Fatal(err)

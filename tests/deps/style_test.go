@@ -102,15 +102,16 @@ func receiver(d *ast.FuncDecl) string {
 
 // mayExit are the functions outside of tests that may end the process.
 var mayExit = map[string]string{
-	"cmd/pgha/main.go main":           "it returns the command's exit status",
-	"lab/init.go MaybeInit":           "in a host's first process there is no main to return to",
-	"embedded/steady.go unlessClosed": "what it has recovered from may be a fault",
-	"packaging/sbom/main.go main":     "it returns the command's exit status",
-	"tests/scan/main.go main":         "it returns the command's exit status",
-	"tests/bench/main.go main":        "it returns the command's exit status",
-	"tests/packages/main.go main":     "it returns the command's exit status",
-	"supervisor/confine/shim.go init": "it becomes another program, and there is no main to return to",
-	"tests/runner/main.go main":       "it returns the exit status of go test",
+	"cmd/pgha/main.go main":               "it returns the command's exit status",
+	"lab/init.go MaybeInit":               "in a host's first process there is no main to return to",
+	"embedded/steady.go unlessClosed":     "what it has recovered from may be a fault",
+	"packaging/sbom/main.go main":         "it returns the command's exit status",
+	"tests/scan/main.go main":             "it returns the command's exit status",
+	"tests/bench/main.go main":            "it returns the command's exit status",
+	"tests/packages/main.go main":         "it returns the command's exit status",
+	"supervisor/confine/shim.go init":     "it becomes another program, and there is no main to return to",
+	"tests/runner/main.go main":           "it returns the exit status of go test",
+	"tests/wait/wait.go ExitWithoutLeaks": "it ends a TestMain",
 }
 
 func TestNoPackageEndsTheProcess(t *testing.T) {
