@@ -57,7 +57,6 @@ func (c *cluster) begin(t *testing.T, seed uint64) *trial {
 	for _, h := range dataHosts {
 		r.capture(h)
 	}
-	t.Cleanup(r.stopClients)
 	for _, h := range dataHosts {
 		for i := range 2 {
 			r.client(fmt.Sprintf("client %d of %s", i+1, h), r.target(h, readWritePort, c.Lab.Dial))
@@ -100,7 +99,10 @@ func (r *trial) capture(host string) {
 	c, err := StartCapture(r.Host(host).InNetwork, postgresPort, r.history.At)
 	r.must(err)
 	r.captures[host] = append(r.captures[host], c)
-	r.Cleanup(func() { _, _ = c.Stop() })
+	r.Cleanup(func() {
+		r.stopClients() // a capture ends only when the traffic pauses
+		_, _ = c.Stop()
+	})
 }
 
 func (r *trial) must(err error) {
