@@ -185,6 +185,11 @@ func TestConfined(t *testing.T) {
 	free := exec.Command(program, "try", dir)
 	free.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
 	before := try(t, free)
+	var core unix.Rlimit
+	if err := unix.Getrlimit(unix.RLIMIT_CORE, &core); err == nil && core.Max == 0 {
+		t.Log("the inherited hard limit for core dumps is 0, as under sudo: an unconfined process cannot raise it either")
+		delete(before, "raise its limit")
+	}
 	for name, what := range before {
 		always := slices.Contains([]string{"mount", "load a program", "become root", "make a user namespace", "leave its namespaces"}, name)
 		if what != "" && !always {
