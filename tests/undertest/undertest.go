@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-// Main runs the tests of m with *bin set to the program under test: PGHA_BIN, or
+// Main runs the tests of m with *bin set to the program under test: a copy of PGHA_BIN, or
 // one that is built for this run. It returns the exit status.
 func Main(m *testing.M, bin *string) int {
 	code, err := run(m, bin)
@@ -22,12 +22,6 @@ func Main(m *testing.M, bin *string) int {
 }
 
 func run(m *testing.M, bin *string) (code int, err error) {
-	if given := os.Getenv("PGHA_BIN"); given != "" {
-		if *bin, err = filepath.Abs(given); err != nil {
-			return 0, fmt.Errorf("find PGHA_BIN: %w", err)
-		}
-		return runAll(m)
-	}
 	dir, err := os.MkdirTemp("", "pgha-test-")
 	if err != nil {
 		return 0, fmt.Errorf("make directory: %w", err)
@@ -39,8 +33,12 @@ func run(m *testing.M, bin *string) (code int, err error) {
 	*bin = filepath.Join(dir, "pgha")
 	cmd := exec.Command("go", "build", "-trimpath", "-o", *bin, "pgha/cmd/pgha")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
+	if given := os.Getenv("PGHA_BIN"); given != "" {
+		// pgBackRest runs pgha as the user postgres, who cannot enter a private home directory.
+		cmd = exec.Command("install", "-m", "755", given, *bin)
+	}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		return 0, fmt.Errorf("build pgha: %w: %s", err, out)
+		return 0, fmt.Errorf("%s: %w: %s", cmd, err, out)
 	}
 	return runAll(m)
 }
