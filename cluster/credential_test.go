@@ -8,13 +8,13 @@ import (
 	"time"
 )
 
+// Each request has its own deadline, because password hashing takes minutes under the race detector.
 func TestCredentials(t *testing.T) {
 	f := newFixture(t)
-	ctx := testContext(t)
 	witness := f.store.WithKey(nil)
 	read := func(s *Store) map[CredentialKind]Credential {
 		t.Helper()
-		have, unproven, err := s.Credentials(ctx)
+		have, unproven, err := s.Credentials(testContext(t))
 		if err != nil || len(unproven) > 0 {
 			t.Fatalf("unproven %v, %v", unproven, err)
 		}
@@ -23,16 +23,16 @@ func TestCredentials(t *testing.T) {
 	if have := read(f.store); len(have) > 0 {
 		t.Errorf("there are credentials that nobody has made: %v", have)
 	}
-	if _, _, err := witness.NewCredential(ctx, CredentialAdmin, "w", time.Now()); !errors.Is(err, ErrCannotSign) {
+	if _, _, err := witness.NewCredential(testContext(t), CredentialAdmin, "w", time.Now()); !errors.Is(err, ErrCannotSign) {
 		t.Errorf("a witness makes a password: %v", err)
 	}
-	if _, _, err := f.store.NewCredential(ctx, "root", "node1", time.Now()); !errors.Is(err, ErrBadRequest) {
+	if _, _, err := f.store.NewCredential(testContext(t), "root", "node1", time.Now()); !errors.Is(err, ErrBadRequest) {
 		t.Errorf("a kind that there is not: %v", err)
 	}
 	former := map[CredentialKind]string{}
 	for range 2 { // the second replaces the first
 		for _, kind := range CredentialKinds {
-			secret, made, err := f.store.NewCredential(ctx, kind, "node1", time.Now())
+			secret, made, err := f.store.NewCredential(testContext(t), kind, "node1", time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
