@@ -123,6 +123,8 @@ type MemberStatus struct {
 	NotStreaming bool `json:"not_streaming,omitempty"`
 	// Astray is why its PostgreSQL will not follow the primary any more.
 	Astray string `json:"astray,omitempty"`
+	// LacksCommits says, while there is no primary, that its WAL ends before the last acknowledged commits.
+	LacksCommits bool `json:"lacks_commits,omitempty"`
 	// Fails is what it could not do for the databases as the primary.
 	Fails []string `json:"fails,omitempty"`
 	// Unseen and Silent are databases of which that is not known: see Report.

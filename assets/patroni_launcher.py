@@ -414,6 +414,87 @@ def compared() -> Optional[str]:
         return None
 
 
+def is_promoted(server: Any) -> bool:
+    return leads(server) or server.role in ('master', 'promoted', 'primary')
+
+
+def ask_daemon(server: Any, path: bytes) -> tuple:
+    """Returns the HTTP status and the body of pgha's answer."""
+    hook = server.config.get('pre_promote')
+    if not hook:
+        return 200, ''
+    try:
+        with socket.socket(socket.AF_UNIX) as s:
+            s.settimeout(5)
+            s.connect(shlex.split(hook)[-3])  # the first argument of patroni_hook.py
+            s.sendall(b'GET %s HTTP/1.0\r\n\r\n' % path)
+            with s.makefile() as answer:
+                head, _, reason = answer.read().partition('\n\n')
+        return int(head.split()[1]), reason.strip()
+    except (OSError, LookupError, ValueError) as e:
+        return 503, 'pgha does not answer: %r' % e
+
+
+def check_wal(server: Any) -> tuple:
+    """Whether this node has all acknowledged commits: 200 if it does, 409 if not."""
+    return (200, '') if is_promoted(server) else ask_daemon(server, b'/v1/wal')
+
+
+def crashed_before(server: Any, timeline: int, lsn: int) -> bool:
+    """Whether the WAL of a crashed primary ends before lsn on its own timeline."""
+    control = server.controldata()
+    if control.get('Database cluster state') == 'in archive recovery' or control.get("Latest checkpoint's TimeLineID") != str(timeline):
+        return False
+    high, low = control['Latest checkpoint location'].split('/')
+    checkpoint = int(high, 16) << 32 | int(low, 16)
+
+    def readable_from(start: int) -> bool:
+        first, last = ('%X/%X' % divmod(position, 1 << 32) for position in (max(start, checkpoint), lsn))
+        return subprocess.call([server.pgcommand('pg_waldump'), '-q', '-p', server.wal_dir, '-t', str(timeline), '-s', first, '-e', last],
+                               stdout=subprocess.DEVNULL) == 0
+
+    # Only the last megabytes are read, because Patroni's loop waits. A record may span the first boundary.
+    boundary = lsn >> 20 << 20
+    return checkpoint < lsn and not readable_from(boundary) and not readable_from(boundary - (1 << 20))
+
+
+def keep_rolled_back_wal() -> None:
+    """Starts a primary whose disk was rolled back as a standby, which writes no WAL. Crash recovery
+    would skip to the next WAL segment, and the node would then seem to have the missing commits."""
+    from patroni import ha
+    recover = ha.Ha._handle_crash_recovery
+
+    def _handle_crash_recovery(self):
+        status, body = ask_daemon(self.state_handler, b'/v1/watermark')
+        if status != 200:
+            return 'crash recovery waits: ' + body
+        if body and crashed_before(self.state_handler, *map(int, body.split())):
+            return logger.warning('pgha: the WAL lacks acknowledged commits; starting as a standby without crash recovery')
+        return recover(self)
+
+    ha.Ha._handle_crash_recovery = _handle_crash_recovery
+
+
+def require_acknowledged_commits() -> None:
+    """Keeps a node whose WAL lacks acknowledged commits away from the leader key and the sync
+    key. pre_promote is too late: by then Patroni has removed all other nodes from the sync key."""
+    from patroni import ha
+    enforce, healthiest = ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node
+
+    def enforce_primary_role(self, *args):
+        status, reason = check_wal(self.state_handler)
+        if status == 200:
+            return enforce(self, *args)
+        if status == 409:
+            self.release_leader_key_voluntarily()
+        return 'not promoted: ' + reason
+
+    def is_healthiest_node(self):
+        return healthiest(self) and check_wal(self.state_handler)[0] != 409
+
+    ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node = enforce_primary_role, is_healthiest_node
+
+
 def leave_the_lead_to_others() -> None:
     """Keeps a node that may not be promoted from taking the leader key and, before it is
     refused, from writing to the sync key that it alone has every commit: then the one that
@@ -421,12 +502,8 @@ def leave_the_lead_to_others() -> None:
     from patroni import ha
     enforce, healthiest = ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node
 
-    def promoted(self):
-        server = self.state_handler
-        return leads(server) or server.role in ('master', 'promoted', 'primary')
-
     def enforce_primary_role(self, *args):
-        why = '' if promoted(self) else compared()
+        why = '' if is_promoted(self.state_handler) else compared()
         if why is None:
             return 'waiting until this node\'s data of etcd was compared with that of the others'
         if why:
@@ -435,7 +512,7 @@ def leave_the_lead_to_others() -> None:
         return enforce(self, *args)
 
     def is_healthiest_node(self):
-        return (promoted(self) or not compared()) and healthiest(self)
+        return (is_promoted(self.state_handler) or not compared()) and healthiest(self)
 
     ha.Ha.enforce_primary_role, ha.Ha.is_healthiest_node = enforce_primary_role, is_healthiest_node
 
@@ -667,8 +744,8 @@ def main():
             better()
         except Exception as e:  # it is safe all the same
             sys.stderr.write('pgha: Patroni %s %s: %r\n' % (__version__, lack, e))
-    for keep in (keep_promises, keep_clients_slots, start_copies_as_such, leave_the_lead_to_others, find_places_for_copies,
-                 bear_with_the_clock):
+    for keep in (keep_promises, keep_clients_slots, keep_rolled_back_wal, start_copies_as_such, require_acknowledged_commits,
+                 leave_the_lead_to_others, find_places_for_copies, bear_with_the_clock):
         try:
             keep()
         except Exception as e:

@@ -117,7 +117,11 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	case v.Timeline == 0 || v.Timeline != o.local.Timeline:
 		return false, fmt.Sprintf("PostgreSQL here is on timeline %d, that of %s on %d", o.local.Timeline, owner, v.Timeline)
 	}
-	return hasAll(o)
+	ok, why := hasAll(o)
+	if refusal := checkWAL(o, g).Refusal; ok && refusal != "" {
+		return false, refusal
+	}
+	return ok, why
 }
 
 // hasAll says whether this replica has all the commits that it must have.
@@ -168,6 +172,9 @@ func decideClaim(o observation, g guards) (bool, string) {
 		return false, "PostgreSQL here takes writes and has not been admitted"
 	case o.local.Process != Recovery && o.local.Process != Primary:
 		return false, "PostgreSQL here is " + string(o.local.Process)
+	}
+	if refusal := checkWAL(o, g).Refusal; refusal != "" {
+		return false, refusal
 	}
 	if ok, left := waited(o, g); !ok {
 		return false, fmt.Sprintf("%s may still be open for %s", v.Record.Owner, left.Round(time.Millisecond))

@@ -467,8 +467,11 @@ func (g *Gate) Local(l Local) {
 		g.helped, g.foreign = 0, l.At
 	}
 	g.trace.local(l, g.m)
+	mark := g.m.view.Watermark()
+	caughtUp := stateOf(g.m.view) == Shut && !before.WAL.Reaches(mark) && l.WAL.Reaches(mark) // clients are waiting
 	g.mu.Unlock()
-	if before.Process != l.Process || before.Timeline != l.Timeline || before.PatroniUp != l.PatroniUp || before.Restarting != l.Restarting {
+	if caughtUp || before.Process != l.Process || before.Timeline != l.Timeline ||
+		before.PatroniUp != l.PatroniUp || before.Restarting != l.Restarting {
 		g.Kick()
 	}
 }

@@ -29,6 +29,7 @@ const (
 	guardNeeds                          // a record tells of contact only once the kernel needs it
 	guardTied                           // the kernel needs contact until a record without it is committed
 	guardNamed                          // nobody holds the gate open whom the record does not name
+	guardWatermark                      // a node whose WAL ends before the acknowledged position is not promoted
 	lastGuard
 )
 

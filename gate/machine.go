@@ -250,6 +250,9 @@ func (m *Machine) Admit(now Moment) (bool, string) {
 	case !m.kernelShut && !m.wasPrimary && m.off.on(guardShutFirst):
 		return false, "the gate of the replica is not yet shut"
 	}
+	if refusal := m.CheckWAL(now).Refusal; refusal != "" {
+		return false, refusal
+	}
 	m.admitted = now
 	return true, "this node is the owner"
 }
@@ -373,9 +376,9 @@ func (m *Machine) write(kind Kind, now Moment, state State) Op {
 	if v.Record != nil {
 		old = *v.Record
 	}
-	op.Put = Record{Owner: m.self, Epoch: old.Epoch, Seq: old.Seq + 1, State: state, Last: old.Last}
+	op.Put = Record{Owner: m.self, Epoch: old.Epoch, Seq: old.Seq + 1, State: state, Last: old.Last, Acked: old.Acked}
 	if state == Open {
-		op.Put.Last = m.self
+		op.Put.Last, op.Put.Acked = m.self, nextWatermark(v, m.local)
 	}
 	promise := m.timers.Promise
 	switch kind {
@@ -474,7 +477,7 @@ func (m *Machine) Watched(r Record, rev int64, now Moment) bool {
 		return false
 	}
 	was := *m.view.Record
-	was.Seq = r.Seq
+	was.Seq, was.Acked = r.Seq, r.Acked
 	// A heart that has just started needs a read, and contact rests on reads alone.
 	if r != was || r.State != Open || r.ContactMS > 0 || !m.contact.news.Known || rev <= m.view.RecordRev {
 		return false

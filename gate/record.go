@@ -37,6 +37,8 @@ type Record struct {
 	// Last is the node whose gate was the last to be allowed to open: it has every
 	// write that was acknowledged to clients. "" = none has been yet.
 	Last string `json:"last,omitempty"`
+	// Acked is the WAL position that a node must have to be promoted. Older versions drop it.
+	Acked Watermark `json:"acked,omitzero"`
 	// ContactMS, if not 0, says that the gate needs more than the promise: an answer of
 	// another member, which holds it open for so many milliseconds. Contact names those
 	// that may answer, with commas between them.
@@ -105,6 +107,9 @@ type View struct {
 	ConfigRev   int64  // revision of Patroni's config key
 	MaxLag      uint64 // bytes that an asynchronous replica may lack
 	Optime      uint64 // the primary's position as it reported it last
+	// History identifies the WAL history: it is the create revision of Patroni's status key, 0 if absent.
+	// A restore, a major upgrade and a quorum recovery replace the history, and delete that key.
+	History int64
 	// System is the identifier of the database that the cluster has; "" = unknown.
 	System string
 	// Timeline is the record's owner's, as its member key says; 0 = unknown.
@@ -186,6 +191,10 @@ type Local struct {
 	Received   uint64
 	Replayed   uint64
 	StreamedAt time.Duration
+	// WAL is the end of the WAL on the disk of a primary or a replica.
+	WAL Position
+	// Acked is the LSN up to which a primary may have acknowledged commits; 0 = unknown.
+	Acked uint64
 	// WasPrimary says of a server that hangs that its last answer was that it takes
 	// writes.
 	WasPrimary bool

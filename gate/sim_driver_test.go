@@ -82,6 +82,7 @@ func (d *driver) probe(once bool) {
 		}
 	} else {
 		l.Timeline, l.Received, l.StreamedAt = pg.on.timeline, pg.lsn, pg.streamed
+		l.WAL, l.Acked = Position{pg.on.timeline, pg.lsn}, pg.on.acked
 	}
 	d.step(atProbe, func() {
 		before := d.m.local

@@ -172,7 +172,7 @@ func (e *etcd) setSync(leader string, standbys []string) {
 
 func (e *etcd) view(h *host) View {
 	v := View{Record: e.rec, RecordRev: e.rrev, Leader: e.leader, Sync: e.sync, Synchronous: e.synchronous,
-		Paused: e.paused, ConfigRev: e.configRev, MaxLag: 3, Optime: e.optime, Target: e.target}
+		Paused: e.paused, ConfigRev: e.configRev, MaxLag: 3, Optime: e.optime, Target: e.target, History: 1}
 	if h.data {
 		v.Lease = e.members[h.id].lease
 	}

@@ -85,6 +85,10 @@ const horizon = 16 * time.Second
 
 // plan draws the faults of a schedule.
 func (w *world) plan() {
+	if w.seed%20 == 13 { // chosen without the random generator, so that the other seeds keep their schedules
+		w.planDiskRollback()
+		return
+	}
 	n := w.rng.IntN(7)
 	if w.chance(400_000) {
 		w.theme()

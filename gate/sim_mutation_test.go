@@ -22,7 +22,7 @@ var rules = map[guards]struct {
 	guardOutstanding: {"outstanding", 99}, guardOath: {"oath", 8}, guardAsk: {"ask", 19}, guardPermit: {"permit", 2904},
 	guardClosed: {"closed", 511}, guardBoot: {"boot", 17279}, guardOver: {"over", 38}, guardAll: {"all", 48},
 	guardAsked: {"counts from the question", 1746}, guardNeeds: {"kernel first", 206}, guardTied: {"tied", 87},
-	guardNamed: {"named", 4374},
+	guardNamed: {"named", 4374}, guardWatermark: {"watermark", 13},
 }
 
 // TestMutations takes out one rule at a time: the simulation must miss it.

@@ -112,7 +112,7 @@ func (p *patroni) act(s snapshot) {
 		}
 	case pg.state == Gone && !p.busy:
 		p.asReplica()
-	case pg.state == Recovery && !p.busy && !s.paused && p.healthiest(s):
+	case pg.state == Recovery && !p.busy && !s.paused && p.healthiest(s) && !p.checkWAL().Behind:
 		p.after(w.between(0, 50*time.Millisecond), func() { p.acquire(s) })
 	}
 }
@@ -165,8 +165,12 @@ func (p *patroni) lead(s snapshot) {
 		}
 		p.asReplica()
 	case Recovery:
-		if p.h.w.now < p.shy {
+		check := p.checkWAL()
+		if p.h.w.now < p.shy || check.Behind {
 			e.setLeader("", 0)
+			return
+		}
+		if check.Refusal != "" {
 			return
 		}
 		if e.synchronous {

@@ -22,7 +22,7 @@ import (
 // sockets; the wall clock being set while a write to the kernel is under way;
 // TCP, so that an answer that the gate has dropped is not sent again; tags and
 // nodes that leave; more than one synchronous standby; disks that fill up or
-// lose what they have acknowledged; a Patroni that takes a lost key back. etcd's
+// lose writes newer than the last beat; a Patroni that takes a lost key back. etcd's
 // members are whole or away: a host either takes part in a quorum or does not.
 
 // event is something that happens at a time of the world.

@@ -10,6 +10,10 @@ type Status struct {
 	State State  `json:"state"`
 	// Last is who was last allowed to open: see Record.
 	Last string `json:"last,omitempty"`
+	// Acked is the WAL position up to which commits may have been acknowledged. Behind says that this node's
+	// WAL ends earlier; while a primary serves, that is ordinary replication lag.
+	Acked  Position `json:"acked,omitzero"`
+	Behind bool     `json:"behind,omitempty"`
 	// Promise is the owner's present one.
 	Promise time.Duration `json:"promise"`
 	// Leader is Patroni's leader key in the same view.
@@ -60,6 +64,7 @@ func (g *Gate) status(now Moment) Status {
 		Silent: max(now.Sub(g.m.seenAt), 0), Quorum: g.m.quorum, Waits: g.why, Fenced: g.fenced,
 	}
 	s.Agreed, s.KeptOff = g.m.Agreed(now), g.m.oath.Mono > now.Mono
+	s.Acked, s.Behind = v.Watermark(), g.m.CheckWAL(now).Behind
 	if !s.Quorum {
 		s.Lost = max(now.Sub(g.m.lastDone), 0)
 	}

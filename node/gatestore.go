@@ -84,7 +84,11 @@ func (s gateStore) view(own, theirs []*mvccpb.KeyValue) (gate.View, error) {
 		v.Record, v.RecordRev = &r, own[0].ModRevision
 	}
 	kvs := make([]patroni.KV, 0, len(theirs))
+	statusKey := patroni.Prefix(s.n.Config.Cluster) + patroni.KeyStatus
 	for _, kv := range theirs {
+		if string(kv.Key) == statusKey {
+			v.History = kv.CreateRevision
+		}
 		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
 	}
 	// What cannot be read keeps nobody from owning what is theirs, but nobody

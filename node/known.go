@@ -70,6 +70,7 @@ func (n *Node) KeepKnown(w World, record []byte, revision int64, position uint64
 		if err != nil {
 			return err
 		}
+		r.Acked = gate.Watermark{} // it changes with every beat, and a new generation starts without one
 		k.Record = &r
 	}
 	n.memory.mu.Lock()

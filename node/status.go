@@ -219,7 +219,7 @@ func silentToDo(o observation) []string {
 
 // hasAll says whether a member that runs was the last to serve, while nobody does.
 func (o observation) hasAll(m api.MemberStatus) bool {
-	return o.leader == "" && m.Name == o.last && m.Unfit(m.Name) == ""
+	return o.leader == "" && m.Name == o.last && m.Unfit(m.Name) == "" && !m.LacksCommits
 }
 
 // succession says what brings the next primary: wait, if a replica takes over by itself.
@@ -230,6 +230,9 @@ func succession(o observation, wait string) []string {
 		return append(stopped(o), "automatic failover is paused, and no replica is promoted by itself: pgha resume")
 	case why == "", last == "": // there has never been a primary, or nobody tells which
 		return []string{wait}
+	case slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == last && m.LacksCommits }):
+		return append(stopped(o), fmt.Sprintf("%s, and %s; bring back a node or data disk that has these commits; "+
+			"if they are lost for good: pgha failover --allow-data-loss", lacksCommitsText(last), why))
 	case slices.ContainsFunc(o.members, o.hasAll):
 		// Its successor was lost before it served, and Patroni may count on that one.
 		return []string{fmt.Sprintf("%s has every acknowledged commit; if it is not promoted within seconds: pgha failover", last)}

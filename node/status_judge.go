@@ -161,6 +161,7 @@ func memberStatus(m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, 
 		s.Postgres, s.State, s.StartFailure = r.Postgres.Role, r.Postgres.State, r.Postgres.Failure
 		s.Astray, s.SystemID, s.Replays = r.Postgres.Astray, r.Postgres.SystemID, r.Postgres.Replays(m.Name)
 		s.NotStreaming, s.Unseen, s.Silent = r.Postgres.NotStreaming, r.Unseen, r.Silent
+		s.LacksCommits = leader == "" && r.Gate != nil && r.Gate.Behind
 		for _, l := range r.Lacks {
 			if l.Fails != "" {
 				s.Fails = append(s.Fails, l.Fails)

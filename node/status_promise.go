@@ -96,10 +96,14 @@ func (o *observation) heed(reports map[string]api.Report) {
 
 func promiseOfCopies(o observation) api.Promise {
 	var sync, named []string // who is in sync and answers; who is by Patroni's word, which no commit precedes
+	var behind []string      // should have every commit, but do not
 	lag, replicas := int64(0), 0
 	for _, m := range o.members {
+		if m.LacksCommits && (m.Sync || m.Name == o.last) {
+			behind = append(behind, m.Name)
+		}
 		runs := m.Reachable && m.Postgres == api.Replica
-		if m.Sync && m.Name != o.leader || o.hasAll(m) {
+		if m.Sync && m.Name != o.leader && !m.LacksCommits || o.hasAll(m) {
 			named = append(named, m.Name)
 			if runs {
 				sync = append(sync, m.Name)
@@ -113,6 +117,9 @@ func promiseOfCopies(o observation) api.Promise {
 	switch {
 	case o.async:
 		return promiseAsync(o, lag, replicas)
+	case len(sync) == 0 && len(behind) > 0:
+		text := "synchronous; there is no primary now, and acknowledged commits are missing on " + strings.Join(behind, ", ")
+		return api.Promise{Mode: "sync", AtRisk: true, Text: text}
 	case o.leader == "":
 		return promiseWithoutPrimary(cmp.Or(o.last, o.silent, "the last primary"), sync, named)
 	case len(sync) > 0:

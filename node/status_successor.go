@@ -125,6 +125,10 @@ func successors(o observation) (out []api.MemberStatus) {
 	return out
 }
 
+func lacksCommitsText(name string) string {
+	return name + " lacks acknowledged commits (its data disk is older than the cluster's state, or it is still replaying WAL)"
+}
+
 // unable says why a member could not take over, or "".
 func unable(o observation, m api.MemberStatus) string {
 	switch why := m.Unfit(m.Name); {
@@ -134,6 +138,8 @@ func unable(o observation, m api.MemberStatus) string {
 		return "the cluster is paused"
 	case !o.async && !m.Sync && m.Name != o.heir:
 		return m.Name + " is not in sync yet"
+	case m.LacksCommits:
+		return lacksCommitsText(m.Name)
 	case o.async && o.leader != "" && m.NotStreaming: // however little it lacks, the gate would not let it
 		return m.Name + " does not stream from " + o.leader
 	case o.async && (m.LagBytes < 0 || m.LagBytes > o.maxLag):

@@ -61,6 +61,12 @@ func TestAssess(t *testing.T) {
 			o.leader, o.silent, o.members[1].Reachable, o.members[1].Sync = "", "n2", false, false
 			o.members[0].Postgres = api.Replica
 		}, api.NoLeader, false, "n2 does not answer", "n1 has every acknowledged commit; if it is not promoted within seconds: pgha failover", false},
+		{"the replica's disk was rolled back", func(o *observation) {
+			o.leader, o.members[0].Reachable, o.members[1].LacksCommits = "", false, true
+		}, api.NoLeader, false, "no primary", "no replica can take over: n2 lacks acknowledged commits", false},
+		{"the primary's disk was rolled back", func(o *observation) {
+			o.leader, o.members[0].Postgres, o.members[0].LacksCommits, o.members[1].Reachable = "", api.Replica, true, false
+		}, api.NoLeader, false, "no primary", "n1 lacks acknowledged commits", false},
 		{"no primary yet", func(o *observation) { o.leader, o.last, o.members = "", "", o.members[:1] }, api.NoLeader, false, "no primary", "wait: ", false},
 		{"primary silent, paused", func(o *observation) {
 			o.leader, o.silent, o.paused = "", "n1", true

@@ -228,6 +228,7 @@ func (g *Keeper) feed(ctx context.Context) {
 			PatroniUp: st.State == supervisor.Running && st.Health.Err == "" && !st.Health.Checked.IsZero(),
 			Stopping:  g.host.Holds.Down(),
 		}
+		l.WAL, l.Acked = g.endOfWAL(p), acknowledgedLSN(p)
 		l.Process, l.WasPrimary = processOf(p, served)
 		if l.Process != gate.Primary || p.Kind == postgres.Primary {
 			answered = time.Now()

@@ -149,6 +149,8 @@ func (g *Keeper) serveHook(ctx context.Context) error {
 		}
 		api.Reply(w, struct{}{}, err)
 	})
+	mux.HandleFunc("GET /v1/watermark", g.serveWatermark)
+	mux.HandleFunc("GET /v1/wal", g.serveWALCheck)
 	mux.HandleFunc("POST /v1/stop", func(w http.ResponseWriter, r *http.Request) {
 		err := g.beforeStop(r.Context())
 		g.host.LetStop() // PostgreSQL stops when this has answered

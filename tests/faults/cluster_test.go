@@ -77,6 +77,19 @@ func newCluster(t *testing.T, initArgs ...string) *cluster {
 	return c
 }
 
+// ownCluster is newCluster for a test that does not share its cluster.
+func ownCluster(t *testing.T, initArgs ...string) *cluster {
+	t.Helper()
+	c := newCluster(t, initArgs...)
+	t.Cleanup(func() {
+		if t.Failed() {
+			undertest.ShowLogs(t, c.dir)
+		}
+		c.close(t)
+	})
+	return c
+}
+
 // close ends the cluster. What a failed one has written is kept if that is
 // asked for.
 func (c *cluster) close(t *testing.T) {

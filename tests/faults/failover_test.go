@@ -26,14 +26,7 @@ func TestFailover(t *testing.T) {
 		}},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			c := newCluster(t, undertest.TolerantProfile)
-			t.Cleanup(func() {
-				if t.Failed() {
-					undertest.ShowLogs(t, c.dir)
-				}
-				c.close(t)
-			})
-			r := c.begin(t, 1)
+			r := ownCluster(t, undertest.TolerantProfile).begin(t, 1)
 			heal := f.inject(r)
 			r.servedBy(r.replica)
 			heal()

@@ -21,7 +21,7 @@ const (
 	blipBound = 10 * time.Second
 )
 
-var faults = slices.Concat(hostFaults, networkFaults, processFaults, etcdFaults, clockFaults, diskFaults, sequences)
+var faults = slices.Concat(hostFaults, networkFaults, processFaults, etcdFaults, clockFaults, diskFaults, rollbackFaults, sequences)
 
 var hostFaults = []fault{
 	{

@@ -52,7 +52,10 @@ func (o failoverObservation) candidates() []api.Candidate {
 			c.Unfit = fmt.Sprintf("its data is of another system (%s) than the cluster's (%s), as that from before a major upgrade is", m.SystemID, o.system)
 		}
 		switch {
-		case c.Unfit != "", m.Name == o.last:
+		case c.Unfit != "":
+		case m.LacksCommits && (c.Sync || m.Name == o.last):
+			c.Loss = "loses acknowledged commits, which are missing from its WAL"
+		case m.Name == o.last:
 		case c.Sync && o.syncOf == o.last && !o.async:
 		case o.async:
 			c.Loss = fmt.Sprintf("may lose what %s acknowledged and had not sent: %s of what is known, and all since its last report", last, api.LagText(c.LagBytes))
@@ -110,7 +113,11 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 		}
 		return c, cluster.Refusal(cluster.CodeConflict, "nobody can be promoted: %s", strings.Join(why, "; "))
 	case c.Loss != "" && !req.AllowDataLoss:
-		return c, cluster.Refusal(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss", c.Name, c.Loss, cmp.Or(o.last, "the last primary"))
+		source := cmp.Or(o.last, "the last primary")
+		if source == c.Name {
+			source = "a node with these commits"
+		}
+		return c, cluster.Refusal(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss", c.Name, c.Loss, source)
 	}
 	return c, nil
 }
@@ -293,10 +300,16 @@ func appoint(ctx context.Context, n *node.Node, l node.Leadership, name string, 
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	r, err := c.Txn(ctx).If(as...).Then(
+	writes := []clientv3.Op{
 		clientv3.OpPut(leader, name, clientv3.WithLease(clientv3.LeaseID(m.LeaseID))),
-		clientv3.OpDelete(prefix+patroni.KeyFailover),
-	).Commit()
+		clientv3.OpDelete(prefix + patroni.KeyFailover),
+	}
+	// The watermark would forbid the promotion. A new revision of the record only makes candidates wait again.
+	if record := l.Record; allowLoss && record.Acked != (gate.Watermark{}) {
+		record.Seq, record.Acked = record.Seq+1, gate.Watermark{}
+		writes = append(writes, clientv3.OpPut(n.GateKey(), record.Encode()))
+	}
+	r, err := c.Txn(ctx).If(as...).Then(writes...).Commit()
 	switch {
 	case err != nil:
 		return fmt.Errorf("appoint %s: %w", name, err)

@@ -178,6 +178,10 @@ func TestDecideFailover(t *testing.T) {
 		{"in another's sync key", func(o *failoverObservation) { o.syncOf = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
 		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: 100 B"},
 		{"it was the last primary itself", func(o *failoverObservation) { o.last, o.standby = "n2", nil }, api.FailoverRequest{}, "n2", ""},
+		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true }, api.FailoverRequest{}, "", "loses acknowledged commits"},
+		{"the last primary, on an older disk", func(o *failoverObservation) {
+			o.last, o.standby, o.members[1].LacksCommits = "n2", nil, true
+		}, api.FailoverRequest{}, "", "bring a node with these commits back"},
 		{"the one with most", func(o *failoverObservation) {
 			o.standby, o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = nil, true, api.Replica, 950
 		}, api.FailoverRequest{AllowDataLoss: true}, "n1", ""},

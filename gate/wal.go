@@ -1,0 +1,90 @@
+package gate
+
+import "fmt"
+
+// Position is a point in the WAL. The zero value means unknown.
+type Position struct {
+	Timeline int    `json:"timeline"`
+	LSN      uint64 `json:"lsn"`
+}
+
+// String formats the LSN as PostgreSQL does.
+func (p Position) String() string {
+	return fmt.Sprintf("%X/%X on timeline %d", p.LSN>>32, uint32(p.LSN), p.Timeline)
+}
+
+// Reaches reports whether WAL that ends at p can contain q. A higher LSN on an older
+// timeline cannot: that WAL belongs to an abandoned branch.
+func (p Position) Reaches(q Position) bool { return p.Timeline >= q.Timeline && p.LSN >= q.LSN }
+
+// Watermark is the position up to which the primary may have acknowledged commits. A node's name in
+// Patroni's sync key does not prove that it has them: its disk may have been restored from a snapshot.
+type Watermark struct {
+	Position
+	// History is the View.History in which the position was recorded. In any other it has no effect.
+	History int64 `json:"history"`
+}
+
+// Watermark returns the position that the record requires, or the zero Position.
+func (v View) Watermark() Position {
+	if v.Record == nil || v.History == 0 || v.Record.Acked.History != v.History {
+		return Position{}
+	}
+	return v.Record.Acked.Position
+}
+
+// nextWatermark returns the watermark for a new record. Only a primary moves it.
+func nextWatermark(v View, l Local) Watermark {
+	mark := v.Watermark()
+	if l.Process == Primary && l.WAL.LSN != 0 {
+		if !l.WAL.Reaches(mark) { // an asynchronous failover has lost these commits
+			mark = Position{}
+		}
+		if l.Acked > mark.LSN {
+			mark = Position{l.WAL.Timeline, l.Acked}
+		}
+	}
+	if mark.LSN == 0 || v.History == 0 {
+		return Watermark{}
+	}
+	return Watermark{mark, v.History}
+}
+
+// WALCheck is the result of comparing a node's WAL with the watermark.
+type WALCheck struct {
+	// Refusal is the reason against a promotion of the node, or "".
+	Refusal string
+	// Behind is false if the refusal only means that a position is not known yet.
+	Behind bool
+}
+
+// checkWAL decides whether this node has all the WAL that a promotion requires.
+func checkWAL(o observation, g guards) WALCheck {
+	mark := o.view.Watermark()
+	switch {
+	case mark.LSN == 0 || !g.on(guardWatermark):
+	case o.local.Process == Primary: // there is nothing to promote
+	case !o.view.Synchronous && o.view.Record.Last != o.self: // maximum_lag_on_failover limits the loss
+	case o.local.Process != Recovery || o.local.WAL.LSN == 0:
+		return WALCheck{Refusal: "the WAL position of this node is not known yet"}
+	case !o.local.WAL.Reaches(mark):
+		return WALCheck{fmt.Sprintf("this node's WAL ends at %s, but commits were acknowledged up to %s", o.local.WAL, mark), true}
+	}
+	return WALCheck{}
+}
+
+// CheckWAL compares this node's WAL with the watermark. Patroni must ask before it writes the sync key,
+// which it does ahead of [Machine.Admit]: afterwards the node with all commits is no candidate any more.
+func (m *Machine) CheckWAL(now Moment) WALCheck {
+	if !m.viewed {
+		return WALCheck{Refusal: "etcd has not been read yet"}
+	}
+	return checkWAL(m.observe(now), m.off)
+}
+
+// CheckWAL is [Machine.CheckWAL] at the current time.
+func (g *Gate) CheckWAL() WALCheck {
+	g.mu.Lock()
+	defer g.mu.Unlock()
+	return g.m.CheckWAL(g.cfg.Clock.Now())
+}

@@ -1,0 +1,98 @@
+package gatekeeper
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"os"
+	"path/filepath"
+	"strconv"
+	"time"
+
+	"pgha/gate"
+	"pgha/node"
+	"pgha/postgres"
+)
+
+// walPageSize is PostgreSQL's wal_block_size.
+const walPageSize = 8192
+
+// acknowledgedLSN returns the position up to which a primary's commits no longer wait for any disk or
+// synchronous standby, or 0 if the probe does not show one.
+func acknowledgedLSN(p postgres.Probe) uint64 {
+	lsn, confirmed := p.FlushLSN, p.StandbyNames == ""
+	for _, r := range p.Replicas {
+		if r.SyncState != "sync" && r.SyncState != "quorum" {
+			continue
+		}
+		if r.LagBytes < 0 {
+			return 0
+		}
+		lsn, confirmed = min(lsn, p.WriteLSN-uint64(r.LagBytes)), true
+	}
+	// WAL is flushed and sent in whole records or whole pages. A page may end inside a record,
+	// and a restarted server would never report that position.
+	if !confirmed || lsn%walPageSize == 0 {
+		return 0
+	}
+	return lsn
+}
+
+// endOfWAL returns the end of the WAL on this node's disk.
+func (g *Keeper) endOfWAL(p postgres.Probe) gate.Position {
+	end := gate.Position{Timeline: p.Timeline, LSN: max(p.FlushLSN, p.ReceivedLSN)}
+	// Without a WAL receiver the probe's timeline is that of the control file, which lags behind a timeline switch.
+	if p.Kind == postgres.Recovery && !p.Streaming && end.Timeline < g.Gate.Status().Acked.Timeline {
+		end.Timeline = max(end.Timeline, newestTimeline(filepath.Join(g.n.Config.Postgres.DataDir, "pg_wal")))
+	}
+	return end
+}
+
+// newestTimeline returns the highest timeline that has a WAL segment in dir, or 0.
+func newestTimeline(dir string) (newest int) {
+	entries, _ := os.ReadDir(dir) // after an error the probe's timeline counts, which is never too high
+	for _, e := range entries {
+		if name := e.Name(); len(name) == 24 {
+			if timeline, err := strconv.ParseInt(name[:8], 16, 32); err == nil {
+				newest = max(newest, int(timeline))
+			}
+		}
+	}
+	return newest
+}
+
+// serveWatermark gives Patroni the timeline and LSN of the watermark, both 0 if there is none.
+func (g *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
+	read, err := g.n.GateStore().Do(r.Context(), gate.Op{Kind: gate.Read})
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	mark := read.View.Watermark()
+	fmt.Fprintln(w, mark.Timeline, mark.LSN)
+}
+
+// serveWALCheck tells Patroni whether this node has all acknowledged commits: 200 if it does,
+// 409 if it is behind, and 503 if that is not known yet.
+func (g *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
+	// The last probe or etcd read may be older than Patroni's, so a refusal waits for new ones.
+	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
+	defer cancel()
+	for {
+		check := g.Gate.CheckWAL()
+		if check.Refusal == "" {
+			return
+		}
+		g.hurry()
+		g.Gate.Kick()
+		if node.Sleep(ctx, 20*time.Millisecond) {
+			continue
+		}
+		status := http.StatusServiceUnavailable
+		if check.Behind {
+			status = http.StatusConflict
+		}
+		http.Error(w, check.Refusal, status)
+		return
+	}
+}
