@@ -28,6 +28,9 @@ func PostgresUnits() []string {
 	return []string{"postgresql.service", "postgresql@*.service", "patroni.service", "patroni@*.service"}
 }
 
+// IsPostgresUnit reports whether a unit name matches [PostgresUnits].
+func IsPostgresUnit(name string) bool { return matches(name, PostgresUnits()) }
+
 // CompetingWitnessUnits gives the patterns for a witness: it runs etcd alone,
 // and the host may have a PostgreSQL or HAProxy of its own.
 func CompetingWitnessUnits() []string {

@@ -328,6 +328,9 @@ func prepareHost(c *cli.Context, p *progress, cfg *config.File, paths config.Pat
 	if err := install.CheckDisk(paths, *cfg); err != nil {
 		return undo, err
 	}
+	if err := install.CheckNoUserData(c.Context, cfg.Role, adopt); err != nil {
+		return undo, err
+	}
 	missing := install.MissingPackages(cfg.Role, major)
 	if isDryRun(c) {
 		err := tellPlan(c, api.Plan{Title: "Make this host a node", Steps: strings.Split(strings.TrimSpace(plan(c.Context, cfg, missing, major)), "\n")})
@@ -349,6 +352,9 @@ func prepareHost(c *cli.Context, p *progress, cfg *config.File, paths config.Pat
 		if err := host.InstallPackages(c.Context, missing, os.Stderr); err != nil {
 			return undo, err
 		}
+	}
+	if err := install.CheckNoUserData(c.Context, cfg.Role, adopt); err != nil { // again: the prompt and apt can take minutes
+		return undo, err
 	}
 	if undo, err = quiesce(c.Context, p, paths, cfg.Role); err != nil {
 		return undo, err

@@ -70,6 +70,9 @@ func runInitRestore(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
+	if err := install.CheckNoUserData(c.Context, cfg.Role, ""); err != nil { // before pgBackRest is installed
+		return err
+	}
 	p := newProgress()
 	lost, err := lookAtLost(c, p, paths, key, cfg)
 	if err == nil {

@@ -110,6 +110,9 @@ func (jn joining) join(c *cli.Context, p *progress, tok cluster.Token) error {
 	if err != nil {
 		return err
 	}
+	if err := install.CheckNoUserData(c.Context, jn.role, ""); err != nil { // before waiting for the cluster
+		return err
+	}
 	p.say("asking %s", strings.Join(tok.Addrs, ", "))
 	// Whatever the cluster would refuse is refused before anything is installed.
 	sans, err := sansOf(c)

@@ -193,6 +193,9 @@ func joinBySecret(c *cli.Context, j joining) error {
 	if _, err := install.CheckFresh(paths, false); err != nil { // before it is waited for
 		return err
 	}
+	if err := install.CheckNoUserData(c.Context, j.role, ""); err != nil {
+		return err
+	}
 	p := newProgress()
 	p.say("asking %s", strings.Join(addrs, ", "))
 	tok, err := secret.FindToken(c.Context, j.role, addrs, patience(c, p))

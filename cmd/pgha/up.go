@@ -118,6 +118,9 @@ func runUp(c *cli.Context) error {
 	if err := u.readSecrets(); err != nil {
 		return err
 	}
+	if err := install.CheckNoUserData(c.Context, u.Self.Role, ""); err != nil { // before other hosts count on this one
+		return err
+	}
 	if !agreed(c) && !isTerminal(os.Stdin) {
 		return confirm(false, "") // before it is waited for
 	}

@@ -35,6 +35,7 @@ type bootedHost struct {
 func TestBootedHost(t *testing.T) {
 	h := &bootedHost{}
 	runScenarios(t, h.boot, []scenario{
+		{"PostgreSQL with user data stays online", h.ensureServices, h.userDataStaysOnline},
 		{"refused init restores Debian services", h.ensureServices, h.refusedInit},
 		{"init stops Debian services", h.ensureServices, h.initStopsServices},
 		{"reinstalled packages restart nothing", h.ensureNode, h.reinstall},

@@ -25,8 +25,8 @@ func (h *bootedHost) ensureServices(t *testing.T) {
 	}
 	ctx, m := within(t, 10*time.Minute), h.n1
 	aptInstall(ctx, t, m, "--no-install-recommends", "postgresql", "haproxy")
-	must(ctx, t, m, "systemctl", "disable", "haproxy") // it runs all the same
-	h.debianSQL(ctx, t, "CREATE TABLE mine AS SELECT 42 AS n")
+	must(ctx, t, m, "systemctl", "disable", "haproxy")          // it runs all the same
+	h.debianSQL(ctx, t, "CREATE ROLE mine CONNECTION LIMIT 42") // marks this server; a table would make init refuse
 	h.units = unitsOf(ctx, t, m)
 	want := map[string]string{
 		"postgresql.service": "enabled active", "postgresql@" + machine.Postgres() + "-main.service": "enabled-runtime active", "haproxy.service": "disabled active",
@@ -106,7 +106,7 @@ func (h *bootedHost) resetRestoresServices(t *testing.T) {
 		if d := cmp.Diff(h.units, unitsOf(ctx, t, m)); d != "" {
 			t.Errorf("services (-before pgha +now):\n%s", d)
 		}
-		if got := h.debianSQL(ctx, t, "SELECT n FROM mine"); got != "42" {
+		if got := h.debianSQL(ctx, t, "SELECT rolconnlimit FROM pg_roles WHERE rolname = 'mine'"); got != "42" {
 			t.Errorf("the host's own PostgreSQL has %q, want 42", got)
 		}
 	}
