@@ -98,6 +98,10 @@ func (d clusterDocument) check() (ClusterFile, error) {
 			if o.Name == node.Name || o.Address == node.Address {
 				return f, fmt.Errorf("two nodes are %s at %s and %s at %s: each has a name and an address of its own", o.Name, o.Address, node.Name, node.Address)
 			}
+			if o.Address.Is4() != a.Is4() {
+				return f, fmt.Errorf("nodes %s (%s) and %s (%s) mix IPv4 and IPv6, which a cluster does not support: use one address family",
+					o.Name, o.Address, node.Name, a)
+			}
 		}
 		if node.Role == cluster.RoleData {
 			data++

@@ -87,27 +87,6 @@ func writeParameters(b *strings.Builder, indent string, p map[string]string) {
 	}
 }
 
-// text is a YAML scalar as it is written, whatever type it looks like.
-type text string
-
-// UnmarshalYAML takes the scalar's own characters.
-func (t *text) UnmarshalYAML(data []byte) error {
-	s := strings.TrimSpace(string(data))
-	if strings.HasPrefix(s, `"`) || strings.HasPrefix(s, `'`) || strings.HasPrefix(s, "|") || strings.HasPrefix(s, ">") {
-		var v string
-		if err := yaml.Unmarshal(data, &v); err != nil {
-			return err
-		}
-		*t = text(v)
-		return nil
-	}
-	if s == "null" || s == "~" {
-		s = ""
-	}
-	*t = text(s)
-	return nil
-}
-
 // document is what the editor's YAML holds; what is missing has its default.
 type document struct {
 	Profile    text                    `yaml:"profile"`
@@ -198,7 +177,7 @@ func given(doc any, key string) (values []string) {
 		switch v := fields.Field(i).Interface().(type) {
 		case text:
 			if v != "" {
-				values = append(values, string(v))
+				values = append(values, normalizeSwitch(string(v)))
 			}
 		case []text:
 			for _, item := range v {

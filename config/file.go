@@ -128,6 +128,7 @@ func Parse(path string, file []byte) (File, error) {
 	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
 		return File{}, fmt.Errorf("%s: there is more than one YAML document in it: only the first would count", path)
 	}
+	c.Firewall.Mode, c.Sandbox.Children = normalizeSwitch(c.Firewall.Mode), normalizeSwitch(c.Sandbox.Children)
 	if err := c.check(); err != nil {
 		key, line := err.keys[0], 1
 		for _, k := range err.keys {
@@ -148,7 +149,8 @@ func decodeError(path string, data []byte, err error) error {
 		// Only an address decodes itself; its errors have no place.
 		return fmt.Errorf("%s:%d: key %q: this is not an IP address: write it as 10.0.0.5", path, max(1, lineOf(data, "address")), "address")
 	}
-	message := ye.GetMessage()
+	line := ye.GetToken().Position.Line
+	key, message := keyAt(data, line), ye.GetMessage()
 	var overflow *yaml.OverflowError
 	var typ *yaml.TypeError
 	var unknown *yaml.UnknownFieldError
@@ -159,9 +161,11 @@ func decodeError(path string, data []byte, err error) error {
 		message = fmt.Sprintf("a %s stands here: it must be %s", typ.SrcType, kindOf(typ.DstType))
 	case errors.As(err, &unknown):
 		message = "there is no such key"
+		if name := "." + ye.GetToken().Value; !strings.HasSuffix("."+key, name) { // in braces, or first in a list item
+			key = strings.TrimPrefix(key+name, ".")
+		}
 	}
-	line := ye.GetToken().Position.Line
-	return fmt.Errorf("%s:%d: key %q: %s", path, line, keyAt(data, line), message)
+	return fmt.Errorf("%s:%d: key %q: %s", path, line, key, message)
 }
 
 // kindOf says in words what a key takes.
@@ -296,7 +300,8 @@ func lineOf(data []byte, key string) int {
 	}
 	n, err := p.ReadNode(bytes.NewReader(data))
 	if err != nil || n.GetToken() == nil {
-		return 0
+		// The key may be written in its dotted form.
+		return 1 + slices.IndexFunc(strings.Split(string(data), "\n"), func(line string) bool { return strings.HasPrefix(line, key) })
 	}
 	return n.GetToken().Position.Line
 }
@@ -312,7 +317,12 @@ func keyAt(data []byte, line int) string {
 		if text = strings.TrimSpace(text); text == "" || text[0] == '#' || indent >= limit {
 			continue
 		}
+		if text[0] == '-' || text[0] == '{' {
+			limit = indent + 1 // a list may have the same indentation as its key
+			continue
+		}
 		key, _, _ := strings.Cut(text, ":")
+		key = strings.Trim(key, `"' `)
 		if limit = indent; path != "" {
 			key += "." + path
 		}
