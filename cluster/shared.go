@@ -8,6 +8,7 @@ import (
 	"encoding/hex"
 	"encoding/json"
 	"fmt"
+	"regexp"
 	"strings"
 	"time"
 	"unicode"
@@ -32,10 +33,43 @@ const (
 // NewSharedText makes a text for [ParseSharedSecret], of letters and digits.
 func NewSharedText() (string, error) { return randomBase62(43) }
 
+// notSecrets match text that a failed provisioning step or an editor leaves in a secret file.
+// The patterns are narrow, because a random secret may contain any punctuation.
+var notSecrets = []struct {
+	pattern *regexp.Regexp
+	problem string
+}{
+	{regexp.MustCompile(`^#.*\s|\s#`), "a comment, which would become part of the secret"},
+	{
+		regexp.MustCompile(`^(\$\(.*\)|\x60.*\s.*\x60|\$[A-Z0-9_]+|%\w+%|<[\w -]+>|<%.*%>)$`),
+		"an unexpanded command or placeholder, which can be guessed",
+	},
+	{
+		regexp.MustCompile(`(?i)^(@Microsoft\.KeyVault\(|arn:aws|[a-z+]{2,}://|/(run|etc|var)/|\$ANSIBLE_VAULT;|ENC\[)`),
+		"an unresolved reference to a secret, which others may know",
+	},
+	{
+		regexp.MustCompile(`(?i)(^|[\s"])(error|warning|fatal|usage|traceback)[\s:"]|(permission|access) denied|not found|no such file|<html`),
+		"an error message, which can be guessed",
+	},
+}
+
 // ParseSharedSecret takes the text as it is in a file: white space in and around it does not
 // count, nor do quotes around it. What could be guessed is refused. Nothing of the text is
 // repeated in the error.
 func ParseSharedSecret(text string) (SharedSecret, error) {
+	for _, not := range notSecrets {
+		if not.pattern.MatchString(strings.Trim(text, "\"' \t\r\n")) {
+			return SharedSecret{}, refuse(CodeTokenMalformed,
+				"the file contains %s: store only the secret, such as the output of pgha token generate", not.problem)
+		}
+	}
+	return ParseUsedSharedSecret(text)
+}
+
+// ParseUsedSharedSecret parses a secret that a node was already set up with. Unlike [ParseSharedSecret], it accepts every text
+// that earlier versions accepted.
+func ParseUsedSharedSecret(text string) (SharedSecret, error) {
 	text = strings.Map(func(r rune) rune {
 		if unicode.IsSpace(r) {
 			return -1 // programs fold long lines

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"math/rand/v2"
 	"net"
 	"net/http"
 	"net/http/httptest"
@@ -41,6 +42,42 @@ func TestParseSharedSecret(t *testing.T) {
 		}
 		if len(text) > 12 && strings.Contains(err.Error(), text[:12]) {
 			t.Errorf("the error repeats the secret: %v", err)
+		}
+	}
+}
+
+func TestTextThatIsNoSecret(t *testing.T) {
+	const secret = "0123456789abcdefghijklmnopqrstuvwxyz"
+	for _, tc := range [][2]string{
+		{"# data nodes\n" + secret, "a comment"},
+		{secret + " # data nodes", "a comment"},
+		{"ERROR: the session has expired, sign in again.", "an error message"},
+		{"An error occurred while reading the stored value", "an error message"},
+		{"cat: /srv/join.secret: No such file or directory", "an error message"},
+		{"@Microsoft.KeyVault(VaultName=shop;SecretName=join)", "reference"},
+		{"https://vault.example.com/secrets/join", "reference"},
+		{`"$(cat /srv/provisioning/secrets/join)"`, "unexpanded"},
+		{"$PRODUCTION_DATABASE_CLUSTER_JOIN_SECRET", "unexpanded"},
+	} {
+		if _, err := ParseSharedSecret(tc[0] + "\n"); !errors.Is(err, ErrTokenMalformed) || !strings.Contains(err.Error(), tc[1]) {
+			t.Errorf("%q: got %v, want %q", tc[0], err, tc[1])
+		}
+		if _, err := ParseUsedSharedSecret(tc[0]); err != nil {
+			t.Errorf("%q on an existing node: %v", tc[0], err)
+		}
+	}
+}
+
+func TestRandomSecretsStayValid(t *testing.T) {
+	random := rand.New(rand.NewPCG(1, 2))
+	for range 2000 {
+		text := make([]byte, 40)
+		for i := range text {
+			text[i] = byte('!' + random.IntN('~'-'!'+1))
+		}
+		want, errUsed := ParseUsedSharedSecret(string(text))
+		if got, err := ParseSharedSecret(string(text) + "\n"); errUsed == nil && got.ID != want.ID {
+			t.Errorf("%s: %v", text, err)
 		}
 	}
 }

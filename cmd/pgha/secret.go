@@ -51,11 +51,21 @@ func readShared(path string) (cluster.SharedSecret, error) {
 	if err != nil {
 		return cluster.SharedSecret{}, fmt.Errorf("read secret: %w", err)
 	}
-	s, err := cluster.ParseSharedSecret(text)
+	state, _ := config.LoadState(config.DefaultPaths()) // install.CheckFresh reports a damaged state
+	s, err := parseShared(text, state)
 	if err != nil {
 		return s, fmt.Errorf("%s: %w", path, err)
 	}
 	return s, nil
+}
+
+// parseShared accepts the secret of an existing node or an unfinished join as earlier versions did. Automation repeats init and join
+// after an upgrade, and with --no-service these commands start the node.
+func parseShared(text string, s config.State) (cluster.SharedSecret, error) {
+	if s.Phase == config.PhaseReady || s.Phase == config.PhasePreparing && !s.Founder {
+		return cluster.ParseUsedSharedSecret(text)
+	}
+	return cluster.ParseSharedSecret(text)
 }
 
 // offer is a secret by which nodes of a new cluster may join.

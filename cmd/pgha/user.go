@@ -13,6 +13,7 @@ import (
 
 	"pgha/api"
 	"pgha/config"
+	"pgha/internal/written"
 	"pgha/sqladmin"
 )
 
@@ -80,6 +81,12 @@ func firstLine(r io.Reader) (string, error) {
 	line, err := bufio.NewReader(io.LimitReader(r, limit)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
 		return "", err
+	}
+	if err == nil && strings.HasPrefix(line, "\xff\xfe") {
+		line += "\x00" // the second byte of the line feed in UTF-16LE
+	}
+	if line, err = written.Text([]byte(line)); err != nil {
+		return "", fmt.Errorf("the file %w", err)
 	}
 	if line = strings.TrimRight(line, "\r\n"); line == "" {
 		return "", errNoPassword
