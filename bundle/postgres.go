@@ -11,6 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/config"
+	"pgha/internal/pgsession"
 	"pgha/postgres"
 )
 
@@ -40,7 +41,7 @@ var views = []view{
 	{"settings", "settings that are not PostgreSQL's defaults", `
 		SELECT name, CASE WHEN name ~ '(command|conninfo|password|secret|key)' AND setting <> '' AND name <> 'password_encryption' THEN '(set; not shown)' ELSE setting END AS setting,
 		  unit, source, pending_restart
-		FROM pg_settings WHERE source <> 'default' OR pending_restart ORDER BY name`, ""},
+		FROM ` + pgsession.Configured + ` WHERE source <> 'default' OR pending_restart ORDER BY name`, ""},
 	{"databases", "databases: sizes, conflicts, age of transaction numbers", `
 		SELECT d.datname, pg_size_pretty(pg_database_size(d.oid)) AS size, age(d.datfrozenxid) AS xid_age, s.numbackends, s.xact_commit, s.xact_rollback,
 		  s.conflicts, s.deadlocks, s.temp_bytes, s.stats_reset
@@ -127,5 +128,5 @@ func connect(ctx context.Context, p config.Paths) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	return pgx.ConnectConfig(ctx, c)
+	return pgx.ConnectConfig(ctx, pgsession.RevealTimeouts(c))
 }

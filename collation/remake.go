@@ -1,7 +1,6 @@
 package collation
 
 import (
-	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -11,6 +10,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/pgsession"
 )
 
 // leftover are indexes that a cut REINDEX CONCURRENTLY has left. PostgreSQL writes to them,
@@ -143,17 +144,8 @@ func (m Remaking) remake(ctx context.Context, conn *pgx.Conn, i *Index) (*Fault,
 	if i.Locks {
 		how = "REINDEX INDEX "
 	}
-	// Its functions may look for others where every session does.
-	_, err := conn.Exec(ctx, "RESET search_path")
-	if err == nil {
-		_, err = conn.Exec(ctx, how+i.Name)
-	}
+	err := pgsession.ExecInDialect(ctx, conn, how+i.Name)
 	stop()
-	if !conn.IsClosed() {
-		if _, back := conn.Exec(ctx, "SET search_path = pg_catalog"); back != nil {
-			err = cmp.Or(err, back)
-		}
-	}
 	var refused *pgconn.PgError
 	switch {
 	case err == nil:

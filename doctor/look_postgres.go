@@ -7,6 +7,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/internal/pgsession"
 	"pgha/patroni"
 )
 
@@ -17,8 +18,8 @@ func readPostgres(ctx context.Context, s *subject) (put, error) {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
 	c.Host, c.Port, c.User, c.Database, c.Password, c.TLSConfig, c.Fallbacks = s.paths.PostgresSocket(), s.cfg.Ports.Postgres, patroni.Superuser, "postgres", "", nil, nil
-	c.RuntimeParams = map[string]string{"application_name": "pgha doctor", "search_path": "pg_catalog", "statement_timeout": "3000"}
-	conn, err := pgx.ConnectConfig(ctx, c)
+	c.RuntimeParams = map[string]string{"application_name": "pgha doctor", "statement_timeout": "3000"}
+	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))
 	if err != nil {
 		return nil, fmt.Errorf("connect: %w", err)
 	}

@@ -7,6 +7,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/cluster"
+	"pgha/internal/pgsession"
 	"pgha/pki"
 	"pgha/postgres"
 )
@@ -41,7 +42,7 @@ func (n *Node) Postgres(ctx context.Context, m cluster.Member, database string) 
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
 	c.User, c.Database, c.Fallbacks, c.Password = "postgres", database, nil, ""
-	postgres.Unmisled(c)
+	pgsession.Apply(c)
 	if m.Name == n.Config.Name {
 		c.Host, c.Port, c.TLSConfig = n.Paths.PostgresSocket(), n.Config.Ports.Postgres, nil
 		return pgx.ConnectConfig(ctx, c)

@@ -123,8 +123,14 @@ func WhyNoWAL(log string) error {
 
 var errorRE = regexp.MustCompile(`ERROR: \[\d+\]: (.*)`)
 
+// queryErrorRE matches a failed query. PostgreSQL's reason follows the query's text, which has several lines.
+var queryErrorRE = regexp.MustCompile(`ERROR: \[\d+\]: (.*unable to \w+ query) '(?s:.*?)': (.*)`)
+
 // firstError is the line that says what was wrong.
 func firstError(said string) string {
+	if m := queryErrorRE.FindStringSubmatch(said); m != nil {
+		return m[1] + ": " + m[2]
+	}
 	if m := errorRE.FindStringSubmatch(said); m != nil {
 		return m[1]
 	}

@@ -15,6 +15,8 @@ import (
 	"slices"
 	"syscall"
 	"time"
+
+	"pgha/internal/pgsession"
 )
 
 const (
@@ -34,6 +36,8 @@ const (
 
 // Runner runs pgBackRest with a configuration.
 type Runner struct {
+	// Major is the major version of the local PostgreSQL; 0 if unknown.
+	Major   int
 	Program string // [Program] if empty
 	Config  string // the file
 	// User is whom it runs as; nil: as who calls. It has to be PostgreSQL's.
@@ -285,6 +289,12 @@ func (r Runner) tell(ctx context.Context, limit time.Duration, progress Progress
 // Nobody waits for them, as for a restore of the cluster.
 var background = []string{"backup", "expire", "verify"}
 
+// Environment is pgBackRest's whole environment for this major version of PostgreSQL.
+// Nothing is inherited, because a PGBACKREST_… variable would override the configuration file.
+func Environment(major int) []string {
+	return []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8", "PGOPTIONS=" + pgsession.Options(major)}
+}
+
 // run runs a verb to its end.
 func (r Runner) run(ctx context.Context, limit time.Duration, out io.Writer, said words, verb string, args ...string) error {
 	if limit > 0 {
@@ -307,8 +317,7 @@ func (r Runner) run(ctx context.Context, limit time.Duration, out io.Writer, sai
 		cmd = exec.CommandContext(ctx, line[0], line[1:]...)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: r.User}
 	}
-	// A variable PGBACKREST_… would overrule the file.
-	cmd.Env = []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8"}
+	cmd.Env = Environment(r.Major)
 	cmd.Dir = "/"
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = r.in, out, said
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }

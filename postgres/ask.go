@@ -13,6 +13,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 	"golang.org/x/sys/unix"
+
+	"pgha/internal/pgsession"
 )
 
 const (
@@ -83,11 +85,13 @@ func dial(ctx context.Context, to endpoint, check func(net.Conn) error) (*pgx.Co
 	c.TLSConfig, c.Fallbacks, c.ValidateConnect, c.AfterConnect = nil, nil, nil, nil
 	c.ConnectTimeout = 0 // ctx bounds it
 	c.RuntimeParams = map[string]string{
-		"application_name":     ownName,
-		"statement_timeout":    strconv.FormatInt(to.timeout.Milliseconds(), 10),
-		"idle_session_timeout": "0",
-		"search_path":          "pg_catalog",
+		"application_name":  ownName,
+		"statement_timeout": strconv.FormatInt(to.timeout.Milliseconds(), 10),
 	}
+	if to.user != "postgres" { // keep the limits of the monitoring role
+		c.RuntimeParams["default_transaction_read_only"], c.RuntimeParams["lock_timeout"] = "on", "1s"
+	}
+	pgsession.Apply(c)
 	dialed := false
 	c.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) {
 		if dialed {

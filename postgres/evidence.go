@@ -8,6 +8,8 @@ import (
 	"strings"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/pgsession"
 )
 
 // Evidence is what a server really goes by, wherever it was set.
@@ -52,7 +54,7 @@ const (
 SELECT lower(name), setting, boot_val, pending_restart,
        source IN ('global', 'database', 'user', 'database user', 'client', 'session', 'interactive'),
        coalesce(sourcefile LIKE '%/postgresql.auto.conf', false)
-  FROM pg_settings WHERE lower(name) = ANY ($1) OR sourcefile LIKE '%/postgresql.auto.conf'
+  FROM ` + pgsession.Configured + ` WHERE lower(name) = ANY ($1) OR sourcefile LIKE '%/postgresql.auto.conf'
  ORDER BY 1`
 
 	filesSQL = `

@@ -15,6 +15,8 @@ import (
 
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
+
+	"pgha/internal/pgsession"
 )
 
 const (
@@ -181,11 +183,11 @@ func (s *Surveyor) open(ctx context.Context, name string, options map[string]str
 	c.TLSConfig, c.Fallbacks, c.ValidateConnect, c.AfterConnect = nil, nil, nil, nil
 	c.ConnectTimeout = s.to.timeout
 	c.RuntimeParams = map[string]string{
-		"application_name": ownName, "search_path": "pg_catalog", "jit": "off", "session_preload_libraries": "", "local_preload_libraries": "",
+		"application_name": ownName, "session_preload_libraries": "", "local_preload_libraries": "",
 		"statement_timeout": strconv.FormatInt(s.to.timeout.Milliseconds(), 10), "lock_timeout": "500",
 	}
 	maps.Copy(c.RuntimeParams, options)
-	return pgx.ConnectConfig(ctx, c)
+	return pgx.ConnectConfig(ctx, pgsession.Apply(c))
 }
 
 // turn returns the databases at which to look in this round: all new ones, and some

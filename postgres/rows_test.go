@@ -7,6 +7,8 @@ import (
 	"testing"
 
 	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/pgsession"
 )
 
 // TestReleaseRows loses a replica whose slot remembers what its queries needed.
@@ -43,7 +45,7 @@ func TestReleaseRows(t *testing.T) {
 	s.exec(t, "DELETE FROM t")
 	cfg, err := pgx.ParseConfig("host=" + s.dir + " port=5442 user=postgres sslmode=disable")
 	must(t, err)
-	Unmisled(cfg)                                                 // as the daemon's
+	pgsession.RevealTimeouts(pgsession.Apply(cfg))                // as the daemon's
 	s.exec(t, "ALTER ROLE postgres SET statement_timeout = '1h'") // is for others
 	mine, err := pgx.ConnectConfig(t.Context(), cfg)
 	must(t, err)

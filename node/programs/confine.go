@@ -6,6 +6,7 @@ import (
 	"syscall"
 
 	"pgha/config"
+	"pgha/internal/pgsession"
 	"pgha/supervisor"
 	"pgha/supervisor/confine"
 )
@@ -54,7 +55,8 @@ func (ps *Programs) DatabaseCommand(ctx context.Context, path string, args ...st
 		cmd = exec.CommandContext(ctx, path, args...)
 		cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}}
 	}
-	cmd.Env, cmd.Dir = supervisor.PlainEnv, "/"
+	cmd.Env = append([]string{"PGOPTIONS=" + pgsession.Options(ps.n.Config.PGMajor())}, supervisor.PlainEnv...)
+	cmd.Dir = "/"
 	return cmd
 }
 

@@ -13,6 +13,7 @@ import (
 	"time"
 
 	"pgha/internal/fsx"
+	"pgha/internal/pgsession"
 	"pgha/node"
 	"pgha/patroni"
 	"pgha/postgres"
@@ -37,11 +38,13 @@ func (ps *Programs) patroniSpec(path string, args []string) supervisor.Spec {
 	// What it gives PostgreSQL: where that listens, and what the operator has set.
 	socket := fmt.Sprintf("PGHA_SOCKET=%s/.s.PGSQL.%d", ps.n.Paths.PostgresSocket(), ps.n.Config.Ports.Postgres)
 	more, _ := json.Marshal(ps.n.Config.Postgres.Environment) // texts alone
+	// Not PGOPTIONS: Patroni overrides that variable, and PostgreSQL would inherit it.
+	session := "PGHA_SESSION=" + pgsession.Options(ps.n.Config.PGMajor())
 	return supervisor.Spec{
 		Name: "patroni", Path: path, Args: args,
 		// The postmaster inherits Patroni's protection from the OOM killer; a backend
 		// must be killed in its stead.
-		Env: append([]string{launcher, socket, "PGHA_ENVIRONMENT=" + string(more), "PGHA_COMPARED=" + ps.n.Paths.EtcdCompared(), "HOME=" + ps.n.Paths.PatroniDir(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, supervisor.PlainEnv...), Dir: "/",
+		Env: append([]string{launcher, socket, session, "PGHA_ENVIRONMENT=" + string(more), "PGHA_COMPARED=" + ps.n.Paths.EtcdCompared(), "HOME=" + ps.n.Paths.PatroniDir(), "PG_OOM_ADJUST_FILE=/proc/self/oom_score_adj", "PG_OOM_ADJUST_VALUE=0"}, supervisor.PlainEnv...), Dir: "/",
 		OOMScoreAdj: oomScore(patroniOOM), Confine: ps.confineDatabase(),
 		User: ps.host.Owners.Postgres, Marker: ps.n.State.ClusterID + "/patroni",
 		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "patroni.log"), LogMax: logMax, LogKeep: logKeep,

@@ -17,6 +17,7 @@ import (
 	"pgha/cluster"
 	"pgha/install"
 	"pgha/internal/fsx"
+	"pgha/internal/pgsession"
 	"pgha/node"
 	"pgha/patroni"
 	"pgha/pgbouncer"
@@ -258,7 +259,7 @@ func (ps *Programs) tryPooler(ctx context.Context) error {
 	c.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
 	ctx, cancel := context.WithTimeout(ctx, poolerTry)
 	defer cancel()
-	conn, err := pgx.ConnectConfig(ctx, c)
+	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))
 	if err != nil {
 		return fmt.Errorf("log in as the pooler: %w", err)
 	}

@@ -16,8 +16,10 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
+	"pgha/internal/pgsession"
 	"pgha/node"
 	"pgha/patroni"
+	"pgha/postgres"
 )
 
 // settingsTimeout bounds the look at PostgreSQL's settings.
@@ -73,24 +75,20 @@ func shut(err error) string {
 }
 
 func (ps *Programs) readCatalogue(ctx context.Context, s *api.SettingsState, cfg patroni.Config) error {
-	c, err := ps.n.LocalPostgres(ctx)
+	login, err := postgres.AsSuperuser(ps.n.Paths.PostgresSocket(), ps.n.Config.Ports.Postgres)
+	if err != nil {
+		return err
+	}
+	c, err := pgx.ConnectConfig(ctx, pgsession.RevealTimeouts(login))
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	// As other sessions have them: with their search_path, and what a unix socket has no use
-	// for is only in reset_val. Until the path is back, each name has its schema.
-	_, err = c.Exec(ctx, "RESET search_path")
-	var rows pgx.Rows
-	if err == nil {
-		rows, err = c.Query(ctx, `SELECT name, coalesce(reset_val, ''), coalesce(pg_catalog.current_setting(name, true), setting), coalesce(unit, ''), context, source, coalesce(sourcefile, ''), pending_restart
-			FROM pg_catalog.pg_settings`)
-	}
+	// On a unix socket, only reset_val shows the TCP settings.
+	rows, err := c.Query(ctx, `SELECT name, coalesce(reset_val, ''), coalesce(pg_catalog.current_setting(name, true), setting),
+		coalesce(unit, ''), context, source, coalesce(sourcefile, ''), pending_restart FROM `+pgsession.Configured)
 	if err == nil {
 		s.Settings, err = pgx.CollectRows(rows, pgx.RowToStructByPos[api.PostgresSetting])
-	}
-	if err == nil {
-		_, err = c.Exec(ctx, "SET search_path = pg_catalog")
 	}
 	if err != nil {
 		return fmt.Errorf("read PostgreSQL's settings: %w", err)

@@ -37,7 +37,8 @@ func TestSettingsState(t *testing.T) {
 		write(t, filepath.Join(data, "postgresql.auto.conf"), strings.Join(lines, "\n"))
 	}
 	run("initdb", "--no-sync", "-U", "postgres", "--auth=trust")
-	set(`search_path = '"$user", public, app'`, "tcp_keepalives_idle = 60", "tcp_user_timeout = 30s", "timezone = 'utc'", "archive_command = 'cp %p /x'")
+	set(`search_path = '"$user", public, app'`, "tcp_keepalives_idle = 60", "tcp_user_timeout = 30s", "timezone = 'utc'", "archive_command = 'cp %p /x'",
+		"statement_timeout = 1h", "default_transaction_isolation = serializable", "datestyle = 'German'")
 	run("pg_ctl", "start", "-s", "-t", "120", "-l", filepath.Join(data, "log"), "-o", fmt.Sprintf("-c listen_addresses='' -c fsync=off -c shared_buffers=16MB -k %s -p %d", socket, ps.n.Config.Ports.Postgres))
 	t.Cleanup(func() { run("pg_ctl", "stop", "-s", "-m", "immediate", "-t", "120") })
 
@@ -51,6 +52,18 @@ func TestSettingsState(t *testing.T) {
 	}
 	if row, _ := s.Parameter("search_path"); row.Shown != row.Setting || row.Source != "configuration file" {
 		t.Errorf("pgha's own search_path is shown: %+v", row)
+	}
+	for name, want := range map[string]string{
+		"statement_timeout": "1h", "default_transaction_isolation": "serializable", "DateStyle": "German, DMY",
+	} {
+		if row, _ := s.Parameter(name); row.Shown != want || filepath.Base(row.File) != "postgresql.auto.conf" {
+			t.Errorf("%s is shown as %+v, want %s from postgresql.auto.conf", name, row, want)
+		}
+	}
+	psql := ps.DatabaseCommand(t.Context(), filepath.Join(ps.n.Config.Postgres.BinDir, "psql"),
+		"-h", socket, "-p", fmt.Sprint(ps.n.Config.Ports.Postgres), "-U", "postgres", "-XAtc", "SHOW statement_timeout")
+	if out, err := psql.Output(); err != nil || string(out) != "0\n" {
+		t.Errorf("a program's statement_timeout is %q, %v; want 0", out, err)
 	}
 
 	set("session_preload_libraries = 'nosuch'")

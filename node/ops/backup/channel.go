@@ -129,7 +129,7 @@ func (b *Backups) serve(ctx context.Context, wish pgbackrest.Wish) (*serving, er
 	}
 	ctx, end := context.WithCancel(context.WithoutCancel(ctx))
 	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
-	cmd.Env, cmd.Dir = []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8"}, "/"
+	cmd.Env, cmd.Dir = pgbackrest.Environment(b.n.Config.PGMajor()), "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: b.runner("").User}
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = servedEnd

@@ -120,7 +120,7 @@ func (b *Backups) runner(config string) pgbackrest.Runner {
 	if os.Geteuid() == 0 {
 		user = b.host.User()
 	}
-	return pgbackrest.Runner{Config: config, User: user, Command: b.host.Command}
+	return pgbackrest.Runner{Config: config, User: user, Command: b.host.Command, Major: b.n.Config.PGMajor()}
 }
 
 // engine is what makes the backups of this node; nil while they are off.

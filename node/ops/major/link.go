@@ -30,6 +30,8 @@ const (
 	firstWithChecksums = 18
 	// firstWithStatistics is the version from which on statistics are taken over.
 	firstWithStatistics = 18
+	// analyzePause follows a failed run of vacuumdb.
+	analyzePause = 30 * time.Second
 )
 
 // Rehearsed is what came of a rehearsal.
@@ -485,8 +487,13 @@ func (m *Majors) analyze(ctx context.Context, data string, where []string) error
 	if fileExists(done) {
 		return nil
 	}
+	// Each run starts again with the coarsest statistics, so a failed run is not repeated at once.
+	if time.Now().Before(m.analyzeRetry) {
+		return m.analyzeErr
+	}
 	for _, how := range statistics(m.n.Config.PGMajor()) {
 		if _, err := m.exec(ctx, "/", filepath.Join(m.n.Config.Postgres.BinDir, "vacuumdb"), slices.Concat(where, []string{"--all", jobs()}, how)...); err != nil {
+			m.analyzeErr, m.analyzeRetry = err, time.Now().Add(analyzePause)
 			return err
 		}
 	}

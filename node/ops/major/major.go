@@ -48,6 +48,10 @@ type Host struct {
 
 // Majors is the part of a node that changes PostgreSQL's major version.
 type Majors struct {
+	// analyzeErr is vacuumdb's last failure, and analyzeRetry the time of its next run. linking guards both.
+	analyzeErr   error
+	analyzeRetry time.Time
+
 	n      *node.Node
 	host   Host
 	course *ops.Course[course]

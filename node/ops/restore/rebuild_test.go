@@ -26,6 +26,7 @@ func (s *site) serve(t *testing.T) (conn *pgx.Conn, stop func()) {
 	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(s.dir, "again.log"))
 	c, err := postgres.AsSuperuser(filepath.Join(s.dir, "socket"), scratchPort)
 	must(t, err)
+	c.RuntimeParams["synchronous_commit"] = "local" // the site has no standby
 	conn, err = pgx.ConnectConfig(t.Context(), c)
 	must(t, err)
 	return conn, func() {
@@ -48,6 +49,7 @@ func TestRebuild(t *testing.T) {
 	// The first heartbeat is written while somebody else makes its table.
 	c, err := postgres.AsSuperuser(filepath.Join(s.dir, "socket"), scratchPort)
 	must(t, err)
+	c.RuntimeParams["synchronous_commit"] = "local" // the site has no standby
 	other, err := pgx.ConnectConfig(ctx, c)
 	must(t, err)
 	tell(t, other, "BEGIN")

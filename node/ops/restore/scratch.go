@@ -226,6 +226,8 @@ func (p Place) start(ctx context.Context, background bool, options []string) (*s
 		line = append([]string{"/usr/bin/nice", "-n", "10", "/usr/bin/ionice", "-c", "3"}, line...)
 	}
 	cmd := p.Command(life, line[0], line[1:]...)
+	// A server would pass PGOPTIONS on to the connections of foreign tables.
+	cmd.Env = append(cmd.Environ(), "PGOPTIONS=")
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // nothing is worth a checkpoint
 	cmd.WaitDelay = endGrace

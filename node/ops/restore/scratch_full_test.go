@@ -107,6 +107,7 @@ func TestScratch(t *testing.T) {
 		if copied != 1 {
 			t.Errorf("%s: copy progress is %v, want 1", name, copied)
 		}
+		tell(t, conn, "RESET default_transaction_read_only") // as in a client's session
 		if _, err := conn.Exec(ctx, "DELETE FROM orders"); err == nil || !strings.Contains(err.Error(), "read-only") {
 			t.Errorf("%s: a change of the past: %v", name, err)
 		}

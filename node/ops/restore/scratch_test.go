@@ -111,6 +111,7 @@ func newSite(t *testing.T) *site {
 	t.Cleanup(func() { s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	c, err := postgres.AsSuperuser(socket, scratchPort)
 	must(t, err)
+	c.RuntimeParams["synchronous_commit"] = "local" // the site has no standby
 	s.live, err = pgx.ConnectConfig(t.Context(), c)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.live.Close(context.Background())) })
@@ -129,7 +130,7 @@ func ask(t *testing.T, conn *pgx.Conn, sql string) (out string) {
 
 func tell(t *testing.T, conn *pgx.Conn, sql string) {
 	t.Helper()
-	for _, sql := range []string{"RESET search_path", sql} { // as a client has it
+	for _, sql := range []string{"RESET search_path; RESET synchronous_commit", sql} { // as a client has it
 		if _, err := conn.Exec(t.Context(), sql); err != nil {
 			t.Fatalf("%s: %v", sql, err)
 		}
