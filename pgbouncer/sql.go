@@ -14,27 +14,60 @@ const (
 // RoleSQL returns statements that make [AuthUser], and may be run again.
 func RoleSQL() []string {
 	return []string{fmt.Sprintf(`DO $$BEGIN
-IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = '%[1]s') THEN CREATE ROLE %[1]s; END IF;
+IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) '%[1]s') THEN CREATE ROLE %[1]s; END IF;
 ALTER ROLE %[1]s LOGIN NOSUPERUSER NOCREATEDB NOCREATEROLE NOREPLICATION NOBYPASSRLS CONNECTION LIMIT -1 PASSWORD NULL;
 END$$`, AuthUser)}
 }
+
+// claimSchemaSQL ensures that superusers own the schema and its functions: any other owner could have PgBouncer run
+// that owner's code. A foreign schema is renamed, since it may hold data, and loses the function of earlier versions.
+// The catalog is read with a safe search path. The changes run with the caller's path, which event triggers expect.
+const claimSchemaSQL = `DO $$DECLARE
+  caller_path pg_catalog.text := pg_catalog.current_setting('search_path');
+  changes pg_catalog.text;
+  safe boolean;
+BEGIN
+  SET LOCAL search_path = pg_catalog, pg_temp;
+  SELECT NOT EXISTS (SELECT FROM pg_roles r WHERE NOT rolsuper
+      AND (r.oid = nspowner OR r.oid IN (SELECT proowner FROM pg_proc WHERE pronamespace = n.oid)))
+    INTO safe FROM pg_namespace n WHERE nspname = '` + schema + `';
+  IF safe IS NOT TRUE THEN
+    SELECT concat(string_agg(format('DROP FUNCTION %s CASCADE;', p.oid::regprocedure), ''),
+        CASE WHEN NOT safe THEN 'ALTER SCHEMA ` + schema + ` RENAME TO ` + schema + `_' || left(gen_random_uuid()::text, 8) END,
+        '; CREATE SCHEMA ` + schema + `')
+      INTO changes FROM pg_proc p
+      WHERE proname = 'login' AND prosecdef AND '` + AuthUser + `'::regrole IN (SELECT grantee FROM aclexplode(proacl));
+  END IF;
+  PERFORM set_config('search_path', caller_path, true);
+  IF changes IS NOT NULL THEN EXECUTE changes; END IF;
+END$$`
 
 // FunctionSQL returns statements that let [AuthUser] into one database and make there
 // the function that gives the verifier of a user who may log in with a password. They may be run
 // again. It reads what only a superuser may, so nobody else can call it, and
 // nothing but pg_catalog is searched in it.
+//
+// Privileges are not enough: default privileges and restores can widen them, and in a new database the owner's code
+// can run as [AuthUser] before these statements do. So the function answers only a direct call in that user's session.
 func FunctionSQL() []string {
 	const login = schema + ".login(pg_catalog.text)"
 	return []string{
 		// A database may be closed to all but its users, as those that pgha makes are.
 		"DO $$BEGIN EXECUTE pg_catalog.format('GRANT CONNECT ON DATABASE %I TO " + AuthUser + "', pg_catalog.current_database()); END$$",
-		"CREATE SCHEMA IF NOT EXISTS " + schema,
+		claimSchemaSQL,
 		"REVOKE ALL ON SCHEMA " + schema + " FROM PUBLIC",
 		`CREATE OR REPLACE FUNCTION ` + schema + `.login(who pg_catalog.text, OUT name pg_catalog.text, OUT verifier pg_catalog.text) RETURNS SETOF pg_catalog.record
-LANGUAGE sql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
-SELECT rolname::text, rolpassword FROM pg_catalog.pg_authid
-WHERE rolname = who AND rolcanlogin AND (rolpassword LIKE 'SCRAM-SHA-256$%' OR rolpassword LIKE 'md5%') AND (rolvaliduntil IS NULL OR rolvaliduntil > pg_catalog.now())
-$$`,
+LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
+DECLARE stack text;
+BEGIN
+  GET DIAGNOSTICS stack = PG_CONTEXT;
+  IF session_user <> '` + AuthUser + `' OR strpos(stack, chr(10)) > 0 THEN
+    RAISE insufficient_privilege USING MESSAGE = 'permission denied: only PgBouncer may call this function';
+  END IF;
+  RETURN QUERY SELECT rolname::text, rolpassword FROM pg_authid
+  WHERE rolname = who AND rolcanlogin AND (rolpassword LIKE 'SCRAM-SHA-256$%' OR rolpassword LIKE 'md5%')
+    AND (rolvaliduntil IS NULL OR rolvaliduntil > now());
+END$$`,
 		"REVOKE ALL ON FUNCTION " + login + " FROM PUBLIC",
 		"GRANT USAGE ON SCHEMA " + schema + " TO " + AuthUser,
 		"GRANT EXECUTE ON FUNCTION " + login + " TO " + AuthUser,

@@ -1,0 +1,42 @@
+//go:build integration || full
+
+package pgbouncer
+
+import (
+	"strings"
+	"testing"
+)
+
+func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
+	b := newBed(t, Transaction)
+	admin := b.superuser(t)
+	exec := func(sql string) error {
+		_, err := admin.Exec(t.Context(), sql)
+		return err
+	}
+	must(t, exec("ALTER DATABASE postgres OWNER TO app"))
+	for i, object := range []string{"SCHEMA pgha_pooler", "FUNCTION pgha_pooler.login"} {
+		must(t, exec("CREATE TABLE pgha_pooler.kept (); ALTER "+object+" OWNER TO app"))
+		for range 2 {
+			must(t, exec(strings.Join(FunctionSQL(), ";")))
+		}
+		var owners string
+		var tables int
+		must(t, admin.QueryRow(t.Context(), `SELECT string_agg(nspowner::regrole || ' ' || proowner::regrole, ','),
+			(SELECT count(*) FROM pg_class WHERE relname = 'kept')
+			FROM pg_proc JOIN pg_namespace n ON n.oid = pronamespace WHERE proname = 'login'`).Scan(&owners, &tables))
+		if owners != "postgres postgres" || tables != i+1 {
+			t.Errorf("after app owned %s: the owners are %q, and %d of %d tables remain", object, owners, tables, i+1)
+		}
+	}
+
+	must(t, exec("GRANT USAGE ON SCHEMA pgha_pooler TO app; GRANT EXECUTE ON FUNCTION pgha_pooler.login TO app"))
+	app, err := b.dial(t, "app", "secret", "postgres")
+	must(t, err)
+	_, err = app.Exec(t.Context(), ReadySQL)
+	refused(t, err, "only PgBouncer")
+
+	must(t, exec("SET SESSION AUTHORIZATION "+AuthUser))
+	must(t, exec(ReadySQL))
+	refused(t, exec("DO $$BEGIN PERFORM pgha_pooler.login('app'); END$$"), "only PgBouncer")
+}
