@@ -14,6 +14,8 @@ import (
 	"slices"
 	"strings"
 	"time"
+
+	"pgha/internal/fsx"
 )
 
 // poll is how often a log that is followed is looked at.
@@ -172,7 +174,7 @@ func (s *series) past(q Query) ([]Record, error) {
 	}
 	var out []Record
 	for _, path := range slices.Backward(paths) {
-		f, err := os.Open(path)
+		f, err := fsx.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue // rotated away meanwhile
 		}
@@ -287,7 +289,7 @@ func (s *series) newest() *os.File {
 	if err != nil || len(paths) == 0 {
 		return nil
 	}
-	next, err := os.Open(paths[len(paths)-1])
+	next, err := fsx.Open(paths[len(paths)-1])
 	if err != nil {
 		return nil
 	}

@@ -113,7 +113,7 @@ func moveAside(dir, suffix string) (string, error) {
 			}
 			continue
 		}
-		if err := os.Rename(dir, to); err != nil {
+		if err := fsx.Rename(dir, to); err != nil {
 			return "", fmt.Errorf("move %s aside: %w", dir, err)
 		}
 		if err := fsx.SyncDir(filepath.Dir(dir)); err != nil {

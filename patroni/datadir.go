@@ -57,7 +57,7 @@ const (
 
 // readControl reads global/pg_control; ok says that it is there and makes sense.
 func readControl(dir string) (c controlFile, ok bool) {
-	f, err := os.Open(filepath.Join(dir, "global", "pg_control"))
+	f, err := fsx.Open(filepath.Join(dir, "global", "pg_control"))
 	if err != nil {
 		return c, false
 	}
@@ -124,7 +124,7 @@ func InspectDataDir(dir string) (DataDirInfo, error) {
 	if info.State == DataDirEmpty {
 		return info, nil
 	}
-	if data, err := os.ReadFile(filepath.Join(dir, "PG_VERSION")); err == nil {
+	if data, err := fsx.ReadFile(filepath.Join(dir, "PG_VERSION")); err == nil {
 		if info.Major, err = strconv.Atoi(strings.TrimSpace(string(data))); err != nil {
 			return info, fmt.Errorf("inspect data directory: read %s/PG_VERSION: %w", dir, err)
 		}
@@ -206,7 +206,7 @@ func placesOf(dir string) (places []*os.Root, err error) {
 		if st, err := os.Lstat(path); path != dir && (err != nil || st.Mode()&fs.ModeSymlink == 0) {
 			continue // it lies in the data directory
 		}
-		place, err := os.OpenRoot(path)
+		place, err := fsx.OpenRoot(path)
 		if path != dir && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}

@@ -6,6 +6,8 @@ import (
 	"io"
 	"os"
 	"syscall"
+
+	"pgha/internal/fsx"
 )
 
 // DataFileLimit is more bytes than the version or the control file has.
@@ -15,7 +17,7 @@ const DataFileLimit = 1 << 16
 // PostgreSQL's user, who could put there a link to what root alone may read, or
 // something that is no file.
 func ReadDataFile(dir, name string) (data []byte, err error) {
-	root, err := os.OpenRoot(dir)
+	root, err := fsx.OpenRoot(dir)
 	if err != nil {
 		return nil, err
 	}

@@ -1,9 +1,14 @@
 // Package fsx writes files so that a crash or a power cut leaves either the
 // old content or the new one, never a mixture.
+//
+// It also lets root work below directories of other users: a path through another user's symbolic link must end in a
+// directory which that user owns. So pg_wal may lead to another disk, but not to root's keys. Use these functions
+// instead of those of package os wherever another user owns a directory on the path. RenewJSON is for root's files only.
 package fsx
 
 import (
 	"bytes"
+	"crypto/rand"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -26,7 +31,7 @@ func WriteFile(path string, data []byte, mode fs.FileMode, uid, gid int) error {
 // WriteChanged is WriteFile, and leaves alone what is there already: a full disk is no reason
 // to fail then.
 func WriteChanged(path string, data []byte, mode fs.FileMode, uid, gid int) error {
-	if was, err := os.ReadFile(path); err == nil && bytes.Equal(was, data) {
+	if was, err := ReadFile(path); err == nil && bytes.Equal(was, data) {
 		return nil
 	}
 	return WriteFile(path, data, mode, uid, gid)
@@ -34,15 +39,25 @@ func WriteChanged(path string, data []byte, mode fs.FileMode, uid, gid int) erro
 
 // WriteFrom is WriteFile for content that does not have to be in memory. An error
 // of r, which may be one about its content, leaves path as it was.
-func WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) (err error) {
-	dir := filepath.Dir(path)
-	f, err := os.CreateTemp(dir, "."+filepath.Base(path)+".tmp-*")
+func WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) error {
+	return byRoot.WriteFrom(path, r, mode, uid, gid)
+}
+
+// WriteFrom replaces a file in one of the user's directories atomically.
+func (u ChosenBy) WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) (err error) {
+	dir, err := u.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return fmt.Errorf("create temporary file for %s: %w", path, err)
+	}
+	defer func() { _ = dir.Close() }()
+	temporary := "." + filepath.Base(path) + ".tmp-" + rand.Text()[:10]
+	f, err := dir.OpenFile(temporary, os.O_RDWR|os.O_CREATE|os.O_EXCL, 0o600)
 	if err != nil {
 		return fmt.Errorf("create temporary file for %s: %w", path, err)
 	}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, f.Close(), os.Remove(f.Name()))
+			err = errors.Join(err, f.Close(), dir.Remove(temporary))
 		}
 	}()
 	if uid != Keep || gid != Keep {
@@ -59,14 +74,14 @@ func WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) (err er
 	if err = f.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", path, err)
 	}
-	if err = os.Rename(f.Name(), path); err != nil {
+	if err = dir.Rename(temporary, filepath.Base(path)); err != nil {
 		return fmt.Errorf("replace %s: %w", path, err)
 	}
 	// The file is in place: from here on nothing must be removed.
 	if cerr := f.Close(); cerr != nil {
 		return fmt.Errorf("close %s: %w", path, cerr)
 	}
-	return SyncDir(dir)
+	return SyncDir(filepath.Dir(path))
 }
 
 // WriteJSON writes v as indented JSON with WriteFile, owned by this process.
@@ -81,7 +96,7 @@ func WriteJSON(path string, v any, mode fs.FileMode) error {
 // ReadJSON decodes the file at path into v. A missing file gives an error that
 // satisfies errors.Is(err, fs.ErrNotExist).
 func ReadJSON(path string, v any) error {
-	data, err := os.ReadFile(path)
+	data, err := ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("read %s: %w", path, err)
 	}
@@ -93,7 +108,7 @@ func ReadJSON(path string, v any) error {
 
 // SyncDir makes a rename or a removal inside dir durable.
 func SyncDir(dir string) error {
-	d, err := os.Open(dir)
+	d, err := OpenDir(dir)
 	if err != nil {
 		return fmt.Errorf("open directory %s: %w", dir, err)
 	}

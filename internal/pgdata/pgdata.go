@@ -4,10 +4,11 @@ package pgdata
 
 import (
 	"fmt"
-	"os"
 	"path/filepath"
 	"strconv"
 	"strings"
+
+	"pgha/internal/fsx"
 )
 
 // PIDFile is what postmaster.pid says. Two of them that are equal were written
@@ -33,7 +34,7 @@ const (
 // ReadPIDFile reads dir/postmaster.pid. The error is fs.ErrNotExist when there
 // is none; a file without a process id is an error too.
 func ReadPIDFile(dir string) (PIDFile, error) {
-	data, err := os.ReadFile(filepath.Join(dir, "postmaster.pid"))
+	data, err := fsx.ReadFile(filepath.Join(dir, "postmaster.pid"))
 	if err != nil {
 		return PIDFile{}, fmt.Errorf("read pid file: %w", err)
 	}

@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"os"
 	"path/filepath"
 	"time"
 
@@ -12,6 +11,7 @@ import (
 
 	"pgha/cluster"
 	"pgha/config"
+	"pgha/internal/fsx"
 	"pgha/internal/host"
 	"pgha/patroni"
 	"pgha/supervisor"
@@ -157,11 +157,7 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 	}
 	ps.n.Log.Warn("this node's data was moved aside, for a new copy", "to", path)
 	// Its parent may be a directory in which PostgreSQL's user cannot make it.
-	err = os.Mkdir(dir, 0o700)
-	if err == nil {
-		err = os.Lchown(dir, info.UID, info.GID) // whoever owns the parent may have put a link in its place
-	}
-	if err != nil {
+	if err := fsx.NewDir(dir, 0o700, info.UID, info.GID); err != nil {
 		return "", fmt.Errorf("make the directory of the new copy: %w; the old data is in %s", err, path)
 	}
 	return path, nil

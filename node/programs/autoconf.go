@@ -4,7 +4,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"strings"
 
@@ -21,7 +20,7 @@ func (ps *Programs) cleanAutoConf() error {
 		return err
 	}
 	path := filepath.Join(ps.n.Config.Postgres.DataDir, patroni.AutoConf)
-	old, err := os.ReadFile(path)
+	old, err := fsx.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}

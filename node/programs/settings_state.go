@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
+	"pgha/internal/fsx"
 	"pgha/internal/pgsession"
 	"pgha/node"
 	"pgha/patroni"
@@ -124,7 +125,7 @@ func hbaLoaded(path string, lines []string, loaded time.Time) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("look at pg_hba.conf: %w", err)
 	}
-	data, err := os.ReadFile(path)
+	data, err := fsx.ReadFile(path)
 	if err != nil {
 		return false, fmt.Errorf("read pg_hba.conf: %w", err)
 	}

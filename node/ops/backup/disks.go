@@ -482,10 +482,10 @@ func (b *Backups) level(ctx context.Context, v stored, to int) (copied int, err 
 	}
 	dir := filepath.Join(b.n.Paths.BackupRun(), "missed")
 	u := b.host.User()
-	if err := fsx.MakeDir(dir, 0o700, int(u.Uid), int(u.Gid)); err != nil {
+	if err := errors.Join(fsx.RemoveAll(dir), fsx.NewDir(dir, 0o700, int(u.Uid), int(u.Gid))); err != nil {
 		return 0, err
 	}
-	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
+	defer func() { err = errors.Join(err, fsx.RemoveAll(dir)) }()
 	file := b.n.Paths.BackupConf() + ".missed"
 	target, err := b.only(file, v, to)
 	if err != nil {
@@ -502,7 +502,7 @@ func (b *Backups) level(ctx context.Context, v stored, to int) (copied int, err 
 		}
 		for _, name := range decideMissed(has, lacks, backups) {
 			path := filepath.Join(dir, name)
-			if err := errors.Join(r.Get(ctx, from.Number, name, path), target.Push(ctx, path), os.Remove(path)); err != nil {
+			if err := errors.Join(r.Get(ctx, from.Number, name, path), target.Push(ctx, path), fsx.Remove(path)); err != nil {
 				return copied, err
 			}
 			copied++

@@ -26,11 +26,16 @@ func Rearchive(dataDir, last string) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
+	dir, err := fsx.OpenRoot(status)
+	if err != nil {
+		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
+	}
+	defer func() { _ = dir.Close() }()
 	files := decideUnarchived(marked, present, last)
 	for _, name := range files {
-		mark, now := filepath.Join(status, name), time.Now()
+		now := time.Now()
 		// It waits from now on.
-		if err := errors.Join(os.Chtimes(mark+".done", now, now), os.Rename(mark+".done", mark+".ready")); err != nil {
+		if err := errors.Join(dir.Chtimes(name+".done", now, now), dir.Rename(name+".done", name+".ready")); err != nil {
 			return nil, fmt.Errorf("have a WAL file archived: %w", err)
 		}
 	}

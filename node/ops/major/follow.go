@@ -243,7 +243,7 @@ func (m *Majors) mend(ctx context.Context, c course) error {
 	}
 	if taken(data) {
 		control := filepath.Join(data, "global", "pg_control")
-		if err := os.Rename(control+".old", control); err != nil {
+		if err := fsx.Rename(control+".old", control); err != nil {
 			return fmt.Errorf("take the old data back: %w", err)
 		}
 		if err := fsx.SyncDir(filepath.Dir(control)); err != nil {

@@ -174,7 +174,7 @@ func (m *Majors) ours(dir string) bool {
 // remove removes a directory of data, which may have terabytes.
 func (m *Majors) remove(dir string) error {
 	defer m.host.Long()()
-	return os.RemoveAll(dir)
+	return fsx.RemoveAll(dir)
 }
 
 // clear removes a directory that was made for an upgrade which came to nothing.
@@ -189,7 +189,7 @@ func (m *Majors) clear(dir string) error {
 }
 
 func (m *Majors) unmark(dir string) error {
-	if err := errors.Join(os.RemoveAll(workDir(dir)), os.RemoveAll(mark(dir))); err != nil {
+	if err := errors.Join(fsx.RemoveAll(workDir(dir)), fsx.RemoveAll(mark(dir))); err != nil {
 		return fmt.Errorf("remove what was made for the upgrade: %w", err)
 	}
 	return nil

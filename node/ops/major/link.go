@@ -213,7 +213,7 @@ func reports(fresh string) map[string]string {
 	out := map[string]string{}
 	files, _ := filepath.Glob(filepath.Join(fresh, "pg_upgrade_output.d", "*", "*.txt")) // the pattern is right
 	for _, file := range files {
-		if text, err := os.ReadFile(file); err == nil {
+		if text, err := fsx.ReadFile(file); err == nil {
 			out[filepath.Base(file)] = string(text[:min(len(text), 4096)])
 		}
 	}
@@ -230,7 +230,7 @@ func (m *Majors) tryschema(ctx context.Context, p paths) (took time.Duration, re
 		options += " -c shared_preload_libraries=" + preload
 	}
 	if _, err := m.exec(ctx, p.work, ctl, "start", "-D", p.fresh, "-w", "-s", "-l", filepath.Join(p.work, "server.log"), "-o", options); err != nil {
-		log, _ := os.ReadFile(filepath.Join(p.work, "server.log")) // what it has said, if anything
+		log, _ := fsx.ReadFile(filepath.Join(p.work, "server.log")) // what it has said, if anything
 		return 0, nil, fmt.Errorf("%w: %s", err, tail(string(log)))
 	}
 	defer func() {
@@ -248,7 +248,7 @@ func (m *Majors) tryschema(ctx context.Context, p paths) (took time.Duration, re
 		return 0, nil, err
 	}
 	took = time.Since(begun)
-	schema, err := os.ReadFile(file)
+	schema, err := fsx.ReadFile(file)
 	if err != nil {
 		return 0, nil, fmt.Errorf("read the databases' definitions: %w", err)
 	}
@@ -401,7 +401,7 @@ func (m *Majors) link(ctx context.Context, _ node.None) (out Linked, err error) 
 func whyFailed(fresh string) string {
 	files, _ := filepath.Glob(filepath.Join(fresh, "pg_upgrade_output.d", "*", "log", "pg_upgrade_dump_*.log")) // the pattern is right
 	for _, file := range files {
-		if text, err := os.ReadFile(file); err == nil && strings.Contains(string(text), "error") {
+		if text, err := fsx.ReadFile(file); err == nil && strings.Contains(string(text), "error") {
 			return ": " + tail(string(text))
 		}
 	}
@@ -414,7 +414,7 @@ func whyFailed(fresh string) string {
 func (m *Majors) carryConf(ctx context.Context, p paths) error {
 	u := m.host.User()
 	for from, to := range map[string]string{patroni.AutoConf: patroni.AutoConf, "postgresql.base.conf": "postgresql.conf"} {
-		text, err := os.ReadFile(filepath.Join(p.old, from))
+		text, err := fsx.ReadFile(filepath.Join(p.old, from))
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -444,7 +444,8 @@ func (m *Majors) carryConf(ctx context.Context, p paths) error {
 // comment makes a line of a configuration a comment.
 func (m *Majors) comment(file, line string) error {
 	u := m.host.User()
-	text, err := os.ReadFile(file)
+	user := fsx.ChosenBy(u.UID) // an include directive can name any file
+	text, err := user.ReadFile(file)
 	if err != nil {
 		return fmt.Errorf("read settings: %w", err)
 	}
@@ -454,7 +455,7 @@ func (m *Majors) comment(file, line string) error {
 		return fmt.Errorf("%s has no line %s", file, line)
 	}
 	lines[at-1] = "#" + lines[at-1]
-	return fsx.WriteFile(file, []byte(strings.Join(lines, "\n")), 0o600, int(u.UID), int(u.GID))
+	return user.WriteFrom(file, strings.NewReader(strings.Join(lines, "\n")), 0o600, int(u.UID), int(u.GID))
 }
 
 // tidy brings the new database to its best where it serves: extensions of its own version,
@@ -531,11 +532,11 @@ func (m *Majors) forget(ctx context.Context, w Wish) (none node.None, err error)
 	if err := m.endAll(ctx, old); err != nil {
 		return none, err
 	}
-	if err := os.RemoveAll(old); err != nil {
+	if err := fsx.RemoveAll(old); err != nil {
 		return none, fmt.Errorf("remove the data of PostgreSQL %d: %w", c.From, err)
 	}
 	if above := filepath.Dir(old); filepath.Base(above) == strconv.Itoa(c.From) {
-		_ = os.Remove(above) // if there is nothing else in it
+		_ = fsx.Remove(above) // if there is nothing else in it
 	}
 	installed, err := host.InstalledHeld(ctx, c.From)
 	if err != nil {

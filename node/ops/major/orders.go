@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 
 	"github.com/jackc/pgx/v5"
@@ -84,7 +83,7 @@ func (m *Majors) sortAnew(ctx context.Context, data string) error {
 	if err != nil {
 		return err
 	}
-	if err := os.Remove(file); err != nil {
+	if err := fsx.Remove(file); err != nil {
 		return fmt.Errorf("note that text is sorted: %w", err)
 	}
 	return nil

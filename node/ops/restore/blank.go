@@ -314,7 +314,7 @@ func (b Blank) Clear(ctx context.Context) error {
 	if err := discardParts(b.data(), b.Dir); err != nil { // no other data has a part of it
 		return err
 	}
-	if err := os.RemoveAll(b.data()); err != nil {
+	if err := fsx.RemoveAll(b.data()); err != nil {
 		return fmt.Errorf("remove what was restored: %w", err)
 	}
 	return nil
@@ -409,11 +409,11 @@ func (s *scratch) unsubscribe(ctx context.Context) error {
 // for WAL at each promotion, and stop at the target again. So it does with what Patroni
 // knew then of the cluster's settings.
 func (b Blank) forget() error {
-	if err := os.Remove(filepath.Join(b.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.Remove(filepath.Join(b.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the settings of the past: %w", err)
 	}
 	path := filepath.Join(b.data(), patroni.AutoConf)
-	conf, err := os.ReadFile(path)
+	conf, err := fsx.ReadFile(path)
 	if err != nil {
 		return fmt.Errorf("read what the recovery was told: %w", err)
 	}

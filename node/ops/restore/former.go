@@ -141,7 +141,7 @@ func (r *Restores) removeFormer(ctx context.Context) error {
 func discard(dir, living string) (there bool, err error) {
 	gone := dir + formerGone
 	if _, err := os.Lstat(gone); errors.Is(err, fs.ErrNotExist) {
-		err := os.Rename(dir, gone)
+		err := fsx.Rename(dir, gone)
 		if errors.Is(err, fs.ErrNotExist) {
 			return false, nil
 		}
@@ -149,7 +149,7 @@ func discard(dir, living string) (there bool, err error) {
 			return false, fmt.Errorf("remove data that was moved aside: %w", err)
 		}
 	}
-	if err := errors.Join(discardParts(gone, filepath.Clean(living)), os.RemoveAll(gone)); err != nil {
+	if err := errors.Join(discardParts(gone, filepath.Clean(living)), fsx.RemoveAll(gone)); err != nil {
 		return true, fmt.Errorf("remove data that was moved aside: %w", err)
 	}
 	return true, nil

@@ -164,6 +164,10 @@ func hideParts(data, next string) error {
 // moveParts renames the places of a database's parts, and has its links follow.
 func moveParts(data string, to func(part) string) error {
 	parts, err := partsOf(data)
+	if err != nil || len(parts) == 0 {
+		return err
+	}
+	owner, err := fsx.OwnerOf(data)
 	if err != nil {
 		return err
 	}
@@ -173,15 +177,15 @@ func moveParts(data string, to func(part) string) error {
 			continue
 		}
 		if _, err := os.Lstat(p.place); err == nil { // else it was cut off after that
-			if err := move(p.place, place); err != nil {
+			if err := moveWith(owner.Rename, p.place, place); err != nil {
 				return err
 			}
 		}
 		link, next := filepath.Join(data, p.link), data+".link"
-		if err := os.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := fsx.Remove(next); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("lead to a part of the database: %w", err)
 		}
-		if err := errors.Join(os.Symlink(place, next), os.Rename(next, link), fsx.SyncDir(filepath.Dir(link))); err != nil {
+		if err := errors.Join(owner.Symlink(place, next), fsx.Rename(next, link), fsx.SyncDir(filepath.Dir(link))); err != nil {
 			return fmt.Errorf("lead to a part of the database: %w", err)
 		}
 	}
@@ -195,6 +199,10 @@ var ofWAL = regexp.MustCompile(`^([0-9A-F]{24}.*|[0-9A-F]{8}\.history|archive_st
 // places inside of it, and an operator may keep anything there: only what is PostgreSQL's goes.
 func discardParts(former, living string) error {
 	parts, err := partsOf(former)
+	if err != nil || len(parts) == 0 {
+		return err
+	}
+	owner, err := fsx.OwnerOf(former)
 	if err != nil {
 		return err
 	}
@@ -207,7 +215,7 @@ func discardParts(former, living string) error {
 		case slices.ContainsFunc(used, func(u part) bool { return u.place == p.place }):
 			continue // the node was copied anew since
 		case p.home() != p.place:
-			if err := os.RemoveAll(p.place); err != nil {
+			if err := owner.RemoveAll(p.place); err != nil {
 				return fmt.Errorf("remove a part of a database: %w", err)
 			}
 			continue
@@ -220,7 +228,7 @@ func discardParts(former, living string) error {
 			if p.isSpace() && !strings.HasPrefix(e.Name(), "PG_") || !p.isSpace() && !ofWAL.MatchString(e.Name()) {
 				continue
 			}
-			if err := os.RemoveAll(filepath.Join(p.place, e.Name())); err != nil {
+			if err := owner.RemoveAll(filepath.Join(p.place, e.Name())); err != nil {
 				return fmt.Errorf("remove a part of a database: %w", err)
 			}
 		}

@@ -5,12 +5,12 @@ import (
 	"errors"
 	"fmt"
 	"io/fs"
-	"os"
 	"path/filepath"
 	"slices"
 	"syscall"
 
 	"pgha/cluster"
+	"pgha/internal/fsx"
 	"pgha/pgbackrest"
 )
 
@@ -132,7 +132,11 @@ func (p Place) overwrite(ctx context.Context, engine Engine, from pgbackrest.Res
 // own has all files below a directory be PostgreSQL's user's. PgBackRest ends at the first that
 // is not, as a link that root has made, when the database is no whole one any more.
 func (p Place) own(dir string) error {
-	root, err := os.OpenRoot(dir)
+	open := fsx.OpenRoot
+	if dir != p.data() { // the path comes from a link in the data directory
+		open = fsx.ChosenBy(p.UID).OpenRoot
+	}
+	root, err := open(dir)
 	if err != nil {
 		return fmt.Errorf("look whose the data is: %w", err)
 	}

@@ -208,7 +208,7 @@ func (p Place) fetch(ctx context.Context, engine Engine, from pgbackrest.Restore
 // recover has a server replay the WAL over what was copied, on a timeline.
 func (p Place) recover(ctx context.Context, follows uint32, tell hears) (out Rebuilt, err error) {
 	// What Patroni knew then of the cluster's settings.
-	if err := os.Remove(filepath.Join(p.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.Remove(filepath.Join(p.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return out, fmt.Errorf("remove the settings of the past: %w", err)
 	}
 	// Data that is overwritten has no living one beside it, and is lost if it does not get to its
@@ -258,7 +258,7 @@ func (p Place) end(ctx context.Context) error {
 	if err := endAll(ctx, p.data()); err != nil {
 		return err
 	}
-	if err := os.RemoveAll(p.Run); err != nil {
+	if err := fsx.RemoveAll(p.Run); err != nil {
 		return fmt.Errorf("remove the scratch server's directory: %w", err)
 	}
 	return nil
@@ -308,14 +308,14 @@ func (p Place) settle(ctx context.Context, follows uint32, with map[string]strin
 		return out, err
 	}
 	path := filepath.Join(p.data(), patroni.AutoConf)
-	conf, err := os.ReadFile(path)
+	conf, err := fsx.ReadFile(path)
 	if err != nil {
 		return out, fmt.Errorf("read the settings of the restored database: %w", err)
 	}
 	if err := fsx.WriteFile(path, []byte(withoutRecovery(string(conf))), 0o600, p.UID, p.GID); err != nil {
 		return out, err
 	}
-	return out, os.RemoveAll(p.Run)
+	return out, fsx.RemoveAll(p.Run)
 }
 
 // inspect looks at a restored database before anybody is let in: each of its databases
@@ -417,7 +417,7 @@ func exchange(data, made, former, id string) (Rebuilt, error) {
 		return m.Rebuilt, fmt.Errorf("the restored data is not in %s: nothing was moved", made)
 	}
 	if _, err := os.Lstat(former); err == nil { // cut off between the two
-		if err := os.Remove(data); err != nil && !errors.Is(err, fs.ErrNotExist) { // an empty one, if any
+		if err := fsx.Remove(data); err != nil && !errors.Is(err, fs.ErrNotExist) { // an empty one, if any
 			return m.Rebuilt, fmt.Errorf("make room for the restored data: %w", err)
 		}
 	} else if err := move(data, former); err != nil {
@@ -427,14 +427,16 @@ func exchange(data, made, former, id string) (Rebuilt, error) {
 }
 
 // move renames a directory durably, and never onto another one.
-func move(from, to string) error {
+func move(from, to string) error { return moveWith(fsx.Rename, from, to) }
+
+func moveWith(rename func(from, to string) error, from, to string) error {
 	if _, err := os.Lstat(from); err != nil {
 		return fmt.Errorf("move data: %w", err)
 	}
 	if _, err := os.Lstat(to); !errors.Is(err, fs.ErrNotExist) {
 		return errors.Join(err, fmt.Errorf("%s is in the way of %s: move it elsewhere, and repeat", to, from))
 	}
-	if err := os.Rename(from, to); err != nil {
+	if err := rename(from, to); err != nil {
 		return fmt.Errorf("move data: %w", err)
 	}
 	return errors.Join(fsx.SyncDir(filepath.Dir(from)), fsx.SyncDir(filepath.Dir(to)))

@@ -7,6 +7,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"slices"
 	"strings"
 	"syscall"
 	"time"
@@ -79,7 +80,7 @@ func (p Place) Clear(ctx context.Context) error {
 		return err
 	}
 	for _, dir := range append([]string{p.Dir, p.Run}, p.outside...) {
-		if err := os.RemoveAll(dir); err != nil {
+		if err := fsx.RemoveAll(dir); err != nil {
 			return fmt.Errorf("remove the scratch server: %w", err)
 		}
 	}
@@ -139,14 +140,13 @@ func (p Place) make(ctx context.Context, engine Engine, from pgbackrest.Restore,
 	return s, s.follow(ctx, tell.replayed)
 }
 
-// mkdir makes a directory of PostgreSQL's user. One above it may be that user's too, who
-// could put a link there: its owner is the link's alone.
+// mkdir creates a directory for PostgreSQL's user.
 func (p Place) mkdir(dir string) error {
-	err := os.Mkdir(dir, 0o700)
-	if err == nil {
-		err = os.Lchown(dir, p.UID, p.GID)
+	create := fsx.NewDir
+	if slices.Contains(p.outside, dir) { // the path comes from a link in the data directory
+		create = fsx.ChosenBy(p.UID).NewDir
 	}
-	if err != nil {
+	if err := create(dir, 0o700, p.UID, p.GID); err != nil {
 		return fmt.Errorf("make room for the scratch server: %w", err)
 	}
 	return nil
@@ -305,7 +305,7 @@ const logTail = 32 << 10
 
 // read returns the end of the server's log; "" where there is none.
 func (s *scratch) read() string {
-	f, err := os.Open(s.log())
+	f, err := fsx.Open(s.log())
 	if err != nil {
 		return ""
 	}

@@ -7,6 +7,7 @@ import (
 	"regexp"
 
 	"pgha/cluster"
+	"pgha/internal/fsx"
 )
 
 // spacesDir is where a database has the links to its table spaces.
@@ -28,7 +29,7 @@ func (p Place) unbar() error {
 		if full, err := filepath.Glob(filepath.Join(link, "PG_*")); err != nil || len(full) > 0 {
 			continue
 		}
-		if err := os.Remove(link); err != nil {
+		if err := fsx.Remove(link); err != nil {
 			return fmt.Errorf("forget a table space that was dropped: %w", err)
 		}
 	}
@@ -38,10 +39,10 @@ func (p Place) unbar() error {
 // allowLinks sets who may change the links. The directory is PostgreSQL's user's, who could
 // have put a link in its place.
 func (p Place) allowLinks(mode os.FileMode) error {
-	data, err := os.OpenRoot(p.data())
+	dir, err := fsx.OpenDir(filepath.Join(p.data(), spacesDir))
 	if err == nil {
-		defer func() { _ = data.Close() }()
-		err = data.Chmod(spacesDir, mode)
+		defer func() { _ = dir.Close() }()
+		err = dir.Chmod(mode)
 	}
 	if err != nil {
 		return fmt.Errorf("keep the living database's table spaces apart: %w", err)

@@ -54,7 +54,7 @@ func histories(data string) (all []uint32, err error) {
 		return nil, fmt.Errorf("look for timelines: %w", err)
 	}
 	for _, file := range files {
-		text, err := os.ReadFile(file)
+		text, err := fsx.ReadFile(file)
 		if err != nil {
 			return nil, fmt.Errorf("look for timelines: %w", err)
 		}
@@ -88,9 +88,9 @@ func (p Place) reserve(follows uint32) error {
 func (p Place) release() error {
 	files, err := filepath.Glob(filepath.Join(p.data(), walDir, "*.history"))
 	for _, file := range files {
-		text, readErr := os.ReadFile(file)
+		text, readErr := fsx.ReadFile(file)
 		if err = errors.Join(err, readErr); readErr == nil && string(text) == numberTaken {
-			err = errors.Join(err, os.Remove(file))
+			err = errors.Join(err, fsx.Remove(file))
 		}
 	}
 	if err != nil {
@@ -122,7 +122,7 @@ func (r *Restores) mayGoOn(ctx context.Context, data string, left uint32) (bool,
 		if t <= left {
 			continue
 		}
-		text, err := os.ReadFile(historyFile(data, t))
+		text, err := fsx.ReadFile(historyFile(data, t))
 		if err != nil {
 			return false, fmt.Errorf("look for timelines: %w", err)
 		}

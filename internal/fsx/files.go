@@ -1,0 +1,106 @@
+package fsx
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+
+	"golang.org/x/sys/unix"
+)
+
+// Open opens a regular file for reading. It refuses a pipe, which could block the caller forever.
+func Open(path string) (*os.File, error) { return byRoot.openRegular(path) }
+
+func (u ChosenBy) openRegular(path string) (*os.File, error) {
+	f, err := u.open(path, unix.O_RDONLY|unix.O_NONBLOCK)
+	if err != nil {
+		return nil, err
+	}
+	st, err := f.Stat()
+	if err == nil && !st.Mode().IsRegular() {
+		err = fmt.Errorf("%s is not a regular file", path)
+	}
+	if err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// ReadFile reads a regular file.
+func ReadFile(path string) ([]byte, error) { return byRoot.ReadFile(path) }
+
+// ReadFile reads a regular file in one of the user's directories.
+func (u ChosenBy) ReadFile(path string) ([]byte, error) {
+	f, err := u.openRegular(path)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = f.Close() }()
+	return io.ReadAll(f)
+}
+
+// Remove removes a file, a link or an empty directory.
+func Remove(path string) error { return byRoot.inParent(path, (*os.Root).Remove) }
+
+// RemoveAll removes a tree, if it exists.
+func RemoveAll(path string) error { return byRoot.RemoveAll(path) }
+
+// RemoveAll removes a tree, if it exists, from one of the user's directories.
+func (u ChosenBy) RemoveAll(path string) error {
+	if path == "" {
+		return nil
+	}
+	if err := u.inParent(path, (*os.Root).RemoveAll); !errors.Is(err, fs.ErrNotExist) {
+		return err
+	}
+	return nil
+}
+
+// Symlink creates a link at path that belongs to the user, and so is never trusted as one of root's.
+func (u ChosenBy) Symlink(target, path string) error {
+	return byRoot.inParent(path, func(dir *os.Root, name string) error {
+		if err := dir.Symlink(target, name); err != nil {
+			return err
+		}
+		return dir.Lchown(name, int(u), Keep)
+	})
+}
+
+// Rename moves a file or a directory.
+func Rename(from, to string) error { return byRoot.Rename(from, to) }
+
+// Rename moves a file or a directory between the user's directories.
+func (u ChosenBy) Rename(from, to string) error {
+	from, to = filepath.Clean(from), filepath.Clean(to)
+	source, err := u.open(filepath.Dir(from), unix.O_DIRECTORY)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = source.Close() }()
+	target, err := u.open(filepath.Dir(to), unix.O_DIRECTORY)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = target.Close() }()
+	if err := unix.Renameat(int(source.Fd()), filepath.Base(from), int(target.Fd()), filepath.Base(to)); err != nil {
+		return &os.LinkError{Op: "rename", Old: from, New: to, Err: err}
+	}
+	return nil
+}
+
+// inParent calls do with the parent directory of path and the last name.
+func (u ChosenBy) inParent(path string, do func(dir *os.Root, name string) error) error {
+	path = filepath.Clean(path)
+	dir, err := u.OpenRoot(filepath.Dir(path))
+	if err != nil {
+		return err
+	}
+	defer func() { _ = dir.Close() }()
+	if err := do(dir, filepath.Base(path)); err != nil {
+		return fmt.Errorf("in %s: %w", filepath.Dir(path), err)
+	}
+	return nil
+}
