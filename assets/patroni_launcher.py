@@ -582,6 +582,41 @@ def find_places_for_copies() -> None:
     bootstrap.Bootstrap.create_replica, bootstrap.Bootstrap.basebackup = create_replica, basebackup
 
 
+def override_application_defaults() -> None:
+    """Applies pgha's session settings to Patroni's connections, pg_rewind and pg_basebackup. Patroni's own options come last and win."""
+    from patroni import psycopg
+    from patroni.postgresql.cancellable import CancellableSubprocess
+    from patroni.postgresql.config import ConfigHandler
+    options = os.environ.get('PGHA_SESSION')
+    if not options:
+        return
+    names = re.findall(r'-c (\w+)=', options)
+    connect, call, reload_config = psycopg.connect, CancellableSubprocess.call, ConfigHandler.reload_config
+
+    def connect_with_options(*args, **kwargs):
+        kwargs['options'] = options + ' ' + (kwargs.get('options') or '')
+        return connect(*args, **kwargs)
+
+    def call_with_options(self, command, *args, **kwargs):
+        if os.path.basename(command[0]) in ('pg_rewind', 'pg_basebackup'):
+            env = kwargs.get('env') or os.environ
+            kwargs['env'] = dict(env, PGOPTIONS=options + ' ' + env.get('PGOPTIONS', ''))
+        return call(self, command, *args, **kwargs)
+
+    def reload_overridden(self, *args, **kwargs):
+        if self._postgresql.state != 'running':  # also in the constructor, before there are parameters
+            reload_config(self, *args, **kwargs)
+            return
+        # Patroni compares new values with its own session, and so misses a change to the value that the session has.
+        before = [self._server_parameters.get(name) for name in names]
+        reload_config(self, *args, **kwargs)
+        if before != [self._server_parameters.get(name) for name in names]:
+            self.write_postgresql_conf()
+            self._postgresql.reload()
+
+    psycopg.connect, CancellableSubprocess.call, ConfigHandler.reload_config = connect_with_options, call_with_options, reload_overridden
+
+
 class Home(object):
     """The module os, with the environment in which Debian starts PostgreSQL. Scripts and
     libraries in it find their user's .pgpass and .pg_service.conf, and this PostgreSQL
@@ -745,7 +780,7 @@ def main():
         except Exception as e:  # it is safe all the same
             sys.stderr.write('pgha: Patroni %s %s: %r\n' % (__version__, lack, e))
     for keep in (keep_promises, keep_clients_slots, keep_rolled_back_wal, start_copies_as_such, require_acknowledged_commits,
-                 leave_the_lead_to_others, find_places_for_copies, bear_with_the_clock):
+                 leave_the_lead_to_others, find_places_for_copies, bear_with_the_clock, override_application_defaults):
         try:
             keep()
         except Exception as e:

@@ -1,0 +1,33 @@
+//go:build integration || full
+
+package patroni
+
+import "testing"
+
+const sessionOptions = `
+import os, types
+from patroni import psycopg
+from patroni.postgresql.cancellable import CancellableSubprocess
+from patroni.postgresql.config import ConfigHandler
+os.environ['PGHA_SESSION'] = '-c lock_timeout=0'
+psycopg.connect = lambda options: print('connect', options)
+CancellableSubprocess.call = lambda self, command, env: print(command[0], env.get('PGOPTIONS'))
+ConfigHandler.reload_config = lambda self, new: setattr(self, '_server_parameters', new)
+launcher.override_application_defaults()
+psycopg.connect(options='-c a=1')
+CancellableSubprocess.call(None, ['/bin/pg_rewind'], env={'PGOPTIONS': '-c b=2'})
+CancellableSubprocess.call(None, ['/bin/postgres'], env={})
+server = types.SimpleNamespace(state='running', reload=lambda: print('reload'))
+handler = types.SimpleNamespace(_server_parameters={'lock_timeout': '5s'}, _postgresql=server)
+handler.write_postgresql_conf = lambda: print('write')
+for _ in range(2):
+    ConfigHandler.reload_config(handler, {'lock_timeout': '0'})
+server.state = 'stopped'
+ConfigHandler.reload_config(types.SimpleNamespace(_postgresql=server), {'lock_timeout': '0'})
+print('end')
+`
+
+func TestLauncherOverridesApplicationDefaults(t *testing.T) {
+	launch(t, sessionOptions,
+		"\nconnect -c lock_timeout=0 -c a=1\n/bin/pg_rewind -c lock_timeout=0 -c b=2\n/bin/postgres None\nwrite\nreload\nend\n")
+}
