@@ -156,7 +156,7 @@ var configFileRE = regexp.MustCompile(`"(?:--)?config[-_]file=([^"]+)"`)
 // Debian keeps it in /etc/postgresql.
 func (s singleUser) findConf(info patroni.DataDirInfo) (string, error) {
 	inside := filepath.Join(s.dir, "postgresql.conf")
-	if text, err := os.ReadFile(inside); err == nil && strings.HasPrefix(string(text), adoptedHeader) {
+	if text, err := fsx.ReadFile(inside); err == nil && strings.HasPrefix(string(text), adoptedHeader) {
 		return inside, nil // an adoption that was interrupted
 	}
 	// What it was started with last. Another server's own directory is not meant.
@@ -190,7 +190,7 @@ func Environment(dir string) map[string]string {
 	if err != nil || m == nil {
 		return nil
 	}
-	text, err = os.ReadFile(filepath.Join(filepath.Dir(m[1]), "environment"))
+	text, err = fsx.ReadFile(filepath.Join(filepath.Dir(m[1]), "environment"))
 	if err != nil {
 		return nil
 	}
@@ -302,7 +302,7 @@ var fileRE = regexp.MustCompile(`file "([^"]+)"`)
 // a byte-order mark: nobody sees it.
 func markedFile(complaint string) string {
 	for _, m := range fileRE.FindAllStringSubmatch(complaint, -1) {
-		text, err := os.ReadFile(m[1])
+		text, err := fsx.ReadFile(m[1])
 		if err != nil {
 			continue
 		}
@@ -410,7 +410,7 @@ func (a *Adoption) take(ctx context.Context) error {
 	}
 	// Patroni would take it for the operator's file.
 	base := filepath.Join(a.Dir, "postgresql.base.conf")
-	if err := os.Rename(base, base+beforeSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.Rename(base, base+beforeSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("move old settings aside: %w", err)
 	}
 	return fsx.SyncDir(a.Dir)
@@ -421,7 +421,7 @@ func (a *Adoption) take(ctx context.Context) error {
 func (a *Adoption) replace(name string, text []byte) error {
 	path := filepath.Join(a.Dir, name)
 	uid, gid := int(a.server.owner.UID), int(a.server.owner.GID)
-	old, err := os.ReadFile(path)
+	old, err := fsx.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read old settings: %w", err)
 	}
