@@ -124,7 +124,7 @@ const Configured = `(SELECT * FROM pg_catalog.pg_settings WHERE 0 <= (
 	SELECT pg_catalog.count(pg_catalog.set_config(name, NULL, true)) FROM pg_catalog.pg_settings
 	WHERE source = 'session' AND name <> 'client_encoding')) AS configured`
 
-// RevealTimeouts, called after [Apply], disables the timeouts by SET, so that [Configured] can show them.
+// RevealTimeouts disables the timeouts by SET, so that [Configured] can show them. Call it after [Apply].
 func RevealTimeouts(c *pgx.ConnConfig) *pgx.ConnConfig {
 	for _, s := range settings(0) {
 		if s.is(timeout) {
