@@ -71,6 +71,13 @@ func (w *walk) open(names []string, flags int) (int, error) {
 		switch target, err := w.readLink(name); {
 		case err != nil:
 			return -1, err
+		case target != "" && !last && !w.user.restricted() && isProcfs(w.dir):
+			// Only the kernel can follow /proc/PID/root: the link's text names a path in another mount namespace.
+			fd, err := unix.Openat(w.dir, name, unix.O_PATH|unix.O_DIRECTORY|unix.O_CLOEXEC, 0)
+			if err != nil {
+				return -1, err
+			}
+			w.moveTo(fd)
 		case target != "":
 			names = append(split(target), names...)
 			links++
@@ -84,6 +91,11 @@ func (w *walk) open(names []string, flags int) (int, error) {
 		}
 	}
 	return -1, unix.ELOOP
+}
+
+func isProcfs(dir int) bool {
+	var st unix.Statfs_t
+	return unix.Fstatfs(dir, &st) == nil && st.Type == unix.PROC_SUPER_MAGIC
 }
 
 func (w *walk) moveTo(dir int) {
