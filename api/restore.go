@@ -28,6 +28,8 @@ type Beside struct {
 	Since  time.Time `json:"since"`  // it has been there
 	// SocketDir is where it answers, on port 5432.
 	SocketDir string `json:"socket_dir"`
+	// Warning describes damaged backups that were skipped, and defects of the restored data.
+	Warning string `json:"warning,omitempty"`
 }
 
 // RestoreCheck is what came of restoring the newest backup and reading all of it.

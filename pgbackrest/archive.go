@@ -126,7 +126,7 @@ func ParseHistory(data []byte) (Fork, error) {
 			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
 		}
 		parent, err := strconv.ParseUint(words[0], 10, 32)
-		at, err2 := parsePlace(words[1])
+		at, err2 := ParseLSN(words[1])
 		if err != nil || err2 != nil {
 			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
 		}
@@ -139,8 +139,8 @@ func ParseHistory(data []byte) (Fork, error) {
 	return fork, nil
 }
 
-// parsePlace reads a place in the WAL, as 0/3000050.
-func parsePlace(text string) (uint64, error) {
+// ParseLSN parses a WAL position such as 0/3000050.
+func ParseLSN(text string) (uint64, error) {
 	high, low, _ := strings.Cut(text, "/")
 	h, err := strconv.ParseUint(high, 16, 32)
 	l, err2 := strconv.ParseUint(low, 16, 32)
