@@ -316,6 +316,7 @@ func (n *Daemon) parts() []part {
 			part{"repair unlogged sequences", n.databases.RepairSequences},
 			part{"limit PostgreSQL's log", n.databases.LimitLog},
 			part{"look after scratch servers", n.restores.Run},
+			part{"report replication gaps after a restore", n.restores.ReportGaps},
 			part{"write heartbeats for backups", n.restores.Beat},
 			part{"remove what restores have moved aside", n.restores.KeepFormer},
 			part{"check that backups can be restored", func(ctx context.Context) error { return n.restores.KeepChecking(ctx, n.runner) }},

@@ -189,7 +189,8 @@ func lookAtLost(c *cli.Context, p *progress, paths config.Paths, key backup.Reco
 		return l, err
 	}
 	l.blank.Dir = filepath.Dir(install.DefaultDataDir(paths, l.found.Major))
-	for _, line := range l.words(c.Context) {
+	l.blank.UseSavedState(c.Context, l.left.Keys, l.left.Identity.Name)
+	for _, line := range append(l.words(c.Context), l.blank.Losses()...) {
 		p.say("%s", line)
 	}
 	note, err := l.letOperatorIn(cfg, host.SSHConnection())

@@ -271,6 +271,7 @@ func (r *Restores) planBeside(ctx context.Context, n *node.Node, req api.BesideR
 		"The WAL after it is replayed up to there.",
 		fmt.Sprintf("It can be read on %s with pgha psql --beside, until pgha restore drop.", name),
 	}
+	p.Steps = append(p.Steps, besideLosses(ctx, n, c.leader)...)
 	if name == c.leader {
 		p.Warning = name + " is the primary: the copy takes some of its disk's time"
 	}

@@ -215,6 +215,7 @@ func (c Copied) Unwrap() error { return c.error }
 // is copied again which differs.
 func (b Blank) Restore(ctx context.Context, f Found, say func(format string, args ...any)) (newest time.Time, err error) {
 	b.taken = f.history.newest
+	b.external.rewound, b.external.staging = true, b.Clone // even the latest state lacks the WAL that was not archived
 	var short notReached
 	for _, begin := range f.way.backups {
 		from := f.way.restore(begin, f.to)
@@ -357,15 +358,17 @@ func (b Blank) finish(ctx context.Context, follows uint32, tell func(Progress), 
 	}
 	defer s.end()
 	newest = newestCommit(s.read())
-	if b.Clone {
-		if err := s.unsubscribe(ctx); err != nil {
-			return newest, err
-		}
+	notes, err := s.reconcileExternal(ctx)
+	if err != nil {
+		return newest, err
+	}
+	for _, note := range notes {
+		say("%s", note)
 	}
 	if _, err := b.run(ctx, "pg_ctl", "stop", "--pgdata="+b.data(), "--mode=fast", "--wait", "--timeout=86400", "--silent"); err != nil {
 		return newest, err
 	}
-	return newest, errors.Join(b.release(), b.forget())
+	return newest, errors.Join(b.release(), b.forget(), b.disableStagingJobs(ctx))
 }
 
 // maxStops is how often a server goes on where the store has failed for more than a minute:
@@ -389,20 +392,6 @@ func (b Blank) replay(ctx context.Context, options []string, replayed func(file 
 		}
 		say("%s; trying again", short.why)
 	}
-}
-
-// unsubscribe ends all subscriptions, without a word to where they lead.
-func (s *scratch) unsubscribe(ctx context.Context) error {
-	conn, err := s.connect(ctx, "postgres")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	// The catalog is that of all databases. To drop one would drop its slot over there.
-	if _, err := conn.Exec(ctx, "UPDATE pg_subscription SET subenabled = false, subslotname = NULL"); err != nil {
-		return fmt.Errorf("end the subscriptions of the copy: %w", err)
-	}
-	return nil
 }
 
 // forget removes what the recovery was told: a server that heeds it would ask the store

@@ -60,7 +60,7 @@ func (r *Restores) overwrite(ctx context.Context, j journey) (out Rebuilt, err e
 		return from
 	}
 	p := r.rebuilding()
-	p.former, p.taken = data, r.takenBy(ctx)
+	p.former, p.taken, p.external = data, r.takenBy(ctx), r.externalOf(j)
 	out, err = p.overwrite(ctx, e, from(t), r.hears())
 	if errors.As(err, new(notReached)) { // nothing was committed between the newest state and that time
 		out, err = p.overwrite(ctx, e, from(target{timeline: t.timeline}), r.hears())

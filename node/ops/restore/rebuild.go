@@ -34,6 +34,7 @@ type Rebuilt struct {
 	Newest    time.Time `json:"newest,omitzero"` // the last commit; zero: not known
 	Databases int       `json:"databases"`
 	Size      int64     `json:"size"`
+	Notes     string    `json:"notes,omitempty"` // for the operator, one per line
 }
 
 // mark is what stands in that file.
@@ -106,7 +107,7 @@ func (r *Restores) rebuild(ctx context.Context, _ node.None) (out Rebuilt, err e
 	if m, ok, err := marked(p.data(), j.ID); err != nil || ok {
 		return m.Rebuilt, err
 	}
-	p.taken = r.takenBy(ctx)
+	p.taken, p.external = r.takenBy(ctx), r.externalOf(j)
 	switch e, off := r.engine(); {
 	case p.former == "" && off != nil:
 		return out, off
@@ -234,6 +235,9 @@ func (p Place) resume(ctx context.Context, restoreCommand string, tell hears) (o
 	if err := p.end(ctx); err != nil {
 		return out, err
 	}
+	if err := p.holdUnlogged(); err != nil {
+		return out, err
+	}
 	if err := fsx.WriteFile(filepath.Join(p.data(), "recovery.signal"), nil, 0o600, p.UID, p.GID); err != nil {
 		return out, err
 	}
@@ -294,6 +298,11 @@ func (p Place) settle(ctx context.Context, follows uint32, with map[string]strin
 	if out, err = s.inspect(ctx); err != nil {
 		return out, fmt.Errorf("the restored database cannot be read, and is not used: %w", err)
 	}
+	notes, err := s.reconcileExternal(ctx)
+	if err != nil {
+		return out, err
+	}
+	out.Notes = strings.Join(notes, "\n")
 	if err := s.quit(ctx); err != nil {
 		return out, err
 	}

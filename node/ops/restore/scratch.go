@@ -62,6 +62,8 @@ type Place struct {
 	taken uint32
 	// outside are directories for parts of what is made, which lie elsewhere.
 	outside []string
+	// external describes the effect of the recovery on other systems.
+	external externalState
 }
 
 // SocketDir is the directory of its socket, which only root and PostgreSQL's user can enter.

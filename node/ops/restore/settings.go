@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -83,7 +84,7 @@ func harmless(preload string) string {
 	var out []string
 	for _, library := range strings.Split(preload, ",") {
 		library = strings.TrimSpace(library)
-		name := strings.TrimSuffix(strings.TrimPrefix(strings.Trim(library, `"`), "$libdir/"), ".so")
+		name := strings.TrimSuffix(filepath.Base(strings.Trim(library, `"`)), ".so")
 		if library != "" && !slices.Contains(acting, name) {
 			out = append(out, library)
 		}

@@ -261,6 +261,7 @@ func (r *Restores) planWhole(ctx context.Context, n *node.Node, req api.RestoreR
 	if written := r.written(ctx, n, o); written != "" {
 		p.Steps[0] += " " + written
 	}
+	p.Steps = append(p.Steps, r.inPlaceLosses(ctx, o)...)
 	if unknown := r.unknownPoint(ctx, n, o); unknown != "" {
 		p.Warning = unknown + ". And " + p.Warning
 	}
@@ -318,7 +319,7 @@ func (o outlook) words(last *api.RestoreCheck, now time.Time) api.Plan {
 	case o.to.point != "":
 		lost = fmt.Sprintf("All that was committed after %s is taken back.", j.To)
 	default:
-		lost = "Nothing that was committed is lost: the database is made again from its backup."
+		lost = "No commit to a logged table is lost: the database is made again from its backup."
 	}
 	takes := "as long as PostgreSQL takes to stop and to start"
 	if !j.Undo || j.FromStore {
@@ -442,6 +443,9 @@ func (r *Restores) travel(ctx context.Context, n *node.Node, run *ops.Run) (out 
 				t.Aside, former = "", "the former data was overwritten"
 			}
 			run.Say("%s: it is in place; %s", j.Node, former)
+			for note := range strings.Lines(done.Notes) {
+				run.Say("%s: %s", j.Node, strings.TrimSpace(note))
+			}
 			c.Turns = append(c.Turns, t)
 			with = forgetHistory(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
 			n.Event(api.EventRecovery, j.Node, run.Actor(), "%s: the database has another state now%s; %s", j, lastCommit(done.Newest), former)
