@@ -204,7 +204,7 @@ func (b Blank) Restore(ctx context.Context, f Found, say func(format string, arg
 	out, err := r.restoreDurable(ctx, f.plan)
 	switch late := context.WithoutCancel(ctx); {
 	case err == nil:
-		sayWarning(say, out.Warning)
+		out.report(say)
 		return out.Newest, nil
 	case b.begun() && !errors.As(err, new(notReached)):
 		return newest, errors.Join(Copied{explained(err)}, b.end(late))
@@ -215,9 +215,7 @@ func (b Blank) Restore(ctx context.Context, f Found, say func(format string, arg
 
 func (b Blank) recovery(say func(format string, args ...any)) *recovery {
 	r := &recovery{Place: b.Place, layout: b.layout, durable: true, background: b.Clone, retries: maxStops}
-	if b.Clone {
-		r.beforeStop = func(ctx context.Context, s *scratch) error { return s.unsubscribe(ctx) }
-	}
+	r.external.rewound, r.external.staging = true, b.Clone // even the latest state lacks the WAL that was not archived
 	meter, last := ops.NewCopyMeter(time.Now()), time.Now()
 	tell := func(text string) {
 		if time.Since(last) >= 10*time.Second {
@@ -308,17 +306,3 @@ func (b Blank) Clear(ctx context.Context) error {
 // maxStops is how often a server goes on where the store has failed for more than a minute:
 // to copy the database once more may take hours.
 const maxStops = 10
-
-// unsubscribe ends all subscriptions, without a word to where they lead.
-func (s *scratch) unsubscribe(ctx context.Context) error {
-	conn, err := s.connect(ctx, "postgres")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	// The catalog is that of all databases. To drop one would drop its slot over there.
-	if _, err := conn.Exec(ctx, "UPDATE pg_subscription SET subenabled = false, subslotname = NULL"); err != nil {
-		return fmt.Errorf("end the subscriptions of the copy: %w", err)
-	}
-	return nil
-}

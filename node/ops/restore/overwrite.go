@@ -53,7 +53,7 @@ func (r *Restores) overwrite(ctx context.Context, j journey) (out Rebuilt, err e
 		plan.candidates[i].abandoned = c.abandoned || j.Clean && c.timeline == j.From && j.Stopped.Sub(plan.last.at) < archiveDelay
 	}
 	p := r.rebuilding()
-	p.former, p.taken = data, r.takenBy(ctx)
+	p.former, p.taken, p.external = data, r.takenBy(ctx), r.externalOf(j)
 	out, err = p.overwriting(plan, r.hears()).restoreDurable(ctx, plan)
 	if err != nil {
 		return out, explained(err)

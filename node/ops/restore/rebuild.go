@@ -34,6 +34,15 @@ type Rebuilt struct {
 	Databases int       `json:"databases"`
 	Size      int64     `json:"size"`
 	Warning   string    `json:"warning,omitempty"`
+	Notes     string    `json:"notes,omitempty"` // for the operator, one per line
+}
+
+// report prints the warning and the notes.
+func (r Rebuilt) report(say func(format string, args ...any)) {
+	sayWarning(say, r.Warning)
+	for note := range strings.Lines(r.Notes) {
+		say("%s", strings.TrimSpace(note))
+	}
 }
 
 // mark is what stands in that file.
@@ -133,7 +142,7 @@ func (r *Restores) archiveRest(ctx context.Context, j journey) (control pgtool.C
 // resumeFormer makes the data that a restore moved aside ready to serve again.
 func (r *Restores) resumeFormer(ctx context.Context, j journey) (Rebuilt, error) {
 	p := r.rebuilding()
-	p.Dir, p.former, p.taken = "", r.asidePath(j), r.takenBy(ctx)
+	p.Dir, p.former, p.taken, p.external = "", r.asidePath(j), r.takenBy(ctx), r.externalOf(j)
 	if m, ok, err := marked(p.data(), j.ID); err != nil || ok {
 		return m.Rebuilt, err
 	}
@@ -213,7 +222,7 @@ func decideComplete(plan recoveryPlan, control pgtool.Control) error {
 // newCopy is the recovery into a new directory that will replace this node's data.
 func (r *Restores) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
 	p := r.rebuilding()
-	p.taken = r.takenBy(ctx)
+	p.taken, p.external = r.takenBy(ctx), r.externalOf(journey{Target: plan.to.asked()})
 	return p.replacing(filepath.Clean(r.n.Config.Postgres.DataDir), plan, r.hears())
 }
 
@@ -261,6 +270,9 @@ func (p Place) resume(ctx context.Context, restoreCommand string, tell hears) (o
 		return out, errors.Join(err, cluster.Refusal(cluster.CodeConflict, "there is no data any more in %s", p.data()))
 	}
 	if err := p.end(ctx); err != nil {
+		return out, err
+	}
+	if err := p.holdUnlogged(); err != nil {
 		return out, err
 	}
 	if err := fsx.WriteFile(filepath.Join(p.data(), "recovery.signal"), nil, 0o600, p.UID, p.GID); err != nil {

@@ -32,9 +32,7 @@ type recovery struct {
 	strict bool
 	// retries is how often the replay continues after the repository failed.
 	retries int
-	// beforeStop changes a durable result while its server still runs.
-	beforeStop func(context.Context, *scratch) error
-	tell       hears
+	tell    hears
 }
 
 // recovered is a verified result, with its running server.
@@ -235,11 +233,11 @@ func (r *recovery) continueDurable(ctx context.Context, c candidate, with map[st
 // finish shuts the server down cleanly and removes the recovery's traces from the data directory.
 func (r *recovery) finish(ctx context.Context, s *scratch, out Rebuilt) (Rebuilt, error) {
 	defer s.kill()
-	if r.beforeStop != nil {
-		if err := r.beforeStop(ctx, s); err != nil {
-			return out, err
-		}
+	notes, err := s.reconcileExternal(ctx)
+	if err != nil {
+		return out, err
 	}
+	out.Notes = strings.Join(notes, "\n")
 	if err := s.quit(ctx); err != nil {
 		return out, err
 	}
@@ -252,5 +250,5 @@ func (r *recovery) finish(ctx context.Context, s *scratch, out Rebuilt) (Rebuilt
 	if r.layout != nil { // the data is from a backup
 		err = errors.Join(err, r.unbar())
 	}
-	return out, errors.Join(err, r.release(), fsx.RemoveAll(r.Run))
+	return out, errors.Join(err, r.release(), r.disableStagingJobs(ctx), fsx.RemoveAll(r.Run))
 }

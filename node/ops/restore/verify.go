@@ -8,8 +8,6 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"pgha/cluster"
 	"pgha/internal/fsx"
 	"pgha/pgbackrest"
@@ -121,12 +119,13 @@ func (s *scratch) checkFiles(ctx context.Context, database string) (size int64, 
 	return size, err
 }
 
-// databases lists the databases that accept sessions. A connection limit of -2 marks an interrupted DROP DATABASE.
+// databases lists the databases that accept sessions.
 func (s *scratch) databases(ctx context.Context) ([]string, error) {
-	return s.column(ctx, "SELECT datname FROM pg_database WHERE datallowconn AND datconnlimit <> -2")
+	return s.column(ctx, openDatabasesSQL)
 }
 
 // halfDropped names the databases and tablespaces whose DROP was replayed without its commit.
+// PostgreSQL marks such a database with a connection limit of -2.
 func (s *scratch) halfDropped(ctx context.Context) ([]string, error) {
 	return s.column(ctx, `SELECT format('database %I', datname) FROM pg_database WHERE datconnlimit = -2 UNION ALL
 		SELECT format('tablespace %I', spcname) FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global')
@@ -135,16 +134,7 @@ func (s *scratch) halfDropped(ctx context.Context) ([]string, error) {
 
 // column runs a query with one text column in the database postgres.
 func (s *scratch) column(ctx context.Context, query string) ([]string, error) {
-	conn, err := s.connect(ctx, "postgres")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = conn.Close(ctx) }()
-	rows, err := conn.Query(ctx, query)
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
+	return namesIn(ctx, s.connect, "postgres", query)
 }
 
 func sayWarning(say func(format string, args ...any), warning string) {
