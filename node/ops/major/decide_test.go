@@ -56,6 +56,8 @@ func TestDecideReady(t *testing.T) {
 		why  string
 	}{
 		{"all is well", 17, func(*observation) {}, ""},
+		{"old pgBackRest", 17, func(o *observation) { of(o, "n2", func(f *Facts) { f.PgBackRest = "2.53" }) }, "n2: pgBackRest 2.53 does not"},
+		{"new pgBackRest", 17, func(o *observation) { of(o, "n2", func(f *Facts) { f.PgBackRest = "2.53.1" }) }, ""},
 		{"too old", 15, func(*observation) {}, "and not to 15"},
 		{"unheard of", 19, func(*observation) {}, "and not to 19"},
 		{"no primary", 17, func(o *observation) { o.Leader = "" }, "no primary"},

@@ -20,6 +20,7 @@ import (
 	"pgha/node"
 	"pgha/node/ops"
 	"pgha/patroni"
+	"pgha/pgbackrest"
 )
 
 // Facts are what a node tells before an upgrade.
@@ -27,6 +28,8 @@ type Facts struct {
 	Major   int    `json:"major"`
 	Release string `json:"release"` // of the system, as "Debian GNU/Linux 13 (trixie)"
 	Patroni string `json:"patroni"`
+	// PgBackRest is the installed version while backups are on.
+	PgBackRest string `json:"pgbackrest,omitempty"`
 	// Installed is the version of the other PostgreSQL, and Available the one that apt has.
 	Installed string `json:"installed,omitempty"`
 	Available string `json:"available,omitempty"`
@@ -44,6 +47,9 @@ type Facts struct {
 
 func (m *Majors) look(ctx context.Context, w Wish) (f Facts, err error) {
 	f.Major, f.Patroni = m.n.Config.PGMajor(), m.host.PatroniVersion()
+	if b := m.n.World().Backups; b != nil && b.On {
+		f.PgBackRest = pgbackrest.InstalledRelease(ctx)
+	}
 	if _, _, f.Release, err = host.OSRelease(); err != nil {
 		return f, err
 	}
