@@ -108,7 +108,7 @@ type Undo struct {
 
 // String says it in a line.
 func (u Undo) String() string {
-	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before", u.To, clock(u.At), clock(u.Until), u.Node)
+	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before", u.To, TargetTime(u.At), clock(u.Until), u.Node)
 }
 
 // Restoring is the way of the whole cluster to another state, as status tells it.

@@ -47,6 +47,10 @@ type Runner struct {
 	// Command makes the process, as PostgreSQL's user and as confined as PostgreSQL; nil: it
 	// is started as User says.
 	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
+	// Source is the node whose files [Runner.Backup] reads. It is stored with the backup.
+	Source string
+	// KeepExpired suspends retention in [Runner.Backup].
+	KeepExpired bool
 
 	// background leaves the processor and the disk to others.
 	background bool
@@ -99,7 +103,14 @@ func (r Runner) Backup(ctx context.Context, repo int, full bool, progress Progre
 	if full {
 		kind = "full"
 	}
-	return r.tell(ctx, 0, progress, "backup", at(repo), "--type="+kind)
+	args := []string{at(repo), "--type=" + kind}
+	if r.Source != "" {
+		args = append(args, "--annotation="+sourceAnnotation+"="+r.Source)
+	}
+	if r.KeepExpired {
+		args = append(args, "--no-expire-auto")
+	}
+	return r.tell(ctx, 0, progress, "backup", args...)
 }
 
 // Restore says what is put back, and where.

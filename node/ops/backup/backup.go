@@ -31,6 +31,8 @@ type Backups struct {
 	made   making
 	stored memory
 
+	tablespaces tablespaceLog
+
 	began      time.Time // of this daemon
 	ready      readiness
 	preparing  sync.Mutex // held while a repository is made on a node's disk
@@ -156,7 +158,11 @@ func makeOn(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kin
 		return out, err
 	}
 	size, took := config.FormatBytes(uint64(made.Stored)), time.Since(began).Round(time.Second)
-	r.Say("%s: the backup %s is whole: %s in %s", name, made.Label, size, took)
+	if made.Damaged {
+		r.Say("%s: WARNING: %s (%s in %s)", name, made.DamageText(), size, took)
+	} else {
+		r.Say("%s: the backup %s is whole: %s in %s", name, made.Label, size, took)
+	}
 	n.Event(api.EventOperation, name, r.Actor(), "the backup %s was made (%s)", made.Label, kind)
 	return api.BackupResult{Node: name, Backup: made}, nil
 }

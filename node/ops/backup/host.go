@@ -197,11 +197,13 @@ func (b *Backups) make(ctx context.Context, req MakeRequest) (api.Backup, error)
 		return api.Backup{}, err
 	}
 	v, _ := b.stored.get()
-	b.show(ctx, summary(v, after.Backups, nil, b.lateBy(), time.Now()))
+	found, _ := b.readContents(ctx, engine, repo, after.Backups) // the scheduler reports errors and confirms gaps
+	found.gaps = nil
+	b.show(ctx, b.survey(ctx, engine, v, found))
 	if len(after.Backups) == 0 {
 		return api.Backup{}, cluster.Refusal(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
 	}
 	last := after.Backups[len(after.Backups)-1]
 	b.n.PartProblem(ctx, partState, b.keepState(ctx, engine, repo, last.Label))
-	return shown(last), nil
+	return b.describe(ctx, engine, last), nil
 }
