@@ -315,7 +315,7 @@ func backupList(c *cli.Context) error {
 		if on != "" {
 			fmt.Fprint(t, b.Node+"\t")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Label, b.Kind(), b.Ended.Local().Format(time.DateTime), b.Ended.Sub(b.Started).Round(time.Second),
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Label, b.Kind(), api.TargetTime(b.RestorableFrom()), b.Ended.Sub(b.Started).Round(time.Second),
 			config.FormatBytes(uint64(b.Size)), config.FormatBytes(uint64(b.Stored)), b.Timeline, needs)
 	}
 	return t.Flush()
