@@ -65,7 +65,7 @@ func TestObjectStores(t *testing.T) {
 		o            *objectstore.Store
 		refuse, want string
 	}{
-		{azure, "AuthorizationFailure", "refuses the key"}, {azure, "ContainerNotFound", "container does not exist"},
+		{azure, "AuthorizationFailure", "firewall"}, {azure, "ContainerNotFound", "container does not exist"},
 		{s3, "SignatureDoesNotMatch", "refuses the key"}, {s3, "NoSuchBucket", "bucket does not exist"},
 	} {
 		tc.o.Refuse(tc.refuse)

@@ -34,6 +34,7 @@ type Backups struct {
 	began      time.Time // of this daemon
 	ready      readiness
 	preparing  sync.Mutex // held while a repository is made on a node's disk
+	proving    sync.Mutex // held while a repository is tested
 	installing atomic.Bool
 	held       atomic.Int64 // until when nothing is archived, as PostgreSQL stops; see LetStop
 }

@@ -109,6 +109,7 @@ func (b *Backups) Serve() {
 	})
 	MakeTask.Serve(b.n, b.make)
 	TryTask.Serve(b.n, b.try)
+	ProveTask.Serve(b.n, b.prove)
 	CheckTask.Serve(b.n, b.check)
 }
 
