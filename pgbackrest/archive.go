@@ -76,9 +76,15 @@ func ParseArchive(list io.Reader) (Archive, error) {
 	}
 	for err == nil && d.More() {
 		var name json.Token
-		var file struct{ Time int64 }
+		var file struct {
+			Type string
+			Time int64
+		}
 		if name, err = d.Token(); err == nil {
 			err = d.Decode(&file)
+		}
+		if err == nil && name == "." && file.Type == "file" { // the directory itself is a blob, and pgBackRest lists nothing in it
+			return Archive{}, &Error{Verb: "repo-ls", Message: hierarchicalNamespace}
 		}
 		if err == nil {
 			err = a.add(name.(string), time.Unix(file.Time, 0).UTC())

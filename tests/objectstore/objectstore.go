@@ -43,6 +43,13 @@ type Store struct {
 	refuse  string        // the code with which all is refused; "": nothing is
 	takes   string        // the ID of the only key that it takes; "": any
 	objects map[string][]byte
+
+	override override
+}
+
+type override struct {
+	method, suffix string
+	status         int
 }
 
 // New makes an empty store. base begins the paths of all that is in it, as /ACCOUNT/CONTAINER/.
@@ -55,6 +62,13 @@ func (o *Store) Refuse(code string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.refuse = code
+}
+
+// Override answers requests with this method and path suffix with a fixed status and no body. An empty method ends that.
+func (o *Store) Override(method, suffix string, status int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.override = override{method, suffix, status}
 }
 
 // Take has a store of S3 refuse all keys but the one with this ID.
@@ -126,6 +140,10 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name, inside := strings.CutPrefix(strings.TrimSuffix(r.URL.Path, "/")+"/", o.base)
 	name = strings.TrimSuffix(name, "/")
 	switch {
+	case r.Method == o.override.method && strings.HasSuffix(name, o.override.suffix):
+		w.Header().Set("Content-Length", "0")
+		w.Header().Set("Last-Modified", time.Unix(1e9, 0).UTC().Format(http.TimeFormat))
+		w.WriteHeader(o.override.status)
 	case refuse != "":
 		status := http.StatusForbidden
 		if strings.HasPrefix(refuse, "NoSuch") || strings.HasSuffix(refuse, "NotFound") {
