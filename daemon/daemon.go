@@ -327,6 +327,7 @@ func (n *Daemon) parts() []part {
 			part{"connect pgBackRest", n.backups.ServeChannel},
 			part{"keep room for WAL", func(ctx context.Context) error { return n.backups.KeepRoom(ctx, n.keeper.IsPrimary) }},
 			part{"keep copies on both disks", func(ctx context.Context) error { return n.backups.Tend(ctx, n.keeper.IsPrimary) }},
+			part{"store the recovery bundle", func(ctx context.Context) error { return n.backups.KeepBundle(ctx, n.keeper.IsPrimary) }},
 			part{"make backups", func(ctx context.Context) error { return n.backups.Keep(ctx, n.runner, n.keeper.IsPrimary) }},
 		)
 	}
