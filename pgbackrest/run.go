@@ -50,8 +50,6 @@ type Runner struct {
 
 	// background leaves the processor and the disk to others.
 	background bool
-	// in is what a verb reads; nil: nothing.
-	in io.Reader
 }
 
 // Create prepares the repositories for the database that runs. It can be repeated.
@@ -327,7 +325,7 @@ func (r Runner) run(ctx context.Context, limit time.Duration, out io.Writer, sai
 	cmd.Env = Environment(r.Major)
 	cmd.Dir = "/"
 	priority.LeaveSession(cmd)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = r.in, out, said
+	cmd.Stdout, cmd.Stderr = out, said
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = grace
 	err := cmd.Run()

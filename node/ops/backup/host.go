@@ -76,7 +76,7 @@ type Host struct {
 	Free func() int64
 	// Size is that of the database.
 	Size func(context.Context) (int64, error)
-	// State is the cluster's, with all that opens it, for keeping beside each backup.
+	// State is the cluster's, with all that opens it, for the recovery bundle.
 	State func(context.Context) ([]byte, error)
 	// Generation is the cluster's, as this node knows it; Heard is told of the one that has
 	// made the newest backup, and says whether that was replaced.
@@ -202,6 +202,6 @@ func (b *Backups) make(ctx context.Context, req MakeRequest) (api.Backup, error)
 		return api.Backup{}, cluster.Refusal(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
 	}
 	last := after.Backups[len(after.Backups)-1]
-	b.n.PartProblem(ctx, partState, b.keepState(ctx, engine, repo, last.Label))
+	b.n.PartProblem(ctx, partState, b.storeBundle(ctx, engine, repo))
 	return shown(last), nil
 }
