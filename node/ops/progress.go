@@ -7,8 +7,8 @@ import (
 	"pgha/node"
 )
 
-// progressEvery is the interval between two progress lines.
-const progressEvery = 10 * time.Second
+// ProgressEvery is the interval between two progress lines.
+const ProgressEvery = 10 * time.Second
 
 // WithProgress runs do and reports its progress on the named node until it returns.
 // poll returns the copied fraction from 0 to 1, or a text to print instead. Zero values print nothing.
@@ -18,7 +18,7 @@ func WithProgress[T any](steps Steps, name string, poll func() (copied float64, 
 		v, err := do()
 		answer <- node.Answer[T]{Value: v, Err: err}
 	}()
-	meter, tick := NewCopyMeter(time.Now()), time.NewTicker(progressEvery)
+	meter, tick := NewCopyMeter(time.Now()), time.NewTicker(ProgressEvery)
 	defer tick.Stop()
 	for {
 		select {

@@ -218,7 +218,7 @@ func (b Blank) recovery(say func(format string, args ...any)) *recovery {
 	r.external.rewound, r.external.staging = true, b.Clone // even the latest state lacks the WAL that was not archived
 	meter, last := ops.NewCopyMeter(time.Now()), time.Now()
 	tell := func(text string) {
-		if time.Since(last) >= 10*time.Second {
+		if time.Since(last) >= ops.ProgressEvery {
 			last = time.Now()
 			say("%s", text)
 		}

@@ -148,7 +148,7 @@ func (s *dropSearch) scan(ctx context.Context, p Place, files archivedFiles) (er
 	var reported time.Time
 	for i, position := range positions {
 		f := files[position]
-		if time.Since(reported) > progressEvery {
+		if time.Since(reported) > ops.ProgressEvery {
 			s.run.Say("reading WAL file %d of %d", i+1, len(files))
 			reported = time.Now()
 		}
