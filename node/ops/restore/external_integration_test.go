@@ -89,7 +89,8 @@ func (s asideServer) reconcile(t *testing.T, state externalState, wantInNotes ..
 	}
 }
 
-const enabledSubscriptionSQL = `CREATE SUBSCRIPTION "it's" CONNECTION 'host=/publisher' PUBLICATION p WITH (connect = false, slot_name = s);
+const enabledSubscriptionSQL = `CREATE SUBSCRIPTION "it's" CONNECTION 'host=/publisher' PUBLICATION p
+WITH (connect = false, slot_name = s);
 ALTER SUBSCRIPTION "it's" ENABLE;`
 
 func TestReplicationGaps(t *testing.T) {

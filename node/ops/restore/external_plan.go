@@ -99,7 +99,7 @@ func besideLosses(ctx context.Context, n *node.Node, leader string) []string {
 func (inv externalInventory) beside() []string {
 	return []string{
 		inv.sentence(unloggedRule+" in the copy", inv.unlogged),
-		inv.sentence("The copy has no logical slots", inv.slots) + " " + inv.sentence("Its subscriptions do not run", inv.subscriptions),
+		inv.sentence("Logical slots are not copied", inv.slots) + " " + inv.sentence("Subscriptions do not run", inv.subscriptions),
 		"The copy's users and passwords are those of the restored time.",
 	}
 }
