@@ -149,6 +149,9 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(refuse, "NoSuch") || strings.HasSuffix(refuse, "NotFound") {
 			status = http.StatusNotFound
 		}
+		if o.kind == Azure {
+			w.Header().Set("X-Ms-Error-Code", refuse) // a response to HEAD has no body
+		}
 		w.WriteHeader(status)
 		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", refuse)
 	case !inside || r.Header.Get("Authorization") == "":

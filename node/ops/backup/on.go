@@ -386,6 +386,10 @@ func tryStore(ctx context.Context, n *node.Node, r *ops.Run, o beginning) (answe
 		r.Say("%s: preparing to keep backups %s", o.primary.Name, o.next.place())
 	}
 	first, err := TryTask.On(ctx, n, o.primary, try)
+	var refusal *cluster.Error
+	if errors.As(err, &refusal) { // only the refusal's own message reaches the user
+		return nil, cluster.Refusal(refusal.Code, "%s: %s", o.primary.Name, refusal.Message)
+	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", o.primary.Name, err)
 	}
@@ -393,7 +397,6 @@ func tryStore(ctx context.Context, n *node.Node, r *ops.Run, o beginning) (answe
 	for _, m := range o.others {
 		r.Say("%s: trying the same", m.Name)
 		got, err := TryTask.On(ctx, n, m, try)
-		var refusal *cluster.Error
 		switch {
 		case errors.As(err, &refusal):
 			return nil, cluster.Refusal(refusal.Code, "%s: %s", m.Name, refusal.Message)
