@@ -16,6 +16,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -171,6 +172,8 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			delete(o.objects, object.Key)
 		}
 		_, _ = io.WriteString(w, "<DeleteResult></DeleteResult>")
+	case r.Method == http.MethodPost && query.Get("comp") == "batch":
+		o.deleteBatch(w, string(body))
 	case r.Method == http.MethodDelete:
 		delete(o.objects, name)
 		w.WriteHeader(http.StatusAccepted)
@@ -185,6 +188,19 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		o.t.Errorf("%s %s is not known", r.Method, r.URL)
 		w.WriteHeader(http.StatusNotImplemented)
 	}
+}
+
+var batchedDelete = regexp.MustCompile(`DELETE ([^ ?]+)`)
+
+// deleteBatch answers Azure's Blob Batch request, which pgBackRest 2.60 uses.
+func (o *Store) deleteBatch(w http.ResponseWriter, body string) {
+	w.Header().Set("Content-Type", "multipart/mixed; boundary=part")
+	w.WriteHeader(http.StatusAccepted)
+	for i, request := range batchedDelete.FindAllStringSubmatch(body, -1) {
+		delete(o.objects, strings.TrimPrefix(request[1], o.base))
+		fmt.Fprintf(w, "--part\r\nContent-Type: application/http\r\nContent-ID: %d\r\n\r\nHTTP/1.1 202 Accepted\r\n\r\n\r\n", i)
+	}
+	fmt.Fprint(w, "--part--\r\n")
 }
 
 func (o *Store) list(w io.Writer, prefix, delimiter string) {
