@@ -44,6 +44,9 @@ func (r *Restores) find(ctx context.Context, t target) (plan recoveryPlan, err e
 			err = cmp.Or(err, formerErr)
 		}
 	}
+	if off != nil && err != nil {
+		return plan, cluster.Refusal(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", off, t, err)
+	}
 	return plan, cmp.Or(err, off)
 }
 
