@@ -34,7 +34,6 @@ func TestFailure(t *testing.T) {
 		{45, "ERROR: [045]: WAL file '000000010000000000000001' already exists in the repo1 archive with a different checksum", "another history"},
 		{39, "ERROR: [039]: expected value '2.45' for greeting key 'version' but got '2.55.1'", "different versions of pgBackRest"},
 		{50, "ERROR: [050]: unable to acquire lock on file '/s/lock/main-backup.lock': Resource temporarily unavailable", "a backup runs"},
-		{75, "ERROR: [075]: unable to find backup set with stop time less than '2020-01-01 00:00:00+00'", "before that time"},
 		{75, "ERROR: [075]: backup set 20201221-135658F is not valid", "no such backup"},
 		{104, "P00  ERROR: [075]: repo1: full backup 20261221-135734F cannot be expired until another full backup has been created on this repo\nP00  ERROR: [104]: expire command encountered 1 error(s)", "the only full backup"},
 		{38, "ERROR: [038]: unable to restore while PostgreSQL is running", "PostgreSQL runs"},

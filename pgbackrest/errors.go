@@ -84,7 +84,6 @@ var meanings = []meaning{
 	{0, says(`Permission denied`), "PostgreSQL's user may not write there: give the directory to the user postgres"},
 	{0, says(`Read-only file system`), "the directory is read-only: see that it is mounted to be written to, and lies below /mnt, /srv, /media or /var/backups, or is named in sandbox.writable in /etc/pgha/pgha.yml"},
 	{0, says(`unable to get address for|timeout connecting to|timeout after \d+ms waiting for|unable to connect to|HostConnectError|ServiceError`), "the store does not answer: look at the network, and at the store's name"},
-	{0, says(`unable to find backup set with stop time less than`), "before that time there is no backup: choose a later one, see pgha backup list"},
 	{0, says(`backup set .* is not valid`), "there is no such backup: see pgha backup list"},
 	{0, says(`cannot be expired until another full backup`), "it is the only full backup: make another one before it is removed"},
 	{0, says(`archive\.info.*for read|backup\.info.*for read`), "the store is empty at this path: it was not set up, is not mounted, or somebody has removed what was there"},

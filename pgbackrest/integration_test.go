@@ -72,8 +72,9 @@ func TestRestoreToATime(t *testing.T) {
 
 	// A server to look at, which archives nothing.
 	past := server{site, "past"}
-	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data(), Time: before}, nil))
-	past.start(t)
+	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data(), Backup: made.Backups[0].Label}, nil))
+	target := []string{"recovery_target_time=" + before.Format("2006-01-02 15:04:05.999999-07:00"), "recovery_target_action=promote"}
+	past.start(t, target...)
 	if got := past.ask(t, rows); got != want {
 		safety.WrongRestoredData.Errorf(t, "the restored table has these rows: %s", strings.ReplaceAll(got, "\n", " "))
 	}
@@ -81,12 +82,11 @@ func TestRestoreToATime(t *testing.T) {
 		t.Errorf("archive_mode is %s on a server to look at", got)
 	}
 	refused(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data()}, nil), "PostgreSQL runs")
-	refused(t, r.Restore(ctx, Restore{Repo: 1, Dir: filepath.Join(site.dir, "no"), Time: time.Unix(1e9, 0)}, nil), "before that time there is no backup")
 
 	// One that stays begins a timeline, which is archived from its first moment on.
 	next := server{site, "next"}
-	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: next.data(), Time: before, Archives: true}, nil))
-	next.start(t, "archive_command=/bin/false")
+	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: next.data(), Backup: made.Backups[0].Label, Archives: true}, nil))
+	next.start(t, append(target, "archive_command=/bin/false")...)
 	next.ask(t, "INSERT INTO orders VALUES (201)")
 	next.ask(t, "SELECT pg_switch_wal()::text")
 	config.DataDir, config.SocketDir = next.data(), next.socket()

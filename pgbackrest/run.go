@@ -122,11 +122,8 @@ type Restore struct {
 	// pg_wal leads; "": it is an ordinary one.
 	Places map[string]string
 	WAL    string
-	// Backup is the label of the one to begin with; "": the newest that gets there.
+	// Backup is the label of the one to begin with; "": the newest.
 	Backup string
-	// At most one of these is set; none: the newest state.
-	Time  time.Time
-	Point string // a restore point's name
 	// Timeline is followed to its end; 0: the newest.
 	Timeline uint32
 	// Own says that Timeline is the one of the backup. The store may lack the history of it.
@@ -143,12 +140,6 @@ type Restore struct {
 // args are the words after the verb.
 func (o Restore) args() []string {
 	args := []string{at(o.Repo), "--pg1-path=" + o.Dir}
-	switch {
-	case !o.Time.IsZero():
-		args = append(args, "--type=time", "--target="+o.Time.UTC().Format("2006-01-02 15:04:05.999999")+"+00", "--target-action=promote")
-	case o.Point != "":
-		args = append(args, "--type=name", "--target="+o.Point, "--target-action=promote")
-	}
 	switch {
 	case o.Own:
 		args = append(args, "--target-timeline=current")
@@ -172,7 +163,7 @@ func (o Restore) args() []string {
 }
 
 // Restore copies a backup into a directory. PostgreSQL gets the WAL when it is started
-// there, and takes writes when it has got to the target. It stops where the store fails for
+// there, and takes writes when it has got to the target of its own settings. It stops where the store fails for
 // more than a minute: see [WhyNoWAL].
 func (r Runner) Restore(ctx context.Context, o Restore, progress Progress) error {
 	r.background = o.Background
