@@ -177,6 +177,9 @@ func TestDisks(t *testing.T) {
 	if info, err := b.Former()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
 		t.Errorf("the former repositories: %+v, %v", info, err)
 	}
+	restored := filepath.Join(socket, "restored")
+	must(t, b.Former()[0].Restore(t.Context(), pgbackrest.Restore{Repo: 2, Dir: restored}, nil))
+	must(t, b.Former()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
 	_, err = other.serve(t.Context(), pgbackrest.Wish{Verb: "archive-push", Of: pgbackrest.Repository, Repo: 2, ID: "1-a"})
 	wants(t, "archiving to a former repository", err, "backups are off")
 }
