@@ -16,8 +16,8 @@ import (
 	"pgha/tests/undertest"
 )
 
-// The run of make test-full.
-const defaultSeed, defaultSteps = 9, 3
+// The run of make test-full: a restore in place, its undo, and a restore to a point on the abandoned timeline.
+const defaultSeed, defaultSteps = 234, 3
 
 // bin is the program under test.
 var bin string
