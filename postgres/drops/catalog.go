@@ -15,6 +15,9 @@ const (
 	pgNamespace = 2615
 )
 
+// publicSchema has this OID in every database, so its name is known even after DROP DATABASE.
+const publicSchema = 2200
+
 // row is the column data of a row of these catalogs. All three begin with an OID and a name.
 type row []byte
 
@@ -84,6 +87,9 @@ func (s *Scanner) catalogOf(b block) uint32 {
 func (s *Scanner) nameOf(id objectID) string {
 	if o, ok := s.objects[id]; ok {
 		return o.name
+	}
+	if id.oid == publicSchema {
+		return "public"
 	}
 	return fmt.Sprintf("(OID %d)", id.oid)
 }

@@ -7,9 +7,11 @@ import (
 	"fmt"
 	"os/exec"
 	"slices"
+	"strings"
 	"time"
 
 	"github.com/jackc/pgx/v5"
+	"github.com/jackc/pgx/v5/pgconn"
 )
 
 // Request describes the restore of one table.
@@ -84,16 +86,33 @@ func (r Request) Run(ctx context.Context) (Result, error) {
 	if err == nil {
 		err = j.load(ctx, s)
 	}
-	if sqlState(err) == "42704" { // a role or a tablespace
-		err = fmt.Errorf("%w: create that object and repeat the command", err)
-	}
 	if err != nil {
-		return Result{}, fmt.Errorf("table %s was not restored, and the database is unchanged: %w", t.Name, err)
+		return Result{}, fmt.Errorf("table %s was not restored, and the database is unchanged: %w", t.Name, withRemedy(err))
 	}
 	if err := j.exec(ctx, "COMMIT"); err != nil {
 		return Result{}, fmt.Errorf("the commit was not confirmed: %w: if %s exists, it is complete", err, j.result.Into)
 	}
 	return j.result, nil
+}
+
+// withRemedy adds advice to the errors that the state of the live database causes.
+func withRemedy(err error) error {
+	var pg *pgconn.PgError
+	if !errors.As(err, &pg) {
+		return err
+	}
+	frames := slices.Collect(strings.Lines(pg.Where))
+	function := slices.IndexFunc(frames, func(line string) bool { return strings.Contains(line, "SQL function ") })
+	switch {
+	case function >= 0 && slices.Contains([]string{"42883", "42P01", "42704"}, pg.Code): // an undefined function, table or type
+		return fmt.Errorf("%w in %s. The restore runs with an empty search_path: "+
+			"give that function its own with ALTER FUNCTION … SET search_path = public, and repeat", err, strings.TrimSpace(frames[function]))
+	case pg.Code == "42704": // a role or a tablespace
+		return fmt.Errorf("%w: create that object and repeat the command", err)
+	case strings.HasPrefix(pg.Code, "22"), pg.Code == "23514":
+		return fmt.Errorf(`%w. A type or check of the live database rejects an old row: restore with --beside and export the rows with \copy`, err)
+	}
+	return err
 }
 
 // OpenLive connects to the database that receives a table.

@@ -142,3 +142,18 @@ func TestRestore(t *testing.T) {
 		same(t, before, s.dump(t, "live"))
 	})
 }
+
+func TestFunctionThatNeedsSearchPath(t *testing.T) {
+	s := servers{pgserver.Start(t)}
+	s.SQL(t, "postgres", "CREATE DATABASE original")
+	s.SQL(t, "original", `CREATE FUNCTION one() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
+		CREATE FUNCTION plus(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 + one(); END';
+		CREATE TABLE sums (a int, b int GENERATED ALWAYS AS (plus(a)) STORED); INSERT INTO sums VALUES (1)`)
+	s.SQL(t, "postgres", "CREATE DATABASE "+pgx.Identifier{past}.Sanitize()+" TEMPLATE original")
+	s.damage(t, "DROP TABLE sums")
+	if _, err := s.restore(t, "sums"); err == nil || !regexp.MustCompile(`public.plus.*ALTER FUNCTION`).MatchString(err.Error()) {
+		t.Errorf("the error names no function or remedy: %v", err)
+	}
+	s.SQL(t, "live", "ALTER FUNCTION plus SET search_path = public")
+	same(t, 1, s.mustRestore(t, "sums").Rows)
+}
