@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
@@ -24,6 +25,9 @@ func (r *Restores) Read(ctx context.Context, store *cluster.Reader, w *node.Worl
 		return err
 	}
 	w.Restoring, w.Restored, w.Undo = c.shown(), time.Time{}, c.undo()
+	if u := w.Undo; u != nil && !slices.ContainsFunc(w.Members, func(m cluster.Member) bool { return m.Name == u.Node }) {
+		w.Undo = nil // the former data is gone with its node
+	}
 	if n := len(c.Turns); n > 0 {
 		w.Restored = c.Turns[n-1].At
 	}

@@ -36,7 +36,8 @@ func (r *Restores) findDrops(ctx context.Context, n *node.Node, run *ops.Run, re
 	if out.Since, err = searchStart(req); err != nil {
 		return out, err
 	}
-	if _, err := r.engine(); err != nil {
+	current, err := r.engine()
+	if err != nil {
 		return out, err
 	}
 	primary, err := n.Primary(ctx)
@@ -48,16 +49,13 @@ func (r *Restores) findDrops(ctx context.Context, n *node.Node, run *ops.Run, re
 		return out, err
 	}
 	defer end()
-	s := &dropSearch{
-		run: run, scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name),
-		repos: pgbackrest.Runner{Config: n.Paths.BackupConf(), Command: r.host.Command},
-	}
+	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
 	if err := s.readPrimary(ctx, n, primary); err != nil {
 		return out, err
 	}
 	seal(ctx, n, primary.Name, run)
 	// The scanner knows all names only after a checkpoint.
-	files, err := s.list(ctx, out.Since.Add(-2*s.checkpointEvery))
+	files, err := s.list(ctx, append([]Engine{current}, r.formerEngines()...), out.Since.Add(-2*s.checkpointEvery))
 	if err == nil {
 		// The restore check's directory is unused now, and a daemon removes it at startup.
 		err = s.scan(ctx, r.place(checkName), files)
@@ -69,7 +67,7 @@ func (r *Restores) findDrops(ctx context.Context, n *node.Node, run *ops.Run, re
 type dropSearch struct {
 	run             *ops.Run
 	scanner         *drops.Scanner
-	repos           pgbackrest.Runner
+	major           int
 	segmentSize     uint64
 	checkpointEvery time.Duration
 }
@@ -103,35 +101,44 @@ type archivedFiles map[uint64]archivedFile
 
 type archivedFile struct {
 	pgbackrest.Segment
-	repo int
+	repo   int
+	engine Engine
 }
 
 // add adds a repository's files that were archived since a time and belong to the history of a timeline.
-func (files archivedFiles) add(repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
+func (files archivedFiles) add(e Engine, repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
 	path := a.PathTo(timeline)
 	for segment, stored := range a.Segments {
 		position := uint64(segment.Log)<<32/size + uint64(segment.File)
 		if !stored.Before(since) && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
-			files[position] = archivedFile{segment, repo}
+			files[position] = archivedFile{segment, repo, e}
 		}
 	}
 }
 
-func (s *dropSearch) list(ctx context.Context, since time.Time) (archivedFiles, error) {
-	info, err := s.repos.Info(ctx)
-	if err != nil {
-		return nil, err
-	}
-	files := archivedFiles{}
-	for _, repo := range info.Repos {
-		backups := slices.DeleteFunc(slices.Clone(info.Backups), func(b pgbackrest.Backup) bool { return b.Repo != repo.Number })
-		if err = cmp.Or(err, repo.Problem); len(backups) == 0 {
-			continue
-		}
-		newest := backups[len(backups)-1:]
-		a, problem := s.repos.Archive(ctx, repo.Number, newest[0].Archive)
+// list reads the repositories, the newest first, until one goes back far enough.
+func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time) (files archivedFiles, err error) {
+	files = archivedFiles{}
+	for _, e := range engines {
+		info, problem := e.Info(ctx)
 		err = cmp.Or(err, problem)
-		files.add(repo.Number, a, a.Newest(newest), s.segmentSize, since)
+		usable, _ := ofMajor(info.Backups, s.major)
+		for _, repo := range info.Repos {
+			backups := slices.DeleteFunc(slices.Clone(usable), func(b pgbackrest.Backup) bool { return b.Repo != repo.Number })
+			if err = cmp.Or(err, repo.Problem); len(backups) == 0 {
+				continue
+			}
+			newest := backups[len(backups)-1:]
+			a, problem := e.Archive(ctx, repo.Number, newest[0].Archive)
+			err = cmp.Or(err, problem)
+			files.add(e, repo.Number, a, a.Newest(newest), s.segmentSize, since)
+		}
+		if len(info.Backups) > 0 && info.Backups[0].Start.Before(since) {
+			break
+		}
+	}
+	if err != nil && len(files) > 0 {
+		s.run.Say("a repository cannot be read, so the list may be incomplete: %s", err)
 	}
 	if len(files) == 0 {
 		return nil, cmp.Or(err, errors.New("no WAL was archived in that period: see pgha backup"))
@@ -155,7 +162,7 @@ func (s *dropSearch) scan(ctx context.Context, p Place, files archivedFiles) (er
 		if i > 0 && position != positions[i-1]+1 {
 			s.run.Say("WAL is missing before %s: the list may be incomplete", f)
 		}
-		if err := s.repos.Get(ctx, f.repo, f.String(), path); err != nil {
+		if err := f.engine.Get(ctx, f.repo, f.String(), path); err != nil {
 			return err
 		}
 		file, err := fsx.Open(path)

@@ -20,7 +20,7 @@ func TestDropSearchFollowsTheTimeline(t *testing.T) {
 		}
 	}
 	files := archivedFiles{}
-	files.add(1, a, 3, size, time.Unix(2, 0))
+	files.add(nil, 1, a, 3, size, time.Unix(2, 0))
 	if got, want := fmt.Sprint(files), "map[2:000000010000000000000002 3:000000030000000000000003]"; got != want {
 		t.Errorf("got %s, want %s", got, want)
 	}

@@ -35,6 +35,7 @@ type Engine interface {
 	Spaces(ctx context.Context, repo int, label string) ([]pgbackrest.Space, error)
 	Restore(ctx context.Context, o pgbackrest.Restore, progress pgbackrest.Progress) error
 	Verify(ctx context.Context, repo int) error
+	Get(ctx context.Context, repo int, name, to string) error
 	Push(ctx context.Context, file string) error
 }
 
