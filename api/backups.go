@@ -159,6 +159,9 @@ func (b *Backups) Lines(now time.Time) []string {
 		to = TargetTime(b.To)
 	}
 	first := fmt.Sprintf("restorable to any time from %s to %s, from %s", TargetTime(b.From), to, b.Place())
+	if c := b.Check; c != nil && c.Problem != "" && !b.LastFull.Started.After(c.Started) {
+		first = fmt.Sprintf("backups and WAL from %s to %s are in %s, but their restore check failed", TargetTime(b.From), to, b.Place())
+	}
 	second := []string{"last full " + made(*b.LastFull)}
 	if b.Last != nil && !b.Last.Full {
 		second = append(second, "last incremental "+made(*b.Last))

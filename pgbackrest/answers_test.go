@@ -159,3 +159,14 @@ func FuzzAnswers(f *testing.F) {
 		_ = failure("info", 1, string(data))
 	})
 }
+
+func TestDamagedFileIsNoWrongPassphrase(t *testing.T) {
+	for said, want := range map[string]string{
+		"ERROR: [042]: unable to get 000000010000000000000009:\n repo1: [CryptoError] unable to flush": "is damaged",
+		"ERROR: [103]: unable to load info file 'archive.info':\n CryptoError: unable to flush":        "passphrase",
+	} {
+		if err := WhyNoWAL(said); !strings.Contains(err.Error(), want) {
+			t.Errorf("got %q, want %q", err, want)
+		}
+	}
+}

@@ -63,7 +63,7 @@ var meanings = []meaning{
 	{0, says(`DirectoryIsNotEmpty|not permitted on a non-empty directory`), hierarchicalNamespace},
 	{0, says(`base64 (size|invalid|last|'=')|invalid key/value in query`),
 		"the Azure key is incomplete or malformed: copy it again from the portal"},
-	{0, says(`key/value found outside of section|CryptoError`), "this passphrase does not open the repository: give the one with which it was made, or choose another path"},
+	{0, says(`key/value found outside of section|CryptoError`), wrongPassphrase},
 	{0, says(`do not match (the )?(stanza|database)|exist but do not match the database`), "the store holds another database at this path: choose another path"},
 	{0, says(`already exists in the repo\d+ archive with a different checksum`), "somebody else writes to this archive: WAL of another history is there. Give each cluster, and each clone of one, a path of its own"},
 	{0, says(`ContainerNotFound`), "the container does not exist: create it with Azure's tools, or choose another"},
@@ -90,7 +90,7 @@ var meanings = []meaning{
 	{CodeLocked, nil, "a backup runs there already: wait until it has ended"},
 	{CodeNoPrimary, nil, "PostgreSQL does not answer there, or is no primary: see pgha status"},
 	{notInstalled, nil, "pgBackRest is not installed: install the package pgbackrest"},
-	{codeCrypto, nil, "this passphrase does not open the repository: give the one with which it was made, or choose another path"},
+	{codeCrypto, nil, wrongPassphrase},
 	{27, nil, "PostgreSQL does not answer there: see pgha status"},
 	{38, nil, "PostgreSQL runs in that directory: stop it before it is restored"},
 	{40, nil, "the directory is not empty: choose another one"},
@@ -98,6 +98,8 @@ var meanings = []meaning{
 	{68, nil, "PostgreSQL does not archive its WAL: see archive_mode and archive_command in pgha config"},
 	{82, nil, "PostgreSQL's WAL does not arrive in the store: see the log of PostgreSQL for why"},
 }
+
+const wrongPassphrase = "this passphrase does not open the repository: give the one with which it was made, or choose another path"
 
 func says(pattern string) *regexp.Regexp { return regexp.MustCompile(`(?s)` + pattern) }
 
@@ -108,7 +110,10 @@ func failure(verb string, code int, said string) *Error {
 	for _, m := range meanings {
 		if (m.code == 0 || m.code == code) && (m.words == nil || m.words.MatchString(said)) {
 			e.Message = m.say
-			if m.words != nil {
+			// With a wrong passphrase pgBackRest fails earlier, at the info file.
+			if m.say == wrongPassphrase && (verb == "archive-get" || verb == "restore") && !strings.Contains(said, ".info") {
+				e.Message = "a file in the repository is damaged and cannot be decrypted"
+			} else if m.words != nil {
 				e.Message = string(m.words.ExpandString(nil, m.say, said, m.words.FindStringSubmatchIndex(said)))
 			}
 			return e

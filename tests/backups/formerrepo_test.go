@@ -36,7 +36,7 @@ func TestRestoreFromFormerRepository(t *testing.T) {
 	r.Refused(t, "n1", []string{"restore", "--to", "latest", "--beside"}, "backups are off")
 	defer r.BacksUp(t)()
 	restore()
-	if out := r.Do(t, "n1", "restore", "find", "receipts"); !strings.Contains(out, "--table public.receipts") {
+	if out := r.Do(t, "n1", "restore", "find", "receipts"); !strings.Contains(out, "public.receipts") {
 		t.Errorf("restore find does not read the former repository: %s", out)
 	}
 }

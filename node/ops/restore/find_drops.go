@@ -146,6 +146,9 @@ func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time
 	return files, nil
 }
 
+// maxUnreadableWAL is the number of damaged files that a search skips. More suggest that the repository has failed.
+const maxUnreadableWAL = 3
+
 func (s *dropSearch) scan(ctx context.Context, p Place, files archivedFiles) (err error) {
 	if err := cmp.Or(p.Clear(ctx), p.mkdir(p.Dir)); err != nil {
 		return err
@@ -153,6 +156,7 @@ func (s *dropSearch) scan(ctx context.Context, p Place, files archivedFiles) (er
 	defer func() { err = errors.Join(err, fsx.RemoveAll(p.Dir)) }()
 	positions, path := slices.Sorted(maps.Keys(files)), filepath.Join(p.Dir, "wal")
 	var reported time.Time
+	var unreadable int
 	for i, position := range positions {
 		f := files[position]
 		if time.Since(reported) > ops.ProgressEvery {
@@ -163,7 +167,11 @@ func (s *dropSearch) scan(ctx context.Context, p Place, files archivedFiles) (er
 			s.run.Say("WAL is missing before %s: the list may be incomplete", f)
 		}
 		if err := f.engine.Get(ctx, f.repo, f.String(), path); err != nil {
-			return err
+			if unreadable++; unreadable > maxUnreadableWAL || ctx.Err() != nil {
+				return err
+			}
+			s.run.Say("the WAL file %s cannot be read, so the list may be incomplete: %s", f, err)
+			continue
 		}
 		file, err := fsx.Open(path)
 		if err == nil {

@@ -9,7 +9,9 @@ import (
 	"path/filepath"
 	"slices"
 	"strings"
+	"time"
 
+	"pgha/cluster"
 	"pgha/internal/fsx"
 	"pgha/patroni"
 	"pgha/pgbackrest"
@@ -86,12 +88,32 @@ func (r *recovery) tryCandidates(ctx context.Context, plan recoveryPlan, try fun
 		case len(left) == 0 && errors.As(err, &short):
 			return skipped, errors.Join(firstDamage, unreachableTarget{refuseNotReached(plan.to, short), short})
 		case len(left) == 0:
-			return skipped, cmp.Or(firstDamage, err)
+			return skipped, cmp.Or(firstDamage, c.adviseEarlierTime(err))
 		case errors.As(err, new(damaged)):
 			text := fmt.Sprintf("the backup %s cannot be restored (%s), so pgha tried %s", c.Label, err, left[0].Label)
 			skipped, firstDamage = joinWarnings(skipped, text), cmp.Or(firstDamage, err)
 		}
 	}
+}
+
+// adviseEarlierTime adds to the error about an unreadable WAL file when the file before it was archived.
+func (c candidate) adviseEarlierTime(err error) error {
+	var failed starved
+	if !errors.As(err, &failed) {
+		return err
+	}
+	bad, invalid := pgbackrest.ParseSegment(failed.file) // a history file has no place in time
+	var last time.Time
+	for file, at := range c.archived {
+		if invalid == nil && file.Timeline <= bad.Timeline && before(file, bad) && at.After(last) {
+			last = at
+		}
+	}
+	if last.IsZero() {
+		return err
+	}
+	return cluster.Refusal(cluster.CodeUnavailable,
+		"%s: the previous file was archived at %s. To make later times restorable again, run pgha backup now --full", err, told(last))
 }
 
 // unreachableTarget is the refusal for a target that is not in the WAL.

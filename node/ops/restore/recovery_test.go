@@ -2,6 +2,7 @@ package restore
 
 import (
 	"errors"
+	"strings"
 	"testing"
 	"time"
 
@@ -75,5 +76,16 @@ func TestDecideComplete(t *testing.T) {
 		if err := decideComplete(recoveryPlan{to: tc.to, candidates: []candidate{c}}, stopped); (err != nil) != tc.refused {
 			t.Errorf("%s: %v", name, err)
 		}
+	}
+}
+
+func TestAdviseEarlierTime(t *testing.T) {
+	c := candidate{archived: map[pgbackrest.Segment]time.Time{}}
+	for file := range uint32(5) {
+		c.archived[pgbackrest.Segment{Timeline: 1, File: file}] = time.Unix(int64(file), 0)
+	}
+	err := c.adviseEarlierTime(whyEnded(`FATAL:  could not restore file "000000010000000000000003" from archive`))
+	if !strings.Contains(err.Error(), "archived at 1970-01-01 00:00:02+00") {
+		t.Error(err)
 	}
 }

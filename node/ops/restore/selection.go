@@ -33,6 +33,8 @@ type candidate struct {
 	history
 	// walEnd is a position that a recovery to the end of the timeline must pass.
 	walEnd uint64
+	// archived has the times at which the WAL files were archived.
+	archived map[pgbackrest.Segment]time.Time
 }
 
 // recoveryPlan lists the ways to a target, the best first.
@@ -146,7 +148,7 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 		end := a.LastFileStart(h.timeline, s.segmentSize)
 		for _, b := range backups {
 			// The last complete record may end in the file before.
-			p.candidates = append(p.candidates, candidate{b, h, end - min(end, s.segmentSize)})
+			p.candidates = append(p.candidates, candidate{b, h, end - min(end, s.segmentSize), a.Segments})
 		}
 	}
 	return nil

@@ -125,7 +125,7 @@ func (e notReached) Error() string { return "the WAL in the store ends before th
 // starved says that the store has failed before a server got to its target. It can go on.
 type starved struct {
 	error
-	why string
+	why, file string
 }
 
 func (s starved) Unwrap() error { return s.error }
@@ -151,7 +151,7 @@ func whyEnded(log string) error {
 			why = errors.New("pgBackRest does not say why")
 		}
 		text := fmt.Sprintf("the replay has stopped at the WAL file %s, which the store does not give: %s", m[1], why)
-		return starved{cluster.Refusal(cluster.CodeUnavailable, "%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text}
+		return starved{cluster.Refusal(cluster.CodeUnavailable, "%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text, m[1]}
 	}
 	all := slices.DeleteFunc(fatalRE.FindAllStringSubmatch(log, -1), func(m []string) bool {
 		return strings.HasPrefix(m[1], "the database system is ") // the answer to pgha's own connection attempts
