@@ -109,7 +109,7 @@ func (m *model) check(got rows, want []state) error {
 		if len(missing)+len(extra) == 0 {
 			return nil
 		}
-		errs = append(errs, fmt.Errorf("compared with branch %d: missing %s; unexpected %s", s.branch, m.describe(missing), m.describe(extra)))
+		errs = append(errs, fmt.Errorf("on branch %d: missing %s; unexpected %s", s.branch, m.describe(missing), m.describe(extra)))
 	}
 	return errors.Join(errs...)
 }

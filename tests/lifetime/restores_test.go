@@ -99,6 +99,10 @@ func (r *run) restoreTable(t *testing.T, s step) {
 	if s.variant {
 		table, database, read = `"sales ""north\east""".orders`, r.Fixture.Database(), r.Fixture.Read
 	}
+	// pgha refuses to overwrite the copy of an earlier restore to the same second.
+	read(t, wrongData, s.host, `DO $$ DECLARE s name; BEGIN
+		FOR s IN SELECT nspname FROM pg_namespace WHERE nspname ~ '^restored_' LOOP EXECUTE format('DROP SCHEMA %I CASCADE', s); END LOOP;
+		END $$`)
 	goal, before := r.target(t, s), read(t, wrongData, s.host, "SELECT array_agg(oid)"+tables)
 	r.pgha(t, s.host, "restore", "--table", table, "-d", database, "--to", goal.to, "--yes")
 	created := read(t, wrongData, s.host, "SELECT oid::regclass"+tables+" AND oid <> ALL ('"+before+"')")
@@ -119,7 +123,8 @@ func (r *run) restoreCheck(t *testing.T, s step) {
 	_, promised := r.restorable(t, s.host)
 	var check api.RestoreCheck
 	undertest.Decode(t, r.pgha(t, s.host, "backup", "check", "--now", "--json"), &check)
-	if check.Problem != "" || check.FilesOnly != "" || check.Newest.Before(promised) || r.model.branchAt(check.Newest) != r.model.current() {
+	stale := check.Newest.Before(promised) || r.model.branchAt(check.Newest) != r.model.current()
+	if check.Problem != "" || check.FilesOnly != "" || stale {
 		t.Fatalf("the restore check did not reach the current state: %+v", check)
 	}
 }
