@@ -171,11 +171,11 @@ func lookAtLost(c *cli.Context, p *progress, paths config.Paths, key backup.Reco
 			return cmd
 		},
 	}}
+	l.blank.UseSavedState(c.Context, l.left.Keys, l.left.Identity.Name)
 	if l.found, err = l.blank.Find(c.Context, c.String("to")); err != nil {
 		return l, err
 	}
 	l.blank.Dir = filepath.Dir(install.DefaultDataDir(paths, l.found.Major))
-	l.blank.UseSavedState(c.Context, l.left.Keys, l.left.Identity.Name)
 	for _, line := range append(l.words(c.Context), l.blank.Losses()...) {
 		p.say("%s", line)
 	}

@@ -31,6 +31,8 @@ type Blank struct {
 	// Clone is for a copy of a database that lives: its subscriptions are ended here, as they
 	// would take the changes that are for the other.
 	Clone bool
+
+	turns []turn
 }
 
 // Tame leaves out of shared_preload_libraries what acts on others by itself, as scheduled
@@ -65,7 +67,7 @@ func (b Blank) Find(ctx context.Context, to string) (f Found, err error) {
 	if len(info.Backups) == 0 && !slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Problem != nil }) {
 		return f, cluster.Refusal(cluster.CodeConflict, "there is no backup in the store, and nothing to restore")
 	}
-	if f.plan, err = (selector{segmentSize: b.SegmentSize}).plan(ctx, b.Engine, t); err != nil {
+	if f.plan, err = (selector{segmentSize: b.SegmentSize, turns: b.turns}).plan(ctx, b.Engine, t); err != nil {
 		return f, explained(err)
 	}
 	begin := f.plan.first()

@@ -26,8 +26,11 @@ func (r *Restores) externalOf(j journey) externalState {
 // rewinds reports whether the result can lack commits of the present data.
 func (j journey) rewinds() bool { return j.Undo || j.Target != Target{} }
 
-// UseSavedState takes the names of the logical slots from the saved etcd keys of the cluster.
+// UseSavedState takes the earlier restores and the logical slots from the cluster's saved etcd keys. Call it before [Blank.Find].
 func (b *Blank) UseSavedState(ctx context.Context, keys *cluster.Reader, clusterName string) {
+	var restores course
+	_, _, _ = keys.Value(ctx, KeyCourse, &restores) // without them, the archive alone decides the timeline
+	b.turns = restores.Turns
 	var config map[string]any
 	if text, err := keys.Bytes(ctx, patroni.Prefix(clusterName)+patroni.KeyConfig); err == nil {
 		_ = json.Unmarshal(text, &config) // without names, the plan warns of slots in general

@@ -137,6 +137,7 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 		return cluster.Refusal(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times", told(at))
 	}
 	for _, h := range histories {
+		h.abandoned = h.abandoned && !a.copiedLater()
 		k, err := a.along(h.timeline, s.segmentSize, p.other)
 		if err != nil {
 			return err
@@ -152,6 +153,12 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 		}
 	}
 	return nil
+}
+
+// copiedLater reports whether the file times are those of a copy of the repository, and so do not tell when a timeline began.
+// A backup ends only when its last WAL file is archived.
+func (a *archive) copiedLater() bool {
+	return slices.ContainsFunc(a.backups, func(b pgbackrest.Backup) bool { return a.Segments[b.To].Sub(b.Stop) > archiveDelay })
 }
 
 // along returns the backups and the missing WAL on the path to a timeline.

@@ -32,6 +32,11 @@ func TestSelection(t *testing.T) {
 		return func(s *state) { s.turns = []turn{{At: at(clock), From: from, To: from + 1}} }
 	}
 	failover := func(s *state) { s.Forks[3] = pgbackrest.Fork{Parent: 2, At: 4*size + 500} }
+	copied := func(s *state) {
+		for file := range s.Segments {
+			s.Segments[file], s.Begun[file.Timeline] = at("23:00"), at("23:00")
+		}
+	}
 	noHistory := func(s *state) { delete(s.Forks, 3); s.backups = s.backups[:2] }
 	for _, tc := range []struct {
 		name, to string
@@ -53,6 +58,8 @@ func TestSelection(t *testing.T) {
 		{name: "a restored timeline without WAL", to: "22:00", change: restoredAt("21:00", 3), refusal: "has no WAL of"},
 		{name: "a failover that lost WAL", to: "17:30", change: failover, want: "evening/2 morning/2 morning/3"},
 		{name: "latest after that failover", change: failover, want: "again/3 morning/3"},
+		{name: "a copy's file times prove no timeline's end", to: "20:30", change: copied, want: "evening/2 morning/2"},
+		{name: "a copy, with etcd's times", to: "20:30", change: func(s *state) { copied(s); restoredAt("17:59", 2)(s) }, want: "morning/3"},
 		{name: "checksum errors", change: func(s *state) { s.backups[2].Damaged = true }, want: "morning/3 again/3", other: true},
 		{name: "a gap after the older backup", change: func(s *state) { delete(s.Segments, file(1, 2)) }, want: "again/3", other: true},
 		{name: "no backup on the path", change: func(s *state) { s.backups = s.backups[1:2] }, refusal: `--to "2026-12-21 17:59:00.999999+00"`},
