@@ -63,7 +63,7 @@ var copies = []struct {
 		// What follows needs the room.
 		return took, size, errors.Join(err, os.RemoveAll(from), os.RemoveAll(from+"-back"))
 	}},
-	{"whole", "`pgha restore --to latest`: the whole cluster, in place", putBack()},
+	{"whole", "`pgha restore --to latest`: the whole cluster, shut meanwhile", putBack()},
 	{"discard", "the same with `--discard`, over the data", putBack("--discard")},
 }
 
