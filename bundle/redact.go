@@ -7,7 +7,6 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
-	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -100,9 +99,7 @@ func passwordsOf(p config.Paths) (map[string]string, error) {
 		out[strings.TrimSpace(string(text))] = ""
 	}
 	out[base64.StdEncoding.EncodeToString(key[:])] = ""
-	configs, _ := filepath.Glob(p.BackupConf() + "*") // includes former repositories; the pattern is valid
-	for _, file := range configs {
-		text, _ := os.ReadFile(file) // may just have been deleted
+	if text, err := os.ReadFile(p.BackupConf()); err == nil {
 		for _, secret := range pgbackrest.SecretsOf(string(text)) {
 			out[secret] = ""
 		}

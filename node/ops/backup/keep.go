@@ -49,8 +49,6 @@ type keeper struct {
 	failed  string // why the last try came to nothing; "": it did not
 	unread  bool   // the store could not be read
 	unsure  bool   // nor what is kept beside the backups
-
-	tablespaces int // the number seen so far
 }
 
 // Keep makes backups when they are due, on the node that owns the gate: a failover neither
@@ -99,9 +97,6 @@ func (b *Backups) keep(ctx context.Context, runner *ops.Runner, k *keeper, v sto
 		case k.disk != "" && w.Looked.After(k.shown): // of one disk alone
 			k.looked, k.failed = time.Time{}, ""
 		}
-	}
-	if count := len(b.tablespaces.scan(b.n.Config.Postgres.DataDir)); count != k.tablespaces {
-		k.tablespaces, k.looked, k.tried = count, time.Time{}, time.Time{}
 	}
 	if time.Since(k.looked) >= wait || v != k.of {
 		k.of, k.looked = v, time.Now()
@@ -171,7 +166,7 @@ func (b *Backups) showSeen(ctx context.Context, k *keeper) {
 
 // past is what decideDue goes by.
 func (k *keeper) past() past {
-	p := past{tried: k.tried, vain: k.vain, gap: len(k.seen.Gaps) > 0, tablespace: k.seen.NewTablespace}
+	p := past{tried: k.tried, vain: k.vain, gap: len(k.seen.Gaps) > 0}
 	if k.seen.LastFull != nil {
 		p.full = k.seen.LastFull.Started
 	}
@@ -208,9 +203,9 @@ func (b *Backups) look(ctx context.Context, k *keeper, v stored) {
 		repo = k.repo
 	}
 	info, err := read(ctx, engine, repo)
-	var c contents
-	if err == nil {
-		c, err = b.readContents(ctx, engine, repo, info.Backups)
+	gaps, whole := []pgbackrest.Gap(nil), info.Backups
+	if archive, ok := engine.(archive); ok && err == nil {
+		gaps, whole, err = missing(ctx, archive, repo, info.Backups, segmentSize(b.n.Config.Postgres.DataDir))
 	}
 	if ctx.Err() != nil {
 		return
@@ -225,13 +220,14 @@ func (b *Backups) look(ctx context.Context, k *keeper, v stored) {
 	err = b.compare(ctx, engine, repo, info.Backups)
 	k.unsure = err != nil
 	b.n.PartProblem(ctx, partState, err)
-	found := summary(v, info.Backups, c.gaps, 0, time.Now()).Gaps
+	found := summary(v, info.Backups, gaps, 0, time.Now()).Gaps
 	if !slices.Equal(found, k.suspect) {
-		c.gaps = nil // it may be on its way: whoever has taken over archives what the former primary had not
+		gaps = nil // it may be on its way: whoever has taken over archives what the former primary had not
 	}
 	k.suspect = found
 	known := len(k.seen.Gaps) > 0
-	k.seen = b.survey(ctx, engine, v, c)
+	k.seen = summary(v, info.Backups, gaps, b.lateBy(), time.Now())
+	k.seen.From = summary(v, whole, nil, 0, time.Now()).From
 	k.seen.Problem = k.failed
 	b.showSeen(ctx, k)
 	if len(k.seen.Gaps) > 0 && !known {

@@ -123,8 +123,6 @@ type past struct {
 	// gap says that WAL after the last full one is missing, or that the database was put
 	// back since: only another one can be restored to the newest state, or simply.
 	gap bool
-	// tablespace is the creation time of a tablespace that no backup has yet; zero if there is none.
-	tablespace time.Time
 }
 
 // kind is a kind of backup.
@@ -159,7 +157,7 @@ func decideDue(s schedule, p past, now time.Time) kind {
 		return none
 	case p.full.IsZero(), p.gap, p.full.Before(s.last(now, true)):
 		return full
-	case p.any.Before(s.last(now, false)), !p.tablespace.IsZero() && now.Sub(p.tablespace) >= tablespaceDelay:
+	case p.any.Before(s.last(now, false)):
 		return incremental
 	}
 	return none

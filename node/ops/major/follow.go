@@ -16,7 +16,6 @@ import (
 	"pgha/cluster"
 	"pgha/config"
 	"pgha/internal/fsx"
-	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/node/ops"
 	"pgha/patroni"
@@ -239,7 +238,7 @@ func (m *Majors) mend(ctx context.Context, c course) error {
 	if err != nil {
 		return err
 	}
-	if err := pgtool.KillAllIn(ctx, fresh, data); err != nil {
+	if err := m.endAll(ctx, fresh, data); err != nil {
 		return err
 	}
 	if taken(data) {

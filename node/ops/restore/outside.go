@@ -16,7 +16,6 @@ import (
 	"pgha/cluster"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
-	"pgha/internal/pgtool"
 	"pgha/patroni"
 	"pgha/pgbackrest"
 )
@@ -85,12 +84,12 @@ func (p part) kept(id string) string {
 
 // parts are those that a database has now, or has in a backup. One whose directory is gone
 // cannot be put anywhere.
-func (c candidate) parts(ctx context.Context, e Engine, data string) ([]part, error) {
+func (w way) parts(ctx context.Context, e Engine, label, data string) ([]part, error) {
 	parts, err := partsOf(data)
 	if err != nil {
 		return nil, err
 	}
-	spaces, err := e.Spaces(ctx, c.Repo, c.Label)
+	spaces, err := e.Spaces(ctx, w.repo, label)
 	if err != nil {
 		return nil, err
 	}
@@ -256,35 +255,34 @@ func isWhole(data string) (bool, error) {
 	return err == nil, err
 }
 
-// parts are those of the first backup whose manifest can be read.
-func (p recoveryPlan) parts(ctx context.Context, data string) (parts []part, err error) {
-	for _, c := range p.candidates {
-		if parts, err = c.parts(ctx, p.engine, data); !errors.As(err, new(*pgbackrest.Error)) {
-			break
-		}
+// restore is what pgBackRest is asked for, for a state that stays.
+func (w way) restore(begin pgbackrest.Backup, t target) pgbackrest.Restore {
+	follows := w.follows(begin)
+	return pgbackrest.Restore{
+		Repo: w.repo, Backup: begin.Label, Time: t.at, Point: t.point, Archives: true,
+		Timeline: follows, Own: follows == begin.From.Timeline && follows == begin.To.Timeline,
 	}
-	return parts, err
 }
 
 // reachApart finds the way to a target, if there is room for it and the present data.
-func (r *Restores) reachApart(ctx context.Context, t target) (recoveryPlan, error) {
-	plan, err := r.find(ctx, t)
+func (r *Restores) reachApart(ctx context.Context, e Engine, t target) (way, error) {
+	w, err := r.find(ctx, e, t)
 	if err != nil {
-		return plan, err
+		return w, err
 	}
 	data := filepath.Clean(r.n.Config.Postgres.DataDir)
-	parts, err := plan.parts(ctx, data)
+	parts, err := w.parts(ctx, e, w.backups[0].Label, data)
 	if err == nil {
 		err = decideApart(parts)
 	}
 	if err != nil {
-		return plan, err
+		return w, err
 	}
-	rooms, err := roomsFor(data, plan.first().Size)
+	rooms, err := roomsFor(data, w.backups[0].Size)
 	if err != nil {
-		return plan, err
+		return w, err
 	}
-	return plan, decideRooms(rooms)
+	return w, decideRooms(rooms)
 }
 
 // room is what another state needs on a disk.
@@ -327,7 +325,7 @@ func roomsFor(data string, size int64) (map[string]*room, error) {
 		if err != nil {
 			return nil, err
 		}
-		size, err := pgtool.DirSize(p.place, ownPlace, unseen)
+		size, err := sizeOf(p.place)
 		if err != nil {
 			return nil, err
 		}
@@ -345,4 +343,27 @@ func decideRooms(rooms map[string]*room) error {
 		}
 	}
 	return nil
+}
+
+// sizeOf is what a table space takes. Its files may go meanwhile.
+func sizeOf(dir string) (size int64, err error) {
+	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
+		if err == nil && d.IsDir() && path != dir && (strings.HasPrefix(d.Name(), ownPlace) || strings.HasPrefix(d.Name(), unseen)) {
+			return filepath.SkipDir // of another state
+		}
+		if err == nil && !d.IsDir() {
+			var st fs.FileInfo
+			if st, err = d.Info(); err == nil {
+				size += st.Size()
+			}
+		}
+		if errors.Is(err, fs.ErrNotExist) {
+			return nil
+		}
+		return err
+	})
+	if err != nil {
+		return 0, fmt.Errorf("look how large a table space is: %w", err)
+	}
+	return size, nil
 }
