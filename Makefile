@@ -40,7 +40,7 @@ ALL_TAGS = full,extended
 LANES ?= 3
 # The suites with real clusters, longest first so that the lanes end together.
 CORE_SUITES = $(addprefix pgha/tests/,upgrade faults core)
-FULL_SUITES = $(addprefix pgha/tests/,e2e systemd day2 ordinary security backups faults upgrade major)
+FULL_SUITES = $(addprefix pgha/tests/,e2e systemd day2 ordinary security backups faults upgrade major lifetime)
 # All other packages with tests.
 PACKAGES = $(filter-out $(CORE_SUITES) $(FULL_SUITES),\
 	$(shell $(GO) list -tags full -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
@@ -56,7 +56,7 @@ PYTHON = $(filter-out ./assets/patroni_hook.py ./assets/patroni_launcher.py ./te
 PYTHON_SOURCE = $(shell printf '%s\n' $(PYTHON) | grep -Ev '/(tests|testdata)/|/test_[^/]*$$|_test\.py$$')
 
 .DEFAULT_GOAL := help
-.PHONY: help install package release build demo unit test test-full scenario race debian13 major soak scan bench fuzz \
+.PHONY: help install package release build demo unit test test-full scenario race debian13 major soak lifetime scan bench fuzz \
 	go-version test-deps deps check fmt-check vet lint lint-python lint-workflows clean
 
 help: ## show this list
@@ -138,7 +138,17 @@ ROUNDS ?= 20
 # of the gate's simulation, with seeds that no run has had before
 SCHEDULES ?= 5000000
 
-soak: deps build ## do every fault 20 times (ROUNDS) and write docs/FAULTS.md
+# The lifetime test: the first seed, the number of seeds, the steps of each, and the test restores between two steps.
+SEED ?= $(shell date +%s)
+SEEDS ?= 20
+STEPS ?= 20
+PROBES ?= 3
+
+lifetime: deps build ## check random sequences of failures, backups and restores against a model (SEED, SEEDS, STEPS)
+	PGHA_SEED=$(SEED) PGHA_SEEDS=$(SEEDS) PGHA_STEPS=$(STEPS) PGHA_PROBES=$(PROBES) \
+		$(GO_TEST) -tags full -timeout 48h -v -run TestLifetime ./tests/lifetime
+
+soak: deps build lifetime ## run make lifetime, do every fault 20 times (ROUNDS) and write docs/FAULTS.md
 	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./gate
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/faults

@@ -35,7 +35,7 @@ type Backup struct {
 	Label   string    `json:"label"`
 	Full    bool      `json:"full"`
 	Started time.Time `json:"started"`
-	// Ended is the earliest time that one can go back to with it.
+	// Ended is rounded down to the second; see [Backup.RestorableFrom].
 	Ended    time.Time `json:"ended"`
 	Timeline uint32    `json:"timeline"`
 	Size     int64     `json:"size"`   // of the database, in bytes
@@ -44,6 +44,11 @@ type Backup struct {
 	Needs []string `json:"needs,omitempty"`
 	// Damaged says that pages of the database had a wrong checksum.
 	Damaged bool `json:"damaged,omitempty"`
+	// DamagedNode is the node that the damaged pages were read from, and DamagedFiles are the first
+	// of DamagedFileCount files. They are set in [BackupResult] and [Backups.Damaged], if known.
+	DamagedNode      string   `json:"damaged_node,omitempty"`
+	DamagedFiles     []string `json:"damaged_files,omitempty"`
+	DamagedFileCount int      `json:"damaged_file_count,omitempty"`
 	// Node has it on its own disk; "": it is in a store.
 	Node string `json:"node,omitempty"`
 }
@@ -55,6 +60,24 @@ func (b Backup) Kind() string {
 	}
 	return "incremental"
 }
+
+// RestorableFrom is the earliest recovery target that the backup can reach.
+func (b Backup) RestorableFrom() time.Time { return b.Ended.Add(time.Second) }
+
+// DamageText describes the page checksum errors of a damaged backup.
+func (b Backup) DamageText() string {
+	text := "the backup " + b.Label + " has page checksum errors"
+	if len(b.DamagedFiles) > 0 {
+		text += " in " + strings.Join(b.DamagedFiles, ", ")
+	}
+	if more := b.DamagedFileCount - len(b.DamagedFiles); more > 0 {
+		text += fmt.Sprintf(" and %d more", more)
+	}
+	return text + "; the data on " + cmp.Or(b.DamagedNode, "the node that made it") + " is damaged"
+}
+
+// DamageRemedy is the advice that follows [Backup.DamageText].
+const DamageRemedy = "repair the data (see pgha help backups), then run pgha backup now --full"
 
 // BackupResult says who has made a backup.
 type BackupResult struct {
@@ -81,6 +104,12 @@ type Backups struct {
 	Last     *Backup   `json:"last,omitempty"` // of any kind
 	Next     time.Time `json:"next,omitzero"`
 	NextFull bool      `json:"next_full,omitempty"`
+	// Limit is the time at which missing WAL or a new tablespace ends the restorable period; zero if neither does.
+	Limit time.Time `json:"restorable_limit,omitzero"`
+	// NewTablespace is the creation time of a tablespace that no backup has yet.
+	NewTablespace time.Time `json:"new_tablespace,omitzero"`
+	// Damaged has the newest backup of each repository, if that backup has page checksum errors.
+	Damaged []Backup `json:"damaged,omitempty"`
 	// Since is from when on WAL is kept there without a pause.
 	Since time.Time `json:"since,omitzero"`
 	// Paused says that WAL was given up, as the store was away until the disk was nearly full.
@@ -123,9 +152,16 @@ func (b *Backups) Lines(now time.Time) []string {
 		return nil
 	}
 	if b.LastFull == nil {
-		return []string{fmt.Sprintf("nothing can be restored to a time after %s yet: no full backup in %s has begun since", clock(b.Since), b.Place())}
+		return []string{fmt.Sprintf("nothing can be restored to a time after %s yet: no full backup in %s has begun since", TargetTime(b.Since), b.Place())}
 	}
-	first := fmt.Sprintf("restorable to any time from %s to %s ago, from %s", clock(b.From), Age(now.Sub(b.To)), b.Place())
+	to := "the end of the archived WAL" // only a primary that archives knows that time
+	if !b.To.IsZero() {
+		to = TargetTime(b.To)
+	}
+	first := fmt.Sprintf("restorable to any time from %s to %s, from %s", TargetTime(b.From), to, b.Place())
+	if c := b.Check; c != nil && c.Problem != "" && !b.LastFull.Started.After(c.Started) {
+		first = fmt.Sprintf("backups and WAL from %s to %s are in %s, but their restore check failed", TargetTime(b.From), to, b.Place())
+	}
 	second := []string{"last full " + made(*b.LastFull)}
 	if b.Last != nil && !b.Last.Full {
 		second = append(second, "last incremental "+made(*b.Last))
@@ -134,6 +170,9 @@ func (b *Backups) Lines(now time.Time) []string {
 		second = append(second, "next "+clock(b.Next))
 	}
 	out := []string{first, strings.Join(second, ", "), "last restore check " + b.CheckText()}
+	if !b.NewTablespace.IsZero() {
+		out = append(out, "later times are not restorable until a backup has the new tablespace: one starts soon, or run pgha backup now")
+	}
 	if len(b.Disks) > 0 {
 		out = append(out, "these copies end with the hosts: for one elsewhere, pgha backup on STORE")
 	}
@@ -157,14 +196,19 @@ func (b *Backups) CheckText() string {
 	case c == nil:
 		return "none yet: the first follows by itself"
 	case c.Problem != "":
-		return clock(c.Started) + " on " + c.Node + ": FAILED (pgha backup check)"
+		return TargetTime(c.Started) + " on " + c.Node + ": FAILED (pgha backup check)"
 	default:
-		return clock(c.Started) + " on " + c.Node + ": " + c.Words()
+		return TargetTime(c.Started) + " on " + c.Node + ": " + c.Words()
 	}
 }
 
 func made(b Backup) string {
-	return fmt.Sprintf("%s (%s)", clock(b.Ended), cmp.Or(b.Ended.Sub(b.Started).Round(time.Second), time.Second))
+	return fmt.Sprintf("%s (%s)", TargetTime(b.RestorableFrom()), cmp.Or(b.Ended.Sub(b.Started).Round(time.Second), time.Second))
+}
+
+// TargetTime formats a time in the local zone so that pgha restore --to accepts it.
+func TargetTime(t time.Time) string {
+	return strings.TrimSuffix(t.Local().Format("2006-01-02 15:04:05-07:00"), ":00")
 }
 
 func clock(t time.Time) string { return t.Local().Format("2006-01-02 15:04") }
@@ -196,11 +240,14 @@ func (b *Backups) ToDo(now time.Time) []string {
 	for _, g := range b.Gaps {
 		out = append(out, fmt.Sprintf("WAL is missing in the store (%s), and nothing after it can be restored: pgha backup now --full", g))
 	}
+	for _, damaged := range b.Damaged {
+		out = append(out, damaged.DamageText()+": "+DamageRemedy)
+	}
 	if late := b.Late(now); late > 0 {
 		out = append(out, fmt.Sprintf("no backup was made for %s: pgha backup now", Age(late)))
 	}
 	if c := b.Check; c != nil && c.Problem != "" {
-		out = append(out, fmt.Sprintf("the backups may be of no use: the restore check of %s has found something wrong; pgha backup check says what", clock(c.Started)))
+		out = append(out, fmt.Sprintf("the backups may be of no use: the restore check of %s has found something wrong; pgha backup check says what", TargetTime(c.Started)))
 	}
 	return out
 }
@@ -232,18 +279,25 @@ type ArchiveReport struct {
 
 // With returns the backups as they are by what the primary has reported; nil: nothing.
 func (b *Backups) With(r *ArchiveReport, now time.Time) *Backups {
-	if b == nil || !b.On || r == nil {
+	if b == nil || !b.On {
 		return b
 	}
 	out := *b
-	out.Waiting, out.WaitingSince, out.DiskLasts = r.Waiting, r.Since, r.Lasts
-	to := now
-	if r.Waiting > 0 {
-		to = r.Since
+	var to time.Time
+	if r != nil {
+		out.Waiting, out.WaitingSince, out.DiskLasts = r.Waiting, r.Since, r.Lasts
+		if r.Waiting > 0 {
+			now = r.Since
+		}
+		if !b.Paused {
+			to = now.Add(-time.Minute) // archive_timeout
+		}
 	}
-	if b.LastFull != nil {
-		// The newest WAL file is on its way for as long at most.
-		out.To = to.Add(-time.Minute).UTC().Truncate(time.Second)
+	if !b.Limit.IsZero() && (to.IsZero() || !to.Before(b.Limit)) {
+		to = b.Limit.Add(-time.Second)
+	}
+	if b.LastFull != nil && !to.IsZero() {
+		out.To = to.UTC().Truncate(time.Second)
 		if out.To.Before(b.From) {
 			out.To = b.From
 		}

@@ -38,9 +38,11 @@ func TestBackupsToDo(t *testing.T) {
 func TestBackupsLines(t *testing.T) {
 	now := time.Date(2026, 12, 8, 12, 0, 0, 0, time.Local)
 	full := Backup{Full: true, Started: now.Add(-50 * time.Hour), Ended: now.Add(-49 * time.Hour)}
-	b := &Backups{On: true, Store: "file:///mnt/store", From: full.Ended, LastFull: &full, Last: &full, Next: now.Add(14 * time.Hour)}
+	b := &Backups{On: true, Store: "file:///mnt/store", From: full.RestorableFrom(), LastFull: &full, Last: &full, Next: now.Add(14 * time.Hour)}
 	got := strings.Join(b.With(&ArchiveReport{}, now).Lines(now), "\n")
-	want := "restorable to any time from 2026-12-06 11:00 to 1m ago, from file:///mnt/store\nlast full 2026-12-06 11:00 (1h0m0s), next 2026-12-09 02:00\n" +
+	from := "2026-12-06 11:00:01" + zone(full.Ended)
+	want := "restorable to any time from " + from + " to 2026-12-08 11:59:00" + zone(now) + ", from file:///mnt/store\n" +
+		"last full " + from + " (1h0m0s), next 2026-12-09 02:00\n" +
 		"last restore check none yet: the first follows by itself"
 	if got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
@@ -50,17 +52,39 @@ func TestBackupsLines(t *testing.T) {
 	}
 }
 
+func zone(t time.Time) string { return strings.TrimSuffix(t.Format("-07:00"), ":00") }
+
+func TestRestorablePeriodEnd(t *testing.T) {
+	now := time.Date(2026, 12, 8, 12, 0, 0, 0, time.Local)
+	for name, tc := range map[string]struct {
+		b    Backups
+		r    *ArchiveReport
+		want string
+	}{
+		"no primary":        {Backups{}, nil, "the end of the archived WAL"},
+		"archiving paused":  {Backups{Paused: true}, &ArchiveReport{}, "the end of the archived WAL"},
+		"WAL waits":         {Backups{}, &ArchiveReport{Waiting: 1, Since: now.Add(-time.Hour)}, "2026-12-08 10:59:00"},
+		"a gap":             {Backups{Limit: now.Add(-time.Hour)}, &ArchiveReport{}, "2026-12-08 10:59:59"},
+		"a gap, no primary": {Backups{Limit: now.Add(-time.Hour)}, nil, "2026-12-08 10:59:59"},
+	} {
+		tc.b.On, tc.b.LastFull, tc.b.From = true, &Backup{}, now.AddDate(0, 0, -1)
+		if got := tc.b.With(tc.r, now).Lines(now)[0]; !strings.Contains(got, " to "+tc.want) {
+			t.Errorf("%s: %s", name, got)
+		}
+	}
+}
+
 // What came of the last restore check is in one line, however much there is to say.
 func TestCheckText(t *testing.T) {
 	c := RestoreCheck{Node: "n2", Started: time.Date(2026, 12, 6, 4, 10, 0, 0, time.Local), Size: 41 << 30, Duration: 11 * time.Minute, Read: 3 * time.Minute}
 	for want, change := range map[string]func(*RestoreCheck){
-		"2026-12-06 04:10 on n2: whole, 41.0 GB in 11m0s; every table and index was read in 3m0s": func(*RestoreCheck) {},
-		"2026-12-06 04:10 on n2: nothing was restored":                                            func(c *RestoreCheck) { c.FilesOnly = "there is no room" },
-		"2026-12-06 04:10 on n2: FAILED (pgha backup check)":                                      func(c *RestoreCheck) { c.Problem = "heap orders: many\nlines" },
+		" on n2: whole, 41.0 GB in 11m0s; every table and index was read in 3m0s": func(*RestoreCheck) {},
+		" on n2: nothing was restored":                                            func(c *RestoreCheck) { c.FilesOnly = "there is no room" },
+		" on n2: FAILED (pgha backup check)":                                      func(c *RestoreCheck) { c.Problem = "heap orders: many\nlines" },
 	} {
 		of := c
 		change(&of)
-		if got := (&Backups{Check: &of}).CheckText(); !strings.HasPrefix(got, want) {
+		if got := (&Backups{Check: &of}).CheckText(); !strings.HasPrefix(got, "2026-12-06 04:10:00"+zone(c.Started)+want) {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}

@@ -71,9 +71,9 @@ func (u *MajorUpgrade) ToDo() []string {
 	case u == nil:
 		return nil
 	case u.Done:
-		return []string{fmt.Sprintf("PostgreSQL %d's data is kept on %s as the way back to %s; when nobody needs it: pgha upgrade postgres --finish", u.From, u.Keeper, clock(u.Cut))}
+		return []string{fmt.Sprintf("PostgreSQL %d's data is kept on %s as the way back to %s; when nobody needs it: pgha upgrade postgres --finish", u.From, u.Keeper, TargetTime(u.Cut))}
 	case u.Serves && !u.Cut.IsZero() && !u.Back:
-		return []string{fmt.Sprintf("PostgreSQL %d runs on %s alone since %s, and the others copy it: what was written since is on one disk", u.To, u.Node, clock(u.Cut))}
+		return []string{fmt.Sprintf("PostgreSQL %d runs on %s alone since %s, and the others copy it: what was written since is on one disk", u.To, u.Node, TargetTime(u.Cut))}
 	}
 	return []string{u.String() + " is under way: wait for it; if the command was cut off, it goes on with " + u.GoOn}
 }

@@ -28,6 +28,8 @@ type Beside struct {
 	Since  time.Time `json:"since"`  // it has been there
 	// SocketDir is where it answers, on port 5432.
 	SocketDir string `json:"socket_dir"`
+	// Warning describes damaged backups that were skipped, and defects of the restored data.
+	Warning string `json:"warning,omitempty"`
 }
 
 // RestoreCheck is what came of restoring the newest backup and reading all of it.
@@ -108,7 +110,7 @@ type Undo struct {
 
 // String says it in a line.
 func (u Undo) String() string {
-	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before", u.To, clock(u.At), clock(u.Until), u.Node)
+	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before", u.To, TargetTime(u.At), clock(u.Until), u.Node)
 }
 
 // Restoring is the way of the whole cluster to another state, as status tells it.

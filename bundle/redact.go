@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strings"
@@ -99,7 +100,9 @@ func passwordsOf(p config.Paths) (map[string]string, error) {
 		out[strings.TrimSpace(string(text))] = ""
 	}
 	out[base64.StdEncoding.EncodeToString(key[:])] = ""
-	if text, err := os.ReadFile(p.BackupConf()); err == nil {
+	configs, _ := filepath.Glob(p.BackupConf() + "*") // includes former repositories; the pattern is valid
+	for _, file := range configs {
+		text, _ := os.ReadFile(file) // may just have been deleted
 		for _, secret := range pgbackrest.SecretsOf(string(text)) {
 			out[secret] = ""
 		}

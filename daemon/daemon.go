@@ -316,6 +316,7 @@ func (n *Daemon) parts() []part {
 			part{"repair unlogged sequences", n.databases.RepairSequences},
 			part{"limit PostgreSQL's log", n.databases.LimitLog},
 			part{"look after scratch servers", n.restores.Run},
+			part{"report replication gaps after a restore", n.restores.ReportGaps},
 			part{"write heartbeats for backups", n.restores.Beat},
 			part{"remove what restores have moved aside", n.restores.KeepFormer},
 			part{"check that backups can be restored", func(ctx context.Context) error { return n.restores.KeepChecking(ctx, n.runner) }},
@@ -327,6 +328,7 @@ func (n *Daemon) parts() []part {
 			part{"connect pgBackRest", n.backups.ServeChannel},
 			part{"keep room for WAL", func(ctx context.Context) error { return n.backups.KeepRoom(ctx, n.keeper.IsPrimary) }},
 			part{"keep copies on both disks", func(ctx context.Context) error { return n.backups.Tend(ctx, n.keeper.IsPrimary) }},
+			part{"store the recovery bundle", func(ctx context.Context) error { return n.backups.KeepBundle(ctx, n.keeper.IsPrimary) }},
 			part{"make backups", func(ctx context.Context) error { return n.backups.Keep(ctx, n.runner, n.keeper.IsPrimary) }},
 		)
 	}

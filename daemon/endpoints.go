@@ -15,7 +15,7 @@ import (
 // endpoints are all that this node answers: to others over the network, and to root on
 // its host.
 func (n *Daemon) endpoints() []node.Endpoint {
-	return slices.Concat(n.Server.Endpoints(), n.firewall.Endpoints(n.Node), n.members.Endpoints(), n.settings.Endpoints(), n.secrets.Endpoints(), n.upgrades.Endpoints(), n.standing.Endpoints(), n.recovery.Endpoints(), n.restores.Endpoints(), n.backups.Endpoints(), []node.Endpoint{
+	return slices.Concat(n.Server.Endpoints(), n.firewall.Endpoints(n.Node), n.members.Endpoints(), n.settings.Endpoints(), n.secrets.Endpoints(), n.upgrades.Endpoints(), n.standing.Endpoints(), n.recovery.Endpoints(), n.restores.Endpoints(), n.restores.RelayEndpoints(), n.backups.Endpoints(), []node.Endpoint{
 		node.Members.May("GET "+api.PathNode, n.nodeHandler),
 		node.Members.May("GET "+api.PathAlive, n.aliveHandler),
 		node.Readers.May("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),

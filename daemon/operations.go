@@ -18,7 +18,8 @@ import (
 
 // operations are what an operator can ask this daemon to do.
 func (n *Daemon) operations() []ops.Spec {
-	return slices.Concat(database.Operations, textorder.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(), n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(), n.restores.Operations(), n.majors.Operations())
+	return slices.Concat(database.Operations, textorder.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(), n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(),
+		n.restores.Operations(), n.restores.TableOperations(), n.majors.Operations())
 }
 
 // operationHandler runs an operation and streams its steps, a JSON value a line.

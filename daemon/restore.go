@@ -21,6 +21,12 @@ func (n *Daemon) restoreHost() restore.Host {
 				return n.programs.DatabaseCommand(ctx, path, args...)
 			}})
 		},
+		Former: func() (engines []restore.Engine) {
+			for _, repository := range n.backups.Former() {
+				engines = append(engines, repository)
+			}
+			return engines
+		},
 		User: func() supervisor.User { return *n.owners.Postgres },
 		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
 			return n.programs.DatabaseCommand(ctx, path, args...)

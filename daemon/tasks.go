@@ -56,5 +56,6 @@ func (n *Daemon) serveTasks() {
 	n.programs.Serve(n.Node)
 	n.backups.Serve()
 	n.restores.Serve()
+	n.restores.ServeTables()
 	n.majors.Serve()
 }

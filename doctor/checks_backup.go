@@ -39,6 +39,12 @@ var backupChecks = []Check{
 		cluster: decideGaps,
 	},
 	{
+		ID: "backup-checksums", Group: "backups", Looks: "that the newest backup has no page checksum errors",
+		Why:     "The node's data is damaged, and a restore of this backup has the same damaged pages.",
+		Mend:    "Check the node's disk, " + api.DamageRemedy + ". Until then, the last good backup does not expire.",
+		cluster: decideBackupChecksums,
+	},
+	{
 		ID: "backup-room", Group: "backups", Looks: "room for the next full backup, in a store that is a directory", needs: []string{srcStore}, after: []string{checkStore},
 		Why:     "Without room no backup is made, and WAL that finds none fills the disk of the database.",
 		Mend:    "Make the disk of the store larger, or keep backups for a shorter time: pgha backup on STORE --keep DAYS.",
@@ -121,6 +127,18 @@ func decideGaps(o *Observation) verdict {
 		return verdict{}
 	}
 	return warn("WAL is missing in the store: "+some(b.Gaps), "pgha backup now --full")
+}
+
+func decideBackupChecksums(o *Observation) verdict {
+	b := o.backups()
+	if b == nil || len(b.Damaged) == 0 {
+		return verdict{}
+	}
+	var found []string
+	for _, damaged := range b.Damaged {
+		found = append(found, damaged.DamageText())
+	}
+	return critical(strings.Join(found, "; "), api.DamageRemedy)
 }
 
 func decideStoreRoom(o *Observation) verdict {

@@ -42,6 +42,10 @@ var backupRules = []rule{
 	{checkStore, "not mounted on one", kept(func(_ *api.Backups, _, n2 *Facts) { n2.Store.Problem = "the store is empty at this path" }), Warning, "empty at this path", "pgha backup on azure://acme/pg"},
 	{"backup-gaps", "one", kept(func(b *api.Backups, _, _ *Facts) { b.Gaps = []string{"a to b"} }), Warning, "a to b", "pgha backup now --full"},
 	{"backup-gaps", "none", kept(func(*api.Backups, *Facts, *Facts) {}), Fine, "", ""},
+	{"backup-checksums", "no errors", kept(func(*api.Backups, *Facts, *Facts) {}), Fine, "", ""},
+	{"backup-checksums", "a damaged file", kept(func(b *api.Backups, _, _ *Facts) {
+		b.Damaged = []api.Backup{{Label: "F", DamagedNode: "n2", DamagedFiles: []string{"base/5/16392"}}}
+	}), Critical, "base/5/16392; the data on n2", "pgha backup now --full"},
 	{"backup-room", "none", kept(func(b *api.Backups, _, n2 *Facts) {
 		b.Store, n2.Store.NoRoom = "file:///mnt/a b", "the backup would take about 2.0 GB, and 1.0 GB are free"
 	}), Warning, "1.0 GB are free", "pgha backup on 'file:///mnt/a b' --keep DAYS"},

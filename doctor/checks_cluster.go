@@ -253,7 +253,8 @@ func decideQuorum(o *Observation) verdict {
 	case voters == 0:
 		return verdict{severity: CannotTell, found: "etcd's voters are not known here", command: "pgha status"}
 	case spare < 0:
-		return critical(fmt.Sprintf("%d of %d voters answer: there is no majority, and nobody can write", up, voters), "start the voters that are down; lost for good: pgha recover quorum")
+		return critical(fmt.Sprintf("%d of %d voters answer: there is no majority, and nobody can write", up, voters),
+			"start the voters that are down; all data nodes destroyed: pgha help total-loss; others lost for good: pgha recover quorum")
 	case spare == 0 && voters > 2:
 		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), down)
 	case voters%2 == 0:

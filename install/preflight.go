@@ -150,6 +150,9 @@ func CheckDataDir(dir string) error {
 // none yet.
 func MissingPackages(role cluster.NodeRole, major int) []host.Package {
 	missing := host.MissingPackages(string(role))
+	if i := slices.IndexFunc(missing, func(p host.Package) bool { return p.Name == "postgresql" }); i >= 0 {
+		missing[i].MaxMajor = patroni.NewestPostgres
+	}
 	if role == cluster.RoleWitness || major == 0 {
 		return missing
 	}

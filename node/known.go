@@ -169,6 +169,10 @@ func adviceFor(self string, role cluster.NodeRole, members []cluster.Member, ans
 		if len(data) > 0 {
 			out = append(out, fmt.Sprintf("this witness has no data; if the others are lost for good, the cluster is recovered on a data node (pgha recover quorum there): here it is not possible; that needs one of %s", strings.Join(data, ", ")))
 		}
+		if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Role == cluster.RoleData && !slices.Contains(data, m.Name) }) {
+			out = append(out, "if all data nodes are permanently lost, stop pgha on this witness and restore the backups on a new host "+
+				"(pgha help total-loss): pgha init --restore-file FILE")
+		}
 		return out
 	}
 	h := HoldingOf(self, k)

@@ -33,6 +33,9 @@ type Peers struct {
 	last   map[string]api.Report // by name, with the time of this node's clock
 	recent map[string]api.Recent // the last answers of that kind, which the next ones build on
 	silent map[string]bool       // who has not answered when asked last
+	// archived is from the last report of a primary. After a switchover, that member's reports no longer have it.
+	archived   string
+	archivedAt time.Time
 }
 
 func (p *Peers) connect() {
@@ -158,6 +161,9 @@ func (p *Peers) Heard(answers map[string]api.Report) {
 		if r.Etcd.LedAt = p.last[name].Etcd.LedAt; r.Etcd.HasLeader || r.Etcd.LedAt.IsZero() {
 			r.Etcd.LedAt = r.At
 		}
+		if r.Postgres.Archive != nil && r.At.After(p.archivedAt) {
+			p.archived, p.archivedAt = r.Postgres.Archive.Last, r.At
+		}
 		answers[name], p.last[name] = r, r
 		delete(p.silent, name)
 	}
@@ -219,11 +225,17 @@ func (p *Peers) Archived() string {
 			newest = r
 		}
 	}
-	if newest.Postgres.Archive == nil {
+	switch {
+	case time.Since(p.archivedAt) < archivedFresh:
+		return p.archived
+	case newest.Postgres.Archive == nil:
 		return ""
 	}
 	return newest.Postgres.Archive.Last
 }
+
+// archivedFresh covers a switchover. An older position may predate a restore, which moves the WAL position back.
+const archivedFresh = 2 * time.Minute
 
 // again is the pause before a member is called again that could not be reached.
 const again = 250 * time.Millisecond

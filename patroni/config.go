@@ -132,6 +132,9 @@ type Config struct {
 
 var namePattern = regexp.MustCompile(`^[a-z0-9](?:[a-z0-9_.-]{0,61}[a-z0-9])?$`)
 
+// NewestPostgres is the newest supported major version of PostgreSQL.
+const NewestPostgres = newestPostgres
+
 // SupportedPostgres returns an error when pgha cannot run this major version of
 // PostgreSQL.
 func SupportedPostgres(major int) error {

@@ -34,7 +34,6 @@ func TestFailure(t *testing.T) {
 		{45, "ERROR: [045]: WAL file '000000010000000000000001' already exists in the repo1 archive with a different checksum", "another history"},
 		{39, "ERROR: [039]: expected value '2.45' for greeting key 'version' but got '2.55.1'", "different versions of pgBackRest"},
 		{50, "ERROR: [050]: unable to acquire lock on file '/s/lock/main-backup.lock': Resource temporarily unavailable", "a backup runs"},
-		{75, "ERROR: [075]: unable to find backup set with stop time less than '2020-01-01 00:00:00+00'", "before that time"},
 		{75, "ERROR: [075]: backup set 20201221-135658F is not valid", "no such backup"},
 		{104, "P00  ERROR: [075]: repo1: full backup 20261221-135734F cannot be expired until another full backup has been created on this repo\nP00  ERROR: [104]: expire command encountered 1 error(s)", "the only full backup"},
 		{38, "ERROR: [038]: unable to restore while PostgreSQL is running", "PostgreSQL runs"},
@@ -42,7 +41,16 @@ func TestFailure(t *testing.T) {
 		{56, "ERROR: [056]: unable to find primary cluster - cannot proceed", "no primary"},
 		{27, "ERROR: [027]: no database found", "does not answer"},
 		{68, "ERROR: [068]: archive_command 'false' must contain pgbackrest", "archive_command"},
-		{47, "ERROR: [047]: unable to create path '/usr/nope': [13] Permission denied", "may not write"},
+		{47, "ERROR: [047]: unable to create path '/usr/nope': [13] Permission denied", "not permitted to create path '/usr/nope'"},
+		{41, "ERROR: [041]: raised from local-1 protocol: unable to open file '/data/a' for read: [13] Permission denied", "'/data/a' for read"},
+		{41, "ERROR: [041]: unable to create symlink '/s/latest' to '1F': [95] Operation not supported", "mfsymlinks"},
+		{95, "ERROR: [095]: unable to verify certificate presented by 'localhost:443': [10] certificate has expired", "clock"},
+		{103, "repo1: [CryptoError] unable to verify certificate presented by 'localhost:443': [23] certificate revoked", "certificate revoked"},
+		{39, "ERROR: [039]: HTTP request failed with 403:\n<Code>AuthorizationFailure</Code>", "firewall"},
+		{39, "ERROR: [039]: HTTP request failed with 403:\n<Code>AuthorizationPermissionMismatch</Code>", "refuses the key"},
+		{39, "ERROR: [039]: HTTP request failed with 409:\n<Code>DirectoryIsNotEmpty</Code>", "hierarchical namespace"},
+		{32, "ERROR: [032]: 'a.b' is not valid for option 'repo3-s3-bucket'\nHINT: RFC-2818 forbids dots in wildcard matches.", "without dots"},
+		{29, "ERROR: [029]: base64 size 87 is not evenly divisible by 4", "key is incomplete"},
 		{32, "2026-12-21 13:57:35.083 P00  ERROR: [032]: 'nfs' is not allowed for 'repo1-type' option\nx", "(error 32): 'nfs' is not allowed for 'repo1-type' option"},
 		{1, "", "(error 1)"},
 	} {
@@ -150,4 +158,15 @@ func FuzzAnswers(f *testing.F) {
 		}
 		_ = failure("info", 1, string(data))
 	})
+}
+
+func TestDamagedFileIsNoWrongPassphrase(t *testing.T) {
+	for said, want := range map[string]string{
+		"ERROR: [042]: unable to get 000000010000000000000009:\n repo1: [CryptoError] unable to flush": "is damaged",
+		"ERROR: [103]: unable to load info file 'archive.info':\n CryptoError: unable to flush":        "passphrase",
+	} {
+		if err := WhyNoWAL(said); !strings.Contains(err.Error(), want) {
+			t.Errorf("got %q, want %q", err, want)
+		}
+	}
 }

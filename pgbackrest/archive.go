@@ -76,9 +76,15 @@ func ParseArchive(list io.Reader) (Archive, error) {
 	}
 	for err == nil && d.More() {
 		var name json.Token
-		var file struct{ Time int64 }
+		var file struct {
+			Type string
+			Time int64
+		}
 		if name, err = d.Token(); err == nil {
 			err = d.Decode(&file)
+		}
+		if err == nil && name == "." && file.Type == "file" { // the directory itself is a blob, and pgBackRest lists nothing in it
+			return Archive{}, &Error{Verb: "repo-ls", Message: hierarchicalNamespace}
 		}
 		if err == nil {
 			err = a.add(name.(string), time.Unix(file.Time, 0).UTC())
@@ -126,7 +132,7 @@ func ParseHistory(data []byte) (Fork, error) {
 			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
 		}
 		parent, err := strconv.ParseUint(words[0], 10, 32)
-		at, err2 := parsePlace(words[1])
+		at, err2 := ParseLSN(words[1])
 		if err != nil || err2 != nil {
 			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
 		}
@@ -139,8 +145,8 @@ func ParseHistory(data []byte) (Fork, error) {
 	return fork, nil
 }
 
-// parsePlace reads a place in the WAL, as 0/3000050.
-func parsePlace(text string) (uint64, error) {
+// ParseLSN parses a WAL position such as 0/3000050.
+func ParseLSN(text string) (uint64, error) {
 	high, low, _ := strings.Cut(text, "/")
 	h, err := strconv.ParseUint(high, 16, 32)
 	l, err2 := strconv.ParseUint(low, 16, 32)

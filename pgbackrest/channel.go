@@ -109,7 +109,7 @@ func (c Config) Serve(w Wish) ([]string, error) {
 			return nil, fmt.Errorf("there is no repository %d on this host", w.Repo)
 		}
 		args = append(args, at(w.Repo), fmt.Sprintf("--repo%d-path=%s", w.Repo, path.Join(c.Repos[i].Store.Path, c.Repos[i].ID)))
-		if w.Verb == "stanza-create" || w.Verb == "stanza-upgrade" || w.Verb == "check" { // they have to know of a database
+		if slices.Contains([]string{"archive-get", "check", "restore", "stanza-create", "stanza-upgrade"}, w.Verb) { // they require this option
 			args = append(args, "--pg1-path="+c.DataDir)
 		}
 	}

@@ -3,11 +3,9 @@ package pgbackrest
 import (
 	"errors"
 	"fmt"
-	"net/url"
 	"path"
 	"regexp"
 	"strings"
-	"time"
 )
 
 const (
@@ -16,9 +14,9 @@ const (
 	// Stanza is what a database is called in its store. There it is alone below its path.
 	Stanza = "main"
 
-	// pushLimit is for how many seconds PostgreSQL waits for a WAL file to be stored. A
-	// server that stops waits for it too, and a store that is away may not answer at all.
-	pushLimit = 15
+	// pushLimit is the number of seconds for archiving one WAL file. Each attempt restarts at the first byte, so the
+	// limit must suit slow links: 16 MB need 0.25 Mbit/s. A stalled connection fails much earlier, see [Config.Render].
+	pushLimit = 600
 )
 
 // Config is what pgBackRest is told on a host.
@@ -62,6 +60,8 @@ type Repo struct {
 	// KeepDays is for how long one can go back. A full backup is removed when another
 	// one is as old as that.
 	KeepDays int
+	// CIFS selects the repository type that creates no symbolic links; see [Store.NeedsCIFS].
+	CIFS bool
 }
 
 // Key lets one into a store.
@@ -72,27 +72,6 @@ type Key struct {
 
 // hostRE is a node's name.
 var hostRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$`)
-
-// sas reports whether the key is a token for a container, instead of an account's key.
-func (k Key) sas() bool { return strings.Contains(k.Secret, "sig=") }
-
-// Ends is when the store takes the key no longer; zero for one that does not end, or does
-// not say it.
-func (k Key) Ends() time.Time {
-	if !k.sas() {
-		return time.Time{}
-	}
-	token, err := url.ParseQuery(strings.TrimPrefix(k.Secret, "?"))
-	if err != nil {
-		return time.Time{}
-	}
-	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} { // those that Azure takes
-		if at, err := time.Parse(layout, token.Get("se")); err == nil {
-			return at.UTC()
-		}
-	}
-	return time.Time{}
-}
 
 // validate says what is wrong with the place. It repeats no secret.
 func (r Repo) validate() error {
@@ -165,7 +144,9 @@ func (c Config) Render() (string, error) {
 		set("backup-standby", "y")
 	}
 	b.WriteString("\n[global:archive-push]\n")
+	// These end a push that makes no progress: to an object store, and to another node.
 	set("io-timeout", 5)
+	set("protocol-timeout", 15)
 	set("log-level-console", "warn")
 	fmt.Fprintf(&b, "\n[%s]\n", Stanza)
 	set("pg1-path", c.DataDir)
@@ -195,7 +176,11 @@ func (r Repo) render(set func(name string, value any)) {
 	}
 	switch s.Kind {
 	case Directory:
-		option("type", "posix")
+		if r.CIFS {
+			option("type", "cifs")
+		} else {
+			option("type", "posix")
+		}
 	case Azure:
 		option("type", "azure")
 		option("azure-account", s.Account)
@@ -227,8 +212,18 @@ func (r Repo) render(set func(name string, value any)) {
 
 // PushCommand is PostgreSQL's archive_command for a configuration file. It is of plain
 // words, as Patroni runs it too, without a shell.
+// Before 2.58, pgBackRest can deadlock on SIGTERM, so SIGKILL follows.
 func PushCommand(config string) string {
-	return fmt.Sprintf("/usr/bin/timeout %d %s --config=%s --stanza=%s archive-push %%p", pushLimit, Program, config, Stanza)
+	return fmt.Sprintf("/usr/bin/timeout -k 5 %d %s", pushLimit, push(config))
+}
+
+// IsPushCommand reports whether command is the [PushCommand] of this or another version of pgha.
+func IsPushCommand(command, config string) bool {
+	return strings.HasPrefix(command, "/usr/bin/timeout ") && strings.HasSuffix(command, " "+push(config))
+}
+
+func push(config string) string {
+	return fmt.Sprintf("%s --config=%s --stanza=%s archive-push %%p", Program, config, Stanza)
 }
 
 // SecretsOf are the secrets in a configuration file.

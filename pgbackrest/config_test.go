@@ -55,7 +55,9 @@ func TestParseStore(t *testing.T) {
 		{text: "azure://Acme_1/backups", err: "not an account"},
 		{text: "azure://acme/backups?region=x", err: "region"},
 		{text: "azure://acme:hunter2@host/backups", err: "without a key"},
-		{text: "azure://acme/backups?sig=hunter2", err: "does not know"},
+		{text: "azure://acme/backups?sig=hunter2", err: "without a key"},
+		{text: "azure://acme/backups?key=hunter2", err: "does not know"},
+		{text: "s3://acme.backups?region=here", err: "bucket without dots"},
 		{text: "azure://acme:hunter2%", err: "cannot be read"},
 		{text: "s3://acme", err: "region=REGION"},
 		{text: "s3://acme?region=a&region=b", err: "twice"},
@@ -182,6 +184,7 @@ log-level-file=off
 
 [global:archive-push]
 io-timeout=5
+protocol-timeout=15
 log-level-console=warn
 
 [main]
@@ -232,7 +235,7 @@ func TestRenderRefuses(t *testing.T) {
 // Patroni splits the command without a shell.
 func TestPushCommandIsPlain(t *testing.T) {
 	got := PushCommand("/var/lib/pgha/backup/pgbackrest.conf")
-	if want := "/usr/bin/timeout 15 /usr/bin/pgbackrest --config=/var/lib/pgha/backup/pgbackrest.conf --stanza=main archive-push %p"; got != want {
+	if want := "/usr/bin/timeout -k 5 600 /usr/bin/pgbackrest --config=/var/lib/pgha/backup/pgbackrest.conf --stanza=main archive-push %p"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)
 	}
 }

@@ -120,7 +120,7 @@ func ParseInfo(data []byte) (Info, error) {
 		}
 		if b.LSN.Stop != "" {
 			var err error
-			if backup.End, err = parsePlace(b.LSN.Stop); err != nil {
+			if backup.End, err = ParseLSN(b.LSN.Stop); err != nil {
 				return Info{}, fmt.Errorf("backup %s: %w", b.Label, err)
 			}
 		}

@@ -59,25 +59,22 @@ func TestRestoreToATime(t *testing.T) {
 		t.Fatalf("backups: %+v", info)
 	}
 
-	// What is kept beside a backup disturbs nobody, and goes with it.
-	note := bytes.Repeat([]byte{0, 1, 2, '\n'}, 1<<18)
-	for _, b := range info.Backups {
-		must(t, r.Attach(ctx, 1, b.Label, "note", []byte("older")))
-		must(t, r.Attach(ctx, 1, b.Label, "note", note))
-		got, err := r.Attached(ctx, 1, b.Label, "note")
-		must(t, err)
-		if !bytes.Equal(got, note) {
-			t.Errorf("%d bytes beside a backup came back as %d others", len(note), len(got))
-		}
+	// Attachments stay in the repository for the rest of the test: restore, verify and expire must ignore them.
+	attached := checkAttachment(t, r, 1)
+	site.write(t, "store/shop/"+attached, "damaged")
+	if _, err := r.Attachment(ctx, 1, attached); !errors.Is(err, ErrDamaged) {
+		t.Errorf("reading a damaged attachment: %v", err)
 	}
-	if _, err := r.Attached(ctx, 1, info.Backups[0].Label, "no"); !errors.Is(err, fs.ErrNotExist) {
-		t.Errorf("what is not there was read: %v", err)
+	site.write(t, "store/shop/backup/main/"+info.Backups[0].Label+"/note", "legacy")
+	if got, err := r.BackupFile(ctx, 1, info.Backups[0].Label, "note"); err != nil || string(got) != "legacy" {
+		t.Errorf("a file in a backup's directory reads as %q, %v", got, err)
 	}
 
 	// A server to look at, which archives nothing.
 	past := server{site, "past"}
-	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data(), Time: before}, nil))
-	past.start(t)
+	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data(), Backup: made.Backups[0].Label}, nil))
+	target := []string{"recovery_target_time=" + before.Format("2006-01-02 15:04:05.999999-07:00"), "recovery_target_action=promote"}
+	past.start(t, target...)
 	if got := past.ask(t, rows); got != want {
 		safety.WrongRestoredData.Errorf(t, "the restored table has these rows: %s", strings.ReplaceAll(got, "\n", " "))
 	}
@@ -85,12 +82,11 @@ func TestRestoreToATime(t *testing.T) {
 		t.Errorf("archive_mode is %s on a server to look at", got)
 	}
 	refused(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data()}, nil), "PostgreSQL runs")
-	refused(t, r.Restore(ctx, Restore{Repo: 1, Dir: filepath.Join(site.dir, "no"), Time: time.Unix(1e9, 0)}, nil), "before that time there is no backup")
 
 	// One that stays begins a timeline, which is archived from its first moment on.
 	next := server{site, "next"}
-	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: next.data(), Time: before, Archives: true}, nil))
-	next.start(t, "archive_command=/bin/false")
+	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: next.data(), Backup: made.Backups[0].Label, Archives: true}, nil))
+	next.start(t, append(target, "archive_command=/bin/false")...)
 	next.ask(t, "INSERT INTO orders VALUES (201)")
 	next.ask(t, "SELECT pg_switch_wal()::text")
 	config.DataDir, config.SocketDir = next.data(), next.socket()
@@ -127,6 +123,28 @@ func TestRestoreToATime(t *testing.T) {
 	info, err = r.Info(ctx)
 	must(t, err)
 	refused(t, info.Repos[0].Problem, "passphrase")
+}
+
+// checkAttachment stores, replaces, lists and reads an attachment, and returns its path.
+func checkAttachment(t *testing.T, r Runner, repo int) string {
+	t.Helper()
+	ctx, note := t.Context(), bytes.Repeat([]byte{0, 1, 2, '\n'}, 1<<17)
+	must(t, r.Attach(ctx, "pgha.note", []byte("older")))
+	must(t, r.Attach(ctx, "pgha.note", note))
+	if r.Attach(ctx, "00000002.history", note) == nil {
+		t.Error("an attachment can replace a history file")
+	}
+	files, err := r.Attachments(ctx, repo)
+	if err != nil || len(files) != 1 {
+		t.Fatalf("repository %d has the attachments %v, %v", repo, files, err)
+	}
+	if got, err := r.Attachment(ctx, repo, files[0]); err != nil || !bytes.Equal(got, note) {
+		t.Errorf("repository %d: stored %d bytes and read %d, %v", repo, len(note), len(got), err)
+	}
+	if _, err := r.Attachment(ctx, repo, files[0]+"2"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("repository %d: reading a missing attachment: %v", repo, err)
+	}
+	return files[0]
 }
 
 // damage takes a WAL file out of the store, with which pgBackRest is content, and then

@@ -47,11 +47,8 @@ func TestObjectStores(t *testing.T) {
 		t.Fatalf("backups: %+v", info)
 	}
 	for _, b := range info.Backups {
-		must(t, r.Attach(ctx, b.Repo, b.Label, "note", []byte("to remember")))
-		if note, err := r.Attached(ctx, b.Repo, b.Label, "note"); err != nil || string(note) != "to remember" {
-			t.Errorf("repository %d: beside the backup there is %q, %v", b.Repo, note, err)
-		}
-		if _, err := r.Attached(ctx, b.Repo, b.Label, "no"); !errors.Is(err, fs.ErrNotExist) {
+		checkAttachment(t, r, b.Repo)
+		if _, err := r.BackupFile(ctx, b.Repo, b.Label, "no"); !errors.Is(err, fs.ErrNotExist) {
 			t.Errorf("repository %d: what is not there was read: %v", b.Repo, err)
 		}
 		archive, err := r.Archive(ctx, b.Repo, b.Archive)
@@ -65,7 +62,7 @@ func TestObjectStores(t *testing.T) {
 		o            *objectstore.Store
 		refuse, want string
 	}{
-		{azure, "AuthorizationFailure", "refuses the key"}, {azure, "ContainerNotFound", "container does not exist"},
+		{azure, "AuthorizationFailure", "firewall"}, {azure, "ContainerNotFound", "container does not exist"},
 		{s3, "SignatureDoesNotMatch", "refuses the key"}, {s3, "NoSuchBucket", "bucket does not exist"},
 	} {
 		tc.o.Refuse(tc.refuse)

@@ -25,6 +25,37 @@ func (a Archive) Newest(backups []Backup) uint32 {
 	return newest
 }
 
+// Union is the WAL of two repositories. A file that both have counts as archived at the earlier time.
+func (a Archive) Union(b Archive) Archive {
+	forks := map[uint32]Fork{}
+	maps.Copy(forks, b.Forks)
+	maps.Copy(forks, a.Forks)
+	return Archive{Segments: earliest(a.Segments, b.Segments), Forks: forks, Begun: earliest(a.Begun, b.Begun)}
+}
+
+func earliest[K comparable](a, b map[K]time.Time) map[K]time.Time {
+	if len(a) == 0 {
+		return b
+	}
+	out := maps.Clone(a)
+	for key, at := range b {
+		if other, found := out[key]; !found || at.Before(other) {
+			out[key] = at
+		}
+	}
+	return out
+}
+
+// LastFileStart is the WAL position at which the last file of a timeline begins; 0 if it has none.
+func (a Archive) LastFileStart(timeline uint32, size uint64) (start uint64) {
+	for s := range a.Segments {
+		if s.Timeline == timeline {
+			start = max(start, s.number(size)*size)
+		}
+	}
+	return start
+}
+
 // PathTo is the path to the end of a timeline. What came before one whose history is
 // missing is not known, and counts as part of it.
 func (a Archive) PathTo(timeline uint32) Path {

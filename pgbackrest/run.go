@@ -47,11 +47,13 @@ type Runner struct {
 	// Command makes the process, as PostgreSQL's user and as confined as PostgreSQL; nil: it
 	// is started as User says.
 	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
+	// Source is the node whose files [Runner.Backup] reads. It is stored with the backup.
+	Source string
+	// KeepExpired suspends retention in [Runner.Backup].
+	KeepExpired bool
 
 	// background leaves the processor and the disk to others.
 	background bool
-	// in is what a verb reads; nil: nothing.
-	in io.Reader
 }
 
 // Create prepares the repositories for the database that runs. It can be repeated.
@@ -99,7 +101,14 @@ func (r Runner) Backup(ctx context.Context, repo int, full bool, progress Progre
 	if full {
 		kind = "full"
 	}
-	return r.tell(ctx, 0, progress, "backup", at(repo), "--type="+kind)
+	args := []string{at(repo), "--type=" + kind}
+	if r.Source != "" {
+		args = append(args, "--annotation="+sourceAnnotation+"="+r.Source)
+	}
+	if r.KeepExpired {
+		args = append(args, "--no-expire-auto")
+	}
+	return r.tell(ctx, 0, progress, "backup", args...)
 }
 
 // Restore says what is put back, and where.
@@ -113,11 +122,8 @@ type Restore struct {
 	// pg_wal leads; "": it is an ordinary one.
 	Places map[string]string
 	WAL    string
-	// Backup is the label of the one to begin with; "": the newest that gets there.
+	// Backup is the label of the one to begin with; "": the newest.
 	Backup string
-	// At most one of these is set; none: the newest state.
-	Time  time.Time
-	Point string // a restore point's name
 	// Timeline is followed to its end; 0: the newest.
 	Timeline uint32
 	// Own says that Timeline is the one of the backup. The store may lack the history of it.
@@ -134,12 +140,6 @@ type Restore struct {
 // args are the words after the verb.
 func (o Restore) args() []string {
 	args := []string{at(o.Repo), "--pg1-path=" + o.Dir}
-	switch {
-	case !o.Time.IsZero():
-		args = append(args, "--type=time", "--target="+o.Time.UTC().Format("2006-01-02 15:04:05.999999")+"+00", "--target-action=promote")
-	case o.Point != "":
-		args = append(args, "--type=name", "--target="+o.Point, "--target-action=promote")
-	}
 	switch {
 	case o.Own:
 		args = append(args, "--target-timeline=current")
@@ -163,7 +163,7 @@ func (o Restore) args() []string {
 }
 
 // Restore copies a backup into a directory. PostgreSQL gets the WAL when it is started
-// there, and takes writes when it has got to the target. It stops where the store fails for
+// there, and takes writes when it has got to the target of its own settings. It stops where the store fails for
 // more than a minute: see [WhyNoWAL].
 func (r Runner) Restore(ctx context.Context, o Restore, progress Progress) error {
 	r.background = o.Background
@@ -327,7 +327,7 @@ func (r Runner) run(ctx context.Context, limit time.Duration, out io.Writer, sai
 	cmd.Env = Environment(r.Major)
 	cmd.Dir = "/"
 	priority.LeaveSession(cmd)
-	cmd.Stdin, cmd.Stdout, cmd.Stderr = r.in, out, said
+	cmd.Stdout, cmd.Stderr = out, said
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = grace
 	err := cmd.Run()

@@ -53,6 +53,9 @@ var (
 // file:///DIRECTORY. The first two may go on with endpoint=HOST[:PORT], style=path and
 // ca=FILE.
 func ParseStore(text string) (Store, error) {
+	if !strings.HasPrefix(text, "file:") && LooksLikeKey(text) {
+		return Store{}, errors.New("a store is named without a key: use azure://ACCOUNT/CONTAINER, and pass the key with --key-file FILE")
+	}
 	u, err := url.Parse(text)
 	if err != nil {
 		// The error of net/url repeats the text, which may hold a key.
@@ -149,6 +152,7 @@ func (s Store) Validate() error {
 			check(bucketRE.MatchString(s.Bucket), "%q is not a container: name one, as azure://ACCOUNT/CONTAINER", s.Bucket))
 	case S3:
 		errs = append(errs, check(bucketRE.MatchString(s.Bucket), "%q is not a bucket: name one, as s3://BUCKET?region=REGION", s.Bucket),
+			check(s.PathStyle || !strings.Contains(s.Bucket, "."), "%q: %s", s.Bucket, bucketWithDots),
 			check(regionRE.MatchString(s.Region), "%q is not a region: add ?region=REGION", s.Region))
 	default:
 		errs = append(errs, fmt.Errorf("there is no kind of store %q", s.Kind))

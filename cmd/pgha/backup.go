@@ -115,6 +115,10 @@ func backupOn(c *cli.Context) error {
 		if req.KeyID, req.Key, err = splitKey(text, store.Kind); err != nil {
 			return err
 		}
+		// The daemon checks this too, but only after --restart has restarted PostgreSQL.
+		if err := (pgbackrest.Key{Secret: req.Key}).CheckForBackups(time.Now()); err != nil {
+			return err
+		}
 	} else if c.String("key-file") != "" {
 		return errors.New("a directory has no key: leave out --key-file")
 	}
@@ -225,12 +229,14 @@ func storeKey(file string, kind pgbackrest.Kind) (string, error) {
 	var text string
 	var err error
 	switch {
+	case pgbackrest.LooksLikeKey(file):
+		return "", errors.New("--key-file takes a file name, not the key: save the key in a file, or use - for standard input")
 	case file != "":
 		text, err = written.Read(file)
 	case !isTerminal(os.Stdin):
 		return "", nil
 	default:
-		question := "Key of the account, or a SAS token (none: as before): "
+		question := "Account key, SAS token, SAS URL or connection string (none: as before): "
 		if kind == pgbackrest.S3 {
 			question = "Key as ID:SECRET (none: as before): "
 		}
@@ -249,16 +255,18 @@ func storeKey(file string, kind pgbackrest.Kind) (string, error) {
 	return "", errors.New("there is no key in the file")
 }
 
-// splitKey takes the ID from a key of S3. Other stores have none.
+// splitKey extracts the secret from a key as the user gave it. Only a key of S3 has an ID.
 func splitKey(text string, kind pgbackrest.Kind) (id, secret string, err error) {
 	if text == "" {
 		return "", "", nil
 	}
-	if kind == pgbackrest.S3 {
-		var ok bool
-		if id, text, ok = strings.Cut(text, ":"); !ok || id == "" {
-			return "", "", errors.New("a key of S3 is written as ID:SECRET")
-		}
+	if kind == pgbackrest.Azure {
+		secret, err = pgbackrest.AzureKey(text)
+		return "", secret, err
+	}
+	id, text, ok := strings.Cut(text, ":")
+	if !ok || id == "" {
+		return "", "", errors.New("a key of S3 is written as ID:SECRET")
 	}
 	if text == "" || strings.ContainsAny(text, "\r\n") {
 		return "", "", errors.New("the key is one line, and this is none")
@@ -315,7 +323,7 @@ func backupList(c *cli.Context) error {
 		if on != "" {
 			fmt.Fprint(t, b.Node+"\t")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Label, b.Kind(), b.Ended.Local().Format(time.DateTime), b.Ended.Sub(b.Started).Round(time.Second),
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Label, b.Kind(), api.TargetTime(b.RestorableFrom()), b.Ended.Sub(b.Started).Round(time.Second),
 			config.FormatBytes(uint64(b.Size)), config.FormatBytes(uint64(b.Stored)), b.Timeline, needs)
 	}
 	return t.Flush()

@@ -2,6 +2,8 @@ package main
 
 import (
 	"fmt"
+	"os"
+	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -35,6 +37,28 @@ func TestSplitKey(t *testing.T) {
 		if err != nil || id != tc.id || secret != tc.secret {
 			t.Errorf("%q: %q, %q, %v", tc.text, id, secret, err)
 		}
+	}
+}
+
+func TestAzureKeyFromPowerShell(t *testing.T) {
+	const token = "sp=rwld&sig=c2VjcmV0"
+	utf16 := []byte{0xff, 0xfe}
+	for _, c := range []byte("https://acme.example/pg?" + token + "\r\n") {
+		utf16 = append(utf16, c, 0)
+	}
+	file := filepath.Join(t.TempDir(), "key")
+	if err := os.WriteFile(file, utf16, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	text, err := storeKey(file, pgbackrest.Azure)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, secret, err := splitKey(text, pgbackrest.Azure); secret != token || err != nil {
+		t.Errorf("got %q, %v", secret, err)
+	}
+	if _, err := storeKey(token, pgbackrest.Azure); err == nil || strings.Contains(err.Error(), token) {
+		t.Errorf("a key in place of the file name: %v", err)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 
 	"pgha/api"
 	"pgha/cluster"
+	"pgha/install"
 	"pgha/internal/host"
 	"pgha/lab/testbed"
 )
@@ -34,7 +35,7 @@ func runDemo(c *cli.Context) (err error) {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	if missing := host.MissingPackages(host.RoleData); len(missing) > 0 {
+	if missing := install.MissingPackages(host.RoleData, 0); len(missing) > 0 {
 		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo needs %s, and installs it with the distribution's package manager. Go on?", packageNames(missing))); err != nil {
 			return err
 		}

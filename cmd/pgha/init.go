@@ -50,8 +50,9 @@ func initCommand() *cli.Command {
 			&cli.BoolFlag{Name: "async", Usage: "do not wait for the replica at each commit: faster, and the loss of the primary may lose the last commits"},
 			&cli.StringFlag{Name: "profile", Value: "fast", Usage: "timers: fast, instant (hosts that never pause), steady (slow disks) or wide (distant sites)"},
 			&cli.StringFlag{Name: "adopt", Usage: "take over the existing PostgreSQL data directory `DIR`"},
-			&cli.StringFlag{Name: "restore", Usage: "bring back the cluster whose recovery `KEY` this is, and all of whose hosts are lost"},
-			&cli.StringFlag{Name: "restore-file", Usage: "read that key from `FILE` (- for standard input), so that it is on no command line"},
+			&cli.StringFlag{Name: "restore", Usage: "like --restore-file, but other users may see the recovery `KEY` on the command line"},
+			&cli.StringFlag{Name: "restore-file", Usage: "restore a lost cluster with the recovery key in `FILE` (- for standard input)"},
+			&cli.StringFlag{Name: "store", Usage: "with --restore-file: the `STORE` to which the backups were moved or copied"},
 			&cli.StringFlag{Name: "key-file", Usage: "with --restore: read the key that the backups' store takes now from `FILE`; S3's as ID:SECRET", DefaultText: "that of the recovery key"},
 			&cli.StringFlag{Name: "to", Usage: "with --restore: the `TIME` to go back to, as \"2026-12-21 14:02:59+00\"", DefaultText: "the newest state"},
 			&cli.StringFlag{Name: "as", Usage: "with --restore: make a copy, as a cluster `NAME` of its own beside the one that may live"},
@@ -70,6 +71,9 @@ func initCommand() *cli.Command {
 			}
 			if c.IsSet("to") || c.IsSet("as") || c.IsSet("key-file") {
 				return errors.New("--to, --as and --key-file go with --restore KEY: a new cluster has no past")
+			}
+			if c.IsSet("store") {
+				return errors.New("--store needs --restore-file: a new cluster gets its store with pgha backup on STORE")
 			}
 			offers, err := offersOf(c)
 			if err != nil {
@@ -553,8 +557,12 @@ On the second VM:        %s
 On a small third VM:     %s
 
 Each token works once, until %s. The CA for clients (sslrootcert) is %s.
-Make a user and a database for your application: pgha user create app, pgha db create --owner app app
 `, s.Cluster, s.SeenBy, strings.Join(s.ReadWrite, ", "), data.command, witness.command, data.expires.Local().Format("2006-01-02 15:04"), config.CAPath(paths))
+	if state, err := config.LoadState(paths); err == nil && state.Restored {
+		fmt.Println("Databases, users and passwords are restored. Connect clients to the address above.")
+	} else {
+		fmt.Println("Make a user and a database for your application: pgha user create app, pgha db create --owner app app")
+	}
 	fmt.Print(backupsToCome(paths))
 	return nil
 }

@@ -22,7 +22,6 @@ import (
 	"pgha/install"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
-	"pgha/internal/written"
 	"pgha/node/ops/backup"
 	"pgha/node/ops/recovery"
 	"pgha/node/ops/restore"
@@ -40,16 +39,16 @@ func runInitRestore(c *cli.Context) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	if err := claimHost(c); err != nil {
-		return err
-	}
 	for _, flag := range ofTheCluster {
 		if c.IsSet(flag) {
 			return fmt.Errorf("--%s does not go with --restore: the cluster comes back as it was. Change it afterwards, with pgha config set", flag)
 		}
 	}
-	key, err := readRecoveryKey(c)
+	key, err := readRecoveryKey(c) // before claimHost, which may wait while ps shows the key
 	if err != nil {
+		return err
+	}
+	if err := claimHost(c); err != nil {
 		return err
 	}
 	paths := config.DefaultPaths()
@@ -85,22 +84,10 @@ func runInitRestore(c *cli.Context) error {
 	return startAndWait(c, p, paths, func(ctx context.Context) error { return announceInit(ctx, c, p, paths, nil) })
 }
 
-// readRecoveryKey takes the key from its flag or from a file. The store may take another key
-// by now than the one in it.
-func readRecoveryKey(c *cli.Context) (backup.RecoveryKey, error) {
-	text := c.String("restore")
-	switch file := c.String("restore-file"); {
-	case file != "" && text != "":
-		return backup.RecoveryKey{}, errors.New("give the key with --restore or with --restore-file, not with both")
-	case file != "":
-		var err error
-		if text, err = written.Read(file); err != nil {
-			return backup.RecoveryKey{}, fmt.Errorf("read the recovery key: %w", err)
-		}
-	}
-	key, err := backup.ParseRecoveryKey(text)
-	if err != nil || !c.IsSet("key-file") {
-		return key, err
+// withStoreKey replaces the access key in a recovery key with the one from --key-file.
+func withStoreKey(c *cli.Context, key backup.RecoveryKey) (backup.RecoveryKey, error) {
+	if !c.IsSet("key-file") {
+		return key, nil
 	}
 	store, err := pgbackrest.ParseStore(key.Store)
 	if err != nil {
@@ -109,7 +96,8 @@ func readRecoveryKey(c *cli.Context) (backup.RecoveryKey, error) {
 	if store.Kind == pgbackrest.Directory {
 		return key, fmt.Errorf("the backups are in %s, and a directory has no key: leave out --key-file", key.Store)
 	}
-	if text, err = storeKey(c.String("key-file"), store.Kind); err != nil {
+	text, err := storeKey(c.String("key-file"), store.Kind)
+	if err != nil {
 		return key, err
 	}
 	key.Secrets.Key.ID, key.Secrets.Key.Secret, err = splitKey(text, store.Kind)
@@ -169,13 +157,11 @@ func lookAtLost(c *cli.Context, p *progress, paths config.Paths, key backup.Reco
 	if err != nil {
 		return l, err
 	}
-	kept, err := key.Kept(c.Context, engine, repo, info.Backups)
+	kept, err := newestBundle(c.Context, p, key, engine, repo, info.Backups, l.dir)
 	if err != nil {
 		return l, err
 	}
-	if l.left, err = recovery.OpenHeritage(c.Context, kept.State, l.dir); err != nil {
-		return l, err
-	}
+	l.left = kept.left
 	l.key, l.gid, l.as = key, int(gid), c.String("as")
 	l.blank = restore.Blank{Engine: engine, SegmentSize: kept.SegmentSize, Clone: l.as != "", Place: restore.Place{
 		Run: filepath.Join(l.dir, "server"), UID: int(uid), GID: int(gid), Settings: l.left.Settings.Postgres,
@@ -185,12 +171,17 @@ func lookAtLost(c *cli.Context, p *progress, paths config.Paths, key backup.Reco
 			return cmd
 		},
 	}}
+	l.blank.UseSavedState(c.Context, l.left.Keys, l.left.Identity.Name)
 	if l.found, err = l.blank.Find(c.Context, c.String("to")); err != nil {
 		return l, err
 	}
 	l.blank.Dir = filepath.Dir(install.DefaultDataDir(paths, l.found.Major))
-	for _, line := range l.words(c.Context) {
+	for _, line := range append(l.words(c.Context), l.blank.Losses()...) {
 		p.say("%s", line)
+	}
+	if l.as == "" && (kept.Legacy || c.IsSet("store")) {
+		p.say("warning: lost hosts that run an older pgha, or use another copy of the store, cannot detect this restore " +
+			"and would accept writes: destroy them, or run pgha reset there")
 	}
 	note, err := l.letOperatorIn(cfg, host.SSHConnection())
 	if err != nil {
@@ -291,9 +282,9 @@ func (l lostCluster) check(ctx context.Context, p *progress, cfg config.File) er
 		return nil // the other may live
 	}
 	others := slices.DeleteFunc(slices.Clone(l.left.Members), func(m cluster.Member) bool { return m.Addr == cfg.Address })
-	answering, warnings := recovery.Answering(ctx, others)
-	if len(answering) > 0 {
-		return fmt.Errorf("%s: the cluster is not lost. Use the nodes that are left (pgha status there), or power their hosts off and repeat", strings.Join(answering, "; "))
+	warnings, err := recovery.CheckLost(ctx, others)
+	if err != nil {
+		return err
 	}
 	for _, w := range warnings {
 		p.say("note: %s", w)
@@ -354,8 +345,8 @@ func (l lostCluster) fill(c *cli.Context, p *progress, paths config.Paths, cfg c
 	if err != nil {
 		return err
 	}
-	if c.IsSet("key-file") && l.as == "" {
-		if err := l.key.Renew(c.Context, paths, l.left.Keys, l.left.Sealing, l.gid); err != nil {
+	if l.as == "" {
+		if err := l.key.Renew(c.Context, paths, l.left.Keys, l.left.Sealing, l.gid, c.IsSet("key-file") || c.IsSet("store")); err != nil {
 			return err
 		}
 	}

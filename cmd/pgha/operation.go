@@ -115,7 +115,7 @@ func request(req any, limit time.Duration) (api.OperationRequest, error) {
 // planTimeout bounds the look at everything that a plan depends on: before a restore that is
 // all WAL in the store.
 func planTimeout(kind string) time.Duration {
-	if kind == "restore" || kind == "restore-beside" {
+	if kind == "restore" || kind == "restore-beside" || kind == "restore-table" {
 		return time.Hour
 	}
 	return time.Minute

@@ -15,6 +15,7 @@ import (
 	"pgha/api"
 	"pgha/config"
 	"pgha/internal/host"
+	"pgha/sqladmin"
 )
 
 // restoreTimeoutFlag is timeoutFlag for what copies a whole database.
@@ -25,17 +26,22 @@ var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the present d
 
 func restoreCommand() *cli.Command {
 	return &cli.Command{
-		Name: "restore", Category: "operations", Usage: "show yesterday's database beside the living one, or put the whole cluster back",
+		Name: "restore", Category: "operations", Usage: "restore a table, a read-only copy or the whole cluster to an earlier time",
 		Description: "pgha restore --to \"2026-12-21 14:02:59+00\" --beside copies a backup to the replica's host, replays the WAL\n" +
-			"up to that time, and lets one read it there with pgha psql --beside. The living database goes on.\n" +
-			"Without --beside the whole cluster is put back, for everybody. pgha restore undo takes that back.\n" +
+			"up to that time, and lets one read it with pgha psql --beside. The living database goes on.\n" +
+			"With --table one table is restored. If it still exists, the old rows go into a separate schema.\n" +
+			"With neither flag the whole cluster is put back, for everybody. pgha restore undo takes that back.\n" +
 			"Times have a zone, as 14:02+01 or \"2026-12-21 14:02:59 UTC\"; or they are \"10 min ago\", latest, or point:NAME.",
 		UsageText: "pgha restore --to \"10 min ago\" --beside   # look, and change nothing\n" +
 			"pgha psql --beside\n" +
+			"pgha restore find   # when was a table dropped?\n" +
+			"pgha restore --to \"10 min ago\" --table orders   # restore one table\n" +
 			"pgha restore --to \"10 min ago\"   # put the whole cluster back",
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "to", Usage: "the `TIME` to go back to"},
 			&cli.BoolFlag{Name: "beside", Usage: "show it beside the living database, read-only"},
+			&cli.GenericFlag{Name: "table", Value: new(countedString), Usage: "restore only the table `NAME`, such as orders or sales.orders"},
+			&cli.StringFlag{Name: "database", Aliases: []string{"d"}, Usage: "the `DATABASE` of --table, if several have such a table"},
 			discardFlag,
 			restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
@@ -45,31 +51,26 @@ func restoreCommand() *cli.Command {
 				return fmt.Errorf("%q is not understood: give the time in quotes, as --to \"2026-12-21 14:02:59+00\"", c.Args().First())
 			case c.String("to") == "":
 				return errors.New("to which time? As in pgha restore --to \"2026-12-21 14:02:59+00\" --beside")
+			case c.IsSet("table"): // an empty name must not restore the whole cluster
+				return restoreTable(c)
+			case c.IsSet("database"):
+				return errors.New("--database needs --table: without it, all databases would be restored")
 			case !c.Bool("beside"):
 				return restoreWhole(c, api.RestoreRequest{To: c.String("to"), Discard: c.Bool("discard"), Asked: time.Now()})
 			case c.Bool("discard"):
 				return errors.New("with --beside nothing is overwritten: leave out --discard")
 			}
-			answer, err := perform(c, newProgress(), "restore-beside", api.BesideRequest{To: c.String("to"), Asked: time.Now()})
-			if err != nil {
-				return err
-			}
-			if c.Bool("json") {
-				return printJSON(os.Stdout, answer)
-			}
-			var b api.Beside
-			if err := json.Unmarshal(answer, &b); err != nil {
-				return fmt.Errorf("read the answer: %w", err)
-			}
-			fmt.Printf("On %s, as root:\n  pgha psql --beside -d DATABASE\n  pg_dump -h %s -U postgres -t TABLE DATABASE | pgha psql -d DATABASE\nAnd in the end, on any data node:\n  pgha restore drop\n", b.Node, b.SocketDir)
-			return nil
+			return performAndPrint(c, "restore-beside", api.BesideRequest{To: c.String("to"), Asked: time.Now()}, printBeside)
 		},
-		Subcommands: []*cli.Command{{
+		Subcommands: []*cli.Command{restoreFindCommand(), {
 			Name: "undo", Usage: "take back the last restore of the whole cluster, or one that has not ended",
 			Flags: []cli.Flag{discardFlag, restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag},
 			Action: func(c *cli.Context) error {
 				if err := noArgs(c); err != nil {
 					return err
+				}
+				if c.IsSet("table") || c.IsSet("database") {
+					return errors.New("undo applies to the whole cluster: to undo the restore of a table, drop that table")
 				}
 				return restoreWhole(c, api.RestoreRequest{Undo: true, Discard: c.Bool("discard")})
 			},
@@ -90,6 +91,14 @@ func restoreCommand() *cli.Command {
 	}
 }
 
+func printBeside(b api.Beside) {
+	fmt.Printf("The restored copy is on %s. To read it, as root on a data node:\n  pgha psql --beside -d DATABASE\n", b.Node)
+	if b.To != "latest" { // a later command would mean a later state
+		fmt.Printf("To restore a table from it:\n  pgha restore --to %s --table TABLE -d DATABASE\n", sqladmin.QuoteShell(b.To))
+	}
+	fmt.Println("To remove it:\n  pgha restore drop")
+}
+
 // restoreWhole puts the whole cluster back, after whoever asks has typed which one it is.
 func restoreWhole(c *cli.Context, req api.RestoreRequest) error {
 	if !agreed(c) {
@@ -108,7 +117,7 @@ func restoreWhole(c *cli.Context, req api.RestoreRequest) error {
 	return operate(c, "restore", req)
 }
 
-// psqlBeside is psql in the past that this host shows.
+// psqlBeside runs psql in the restored copy, which may be on another data node.
 func psqlBeside(ctx context.Context, args []string) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
@@ -126,7 +135,10 @@ func psqlBeside(ctx context.Context, args []string) error {
 	}
 	i := slices.IndexFunc(all, func(b api.Beside) bool { return b.Node == cfg.Name })
 	if i < 0 {
-		return fmt.Errorf("the state of %s is on %s: run this there", all[0].To, all[0].Node)
+		i = 0
+		if all[i].SocketDir, err = api.NewLocal(config.DefaultPaths()).RelayBeside(ctx, all[i]); err != nil {
+			return fmt.Errorf("cannot reach the restored copy (%w): run this command on %s", err, all[i].Node)
+		}
 	}
 	return becomePsql(args, "PGHOST="+filepath.Clean(all[i].SocketDir), "PGPORT=5432")
 }

@@ -107,6 +107,7 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	// A fresh host may have no list of packages yet, or an old one. Where the
 	// update fails, the list that is there may still do.
 	updateErr := runApt(ctx, apt, out, "update", patience...)
+	pkgs, needed = limitPostgres(ctx, pkgs), limitPostgres(ctx, needed)
 	added, err := addFormer(ctx, strings.Fields(names(pkgs)), out)
 	if err != nil {
 		return err

@@ -30,6 +30,8 @@ type Package struct {
 	Why string
 	// Optional says that a node works without it.
 	Optional bool
+	// MaxMajor is the newest major version that the metapackage postgresql may install; 0 means any.
+	MaxMajor int
 }
 
 // MissingPackages gives the packages that a node of the role needs and the host

@@ -123,9 +123,11 @@ func addFormer(ctx context.Context, names []string, out io.Writer) (added bool, 
 	return added, nil
 }
 
-// indexTargets lists the sources of apt: a mirror, a release, a component and keys a line.
+// indexTargets lists apt's sources of Debian itself: a mirror, a release, a component and keys a line.
+// Other vendors use the same release and component names.
 func indexTargets(ctx context.Context) (string, error) {
-	out, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)", "Identifier: Packages").Output()
+	out, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
+		"Identifier: Packages", "Origin: Debian").Output()
 	if err != nil {
 		return "", fmt.Errorf("ask apt for its sources: %w", err)
 	}

@@ -25,7 +25,12 @@ func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot
 		return
 	}
 	if !primary {
-		d.n.PartProblem(ctx, "logical slots", notCopied(d.n.Config.Name, missingSlots(w.View.Config, now)))
+		missing := missingSlots(w.View.Config, now)
+		// A restored primary starts as a standby. Its slots are lost, and no copy will arrive.
+		if w.Restoring != nil || w.View.Leader == d.n.Config.Name || len(d.n.DataNodes()) == 1 {
+			missing = nil
+		}
+		d.n.PartProblem(ctx, "logical slots", notCopied(d.n.Config.Name, missing))
 		d.n.PartProblem(ctx, "clients' slots", nil) // the primary says it
 		return
 	}

@@ -322,6 +322,9 @@ func (g *Keeper) changed(s gate.Status) {
 }
 
 func (g *Keeper) failedOver(f gate.Failover) {
+	if g.n.State.Restored && !node.Includes(g.n.World().Members, f.From) {
+		return // the first start after a total loss takes over the lost primary's record, which is not a failover
+	}
 	g.mu.Lock()
 	g.kept = append(g.kept, f)
 	g.won[KindOf(f)]++

@@ -47,7 +47,7 @@ func TestRestoreBeside(t *testing.T) {
 		}
 		r.CheckData(t, safety.WrongRestoredData, replica, "SELECT count(*) FROM orders", "1000", "--beside")
 		r.Refused(t, replica, []string{"psql", "--beside", "-d", testbed.AppDatabase, "-c", "DELETE FROM orders"}, "read-only")
-		r.Refused(t, primary, []string{"psql", "--beside"}, "is on "+replica)
+		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT count(*) FROM orders", "1000", "--beside")
 		r.Refused(t, "n1", []string{"restore", "--to", "latest", "--beside"}, replica+" shows the state of", "pgha restore drop")
 		undertest.Decode(t, r.Do(t, "n1", "restore", "--to", before, "--beside", "--json"), &b) // it is there
 

@@ -67,6 +67,8 @@ func TestRestoreWhole(t *testing.T) {
 	r.GoesOn(t, w)
 	r.was(t, w, span{to: before})
 
+	r.restoreLatest(t, w, served)
+
 	// Once more, to a restore point of the new history. On the way the primary's host loses
 	// its power, and the other daemon is killed.
 	var point api.Point
@@ -136,6 +138,22 @@ func TestRestoreWhole(t *testing.T) {
 			undertest.Must(t, os.RemoveAll(dir))
 		}
 	}
+}
+
+// restoreLatest checks that the cluster serves during the copy, and that those writes are kept.
+func (r *rig) restoreLatest(t *testing.T, w *testbed.Writer, since time.Time) {
+	t.Helper()
+	started := r.Query(t, "n1", "SELECT pg_postmaster_start_time()")
+	r.Refused(t, "n1", []string{"restore", "--to", "point:absent", "--yes"}, "there is no restore point")
+	if got := r.Query(t, "n1", "SELECT pg_postmaster_start_time()"); got != started {
+		t.Errorf("a restore that failed during its copy restarted PostgreSQL at %s", got)
+	}
+	if out := r.Do(t, "n1", "restore", "--to", "latest", "--dry-run"); !strings.Contains(out, "during the copy are kept") {
+		t.Errorf("the plan says: %s", out)
+	}
+	r.Do(t, "n1", "restore", "--to", "latest", "--yes")
+	r.GoesOn(t, w)
+	r.was(t, w, span{since, time.Now()})
 }
 
 // hostOfRestoreLost loses the primary's host for good while its data is overwritten. The replica

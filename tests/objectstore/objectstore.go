@@ -16,6 +16,7 @@ import (
 	"net"
 	"net/http"
 	"net/http/httptest"
+	"regexp"
 	"slices"
 	"strings"
 	"sync"
@@ -43,6 +44,13 @@ type Store struct {
 	refuse  string        // the code with which all is refused; "": nothing is
 	takes   string        // the ID of the only key that it takes; "": any
 	objects map[string][]byte
+
+	override override
+}
+
+type override struct {
+	method, suffix string
+	status         int
 }
 
 // New makes an empty store. base begins the paths of all that is in it, as /ACCOUNT/CONTAINER/.
@@ -55,6 +63,13 @@ func (o *Store) Refuse(code string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.refuse = code
+}
+
+// Override answers requests with this method and path suffix with a fixed status and no body. An empty method ends that.
+func (o *Store) Override(method, suffix string, status int) {
+	o.mu.Lock()
+	defer o.mu.Unlock()
+	o.override = override{method, suffix, status}
 }
 
 // Take has a store of S3 refuse all keys but the one with this ID.
@@ -126,10 +141,17 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	name, inside := strings.CutPrefix(strings.TrimSuffix(r.URL.Path, "/")+"/", o.base)
 	name = strings.TrimSuffix(name, "/")
 	switch {
+	case r.Method == o.override.method && strings.HasSuffix(name, o.override.suffix):
+		w.Header().Set("Content-Length", "0")
+		w.Header().Set("Last-Modified", time.Unix(1e9, 0).UTC().Format(http.TimeFormat))
+		w.WriteHeader(o.override.status)
 	case refuse != "":
 		status := http.StatusForbidden
 		if strings.HasPrefix(refuse, "NoSuch") || strings.HasSuffix(refuse, "NotFound") {
 			status = http.StatusNotFound
+		}
+		if o.kind == Azure {
+			w.Header().Set("X-Ms-Error-Code", refuse) // a response to HEAD has no body
 		}
 		w.WriteHeader(status)
 		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", refuse)
@@ -150,6 +172,8 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 			delete(o.objects, object.Key)
 		}
 		_, _ = io.WriteString(w, "<DeleteResult></DeleteResult>")
+	case r.Method == http.MethodPost && query.Get("comp") == "batch":
+		o.deleteBatch(w, string(body))
 	case r.Method == http.MethodDelete:
 		delete(o.objects, name)
 		w.WriteHeader(http.StatusAccepted)
@@ -164,6 +188,19 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		o.t.Errorf("%s %s is not known", r.Method, r.URL)
 		w.WriteHeader(http.StatusNotImplemented)
 	}
+}
+
+var batchedDelete = regexp.MustCompile(`DELETE ([^ ?]+)`)
+
+// deleteBatch answers Azure's Blob Batch request, which pgBackRest 2.60 uses.
+func (o *Store) deleteBatch(w http.ResponseWriter, body string) {
+	w.Header().Set("Content-Type", "multipart/mixed; boundary=part")
+	w.WriteHeader(http.StatusAccepted)
+	for i, request := range batchedDelete.FindAllStringSubmatch(body, -1) {
+		delete(o.objects, strings.TrimPrefix(request[1], o.base))
+		fmt.Fprintf(w, "--part\r\nContent-Type: application/http\r\nContent-ID: %d\r\n\r\nHTTP/1.1 202 Accepted\r\n\r\n\r\n", i)
+	}
+	fmt.Fprint(w, "--part--\r\n")
 }
 
 func (o *Store) list(w io.Writer, prefix, delimiter string) {

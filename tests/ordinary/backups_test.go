@@ -9,6 +9,7 @@ import (
 	"errors"
 	"fmt"
 	"net"
+	"net/http"
 	"os"
 	"path/filepath"
 	"strings"
@@ -287,7 +288,8 @@ func objectStores(t *testing.T, c *undertest.Cluster) (last *objectstore.Store) 
 		port               string
 		refusal, inEnglish string
 	}{
-		{objectstore.Azure, "/acme/backups/", "azure://acme/backups/pg?endpoint=localhost:10000" + trust, "a2V5", "10000", "AuthorizationFailure", "refuses the key"},
+		{objectstore.Azure, "/acme/backups/", "azure://acme/backups/pg?endpoint=localhost:10000" + trust,
+			"\ufeffAccountName=acme;AccountKey=a2V5;EndpointSuffix=example\r\n", "10000", "AuthorizationFailure", "firewall"},
 		{objectstore.S3, "/acme/", "s3://acme/pg?region=here&endpoint=localhost:10001" + trust, "me:key", "10001", "NoSuchBucket", "the bucket does not exist"},
 	} {
 		o := objectstore.New(t, s.kind, s.base)
@@ -309,10 +311,15 @@ func objectStores(t *testing.T, c *undertest.Cluster) (last *objectstore.Store) 
 		on := []string{"backup", "on", "--yes", "--key-file", file("key", s.key), s.store}
 		o.Refuse(s.refusal)
 		c.Refused(t, "n1", on, s.inEnglish)
+		o.Refuse("")
+		if s.kind == objectstore.Azure { // only the end of a backup fails
+			o.Override(http.MethodPut, "/backup.manifest", http.StatusForbidden)
+			c.Refused(t, "n1", on, "cannot make a backup", "settings are unchanged")
+			o.Override("", "", 0)
+		}
 		if got := c.Healthy(t).Backups.Store; got != before {
 			t.Errorf("after a refusal the backups go to %s", got)
 		}
-		o.Refuse("")
 		t.Logf("%s", c.Do(t, "n1", on...))
 		var list []api.Backup
 		undertest.Decode(t, c.Do(t, "n2", "backup", "list", "--json"), &list)

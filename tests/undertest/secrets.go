@@ -179,6 +179,7 @@ var places = []struct {
 	{"/var/lib/pgha/patroni/patroni.yml*", "password *", 0o640}, // of root and PostgreSQL's group
 	{"/var/lib/pgha/stats-password", "password stats_page", 0o600},
 	{"/var/lib/pgha/backup/pgbackrest.conf", "secret of backups", 0o640},
+	{"/var/lib/pgha/backup/pgbackrest.conf.former-*", "secret of backups", 0o640},
 }
 
 // roots is what a host has of its own.

@@ -24,9 +24,6 @@ import (
 	"pgha/node/ops/switchover"
 )
 
-// progressEvery is the time between two words about a backup that is made.
-const progressEvery = 10 * time.Second
-
 // Backups are those of a cluster, as one of its nodes sees them.
 type Backups struct {
 	n      *node.Node
@@ -34,9 +31,12 @@ type Backups struct {
 	made   making
 	stored memory
 
+	tablespaces tablespaceLog
+
 	began      time.Time // of this daemon
 	ready      readiness
 	preparing  sync.Mutex // held while a repository is made on a node's disk
+	proving    sync.Mutex // held while a repository is tested
 	installing atomic.Bool
 	held       atomic.Int64 // until when nothing is archived, as PostgreSQL stops; see LetStop
 }
@@ -146,32 +146,26 @@ func makeOn(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kin
 	name := m.Name
 	r.Say("%s: making the backup (%s)", name, kind)
 	r.Leaves("the backup on %s is not whole; those before it are as they were, and the next one goes on from its large files", name)
-	answer := make(chan node.Answer[api.Backup], 1)
-	go func() {
-		made, err := MakeTask.On(ctx, n, m, MakeRequest{Full: kind == full})
-		answer <- node.Answer[api.Backup]{Value: made, Err: err}
-	}()
-	began, tick := time.Now(), time.NewTicker(progressEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case a := <-answer:
-			var refusal *cluster.Error
-			if errors.As(a.Err, &refusal) && refusal.Code == cluster.CodeConflict {
-				r.Leaves("") // nothing was begun
-			}
-			if a.Err != nil {
-				return out, a.Err
-			}
-			r.Say("%s: the backup %s is whole: %s in %s", name, a.Value.Label, config.FormatBytes(uint64(a.Value.Stored)), time.Since(began).Round(time.Second))
-			n.Event(api.EventOperation, name, r.Actor(), "the backup %s was made (%s)", a.Value.Label, kind)
-			return api.BackupResult{Node: name, Backup: a.Value}, nil
-		case <-tick.C:
-			if p, err := ProgressTask.On(ctx, n, m, node.None{}); err == nil && p.Done > 0 {
-				r.Say("%s: %s", name, ops.Copied(p.Done, time.Since(began)))
-			}
-		}
+	began := time.Now()
+	made, err := ops.WithProgress(r, name, func() (float64, string) {
+		p, _ := ProgressTask.On(ctx, n, m, node.None{}) // MakeTask reports a node that fails
+		return p.Done, ""
+	}, func() (api.Backup, error) { return MakeTask.On(ctx, n, m, MakeRequest{Full: kind == full}) })
+	var refusal *cluster.Error
+	if errors.As(err, &refusal) && refusal.Code == cluster.CodeConflict {
+		r.Leaves("") // nothing was begun
 	}
+	if err != nil {
+		return out, err
+	}
+	size, took := config.FormatBytes(uint64(made.Stored)), time.Since(began).Round(time.Second)
+	if made.Damaged {
+		r.Say("%s: WARNING: %s (%s in %s)", name, made.DamageText(), size, took)
+	} else {
+		r.Say("%s: the backup %s is whole: %s in %s", name, made.Label, size, took)
+	}
+	n.Event(api.EventOperation, name, r.Actor(), "the backup %s was made (%s)", made.Label, kind)
+	return api.BackupResult{Node: name, Backup: made}, nil
 }
 
 // InStore lists the backups of the store, which is the same for all nodes.

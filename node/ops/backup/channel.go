@@ -117,7 +117,9 @@ type serving struct {
 // serve starts one, and returns when it has said its first word.
 func (b *Backups) serve(ctx context.Context, wish pgbackrest.Wish) (*serving, error) {
 	v, _ := b.stored.get()
-	if !v.On {
+	if v.readsOwnDisk(b.n.Config.Name, wish) {
+		v = stored{Disks: v.Disks}
+	} else if !v.On {
 		return nil, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
 	}
 	c, _, err := b.config(v)

@@ -43,5 +43,6 @@ func Configure(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.Rep
 		return pgbackrest.Config{}, 0, errors.New("what may leave the host has to be encrypted: there is no passphrase")
 	}
 	c.Repos = []pgbackrest.Repo{{Number: storeNumber, Store: store, ID: n.State.ClusterID, Passphrase: secrets.Passphrase, Key: secrets.Key, KeepDays: s.Keep()}}
+	c.Repos[0].CIFS = store.NeedsCIFS()
 	return c, storeNumber, nil
 }

@@ -51,15 +51,13 @@ func decideNode(o observation, from string) (string, error) {
 }
 
 // decideRoom says whether a disk has room for another backup, and 15 % more. If it has
-// not, the oldest full backup gives way, with those that need it, but never the last one:
+// not, the backup that decideExpendable names is deleted, with those that need it:
 // its label is returned. free is below zero for a store that does not tell.
 func decideRoom(free, database int64, backups []pgbackrest.Backup, full bool) (remove string, err error) {
 	// As large as the largest of its kind; without one, as if nothing could be compressed.
 	var largest, largestFull int64
-	var fulls []pgbackrest.Backup
 	for _, b := range backups {
 		if b.Full {
-			fulls = append(fulls, b)
 			largestFull = max(largestFull, b.Stored)
 		} else {
 			largest = max(largest, b.Stored)
@@ -75,15 +73,15 @@ func decideRoom(free, database int64, backups []pgbackrest.Backup, full bool) (r
 	if free < 0 || free >= need {
 		return "", nil
 	}
-	if len(fulls) > 1 {
+	if label := decideExpendable(backups); label != "" {
 		gives := int64(0)
 		for _, b := range backups {
-			if b.Label == fulls[0].Label || slices.Contains(b.Needs, fulls[0].Label) {
+			if b.Label == label || slices.Contains(b.Needs, label) {
 				gives += b.Stored
 			}
 		}
 		if free+gives >= need {
-			return fulls[0].Label, nil
+			return label, nil
 		}
 	}
 	return "", cluster.Refusal(cluster.CodeConflict, "the backup would take about %s, and %s are free: make room, or keep backups for a shorter time",

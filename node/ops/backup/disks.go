@@ -144,16 +144,18 @@ func (b *Backups) makeRoom(ctx context.Context, times uint64) way {
 	if err != nil {
 		return inDoubt(free, total)
 	}
+	label := decideExpendable(info.Backups)
 	fulls := slices.DeleteFunc(info.Backups, func(made pgbackrest.Backup) bool { return !made.Full })
 	todo := decideOwnDisk(free, total, len(fulls))
 	if todo != dropOldest {
 		return todo
 	}
-	if err := engine.Remove(ctx, repo, fulls[0].Label); err != nil {
+	label = cmp.Or(label, fulls[0].Label) // the running database matters more than a protected backup
+	if err := engine.Remove(ctx, repo, label); err != nil {
 		b.n.Log.Warn("the disk is nearly full, and the oldest backup on it cannot be removed", "err", err)
 		return inDoubt(free, total)
 	}
-	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "the disk is nearly full: the oldest full backup on it was removed (%s)", fulls[0].Label)
+	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "the disk is nearly full: the oldest full backup on it was removed (%s)", label)
 	return todo
 }
 
@@ -525,6 +527,14 @@ func (m maker) Backup(ctx context.Context, repo int, full bool, progress pgbackr
 	if err != nil {
 		return err
 	}
+	info, err := read(ctx, m, repo)
+	if err != nil {
+		return err
+	}
+	m.Source, m.KeepExpired = m.b.n.Config.Name, decideProtected(info.Backups) != nil
+	if primary != nil && primary.Reads {
+		m.Source = primary.Host
+	}
 	if primary == nil && !v.onDisks() {
 		return m.Runner.Backup(ctx, repo, full, progress)
 	}
@@ -536,7 +546,8 @@ func (m maker) Backup(ctx context.Context, repo int, full bool, progress pgbackr
 	}); err != nil {
 		return err
 	}
-	return errors.Join(m.b.runner(file).Backup(ctx, repo, full, progress), os.Remove(file))
+	m.Config = file
+	return errors.Join(m.Runner.Backup(ctx, repo, full, progress), os.Remove(file))
 }
 
 // elsewhere is the primary if that is another node.

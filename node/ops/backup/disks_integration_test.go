@@ -167,6 +167,21 @@ func TestDisks(t *testing.T) {
 			t.Errorf("the major version has changed at %s: %d files were brought, want %d; %v", changed, copied, want, err)
 		}
 	}
+
+	// With backups off, both disks can still be read, and the other node accepts no WAL.
+	for _, each := range []*Backups{b, other} {
+		each.stored.mu.Lock()
+		each.stored.value.On = false
+		each.stored.mu.Unlock()
+	}
+	if info, err := b.Former()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
+		t.Errorf("the former repositories: %+v, %v", info, err)
+	}
+	restored := filepath.Join(socket, "restored")
+	must(t, b.Former()[0].Restore(t.Context(), pgbackrest.Restore{Repo: 2, Dir: restored}, nil))
+	must(t, b.Former()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
+	_, err = other.serve(t.Context(), pgbackrest.Wish{Verb: "archive-push", Of: pgbackrest.Repository, Repo: 2, ID: "1-a"})
+	wants(t, "archiving to a former repository", err, "backups are off")
 }
 
 // connect has a node's pgBackRest reach another node.

@@ -76,7 +76,7 @@ type Host struct {
 	Free func() int64
 	// Size is that of the database.
 	Size func(context.Context) (int64, error)
-	// State is the cluster's, with all that opens it, for keeping beside each backup.
+	// State is the cluster's, with all that opens it, for the recovery bundle.
 	State func(context.Context) ([]byte, error)
 	// Generation is the cluster's, as this node knows it; Heard is told of the one that has
 	// made the newest backup, and says whether that was replaced.
@@ -109,6 +109,7 @@ func (b *Backups) Serve() {
 	})
 	MakeTask.Serve(b.n, b.make)
 	TryTask.Serve(b.n, b.try)
+	ProveTask.Serve(b.n, b.prove)
 	CheckTask.Serve(b.n, b.check)
 }
 
@@ -197,11 +198,13 @@ func (b *Backups) make(ctx context.Context, req MakeRequest) (api.Backup, error)
 		return api.Backup{}, err
 	}
 	v, _ := b.stored.get()
-	b.show(ctx, summary(v, after.Backups, nil, b.lateBy(), time.Now()))
+	found, _ := b.readContents(ctx, engine, repo, after.Backups) // the scheduler reports errors and confirms gaps
+	found.gaps = nil
+	b.show(ctx, b.survey(ctx, engine, v, found))
 	if len(after.Backups) == 0 {
 		return api.Backup{}, cluster.Refusal(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
 	}
 	last := after.Backups[len(after.Backups)-1]
-	b.n.PartProblem(ctx, partState, b.keepState(ctx, engine, repo, last.Label))
-	return shown(last), nil
+	b.n.PartProblem(ctx, partState, b.storeBundle(ctx, engine, repo))
+	return b.describe(ctx, engine, last), nil
 }

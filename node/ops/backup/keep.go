@@ -49,6 +49,8 @@ type keeper struct {
 	failed  string // why the last try came to nothing; "": it did not
 	unread  bool   // the store could not be read
 	unsure  bool   // nor what is kept beside the backups
+
+	tablespaces int // the number seen so far
 }
 
 // Keep makes backups when they are due, on the node that owns the gate: a failover neither
@@ -97,6 +99,9 @@ func (b *Backups) keep(ctx context.Context, runner *ops.Runner, k *keeper, v sto
 		case k.disk != "" && w.Looked.After(k.shown): // of one disk alone
 			k.looked, k.failed = time.Time{}, ""
 		}
+	}
+	if count := len(b.tablespaces.scan(b.n.Config.Postgres.DataDir)); count != k.tablespaces {
+		k.tablespaces, k.looked, k.tried = count, time.Time{}, time.Time{}
 	}
 	if time.Since(k.looked) >= wait || v != k.of {
 		k.of, k.looked = v, time.Now()
@@ -166,7 +171,7 @@ func (b *Backups) showSeen(ctx context.Context, k *keeper) {
 
 // past is what decideDue goes by.
 func (k *keeper) past() past {
-	p := past{tried: k.tried, vain: k.vain, gap: len(k.seen.Gaps) > 0}
+	p := past{tried: k.tried, vain: k.vain, gap: len(k.seen.Gaps) > 0, tablespace: k.seen.NewTablespace}
 	if k.seen.LastFull != nil {
 		p.full = k.seen.LastFull.Started
 	}
@@ -203,9 +208,9 @@ func (b *Backups) look(ctx context.Context, k *keeper, v stored) {
 		repo = k.repo
 	}
 	info, err := read(ctx, engine, repo)
-	gaps, whole := []pgbackrest.Gap(nil), info.Backups
-	if archive, ok := engine.(archive); ok && err == nil {
-		gaps, whole, err = missing(ctx, archive, repo, info.Backups, segmentSize(b.n.Config.Postgres.DataDir))
+	var c contents
+	if err == nil {
+		c, err = b.readContents(ctx, engine, repo, info.Backups)
 	}
 	if ctx.Err() != nil {
 		return
@@ -220,14 +225,13 @@ func (b *Backups) look(ctx context.Context, k *keeper, v stored) {
 	err = b.compare(ctx, engine, repo, info.Backups)
 	k.unsure = err != nil
 	b.n.PartProblem(ctx, partState, err)
-	found := summary(v, info.Backups, gaps, 0, time.Now()).Gaps
+	found := summary(v, info.Backups, c.gaps, 0, time.Now()).Gaps
 	if !slices.Equal(found, k.suspect) {
-		gaps = nil // it may be on its way: whoever has taken over archives what the former primary had not
+		c.gaps = nil // it may be on its way: whoever has taken over archives what the former primary had not
 	}
 	k.suspect = found
 	known := len(k.seen.Gaps) > 0
-	k.seen = summary(v, info.Backups, gaps, b.lateBy(), time.Now())
-	k.seen.From = summary(v, whole, nil, 0, time.Now()).From
+	k.seen = b.survey(ctx, engine, v, c)
 	k.seen.Problem = k.failed
 	b.showSeen(ctx, k)
 	if len(k.seen.Gaps) > 0 && !known {

@@ -2,15 +2,12 @@ package backup
 
 import (
 	"context"
-	"crypto/hkdf"
-	"crypto/sha256"
 	"encoding/base32"
 	"encoding/binary"
 	"encoding/json"
 	"errors"
 	"fmt"
 	"hash/crc32"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
@@ -23,7 +20,6 @@ import (
 	"pgha/config"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
-	"pgha/node/standing"
 	"pgha/pgbackrest"
 )
 
@@ -32,7 +28,7 @@ type RecoveryKey struct {
 	Store     string  `json:"store"`
 	ClusterID string  `json:"cluster"`
 	Secrets   Secrets `json:"secrets"`
-	// State opens what stands beside the backups. The passphrase of the repository does not:
+	// State opens the recovery bundle. The passphrase of the repository does not:
 	// PostgreSQL's user has that, and must not get at the cluster's CA.
 	State []byte `json:"state"`
 }
@@ -89,7 +85,8 @@ func (k RecoveryKey) Open(dir, data string, user *syscall.Credential) (pgbackres
 		}
 	}
 	if st, err := os.Stat(store.Path); store.Kind == pgbackrest.Directory && (err != nil || !st.IsDir()) {
-		return pgbackrest.Runner{}, 0, cluster.Refusal(cluster.CodeConflict, "there is no directory %s, in which the backups are: mount it here first", store.Path)
+		return pgbackrest.Runner{}, 0, cluster.Refusal(cluster.CodeConflict,
+			"there is no directory %s, in which the backups are: mount it here first, or name its new location with --store", store.Path)
 	}
 	locks := filepath.Join(dir, "locks")
 	text, err := pgbackrest.Config{
@@ -104,127 +101,57 @@ func (k RecoveryKey) Open(dir, data string, user *syscall.Credential) (pgbackres
 	return pgbackrest.Runner{Config: path, User: user}, storeNumber, err
 }
 
-// Kept is what stands beside a backup of a cluster that may be lost.
-type Kept struct {
-	// SegmentSize is that of the WAL files.
-	SegmentSize uint64 `json:"wal_segment_size"`
-	State       []byte `json:"state"` // [Host.State]'s
-	// Generation is whose backup it is, without its former members.
-	Generation standing.Generation `json:"generation"`
+// MovedTo returns the recovery key for a repository that was moved or copied to another location.
+// hasKey says that the caller will supply the access key of that location.
+func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) {
+	from, err := pgbackrest.ParseStore(k.Store)
+	if err != nil {
+		return k, err
+	}
+	to, err := pgbackrest.ParseStore(location)
+	if err != nil {
+		return k, err
+	}
+	switch {
+	case to.Kind == pgbackrest.Directory:
+		k.Secrets.Key = pgbackrest.Key{}
+	case !hasKey && (to.Kind != from.Kind || to.Account != from.Account || to.Endpoint != from.Endpoint):
+		// A SAS token would be disclosed to the other server.
+		return k, fmt.Errorf("the recovery key has no access key for %s: add --key-file FILE", to)
+	}
+	k.Store = to.String()
+	return k, nil
 }
 
-// keptName is the file's, and what it is sealed as.
-const keptName = "pgha-cluster"
-
-// stateKey is the key by which the state is sealed. It follows from that of the data nodes,
-// which is in no store.
-func (b *Backups) stateKey() ([]byte, error) {
-	key, err := hkdf.Key(sha256.New, b.n.Sealing[:], nil, keptName, len(cluster.SealingKey{}))
-	if err != nil {
-		return nil, fmt.Errorf("make the key of the cluster's state: %w", err)
-	}
-	return key, nil
-}
-
-// attacher keeps files beside backups. [pgbackrest.Runner] does.
-type attacher interface {
-	Attach(ctx context.Context, repo int, backup, name string, data []byte) error
-	Attached(ctx context.Context, repo int, backup, name string) ([]byte, error)
-}
-
-// keepState puts the cluster's state, as it is now, beside a backup.
-func (b *Backups) keepState(ctx context.Context, engine Engine, repo int, label string) error {
-	store, ok := engine.(attacher)
-	if !ok || b.host.State == nil {
-		return nil
-	}
-	state, err := b.host.State(ctx)
-	if err != nil {
-		return err
-	}
-	g := b.host.Generation()
-	g.Former = nil
-	plain, err := json.Marshal(Kept{segmentSize(b.n.Config.Postgres.DataDir), state, g})
-	if err != nil {
-		return fmt.Errorf("encode the cluster's state: %w", err)
-	}
-	raw, err := b.stateKey()
-	if err != nil {
-		return err
-	}
-	data, err := cluster.Seal(cluster.SealingKey(raw), b.n.State.ClusterID, keptName, plain)
-	if err != nil {
-		return err
-	}
-	return refused(store.Attach(ctx, repo, label, keptName, data))
-}
-
-// Kept reads the newest state that is beside one of the backups.
-func (k RecoveryKey) Kept(ctx context.Context, store attacher, repo int, backups []pgbackrest.Backup) (out Kept, err error) {
-	key, err := cluster.SealingKeyFrom(k.State)
-	if err != nil {
-		return out, err
-	}
-	for _, made := range slices.Backward(backups) {
-		data, err := store.Attached(ctx, repo, made.Label, keptName)
-		if errors.Is(err, fs.ErrNotExist) {
-			continue
-		}
-		if err != nil {
-			return out, err
-		}
-		plain, err := cluster.Open(key, k.ClusterID, keptName, data)
-		if err != nil {
-			return out, fmt.Errorf("the cluster's state beside the backup %s: %w", made.Label, err)
-		}
-		if err := json.Unmarshal(plain, &out); err != nil {
-			return out, fmt.Errorf("the cluster's state beside the backup %s is of another version of pgha", made.Label)
-		}
-		return out, nil
-	}
-	return out, errNotKept
-}
-
-// Renew has a cluster that comes back open its store with the key that k has now: in the
-// settings that it has left, which sealing opens, is that of before. They are written for the
-// first start, which begins with them (package recovery). gid is PostgreSQL's.
-func (k RecoveryKey) Renew(ctx context.Context, paths config.Paths, left *cluster.Reader, sealing cluster.SealingKey, gid int) error {
+// Renew writes the backup settings with which a restored cluster starts (package recovery). left holds the lost cluster's
+// settings, which sealing opens. edited says that the operator replaced k's location or access key. gid is PostgreSQL's.
+func (k RecoveryKey) Renew(ctx context.Context, paths config.Paths, left *cluster.Reader, sealing cluster.SealingKey, gid int,
+	edited bool,
+) error {
 	var s sealed
 	_, known, err := left.Value(ctx, KeyStored, &s)
 	if err != nil || !known {
 		return err
 	}
 	v, err := s.open(sealing, k.ClusterID)
-	if err != nil || v.Settings.Store != k.Store {
+	if err != nil {
 		return err
 	}
-	v.Secrets.Key, v.KeyShown = k.Secrets.Key, time.Time{} // the recovery key is another one
-	if s, err = v.seal(sealing, k.ClusterID); err != nil {
+	if s, err = k.renewed(v, edited, time.Now().UTC().Truncate(time.Second)).seal(sealing, k.ClusterID); err != nil {
 		return err
 	}
 	return errors.Join(fsx.MakeDir(paths.Backup(), 0o750, 0, gid), fsx.WriteJSON(paths.BackupSettings(), s, 0o600))
 }
 
-// errNotKept says that there is nothing of the cluster's state beside the backups.
-var errNotKept = cluster.Refusal(cluster.CodeConflict, "the store has backups of the database, and none of the cluster's settings and keys: restore the database with pgBackRest, and take it over with pgha init --adopt DIR")
-
-// compare looks whose the newest backup is: a cluster that was begun anew from its backups,
-// as all its hosts were taken for lost, is known to those hosts by the store alone. Where
-// it is of the past, the present state takes the place of what is kept there.
-func (b *Backups) compare(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) error {
-	store, ok := engine.(attacher)
-	if !ok || b.host.Heard == nil || b.host.Generation().Number == 0 || len(backups) == 0 {
-		return nil
+// renewed returns the settings v for a cluster that was restored with k.
+func (k RecoveryKey) renewed(v stored, edited bool, now time.Time) stored {
+	switch {
+	case edited: // the recovery key that the operator saved is outdated
+		v.Settings.Store, v.Secrets.Key, v.KeyShown = k.Store, k.Secrets.Key, time.Time{}
+	case v.KeyShown.IsZero() && v.Settings.Store == k.Store && v.Secrets == k.Secrets: // the operator has just used the current key
+		v.KeyShown = now
 	}
-	key, err := b.stateKey()
-	if err != nil {
-		return err
-	}
-	kept, err := RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}.Kept(ctx, store, repo, backups)
-	if errors.Is(err, errNotKept) || err == nil && b.host.Heard(kept.Generation) {
-		return b.keepState(ctx, engine, repo, backups[len(backups)-1].Label)
-	}
-	return err
+	return v
 }
 
 // showKey gives the recovery key, and sees to it that it is good for all that there is now.
@@ -250,9 +177,6 @@ func (b *Backups) showKey(ctx context.Context) (out api.BackupKey, err error) {
 		Key:     RecoveryKey{v.Settings.Store, b.n.State.ClusterID, v.Secrets, state}.String(),
 		Cluster: b.n.State.ClusterName, ClusterID: b.n.State.ClusterID, Store: v.Settings.Store,
 	}
-	if err := b.renewState(ctx); err != nil {
-		out.Problem = err.Error()
-	}
 	v.KeyShown = time.Now().UTC().Truncate(time.Second)
 	if err := b.put(ctx, v, rev); err != nil {
 		return api.BackupKey{}, err
@@ -262,11 +186,15 @@ func (b *Backups) showKey(ctx context.Context) (out api.BackupKey, err error) {
 		seen.KeyShown = v.KeyShown
 		b.show(ctx, seen)
 	}
+	// Last, so that the bundle records that the key was shown.
+	if err := b.renewState(ctx); err != nil {
+		out.Problem = err.Error()
+	}
 	b.n.Event(api.EventSecrets, "", api.ActorPgha, "the recovery key of the backups was shown on %s", b.n.Config.Name)
 	return out, nil
 }
 
-// renewState puts the cluster's present state beside the newest backup.
+// renewState stores the recovery bundle, and fails if there is no backup to restore with it.
 func (b *Backups) renewState(ctx context.Context) error {
 	engine, repo := b.host.Engine()
 	if engine == nil {
@@ -279,5 +207,5 @@ func (b *Backups) renewState(ctx context.Context) error {
 	if len(info.Backups) == 0 {
 		return errors.New("there is no backup yet: pgha backup now")
 	}
-	return b.keepState(ctx, engine, repo, info.Backups[len(info.Backups)-1].Label)
+	return b.storeBundle(ctx, engine, repo)
 }

@@ -4,7 +4,6 @@ package backup
 
 import (
 	"encoding/json"
-	"os"
 	"testing"
 	"time"
 
@@ -25,15 +24,10 @@ func TestRenew(t *testing.T) {
 	must(t, err)
 	keys := cluster.ReaderOf(map[string][]byte{cluster.NewStore(nil, "ID").Prefix() + KeyStored: value}, "ID", &sealing)
 	k := RecoveryKey{Store: "s3://other?region=here", ClusterID: "ID", Secrets: Secrets{left.Secrets.Passphrase, pgbackrest.Key{ID: "new", Secret: "y"}}}
-	must(t, k.Renew(t.Context(), paths, keys, sealing, -1))
-	if _, err := os.Stat(paths.BackupSettings()); err == nil {
-		t.Error("the key of another store is in the settings")
-	}
-	k.Store = left.Settings.Store
-	must(t, k.Renew(t.Context(), paths, keys, sealing, -1))
+	must(t, k.Renew(t.Context(), paths, keys, sealing, -1, true))
 	must(t, fsx.ReadJSON(paths.BackupSettings(), &s))
 	want := left
-	want.Secrets, want.KeyShown = k.Secrets, time.Time{}
+	want.Settings.Store, want.Secrets, want.KeyShown = k.Store, k.Secrets, time.Time{}
 	if got, err := s.open(sealing, "ID"); err != nil || got != want {
 		t.Errorf("the settings are %+v, %v", got, err)
 	}

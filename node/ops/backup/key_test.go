@@ -1,15 +1,12 @@
 package backup
 
 import (
-	"context"
-	"io/fs"
 	"reflect"
 	"slices"
 	"strings"
 	"testing"
+	"time"
 
-	"pgha/cluster"
-	"pgha/node/standing"
 	"pgha/pgbackrest"
 )
 
@@ -38,75 +35,45 @@ func TestRecoveryKey(t *testing.T) {
 	}
 }
 
-// beside is a store of what is beside backups, by their labels.
-type beside map[string][]byte
-
-func (b beside) Attach(_ context.Context, _ int, backup, _ string, data []byte) error {
-	b[backup] = data
-	return nil
-}
-
-func (b beside) Attached(_ context.Context, _ int, backup, _ string) ([]byte, error) {
-	if data, ok := b[backup]; ok {
-		return data, nil
-	}
-	return nil, fs.ErrNotExist
-}
-
-// keeping is an engine that keeps things beside backups.
-type keeping struct {
-	Engine
-	beside
-}
-
-// TestKeptState: what is beside the newest backup that has anything counts, and nobody reads
-// it without its key.
-func TestKeptState(t *testing.T) {
-	_, b := newNode(t, cluster.RoleData, &shelf{}, -1)
-	state := "first"
-	b.host.State = func(context.Context) ([]byte, error) { return []byte(state), nil }
-	b.n.Sealing = &cluster.SealingKey{1}
-	b.host.Generation = func() standing.Generation { return standing.Generation{Number: 2} }
-	store := keeping{beside: beside{}}
-	for _, label := range []string{"a", "b"} {
-		state = "of " + label
-		if err := b.keepState(t.Context(), store, storeNumber, label); err != nil {
-			t.Fatal(err)
+func TestRecoveryKeyMovedTo(t *testing.T) {
+	const s3, azure = "s3://acme?region=west", "azure://acme/backups"
+	for _, c := range []struct {
+		from, to   string
+		hasKey, ok bool
+	}{
+		{s3, "s3://copy/pg?region=east", false, true},
+		{s3, "s3://acme?endpoint=other.example&region=west", false, false},
+		{s3, "file:///mnt/copy", false, true},
+		{azure, "azure://acme/copy", false, true},
+		{azure, "azure://other/backups", false, false},
+		{"file:///mnt/backups", s3, false, false},
+		{"file:///mnt/backups", s3, true, true},
+		{s3, "", true, false},
+	} {
+		k := RecoveryKey{Store: c.from, Secrets: Secrets{Key: pgbackrest.Key{Secret: "a2V5"}}}
+		got, err := k.MovedTo(c.to, c.hasKey)
+		if (err == nil) != c.ok || c.ok && (got.Store != c.to || (got.Secrets.Key.Secret == "") != strings.HasPrefix(c.to, "file:")) {
+			t.Errorf("%s to %s: %s, %v", c.from, c.to, got.Store, err)
 		}
 	}
-	key, err := b.stateKey()
-	if err != nil {
-		t.Fatal(err)
+}
+
+func TestSettingsAfterTotalLoss(t *testing.T) {
+	now, never := time.Unix(1e9, 0), time.Time{}
+	k := RecoveryKey{Store: "s3://a", Secrets: Secrets{Key: pgbackrest.Key{Secret: "one"}}}
+	settings := func(store, secret string, shown time.Time) stored {
+		return stored{Settings: Settings{Store: store}, Secrets: Secrets{Key: pgbackrest.Key{Secret: secret}}, KeyShown: shown}
 	}
-	k := RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}
-	made := []pgbackrest.Backup{{Label: "a"}, {Label: "b"}, {Label: "c"}}
-	if kept, err := k.Kept(t.Context(), store, storeNumber, made); err != nil || string(kept.State) != "of b" || kept.SegmentSize == 0 {
-		t.Errorf("kept is %+v, %v", kept, err)
-	}
-	var heard []uint64
-	past := false
-	b.host.Heard = func(g standing.Generation) bool { heard = append(heard, g.Number); return past }
-	for _, past = range []bool{false, true} {
-		state = "later"
-		if err := b.compare(t.Context(), store, storeNumber, made); err != nil {
-			t.Fatal(err)
+	for name, c := range map[string]struct {
+		edited       bool
+		before, want stored
+	}{
+		"current recovery key":  {false, settings("s3://a", "one", never), settings("s3://a", "one", now)},
+		"outdated recovery key": {false, settings("s3://a", "two", never), settings("s3://a", "two", never)},
+		"moved repository":      {true, settings("s3://b", "two", now), settings("s3://a", "one", never)},
+	} {
+		if got := k.renewed(c.before, c.edited, now); !reflect.DeepEqual(got, c.want) {
+			t.Errorf("%s: %+v", name, got)
 		}
-		if _, renewed := store.beside["c"]; renewed != past {
-			t.Errorf("where the state is of the past (%t) it was renewed: %t", past, renewed)
-		}
-	}
-	if !slices.Equal(heard, []uint64{2, 2}) {
-		t.Errorf("heard of the generations %v", heard)
-	}
-	delete(store.beside, "c")
-	if _, err := k.Kept(t.Context(), store, storeNumber, made[2:]); err == nil || !strings.Contains(err.Error(), "none of the cluster's settings") {
-		t.Errorf("where nothing is kept: %v", err)
-	}
-	if strings.Contains(string(store.beside["b"]), "of b") {
-		t.Error("the state is not encrypted")
-	}
-	k.State = b.n.Sealing[:]
-	if _, err := k.Kept(t.Context(), store, storeNumber, made); err == nil {
-		t.Error("it opens with another key")
 	}
 }

@@ -3,7 +3,9 @@ package backup
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/hex"
 	"errors"
 	"fmt"
 	"io/fs"
@@ -60,9 +62,9 @@ type archiving struct {
 	Mode, Command, Library string
 }
 
-// decideOn says why backups cannot be switched on, or nil. ours is pgha's own
-// archive_command. What somebody else keeps of the WAL is never ended by the way.
-func decideOn(leader string, a archiving, ours string) error {
+// decideOn says why backups cannot be switched on, or nil. conf is pgBackRest's
+// configuration file. What somebody else keeps of the WAL is never ended by the way.
+func decideOn(leader string, a archiving, conf string) error {
 	switch {
 	case leader == "":
 		return cluster.Refusal(cluster.CodeConflict, "there is no primary now, and backups begin there: see pgha status")
@@ -70,7 +72,7 @@ func decideOn(leader string, a archiving, ours string) error {
 		return cluster.Refusal(cluster.CodeConflict, "archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
 	case a.Library != "":
 		return cluster.Refusal(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat", a.Library)
-	case a.Command != "" && a.Command != ours && a.Command != patroni.ArchiveNothing:
+	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.ArchiveNothing:
 		return cluster.Refusal(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat", a.Command, patroni.ArchiveNothing)
 	}
 	return nil
@@ -99,13 +101,18 @@ func (v stored) wanted(req api.BackupOnRequest, now time.Time) (next stored, sam
 	switch {
 	case store.Kind == pgbackrest.Directory:
 		next.Secrets.Key = pgbackrest.Key{}
+	case req.Key != "" && store.Kind == pgbackrest.Azure:
+		next.Secrets.Key.ID = ""
+		if next.Secrets.Key.Secret, err = pgbackrest.AzureKey(req.Key); err != nil {
+			return refuse("%s", err)
+		}
 	case req.Key != "":
 		next.Secrets.Key = pgbackrest.Key{ID: req.KeyID, Secret: req.Key}
 	case before.Settings.Store != next.Settings.Store:
 		return refuse("the store needs a key: name a file that holds it with --key-file")
 	}
-	if next.Secrets.Passphrase == "" { // it opens all that this cluster ever stores
-		next.Secrets.Passphrase = rand.Text() + rand.Text()
+	if err := next.Secrets.Key.CheckForBackups(now); err != nil {
+		return refuse("%s", err)
 	}
 	if next.Settings.Store != before.Settings.Store || next.Secrets != before.Secrets {
 		next.KeyShown = time.Time{} // it is another one
@@ -124,6 +131,8 @@ type beginning struct {
 	next    stored
 	same    bool
 	rekeyed bool // nobody serves, and nothing but the store's key is another one
+	before  stored
+	proof   proofLevel
 	rev     int64
 	primary cluster.Member   // or who tries another key
 	others  []cluster.Member // the other data nodes
@@ -150,7 +159,12 @@ func (b *Backups) begin(ctx context.Context, n *node.Node, req api.BackupOnReque
 	if err != nil {
 		return out, err
 	}
-	out.rev = rev
+	if before.Secrets.Passphrase == "" {
+		if before.Secrets.Passphrase, err = firstPassphrase(n); err != nil {
+			return out, err
+		}
+	}
+	out.before, out.rev = before, rev
 	if out.next, out.same, err = before.wanted(req, time.Now()); err != nil {
 		return out, err
 	}
@@ -183,8 +197,40 @@ func (b *Backups) begin(ctx context.Context, n *node.Node, req api.BackupOnReque
 			return out, err
 		}
 	}
-	out.others = b.otherThan(h.Leader)
-	return out, decideOn(h.Leader, a, pgbackrest.PushCommand(n.Paths.BackupConf()))
+	out.others, out.proof = b.otherThan(h.Leader), decideProof(before, out.next)
+	return out, decideOn(h.Leader, a, n.Paths.BackupConf())
+}
+
+// firstPassphrase returns the passphrase for all repositories of a cluster that has stored none yet.
+// It is derived instead of random, so that a repeated command opens the repository that a failed attempt created.
+func firstPassphrase(n *node.Node) (string, error) {
+	key, err := hkdf.Key(sha256.New, n.Sealing[:], []byte(n.State.ClusterID), "repository passphrase", 26)
+	if err != nil {
+		return "", fmt.Errorf("derive the repository passphrase: %w", err)
+	}
+	return hex.EncodeToString(key), nil
+}
+
+// beginProven tests the requested repository and returns the change to store. It changes no setting.
+func (b *Backups) beginProven(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (beginning, error) {
+	tested, err := b.begin(ctx, n, req)
+	if err != nil {
+		return tested, err
+	}
+	replicas, err := tryStore(ctx, n, r, tested)
+	if err != nil || tested.proof == proveNothing {
+		return tested, err
+	}
+	if err := proveStore(ctx, n, r, tested, replicas); err != nil {
+		return tested, err
+	}
+	// The test can take hours, during which the primary may change or a restore may start.
+	o, err := b.begin(ctx, n, req)
+	automatic := o.before.On && o.before.Default // the default backups may have started meanwhile
+	if err == nil && (o.before.On != tested.before.On || o.before.Settings != tested.before.Settings) && !automatic {
+		err = cluster.Refusal(cluster.CodeConflict, "the backup settings were changed during the test: check pgha backup, then repeat")
+	}
+	return o, err
 }
 
 // otherThan are the data nodes but one.
@@ -226,8 +272,11 @@ func (b *Backups) planOn(ctx context.Context, n *node.Node, req api.BackupOnRequ
 			"PostgreSQL brings all its WAL to these disks from now on. It is not restarted.")
 		p.Warning = lastingWords
 	} else if !o.same {
-		p.Steps = append(p.Steps, fmt.Sprintf("The store is tried from %s, where pgBackRest is installed if it is missing.", strings.Join(nodes, " and ")),
-			"PostgreSQL brings all its WAL there from now on. It is not restarted.")
+		p.Steps = append(p.Steps, fmt.Sprintf("The store is tried from %s, where pgBackRest is installed if it is missing.", strings.Join(nodes, " and ")))
+		if o.proof != proveNothing {
+			p.Steps = append(p.Steps, "Nothing changes unless the repository passes a test: "+o.proof.steps()+".")
+		}
+		p.Steps = append(p.Steps, "PostgreSQL brings all its WAL there from now on. It is not restarted.")
 	}
 	p.Steps = append(p.Steps, "A full backup is made if there is none, and others by themselves: "+o.next.Settings.words()+".")
 	return p, nil
@@ -254,11 +303,8 @@ func (v stored) holders() []string {
 
 // on has the cluster keep its WAL in a store, and makes the first backup.
 func (b *Backups) on(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (out api.BackupResult, err error) {
-	o, err := b.begin(ctx, n, req)
+	o, err := b.beginProven(ctx, n, r, req)
 	if err != nil {
-		return out, err
-	}
-	if err := tryStore(ctx, n, r, o); err != nil {
 		return out, err
 	}
 	if o.rekeyed {
@@ -287,7 +333,8 @@ func (b *Backups) on(ctx context.Context, n *node.Node, r *ops.Run, req api.Back
 	if err := awaitKnown(ctx, n, o); err != nil {
 		return out, err
 	}
-	if err := awaitArchiving(ctx, n, o.primary, func(command string) bool { return command == pgbackrest.PushCommand(n.Paths.BackupConf()) }); err != nil {
+	ours := func(command string) bool { return pgbackrest.IsPushCommand(command, n.Paths.BackupConf()) }
+	if err := awaitArchiving(ctx, n, o.primary, ours); err != nil {
 		return out, err
 	}
 	r.Say("%s: bringing a first WAL file there", o.primary.Name)
@@ -330,8 +377,8 @@ func (b *Backups) first(ctx context.Context, n *node.Node, r *ops.Run, v stored,
 }
 
 // tryStore has all data nodes try the store, the primary first, which prepares it. They
-// have to reach the same: a directory may not be mounted on one.
-func tryStore(ctx context.Context, n *node.Node, r *ops.Run, o beginning) error {
+// have to reach the same: a directory may not be mounted on one. It returns the other nodes that answered.
+func tryStore(ctx context.Context, n *node.Node, r *ops.Run, o beginning) (answered []cluster.Member, err error) {
 	try := TryRequest{Settings: o.next.Settings, Secrets: o.next.Secrets, Create: !o.rekeyed}
 	if o.rekeyed {
 		r.Say("%s: trying the key", o.primary.Name)
@@ -339,26 +386,31 @@ func tryStore(ctx context.Context, n *node.Node, r *ops.Run, o beginning) error 
 		r.Say("%s: preparing to keep backups %s", o.primary.Name, o.next.place())
 	}
 	first, err := TryTask.On(ctx, n, o.primary, try)
+	var refusal *cluster.Error
+	if errors.As(err, &refusal) { // only the refusal's own message reaches the user
+		return nil, cluster.Refusal(refusal.Code, "%s: %s", o.primary.Name, refusal.Message)
+	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", o.primary.Name, err)
+		return nil, fmt.Errorf("%s: %w", o.primary.Name, err)
 	}
 	try.Create = false
 	for _, m := range o.others {
 		r.Say("%s: trying the same", m.Name)
 		got, err := TryTask.On(ctx, n, m, try)
-		var refusal *cluster.Error
 		switch {
 		case errors.As(err, &refusal):
-			return cluster.Refusal(refusal.Code, "%s: %s", m.Name, refusal.Message)
+			return nil, cluster.Refusal(refusal.Code, "%s: %s", m.Name, refusal.Message)
 		case err != nil && m.Name == n.Config.Name:
-			return fmt.Errorf("%s: %w", m.Name, err)
+			return nil, fmt.Errorf("%s: %w", m.Name, err)
 		case err != nil:
 			r.Say("%s does not answer, and follows when it is back", m.Name)
 		case got.Mark != first.Mark:
-			return cluster.Refusal(cluster.CodeConflict, "%s and %s do not reach the same store at %s: mount the same directory on both, then repeat", o.primary.Name, m.Name, o.next.Settings.Store)
+			return nil, cluster.Refusal(cluster.CodeConflict, "%s and %s do not reach the same store at %s: mount the same directory on both, then repeat", o.primary.Name, m.Name, o.next.Settings.Store)
+		default:
+			answered = append(answered, m)
 		}
 	}
-	return nil
+	return answered, nil
 }
 
 // awaitKnown waits until the data nodes go by what is wanted: one that does not yet would

@@ -12,7 +12,8 @@ import (
 )
 
 func TestDecideOn(t *testing.T) {
-	const ours = "/usr/bin/pgbackrest archive-push %p"
+	const conf = "/pgbackrest.conf"
+	const released = "/usr/bin/timeout 15 /usr/bin/pgbackrest --config=" + conf + " --stanza=main archive-push %p"
 	for _, tc := range []struct {
 		name, leader string
 		archiving    archiving
@@ -20,14 +21,16 @@ func TestDecideOn(t *testing.T) {
 	}{
 		{"a new cluster", "n1", archiving{Mode: "on", Command: "/bin/true"}, ""},
 		{"no command", "n1", archiving{Mode: "on"}, ""},
-		{"once more", "n1", archiving{Mode: "on", Command: ours}, ""},
+		{"once more", "n1", archiving{Mode: "on", Command: pgbackrest.PushCommand(conf)}, ""},
+		{"a primary of the released version", "n1", archiving{Mode: "on", Command: released}, ""},
+		{"another configuration", "n1", archiving{Mode: "on", Command: pgbackrest.PushCommand("/other")}, "another tool"},
 		{"no primary", "", archiving{Mode: "on"}, "no primary"},
 		{"a cluster of before", "n1", archiving{Mode: "off"}, "repeat the command with --restart"},
 		{"replicas archive too", "n1", archiving{Mode: "always", Command: "/bin/true"}, "archive_mode is always"},
 		{"somebody's command", "n1", archiving{Mode: "on", Command: "cp %p /x"}, "another tool archives the WAL (archive_command is cp %p /x)"},
 		{"somebody's library", "n1", archiving{Mode: "on", Library: "basic_archive"}, "archive_library is basic_archive"},
 	} {
-		wants(t, tc.name, decideOn(tc.leader, tc.archiving, ours), tc.want)
+		wants(t, tc.name, decideOn(tc.leader, tc.archiving, conf), tc.want)
 	}
 }
 
@@ -48,6 +51,8 @@ func TestWanted(t *testing.T) {
 		{"the first", stored{}, api.BackupOnRequest{Store: "file:///mnt/store"}, false, "", now, ""},
 		{"once more", azure, api.BackupOnRequest{Store: "azure://acme/backups"}, true, "k", before, ""},
 		{"another key", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "new"}, false, "new", before, ""},
+		{"a connection string", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "A=b;AccountKey=new"}, false, "new", before, ""},
+		{"a SAS without delete", azure, api.BackupOnRequest{Store: "azure://acme/backups", Key: "sp=rwl&sig=x"}, false, "", before, "to delete"},
 		{"an impossible time", azure, api.BackupOnRequest{Store: "azure://acme/backups", At: "25:00"}, false, "k", before, "as 02:00"},
 		{"after they were off", off, api.BackupOnRequest{Store: "azure://acme/backups"}, false, "k", now, ""},
 		{"another store", azure, api.BackupOnRequest{Store: "file:///mnt/store"}, false, "", now, ""},
@@ -65,7 +70,7 @@ func TestWanted(t *testing.T) {
 		if same != tc.same || next.Secrets.Key.Secret != tc.key || !next.Since.Equal(tc.since) || !next.On {
 			t.Errorf("%s: %+v, same %v", tc.name, next, same)
 		}
-		if old := tc.before.Secrets.Passphrase; old != "" && next.Secrets.Passphrase != old || len(next.Secrets.Passphrase) == 0 {
+		if next.Secrets.Passphrase != tc.before.Secrets.Passphrase {
 			t.Errorf("%s: the passphrase cannot be changed", tc.name)
 		}
 		if next.Settings.KeepDays != tc.before.Settings.KeepDays {

@@ -67,7 +67,10 @@ func summary(v stored, backups []pgbackrest.Backup, gaps []pgbackrest.Gap, late 
 func together(all []api.Backups) api.Backups {
 	best := slices.MinFunc(all, func(a, b api.Backups) int {
 		whole := func(s api.Backups) int {
-			if s.LastFull == nil || len(s.Gaps) > 0 {
+			switch {
+			case s.LastFull == nil || len(s.Gaps) > 0:
+				return 2
+			case !s.Limit.IsZero():
 				return 1
 			}
 			return 0
@@ -75,7 +78,9 @@ func together(all []api.Backups) api.Backups {
 		return cmp.Or(whole(a)-whole(b), a.From.Compare(b.From))
 	})
 	out := best
+	out.Damaged = nil
 	for _, s := range all {
+		out.Damaged = append(out.Damaged, s.Damaged...)
 		if s.Last != nil && (out.Last == nil || s.Last.Ended.After(out.Last.Ended)) {
 			out.Last = s.Last
 		}

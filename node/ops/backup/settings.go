@@ -123,6 +123,8 @@ type past struct {
 	// gap says that WAL after the last full one is missing, or that the database was put
 	// back since: only another one can be restored to the newest state, or simply.
 	gap bool
+	// tablespace is the creation time of a tablespace that no backup has yet; zero if there is none.
+	tablespace time.Time
 }
 
 // kind is a kind of backup.
@@ -157,7 +159,7 @@ func decideDue(s schedule, p past, now time.Time) kind {
 		return none
 	case p.full.IsZero(), p.gap, p.full.Before(s.last(now, true)):
 		return full
-	case p.any.Before(s.last(now, false)):
+	case p.any.Before(s.last(now, false)), !p.tablespace.IsZero() && now.Sub(p.tablespace) >= tablespaceDelay:
 		return incremental
 	}
 	return none

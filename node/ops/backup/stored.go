@@ -48,6 +48,8 @@ type stored struct {
 	Paused bool `json:"paused,omitempty"`
 	// KeyShown is when somebody has seen the recovery key that these settings make.
 	KeyShown time.Time `json:"key_shown,omitzero"`
+	// Former are the repositories used before this one, newest first. [Backups.put] maintains the list.
+	Former [maxFormer]location `json:"former,omitzero"`
 }
 
 // sealed is how it stands in etcd, and on the disk for a start without a quorum.
@@ -152,7 +154,8 @@ func (b *Backups) Read(ctx context.Context, store *cluster.Reader, w *node.World
 	if err != nil {
 		return nil // the rest of the cluster's state is good
 	}
-	if after, _ := b.stored.get(); after == before {
+	after, _ := b.stored.get()
+	if after == before {
 		if _, err := os.Stat(b.n.Paths.BackupSettings()); err == nil {
 			return nil
 		}
@@ -160,7 +163,7 @@ func (b *Backups) Read(ctx context.Context, store *cluster.Reader, w *node.World
 	if err := b.makeDirs(); err != nil {
 		return err
 	}
-	return fsx.WriteJSON(b.n.Paths.BackupSettings(), s, 0o600)
+	return errors.Join(fsx.WriteJSON(b.n.Paths.BackupSettings(), s, 0o600), b.removeForgottenConfigs(after))
 }
 
 // current is what the cluster has decided, read with a quorum: what is in memory may be from before
@@ -182,6 +185,11 @@ func (b *Backups) current(ctx context.Context) (v stored, rev int64, err error) 
 // put stores v where the key is still at rev, so that of two operators one hears of the
 // other.
 func (b *Backups) put(ctx context.Context, v stored, rev int64) error {
+	before, _, err := b.current(ctx) // if this is newer than rev, the swap fails
+	if err != nil {
+		return err
+	}
+	v.Former = decideFormer(before, v)
 	s, err := v.seal(*b.n.Sealing, b.n.State.ClusterID)
 	if err != nil {
 		return err

@@ -13,6 +13,7 @@ import (
 	"pgha/config"
 	"pgha/node/ops/switchover"
 	"pgha/patroni"
+	"pgha/pgbackrest"
 )
 
 // The first minor versions that can take data over from a cluster of pgha's, which always
@@ -105,6 +106,9 @@ func decideReady(o observation, to int) (from int, keeper string, err error) {
 			return refuse("%s has PostgreSQL %s, which cannot take over this cluster's data: %d.%d or newer is needed", name, version, to, firstMinor[to])
 		case runsOn(f.Patroni, to) != nil:
 			return refuse("%s: %v", name, runsOn(f.Patroni, to))
+		case pgbackrest.SupportsPostgres(f.PgBackRest, to) != nil:
+			return refuse("%s: %v, so no WAL could be archived: upgrade the package pgbackrest on all data nodes first",
+				name, pgbackrest.SupportsPostgres(f.PgBackRest, to))
 		case len(f.Missing) > 0:
 			return refuse("%s's apt has no %s, which go with packages that are installed for PostgreSQL %d: add a repository that has them, or remove those", name, strings.Join(f.Missing, ", "), from)
 		case f.Place != "":

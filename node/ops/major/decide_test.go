@@ -7,6 +7,7 @@ import (
 
 	"pgha/api"
 	"pgha/cluster"
+	"pgha/internal/pgtool"
 	"pgha/node/ops/switchover"
 )
 
@@ -55,6 +56,8 @@ func TestDecideReady(t *testing.T) {
 		why  string
 	}{
 		{"all is well", 17, func(*observation) {}, ""},
+		{"old pgBackRest", 17, func(o *observation) { of(o, "n2", func(f *Facts) { f.PgBackRest = "2.53" }) }, "n2: pgBackRest 2.53 does not"},
+		{"new pgBackRest", 17, func(o *observation) { of(o, "n2", func(f *Facts) { f.PgBackRest = "2.53.1" }) }, ""},
 		{"too old", 15, func(*observation) {}, "and not to 15"},
 		{"unheard of", 19, func(*observation) {}, "and not to 19"},
 		{"no primary", 17, func(o *observation) { o.Leader = "" }, "no primary"},
@@ -161,18 +164,18 @@ func TestSuccessors(t *testing.T) {
 
 func TestInitOptions(t *testing.T) {
 	for _, c := range []struct {
-		control string
+		control pgtool.Control
 		to      int
 		has     string
 	}{
-		{"Bytes per WAL segment:                16777216\nData page checksum version:           1\n", 17, "--data-checksums"},
-		{"Bytes per WAL segment:                16777216\nData page checksum version:           0\n", 17, "--no-sync"},
-		{"Bytes per WAL segment:                16777216\nData page checksum version:           0\n", 18, "--no-data-checksums"},
-		{"Bytes per WAL segment:                67108864\nData page checksum version:           1\n", 18, "--wal-segsize=64"},
+		{pgtool.Control{SegmentSize: 16 << 20, Checksums: true}, 17, "--data-checksums"},
+		{pgtool.Control{SegmentSize: 16 << 20}, 17, "--no-sync"},
+		{pgtool.Control{SegmentSize: 16 << 20}, 18, "--no-data-checksums"},
+		{pgtool.Control{SegmentSize: 64 << 20, Checksums: true}, 18, "--wal-segsize=64"},
 	} {
 		got := initOptions(c.control, "/d", c.to)
 		if got[len(got)-1] != c.has {
-			t.Errorf("%q to %d: %v, want %s last", c.control, c.to, got, c.has)
+			t.Errorf("%+v to %d: %v, want %s last", c.control, c.to, got, c.has)
 		}
 	}
 }

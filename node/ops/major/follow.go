@@ -16,6 +16,7 @@ import (
 	"pgha/cluster"
 	"pgha/config"
 	"pgha/internal/fsx"
+	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/node/ops"
 	"pgha/patroni"
@@ -238,7 +239,7 @@ func (m *Majors) mend(ctx context.Context, c course) error {
 	if err != nil {
 		return err
 	}
-	if err := m.endAll(ctx, fresh, data); err != nil {
+	if err := pgtool.KillAllIn(ctx, fresh, data); err != nil {
 		return err
 	}
 	if taken(data) {

@@ -1,15 +1,12 @@
 package major
 
 import (
-	"bytes"
 	"context"
 	"errors"
 	"fmt"
 	"io/fs"
 	"os"
-	"os/exec"
 	"path/filepath"
-	"regexp"
 	"slices"
 	"strings"
 	"time"
@@ -19,10 +16,11 @@ import (
 	"pgha/cluster"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
-	"pgha/internal/pgdata"
+	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/node/ops"
 	"pgha/patroni"
+	"pgha/pgbackrest"
 )
 
 // Facts are what a node tells before an upgrade.
@@ -30,6 +28,8 @@ type Facts struct {
 	Major   int    `json:"major"`
 	Release string `json:"release"` // of the system, as "Debian GNU/Linux 13 (trixie)"
 	Patroni string `json:"patroni"`
+	// PgBackRest is the installed version while backups are on.
+	PgBackRest string `json:"pgbackrest,omitempty"`
 	// Installed is the version of the other PostgreSQL, and Available the one that apt has.
 	Installed string `json:"installed,omitempty"`
 	Available string `json:"available,omitempty"`
@@ -47,6 +47,9 @@ type Facts struct {
 
 func (m *Majors) look(ctx context.Context, w Wish) (f Facts, err error) {
 	f.Major, f.Patroni = m.n.Config.PGMajor(), m.host.PatroniVersion()
+	if b := m.n.World().Backups; b != nil && b.On {
+		f.PgBackRest = pgbackrest.InstalledRelease(ctx)
+	}
 	if _, _, f.Release, err = host.OSRelease(); err != nil {
 		return f, err
 	}
@@ -54,9 +57,11 @@ func (m *Majors) look(ctx context.Context, w Wish) (f Facts, err error) {
 	if f.Free, _, err = host.DiskFree(filepath.Dir(data)); err != nil {
 		return f, err
 	}
-	if f.Size, err = sizeOf(data); err != nil {
+	size, err := pgtool.DirSize(data, "lost+found")
+	if err != nil {
 		return f, err
 	}
+	f.Size = uint64(size)
 	if f.Kept, err = kept(data, f, w); err != nil {
 		return f, err
 	}
@@ -99,7 +104,8 @@ func kept(data string, f Facts, w Wish) (uint64, error) {
 	if info, err := patroni.InspectDataDir(other); err != nil || info.State != patroni.DataDirValid {
 		return 0, err
 	}
-	return sizeOf(other)
+	size, err := pgtool.DirSize(other, "lost+found")
+	return uint64(size), err
 }
 
 // packagesOf names the packages of the other version that go with those of this one, that
@@ -210,18 +216,6 @@ func (m *Majors) mkdir(dir string) error {
 	return fsx.MakeDir(dir, 0o750, int(u.UID), int(u.GID))
 }
 
-func sizeOf(dir string) (total uint64, err error) {
-	err = filepath.WalkDir(dir, func(_ string, d fs.DirEntry, err error) error {
-		if err == nil && d.Type().IsRegular() {
-			if info, err := d.Info(); err == nil {
-				total += uint64(info.Size())
-			}
-		}
-		return nil // files come and go
-	})
-	return total, err
-}
-
 func (m *Majors) install(ctx context.Context, w Wish) (none node.None, err error) {
 	f, err := m.look(ctx, w)
 	if err != nil || len(f.Install) == 0 {
@@ -258,11 +252,6 @@ type Halted struct {
 	State      string `json:"state"`
 }
 
-var (
-	checkpointRE = regexp.MustCompile(`(?m)^Latest checkpoint location: +(\S+)`)
-	stateRE      = regexp.MustCompile(`(?m)^Database cluster state: +(.+)$`)
-)
-
 // halt stops this node's PostgreSQL if the cluster's way asks for it. A replica first replays
 // all that it has received.
 func (m *Majors) halt(ctx context.Context, _ node.None) (out Halted, err error) {
@@ -294,18 +283,11 @@ func (m *Majors) halt(ctx context.Context, _ node.None) (out Halted, err error) 
 		return out, nil
 	}
 	data := m.n.Config.Postgres.DataDir
-	control, err := m.exec(ctx, "/", filepath.Join(m.n.Config.Postgres.BinDir, "pg_controldata"), "-D", data)
+	control, err := m.tools(m.n.Config.Postgres.BinDir, "/").ReadControl(ctx, data)
 	if err != nil {
 		return out, err
 	}
-	out.SystemID = patroni.SystemID(data)
-	if found := checkpointRE.FindStringSubmatch(control); found != nil {
-		out.Checkpoint = found[1]
-	}
-	if found := stateRE.FindStringSubmatch(control); found != nil {
-		out.State = found[1]
-	}
-	return out, nil
+	return Halted{SystemID: patroni.SystemID(data), Checkpoint: control.Checkpoint, State: control.State}, nil
 }
 
 // replayed waits until a replica whose primary has stopped has replayed what it has.
@@ -328,19 +310,12 @@ func (m *Majors) replayed(ctx context.Context) {
 
 // exec runs one of PostgreSQL's programs in a directory, and returns what it prints.
 func (m *Majors) exec(ctx context.Context, dir, path string, args ...string) (string, error) {
-	cmd := m.host.Command(ctx, path, args...)
-	cmd.Dir = dir
-	return run(cmd)
+	out, err := m.tools(filepath.Dir(path), dir).Run(ctx, filepath.Base(path), args...)
+	return out.Stdout + out.Stderr, err
 }
 
-func run(cmd *exec.Cmd) (string, error) {
-	var out bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &out
-	cmd.WaitDelay = time.Minute
-	if err := cmd.Run(); err != nil {
-		return out.String(), fmt.Errorf("run %s: %w: %s", filepath.Base(cmd.Path), err, tail(out.String()))
-	}
-	return out.String(), nil
+func (m *Majors) tools(binDir, workingDir string) pgtool.Tools {
+	return pgtool.Tools{BinDir: binDir, Command: m.host.Command, Dir: workingDir}
 }
 
 // tail is the end of what a program has printed, on one line.
@@ -351,41 +326,4 @@ func tail(text string) string {
 		out = append(out, strings.TrimSpace(line))
 	}
 	return strings.Join(out, "; ")
-}
-
-// endAll ends every process that works in one of these directories, or for them.
-func (m *Majors) endAll(ctx context.Context, dirs ...string) error {
-	for begun := time.Now(); ; {
-		left := 0
-		files, err := filepath.Glob("/proc/[0-9]*/cmdline")
-		if err != nil {
-			return fmt.Errorf("look for programs of the upgrade: %w", err)
-		}
-		for _, file := range files {
-			var pid int
-			if _, err := fmt.Sscanf(file, "/proc/%d/cmdline", &pid); err != nil || pid == os.Getpid() {
-				continue
-			}
-			line, _ := os.ReadFile(file) // it may have ended
-			words := strings.Split(string(line), "\x00")
-			for _, dir := range dirs {
-				works, _ := pgdata.WorksIn(pid, dir)
-				if works || slices.Contains(words, dir) && strings.HasSuffix(words[0], "pg_upgrade") {
-					left++
-					sig := unix.SIGQUIT
-					if time.Since(begun) > 5*time.Second {
-						sig = unix.SIGKILL
-					}
-					_ = unix.Kill(pid, sig) // it may have ended
-					break
-				}
-			}
-		}
-		if left == 0 {
-			return nil
-		}
-		if !node.Sleep(ctx, 50*time.Millisecond) {
-			return fmt.Errorf("end the programs of the upgrade: %w", context.Cause(ctx))
-		}
-	}
 }

@@ -18,6 +18,7 @@ import (
 	"pgha/cluster"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
+	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/patroni"
 )
@@ -66,7 +67,7 @@ func (m *Majors) make(ctx context.Context, p paths, w Wish) error {
 	if _, err := os.Lstat(p.fresh); err == nil && !m.ours(p.fresh) {
 		return fmt.Errorf("%s is there already, and pgha has not made it: move it elsewhere", p.fresh)
 	}
-	if err := errors.Join(m.endAll(ctx, p.fresh), m.clear(p.fresh)); err != nil {
+	if err := errors.Join(pgtool.KillAllIn(ctx, p.fresh), m.clear(p.fresh)); err != nil {
 		return err
 	}
 	if err := m.mkdir(filepath.Dir(p.fresh)); err != nil {
@@ -78,7 +79,7 @@ func (m *Majors) make(ctx context.Context, p paths, w Wish) error {
 	if err := m.mkdir(p.work); err != nil {
 		return err
 	}
-	control, err := m.exec(ctx, "/", filepath.Join(p.oldBin, "pg_controldata"), "-D", p.old)
+	control, err := m.tools(p.oldBin, "/").ReadControl(ctx, p.old)
 	if err != nil {
 		return err
 	}
@@ -86,24 +87,16 @@ func (m *Majors) make(ctx context.Context, p paths, w Wish) error {
 	return err
 }
 
-var (
-	checksumsRE = regexp.MustCompile(`(?m)^Data page checksum version: +(\d+)`)
-	segmentRE   = regexp.MustCompile(`(?m)^Bytes per WAL segment: +(\d+)`)
-)
-
-// initOptions are those of an initdb whose database can take over one of which pg_controldata
-// prints this.
-func initOptions(control, dir string, to int) []string {
+// initOptions returns the initdb options that pg_upgrade requires to match the old cluster.
+func initOptions(control pgtool.Control, dir string, to int) []string {
 	out := []string{"--pgdata=" + dir, "--username=" + patroni.Superuser, "--encoding=UTF8", "--locale=C.UTF-8", "--auth-local=peer", "--auth-host=scram-sha-256", "--no-sync"}
-	if found := checksumsRE.FindStringSubmatch(control); found != nil && found[1] != "0" {
+	if control.Checksums {
 		out = append(out, "--data-checksums")
 	} else if to >= firstWithChecksums {
 		out = append(out, "--no-data-checksums")
 	}
-	if found := segmentRE.FindStringSubmatch(control); found != nil {
-		if size, err := strconv.Atoi(found[1]); err == nil && size != 16<<20 {
-			out = append(out, fmt.Sprintf("--wal-segsize=%d", size>>20))
-		}
+	if control.SegmentSize != 16<<20 {
+		out = append(out, fmt.Sprintf("--wal-segsize=%d", control.SegmentSize>>20))
 	}
 	return out
 }
@@ -119,7 +112,7 @@ func (m *Majors) upgradeArgs(ctx context.Context, p paths, w Wish, live bool) []
 	} else {
 		args = append(args, fmt.Sprintf("--old-port=%d", scratchPort-1), jobs())
 	}
-	control, _ := m.exec(ctx, "/", filepath.Join(p.oldBin, "pg_controldata"), "-D", p.old) // pg_upgrade says it if that is broken
+	control, _ := m.tools(p.oldBin, "/").ReadControl(ctx, p.old) // pg_upgrade says it if that is broken
 	if options := newOptions(control, m.preload(ctx, p), w.From); len(options) > 0 {
 		args = append(args, "--new-options="+strings.Join(options, " "))
 	}
@@ -129,13 +122,11 @@ func (m *Majors) upgradeArgs(ctx context.Context, p paths, w Wish, live bool) []
 // jobs has one of PostgreSQL's programs do so much at a time.
 func jobs() string { return fmt.Sprintf("--jobs=%d", max(1, min(8, runtime.NumCPU()))) }
 
-// newOptions are those of the new server while it takes over a database of which pg_controldata
-// prints this.
-func newOptions(control, preload string, from int) (options []string) {
-	for _, name := range slices.Sorted(maps.Keys(standbyNeeds)) {
-		if found := regexp.MustCompile(`(?m)^` + name + ` setting: +(\d+)`).FindStringSubmatch(control); found != nil {
-			options = append(options, "-c "+standbyNeeds[name]+"="+found[1])
-		}
+// newOptions returns the new server's options during pg_upgrade. With other limits than the old cluster's,
+// the upgraded server would need a restart at once.
+func newOptions(control pgtool.Control, preload string, from int) (options []string) {
+	for _, name := range slices.Sorted(maps.Keys(control.Limits)) {
+		options = append(options, "-c "+name+"="+control.Limits[name])
 	}
 	if preload != "" {
 		options = append(options, "-c shared_preload_libraries="+preload)
@@ -144,13 +135,6 @@ func newOptions(control, preload string, from int) (options []string) {
 		options = append(options, "-c wal_level=logical", "-c max_replication_slots=1000")
 	}
 	return options
-}
-
-// standbyNeeds are the settings that a database remembers, as a standby must not have less, by
-// what pg_controldata calls them. With others it would ask for a restart from its first moment.
-var standbyNeeds = map[string]string{
-	"max_connections": "max_connections", "max_worker_processes": "max_worker_processes", "max_wal_senders": "max_wal_senders",
-	"max_prepared_xacts": "max_prepared_transactions", "max_locks_per_xact": "max_locks_per_transaction",
 }
 
 // preload are the libraries that the old server loads at its start: some extensions cannot be
@@ -180,7 +164,7 @@ func (m *Majors) rehearse(ctx context.Context, w Wish) (out Rehearsed, err error
 	defer func() {
 		if err != nil || len(out.Refusals) > 0 {
 			late := context.WithoutCancel(ctx)
-			err = errors.Join(err, m.endAll(late, p.fresh), m.clear(p.fresh))
+			err = errors.Join(err, pgtool.KillAllIn(late, p.fresh), m.clear(p.fresh))
 		}
 	}()
 	if said, cerr := m.exec(ctx, p.work, filepath.Join(p.freshBin, "pg_upgrade"), m.upgradeArgs(ctx, p, w, true)...); cerr != nil {
@@ -541,7 +525,7 @@ func (m *Majors) forget(ctx context.Context, w Wish) (none node.None, err error)
 	if err != nil {
 		return none, err
 	}
-	if err := m.endAll(ctx, old); err != nil {
+	if err := pgtool.KillAllIn(ctx, old); err != nil {
 		return none, err
 	}
 	if err := fsx.RemoveAll(old); err != nil {

@@ -6,6 +6,7 @@ import (
 	"testing"
 
 	"pgha/api"
+	"pgha/internal/pgtool"
 )
 
 func TestDecideLogical(t *testing.T) {
@@ -41,7 +42,7 @@ func TestDecideLogical(t *testing.T) {
 }
 
 func TestNewOptions(t *testing.T) {
-	const control = "max_connections setting:              200\n"
+	control := pgtool.Control{Limits: map[string]string{"max_connections": "200"}}
 	for from, want := range map[int]string{
 		16: "-c max_connections=200 -c shared_preload_libraries=x",
 		17: "-c max_connections=200 -c shared_preload_libraries=x -c wal_level=logical -c max_replication_slots=1000",

@@ -10,6 +10,7 @@ import (
 	"io/fs"
 	"os"
 	"path/filepath"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -86,12 +87,17 @@ func OpenHeritage(ctx context.Context, data []byte, dir string) (out Left, err e
 	}
 	out.Info = info
 	r := cluster.ReaderOf(keys, info.ClusterID, &out.Sealing)
-	var errs [5]error
+	var errs [6]error
 	out.Identity, errs[0] = r.Identity(ctx)
 	out.Settings, _, errs[1] = r.Settings(ctx)
 	out.Members, _, errs[2] = r.Members(ctx)
 	out.SealedCAKey, errs[3] = r.SealedCAKey(ctx)
 	out.Secrets, errs[4] = r.SealedSecrets(ctx)
+	// During a CA rotation the writer's trust file can be a step behind the snapshot, and would not match the CA's key.
+	var ca *cluster.CAState
+	if ca, _, errs[5] = r.CAState(ctx, &out.Sealing); ca != nil {
+		out.Trust = ca.Trust()
+	}
 	out.Keys = r
 	return out, errors.Join(errs[:]...)
 }
@@ -125,8 +131,24 @@ func (n *Recovery) FoundAnew(ctx context.Context) error {
 	return nil
 }
 
-// Answering names those of a lost cluster's members that answer, and hosts that are up
-// without.
-func Answering(ctx context.Context, members []cluster.Member) (answering, warnings []string) {
-	return probeMembers(ctx, members)
+// CheckLost refuses to restore a cluster while one of its members answers. It warns of data nodes whose host is still up.
+func CheckLost(ctx context.Context, members []cluster.Member) (warnings []string, err error) {
+	var data, witnesses []cluster.Member
+	for _, m := range members {
+		if m.Role == cluster.RoleData {
+			data = append(data, m)
+		} else {
+			witnesses = append(witnesses, m)
+		}
+	}
+	answering, warnings := probeMembers(ctx, data)
+	if len(answering) > 0 {
+		return nil, fmt.Errorf("%s: the cluster is not lost. Use the nodes that are left (pgha status there), "+
+			"or power their hosts off and repeat", strings.Join(answering, "; "))
+	}
+	if answering, _ = probeMembers(ctx, witnesses); len(answering) > 0 {
+		return nil, fmt.Errorf("%s: a witness has no data, but its vote would let a returning data node become a second primary. "+
+			"Stop pgha on the witness (systemctl disable --now pgha), then repeat this command", strings.Join(answering, "; "))
+	}
+	return warnings, nil
 }

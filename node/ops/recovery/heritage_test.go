@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"slices"
 	"testing"
+	"time"
 
 	"pgha/cluster"
 	"pgha/config"
@@ -17,6 +18,7 @@ import (
 	"pgha/node"
 	"pgha/node/ops"
 	"pgha/patroni"
+	"pgha/pki"
 	"pgha/tests/founder"
 )
 
@@ -108,5 +110,33 @@ func TestHeritage(t *testing.T) {
 	}
 	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(old) {
 		t.Errorf("it has another CA (%v)", err)
+	}
+}
+
+// TestHeritageDuringCARotation saves the state after etcd has the new CA, but before the node's trust file has it.
+func TestHeritageDuringCARotation(t *testing.T) {
+	check := func(err error) {
+		t.Helper()
+		if err != nil {
+			t.Fatal(err)
+		}
+	}
+	n := newAlone(t)
+	n.found(t)
+	defer n.stop()
+	ca, err := pki.NewCA(n.State.ClusterID, n.State.ClusterName, time.Now())
+	check(err)
+	key, err := ca.KeyPEM()
+	check(err)
+	sealed, err := cluster.SealCAKey(*n.Sealing, n.State.ClusterID, key)
+	check(err)
+	next := cluster.CAState{Step: 3, Phase: cluster.CADone, Certs: [][]byte{ca.CertPEM()}, Keys: [][]byte{sealed}}
+	check(n.store(t).PutCAState(t.Context(), *n.Sealing, next, 0))
+	data, err := n.Heritage(t.Context())
+	check(err)
+	left, err := OpenHeritage(t.Context(), data, t.TempDir())
+	check(err)
+	if !slices.Equal(left.Trust, next.Trust()) || !slices.Equal(left.SealedCAKey, sealed) {
+		t.Error("the restored CA certificate does not match the restored key")
 	}
 }

@@ -90,31 +90,27 @@ func (r *Restores) look(ctx context.Context, req LookRequest) (Look, error) {
 	if req.To == nil {
 		return l, nil
 	}
-	_, w, err := r.reach(ctx, req.To.target())
+	plan, err := r.reach(ctx, req.To.target())
 	if err != nil {
 		return l, explained(err)
 	}
-	begin := w.backups[0]
+	begin := plan.first()
 	l.Backup, l.Ended, l.Size = begin.Label, begin.Stop, begin.Size
 	l.Free, err = r.free()
 	return l, err
 }
 
-// reach finds the way to a target, if there is room for it.
-func (r *Restores) reach(ctx context.Context, t target) (Engine, way, error) {
-	e, err := r.engine()
+// reach plans a recovery into a scratch server, if there is room for it.
+func (r *Restores) reach(ctx context.Context, t target) (recoveryPlan, error) {
+	plan, err := r.find(ctx, t)
 	if err != nil {
-		return nil, way{}, err
-	}
-	w, err := r.find(ctx, e, t)
-	if err != nil {
-		return nil, w, err
+		return plan, err
 	}
 	free, err := r.free()
 	if err == nil {
-		err = decideRoom(free, w.backups[0].Size)
+		err = decideRoom(free, plan.first().Size)
 	}
-	return e, w, err
+	return plan, err
 }
 
 func (r *Restores) show(ctx context.Context, to Target) (api.Beside, error) {
@@ -127,29 +123,22 @@ func (r *Restores) show(ctx context.Context, to Target) (api.Beside, error) {
 	if there := r.shown(); there != nil {
 		return api.Beside{}, taken(*there)
 	}
-	e, w, err := r.reach(ctx, t)
+	plan, err := r.reach(ctx, t)
 	if err != nil {
 		return api.Beside{}, explained(err)
 	}
-	var short notReached
-	for _, begin := range w.backups {
-		s, err := r.place(besideName).make(ctx, e, w.restore(begin, t), true, r.hears())
-		if errors.As(err, &short) {
-			continue // a restore point may be older than this backup
-		}
-		if err != nil {
-			return api.Beside{}, explained(err)
-		}
-		told := api.Beside{
-			Node: r.n.Config.Name, To: t.String(), Newest: newestCommit(s.read()), Backup: begin.Label, Size: begin.Size,
-			Since: time.Now().UTC().Truncate(time.Second), SocketDir: s.SocketDir(),
-		}
-		r.mu.Lock()
-		r.beside = &past{s, told}
-		r.mu.Unlock()
-		return told, nil
+	got, err := r.place(besideName).restoreScratch(ctx, plan, true, r.hears())
+	if err != nil {
+		return api.Beside{}, explained(err)
 	}
-	return api.Beside{}, refuseNotReached(t, short)
+	told := api.Beside{
+		Node: r.n.Config.Name, To: t.String(), Newest: got.Newest, Backup: got.from.Label, Size: got.from.Size,
+		Since: time.Now().UTC().Truncate(time.Second), SocketDir: got.SocketDir(), Warning: got.Warning,
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.beside = &past{got.scratch, told}
+	return told, nil
 }
 
 // drop ends what is beside the living database, and tells what it was.
@@ -271,14 +260,12 @@ func (r *Restores) planBeside(ctx context.Context, n *node.Node, req api.BesideR
 		"The WAL after it is replayed up to there.",
 		fmt.Sprintf("It can be read on %s with pgha psql --beside, until pgha restore drop.", name),
 	}
+	p.Steps = append(p.Steps, besideLosses(ctx, n, c.leader)...)
 	if name == c.leader {
 		p.Warning = name + " is the primary: the copy takes some of its disk's time"
 	}
 	return p, nil
 }
-
-// progressEvery is the time between two words about a restore.
-const progressEvery = 10 * time.Second
 
 func (r *Restores) showBeside(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRequest) (api.Beside, error) {
 	c, name, there, err := choose(ctx, n, req)
@@ -306,43 +293,23 @@ func (r *Restores) showBeside(ctx context.Context, n *node.Node, run *ops.Run, r
 	} else {
 		run.Say("%s: the state of %s is there; its last commit is of %s", name, b.To, told(b.Newest))
 	}
+	sayWarning(run.Say, b.Warning)
 	n.Event(api.EventOperation, name, run.Actor(), "the state of %s is shown beside the database", b.To)
 	return b, nil
 }
 
-// follow tells how far a node is with what it restores.
+// follow runs do and reports the progress of the node's restore.
 func follow[T any](ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, do func() (T, error)) (T, error) {
-	answer := make(chan node.Answer[T], 1)
-	go func() {
-		v, err := do()
-		answer <- node.Answer[T]{Value: v, Err: err}
-	}()
-	began, tick := time.Now(), time.NewTicker(progressEvery)
-	defer tick.Stop()
-	for {
-		select {
-		case a := <-answer:
-			return a.Value, a.Err
-		case <-tick.C:
-			if p, err := ProgressTask.On(ctx, n, m, node.None{}); err == nil {
-				if text := p.words(time.Since(began)); text != "" {
-					run.Say("%s: %s", m.Name, text)
-				}
-			}
+	return ops.WithProgress(run, m.Name, func() (float64, string) {
+		p, _ := ProgressTask.On(ctx, n, m, node.None{}) // without an answer there is no progress line
+		if p.Replayed != "" {
+			return 0, replayedText + p.Replayed
 		}
-	}
+		return p.Copied, ""
+	}, do)
 }
 
-// words tell how much is done, and of a copy how long the rest takes at the same pace.
-func (p Progress) words(since time.Duration) string {
-	switch {
-	case p.Replayed != "":
-		return "replayed the WAL file " + p.Replayed
-	case p.Copied > 0:
-		return ops.Copied(p.Copied, since)
-	}
-	return ""
-}
+const replayedText = "replayed the WAL file "
 
 // there lists what the data nodes show, and why one does not say.
 func there(ctx context.Context, n *node.Node) (out []api.Beside, silent error) {

@@ -5,11 +5,9 @@ import (
 	"context"
 	"errors"
 	"fmt"
-	"io/fs"
 	"os"
 	"path/filepath"
 	"slices"
-	"strconv"
 	"strings"
 	"time"
 
@@ -17,7 +15,8 @@ import (
 	"pgha/cluster"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
-	"pgha/patroni"
+	"pgha/internal/pgtool"
+	"pgha/node/ops"
 	"pgha/pgbackrest"
 	"pgha/postgres"
 )
@@ -32,6 +31,8 @@ type Blank struct {
 	// Clone is for a copy of a database that lives: its subscriptions are ended here, as they
 	// would take the changes that are for the other.
 	Clone bool
+
+	turns []turn
 }
 
 // Tame leaves out of shared_preload_libraries what acts on others by itself, as scheduled
@@ -46,59 +47,42 @@ type Found struct {
 	Size   int64 // of the database, in bytes
 	Major  int   // version of PostgreSQL
 
-	to      target
-	way     way
+	plan recoveryPlan
+	// archive receives the WAL of a cluster that still runs, and last is its newest file.
 	archive string
 	last    lastWAL
-	history history
 }
 
 // Find looks for the way to a time, or to the newest state if it is "", and whether there is
 // room. Nothing is changed.
 func (b Blank) Find(ctx context.Context, to string) (f Found, err error) {
-	if to != "" {
-		if f.to, err = parseTarget(to, time.Now(), time.Local); err != nil {
-			return f, err
-		}
+	t, err := parseTarget(cmp.Or(to, newest), time.Now(), time.Local)
+	if err != nil {
+		return f, err
 	}
 	info, err := b.Engine.Info(ctx)
 	if err != nil {
 		return f, explained(err)
 	}
-	for _, repo := range info.Repos {
-		if repo.Problem != nil {
-			return f, explained(repo.Problem)
-		}
-		f.way.repo = repo.Number
-	}
-	if len(info.Backups) == 0 {
+	if len(info.Backups) == 0 && !slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Problem != nil }) {
 		return f, cluster.Refusal(cluster.CodeConflict, "there is no backup in the store, and nothing to restore")
 	}
-	f.archive = info.Backups[len(info.Backups)-1].Archive
-	stored, err := b.Engine.Archive(ctx, f.way.repo, f.archive)
-	if err != nil {
+	if f.plan, err = (selector{segmentSize: b.SegmentSize, turns: b.turns}).plan(ctx, b.Engine, t); err != nil {
 		return f, explained(err)
 	}
-	f.last = newestWAL(stored)
-	backups := ofArchive(info.Backups, f.to.at)
-	if archive := backups[0].Archive; archive != f.archive { // of another major version
-		if stored, err = b.Engine.Archive(ctx, f.way.repo, archive); err != nil {
+	begin := f.plan.first()
+	f.To, f.Backup, f.Ended, f.Size, f.Major = t.String(), begin.Label, begin.Stop, begin.Size, majorOf(begin.Backup)
+	f.archive, f.last = begin.Archive, f.plan.last
+	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != f.archive { // of a later major version
+		f.archive = info.Backups[n-1].Archive
+		stored, err := b.Engine.Archive(ctx, begin.Repo, f.archive)
+		if err != nil {
 			return f, explained(err)
 		}
+		f.last = newestWAL(stored)
 	}
-	f.To, f.history = f.to.String(), decideHistory(stored, backups, f.to, b.SegmentSize)
-	if f.history.other != "" {
-		f.To = told(f.last.at) + ", when the last WAL reached the store. " + f.history.other
-	}
-	f.to, f.way.timeline, f.way.forks = f.history.to, f.history.timeline, stored.Forks
-	if f.way.backups, err = f.history.begin(stored, backups, b.SegmentSize); err != nil {
-		return f, err
-	}
-	begin := f.way.backups[0]
-	f.Backup, f.Ended, f.Size = begin.Label, begin.Stop, begin.Size
-	version, _, _ := strings.Cut(begin.Archive, "-")
-	if f.Major, err = strconv.Atoi(version); err != nil {
-		return f, fmt.Errorf("read which PostgreSQL the backup %s is of: %w", begin.Label, err)
+	if f.plan.other != "" {
+		f.To = told(f.last.at) + ", when the last WAL reached the store. " + f.plan.other
 	}
 	return f, nil
 }
@@ -115,14 +99,18 @@ func CheckOf(ctx context.Context, keys *cluster.Reader) *api.RestoreCheck {
 // Room refuses a host on whose disk the database does not fit, or that lacks the directory of a
 // table space.
 func (b Blank) Room(ctx context.Context, f Found) error {
-	if _, _, err := b.spaces(ctx, f, f.Backup); err != nil {
+	then, err := f.plan.parts(ctx, b.data())
+	if err == nil {
+		_, err = b.claim(then)
+	}
+	if err != nil {
 		return explained(err)
 	}
 	free, _, err := host.DiskFree(b.Dir)
 	if err != nil {
 		return err
 	}
-	there, err := sizeOf(b.data()) // of an attempt: it is made into the database
+	there, err := pgtool.DirSize(b.data()) // of an attempt: it is made into the database
 	if err != nil {
 		return err
 	}
@@ -185,7 +173,7 @@ func decideLost(first, last lastWAL, now time.Time) (wait time.Duration, err err
 // AwaitLost returns when it is sure that nobody writes to the store any more, or refuses.
 func (b Blank) AwaitLost(ctx context.Context, f Found, say func(format string, args ...any)) error {
 	for {
-		stored, err := b.Engine.Archive(ctx, f.way.repo, f.archive)
+		stored, err := b.Engine.Archive(ctx, f.plan.first().Repo, f.archive)
 		if err != nil {
 			return Copied{explained(err)} // it says nothing against a copy
 		}
@@ -214,40 +202,41 @@ func (c Copied) Unwrap() error { return c.error }
 // last commit was made; zero if PostgreSQL does not say. Of what an attempt has left only that
 // is copied again which differs.
 func (b Blank) Restore(ctx context.Context, f Found, say func(format string, args ...any)) (newest time.Time, err error) {
-	b.taken = f.history.newest
-	var short notReached
-	for _, begin := range f.way.backups {
-		from := f.way.restore(begin, f.to)
-		if err := b.place(ctx, f, &from); err != nil {
-			return newest, b.kept(explained(err))
-		}
-		if newest, err = b.settle(ctx, from, say); err == nil {
-			return newest, nil
-		}
-		if errors.As(err, new(Copied)) && !errors.As(err, &short) {
-			return newest, errors.Join(Copied{explained(err)}, b.end(context.WithoutCancel(ctx)))
-		}
-		if err := b.Clear(context.WithoutCancel(ctx)); err != nil {
-			return newest, err
-		}
-		if !errors.As(err, &short) {
-			return newest, explained(err)
-		}
+	r := b.recovery(say)
+	out, err := r.restoreDurable(ctx, f.plan)
+	switch late := context.WithoutCancel(ctx); {
+	case err == nil:
+		out.report(say)
+		return out.Newest, nil
+	case b.begun() && !errors.As(err, new(notReached)):
+		return newest, errors.Join(Copied{explained(err)}, b.end(late))
+	default:
+		return newest, errors.Join(explained(err), b.Clear(late))
 	}
-	if f.history.left {
-		return newest, cluster.Refusal(cluster.CodeBadRequest, "nothing was committed later in the history of that time: for all of it --to %q", told(f.history.ended))
-	}
-	return newest, refuseNotReached(f.to, short)
 }
 
-// spaces are the table spaces of a backup: they come back where they were. It refuses, by its
-// name, a place that is missing or that another database has.
-func (b Blank) spaces(ctx context.Context, f Found, label string) (now, then []part, err error) {
-	if now, err = partsOf(b.data()); err != nil {
-		return nil, nil, err
+func (b Blank) recovery(say func(format string, args ...any)) *recovery {
+	r := &recovery{Place: b.Place, layout: b.layout, durable: true, background: b.Clone, retries: maxStops}
+	r.external.rewound, r.external.staging = true, b.Clone // even the latest state lacks the WAL that was not archived
+	meter, last := ops.NewCopyMeter(time.Now()), time.Now()
+	tell := func(text string) {
+		if time.Since(last) >= ops.ProgressEvery {
+			last = time.Now()
+			say("%s", text)
+		}
 	}
-	if then, err = f.way.parts(ctx, b.Engine, label, b.data()); err != nil {
-		return nil, nil, err
+	r.tell = hears{
+		copied:   func(done float64) { tell(meter.Describe(done, time.Now())) },
+		replayed: func(file string) { tell(replayedText + file) },
+		retrying: func(why string) { say("%s; trying again", why) },
+	}
+	return r
+}
+
+// claim refuses tablespace directories of a backup that another database uses. It returns those of an earlier attempt.
+func (b Blank) claim(then []part) (now []part, err error) {
+	if now, err = partsOf(b.data()); err != nil {
+		return nil, err
 	}
 	for _, p := range then {
 		used, err := filepath.Glob(filepath.Join(p.home(), "PG_*"))
@@ -255,16 +244,20 @@ func (b Blank) spaces(ctx context.Context, f Found, label string) (now, then []p
 			err = cluster.Refusal(cluster.CodeConflict, "a table space comes back in %s, and another database has its files there: move %s away, and repeat", p.home(), strings.Join(used, " and "))
 		}
 		if err != nil {
-			return nil, nil, err
+			return nil, err
 		}
 	}
-	return now, then, nil
+	return now, nil
 }
 
-// place readies the directories of a copy. What an attempt has left there is made into it, or
+// layout readies the directories of a copy. What an attempt has left there is made into it, or
 // removed.
-func (b Blank) place(ctx context.Context, f Found, from *pgbackrest.Restore) error {
-	now, then, err := b.spaces(ctx, f, from.Backup)
+func (b Blank) layout(ctx context.Context, c candidate, from *pgbackrest.Restore) error {
+	then, err := c.parts(ctx, b.Engine, b.data())
+	if err != nil {
+		return err
+	}
+	now, err := b.claim(then)
 	if err != nil {
 		return err
 	}
@@ -297,14 +290,6 @@ func (b Blank) begun() bool {
 	})
 }
 
-// kept is an error that says whether there is a copy to go on with.
-func (b Blank) kept(err error) error {
-	if b.begun() {
-		return Copied{err}
-	}
-	return err
-}
-
 // Clear ends what an attempt has left, and removes it, in its table spaces too. What else is
 // there and in Dir stays.
 func (b Blank) Clear(ctx context.Context) error {
@@ -320,114 +305,6 @@ func (b Blank) Clear(ctx context.Context) error {
 	return nil
 }
 
-// settle makes the database of one backup.
-func (b Blank) settle(ctx context.Context, from pgbackrest.Restore, say func(format string, args ...any)) (newest time.Time, err error) {
-	begun, told := time.Now(), time.Now()
-	tell := func(p Progress) {
-		if text := p.words(time.Since(begun)); text != "" && time.Since(told) >= progressEvery {
-			told = time.Now()
-			say("%s", text)
-		}
-	}
-	from.Dir, from.Archives = b.data(), true
-	if err := b.Engine.Restore(ctx, from, func(done float64) { tell(Progress{Copied: done}) }); err != nil {
-		return newest, b.kept(err)
-	}
-	if newest, err = b.finish(ctx, from.Timeline, tell, say); err != nil {
-		return newest, Copied{err}
-	}
-	return newest, nil
-}
-
-// finish has a server make a database of what was copied, on a timeline.
-func (b Blank) finish(ctx context.Context, follows uint32, tell func(Progress), say func(format string, args ...any)) (newest time.Time, err error) {
-	options, err := b.configure(ctx, false)
-	if err != nil {
-		return newest, err
-	}
-	if err := b.reserve(follows); err != nil {
-		return newest, err
-	}
-	say("replaying the WAL")
-	// The last of two values counts. It stays, and so does all its WAL until it is archived.
-	options = append(options, "-c", "fsync=on", "-c", "full_page_writes=on", "-c", "archive_mode=on", "-c", "archive_command=")
-	s, err := b.replay(ctx, options, func(file string) { tell(Progress{Replayed: file}) }, say)
-	if err != nil {
-		return newest, err
-	}
-	defer s.end()
-	newest = newestCommit(s.read())
-	if b.Clone {
-		if err := s.unsubscribe(ctx); err != nil {
-			return newest, err
-		}
-	}
-	if _, err := b.run(ctx, "pg_ctl", "stop", "--pgdata="+b.data(), "--mode=fast", "--wait", "--timeout=86400", "--silent"); err != nil {
-		return newest, err
-	}
-	return newest, errors.Join(b.release(), b.forget())
-}
-
 // maxStops is how often a server goes on where the store has failed for more than a minute:
 // to copy the database once more may take hours.
 const maxStops = 10
-
-// replay has a server get to its target.
-func (b Blank) replay(ctx context.Context, options []string, replayed func(file string), say func(format string, args ...any)) (*scratch, error) {
-	for stops := 0; ; stops++ {
-		s, err := b.start(ctx, b.Clone, options)
-		if err != nil {
-			return nil, err
-		}
-		if err = s.follow(ctx, replayed); err == nil {
-			return s, nil
-		}
-		s.end()
-		var short starved
-		if stops == maxStops || !errors.As(err, &short) {
-			return nil, err
-		}
-		say("%s; trying again", short.why)
-	}
-}
-
-// unsubscribe ends all subscriptions, without a word to where they lead.
-func (s *scratch) unsubscribe(ctx context.Context) error {
-	conn, err := s.connect(ctx, "postgres")
-	if err != nil {
-		return err
-	}
-	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	// The catalog is that of all databases. To drop one would drop its slot over there.
-	if _, err := conn.Exec(ctx, "UPDATE pg_subscription SET subenabled = false, subslotname = NULL"); err != nil {
-		return fmt.Errorf("end the subscriptions of the copy: %w", err)
-	}
-	return nil
-}
-
-// forget removes what the recovery was told: a server that heeds it would ask the store
-// for WAL at each promotion, and stop at the target again. So it does with what Patroni
-// knew then of the cluster's settings.
-func (b Blank) forget() error {
-	if err := fsx.Remove(filepath.Join(b.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return fmt.Errorf("remove the settings of the past: %w", err)
-	}
-	path := filepath.Join(b.data(), patroni.AutoConf)
-	conf, err := fsx.ReadFile(path)
-	if err != nil {
-		return fmt.Errorf("read what the recovery was told: %w", err)
-	}
-	return fsx.WriteFile(path, []byte(afterRecovery(string(conf))), 0o600, b.UID, b.GID)
-}
-
-// afterRecovery is a postgresql.auto.conf without what was for a recovery.
-func afterRecovery(conf string) string {
-	var out strings.Builder
-	for line := range strings.Lines(conf) {
-		name, _, _ := strings.Cut(strings.TrimSpace(line), "=")
-		if name = strings.TrimSpace(name); name != "restore_command" && !strings.HasPrefix(name, "recovery_target") {
-			out.WriteString(line)
-		}
-	}
-	return out.String()
-}

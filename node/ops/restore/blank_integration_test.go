@@ -113,17 +113,17 @@ func TestStarved(t *testing.T) {
 	must(t, b.mkdir(b.Dir))
 	must(t, b.mkdir(b.data()))
 	must(t, s.engine.Restore(ctx, pgbackrest.Restore{Repo: 1, Dir: b.data()}, nil))
-	options, err := b.configure(ctx, false)
-	must(t, err)
 	away := info.Backups[0].To
 	away.File += 2
 	answers := filepath.Join(s.dir, "answers")
 	get := "[ %f != " + away.String() + " ] || [ -e " + answers + " ] || exit 255; " + pgbackrest.GetCommand(s.engine.Config, b.data())
 	var said []string
-	restored, err := b.replay(ctx, append(options, "-c", "restore_command="+get), nil, func(format string, args ...any) {
-		said = append(said, fmt.Sprintf(format, args...))
-		must(t, os.WriteFile(answers, nil, 0o644))
-	})
+	restored, err := b.recovery(func(format string, args ...any) {
+		if text := fmt.Sprintf(format, args...); !strings.HasPrefix(text, replayedText) {
+			said = append(said, text)
+			must(t, os.WriteFile(answers, nil, 0o644))
+		}
+	}).replay(ctx, 1, map[string]string{"restore_command": get})
 	must(t, err)
 	if len(said) != 1 || !strings.Contains(said[0], "stopped at the WAL file "+away.String()) {
 		t.Errorf("it says %q", said)

@@ -29,10 +29,3 @@ func TestDecideLost(t *testing.T) {
 		}
 	}
 }
-
-func TestAfterRecovery(t *testing.T) {
-	conf := "# of the operator\nwork_mem = '8MB'\nrestore_command = 'x'\nrecovery_target_time = 'y'\n recovery_target_action='promote'\n"
-	if got := afterRecovery(conf); got != "# of the operator\nwork_mem = '8MB'\n" {
-		t.Errorf("left is %q", got)
-	}
-}

@@ -1,6 +1,7 @@
 package restore
 
 import (
+	"cmp"
 	"context"
 	"encoding/json"
 	"errors"
@@ -15,7 +16,6 @@ import (
 	"pgha/node"
 	"pgha/node/ops"
 	"pgha/node/ops/switchover"
-	"pgha/pgbackrest"
 )
 
 // CheckTask restores the newest state into a scratch directory, reads all of it, and removes
@@ -47,11 +47,11 @@ func (r *Restores) check(ctx context.Context, _ node.None) (api.RestoreCheck, er
 	if err != nil {
 		return c, err
 	}
-	w, err := r.find(ctx, e, target{})
+	plan, err := r.find(ctx, target{})
 	if err != nil {
 		return failed(ctx, c, err)
 	}
-	c.Backup, c.Size = w.backups[0].Label, w.backups[0].Size
+	c.Backup, c.Size = plan.first().Label, plan.first().Size
 	free, err := r.free()
 	if err != nil {
 		return c, err
@@ -59,19 +59,22 @@ func (r *Restores) check(ctx context.Context, _ node.None) (api.RestoreCheck, er
 	begun := time.Now()
 	if full := decideRoom(free, c.Size); full != nil {
 		c.FilesOnly = full.Error()
-		err := e.Verify(ctx, w.repo)
+		err := e.Verify(ctx, plan.first().Repo)
 		c.Read = time.Since(begun)
 		return failed(ctx, c, err)
 	}
-	s, err := r.place(checkName).make(ctx, e, pgbackrest.Restore{Repo: w.repo, Backup: c.Backup}, false, r.hears())
+	s, err := r.place(checkName).restoreScratch(ctx, plan, false, r.hears())
 	if errors.As(err, new(youngSpace)) {
 		return c, err // nothing is wrong with the backups: the check is made after the next one
 	}
 	if err != nil {
 		return failed(ctx, c, err)
 	}
-	c.Duration = time.Since(begun)
+	c.Backup, c.Duration = s.from.Label, time.Since(begun)
 	c, err = s.examine(ctx, c)
+	if s.skipped != "" {
+		c.Problem = joinWarnings(c.Problem, s.skipped+": make a new one with pgha backup now --full")
+	}
 	r.n.Problem(partScratch, s.stop(context.WithoutCancel(ctx)))
 	return c, err
 }
@@ -114,13 +117,31 @@ func (s *scratch) examine(ctx context.Context, c api.RestoreCheck) (api.RestoreC
 	c.Newest = c.Newest.UTC()
 	begun := time.Now()
 	_, err = s.run(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir(), fmt.Sprintf("--port=%d", scratchPort), "--username=postgres")
-	c.Read = time.Since(begun)
 	if err == nil {
-		err = decideFresh(c.Started, c.Newest)
+		err = cmp.Or(s.verifyChecksums(ctx), decideFresh(c.Started, c.Newest))
 	} else if ctx.Err() == nil {
 		err = s.unread(err)
 	}
+	c.Read = time.Since(begun)
 	return failed(ctx, c, err)
+}
+
+// verifyChecksums stops the server and reads every page: pg_amcheck skips GIN, GiST, hash and BRIN indexes.
+func (s *scratch) verifyChecksums(ctx context.Context) error {
+	control, err := s.tools().ReadControl(ctx, s.data())
+	if err != nil || !control.Checksums {
+		return err
+	}
+	// pg_checksums fails on the link of a dropped tablespace.
+	if err := errors.Join(s.quit(ctx), s.unbar()); err != nil {
+		return err
+	}
+	out, err := s.tools().Run(ctx, "pg_checksums", "--check", "--pgdata="+s.data())
+	if first, _, _ := strings.Cut(out.Stderr, "\n"); err != nil && strings.Contains(first, "checksum verification failed") {
+		return fmt.Errorf("the restored database is damaged, and the living one may be (%s): see pgha doctor explain checksums",
+			strings.ReplaceAll(first, s.data()+"/", ""))
+	}
+	return err
 }
 
 // foundDamage is how pg_amcheck ends then.

@@ -10,7 +10,6 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/pgbackrest"
 )
 
 // TestExamine restores a database, finds it whole, and then what is wrong with it.
@@ -22,14 +21,21 @@ func TestExamine(t *testing.T) {
 	must(t, s.engine.Backup(ctx, 1, true, nil))
 	must(t, sealWAL(ctx, s.live)) // after the backup: the heartbeat comes with the WAL
 	p := s.place()
-	restored, err := p.make(ctx, s.engine, pgbackrest.Restore{Repo: 1}, false, hears{})
+	restored, err := p.restoreScratch(ctx, s.plan(t, target{}), false, hears{})
 	must(t, err)
 	defer func() { must(t, restored.stop(t.Context())) }()
 
+	restart := func() {
+		t.Helper()
+		restored.kill()
+		restored.scratch, err = (&recovery{Place: p}).replay(ctx, 0, nil)
+		must(t, err)
+	}
 	examine := func(started time.Time) api.RestoreCheck {
 		t.Helper()
 		c, err := restored.examine(ctx, api.RestoreCheck{Started: started})
 		must(t, err)
+		restart() // the check stops the server
 		return c
 	}
 	if c := examine(time.Now()); c.Problem != "" || c.Newest.IsZero() || c.Read <= 0 {
@@ -50,14 +56,7 @@ func TestExamine(t *testing.T) {
 		pages[i] = 0x5a
 	}
 	must(t, os.WriteFile(file, pages, 0o600))
-	restored.end() // what it has read it keeps in memory
-	<-restored.ended
-	must(t, os.RemoveAll(p.Run))
-	options, err := p.configure(ctx, false)
-	must(t, err)
-	restored, err = p.start(ctx, true, options)
-	must(t, err)
-	must(t, restored.follow(ctx, nil))
+	restart() // the server has the page in its cache
 	if c := examine(time.Now()); !strings.Contains(c.Problem, "is damaged") || !strings.Contains(c.Problem, "orders_id") {
 		t.Errorf("one with a damaged index: %+v", c)
 	}

@@ -4,11 +4,13 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"slices"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/cluster"
+	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/node/ops"
 )
@@ -23,6 +25,9 @@ func (r *Restores) Read(ctx context.Context, store *cluster.Reader, w *node.Worl
 		return err
 	}
 	w.Restoring, w.Restored, w.Undo = c.shown(), time.Time{}, c.undo()
+	if u := w.Undo; u != nil && !slices.ContainsFunc(w.Members, func(m cluster.Member) bool { return m.Name == u.Node }) {
+		w.Undo = nil // the former data is gone with its node
+	}
 	if n := len(c.Turns); n > 0 {
 		w.Restored = c.Turns[n-1].At
 	}
@@ -92,7 +97,7 @@ func (r *Restores) Follow(ctx context.Context) error {
 // start.
 func (r *Restores) tidy() {
 	r.mu.Lock()
-	tidied, travelled := r.tidied, r.travelled
+	tidied, travelled := r.tidied || time.Now().Before(r.prepared.until), r.travelled
 	r.mu.Unlock()
 	if tidied {
 		return
@@ -110,7 +115,7 @@ func (r *Restores) tidy() {
 		// A way back that was cut off may still recover there. After a mere start of the
 		// daemon it is somebody who looks at that data.
 		if last := c.Last; travelled && last != nil {
-			err = endAll(ctx, r.asidePath(*last))
+			err = pgtool.KillAllIn(ctx, r.asidePath(*last))
 		}
 		if err = errors.Join(err, r.rebuilding().Clear(ctx)); err != nil {
 			r.n.Log.Warn("what a restore has left is still there", "err", err)
@@ -118,7 +123,7 @@ func (r *Restores) tidy() {
 		}
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		r.tidied, r.travelled = true, false
+		r.tidied, r.travelled, r.prepared = true, false, prepared{}
 	}()
 }
 
@@ -160,6 +165,7 @@ type Halted struct {
 	At       time.Time `json:"at"`
 	Timeline uint32    `json:"timeline"`
 	Segment  uint64    `json:"segment,omitempty"` // the size of its WAL files
+	Clean    bool      `json:"clean,omitempty"`
 }
 
 // haltFor stops this node's PostgreSQL if the cluster's way asks for it. A question that
@@ -181,14 +187,7 @@ func (r *Restores) haltFor(ctx context.Context, _ node.None) (out Halted, err er
 	if c.Now.Node != r.n.Config.Name { // its data may be a copy that is not whole
 		return out, nil
 	}
-	control, err := r.place(besideName).run(ctx, "pg_controldata", "-D", r.n.Config.Postgres.DataDir)
-	if err != nil {
-		return out, err
-	}
-	out.At = time.Now().UTC()
-	if out.Timeline, err = timelineOf(control); err != nil {
-		return out, err
-	}
-	out.Segment, err = segmentSize(control)
+	control, err := r.control(ctx)
+	out = Halted{time.Now().UTC(), control.Timeline, control.SegmentSize, control.State == cleanShutdown}
 	return out, err
 }

@@ -2,12 +2,14 @@
 // data node it makes a scratch server from a backup, beside the living one. And it puts
 // the whole cluster back, for everybody, as a journey of several phases.
 //
+// Every kind of restore gets its backups and timeline from [selector], and runs through [recovery].
+//
 // Invariants:
 //
 //   - A scratch server archives nothing, answers on a unix socket alone, and starts nothing
 //     that acts on others: no subscription, no scheduled job.
 //   - It has no way to the living one's table spaces, wherever the WAL leads it.
-//   - A journey stands in etcd before anything is done for it. Each phase can be done again,
+//   - A journey stands in etcd before anything stops for it. Each phase can be done again,
 //     and whoever is cut off goes on with the same command, or back.
 //   - While the data of a cluster is another, no PostgreSQL serves. The replicas stop before
 //     the primary, and start after it: there are never two that take writes.

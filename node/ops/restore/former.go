@@ -13,6 +13,7 @@ import (
 	"pgha/api"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
+	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/patroni"
 )
@@ -120,7 +121,7 @@ func (r *Restores) removeFormer(ctx context.Context) error {
 		return nil
 	}
 	dir := filepath.Join(parent, filepath.Base(name))
-	if pids, err := processes(dir); err != nil || len(pids) > 0 {
+	if pids, err := pgtool.Processes(dir); err != nil || len(pids) > 0 {
 		return err // somebody looks at it
 	}
 	there, err := discard(dir, r.n.Config.Postgres.DataDir)

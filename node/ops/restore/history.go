@@ -1,80 +1,73 @@
 package restore
 
 import (
-	"cmp"
 	"fmt"
 	"slices"
 	"time"
 
-	"pgha/cluster"
 	"pgha/pgbackrest"
 )
 
-// Whoever has gone back has begun another history, and so has each attempt to bring a lost
-// cluster back. All of them are in the store. What the cluster knew of them is lost with it:
-// when their WAL was stored tells which one was in force at a time.
+// Every restore begins a new timeline, and the repository keeps them all. A restore to a time has to follow the
+// timeline that clients used at that time. etcd has the exact times of the restores that the cluster remembers.
+// For the others, such as a disaster recovery, the times at which WAL was archived decide.
 
-// history is the one that is followed of those in a store.
+// archiveDelay is how long before a primary's shutdown its last WAL file may seem to have been archived.
+const archiveDelay = time.Minute
+
+// history is a timeline to follow.
 type history struct {
-	timeline uint32 // 0: as far as PostgreSQL finds the way
-	to       target // in it
-	ended    time.Time
-	left     bool   // for a newer one
-	newest   uint32 // of all timelines
-	// other says how to have the one that the newest state lacks; "": there is none.
-	other string
+	timeline uint32
+	// abandoned says that the cluster left the timeline after its last archived commit.
+	// Its end is therefore the state of every later time until the next timeline began.
+	abandoned bool
 }
 
-// ofArchive are the backups of the major version that was in use at a time; zero: now.
-func ofArchive(all []pgbackrest.Backup, at time.Time) []pgbackrest.Backup {
-	archive := all[0].Archive
-	for _, b := range all {
-		if at.IsZero() || !at.Before(whole(b)) {
-			archive = b.Archive
-		}
+// decideHistories returns the timelines on which a time may lie, in the order to try; a zero time is the latest state.
+// The result is empty if the archive has no WAL of that period.
+func decideHistories(a pgbackrest.Archive, eras []pgbackrest.Era, turns []turn, at time.Time, size uint64) []history {
+	if at.IsZero() {
+		return []history{{timeline: eras[len(eras)-1].Timeline}}
 	}
-	return slices.DeleteFunc(slices.Clone(all), func(b pgbackrest.Backup) bool { return b.Archive != archive })
-}
-
-// decideHistory takes the one that was in force at the wished time, and the newest for the
-// newest state.
-func decideHistory(a pgbackrest.Archive, backups []pgbackrest.Backup, t target, size uint64) history {
-	eras := a.Eras(backups, size)
-	era := eras[len(eras)-1]
-	h := history{newest: era.Timeline, to: t}
-	if !t.at.IsZero() {
-		era = a.EraAt(eras, t.at, size)
-		h.left = era.Timeline != h.newest
-		if h.left && !t.at.Before(era.Ended) {
-			h.to = target{} // all of it: PostgreSQL gets to a time only if there is a later commit
-		}
-	}
-	h.timeline, h.ended = era.Timeline, era.Ended
-	if _, known := a.Forks[era.Timeline]; !known && era.Timeline > 1 {
-		h.timeline = 0
-	}
-	for _, next := range slices.Backward(eras[1:]) {
-		left := a.EraAt(eras, next.Begun.Add(-time.Second), size)
-		_, goesOn := a.PathTo(next.Timeline)[left.Timeline] // as after a failover
-		if t == (target{}) && left.Timeline != h.newest && (a.Forks[next.Timeline].Back || !goesOn) {
-			h.other = fmt.Sprintf("It lacks the end of an earlier history, which was left at %s: for that one repeat with --to %q", told(next.Begun), told(left.Ended))
+	var previous, next turn
+	for _, t := range turns {
+		if !at.After(t.At) {
+			next = t
 			break
 		}
+		previous = t
 	}
-	return h
+	eras = slices.DeleteFunc(slices.Clone(eras), func(e pgbackrest.Era) bool {
+		return e.Timeline < previous.To || next.From != 0 && e.Timeline > next.From
+	})
+	var out []history
+	for len(eras) > 0 {
+		era := a.EraAt(eras, at, size)
+		eras = eras[slices.Index(eras, era)+1:]
+		if len(eras) == 0 {
+			return append(out, history{era.Timeline, era.Timeline == next.From && next.At.Sub(era.Ended) < archiveDelay})
+		}
+		fork, known := a.Forks[eras[0].Timeline]
+		if !known || fork.Back || fork.Parent != era.Timeline {
+			return append(out, history{era.Timeline, known})
+		}
+		// A failover that lost WAL. If the old primary has no commit after the time, the new one may have served by then.
+		out = append(out, history{timeline: era.Timeline})
+	}
+	return out
 }
 
-// begin says with which backups the history can be followed, the best first.
-func (h history) begin(a pgbackrest.Archive, backups []pgbackrest.Backup, size uint64) ([]pgbackrest.Backup, error) {
-	path := a.PathTo(cmp.Or(h.timeline, h.newest))
-	k := kept{backups: path.Backups(backups), forks: a.Forks}
-	if len(k.backups) == 0 {
-		return nil, cluster.Refusal(cluster.CodeConflict, "no backup that is left leads to that state. %s", cmp.Or(h.other, "Choose another time"))
-	}
-	for _, g := range pgbackrest.Gaps(a, backups, size) {
-		if g.History && h.timeline == 0 || len(path.Gaps([]pgbackrest.Gap{g}, size)) > 0 {
-			k.gaps = append(k.gaps, g)
+// describeAbandoned tells how to restore the last timeline whose end the latest state lacks; "" if there is none.
+func describeAbandoned(a pgbackrest.Archive, eras []pgbackrest.Era, size uint64) string {
+	for _, next := range slices.Backward(eras[1:]) {
+		left := a.EraAt(eras, next.Begun.Add(-time.Second), size)
+		_, continued := a.PathTo(next.Timeline)[left.Timeline] // as after a failover
+		if left.Timeline != eras[len(eras)-1].Timeline && (a.Forks[next.Timeline].Back || !continued) {
+			// File times have whole seconds, so the last commit may be up to a second later.
+			end := left.Ended.Add(time.Second - time.Microsecond)
+			return fmt.Sprintf("This state lacks the end of an earlier timeline, which was abandoned at %s: to restore that one, repeat with --to %q",
+				told(next.Begun), target{at: end})
 		}
 	}
-	return decideBegin(h.to, k)
+	return ""
 }

@@ -3,6 +3,7 @@
 package restore
 
 import (
+	"os"
 	"strings"
 	"testing"
 	"time"
@@ -24,6 +25,10 @@ func TestSecondAttempt(t *testing.T) {
 	tell(t, s.live, "INSERT INTO orders VALUES (2)")
 	must(t, sealWAL(ctx, s.live))
 
+	// The timelines are told apart by file times, which have whole seconds.
+	for archived := time.Now().Unix(); time.Now().Unix() == archived; {
+		time.Sleep(10 * time.Millisecond)
+	}
 	b := s.blank()
 	p := b.Place
 	// serve has what was restored serve and archive, as the cluster would.
@@ -33,6 +38,8 @@ func TestSecondAttempt(t *testing.T) {
 		must(t, err)
 		_, err = b.Restore(ctx, f, t.Logf)
 		must(t, err)
+		must(t, os.MkdirAll(p.Run, 0o711))
+		must(t, p.mkdir(p.SocketDir()))
 		restored, err := p.start(ctx, false, []string{"-c", "unix_socket_directories=" + p.SocketDir(), "-c", "archive_command=" + pgbackrest.PushCommand(s.engine.Config) + " --pg1-path=" + p.data()})
 		must(t, err)
 		defer func() { must(t, restored.quit(ctx)) }()
@@ -55,8 +62,8 @@ func TestSecondAttempt(t *testing.T) {
 		t.Fatalf("the newest state is told as %s", f.To)
 	}
 	serve(strings.TrimSuffix(to, `"`), "1 2")
-	if f := serve("", "1 2 3"); f.history.newest != 3 {
-		t.Errorf("the second attempt has begun timeline %d", f.history.newest)
+	if f := serve("", "1 2 3"); f.plan.highest != 3 {
+		t.Errorf("the second attempt has begun timeline %d", f.plan.highest)
 	}
 	must(t, b.Clear(ctx))
 }

@@ -51,6 +51,8 @@ type journey struct {
 	// Stopped is when the database was stopped for it, on the timeline From.
 	Stopped time.Time `json:"stopped,omitzero"`
 	From    uint32    `json:"from,omitempty"`
+	// Clean says that PostgreSQL shut down cleanly, so that all its commits were archived.
+	Clean bool `json:"clean,omitempty"`
 	// Segment is the size of its WAL files.
 	Segment uint64 `json:"segment,omitempty"`
 	// Newest is the last commit of the other state; zero: not known.
@@ -75,6 +77,15 @@ func (j journey) command() string {
 		command += " --discard"
 	}
 	return command
+}
+
+// waysOut tells how to continue after the data could not be put in place. remove is the command that removes the node.
+func (j journey) waysOut(remove string) string {
+	command := j.command()
+	if j.Discard && !j.Undo {
+		command += `; another target works too, and "latest" is the state before this restore`
+	}
+	return fmt.Sprintf("%s has not ended: go on with %s; if %s is lost for good: %s, then pgha restore undo", j, command, j.Node, remove)
 }
 
 // turn is where the history of the database was left for another one. To go back to a time
@@ -111,17 +122,6 @@ func decideRuns(now *journey, node string) bool {
 		return node == now.Node
 	}
 	return false
-}
-
-// decideTimeline names the timeline that was in force at a time, to which a restore has to
-// keep; 0: the newest.
-func decideTimeline(turns []turn, at time.Time) uint32 {
-	for _, t := range turns {
-		if !at.IsZero() && !at.After(t.At) {
-			return t.From
-		}
-	}
-	return 0
 }
 
 // step is what to do about a wish for another state.

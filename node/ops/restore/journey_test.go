@@ -36,25 +36,6 @@ func TestDecideRuns(t *testing.T) {
 	}
 }
 
-func TestDecideTimeline(t *testing.T) {
-	at := func(clock string) time.Time { return date(t, "2026-12-21 "+clock+":00+00") }
-	turns := []turn{{At: at("12:00"), From: 1, To: 2}, {At: at("14:00"), From: 3, To: 4}}
-	for _, tc := range []struct {
-		at   time.Time
-		want uint32
-	}{
-		{time.Time{}, 0}, // the newest state
-		{at("11:00"), 1}, // also what the first one has taken back
-		{at("12:00"), 1}, // the moment in which it was stopped
-		{at("13:00"), 3}, // between the two
-		{at("14:01"), 0}, // after both
-	} {
-		if got := decideTimeline(turns, tc.at); got != tc.want {
-			t.Errorf("%s: timeline %d, want %d", tc.at, got, tc.want)
-		}
-	}
-}
-
 func TestDecideStep(t *testing.T) {
 	at := target{at: date(t, "2026-12-21 14:02:59+00")}
 	other := target{point: "p"}

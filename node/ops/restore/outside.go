@@ -16,6 +16,7 @@ import (
 	"pgha/cluster"
 	"pgha/internal/fsx"
 	"pgha/internal/host"
+	"pgha/internal/pgtool"
 	"pgha/patroni"
 	"pgha/pgbackrest"
 )
@@ -84,12 +85,12 @@ func (p part) kept(id string) string {
 
 // parts are those that a database has now, or has in a backup. One whose directory is gone
 // cannot be put anywhere.
-func (w way) parts(ctx context.Context, e Engine, label, data string) ([]part, error) {
+func (c candidate) parts(ctx context.Context, e Engine, data string) ([]part, error) {
 	parts, err := partsOf(data)
 	if err != nil {
 		return nil, err
 	}
-	spaces, err := e.Spaces(ctx, w.repo, label)
+	spaces, err := e.Spaces(ctx, c.Repo, c.Label)
 	if err != nil {
 		return nil, err
 	}
@@ -255,34 +256,35 @@ func isWhole(data string) (bool, error) {
 	return err == nil, err
 }
 
-// restore is what pgBackRest is asked for, for a state that stays.
-func (w way) restore(begin pgbackrest.Backup, t target) pgbackrest.Restore {
-	follows := w.follows(begin)
-	return pgbackrest.Restore{
-		Repo: w.repo, Backup: begin.Label, Time: t.at, Point: t.point, Archives: true,
-		Timeline: follows, Own: follows == begin.From.Timeline && follows == begin.To.Timeline,
+// parts are those of the first backup whose manifest can be read.
+func (p recoveryPlan) parts(ctx context.Context, data string) (parts []part, err error) {
+	for _, c := range p.candidates {
+		if parts, err = c.parts(ctx, p.engine, data); !errors.As(err, new(*pgbackrest.Error)) {
+			break
+		}
 	}
+	return parts, err
 }
 
 // reachApart finds the way to a target, if there is room for it and the present data.
-func (r *Restores) reachApart(ctx context.Context, e Engine, t target) (way, error) {
-	w, err := r.find(ctx, e, t)
+func (r *Restores) reachApart(ctx context.Context, t target) (recoveryPlan, error) {
+	plan, err := r.find(ctx, t)
 	if err != nil {
-		return w, err
+		return plan, err
 	}
 	data := filepath.Clean(r.n.Config.Postgres.DataDir)
-	parts, err := w.parts(ctx, e, w.backups[0].Label, data)
+	parts, err := plan.parts(ctx, data)
 	if err == nil {
 		err = decideApart(parts)
 	}
 	if err != nil {
-		return w, err
+		return plan, err
 	}
-	rooms, err := roomsFor(data, w.backups[0].Size)
+	rooms, err := roomsFor(data, plan.first().Size)
 	if err != nil {
-		return w, err
+		return plan, err
 	}
-	return w, decideRooms(rooms)
+	return plan, decideRooms(rooms)
 }
 
 // room is what another state needs on a disk.
@@ -325,7 +327,7 @@ func roomsFor(data string, size int64) (map[string]*room, error) {
 		if err != nil {
 			return nil, err
 		}
-		size, err := sizeOf(p.place)
+		size, err := pgtool.DirSize(p.place, ownPlace, unseen)
 		if err != nil {
 			return nil, err
 		}
@@ -343,27 +345,4 @@ func decideRooms(rooms map[string]*room) error {
 		}
 	}
 	return nil
-}
-
-// sizeOf is what a table space takes. Its files may go meanwhile.
-func sizeOf(dir string) (size int64, err error) {
-	err = filepath.WalkDir(dir, func(path string, d fs.DirEntry, err error) error {
-		if err == nil && d.IsDir() && path != dir && (strings.HasPrefix(d.Name(), ownPlace) || strings.HasPrefix(d.Name(), unseen)) {
-			return filepath.SkipDir // of another state
-		}
-		if err == nil && !d.IsDir() {
-			var st fs.FileInfo
-			if st, err = d.Info(); err == nil {
-				size += st.Size()
-			}
-		}
-		if errors.Is(err, fs.ErrNotExist) {
-			return nil
-		}
-		return err
-	})
-	if err != nil {
-		return 0, fmt.Errorf("look how large a table space is: %w", err)
-	}
-	return size, nil
 }

@@ -2,15 +2,16 @@ package restore
 
 import (
 	"context"
-	"errors"
 	"fmt"
 	"io/fs"
 	"path/filepath"
 	"slices"
 	"syscall"
+	"time"
 
 	"pgha/cluster"
 	"pgha/internal/fsx"
+	"pgha/internal/pgtool"
 	"pgha/pgbackrest"
 )
 
@@ -21,17 +22,18 @@ import (
 // overwrites says whether a journey may have changed the present data.
 func (j journey) overwrites() bool { return j.Discard && j.Phase == phasePlace }
 
-// mayOverwrite makes sure that the store has all of the present data, and what is asked for.
-func (r *Restores) mayOverwrite(ctx context.Context, j journey) error {
-	e, err := r.engine()
+// mayOverwrite checks, while the data is still intact, that the repository reaches the target.
+func (r *Restores) mayOverwrite(ctx context.Context, j journey, control pgtool.Control) error {
+	plan, err := r.reachInstead(ctx, j.Target.target())
 	if err != nil {
 		return err
 	}
-	if err := pushWaiting(ctx, e, r.n.Config.Postgres.DataDir); err != nil {
-		return explained(err)
+	if control.State != cleanShutdown && plan.to.at.After(plan.last.at.Add(time.Second)) {
+		return cluster.Refusal(cluster.CodeConflict,
+			"the last WAL was archived at %s, and later commits are only in the data that --discard would overwrite: choose an earlier time",
+			told(plan.last.at))
 	}
-	_, _, err = r.reachInstead(ctx, e, j.Target.target())
-	return explained(err)
+	return decideComplete(plan, control)
 }
 
 // overwrite makes the data of this node into the state that is asked for. It goes on from
@@ -43,53 +45,41 @@ func (r *Restores) overwrite(ctx context.Context, j journey) (out Rebuilt, err e
 	if m, ok, err := marked(data, j.ID); err != nil || ok {
 		return m.Rebuilt, err
 	}
-	e, err := r.engine()
-	if err != nil {
-		return out, err
-	}
-	t := j.Target.target()
-	w, parts, err := r.reachInstead(ctx, e, t)
+	plan, err := r.reachInstead(ctx, j.Target.target())
 	if err != nil {
 		return out, explained(err)
 	}
-	from := func(t target) pgbackrest.Restore {
-		from := w.restore(w.backups[0], t)
-		for _, part := range parts {
-			part.putIn(&from, part.place)
-		}
-		return from
+	for i, c := range plan.candidates { // the primary stopped after the target, perhaps without another commit
+		plan.candidates[i].abandoned = c.abandoned || j.Clean && c.timeline == j.From && j.Stopped.Sub(plan.last.at) < archiveDelay
 	}
 	p := r.rebuilding()
-	p.former, p.taken = data, r.takenBy(ctx)
-	out, err = p.overwrite(ctx, e, from(t), r.hears())
-	if errors.As(err, new(notReached)) { // nothing was committed between the newest state and that time
-		out, err = p.overwrite(ctx, e, from(target{timeline: t.timeline}), r.hears())
-	}
+	p.former, p.taken, p.external = data, r.takenBy(ctx), r.externalOf(j)
+	out, err = p.overwriting(plan, r.hears()).restoreDurable(ctx, plan)
 	if err != nil {
 		return out, explained(err)
 	}
 	return out, p.mark(j.ID, out)
 }
 
-// reachInstead finds the way to a target for data that gives way to it, and where the parts
-// of that are.
-func (r *Restores) reachInstead(ctx context.Context, e Engine, t target) (w way, parts []part, err error) {
-	// What is not found has cost the data.
+// reachInstead plans a recovery that overwrites this node's data.
+func (r *Restores) reachInstead(ctx context.Context, t target) (plan recoveryPlan, err error) {
+	// That a restore point does not exist would show only after the data was overwritten.
 	if t.point != "" && r.pointed(ctx, t.point).IsZero() {
-		return w, nil, cluster.Refusal(cluster.CodeBadRequest, "it is not known when the restore point %q was made: with --discard give a time", t.point)
+		return plan, cluster.Refusal(cluster.CodeBadRequest, "it is not known when the restore point %q was made: with --discard give a time", t.point)
 	}
-	if w, err = r.find(ctx, e, t); err != nil {
-		return w, nil, err
+	if plan, err = r.find(ctx, t); err != nil {
+		return plan, err
 	}
 	data := filepath.Clean(r.n.Config.Postgres.DataDir)
-	if parts, err = w.parts(ctx, e, w.backups[0].Label, data); err != nil {
-		return w, nil, err
+	then, err := plan.parts(ctx, data)
+	if err != nil {
+		return plan, err
 	}
 	now, err := partsOf(data)
 	if err != nil {
-		return w, nil, err
+		return plan, err
 	}
-	return w, parts, decideOverwrite(now, parts)
+	return plan, decideOverwrite(now, then)
 }
 
 // decideOverwrite refuses what would leave a database that is neither the one nor the other.
@@ -102,31 +92,29 @@ func decideOverwrite(now, then []part) error {
 	return nil
 }
 
-// overwrite copies what differs from a backup, and has a server replay the WAL up to the
-// target and end there.
-func (p Place) overwrite(ctx context.Context, engine Engine, from pgbackrest.Restore, tell hears) (out Rebuilt, err error) {
-	if err := p.end(ctx); err != nil {
-		return out, err
-	}
-	parts, err := partsOf(p.data())
-	if err != nil {
-		return out, err
-	}
-	for _, dir := range append(parts, part{place: p.data()}) {
-		if err := p.own(dir.place); err != nil {
-			return out, err
+// overwriting is a recovery over existing data. pgBackRest copies only the files that differ.
+func (p Place) overwriting(plan recoveryPlan, tell hears) *recovery {
+	layout := func(ctx context.Context, c candidate, from *pgbackrest.Restore) error {
+		if err := p.end(ctx); err != nil {
+			return err
 		}
-	}
-	from.Dir, from.Delta = p.data(), true
-	if err := engine.Restore(ctx, from, tell.copied); err != nil {
-		return out, err
-	}
-	defer func() {
+		now, err := partsOf(p.data())
 		if err != nil {
-			err = errors.Join(err, p.end(context.WithoutCancel(ctx)))
+			return err
 		}
-	}()
-	return p.recover(ctx, from.Timeline, tell)
+		for _, dir := range append(now, part{place: p.data()}) {
+			if err := p.own(dir.place); err != nil {
+				return err
+			}
+		}
+		then, err := c.parts(ctx, plan.engine, p.data())
+		for _, part := range then {
+			part.putIn(from, part.place)
+		}
+		from.Delta = true
+		return err
+	}
+	return &recovery{Place: p, layout: layout, durable: true, tell: tell}
 }
 
 // own has all files below a directory be PostgreSQL's user's. PgBackRest ends at the first that

@@ -11,10 +11,9 @@ import (
 	"strings"
 	"time"
 
-	"github.com/jackc/pgx/v5"
-
 	"pgha/cluster"
 	"pgha/internal/fsx"
+	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/patroni"
 	"pgha/pgbackrest"
@@ -34,6 +33,16 @@ type Rebuilt struct {
 	Newest    time.Time `json:"newest,omitzero"` // the last commit; zero: not known
 	Databases int       `json:"databases"`
 	Size      int64     `json:"size"`
+	Warning   string    `json:"warning,omitempty"`
+	Notes     string    `json:"notes,omitempty"` // for the operator, one per line
+}
+
+// report prints the warning and the notes.
+func (r Rebuilt) report(say func(format string, args ...any)) {
+	sayWarning(say, r.Warning)
+	for note := range strings.Lines(r.Notes) {
+		say("%s", strings.TrimSpace(note))
+	}
 }
 
 // mark is what stands in that file.
@@ -96,29 +105,54 @@ func (r *Restores) rebuild(ctx context.Context, _ node.None) (out Rebuilt, err e
 	if r.host.Runs() {
 		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
 	}
-	if j.Discard {
-		return out, r.mayOverwrite(ctx, j)
-	}
-	p := r.rebuilding()
 	if j.Undo && !j.FromStore {
-		p.Dir, p.former = "", r.asidePath(j)
+		out, err = r.resumeFormer(ctx, j)
+		return out, explained(err)
 	}
+	control, err := r.archiveRest(ctx, j)
+	switch {
+	case err != nil:
+	case j.Discard:
+		err = r.mayOverwrite(ctx, j, control)
+	default:
+		out, err = r.completeCopy(ctx, j, control)
+	}
+	return out, explained(err)
+}
+
+// cleanShutdown is the state in pg_control after which all commits are in complete WAL files.
+const cleanShutdown = "shut down"
+
+// archiveRest archives the WAL that the stopped primary has left, so that its last state can be restored.
+func (r *Restores) archiveRest(ctx context.Context, j journey) (control pgtool.Control, err error) {
+	if control, err = r.control(ctx); err != nil {
+		return control, err
+	}
+	if j.Target == (Target{}) && control.State != cleanShutdown {
+		return control, cluster.Refusal(cluster.CodeConflict,
+			"PostgreSQL on %s did not shut down cleanly, so its last commits are not archived: repeat the command", j.Node)
+	}
+	e, err := r.engine()
+	if err != nil {
+		return control, err
+	}
+	return control, pushWaiting(ctx, e, r.n.Config.Postgres.DataDir)
+}
+
+// resumeFormer makes the data that a restore moved aside ready to serve again.
+func (r *Restores) resumeFormer(ctx context.Context, j journey) (Rebuilt, error) {
+	p := r.rebuilding()
+	p.Dir, p.former, p.taken, p.external = "", r.asidePath(j), r.takenBy(ctx), r.externalOf(j)
 	if m, ok, err := marked(p.data(), j.ID); err != nil || ok {
 		return m.Rebuilt, err
 	}
-	p.taken = r.takenBy(ctx)
-	switch e, off := r.engine(); {
-	case p.former == "" && off != nil:
-		return out, off
-	case p.former == "":
-		out, err = r.fetch(ctx, e, p, j.Target)
-	case off != nil:
-		out, err = p.resume(ctx, "/bin/false", r.hears())
-	default: // it has all of its WAL: a store that fails now is not in the way back
-		out, err = p.resume(ctx, pgbackrest.GetCommand(r.n.Paths.BackupConf(), p.former), r.hears())
+	command := "/bin/false"
+	if r.host.Engine() != nil { // the data has all its WAL, so a failing repository does not block the undo
+		command = pgbackrest.GetCommand(r.n.Paths.BackupConf(), p.former)
 	}
+	out, err := p.resume(ctx, command, r.hears())
 	if err != nil {
-		return out, explained(err)
+		return out, err
 	}
 	return out, p.mark(j.ID, out)
 }
@@ -132,35 +166,64 @@ func (p Place) mark(id string, out Rebuilt) error {
 	return fsx.WriteFile(filepath.Join(p.data(), markName), data, 0o600, p.UID, p.GID)
 }
 
-// fetch makes a state of the database from the store.
-func (r *Restores) fetch(ctx context.Context, e Engine, p Place, to Target) (out Rebuilt, err error) {
-	// The newest state is whole only with what the primary has written last.
-	if err := pushWaiting(ctx, e, r.n.Config.Postgres.DataDir); err != nil {
+// completeCopy finishes the copy of [PrepareTask] after the primary has stopped, or restores one if there is none.
+func (r *Restores) completeCopy(ctx context.Context, j journey, control pgtool.Control) (out Rebuilt, err error) {
+	t, ready := j.Target.target(), r.takePrepared(j.ID)
+	rec := r.newCopy(ctx, recoveryPlan{to: t})
+	// A promotion during the copy may have taken the same timeline number.
+	if m, ok, err := marked(rec.data(), j.ID); err != nil || ok && m.Timeline > rec.taken {
+		return m.Rebuilt, err
+	}
+	defer func() {
+		if err == nil {
+			err = rec.mark(j.ID, out)
+		}
+		if err != nil {
+			err = errors.Join(err, rec.Clear(context.WithoutCancel(ctx)))
+		}
+	}()
+	if c := ready.unfinished; c != nil && c.timeline == control.Timeline {
+		if c.walEnd, err = archivedEnd(control); err != nil {
+			return out, err
+		}
+		out, err = rec.continueDurable(ctx, *c, nil)
+		out.Warning = joinWarnings(ready.warning, out.Warning)
 		return out, err
 	}
-	t := to.target()
-	w, err := r.reachApart(ctx, e, t)
+	if err := rec.Clear(ctx); err != nil {
+		return out, err
+	}
+	plan, err := r.reachApart(ctx, t)
+	if err == nil {
+		err = decideComplete(plan, control)
+	}
 	if err != nil {
 		return out, err
 	}
-	var short notReached
-	for _, begin := range w.backups {
-		from := w.restore(begin, t)
-		parts, err := w.parts(ctx, e, begin.Label, filepath.Clean(r.n.Config.Postgres.DataDir))
-		if err != nil {
-			return out, err
-		}
-		for _, part := range parts {
-			place := part.making()
-			p.outside = append(p.outside, place)
-			part.putIn(&from, place)
-		}
-		out, err = p.fetch(ctx, e, from, r.hears())
-		if !errors.As(err, &short) {
-			return out, err
-		}
+	rec = r.newCopy(ctx, plan)
+	return rec.restoreDurable(ctx, plan)
+}
+
+// archivedEnd is where the archived WAL of a cleanly stopped primary ends: its shutdown checkpoint is in a new file.
+func archivedEnd(control pgtool.Control) (uint64, error) {
+	checkpoint, err := pgbackrest.ParseLSN(control.Checkpoint)
+	return checkpoint / control.SegmentSize * control.SegmentSize, err
+}
+
+// decideComplete refuses a restore to the latest state if the repository lacks the stopped primary's last WAL file.
+func decideComplete(plan recoveryPlan, control pgtool.Control) error {
+	end, err := archivedEnd(control)
+	if c := plan.first(); plan.to == (target{}) && (c.timeline != control.Timeline || c.walEnd+2*control.SegmentSize < end) {
+		return errNotArchived(errors.New("the repository lacks the last WAL file"))
 	}
-	return out, refuseNotReached(t, short)
+	return err
+}
+
+// newCopy is the recovery into a new directory that will replace this node's data.
+func (r *Restores) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
+	p := r.rebuilding()
+	p.taken, p.external = r.takenBy(ctx), r.externalOf(journey{Target: plan.to.asked()})
+	return p.replacing(filepath.Clean(r.n.Config.Postgres.DataDir), plan, r.hears())
 }
 
 // pushWaiting stores the WAL that a primary that has stopped could not store any more.
@@ -182,46 +245,21 @@ func pushWaiting(ctx context.Context, e Engine, dataDir string) error {
 	return nil
 }
 
-// fetch copies a backup, and has a server replay the WAL up to the target and end there.
-// Whatever fails leaves nothing behind.
-func (p Place) fetch(ctx context.Context, engine Engine, from pgbackrest.Restore, tell hears) (out Rebuilt, err error) {
-	if err := p.Clear(ctx); err != nil {
-		return out, err
-	}
-	defer func() {
+// replacing is a recovery whose result will replace the data directory live. Tablespaces and WAL stay on their disks.
+func (p Place) replacing(live string, plan recoveryPlan, tell hears) *recovery {
+	r := &recovery{Place: p, durable: true, besideLive: true, strict: true, tell: tell}
+	r.layout = func(ctx context.Context, c candidate, from *pgbackrest.Restore) error {
+		parts, err := c.parts(ctx, plan.engine, live)
 		if err != nil {
-			err = errors.Join(err, p.Clear(context.WithoutCancel(ctx)))
+			return err
 		}
-	}()
-	for _, dir := range []string{p.Dir, p.data()} {
-		if err := p.mkdir(dir); err != nil {
-			return out, err
+		for _, part := range parts {
+			r.outside = append(r.outside, part.making())
+			part.putIn(from, part.making())
 		}
+		return r.recreate(ctx, r.Dir, r.data())
 	}
-	from.Dir = p.data()
-	if err := engine.Restore(ctx, from, tell.copied); err != nil {
-		return out, err
-	}
-	return p.recover(ctx, from.Timeline, tell)
-}
-
-// recover has a server replay the WAL over what was copied, on a timeline.
-func (p Place) recover(ctx context.Context, follows uint32, tell hears) (out Rebuilt, err error) {
-	// What Patroni knew then of the cluster's settings.
-	if err := fsx.Remove(filepath.Join(p.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		return out, fmt.Errorf("remove the settings of the past: %w", err)
-	}
-	// Data that is overwritten has no living one beside it, and is lost if it does not get to its
-	// target: it may have table spaces where they were.
-	if p.former == "" {
-		if err := p.bar(); err != nil {
-			return out, err
-		}
-	}
-	if out, err = p.settle(ctx, follows, nil, tell); err != nil {
-		return out, err
-	}
-	return out, p.unbar()
+	return r
 }
 
 // resume has data that was moved aside go on from where it was stopped, with a history of
@@ -234,210 +272,28 @@ func (p Place) resume(ctx context.Context, restoreCommand string, tell hears) (o
 	if err := p.end(ctx); err != nil {
 		return out, err
 	}
+	if err := p.holdUnlogged(); err != nil {
+		return out, err
+	}
 	if err := fsx.WriteFile(filepath.Join(p.data(), "recovery.signal"), nil, 0o600, p.UID, p.GID); err != nil {
 		return out, err
 	}
-	defer func() {
-		if err != nil {
-			err = errors.Join(err, p.end(context.WithoutCancel(ctx)))
-		}
-	}()
-	control, err := p.run(ctx, "pg_controldata", "-D", p.data())
+	control, err := p.tools().ReadControl(ctx, p.data())
 	if err != nil {
 		return out, err
 	}
-	follows, err := timelineOf(control)
-	if err != nil {
-		return out, err
-	}
-	return p.settle(ctx, follows, map[string]string{"restore_command": restoreCommand, "recovery_target_timeline": "current"}, tell)
+	r := recovery{Place: p, durable: true, tell: tell}
+	with := map[string]string{"restore_command": restoreCommand, "recovery_target_timeline": "current"}
+	return r.continueDurable(ctx, candidate{history: history{timeline: control.Timeline}}, with)
 }
 
 // end ends whatever runs there, and leaves the data.
 func (p Place) end(ctx context.Context) error {
-	if err := endAll(ctx, p.data()); err != nil {
+	if err := pgtool.KillAllIn(ctx, p.data()); err != nil {
 		return err
 	}
 	if err := fsx.RemoveAll(p.Run); err != nil {
 		return fmt.Errorf("remove the scratch server's directory: %w", err)
 	}
 	return nil
-}
-
-// settle has a server recover the data on a timeline, looks at it, and stops it in order.
-func (p Place) settle(ctx context.Context, follows uint32, with map[string]string, tell hears) (out Rebuilt, err error) {
-	options, err := p.optionsBy(ctx, func(control, preload string) (map[string]string, error) {
-		set, err := lasting(control, preload)
-		for name, value := range with {
-			set[name] = value
-		}
-		return set, err
-	})
-	if err != nil {
-		return out, err
-	}
-	if err := p.reserve(follows); err != nil {
-		return out, err
-	}
-	s, err := p.start(ctx, false, options)
-	if err != nil {
-		return out, err
-	}
-	defer func() {
-		if err != nil {
-			s.end()
-		}
-	}()
-	if err := s.follow(ctx, tell.replayed); err != nil {
-		return out, err
-	}
-	if out, err = s.inspect(ctx); err != nil {
-		return out, fmt.Errorf("the restored database cannot be read, and is not used: %w", err)
-	}
-	if err := s.quit(ctx); err != nil {
-		return out, err
-	}
-	control, err := p.run(ctx, "pg_controldata", "-D", p.data())
-	if err != nil {
-		return out, err
-	}
-	if out.Timeline, err = timelineOf(control); err != nil {
-		return out, err
-	}
-	if err := p.release(); err != nil {
-		return out, err
-	}
-	path := filepath.Join(p.data(), patroni.AutoConf)
-	conf, err := fsx.ReadFile(path)
-	if err != nil {
-		return out, fmt.Errorf("read the settings of the restored database: %w", err)
-	}
-	if err := fsx.WriteFile(path, []byte(withoutRecovery(string(conf))), 0o600, p.UID, p.GID); err != nil {
-		return out, err
-	}
-	return out, fsx.RemoveAll(p.Run)
-}
-
-// inspect looks at a restored database before anybody is let in: each of its databases
-// lets one in, and has the files of all its tables and indexes.
-func (s *scratch) inspect(ctx context.Context) (out Rebuilt, err error) {
-	out.Newest = newestCommit(s.read())
-	names, err := s.databases(ctx)
-	if err != nil {
-		return out, err
-	}
-	out.Databases = len(names)
-	for _, name := range names {
-		conn, err := s.connect(ctx, name)
-		if err != nil {
-			return out, err
-		}
-		var size int64
-		err = conn.QueryRow(ctx, "SELECT coalesce(sum(pg_relation_size(oid)), 0)::int8 FROM pg_class WHERE relkind IN ('r', 'i', 't', 'm', 'S')").Scan(&size)
-		_ = conn.Close(ctx)
-		if err != nil {
-			return out, fmt.Errorf("database %s: %w", name, err)
-		}
-		out.Size += size
-	}
-	return out, nil
-}
-
-func (s *scratch) databases(ctx context.Context) ([]string, error) {
-	conn, err := s.connect(ctx, "postgres")
-	if err != nil {
-		return nil, err
-	}
-	defer func() { _ = conn.Close(ctx) }()
-	rows, err := conn.Query(ctx, "SELECT datname FROM pg_database WHERE datallowconn")
-	if err != nil {
-		return nil, err
-	}
-	return pgx.CollectRows(rows, pgx.RowTo[string])
-}
-
-// quit stops the server in order: what it has is on the disk, and needs no recovery.
-func (s *scratch) quit(ctx context.Context) error {
-	if _, err := s.run(ctx, "pg_ctl", "stop", "-D", s.data(), "-s", "-w", "-m", "fast", "-t", fmt.Sprint(int(quitTimeout/time.Second))); err != nil {
-		return err
-	}
-	select {
-	case <-s.ended:
-	case <-ctx.Done():
-		return fmt.Errorf("end the recovery: %w", context.Cause(ctx))
-	}
-	s.end()
-	return nil
-}
-
-// swap puts the state that was made in the place of this node's data, which is aside
-// afterwards. Nothing runs meanwhile, and it goes on from wherever it was cut off.
-func (r *Restores) swap(ctx context.Context, _ node.None) (out Rebuilt, err error) {
-	j, err := r.mine(ctx, func(j journey) bool { return j.Phase == phasePlace })
-	if err != nil {
-		return out, err
-	}
-	if r.host.Runs() {
-		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
-	}
-	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), r.asidePath(j)
-	made, former := r.rebuilding().data(), aside
-	if j.Undo && !j.FromStore {
-		made, former = aside, aside+".former"
-		err = hideParts(data, made)
-	} else {
-		err = keepParts(made, j.ID)
-	}
-	if err != nil {
-		return out, err
-	}
-	out, err = exchange(data, made, former, j.ID)
-	if err != nil {
-		return out, err
-	}
-	if former != aside {
-		if err := move(former, aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
-			return out, err
-		}
-	}
-	return out, r.rebuilding().Clear(ctx)
-}
-
-// exchange moves data to former, and made to where it was, if that has not been done. Made
-// is known by its mark.
-func exchange(data, made, former, id string) (Rebuilt, error) {
-	if m, there, err := marked(data, id); err != nil || there {
-		return m.Rebuilt, err
-	}
-	m, whole, err := marked(made, id)
-	if err != nil {
-		return m.Rebuilt, err
-	}
-	if !whole {
-		return m.Rebuilt, fmt.Errorf("the restored data is not in %s: nothing was moved", made)
-	}
-	if _, err := os.Lstat(former); err == nil { // cut off between the two
-		if err := fsx.Remove(data); err != nil && !errors.Is(err, fs.ErrNotExist) { // an empty one, if any
-			return m.Rebuilt, fmt.Errorf("make room for the restored data: %w", err)
-		}
-	} else if err := move(data, former); err != nil {
-		return m.Rebuilt, err
-	}
-	return m.Rebuilt, move(made, data)
-}
-
-// move renames a directory durably, and never onto another one.
-func move(from, to string) error { return moveWith(fsx.Rename, from, to) }
-
-func moveWith(rename func(from, to string) error, from, to string) error {
-	if _, err := os.Lstat(from); err != nil {
-		return fmt.Errorf("move data: %w", err)
-	}
-	if _, err := os.Lstat(to); !errors.Is(err, fs.ErrNotExist) {
-		return errors.Join(err, fmt.Errorf("%s is in the way of %s: move it elsewhere, and repeat", to, from))
-	}
-	if err := rename(from, to); err != nil {
-		return fmt.Errorf("move data: %w", err)
-	}
-	return errors.Join(fsx.SyncDir(filepath.Dir(from)), fsx.SyncDir(filepath.Dir(to)))
 }

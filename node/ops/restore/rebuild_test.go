@@ -84,15 +84,9 @@ func TestRebuild(t *testing.T) {
 	must(t, os.Symlink(wal, filepath.Join(live, walDir)))
 
 	p := s.place()
-	parts, err := way{repo: 1}.parts(ctx, s.engine, made.Label, live)
-	must(t, err)
-	from := pgbackrest.Restore{Repo: 1, Backup: made.Label, Time: before, Archives: true}
-	for _, part := range parts {
-		p.outside = append(p.outside, part.making())
-		part.putIn(&from, part.making())
-	}
+	plan := s.plan(t, target{at: before})
 	const rows = "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"
-	back, err := p.fetch(ctx, s.engine, from, hears{})
+	back, err := p.replacing(live, plan, hears{}).restoreDurable(ctx, plan)
 	must(t, err)
 	if back.Timeline != 2 || back.Databases != 2 || back.Size == 0 || back.Newest.After(before) {
 		t.Errorf("the restored database is told as %+v", back)
@@ -167,7 +161,7 @@ func TestRebuild(t *testing.T) {
 	}
 
 	// From the same backup to the end of each history: beside the data, and over it.
-	past, err := p.make(ctx, s.engine, pgbackrest.Restore{Repo: 1, Backup: made.Label}, true, hears{})
+	past, err := p.restoreScratch(ctx, s.plan(t, target{}), true, hears{})
 	must(t, err)
 	conn, err = past.connect(ctx, "postgres")
 	must(t, err)
@@ -176,14 +170,11 @@ func TestRebuild(t *testing.T) {
 	}
 	must(t, conn.Close(ctx))
 	must(t, past.stop(ctx))
-	from = pgbackrest.Restore{Repo: 1, Backup: made.Label, Timeline: 2, Archives: true}
-	for _, part := range parts {
-		part.putIn(&from, part.place)
-	}
+	plan = s.plan(t, target{timeline: 2})
 	former.former = live
 	// Other histories were there while nothing was archived.
 	former.taken = 9
-	over, err := former.overwrite(ctx, s.engine, from, hears{})
+	over, err := former.overwriting(plan, hears{}).restoreDurable(ctx, plan)
 	must(t, err)
 	if all, err := histories(live); err != nil || over.Timeline != 10 || slices.Contains(all, 9) {
 		t.Errorf("the new history is timeline %d, beside %v, %v", over.Timeline, all, err)

@@ -1,25 +1,19 @@
 package restore
 
 import (
-	"cmp"
 	"context"
 	"errors"
-	"maps"
-	"math"
 	"os/exec"
 	"path/filepath"
-	"slices"
-	"strconv"
-	"strings"
 	"sync"
 	"time"
 
 	"pgha/api"
 	"pgha/cluster"
 	"pgha/internal/host"
+	"pgha/internal/pgtool"
 	"pgha/node"
 	"pgha/node/ops"
-	"pgha/pgbackrest"
 	"pgha/supervisor"
 )
 
@@ -31,6 +25,8 @@ const again = time.Minute
 type Host struct {
 	// Engine reads the store; nil while backups are off.
 	Engine func() Engine
+	// Former reads the repositories that receive no WAL any more, the newest first.
+	Former func() []Engine
 	// User is PostgreSQL's.
 	User func() supervisor.User
 	// Command is a program that runs as that user.
@@ -67,6 +63,7 @@ type Restores struct {
 	tidied  bool   // nothing is left of a journey that was taken back
 	// travelled says that this daemon has seen one.
 	travelled bool
+	prepared  prepared
 }
 
 // past is the server beside the living one.
@@ -139,7 +136,7 @@ func (r *Restores) Run(ctx context.Context) error {
 	r.end() // nothing begins any more
 	r.mu.Unlock()
 	r.work.Wait()
-	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*endGrace)
+	late, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pgtool.KillGrace)
 	defer cancel()
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -184,7 +181,7 @@ func (r *Restores) hears() hears {
 		change(&r.done)
 	}
 	return hears{
-		copied:   func(done float64) { note(func(p *Progress) { p.Copied = done }) },
+		copied:   func(done float64) { note(func(p *Progress) { p.Copied, p.Replayed = done, "" }) },
 		replayed: func(file string) { note(func(p *Progress) { p.Copied, p.Replayed = 1, file }) },
 	}
 }
@@ -197,175 +194,18 @@ func (r *Restores) engine() (Engine, error) {
 	return nil, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", r.n.Config.Name)
 }
 
-// way is how a target can be reached from this host.
-type way struct {
-	repo     int
-	backups  []pgbackrest.Backup // to begin with, the best first
-	timeline uint32              // to follow; 0: the newest
-	forks    map[uint32]pgbackrest.Fork
-}
-
-// follows is the timeline to which a way keeps that begins with a backup.
-func (w way) follows(begin pgbackrest.Backup) uint32 {
-	if w.timeline != 0 {
-		return w.timeline
-	}
-	newest := begin.To.Timeline
-	for _, t := range slices.Sorted(maps.Keys(w.forks)) {
-		// A forced promotion skips timeline numbers.
-		fork := w.forks[t]
-		if t == newest+1 || t > newest && fork.Parent >= begin.To.Timeline && fork.Parent <= newest && fork.At >= begin.End {
-			newest = t
-		}
-	}
-	return newest
-}
-
-// find looks for the way to a target in all repositories that this host reads.
-func (r *Restores) find(ctx context.Context, e Engine, t target) (way, error) {
-	info, err := e.Info(ctx)
-	if err != nil {
-		return way{}, err
-	}
-	at := t.at
-	if t.point != "" {
-		at = r.pointed(ctx, t.point)
-	}
-	timeline := t.timeline
-	if c := r.course.Known(); timeline == 0 && c != nil {
-		timeline = decideTimeline(c.Turns, at)
-	}
-	var former []pgbackrest.Backup
-	info.Backups, former = ofMajor(info.Backups, r.n.Config.PGMajor())
-	_, why := decideBegin(t, kept{})
-	for i, repo := range info.Repos {
-		k := kept{}
-		for _, b := range info.Backups {
-			if b.Repo == repo.Number {
-				k.backups = append(k.backups, b)
-			}
-		}
-		err := repo.Problem
-		if err == nil {
-			k, err = r.along(ctx, e, repo.Number, k.backups, timeline, at)
-		}
-		var begin []pgbackrest.Backup
-		if err == nil {
-			begin, err = decideBegin(t, k.until(at))
-		}
-		if err == nil {
-			return way{repo.Number, begin, timeline, k.forks}, nil
-		}
-		if i == 0 {
-			why = err
-		}
-	}
-	if err := decideFormerMajor(former, at, r.n.Paths.BackupConf()); err != nil {
-		return way{}, err
-	}
-	return way{}, why
-}
-
-// majorOf is the version of PostgreSQL that a backup is of; 0: nobody knows.
-func majorOf(b pgbackrest.Backup) int {
-	version, _, _ := strings.Cut(b.Archive, "-")
-	major, _ := strconv.Atoi(version) // 0 where it does not say
-	return major
-}
-
-// ofMajor parts the backups that this version can read from the others.
-func ofMajor(all []pgbackrest.Backup, major int) (own, other []pgbackrest.Backup) {
-	for _, b := range all {
-		if of := majorOf(b); of == 0 || major == 0 || of == major {
-			own = append(own, b)
-		} else {
-			other = append(other, b)
-		}
-	}
-	return own, other
-}
-
-// decideFormerMajor says what it takes to go back to a time at which the cluster ran another
-// major version; nil where no backup of one gets there.
-func decideFormerMajor(former []pgbackrest.Backup, at time.Time, config string) error {
-	for _, b := range slices.Backward(former) {
-		if !at.IsZero() && !at.Before(whole(b)) {
-			return cluster.Refusal(cluster.CodeConflict, "the cluster ran PostgreSQL %d then, whose data this version cannot read. On a host with postgresql-%d, as postgres, into an empty directory DIR: pgbackrest --config=%s --stanza=%s --repo=%d --set=%s --pg1-path=DIR --archive-mode=off --type=time --target='%s' restore",
-				majorOf(b), majorOf(b), config, pgbackrest.Stanza, b.Repo, b.Label, at.UTC().Format("2006-01-02 15:04:05+00"))
-		}
-	}
-	return nil
-}
-
-// decideArchive names the archive that leads to a time; zero: to the newest state. There is another
-// one from each change of the major version on, also from the way back on. ended says that the
-// cluster has left it since; changed is when it last did.
-func decideArchive(backups []pgbackrest.Backup, at, changed time.Time) (archive string, ended bool) {
-	last := backups[len(backups)-1]
-	begin := last
-	if !at.IsZero() {
-		begin = backups[0]
-		for _, b := range backups {
-			if !at.Before(whole(b)) {
-				begin = b
-			}
-		}
-	}
-	return begin.Archive, begin.Archive != last.Archive || changed.After(last.Stop)
-}
-
-// beyond is what follows the newest WAL of an archive that was left: nobody gets from there to what
-// was written later.
-func beyond(stored pgbackrest.Archive) (g pgbackrest.Gap) {
-	for s, at := range stored.Segments {
-		if at.After(g.After) {
-			g = pgbackrest.Gap{First: s, Last: s, After: at}
-		}
-	}
-	g.Last.Log = math.MaxUint32
-	return g
-}
-
-// along is what a repository has on the way to a timeline, 0 for the newest, and a time: the
-// backups there, and the WAL that is missing.
-func (r *Restores) along(ctx context.Context, e Engine, repo int, backups []pgbackrest.Backup, timeline uint32, at time.Time) (k kept, err error) {
-	if len(backups) == 0 {
-		return k, nil
-	}
-	archive, ended := decideArchive(backups, at, r.n.World().MajorChanged)
-	stored, err := e.Archive(ctx, repo, archive)
-	if err != nil {
-		return k, err
-	}
-	size, err := r.segment(ctx)
-	if err != nil {
-		return k, err
-	}
-	same := slices.DeleteFunc(slices.Clone(backups), func(b pgbackrest.Backup) bool { return b.Archive != archive })
-	k.forks = stored.Forks
-	path := stored.PathTo(cmp.Or(timeline, stored.Newest(same)))
-	k.backups = path.Backups(same)
-	for _, g := range pgbackrest.Gaps(stored, same, size) {
-		if g.History && timeline == 0 || len(path.Gaps([]pgbackrest.Gap{g}, size)) > 0 {
-			k.gaps = append(k.gaps, g)
-		}
-	}
-	if ended {
-		k.gaps = append(k.gaps, beyond(stored))
-	}
-	return k, nil
-}
-
 // segment is the size of the database's WAL files.
 func (r *Restores) segment(ctx context.Context) (uint64, error) {
 	if c := r.course.Known(); c != nil && c.Now != nil && c.Now.Segment > 0 {
 		return c.Now.Segment, nil // the data may just be overwritten
 	}
-	control, err := r.place(besideName).run(ctx, "pg_controldata", "-D", r.n.Config.Postgres.DataDir)
-	if err != nil {
-		return 0, err
-	}
-	return segmentSize(control)
+	control, err := r.control(ctx)
+	return control.SegmentSize, err
+}
+
+// control reads pg_control of this node's data directory.
+func (r *Restores) control(ctx context.Context) (pgtool.Control, error) {
+	return r.place(besideName).tools().ReadControl(ctx, r.n.Config.Postgres.DataDir)
 }
 
 // free is what the disk of the living database has room for.

@@ -72,14 +72,14 @@ func TestFindAfterWayBack(t *testing.T) {
 		file.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
 		n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 		n.Remember(node.World{MajorChanged: at("12:00")})
-		r := New(n, Host{})
+		r := New(n, Host{Engine: func() Engine { return tc.store }})
 		r.course.Knows(course{Now: &journey{Segment: pgbackrest.DefaultSegmentSize}})
-		w, err := r.find(t.Context(), tc.store, tc.to)
+		w, err := r.find(t.Context(), tc.to)
 		switch {
 		case tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)):
 			t.Errorf("%s: %v, want a refusal with %q", tc.name, err, tc.err)
-		case tc.err == "" && (err != nil || w.backups[0].Label != tc.want):
-			t.Errorf("%s: %+v, %v, want %s", tc.name, w.backups, err, tc.want)
+		case tc.err == "" && (err != nil || w.first().Label != tc.want):
+			t.Errorf("%s: %+v, %v, want %s", tc.name, w.candidates, err, tc.want)
 		}
 	}
 }

@@ -16,6 +16,7 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/internal/fsx"
+	"pgha/internal/pgtool"
 	"pgha/pgbackrest"
 	"pgha/postgres"
 )
@@ -23,12 +24,8 @@ import (
 const (
 	// scratchPort names the socket, and is what psql looks for by itself. Nothing listens.
 	scratchPort = 5432
-	// endGrace is how long processes have to end when asked to; then they are killed.
-	endGrace = 10 * time.Second
 	// lookEvery is the pause between two looks at a server that recovers.
 	lookEvery = 200 * time.Millisecond
-	// maxOutput is more than PostgreSQL's programs print of a server that is whole.
-	maxOutput = 32 << 10
 )
 
 // Engine reads a store. [pgbackrest.Runner] does.
@@ -38,6 +35,7 @@ type Engine interface {
 	Spaces(ctx context.Context, repo int, label string) ([]pgbackrest.Space, error)
 	Restore(ctx context.Context, o pgbackrest.Restore, progress pgbackrest.Progress) error
 	Verify(ctx context.Context, repo int) error
+	Get(ctx context.Context, repo int, name, to string) error
 	Push(ctx context.Context, file string) error
 }
 
@@ -62,6 +60,8 @@ type Place struct {
 	taken uint32
 	// outside are directories for parts of what is made, which lie elsewhere.
 	outside []string
+	// external describes the effect of the recovery on other systems.
+	external externalState
 }
 
 // SocketDir is the directory of its socket, which only root and PostgreSQL's user can enter.
@@ -78,7 +78,7 @@ func (p Place) log() string    { return filepath.Join(p.Run, "server.log") }
 
 // Clear ends whatever runs there, also what a daemon that died has left, and removes it.
 func (p Place) Clear(ctx context.Context) error {
-	if err := endAll(ctx, p.data()); err != nil {
+	if err := pgtool.KillAllIn(ctx, p.data()); err != nil {
 		return err
 	}
 	for _, dir := range append([]string{p.Dir, p.Run}, p.outside...) {
@@ -94,6 +94,14 @@ type scratch struct {
 	Place
 	end   context.CancelFunc
 	ended chan struct{} // closed when its process has ended
+	// lastCommit is the time of the last replayed transaction; zero: there was none.
+	lastCommit time.Time
+}
+
+// kill ends the server without a checkpoint and waits for its exit.
+func (s *scratch) kill() {
+	s.end()
+	<-s.ended
 }
 
 // hears is told how far a scratch server is: how much is copied, and then which WAL file
@@ -101,50 +109,32 @@ type scratch struct {
 type hears struct {
 	copied   pgbackrest.Progress
 	replayed func(file string)
+	retrying func(why string) // needed only by a recovery with retries
 }
 
-// make copies a backup, and starts a server that replays the WAL up to the target. It
-// returns when the server is there, and takes writes unless readOnly. Whatever fails, or
-// is ended by ctx, leaves nothing behind. Where to restore to is the place's own.
-func (p Place) make(ctx context.Context, engine Engine, from pgbackrest.Restore, readOnly bool, tell hears) (s *scratch, err error) {
-	if err := p.Clear(ctx); err != nil {
-		return nil, err
+// restoreScratch restores the plan's target into a server that is thrown away after use. A failure leaves nothing behind.
+func (p Place) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly bool, tell hears) (recovered, error) {
+	r := recovery{Place: p, readOnly: readOnly, background: true, besideLive: true, tell: tell}
+	r.layout = func(ctx context.Context, _ candidate, from *pgbackrest.Restore) error {
+		from.Spaces = p.spaces()
+		return p.recreate(ctx, p.Dir, p.data(), p.spaces())
 	}
-	defer func() {
-		if err == nil {
-			return
-		}
-		if s != nil {
-			s.end()
-		}
-		err = errors.Join(err, p.Clear(context.WithoutCancel(ctx)))
-	}()
-	for _, dir := range []string{p.Dir, p.data(), p.spaces()} {
-		if err := p.mkdir(dir); err != nil {
-			return nil, err
-		}
-	}
-	from.Dir, from.Spaces, from.Archives, from.Background, from.Delta = p.data(), p.spaces(), false, true, false
-	if err := engine.Restore(ctx, from, tell.copied); err != nil {
-		return nil, err
-	}
-	if err := p.bar(); err != nil {
-		return nil, err
-	}
-	options, err := p.configure(ctx, readOnly)
+	out, err := r.recoverTo(ctx, plan)
 	if err != nil {
-		return nil, err
-	}
-	s, err = p.start(ctx, true, options)
-	if err != nil {
-		return nil, err
-	}
-	if err := s.follow(ctx, tell.replayed); err != nil {
-		return s, err
+		return out, errors.Join(err, p.Clear(context.WithoutCancel(ctx)))
 	}
 	// pg_dump fails on a broken unlogged sequence. If the repair fails, the other restored data is still useful.
 	_, _ = postgres.NewSequenceRepair(postgres.ReaderConfig{SocketDir: p.SocketDir(), Port: scratchPort, User: "postgres"}).Run(ctx)
-	return s, nil
+	return out, nil
+}
+
+// recreate deletes an earlier attempt and creates empty directories.
+func (p Place) recreate(ctx context.Context, dirs ...string) error {
+	err := p.Clear(ctx)
+	for i := 0; err == nil && i < len(dirs); i++ {
+		err = p.mkdir(dirs[i])
+	}
+	return err
 }
 
 // mkdir creates a directory for PostgreSQL's user.
@@ -159,19 +149,10 @@ func (p Place) mkdir(dir string) error {
 	return nil
 }
 
-// configure gives the options of a server that is thrown away.
-func (p Place) configure(ctx context.Context, readOnly bool) ([]string, error) {
-	return p.optionsBy(ctx, func(control, preload string) (map[string]string, error) {
-		needed, err := recoveryNeeds(control)
-		return settings(needed, preload, readOnly), err
-	})
-}
-
-// optionsBy gives the server's options, by what pg_controldata prints and the libraries
-// that it may load. The cluster's own are in the backup, and not heeded: they are for
-// another place, and for all of the host's memory.
-func (p Place) optionsBy(ctx context.Context, settings func(control, preload string) (map[string]string, error)) ([]string, error) {
-	control, err := p.run(ctx, "pg_controldata", "-D", p.data())
+// serverSettings returns the settings of a recovering server, and creates its socket directory. The backup's own
+// configuration is ignored: it names other paths and claims all of the host's memory.
+func (p Place) serverSettings(ctx context.Context, durable, readOnly bool) (map[string]string, error) {
+	control, err := p.tools().ReadControl(ctx, p.data())
 	if err != nil {
 		return nil, err
 	}
@@ -179,15 +160,17 @@ func (p Place) optionsBy(ctx context.Context, settings func(control, preload str
 	if err != nil {
 		return nil, err
 	}
-	set, err := settings(control, harmless(strings.TrimSpace(preload)))
-	if err != nil {
-		return nil, err
+	// The WAL may have records of a library that was added after the backup.
+	preload = harmless(preload + "," + p.Settings["shared_preload_libraries"])
+	set := settings(control, preload, readOnly)
+	if durable {
+		set = lasting(control, preload)
 	}
 	raisePreparedLimit(set, p.Settings)
 	if err := fsx.MakeDir(p.Run, 0o711, fsx.Keep, fsx.Keep); err != nil {
 		return nil, err
 	}
-	if err := p.mkdir(p.SocketDir()); err != nil {
+	if err := errors.Join(fsx.RemoveAll(p.SocketDir()), p.mkdir(p.SocketDir())); err != nil {
 		return nil, err
 	}
 	hba := filepath.Join(p.Run, "pg_hba.conf")
@@ -196,28 +179,15 @@ func (p Place) optionsBy(ctx context.Context, settings func(control, preload str
 		return nil, err
 	}
 	set["hba_file"], set["unix_socket_directories"] = hba, p.SocketDir()
-	return options(set), nil
+	return set, nil
 }
 
-// run runs one of PostgreSQL's programs, and returns what it prints.
+func (p Place) tools() pgtool.Tools { return pgtool.Tools{BinDir: p.BinDir, Command: p.Command} }
+
+// run runs one of PostgreSQL's programs and returns its standard output.
 func (p Place) run(ctx context.Context, program string, args ...string) (string, error) {
-	var out, said beginning
-	cmd := p.Command(ctx, filepath.Join(p.BinDir, program), args...)
-	cmd.Stdout, cmd.Stderr = &out, &said
-	if err := cmd.Run(); err != nil {
-		// Damage is what pg_amcheck prints, and not what it complains of.
-		return "", fmt.Errorf("run %s: %w: %s", program, err, strings.TrimSpace(string(out)+string(said)))
-	}
-	return string(out), nil
-}
-
-// beginning keeps the first of what is written to it: of a damaged database there is no end.
-type beginning []byte
-
-// Write takes all.
-func (b *beginning) Write(p []byte) (int, error) {
-	*b = append(*b, p[:min(len(p), maxOutput-len(*b))]...)
-	return len(p), nil
+	out, err := p.tools().Run(ctx, program, args...)
+	return out.Stdout, err
 }
 
 // start starts the server, in the background if nobody is down meanwhile. It ends by
@@ -238,7 +208,7 @@ func (p Place) start(ctx context.Context, background bool, options []string) (*s
 	cmd.Env = append(cmd.Environ(), "PGOPTIONS=")
 	cmd.Stdout, cmd.Stderr = log, log
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // nothing is worth a checkpoint
-	cmd.WaitDelay = endGrace
+	cmd.WaitDelay = pgtool.KillGrace
 	if err := cmd.Start(); err != nil {
 		end()
 		return nil, fmt.Errorf("start the scratch server: %w", err)
@@ -284,6 +254,10 @@ const cannotConnectNow = "57P03"
 // answers says whether the server has ended its recovery: it lets nobody in before. One that
 // refuses for another reason would do so for ever.
 func (s *scratch) answers(ctx context.Context) (bool, error) {
+	// Each refused connection would add a line to the log, and push out those that tell where the recovery ended.
+	if pid, err := fsx.ReadFile(filepath.Join(s.data(), "postmaster.pid")); err != nil || !strings.Contains(string(pid), "\nready") {
+		return false, nil
+	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	conn, err := s.connect(ctx, "postgres")
@@ -312,8 +286,8 @@ func (s *scratch) connect(ctx context.Context, database string) (*pgx.Conn, erro
 const logTail = 32 << 10
 
 // read returns the end of the server's log; "" where there is none.
-func (s *scratch) read() string {
-	f, err := fsx.Open(s.log())
+func (p Place) read() string {
+	f, err := fsx.Open(p.log())
 	if err != nil {
 		return ""
 	}
@@ -336,4 +310,18 @@ func (s *scratch) stop(ctx context.Context) error {
 		return fmt.Errorf("end the scratch server: %w", context.Cause(ctx))
 	}
 	return s.Clear(ctx)
+}
+
+// quit stops the server in order: what it has is on the disk, and needs no recovery.
+func (s *scratch) quit(ctx context.Context) error {
+	if _, err := s.run(ctx, "pg_ctl", "stop", "-D", s.data(), "-s", "-w", "-m", "fast", "-t", fmt.Sprint(int(quitTimeout/time.Second))); err != nil {
+		return err
+	}
+	select {
+	case <-s.ended:
+	case <-ctx.Done():
+		return fmt.Errorf("end the recovery: %w", context.Cause(ctx))
+	}
+	s.end()
+	return nil
 }

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/pgbackrest"
+	"pgha/internal/pgtool"
 	"pgha/tests/safety"
 )
 
@@ -26,15 +26,15 @@ func TestScratchCutOff(t *testing.T) {
 	for name, cut := range map[string]func(context.CancelCauseFunc){
 		"by who has asked": func(cancel context.CancelCauseFunc) { cancel(interrupted) },
 		"by another daemon": func(context.CancelCauseFunc) {
-			if pids, err := processes(p.data()); len(pids) == 0 || err != nil {
+			if pids, err := pgtool.Processes(p.data()); len(pids) == 0 || err != nil {
 				t.Errorf("the copy on its way is not found: %v", err)
 			}
-			must(t, endAll(t.Context(), p.data()))
+			must(t, pgtool.KillAllIn(t.Context(), p.data()))
 		},
 	} {
 		ctx, cancel := context.WithCancelCause(t.Context())
 		begun := false
-		_, err := p.make(ctx, s.engine, pgbackrest.Restore{Repo: 1}, false, hears{copied: func(float64) {
+		_, err := p.restoreScratch(ctx, s.plan(t, target{}), false, hears{copied: func(float64) {
 			if !begun {
 				begun = true
 				cut(cancel)
@@ -56,7 +56,7 @@ func gone(t *testing.T, when string, p Place) {
 			t.Errorf("%s: %s is left (%v)", when, dir, err)
 		}
 	}
-	if pids, err := processes(p.data()); len(pids) > 0 || err != nil {
+	if pids, err := pgtool.Processes(p.data()); len(pids) > 0 || err != nil {
 		t.Errorf("%s: processes %v are left (%v)", when, pids, err)
 	}
 }
@@ -78,7 +78,7 @@ func TestScratch(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	tell(t, s.live, "INSERT INTO orders SELECT generate_series(101, 200)")
-	tell(t, s.live, "SELECT pg_create_restore_point('before')")
+	tell(t, s.live, `SELECT pg_create_restore_point('Ann''s \2027')`)
 	var before time.Time
 	must(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&before))
 	if count := writtenSince(ctx, s.live, before); count >= 0 {
@@ -95,9 +95,9 @@ func TestScratch(t *testing.T) {
 
 	p := s.place()
 	const rows = "SELECT count(*)::text || ' ' || max(id) FROM orders"
-	for name, from := range map[string]pgbackrest.Restore{"a time": {Repo: 1, Backup: made.Label, Time: before}, "a point": {Repo: 1, Backup: made.Label, Point: "before"}} {
+	for name, to := range map[string]target{"a time": {at: before}, "a point": {point: `Ann's \2027`}} {
 		var copied float64
-		past, err := p.make(ctx, s.engine, from, true, hears{copied: func(done float64) { copied = done }})
+		past, err := p.restoreScratch(ctx, s.plan(t, to), true, hears{copied: func(done float64) { copied = done }})
 		must(t, err)
 		conn, err := past.connect(ctx, "postgres")
 		must(t, err)
@@ -128,13 +128,13 @@ func TestScratch(t *testing.T) {
 	}
 
 	var short notReached
-	_, err = p.make(ctx, s.engine, pgbackrest.Restore{Repo: 1, Time: time.Now()}, true, hears{})
+	_, err = p.restoreScratch(ctx, s.plan(t, target{at: time.Now()}), true, hears{})
 	if !errors.As(err, &short) || short.newest.Before(before) {
 		t.Errorf("a target after the last commit: %v, %v", err, short.newest)
 	}
 	gone(t, "a target that was not reached", p)
 	// That is what newest is for: a time just before it can be had.
-	past, err := p.make(ctx, s.engine, pgbackrest.Restore{Repo: 1, Time: short.newest.Add(-time.Microsecond)}, true, hears{})
+	past, err := p.restoreScratch(ctx, s.plan(t, target{at: short.newest.Add(-time.Microsecond)}), true, hears{})
 	must(t, err)
 
 	// A daemon that died knows nothing of it any more; the next one does not need to.
@@ -148,7 +148,7 @@ func TestScratch(t *testing.T) {
 	tell(t, s.live, "CREATE TABLESPACE slow LOCATION '"+slow+"'")
 	tell(t, s.live, "CREATE TABLE parcels (id int) TABLESPACE slow")
 	must(t, sealWAL(ctx, s.live))
-	if _, err = p.make(ctx, s.engine, pgbackrest.Restore{Repo: 1}, true, hears{}); !errors.As(err, new(youngSpace)) || !strings.Contains(err.Error(), "the table space in "+slow+" was created after the backup") {
+	if _, err = p.restoreScratch(ctx, s.plan(t, target{}), true, hears{}); !errors.As(err, new(youngSpace)) || !strings.Contains(err.Error(), "the table space in "+slow+" was created after the backup") {
 		t.Errorf("a table space of the living database is written to: %v", err)
 	}
 	gone(t, "a new table space", p)

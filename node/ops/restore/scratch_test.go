@@ -61,6 +61,14 @@ func (s *site) backUp(t *testing.T) {
 	}
 }
 
+// plan chooses the backups for a target.
+func (s *site) plan(t *testing.T, to target) recoveryPlan {
+	t.Helper()
+	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), s.engine, to)
+	must(t, err)
+	return plan
+}
+
 // blank is where a lost database can come back.
 func (s *site) blank() Blank {
 	p := s.place()
@@ -99,7 +107,7 @@ func newSite(t *testing.T) *site {
 	must(t, os.WriteFile(conf, []byte(text), 0o644))
 	s.engine = pgbackrest.Runner{Config: conf, User: s.user}
 
-	s.run(t, "initdb", "-D", data, "--no-sync", "-U", "postgres", "-A", "trust")
+	s.run(t, "initdb", "-D", data, "--no-sync", "--data-checksums", "-U", "postgres", "-A", "trust")
 	// What is set here must not reach a copy: another place, a synchronous standby that it
 	// has not, and more connections than PostgreSQL's default.
 	settings := fmt.Sprintf("listen_addresses = ''\nunix_socket_directories = '%s'\nshared_buffers = 16MB\nfsync = off\nmax_connections = 130\nsynchronous_standby_names = 'n2'\nsynchronous_commit = local\narchive_mode = on\narchive_command = '%s'\n",

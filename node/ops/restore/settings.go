@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"maps"
 	"os"
+	"path/filepath"
 	"regexp"
 	"slices"
 	"strconv"
@@ -12,40 +13,9 @@ import (
 	"time"
 
 	"pgha/cluster"
+	"pgha/internal/pgtool"
 	"pgha/pgbackrest"
 )
-
-// controlled are the settings that a recovery has to have as the database had them, by
-// their names in pg_controldata.
-var controlled = map[string]string{
-	"max_connections":      "max_connections",
-	"max_worker_processes": "max_worker_processes",
-	"max_wal_senders":      "max_wal_senders",
-	"max_prepared_xacts":   "max_prepared_transactions",
-	"max_locks_per_xact":   "max_locks_per_transaction",
-}
-
-// recoveryNeeds reads them from what pg_controldata prints.
-func recoveryNeeds(control string) (map[string]string, error) {
-	out := map[string]string{}
-	for line := range strings.Lines(control) {
-		name, value, _ := strings.Cut(line, " setting:")
-		if setting, ok := controlled[name]; ok {
-			out[setting] = strings.TrimSpace(value)
-		}
-	}
-	for _, setting := range controlled {
-		if out[setting] == "" {
-			return nil, fmt.Errorf("pg_controldata does not tell %s", setting)
-		}
-	}
-	if found := controlVersionRE.FindStringSubmatch(control); found != nil && found[1] >= "1800" {
-		out["max_active_replication_origins"] = maxOrigins // PostgreSQL 18 has a separate limit
-	}
-	return out, nil
-}
-
-var controlVersionRE = regexp.MustCompile(`pg_control version number: +(\d{4})`)
 
 // maxOrigins is the number of replication origins that a recovery can track; each subscription has one.
 // pg_control does not record the cluster's limit, and a high one costs little memory.
@@ -61,18 +31,6 @@ func raisePreparedLimit(recovery, current map[string]string) {
 	}
 }
 
-// segmentSize reads how large the database's WAL files are from what pg_controldata prints.
-func segmentSize(control string) (uint64, error) {
-	for line := range strings.Lines(control) {
-		if value, ok := strings.CutPrefix(line, "Bytes per WAL segment:"); ok {
-			if size, err := strconv.ParseUint(strings.TrimSpace(value), 10, 32); err == nil && size > 0 {
-				return size, nil
-			}
-		}
-	}
-	return 0, errors.New("pg_controldata does not tell the size of WAL files")
-}
-
 // acting are libraries whose processes act by themselves, on other servers too: in a copy
 // they would do it once more.
 var acting = []string{"pg_cron", "pg_net", "pg_partman_bgw", "pglogical", "spock", "bdr"}
@@ -83,8 +41,8 @@ func harmless(preload string) string {
 	var out []string
 	for _, library := range strings.Split(preload, ",") {
 		library = strings.TrimSpace(library)
-		name := strings.TrimSuffix(strings.TrimPrefix(strings.Trim(library, `"`), "$libdir/"), ".so")
-		if library != "" && !slices.Contains(acting, name) {
+		name := strings.TrimSuffix(filepath.Base(strings.Trim(library, `"`)), ".so")
+		if library != "" && !slices.Contains(acting, name) && !slices.Contains(out, library) {
 			out = append(out, library)
 		}
 	}
@@ -92,7 +50,7 @@ func harmless(preload string) string {
 }
 
 // settings are those of a scratch server.
-func settings(needed map[string]string, preload string, readOnly bool) map[string]string {
+func settings(control pgtool.Control, preload string, readOnly bool) map[string]string {
 	set := map[string]string{
 		// Whatever the files in the backup say: its place.
 		"config_file": os.DevNull, "listen_addresses": "", "port": fmt.Sprint(scratchPort), "unix_socket_permissions": "0700",
@@ -107,11 +65,14 @@ func settings(needed map[string]string, preload string, readOnly bool) map[strin
 		"fsync": "off", "synchronous_commit": "off", "full_page_writes": "off", "autovacuum": "off",
 		// One that answers before the target would stand still where the database was given
 		// more connections since the backup.
-		"hot_standby": "off",
+		"hot_standby": "off", "recovery_target_action": "promote", "recovery_min_apply_delay": "0",
 		// Before PostgreSQL 18 this also limits replication origins.
 		"max_replication_slots": maxOrigins,
 	}
-	maps.Copy(set, needed)
+	maps.Copy(set, control.Limits)
+	if control.Version >= 1800 {
+		set["max_active_replication_origins"] = maxOrigins // PostgreSQL 18 has a separate limit
+	}
 	if readOnly {
 		set["default_transaction_read_only"] = "on"
 	}
@@ -120,40 +81,18 @@ func settings(needed map[string]string, preload string, readOnly bool) map[strin
 
 // lasting are the settings of a server that makes the data of the living one, by what
 // pg_controldata prints: what it writes has to last, and to follow the same rules.
-func lasting(control, preload string) (map[string]string, error) {
-	needed, err := recoveryNeeds(control)
-	if err != nil {
-		return nil, err
-	}
-	set := settings(needed, preload, false)
+func lasting(control pgtool.Control, preload string) map[string]string {
+	set := settings(control, preload, false)
 	for _, name := range []string{"fsync", "synchronous_commit", "full_page_writes"} {
 		set[name] = "on"
 	}
-	for line := range strings.Lines(control) {
-		name, value, _ := strings.Cut(line, " setting:")
-		if slices.Contains([]string{"wal_level", "wal_log_hints", "track_commit_timestamp"}, name) {
-			set[name] = strings.TrimSpace(value)
-		}
-	}
+	maps.Copy(set, control.WALSettings)
 	// The new history is archived from its first moment: all of its WAL is kept until there
 	// is a command. Else a later restore would follow the old history without a word.
 	set["archive_mode"], set["archive_command"] = "on", ""
 	// A replica needs the WAL since before the histories part.
 	set["wal_keep_size"], set["max_wal_size"] = "1GB", "4GB"
-	return set, nil
-}
-
-// timelineOf reads the timeline of data that was stopped in order from what pg_controldata
-// prints.
-func timelineOf(control string) (uint32, error) {
-	for line := range strings.Lines(control) {
-		if value, ok := strings.CutPrefix(line, "Latest checkpoint's TimeLineID:"); ok {
-			if n, err := strconv.ParseUint(strings.TrimSpace(value), 10, 32); err == nil && n > 0 {
-				return uint32(n), nil
-			}
-		}
-	}
-	return 0, errors.New("pg_controldata does not tell the timeline")
+	return set
 }
 
 // withoutRecovery takes out of a postgresql.auto.conf what a recovery was told: Patroni
@@ -186,7 +125,7 @@ func (e notReached) Error() string { return "the WAL in the store ends before th
 // starved says that the store has failed before a server got to its target. It can go on.
 type starved struct {
 	error
-	why string
+	why, file string
 }
 
 func (s starved) Unwrap() error { return s.error }
@@ -212,7 +151,7 @@ func whyEnded(log string) error {
 			why = errors.New("pgBackRest does not say why")
 		}
 		text := fmt.Sprintf("the replay has stopped at the WAL file %s, which the store does not give: %s", m[1], why)
-		return starved{cluster.Refusal(cluster.CodeUnavailable, "%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text}
+		return starved{cluster.Refusal(cluster.CodeUnavailable, "%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text, m[1]}
 	}
 	all := slices.DeleteFunc(fatalRE.FindAllStringSubmatch(log, -1), func(m []string) bool {
 		return strings.HasPrefix(m[1], "the database system is ") // the answer to pgha's own connection attempts
@@ -225,18 +164,23 @@ func whyEnded(log string) error {
 	if strings.Contains(why, "could not access file") || strings.Contains(why, "could not load library") {
 		return fmt.Errorf("the scratch server does not start: %s: install the package that has this library on this host too", why)
 	}
-	return fmt.Errorf("the scratch server does not start: %s", why)
+	return damaged{fmt.Errorf("the scratch server does not start: %s", why)}
 }
 
 // newestCommit is the time of the last one that was replayed, by the log; zero where it
 // does not say.
-func newestCommit(log string) time.Time {
-	m := newestRE.FindStringSubmatch(log)
-	if m == nil {
-		return time.Time{}
+func newestCommit(log string) time.Time { return logTime(newestRE, log) }
+
+// logTime parses the time that a pattern captures in the log; zero if there is none.
+func logTime(pattern *regexp.Regexp, log string) time.Time {
+	if m := pattern.FindStringSubmatch(log); m != nil {
+		for _, zone := range []string{"-07", "-07:00"} {
+			if at, err := time.Parse("2006-01-02 15:04:05.999999"+zone, m[1]); err == nil {
+				return at.UTC()
+			}
+		}
 	}
-	at, _ := time.Parse("2006-01-02 15:04:05.999999-07", m[1]) // zero for what it is not
-	return at.UTC()
+	return time.Time{}
 }
 
 // lastReplayed is the WAL file that was replayed last, by the log; "" before the first.

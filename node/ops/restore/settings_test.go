@@ -5,29 +5,7 @@ import (
 	"strings"
 	"testing"
 	"time"
-
-	"github.com/google/go-cmp/cmp"
 )
-
-func TestRecoveryNeeds(t *testing.T) {
-	const control = `wal_log_hints setting:                on
-max_connections setting:              400
-max_worker_processes setting:         9
-max_wal_senders setting:              12
-max_prepared_xacts setting:           3
-max_locks_per_xact setting:           65
-track_commit_timestamp setting:       off
-`
-	got, err := recoveryNeeds(control)
-	if diff := cmp.Diff(map[string]string{
-		"max_connections": "400", "max_worker_processes": "9", "max_wal_senders": "12", "max_prepared_transactions": "3", "max_locks_per_transaction": "65",
-	}, got); diff != "" || err != nil {
-		t.Errorf("error %v, (-want +got):\n%s", err, diff)
-	}
-	if _, err := recoveryNeeds(strings.Replace(control, "max_wal_senders", "other", 1)); err == nil {
-		t.Error("a setting that is missing gives no error")
-	}
-}
 
 func TestRaisePreparedLimit(t *testing.T) {
 	const name = "max_prepared_transactions"
@@ -74,14 +52,5 @@ func TestWhyEnded(t *testing.T) {
 	var e notReached
 	if !errors.As(err, &e) || !e.newest.Equal(time.Date(2026, 12, 21, 14, 2, 59, 25e7, time.UTC)) {
 		t.Errorf("a target after the last commit: %#v", err)
-	}
-}
-
-func TestSegmentSize(t *testing.T) {
-	if size, err := segmentSize("WAL block size:                       8192\nBytes per WAL segment:                67108864\n"); size != 64<<20 || err != nil {
-		t.Errorf("WAL files of %d bytes, %v", size, err)
-	}
-	if _, err := segmentSize("Bytes per WAL segment:\n"); err == nil {
-		t.Error("no size gives no error")
 	}
 }

@@ -20,6 +20,9 @@ func (p Place) bar() error { return p.allowLinks(0o500) }
 
 // unbar lets the database that was made have further table spaces.
 func (p Place) unbar() error {
+	if err := p.allowLinks(0o700); err != nil {
+		return err
+	}
 	// What was dropped on the way has left its link.
 	links, err := filepath.Glob(filepath.Join(p.data(), spacesDir, "*"))
 	if err != nil {
@@ -33,7 +36,7 @@ func (p Place) unbar() error {
 			return fmt.Errorf("forget a table space that was dropped: %w", err)
 		}
 	}
-	return p.allowLinks(0o700)
+	return nil
 }
 
 // allowLinks sets who may change the links. The directory is PostgreSQL's user's, who could

@@ -181,7 +181,6 @@ func (z zone) instants(wall time.Time) (out []time.Time) {
 type kept struct {
 	backups []pgbackrest.Backup // the oldest first
 	gaps    []pgbackrest.Gap
-	forks   map[uint32]pgbackrest.Fork // of its timelines
 }
 
 // until leaves out the backups that were not whole at a time, if there is an older one;
@@ -197,13 +196,23 @@ func (k kept) until(at time.Time) kept {
 	return k
 }
 
-// decideBegin says with which backups a target can be reached, the best first: one for a
-// time and for the newest state. When a restore point was made nobody knows, so it is
-// looked for after each backup, from the newest on. What cannot be reached is refused:
-// pgBackRest says nothing of WAL that is missing, and PostgreSQL would stop before it.
+func errNoBackup() error {
+	return cluster.Refusal(cluster.CodeConflict, "there is no backup yet: make one with pgha backup now")
+}
+
+// missingWAL is the refusal of a target that lies behind a gap in the archive.
+type missingWAL struct {
+	error
+	first pgbackrest.Segment
+}
+
+func (m missingWAL) Unwrap() error { return m.error }
+
+// decideBegin returns the backups that reach a target, the newest first. A restore point may lie after any of them.
+// pgBackRest does not report missing WAL and PostgreSQL would just end its recovery there, so a gap is refused here.
 func decideBegin(t target, k kept) ([]pgbackrest.Backup, error) {
 	if len(k.backups) == 0 {
-		return nil, cluster.Refusal(cluster.CodeConflict, "there is no backup yet: make one with pgha backup now")
+		return nil, errNoBackup()
 	}
 	usable := slices.Clone(k.backups)
 	slices.Reverse(usable)
@@ -216,17 +225,13 @@ func decideBegin(t target, k kept) ([]pgbackrest.Backup, error) {
 	if t.point != "" {
 		return usable, nil
 	}
-	begin := usable[0]
 	for _, g := range k.gaps {
-		if !inTheWay(g, begin, t) {
-			continue
+		if inTheWay(g, usable[0], t) {
+			return nil, missingWAL{missing(g, k.backups), g.First}
 		}
-		if g.History {
-			return nil, cluster.Refusal(cluster.CodeConflict, "the store lacks the history of the newest WAL, and nobody gets to it: choose a time, or make a full backup with pgha backup now --full")
-		}
-		return nil, missing(g, k.backups)
+		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return inTheWay(g, b, t) })
 	}
-	return []pgbackrest.Backup{begin}, nil
+	return usable, nil
 }
 
 // whole is the first time that one can go back to with a backup. Its end is known in whole
@@ -235,9 +240,6 @@ func whole(b pgbackrest.Backup) time.Time { return b.Stop.Add(time.Second) }
 
 // inTheWay says whether missing WAL lies between a backup and a target.
 func inTheWay(g pgbackrest.Gap, begin pgbackrest.Backup, t target) bool {
-	if g.History {
-		return t.at.IsZero() && g.Last.Timeline > begin.From.Timeline
-	}
 	if before(g.Last, begin.From) {
 		return false
 	}
@@ -262,11 +264,11 @@ func missing(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
 	i := slices.IndexFunc(backups, func(b pgbackrest.Backup) bool { return before(g.Last, b.From) })
 	switch {
 	case g.After.IsZero() && i >= 0:
-		text += fmt.Sprintf(": choose a time after the backup of %s", told(backups[i].Stop))
+		text += fmt.Sprintf(": choose a time from %s on", told(whole(backups[i])))
 	case g.After.IsZero():
 		text += ": make a full backup with pgha backup now --full"
 	case i >= 0:
-		text += fmt.Sprintf(": choose a time before it, or after the backup of %s", told(backups[i].Stop))
+		text += fmt.Sprintf(": choose a time before it, or from %s on", told(whole(backups[i])))
 	default:
 		text += ": choose a time before it"
 	}

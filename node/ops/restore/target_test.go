@@ -112,26 +112,23 @@ func TestDecideBegin(t *testing.T) {
 		err  string // in place of that
 	}{
 		{name: "no backup", err: "make one with pgha backup now"},
-		{name: "the newest state", kept: kept{backups: both}, want: "mon"},
-		{name: "a time after the newest backup", to: target{at: at("10:00")}, kept: kept{backups: both}, want: "mon"},
+		{name: "the newest state", kept: kept{backups: both}, want: "mon sun"},
+		{name: "a time after the newest backup", to: target{at: at("10:00")}, kept: kept{backups: both}, want: "mon sun"},
 		{name: "a time between two", to: target{at: at("09:00")}, kept: kept{backups: both}, want: "sun"},
 		{name: "the very end of a backup", to: target{at: at("09:40")}, kept: kept{backups: both}, want: "sun"},
 		{name: "late in the second in which a backup ended", to: target{at: at("09:40").Add(999 * time.Millisecond)}, kept: kept{backups: both}, want: "sun"},
-		{name: "the second after it", to: target{at: at("09:40").Add(time.Second)}, kept: kept{backups: both}, want: "mon"},
+		{name: "the second after it", to: target{at: at("09:40").Add(time.Second)}, kept: kept{backups: both}, want: "mon sun"},
 		{name: "before the oldest", to: target{at: at("02:04")}, kept: kept{backups: both}, err: "the oldest time is 2026-12-21 02:04:01+00: before it there is no backup"},
 		{name: "a point may be after any", to: target{point: "p"}, kept: kept{backups: both}, want: "mon sun"},
 		{name: "a gap after the time", to: target{at: at("09:09")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{between}}, want: "sun"},
 		{name: "a time in a gap", to: target{at: at("09:10")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{between}},
-			err: "WAL is missing from 2026-12-21 09:10:00+00 to 2026-12-21 09:31:00+00: choose a time before it, or after the backup of 2026-12-21 09:40:00+00"},
+			err: "WAL is missing from 2026-12-21 09:10:00+00 to 2026-12-21 09:31:00+00: choose a time before it, or from 2026-12-21 09:40:01+00 on"},
 		{name: "a time behind a gap", to: target{at: at("09:35")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{between}}, err: "WAL is missing from"},
 		{name: "a gap before the backup", kept: kept{backups: both, gaps: []pgbackrest.Gap{between}}, want: "mon"},
 		{name: "a gap at the end, for the newest state", kept: kept{backups: both, gaps: []pgbackrest.Gap{atEnd}}, err: "missing from 2026-12-21 10:10:00+00: choose a time before it"},
-		{name: "a gap at the end, for a time before it", to: target{at: at("10:00")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{atEnd}}, want: "mon"},
+		{name: "a gap at the end, for a time before it", to: target{at: at("10:00")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{atEnd}}, want: "mon sun"},
 		{name: "a gap in the only backup", kept: kept{backups: both[:1], gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "WAL is missing: make a full backup"},
-		{name: "a gap in the first backup", to: target{at: at("09:00")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "choose a time after the backup of 2026-12-21 09:40:00+00"},
-		{name: "no way to the newest timeline", kept: kept{backups: both, gaps: []pgbackrest.Gap{{First: wal(2, 44), Last: wal(2, 60), History: true}}}, err: "lacks the history of the newest WAL"},
-		{name: "no way to it, for a time", to: target{at: at("09:00")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{{First: wal(2, 44), Last: wal(2, 60), History: true}}}, want: "sun"},
-		{name: "a backup of the timeline without a history", kept: kept{backups: []pgbackrest.Backup{sun, backup("tue", "11:00", 2, 61)}, gaps: []pgbackrest.Gap{{First: wal(2, 44), Last: wal(2, 60), History: true}}}, want: "tue"},
+		{name: "a gap in the first backup", to: target{at: at("09:00")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "choose a time from 2026-12-21 09:40:01+00 on"},
 	} {
 		got, err := decideBegin(tc.to, tc.kept)
 		var labels []string

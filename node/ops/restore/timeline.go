@@ -39,10 +39,8 @@ func (r *Restores) takenBy(ctx context.Context) (highest uint32) {
 		}
 	}
 	data := r.n.Config.Postgres.DataDir
-	if control, err := r.place(besideName).run(ctx, "pg_controldata", "-D", data); err == nil { // it may just be overwritten
-		if t, err := timelineOf(control); err == nil {
-			highest = max(highest, t)
-		}
+	if control, err := r.control(ctx); err == nil { // it may just be overwritten
+		highest = max(highest, control.Timeline)
 	}
 	known, _ := histories(data) // there may be none
 	return max(highest, slices.Max(append(known, 0)))

@@ -24,29 +24,3 @@ func TestDecideOwn(t *testing.T) {
 		}
 	}
 }
-
-// A way keeps to a timeline that can be told to PostgreSQL, whatever histories the store lacks.
-func TestFollows(t *testing.T) {
-	on := func(timeline uint32) pgbackrest.Backup {
-		s := pgbackrest.Segment{Timeline: timeline}
-		return pgbackrest.Backup{From: s, To: s}
-	}
-	forks := map[uint32]pgbackrest.Fork{4: {}, 5: {}, 7: {}}
-	for _, tc := range []struct {
-		name     string
-		timeline uint32 // asked for
-		begin    uint32
-		want     uint32
-		own      bool
-	}{
-		{"the newest that is known", 0, 3, 5, false},
-		{"that of the backup", 0, 5, 5, true},
-		{"it was left later, and was there before all backups", 3, 3, 3, true},
-		{"a later one", 4, 3, 4, false},
-	} {
-		got := way{timeline: tc.timeline, forks: forks}.restore(on(tc.begin), target{})
-		if got.Timeline != tc.want || got.Own != tc.own {
-			t.Errorf("%s: timeline %d, its own: %v", tc.name, got.Timeline, got.Own)
-		}
-	}
-}

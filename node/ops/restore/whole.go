@@ -68,6 +68,8 @@ type Ready struct {
 	Free  int64     `json:"free,omitempty"`
 	// Gone says that nothing is left of what was moved aside.
 	Gone bool `json:"gone,omitempty"`
+	// CopiesFirst says that the node serves [PrepareTask] for this request. Older versions do not.
+	CopiesFirst bool `json:"copies_first,omitempty"`
 }
 
 // Stored is the timeline of a primary, as far as the store has it.
@@ -78,6 +80,7 @@ type Stored struct {
 
 func (r *Restores) serveWhole() {
 	ReadyTask.Serve(r.n, r.ready)
+	PrepareTask.Serve(r.n, r.prepare)
 	HaltTask.Serve(r.n, r.haltFor)
 	RebuildTask.Serve(r.n, r.rebuild)
 	SwapTask.Serve(r.n, r.swap)
@@ -108,20 +111,19 @@ func (r *Restores) ready(ctx context.Context, req ReadyRequest) (out Ready, err 
 	if req.To == nil {
 		return out, nil
 	}
-	e, err := r.engine()
-	if err != nil {
-		return out, err
+	if _, err := r.engine(); err != nil {
+		return out, cluster.Refusal(cluster.CodeConflict,
+			"backups are off, so the present state could not be restored later: use --beside, or first run pgha backup on")
 	}
-	var w way
-	if t := req.To.target(); req.Discard {
-		w, _, err = r.reachInstead(ctx, e, t)
-	} else {
-		w, err = r.reachApart(ctx, e, t)
+	reach := r.reachApart
+	if req.Discard {
+		reach = r.reachInstead
 	}
+	plan, err := reach(ctx, req.To.target())
 	if err != nil {
 		return out, explained(err)
 	}
-	out.Ended, out.Size = w.backups[0].Stop, w.backups[0].Size
+	out.Ended, out.Size, out.CopiesFirst = plan.first().Stop, plan.first().Size, !req.Discard
 	out.Free, err = r.free()
 	return out, err
 }
@@ -176,22 +178,20 @@ type outlook struct {
 	backups bool
 }
 
-// outlook finds out what a request comes to.
-func (r *Restores) outlook(ctx context.Context, n *node.Node, req api.RestoreRequest) (o outlook, err error) {
-	o.undo, o.backups = req.Undo, backsUp(n)
-	if o.course, o.rev, err = r.course.Fresh(ctx); err != nil {
-		return o, err
-	}
-	if !req.Undo {
-		if o.to, err = parseTarget(o.meant(req.To), asked(req.Asked), time.Local); err != nil {
-			return o, err
-		}
+// copiesFirst reports whether the restore can be prepared while the cluster serves.
+func (o outlook) copiesFirst() bool { return o.ready.CopiesFirst && o.leader != "" }
+
+// observe fills in the state of the cluster, and returns the etcd revision of its restores.
+func (r *Restores) observe(ctx context.Context, n *node.Node, o *wish) (rev int64, err error) {
+	*o = wish{undo: o.undo, to: o.to}
+	if o.course, rev, err = r.course.Fresh(ctx); err != nil {
+		return 0, err
 	}
 	// One may just be handing over.
 	for begun := time.Now(); o.leader == "" && time.Since(begun) < failoverTakes && ctx.Err() == nil; node.Sleep(ctx, time.Second) {
 		l, err := n.Leadership(ctx)
 		if err != nil {
-			return o, err
+			return 0, err
 		}
 		o.paused = l.View.Paused
 		if o.leader, o.owner = l.Serving(), l.Record.Owner; o.leader != "" || o.Now != nil {
@@ -209,6 +209,20 @@ func (r *Restores) outlook(ctx context.Context, n *node.Node, req api.RestoreReq
 	}
 	if slices.Sort(o.silent); len(o.silent) > 0 {
 		o.members = n.Status(ctx).Members
+	}
+	return rev, nil
+}
+
+// outlook finds out what a request comes to.
+func (r *Restores) outlook(ctx context.Context, n *node.Node, req api.RestoreRequest) (o outlook, err error) {
+	o.undo, o.backups = req.Undo, backsUp(n)
+	if o.rev, err = r.observe(ctx, n, &o.wish); err != nil {
+		return o, err
+	}
+	if !req.Undo {
+		if o.to, err = parseTarget(o.meant(req.To), asked(req.Asked), time.Local); err != nil {
+			return o, err
+		}
 	}
 	if o.step, err = decideStep(o.wish); err != nil || o.step != stepBegin {
 		return o, err
@@ -261,6 +275,7 @@ func (r *Restores) planWhole(ctx context.Context, n *node.Node, req api.RestoreR
 	if written := r.written(ctx, n, o); written != "" {
 		p.Steps[0] += " " + written
 	}
+	p.Steps = append(p.Steps, r.inPlaceLosses(ctx, o)...)
 	if unknown := r.unknownPoint(ctx, n, o); unknown != "" {
 		p.Warning = unknown + ". And " + p.Warning
 	}
@@ -275,7 +290,7 @@ func backsUp(n *node.Node) bool {
 // unknownPoint warns of a restore point that pgha has not made: whether there is one turns out
 // when everybody has been shut out. "" is for all else.
 func (r *Restores) unknownPoint(ctx context.Context, n *node.Node, o outlook) string {
-	if o.step != stepBegin || o.to.point == "" || !r.pointed(ctx, o.to.point).IsZero() {
+	if o.step != stepBegin || o.copiesFirst() || o.to.point == "" || !r.pointed(ctx, o.to.point).IsZero() {
 		return ""
 	}
 	names := "none"
@@ -318,7 +333,7 @@ func (o outlook) words(last *api.RestoreCheck, now time.Time) api.Plan {
 	case o.to.point != "":
 		lost = fmt.Sprintf("All that was committed after %s is taken back.", j.To)
 	default:
-		lost = "Nothing that was committed is lost: the database is made again from its backup."
+		lost = "No commit to a logged table is lost: the database is made again from its backup."
 	}
 	takes := "as long as PostgreSQL takes to stop and to start"
 	if !j.Undo || j.FromStore {
@@ -336,6 +351,14 @@ func (o outlook) words(last *api.RestoreCheck, now time.Time) api.Plan {
 		"Nobody can read or write meanwhile: " + takes + ".",
 		kept,
 		"The replicas follow, and a full backup is made.",
+	}
+	if o.copiesFirst() {
+		during := "Writes made during the copy are discarded too."
+		if j.Target == (Target{}) {
+			during = "Writes made during the copy are kept."
+		}
+		p.Steps[1] = fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",
+			takes, during)
 	}
 	if !o.backups {
 		p.Steps[3] = "The replicas follow. Backups are off, and none is made."
@@ -369,27 +392,51 @@ func (r *Restores) restoreWhole(ctx context.Context, n *node.Node, run *ops.Run,
 		}
 		run.Say("going on with %s, begun at %s", *o.Now, told(o.Now.Since))
 	case stepBegin:
-		if o.leader != "" {
-			// From here on now can be had back, too.
-			run.Say("%s: bringing the newest WAL to the store", o.leader)
-			err := sealOn(ctx, n, o.leader)
-			switch silent := errors.As(err, new(*pgconn.ConnectError)); {
-			case err == nil:
-			case o.undo, silent && o.to != target{}: // a database that is broken does not answer
-				run.Say("what was written last may not be in the store: %v", err)
-			default:
-				return out, cluster.Refusal(cluster.CodeUnavailable, "the newest WAL does not get to the store, and without it nobody could come back to now: %s; see pgha status", err)
-			}
-		}
-		o.next.Actor = run.Actor()
-		c := o.course
-		c.Last, c.Now = o.latest(), &o.next
-		if err := r.put(ctx, c, o.rev); err != nil {
+		if err := r.start(ctx, n, run, o); err != nil {
 			return out, err
 		}
-		n.Event(api.EventRecovery, "", run.Actor(), "%s has begun", o.next)
 	}
 	return r.travel(ctx, n, run)
+}
+
+// start does all that needs no outage, and then stores the restore in etcd.
+func (r *Restores) start(ctx context.Context, n *node.Node, run *ops.Run, o outlook) error {
+	if o.leader != "" {
+		// The present state must stay restorable.
+		run.Say("%s: archiving the newest WAL", o.leader)
+		err := sealOn(ctx, n, o.leader)
+		switch silent := errors.As(err, new(*pgconn.ConnectError)); {
+		case err == nil:
+		case o.undo, silent && o.to != target{}: // a broken database does not answer
+			run.Say("the last commits may not be archived: %v", err)
+			o.ready.CopiesFirst = false
+		default:
+			return errNotArchived(err)
+		}
+	}
+	if o.copiesFirst() {
+		if err := prepareOn(ctx, n, run, o.next); err != nil {
+			return err
+		}
+		// The copy may have taken hours, so everything that allowed the restore is checked again.
+		again := o.wish
+		rev, err := r.observe(ctx, n, &again)
+		if err != nil {
+			return err
+		}
+		if step, err := decideStep(again); err != nil || step != stepBegin || again.leader != o.leader {
+			return cmp.Or[error](err, cluster.Refusal(cluster.CodeConflict, "the primary changed during the copy: repeat the command"))
+		}
+		o.course, o.rev = again.course, rev
+	}
+	o.next.Actor = run.Actor()
+	c := o.course
+	c.Last, c.Now = o.latest(), &o.next
+	if err := r.put(ctx, c, o.rev); err != nil {
+		return err
+	}
+	n.Event(api.EventRecovery, "", run.Actor(), "%s has begun", o.next)
+	return nil
 }
 
 // travel takes the cluster through the phases that are left.
@@ -421,7 +468,7 @@ func (r *Restores) travel(ctx context.Context, n *node.Node, run *ops.Run) (out 
 				return out, errors.Join(refusalOf(j.Node, err), r.goBack(ctx, n, run, false))
 			}
 			if j.Phase = phasePlace; !j.Discard {
-				run.Say("%s: the restored database was looked at: %d databases, %s%s", j.Node, done.Databases, bytes(done.Size), lastCommit(done.Newest))
+				run.Say("%s: the restored data is verified: %d databases, %s%s", j.Node, done.Databases, bytes(done.Size), lastCommit(done.Newest))
 				j.Newest = done.Newest
 			}
 		case phasePlace:
@@ -434,7 +481,7 @@ func (r *Restores) travel(ctx context.Context, n *node.Node, run *ops.Run) (out 
 				done, err = SwapTask.On(ctx, n, m, node.None{})
 			}
 			if err != nil {
-				run.Leaves("%s has not ended: go on with %s; if %s is lost for good: %s, then pgha restore undo", j, j.command(), j.Node, node.RemoveCommand(n.Status(ctx).Members, j.Node))
+				run.Leaves("%s", j.waysOut(node.RemoveCommand(n.Status(ctx).Members, j.Node)))
 				return out, refusalOf(j.Node, err)
 			}
 			t, former := turn{At: j.Stopped, From: j.From, To: done.Timeline, What: j.String(), Node: j.Node, Aside: j.Aside}, "the former data is in "+j.Aside
@@ -442,6 +489,7 @@ func (r *Restores) travel(ctx context.Context, n *node.Node, run *ops.Run) (out 
 				t.Aside, former = "", "the former data was overwritten"
 			}
 			run.Say("%s: it is in place; %s", j.Node, former)
+			done.report(func(format string, args ...any) { run.Say("%s: %s", j.Node, fmt.Sprintf(format, args...)) })
 			c.Turns = append(c.Turns, t)
 			with = forgetHistory(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
 			n.Event(api.EventRecovery, j.Node, run.Actor(), "%s: the database has another state now%s; %s", j, lastCommit(done.Newest), former)
@@ -518,12 +566,12 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, j journey) er
 
 // rebuildOn stops the primary, and makes the other state beside its data.
 func (r *Restores) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, j *journey) (out Rebuilt, err error) {
-	run.Say("%s: stopping PostgreSQL; clients are shut out until the restored database was looked at", m.Name)
+	run.Say("%s: stopping PostgreSQL; the outage begins", m.Name)
 	halted, err := HaltTask.On(ctx, n, m, node.None{})
 	if err != nil {
 		return out, err
 	}
-	j.Stopped, j.From, j.Segment = halted.At, halted.Timeline, halted.Segment
+	j.Stopped, j.From, j.Segment, j.Clean = halted.At, halted.Timeline, halted.Segment, halted.Clean
 	switch {
 	case j.Discard:
 		run.Say("%s: bringing all WAL to the store", m.Name)
@@ -532,7 +580,7 @@ func (r *Restores) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m 
 	case j.Undo:
 		run.Say("%s: having the former data go on, with a history of its own", m.Name)
 	default:
-		run.Say("%s: making the state of %s beside the present data", m.Name, j.To)
+		run.Say("%s: archiving the last WAL and completing the state of %s", m.Name, j.To)
 	}
 	return follow(ctx, n, run, m, func() (Rebuilt, error) { return RebuildTask.On(ctx, n, m, node.None{}) })
 }

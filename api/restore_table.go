@@ -1,0 +1,44 @@
+package api
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"pgha/postgres/drops"
+	"pgha/postgres/tablerestore"
+)
+
+// TableRequest asks for one table as it was at a time.
+type TableRequest struct {
+	BesideRequest
+	Table    string `json:"table"`
+	Database string `json:"database,omitempty"` // "": the only database that had the table
+}
+
+// RestoredTable is the result of a [TableRequest].
+type RestoredTable struct {
+	tablerestore.Result
+	To string `json:"to"`
+}
+
+// DropsRequest asks when tables and databases were dropped or truncated.
+type DropsRequest struct {
+	Since string `json:"since"`          // a time, as for a restore
+	Name  string `json:"name,omitempty"` // a part of the name
+}
+
+// Drops is the result of a [DropsRequest].
+type Drops struct {
+	Since time.Time    `json:"since"`
+	Drops []drops.Drop `json:"drops"`
+}
+
+// PathBesideRelay is where root asks for a local socket that leads to another node's restored copy.
+const PathBesideRelay = "/v1/beside/relay"
+
+// RelayBeside returns a socket directory on this host for a restored copy on another data node.
+func (l *Local) RelayBeside(ctx context.Context, b Beside) (dir string, err error) {
+	err = l.Call(ctx, http.MethodPost, PathBesideRelay, b, &dir)
+	return dir, err
+}

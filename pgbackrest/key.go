@@ -1,0 +1,103 @@
+package pgbackrest
+
+import (
+	"errors"
+	"fmt"
+	"net/url"
+	"regexp"
+	"strings"
+	"time"
+)
+
+// maxKey limits a key's text. A connection string with a SAS has about 600 bytes.
+const maxKey = 8 << 10
+
+// secretRE matches the secret in a SAS or an Azure connection string, also if the text is URL-encoded.
+var secretRE = regexp.MustCompile(`(?i)((?:\bsig|%26sig|AccountKey)(?:=|%3D))[^&;'"\s]+`)
+
+// LooksLikeKey reports whether an argument seems to be an Azure key in the wrong place. An error must not repeat it.
+func LooksLikeKey(text string) bool {
+	return secretRE.MatchString(text) || strings.HasSuffix(text, "==")
+}
+
+// AzureKey extracts the account key or SAS token from any form that the Azure portal or CLI prints:
+// an account key, a SAS token, a SAS URL or a connection string. Errors never contain the text.
+func AzureKey(text string) (string, error) {
+	text = strings.Trim(strings.TrimSpace(text), `"'`)
+	if len(text) > maxKey || !plain(text) {
+		return "", fmt.Errorf("the Azure key must be one line of at most %d KB: copy it again from the portal", maxKey>>10)
+	}
+	for field := range strings.SplitSeq(text, ";") {
+		name, value, _ := strings.Cut(strings.TrimSpace(field), "=")
+		if strings.EqualFold(name, "AccountKey") || strings.EqualFold(name, "SharedAccessSignature") {
+			text = value
+		}
+	}
+	if _, query, found := strings.Cut(text, "?"); found {
+		text = query
+	}
+	if accountKeyRE.MatchString(text) {
+		return text, nil
+	}
+	if token, err := url.ParseQuery(text); err != nil || token.Get("sig") == "" || !tokenRE.MatchString(text) {
+		return "", errors.New("the Azure key is not a complete account key, SAS token, SAS URL or connection string: " +
+			"copy it again from the portal")
+	}
+	// Some tools print the signature unescaped. pgBackRest rejects a second "=" and reads "+" as a space.
+	fields := strings.Split(text, "&")
+	for i, field := range fields {
+		if signature, found := strings.CutPrefix(field, "sig="); found {
+			fields[i] = "sig=" + strings.NewReplacer("=", "%3D", "+", "%2B").Replace(signature)
+		}
+	}
+	return strings.Join(fields, "&"), nil
+}
+
+var (
+	accountKeyRE = regexp.MustCompile(`^[A-Za-z0-9+/]+={0,2}$`)
+	tokenRE      = regexp.MustCompile(`^[a-z]+=[^&?'"\s]*(&[a-z]+=[^&?'"\s]*)+$`)
+)
+
+// sas reports whether the key is a SAS token. An account key can end with "sig==", but contains no "&".
+func (k Key) sas() bool { return strings.Contains(k.Secret, "sig=") && strings.Contains(k.Secret, "&") }
+
+// token returns the fields of a SAS token, or nil for another key.
+func (k Key) token() url.Values {
+	if !k.sas() {
+		return nil
+	}
+	token, _ := url.ParseQuery(strings.TrimPrefix(k.Secret, "?")) // malformed fields are omitted
+	return token
+}
+
+// Ends returns the key's expiry time, or zero if the key states none.
+func (k Key) Ends() time.Time {
+	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} { // the formats that Azure accepts
+		if at, err := time.Parse(layout, k.token().Get("se")); err == nil {
+			return at.UTC()
+		}
+	}
+	return time.Time{}
+}
+
+// CheckForBackups refuses a SAS that has expired or lacks a permission that backups need.
+func (k Key) CheckForBackups(now time.Time) error {
+	if end := k.Ends(); !end.IsZero() && !now.Before(end) {
+		return fmt.Errorf("the SAS expired at %s UTC: create a new SAS and pass it with --key-file", end.Format(time.DateTime))
+	}
+	granted := k.token().Get("sp")
+	if granted == "" { // not a SAS, or a stored access policy holds the permissions
+		return nil
+	}
+	var missing []string
+	for _, permission := range []string{"read", "write", "list", "delete"} {
+		if !strings.Contains(granted, permission[:1]) {
+			missing = append(missing, permission)
+		}
+	}
+	if len(missing) > 0 {
+		return fmt.Errorf("the SAS lacks the permission to %s, so backups would fail: "+
+			"create a SAS with read, write, list and delete, and pass it with --key-file", strings.Join(missing, " and "))
+	}
+	return nil
+}

@@ -1,0 +1,34 @@
+package pgbackrest
+
+import (
+	"context"
+	"fmt"
+	"os/exec"
+	"slices"
+	"strings"
+)
+
+// firstRelease is the oldest pgBackRest that supports each major version of PostgreSQL.
+var firstRelease = map[int]string{16: "2.46", 17: "2.53.1", 18: "2.55"}
+
+// InstalledRelease returns pgBackRest's version, for example "2.45", or "" if the program does not run.
+func InstalledRelease(ctx context.Context) string {
+	out, err := exec.CommandContext(ctx, Program, "version").Output()
+	if err != nil {
+		return ""
+	}
+	return strings.TrimSpace(strings.TrimPrefix(string(out), "pgBackRest"))
+}
+
+// SupportsPostgres returns an error if a release of pgBackRest is known to be too old for a major version of PostgreSQL.
+func SupportsPostgres(release string, major int) error {
+	numbers := func(version string) []int {
+		n := make([]int, 3)
+		_, _ = fmt.Sscanf(version, "%d.%d.%d", &n[0], &n[1], &n[2]) // missing parts stay 0
+		return n
+	}
+	if have := numbers(release); have[0] > 0 && slices.Compare(have, numbers(firstRelease[major])) < 0 {
+		return fmt.Errorf("pgBackRest %s does not support PostgreSQL %d, which needs %s or newer", release, major, firstRelease[major])
+	}
+	return nil
+}

@@ -1,0 +1,59 @@
+//go:build full
+
+package backups
+
+import (
+	"strings"
+	"testing"
+
+	"pgha/api"
+	"pgha/lab/testbed"
+	"pgha/tests/safety"
+	"pgha/tests/undertest"
+)
+
+// TestRestoreExternalState follows a subscription, a logical slot and an unlogged table through a restore and its undo.
+// It has its own node, because the fixture's prepared transaction blocks the creation of logical slots.
+func TestRestoreExternalState(t *testing.T) {
+	r := undertest.Empty(t, bin)
+	undertest.Must(t, r.AddHosts(within(t, wait), "n1"))
+	_, err := r.Init(within(t, wait), "n1")
+	undertest.Must(t, err)
+	r.BacksUp(t)
+	r.Do(t, "n1", "psql", "-c", "CREATE DATABASE "+testbed.AppDatabase)
+	r.Query(t, "n1", "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')")
+	r.Query(t, "n1", `CREATE UNLOGGED TABLE carts AS SELECT generate_series(1, 1000) AS id;
+CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (connect = false); ALTER SUBSCRIPTION prices ENABLE`)
+	r.Do(t, "n1", "backup", "point", "subscribed")
+	plan := r.Do(t, "n1", "restore", "--to", "point:subscribed", "--dry-run")
+	for _, want := range []string{"app.public.carts", "warehouse", "app.prices", "passwords"} {
+		if !strings.Contains(plan, want) {
+			t.Errorf("the plan lacks %q:\n%s", want, plan)
+		}
+	}
+	awaitWarnings := func(subscription, slot bool) {
+		t.Helper()
+		r.Await(t, "n1", "the expected warnings", func(s api.Status) bool {
+			todo := strings.Join(s.ToDo, "\n")
+			return strings.Contains(todo, "copied again (app.prices)") == subscription && strings.Contains(todo, "restore (warehouse)") == slot
+		})
+	}
+	const state = "SELECT subenabled, (SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'warehouse') FROM pg_subscription"
+	r.Do(t, "n1", "restore", "--to", "point:subscribed", "--yes")
+	awaitWarnings(true, true)
+	r.CheckData(t, safety.WrongRestoredData, "n1", state, "f|0")
+
+	out, err := r.Host("n1").Command(within(t, wait), bin, "restore", "undo", "--yes").CombinedOutput()
+	_, load, found := strings.Cut(string(out), "delete the file: pgha ")
+	if err != nil || !found {
+		t.Fatalf("the undo did not save the unlogged rows (%v):\n%s", err, out)
+	}
+	load, _, _ = strings.Cut(load, "\n")
+	_, err = r.Host("n1").Run(within(t, wait), "sh", "-c", `"$0" `+load, bin)
+	undertest.Must(t, err)
+	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM carts", "1000")
+	awaitWarnings(true, false)
+	r.CheckData(t, safety.WrongRestoredData, "n1", state, "f|1")
+	r.Query(t, "n1", "ALTER SUBSCRIPTION prices SET (slot_name = NONE); DROP SUBSCRIPTION prices")
+	awaitWarnings(false, false)
+}

@@ -1,0 +1,42 @@
+//go:build full
+
+package backups
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/tests/safety"
+	"pgha/tests/undertest"
+)
+
+// TestRestoreFromFormerRepository restores a dropped table after backup off, and again after a change of the repository.
+func TestRestoreFromFormerRepository(t *testing.T) {
+	r := three(t)
+	off := r.BacksUp(t)
+	r.Query(t, "n1", "CREATE TABLE receipts AS SELECT generate_series(1, 100) AS id")
+	target := r.RestoreTarget(t, "n1")
+	// The end of a former repository is known only to the second.
+	later := time.Now().Add(time.Second)
+	r.Await(t, "n1", "the next second", func(api.Status) bool { return time.Now().After(later) })
+	r.Query(t, "n1", "DROP TABLE receipts")
+	r.Do(t, "n1", "backup", "point", "receipts dropped") // waits until the WAL is archived
+	restore := func() {
+		t.Helper()
+		var beside api.Beside
+		undertest.Decode(t, r.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
+		r.CheckData(t, safety.WrongRestoredData, beside.Node, "SELECT count(*) FROM receipts", "100", "--beside")
+		r.Do(t, "n1", "restore", "drop")
+	}
+	off()
+	r.Await(t, "n2", "backups to be off", func(s api.Status) bool { return !s.Backups.On })
+	restore()
+	r.Refused(t, "n1", []string{"restore", "--to", "latest", "--beside"}, "backups are off")
+	defer r.BacksUp(t)()
+	restore()
+	if out := r.Do(t, "n1", "restore", "find", "receipts"); !strings.Contains(out, "public.receipts") {
+		t.Errorf("restore find does not read the former repository: %s", out)
+	}
+}

@@ -1,0 +1,114 @@
+//go:build full
+
+package lifetime
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"testing"
+
+	"pgha/api"
+	"pgha/tests/undertest"
+)
+
+var allHosts = []string{"n1", "n2", "witness"}
+
+func (r *run) act(t *testing.T, s step) {
+	primary := r.Healthy(t).Leader
+	switch s.action {
+	case bulkWrite:
+		r.changeFixture(t, 2000)
+		r.Fixture.Exec(t, "VACUUM FULL orders") // replaces files that earlier backups contain
+	case switchover:
+		r.pgha(t, s.host, "switchover", "--yes")
+	case cutPrimary:
+		r.loseNode(t, primary)
+		r.powerOn(t, primary)
+	case cutReplica:
+		r.loseNode(t, undertest.Other(primary))
+		r.powerOn(t, undertest.Other(primary))
+	case cutAll:
+		r.powerOff(t, allHosts...)
+		r.powerOn(t, allHosts...)
+	case backup:
+		r.pgha(t, s.host, "backup", "now", fmt.Sprint("--full=", s.variant))
+	case reloadSetting:
+		r.set(t, s.host, "work_mem", 5000+len(r.starts))
+	case restartSetting:
+		// Recovery depends on both limits, and earlier backups have a lower value.
+		name := "max_prepared_transactions"
+		if s.variant {
+			name = "max_locks_per_transaction"
+		}
+		r.set(t, s.host, name, 128+len(r.starts), "--restart")
+	case replaceNode:
+		lost := undertest.Other(s.host)
+		r.loseNode(t, lost)
+		r.reinstall(t, lost)
+		r.Joins(t, lost, r.Token(t, s.host, "member", "replace", "--json", lost))
+	case beside:
+		r.restoreBeside(t, s.host, r.target(t, s))
+	case inPlace, discard, undo:
+		r.restoreCluster(t, s)
+	case restoreTable:
+		r.restoreTable(t, s)
+	case restoreCheck:
+		r.restoreCheck(t, s)
+	case staging:
+		r.stagingCopy(t, s)
+	case totalLoss:
+		r.totalLoss(t, s)
+	default:
+		t.Fatalf("the action %q is not implemented", s.action)
+	}
+}
+
+func (r *run) set(t *testing.T, host, name string, value int, flags ...string) {
+	r.pgha(t, host, slices.Concat([]string{"config", "set", "--yes"}, flags, []string{fmt.Sprintf("postgresql.%s=%d", name, value)})...)
+	r.settings[name] = value
+}
+
+// loseNode cuts a data node's power, and waits until the other one is the primary and has noticed the loss.
+func (r *run) loseNode(t *testing.T, host string) {
+	r.powerOff(t, host)
+	other := undertest.Other(host)
+	r.Await(t, other, "the loss of "+host, func(s api.Status) bool {
+		return s.Leader == other && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == host && !m.Reachable })
+	})
+	if r.writer != nil {
+		r.GoesOn(t, r.writer.Writer)
+	}
+}
+
+func (r *run) powerOff(t *testing.T, hosts ...string) {
+	r.note(t, "  power off %v", hosts)
+	for _, host := range hosts {
+		undertest.Must(t, r.PowerOff(host))
+	}
+}
+
+func (r *run) powerOn(t *testing.T, hosts ...string) {
+	r.note(t, "  power on %v", hosts)
+	for _, host := range hosts {
+		undertest.Must(t, r.PowerOn(undertest.Within(t, undertest.Wait), host))
+	}
+}
+
+// reinstall boots powered-off hosts with empty disks, because a lab has too few addresses for new hosts in a long run.
+// Only the logs are kept.
+func (r *run) reinstall(t *testing.T, hosts ...string) {
+	r.note(t, "  reinstall %v", hosts)
+	for _, name := range hosts {
+		host := r.Host(name)
+		for _, dir := range []string{filepath.Join(host.Dir(), "etc"), filepath.Join(host.Dir(), "lib")} {
+			entries, err := os.ReadDir(dir)
+			undertest.Must(t, err)
+			for _, entry := range entries {
+				undertest.Must(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
+			}
+		}
+		undertest.Must(t, host.PowerOn(undertest.Within(t, undertest.Wait)))
+	}
+}

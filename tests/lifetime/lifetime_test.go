@@ -1,0 +1,184 @@
+//go:build full
+
+package lifetime
+
+import (
+	"fmt"
+	"os"
+	"strconv"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/lab"
+	"pgha/tests/safety"
+	"pgha/tests/undertest"
+)
+
+// The run of make test-full: a restore in place, its undo, and a restore to a point on the abandoned timeline.
+const defaultSeed, defaultSteps = 234, 3
+
+// bin is the program under test.
+var bin string
+
+func TestMain(m *testing.M) {
+	lab.MaybeInit()
+	os.Exit(undertest.Main(m, &bin))
+}
+
+// TestLifetime runs PGHA_SEEDS seeds from PGHA_SEED on, each with PGHA_STEPS steps on a new cluster.
+// PGHA_PROBES is the number of times in the restorable range that are restored between two steps.
+func TestLifetime(t *testing.T) {
+	first, steps := number(t, "PGHA_SEED", defaultSeed, 1), number(t, "PGHA_STEPS", defaultSteps, minSteps)
+	probes := number(t, "PGHA_PROBES", 1, 0)
+	for i := range number(t, "PGHA_SEEDS", 1, 1) {
+		seed := first + i
+		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
+			r := &run{model: newModel(), versions: map[string]version{}, points: map[int]target{}, settings: map[string]int{}}
+			t.Cleanup(func() { // registered first, so that it prints after the hosts' logs
+				if t.Failed() {
+					t.Logf("seed %d failed after these steps:\n%s\nTo repeat: make lifetime SEEDS=1 SEED=%d STEPS=%d PROBES=%d",
+						seed, strings.Join(r.journal, "\n"), seed, steps, probes)
+				}
+			})
+			r.execute(t, newPlan(uint64(seed), steps), probes)
+		})
+	}
+}
+
+func number(t *testing.T, variable string, fallback, least int) int {
+	t.Helper()
+	text := os.Getenv(variable)
+	if text == "" {
+		return fallback
+	}
+	n, err := strconv.Atoi(text)
+	if err != nil || n < least {
+		t.Fatalf("%s=%q: use an integer of at least %d", variable, text, least)
+	}
+	return n
+}
+
+// run is the cluster and the history of one seed.
+type run struct {
+	*undertest.Cluster
+	model    *model
+	writer   *writer            // nil while the database is idle
+	versions map[string]version // of the fixture, by the checksum of its orders
+	version  version            // on the primary
+	starts   []time.Time        // of the steps so far
+	points   map[int]target     // by step
+	settings map[string]int     // the PostgreSQL parameters that steps have set
+	keyFile  string
+	journal  []string
+}
+
+func (r *run) execute(t *testing.T, p plan, probes int) {
+	r.create(t, p.ownDisks)
+	for i, s := range p.steps {
+		r.note(t, "step %d: %s", i, s)
+		r.starts = append(r.starts, time.Now())
+		r.startWrites(t)
+		r.changeFixture(t, 20)
+		if s.idle {
+			r.stopWrites()
+		}
+		r.act(t, s)
+		r.Healthy(t)
+		r.startWrites(t)
+		if s.point {
+			r.points[i] = r.makePoint(t, s.host, fmt.Sprintf("step %d's end", i))
+		}
+		r.checkPrimary(t)
+		if i == len(p.steps)-1 {
+			r.checkRange(t, s, 3)
+		} else if i > 0 {
+			r.checkRange(t, s, probes)
+		}
+		if t.Failed() {
+			return
+		}
+	}
+}
+
+func (r *run) create(t *testing.T, ownDisks bool) {
+	r.note(t, "create the cluster")
+	on := []string{"backup", "on", "--yes", "--at", undertest.MuchLater()}
+	if !ownDisks {
+		on = append(on, "file://"+undertest.StoreDir(t))
+	}
+	r.Cluster = undertest.Empty(t, bin)
+	t.Cleanup(r.stopWrites)
+	r.CreateWithFixture(t, undertest.TolerantProfile)
+	r.Query(t, "n1", "ALTER TABLE t ADD server_start timestamptz DEFAULT pg_postmaster_start_time()")
+	r.version.fixture = r.Fixture
+	r.changeFixture(t, 20)
+	r.pgha(t, "n1", on...)
+	r.Restorable(t, "n1")
+	if !ownDisks {
+		r.keyFile = r.RecoveryKeyFile(t, "n1")
+	}
+}
+
+// note logs a line, and keeps it for the summary of a failure.
+func (r *run) note(t *testing.T, format string, args ...any) {
+	t.Helper()
+	line := time.Now().UTC().Format("15:04:05.000 ") + fmt.Sprintf(format, args...)
+	r.journal = append(r.journal, line)
+	t.Log(line)
+}
+
+// pgha notes and runs a command that must succeed.
+func (r *run) pgha(t *testing.T, host string, args ...string) string {
+	t.Helper()
+	r.note(t, "  %s: pgha %q", host, args)
+	return r.Do(t, host, args...)
+}
+
+// checkPrimary checks that the primary has all commits of the current branch, and the current settings.
+func (r *run) checkPrimary(t *testing.T) {
+	got, v := r.read(t, safety.LostCommits, "n1")
+	if err := r.model.check(got, endOf(r.model.current())); err != nil {
+		safety.LostCommits.Fatalf(t, "the primary: %v", err)
+	}
+	v.fixture.Check(t, safety.LostCommits, "n1")
+	for name, want := range r.settings {
+		if got := r.Query(t, "n1", "SELECT setting FROM pg_settings WHERE name = '"+name+"'"); got != strconv.Itoa(want) {
+			t.Errorf("%s is %s, want %d", name, got, want)
+		}
+	}
+}
+
+// restorable returns the range that status reports.
+func (r *run) restorable(t *testing.T, host string) (from, to time.Time) {
+	b := r.Await(t, host, "a restorable range", func(s api.Status) bool {
+		return s.Backups != nil && !s.Backups.From.IsZero() && !s.Backups.To.IsZero() && time.Now().After(s.Backups.From)
+	}).Backups
+	r.note(t, "  %s: restorable from %s to %s", host, timestamp(b.From), timestamp(b.To))
+	if b.To.Before(b.From) || b.To.After(time.Now()) {
+		t.Fatal("the restorable range ends before its start, or in the future")
+	}
+	return b.From, b.To
+}
+
+// checkRange restores the start, an inner point and the end of the restorable range. If probes is less than three,
+// these times take turns, and the others get a dry run.
+func (r *run) checkRange(t *testing.T, s step, probes int) {
+	from, to := r.restorable(t, s.host)
+	times := []time.Time{to, between(from, to, s.fraction), from}
+	if from.Equal(to) {
+		times = times[:1]
+	}
+	for i, at := range times {
+		if (i+len(r.starts))%len(times) < probes {
+			r.restoreBeside(t, s.host, r.timeTarget(at))
+		} else {
+			r.pgha(t, s.host, "restore", "--beside", "--to", timestamp(at), "--dry-run")
+		}
+	}
+}
+
+func between(from, to time.Time, fraction float64) time.Time {
+	return from.Add(time.Duration(fraction * float64(to.Sub(from)))).Truncate(time.Microsecond)
+}

@@ -1,0 +1,156 @@
+package lifetime
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"slices"
+)
+
+type action string
+
+const (
+	bulkWrite      action = "bulk write"
+	switchover     action = "switchover"
+	cutPrimary     action = "power cut of the primary"
+	cutReplica     action = "power cut of the replica"
+	cutAll         action = "power cut of all hosts"
+	backup         action = "backup"
+	reloadSetting  action = "setting change"
+	restartSetting action = "setting change with restart"
+	beside         action = "restore --beside"
+	inPlace        action = "restore in place"
+	discard        action = "restore --discard"
+	undo           action = "restore undo"
+	restoreTable   action = "restore --table"
+	restoreCheck   action = "restore check"
+	staging        action = "staging copy"
+	replaceNode    action = "node replacement"
+	totalLoss      action = "total loss"
+)
+
+type targetKind string
+
+const (
+	toTime   targetKind = "a time"
+	toPoint  targetKind = "a restore point"
+	toLatest targetKind = "latest"
+)
+
+// kind is an action and, for a restore, its kind of target.
+type kind struct {
+	action action
+	to     targetKind
+}
+
+// kinds lists all kinds of step. Slow ones have a low weight.
+var kinds = []struct {
+	kind
+	weight int
+}{
+	{kind{totalLoss, toLatest}, 1},
+	{kind{totalLoss, toTime}, 1},
+	{kind{inPlace, toTime}, 16},
+	{kind{inPlace, toPoint}, 6},
+	{kind{inPlace, toLatest}, 6},
+	{kind{discard, toTime}, 6},
+	{kind{discard, toPoint}, 2},
+	{kind{discard, toLatest}, 2},
+	{kind{undo, ""}, 30}, // possible only after a restore
+	{kind{staging, toTime}, 4},
+	{kind{staging, toLatest}, 2},
+	{kind{replaceNode, ""}, 5},
+	{kind{cutPrimary, ""}, 8},
+	{kind{cutReplica, ""}, 4},
+	{kind{cutAll, ""}, 4},
+	{kind{restartSetting, ""}, 6},
+	{kind{restoreCheck, ""}, 6},
+	{kind{restoreTable, toTime}, 12},
+	{kind{beside, toPoint}, 8},
+	{kind{beside, toLatest}, 8},
+	{kind{beside, toTime}, 12},
+	{kind{switchover, ""}, 18},
+	{kind{backup, ""}, 18},
+	{kind{reloadSetting, ""}, 10},
+	{kind{bulkWrite, ""}, 10},
+}
+
+// step holds all random choices of one step, so that a seed gives the same commands on a machine of any speed.
+type step struct {
+	kind
+	host     string  // the data node on which commands run
+	idle     bool    // no client writes during the action
+	variant  bool    // selects between two forms of the action, such as a full and an incremental backup
+	point    bool    // the step ends with a restore point
+	past     int     // the earlier step that contains the target
+	fraction float64 // the position of a target time in that step, and of the inner point in the restorable range
+}
+
+func (s step) String() string {
+	text := string(s.action)
+	switch s.to {
+	case toLatest:
+		text += " to latest"
+	case toTime, toPoint:
+		text += fmt.Sprintf(" to %s of step %d", s.to, s.past)
+	}
+	if s.idle {
+		text += ", idle"
+	}
+	return text
+}
+
+type plan struct {
+	steps []step
+	// ownDisks keeps the backups on the data nodes instead of in a shared directory.
+	ownDisks bool
+}
+
+// minSteps leaves room for a restore and its undo.
+const minSteps = 2
+
+// newPlan returns n random steps. They follow step 0, a bulk write that gives the first restore a target.
+func newPlan(seed uint64, n int) plan {
+	random := rand.New(rand.NewPCG(seed, 0))
+	// Consecutive seeds take turns to include each kind, so that a few short runs also cover the rare ones.
+	required, position := kinds[(seed-1)%uint64(len(kinds))].kind, minSteps+random.IntN(max(1, n-minSteps))
+	steps := []step{{kind: kind{action: bulkWrite}, host: "n1"}}
+	for i := 1; i <= n; i++ {
+		s := step{
+			kind: randomKind(random, canUndo(steps)), host: []string{"n1", "n2"}[random.IntN(2)],
+			idle: random.IntN(4) == 0, variant: random.IntN(2) == 0, past: random.IntN(i), fraction: random.Float64(),
+		}
+		if i == position {
+			s.kind = required
+		} else if i == position-1 && required.action == undo {
+			s.kind = kind{inPlace, toTime}
+		}
+		if s.to == toPoint {
+			steps[s.past].point = true
+		}
+		steps = append(steps, s)
+	}
+	needsKey := slices.ContainsFunc(steps, func(s step) bool { return s.action == staging || s.action == totalLoss })
+	return plan{steps: steps, ownDisks: !needsKey && random.IntN(3) == 0}
+}
+
+func randomKind(random *rand.Rand, withUndo bool) kind {
+	var choices []kind
+	for _, k := range kinds {
+		if k.action != undo || withUndo {
+			choices = append(choices, slices.Repeat([]kind{k.kind}, k.weight)...)
+		}
+	}
+	return choices[random.IntN(len(choices))]
+}
+
+func canUndo(steps []step) bool {
+	for _, s := range slices.Backward(steps) {
+		switch s.action {
+		case inPlace, discard:
+			return true
+		case undo, totalLoss:
+			return false
+		}
+	}
+	return false
+}

@@ -1,0 +1,42 @@
+package lifetime
+
+import (
+	"reflect"
+	"testing"
+)
+
+func TestPlansAreValidAndRepeatable(t *testing.T) {
+	for seed := range uint64(200) {
+		n := minSteps + int(seed%13)
+		p := newPlan(seed, n)
+		if !reflect.DeepEqual(p, newPlan(seed, n)) {
+			t.Errorf("seed %d gives two plans", seed)
+		}
+		for i, s := range p.steps {
+			if s.to != "" && s.past >= i || s.to == toPoint && !p.steps[s.past].point ||
+				s.action == undo && !canUndo(p.steps[:i]) || p.ownDisks && (s.action == totalLoss || s.action == staging) {
+				t.Errorf("seed %d: step %d (%s) is impossible", seed, i, s)
+			}
+		}
+	}
+}
+
+func TestTwentyShortPlansCoverEveryKind(t *testing.T) {
+	seen, repositories := map[kind]bool{}, map[bool]bool{}
+	for seed := uint64(1); seed <= 20; seed++ {
+		p := newPlan(seed, 6)
+		t.Logf("seed %d, own disks %t: %q", seed, p.ownDisks, p.steps[1:])
+		repositories[p.ownDisks] = true
+		for _, s := range p.steps {
+			seen[s.kind] = true
+		}
+	}
+	for _, k := range kinds {
+		if !seen[k.kind] {
+			t.Errorf("no plan contains %v", k.kind)
+		}
+	}
+	if len(repositories) != 2 {
+		t.Error("all plans use the same kind of repository")
+	}
+}
