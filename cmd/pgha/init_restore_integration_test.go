@@ -46,7 +46,7 @@ func TestStoreHasAnotherKey(t *testing.T) {
 		want  string
 	}{
 		{map[string]string{"restore": k.String()}, "refuses the key: it is wrong, has ended, or may not write there. Give one that it takes, with --key-file FILE"},
-		{map[string]string{"restore": k.String(), "key-file": file}, "the store has backups of the database, and none"}, // it was looked into
+		{map[string]string{"restore": k.String(), "key-file": file}, "has no backup of this cluster"}, // the empty repository was listed
 	} {
 		c := initContext(t, tc.flags)
 		c.Context = t.Context()
