@@ -31,7 +31,7 @@ linters:
           deny:
             - { pkg: log$, desc: log with log/slog }
         nftables:
-          files: ["!**/firewall/**", "!**/gate/kernel/**", "!**/internal/nftwatch/**", "!**/lab/**"]
+          files: ["!**/firewall/**", "!**/gate/kernel/**", "!**/base/nftwatch/**", "!**/lab/**"]
           deny:
             - { pkg: github.com/google/nftables, desc: "only the packages firewall, kernel, nftwatch and lab speak to nftables" }
         etcd-server:

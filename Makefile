@@ -45,8 +45,9 @@ FULL_SUITES = $(addprefix pgha/tests/,e2e systemd day2 ordinary security backups
 PACKAGES = $(filter-out $(CORE_SUITES) $(FULL_SUITES),\
 	$(shell $(GO) list -tags full -f '{{if or .TestGoFiles .XTestGoFiles}}{{.ImportPath}}{{end}}' ./...))
 # These have little concurrent code of their own, or spend their time inside etcd. Only make race checks them for data races.
-NO_RACE = $(addprefix pgha/,embedded tests/cluster assets assets/grafana harden pgbackrest haproxy pgbouncer sqladmin systemd \
-	api bundle cmd/pgha config doctor install watch web lab/testbed tests/bench tests/deps tests/scan)
+NO_RACE = $(addprefix pgha/,api assets assets/grafana cmd/pgha embedded systemd tests/bench tests/cluster tests/deps tests/scan) \
+	$(addprefix pgha/internal/,host/harden lab/testbed model/config node/install pg/haproxy pg/pgbackrest pg/pgbouncer pg/sqladmin \
+	ui/bundle ui/doctor ui/watch ui/web)
 # Build tags add tests to the lower tiers. This pattern for -run selects the tests that the tag full adds.
 FULL_TESTS = $(shell grep -rl --include='*_test.go' '^//go:build full' . | xargs grep -ohP '^func \K(Test|Fuzz)\w+' | paste -sd '|')
 
@@ -97,7 +98,7 @@ test: test-deps build bin/runner ## test the packages, the real programs, and cl
 # gate is in both jobs because its long simulation is not built with the race detector.
 test-full: deps build bin/runner ## run the slow and timing-dependent tests, a major upgrade and the race detector
 	@bin/runner -retry \
-		bin/test-full.log $(GO_TEST) -tags full -p $(LANES) -run '^($(FULL_TESTS))$$' -- $(FULL_SUITES) pgha/gate $(NO_RACE) + \
+		bin/test-full.log $(GO_TEST) -tags full -p $(LANES) -run '^($(FULL_TESTS))$$' -- $(FULL_SUITES) pgha/internal/gate $(NO_RACE) + \
 		bin/test-race.log nice -n 5 env CGO_ENABLED=1 $(GO_TEST) -tags full -race -p 2 -- $(filter-out $(NO_RACE),$(PACKAGES))
 
 SCENARIO_FILES = $(shell grep -rl --include='*_test.go' --exclude-dir=testdata '^func $(firstword $(subst /, ,$(NAME)))\b' .)
@@ -149,7 +150,7 @@ lifetime: deps build ## check random sequences of failures, backups and restores
 		$(GO_TEST) -tags full -timeout 48h -v -run TestLifetime ./tests/lifetime
 
 soak: deps build lifetime ## run make lifetime, do every fault 20 times (ROUNDS) and write docs/FAULTS.md
-	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./gate
+	PGHA_SCHEDULES=$(SCHEDULES) PGHA_FIRST=$$(date +%s)00000 $(GO) test -tags full -timeout 48h -v -run Simulation ./internal/gate
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 48h $(ROOT_EXEC) -v -run TestFaults ./tests/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_TIMES=$(ROUNDS) $(GO) test -tags full -timeout 12h $(ROOT_EXEC) -v -run TestInstant ./tests/faults
 	PGHA_BIN=$(abspath $(BIN)) PGHA_SOAK=$(ROUNDS) CGO_ENABLED=1 $(GO) test -tags full -race -timeout 2h $(ROOT_EXEC) -v -run TestThree ./tests/e2e
@@ -214,14 +215,14 @@ vet: ## run go vet on each test tier
 	$(GO) vet -tags $(ALL_TAGS) ./...
 
 lint: ## run the Go linters; the first run builds them
-	$(GO) tool -modfile=tools/go.mod golangci-lint run
+	$(GO) tool -modfile=.ci/tools/go.mod golangci-lint run
 
 lint-python: bin/install-packages ## run flake8 on Python files, and mypy on those that are not tests
 	$(if $(PYTHON),$(SUDO) bin/install-packages flake8 mypy && /usr/bin/flake8 --max-line-length 140 $(PYTHON))
 	$(if $(PYTHON_SOURCE),/usr/bin/mypy --strict --cache-dir .cache/mypy $(PYTHON_SOURCE))
 
 lint-workflows: ## check the GitHub Actions workflows
-	$(GO) tool -modfile=tools/actionlint/go.mod actionlint .github/workflows/*.yml
+	$(GO) tool -modfile=.ci/tools/actionlint/go.mod actionlint .github/workflows/*.yml
 
 clean: ## remove what the build and the tests keep
 	$(SUDO) rm -rf bin .cache /var/cache/pgha-tests

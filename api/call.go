@@ -9,7 +9,7 @@ import (
 	"io"
 	"net/http"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // ErrAnswered is in an error of a peer that is there and has no answer.

@@ -9,9 +9,9 @@ import (
 	"net/netip"
 	"time"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/pki"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
 )
 
 // CertReport describes a certificate of a node.

@@ -11,7 +11,7 @@ import (
 	"net/http"
 	"time"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // PathBackupChannel connects a pgBackRest with the one on another host.

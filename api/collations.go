@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"pgha/collation"
+	"pgha/internal/pg/collation"
 )
 
 // Collation is an order of text that is on record in another version than a data node has.

@@ -5,15 +5,15 @@ import (
 	"strings"
 	"time"
 
-	"pgha/gate"
-	"pgha/gate/heart"
+	"pgha/internal/gate"
+	"pgha/internal/gate/heartbeat"
 )
 
 // Contact is what a data node's heart has measured: when no other member answered its
 // host.
 type Contact struct {
-	Since time.Time   `json:"since"` // when it began to measure
-	Gaps  []heart.Gap `json:"gaps,omitempty"`
+	Since time.Time       `json:"since"` // when it began to measure
+	Gaps  []heartbeat.Gap `json:"gaps,omitempty"`
 	// Problem is why the heart cannot do its part.
 	Problem string `json:"problem,omitempty"`
 }
@@ -30,7 +30,7 @@ func (c *Contact) Failovers(promise time.Duration, now time.Time) (n int, longes
 	}
 	most := promise + gate.Margin(promise)
 	for _, g := range c.Gaps {
-		if now.Sub(g.At) < contactDays*24*time.Hour && g.For >= heart.Lost && (promise == 0 || g.For < most) {
+		if now.Sub(g.At) < contactDays*24*time.Hour && g.For >= heartbeat.Lost && (promise == 0 || g.For < most) {
 			n, longest = n+1, max(longest, g.For)
 		}
 	}

@@ -4,25 +4,25 @@ import (
 	"testing"
 	"time"
 
-	"pgha/gate/heart"
+	"pgha/internal/gate/heartbeat"
 )
 
 func TestContactText(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	gap := func(ago, long time.Duration) heart.Gap { return heart.Gap{At: now.Add(-ago), For: long} }
+	gap := func(ago, long time.Duration) heartbeat.Gap { return heartbeat.Gap{At: now.Add(-ago), For: long} }
 	const day, ms = 24 * time.Hour, time.Millisecond
 	for name, tc := range map[string]struct {
-		gaps []heart.Gap
+		gaps []heartbeat.Gap
 		want string
 	}{
 		"none":                           {nil, ""},
-		"one":                            {[]heart.Gap{gap(day, 820*ms)}, "n1 was silent for 0.8 s once in 30 days"},
-		"two":                            {[]heart.Gap{gap(2*day, 1200*ms), gap(day, 820*ms)}, "n1 was silent for up to 1.2 s twice in 30 days"},
-		"three":                          {[]heart.Gap{gap(2*day, 700*ms), gap(day, 820*ms), gap(day, 2*time.Second)}, "n1 was silent for up to 2.0 s 3 times in 30 days"},
-		"short":                          {[]heart.Gap{gap(day, 699*ms)}, ""},
-		"long ago":                       {[]heart.Gap{gap(31*day, 820*ms)}, ""},
-		"this profile fails over, too":   {[]heart.Gap{gap(day, 2603*ms)}, ""},
-		"it would just not have done so": {[]heart.Gap{gap(day, 2602*ms)}, "n1 was silent for 2.6 s once in 30 days"},
+		"one":                            {[]heartbeat.Gap{gap(day, 820*ms)}, "n1 was silent for 0.8 s once in 30 days"},
+		"two":                            {[]heartbeat.Gap{gap(2*day, 1200*ms), gap(day, 820*ms)}, "n1 was silent for up to 1.2 s twice in 30 days"},
+		"three":                          {[]heartbeat.Gap{gap(2*day, 700*ms), gap(day, 820*ms), gap(day, 2*time.Second)}, "n1 was silent for up to 2.0 s 3 times in 30 days"},
+		"short":                          {[]heartbeat.Gap{gap(day, 699*ms)}, ""},
+		"long ago":                       {[]heartbeat.Gap{gap(31*day, 820*ms)}, ""},
+		"this profile fails over, too":   {[]heartbeat.Gap{gap(day, 2603*ms)}, ""},
+		"it would just not have done so": {[]heartbeat.Gap{gap(day, 2602*ms)}, "n1 was silent for 2.6 s once in 30 days"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			c := &Contact{Gaps: tc.gaps}

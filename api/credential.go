@@ -6,7 +6,7 @@ import (
 	"net/url"
 	"time"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // PathCredentials is where root on a data node asks for what lets people and

@@ -4,7 +4,7 @@ import (
 	"context"
 	"net/http"
 
-	"pgha/sqladmin"
+	"pgha/internal/pg/sqladmin"
 )
 
 // Databases lists the databases of the cluster.

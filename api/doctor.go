@@ -7,8 +7,8 @@ import (
 	"net/url"
 	"time"
 
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // PathExaminations is where a node has the members look at themselves.

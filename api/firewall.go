@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // PathFirewall is where a node tells of its firewall.

@@ -5,7 +5,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/gate"
+	"pgha/internal/gate"
 )
 
 // GateReport is what a node says of its gate. What passes is read from the

@@ -7,8 +7,8 @@ import (
 	"net/http"
 	"net/url"
 
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // ErrNotRunning says that the daemon does not answer on this host.

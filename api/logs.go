@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"time"
 
-	"pgha/logs"
+	"pgha/internal/host/logs"
 )
 
 // PathLogs is where a node reads its log out.

@@ -12,9 +12,9 @@ import (
 	"slices"
 	"time"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/pki"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
 )
 
 // connectTimeout bounds a connection to a member: a host that is gone answers nothing.

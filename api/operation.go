@@ -9,7 +9,7 @@ import (
 	"net/http"
 	"time"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // OperationLine is a line of the answer to a running operation: a step, or the

@@ -10,8 +10,8 @@ import (
 	"strings"
 	"time"
 
-	"pgha/config"
-	"pgha/internal/snapfile"
+	"pgha/internal/base/snapfile"
+	"pgha/internal/model/config"
 )
 
 // RecoverRequest asks to begin the cluster anew from this node.

@@ -8,8 +8,8 @@ import (
 	"strings"
 	"time"
 
-	"pgha/cluster"
-	"pgha/postgres"
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/postgres"
 	"pgha/supervisor/confine"
 )
 

@@ -3,7 +3,7 @@ package api
 import (
 	"time"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // RenewOrder asks for the renewal of all certificates of nodes.

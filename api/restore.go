@@ -6,7 +6,7 @@ import (
 	"net/http"
 	"time"
 
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 // BesideRequest asks for the past beside the living database.

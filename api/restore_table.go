@@ -5,8 +5,8 @@ import (
 	"net/http"
 	"time"
 
-	"pgha/postgres/drops"
-	"pgha/postgres/tablerestore"
+	"pgha/internal/pg/postgres/drops"
+	"pgha/internal/pg/postgres/tablerestore"
 )
 
 // TableRequest asks for one table as it was at a time.

@@ -12,7 +12,7 @@ import (
 	"strconv"
 	"time"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 const (

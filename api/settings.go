@@ -7,9 +7,9 @@ import (
 	"slices"
 	"strings"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/patroni"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
 )
 
 // SettingsResult is what a change of the settings came to.

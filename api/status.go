@@ -5,7 +5,7 @@ import (
 	"net/netip"
 	"time"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 	"pgha/supervisor/confine"
 )
 

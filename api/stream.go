@@ -11,7 +11,7 @@ import (
 	"os"
 	"syscall"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // streamLine bounds a line of an answer, in bytes.

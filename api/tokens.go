@@ -5,7 +5,7 @@ import (
 	"net/http"
 	"time"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // MemberInfo is a node of the roster with what etcd knows of it.

@@ -6,9 +6,9 @@ import (
 	"time"
 	"unicode"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/logs"
+	"pgha/internal/host/logs"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // The words in which an operator reads a status, wherever it is shown.

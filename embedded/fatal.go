@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/wal"
 	"go.uber.org/zap/zapcore"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 // fatalRecord is what FatalFile holds: why the member last ended against its

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"syscall"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 // spaceMargin is what the database and a record may grow by before the next

@@ -7,7 +7,7 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pgha/internal/snapfile"
+	"pgha/internal/base/snapfile"
 )
 
 func TestDecideRelief(t *testing.T) {

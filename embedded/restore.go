@@ -13,7 +13,7 @@ import (
 	"go.uber.org/zap/zapcore"
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 // revisionBump is what a restored keyspace's revision is raised by: whoever

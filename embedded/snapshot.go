@@ -15,7 +15,7 @@ import (
 	"go.etcd.io/etcd/server/v3/storage/schema"
 	"google.golang.org/protobuf/proto"
 
-	"pgha/internal/snapfile"
+	"pgha/internal/base/snapfile"
 )
 
 // Revision is the keyspace's as this member has applied it. It needs no quorum.

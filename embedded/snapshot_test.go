@@ -9,7 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pgha/internal/snapfile"
+	"pgha/internal/base/snapfile"
 	"pgha/tests/safety"
 )
 

@@ -15,7 +15,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/procstat"
+	"pgha/internal/base/procstat"
 	"pgha/supervisor/confine"
 )
 

@@ -16,7 +16,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 	"go.uber.org/goleak"
 
-	"pgha/internal/procstat"
+	"pgha/internal/base/procstat"
 )
 
 // TestMain lets the test binary be a supervisor in another process, to be killed.

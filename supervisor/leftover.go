@@ -12,8 +12,8 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/fsx"
-	"pgha/internal/procstat"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/procstat"
 	"pgha/supervisor/confine"
 )
 

@@ -7,7 +7,7 @@ import (
 	"slices"
 	"testing"
 
-	"pgha/internal/procstat"
+	"pgha/internal/base/procstat"
 )
 
 // A daemon that a child started in a session of its own carries our marker, and

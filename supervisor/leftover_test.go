@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"testing"
 
-	"pgha/internal/fsx"
-	"pgha/internal/procstat"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/procstat"
 )
 
 const ticking = `i=0; while :; do i=$((i+1)); echo "tick $i"; sleep 0.05; done`

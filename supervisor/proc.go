@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"pgha/internal/procstat"
+	"pgha/internal/base/procstat"
 )
 
 // readCmdline returns the arguments of a process; none for a zombie.

@@ -11,7 +11,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/procstat"
+	"pgha/internal/base/procstat"
 )
 
 func TestChildIsIndependentAndClean(t *testing.T) {

@@ -15,8 +15,8 @@ import (
 	"syscall"
 	"time"
 
-	"pgha/internal/fsx"
-	"pgha/internal/moment"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/tick"
 )
 
 const (
@@ -85,7 +85,7 @@ func newTail(s Spec, log *slog.Logger) *tail {
 		defer close(t.done)
 		for {
 			select {
-			case <-time.After(moment.Until(tailEvery)):
+			case <-time.After(tick.Until(tailEvery)):
 				t.poll(false)
 			case <-t.stop:
 				t.close()

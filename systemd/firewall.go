@@ -13,7 +13,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/dbus"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 const (

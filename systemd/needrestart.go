@@ -7,7 +7,7 @@ import (
 	"os"
 	"path/filepath"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 // NeedrestartPath is the file that keeps needrestart, which Debian and Ubuntu run

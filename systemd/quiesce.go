@@ -13,7 +13,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/dbus"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 // CompetingUnits gives the patterns of the distribution's units that would

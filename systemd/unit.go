@@ -14,7 +14,7 @@ import (
 
 	"github.com/coreos/go-systemd/v22/dbus"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 const (

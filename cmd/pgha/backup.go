@@ -14,10 +14,10 @@ import (
 	"golang.org/x/term"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/written"
-	"pgha/patroni"
-	"pgha/pgbackrest"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
 )
 
 func backupCommand() *cli.Command {
@@ -232,7 +232,7 @@ func storeKey(file string, kind pgbackrest.Kind) (string, error) {
 	case pgbackrest.LooksLikeKey(file):
 		return "", errors.New("--key-file takes a file name, not the key: save the key in a file, or use - for standard input")
 	case file != "":
-		text, err = written.Read(file)
+		text, err = textfile.Read(file)
 	case !isTerminal(os.Stdin):
 		return "", nil
 	default:

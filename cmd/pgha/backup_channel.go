@@ -7,7 +7,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/pgbackrest"
+	"pgha/internal/pg/pgbackrest"
 )
 
 // backupChannelCommand is what pgBackRest runs instead of SSH, as PostgreSQL's user.

@@ -7,8 +7,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/host"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
 )
 
 // backupKeyCommand prints what brings a cluster back of which no host is left.

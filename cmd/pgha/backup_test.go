@@ -9,8 +9,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/pgbackrest"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/pgbackrest"
 )
 
 func TestSplitKey(t *testing.T) {

@@ -17,9 +17,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/fsx"
-	"pgha/pki"
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
 )
 
 func certIssueCommand() *cli.Command {

@@ -12,8 +12,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/collation"
-	"pgha/config"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/collation"
 )
 
 func collationCommand() *cli.Command {

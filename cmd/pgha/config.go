@@ -16,8 +16,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 var nodeFlag = &cli.StringFlag{Name: "node", Usage: "of this node alone"}

@@ -8,8 +8,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/written"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/config"
 )
 
 // exportConfig prints all settings in the form that config apply takes.
@@ -30,7 +30,7 @@ func applyConfig(c *cli.Context) error {
 	if c.NArg() != 1 {
 		return errors.New("config apply needs one FILE with all settings, - for standard input: pgha config export prints those of now")
 	}
-	text, err := written.Read(c.Args().First())
+	text, err := textfile.Read(c.Args().First())
 	if err != nil {
 		return err
 	}

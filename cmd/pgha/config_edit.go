@@ -12,7 +12,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 // mistake begins the lines that tell, on top of the text, what was wrong with it.

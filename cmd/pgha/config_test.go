@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 func TestDangers(t *testing.T) {

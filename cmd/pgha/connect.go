@@ -10,7 +10,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 // connections says how clients of each kind connect, with limits in which they can wait

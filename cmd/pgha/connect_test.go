@@ -3,7 +3,7 @@ package main
 import (
 	"testing"
 
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // TestLoginWait: each profile's clients wait for longer than its failover takes.

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/sqladmin"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/sqladmin"
 )
 
 func dbCommand() *cli.Command {

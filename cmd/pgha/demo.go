@@ -11,10 +11,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/install"
-	"pgha/internal/host"
-	"pgha/lab/testbed"
+	"pgha/internal/base/host"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node/install"
 )
 
 func demoCommand() *cli.Command {

@@ -9,9 +9,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/config"
-	"pgha/doctor"
-	"pgha/internal/host"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/internal/ui/doctor"
 )
 
 func doctorCommand() *cli.Command {

@@ -15,7 +15,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 // daemonThat answers on a socket of its own.

@@ -14,9 +14,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/host"
-	"pgha/node/perimeter"
+	"pgha/internal/base/host"
+	"pgha/internal/daemon/perimeter"
+	"pgha/internal/model/config"
 )
 
 // ruleList is a flag that can be repeated and, unlike the library's, leaves the

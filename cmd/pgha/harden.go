@@ -10,8 +10,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/harden"
-	"pgha/internal/host"
+	"pgha/internal/base/host"
+	"pgha/internal/host/harden"
 )
 
 // hardenWrong is the exit status of check when something is not as wanted, and of

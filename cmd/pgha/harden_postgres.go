@@ -14,10 +14,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/harden"
-	"pgha/internal/pgsession"
+	"pgha/internal/base/pgsession"
+	"pgha/internal/host/harden"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 const (

@@ -5,7 +5,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/harden"
+	"pgha/internal/host/harden"
 	"pgha/systemd"
 )
 

@@ -6,8 +6,8 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/gate/heart"
-	"pgha/gate/kernel"
+	"pgha/internal/gate/heartbeat"
+	"pgha/internal/gate/kernel"
 )
 
 // heartCommand is the process that stays in contact with the other members.
@@ -19,9 +19,9 @@ func heartCommand() *cli.Command {
 				return errors.New("heart is for the daemon alone: it needs a generation and a socket")
 			}
 			nameProcess()
-			log := heart.Log(os.Stderr)
-			heart.BeReady(log)
-			return heart.Serve(c.Context, log, c.Args().Get(1), func(port uint16) (heart.Kernel, error) { return kernel.New(log, port) })
+			log := heartbeat.Log(os.Stderr)
+			heartbeat.BeReady(log)
+			return heartbeat.Serve(c.Context, log, c.Args().Get(1), func(port uint16) (heartbeat.Kernel, error) { return kernel.New(log, port) })
 		},
 	}
 }

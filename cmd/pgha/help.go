@@ -11,9 +11,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/assets"
-	"pgha/config"
 	"pgha/docs"
-	"pgha/doctor"
+	"pgha/internal/model/config"
+	"pgha/internal/ui/doctor"
 )
 
 // A command's UsageText are its examples: the library's man page has them too.

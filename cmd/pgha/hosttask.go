@@ -6,9 +6,9 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/config"
-	"pgha/internal/host"
-	"pgha/node/programs"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/internal/node/programs"
 )
 
 // hostTaskCommand is what the daemon has run outside of its sandbox.

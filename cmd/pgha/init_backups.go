@@ -3,7 +3,7 @@ package main
 import (
 	"github.com/urfave/cli/v2"
 
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 // wantsBackups says whether a new cluster keeps backups by itself. An adopted database may

@@ -10,10 +10,10 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/internal/written"
-	"pgha/node/ops/backup"
-	"pgha/node/ops/recovery"
-	"pgha/pgbackrest"
+	"pgha/internal/base/textfile"
+	"pgha/internal/ops/backup"
+	"pgha/internal/ops/recovery"
+	"pgha/internal/pg/pgbackrest"
 )
 
 // readRecoveryKey reads the recovery key from its flag or file, and applies --store and --key-file to it.
@@ -23,7 +23,7 @@ func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
 	case file != "" && text != "":
 		return key, errors.New("give the key with --restore or with --restore-file, not with both")
 	case file != "":
-		if text, err = written.Read(file); err != nil {
+		if text, err = textfile.Read(file); err != nil {
 			return key, fmt.Errorf("read the recovery key: %w", err)
 		}
 	case text != "":

@@ -10,7 +10,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/node/ops/backup"
+	"pgha/internal/ops/backup"
 )
 
 func TestCompareBundles(t *testing.T) {

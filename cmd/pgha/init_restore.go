@@ -17,17 +17,17 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
-	"pgha/internal/fsx"
-	"pgha/internal/host"
-	"pgha/node/ops/backup"
-	"pgha/node/ops/recovery"
-	"pgha/node/ops/restore"
-	"pgha/node/programs"
-	"pgha/patroni"
-	"pgha/pgbackrest"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops/backup"
+	"pgha/internal/ops/recovery"
+	"pgha/internal/ops/restore"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/supervisor"
 )
 

@@ -10,10 +10,10 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/node/ops/backup"
-	"pgha/pgbackrest"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/ops/backup"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/objectstore"
 )
 

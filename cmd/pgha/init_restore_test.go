@@ -12,12 +12,12 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
-	"pgha/node/ops/backup"
-	"pgha/node/ops/recovery"
-	"pgha/pgbackrest"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+	"pgha/internal/ops/backup"
+	"pgha/internal/ops/recovery"
+	"pgha/internal/pg/pgbackrest"
 )
 
 // initContext is a command line of pgha init with these flags.

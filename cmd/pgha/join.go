@@ -11,11 +11,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
-	"pgha/internal/host"
-	"pgha/internal/written"
+	"pgha/internal/base/host"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 )
 
 func joinCommand() *cli.Command {
@@ -46,7 +46,7 @@ func readToken(c *cli.Context) (cluster.Token, error) {
 		return cluster.Token{}, errors.New("give the token as an argument or with --token-file, not both")
 	case file != "":
 		var err error
-		if text, err = written.Read(file); err != nil {
+		if text, err = textfile.Read(file); err != nil {
 			return cluster.Token{}, fmt.Errorf("read token: %w", err)
 		}
 	case text == "":

@@ -5,7 +5,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 func TestHasJoined(t *testing.T) {

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/logs"
+	"pgha/internal/host/logs"
+	"pgha/internal/model/config"
 )
 
 func logsCommand() *cli.Command {

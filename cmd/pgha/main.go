@@ -19,9 +19,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/lab"
-	"pgha/node/ops/upgrade"
+	"pgha/internal/lab"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops/upgrade"
 )
 
 func main() {

@@ -14,9 +14,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/host"
-	"pgha/lab"
-	"pgha/logs"
+	"pgha/internal/base/host"
+	"pgha/internal/host/logs"
+	"pgha/internal/lab"
 )
 
 func TestMain(m *testing.M) {

@@ -13,8 +13,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 var allowEvenFlag = &cli.BoolFlag{Name: "allow-even", Usage: "accept that an even number of etcd voters remains"}

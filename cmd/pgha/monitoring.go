@@ -15,10 +15,10 @@ import (
 
 	"pgha/api"
 	"pgha/assets"
-	"pgha/config"
-	"pgha/internal/fsx"
-	"pgha/internal/host"
-	"pgha/metrics"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/host/metrics"
+	"pgha/internal/model/config"
 )
 
 func monitoringCommand() *cli.Command {

@@ -10,9 +10,9 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/cluster"
-	"pgha/metrics"
-	"pgha/patroni"
+	"pgha/internal/host/metrics"
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
 )
 
 // pages are the texts of all documents, by their paths from here.

@@ -16,7 +16,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long; the command says what is not finished", DefaultText: "one hour"}

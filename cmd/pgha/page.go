@@ -9,10 +9,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/daemon"
-	"pgha/doctor"
-	"pgha/web"
+	"pgha/internal/daemon"
+	"pgha/internal/model/config"
+	"pgha/internal/ui/doctor"
+	"pgha/internal/ui/web"
 )
 
 func pageCommand() *cli.Command {

@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/internal/host"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // psqlWaits is for how long a primary is waited for: one may just be taking over.

@@ -10,8 +10,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/host"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
 )
 
 var allowLossFlag = &cli.BoolFlag{Name: "allow-data-loss", Usage: "go on where confirmed commits may be missing on this node"}

@@ -12,10 +12,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/bundle"
-	"pgha/config"
-	"pgha/doctor"
-	"pgha/internal/host"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/internal/ui/bundle"
+	"pgha/internal/ui/doctor"
 )
 
 func reportCommand() *cli.Command {

@@ -3,9 +3,9 @@ package main
 import (
 	"testing"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // TestOutlived: when the distribution's PostgreSQL must not come back with the data of a

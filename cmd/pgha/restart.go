@@ -10,7 +10,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 func restartCommand() *cli.Command {

@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/host"
-	"pgha/sqladmin"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/sqladmin"
 )
 
 // restoreTimeoutFlag is timeoutFlag for what copies a whole database.

@@ -14,8 +14,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/postgres/drops"
-	"pgha/sqladmin"
+	"pgha/internal/pg/postgres/drops"
+	"pgha/internal/pg/sqladmin"
 )
 
 // performAndPrint runs an operation and prints its result, as JSON or with show.

@@ -14,15 +14,15 @@ import (
 	"gopkg.in/natefinch/lumberjack.v2"
 
 	"pgha/api"
-	"pgha/bundle"
-	"pgha/config"
-	"pgha/daemon"
-	"pgha/doctor"
-	"pgha/internal/host"
-	"pgha/logs"
-	"pgha/node/ops/upgrade"
+	"pgha/internal/base/host"
+	"pgha/internal/daemon"
+	"pgha/internal/host/logs"
+	"pgha/internal/model/config"
+	"pgha/internal/ops/upgrade"
+	"pgha/internal/ui/bundle"
+	"pgha/internal/ui/doctor"
+	"pgha/internal/ui/web"
 	"pgha/systemd"
-	"pgha/web"
 )
 
 func runCommand() *cli.Command {

@@ -14,10 +14,10 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
-	"pgha/internal/written"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 )
 
 // generateSecret prints a secret for --secret-file.
@@ -47,7 +47,7 @@ func initSecretFlags() []cli.Flag {
 
 // readShared reads a shared secret as somebody has saved it.
 func readShared(path string) (cluster.SharedSecret, error) {
-	text, err := written.Read(path)
+	text, err := textfile.Read(path)
 	if err != nil {
 		return cluster.SharedSecret{}, fmt.Errorf("read secret: %w", err)
 	}

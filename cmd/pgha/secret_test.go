@@ -7,7 +7,7 @@ import (
 	"testing"
 	"testing/iotest"
 
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 func TestPasswordEncodings(t *testing.T) {

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/config"
+	"pgha/internal/model/config"
 	"pgha/systemd"
 )
 

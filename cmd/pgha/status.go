@@ -13,9 +13,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/internal/pgdata"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 	"pgha/systemd"
 )
 

@@ -14,8 +14,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // healthy is a cluster of three as status shows it.

@@ -11,8 +11,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 func tokenCommand() *cli.Command {

@@ -14,11 +14,11 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/config"
 	"pgha/docs"
-	"pgha/doctor"
-	"pgha/firewall"
-	"pgha/harden"
+	"pgha/internal/host/firewall"
+	"pgha/internal/host/harden"
+	"pgha/internal/model/config"
+	"pgha/internal/ui/doctor"
 )
 
 // goesOn are words with which a sentence goes on behind "pgha", or behind a command

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/term"
 
 	"pgha/api"
-	"pgha/config"
+	"pgha/internal/model/config"
 )
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }

@@ -14,11 +14,11 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
-	"pgha/internal/host"
-	"pgha/internal/written"
+	"pgha/internal/base/host"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 )
 
 // Exit statuses of up, besides 0 and 1: what automation does next is not the same.
@@ -129,7 +129,7 @@ func runUp(c *cli.Context) error {
 
 // read reads the file, and finds this host in it.
 func (u *upping) read() error {
-	text, err := written.Read(u.path)
+	text, err := textfile.Read(u.path)
 	if err == nil {
 		u.File, err = config.ParseClusterFile(u.path, []byte(text))
 	}

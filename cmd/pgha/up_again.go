@@ -9,8 +9,8 @@ import (
 	"strings"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 // again is up on a host that is the node already: it finishes what is missing, and brings the

@@ -7,9 +7,9 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
 )
 
 // What is wrong with the secrets beside the file is said before anybody is asked.

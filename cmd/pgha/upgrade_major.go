@@ -9,7 +9,7 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/cluster"
+	"pgha/internal/model/cluster"
 )
 
 // upgradeMajor changes PostgreSQL's major version. This host's daemon has to start anew on the

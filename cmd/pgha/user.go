@@ -12,9 +12,9 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/internal/written"
-	"pgha/sqladmin"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/sqladmin"
 )
 
 func userCommand() *cli.Command {
@@ -85,7 +85,7 @@ func firstLine(r io.Reader) (string, error) {
 	if err == nil && strings.HasPrefix(line, "\xff\xfe") {
 		line += "\x00" // the second byte of the line feed in UTF-16LE
 	}
-	if line, err = written.Text([]byte(line)); err != nil {
+	if line, err = textfile.Text([]byte(line)); err != nil {
 		return "", fmt.Errorf("the file %w", err)
 	}
 	if line = strings.TrimRight(line, "\r\n"); line == "" {

@@ -8,8 +8,8 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/watch"
+	"pgha/internal/model/config"
+	"pgha/internal/ui/watch"
 )
 
 // watchLimit bounds an operation that was begun from pgha watch, as --timeout does

@@ -9,11 +9,11 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/doctor"
-	"pgha/lab/testbed"
-	"pgha/node/ops/restore"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops/restore"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
 )
 
 // TestBackedUp: status and doctor know of a store that is out of reach and of a restore that
@@ -26,14 +26,14 @@ func TestBackedUp(t *testing.T) {
 	var primary, replica string
 	r.Setup(t, func(t *testing.T) {
 		s = r.Healthy(t)
-		primary, replica = s.Leader, undertest.Other(s.Leader)
+		primary, replica = s.Leader, clustertest.Other(s.Leader)
 	})
 	r.Step(t, "the store is out of reach", func(t *testing.T, w *testbed.Writer) {
 		r.NothingWrong(t, "witness")
 		store := strings.TrimPrefix(s.Backups.Store, "file://")
-		undertest.Must(t, os.Chmod(store, 0))
+		clustertest.Must(t, os.Chmod(store, 0))
 		r.Finds(t, "witness", "backup-store", doctor.Warning, "cannot read the store", "pgha backup on file://"+store)
-		undertest.Must(t, os.Chmod(store, 0o700))
+		clustertest.Must(t, os.Chmod(store, 0o700))
 		r.NothingWrong(t, "witness") // two minutes if the primary was looking at the store just then: it looks again after those
 		r.Unharmed(t, w)
 	})
@@ -41,7 +41,7 @@ func TestBackedUp(t *testing.T) {
 		etcd, key := r.Etcd(t, primary), cluster.NewStore(nil, s.ClusterID).Prefix()+restore.KeyCheck
 		failed := api.RestoreCheck{Node: replica, Started: time.Now().UTC(), Problem: "the table orders is damaged"}
 		_, err := etcd.Put(within(t, wait), key, text(t, failed))
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		for _, node := range []string{"witness", "n1"} { // each reads it in its own rounds
 			r.Await(t, node, "DEGRADED", func(s api.Status) bool {
 				return s.Health == api.Degraded && strings.Contains(strings.Join(s.ToDo, "\n"), "pgha backup check says what")
@@ -51,7 +51,7 @@ func TestBackedUp(t *testing.T) {
 		r.Refused(t, "n1", []string{"backup", "check"}, "the table orders is damaged")
 		r.Finds(t, "n1", "restore-check", doctor.Warning, "the table orders is damaged", "pgha backup check")
 		_, err = etcd.Delete(within(t, wait), key)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		r.Healthy(t)
 		r.Unharmed(t, w)
 	})

@@ -12,36 +12,36 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/internal/host"
-	"pgha/lab/testbed"
-	"pgha/node/ops/backup"
-	"pgha/node/ops/recovery"
-	"pgha/pgbackrest"
+	"pgha/internal/base/host"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/ops/backup"
+	"pgha/internal/ops/recovery"
+	"pgha/internal/pg/pgbackrest"
 	"pgha/tests/cache"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestRecoveryWithNewestPgBackRest changes settings, CA and passwords after the last backup, loses both data nodes, and
 // restores the cluster from a repository that was moved. All hosts run the pgBackRest of Debian testing.
 func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	program := newestPgBackRest(t)
-	r := rig{Cluster: undertest.Empty(t, bin)}
+	r := rig{Cluster: clustertest.Empty(t, bin)}
 	hosts := []string{"n1", "n2", "m1"}
-	undertest.Must(t, r.AddHosts(within(t, wait), hosts...))
+	clustertest.Must(t, r.AddHosts(within(t, wait), hosts...))
 	for _, name := range hosts { // each host has a private mount namespace
 		_, err := r.Host(name).Run(within(t, wait), "mount", "--bind", program, pgbackrest.Program)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 	}
 	founded, err := r.Init(within(t, wait), "n1", "--profile", "steady")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	_, err = r.Join(within(t, wait), "n2", founded.Data.Token)
-	undertest.Must(t, err)
-	undertest.Must(t, r.CreateApp(within(t, wait), "n1"))
-	store, moved := undertest.StoreDir(t), undertest.StoreDir(t)
-	r.Do(t, "n1", "backup", "on", "--yes", "--at", undertest.MuchLater(), "file://"+store)
+	clustertest.Must(t, err)
+	clustertest.Must(t, r.CreateApp(within(t, wait), "n1"))
+	store, moved := clustertest.StoreDir(t), clustertest.StoreDir(t)
+	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+store)
 	key, err := backup.ParseRecoveryKey(r.Do(t, "n2", "backup", "key")) // n2's bundle stays in the repository, and becomes outdated
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 
 	r.Query(t, "n1", "CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")
 	r.Do(t, "n1", "backup", "point", "written")
@@ -50,7 +50,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	ca := r.Do(t, "n1", "cert", "ca")
 	r.Do(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
 	engine, repo := openRepository(t, key, program)
-	undertest.Must(t, testbed.Until(within(t, wait), "a bundle with the new setting", func() error {
+	clustertest.Must(t, testbed.Until(within(t, wait), "a bundle with the new setting", func() error {
 		bundles, _, err := key.Bundles(t.Context(), engine, repo, nil)
 		for _, b := range bundles {
 			left, err := recovery.OpenHeritage(t.Context(), b.State, t.TempDir())
@@ -61,25 +61,25 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 		return fmt.Errorf("%d outdated bundles: %w", len(bundles), err)
 	}))
 	password := statsPassword(t, r, "n1")
-	undertest.Must(t, r.PowerOff("n1"))
-	undertest.Must(t, r.PowerOff("n2"))
+	clustertest.Must(t, r.PowerOff("n1"))
+	clustertest.Must(t, r.PowerOff("n2"))
 
 	// Earlier versions of pgha stored the bundle in a backup's directory.
 	legacy := filepath.Join(store, key.ClusterID, "backup", pgbackrest.Stanza, "label")
-	undertest.Must(t, os.Mkdir(legacy, 0o755))
-	undertest.Must(t, os.WriteFile(filepath.Join(legacy, "file"), []byte("sealed"), 0o644))
+	clustertest.Must(t, os.Mkdir(legacy, 0o755))
+	clustertest.Must(t, os.WriteFile(filepath.Join(legacy, "file"), []byte("sealed"), 0o644))
 	if data, err := engine.BackupFile(t.Context(), repo, "label", "file"); err != nil || string(data) != "sealed" {
 		t.Errorf("a file in a backup's directory reads as %q, %v", data, err)
 	}
-	undertest.Must(t, os.RemoveAll(legacy))
+	clustertest.Must(t, os.RemoveAll(legacy))
 
 	restore := []string{"init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"),
 		"--restore", key.String(), "--store", "file://" + moved}
 	r.Refused(t, "m1", restore, "has no backup of this cluster", key.ClusterID)
-	undertest.Must(t, os.Rename(filepath.Join(store, key.ClusterID), filepath.Join(moved, key.ClusterID)))
+	clustertest.Must(t, os.Rename(filepath.Join(store, key.ClusterID), filepath.Join(moved, key.ClusterID)))
 	hourAgo(t, moved)
-	undertest.Must(t, r.Start(within(t, wait), "m1", restore...))
-	undertest.Must(t, testbed.Until(within(t, wait), "the end of init", func() error {
+	clustertest.Must(t, r.Start(within(t, wait), "m1", restore...))
+	clustertest.Must(t, testbed.Until(within(t, wait), "the end of init", func() error {
 		out, err := r.Output("m1")
 		if !strings.Contains(string(out), "users and passwords are restored") || strings.Contains(string(out), "pgha user create") {
 			return fmt.Errorf("init prints %s%s: %w", out, r.Errors("m1"), err)
@@ -103,7 +103,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 func statsPassword(t *testing.T, r rig, name string) string {
 	t.Helper()
 	data, err := os.ReadFile(r.Host(name).Path("/var/lib/pgha/stats-password"))
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	return string(data)
 }
 
@@ -111,10 +111,10 @@ func statsPassword(t *testing.T, r rig, name string) string {
 func openRepository(t *testing.T, key backup.RecoveryKey, program string) (pgbackrest.Runner, int) {
 	t.Helper()
 	uid, gid, _, err := host.LookupUser("postgres")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	dir := filepath.Dir(program)
 	engine, repo, err := key.Open(dir, dir, &syscall.Credential{Uid: uid, Gid: gid})
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	engine.Program = program
 	return engine, repo
 }
@@ -123,7 +123,7 @@ func openRepository(t *testing.T, key backup.RecoveryKey, program string) (pgbac
 // Debian unstable is a few days ahead, but its packages cannot always be installed.
 func newestPgBackRest(t *testing.T) string {
 	t.Helper()
-	dir := undertest.StoreDir(t) // PostgreSQL's user may have no access to the cache
+	dir := clustertest.StoreDir(t) // PostgreSQL's user may have no access to the cache
 	run := func(name string, args ...string) []byte {
 		out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
 		if err != nil {
@@ -140,7 +140,7 @@ func newestPgBackRest(t *testing.T) string {
 	script := fmt.Sprintf("#!/bin/sh\nexec '%s' --library-path '%s' --argv0 \"$0\" '%s' \"$@\"\n",
 		loaders[0], filepath.Dir(loaders[0]), dir+pgbackrest.Program)
 	program := filepath.Join(dir, "pgbackrest")
-	undertest.Must(t, os.WriteFile(program, []byte(script), 0o755))
+	clustertest.Must(t, os.WriteFile(program, []byte(script), 0o755))
 	t.Logf("%s", run("/bin/sh", program, "version"))
 	return program
 }

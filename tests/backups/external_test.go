@@ -7,18 +7,18 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestRestoreExternalState follows a subscription, a logical slot and an unlogged table through a restore and its undo.
 // It has its own node, because the fixture's prepared transaction blocks the creation of logical slots.
 func TestRestoreExternalState(t *testing.T) {
-	r := undertest.Empty(t, bin)
-	undertest.Must(t, r.AddHosts(within(t, wait), "n1"))
+	r := clustertest.Empty(t, bin)
+	clustertest.Must(t, r.AddHosts(within(t, wait), "n1"))
 	_, err := r.Init(within(t, wait), "n1")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	r.BacksUp(t)
 	r.Do(t, "n1", "psql", "-c", "CREATE DATABASE "+testbed.AppDatabase)
 	r.Query(t, "n1", "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')")
@@ -50,7 +50,7 @@ CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (co
 	}
 	load, _, _ = strings.Cut(load, "\n")
 	_, err = r.Host("n1").Run(within(t, wait), "sh", "-c", `"$0" `+load, bin)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM carts", "1000")
 	awaitWarnings(true, false)
 	r.CheckData(t, safety.WrongRestoredData, "n1", state, "f|1")

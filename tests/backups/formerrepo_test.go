@@ -8,8 +8,8 @@ import (
 	"time"
 
 	"pgha/api"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestRestoreFromFormerRepository restores a dropped table after backup off, and again after a change of the repository.
@@ -26,7 +26,7 @@ func TestRestoreFromFormerRepository(t *testing.T) {
 	restore := func() {
 		t.Helper()
 		var beside api.Beside
-		undertest.Decode(t, r.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
+		clustertest.Decode(t, r.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
 		r.CheckData(t, safety.WrongRestoredData, beside.Node, "SELECT count(*) FROM receipts", "100", "--beside")
 		r.Do(t, "n1", "restore", "drop")
 	}

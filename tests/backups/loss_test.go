@@ -13,33 +13,33 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestTotalLoss loses all hosts of a cluster, and brings it back on others with the recovery
 // key. An application goes on with the CA, the user and the password that it had.
 func TestTotalLoss(t *testing.T) {
-	r := rig{Cluster: undertest.Empty(t, bin)}
-	undertest.Must(t, r.AddHosts(within(t, wait), "n1", "n2", "m1", "m2"))
-	r.Settings = undertest.FixtureSettings()
+	r := rig{Cluster: clustertest.Empty(t, bin)}
+	clustertest.Must(t, r.AddHosts(within(t, wait), "n1", "n2", "m1", "m2"))
+	r.Settings = clustertest.FixtureSettings()
 	founded, err := r.Init(within(t, wait), "n1")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	_, err = r.Join(within(t, wait), "n2", founded.Data.Token)
-	undertest.Must(t, err)
-	undertest.Must(t, r.CreateApp(within(t, wait), "n1"))
-	fixture := undertest.LoadFixture(t, r.Bed, bin)
+	clustertest.Must(t, err)
+	clustertest.Must(t, r.CreateApp(within(t, wait), "n1"))
+	fixture := clustertest.LoadFixture(t, r.Bed, bin)
 	r.Refused(t, "n1", []string{"backup", "key"}, "backups are off")
-	store := undertest.StoreDir(t)
-	r.Do(t, "n1", "backup", "on", "--yes", "--at", undertest.MuchLater(), "file://"+store)
+	store := clustertest.StoreDir(t)
+	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+store)
 	r.Do(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
 	const space = "/var/lib/pgha/fast"
 	room := func(host string) {
 		t.Helper()
 		_, err := r.Host(host).Run(within(t, wait), "install", "--directory", "--owner=postgres", "--group=postgres", "--mode=700", space)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 	}
 	room("n1")
 	room("n2")
@@ -55,31 +55,31 @@ func TestTotalLoss(t *testing.T) {
 	old := r.Session(t, "n1", config.Default().Ports.ReadWrite)
 	ca := old.Config().TLSConfig.RootCAs
 	_, err = old.Exec(t.Context(), "INSERT INTO t SELECT generate_series(1, 1000)")
-	undertest.Must(t, err)
-	undertest.Must(t, old.Close(t.Context()))
+	clustertest.Must(t, err)
+	clustertest.Must(t, old.Close(t.Context()))
 	r.Do(t, "n1", "backup", "point", "written") // once it is stored, so is all before it
 	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the table space in "+space+" has no directory")
 	room("m1")
 	room("m2")
 	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the cluster is not lost", "n1 answers")
 
-	undertest.Must(t, r.PowerOff("n1"))
-	undertest.Must(t, r.PowerOff("n2"))
+	clustertest.Must(t, r.PowerOff("n1"))
+	clustertest.Must(t, r.PowerOff("n2"))
 	hourAgo(t, store)
 	// A first attempt ends with its terminal, in the middle.
-	undertest.Must(t, r.Start(within(t, wait), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
-	undertest.Must(t, testbed.Until(within(t, wait), "the copy to begin", func() error {
+	clustertest.Must(t, r.Start(within(t, wait), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
+	clustertest.Must(t, testbed.Until(within(t, wait), "the copy to begin", func() error {
 		if _, err := os.Stat(r.Host("m1").Path("/var/lib/pgha/postgres/15/data/base")); err != nil {
 			return fmt.Errorf("%w; it says %s", err, r.Errors("m1"))
 		}
 		return nil
 	}))
-	undertest.Must(t, r.Kill("m1"))
+	clustertest.Must(t, r.Kill("m1"))
 	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")}, "pgha init --restore was interrupted")
 	begun := time.Now()
 	restored, err := r.Restore(within(t, wait), "m1", key)
 	t.Logf("%s", r.Errors("m1"))
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	t.Logf("the cluster is back after %s", time.Since(begun).Round(time.Second))
 	if restored.ClusterID != founded.ClusterID {
 		t.Errorf("the cluster was %s, and is %s", founded.ClusterID, restored.ClusterID)
@@ -91,39 +91,39 @@ func TestTotalLoss(t *testing.T) {
 	}
 
 	c, err := testbed.AppConfig(r.Lab, ca, r.Addr("m1"), config.Default().Ports.ReadWrite)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	conn, err := pgx.ConnectConfig(within(t, wait), c)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	var rows int
 	var setting string
-	undertest.Must(t, conn.QueryRow(t.Context(), "SELECT count(*), current_setting('work_mem') FROM t").Scan(&rows, &setting))
+	clustertest.Must(t, conn.QueryRow(t.Context(), "SELECT count(*), current_setting('work_mem') FROM t").Scan(&rows, &setting))
 	r.CheckData(t, safety.WrongRestoredData, "m1", "SELECT count(*) FROM parcels", "1000")
 	fixture.Check(t, safety.WrongRestoredData, "m1")
 	if rows != 1000 || setting != "7MB" {
 		safety.WrongRestoredData.Errorf(t, "there are %d rows, and work_mem is %s", rows, setting)
 	}
 	_, err = conn.Exec(t.Context(), "INSERT INTO t VALUES (1001)")
-	undertest.Must(t, err)
-	undertest.Must(t, conn.Close(t.Context()))
+	clustertest.Must(t, err)
+	clustertest.Must(t, conn.Close(t.Context()))
 
 	_, err = r.Join(within(t, wait), "m2", restored.Data.Token)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	r.Await(t, "m1", "a full backup by itself", func(s api.Status) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(begun)
 	})
 	// It can be lost again.
 	var check api.RestoreCheck
-	undertest.Decode(t, r.Do(t, "m2", "backup", "check", "--now", "--json"), &check)
+	clustertest.Decode(t, r.Do(t, "m2", "backup", "check", "--now", "--json"), &check)
 	if check.Problem != "" || check.Newest.Before(begun) {
 		t.Errorf("the backups after that: %+v", check)
 	}
 	s, err := r.Status(within(t, wait), "m2")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	if s.Generation != 2 || len(s.Members) != 2 || s.Backups == nil || !s.Backups.On {
 		t.Errorf("the cluster is %+v with the backups %+v", testbed.Members(s), s.Backups)
 	}
 	// A lost host starts again, and nobody there knows of the new ones but the store.
-	undertest.Must(t, r.PowerOn(within(t, wait), "n1"))
+	clustertest.Must(t, r.PowerOn(within(t, wait), "n1"))
 	r.Await(t, "n1", "the end of its service", func(s api.Status) bool { return strings.Contains(s.Verdict, "which m1 has replaced by generation 2") })
 }
 
@@ -131,7 +131,7 @@ func TestTotalLoss(t *testing.T) {
 func hourAgo(t *testing.T, store string) {
 	t.Helper()
 	at := time.Now().Add(-time.Hour)
-	undertest.Must(t, filepath.Walk(store, func(path string, _ os.FileInfo, err error) error {
+	clustertest.Must(t, filepath.Walk(store, func(path string, _ os.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
@@ -146,7 +146,7 @@ func TestClone(t *testing.T) {
 	defer r.BacksUp(t)()
 	key := r.RecoveryKeyFile(t, "n1")
 	r.Refused(t, "witness", []string{"backup", "key"}, "a witness has no key to the store: run it on n1 or n2")
-	undertest.Must(t, r.AddHosts(within(t, wait), "copy"))
+	clustertest.Must(t, r.AddHosts(within(t, wait), "copy"))
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		r.Query(t, "n1", "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false); CREATE TABLE copied AS SELECT generate_series(1, 100) AS id")
 		before := r.RestoreTarget(t, "n1")
@@ -154,7 +154,7 @@ func TestClone(t *testing.T) {
 		r.Do(t, "n1", "backup", "point", "dropped") // once it is stored, so is all before it
 		made, err := r.Restore(within(t, wait), "copy", key, "--as", "staging", "--to", before)
 		t.Logf("%s", r.Errors("copy"))
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		s := r.Healthy(t)
 		if made.Cluster != "staging" || made.ClusterID == s.ClusterID {
 			t.Errorf("the copy is cluster %s (%s)", made.Cluster, made.ClusterID)
@@ -166,5 +166,5 @@ func TestClone(t *testing.T) {
 		}
 		r.Unharmed(t, w)
 	})
-	undertest.Must(t, r.PowerOff("copy"))
+	clustertest.Must(t, r.PowerOff("copy"))
 }

@@ -8,8 +8,8 @@ import (
 	"os"
 	"testing"
 
-	"pgha/lab"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/tests/clustertest"
 )
 
 // bin is the program under test: PGHA_BIN, or one that is built here.
@@ -17,5 +17,5 @@ var bin string
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
-	os.Exit(undertest.Main(m, &bin))
+	os.Exit(clustertest.Main(m, &bin))
 }

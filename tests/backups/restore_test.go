@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestRestoreBeside has a table back that was dropped, while clients write.
@@ -25,7 +25,7 @@ func TestRestoreBeside(t *testing.T) {
 	var primary, replica, before string
 	r.Setup(t, func(t *testing.T) {
 		primary = r.Healthy(t).Leader
-		replica = undertest.Other(primary)
+		replica = clustertest.Other(primary)
 		r.Query(t, "n1", "CREATE TABLE orders AS SELECT generate_series(1, 1000) AS id")
 		before = r.RestoreTarget(t, "n1")
 		r.Query(t, "n1", "DROP TABLE orders")
@@ -38,10 +38,10 @@ func TestRestoreBeside(t *testing.T) {
 			t.Errorf("the dry run says: %s", out)
 		}
 		said, err := r.Host(primary).Command(within(t, wait), bin, "restore", "--to", before, "--beside").CombinedOutput()
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		t.Logf("%s", said)
 		var b api.Beside
-		undertest.Decode(t, r.Do(t, primary, "restore", "--to", before, "--beside", "--json"), &b)
+		clustertest.Decode(t, r.Do(t, primary, "restore", "--to", before, "--beside", "--json"), &b)
 		if b.Node != replica || b.Newest.IsZero() {
 			t.Errorf("the past is told as %+v", b)
 		}
@@ -49,11 +49,11 @@ func TestRestoreBeside(t *testing.T) {
 		r.Refused(t, replica, []string{"psql", "--beside", "-d", testbed.AppDatabase, "-c", "DELETE FROM orders"}, "read-only")
 		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT count(*) FROM orders", "1000", "--beside")
 		r.Refused(t, "n1", []string{"restore", "--to", "latest", "--beside"}, replica+" shows the state of", "pgha restore drop")
-		undertest.Decode(t, r.Do(t, "n1", "restore", "--to", before, "--beside", "--json"), &b) // it is there
+		clustertest.Decode(t, r.Do(t, "n1", "restore", "--to", before, "--beside", "--json"), &b) // it is there
 
 		dump := filepath.Join(t.TempDir(), "orders.sql") // the lab's hosts share it
 		_, err = r.Host(replica).Run(within(t, wait), "/usr/bin/pg_dump", "-h", b.SocketDir, "-U", "postgres", "-t", "orders", "-f", dump, testbed.AppDatabase)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		r.Do(t, "n1", "psql", "-d", testbed.AppDatabase, "-Xqf", dump)
 		r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM orders", "1000")
 
@@ -65,9 +65,9 @@ func TestRestoreBeside(t *testing.T) {
 	})
 	r.Step(t, "a daemon dies with it", func(t *testing.T, w *testbed.Writer) {
 		r.Do(t, "n1", "restore", "--to", before, "--beside")
-		undertest.Must(t, r.Kill(replica))
-		undertest.Must(t, r.Run(within(t, wait), replica))
-		undertest.Must(t, testbed.Until(within(t, wait), "the next daemon to end what is beside", func() error { return r.beside(replica) }))
+		clustertest.Must(t, r.Kill(replica))
+		clustertest.Must(t, r.Run(within(t, wait), replica))
+		clustertest.Must(t, testbed.Until(within(t, wait), "the next daemon to end what is beside", func() error { return r.beside(replica) }))
 		r.Unharmed(t, w)
 	})
 	r.Step(t, "the restore check", func(t *testing.T, w *testbed.Writer) {
@@ -75,8 +75,8 @@ func TestRestoreBeside(t *testing.T) {
 			t.Errorf("before the first check: %s", out)
 		}
 		var made, last api.RestoreCheck
-		undertest.Decode(t, r.Do(t, "n1", "backup", "check", "--now", "--json"), &made)
-		undertest.Decode(t, r.Do(t, "witness", "backup", "check", "--json"), &last)
+		clustertest.Decode(t, r.Do(t, "n1", "backup", "check", "--now", "--json"), &made)
+		clustertest.Decode(t, r.Do(t, "witness", "backup", "check", "--json"), &last)
 		if made.Problem != "" || made.Node != replica || made.Size == 0 || made.Duration <= 0 || made.Started.Sub(made.Newest) > time.Minute {
 			t.Errorf("the check: %+v", made)
 		}
@@ -93,7 +93,7 @@ func TestRestoreBeside(t *testing.T) {
 func text(t *testing.T, v any) string {
 	t.Helper()
 	data, err := json.Marshal(v)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	return string(data)
 }
 

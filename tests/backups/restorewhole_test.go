@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestRestoreWhole puts the whole cluster back in time, under writes: to before a table
@@ -30,20 +30,20 @@ func TestRestoreWhole(t *testing.T) {
 	const space = "/var/lib/pgha/fast"
 	for _, host := range []string{"n1", "n2"} {
 		_, err := r.Host(host).Run(within(t, wait), "install", "--directory", "--owner=postgres", "--mode=700", space)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 	}
 	sql("CREATE TABLESPACE fast LOCATION '" + space + "'")
 	defer r.BacksUp(t)()
 	now := func() time.Time {
 		t.Helper()
 		at, err := time.Parse("2006-01-02 15:04:05.999999-07", r.RestoreTarget(t, "n1"))
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		return at
 	}
 	r.Refused(t, "n1", []string{"restore", "undo", "--yes"}, "there is no restore to take back")
 	r.Refused(t, "n1", []string{"restore", "--to", "latest"}, "run it with --yes")
 	w, err := r.StartWriter(t.Context(), r.NextID(), "n1", "n2")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	t.Cleanup(func() { w.Stop() })
 
 	r.GoesOn(t, w)
@@ -58,9 +58,9 @@ func TestRestoreWhole(t *testing.T) {
 		t.Errorf("the dry run says: %s", out)
 	}
 	primary := r.Healthy(t).Leader
-	out, err := r.Host(undertest.Other(primary)).Command(within(t, wait), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
+	out, err := r.Host(clustertest.Other(primary)).Command(within(t, wait), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
 	t.Logf("%s", out)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")
 	r.Fixture.Check(t, safety.WrongRestoredData, "n1")
 	served := time.Now()
@@ -72,20 +72,20 @@ func TestRestoreWhole(t *testing.T) {
 	// Once more, to a restore point of the new history. On the way the primary's host loses
 	// its power, and the other daemon is killed.
 	var point api.Point
-	undertest.Decode(t, r.Do(t, "n2", "backup", "point", "release 7", "--json"), &point)
+	clustertest.Decode(t, r.Do(t, "n2", "backup", "point", "release 7", "--json"), &point)
 	r.Refused(t, "n1", []string{"backup", "point", "release 7"}, "already", "choose another name")
 	r.GoesOn(t, w)
 	sql("DELETE FROM invoices")
 	again := []string{"restore", "--to", "point:release 7", "--yes"}
 	primary = r.Healthy(t).Leader
 	cut := r.Host(primary).Command(within(t, wait), bin, again...)
-	undertest.Must(t, cut.Start())
+	clustertest.Must(t, cut.Start())
 	r.Await(t, "witness", "the restore", func(s api.Status) bool { return s.Restoring != nil && !s.Restoring.Serves })
 	stopped := time.Now()
-	undertest.Must(t, r.PowerOff(primary))
-	undertest.Must(t, r.Kill(undertest.Other(primary)))
-	undertest.Must(t, r.Run(within(t, wait), undertest.Other(primary)))
-	undertest.Must(t, r.PowerOn(within(t, wait), primary))
+	clustertest.Must(t, r.PowerOff(primary))
+	clustertest.Must(t, r.Kill(clustertest.Other(primary)))
+	clustertest.Must(t, r.Run(within(t, wait), clustertest.Other(primary)))
+	clustertest.Must(t, r.PowerOn(within(t, wait), primary))
 	if err := cut.Wait(); err == nil {
 		t.Error("the command that was cut off says that all went well")
 	}
@@ -95,7 +95,7 @@ func TestRestoreWhole(t *testing.T) {
 	if s.Leader != "" {
 		t.Errorf("%s leads while it is under way: %s", s.Leader, s.Verdict)
 	}
-	undertest.Must(t, testbed.Until(within(t, wait), "the end of the killed daemon's lock", func() error {
+	clustertest.Must(t, testbed.Until(within(t, wait), "the end of the killed daemon's lock", func() error {
 		out, err := r.Host("n1").Command(within(t, wait), bin, "restore", "--to", to, "--yes").CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "has not ended: go on with pgha restore --to \"point:release 7\", or go back with pgha restore undo") {
 			return fmt.Errorf("another restore meanwhile: %w: %s", err, out)
@@ -132,10 +132,10 @@ func TestRestoreWhole(t *testing.T) {
 	r.hostOfRestoreLost(t)
 	for _, host := range []string{"n1", "n2"} {
 		aside, err := filepath.Glob(r.Host(host).Path("/var/lib/pgha/postgres/15/data.*"))
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		t.Logf("%s has %q", host, aside)
 		for _, dir := range append(aside, r.Host(host).Path(space)) {
-			undertest.Must(t, os.RemoveAll(dir))
+			clustertest.Must(t, os.RemoveAll(dir))
 		}
 	}
 }
@@ -161,18 +161,18 @@ func (r *rig) restoreLatest(t *testing.T, w *testbed.Writer, since time.Time) {
 func (r *rig) hostOfRestoreLost(t *testing.T) {
 	t.Helper()
 	lost := r.Healthy(t).Leader
-	left := undertest.Other(lost)
+	left := clustertest.Other(lost)
 	r.Do(t, left, "psql", "-d", testbed.AppDatabase, "-Xqc", "CREATE TABLE kept AS SELECT 1 AS id")
 	restore := r.Host(left).Command(within(t, wait), bin, "restore", "--to", "latest", "--yes", "--discard")
 	out, err := restore.StderrPipe()
-	undertest.Must(t, err)
-	undertest.Must(t, restore.Start())
+	clustertest.Must(t, err)
+	clustertest.Must(t, restore.Start())
 	said, begun := bufio.NewScanner(out), false
 	for said.Scan() {
 		t.Log(said.Text())
 		if !begun && strings.Contains(said.Text(), "making the present data into the state of") {
 			begun = true
-			undertest.Must(t, r.PowerOff(lost))
+			clustertest.Must(t, r.PowerOff(lost))
 		}
 	}
 	if err := restore.Wait(); err == nil || !begun {
@@ -188,7 +188,7 @@ func (r *rig) hostOfRestoreLost(t *testing.T) {
 	r.CheckData(t, safety.WrongRestoredData, left, "SELECT id FROM kept", "1")
 	r.Query(t, left, "DROP TABLE kept")
 
-	undertest.Must(t, r.PowerOn(within(t, wait), lost))
+	clustertest.Must(t, r.PowerOn(within(t, wait), lost))
 	r.KnowsRemoved(t, lost, "by root@"+left)
 	r.Do(t, lost, "reset", "--yes")
 	r.Joins(t, lost, r.Token(t, left, "token", "create", "--json"))
@@ -209,7 +209,7 @@ func (r *rig) was(t *testing.T, w *testbed.Writer, spans ...span) {
 		}
 	}
 	lost, err := r.Lost(within(t, wait), "n1", kept)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	t.Logf("%d commits were to be there, %d are not", len(kept), len(lost))
 	if len(kept) == 0 {
 		t.Error("no commit was acknowledged in these spans")

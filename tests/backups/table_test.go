@@ -9,10 +9,10 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/pgsession"
-	"pgha/lab/testbed"
+	"pgha/internal/base/pgsession"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestRestoreTable drops the fixture's partitioned table, and restores it with the commands that pgha prints.
@@ -21,7 +21,7 @@ func TestRestoreTable(t *testing.T) {
 	defer r.withBackups(t)()
 	r.Step(t, "a dropped table", func(t *testing.T, w *testbed.Writer) {
 		primary := r.Healthy(t).Leader
-		replica := undertest.Other(primary)
+		replica := clustertest.Other(primary)
 		r.Fixture.Exec(t, "DROP TABLE orders CASCADE; DROP TYPE state")
 		r.Refused(t, "witness", []string{"restore", "--to", "latest", "--table", "orders", "--yes"}, "run it on n1 or n2")
 		r.Refused(t, primary, []string{"restore", "--to", "latest", "--table", "", "--yes"}, "needs the name of a table")
@@ -45,14 +45,14 @@ func TestRestoreTable(t *testing.T) {
 		r.Query(t, primary, "CREATE TABLE notes AS SELECT generate_series(1, 100) id")
 		r.Query(t, primary, "TRUNCATE notes; INSERT INTO notes VALUES (7)")
 		var found api.Drops
-		undertest.Decode(t, r.Do(t, primary, "restore", "find", "public.notes", "--json"), &found)
+		clustertest.Decode(t, r.Do(t, primary, "restore", "find", "public.notes", "--json"), &found)
 		if len(found.Drops) != 1 {
 			t.Fatalf("found %+v", found)
 		}
 		to := found.Drops[0].Before.Format(time.RFC3339Nano)
 		r.Do(t, primary, "restore", "--to", to, "--beside")
 		var table api.RestoredTable
-		undertest.Decode(t, r.Do(t, primary, "restore", "--to", to, "--table", "notes", "--yes", "--json"), &table)
+		clustertest.Decode(t, r.Do(t, primary, "restore", "--to", to, "--table", "notes", "--yes", "--json"), &table)
 		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT sum(id) FROM "+table.Into, "5050")
 		r.CheckData(t, safety.LostCommits, primary, "TABLE notes", "7")
 
@@ -76,6 +76,6 @@ func (r *rig) runLastLine(t *testing.T, host, output, flag string) string {
 	// The options disable the short timeouts of the fixture's database.
 	line := `TMPDIR="$1" PGOPTIONS="$2" "$0" ` + strings.TrimSpace(args) + " " + flag
 	out, err := r.Host(host).Run(within(t, wait), "/bin/sh", "-c", line, bin, t.TempDir(), pgsession.Options(0))
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	return out
 }

@@ -13,9 +13,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/host"
-	"pgha/lab/testbed"
-	"pgha/patroni"
+	"pgha/internal/base/host"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/pg/patroni"
 	"pgha/tests/faults"
 )
 

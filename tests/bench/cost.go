@@ -14,10 +14,10 @@ import (
 	"syscall"
 	"time"
 
-	"pgha/internal/host"
-	"pgha/internal/procstat"
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/base/host"
+	"pgha/internal/base/procstat"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 )
 
 // Cost is one figure of what a system takes: a line of the results.

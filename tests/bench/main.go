@@ -14,8 +14,8 @@ import (
 	"syscall"
 	"time"
 
-	"pgha/internal/host"
-	"pgha/lab"
+	"pgha/internal/base/host"
+	"pgha/internal/lab"
 )
 
 // Where the results go, from the root of the module.

@@ -11,7 +11,7 @@ import (
 	"sync"
 	"time"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/faults"
 )
 

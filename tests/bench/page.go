@@ -11,7 +11,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 // What is between these lines of the page is written here, the rest by people.

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 )
 
 // restartDelay is that of pgha's unit.

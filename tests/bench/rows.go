@@ -11,8 +11,8 @@ import (
 	"syscall"
 	"time"
 
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 )
 
 // row is a fault that both systems are put through.

@@ -23,10 +23,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"google.golang.org/grpc"
 
-	"pgha/internal/host"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/pki"
+	"pgha/internal/base/host"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/pki"
 )
 
 // The ports that the packages use.

@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"pgha/api"
-	settings "pgha/cluster"
-	"pgha/config"
-	"pgha/lab"
+	"pgha/internal/lab"
+	settings "pgha/internal/model/cluster"
+	"pgha/internal/model/config"
 )
 
 const (

@@ -12,7 +12,7 @@ import (
 	"testing"
 
 	"pgha/embedded"
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 )
 
 // memberDirEnv makes this test binary run the member whose configuration is in

@@ -7,10 +7,10 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // bin is the program under test.
@@ -18,16 +18,16 @@ var bin string
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
-	os.Exit(undertest.Main(m, &bin))
+	os.Exit(clustertest.Main(m, &bin))
 }
 
 type cluster struct {
-	*undertest.Cluster
+	*clustertest.Cluster
 }
 
 func TestCore(t *testing.T) {
-	c := &cluster{Cluster: undertest.Empty(t, bin)}
-	c.Setup(t, func(t *testing.T) { c.CreateWithFixture(t, undertest.TolerantProfile) })
+	c := &cluster{Cluster: clustertest.Empty(t, bin)}
+	c.Setup(t, func(t *testing.T) { c.CreateWithFixture(t, clustertest.TolerantProfile) })
 	c.Scenario(t, "install", c.checkInstallation)
 	c.Step(t, "re-clone", c.cloneReplica)
 	c.Step(t, "switchover", c.switchOverAndBack)
@@ -42,18 +42,18 @@ func (c *cluster) checkInstallation(t *testing.T) {
 		t.Errorf("want three members and synchronous replication, got %+v", s)
 	}
 	for _, host := range []string{"n1", "n2"} {
-		ctx, id := undertest.Within(t, undertest.Wait), c.NextID()
+		ctx, id := clustertest.Within(t, clustertest.Wait), c.NextID()
 		_, err := c.Session(t, host, 5432).Exec(ctx, "INSERT INTO t (id) VALUES ($1)", id)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		replica := c.Reader(t, host)
-		undertest.Must(t, testbed.Until(ctx, "the row on the replica", func() error {
+		clustertest.Must(t, testbed.Until(ctx, "the row on the replica", func() error {
 			return replica.QueryRow(ctx, "SELECT FROM t WHERE id = $1", id).Scan()
 		}))
 	}
 }
 
 func (c *cluster) cloneReplica(t *testing.T, _ *testbed.Writer) {
-	replica := undertest.Other(c.Healthy(t).Leader)
+	replica := clustertest.Other(c.Healthy(t).Leader)
 	c.Do(t, "n1", "reinit", "--yes", "--discard", replica)
 	c.Healthy(t)
 	c.Fixture.Check(t, safety.LostCommits, replica, "--node", replica)
@@ -61,7 +61,7 @@ func (c *cluster) cloneReplica(t *testing.T, _ *testbed.Writer) {
 
 func (c *cluster) switchOverAndBack(t *testing.T, w *testbed.Writer) {
 	for range 2 {
-		next := undertest.Other(c.Healthy(t).Leader)
+		next := clustertest.Other(c.Healthy(t).Leader)
 		c.Do(t, "n1", "switchover", next)
 		c.Await(t, "n1", next+" to be the primary", func(s api.Status) bool { return s.Leader == next })
 		c.GoesOn(t, w)
@@ -78,7 +78,7 @@ func (c *cluster) backUpAndRestore(t *testing.T) {
 	c.Fixture.Exec(t, "DELETE FROM orders WHERE id % 2 = 0; SELECT lo_unlink(contract) FROM contracts; ROLLBACK PREPARED 'payment'")
 
 	var beside api.Beside
-	undertest.Decode(t, c.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
+	clustertest.Decode(t, c.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
 	c.Fixture.Check(t, safety.WrongRestoredData, beside.Node, "--beside")
 	c.Do(t, "n1", "restore", "drop")
 

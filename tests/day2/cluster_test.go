@@ -7,26 +7,26 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // wait bounds a wait for something that takes seconds on a machine that has
 // nothing else to do.
-const wait = undertest.Wait
+const wait = clustertest.Wait
 
 func within(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
-	return undertest.Within(t, d)
+	return clustertest.Within(t, d)
 }
 
 // rig is a cluster of two data nodes, n1 and n2, and a witness, with an
 // application that writes.
 type rig struct {
-	*undertest.Cluster
+	*clustertest.Cluster
 }
 
 // three returns the healthy cluster that the tests of this package share.
 func three(t *testing.T) *rig {
 	t.Helper()
-	return &rig{Cluster: undertest.Shared(t, bin)}
+	return &rig{Cluster: clustertest.Shared(t, bin)}
 }

@@ -21,11 +21,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/tests/clustertest"
 )
 
 // TestConfig changes settings of a cluster under load: what PostgreSQL would not
@@ -33,7 +33,7 @@ import (
 // every change can be taken back.
 func TestConfig(t *testing.T) {
 	r := three(t)
-	r.Setup(t, func(t *testing.T) { undertest.Must(t, r.AddHosts(within(t, wait), "outside")) })
+	r.Setup(t, func(t *testing.T) { clustertest.Must(t, r.AddHosts(within(t, wait), "outside")) })
 	r.Step(t, "parameters", r.configParameters)
 	r.Step(t, "refusals", r.configRefusals)
 	r.Step(t, "clients and rules", r.configClients)
@@ -336,7 +336,7 @@ func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 		t.Errorf("commits still wait for %s", got)
 	}
 	// A replica that runs, lacks next to nothing, and does not stream: nobody begins that again.
-	replica := undertest.Other(s.Leader)
+	replica := clustertest.Other(s.Leader)
 	signal := func(process string, sig syscall.Signal) {
 		t.Helper()
 		n, err := r.Host(replica).SignalAll(func(p lab.Proc) bool {
@@ -358,8 +358,8 @@ func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 	r.Await(t, "n1", "synchronous replication", func(s api.Status) bool {
 		return s.Promise.Mode == "sync" && s.Promise.Holds
 	})
-	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != undertest.Other(s.Leader) && got != `"`+undertest.Other(s.Leader)+`"` {
-		t.Errorf("commits wait for %q, want %s", got, undertest.Other(s.Leader))
+	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != clustertest.Other(s.Leader) && got != `"`+clustertest.Other(s.Leader)+`"` {
+		t.Errorf("commits wait for %q, want %s", got, clustertest.Other(s.Leader))
 	}
 	r.Unharmed(t, w)
 }
@@ -468,7 +468,7 @@ func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
 		}
 	}
 	primary := r.Await(t, "n1", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
-	for _, host := range []string{undertest.Other(primary), primary} { // or the replica may take over in between
+	for _, host := range []string{clustertest.Other(primary), primary} { // or the replica may take over in between
 		if _, err := r.Host(host).SignalAll(func(p lab.Proc) bool { return p.Comm == "postgres" }, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}

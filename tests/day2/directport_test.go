@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgproto3"
 
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 const directPort = 5434
@@ -23,7 +23,7 @@ func TestBesideThePooler(t *testing.T) {
 	r := three(t)
 	l := r.listen(t, "n2", ":5434")
 	r.Refused(t, "n1", []string{"config", "set", "direct_port=5434"}, "n2", "already in use")
-	undertest.Must(t, l.Close())
+	clustertest.Must(t, l.Close())
 	r.Refused(t, "n1", []string{"config", "set", "direct_port=5443"}, "reserves")
 
 	older := r.Session(t, "n1", 5432)
@@ -31,20 +31,20 @@ func TestBesideThePooler(t *testing.T) {
 	r.cancelThrough(t, older, "n2:5432")
 	r.cancelThrough(t, r.Session(t, "n1", directPort), "n2:5434")
 	for _, host := range []string{"n1", "n2"} {
-		r.cancelThrough(t, r.Session(t, host, 5432), undertest.Other(host)+":5432")
+		r.cancelThrough(t, r.Session(t, host, 5432), clustertest.Other(host)+":5432")
 	}
 
 	status := r.Healthy(t)
 	if len(status.Direct) != 2 {
 		t.Errorf("status lists the direct addresses %v", status.Direct)
 	}
-	for _, leader := range []string{undertest.Other(status.Leader), status.Leader} {
+	for _, leader := range []string{clustertest.Other(status.Leader), status.Leader} {
 		r.switchedTo(t, r.operate(t, "n1", "switchover"), leader)
 		for _, host := range []string{"n1", "n2"} {
 			c := r.Session(t, host, directPort)
 			for _, sql := range []string{"CREATE TEMP TABLE kept ()", "DROP TABLE kept"} { // needs the primary, and one session
 				_, err := c.Exec(within(t, wait), sql)
-				undertest.Must(t, err)
+				clustertest.Must(t, err)
 			}
 		}
 		r.Healthy(t)
@@ -58,18 +58,18 @@ func (r *rig) cancelThrough(t *testing.T, c *pgx.Conn, target string) {
 	t.Helper()
 	ctx, observer := within(t, wait), r.Session(t, "n1", directPort)
 	result := c.PgConn().Exec(ctx, "SET LOCAL statement_timeout = 0; SELECT pg_sleep(600)")
-	undertest.Must(t, testbed.Until(ctx, "the statement to run", func() error {
+	clustertest.Must(t, testbed.Until(ctx, "the statement to run", func() error {
 		return observer.QueryRow(ctx, "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep' AND query LIKE '%(600)'").Scan()
 	}))
 	host, port, _ := strings.Cut(target, ":")
 	conn, err := r.Lab.Dial(ctx, "tcp", net.JoinHostPort(r.Addr(host), port))
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	defer conn.Close()
 	conn.SetDeadline(time.Now().Add(wait))
 	request, err := (&pgproto3.CancelRequest{ProcessID: c.PgConn().PID(), SecretKey: c.PgConn().SecretKey()}).Encode(nil)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	_, err = conn.Write(request)
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	_, _ = io.Copy(io.Discard, conn)
 	if err := result.Close(); err == nil || !strings.Contains(err.Error(), "57014") {
 		t.Fatalf("the request through %s did not cancel the statement: %v", target, err)

@@ -8,7 +8,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // skippedTimelines verifies that the primary's timeline is at least distance above its parent.

@@ -9,9 +9,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/doctor"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
 )
 
 // doctorSteps breaks things and has the doctor find them. A new cluster comes first:
@@ -41,7 +41,7 @@ func (r *rig) doctorSteps(t *testing.T) {
 		r.Finds(t, "witness", "pg-hba", doctor.Critical, "refuses all clients", "rejects them")
 		r.Do(t, "n1", "config", "unset", "--yes", "hba")
 
-		replica := undertest.Other(s.Leader)
+		replica := clustertest.Other(s.Leader)
 		cut := []string{"add table inet cut", "add chain inet cut in { type filter hook input priority -300 ; }",
 			"add rule inet cut in ip saddr " + r.Addr(s.Leader) + " tcp dport 8008 drop"}
 		for _, c := range cut {
@@ -52,14 +52,14 @@ func (r *rig) doctorSteps(t *testing.T) {
 		r.NothingWrong(t, "n2")
 	})
 	r.Step(t, "the doctor finds a daemon that is down", func(t *testing.T, _ *testbed.Writer) {
-		replica := undertest.Other(r.Healthy(t).Leader)
+		replica := clustertest.Other(r.Healthy(t).Leader)
 		if err := r.Kill(replica); err != nil {
 			t.Fatal(err)
 		}
 		r.Finds(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, its host does", "on "+replica+": systemctl start pgha")
 		report := r.Diagnose(t, replica)
 		if first := report.Findings[0]; first.ID != "daemon" || !strings.Contains(first.Command, "pgha run") || len(report.Passed) < 10 {
-			t.Errorf("on the host itself it does not say first why the daemon is down, or looks at little else:\n%s", undertest.Printed(report))
+			t.Errorf("on the host itself it does not say first why the daemon is down, or looks at little else:\n%s", clustertest.Printed(report))
 		}
 		if err := r.Run(within(t, time.Minute), replica); err != nil {
 			t.Fatal(err)
@@ -75,7 +75,7 @@ func (r *rig) doctorSteps(t *testing.T) {
 
 // takenPorts boots a replica on which another program is faster.
 func (r *rig) takenPorts(t *testing.T, _ *testbed.Writer) {
-	replica := undertest.Other(r.Healthy(t).Leader)
+	replica := clustertest.Other(r.Healthy(t).Leader)
 	if err := errors.Join(r.PowerOff(replica), r.Host(replica).PowerOn(t.Context())); err != nil {
 		t.Fatal(err)
 	}

@@ -12,8 +12,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // story returns all events as host shows them.
@@ -63,7 +63,7 @@ func (r *rig) failoverIsReported(t *testing.T) {
 	p.sees(t)
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := r.Healthy(t).Leader
-		next := undertest.Other(lost)
+		next := clustertest.Other(lost)
 		for _, e := range []struct{ kind, subject, text string }{
 			{"membership", "n2", "joined"}, {"membership", "witness", "votes now"}, {"role", lost, "is the primary"},
 		} {
@@ -109,7 +109,7 @@ func (r *rig) failoverIsReported(t *testing.T) {
 func (r *rig) mergedLog(t *testing.T, lost, next string) {
 	t.Helper()
 	var text string
-	undertest.Must(t, testbed.Until(within(t, wait), "the log of all that are left", func() error { // who is busy may answer too late
+	clustertest.Must(t, testbed.Until(within(t, wait), "the log of all that are left", func() error { // who is busy may answer too late
 		out, err := r.Host(next).Command(within(t, wait), bin, "logs", "--all-nodes", "--since", "5m").CombinedOutput()
 		text = string(out)
 		for _, want := range []string{"the log of " + lost + " cannot be read", "taking over: " + lost + " has not renewed its promise for ", "\nwitness "} {

@@ -12,18 +12,18 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+	"pgha/tests/clustertest"
 )
 
 // TestMember is what an operator does about the nodes of a cluster: it lists,
 // removes and replaces them, and has them leave.
 func TestMember(t *testing.T) {
 	r := three(t)
-	r.Setup(t, func(t *testing.T) { undertest.Must(t, r.AddHosts(within(t, wait), "spare")) })
+	r.Setup(t, func(t *testing.T) { clustertest.Must(t, r.AddHosts(within(t, wait), "spare")) })
 	r.Step(t, "refusals", r.memberRefusals)
 	r.Step(t, "ghosts", r.memberGhosts)
 	r.Step(t, "a dead data node is replaced", r.memberReplaced)
@@ -48,7 +48,7 @@ func (r *rig) memberRefusals(t *testing.T, w *testbed.Writer) {
 	r.Refused(t, "witness", []string{"member", "remove", "--yes", "n2"}, "run it on n1 or n2")
 	r.Refused(t, "n1", []string{"token", "create", "--replaces", "n2"}, "not defined")
 	var l api.MemberList
-	undertest.Must(t, testbed.Until(within(t, wait), "all members to answer", func() error {
+	clustertest.Must(t, testbed.Until(within(t, wait), "all members to answer", func() error {
 		l = r.members(t, "n1")
 		for _, m := range l.Members {
 			if m.State != "member" { // or too busy to answer in time
@@ -253,7 +253,7 @@ func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
 // memberPrimaryRemoved removes the primary while it runs, and takes it in again.
 func (r *rig) memberPrimaryRemoved(t *testing.T, w *testbed.Writer) {
 	primary := r.Healthy(t).Leader
-	next := undertest.Other(primary)
+	next := clustertest.Other(primary)
 	r.Refused(t, next, []string{"member", "remove", "--yes", primary}, "2 voters would remain")
 	r.Do(t, next, "member", "remove", "--yes", "--allow-even", primary)
 	r.Await(t, next, "the removed primary to be gone, and "+next+" to lead", func(s api.Status) bool { return len(s.Members) == 2 && s.Leader == next })

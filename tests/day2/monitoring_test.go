@@ -16,7 +16,7 @@ import (
 	"time"
 
 	"pgha/assets"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // prometheus is one that runs where clients are, with what pgha monitoring export

@@ -10,15 +10,15 @@ import (
 	"github.com/chromedp/chromedp"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // page does in a browser what a person does who is woken at night: log in, look,
 // hand the primary over, and go on looking while the host of the page is lost.
 func (r *rig) page(t *testing.T, w *testbed.Writer) {
 	from := r.Healthy(t).Leader
-	to := undertest.Other(from)
+	to := clustertest.Other(from)
 	password := strings.TrimSpace(r.Do(t, from, "admin-password"))
 	b := openBrowser(t, r)
 	at := func(host string) string { return "https://" + r.Addr(host) + ":8432/" }
@@ -45,7 +45,7 @@ func (r *rig) page(t *testing.T, w *testbed.Writer) {
 	b.click("Switch over")
 	b.sees(".warning", "for looking only")
 	var link api.PageLink
-	undertest.Decode(t, r.Do(t, from, "page", "--json"), &link)
+	clustertest.Decode(t, r.Do(t, from, "page", "--json"), &link)
 	b.open(link.URL)
 	b.click("Switch over")
 	b.sees("main", "What clients notice")

@@ -15,8 +15,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // poolerAddrs are where PgBouncer and its way to the primary listen.
@@ -49,7 +49,7 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 		for _, w := range holders {
 			r.GoesOn(t, w)
 		}
-		leader = undertest.Other(leader)
+		leader = clustertest.Other(leader)
 		r.switchedTo(t, r.operate(t, "n1", "switchover"), leader)
 		for i, c := range idle {
 			var addr string
@@ -72,7 +72,7 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 		t.Logf("one connection through PgBouncer: %d commits, the longest time without one %s", len(testbed.Acked(writes)), gap.Round(time.Millisecond))
 	}
 	r.poolerUpgraded(t)
-	r.poolerAfterBoot(t, undertest.Other(leader))
+	r.poolerAfterBoot(t, clustertest.Other(leader))
 	r.poolerBySession(t, leader)
 	r.setConfig(t, "set", "--json", "pooler=off")
 	r.noPooler(t)
@@ -129,7 +129,7 @@ func (r *rig) poolerBySession(t *testing.T, leader string) {
 			t.Errorf("connection %d of 25 at a time: %v", i+1, err)
 		}
 	}
-	r.switchedTo(t, r.operate(t, "n1", "switchover"), undertest.Other(leader))
+	r.switchedTo(t, r.operate(t, "n1", "switchover"), clustertest.Other(leader))
 	for i, c := range clients {
 		if _, err := c.Exec(within(t, wait), "TABLE mine"); err == nil {
 			t.Errorf("connection %d has kept its session", i)

@@ -16,8 +16,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // TestRestart restarts PostgreSQL in every way that an operator can ask for.
@@ -33,15 +33,15 @@ func TestRestart(t *testing.T) {
 		r.Refused(t, "n1", []string{"restart", s.Leader}, s.Leader+" is the primary", "--yes")
 		r.Refused(t, "n1", []string{"reinit"}, "name of a replica")
 		r.Refused(t, "n1", []string{"reinit", "--yes", s.Leader}, s.Leader+" is the primary", "pgha switchover")
-		r.Refused(t, "n1", []string{"reinit", undertest.Other(s.Leader)}, "--yes")
+		r.Refused(t, "n1", []string{"reinit", clustertest.Other(s.Leader)}, "--yes")
 		r.Refused(t, "n1", []string{"reload", "witness"}, "nothing to reload")
 	})
 	r.Step(t, "a replica restarts", func(t *testing.T, w *testbed.Writer) {
-		replica := undertest.Other(r.Healthy(t).Leader)
+		replica := clustertest.Other(r.Healthy(t).Leader)
 		before := r.postmasters(t)
 		r.Do(t, "n1", "restart", replica)
 		after := r.postmasters(t)
-		if before[replica] == after[replica] || before[undertest.Other(replica)] != after[undertest.Other(replica)] {
+		if before[replica] == after[replica] || before[clustertest.Other(replica)] != after[clustertest.Other(replica)] {
 			t.Errorf("postmasters before %v and after %v, and %s was to restart", before, after, replica)
 		}
 		r.Unharmed(t, w)
@@ -75,7 +75,7 @@ func TestRestart(t *testing.T) {
 	})
 	r.Step(t, "packages are upgraded", r.newPackages)
 	r.Step(t, "a replica is copied again", func(t *testing.T, w *testbed.Writer) {
-		replica := undertest.Other(r.Healthy(t).Leader)
+		replica := clustertest.Other(r.Healthy(t).Leader)
 		var out struct {
 			Result api.ReinitResult `json:"result"`
 		}
@@ -90,7 +90,7 @@ func TestRestart(t *testing.T) {
 		r.Unharmed(t, w)
 
 		out.Result.Aside = ""
-		r.read(t, &out, undertest.Other(replica), "reinit", "--yes", "--json", "--discard", replica)
+		r.read(t, &out, clustertest.Other(replica), "reinit", "--yes", "--json", "--discard", replica)
 		if out.Result.Aside != "" {
 			t.Errorf("data that was to be deleted is in %s", out.Result.Aside)
 		}
@@ -106,7 +106,7 @@ func TestRestart(t *testing.T) {
 		})
 		t.Log(r.Do(t, "n1", "restart", "--rolling", "--pending", "--json"))
 		r.Await(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
-			return s.Leader == undertest.Other(leader) && len(s.ToDo) == 0
+			return s.Leader == clustertest.Other(leader) && len(s.ToDo) == 0
 		})
 		after := r.postmasters(t)
 		for _, h := range []string{"n1", "n2"} {
@@ -180,7 +180,7 @@ func (r *rig) newPackages(t *testing.T, _ *testbed.Writer) {
 	r.Refused(t, "witness", []string{"upgrade", "postgres", "--yes"}, "run it on n1 or n2")
 	r.Do(t, "n1", "upgrade", "postgres", "--yes", "--no-download")
 	r.Await(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
-		return s.Leader == undertest.Other(leader) && len(s.ToDo) == 0
+		return s.Leader == clustertest.Other(leader) && len(s.ToDo) == 0
 	})
 	after := r.postmasters(t)
 	for h, pid := range r.children(t, "patroni") {
@@ -225,7 +225,7 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 	var owner, reader struct {
 		User, URL, Password string
 	}
-	replica := undertest.Other(r.Healthy(t).Leader)
+	replica := clustertest.Other(r.Healthy(t).Leader)
 	r.read(t, &owner, replica, "user", "create", "--json", "shop") // not where the primary is
 	r.Do(t, "n1", "db", "create", "--owner", "shop", "shop")
 	login := func(host string, port uint16, user, password, sql string) error {

@@ -19,10 +19,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/lab/testbed"
-	"pgha/pki"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+	"pgha/tests/clustertest"
 )
 
 // TestSecrets rotates everything that is secret, under load, with sessions that
@@ -56,7 +56,7 @@ func TestSecrets(t *testing.T) {
 		undisturbed(t, w)
 	})
 	r.Step(t, "passwords are rotated while a node is off", func(t *testing.T, _ *testbed.Writer) {
-		replica := undertest.Other(before.Leader)
+		replica := clustertest.Other(before.Leader)
 		held.forget(replica)
 		r.rotatePasswords(t, before.Leader, replica)
 		held.check(t)
@@ -116,7 +116,7 @@ func (r *rig) connect(t *testing.T, host string, port uint16, p *x509.CertPool) 
 	t.Helper()
 	var from testbed.Dialer = r.Lab
 	if port == 5442 {
-		from = r.Host(undertest.Other(host))
+		from = r.Host(clustertest.Other(host))
 	}
 	cfg, err := testbed.AppConfig(from, p, r.Addr(host), port)
 	if err != nil {
@@ -331,9 +331,9 @@ func (r *rig) replaceCA(t *testing.T, leader string, held *holding) {
 	r.accepts(t, "the next signs, the file of both", pool(both), true)
 	r.accepts(t, "the next signs, its own file", next, true)
 	held.check(t)
-	r.Do(t, undertest.Other(leader), "rotate", "ca", "--back", "--yes")
+	r.Do(t, clustertest.Other(leader), "rotate", "ca", "--back", "--yes")
 	r.accepts(t, "back, the file of the former", old, true)
-	r.Do(t, undertest.Other(leader), "rotate", "ca", "--sign", "--yes")
+	r.Do(t, clustertest.Other(leader), "rotate", "ca", "--sign", "--yes")
 
 	r.Do(t, leader, "rotate", "ca", "--finish", "--yes")
 	last := r.caFile(t, leader, 1)

@@ -16,9 +16,9 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/patroni"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/pg/patroni"
+	"pgha/tests/clustertest"
 )
 
 // TestSwitchover moves the primary to and fro in every way in which an operator
@@ -79,8 +79,8 @@ func (r *rig) switchover(t *testing.T, w *testbed.Writer) {
 	r.Refused(t, from, []string{"switchover", "--cancel"}, "no switchover is planned")
 	r.Refused(t, from, []string{"failover", "--timeout", "1m"}, from+" is the primary and serves", "pgha switchover")
 
-	r.Report(t, undertest.Other(from))
-	r.switchedTo(t, r.operate(t, from, "switchover"), undertest.Other(from))
+	r.Report(t, clustertest.Other(from))
+	r.switchedTo(t, r.operate(t, from, "switchover"), clustertest.Other(from))
 	r.Brief(t, w)
 	// From the node that is not the primary, to a named one.
 	r.switchedTo(t, r.operate(t, from, "switchover", from), from)
@@ -90,7 +90,7 @@ func (r *rig) switchover(t *testing.T, w *testbed.Writer) {
 	r.Refused(t, from, []string{"switchover", "--timeout", "700ms"}, "not done within 700ms")
 	// Patroni may still do what it was asked for: the next step is to meet the primary that stays.
 	etcd := r.Etcd(t, from)
-	undertest.Must(t, testbed.Until(within(t, wait), "Patroni to have done what it was asked for", func() error {
+	clustertest.Must(t, testbed.Until(within(t, wait), "Patroni to have done what it was asked for", func() error {
 		got, err := etcd.Get(within(t, wait), patroni.Prefix("main")+patroni.KeyFailover)
 		if err != nil {
 			return err
@@ -108,7 +108,7 @@ func (r *rig) switchover(t *testing.T, w *testbed.Writer) {
 // watch does in a terminal what the commands do.
 func (r *rig) watch(t *testing.T, w *testbed.Writer) {
 	from := r.Healthy(t).Leader
-	to := undertest.Other(from)
+	to := clustertest.Other(from)
 	term := r.Terminal(t, from, "watch")
 	term.Shows(t, "HEALTHY: the loss of any one node is survivable now", "> "+from, "replica (sync)", "s switchover", "patroni running")
 	term.Type(t, "s")
@@ -157,9 +157,9 @@ func (r *rig) holdAndRelease(t *testing.T, _ *testbed.Writer) {
 		rounds = 10
 	}
 	for i := range rounds {
-		idle := r.Session(t, undertest.Other(leader), 5432)
+		idle := r.Session(t, clustertest.Other(leader), 5432)
 		time.Sleep(time.Second) // by then it is a pool's
-		leader = undertest.Other(leader)
+		leader = clustertest.Other(leader)
 		r.switchedTo(t, r.operate(t, []string{"n1", "n2"}[i%2], "switchover"), leader)
 		var pg *pgconn.PgError
 		if err := idle.Ping(t.Context()); !errors.As(err, &pg) || pg.Code != "57P01" {
@@ -184,25 +184,25 @@ func (r *rig) plannedSwitchover(t *testing.T, w *testbed.Writer) {
 	from := r.Healthy(t).Leader
 	r.Refused(t, from, []string{"switchover", "--at", "yesterday"}, "is no time")
 	r.Refused(t, from, []string{"switchover", "--at", "2020-01-01T00:00:00Z"}, "is not in the future")
-	r.Do(t, from, "switchover", "--at", "+2h", undertest.Other(from))
-	r.Refused(t, undertest.Other(from), []string{"switchover", "--at", "+3h"}, "already", "--cancel")
+	r.Do(t, from, "switchover", "--at", "+2h", clustertest.Other(from))
+	r.Refused(t, clustertest.Other(from), []string{"switchover", "--at", "+3h"}, "already", "--cancel")
 	s := r.Await(t, "witness", "the plan, and no harm", func(s api.Status) bool { return s.Planned != nil && s.Health == api.Healthy })
-	if s.Planned.Target != undertest.Other(from) {
+	if s.Planned.Target != clustertest.Other(from) {
 		t.Errorf("the plan is %+v", s.Planned)
 	}
-	r.Do(t, undertest.Other(from), "switchover", "--cancel")
+	r.Do(t, clustertest.Other(from), "switchover", "--cancel")
 	r.Await(t, "witness", "no plan", func(s api.Status) bool { return s.Planned == nil })
 
 	// Patroni's own is taken back too, and otherwise in nobody's way.
 	patronictl := func() {
 		t.Helper()
-		if _, err := r.Host(from).Run(undertest.Within(t, undertest.Wait), "patronictl", "-c", "/var/lib/pgha/patroni/patroni.yml",
-			"switchover", "--leader", from, "--candidate", undertest.Other(from), "--scheduled", "2999-01-01T00:00:00+00:00", "--force"); err != nil {
+		if _, err := r.Host(from).Run(clustertest.Within(t, clustertest.Wait), "patronictl", "-c", "/var/lib/pgha/patroni/patroni.yml",
+			"switchover", "--leader", from, "--candidate", clustertest.Other(from), "--scheduled", "2999-01-01T00:00:00+00:00", "--force"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	patronictl()
-	r.Do(t, undertest.Other(from), "switchover", "--cancel")
+	r.Do(t, clustertest.Other(from), "switchover", "--cancel")
 	r.Refused(t, from, []string{"switchover", "--cancel"}, "no switchover is planned")
 	patronictl()
 
@@ -218,10 +218,10 @@ func (r *rig) plannedSwitchover(t *testing.T, w *testbed.Writer) {
 	if err := r.Run(t.Context(), from); err != nil {
 		t.Fatal(err)
 	}
-	r.Await(t, "witness", "the planned switchover", func(s api.Status) bool { return s.Planned == nil && s.Leader == undertest.Other(from) })
+	r.Await(t, "witness", "the planned switchover", func(s api.Status) bool { return s.Planned == nil && s.Leader == clustertest.Other(from) })
 	r.told(t, "witness", api.EventOperation, "", "planned switchover")
 	// Nothing else can be done before its end, which comes after the cluster is healthy.
-	undertest.Must(t, testbed.Until(within(t, wait), "the end of the planned switchover", func() error {
+	clustertest.Must(t, testbed.Until(within(t, wait), "the end of the planned switchover", func() error {
 		ended := func(e api.Event) bool {
 			return e.Actor == "planned@"+from && strings.HasPrefix(e.Text, "switchover ")
 		}
@@ -236,7 +236,7 @@ func (r *rig) plannedSwitchover(t *testing.T, w *testbed.Writer) {
 
 func (r *rig) pause(t *testing.T, w *testbed.Writer) {
 	from := r.Healthy(t).Leader
-	r.Do(t, undertest.Other(from), "pause")
+	r.Do(t, clustertest.Other(from), "pause")
 	s := r.Await(t, "witness", "the pause", func(s api.Status) bool { return s.Paused })
 	if s.Survives {
 		t.Error("status says that any node may be lost while automatic failover is off")
@@ -250,7 +250,7 @@ func (r *rig) pause(t *testing.T, w *testbed.Writer) {
 
 func (r *rig) maintenance(t *testing.T, w *testbed.Writer) {
 	from := r.Healthy(t).Leader
-	to := undertest.Other(from)
+	to := clustertest.Other(from)
 	r.Refused(t, from, []string{"maintenance", "enter", "n9"}, "no node \"n9\"")
 	r.Do(t, from, "maintenance", "enter", "--reason", "kernel update")
 	s := r.Await(t, "witness", "maintenance", func(s api.Status) bool { // it comes after the other leads
@@ -293,12 +293,12 @@ func (r *rig) stopPrimary(t *testing.T, w *testbed.Writer) {
 	}
 	t.Logf("%s has stopped in %s", from, time.Since(began).Round(time.Millisecond))
 	r.GoesOn(t, w)
-	r.told(t, "witness", api.EventRole, from, "handing the primary over to "+undertest.Other(from))
+	r.told(t, "witness", api.EventRole, from, "handing the primary over to "+clustertest.Other(from))
 	if err := r.Run(t.Context(), from); err != nil {
 		t.Fatal(err)
 	}
-	if s := r.Healthy(t); s.Leader != undertest.Other(from) {
-		t.Errorf("the primary is %s, want %s", s.Leader, undertest.Other(from))
+	if s := r.Healthy(t); s.Leader != clustertest.Other(from) {
+		t.Errorf("the primary is %s, want %s", s.Leader, clustertest.Other(from))
 	}
 }
 
@@ -306,7 +306,7 @@ func (r *rig) stopPrimary(t *testing.T, w *testbed.Writer) {
 // by itself, and an operator decides what that is worth.
 func (r *rig) failover(t *testing.T) {
 	lost := r.Healthy(t).Leader
-	next := undertest.Other(lost)
+	next := clustertest.Other(lost)
 	w, err := r.StartWriter(t.Context(), r.NextID(), lost)
 	if err != nil {
 		t.Fatal(err)

@@ -14,9 +14,9 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // recovery is a cluster with the nodes of the last steps.
@@ -81,7 +81,7 @@ func (r *recovery) snapshotsAreKept(t *testing.T) {
 // primary that was replaced since.
 func (r *recovery) vmIsPutBack(t *testing.T, w *testbed.Writer) {
 	old := r.Await(t, "n2", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
-	survivor := undertest.Other(old)
+	survivor := clustertest.Other(old)
 	r.off(t, old)
 	disk := r.copyDisk(t, old)
 	r.Await(t, survivor, "the new primary", func(s api.Status) bool { return s.Leader == survivor })
@@ -121,7 +121,7 @@ func (r *recovery) vmIsPutBack(t *testing.T, w *testbed.Writer) {
 // diskIsWiped: docs/runbooks/replace-a-vm.md.
 func (r *recovery) diskIsWiped(t *testing.T, w *testbed.Writer) {
 	leader := r.Healthy(t).Leader
-	gone := undertest.Other(leader)
+	gone := clustertest.Other(leader)
 	r.off(t, gone)
 	for _, dir := range []string{"lib", "etc"} {
 		all, err := filepath.Glob(filepath.Join(r.Host(gone).Dir(), dir, "*"))
@@ -151,7 +151,7 @@ func (r *recovery) oneNodeAfterPowerCut(t *testing.T) {
 	}
 	t.Cleanup(func() { w.Stop() })
 	r.GoesOn(t, w)
-	r.lost, r.left = s.Leader, undertest.Other(s.Leader)
+	r.lost, r.left = s.Leader, clustertest.Other(s.Leader)
 	for _, host := range []string{"witness", r.lost, r.left} { // in this order nobody can take over meanwhile
 		r.off(t, host)
 	}
@@ -265,7 +265,7 @@ func (r *recovery) lostJoinAgain(t *testing.T) {
 // snapshotIsRestored: docs/runbooks/recover.md, its second half.
 func (r *recovery) snapshotIsRestored(t *testing.T) {
 	r.left = r.Healthy(t).Leader
-	r.lost = undertest.Other(r.left)
+	r.lost = clustertest.Other(r.left)
 	r.takesWrites(t) // these commits must survive the restore
 	r.Do(t, r.left, "snapshot", "save", "/var/lib/pgha/two.snap")
 	r.off(t, r.lost)

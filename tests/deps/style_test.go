@@ -103,7 +103,7 @@ func receiver(d *ast.FuncDecl) string {
 // mayExit are the functions outside of tests that may end the process.
 var mayExit = map[string]string{
 	"cmd/pgha/main.go main":               "it returns the command's exit status",
-	"lab/init.go MaybeInit":               "in a host's first process there is no main to return to",
+	"internal/lab/init.go MaybeInit":      "in a host's first process there is no main to return to",
 	"embedded/steady.go unlessClosed":     "what it has recovered from may be a fault",
 	"packaging/sbom/main.go main":         "it returns the command's exit status",
 	"tests/scan/main.go main":             "it returns the command's exit status",

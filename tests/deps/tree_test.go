@@ -47,8 +47,7 @@ var read = sync.OnceValues(func() ([]source, error) {
 			return err
 		}
 		if d.IsDir() {
-			// tools is a module of its own; the rest is not source.
-			if rel != "." && strings.HasPrefix(rel, ".") || rel == "bin" || rel == "tools" || d.Name() == "testdata" {
+			if rel != "." && strings.HasPrefix(rel, ".") || rel == "bin" || d.Name() == "testdata" {
 				return fs.SkipDir
 			}
 			return nil

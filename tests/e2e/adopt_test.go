@@ -16,7 +16,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
 )
 

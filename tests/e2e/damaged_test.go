@@ -13,8 +13,8 @@ import (
 	"go.etcd.io/bbolt"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/gate"
+	"pgha/internal/gate"
+	"pgha/internal/model/config"
 	"pgha/tests/safety"
 )
 

@@ -11,8 +11,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 )
 
 // TestHalfMadeBootstrap cuts off the first node's init while PostgreSQL's data

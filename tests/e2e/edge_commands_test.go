@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/logs"
+	"pgha/internal/host/logs"
 )
 
 func checkPsql(e edge) {

@@ -9,13 +9,13 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // etcd is a client of a data node's etcd until the test ends.
 func (e edge) etcd(host string) *clientv3.Client {
 	e.t.Helper()
-	return (&undertest.Cluster{Bed: e.bed}).Etcd(e.t, host)
+	return (&clustertest.Cluster{Bed: e.bed}).Etcd(e.t, host)
 }
 
 // etcdMembers lists etcd's members by name; learners have a question mark. It waits for the

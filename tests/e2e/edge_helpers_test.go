@@ -18,8 +18,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
 )
 

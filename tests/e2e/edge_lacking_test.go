@@ -7,7 +7,7 @@ import (
 	"fmt"
 	"strings"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // joinLacking joins a host that lacks a library without which PostgreSQL does not

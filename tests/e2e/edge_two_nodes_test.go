@@ -10,16 +10,16 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // TestTwoNodes is the life of a cluster that begins with two data nodes and
 // gets its witness later, and what an operator does to it then. Its hosts have
 // addresses of IPv6 alone.
 func TestTwoNodes(t *testing.T) {
-	c := undertest.Empty(t, bin, lab.IPv6)
+	c := clustertest.Empty(t, bin, lab.IPv6)
 	g := &growingCluster{}
 	c.Setup(t, func(t *testing.T) {
 		e := edge{t, c.Bed}

@@ -9,7 +9,7 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/lab"
+	"pgha/internal/lab"
 )
 
 // oldPatroni answers as a Patroni that is too old, and has all its libraries.

@@ -23,10 +23,10 @@ import (
 	"github.com/google/go-cmp/cmp"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
-	"pgha/cluster"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/tests/clustertest"
 )
 
 // inputWait bounds one command, on a machine that is busy with other clusters.
@@ -107,7 +107,7 @@ func inputRun(t *testing.T, h *lab.Host, user string, args ...string) (out, errs
 // seen of the others, whose silence on a busy machine is noted too, and how far its
 // children's logs have been read.
 func changesAnyway(path string) bool {
-	path = undertest.Drafted(path)
+	path = clustertest.Drafted(path)
 	switch path {
 	case "/var/lib/pgha/etcd", "/var/lib/pgha/postgres", "/var/lib/pgha/marks.json", "/var/lib/pgha/last-known.json", "/var/lib/pgha/contact.json":
 		return true

@@ -19,10 +19,10 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/tests/clustertest"
 )
 
 // inputClusters are a cluster of n1 and a witness, another cluster of o1, and a
@@ -39,7 +39,7 @@ type inputClusters struct {
 
 // TestInputJoin gives bad input to nodes, and to a host that wants to be one.
 func TestInputJoin(t *testing.T) {
-	r := undertest.Empty(t, bin)
+	r := clustertest.Empty(t, bin)
 	c := &inputClusters{}
 	r.Setup(t, func(t *testing.T) { c.create(t, r.Bed) })
 
@@ -114,7 +114,7 @@ func (c *inputClusters) create(t *testing.T, bed *testbed.Bed) {
 func (c *inputClusters) stopOther(t *testing.T) {
 	t.Helper()
 	if !c.otherStopped {
-		undertest.Must(t, c.bed.Signal("o1", syscall.SIGTERM))
+		clustertest.Must(t, c.bed.Signal("o1", syscall.SIGTERM))
 		c.otherStopped = true
 	}
 }

@@ -11,9 +11,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // bin is the program under test: PGHA_BIN, or one that is built here.
@@ -21,18 +21,18 @@ var bin string
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
-	os.Exit(undertest.Main(m, &bin))
+	os.Exit(clustertest.Main(m, &bin))
 }
 
 // newBed makes an empty lab that ends with the test.
 func newBed(t *testing.T, opts ...func(*lab.Options)) *testbed.Bed {
 	t.Helper()
-	return undertest.Bed(t, bin, opts...)
+	return clustertest.Bed(t, bin, opts...)
 }
 
 // within bounds one wait of a test, generously: it is there to end a test that
 // hangs, not to measure.
 func within(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
-	return undertest.Within(t, d)
+	return clustertest.Within(t, d)
 }

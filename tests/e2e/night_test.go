@@ -20,10 +20,10 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/lab/testbed"
-	"pgha/pki"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+	"pgha/tests/clustertest"
 )
 
 // night is what somebody has who is woken: pgha status and pgha doctor on a node,
@@ -299,7 +299,7 @@ func (n *night) quiet(t *testing.T, k clue) {
 // certificateEnds gives n2 a certificate that ends in ten days, as if renewals had
 // failed for weeks.
 func (n *night) certificateEnds(t *testing.T) clue {
-	dir := undertest.PKI(n.Bed, "n2")
+	dir := clustertest.PKI(n.Bed, "n2")
 	b, err := dir.Bundle(pki.RoleNode)
 	if err != nil {
 		t.Fatal(err)
@@ -317,7 +317,7 @@ func (n *night) certificateEnds(t *testing.T) clue {
 	key, csr, err := pki.NewKeyAndCSR(spec.CommonName)
 	if err == nil {
 		b.KeyPEM = key
-		b.CertPEM, err = undertest.CAOf(t, n.Bed, "n2").Sign(csr, spec, time.Now())
+		b.CertPEM, err = clustertest.CAOf(t, n.Bed, "n2").Sign(csr, spec, time.Now())
 	}
 	if err == nil {
 		err = dir.WriteBundle(pki.RoleNode, b)

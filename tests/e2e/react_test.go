@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 )
 
 // gap prints the longest time without a commit that a writer has seen.

@@ -15,8 +15,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/pki"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/pki"
 )
 
 // servedRoles says which certificate each port of a node serves.

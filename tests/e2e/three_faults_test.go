@@ -14,7 +14,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // replicaLost: the primary goes on without its replica's host, says that its

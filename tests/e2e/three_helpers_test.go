@@ -19,10 +19,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // trioWait bounds a wait for something that takes seconds on a machine that
@@ -33,7 +33,7 @@ var trioHosts = []string{"n1", "n2", "witness"}
 
 // trio is the cluster of TestThree, with those who write to it in the step that runs.
 type trio struct {
-	*undertest.Cluster
+	*clustertest.Cluster
 	writers   []*testbed.Writer
 	recorders []*recorder
 }

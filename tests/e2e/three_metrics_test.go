@@ -16,9 +16,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/metrics"
+	"pgha/internal/host/metrics"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 )
 
 // numbers are a scrape: what stands before a value, and the value.

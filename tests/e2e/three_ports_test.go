@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // strangerAddr belongs to no member, client or probe.

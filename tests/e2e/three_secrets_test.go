@@ -9,23 +9,23 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // secrets: nothing secret is where it does not belong, whatever has happened: on
 // the witness nothing at all.
 func (c *trio) secrets(t *testing.T) {
-	tokens := undertest.Secrets{} // which are only typed once
+	tokens := clustertest.Secrets{} // which are only typed once
 	tokens.AddToken(t, "n2's token", c.Founded.Data.Token)
 	tokens.AddToken(t, "the witness's token", c.Founded.Witness.Token)
 	for _, h := range trioHosts {
-		found := undertest.FindSecrets(t, c.Bed, h, false, tokens)
+		found := clustertest.FindSecrets(t, c.Bed, h, false, tokens)
 		if h == "witness" {
 			for _, owner := range []string{"n1", "n2"} {
-				found = append(found, undertest.FindSecrets(t, c.Bed, h, false, undertest.SecretsOf(t, c.Bed, owner))...)
+				found = append(found, clustertest.FindSecrets(t, c.Bed, h, false, clustertest.SecretsOf(t, c.Bed, owner))...)
 			}
 		} else {
-			found = append(found, undertest.FindSecrets(t, c.Bed, h, true, undertest.SecretsOf(t, c.Bed, h))...)
+			found = append(found, clustertest.FindSecrets(t, c.Bed, h, true, clustertest.SecretsOf(t, c.Bed, h))...)
 		}
 		for _, f := range found {
 			t.Error(f)

@@ -12,10 +12,10 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/tests/clustertest"
 )
 
 // TestThree takes one cluster of two data nodes and a witness through its life, and
@@ -24,7 +24,7 @@ import (
 // The gaps that clients saw are printed.
 func TestThree(t *testing.T) {
 	began := time.Now()
-	c := &trio{Cluster: undertest.Empty(t, bin)}
+	c := &trio{Cluster: clustertest.Empty(t, bin)}
 	c.Setup(t, c.create)
 	t.Logf("three commands and an application's database: %s", time.Since(began).Round(100*time.Millisecond))
 	for _, s := range []struct {

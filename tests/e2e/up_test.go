@@ -11,7 +11,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // upFile is where the hosts have the file that makes them a cluster.

@@ -9,7 +9,7 @@ import (
 	"net/netip"
 	"testing"
 
-	"pgha/lab"
+	"pgha/internal/lab"
 )
 
 // captured makes a host whose ports 5442 and 5443 answer by serve, and captures the first.

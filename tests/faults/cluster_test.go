@@ -21,11 +21,11 @@ import (
 	"google.golang.org/grpc"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/lab"
-	"pgha/lab/testbed"
-	"pgha/pki"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
+	"pgha/tests/clustertest"
 )
 
 const (
@@ -50,7 +50,7 @@ type cluster struct {
 	pool *x509.CertPool
 	ids  atomic.Int64
 
-	fixture *undertest.Fixture // nil without the realistic database
+	fixture *clustertest.Fixture // nil without the realistic database
 }
 
 // newCluster brings up two data nodes and a witness, each with disks of its own
@@ -63,8 +63,8 @@ func newCluster(t *testing.T, initArgs ...string) *cluster {
 // newRealisticCluster is newCluster with the realistic database, which each trial verifies at its end.
 func newRealisticCluster(t *testing.T, initArgs ...string) *cluster {
 	t.Helper()
-	c := newClusterWith(t, undertest.FixtureSettings(), initArgs...)
-	c.fixture = undertest.LoadFixture(t, c.Bed, bin)
+	c := newClusterWith(t, clustertest.FixtureSettings(), initArgs...)
+	c.fixture = clustertest.LoadFixture(t, c.Bed, bin)
 	return c
 }
 
@@ -87,7 +87,7 @@ func newClusterWith(t *testing.T, settings []string, initArgs ...string) *cluste
 	c := &cluster{Bed: bed, dir: dir}
 	t.Cleanup(func() { _ = bed.Close() })
 	if err := c.up(within(t, 3*patience), initArgs...); err != nil {
-		undertest.ShowLogs(t, c.dir)
+		clustertest.ShowLogs(t, c.dir)
 		c.close(t)
 		t.Fatal(err)
 	}
@@ -105,7 +105,7 @@ func (c *cluster) closeAfter(t *testing.T) *cluster {
 	t.Helper()
 	t.Cleanup(func() {
 		if t.Failed() {
-			undertest.ShowLogs(t, c.dir)
+			clustertest.ShowLogs(t, c.dir)
 		}
 		c.close(t)
 	})

@@ -5,8 +5,8 @@ package faults
 import (
 	"testing"
 
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestFailover checks the clients' history across the two main failures. Unlike TestFaults it sets
@@ -27,7 +27,7 @@ func TestFailover(t *testing.T) {
 		}},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			c := newRealisticCluster(t, undertest.TolerantProfile).closeAfter(t)
+			c := newRealisticCluster(t, clustertest.TolerantProfile).closeAfter(t)
 			r := c.begin(t, 1)
 			heal := f.inject(r)
 			r.servedBy(r.replica)

@@ -12,7 +12,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // fault is one kind of trial.
@@ -100,7 +100,7 @@ func TestFaults(t *testing.T) {
 				defer func() {
 					report.add(f, res, t.Failed())
 					if t.Failed() && os.Getenv("PGHA_FAULTS_KEEP") == "" {
-						undertest.ShowLogs(t, c.dir)
+						clustertest.ShowLogs(t, c.dir)
 					}
 				}()
 				res = f.run(c, t, s)
@@ -118,7 +118,7 @@ func TestFaults(t *testing.T) {
 		}
 		defer func() {
 			if t.Failed() {
-				undertest.ShowLogs(t, c.dir)
+				clustertest.ShowLogs(t, c.dir)
 			}
 		}()
 		c.asynchronous(t)

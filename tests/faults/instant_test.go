@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/gate"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/gate"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // instantFaults are the faults that a cluster with the profile instant goes through.
@@ -44,7 +44,7 @@ func TestInstant(t *testing.T) {
 			passed := t.Run(fmt.Sprintf("%s/%d", name, i+1), func(t *testing.T) {
 				defer func() {
 					if t.Failed() {
-						undertest.ShowLogs(t, c.dir)
+						clustertest.ShowLogs(t, c.dir)
 					}
 				}()
 				epoch := uint64(0)

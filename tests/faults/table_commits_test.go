@@ -12,8 +12,8 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/patroni"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/pg/patroni"
 	"pgha/tests/safety"
 )
 

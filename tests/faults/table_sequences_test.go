@@ -8,7 +8,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // sequences are faults that take several steps.

@@ -9,7 +9,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/lab"
+	"pgha/internal/lab"
 )
 
 // Bounds of the longest gap. They tell a failover by the gate from one that

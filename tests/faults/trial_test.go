@@ -13,8 +13,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/safety"
 )
 

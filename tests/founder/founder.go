@@ -8,11 +8,11 @@ import (
 	"path/filepath"
 	"testing"
 
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/install"
-	"pgha/node"
-	"pgha/pki"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
+	"pgha/internal/node"
+	"pgha/internal/node/install"
 )
 
 // Settings are those of its cluster.

@@ -10,7 +10,7 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 var allHosts = []string{"n1", "n2", "witness"}
@@ -27,8 +27,8 @@ func (r *run) act(t *testing.T, s step) {
 		r.loseNode(t, primary)
 		r.powerOn(t, primary)
 	case cutReplica:
-		r.loseNode(t, undertest.Other(primary))
-		r.powerOn(t, undertest.Other(primary))
+		r.loseNode(t, clustertest.Other(primary))
+		r.powerOn(t, clustertest.Other(primary))
 	case cutAll:
 		r.powerOff(t, allHosts...)
 		r.powerOn(t, allHosts...)
@@ -44,7 +44,7 @@ func (r *run) act(t *testing.T, s step) {
 		}
 		r.set(t, s.host, name, 128+len(r.starts), "--restart")
 	case replaceNode:
-		lost := undertest.Other(s.host)
+		lost := clustertest.Other(s.host)
 		r.loseNode(t, lost)
 		r.reinstall(t, lost)
 		r.Joins(t, lost, r.Token(t, s.host, "member", "replace", "--json", lost))
@@ -73,7 +73,7 @@ func (r *run) set(t *testing.T, host, name string, value int, flags ...string) {
 // loseNode cuts a data node's power, and waits until the other one is the primary and has noticed the loss.
 func (r *run) loseNode(t *testing.T, host string) {
 	r.powerOff(t, host)
-	other := undertest.Other(host)
+	other := clustertest.Other(host)
 	r.Await(t, other, "the loss of "+host, func(s api.Status) bool {
 		return s.Leader == other && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == host && !m.Reachable })
 	})
@@ -85,14 +85,14 @@ func (r *run) loseNode(t *testing.T, host string) {
 func (r *run) powerOff(t *testing.T, hosts ...string) {
 	r.note(t, "  power off %v", hosts)
 	for _, host := range hosts {
-		undertest.Must(t, r.PowerOff(host))
+		clustertest.Must(t, r.PowerOff(host))
 	}
 }
 
 func (r *run) powerOn(t *testing.T, hosts ...string) {
 	r.note(t, "  power on %v", hosts)
 	for _, host := range hosts {
-		undertest.Must(t, r.PowerOn(undertest.Within(t, undertest.Wait), host))
+		clustertest.Must(t, r.PowerOn(clustertest.Within(t, clustertest.Wait), host))
 	}
 }
 
@@ -104,11 +104,11 @@ func (r *run) reinstall(t *testing.T, hosts ...string) {
 		host := r.Host(name)
 		for _, dir := range []string{filepath.Join(host.Dir(), "etc"), filepath.Join(host.Dir(), "lib")} {
 			entries, err := os.ReadDir(dir)
-			undertest.Must(t, err)
+			clustertest.Must(t, err)
 			for _, entry := range entries {
-				undertest.Must(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
+				clustertest.Must(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
 			}
 		}
-		undertest.Must(t, host.PowerOn(undertest.Within(t, undertest.Wait)))
+		clustertest.Must(t, host.PowerOn(clustertest.Within(t, clustertest.Wait)))
 	}
 }

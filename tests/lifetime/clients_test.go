@@ -10,9 +10,9 @@ import (
 	"testing"
 	"time"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // writer inserts one row per transaction into the application's table t.
@@ -27,7 +27,7 @@ func (r *run) startWrites(t *testing.T) {
 	if r.writer == nil {
 		id, now := r.NextID(), time.Now()
 		w, err := r.StartWriter(t.Context(), id, "n1", "n2")
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		r.writer = &writer{w, id, now}
 	}
 	r.GoesOn(t, r.writer.Writer)
@@ -58,7 +58,7 @@ func (r *run) stopWrites() {
 
 // version is a state of the fixture. The model treats each transaction that led to it as a row with a negative ID.
 type version struct {
-	fixture *undertest.Fixture
+	fixture *clustertest.Fixture
 	changes rows
 }
 
@@ -96,7 +96,7 @@ func (r *run) readIDs(t *testing.T, v safety.Violation, host, table string, flag
 	got := rows{}
 	for field := range strings.FieldsSeq(r.Read(t, v, host, "SELECT id FROM "+table, flags...)) {
 		id, err := strconv.ParseInt(field, 10, 64)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		if got[id] {
 			v.Fatalf(t, "%s on %s %v has row %d twice", table, host, flags, id)
 		}

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab"
+	"pgha/internal/lab"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // The run of make test-full: a restore in place, its undo, and a restore to a point on the abandoned timeline.
@@ -24,7 +24,7 @@ var bin string
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
-	os.Exit(undertest.Main(m, &bin))
+	os.Exit(clustertest.Main(m, &bin))
 }
 
 // TestLifetime runs PGHA_SEEDS seeds from PGHA_SEED on, each with PGHA_STEPS steps on a new cluster.
@@ -62,7 +62,7 @@ func number(t *testing.T, variable string, fallback, least int) int {
 
 // run is the cluster and the history of one seed.
 type run struct {
-	*undertest.Cluster
+	*clustertest.Cluster
 	model    *model
 	writer   *writer            // nil while the database is idle
 	versions map[string]version // of the fixture, by the checksum of its orders
@@ -104,13 +104,13 @@ func (r *run) execute(t *testing.T, p plan, probes int) {
 
 func (r *run) create(t *testing.T, ownDisks bool) {
 	r.note(t, "create the cluster")
-	on := []string{"backup", "on", "--yes", "--at", undertest.MuchLater()}
+	on := []string{"backup", "on", "--yes", "--at", clustertest.MuchLater()}
 	if !ownDisks {
-		on = append(on, "file://"+undertest.StoreDir(t))
+		on = append(on, "file://"+clustertest.StoreDir(t))
 	}
-	r.Cluster = undertest.Empty(t, bin)
+	r.Cluster = clustertest.Empty(t, bin)
 	t.Cleanup(r.stopWrites)
-	r.CreateWithFixture(t, undertest.TolerantProfile)
+	r.CreateWithFixture(t, clustertest.TolerantProfile)
 	r.Query(t, "n1", "ALTER TABLE t ADD server_start timestamptz DEFAULT pg_postmaster_start_time()")
 	r.version.fixture = r.Fixture
 	r.changeFixture(t, 20)

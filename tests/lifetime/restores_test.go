@@ -9,9 +9,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 const wrongData = safety.WrongRestoredData
@@ -53,7 +53,7 @@ func checkRestored(t *testing.T, m *model, got rows, goal target) {
 
 func (r *run) restoreBeside(t *testing.T, host string, goal target) {
 	var b api.Beside
-	undertest.Decode(t, r.pgha(t, host, "restore", "--beside", "--to", goal.to, "--json"), &b)
+	clustertest.Decode(t, r.pgha(t, host, "restore", "--beside", "--to", goal.to, "--json"), &b)
 	got, v := r.read(t, wrongData, b.Node, "--beside")
 	r.note(t, "    %d rows on %s from backup %s", len(got), b.Node, b.Backup)
 	checkRestored(t, r.model, got, goal)
@@ -122,7 +122,7 @@ func (r *run) restoreTable(t *testing.T, s step) {
 func (r *run) restoreCheck(t *testing.T, s step) {
 	_, promised := r.restorable(t, s.host)
 	var check api.RestoreCheck
-	undertest.Decode(t, r.pgha(t, s.host, "backup", "check", "--now", "--json"), &check)
+	clustertest.Decode(t, r.pgha(t, s.host, "backup", "check", "--now", "--json"), &check)
 	stale := check.Newest.Before(promised) || r.model.branchAt(check.Newest) != r.model.current()
 	if check.Problem != "" || check.FilesOnly != "" || stale {
 		t.Fatalf("the restore check did not reach the current state: %+v", check)
@@ -143,15 +143,15 @@ func (r *run) archivedTarget(t *testing.T, s step) (target, time.Time) {
 
 func (r *run) initFromKey(t *testing.T, host string, args ...string) testbed.InitResult {
 	r.note(t, "  %s: pgha init --restore-file %q", host, args)
-	result, err := r.Restore(undertest.Within(t, 2*undertest.Wait), host, r.keyFile, args...)
-	undertest.Must(t, err)
+	result, err := r.Restore(clustertest.Within(t, 2*clustertest.Wait), host, r.keyFile, args...)
+	clustertest.Must(t, err)
 	return result
 }
 
 func (r *run) stagingCopy(t *testing.T, s step) {
 	const host = "copy"
 	if r.Host(host) == nil {
-		undertest.Must(t, r.AddHosts(undertest.Within(t, undertest.Wait), host))
+		clustertest.Must(t, r.AddHosts(clustertest.Within(t, clustertest.Wait), host))
 	} else {
 		r.reinstall(t, host)
 	}
@@ -175,7 +175,7 @@ func (r *run) totalLoss(t *testing.T, s step) {
 	r.reinstall(t, allHosts...)
 	begun := time.Now()
 	tokens := r.initFromKey(t, s.host, "--to", goal.to)
-	r.Joins(t, undertest.Other(s.host), tokens.Data.Token)
+	r.Joins(t, clustertest.Other(s.host), tokens.Data.Token)
 	r.Joins(t, "witness", tokens.Witness.Token, "--witness")
 	r.checkNewBranch(t, begun, goal)
 }

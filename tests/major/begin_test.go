@@ -10,14 +10,14 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/doctor"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
 )
 
 // TestBegin: a cluster that begins with the newer version does what every cluster does.
 func TestBegin(t *testing.T) {
-	c := undertest.Three(t, bin)
+	c := clustertest.Three(t, bin)
 	runs(t, c, to, "n1", "n2")
 	set(t, c, fresh)
 	c.Do(t, "n1", "restart", "--rolling", "--pending", "--yes")
@@ -33,7 +33,7 @@ func TestBegin(t *testing.T) {
 	})
 	c.Do(t, "n1", "psql", "-Xqc", "CREATE TABLE parcels AS SELECT generate_series(1, 1000) AS id")
 	c.Do(t, "n1", "restore", "--yes", "--beside", "--to", "latest")
-	if got := strings.TrimSpace(c.Do(t, undertest.Other(c.Healthy(t).Leader), "psql", "--beside", "-XAtc", "SELECT count(*) FROM parcels")); got != "1000" {
+	if got := strings.TrimSpace(c.Do(t, clustertest.Other(c.Healthy(t).Leader), "psql", "--beside", "-XAtc", "SELECT count(*) FROM parcels")); got != "1000" {
 		t.Errorf("the copy beside the database has %s rows", got)
 	}
 	c.Do(t, "n1", "restore", "drop", "--yes")
@@ -42,9 +42,9 @@ func TestBegin(t *testing.T) {
 }
 
 // set changes a setting. A busy host may ask to try again later.
-func set(t *testing.T, c *undertest.Cluster, what string) {
+func set(t *testing.T, c *clustertest.Cluster, what string) {
 	t.Helper()
-	err := testbed.Until(undertest.Within(t, undertest.Wait), what, func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Wait), what, func() error {
 		_, err := c.Pgha(t.Context(), "n1", "config", "set", "--yes", what)
 		if err != nil && !strings.Contains(err.Error(), "try again later") {
 			err = testbed.Stop(err)
@@ -57,16 +57,16 @@ func set(t *testing.T, c *undertest.Cluster, what string) {
 }
 
 // fine waits until the doctor finds nothing wrong.
-func fine(t *testing.T, c *undertest.Cluster, host string) {
+func fine(t *testing.T, c *clustertest.Cluster, host string) {
 	t.Helper()
-	err := testbed.Until(undertest.Within(t, undertest.Wait), "pgha doctor to find nothing", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "pgha doctor to find nothing", func() error {
 		out, _ := c.Pgha(t.Context(), host, "doctor", "--json") // its exit status is that of the worst finding
 		var r doctor.Report
 		if err := json.Unmarshal([]byte(out), &r); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		var errs []error
-		for _, f := range undertest.Wrong(r) {
+		for _, f := range clustertest.Wrong(r) {
 			errs = append(errs, fmt.Errorf("%+v", f))
 		}
 		return errors.Join(errs...)
@@ -79,9 +79,9 @@ func fine(t *testing.T, c *undertest.Cluster, host string) {
 // TestAdopted: a database from before pgha, without checksums and with settings of its own, is
 // taken to the newer version and back with three data nodes.
 func TestAdopted(t *testing.T) {
-	c, back := undertest.Empty(t, bin), withoutNewer(t)
+	c, back := clustertest.Empty(t, bin), withoutNewer(t)
 	defer back()
-	ctx := undertest.Within(t, patience)
+	ctx := clustertest.Within(t, patience)
 	if err := c.AddHosts(ctx, "n1", "n2", "n3"); err != nil {
 		t.Fatal(err)
 	}
@@ -100,7 +100,7 @@ printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresq
 		t.Fatal(err)
 	}
 	var token struct{ Token string }
-	undertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
+	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
 	if _, err := c.Join(ctx, "n3", token.Token); err != nil {
 		t.Fatal(err)
 	}
@@ -110,10 +110,10 @@ printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresq
 	}
 	change := func(args ...string) {
 		t.Helper()
-		if _, err := c.Pgha(undertest.Within(t, patience), "n1", append([]string{"upgrade", "postgres", "--yes"}, args...)...); err != nil {
+		if _, err := c.Pgha(clustertest.Within(t, patience), "n1", append([]string{"upgrade", "postgres", "--yes"}, args...)...); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.WaitHealthy(undertest.Within(t, patience), "n2"); err != nil {
+		if _, err := c.WaitHealthy(clustertest.Within(t, patience), "n2"); err != nil {
 			t.Fatal(err)
 		}
 	}

@@ -18,9 +18,9 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/lab"
+	"pgha/internal/lab"
 	"pgha/tests/cache"
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 //go:embed root.sh
@@ -41,7 +41,7 @@ var from, to = cmp.Or(os.Getenv("PGHA_FROM"), "15"), cmp.Or(os.Getenv("PGHA_TO")
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
 	if os.Getenv(inRoot) != "" {
-		os.Exit(undertest.Main(m, &bin))
+		os.Exit(clustertest.Main(m, &bin))
 	}
 	code, err := enter()
 	if err != nil {

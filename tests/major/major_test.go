@@ -12,15 +12,15 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // TestBackups: they go on with the new version, and a restore to a time before it says what it takes.
 // When all hosts are lost, that time can be had back, and the backups go on from there.
 func TestBackups(t *testing.T) {
 	c := onOlder(t)
-	c.Do(t, "n1", "backup", "on", "--yes", "file://"+undertest.StoreDir(t))
+	c.Do(t, "n1", "backup", "on", "--yes", "file://"+clustertest.StoreDir(t))
 	key := c.RecoveryKeyFile(t, "n1")
 	full := func(s api.Status, after time.Time) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(after) && s.Backups.Problem == ""
@@ -36,7 +36,7 @@ func TestBackups(t *testing.T) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	c.Do(t, "n1", "psql", "-Xqc", "DROP TABLE later")
-	if _, err := c.Pgha(undertest.Within(t, patience), "n1", "upgrade", "postgres", "--to", to, "--yes"); err != nil {
+	if _, err := c.Pgha(clustertest.Within(t, patience), "n1", "upgrade", "postgres", "--to", to, "--yes"); err != nil {
 		t.Fatal(err)
 	}
 	c.Await(t, "n1", "a backup of the new version", func(s api.Status) bool { return full(s, before) })
@@ -50,11 +50,11 @@ func TestBackups(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := c.AddHosts(undertest.Within(t, undertest.Wait), "m1"); err != nil {
+	if err := c.AddHosts(clustertest.Within(t, clustertest.Wait), "m1"); err != nil {
 		t.Fatal(err)
 	}
 	lost := time.Now()
-	if _, err := c.Restore(undertest.Within(t, patience), "m1", key, "--to", before.Format("2006-01-02 15:04:05+00")); err != nil {
+	if _, err := c.Restore(clustertest.Within(t, patience), "m1", key, "--to", before.Format("2006-01-02 15:04:05+00")); err != nil {
 		t.Fatalf("%v: %s", err, c.Errors("m1"))
 	}
 	c.Await(t, "m1", "the end of the return, and a backup", func(s api.Status) bool { return s.Major == nil && full(s, lost) })
@@ -83,7 +83,7 @@ var gone, fresh = map[string]struct{ query, setting, value string }{
 func TestMajor(t *testing.T) {
 	c := onOlder(t)
 	ask := func(t *testing.T, host string, args ...string) (string, error) {
-		return c.Pgha(undertest.Within(t, patience), host, append([]string{"upgrade", "postgres", "--yes", "--json"}, args...)...)
+		return c.Pgha(clustertest.Within(t, patience), host, append([]string{"upgrade", "postgres", "--yes", "--json"}, args...)...)
 	}
 	change := func(t *testing.T, host string, args ...string) (out struct{ Result api.MajorResult }) {
 		t.Helper()
@@ -100,7 +100,7 @@ func TestMajor(t *testing.T) {
 	cut := func(t *testing.T, phase string) (off, other string) {
 		t.Helper()
 		off = c.Healthy(t).Leader
-		other = undertest.Other(off)
+		other = clustertest.Other(off)
 		if phase == "ready" { // which lasts as long as a transaction that is waited for
 			if _, err := c.Session(t, off, 5432).Exec(t.Context(), "BEGIN; SELECT 1"); err != nil {
 				t.Fatal(err)
@@ -111,7 +111,7 @@ func TestMajor(t *testing.T) {
 			defer close(ended)
 			_, _ = ask(t, other, "--to", to) // a host loses its power on the way
 		}()
-		_, err := c.WaitStatus(undertest.Within(t, patience), other, "phase "+phase, func(s api.Status) bool { return s.Major != nil && s.Major.Phase == phase })
+		_, err := c.WaitStatus(clustertest.Within(t, patience), other, "phase "+phase, func(s api.Status) bool { return s.Major != nil && s.Major.Phase == phase })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -123,7 +123,7 @@ func TestMajor(t *testing.T) {
 	}
 	on := func(t *testing.T, host string) {
 		t.Helper()
-		if err := c.PowerOn(undertest.Within(t, undertest.Wait), host); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), host); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -172,7 +172,7 @@ func TestMajor(t *testing.T) {
 		}
 		c.Healthy(t)
 		runs(t, c, to, "n1", "n2")
-		err := testbed.Until(undertest.Within(t, patience), "what has changed beside the data to be carried over", func() error {
+		err := testbed.Until(clustertest.Within(t, patience), "what has changed beside the data to be carried over", func() error {
 			if set := c.Do(t, "n1", "config", "show"); strings.Contains(set, gone.setting) {
 				return fmt.Errorf("the settings still have %s", gone.setting)
 			}

@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // tables is how many an ordinary application has, each with a key, an index and a sequence.

@@ -8,21 +8,21 @@ import (
 	"sync"
 	"testing"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // TestMajorUpgrade upgrades PostgreSQL under writes, and then makes the upgraded replica the primary.
 func TestMajorUpgrade(t *testing.T) {
-	c := onOlder(t, undertest.FixtureSettings()...)
-	fixture := undertest.LoadFixture(t, c.Bed, bin)
+	c := onOlder(t, clustertest.FixtureSettings()...)
+	fixture := clustertest.LoadFixture(t, c.Bed, bin)
 	c.Refused(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", to}, "COMMIT PREPARED")
 	fixture.CommitPrepared(t)
 	runs(t, c, from, "n1", "n2")
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
-		_, err := c.Pgha(undertest.Within(t, patience), "n1", "upgrade", "postgres", "--yes", "--to", to)
-		undertest.Must(t, err)
+		_, err := c.Pgha(clustertest.Within(t, patience), "n1", "upgrade", "postgres", "--yes", "--to", to)
+		clustertest.Must(t, err)
 	})
 	runs(t, c, to, "n1", "n2")
 	fixture.Check(t, safety.LostCommits, "n1")
@@ -34,12 +34,12 @@ func TestMajorUpgrade(t *testing.T) {
 }
 
 // patience is for a whole upgrade, of which there are several parts that take a minute.
-const patience = 4 * undertest.Wait
+const patience = 4 * clustertest.Wait
 
 // onOlder makes a cluster of the older version.
-func onOlder(t *testing.T, settings ...string) *undertest.Cluster {
+func onOlder(t *testing.T, settings ...string) *clustertest.Cluster {
 	t.Helper()
-	c := undertest.Empty(t, bin)
+	c := clustertest.Empty(t, bin)
 	c.Setup(t, func(t *testing.T) {
 		defer withoutNewer(t)()
 		c.Settings = settings
@@ -65,7 +65,7 @@ func withoutNewer(t testing.TB) (back func()) {
 }
 
 // runs checks which major version is on these hosts.
-func runs(t *testing.T, c *undertest.Cluster, major string, hosts ...string) {
+func runs(t *testing.T, c *clustertest.Cluster, major string, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
 		if got := strings.TrimSpace(c.Do(t, host, "psql", "--node", host, "-XAtc", "SHOW server_version_num")); !strings.HasPrefix(got, major) {

@@ -17,17 +17,17 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/lab/testbed"
-	"pgha/node/ops/backup"
-	"pgha/node/ops/restore"
-	"pgha/pgbackrest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops/backup"
+	"pgha/internal/ops/restore"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/clustertest"
 	"pgha/tests/objectstore"
-	"pgha/tests/undertest"
 )
 
 // backups tests a shared directory and object stores as backup destinations.
-func backups(t *testing.T, c *undertest.Cluster) {
+func backups(t *testing.T, c *clustertest.Cluster) {
 	var store string
 	var enabled bool
 	c.Setup(t, func(t *testing.T) { store, enabled = filepath.Join(reachable(t), "store"), false })
@@ -37,7 +37,7 @@ func backups(t *testing.T, c *undertest.Cluster) {
 			return
 		}
 		createStore(t, c, store)
-		c.Do(t, "n1", "backup", "on", "--yes", "--at", undertest.MuchLater(), "file://"+store)
+		c.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+store)
 		c.Await(t, "n1", "the time of the next backup", func(s api.Status) bool { return s.Backups != nil && !s.Backups.Next.IsZero() })
 		enabled = true
 	}
@@ -65,15 +65,15 @@ func backups(t *testing.T, c *undertest.Cluster) {
 	})
 }
 
-func createStore(t *testing.T, c *undertest.Cluster, store string) {
+func createStore(t *testing.T, c *clustertest.Cluster, store string) {
 	t.Helper()
-	_, err := c.Host("n1").Run(undertest.Within(t, undertest.Wait), "install", "--directory", "--owner=postgres", store)
-	undertest.Must(t, err)
+	_, err := c.Host("n1").Run(clustertest.Within(t, clustertest.Wait), "install", "--directory", "--owner=postgres", store)
+	clustertest.Must(t, err)
 }
 
 // enableAndLosePrimary: backups go to a directory that all hosts see. The primary is lost with WAL that the
 // store does not have: its successor brings it there, and nothing is missing.
-func enableAndLosePrimary(t *testing.T, c *undertest.Cluster, store string) {
+func enableAndLosePrimary(t *testing.T, c *clustertest.Cluster, store string) {
 	c.Refused(t, "n1", []string{"backup", "now"}, "backups are off", "pgha backup on")
 	c.Refused(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "there is no directory "+store)
 	c.Refused(t, "n1", []string{"backup", "on", "--yes", store}, "stores are")
@@ -81,9 +81,9 @@ func enableAndLosePrimary(t *testing.T, c *undertest.Cluster, store string) {
 	// A cluster that an older pgha has made does not archive.
 	c.Do(t, "n1", "config", "unset", "--yes", "--restart", "postgresql.archive_mode", "postgresql.archive_command")
 	c.Refused(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "archive_mode is off", "--restart")
-	c.Do(t, "n1", "backup", "on", "--yes", "--restart", "--at", undertest.MuchLater(), "file://"+store)
+	c.Do(t, "n1", "backup", "on", "--yes", "--restart", "--at", clustertest.MuchLater(), "file://"+store)
 	c.Do(t, "n1", "backup", "off", "--yes")
-	err := testbed.Until(undertest.Within(t, undertest.Wait), "n2 to hear that backups are off, and to plan anew", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "n2 to hear that backups are off, and to plan anew", func() error {
 		if plan := c.Do(t, "n2", "backup", "on", "--dry-run", "file://"+store); !strings.Contains(plan, "It is not restarted") {
 			return fmt.Errorf("the plan: %s", plan)
 		}
@@ -103,7 +103,7 @@ func enableAndLosePrimary(t *testing.T, c *undertest.Cluster, store string) {
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.Healthy(t).Leader
 		as := func(owner string) {
-			if _, err := c.Host(undertest.Other(lost)).Run(undertest.Within(t, undertest.Wait), "chown", "--recursive", owner, store); err != nil {
+			if _, err := c.Host(clustertest.Other(lost)).Run(clustertest.Within(t, clustertest.Wait), "chown", "--recursive", owner, store); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -119,17 +119,17 @@ func enableAndLosePrimary(t *testing.T, c *undertest.Cluster, store string) {
 		}
 		c.GoesOn(t, w)
 		as("postgres")
-		next := undertest.Other(lost)
+		next := clustertest.Other(lost)
 		c.Await(t, next, "WAL that is stored", func(s api.Status) bool { return s.Leader == next && s.Backups != nil && s.Backups.Waiting == 0 })
 		whole(t, c, next)
 		t.Logf("%s", c.Do(t, next, "backup", "now"))
-		if err := c.PowerOn(undertest.Within(t, undertest.Wait), lost); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
 			t.Fatal(err)
 		}
 	})
 
 	var list []api.Backup
-	undertest.Decode(t, c.Do(t, "n1", "backup", "list", "--json"), &list)
+	clustertest.Decode(t, c.Do(t, "n1", "backup", "list", "--json"), &list)
 	// The first one is from before they were off.
 	if len(list) != 3 || !list[0].Full || !list[1].Full || list[2].Full || list[2].Timeline <= list[1].Timeline {
 		t.Errorf("the backups: %+v", list)
@@ -139,10 +139,10 @@ func enableAndLosePrimary(t *testing.T, c *undertest.Cluster, store string) {
 
 // scheduled has a backup and a restore check begin by themselves. The primary is lost before
 // the backup, and hands over after the check: each is made once.
-func scheduled(t *testing.T, c *undertest.Cluster, store string) {
+func scheduled(t *testing.T, c *clustertest.Cluster, store string) {
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		s := c.Healthy(t)
-		old, next, began := s.Leader, undertest.Other(s.Leader), time.Now()
+		old, next, began := s.Leader, clustertest.Other(s.Leader), time.Now()
 		// They are later than the time that is set, by the same part of an hour each day.
 		late := time.Duration(s.Backups.Next.Minute()) * time.Minute
 		due := began.Add(90 * time.Second).Truncate(time.Minute)
@@ -151,7 +151,7 @@ func scheduled(t *testing.T, c *undertest.Cluster, store string) {
 			t.Fatal(err)
 		}
 		c.GoesOn(t, w)
-		if err := c.PowerOn(undertest.Within(t, undertest.Wait), old); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), old); err != nil {
 			t.Fatal(err)
 		}
 		c.Await(t, next, "the backup that is due", func(s api.Status) bool {
@@ -160,7 +160,7 @@ func scheduled(t *testing.T, c *undertest.Cluster, store string) {
 		// The primary looks at the store once more then, and in an hour again: that would undo
 		// what follows.
 		var done time.Time
-		err := testbed.Until(undertest.Within(t, undertest.Wait), "the schedule to be done with it", func() error {
+		err := testbed.Until(clustertest.Within(t, clustertest.Wait), "the schedule to be done with it", func() error {
 			made := scheduledSince(t, c, next, began)["backup-now is done"]
 			if len(made) == 0 {
 				return errors.New("it is not")
@@ -181,7 +181,7 @@ func scheduled(t *testing.T, c *undertest.Cluster, store string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.Etcd(t, next).Put(undertest.Within(t, undertest.Wait), cluster.NewStore(nil, s.ClusterID).Prefix()+key, string(data)); err != nil {
+			if _, err := c.Etcd(t, next).Put(clustertest.Within(t, clustertest.Wait), cluster.NewStore(nil, s.ClusterID).Prefix()+key, string(data)); err != nil {
 				t.Fatal(err)
 			}
 		}
@@ -205,12 +205,12 @@ func scheduled(t *testing.T, c *undertest.Cluster, store string) {
 
 // scheduledSince gives what the schedule has done since a time, by the events that a node
 // knows: when, by their text.
-func scheduledSince(t *testing.T, c *undertest.Cluster, host string, since time.Time) map[string][]time.Time {
+func scheduledSince(t *testing.T, c *clustertest.Cluster, host string, since time.Time) map[string][]time.Time {
 	t.Helper()
 	made := map[string][]time.Time{}
 	for line := range strings.Lines(c.Do(t, host, "events", "--json", "--lines", "0")) {
 		var e api.Event
-		undertest.Decode(t, line, &e)
+		clustertest.Decode(t, line, &e)
 		if strings.HasPrefix(e.Actor, "schedule@") && e.At.After(since) {
 			made[e.Text] = append(made[e.Text], e.At)
 		}
@@ -239,7 +239,7 @@ func reachable(t *testing.T) string {
 // withoutStore has the primary hand over while the store takes all and answers nothing:
 // clients notice nothing, the former primary is a replica again as soon as ever, and no WAL
 // is missing afterwards.
-func withoutStore(t *testing.T, c *undertest.Cluster, w *testbed.Writer, store *objectstore.Store) {
+func withoutStore(t *testing.T, c *clustertest.Cluster, w *testbed.Writer, store *objectstore.Store) {
 	// Who waits for the store waits longer than that. Who does not needs 15 s, and more on a
 	// busy machine.
 	const held = 90 * time.Second
@@ -264,14 +264,14 @@ func withoutStore(t *testing.T, c *undertest.Cluster, w *testbed.Writer, store *
 		t.Errorf("a store that does not answer was refused after %s", took)
 	}
 	answer()
-	next := undertest.Other(from)
+	next := clustertest.Other(from)
 	c.Await(t, next, "WAL that is stored", func(s api.Status) bool { return s.Leader == next && s.Backups.Waiting == 0 })
 	whole(t, c, next)
 }
 
 // objectStores moves the backups to Azure's protocol, and on to S3's, which it returns. A
 // store that refuses leaves everything as it was.
-func objectStores(t *testing.T, c *undertest.Cluster) (last *objectstore.Store) {
+func objectStores(t *testing.T, c *clustertest.Cluster) (last *objectstore.Store) {
 	dir := reachable(t)
 	cert, ca := objectstore.Authority(t)
 	file := func(name, text string) string {
@@ -322,7 +322,7 @@ func objectStores(t *testing.T, c *undertest.Cluster) (last *objectstore.Store) 
 		}
 		t.Logf("%s", c.Do(t, "n1", on...))
 		var list []api.Backup
-		undertest.Decode(t, c.Do(t, "n2", "backup", "list", "--json"), &list)
+		clustertest.Decode(t, c.Do(t, "n2", "backup", "list", "--json"), &list)
 		if len(list) != 1 || !list[0].Full {
 			t.Errorf("the backups in %s: %+v", s.store, list)
 		}
@@ -331,9 +331,9 @@ func objectStores(t *testing.T, c *undertest.Cluster) (last *objectstore.Store) 
 }
 
 // whole checks that no WAL is missing in the store, as a node sees it.
-func whole(t *testing.T, c *undertest.Cluster, host string) {
+func whole(t *testing.T, c *clustertest.Cluster, host string) {
 	t.Helper()
-	ctx := undertest.Within(t, undertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Wait)
 	ask := func(ctx context.Context, args ...string) []byte {
 		out, err := c.Host(host).RunAs(ctx, "postgres", pgbackrest.Program, append([]string{"--config=/var/lib/pgha/backup/pgbackrest.conf", "--stanza=" + pgbackrest.Stanza, "--log-level-console=off", "--log-level-stderr=warn"}, args...)...)
 		if err != nil {

@@ -9,14 +9,14 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 func TestClientCertificate(t *testing.T) { onSharedCluster(t, clientCertificate) }
 
-func clientCertificate(t *testing.T, c *undertest.Cluster) {
+func clientCertificate(t *testing.T, c *clustertest.Cluster) {
 	const out, rule = "/var/lib/pgha/clerk-cert", "hostssl all clerk,colleague all cert"
-	replica := undertest.Other(c.Healthy(t).Leader)
+	replica := clustertest.Other(c.Healthy(t).Leader)
 	c.Do(t, "n1", "psql", "-c", "CREATE USER clerk; CREATE USER colleague; CREATE USER boss SUPERUSER; CREATE USER patroni")
 	defer c.Do(t, "n1", "psql", "-c", "DROP ROLE clerk, colleague, boss, patroni")
 	c.Do(t, "n1", "config", "set", "--yes", "hba+="+rule)
@@ -40,7 +40,7 @@ func clientCertificate(t *testing.T, c *undertest.Cluster) {
 	}
 	expect := func(want, program string, args ...string) {
 		t.Helper()
-		got, err := c.Lab.Command(undertest.Within(t, undertest.Wait), program, append(args, "SELECT 'I am ' || user")...).CombinedOutput()
+		got, err := c.Lab.Command(clustertest.Within(t, clustertest.Wait), program, append(args, "SELECT 'I am ' || user")...).CombinedOutput()
 		if !strings.Contains(string(got), want) {
 			t.Errorf("%s %q: %v: %s; want %q", program, args, err, got, want)
 		}

@@ -13,13 +13,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // clients are slow, wait for locks, and have been there since before HAProxy's last
 // reload.
-func clients(t *testing.T, c *undertest.Cluster) {
+func clients(t *testing.T, c *clustertest.Cluster) {
 	c.Scenario(t, "drivers", func(t *testing.T) { drivers(t, c) })
 	c.Scenario(t, "slow", func(t *testing.T) { slowClients(t, c) })
 	c.Scenario(t, "older than a reload", func(t *testing.T) { oldSessions(t, c) })
@@ -30,8 +30,8 @@ const pause = "15 seconds"
 
 // slowClients take a result late, through each port, and send rows to a table that is
 // locked. All of them live.
-func slowClients(t *testing.T, c *undertest.Cluster) {
-	ctx := undertest.Within(t, undertest.Wait)
+func slowClients(t *testing.T, c *clustertest.Cluster) {
+	ctx := clustertest.Within(t, clustertest.Wait)
 	const rows = 200_000
 	exec := func(conn *pgx.Conn, sql string) {
 		t.Helper()
@@ -103,9 +103,9 @@ func slowClients(t *testing.T, c *undertest.Cluster) {
 
 // loseClient takes the power from a client's host while it holds locks, in each state
 // that a session can be in. The function that it returns waits until they are free.
-func loseClient(t *testing.T, c *undertest.Cluster, watch *pgx.Conn) (released func()) {
+func loseClient(t *testing.T, c *clustertest.Cluster, watch *pgx.Conn) (released func()) {
 	t.Helper()
-	ctx := undertest.Within(t, undertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Wait)
 	const host = "laptop"
 	if err := c.AddHosts(ctx, host); err != nil {
 		t.Fatal(err)
@@ -162,10 +162,10 @@ func (r *lateReader) Write(p []byte) (int, error) {
 
 // oldSessions are with processes of HAProxy that two reloads have replaced. They must
 // end when the primary's host has lost its power, like new ones.
-func oldSessions(t *testing.T, c *undertest.Cluster) {
+func oldSessions(t *testing.T, c *clustertest.Cluster) {
 	before := c.Healthy(t)
 	lost := before.Leader
-	via := undertest.Other(lost)
+	via := clustertest.Other(lost)
 	kinds := map[string]*pgx.Conn{}
 	open := func(when string) {
 		kinds["busy "+when], kinds["listening "+when] = c.Session(t, via, 5432), c.Session(t, via, 5432)
@@ -182,7 +182,7 @@ func oldSessions(t *testing.T, c *undertest.Cluster) {
 		after time.Duration
 	}
 	ends := make(chan end, len(kinds))
-	ctx := undertest.Within(t, undertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Wait)
 	var off time.Time
 	started := make(chan struct{})
 	for name, conn := range kinds {

@@ -7,13 +7,13 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // TestCollationOfAnotherRelease upgrades the C library to a release that sorts text differently, and follows
 // pgha's advice to repair the indexes. The hosts keep the new library, so the test has its own cluster.
 func TestCollationOfAnotherRelease(t *testing.T) {
-	c := newNodePair(t, undertest.Three(t, bin))
+	c := newNodePair(t, clustertest.Three(t, bin))
 	next := nextDebian(t)
 	// All of it at once: its parts work with each other alone.
 	upgrade := "cp -a " + next + "/usr/lib/x86_64-linux-gnu /run/glibc; " +
@@ -58,7 +58,7 @@ apt update
 apt download libc6 locales
 for package in *.deb; do dpkg-deb -x "$package" .; done
 chmod 755 .`
-	cmd := exec.CommandContext(undertest.Within(t, undertest.Wait), "sh", "-ec", script)
+	cmd := exec.CommandContext(clustertest.Within(t, clustertest.Wait), "sh", "-ec", script)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("fetch the C library of the next release: %v: %s", err, out)

@@ -5,13 +5,13 @@ package ordinary
 import (
 	"testing"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 func TestApplicationDefaults(t *testing.T) { onSharedCluster(t, applicationDefaults) }
 
 // applicationDefaults runs a switchover and a backup under defaults that would break the sessions of Patroni and pgBackRest.
-func applicationDefaults(t *testing.T, c *undertest.Cluster) {
+func applicationDefaults(t *testing.T, c *clustertest.Cluster) {
 	const isolation, idle = "postgresql.default_transaction_isolation", "postgresql.idle_session_timeout"
 	c.Do(t, "n1", "config", "set", "--yes", isolation+"=serializable")
 	for range 2 {

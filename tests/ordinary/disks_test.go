@@ -10,14 +10,14 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // disks keeps copies on the data nodes' own disks, loses the primary's host with its copy,
 // and goes back in time on the other. The one that was lost holds copies again afterwards.
-func disks(t *testing.T, c *undertest.Cluster) {
+func disks(t *testing.T, c *clustertest.Cluster) {
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		t.Logf("%s", c.Do(t, "n1", "backup", "on", "--yes"))
 		c.Unharmed(t, w)
@@ -26,9 +26,9 @@ func disks(t *testing.T, c *undertest.Cluster) {
 	// listed once it takes WAL again.
 	onBoth := func(t *testing.T, host string) {
 		t.Helper()
-		err := testbed.Until(undertest.Within(t, undertest.Wait), "a full backup on each disk", func() error {
+		err := testbed.Until(clustertest.Within(t, clustertest.Wait), "a full backup on each disk", func() error {
 			var list []api.Backup
-			undertest.Decode(t, c.Do(t, host, "backup", "list", "--json"), &list)
+			clustertest.Decode(t, c.Do(t, host, "backup", "list", "--json"), &list)
 			var nodes []string
 			for _, b := range list {
 				if b.Full && time.Now().After(b.Ended) { // one can go back to the present
@@ -51,7 +51,7 @@ func disks(t *testing.T, c *undertest.Cluster) {
 	}
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.Healthy(t).Leader
-		left := undertest.Other(lost)
+		left := clustertest.Other(lost)
 		sql(left, "CREATE TABLE parcels AS SELECT generate_series(1, 1000) AS id")
 		before := sql(left, "SELECT clock_timestamp() AT TIME ZONE 'UTC'") + "+00"
 		sql(left, "DROP TABLE parcels")
@@ -63,7 +63,7 @@ func disks(t *testing.T, c *undertest.Cluster) {
 		if got := sql(left, "SELECT count(*) FROM parcels", "--beside"); got != "1000" {
 			safety.WrongRestoredData.Errorf(t, "the dropped table has %s rows in the past", got)
 		}
-		if err := c.PowerOn(undertest.Within(t, undertest.Wait), lost); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
 			t.Fatal(err)
 		}
 		c.Healthy(t)
@@ -78,7 +78,7 @@ func disks(t *testing.T, c *undertest.Cluster) {
 // TestFirstBackups: a cluster that was told so at its beginning has backups by itself. They
 // end when another tool is to archive.
 func TestFirstBackups(t *testing.T) {
-	c := undertest.Three(t, bin, "--backups")
+	c := clustertest.Three(t, bin, "--backups")
 	c.Await(t, "n1", "backups by themselves", func(s api.Status) bool { return s.Backups != nil && s.Backups.On && s.Backups.LastFull != nil })
 	c.Healthy(t)
 	c.Do(t, "n1", "config", "set", "--yes", "postgresql.archive_command=test -f %p")

@@ -12,13 +12,13 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // drivers connect with exactly what pgha prints for each.
-func drivers(t *testing.T, c *undertest.Cluster) {
+func drivers(t *testing.T, c *clustertest.Cluster) {
 	var made struct{ Password string }
-	undertest.Decode(t, c.Do(t, "n1", "user", "create", "--json", "driver"), &made)
+	clustertest.Decode(t, c.Do(t, "n1", "user", "create", "--json", "driver"), &made)
 	defer c.Do(t, "n1", "psql", "-c", "DROP DATABASE driver", "-c", "DROP ROLE driver")
 	printed := regexp.MustCompile(`(?m)^    (\S+)$`).FindAllStringSubmatch(c.Do(t, "n1", "db", "create", "--owner", "driver", "driver"), -1)
 	if len(printed) != 4 {
@@ -44,7 +44,7 @@ func drivers(t *testing.T, c *undertest.Cluster) {
 		"JDBC":          {"java", "-cp", "/usr/share/java/bsh.jar:/usr/share/java/postgresql.jar", "bsh.Interpreter", data + "/jdbc.bsh", jdbc, sql},
 		"node-postgres": {"env", "NODE_PATH=" + modules, "node", data + "/node-postgres.js", nodePostgres, sql},
 	} {
-		out, err := c.Lab.Command(undertest.Within(t, undertest.Wait), args[0], args[1:]...).CombinedOutput()
+		out, err := c.Lab.Command(clustertest.Within(t, clustertest.Wait), args[0], args[1:]...).CombinedOutput()
 		if err != nil || strings.TrimSpace(string(out)) != want {
 			t.Errorf("%s: %v: %s", name, err, out)
 		}
@@ -54,7 +54,7 @@ func drivers(t *testing.T, c *undertest.Cluster) {
 		t.Fatal(err)
 	}
 	cfg.DialFunc = c.Lab.Dial
-	conn, err := pgx.ConnectConfig(undertest.Within(t, undertest.Wait), cfg)
+	conn, err := pgx.ConnectConfig(clustertest.Within(t, clustertest.Wait), cfg)
 	if err != nil {
 		t.Fatalf("pgx: %v", err)
 	}
@@ -74,7 +74,7 @@ func nodePostgresModules(t *testing.T) string {
 		{"apt-get", "download", "-o", "APT::Sandbox::User=root", "-o", "Acquire::Retries=5", "node-pg", "node-split2"},
 		{"sh", "-c", "for package in *.deb; do dpkg -x $package . || exit; done"},
 	} {
-		cmd := exec.CommandContext(undertest.Within(t, undertest.Wait), args[0], args[1:]...)
+		cmd := exec.CommandContext(clustertest.Within(t, clustertest.Wait), args[0], args[1:]...)
 		cmd.Dir = dir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", args[0], err, out)

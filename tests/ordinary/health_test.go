@@ -8,15 +8,15 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/doctor"
-	"pgha/tests/undertest"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
 )
 
 func TestHealthConditions(t *testing.T) { onSharedCluster(t, healthConditions) }
 
-func healthConditions(t *testing.T, c *undertest.Cluster) {
+func healthConditions(t *testing.T, c *clustertest.Cluster) {
 	primary := c.Healthy(t).Leader
-	replica := undertest.Other(primary)
+	replica := clustertest.Other(primary)
 	c.Do(t, primary, "psql", "-c", "ALTER SYSTEM SET default_transaction_read_only = on", "-c", "SELECT pg_reload_conf()")
 	c.Await(t, "witness", "a read-only primary", func(s api.Status) bool {
 		return s.Health == api.Degraded && strings.Contains(s.Verdict, "clients cannot commit on "+primary)
@@ -31,7 +31,7 @@ func healthConditions(t *testing.T, c *undertest.Cluster) {
 	replay := c.Finds(t, "witness", "replay", doctor.Warning, "stalled for", "paused")
 	for _, f := range []doctor.Finding{readOnly, replay} {
 		remedy := bin + strings.TrimPrefix(f.Command, "pgha")
-		if out, err := c.Host(primary).Command(undertest.Within(t, undertest.Wait), "sh", "-c", remedy).CombinedOutput(); err != nil {
+		if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Wait), "sh", "-c", remedy).CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", f.Command, err, out)
 		}
 	}

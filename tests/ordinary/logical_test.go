@@ -20,16 +20,16 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab"
-	"pgha/lab/testbed"
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // logical replicates from the cluster as docs/logical-replication.md has it: each of
 // its commands is typed. Readers of changes must miss none, whatever happens to the
 // primary.
-func logical(t *testing.T, c *undertest.Cluster) {
+func logical(t *testing.T, c *clustertest.Cluster) {
 	m := readManual(t, c)
 	for _, command := range []string{"pgha config set --restart", "pgha psql -d app -c \"CREATE ROLE", "pgha psql -d app -c \"GRANT", "pgha psql -d app -c \"CREATE PUBLICATION",
 		"pgha psql -c \"CREATE ROLE barman", "pgha config set --yes"} {
@@ -47,7 +47,7 @@ func logical(t *testing.T, c *undertest.Cluster) {
 	if left := m.left(); len(left) > 0 {
 		t.Errorf("nobody has tried what the manual says: %q", left)
 	}
-	awaitSlots(t, m, undertest.Other(c.Healthy(t).Leader), "changes", "warehouse")
+	awaitSlots(t, m, clustertest.Other(c.Healthy(t).Leader), "changes", "warehouse")
 
 	namesakes(t, c)
 
@@ -69,15 +69,15 @@ func logical(t *testing.T, c *undertest.Cluster) {
 	})
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		lost := c.Healthy(t).Leader
-		awaitSlots(t, m, undertest.Other(lost), "changes", "warehouse")
-		c.Report(t, undertest.Other(lost))
+		awaitSlots(t, m, clustertest.Other(lost), "changes", "warehouse")
+		c.Report(t, clustertest.Other(lost))
 		c.GoesOn(t, w)
 		if err := c.PowerOff(lost); err != nil {
 			t.Fatal(err)
 		}
-		c.Await(t, undertest.Other(lost), "another primary", func(s api.Status) bool { return s.Leader == undertest.Other(lost) })
+		c.Await(t, clustertest.Other(lost), "another primary", func(s api.Status) bool { return s.Leader == clustertest.Other(lost) })
 		c.Brief(t, w)
-		if err := c.PowerOn(undertest.Within(t, undertest.Wait), lost); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
 			t.Fatal(err)
 		}
 	})
@@ -93,22 +93,22 @@ func logical(t *testing.T, c *undertest.Cluster) {
 	awaitRow(t, m, primary, "readers to have gone", "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes') AND active)")
 	m.sql(t, "n1", "pgha psql", "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes')")
 	// The replica's copy goes too, and nobody makes the slots anew.
-	for _, n := range []string{undertest.Other(primary), primary} {
+	for _, n := range []string{clustertest.Other(primary), primary} {
 		awaitRow(t, m, n, "no slot of a client", "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes', 'warehouse'))")
 	}
 	m.sql(t, "n1", "pgha psql -d app", "DROP PUBLICATION warehouse; DROP OWNED BY cdc; DROP ROLE cdc, barman")
 }
 
 // namesakes: a node and a client cannot have a replication slot of the same name.
-func namesakes(t *testing.T, c *undertest.Cluster) {
+func namesakes(t *testing.T, c *clustertest.Cluster) {
 	t.Helper()
-	if err := c.AddHosts(undertest.Within(t, undertest.Wait), "n3"); err != nil {
+	if err := c.AddHosts(clustertest.Within(t, clustertest.Wait), "n3"); err != nil {
 		t.Fatal(err)
 	}
 	var token api.TokenAnswer
-	undertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
+	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
 	c.Refused(t, "n3", []string{"join", "--no-service", "--yes", "--name", "changes", "--address", c.Addr("n3"), token.Token}, "a client has the replication slot changes", "--name")
-	if _, err := c.Host("n3").Run(undertest.Within(t, undertest.Wait), "test", "!", "-e", "/var/lib/pgha/state.json"); err != nil {
+	if _, err := c.Host("n3").Run(clustertest.Within(t, clustertest.Wait), "test", "!", "-e", "/var/lib/pgha/state.json"); err != nil {
 		t.Errorf("a join that was refused has left its state: %v", err)
 	}
 	c.Do(t, "n1", "token", "revoke", token.ID)
@@ -119,7 +119,7 @@ func namesakes(t *testing.T, c *undertest.Cluster) {
 		return s.Health == api.Degraded && todo(s, "a client made the logical slot "+primary) != ""
 	})
 	_, mend, _ := strings.Cut(todo(s, "a client made"), "drop it: pgha ")
-	if _, err := c.Host(primary).Run(undertest.Within(t, undertest.Wait), "sh", "-c", bin+" "+mend); err != nil {
+	if _, err := c.Host(primary).Run(clustertest.Within(t, clustertest.Wait), "sh", "-c", bin+" "+mend); err != nil {
 		t.Fatal(err)
 	}
 	c.Healthy(t)
@@ -127,13 +127,13 @@ func namesakes(t *testing.T, c *undertest.Cluster) {
 
 // manual holds the commands of a page, and which of them were typed.
 type manual struct {
-	c     *undertest.Cluster
+	c     *clustertest.Cluster
 	dir   string // where the clients work, the same on all hosts
 	lines []string
 	typed map[string]bool
 }
 
-func readManual(t *testing.T, c *undertest.Cluster) *manual {
+func readManual(t *testing.T, c *clustertest.Cluster) *manual {
 	t.Helper()
 	page, err := os.ReadFile("../../docs/logical-replication.md")
 	if err != nil {
@@ -173,7 +173,7 @@ func (m *manual) command(t *testing.T, host string, words ...string) *exec.Cmd {
 	}
 	m.typed[m.lines[i]] = true
 	line := strings.NewReplacer("10.0.0.11", m.c.Addr("n1"), "10.0.0.12", m.c.Addr("n2"), "/etc/ssl/certs/app-ca.crt", m.dir+"/ca.crt").Replace(m.lines[i])
-	return m.shell(undertest.Within(t, 5*undertest.Wait), host, "exec "+line)
+	return m.shell(clustertest.Within(t, 5*clustertest.Wait), host, "exec "+line)
 }
 
 func (m *manual) run(t *testing.T, host string, words ...string) {
@@ -195,7 +195,7 @@ func (m *manual) shell(ctx context.Context, host, line string) *exec.Cmd {
 
 func (m *manual) sql(t *testing.T, host, program, statement string) string {
 	t.Helper()
-	out, err := m.shell(undertest.Within(t, undertest.Wait), host, program+` -XAtq -v ON_ERROR_STOP=1 -c "`+statement+`"`).CombinedOutput()
+	out, err := m.shell(clustertest.Within(t, clustertest.Wait), host, program+` -XAtq -v ON_ERROR_STOP=1 -c "`+statement+`"`).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v: %s", statement, err, out)
 	}
@@ -219,7 +219,7 @@ func (m *manual) start(t *testing.T, words ...string) (*output, func()) {
 		_ = m.c.Host("witness").Signal(cmd, syscall.SIGINT) // it may have ended
 		select {
 		case <-ended:
-		case <-time.After(undertest.Wait):
+		case <-time.After(clustertest.Wait):
 			t.Errorf("%q does not end", words)
 			_ = cmd.Process.Kill()
 		}
@@ -266,7 +266,7 @@ func (o *output) has(t *testing.T, writes []testbed.Write) {
 	t.Helper()
 	acked := slices.DeleteFunc(slices.Clone(writes), func(w testbed.Write) bool { return w.Err != nil })
 	var at map[int64]int
-	err := testbed.Until(undertest.Within(t, undertest.Wait), "every change to arrive", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "every change to arrive", func() error {
 		at = o.positions()
 		for _, w := range acked {
 			if _, ok := at[w.ID]; !ok {
@@ -303,7 +303,7 @@ initdb -D %[1]s/data >/dev/null
 pg_ctl -D %[1]s/data -w -s -l %[1]s/log -o "-c listen_addresses= -k %[1]s" start
 psql -h %[1]s -X -q -c "CREATE TABLE t (id bigint PRIMARY KEY, at timestamptz)"`, m.dir)
 	host := m.c.Host("witness")
-	if _, err := host.RunAs(undertest.Within(t, undertest.Wait), "postgres", "/bin/sh", "-c", script); err != nil {
+	if _, err := host.RunAs(clustertest.Within(t, clustertest.Wait), "postgres", "/bin/sh", "-c", script); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -318,7 +318,7 @@ psql -h %[1]s -X -q -c "CREATE TABLE t (id bigint PRIMARY KEY, at timestamptz)"`
 // more, which the lost primary had sent before anybody else had it.
 func inWarehouse(t *testing.T, m *manual, writes []testbed.Write) {
 	t.Helper()
-	err := testbed.Until(undertest.Within(t, undertest.Wait), "the subscriber to have all rows", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "the subscriber to have all rows", func() error {
 		rows := map[string]bool{}
 		for id := range strings.Lines(m.sql(t, "witness", "psql", "SELECT id FROM t")) {
 			rows[strings.TrimSpace(id)] = true
@@ -345,8 +345,8 @@ func awaitSlots(t *testing.T, m *manual, host string, names ...string) {
 // awaitRow waits until a query gives a row on a node, which may be restarted meanwhile.
 func awaitRow(t *testing.T, m *manual, host, what, query string) {
 	t.Helper()
-	err := testbed.Until(undertest.Within(t, undertest.Wait), what+" on "+host, func() error {
-		out, err := m.shell(undertest.Within(t, undertest.Wait), host, "pgha psql --node "+host+` -XAtqc "`+query+`" | grep 1`).CombinedOutput()
+	err := testbed.Until(clustertest.Within(t, clustertest.Wait), what+" on "+host, func() error {
+		out, err := m.shell(clustertest.Within(t, clustertest.Wait), host, "pgha psql --node "+host+` -XAtqc "`+query+`" | grep 1`).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}

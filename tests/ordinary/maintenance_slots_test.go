@@ -7,15 +7,15 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 func TestSwitchoverAfterMaintenance(t *testing.T) { onSharedCluster(t, switchoverAfterMaintenance) }
 
 // switchoverAfterMaintenance checks two objects that WAL replay alone does not keep: a logical slot and an unlogged sequence.
-func switchoverAfterMaintenance(t *testing.T, c *undertest.Cluster) {
+func switchoverAfterMaintenance(t *testing.T, c *clustertest.Cluster) {
 	m, primary := readManual(t, c), c.Healthy(t).Leader
-	replica := undertest.Other(primary)
+	replica := clustertest.Other(primary)
 	query := func(statement string) string { return m.sql(t, "n1", "pgha psql", statement) }
 	failover := query("SELECT ', failover => true' WHERE current_setting('server_version_num')::int >= 170000")
 	query("SELECT pg_create_logical_replication_slot('kept', 'test_decoding'" + failover + ")")

@@ -8,8 +8,8 @@ import (
 	"os"
 	"testing"
 
-	"pgha/lab"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/tests/clustertest"
 )
 
 // bin is the program under test: PGHA_BIN, or one that is built here.
@@ -17,7 +17,7 @@ var bin string
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
-	os.Exit(undertest.Main(m, &bin))
+	os.Exit(clustertest.Main(m, &bin))
 }
 
 func TestClients(t *testing.T)             { onSharedCluster(t, clients) }
@@ -29,9 +29,9 @@ func TestBackupStores(t *testing.T)        { onSharedCluster(t, backups) }
 func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, disks) }
 
 // onSharedCluster runs a test that must leave the shared cluster healthy.
-func onSharedCluster(t *testing.T, test func(*testing.T, *undertest.Cluster)) {
+func onSharedCluster(t *testing.T, test func(*testing.T, *clustertest.Cluster)) {
 	t.Helper()
-	c := undertest.Shared(t, bin)
+	c := clustertest.Shared(t, bin)
 	test(t, c)
 	c.Healthy(t)
 }

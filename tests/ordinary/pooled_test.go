@@ -15,13 +15,13 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // pooled are clients of the pooler that take a result slowly, stop in the middle of a
 // query, or sit in a transaction: they keep nobody else from the database, nor a
 // switchover from its end, and learn of the loss of the primary.
-func pooled(t *testing.T, c *undertest.Cluster) {
+func pooled(t *testing.T, c *clustertest.Cluster) {
 	c.Setup(t, func(t *testing.T) {
 		c.Do(t, "n1", "config", "set", "--yes", "pooler=transaction")
 		c.Do(t, "n1", "psql", "-d", "app", "-c",
@@ -38,7 +38,7 @@ func pooled(t *testing.T, c *undertest.Cluster) {
 		c.GoesOn(t, w)
 		const told = "clients of app wait for a connection to database app"
 		s := c.Await(t, "witness", "the ones that wait", func(s api.Status) bool { return s.Health == api.Degraded && todo(s, told) != "" })
-		steps, err := c.Host("n1").Command(undertest.Within(t, undertest.Wait), bin, "switchover").CombinedOutput()
+		steps, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Wait), bin, "switchover").CombinedOutput()
 		if err != nil {
 			t.Fatalf("the switchover: %v: %s", err, steps)
 		}
@@ -46,7 +46,7 @@ func pooled(t *testing.T, c *undertest.Cluster) {
 		c.Unharmed(t, w)
 		_, mend, _ := strings.Cut(todo(s, told), ": pgha ")
 		ends.all(t, func() { // those that waited are in the places of others, and do no more
-			if out, err := c.Host("n1").Command(undertest.Within(t, undertest.Wait), "sh", "-c", bin+" "+mend).CombinedOutput(); err != nil {
+			if out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Wait), "sh", "-c", bin+" "+mend).CombinedOutput(); err != nil {
 				t.Errorf("pgha %s: %v: %s", mend, err, out)
 			}
 		})
@@ -57,7 +57,7 @@ func pooled(t *testing.T, c *undertest.Cluster) {
 
 	c.Scenario(t, "loss of the primary", func(t *testing.T) {
 		lost := c.Healthy(t).Leader
-		via := undertest.Other(lost)
+		via := clustertest.Other(lost)
 		ends := hold(t, c, via, 3)
 		w, err := c.StartHolder(t.Context(), c.NextID(), via)
 		if err != nil {
@@ -70,7 +70,7 @@ func pooled(t *testing.T, c *undertest.Cluster) {
 		}
 		ends.all(t, func() {})
 		c.GoesOn(t, w)
-		if err := c.PowerOn(undertest.Within(t, undertest.Wait), lost); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
 			t.Fatal(err)
 		}
 		c.Healthy(t)
@@ -96,9 +96,9 @@ type end struct {
 
 // hold has clients come through the pooler of a node: a slow one, one that has sent half
 // a query, and some that do nothing in their transactions.
-func hold(t *testing.T, c *undertest.Cluster, host string, idle int) *held {
+func hold(t *testing.T, c *clustertest.Cluster, host string, idle int) *held {
 	t.Helper()
-	ctx := undertest.Within(t, undertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Wait)
 	h := &held{read: make(chan struct{}), ends: make(chan end, idle+2), n: idle + 2}
 	slow := c.Session(t, host, 5432)
 	go func() {
@@ -123,7 +123,7 @@ func hold(t *testing.T, c *undertest.Cluster, host string, idle int) *held {
 		<-h.read
 		_, err := half.Conn.Write(message[len(message)/2:])
 		if err == nil {
-			err = half.Conn.SetReadDeadline(time.Now().Add(undertest.Wait))
+			err = half.Conn.SetReadDeadline(time.Now().Add(clustertest.Wait))
 		}
 		if err == nil {
 			_, err = half.Conn.Read(make([]byte, 1))
@@ -148,7 +148,7 @@ func sit(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	nc := conn.PgConn().Conn()
-	if err := nc.SetReadDeadline(time.Now().Add(undertest.Wait)); err != nil {
+	if err := nc.SetReadDeadline(time.Now().Add(clustertest.Wait)); err != nil {
 		return err
 	}
 	if _, err := nc.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {

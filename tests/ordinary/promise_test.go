@@ -9,18 +9,18 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/doctor"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
 )
 
 // promise sets what lets commits be acknowledged too early, or takes from pgha what
 // it relies on, in every place where PostgreSQL takes a setting.
-func promise(t *testing.T, c *undertest.Cluster) {
+func promise(t *testing.T, c *clustertest.Cluster) {
 	var primary, replica string
 	c.Setup(t, func(t *testing.T) {
 		primary = c.Healthy(t).Leader
-		replica = undertest.Other(primary)
+		replica = clustertest.Other(primary)
 	})
 	sql := func(t *testing.T, node string, statements ...string) string {
 		t.Helper()
@@ -58,7 +58,7 @@ func promise(t *testing.T, c *undertest.Cluster) {
 		for i, w := range wrong {
 			line := todo(s, w)
 			command := line[strings.LastIndex(line, ": pgha ")+len(": pgha "):]
-			if out, err := c.Host(primary).Command(undertest.Within(t, undertest.Wait), "sh", "-c", bin+" "+command).CombinedOutput(); err != nil {
+			if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Wait), "sh", "-c", bin+" "+command).CombinedOutput(); err != nil {
 				t.Fatalf("pgha %s: %v: %s", command, err, out)
 			}
 			if i == 2 {
@@ -121,16 +121,16 @@ func todo(s api.Status, text string) string {
 
 // examined waits until pgha doctor finds all of that about settings that endanger data, and
 // takes it for as bad at least. An examination leaves out what a busy host tells too late.
-func examined(t *testing.T, c *undertest.Cluster, least doctor.Severity, texts ...string) {
+func examined(t *testing.T, c *clustertest.Cluster, least doctor.Severity, texts ...string) {
 	t.Helper()
-	err := testbed.Until(undertest.Within(t, undertest.Wait), "pgha doctor to find it", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "pgha doctor to find it", func() error {
 		var r doctor.Report
 		// Its exit status tells how bad it is.
-		out, err := c.Host("n1").Command(undertest.Within(t, undertest.Wait), bin, "doctor", "--json").Output()
+		out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Wait), bin, "doctor", "--json").Output()
 		if len(out) == 0 {
 			return testbed.Stop(fmt.Errorf("it says nothing: %w", err))
 		}
-		undertest.Decode(t, string(out), &r)
+		clustertest.Decode(t, string(out), &r)
 		for _, text := range texts {
 			if !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool {
 				return f.ID == "data-settings" && f.Severity >= least && strings.Contains(f.Found, text)

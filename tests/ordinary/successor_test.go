@@ -9,22 +9,22 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // nodePair is a cluster whose data nodes each have a private set of locales.
 type nodePair struct {
-	*undertest.Cluster
+	*clustertest.Cluster
 	primary, replica string
 }
 
-func newNodePair(t *testing.T, cluster *undertest.Cluster) *nodePair {
+func newNodePair(t *testing.T, cluster *clustertest.Cluster) *nodePair {
 	t.Helper()
 	c := &nodePair{Cluster: cluster}
 	c.Setup(t, func(t *testing.T) {
 		c.primary = c.Healthy(t).Leader
-		c.replica = undertest.Other(c.primary)
+		c.replica = clustertest.Other(c.primary)
 		for _, host := range []string{c.primary, c.replica} {
 			c.on(t, host, "mkdir /run/locale; cp -a /usr/lib/locale/. /run/locale; mount --bind /run/locale /usr/lib/locale; "+
 				"cp /etc/locale.gen /run; mount --bind /run/locale.gen /etc/locale.gen")
@@ -44,7 +44,7 @@ func (c *nodePair) sql(t *testing.T, database string, statements ...string) {
 
 func (c *nodePair) on(t *testing.T, host, script string) {
 	t.Helper()
-	if _, err := c.Host(host).Run(undertest.Within(t, undertest.Wait), "sh", "-ec", script); err != nil {
+	if _, err := c.Host(host).Run(clustertest.Within(t, clustertest.Wait), "sh", "-ec", script); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -66,15 +66,15 @@ func (c *nodePair) told(t *testing.T, verdict, what, command string) string {
 
 // successor: the cluster is healthy only as long as the node that would take over can
 // serve every database; it says what lacks, and what it says to do helps.
-func successor(t *testing.T, cluster *undertest.Cluster) {
+func successor(t *testing.T, cluster *clustertest.Cluster) {
 	c := newNodePair(t, cluster)
 	c.Scenario(t, "a locale", func(t *testing.T) {
 		c.on(t, c.primary, "localedef -i de_DE -f UTF-8 /usr/lib/locale/de_DE.utf8")
 		c.sql(t, "postgres", `CREATE DATABASE "La ""den" LOCALE 'de_DE.utf8' TEMPLATE template0`)
 		mend := c.told(t, c.replica+` cannot open database La "den: it has no locale de_DE.utf8`,
 			`nobody can open database La "den here: `, "apt install locales; ")
-		err := testbed.Until(undertest.Within(t, undertest.Wait), "pgha doctor to name the locale", func() error {
-			out, err := c.Host(c.primary).Command(undertest.Within(t, undertest.Wait), bin, "doctor").CombinedOutput()
+		err := testbed.Until(clustertest.Within(t, clustertest.Wait), "pgha doctor to name the locale", func() error {
+			out, err := c.Host(c.primary).Command(clustertest.Within(t, clustertest.Wait), bin, "doctor").CombinedOutput()
 			if said := string(out); err == nil || !strings.Contains(said, "locale de_DE.utf8") || !strings.Contains(said, "locale-gen") {
 				return errors.Join(errors.New(said), err)
 			}
@@ -131,7 +131,7 @@ func successor(t *testing.T, cluster *undertest.Cluster) {
 		}
 		c.Await(t, c.replica, c.replica+" to take over", func(s api.Status) bool { return s.Leader == c.replica })
 		c.GoesOn(t, w)
-		if err := c.PowerOn(undertest.Within(t, undertest.Wait), c.primary); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), c.primary); err != nil {
 			t.Fatal(err)
 		}
 		c.Healthy(t) // the old primary was rewound

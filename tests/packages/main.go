@@ -10,7 +10,7 @@ import (
 	"strings"
 	"syscall"
 
-	"pgha/internal/host"
+	"pgha/internal/base/host"
 )
 
 func main() {

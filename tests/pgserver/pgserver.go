@@ -12,9 +12,9 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
-	"pgha/internal/host"
-	"pgha/internal/pgsession"
-	"pgha/postgres"
+	"pgha/internal/base/host"
+	"pgha/internal/base/pgsession"
+	"pgha/internal/pg/postgres"
 )
 
 // Server runs until the test ends.

@@ -15,7 +15,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/systemd/machine"
 )
 

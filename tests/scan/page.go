@@ -8,7 +8,7 @@ import (
 	"slices"
 	"strings"
 
-	"pgha/harden"
+	"pgha/internal/host/harden"
 )
 
 // What is between these lines of the page is written here, the rest by people.

@@ -9,7 +9,7 @@ import (
 	"path/filepath"
 	"time"
 
-	"pgha/internal/fsx"
+	"pgha/internal/base/fsx"
 	"pgha/tests/cache"
 	"pgha/tests/systemd/machine"
 )

@@ -11,7 +11,7 @@ import (
 	"strconv"
 	"strings"
 
-	"pgha/harden"
+	"pgha/internal/host/harden"
 )
 
 // Run is what the scanners said of the host in one state.

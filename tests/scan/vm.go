@@ -14,7 +14,7 @@ import (
 	"strings"
 	"time"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // vm is a virtual machine that runs. Its only way in is SSH as admin, on a port

@@ -27,8 +27,8 @@ import (
 
 	"github.com/google/uuid"
 
-	"pgha/pki"
-	"pgha/tests/undertest"
+	"pgha/internal/model/pki"
+	"pgha/tests/clustertest"
 )
 
 // caller is somebody who knocks at the cluster's ports, with a certificate or
@@ -67,7 +67,7 @@ var good = []caller{nobody, data, witness, postgres, haproxy, patroni, admin, fo
 // callers holds everybody's certificate. node and other are the data nodes: the
 // roles' certificates are other's, as if it called node.
 type callers struct {
-	c           *undertest.Cluster
+	c           *clustertest.Cluster
 	pool        *x509.CertPool
 	node, other string
 	certs       map[caller]tls.Certificate
@@ -77,7 +77,7 @@ type callers struct {
 
 // newCallers makes or finds everybody's certificate. formerPKI is the directory
 // that a member had which has left.
-func newCallers(t *testing.T, c *undertest.Cluster, nodeName, otherName string, formerPKI pki.Dir) *callers {
+func newCallers(t *testing.T, c *clustertest.Cluster, nodeName, otherName string, formerPKI pki.Dir) *callers {
 	t.Helper()
 	k := &callers{c: c, node: nodeName, other: otherName, certs: map[caller]tls.Certificate{}, own: map[caller]tls.Certificate{}}
 	var err error
@@ -85,15 +85,15 @@ func newCallers(t *testing.T, c *undertest.Cluster, nodeName, otherName string, 
 		t.Fatal(err)
 	}
 	for who, role := range map[caller]pki.Role{data: pki.RoleNode, postgres: pki.RolePostgres, haproxy: pki.RoleHAProxy, patroni: pki.RolePatroni, admin: pki.RoleAdmin} {
-		k.certs[who] = pair(t, undertest.PKI(c.Bed, otherName), role)
-		k.own[who] = pair(t, undertest.PKI(c.Bed, nodeName), role)
+		k.certs[who] = pair(t, clustertest.PKI(c.Bed, otherName), role)
+		k.own[who] = pair(t, clustertest.PKI(c.Bed, nodeName), role)
 	}
-	k.certs[witness] = pair(t, undertest.PKI(c.Bed, "witness"), pki.RoleWitness)
+	k.certs[witness] = pair(t, clustertest.PKI(c.Bed, "witness"), pki.RoleWitness)
 	k.certs[former] = pair(t, formerPKI, pki.RoleWitness)
 
 	id := identityOf(t, k.certs[data])
 	now := time.Now()
-	ca := undertest.CAOf(t, c.Bed, nodeName)
+	ca := clustertest.CAOf(t, c.Bed, nodeName)
 	spec := func(node string) pki.LeafSpec {
 		return pki.LeafSpec{
 			Identity: pki.Identity{ClusterID: id.ClusterID, Node: node, Role: pki.RoleNode}, CommonName: node,
@@ -284,19 +284,19 @@ func turnedAway(err error) bool {
 
 // formerMember has a host join as a witness and leave, and returns the
 // certificates that it had.
-func formerMember(t *testing.T, c *undertest.Cluster) pki.Dir {
+func formerMember(t *testing.T, c *clustertest.Cluster) pki.Dir {
 	t.Helper()
 	if err := c.AddHosts(t.Context(), "w2"); err != nil {
 		t.Fatal(err)
 	}
 	var token struct{ Token string }
-	undertest.Decode(t, c.Do(t, "n1", "token", "create", "--witness", "--json"), &token)
-	if _, err := c.Join(undertest.Within(t, undertest.Wait), "w2", token.Token, "--witness"); err != nil {
+	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--witness", "--json"), &token)
+	if _, err := c.Join(clustertest.Within(t, clustertest.Wait), "w2", token.Token, "--witness"); err != nil {
 		t.Fatal(err)
 	}
 	kept := pki.Dir{Path: t.TempDir()}
 	for _, path := range []string{kept.CAPath(), kept.BundlePath(pki.RoleWitness)} {
-		data, err := os.ReadFile(strings.Replace(path, kept.Path, undertest.PKI(c.Bed, "w2").Path, 1))
+		data, err := os.ReadFile(strings.Replace(path, kept.Path, clustertest.PKI(c.Bed, "w2").Path, 1))
 		if err == nil {
 			err = os.WriteFile(path, data, 0o600)
 		}

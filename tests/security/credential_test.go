@@ -8,8 +8,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/tests/undertest"
+	"pgha/internal/model/cluster"
+	"pgha/tests/clustertest"
 )
 
 // askForSecrets has the admin password and the token of monitoring systems made,
@@ -38,14 +38,14 @@ func token(secret string) func(*http.Request) {
 func (k *callers) secret(t *testing.T, host string, args ...string) string {
 	t.Helper()
 	var a api.CredentialAnswer
-	undertest.Decode(t, k.c.Do(t, host, append(args, "--json")...), &a)
+	clustertest.Decode(t, k.c.Do(t, host, append(args, "--json")...), &a)
 	return a.Secret
 }
 
 // await asks for metrics until the answer is the one that is to come.
 func (k *callers) await(t *testing.T, host string, who caller, with func(*http.Request), want int) {
 	t.Helper()
-	c, ctx := client(k.c.Lab.Dial, k.config(nobody, host)), undertest.Within(t, undertest.Wait)
+	c, ctx := client(k.c.Lab.Dial, k.config(nobody, host)), clustertest.Within(t, clustertest.Wait)
 	for {
 		status, text := ask(t, c, http.MethodGet, "https://"+k.c.Addr(host)+":8432/metrics", "", with)
 		if status == want {

@@ -29,10 +29,10 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/emptypb"
 
-	"pgha/cluster"
-	"pgha/lab/testbed"
-	"pgha/pki"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+	"pgha/tests/clustertest"
 )
 
 // etcdClients is where a data node's etcd serves its clients.
@@ -42,7 +42,7 @@ const etcdClients = "127.0.0.1:2379"
 // not notice that others may not. It is the first of this package: what is refused is
 // counted in the logs.
 func TestEtcd(t *testing.T) {
-	e := &etcdTest{Cluster: undertest.Shared(t, bin)}
+	e := &etcdTest{Cluster: clustertest.Shared(t, bin)}
 	e.Setup(t, e.load)
 	e.Step(t, "the cluster works", e.works)
 	e.Step(t, "clients", e.clients)
@@ -50,7 +50,7 @@ func TestEtcd(t *testing.T) {
 }
 
 type etcdTest struct {
-	*undertest.Cluster
+	*clustertest.Cluster
 	id    string
 	trust []byte
 	ca    *pki.CA
@@ -139,7 +139,7 @@ func (e *etcdTest) works(t *testing.T, _ *testbed.Writer) {
 	e.Do(t, "n1", "restart", leader)
 	e.Healthy(t)
 	etcdMust(t, e.Kill(leader))
-	etcdMust(t, e.Run(undertest.Within(t, undertest.Wait), leader))
+	etcdMust(t, e.Run(clustertest.Within(t, clustertest.Wait), leader))
 	e.Healthy(t)
 	for _, h := range []string{"n1", "n2", "witness"} {
 		if log := e.logOf(t, h); strings.Contains(log, "etcd has refused") {
@@ -201,12 +201,12 @@ func (e *etcdTest) clients(t *testing.T, w *testbed.Writer) {
 	for _, host := range []string{"n1", "n2"} {
 		root, err := clientv3.New(clientv3.Config{
 			Endpoints: []string{"https://" + etcdClients}, TLS: e.onDisk(t, host, pki.RoleNode), Logger: zap.NewNop(),
-			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)), grpc.WithChainUnaryInterceptor(undertest.EtcdAgain)},
+			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)), grpc.WithChainUnaryInterceptor(clustertest.EtcdAgain)},
 		})
 		etcdMust(t, err)
 		t.Cleanup(func() { _ = root.Close() })
 		e.nodes[host] = root
-		loop, elsewhere := netip.MustParseAddr("127.0.0.1"), undertest.Other(host)
+		loop, elsewhere := netip.MustParseAddr("127.0.0.1"), clustertest.Other(host)
 		for _, c := range []etcdCaller{
 			{"own node", e.onDisk(t, host, pki.RoleNode), etcdServed},
 			{"Patroni", e.onDisk(t, host, pki.RolePatroni), etcdLimited},
@@ -249,7 +249,7 @@ func (e *etcdTest) dial(host string) func(context.Context, string) (net.Conn, er
 
 // tries has c carry out every operation, by both protocols.
 func (e *etcdTest) tries(t *testing.T, host string, c etcdCaller) {
-	ctx := undertest.Within(t, undertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Wait)
 	root := e.nodes[host]
 	const foreign = "/test/foreign"
 	_, err := root.Put(ctx, foreign, "untouched")
@@ -285,7 +285,7 @@ func (e *etcdTest) tries(t *testing.T, host string, c etcdCaller) {
 			got, detail := call(r)
 			// A change of the members that was on its way when etcd's leader changed is
 			// answered by nobody.
-			for tries := 1; got == etcdLost && tries < undertest.EtcdTries; tries++ {
+			for tries := 1; got == etcdLost && tries < clustertest.EtcdTries; tries++ {
 				got, detail = call(r)
 			}
 			if got != want {
@@ -489,7 +489,7 @@ func (e *etcdTest) peers(t *testing.T, w *testbed.Writer) {
 				return e.Host(from).Dial(ctx, "tcp", addr)
 			}}
 			for _, path := range []string{"/members", "/version", "/raft/probing", "/leases"} {
-				req, err := http.NewRequestWithContext(undertest.Within(t, time.Minute), http.MethodGet, "https://"+e.Addr(h)+":2380"+path, nil)
+				req, err := http.NewRequestWithContext(clustertest.Within(t, time.Minute), http.MethodGet, "https://"+e.Addr(h)+":2380"+path, nil)
 				etcdMust(t, err)
 				resp, err := tr.RoundTrip(req)
 				if err == nil {

@@ -11,9 +11,9 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
+	"pgha/tests/clustertest"
 )
 
 // open is the text of a scan that finds what is open on a host.
@@ -28,7 +28,7 @@ var nodes = []string{"n1", "n2", "witness"}
 // strangers find nothing open in any mode, what could shut an operator out goes
 // away by itself, and the application notices no change of it.
 func TestFirewall(t *testing.T) {
-	g := &guarded{Cluster: undertest.Shared(t, bin)}
+	g := &guarded{Cluster: clustertest.Shared(t, bin)}
 	g.Setup(t, g.prepare)
 	g.Step(t, "ports", g.ports)
 	g.Step(t, "refusals", g.refusals)
@@ -212,8 +212,8 @@ func (g *guarded) ensureHostMode(t *testing.T) {
 // the gate's promise: a primary is rightly replaced then, and its clients see an error.
 func (g *guarded) restart(t *testing.T, host string) {
 	t.Helper()
-	undertest.Must(t, g.Kill(host))
-	undertest.Must(t, g.Run(t.Context(), host))
+	clustertest.Must(t, g.Kill(host))
+	clustertest.Must(t, g.Run(t.Context(), host))
 }
 
 func (g *guarded) rules(t *testing.T, w *testbed.Writer) {

@@ -19,16 +19,16 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/tests/clustertest"
 )
 
 // TestFlood: what strangers send to the API, and how slowly, bothers neither the
 // members' calls nor the clients of PostgreSQL.
 func TestFlood(t *testing.T) {
-	c := undertest.Shared(t, bin)
+	c := clustertest.Shared(t, bin)
 	c.Step(t, "malformed", func(t *testing.T, w *testbed.Writer) {
 		malformed(t, c)
 		c.Unharmed(t, w)
@@ -48,10 +48,10 @@ func TestFlood(t *testing.T) {
 }
 
 // fenced is how often the promise of a primary has run out, which its clients may notice.
-func fenced(t *testing.T, c *undertest.Cluster) (times uint64) {
+func fenced(t *testing.T, c *clustertest.Cluster) (times uint64) {
 	t.Helper()
 	for _, host := range []string{"n1", "n2"} {
-		r, err := api.NewLocal(config.Paths{Run: c.Host(host).Path("/run/pgha")}).Report(undertest.Within(t, undertest.Wait))
+		r, err := api.NewLocal(config.Paths{Run: c.Host(host).Path("/run/pgha")}).Report(clustertest.Within(t, clustertest.Wait))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -62,7 +62,7 @@ func fenced(t *testing.T, c *undertest.Cluster) (times uint64) {
 
 // malformed sends what is too much or not what it should be. Each is answered, or
 // cut off, and costs nothing.
-func malformed(t *testing.T, c *undertest.Cluster) {
+func malformed(t *testing.T, c *clustertest.Cluster) {
 	for _, host := range []string{"n1", "witness"} {
 		cfg := &tls.Config{ServerName: host, InsecureSkipVerify: true} // what it sends is looked at, not trusted
 		http1 := client(c.Lab.Dial, cfg)
@@ -117,9 +117,9 @@ func malformed(t *testing.T, c *undertest.Cluster) {
 	}
 }
 
-func rawTLS(t *testing.T, c *undertest.Cluster, host string) net.Conn {
+func rawTLS(t *testing.T, c *clustertest.Cluster, host string) net.Conn {
 	t.Helper()
-	conn, err := c.Lab.Dial(undertest.Within(t, time.Minute), "tcp", c.Addr(host)+":8432")
+	conn, err := c.Lab.Dial(clustertest.Within(t, time.Minute), "tcp", c.Addr(host)+":8432")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -143,7 +143,7 @@ func readAll(t *testing.T, conn net.Conn) []byte {
 // slow opens what a stranger can, in every state in which a connection may stand
 // still. The members see and reach each other all the while, and each of these
 // connections is ended by the server.
-func slow(t *testing.T, c *undertest.Cluster) {
+func slow(t *testing.T, c *clustertest.Cluster) {
 	const target = "n1"
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()

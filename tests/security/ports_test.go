@@ -19,19 +19,19 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
-	"pgha/cluster"
-	"pgha/daemon"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/daemon"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/tests/clustertest"
 )
 
 // TestEndpoints tries every endpoint of every port as everybody.
 func TestEndpoints(t *testing.T) {
-	c := undertest.Shared(t, bin)
+	c := clustertest.Shared(t, bin)
 	left := formerMember(t, c)
 	k := newCallers(t, c, "n1", "n2", left)
 	k.askForSecrets(t)
-	s := undertest.SecretsOf(t, c.Bed, "n1")
+	s := clustertest.SecretsOf(t, c.Bed, "n1")
 	// A failed subtest leaves the cluster usable, so the next one needs no new lab.
 	t.Run("8432 API", k.api)
 	t.Run("8432 with wrong secrets", k.wrongSecrets)
@@ -268,7 +268,7 @@ func (k *callers) etcdClients(t *testing.T) {
 		}
 	}
 	for _, host := range []string{k.node, "witness"} {
-		if conn, err := k.c.Host(k.other).Dial(undertest.Within(t, 5*time.Second), "tcp", k.c.Addr(host)+":2379"); err == nil {
+		if conn, err := k.c.Host(k.other).Dial(clustertest.Within(t, 5*time.Second), "tcp", k.c.Addr(host)+":2379"); err == nil {
 			_ = conn.Close()
 			t.Errorf("etcd on %s takes clients from other hosts", host)
 		}
@@ -353,7 +353,7 @@ func (k *callers) health(t *testing.T) {
 	c := client(k.c.Lab.Dial, nil)
 	for path, want := range map[string]int{"/rw": 200, "/ro": 200, "/live": 200, "/": 404, "/metrics": 404, "/;csv": 404} {
 		for _, method := range []string{"GET", "POST"} {
-			err := testbed.Until(undertest.Within(t, undertest.Wait), "an answer to "+method+" :8405"+path, func() error { // HAProxy's checks may miss a busy node
+			err := testbed.Until(clustertest.Within(t, clustertest.Wait), "an answer to "+method+" :8405"+path, func() error { // HAProxy's checks may miss a busy node
 				if status, text := ask(t, c, method, "http://"+k.c.Addr(k.node)+":8405"+path, "", nil); status != want || len(text) > 20 {
 					return fmt.Errorf("it is %d %s, want %d", status, text, want)
 				}
@@ -452,7 +452,7 @@ func (k *callers) tryPostgres(t *testing.T, port uint16, who caller, l login) er
 			return k.c.Host(k.other).Dial(ctx, network, addr)
 		}
 	}
-	conn, err := pgx.ConnectConfig(undertest.Within(t, time.Minute), cfg)
+	conn, err := pgx.ConnectConfig(clustertest.Within(t, time.Minute), cfg)
 	if err != nil {
 		return err
 	}

@@ -14,11 +14,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/cluster"
-	"pgha/config"
-	"pgha/harden"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/host/harden"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/tests/clustertest"
 )
 
 // pgSet are the rules about PostgreSQL that a new cluster leaves to the operator:
@@ -34,7 +34,7 @@ var pgSet = map[string]map[string]string{
 // all rules but those that the operator has to want, apply brings these about on all
 // nodes without a client's noticing, and revert gives back what the operator had set.
 func TestHardenPostgres(t *testing.T) {
-	c := undertest.Shared(t, bin)
+	c := clustertest.Shared(t, bin)
 	rules := pgRules()
 	var was map[string]string
 	var leader string
@@ -124,9 +124,9 @@ func pgRules() []string {
 
 // pgWrong checks which rules do not hold, as seen from a host. check ends with 2
 // then, and with 0 when all hold.
-func pgWrong(t *testing.T, c *undertest.Cluster, host string, rules, want []string) {
+func pgWrong(t *testing.T, c *clustertest.Cluster, host string, rules, want []string) {
 	t.Helper()
-	out, err := c.Host(host).Command(undertest.Within(t, undertest.Wait), bin, append([]string{"harden", "check", "--json"}, rules...)...).Output()
+	out, err := c.Host(host).Command(clustertest.Within(t, clustertest.Wait), bin, append([]string{"harden", "check", "--json"}, rules...)...).Output()
 	if code := exitCode(err); code != 0 && len(want) == 0 || code != 2 && len(want) > 0 {
 		t.Errorf("check on %s: %v", host, err)
 	}
@@ -162,7 +162,7 @@ func exitCode(err error) int {
 }
 
 // pgParameters are what the operator has set for the whole cluster.
-func pgParameters(t *testing.T, c *undertest.Cluster) map[string]string {
+func pgParameters(t *testing.T, c *clustertest.Cluster) map[string]string {
 	t.Helper()
 	var v api.SettingsView
 	if err := json.Unmarshal([]byte(c.Do(t, "n1", "config", "show", "--json")), &v); err != nil {
@@ -178,7 +178,7 @@ func pgParameters(t *testing.T, c *undertest.Cluster) map[string]string {
 }
 
 // pgHistory is the number of the last change of the settings.
-func pgHistory(t *testing.T, c *undertest.Cluster) int64 {
+func pgHistory(t *testing.T, c *clustertest.Cluster) int64 {
 	t.Helper()
 	var changes []cluster.SettingsChange
 	if err := json.Unmarshal([]byte(c.Do(t, "n1", "config", "history", "--json")), &changes); err != nil {

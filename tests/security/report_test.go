@@ -13,12 +13,12 @@ import (
 	"strings"
 	"testing"
 
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // report has a node write a report, and returns its files.
-func report(t *testing.T, c *undertest.Cluster, host string, args ...string) map[string]string {
+func report(t *testing.T, c *clustertest.Cluster, host string, args ...string) map[string]string {
 	t.Helper()
 	const file = "/var/log/pgha/report.tar.gz"
 	c.Do(t, host, append([]string{"report", "--output", file}, args...)...)
@@ -59,10 +59,10 @@ func report(t *testing.T, c *undertest.Cluster, host string, args ...string) map
 
 // reported: a report holds what all nodes know, and no secret of the cluster, nor what
 // a statement says that PostgreSQL has logged because it failed.
-func reported(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
+func reported(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	all := maps.Clone(typed)
 	for _, host := range []string{"n1", "n2"} {
-		for what, v := range undertest.SecretsOf(t, c.Bed, host) {
+		for what, v := range clustertest.SecretsOf(t, c.Bed, host) {
 			all[what+", "+host] = v
 		}
 	}
@@ -73,7 +73,7 @@ func reported(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
 	c.Refused(t, leader, []string{"psql", "-X", "-c", "SELECT '" + row + "'::integer"}, row)
 
 	var files map[string]string
-	err := testbed.Until(undertest.Within(t, 2*undertest.Wait), "a report whose status has met no node that was late", func() error {
+	err := testbed.Until(clustertest.Within(t, 2*clustertest.Wait), "a report whose status has met no node that was late", func() error {
 		files = report(t, c, "n1")
 		if text, ok := files["status.txt"]; ok && !strings.Contains(text, "HEALTHY") {
 			return errors.New(text)
@@ -102,7 +102,7 @@ func reported(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
 		"n2/metrics.txt":                     {"pgha_"},
 		"n1/host.txt":                        {"MemTotal", "free of"},
 		"witness/node.json":                  {`"role": "witness"`},
-		leader + "/postgres-slots.txt":       {undertest.Other(leader)},
+		leader + "/postgres-slots.txt":       {clustertest.Other(leader)},
 		leader + "/postgres-replication.txt": {"streaming"},
 		leader + "/postgres-activity.txt":    {"client backend"},
 		"n1/postgres-settings.txt":           {"wal_level", "(set; not shown)"},

@@ -17,27 +17,27 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/pki"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/pki"
+	"pgha/tests/clustertest"
 )
 
 var hosts = []string{"n1", "n2", "witness"}
 
-func TestDocumentedFileModes(t *testing.T) { documented(t, undertest.Shared(t, bin)) }
+func TestDocumentedFileModes(t *testing.T) { documented(t, clustertest.Shared(t, bin)) }
 
 // TestSecrets: after what operators do all day, no secret is anywhere but where it belongs.
 func TestSecrets(t *testing.T) {
-	c := undertest.Shared(t, bin)
-	var typed undertest.Secrets // by operators, and nowhere since
+	c := clustertest.Shared(t, bin)
+	var typed clustertest.Secrets // by operators, and nowhere since
 	var backupsOff func()
 	c.Setup(t, func(t *testing.T) {
-		typed = undertest.Secrets{}
+		typed = clustertest.Secrets{}
 		typed.AddToken(t, "n2's token", c.Founded.Data.Token)
 		typed.AddToken(t, "the witness's token", c.Founded.Witness.Token)
 		backupsOff = c.BacksUp(t)
 		c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
-			maps.Copy(typed, undertest.SecretsOf(t, c.Bed, "n1")) // those that are replaced now
+			maps.Copy(typed, clustertest.SecretsOf(t, c.Bed, "n1")) // those that are replaced now
 			delete(typed, "the sealing key")
 			delete(typed, "the sealing key, raw")
 			delete(typed, "secret of backups") // it opens what was stored with it
@@ -51,19 +51,19 @@ func TestSecrets(t *testing.T) {
 
 // TestWrongFileModes checks that a starting daemon verifies the modes and owners of its files.
 func TestWrongFileModes(t *testing.T) {
-	c := undertest.Shared(t, bin)
+	c := clustertest.Shared(t, bin)
 	c.Do(t, "n2", "snapshot", "save") // a new node may not have the snapshot directory yet
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) { modes(t, c) })
 }
 
 // work does what handles secrets, and adds them.
-func work(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
+func work(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	var made struct {
 		Password string `json:"password"`
 	}
-	undertest.Decode(t, c.Do(t, "n1", "user", "create", "alice", "--json"), &made)
+	clustertest.Decode(t, c.Do(t, "n1", "user", "create", "alice", "--json"), &made)
 	typed["alice's password"] = []byte(made.Password)
-	undertest.Decode(t, c.Do(t, "n2", "user", "passwd", "alice", "--json"), &made)
+	clustertest.Decode(t, c.Do(t, "n2", "user", "passwd", "alice", "--json"), &made)
 	typed["alice's new password"] = []byte(made.Password)
 	for what, v := range typed {
 		if len(v) < 16 {
@@ -71,12 +71,12 @@ func work(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
 		}
 	}
 	var token struct{ Token string }
-	undertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
+	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
 	typed.AddToken(t, "an open token", token.Token)
 	for _, command := range []string{"admin-password", "scrape-token"} {
 		for i, args := range [][]string{{command, "--json"}, {command, "--new", "--json"}} {
 			var a api.CredentialAnswer
-			undertest.Decode(t, c.Do(t, hosts[i], args...), &a)
+			clustertest.Decode(t, c.Do(t, hosts[i], args...), &a)
 			typed[strings.Join(args, " ")] = []byte(a.Secret)
 		}
 	}
@@ -87,16 +87,16 @@ func work(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
 	c.Do(t, "n1", "config", "set", "postgresql.work_mem=5MB")
 }
 
-func searched(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
+func searched(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	all := maps.Clone(typed)
 	for _, host := range []string{"n1", "n2"} {
-		for what, v := range undertest.SecretsOf(t, c.Bed, host) {
+		for what, v := range clustertest.SecretsOf(t, c.Bed, host) {
 			all[what+" now, "+host] = v
 		}
 	}
 	// The search finds what is there to be found.
-	own := undertest.SecretsOf(t, c.Bed, "n1")
-	inOwnPlaces := undertest.FindSecrets(t, c.Bed, "n1", false, own)
+	own := clustertest.SecretsOf(t, c.Bed, "n1")
+	inOwnPlaces := clustertest.FindSecrets(t, c.Bed, "n1", false, own)
 	for _, want := range []string{"/var/lib/pgha/patroni/patroni.yml (mode 0640) of n1 holds password patroni_rest", "/var/lib/pgha/pki/sealing.key (mode 0600) of n1 holds the sealing key",
 		"/var/lib/pgha/pki/postgres.pem (mode 0600) of n1 holds key postgres", "/var/lib/pgha/stats-password (mode 0600) of n1 holds password stats_page",
 		"/var/lib/pgha/backup/pgbackrest.conf (mode 0640) of n1 holds secret of backups"} {
@@ -105,7 +105,7 @@ func searched(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
 		}
 	}
 	for _, host := range []string{"n1", "n2"} {
-		for _, found := range undertest.FindSecrets(t, c.Bed, host, true, undertest.SecretsOf(t, c.Bed, host)) {
+		for _, found := range clustertest.FindSecrets(t, c.Bed, host, true, clustertest.SecretsOf(t, c.Bed, host)) {
 			t.Error(found)
 		}
 	}
@@ -114,14 +114,14 @@ func searched(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
 		if host == "witness" {
 			secrets = all
 		}
-		for _, found := range undertest.FindSecrets(t, c.Bed, host, false, secrets) {
+		for _, found := range clustertest.FindSecrets(t, c.Bed, host, false, secrets) {
 			t.Error(found)
 		}
 	}
 	// What is shown to whoever asks.
 	for _, host := range hosts {
 		for _, args := range [][]string{{"events", "--json"}, {"status", "--json"}, {"member", "list", "--json"}, {"config", "show"}, {"cert", "list"}, {"token", "list", "--json"}, {"logs"}} {
-			out, err := c.Pgha(undertest.Within(t, undertest.Wait), host, args...)
+			out, err := c.Pgha(clustertest.Within(t, clustertest.Wait), host, args...)
 			if err != nil && (args[0] != "status" || out == "") { // its exit status tells how the cluster is
 				t.Fatalf("pgha %s on %s: %v", strings.Join(args, " "), host, err)
 			}
@@ -136,9 +136,9 @@ func searched(t *testing.T, c *undertest.Cluster, typed undertest.Secrets) {
 
 // modes: a key that others may read keeps the daemon from starting, PostgreSQL
 // goes on meanwhile; what harms nobody is set right and told.
-func modes(t *testing.T, c *undertest.Cluster) {
+func modes(t *testing.T, c *clustertest.Cluster) {
 	n2 := c.Host("n2")
-	key := undertest.PKI(c.Bed, "n2").BundlePath(pki.RolePatroni)
+	key := clustertest.PKI(c.Bed, "n2").BundlePath(pki.RolePatroni)
 	if err := c.Signal("n2", syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
@@ -177,7 +177,7 @@ func modes(t *testing.T, c *undertest.Cluster) {
 		chmod(n2.Path(path), 0o644)
 	}
 	chmod(n2.Path("/var/lib/pgha/snapshots"), 0o755)
-	if err := c.Run(undertest.Within(t, undertest.Wait), "n2"); err != nil {
+	if err := c.Run(clustertest.Within(t, clustertest.Wait), "n2"); err != nil {
 		t.Fatal(err)
 	}
 	c.Await(t, "n2", "n2 to be back", func(s api.Status) bool { return s.Health == api.Healthy })
@@ -186,7 +186,7 @@ func modes(t *testing.T, c *undertest.Cluster) {
 			t.Errorf("%s was left with mode %v, %v", path, st.Mode(), err)
 		}
 	}
-	err = testbed.Until(undertest.Within(t, undertest.Wait), "the events to tell of it", func() error {
+	err = testbed.Until(clustertest.Within(t, clustertest.Wait), "the events to tell of it", func() error {
 		events := c.Do(t, "n2", "events")
 		for _, text := range append(mended, "/var/lib/pgha/snapshots had mode 0755", "pgha rotate passwords") {
 			if !strings.Contains(events, text) {
@@ -202,7 +202,7 @@ func modes(t *testing.T, c *undertest.Cluster) {
 
 // documented holds the table of SECURITY.md against the hosts' disks: each file
 // has the mode and the owner that stand there, and is on no other host.
-func documented(t *testing.T, c *undertest.Cluster) {
+func documented(t *testing.T, c *clustertest.Cluster) {
 	text, err := os.ReadFile("../../SECURITY.md")
 	if err != nil {
 		t.Fatal(err)

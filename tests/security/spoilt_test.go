@@ -16,28 +16,28 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/daemon"
-	"pgha/pki"
-	"pgha/tests/undertest"
+	"pgha/internal/daemon"
+	"pgha/internal/model/pki"
+	"pgha/tests/clustertest"
 )
 
 // spoilt sends what no version of pgha would to every endpoint, as the member that
 // may ask it, and has many ask while a peer is gone. All are answered, no answer
 // holds a secret, and nothing stays behind in the daemon.
-func spoilt(t *testing.T, c *undertest.Cluster) {
+func spoilt(t *testing.T, c *clustertest.Cluster) {
 	const target = "n1"
 	pool, err := c.CA(target)
 	if err != nil {
 		t.Fatal(err)
 	}
-	member := pair(t, undertest.PKI(c.Bed, "n2"), pki.RoleNode)
+	member := pair(t, clustertest.PKI(c.Bed, "n2"), pki.RoleNode)
 	cfg := &tls.Config{RootCAs: pool, ServerName: target, Certificates: []tls.Certificate{member}}
 	http1 := client(c.Host("n2").Dial, cfg)
 	base := "https://" + c.Addr(target) + ":8432"
 	before := goroutines(t, http1, base)
 	ended := silent(t, c, target, cfg)
 
-	secrets := undertest.SecretsOf(t, c.Bed, target)
+	secrets := clustertest.SecretsOf(t, c.Bed, target)
 	for _, pattern := range daemon.Endpoints() {
 		method, path, _ := strings.Cut(pattern, " ")
 		if !strings.HasPrefix(path, "/v1/") || pattern == "POST /v1/certificates" { // which reads no body, and does what it is for
@@ -98,7 +98,7 @@ func spoilt(t *testing.T, c *undertest.Cluster) {
 
 	// People who ask and do not read hold nothing for ever; nor does any of the above.
 	ended()
-	ctx := undertest.Within(t, undertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Wait)
 	for {
 		now := goroutines(t, http1, base)
 		if now <= before+25 {
@@ -115,10 +115,10 @@ func spoilt(t *testing.T, c *undertest.Cluster) {
 
 // silent asks for much, again and again on a connection, and reads nothing. What it
 // returns waits until the daemon has ended each of them, which takes it a minute.
-func silent(t *testing.T, c *undertest.Cluster, target string, cfg *tls.Config) (ended func()) {
+func silent(t *testing.T, c *clustertest.Cluster, target string, cfg *tls.Config) (ended func()) {
 	t.Helper()
 	var token api.CredentialAnswer
-	undertest.Decode(t, c.Do(t, target, "scrape-token", "--json"), &token)
+	clustertest.Decode(t, c.Do(t, target, "scrape-token", "--json"), &token)
 	cfg = cfg.Clone()
 	cfg.Certificates = nil
 	var wg sync.WaitGroup

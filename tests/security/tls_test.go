@@ -13,7 +13,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // scanned is what sslscan tells of a port.
@@ -64,7 +64,7 @@ var (
 
 // TestTLS has sslscan look at each port that speaks TLS.
 func TestTLS(t *testing.T) {
-	c := undertest.Shared(t, bin)
+	c := clustertest.Shared(t, bin)
 	const own = "/var/lib/pgha/pki/"
 	type port struct {
 		host   string // "" where clients are
@@ -88,7 +88,7 @@ func TestTLS(t *testing.T) {
 	for _, p := range ports {
 		t.Run(names.Replace(p.target), func(t *testing.T) {
 			args := append(append([]string{"--no-colour", "--xml=-", "--timeout=20", "--connect-timeout=20"}, p.args...), p.target)
-			ctx := undertest.Within(t, undertest.Wait)
+			ctx := clustertest.Within(t, clustertest.Wait)
 			cmd := c.Lab.Command(ctx, "/usr/bin/sslscan", args...)
 			if p.host != "" {
 				cmd = c.Host(p.host).Command(ctx, "/usr/bin/sslscan", args...)
@@ -101,7 +101,7 @@ func TestTLS(t *testing.T) {
 	// ours may have.
 	t.Run("a bad server", func(t *testing.T) {
 		addr := badServer(t, c)
-		s := scan(t, c.Lab.Command(undertest.Within(t, undertest.Wait), "/usr/bin/sslscan", "--no-colour", "--xml=-", addr))
+		s := scan(t, c.Lab.Command(clustertest.Within(t, clustertest.Wait), "/usr/bin/sslscan", "--no-colour", "--xml=-", addr))
 		wrong := wrongWith(s, true)
 		for _, want := range []string{"TLS 1.2 with ECDHE-ECDSA-AES128-SHA", "certificate: "} {
 			if !slices.ContainsFunc(wrong, func(w string) bool { return strings.HasPrefix(w, want) }) {
@@ -186,7 +186,7 @@ func wrongWith(s scanned, from12 bool) (wrong []string) {
 }
 
 // badServer serves what was usual once, where clients are.
-func badServer(t *testing.T, c *undertest.Cluster) string {
+func badServer(t *testing.T, c *clustertest.Cluster) string {
 	t.Helper()
 	dir := t.TempDir()
 	const addr = "127.0.0.1:14433"

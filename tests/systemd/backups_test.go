@@ -11,7 +11,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 )
 
 // firstBackups: a new cluster installs what makes them, and keeps some on both disks. Nobody

@@ -15,8 +15,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
 	"pgha/systemd"
 	"pgha/tests/systemd/machine"
 )

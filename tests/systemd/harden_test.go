@@ -18,7 +18,7 @@ import (
 
 	"golang.org/x/crypto/ssh"
 
-	"pgha/harden"
+	"pgha/internal/host/harden"
 	"pgha/tests/systemd/machine"
 )
 

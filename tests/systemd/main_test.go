@@ -6,12 +6,12 @@ import (
 	"os"
 	"testing"
 
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // bin is the program under test: PGHA_BIN, or one that is built here.
 var bin string
 
 func TestMain(m *testing.M) {
-	os.Exit(undertest.Main(m, &bin))
+	os.Exit(clustertest.Main(m, &bin))
 }

@@ -14,8 +14,8 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
 	"pgha/tests/systemd/machine"
 )
 

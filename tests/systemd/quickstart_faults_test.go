@@ -12,7 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/systemd/machine"
 )
 

@@ -20,12 +20,12 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/doctor"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
+	"pgha/internal/ui/doctor"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
 	"pgha/tests/systemd/machine"
-	"pgha/tests/undertest"
 )
 
 // program is where the quick start puts the binary.
@@ -90,7 +90,7 @@ func (j *journey) ensureCluster(t *testing.T) {
 	ctx := within(t, 10*time.Minute)
 	j.founded = time.Now()
 	for _, m := range j.all() {
-		undertest.Must(t, m.Copy(bin, program))
+		clustertest.Must(t, m.Copy(bin, program))
 	}
 	joins := j.initFirstNode(ctx, t)
 	enter(ctx, t, j.n2, 0, typed(joins[0])...)
@@ -426,7 +426,7 @@ func (j *journey) doctor(t *testing.T) {
 	for _, m := range j.all() {
 		err := testbed.Until(ctx, "pgha doctor to find nothing", func() error {
 			r, err := examine(m)
-			if wrong := undertest.Wrong(r); err == nil && len(wrong) > 0 {
+			if wrong := clustertest.Wrong(r); err == nil && len(wrong) > 0 {
 				err = fmt.Errorf("%+v", wrong)
 			}
 			return err

@@ -12,7 +12,7 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/systemd/machine"
 )
 

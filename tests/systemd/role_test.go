@@ -16,7 +16,7 @@ import (
 	"testing"
 	"time"
 
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 	"pgha/tests/systemd/machine"
 )
 

@@ -19,7 +19,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
 	"pgha/supervisor/confine"
 	"pgha/systemd"
 	"pgha/tests/systemd/machine"

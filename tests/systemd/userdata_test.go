@@ -10,7 +10,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
-	"pgha/node/ops/backup"
+	"pgha/internal/ops/backup"
 	"pgha/tests/systemd/machine"
 )
 

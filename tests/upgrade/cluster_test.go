@@ -12,7 +12,7 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/tests/undertest"
+	"pgha/tests/clustertest"
 )
 
 // installedPgha is where each host of an upgrading cluster has a pgha of its own,
@@ -21,7 +21,7 @@ const installedPgha = "/run/bin/pgha"
 
 // upgrading is a cluster whose hosts have their own programs.
 type upgrading struct {
-	*undertest.Cluster
+	*clustertest.Cluster
 	dir  string // of the programs, by version
 	held []*heldSession
 }
@@ -29,7 +29,7 @@ type upgrading struct {
 // withPrograms makes a lab for a cluster of other versions.
 func withPrograms(t *testing.T) *upgrading {
 	t.Helper()
-	u := &upgrading{Cluster: undertest.Empty(t, installedPgha), dir: t.TempDir()}
+	u := &upgrading{Cluster: clustertest.Empty(t, installedPgha), dir: t.TempDir()}
 	// Programs are run by what is no child of this test's directories' owner alone.
 	if err := os.Chmod(u.dir, 0o755); err != nil {
 		t.Fatal(err)

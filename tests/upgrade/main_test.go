@@ -10,8 +10,8 @@ import (
 	"testing"
 	"time"
 
-	"pgha/lab"
-	"pgha/tests/undertest"
+	"pgha/internal/lab"
+	"pgha/tests/clustertest"
 )
 
 // bin is the program under test: PGHA_BIN, or one that is built here.
@@ -19,14 +19,14 @@ var bin string
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
-	os.Exit(undertest.Main(m, &bin))
+	os.Exit(clustertest.Main(m, &bin))
 }
 
 // wait bounds a wait for something that takes seconds on a machine that has
 // nothing else to do.
-const wait = undertest.Wait
+const wait = clustertest.Wait
 
 func within(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
-	return undertest.Within(t, d)
+	return clustertest.Within(t, d)
 }

@@ -18,9 +18,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/lab/testbed"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 	"pgha/tests/safety"
-	"pgha/tests/undertest"
 )
 
 // release is a published version whose clusters the program under test must take over.
@@ -39,7 +39,7 @@ var storedState = []string{"config show", "config history", "token list", "user 
 func TestReleased(t *testing.T) {
 	u := withPrograms(t)
 	u.buildRelease(t, released)
-	u.create(t, released.version, undertest.TolerantProfile)
+	u.create(t, released.version, clustertest.TolerantProfile)
 	password, token := u.fill(t)
 	u.BacksUp(t)
 	sales := u.LoadSales(t)
@@ -49,12 +49,12 @@ func TestReleased(t *testing.T) {
 
 	// Before the upgrade, only the released version has written to the repository.
 	t.Run("restore on a new host", func(t *testing.T) {
-		undertest.Must(t, u.AddHosts(within(t, wait), "copy"))
+		clustertest.Must(t, u.AddHosts(within(t, wait), "copy"))
 		u.install(t, "copy", bin)
 		_, err := u.Restore(within(t, wait), "copy", u.RecoveryKeyFile(t, "n1"), "--as", "staging", "--to", target)
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		u.CheckSales(t, safety.WrongRestoredData, "copy", sales)
-		undertest.Must(t, u.PowerOff("copy"))
+		clustertest.Must(t, u.PowerOff("copy"))
 	})
 	t.Run("upgrade and restore", func(t *testing.T) {
 		u.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
@@ -62,7 +62,7 @@ func TestReleased(t *testing.T) {
 			u.upgradeKeeping(t, u.facts(t, commands), commands)
 			u.Healthy(t)
 			var beside api.Beside
-			undertest.Decode(t, u.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
+			clustertest.Decode(t, u.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
 			u.CheckSales(t, safety.WrongRestoredData, beside.Node, sales, "--beside")
 			u.Do(t, "n1", "restore", "drop")
 			u.useStoredState(t, password, token)
@@ -74,14 +74,14 @@ func TestReleased(t *testing.T) {
 func (u *upgrading) upgradeKeeping(t *testing.T, before map[string]any, commands []string) {
 	t.Helper()
 	out, err := u.Host("n1").Run(within(t, wait), bin, "version", "--json")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	var next struct{ Version string }
-	undertest.Decode(t, out, &next)
+	clustertest.Decode(t, out, &next)
 	// A bare commit hash or a development build has no order.
 	_, err = u.Host("n1").Run(within(t, 2*wait), bin, "upgrade", "--yes", "--allow-older")
-	undertest.Must(t, err)
+	clustertest.Must(t, err)
 	u.run(t, "n1", all(next.Version))
-	undertest.Must(t, testbed.Until(within(t, wait), "the stored state", func() error { return kept(before, u.facts(t, commands)) }))
+	clustertest.Must(t, testbed.Until(within(t, wait), "the stored state", func() error { return kept(before, u.facts(t, commands)) }))
 }
 
 // useStoredState verifies that the password, token and settings of fill work, also after two switchovers.
@@ -90,7 +90,7 @@ func (u *upgrading) useStoredState(t *testing.T, password, token string) {
 	u.logIn(t, "clerk", password, "shop")
 	u.useToken(t, token)
 	leader := u.Healthy(t).Leader
-	for _, to := range []string{undertest.Other(leader), leader} {
+	for _, to := range []string{clustertest.Other(leader), leader} {
 		u.Do(t, "n1", "switchover", to)
 		if now := u.Healthy(t).Leader; now != to {
 			t.Errorf("the primary is %s, want %s", now, to)
@@ -134,9 +134,9 @@ func (u *upgrading) buildRelease(t *testing.T, r release) {
 func (u *upgrading) fill(t *testing.T) (password, token string) {
 	t.Helper()
 	var user struct{ Password string }
-	undertest.Decode(t, u.Do(t, "n1", "user", "create", "--json", "clerk"), &user)
+	clustertest.Decode(t, u.Do(t, "n1", "user", "create", "--json", "clerk"), &user)
 	var join struct{ Token string }
-	undertest.Decode(t, u.Do(t, "n1", "token", "create", "--json", "--witness"), &join)
+	clustertest.Decode(t, u.Do(t, "n1", "token", "create", "--json", "--witness"), &join)
 	for _, args := range [][]string{
 		{"db", "create", "--owner", "clerk", "shop"},
 		{"user", "create", "--db", "shop", "--read-only", "reader"},
@@ -201,7 +201,7 @@ func (u *upgrading) facts(t *testing.T, commands []string) map[string]any {
 			out = "[" + strings.ReplaceAll(strings.TrimSpace(out), "\n", ",") + "]"
 		}
 		var v any
-		undertest.Decode(t, out, &v)
+		clustertest.Decode(t, out, &v)
 		collect(facts, command, v)
 	}
 	return facts

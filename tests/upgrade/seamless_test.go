@@ -7,8 +7,8 @@ import (
 	"testing"
 
 	"pgha/api"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/clustertest"
 )
 
 // firstRelease stored format 1 and had no backups.
@@ -32,11 +32,11 @@ func upgradeSeamlessly(t *testing.T, from release, settings ...string) {
 	commands := append([]string{"member list", "status", "events -n 0"}, storedState...)
 	u.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		visitor, err := u.StartVisitor(t.Context(), u.NextID(), "n2")
-		undertest.Must(t, err)
+		clustertest.Must(t, err)
 		t.Cleanup(func() { visitor.Stop() })
 		u.Do(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
 		var before map[string]any
-		undertest.Must(t, testbed.Until(within(t, wait), "status to report only the maintenance", func() error {
+		clustertest.Must(t, testbed.Until(within(t, wait), "status to report only the maintenance", func() error {
 			before = u.facts(t, commands)
 			if before["status.health"] != api.Degraded.String() || before["status.survives_loss_of_any_node"] != true {
 				return fmt.Errorf("status is %v: %v", before["status.health"], before["status.verdict"])

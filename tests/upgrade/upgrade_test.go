@@ -19,9 +19,9 @@ import (
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
-	"pgha/config"
-	"pgha/lab/testbed"
-	"pgha/tests/undertest"
+	"pgha/internal/lab/testbed"
+	"pgha/internal/model/config"
+	"pgha/tests/clustertest"
 )
 
 // TestUpgrade runs other versions of pgha on the nodes, good ones and bad ones.
@@ -76,7 +76,7 @@ func (u *upgrading) hold(t *testing.T, host string, port uint16) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := testbed.AppConfig(u.Host(undertest.Other(host)), pool, u.Addr(host), port)
+	cfg, err := testbed.AppConfig(u.Host(clustertest.Other(host)), pool, u.Addr(host), port)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -306,7 +306,7 @@ func killed(err error) error {
 // the replica, it changes the rest, that host's own daemon in the middle.
 func (u *upgrading) interrupted(t *testing.T, w *testbed.Writer) {
 	before, leader := u.processes(t), u.Healthy(t).Leader
-	from := undertest.Other(leader)
+	from := clustertest.Other(leader)
 	u.cutShort(t, from, "v1.1.0", "--binary", u.program("v1.1.0"))
 	s := u.Await(t, leader, "the mixture to be told", func(s api.Status) bool {
 		return slices.ContainsFunc(s.ToDo, func(d string) bool { return strings.Contains(d, "different versions of pgha run") })

@@ -17,7 +17,7 @@ import (
 
 	"golang.org/x/sys/unix"
 
-	"pgha/internal/host"
+	"pgha/internal/base/host"
 	"pgha/tests/cache"
 )
 

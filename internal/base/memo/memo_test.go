@@ -1,0 +1,37 @@
+package memo
+
+import (
+	"errors"
+	"testing"
+)
+
+func TestResults(t *testing.T) {
+	var r Results[int, int]
+	asked := 0
+	double := func(n int) func() (int, error) {
+		return func() (int, error) { asked++; return 2 * n, nil }
+	}
+	for range 2 {
+		for n := range most {
+			if got, err := r.Get(n, double(n)); got != 2*n || err != nil {
+				t.Fatalf("%d: %d, %v", n, got, err)
+			}
+		}
+	}
+	if asked != most {
+		t.Errorf("asked %d times for %d results", asked, most)
+	}
+	for n := range 10 * most {
+		_, _ = r.Get(n, double(n))
+	}
+	if len(r.of) > most {
+		t.Errorf("%d are kept, more than %d", len(r.of), most)
+	}
+	failed := errors.New("failed")
+	if _, err := r.Get(-1, func() (int, error) { return 0, failed }); !errors.Is(err, failed) {
+		t.Errorf("got %v", err)
+	}
+	if got, err := r.Get(-1, double(-1)); got != -2 || err != nil {
+		t.Errorf("a failure was kept: %d, %v", got, err)
+	}
+}

@@ -1,0 +1,50 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"os/exec"
+	"syscall"
+
+	"pgha/api"
+	"pgha/internal/ops/backup"
+)
+
+// backupHost is what backups need of this node.
+func (n *Daemon) backupHost() backup.Host {
+	return backup.Host{
+		User: func() *syscall.Credential {
+			u := n.owners.Postgres
+			return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
+		},
+		State: n.recovery.Heritage, Generation: n.standing.Generation, Heard: n.standing.Heard,
+		Program: n.image.Installed, AsksPrimary: true,
+		Install: func(ctx context.Context) error { return n.programs.InstallBackups(ctx) },
+		Size: func(ctx context.Context) (size int64, err error) {
+			self, err := n.Member(n.Config.Name)
+			if err != nil {
+				return 0, err
+			}
+			c, err := n.Postgres(ctx, self, "postgres")
+			if err != nil {
+				return 0, err
+			}
+			defer func() { err = errors.Join(err, c.Close(context.WithoutCancel(ctx))) }()
+			return size, c.QueryRow(ctx, "SELECT sum(pg_database_size(oid))::int8 FROM pg_database").Scan(&size)
+		},
+		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
+			return n.programs.DatabaseCommand(ctx, path, args...)
+		},
+	}
+}
+
+// backupsHandler lists the backups in their store for the command line.
+func (n *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
+	if err := n.NotOnWitness("has no key to the store"); err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	list, err := n.backups.InStore(r.Context())
+	api.Reply(w, list, err)
+}

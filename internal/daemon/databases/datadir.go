@@ -1,0 +1,85 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+	"pgha/internal/node"
+)
+
+// maxLauncherReport limits a message of the launcher, in bytes.
+const maxLauncherReport = 1000
+
+// WatchDataDir reports files that would break a rewind or a copy from this node, and the state of this node's own rewind or copy.
+func (d *Databases) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
+	dir := d.n.Config.Postgres.DataDir
+	var previous, deep []string
+	var nextDeep time.Time
+	for node.Each(ctx, 2*time.Second) {
+		d.relayLauncher(ctx)
+		if began := time.Now(); began.After(nextDeep) {
+			deep = user.Unreadable(dir, true)
+			// A database may have millions of files.
+			pause := max(time.Minute, 200*time.Since(began))
+			if len(deep) > 0 {
+				pause = 10 * time.Since(began)
+			}
+			nextDeep = time.Now().Add(pause)
+		}
+		found := slices.Concat(user.Unreadable(dir, false), deep)
+		slices.Sort(found)
+		found = slices.Compact(found)
+		// pgha's own new files belong to root for a moment, so a finding must repeat.
+		if len(found) == 0 || len(previous) > 0 {
+			d.n.PartProblem(ctx, "data directory", unreadableError(found))
+		}
+		previous = found
+	}
+	return nil
+}
+
+func unreadableError(paths []string) error {
+	if len(paths) == 0 {
+		return nil
+	}
+	names := fmt.Sprintf("%q", paths[0])
+	if len(paths) > 1 {
+		names += fmt.Sprintf(" and %d more", len(paths)-1)
+	}
+	return fmt.Errorf("the user postgres cannot read %s, so no node can be rewound or copied from this one: "+
+		"move such files out of the data directory, or fix their owner and mode", names)
+}
+
+// relayLauncher publishes the messages of report in assets/launcher/pgha_transfer.py.
+func (d *Databases) relayLauncher(ctx context.Context) {
+	var problem error
+	if text := readLauncherReport(filepath.Join(d.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
+		problem = errors.New(text)
+	}
+	d.n.PartProblem(ctx, "replica", problem)
+	event := filepath.Join(d.n.Paths.PostgresSocket(), "patroni-event")
+	if text := readLauncherReport(event); text != "" && fsx.Remove(event) == nil {
+		d.n.Event(api.EventRecovery, d.n.Config.Name, api.ActorPgha, "%s", text)
+	}
+}
+
+// readLauncherReport returns one printable line, or "". The user postgres controls the file.
+func readLauncherReport(path string) string {
+	f, err := fsx.Open(path)
+	if err != nil {
+		return ""
+	}
+	defer func() { _ = f.Close() }()
+	text, _ := io.ReadAll(io.LimitReader(f, maxLauncherReport)) // a part is better than nothing
+	return strings.Join(strings.FieldsFunc(string(text), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
+}

@@ -1,0 +1,52 @@
+package databases
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"pgha/internal/base/host"
+	"pgha/internal/host/logs"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+)
+
+// LimitLog keeps PostgreSQL's log files within postgres.log_size. PostgreSQL has no such limit of its own.
+func (d *Databases) LimitLog(ctx context.Context) error {
+	files := d.n.Paths.LogFiles()
+	for node.Each(ctx, time.Second) {
+		limit, err := d.logLimit(files.Postgres)
+		var deleted []string
+		if err == nil {
+			deleted, err = files.LimitPostgres(limit, time.Now(), func() error { return d.reopenLog(ctx) })
+		}
+		if len(deleted) > 0 {
+			d.n.Log.Warn("deleted PostgreSQL's oldest log files to stay within postgres.log_size", "files", deleted, "limit_bytes", limit)
+		}
+		if err != nil {
+			err = fmt.Errorf("%s can fill its disk (%w): see pgha help full-disk", files.Postgres, err)
+		}
+		d.n.PartProblem(ctx, "PostgreSQL's log", err)
+	}
+	return nil
+}
+
+func (d *Databases) logLimit(dir string) (uint64, error) {
+	if size := d.n.Config.Postgres.LogSize; size != "" {
+		return config.ParseBytes(size)
+	}
+	_, disk, err := host.DiskFree(dir)
+	return logs.DefaultPostgresLimit(disk), err
+}
+
+func (d *Databases) reopenLog(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer cancel()
+	conn, err := d.n.LocalPostgres(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	_, err = conn.Exec(ctx, "SELECT pg_rotate_logfile()")
+	return err
+}

@@ -1,0 +1,80 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/pg/pgbouncer"
+	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
+)
+
+// admitPooler makes, on the primary, the role by which PgBouncer asks for users, and
+// in each database the function that answers. done are the databases that have it.
+func (d *Databases) admitPooler(ctx context.Context, done map[uint32]bool) error {
+	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
+	defer cancel()
+	c, err := d.n.LocalPostgres(ctx)
+	if err != nil {
+		return rolesError(err)
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	if len(done) == 0 {
+		if err := execAll(ctx, c, pgbouncer.RoleSQL()); err != nil {
+			return fmt.Errorf("make the role %s: %w", pgbouncer.AuthUser, rolesError(err))
+		}
+	}
+	// Somebody may have shut it out of a database since.
+	rows, err := c.Query(ctx, `SELECT d.oid, datname, coalesce(pg_catalog.has_database_privilege(r.oid, d.oid, 'CONNECT'), false)
+		FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON rolname = $1 WHERE datallowconn ORDER BY datname <> 'postgres'`, pgbouncer.AuthUser)
+	if err != nil {
+		return fmt.Errorf("list databases: %w", err)
+	}
+	type database struct {
+		OID  uint32
+		Name string
+		Open bool
+	}
+	all, err := pgx.CollectRows(rows, pgx.RowToStructByPos[database])
+	if err != nil {
+		return fmt.Errorf("list databases: %w", err)
+	}
+	var failed []error
+	for _, db := range all {
+		if done[db.OID] && db.Open {
+			continue
+		}
+		if err := d.admitPoolerTo(ctx, db.Name); err != nil {
+			delete(done, db.OID) // with the last one, the role is made anew
+			failed = append(failed, fmt.Errorf("let PgBouncer into the database %s: %w", db.Name, err))
+			continue
+		}
+		done[db.OID] = true
+	}
+	return errors.Join(failed...)
+}
+
+func (d *Databases) admitPoolerTo(ctx context.Context, database string) error {
+	cfg, err := postgres.AsSuperuser(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
+	if err != nil {
+		return err
+	}
+	cfg.Database = database
+	c, err := pgx.ConnectConfig(ctx, cfg)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	return execAll(ctx, c, pgbouncer.FunctionSQL())
+}
+
+// execAll runs statements in one transaction. A standby that is away does not hold
+// it up.
+func execAll(ctx context.Context, c *pgx.Conn, sql []string) error {
+	_, err := c.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; "+sqladmin.UsualPath+strings.Join(sql, "; ")+"; COMMIT")
+	return err
+}

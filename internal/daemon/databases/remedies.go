@@ -1,0 +1,53 @@
+package databases
+
+import (
+	"fmt"
+	"path/filepath"
+	"regexp"
+	"strings"
+
+	"pgha/internal/pg/sqladmin"
+)
+
+// What an operator types on a host of Debian that lacks something a database needs.
+
+// libraryName is how PostgreSQL's libraries are told: without directory and suffix.
+func libraryName(file string) string { return strings.TrimSuffix(filepath.Base(file), ".so") }
+
+// libraryRemedy says how to install a library of PostgreSQL. packages are those in
+// which the other nodes have theirs, by the library's name.
+func libraryRemedy(file string, packages map[string]string) string {
+	name := libraryName(file)
+	if p := packages[name]; p != "" {
+		return "apt install " + p
+	}
+	return fmt.Sprintf("install the package that has it on the other data node; there, its name is told by dpkg -S %s", sqladmin.QuoteShell(name+".so"))
+}
+
+var (
+	// localeParts are language, character set and variant, as in ca_ES.utf8@valencia.
+	localeParts = regexp.MustCompile(`^([A-Za-z]+(?:_[A-Za-z]+)?)(?:\.([A-Za-z0-9_-]+))?(@[A-Za-z0-9]+)?$`)
+	isoCharset  = regexp.MustCompile(`^iso8859(\d+)$`)
+)
+
+// localeRemedy says how to make a locale. Debian's locale-gen takes no names: it makes
+// what its file lists, and forgets everything else.
+func localeRemedy(name string) string {
+	m := localeParts.FindStringSubmatch(name)
+	choose := fmt.Sprintf("choose the locale %q in: apt install locales; dpkg-reconfigure locales", name)
+	if m == nil {
+		return choose
+	}
+	if m[2] == "" { // each language has a character set of its own
+		return fmt.Sprintf("apt install locales; grep '^%s ' /usr/share/i18n/SUPPORTED >>/etc/locale.gen; locale-gen", name)
+	}
+	charset := strings.ToLower(strings.NewReplacer("-", "", "_", "").Replace(m[2]))
+	if iso := isoCharset.FindStringSubmatch(charset); iso != nil {
+		charset = "ISO-8859-" + iso[1]
+	} else if charset == "utf8" {
+		charset = "UTF-8"
+	} else {
+		return choose
+	}
+	return fmt.Sprintf("apt install locales; echo '%s.%s%s %s' >>/etc/locale.gen; locale-gen", m[1], charset, m[3], charset)
+}

@@ -1,0 +1,50 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+// RepairSequences repairs the unlogged sequences that a recovery has broken, each time this node becomes the primary.
+func (d *Databases) RepairSequences(ctx context.Context) error {
+	const part = "unlogged sequences"
+	server := postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
+	var (
+		started uint64                   // identifies the postmaster, which is promoted at most once
+		pending *postgres.SequenceRepair // nil when all databases are checked
+		retry   time.Time
+		pause   time.Duration
+	)
+	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+		if p.Kind == postgres.Recovery && pending != nil {
+			pending = nil
+			d.n.PartProblem(ctx, part, nil)
+		}
+		if p.Kind != postgres.Primary || !d.host.Owns() {
+			return
+		}
+		if p.Started != started {
+			started, pending, retry, pause = p.Started, postgres.NewSequenceRepair(server), time.Time{}, 100*time.Millisecond
+		}
+		if pending == nil || time.Now().Before(retry) {
+			return
+		}
+		repaired, err := pending.Run(ctx)
+		if len(repaired) > 0 {
+			d.n.Log.Info("repaired unlogged sequences", "count", len(repaired), "first", repaired[0])
+		}
+		retry, pause = time.Now().Add(pause), min(2*pause, time.Minute)
+		if err == nil {
+			pending = nil
+		} else if !errors.Is(err, postgres.ErrSequenceBroken) {
+			d.n.Log.Debug("cannot check unlogged sequences", "err", err) // SeekNeeds reports databases that do not open
+			err = nil
+		}
+		d.n.PartProblem(ctx, part, err)
+	})
+	return nil
+}

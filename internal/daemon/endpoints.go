@@ -1,0 +1,69 @@
+package daemon
+
+import (
+	"net/http"
+	"slices"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops/database"
+	"pgha/internal/ops/reindex"
+	"pgha/internal/ops/switchover"
+)
+
+// endpoints are all that this node answers: to others over the network, and to root on
+// its host.
+func (n *Daemon) endpoints() []node.Endpoint {
+	return slices.Concat(n.Server.Endpoints(), n.firewall.Endpoints(n.Node), n.members.Endpoints(), n.settings.Endpoints(), n.secrets.Endpoints(), n.upgrades.Endpoints(), n.standing.Endpoints(), n.recovery.Endpoints(), n.restores.Endpoints(), n.restores.RelayEndpoints(), n.backups.Endpoints(), []node.Endpoint{
+		node.Members.May("GET "+api.PathNode, n.nodeHandler),
+		node.Members.May("GET "+api.PathAlive, n.aliveHandler),
+		node.Readers.May("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
+		node.Scrapers.May("GET "+api.PathMetrics, n.metricsHandler),
+		node.Readers.May("GET "+api.PathHistory, n.historyHandler),
+		node.Readers.May("GET "+pathDoctor, n.doctorHandler),
+		examineTask.Endpoint(n.Node, node.Members),
+		n.keeper.Endpoint(n.Node),
+		switchover.CheckpointTask.Endpoint(n.Node, node.DataMembers),
+		programs.SettingsStateTask.Endpoint(n.Node, node.DataMembers),
+		programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers),
+		n.TaskEndpoint(),
+
+		node.Operator.May("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
+		node.Operator.May("GET "+api.PathNode, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.report(r.Context()), nil) }),
+		node.Operator.May("GET "+api.PathHistory, n.historyHandler),
+		node.Operator.May("POST /v1/failover", n.failoverPlanHandler),
+		node.Operator.May("POST /v1/operations/{kind}", n.operationHandler),
+		node.Operator.May("DELETE /v1/operations/{id}", n.interruptHandler),
+		node.Operator.May("GET "+api.PathEtcd, n.etcdHandler),
+		node.Operator.May("GET "+api.PathMetrics, n.metricsHandler),
+		node.Operator.May("GET /v1/packages", n.packagesHandler),
+		node.Operator.May("GET /v1/databases", func(w http.ResponseWriter, r *http.Request) {
+			out, err := database.Databases(r.Context(), n.Node)
+			api.Reply(w, out, err)
+		}),
+		node.Operator.May("GET /v1/users", func(w http.ResponseWriter, r *http.Request) {
+			out, err := database.Users(r.Context(), n.Node)
+			api.Reply(w, out, err)
+		}),
+		node.Operator.May("GET /v1/collations", func(w http.ResponseWriter, r *http.Request) {
+			out, err := reindex.List(r.Context(), n.Node)
+			api.Reply(w, out, err)
+		}),
+		node.Operator.May("GET "+api.PathBackups, n.backupsHandler),
+		node.Operator.May("GET "+pathDoctor, n.doctorHandler),
+		node.Operator.May("GET "+api.PathExaminations, n.examinationsHandler),
+	})
+}
+
+// Endpoints returns the patterns of the API over the network, as [http.ServeMux]
+// knows them.
+func Endpoints() []string {
+	var out []string
+	for _, e := range new(Daemon).endpoints() {
+		if e.Who != node.Operator {
+			out = append(out, e.Pattern)
+		}
+	}
+	return out
+}

@@ -1,0 +1,282 @@
+//go:build integration || full
+
+package daemon
+
+import (
+	"bytes"
+	"context"
+	"crypto/sha256"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/base64"
+	"encoding/hex"
+	"encoding/json"
+	"encoding/pem"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"path/filepath"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/daemon/server"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/backup"
+	"pgha/internal/ops/restart"
+)
+
+// effects are tasks and operations that do something to the host whatever they are
+// told, or end the daemon. Only their requests are read here.
+var effects = []string{restart.RenewProgramsTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
+	backup.TryTask.Name, backup.CheckTask.Name, backup.ProveTask.Name,
+	"run-anew", "upgrade", "upgrade-postgres", "leave", "recover-quorum", "snapshot-restore"}
+
+// callers are who may send a request over the network, by their certificates: a
+// data node, the witness, a former member, another role, nobody.
+func callers(f *testing.F, n *Daemon) []*tls.ConnectionState {
+	f.Helper()
+	ca, err := n.secrets.CA()
+	if err != nil {
+		f.Fatal(err)
+	}
+	out := []*tls.ConnectionState{{}}
+	for _, id := range []pki.Identity{
+		{Node: "n2", Role: pki.RoleNode}, {Node: "w", Role: pki.RoleWitness}, {Node: "gone", Role: pki.RoleNode}, {Node: "n2", Role: pki.RolePatroni},
+	} {
+		id.ClusterID = n.State.ClusterID
+		_, csr, err := pki.NewKeyAndCSR(id.Node)
+		if err != nil {
+			f.Fatal(err)
+		}
+		cert, err := ca.Sign(csr, pki.LeafSpec{Identity: id, CommonName: id.Node}, time.Now())
+		if err != nil {
+			f.Fatal(err)
+		}
+		block, _ := pem.Decode(cert)
+		leaf, err := x509.ParseCertificate(block.Bytes)
+		if err != nil {
+			f.Fatal(err)
+		}
+		out = append(out, &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{leaf}}})
+	}
+	return out
+}
+
+// answered fails unless an answer is one that pgha means to give: a refusal that
+// says why, or 503 for what this node, which has no etcd, cannot do.
+func checkAnswer(t *testing.T, what string, w *httptest.ResponseRecorder) {
+	t.Helper()
+	var e cluster.Error
+	switch {
+	case w.Code < 400, w.Code == http.StatusNotFound, w.Code == http.StatusMethodNotAllowed:
+	case w.Code >= 500 && w.Code != http.StatusServiceUnavailable:
+		t.Errorf("%s: status %d: %s", what, w.Code, w.Body)
+	case json.Unmarshal(w.Body.Bytes(), &e) != nil || e.Code == "" || e.Message == "":
+		t.Errorf("%s: status %d without a reason: %s", what, w.Code, w.Body)
+	}
+	if w.Body.Len() > 1<<20 {
+		t.Errorf("%s: an answer of %d bytes", what, w.Body.Len())
+	}
+}
+
+// FuzzRemoteAPI: every endpoint, asked by everybody, with any path, query and body.
+func FuzzRemoteAPI(f *testing.F) {
+	n, program := opened(f), filepath.Join(f.TempDir(), "pgha")
+	from := callers(f, n)
+	var all []node.Endpoint
+	var mux http.Handler
+	ask := func(asked *Daemon) {
+		asked.Config = n.Config
+		n = asked
+		n.image.Installed = program
+		n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
+		all = slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who == node.Operator })
+		mux = n.Server.Remote(all)
+	}
+	ask(n)
+	for i := range all {
+		for _, body := range []string{"", "{}", `{"member_id":"7","by":"root","why":"x"}`, `{"epoch":1,"for":1000000,"roster":["n1","n2","w"]}`, "[" /* torn */, `"x"`} {
+			f.Add(i, 1, "x", "sha256=00", []byte(body))
+		}
+		f.Add(i, 2, "reload", "", []byte(`{"settings":{"profile":"fast"},"names":["work_mem"]}`))
+		f.Add(i, 0, "restart", "", []byte(`{"generation":{"number":9,"id":"x"},"mark":{"run":"a","start":1,"beat":2},"seen":{"start":99}}`))
+	}
+	f.Fuzz(func(t *testing.T, which, who int, segment, query string, body []byte) {
+		e := all[uint(which)%uint(len(all))]
+		for _, name := range effects {
+			if strings.Contains(segment, name) {
+				return
+			}
+		}
+		method, path, _ := strings.Cut(e.Pattern, " ")
+		path = strings.Replace(path, "{task}", url.PathEscape(segment), 1)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // a log can be followed for ever
+		defer cancel()
+		r := httptest.NewRequestWithContext(ctx, method, "/", bytes.NewReader(body))
+		r.URL = &url.URL{Path: path, RawQuery: query}
+		caller := uint(who) % uint(len(from))
+		r.TLS = from[caller]
+		w := httptest.NewRecorder()
+		mux.ServeHTTP(w, r)
+		checkAnswer(t, e.Pattern, w)
+		if allowed := e.Who == node.Anyone || caller == 1 || caller == 2 && e.Who != node.DataMembers || caller == 3 && e.Who == node.Nodes; !allowed && w.Code != http.StatusForbidden && w.Code < 300 {
+			t.Errorf("%s answers caller %d with %d: %s", e.Pattern, caller, w.Code, w.Body)
+		}
+		// One input must not decide what the next one finds.
+		n.holds.Resume()
+		if n.standing.Removal() != nil { // what it was when it was opened is a member
+			if err := n.State.Save(n.Paths); err != nil {
+				t.Fatal(err)
+			}
+			again, err := Open(Options{Paths: n.Paths, Log: discardLog()})
+			if err != nil {
+				t.Fatal(err)
+			}
+			ask(again)
+		}
+	})
+}
+
+// FuzzLocalAPI: every endpoint of the unix socket, which is root's; what is asked
+// for is checked all the same.
+func FuzzLocalAPI(f *testing.F) {
+	n := opened(f)
+	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
+	all := slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who != node.Operator })
+	mux := server.Local(all)
+	for i, e := range all {
+		for _, body := range []string{"", "{}", `{"role":"data","ttl":-1,"uses":99999999}`, `{"to":"n2"}`, `{"changes":[{"key":"profile","value":"wide"}]}`, `{"file":"../x"}`, "["} {
+			f.Add(i, "x", []byte(body))
+		}
+		f.Add(i, "limit=-1&since=x&follow=&node=n2&node=%00", []byte("{}"))
+		if strings.HasSuffix(e.Pattern, "{kind}") {
+			f.Add(i, "switchover", []byte(`{"id":"a","actor":"root","timeout":-1,"request":{"target":"n2"}}`))
+			f.Add(i, "admin", []byte(`{"new":true,"by":"root"}`))
+		}
+	}
+	f.Fuzz(func(t *testing.T, which int, segment string, body []byte) {
+		e := all[uint(which)%uint(len(all))]
+		for _, name := range effects {
+			if strings.Contains(segment, name) {
+				return
+			}
+		}
+		method, path, _ := strings.Cut(e.Pattern, " ")
+		path, variable, _ := strings.Cut(path, "{")
+		to := &url.URL{Path: path, RawQuery: segment}
+		if variable != "" {
+			to = &url.URL{Path: path + url.PathEscape(segment)}
+		}
+		if e.Pattern == "POST /v1/certificates" || e.Pattern == "GET /v1/packages" {
+			return // they read nothing, and take long
+		}
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // events can be followed for ever
+		defer cancel()
+		r := httptest.NewRequestWithContext(ctx, method, "/", bytes.NewReader(body))
+		r.URL = to
+		w := httptest.NewRecorder()
+		mux.ServeHTTP(w, r)
+		checkAnswer(t, e.Pattern, w)
+		n.holds.Resume()
+	})
+}
+
+// FuzzCredentials: what people, browsers and monitoring systems show to be let in.
+// Nobody is who has not the right secret, and no answer repeats what was shown.
+func FuzzCredentials(f *testing.F) {
+	n := opened(f)
+	const token = "right-token"
+	sum := sha256.Sum256([]byte(token))
+	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
+		cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: "no bcrypt: none is right"},
+		cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: hex.EncodeToString(sum[:])},
+	}})
+	mux := n.Server.Remote(n.endpoints())
+	signed, err := n.Server.SignSession(api.Caller{Name: "anna", Operator: true}, time.Hour)
+	if err != nil {
+		f.Fatal(err)
+	}
+	for _, s := range []string{
+		"", "Basic", "Basic YWRtaW46eA==", "Basic ====", "Basic " + strings.Repeat("YWRtaW46", 1000), "Bearer ", "Bearer " + token, "bearer  " + token, "Bearer \x00", "Digest x", token,
+	} {
+		f.Add(s, signed)
+		f.Add(s, signed[:len(signed)-2])
+	}
+	f.Add("Basic YWRtaW46eA==", "")
+	f.Add("Bearer x", strings.Repeat("A", 100))
+	f.Fuzz(func(t *testing.T, authorization, session string) {
+		for _, path := range []string{api.PathMetrics, "/v1/status"} {
+			r := httptest.NewRequestWithContext(t.Context(), http.MethodGet, path, nil)
+			r.TLS = &tls.ConnectionState{}
+			r.Header.Set("Authorization", authorization)
+			w := httptest.NewRecorder()
+			mux.ServeHTTP(w, r)
+			scheme, shown, _ := strings.Cut(authorization, " ")
+			if shown = strings.TrimSpace(shown); !strings.EqualFold(scheme, "Bearer") {
+				shown = ""
+			}
+			if right := path == api.PathMetrics && shown == token; right != (w.Code == http.StatusOK) {
+				t.Errorf("%s answers %q with %d", path, authorization, w.Code)
+			}
+			checkAnswer(t, path, w)
+			_, secret, _ := r.BasicAuth()
+			for _, s := range []string{shown, secret} {
+				if len(s) > 8 && w.Code != http.StatusOK && strings.Contains(w.Body.String(), s) && !strings.Contains("pgha admin-password scrape-token certificate", s) {
+					t.Errorf("%s repeats a secret: %s", path, w.Body)
+				}
+			}
+		}
+		if c, err := n.Server.OpenSession(session); err == nil && (c.Name != "anna" || !sameToken(session, signed)) {
+			t.Errorf("%q is a session of %+v", session, c)
+		}
+		if c, err := n.Server.TakePageLink(session); err == nil {
+			t.Errorf("%q is a link of %+v", session, c)
+		}
+	})
+}
+
+// sameToken tells whether two tokens say the same: the decoder passes over line
+// breaks, and over the last bits.
+func sameToken(a, b string) bool {
+	x, errX := base64.RawURLEncoding.DecodeString(a)
+	y, errY := base64.RawURLEncoding.DecodeString(b)
+	return errX == nil && errY == nil && bytes.Equal(x, y)
+}
+
+// FuzzOperation: the requests of operations. Without etcd each ends at the latest
+// where it would begin.
+func FuzzOperation(f *testing.F) {
+	n := opened(f)
+	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
+	for _, kind := range n.runner.Names() {
+		for _, body := range []string{"", "{}", "[]", `{"name":"n2"}`, `{"node":"n2","force":true}`, `{"changes":[{"key":"async","value":"maybe"}]}`, `{"user":"app","password":"x"}`} {
+			f.Add(kind, []byte(body))
+		}
+	}
+	f.Fuzz(func(t *testing.T, kind string, req []byte) {
+		spec, err := n.runner.Find(kind)
+		if err != nil || slices.Contains(effects, kind) || !json.Valid(req) && len(req) > 0 {
+			return // the operation's own request is JSON already
+		}
+		o := ops.NewRun(kind, "root@n1", discardLog(), func(api.OperationLine) {})
+		if _, err := spec.Run(t.Context(), n.Node, o, req); err == nil {
+			t.Errorf("%s is done without etcd", kind)
+		}
+		n.holds.Resume()
+	})
+}
+
+// onLoopback gives every member the closed local ports of n, so that no request leaves this host.
+func onLoopback(n *Daemon, members []cluster.Member) []cluster.Member {
+	members = slices.Clone(members)
+	for i := range members {
+		members[i].Addr, members[i].Ports = n.Config.Address, n.Config.Ports
+	}
+	return members
+}

@@ -1,0 +1,28 @@
+package gatekeeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+
+	"pgha/internal/host/metrics"
+)
+
+// Measure tells how the gate is, in numbers.
+func (g *Keeper) Measure(ctx context.Context, a *metrics.Answer) error {
+	s := g.Status()
+	a.Is("pgha_gate_owner", s.Self)
+	a.Set("pgha_gate_promise_seconds", s.Promise.Seconds())
+	a.Set("pgha_gate_fencings_total", float64(s.Fenced))
+	k, err := g.Kernel.Read(ctx)
+	if err != nil {
+		return fmt.Errorf("read the gate: %w", err)
+	}
+	if !k.Installed {
+		return errors.New("the gate is not in the kernel: nothing is gated")
+	}
+	a.Is("pgha_gate_open", k.Open)
+	a.Set("pgha_gate_remaining_seconds", k.Remaining.Seconds())
+	a.Set("pgha_gate_dropped_packets_total", float64(k.Dropped.Packets))
+	return nil
+}

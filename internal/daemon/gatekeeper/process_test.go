@@ -1,0 +1,32 @@
+package gatekeeper
+
+import (
+	"testing"
+
+	"pgha/internal/gate"
+	"pgha/internal/pg/postgres"
+)
+
+func TestProcessOf(t *testing.T) {
+	served := postmaster{PID: 7, Started: 100}
+	for _, tt := range []struct {
+		name  string
+		probe postgres.Probe
+		does  gate.Process
+		was   bool
+	}{
+		{"a replica", postgres.Probe{Kind: postgres.Recovery, PID: 7, Started: 100}, gate.Recovery, false},
+		{"it does not let pgha in", postgres.Probe{Kind: postgres.Unknown, PID: 7, Started: 100}, gate.Primary, false},
+		{"nor does another run of it", postgres.Probe{Kind: postgres.Unknown, PID: 7, Started: 101}, gate.Process(postgres.Unknown), false},
+		{"it hangs", postgres.Probe{Kind: postgres.Hung, PID: 7, Started: 100}, gate.Hung, true},
+		{"one hangs of which nothing is known", postgres.Probe{Kind: postgres.Hung, PID: 8, Started: 100}, gate.Hung, false},
+		{"there is none", postgres.Probe{Kind: postgres.Gone}, gate.Gone, false},
+	} {
+		if does, was := processOf(tt.probe, served); does != tt.does || was != tt.was {
+			t.Errorf("%s: %s, %v", tt.name, does, was)
+		}
+	}
+	if does, _ := processOf(postgres.Probe{Kind: postgres.Unknown}, postmaster{}); does == gate.Primary {
+		t.Error("without a postmaster it seems to take writes")
+	}
+}

@@ -1,0 +1,58 @@
+package gatekeeper
+
+import (
+	"context"
+	"fmt"
+
+	"pgha/api"
+	"pgha/internal/pg/postgres"
+)
+
+// tellRoles tells what this node's PostgreSQL becomes, until ctx ends.
+func (g *Keeper) tellRoles(ctx context.Context) {
+	var last postgres.Probe
+	known := false
+	g.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+		if text := roleText(last, p); known && text != "" {
+			kind := api.EventRole
+			if p.Kind == postgres.Gone || p.Kind == postgres.Hung {
+				kind = api.EventFault
+			}
+			if g.host.Holds.Ended() {
+				text += ", as it was asked to"
+			}
+			g.n.Event(kind, g.n.Config.Name, api.ActorPgha, "%s", text)
+		}
+		if toldKind(p.Kind) {
+			last, known = p, true
+		}
+	})
+}
+
+// toldKind says whether a kind of probe tells of something lasting.
+func toldKind(k postgres.Kind) bool {
+	switch k {
+	case postgres.Primary, postgres.Recovery, postgres.Gone, postgres.Hung:
+		return true
+	}
+	return false
+}
+
+// roleText says what has changed from one probe to the next, or "".
+func roleText(last, p postgres.Probe) string {
+	if !toldKind(p.Kind) || p.Kind == last.Kind {
+		return ""
+	}
+	switch p.Kind {
+	case postgres.Primary:
+		if last.Kind == postgres.Hung && last.PID == p.PID {
+			return "PostgreSQL answers again, as the primary"
+		}
+		return fmt.Sprintf("PostgreSQL is the primary, on timeline %d", p.Timeline)
+	case postgres.Recovery:
+		return "PostgreSQL runs as a replica"
+	case postgres.Hung:
+		return "PostgreSQL hangs: " + p.Err
+	}
+	return "PostgreSQL has ended"
+}

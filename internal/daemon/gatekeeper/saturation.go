@@ -1,0 +1,107 @@
+package gatekeeper
+
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"time"
+
+	"pgha/internal/base/procstat"
+	"pgha/internal/gate"
+	"pgha/internal/node"
+	"pgha/internal/pg/postgres"
+)
+
+// Only the daemon has CPU priority. Patroni competes with the queries, and without CPU time it would lose its lease or
+// take its own timeouts for a failure of etcd or PostgreSQL.
+
+const (
+	// starvingLoad is the number of runnable PostgreSQL processes per CPU at which a new Patroni cannot start in time.
+	starvingLoad = 4 * postgres.Saturated
+	// overloadedTimeout bounds a connection and one statement on a saturated server.
+	overloadedTimeout = time.Minute
+)
+
+// loadObservation is the input of decideOverload.
+type loadObservation struct {
+	runnable    int  // PostgreSQL processes per CPU
+	serving     bool // this node owns the open gate
+	primaryLost bool // another node owns the gate, and has released it or let its lease expire
+	patroniUp   bool
+	held        bool // Patroni is stopped because of overload
+}
+
+type overloadAction string
+
+const (
+	overloadNone       overloadAction = ""
+	overloadRenew      overloadAction = "renew Patroni's lease"
+	overloadHold       overloadAction = "keep Patroni stopped and renew its lease"
+	overloadEndReaders overloadAction = "end the queries on this replica"
+)
+
+// decideOverload keeps saturated CPUs from causing a failover, and from preventing one. Fencing does not depend on Patroni.
+func decideOverload(o loadObservation) overloadAction {
+	switch {
+	case o.runnable < postgres.Saturated:
+		return overloadNone
+	case o.primaryLost:
+		return overloadEndReaders
+	case !o.serving, o.patroniUp && !o.held:
+		return overloadNone
+	case o.runnable >= starvingLoad, o.held && o.runnable >= starvingLoad/2:
+		return overloadHold
+	}
+	return overloadRenew
+}
+
+// watchOverload carries out decideOverload until ctx ends.
+func (g *Keeper) watchOverload(ctx context.Context) {
+	const why = "waiting for CPU time; PostgreSQL continues without Patroni"
+	var release func() // nil: Patroni is not held
+	for node.Each(ctx, time.Second) {
+		s := g.Status()
+		o := loadObservation{
+			serving: g.IsPrimary(), patroniUp: g.patroniUp(), held: release != nil,
+			primaryLost: !s.Self && s.Owner != "" && s.Quorum && (s.State == gate.Shut || s.Silent > s.Promise),
+		}
+		if o.primaryLost || !o.patroniUp {
+			o.runnable = procstat.RunnablePerCPU(g.host.Watcher.Latest().PID)
+		}
+		action := decideOverload(o)
+		var problem error
+		switch action {
+		case overloadRenew, overloadHold:
+			renewSession(ctx, g.n)
+			problem = fmt.Errorf("PostgreSQL runs %d or more queries per CPU, and Patroni gets no CPU time: reduce the load or add CPUs",
+				postgres.Saturated)
+		case overloadEndReaders:
+			g.n.Log.Warn("ending queries that leave this replica no CPU time to take over", "err", g.endOverload(ctx))
+		}
+		g.n.PartProblem(ctx, "CPU", problem)
+		switch {
+		case action == overloadHold && !o.held && !g.host.Holds.Ended():
+			release = g.host.Holds.Patroni(false, func() string { return why })
+			stop, cancel := context.WithTimeout(ctx, 10*time.Second)
+			g.n.Log.Warn("stopping Patroni", "why", why, "err", g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
+			cancel()
+		case action != overloadHold && o.held:
+			release()
+			release = nil
+			g.n.Wake()
+		}
+	}
+}
+
+// endOverload ends the sessions that the promotion would end.
+func (g *Keeper) endOverload(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, overloadedTimeout)
+	defer cancel()
+	c, err := g.n.LocalPostgres(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = c.Close(ctx) }()
+	_, err = c.Exec(ctx, replayBlockersSQL, false)
+	return err
+}

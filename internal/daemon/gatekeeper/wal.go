@@ -1,0 +1,74 @@
+package gatekeeper
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"time"
+
+	"pgha/internal/base/pgdata"
+	"pgha/internal/gate"
+	"pgha/internal/node"
+	"pgha/internal/pg/postgres"
+)
+
+// acknowledgedLSN returns the position up to which a primary's commits no longer wait for any disk or
+// synchronous standby, or 0 if the probe does not show one.
+func acknowledgedLSN(p postgres.Probe) uint64 {
+	lsn := p.FlushLSN
+	if p.StandbyNames != "" {
+		lsn = min(lsn, p.ConfirmedLSN())
+	}
+	// WAL is flushed and sent in whole records or whole pages. A page may end inside a record,
+	// and a restarted server would never report that position.
+	if lsn%pgdata.WALPageSize == 0 {
+		return 0
+	}
+	return lsn
+}
+
+// endOfWAL returns the end of the WAL on this node's disk.
+func (g *Keeper) endOfWAL(p postgres.Probe) gate.Position {
+	end := gate.Position{Timeline: p.Timeline, LSN: max(p.FlushLSN, p.ReceivedLSN)}
+	// Without a WAL receiver the probe's timeline is that of the control file, which lags behind a timeline switch.
+	if p.Kind == postgres.Recovery && !p.Streaming && end.Timeline < g.Gate.Status().Acked.Timeline {
+		end.Timeline = max(end.Timeline, pgdata.NewestTimeline(g.n.Config.Postgres.DataDir))
+	}
+	return end
+}
+
+// serveWatermark gives Patroni the timeline and LSN of the watermark, both 0 if there is none.
+func (g *Keeper) serveWatermark(w http.ResponseWriter, r *http.Request) {
+	read, err := g.n.GateStore().Do(r.Context(), gate.Op{Kind: gate.Read})
+	if err != nil {
+		http.Error(w, err.Error(), http.StatusServiceUnavailable)
+		return
+	}
+	mark := read.View.Watermark()
+	fmt.Fprintln(w, mark.Timeline, mark.LSN)
+}
+
+// serveWALCheck tells Patroni whether this node has all acknowledged commits: 200 if it does,
+// 409 if it is behind, and 503 if that is not known yet.
+func (g *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
+	// The last probe or etcd read may be older than Patroni's, so a refusal waits for new ones.
+	ctx, cancel := context.WithTimeout(r.Context(), 2*time.Second)
+	defer cancel()
+	for {
+		check := g.Gate.CheckWAL()
+		if check.Refusal == "" {
+			return
+		}
+		g.hurry()
+		g.Gate.Kick()
+		if node.Sleep(ctx, 20*time.Millisecond) {
+			continue
+		}
+		status := http.StatusServiceUnavailable
+		if check.Behind {
+			status = http.StatusConflict
+		}
+		http.Error(w, check.Refusal, status)
+		return
+	}
+}

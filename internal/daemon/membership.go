@@ -1,0 +1,98 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+
+	"pgha/api"
+	"pgha/embedded"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops/member"
+	"pgha/internal/pg/haproxy"
+)
+
+// memberHost is what this node does for who joins and who leaves.
+func (n *Daemon) memberHost() member.Host {
+	return member.Host{
+		Log: n.opts.Log, CA: n.secrets.CA, Traces: n.traces,
+		Etcd: func() member.Etcd {
+			if srv := n.etcd.Load(); srv != nil {
+				return etcdMember{srv}
+			}
+			return nil
+		},
+		Admit: func() { n.firewall.Follow(context.Background()) },
+		Leave: n.holds.End, Stay: n.holds.Resume, Leaves: n.holds.Ended,
+		StopPostgres: func(ctx context.Context) error {
+			if err := n.programs.Patroni.Stop(ctx); err != nil {
+				return fmt.Errorf("stop PostgreSQL: %w", err)
+			}
+			if err := n.programs.StopPostgres(ctx); err != nil {
+				return err
+			}
+			n.programs.WaitShut(ctx)
+			return nil
+		},
+		Removed: n.standing.Removal, Remove: n.standing.Remove,
+	}
+}
+
+// etcdMember is the etcd member that runs here, as the operations on members see it.
+type etcdMember struct{ *embedded.Server }
+
+// Status is how it sees the others.
+func (e etcdMember) Status(ctx context.Context) (api.EtcdStatus, error) {
+	st, err := e.Server.Status(ctx)
+	return etcdStatus(st), err
+}
+
+// AddLearner adds another member.
+func (e etcdMember) AddLearner(ctx context.Context, peerURL string) (all []api.EtcdMember, err error) {
+	_, members, err := e.Server.AddLearner(ctx, peerURL)
+	for _, m := range members {
+		all = append(all, api.EtcdMember(m))
+	}
+	return all, err
+}
+
+// Removed says whether it has ended because it was removed.
+func (e etcdMember) Removed() bool { return errors.Is(e.Err(), embedded.ErrRemoved) }
+
+// traces looks at this node; what cannot be read is left out.
+func (n *Daemon) traces(ctx context.Context) member.Traces {
+	t := member.Traces{Slots: []string{}, Servers: []string{}}
+	if n.Config.Role != cluster.RoleData {
+		return t
+	}
+	ctx, cancel := context.WithTimeout(ctx, node.AskTimeout)
+	defer cancel()
+	if stats, err := n.programs.Runtime.ShowStat(ctx); err == nil {
+		for _, s := range stats {
+			nodes := s.Backend == haproxy.BackendReadWrite || s.Backend == haproxy.BackendReadOnly
+			if nodes && !slices.Contains(t.Servers, s.Server) && s.Server != "BACKEND" && s.Server != "FRONTEND" {
+				t.Servers = append(t.Servers, s.Server)
+			}
+		}
+	}
+	c, err := n.LocalPostgres(ctx)
+	if err != nil {
+		return t
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	rows, err := c.Query(ctx, "SELECT slot_name FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary")
+	if err != nil {
+		return t
+	}
+	defer rows.Close()
+	for rows.Next() {
+		var name string
+		if rows.Scan(&name) == nil {
+			t.Slots = append(t.Slots, name)
+		}
+	}
+	t.Primary = n.keeper.Status().Self
+	return t
+}

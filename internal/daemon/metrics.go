@@ -1,0 +1,209 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"net/http"
+	"path/filepath"
+	"runtime"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/host/metrics"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+)
+
+// metricsHandler answers scrapes. The registry is made with the first.
+func (n *Daemon) metricsHandler(w http.ResponseWriter, r *http.Request) {
+	n.metricsOnce.Do(func() { n.metrics, n.metricsErr = n.newMetrics() })
+	if n.metricsErr != nil {
+		api.Reply(w, nil, n.metricsErr)
+		return
+	}
+	n.metrics.Handler().ServeHTTP(w, r)
+}
+
+// newMetrics has each part of the node that can hang on its own asked on its own.
+func (n *Daemon) newMetrics() (*metrics.Registry, error) {
+	parts := []metrics.Part{
+		{Name: "node", Read: n.measureNode}, {Name: "cluster", Read: n.measureCluster}, {Name: "etcd", Read: n.measureEtcd},
+		{Name: "failovers", Read: n.measureFailovers}, {Name: "disks", Read: n.measureDisks}, {Name: "firewall", Read: n.firewall.Measure},
+	}
+	var beats *metrics.Heartbeats
+	if n.keeper != nil {
+		m := &measurer{n: n}
+		parts = append(parts, metrics.Part{Name: "gate", Read: n.keeper.Measure}, metrics.Part{Name: "postgres", Read: m.postgres},
+			metrics.Part{Name: "proxy", Read: n.programs.MeasureProxy}, metrics.Part{Name: "children", Read: n.programs.MeasureChildren})
+		beats = n.keeper.Beats
+	}
+	if n.contact != nil && n.keeper != nil {
+		parts = append(parts, metrics.Part{Name: "contact", Read: n.contact.Measure})
+	}
+	return metrics.New(n.opts.Log, parts, beats)
+}
+
+// measureNode tells what needs no look.
+func (n *Daemon) measureNode(_ context.Context, a *metrics.Answer) error {
+	a.Set("pgha_build_info", 1, api.Version, runtime.Version())
+	a.Set("pgha_start_time_seconds", unixSeconds(n.started))
+	a.Set("pgha_node_info", 1, string(n.Config.Role))
+	a.Set("pgha_join_tokens_active", float64(n.World().Tokens))
+	for reason, count := range n.Server.Refusals() {
+		a.Set("pgha_api_refused_total", float64(count), reason)
+	}
+	return nil
+}
+
+// measureCluster judges by what the others have answered lately. Nobody is asked: a
+// scrape must not wait for hosts that are gone.
+func (n *Daemon) measureCluster(ctx context.Context, a *metrics.Answer) error {
+	self := n.report(ctx)
+	a.Set("pgha_problems", float64(len(self.Problems)))
+	a.Set("pgha_restart_pending", float64(len(self.RestartPending)))
+	for _, c := range self.Certs {
+		a.Set("pgha_certificate_expiry_timestamp_seconds", unixSeconds(c.NotAfter), string(c.Role))
+	}
+	if len(self.Trusted) > 0 {
+		a.Set("pgha_certificate_expiry_timestamp_seconds", unixSeconds(self.Trusted[0].NotAfter), "ca")
+	}
+	if n.Config.Role == cluster.RoleData && self.Postgres.State != node.NoPatroni {
+		a.Is("pgha_postgres_pending_restart", self.Postgres.PendingRestart)
+	}
+	if n.Config.Role == cluster.RoleData {
+		rule := refusingRule(n.World())
+		a.Is("pgha_postgres_clients_refused", rule != "", rule)
+		_, blocked := self.Postgres.Evidence.WriteBlocker()
+		a.Is("pgha_postgres_writes_blocked", blocked)
+		a.Set("pgha_postgres_replay_stalled_seconds", float64(self.Postgres.Evidence.ReplayStalled()))
+	}
+	w, reports := n.World(), n.Peers.Lately()
+	s := api.Status{Health: api.Unknown}
+	if n.standing.MayServe() {
+		reports[n.Config.Name] = self
+		s = n.Judge(ctx, w, reports)
+	}
+	a.OneOf("pgha_cluster_health", strings.ReplaceAll(s.Health.String(), " ", "_"), "healthy", "degraded", "no_leader", "unknown")
+	a.Is("pgha_cluster_survives_node_loss", s.Survives)
+	a.Is("pgha_cluster_paused", s.Paused)
+	a.Is("pgha_cluster_synchronous", !w.Settings.Async)
+	a.Is("pgha_cluster_promise_holds", s.Promise.Holds)
+	weakened := map[string]float64{}
+	for _, d := range s.Promise.Weakened {
+		weakened[concerns(d)]++
+	}
+	for _, commits := range []string{allCommits, someCommits} {
+		a.Set("pgha_cluster_promise_weakened", weakened[commits], commits)
+	}
+	for _, m := range s.Members {
+		if m.Role == cluster.RoleData {
+			a.Is("pgha_cluster_leader", m.Name == s.Leader, m.Name)
+		}
+		a.Is("pgha_member_up", m.Reachable, m.Name)
+		a.Is("pgha_member_maintenance", m.Maintenance != nil, m.Name)
+		if m.Reachable {
+			a.Set("pgha_member_clock_offset_seconds", reports[m.Name].ClockOffset.Seconds(), m.Name)
+		}
+	}
+	return nil
+}
+
+func (n *Daemon) measureEtcd(ctx context.Context, a *metrics.Answer) error {
+	srv := n.etcd.Load()
+	if srv == nil {
+		a.Is("pgha_etcd_has_leader", false)
+		a.Is("pgha_etcd_is_leader", false)
+		return errNoEtcd
+	}
+	st, err := srv.Status(ctx)
+	a.Is("pgha_etcd_has_leader", err == nil && st.HasLeader)
+	a.Is("pgha_etcd_is_leader", err == nil && st.IsLeader)
+	if err != nil {
+		return fmt.Errorf("ask etcd: %w", err)
+	}
+	up := map[uint64]bool{st.MemberID: true}
+	for _, r := range n.Peers.Lately() {
+		up[r.Etcd.MemberID] = true
+	}
+	voters, learners, answer := 0, 0, 0
+	for _, m := range st.Members {
+		switch {
+		case m.Learner:
+			learners++
+		case up[m.ID]:
+			answer++
+			fallthrough
+		default:
+			voters++
+		}
+	}
+	a.Set("pgha_etcd_voters", float64(voters))
+	a.Set("pgha_etcd_learners", float64(learners))
+	a.Set("pgha_etcd_voters_up", float64(answer))
+	a.Set("pgha_etcd_quorum_margin", float64(answer-(voters/2+1)))
+	return nil
+}
+
+func (n *Daemon) measureFailovers(ctx context.Context, a *metrics.Answer) error {
+	if n.keeper != nil {
+		for kind, count := range n.keeper.Failovers() {
+			a.Set("pgha_failovers_total", float64(count), kind)
+		}
+	}
+	for _, f := range n.Failovers(ctx, 1) {
+		a.Set("pgha_failover_last_timestamp_seconds", unixSeconds(f.At))
+		for phase, took := range map[string]time.Duration{"detect": f.Detect, "fence": f.Fence, "admit": f.Admit, "promote": f.Promote, "route": f.Route} {
+			a.Set("pgha_failover_phase_seconds", took.Seconds(), phase)
+		}
+	}
+	return nil
+}
+
+func (n *Daemon) measureDisks(_ context.Context, a *metrics.Answer) error {
+	disks := map[string][]string{"state": {n.Paths.Lib}}
+	if n.Config.Role == cluster.RoleData {
+		disks["data"] = []string{n.Config.Postgres.DataDir, filepath.Join(n.Config.Postgres.DataDir, "pg_wal")}
+	}
+	for disk, dirs := range disks {
+		free, size, err := fullest(dirs)
+		if err != nil {
+			return err
+		}
+		a.Set("pgha_disk_free_bytes", float64(free), disk)
+		a.Set("pgha_disk_size_bytes", float64(size), disk)
+	}
+	for _, path := range asideData(n.Config.Postgres.DataDir) {
+		a.Set("pgha_old_data", 1, path)
+	}
+	return nil
+}
+
+// fullest measures the file system of these directories that has the least part of
+// it free.
+func fullest(dirs []string) (free, size uint64, err error) {
+	part := 2.0
+	for _, d := range dirs {
+		f, s, err := host.DiskFree(d)
+		if err != nil {
+			return 0, 0, err
+		}
+		if p := float64(f) / max(float64(s), 1); p < part {
+			part, free, size = p, f, s
+		}
+	}
+	return free, size, nil
+}
+
+func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
+
+// Whose commits a danger concerns, as metrics have it.
+const allCommits, someCommits = "all", "some"
+
+func concerns(d api.Danger) string {
+	if d.Whose != "" {
+		return someCommits
+	}
+	return allCommits
+}

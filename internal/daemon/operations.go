@@ -1,0 +1,78 @@
+package daemon
+
+import (
+	"context"
+	"encoding/json"
+	"net/http"
+	"slices"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/ops"
+	"pgha/internal/ops/database"
+	"pgha/internal/ops/reindex"
+	"pgha/internal/ops/restart"
+	"pgha/internal/ops/switchover"
+)
+
+// operations are what an operator can ask this daemon to do.
+func (n *Daemon) operations() []ops.Spec {
+	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(), n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(),
+		n.restores.Operations(), n.restores.TableOperations(), n.majors.Operations())
+}
+
+// operationHandler runs an operation and streams its steps, a JSON value a line.
+func (n *Daemon) operationHandler(w http.ResponseWriter, r *http.Request) {
+	var req api.OperationRequest
+	spec, known := n.runner.Find(r.PathValue("kind"))
+	err := api.Read(w, r, &req)
+	if err == nil {
+		err = known
+	}
+	if err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	control := http.NewResponseController(w)
+	// It may take longer than a request may to arrive.
+	_ = control.SetReadDeadline(time.Time{})
+	w.Header().Set("Content-Type", "application/x-ndjson")
+	var mu sync.Mutex
+	lines := json.NewEncoder(w)
+	out := func(l api.OperationLine) {
+		mu.Lock()
+		defer mu.Unlock()
+		_ = lines.Encode(l) // whoever has gone reads it in the log
+		_ = control.Flush()
+	}
+	n.runner.Do(r.Context(), spec, req, out)
+}
+
+// interruptHandler ends an operation at the operator's wish.
+func (n *Daemon) interruptHandler(w http.ResponseWriter, r *http.Request) {
+	api.Reply(w, struct{}{}, n.runner.Interrupt(r.PathValue("id")))
+}
+
+// failoverPlanHandler says what a failover would do.
+func (n *Daemon) failoverPlanHandler(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
+	defer cancel()
+	var req api.FailoverRequest
+	if err := api.Read(w, r, &req); err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	p, err := switchover.PlanFailover(ctx, n.Node, req)
+	api.Reply(w, p, err)
+}
+
+// packagesHandler serves the command line.
+func (n *Daemon) packagesHandler(w http.ResponseWriter, r *http.Request) {
+	if err := n.NotOnWitness("has none of these packages"); err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	p, err := restart.Packages(r.Context(), n.Node)
+	api.Reply(w, p, err)
+}

@@ -1,0 +1,218 @@
+package perimeter
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"log/slog"
+	"net/netip"
+	"os"
+	"strings"
+	"sync"
+	"testing"
+	"time"
+
+	"github.com/google/go-cmp/cmp"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/host/firewall"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+)
+
+func TestTrialEnds(t *testing.T) {
+	host := cluster.Settings{Profile: "fast", Firewall: cluster.Firewall{Mode: config.FirewallHost}}
+	ports := cluster.Settings{Profile: "wide"}
+	tried := trial{Within: time.Minute, Boot: "a", Deadline: time.Hour, Before: config.FirewallsOf(ports), Next: config.FirewallsOf(host)}
+	for _, c := range []struct {
+		name             string
+		trial            *trial
+		settings         cluster.Settings
+		at               bootMoment
+		ended, confirmed bool
+	}{
+		{"there is none", nil, ports, bootMoment{"a", 0}, false, false},
+		{"it goes on", &tried, ports, bootMoment{"a", time.Hour - time.Second}, false, false},
+		{"its time is over", &tried, ports, bootMoment{"a", time.Hour}, true, false},
+		{"the host has booted", &tried, ports, bootMoment{"b", 0}, true, false},
+		{"the settings have become the same", &tried, host, bootMoment{"a", 0}, true, true},
+		{"as its time is over", &tried, host, bootMoment{"a", 2 * time.Hour}, true, true},
+	} {
+		e, ended := c.trial.ended(c.settings, c.at)
+		if ended != c.ended || e.confirmed != c.confirmed {
+			t.Errorf("%s: ended %v, confirmed %v", c.name, ended, e.confirmed)
+		}
+	}
+	if left := tried.left(bootMoment{"a", 0}); left != time.Minute {
+		t.Errorf("a clock that stands far before the deadline leaves %s", left)
+	}
+	if a, b := sinceBoot(), sinceBoot(); a.boot == "" || a.boot == "unknown" || a.boot != b.boot || b.since < a.since || a.since <= 0 {
+		t.Errorf("the moments are %+v and %+v", a, b)
+	}
+}
+
+// TestTrialOnDisk has what a daemon keeps be what the next one and the guard find.
+func TestTrialOnDisk(t *testing.T) {
+	p := config.Paths{Lib: t.TempDir()}
+	if got, err := readTrial(p); got != nil || err != nil {
+		t.Errorf("before there is one: %+v, %v", got, err)
+	}
+	extra, err := firewall.ParseExtra("allow tcp/9100-9110 from 10.0.0.0/8, fd00::/8 # it")
+	if err != nil {
+		t.Fatal(err)
+	}
+	want := trial{
+		ID: "1", Actor: "root@n1", By: "n1", SSH: "10.9.0.7 1 10.0.0.1 22", Began: time.Now().UTC(), Within: time.Minute, Nodes: []string{"n1"}, What: []string{"x"},
+		Next: config.Firewalls{All: cluster.Firewall{Mode: config.FirewallHost, Managers: someNets("10.0.0.0/8")}, Nodes: map[string]cluster.Firewall{"n2": {Mode: config.FirewallOff}}},
+		Here: true, Boot: "a", Deadline: time.Hour, Live: someAddrs("10.9.0.7"),
+		Previous: firewall.Policy{
+			Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.1", "fd00::1"), Clients: someNets("10.0.0.0/8"),
+			SSH: []uint16{22}, Live: someAddrs("10.9.0.7"), LiveFor: liveFor, Extra: []firewall.Extra{extra}, Log: true, JoinOpen: true,
+		},
+	}
+	if err := fsx.WriteJSON(p.FirewallTrial(), want, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	got, err := readTrial(p)
+	if err != nil {
+		t.Fatal(err)
+	}
+	same := cmp.Options{cmp.Comparer(func(a, b netip.Addr) bool { return a == b }), cmp.Comparer(func(a, b netip.Prefix) bool { return a == b })}
+	if diff := cmp.Diff(&want, got, same); diff != "" {
+		t.Errorf("what comes back is something else: %s", diff)
+	}
+	if _, err := firewall.Compile(got.Previous); err != nil {
+		t.Error(err)
+	}
+	// A guard of another trial has nothing to do.
+	Guard(t.Context(), p, "2", slog.New(slog.DiscardHandler))
+	if _, err := os.Stat(p.FirewallTrial()); err != nil {
+		t.Errorf("the guard of another trial has taken this one away: %v", err)
+	}
+	if err := os.WriteFile(p.FirewallTrial(), []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := readTrial(p); err == nil {
+		t.Error("half a file was taken for a trial")
+	}
+}
+
+// sink collects what is printed; it may be read while it is written.
+type sink struct {
+	mu sync.Mutex
+	b  bytes.Buffer
+}
+
+func (s *sink) Write(p []byte) (int, error) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.Write(p)
+}
+
+func (s *sink) String() string {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.b.String()
+}
+
+// TestTrialGuard has a guard go on after an error, and be the only one.
+func TestTrialGuard(t *testing.T) {
+	p := config.Paths{Lib: t.TempDir()}
+	if err := os.WriteFile(p.FirewallTrial(), []byte("{"), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	ended := make(chan struct{})
+	ctx, cancel := context.WithCancel(t.Context())
+	t.Cleanup(func() { cancel(); <-ended })
+	var said sink
+	go func() {
+		defer close(ended)
+		Guard(ctx, p, "1", slog.New(slog.NewTextHandler(&said, nil)))
+	}()
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(said.String(), "read firewall's change on trial"); {
+		if time.Now().After(deadline) {
+			t.Fatalf("the guard has not told of the file that it cannot read: %q", said.String())
+		}
+		node.Sleep(t.Context(), 10*time.Millisecond)
+	}
+	Guard(t.Context(), p, "1", slog.New(slog.DiscardHandler)) // returns: there is one
+	select {
+	case <-ended:
+		t.Fatal("the guard has ended with an error")
+	default:
+	}
+	if err := fsx.WriteJSON(p.FirewallTrial(), trial{ID: "2"}, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	select {
+	case <-ended:
+	case <-time.After(time.Minute):
+		t.Fatal("the guard goes on after its trial")
+	}
+	if done, err := guardOnce(t.Context(), config.Paths{Lib: t.TempDir()}, "1", slog.New(slog.DiscardHandler)); !done || err != nil {
+		t.Errorf("without a trial: done %v, %v", done, err)
+	}
+}
+
+func TestTryBeforeTheFirewallStands(t *testing.T) {
+	f := bare(config.File{Name: "n1"}, config.State{})
+	f.table, f.n.Paths = &firewall.Firewall{}, config.Paths{Lib: t.TempDir()}
+	err := f.tryHere(t.Context(), trial{ID: "1", Nodes: []string{"n1"}, Within: time.Minute})
+	var e *cluster.Error
+	if !errors.As(err, &e) || e.Code != cluster.CodeUnavailable || !strings.Contains(err.Error(), "not in force yet") {
+		t.Errorf("a trial with nothing to return to: %v", err)
+	}
+	if got, err := readTrial(f.n.Paths); got != nil || err != nil {
+		t.Errorf("it was kept: %+v, %v", got, err)
+	}
+}
+
+func TestFirewallRulesThatFit(t *testing.T) {
+	rule := func(s string) firewall.Extra {
+		e, err := firewall.ParseExtra(s)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return e
+	}
+	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.1"), SSH: []uint16{22}}
+	first, bad, last := rule("allow tcp/9100"), rule("deny tcp/8432 from 10.0.0.0/24"), rule("deny tcp/9200 from 10.7.0.0/24")
+	broken := p
+	broken.Members = nil
+	for _, c := range []struct {
+		name       string
+		policy     firewall.Policy
+		rules, fit []firewall.Extra
+		told       string
+	}{
+		{"none", p, nil, nil, ""},
+		{"all", p, []firewall.Extra{first, last}, []firewall.Extra{first, last}, ""},
+		{"one that holds a member", p, []firewall.Extra{first, bad, last}, []firewall.Extra{first, last}, bad.String()},
+		{"that alone", p, []firewall.Extra{bad}, nil, bad.String()},
+		{"it is not for the rules", broken, []firewall.Extra{first}, []firewall.Extra{first}, ""},
+	} {
+		c.policy.Extra = c.rules
+		got, err := withFitRules(c.policy)
+		if !fsx.SameJSON(got.Extra, c.fit) {
+			t.Errorf("%s: %v stay, want %v", c.name, got.Extra, c.fit)
+		}
+		if (err == nil) != (c.told == "") || err != nil && !strings.Contains(err.Error(), c.told) {
+			t.Errorf("%s: told %v, want %q", c.name, err, c.told)
+		}
+	}
+}
+
+func TestRuleWords(t *testing.T) {
+	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.1"), SSH: []uint16{22, 2222}}
+	want := []string{
+		"members: 10.0.0.1 to 2380, 8432", "SSH: everybody to 22, 2222",
+		"answers to this host's own connections, ping, neighbours and DHCP are let in", "everything else is dropped",
+	}
+	if diff := cmp.Diff(want, ruleWords(p)); diff != "" {
+		t.Error(diff)
+	}
+	if diff := cmp.Diff([]string{"everything is let in: the firewall is off"}, ruleWords(firewall.Policy{Mode: config.FirewallOff})); diff != "" {
+		t.Error(diff)
+	}
+}

@@ -1,0 +1,198 @@
+package daemon
+
+import (
+	"context"
+	"fmt"
+	"maps"
+	"net/http"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/embedded"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/model/pki"
+	"pgha/internal/node"
+	"pgha/internal/node/install"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+	"pgha/supervisor"
+)
+
+// recentReport is the last one that was made for the other members.
+type recentReport struct {
+	mu   sync.Mutex // held while one is made, for all who wait
+	last api.Recent
+}
+
+// nodeHandler answers with this node's report.
+func (n *Daemon) nodeHandler(w http.ResponseWriter, r *http.Request) {
+	if query := r.URL.Query(); query.Has("recent") {
+		api.Reply(w, n.recentReport(r.Context()).For(query), nil)
+		return
+	}
+	api.Reply(w, n.report(r.Context()), nil)
+}
+
+func (n *Daemon) recentReport(ctx context.Context) api.Recent {
+	n.recent.mu.Lock()
+	defer n.recent.mu.Unlock()
+	if time.Since(n.recent.last.At) > recentFor {
+		n.recent.last = api.NewRecent(n.report(context.WithoutCancel(ctx))) // others want it too
+	}
+	r := n.recent.last
+	r.At = time.Now() // by which the clocks are compared
+	return r
+}
+
+// report gathers what this node knows of itself. It needs no quorum and no
+// peer, and ends within a second or two whatever hangs.
+func (n *Daemon) report(ctx context.Context) api.Report {
+	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.Installed(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.Waiting(), Etcd: api.EtcdReport{State: n.EtcdState()}}
+	problems := n.Problems()
+	for _, part := range slices.Sorted(maps.Keys(problems)) {
+		r.Problems = append(r.Problems, part+": "+problems[part])
+	}
+	n.mu.Lock()
+	r.Unconfirmed = n.secrets.Unconfirmed()
+	differs := n.differs != ""
+	n.mu.Unlock()
+	r.Trusted = n.secrets.Trusted()
+	r.Problems = append(append(r.Problems, n.diskProblems()...), n.firewall.ToDo()...)
+	if srv := n.etcd.Load(); srv != nil {
+		if st, err := srv.Status(ctx); err == nil {
+			r.Etcd = etcdReport(r.Etcd.State, st)
+			for _, a := range st.Alarms {
+				r.Problems = append(r.Problems, "etcd alarm: "+a)
+			}
+		}
+	}
+	r.Etcd.Differs, r.Etcd.Unsure = differs, !differs && n.barred() != ""
+	for _, role := range n.Config.Role.Roles() {
+		if b, err := n.PKI.Bundle(role); err == nil {
+			r.Certs = append(r.Certs, api.NewCertReport(role, b))
+			if left := time.Until(b.Leaf.NotAfter); left < pki.LeafLifetime/6 {
+				remedy := "pgha cert renew " + n.Config.Name
+				if len(r.Trusted) > 0 && !b.Leaf.NotAfter.Before(r.Trusted[0].NotAfter) {
+					remedy = "it ends with the CA: pgha rotate ca"
+				}
+				r.Problems = append(r.Problems, fmt.Sprintf("certificate %s ends in %s and was not renewed: %s", role, left.Round(time.Hour), remedy))
+			}
+		}
+	}
+	if n.Config.Role != cluster.RoleData {
+		return r
+	}
+	for _, p := range n.programs.Children() {
+		st := p.Status()
+		r.Children = append(r.Children, api.ChildReport{
+			Name: st.Name, State: st.State.String(), Reason: st.Reason, PID: st.PID, Since: st.Since, Restarts: st.Restarts, Adopted: st.Adopted, Confinement: st.Confinement,
+		})
+		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
+			taken := install.TakenPorts(n.Config, st.Name)
+			if len(taken) == 0 {
+				r.Problems = append(r.Problems, fmt.Sprintf("%s does not stay up: %s", st.Name, st.Reason))
+			}
+			r.TakenPorts = append(r.TakenPorts, taken...)
+		}
+	}
+	n.databases.ReportNeeds(&r)
+	r.RestartPending = n.programs.PendingRestarts(ctx)
+	r.Postgres = n.PostgresReport(ctx, n.Config.Address, n.Config.Ports.Patroni)
+	r.Postgres.Failure = n.databases.WhyNotRunning(r.Postgres)
+	if n.keeper != nil {
+		if p := n.watcher.Latest(); p.Kind == postgres.Recovery && !p.Streaming {
+			r.Postgres.NotStreaming = true
+			r.Postgres.Astray = postgres.Astray(postgres.NewestLog(n.Paths.LogFiles().Postgres), time.Now())
+		}
+	}
+	if r.Postgres.State == patroni.StartFailed {
+		r.TakenPorts = append(r.TakenPorts, install.TakenPorts(n.Config, "postgres")...)
+	}
+	for _, taken := range r.TakenPorts {
+		r.Problems = append(r.Problems, taken+": stop that program")
+	}
+	if n.keeper != nil { // not before the daemon runs
+		r.Postgres = withProbe(r.Postgres, n.watcher.Latest())
+		r.Gate, r.Contact = n.keeper.Report(ctx), n.contact.Report()
+		r.Postgres.Archive = n.backups.Report(r.Postgres.Role == api.Primary)
+		var wrong []string
+		r.Postgres.Evidence, wrong = n.databases.Evidence()
+		r.Problems = append(r.Problems, wrong...)
+		r.Postgres.Confinement = n.programs.PostgresConfinement(r.Postgres.Postmaster)
+	}
+	if why := r.Postgres.Replays(n.Config.Name); why != "" && r.Postgres.Evidence.ReplayStalled() == 0 {
+		r.Problems = append(r.Problems, why)
+	}
+	return r
+}
+
+// withProbe adds what this node sees of its PostgreSQL itself.
+func withProbe(r api.PostgresReport, p postgres.Probe) api.PostgresReport {
+	r.DiskFree, r.DiskTotal = p.DiskFree, p.DiskTotal
+	if p.Kind == postgres.Primary || p.Kind == postgres.Recovery {
+		r.Postmaster = p.PID
+	}
+	if r.State != node.NoPatroni {
+		return r
+	}
+	switch p.Kind {
+	case postgres.Primary:
+		r.Role, r.Timeline, r.LSN = api.Primary, p.Timeline, p.WriteLSN
+	case postgres.Recovery:
+		r.Role, r.Timeline, r.LSN = api.Replica, p.Timeline, p.ReceivedLSN
+	}
+	return r
+}
+
+func etcdReport(state string, st embedded.Status) api.EtcdReport {
+	return api.EtcdReport{
+		State: state, MemberID: st.MemberID, HasLeader: st.HasLeader, IsLeader: st.IsLeader, Learner: st.Learner,
+		Applied: st.Applied, Committed: st.Committed, DBSize: st.DBSize, Refused: st.Refused,
+	}
+}
+
+// lowDisk is the part of a file system below which a node says that its disk
+// is nearly full.
+const lowDisk = api.DiskCritical / 100.0
+
+func (n *Daemon) diskProblems() []string {
+	dirs := []string{n.Paths.Lib}
+	if n.Config.Role == cluster.RoleData {
+		dirs = []string{n.Config.Postgres.DataDir, n.Paths.Lib} // the first that is full is told
+	}
+	for _, d := range dirs {
+		free, total, err := host.DiskFree(d)
+		if err == nil && total > 0 && float64(free)/float64(total) < lowDisk {
+			what := "pgha doctor says what takes the room"
+			if old := asideData(n.Config.Postgres.DataDir); len(old) > 0 && d == n.Config.Postgres.DataDir {
+				what = "data that was set aside is still there; when nobody needs it: rm -r " + strings.Join(old, " ")
+			}
+			return []string{fmt.Sprintf("disk nearly full: %s has %s left of %s: %s", d, config.FormatBytes(free), config.FormatBytes(total), what)}
+		}
+	}
+	return nil
+}
+
+// asideData are former data directories of a node's PostgreSQL, which Patroni and
+// pgha have moved aside and never delete.
+func asideData(dir string) []string {
+	var out []string
+	for _, pattern := range []string{".aside-*", ".failed-*"} {
+		found, err := filepath.Glob(dir + pattern)
+		if dir == "" || err != nil {
+			continue // a directory with a name that is a pattern itself: it is only advice
+		}
+		out = append(out, found...)
+	}
+	return out
+}
+
+// recentFor is how old an api.Recent may be.
+const recentFor = 1500 * time.Millisecond

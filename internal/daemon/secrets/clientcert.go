@@ -1,0 +1,113 @@
+package secrets
+
+import (
+	"context"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbouncer"
+)
+
+const (
+	maxClientCertDays = 3650
+	maxRoleName       = 63 // PostgreSQL truncates longer names
+)
+
+// checkClientCert refuses bad input, and each name that pgha uses for a role or as a common name.
+// PostgreSQL maps a certificate to a role by its common name alone, whichever CA has signed it.
+func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error {
+	reserved := []string{
+		cluster.AdminCN, cluster.PatroniCN, cluster.PoolerCN, cluster.HAProxyCN,
+		patroni.Superuser, patroni.ReplicationUser, patroni.RewindUser, patroni.MonitorUser, pgbouncer.AuthUser,
+	}
+	for _, m := range members {
+		reserved = append(reserved, m.Name)
+	}
+	switch {
+	case req.Days < 1 || req.Days > maxClientCertDays:
+		return cluster.Refusal(cluster.CodeConflict, "--days %d is out of range: use 1 to %d", req.Days, maxClientCertDays)
+	case req.User == "" || len(req.User) > maxRoleName || strings.ContainsFunc(req.User, unicode.IsControl):
+		return cluster.Refusal(cluster.CodeConflict, "user %.80q: use 1 to %d bytes without control characters", req.User, maxRoleName)
+	case slices.ContainsFunc(reserved, func(name string) bool { return strings.EqualFold(name, req.User) }):
+		return cluster.Refusal(cluster.CodeConflict, "the name %q belongs to a node or to pgha, and the certificates could be confused: "+
+			"use another user (pgha user create NAME)", req.User)
+	}
+	return nil
+}
+
+// checkClientRole refuses all but ordinary login roles.
+func (n *Secrets) checkClientRole(ctx context.Context, user string) error {
+	primary, err := n.Primary(ctx)
+	if err != nil {
+		return err
+	}
+	conn, err := n.Postgres(ctx, primary, "postgres")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	var privileged bool
+	err = conn.QueryRow(ctx, "SELECT rolsuper OR rolreplication FROM pg_roles WHERE rolname = $1 AND rolcanlogin", user).Scan(&privileged)
+	switch {
+	case errors.Is(err, pgx.ErrNoRows):
+		return cluster.Refusal(cluster.CodeConflict, "there is no user %q that can log in: see pgha user list, or run pgha user create", user)
+	case err != nil:
+		return fmt.Errorf("look up user %q: %w", user, err)
+	case privileged:
+		return cluster.Refusal(cluster.CodeConflict, "user %q has SUPERUSER or REPLICATION, and a single certificate cannot be revoked: "+
+			"use a password for this user, or an ordinary user (pgha user create NAME)", user)
+	}
+	return nil
+}
+
+func (n *Secrets) planClientCert(ctx context.Context, _ *node.Node, req api.ClientCertRequest) (api.Plan, error) {
+	if err := checkClientCert(req, n.World().Members); err != nil {
+		return api.Plan{}, err
+	}
+	step := fmt.Sprintf("Sign a certificate for user %q, valid for up to %d days.", req.User, req.Days)
+	return api.Plan{Title: "Issue a client certificate", Steps: []string{step}}, n.checkClientRole(ctx, req.User)
+}
+
+func (n *Secrets) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ClientCertRequest) (api.ClientCert, error) {
+	if _, err := n.planClientCert(ctx, n.Node, req); err != nil {
+		return api.ClientCert{}, err
+	}
+	key, err := x509.ParsePKCS1PublicKey(req.PublicKey)
+	if err != nil || key.N.BitLen() < pki.ClientKeyBits {
+		return api.ClientCert{}, cluster.Refusal(cluster.CodeConflict, "the public key must be RSA with at least %d bits", pki.ClientKeyBits)
+	}
+	ca, err := n.CA()
+	if err != nil {
+		return api.ClientCert{}, err
+	}
+	signer, err := ca.ClientCA()
+	if err != nil {
+		return api.ClientCert{}, err
+	}
+	cert, expiry, err := signer.Sign(req.User, key, time.Now(), time.Duration(req.Days)*24*time.Hour)
+	if err != nil {
+		return api.ClientCert{}, err
+	}
+	n.Event(api.EventSecrets, "", o.Actor(), "user %q got a client certificate that expires on %s", req.User, expiry.Format(time.DateOnly))
+	w := n.World()
+	if w.Settings.Pooler != "" {
+		o.Say("the pooler is on and accepts no client certificates: connect to direct_port, see pgha help pooler")
+	}
+	if w.CA != nil && w.CA.Phase == cluster.CATrust {
+		o.Say("the CA is being replaced, and this certificate ends with the old CA: issue another after pgha rotate ca --sign")
+	}
+	return api.ClientCert{Certificate: string(cert), NotAfter: expiry}, nil
+}

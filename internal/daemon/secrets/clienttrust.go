@@ -1,0 +1,58 @@
+package secrets
+
+import (
+	"bytes"
+	"os"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+)
+
+// writePostgresTrust keeps PostgreSQL's ssl_ca_file in step with ca.crt. state is nil until a rotation is read from etcd.
+func (n *Secrets) writePostgresTrust(state *cluster.CAState) error {
+	if n.Sealing == nil {
+		return nil
+	}
+	trust, err := n.PKI.Trust()
+	if err != nil {
+		return err
+	}
+	path, text := n.PKI.PostgresTrustPath(), n.postgresTrust
+	head := append(trust, "# Client CAs\n"...)
+	if !bytes.HasPrefix(text, head) {
+		clients, err := n.clientCAs(state)
+		if err != nil {
+			n.Log.Debug("cannot derive the client CA", "err", err) // replication must work without the CA's key
+		}
+		text = append(head, pki.TrustFile(clients...)...)
+		if cas, _ := pki.Trusted(trust); len(clients) == len(cas) {
+			n.postgresTrust = text
+		} else if old, _ := os.ReadFile(path); bytes.HasPrefix(old, head) {
+			return nil // written when more keys were available
+		}
+	}
+	return fsx.WriteChanged(path, text, 0o644, fsx.Keep, fsx.Keep)
+}
+
+// clientCAs returns the certificates of the client CAs. Without a state, only the key of the signing CA is known.
+func (n *Secrets) clientCAs(state *cluster.CAState) (certs [][]byte, err error) {
+	add := func(ca *pki.CA, err error) error {
+		if err != nil {
+			return err
+		}
+		client, err := ca.ClientCA()
+		if err == nil {
+			certs = append(certs, client.CertPEM())
+		}
+		return err
+	}
+	if err := add(n.CA()); err != nil || state == nil || len(state.Keys) < 2 {
+		return certs, err
+	}
+	key, err := cluster.OpenCAKey(*n.Sealing, n.State.ClusterID, state.Keys[1])
+	if err == nil {
+		err = add(pki.LoadCA(state.Certs[1], key))
+	}
+	return certs, err
+}

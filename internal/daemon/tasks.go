@@ -1,0 +1,61 @@
+package daemon
+
+import (
+	"context"
+
+	"pgha/api"
+	"pgha/internal/daemon/contact"
+	"pgha/internal/node"
+	"pgha/internal/ops/restart"
+	"pgha/internal/ops/settings"
+	"pgha/internal/ops/switchover"
+)
+
+// serveTasks has this node do what data nodes may ask of each other.
+func (n *Daemon) serveTasks() {
+	contact.Serve(n.Node)
+	restart.ReloadTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+		return none, n.programs.Reload(ctx)
+	})
+	restart.RestartTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+		// The gate is told first: a primary that ends without a reason is given up to the
+		// replica at once.
+		defer n.holds.Restart()()
+		return none, n.databases.Restart(ctx)
+	})
+	restart.RenewProgramsTask.Serve(n.Node, func(ctx context.Context, _ node.None) (out restart.Renewed, err error) {
+		out.Parts, err = n.programs.Renew(ctx)
+		return out, err
+	})
+	restart.PackagesTask.Serve(n.Node, func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
+	restart.UpgradePackagesTask.Serve(n.Node, func(ctx context.Context, _ node.None) (out restart.UpgradedPackages, err error) {
+		out.Changed, err = n.programs.UpgradePackages(ctx)
+		return out, err
+	})
+	restart.SetAsideTask.Serve(n.Node, func(ctx context.Context, in restart.SetAsideRequest) (out restart.SetAsideAnswer, err error) {
+		out.Path, err = n.programs.SetAside(ctx, in.Bytes, in.Primary)
+		return out, err
+	})
+	restart.DiscardTask.Serve(n.Node, func(ctx context.Context, in restart.DiscardRequest) (none node.None, err error) {
+		return none, n.programs.Discard(ctx, in.Primary)
+	})
+	switchover.CheckpointTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+		ctx, cancel := context.WithTimeout(ctx, switchover.CheckpointTimeout)
+		defer cancel()
+		return none, n.databases.Checkpoint(ctx)
+	})
+	switchover.HoldTask.Serve(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
+		return n.keeper.Hold(ctx, req)
+	})
+	switchover.LetGoTask.Serve(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) { return n.keeper.LetGo(ctx) })
+	settings.PreparePoolerTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+		return none, n.programs.PreparePooler(ctx)
+	})
+	examineTask.Serve(n.Node, n.examine)
+	n.firewall.Serve()
+	n.programs.Serve(n.Node)
+	n.backups.Serve()
+	n.restores.Serve()
+	n.restores.ServeTables()
+	n.majors.Serve()
+}

@@ -1,0 +1,66 @@
+//go:build full
+
+package daemon
+
+import (
+	"context"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"strings"
+	"testing"
+	"time"
+
+	"golang.org/x/sync/errgroup"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/install"
+)
+
+// TestWitnessAlone: a witness has no PostgreSQL and no programs. What its daemon does all the
+// time, and what root can ask it, must not look for them. What needs the host's kernel or etcd
+// is tried by the tests of whole clusters.
+func TestWitnessAlone(t *testing.T) {
+	f := newJoinFixture(t)
+	p, cfg := tempPaths(t), testConfig("n2", cluster.RoleWitness)
+	cfg.Address = netip.MustParseAddr("10.0.0.2")
+	j := install.NewJoining(p, cfg, cluster.Token{ID: "t1", ClusterID: f.id.ID, Role: cluster.RoleWitness}, nil)
+	req, err := j.Request()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, err := j.Finish(f.answer(t, req)); err != nil {
+		t.Fatal(err)
+	}
+	n, err := Open(Options{Paths: p, Log: discardLog(), Foreground: true})
+	if err != nil {
+		t.Fatal(err)
+	}
+	useLoopback(t, n)
+	n.recall()
+	world := n.World()
+	world.Members = onLoopback(n, world.Members)
+	n.Remember(world)
+	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
+	defer cancel()
+	parts, ctx := errgroup.WithContext(ctx)
+	for _, p := range n.parts() {
+		if strings.Contains(p.name, "firewall") || strings.HasPrefix(p.name, "serve") || p.name == "run etcd" || p.name == "reconcile" {
+			continue
+		}
+		parts.Go(func() error { return p.run(ctx) })
+	}
+	for _, e := range n.endpoints() {
+		if path, ok := strings.CutPrefix(e.Pattern, "GET "); ok && e.Who == node.Operator {
+			w := httptest.NewRecorder()
+			e.Serve(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
+			if w.Code >= 500 && w.Code != http.StatusServiceUnavailable {
+				t.Errorf("%s: %d %s", path, w.Code, w.Body)
+			}
+		}
+	}
+	if err := parts.Wait(); err != nil {
+		t.Error(err)
+	}
+}

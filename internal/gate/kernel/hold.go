@@ -1,0 +1,105 @@
+package kernel
+
+import (
+	"context"
+	"encoding/binary"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"github.com/google/nftables"
+	"github.com/google/nftables/expr"
+	"github.com/mdlayher/netlink"
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/nftwatch"
+)
+
+const (
+	setHeld = "held"
+
+	tcpSYN, tcpACK = 0x02, 0x10
+)
+
+// holdTable is no part of the gate, which is replaced whole when it is not exactly
+// as it should be.
+var holdTable = &nftables.Table{Name: "pgha_hold", Family: nftables.TableFamilyINet}
+
+// Hold has the kernel leave new connections to the port unanswered for that long,
+// while sessions that are there go on: whoever connects tries again, and finds the
+// next primary. It ends by itself, whatever becomes of this process. Repeating it
+// sets the time anew.
+func (k *Kernel) Hold(ctx context.Context, d time.Duration) error {
+	err := k.transaction(ctx, func(l *link) error {
+		l.deleteHold()
+		l.nft.AddTable(holdTable)
+		held := &nftables.Set{Table: holdTable, Name: setHeld, KeyType: nftables.TypeInetService, HasTimeout: true}
+		if err := l.nft.AddSet(held, portElement(k.port, max(d.Truncate(time.Millisecond), MinRemaining))); err != nil {
+			return err
+		}
+		policy, priority := nftables.ChainPolicyAccept, chainPriority-1
+		c := l.nft.AddChain(&nftables.Chain{Table: holdTable, Name: chainInput, Type: nftables.ChainTypeFilter, Hooknum: nftables.ChainHookInput, Priority: &priority, Policy: &policy})
+		l.nft.AddRule(&nftables.Rule{Table: holdTable, Chain: c, Exprs: rule(inSet(offsetDest, setHeld),
+			&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offsetFlags, Len: 1},
+			&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{tcpSYN | tcpACK}, Xor: []byte{0}},
+			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{tcpSYN}},
+			&expr.Verdict{Kind: expr.VerdictDrop})})
+		return l.nft.Flush()
+	})
+	if err != nil {
+		return fmt.Errorf("hold new connections: %w", err)
+	}
+	return nil
+}
+
+// LetGo ends Hold; without one it does nothing.
+func (k *Kernel) LetGo(ctx context.Context) error {
+	err := k.transaction(ctx, func(l *link) error {
+		l.deleteHold()
+		return l.nft.Flush()
+	})
+	if err != nil {
+		return fmt.Errorf("let new connections go: %w", err)
+	}
+	return nil
+}
+
+func (l *link) deleteHold() {
+	l.nft.AddTable(holdTable)
+	l.nft.DelTable(holdTable)
+}
+
+// clientStates are those of a session that both sides still have: ESTABLISHED, and
+// the two of one that is just beginning.
+const clientStates = 1<<1 | 1<<3 | 1<<12
+
+// Clients gives the other ends of all TCP sessions with the port on this host, also
+// of those that the server has not taken from its queue yet.
+func (k *Kernel) Clients(ctx context.Context) ([]netip.AddrPort, error) {
+	if err := ctx.Err(); err != nil {
+		return nil, err
+	}
+	clients, err := k.clients()
+	if err != nil {
+		return nil, fmt.Errorf("list sessions of port %d: %w", k.port, nftwatch.Explain(err))
+	}
+	return clients, nil
+}
+
+func (k *Kernel) clients() (out []netip.AddrPort, err error) {
+	err = k.eachSession(clientStates, func(_ *netlink.Conn, family byte, id []byte) error {
+		out = append(out, peerOf(family, id))
+		return nil
+	})
+	return out, err
+}
+
+// peerOf reads the remote end of a struct inet_diag_sockid: two ports, then two addresses of 16 bytes each.
+func peerOf(family byte, id []byte) netip.AddrPort {
+	addr := id[20:36]
+	if family == unix.AF_INET {
+		addr = addr[:4]
+	}
+	a, _ := netip.AddrFromSlice(addr)
+	return netip.AddrPortFrom(a.Unmap(), binary.BigEndian.Uint16(id[2:]))
+}

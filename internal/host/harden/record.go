@@ -1,0 +1,209 @@
+package harden
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/fsx"
+)
+
+// recordVersion is that of the format; a record of a later one is refused.
+const recordVersion = 1
+
+// record is what was changed on this host and how it was before, in the order in
+// which things were first changed. It is on disk before the host is changed.
+type record struct {
+	Version int      `json:"version"`
+	Entries []*entry `json:"entries"`
+
+	h *Host
+}
+
+// entry is one thing that was changed. Either Path or System says what.
+type entry struct {
+	Key     string      `json:"key"`
+	Rules   []string    `json:"rules"` // that hold it; never empty but for a directory made for a file
+	At      time.Time   `json:"at"`
+	Path    string      `json:"path,omitempty"`
+	Was     *pathState  `json:"was,omitempty"`
+	Left    []pathState `json:"left,omitempty"` // as pgha left it; several while it is being changed
+	Base    *pathState  `json:"base,omitempty"` // what it is made from instead of Was: somebody's changes, which a forced apply kept
+	System  *system     `json:"system,omitempty"`
+	Service *Service    `json:"service,omitempty"`
+}
+
+func (e *entry) clone() *entry {
+	c := *e
+	c.Rules, c.Left = slices.Clone(e.Rules), slices.Clone(e.Left)
+	return &c
+}
+
+// hold notes that a rule wants the thing so.
+func (e *entry) hold(rule string) {
+	if !slices.Contains(e.Rules, rule) {
+		e.Rules = append(e.Rules, rule)
+	}
+}
+
+func (h *Host) recordPath() string { return filepath.Join(h.Path(h.Dir), "record.json") }
+func (h *Host) blobPath(sum string) string {
+	return filepath.Join(h.Path(h.Dir), "originals", sum)
+}
+
+// loadRecord reads the record; a host without one has an empty one.
+func (h *Host) loadRecord() (*record, error) {
+	r := &record{Version: recordVersion, h: h}
+	err := fsx.ReadJSON(h.recordPath(), r)
+	if err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return nil, err
+	}
+	if r.Version != recordVersion {
+		return nil, fmt.Errorf("%s has version %d, this pgha knows %d: use the pgha that wrote it", h.recordPath(), r.Version, recordVersion)
+	}
+	return r, nil
+}
+
+// find returns the entry of a key, nil for none.
+func (r *record) find(key string) *entry {
+	for _, e := range r.Entries {
+		if e.Key == key {
+			return e
+		}
+	}
+	return nil
+}
+
+// put adds an entry, or replaces the one with its key, and writes the record.
+func (r *record) put(e *entry) error {
+	i := slices.IndexFunc(r.Entries, func(o *entry) bool { return o.Key == e.Key })
+	if i >= 0 {
+		r.Entries[i] = e
+	} else {
+		r.Entries = append(r.Entries, e)
+	}
+	return r.save()
+}
+
+// drop takes the entry of a key out and writes the record.
+func (r *record) drop(key string) error {
+	r.Entries = slices.DeleteFunc(r.Entries, func(e *entry) bool { return e.Key == key })
+	return r.save()
+}
+
+// holders returns the ids of all rules that hold something.
+func (r *record) holders() []string {
+	var all []string
+	for _, e := range r.Entries {
+		for _, id := range e.Rules {
+			if !slices.Contains(all, id) {
+				all = append(all, id)
+			}
+		}
+	}
+	return all
+}
+
+// save writes first the contents that the record speaks of, then the record. One
+// without entries is removed, and its directories with it.
+func (r *record) save() error {
+	h := r.h
+	h.step("before record")
+	if len(r.Entries) == 0 {
+		return r.remove()
+	}
+	if err := os.MkdirAll(filepath.Dir(h.Path(h.Dir)), 0o711); err != nil {
+		return fmt.Errorf("make directory of record: %w", err)
+	}
+	if err := os.MkdirAll(filepath.Join(h.Path(h.Dir), "originals"), 0o700); err != nil {
+		return fmt.Errorf("make directory of record: %w", err)
+	}
+	keep := func(s pathState) error {
+		if s.Type != file || s.data == nil {
+			return nil
+		}
+		if _, err := os.Stat(h.blobPath(s.Sum)); err == nil {
+			return nil
+		}
+		return fsx.WriteFile(h.blobPath(s.Sum), s.data, 0o600, fsx.Keep, fsx.Keep)
+	}
+	for _, e := range r.Entries {
+		states := slices.Clone(e.Left)
+		for _, s := range []*pathState{e.Was, e.Base} {
+			if s != nil {
+				states = append(states, *s)
+			}
+		}
+		if e.System != nil {
+			for _, m := range []map[string]pathState{e.System.Paths, e.System.PathsLeft} {
+				for _, s := range m {
+					states = append(states, s)
+				}
+			}
+		}
+		for _, s := range states {
+			if err := keep(s); err != nil {
+				return fmt.Errorf("keep original: %w", err)
+			}
+		}
+	}
+	h.step("between originals and record")
+	if err := fsx.WriteJSON(h.recordPath(), r, 0o600); err != nil {
+		return err
+	}
+	h.step("after record")
+	return nil
+}
+
+func (r *record) remove() error {
+	// The record first: without it, what is beside it means nothing.
+	if err := os.Remove(r.h.recordPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove record: %w", err)
+	}
+	if err := os.RemoveAll(r.h.Path(r.h.Dir)); err != nil {
+		return fmt.Errorf("remove originals: %w", err)
+	}
+	// pgha's own directory stays if there is anything else in it.
+	_ = os.Remove(filepath.Dir(r.h.Path(r.h.Dir)))
+	return nil
+}
+
+// load returns a recorded state with its content.
+func (h *Host) load(s pathState) (pathState, error) {
+	if s.Type != file || s.data != nil {
+		return s, nil
+	}
+	data, err := os.ReadFile(h.blobPath(s.Sum))
+	if err != nil {
+		return s, fmt.Errorf("read original: %w", err)
+	}
+	if sum(data) != s.Sum {
+		return s, fmt.Errorf("%s is damaged: its content is another one's", h.blobPath(s.Sum))
+	}
+	s.data = data
+	return s, nil
+}
+
+// lock keeps a second run out. The lock is on a file that is not in the record's
+// directory, which a revert removes.
+func (h *Host) lock() (unlock func(), err error) {
+	path := h.Path("/run/pgha-harden.lock")
+	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
+		return nil, fmt.Errorf("lock: %w", err)
+	}
+	f, err := os.OpenFile(path, os.O_CREATE|os.O_RDWR, 0o600)
+	if err != nil {
+		return nil, fmt.Errorf("lock: %w", err)
+	}
+	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
+		_ = f.Close()
+		return nil, errors.New("another pgha harden runs on this host: wait until it is done")
+	}
+	return func() { _ = f.Close() }, nil
+}

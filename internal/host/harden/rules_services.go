@@ -1,0 +1,154 @@
+package harden
+
+import (
+	"context"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"pgha/internal/base/host"
+)
+
+// unused are services that a database host has no use for. They are masked, not
+// removed, and only where they are installed: what somebody put there stays.
+var unused = []struct {
+	id, title string
+	units     []string
+	ref       string
+	profile   Profile
+}{
+	{"avahi", "Avahi", []string{"avahi-daemon.service", "avahi-daemon.socket"}, "2.1.2", Server},
+	{"cups", "CUPS", []string{"cups.service", "cups.socket", "cups-browsed.service"}, "2.1.11", Server},
+	{"rpcbind", "rpcbind", []string{"rpcbind.service", "rpcbind.socket"}, "2.1.12", Server},
+	{"nfs-server", "The NFS server", []string{"nfs-server.service"}, "2.1.9", Server},
+	{"nis", "NIS", []string{"ypserv.service", "ypbind.service"}, "2.1.10", Server},
+	{"telnet", "The telnet server", []string{"inetd.service", "openbsd-inetd.service", "inetutils-inetd.service"}, "2.2.4", Server},
+	{"xinetd", "xinetd", []string{"xinetd.service"}, "2.1.19", Server},
+	{"tftp", "The TFTP server", []string{"tftpd-hpa.service"}, "2.1.16", Server},
+	{"bluetooth", "Bluetooth", []string{"bluetooth.service"}, "3.1.3", Server},
+	{"autofs", "autofs", []string{"autofs.service"}, "2.1.1", Strict},
+	{"dhcp-server", "The DHCP server", []string{"isc-dhcp-server.service", "kea-dhcp4-server.service", "kea-dhcp6-server.service"}, "2.1.3", Strict},
+	{"dns-server", "The DNS server", []string{"named.service", "dnsmasq.service"}, "2.1.4-5", Strict},
+	{"ftp-server", "The FTP server", []string{"vsftpd.service", "proftpd.service"}, "2.1.6", Strict},
+	{"ldap-server", "The LDAP server", []string{"slapd.service"}, "2.1.7", Strict},
+	{"mail-server", "The mailbox server", []string{"dovecot.service", "dovecot.socket"}, "2.1.8", Strict},
+	{"rsync-server", "The rsync server", []string{"rsync.service"}, "2.1.13", Strict},
+	{"samba", "Samba", []string{"smbd.service", "nmbd.service"}, "2.1.14", Strict},
+	{"snmp", "The SNMP agent", []string{"snmpd.service"}, "2.1.15", Strict},
+	{"squid", "Squid", []string{"squid.service"}, "2.1.17", Strict},
+	{"web-server", "The web server", []string{"apache2.service", "nginx.service", "lighttpd.service"}, "2.1.18", Strict},
+}
+
+func serviceRules() []Rule {
+	var rules []Rule
+	for _, s := range unused {
+		r := Rule{
+			ID: "service-" + s.id, Title: s.title + " does not run", Profile: s.profile,
+			Why:   "what does not run cannot be attacked",
+			Refs:  []string{"CIS Debian 12 1.1.0 " + s.ref, "ANSSI R62"},
+			Needs: needsUnit(s.id, s.units),
+			Want: func(_ context.Context, h *Host) ([]Item, error) {
+				var items []Item
+				for _, unit := range s.units {
+					if unitInstalled(h, unit) {
+						items = append(items, Unit{Name: unit, State: Masked})
+					}
+				}
+				return items, nil
+			},
+		}
+		if s.profile == Strict {
+			r.Risk = "what this host does with it ends"
+		}
+		rules = append(rules, r)
+	}
+	return append(rules, Rule{
+		ID: "mail-local", Title: "No mail is taken from the network", Profile: Server,
+		Why:  "a mail server that listens is one to attack",
+		Refs: []string{"CIS Debian 12 1.1.0 2.1.21", "ANSSI R74", "Lynis MAIL-8818"},
+		Risk: "nothing is changed",
+		Want: func(context.Context, *Host) ([]Item, error) {
+			return []Item{Probe{Name: "mail from the network", Want: "nothing but loopback listens on ports 25, 465 and 587", Look: mailListens}}, nil
+		},
+	})
+}
+
+// unitInstalled looks for the unit's file: masking puts its link elsewhere, so the
+// answer is the same afterwards.
+func unitInstalled(h *Host, unit string) bool {
+	for _, dir := range []string{"/usr/lib/systemd/system/", "/lib/systemd/system/"} {
+		if h.Exists(dir + unit) {
+			return true
+		}
+	}
+	return h.Exists("/etc/init.d/" + strings.TrimSuffix(unit, ".service"))
+}
+
+func needsUnit(id string, units []string) func(*Host) string {
+	return func(h *Host) string {
+		for _, unit := range units {
+			if unitInstalled(h, unit) {
+				return inUse(h, id)
+			}
+		}
+		return "not installed"
+	}
+}
+
+// uses show that this host would miss a service of the profile server.
+var uses = []struct {
+	ids   []string
+	files []string // patterns
+	match *regexp.Regexp
+	note  string // with what the match names
+}{
+	{[]string{"rpcbind"}, []string{"/proc/mounts"}, regexp.MustCompile(`(?m)^\S+ (\S+) nfs `), "%s is mounted over NFS, which needs it"},
+	{[]string{"rpcbind", "nfs-server"}, []string{"/var/lib/nfs/etab"}, regexp.MustCompile(`(?m)^(/\S*)`), "%s is exported over NFS, which needs it"},
+	{[]string{"rpcbind", "nis"}, []string{"/etc/nsswitch.conf"}, regexp.MustCompile(`(?m)^(passwd):[^#\n]*\bnis\b`), "%s in nsswitch.conf names NIS: people could not log in without it"},
+	{[]string{"telnet"}, []string{"/etc/inetd.conf", "/etc/inetd.d/*"}, regexp.MustCompile(`(?m)^\s*([^#\s]\S*)[ \t]+(?:stream|dgram|seqpacket|raw|rdm)\s`), startsMore},
+	{[]string{"xinetd"}, []string{"/etc/xinetd.conf", "/etc/xinetd.d/*"}, regexp.MustCompile(`(?m)^\s*service\s+(\S+)\s*\{[^}]*\}`), startsMore},
+}
+
+const startsMore = "it starts %s, too, and stays: take telnet out of its configuration by hand"
+
+// switchedOff is a service that xinetd does not start.
+var switchedOff = regexp.MustCompile(`(?m)^\s*disable\s*=\s*yes`)
+
+// inUse says what this host does with a service, "" for nothing.
+func inUse(h *Host, id string) string {
+	for _, use := range uses {
+		if !slices.Contains(use.ids, id) {
+			continue
+		}
+		for _, pattern := range use.files {
+			paths, _ := h.glob(pattern) // the pattern is good
+			for _, path := range paths {
+				data, _ := h.ReadFile(path) // a directory shows nothing
+				for _, m := range use.match.FindAllStringSubmatch(string(data), -1) {
+					if m[1] != "telnet" && !switchedOff.MatchString(m[0]) {
+						return fmt.Sprintf(use.note, m[1])
+					}
+				}
+			}
+		}
+	}
+	return ""
+}
+
+// mailListens looks for who takes mail from the network.
+func mailListens(_ context.Context, h *Host) (string, bool, error) {
+	var found []string
+	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
+		data, err := h.ReadFile(table)
+		if err != nil {
+			continue // no IPv6
+		}
+		for _, s := range host.ParseSockets(data) {
+			if port := s.Local.Port(); s.State == host.SocketListens && !s.Local.Addr().IsLoopback() && (port == 25 || port == 465 || port == 587) {
+				found = append(found, fmt.Sprintf("port %d", port))
+			}
+		}
+	}
+	return listed("mail from the network", found), len(found) == 0, nil
+}

@@ -1,0 +1,108 @@
+package harden
+
+import (
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"pgha/internal/base/host"
+)
+
+func updateRules() []Rule {
+	return []Rule{
+		{
+			ID: "updates-security", Title: "Security updates are installed by themselves, but not the cluster's own packages", Profile: Server,
+			Why:  "a hole that is known is used within days; the database is upgraded by pgha upgrade, a node at a time",
+			Refs: []string{"ANSSI R61", "Lynis PKGS-7420"},
+			Risk: "services other than the cluster's may restart when their packages are updated; the host never reboots by itself",
+			Want: func(context.Context, *Host) ([]Item, error) {
+				return []Item{
+					Packages{Names: []string{"unattended-upgrades"}, Touches: []string{"/etc/apt/apt.conf.d/20auto-upgrades"}},
+					File{Path: "/etc/apt/apt.conf.d/52pgha-unattended-upgrades", Content: unattended(), Service: &Service{Check: [][]string{{"apt-config", "dump"}}}},
+				}, nil
+			},
+		},
+		{
+			ID: "updates-no-restart", Title: "needrestart leaves the cluster alone", Profile: Server,
+			Why:  "an update of a library must not restart the database on all nodes at once",
+			Refs: []string{"Lynis PKGS-7420"},
+			Want: func(context.Context, *Host) ([]Item, error) {
+				return []Item{File{Path: needrestartConf, Content: needrestart}}, nil
+			},
+		},
+		{
+			ID: "updates-signed", Title: "Packages come from signed sources alone", Profile: Server,
+			Why:  "who sits between the host and its mirror must not choose what is installed",
+			Refs: []string{"CIS Debian 12 1.1.0 1.2.1.1", "ANSSI R59", "Lynis PKGS-7388"},
+			Want: func(context.Context, *Host) ([]Item, error) {
+				return []Item{Probe{Name: "sources without a signature", Want: "no trusted=yes and no AllowUnauthenticated in apt's configuration", Look: unsignedSources}}, nil
+			},
+		},
+	}
+}
+
+func unattended() string {
+	var b strings.Builder
+	b.WriteString(`// Written by pgha harden; pgha harden revert removes it.
+APT::Periodic::Update-Package-Lists "1";
+APT::Periodic::Unattended-Upgrade "1";
+// Debian's security updates, and nothing else.
+#clear Unattended-Upgrade::Origins-Pattern;
+#clear Unattended-Upgrade::Allowed-Origins;
+Unattended-Upgrade::Origins-Pattern {
+  "origin=Debian,codename=${distro_codename}-security,label=Debian-Security";
+};
+// What runs the cluster: pgha upgrade does these, a node at a time.
+Unattended-Upgrade::Package-Blacklist {
+`)
+	for _, p := range host.HeldPackages {
+		fmt.Fprintf(&b, "  \"^%s\";\n", p)
+	}
+	b.WriteString(`};
+Unattended-Upgrade::Automatic-Reboot "false";
+`)
+	return b.String()
+}
+
+// needrestartConf is the file that pgha init writes, too: the same, so that
+// neither undoes the other's.
+const needrestartConf = "/etc/needrestart/conf.d/pgha.conf"
+
+const needrestart = `# Written by pgha; pgha reset removes it.
+# An upgrade of a package must not restart the database behind the cluster's
+# back. pgha status says what waits for a restart, and pgha upgrade postgres
+# restarts it, one node after the other.
+push(@{$nrconf{blacklist_rc}}, qr(^pgha), qr(^postgresql), qr(^patroni), qr(^haproxy));
+`
+
+func unsignedSources(_ context.Context, h *Host) (string, bool, error) {
+	var paths []string
+	for _, pattern := range []string{"/etc/apt/sources.list", "/etc/apt/sources.list.d/*.list", "/etc/apt/sources.list.d/*.sources", "/etc/apt/apt.conf", "/etc/apt/apt.conf.d/*"} {
+		found, err := h.glob(pattern)
+		if err != nil {
+			return "", false, err
+		}
+		paths = append(paths, found...)
+	}
+	var bad []string
+	for _, path := range paths {
+		data, err := h.ReadFile(path)
+		if err != nil {
+			return "", false, fmt.Errorf("read %s: %w", path, err)
+		}
+		for line := range strings.Lines(string(data)) {
+			text := strings.ToLower(strings.TrimSpace(line))
+			if strings.HasPrefix(text, "#") || strings.HasPrefix(text, "//") {
+				continue
+			}
+			squeezed := strings.Join(strings.Fields(text), "")
+			off := strings.Contains(squeezed, "trusted=yes") || strings.HasPrefix(squeezed, "trusted:yes") ||
+				strings.Contains(squeezed, `allowunauthenticated"true"`) || strings.Contains(squeezed, `allowinsecurerepositories"true"`)
+			if off && !slices.Contains(bad, path) {
+				bad = append(bad, path)
+			}
+		}
+	}
+	return listed("sources without a signature", bad), len(bad) == 0, nil
+}

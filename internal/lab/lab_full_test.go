@@ -1,0 +1,181 @@
+//go:build full
+
+package lab
+
+import (
+	"bufio"
+	"fmt"
+	"maps"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"testing"
+
+	"pgha/internal/base/procstat"
+)
+
+func TestNetworkFaults(t *testing.T) {
+	l := newLab(t, "aa", "bb", "cc")
+	for _, h := range l.Hosts() {
+		startEcho(t, h)
+	}
+	checkReach(t, l, "at first")
+
+	old, err := l.Host("aa").Dial(testCtx(t), "tcp", "bb:"+echoPort)
+	must(t, err)
+	defer old.Close()
+	must(t, exchange(old, "before", patience))
+
+	must(t, l.Cut("bb", "aa"))
+	must(t, l.Cut("aa", "bb")) // again, the other way round
+	checkReach(t, l, "cut", "aa>bb", "bb>aa")
+	if err := exchange(old, "during", silence); !isTimeout(err) {
+		t.Errorf("old connection over a cut link: %v, want silence", err)
+	}
+	must(t, l.Heal("aa", "bb"))
+	must(t, expect(old, "during", patience)) // TCP has gone on trying
+	checkReach(t, l, "healed")
+
+	must(t, l.Cut("aa", Clients))
+	checkReach(t, l, "clients cut", Clients+">aa")
+	must(t, l.Isolate("aa"))
+	checkReach(t, l, "isolated", Clients+">aa", "aa>bb", "aa>cc", "bb>aa", "cc>aa")
+	must(t, l.Rejoin("aa"))
+	checkReach(t, l, "rejoined", Clients+">aa")
+	must(t, l.Heal(Clients, "aa"))
+	checkReach(t, l, "all healed")
+
+	for _, err := range []error{l.Cut("aa", "nobody"), l.Cut("aa", "aa"), l.Isolate("nobody"), l.Isolate(Clients)} {
+		if err == nil {
+			t.Error("a bad name was taken")
+		}
+	}
+	if _, err := l.Dial(testCtx(t), "tcp", "example.com:80"); err == nil {
+		t.Error("dialled a name from outside the lab")
+	}
+}
+
+// use is that of a namespace by a thread, or by a file that this process has open. The
+// kernel gives the number of one that has ended to the next, perhaps of another test's.
+type use struct {
+	namespace, by string
+	since         uint64 // in clock ticks
+}
+
+// uses lists the uses of every network, mount and PID namespace.
+func uses(t *testing.T) map[use]bool {
+	t.Helper()
+	seen := map[use]bool{}
+	for _, pattern := range []string{"/proc/[0-9]*/task/*/ns/net", "/proc/[0-9]*/task/*/ns/mnt", "/proc/[0-9]*/task/*/ns/pid", "/proc/self/fd/*"} {
+		paths, err := filepath.Glob(pattern)
+		must(t, err)
+		for _, path := range paths {
+			u := use{by: path}
+			if thread, err := strconv.Atoi(filepath.Base(filepath.Dir(filepath.Dir(path)))); err == nil {
+				st, err := procstat.Read(thread)
+				if err != nil {
+					continue // it has just ended
+				}
+				u.since = st.Started
+			}
+			if u.namespace, err = os.Readlink(path); err == nil {
+				seen[u] = true
+			}
+		}
+	}
+	return seen
+}
+
+func TestCloseLeavesNothing(t *testing.T) {
+	ctx := testCtx(t)
+	l := newLab(t, "aa", "bb")
+	_, err := l.AddHost(ctx, "cc", HostOptions{TmpfsBytes: 1 << 20})
+	must(t, err)
+	a := l.Host("aa")
+	_, err = a.Run(ctx, "sh", "-c", "setsid sleep 100000 >/dev/null 2>&1 &")
+	must(t, err)
+	client := l.Command(ctx, "sh", "-c", "setsid sleep 100003 >/dev/null 2>&1 & echo $!")
+	out, err := client.Output()
+	must(t, err)
+	clientPID := strings.TrimSpace(string(out))
+
+	var own []string
+	for _, path := range []string{l.switchPath, strings.TrimSuffix(l.switchPath, "net") + "mnt",
+		fmt.Sprintf("/proc/%d/ns/net", a.PID()), fmt.Sprintf("/proc/%d/ns/mnt", a.PID()), fmt.Sprintf("/proc/%d/ns/pid", a.PID())} {
+		ns, err := os.Readlink(path)
+		must(t, err)
+		own = append(own, ns)
+	}
+	before := uses(t)
+	maps.DeleteFunc(before, func(u use, _ bool) bool { return !slices.Contains(own, u.namespace) })
+	for _, ns := range own {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(before)), func(u use) bool { return u.namespace == ns }) {
+			t.Fatalf("namespace %s is not seen", ns)
+		}
+	}
+	must(t, l.Close())
+	must(t, l.Close())
+	eventually(t, "end of the namespaces", func() error {
+		for u := range uses(t) {
+			if before[u] {
+				return fmt.Errorf("%s is still used by %s", u.namespace, u.by)
+			}
+		}
+		return nil
+	})
+	if _, err := os.Stat("/proc/" + clientPID + "/ns/net"); err == nil {
+		t.Error("a client survived")
+	}
+	mounts, err := os.ReadFile("/proc/self/mounts")
+	must(t, err)
+	if strings.Contains(string(mounts), "pgha") {
+		t.Errorf("a mount is left:\n%s", mounts)
+	}
+	if _, err := l.AddHost(ctx, "dd", HostOptions{}); err == nil {
+		t.Error("added a host to a closed lab")
+	}
+	if err := a.PowerOn(ctx); err == nil {
+		t.Error("powered on a host of a closed lab")
+	}
+}
+
+func TestDeadOwnerLeavesNothing(t *testing.T) {
+	ctx := testCtx(t)
+	self, err := os.Executable()
+	must(t, err)
+	owner := exec.Command(self)
+	owner.Env = append(os.Environ(), helperEnv+"=owner", "LAB_TEST_DIR="+t.TempDir())
+	owner.Stderr = t.Output()
+	stdout, err := owner.StdoutPipe()
+	must(t, err)
+	must(t, owner.Start())
+	line, err := bufio.NewReader(stdout).ReadString('\n')
+	kerr := owner.Process.Kill()
+	_ = owner.Wait()
+	must(t, err)
+	must(t, kerr)
+	pids := strings.Fields(line)
+	if len(pids) < 3 {
+		t.Fatalf("the owner said %q", line)
+	}
+	alive := func(pid string) bool {
+		_, err := os.Readlink("/proc/" + pid + "/ns/net") // a zombie has none
+		return err == nil
+	}
+	eventually(t, "death of the host", func() error {
+		if i := slices.IndexFunc(pids[1:], alive); i >= 0 {
+			return fmt.Errorf("process %s lives", pids[1+i])
+		}
+		return nil
+	})
+	if _, err := New(ctx, Options{Dir: ""}); err == nil {
+		t.Error("made a lab without a directory")
+	}
+	newLab(t) // a lab elsewhere on the machine may have been first
+	if alive(pids[0]) {
+		t.Error("the client of a dead lab lives")
+	}
+}

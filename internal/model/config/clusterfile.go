@@ -1,0 +1,157 @@
+package config
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"net/netip"
+	"slices"
+	"strings"
+
+	"github.com/goccy/go-yaml"
+
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/cluster"
+)
+
+// ClusterFile is a whole cluster in one file, which is the same on all of its hosts.
+type ClusterFile struct {
+	Cluster string
+	Nodes   []PlannedNode
+	// Settings are what the file says of them; all others are not its matter.
+	Settings []Change
+}
+
+// PlannedNode is a node as a [ClusterFile] has it.
+type PlannedNode struct {
+	Name    string
+	Address netip.Addr
+	Role    cluster.NodeRole
+}
+
+// clusterDocument is the YAML of a ClusterFile.
+type clusterDocument struct {
+	Cluster text `yaml:"cluster"`
+	Nodes   []struct {
+		Name    text `yaml:"name"`
+		Address text `yaml:"address"`
+		Role    text `yaml:"role"`
+	} `yaml:"nodes"`
+	Settings document `yaml:"settings"`
+}
+
+// ParseClusterFile reads and checks what stands in the file at path.
+func ParseClusterFile(path string, data []byte) (ClusterFile, error) {
+	plain, err := textfile.Text(data)
+	if err != nil {
+		return ClusterFile{}, fmt.Errorf("%s %w", path, err)
+	}
+	var d clusterDocument
+	dec := yaml.NewDecoder(strings.NewReader(plain), yaml.Strict())
+	switch err := decodeYAML(dec, &d); {
+	case errors.Is(err, io.EOF):
+		return ClusterFile{}, fmt.Errorf("%s is empty: list the cluster's nodes in it", path)
+	case errors.Is(err, errYAML):
+		return ClusterFile{}, fmt.Errorf("%s: %w", path, err)
+	case err != nil:
+		return ClusterFile{}, decodeError(path, []byte(plain), err)
+	}
+	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
+		return ClusterFile{}, fmt.Errorf("%s: there is more than one YAML document in it: give each cluster a file of its own", path)
+	}
+	f, err := d.check()
+	if err != nil {
+		return f, fmt.Errorf("%s: %w", path, err)
+	}
+	return f, nil
+}
+
+// check takes the values as people write them.
+func (d clusterDocument) check() (ClusterFile, error) {
+	f := ClusterFile{Cluster: cmp.Or(string(d.Cluster), Default().Cluster), Settings: d.Settings.changes()}
+	if err := cluster.ValidateName("cluster name", f.Cluster); err != nil {
+		return f, err
+	}
+	data := 0
+	for i, n := range d.Nodes {
+		node := PlannedNode{Name: NodeName(string(n.Name)), Role: cluster.NodeRole(strings.ToLower(cmp.Or(string(n.Role), string(cluster.RoleData))))}
+		if n.Name == "" {
+			return f, fmt.Errorf("node %d of the list has no name: write {name: n%d, address: 10.0.0.1%d}", i+1, i+1, i+1)
+		}
+		if err := cluster.ValidateNodeName(node.Name); err != nil {
+			return f, err
+		}
+		if node.Role != cluster.RoleData && node.Role != cluster.RoleWitness {
+			return f, fmt.Errorf("node %s has the role %q: it is data or witness", node.Name, n.Role)
+		}
+		a, err := netip.ParseAddr(string(n.Address))
+		if a = a.Unmap(); err == nil {
+			err = checkAddress(a)
+		}
+		if err != nil {
+			return f, fmt.Errorf("node %s has the address %q: write the IP address at which the others reach it, as 10.0.0.11", node.Name, n.Address)
+		}
+		node.Address = a
+		for _, o := range f.Nodes {
+			if o.Name == node.Name || o.Address == node.Address {
+				return f, fmt.Errorf("two nodes are %s at %s and %s at %s: each has a name and an address of its own", o.Name, o.Address, node.Name, node.Address)
+			}
+			if o.Address.Is4() != a.Is4() {
+				return f, fmt.Errorf("nodes %s (%s) and %s (%s) mix IPv4 and IPv6, which a cluster does not support: use one address family",
+					o.Name, o.Address, node.Name, a)
+			}
+		}
+		if node.Role == cluster.RoleData {
+			data++
+		}
+		f.Nodes = append(f.Nodes, node)
+	}
+	switch {
+	case len(f.Nodes) < 2:
+		return f, errors.New("it lists fewer than two nodes: a cluster of one is begun with pgha init")
+	case data == 0:
+		return f, errors.New("all of its nodes are witnesses: list a data node")
+	case len(d.Settings.Nodes) > 0:
+		return f, errors.New("settings of single nodes have no place in it: pgha config set --node NAME")
+	}
+	_, err := Apply(cluster.Settings{}, "", f.Settings)
+	return f, err
+}
+
+// changes are the settings that a document has a value for.
+func (d document) changes() []Change {
+	var out []Change
+	for _, x := range settings {
+		if v := given(d, x.key); len(v) > 0 {
+			out = append(out, Change{Key: x.key, Value: strings.Join(v, x.separator)})
+		}
+	}
+	for _, name := range slices.Sorted(maps.Keys(d.PostgreSQL)) {
+		out = append(out, Change{Key: ParameterPrefix + name, Value: string(d.PostgreSQL[name])})
+	}
+	return out
+}
+
+// NodeName makes a node's name of a host's.
+func NodeName(host string) string {
+	name, _, _ := strings.Cut(strings.ToLower(strings.TrimSpace(host)), ".")
+	return strings.ReplaceAll(name, "-", "_")
+}
+
+// Hosts writes in one line which hosts are to be which cluster: two files that do not agree
+// in it are of two clusters.
+func (f ClusterFile) Hosts() string {
+	var b strings.Builder
+	b.WriteString(f.Cluster)
+	for _, n := range f.Nodes {
+		fmt.Fprintf(&b, " %s=%s(%s)", n.Name, n.Address, n.Role)
+	}
+	return b.String()
+}
+
+// Founder is the node that begins the cluster: the first data node.
+func (f ClusterFile) Founder() PlannedNode {
+	return f.Nodes[slices.IndexFunc(f.Nodes, func(n PlannedNode) bool { return n.Role == cluster.RoleData })]
+}

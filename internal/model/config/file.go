@@ -1,0 +1,400 @@
+package config
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"log/slog"
+	"maps"
+	"math"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"reflect"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode"
+
+	"github.com/goccy/go-yaml"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/textfile"
+	"pgha/internal/host/firewall"
+	"pgha/internal/model/cluster"
+)
+
+// Firewall modes.
+const (
+	FirewallPorts = firewall.ModePorts
+	FirewallHost  = firewall.ModeHost
+	FirewallOff   = firewall.ModeOff
+)
+
+// File is the node's own configuration, /etc/pgha/pgha.yml. Settings that
+// all nodes share live in etcd (cluster.Settings) and are not repeated here.
+type File struct {
+	Cluster  string           `yaml:"cluster"`
+	Name     string           `yaml:"name"`
+	Role     cluster.NodeRole `yaml:"role"`
+	Address  netip.Addr       `yaml:"address"`
+	Ports    cluster.Ports    `yaml:"ports,omitempty"`
+	Postgres Postgres         `yaml:"postgres,omitempty"`
+	Firewall Firewall         `yaml:"firewall,omitempty"`
+	Log      Log              `yaml:"log,omitempty"`
+	Sandbox  Sandbox          `yaml:"sandbox,omitempty"`
+}
+
+// Postgres says where PostgreSQL's programs and data are on this node.
+type Postgres struct {
+	DataDir string `yaml:"data_dir,omitempty"`
+	BinDir  string `yaml:"bin_dir,omitempty"`
+	// Memory is what PostgreSQL's settings are sized to, as "4GB" or "512MB";
+	// empty means all of the host's memory.
+	Memory string `yaml:"memory,omitempty"`
+	// LogSize limits the total size of PostgreSQL's log files; empty means a share of their disk.
+	LogSize string `yaml:"log_size,omitempty"`
+	// Environment are variables for PostgreSQL, and for the libraries and programs in it.
+	Environment map[string]string `yaml:"environment,omitempty"`
+}
+
+// Firewall says how this host's firewall differs from the cluster's settings.
+type Firewall struct {
+	// Mode is "", for the cluster's, or FirewallOff: no table, whatever the cluster
+	// says. FirewallPorts, which earlier versions wrote everywhere, is the cluster's.
+	Mode string `yaml:"mode,omitempty"`
+}
+
+// Sandbox says how what the node starts is confined.
+type Sandbox struct {
+	// Children is on, or off: then Patroni, PostgreSQL and HAProxy have nothing but
+	// their own users and the unit's sandbox.
+	Children string `yaml:"children,omitempty"`
+	// Writable are directories that the unit may write to beside those that it knows
+	// of: for table spaces, WAL and archives.
+	Writable []string `yaml:"writable,omitempty"`
+}
+
+// Values of SandboxConfig.Children.
+const (
+	ChildrenConfined = "on"
+	ChildrenFree     = "off"
+)
+
+// Log sets how much the daemon logs.
+type Log struct {
+	Level string `yaml:"level,omitempty"`
+}
+
+// Default returns a configuration with every default set.
+func Default() File {
+	return File{
+		Cluster: "main",
+		Role:    cluster.RoleData,
+		Ports:   cluster.DefaultPorts(),
+		Log:     Log{Level: "info"},
+	}
+}
+
+// Load reads and checks the file at path. Every error names the file,
+// the line and the key.
+func Load(path string) (File, error) {
+	data, err := os.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return File{}, fmt.Errorf("%s does not exist: this host is not a node yet (pgha init, or pgha join TOKEN)", path)
+	}
+	if err != nil {
+		return File{}, fmt.Errorf("read configuration: %w", err)
+	}
+	return Parse(path, data)
+}
+
+// Parse reads and checks what stands in the file at path.
+func Parse(path string, file []byte) (File, error) {
+	plain, err := textfile.Text(file)
+	if err != nil {
+		return File{}, fmt.Errorf("%s %w", path, err)
+	}
+	c, data := Default(), []byte(plain)
+	dec := yaml.NewDecoder(strings.NewReader(plain), yaml.Strict())
+	switch err := decodeYAML(dec, &c); {
+	case errors.Is(err, errYAML):
+		return File{}, fmt.Errorf("%s: %w", path, err)
+	case errors.Is(err, io.EOF):
+		c = Default() // an empty file lacks keys, as any other may
+	case err != nil:
+		return File{}, decodeError(path, data, err)
+	}
+	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
+		return File{}, fmt.Errorf("%s: there is more than one YAML document in it: only the first would count", path)
+	}
+	c.Firewall.Mode, c.Sandbox.Children = normalizeSwitch(c.Firewall.Mode), normalizeSwitch(c.Sandbox.Children)
+	if err := c.check(); err != nil {
+		key, line := err.keys[0], 1
+		for _, k := range err.keys {
+			if n := lineOf(data, k); n > 0 {
+				key, line = k, n
+				break
+			}
+		}
+		return File{}, fmt.Errorf("%s:%d: key %q: %w", path, line, key, err.err)
+	}
+	return c, nil
+}
+
+// decodeError names the place of a value that does not fit, and what would.
+func decodeError(path string, data []byte, err error) error {
+	var ye yaml.Error
+	if !errors.As(err, &ye) || ye.GetToken() == nil {
+		// Only an address decodes itself; its errors have no place.
+		return fmt.Errorf("%s:%d: key %q: this is not an IP address: write it as 10.0.0.5", path, max(1, lineOf(data, "address")), "address")
+	}
+	line := ye.GetToken().Position.Line
+	key, message := keyAt(data, line), ye.GetMessage()
+	var overflow *yaml.OverflowError
+	var typ *yaml.TypeError
+	var unknown *yaml.UnknownFieldError
+	switch {
+	case errors.As(err, &overflow):
+		message = fmt.Sprintf("%s is out of range: it must be %s", overflow.SrcNum, kindOf(overflow.DstType))
+	case errors.As(err, &typ):
+		message = fmt.Sprintf("a %s stands here: it must be %s", typ.SrcType, kindOf(typ.DstType))
+	case errors.As(err, &unknown):
+		message = "there is no such key"
+		if name := "." + ye.GetToken().Value; !strings.HasSuffix("."+key, name) { // in braces, or first in a list item
+			key = strings.TrimPrefix(key+name, ".")
+		}
+	}
+	return fmt.Errorf("%s:%d: key %q: %s", path, line, key, message)
+}
+
+// kindOf says in words what a key takes.
+func kindOf(t reflect.Type) string {
+	if t != nil && t.Kind() == reflect.Uint16 {
+		return "a number from 1 to 65535"
+	}
+	return "text"
+}
+
+// configError is a value that makes no sense. keys are dotted; where two values
+// contradict each other there are two.
+type configError struct {
+	keys []string
+	err  error
+}
+
+// Validate returns an error that names the key of the first value that makes no
+// sense.
+func (c File) Validate() error {
+	if err := c.check(); err != nil {
+		return fmt.Errorf("%s: %w", err.keys[0], err.err)
+	}
+	return nil
+}
+
+func (c File) check() *configError {
+	wrong := func(key string, err error) *configError { return &configError{keys: []string{key}, err: err} }
+	if err := cluster.ValidateName("cluster name", c.Cluster); err != nil {
+		return wrong("cluster", err)
+	}
+	if err := cluster.ValidateNodeName(c.Name); err != nil {
+		return wrong("name", err)
+	}
+	if c.Role != cluster.RoleData && c.Role != cluster.RoleWitness {
+		return wrong("role", fmt.Errorf("%q is no role: use %s or %s", c.Role, cluster.RoleData, cluster.RoleWitness))
+	}
+	if err := checkAddress(c.Address); err != nil {
+		return wrong("address", err)
+	}
+	if names, err := c.Ports.Check(); err != nil {
+		for i, name := range names {
+			names[i] = "ports." + name
+		}
+		return &configError{names, err}
+	}
+	switch c.Firewall.Mode {
+	case "", FirewallPorts, FirewallOff:
+	case FirewallHost:
+		return wrong("firewall.mode", fmt.Errorf("it is tried before it holds: leave the key out and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
+	default:
+		return wrong("firewall.mode", fmt.Errorf("%q is no mode of this file: use %s, or leave it out for the cluster's (pgha firewall show)", c.Firewall.Mode, FirewallOff))
+	}
+	if s := c.Sandbox.Children; s != "" && s != ChildrenConfined && s != ChildrenFree {
+		return wrong("sandbox.children", fmt.Errorf("%q is neither %s nor %s", s, ChildrenConfined, ChildrenFree))
+	}
+	for _, dir := range c.Sandbox.Writable {
+		if !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" || strings.ContainsFunc(dir, unicode.IsControl) {
+			return wrong("sandbox.writable", fmt.Errorf("%q is no absolute path of a directory: write it as [/data/fast, /data/archive]", dir))
+		}
+	}
+	if _, err := parseLevel(c.Log.Level); err != nil {
+		return wrong("log.level", err)
+	}
+	if c.Postgres.Memory != "" {
+		if err := checkMemory(c.Postgres.Memory); err != nil {
+			return wrong("postgres.memory", err)
+		}
+	}
+	if err := checkLogSize(c.Postgres.LogSize); err != nil {
+		return wrong("postgres.log_size", err)
+	}
+	for _, name := range slices.Sorted(maps.Keys(c.Postgres.Environment)) {
+		if err := CheckVariable(name, c.Postgres.Environment[name]); err != nil {
+			return wrong("postgres.environment", err)
+		}
+	}
+	if dir := c.Postgres.DataDir; dir != "" && !filepath.IsAbs(dir) {
+		return wrong("postgres.data_dir", fmt.Errorf("%q is not an absolute path", dir))
+	}
+	if dir := c.Postgres.BinDir; dir != "" && !filepath.IsAbs(dir) {
+		return wrong("postgres.bin_dir", fmt.Errorf("%q is not an absolute path", dir))
+	}
+	return nil
+}
+
+// CheckVariable says why PostgreSQL cannot have a variable in its environment.
+func CheckVariable(name, value string) error {
+	switch {
+	case name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00"):
+		return fmt.Errorf("%q cannot stand in an environment: write it as NAME: value", name)
+	case strings.HasPrefix(name, "PGHA_") || strings.HasPrefix(name, "PG_OOM_"):
+		return fmt.Errorf("%s is set by pgha: leave it out", name)
+	}
+	return nil
+}
+
+// checkAddress refuses what cannot stand in the roster and in certificates as
+// the way to this node.
+func checkAddress(a netip.Addr) error {
+	switch {
+	case !a.IsValid():
+		return errors.New("it is missing: give the address at which the other nodes reach this one")
+	case a.IsUnspecified(), a.IsLoopback(), a.IsMulticast(), a.Zone() != "", a.Is4In6():
+		return fmt.Errorf("%q is not an address that other nodes can reach", a)
+	}
+	return nil
+}
+
+// Save writes the configuration, with a line that says who reads it.
+func (c File) Save(path string) error {
+	body, err := yaml.Marshal(c)
+	if err != nil {
+		return fmt.Errorf("encode configuration: %w", err)
+	}
+	head := "# This node's own settings. pgha reads them at start: systemctl restart pgha\n" +
+		"# (PostgreSQL goes on running). Settings of the whole cluster are kept in the cluster.\n"
+	return fsx.WriteFile(path, append([]byte(head), body...), 0o644, fsx.Keep, fsx.Keep)
+}
+
+func checkLogSize(s string) error {
+	if s == "" {
+		return nil
+	}
+	n, err := ParseBytes(s)
+	if err == nil && n < 10<<20 {
+		err = fmt.Errorf("%s is out of range: use at least 10MB, or the log is deleted before you can read it", s)
+	}
+	return err
+}
+
+// checkMemory checks what PostgreSQL is to be sized to.
+func checkMemory(s string) error {
+	n, err := ParseBytes(s)
+	if err == nil && n < 128<<20 {
+		err = fmt.Errorf("%s is out of range: PostgreSQL needs at least 128MB", s)
+	}
+	return err
+}
+
+// lineOf finds the line of a dotted key, or 0 where it is not written.
+func lineOf(data []byte, key string) int {
+	p, err := yaml.PathString("$." + key)
+	if err != nil {
+		return 0
+	}
+	n, err := p.ReadNode(bytes.NewReader(data))
+	if err != nil || n.GetToken() == nil {
+		// The key may be written in its dotted form.
+		return 1 + slices.IndexFunc(strings.Split(string(data), "\n"), func(line string) bool { return strings.HasPrefix(line, key) })
+	}
+	return n.GetToken().Position.Line
+}
+
+// keyAt returns the dotted key that stands on a line: its own, behind those of
+// the lines above it that are indented less.
+func keyAt(data []byte, line int) string {
+	lines := strings.Split(string(data), "\n")
+	path, limit := "", math.MaxInt
+	for i := min(line, len(lines)) - 1; i >= 0 && limit > 0; i-- {
+		text := strings.TrimLeft(lines[i], " \t")
+		indent := len(lines[i]) - len(text)
+		if text = strings.TrimSpace(text); text == "" || text[0] == '#' || indent >= limit {
+			continue
+		}
+		if text[0] == '-' || text[0] == '{' {
+			limit = indent + 1 // a list may have the same indentation as its key
+			continue
+		}
+		key, _, _ := strings.Cut(text, ":")
+		key = strings.Trim(key, `"' `)
+		if limit = indent; path != "" {
+			key += "." + path
+		}
+		path = key
+	}
+	return path
+}
+
+// SetPort sets a port as the command line gives it, as "patroni=8009". Whether
+// the ports go together is for Validate to say, once all are set.
+func (c *File) SetPort(s string) error {
+	name, num, ok := strings.Cut(s, "=")
+	n, err := strconv.ParseUint(num, 10, 16)
+	if !ok || err != nil || n == 0 {
+		return errors.New("write it as NAME=N with N from 1 to 65535")
+	}
+	for _, p := range c.Ports.All() {
+		if p.Name == name {
+			*p.Number = uint16(n)
+			return nil
+		}
+	}
+	return fmt.Errorf("there is no port %q: use one of %s", name, PortNames())
+}
+
+// PortNames lists the names that SetPort knows.
+func PortNames() string {
+	var names []string
+	for _, p := range new(cluster.Ports).All() {
+		names = append(names, p.Name)
+	}
+	return strings.Join(names, ", ")
+}
+
+func parseLevel(s string) (slog.Level, error) {
+	var l slog.Level
+	if err := l.UnmarshalText([]byte(s)); err != nil {
+		return l, fmt.Errorf("%q is no level: use debug, info, warn or error", s)
+	}
+	return l, nil
+}
+
+// PGMajor is the major version of the cluster's PostgreSQL, 0 where none runs.
+func (c File) PGMajor() int {
+	if c.Role != cluster.RoleData {
+		return 0
+	}
+	return MajorOf(c.Postgres.BinDir)
+}
+
+// MajorOf reads PostgreSQL's major version from the path of its programs,
+// /usr/lib/postgresql/15/bin; 0 where the path does not say.
+func MajorOf(binDir string) int {
+	n, err := strconv.Atoi(filepath.Base(filepath.Dir(binDir)))
+	if err != nil {
+		return 0
+	}
+	return n
+}

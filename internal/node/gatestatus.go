@@ -1,0 +1,93 @@
+package node
+
+import (
+	"context"
+	"encoding/json"
+	"fmt"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/api"
+	"pgha/internal/gate"
+)
+
+// failoversKept is how many records of past failovers stay in etcd.
+const failoversKept = 50
+
+func (n *Node) failoverDir() string { return GatePrefix + n.State.ClusterID + "/failovers/" }
+
+// KeepFailover stores the record of a failover to this node.
+func (n *Node) KeepFailover(ctx context.Context, f gate.Failover) error {
+	c, err := n.Etcd()
+	if err != nil {
+		return err
+	}
+	value, err := json.Marshal(f)
+	if err != nil {
+		return fmt.Errorf("encode failover: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	key := func(epoch uint64) string { return fmt.Sprintf("%s%020d", n.failoverDir(), epoch) }
+	ops := []clientv3.Op{clientv3.OpPut(key(f.Epoch), string(value))}
+	if f.Epoch > failoversKept {
+		ops = append(ops, clientv3.OpDelete(key(0), clientv3.WithRange(key(f.Epoch-failoversKept))))
+	}
+	if _, err := c.Txn(ctx).Then(ops...).Commit(); err != nil {
+		return fmt.Errorf("keep the record of a failover: %w", err)
+	}
+	return nil
+}
+
+// Failovers returns the last few, newest first. It needs no quorum.
+func (n *Node) Failovers(ctx context.Context, limit int64) []gate.Failover {
+	c, err := n.Etcd()
+	if err != nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, time.Second)
+	defer cancel()
+	r, err := c.Get(ctx, n.failoverDir(), clientv3.WithPrefix(), clientv3.WithSerializable(),
+		clientv3.WithSort(clientv3.SortByKey, clientv3.SortDescend), clientv3.WithLimit(limit))
+	if err != nil {
+		return nil
+	}
+	var out []gate.Failover
+	for _, kv := range r.Kvs {
+		var f gate.Failover
+		if json.Unmarshal(kv.Value, &f) == nil {
+			out = append(out, f)
+		}
+	}
+	return out
+}
+
+// gateStatus puts together what the nodes say of their gates. The highest epoch
+// is the newest knowledge, and with the same that of the owner's open gate.
+func gateStatus(reports map[string]api.Report) *api.GateStatus {
+	var s *api.GateStatus
+	for _, r := range reports {
+		if g := r.Gate; g != nil && g.Owner != "" && (s == nil || g.Epoch > s.Epoch || g.Epoch == s.Epoch && g.Last == g.Owner) {
+			s = &api.GateStatus{Owner: g.Owner, Epoch: g.Epoch, State: g.State, Last: g.Last, Promise: g.Promise}
+		}
+	}
+	if s == nil {
+		return nil
+	}
+	s.Unknown = true
+	for name, r := range reports {
+		switch g := r.Gate; {
+		case g == nil:
+		case name == s.Owner:
+			s.Unknown, s.Open, s.Remaining, s.Beat, s.Dropped = false, g.Open && g.OpenAs == string(gate.AsOwner), g.Remaining, g.Beat, g.Dropped
+			s.State, s.Promise, s.Why, s.Contact, s.Alone = g.State, g.Promise, g.Why, g.Contact, g.Alone
+		default:
+			if s.Candidates == nil {
+				s.Candidates = map[string]string{}
+			}
+			s.Candidates[name] = g.Waits
+		}
+	}
+	return s
+}

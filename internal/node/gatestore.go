@@ -1,0 +1,123 @@
+package node
+
+import (
+	"context"
+	"fmt"
+	"slices"
+
+	"go.etcd.io/etcd/api/v3/mvccpb"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/internal/gate"
+	"pgha/internal/pg/patroni"
+)
+
+// GatePrefix is apart from the cluster's other keys: its record changes twice a
+// second, and nobody who watches those should wake for it.
+const GatePrefix = "/pgha-gate/"
+
+// gateStore carries out the gate's transactions on the local etcd member.
+type gateStore struct{ n *Node }
+
+// GateStore carries out the gate's transactions on this node's etcd member.
+func (n *Node) GateStore() gate.Store { return gateStore{n} }
+
+// GateKey is where the gate's record stands in etcd.
+func (n *Node) GateKey() string { return GatePrefix + n.State.ClusterID + "/record" }
+
+// Do implements gate.Store. The transaction reads everything after its write, so that a
+// condition that fails also says why. A beat goes to every member's disk: the reads stand
+// in it once, and not in two branches.
+func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
+	c, err := s.n.Etcd()
+	if err != nil {
+		return gate.Result{}, err
+	}
+	prefix := patroni.Prefix(s.n.Config.Cluster)
+	leader, member := prefix+patroni.KeyLeader, prefix+patroni.KeyMembers+s.n.Config.Name
+	reads := []clientv3.Op{clientv3.OpGet(s.n.GateKey()), clientv3.OpGet(prefix, clientv3.WithPrefix())}
+	var cmps []clientv3.Cmp
+	revision := func(key string, want *int64) {
+		if want != nil {
+			cmps = append(cmps, clientv3.Compare(clientv3.ModRevision(key), "=", *want))
+		}
+	}
+	revision(s.n.GateKey(), op.Record)
+	revision(prefix+patroni.KeySync, op.Sync)
+	revision(prefix+patroni.KeyConfig, op.Config)
+	switch {
+	case op.Leader == nil:
+	case *op.Leader == "":
+		cmps = append(cmps, clientv3.Compare(clientv3.CreateRevision(leader), "=", 0))
+	default:
+		cmps = append(cmps, clientv3.Compare(clientv3.Value(leader), "=", *op.Leader))
+	}
+	if op.Lease != nil {
+		cmps = append(cmps, clientv3.Compare(clientv3.LeaseValue(member), "=", *op.Lease))
+	}
+	var write []clientv3.Op
+	if op.Kind != gate.Read {
+		puts := []clientv3.Op{clientv3.OpPut(s.n.GateKey(), op.Put.Encode())}
+		if op.TakeLeader != 0 {
+			puts = append(puts, clientv3.OpPut(leader, s.n.Config.Name, clientv3.WithLease(clientv3.LeaseID(op.TakeLeader))))
+		}
+		write = append(write, clientv3.OpTxn(cmps, puts, nil))
+	}
+	resp, err := c.Txn(ctx).Then(append(write, reads...)...).Commit()
+	if err != nil {
+		return gate.Result{}, fmt.Errorf("%s the gate's record: %w", op.Kind, err)
+	}
+	got := resp.Responses[len(write):]
+	r := gate.Result{Done: op.Kind == gate.Read || resp.Responses[0].GetResponseTxn().GetSucceeded()}
+	r.View, err = s.view(got[0].GetResponseRange().Kvs, got[1].GetResponseRange().Kvs)
+	return r, err
+}
+
+// view translates etcd's keys.
+func (s gateStore) view(own, theirs []*mvccpb.KeyValue) (gate.View, error) {
+	var v gate.View
+	if len(own) > 0 {
+		r, err := gate.ParseRecord(own[0].Value)
+		if err != nil {
+			return v, err
+		}
+		v.Record, v.RecordRev = &r, own[0].ModRevision
+	}
+	kvs := make([]patroni.KV, 0, len(theirs))
+	statusKey := patroni.Prefix(s.n.Config.Cluster) + patroni.KeyStatus
+	for _, kv := range theirs {
+		if string(kv.Key) == statusKey {
+			v.History = kv.CreateRevision
+		}
+		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
+	}
+	// What cannot be read keeps nobody from owning what is theirs, but nobody
+	// takes over by it.
+	c, err := patroni.ParseView(s.n.Config.Cluster, kvs)
+	v.NoFailover = err != nil || c.Config == nil
+	v.Sync.Rev, v.ConfigRev = c.ModRevisions[patroni.KeySync], c.ModRevisions[patroni.KeyConfig]
+	v.Leader, v.Paused, v.Optime = c.Leader, c.Paused, c.Status.Optime
+	v.Sync.Leader, v.Sync.Standbys, v.Sync.Quorum = c.Sync.Leader, c.Sync.Standbys, c.Sync.Quorum
+	v.Synchronous, v.MaxLag, v.System = c.Synchronous(), c.MaxLag(), c.SystemID
+	owner := ""
+	if v.Record != nil {
+		owner = v.Record.Owner
+	}
+	if c.Request.Pending(owner) != "" {
+		v.Target = c.Request.Member
+	}
+	for _, m := range c.Members {
+		switch {
+		case m.Name == owner:
+			v.Timeline = m.Timeline
+		case patroni.Running(m.State):
+			if m.Role == patroni.RoleReplica && m.Tags["nofailover"] != true && (!v.Synchronous || slices.Contains(v.Sync.Standbys, m.Name)) {
+				v.Successor = true
+			}
+		}
+		if m.Name == s.n.Config.Name {
+			v.Lease, v.NoFailover = m.LeaseID, v.NoFailover || m.Tags["nofailover"] == true
+		}
+	}
+	return v, nil
+}

@@ -1,0 +1,24 @@
+package node
+
+import (
+	"log/slog"
+	"net/netip"
+
+	"github.com/google/go-cmp/cmp/cmpopts"
+
+	"pgha/internal/model/cluster"
+)
+
+var cmpAddrs = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
+
+func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// roster is that of two data nodes and a witness.
+func roster() []cluster.Member {
+	member := func(name, addr string, role cluster.NodeRole) cluster.Member {
+		return cluster.Member{Name: name, Role: role, Addr: netip.MustParseAddr(addr), Ports: cluster.DefaultPorts(), State: cluster.StateMember}
+	}
+	return []cluster.Member{
+		member("n1", "10.0.0.1", cluster.RoleData), member("n2", "10.0.0.2", cluster.RoleData), member("w", "10.0.0.3", cluster.RoleWitness),
+	}
+}

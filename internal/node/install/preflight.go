@@ -1,0 +1,214 @@
+package install
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
+)
+
+// Free space below which a node is not made, in bytes.
+const (
+	minFreeData    = 1 << 30
+	minFreeWitness = 200 << 20
+)
+
+// CheckFresh refuses a host that is a node already, or that holds another
+// node's files. again is the state of an interrupted init or join that may be
+// run again.
+func CheckFresh(p config.Paths, founder bool) (again *config.State, err error) {
+	s, err := config.LoadState(p)
+	switch {
+	case errors.Is(err, config.ErrNoNode):
+	case err != nil:
+		return nil, err
+	case s.Phase == config.PhasePreparing && s.Founder == founder:
+		return &s, nil
+	case s.Phase == config.PhasePreparing:
+		return nil, fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.InitOrJoin(s))
+	default:
+		return nil, fmt.Errorf("this host is already node %q of cluster %q (%s): see pgha status; to use it for another cluster, pgha reset first", s.Node, s.ClusterName, s.ClusterID)
+	}
+	for dir, what := range map[string]string{p.Etcd(): "etcd data", p.PKI(): "certificates"} {
+		empty, err := host.DirEmpty(dir)
+		if err != nil {
+			return nil, err
+		}
+		if !empty {
+			return nil, fmt.Errorf("%s holds the %s of a node, but %s is missing: restore that file if this is still a node, or move %s away", dir, what, p.State(), p.Lib)
+		}
+	}
+	if _, err := os.Stat(p.Config()); err == nil {
+		return nil, fmt.Errorf("%s is there, but this host is no node: move it away first", p.Config())
+	} else if !errors.Is(err, fs.ErrNotExist) {
+		return nil, fmt.Errorf("look for a configuration: %w", err)
+	}
+	return nil, nil
+}
+
+// CheckAddress refuses an address that this host does not have.
+func CheckAddress(c config.File) error {
+	ok, err := host.HasAddress(c.Address)
+	if err != nil {
+		return err
+	}
+	if !ok {
+		return fmt.Errorf("address %s is not on this host: give the one that the other nodes reach it by (--address)", c.Address)
+	}
+	return nil
+}
+
+// CheckPorts refuses when another program listens on a port of the node.
+func CheckPorts(c config.File) error {
+	var taken []string
+	for _, p := range c.Ports.All() {
+		if c.Role == cluster.RoleWitness && !p.Witness {
+			continue
+		}
+		who, err := listener(*p.Number)
+		if err != nil {
+			return err
+		}
+		if who != "" {
+			taken = append(taken, fmt.Sprintf("port %d (%s) is taken by %s", *p.Number, p.Name, who))
+		}
+	}
+	if len(taken) > 0 {
+		return fmt.Errorf("%s: stop what listens there, or choose another port (--port NAME=N)", strings.Join(taken, ", "))
+	}
+	return nil
+}
+
+// listener is who listens on a port; "" is nobody.
+func listener(port uint16) (string, error) {
+	proc, pid, found, err := host.PortOwner(port)
+	if !found || err != nil {
+		return "", err
+	}
+	if pid != 0 {
+		proc += fmt.Sprintf(" (pid %d)", pid)
+	}
+	return proc, nil
+}
+
+// TakenPorts says who listens on the ports of a process that does not run.
+func TakenPorts(c config.File, owner string) (taken []string) {
+	for _, port := range c.Ports.Of(owner) {
+		if who, err := listener(port); err == nil && who != "" {
+			taken = append(taken, fmt.Sprintf("port %d is taken by %s, and %s cannot start without it", port, who, owner))
+		}
+	}
+	return taken
+}
+
+// CheckDisk refuses a host whose disk is nearly full.
+func CheckDisk(p config.Paths, c config.File) error {
+	need, dirs := uint64(minFreeWitness), []string{p.Lib}
+	if c.Role == cluster.RoleData {
+		need = minFreeData
+		if c.Postgres.DataDir != "" { // not chosen yet: it is going to be below Lib, or adopted
+			dirs = append(dirs, c.Postgres.DataDir, filepath.Join(c.Postgres.DataDir, "pg_wal"))
+		}
+	}
+	for _, d := range dirs {
+		free, total, err := host.DiskFree(d)
+		if err != nil {
+			return err
+		}
+		if free < need {
+			return fmt.Errorf("the disk of %s is nearly full: %s free of %s, a %s node needs %s at least: free some space", d, config.FormatBytes(free), config.FormatBytes(total), c.Role, config.FormatBytes(need))
+		}
+	}
+	return nil
+}
+
+// CheckDataDir refuses a data directory that is not empty.
+func CheckDataDir(dir string) error {
+	empty, err := host.DirEmpty(dir)
+	if err != nil {
+		return err
+	}
+	if !empty {
+		return fmt.Errorf("data directory %s is not empty: move it away, or take it over as the first node with pgha init --adopt %s", dir, dir)
+	}
+	return nil
+}
+
+// MissingPackages lists the distribution's packages that a node of this role
+// still needs. major is the version of PostgreSQL that its cluster runs, 0 if there is
+// none yet.
+func MissingPackages(role cluster.NodeRole, major int) []host.Package {
+	missing := host.MissingPackages(string(role))
+	if i := slices.IndexFunc(missing, func(p host.Package) bool { return p.Name == "postgresql" }); i >= 0 {
+		missing[i].MaxMajor = patroni.NewestPostgres
+	}
+	if role == cluster.RoleWitness || major == 0 {
+		return missing
+	}
+	missing = slices.DeleteFunc(missing, func(p host.Package) bool { return p.Name == "postgresql" }) // may be another version
+	found, err := host.PostgresBinDirs()
+	if err != nil || !slices.ContainsFunc(found, func(pg host.PG) bool { return pg.Major == major }) {
+		missing = slices.Insert(missing, 0, host.Package{Name: fmt.Sprintf("postgresql-%d", major), Why: "the database server"})
+	}
+	return missing
+}
+
+// CheckPatroni refuses a Patroni that pgha cannot run, or that is too old for the
+// PostgreSQL of a new cluster; major is 0 for a cluster that is there.
+func CheckPatroni(ctx context.Context, major int) error {
+	ctx, cancel := context.WithTimeout(ctx, time.Minute)
+	defer cancel()
+	v, err := patroni.InstalledVersion(ctx, patroni.Program)
+	if err != nil {
+		return fmt.Errorf("ask Patroni for its version: %w", err)
+	}
+	return cmp.Or(v.Supported(), v.Runs(major))
+}
+
+// ChoosePostgres returns the directory of PostgreSQL's programs: of the given
+// major version, or the newest one that pgha can run when major is 0.
+func ChoosePostgres(major int) (host.PG, error) {
+	found, err := host.PostgresBinDirs()
+	if err != nil {
+		return host.PG{}, err
+	}
+	return choosePostgres(found, major)
+}
+
+// choosePostgres chooses among the installed ones, which stand newest first.
+func choosePostgres(found []host.PG, major int) (host.PG, error) {
+	var unfit error
+	for _, pg := range found {
+		if major != 0 && pg.Major != major {
+			continue
+		}
+		err := patroni.SupportedPostgres(pg.Major)
+		if err == nil {
+			return pg, nil
+		}
+		unfit = err
+	}
+	switch {
+	case unfit != nil:
+		return host.PG{}, unfit
+	case major == 0:
+		return host.PG{}, errors.New("no PostgreSQL is installed: install postgresql")
+	}
+	return host.PG{}, fmt.Errorf("PostgreSQL %d is needed and not installed here: install postgresql-%d", major, major)
+}
+
+// DefaultDataDir is where a node keeps PostgreSQL's data.
+func DefaultDataDir(p config.Paths, major int) string {
+	return filepath.Join(p.Lib, "postgres", fmt.Sprint(major), "data")
+}

@@ -1,0 +1,80 @@
+package programs
+
+import (
+	"log/slog"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/supervisor"
+)
+
+func TestDecideSetAside(t *testing.T) {
+	good := setAsideObservation{self: "n2", primary: "n1", leader: "n1", dir: "/data/pg", info: patroni.DataDirInfo{State: patroni.DataDirValid}, need: 100 << 20, free: 110 << 20}
+	for what, tc := range map[string]struct {
+		change func(*setAsideObservation)
+		why    string
+	}{
+		"a replica":                {},
+		"no data":                  {change: func(o *setAsideObservation) { o.info.State, o.free = patroni.DataDirEmpty, 0 }},
+		"half a copy":              {change: func(o *setAsideObservation) { o.info.State = patroni.DataDirPartial }},
+		"the gate's owner":         {change: func(o *setAsideObservation) { o.owner = true }, why: "is the primary"},
+		"the leader key's holder":  {change: func(o *setAsideObservation) { o.leader = "n2" }, why: "is the primary"},
+		"another primary than his": {change: func(o *setAsideObservation) { o.leader = "n3" }, why: "no primary n1"},
+		"no primary":               {change: func(o *setAsideObservation) { o.leader = "" }, why: "no primary n1"},
+		"tablespaces":              {change: func(o *setAsideObservation) { o.info.Tablespaces = true }, why: "--discard"},
+		"a read-only parent":       {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true }, why: "ReadWritePaths=/data under"},
+		"a mount point":            {change: func(o *setAsideObservation) { o.mountPoint = true }, why: "/data/pg is where a file system is mounted: repeat with --discard"},
+		"nothing to move":          {change: func(o *setAsideObservation) { o.info.State, o.parentReadOnly = patroni.DataDirEmpty, true }},
+		"discarded where it is": {change: func(o *setAsideObservation) {
+			o.discard, o.info.Tablespaces, o.parentReadOnly, o.mountPoint, o.free = true, true, true, true, 0
+		}},
+		"the gate's owner's, discarded": {change: func(o *setAsideObservation) { o.discard, o.owner = true, true }, why: "is the primary"},
+		"without a primary, discarded":  {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" }, why: "no primary n1"},
+		"no room":                       {change: func(o *setAsideObservation) { o.free-- }, why: "it needs 110.0 MB and has 110.0 MB in /data"},
+	} {
+		o := good
+		if tc.change != nil {
+			tc.change(&o)
+		}
+		t.Run(what, func(t *testing.T) {
+			if err := decideSetAside(o); (err == nil) != (tc.why == "") || err != nil && !strings.Contains(err.Error(), tc.why) {
+				t.Errorf("error %v, want a refusal with %q", err, tc.why)
+			}
+		})
+	}
+}
+
+// TestSetAsideStartsAnew: Patroni may have ended for good because of data that somebody has
+// moved away since.
+func TestSetAsideStartsAnew(t *testing.T) {
+	ps := bare(t)
+	dir := t.TempDir()
+	ps.n.Config.Postgres.DataDir = filepath.Join(dir, "data")
+	ps.n.Remember(node.World{View: patroni.ClusterView{Leader: "n2"}})
+	var err error
+	ps.Patroni, err = supervisor.New(supervisor.Spec{
+		Name: "patroni", Path: "/bin/false", Marker: t.Name(), RunDir: dir, LogFile: filepath.Join(dir, "log"), LogMax: logMax, LogKeep: logKeep,
+		Exit: func(supervisor.ExitStatus) supervisor.Verdict { return supervisor.VerdictStop("other data") },
+	}, slog.New(slog.DiscardHandler))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := ps.Patroni.Start(t.Context()); err != nil {
+		t.Fatal(err)
+	}
+	for ps.Patroni.Status().State != supervisor.Failed {
+		if !node.Sleep(t.Context(), time.Millisecond) {
+			t.Fatal("it does not end")
+		}
+	}
+	if path, err := ps.SetAside(t.Context(), 0, "n2"); path != "" || err != nil {
+		t.Fatalf("%q, %v", path, err)
+	}
+	if st := ps.Patroni.Status().State; st != supervisor.Stopped {
+		t.Errorf("it is %s, and the reconciler does not start it", st)
+	}
+}

@@ -1,0 +1,41 @@
+package programs
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/pg/patroni"
+)
+
+// cleanAutoConf takes out of a stopped PostgreSQL's postgresql.auto.conf what would
+// keep Patroni or clients from it once it runs.
+func (ps *Programs) cleanAutoConf() error {
+	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+	if err != nil || info.Running {
+		return err
+	}
+	path := filepath.Join(ps.n.Config.Postgres.DataDir, patroni.AutoConf)
+	old, err := fsx.ReadFile(path)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return fmt.Errorf("read what ALTER SYSTEM has set: %w", err)
+	}
+	kept, names := patroni.WithoutTakenBack(string(old))
+	if len(names) == 0 {
+		return nil
+	}
+	owner := ps.host.Owners.Postgres
+	if err := fsx.WriteFile(path, []byte(kept), 0o600, int(owner.UID), int(owner.GID)); err != nil {
+		return fmt.Errorf("take back what ALTER SYSTEM has set: %w", err)
+	}
+	ps.n.Event(api.EventConfig, ps.n.Config.Name, api.ActorPgha, "ALTER SYSTEM had set %s, and pgha has taken it back before PostgreSQL starts: failover, replication and logins rest on it",
+		strings.Join(names, ", "))
+	return nil
+}

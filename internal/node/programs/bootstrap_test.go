@@ -1,0 +1,33 @@
+package programs
+
+import (
+	"errors"
+	"maps"
+	"slices"
+	"testing"
+
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+)
+
+// Without a leader every node sees to PostgreSQL's parameters, and to nothing else.
+func TestDynamicPatch(t *testing.T) {
+	w := node.World{View: patroni.ClusterView{Config: patroni.BootstrapDynamic(patroni.Config{})}}
+	next := patroni.Config{Async: true, Postgres: map[string]string{"max_connections": "200"}}
+	for leader, want := range map[string][]string{"n1": {"pgha", "postgresql", "synchronous_mode"}, "": {"pgha", "postgresql"}, "n2": nil} {
+		w.View.Leader = leader
+		if got := slices.Sorted(maps.Keys(dynamicPatch(w, "n1", next, nil))); !slices.Equal(got, want) {
+			t.Errorf("with the leader %q it changes %q, want %q", leader, got, want)
+		}
+	}
+}
+
+// A bootstrap that was cut off, and could not be ended, is no problem any more once there is a database.
+func TestBootstrapDone(t *testing.T) {
+	ps := bare(t)
+	write(t, ps.pendingFile(), "")
+	ps.n.Problem(partBootstrap, errors.New("it does not end"))
+	if err := ps.bootstrapDone(); err != nil || len(ps.n.Problems()) > 0 {
+		t.Errorf("%v, %v", err, ps.n.Problems())
+	}
+}

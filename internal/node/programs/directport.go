@@ -1,0 +1,54 @@
+package programs
+
+import (
+	"context"
+	"fmt"
+	"net"
+	"os"
+	"time"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/haproxy"
+)
+
+// DirectPortRequest names a value for the setting direct_port.
+type DirectPortRequest struct {
+	Port uint16 `json:"port"`
+}
+
+// CheckDirectPortTask refuses a port on which a data node's HAProxy could not listen.
+var CheckDirectPortTask = node.Task[DirectPortRequest, node.None]{Name: "check-direct-port", Limit: 10 * time.Second}
+
+func (ps *Programs) checkDirectPort(ctx context.Context, req DirectPortRequest) (none node.None, err error) {
+	refuse := func(why string) error {
+		return cluster.Refusal(cluster.CodeConflict, "HAProxy on %s cannot listen on the direct port %d: %s; "+
+			"choose another with pgha config set direct_port=PORT", ps.n.Config.Name, req.Port, why)
+	}
+	if req.Port == poolerPort || ps.n.Config.Ports.Has(req.Port) {
+		return none, refuse("pgha reserves this port")
+	}
+	if ps.HAProxy.Status().PID != 0 {
+		if text, err := os.ReadFile(ps.n.Paths.HAProxyCfg()); err == nil && haproxy.HasDirectPort(text, req.Port) {
+			return none, nil
+		}
+	}
+	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", fmt.Sprintf(":%d", req.Port))
+	if err != nil {
+		return none, refuse(reason(err))
+	}
+	return none, l.Close()
+}
+
+// directPort returns the direct port, or 0 if it is off or taken. With a port that is taken, HAProxy would not start at all.
+func (ps *Programs) directPort(ctx context.Context, w node.World) uint16 {
+	var err error
+	if w.Settings.DirectPort != 0 {
+		_, err = ps.checkDirectPort(ctx, DirectPortRequest{w.Settings.DirectPort})
+	}
+	ps.n.PartProblem(ctx, "direct port", err)
+	if err != nil {
+		return 0
+	}
+	return w.Settings.DirectPort
+}

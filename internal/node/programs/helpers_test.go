@@ -1,0 +1,44 @@
+package programs
+
+import (
+	"log/slog"
+	"net/netip"
+	"os"
+	"testing"
+
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/pg/postgres"
+)
+
+// roster is that of two data nodes and a witness.
+func roster() []cluster.Member {
+	return []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
+}
+
+// bare are the programs of a data node with directories of its own, of which none runs.
+func bare(t *testing.T) *Programs {
+	t.Helper()
+	dir := t.TempDir()
+	p := config.Paths{Etc: dir + "/etc", Lib: dir + "/lib", Run: dir + "/run", Log: dir + "/log"}
+	for _, d := range []string{p.Etc, p.Lib, p.Run, p.Log} {
+		if err := os.MkdirAll(d, 0o755); err != nil {
+			t.Fatal(err)
+		}
+	}
+	c := config.Default()
+	c.Cluster, c.Name, c.Address = "shop", "n1", netip.MustParseAddr("10.0.0.1")
+	c.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
+	return &Programs{n: node.New(p, c, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), host: Host{
+		Holds: &Holds{}, Watcher: postgres.New(postgres.Config{}), Gate: func() gate.Status { return gate.Status{} }, Voters: func() string { return "n1, n2" },
+	}}
+}
+
+func write(t *testing.T, path, text string) {
+	t.Helper()
+	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
+		t.Fatal(err)
+	}
+}

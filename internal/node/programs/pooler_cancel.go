@@ -1,0 +1,123 @@
+package programs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbouncer"
+	"pgha/supervisor"
+)
+
+// A cancel request is a new connection, so a load balancer can send it to any node, but only one PgBouncer knows its key.
+// The daemon relays it to all data nodes. HAProxy hands over unencrypted requests; a PgBouncer with peering hands over encrypted ones.
+
+const (
+	partCancelRelay = "pooler's cancel relay"
+	// cancelTimeout limits the delivery on this node. It is longer than PgBouncer's own timeouts.
+	cancelTimeout = 2 * time.Minute
+)
+
+type cancelRequest struct {
+	Key pgbouncer.CancelKey `json:"key"`
+}
+
+// The limit is short because the client waits for all nodes, including one that is down.
+var cancelTask = node.Task[cancelRequest, node.None]{Name: "cancel-statement", Limit: 2 * time.Second}
+
+func (ps *Programs) cancelDir() string { return filepath.Join(ps.n.Paths.Run, "cancel") }
+
+// cancelSocket has the name under which PgBouncer looks for a peer.
+func (ps *Programs) cancelSocket() string {
+	return filepath.Join(ps.cancelDir(), fmt.Sprintf(".s.PGSQL.%d", poolerPort))
+}
+
+// startCancelRelay listens on a socket that only HAProxy and PgBouncer can use. It can be repeated.
+func (ps *Programs) startCancelRelay(ctx context.Context, pooler *supervisor.User) error {
+	if ps.pooler.relay != nil {
+		return nil
+	}
+	path := ps.cancelSocket()
+	if err := errors.Join(fsx.MakeDir(ps.cancelDir(), 0o711, fsx.Keep, fsx.Keep), os.RemoveAll(path)); err != nil {
+		return fmt.Errorf("prepare the socket for cancel requests: %w", err)
+	}
+	l, err := (&net.ListenConfig{}).Listen(ctx, "unix", path)
+	if err != nil {
+		return fmt.Errorf("listen for cancel requests: %w", err)
+	}
+	if err := errors.Join(os.Chmod(path, 0o660), os.Lchown(path, int(ps.host.Owners.HAProxy.UID), int(pooler.GID))); err != nil {
+		return fmt.Errorf("set the permissions of the socket for cancel requests: %w", errors.Join(err, l.Close()))
+	}
+	ps.pooler.relay = l
+	go pgbouncer.ServeCancels(l, func(key pgbouncer.CancelKey) {
+		for name, a := range cancelTask.OnAll(context.WithoutCancel(ctx), ps.n, cancelRequest{key}) {
+			if a.Err != nil {
+				ps.n.Log.Debug("a cancel request was not delivered", "node", name, "err", a.Err)
+			}
+		}
+	})
+	return nil
+}
+
+func (ps *Programs) stopCancelRelay(ctx context.Context) {
+	if ps.pooler.relay != nil {
+		_ = ps.pooler.relay.Close()
+		ps.pooler.relay = nil
+	}
+	ps.n.PartProblem(ctx, partCancelRelay, nil)
+}
+
+// cancelHere delivers a cancel request to this node's PgBouncer.
+func (ps *Programs) cancelHere(ctx context.Context, req cancelRequest) (none node.None, err error) {
+	// PgBouncer drops a request whose sender disconnects, and 1.18 can crash, so the delivery outlives the caller.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
+	defer cancel()
+	// PgBouncer would send the key of a peer back to the relay.
+	if ps.pooler.process.Load() != nil && req.Key.MayBelongTo(uint16(ps.pooler.peerID.Load())) {
+		err = pgbouncer.SendCancel(ctx, fmt.Sprintf("127.0.0.2:%d", poolerPort), req.Key)
+	}
+	// Sessions have PostgreSQL's own key if they are older than the pooler, or began while PgBouncer was down.
+	if ps.n.World().Settings.Pooler != "" && req.Key.MayBelongToPostgres() && ps.host.Gate().Self {
+		err = errors.Join(err, pgbouncer.SendCancel(ctx, fmt.Sprintf("127.0.0.1:%d", poolerPort), req.Key))
+	}
+	return none, err
+}
+
+// detectPeering sets this node's peer ID if PgBouncer has peering. Older versions refuse a configuration with peers.
+func (ps *Programs) detectPeering(ctx context.Context) {
+	if version, err := ps.poolerVersion(ctx); err == nil {
+		var id uint16
+		if pgbouncer.HasPeering(version) {
+			id = pgbouncer.PeerID(ps.n.Config.Name)
+		}
+		ps.pooler.peerID.Store(uint32(id))
+	}
+}
+
+func (ps *Programs) poolerPeers(w node.World) (names []string) {
+	if ps.pooler.peerID.Load() != 0 {
+		for _, s := range proxied(w) {
+			names = append(names, s.Name)
+		}
+	}
+	return names
+}
+
+// poolerVersion prefers the running PgBouncer to the installed one, which can be newer.
+func (ps *Programs) poolerVersion(ctx context.Context) (string, error) {
+	short, cancel := context.WithTimeout(ctx, poolerTry)
+	defer cancel()
+	if version, err := ps.poolerConsole().Version(short); err == nil {
+		return version, nil
+	}
+	out, err := exec.CommandContext(ctx, poolerBin, "--version").Output()
+	return strings.TrimPrefix(string(out), "PgBouncer "), err
+}

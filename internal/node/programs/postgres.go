@@ -1,0 +1,51 @@
+package programs
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"pgha/internal/pg/patroni"
+)
+
+// StopPostgres stops a PostgreSQL that Patroni has left running, as it does
+// when it is paused or had to be killed.
+func (ps *Programs) StopPostgres(ctx context.Context) error {
+	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+	if err != nil || !info.Running {
+		return nil // no data directory, or nothing that runs on it
+	}
+	ps.n.Log.Warn("PostgreSQL still runs after Patroni has stopped; stopping it", "pid", info.PID)
+	return ps.asPostgres(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "pg_ctl"), "stop", "-D", ps.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
+}
+
+// asPostgres runs a program as PostgreSQL's operating system user.
+func (ps *Programs) asPostgres(ctx context.Context, path string, args ...string) error {
+	cmd := ps.DatabaseCommand(ctx, path, args...)
+	if out, err := cmd.CombinedOutput(); err != nil {
+		return fmt.Errorf("run %s: %w: %s", filepath.Base(path), err, strings.TrimSpace(string(out)))
+	}
+	return nil
+}
+
+// ReloadPostgres has a running PostgreSQL read its configuration and
+// certificates again.
+func (ps *Programs) ReloadPostgres(ctx context.Context) error {
+	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
+	if err != nil || !info.Running {
+		return nil // it reads the files when it starts
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	c, err := ps.n.LocalPostgres(ctx)
+	if err != nil {
+		return fmt.Errorf("connect to PostgreSQL: %w", err)
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	if _, err := c.Exec(ctx, "SELECT pg_reload_conf()"); err != nil {
+		return fmt.Errorf("reload PostgreSQL: %w", err)
+	}
+	return nil
+}

@@ -1,0 +1,76 @@
+package selffence
+
+import (
+	"context"
+	"errors"
+	"log/slog"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+)
+
+// loaded is what a node with these files knows of its standing.
+func loaded(t *testing.T, p config.Paths, cfg config.File, state config.State) *Standing {
+	t.Helper()
+	var s *Standing
+	return of(t, &s, node.New(p, cfg, state, slog.New(slog.DiscardHandler), hostOf(&s)))
+}
+
+func hostOf(s **Standing) node.Host {
+	return node.Host{
+		OutOfService: func() *api.Status { return (*s).OutOfService() },
+		Etcd: func(context.Context) (api.EtcdStatus, error) {
+			return api.EtcdStatus{}, errors.New("etcd does not run")
+		},
+	}
+}
+
+func of(t *testing.T, s **Standing, n *node.Node) *Standing {
+	t.Helper()
+	*s = New(n, Host{
+		Holds: &programs.Holds{}, Programs: func() *programs.Programs { return nil },
+		Ban: func(string) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
+	})
+	if err := (*s).Load(); err != nil {
+		t.Fatal(err)
+	}
+	return *s
+}
+
+func TestDecideStanding(t *testing.T) {
+	at := time.Unix(1900000000, 0)
+	roster := []cluster.Member{{Name: "n1"}, {Name: "n2"}}
+	former := []cluster.FormerMember{ // the latest first
+		{Name: "n2", MemberID: 22, RemovedAt: at, By: "root@n1"}, {Name: "w", MemberID: 33, RemovedAt: at.Add(-time.Hour)}, {Name: "w", MemberID: 32},
+	}
+	for _, tc := range []struct {
+		name    string
+		who     string
+		id      uint64
+		removed bool
+		by      string
+		at      time.Time
+	}{
+		{"a member", "n1", 11, false, "", time.Time{}},
+		{"a member that does not know its etcd member", "n1", 0, false, "", time.Time{}},
+		{"the new host of a name", "n2", 23, false, "", time.Time{}},
+		{"the new host of a name, that does not know its etcd member", "n2", 0, false, "", time.Time{}},
+		{"the old host of a name", "n2", 22, true, "root@n1", at},
+		{"removed", "w", 32, true, "", time.Time{}},
+		{"removed, its data is gone", "w", 0, true, "", at.Add(-time.Hour)},
+		{"removed in a life that is forgotten", "w", 31, true, "", at.Add(-time.Hour)},
+		{"forgotten", "x", 44, true, "", time.Time{}},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			f, removed := decideStanding(roster, former, tc.who, tc.id)
+			if removed != tc.removed || f.By != tc.by || !f.RemovedAt.Equal(tc.at) || removed && f.Name != tc.who {
+				t.Errorf("removed %t: %+v", removed, f)
+			}
+		})
+	}
+}

@@ -1,0 +1,27 @@
+package node
+
+import (
+	"testing"
+
+	"pgha/api"
+	"pgha/internal/gate"
+)
+
+func TestReadOnlyVerdict(t *testing.T) {
+	c := api.Condition{Kind: api.ConditionReadOnly, Text: "read-only", BlocksWrites: true}
+	o := observation{leader: "n1", members: []api.MemberStatus{{Name: "n1"}}}
+	o.evidence = map[string]*api.Evidence{"n1": {Conditions: []api.Condition{c}}}
+	v := explainWrites(o, verdict{health: api.Degraded, survives: true, todo: []string{c.String()}})
+	if v.text != "clients cannot commit on n1: read-only" || !onlyReadOnly(o, v) {
+		t.Errorf("%q, only read-only: %t", v.text, onlyReadOnly(o, v))
+	}
+	if v.todo = append(v.todo, "disk nearly full"); onlyReadOnly(o, v) {
+		t.Error("a second problem is ignored")
+	}
+}
+
+func TestShutGateIsAProblem(t *testing.T) {
+	if shutGate("n1", &api.GateReport{}) == nil || shutGate("n1", &api.GateReport{Open: true, OpenAs: string(gate.AsOwner)}) != nil {
+		t.Error("want a problem for the shut gate only")
+	}
+}

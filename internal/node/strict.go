@@ -1,0 +1,55 @@
+package node
+
+import (
+	"fmt"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+)
+
+// LiftStrict names the way out when strict mode makes writes wait.
+const LiftStrict = "to accept commits on one node alone: pgha config set strict=off"
+
+// WritesWait reports whether strict mode makes all commits wait because no replica is synchronous.
+func (w World) WritesWait() bool { return w.Settings.Strict && len(w.View.Sync.Standbys) == 0 }
+
+// commitLocallyIfWritesWait exempts pgha's own maintenance from strict mode. Restores and upgrades write to the
+// database before they bring the replica back, and would otherwise wait for ever.
+func (n *Node) commitLocallyIfWritesWait(c *pgx.ConnConfig) {
+	if n.World().WritesWait() {
+		c.RuntimeParams["synchronous_commit"] = "local"
+	}
+}
+
+// strictBlocksWrites reports whether the primary's commits wait for lack of a running synchronous replica.
+func (o observation) strictBlocksWrites() bool {
+	for _, m := range o.members {
+		if m.Sync && m.Name != o.leader && (!m.Reachable || m.Postgres == api.Replica) { // PostgreSQL outlives a stopped pgha
+			return false
+		}
+	}
+	return o.strict && o.leader != ""
+}
+
+// explainStrict adds the effects of strict mode to a verdict.
+func explainStrict(o observation, v verdict) verdict {
+	dataNodes := 0
+	for _, m := range o.members {
+		if m.Role == cluster.RoleData {
+			dataNodes++
+		}
+	}
+	switch {
+	case !o.strict, v.health != api.Healthy && v.health != api.Degraded:
+	case o.strictBlocksWrites():
+		v.health = api.Degraded
+		v.text = "writes wait, because strict mode is on and no replica is in sync; " + v.text
+		v.todo = append(v.todo, "writes continue when a replica is in sync; "+LiftStrict)
+		v.promise = api.Promise{Mode: v.promise.Mode, Text: fmt.Sprintf("synchronous and strict: %s acknowledges no commit alone", o.leader)}
+	case v.survives && dataNodes < 3:
+		v.text += "; in strict mode, writes wait while a data node is down"
+	}
+	return v
+}

@@ -1,0 +1,111 @@
+package node
+
+import (
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+)
+
+func TestCompareVersions(t *testing.T) {
+	for _, c := range []struct {
+		a, b  string
+		order int
+		ok    bool
+	}{
+		{"v1.0.0", "v1.0.0", 0, true},
+		{"dev", "dev", 0, true},
+		{"v1.0.0", "v1.0.1", -1, true},
+		{"v1.10.0", "v1.9.9", 1, true},
+		{"1.2.3", "v1.2.4", -1, true},
+		{"v1.1.0-rc1", "v1.1.0", -1, true},
+		{"v1.1.0-rc2", "v1.1.0-rc10", -1, true},
+		{"v1.1.0-rc1", "v1.0.9", 1, true},
+		{"v1.1.0-3-gabcdef0", "v1.1.0", 1, true},
+		{"v1.1.0-3-gabcdef0", "v1.1.0-12-g0123456", -1, true},
+		{"v1.1.0-3-gabcdef0", "v1.1.1", -1, true},
+		{"v1.1.0-dirty", "v1.1.0", 0, false},
+		{"dev", "v1.1.0", 0, false},
+		{"abcdef0", "0123456", 0, false},
+		{"34696d4", "v0.2.0-503-gabcdef0", -1, true},
+		{"34696d4-dirty", "v0.2.0", -1, true},
+		{"v1.1.0-beta", "v1.1.0", 0, false},
+	} {
+		for _, turned := range []bool{false, true} {
+			a, b, want := c.a, c.b, c.order
+			if turned {
+				a, b, want = b, a, -want
+			}
+			if order, ok := CompareVersions(a, b); order != want || ok != c.ok {
+				t.Errorf("%s against %s: %d, %t; want %d, %t", a, b, order, ok, want, c.ok)
+			}
+		}
+	}
+}
+
+func TestMixedVersions(t *testing.T) {
+	data := func(name, version string) api.MemberStatus {
+		return api.MemberStatus{Name: name, Role: cluster.RoleData, Version: version}
+	}
+	witness := func(version string) api.MemberStatus {
+		return api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Version: version}
+	}
+	failed := data("n1", "v1.0.0")
+	failed.Upgrade = &api.UpgradeReport{Version: "v1.1.0", Failed: "no etcd"}
+	for _, c := range []struct {
+		members []api.MemberStatus
+		want    []string
+	}{
+		{nil, nil},
+		{[]api.MemberStatus{data("n1", "v1.0.0"), data("n2", "v1.0.0"), witness("v1.0.0")}, nil},
+		{[]api.MemberStatus{data("n1", "dev"), data("n2", "dev"), data("n3", "")}, nil},
+		{[]api.MemberStatus{data("n1", "v1.0.0"), data("n2", "v1.1.0"), witness("v1.1.0")},
+			[]string{"different versions of pgha run (n1: v1.0.0; n2, w: v1.1.0): finish it with pgha upgrade on n2"}},
+		{[]api.MemberStatus{witness("v1.1.0"), data("n1", "v1.0.0"), data("n2", "v1.1.0")},
+			[]string{"different versions of pgha run (w, n2: v1.1.0; n1: v1.0.0): finish it with pgha upgrade on n2"}},
+		{[]api.MemberStatus{failed, witness("v1.1.0")},
+			[]string{"different versions of pgha run (n1: v1.0.0; w: v1.1.0): finish it with pgha upgrade on a data node with the newer one",
+				"n1 runs v1.0.0 again, as v1.1.0 has failed there: no etcd"}},
+		{[]api.MemberStatus{data("n1", "dev"), data("n2", "v1.1.0")},
+			[]string{"different versions of pgha run (n1: dev; n2: v1.1.0): finish it with pgha upgrade on a data node with the newer one"}},
+	} {
+		if d := cmp.Diff(c.want, mixedVersions(c.members)); d != "" {
+			t.Errorf("%s (-want +got):\n%s", api.VersionsText(c.members), d)
+		}
+	}
+}
+
+func TestNewerInstalled(t *testing.T) {
+	node := func(name string, role cluster.NodeRole, installed string) api.MemberStatus {
+		return api.MemberStatus{Name: name, Role: role, Version: "v0.2.0", Installed: installed}
+	}
+	n1, n2, w := node("n1", cluster.RoleData, "v0.3.0"), node("n2", cluster.RoleData, "v0.3.0"), node("w", cluster.RoleWitness, "v0.3.0")
+	for _, c := range []struct {
+		members []api.MemberStatus
+		want    []string
+	}{
+		{[]api.MemberStatus{node("n1", cluster.RoleData, ""), node("w", cluster.RoleWitness, "")}, nil},
+		{[]api.MemberStatus{w, n1, n2}, []string{"pgha v0.3.0 is installed on w and n1 and n2, v0.2.0 runs: pgha upgrade on n1"}},
+		{[]api.MemberStatus{w}, []string{"pgha v0.3.0 is installed on w, v0.2.0 runs: pgha upgrade on a data node that has it, too"}},
+		{[]api.MemberStatus{n1, node("n2", cluster.RoleData, "v0.1.0")}, []string{
+			"pgha v0.3.0 is installed on n1, v0.2.0 runs: pgha upgrade on n1",
+			"pgha v0.1.0 is installed on n2, v0.2.0 runs: the next start would go back: install v0.2.0 there"}},
+	} {
+		if d := cmp.Diff(c.want, newerInstalled(c.members)); d != "" {
+			t.Errorf("(-want +got):\n%s", d)
+		}
+	}
+}
+
+func TestMaintenanceTags(t *testing.T) {
+	for _, c := range []struct {
+		m    *cluster.Maintenance
+		away bool
+	}{{nil, false}, {&cluster.Maintenance{}, true}, {&cluster.Maintenance{Primary: true}, false}} {
+		if got := MaintenanceTags(cluster.Member{Maintenance: c.m}); got.NoFailover != c.away || got.NoSync != c.away {
+			t.Errorf("%+v: %+v", c.m, got)
+		}
+	}
+}

@@ -1,0 +1,205 @@
+package backup
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"log/slog"
+	"strings"
+	"testing"
+	"testing/synctest"
+
+	"github.com/google/go-cmp/cmp"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// shelf is an engine whose store is a list.
+type shelf struct {
+	backups []pgbackrest.Backup
+	made    int
+	problem error         // of the repository
+	fails   error         // the next backup
+	hold    chan struct{} // a backup waits for it, if there is one
+	begun   chan struct{} // hears of a backup that waits
+}
+
+func (s *shelf) Info(context.Context) (pgbackrest.Info, error) {
+	// Another repository has a backup too.
+	other := pgbackrest.Backup{Label: "other", Repo: 1, Full: true}
+	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}, {Number: 3, Problem: s.problem}}, Backups: append([]pgbackrest.Backup{other}, s.backups...)}, nil
+}
+
+func (s *shelf) Backup(_ context.Context, repo int, full bool, progress pgbackrest.Progress) error {
+	progress(0.25)
+	if s.hold != nil {
+		s.begun <- struct{}{}
+		<-s.hold
+	}
+	if s.fails != nil {
+		return s.fails
+	}
+	b := pgbackrest.Backup{Label: fmt.Sprintf("%d%v", s.made, full), Repo: repo, Full: full, Stored: 100}
+	s.made++
+	s.backups = append(s.backups, b)
+	return nil
+}
+
+func (s *shelf) Remove(_ context.Context, _ int, label string) error {
+	if s.backups[0].Label != label {
+		return errors.New("not the oldest")
+	}
+	s.backups = s.backups[1:]
+	return nil
+}
+
+// newNode is a data node n1 with backups in a shelf; nil: they are off.
+func newNode(t *testing.T, role cluster.NodeRole, s *shelf, free int64) (*node.Node, *Backups) {
+	t.Helper()
+	n := node.New(config.Paths{}, config.File{Name: "n1", Role: role}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	n.Remember(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
+	b := New(n, Host{
+		Settings: func() Settings { return Settings{} },
+		Engine: func() (Engine, int) {
+			if s == nil {
+				return nil, 0
+			}
+			return s, 3
+		},
+		Free: func() int64 { return free },
+		Size: func(context.Context) (int64, error) { return 1000, nil },
+	})
+	b.Serve()
+	return n, b
+}
+
+// What cannot be done says why, before anything is begun.
+func TestRefusals(t *testing.T) {
+	for _, tc := range []struct {
+		name, req string
+		code      cluster.Code
+		want      string
+	}{
+		{"a wish that nobody knows", `{"colour":"red"}`, cluster.CodeBadRequest, "colour"},
+		{"without etcd", `{"full":true}`, cluster.CodeUnavailable, "not ready"},
+	} {
+		n, b := newNode(t, cluster.RoleData, &shelf{}, -1)
+		for _, op := range b.Operations()[:1] {
+			r := ops.NewRun(op.Name, "root@n", n.Log, func(l api.OperationLine) { t.Errorf("%s, %s: %+v", op.Name, tc.name, l) })
+			_, err := op.Run(t.Context(), n, r, json.RawMessage(tc.req))
+			_, planned := op.Plan(t.Context(), n, json.RawMessage(tc.req))
+			for _, err := range []error{err, planned} {
+				var refusal *cluster.Error
+				if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.Left() != "" {
+					t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.Left())
+				}
+			}
+		}
+	}
+}
+
+// A node makes backups, and the oldest gives way when there is no room for another.
+func TestMake(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &shelf{}
+		n, b := newNode(t, cluster.RoleData, s, 2000)
+		var steps []string
+		r := ops.NewRun("backup-now", "root@n1", n.Log, func(l api.OperationLine) { steps = append(steps, l.Step) })
+		self := n.World().Members[0]
+		for _, kind := range []kind{full, incremental, full} {
+			out, err := makeOn(t.Context(), n, r, self, kind)
+			if err != nil || out.Node != "n1" || out.Backup.Full != (kind == full) {
+				t.Fatalf("%s: %+v, %v", kind, out, err)
+			}
+		}
+		if len(steps) != 6 || !strings.Contains(steps[1], "is whole") {
+			t.Errorf("told: %q", steps)
+		}
+		b.host.Free = func() int64 { return 20 }
+		if _, err := makeOn(t.Context(), n, r, self, full); err != nil {
+			t.Fatal(err)
+		}
+		list, err := b.List(t.Context(), n)
+		var labels []string
+		for _, made := range list["n1"] {
+			labels = append(labels, made.Label)
+		}
+		if diff := cmp.Diff([]string{"1false", "2true", "3true"}, labels); err != nil || diff != "" {
+			t.Errorf("%v (-want +got):\n%s", err, diff)
+		}
+	})
+}
+
+func TestMakeFails(t *testing.T) {
+	for _, tc := range []struct {
+		name  string
+		shelf *shelf
+		free  int64
+		want  string
+		begun bool
+	}{
+		{"off", nil, -1, "off on n1", false},
+		{"no room", &shelf{}, 10, "make room", false},
+		{"a store that cannot be read", &shelf{problem: errors.New("this passphrase does not open it")}, -1, "passphrase", true},
+		{"a backup that fails", &shelf{fails: errors.New("the store does not answer")}, -1, "does not answer", true},
+	} {
+		n, _ := newNode(t, cluster.RoleData, tc.shelf, tc.free)
+		r := ops.NewRun("backup-now", "root@n1", n.Log, func(api.OperationLine) {})
+		_, err := makeOn(t.Context(), n, r, n.World().Members[0], full)
+		wants(t, tc.name, err, tc.want)
+		if strings.Contains(r.Left(), "those before it are as they were") != tc.begun {
+			t.Errorf("%s: %q is left", tc.name, r.Left())
+		}
+	}
+}
+
+// One at a time; how far it is can be asked meanwhile.
+func TestOneAtATime(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		s := &shelf{hold: make(chan struct{}), begun: make(chan struct{})}
+		n, b := newNode(t, cluster.RoleData, s, -1)
+		self := n.World().Members[0]
+		first := make(chan error)
+		go func() {
+			_, err := MakeTask.On(t.Context(), n, self, MakeRequest{Full: true})
+			first <- err
+		}()
+		<-s.begun
+		_, err := MakeTask.On(t.Context(), n, self, MakeRequest{})
+		wants(t, "the second", err, "a backup runs on n1 already")
+		if p, err := ProgressTask.On(t.Context(), n, self, node.None{}); err != nil || p.Done != 0.25 {
+			t.Errorf("progress: %+v, %v", p, err)
+		}
+		close(s.hold)
+		if err := <-first; err != nil {
+			t.Error(err)
+		}
+		if state, err := b.state(t.Context()); err != nil || !state.On || len(state.Backups) != 1 || state.Size != 1000 {
+			t.Errorf("state: %+v, %v", state, err)
+		}
+	})
+}
+
+func TestWords(t *testing.T) {
+	o := aPair()
+	o.nodes["n1"] = State{On: true, Size: 3 << 30}
+	if got, want := words("n1", o, full).String(), "Make a backup on n1:\n  It copies the whole database: 3.0 GB.\n  n1 is the primary, and reads its files in the background.\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+	if got, want := words("n2", o, incremental).String(), "Make a backup on n2:\n  It copies what has changed since the last one.\n"; got != want {
+		t.Errorf("got %q, want %q", got, want)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

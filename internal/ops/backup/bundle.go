@@ -1,0 +1,202 @@
+package backup
+
+import (
+	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node/selffence"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Bundle is a recovery bundle: everything but the database that is needed to restore a cluster on new hosts.
+type Bundle struct {
+	// SegmentSize is the size of the WAL files.
+	SegmentSize uint64 `json:"wal_segment_size"`
+	State       []byte `json:"state"` // from [Host.State]
+	// Generation is the writer's, without its former members.
+	Generation selffence.Generation `json:"generation"`
+	// Legacy is true for a bundle in a backup's directory. The version of pgha that wrote it reads no other bundles.
+	Legacy bool `json:"-"`
+}
+
+const (
+	// bundleLabel is the label for key derivation and sealing, and the file name of a legacy bundle.
+	bundleLabel  = "pgha-cluster"
+	bundlePrefix = "pgha.bundle."
+	copySuffix   = ".copy"
+)
+
+// attacher stores files in a repository. [pgbackrest.Runner] implements it.
+type attacher interface {
+	Attach(ctx context.Context, name string, data []byte) error
+	Attachments(ctx context.Context, repo int) ([]string, error)
+	Attachment(ctx context.Context, repo int, file string) ([]byte, error)
+	BackupFile(ctx context.Context, repo int, backup, name string) ([]byte, error)
+}
+
+// bundleName differs for each node and generation. Repositories have no conditional write, so with one shared name a
+// slow node, or a host that was believed lost, could replace a newer bundle.
+func bundleName(node string, g selffence.Generation) string {
+	sum := sha256.Sum256([]byte(g.ID + "/" + node))
+	return fmt.Sprintf("%s%d.%x", bundlePrefix, g.Number, sum[:8])
+}
+
+// stateKey returns the key that seals bundles. It is derived from the data nodes' sealing key.
+func (b *Backups) stateKey() ([]byte, error) {
+	key, err := hkdf.Key(sha256.New, b.n.Sealing[:], nil, bundleLabel, len(cluster.SealingKey{}))
+	if err != nil {
+		return nil, fmt.Errorf("derive the key of the recovery bundle: %w", err)
+	}
+	return key, nil
+}
+
+// storingBundle orders this daemon's writes, so that an older state cannot replace a newer one.
+var storingBundle sync.Mutex
+
+// storeBundle stores the cluster's present state twice, so that one damaged file does not prevent a recovery.
+// Repositories on the nodes' own disks get no bundle, because they have no recovery key.
+func (b *Backups) storeBundle(ctx context.Context, engine Engine, repo int) error {
+	store, ok := engine.(attacher)
+	if !ok || b.host.State == nil || repo != storeNumber {
+		return nil
+	}
+	storingBundle.Lock()
+	defer storingBundle.Unlock()
+	g := b.host.Generation()
+	g.Former = nil
+	state, err := b.host.State(ctx)
+	if err != nil {
+		return err
+	}
+	plain, err := json.Marshal(Bundle{SegmentSize: segmentSize(b.n.Config.Postgres.DataDir), State: state, Generation: g})
+	if err != nil {
+		return fmt.Errorf("encode the recovery bundle: %w", err)
+	}
+	key, err := b.stateKey()
+	if err != nil {
+		return err
+	}
+	data, err := cluster.Seal(cluster.SealingKey(key), b.n.State.ClusterID, bundleLabel, plain)
+	if err != nil {
+		return err
+	}
+	name := bundleName(b.n.Config.Name, g)
+	if err := store.Attach(ctx, name, data); err != nil {
+		return refused(err)
+	}
+	return refused(store.Attach(ctx, name+copySuffix, data))
+}
+
+var errNoBundle = cluster.Refusal(cluster.CodeConflict, "the store has no readable recovery bundle, "+
+	"and so none of the cluster's settings and keys: if a data node still runs, run pgha backup key there to store a new bundle; "+
+	"if the store has a copy, name it with --store")
+
+// Bundles reads the last bundle of each node and generation; without an error, there is at least one. damaged names the bundles
+// that have no intact copy. Any other failed read is an error: skipping the file could restore a CA that was replaced.
+func (k RecoveryKey) Bundles(ctx context.Context, store attacher, repo int, backups []pgbackrest.Backup) (
+	all []Bundle, damaged []string, err error,
+) {
+	files, err := store.Attachments(ctx, repo)
+	if err != nil {
+		return nil, nil, err
+	}
+	for i := range files {
+		files[i] = strings.TrimSuffix(files[i], copySuffix)
+	}
+	slices.Sort(files)
+	for _, file := range slices.Compact(files) {
+		if !strings.Contains(file, bundlePrefix) {
+			continue
+		}
+		bundle, err := k.openBundle(store.Attachment(ctx, repo, file))
+		if unreadable(err) {
+			bundle, err = k.openBundle(store.Attachment(ctx, repo, file+copySuffix))
+		}
+		switch {
+		case err == nil:
+			all = append(all, bundle)
+		case unreadable(err):
+			damaged = append(damaged, file)
+		default:
+			return nil, nil, err
+		}
+	}
+	// The newest backup is always read: after a downgrade of pgha, its legacy bundle is the newest.
+	for _, made := range slices.Backward(backups) {
+		bundle, err := k.openBundle(store.BackupFile(ctx, repo, made.Label, bundleLabel))
+		switch {
+		case err == nil:
+			bundle.Legacy = true
+			all = append(all, bundle)
+		case !unreadable(err):
+			return nil, nil, err
+		case !errors.Is(err, fs.ErrNotExist):
+			damaged = append(damaged, made.Label+"/"+bundleLabel)
+		}
+		if len(all) > 0 {
+			break
+		}
+	}
+	if len(all) == 0 {
+		return nil, damaged, errNoBundle
+	}
+	return all, damaged, nil
+}
+
+// unreadable reports whether a file is missing or damaged, so that reading it again would not help.
+func unreadable(err error) bool {
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, pgbackrest.ErrDamaged) || errors.Is(err, cluster.ErrSealed)
+}
+
+// openBundle decrypts and decodes the result of a read.
+func (k RecoveryKey) openBundle(data []byte, readErr error) (out Bundle, err error) {
+	if readErr != nil {
+		return out, readErr
+	}
+	key, err := cluster.SealingKeyFrom(k.State)
+	if err != nil {
+		return out, err
+	}
+	plain, err := cluster.Open(key, k.ClusterID, bundleLabel, data)
+	if err != nil {
+		return out, err
+	}
+	if json.Unmarshal(plain, &out) != nil {
+		return out, errors.New("a newer version of pgha wrote the recovery bundle: install that version or a later one")
+	}
+	return out, nil
+}
+
+// compare reports the bundles' generations to this node. Hosts that were believed lost can learn only from the repository
+// that their cluster was restored elsewhere. If a bundle is damaged, or all are of earlier generations, it stores a new one.
+func (b *Backups) compare(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) error {
+	store, ok := engine.(attacher)
+	if !ok || repo != storeNumber || b.host.Heard == nil || b.host.Generation().Number == 0 || len(backups) == 0 {
+		return nil
+	}
+	key, err := b.stateKey()
+	if err != nil {
+		return err
+	}
+	all, damaged, err := RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}.Bundles(ctx, store, repo, backups)
+	if err != nil && !errors.Is(err, errNoBundle) {
+		return err
+	}
+	outdated := true
+	for _, bundle := range all {
+		outdated = b.host.Heard(bundle.Generation) && outdated
+	}
+	if outdated || len(damaged) > 0 {
+		return b.storeBundle(ctx, engine, repo)
+	}
+	return nil
+}

@@ -1,0 +1,55 @@
+package backup
+
+import (
+	"context"
+	"slices"
+
+	"pgha/api"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// maxDamagedFiles limits the list that is stored in etcd and printed.
+const maxDamagedFiles = 5
+
+// damageLister is implemented by [pgbackrest.Runner].
+type damageLister interface {
+	Damage(ctx context.Context, repo int, label string) (pgbackrest.Damage, error)
+}
+
+// describe converts a backup for the API. For a backup with page checksum errors, it adds the node and the files.
+func (b *Backups) describe(ctx context.Context, engine Engine, made pgbackrest.Backup) api.Backup {
+	out := shown(made)
+	if lister, ok := engine.(damageLister); ok && made.Damaged {
+		d, err := lister.Damage(ctx, made.Repo, made.Label)
+		if err != nil {
+			b.n.Log.Warn("cannot list the damaged files of a backup", "backup", made.Label, "err", err)
+		}
+		out.DamagedNode, out.DamagedFileCount, out.DamagedFiles = d.Source, len(d.Files), d.Files[:min(len(d.Files), maxDamagedFiles)]
+	}
+	return out
+}
+
+// decideProtected returns the labels of the last backup without page checksum errors and of the backups that it needs.
+// It returns nil if that backup is the newest one or does not exist.
+func decideProtected(backups []pgbackrest.Backup) []string {
+	if len(backups) == 0 || !backups[len(backups)-1].Damaged {
+		return nil
+	}
+	for _, b := range slices.Backward(backups) {
+		if !b.Damaged {
+			return append([]string{b.Label}, b.Needs...)
+		}
+	}
+	return nil
+}
+
+// decideExpendable returns the oldest full backup that is neither protected nor the newest full one, or "".
+func decideExpendable(backups []pgbackrest.Backup) string {
+	protected := decideProtected(backups)
+	for _, b := range backups[:len(backups)-len(after(backups))] {
+		if b.Full && !slices.Contains(protected, b.Label) {
+			return b.Label
+		}
+	}
+	return ""
+}

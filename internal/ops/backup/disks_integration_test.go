@@ -1,0 +1,209 @@
+//go:build integration || full
+
+package backup
+
+import (
+	"context"
+	"crypto/tls"
+	"fmt"
+	"log/slog"
+	"net"
+	"net/http"
+	"net/http/httptest"
+	"net/netip"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// TestMain lets the test binary be what pgBackRest runs instead of SSH.
+func TestMain(m *testing.M) {
+	if len(os.Args) > 2 && os.Args[1] == "backup-channel" {
+		wish, err := pgbackrest.ParseWish(os.Args[3:])
+		if err == nil {
+			err = api.PassBackup(context.Background(), os.Args[2], wish, os.Stdin, os.Stdout)
+		}
+		if err != nil {
+			fmt.Fprintln(os.Stderr, err)
+			os.Exit(1)
+		}
+		os.Exit(0)
+	}
+	os.Exit(m.Run())
+}
+
+// TestDisks has a real PostgreSQL bring its WAL to two nodes' disks, over the connection that
+// the daemons have, lose one, and fill it up again.
+func TestDisks(t *testing.T) {
+	uid, gid, groups, err := host.LookupUser("postgres")
+	must(t, err)
+	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
+	dir, err := os.MkdirTemp("", "pghadisks") // PostgreSQL has to reach it
+	must(t, err)
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	must(t, os.Chmod(dir, 0o755))
+	self, err := os.ReadFile("/proc/self/exe")
+	must(t, err)
+	program := filepath.Join(dir, "pgha")
+	must(t, os.WriteFile(program, self, 0o755))
+
+	key, err := cluster.NewSealingKey()
+	must(t, err)
+	v := stored{On: true, Disks: [copies]string{"n1", "n2"}, Since: time.Now().Add(-time.Minute)}
+	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}, {Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}}
+	newNode := func(name string) *Backups {
+		paths := config.Paths{Lib: filepath.Join(dir, name), Run: filepath.Join(dir, name+"-run")}
+		must(t, os.Mkdir(paths.Lib, 0o755))
+		must(t, os.Mkdir(paths.Run, 0o755))
+		for _, d := range []string{filepath.Join(dir, name, "data"), paths.PostgresSocket()} {
+			must(t, os.Mkdir(d, 0o700))
+			must(t, os.Chown(d, int(uid), int(gid)))
+		}
+		file := config.Default()
+		file.Name, file.Role, file.Postgres.DataDir = name, cluster.RoleData, filepath.Join(dir, name, "data")
+		n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+		n.Sealing = &key
+		n.Remember(node.World{Members: members})
+		b := New(n, Host{User: func() *syscall.Credential { return user }, Program: program, Size: func(context.Context) (int64, error) { return 1 << 20, nil }})
+		b.stored.value = v
+		_, err := b.configure(paths.BackupConf(), v, nil)
+		must(t, err)
+		return b
+	}
+	b, other := newNode("n1"), newNode("n2")
+	connect(t, b, other)
+	connect(t, other, b)
+
+	versions, err := host.PostgresBinDirs()
+	must(t, err)
+	data, socket := b.n.Config.Postgres.DataDir, b.n.Paths.PostgresSocket()
+	run := func(program string, args ...string) string {
+		t.Helper()
+		cmd := exec.Command(filepath.Join(versions[0].BinDir, program), args...)
+		cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: user}
+		out, err := cmd.CombinedOutput()
+		if err != nil {
+			t.Fatalf("%s: %v: %s", program, err, out)
+		}
+		return strings.TrimSpace(string(out))
+	}
+	sql := func(text string) string {
+		t.Helper()
+		return run("psql", "-h", socket, "-p", fmt.Sprint(b.n.Config.Ports.Postgres), "-U", "postgres", "-AtXc", text)
+	}
+	run("initdb", "-D", data, "--wal-segsize=1", "--no-sync", "-U", "postgres", "-A", "trust")
+	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", data+"/log", "-o", fmt.Sprintf("-k %s -p %d -c listen_addresses= -c shared_buffers=16MB -c fsync=off -c archive_mode=on -c archive_command='%s'",
+		socket, b.n.Config.Ports.Postgres, pgbackrest.PushCommand(b.n.Paths.BackupConf())))
+	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
+
+	// Nobody asks here again, so an answer has to last for the rest of the test.
+	answers := func(to *Backups, name string) {
+		to.n.Peers.Heard(map[string]api.Report{name: {At: time.Now().Add(time.Hour)}})
+	}
+	answers(b, "n2")
+	answers(other, "n1")
+	_, err = b.check(t.Context(), node.None{})
+	must(t, err)
+	if _, err := b.make(t.Context(), MakeRequest{Full: true}); err != nil {
+		t.Fatal(err)
+	}
+	info := mustInfo(t, b)
+	if len(info.Backups) != 1 || info.Backups[0].Repo != 1 {
+		t.Fatalf("the backups: %+v", info)
+	}
+	in := func(repo int) pgbackrest.Archive {
+		a, err := b.runner(b.n.Paths.BackupConf()).Archive(t.Context(), repo, info.Backups[0].Archive)
+		must(t, err)
+		return a
+	}
+	if one, two := in(1), in(2); len(one.Segments) == 0 || len(one.Segments) != len(two.Segments) {
+		t.Errorf("%d WAL files are on the first disk, %d on the second", len(one.Segments), len(two.Segments))
+	}
+	// The other node copies what the primary has.
+	file := other.n.Paths.BackupConf() + ".make"
+	_, err = other.configure(file, v, func(c *pgbackrest.Config) {
+		c.Repos, c.Primary = c.Repos[1:], &pgbackrest.Primary{Host: "n1", DataDir: data, Reads: true}
+	})
+	must(t, err)
+	must(t, other.runner(file).Backup(t.Context(), 2, true, nil))
+
+	// It is away, and what it has missed is brought to it.
+	b.began = time.Now().Add(-time.Hour)
+	b.n.Peers.Heard(map[string]api.Report{"n2": {At: time.Now().Add(-2 * silentFor)}})
+	must(t, b.tend(t.Context(), v, 0))
+	must(t, b.Follow(t.Context()))
+	sql("CREATE TABLE orders AS SELECT 1 AS id")
+	missed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
+	must(t, err)
+	for deadline := time.Now().Add(2 * time.Minute); in(1).Segments[missed].IsZero(); time.Sleep(50 * time.Millisecond) {
+		if time.Now().After(deadline) {
+			t.Fatal("WAL waits for a node that is away")
+		}
+	}
+	answers(b, "n2")
+	must(t, b.tend(t.Context(), v, 0))
+	if in(2).Segments[missed].IsZero() {
+		t.Errorf("%s is not on the disk that was away", missed)
+	}
+
+	// It was away while another major version began, which does not take the WAL of the former.
+	stored, err := filepath.Glob(filepath.Join(ownDisk(other.n), "ID/archive/main/*/*", missed.String()+"-*"))
+	must(t, err)
+	must(t, os.Remove(stored[0]))
+	for want, changed := range []time.Time{time.Now().Add(time.Minute), {}} {
+		b.n.Remember(node.World{Members: members, MajorChanged: changed})
+		if copied, err := b.level(t.Context(), v, 2); err != nil || copied != want {
+			t.Errorf("the major version has changed at %s: %d files were brought, want %d; %v", changed, copied, want, err)
+		}
+	}
+
+	// With backups off, both disks can still be read, and the other node accepts no WAL.
+	for _, each := range []*Backups{b, other} {
+		each.stored.mu.Lock()
+		each.stored.value.On = false
+		each.stored.mu.Unlock()
+	}
+	if info, err := b.Former()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
+		t.Errorf("the former repositories: %+v, %v", info, err)
+	}
+	restored := filepath.Join(socket, "restored")
+	must(t, b.Former()[0].Restore(t.Context(), pgbackrest.Restore{Repo: 2, Dir: restored}, nil))
+	must(t, b.Former()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
+	_, err = other.serve(t.Context(), pgbackrest.Wish{Verb: "archive-push", Of: pgbackrest.Repository, Repo: 2, ID: "1-a"})
+	wants(t, "archiving to a former repository", err, "backups are off")
+}
+
+// connect has a node's pgBackRest reach another node.
+func connect(t *testing.T, from, to *Backups) {
+	t.Helper()
+	mux := http.NewServeMux()
+	for _, e := range to.Endpoints() {
+		mux.Handle(e.Pattern, e.Serve)
+	}
+	server := httptest.NewTLSServer(mux)
+	t.Cleanup(server.Close)
+	from.n.Peers.Client = &http.Client{Transport: &http.Transport{
+		TLSClientConfig: &tls.Config{InsecureSkipVerify: true}, //nolint:gosec // it is a test's own
+		DialContext: func(ctx context.Context, network, _ string) (net.Conn, error) {
+			return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
+		},
+	}}
+	ctx, end := context.WithCancel(context.Background())
+	served := make(chan error, 1)
+	go func() { served <- from.ServeChannel(ctx) }()
+	t.Cleanup(func() {
+		end()
+		must(t, <-served)
+	})
+}

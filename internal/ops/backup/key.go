@@ -1,0 +1,211 @@
+package backup
+
+import (
+	"context"
+	"encoding/base32"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"hash/crc32"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// RecoveryKey is all that is needed to bring back a cluster whose hosts are lost.
+type RecoveryKey struct {
+	Store     string  `json:"store"`
+	ClusterID string  `json:"cluster"`
+	Secrets   Secrets `json:"secrets"`
+	// State opens the recovery bundle. The passphrase of the repository does not:
+	// PostgreSQL's user has that, and must not get at the cluster's CA.
+	State []byte `json:"state"`
+}
+
+// keyPrefix begins a recovery key. The number grows when older versions could not read it.
+const keyPrefix = "pgharecovery1_"
+
+// maxPieces is into how many a key may be broken: more than there are in lines of 20 letters.
+const maxPieces = 100
+
+// keyEncoding has letters and digits only: a double click selects the whole key.
+var keyEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
+
+// String is the key as one word, with a checksum that finds what was mistyped.
+func (k RecoveryKey) String() string {
+	data, _ := json.Marshal(k) // texts alone
+	return keyPrefix + keyEncoding.EncodeToString(binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data)))
+}
+
+// ParseRecoveryKey finds a key in a text, which may have other lines. It repeats nothing of
+// it in an error.
+func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
+	refuse := func(text string) (RecoveryKey, error) {
+		return RecoveryKey{}, cluster.Refusal(cluster.CodeBadRequest, "%s", text)
+	}
+	words := strings.Fields(text)
+	i := slices.IndexFunc(words, func(w string) bool { return strings.HasPrefix(w, "pgharecovery") })
+	if i < 0 {
+		return refuse("this is no recovery key: one begins with " + keyPrefix + ", as pgha backup key has printed it")
+	}
+	if !strings.HasPrefix(words[i], keyPrefix) {
+		return refuse("the recovery key is of another version of pgha: install that one here, or a later one")
+	}
+	// Terminals and mail programs break it: what follows belongs to it until the checksum fits.
+	for end := i + 1; end <= min(i+maxPieces, len(words)); end++ {
+		data, err := keyEncoding.DecodeString(strings.TrimPrefix(strings.Join(words[i:end], ""), keyPrefix))
+		if sum := len(data) - 4; err == nil && sum > 0 && binary.BigEndian.Uint32(data[sum:]) == crc32.ChecksumIEEE(data[:sum]) && json.Unmarshal(data[:sum], &k) == nil {
+			return k, nil
+		}
+	}
+	return refuse("the recovery key is incomplete or mistyped: copy it again, from " + keyPrefix + " to its end")
+}
+
+// Open gives what reads the store on a host that is no node yet, and the number of the
+// repository. Its files are in dir, which user can reach; data is where a database goes.
+func (k RecoveryKey) Open(dir, data string, user *syscall.Credential) (pgbackrest.Runner, int, error) {
+	store, err := pgbackrest.ParseStore(k.Store)
+	if err != nil {
+		return pgbackrest.Runner{}, 0, err
+	}
+	if store.CA != "" {
+		if _, err := os.Stat(store.CA); err != nil {
+			return pgbackrest.Runner{}, 0, cluster.Refusal(cluster.CodeConflict, "the store's certificate is checked with %s, which is not on this host: put it there, as it was on the lost ones", store.CA)
+		}
+	}
+	if st, err := os.Stat(store.Path); store.Kind == pgbackrest.Directory && (err != nil || !st.IsDir()) {
+		return pgbackrest.Runner{}, 0, cluster.Refusal(cluster.CodeConflict,
+			"there is no directory %s, in which the backups are: mount it here first, or name its new location with --store", store.Path)
+	}
+	locks := filepath.Join(dir, "locks")
+	text, err := pgbackrest.Config{
+		Repos:   []pgbackrest.Repo{{Number: storeNumber, Store: store, ID: k.ClusterID, Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, KeepDays: maxKeep}},
+		DataDir: data, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(),
+	}.Render()
+	if err != nil {
+		return pgbackrest.Runner{}, 0, err
+	}
+	path := filepath.Join(dir, "pgbackrest.conf")
+	err = errors.Join(fsx.MakeDir(locks, 0o700, int(user.Uid), int(user.Gid)), fsx.WriteFile(path, []byte(text), 0o640, 0, int(user.Gid)))
+	return pgbackrest.Runner{Config: path, User: user}, storeNumber, err
+}
+
+// MovedTo returns the recovery key for a repository that was moved or copied to another location.
+// hasKey says that the caller will supply the access key of that location.
+func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) {
+	from, err := pgbackrest.ParseStore(k.Store)
+	if err != nil {
+		return k, err
+	}
+	to, err := pgbackrest.ParseStore(location)
+	if err != nil {
+		return k, err
+	}
+	switch {
+	case to.Kind == pgbackrest.Directory:
+		k.Secrets.Key = pgbackrest.Key{}
+	case !hasKey && (to.Kind != from.Kind || to.Account != from.Account || to.Endpoint != from.Endpoint):
+		// A SAS token would be disclosed to the other server.
+		return k, fmt.Errorf("the recovery key has no access key for %s: add --key-file FILE", to)
+	}
+	k.Store = to.String()
+	return k, nil
+}
+
+// Renew writes the backup settings with which a restored cluster starts (package recovery). left holds the lost cluster's
+// settings, which sealing opens. edited says that the operator replaced k's location or access key. gid is PostgreSQL's.
+func (k RecoveryKey) Renew(ctx context.Context, paths config.Paths, left *cluster.Reader, sealing cluster.SealingKey, gid int,
+	edited bool,
+) error {
+	var s sealed
+	_, known, err := left.Value(ctx, KeyStored, &s)
+	if err != nil || !known {
+		return err
+	}
+	v, err := s.open(sealing, k.ClusterID)
+	if err != nil {
+		return err
+	}
+	if s, err = k.renewed(v, edited, time.Now().UTC().Truncate(time.Second)).seal(sealing, k.ClusterID); err != nil {
+		return err
+	}
+	return errors.Join(fsx.MakeDir(paths.Backup(), 0o750, 0, gid), fsx.WriteJSON(paths.BackupSettings(), s, 0o600))
+}
+
+// renewed returns the settings v for a cluster that was restored with k.
+func (k RecoveryKey) renewed(v stored, edited bool, now time.Time) stored {
+	switch {
+	case edited: // the recovery key that the operator saved is outdated
+		v.Settings.Store, v.Secrets.Key, v.KeyShown = k.Store, k.Secrets.Key, time.Time{}
+	case v.KeyShown.IsZero() && v.Settings.Store == k.Store && v.Secrets == k.Secrets: // the operator has just used the current key
+		v.KeyShown = now
+	}
+	return v
+}
+
+// showKey gives the recovery key, and sees to it that it is good for all that there is now.
+func (b *Backups) showKey(ctx context.Context) (out api.BackupKey, err error) {
+	if err := b.n.NotOnWitness("has no key to the store"); err != nil {
+		return out, err
+	}
+	if _, err := b.n.Store(); err != nil {
+		return out, err // what is in memory may be old
+	}
+	v, rev := b.stored.get()
+	if !v.On {
+		return out, cluster.Refusal(cluster.CodeConflict, "backups are off, and there is nothing that a key could bring back: pgha backup on STORE")
+	}
+	if v.Settings.Store == "" {
+		return out, cluster.Refusal(cluster.CodeConflict, "the backups are on the disks of the data nodes alone, and are lost with them: keep them elsewhere too, with pgha backup on STORE")
+	}
+	state, err := b.stateKey()
+	if err != nil {
+		return out, err
+	}
+	out = api.BackupKey{
+		Key:     RecoveryKey{v.Settings.Store, b.n.State.ClusterID, v.Secrets, state}.String(),
+		Cluster: b.n.State.ClusterName, ClusterID: b.n.State.ClusterID, Store: v.Settings.Store,
+	}
+	v.KeyShown = time.Now().UTC().Truncate(time.Second)
+	if err := b.put(ctx, v, rev); err != nil {
+		return api.BackupKey{}, err
+	}
+	if w := b.n.World().Backups; w != nil {
+		seen := *w
+		seen.KeyShown = v.KeyShown
+		b.show(ctx, seen)
+	}
+	// Last, so that the bundle records that the key was shown.
+	if err := b.renewState(ctx); err != nil {
+		out.Problem = err.Error()
+	}
+	b.n.Event(api.EventSecrets, "", api.ActorPgha, "the recovery key of the backups was shown on %s", b.n.Config.Name)
+	return out, nil
+}
+
+// renewState stores the recovery bundle, and fails if there is no backup to restore with it.
+func (b *Backups) renewState(ctx context.Context) error {
+	engine, repo := b.host.Engine()
+	if engine == nil {
+		return errors.New("backups are off on this node")
+	}
+	info, err := read(ctx, engine, repo)
+	if err != nil {
+		return err
+	}
+	if len(info.Backups) == 0 {
+		return errors.New("there is no backup yet: pgha backup now")
+	}
+	return b.storeBundle(ctx, engine, repo)
+}

@@ -1,0 +1,129 @@
+//go:build integration || full
+
+package backup
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"slices"
+	"strings"
+	"syscall"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/internal/pg/pgtool"
+)
+
+// TestRepositoryLifecycle takes a real repository through a new tablespace, a damaged page and its replacement by another one.
+func TestRepositoryLifecycle(t *testing.T) {
+	ctx := t.Context()
+	uid, gid, groups, err := host.LookupUser("postgres")
+	must(t, err)
+	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
+	dir, err := os.MkdirTemp("", "pghalifecycle") // PostgreSQL cannot enter t.TempDir
+	must(t, err)
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	must(t, os.Chmod(dir, 0o755))
+	mkdir := func(path string) string {
+		must(t, os.Mkdir(path, 0o700))
+		must(t, os.Chown(path, int(uid), int(gid)))
+		return path
+	}
+	n, b := inEtcd(t, config.State{ClusterID: "ID"})
+	n.Paths = config.Paths{Lib: dir + "/lib", Run: dir}
+	must(t, os.Mkdir(n.Paths.Lib, 0o755))
+	data, socket := mkdir(dir+"/data"), mkdir(n.Paths.PostgresSocket())
+	n.Config.Postgres.DataDir, n.Config.Ports.Postgres = data, 5432
+	var retention []string
+	b.host.User = func() *syscall.Credential { return user }
+	b.host.Size = func(context.Context) (int64, error) { return 1 << 20, nil }
+	b.host.Command = func(ctx context.Context, path string, args ...string) *exec.Cmd {
+		if slices.Contains(args, "backup") {
+			args = append(args, retention...)
+		}
+		cmd := exec.CommandContext(ctx, path, args...)
+		cmd.Env, cmd.SysProcAttr = []string{"LC_ALL=C"}, &syscall.SysProcAttr{Credential: user}
+		return cmd
+	}
+	versions, err := host.PostgresBinDirs()
+	must(t, err)
+	tools := pgtool.Tools{BinDir: versions[0].BinDir, Command: b.host.Command, Dir: "/"}
+	run := func(program string, args ...string) string {
+		out, err := tools.Run(context.WithoutCancel(ctx), program, args...)
+		must(t, err)
+		return strings.TrimSpace(out.Stdout)
+	}
+	sql := func(text string) string { return run("psql", "-h", socket, "-U", "postgres", "-AtXc", text) }
+	configure := func(on bool, name string) {
+		_, rev := b.stored.get()
+		must(t, b.put(ctx, stored{On: on, Settings: Settings{Store: "file://" + dir + "/" + name}, Secrets: Secrets{Passphrase: name}}, rev))
+		follow(t, b)
+		must(t, b.Follow(ctx))
+	}
+	backUp := func(full bool) api.Backup {
+		made, err := b.make(ctx, MakeRequest{Full: full})
+		must(t, err)
+		return made
+	}
+	status := func() *api.Backups {
+		var k keeper
+		v, _ := b.stored.get()
+		b.look(ctx, &k, v)
+		return k.seen.With(&api.ArchiveReport{}, time.Now().Add(time.Hour))
+	}
+	run("initdb", "-D", data, "--wal-segsize=1", "--data-checksums", "--no-sync", "-U", "postgres", "-A", "trust")
+	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", socket+"/log", "-o", fmt.Sprintf(
+		"-k %s -c listen_addresses= -c shared_buffers=16MB -c fsync=off -c autovacuum=off -c archive_mode=on -c archive_command='%s'",
+		socket, pgbackrest.PushCommand(n.Paths.BackupConf())))
+	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
+	mkdir(dir + "/first")
+	configure(true, "first")
+	must(t, b.runner(n.Paths.BackupConf()).Create(ctx))
+	sql("CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")
+	good := backUp(true)
+
+	sql("CREATE TABLESPACE fast LOCATION '" + mkdir(dir+"/fast") + "'")
+	if s := status(); s.NewTablespace.IsZero() || s.To.After(s.NewTablespace.Add(time.Second)) {
+		t.Errorf("times after CREATE TABLESPACE are called restorable: %+v", s)
+	}
+
+	relation := sql("SELECT pg_relation_filepath('orders')")
+	page, err := os.ReadFile(filepath.Join(data, relation))
+	must(t, err)
+	page[len(page)-1]++
+	must(t, os.WriteFile(filepath.Join(data, relation), page, 0o600))
+	damaged := backUp(true)
+	if damaged.DamagedNode != "n1" || !slices.Equal(damaged.DamagedFiles, []string{relation}) {
+		t.Errorf("the backup of a damaged %s: %+v", relation, damaged)
+	}
+	retention = []string{"--repo3-retention-full-type=count", "--repo3-retention-full=1"} // as if the good backup were old
+	backUp(false)
+	if oldest := mustInfo(t, b).Backups[0]; oldest.Label != good.Label {
+		t.Errorf("the last good backup has expired; the oldest is %+v", oldest)
+	}
+	s := status()
+	if todo := fmt.Sprint(s.ToDo(time.Now())); !strings.Contains(todo, relation+"; the data on n1") {
+		t.Errorf("status does not report the damage: %s", todo)
+	}
+	if !s.Limit.IsZero() || !s.From.Equal(damaged.RestorableFrom()) {
+		t.Errorf("the period does not start with the first backup of the tablespace: %+v", s)
+	}
+
+	configure(false, "first")
+	if former := b.Former(); len(former) != 1 || former[0].Push(ctx, "x") == nil {
+		t.Fatalf("former repositories while backups are off: %v", former)
+	}
+	configure(true, "second")
+	restored := mkdir(dir + "/restored")
+	must(t, b.Former()[0].Restore(ctx, pgbackrest.Restore{Repo: storeNumber, Dir: restored, Backup: good.Label}, nil))
+	if control, err := tools.ReadControl(ctx, restored); err != nil || control.SegmentSize != 1<<20 || !control.Checksums {
+		t.Errorf("restored from the former repository: %+v, %v", control, err)
+	}
+}

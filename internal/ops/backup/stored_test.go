@@ -1,0 +1,71 @@
+package backup
+
+import (
+	"encoding/json"
+	"log/slog"
+	"testing"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// A node that starts without a quorum keeps its WAL as before, and nobody without the data
+// nodes' key can lead it elsewhere.
+func TestStored(t *testing.T) {
+	paths := config.Paths{Lib: t.TempDir()}
+	key, err := cluster.NewSealingKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	start := func() *Backups {
+		n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
+		n.Sealing = &key
+		b := New(n, Host{})
+		if err := b.Load(); err != nil {
+			t.Fatal(err)
+		}
+		return b
+	}
+	b := start()
+	if got := b.ArchiveCommand(nil); got != "" {
+		t.Errorf("backups are off, and WAL goes to %s", got)
+	}
+	seal := func(key cluster.SealingKey, v stored) sealed {
+		plain, err := json.Marshal(v)
+		if err != nil {
+			t.Fatal(err)
+		}
+		data, err := cluster.Seal(key, "ID", KeyStored, plain)
+		if err != nil {
+			t.Fatal(err)
+		}
+		return sealed{data}
+	}
+	on := seal(key, stored{On: true, Settings: Settings{Store: "file:///mnt/store"}, Secrets: Secrets{Passphrase: "p"}})
+	if err := fsx.MakeDir(paths.Backup(), 0o700, fsx.Keep, fsx.Keep); err != nil {
+		t.Fatal(err)
+	}
+	if err := fsx.WriteJSON(b.n.Paths.BackupSettings(), on, 0o600); err != nil {
+		t.Fatal(err)
+	}
+	b = start()
+	if got, want := b.ArchiveCommand(nil), pgbackrest.PushCommand(paths.BackupConf()); got != want {
+		t.Errorf("archive_command is %q, want %q", got, want)
+	}
+	other, err := cluster.NewSealingKey()
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := b.open(seal(other, stored{On: true, Settings: Settings{Store: "file:///elsewhere"}}), 7); err == nil {
+		t.Error("a stranger's settings are taken")
+	}
+	if s, secrets, on := b.Settings(); !on || s.Store != "file:///mnt/store" || secrets.Passphrase != "p" {
+		t.Errorf("the settings are %+v", s)
+	}
+	if err := b.open(seal(key, stored{On: true, Paused: true}), 8); err != nil || b.ArchiveCommand(nil) != "/bin/true" {
+		t.Errorf("WAL is to be given up, and archive_command is %q, %v", b.ArchiveCommand(nil), err)
+	}
+}

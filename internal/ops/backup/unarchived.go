@@ -1,0 +1,72 @@
+package backup
+
+import (
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/pgdata"
+)
+
+// Rearchive has the replica in a data directory archive, as soon as it is the primary,
+// what the former one has not. It is for the moment before the promotion: a checkpoint
+// after it may remove the files. last is what [decideUnarchived] takes. It returns the
+// names, and can be repeated.
+func Rearchive(dataDir, last string) ([]string, error) {
+	wal := filepath.Join(dataDir, "pg_wal")
+	status := filepath.Join(wal, "archive_status")
+	present, err := names(wal, "")
+	if err != nil {
+		return nil, err
+	}
+	marked, err := names(status, ".done")
+	if err != nil {
+		return nil, err
+	}
+	dir, err := fsx.OpenRoot(status)
+	if err != nil {
+		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
+	}
+	defer func() { _ = dir.Close() }()
+	files := slices.DeleteFunc(decideUnarchived(marked, present, last), func(name string) bool { return isPlaceholder(wal, name) })
+	for _, name := range files {
+		now := time.Now()
+		// It waits from now on.
+		if err := errors.Join(dir.Chtimes(name+".done", now, now), dir.Rename(name+".done", name+".ready")); err != nil {
+			return nil, fmt.Errorf("have a WAL file archived: %w", err)
+		}
+	}
+	if len(files) == 0 {
+		return nil, nil
+	}
+	return files, fsx.SyncDir(status)
+}
+
+// isPlaceholder recognizes the history file of a skipped timeline. The repository may hold a real one with that name.
+func isPlaceholder(wal, name string) bool {
+	if !strings.HasSuffix(name, ".history") {
+		return false
+	}
+	text, err := fsx.ReadFile(filepath.Join(wal, name))
+	return err == nil && (len(text) == 0 || string(text) == pgdata.TimelinePlaceholder)
+}
+
+// names are those of the files in a directory that end with suffix, without it.
+func names(dir, suffix string) ([]string, error) {
+	entries, err := os.ReadDir(dir)
+	if err != nil {
+		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
+	}
+	var out []string
+	for _, e := range entries {
+		if name, ok := strings.CutSuffix(e.Name(), suffix); ok {
+			out = append(out, name)
+		}
+	}
+	return out, nil
+}

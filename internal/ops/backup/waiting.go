@@ -1,0 +1,55 @@
+package backup
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// segmentSize is that of the WAL files in a data directory: initdb may have been told one.
+func segmentSize(dataDir string) uint64 {
+	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal"))
+	if err != nil {
+		return pgbackrest.DefaultSegmentSize
+	}
+	for _, e := range entries {
+		if st, err := e.Info(); err == nil && walFile.MatchString(e.Name()) && st.Size() > 0 {
+			return uint64(st.Size())
+		}
+	}
+	return pgbackrest.DefaultSegmentSize
+}
+
+// Waiting tells how far the primary in a data directory is with its WAL, by the marks that
+// PostgreSQL keeps: they need no connection, and no store that answers.
+func Waiting(dataDir string) (*api.ArchiveReport, error) {
+	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal", "archive_status"))
+	if err != nil {
+		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
+	}
+	var out api.ArchiveReport
+	for _, e := range entries {
+		name, done := strings.CutSuffix(e.Name(), ".done")
+		if done {
+			if walFile.MatchString(name) && (out.Last == "" || place(name) > place(out.Last)) {
+				out.Last = name
+			}
+			continue
+		}
+		if !strings.HasSuffix(name, ".ready") {
+			continue
+		}
+		st, err := e.Info()
+		if err != nil {
+			continue // it has just been archived
+		}
+		if out.Waiting++; out.Since.IsZero() || st.ModTime().Before(out.Since) {
+			out.Since = st.ModTime().UTC()
+		}
+	}
+	return &out, nil
+}

@@ -1,0 +1,51 @@
+package database
+
+import (
+	"encoding/json"
+	"errors"
+	"log/slog"
+	"strings"
+	"testing"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// What cannot be done says why, before anything is asked of PostgreSQL.
+func TestRefusals(t *testing.T) {
+	log := slog.New(slog.DiscardHandler)
+	for _, tc := range []struct {
+		name string
+		role cluster.NodeRole
+		req  string
+		code cluster.Code
+		want string
+	}{
+		{"a wish that nobody knows", cluster.RoleData, `{"colour":"red"}`, cluster.CodeBadRequest, "colour"},
+		{"on a witness", cluster.RoleWitness, `{"name":"app"}`, cluster.CodeBadRequest, "run it on n1"},
+		{"without etcd", cluster.RoleData, `{"name":"app"}`, cluster.CodeUnavailable, "not ready"},
+	} {
+		n := node.New(config.Paths{}, config.File{Name: "n", Role: tc.role}, config.State{}, log, node.Host{})
+		n.Remember(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
+		for _, op := range Operations {
+			r := ops.NewRun(op.Name, "root@n", log, func(l api.OperationLine) { t.Errorf("%s, %s: %+v", op.Name, tc.name, l) })
+			_, err := op.Run(t.Context(), n, r, json.RawMessage(tc.req))
+			var refusal *cluster.Error
+			if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.Left() != "" {
+				t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.Left())
+			}
+		}
+	}
+}
+
+// A new password reaches open sessions through the pooler that shares connections alone.
+func TestOpenSessions(t *testing.T) {
+	for pooler, want := range map[string]string{"": "go on", "session": "go on", "transaction": "soon fail too"} {
+		if got := openSessions(pooler); !strings.Contains(got, want) {
+			t.Errorf("with the pooler %q: %q, want %q", pooler, got, want)
+		}
+	}
+}

@@ -1,0 +1,96 @@
+package major
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/postgres"
+)
+
+const (
+	// firstWithSlots is the version from which on logical slots and subscriptions are taken over.
+	// pg_upgrade leaves out those of earlier ones, and says nothing.
+	firstWithSlots = 17
+	// slotBehind is how much WAL a reader may have before it, in bytes: a PostgreSQL that stops
+	// sends it the rest.
+	slotBehind = 64 << 20
+)
+
+// logical is what copies rows from and to the cluster.
+type logical struct {
+	slots         []slot
+	subscriptions []string // that are enabled, as DATABASE.NAME
+}
+
+// slot is one of a client.
+type slot struct {
+	Name string
+	Read bool // its reader is there, and has nearly all
+}
+
+func readLogical(ctx context.Context, conn *pgx.Conn) (l logical, err error) {
+	rows, err := conn.Query(ctx, `SELECT slot_name::text, coalesce(pg_wal_lsn_diff(pg_current_wal_lsn(), sent_lsn) < $1, false)
+		FROM pg_replication_slots LEFT JOIN pg_stat_replication ON pid = active_pid WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1`, slotBehind)
+	if err == nil {
+		l.slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[slot])
+	}
+	if err != nil {
+		return l, fmt.Errorf("list logical slots: %w", err)
+	}
+	subscriptions, err := postgres.Subscriptions(ctx, conn)
+	for _, s := range subscriptions {
+		l.subscriptions = append(l.subscriptions, s.Database+"."+s.Name)
+	}
+	return l, err
+}
+
+// endsLogical is decideLogical for the cluster.
+func (m *Majors) endsLogical(ctx context.Context, leader string, from int) ([]string, error) {
+	primary, err := m.n.Member(leader)
+	if err != nil {
+		return nil, err
+	}
+	conn, err := m.n.Postgres(ctx, primary, "postgres")
+	if err != nil {
+		return nil, fmt.Errorf("ask PostgreSQL on %s for logical slots: %w", leader, err)
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	l, err := readLogical(ctx, conn)
+	if err != nil {
+		return nil, err
+	}
+	return decideLogical(l, from)
+}
+
+// decideLogical tells what an upgrade from a version ends, with what to do afterwards. It refuses to
+// end a slot whose reader would lose what it has not read.
+func decideLogical(l logical, from int) (ends []string, err error) {
+	var unread []string
+	for _, s := range l.slots {
+		if !s.Read {
+			unread = append(unread, s.Name)
+		}
+		ends = append(ends, fmt.Sprintf("The logical slot %s ends, as PostgreSQL %d cannot pass it on. Afterwards its reader has to make it again, and to copy its tables again.", s.Name, from))
+	}
+	if from >= firstWithSlots {
+		if len(unread) == 0 {
+			return nil, nil
+		}
+		// pg_upgrade checks this only after PostgreSQL has stopped.
+		return nil, cluster.Refusal(cluster.CodeConflict, "pg_upgrade fails on logical slots with unread changes, and these have no reader "+
+			"that is up to date (%s): start the readers and let them catch up, or drop a slot: "+
+			"pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", strings.Join(unread, ", "), unread[0])
+	}
+	if len(unread) > 0 {
+		return nil, cluster.Refusal(cluster.CodeConflict, "PostgreSQL %d cannot pass on logical slots, and what their readers have not read would be lost to them (%s): start these readers and let them catch up, or drop a slot on purpose: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
+			from, strings.Join(unread, ", "), unread[0])
+	}
+	for _, name := range l.subscriptions {
+		ends = append(ends, fmt.Sprintf("The subscription %s is switched off, and its publisher keeps WAL for it. Afterwards make it again for the same slot, with create_slot=false and copy_data=false.", name))
+	}
+	return ends, nil
+}

@@ -1,0 +1,92 @@
+package member
+
+import (
+	"context"
+	"errors"
+	"net/http"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+)
+
+func (ms *Members) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
+	if req.Replaces != "" {
+		return api.TokenAnswer{}, cluster.Refusal(cluster.CodeBadRequest, "a token that replaces a member is made with pgha member replace")
+	}
+	return ms.newToken(ctx, req, ms.n.Config.Name)
+}
+
+func (ms *Members) newToken(ctx context.Context, req api.TokenRequest, by string) (api.TokenAnswer, error) {
+	if ms.n.Config.Role != cluster.RoleData {
+		return api.TokenAnswer{}, cluster.Refusal(cluster.CodeBadRequest, "a witness lets nobody in: make the token on %s", api.OrList(ms.n.DataNodes()))
+	}
+	store, err := ms.n.Store()
+	if err != nil {
+		return api.TokenAnswer{}, err
+	}
+	ca, err := ms.n.PKI.CACert()
+	if err != nil {
+		return api.TokenAnswer{}, err
+	}
+	pin, err := pki.PinOf(ca)
+	if err != nil {
+		return api.TokenAnswer{}, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	members, _, err := store.Members(ctx)
+	if err != nil {
+		return api.TokenAnswer{}, err
+	}
+	// Only data nodes can sign; the node that was asked comes first.
+	addrs := []string{}
+	for _, m := range members {
+		switch {
+		case m.Role != cluster.RoleData || m.State != cluster.StateMember || m.Name == req.Replaces:
+		case m.Name == ms.n.Config.Name:
+			addrs = append([]string{m.APIAddr()}, addrs...)
+		default:
+			addrs = append(addrs, m.APIAddr())
+		}
+	}
+	if len(addrs) == 0 {
+		return api.TokenAnswer{}, errors.New("create token: no data node is a full member yet: wait a moment and repeat")
+	}
+	spec := cluster.TokenSpec{Role: req.Role, Name: req.Name, TTL: req.TTL, Uses: req.Uses, Replaces: req.Replaces}
+	t, text, err := store.CreateToken(ctx, spec, pin, addrs, by, time.Now())
+	if err != nil {
+		return api.TokenAnswer{}, err
+	}
+	ms.n.Wake() // the firewall opens the API's port to joining nodes
+	return api.TokenAnswer{Token: text, ID: t.ID, Role: t.Role, Expires: t.Expires}, nil
+}
+
+func (ms *Members) serveTokens(w http.ResponseWriter, r *http.Request) {
+	store, err := ms.n.Store()
+	if err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
+	defer cancel()
+	tokens, err := store.Tokens(ctx)
+	if tokens == nil {
+		tokens = []cluster.TokenInfo{}
+	}
+	api.Reply(w, tokens, err)
+}
+
+func (ms *Members) serveRevoke(w http.ResponseWriter, r *http.Request) {
+	store, err := ms.n.Store()
+	if err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	ctx, cancel := context.WithTimeout(r.Context(), 5*time.Second)
+	defer cancel()
+	err = store.RevokeToken(ctx, r.PathValue("id"))
+	ms.n.Wake()
+	api.Reply(w, struct{}{}, err)
+}

@@ -1,0 +1,62 @@
+package ops
+
+import (
+	"fmt"
+	"time"
+
+	"pgha/internal/node"
+)
+
+// ProgressEvery is the interval between two progress lines.
+const ProgressEvery = 10 * time.Second
+
+// WithProgress runs do and reports its progress on the named node until it returns.
+// poll returns the copied fraction from 0 to 1, or a text to print instead. Zero values print nothing.
+func WithProgress[T any](steps Steps, name string, poll func() (copied float64, text string), do func() (T, error)) (T, error) {
+	answer := make(chan node.Answer[T], 1)
+	go func() {
+		v, err := do()
+		answer <- node.Answer[T]{Value: v, Err: err}
+	}()
+	meter, tick := NewCopyMeter(time.Now()), time.NewTicker(ProgressEvery)
+	defer tick.Stop()
+	for {
+		select {
+		case a := <-answer:
+			return a.Value, a.Err
+		case <-tick.C:
+		}
+		copied, text := poll()
+		if text == "" && copied > 0 {
+			text = meter.Describe(copied, time.Now())
+		}
+		if text != "" {
+			steps.Say("%s: %s", name, text)
+		}
+	}
+}
+
+// CopyMeter estimates the remaining time of a copy.
+type CopyMeter struct {
+	started, advanced, polled time.Time
+	copied                    float64
+}
+
+// NewCopyMeter returns the meter of a copy that starts now.
+func NewCopyMeter(now time.Time) *CopyMeter {
+	return &CopyMeter{started: now, advanced: now, polled: now}
+}
+
+// Describe returns a progress line. It gives no estimate while the copy does not advance: pgBackRest reports only
+// completed files, so a large file looks the same as a repository that does not answer.
+func (m *CopyMeter) Describe(copied float64, now time.Time) string {
+	if copied < m.copied { // the copy started again, for example from an older backup
+		m.started = m.polled
+	}
+	m.polled = now
+	if copied == m.copied {
+		return fmt.Sprintf("%.0f %% are copied, unchanged for %s", 100*copied, now.Sub(m.advanced).Round(time.Second))
+	}
+	m.copied, m.advanced = copied, now
+	return Copied(copied, now.Sub(m.started))
+}

@@ -1,0 +1,357 @@
+//go:build integration || full
+
+package recovery
+
+import (
+	"context"
+	"encoding/binary"
+	"encoding/json"
+	"errors"
+	"io/fs"
+	"log/slog"
+	"net/netip"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/api"
+	"pgha/embedded"
+	"pgha/internal/base/snapfile"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+	"pgha/internal/node"
+	"pgha/internal/node/install"
+	"pgha/internal/node/selffence"
+	"pgha/internal/ops"
+	"pgha/internal/pg/patroni"
+	"pgha/tests/founder"
+	"pgha/tests/freeport"
+	"pgha/tests/safety"
+	"pgha/tests/wait"
+)
+
+// alone is the founder of a cluster, of whom nothing runs but etcd.
+type alone struct {
+	*Recovery
+	srv *embedded.Server
+}
+
+func newAlone(t *testing.T) *alone {
+	t.Helper()
+	return aloneAs(t, founder.New(t, node.Host{}))
+}
+
+func aloneAs(t *testing.T, n *node.Node) *alone {
+	t.Helper()
+	a := &alone{}
+	n.Config.Address, n.Config.Ports.EtcdPeer = netip.MustParseAddr("127.0.0.1"), freeport.Next(t)
+	a.Recovery = New(n, Host{
+		Standing: loaded(t, n), Etcd: func() *embedded.Server { return a.srv }, EtcdConfig: a.config,
+		Gate: func() gate.Status { return gate.Status{} }, Position: func() uint64 { return 0 },
+	})
+	return a
+}
+
+func loaded(t *testing.T, n *node.Node) *selffence.Standing {
+	t.Helper()
+	s := selffence.New(n, selffence.Host{})
+	if err := s.Load(); err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func (a *alone) config() embedded.Config {
+	bundle, self := a.PKI.BundlePath(pki.RoleNode), a.self()
+	return embedded.Config{
+		Name: self.Name, DataDir: a.Paths.Etcd(), PeerURL: self.PeerURL(), CertFile: bundle, KeyFile: bundle, CAFile: a.PKI.CAPath(),
+		Token: a.State.ClusterID, InitialCluster: map[string]string{}, Bootstrap: true, WALSegmentBytes: 1 << 20, Log: discardLog(),
+	}
+}
+
+func (a *alone) self() cluster.Member { return install.SelfMember(a.Config, a.State) }
+
+// start starts its etcd.
+func (a *alone) start(t *testing.T) *clientv3.Client {
+	t.Helper()
+	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
+	defer cancel()
+	srv, err := embedded.Start(ctx, a.config())
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(srv.Stop)
+	if err := srv.WaitReady(ctx); err != nil {
+		t.Fatal(err)
+	}
+	a.srv = srv
+	a.UseEtcd(srv.Client(), cluster.NewStore(srv.Client(), a.State.ClusterID).WithKey(a.Sealing))
+	return srv.Client()
+}
+
+func (a *alone) stop() {
+	a.srv.Stop()
+	a.srv = nil
+	a.UseEtcd(nil, nil)
+}
+
+// found starts its etcd and writes the cluster's record.
+func (a *alone) found(t *testing.T) *clientv3.Client {
+	t.Helper()
+	wait.NoLeaks(t)
+	c := a.start(t)
+	secrets, err := os.ReadFile(a.Paths.Secrets())
+	if err != nil {
+		t.Fatal(err)
+	}
+	caKey, err := os.ReadFile(a.Paths.SealedCAKey())
+	if err != nil {
+		t.Fatal(err)
+	}
+	if err := a.store(t).Create(t.Context(), a.State.Identity(), a.self(), *a.State.Settings, secrets, caKey); err != nil {
+		t.Fatal(err)
+	}
+	return c
+}
+
+func (a *alone) store(t *testing.T) *cluster.Store {
+	t.Helper()
+	s, err := a.Store()
+	if err != nil {
+		t.Fatal(err)
+	}
+	return s
+}
+
+func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
+
+// hasDatabase gives a node the first files of a database.
+func (a *alone) hasDatabase(t *testing.T, major string, systemID uint64) {
+	t.Helper()
+	dir := t.TempDir()
+	a.Config.Postgres.DataDir = dir
+	control := binary.NativeEndian.AppendUint64(nil, systemID)
+	for _, n := range []uint32{1300, 202209061, 1} {
+		control = binary.NativeEndian.AppendUint32(control, n)
+	}
+	err := errors.Join(os.Mkdir(filepath.Join(dir, "global"), 0o700), os.WriteFile(filepath.Join(dir, "PG_VERSION"), []byte(major+"\n"), 0o600),
+		os.WriteFile(filepath.Join(dir, "global", "pg_control"), control, 0o600))
+	if err != nil {
+		t.Fatal(err)
+	}
+}
+
+// TestReplaceEtcd: a new generation has the cluster's state, none of what must
+// not come back from the past, and a gate's record that nobody owns by default.
+func TestReplaceEtcd(t *testing.T) {
+	n := newAlone(t)
+	c := n.found(t)
+	store := n.store(t)
+	lost := n.self()
+	lost.Name, lost.Addr = "n2", netip.MustParseAddr("127.0.0.9")
+	if err := store.PutMember(t.Context(), lost); err != nil {
+		t.Fatal(err)
+	}
+	// The keyspace's roster may be ahead of what this node has read of it.
+	unread := lost
+	unread.Name, unread.Addr = "n3", netip.MustParseAddr("127.0.0.8")
+	if err := store.PutMember(t.Context(), unread); err != nil {
+		t.Fatal(err)
+	}
+	p := patroni.Prefix(n.Config.Cluster)
+	kept := map[string]string{p + "config": `{"ttl":60}`, p + "initialize": "7000000000000000001", p + "history": "[]"}
+	past := []string{p + "leader", p + "members/n1", p + "members/n2", p + "failover", p + "sync", p + "status", p + "optime/leader",
+		store.Prefix() + "tokens/00", ops.LockKey(n.Node)}
+	put := func(key, value string) {
+		t.Helper()
+		if _, err := c.Put(t.Context(), key, value); err != nil {
+			t.Fatal(err)
+		}
+	}
+	for _, key := range past {
+		put(key, "{}")
+	}
+	for key, value := range kept {
+		put(key, value)
+	}
+	record := gate.Record{Owner: "n2", Epoch: 7, Seq: 100, PromiseMS: 2500, State: gate.Open, Last: "n2"}
+	put(n.GateKey(), record.Encode())
+	file, err := n.saveSnapshot(t.Context(), reasonManual)
+	if err != nil {
+		t.Fatal(err)
+	}
+	// Since then the gate has moved on, and a password was changed.
+	record.Epoch, record.Owner, record.Last = 9, "n1", "n2"
+	put(n.GateKey(), record.Encode())
+	put(store.Prefix()+"secrets", "new")
+	keys, _, err := n.currentKeys(t.Context())
+	if err != nil {
+		t.Fatal(err)
+	}
+	_, snapshot, err := openSnapshot(n.Paths.Lib, file)
+	if err != nil {
+		t.Fatal(err)
+	}
+	n.stop()
+	n.Remember(node.World{Members: []cluster.Member{n.self(), lost}})
+	if n.moved() {
+		t.Error("the node has moved, it says")
+	}
+	n.Config.Address = netip.MustParseAddr("127.0.0.2") // all hosts have new ones
+	if !n.moved() {
+		t.Error("the node has not moved, it says")
+	}
+	g := selffence.Generation{Number: 2, ID: "x", At: time.Now().UTC().Truncate(time.Second), By: "n1", Former: []cluster.Member{lost}}
+	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
+	aside := n.Paths.Etcd() + "-old"
+	// What a cut off attempt has left is in nobody's way.
+	if err := os.MkdirAll(filepath.Join(n.Paths.Etcd()+".new", "member"), 0o700); err != nil {
+		t.Fatal(err)
+	}
+	b := basis{keys: keys, snapshot: snapshot, roster: []cluster.Member{n.self(), lost}, ids: map[string]uint64{lost.PeerURL(): 42}}
+	if err := n.replaceEtcd(t.Context(), o, file, g, b, aside); err != nil {
+		t.Fatal(err)
+	}
+	if m := n.World().Members; len(m) != 1 || m[0].Name != n.Config.Name {
+		t.Errorf("the node goes on with the node list %v", m)
+	}
+	if n.host.Standing.Generation().Number != 2 {
+		t.Errorf("the node is of generation %d", n.host.Standing.Generation().Number)
+	}
+
+	c = n.start(t)
+	store = n.store(t)
+	get := func(key string) string {
+		t.Helper()
+		r, err := c.Get(t.Context(), key)
+		if err != nil {
+			t.Fatal(err)
+		}
+		if len(r.Kvs) == 0 {
+			return ""
+		}
+		return string(r.Kvs[0].Value)
+	}
+	for _, key := range past {
+		if v := get(key); v != "" {
+			safety.WrongRestoredData.Errorf(t, "%s came back from the past: %s", key, v)
+		}
+	}
+	// The configuration gains the rule that keeps the new generation off the lost members' timelines.
+	kept[p+"config"] = `{"pgha_timelines":{"system":"7000000000000000001","next":101,"keep_below":0},"ttl":60}`
+	for key, want := range kept {
+		if v := get(key); v != want {
+			safety.WrongRestoredData.Errorf(t, "%s is %q", key, v)
+		}
+	}
+	if v := get(store.Prefix() + "secrets"); v != "new" {
+		safety.WrongRestoredData.Errorf(t, "the snapshot has brought older secrets back: %q", v)
+	}
+	got, err := gate.ParseRecord([]byte(get(n.GateKey())))
+	if err != nil {
+		t.Fatal(err)
+	}
+	if want := (gate.Record{Owner: "n1", Epoch: 10, Seq: 101, PromiseMS: 2500, State: gate.Promoting, Last: "n2"}); got != want {
+		t.Errorf("the gate's record is %+v, want %+v", got, want)
+	}
+	var stored selffence.Generation
+	if err := json.Unmarshal([]byte(get(store.Prefix()+selffence.KeyGeneration)), &stored); err != nil {
+		t.Fatal(err)
+	}
+	if stored.Number != 2 || !node.Includes(stored.Former, "n2") || !node.Includes(stored.Former, "n3") || len(stored.Former) != 2 {
+		t.Errorf("the generation in etcd is %+v", stored)
+	}
+	roster, _, err := store.Members(t.Context())
+	if err != nil || len(roster) != 1 || roster[0].Name != n.Config.Name || roster[0].Addr != n.Config.Address {
+		t.Errorf("the roster is %v (%v)", roster, err)
+	}
+	former, err := store.Former(t.Context())
+	byName := map[string]cluster.FormerMember{}
+	for _, f := range former {
+		byName[f.Name] = f
+	}
+	if err != nil || len(former) != 2 || byName["n2"].MemberID != 42 || !strings.Contains(byName["n3"].Why, "generation 2") {
+		t.Errorf("former members are %+v (%v)", former, err)
+	}
+	if _, err := os.Stat(aside); err != nil {
+		t.Errorf("the old etcd was not kept: %v", err)
+	}
+	if !strings.HasPrefix(o.Left(), "generation 2 may have begun") {
+		t.Errorf("an error after the exchange would say that %s", o.Left())
+	}
+	for _, left := range []string{n.Paths.Etcd() + ".new", filepath.Join(n.Paths.Lib, "recover.db")} {
+		if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s was left: %v", left, err)
+		}
+	}
+	if _, err := c.Put(t.Context(), "k", "v"); err != nil {
+		t.Error(err)
+	}
+
+	// A node that may not run its etcd begins from the directory as it is.
+	n.stop()
+	// An attempt was cut off between the exchange and the move of the old etcd, and
+	// of whom the last generation has lost only the keyspace knows.
+	if err := os.CopyFS(n.Paths.Etcd()+".new", os.DirFS(aside)); err != nil {
+		t.Fatal(err)
+	}
+	if err := os.WriteFile(n.Paths.Generation(), []byte(`{"own":{"number":2,"id":"x"},"barred":{"kind":"older"}}`), 0o600); err != nil {
+		t.Fatal(err)
+	}
+	n.host.Standing = loaded(t, n.Node)
+	g = selffence.Generation{Number: 3, ID: "y", At: g.At, By: n.Config.Name}
+	if err := n.replaceEtcd(t.Context(), o, "", g, basis{roster: roster}, aside+"-2"); err != nil {
+		t.Fatal(err)
+	}
+	again := loaded(t, n.Node)
+	if f := again.Generation().Former; len(f) != 2 || !node.Includes(f, "n2") || !node.Includes(f, "n3") {
+		t.Errorf("after a restart, without a majority, it knows the former members %v", f)
+	}
+	if _, err := os.Stat(filepath.Join(aside+"-2-before", "member", "snap", "db")); err != nil {
+		t.Errorf("the etcd that a cut off attempt had replaced was not kept: %v", err)
+	}
+	if again.Barred() != nil || again.Generation().Number != 3 {
+		t.Errorf("after a restart it is of generation %d, barred %+v", again.Generation().Number, again.Barred())
+	}
+	c = n.start(t)
+	if v := get("k"); v != "v" {
+		safety.WrongRestoredData.Errorf(t, "k is %q", v)
+	}
+	// Those of the last generation are on record as what they were.
+	if again, err := n.store(t).Former(t.Context()); err != nil || len(again) != 2 || !strings.Contains(again[0].Why, "generation 2") {
+		t.Errorf("former members are %+v (%v)", again, err)
+	}
+}
+
+// TestReplaceEtcdRefusesOtherData: a snapshot of another cluster changes nothing.
+func TestReplaceEtcdRefusesOtherData(t *testing.T) {
+	n := newAlone(t)
+	c := n.found(t)
+	other := cluster.Root + "11111111-1111-4111-8111-111111111111/identity"
+	if _, err := c.Delete(t.Context(), cluster.Root, clientv3.WithPrefix()); err != nil {
+		t.Fatal(err)
+	}
+	if _, err := c.Put(t.Context(), other, "{}"); err != nil {
+		t.Fatal(err)
+	}
+	file, err := n.saveSnapshot(t.Context(), reasonManual)
+	if err != nil {
+		t.Fatal(err)
+	}
+	if _, _, err := openSnapshot(n.Paths.Lib, file); !errors.Is(err, snapfile.ErrDamaged) {
+		t.Errorf("a snapshot that holds another cluster than it says: %v", err)
+	}
+	n.stop()
+	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
+	if err := n.replaceEtcd(t.Context(), o, file, selffence.Generation{Number: 2}, basis{}, n.Paths.Etcd()+"-old"); err == nil {
+		t.Error("another cluster's keyspace was put in place")
+	}
+	if _, err := os.Stat(n.Paths.Etcd() + "-old"); !errors.Is(err, fs.ErrNotExist) {
+		t.Errorf("the etcd directory was moved: %v", err)
+	}
+}

@@ -1,0 +1,64 @@
+package recovery
+
+import (
+	"context"
+	"fmt"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/internal/base/pgdata"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+)
+
+// timelinesPerSide is the number of promotions that one side of a partition can make before it reaches the timelines of another.
+const timelinesPerSide = 100
+
+// checkWatermark corrects holds if this node's WAL ends before the acknowledged position, as after a rollback of its data disk.
+func (n *Recovery) checkWatermark(holds node.Holding, keys map[string][]byte) node.Holding {
+	record, err := gate.ParseRecord(keys[n.GateKey()])
+	mark := record.Acked.Position
+	if err != nil || !holds.Complete || mark.LSN == 0 || pgdata.WALReaches(n.Config.Postgres.DataDir, mark.Timeline, mark.LSN) {
+		return holds
+	}
+	return node.Holding{Text: fmt.Sprintf("this node lacks acknowledged commits: its WAL ends before %s", mark)}
+}
+
+// timelineDistance differs for each data node, because an operator may recover the quorum on both sides of a partition.
+func timelineDistance(self string, lost []cluster.Member) int {
+	distance := timelinesPerSide
+	for _, m := range lost {
+		if m.Role == cluster.RoleData && m.Name < self {
+			distance += timelinesPerSide
+		}
+	}
+	return distance
+}
+
+// skipTimelines keeps the new generation off the timelines that the lost members may still take.
+func (n *Recovery) skipTimelines(ctx context.Context, c *clientv3.Client, lost []cluster.Member) error {
+	prefix := patroni.Prefix(n.Config.Cluster)
+	read, err := c.Get(ctx, prefix, clientv3.WithPrefix())
+	if err != nil {
+		return fmt.Errorf("read Patroni's keys: %w", err)
+	}
+	var kvs []patroni.KV
+	for _, kv := range read.Kvs {
+		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value})
+	}
+	view, _ := patroni.ParseView(n.Config.Cluster, kvs) // a damaged key counts as absent
+	if view.Config == nil {
+		return nil
+	}
+	// Lost members are never rewound: they stop, and keep their data.
+	config, err := view.SkipTimelines(pgdata.NewestTimeline(n.Config.Postgres.DataDir), timelineDistance(n.Config.Name, lost), false)
+	if err != nil {
+		return err
+	}
+	if _, err := c.Put(ctx, prefix+patroni.KeyConfig, config); err != nil {
+		return fmt.Errorf("write the next timeline: %w", err)
+	}
+	return nil
+}

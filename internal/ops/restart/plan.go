@@ -1,0 +1,136 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops/switchover"
+)
+
+func planRestart(ctx context.Context, n *node.Node, req api.RestartRequest) (api.Plan, error) {
+	o, err := observeRestart(ctx, n)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p, err := decideRestart(o, req)
+	return p.words(o), err
+}
+
+// words tells the plan.
+func (p restartPlan) words(o restartObservation) api.Plan {
+	out := api.Plan{Title: "Restart PostgreSQL"}
+	step := func(format string, args ...any) { out.Steps = append(out.Steps, fmt.Sprintf(format, args...)) }
+	for _, name := range p.replicas {
+		step("%s restarts, and is waited for until it streams again.", name)
+	}
+	switch {
+	case p.primary == "":
+	case p.handOver:
+		to, _ := switchover.Decide(o.Observation, "") // decideRestart has found one
+		move := api.SwitchoverPlan(p.primary, to)
+		step("%s hands the primary over to %s, and restarts.", p.primary, to)
+		out.Clients = move.Clients
+	default:
+		step("%s, the primary, restarts in its place.", p.primary)
+		out.Clients = "They lose their sessions, and nobody can write until PostgreSQL is back: for seconds or, after much writing, minutes."
+		out.Warning = fmt.Sprintf("pgha restart --rolling %s switches over first.", p.primary)
+		if len(p.smaller) > 0 {
+			out.Warning = fmt.Sprintf("%s cannot switch over: replicas can have a smaller %s only after it.", p.primary, strings.Join(p.smaller, ", "))
+		}
+	}
+	for _, name := range p.after {
+		step("%s restarts, and is waited for until it streams again.", name)
+	}
+	for _, name := range p.renew {
+		step("%s starts the new %s in the place of what runs; PostgreSQL goes on.", name, strings.Join(o.programs[name], " and "))
+	}
+	return out
+}
+
+func planReload(_ context.Context, n *node.Node, req api.ReloadRequest) (api.Plan, error) {
+	if _, err := reloaded(n, req); err != nil {
+		return api.Plan{}, err
+	}
+	return api.ReloadPlan(req.Node), nil
+}
+
+func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.Plan, error) {
+	from, err := sourceFor(ctx, n, req.Node)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	defer from.close(ctx)
+	p := api.Plan{
+		Title: fmt.Sprintf("Replace the data of %s by a new copy of that of %s", req.Node, from.Leader),
+		Steps: []string{
+			fmt.Sprintf("PostgreSQL on %s stops, and its data is moved aside.", req.Node),
+			fmt.Sprintf("It copies the data of %s: %s.", from.Leader, config.FormatBytes(uint64(from.bytes))),
+		},
+		Warning: fmt.Sprintf("Until that is done, %s cannot take over.", req.Node),
+	}
+	if req.Discard {
+		p.Steps[0] = fmt.Sprintf("PostgreSQL on %s stops, and its data is DELETED.", req.Node)
+	}
+	return p, nil
+}
+
+func planMaintenance(ctx context.Context, n *node.Node, req api.MaintenanceRequest) (api.Plan, error) {
+	what, o, err := judgeMaintenance(ctx, n, &req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	m, _ := o.Member(req.Node)
+	to := ""
+	if what == maintenanceHandOver {
+		if to, err = switchover.Decide(o, ""); err != nil {
+			return api.Plan{}, err
+		}
+	}
+	p := api.MaintenancePlan(req.Node, to, what == maintenanceKeep, m.Role == cluster.RoleWitness)
+	if req.Leave {
+		p = api.MaintenanceEndPlan(req.Node)
+	}
+	if what == maintenanceNone {
+		p.Steps, p.Warning = nil, ""
+	}
+	return p, nil
+}
+
+func planUpgradePostgres(ctx context.Context, n *node.Node, req api.UpgradePostgresRequest) (api.Plan, error) {
+	known, order, err := judgeUpgrade(ctx, n, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p := api.Plan{Title: "Bring PostgreSQL, Patroni and HAProxy to their newest minor versions"}
+	if req.NoDownload {
+		p.Title = "Restart what packages have replaced"
+	}
+	for _, name := range order {
+		var waits []string
+		for _, report := range known.Nodes {
+			if report.Node != name {
+				continue
+			}
+			for _, v := range report.Packages {
+				switch {
+				case !req.NoDownload && v.Available != "" && v.Available != v.Installed:
+					waits = append(waits, fmt.Sprintf("%s %s -> %s", v.Package, v.Installed, v.Available))
+				case v.Pending != "":
+					waits = append(waits, v.Part+" ("+v.Pending+")")
+				}
+			}
+		}
+		if len(waits) > 0 {
+			p.Steps = append(p.Steps, fmt.Sprintf("%s: %s.", name, strings.Join(waits, ", ")))
+		}
+	}
+	if len(p.Steps) > 0 {
+		p.Clients = "If PostgreSQL is among it, the primary switches over before its turn: sessions end, and clients connect again."
+	}
+	return p, nil
+}

@@ -1,0 +1,197 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
+)
+
+// copyProgress is the least time between two words about a copy that runs.
+const copyProgress = 3 * time.Second
+
+// decideReinit says why a node's data cannot be replaced, or nil.
+func decideReinit(o switchover.Observation, name string) error {
+	m, known := o.Member(name)
+	switch {
+	case !known:
+		return node.UnknownNode(name, switchover.Names(o.Members))
+	case m.Role == cluster.RoleWitness:
+		return cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", name)
+	case o.Leader == "":
+		return cluster.Refusal(cluster.CodeConflict, "there is no primary to copy from, and what %s has may be the last copy: see pgha status", name)
+	case name == o.Leader:
+		return cluster.Refusal(cluster.CodeConflict, "%s is the primary, and its data is what the others copy: switch over first with pgha switchover", name)
+	case !m.Reachable:
+		return cluster.Refusal(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
+	case o.Paused:
+		return cluster.Refusal(cluster.CodeConflict, "automatic failover is paused, and Patroni copies nothing meanwhile: pgha resume first")
+	case o.UnderWay != "":
+		return cluster.Refusal(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.UnderWay)
+	}
+	return nil
+}
+
+// source is what a node's data can be replaced by.
+type source struct {
+	switchover.Observation
+	primary cluster.Member
+	conn    *pgx.Conn // to its PostgreSQL
+	bytes   int64     // of its databases
+}
+
+// sourceFor refuses a node whose data cannot be replaced. The connection is to be closed.
+func sourceFor(ctx context.Context, n *node.Node, name string) (s source, err error) {
+	if s.Observation, _, err = switchover.Observe(ctx, n); err != nil {
+		return s, err
+	}
+	if err := decideReinit(s.Observation, name); err != nil {
+		return s, err
+	}
+	if s.primary, err = n.Member(s.Leader); err != nil {
+		return s, err
+	}
+	if s.conn, err = n.Postgres(ctx, s.primary, "postgres"); err != nil {
+		return s, fmt.Errorf("connect to the primary %s: %w", s.Leader, err)
+	}
+	if s.bytes, err = sqladmin.Size(ctx, s.conn); err != nil {
+		s.close(ctx)
+	}
+	return s, err
+}
+
+func (s source) close(ctx context.Context) { _ = s.conn.Close(context.WithoutCancel(ctx)) }
+
+// reinit replaces a replica's data by a copy of the primary's.
+func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitRequest) (any, error) {
+	from, err := sourceFor(ctx, n, req.Node)
+	if err != nil {
+		return nil, err
+	}
+	defer from.close(ctx)
+	m, err := n.Member(req.Node)
+	if err != nil {
+		return nil, err
+	}
+	r := api.ReinitResult{Node: req.Node, From: from.Leader, Bytes: from.bytes}
+	before, silent := n.PatroniStatus(ctx, m) // its Patroni may be what is broken
+	switch {
+	case req.Discard && silent != nil: // as where pgha holds it, for want of disk
+		op.Say("%s: its Patroni does not answer; stopping PostgreSQL and deleting its data", req.Node)
+		op.Leaves("the data of %s may be deleted in part: repeat the same command", req.Node)
+		if _, err := DiscardTask.On(ctx, n, m, DiscardRequest{Primary: from.Leader}); err != nil {
+			return nil, err
+		}
+	case req.Discard:
+		op.Say("%s: deleting its data", req.Node)
+		op.Leaves("Patroni on %s was asked to delete its data and to copy that of %s, and goes on by itself: pgha status", req.Node, from.Leader)
+		if err := n.Patroni(m).Reinitialize(ctx, true); err != nil {
+			return nil, fmt.Errorf("have %s copy again: %w", req.Node, err)
+		}
+	default:
+		op.Say("%s: stopping PostgreSQL and moving its data aside", req.Node)
+		op.Leaves("%s may have stopped; it starts again by itself, with its old data or a new copy: pgha status", req.Node)
+		a, err := SetAsideTask.On(ctx, n, m, SetAsideRequest{Bytes: uint64(r.Bytes), Primary: from.Leader})
+		if err != nil {
+			return nil, err
+		}
+		if r.Aside = a.Path; r.Aside != "" {
+			op.Say("%s: the old data is in %s", req.Node, r.Aside)
+		}
+	}
+	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s", from.Leader, config.FormatBytes(uint64(r.Bytes)), asideText(r.Aside))
+	op.Leaves("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, kept(r.Aside))
+	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
+		return nil, err
+	}
+	if err := switchover.WaitFollows(ctx, n, op, from.Async, req.Node, from.Leader); err != nil {
+		return nil, err
+	}
+	if r.Aside != "" {
+		op.Say("remove the old data when you are sure: rm -r %s on %s", r.Aside, req.Node)
+	}
+	return r, nil
+}
+
+func asideText(path string) string {
+	if path == "" {
+		return ""
+	}
+	return "; the old data is in " + path
+}
+
+func kept(path string) string {
+	if path == "" {
+		return "its old data is gone"
+	}
+	return "its old data is in " + path
+}
+
+// copyWatch says when it is time for another word about a copy.
+type copyWatch struct {
+	at   time.Time
+	done int64
+}
+
+// due holds back all but what is new after a while: more as the copy is larger.
+func (c *copyWatch) due(now time.Time, done, total int64) bool {
+	if done <= c.done || now.Sub(c.at) < copyProgress || done-c.done < total/50 && now.Sub(c.at) < 10*copyProgress {
+		return false
+	}
+	c.at, c.done = now, done
+	return true
+}
+
+// watchCopy tells how far the copy is until PostgreSQL has started from it.
+func watchCopy(ctx context.Context, n *node.Node, tell ops.Steps, from source, m cluster.Member, before string) error {
+	tell.Say("%s: copying the data of %s", m.Name, from.Leader)
+	watch, state := copyWatch{at: time.Now()}, ""
+	for {
+		st, err := n.PatroniStatus(ctx, m)
+		switch {
+		case err != nil: // Patroni is only starting
+		case st.PostmasterStart != "" && st.PostmasterStart != before:
+			tell.Say("%s: PostgreSQL has started from the copy", m.Name)
+			return nil
+		case st.State != state:
+			state = st.State
+			tell.Say("%s: %s", m.Name, state)
+		}
+		// Its old slot may have been given up, and would be of no use to the copy.
+		if _, err := postgres.DropSpent(ctx, from.conn, []string{patroni.SlotName(m.Name)}); err != nil {
+			n.Log.Debug("cannot look at the slot of a new copy", "node", m.Name, "err", err)
+		}
+		if done, total, err := copied(ctx, from.conn, m); err == nil && watch.due(time.Now(), done, total) {
+			tell.Say("%s: copied %s of %s", m.Name, config.FormatBytes(uint64(done)), config.FormatBytes(uint64(max(done, total))))
+		}
+		l, err := n.Leadership(ctx)
+		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {
+			return fmt.Errorf("%s has taken over from %s, from which %s was copying: Patroni begins again by itself, see pgha status", l.Serving(), from.Leader, m.Name)
+		}
+		if !node.Sleep(ctx, 300*time.Millisecond) {
+			return fmt.Errorf("wait for the copy on %s: %w", m.Name, context.Cause(ctx))
+		}
+	}
+}
+
+// copied asks the primary how far the copy of a member is, in bytes.
+func copied(ctx context.Context, conn *pgx.Conn, m cluster.Member) (done, total int64, err error) {
+	err = conn.QueryRow(ctx, `
+SELECT coalesce(sum(b.backup_streamed), 0)::bigint, coalesce(sum(b.backup_total), 0)::bigint
+FROM pg_stat_progress_basebackup b JOIN pg_stat_activity a USING (pid) WHERE a.client_addr = $1::inet`, m.Addr.String()).Scan(&done, &total)
+	if err != nil {
+		return 0, 0, fmt.Errorf("ask for the progress of the copy: %w", err)
+	}
+	return done, total, nil
+}

@@ -1,0 +1,168 @@
+package restart
+
+import (
+	"context"
+	"fmt"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// Packages asks all data nodes for their packages.
+func Packages(ctx context.Context, n *node.Node) (api.PackagesResult, error) {
+	out := api.PackagesResult{Nodes: []api.PackagesReport{}}
+	for _, m := range n.World().Members {
+		if m.Role != cluster.RoleData {
+			continue
+		}
+		p, err := PackagesTask.On(ctx, n, m, node.None{})
+		if err != nil {
+			return out, fmt.Errorf("ask %s for its packages: %w", m.Name, err)
+		}
+		out.Nodes = append(out.Nodes, p)
+	}
+	return out, nil
+}
+
+// UpgradePostgresResult says what has changed.
+type UpgradePostgresResult struct {
+	// Changed are the packages that were upgraded, by node.
+	Changed map[string][]string `json:"changed"`
+	Result
+}
+
+// decideUpgradePostgres refuses an upgrade that would be none to a minor version.
+func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
+	for _, node := range nodes {
+		if node.Major != nodes[0].Major {
+			return cluster.Refusal(cluster.CodeConflict, "%s has PostgreSQL %d and %s has %d: a cluster runs one major version", nodes[0].Node, nodes[0].Major, node.Node, node.Major)
+		}
+		for _, p := range node.Packages {
+			installed, available := host.MajorOf(p.Installed), host.MajorOf(p.Available)
+			switch {
+			case noDownload:
+			case p.Part == api.PartPostgres && p.Package == "":
+				return cluster.Refusal(cluster.CodeConflict, "the PostgreSQL of %s comes from no package: put the new one in its place on every data node, then pgha upgrade postgres --no-download", node.Node)
+			case p.Part == api.PartPostgres && available != node.Major && p.Available != "":
+				return cluster.Refusal(cluster.CodeConflict, "apt on %s would bring %s %s, and %s is there: pgha upgrades minor versions only; pin the package to its major version", node.Node, p.Package, p.Available, p.Installed)
+			}
+			if p.Part == api.PartPostgres && p.Installed != "" && installed != node.Major {
+				return cluster.Refusal(cluster.CodeConflict, "%s has %s %s on disk, and its data is of PostgreSQL %d", node.Node, p.Package, p.Installed, node.Major)
+			}
+		}
+	}
+	return nil
+}
+
+// judgeUpgrade says which packages there are, and in what order the nodes have their turn.
+func judgeUpgrade(ctx context.Context, n *node.Node, req api.UpgradePostgresRequest) (api.PackagesResult, []string, error) {
+	known, err := Packages(ctx, n)
+	if err != nil {
+		return known, nil, err
+	}
+	if err := decideUpgradePostgres(known.Nodes, req.NoDownload); err != nil {
+		return known, nil, err
+	}
+	o, err := observeRestart(ctx, n)
+	if err != nil {
+		return known, nil, err
+	}
+	order, err := decideUpgradeOrder(o)
+	return known, order, err
+}
+
+// upgradePostgres upgrades the packages node by node and restarts what they have
+// replaced, the primary last. What was done before is not done again.
+func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.UpgradePostgresRequest) (any, error) {
+	_, order, err := judgeUpgrade(ctx, n, req)
+	if err != nil {
+		return nil, err
+	}
+	out := UpgradePostgresResult{Changed: map[string][]string{}, Result: Result{Restarted: []string{}, Renewed: map[string][]string{}}}
+	for _, name := range order {
+		if !req.NoDownload {
+			if err := upgradePackagesOf(ctx, n, op, name, out.Changed); err != nil {
+				return out, err
+			}
+		}
+		if err := restartPending(ctx, n, op, name, &out.Result); err != nil {
+			return out, err
+		}
+	}
+	if len(out.Restarted)+len(out.Renewed) == 0 {
+		op.Say("everything runs as it is on disk: nothing was restarted")
+	}
+	return out, nil
+}
+
+// decideUpgradeOrder lists the data nodes, the primary last, if each can have its
+// turn.
+func decideUpgradeOrder(o restartObservation) ([]string, error) {
+	var order []string
+	for _, m := range o.Members {
+		switch {
+		case m.Role != cluster.RoleData:
+		case !m.Reachable:
+			return nil, cluster.Refusal(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first, so that no node is left behind", m.Name)
+		case m.Name != o.Leader:
+			order = append(order, m.Name)
+		}
+	}
+	// A rolling restart of all must be possible before anything is touched.
+	if _, err := decideRestart(o, api.RestartRequest{Rolling: true}); err != nil {
+		return nil, err
+	}
+	return append(order, o.Leader), nil
+}
+
+// upgradePackagesOf upgrades the packages of a node, on disk alone.
+func upgradePackagesOf(ctx context.Context, n *node.Node, op *ops.Run, name string, changed map[string][]string) error {
+	m, err := n.Member(name)
+	if err != nil {
+		return err
+	}
+	op.Say("%s: upgrading the packages on disk", name)
+	op.Leaves("packages may be upgraded on %s, and what waits for a restart is in pgha status: repeat the command", name)
+	u, err := UpgradePackagesTask.On(ctx, n, m, node.None{})
+	if err != nil {
+		return fmt.Errorf("upgrade the packages of %s: %w", name, err)
+	}
+	text := "they are the newest already"
+	if len(u.Changed) > 0 {
+		changed[name] = u.Changed
+		text = strings.Join(u.Changed, ", ")
+		n.Event(api.EventUpgrade, name, op.Actor(), "packages upgraded: %s", text)
+	}
+	op.Say("%s: %s", name, text)
+	return nil
+}
+
+// restartPending restarts what waits for it on one node.
+func restartPending(ctx context.Context, n *node.Node, op *ops.Run, name string, r *Result) error {
+	o, err := observeRestart(ctx, n)
+	if err != nil {
+		return err
+	}
+	// Whoever leads by now is handed over from.
+	p, err := decideRestart(o, api.RestartRequest{Node: name, Rolling: true, Pending: true})
+	if err != nil || p.empty() {
+		return err
+	}
+	done, err := restartAll(ctx, n, op, o, p)
+	r.Restarted = append(r.Restarted, done.Restarted...)
+	r.StillPending = append(r.StillPending, done.StillPending...)
+	for name, parts := range done.Renewed {
+		r.Renewed[name] = parts
+	}
+	if done.HandedOver != "" {
+		r.HandedOver = done.HandedOver
+	}
+	if err != nil {
+		return err
+	}
+	return waitSuccessor(ctx, n, op)
+}

@@ -1,0 +1,97 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"time"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// pendingWALTimeout bounds the wait for WAL that the primary has and the repository still lacks.
+const pendingWALTimeout = 30 * time.Second
+
+// find plans a recovery from the current repositories, or else from a former one.
+func (r *Restores) find(ctx context.Context, t target) (plan recoveryPlan, err error) {
+	s := selector{major: r.n.Config.PGMajor(), majorChanged: r.n.World().MajorChanged, config: r.n.Paths.BackupConf()}
+	if s.segmentSize, err = r.segment(ctx); err != nil {
+		return plan, err
+	}
+	if t.point != "" {
+		s.pointTime = r.pointed(ctx, t.point)
+	}
+	if c := r.course.Known(); c != nil {
+		s.turns = c.Turns
+	}
+	e, off := r.engine()
+	if off == nil {
+		plan, err = r.planWithPendingWAL(ctx, s, e, t)
+		// For a restore point the plan keeps newer backups as a last resort.
+		if err == nil && (s.pointTime.IsZero() || !s.pointTime.Before(plan.first().Stop)) {
+			return plan, nil
+		}
+	}
+	s.closed = true
+	for _, e := range r.formerEngines() {
+		former, formerErr := s.plan(ctx, e, t)
+		if formerErr == nil && (s.pointTime.IsZero() || !s.pointTime.Before(former.first().Stop)) {
+			return former, nil
+		}
+		if off != nil {
+			err = cmp.Or(err, formerErr)
+		}
+	}
+	if off != nil && err != nil {
+		return plan, cluster.Refusal(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", off, t, err)
+	}
+	return plan, cmp.Or(err, off)
+}
+
+func (r *Restores) formerEngines() []Engine {
+	if r.host.Former == nil {
+		return nil
+	}
+	return r.host.Former()
+}
+
+// planWithPendingWAL does not call WAL missing while the primary can still archive it, as after a switchover.
+func (r *Restores) planWithPendingWAL(ctx context.Context, s selector, e Engine, t target) (recoveryPlan, error) {
+	for began := time.Now(); ; {
+		plan, err := s.plan(ctx, e, t)
+		var gap missingWAL
+		if !errors.As(err, &gap) {
+			return plan, err
+		}
+		present, queued := r.primaryHasWAL(ctx, gap.first)
+		if present && time.Since(began) < pendingWALTimeout && node.Sleep(ctx, 2*time.Second) {
+			continue
+		}
+		if queued {
+			err = cluster.Refusal(cluster.CodeUnavailable,
+				"the WAL file %s is not lost: the primary has yet to archive it. Repeat the command soon; for archiving errors see pgha status", gap.first)
+		}
+		return plan, err
+	}
+}
+
+// primaryHasWAL reports whether a WAL file is in the primary's pg_wal, and whether it waits for the archiver.
+// Both are false if the primary does not answer.
+func (r *Restores) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
+	ctx, cancel := context.WithTimeout(ctx, beatTimeout)
+	defer cancel()
+	m, err := r.n.Member(r.n.World().View.Leader)
+	if err != nil {
+		return false, false
+	}
+	conn, err := r.n.Postgres(ctx, m, "postgres")
+	if err != nil {
+		return false, false
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	_ = conn.QueryRow(ctx, `SELECT (pg_stat_file('pg_wal/' || $1, true)).size IS NOT NULL,
+		(pg_stat_file('pg_wal/archive_status/' || $1 || '.ready', true)).size IS NOT NULL`, file.String()).Scan(&present, &queued)
+	return present, queued
+}

@@ -1,0 +1,185 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/internal/pg/postgres/drops"
+)
+
+func searchStart(req api.DropsRequest) (time.Time, error) {
+	t, err := parseTarget(req.Since, time.Now(), time.Local)
+	if err == nil && t.at.IsZero() {
+		err = cluster.Refusal(cluster.CodeBadRequest, `--since needs a time, such as "2 days ago"`)
+	}
+	return t.at, cmp.Or(err, validName("table", req.Name, maxTableName))
+}
+
+func planFind(_ context.Context, _ *node.Node, req api.DropsRequest) (api.Plan, error) {
+	since, err := searchStart(req)
+	return api.Plan{Title: "Find dropped and truncated tables", Steps: []string{"The WAL archived since " + told(since) + " is read."}}, err
+}
+
+func (r *Restores) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
+	if out.Since, err = searchStart(req); err != nil {
+		return out, err
+	}
+	current, err := r.engine()
+	if err != nil {
+		return out, err
+	}
+	primary, err := n.Primary(ctx)
+	if err != nil {
+		return out, err
+	}
+	ctx, end, err := r.begin(ctx, "the search for dropped tables")
+	if err != nil {
+		return out, err
+	}
+	defer end()
+	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
+	if err := s.readPrimary(ctx, n, primary); err != nil {
+		return out, err
+	}
+	seal(ctx, n, primary.Name, run)
+	// The scanner knows all names only after a checkpoint.
+	files, err := s.list(ctx, append([]Engine{current}, r.formerEngines()...), out.Since.Add(-2*s.checkpointEvery))
+	if err == nil {
+		// The restore check's directory is unused now, and a daemon removes it at startup.
+		err = s.scan(ctx, r.place(checkName), files)
+	}
+	out.Drops = s.scanner.Drops()
+	return out, explained(err)
+}
+
+type dropSearch struct {
+	run             *ops.Run
+	scanner         *drops.Scanner
+	major           int
+	segmentSize     uint64
+	checkpointEvery time.Duration
+}
+
+func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary cluster.Member) error {
+	conn, err := n.Postgres(ctx, primary, "postgres")
+	if err != nil {
+		return err
+	}
+	var databases []string
+	err = conn.QueryRow(ctx, `
+		SELECT array_agg(datname), pg_size_bytes(current_setting('wal_segment_size')), current_setting('checkpoint_timeout')::interval
+		FROM pg_database WHERE datallowconn AND datconnlimit <> -2`).Scan(&databases, &s.segmentSize, &s.checkpointEvery)
+	if err := errors.Join(err, conn.Close(ctx)); err != nil {
+		return err
+	}
+	for _, database := range databases {
+		conn, err := n.Postgres(ctx, primary, database)
+		if err == nil {
+			err = errors.Join(s.scanner.Learn(ctx, conn), conn.Close(ctx))
+		}
+		if err != nil {
+			return fmt.Errorf("read the schemas of database %q: %w", database, err)
+		}
+	}
+	return nil
+}
+
+// archivedFiles are WAL files by their position, counted in files.
+type archivedFiles map[uint64]archivedFile
+
+type archivedFile struct {
+	pgbackrest.Segment
+	repo   int
+	engine Engine
+}
+
+// add adds a repository's files that were archived since a time and belong to the history of a timeline.
+func (files archivedFiles) add(e Engine, repo int, a pgbackrest.Archive, timeline uint32, size uint64, since time.Time) {
+	path := a.PathTo(timeline)
+	for segment, stored := range a.Segments {
+		position := uint64(segment.Log)<<32/size + uint64(segment.File)
+		if !stored.Before(since) && position < path[segment.Timeline]/size && segment.Timeline > files[position].Timeline {
+			files[position] = archivedFile{segment, repo, e}
+		}
+	}
+}
+
+// list reads the repositories, the newest first, until one goes back far enough.
+func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time) (files archivedFiles, err error) {
+	files = archivedFiles{}
+	for _, e := range engines {
+		info, problem := e.Info(ctx)
+		err = cmp.Or(err, problem)
+		usable, _ := ofMajor(info.Backups, s.major)
+		for _, repo := range info.Repos {
+			backups := slices.DeleteFunc(slices.Clone(usable), func(b pgbackrest.Backup) bool { return b.Repo != repo.Number })
+			if err = cmp.Or(err, repo.Problem); len(backups) == 0 {
+				continue
+			}
+			newest := backups[len(backups)-1:]
+			a, problem := e.Archive(ctx, repo.Number, newest[0].Archive)
+			err = cmp.Or(err, problem)
+			files.add(e, repo.Number, a, a.Newest(newest), s.segmentSize, since)
+		}
+		if len(info.Backups) > 0 && info.Backups[0].Start.Before(since) {
+			break
+		}
+	}
+	if err != nil && len(files) > 0 {
+		s.run.Say("a repository cannot be read, so the list may be incomplete: %s", err)
+	}
+	if len(files) == 0 {
+		return nil, cmp.Or(err, errors.New("no WAL was archived in that period: see pgha backup"))
+	}
+	return files, nil
+}
+
+// maxUnreadableWAL is the number of damaged files that a search skips. More suggest that the repository has failed.
+const maxUnreadableWAL = 3
+
+func (s *dropSearch) scan(ctx context.Context, p Place, files archivedFiles) (err error) {
+	if err := cmp.Or(p.Clear(ctx), p.mkdir(p.Dir)); err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, fsx.RemoveAll(p.Dir)) }()
+	positions, path := slices.Sorted(maps.Keys(files)), filepath.Join(p.Dir, "wal")
+	var reported time.Time
+	var unreadable int
+	for i, position := range positions {
+		f := files[position]
+		if time.Since(reported) > ops.ProgressEvery {
+			s.run.Say("reading WAL file %d of %d", i+1, len(files))
+			reported = time.Now()
+		}
+		if i > 0 && position != positions[i-1]+1 {
+			s.run.Say("WAL is missing before %s: the list may be incomplete", f)
+		}
+		if err := f.engine.Get(ctx, f.repo, f.String(), path); err != nil {
+			if unreadable++; unreadable > maxUnreadableWAL || ctx.Err() != nil {
+				return err
+			}
+			s.run.Say("the WAL file %s cannot be read, so the list may be incomplete: %s", f, err)
+			continue
+		}
+		file, err := fsx.Open(path)
+		if err == nil {
+			err = errors.Join(s.scanner.Read(file), file.Close())
+		}
+		if err != nil {
+			return fmt.Errorf("read WAL file %s: %w", f, err)
+		}
+	}
+	return nil
+}

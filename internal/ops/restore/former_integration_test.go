@@ -1,0 +1,33 @@
+//go:build integration || full
+
+package restore
+
+import (
+	"errors"
+	"io/fs"
+	"log/slog"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/supervisor"
+)
+
+// What a restore check could not remove is removed later.
+func TestTidyCheck(t *testing.T) {
+	dir := t.TempDir()
+	file := config.File{Name: "n1"}
+	file.Postgres.DataDir = filepath.Join(dir, "data")
+	n := node.New(config.Paths{Run: filepath.Join(dir, "run")}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	r := New(n, Host{User: func() supervisor.User { return supervisor.User{} }})
+	r.busy = ""
+	left := r.place(checkName).Dir
+	must(t, os.MkdirAll(left, 0o700))
+	n.Problem(partScratch, errors.New("busy"))
+	r.tidyCheck(t.Context())
+	if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || r.busy != "" {
+		t.Errorf("%v, %v; %q", err, n.Problems(), r.busy)
+	}
+}

@@ -1,0 +1,132 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// An in-place restore copies and replays while the cluster still serves, so that the outage does not grow with the database.
+// This step comes before the restore is stored in etcd: if it fails or is interrupted, nothing has changed.
+
+// PrepareTask restores into a new directory on the primary's host while PostgreSQL runs.
+var PrepareTask = node.Task[PrepareRequest, node.None]{Name: "prepare-restore"}
+
+// PrepareRequest names the restore and its target.
+type PrepareRequest struct {
+	ID string `json:"id"`
+	To Target `json:"to"`
+}
+
+const (
+	// keepPrepared is how long a prepared copy waits for its restore to begin.
+	keepPrepared = 2 * time.Minute
+	// A restore to the latest state replays new WAL in rounds, until a round is this short or the last one.
+	shortCatchUp = 10 * time.Second
+	maxCatchUps  = 5
+)
+
+// prepared is a copy that waits for the cluster to stop.
+type prepared struct {
+	id    string
+	until time.Time
+	// unfinished is the origin of a copy that has yet to replay the last WAL; nil: the copy is complete.
+	unfinished *candidate
+	warning    string
+}
+
+func (r *Restores) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
+	t := req.To.target()
+	ctx, end, err := r.begin(ctx, "the restore to "+t.String())
+	if err != nil {
+		return none, err
+	}
+	defer end()
+	plan, err := r.reachApart(ctx, t)
+	if err != nil {
+		return none, explained(err)
+	}
+	rec, done := r.newCopy(ctx, plan), prepared{id: req.ID}
+	rec.background = true
+	if t == (target{}) {
+		done.warning, err = rec.tryCandidates(ctx, plan, func(c candidate, _ bool) error {
+			done.unfinished = &c
+			if err := rec.copyBackup(ctx, plan.engine, c); err != nil {
+				return err
+			}
+			return r.catchUp(ctx, rec, c.timeline)
+		})
+	} else {
+		var out Rebuilt
+		if out, err = rec.restoreDurable(ctx, plan); err == nil {
+			err = rec.mark(req.ID, out)
+		}
+	}
+	if err != nil {
+		return none, errors.Join(explained(err), rec.Clear(context.WithoutCancel(ctx)))
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	done.until = time.Now().Add(keepPrepared)
+	r.prepared, r.tidied = done, false
+	return none, nil
+}
+
+// catchUp replays the WAL that this primary has written until now, and leaves the copy in recovery.
+func (r *Restores) catchUp(ctx context.Context, rec *recovery, timeline uint32) error {
+	for range maxCatchUps {
+		// The copy can resume its replay only at a checkpoint.
+		conn, err := r.n.LocalPostgres(ctx)
+		if err != nil {
+			return err
+		}
+		_, err = conn.Exec(ctx, "CHECKPOINT")
+		_ = conn.Close(ctx)
+		now := time.Now()
+		if err == nil {
+			err = sealOn(ctx, r.n, r.n.Config.Name)
+		}
+		if err != nil {
+			return errNotArchived(err)
+		}
+		if _, err := rec.replayBefore(ctx, timeline, now); err != nil || time.Since(now) < shortCatchUp {
+			return err
+		}
+	}
+	return nil
+}
+
+func errNotArchived(cause error) error {
+	return cluster.Refusal(cluster.CodeUnavailable,
+		"the primary cannot archive its newest WAL, and a restore would lose those commits: %s; see pgha status", cause)
+}
+
+// takePrepared returns the copy for a restore once: an interrupted replay is not continued.
+func (r *Restores) takePrepared(id string) (p prepared) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.prepared.id == id {
+		p = r.prepared
+	}
+	r.prepared = prepared{}
+	return p
+}
+
+// prepareOn runs [PrepareTask] for a restore that has not begun.
+func prepareOn(ctx context.Context, n *node.Node, run *ops.Run, j journey) error {
+	m, err := n.Member(j.Node)
+	if err != nil {
+		return err
+	}
+	run.Leaves("the database is unchanged, and %s deletes its copy", j.Node)
+	run.Say("%s: restoring into a new directory; the cluster keeps serving clients", j.Node)
+	_, err = follow(ctx, n, run, m, func() (node.None, error) { return PrepareTask.On(ctx, n, m, PrepareRequest{j.ID, j.Target}) })
+	if err != nil {
+		return refusalOf(j.Node, err)
+	}
+	return nil
+}

@@ -1,0 +1,276 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// recovery is the one path from a backup to a verified database: copy, replay, verify, and on failure the next candidate.
+// The kinds of restore differ only in these fields.
+type recovery struct {
+	Place
+	// layout prepares the directories for a backup, and adds them to pgBackRest's arguments.
+	layout func(context.Context, candidate, *pgbackrest.Restore) error
+	// durable says that the result will serve clients. Other results are thrown away after use.
+	durable  bool
+	readOnly bool
+	// background leaves CPU and disk to a PostgreSQL that serves on this host.
+	background bool
+	// besideLive says that another data directory on this host owns the tablespaces.
+	besideLive bool
+	// strict refuses a result with an unreadable database. Without it, the readable ones are better than none.
+	strict bool
+	// retries is how often the replay continues after the repository failed.
+	retries int
+	tell    hears
+}
+
+// recovered is a verified result, with its running server.
+type recovered struct {
+	*scratch
+	Rebuilt
+	from candidate
+	// skipped describes the damaged backups that were tried first.
+	skipped string
+}
+
+// damaged is a failure that another backup may not have.
+type damaged struct{ error }
+
+func (d damaged) Unwrap() error { return d.error }
+
+// worthTrying reports whether the next candidate can succeed after another one failed with err.
+func worthTrying(next, failed candidate, to target, err error) bool {
+	switch {
+	case errors.As(err, new(notReached)):
+		// A restore point may be older than the backup.
+		return next.timeline != failed.timeline || to.point != "" && next.Stop.Before(failed.Stop)
+	case next.timeline != failed.timeline:
+		return false // the target may well be on the first timeline, and then this one has another state
+	case errors.As(err, new(starved)), errors.As(err, new(youngSpace)):
+		return next.Stop.After(failed.Stop) // older backups need the same WAL
+	}
+	text := err.Error()
+	if e := new(pgbackrest.Error); errors.As(err, &e) {
+		text = e.Said
+	}
+	return errors.As(err, new(damaged)) && !strings.Contains(text, "No space left")
+}
+
+// tryCandidates calls try until a candidate succeeds. It returns a description of the damaged backups before that one.
+func (r *recovery) tryCandidates(ctx context.Context, plan recoveryPlan, try func(c candidate, last bool) error) (string, error) {
+	var skipped string
+	var firstDamage error
+	for left := slices.Clone(plan.candidates); ; {
+		c := left[0]
+		err := try(c, len(left) == 1)
+		if err == nil || ctx.Err() != nil {
+			return skipped, err
+		}
+		left = slices.DeleteFunc(left[1:], func(next candidate) bool { return !worthTrying(next, c, plan.to, err) })
+		if errors.As(err, new(*pgbackrest.Error)) && len(left) > 0 {
+			left = reachable(ctx, plan.engine, left)
+		}
+		var short notReached
+		switch {
+		case len(left) == 0 && errors.As(err, &short):
+			return skipped, errors.Join(firstDamage, unreachableTarget{refuseNotReached(plan.to, short), short})
+		case len(left) == 0:
+			return skipped, cmp.Or(firstDamage, c.adviseEarlierTime(err))
+		case errors.As(err, new(damaged)):
+			text := fmt.Sprintf("the backup %s cannot be restored (%s), so pgha tried %s", c.Label, err, left[0].Label)
+			skipped, firstDamage = joinWarnings(skipped, text), cmp.Or(firstDamage, err)
+		}
+	}
+}
+
+// adviseEarlierTime adds to the error about an unreadable WAL file when the file before it was archived.
+func (c candidate) adviseEarlierTime(err error) error {
+	var failed starved
+	if !errors.As(err, &failed) {
+		return err
+	}
+	bad, invalid := pgbackrest.ParseSegment(failed.file) // a history file has no place in time
+	var last time.Time
+	for file, at := range c.archived {
+		if invalid == nil && file.Timeline <= bad.Timeline && before(file, bad) && at.After(last) {
+			last = at
+		}
+	}
+	if last.IsZero() {
+		return err
+	}
+	return cluster.Refusal(cluster.CodeUnavailable,
+		"%s: the previous file was archived at %s. To make later times restorable again, run pgha backup now --full", err, told(last))
+}
+
+// unreachableTarget is the refusal for a target that is not in the WAL.
+type unreachableTarget struct {
+	error
+	cause notReached
+}
+
+func (u unreachableTarget) Unwrap() []error { return []error{u.error, u.cause} }
+
+// reachable removes the candidates of repositories that do not answer: each would wait for the same timeouts.
+func reachable(ctx context.Context, e Engine, all []candidate) []candidate {
+	info, err := e.Info(ctx)
+	return slices.DeleteFunc(all, func(c candidate) bool {
+		return err != nil || slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Number == c.Repo && r.Problem != nil })
+	})
+}
+
+func joinWarnings(all ...string) string {
+	return strings.Join(slices.DeleteFunc(all, func(w string) bool { return w == "" }), "; ")
+}
+
+// recoverTo restores the plan's target and returns the running server. After an error no server runs.
+func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recovered, err error) {
+	var previous string
+	skipped, err := r.tryCandidates(ctx, plan, func(c candidate, last bool) error {
+		s, err := r.attempt(ctx, plan, c)
+		if err != nil {
+			return err
+		}
+		result, unreadable, err := s.verify(ctx, plan, c)
+		// A problem that two backups share is one of the database or of this host.
+		switch final := last || unreadable == previous; {
+		case err != nil, unreadable == "":
+		case !final:
+			previous, err = unreadable, damaged{errors.New(unreadable)}
+		case r.strict:
+			err = errUnreadable(unreadable)
+		}
+		if err != nil {
+			s.kill()
+			return err
+		}
+		out = recovered{scratch: s, Rebuilt: result, from: c}
+		return nil
+	})
+	out.skipped, out.Warning = skipped, joinWarnings(skipped, out.Warning)
+	return out, err
+}
+
+// attempt copies one backup and replays the WAL to the target.
+func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) (*scratch, error) {
+	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
+		return nil, err
+	}
+	s, err := r.replay(ctx, c.timeline, plan.to.settings())
+	if plan.to.at.IsZero() {
+		return s, err
+	}
+	// PostgreSQL reaches a time only when it sees a later commit.
+	var short notReached
+	if c.abandoned && errors.As(err, &short) {
+		if s, err = r.replay(ctx, c.timeline, nil); err == nil {
+			s.lastCommit = short.newest
+		}
+	}
+	if err != nil {
+		return nil, err
+	}
+	dropped, err := s.halfDropped(ctx)
+	if err == nil && len(dropped) == 0 {
+		return s, nil
+	}
+	s.kill()
+	if err != nil {
+		return nil, damaged{err}
+	}
+	if !strings.Contains(s.read(), "redo done at") { // the time of the last commit follows that line
+		return nil, errors.New("PostgreSQL's log does not show where the recovery ended")
+	}
+	// PostgreSQL has also replayed everything up to that later commit, and DROP DATABASE deletes files before it commits.
+	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
+		return nil, err
+	}
+	return r.replayThrough(ctx, c.timeline, s.lastCommit)
+}
+
+// copyBackup has pgBackRest restore the files of a backup.
+func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error {
+	from := c.arguments()
+	from.Dir, from.Archives, from.Background = r.data(), r.durable, r.background
+	err := r.layout(ctx, c, &from)
+	if err == nil {
+		err = e.Restore(ctx, from, r.tell.copied)
+	}
+	if errors.As(err, new(*pgbackrest.Error)) {
+		return damaged{err}
+	}
+	if err != nil {
+		return err
+	}
+	// Patroni would take the cluster settings of the backup's time from this file.
+	if err := fsx.Remove(filepath.Join(r.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		return fmt.Errorf("remove the backup's Patroni settings: %w", err)
+	}
+	if r.besideLive {
+		return r.bar()
+	}
+	return nil
+}
+
+// restoreDurable restores the plan's target into a stopped data directory that Patroni can start.
+func (r *recovery) restoreDurable(ctx context.Context, plan recoveryPlan) (Rebuilt, error) {
+	r.taken = max(r.taken, plan.highest)
+	got, err := r.recoverTo(ctx, plan)
+	if err != nil {
+		return Rebuilt{}, err
+	}
+	return r.finish(ctx, got.scratch, got.Rebuilt)
+}
+
+// continueDurable is [recovery.restoreDurable] for data that is there already: it replays to the end of the candidate's timeline.
+func (r *recovery) continueDurable(ctx context.Context, c candidate, with map[string]string) (Rebuilt, error) {
+	s, err := r.replay(ctx, c.timeline, with)
+	if err != nil {
+		return Rebuilt{}, err
+	}
+	defer s.kill()
+	out, unreadable, err := s.verify(ctx, recoveryPlan{}, c)
+	if err == nil && unreadable != "" && r.strict {
+		err = errUnreadable(unreadable)
+	}
+	if err != nil {
+		return out, err
+	}
+	return r.finish(ctx, s, out)
+}
+
+// finish shuts the server down cleanly and removes the recovery's traces from the data directory.
+func (r *recovery) finish(ctx context.Context, s *scratch, out Rebuilt) (Rebuilt, error) {
+	defer s.kill()
+	notes, err := s.reconcileExternal(ctx)
+	if err != nil {
+		return out, err
+	}
+	out.Notes = strings.Join(notes, "\n")
+	if err := s.quit(ctx); err != nil {
+		return out, err
+	}
+	path := filepath.Join(r.data(), patroni.AutoConf)
+	conf, err := fsx.ReadFile(path)
+	if err != nil {
+		return out, fmt.Errorf("read the settings of the restored database: %w", err)
+	}
+	err = fsx.WriteFile(path, []byte(withoutRecovery(string(conf))), 0o600, r.UID, r.GID)
+	if r.layout != nil { // the data is from a backup
+		err = errors.Join(err, r.unbar())
+	}
+	return out, errors.Join(err, r.release(), r.disableStagingJobs(ctx), fsx.RemoveAll(r.Run))
+}

@@ -1,0 +1,155 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"io"
+	"net"
+	"net/http"
+	"path/filepath"
+	"slices"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgproto3"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+)
+
+// A restored copy has no TCP port. Another data node reaches it through an HTTP upgrade on the API.
+const (
+	pathSession     = "/v1/beside/session"
+	sessionProtocol = "postgresql"
+)
+
+// RelayEndpoints give root on each data node access to the restored copy.
+func (r *Restores) RelayEndpoints() []node.Endpoint {
+	return []node.Endpoint{
+		node.DataMembers.May("POST "+pathSession, r.serveSession),
+		node.Operator.May("POST "+api.PathBesideRelay, api.Answers((&relay{Restores: r}).open)),
+	}
+}
+
+func socketIn(dir string) string { return filepath.Join(dir, fmt.Sprintf(".s.PGSQL.%d", scratchPort)) }
+
+func (r *Restores) serveSession(w http.ResponseWriter, req *http.Request) {
+	b := r.shown()
+	if b == nil || req.Header.Get("Upgrade") != sessionProtocol {
+		api.Reply(w, nil, cluster.Refusal(cluster.CodeBadRequest, "this request needs a restored copy and pgha psql --beside"))
+		return
+	}
+	server, err := new(net.Dialer).DialContext(req.Context(), "unix", socketIn(b.SocketDir))
+	if err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	defer func() { _ = server.Close() }()
+	client, _, err := http.NewResponseController(w).Hijack() // also clears the deadlines
+	if err != nil {
+		api.Reply(w, nil, err)
+		return
+	}
+	fmt.Fprintf(client, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", sessionProtocol)
+	splice(r.life, client, server)
+}
+
+// splice copies in both directions until one side or the context ends.
+func splice(ctx context.Context, a, b io.ReadWriteCloser) {
+	closeBoth := func() { _, _ = a.Close(), b.Close() }
+	defer context.AfterFunc(ctx, closeBoth)()
+	forward := func(to io.Writer, from io.Reader) {
+		_, _ = io.Copy(to, from) // psql reports a broken connection
+		closeBoth()
+	}
+	go forward(a, b)
+	forward(b, a)
+}
+
+// relay is a Unix socket for root that leads to the restored copy on another node. It lasts from its first use until the daemon stops.
+type relay struct {
+	*Restores
+
+	mu sync.Mutex
+	to string // the node; "" before the first use
+}
+
+func (l *relay) open(ctx context.Context, b api.Beside) (string, error) {
+	if err := l.n.NotOnWitness("has no access to the data"); err != nil {
+		return "", err
+	}
+	if !slices.Contains(l.n.DataNodes(), b.Node) {
+		return "", cluster.Refusal(cluster.CodeBadRequest, "%.70q is not a data node", b.Node)
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	dir := filepath.Join(l.n.Paths.Run, "relay")
+	if l.to == "" {
+		if err := cmp.Or(fsx.RemoveAll(dir), fsx.NewDir(dir, 0o700, fsx.Keep, fsx.Keep)); err != nil {
+			return "", err
+		}
+		listener, err := new(net.ListenConfig).Listen(ctx, "unix", socketIn(dir))
+		if err != nil {
+			return "", err
+		}
+		context.AfterFunc(l.life, func() { _ = listener.Close() })
+		go l.accept(listener)
+	}
+	l.to = b.Node
+	return dir, nil
+}
+
+func (l *relay) accept(listener net.Listener) {
+	for {
+		if client, err := listener.Accept(); err == nil {
+			go l.serve(client)
+		} else if !node.Sleep(l.life, time.Second) {
+			return
+		}
+	}
+}
+
+func (l *relay) serve(client net.Conn) {
+	defer func() { _ = client.Close() }()
+	l.mu.Lock()
+	name := l.to
+	l.mu.Unlock()
+	if err := l.forward(client, name); err != nil {
+		backend := pgproto3.NewBackend(client, client)
+		_, _ = backend.ReceiveStartupMessage() // psql reads an error only after it has sent this
+		backend.Send(&pgproto3.ErrorResponse{
+			Severity: "FATAL", Code: "08006", Message: fmt.Sprintf("cannot reach the restored copy (%v): run this command on %s", err, name),
+		})
+		_ = backend.Flush() // the client may be gone
+	}
+}
+
+func (l *relay) forward(client net.Conn, name string) error {
+	m, err := l.n.Member(name)
+	if err != nil {
+		return err
+	}
+	req, err := http.NewRequestWithContext(l.life, http.MethodPost, "https://"+m.APIAddr()+pathSession, nil)
+	if err != nil {
+		return err
+	}
+	req.Header.Set("Connection", "Upgrade")
+	req.Header.Set("Upgrade", sessionProtocol)
+	resp, err := l.n.Peers.Client.Do(req)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = resp.Body.Close() }()
+	server, upgraded := resp.Body.(io.ReadWriteCloser)
+	if !upgraded {
+		refusal := &cluster.Error{Message: resp.Status}
+		_ = json.NewDecoder(io.LimitReader(resp.Body, 4096)).Decode(refusal) // an older pgha sends only the status
+		return refusal
+	}
+	splice(l.life, client, server)
+	return nil
+}

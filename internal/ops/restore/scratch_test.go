@@ -1,0 +1,146 @@
+//go:build integration || full
+
+package restore
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"syscall"
+	"testing"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/host"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/internal/pg/postgres"
+	"pgha/supervisor"
+)
+
+// site is a host with a living PostgreSQL that archives into a directory.
+type site struct {
+	dir, bin string
+	user     *syscall.Credential
+	engine   pgbackrest.Runner
+	live     *pgx.Conn
+}
+
+// command runs a program as PostgreSQL's user.
+func (s *site) command(ctx context.Context, path string, args ...string) *exec.Cmd {
+	cmd := exec.CommandContext(ctx, path, args...)
+	cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: s.user}
+	return cmd
+}
+
+func (s *site) run(t *testing.T, program string, args ...string) {
+	t.Helper()
+	if out, err := s.command(context.Background(), filepath.Join(s.bin, program), args...).CombinedOutput(); err != nil {
+		t.Fatalf("%s: %v: %s", program, err, out)
+	}
+}
+
+func (s *site) mkdir(t *testing.T, name string) string {
+	t.Helper()
+	dir := filepath.Join(s.dir, name)
+	must(t, os.Mkdir(dir, 0o700))
+	must(t, os.Chown(dir, int(s.user.Uid), int(s.user.Gid)))
+	return dir
+}
+
+// backUp makes a full backup, and waits until later times can be had with it.
+func (s *site) backUp(t *testing.T) {
+	t.Helper()
+	must(t, s.engine.Backup(t.Context(), 1, true, nil))
+	info, err := s.engine.Info(t.Context())
+	must(t, err)
+	for time.Now().Before(whole(info.Backups[0])) {
+		time.Sleep(10 * time.Millisecond)
+	}
+}
+
+// plan chooses the backups for a target.
+func (s *site) plan(t *testing.T, to target) recoveryPlan {
+	t.Helper()
+	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), s.engine, to)
+	must(t, err)
+	return plan
+}
+
+// blank is where a lost database can come back.
+func (s *site) blank() Blank {
+	p := s.place()
+	p.Dir = filepath.Join(s.dir, "postgres", "15")
+	return Blank{Place: p, Engine: s.engine, SegmentSize: pgbackrest.DefaultSegmentSize}
+}
+
+// place is where the site has a scratch server.
+func (s *site) place() Place {
+	return Place{
+		Dir: filepath.Join(s.dir, "live.beside"), Run: filepath.Join(s.dir, "run"), BinDir: s.bin,
+		UID: int(s.user.Uid), GID: int(s.user.Gid), Command: s.command,
+	}
+}
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	versions, err := host.PostgresBinDirs()
+	must(t, err)
+	uid, gid, groups, err := host.LookupUser("postgres")
+	must(t, err)
+	// Not t.TempDir: PostgreSQL's user must reach it, and a socket's path is short.
+	dir, err := os.MkdirTemp("", "pgharestore")
+	must(t, err)
+	must(t, os.Chown(dir, int(uid), int(gid)))
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	s := &site{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
+
+	data, socket := s.mkdir(t, "live"), s.mkdir(t, "socket")
+	text, err := pgbackrest.Config{
+		Repos:   []pgbackrest.Repo{{Number: 1, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: filepath.Join(dir, "store")}, ID: "shop", KeepDays: 1}},
+		DataDir: data, SocketDir: socket, Port: scratchPort, LockDir: filepath.Join(dir, "lock"), Processes: 2,
+	}.Render()
+	must(t, err)
+	conf := filepath.Join(dir, "pgbackrest.conf")
+	must(t, os.WriteFile(conf, []byte(text), 0o644))
+	s.engine = pgbackrest.Runner{Config: conf, User: s.user}
+
+	s.run(t, "initdb", "-D", data, "--no-sync", "--data-checksums", "-U", "postgres", "-A", "trust")
+	// What is set here must not reach a copy: another place, a synchronous standby that it
+	// has not, and more connections than PostgreSQL's default.
+	settings := fmt.Sprintf("listen_addresses = ''\nunix_socket_directories = '%s'\nshared_buffers = 16MB\nfsync = off\nmax_connections = 130\nsynchronous_standby_names = 'n2'\nsynchronous_commit = local\narchive_mode = on\narchive_command = '%s'\n",
+		socket, pgbackrest.PushCommand(conf))
+	settings += "autovacuum = off\n" // the tests count transactions
+	must(t, os.WriteFile(filepath.Join(data, "postgresql.auto.conf"), []byte(settings), 0o600))
+	must(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(uid), int(gid)))
+	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(dir, "live.log"))
+	t.Cleanup(func() { s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
+	c, err := postgres.AsSuperuser(socket, scratchPort)
+	must(t, err)
+	c.RuntimeParams["synchronous_commit"] = "local" // the site has no standby
+	s.live, err = pgx.ConnectConfig(t.Context(), c)
+	must(t, err)
+	t.Cleanup(func() { must(t, s.live.Close(context.Background())) })
+	must(t, s.engine.Create(t.Context()))
+	return s
+}
+
+func ask(t *testing.T, conn *pgx.Conn, sql string) (out string) {
+	t.Helper()
+	tell(t, conn, "RESET search_path")
+	if err := conn.QueryRow(t.Context(), sql).Scan(&out); err != nil {
+		t.Fatalf("%s: %v", sql, err)
+	}
+	return out
+}
+
+func tell(t *testing.T, conn *pgx.Conn, sql string) {
+	t.Helper()
+	for _, sql := range []string{"RESET search_path; RESET synchronous_commit", sql} { // as a client has it
+		if _, err := conn.Exec(t.Context(), sql); err != nil {
+			t.Fatalf("%s: %v", sql, err)
+		}
+	}
+}

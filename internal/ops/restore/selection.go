@@ -1,0 +1,260 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"math"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// selector chooses the backups and the timeline for every kind of restore.
+type selector struct {
+	segmentSize uint64
+	// major is the only version of PostgreSQL whose backups can be used; 0: any.
+	major        int
+	majorChanged time.Time
+	turns        []turn
+	// pointTime is when the target's restore point was created; zero: unknown.
+	pointTime time.Time
+	// closed says that the repositories receive no WAL any more.
+	closed bool
+	config string // pgBackRest's configuration file, for advice
+}
+
+// candidate is a backup with the timeline on which it reaches the target.
+type candidate struct {
+	pgbackrest.Backup
+	history
+	// walEnd is a position that a recovery to the end of the timeline must pass.
+	walEnd uint64
+	// archived has the times at which the WAL files were archived.
+	archived map[pgbackrest.Segment]time.Time
+}
+
+// recoveryPlan lists the ways to a target, the best first.
+type recoveryPlan struct {
+	engine     Engine
+	to         target
+	pointTime  time.Time
+	candidates []candidate
+	// highest is the highest timeline in the repositories.
+	highest uint32
+	last    lastWAL
+	// other tells how to restore an abandoned timeline instead of the latest state.
+	other string
+}
+
+func (p recoveryPlan) first() candidate { return p.candidates[0] }
+
+// arguments are those for pgBackRest. The target is not among them: see [target.settings].
+func (c candidate) arguments() pgbackrest.Restore {
+	return pgbackrest.Restore{
+		Repo: c.Repo, Backup: c.Label, Timeline: c.timeline, Own: c.timeline == c.From.Timeline && c.timeline == c.To.Timeline,
+	}
+}
+
+// archive is the content of all repositories for one database version. A recovery reads WAL from any of them.
+type archive struct {
+	pgbackrest.Archive
+	backups []pgbackrest.Backup // the oldest first
+	closed  bool
+}
+
+// plan lists the repositories and chooses the candidates for a target, or refuses it with the reason.
+func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, error) {
+	p := recoveryPlan{engine: e, to: t, pointTime: s.pointTime}
+	info, err := e.Info(ctx)
+	if err != nil {
+		return p, err
+	}
+	at := cmp.Or(t.at, s.pointTime)
+	var otherMajor []pgbackrest.Backup
+	info.Backups, otherMajor = ofMajor(info.Backups, s.major)
+	archives, unreadable := s.list(ctx, e, info, at)
+	var refusal error
+	for _, a := range archives {
+		refusal = cmp.Or(refusal, s.addCandidates(&p, a, at))
+	}
+	if len(p.candidates) == 0 {
+		return p, cmp.Or(decideFormerMajor(otherMajor, at, s.config), refusal, unreadable, errNoBackup())
+	}
+	sortCandidates(p.candidates, info.Repos[0].Number)
+	return p, nil
+}
+
+// list reads the archives that lead to a time. The error is that of the first unreadable repository.
+func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at time.Time) (out []*archive, unreadable error) {
+	byName := map[string]*archive{}
+	for _, repo := range info.Repos {
+		backups := slices.DeleteFunc(slices.Clone(info.Backups), func(b pgbackrest.Backup) bool { return b.Repo != repo.Number })
+		if repo.Problem != nil || len(backups) == 0 {
+			unreadable = cmp.Or(unreadable, repo.Problem)
+			continue
+		}
+		name, ended := decideArchive(backups, at, s.majorChanged)
+		stored, err := e.Archive(ctx, repo.Number, name)
+		if err != nil {
+			unreadable = cmp.Or(unreadable, err)
+			continue
+		}
+		a := byName[name]
+		if a == nil {
+			a = &archive{}
+			byName[name], out = a, append(out, a)
+		}
+		a.Archive, a.closed = a.Union(stored), a.closed || ended || s.closed
+		a.backups = append(a.backups, slices.DeleteFunc(backups, func(b pgbackrest.Backup) bool { return b.Archive != name })...)
+		slices.SortStableFunc(a.backups, func(x, y pgbackrest.Backup) int { return x.Stop.Compare(y.Stop) })
+	}
+	return out, unreadable
+}
+
+// addCandidates adds the backups of an archive that reach the target. The error says why none does.
+func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error {
+	eras, last := a.Eras(a.backups, s.segmentSize), newestWAL(a.Archive)
+	p.highest = max(p.highest, eras[len(eras)-1].Timeline)
+	if last.at.After(p.last.at) {
+		p.last = last
+	}
+	if p.to == (target{}) {
+		p.other = cmp.Or(p.other, describeAbandoned(a.Archive, eras, s.segmentSize))
+	}
+	histories := []history{{timeline: p.to.timeline}}
+	if p.to.timeline == 0 {
+		// Timeline numbers begin again with each major version, so only the restores of this archive's period count.
+		turns := slices.DeleteFunc(slices.Clone(s.turns), func(t turn) bool {
+			return t.At.Before(a.backups[0].Start) || a.closed && t.At.After(last.at)
+		})
+		histories = decideHistories(a.Archive, eras, turns, at, s.segmentSize)
+	}
+	if len(histories) == 0 {
+		return cluster.Refusal(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times", told(at))
+	}
+	for _, h := range histories {
+		h.abandoned = h.abandoned && !a.copiedLater()
+		k, err := a.along(h.timeline, s.segmentSize, p.other)
+		if err != nil {
+			return err
+		}
+		backups, err := decideBegin(p.to, k.until(at))
+		if err != nil {
+			return err
+		}
+		end := a.LastFileStart(h.timeline, s.segmentSize)
+		for _, b := range backups {
+			// The last complete record may end in the file before.
+			p.candidates = append(p.candidates, candidate{b, h, end - min(end, s.segmentSize), a.Segments})
+		}
+	}
+	return nil
+}
+
+// copiedLater reports whether the file times are those of a copy of the repository, and so do not tell when a timeline began.
+// A backup ends only when its last WAL file is archived.
+func (a *archive) copiedLater() bool {
+	return slices.ContainsFunc(a.backups, func(b pgbackrest.Backup) bool { return a.Segments[b.To].Sub(b.Stop) > archiveDelay })
+}
+
+// along returns the backups and the missing WAL on the path to a timeline.
+func (a *archive) along(timeline uint32, size uint64, advice string) (kept, error) {
+	path := a.PathTo(timeline)
+	_, known := a.Forks[timeline]
+	if !known { // without the history file PostgreSQL cannot get there from another timeline
+		path = pgbackrest.Path{timeline: math.MaxUint64}
+	}
+	k := kept{backups: path.Backups(a.backups)}
+	switch {
+	case len(k.backups) > 0:
+	case !known && timeline > a.backups[0].To.Timeline:
+		return k, cluster.Refusal(cluster.CodeConflict,
+			"the repository lacks the history file of timeline %d: choose an earlier time, or make a backup with pgha backup now --full", timeline)
+	default:
+		return k, cluster.Refusal(cluster.CodeConflict, "no retained backup leads to that state. %s",
+			cmp.Or(advice, "Choose another time; the oldest time is "+told(whole(a.backups[0]))))
+	}
+	k.gaps = slices.DeleteFunc(path.Gaps(pgbackrest.Gaps(a.Archive, a.backups, size), size), func(g pgbackrest.Gap) bool { return g.History })
+	if a.closed { // later commits went to another archive, or to none
+		last := newestWAL(a.Archive)
+		k.gaps = append(k.gaps, pgbackrest.Gap{First: last.file, Last: pgbackrest.Segment{Log: math.MaxUint32}, After: last.at})
+	}
+	return k, nil
+}
+
+// sortCandidates keeps the order of timelines. Within one, backups with page checksum errors come last. Before them comes
+// the newest backup of the nearest repository, and then the others from new to old.
+func sortCandidates(all []candidate, nearest int) {
+	var timelines []uint32
+	for _, c := range all {
+		timelines = append(timelines, c.timeline)
+	}
+	var preferred string
+	if i := slices.IndexFunc(all, func(c candidate) bool { return c.Repo == nearest }); i >= 0 {
+		preferred = all[i].Label
+	}
+	rank := func(c candidate) int {
+		switch {
+		case c.Damaged:
+			return 2
+		case c.Repo == nearest && c.Label == preferred:
+			return 0
+		}
+		return 1
+	}
+	slices.SortStableFunc(all, func(a, b candidate) int {
+		return cmp.Or(slices.Index(timelines, a.timeline)-slices.Index(timelines, b.timeline), rank(a)-rank(b), b.Stop.Compare(a.Stop))
+	})
+}
+
+// majorOf is the version of PostgreSQL that a backup is of; 0: nobody knows.
+func majorOf(b pgbackrest.Backup) int {
+	version, _, _ := strings.Cut(b.Archive, "-")
+	major, _ := strconv.Atoi(version) // 0 where it does not say
+	return major
+}
+
+// ofMajor parts the backups that this version can read from the others.
+func ofMajor(all []pgbackrest.Backup, major int) (own, other []pgbackrest.Backup) {
+	for _, b := range all {
+		if of := majorOf(b); of == 0 || major == 0 || of == major {
+			own = append(own, b)
+		} else {
+			other = append(other, b)
+		}
+	}
+	return own, other
+}
+
+// decideFormerMajor says what it takes to go back to a time at which the cluster ran another
+// major version; nil where no backup of one gets there.
+func decideFormerMajor(former []pgbackrest.Backup, at time.Time, config string) error {
+	for _, b := range slices.Backward(former) {
+		if !at.IsZero() && !at.Before(whole(b)) {
+			return cluster.Refusal(cluster.CodeConflict, "the cluster ran PostgreSQL %d then, whose data this version cannot read. On a host with postgresql-%d, as postgres, into an empty directory DIR: pgbackrest --config=%s --stanza=%s --repo=%d --set=%s --pg1-path=DIR --archive-mode=off --type=time --target='%s' restore",
+				majorOf(b), majorOf(b), config, pgbackrest.Stanza, b.Repo, b.Label, at.UTC().Format("2006-01-02 15:04:05+00"))
+		}
+	}
+	return nil
+}
+
+// decideArchive names the archive that leads to a time; zero: to the newest state. There is another
+// one from each change of the major version on, also from the way back on. ended says that the
+// cluster has left it since; changed is when it last did.
+func decideArchive(backups []pgbackrest.Backup, at, changed time.Time) (archive string, ended bool) {
+	last := backups[len(backups)-1]
+	begin := last
+	if !at.IsZero() {
+		begin = backups[0]
+		for _, b := range backups {
+			if !at.Before(whole(b)) {
+				begin = b
+			}
+		}
+	}
+	return begin.Archive, begin.Archive != last.Archive || changed.After(last.Stop)
+}

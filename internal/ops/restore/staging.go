@@ -1,0 +1,121 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"path/filepath"
+	"strings"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/pg/patroni"
+)
+
+const (
+	// DROP SUBSCRIPTION in the copy would drop production's slots on the publisher: the named slot and,
+	// even without a name, the slots of tables that are being synchronized.
+	detachSubscriptionsSQL = `UPDATE pg_subscription s SET subenabled = false, subslotname = NULL,
+	subconninfo = CASE WHEN ` + subscriptionStarted + ` THEN 'host=/nonexistent' ELSE subconninfo END;
+DROP TABLE IF EXISTS pgha.lost_slots, pgha.stale_subscriptions`
+
+	// The validator identifies a wrapper under any name.
+	libpqServer = `srvfdw IN (SELECT w.oid FROM pg_foreign_data_wrapper w JOIN pg_proc p ON p.oid = fdwvalidator
+	WHERE proname IN ('postgres_fdw_validator', 'dblink_fdw_validator', 'postgresql_fdw_validator'))`
+
+	// Unlike ALTER SERVER, a catalog update needs no library of the wrapper and fires no event trigger.
+	// The address must go too, because a superuser can connect without a password.
+	detachServersSQL = `UPDATE pg_user_mapping SET umoptions = NULL;
+UPDATE pg_foreign_server SET srvoptions = ARRAY['host=/nonexistent'] || ARRAY(
+	SELECT o FROM unnest(srvoptions) o WHERE split_part(o, '=', 1) NOT IN ('host', 'hostaddr', 'service')) WHERE ` + libpqServer
+
+	serverNamesSQL = "SELECT format('%I.%I', current_database(), srvname) FROM pg_foreign_server WHERE "
+)
+
+// stagingReports are the findings that the operator of a staging copy needs. Each query runs in every database.
+var stagingReports = []struct{ text, sql string }{
+	{"these foreign servers are disconnected in the copy; their addresses and credentials were deleted", serverNamesSQL + libpqServer},
+	{
+		"warning: these foreign servers can still reach production; only the options of their user mappings were deleted",
+		serverNamesSQL + "NOT " + libpqServer,
+	},
+	{
+		"warning: functions, queries and jobs that use these extensions can still reach production",
+		`SELECT format('%s in %I', extname, current_database()) FROM pg_extension
+WHERE extname IN ('dblink', 'http', 'plproxy', 'plpython3u', 'plperlu', 'pltclu', 'plsh', 'citus', 'timescaledb')`,
+	},
+	{
+		"warning: these databases allow no connections, so their foreign servers are unchanged and can still reach production",
+		"SELECT quote_ident(datname) FROM pg_database WHERE NOT datallowconn AND datname <> 'template0'",
+	},
+}
+
+// isolateStaging disconnects a staging copy from other servers, and names the connections that it cannot prevent.
+func (s *scratch) isolateStaging(ctx context.Context) (notes []string, err error) {
+	databases, err := namesIn(ctx, s.connect, "postgres", openDatabasesSQL)
+	if err != nil {
+		return nil, err
+	}
+	found := make([][]string, len(stagingReports))
+	for _, database := range databases {
+		sql := detachServersSQL
+		if database == "postgres" {
+			sql += ";" + detachSubscriptionsSQL
+		}
+		err := s.maintain(ctx, database, func(tx pgx.Tx) error {
+			for i, report := range stagingReports {
+				names, err := queryNames(ctx, tx.Conn(), report.sql)
+				if err != nil {
+					return err
+				}
+				found[i] = append(found[i], names...)
+			}
+			_, err := tx.Exec(ctx, sql)
+			return err
+		})
+		if err != nil {
+			return nil, fmt.Errorf("disconnect the staging copy from production: %w", err)
+		}
+	}
+	for i, names := range found {
+		if len(names) > 0 {
+			notes = append(notes, stagingReports[i].text+": "+listNames(names))
+		}
+	}
+	return notes, nil
+}
+
+// disableStagingJobs removes the job libraries from each level of a staging copy's configuration, so that resetting one
+// level does not enable them again. It appends an override, because included files can be outside the data directory.
+func (p Place) disableStagingJobs(ctx context.Context) error {
+	if !p.external.staging {
+		return nil
+	}
+	const setting = "shared_preload_libraries"
+	for _, name := range []string{api.WhereInitdb, "postgresql.conf", patroni.AutoConf} {
+		path := filepath.Join(p.data(), name)
+		conf, err := fsx.ReadFile(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			continue
+		}
+		if err != nil {
+			return fmt.Errorf("disable scheduled jobs: %w", err)
+		}
+		// With the real data directory, postgresql.auto.conf would hide the value in this file.
+		value, err := p.run(ctx, "postgres", "-C", setting, "-D", "/", "-c", "data_directory=/", "-c", "config_file="+path)
+		if err != nil {
+			return fmt.Errorf("disable scheduled jobs: %w", err)
+		}
+		if strings.TrimSpace(value) == "" {
+			continue
+		}
+		conf = fmt.Appendf(conf, "\n%s = '%s'\n", setting, strings.NewReplacer(`\`, `\\`, "'", "''").Replace(harmless(value)))
+		if err := fsx.WriteFile(path, conf, 0o600, p.UID, p.GID); err != nil {
+			return fmt.Errorf("disable scheduled jobs: %w", err)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,177 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+	"unicode/utf8"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/postgres/tablerestore"
+)
+
+// tableTask loads a table from the node's restored copy into the primary.
+var tableTask = node.Task[tableLoad, tablerestore.Result]{Name: "restore-table"}
+
+type tableLoad struct {
+	To       string `json:"to"` // the target that the copy must have
+	Table    string `json:"table"`
+	Database string `json:"database,omitempty"`
+	Schema   string `json:"schema"`
+}
+
+// TableOperations restore one table, and find the time at which it was dropped.
+func (r *Restores) TableOperations() []ops.Spec {
+	return []ops.Spec{
+		ops.Operation[api.TableRequest, api.RestoredTable]{
+			Name: "restore-table", Needs: ops.DataNode | ops.Commit, Plan: planTable, Run: r.restoreTable,
+		}.Spec(),
+		ops.Operation[api.DropsRequest, api.Drops]{Name: "restore-find", Needs: ops.DataNode, Plan: planFind, Run: r.findDrops}.Spec(),
+	}
+}
+
+// ServeTables lets the data nodes load tables from this node's restored copy.
+func (r *Restores) ServeTables() { tableTask.Serve(r.n, r.loadTable) }
+
+// Limits in bytes. A table's name may be two identifiers that consist of doubled quotes.
+const (
+	maxDatabaseName = 63
+	maxTableName    = 257
+)
+
+func validName(kind, name string, limit int) error {
+	if len(name) > limit || strings.ContainsRune(name, 0) || !utf8.ValidString(name) {
+		return cluster.Refusal(cluster.CodeBadRequest, "invalid %s name %.70q: use at most %d bytes of UTF-8 text", kind, name, limit)
+	}
+	return nil
+}
+
+func connectToPrimary(n *node.Node) tablerestore.Connect {
+	return func(ctx context.Context, database string) (*pgx.Conn, error) {
+		m, err := n.Primary(ctx)
+		if err != nil {
+			return nil, err
+		}
+		return n.Postgres(ctx, m, database)
+	}
+}
+
+// checkTable finds bad input before the backup is copied. It returns the schema for the rows of a table that still exists.
+func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string, error) {
+	if req.Table == "" {
+		return "", cluster.Refusal(cluster.CodeBadRequest, "--table needs the name of a table, such as orders or sales.orders")
+	}
+	t, err := parseTarget(req.To, asked(req.Asked), time.Local)
+	if err := cmp.Or(err, validName("table", req.Table, maxTableName), validName("database", req.Database, maxDatabaseName)); err != nil {
+		return "", err
+	}
+	conn, err := tablerestore.OpenLive(ctx, connectToPrimary(n), cmp.Or(req.Database, "postgres"))
+	if err != nil {
+		return "", err
+	}
+	return tablerestore.SchemaFor(cmp.Or(t.at, asked(req.Asked))), conn.Close(ctx)
+}
+
+func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Plan, error) {
+	schema, err := checkTable(ctx, n, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	c, name, existing, err := choose(ctx, n, req.BesideRequest)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	source := fmt.Sprintf("%s restores a temporary copy of all databases (%s).", name, bytes(c.looks[name].Value.Size))
+	if existing != nil {
+		source = fmt.Sprintf("The restored copy on %s is read and kept.", name)
+	}
+	return api.Plan{
+		Title: fmt.Sprintf("Restore table %s as of %s", req.Table, c.to),
+		Steps: []string{
+			source,
+			"A dropped table is created again in one transaction, with its rows, partitions, types, sequences, indexes, owner and grants.",
+			fmt.Sprintf("If the table still exists, it is not changed: the old rows go into the schema %s.", schema),
+			"Dependent views, other tables' foreign keys and publication entries are listed, but not restored.",
+			"A publication of all tables, or of the whole schema, sends the restored rows to its subscribers.",
+		},
+		Clients: "While the table's foreign keys are checked, writes to the tables that they reference wait.",
+	}, nil
+}
+
+func (r *Restores) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, req api.TableRequest) (out api.RestoredTable, err error) {
+	schema, err := checkTable(ctx, n, req)
+	if err != nil {
+		return out, err
+	}
+	existing, _ := there(ctx, n) // showBeside reports busy and unreachable nodes
+	b, err := r.showBeside(ctx, n, run, req.BesideRequest)
+	if err != nil {
+		return out, err
+	}
+	m, err := n.Member(b.Node)
+	if err != nil {
+		return out, err
+	}
+	if !slices.ContainsFunc(existing, func(e api.Beside) bool { return e.Node == b.Node }) {
+		defer removeTemporaryCopy(ctx, n, run, m)
+	}
+	run.Say("%s: loading table %s into the primary", m.Name, api.Printable(req.Table))
+	out.To = b.To
+	if out.Result, err = tableTask.On(ctx, n, m, tableLoad{b.To, req.Table, req.Database, schema}); err != nil {
+		if ctx.Err() != nil || errors.Is(err, node.ErrSilent) {
+			run.Leaves("the table was restored either completely or not at all")
+		}
+		return out, err
+	}
+	n.Event(api.EventOperation, m.Name, run.Actor(), "table %s of %s was restored as %s", out.Table, b.To, out.Into)
+	return out, nil
+}
+
+// removeTemporaryCopy retries briefly, because an interrupted load may still be using the copy.
+func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member) {
+	ctx = context.WithoutCancel(ctx)
+	for began := time.Now(); ; node.Sleep(ctx, time.Second) {
+		_, err := DropTask.On(ctx, n, m, node.None{})
+		if err == nil {
+			run.Say("%s: the temporary copy is removed", m.Name)
+			return
+		}
+		if time.Since(began) > 10*time.Second {
+			run.Say("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
+			return
+		}
+	}
+}
+
+func (r *Restores) loadTable(ctx context.Context, req tableLoad) (result tablerestore.Result, err error) {
+	ctx, end, err := r.begin(ctx, "the restore of a table")
+	if err != nil {
+		return result, err
+	}
+	defer end()
+	r.mu.Lock()
+	s := r.beside
+	r.mu.Unlock()
+	if s == nil || s.told.To != req.To {
+		return result, cluster.Refusal(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", req.To)
+	}
+	databases := []string{req.Database}
+	if req.Database == "" {
+		if databases, err = s.databases(ctx); err != nil {
+			return result, err
+		}
+	}
+	return tablerestore.Request{
+		Table: req.Table, Databases: databases, Schema: req.Schema, Source: s.connect, Live: connectToPrimary(r.n),
+		BinDir: s.BinDir, WorkDir: s.Dir, Command: s.Command,
+	}.Run(ctx)
+}

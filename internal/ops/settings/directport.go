@@ -1,0 +1,30 @@
+package settings
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"slices"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node/programs"
+)
+
+// checkDirectPort refuses a new direct port that a data node cannot open.
+func (n *Settings) checkDirectPort(ctx context.Context, p *plan) error {
+	port := p.next.DirectPort
+	if port == 0 || port == p.before.DirectPort {
+		return nil
+	}
+	answers := programs.CheckDirectPortTask.OnAll(ctx, n.Node, programs.DirectPortRequest{Port: port})
+	for _, name := range slices.Sorted(maps.Keys(answers)) {
+		var refusal *cluster.Error
+		if err := answers[name].Err; errors.As(err, &refusal) {
+			return refusal
+		} else if err != nil {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s does not answer: port %d was not checked there", name, port))
+		}
+	}
+	return nil
+}

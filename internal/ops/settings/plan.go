@@ -1,0 +1,408 @@
+package settings
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"net/http"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/pg/patroni"
+)
+
+// readTimeout bounds the reading of the settings that a plan begins with.
+const readTimeout = 30 * time.Second
+
+// plan is a plan with what it was made of.
+type plan struct {
+	api.SettingsPlan
+	before, next cluster.Settings
+	wanted       map[string]map[string]string // by node: parameters as pg_settings will show them
+	contexts     map[string]string            // by parameter in lower case
+	served       map[string]bool              // by node: its PostgreSQL answered before the change
+}
+
+// planConfig works out what a request changes, and has everything checked by
+// whom it concerns.
+func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*plan, error) {
+	store, err := n.Store()
+	if err != nil {
+		return nil, err
+	}
+	reading, cancel := context.WithTimeout(ctx, readTimeout) // the trial has limits of its own
+	defer cancel()
+	before, rev, err := store.Settings(reading)
+	if err != nil {
+		return nil, err
+	}
+	if req.Rev != 0 && req.Rev != rev {
+		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("somebody else has changed the settings meanwhile (change %d): look at pgha config history and try again", before.Change)}
+	}
+	p := &plan{SettingsPlan: api.SettingsPlan{Rev: rev}, before: before}
+	if p.next, err = n.requested(reading, store, before, req); err != nil {
+		return nil, err
+	}
+	w := n.World()
+	backups := n.programs().PatroniConfig(w).Archive != ""
+	archives := backups && (w.Backups == nil || !w.Backups.Default) // others give way to another tool
+	if req.Rollback != 0 && archives || req.Document != "" && backups {
+		if err := p.keepArchiving(req.Document != ""); err != nil {
+			return nil, err
+		}
+	}
+	p.next.Change = before.Change
+	if err := p.next.Validate(); err != nil {
+		return nil, config.Refusal(err)
+	}
+	if err := cmp.Or(newProfile(before.Profile, p.next.Profile, w.Members), checkStrict(before, p.next, w)); err != nil {
+		return nil, config.Refusal(err)
+	}
+	if req.Rollback == 0 {
+		added := slices.DeleteFunc(slices.Clone(p.next.HBA), func(r string) bool { return slices.Contains(before.HBA, r) })
+		if err := cmp.Or(patroni.NeverFits(added, n.World().DataAddrs()), patroni.NeverDecides(p.next.HBA, added)); err != nil {
+			return nil, config.Refusal(err)
+		}
+	}
+	p.Diff = config.Compare(before, p.next)
+	if err := n.checkNodes(p); err != nil {
+		return nil, config.Refusal(err)
+	}
+	if err := config.NeedsTrial(before, p.next, node.Names(n.World().Members)); err != nil {
+		return nil, config.Refusal(err)
+	}
+	if len(p.Diff) == 0 {
+		return p, nil
+	}
+	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
+	if err := ofBackups(p.changedParameters(), archives); err != nil {
+		return nil, config.Refusal(err)
+	}
+	if err := n.checkSlots(p); err != nil {
+		return p, config.Refusal(err)
+	}
+	if err := n.checkDirectPort(ctx, p); err != nil {
+		return nil, err
+	}
+	return p, n.checkParameters(ctx, p)
+}
+
+// newProfile refuses the profile instant while another version runs somewhere: one that
+// does not know it could not follow the settings any more.
+func newProfile(before, next string, members []cluster.Member) error {
+	if next != patroni.ProfileInstant || before == next {
+		return nil
+	}
+	return requireSameVersion("the profile "+next, members)
+}
+
+// checkStrict refuses to turn strict mode on if a node would ignore it, or if no commit could ever be acknowledged.
+func checkStrict(before, next cluster.Settings, w node.World) error {
+	switch {
+	case before.Strict || !next.Strict:
+		return nil
+	case len(w.DataAddrs()) < 2:
+		return errors.New("strict=on would make all writes wait, because the cluster has one data node: add another with pgha token create")
+	}
+	return requireSameVersion("strict=on", w.Members)
+}
+
+func requireSameVersion(feature string, members []cluster.Member) error {
+	for _, m := range members {
+		if m.Version != api.Version {
+			return fmt.Errorf("%s needs the same pgha on all nodes, and %s has %s: finish it first with pgha upgrade", feature, m.Name, m.Version)
+		}
+	}
+	return nil
+}
+
+// requested are the settings that a request asks for.
+func (n *Settings) requested(ctx context.Context, store *cluster.Store, now cluster.Settings, req api.SettingsRequest) (cluster.Settings, error) {
+	switch {
+	case req.Document != "":
+		return config.ParseDocument(now, req.Document)
+	case req.Rollback != 0:
+		history, err := store.SettingsHistory(ctx)
+		if err != nil {
+			return now, err
+		}
+		c, err := findChange(history, req.Rollback)
+		return c.Before, err
+	case len(req.Changes) == 0:
+		return now, config.Refusal(errors.New("the request names no setting"))
+	}
+	return config.Apply(now, req.Node, req.Changes)
+}
+
+// findChange returns a change by its number.
+func findChange(history []cluster.SettingsChange, id int64) (cluster.SettingsChange, error) {
+	for _, c := range history {
+		if c.ID == id {
+			return c, nil
+		}
+	}
+	kept := "there was none yet"
+	if len(history) > 0 {
+		kept = fmt.Sprintf("changes %d to %d are kept", history[0].ID, history[len(history)-1].ID)
+	}
+	return cluster.SettingsChange{}, config.Refusal(fmt.Errorf("there is no change %d: %s", id, kept))
+}
+
+// checkNodes refuses settings for a node that the cluster has not.
+func (n *Settings) checkNodes(p *plan) error {
+	data := n.DataNodes()
+	for _, d := range p.Diff {
+		switch {
+		case d.Node == "" || d.New == "" || slices.Contains(data, d.Node):
+		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.Names(n.World().Members), d.Node): // a witness has a firewall too
+		default:
+			return fmt.Errorf("there is no data node %q: use one of %s", d.Node, strings.Join(data, ", "))
+		}
+	}
+	return nil
+}
+
+// changedParameters are the names of the parameters that a plan changes; what
+// pgha sizes to memory or moves with the profile is checked with them.
+func (p *plan) changedParameters() []string {
+	var out []string
+	for _, d := range p.Diff {
+		name, ok := strings.CutPrefix(d.Key, config.ParameterPrefix)
+		if ok && !slices.Contains(out, name) {
+			out = append(out, name)
+		}
+	}
+	return out
+}
+
+// checkParameters has every data node that answers try the new settings, and
+// tells which need a restart where. There must be one at least: nothing that
+// PostgreSQL has not seen is stored.
+func (n *Settings) checkParameters(ctx context.Context, p *plan) error {
+	states := n.states(ctx)
+	p.served = map[string]bool{}
+	for name, s := range states {
+		p.served[name] = len(s.Settings) > 0
+	}
+	names := p.changedParameters()
+	if err := p.useCatalogue(names, states); err != nil {
+		return config.Refusal(err)
+	}
+	names = p.changedParameters() // by PostgreSQL's own spelling now
+	trial := programs.SettingsTrial{Settings: p.next, Names: names}
+	answers := programs.TrySettings(ctx, n.Node, trial)
+	p.wanted = map[string]map[string]string{}
+	for _, name := range slices.Sorted(maps.Keys(answers)) {
+		a := answers[name]
+		if a.Err != nil {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s does not answer: nothing was tried there, and it follows when it is back", name))
+			continue
+		}
+		if a.Value.Untried != "" {
+			p.Warnings = append(p.Warnings, fmt.Sprintf("%s %s: nothing was tried there, and it follows later", name, a.Value.Untried))
+			continue
+		}
+		if a.Value.Refusal != "" {
+			return config.Refusal(fmt.Errorf("%s refuses: %s", name, p.hint(a.Value.Refusal, states)))
+		}
+		logical := states[name].LogicalSlots
+		if err := cmp.Or(levelForSlots(name, a.Value.Values["wal_level"], logical), notLogical(name, p.before.Slots, p.next.Slots, logical), roomForKept(name, a.Value.Values, states[name])); err != nil {
+			return config.Refusal(err)
+		}
+		p.wanted[name] = a.Value.Values
+		for _, parameter := range names {
+			value, isSet := p.next.Postgres[parameter]
+			if isSet {
+				if err := patroni.CheckShared(parameter, value, a.Value.Values[parameter]); err != nil {
+					return config.Refusal(err)
+				}
+			}
+		}
+	}
+	if len(p.wanted) == 0 {
+		return &cluster.Error{Code: cluster.CodeUnavailable, Message: "no data node could try the settings: see pgha status"}
+	}
+	p.tellRestarts(names, states)
+	return nil
+}
+
+// useCatalogue refuses parameters that PostgreSQL does not know, and takes its
+// spelling for those that it does. While no server answers, the trial judges alone: a
+// setting may be why.
+func (p *plan) useCatalogue(names []string, states map[string]api.SettingsState) error {
+	p.contexts = map[string]string{}
+	for _, name := range names {
+		var found api.PostgresSetting
+		asked, ok := false, false
+		for _, node := range slices.Sorted(maps.Keys(states)) {
+			s := states[node]
+			asked = asked || len(s.Settings) > 0
+			row, has := s.Parameter(name)
+			if has && (!ok || s.Primary) {
+				found, ok = row, true
+			}
+		}
+		switch {
+		case !asked: // the trial asks the program
+		case ok && found.Context == "internal":
+			return fmt.Errorf("%s cannot be set: it tells how PostgreSQL was built or made", found.Name)
+		case ok:
+			p.contexts[strings.ToLower(name)] = found.Context
+			p.rename(name, found.Name)
+		case strings.Contains(name, "."):
+			p.Warnings = append(p.Warnings, fmt.Sprintf("PostgreSQL does not know %s now: it counts once the extension is loaded", name))
+		case !p.isSet(name): // taken away, whatever it was
+		default:
+			return unknownParameter(name, states)
+		}
+	}
+	p.Diff = config.Compare(p.before, p.next)
+	return nil
+}
+
+func (p *plan) isSet(name string) bool {
+	if _, ok := p.next.Postgres[name]; ok {
+		return true
+	}
+	for _, s := range p.next.Nodes {
+		if _, ok := s.Postgres[name]; ok {
+			return true
+		}
+	}
+	return false
+}
+
+// rename gives a parameter the name that PostgreSQL uses.
+func (p *plan) rename(from, to string) {
+	if from == to {
+		return
+	}
+	move := func(m map[string]string) {
+		if v, ok := m[from]; ok {
+			delete(m, from)
+			m[to] = v
+		}
+	}
+	move(p.next.Postgres)
+	for _, s := range p.next.Nodes {
+		move(s.Postgres)
+	}
+}
+
+func unknownParameter(name string, states map[string]api.SettingsState) error {
+	var names []string
+	for _, s := range states {
+		for _, row := range s.Settings {
+			names = append(names, row.Name)
+		}
+	}
+	slices.Sort(names)
+	if near := config.Nearest(name, names); near != "" {
+		return fmt.Errorf("PostgreSQL has no parameter %q: did you mean %s%s", name, config.ParameterPrefix, near)
+	}
+	return fmt.Errorf("PostgreSQL has no parameter %q: SELECT name FROM pg_settings lists them", name)
+}
+
+// hint adds the unit to PostgreSQL's complaint about a range, which is in it.
+func (p *plan) hint(text string, states map[string]api.SettingsState) string {
+	if !strings.Contains(text, "outside the valid range") {
+		return text
+	}
+	for _, s := range states {
+		for _, row := range s.Settings {
+			if row.Unit != "" && strings.Contains(text, strconv.Quote(row.Name)) {
+				return text + ", in units of " + row.Unit
+			}
+		}
+	}
+	return text
+}
+
+// tellRestarts says which parameters need a restart on which nodes, and what to
+// know about it.
+func (p *plan) tellRestarts(names []string, states map[string]api.SettingsState) {
+	on := map[string]bool{}
+	for _, name := range names {
+		if p.contexts[strings.ToLower(name)] != "postmaster" {
+			continue
+		}
+		needed := false
+		for node, wanted := range p.wanted {
+			row, known := states[node].Parameter(name)
+			if want, ok := wanted[name]; !ok || known && row.Setting == want {
+				continue
+			} else if have, err := strconv.Atoi(row.Setting); err == nil && patroni.MustNotShrink(name) {
+				if lower, err := strconv.Atoi(want); err == nil && lower < have && !slices.Contains(p.Smaller, name) {
+					p.Smaller = append(p.Smaller, name)
+				}
+			}
+			needed, on[node] = true, true
+		}
+		if needed {
+			p.Restart = append(p.Restart, name)
+		}
+	}
+	p.On = slices.Sorted(maps.Keys(on))
+	if len(p.Smaller) > 0 {
+		p.Warnings = append(p.Warnings, fmt.Sprintf("replicas can have a smaller %s only after the primary, which so does not switch over, but restarts in its place", strings.Join(p.Smaller, ", ")))
+	}
+}
+
+func (n *Settings) configPlanHandler(w http.ResponseWriter, r *http.Request) {
+	var req api.SettingsRequest
+	err := api.Read(w, r, &req)
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the trial takes longer than a request may to arrive
+	if err == nil {
+		err = n.NotOnWitness("has no PostgreSQL to ask")
+	}
+	var p *plan
+	if err == nil {
+		p, err = n.planConfig(r.Context(), req)
+	}
+	api.Reply(w, p, err)
+}
+
+// ofBackups refuses to change how WAL is archived while pgha's backups rest on it.
+func ofBackups(parameters []string, on bool) error {
+	for _, name := range parameters {
+		if on && archiving(name) {
+			return fmt.Errorf("%s cannot be changed while pgha makes backups, which rest on it: pgha backup off ends them", name)
+		}
+	}
+	return nil
+}
+
+// archiving says whether a parameter is about how WAL is archived.
+func archiving(name string) bool {
+	name = strings.ToLower(name)
+	return strings.HasPrefix(name, "archive_") && !strings.HasPrefix(name, "archive_cleanup")
+}
+
+// keepArchiving has a way back leave how WAL is archived as it is now: backups may have
+// begun since. So has a document what it does not name: pgha init has set it.
+func (p *plan) keepArchiving(document bool) (err error) {
+	for _, d := range config.Compare(p.before, p.next) {
+		name, is := strings.CutPrefix(d.Key, config.ParameterPrefix)
+		if !is || !archiving(name) || document && d.New != "" {
+			continue
+		}
+		keep := config.Change{Key: d.Key, Value: d.Old}
+		if d.Old == "" {
+			keep.Op = config.ChangeUnset
+		}
+		if p.next, err = config.Apply(p.next, d.Node, []config.Change{keep}); err != nil {
+			return err
+		}
+		p.Warnings = append(p.Warnings, fmt.Sprintf("%s stays as it is, because pgha makes backups, which rest on it", name))
+	}
+	return nil
+}

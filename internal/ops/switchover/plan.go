@@ -1,0 +1,67 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/node"
+)
+
+func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest) (api.Plan, error) {
+	switch {
+	case req.Cancel:
+		plans, err := cancellable(ctx, n)
+		if err != nil {
+			return api.Plan{}, err
+		}
+		var names []string
+		for _, p := range plans {
+			names = append(names, p.String())
+		}
+		return api.Plan{Title: "Cancel the " + strings.Join(names, " and the "), Steps: []string{"Nothing happens at that time."}}, nil
+	case !req.At.IsZero():
+		if err := decidePlan(observePlan(n.Status(ctx), req, n.World().Planned)); err != nil {
+			return api.Plan{}, err
+		}
+		p := api.SwitchoverPlan("Whoever is the primary then", cmp.Or(req.Target, "The best replica"))
+		p.Title = "Switch over at " + req.At.UTC().Format(time.RFC3339)
+		return p, nil
+	}
+	o, _, to, err := choose(ctx, n, req.Target)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	return api.SwitchoverPlan(o.Leader, to), nil
+}
+
+func planPromotion(ctx context.Context, n *node.Node, req api.FailoverRequest) (api.Plan, error) {
+	f, err := PlanFailover(ctx, n, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p := api.Plan{Title: fmt.Sprintf("Promote %s, as no primary serves", f.Promotes.Name), Clients: "They can write again."}
+	for _, c := range f.Candidates {
+		p.Steps = append(p.Steps, c.String())
+	}
+	if f.Promotes.Loss != "" {
+		p.Warning = "Commits that clients were told are safe may be lost for good."
+	}
+	return p, nil
+}
+
+func planPause(_ context.Context, n *node.Node, req api.PauseRequest) (api.Plan, error) {
+	p := api.Plan{Title: "Switch automatic failover off", Warning: "Until pgha resume, the loss of the primary stops writes, and a PostgreSQL that ends is not started again."}
+	step := "Nobody is promoted, whatever happens to the primary; it goes on."
+	if !req.Pause {
+		p = api.Plan{Title: "Switch automatic failover on again"}
+		step = "A replica that has everything takes over when the primary is lost."
+	}
+	if n.World().View.Paused != req.Pause {
+		p.Steps = []string{step}
+	}
+	return p, nil
+}

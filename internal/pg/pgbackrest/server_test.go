@@ -1,0 +1,131 @@
+//go:build integration || full
+
+package pgbackrest
+
+import (
+	"fmt"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"syscall"
+	"testing"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/base/host"
+)
+
+const testPort = 5442 // names the socket; nothing listens on it
+
+// site is a directory of PostgreSQL's user, with servers and a repository in it.
+type site struct {
+	dir  string
+	bin  string
+	user *syscall.Credential
+}
+
+func newSite(t *testing.T) *site {
+	t.Helper()
+	for _, program := range []string{Program, "/usr/lib/postgresql"} {
+		if _, err := os.Stat(program); err != nil {
+			t.Fatalf("%v: install the packages postgresql and pgbackrest, as make deps does", err)
+		}
+	}
+	versions, err := host.PostgresBinDirs()
+	must(t, err)
+	uid, gid, groups, err := host.LookupUser("postgres")
+	must(t, err)
+	// Not t.TempDir: the servers' user must reach it, and a socket's path is short.
+	dir, err := os.MkdirTemp("", "pghabackup")
+	must(t, err)
+	must(t, os.Chown(dir, int(uid), int(gid)))
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	return &site{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
+}
+
+// write writes a file that PostgreSQL's user may read.
+func (s *site) write(t *testing.T, name, text string) string {
+	t.Helper()
+	path := filepath.Join(s.dir, name)
+	must(t, os.WriteFile(path, []byte(text), 0o600))
+	must(t, os.Chown(path, int(s.user.Uid), int(s.user.Gid)))
+	return path
+}
+
+// runner runs pgBackRest with a configuration, which it writes.
+func (s *site) runner(t *testing.T, name string, c Config) Runner {
+	t.Helper()
+	text, err := c.Render()
+	must(t, err)
+	return Runner{Config: s.write(t, name, text), User: s.user}
+}
+
+// server is a PostgreSQL on a unix socket alone.
+type server struct {
+	*site
+	name string
+}
+
+func (s server) data() string   { return filepath.Join(s.dir, s.name) }
+func (s server) socket() string { return filepath.Join(s.dir, s.name+"-run") }
+
+// archiving starts a new server that archives with a configuration, which gets its paths.
+func (s *site) archiving(t *testing.T, name string, c Config) (server, Runner) {
+	t.Helper()
+	live := server{s, name}
+	live.run(t, "initdb", "-D", live.data(), "--no-sync", "-U", "postgres", "-A", "trust")
+	c.DataDir, c.SocketDir = live.data(), live.socket()
+	r := s.runner(t, name+".conf", c)
+	s.write(t, name+"/postgresql.auto.conf", "listen_addresses = ''\nport = 5442\nshared_buffers = 16MB\nfsync = off\narchive_mode = on\narchive_command = '"+PushCommand(r.Config)+"'\n")
+	live.start(t)
+	return live, r
+}
+
+// run runs a program of PostgreSQL.
+func (s server) run(t *testing.T, program string, args ...string) {
+	t.Helper()
+	cmd := exec.Command(filepath.Join(s.bin, program), args...)
+	cmd.Dir = "/"
+	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.user}
+	if out, err := cmd.CombinedOutput(); err != nil {
+		log, _ := os.ReadFile(s.data() + ".log")
+		t.Fatalf("%s %s: %v: %s\n%s", program, strings.Join(args, " "), err, out, log)
+	}
+}
+
+// start starts the server, with settings that stand before those in its files. It takes
+// writes when start returns.
+func (s server) start(t *testing.T, settings ...string) {
+	t.Helper()
+	must(t, os.MkdirAll(s.socket(), 0o700))
+	must(t, os.Chown(s.socket(), int(s.user.Uid), int(s.user.Gid)))
+	options := "-k " + s.socket()
+	for _, setting := range settings {
+		options += " -c '" + setting + "'"
+	}
+	t.Cleanup(func() {
+		if t.Failed() {
+			log, _ := os.ReadFile(s.data() + ".log")
+			t.Logf("log of %s:\n%s", s.name, log)
+		}
+		if _, err := os.Stat(filepath.Join(s.data(), "postmaster.pid")); err == nil {
+			s.run(t, "pg_ctl", "stop", "-D", s.data(), "-s", "-m", "immediate")
+		}
+	})
+	s.run(t, "pg_ctl", "start", "-D", s.data(), "-s", "-w", "-t", "120", "-l", s.data()+".log", "-o", options)
+	waitFor(t, s.name+" to take writes", func() bool { return s.ask(t, "SELECT pg_is_in_recovery()::text") == "false" })
+}
+
+// ask returns the rows of a query with one column, one to a line.
+func (s server) ask(t *testing.T, sql string) string {
+	t.Helper()
+	conn, err := pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=postgres database=postgres sslmode=disable", s.socket(), testPort))
+	must(t, err)
+	defer func() { must(t, conn.Close(t.Context())) }()
+	rows, err := conn.Query(t.Context(), sql)
+	must(t, err)
+	all, err := pgx.CollectRows(rows, pgx.RowTo[string])
+	must(t, err)
+	return strings.Join(all, "\n")
+}

@@ -1,0 +1,175 @@
+package bundle
+
+import (
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"net"
+	"os"
+	"os/exec"
+	"path/filepath"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/systemd"
+)
+
+// packages are those whose versions matter.
+var packages = []string{"postgresql*", "patroni", "python3-etcd", "haproxy", "nftables", "systemd", "linux-image-*", "python3"}
+
+func hostItems(p config.Paths) []File {
+	return []File{
+		{"host.txt", "the machine: system, memory, load, disks, addresses, clock", func(context.Context) ([]byte, error) { return hostFacts(p), nil }},
+		{"packages.txt", "versions of the packages that matter", command("dpkg-query", append([]string{"-W", "-f", "${db:Status-Abbrev} ${Package} ${Version}\n"}, packages...)...)},
+		{"unit.txt", "pgha's unit: state, file and what was changed of it", unitText},
+		{"systemd.txt", "what systemd has said of pgha: starts, crashes, watchdog", command("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "UNIT="+systemd.UnitName)},
+		{"kernel.txt", "the kernel's warnings: memory, disks, network", command("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "--dmesg", "--priority=warning")},
+		{"nftables.txt", "all rules of the kernel's packet filter, the gate's among them", command("nft", "list", "ruleset")},
+		{"files.txt", "pgha's files, with owners, modes and sizes", func(context.Context) ([]byte, error) { return fileList(p) }},
+	}
+}
+
+// command runs a program of the host, for what has no library.
+func command(name string, args ...string) func(context.Context) ([]byte, error) {
+	return func(ctx context.Context) ([]byte, error) {
+		var out, errs bytes.Buffer
+		cmd := exec.CommandContext(ctx, name, args...)
+		cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
+		cmd.Stdout, cmd.Stderr = &out, &errs
+		cmd.WaitDelay = time.Second
+		if err := cmd.Run(); err != nil && out.Len() == 0 { // dpkg-query fails when one of many is not there
+			return nil, fmt.Errorf("run %s: %w: %s", name, err, strings.TrimSpace(errs.String()))
+		}
+		if out.Len() == 0 {
+			return []byte("(nothing)\n"), nil
+		}
+		return out.Bytes(), nil
+	}
+}
+
+// hostFacts are from the kernel's own files, which need no program.
+func hostFacts(p config.Paths) []byte {
+	var b bytes.Buffer
+	section := func(name, text string) { fmt.Fprintf(&b, "== %s\n%s\n\n", name, strings.TrimSpace(text)) }
+	_, _, pretty, err := host.OSRelease()
+	if err != nil {
+		pretty = err.Error()
+	}
+	name, err := os.Hostname()
+	if err != nil {
+		name = err.Error()
+	}
+	section("system", fmt.Sprintf("%s, %s, %d processors", name, pretty, host.CPUs()))
+	for _, path := range []string{"/proc/version", "/proc/uptime", "/proc/loadavg", "/proc/pressure/cpu", "/proc/pressure/io", "/proc/pressure/memory", "/proc/meminfo", "/proc/mounts"} {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			data = []byte(err.Error())
+		}
+		section(path, string(data))
+	}
+	var disks strings.Builder
+	for _, dir := range []string{"/", p.Lib, filepath.Join(p.Lib, "postgres"), p.Log} {
+		free, total, err := host.DiskFree(dir)
+		if err != nil {
+			fmt.Fprintf(&disks, "%s: %v\n", dir, err)
+			continue
+		}
+		fmt.Fprintf(&disks, "%s: %s free of %s\n", dir, config.FormatBytes(free), config.FormatBytes(total))
+	}
+	section("disks", disks.String())
+	section("addresses", addresses())
+	section("clock", clock())
+	return b.Bytes()
+}
+
+func addresses() string {
+	all, err := net.Interfaces()
+	if err != nil {
+		return err.Error()
+	}
+	var b strings.Builder
+	for _, i := range all {
+		addrs, err := i.Addrs()
+		fmt.Fprintf(&b, "%s mtu %d %s %v", i.Name, i.MTU, i.Flags, addrs)
+		if err != nil {
+			fmt.Fprintf(&b, " %v", err)
+		}
+		b.WriteByte('\n')
+	}
+	return b.String()
+}
+
+// clock says what the kernel thinks of its time.
+func clock() string {
+	var t unix.Timex
+	state, err := unix.Adjtimex(&t)
+	now := time.Now()
+	text := fmt.Sprintf("%s (%s)", now.UTC().Format(time.RFC3339Nano), now.Format("MST -0700"))
+	switch {
+	case err != nil:
+		return text + ": whether it is kept in step cannot be told: " + err.Error()
+	case state == unix.TIME_ERROR || t.Status&unix.STA_UNSYNC != 0:
+		return text + ": NOT kept in step by a time service"
+	}
+	return fmt.Sprintf("%s: kept in step, error at most %s", text, time.Duration(t.Maxerror)*time.Microsecond)
+}
+
+func unitText(ctx context.Context) ([]byte, error) {
+	var b bytes.Buffer
+	st, err := systemd.State(ctx)
+	if err != nil {
+		return nil, err
+	}
+	fmt.Fprintf(&b, "%+v\n", st)
+	drops, err := filepath.Glob(systemd.UnitPath + ".d/*.conf")
+	if err != nil {
+		return nil, err
+	}
+	for _, path := range append([]string{systemd.UnitPath}, drops...) {
+		data, err := os.ReadFile(path)
+		if err != nil {
+			data = []byte(err.Error())
+		}
+		fmt.Fprintf(&b, "\n== %s\n%s", path, data)
+	}
+	return b.Bytes(), nil
+}
+
+// fileList goes two directories deep: what is below is the databases' own.
+func fileList(p config.Paths) ([]byte, error) {
+	var b bytes.Buffer
+	for _, top := range []string{p.Etc, p.Lib, p.Log, p.Run} {
+		err := filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
+			if err != nil {
+				fmt.Fprintf(&b, "%s: %v\n", path, err)
+				return nil
+			}
+			info, err := d.Info()
+			if errors.Is(err, fs.ErrNotExist) {
+				return nil
+			}
+			if err != nil {
+				return err
+			}
+			var st unix.Stat_t
+			if err := unix.Lstat(path, &st); err != nil {
+				return nil // gone meanwhile
+			}
+			fmt.Fprintf(&b, "%s %5d:%-5d %12d %s %s\n", info.Mode(), st.Uid, st.Gid, info.Size(), info.ModTime().UTC().Format(time.DateTime), path)
+			if rel, err := filepath.Rel(top, path); err == nil && d.IsDir() && strings.Count(rel, "/") >= 2 {
+				return fs.SkipDir
+			}
+			return nil
+		})
+		if err != nil {
+			return nil, fmt.Errorf("list files: %w", err)
+		}
+	}
+	return b.Bytes(), nil
+}

@@ -1,0 +1,127 @@
+package bundle
+
+import (
+	"bytes"
+	"encoding/base64"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strings"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/pgbackrest"
+)
+
+const hidden = "[redacted]"
+
+// shape is what a secret looks like, wherever it comes from. What is kept of the text
+// is the first group.
+type shape struct {
+	hints []string // lower case: without any of them on a line there is no need to look
+	*regexp.Regexp
+}
+
+var shapes = []shape{
+	{[]string{"pgha1_"}, regexp.MustCompile(`()\bpgha1_[a-zA-Z0-9]+`)},                                                   // join tokens
+	{[]string{"scram-sha-256$"}, regexp.MustCompile(`()\bSCRAM-SHA-256\$[^\s"']+`)},                                      // PostgreSQL's verifiers
+	{[]string{"$2", "$5$", "$6$", "$y$", "$argon2"}, regexp.MustCompile(`()\$(?:2[aby]|5|6|y|argon2id?)\$[^\s"']{12,}`)}, // hashes of passwords
+	{[]string{"://"}, regexp.MustCompile(`(\w://[^\s:/@]*:)[^\s@/]+@`)},
+	{[]string{"basic ", "bearer "}, regexp.MustCompile(`(?i)(\b(?:basic|bearer) )[a-z0-9+/_=.-]{12,}`)},
+	// name: value and name=value, in files, JSON and messages; PASSWORD 'x' in SQL.
+	{[]string{"passw", "passphrase", "secret", "token"}, regexp.MustCompile(
+		`(?i)((?:password|passwd|passphrase|secrets?|token)["']?\s*[:=]\s*)(?:"(?:[^"\\]|\\.)*"|'[^']*'|[^\s,;&"'{}\[\]]+)`)},
+	{[]string{"password"}, regexp.MustCompile(`(?i)(\bpassword\s+)(?:E?'[^']*'?)`)},
+	// Keys of stores in commands that archive WAL: in the environment, in options, in addresses.
+	{[]string{"secret", "access", "_key=", "-key=", "cipher", "sig=", "--"}, regexp.MustCompile(
+		`(?i)((?:[\w-]*(?:secret|access[-_]?key|(?:account|storage)[-_]?key|cipher-pass)[\w-]*|(?:[?&]|\\u0026)sig)=|--[\w-]*(?:secret|key|pass|token)[\w-]*\s+)(?:\\*"[^"]*"|'[^']*'|[^\s,;&"'{}\[\]]+)`)},
+}
+
+// privateKey goes over several lines.
+var privateKey = regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)`)
+
+// redactor takes secrets out of texts.
+type redactor struct{ known [][]byte }
+
+// newRedactor returns one that knows these passwords too, in whatever form they are
+// sent.
+func newRedactor(passwords map[string]string) *redactor {
+	r := &redactor{}
+	for password, user := range passwords {
+		if len(password) < 8 {
+			continue // it would be found in half of all words
+		}
+		basic := base64.StdEncoding.EncodeToString([]byte(user + ":" + password))
+		r.known = append(r.known, []byte(password), []byte(basic), []byte(base64.StdEncoding.EncodeToString([]byte(password))))
+	}
+	return r
+}
+
+func (r *redactor) hide(text []byte) []byte {
+	for _, k := range r.known {
+		text = bytes.ReplaceAll(text, k, []byte(hidden))
+	}
+	if bytes.Contains(text, []byte("PRIVATE KEY")) {
+		text = privateKey.ReplaceAllLiteral(text, []byte(hidden))
+	}
+	out := make([]byte, 0, len(text))
+	for line := range bytes.Lines(text) {
+		lower := bytes.ToLower(line)
+		for _, s := range shapes {
+			if slices.ContainsFunc(s.hints, func(h string) bool { return bytes.Contains(lower, []byte(h)) }) {
+				line = s.ReplaceAll(line, []byte("${1}"+hidden))
+			}
+		}
+		out = append(out, line...)
+	}
+	return out
+}
+
+// passwordsOf are those that are on this host's disk, each with its user: so that they
+// can be taken out of what leaves the host.
+func passwordsOf(p config.Paths) (map[string]string, error) {
+	out := map[string]string{}
+	state, err := config.LoadState(p)
+	if err != nil {
+		return nil, err
+	}
+	if state.Role != cluster.RoleData {
+		return out, nil
+	}
+	key, err := cluster.LoadSealingKey(p.SealingKey())
+	if err != nil {
+		return nil, fmt.Errorf("load sealing key: %w", err)
+	}
+	if text, err := os.ReadFile(p.SealingKey()); err == nil {
+		out[strings.TrimSpace(string(text))] = ""
+	}
+	out[base64.StdEncoding.EncodeToString(key[:])] = ""
+	configs, _ := filepath.Glob(p.BackupConf() + "*") // includes former repositories; the pattern is valid
+	for _, file := range configs {
+		text, _ := os.ReadFile(file) // may just have been deleted
+		for _, secret := range pgbackrest.SecretsOf(string(text)) {
+			out[secret] = ""
+		}
+	}
+	sealed, err := os.ReadFile(p.Secrets())
+	if errors.Is(err, fs.ErrNotExist) {
+		return out, nil
+	}
+	if err != nil {
+		return nil, fmt.Errorf("read secrets: %w", err)
+	}
+	s, err := cluster.OpenSecrets(key, state.ClusterID, sealed)
+	if err != nil {
+		return nil, fmt.Errorf("open secrets: %w", err)
+	}
+	out[s.StatsPage] = cluster.StatsPageUser
+	for _, password := range append(s.Former[:], s.PatroniREST) {
+		out[password] = cluster.PatroniRESTUser
+	}
+	delete(out, "")
+	return out, nil
+}

@@ -1,0 +1,83 @@
+package bundle
+
+import (
+	"encoding/base64"
+	"testing"
+
+	"pgha/internal/host/logs"
+
+	"github.com/google/go-cmp/cmp"
+)
+
+func TestHide(t *testing.T) {
+	const password = "0123456789abcdefGHIJ"
+	r := newRedactor(map[string]string{password: "patroni", "short": "x", "": ""})
+	for _, tc := range []struct{ name, in, want string }{
+		{"nothing", "node n1 is a short text, token of n2", "node n1 is a short text, token of n2"},
+		{"a known password", "it is " + password + "!", "it is [redacted]!"},
+		{"as it is sent", "got " + base64.StdEncoding.EncodeToString([]byte("patroni:"+password)), "got [redacted]"},
+		{"in YAML", "restapi:\n  password: 'x y'\n  port: 1", "restapi:\n  password: [redacted]\n  port: 1"},
+		{"in JSON", `{"password":"x\"y","a":1}`, `{"password":[redacted],"a":1}`},
+		{"in a connection string", "host=a password=x user=b", "host=a password=[redacted] user=b"},
+		{"in an address", "postgres://app:x@10.0.0.1/db", "postgres://app:[redacted]10.0.0.1/db"},
+		{"in SQL", "ALTER ROLE a PASSWORD 'x y' LOGIN", "ALTER ROLE a PASSWORD [redacted] LOGIN"},
+		{"in a pg_hba rule", "host all all all ldap ldapbindpasswd=x", "host all all all ldap ldapbindpasswd=[redacted]"},
+		{"a parameter that is none", "password_encryption: scram-sha-256", "password_encryption: scram-sha-256"},
+		{"a token", "pgha join pgha1_ahuwu3aq2er7 now", "pgha join [redacted] now"},
+		{"a verifier", "SCRAM-SHA-256$4096:abc$def:ghi x", "[redacted] x"},
+		{"a hash", "user pgha password $5$abcdefgh$0123456789abc", "user pgha password [redacted]"},
+		{"a header", "Authorization: Bearer abcdefghijklmnop", "Authorization: Bearer [redacted]"},
+		{"the key of a store, in the environment", `archive_command: AWS_SECRET_ACCESS_KEY=ab/c+d wal-g push %p`, `archive_command: AWS_SECRET_ACCESS_KEY=[redacted] wal-g push %p`},
+		{"as an option", "az storage upload --account-key ab+c== --file %p", "az storage upload --account-key [redacted] --file %p"},
+		{"in its address", "curl https://x/y?sv=1&sig=ab%2Bc&x=1", "curl https://x/y?sv=1&sig=[redacted]&x=1"},
+		{"in JSON inside JSON", `"v":"{\"archive_command\":\"AZURE_STORAGE_KEY=\\\"ab+c\\\" x?sv=1\u0026sig=ab%2Bc\"}"`, `"v":"{\"archive_command\":\"AZURE_STORAGE_KEY=[redacted] x?sv=1\u0026sig=[redacted]"}"`},
+		{"words about it", "the secret access was refused -- retry", "the secret access was refused -- retry"},
+		{"a private key", "a\n-----BEGIN EC PRIVATE KEY-----\nMHc\n-----END EC PRIVATE KEY-----\nb", "a\n[redacted]\nb"},
+		{"half a private key", "a\n-----BEGIN PRIVATE KEY-----\nMHc", "a\n[redacted]"},
+	} {
+		t.Run(tc.name, func(t *testing.T) {
+			if diff := cmp.Diff(tc.want, string(r.hide([]byte(tc.in)))); diff != "" {
+				t.Errorf("(-want +got):\n%s", diff)
+			}
+		})
+	}
+}
+
+func TestWithoutLiterals(t *testing.T) {
+	for in, want := range map[string]string{
+		"":                                       "",
+		"SELECT a1, $2 FROM t":                   "SELECT a1, $2 FROM t",
+		"SELECT 'it''s', 42, 1.5e3 FROM \"T 1\"": "SELECT ?, ?, ? FROM \"T 1\"",
+		`SELECT E'it\'s secret', b FROM t`:       "SELECT ?, b FROM t",
+		"SELECT 'cut of":                         "SELECT ?",
+		`SELECT E'cut \`:                         "SELECT ?",
+		"DO $x$ a $$ 'b' $x$; SELECT 1":          "DO ?; SELECT ?",
+		"DO $$ cut":                              "DO ?",
+		"SELECT a /* secret */ FROM t -- secret\n": "SELECT a  FROM t \n",
+		"INSERT INTO t VALUES (-7, 'x')":           "INSERT INTO t VALUES (-?, ?)",
+	} {
+		if got := withoutLiterals(in); got != want {
+			t.Errorf("%q became %q, want %q", in, got, want)
+		}
+	}
+}
+
+func TestWithoutData(t *testing.T) {
+	in := logs.Record{Msg: `invalid input syntax for type integer: "secret"`, Fields: map[string]any{
+		"session": "app@app", "statement": "SELECT 'x'", "detail": "Key (a)=(secret) exists.", "context": "secret", "severity": "ERROR",
+	}}
+	want := logs.Record{Msg: `invalid input syntax for type integer: "?"`, Fields: map[string]any{"session": "app@app", "statement": "SELECT ?", "severity": "ERROR"}}
+	same := cmp.Comparer(func(a, b logs.Record) bool { return a.Msg == b.Msg && cmp.Equal(a.Fields, b.Fields) })
+	if got := withoutData(in); !cmp.Equal(want, got, same) {
+		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
+	}
+	in = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT 7`, Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8.\nProcess 7: SELECT 'x'"}}
+	want = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT ?`, Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8."}}
+	if got := withoutData(in); !cmp.Equal(want, got, same) {
+		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
+	}
+	in = logs.Record{Msg: `could not open file "x"`, Fields: map[string]any{"detail": "of the server's own"}}
+	if got := withoutData(in); !cmp.Equal(in, got, same) {
+		t.Errorf("the server's own words became %q %v", got.Msg, got.Fields)
+	}
+}

@@ -1,0 +1,134 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/pki"
+)
+
+const (
+	// leafLate is when a certificate should have been renewed long ago.
+	leafLate = pki.LeafLifetime / 6
+)
+
+var certificateChecks = []Check{
+	{
+		ID: "certificates", Group: "certificates", Looks: "that certificates are renewed in time", needs: []string{srcCerts},
+		Why:  "With a certificate that has ended a node cannot speak to the others, or clients refuse it.",
+		Mend: "pgha cert renew NODE. They renew themselves at two thirds of their life; pgha logs says what kept them from it.",
+		node: func(o *Observation, f *Facts) verdict {
+			return decideCertificates(o.At, f.Node, f.Certs)
+		},
+	},
+	{
+		ID: "certificate-names", Group: "certificates", Looks: "that certificates carry every name that clients use", needs: []string{srcCerts, srcPgha}, data: true,
+		Why:  "Clients with sslmode=verify-full refuse a server whose certificate does not name it.",
+		Mend: "pgha cert renew NODE. Names of a load balancer are set with pgha config set san+=NAME.",
+		node: func(o *Observation, f *Facts) verdict { return decideNames(o, f) },
+	},
+	{
+		ID: "ca", Group: "certificates", Looks: "that all nodes trust the same CA, and that it lives on", needs: []string{srcCerts},
+		Why:     "A node that trusts another CA refuses the others, and is refused.",
+		Mend:    "pgha cert list shows whom each node trusts. pgha rotate ca replaces the CA, in three steps that no session notices.",
+		cluster: decideCA,
+	},
+	{
+		ID: "rotation", Group: "certificates", Looks: "rotations of passwords or of the CA that are not finished", needs: []string{srcPgha}, after: []string{checkMembers},
+		Why:  "Until the last step the old secret is good, too.",
+		Mend: "pgha rotate ca, or pgha rotate passwords, says what is next.",
+		node: func(_ *Observation, f *Facts) verdict {
+			if f.Pgha.Report.Unconfirmed == "" {
+				return verdict{}
+			}
+			return warn("a rotation waits for this node: "+f.Pgha.Report.Unconfirmed, "pgha rotate --help")
+		},
+	},
+	{
+		ID: "secrets", Group: "certificates", Looks: "that keys and passwords are readable by their owners alone", needs: []string{srcFiles},
+		Why:  "Whoever has read a key can be this node.",
+		Mend: "Take the rights away (chmod o-rwx FILE), then make new secrets: pgha cert renew NODE, pgha rotate passwords.",
+		node: func(_ *Observation, f *Facts) verdict {
+			if len(f.Files.Open) == 0 {
+				return verdict{}
+			}
+			return critical("others on the host may read "+some(f.Files.Open), "chmod o-rwx "+strings.Join(f.Files.Open, " ")).on()
+		},
+	},
+}
+
+func decideCertificates(now time.Time, name string, certs []api.CertReport) verdict {
+	var vs []verdict
+	for _, c := range certs {
+		switch left := c.NotAfter.Sub(now); {
+		case left <= 0:
+			vs = append(vs, critical(fmt.Sprintf("its certificate %s ended %s ago", c.Role, short(-left)), "pgha cert renew "+name))
+		case left < leafLate:
+			vs = append(vs, warn(fmt.Sprintf("its certificate %s ends in %s and was not renewed", c.Role, short(left)), "pgha cert renew "+name))
+		}
+	}
+	return all(vs...)
+}
+
+func decideNames(o *Observation, f *Facts) verdict {
+	i := slices.IndexFunc(o.Members, func(m cluster.Member) bool { return m.Name == f.Node })
+	if i < 0 {
+		return verdict{}
+	}
+	want := cluster.LeafSpecs(cluster.Identity{ID: o.Status.ClusterID, Name: o.Cluster}, o.Members[i], o.Members, f.Pgha.Settings)[pki.RolePostgres]
+	for _, c := range f.Certs {
+		if c.Role != pki.RolePostgres {
+			continue
+		}
+		var missing []string
+		for _, n := range want.DNSNames {
+			if !slices.Contains(c.Names, n) {
+				missing = append(missing, n)
+			}
+		}
+		for _, ip := range want.IPs {
+			if !slices.Contains(c.Names, ip.String()) {
+				missing = append(missing, ip.String())
+			}
+		}
+		if len(missing) > 0 {
+			return warn("PostgreSQL's certificate does not name "+some(missing), "pgha cert renew "+f.Node)
+		}
+		return verdict{}
+	}
+	return verdict{severity: CannotTell, found: "PostgreSQL's certificate cannot be read", command: "pgha cert list"}
+}
+
+func decideCA(o *Observation) verdict {
+	by := map[string][]string{}
+	var vs []verdict
+	for _, f := range o.nodes() {
+		name := f.Node
+		if f.missing([]string{srcCerts}) != "" {
+			continue
+		}
+		var prints []string
+		for _, ca := range f.Trusted {
+			prints = append(prints, ca.Fingerprint)
+			if left := ca.NotAfter.Sub(o.At); left < pki.CALate && len(by) == 0 {
+				vs = append(vs, warn(fmt.Sprintf("the CA %s ends in %s", ca.Fingerprint, short(left)), "pgha rotate ca"))
+			}
+		}
+		slices.Sort(prints)
+		key := "trust " + strings.Join(prints, " and ")
+		by[key] = append(by[key], name)
+		for _, c := range f.Certs {
+			if !slices.Contains(prints, c.Issuer) {
+				vs = append(vs, critical(fmt.Sprintf("certificate %s of %s is signed by %s, which it does not trust itself", c.Role, name, c.Issuer), "pgha cert renew "+name))
+			}
+		}
+	}
+	if len(by) > 1 {
+		vs = append(vs, warn("nodes trust different CAs: "+versions(by), "if no rotation is under way: pgha cert list"))
+	}
+	return all(vs...)
+}

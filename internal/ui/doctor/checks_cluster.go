@@ -1,0 +1,512 @@
+package doctor
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/haproxy"
+)
+
+// Checks that others refer to.
+const (
+	checkDaemon   = "daemon"
+	checkMembers  = "members"
+	checkUnread   = "unread"
+	checkPrimary  = "primary"
+	checkPostgres = "postgres"
+	checkChildren = "processes"
+	checkPorts    = "ports"
+	checkNetwork  = "network"
+	checkDisk     = "disk-space"
+	checkSize     = "cluster-size"
+	checkLoad     = "load"
+	checkConfig   = "config-file"
+)
+
+var clusterChecks = []Check{
+	{
+		ID: checkDaemon, Group: "cluster", Looks: "the daemon on this host",
+		Why:  "Without it a primary is shut out within seconds, and the node neither votes nor takes over.",
+		Mend: "Remove the cause that is named, then start the unit: systemctl start pgha. PostgreSQL may still run; starting pgha does not restart it.",
+		cluster: func(o *Observation) verdict {
+			return decideDaemon(o.Down)
+		},
+	},
+	{
+		ID: checkMembers, Group: "cluster", Looks: "that every node answers",
+		Why:  "A node that is gone is no longer there when the next one fails.",
+		Mend: "Start the host, or pgha on it. If the machine is lost for good, put a new one in its place: pgha help replace-a-vm.",
+		cluster: func(o *Observation) verdict {
+			return decideMembers(o)
+		},
+	},
+	{
+		ID: checkUnread, Group: "cluster", Looks: "that everything could be looked at",
+		Why:  "What cannot be read may be wrong.",
+		Mend: "The finding names the source and why it cannot be read; fix that and run pgha doctor again.",
+		cluster: func(*Observation) verdict {
+			return verdict{} // each source that is missing makes a finding of its own
+		},
+	},
+	{
+		ID: checkPrimary, Group: "cluster", Looks: "that there is a primary", after: []string{checkMembers},
+		Why:  "Without a primary nobody can write.",
+		Mend: "A replica takes over by itself within seconds if it may. If none does, status says why: pgha status.",
+		cluster: func(o *Observation) verdict {
+			if o.Status.Health == api.Healthy || o.Status.Health == api.Degraded {
+				return verdict{}
+			}
+			v := critical(o.Status.Verdict, "pgha status")
+			if o.Status.Health == api.Unknown {
+				v.severity = CannotTell
+			}
+			if len(o.Status.ToDo) > 0 {
+				v.command = o.Status.ToDo[0]
+			}
+			return v
+		},
+	},
+	{
+		ID: "quorum", Group: "cluster", Looks: "how many voters may still be lost", after: []string{checkMembers},
+		Why:     "Writes need a majority of etcd's voters.",
+		Mend:    "Bring back the voters that are down. If a majority is lost for good: pgha help lost-majority.",
+		cluster: decideQuorum,
+	},
+	{
+		ID: checkSize, Group: "cluster", Looks: "two data nodes and a witness",
+		Why:     "With fewer, the loss of one machine stops writes or loses the data.",
+		Mend:    "Make a token and join the machine that is missing: pgha token create, or pgha token create --witness.",
+		cluster: decideSize,
+	},
+	{
+		ID: "etcd-members", Group: "cluster", Looks: "the node list against etcd's members", needs: []string{srcPgha},
+		Why:     "A member that no machine stands behind counts as a voter that is down for ever.",
+		Mend:    "pgha member list shows both; pgha member remove takes out what is nobody's.",
+		cluster: decideEtcdMembers,
+	},
+	{
+		ID: "etcd-data", Group: "cluster", Looks: "that etcd's members hold the same data", needs: []string{srcPgha},
+		Why: "On a member that holds other data something may succeed that has failed on all the rest: its node cannot be the primary.",
+		Mend: "Take the node out and join it again, so that it gets a new copy: pgha reset there, pgha token create on another one, pgha join. " +
+			"Is nobody promoted, as only a lost node could tell who is right? Stop pgha on the other nodes, then on the best data node: pgha recover quorum.",
+		node: func(_ *Observation, f *Facts) verdict { return decideEtcdData(f.Pgha.Report) },
+	},
+	{
+		ID: "patroni-members", Group: "cluster", Looks: "the node list against Patroni's members", needs: []string{srcPgha}, after: []string{checkMembers, checkPostgres, checkChildren},
+		Why:     "Patroni promotes only whom it knows; a stranger among its members is a second cluster's leftover.",
+		Mend:    "Bring back the node's Patroni: pgha logs patroni there. Stop a Patroni that is no node's on the host where it runs.",
+		cluster: decidePatroniMembers,
+	},
+	{
+		ID: "proxy", Group: "cluster", Looks: "HAProxy's servers against the data nodes and the primary", needs: []string{srcProxy, srcPgha}, data: true,
+		after: []string{checkPrimary, checkMembers, checkChildren, checkPostgres, checkNetwork},
+		Why:   "HAProxy leads clients to the primary; with a wrong server they are refused, or wait.",
+		Mend:  "pgha reload has HAProxy read its configuration again; pgha logs haproxy says why a server counts as down.",
+		node:  decideProxy,
+	},
+	{
+		ID: "sync", Group: "cluster", Looks: "that acknowledged commits are on two nodes", after: []string{checkMembers, checkPostgres, checkChildren, checkNetwork, checkSize},
+		Why:     "Until a replica is in sync again, the loss of the primary loses commits.",
+		Mend:    "Bring the replica back; it catches up by itself. pgha status shows how far it is behind.",
+		cluster: decideSync,
+	},
+	{
+		ID: "timelines", Group: "cluster", Looks: "that replicas are on the primary's timeline", after: []string{checkPrimary},
+		Why:     "A replica on another timeline has a history of its own: it follows nobody and cannot take over.",
+		Mend:    "Patroni rewinds such a replica by itself, which takes a moment after a failover. If it stays, make a new copy: pgha reinit NODE.",
+		cluster: decideTimelines,
+	},
+	{
+		ID: "paused", Group: "cluster", Looks: "that automatic failover is on",
+		Why:  "While it is paused, nobody takes over from a primary that is lost.",
+		Mend: "pgha resume, when the work is done for which it was paused.",
+		cluster: func(o *Observation) verdict {
+			if !o.Status.Paused {
+				return verdict{}
+			}
+			return warn("automatic failover is paused", "pgha resume")
+		},
+	},
+	{
+		ID: "maintenance", Group: "cluster", Looks: "nodes in maintenance",
+		Why:     "A node in maintenance is not promoted: the other has no successor.",
+		Mend:    "pgha maintenance leave NODE, when the work is done.",
+		cluster: decideMaintenance,
+	},
+	{
+		ID: "gate", Group: "cluster", Looks: "that the primary's gate is open and no other", needs: []string{srcPgha}, data: true, after: []string{checkPrimary, checkMembers},
+		Why:  "The gate lets clients reach the one primary. Shut there, nobody can write; open elsewhere, two servers could take writes.",
+		Mend: "A gate opens and shuts by itself; pgha status says what it waits for. If a rule set was changed by hand, restart the daemon: systemctl restart pgha.",
+		node: func(o *Observation, f *Facts) verdict {
+			return decideGate(o.Status.Leader == f.Node, f.Pgha.Report.Gate)
+		},
+	},
+	{
+		ID: "version", Group: "cluster", Looks: "the same pgha on all nodes",
+		Why:     "Nodes of neighbouring versions work together, for as long as an upgrade takes.",
+		Mend:    "Finish the upgrade: pgha upgrade, on a data node that has the newer version.",
+		cluster: decideVersion,
+	},
+	{
+		ID: "starting", Group: "cluster", Looks: "that every node has finished starting", needs: []string{srcPgha}, after: []string{checkMembers, "quorum", checkNetwork},
+		Why:  "A node that waits does not take its part yet.",
+		Mend: "The finding says what it waits for.",
+		node: func(_ *Observation, f *Facts) verdict {
+			if f.Pgha.Report.Waiting == "" {
+				return verdict{}
+			}
+			return warn("it is still starting: "+f.Pgha.Report.Waiting, "pgha logs").on()
+		},
+	},
+	{
+		ID: "problems", Group: "cluster", Looks: "what the nodes themselves complain of", needs: []string{srcPgha}, after: []string{checkMembers},
+		Why:  "A part of pgha could not do its work, and tries again.",
+		Mend: "The finding says what is wrong; pgha logs shows since when.",
+		node: func(_ *Observation, f *Facts) verdict { return decideProblems(f.Pgha.Report) },
+	},
+}
+
+// decideDaemon says why the daemon is down and how to start it.
+func decideDaemon(d *Down) verdict {
+	switch {
+	case d == nil:
+		return verdict{}
+	case d.Removed != "":
+		return critical(d.Removed, config.RemovalToDo)
+	case d.Hangs:
+		return critical("pgha runs on this host and does not answer; only this host was looked at", "see what it does: pgha logs; systemd restarts it by itself if it hangs")
+	case d.Config != "":
+		return critical("pgha does not run on this host and cannot start: "+d.Config, "put the configuration right, then: systemctl start pgha")
+	case d.Taken != "":
+		return critical("pgha does not run on this host and cannot start: "+d.Taken, "stop what listens there, then: systemctl start pgha")
+	}
+	text, do := "pgha does not run on this host ("+d.Cause+")", "systemctl start pgha"
+	if d.LastError != "" {
+		text += "; its last error: " + d.LastError
+	}
+	if d.Foreground {
+		do = "start it as it was started before: pgha run"
+	}
+	return critical(text, do)
+}
+
+func decideMembers(o *Observation) verdict {
+	var vs []verdict
+	for _, m := range o.Members {
+		why, silent := o.Silent[m.Name]
+		if !silent {
+			continue
+		}
+		s, _ := o.status(m.Name)
+		tried, host := tries(o, m.Name)
+		switch {
+		case m.State == cluster.StateJoining:
+			vs = append(vs, warn(m.Name+" has not finished joining", "finish it: run pgha join there again, or take it out: pgha member remove "+m.Name))
+		case s.Reachable:
+			vs = append(vs, verdict{severity: CannotTell, found: m.Name + " answers, but cannot be looked at: " + why, command: "pgha upgrade, if it runs an older version"})
+		case host:
+			vs = append(vs, critical("pgha on "+m.Name+" does not answer, its host does", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
+		case !tried:
+			vs = append(vs, critical(m.Name+" does not answer", "see whether its host is up, and there: systemctl start pgha"))
+		default:
+			vs = append(vs, critical(m.Name+" answers nothing: its host is down, or cut off", "start the host "+m.Name+" or fix its network; lost for good: pgha member replace "+m.Name))
+		}
+	}
+	return all(vs...)
+}
+
+// tries tells whether any other node has tried to reach a member, and whether its
+// host has answered on any port, if only that nothing listens there.
+func tries(o *Observation, name string) (tried, answered bool) {
+	for _, f := range o.nodes() {
+		for _, r := range f.Reached {
+			if r.Member == name {
+				tried, answered = true, answered || r.Error == "" || r.Refused
+			}
+		}
+	}
+	return tried, answered
+}
+
+func decideQuorum(o *Observation) verdict {
+	voters, up, down := 0, 0, "start the voter that is down"
+	for _, m := range o.Status.Members {
+		if m.Etcd != "voter" {
+			continue
+		}
+		voters++
+		switch {
+		case m.EtcdAway != "":
+			down = fmt.Sprintf("pgha status says why the etcd of %s %s", m.Name, m.EtcdAway)
+		case m.Reachable || o.Nodes[m.Name] != nil: // status has less patience
+			up++
+		}
+	}
+	spare := up - (voters/2 + 1)
+	switch {
+	case voters == 0:
+		return verdict{severity: CannotTell, found: "etcd's voters are not known here", command: "pgha status"}
+	case spare < 0:
+		return critical(fmt.Sprintf("%d of %d voters answer: there is no majority, and nobody can write", up, voters),
+			"start the voters that are down; all data nodes destroyed: pgha help total-loss; others lost for good: pgha recover quorum")
+	case spare == 0 && voters > 2:
+		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), down)
+	case voters%2 == 0:
+		add := "pgha token create --witness"
+		if len(o.data()) < 2 {
+			add = "pgha token create"
+		}
+		return warn(fmt.Sprintf("there are %d voters: the loss of one more stops all writes", voters), add)
+	}
+	return verdict{}
+}
+
+func decideSize(o *Observation) verdict {
+	data, voters := len(o.data()), 0
+	for _, m := range o.Status.Members {
+		if m.Etcd == "voter" {
+			voters++
+		}
+	}
+	switch {
+	case len(o.Members) == 0:
+		return verdict{severity: CannotTell, found: "the cluster's members are not known here", command: "pgha status"}
+	case data < 2:
+		return warn("there is one data node: its loss is the loss of the data", "pgha token create")
+	case len(o.Members) < 3:
+		return warn("there is no witness: automatic failover is off", "pgha token create --witness")
+	case voters == 1:
+		return warn("only one node votes yet: automatic failover is off", "wait until all are in sync: pgha status")
+	}
+	return verdict{}
+}
+
+func decideEtcdMembers(o *Observation) verdict {
+	var vs []verdict
+	for _, f := range o.nodes() {
+		etcd := f.Pgha.Etcd
+		if len(etcd.Members) == 0 || !etcd.HasLeader {
+			continue
+		}
+		for _, e := range etcd.Members {
+			if !slices.ContainsFunc(o.Members, func(m cluster.Member) bool { return m.Name == e.Name || m.PeerURL() == e.PeerURL }) {
+				vs = append(vs, warn(fmt.Sprintf("etcd has a member %q (%s) that is no node of this cluster", e.Name, e.PeerURL), fmt.Sprintf("pgha member remove %x", e.ID)))
+			}
+		}
+		for _, m := range o.Members {
+			if m.State == cluster.StateJoining {
+				continue
+			}
+			if _, ok := o.status(m.Name); ok && !inEtcd(m, f) {
+				vs = append(vs, critical(m.Name+" is a node of this cluster, and no member of etcd", "take it out and join it again: pgha member remove "+m.Name))
+			}
+		}
+		return all(vs...) // they all have the same list
+	}
+	if !o.read(srcPgha) {
+		return verdict{} // the source is a finding
+	}
+	return verdict{severity: CannotTell, found: "no node could tell etcd's members", command: "pgha member list"}
+}
+
+// decideEtcdData finds what a node says of its member, which ends in what to do.
+func decideEtcdData(r api.Report) verdict {
+	for _, p := range r.Problems {
+		text, ok := strings.CutPrefix(p, api.PartEtcdData+": ")
+		if !ok {
+			continue
+		}
+		end := max(strings.LastIndex(text, ": "), 0)
+		found, command := text[:end], strings.TrimPrefix(text[end:], ": ")
+		if r.Etcd.Differs {
+			return critical(found, command)
+		}
+		return warn(found, command)
+	}
+	return verdict{}
+}
+
+func inEtcd(m cluster.Member, f *Facts) bool {
+	for _, e := range f.Pgha.Etcd.Members {
+		if e.Name == m.Name || e.PeerURL == m.PeerURL() {
+			return true
+		}
+	}
+	return false
+}
+
+func decidePatroniMembers(o *Observation) verdict {
+	for _, f := range o.nodes() {
+		if len(f.Pgha.Patroni) == 0 {
+			continue
+		}
+		var vs []verdict
+		for _, m := range o.data() {
+			if m.State != cluster.StateJoining && !slices.Contains(f.Pgha.Patroni, m.Name) {
+				vs = append(vs, critical(m.Name+" is a data node, and Patroni does not know it", "see why: pgha logs patroni, on "+m.Name))
+			}
+		}
+		for _, name := range f.Pgha.Patroni {
+			if !slices.ContainsFunc(o.data(), func(m cluster.Member) bool { return m.Name == name }) {
+				vs = append(vs, warn(fmt.Sprintf("Patroni has a member %q that is no data node of this cluster", name), "stop that Patroni on the host where it runs; the entry then goes by itself"))
+			}
+		}
+		return all(vs...)
+	}
+	if !o.read(srcPgha) {
+		return verdict{}
+	}
+	return verdict{severity: CannotTell, found: "no node could tell Patroni's members", command: "pgha status"}
+}
+
+func decideProxy(o *Observation, f *Facts) verdict {
+	var known, up []string
+	why := ""
+	for _, s := range f.Proxy {
+		if s.Backend != haproxy.BackendReadWrite {
+			continue
+		}
+		known = append(known, s.Name)
+		if s.Up {
+			up = append(up, s.Name)
+		} else if s.Name == o.Status.Leader {
+			why = s.Why
+		}
+	}
+	var vs []verdict
+	for _, m := range o.data() {
+		if m.State != cluster.StateJoining && !slices.Contains(known, m.Name) {
+			vs = append(vs, warn("HAProxy does not know the data node "+m.Name, "pgha reload "+f.Node))
+		}
+	}
+	for _, name := range known {
+		if !slices.ContainsFunc(o.data(), func(m cluster.Member) bool { return m.Name == name }) {
+			vs = append(vs, warn(fmt.Sprintf("HAProxy has a server %q that is no data node", name), "pgha reload "+f.Node))
+		}
+	}
+	switch leader := o.Status.Leader; {
+	case leader == "" || slices.Equal(up, []string{leader}):
+	case len(up) == 0:
+		if why != "" {
+			why = " (" + why + ")"
+		}
+		vs = append(vs, critical(fmt.Sprintf("its clients cannot write: HAProxy counts the primary %s as down%s", leader, why), "pgha logs haproxy").on())
+	default:
+		vs = append(vs, critical(fmt.Sprintf("HAProxy leads writers to %s, the primary is %s", list(up), leader), "pgha reload "+f.Node))
+	}
+	return all(vs...)
+}
+
+func decideSync(o *Observation) verdict {
+	if p := o.Status.Promise; p.Mode == "async" || p.Holds || o.Status.Leader == "" || len(o.data()) < 2 {
+		return verdict{}
+	}
+	v := critical(o.Status.Promise.Text, "wait until the replica has caught up, or see why it does not: pgha status")
+	for _, m := range o.data() {
+		if s, _ := o.status(m.Name); s.Sync && o.Nodes[m.Name] != nil && o.Nodes[m.Name].Pgha.Report.Postgres.Role == "replica" {
+			return verdict{} // status has less patience
+		}
+		if m.State == cluster.StateJoining || o.Nodes[m.Name] != nil && copying(o.Nodes[m.Name].Pgha.Report) {
+			v.severity = Warning // it has never been otherwise
+		}
+	}
+	return v
+}
+
+func decideTimelines(o *Observation) verdict {
+	leader, ok := o.status(o.Status.Leader)
+	if !ok || leader.Timeline == 0 {
+		return verdict{}
+	}
+	var vs []verdict
+	for _, m := range o.Status.Members {
+		if m.Reachable && m.Postgres == "replica" && m.Timeline != 0 && m.Timeline != leader.Timeline {
+			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d", m.Name, m.Timeline, leader.Name, leader.Timeline), "if it stays so for a minute: pgha reinit "+m.Name))
+		}
+	}
+	return all(vs...)
+}
+
+// longMaintenance is how long a node is in maintenance before somebody has
+// forgotten it.
+const longMaintenance = 24 * time.Hour
+
+func decideMaintenance(o *Observation) verdict {
+	var vs []verdict
+	for _, m := range o.Status.Members {
+		if m.Maintenance == nil {
+			continue
+		}
+		age := o.At.Sub(m.Maintenance.Since)
+		text := fmt.Sprintf("%s is in maintenance for %s, by %s", m.Name, short(age), m.Maintenance.By)
+		if m.Maintenance.Reason != "" {
+			text += " (" + m.Maintenance.Reason + ")"
+		}
+		v := note(text, "pgha maintenance leave "+m.Name)
+		if age > longMaintenance {
+			v.severity = Warning
+		}
+		vs = append(vs, v)
+	}
+	return all(vs...)
+}
+
+func decideGate(leads bool, g *api.GateReport) verdict {
+	owner := g != nil && g.Open && g.OpenAs == string(gate.AsOwner)
+	switch {
+	case g == nil:
+		return verdict{severity: CannotTell, found: "the gate has not been read yet", command: "pgha status"}
+	case g.Error != "":
+		return critical("its gate is not in order: "+g.Error, "systemctl restart pgha").on()
+	case leads && !owner:
+		return critical("it is the primary, and its gate is shut: "+g.Why, "pgha status")
+	case !leads && owner:
+		return critical("its gate is open for writers, and it is not the primary", "pgha status; if it stays so: systemctl stop pgha").on()
+	}
+	return verdict{}
+}
+
+func decideVersion(o *Observation) verdict {
+	by := map[string][]string{}
+	for _, m := range o.Status.Members {
+		if m.Version != "" {
+			by[m.Version] = append(by[m.Version], m.Name)
+		}
+	}
+	if len(by) < 2 {
+		return verdict{}
+	}
+	return warn("different versions of pgha run: "+versions(by), "pgha upgrade, on a data node with the newer one")
+}
+
+// versions writes which nodes have what.
+func versions(by map[string][]string) string {
+	var parts []string
+	for v, names := range by {
+		slices.Sort(names)
+		parts = append(parts, list(names)+" "+v)
+	}
+	slices.Sort(parts)
+	return strings.Join(parts, "; ")
+}
+
+// short writes a duration as people say it.
+func short(d time.Duration) string {
+	switch {
+	case d >= 48*time.Hour:
+		return fmt.Sprintf("%d days", int(d.Hours()/24))
+	case d >= 2*time.Hour:
+		return fmt.Sprintf("%d hours", int(d.Hours()))
+	case d >= 2*time.Minute:
+		return fmt.Sprintf("%d minutes", int(d.Minutes()))
+	case d >= 2*time.Second:
+		return fmt.Sprintf("%.1f s", d.Seconds())
+	}
+	return d.Round(time.Millisecond).String()
+}

@@ -1,0 +1,55 @@
+package doctor
+
+import (
+	"slices"
+
+	"pgha/internal/pg/postgres"
+)
+
+// successorChecks look at whether each data node can serve what the databases need, be
+// it the primary or the one that would take over.
+var successorChecks = []Check{
+	{
+		ID: "locales", Group: "PostgreSQL", Looks: "that each data node has the locales of all databases", needs: []string{srcPgha}, data: true,
+		Why:  "Nobody can open a database on a host that lacks its locale: after a failover it would be gone for its clients.",
+		Mend: "Make the locale on that host with the command that the finding names. PostgreSQL reads the list when it starts: pgha restart NODE.",
+		node: lacks(postgres.NeedLocale, postgres.NeedCollation),
+	},
+	{
+		ID: "extensions", Group: "PostgreSQL", Looks: "that each data node has the libraries, extensions and dictionaries that databases use", needs: []string{srcPgha}, data: true,
+		Why:  "What is in a library fails on a host that does not have it, text search without its dictionary too, and without a preloaded library no session begins.",
+		Mend: "Install the same packages on all data nodes. The finding names the one that lacks, as the other host has it.",
+		node: lacks(postgres.NeedLibrary, postgres.NeedPreload, postgres.NeedStart, postgres.NeedExtension, postgres.NeedDictionary),
+	},
+	{
+		ID: "collations", Group: "PostgreSQL", Looks: "that text is sorted as on the host that the indexes were made on", needs: []string{srcPgha}, data: true,
+		Why: "Another release of the operating system may sort text otherwise: then indexes miss rows, and unique ones let duplicates in.",
+		Mend: "pgha collation shows it; pgha collation reindex makes the indexes again while clients go on. Whether one is right: " +
+			"CREATE EXTENSION amcheck; SELECT bt_index_check('INDEX', true) in pgha psql.",
+		node: lacks(postgres.NeedOrder),
+	},
+	{
+		ID: "openable", Group: "PostgreSQL", Looks: "that each data node can open every database", needs: []string{srcPgha}, data: true,
+		Why:  "A database that cannot be opened on the node that takes over is gone for its clients.",
+		Mend: "pgha logs postgres on that node says more. On a replica a new copy helps: pgha reinit NODE.",
+		node: lacks(postgres.NeedAccess, postgres.NeedDirectory),
+	},
+}
+
+// lacks tells what a host does not have of these kinds.
+func lacks(kinds ...postgres.NeedKind) func(*Observation, *Facts) verdict {
+	return func(_ *Observation, f *Facts) verdict {
+		var vs []verdict
+		for _, l := range f.Pgha.Report.Lacks {
+			if !slices.Contains(kinds, l.Kind) {
+				continue
+			}
+			v := warn(l.What+": "+l.Text, l.Mend).on()
+			if l.Fails != "" {
+				v.severity = Critical
+			}
+			vs = append(vs, v)
+		}
+		return all(vs...)
+	}
+}

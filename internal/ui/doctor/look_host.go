@@ -1,0 +1,241 @@
+package doctor
+
+import (
+	"bufio"
+	"bytes"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/prometheus/client_golang/prometheus"
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+)
+
+const (
+	// Writes that are timed on etcd's disk: as many, as large, and for as long at most.
+	walWrites = 8
+	walBytes  = 4096
+	walFor    = 2 * time.Second
+)
+
+// readWAL times small writes in the file system of etcd's data, in a file without a
+// name: nothing stays behind, whatever happens.
+func readWAL(ctx context.Context, s *subject) (put, error) {
+	dir := filepath.Join(s.paths.Lib, "etcd")
+	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
+		dir = s.paths.Lib
+	}
+	w := WAL{}
+	if s.in != nil {
+		var err error
+		if w.Count, w.Slow, err = slowWrites(prometheus.DefaultGatherer); err != nil {
+			return nil, err
+		}
+	}
+	took, err := timeWrites(ctx, dir)
+	if err != nil {
+		w.Error = err.Error()
+	} else {
+		slices.Sort(took)
+		w.Typical, w.Worst = took[len(took)/2], took[len(took)-1]
+	}
+	return func(f *Facts) { f.WAL = w }, nil
+}
+
+func timeWrites(ctx context.Context, dir string) (took []time.Duration, err error) {
+	f, err := unnamed(dir)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { err = errors.Join(err, f.Close()) }()
+	block := make([]byte, walBytes)
+	start := time.Now()
+	for len(took) < walWrites && time.Since(start) < walFor && ctx.Err() == nil {
+		from := time.Now()
+		if _, err := f.Write(block); err != nil {
+			return nil, err
+		}
+		if err := unix.Fdatasync(int(f.Fd())); err != nil {
+			return nil, fmt.Errorf("make a write in %s durable: %w", dir, err)
+		}
+		took = append(took, time.Since(from))
+	}
+	if len(took) == 0 {
+		return nil, context.Cause(ctx)
+	}
+	return took, nil
+}
+
+// unnamed opens a file that is gone when it is closed.
+func unnamed(dir string) (*os.File, error) {
+	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
+	if err == nil {
+		return os.NewFile(uintptr(fd), filepath.Join(dir, "unnamed")), nil
+	}
+	if !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EISDIR) {
+		return nil, fmt.Errorf("write to %s: %w", dir, err)
+	}
+	f, err := os.CreateTemp(filepath.Dir(dir), ".doctor-") // a file system without such files
+	if err != nil {
+		return nil, err
+	}
+	if err := os.Remove(f.Name()); err != nil {
+		return nil, errors.Join(err, f.Close())
+	}
+	return f, nil
+}
+
+// slowWrites reads etcd's own figures of this process.
+func slowWrites(g prometheus.Gatherer) (count, slow uint64, err error) {
+	families, err := g.Gather()
+	if err != nil {
+		return 0, 0, fmt.Errorf("read etcd's figures: %w", err)
+	}
+	for _, fam := range families {
+		if fam.GetName() != "etcd_disk_wal_fsync_duration_seconds" {
+			continue
+		}
+		for _, m := range fam.GetMetric() {
+			h := m.GetHistogram()
+			count += h.GetSampleCount()
+			for _, b := range h.GetBucket() {
+				if b.GetUpperBound() >= SlowWrite.Seconds() {
+					slow += h.GetSampleCount() - b.GetCumulativeCount()
+					break
+				}
+			}
+		}
+	}
+	return count, slow, nil
+}
+
+func readDisks(_ context.Context, s *subject) (put, error) {
+	type place struct{ what, path string }
+	places := []place{{"pgha", s.paths.Lib}, {"logs", s.paths.Log}}
+	if s.state.Role == cluster.RoleData && s.cfg.Postgres.DataDir != "" {
+		places = slices.Insert(places, 0, place{whatPostgres, s.cfg.Postgres.DataDir})
+		if wal, err := os.Readlink(filepath.Join(s.cfg.Postgres.DataDir, "pg_wal")); err == nil {
+			places = slices.Insert(places, 1, place{"PostgreSQL's WAL", wal})
+		}
+	}
+	var disks []Disk
+	seen := map[uint64]int{}
+	for _, p := range places {
+		var st unix.Stat_t
+		if err := unix.Stat(p.path, &st); errors.Is(err, unix.ENOENT) {
+			continue // it is being made anew
+		} else if err != nil {
+			return nil, fmt.Errorf("look at %s: %w", p.path, err)
+		}
+		if i, ok := seen[st.Dev]; ok {
+			disks[i].What += ", " + p.what
+			continue
+		}
+		var vfs unix.Statfs_t
+		if err := unix.Statfs(p.path, &vfs); err != nil {
+			return nil, fmt.Errorf("read free space of %s: %w", p.path, err)
+		}
+		block := uint64(vfs.Frsize)
+		seen[st.Dev] = len(disks)
+		disks = append(disks, Disk{Path: p.path, What: p.what, Free: vfs.Bavail * block, Size: vfs.Blocks * block, Files: vfs.Files, Unused: vfs.Ffree})
+	}
+	return func(f *Facts) { f.Disks = disks }, nil
+}
+
+func readMemory(context.Context, *subject) (put, error) {
+	data, err := os.ReadFile("/proc/meminfo")
+	if err != nil {
+		return nil, err
+	}
+	m := parseMemory(data)
+	overcommit, err := readNumbers("/proc/sys/vm/overcommit_memory", 1)
+	if err != nil {
+		return nil, err
+	}
+	m.Overcommit = int(overcommit[0])
+	if limit := host.Memory(); limit > 0 && limit < m.Total { // a container's
+		m.Total, m.Available = limit, min(limit, m.Available)
+	}
+	return func(f *Facts) { f.Memory = m }, nil
+}
+
+// parseMemory reads /proc/meminfo.
+func parseMemory(data []byte) Memory {
+	v := map[string]uint64{}
+	for lines := bufio.NewScanner(bytes.NewReader(data)); lines.Scan(); {
+		name, rest, _ := strings.Cut(lines.Text(), ":")
+		fields := strings.Fields(rest)
+		if len(fields) == 0 {
+			continue
+		}
+		n, err := strconv.ParseUint(fields[0], 10, 64)
+		if err == nil && len(fields) > 1 {
+			n *= 1024 // kB
+		}
+		v[name] = n
+	}
+	return Memory{
+		Total: v["MemTotal"], Available: v["MemAvailable"], SwapTotal: v["SwapTotal"], SwapFree: v["SwapFree"],
+		Committed: v["Committed_AS"], CommitLimit: v["CommitLimit"],
+		HugeTotal: v["HugePages_Total"] * v["Hugepagesize"], HugeFree: (v["HugePages_Free"] - min(v["HugePages_Free"], v["HugePages_Rsvd"])) * v["Hugepagesize"],
+	}
+}
+
+// readNumbers reads the first numbers of one of the kernel's files.
+func readNumbers(path string, want int) ([]uint64, error) {
+	data, err := os.ReadFile(path)
+	if err != nil {
+		return nil, err
+	}
+	fields := strings.Fields(string(data))
+	if len(fields) < want {
+		return nil, fmt.Errorf("read %s: %d numbers are expected, it holds %q", path, want, data)
+	}
+	out := make([]uint64, want)
+	for i := range out {
+		if out[i], err = strconv.ParseUint(fields[i], 10, 64); err != nil {
+			return nil, fmt.Errorf("read %s: %w", path, err)
+		}
+	}
+	return out, nil
+}
+
+func readKernel(_ context.Context, s *subject) (put, error) {
+	files, err := readNumbers("/proc/sys/fs/file-nr", 3) // open, free, most
+	if err != nil {
+		return nil, err
+	}
+	backlog, err := readNumbers("/proc/sys/net/core/somaxconn", 1)
+	if err != nil {
+		return nil, err
+	}
+	k := Kernel{FilesOpen: files[0], FilesMax: files[2], Backlog: int(backlog[0]), CPUs: host.CPUs()}
+	load, err := os.ReadFile("/proc/loadavg")
+	if err != nil {
+		return nil, err
+	}
+	if _, err := fmt.Sscan(string(load), &k.Load); err != nil {
+		return nil, fmt.Errorf("read the load: %w", err)
+	}
+	if s.in != nil {
+		var limit unix.Rlimit
+		if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
+			return nil, fmt.Errorf("read the limit of open files: %w", err)
+		}
+		k.DaemonFiles = limit.Max
+	}
+	if _, err := os.Stat("/run/reboot-required"); err == nil {
+		k.RebootRequired = true
+	}
+	return func(f *Facts) { f.Kernel = k }, nil
+}

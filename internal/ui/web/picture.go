@@ -1,0 +1,384 @@
+package web
+
+import (
+	"fmt"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+)
+
+// picture is the cluster as boxes and lines, in units of its own width.
+type picture struct {
+	Class         string // wide or narrow
+	Width, Height int
+	Says          string // the same in words, for whoever does not see it
+	Clients       box
+	Cards         []card
+	Lines         []line
+	Ring          box // around the primary; it moves when the primary does
+	Led           bool
+}
+
+type box struct{ X, Y, W, H int }
+
+// card is a node.
+type card struct {
+	box
+	Name, Address, Tone string
+	Mark                string // in a word, what is special about it
+	Small               bool   // a witness: a single row
+	Rows                []row
+	Path                string // what runs through the primary, from HAProxy to PostgreSQL
+}
+
+// row is a part of a node.
+type row struct {
+	Y                  int // its middle
+	Icon, Title, Value string
+	Tone               string
+}
+
+// line joins two boxes.
+type line struct {
+	Path, Tone string
+	Label      string
+	X, Y       int    // of the label's middle
+	Anchor     string // SVG's text-anchor
+}
+
+const (
+	rowFirst = 72 // the middle of a card's first row, from its top
+	rowStep  = 46
+	cardHigh = rowFirst + 3*rowStep + 30
+	plainCut = 20 // characters of a name that fit into a card
+)
+
+// draw lays the cluster out, side by side or for a narrow screen one below the
+// other. Each node keeps its place whatever its role is.
+func draw(s api.Status, wide bool) picture {
+	p := picture{Class: "narrow", Width: 360, Says: describe(s), Clients: box{0, 0, 360, 42}}
+	if wide {
+		p = picture{Class: "wide", Width: 1000, Says: p.Says, Clients: box{350, 0, 300, 42}}
+	}
+	var data, witnesses []api.MemberStatus
+	for _, m := range s.Members {
+		if m.Role == cluster.RoleWitness {
+			witnesses = append(witnesses, m)
+		} else {
+			data = append(data, m)
+		}
+	}
+	at := places(len(data), len(witnesses), wide)
+	for i, m := range append(data, witnesses...) {
+		c := cardOf(s, m, at[i])
+		if m.Name == s.Leader && s.Leader != "" {
+			p.Ring, p.Led = c.box, true
+		}
+		p.Cards = append(p.Cards, c)
+		p.Height = max(p.Height, c.Y+c.H+2)
+	}
+	if !p.Led && len(p.Cards) > 0 {
+		p.Ring = p.Cards[0].box
+	}
+	p.Lines = linesOf(s, p, data)
+	return p
+}
+
+// places are where the cards of data nodes, then of witnesses go.
+func places(data, witnesses int, wide bool) []box {
+	const witnessHigh = 48
+	var out []box
+	if !wide {
+		y := 66
+		for range data {
+			out = append(out, box{22, y, 336, cardHigh})
+			y += cardHigh + 58
+		}
+		if data > 0 {
+			y -= 34
+		}
+		for range witnesses {
+			out = append(out, box{22, y, 336, witnessHigh})
+			y += witnessHigh + 14
+		}
+		return out
+	}
+	const top, width = 78, 1000
+	w, gap := 330, 338
+	if data != 2 {
+		gap = 96
+		w = min(330, (width-2-gap*max(data-1, 0))/max(data, 1))
+	}
+	x := (width - data*w - max(data-1, 0)*gap) / 2
+	for range data {
+		out = append(out, box{x, top, w, cardHigh})
+		x += w + gap
+	}
+	y := top + cardHigh + 40
+	if data == 2 && witnesses == 1 { // between them, at the height of etcd's rows
+		y = top + rowFirst + 3*rowStep - witnessHigh/2
+	}
+	const ww = 220
+	x = (width - witnesses*ww - max(witnesses-1, 0)*30) / 2
+	for range witnesses {
+		out = append(out, box{x, y, ww, witnessHigh})
+		x += ww + 30
+	}
+	return out
+}
+
+func cardOf(s api.Status, m api.MemberStatus, at box) card {
+	c := card{box: at, Name: short(m.Name, plainCut), Address: m.Addr.String(), Tone: "plain"}
+	switch {
+	case !m.Reachable && m.Waiting != "":
+		c.Tone, c.Mark = "warn", "joining"
+	case !m.Reachable:
+		c.Tone, c.Mark = "bad", "no answer"
+	case m.Maintenance != nil:
+		c.Tone, c.Mark = "warn", "maintenance"
+	case len(m.Problems) > 0:
+		c.Tone, c.Mark = "warn", "see below"
+	}
+	vote := row{Icon: "vote", Title: "etcd", Value: voteText(m), Tone: "good"}
+	if m.Etcd != "voter" {
+		vote.Tone = "idle"
+	}
+	switch {
+	case !m.Reachable:
+		vote.Value, vote.Tone = "not seen", "idle"
+	case m.EtcdAway != "":
+		vote.Value, vote.Tone = m.EtcdAway, "bad"
+	}
+	if m.Role == cluster.RoleWitness {
+		vote.Y, c.Small = at.Y+at.H/2, true
+		c.Rows = []row{vote}
+		return c
+	}
+	proxy := row{Icon: "proxy", Title: "HAProxy", Value: "passes clients on", Tone: "good"}
+	for _, child := range m.Children {
+		if child.Name == "haproxy" && child.State != "running" {
+			proxy.Value, proxy.Tone = short(child.State, 18), "bad"
+		}
+	}
+	if !m.Reachable {
+		proxy.Value, proxy.Tone = "not seen", "idle"
+	}
+	c.Rows = []row{proxy, gateRow(s, m), postgresRow(m), vote}
+	for i := range c.Rows {
+		c.Rows[i].Y = at.Y + rowFirst + i*rowStep
+	}
+	if m.Name == s.Leader && m.Reachable {
+		c.Path = fmt.Sprintf("M%d %dV%d", at.X+30, c.Rows[0].Y, c.Rows[2].Y)
+	}
+	return c
+}
+
+func voteText(m api.MemberStatus) string {
+	switch {
+	case m.EtcdLeader:
+		return "votes, leads"
+	case m.Etcd == "voter":
+		return "votes"
+	case m.Etcd == "learner":
+		return "learns, no vote yet"
+	}
+	return "no member"
+}
+
+// gateRow says what the kernel does with clients of this node's PostgreSQL.
+func gateRow(s api.Status, m api.MemberStatus) row {
+	r := row{Icon: "shut", Title: "Gate", Value: "shut to writes", Tone: "idle"}
+	g := s.Gate
+	switch {
+	case g == nil:
+		r.Value = "not known"
+	case g.Owner != m.Name:
+	case g.Unknown:
+		r.Value, r.Tone = "shuts by itself", "bad"
+	case g.Open:
+		r.Icon, r.Value, r.Tone = "open", "open, "+seconds(g.Remaining)+" left", "good"
+	default:
+		r.Value, r.Tone = "shut", "bad"
+	}
+	return r
+}
+
+func postgresRow(m api.MemberStatus) row {
+	r := row{Icon: "postgres", Title: "PostgreSQL", Tone: "good"}
+	switch {
+	case m.Postgres == "primary":
+		r.Value, r.Tone = "primary", "lead"
+	case !m.Reachable:
+		r.Value, r.Tone = "not seen", "idle"
+	case m.Postgres == "replica" && m.Sync:
+		r.Value = "replica, in sync"
+	case m.Postgres == "replica":
+		r.Value, r.Tone = "replica", "warn"
+	case m.State != "":
+		r.Value, r.Tone = short(m.State, 18), "bad"
+	default:
+		r.Value, r.Tone = "does not run", "bad"
+	}
+	return r
+}
+
+// linesOf draws the ways of clients, of the WAL and of votes.
+func linesOf(s api.Status, p picture, data []api.MemberStatus) []line {
+	var out []line
+	lead := -1
+	for i, m := range data {
+		if m.Name == s.Leader && s.Leader != "" {
+			lead = i
+		}
+	}
+	wide := p.Class == "wide"
+	for i, m := range data {
+		c := p.Cards[i]
+		out = append(out, line{Path: fromClients(p.Clients, c, wide), Tone: reach(m.Reachable, "client")})
+		if lead < 0 || i == lead {
+			continue
+		}
+		l := p.Cards[lead]
+		if wide && m.Reachable {
+			out = append(out, line{Path: across(c, c.Rows[0].Y, l, l.Rows[1].Y), Tone: "client"})
+		}
+		out = append(out, replication(m, c, l, wide))
+	}
+	for _, w := range p.Cards[len(data):] {
+		for i, m := range data {
+			if wide && w.Y < p.Cards[i].Y+cardHigh {
+				y := p.Cards[i].Rows[3].Y
+				out = append(out, line{Path: across(p.Cards[i], y, w, y), Tone: reach(m.Reachable && w.Tone != "bad", "vote")})
+			}
+		}
+	}
+	return out
+}
+
+func reach(ok bool, tone string) string {
+	if ok {
+		return tone
+	}
+	return "cut"
+}
+
+func fromClients(from box, c card, wide bool) string {
+	if !wide {
+		return fmt.Sprintf("M8 %dV%dH%d", from.H-12, c.Rows[0].Y, c.X)
+	}
+	const bend = 16
+	x, y := c.X+c.W/2, from.H/2
+	switch {
+	case x < from.X:
+		return fmt.Sprintf("M%d %dH%dQ%d %d %d %dV%d", from.X, y, x+bend, x, y, x, y+bend, c.Y-1)
+	case x > from.X+from.W:
+		return fmt.Sprintf("M%d %dH%dQ%d %d %d %dV%d", from.X+from.W, y, x-bend, x, y, x, y+bend, c.Y-1)
+	}
+	return fmt.Sprintf("M%d %dV%d", x, from.H, c.Y-1)
+}
+
+// across joins the sides of two cards that face each other.
+func across(a card, ya int, b card, yb int) string {
+	xa, xb := a.X+a.W, b.X
+	if a.X > b.X {
+		xa, xb = a.X, b.X+b.W
+	}
+	if ya == yb {
+		return fmt.Sprintf("M%d %dH%d", xa, ya, xb)
+	}
+	mid := (xa + xb) / 2
+	return fmt.Sprintf("M%d %dC%d %d %d %d %d %d", xa, ya, mid, ya, mid, yb, xb, yb)
+}
+
+// replication is the way of the WAL from the primary l to the replica c.
+func replication(m api.MemberStatus, c, l card, wide bool) line {
+	out := line{Tone: "wal", Label: "replicates, lag " + lag(m), Anchor: "middle"}
+	switch {
+	case !m.Reachable || m.Postgres != "replica":
+		out.Tone, out.Label = "cut", "no replication"
+	case !m.Sync:
+		out.Tone = "wal late"
+	}
+	if !wide {
+		x := c.X + 30
+		from, to := l.Y+l.H, c.Y-7
+		if l.Y > c.Y {
+			from, to = l.Y, c.Y+c.H+7
+		}
+		out.Path, out.X, out.Y, out.Anchor = fmt.Sprintf("M%d %dV%d", x, from, to), x+16, (from+to)/2+5, "start"
+		return out
+	}
+	y := l.Rows[2].Y
+	from, to := l.X+l.W, c.X-7
+	if l.X > c.X {
+		from, to = l.X, c.X+c.W+7
+	}
+	out.Path, out.X, out.Y = fmt.Sprintf("M%d %dH%d", from, y, to), (from+to)/2, y-11
+	if c.W < 300 { // cards stand close
+		out.Label = "lag " + lag(m)
+	}
+	return out
+}
+
+func lag(m api.MemberStatus) string {
+	if m.LagBytes < 0 {
+		return "unknown"
+	}
+	return config.FormatBytes(uint64(m.LagBytes))
+}
+
+// describe says in words what the picture shows.
+func describe(s api.Status) string {
+	var parts []string
+	for _, m := range s.Members {
+		text := m.Name
+		switch {
+		case !m.Reachable:
+			text += " does not answer"
+		case m.Role == cluster.RoleWitness:
+			text += " is a witness"
+		case m.Name == s.Leader:
+			text += " is the primary"
+		case m.Postgres == "replica":
+			text += " is a replica with a lag of " + lag(m)
+		default:
+			text += " has no running PostgreSQL"
+		}
+		if m.EtcdLeader {
+			text += " and leads etcd"
+		}
+		parts = append(parts, text)
+	}
+	if s.Gate != nil {
+		parts = append(parts, "the gate is "+s.Gate.GateText())
+	}
+	return strings.Join(parts, "; ") + "."
+}
+
+// phase is a part of a failover, drawn to scale.
+type phase struct {
+	Name, Text string
+	X, W       float64 // of 1000
+}
+
+// phases divides a bar of 1000 units among those that took any time.
+func phases(names []string, took []time.Duration) []phase {
+	var total time.Duration
+	for _, d := range took {
+		total += max(d, 0)
+	}
+	var out []phase
+	x := 0.0
+	for i, d := range took {
+		if d <= 0 || total == 0 {
+			continue
+		}
+		w := 1000 * float64(d) / float64(total)
+		out = append(out, phase{Name: names[i], Text: milliseconds(d), X: x, W: w})
+		x += w
+	}
+	return out
+}

@@ -1,0 +1,152 @@
+package web
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+)
+
+func TestBits(t *testing.T) {
+	names := []string{"n1", "n2"}
+	for text, want := range map[string]string{
+		"bring back n1 (its pgha does not answer): start its host if that is down, then on it: systemctl start pgha": "bring back n1 (its pgha does not answer): start its host if that is down, then on it: [systemctl start pgha]",
+		"n1: pg_hba: it refuses all clients: pgha config set 'hba-=hostssl all all all reject'":                      "n1: pg_hba: it refuses all clients: [pgha config set 'hba-=hostssl all all all reject']",
+		`drop it: pgha psql --node n1 -c "SELECT pg_drop_replication_slot('old')"`:                                   `drop it: [pgha psql --node n1 -c "SELECT pg_drop_replication_slot('old')"]`,
+		"when nobody needs it: rm -r /var/lib/pgha/postgres/15/data.aside-1":                                         "when nobody needs it: [rm -r /var/lib/pgha/postgres/15/data.aside-1]",
+		"pgha config set 'and no end":                                               "[pgha config set] 'and no end",
+		"automatic failover is off: add a witness (pgha token create --witness)":    "automatic failover is off: add a witness ([pgha token create --witness])",
+		"automatic failover is paused: pgha resume when you are done":               "automatic failover is paused: [pgha resume] when you are done",
+		"see why: pgha logs patroni on each data node":                              "see why: [pgha logs patroni] on each data node",
+		"n2 is in maintenance since 12:00 (disk): pgha maintenance leave n2":        "n2 is in maintenance since 12:00 (disk): [pgha maintenance leave n2]",
+		"bring back n1; if another node's pgha status still shows it, fix the link": "bring back n1; if another node's [pgha status] still shows it, fix the link",
+		"pgha reset here, then pgha recover quorum on the data node":                "[pgha reset] here, then [pgha recover quorum] on the data node",
+		"wait: a replica is promoted by itself":                                     "wait: a replica is promoted by itself",
+		"pgha":                                                                      "pgha", "": "", "pgha status.": "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
+	} {
+		var b strings.Builder
+		for _, x := range bits(text, names) {
+			if x.Command {
+				b.WriteString("[" + x.Text + "]")
+			} else {
+				b.WriteString(x.Text)
+			}
+		}
+		if b.String() != want {
+			t.Errorf("%q is read as %q", text, b.String())
+		}
+	}
+}
+
+func TestSentence(t *testing.T) {
+	for text, want := range map[string]string{
+		"the loss of n1 is not covered": "The loss of n1 is not covered.", "there is no primary": "There is no primary.",
+		"n1 is in maintenance": "n1 is in maintenance.", "etcd has no majority": "etcd has no majority.", "wait.": "Wait.", "": "",
+	} {
+		if got := sentence(text); got != want {
+			t.Errorf("%q becomes %q", text, got)
+		}
+	}
+}
+
+func TestOfMember(t *testing.T) {
+	for origin, want := range map[string]bool{
+		"https://10.0.0.12:8432": true, "https://n2:8432": true, "https://n2.db.example:8432": true, "https://10.0.0.99:8432": false,
+		"https://10.0.0.12": false, "https://10.0.0.12:443": false, "http://10.0.0.12:8432": false, "https://evil.example:8432": false, "null": false, "": false, "https://[": false,
+	} {
+		if got := ofMember(healthy(), origin); got != want {
+			t.Errorf("%q is a member's page: %v", origin, got)
+		}
+	}
+}
+
+func TestFacts(t *testing.T) {
+	shut, silent, unknown := healthy(), healthy(), api.Status{Health: api.Unknown}
+	shut.Gate.Open, shut.Gate.Why = false, "no commit within the promise"
+	silent.Gate.Unknown = true
+	backedUp := healthy()
+	backedUp.Backups = &api.Backups{On: true, Store: "file:///mnt", Since: backedUp.At, LastFull: &api.Backup{}, Check: &api.RestoreCheck{Node: "n2", Problem: "x"}}
+	for what, tc := range map[string]struct {
+		s    api.Status
+		want string
+	}{
+		"healthy":                {healthy(), "good Writes: n1 takes them; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"no primary":             {failing(), "bad Writes: nobody can write; warn Data: synchronous; there is no primary now"},
+		"one node left":          {degraded(), "good Writes: n2 takes them; bad Data at risk: synchronous, but no replica is in sync now: commits are on n2 alone"},
+		"a shut gate":            {shut, "bad Writes: n1 is the primary, and its gate is shut: no commit within the promise; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"a primary without pgha": {silent, "warn Writes: n1 is the primary; its pgha does not answer; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"a restore that failed": {backedUp, "good Writes: n1 takes them; good Data: synchronous: every acknowledged commit is on n1 and n2; " +
+			"warn Backups: " + backedUp.Backups.Lines(backedUp.At)[0] + "; warn Restore check: " + backedUp.Backups.CheckText()},
+		"a node that starts": {unknown, "idle Writes: not known here"},
+	} {
+		var got []string
+		for _, f := range facts(tc.s) {
+			got = append(got, f.Tone+" "+f.Label+": "+f.Text)
+		}
+		if strings.Join(got, "; ") != tc.want {
+			t.Errorf("%s: %s", what, strings.Join(got, "; "))
+		}
+	}
+}
+
+// TestDraw: whatever the cluster, no card leaves the picture or lies on another.
+func TestDraw(t *testing.T) {
+	for data := range 5 {
+		for witnesses := range 3 {
+			s := healthy()
+			s.Members, s.Leader = nil, "a"
+			for i := range data {
+				s.Members = append(s.Members, api.MemberStatus{Name: string(rune('a' + i)), Role: cluster.RoleData, Reachable: i != 1, Postgres: "replica"})
+			}
+			for range witnesses {
+				s.Members = append(s.Members, api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Reachable: true})
+			}
+			for _, wide := range []bool{true, false} {
+				p := draw(s, wide)
+				if len(p.Cards) != data+witnesses || p.Led != (data > 0) {
+					t.Errorf("%d data nodes and %d witnesses: %d cards, led %v", data, witnesses, len(p.Cards), p.Led)
+				}
+				for i, a := range p.Cards {
+					if a.X < 0 || a.X+a.W > p.Width || a.Y < p.Clients.H || a.Y+a.H > p.Height {
+						t.Errorf("%d data nodes and %d witnesses, %s: card %d is outside: %+v", data, witnesses, p.Class, i, a.box)
+					}
+					for _, b := range p.Cards[:i] {
+						if a.X < b.X+b.W && b.X < a.X+a.W && a.Y < b.Y+b.H && b.Y < a.Y+a.H {
+							t.Errorf("%d data nodes and %d witnesses, %s: %+v lies on %+v", data, witnesses, p.Class, a.box, b.box)
+						}
+					}
+				}
+			}
+		}
+	}
+}
+
+func TestPhases(t *testing.T) {
+	got := phases([]string{"detect", "fence", "route"}, []time.Duration{time.Second, 0, 3 * time.Second})
+	if len(got) != 2 || got[0].W != 250 || got[1].X != 250 || got[1].W != 750 || got[1].Text != "3.0 s" {
+		t.Errorf("%+v", got)
+	}
+	if got := phases([]string{"route"}, []time.Duration{0}); len(got) != 0 {
+		t.Errorf("of nothing: %+v", got)
+	}
+}
+
+func TestDrawings(t *testing.T) {
+	samples := []api.Sample{{At: now, Commits: 3, Active: -1, LagBytes: 5, BeatMS: -1}, {At: now.Add(5 * time.Second), Commits: -1, Active: -1, LagBytes: 0, BeatMS: -1}}
+	var keys []string
+	for _, c := range charts(samples) {
+		keys = append(keys, c.Key+" "+c.Now)
+	}
+	if got := strings.Join(keys, ", "); got != "commits –, lag 0 B" {
+		t.Errorf("charts: %s", got)
+	}
+	d := drawingsOf(samples, healthy().Gate)
+	if len(d.Times) != 2 || len(d.Marks) != 2 || *d.Charts[0].Values[0] != 3 || d.Charts[0].Values[1] != nil {
+		t.Errorf("%+v", d)
+	}
+	if charts(nil) != nil {
+		t.Error("there are charts of nothing")
+	}
+}

@@ -1,0 +1,99 @@
+package clustertest
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/internal/lab"
+	"pgha/internal/lab/testbed"
+	"pgha/tests/safety"
+)
+
+// Empty creates a lab without hosts, which will run the program bin. The lab is destroyed when
+// the test ends; if the test has failed, the end of each host's log is printed first.
+func Empty(t *testing.T, bin string, options ...func(*lab.Options)) *Cluster {
+	t.Helper()
+	r := &Cluster{bin: bin, options: options}
+	r.open(t)
+	t.Cleanup(func() {
+		r.showLogsIfFailed(t)
+		Must(t, r.destroy())
+	})
+	return r
+}
+
+// Bed is Empty for a test that needs only the hosts.
+func Bed(t *testing.T, bin string, options ...func(*lab.Options)) *testbed.Bed {
+	t.Helper()
+	return Empty(t, bin, options...).Bed
+}
+
+// open gives the cluster a new, empty lab.
+func (r *Cluster) open(t *testing.T) {
+	t.Helper()
+	dir, err := os.MkdirTemp("", "pgha-bed-")
+	Must(t, err)
+	Must(t, os.Chmod(dir, 0o711)) // the postgres user must be able to traverse it
+	bed, err := testbed.New(t.Context(), dir, r.bin, append(r.options, lab.OneProcessor)...)
+	Must(t, err)
+	r.Bed, r.dir, r.Writes = bed, dir, nil
+}
+
+// destroy stops all hosts and deletes their disks.
+func (r *Cluster) destroy() error {
+	if err := errors.Join(r.Close(), os.RemoveAll(r.dir)); err != nil {
+		return fmt.Errorf("destroy the lab: %w", err)
+	}
+	return nil
+}
+
+func (r *Cluster) showLogsIfFailed(t *testing.T) {
+	t.Helper()
+	if t.Failed() {
+		ShowLogs(t, r.dir)
+	}
+}
+
+// ShowLogs prints the end of each host's logs in a testbed's directory, also for hosts that are
+// powered off, and reports a panic of pgha as a safety violation.
+func ShowLogs(t *testing.T, dir string) {
+	t.Helper()
+	for _, pattern := range []string{"*.err", "hosts/*/log/pgha.log", "hosts/*/log/patroni.log"} {
+		paths, err := filepath.Glob(filepath.Join(dir, pattern))
+		Must(t, err)
+		for _, path := range paths {
+			data, err := os.ReadFile(path)
+			if err != nil {
+				t.Errorf("read log: %v", err)
+				continue
+			}
+			name := strings.TrimPrefix(path, dir)
+			safety.CheckNoPanic(t, name, string(data))
+			lines := strings.Split(strings.TrimSpace(string(data)), "\n")
+			t.Logf("the end of %s:\n%s", name, strings.Join(lines[max(0, len(lines)-50):], "\n"))
+		}
+	}
+}
+
+// Within bounds one wait of a test, generously: it is there to end a test that
+// hangs, not to measure.
+func Within(t *testing.T, d time.Duration) context.Context {
+	t.Helper()
+	ctx, cancel := context.WithTimeoutCause(t.Context(), d, fmt.Errorf("not within %s", d))
+	t.Cleanup(cancel)
+	return ctx
+}
+
+// Must ends the test if there is an error.
+func Must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
+	}
+}

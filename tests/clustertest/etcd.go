@@ -1,0 +1,62 @@
+package clustertest
+
+import (
+	"context"
+	"crypto/tls"
+	"crypto/x509"
+	"net"
+	"testing"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+	"go.uber.org/zap"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+
+	"pgha/internal/model/pki"
+)
+
+// Etcd is a client of a data node's etcd, with the node's own certificate.
+func (r *Cluster) Etcd(t *testing.T, host string) *clientv3.Client {
+	t.Helper()
+	h := r.Host(host)
+	b, err := pki.Dir{Path: h.Path("/var/lib/pgha/pki")}.Bundle(pki.RoleNode)
+	if err != nil {
+		t.Fatal(err)
+	}
+	cert, err := tls.X509KeyPair(b.CertPEM, b.KeyPEM)
+	if err != nil {
+		t.Fatal(err)
+	}
+	pool := x509.NewCertPool()
+	if !pool.AppendCertsFromPEM(b.CAPEM) {
+		t.Fatal("the node's certificate has no CA")
+	}
+	const addr = "127.0.0.1:2379" // etcd serves nobody else
+	c, err := clientv3.New(clientv3.Config{
+		Endpoints: []string{"https://" + addr}, Logger: zap.NewNop(), DialTimeout: 10 * time.Second,
+		TLS: &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, ServerName: h.Addr().String(), MinVersion: tls.VersionTLS13},
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(EtcdAgain), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+			return h.Dial(ctx, "tcp", addr)
+		})},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { _ = c.Close() }) // the cluster ends as well
+	return c
+}
+
+// EtcdTries is how often a request is made that etcd does not answer, or asks for again, since
+// its leader has changed meanwhile.
+const EtcdTries = 4
+
+// EtcdAgain makes the requests of a client so often.
+func EtcdAgain(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+	err := invoke(ctx, method, req, reply, cc, opts...)
+	for tries := 1; status.Code(err) == codes.Unavailable && tries < EtcdTries; tries++ {
+		err = invoke(ctx, method, req, reply, cc, opts...)
+	}
+	return err
+}

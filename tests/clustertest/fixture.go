@@ -1,0 +1,125 @@
+package clustertest
+
+import (
+	_ "embed"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+
+	"github.com/google/go-cmp/cmp"
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/lab/testbed"
+	"pgha/tests/safety"
+)
+
+//go:embed fixture.sql
+var fixtureObjects string
+
+//go:embed fixture_state.sql
+var fixtureState string
+
+const (
+	fixtureDatabase = `shop's "main\db"`
+	// fixtureSession overrides the database's defaults, which would fail the tests' own queries on a standby or a busy machine.
+	fixtureSession = `dbname='shop\'s "main\\db"' options='-c default_transaction_isolation=read\\ committed ` +
+		`-c statement_timeout=0 -c lock_timeout=0 -c idle_session_timeout=0 -c idle_in_transaction_session_timeout=0'`
+)
+
+// FixtureSettings returns the settings that LoadFixture requires, for testbed.Bed.Settings.
+func FixtureSettings() []string {
+	return []string{
+		"postgresql.shared_preload_libraries=pg_cron",
+		"postgresql.cron.database_name=" + fixtureDatabase,
+		"postgresql.max_prepared_transactions=10",
+		"postgresql.max_replication_slots=20",
+	}
+}
+
+// Fixture is a database with the features that real applications use; fixture.sql lists them.
+// It is separate from the database of testbed.Writer, so its timeouts do not affect the tests' clients.
+type Fixture struct {
+	bed      *testbed.Bed
+	bin      string
+	state    string // the expected result of fixtureState
+	prepared string // the name of the open prepared transaction, if any
+}
+
+// CreateWithFixture is Create for a cluster that also has the fixture.
+func (r *Cluster) CreateWithFixture(t *testing.T, initArgs ...string) {
+	t.Helper()
+	r.Settings = FixtureSettings()
+	r.Create(t, initArgs...)
+	r.Fixture = LoadFixture(t, r.Bed, r.bin)
+}
+
+// LoadFixture creates the fixture in a cluster that has FixtureSettings and a data node n1.
+func LoadFixture(t *testing.T, bed *testbed.Bed, bin string) *Fixture {
+	t.Helper()
+	_, err := bed.Pgha(Within(t, Wait), "n1", "psql", "-Xqc", "CREATE DATABASE "+pgx.Identifier{fixtureDatabase}.Sanitize())
+	Must(t, err)
+	f := &Fixture{bed: bed, bin: bin, prepared: "payment"}
+	f.Exec(t, fixtureObjects)
+	f.AddOrders(t)
+	return f
+}
+
+// AddOrders inserts random rows, which Check expects from now on.
+func (f *Fixture) AddOrders(t *testing.T) {
+	t.Helper()
+	f.state = f.Exec(t, `INSERT INTO orders (customer, state, details)
+		SELECT i % 100, (enum_range(NULL::state))[i % 3 + 1], jsonb_build_object('article', i % 97, 'price', random())
+		FROM generate_series(1, 5000) i;`+fixtureState)
+}
+
+// CommitPrepared commits the prepared transaction, which blocks pg_upgrade and the creation of logical slots.
+func (f *Fixture) CommitPrepared(t *testing.T) {
+	t.Helper()
+	f.Exec(t, "COMMIT PREPARED 'payment'")
+	f.state, f.prepared = strings.Replace(f.state, "payments|0", "payments|1", 1), ""
+}
+
+// Exec runs SQL in the fixture's database on the primary. The state that Check expects does not change.
+func (f *Fixture) Exec(t *testing.T, sql string) string {
+	t.Helper()
+	out, err := f.run(t, "n1", sql, nil)
+	Must(t, err)
+	return out
+}
+
+// Check reports a violation unless a server has the complete fixture. flags are as for Cluster.Query.
+func (f *Fixture) Check(t *testing.T, v safety.Violation, host string, flags ...string) {
+	t.Helper()
+	query := func(sql string) string {
+		got, err := f.run(t, host, sql, flags)
+		mustRead(t, v, err)
+		return got
+	}
+	if diff := cmp.Diff(f.state, query(fixtureState)); diff != "" {
+		v.Errorf(t, "the fixture differs on %s %v (-want +got):\n%s", host, flags, diff)
+	}
+	if query("SELECT pg_is_in_recovery()") == "t" {
+		return // a standby shows neither prepared transactions nor unlogged tables
+	}
+	if got := query("SELECT gid FROM pg_prepared_xacts WHERE database = current_database()"); got != f.prepared {
+		v.Errorf(t, "prepared transactions on %s %v: got %q, want %q", host, flags, got, f.prepared)
+	}
+	// Recovery empties unlogged tables, and pgha repairs their sequences shortly after a promotion.
+	Must(t, testbed.Until(Within(t, Wait), "the unlogged table to accept a row", func() error {
+		_, err := f.run(t, host, `BEGIN READ WRITE; INSERT INTO "visitor's ""cart\items""" DEFAULT VALUES; ROLLBACK`, flags)
+		return err
+	}))
+}
+
+func (f *Fixture) run(t *testing.T, host, sql string, flags []string) (string, error) {
+	args := slices.Concat([]string{"psql"}, flags, []string{"-d", fixtureSession, "-v", "VERBOSITY=verbose", "-v", "ON_ERROR_STOP=1", "-XAtq"})
+	cmd := f.bed.Host(host).Command(Within(t, Wait), f.bin, args...)
+	var stderr strings.Builder
+	cmd.Stdin, cmd.Stderr = strings.NewReader(sql), &stderr
+	out, err := cmd.Output()
+	if err != nil {
+		return "", fmt.Errorf("query the fixture on %s: %w: %s", host, err, stderr.String())
+	}
+	return strings.TrimSpace(string(out)), nil
+}
