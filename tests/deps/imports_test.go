@@ -1,113 +1,113 @@
 package deps
 
 import (
+	"os"
+	"path"
 	"slices"
-	"strconv"
 	"strings"
 	"testing"
 )
 
 const module = "pgha/"
 
-// middle are the packages that know one thing each, and not of each other.
-var middle = []string{"cluster", "collation", "embedded", "firewall", "gate", "haproxy", "harden", "logs", "metrics", "patroni", "pgbackrest", "pgbouncer", "pki", "postgres", "sqladmin", "supervisor", "systemd"}
-
-// views show a cluster to people; none knows of another, nor of the daemon.
-var views = []string{"bundle", "doctor", "watch", "web"}
-
-// recovery makes a member's data, and so is the one package of node with etcd's server in it.
-const recovery = "node/ops/recovery"
-
-// part is the part of the tree that a package belongs to.
-func part(dir string) string {
-	if dir == "lab/testbed" || dir == recovery {
-		return dir
-	}
-	first, _, _ := strings.Cut(dir, "/")
-	return first
+// layer is a set of directories at one height. Its packages may import those of lower layers.
+type layer struct {
+	dirs []string
+	// shared lists the packages that others in this layer may import, lowest first. "*" allows all.
+	shared []string
 }
 
-// mayImport holds the import direction between parts of the tree:
-//
-//	cmd → daemon → node → install → api → config → middle → internal, with assets and docs leaves beside internal
-//	cmd → views → api
-//	cmd, tests → lab/testbed → lab → internal
-//
-// Only daemon, cmd and recovery may have etcd's server in them, which is in embedded.
+// layers lists the tree from top to bottom. DEVELOPERS.md has the same list as a diagram.
+var layers = []layer{
+	{dirs: []string{"cmd", "tests", "packaging"}, shared: []string{"*"}},
+	{dirs: []string{"internal/setup"}},
+	{dirs: []string{"internal/daemon"}},
+	{dirs: []string{"internal/ops"}, shared: []string{"internal/ops", "internal/ops/switchover"}},
+	{
+		dirs:   []string{"internal/node"},
+		shared: []string{"internal/node/install", "internal/node", "internal/node/programs", "internal/node/selffence"},
+	},
+	{dirs: []string{"internal/ui", "internal/lab"}, shared: []string{"internal/lab"}},
+	{dirs: []string{"api"}},
+	{dirs: []string{"internal/model"}, shared: []string{"internal/model/pki", "internal/model/cluster"}},
+	{
+		dirs:   []string{"internal/gate", "internal/pg", "internal/host", "embedded", "supervisor", "systemd"},
+		shared: []string{"internal/gate", "supervisor/confine"},
+	},
+	{dirs: []string{"internal/base", "assets", "docs"}, shared: []string{"*"}},
+}
+
+// restricted lists the directories that only some packages may import, besides tests.
+var restricted = map[string][]string{
+	"embedded":     {"cmd/pgha", "internal/setup", "internal/daemon", "internal/ops/recovery"}, // links etcd's server
+	"internal/ui":  {"cmd/pgha"},
+	"internal/lab": {"cmd/pgha", "internal/lab/testbed"},
+	"docs":         {"cmd/pgha"},
+}
+
+func within(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
+
+// layerOf returns the index of a package's layer and the layer's directory that contains it, or -1.
+func layerOf(pkg string) (int, string) {
+	for i, l := range layers {
+		for _, dir := range l.dirs {
+			if within(pkg, dir) {
+				return i, dir
+			}
+		}
+	}
+	return -1, ""
+}
+
+// mayImport reports whether the source files of one package may import another.
 func mayImport(from, to string) bool {
-	if from == to {
-		return true
-	}
-	switch from {
-	case "internal", "assets", "docs":
+	fromLayer, fromDir := layerOf(from)
+	toLayer, toDir := layerOf(to)
+	if allowed, ok := restricted[toDir]; ok && fromDir != "tests" && !slices.Contains(allowed, from) {
 		return false
-	case "lab":
-		return to == "internal"
-	case "lab/testbed": // drives the daemons of a lab's hosts
-		return to == "lab" || to == "api" || to == "config" || to == "internal"
-	case "config":
-		return below(to)
-	case "api":
-		return to == "config" || below(to)
-	case "install":
-		return to == "api" || to == "config" || below(to)
-	case "node":
-		return to == "install" || to == "api" || to == "config" || below(to)
-	case recovery:
-		return to == "embedded" || to == "node" || mayImport("node", to)
-	case "daemon":
-		return to == recovery || to == "node" || to == "install" || to == "api" || to == "config" || to == "embedded" || below(to)
-	case "cmd":
-		return to != "tests"
-	case "tests":
-		return to != "cmd"
 	}
-	if slices.Contains(views, from) {
-		return to == "api" || to == "config" || below(to)
+	if fromLayer < 0 || fromDir != toDir {
+		return fromLayer >= 0 && fromLayer < toLayer
 	}
-	if slices.Contains(middle, from) {
-		return to == "internal" || to == "assets" || from == "cluster" && to == "pki"
-	}
-	return false // a new part has to get its place here first
-}
-
-// below says whether a part lies below the daemon's, and has no server of etcd in it.
-func below(to string) bool {
-	return slices.Contains(middle, to) && to != "embedded" || to == "internal" || to == "assets"
-}
-
-// common are the packages of node that its others may import. Each of them may import
-// those before it. Of one another the parts of a node and its operations know nothing.
-var common = []string{"node", "node/programs", "node/standing", "node/ops", "node/ops/switchover"}
-
-// mayImportWithin holds the import direction between the packages of node.
-func mayImportWithin(from, to string) bool {
-	if from == to || !strings.HasPrefix(from, "node/") && from != "node" || !strings.HasPrefix(to, "node/") && to != "node" {
+	shared := layers[toLayer].shared
+	if slices.Contains(shared, "*") || from == "internal/daemon" { // the daemon assembles its components
 		return true
 	}
-	at, by := slices.Index(common, to), slices.Index(common, from)
-	return at >= 0 && (by < 0 || at < by)
+	fromRank, toRank := slices.Index(shared, from), slices.Index(shared, to)
+	return toRank >= 0 && (fromRank < 0 || toRank < fromRank)
 }
 
-// mayImportInTest is mayImport for test files, which may use what tests share.
+// mayImportInTest is mayImport for test files, which may also use the test kit.
 func mayImportInTest(from, to string) bool {
-	return mayImport(from, to) || to == "tests" || to == "lab"
+	return from == to || mayImport(from, to) || within(to, "tests") || to == "internal/lab"
 }
 
 func TestImportDirection(t *testing.T) {
 	for _, f := range tree(t) {
-		may := mayImport
+		if i, _ := layerOf(f.dir()); i < 0 {
+			t.Errorf("%s is in no layer", f.path)
+		}
+		allowed := mayImport
 		if strings.HasSuffix(f.path, "_test.go") {
-			may = mayImportInTest
+			allowed = mayImportInTest
 		}
 		for _, spec := range f.ast.Imports {
-			imported, err := strconv.Unquote(spec.Path.Value)
-			if err != nil {
-				t.Fatal(err)
+			if to, ours := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), module); ours && !allowed(f.dir(), to) {
+				t.Errorf("%s: %s must not import %s", at(spec), f.dir(), to)
 			}
-			to, ours := strings.CutPrefix(imported, module)
-			if ours && !(may(part(f.dir()), part(to)) && mayImportWithin(f.dir(), to)) {
-				t.Errorf("%s: %s must not import %s", at(spec), f.dir(), imported)
+		}
+	}
+}
+
+func TestLayersAreDocumented(t *testing.T) {
+	guide, err := os.ReadFile(path.Join(root, "DEVELOPERS.md"))
+	if err != nil {
+		t.Fatal(err)
+	}
+	for _, l := range layers {
+		for _, dir := range l.dirs {
+			if !strings.Contains(string(guide), dir) {
+				t.Errorf("DEVELOPERS.md does not mention %s", dir)
 			}
 		}
 	}
@@ -118,88 +118,37 @@ func TestMayImport(t *testing.T) {
 		from, to string
 		want     bool
 	}{
-		{"cmd", "node", true},
-		{"cmd", "lab/testbed", true},
-		{"cmd", "tests", false},
-		{"node", "cluster", true},
-		{"node", "cmd", false},
-		{"node", "api", true},
-		{"node", "install", true},
-		{"node", "embedded", false},
-		{"node", recovery, false},
-		{recovery, "embedded", true},
-		{recovery, "cluster", true},
-		{recovery, "daemon", false},
-		{"daemon", recovery, true},
-		{"node", "daemon", false},
-		{"daemon", "node", true},
-		{"daemon", "embedded", true},
-		{"daemon", "install", true},
-		{"daemon", "cmd", false},
-		{"install", "node", false},
-		{"install", "embedded", false},
-		{"api", "config", true},
-		{"api", "node", false},
-		{"api", "embedded", false},
-		{"config", "api", false},
-		{"config", "patroni", true},
-		{"bundle", "api", true},
-		{"bundle", "node", false},
-		{"doctor", "embedded", false},
-		{"daemon", "bundle", false},
-		{"node", "lab", false},
-		{"daemon", "doctor", false},
-		{"daemon", "lab/testbed", false},
-		{"cmd", "watch", true},
-		{"watch", "api", true},
-		{"watch", "web", false},
-		{"daemon", "watch", false},
-		{"cluster", "pki", true},
-		{"pki", "cluster", false},
-		{"patroni", "supervisor", false},
-		{"embedded", "node", false},
-		{"systemd", "internal", true},
-		{"haproxy", "assets", true},
-		{"haproxy", "tests", false},
-		{"internal", "pki", false},
-		{"internal", "internal", true},
-		{"assets", "internal", false},
-		{"cmd", "docs", true},
-		{"docs", "internal", false},
-		{"lab", "node", false},
-		{"lab/testbed", "api", true},
-		{"lab/testbed", "pki", false},
-		{"tests", "pki", true},
-		{"tests", "cmd", false},
-		{"unheard-of", "internal", false},
+		{"cmd/pgha", "internal/ui/web", true},
+		{"cmd/pgha", "tests/wait", false},
+		{"tests/e2e", "cmd/pgha", false},
+		{"tests/e2e", "embedded", true},
+		{"internal/daemon", "internal/daemon/server", true},
+		{"internal/daemon", "internal/ui/doctor", false},
+		{"internal/daemon", "internal/lab", false},
+		{"internal/daemon/perimeter", "internal/daemon/server", false},
+		{"internal/daemon/perimeter", "internal/ops", true},
+		{"internal/ops/member", "internal/ops/switchover", true},
+		{"internal/ops/member", "internal/ops/database", false},
+		{"internal/ops", "internal/ops/switchover", false},
+		{"internal/ops/recovery", "embedded", true},
+		{"internal/node", "embedded", false},
+		{"internal/node", "internal/ops", false},
+		{"internal/node/install", "internal/node", false},
+		{"internal/ui/bundle", "api", true},
+		{"internal/ui/bundle", "internal/node", false},
+		{"internal/ui/watch", "internal/ui/web", false},
+		{"internal/model/config", "api", false},
+		{"internal/model/cluster", "internal/model/pki", true},
+		{"internal/model/pki", "internal/model/cluster", false},
+		{"internal/pg/patroni", "supervisor", false},
+		{"internal/pg/patroni", "internal/pg/postgres", false},
+		{"internal/pg/haproxy", "assets", true},
+		{"assets", "internal/base/fsx", false},
+		{"unknown", "internal/base/fsx", false},
+		{"cmd/pgha", "unknown", false},
 	} {
 		if got := mayImport(c.from, c.to); got != c.want {
 			t.Errorf("%s may import %s: %v, want %v", c.from, c.to, got, c.want)
 		}
-	}
-	for _, c := range []struct {
-		from, to string
-		want     bool
-	}{
-		{"node/perimeter", "node", true},
-		{"node/perimeter", "node/ops", true},
-		{"node/perimeter", "node/server", false},
-		{"node/ops/member", "node/ops/switchover", true},
-		{"node/ops/member", "node/ops/database", false},
-		{recovery, "node/standing", true},
-		{recovery, "node/ops/member", false},
-		{"node/ops", "node/programs", true},
-		{"node/programs", "node/ops", false},
-		{"node/ops/member", "node/standing", true},
-		{"node/standing", "node/ops", false},
-		{"node", "node/ops", false},
-		{"daemon", "node/server", true},
-	} {
-		if got := mayImportWithin(c.from, c.to); got != c.want {
-			t.Errorf("%s may import %s: %v, want %v", c.from, c.to, got, c.want)
-		}
-	}
-	if !mayImportInTest("embedded", "tests") || mayImportInTest("embedded", "pki") {
-		t.Error("a middle package's tests may use what tests share, and no other middle package")
 	}
 }
