@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -128,13 +127,13 @@ func backupOn(c *cli.Context) error {
 			return err
 		}
 		if again {
-			return operateBackup(c, "backup-on", req) // it was agreed to with the restart
+			return operateBackup(c, api.OpBackupOn, req) // it was agreed to with the restart
 		}
 	}
-	if err := agree(c, "backup-on", req); err != nil {
+	if err := agree(c, api.OpBackupOn, req); err != nil {
 		return err
 	}
-	return operateBackup(c, "backup-on", req)
+	return operateBackup(c, api.OpBackupOn, req)
 }
 
 // beginArchiving restarts PostgreSQL with archive_mode=on, and says whether that was needed.
@@ -153,10 +152,10 @@ func beginArchiving(c *cli.Context) (bool, error) {
 		}
 	}
 	p := newProgress()
-	if _, err := perform(c, p, "config", api.SettingsRequest{Changes: changes}); err != nil {
+	if _, err := perform(c, p, api.OpConfig, api.SettingsRequest{Changes: changes}); err != nil {
 		return false, err
 	}
-	if _, err := perform(c, p, "restart", api.RestartRequest{Rolling: true, Pending: true}); err != nil {
+	if _, err := perform(c, p, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true}); err != nil {
 		return false, fmt.Errorf("archive_mode is on from the next restart of PostgreSQL on, which has failed: %w", err)
 	}
 	return true, nil
@@ -183,18 +182,15 @@ func archiveChanges(now []config.Value) []config.Change {
 }
 
 // operateBackup runs an operation, and shows the backups at its end.
-func operateBackup(c *cli.Context, kind string, req any) error {
-	answer, err := perform(c, newProgress(), kind, req)
+func operateBackup[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	result, answer, err := performAndDecode(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
 		return printJSON(os.Stdout, answer)
 	}
-	var done api.BackupResult // that of off says nothing
-	if err := json.Unmarshal(answer, &done); err != nil {
-		return fmt.Errorf("decode result: %w", err)
-	}
+	done, _ := any(result).(api.BackupResult) // backup off has no result
 	// Another node may have done it, and this one hears of it a moment later.
 	for end := time.Now().Add(heardWithin); ; time.Sleep(200 * time.Millisecond) {
 		s, err := api.NewLocal(config.DefaultPaths()).Status(c.Context)
@@ -278,17 +274,17 @@ func backupNow(c *cli.Context) error {
 	if err := noArgs(c); err != nil {
 		return err
 	}
-	return operateBackup(c, "backup-now", api.BackupRequest{Full: c.Bool("full")})
+	return operateBackup(c, api.OpBackupNow, api.BackupRequest{Full: c.Bool("full")})
 }
 
 func backupOff(c *cli.Context) error {
 	if err := noArgs(c); err != nil {
 		return err
 	}
-	if err := agree(c, "backup-off", struct{}{}); err != nil {
+	if err := agree(c, api.OpBackupOff, struct{}{}); err != nil {
 		return err
 	}
-	return operateBackup(c, "backup-off", struct{}{})
+	return operateBackup(c, api.OpBackupOff, struct{}{})
 }
 
 func backupList(c *cli.Context) error {

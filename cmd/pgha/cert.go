@@ -92,7 +92,7 @@ func renewCerts(c *cli.Context) error {
 		return errors.New("--all and names of nodes exclude each other: give one")
 	}
 	if c.Bool("all") || len(names) > 0 {
-		return operate(c, "renew-certificates", api.RenewOrder{Nodes: names})
+		return operate(c, api.OpRenewCerts, api.RenewOrder{Nodes: names})
 	}
 	local := api.NewLocal(config.DefaultPaths())
 	self, err := local.Report(c.Context)
@@ -100,7 +100,7 @@ func renewCerts(c *cli.Context) error {
 		return err
 	}
 	if self.Role == cluster.RoleData {
-		return operate(c, "renew-certificates", api.RenewOrder{Nodes: []string{self.Name}})
+		return operate(c, api.OpRenewCerts, api.RenewOrder{Nodes: []string{self.Name}})
 	}
 	if isDryRun(c) {
 		return tellPlan(c, api.Plan{Title: "Renew certificates", Steps: []string{self.Name + ": all of them, by the same CA."}})

@@ -5,7 +5,6 @@ import (
 	"crypto/rand"
 	"crypto/rsa"
 	"crypto/x509"
-	"encoding/json"
 	"encoding/pem"
 	"errors"
 	"fmt"
@@ -34,7 +33,6 @@ func certIssueCommand() *cli.Command {
 }
 
 func issueCert(c *cli.Context) error {
-	const operation = "issue-client-certificate"
 	if c.NArg() != 1 {
 		return errors.New("name one database user: pgha cert issue USER")
 	}
@@ -43,7 +41,7 @@ func issueCert(c *cli.Context) error {
 	if _, err := os.Lstat(dir); err == nil {
 		return fmt.Errorf("%s exists and may hold a key that is in use: name a new directory with --out", dir)
 	}
-	plan, err := planOf(c.Context, operation, req)
+	plan, err := planOf(c.Context, api.OpIssueClientCert, req)
 	if err != nil {
 		return err
 	}
@@ -58,11 +56,7 @@ func issueCert(c *cli.Context) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return fmt.Errorf("%w: name another directory with --out", err)
 	}
-	var cert api.ClientCert
-	answer, err := perform(c, newProgress(), operation, req)
-	if err == nil {
-		err = json.Unmarshal(answer, &cert)
-	}
+	cert, _, err := performAndDecode(c, newProgress(), api.OpIssueClientCert, req)
 	if err == nil {
 		err = writeClientFiles(dir, cert, key)
 	}

@@ -40,7 +40,7 @@ func collationCommand() *cli.Command {
 				Name: "refresh", ArgsUsage: "[DATABASE]", Usage: "put the hosts' versions on record where text is sorted as before",
 				Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 				Action: func(c *cli.Context) error {
-					return overCollations(c, "collation-refresh")
+					return overCollations(c, api.OpCollationRefresh)
 				},
 			},
 			{
@@ -52,7 +52,7 @@ func collationCommand() *cli.Command {
 					yesFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
-					return overCollations(c, "collation-reindex")
+					return overCollations(c, api.OpCollationReindex)
 				},
 			},
 		},
@@ -60,21 +60,17 @@ func collationCommand() *cli.Command {
 }
 
 // overCollations has one database or all of them put right.
-func overCollations(c *cli.Context, kind string) error {
+func overCollations(c *cli.Context, op api.Op[api.CollationRequest, api.CollationResult]) error {
 	if c.NArg() > 1 {
 		return fmt.Errorf("%s takes one DATABASE at most: without one it is about all", strings.TrimPrefix(c.Command.HelpName, "pgha "))
 	}
 	req := api.CollationRequest{Database: c.Args().First()}
-	if kind == "collation-reindex" {
-		if err := agree(c, kind, req); err != nil {
+	if op == api.OpCollationReindex {
+		if err := agree(c, op, req); err != nil {
 			return err
 		}
 	}
-	answer, err := perform(c, newProgress(), kind, req)
-	if err != nil || !c.Bool("json") {
-		return err
-	}
-	return printJSON(os.Stdout, answer)
+	return performAndPrint(c, op, req, nil)
 }
 
 func printCollations(list api.Collations) error {

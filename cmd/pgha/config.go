@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -254,17 +253,13 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 		return nil
 	}
 	progress := newProgress()
-	answer, err := perform(c, progress, "config", req)
+	r, answer, err := performAndDecode(c, progress, api.OpConfig, req)
 	if err != nil {
 		return err
 	}
-	var r api.SettingsResult
-	if err := json.Unmarshal(answer, &r); err != nil {
-		return fmt.Errorf("decode result: %w", err)
-	}
 	done := map[string]any{"result": answer}
 	if c.Bool("restart") && len(r.Pending) > 0 {
-		done["restart"], err = perform(c, progress, "restart", api.RestartRequest{Rolling: true, Pending: true})
+		done["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
 		if err != nil {
 			return fmt.Errorf("change %d is made, and PostgreSQL was to be restarted: %w", r.Change, err)
 		}

@@ -40,7 +40,7 @@ func dbCommand() *cli.Command {
 						return err
 					}
 					req := api.DatabaseRequest{Name: name, Owner: c.String("owner")}
-					answer, err := perform(c, newProgress(), "db-create", req)
+					answer, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
 					switch {
 					case err != nil:
 						return err

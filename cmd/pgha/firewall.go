@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -98,12 +97,12 @@ func firewallCommand() *cli.Command {
 				Name: "confirm", Usage: "keep the change that is on trial; from a new connection, which proves that one can be made",
 				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "force", Usage: "also from the SSH session that applied it, or while a node does not answer"}}, operationFlags...),
 				Action: func(c *cli.Context) error {
-					return endFirewallTrial(c, "firewall-confirm", api.FirewallEnd{Session: host.SSHConnection(), Force: c.Bool("force")})
+					return endFirewallTrial(c, api.OpFirewallConfirm, api.FirewallEnd{Session: host.SSHConnection(), Force: c.Bool("force")})
 				},
 			},
 			{
 				Name: "cancel", Usage: "take back the change that is on trial", Flags: operationFlags,
-				Action: func(c *cli.Context) error { return endFirewallTrial(c, "firewall-cancel", api.FirewallEnd{}) },
+				Action: func(c *cli.Context) error { return endFirewallTrial(c, api.OpFirewallCancel, api.FirewallEnd{}) },
 			},
 			rule("allow", "let somebody in on every node"),
 			rule("deny", "keep somebody out on every node"),
@@ -185,16 +184,12 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 		}
 	}
 	progress := newProgress()
-	answer, err := perform(c, progress, "firewall", req)
+	r, answer, err := performAndDecode(c, progress, api.OpFirewall, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
 		return printJSON(os.Stdout, map[string]any{"result": answer})
-	}
-	var r api.FirewallResult
-	if err := json.Unmarshal(answer, &r); err != nil {
-		return fmt.Errorf("decode result: %w", err)
 	}
 	switch {
 	case len(r.Diff) == 0:
@@ -207,18 +202,18 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	return nil
 }
 
-func endFirewallTrial(c *cli.Context, kind string, req api.FirewallEnd) error {
+func endFirewallTrial[Out any](c *cli.Context, op api.Op[api.FirewallEnd, Out], req api.FirewallEnd) error {
 	if err := noArgs(c); err != nil {
 		return err
 	}
-	answer, err := perform(c, newProgress(), kind, req)
+	answer, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
 		return printJSON(os.Stdout, map[string]any{"result": answer})
 	}
-	if kind == "firewall-confirm" {
+	if string(op) == string(api.OpFirewallConfirm) {
 		fmt.Println("Confirmed: the change stays.")
 	}
 	return nil

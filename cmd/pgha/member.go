@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"io"
@@ -100,10 +99,7 @@ func removeMember(c *cli.Context) error {
 		return err
 	}
 	req := api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")}
-	if err := agree(c, "member-remove", req); err != nil {
-		return err
-	}
-	return operate(c, "member-remove", req)
+	return confirmAndOperate(c, api.OpMemberRemove, req)
 }
 
 func replaceMember(c *cli.Context) error {
@@ -118,13 +114,9 @@ func replaceMember(c *cli.Context) error {
 	if c.Bool("witness") {
 		req.Role = cluster.RoleWitness
 	}
-	answer, err := perform(c, newProgress(), "member-replace", req)
+	a, _, err := performAndDecode(c, newProgress(), api.OpMemberReplace, req)
 	if err != nil {
 		return err
-	}
-	var a api.TokenAnswer
-	if err := json.Unmarshal(answer, &a); err != nil {
-		return fmt.Errorf("decode result: %w", err)
 	}
 	if c.Bool("json") {
 		return printJSON(os.Stdout, a)

@@ -6,6 +6,7 @@ import (
 	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"os/user"
 	"slices"
@@ -29,17 +30,17 @@ var operationFlags = []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag}
 
 // operate has the local daemon run an operation: it prints each step, and at the
 // end the status that the cluster is in.
-func operate(c *cli.Context, kind string, req any) error {
-	answer, err := perform(c, newProgress(), kind, req)
+func operate[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	answer, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
-	return finish(c, kind, answer)
+	return finish(c, string(op), answer)
 }
 
 // showPlan prints what an operation would do.
-func showPlan(c *cli.Context, kind string, req any) error {
-	p, err := planOf(c.Context, kind, req)
+func showPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	p, err := planOf(c.Context, op, req)
 	if err != nil {
 		return err
 	}
@@ -68,11 +69,11 @@ func given(c *cli.Context, flag string) bool {
 }
 
 // agree shows what an operation would do, and asks whether to go on.
-func agree(c *cli.Context, kind string, req any) error {
+func agree[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 	if agreed(c) {
 		return nil
 	}
-	p, err := planOf(c.Context, kind, req)
+	p, err := planOf(c.Context, op, req)
 	if errors.Is(err, errOlder) {
 		return confirm(false, fmt.Sprintf("This is %s. Go on?", strings.TrimPrefix(c.Command.HelpName, "pgha ")))
 	}
@@ -86,13 +87,13 @@ func agree(c *cli.Context, kind string, req any) error {
 var errOlder = errors.New("the pgha that runs on this host is older than this program, and cannot say what it would do")
 
 // planOf asks the local daemon what an operation would do.
-func planOf(ctx context.Context, kind string, req any) (p api.Plan, err error) {
-	o, err := request(req, planTimeout(kind))
+func planOf[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p api.Plan, err error) {
+	o, err := request(req, planTimeout(string(op)))
 	if err != nil {
 		return p, err
 	}
 	o.DryRun = true
-	err = api.NewLocal(config.DefaultPaths()).Operate(ctx, kind, o, &p, func(string) {})
+	err = api.NewLocal(config.DefaultPaths()).Operate(ctx, string(op), o, &p, func(string) {})
 	if err != nil && strings.Contains(err.Error(), `unknown field "dry_run"`) {
 		err = errOlder
 	}
@@ -115,7 +116,7 @@ func request(req any, limit time.Duration) (api.OperationRequest, error) {
 // planTimeout bounds the look at everything that a plan depends on: before a restore that is
 // all WAL in the store.
 func planTimeout(kind string) time.Duration {
-	if kind == "restore" || kind == "restore-beside" || kind == "restore-table" {
+	if kind == string(api.OpRestore) || kind == string(api.OpRestoreBeside) || kind == string(api.OpRestoreTable) {
 		return time.Hour
 	}
 	return time.Minute
@@ -128,14 +129,48 @@ var errDryRun error = exitError{}
 
 // perform has the local daemon run an operation and prints each step. In a dry run it
 // prints what would be done, and returns errDryRun.
-func perform(c *cli.Context, p *progress, kind string, req any) (json.RawMessage, error) {
+func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (json.RawMessage, error) {
 	if isDryRun(c) {
-		return nil, cmp.Or(showPlan(c, kind, req), errDryRun)
+		return nil, cmp.Or(showPlan(c, op, req), errDryRun)
 	}
 	if c.Duration("timeout") < 0 {
 		return nil, errors.New("--timeout is below 0: give a time such as 5m")
 	}
-	return runOperation(c.Context, kind, req, c.Duration("timeout"), func(step string) { p.say("%s", step) })
+	return runOperation(c.Context, string(op), req, c.Duration("timeout"), func(step string) { p.say("%s", step) })
+}
+
+// performAndDecode is perform that also decodes the result. --json prints the raw result, because a daemon of another version
+// may return other fields.
+func performAndDecode[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (result Out, raw json.RawMessage, err error) {
+	if raw, err = perform(c, p, op, req); err != nil {
+		return result, nil, err
+	}
+	if err := json.Unmarshal(raw, &result); err != nil {
+		return result, nil, fmt.Errorf("decode result: %w", err)
+	}
+	return result, raw, nil
+}
+
+// performAndPrint runs an operation and prints its result as JSON or with show. show is nil if the steps are output enough.
+func performAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, show func(io.Writer, Out)) error {
+	result, raw, err := performAndDecode(c, newProgress(), op, req)
+	switch {
+	case err != nil:
+		return err
+	case c.Bool("json"):
+		return printJSON(os.Stdout, raw)
+	case show != nil:
+		show(os.Stdout, result)
+	}
+	return nil
+}
+
+// confirmAndOperate shows the plan of an operation, asks for confirmation and runs the operation.
+func confirmAndOperate[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	if err := agree(c, op, req); err != nil {
+		return err
+	}
+	return operate(c, op, req)
 }
 
 // runOperation has the local daemon run an operation; a limit of 0 is the default.

@@ -31,7 +31,7 @@ func recoverCommand() *cli.Command {
 				if err := noArgs(c); err != nil {
 					return err
 				}
-				return beginAnew(c, "recover-quorum", api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
+				return beginAnew(c, api.OpRecoverQuorum, api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
 			},
 		}},
 	}
@@ -53,13 +53,13 @@ func snapshotRestoreCommand() *cli.Command {
 			if err != nil {
 				return fmt.Errorf("find snapshot: %w", err)
 			}
-			return beginAnew(c, "snapshot-restore", api.RecoverRequest{File: file, AllowDataLoss: c.Bool(allowLossFlag.Name), Older: c.Bool("older")})
+			return beginAnew(c, api.OpSnapshotRestore, api.RecoverRequest{File: file, AllowDataLoss: c.Bool(allowLossFlag.Name), Older: c.Bool("older")})
 		},
 	}
 }
 
 // beginAnew shows what would be done, asks, and has the daemon do it.
-func beginAnew(c *cli.Context, kind string, req api.RecoverRequest) error {
+func beginAnew(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult], req api.RecoverRequest) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
@@ -94,5 +94,5 @@ func beginAnew(c *cli.Context, kind string, req api.RecoverRequest) error {
 	if err := confirm(agreed(c), plan.Plan().String()+"Go on?"); err != nil {
 		return err
 	}
-	return operate(c, kind, req)
+	return operate(c, op, req)
 }

@@ -34,7 +34,7 @@ func restartCommand() *cli.Command {
 			if err := confirmPrimary(c, req); err != nil {
 				return err
 			}
-			return operate(c, "restart", req)
+			return operate(c, api.OpRestart, req)
 		},
 	}
 }
@@ -46,7 +46,7 @@ func confirmPrimary(c *cli.Context, req api.RestartRequest) error {
 		if agreed(c) {
 			return nil
 		}
-		p, err := planOf(c.Context, "restart", req)
+		p, err := planOf(c.Context, api.OpRestart, req)
 		if err != nil || p.Warning == "" {
 			return nil // the restart itself will say what is wrong
 		}
@@ -62,7 +62,7 @@ func confirmPrimary(c *cli.Context, req api.RestartRequest) error {
 	if err != nil || s.Leader != req.Node {
 		return err
 	}
-	if err := agree(c, "restart", req); err != nil {
+	if err := agree(c, api.OpRestart, req); err != nil {
 		return fmt.Errorf("%s is the primary, and with --rolling it would switch over first: %w", req.Node, err)
 	}
 	return nil
@@ -84,7 +84,7 @@ func reloadCommand() *cli.Command {
 			if err != nil {
 				return err
 			}
-			return operate(c, "reload", api.ReloadRequest{Node: name})
+			return operate(c, api.OpReload, api.ReloadRequest{Node: name})
 		},
 	}
 }
@@ -107,10 +107,7 @@ func reinitCommand() *cli.Command {
 				return errors.New("reinit needs the name of a replica: see pgha status")
 			}
 			req := api.ReinitRequest{Node: name, Discard: c.Bool("discard")}
-			if err := agree(c, "reinit", req); err != nil {
-				return err
-			}
-			return operate(c, "reinit", req)
+			return confirmAndOperate(c, api.OpReinit, req)
 		},
 	}
 }

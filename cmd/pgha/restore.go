@@ -2,9 +2,9 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -60,7 +60,7 @@ func restoreCommand() *cli.Command {
 			case c.Bool("discard"):
 				return errors.New("with --beside nothing is overwritten: leave out --discard")
 			}
-			return performAndPrint(c, "restore-beside", api.BesideRequest{To: c.String("to"), Asked: time.Now()}, printBeside)
+			return performAndPrint(c, api.OpRestoreBeside, api.BesideRequest{To: c.String("to"), Asked: time.Now()}, printBeside)
 		},
 		Subcommands: []*cli.Command{restoreFindCommand(), {
 			Name: "undo", Usage: "take back the last restore of the whole cluster, or one that has not ended",
@@ -81,28 +81,24 @@ func restoreCommand() *cli.Command {
 				if err := noArgs(c); err != nil {
 					return err
 				}
-				answer, err := perform(c, newProgress(), "restore-drop", struct{}{})
-				if err == nil && c.Bool("json") {
-					err = printJSON(os.Stdout, answer)
-				}
-				return err
+				return performAndPrint(c, api.OpRestoreDrop, struct{}{}, nil)
 			},
 		}},
 	}
 }
 
-func printBeside(b api.Beside) {
-	fmt.Printf("The restored copy is on %s. To read it, as root on a data node:\n  pgha psql --beside -d DATABASE\n", b.Node)
+func printBeside(out io.Writer, b api.Beside) {
+	fmt.Fprintf(out, "The restored copy is on %s. To read it, as root on a data node:\n  pgha psql --beside -d DATABASE\n", b.Node)
 	if b.To != "latest" { // a later command would mean a later state
-		fmt.Printf("To restore a table from it:\n  pgha restore --to %s --table TABLE -d DATABASE\n", sqladmin.QuoteShell(b.To))
+		fmt.Fprintf(out, "To restore a table from it:\n  pgha restore --to %s --table TABLE -d DATABASE\n", sqladmin.QuoteShell(b.To))
 	}
-	fmt.Println("To remove it:\n  pgha restore drop")
+	fmt.Fprintln(out, "To remove it:\n  pgha restore drop")
 }
 
 // restoreWhole puts the whole cluster back, after whoever asks has typed which one it is.
 func restoreWhole(c *cli.Context, req api.RestoreRequest) error {
 	if !agreed(c) {
-		p, err := planOf(c.Context, "restore", req)
+		p, err := planOf(c.Context, api.OpRestore, req)
 		if err != nil {
 			return err
 		}
@@ -114,7 +110,7 @@ func restoreWhole(c *cli.Context, req api.RestoreRequest) error {
 			return err
 		}
 	}
-	return operate(c, "restore", req)
+	return operate(c, api.OpRestore, req)
 }
 
 // psqlBeside runs psql in the restored copy, which may be on another data node.
@@ -157,11 +153,7 @@ func backupPointCommand() *cli.Command {
 			if c.NArg() != 1 {
 				return errors.New("backup point needs one NAME, as before-release-7; give one with spaces in quotes")
 			}
-			answer, err := perform(c, newProgress(), "backup-point", api.PointRequest{Name: c.Args().First()})
-			if err == nil && c.Bool("json") {
-				err = printJSON(os.Stdout, answer)
-			}
-			return err
+			return performAndPrint(c, api.OpBackupPoint, api.PointRequest{Name: c.Args().First()}, nil)
 		},
 	}
 }
@@ -178,13 +170,11 @@ func backupCheckCommand() *cli.Command {
 			}
 			var last *api.RestoreCheck
 			if c.Bool("now") {
-				answer, err := perform(c, newProgress(), "backup-check", struct{}{})
+				result, _, err := performAndDecode(c, newProgress(), api.OpBackupCheck, struct{}{})
 				if err != nil {
 					return err
 				}
-				if err := json.Unmarshal(answer, &last); err != nil {
-					return fmt.Errorf("read the answer: %w", err)
-				}
+				last = &result
 			} else {
 				var err error
 				if last, err = api.NewLocal(config.DefaultPaths()).RestoreCheck(c.Context); err != nil {

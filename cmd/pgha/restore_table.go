@@ -1,9 +1,9 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"regexp"
 	"strings"
@@ -18,23 +18,6 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// performAndPrint runs an operation and prints its result, as JSON or with show.
-func performAndPrint[T any](c *cli.Context, kind string, req any, show func(T)) error {
-	answer, err := perform(c, newProgress(), kind, req)
-	if err != nil {
-		return err
-	}
-	if c.Bool("json") {
-		return printJSON(os.Stdout, answer)
-	}
-	var result T
-	if err := json.Unmarshal(answer, &result); err != nil {
-		return fmt.Errorf("read the answer: %w", err)
-	}
-	show(result)
-	return nil
-}
-
 func restoreTable(c *cli.Context) error {
 	if c.Bool("beside") || c.Bool("discard") {
 		return errors.New("--table loads one table into the live database and overwrites nothing: leave out --beside and --discard")
@@ -45,10 +28,10 @@ func restoreTable(c *cli.Context) error {
 	req := api.TableRequest{
 		BesideRequest: api.BesideRequest{To: c.String("to"), Asked: time.Now()}, Table: c.String("table"), Database: c.String("database"),
 	}
-	if err := agree(c, "restore-table", req); err != nil {
+	if err := agree(c, api.OpRestoreTable, req); err != nil {
 		return err
 	}
-	return performAndPrint(c, "restore-table", req, printRestoredTable)
+	return performAndPrint(c, api.OpRestoreTable, req, printRestoredTable)
 }
 
 // countedString is the value of a flag for which [cli.Context.Count] works.
@@ -58,8 +41,8 @@ func (s *countedString) Set(value string) error { *s = append(*s, value); return
 func (s *countedString) String() string         { return strings.Join(*s, " ") }
 func (s *countedString) Count() int             { return len(*s) }
 
-func printRestoredTable(t api.RestoredTable) {
-	line := func(format string, args ...any) { fmt.Println(api.Printable(fmt.Sprintf(format, args...))) }
+func printRestoredTable(out io.Writer, t api.RestoredTable) {
+	line := func(format string, args ...any) { fmt.Fprintln(out, api.Printable(fmt.Sprintf(format, args...))) }
 	line("Restored %d rows as of %s into %s in database %s. The row counts match.", t.Rows, t.To, t.Into, t.Database)
 	if t.InUse != "" {
 		line("%s still exists and was not changed. Copy the rows that you need, then drop %s.", t.InUse, t.Into)
@@ -100,19 +83,19 @@ func restoreFindCommand() *cli.Command {
 			if c.NArg() > 1 {
 				return errors.New("restore find takes one NAME: put a name or a time with spaces in quotes")
 			}
-			return performAndPrint(c, "restore-find", api.DropsRequest{Since: c.String("since"), Name: c.Args().First()}, printDrops)
+			return performAndPrint(c, api.OpRestoreFind, api.DropsRequest{Since: c.String("since"), Name: c.Args().First()}, printDrops)
 		},
 	}
 }
 
-func printDrops(found api.Drops) {
+func printDrops(out io.Writer, found api.Drops) {
 	const layout = "2006-01-02 15:04:05.000000-07"
 	if len(found.Drops) == 0 {
-		fmt.Printf("The archived WAL has no matching DROP or TRUNCATE since %s. To look further back, add --since \"2 days ago\".\n",
+		fmt.Fprintf(out, "The archived WAL has no matching DROP or TRUNCATE since %s. To look further back, add --since \"2 days ago\".\n",
 			found.Since.Format("2006-01-02 15:04:05-07"))
 		return
 	}
-	w := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
 	fmt.Fprintln(w, "RESTORE TO\tSTATEMENT\tDATABASE\tTABLE")
 	var command string
 	for _, d := range found.Drops {
@@ -126,9 +109,9 @@ func printDrops(found api.Drops) {
 	}
 	_ = w.Flush() // like Println
 	if len(found.Drops) == drops.Limit {
-		fmt.Printf("Only the newest %d are listed: give a name to find older ones.\n", drops.Limit)
+		fmt.Fprintf(out, "Only the newest %d are listed: give a name to find older ones.\n", drops.Limit)
 	}
-	fmt.Printf("\nTo restore the last one:\n  %s\n", api.Printable(command))
+	fmt.Fprintf(out, "\nTo restore the last one:\n  %s\n", api.Printable(command))
 }
 
 var plainSQLName = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)

@@ -40,7 +40,7 @@ func rotatePasswords(c *cli.Context) error {
 	if err := noArgs(c); err != nil {
 		return err
 	}
-	return operate(c, "rotate-passwords", struct{}{})
+	return operate(c, api.OpRotatePasswords, struct{}{})
 }
 
 func rotateCA(c *cli.Context) error {
@@ -70,5 +70,5 @@ func rotateCA(c *cli.Context) error {
 			return err
 		}
 	}
-	return operate(c, "rotate-ca", req)
+	return operate(c, api.OpRotateCA, req)
 }

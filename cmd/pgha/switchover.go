@@ -39,7 +39,7 @@ func switchoverCommand() *cli.Command {
 			if req.Cancel && (target != "" || c.IsSet("at")) {
 				return errors.New("--cancel takes neither NODE nor --at: there is one planned switchover at most")
 			}
-			return operate(c, "switchover", req)
+			return operate(c, api.OpSwitchover, req)
 		},
 	}
 }
@@ -60,31 +60,31 @@ func failoverCommand() *cli.Command {
 			}
 			req := api.FailoverRequest{Target: target, AllowDataLoss: c.Bool("allow-data-loss")}
 			if req.AllowDataLoss {
-				if err := agree(c, "failover", req); err != nil {
+				if err := agree(c, api.OpFailover, req); err != nil {
 					return err
 				}
 			}
-			return operate(c, "failover", req)
+			return operate(c, api.OpFailover, req)
 		},
 	}
 }
 
 func pauseCommand() *cli.Command {
-	return pausing("pause", "switch automatic failover off, until pgha resume", true)
+	return pausing(api.OpPause, "switch automatic failover off, until pgha resume", true)
 }
 
 func resumeCommand() *cli.Command {
-	return pausing("resume", "switch automatic failover on again", false)
+	return pausing(api.OpResume, "switch automatic failover on again", false)
 }
 
-func pausing(name, usage string, pause bool) *cli.Command {
+func pausing(op api.Op[api.PauseRequest, map[string]bool], usage string, pause bool) *cli.Command {
 	return &cli.Command{
-		Name: name, Category: "operations", Usage: usage, Flags: []cli.Flag{waitFlag, jsonFlag, dryRunFlag},
+		Name: string(op), Category: "operations", Usage: usage, Flags: []cli.Flag{waitFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
 			if err := noArgs(c); err != nil {
 				return err
 			}
-			return operate(c, name, api.PauseRequest{Pause: pause})
+			return operate(c, op, api.PauseRequest{Pause: pause})
 		},
 	}
 }

@@ -2,7 +2,6 @@ package main
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"os"
@@ -119,18 +118,15 @@ func upgradeAll(c *cli.Context, p *progress, req api.UpgradeRequest) error {
 	var patience time.Time // until when somebody else's lock may be what is left of ours
 	for {
 		asked := time.Now()
-		answer, err := perform(c, p, "upgrade", req)
+		r, _, err := performAndDecode(c, p, api.OpUpgrade, req)
 		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(patience) && pause(c.Context, time.Second) {
 			continue
 		}
-		var r api.UpgradeResult
 		if errors.Is(err, api.ErrWentAway) {
 			// Released versions may give way to the new one before they have answered.
 			r.Here = &api.UpgradeReport{Version: req.Version, Started: asked}
 		} else if err != nil {
 			return err
-		} else if err := json.Unmarshal(answer, &r); err != nil {
-			return fmt.Errorf("decode result: %w", err)
 		}
 		if r.Here == nil {
 			return nil
@@ -165,7 +161,7 @@ func runAnew(c *cli.Context) error {
 		return errors.New("--restart runs the version of this host again: it goes with no other choice")
 	}
 	p, before := newProgress(), time.Now()
-	if _, err := perform(c, p, "run-anew", struct{}{}); err != nil {
+	if _, err := perform(c, p, api.OpRestartDaemon, struct{}{}); err != nil {
 		return err
 	}
 	if err := waitHere(c.Context, p, before, func(n api.Report) (bool, error) { return n.Waiting == "", nil }); err != nil {

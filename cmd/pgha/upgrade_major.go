@@ -1,7 +1,6 @@
 package main
 
 import (
-	"encoding/json"
 	"errors"
 	"fmt"
 	"time"
@@ -22,23 +21,19 @@ func upgradeMajor(c *cli.Context) error {
 	if c.IsSet("to") && req.To <= 0 {
 		return fmt.Errorf("--to is %d: give a major version such as 17", req.To)
 	}
-	if err := agree(c, "upgrade-major", req); err != nil {
+	if err := agree(c, api.OpUpgradeMajor, req); err != nil {
 		return err
 	}
 	p, all := newProgress(), api.MajorResult{}
 	var patience time.Time // until when somebody else's lock may be what is left of ours
 	for {
 		begun := time.Now()
-		answer, err := perform(c, p, "upgrade-major", req)
+		r, _, err := performAndDecode(c, p, api.OpUpgradeMajor, req)
 		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(patience) && pause(c.Context, time.Second) {
 			continue
 		}
 		if err != nil {
 			return err
-		}
-		var r api.MajorResult
-		if err := json.Unmarshal(answer, &r); err != nil {
-			return fmt.Errorf("decode result: %w", err)
 		}
 		all.From, all.To, all.Remarks = r.From, r.To, append(all.Remarks, r.Remarks...)
 		if r.Pause > 0 {

@@ -50,10 +50,7 @@ func upgradePostgresCommand() *cli.Command {
 				return err
 			}
 			req := api.UpgradePostgresRequest{NoDownload: c.Bool("no-download")}
-			if err := agree(c, "upgrade-postgres", req); err != nil {
-				return err
-			}
-			return operate(c, "upgrade-postgres", req)
+			return confirmAndOperate(c, api.OpUpgradePostgres, req)
 		},
 	}
 }

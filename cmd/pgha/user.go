@@ -110,7 +110,7 @@ func createUser(c *cli.Context) error {
 		return err
 	}
 	req := api.UserRequest{Name: name, Verifier: s.verifier, Database: c.String("db"), ReadOnly: c.Bool("read-only")}
-	if _, err := perform(c, newProgress(), "user-create", req); err != nil {
+	if _, err := perform(c, newProgress(), api.OpUserCreate, req); err != nil {
 		return err
 	}
 	return showSecret(c, req, s)
@@ -129,7 +129,7 @@ func changePassword(c *cli.Context) error {
 		return err
 	}
 	req := api.UserRequest{Name: name, Verifier: s.verifier}
-	if _, err := perform(c, newProgress(), "user-passwd", req); err != nil {
+	if _, err := perform(c, newProgress(), api.OpUserPasswd, req); err != nil {
 		return err
 	}
 	return showSecret(c, req, s)
@@ -167,10 +167,10 @@ func dropUser(c *cli.Context) error {
 		return err
 	}
 	req := api.UserRequest{Name: name}
-	if err := agree(c, "user-drop", req); err != nil {
+	if err := agree(c, api.OpUserDrop, req); err != nil {
 		return err
 	}
-	if _, err := perform(c, newProgress(), "user-drop", req); err != nil || !c.Bool("json") {
+	if _, err := perform(c, newProgress(), api.OpUserDrop, req); err != nil || !c.Bool("json") {
 		return err
 	}
 	return printJSON(os.Stdout, map[string]string{"dropped": name})

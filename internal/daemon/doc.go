@@ -19,7 +19,7 @@
 //     anything that can wait, and stops them only when it was asked to stop.
 //   - What the daemon does to the host is derived from the roster, the settings
 //     and Patroni's keys, again and again; no step relies on an earlier event.
-//   - What an operator asks for is an [ops.Operation]: it holds the cluster's lock from
+//   - What an operator asks for is an [api.Op]: it holds the cluster's lock from
 //     its first look to its end, tells its steps, can be repeated, and ends with
 //     the command line that asked for it. What several nodes have to do stands in
 //     etcd, and each follows it in its rounds, also one that was down.

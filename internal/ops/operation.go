@@ -24,15 +24,6 @@ const (
 	ReplicaOutage
 )
 
-// Operation is what an operator can ask for, with the types of the request and the result.
-type Operation[In, Out any] struct {
-	Name  string // in the path of the API
-	Needs Needs
-	// Plan says what Run would do, or refuses what it would refuse. It changes nothing.
-	Plan func(ctx context.Context, n *node.Node, in In) (api.Plan, error)
-	Run  func(ctx context.Context, n *node.Node, r *Run, in In) (Out, error)
-}
-
 // Spec is an operation among others: it reads its request itself.
 type Spec struct {
 	Name  string
@@ -41,27 +32,43 @@ type Spec struct {
 	Run   func(ctx context.Context, n *node.Node, r *Run, req json.RawMessage) (any, error)
 }
 
-// Spec makes the operation one among others.
-func (o Operation[In, Out]) Spec() Spec {
-	spec := Spec{Name: o.Name, Needs: o.Needs, Run: func(ctx context.Context, n *node.Node, r *Run, req json.RawMessage) (any, error) {
+// Implement returns the Spec that serves op. The optional plan describes the steps of run, or returns the refusal that run
+// would return; it must change nothing.
+func Implement[In, Out any](op api.Op[In, Out], needs Needs,
+	plan func(context.Context, *node.Node, In) (api.Plan, error), run func(context.Context, *node.Node, *Run, In) (Out, error),
+) Spec {
+	spec := Spec{Name: string(op), Needs: needs, Run: func(ctx context.Context, n *node.Node, r *Run, req json.RawMessage) (any, error) {
 		var in In
 		if err := node.Decode(req, &in); err != nil {
 			return nil, err
 		}
-		return o.Run(ctx, n, r, in)
+		return run(ctx, n, r, in)
 	}}
-	if o.Plan != nil {
+	if plan != nil {
 		spec.Plan = func(ctx context.Context, n *node.Node, req json.RawMessage) (api.Plan, error) {
 			var in In
 			if err := node.Decode(req, &in); err != nil {
 				return api.Plan{}, err
 			}
-			p, err := o.Plan(ctx, n, in)
+			p, err := plan(ctx, n, in)
 			if err != nil {
 				return p, err
 			}
-			return warnOfStrict(p, o.Needs, n.World()), nil
+			return warnOfStrict(p, needs, n.World()), nil
 		}
 	}
 	return spec
+}
+
+// RunUnattended runs op for the daemon itself and returns its last line. An error means that the operation did not start.
+func RunUnattended[In, Out any](ctx context.Context, r *Runner, op api.Op[In, Out], in In, req api.OperationRequest,
+) (end api.OperationLine, err error) {
+	spec, err := r.Find(string(op))
+	if err != nil {
+		return end, err
+	}
+	if req.Request, err = json.Marshal(in); err != nil {
+		return end, err
+	}
+	return r.Do(ctx, spec, req, func(api.OperationLine) {}), nil
 }

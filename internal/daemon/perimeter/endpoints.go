@@ -32,9 +32,9 @@ func (f *Firewall) Serve() {
 func (f *Firewall) Operations() []ops.Spec {
 	const needs = ops.Lock | ops.DataNode
 	return []ops.Spec{
-		ops.Operation[api.FirewallRequest, api.FirewallResult]{Name: "firewall", Needs: needs, Plan: f.foretell, Run: f.change}.Spec(),
-		ops.Operation[api.FirewallEnd, api.FirewallResult]{Name: "firewall-confirm", Needs: needs, Plan: f.foretellConfirm, Run: f.confirm}.Spec(),
-		ops.Operation[api.FirewallEnd, node.None]{Name: "firewall-cancel", Needs: needs, Plan: f.foretellCancel, Run: f.cancel}.Spec(),
+		ops.Implement(api.OpFirewall, needs, f.foretell, f.change),
+		ops.Implement(api.OpFirewallConfirm, needs, f.foretellConfirm, f.confirm),
+		ops.Implement(api.OpFirewallCancel, needs, f.foretellCancel, f.cancel),
 	}
 }
 

@@ -16,13 +16,6 @@ import (
 	"pgha/internal/ops"
 )
 
-// RotateCAResult is the state after a step.
-type RotateCAResult struct {
-	Phase   cluster.CAPhase `json:"phase"`
-	Trusted []api.CAReport  `json:"trusted_cas"` // the one that signs first
-	Next    string          `json:"next,omitempty"`
-}
-
 // caPlan is what a request means in the present phase.
 type caPlan int
 
@@ -119,10 +112,10 @@ var caFlags = map[string]string{api.RotateCAStart: "", api.RotateCASign: " --sig
 
 // rotateCA is the operation behind pgha rotate ca. Its steps stand in etcd, and
 // every node follows by itself: the operation only takes them, and waits.
-func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req api.RotateCARequest) (any, error) {
+func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req api.RotateCARequest) (api.RotateCAResult, error) {
 	state, err := n.Step(ctx, o, req)
 	if err != nil {
-		return nil, err
+		return api.RotateCAResult{}, err
 	}
 	again := "pgha rotate ca" + caFlags[req.Step]
 	if req.Step == api.RotateCABack { // there is nothing more to step back
@@ -139,15 +132,15 @@ func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 		func(t cluster.Taken) bool { return t.CA >= state.Step }, false)
 	var late *notTaken
 	if errors.As(err, &late) {
-		return nil, late.refusal(ctx, "this step is not done until every member has confirmed it; "+again+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
+		return api.RotateCAResult{}, late.refusal(ctx, "this step is not done until every member has confirmed it; "+again+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
 	}
 	if err != nil {
-		return nil, err
+		return api.RotateCAResult{}, err
 	}
-	r := RotateCAResult{Phase: state.Phase, Next: node.CANext(state.Phase)}
+	r := api.RotateCAResult{Phase: state.Phase, Next: node.CANext(state.Phase)}
 	cas, err := pki.TrustedCAs(state.Trust())
 	if err != nil {
-		return nil, err
+		return api.RotateCAResult{}, err
 	}
 	for _, ca := range cas {
 		r.Trusted = append(r.Trusted, api.CAReport{Fingerprint: ca.Fingerprint, NotAfter: ca.NotAfter})

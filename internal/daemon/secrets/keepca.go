@@ -2,7 +2,6 @@ package secrets
 
 import (
 	"context"
-	"encoding/json"
 	"time"
 
 	"pgha/api"
@@ -56,15 +55,10 @@ func (n *Secrets) KeepCA(ctx context.Context, runner *ops.Runner, owns func() bo
 			n.Log.Warn("the CA ends, and cannot be replaced yet", "step", step.Step, "err", err)
 			continue
 		}
-		spec, err := runner.Find("rotate-ca")
-		if err != nil {
+		req := api.OperationRequest{ID: "last-days-of-the-ca", Actor: api.ActorPgha, Timeout: caWait}
+		if _, err := ops.RunUnattended(ctx, runner, api.OpRotateCA, step, req); err != nil {
 			return err
 		}
-		req, err := json.Marshal(step)
-		if err != nil {
-			return err
-		}
-		runner.Do(ctx, spec, api.OperationRequest{ID: "last-days-of-the-ca", Actor: api.ActorPgha, Timeout: caWait, Request: req}, func(api.OperationLine) {})
 	}
 	return nil
 }

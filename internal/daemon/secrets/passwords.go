@@ -13,20 +13,12 @@ import (
 	"pgha/internal/ops"
 )
 
-// PasswordsRotated is the outcome of pgha rotate passwords.
-type PasswordsRotated struct {
-	Generation int64 `json:"generation"`
-	// Silent are the data nodes that did not answer. They take the passwords when
-	// they return; until then the former ones stay known.
-	Silent []string `json:"silent,omitempty"`
-}
-
 // rotatePasswords gives Patroni's API and the status page new passwords. The
 // roles that pgha uses in PostgreSQL have none (docs/design.md).
-func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (any, error) {
+func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
 	store, err := n.Store()
 	if err != nil {
-		return nil, err
+		return api.RotatePasswordsResult{}, err
 	}
 	var next cluster.Secrets
 	err = func() error {
@@ -53,7 +45,7 @@ func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		return store.ReplaceSecrets(ctx, old, sealed)
 	}()
 	if err != nil {
-		return nil, err
+		return api.RotatePasswordsResult{}, err
 	}
 	o.Leaves("the new passwords are in force; nodes that have not taken them do so by themselves, and until then the former ones are tried too")
 	o.Say("new passwords for Patroni's API and the status page are sealed in the cluster")
@@ -64,15 +56,15 @@ func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		func(t cluster.Taken) bool { return t.Secrets >= next.Generation }, true)
 	var late *notTaken
 	if errors.As(err, &late) {
-		return nil, late.refusal(ctx, "the new passwords are in force, and are taken by themselves when that is over")
+		return api.RotatePasswordsResult{}, late.refusal(ctx, "the new passwords are in force, and are taken by themselves when that is over")
 	}
 	if err != nil {
-		return nil, err
+		return api.RotatePasswordsResult{}, err
 	}
 	if len(silent) > 0 {
 		o.Say("%s did not answer: it takes the new passwords when it returns; until then the former ones stay known", strings.Join(silent, " and "))
-		return PasswordsRotated{Generation: next.Generation, Silent: silent}, nil
+		return api.RotatePasswordsResult{Generation: next.Generation, Silent: silent}, nil
 	}
 	o.Say("the former passwords are forgotten")
-	return PasswordsRotated{Generation: next.Generation}, nil
+	return api.RotatePasswordsResult{Generation: next.Generation}, nil
 }

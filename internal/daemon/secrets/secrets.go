@@ -51,12 +51,10 @@ func New(n *node.Node, host Host) *Secrets { return &Secrets{Node: n, host: host
 func (n *Secrets) Operations() []ops.Spec {
 	const needs = ops.Lock | ops.DataNode
 	return []ops.Spec{
-		ops.Operation[node.None, any]{Name: "rotate-passwords", Needs: needs | ops.Snapshot, Plan: n.planPasswords, Run: n.rotatePasswords}.Spec(),
-		ops.Operation[api.RotateCARequest, any]{Name: "rotate-ca", Needs: needs | ops.Snapshot, Plan: n.planCA, Run: n.rotateCA}.Spec(),
-		ops.Operation[api.RenewOrder, []api.CertsReport]{Name: "renew-certificates", Needs: needs, Plan: n.planCerts, Run: n.renewCertsOf}.Spec(),
-		ops.Operation[api.ClientCertRequest, api.ClientCert]{
-			Name: "issue-client-certificate", Needs: ops.DataNode, Plan: n.planClientCert, Run: n.issueClientCert,
-		}.Spec(),
+		ops.Implement(api.OpRotatePasswords, needs|ops.Snapshot, n.planPasswords, n.rotatePasswords),
+		ops.Implement(api.OpRotateCA, needs|ops.Snapshot, n.planCA, n.rotateCA),
+		ops.Implement(api.OpRenewCerts, needs, n.planCerts, n.renewCertsOf),
+		ops.Implement(api.OpIssueClientCert, ops.DataNode, n.planClientCert, n.issueClientCert),
 	}
 }
 

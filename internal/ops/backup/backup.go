@@ -56,9 +56,9 @@ func New(n *node.Node, host Host) *Backups {
 // Operations are all that can be asked for.
 func (b *Backups) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Operation[api.BackupRequest, api.BackupResult]{Name: "backup-now", Needs: ops.DataNode, Plan: b.planNow, Run: b.now}.Spec(),
-		ops.Operation[api.BackupOnRequest, api.BackupResult]{Name: "backup-on", Needs: ops.DataNode, Plan: b.planOn, Run: b.on}.Spec(),
-		ops.Operation[node.None, node.None]{Name: "backup-off", Needs: ops.DataNode, Plan: b.planOff, Run: b.off}.Spec(),
+		ops.Implement(api.OpBackupNow, ops.DataNode, b.planNow, b.now),
+		ops.Implement(api.OpBackupOn, ops.DataNode, b.planOn, b.on),
+		ops.Implement(api.OpBackupOff, ops.DataNode, b.planOff, b.off),
 	}
 }
 

@@ -44,12 +44,10 @@ func (b *Backups) beginByItself(ctx context.Context, runner *ops.Runner, last *p
 	if !decideStart(s, time.Now()) {
 		return
 	}
-	spec, err := runner.Find("backup-on")
-	if err == nil {
-		req := api.OperationRequest{ID: "first-backups", Actor: "init", Timeout: backupLimit, Request: []byte(`{"default": true}`)}
-		if end := runner.Do(ctx, spec, req, func(api.OperationLine) {}); end.Error != nil {
-			err = end.Error
-		}
+	req := api.OperationRequest{ID: "first-backups", Actor: "init", Timeout: backupLimit}
+	end, err := ops.RunUnattended(ctx, runner, api.OpBackupOn, api.BackupOnRequest{Default: true}, req)
+	if end.Error != nil {
+		err = end.Error
 	}
 	last.tried = time.Now()
 	last.vain++

@@ -2,7 +2,6 @@ package backup
 
 import (
 	"context"
-	"encoding/json"
 	"maps"
 	"slices"
 	"time"
@@ -183,15 +182,11 @@ func (k *keeper) past() past {
 
 // makeDue has a backup made as an operator would, and says why it was not.
 func (b *Backups) makeDue(ctx context.Context, runner *ops.Runner, kind kind, disk string) string {
-	spec, err := runner.Find("backup-now")
+	req := api.OperationRequest{ID: "scheduled-backup", Actor: "schedule", Timeout: backupLimit}
+	end, err := ops.RunUnattended(ctx, runner, api.OpBackupNow, api.BackupRequest{Full: kind == full, Node: disk}, req)
 	if err != nil {
 		return err.Error()
 	}
-	req, err := json.Marshal(api.BackupRequest{Full: kind == full, Node: disk})
-	if err != nil {
-		return err.Error()
-	}
-	end := runner.Do(ctx, spec, api.OperationRequest{ID: "scheduled-backup", Actor: "schedule", Timeout: backupLimit, Request: req}, func(api.OperationLine) {})
 	if end.Error != nil && ctx.Err() == nil {
 		return "the last backup has failed: " + end.Error.Message
 	}

@@ -45,12 +45,12 @@ func TestKeepTriesAgain(t *testing.T) {
 func TestKeepMakesOne(t *testing.T) {
 	s := &shelf{}
 	_, b := newNode(t, cluster.RoleData, s, -1)
-	made := ops.Operation[api.BackupRequest, node.None]{Name: "backup-now", Run: func(context.Context, *node.Node, *ops.Run, api.BackupRequest) (none node.None, err error) {
+	run := func(context.Context, *node.Node, *ops.Run, api.BackupRequest) (none api.BackupResult, err error) {
 		s.made++
 		s.backups = append(s.backups, pgbackrest.Backup{Label: "one", Repo: 3, Full: true, Start: time.Now().Add(time.Second)})
 		return none, nil
-	}}
-	runner := ops.NewRunner(b.n, nil, made.Spec())
+	}
+	runner := ops.NewRunner(b.n, nil, ops.Implement(api.OpBackupNow, 0, nil, run))
 	v := stored{On: true, Since: time.Now().Add(-time.Hour)}
 	var k keeper
 	b.keep(t.Context(), runner, &k, v)

@@ -20,10 +20,10 @@ const needs = ops.DataNode | ops.Commit
 
 // Operations are all that can be asked for.
 var Operations = []ops.Spec{
-	ops.Operation[api.DatabaseRequest, api.DatabaseRequest]{Name: "db-create", Needs: needs, Plan: planDatabase, Run: createDatabase}.Spec(),
-	ops.Operation[api.UserRequest, struct{}]{Name: "user-create", Needs: needs, Plan: planUser, Run: createUser}.Spec(),
-	ops.Operation[api.UserRequest, struct{}]{Name: "user-passwd", Needs: needs, Plan: planPassword, Run: setPassword}.Spec(),
-	ops.Operation[api.UserRequest, struct{}]{Name: "user-drop", Needs: needs, Plan: planDrop, Run: dropUser}.Spec(),
+	ops.Implement(api.OpDatabaseCreate, needs, planDatabase, createDatabase),
+	ops.Implement(api.OpUserCreate, needs, planUser, createUser),
+	ops.Implement(api.OpUserPasswd, needs, planPassword, setPassword),
+	ops.Implement(api.OpUserDrop, needs, planDrop, dropUser),
 }
 
 // primary connects to databases of the primary.

@@ -79,7 +79,7 @@ func New(n *node.Node, host Host) *Majors {
 // Operations are all that can be asked for.
 func (m *Majors) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Operation[api.MajorRequest, api.MajorResult]{Name: "upgrade-major", Needs: ops.Lock | ops.DataNode | ops.ReplicaOutage, Plan: m.plan, Run: m.run}.Spec(),
+		ops.Implement(api.OpUpgradeMajor, ops.Lock|ops.DataNode|ops.ReplicaOutage, m.plan, m.run),
 	}
 }
 

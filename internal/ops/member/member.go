@@ -70,9 +70,9 @@ func New(n *node.Node, host Host) *Members { return &Members{n: n, host: host} }
 func (ms *Members) Operations() []ops.Spec {
 	const other = ops.Lock | ops.DataNode | ops.Snapshot | ops.ReplicaOutage
 	return []ops.Spec{
-		ops.Operation[api.LeaveRequest, Left]{Name: "leave", Needs: ops.Lock | ops.ReplicaOutage, Plan: ms.planLeave, Run: ms.leaveAsAsked}.Spec(),
-		ops.Operation[api.MemberRemoveRequest, Removed]{Name: "member-remove", Needs: other, Plan: ms.planRemove, Run: ms.remove}.Spec(),
-		ops.Operation[api.MemberReplaceRequest, api.TokenAnswer]{Name: "member-replace", Needs: other, Plan: ms.planReplace, Run: ms.offerPlace}.Spec(),
+		ops.Implement(api.OpLeave, ops.Lock|ops.ReplicaOutage, ms.planLeave, ms.leaveAsAsked),
+		ops.Implement(api.OpMemberRemove, other, ms.planRemove, ms.remove),
+		ops.Implement(api.OpMemberReplace, other, ms.planReplace, ms.offerPlace),
 	}
 }
 

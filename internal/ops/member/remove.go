@@ -21,17 +21,13 @@ const pathRetire = "/v1/members/retire"
 // retireTimeout bounds the leaving of another node, as it is waited for.
 const retireTimeout = leaveTimeout + 2*time.Minute
 
-// Left says who has left.
-type Left struct {
-	Node string `json:"node"`
-}
-
 // leaveAsAsked takes this node out; its host is reset by who asked.
-func (ms *Members) leaveAsAsked(ctx context.Context, _ *node.Node, o *ops.Run, req api.LeaveRequest) (Left, error) {
+func (ms *Members) leaveAsAsked(ctx context.Context, _ *node.Node, o *ops.Run, req api.LeaveRequest) (api.LeaveResult, error) {
 	if !req.Last && len(ms.n.World().Members) <= 1 {
-		return Left{}, ms.lastNode()
+		return api.LeaveResult{}, ms.lastNode()
 	}
-	return Left{ms.n.Config.Name}, ms.leave(ctx, o, leaveRequest{by: o.Actor(), why: "it has left", allowEven: req.AllowEven})
+	err := ms.leave(ctx, o, leaveRequest{by: o.Actor(), why: "it has left", allowEven: req.AllowEven})
+	return api.LeaveResult{Node: ms.n.Config.Name}, err
 }
 
 func (ms *Members) lastNode() error {
@@ -57,17 +53,8 @@ func (ms *Members) serveRetire(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, struct{}{}, err)
 }
 
-// Removed says who was taken out.
-type Removed struct {
-	Name string           `json:"name"`
-	Role cluster.NodeRole `json:"role,omitempty"`
-	// Told says that the node heard it and has stopped its PostgreSQL. Otherwise
-	// it will when it comes back.
-	Told bool `json:"told"`
-}
-
 // remove takes another node out, dead or alive.
-func (ms *Members) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api.MemberRemoveRequest) (r Removed, err error) {
+func (ms *Members) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api.MemberRemoveRequest) (r api.MemberRemoveResult, err error) {
 	seen, m, err := ms.observeRemove(ctx, req.Name)
 	if err != nil {
 		return r, err
@@ -76,7 +63,7 @@ func (ms *Members) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api
 	if err := decideRemove(seen); err != nil {
 		return r, err
 	}
-	r = Removed{Name: req.Name, Role: m.Role}
+	r = api.MemberRemoveResult{Name: req.Name, Role: m.Role}
 	d := Departure{Name: req.Name, Member: seen.etcd, By: o.Actor(), Why: "it was removed"}
 	o.Leaves("%s may be a member still: see pgha member list, and repeat the same command", req.Name)
 	switch {

@@ -46,8 +46,8 @@ func New(n *node.Node, host Host) *Recovery { return &Recovery{n, host} }
 // could give one.
 func (n *Recovery) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Operation[api.RecoverRequest, api.RecoverResult]{Name: "recover-quorum", Plan: n.planBegin, Run: n.recoverQuorum}.Spec(),
-		ops.Operation[api.RecoverRequest, api.RecoverResult]{Name: "snapshot-restore", Plan: n.planBegin, Run: n.restoreSnapshot}.Spec(),
+		ops.Implement(api.OpRecoverQuorum, 0, n.planBegin, n.recoverQuorum),
+		ops.Implement(api.OpSnapshotRestore, 0, n.planBegin, n.restoreSnapshot),
 	}
 }
 

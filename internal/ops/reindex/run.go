@@ -20,8 +20,8 @@ import (
 // Operations are all that can be asked for. None has the cluster's lock: indexes may take
 // hours, in which a primary can be handed over. That ends the work, which can be repeated.
 var Operations = []ops.Spec{
-	ops.Operation[api.CollationRequest, api.CollationResult]{Name: "collation-refresh", Needs: ops.DataNode, Plan: planRefresh, Run: refresh}.Spec(),
-	ops.Operation[api.CollationRequest, api.CollationResult]{Name: "collation-reindex", Needs: ops.DataNode, Plan: planReindex, Run: reindex}.Spec(),
+	ops.Implement(api.OpCollationRefresh, ops.DataNode, planRefresh, refresh),
+	ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex),
 }
 
 // session connects to a database of the primary.

@@ -74,15 +74,15 @@ func sourceFor(ctx context.Context, n *node.Node, name string) (s source, err er
 func (s source) close(ctx context.Context) { _ = s.conn.Close(context.WithoutCancel(ctx)) }
 
 // reinit replaces a replica's data by a copy of the primary's.
-func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitRequest) (any, error) {
+func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitRequest) (api.ReinitResult, error) {
 	from, err := sourceFor(ctx, n, req.Node)
 	if err != nil {
-		return nil, err
+		return api.ReinitResult{}, err
 	}
 	defer from.close(ctx)
 	m, err := n.Member(req.Node)
 	if err != nil {
-		return nil, err
+		return api.ReinitResult{}, err
 	}
 	r := api.ReinitResult{Node: req.Node, From: from.Leader, Bytes: from.bytes}
 	before, silent := n.PatroniStatus(ctx, m) // its Patroni may be what is broken
@@ -91,20 +91,20 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 		op.Say("%s: its Patroni does not answer; stopping PostgreSQL and deleting its data", req.Node)
 		op.Leaves("the data of %s may be deleted in part: repeat the same command", req.Node)
 		if _, err := DiscardTask.On(ctx, n, m, DiscardRequest{Primary: from.Leader}); err != nil {
-			return nil, err
+			return api.ReinitResult{}, err
 		}
 	case req.Discard:
 		op.Say("%s: deleting its data", req.Node)
 		op.Leaves("Patroni on %s was asked to delete its data and to copy that of %s, and goes on by itself: pgha status", req.Node, from.Leader)
 		if err := n.Patroni(m).Reinitialize(ctx, true); err != nil {
-			return nil, fmt.Errorf("have %s copy again: %w", req.Node, err)
+			return api.ReinitResult{}, fmt.Errorf("have %s copy again: %w", req.Node, err)
 		}
 	default:
 		op.Say("%s: stopping PostgreSQL and moving its data aside", req.Node)
 		op.Leaves("%s may have stopped; it starts again by itself, with its old data or a new copy: pgha status", req.Node)
 		a, err := SetAsideTask.On(ctx, n, m, SetAsideRequest{Bytes: uint64(r.Bytes), Primary: from.Leader})
 		if err != nil {
-			return nil, err
+			return api.ReinitResult{}, err
 		}
 		if r.Aside = a.Path; r.Aside != "" {
 			op.Say("%s: the old data is in %s", req.Node, r.Aside)
@@ -113,10 +113,10 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s", from.Leader, config.FormatBytes(uint64(r.Bytes)), asideText(r.Aside))
 	op.Leaves("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, kept(r.Aside))
 	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
-		return nil, err
+		return api.ReinitResult{}, err
 	}
 	if err := switchover.WaitFollows(ctx, n, op, from.Async, req.Node, from.Leader); err != nil {
-		return nil, err
+		return api.ReinitResult{}, err
 	}
 	if r.Aside != "" {
 		op.Say("remove the old data when you are sure: rm -r %s on %s", r.Aside, req.Node)

@@ -27,26 +27,15 @@ const successorTimeout = time.Minute
 // settingsTimeout bounds the question to the primary which settings wait for a restart.
 const settingsTimeout = 5 * time.Second
 
-// Result says what was restarted.
-type Result struct {
-	Restarted []string `json:"restarted"`
-	// HandedOver is the new primary, if there is one.
-	HandedOver string `json:"handed_over_to,omitempty"`
-	// Renewed are the programs beside PostgreSQL that were started anew, by node.
-	Renewed map[string][]string `json:"renewed,omitempty"`
-	// StillPending are nodes with settings that this restart could not bring in.
-	StillPending []string `json:"still_pending,omitempty"`
-}
-
 const stopsPostgres = ops.Lock | ops.DataNode | ops.ReplicaOutage
 
 // Operations are all that can be asked for.
 var Operations = []ops.Spec{
-	ops.Operation[api.RestartRequest, any]{Name: "restart", Needs: stopsPostgres, Plan: planRestart, Run: restart}.Spec(),
-	ops.Operation[api.ReloadRequest, any]{Name: "reload", Needs: ops.DataNode, Plan: planReload, Run: reload}.Spec(),
-	ops.Operation[api.ReinitRequest, any]{Name: "reinit", Needs: stopsPostgres, Plan: planReinit, Run: reinit}.Spec(),
-	ops.Operation[api.MaintenanceRequest, any]{Name: "maintenance", Needs: stopsPostgres, Plan: planMaintenance, Run: maintenance}.Spec(),
-	ops.Operation[api.UpgradePostgresRequest, any]{Name: "upgrade-postgres", Needs: stopsPostgres, Plan: planUpgradePostgres, Run: upgradePostgres}.Spec(),
+	ops.Implement(api.OpRestart, stopsPostgres, planRestart, restart),
+	ops.Implement(api.OpReload, ops.DataNode, planReload, reload),
+	ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit),
+	ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, maintenance),
+	ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres),
 }
 
 // restartObservation is what decideRestart looks at.
@@ -223,25 +212,25 @@ func sortShrinking(waiting []postgres.Pending) (smaller, larger []string) {
 }
 
 // restart restarts PostgreSQL as the request asks for.
-func restart(ctx context.Context, n *node.Node, op *ops.Run, req api.RestartRequest) (any, error) {
+func restart(ctx context.Context, n *node.Node, op *ops.Run, req api.RestartRequest) (api.RestartResult, error) {
 	o, err := observeRestart(ctx, n)
 	if err != nil {
-		return nil, err
+		return api.RestartResult{}, err
 	}
 	p, err := decideRestart(o, req)
 	if err != nil {
-		return nil, err
+		return api.RestartResult{}, err
 	}
 	if p.empty() {
 		op.Say("nothing waits for a restart")
-		return Result{Restarted: []string{}}, nil
+		return api.RestartResult{Restarted: []string{}}, nil
 	}
 	return restartAll(ctx, n, op, o, p)
 }
 
 // restartAll restarts whom the plan names.
-func restartAll(ctx context.Context, n *node.Node, tell *ops.Run, o restartObservation, p restartPlan) (Result, error) {
-	r := Result{Restarted: []string{}, Renewed: map[string][]string{}}
+func restartAll(ctx context.Context, n *node.Node, tell *ops.Run, o restartObservation, p restartPlan) (api.RestartResult, error) {
+	r := api.RestartResult{Restarted: []string{}, Renewed: map[string][]string{}}
 	done := func(name string) {
 		if !slices.Contains(r.Restarted, name) {
 			r.Restarted = append(r.Restarted, name)
@@ -298,7 +287,7 @@ func restartAll(ctx context.Context, n *node.Node, tell *ops.Run, o restartObser
 
 // stillPending tells of settings that are not in force after all: a replica that was
 // restarted by its name does not take a smaller max_connections before the primary has.
-func stillPending(ctx context.Context, n *node.Node, tell *ops.Run, before restartObservation, r *Result) error {
+func stillPending(ctx context.Context, n *node.Node, tell *ops.Run, before restartObservation, r *api.RestartResult) error {
 	for _, name := range r.Restarted {
 		if before.pending[name] == "" {
 			continue
@@ -486,11 +475,6 @@ func renewPrograms(ctx context.Context, n *node.Node, tell ops.Steps, name strin
 	return r.Parts, nil
 }
 
-// ReloadResult names the nodes that have read it.
-type ReloadResult struct {
-	Reloaded []string `json:"reloaded"`
-}
-
 // reloaded are the members that a request means.
 func reloaded(n *node.Node, req api.ReloadRequest) ([]cluster.Member, error) {
 	var out []cluster.Member
@@ -509,12 +493,12 @@ func reloaded(n *node.Node, req api.ReloadRequest) ([]cluster.Member, error) {
 }
 
 // reload has data nodes read their configuration again.
-func reload(ctx context.Context, n *node.Node, op *ops.Run, req api.ReloadRequest) (any, error) {
+func reload(ctx context.Context, n *node.Node, op *ops.Run, req api.ReloadRequest) (api.ReloadResult, error) {
 	members, err := reloaded(n, req)
 	if err != nil {
-		return nil, err
+		return api.ReloadResult{}, err
 	}
-	out := ReloadResult{Reloaded: []string{}}
+	out := api.ReloadResult{Reloaded: []string{}}
 	var errs []error
 	for _, m := range members {
 		// One that is down reads its configuration when it starts; the others need not wait for it.

@@ -28,13 +28,6 @@ func Packages(ctx context.Context, n *node.Node) (api.PackagesResult, error) {
 	return out, nil
 }
 
-// UpgradePostgresResult says what has changed.
-type UpgradePostgresResult struct {
-	// Changed are the packages that were upgraded, by node.
-	Changed map[string][]string `json:"changed"`
-	Result
-}
-
 // decideUpgradePostgres refuses an upgrade that would be none to a minor version.
 func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
 	for _, node := range nodes {
@@ -77,19 +70,20 @@ func judgeUpgrade(ctx context.Context, n *node.Node, req api.UpgradePostgresRequ
 
 // upgradePostgres upgrades the packages node by node and restarts what they have
 // replaced, the primary last. What was done before is not done again.
-func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.UpgradePostgresRequest) (any, error) {
+func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.UpgradePostgresRequest) (api.UpgradePostgresResult, error) {
 	_, order, err := judgeUpgrade(ctx, n, req)
 	if err != nil {
-		return nil, err
+		return api.UpgradePostgresResult{}, err
 	}
-	out := UpgradePostgresResult{Changed: map[string][]string{}, Result: Result{Restarted: []string{}, Renewed: map[string][]string{}}}
+	out := api.UpgradePostgresResult{Changed: map[string][]string{}}
+	out.Restarted, out.Renewed = []string{}, map[string][]string{}
 	for _, name := range order {
 		if !req.NoDownload {
 			if err := upgradePackagesOf(ctx, n, op, name, out.Changed); err != nil {
 				return out, err
 			}
 		}
-		if err := restartPending(ctx, n, op, name, &out.Result); err != nil {
+		if err := restartPending(ctx, n, op, name, &out.RestartResult); err != nil {
 			return out, err
 		}
 	}
@@ -142,7 +136,7 @@ func upgradePackagesOf(ctx context.Context, n *node.Node, op *ops.Run, name stri
 }
 
 // restartPending restarts what waits for it on one node.
-func restartPending(ctx context.Context, n *node.Node, op *ops.Run, name string, r *Result) error {
+func restartPending(ctx context.Context, n *node.Node, op *ops.Run, name string, r *api.RestartResult) error {
 	o, err := observeRestart(ctx, n)
 	if err != nil {
 		return err

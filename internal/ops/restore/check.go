@@ -23,7 +23,7 @@ import (
 var CheckTask = node.Task[node.None, api.RestoreCheck]{Name: "check-restore"}
 
 // checkOperation has the best node do that, and keeps what came of it.
-var checkOperation = ops.Operation[node.None, api.RestoreCheck]{Name: "backup-check", Needs: ops.DataNode, Plan: planCheck, Run: runCheck}
+var checkOperation = ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, runCheck)
 
 // KeyCheck is where the last check stands in etcd, below the cluster's own prefix.
 const KeyCheck = "restore-check"

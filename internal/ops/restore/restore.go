@@ -89,11 +89,11 @@ func New(n *node.Node, host Host) *Restores {
 // Operations are all that can be asked for.
 func (r *Restores) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Operation[api.BesideRequest, api.Beside]{Name: "restore-beside", Needs: ops.DataNode, Plan: r.planBeside, Run: r.showBeside}.Spec(),
-		ops.Operation[node.None, []api.Beside]{Name: "restore-drop", Needs: ops.DataNode, Plan: planDrop, Run: dropBeside}.Spec(),
-		checkOperation.Spec(),
-		ops.Operation[api.RestoreRequest, api.Restored]{Name: "restore", Needs: ops.DataNode | ops.Lock | ops.ReplicaOutage, Plan: r.planWhole, Run: r.restoreWhole}.Spec(),
-		ops.Operation[api.PointRequest, api.Point]{Name: "backup-point", Needs: ops.DataNode, Plan: planPoint, Run: makePoint}.Spec(),
+		ops.Implement(api.OpRestoreBeside, ops.DataNode, r.planBeside, r.showBeside),
+		ops.Implement(api.OpRestoreDrop, ops.DataNode, planDrop, dropBeside),
+		checkOperation,
+		ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, r.planWhole, r.restoreWhole),
+		ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, makePoint),
 	}
 }
 

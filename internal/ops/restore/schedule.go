@@ -64,7 +64,7 @@ func (r *Restores) KeepChecking(ctx context.Context, runner *ops.Runner) error {
 		}
 		req := api.OperationRequest{ID: KeyCheck, Actor: "schedule", Timeout: checkTimeout}
 		// Why one could not be made is in the log, and in the age of the last one.
-		runner.Do(ctx, checkOperation.Spec(), req, func(api.OperationLine) {})
+		runner.Do(ctx, checkOperation, req, func(api.OperationLine) {})
 		tried = time.Now()
 	}
 	return nil

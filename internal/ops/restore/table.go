@@ -32,10 +32,8 @@ type tableLoad struct {
 // TableOperations restore one table, and find the time at which it was dropped.
 func (r *Restores) TableOperations() []ops.Spec {
 	return []ops.Spec{
-		ops.Operation[api.TableRequest, api.RestoredTable]{
-			Name: "restore-table", Needs: ops.DataNode | ops.Commit, Plan: planTable, Run: r.restoreTable,
-		}.Spec(),
-		ops.Operation[api.DropsRequest, api.Drops]{Name: "restore-find", Needs: ops.DataNode, Plan: planFind, Run: r.findDrops}.Spec(),
+		ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, r.restoreTable),
+		ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, r.findDrops),
 	}
 }
 

@@ -29,14 +29,14 @@ const (
 
 // change changes the settings of all nodes and waits until they have
 // taken them.
-func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.SettingsRequest) (any, error) {
+func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.SettingsRequest) (api.SettingsResult, error) {
 	p, change, rev, err := n.storeConfig(ctx, o, r)
 	if err != nil {
-		return nil, err
+		return api.SettingsResult{}, err
 	}
 	result := api.SettingsResult{SettingsPlan: p.SettingsPlan, Change: change.ID}
 	if err := n.reassert(ctx, o, r); err != nil {
-		return nil, err
+		return api.SettingsResult{}, err
 	}
 	if len(p.Diff) == 0 {
 		o.Say("the settings are so already")
@@ -45,13 +45,13 @@ func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.S
 	o.Leaves("change %d is stored, and the nodes follow it by themselves; pgha config rollback %d takes it back", change.ID, change.ID)
 	refused, err := n.awaitConfig(ctx, o, p, &result, rev)
 	if err != nil {
-		return nil, err
+		return api.SettingsResult{}, err
 	}
 	if refused == "" {
 		refused = n.refusedRules(ctx, p)
 	}
 	if refused != "" {
-		return nil, n.takeBack(ctx, o, p, change, rev, refused)
+		return api.SettingsResult{}, n.takeBack(ctx, o, p, change, rev, refused)
 	}
 	o.Leaves("")
 	return result, nil

@@ -24,7 +24,7 @@ func New(n *node.Node, programs func() *programs.Programs) *Settings {
 
 // Operations are all that can be asked for.
 func (n *Settings) Operations() []ops.Spec {
-	return []ops.Spec{ops.Operation[api.SettingsRequest, any]{Name: "config", Needs: ops.Lock | ops.DataNode, Plan: n.foretell, Run: n.change}.Spec()}
+	return []ops.Spec{ops.Implement(api.OpConfig, ops.Lock|ops.DataNode, n.foretell, n.change)}
 }
 
 // Endpoints are what the command line asks about them.

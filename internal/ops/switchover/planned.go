@@ -260,11 +260,10 @@ func CarryOut(ctx context.Context, n *node.Node, runner *ops.Runner, primary fun
 
 // due is the operation that carries a plan out.
 func due(p *node.Schedule) ops.Spec {
-	return ops.Operation[node.None, api.HandOverResult]{
-		Name: "switchover", Needs: ops.Lock | ops.DataNode,
-		Run: func(ctx context.Context, n *node.Node, o *ops.Run, _ node.None) (api.HandOverResult, error) {
+	return ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode, nil,
+		func(ctx context.Context, n *node.Node, o *ops.Run, _ api.SwitchoverRequest) (any, error) {
 			if ok, err := takePlan(ctx, n, *p); err != nil || !ok {
-				return api.HandOverResult{}, errors.Join(err, errors.New("somebody else has taken it"))
+				return nil, errors.Join(err, errors.New("somebody else has taken it"))
 			}
 			n.Event(api.EventOperation, p.Target, p.By, "carrying out the planned %s", p)
 			r, err := Move(ctx, n, o, p.Target, true)
@@ -272,6 +271,5 @@ func due(p *node.Schedule) ops.Spec {
 				n.Event(api.EventOperation, p.Target, p.By, "the planned %s has failed: %v", p, err)
 			}
 			return r, err
-		},
-	}.Spec()
+		})
 }

@@ -18,10 +18,10 @@ import (
 
 // Operations are all that can be asked for.
 var Operations = []ops.Spec{
-	ops.Operation[api.SwitchoverRequest, any]{Name: "switchover", Needs: ops.Lock | ops.DataNode | ops.ReplicaOutage, Plan: planSwitchover, Run: switchover}.Spec(),
-	ops.Operation[api.FailoverRequest, api.HandOverResult]{Name: "failover", Needs: ops.Lock | ops.DataNode, Plan: planPromotion, Run: failover}.Spec(),
-	ops.Operation[api.PauseRequest, map[string]bool]{Name: "pause", Needs: ops.Lock | ops.DataNode, Plan: planPause, Run: pause}.Spec(),
-	ops.Operation[api.PauseRequest, map[string]bool]{Name: "resume", Needs: ops.Lock | ops.DataNode, Plan: planPause, Run: pause}.Spec(),
+	ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode|ops.ReplicaOutage, planSwitchover, switchover),
+	ops.Implement(api.OpFailover, ops.Lock|ops.DataNode, planPromotion, failover),
+	ops.Implement(api.OpPause, ops.Lock|ops.DataNode, planPause, pause),
+	ops.Implement(api.OpResume, ops.Lock|ops.DataNode, planPause, pause),
 }
 
 // switchover hands the leadership over, plans that, or cancels the plan.

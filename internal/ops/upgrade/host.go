@@ -53,8 +53,8 @@ func New(n *node.Node, im *Image, host Host) *Upgrades {
 // Operations are all that can be asked for.
 func (n *Upgrades) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Operation[api.UpgradeRequest, any]{Name: "upgrade", Needs: ops.Lock | ops.DataNode, Plan: n.planProgram, Run: n.upgrade}.Spec(),
-		ops.Operation[node.None, any]{Name: "run-anew", Needs: ops.Lock, Plan: n.planAnew, Run: n.runAnew}.Spec(),
+		ops.Implement(api.OpUpgrade, ops.Lock|ops.DataNode, n.planProgram, n.upgrade),
+		ops.Implement(api.OpRestartDaemon, ops.Lock, n.planAnew, n.runAnew),
 	}
 }
 

@@ -97,9 +97,9 @@ func (n *Upgrades) try(t *trial) {
 
 // runAnew is the operation that has this daemon give way to the program that it
 // runs.
-func (n *Upgrades) runAnew(_ context.Context, _ *node.Node, o *ops.Run, _ node.None) (any, error) {
-	conflict := func(text string) (any, error) {
-		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + text}
+func (n *Upgrades) runAnew(_ context.Context, _ *node.Node, o *ops.Run, _ node.None) (node.None, error) {
+	conflict := func(text string) (node.None, error) {
+		return node.None{}, &cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + text}
 	}
 	if !n.changing.TryLock() {
 		return conflict(" is about to change its program already")
@@ -110,7 +110,7 @@ func (n *Upgrades) runAnew(_ context.Context, _ *node.Node, o *ops.Run, _ node.N
 	}
 	if err := n.host.PromiseRestart(); err != nil {
 		n.changing.Unlock()
-		return nil, err
+		return node.None{}, err
 	}
 	o.Say("%s: pgha alone starts again", n.Config.Name)
 	o.Then(n.StartAnew)

@@ -124,11 +124,11 @@ func whyWait(s api.Status) string {
 
 // upgrade is the operation. It changes the other nodes from here; its own part it
 // only begins, as it ends with this daemon.
-func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (any, error) {
+func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (api.UpgradeResult, error) {
 	s, reports := n.Status(ctx), n.reports(ctx)
 	plan, err := planUpgrade(upgradeNodes(s, reports, req.Version), req)
 	if err != nil {
-		return nil, err
+		return api.UpgradeResult{}, err
 	}
 	result := api.UpgradeResult{Version: req.Version, Upgraded: []string{}}
 	if len(plan) == 0 {
@@ -141,7 +141,7 @@ func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 			limit = readyWithin // what was begun before is still under way
 		}
 		if err := n.awaitReady(ctx, o, limit); err != nil {
-			return nil, &cluster.Error{Code: cluster.CodeConflict, Message: err.Error() + ": an upgrade takes a whole cluster (to change one node of a broken one: --node)"}
+			return api.UpgradeResult{}, &cluster.Error{Code: cluster.CodeConflict, Message: err.Error() + ": an upgrade takes a whole cluster (to change one node of a broken one: --node)"}
 		}
 	}
 	for _, m := range plan {
@@ -149,19 +149,19 @@ func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 			continue // it has it
 		}
 		if err := n.bringProgram(ctx, o, m.name, req); err != nil {
-			return nil, err
+			return api.UpgradeResult{}, err
 		}
 	}
 	o.Leaves("some nodes may run %s, the others what they ran before, which work together; repeat the command to go on", req.Version)
 	for _, m := range plan {
 		if req.Node == "" {
 			if err := n.awaitReady(ctx, o, readyWithin); err != nil {
-				return nil, err
+				return api.UpgradeResult{}, err
 			}
 		}
 		here, err := n.changeProgram(ctx, o, m, reports[m.name], req)
 		if err != nil {
-			return nil, err
+			return api.UpgradeResult{}, err
 		}
 		result.Upgraded = append(result.Upgraded, m.name)
 		if here != nil {
