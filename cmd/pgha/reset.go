@@ -51,7 +51,7 @@ func runReset(c *cli.Context) error {
 		p.say("%s", state.Removed.Text(state.ClusterName))
 	default:
 		p.say("leaving the cluster")
-		_, err := perform(c, p, "leave", api.LeaveRequest{AllowEven: true, Last: true})
+		_, err := perform(c, p, api.OpLeave, api.LeaveRequest{AllowEven: true, Last: true})
 		if err != nil && !c.Bool("force") {
 			return fmt.Errorf("%w\nWith --force this host is reset all the same; the others then go on counting it as a member that is down", err)
 		}
@@ -89,7 +89,7 @@ func runLeave(c *cli.Context) error {
 		return err
 	}
 	p := newProgress()
-	if _, err := perform(c, p, "leave", api.LeaveRequest{AllowEven: c.Bool("allow-even")}); err != nil {
+	if _, err := perform(c, p, api.OpLeave, api.LeaveRequest{AllowEven: c.Bool("allow-even")}); err != nil {
 		return err
 	}
 	return resetHost(c, p, paths, state, aside)
