@@ -6,7 +6,6 @@ import (
 	"io"
 	"os"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -28,7 +27,7 @@ func backupCommand() *cli.Command {
 		Usage: "show the backups, and to which time one can go back",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			s, err := api.NewLocal(config.DefaultPaths()).Status(c.Context)
+			s, err := localClient().Status(c.Context)
 			if err != nil {
 				return err
 			}
@@ -36,9 +35,9 @@ func backupCommand() *cli.Command {
 				s.Backups = &api.Backups{}
 			}
 			if c.Bool("json") {
-				return printJSON(os.Stdout, s.Backups)
+				return outputJSON(c, s.Backups)
 			}
-			printBackups(os.Stdout, s.Backups, time.Now())
+			printBackups(c.App.Writer, s.Backups, time.Now())
 			return nil
 		},
 		Subcommands: []*cli.Command{
@@ -64,7 +63,7 @@ func backupCommand() *cli.Command {
 				Flags:  append([]cli.Flag{&cli.BoolFlag{Name: "full", Usage: "copy the whole database"}}, flags...),
 				Action: backupNow,
 			},
-			{Name: "list", Usage: "list the backups in the store", Flags: []cli.Flag{jsonFlag}, Action: backupList},
+			{Name: "list", Usage: "list the backups in the store", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).BackupList, printBackupList)},
 			{Name: "off", Usage: "make no more backups; those that there are stay", Flags: flags, Action: backupOff},
 		},
 	}
@@ -138,7 +137,7 @@ func backupOn(c *cli.Context) error {
 
 // beginArchiving restarts PostgreSQL with archive_mode=on, and says whether that was needed.
 func beginArchiving(c *cli.Context) (bool, error) {
-	v, err := api.NewLocal(config.DefaultPaths()).Settings(c.Context)
+	v, err := localClient().Settings(c.Context)
 	if err != nil {
 		return false, err
 	}
@@ -188,21 +187,21 @@ func operateBackup[In, Out any](c *cli.Context, op api.Op[In, Out], req In) erro
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, answer)
+		return outputJSON(c, answer)
 	}
 	done, _ := any(result).(api.BackupResult) // backup off has no result
 	// Another node may have done it, and this one hears of it a moment later.
 	for end := time.Now().Add(heardWithin); ; time.Sleep(200 * time.Millisecond) {
-		s, err := api.NewLocal(config.DefaultPaths()).Status(c.Context)
+		s, err := localClient().Status(c.Context)
 		if err != nil {
-			return fmt.Errorf("%s is done, but the status cannot be read: %w", strings.TrimPrefix(c.Command.HelpName, "pgha "), err)
+			return fmt.Errorf("%s is done, but the status cannot be read: %w", commandName(c), err)
 		}
 		if s.Backups == nil {
 			s.Backups = &api.Backups{}
 		}
 		if heard(s.Backups, done) || time.Now().After(end) {
 			fmt.Fprintln(os.Stderr)
-			printBackups(os.Stdout, s.Backups, time.Now())
+			printBackups(c.App.Writer, s.Backups, time.Now())
 			return nil
 		}
 	}
@@ -271,38 +270,22 @@ func splitKey(text string, kind pgbackrest.Kind) (id, secret string, err error) 
 }
 
 func backupNow(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	return operateBackup(c, api.OpBackupNow, api.BackupRequest{Full: c.Bool("full")})
 }
 
 func backupOff(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if err := agree(c, api.OpBackupOff, struct{}{}); err != nil {
 		return err
 	}
 	return operateBackup(c, api.OpBackupOff, struct{}{})
 }
 
-func backupList(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	list, err := api.NewLocal(config.DefaultPaths()).BackupList(c.Context)
-	if err != nil {
-		return err
-	}
-	if c.Bool("json") {
-		return printJSON(os.Stdout, list)
-	}
+func printBackupList(w io.Writer, list []api.Backup) error {
 	if len(list) == 0 {
-		fmt.Println("There is no backup yet: pgha backup now")
+		fmt.Fprintln(w, "There is no backup yet: pgha backup now")
 		return nil
 	}
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	on := ""
 	if list[0].Node != "" {
 		on = "ON\t"

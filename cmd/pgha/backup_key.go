@@ -6,9 +6,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/model/config"
 )
 
 // backupKeyCommand prints what brings a cluster back of which no host is left.
@@ -19,20 +17,17 @@ func backupKeyCommand() *cli.Command {
 			"passwords, and not on these hosts. With it, on a new host: pgha init --restore-file FILE.",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
 			if err := host.CheckRoot(); err != nil {
 				return err
 			}
-			k, err := api.NewLocal(config.DefaultPaths()).BackupKey(c.Context)
+			k, err := localClient().BackupKey(c.Context)
 			if err != nil {
 				return err
 			}
 			if c.Bool("json") {
-				return printJSON(os.Stdout, k)
+				return outputJSON(c, k)
 			}
-			fmt.Println(k.Key)
+			fmt.Fprintln(c.App.Writer, k.Key)
 			fmt.Fprintln(os.Stderr, "\nKeep this line where you keep passwords, and not on the cluster's hosts: whoever has it can read all backups.\n"+
 				"When all hosts are lost, on a new one: pgha init --restore-file FILE")
 			if k.Problem != "" {

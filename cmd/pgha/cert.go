@@ -7,7 +7,6 @@ import (
 	"io"
 	"os"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -21,15 +20,12 @@ func certCommand() *cli.Command {
 	return &cli.Command{
 		Name: "cert", Category: "settings", Usage: "list and renew node certificates, issue user ones, print the CA",
 		Subcommands: []*cli.Command{
-			{Name: "list", Usage: "list the certificates of all nodes", Flags: []cli.Flag{jsonFlag}, Action: listCerts},
+			{Name: "list", Usage: "list the certificates of all nodes", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Certificates, printCerts)},
 			{
 				Name: "renew", Usage: "renew this node's certificates now, or NODE's, or all; nothing is restarted", ArgsUsage: "[NODE...]",
 				Flags: append([]cli.Flag{&cli.BoolFlag{Name: "all", Usage: "renew those of all nodes, one node after the other"}}, timeoutFlag, jsonFlag, dryRunFlag), Action: renewCerts,
 			},
 			{Name: "ca", Usage: "print the CA certificate that clients need (sslrootcert)", Action: func(c *cli.Context) error {
-				if err := noArgs(c); err != nil {
-					return err
-				}
 				pem, note, err := api.AllCACerts(config.DefaultPaths())
 				if err != nil {
 					return err
@@ -37,7 +33,7 @@ func certCommand() *cli.Command {
 				if note != "" {
 					fmt.Fprintln(os.Stderr, note)
 				}
-				_, err = os.Stdout.Write(pem)
+				_, err = c.App.Writer.Write(pem)
 				return err
 			}},
 			certIssueCommand(),
@@ -45,22 +41,8 @@ func certCommand() *cli.Command {
 	}
 }
 
-func listCerts(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	certs, err := api.NewLocal(config.DefaultPaths()).Certificates(c.Context)
-	if err != nil {
-		return err
-	}
-	if c.Bool("json") {
-		return printJSON(os.Stdout, certs)
-	}
-	return printCerts(os.Stdout, certs)
-}
-
 func printCerts(w io.Writer, nodes []api.CertsReport) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	fmt.Fprintln(t, "NODE\tCERTIFICATE\tISSUED BY\tENDS\tDAYS LEFT\tRENEWED BY ITSELF\tNAMES")
 	for _, n := range nodes {
 		if !n.Reachable {
@@ -94,7 +76,7 @@ func renewCerts(c *cli.Context) error {
 	if c.Bool("all") || len(names) > 0 {
 		return operate(c, api.OpRenewCerts, api.RenewOrder{Nodes: names})
 	}
-	local := api.NewLocal(config.DefaultPaths())
+	local := localClient()
 	self, err := local.Report(c.Context)
 	if err != nil {
 		return err
@@ -120,8 +102,8 @@ func renewCerts(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, certs)
+		return outputJSON(c, certs)
 	}
-	fmt.Println("Renewed; every part was told to load them.")
-	return printCerts(os.Stdout, certs)
+	fmt.Fprintln(c.App.Writer, "Renewed; every part was told to load them.")
+	return printCerts(c.App.Writer, certs)
 }

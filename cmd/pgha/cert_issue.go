@@ -65,9 +65,9 @@ func issueCert(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, map[string]any{"user": req.User, "directory": dir, "not_after": cert.NotAfter})
+		return outputJSON(c, map[string]any{"user": req.User, "directory": dir, "not_after": cert.NotAfter})
 	}
-	fmt.Printf(`The certificate of user %q is in %s. It expires on %s and is not renewed automatically.
+	fmt.Fprintf(c.App.Writer, `The certificate of user %q is in %s. It expires on %s and is not renewed automatically.
 Copy the files to ~/.postgresql of the application's account, where psql and JDBC find them, or name them:
 
     psql:  sslmode=verify-full sslrootcert=root.crt sslcert=postgresql.crt sslkey=postgresql.key

@@ -1,12 +1,13 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
+	"io"
 	"maps"
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -21,20 +22,8 @@ func collationCommand() *cli.Command {
 		Name: "collation", Category: "operations", Usage: "show whether text is sorted as when its indexes were made, and rebuild them",
 		Description: "Another release of the operating system may sort text otherwise: indexes then miss rows, and let\n" +
 			"duplicates in. Alone it compares the versions on record with those of all data nodes.",
-		Flags: []cli.Flag{jsonFlag},
-		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
-			list, err := api.NewLocal(config.DefaultPaths()).Collations(c.Context)
-			if err != nil {
-				return err
-			}
-			if c.Bool("json") {
-				return printJSON(os.Stdout, list)
-			}
-			return printCollations(list)
-		},
+		Flags:  []cli.Flag{jsonFlag},
+		Action: queryAction((*api.Local).Collations, printCollations),
 		Subcommands: []*cli.Command{
 			{
 				Name: "refresh", ArgsUsage: "[DATABASE]", Usage: "put the hosts' versions on record where text is sorted as before",
@@ -62,7 +51,7 @@ func collationCommand() *cli.Command {
 // overCollations has one database or all of them put right.
 func overCollations(c *cli.Context, op api.Op[api.CollationRequest, api.CollationResult]) error {
 	if c.NArg() > 1 {
-		return fmt.Errorf("%s takes one DATABASE at most: without one it is about all", strings.TrimPrefix(c.Command.HelpName, "pgha "))
+		return fmt.Errorf("%s takes one DATABASE at most: without one it is about all", commandName(c))
 	}
 	req := api.CollationRequest{Database: c.Args().First()}
 	if op == api.OpCollationReindex {
@@ -73,15 +62,15 @@ func overCollations(c *cli.Context, op api.Op[api.CollationRequest, api.Collatio
 	return performAndPrint(c, op, req, nil)
 }
 
-func printCollations(list api.Collations) error {
+func printCollations(w io.Writer, list api.Collations) error {
 	for _, name := range slices.Sorted(maps.Keys(list.Silent)) {
 		fmt.Fprintf(os.Stderr, "pgha: %s does not answer: %s\n", name, list.Silent[name])
 	}
 	if len(list.Collations) == 0 {
-		fmt.Println("Text is sorted as when its indexes were made, in all databases.")
+		fmt.Fprintln(w, "Text is sorted as when its indexes were made, in all databases.")
 		return nil
 	}
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	fmt.Fprintln(t, "DATABASE\tLOCALE\tSORTED BY\tHOSTS HAVE\tORDER\tINDEXES")
 	for _, o := range list.Collations {
 		var hosts []string
@@ -90,7 +79,7 @@ func printCollations(list api.Collations) error {
 		}
 		indexes := fmt.Sprintf("%d (%s)", o.Indexes, config.FormatBytes(uint64(o.Bytes)))
 		order := map[collation.Change]string{collation.Same: "the same", collation.Changed: "CHANGED"}[o.Change]
-		fmt.Fprintln(t, strings.Join([]string{o.Database, o.Locale, o.Library + " " + o.Recorded, strings.Join(hosts, ", "), firstOf(order, "unknown"), indexes}, "\t"))
+		fmt.Fprintln(t, strings.Join([]string{o.Database, o.Locale, o.Library + " " + o.Recorded, strings.Join(hosts, ", "), cmp.Or(order, "unknown"), indexes}, "\t"))
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)
@@ -100,14 +89,14 @@ func printCollations(list api.Collations) error {
 			continue
 		}
 		for _, rule := range o.Rules {
-			fmt.Printf("In %s, %s rests on this order, which no index fixes.\n", api.Printable(o.Database), api.Printable(rule))
+			fmt.Fprintf(w, "In %s, %s rests on this order, which no index fixes.\n", api.Printable(o.Database), api.Printable(rule))
 		}
 		if o.Change == collation.Unknown && o.Indexes > 0 {
-			fmt.Printf("Whether %s has changed for the text in %s, amcheck tells: pgha help collation.md\n", o.Locale, api.Printable(o.Database))
+			fmt.Fprintf(w, "Whether %s has changed for the text in %s, amcheck tells: pgha help collation.md\n", o.Locale, api.Printable(o.Database))
 		}
 	}
 	for _, line := range list.ToDo {
-		fmt.Println("-> " + api.Printable(line))
+		fmt.Fprintln(w, "-> "+api.Printable(line))
 	}
 	return nil
 }

@@ -34,19 +34,19 @@ compdef _pgha pgha
 func completionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "completion", Usage: "print a completion script: source <(pgha completion bash)", ArgsUsage: "bash|zsh|fish",
-		BashComplete: func(*cli.Context) { fmt.Println("bash\nzsh\nfish") },
+		BashComplete: func(c *cli.Context) { fmt.Fprintln(c.App.Writer, "bash\nzsh\nfish") },
 		Action: func(c *cli.Context) error {
 			switch shell := c.Args().First(); shell {
 			case "bash":
-				fmt.Print(bashCompletion)
+				fmt.Fprint(c.App.Writer, bashCompletion)
 			case "zsh":
-				fmt.Print(zshCompletion)
+				fmt.Fprint(c.App.Writer, zshCompletion)
 			case "fish":
 				script, err := c.App.ToFishCompletion()
 				if err != nil {
 					return fmt.Errorf("make completion script: %w", err)
 				}
-				fmt.Print(script)
+				fmt.Fprint(c.App.Writer, script)
 			default:
 				return fmt.Errorf("no completion for %q: use bash, zsh or fish", shell)
 			}

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
@@ -9,7 +10,6 @@ import (
 	"slices"
 	"strconv"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -50,10 +50,7 @@ func configCommand() *cli.Command {
 }
 
 func showConfig(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	v, err := api.NewLocal(config.DefaultPaths()).Settings(c.Context)
+	v, err := localClient().Settings(c.Context)
 	if err != nil {
 		return err
 	}
@@ -64,9 +61,9 @@ func showConfig(c *cli.Context) error {
 		return x.Quiet && !c.Bool("all") || c.String("node") != "" && x.Node != "" && x.Node != c.String("node")
 	})
 	if c.Bool("json") {
-		return printJSON(os.Stdout, v)
+		return outputJSON(c, v)
 	}
-	if err := printConfig(os.Stdout, v); err != nil {
+	if err := printConfig(c.App.Writer, v); err != nil {
 		return err
 	}
 	if len(v.Silent) > 0 {
@@ -84,20 +81,14 @@ func checkNode(v api.SettingsView, name string) error {
 }
 
 func printConfig(w io.Writer, v api.SettingsView) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	fmt.Fprintln(t, "KEY\tNODE\tVALUE\tWHERE IT COMES FROM\tPENDING RESTART")
-	or := func(s, other string) string {
-		if s == "" {
-			return other
-		}
-		return s
-	}
 	for _, x := range v.Values {
 		restart := "-"
 		if len(x.Restart) > 0 {
 			restart = "on " + strings.Join(x.Restart, ", ")
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.Key, or(x.Node, "all"), or(x.Value, "-"), x.Where, restart)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\n", x.Key, cmp.Or(x.Node, "all"), cmp.Or(x.Value, "-"), x.Where, restart)
 	}
 	return t.Flush()
 }
@@ -106,7 +97,7 @@ func getConfig(c *cli.Context) error {
 	if c.NArg() != 1 {
 		return errors.New("config get needs one KEY: see pgha config show --all")
 	}
-	v, err := api.NewLocal(config.DefaultPaths()).Settings(c.Context)
+	v, err := localClient().Settings(c.Context)
 	if err != nil {
 		return err
 	}
@@ -120,10 +111,10 @@ func getConfig(c *cli.Context) error {
 		}
 		found = true
 		if x.Node != "" && c.String("node") == "" {
-			fmt.Printf("%s: %s\n", x.Node, x.Value)
+			fmt.Fprintf(c.App.Writer, "%s: %s\n", x.Node, x.Value)
 			continue
 		}
-		fmt.Println(x.Value)
+		fmt.Fprintln(c.App.Writer, x.Value)
 	}
 	if !found {
 		return fmt.Errorf("there is no setting %q: see pgha config show --all", c.Args().First())
@@ -171,7 +162,7 @@ func askAndChange(c *cli.Context, req api.SettingsRequest) error {
 	if c.Bool("yes") || c.Bool("dry-run") {
 		return changeConfig(c, req)
 	}
-	p, err := api.NewLocal(config.DefaultPaths()).PlanSettings(c.Context, req)
+	p, err := localClient().PlanSettings(c.Context, req)
 	if err != nil {
 		return err
 	}
@@ -241,15 +232,15 @@ func takenAway(old, next string) []string {
 // changeConfig does a request, or shows what it would do.
 func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if c.Bool("dry-run") {
-		p, err := api.NewLocal(config.DefaultPaths()).PlanSettings(c.Context, req)
+		p, err := localClient().PlanSettings(c.Context, req)
 		if err != nil {
 			return err
 		}
 		if c.Bool("json") {
-			return printJSON(os.Stdout, p)
+			return outputJSON(c, p)
 		}
-		printPlan(os.Stdout, p)
-		fmt.Println(wasDryRun)
+		printPlan(c.App.Writer, p)
+		fmt.Fprintln(c.App.Writer, wasDryRun)
 		return nil
 	}
 	progress := newProgress()
@@ -268,7 +259,7 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if err := finishWith(c, "config", done); err != nil || c.Bool("json") {
 		return err
 	}
-	printResult(os.Stdout, r)
+	printResult(c.App.Writer, r)
 	return nil
 }
 
@@ -294,7 +285,7 @@ func printNoChange(c *cli.Context, p api.SettingsPlan) error {
 	if !c.Bool("json") {
 		return nil
 	}
-	return printJSON(os.Stdout, p)
+	return outputJSON(c, p)
 }
 
 // printResult shows what a change came to, and what is left to do.
@@ -326,7 +317,7 @@ func rollbackConfig(c *cli.Context) error {
 	if c.Bool("dry-run") {
 		return changeConfig(c, req)
 	}
-	p, err := api.NewLocal(config.DefaultPaths()).PlanSettings(c.Context, req)
+	p, err := localClient().PlanSettings(c.Context, req)
 	if err != nil {
 		return err
 	}
@@ -342,7 +333,7 @@ func rollbackConfig(c *cli.Context) error {
 }
 
 func diffConfig(c *cli.Context) error {
-	h, err := api.NewLocal(config.DefaultPaths()).SettingsHistory(c.Context)
+	h, err := localClient().SettingsHistory(c.Context)
 	if err != nil {
 		return err
 	}
@@ -362,22 +353,19 @@ func diffConfig(c *cli.Context) error {
 	}
 	diff := config.Compare(from.Before, h.Now)
 	if c.Bool("json") {
-		return printJSON(os.Stdout, map[string]any{"since": from.ID, "diff": diff})
+		return outputJSON(c, map[string]any{"since": from.ID, "diff": diff})
 	}
 	if len(diff) == 0 {
-		fmt.Printf("The settings are as before change %d.\n", from.ID)
+		fmt.Fprintf(c.App.Writer, "The settings are as before change %d.\n", from.ID)
 	}
 	for _, d := range diff {
-		fmt.Println(d.String())
+		fmt.Fprintln(c.App.Writer, d.String())
 	}
 	return nil
 }
 
 func configHistory(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	h, err := api.NewLocal(config.DefaultPaths()).SettingsHistory(c.Context)
+	h, err := localClient().SettingsHistory(c.Context)
 	if err != nil {
 		return err
 	}
@@ -386,9 +374,9 @@ func configHistory(c *cli.Context) error {
 		h.Changes = h.Changes[:min(n, len(h.Changes))]
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, h.Changes)
+		return outputJSON(c, h.Changes)
 	}
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+	t := newTable(c.App.Writer)
 	fmt.Fprintln(t, "CHANGE\tWHEN\tWHO\tWHAT")
 	for _, x := range h.Changes {
 		for i, what := range x.What {

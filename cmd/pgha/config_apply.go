@@ -9,19 +9,15 @@ import (
 
 	"pgha/api"
 	"pgha/internal/base/textfile"
-	"pgha/internal/model/config"
 )
 
 // exportConfig prints all settings in the form that config apply takes.
 func exportConfig(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	doc, err := api.NewLocal(config.DefaultPaths()).SettingsDocument(c.Context)
+	doc, err := localClient().SettingsDocument(c.Context)
 	if err != nil {
 		return err
 	}
-	fmt.Print(doc.Text)
+	fmt.Fprint(c.App.Writer, doc.Text)
 	return nil
 }
 

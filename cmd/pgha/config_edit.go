@@ -20,10 +20,7 @@ const mistake = "# MISTAKE: "
 
 // editConfig has the operator edit all settings until they are right.
 func editConfig(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	local := api.NewLocal(config.DefaultPaths())
+	local := localClient()
 	doc, err := local.SettingsDocument(c.Context)
 	if err != nil {
 		return err

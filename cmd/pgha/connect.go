@@ -8,9 +8,6 @@ import (
 	"net/url"
 	"strings"
 	"time"
-
-	"pgha/api"
-	"pgha/internal/model/config"
 )
 
 // connections says how clients of each kind connect, with limits in which they can wait
@@ -65,7 +62,7 @@ func findConnections(ctx context.Context, user, database string, readOnly bool) 
 	// What has been made must not be lost because the status cannot be had.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
 	defer cancel()
-	local := api.NewLocal(config.DefaultPaths())
+	local := localClient()
 	status, err := local.Status(ctx)
 	if err != nil {
 		return connectionsOf(user, database, nil, ""), fmt.Errorf("where to connect cannot be told: %w", err)

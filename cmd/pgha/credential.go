@@ -8,7 +8,6 @@ import (
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 )
 
 func adminPasswordCommand() *cli.Command {
@@ -43,17 +42,14 @@ func scrapeTokenCommand() *cli.Command {
 // showCredential prints the secret alone to standard output, so that a script can
 // take it, and what it is for to standard error.
 func showCredential(c *cli.Context, kind cluster.CredentialKind, use func(api.CredentialAnswer) string) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	a, err := api.NewLocal(config.DefaultPaths()).Credential(c.Context, kind, api.CredentialRequest{New: c.Bool("new"), By: operator()})
+	a, err := localClient().Credential(c.Context, kind, api.CredentialRequest{New: c.Bool("new"), By: operator()})
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, a)
+		return outputJSON(c, a)
 	}
-	fmt.Println(a.Secret)
+	fmt.Fprintln(c.App.Writer, a.Secret)
 	made := "made " + a.MadeAt.Local().Format("2006-01-02 15:04")
 	if a.Made {
 		made = "new"

@@ -3,10 +3,10 @@ package main
 import (
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
@@ -45,7 +45,7 @@ func dbCommand() *cli.Command {
 					case err != nil:
 						return err
 					case c.Bool("json"):
-						return printJSON(os.Stdout, answer)
+						return outputJSON(c, answer)
 					case req.Owner == "":
 						return nil
 					}
@@ -54,10 +54,10 @@ func dbCommand() *cli.Command {
 						fmt.Fprintln(os.Stderr, "pgha:", err)
 						return nil
 					}
-					return how.print(os.Stdout)
+					return how.print(c.App.Writer)
 				},
 			},
-			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag}, Action: listDatabases},
+			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Databases, printDatabases)},
 		},
 	}
 }
@@ -71,7 +71,7 @@ func isThere(c *cli.Context, kind, name string) (there bool, err error) {
 	if !c.Bool(ifMissingFlag.Name) {
 		return false, nil
 	}
-	local := api.NewLocal(config.DefaultPaths())
+	local := localClient()
 	if kind == "database" {
 		all, listErr := local.Databases(c.Context)
 		there, err = slices.ContainsFunc(all, func(d sqladmin.Database) bool { return d.Name == name }), listErr
@@ -83,32 +83,22 @@ func isThere(c *cli.Context, kind, name string) (there bool, err error) {
 		return false, err
 	}
 	if c.Bool("json") {
-		return true, printJSON(os.Stdout, map[string]any{kind: name, "changed": false})
+		return true, outputJSON(c, map[string]any{kind: name, "changed": false})
 	}
-	fmt.Printf("The %s %s is there already.\n", kind, name)
+	fmt.Fprintf(c.App.Writer, "The %s %s is there already.\n", kind, name)
 	return true, nil
 }
 
 // theName returns the only argument of a command.
 func theName(c *cli.Context) (string, error) {
 	if c.NArg() != 1 || strings.HasPrefix(c.Args().First(), "-") {
-		return "", fmt.Errorf("%s needs one NAME: see %s --help", strings.TrimPrefix(c.Command.HelpName, "pgha "), c.Command.HelpName)
+		return "", fmt.Errorf("%s needs one NAME: see %s --help", commandName(c), c.Command.HelpName)
 	}
 	return c.Args().First(), nil
 }
 
-func listDatabases(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	list, err := api.NewLocal(config.DefaultPaths()).Databases(c.Context)
-	if err != nil {
-		return err
-	}
-	if c.Bool("json") {
-		return printJSON(os.Stdout, list)
-	}
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+func printDatabases(w io.Writer, list []sqladmin.Database) error {
+	t := newTable(w)
 	fmt.Fprintln(t, "DATABASE\tOWNER\tSIZE\tSESSIONS\tWHO MAY CONNECT")
 	for _, d := range list {
 		who := "its owner and users made for it"

@@ -4,6 +4,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"io"
 	"os"
 	"strings"
 	"time"
@@ -29,9 +30,6 @@ func demoCommand() *cli.Command {
 }
 
 func runDemo(c *cli.Context) (err error) {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
@@ -60,7 +58,7 @@ func runDemo(c *cli.Context) (err error) {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	defer func() { err = errors.Join(err, bed.Close(), os.RemoveAll(dir)) }()
-	d := demo{bed: bed, p: newProgress(), bin: bin}
+	d := demo{bed: bed, p: newProgress(), bin: bin, out: c.App.Writer}
 	if err := d.play(c.Context); err != nil {
 		if c.Context.Err() != nil {
 			return errors.New("interrupted; everything is cleaned up")
@@ -77,6 +75,7 @@ type demo struct {
 	bed *testbed.Bed
 	p   *progress
 	bin string
+	out io.Writer
 }
 
 func (d *demo) play(ctx context.Context) error {
@@ -118,7 +117,7 @@ func (d *demo) play(ctx context.Context) error {
 		return err
 	}
 	d.p.say("%s is the primary and the application writes again", survivor)
-	showDemoStatus(s)
+	showDemoStatus(d.out, s)
 	outage, from, _ := testbed.Outage(w.Writes())
 	d.p.say("the application was without a write for %.1f s (from %.1f s after the power cut)", outage.Seconds(), max(0, from.Sub(off).Seconds()))
 
@@ -135,11 +134,11 @@ func (d *demo) play(ctx context.Context) error {
 		return err
 	}
 	d.p.say("%s has rejoined as a replica by itself", old)
-	showDemoStatus(s)
+	showDemoStatus(d.out, s)
 	if len(lost) > 0 {
 		return fmt.Errorf("%d acknowledged commits are lost, the first is %d: this must not happen", len(lost), lost[0])
 	}
-	fmt.Printf("\nThe primary's host lost its power. Outage for the application: %.1f s. Acknowledged commits: %d, lost: 0.\n",
+	fmt.Fprintf(d.out, "\nThe primary's host lost its power. Outage for the application: %.1f s. Acknowledged commits: %d, lost: 0.\n",
 		outage.Seconds(), len(testbed.Acked(writes)))
 	return nil
 }
@@ -168,7 +167,7 @@ func (d *demo) build(ctx context.Context) error {
 		return err
 	}
 	d.p.say("n1$ pgha status")
-	showDemoStatus(s)
+	showDemoStatus(d.out, s)
 	return d.bed.CreateApp(ctx, "n1")
 }
 
@@ -201,15 +200,15 @@ func (d *demo) stay(ctx context.Context) {
 		fmt.Fprintf(&b, "  # a shell on %s (%s, %s)\n  nsenter -t %d -m -n -p -u -i\n", h.Name(), role, h.Addr(), h.PID())
 	}
 	fmt.Fprintf(&b, "\nThere: %s status   %s psql   %s logs -f patroni\n", d.bin, d.bin, d.bin)
-	fmt.Print(b.String())
+	fmt.Fprint(d.out, b.String())
 	<-ctx.Done()
-	fmt.Println("\ncleaning up")
+	fmt.Fprintln(d.out, "\ncleaning up")
 }
 
-func showDemoStatus(s api.Status) {
-	fmt.Println()
-	printStatus(os.Stdout, s)
-	fmt.Println()
+func showDemoStatus(w io.Writer, s api.Status) {
+	fmt.Fprintln(w)
+	printStatus(w, s)
+	fmt.Fprintln(w)
 }
 
 // cut shortens a token for the eye: its secret is its end.

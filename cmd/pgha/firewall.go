@@ -145,9 +145,6 @@ func firewallRequest(c *cli.Context) (api.FirewallRequest, error) {
 			req.Managers = []string{}
 		}
 	}
-	if err := noArgs(c); err != nil {
-		return req, err
-	}
 	if req.Mode == "" && req.Log == "" && req.Managers == nil && len(req.Allow)+len(req.Deny)+len(req.Remove) == 0 {
 		return req, fmt.Errorf("firewall %s needs a change: --mode, --managers, --allow, --deny, --remove or --log", c.Command.Name)
 	}
@@ -173,7 +170,7 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	if req.Within <= 0 {
 		return errors.New("--confirm-within must be above 0, as 60s")
 	}
-	p, err := api.NewLocal(config.DefaultPaths()).PlanFirewall(c.Context, req)
+	p, err := localClient().PlanFirewall(c.Context, req)
 	if err != nil {
 		return err
 	}
@@ -189,32 +186,29 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, map[string]any{"result": answer})
+		return outputJSON(c, map[string]any{"result": answer})
 	}
 	switch {
 	case len(r.Diff) == 0:
-		fmt.Println("The firewall's settings are so already: nothing was changed.")
+		fmt.Fprintln(c.App.Writer, "The firewall's settings are so already: nothing was changed.")
 	case r.Try:
-		fmt.Printf("On trial until %s. Log in again, then: pgha firewall confirm\nTo take it back now: pgha firewall cancel\n", r.Until.UTC().Format(time.TimeOnly+" UTC"))
+		fmt.Fprintf(c.App.Writer, "On trial until %s. Log in again, then: pgha firewall confirm\nTo take it back now: pgha firewall cancel\n", r.Until.UTC().Format(time.TimeOnly+" UTC"))
 	default:
-		fmt.Printf("Change %d is in force. To go back: pgha config rollback %d\n", r.Change, r.Change)
+		fmt.Fprintf(c.App.Writer, "Change %d is in force. To go back: pgha config rollback %d\n", r.Change, r.Change)
 	}
 	return nil
 }
 
 func endFirewallTrial[Out any](c *cli.Context, op api.Op[api.FirewallEnd, Out], req api.FirewallEnd) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	answer, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, map[string]any{"result": answer})
+		return outputJSON(c, map[string]any{"result": answer})
 	}
 	if string(op) == string(api.OpFirewallConfirm) {
-		fmt.Println("Confirmed: the change stays.")
+		fmt.Fprintln(c.App.Writer, "Confirmed: the change stays.")
 	}
 	return nil
 }
@@ -224,15 +218,15 @@ func planFirewall(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	p, err := api.NewLocal(config.DefaultPaths()).PlanFirewall(c.Context, req)
+	p, err := localClient().PlanFirewall(c.Context, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, p)
+		return outputJSON(c, p)
 	}
-	printFirewallPlan(os.Stdout, p, api.ConfirmWithin)
-	fmt.Println("Nothing was changed: this was a plan.")
+	printFirewallPlan(c.App.Writer, p, api.ConfirmWithin)
+	fmt.Fprintln(c.App.Writer, "Nothing was changed: this was a plan.")
 	return nil
 }
 
@@ -265,10 +259,7 @@ func printFirewallPlan(w io.Writer, p api.FirewallPlan, within time.Duration) {
 }
 
 func showFirewall(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	v, err := api.NewLocal(config.DefaultPaths()).Firewall(c.Context)
+	v, err := localClient().Firewall(c.Context)
 	if err != nil {
 		return err
 	}
@@ -278,13 +269,13 @@ func showFirewall(c *cli.Context) error {
 		}
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, v)
+		return outputJSON(c, v)
 	}
 	for i, s := range v.Nodes {
 		if i > 0 {
-			fmt.Println()
+			fmt.Fprintln(c.App.Writer)
 		}
-		if err := printFirewall(os.Stdout, s, c.Bool("nft")); err != nil {
+		if err := printFirewall(c.App.Writer, s, c.Bool("nft")); err != nil {
 			return err
 		}
 	}

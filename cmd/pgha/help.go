@@ -2,11 +2,10 @@ package main
 
 import (
 	"fmt"
-	"os"
+	"io"
 	"regexp"
 	"slices"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
@@ -59,14 +58,14 @@ func helpCommand() *cli.Command {
 		Name: "help", Aliases: []string{"h"}, ArgsUsage: "[TOPIC]", HideHelpCommand: true,
 		Usage: "explain a command, an alert, a finding of pgha doctor, or another TOPIC: pgha help topics lists them",
 		BashComplete: func(c *cli.Context) {
-			fmt.Println(strings.Join(topics(c.App), "\n"))
+			fmt.Fprintln(c.App.Writer, strings.Join(topics(c.App), "\n"))
 		},
 		Action: func(c *cli.Context) error {
 			switch {
 			case !c.Args().Present():
 				return cli.ShowAppHelp(c)
 			case c.Args().First() == "topics":
-				return listTopics()
+				return listTopics(c.App.Writer)
 			case commandAt(c.App.Commands, c.Args().Slice()):
 				return c.App.RunContext(c.Context, slices.Concat([]string{"pgha"}, c.Args().Slice(), []string{"--help"}))
 			case c.NArg() > 1:
@@ -93,7 +92,7 @@ func commandAt(commands []*cli.Command, words []string) bool {
 func explain(app *cli.App, topic string) error {
 	check, err := doctor.Find(topic)
 	if err == nil {
-		doctor.Explain(os.Stdout, check)
+		doctor.Explain(app.Writer, check)
 	}
 	page := docs.Find(topic)
 	if page == "" {
@@ -106,9 +105,9 @@ func explain(app *cli.App, topic string) error {
 		return fmt.Errorf("no help on %q: pgha help topics lists what there is", topic)
 	}
 	if page != "" && err == nil {
-		fmt.Println()
+		fmt.Fprintln(app.Writer)
 	}
-	fmt.Print(page)
+	fmt.Fprint(app.Writer, page)
 	return nil
 }
 
@@ -142,8 +141,8 @@ func topics(app *cli.App) []string {
 	return slices.Compact(out)
 }
 
-func listTopics() error {
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+func listTopics(w io.Writer) error {
+	t := newTable(w)
 	for _, name := range docs.Topics() {
 		fmt.Fprintf(t, "%s.md\t%s\n", name, docs.Title(name))
 	}

@@ -32,7 +32,7 @@ func logsCommand() *cli.Command {
 			&cli.StringFlag{Name: "level", Aliases: []string{"p"}, Usage: "debug, info, warn or error: this `LEVEL` and above"},
 			jsonFlag,
 		},
-		BashComplete: func(*cli.Context) { fmt.Println(strings.Join(logs.Components, "\n")) },
+		BashComplete: func(c *cli.Context) { fmt.Fprintln(c.App.Writer, strings.Join(logs.Components, "\n")) },
 		Action:       showLogs,
 	}
 }
@@ -51,10 +51,10 @@ func showLogs(c *cli.Context) error {
 	}
 	show := func(r logs.Record) {
 		if c.Bool("json") {
-			fmt.Printf("%s\n", r.JSON())
+			fmt.Fprintf(c.App.Writer, "%s\n", r.JSON())
 			return
 		}
-		fmt.Println(r.Text())
+		fmt.Fprintln(c.App.Writer, r.Text())
 	}
 	return logs.Together(c.Context, sources, q, show, sayLog)
 }

@@ -117,7 +117,7 @@ func newApp() *cli.App {
 			case c.Args().Present():
 				return noCommand(c.Args().First(), "pgha", c.App.Commands, "see pgha help")
 			case c.Bool("version"):
-				printVersion()
+				printVersion(c.App.Writer)
 				return nil
 			}
 			return cli.ShowAppHelp(c)
@@ -150,6 +150,14 @@ func plainUsageErrors(c *cli.Command) {
 		names = append(names, sub.Name)
 	}
 	if len(names) == 0 {
+		if action := c.Action; c.ArgsUsage == "" && !c.Hidden { // a command that documents no arguments accepts none
+			c.Action = func(ctx *cli.Context) error {
+				if err := noArgs(ctx); err != nil {
+					return wrong(err)
+				}
+				return action(ctx)
+			}
+		}
 		return
 	}
 	alone, with := c.Action, "alone, or with"
@@ -185,7 +193,7 @@ func takeYes(c *cli.Command) {
 // noArgs refuses arguments that a command would ignore.
 func noArgs(c *cli.Context) error {
 	if c.Args().Present() {
-		return fmt.Errorf("%s takes no argument, but was given %q", strings.TrimPrefix(c.Command.HelpName, "pgha "), c.Args().First())
+		return fmt.Errorf("%s takes no argument, but was given %q", commandName(c), c.Args().First())
 	}
 	return nil
 }

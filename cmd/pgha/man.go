@@ -18,7 +18,7 @@ func manual() []*cli.Command {
 			if err != nil {
 				return fmt.Errorf("make the man page: %w", err)
 			}
-			fmt.Print(page)
+			fmt.Fprint(c.App.Writer, page)
 			return nil
 		},
 	}}

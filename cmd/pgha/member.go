@@ -1,19 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
-	"os"
-	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 )
 
 var allowEvenFlag = &cli.BoolFlag{Name: "allow-even", Usage: "accept that an even number of etcd voters remains"}
@@ -48,35 +45,32 @@ func memberCommand() *cli.Command {
 
 func oneName(c *cli.Context) (string, error) {
 	if c.NArg() != 1 {
-		return "", fmt.Errorf("%s needs one node's NAME: see pgha member list", strings.TrimPrefix(c.Command.HelpName, "pgha "))
+		return "", fmt.Errorf("%s needs one node's NAME: see pgha member list", commandName(c))
 	}
 	return c.Args().First(), nil
 }
 
 func listMembers(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	l, err := api.NewLocal(config.DefaultPaths()).MemberList(c.Context)
+	l, err := localClient().MemberList(c.Context)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, l)
+		return outputJSON(c, l)
 	}
-	printMembers(os.Stdout, l)
+	printMembers(c.App.Writer, l)
 	return nil
 }
 
 func printMembers(w io.Writer, l api.MemberList) {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	fmt.Fprintln(t, "NAME\tROLE\tADDRESS\tVERSION\tSTATE\tETCD\tSINCE")
 	for _, m := range l.Members {
 		etcd := m.Etcd
 		if m.EtcdLeader {
 			etcd += " (leader)"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, firstOf(m.Postgres, string(m.Role)), m.Address, firstOf(m.Version, "-"), m.State, etcd, m.Since.Local().Format(time.DateTime))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, cmp.Or(m.Postgres, string(m.Role)), m.Address, cmp.Or(m.Version, "-"), m.State, etcd, m.Since.Local().Format(time.DateTime))
 	}
 	_ = t.Flush() // to a terminal or memory of our own; nobody to report a failed write to
 	for _, g := range l.Ghosts {
@@ -86,9 +80,9 @@ func printMembers(w io.Writer, l api.MemberList) {
 		return
 	}
 	fmt.Fprintln(w, "\nMembers once:")
-	t = tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t = newTable(w)
 	for _, f := range l.Former {
-		fmt.Fprintf(t, "  %s\t%s\t%s\tuntil %s\t%s (%s)\n", f.Name, f.Role, f.Addr, f.RemovedAt.Local().Format(time.DateTime), f.Why, firstOf(f.By, "by itself"))
+		fmt.Fprintf(t, "  %s\t%s\t%s\tuntil %s\t%s (%s)\n", f.Name, f.Role, f.Addr, f.RemovedAt.Local().Format(time.DateTime), f.Why, cmp.Or(f.By, "by itself"))
 	}
 	_ = t.Flush()
 }
@@ -119,13 +113,13 @@ func replaceMember(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, a)
+		return outputJSON(c, a)
 	}
 	join := "pgha join "
 	if a.Role == cluster.RoleWitness {
 		join += "--witness "
 	}
-	fmt.Printf("On the new host:\n\n%s%s\n\n%s is taken out when it joins. The token can be used until %s. Its id is %s.\n",
+	fmt.Fprintf(c.App.Writer, "On the new host:\n\n%s%s\n\n%s is taken out when it joins. The token can be used until %s. Its id is %s.\n",
 		join, a.Token, name, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
 	return nil
 }

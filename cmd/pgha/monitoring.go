@@ -8,7 +8,6 @@ import (
 	"os"
 	"path/filepath"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -24,10 +23,7 @@ import (
 func monitoringCommand() *cli.Command {
 	print := func(data []byte) cli.ActionFunc {
 		return func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
-			_, err := os.Stdout.Write(data)
+			_, err := c.App.Writer.Write(data)
 			return err
 		}
 	}
@@ -86,14 +82,14 @@ func exportMonitoring(c *cli.Context) error {
 		for _, f := range files {
 			paths = append(paths, filepath.Join(dir, f.Name))
 		}
-		return printJSON(os.Stdout, map[string]any{"cluster": s.Cluster, "files": paths})
+		return outputJSON(c, map[string]any{"cluster": s.Cluster, "files": paths})
 	}
-	return explainMonitoring(os.Stdout, dir, c.String("at"), s, files)
+	return explainMonitoring(c.App.Writer, dir, c.String("at"), s, files)
 }
 
 // scrapeOf asks the cluster for what Prometheus has to know of it.
 func scrapeOf(ctx context.Context) (metrics.Scrape, error) {
-	local := api.NewLocal(config.DefaultPaths())
+	local := localClient()
 	status, err := local.Status(ctx)
 	if err != nil {
 		return metrics.Scrape{}, err
@@ -115,7 +111,7 @@ func scrapeOf(ctx context.Context) (metrics.Scrape, error) {
 
 // explainMonitoring says what was written, and what to do with it.
 func explainMonitoring(w io.Writer, dir, at string, s metrics.Scrape, files []metrics.File) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	for _, f := range files {
 		fmt.Fprintf(t, "%s\t%s\n", filepath.Join(dir, f.Name), f.What)
 	}

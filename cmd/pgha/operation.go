@@ -17,7 +17,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/model/config"
 )
 
 var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long; the command says what is not finished", DefaultText: "one hour"}
@@ -50,10 +49,10 @@ func showPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 // tellPlan ends a dry run.
 func tellPlan(c *cli.Context, p api.Plan) error {
 	if c.Bool("json") {
-		return printJSON(os.Stdout, p)
+		return outputJSON(c, p)
 	}
-	fmt.Print(p)
-	fmt.Println(wasDryRun)
+	fmt.Fprint(c.App.Writer, p)
+	fmt.Fprintln(c.App.Writer, wasDryRun)
 	return nil
 }
 
@@ -75,7 +74,7 @@ func agree[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 	}
 	p, err := planOf(c.Context, op, req)
 	if errors.Is(err, errOlder) {
-		return confirm(false, fmt.Sprintf("This is %s. Go on?", strings.TrimPrefix(c.Command.HelpName, "pgha ")))
+		return confirm(false, fmt.Sprintf("This is %s. Go on?", commandName(c)))
 	}
 	if err != nil {
 		return err
@@ -93,7 +92,7 @@ func planOf[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p api
 		return p, err
 	}
 	o.DryRun = true
-	err = api.NewLocal(config.DefaultPaths()).Operate(ctx, string(op), o, &p, func(string) {})
+	err = localClient().Operate(ctx, string(op), o, &p, func(string) {})
 	if err != nil && strings.Contains(err.Error(), `unknown field "dry_run"`) {
 		err = errOlder
 	}
@@ -158,9 +157,9 @@ func performAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, sh
 	case err != nil:
 		return err
 	case c.Bool("json"):
-		return printJSON(os.Stdout, raw)
+		return outputJSON(c, raw)
 	case show != nil:
-		show(os.Stdout, result)
+		show(c.App.Writer, result)
 	}
 	return nil
 }
@@ -180,7 +179,7 @@ func runOperation(ctx context.Context, kind string, req any, limit time.Duration
 		return nil, err
 	}
 	var answer json.RawMessage
-	return answer, api.NewLocal(config.DefaultPaths()).Operate(ctx, kind, o, &answer, step)
+	return answer, localClient().Operate(ctx, kind, o, &answer, step)
 }
 
 // finish prints the result of an operation and the status that the cluster is in.
@@ -191,23 +190,21 @@ func finish(c *cli.Context, kind string, result any) error {
 // finishWith is finish for an operation of several parts: document is what --json
 // prints, to which the status is added.
 func finishWith(c *cli.Context, kind string, document map[string]any) error {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.Context), 15*time.Second)
-	defer cancel()
-	s, err := api.NewLocal(config.DefaultPaths()).Status(ctx)
+	s, err := currentStatus(context.WithoutCancel(c.Context))
 	if err != nil {
 		err = fmt.Errorf("%s is done, but the status cannot be read: %w", kind, err)
 		if c.Bool("json") {
 			document["status"] = nil
-			err = errors.Join(err, printJSON(os.Stdout, document))
+			err = errors.Join(err, outputJSON(c, document))
 		}
 		return err
 	}
 	if c.Bool("json") {
 		document["status"] = s
-		return printJSON(os.Stdout, document)
+		return outputJSON(c, document)
 	}
 	fmt.Fprintln(os.Stderr)
-	printStatus(os.Stdout, s)
+	printStatus(c.App.Writer, s)
 	return nil
 }
 

@@ -8,9 +8,7 @@ import (
 
 	"github.com/urfave/cli/v2"
 
-	"pgha/api"
 	"pgha/internal/daemon"
-	"pgha/internal/model/config"
 	"pgha/internal/ui/doctor"
 	"pgha/internal/ui/web"
 )
@@ -23,17 +21,14 @@ func pageCommand() *cli.Command {
 			"the password may only look. The link works once, within two minutes. Only root on a data node can ask.",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
-			l, err := api.NewLocal(config.DefaultPaths()).PageLink(c.Context, operator())
+			l, err := localClient().PageLink(c.Context, operator())
 			if err != nil {
 				return err
 			}
 			if c.Bool("json") {
-				return printJSON(os.Stdout, l)
+				return outputJSON(c, l)
 			}
-			fmt.Println(l.URL)
+			fmt.Fprintln(c.App.Writer, l.URL)
 			fmt.Fprintf(os.Stderr, "(opens once, until %s; the browser has to trust the cluster's CA, pgha cert ca, or you accept its warning)\n", l.Ends.Local().Format(time.TimeOnly))
 			return nil
 		},

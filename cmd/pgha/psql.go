@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
 	"os"
@@ -81,7 +82,7 @@ func runPsql(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	want := firstOf(name, s.Leader)
+	want := cmp.Or(name, s.Leader)
 	if want == "" {
 		return fmt.Errorf("there is no primary to connect to (%s): see pgha status, or name a node with --node", s.Verdict)
 	}

@@ -28,9 +28,6 @@ func recoverCommand() *cli.Command {
 				"or power them off, first: one that still runs, and that this node cannot reach, may still take writes.",
 			Flags: append([]cli.Flag{allowLossFlag}, operationFlags...),
 			Action: func(c *cli.Context) error {
-				if err := noArgs(c); err != nil {
-					return err
-				}
 				return beginAnew(c, api.OpRecoverQuorum, api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
 			},
 		}},

@@ -34,9 +34,6 @@ func reportCommand() *cli.Command {
 }
 
 func writeReport(c *cli.Context) (err error) {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
@@ -79,7 +76,7 @@ func writeReport(c *cli.Context) (err error) {
 			fmt.Fprintf(os.Stderr, "pgha: missing: %s (%s): %s\n", e.Name, e.What, e.Missing)
 		}
 	}
-	fmt.Printf("%s (%s, %d files, %d missing)\n", path, config.FormatBytes(uint64(st.Size())), len(index)-missing, missing)
+	fmt.Fprintf(c.App.Writer, "%s (%s, %d files, %d missing)\n", path, config.FormatBytes(uint64(st.Size())), len(index)-missing, missing)
 	fmt.Fprintln(os.Stderr, "It holds no passwords, but names of hosts, databases and users, and addresses: look at it before you give it away.")
 	return nil
 }

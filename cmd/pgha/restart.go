@@ -10,7 +10,6 @@ import (
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
-	"pgha/internal/model/config"
 )
 
 func restartCommand() *cli.Command {
@@ -71,7 +70,7 @@ func confirmPrimary(c *cli.Context, req api.RestartRequest) error {
 func currentStatus(ctx context.Context) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
-	return api.NewLocal(config.DefaultPaths()).Status(ctx)
+	return localClient().Status(ctx)
 }
 
 func reloadCommand() *cli.Command {

@@ -5,7 +5,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"path/filepath"
 	"slices"
 	"time"
@@ -66,9 +65,6 @@ func restoreCommand() *cli.Command {
 			Name: "undo", Usage: "take back the last restore of the whole cluster, or one that has not ended",
 			Flags: []cli.Flag{discardFlag, restoreTimeoutFlag, yesFlag, jsonFlag, dryRunFlag},
 			Action: func(c *cli.Context) error {
-				if err := noArgs(c); err != nil {
-					return err
-				}
 				if c.IsSet("table") || c.IsSet("database") {
 					return errors.New("undo applies to the whole cluster: to undo the restore of a table, drop that table")
 				}
@@ -78,9 +74,6 @@ func restoreCommand() *cli.Command {
 			Name: "drop", Usage: "end what is shown beside the living database, and remove its data",
 			Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 			Action: func(c *cli.Context) error {
-				if err := noArgs(c); err != nil {
-					return err
-				}
 				return performAndPrint(c, api.OpRestoreDrop, struct{}{}, nil)
 			},
 		}},
@@ -118,7 +111,7 @@ func psqlBeside(ctx context.Context, args []string) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	all, err := api.NewLocal(config.DefaultPaths()).Beside(ctx)
+	all, err := localClient().Beside(ctx)
 	if err != nil {
 		return err
 	}
@@ -132,7 +125,7 @@ func psqlBeside(ctx context.Context, args []string) error {
 	i := slices.IndexFunc(all, func(b api.Beside) bool { return b.Node == cfg.Name })
 	if i < 0 {
 		i = 0
-		if all[i].SocketDir, err = api.NewLocal(config.DefaultPaths()).RelayBeside(ctx, all[i]); err != nil {
+		if all[i].SocketDir, err = localClient().RelayBeside(ctx, all[i]); err != nil {
 			return fmt.Errorf("cannot reach the restored copy (%w): run this command on %s", err, all[i].Node)
 		}
 	}
@@ -165,9 +158,6 @@ func backupCheckCommand() *cli.Command {
 			"reads every table and index, and removes it. How long the restore took is how long it would take in earnest.",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "now", Usage: "make one"}, restoreTimeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
 			var last *api.RestoreCheck
 			if c.Bool("now") {
 				result, _, err := performAndDecode(c, newProgress(), api.OpBackupCheck, struct{}{})
@@ -177,19 +167,19 @@ func backupCheckCommand() *cli.Command {
 				last = &result
 			} else {
 				var err error
-				if last, err = api.NewLocal(config.DefaultPaths()).RestoreCheck(c.Context); err != nil {
+				if last, err = localClient().RestoreCheck(c.Context); err != nil {
 					return err
 				}
 			}
 			switch {
 			case c.Bool("json"):
-				if err := printJSON(os.Stdout, last); err != nil {
+				if err := outputJSON(c, last); err != nil {
 					return err
 				}
 			case last == nil:
-				fmt.Println("There was no restore check yet: pgha backup check --now makes one.")
+				fmt.Fprintln(c.App.Writer, "There was no restore check yet: pgha backup check --now makes one.")
 			case !c.Bool("now"): // else the steps have told it
-				fmt.Printf("Last restore check, on %s at %s: %s\n", last.Node, last.Started.Format("2006-01-02 15:04:05-07"), last.Words())
+				fmt.Fprintf(c.App.Writer, "Last restore check, on %s at %s: %s\n", last.Node, last.Started.Format("2006-01-02 15:04:05-07"), last.Words())
 			}
 			if last != nil && last.Problem != "" {
 				return exitError{code: 1}

@@ -7,7 +7,6 @@ import (
 	"os"
 	"regexp"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/jackc/pgx/v5"
@@ -95,7 +94,7 @@ func printDrops(out io.Writer, found api.Drops) {
 			found.Since.Format("2006-01-02 15:04:05-07"))
 		return
 	}
-	w := tabwriter.NewWriter(out, 0, 4, 2, ' ', 0)
+	w := newTable(out)
 	fmt.Fprintln(w, "RESTORE TO\tSTATEMENT\tDATABASE\tTABLE")
 	var command string
 	for _, d := range found.Drops {

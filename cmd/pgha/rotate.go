@@ -37,16 +37,10 @@ func rotateCommand() *cli.Command {
 }
 
 func rotatePasswords(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	return operate(c, api.OpRotatePasswords, struct{}{})
 }
 
 func rotateCA(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	req, question := api.RotateCARequest{Step: api.RotateCAStart}, ""
 	asked := 0
 	for _, f := range []struct{ flag, step, question string }{

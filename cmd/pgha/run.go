@@ -31,9 +31,6 @@ func runCommand() *cli.Command {
 		Usage: "run this host's node in the foreground (the systemd unit does this)",
 		Flags: []cli.Flag{&cli.BoolFlag{Name: "check", Usage: "only see whether this program could run it"}},
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
 			if err := host.CheckRoot(); err != nil {
 				return err
 			}
@@ -115,16 +112,13 @@ func versionCommand() *cli.Command {
 	return &cli.Command{
 		Name: "version", Usage: "print the version", Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
 			if c.Bool("json") {
-				return printJSON(os.Stdout, upgrade.Self(runtime.Version()))
+				return outputJSON(c, upgrade.Self(runtime.Version()))
 			}
-			printVersion()
+			printVersion(c.App.Writer)
 			return nil
 		},
 	}
 }
 
-func printVersion() { fmt.Printf("pgha %s (%s)\n", api.Version, runtime.Version()) }
+func printVersion(w io.Writer) { fmt.Fprintf(w, "pgha %s (%s)\n", api.Version, runtime.Version()) }

@@ -3,9 +3,7 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
 	"path/filepath"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
@@ -59,16 +57,16 @@ func runSnapshotSave(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, s)
+		return outputJSON(c, s)
 	}
-	fmt.Printf("%s: cluster %s at revision %d, %s\n", s.File, s.Cluster, s.Revision, config.FormatBytes(uint64(s.Bytes)))
+	fmt.Fprintf(c.App.Writer, "%s: cluster %s at revision %d, %s\n", s.File, s.Cluster, s.Revision, config.FormatBytes(uint64(s.Bytes)))
 	return nil
 }
 
 // saveSnapshot has the daemon save a snapshot where it keeps its own, or where it
 // may write, from where it is brought to file.
 func saveSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
-	local := api.NewLocal(config.DefaultPaths())
+	local := localClient()
 	if file == "" {
 		return local.SaveSnapshot(ctx, "")
 	}
@@ -86,9 +84,6 @@ func saveSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
 }
 
 func runSnapshotList(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
@@ -100,9 +95,9 @@ func runSnapshotList(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, all)
+		return outputJSON(c, all)
 	}
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+	t := newTable(c.App.Writer)
 	fmt.Fprintln(t, "TIME\tCLUSTER\tREVISION\tGENERATION\tNODE\tSIZE\tWHY\tFILE")
 	for _, s := range all {
 		if s.Damaged != "" {

@@ -81,9 +81,6 @@ func pausing(op api.Op[api.PauseRequest, map[string]bool], usage string, pause b
 	return &cli.Command{
 		Name: string(op), Category: "operations", Usage: usage, Flags: []cli.Flag{waitFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
 			return operate(c, op, api.PauseRequest{Pause: pause})
 		},
 	}
@@ -92,7 +89,7 @@ func pausing(op api.Op[api.PauseRequest, map[string]bool], usage string, pause b
 // optionalNode is a command's only argument, "" if there is none.
 func optionalNode(c *cli.Context) (string, error) {
 	if c.NArg() > 1 || strings.HasPrefix(c.Args().First(), "-") {
-		return "", fmt.Errorf("%s takes one NODE at most, but was given %s", strings.TrimPrefix(c.Command.HelpName, "pgha "), strings.Join(c.Args().Slice(), " "))
+		return "", fmt.Errorf("%s takes one NODE at most, but was given %s", commandName(c), strings.Join(c.Args().Slice(), " "))
 	}
 	return c.Args().First(), nil
 }

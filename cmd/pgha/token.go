@@ -1,18 +1,17 @@
 package main
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"os"
+	"io"
 	"strings"
-	"text/tabwriter"
 	"time"
 
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 )
 
 func tokenCommand() *cli.Command {
@@ -31,16 +30,13 @@ func tokenCommand() *cli.Command {
 				Action: createToken,
 			},
 			{Name: "generate", Usage: "print a secret that all hosts can be given before there is a cluster; it asks nobody", Flags: []cli.Flag{jsonFlag}, Action: generateSecret},
-			{Name: "list", Usage: "list the tokens, without their secrets", Flags: []cli.Flag{jsonFlag}, Action: listTokens},
+			{Name: "list", Usage: "list the tokens, without their secrets", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Tokens, printTokens)},
 			{Name: "revoke", Usage: "make a token useless", ArgsUsage: "ID", Flags: []cli.Flag{jsonFlag}, Action: revokeToken},
 		},
 	}
 }
 
 func createToken(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	// In the request 0 stands for the default.
 	if c.Duration("ttl") <= 0 || c.Int("uses") <= 0 {
 		return errors.New("--ttl and --uses must be more than nothing: leave them out for a day and one node")
@@ -50,36 +46,26 @@ func createToken(c *cli.Context) error {
 	if c.Bool("witness") {
 		req.Role, join = cluster.RoleWitness, "pgha join --witness "
 	}
-	a, err := api.NewLocal(config.DefaultPaths()).CreateToken(c.Context, req)
+	a, err := localClient().CreateToken(c.Context, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, a)
+		return outputJSON(c, a)
 	}
-	fmt.Printf("%s%s\n\nIt can be used until %s. Its id is %s.\n", join, a.Token, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
+	fmt.Fprintf(c.App.Writer, "%s%s\n\nIt can be used until %s. Its id is %s.\n", join, a.Token, a.Expires.Local().Format("2006-01-02 15:04"), a.ID)
 	return nil
 }
 
-func listTokens(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	tokens, err := api.NewLocal(config.DefaultPaths()).Tokens(c.Context)
-	if err != nil {
-		return err
-	}
-	if c.Bool("json") {
-		return printJSON(os.Stdout, tokens)
-	}
+func printTokens(w io.Writer, tokens []cluster.TokenInfo) error {
 	if len(tokens) == 0 {
-		fmt.Println("There are no tokens. Make one: pgha token create [--witness]")
+		fmt.Fprintln(w, "There are no tokens. Make one: pgha token create [--witness]")
 		return nil
 	}
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	fmt.Fprintln(t, "ID\tROLE\tFOR\tSTATE\tUSES LEFT\tEXPIRES\tMADE ON\tUSED BY")
 	for _, k := range tokens {
-		who := firstOf(k.Name, "any")
+		who := cmp.Or(k.Name, "any")
 		if k.Shared {
 			who = "who has the secret"
 		}
@@ -94,12 +80,12 @@ func revokeToken(c *cli.Context) error {
 		return errors.New("token revoke needs one token's ID: see pgha token list")
 	}
 	id := c.Args().First()
-	if err := api.NewLocal(config.DefaultPaths()).RevokeToken(c.Context, id); err != nil {
+	if err := localClient().RevokeToken(c.Context, id); err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, map[string]string{"revoked": id})
+		return outputJSON(c, map[string]string{"revoked": id})
 	}
-	fmt.Printf("Token %s can no longer be used.\n", id)
+	fmt.Fprintf(c.App.Writer, "Token %s can no longer be used.\n", id)
 	return nil
 }

@@ -1,6 +1,7 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"fmt"
@@ -13,7 +14,6 @@ import (
 	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
-	"pgha/internal/model/config"
 	"pgha/internal/ops/upgrade"
 )
 
@@ -44,9 +44,6 @@ func upgradeCommand() *cli.Command {
 		}, operationFlags...),
 		Subcommands: []*cli.Command{upgradePostgresCommand()},
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
 			if err := host.CheckRoot(); err != nil {
 				return err
 			}
@@ -93,9 +90,7 @@ func runUpgrade(c *cli.Context) error {
 // askUpgrade asks whether to go on, if there is anything to do, and returns the nodes
 // that are to run another version.
 func askUpgrade(c *cli.Context, version string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(c.Context, 15*time.Second)
-	defer cancel()
-	s, err := api.NewLocal(config.DefaultPaths()).Status(ctx)
+	s, err := currentStatus(c.Context)
 	if err != nil {
 		return nil, err
 	}
@@ -109,7 +104,7 @@ func askUpgrade(c *cli.Context, version string) ([]string, error) {
 		return changing, nil
 	}
 	return changing, confirm(agreed(c), fmt.Sprintf("%s\nThis runs pgha %s on %s. PostgreSQL, Patroni and HAProxy go on, and no client notices. Go on?",
-		api.VersionsText(s.Members), version, firstOf(only, "every node, one after the other")))
+		api.VersionsText(s.Members), version, cmp.Or(only, "every node, one after the other")))
 }
 
 // upgradeAll runs the operation. This host's daemon ends with its own part and the
@@ -175,7 +170,7 @@ func runAnew(c *cli.Context) error {
 func waitHere(ctx context.Context, p *progress, after time.Time, done func(api.Report) (bool, error)) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, hereWithin, fmt.Errorf("not within %s", hereWithin))
 	defer cancel()
-	local := api.NewLocal(config.DefaultPaths())
+	local := localClient()
 	var last error
 	for {
 		try, end := context.WithTimeout(ctx, 5*time.Second)

@@ -1,17 +1,16 @@
 package main
 
 import (
+	"cmp"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
 	"pgha/internal/base/host"
-	"pgha/internal/model/config"
 )
 
 func upgradePostgresCommand() *cli.Command {
@@ -33,16 +32,13 @@ func upgradePostgresCommand() *cli.Command {
 			&cli.BoolFlag{Name: "no-download", Usage: "leave the packages as they are on disk, and restart what is not the same"},
 		}, operationFlags...),
 		Action: func(c *cli.Context) error {
-			if err := noArgs(c); err != nil {
-				return err
-			}
 			if err := host.CheckRoot(); err != nil {
 				return err
 			}
 			if c.IsSet("to") || c.Bool("check") || c.Bool("back") || c.Bool("discard") || c.Bool("finish") {
 				return upgradeMajor(c)
 			}
-			known, err := api.NewLocal(config.DefaultPaths()).Packages(c.Context)
+			known, err := localClient().Packages(c.Context)
 			if err != nil {
 				return err
 			}
@@ -56,7 +52,7 @@ func upgradePostgresCommand() *cli.Command {
 }
 
 func printPackages(w io.Writer, known api.PackagesResult) error {
-	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
+	t := newTable(w)
 	fmt.Fprintln(t, "NODE\tPACKAGE\tRUNS\tINSTALLED\tAVAILABLE\t")
 	for _, n := range known.Nodes {
 		for _, p := range n.Packages {
@@ -64,7 +60,7 @@ func printPackages(w io.Writer, known api.PackagesResult) error {
 			if p.Pending != "" {
 				pending = "restart pending: " + p.Pending
 			}
-			fmt.Fprintln(t, strings.Join([]string{n.Node, firstOf(p.Package, p.Part+" (no package)"), firstOf(p.Running, "-"), firstOf(p.Installed, "-"), firstOf(p.Available, "-"), pending}, "\t"))
+			fmt.Fprintln(t, strings.Join([]string{n.Node, cmp.Or(p.Package, p.Part+" (no package)"), cmp.Or(p.Running, "-"), cmp.Or(p.Installed, "-"), cmp.Or(p.Available, "-"), pending}, "\t"))
 		}
 	}
 	fmt.Fprintln(t)

@@ -2,18 +2,17 @@ package main
 
 import (
 	"bufio"
+	"cmp"
 	"errors"
 	"fmt"
 	"io"
 	"os"
 	"strings"
-	"text/tabwriter"
 
 	"github.com/urfave/cli/v2"
 
 	"pgha/api"
 	"pgha/internal/base/textfile"
-	"pgha/internal/model/config"
 	"pgha/internal/pg/sqladmin"
 )
 
@@ -42,7 +41,7 @@ func userCommand() *cli.Command {
 				Flags:  []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag},
 				Action: dropUser,
 			},
-			{Name: "list", Usage: "list the users", Flags: []cli.Flag{jsonFlag}, Action: listUsers},
+			{Name: "list", Usage: "list the users", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Users, printUsers)},
 		},
 	}
 }
@@ -147,15 +146,15 @@ func showSecret(c *cli.Context, u api.UserRequest, s secret) error {
 		if s.generated {
 			out.Password = s.password
 		}
-		return errors.Join(printJSON(os.Stdout, out), err)
+		return errors.Join(outputJSON(c, out), err)
 	}
 	if s.generated {
-		fmt.Printf("\nThe password of %s, shown this once:\n\n    %s\n", u.Name, s.password)
+		fmt.Fprintf(c.App.Writer, "\nThe password of %s, shown this once:\n\n    %s\n", u.Name, s.password)
 	}
 	if err != nil {
 		return fmt.Errorf("user %s is ready, but %w", u.Name, err)
 	}
-	return how.print(os.Stdout)
+	return how.print(c.App.Writer)
 }
 
 func dropUser(c *cli.Context) error {
@@ -173,21 +172,11 @@ func dropUser(c *cli.Context) error {
 	if _, err := perform(c, newProgress(), api.OpUserDrop, req); err != nil || !c.Bool("json") {
 		return err
 	}
-	return printJSON(os.Stdout, map[string]string{"dropped": name})
+	return outputJSON(c, map[string]string{"dropped": name})
 }
 
-func listUsers(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
-	list, err := api.NewLocal(config.DefaultPaths()).Users(c.Context)
-	if err != nil {
-		return err
-	}
-	if c.Bool("json") {
-		return printJSON(os.Stdout, list)
-	}
-	t := tabwriter.NewWriter(os.Stdout, 0, 4, 2, ' ', 0)
+func printUsers(w io.Writer, list []sqladmin.User) error {
+	t := newTable(w)
 	fmt.Fprintln(t, "USER\tDATABASES\tSESSIONS\tLOGS IN BY\t")
 	for _, u := range list {
 		var notes []string
@@ -203,7 +192,7 @@ func listUsers(c *cli.Context) error {
 		if !u.Password {
 			by = "certificate"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n", u.Name, firstOf(strings.Join(u.Databases, ", "), "-"), u.Connections, by, strings.Join(notes, ", "))
+		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n", u.Name, cmp.Or(strings.Join(u.Databases, ", "), "-"), u.Connections, by, strings.Join(notes, ", "))
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)

@@ -28,9 +28,6 @@ func watchCommand() *cli.Command {
 }
 
 func watchCluster(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	paths := config.DefaultPaths()
 	if _, err := config.LoadState(paths); err != nil {
 		return needsRoot("watch", err)
@@ -46,7 +43,7 @@ func watchCluster(c *cli.Context) error {
 		},
 	}
 	if c.Bool("json") || !isTerminal(os.Stdin) || !isTerminal(os.Stdout) || dumb(os.Getenv("TERM")) {
-		watch.Lines(c.Context, o, os.Stdout, c.Bool("json"))
+		watch.Lines(c.Context, o, c.App.Writer, c.Bool("json"))
 		return nil
 	}
 	return watch.Screen(c.Context, o, os.Stdin, os.Stdout, os.Environ())

@@ -1,0 +1,39 @@
+package main
+
+import (
+	"context"
+	"io"
+	"strings"
+	"text/tabwriter"
+
+	"github.com/urfave/cli/v2"
+
+	"pgha/api"
+	"pgha/internal/model/config"
+)
+
+// localClient returns a client for this host's daemon.
+func localClient() *api.Local { return api.NewLocal(config.DefaultPaths()) }
+
+// commandName returns the running command's name without "pgha", such as "backup now".
+func commandName(c *cli.Context) string { return strings.TrimPrefix(c.Command.HelpName, "pgha ") }
+
+// newTable returns a writer that aligns tab-separated columns.
+func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 4, 2, ' ', 0) }
+
+// outputJSON prints v as the command's --json result.
+func outputJSON(c *cli.Context, v any) error { return printJSON(c.App.Writer, v) }
+
+// queryAction returns an action that reads one value from the daemon and prints the value as JSON or with show.
+func queryAction[T any](get func(*api.Local, context.Context) (T, error), show func(io.Writer, T) error) cli.ActionFunc {
+	return func(c *cli.Context) error {
+		v, err := get(localClient(), c.Context)
+		if err != nil {
+			return err
+		}
+		if c.Bool("json") {
+			return outputJSON(c, v)
+		}
+		return show(c.App.Writer, v)
+	}
+}
