@@ -4,7 +4,6 @@ import (
 	"context"
 	"errors"
 	"net/http"
-	"os/exec"
 	"syscall"
 
 	"pgha/api"
@@ -20,7 +19,7 @@ func (n *Daemon) backupHost() backup.Host {
 		},
 		State: n.recovery.Heritage, Generation: n.standing.Generation, Heard: n.standing.Heard,
 		Program: n.image.Installed, AsksPrimary: true,
-		Install: func(ctx context.Context) error { return n.programs.InstallBackups(ctx) },
+		Install: n.programs.InstallBackups,
 		Size: func(ctx context.Context) (size int64, err error) {
 			self, err := n.Member(n.Config.Name)
 			if err != nil {
@@ -33,9 +32,7 @@ func (n *Daemon) backupHost() backup.Host {
 			defer func() { err = errors.Join(err, c.Close(context.WithoutCancel(ctx))) }()
 			return size, c.QueryRow(ctx, "SELECT sum(pg_database_size(oid))::int8 FROM pg_database").Scan(&size)
 		},
-		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
-			return n.programs.DatabaseCommand(ctx, path, args...)
-		},
+		Command: n.programs.DatabaseCommand,
 	}
 }
 

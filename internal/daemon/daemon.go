@@ -137,6 +137,9 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	})
 	n.Pace.Changed = economize
 	n.Server = server.New(n.Node, opts.Log, opts.Bundle)
+	if cfg.Role == cluster.RoleData {
+		n.programs = programs.New(n.Node)
+	}
 	n.standing = selffence.New(n.Node, n.standingHost())
 	n.recovery = recovery.New(n.Node, recovery.Host{
 		Standing: n.standing, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) }, WithoutEtcd: n.withoutEtcd,
@@ -148,10 +151,10 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	})
 	n.firewall = perimeter.New(n.Node, opts.Log, n.standing.FormerAddrs)
 	n.secrets = secrets.New(n.Node, secrets.Host{
-		Programs: func() *programs.Programs { return n.programs }, EtcdTrustDiffers: n.etcdTrustDiffers, Former: n.standing.ReadLeftBehind,
+		Programs: n.programs, EtcdTrustDiffers: n.etcdTrustDiffers, Former: n.standing.ReadLeftBehind,
 	})
 	n.members = member.New(n.Node, n.memberHost())
-	n.settings = settings.New(n.Node, func() *programs.Programs { return n.programs })
+	n.settings = settings.New(n.Node, n.programs)
 	n.upgrades = upgrade.New(n.Node, n.image, n.upgradeHost())
 	n.backups = backup.New(n.Node, n.backupHost())
 	n.restores = restore.New(n.Node, n.restoreHost())
@@ -251,7 +254,7 @@ func (n *Daemon) openData() error {
 		Pause: func(p postgres.Probe) time.Duration { return n.keeper.Pause(p) }, Timeout: time.Second, HungAfter: 5 * time.Second,
 		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: n.opts.Log,
 	})
-	n.programs, err = programs.New(n.Node, programs.Host{
+	err = n.programs.Prepare(programs.Host{
 		Log: n.opts.Log, Owners: n.owners, Holds: &n.holds, Watcher: n.watcher, Gate: func() gate.Status { return n.keeper.Status() },
 		Sessions: func(ctx context.Context, port uint16) (int, error) {
 			return n.keeper.Kernel.Count(ctx, kernel.Ends{Local: port})

@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/node/programs"
 	"pgha/internal/ops/upgrade"
 	"pgha/internal/pg/postgres"
 	"pgha/systemd"
@@ -22,7 +21,7 @@ const imageWatchdog = 30 * time.Second
 func (n *Daemon) upgradeHost() upgrade.Host {
 	return upgrade.Host{
 		Foreground: n.opts.Foreground, Holds: &n.holds,
-		Programs: func() *programs.Programs { return n.programs }, Watcher: func() *postgres.Watcher { return n.watcher },
+		Programs: n.programs, Watcher: func() *postgres.Watcher { return n.watcher },
 		Gate: func(ctx context.Context) *api.GateReport {
 			if n.keeper == nil {
 				return nil

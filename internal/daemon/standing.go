@@ -1,14 +1,13 @@
 package daemon
 
 import (
-	"pgha/internal/node/programs"
 	"pgha/internal/node/selffence"
 )
 
 // standingHost is what this node does when it must not serve any more.
 func (n *Daemon) standingHost() selffence.Host {
 	return selffence.Host{
-		Holds: &n.holds, Programs: func() *programs.Programs { return n.programs }, Position: n.position,
+		Holds: &n.holds, Programs: n.programs, Position: n.position,
 		Ban: func(why string) {
 			if n.keeper != nil {
 				n.keeper.Gate.Ban(why)

@@ -109,7 +109,7 @@ func (n *Secrets) load(ctx context.Context) error {
 	defer n.renewing.Unlock()
 	var errs []error
 	for _, role := range slices.Sorted(maps.Keys(n.unloaded)) {
-		if err := n.host.Programs().LoadCert(ctx, role); err != nil {
+		if err := n.host.Programs.LoadCert(ctx, role); err != nil {
 			errs = append(errs, fmt.Errorf("load new certificate %s: %w", role, err))
 			continue
 		}

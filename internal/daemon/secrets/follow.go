@@ -211,14 +211,14 @@ func (n *Secrets) loadTrust(ctx context.Context, w node.World) (string, error) {
 		return nil
 	}
 	err := errors.Join(
-		once("PostgreSQL", func() error { return n.host.Programs().ReloadPostgres(ctx) }),
+		once("PostgreSQL", func() error { return n.host.Programs.ReloadPostgres(ctx) }),
 		once("HAProxy", func() error {
-			if n.host.Programs().HAProxy.Status().State != supervisor.Running {
+			if n.host.Programs.HAProxy.Status().State != supervisor.Running {
 				return nil // it reads the files when it starts
 			}
 			// Not through the runtime socket: HAProxy 2.6 crashes when a certificate
 			// and a CA file are both replaced there. Sessions stay with the old worker.
-			return n.host.Programs().ReloadHAProxy(ctx)
+			return n.host.Programs.ReloadHAProxy(ctx)
 		}),
 		// Patroni's API reads the CAs again with a new certificate only.
 		once("Patroni", func() error {
@@ -237,7 +237,7 @@ func (n *Secrets) loadTrust(ctx context.Context, w node.World) (string, error) {
 // patroniServes says whether Patroni's API, if it runs, shows the certificate
 // that is on disk.
 func (n *Secrets) patroniServes(ctx context.Context) bool {
-	if n.host.Programs().Patroni.Status().State != supervisor.Running {
+	if n.host.Programs.Patroni.Status().State != supervisor.Running {
 		return true // it reads the files when it starts
 	}
 	b, err := n.PKI.Bundle(pki.RolePatroni)
@@ -255,7 +255,7 @@ func (n *Secrets) patroniServes(ctx context.Context) bool {
 
 // patroniTakes says what it waits for until Patroni accepts the present password.
 func (n *Secrets) patroniTakes(ctx context.Context, w node.World) (string, error) {
-	if n.host.Programs().Patroni.Status().State != supervisor.Running {
+	if n.host.Programs.Patroni.Status().State != supervisor.Running {
 		return "", nil // its configuration is written before it starts
 	}
 	ctx, cancel := context.WithTimeout(ctx, node.AskTimeout)
@@ -268,7 +268,7 @@ func (n *Secrets) patroniTakes(ctx context.Context, w node.World) (string, error
 		return "", nil
 	case errors.As(err, &status) && status.Code == http.StatusUnauthorized:
 		// A reload that came too early is asked for again.
-		return "its Patroni has not taken the new password yet", programs.SignalRunning(n.host.Programs().Patroni, syscall.SIGHUP)
+		return "its Patroni has not taken the new password yet", programs.SignalRunning(n.host.Programs.Patroni, syscall.SIGHUP)
 	}
 	return "its Patroni does not answer", nil
 }

@@ -24,7 +24,7 @@ import (
 // Host is what the package is given of this node.
 type Host struct {
 	// Programs are nil on a witness.
-	Programs func() *programs.Programs
+	Programs *programs.Programs
 	// EtcdTrustDiffers says why this node's etcd does not trust the present CAs, or "".
 	EtcdTrustDiffers func() string
 	// Former reads, with a quorum, the nodes that a recovery left behind.

@@ -14,7 +14,6 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
 	"pgha/internal/node"
-	"pgha/internal/node/programs"
 	"pgha/tests/founder"
 )
 
@@ -134,7 +133,7 @@ func TestFollowCAOnAWitness(t *testing.T) {
 // opened are the secrets of a data node that is not running: it has its files and no etcd.
 func opened(t *testing.T) *Secrets {
 	t.Helper()
-	return New(founder.New(t, node.Host{}), Host{Programs: func() *programs.Programs { return nil }, EtcdTrustDiffers: func() string { return "" }})
+	return New(founder.New(t, node.Host{}), Host{EtcdTrustDiffers: func() string { return "" }})
 }
 
 // asFounder is the roster with the address that the certificates were made for.

@@ -120,31 +120,40 @@ type Hooks struct {
 	BeforeStop string // before it stops PostgreSQL
 }
 
-// New prepares the programs of a data node, and starts none.
-func New(n *node.Node, host Host) (*Programs, error) {
-	ps := &Programs{n: n, host: host, spent: map[string]spent{}, Runtime: &haproxy.Runtime{Socket: n.Paths.ProxySocket()}}
+// New returns the programs of a data node without any I/O, so that the daemon can pass them to its other components.
+// Call [Programs.Prepare] before any other method.
+func New(n *node.Node) *Programs {
+	return &Programs{n: n, spent: map[string]spent{}, Runtime: &haproxy.Runtime{Socket: n.Paths.ProxySocket()}}
+}
+
+// Prepare creates the directories and the supervisors. It starts no program.
+func (ps *Programs) Prepare(host Host) error {
+	ps.host = host
 	if err := ps.makeDataDirs(); err != nil {
-		return nil, err
+		return err
 	}
 	var err error
 	if ps.version, err = patroni.ModuleVersion(); err != nil {
-		return nil, err
+		return err
 	}
 	path, args, err := ps.patroniCommand()
 	if err != nil {
-		return nil, fmt.Errorf("prepare Patroni: %w", err)
+		return fmt.Errorf("prepare Patroni: %w", err)
 	}
 	if ps.hooks, err = host.Hooks(); err != nil {
-		return nil, fmt.Errorf("prepare Patroni's hook: %w", err)
+		return fmt.Errorf("prepare Patroni's hook: %w", err)
 	}
 	if ps.Patroni, err = supervisor.New(ps.patroniSpec(path, args), host.Log); err != nil {
-		return nil, fmt.Errorf("prepare Patroni: %w", err)
+		return fmt.Errorf("prepare Patroni: %w", err)
 	}
 	if ps.HAProxy, err = supervisor.New(ps.haproxySpec(), host.Log); err != nil {
-		return nil, fmt.Errorf("prepare HAProxy: %w", err)
+		return fmt.Errorf("prepare HAProxy: %w", err)
 	}
-	return ps, nil
+	return nil
 }
+
+// DatabaseUser returns PostgreSQL's operating system user.
+func (ps *Programs) DatabaseUser() supervisor.User { return *ps.host.Owners.Postgres }
 
 // Children are the processes that this data node supervises.
 func (ps *Programs) Children() []*supervisor.Process {

@@ -145,7 +145,7 @@ func (n *Standing) EndService(ctx context.Context) error {
 	n.host.Ban(b.Text)
 	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	n.PartProblem(ctx, "end of service", n.host.Programs().Stop(ctx))
+	n.PartProblem(ctx, "end of service", n.host.Programs.Stop(ctx))
 	return nil
 }
 

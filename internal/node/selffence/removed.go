@@ -191,7 +191,7 @@ func (n *Standing) obeyRemoval(ctx context.Context, r config.Removal) {
 	n.host.StopEtcd()
 	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	n.PartProblem(ctx, "stop after the removal", n.host.Programs().Stop(ctx))
+	n.PartProblem(ctx, "stop after the removal", n.host.Programs.Stop(ctx))
 }
 
 // EtcdRemoved is what follows when etcd says that this member was removed. The
@@ -201,7 +201,7 @@ func (n *Standing) EtcdRemoved(ctx context.Context) {
 	n.doubtful(forEver)
 	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	n.PartProblem(ctx, "stop after the removal", n.host.Programs().Stop(ctx))
+	n.PartProblem(ctx, "stop after the removal", n.host.Programs.Stop(ctx))
 }
 
 // removedStatus is all that a former member can say.

@@ -33,8 +33,8 @@ func hostOf(s **Standing) node.Host {
 func of(t *testing.T, s **Standing, n *node.Node) *Standing {
 	t.Helper()
 	*s = New(n, Host{
-		Holds: &programs.Holds{}, Programs: func() *programs.Programs { return nil },
-		Ban: func(string) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
+		Holds: &programs.Holds{},
+		Ban:   func(string) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
 	})
 	if err := (*s).Load(); err != nil {
 		t.Fatal(err)

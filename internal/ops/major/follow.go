@@ -61,7 +61,7 @@ func (m *Majors) put(ctx context.Context, c course, rev int64, when []clientv3.C
 // Patroni is started.
 func (m *Majors) Follow(ctx context.Context) error {
 	c := m.course.Known()
-	if c == nil || c.Phase == "" && !m.holds() {
+	if c == nil || c.Phase == "" && !m.downtime.Held() {
 		return nil // Patroni waits for etcd too
 	}
 	self := m.n.Config.Name
@@ -83,10 +83,10 @@ func (m *Majors) Follow(ctx context.Context) error {
 				return err
 			}
 		}
-		m.let()
+		m.downtime.Release()
 		return nil
 	}
-	m.hold(what == down || other)
+	m.downtime.Hold(what == down || other)
 	if what == alone {
 		return m.host.StopPatroni(ctx)
 	}
@@ -94,7 +94,7 @@ func (m *Majors) Follow(ctx context.Context) error {
 		return nil // what runs here is pg_upgrade's
 	}
 	m.linking.Unlock()
-	if m.host.Runs() {
+	if m.host.DatabaseRuns() {
 		// What was read may be from before the last step, and must not stop what serves.
 		now, _, err := m.course.Fresh(ctx)
 		if err != nil {
@@ -103,7 +103,12 @@ func (m *Majors) Follow(ctx context.Context) error {
 		if now.Phase != c.Phase {
 			return nil // in the next round
 		}
-		m.stopLater()
+		m.downtime.StopInBackground(context.Background(), func(err error) {
+			if err != nil {
+				m.n.Log.Warn("PostgreSQL has to stop for its upgrade", "err", err)
+			}
+			m.n.Wake()
+		})
 		return nil
 	}
 	if other {
@@ -137,22 +142,6 @@ func (m *Majors) giveUp(ctx context.Context, why string) error {
 	}
 	m.n.Event(api.EventRecovery, "", api.ActorPgha, "the upgrade of PostgreSQL %d to %d was given up: %s. PostgreSQL %d goes on, and nothing is lost", c.From, c.To, why, c.From)
 	return nil
-}
-
-// stopLater stops Patroni and PostgreSQL beside the rounds of the daemon.
-func (m *Majors) stopLater() {
-	if !m.halting.TryLock() {
-		return
-	}
-	go func() {
-		defer m.halting.Unlock()
-		ctx, cancel := context.WithTimeout(context.Background(), ops.HaltTimeout)
-		defer cancel()
-		if err := m.host.Stop(ctx); err != nil {
-			m.n.Log.Warn("PostgreSQL has to stop for its upgrade", "err", err)
-		}
-		m.n.Wake()
-	}()
 }
 
 // change has this node go by another major version: the daemon writes its configuration and
@@ -231,7 +220,7 @@ func taken(dir string) bool {
 // mend makes the old data whole again that was about to be taken over. The new version has
 // never served: [phaseGaveUp] does not follow on [phaseStart].
 func (m *Majors) mend(ctx context.Context, c course) error {
-	if m.host.Runs() {
+	if m.host.DatabaseRuns() {
 		return nil // it is whole
 	}
 	data := filepath.Clean(m.n.Config.Postgres.DataDir)
@@ -252,36 +241,6 @@ func (m *Majors) mend(ctx context.Context, c course) error {
 		}
 	}
 	return m.clear(fresh)
-}
-
-func (m *Majors) holds() bool {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	return m.release != nil
-}
-
-// hold keeps Patroni from starting. With down, PostgreSQL is stopped on purpose.
-func (m *Majors) hold(down bool) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.release != nil && m.down == down {
-		return
-	}
-	before := m.release
-	m.release, m.down = m.host.Hold(down, m.waits), down
-	if before != nil {
-		before()
-	}
-}
-
-// let has Patroni start again.
-func (m *Majors) let() {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if m.release != nil {
-		m.release()
-		m.release = nil
-	}
 }
 
 // waits says for what Patroni waits.

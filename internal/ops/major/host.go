@@ -212,7 +212,7 @@ func (m *Majors) mkdir(dir string) error {
 	if err := m.mkdir(filepath.Dir(dir)); err != nil {
 		return err
 	}
-	u := m.host.User()
+	u := m.host.DatabaseUser()
 	return fsx.MakeDir(dir, 0o750, int(u.UID), int(u.GID))
 }
 
@@ -222,7 +222,7 @@ func (m *Majors) install(ctx context.Context, w Wish) (none node.None, err error
 		return none, err
 	}
 	m.n.Log.Info("installing another major version of PostgreSQL", "packages", f.Install)
-	return none, m.host.Install(context.WithoutCancel(ctx), f.Install...)
+	return none, m.host.InstallPackages(context.WithoutCancel(ctx), f.Install...)
 }
 
 // ready returns when this node has done what the first phase asks for.
@@ -265,19 +265,16 @@ func (m *Majors) halt(ctx context.Context, _ node.None) (out Halted, err error) 
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)
 	defer cancel()
-	m.hold(true)
+	m.downtime.Hold(true)
 	if what == alone {
 		m.replayed(ctx)
 	}
-	m.halting.Lock()
-	defer m.halting.Unlock()
-	if m.host.Runs() {
-		if err := m.host.Stop(ctx); err != nil {
-			return out, fmt.Errorf("stop PostgreSQL on %s: %w", m.n.Config.Name, err)
+	m.downtime.Stopping.Lock()
+	defer m.downtime.Stopping.Unlock()
+	if m.host.DatabaseRuns() {
+		if err := m.downtime.StopLocked(ctx, m.n.Config.Name); err != nil {
+			return out, err
 		}
-	}
-	if m.host.Runs() {
-		return out, errors.New("PostgreSQL still runs on " + m.n.Config.Name)
 	}
 	if c.Phase == phaseLeave { // its data may be a copy that is not whole, and is given up
 		return out, nil
@@ -315,7 +312,7 @@ func (m *Majors) exec(ctx context.Context, dir, path string, args ...string) (st
 }
 
 func (m *Majors) tools(binDir, workingDir string) pgtool.Tools {
-	return pgtool.Tools{BinDir: binDir, Command: m.host.Command, Dir: workingDir}
+	return pgtool.Tools{BinDir: binDir, Command: m.host.DatabaseCommand, Dir: workingDir}
 }
 
 // tail is the end of what a program has printed, on one line.

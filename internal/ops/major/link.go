@@ -214,7 +214,7 @@ func (m *Majors) tryschema(ctx context.Context, p paths) (took time.Duration, re
 		options += " -c shared_preload_libraries=" + preload
 	}
 	// This data directory is deleted after the rehearsal.
-	u, conf := m.host.User(), extensionSettings(m.n.World().Settings.Postgres)
+	u, conf := m.host.DatabaseUser(), extensionSettings(m.n.World().Settings.Postgres)
 	if err := fsx.WriteFile(filepath.Join(p.fresh, "postgresql.auto.conf"), []byte(conf), 0o600, int(u.UID), int(u.GID)); err != nil {
 		return 0, nil, err
 	}
@@ -340,7 +340,7 @@ var unknownRE = regexp.MustCompile(`unrecognized configuration parameter "([^"]+
 func (m *Majors) tryset(ctx context.Context, p paths) (map[string]string, error) {
 	file, lacks := filepath.Join(p.work, "settings.conf"), map[string]string{}
 	for name, value := range m.n.World().Settings.Postgres {
-		u := m.host.User()
+		u := m.host.DatabaseUser()
 		if err := fsx.WriteFile(file, []byte(patroni.ConfLine(patroni.Parameter{Name: name, Value: value})), 0o600, int(u.UID), int(u.GID)); err != nil {
 			return nil, err
 		}
@@ -363,7 +363,7 @@ func (m *Majors) link(ctx context.Context, _ node.None) (out Linked, err error) 
 	if err != nil {
 		return out, err
 	}
-	if c.Phase != phaseLink || c.Node != m.n.Config.Name || m.host.Runs() {
+	if c.Phase != phaseLink || c.Node != m.n.Config.Name || m.host.DatabaseRuns() {
 		return out, cluster.Refusal(cluster.CodeConflict, "no upgrade asks for the data of %s now", m.n.Config.Name)
 	}
 	m.linking.Lock()
@@ -408,7 +408,7 @@ func whyFailed(fresh string) string {
 // those that initdb or an adoption has written, as the time zone and the order of dates. The new
 // initdb has gone by this host. Those that the new version has not are left out.
 func (m *Majors) carryConf(ctx context.Context, p paths) error {
-	u := m.host.User()
+	u := m.host.DatabaseUser()
 	for from, to := range map[string]string{patroni.AutoConf: patroni.AutoConf, "postgresql.base.conf": "postgresql.conf"} {
 		text, err := fsx.ReadFile(filepath.Join(p.old, from))
 		if errors.Is(err, fs.ErrNotExist) {
@@ -439,7 +439,7 @@ func (m *Majors) carryConf(ctx context.Context, p paths) error {
 
 // comment makes a line of a configuration a comment.
 func (m *Majors) comment(file, line string) error {
-	u := m.host.User()
+	u := m.host.DatabaseUser()
 	user := fsx.ChosenBy(u.UID) // an include directive can name any file
 	text, err := user.ReadFile(file)
 	if err != nil {
@@ -544,5 +544,5 @@ func (m *Majors) forget(ctx context.Context, w Wish) (none node.None, err error)
 	if len(names) == 0 {
 		return none, nil
 	}
-	return none, m.host.Remove(context.WithoutCancel(ctx), names...)
+	return none, m.host.RemovePackages(context.WithoutCancel(ctx), names...)
 }

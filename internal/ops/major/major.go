@@ -3,7 +3,6 @@ package major
 import (
 	"context"
 	"errors"
-	"os/exec"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -11,31 +10,18 @@ import (
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/pg/patroni"
-	"pgha/supervisor"
 )
 
 // Host is what only the daemon of this node can say or do. All of it is asked for on data
 // nodes alone.
 type Host struct {
-	// User is PostgreSQL's, and Command a program that runs as that user.
-	User    func() supervisor.User
-	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
+	ops.LocalPostgres
+	Holds *programs.Holds
 	// Owns says whether clients write to this node.
 	Owns func() bool
-	// Hold keeps Patroni from starting until release is called; why says for what it waits.
-	// With down, PostgreSQL is stopped for it.
-	Hold func(down bool, why func() string) (release func())
-	// StopPatroni ends Patroni alone, and PostgreSQL goes on.
-	StopPatroni func(context.Context) error
-	// Stop stops Patroni and PostgreSQL, and Runs says whether one of them runs.
-	Stop func(context.Context) error
-	Runs func() bool
-	// Install and Remove are for packages.
-	Install, Remove func(ctx context.Context, names ...string) error
-	// PatroniVersion is that of the Patroni on disk.
-	PatroniVersion func() string
 	// Store has the backups' store take the WAL of the database that runs now.
 	Store func(context.Context) error
 	// Doubtful names the orders of text in which indexes may be wrong, with their remedies.
@@ -60,20 +46,20 @@ type Majors struct {
 	// until then the daemon must not start again.
 	unanswered atomic.Int32
 
-	tidying atomic.Bool
-	halting sync.Mutex // held while PostgreSQL is stopped for it
-	linking sync.Mutex // held while files of another version are written
+	tidying  atomic.Bool
+	downtime ops.Downtime
+	linking  sync.Mutex // held while files of another version are written
 
 	mu       sync.Mutex
 	followed phase  // what the last whole round of the daemon has followed
-	release  func() // lets Patroni start; nil: it may
-	down     bool   // how it is held
 	stored   string // the system whose WAL the store takes, as far as this daemon has seen to it
 }
 
 // New makes the part of a node.
 func New(n *node.Node, host Host) *Majors {
-	return &Majors{n: n, host: host, course: ops.NewCourse[course](n, ops.KeyMajor, "the upgrade")}
+	m := &Majors{n: n, host: host, course: ops.NewCourse[course](n, ops.KeyMajor, "the upgrade")}
+	m.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: m.waits}
+	return m
 }
 
 // Operations are all that can be asked for.

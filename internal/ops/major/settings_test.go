@@ -1,11 +1,9 @@
 package major
 
 import (
-	"context"
 	"log/slog"
 	"maps"
 	"os"
-	"os/exec"
 	"path/filepath"
 	"strings"
 	"testing"
@@ -66,8 +64,7 @@ func TestCarryConf(t *testing.T) {
 		}
 	}
 	m := &Majors{host: Host{
-		User:    func() supervisor.User { return supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())} },
-		Command: func(ctx context.Context, _ string, _ ...string) *exec.Cmd { return exec.CommandContext(ctx, "true") },
+		LocalPostgres: &fakePostgres{user: supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}},
 	}}
 	if err := m.carryConf(t.Context(), p); err != nil {
 		t.Fatal(err)
@@ -83,13 +80,8 @@ func TestTidy(t *testing.T) {
 	dir := t.TempDir()
 	cfg := config.Default()
 	cfg.Name, cfg.Postgres.DataDir, cfg.Postgres.BinDir = "n1", filepath.Join(dir, "17/main"), "/usr/lib/postgresql/17/bin"
-	var runs []string
-	m := New(node.New(config.Paths{Run: dir}, cfg, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{
-		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
-			runs = append(runs, filepath.Base(path)+" "+strings.Join(args, " "))
-			return exec.CommandContext(ctx, "true")
-		},
-	})
+	pg := &fakePostgres{}
+	m := New(node.New(config.Paths{Run: dir}, cfg, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{LocalPostgres: pg})
 	orders := ordersFile(cfg.Postgres.DataDir)
 	if err := os.MkdirAll(filepath.Dir(orders), 0o700); err != nil {
 		t.Fatal(err)
@@ -103,14 +95,14 @@ func TestTidy(t *testing.T) {
 		if err := m.tidy(t.Context()); err == nil {
 			t.Error("indexes were made anew without a PostgreSQL")
 		}
-		if len(runs) != 1 || !strings.HasPrefix(runs[0], "vacuumdb ") || !strings.Contains(runs[0], " --all --jobs=") || !strings.HasSuffix(runs[0], " --analyze-in-stages") {
-			t.Errorf("what ran is %q", runs)
+		if len(pg.commands) != 1 || !strings.HasPrefix(pg.commands[0], "vacuumdb ") || !strings.Contains(pg.commands[0], " --all --jobs=") || !strings.HasSuffix(pg.commands[0], " --analyze-in-stages") {
+			t.Errorf("what ran is %q", pg.commands)
 		}
 	}
 	if err := os.Remove(orders); err != nil {
 		t.Fatal(err)
 	}
-	if err := m.tidy(t.Context()); err != nil || m.ours(cfg.Postgres.DataDir) || len(runs) != 1 {
-		t.Errorf("it is not over: %v, what ran is %q", err, runs)
+	if err := m.tidy(t.Context()); err != nil || m.ours(cfg.Postgres.DataDir) || len(pg.commands) != 1 {
+		t.Errorf("it is not over: %v, what ran is %q", err, pg.commands)
 	}
 }

@@ -52,11 +52,9 @@ func (r *Restores) Follow(ctx context.Context) error {
 	if c == nil {
 		return nil // Patroni waits for etcd too
 	}
-	r.mu.Lock()
-	held := r.release != nil
-	r.mu.Unlock()
+	held := r.downtime.Held()
 	may := decideRuns(c.Now, r.n.Config.Name)
-	if may != held && (may || !r.host.Runs()) {
+	if may != held && (may || !r.host.DatabaseRuns()) {
 		if c.Now == nil {
 			r.tidy()
 		}
@@ -65,30 +63,22 @@ func (r *Restores) Follow(ctx context.Context) error {
 	// What was read may be from before the last step, and must not stop what serves.
 	now, _, err := r.course.Fresh(ctx)
 	if err != nil {
-		if !may && !r.host.Runs() {
+		if !may && !r.host.DatabaseRuns() {
 			r.hold()
 		}
 		return fmt.Errorf("it is not known how far the restore of the cluster is: %w", err)
 	}
 	if decideRuns(now.Now, r.n.Config.Name) {
-		r.mu.Lock()
-		defer r.mu.Unlock()
-		if r.release != nil {
-			r.release()
-			r.release = nil
-		}
+		r.downtime.Release()
 		return nil
 	}
 	r.hold()
-	if r.host.Runs() && r.halting.TryLock() { // it was away when the others stopped
-		go func() {
-			defer r.halting.Unlock()
-			ctx, cancel := context.WithTimeout(r.life, ops.HaltTimeout)
-			defer cancel()
-			if err := r.host.Stop(ctx); err != nil {
+	if r.host.DatabaseRuns() { // it was away when the others stopped
+		r.downtime.StopInBackground(r.life, func(err error) {
+			if err != nil {
 				r.n.Log.Warn("PostgreSQL has to stop for a restore of the cluster", "err", err)
 			}
-		}()
+		})
 	}
 	return nil
 }
@@ -132,9 +122,7 @@ func (r *Restores) hold() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.tidied, r.travelled = false, true
-	if r.release == nil {
-		r.release = r.host.Hold(r.waits)
-	}
+	r.downtime.Hold(true)
 }
 
 // waits says for what Patroni waits.
@@ -148,16 +136,10 @@ func (r *Restores) waits() string {
 
 // halt stops this node's PostgreSQL, and keeps it stopped.
 func (r *Restores) halt(ctx context.Context) error {
-	r.halting.Lock()
-	defer r.halting.Unlock()
+	r.downtime.Stopping.Lock()
+	defer r.downtime.Stopping.Unlock()
 	r.hold()
-	if err := r.host.Stop(ctx); err != nil {
-		return fmt.Errorf("stop PostgreSQL on %s: %w", r.n.Config.Name, err)
-	}
-	if r.host.Runs() {
-		return errors.New("PostgreSQL still runs on " + r.n.Config.Name)
-	}
-	return nil
+	return r.downtime.StopLocked(ctx, r.n.Config.Name)
 }
 
 // Halted is a node whose PostgreSQL was stopped.

@@ -1,15 +1,14 @@
 package restore
 
 import (
-	"context"
 	"errors"
 	"log/slog"
-	"sync/atomic"
 	"testing"
 
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/tests/testetcd"
 )
 
@@ -26,25 +25,13 @@ func withEtcd(t *testing.T, n *node.Node) {
 func TestFollow(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n2", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 	withEtcd(t, n)
-	var held, runs atomic.Bool
-	stopped := make(chan struct{})
-	r := New(n, Host{
-		Hold: func(func() string) func() {
-			held.Store(true)
-			return func() { held.Store(false) }
-		},
-		Runs: runs.Load,
-		Stop: func(context.Context) error {
-			runs.Store(false)
-			stopped <- struct{}{}
-			return nil
-		},
-	})
+	pg, holds := &fakePostgres{stopped: make(chan struct{})}, &programs.Holds{}
+	r := New(n, Host{LocalPostgres: pg, Holds: holds})
 	ctx := t.Context()
 	follow := func(when string, want bool) {
 		t.Helper()
 		must(t, r.Follow(ctx))
-		if held.Load() != want {
+		if holds.Down() != want {
 			t.Errorf("%s: Patroni is held: %v", when, !want)
 		}
 	}
@@ -59,22 +46,22 @@ func TestFollow(t *testing.T) {
 		}
 	}
 
-	runs.Store(true)
+	pg.running.Store(true)
 	follow("nothing is known", false)
 	store(course{})
 	follow("there is no restore", false)
-	if _, err := r.haltFor(ctx, node.None{}); !errors.As(err, new(*cluster.Error)) || !runs.Load() {
+	if _, err := r.haltFor(ctx, node.None{}); !errors.As(err, new(*cluster.Error)) || !pg.running.Load() {
 		t.Errorf("a question that comes late is told: %v", err)
 	}
 	r.course.Knows(at(phaseRestore))
 	follow("what was read is from before the end", false)
-	if !runs.Load() {
+	if !pg.running.Load() {
 		t.Fatal("what serves was stopped for a restore that has ended")
 	}
 
 	store(at(phaseReplicas))
 	follow("it was away when the others stopped", true)
-	<-stopped
+	<-pg.stopped
 	follow("it has stopped", true)
 	store(at(phaseStart))
 	follow("the primary starts", true)

@@ -12,7 +12,6 @@ import (
 
 	"pgha/internal/model/config"
 	"pgha/internal/node"
-	"pgha/supervisor"
 )
 
 // What a restore check could not remove is removed later.
@@ -21,7 +20,7 @@ func TestTidyCheck(t *testing.T) {
 	file := config.File{Name: "n1"}
 	file.Postgres.DataDir = filepath.Join(dir, "data")
 	n := node.New(config.Paths{Run: filepath.Join(dir, "run")}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	r := New(n, Host{User: func() supervisor.User { return supervisor.User{} }})
+	r := New(n, Host{LocalPostgres: &fakePostgres{}})
 	r.busy = ""
 	left := r.place(checkName).Dir
 	must(t, os.MkdirAll(left, 0o700))

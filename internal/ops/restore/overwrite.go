@@ -39,8 +39,8 @@ func (r *Restores) mayOverwrite(ctx context.Context, j journey, control pgtool.C
 // overwrite makes the data of this node into the state that is asked for. It goes on from
 // wherever it was cut off.
 func (r *Restores) overwrite(ctx context.Context, j journey) (out Rebuilt, err error) {
-	r.halting.Lock() // what recovers here is no PostgreSQL that was forgotten
-	defer r.halting.Unlock()
+	r.downtime.Stopping.Lock() // what recovers here is no PostgreSQL that was forgotten
+	defer r.downtime.Stopping.Unlock()
 	data := filepath.Clean(r.n.Config.Postgres.DataDir)
 	if m, ok, err := marked(data, j.ID); err != nil || ok {
 		return m.Rebuilt, err

@@ -102,7 +102,7 @@ func (r *Restores) rebuild(ctx context.Context, _ node.None) (out Rebuilt, err e
 	if j.overwrites() {
 		return r.overwrite(ctx, j)
 	}
-	if r.host.Runs() {
+	if r.host.DatabaseRuns() {
 		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
 	}
 	if j.Undo && !j.FromStore {

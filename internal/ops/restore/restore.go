@@ -3,7 +3,6 @@ package restore
 import (
 	"context"
 	"errors"
-	"os/exec"
 	"path/filepath"
 	"sync"
 	"time"
@@ -12,9 +11,9 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
+	"pgha/internal/node/programs"
 	"pgha/internal/ops"
 	"pgha/internal/pg/pgtool"
-	"pgha/supervisor"
 )
 
 // again is the pause after what an earlier daemon has left could not be removed.
@@ -23,23 +22,14 @@ const again = time.Minute
 // Host is what only the daemon of this node can say or do. All of it is asked for on data
 // nodes alone.
 type Host struct {
+	ops.LocalPostgres
+	Holds *programs.Holds
 	// Engine reads the store; nil while backups are off.
 	Engine func() Engine
 	// Former reads the repositories that receive no WAL any more, the newest first.
 	Former func() []Engine
-	// User is PostgreSQL's.
-	User func() supervisor.User
-	// Command is a program that runs as that user.
-	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
 	// Owns says whether clients write to this node.
 	Owns func() bool
-	// Hold keeps Patroni from starting until release is called; why says for what it waits.
-	Hold func(why func() string) (release func())
-	// Stop stops Patroni and PostgreSQL, and Runs says whether one of them runs.
-	Stop func(context.Context) error
-	Runs func() bool
-	// Movable says why the data of this node cannot be moved aside, or nil.
-	Movable func() error
 }
 
 // Restores makes scratch servers on this node, and has others make them.
@@ -57,10 +47,9 @@ type Restores struct {
 	beside *past // nil: there is none
 
 	// Of the whole cluster's way to another state.
-	halting sync.Mutex // held while PostgreSQL is stopped for it
-	course  *ops.Course[course]
-	release func() // lets Patroni start; nil: it may
-	tidied  bool   // nothing is left of a journey that was taken back
+	downtime ops.Downtime
+	course   *ops.Course[course]
+	tidied   bool // nothing is left of a journey that was taken back
 	// travelled says that this daemon has seen one.
 	travelled bool
 	prepared  prepared
@@ -82,6 +71,7 @@ type Progress struct {
 // daemon has left, it makes none.
 func New(n *node.Node, host Host) *Restores {
 	r := &Restores{n: n, host: host, course: ops.NewCourse[course](n, KeyCourse, "the restore"), busy: "the removal of what an earlier pgha has left"}
+	r.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: r.waits}
 	r.life, r.end = context.WithCancel(context.Background())
 	return r
 }
@@ -99,11 +89,11 @@ func (r *Restores) Operations() []ops.Spec {
 
 // place is where one of the scratch servers of this host is.
 func (r *Restores) place(name string) Place {
-	user := r.host.User()
+	user := r.host.DatabaseUser()
 	return Place{
 		// The parent is where the data of a node that is copied anew is moved aside, too.
 		Dir: filepath.Clean(r.n.Config.Postgres.DataDir) + "." + name, Run: filepath.Join(r.n.Paths.Run, name), BinDir: r.n.Config.Postgres.BinDir,
-		UID: int(user.UID), GID: int(user.GID), Command: r.host.Command, Settings: r.n.World().Settings.Postgres,
+		UID: int(user.UID), GID: int(user.GID), Command: r.host.DatabaseCommand, Settings: r.n.World().Settings.Postgres,
 	}
 }
 

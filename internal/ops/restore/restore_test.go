@@ -90,7 +90,7 @@ func TestTimeToList(t *testing.T) {
 	made := pgbackrest.Backup{Label: "15-1", Repo: 1, Full: true, Archive: "15-1", Start: date(t, "2026-12-21 02:00:00+00"), Stop: date(t, "2026-12-21 02:00:00+00")}
 	store := shelf{backups: []pgbackrest.Backup{made}, within: &within}
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	r := New(n, Host{Engine: func() Engine { return store }, Movable: func() error { return nil }})
+	r := New(n, Host{Engine: func() Engine { return store }, LocalPostgres: &fakePostgres{}})
 	r.busy = ""
 	r.course.Knows(course{Now: &journey{Segment: pgbackrest.DefaultSegmentSize}})
 	r.Serve()

@@ -19,7 +19,7 @@ func (r *Restores) swap(ctx context.Context, _ node.None) (out Rebuilt, err erro
 	if err != nil {
 		return out, err
 	}
-	if r.host.Runs() {
+	if r.host.DatabaseRuns() {
 		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
 	}
 	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), r.asidePath(j)

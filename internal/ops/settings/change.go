@@ -61,7 +61,7 @@ func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.S
 // changed in Patroni's configuration behind its back, there again.
 func (n *Settings) reassert(ctx context.Context, o *ops.Run, r api.SettingsRequest) error {
 	w := n.World()
-	cfg := n.programs().PatroniConfig(w)
+	cfg := n.programs.PatroniConfig(w)
 	values, foreign := patroni.SharedParameters(w.View.Config, cfg)
 	parameters := map[string]any{}
 	for _, c := range r.Changes {
@@ -253,7 +253,7 @@ func (n *Settings) dynamicMissing() string {
 	if !w.Viewed || w.View.Config == nil {
 		return "it cannot be read now"
 	}
-	if len(patroni.DynamicPatch(w.View.Config, n.programs().PatroniConfig(w))) > 0 {
+	if len(patroni.DynamicPatch(w.View.Config, n.programs.PatroniConfig(w))) > 0 {
 		return "it is about to be changed"
 	}
 	return ""

@@ -53,7 +53,7 @@ func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*pl
 		return nil, err
 	}
 	w := n.World()
-	backups := n.programs().PatroniConfig(w).Archive != ""
+	backups := n.programs.PatroniConfig(w).Archive != ""
 	archives := backups && (w.Backups == nil || !w.Backups.Default) // others give way to another tool
 	if req.Rollback != 0 && archives || req.Document != "" && backups {
 		if err := p.keepArchiving(req.Document != ""); err != nil {

@@ -14,11 +14,11 @@ import (
 // Settings are those of the cluster, as a data node can change them.
 type Settings struct {
 	*node.Node
-	programs func() *programs.Programs
+	programs *programs.Programs
 }
 
-// New needs the programs of a data node, which there may not be yet.
-func New(n *node.Node, programs func() *programs.Programs) *Settings {
+// New returns the component that changes settings. programs is nil on a witness.
+func New(n *node.Node, programs *programs.Programs) *Settings {
 	return &Settings{Node: n, programs: programs}
 }
 

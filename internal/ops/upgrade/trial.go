@@ -30,7 +30,7 @@ func (n *Upgrades) health() health {
 	if n.Config.Role != cluster.RoleData {
 		return h
 	}
-	ps := n.host.Programs()
+	ps := n.host.Programs
 	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
 		// Patroni's program may run for a moment that the new version cannot start.
 		if st := p.Status(); st.State == supervisor.Running && st.Health.Err == "" && !st.Health.Checked.IsZero() {
