@@ -261,6 +261,7 @@ func (n *Daemon) openData() error {
 		},
 		Hooks: func() (programs.Hooks, error) { return gatekeeper.Hooks(n.Paths) }, Observe: n.observe, Voters: n.votersNeeded, Archive: n.backups.ArchiveCommand,
 		Lost: n.standing.LeftBehind, EtcdAddr: n.etcdAddr(), Foreground: n.opts.Foreground, Installed: n.image.Installed,
+		SettingsParts: n.settingsParts(),
 	})
 	if err != nil {
 		return err

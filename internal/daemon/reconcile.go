@@ -4,13 +4,13 @@ import (
 	"context"
 	"fmt"
 	"os"
+	"slices"
 	"strings"
 	"time"
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
 	"pgha/internal/base/fsx"
-	"pgha/internal/daemon/server"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/node/selffence"
@@ -76,12 +76,7 @@ func (n *Daemon) reconcile(ctx context.Context) {
 	if len(w.Members) == 0 {
 		return // nothing known yet: leave the host as it is
 	}
-	n.firewall.Follow(ctx)
-	n.PartProblem(ctx, "members' roles", unproven(w.Members))
-	n.PartProblem(ctx, "credentials", server.ForgedCredentials(w.Forged))
-	n.PartProblem(ctx, "generation", n.standing.Follow(w))
-	n.PartProblem(ctx, "CA", n.secrets.FollowCA(w))
-	n.PartProblem(ctx, "certificates", n.secrets.Renew(ctx, w))
+	n.runSteps(ctx, n.commonSteps(ctx, w))
 	if n.Config.Role != cluster.RoleData {
 		if err == nil {
 			n.SetWaiting("")
@@ -89,24 +84,10 @@ func (n *Daemon) reconcile(ctx context.Context) {
 		n.PartProblem(ctx, "rotation", n.secrets.Confirm(ctx, w))
 		return
 	}
-	n.PartProblem(ctx, "pg_hba", shutOut(w))
-	n.PartProblem(ctx, "pooler", n.programs.ReconcilePooler(ctx, w))
-	n.PartProblem(ctx, "pooler's clients", n.programs.PoolerQueues(ctx))
-	n.PartProblem(ctx, "backups", n.backups.Follow(ctx))  // before PostgreSQL is told to use them
-	n.PartProblem(ctx, "restore", n.restores.Follow(ctx)) // before Patroni is started
-	n.PartProblem(ctx, "upgrade of PostgreSQL", n.majors.Follow(ctx))
-	patroniErr, haproxyErr := n.programs.ReconcilePatroni(ctx, w), n.programs.ReconcileHAProxy(ctx, w)
-	n.PartProblem(ctx, "patroni configuration", patroniErr)
-	n.PartProblem(ctx, "haproxy configuration", haproxyErr)
-	n.PartProblem(ctx, "pooler's end", n.programs.EndPooler(ctx, w))
-	if patroniErr == nil && haproxyErr == nil {
-		n.PartProblem(ctx, "rotation", n.secrets.Confirm(ctx, w))
-	}
-	n.PartProblem(ctx, "shared secrets", n.members.Offer(ctx, w))
-	n.PartProblem(ctx, "gate", n.keeper.Reconcile(ctx, w))
+	failed := n.runSteps(ctx, n.dataSteps(ctx, w))
 	n.told.children(n)
 	n.programs.Followed(w)
-	if haproxyErr == nil {
+	if !slices.Contains(failed, partHAProxyConfig) {
 		n.majors.Followed(w)
 	}
 }

@@ -115,10 +115,11 @@ func (f *Firewall) spareSessions() {
 
 // Follow has the kernel let in whom the roster and the settings name.
 func (f *Firewall) Follow(ctx context.Context) {
-	f.n.PartProblem(ctx, "firewall", f.enforce(ctx))
+	f.n.PartProblem(ctx, "firewall", f.Enforce(ctx))
 }
 
-func (f *Firewall) enforce(ctx context.Context) error {
+// Enforce applies the firewall rules of the current settings, or of the change on trial.
+func (f *Firewall) Enforce(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	w := f.n.World() // under the lock, so that no older one comes last

@@ -183,7 +183,7 @@ func (f *Firewall) tryHere(ctx context.Context, t trial) error {
 	if err := f.startGuard(t.ID); err != nil {
 		return errors.Join(err, f.drop(ctx, t.ID, "it could not begin"))
 	}
-	if err := f.enforce(ctx); err != nil {
+	if err := f.Enforce(ctx); err != nil {
 		return errors.Join(err, f.drop(ctx, t.ID, "it could not begin"))
 	}
 	f.n.Event(api.EventConfig, f.n.Config.Name, t.Actor, "the firewall is tried for %s with %s", t.Within, strings.Join(t.What, "; "))
@@ -218,7 +218,7 @@ func (f *Firewall) drop(ctx context.Context, id, why string) error {
 		f.trial, f.returned = &ended, why
 	}
 	f.mu.Unlock()
-	return f.enforce(context.WithoutCancel(ctx))
+	return f.Enforce(context.WithoutCancel(ctx))
 }
 
 // end takes a trial off the disk, once its rules are in force for good or

@@ -106,6 +106,8 @@ type Host struct {
 	Voters func() string
 	// Lost are the members that a recovery of the quorum left behind.
 	Lost func() []cluster.Member
+	// SettingsParts names the reconcile steps that apply the settings.
+	SettingsParts []string
 	// EtcdAddr is where Patroni finds etcd.
 	EtcdAddr string
 	// Foreground is true when no service manager keeps the daemon.

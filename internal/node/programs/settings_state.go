@@ -26,13 +26,9 @@ import (
 // settingsTimeout bounds the look at PostgreSQL's settings.
 const settingsTimeout = 5 * time.Second
 
-// settingsParts are the parts of a node that follow the settings, as their
-// problems are called.
-var settingsParts = []string{"firewall", "certificates", "patroni configuration", "haproxy configuration", "pooler", "gate"}
-
 // Followed notes, after a round without a problem, whose settings were taken.
 func (ps *Programs) Followed(w node.World) {
-	if len(ps.n.ProblemsOf(settingsParts...)) > 0 {
+	if len(ps.n.ProblemsOf(ps.host.SettingsParts...)) > 0 {
 		return
 	}
 	ps.mu.Lock()
@@ -51,7 +47,7 @@ func (ps *Programs) SettingsState(ctx context.Context) api.SettingsState {
 	ps.mu.Lock()
 	s.Rev = ps.taken
 	ps.mu.Unlock()
-	s.Problems = ps.n.ProblemsOf(settingsParts...)
+	s.Problems = ps.n.ProblemsOf(ps.host.SettingsParts...)
 	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
 	defer cancel()
 	if err := ps.readCatalogue(ctx, &s, cfg); err != nil {
