@@ -1,22 +1,25 @@
 package main
 
 import (
+	"context"
 	"errors"
 	"fmt"
 	"io"
-	"os"
 	"slices"
 	"strings"
+	"time"
 
 	"github.com/urfave/cli/v2"
 
+	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/host/harden"
+	"pgha/internal/model/config"
+	"pgha/internal/setup/hardenpg"
 )
 
-// hardenWrong is the exit status of check when something is not as wanted, and of
-// apply when something is left to the operator.
-const hardenWrong = 2
+// hardenViolations is the exit status if check finds a violated rule, or apply leaves one for the operator to fix.
+const hardenViolations = 2
 
 var (
 	profileFlag     = &cli.StringFlag{Name: "profile", Value: string(harden.Server), Usage: "server: nothing that a database host misses; strict: more, at a price that each rule names"}
@@ -45,12 +48,9 @@ func hardenCommand() *cli.Command {
 	}
 }
 
-// hardenHost returns this host and what of its rules the command line names.
+// hardenHost returns the local host and the options that the flags select.
 func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 	var o harden.Options
-	if err := noArgs(c); err != nil {
-		return nil, o, err
-	}
 	if err := host.CheckRoot(); err != nil {
 		return nil, o, err
 	}
@@ -71,12 +71,15 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 		return nil, o, errors.New("this host is neither Debian 12 nor Debian 13: pgha harden knows no rules for it")
 	}
 	p := newProgress()
-	h.Postgres = hardenPostgres(c.Context, p.say)
+	h.Postgres = hardenpg.Open(c.Context, config.DefaultPaths(), func(ctx context.Context, req api.SettingsRequest) error {
+		_, err := runOperation(ctx, string(api.OpConfig), req, 5*time.Minute, func(step string) { p.say("%s", step) })
+		return err
+	})
 	o.Say = p.say
 	return h, o, nil
 }
 
-// hardenReport is what check and apply print for programs.
+// hardenReport is the --json output of check and apply.
 type hardenReport struct {
 	harden.Report
 	Drift []harden.Finding `json:"drift,omitempty"`
@@ -96,28 +99,28 @@ func runHardenCheck(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		err = printJSON(os.Stdout, hardenReport{report, drift})
+		err = outputJSON(c, hardenReport{report, drift})
 	} else {
-		printHardenReport(os.Stdout, report)
+		printHardenReport(c.App.Writer, report)
 		for _, f := range drift {
-			fmt.Printf("changed since apply: %s (%s)\n", f.Text, strings.Join(f.Rules, ", "))
+			fmt.Fprintf(c.App.Writer, "changed since apply: %s (%s)\n", f.Text, strings.Join(f.Rules, ", "))
 		}
 	}
 	if err == nil && !report.Clean() {
-		err = exitError{code: hardenWrong}
+		err = exitError{code: hardenViolations}
 	}
 	return err
 }
 
-var hardenWords = map[harden.Status]string{harden.Wrong: "WRONG", harden.Conflict: "CHANGED", harden.Failed: "FAILED"}
+var hardenStatusLabels = map[harden.Status]string{harden.Wrong: "WRONG", harden.Conflict: "CHANGED", harden.Failed: "FAILED"}
 
 func printHardenReport(w io.Writer, report harden.Report) {
 	for _, r := range report.Results {
-		word := hardenWords[r.Status]
-		if word == "" {
-			word = string(r.Status)
+		label := hardenStatusLabels[r.Status]
+		if label == "" {
+			label = string(r.Status)
 		}
-		fmt.Fprintf(w, "%-8s %-32s %s\n", word, r.ID, r.Title)
+		fmt.Fprintf(w, "%-8s %-32s %s\n", label, r.ID, r.Title)
 		if r.Status != harden.Applied {
 			for i := range r.Found {
 				fmt.Fprintf(w, "%9sfound %s; wanted %s\n", "", r.Found[i], r.Wanted[i])
@@ -149,26 +152,26 @@ func runHardenPlan(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, map[string]any{"changes": changes, "rules": report.Results})
+		return outputJSON(c, map[string]any{"changes": changes, "rules": report.Results})
 	}
 	for _, change := range changes {
-		fmt.Printf("# %s: %s\n", strings.TrimPrefix(change.Key, "path "), strings.Join(change.Rules, ", "))
+		fmt.Fprintf(c.App.Writer, "# %s: %s\n", strings.TrimPrefix(change.Key, "path "), strings.Join(change.Rules, ", "))
 		switch {
 		case change.Conflict:
-			fmt.Printf("# changed since pgha harden did, and left alone without --force:\n%s", change.Diff)
+			fmt.Fprintf(c.App.Writer, "# changed since pgha harden did, and left alone without --force:\n%s", change.Diff)
 		case change.Diff != "":
-			fmt.Print(change.Diff)
+			fmt.Fprint(c.App.Writer, change.Diff)
 		default:
-			fmt.Println(change.Text)
+			fmt.Fprintln(c.App.Writer, change.Text)
 		}
-		fmt.Println()
+		fmt.Fprintln(c.App.Writer)
 	}
 	for _, r := range report.Results {
 		if r.Status == harden.Failed {
-			fmt.Printf("FAILED %s: %s\n", r.ID, r.Note)
+			fmt.Fprintf(c.App.Writer, "FAILED %s: %s\n", r.ID, r.Note)
 		}
 	}
-	fmt.Printf("%d of %d rules do not hold; apply makes %d changes\n", report.Count(harden.Wrong)+report.Count(harden.Failed), len(report.Results), len(changes))
+	fmt.Fprintf(c.App.Writer, "%d of %d rules do not hold; apply makes %d changes\n", report.Count(harden.Wrong)+report.Count(harden.Failed), len(report.Results), len(changes))
 	return nil
 }
 
@@ -184,8 +187,8 @@ func runHardenApply(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if changed := hardenConflicts(changes); changed != nil {
-		return changed
+	if err := harden.CheckConflicts(changes); err != nil {
+		return err
 	}
 	if len(changes) > 0 {
 		if err := confirm(c.Bool("yes"), hardenQuestion(changes, report)); err != nil {
@@ -196,10 +199,10 @@ func runHardenApply(c *cli.Context) error {
 		}
 	}
 	if c.Bool("json") {
-		err = printJSON(os.Stdout, hardenReport{Report: report})
+		err = outputJSON(c, hardenReport{Report: report})
 	} else {
 		report.Results = slices.DeleteFunc(report.Results, func(r harden.Result) bool { return r.Status == harden.OK || r.Status == harden.Skipped })
-		printHardenReport(os.Stdout, report)
+		printHardenReport(c.App.Writer, report)
 	}
 	switch {
 	case err != nil:
@@ -207,28 +210,12 @@ func runHardenApply(c *cli.Context) error {
 	case report.Count(harden.Failed)+report.Count(harden.Conflict) > 0:
 		return exitError{code: 1}
 	case !report.Clean():
-		return exitError{code: hardenWrong}
+		return exitError{code: hardenViolations}
 	}
 	return nil
 }
 
-// hardenConflicts refuses to go on where somebody has changed what pgha changed.
-func hardenConflicts(changes []harden.Change) error {
-	changed := &harden.ChangedError{}
-	for _, change := range changes {
-		if change.Conflict {
-			text := strings.TrimPrefix(change.Key, "path ") + " was changed since pgha harden did:"
-			changed.Findings = append(changed.Findings, harden.Finding{Key: change.Key, Rules: change.Rules, Text: text, Diff: change.Diff})
-		}
-	}
-	if len(changed.Findings) > 0 {
-		return changed
-	}
-	return nil
-}
-
-// hardenQuestion names the rules that apply will bring about, with what an operator
-// may notice of each.
+// hardenQuestion lists the rules that apply will enforce, with their side effects.
 func hardenQuestion(changes []harden.Change, report harden.Report) string {
 	var out strings.Builder
 	out.WriteString("This changes:\n")
@@ -257,18 +244,18 @@ func runHardenRevert(c *cli.Context) error {
 	if len(applied) == 0 {
 		return harden.ErrNoRecord
 	}
-	which := o.IDs
-	if len(which) == 0 {
-		which = applied
+	ids := o.IDs
+	if len(ids) == 0 {
+		ids = applied
 	}
-	question := fmt.Sprintf("This restores what was there before these rules were applied:\n  %s\nGo on?", strings.Join(which, "\n  "))
+	question := fmt.Sprintf("This restores what was there before these rules were applied:\n  %s\nGo on?", strings.Join(ids, "\n  "))
 	if err := confirm(c.Bool("yes"), question); err != nil {
 		return err
 	}
 	return harden.Revert(c.Context, h, o)
 }
 
-// hardenRule is what show prints of a rule for programs.
+// hardenRule is one rule in the --json output of show.
 type hardenRule struct {
 	ID      string         `json:"id"`
 	Title   string         `json:"title"`
@@ -297,19 +284,19 @@ func runHardenShow(c *cli.Context) error {
 		all = append(all, hardenRule{r.ID, r.Title, r.Why, r.Refs, r.Profile, r.Risk, r.Reboot})
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, all)
+		return outputJSON(c, all)
 	}
 	for _, r := range all {
 		if c.Args().Len() == 0 {
-			fmt.Printf("%-6s %-32s %s\n", r.Profile, r.ID, r.Title)
+			fmt.Fprintf(c.App.Writer, "%-6s %-32s %s\n", r.Profile, r.ID, r.Title)
 			continue
 		}
-		fmt.Printf("%s (profile %s)\n%s\n\nWhy:    %s\nSee:    %s\n", r.ID, r.Profile, r.Title, r.Why, strings.Join(r.Refs, ", "))
+		fmt.Fprintf(c.App.Writer, "%s (profile %s)\n%s\n\nWhy:    %s\nSee:    %s\n", r.ID, r.Profile, r.Title, r.Why, strings.Join(r.Refs, ", "))
 		if r.Risk != "" {
-			fmt.Printf("Notice: %s\n", r.Risk)
+			fmt.Fprintf(c.App.Writer, "Notice: %s\n", r.Risk)
 		}
 		if r.Reboot {
-			fmt.Println("Fully in force after the next boot.")
+			fmt.Fprintln(c.App.Writer, "Fully in force after the next boot.")
 		}
 	}
 	return nil

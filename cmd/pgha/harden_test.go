@@ -9,8 +9,7 @@ import (
 	"pgha/systemd"
 )
 
-// TestHardenNeedrestart: init and harden write the same file; with another content
-// each would undo the other's.
+// Both init and harden write needrestart's configuration file. With different contents, they would overwrite each other.
 func TestHardenNeedrestart(t *testing.T) {
 	rule, err := harden.Find("updates-no-restart")
 	if err != nil {

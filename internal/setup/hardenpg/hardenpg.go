@@ -1,8 +1,9 @@
-package main
+// Package hardenpg gives the hardening rules access to the cluster's PostgreSQL servers and settings.
+// Package harden is in a lower layer and cannot call the daemon's API itself.
+package hardenpg
 
 import (
 	"context"
-	"encoding/json"
 	"errors"
 	"fmt"
 	"maps"
@@ -10,7 +11,6 @@ import (
 	"strconv"
 	"time"
 
-	"github.com/google/uuid"
 	"github.com/jackc/pgx/v5"
 
 	"pgha/api"
@@ -20,33 +20,30 @@ import (
 	"pgha/internal/model/config"
 )
 
-const (
-	// hardenConnect bounds a login to PostgreSQL and a query there.
-	hardenConnect = 10 * time.Second
-	// hardenChange bounds a change of the cluster's settings.
-	hardenChange = 5 * time.Minute
-)
+// queryTimeout limits a connection attempt together with its query.
+const queryTimeout = 10 * time.Second
 
-// clusterPostgres is PostgreSQL as pgha harden sees it from a data node.
+// ApplyFunc changes the cluster's settings.
+type ApplyFunc func(context.Context, api.SettingsRequest) error
+
+// clusterPostgres implements harden.Postgres on a data node.
 type clusterPostgres struct {
 	paths config.Paths
 	local *api.Local
 	self  string
 	nodes map[string]api.MemberStatus // the data nodes
-	say   func(format string, args ...any)
+	apply ApplyFunc
 }
 
-// hardenPostgres returns the cluster's PostgreSQL, or nil where this host is no
-// data node or its daemon does not answer. say hears the steps of changes.
-func hardenPostgres(ctx context.Context, say func(format string, args ...any)) harden.Postgres {
-	paths := config.DefaultPaths()
+// Open returns the cluster's PostgreSQL, or nil if this host is not a data node or its daemon does not respond.
+func Open(ctx context.Context, paths config.Paths, apply ApplyFunc) harden.Postgres {
 	state, err := config.LoadState(paths)
 	if err != nil || state.Role != cluster.RoleData {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, hardenConnect)
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
-	p := &clusterPostgres{paths: paths, local: api.NewLocal(paths), nodes: map[string]api.MemberStatus{}, say: say}
+	p := &clusterPostgres{paths: paths, local: api.NewLocal(paths), nodes: map[string]api.MemberStatus{}, apply: apply}
 	s, err := p.local.Status(ctx)
 	if err != nil {
 		return nil
@@ -65,7 +62,7 @@ func hardenPostgres(ctx context.Context, say func(format string, args ...any)) h
 
 // Rows implements harden.Postgres.
 func (p *clusterPostgres) Rows(ctx context.Context, database, query string) ([][]string, error) {
-	return p.rows(ctx, p.nodes[p.self], database, query)
+	return p.queryNode(ctx, p.nodes[p.self], database, query)
 }
 
 // Everywhere implements harden.Postgres.
@@ -73,7 +70,7 @@ func (p *clusterPostgres) Everywhere(ctx context.Context, query string) (map[str
 	out := map[string][][]string{}
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(p.nodes)) {
-		rows, err := p.rows(ctx, p.nodes[name], "", query)
+		rows, err := p.queryNode(ctx, p.nodes[name], "", query)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("%s: %w", name, err))
 			continue
@@ -86,12 +83,13 @@ func (p *clusterPostgres) Everywhere(ctx context.Context, query string) (map[str
 	return out, nil
 }
 
-// rows logs in as pgha psql does: the certificate is the credential.
-func (p *clusterPostgres) rows(ctx context.Context, m api.MemberStatus, database, query string) ([][]string, error) {
-	ctx, cancel := context.WithTimeout(ctx, hardenConnect)
+// queryNode runs a read-only query on one node. Like pgha psql, it authenticates with the admin certificate.
+func (p *clusterPostgres) queryNode(ctx context.Context, m api.MemberStatus, database, query string) ([][]string, error) {
+	ctx, cancel := context.WithTimeout(ctx, queryTimeout)
 	defer cancel()
 	cert := config.AdminBundlePath(p.paths)
-	c, err := pgx.ParseConfig(fmt.Sprintf("sslmode=verify-full sslrootcert='%s' sslcert='%s' sslkey='%s' host=%s port=%s user=postgres dbname=postgres",
+	c, err := pgx.ParseConfig(fmt.Sprintf(
+		"sslmode=verify-full sslrootcert='%s' sslcert='%s' sslkey='%s' host=%s port=%s user=postgres dbname=postgres",
 		config.CAPath(p.paths), cert, cert, m.Addr, strconv.Itoa(int(m.PostgresPort))))
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
@@ -140,17 +138,7 @@ func (p *clusterPostgres) Change(ctx context.Context, parameters map[string]*str
 		}
 		req.Changes = append(req.Changes, c)
 	}
-	body, err := json.Marshal(req)
-	if err != nil {
-		return fmt.Errorf("encode request: %w", err)
-	}
-	id, err := uuid.NewRandom()
-	if err != nil {
-		return fmt.Errorf("make id of operation: %w", err)
-	}
-	o := api.OperationRequest{ID: id.String(), Actor: operator(), Timeout: hardenChange, Request: body}
-	var answer json.RawMessage
-	if err := p.local.Operate(ctx, "config", o, &answer, func(step string) { p.say("%s", step) }); err != nil {
+	if err := p.apply(ctx, req); err != nil {
 		return fmt.Errorf("change the cluster's settings: %w", err)
 	}
 	return nil

@@ -1,0 +1,78 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+
+	"github.com/urfave/cli/v2"
+
+	"pgha/internal/model/config"
+	"pgha/internal/setup"
+)
+
+// nodeFlags returns the flags that init and join share.
+func nodeFlags() []cli.Flag {
+	return []cli.Flag{
+		dryRunFlag,
+		&cli.StringFlag{Name: "name", Usage: "this node's `NAME` (a-z, 0-9, _); default: the host's name"},
+		&cli.StringFlag{Name: "address", Usage: "`IP` at which the other nodes reach this one; default: that of the default route, and for join that from which the cluster is reached"},
+		&cli.StringSliceFlag{Name: "san", Usage: "another `NAME` or IP that clients connect to, such as the load balancer's (repeatable)"},
+		&cli.StringSliceFlag{Name: "port", Usage: "another port, as `NAME=N`; names: " + config.PortNames()},
+		&cli.StringFlag{Name: "memory", Usage: "size PostgreSQL to this much memory, as `4GB`; default: all of the host's"},
+		&cli.BoolFlag{Name: "no-service", Usage: "run in the foreground instead of as a systemd unit"},
+		yesFlag, jsonFlag,
+	}
+}
+
+func nodeOptions(c *cli.Context) setup.NodeOptions {
+	return setup.NodeOptions{
+		Name: c.String("name"), Address: c.String("address"), Memory: c.String("memory"),
+		SANs: c.StringSlice("san"), Ports: c.StringSlice("port"),
+	}
+}
+
+// prompter implements setup.Prompter on the terminal.
+type prompter struct {
+	c           *cli.Context
+	progress    *progress
+	printResult func(*cli.Context, setup.Result) error
+}
+
+func (p prompter) Progress(format string, args ...any) { p.progress.say(format, args...) }
+func (p prompter) Warn(err error)                      { fmt.Fprintln(os.Stderr, "pgha: "+err.Error()) }
+func (p prompter) Confirm(question string) error       { return confirm(agreed(p.c), question) }
+func (p prompter) CheckConfirm() error                 { return confirm(agreed(p.c) || isTerminal(os.Stdin), "") }
+
+func (p prompter) Ready(r setup.Result) error {
+	if !r.Repeated {
+		return p.printResult(p.c, r)
+	}
+	if p.c.Bool("json") {
+		return outputJSON(p.c, r)
+	}
+	fmt.Fprintf(p.c.App.Writer, "This host is node %s of cluster %q already: see pgha status\n", r.Node, r.Cluster)
+	return nil
+}
+
+// setupAction returns an action that calls run with a Setup for the common flags, and prints the plan of a dry run.
+func setupAction(run func(*cli.Context, *setup.Setup) error, printResult func(*cli.Context, setup.Result) error) cli.ActionFunc {
+	return func(c *cli.Context) error { return prompter{c, newProgress(), printResult}.runSetup(run) }
+}
+
+func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
+	s := setup.New(p)
+	defer s.Unlock()
+	s.DryRun = isDryRun(p.c)
+	if p.c.Bool("no-service") {
+		// The terminal shows the progress, so the daemon logs only to its file.
+		s.Foreground = func(ctx context.Context) error { return runNode(ctx, s.Paths, io.Discard) }
+	}
+	err := run(p.c, s)
+	if dry, ok := errors.AsType[setup.DryRunError](err); ok {
+		return tellPlan(p.c, dry.Plan)
+	}
+	return err
+}

@@ -1,0 +1,208 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"path/filepath"
+	"time"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+)
+
+// Defaults for a new cluster.
+const (
+	DefaultProfile = "fast"
+	DefaultProbe   = "168.63.129.16" // the source address of Azure Load Balancer's health probes
+)
+
+// InitOptions are the flags of pgha init.
+type InitOptions struct {
+	NodeOptions
+	Cluster, Profile string
+	Clients, Probes  []string
+	Async            bool
+	Adopt            string // an existing data directory
+	Backups          *bool  // nil selects the default
+	// Hosts that have the secret from one of these files may join within SecretTTL.
+	SecretFile, WitnessSecretFile string
+	SecretTTL                     time.Duration
+
+	settings []config.Change // from the cluster file of Up
+}
+
+// Init makes this host the first node of a new cluster.
+func (s *Setup) Init(ctx context.Context, o InitOptions) error {
+	secrets, err := s.readJoinSecrets(o)
+	if err != nil {
+		return err
+	}
+	if err := s.Lock(ctx); err != nil {
+		return err
+	}
+	return s.createCluster(ctx, o, secrets, s.reportNewCluster(secrets))
+}
+
+// createCluster prepares the host, writes the state of a new cluster, and starts its first node.
+func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []joinSecret, report reportFunc) error {
+	matches := func(st config.State) bool { return st.Role == cluster.RoleData && st.ClusterName == o.Cluster }
+	if done, err := s.repeatIfNode(ctx, o.Name, matches); done {
+		return err
+	}
+	interrupted, err := install.CheckFresh(s.Paths, true)
+	if err != nil {
+		return err
+	}
+	if interrupted != nil && interrupted.Restored {
+		return fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.InitOrJoin(*interrupted))
+	}
+	cfg, settings, err := s.clusterConfig(o)
+	if err != nil {
+		return err
+	}
+	adopt := o.Adopt
+	if adopt != "" {
+		if adopt, err = filepath.Abs(adopt); err != nil {
+			return fmt.Errorf("resolve %s: %w", o.Adopt, err)
+		}
+	}
+	if nets := settings.ClientNets; len(nets) == 1 && nets[0].IsSingleIP() && len(o.Clients) == 0 {
+		s.Progress("note: this host's address is a network of its own (%s), and no other client is let in: pgha config set clients+=NETWORK", nets[0])
+	}
+	adoption, err := s.inspectIfStopped(ctx, settings.ClientNets, adopt)
+	if err != nil {
+		return err
+	}
+	if err := s.prepareHost(ctx, &cfg, dataSource{adopt: adopt, resume: interrupted != nil}); err != nil {
+		return err
+	}
+	if adoption == nil {
+		if adoption, err = s.inspectAdopted(ctx, cfg.Postgres.BinDir, settings.ClientNets, adopt); err != nil {
+			return errors.Join(err, s.restoreServices(ctx))
+		}
+	}
+	if interrupted != nil {
+		s.Progress("an earlier pgha init was interrupted: starting over")
+		if err := install.RemovePrepared(s.Paths); err != nil {
+			return errors.Join(err, s.restoreServices(ctx))
+		}
+	}
+	sans, err := o.certificateNames()
+	if err != nil {
+		return errors.Join(err, s.restoreServices(ctx))
+	}
+	s.Progress("making the certificate authority, certificates and secrets of cluster %q", cfg.Cluster)
+	record := recordBootstrap(s.Paths, secrets, o.wantsBackups(s.Foreground != nil))
+	if _, err := s.sys.prepareInit(ctx, s.Paths, cfg, settings, sans, adoption, record); err != nil {
+		return errors.Join(err, install.RemovePrepared(s.Paths), s.restoreServices(ctx))
+	}
+	return s.startNode(ctx, s.waitWritable, report)
+}
+
+// wantsBackups reports whether the new cluster starts backups automatically. By default it does not for an adopted database, which
+// may have other backups, nor in the foreground, where the disk may belong to a disposable container.
+func (o InitOptions) wantsBackups(foreground bool) bool {
+	if o.Backups != nil {
+		return *o.Backups
+	}
+	return !foreground && o.Adopt == ""
+}
+
+// clusterConfig validates the options and returns the node's configuration and the cluster's settings.
+func (s *Setup) clusterConfig(o InitOptions) (config.File, cluster.Settings, error) {
+	settings := cluster.Settings{Async: o.Async, Profile: o.Profile}
+	if err := cluster.ValidateName("cluster name", o.Cluster); err != nil {
+		return config.File{}, settings, fmt.Errorf("--cluster: %w", err)
+	}
+	cfg, err := s.nodeConfig(o.NodeOptions, cluster.RoleData)
+	if err != nil {
+		return cfg, settings, err
+	}
+	cfg.Cluster = o.Cluster
+	for _, text := range o.Clients {
+		net, err := netip.ParsePrefix(text)
+		if err != nil {
+			return cfg, settings, fmt.Errorf("--clients %q is not a network: write it as 10.0.0.0/16", text)
+		}
+		settings.ClientNets = append(settings.ClientNets, net.Masked())
+	}
+	if len(settings.ClientNets) == 0 {
+		net, err := s.sys.networkOf(cfg.Address)
+		if err != nil {
+			return cfg, settings, err
+		}
+		settings.ClientNets = []netip.Prefix{net}
+	}
+	for _, text := range o.Probes {
+		a, err := netip.ParseAddr(text)
+		if err != nil {
+			return cfg, settings, fmt.Errorf("--probe %q is not an IP address", text)
+		}
+		settings.ProbeAddrs = append(settings.ProbeAddrs, a)
+	}
+	if err := settings.Validate(); err != nil {
+		return cfg, settings, err
+	}
+	changed, err := config.Apply(settings, "", o.settings)
+	if err == nil {
+		err = config.NeedsTrial(settings, changed, []string{cfg.Name})
+	}
+	return cfg, changed, err
+}
+
+// inspectIfStopped calls inspectAdopted before the operator is asked and any service is stopped. It returns nil if the inspection
+// must wait, because the server is running or its programs are not installed.
+func (s *Setup) inspectIfStopped(ctx context.Context, clients []netip.Prefix, dir string) (*install.Adoption, error) {
+	if dir == "" {
+		return nil, nil
+	}
+	info, err := install.LookAdoptable(dir)
+	if err != nil {
+		return nil, err
+	}
+	pg, err := s.sys.choosePostgres(info.Major)
+	switch {
+	case info.Running:
+		s.Progress("PostgreSQL runs on %s: what will not be as before is told once it is stopped", dir)
+	case err == nil:
+		return s.inspectAdopted(ctx, pg.BinDir, clients, dir)
+	}
+	return nil, nil
+}
+
+// inspectAdopted inspects the data directory to adopt and reports how its behavior will change. It returns nil if dir is empty.
+func (s *Setup) inspectAdopted(ctx context.Context, binDir string, clients []netip.Prefix, dir string) (*install.Adoption, error) {
+	if dir == "" {
+		return nil, nil
+	}
+	s.Progress("looking at the database of %s", dir)
+	a, err := install.Survey(ctx, binDir, dir)
+	if err != nil {
+		return nil, err
+	}
+	for _, note := range a.Notes(clients) {
+		s.Progress("note: %s", note)
+	}
+	return a, nil
+}
+
+// reportNewCluster returns a reportFunc that adds the join commands for the other hosts to the result.
+func (s *Setup) reportNewCluster(secrets []joinSecret) reportFunc {
+	return func(ctx context.Context, r Result) error {
+		data, err := s.invite(ctx, secrets, cluster.RoleData)
+		if err != nil {
+			return err
+		}
+		witness, err := s.invite(ctx, secrets, cluster.RoleWitness)
+		if err != nil {
+			return err
+		}
+		s.Progress("PostgreSQL accepts writes")
+		r.JoinToken, r.JoinCommand, r.Expires = data.token, data.command, data.expires
+		r.WitnessToken, r.WitnessCommand = witness.token, witness.command
+		return s.Ready(r)
+	}
+}

@@ -1,0 +1,175 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"strings"
+
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+	"pgha/systemd"
+)
+
+// dataSource describes the origin of a new node's database.
+type dataSource struct {
+	adopt  string // an existing data directory to adopt
+	major  int    // the cluster's PostgreSQL version; 0 for a new cluster
+	resume bool   // an interrupted attempt may have left files in the data directory
+}
+
+// prepareHost asks for confirmation once, installs missing packages, stops competing services, and checks that the node's ports and
+// directories are free. It completes cfg.Postgres. If a later step fails, the caller must call restoreServices.
+func (s *Setup) prepareHost(ctx context.Context, cfg *config.File, src dataSource) error {
+	if err := s.sys.checkDisk(s.Paths, *cfg); err != nil {
+		return err
+	}
+	if err := s.sys.checkNoUserData(ctx, cfg.Role, src.adopt); err != nil {
+		return err
+	}
+	missing := s.sys.missingPackages(cfg.Role, src.major)
+	plan := describeInstall(ctx, cfg, missing, src.major)
+	if s.DryRun {
+		return dryRun("Make this host a node", plan)
+	}
+	if err := s.Confirm(plan + "Go on?"); err != nil {
+		if len(missing) > 0 {
+			err = fmt.Errorf("%s must be installed: %w", PackageNames(missing), err)
+		}
+		return err
+	}
+	if s.Foreground == nil { // first, because the unit cannot start without the binary
+		if _, err := s.installBinary(); err != nil {
+			return err
+		}
+	}
+	if len(missing) > 0 {
+		s.Progress("installing %s", PackageNames(missing))
+		if err := s.sys.installPackages(ctx, missing, os.Stderr); err != nil {
+			return err
+		}
+	}
+	if err := s.sys.checkNoUserData(ctx, cfg.Role, src.adopt); err != nil { // again: the prompt and apt can take minutes
+		return err
+	}
+	if err := s.disableServices(ctx, cfg.Role); err != nil {
+		return err
+	}
+	if err := s.checkHost(ctx, cfg, src); err != nil {
+		return errors.Join(err, s.restoreServices(ctx))
+	}
+	return nil
+}
+
+// describeInstall lists the changes that prepareHost makes, one per line.
+func describeInstall(ctx context.Context, cfg *config.File, missing []host.Package, major int) string {
+	var b strings.Builder
+	fmt.Fprintf(&b, "This makes %s the %s node %q (address %s).\n", hostname(), cfg.Role, cfg.Name, cfg.Address)
+	if len(missing) > 0 {
+		fmt.Fprintf(&b, "It installs %s with the distribution's package manager.\n", PackageNames(missing))
+		if former := host.FormerRelease(ctx, major); former != "" && cfg.Role == cluster.RoleData {
+			fmt.Fprintf(&b, "The cluster runs PostgreSQL %d, which is of %s: it adds that to apt's sources, for what no other source has.\n", major, former)
+		}
+	}
+	if cfg.Role == cluster.RoleData {
+		b.WriteString("It stops and disables the distribution's own postgresql, patroni, haproxy and etcd services.\n")
+	}
+	return b.String()
+}
+
+// PackageNames returns the names of the packages, separated by commas.
+func PackageNames(pkgs []host.Package) string {
+	var names []string
+	for _, p := range pkgs {
+		names = append(names, p.Name)
+	}
+	return strings.Join(names, ", ")
+}
+
+// installBinary returns a permanent path of this executable. It copies the executable if its directory is temporary or hidden from
+// the systemd unit.
+func (s *Setup) installBinary() (string, error) {
+	bin, err := os.Executable()
+	if err != nil {
+		return "", fmt.Errorf("find this program's path: %w", err)
+	}
+	to, copied, err := s.sys.installBinary(bin)
+	if copied {
+		s.Progress("this program is in %s for a while only: copied to %s", bin, to)
+	}
+	return to, err
+}
+
+// disableServices stops and disables the distribution's competing services, and records their previous state.
+func (s *Setup) disableServices(ctx context.Context, role cluster.NodeRole) error {
+	if !s.sys.hasSystemd() {
+		return nil
+	}
+	patterns := systemd.CompetingUnits()
+	if role == cluster.RoleWitness {
+		patterns = systemd.CompetingWitnessUnits()
+	}
+	// On a fresh host, the record's directory does not exist yet.
+	if err := os.MkdirAll(s.Paths.Lib, 0o711); err != nil {
+		return fmt.Errorf("make state directory: %w", err)
+	}
+	changes, err := s.sys.disableUnits(ctx, s.Paths.Units(), patterns...)
+	if err != nil {
+		return errors.Join(err, s.restoreServices(ctx))
+	}
+	for _, ch := range changes {
+		if ch.WasActive {
+			s.Progress("stopped and disabled %s", ch.Unit)
+		} else {
+			s.Progress("disabled %s", ch.Unit)
+		}
+	}
+	return nil
+}
+
+// restoreServices rolls back disableServices, even if ctx is canceled.
+func (s *Setup) restoreServices(ctx context.Context) error {
+	if !s.sys.hasSystemd() {
+		return nil
+	}
+	err := s.sys.restoreUnits(context.WithoutCancel(ctx), s.Paths.Units())
+	_ = os.Remove(s.Paths.Lib) // only if it is empty
+	return err
+}
+
+// checkHost chooses PostgreSQL's version and directories, and checks that the node can start.
+func (s *Setup) checkHost(ctx context.Context, cfg *config.File, src dataSource) error {
+	if cfg.Role == cluster.RoleData {
+		if src.adopt != "" {
+			info, err := install.CheckAdoptable(src.adopt)
+			if err != nil {
+				return err
+			}
+			src.major = info.Major
+		}
+		pg, err := s.sys.choosePostgres(src.major)
+		if err != nil {
+			return err
+		}
+		newMajor := 0 // only the version of a new cluster is checked against Patroni
+		if src.major == 0 || src.adopt != "" {
+			newMajor = pg.Major
+		}
+		if err := s.sys.checkPatroni(ctx, newMajor); err != nil {
+			return err
+		}
+		cfg.Postgres.BinDir, cfg.Postgres.DataDir = pg.BinDir, install.DefaultDataDir(s.Paths, pg.Major)
+		if src.adopt != "" {
+			cfg.Postgres.DataDir, cfg.Postgres.Environment = src.adopt, install.Environment(src.adopt)
+		} else if err := install.CheckDataDir(cfg.Postgres.DataDir); err != nil && !src.resume {
+			return err
+		}
+	}
+	if err := s.sys.checkPorts(*cfg); err != nil {
+		return err
+	}
+	return s.sys.checkDisk(s.Paths, *cfg)
+}

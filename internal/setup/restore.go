@@ -1,0 +1,146 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+	"pgha/internal/ops/backup"
+	"pgha/internal/ops/recovery"
+	"pgha/internal/ops/restore"
+)
+
+// RestoreOptions are the flags of pgha init --restore.
+type RestoreOptions struct {
+	NodeOptions
+	Key         backup.RecoveryKey
+	StoreMoved  bool   // the repository's location in Key was replaced
+	NewStoreKey bool   // the repository's access key in Key was replaced
+	To          string // the PITR target; "" restores the newest state
+	Clone       bool   // create an independent cluster; the original may still be running
+	CloneName   string
+}
+
+// restoreRun is the state of one call of Restore.
+type restoreRun struct {
+	*Setup
+	RestoreOptions
+	dir      string // for temporary files, including the repository's access key
+	gid      int    // of PostgreSQL's user
+	restorer restore.Blank
+	saved    recovery.Left // the cluster's state from the recovery bundle
+	target   restore.Found
+}
+
+const utcLayout = "2006-01-02 15:04:05Z"
+
+// Restore recreates a lost cluster from its backup repository and recovery key, with this host as the first node.
+func (s *Setup) Restore(ctx context.Context, o RestoreOptions) error {
+	if err := s.Lock(ctx); err != nil {
+		return err
+	}
+	interrupted, err := install.CheckFresh(s.Paths, true)
+	if err != nil {
+		return err
+	}
+	if o.Clone {
+		if err := cluster.ValidateName("cluster name", o.CloneName); err != nil {
+			return fmt.Errorf("--as: %w", err)
+		}
+	}
+	if interrupted != nil && !o.canResume(*interrupted) {
+		return fmt.Errorf("%s was interrupted on this host, for another cluster: clean up with pgha reset first", config.InitOrJoin(*interrupted))
+	}
+	cfg, err := s.nodeConfig(o.NodeOptions, cluster.RoleData)
+	if err != nil {
+		return err
+	}
+	if err := s.sys.checkNoUserData(ctx, cfg.Role, ""); err != nil { // before pgBackRest is installed
+		return err
+	}
+	r := restoreRun{Setup: s, RestoreOptions: o}
+	err = r.inspectRepository(ctx, cfg)
+	if err == nil {
+		err = r.restoreNode(ctx, cfg, interrupted != nil)
+	}
+	if err := errors.Join(err, os.RemoveAll(r.dir)); err != nil {
+		return err
+	}
+	return s.startNode(ctx, s.waitWritable, s.reportNewCluster(nil))
+}
+
+// canResume reports whether an interrupted command was a restore of the same cluster, or a clone with the same name.
+func (o RestoreOptions) canResume(interrupted config.State) bool {
+	if o.Clone {
+		return interrupted.Restored && interrupted.Adopted != "" && interrupted.ClusterName == o.CloneName
+	}
+	return interrupted.Restored && interrupted.ClusterID == o.Key.ClusterID
+}
+
+// restoreNode prepares the host and restores the data. A failure is rolled back, unless a retry can reuse the copied files.
+func (r *restoreRun) restoreNode(ctx context.Context, cfg config.File, resume bool) error {
+	cfg.Cluster = cmp.Or(r.CloneName, r.saved.Identity.Name)
+	if err := r.prepareHost(ctx, &cfg, dataSource{major: r.target.Major, resume: resume}); err != nil {
+		return err
+	}
+	if name := "shared_preload_libraries"; r.Clone && r.saved.Settings.Postgres[name] != "" {
+		r.saved.Settings.Postgres[name] = restore.Tame(r.saved.Settings.Postgres[name])
+	}
+	r.saved.Settings.Strict = r.saved.Settings.Strict && !r.Clone // a staging copy has no replica
+	r.restorer.BinDir = cfg.Postgres.BinDir
+	if err := r.restorer.Starts(ctx, r.target, r.saved.Settings.Postgres); err != nil {
+		return errors.Join(err, r.restoreServices(ctx))
+	}
+	if resume {
+		r.Progress("an earlier attempt was interrupted: going on with what it has copied")
+		if err := install.RemovePrepared(r.Paths); err != nil {
+			return errors.Join(err, r.restoreServices(ctx))
+		}
+	}
+	err := r.restoreData(ctx, cfg)
+	if errors.As(err, new(restore.Copied)) {
+		return fmt.Errorf("%w\nWhat was copied stays here: fix that and repeat the command, which copies only what differs. To give up: pgha reset", err)
+	}
+	if err != nil {
+		return errors.Join(err, r.restorer.Clear(context.WithoutCancel(ctx)), install.RemovePrepared(r.Paths), r.restoreServices(ctx))
+	}
+	return nil
+}
+
+// restoreData writes the cluster's state and the database to this host.
+func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
+	begin := install.BeginRestore
+	if r.Clone {
+		begin = install.BeginClone
+	}
+	state, err := begin(r.Paths, cfg, r.saved.Heritage, r.SANs)
+	if err != nil {
+		return err
+	}
+	if !r.Clone {
+		if err := r.Key.Renew(ctx, r.Paths, r.saved.Keys, r.saved.Sealing, r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
+			return err
+		}
+	}
+	r.Progress("copying the backup of %s", r.target.Ended.UTC().Format(utcLayout))
+	newest, err := r.restorer.Restore(ctx, r.target, r.Progress)
+	if err != nil {
+		return err
+	}
+	if newest.IsZero() {
+		r.Progress("the database is there")
+	} else {
+		r.Progress("the database is there; its last commit is of %s", newest.UTC().Format(utcLayout))
+	}
+	if !r.Clone { // check again: the restore may have taken hours
+		if err := r.restorer.AwaitLost(ctx, r.target, r.Progress); err != nil {
+			return err
+		}
+	}
+	return install.FinishRestore(r.Paths, state)
+}

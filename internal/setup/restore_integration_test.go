@@ -1,0 +1,47 @@
+//go:build integration || full
+
+package setup
+
+import (
+	"errors"
+	"net"
+	"os"
+	"path/filepath"
+	"testing"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/ops/backup"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/objectstore"
+)
+
+// The repository's access key was rotated after the recovery key was saved.
+func TestRestoreWithRotatedStoreKey(t *testing.T) {
+	// PostgreSQL's user cannot enter t.TempDir.
+	dir, err := os.MkdirTemp("", "pghalost")
+	must(t, err)
+	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
+	cert, authority := objectstore.Authority(t)
+	ca := filepath.Join(dir, "ca.pem")
+	must(t, errors.Join(os.Chmod(dir, 0o755), os.WriteFile(ca, []byte(authority), 0o644)))
+	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
+	must(t, err)
+	_, port, _ := net.SplitHostPort(l.Addr().String())
+	store := objectstore.New(t, objectstore.S3, "/acme/")
+	store.Serve(l, cert)
+	store.Take("new")
+	k := backup.RecoveryKey{Store: "s3://acme?region=here&style=path&endpoint=localhost:" + port + "&ca=" + ca, ClusterID: "ID",
+		Secrets: backup.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}},
+		State:   make([]byte, len(cluster.SealingKey{}))}
+	for id, want := range map[string]string{
+		"old": "refuses the key: it is wrong, has ended, or may not write there. Give one that it takes, with --key-file FILE",
+		"new": "has no backup of this cluster", // the empty repository was listed
+	} {
+		h := newFakeHost(t)
+		h.Paths, h.DryRun = config.Paths{Lib: dir, Run: filepath.Join(dir, id)}, true
+		k.Secrets.Key.ID = id
+		r := restoreRun{Setup: h.Setup, RestoreOptions: RestoreOptions{Key: k}}
+		h.expect(r.inspectRepository(t.Context(), config.Default()), want, "")
+	}
+}

@@ -1,0 +1,102 @@
+// Package setup turns a host into a node and back. It implements pgha init, init --restore, join, up, leave and reset.
+//
+// A command validates its input and asks for confirmation before it changes the host. If a later step fails, the command either rolls
+// back or leaves a state from which the same command can resume. Init, Join and Up are idempotent.
+package setup
+
+import (
+	"context"
+	"errors"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/config"
+)
+
+// Prompter is the user interface of a setup command.
+type Prompter interface {
+	// Progress reports one step.
+	Progress(format string, args ...any)
+	// Warn reports an error that does not end the command.
+	Warn(err error)
+	// CheckConfirm returns an error if Confirm would fail for lack of a terminal.
+	CheckConfirm() error
+	// Confirm returns nil if the operator agrees.
+	Confirm(question string) error
+	// Ready reports the result. It is a callback because a command that runs the daemon returns only at shutdown.
+	Ready(Result) error
+}
+
+// Setup runs one setup command on this host.
+type Setup struct {
+	Prompter
+	Paths  config.Paths
+	DryRun bool // return a DryRunError instead of changing the host
+	// Foreground runs the daemon in this process. If it is nil, the daemon runs as a systemd unit.
+	Foreground func(context.Context) error
+
+	sys    system
+	unlock func() // nil until Lock has taken the lock
+}
+
+// New returns a Setup for this host.
+func New(p Prompter) *Setup {
+	return &Setup{Prompter: p, Paths: config.DefaultPaths(), sys: localSystem}
+}
+
+// DryRunError ends a successful dry run.
+type DryRunError struct{ Plan api.Plan }
+
+// Error implements error.
+func (e DryRunError) Error() string { return "dry run: " + e.Plan.Title }
+
+// dryRun returns a DryRunError with one step for each line of text.
+func dryRun(title, text string) error {
+	return DryRunError{api.Plan{Title: title, Steps: strings.Split(strings.TrimSpace(text), "\n")}}
+}
+
+// Result describes a running node. It is the --json output of init and up.
+type Result struct {
+	Cluster   string   `json:"cluster"`
+	ClusterID string   `json:"cluster_id"`
+	Node      string   `json:"node"`
+	CA        string   `json:"ca"`
+	ReadWrite []string `json:"read_write"`
+	Changed   bool     `json:"changed"`
+	// Only a new cluster has tokens, and only for roles without a shared secret.
+	JoinToken    *api.TokenAnswer    `json:"join_token,omitempty"`
+	WitnessToken *api.TokenAnswer    `json:"witness_token,omitempty"`
+	Settings     *api.SettingsResult `json:"settings,omitempty"` // changes that Up has applied
+
+	Status                      api.Status `json:"-"`
+	Repeated                    bool       `json:"-"` // init or join found that the host is the requested node already
+	JoinCommand, WitnessCommand string     `json:"-"` // to run on the next hosts of a new cluster
+	Expires                     time.Time  `json:"-"` // of the token or secret in JoinCommand
+}
+
+// Lock checks for root and systemd, and takes the host's setup lock, which is held until the unit starts. Automation may repeat a
+// command that has timed out but is still running. Lock is idempotent, and every method that creates a node calls it.
+func (s *Setup) Lock(ctx context.Context) (err error) {
+	if err := s.sys.checkRoot(); err != nil {
+		return err
+	}
+	switch {
+	case s.Foreground != nil: // the command runs as long as the node, so it would never release the lock
+		return nil
+	case !s.sys.hasSystemd():
+		return errors.New("this host was not booted with systemd: run it in the foreground with --no-service, and have pgha run started at each boot")
+	case s.DryRun || s.unlock != nil:
+		return nil
+	}
+	s.unlock, err = config.LockSetup(ctx, s.Paths, func() { s.Progress("another pgha makes this host a node: waiting for it") })
+	return err
+}
+
+// Unlock releases the setup lock, if it is held.
+func (s *Setup) Unlock() {
+	if s.unlock != nil {
+		s.unlock()
+		s.unlock = nil
+	}
+}

@@ -1,0 +1,52 @@
+package setup
+
+import (
+	"context"
+	"io"
+	"net/netip"
+
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+	"pgha/systemd"
+)
+
+// system holds the functions that need root, installed programs or a network. Unit tests replace them.
+type system struct {
+	checkRoot       func() error
+	hasSystemd      func() bool
+	hasAddress      func(netip.Addr) (bool, error)
+	networkOf       func(netip.Addr) (netip.Prefix, error)
+	checkAddress    func(config.File) error
+	checkDisk       func(config.Paths, config.File) error
+	checkPorts      func(config.File) error
+	checkNoUserData func(ctx context.Context, role cluster.NodeRole, adopt string) error
+	missingPackages func(role cluster.NodeRole, major int) []host.Package
+	installPackages func(context.Context, []host.Package, io.Writer) error
+	installBinary   func(from string) (to string, copied bool, err error)
+	choosePostgres  func(major int) (host.PG, error)
+	checkPatroni    func(ctx context.Context, major int) error
+	disableUnits    func(ctx context.Context, record string, patterns ...string) ([]systemd.UnitChange, error)
+	restoreUnits    func(ctx context.Context, record string, except ...string) error
+	unitState       func(context.Context) (systemd.UnitState, error)
+	startUnit       func(ctx context.Context, paths config.Paths, bin string) error
+	resetSteps      func(paths config.Paths, aside string, keepPostgresOff bool) []install.Step
+	probeHosts      func(install.Gathering, context.Context) (next install.Next, reason string, members []string)
+	prepareInit     func(context.Context, config.Paths, config.File, cluster.Settings, []string, *install.Adoption,
+		...func(*config.State) error) (config.State, error)
+	checkJoin func(context.Context, cluster.Token, joinRequestFunc, cluster.JoinOptions) error
+	join      func(context.Context, cluster.Token, joinRequestFunc, cluster.JoinOptions) (cluster.JoinResponse, error)
+}
+
+type joinRequestFunc = func(cluster.Hello) (cluster.JoinRequest, error)
+
+var localSystem = system{
+	checkRoot: host.CheckRoot, hasSystemd: systemd.Available,
+	hasAddress: host.HasAddress, networkOf: host.NetworkOf, checkAddress: install.CheckAddress,
+	checkDisk: install.CheckDisk, checkPorts: install.CheckPorts, checkNoUserData: install.CheckNoUserData,
+	missingPackages: install.MissingPackages, installPackages: host.InstallPackages, installBinary: install.Settle,
+	choosePostgres: install.ChoosePostgres, checkPatroni: install.CheckPatroni,
+	disableUnits: systemd.Quiesce, restoreUnits: systemd.Restore, unitState: systemd.State, startUnit: startUnit, resetSteps: resetSteps,
+	probeHosts: install.Gathering.Look, prepareInit: install.PrepareInit, checkJoin: cluster.CheckJoin, join: cluster.Join,
+}

@@ -1,0 +1,274 @@
+package setup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"math/rand/v2"
+	"os"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/textfile"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node/install"
+)
+
+// UpOptions are the flags of pgha up.
+type UpOptions struct {
+	Path   string // of the cluster file
+	Memory string
+	Wait   time.Duration // for the other hosts
+	// ApplySettings shows the plan, asks for confirmation, and runs the request.
+	ApplySettings func(context.Context, api.SettingsPlan, api.SettingsRequest) (api.SettingsResult, error)
+}
+
+// upRun is the state of one call of Up.
+type upRun struct {
+	*Setup
+	UpOptions
+	hosts   install.Gathering
+	started time.Time
+}
+
+// Up makes this host the node that a cluster file describes. Depending on the other hosts, it creates the cluster or joins it.
+// On an existing node, it applies the file's settings.
+func (s *Setup) Up(ctx context.Context, o UpOptions) error {
+	if err := s.Lock(ctx); err != nil {
+		return err
+	}
+	u := upRun{Setup: s, UpOptions: o, started: time.Now()}
+	if err := u.readClusterFile(); err != nil {
+		return err
+	}
+	state, err := config.LoadState(u.Paths)
+	switch {
+	case errors.Is(err, config.ErrNoNode):
+	case err != nil:
+		return err
+	case state.Removed != nil:
+		return cluster.Refusal(cluster.CodeOtherCluster, "%s: %s", state.Removed.Text(state.ClusterName), config.RemovalToDo)
+	case state.ClusterName != u.hosts.File.Cluster || state.Node != u.hosts.Self.Name || state.Role != u.hosts.Self.Role:
+		return cluster.Refusal(cluster.CodeOtherCluster, "this host is the %s node %s of cluster %s, and %s has it as the %s node %s of cluster %s: put the file right, or pgha reset first",
+			state.Role, state.Node, state.ClusterName, u.Path, u.hosts.Self.Role, u.hosts.Self.Name, u.hosts.File.Cluster)
+	case state.Phase == config.PhaseReady:
+		return u.reconcile(ctx, state)
+	default:
+		u.hosts.Unfinished = !state.Founder
+	}
+	if _, err := install.CheckFresh(u.Paths, err != nil || state.Founder); err != nil {
+		return err
+	}
+	if err := u.readSecrets(); err != nil {
+		return err
+	}
+	if err := s.sys.checkNoUserData(ctx, u.hosts.Self.Role, ""); err != nil { // before other hosts count on this one
+		return err
+	}
+	if err := s.CheckConfirm(); err != nil { // before waiting for the other hosts
+		return err
+	}
+	return u.createOrJoin(ctx)
+}
+
+// readClusterFile reads the cluster file and finds this host in it.
+func (u *upRun) readClusterFile() error {
+	text, err := textfile.Read(u.Path)
+	if err == nil {
+		u.hosts.File, err = config.ParseClusterFile(u.Path, []byte(text))
+	}
+	if err != nil {
+		return config.Refusal(err)
+	}
+	var here, all []string
+	for _, n := range u.hosts.File.Nodes {
+		all = append(all, n.Address.String())
+		ok, err := u.sys.hasAddress(n.Address)
+		if err != nil {
+			return err
+		}
+		if ok {
+			u.hosts.Self, here = n, append(here, n.Name)
+		}
+	}
+	switch len(here) {
+	case 0:
+		return cluster.Refusal(cluster.CodeBadRequest, "%s: this host has none of the addresses %s: list the one at which the others reach it", u.Path, strings.Join(all, ", "))
+	case 1:
+		return nil
+	}
+	return cluster.Refusal(cluster.CodeBadRequest, "%s: this host has the addresses of %s: each node needs a host of its own", u.Path, strings.Join(here, " and "))
+}
+
+// readSecrets reads the secrets that this host needs from the cluster file's directory.
+func (u *upRun) readSecrets() error {
+	dataFile, witnessFile := install.SecretFiles(u.Path)
+	for _, n := range u.hosts.File.Nodes {
+		secret, path := &u.hosts.Joins, dataFile
+		if u.hosts.Self.Role == cluster.RoleWitness || n.Role == cluster.RoleWitness {
+			secret, path = &u.hosts.Votes, witnessFile
+		}
+		if n == u.hosts.Self || *secret != nil {
+			continue
+		}
+		s, err := u.readSecret(path)
+		if errors.Is(err, fs.ErrNotExist) {
+			err = fmt.Errorf("%s is missing: write the same secret there on all hosts that are to have it (pgha token generate; the witness has witness.secret alone)", path)
+		}
+		if err != nil {
+			return config.Refusal(err)
+		}
+		*secret = &s
+	}
+	if u.hosts.Joins != nil && u.hosts.Votes != nil && u.hosts.Joins.ID == u.hosts.Votes.ID {
+		return errSameSecret
+	}
+	return nil
+}
+
+// createOrJoin waits for the other hosts, and then creates or joins the cluster.
+func (u *upRun) createOrJoin(ctx context.Context) error {
+	if u.DryRun {
+		next, reason, _ := u.sys.probeHosts(u.hosts, ctx)
+		title := map[install.Next]string{
+			install.Wait: "Wait for the other hosts", install.Begin: "Begin the cluster on this host", install.Enter: "Join the cluster",
+		}[next]
+		if err := permanentError(next, reason); err != nil {
+			return err
+		}
+		return DryRunError{api.Plan{Title: title, Steps: []string{reason}}}
+	}
+	responder, err := u.hosts.Answer()
+	if err != nil {
+		return err
+	}
+	next, members, err := u.waitForHosts(ctx)
+	if err := errors.Join(err, responder.Close()); err != nil { // the daemon needs the responder's port
+		return err
+	}
+	if next == install.Begin {
+		return u.create(ctx)
+	}
+	o := JoinOptions{NodeOptions: u.nodeOptions(), Role: u.hosts.Self.Role, Wait: u.Wait, started: u.started}
+	tok, err := u.hosts.SecretFor(o.Role).FindToken(ctx, o.Role, members, u.retryOptions(o))
+	if err != nil {
+		return err
+	}
+	return u.joinCluster(ctx, o, tok, u.finish)
+}
+
+func (u *upRun) nodeOptions() NodeOptions {
+	return NodeOptions{Name: u.hosts.Self.Name, Address: u.hosts.Self.Address.String(), Memory: u.Memory}
+}
+
+// permanentError returns an error for the decisions that waiting cannot change.
+func permanentError(next install.Next, reason string) error {
+	switch next {
+	case install.Refuse:
+		return cluster.Refusal(cluster.CodeNameTaken, "%s", reason)
+	case install.Foreign:
+		return cluster.Refusal(cluster.CodeOtherCluster, "%s", reason)
+	}
+	return nil
+}
+
+// waitForHosts probes the other hosts until this host can create or join the cluster. It also returns the addresses of the members.
+func (u *upRun) waitForHosts(ctx context.Context) (install.Next, []string, error) {
+	deadline := time.Now().Add(u.Wait)
+	for {
+		next, reason, members := u.sys.probeHosts(u.hosts, ctx)
+		if err := permanentError(next, reason); err != nil {
+			return next, nil, err
+		}
+		if next != install.Wait {
+			u.Progress("%s", reason)
+			return next, members, nil
+		}
+		u.Progress("waiting: %s", reason)
+		if time.Now().After(deadline) {
+			return next, nil, cluster.Refusal(cluster.CodeUnreachable, "waited for %s: %s. Nothing was changed: run it again when that is fixed", u.Wait, reason)
+		}
+		select {
+		case <-ctx.Done():
+			return next, nil, fmt.Errorf("interrupted while waiting: %s. Nothing was changed: run it again", reason)
+		case <-time.After(time.Second + rand.N(time.Second)): // jitter
+		}
+	}
+}
+
+// create makes this host the first node. Each secret admits as many nodes as the file lists for its role.
+func (u *upRun) create(ctx context.Context) error {
+	var secrets []joinSecret
+	for _, group := range []struct {
+		role   cluster.NodeRole
+		secret *cluster.SharedSecret
+	}{{cluster.RoleData, u.hosts.Joins}, {cluster.RoleWitness, u.hosts.Votes}} {
+		uses := 0
+		for _, n := range u.hosts.File.Nodes {
+			if n.Role == group.role && n != u.hosts.Self {
+				uses++
+			}
+		}
+		if uses > 0 {
+			secrets = append(secrets, joinSecret{*group.secret, cluster.TokenSpec{Role: group.role, Uses: uses}})
+		}
+	}
+	o := InitOptions{
+		NodeOptions: u.nodeOptions(), Cluster: u.hosts.File.Cluster, Profile: DefaultProfile, Probes: []string{DefaultProbe},
+		settings: u.hosts.File.Settings,
+	}
+	return u.createCluster(ctx, o, secrets, u.finish)
+}
+
+// finish deletes the secret files, which are no longer needed, and reports the result.
+func (u *upRun) finish(_ context.Context, r Result) error {
+	dataFile, witnessFile := install.SecretFiles(u.Path)
+	for _, path := range []string{dataFile, witnessFile} {
+		if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
+			u.Progress("note: %s is of no more use, and stays: %v", path, err)
+		}
+	}
+	return u.Ready(r)
+}
+
+// reconcile ensures that an existing node runs, and applies the file's settings to the cluster.
+func (u *upRun) reconcile(ctx context.Context, state config.State) error {
+	if u.DryRun {
+		changes, err := u.planSettings(ctx)
+		if err != nil && !errors.Is(err, api.ErrNotRunning) {
+			return err
+		}
+		plan := unchangedPlan(state)
+		plan.Steps = config.Lines(changes.Diff)
+		if len(changes.Diff) > 0 {
+			plan.Title = "Change settings to those of " + u.Path
+		}
+		return DryRunError{plan}
+	}
+	return u.ensureRunning(ctx, state.Role, func(ctx context.Context, r Result) error {
+		var applied api.SettingsResult
+		plan, err := u.planSettings(ctx)
+		if err == nil && len(plan.Diff) > 0 {
+			// The request has no revision, because another host may apply the same file concurrently.
+			applied, err = u.ApplySettings(ctx, plan, api.SettingsRequest{Changes: u.hosts.File.Settings})
+		}
+		if err != nil {
+			return fmt.Errorf("this host is node %s of cluster %s, and its settings are not those of %s: %w", state.Node, state.ClusterName, u.Path, err)
+		}
+		if applied.Change != 0 { // 0 also if another host was faster
+			r.Changed, r.Settings = true, &applied
+		}
+		return u.finish(ctx, r)
+	})
+}
+
+// planSettings returns the changes that the file's settings would make. Only data nodes apply settings.
+func (u *upRun) planSettings(ctx context.Context) (p api.SettingsPlan, err error) {
+	if len(u.hosts.File.Settings) == 0 || u.hosts.Self.Role == cluster.RoleWitness {
+		return p, nil
+	}
+	return api.NewLocal(u.Paths).PlanSettings(ctx, api.SettingsRequest{Changes: u.hosts.File.Settings})
+}

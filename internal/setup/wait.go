@@ -1,0 +1,141 @@
+package setup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+)
+
+// waitStatus polls the local daemon until done returns true. The string from done names the unmet condition, for the progress
+// output and for the error after a timeout.
+func (s *Setup) waitStatus(ctx context.Context, limit time.Duration, done func(api.Status) (bool, string)) (api.Status, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it took longer than %s", limit))
+	defer cancel()
+	local, missing := api.NewLocal(s.Paths), "the daemon to start"
+	for {
+		attempt, stop := context.WithTimeout(ctx, 10*time.Second)
+		status, err := local.Status(attempt)
+		stop()
+		switch {
+		case err == nil:
+			var ok bool
+			if ok, missing = done(status); ok {
+				return status, nil
+			}
+		case !errors.Is(err, api.ErrNotRunning) && ctx.Err() == nil:
+			missing = err.Error()
+		}
+		s.Progress("%s", waitingText(missing))
+		select {
+		case <-ctx.Done():
+			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
+				return status, fmt.Errorf("%w; still waiting: %s. The node goes on by itself: pgha status, pgha logs", context.Cause(ctx), missing)
+			}
+			return status, fmt.Errorf("interrupted while waiting: %s. The node goes on by itself: pgha status, pgha logs", missing)
+		case <-time.After(300 * time.Millisecond):
+		}
+	}
+}
+
+// waitingText adds the prefix "waiting", unless the daemon has done so.
+func waitingText(condition string) string {
+	if strings.HasPrefix(condition, "waiting ") {
+		return condition
+	}
+	return "waiting: " + condition
+}
+
+// waitWritable waits until the first node of a new cluster accepts writes.
+func (s *Setup) waitWritable(ctx context.Context) (api.Status, error) {
+	return s.waitStatus(ctx, 10*time.Minute, isWritable)
+}
+
+// waitJoined waits until a new node has copied the data and is active in the cluster.
+func (s *Setup) waitJoined(ctx context.Context, role cluster.NodeRole) (api.Status, error) {
+	status, err := s.waitStatus(ctx, time.Hour, func(st api.Status) (bool, string) { return hasJoined(st, role) })
+	if err != nil {
+		return status, err
+	}
+	s.Progress("this node is part of cluster %q", status.Cluster)
+	// The etcd learners become voters and the replica becomes synchronous a few seconds later. The operator reads the verdict next,
+	// so wait for that too, but do not fail.
+	final, err := s.waitStatus(ctx, time.Minute, func(st api.Status) (bool, string) { return st.Survives || missingMember(st), st.Verdict })
+	if err == nil {
+		status = final
+	}
+	return status, nil
+}
+
+// isWritable reports whether the local node accepts writes, and otherwise the unmet condition.
+func isWritable(s api.Status) (ok bool, missing string) {
+	missing = strings.Join(s.Problems, "; ")
+	if s.Leader == "" || s.Leader != s.SeenBy {
+		return false, cmp.Or(missing, s.Waiting, postgresState(s), s.Verdict)
+	}
+	// The gate opens shortly after the promotion.
+	return s.Gate != nil && s.Gate.Open && s.Gate.Owner == s.Leader, cmp.Or(missing, "the gate to open")
+}
+
+// isActive reports whether the local node performs its role, and otherwise the unmet condition.
+func isActive(s api.Status, role cluster.NodeRole) (bool, string) {
+	switch m := localMember(s); {
+	case m.Name == "", s.Waiting != "":
+		return false, cmp.Or(s.Waiting, s.Verdict)
+	case role == cluster.RoleWitness:
+		return m.Etcd != "none" && s.Leader != "", "this node to take part in etcd"
+	case m.Postgres == "primary", m.Postgres == "replica":
+		return true, ""
+	default:
+		return false, "PostgreSQL: " + cmp.Or(m.StartFailure, m.State, "starting")
+	}
+}
+
+// hasJoined is isActive for a new node, whose replica must also have caught up. Other problems, such as an idle replication slot,
+// may last indefinitely and do not delay the join.
+func hasJoined(s api.Status, role cluster.NodeRole) (bool, string) {
+	done, missing := isActive(s, role)
+	m := localMember(s)
+	if m.Name == "" || s.Waiting != "" {
+		return done, missing
+	}
+	if role != cluster.RoleWitness {
+		done = m.Postgres == "replica" && m.LagBytes == 0
+		missing = fmt.Sprintf("the copy of the data (PostgreSQL: %s)", cmp.Or(m.StartFailure, m.State, "starting"))
+	}
+	return done, cmp.Or(strings.Join(s.Problems, "; "), missing)
+}
+
+// missingMember reports whether the cluster needs another node before it can survive the loss of one.
+func missingMember(s api.Status) bool {
+	data := 0
+	for _, m := range s.Members {
+		if m.Role == cluster.RoleData {
+			data++
+		}
+	}
+	return len(s.Members) < 3 || data < 2
+}
+
+// localMember returns the status of the local node, or the zero value if it is not listed yet.
+func localMember(s api.Status) api.MemberStatus {
+	for _, m := range s.Members {
+		if m.Name == s.SeenBy {
+			return m
+		}
+	}
+	return api.MemberStatus{}
+}
+
+func postgresState(s api.Status) string {
+	m := localMember(s)
+	if m.State == "" {
+		return ""
+	}
+	return "PostgreSQL: " + cmp.Or(m.StartFailure, m.State)
+}
