@@ -16,6 +16,7 @@ import (
 	"pgha/internal/lab/testbed"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node/install"
+	"pgha/internal/setup"
 )
 
 func demoCommand() *cli.Command {
@@ -34,7 +35,7 @@ func runDemo(c *cli.Context) (err error) {
 		return err
 	}
 	if missing := install.MissingPackages(host.RoleData, 0); len(missing) > 0 {
-		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo needs %s, and installs it with the distribution's package manager. Go on?", packageNames(missing))); err != nil {
+		if err := confirm(c.Bool("yes"), fmt.Sprintf("The demo needs %s, and installs it with the distribution's package manager. Go on?", setup.PackageNames(missing))); err != nil {
 			return err
 		}
 		if err := host.InstallPackages(c.Context, missing, os.Stderr); err != nil {

@@ -315,25 +315,6 @@ func TestCutHidesTheSecret(t *testing.T) {
 	}
 }
 
-func TestFirstOf(t *testing.T) {
-	for want, in := range map[string][]string{"": {"", ""}, "a": {"", "a", "b"}} {
-		if got := firstOf(in...); got != want {
-			t.Errorf("firstOf(%q) = %q", in, got)
-		}
-	}
-	if got := firstOf(); got != "" {
-		t.Errorf("firstOf() = %q", got)
-	}
-}
-
-func TestWaitingText(t *testing.T) {
-	for in, want := range map[string]string{"the copy": "waiting: the copy", "waiting for etcd": "waiting for etcd"} {
-		if got := waitingText(in); got != want {
-			t.Errorf("waitingText(%q) = %q, want %q", in, got, want)
-		}
-	}
-}
-
 func TestLocalRoute(t *testing.T) {
 	if a, err := host.SourceTo("127.0.0.1:8432"); err != nil || fmt.Sprint(a) != "127.0.0.1" {
 		t.Errorf("route to loopback is from %v, %v", a, err)

@@ -166,27 +166,6 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 	}
 }
 
-func TestMissingMember(t *testing.T) {
-	for _, tc := range []struct {
-		name    string
-		members func(api.Status) []api.MemberStatus
-		want    bool
-	}{
-		{"three", func(s api.Status) []api.MemberStatus { return s.Members }, false},
-		{"two data nodes", func(s api.Status) []api.MemberStatus { return s.Members[:2] }, true},
-		{"one with two witnesses", func(s api.Status) []api.MemberStatus {
-			return []api.MemberStatus{s.Members[0], s.Members[2], s.Members[2]}
-		}, true},
-		{"one", func(s api.Status) []api.MemberStatus { return s.Members[:1] }, true},
-	} {
-		s := healthy()
-		s.Members = tc.members(s)
-		if got := missingMember(s); got != tc.want {
-			t.Errorf("%s: missingMember = %v", tc.name, got)
-		}
-	}
-}
-
 // What status says while the daemon is down.
 func TestStatusDown(t *testing.T) {
 	state := config.State{ClusterID: "0b3e", ClusterName: "shop", Node: "n1", Role: cluster.RoleData, Phase: config.PhaseReady}

@@ -2,7 +2,6 @@ package main
 
 import (
 	"bufio"
-	"context"
 	"encoding/json"
 	"errors"
 	"fmt"
@@ -14,7 +13,6 @@ import (
 	"golang.org/x/term"
 
 	"pgha/api"
-	"pgha/internal/model/config"
 )
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
@@ -88,43 +86,4 @@ func (p *progress) say(format string, args ...any) {
 	}
 	p.last = text
 	fmt.Fprintf(os.Stderr, "  %5.1fs  %s\n", time.Since(p.start).Seconds(), text)
-}
-
-// waitingText says what is waited for; the daemon's own texts may begin so.
-func waitingText(what string) string {
-	if strings.HasPrefix(what, "waiting ") {
-		return what
-	}
-	return "waiting: " + what
-}
-
-// waitStatus asks the local daemon until done says so. What it waits for is
-// shown; when time runs out the error says what was still missing.
-func waitStatus(ctx context.Context, p *progress, paths config.Paths, limit time.Duration, done func(api.Status) (bool, string)) (api.Status, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, limit, fmt.Errorf("it took longer than %s", limit))
-	defer cancel()
-	local, missing := api.NewLocal(paths), "the daemon to start"
-	for {
-		ask, end := context.WithTimeout(ctx, 10*time.Second)
-		s, err := local.Status(ask)
-		end()
-		switch {
-		case err == nil:
-			var ok bool
-			if ok, missing = done(s); ok {
-				return s, nil
-			}
-		case !errors.Is(err, api.ErrNotRunning) && ctx.Err() == nil:
-			missing = err.Error()
-		}
-		p.say("%s", waitingText(missing))
-		select {
-		case <-ctx.Done():
-			if errors.Is(ctx.Err(), context.DeadlineExceeded) {
-				return s, fmt.Errorf("%w; still waiting: %s. The node goes on by itself: pgha status, pgha logs", context.Cause(ctx), missing)
-			}
-			return s, fmt.Errorf("interrupted while waiting: %s. The node goes on by itself: pgha status, pgha logs", missing)
-		case <-time.After(300 * time.Millisecond):
-		}
-	}
 }
