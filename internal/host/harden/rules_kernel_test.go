@@ -58,7 +58,7 @@ func TestUnifiedDiff(t *testing.T) {
 	}
 	before := strings.Join(lines, "")
 	after := strings.Replace(strings.Replace(before, "c\n", "C\n", 1), "q\n", "", 1)
-	same(t, "diff", "--- f\n+++ f\n@@ -1,5 +1,5 @@\n a\n b\n-c\n+C\n d\n e\n@@ -15,5 +15,4 @@\n o\n p\n-q\n r\n s\n", unified("f", before, after))
-	same(t, "new file", "--- f\n+++ f\n@@ -0,0 +1,1 @@\n+x\n", unified("f", "", "x\n"))
-	same(t, "no difference", "", unified("f", before, before))
+	same(t, "diff", "--- f\n+++ f\n@@ -1,5 +1,5 @@\n a\n b\n-c\n+C\n d\n e\n@@ -15,5 +15,4 @@\n o\n p\n-q\n r\n s\n", unifiedDiff("f", before, after))
+	same(t, "new file", "--- f\n+++ f\n@@ -0,0 +1 @@\n+x\n", unifiedDiff("f", "", "x\n"))
+	same(t, "no difference", "", unifiedDiff("f", before, before))
 }

@@ -9,6 +9,8 @@ import (
 	"strings"
 	"time"
 
+	"github.com/xrash/smetrics"
+
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/patroni"
 )
@@ -466,32 +468,11 @@ func sortedKeys[V any](a, b map[string]V) []string {
 func Nearest(name string, names []string) string {
 	best, least := "", 2+len(name)/4
 	for _, n := range names {
-		if d := editDistance(strings.ToLower(name), strings.ToLower(n)); d < least {
+		if d := smetrics.WagnerFischer(strings.ToLower(name), strings.ToLower(n), 1, 1, 1); d < least {
 			best, least = n, d
 		}
 	}
 	return best
-}
-
-// editDistance is how many characters have to be changed, put in or taken out.
-func editDistance(a, b string) int {
-	row := make([]int, len(b)+1)
-	for j := range row {
-		row[j] = j
-	}
-	for i := 1; i <= len(a); i++ {
-		diagonal := row[0]
-		row[0] = i
-		for j := 1; j <= len(b); j++ {
-			cost := 1
-			if a[i-1] == b[j-1] {
-				cost = 0
-			}
-			next := min(row[j]+1, row[j-1]+1, diagonal+cost)
-			diagonal, row[j] = row[j], next
-		}
-	}
-	return row[len(b)]
 }
 
 // DefaultDrain is how long an open transaction may go on.
