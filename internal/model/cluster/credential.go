@@ -29,9 +29,6 @@ const (
 // AdminUser is who logs in with the password of [CredentialAdmin].
 const AdminUser = "admin"
 
-// CredentialKinds are all kinds.
-var CredentialKinds = []CredentialKind{CredentialAdmin, CredentialScrape}
-
 const (
 	dirCredentials = "credentials/"
 	// maxSecret is the longest secret that is looked at, in bytes: bcrypt takes no

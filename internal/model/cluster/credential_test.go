@@ -31,7 +31,7 @@ func TestCredentials(t *testing.T) {
 	}
 	former := map[CredentialKind]string{}
 	for range 2 { // the second replaces the first
-		for _, kind := range CredentialKinds {
+		for _, kind := range []CredentialKind{CredentialAdmin, CredentialScrape} {
 			secret, made, err := f.store.NewCredential(testContext(t), kind, "node1", time.Now())
 			if err != nil {
 				t.Fatal(err)
@@ -66,7 +66,7 @@ func TestCredentials(t *testing.T) {
 func TestForgedCredential(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
-	for _, kind := range CredentialKinds {
+	for _, kind := range []CredentialKind{CredentialAdmin, CredentialScrape} {
 		if _, _, err := f.store.NewCredential(ctx, kind, "node1", time.Now()); err != nil {
 			t.Fatal(err)
 		}

@@ -348,7 +348,7 @@ func TestJoinRepeat(t *testing.T) {
 	}
 	sameDump(t, before)
 	// A removed member does not come back by its old token.
-	if err := s.store.RemoveMember(ctx, "node2"); err != nil {
+	if _, err := s.store.c.Delete(ctx, s.store.memberKey("node2")); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := join(t, tok, req); !errors.Is(err, ErrTokenUsed) {
@@ -524,7 +524,7 @@ func TestAdmitRefusesAStaleView(t *testing.T) {
 	}
 	v := view(tok)
 	i := slices.IndexFunc(v.members, func(m Member) bool { return m.Name == "gone" })
-	if err := s.store.RemoveMember(ctx, "gone"); err != nil {
+	if _, err := s.store.c.Delete(ctx, s.store.memberKey("gone")); err != nil {
 		t.Fatal(err)
 	}
 	if admit(v, v.members[i]) {
@@ -656,7 +656,7 @@ func TestRenew(t *testing.T) {
 			t.Errorf("%s: %v, want %s", c.name, err, c.want)
 		}
 	}
-	if err := s.store.RemoveMember(ctx, "w"); err != nil {
+	if _, err := s.store.c.Delete(ctx, s.store.memberKey("w")); err != nil {
 		t.Fatal(err)
 	}
 	if err := call(ctx, c, http.MethodPost, s.addr, PathRenew, body, &resp); !errors.Is(err, ErrNoMember) {

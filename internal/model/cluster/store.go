@@ -289,18 +289,6 @@ func noMember(name string) error {
 	return refuse(CodeNoMember, "the cluster has no member %q", name)
 }
 
-// RemoveMember takes name out of the roster; [ErrNoMember] when it is not there.
-func (s *Store) RemoveMember(ctx context.Context, name string) error {
-	resp, err := s.c.Delete(ctx, s.memberKey(name))
-	if err != nil {
-		return fmt.Errorf("remove member %s: %w", name, err)
-	}
-	if resp.Deleted == 0 {
-		return noMember(name)
-	}
-	return nil
-}
-
 // AbandonedJoins returns the members whose join has stood unfinished for more
 // than [AbandonAfter]. The caller makes sure that the etcd member of each
 // never started, takes it out of etcd and then calls [Store.TakeOut].

@@ -131,11 +131,8 @@ func TestMembersCompareAndSwap(t *testing.T) {
 	if err := f.store.PutMember(ctx, bad); err == nil {
 		t.Error("an invalid entry was written")
 	}
-	if err := f.store.RemoveMember(ctx, "b"); err != nil {
+	if _, err := f.store.c.Delete(ctx, f.store.memberKey("b")); err != nil {
 		t.Error(err)
-	}
-	if err := f.store.RemoveMember(ctx, "b"); !errors.Is(err, ErrNoMember) {
-		t.Errorf("removed twice: %v", err)
 	}
 	if err := f.store.PutMember(ctx, fresh); !errors.Is(err, ErrConflict) {
 		t.Errorf("a removed member was written back: %v", err)
@@ -309,7 +306,7 @@ func TestView(t *testing.T) {
 		t.Errorf("the view differs from the store (%+v):\n%s", before, d)
 	}
 	// What is written afterwards is in etcd, and not in the view.
-	if err := f.store.RemoveMember(ctx, "w"); err != nil {
+	if _, err := f.store.c.Delete(ctx, f.store.memberKey("w")); err != nil {
 		t.Fatal(err)
 	}
 	if d := cmp.Diff(before, read(view), cmpOpts); d != "" {

@@ -15,16 +15,6 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// ServerState is what an operator wants of a server.
-type ServerState string
-
-// The states for Runtime.SetServerState.
-const (
-	StateReady ServerState = "ready" // as the checks say
-	StateDrain ServerState = "drain" // no new sessions
-	StateMaint ServerState = "maint" // no new sessions and no checks
-)
-
 // Runtime speaks to the newest worker of a running HAProxy. Sessions that older
 // workers still carry after a reload are out of its reach. It is safe for
 // concurrent use.
@@ -93,22 +83,6 @@ func target(backend, server string) (string, error) {
 	return backend + "/" + server, nil
 }
 
-// SetServerState sets the administrative state of a server. StateReady leaves it
-// to the checks whether the server is up.
-func (r Runtime) SetServerState(ctx context.Context, backend, server string, state ServerState) error {
-	return r.onServer(ctx, "set the state of a server", "set server %s state "+string(state), backend, server)
-}
-
-// SetServerHealth makes a server up or down now, as if checks had found it so.
-// The next checks may find otherwise. Down cuts the sessions of a replica.
-func (r Runtime) SetServerHealth(ctx context.Context, backend, server string, up bool) error {
-	health := "down"
-	if up {
-		health = "up"
-	}
-	return r.onServer(ctx, "set the health of a server", "set server %s health "+health, backend, server)
-}
-
 // Lead has new read-write sessions go to owner, if it is open, and to none of the
 // others. The checks may find otherwise later. With ErrNoServer the servers that
 // HAProxy does know have been told.
@@ -138,16 +112,12 @@ func (r Runtime) Lead(ctx context.Context, owner string, open bool, others []str
 
 // ShutdownSessions cuts all sessions to a server.
 func (r Runtime) ShutdownSessions(ctx context.Context, backend, server string) error {
-	return r.onServer(ctx, "cut the sessions to a server", "shutdown sessions server %s", backend, server)
-}
-
-func (r Runtime) onServer(ctx context.Context, what, format, backend, server string) error {
 	t, err := target(backend, server)
 	if err == nil {
-		err = r.silent(ctx, fmt.Sprintf(format, t))
+		err = r.silent(ctx, "shutdown sessions server "+t)
 	}
 	if err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+		return fmt.Errorf("cut the sessions to a server: %w", err)
 	}
 	return nil
 }
@@ -155,18 +125,10 @@ func (r Runtime) onServer(ctx context.Context, what, format, backend, server str
 // SetCert replaces the certificate that was loaded from path, for all binds and
 // servers that use it, without a reload. The file itself is the caller's to
 // write, for the next reload. A pem that does not fit changes nothing.
+//
+// Use Master.Reload to replace a CA file. HAProxy 2.6 can crash if both a certificate and a CA file that health checks use
+// are replaced at runtime.
 func (r Runtime) SetCert(ctx context.Context, path string, pem []byte) error {
-	return r.replace(ctx, "cert", path, pem)
-}
-
-// SetCA replaces the CA file that was loaded from path, like SetCert. HAProxy
-// 2.6 was seen to crash when a certificate and a CA file are both replaced so
-// while health checks use them: a Master.Reload is the safe way.
-func (r Runtime) SetCA(ctx context.Context, path string, pem []byte) error {
-	return r.replace(ctx, "ca-file", path, pem)
-}
-
-func (r Runtime) replace(ctx context.Context, kind, path string, pem []byte) error {
 	if !pathPattern.MatchString(path) {
 		return fmt.Errorf("replace a certificate in HAProxy: %q is no path that it can have loaded", path)
 	}
@@ -177,12 +139,12 @@ func (r Runtime) replace(ctx context.Context, kind, path string, pem []byte) err
 			lines = append(lines, line)
 		}
 	}
-	set := fmt.Sprintf("set ssl %s %s <<\n%s\n", kind, path, strings.Join(lines, "\n"))
+	set := fmt.Sprintf("set ssl cert %s <<\n%s\n", path, strings.Join(lines, "\n"))
 	if err := r.silent(ctx, set, "ransaction created", "ransaction updated"); err != nil {
 		return fmt.Errorf("replace %s in HAProxy: %w", path, err)
 	}
-	if err := r.silent(ctx, fmt.Sprintf("commit ssl %s %s", kind, path), "Success!"); err != nil {
-		_, abort := command(ctx, r.Socket, fmt.Sprintf("abort ssl %s %s", kind, path))
+	if err := r.silent(ctx, "commit ssl cert "+path, "Success!"); err != nil {
+		_, abort := command(ctx, r.Socket, "abort ssl cert "+path)
 		return fmt.Errorf("replace %s in HAProxy: %w", path, errors.Join(err, abort))
 	}
 	return nil

@@ -221,16 +221,7 @@ func TestReplaceCertificates(t *testing.T) {
 		})
 	}
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": true})
-
-	// A CA file with another CA besides is taken; one that lacks ours is a way to
-	// see that it is in use.
-	other := newTestCA(t, t.TempDir())
-	must(t, p.runtime.SetCA(ctx, p.conf.CAFile, append(append([]byte("\n"), other.pem...), ca.pem...)))
 	must(t, session.echo())
-	must(t, p.runtime.SetCA(ctx, p.conf.CAFile, other.pem))
-	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_ro/n2": false})
-	must(t, p.runtime.SetCA(ctx, p.conf.CAFile, ca.pem))
-	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": true})
 
 	// What does not fit is refused, and the next good one is taken.
 	block, _ := pem.Decode(data)
@@ -327,24 +318,9 @@ func TestRuntimeServers(t *testing.T) {
 		t.Error("a session outlives ShutdownSessions")
 	}
 
-	s = open(t, p.conf.Ports.ReadWrite)
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateDrain))
-	must(t, s.echo())
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateMaint))
-	must(t, s.echo())
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateReady))
-	p.waitStatus(t, map[string]bool{"be_primary/n1": true})
-
 	// Faster than the checks: they do not answer, and the flip is done.
 	n1.stalled.Store(true)
 	n2.stalled.Store(true)
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateMaint))
-	must(t, p.runtime.SetServerHealth(ctx, BackendPrimary, "n2", true))
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n2" {
-		t.Errorf("after the flip, read-write went to %s", s.node)
-	}
-
-	must(t, p.runtime.SetServerState(ctx, BackendPrimary, "n1", StateReady))
 	for _, owner := range []string{"n1", "n2", "n1"} {
 		must(t, p.runtime.Lead(ctx, owner, true, []string{map[string]string{"n1": "n2", "n2": "n1"}[owner]}))
 		if s := open(t, p.conf.Ports.ReadWrite); s.node != owner {
@@ -366,10 +342,9 @@ func TestRuntimeServers(t *testing.T) {
 
 	for what, err := range map[string]error{
 		"leading to nobody":  p.runtime.Lead(ctx, "n9", true, []string{"n1"}),
-		"an unknown server":  p.runtime.SetServerState(ctx, BackendPrimary, "n9", StateReady),
+		"an unknown server":  p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n9"),
 		"an unknown backend": p.runtime.ShutdownSessions(ctx, "be_x", "n1"),
-		"an unknown state":   p.runtime.SetServerState(ctx, BackendPrimary, "n1", "asleep"),
-		"two commands":       p.runtime.SetServerState(ctx, BackendPrimary, "n1; show info", StateReady),
+		"two commands":       p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n1; show info"),
 		"a missing socket":   Runtime{p.dir + "/none"}.ShutdownSessions(ctx, BackendReadWrite, "n1"),
 	} {
 		if err == nil {

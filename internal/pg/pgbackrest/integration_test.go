@@ -113,7 +113,6 @@ func TestRestoreToATime(t *testing.T) {
 		t.Errorf("gaps in a whole archive: %+v", gaps)
 	}
 	must(t, r.Verify(ctx, 1))
-	must(t, r.Expire(ctx, 1))
 	refused(t, r.Remove(ctx, 1, info.Backups[0].Label), "the only full backup")
 
 	damage(t, site, r, info.Backups)

@@ -172,11 +172,6 @@ func (r Runner) Restore(ctx context.Context, o Restore, progress Progress) error
 	return r.tell(ctx, 0, progress, "restore", append(o.args(), "--recovery-option=restore_command="+insist(get+" "+at(o.Repo), get, pauses))...)
 }
 
-// Expire removes what is older than is kept.
-func (r Runner) Expire(ctx context.Context, repo int) error {
-	return r.tell(ctx, long, nil, "expire", at(repo))
-}
-
 // Remove removes a full backup before its time, with those that need it, and the WAL that only
 // they needed. The last full one stays.
 func (r Runner) Remove(ctx context.Context, repo int, label string) error {
