@@ -21,11 +21,20 @@ import (
 type Server struct {
 	Dir    string // has the socket and the directory "data"
 	BinDir string
+	Env    []string // additional environment variables of all programs
 	user   syscall.Credential
 }
 
 // Start creates and starts a server. Each setting has the form name=value.
 func Start(t *testing.T, settings ...string) *Server {
+	t.Helper()
+	s := New(t)
+	s.Start(t, settings...)
+	return s
+}
+
+// New creates a server without starting it. initdbArgs override the default arguments of initdb.
+func New(t *testing.T, initdbArgs ...string) *Server {
 	t.Helper()
 	installed, err := host.PostgresBinDirs()
 	if err != nil || len(installed) == 0 {
@@ -38,11 +47,23 @@ func Start(t *testing.T, settings ...string) *Server {
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(s.Dir)) })
 	must(t, os.Chown(s.Dir, int(s.user.Uid), int(s.user.Gid)))
-	s.Run(t, "initdb", "--no-sync", "--auth=trust", "--encoding=UTF8", "--locale=C", "--wal-segsize=1")
+	defaults := []string{"--no-sync", "--auth=trust", "--encoding=UTF8", "--locale=C", "--wal-segsize=1"}
+	s.Run(t, "initdb", append(defaults, initdbArgs...)...)
+	return s
+}
+
+// WriteConfig replaces the contents of a configuration file that initdb has created.
+func (s *Server) WriteConfig(t *testing.T, name, text string) {
+	t.Helper()
+	must(t, os.WriteFile(filepath.Join(s.Dir, "data", name), []byte(text), 0o600))
+}
+
+// Start starts the server. Each setting has the form name=value.
+func (s *Server) Start(t *testing.T, settings ...string) {
+	t.Helper()
 	options := append([]string{"-k " + s.Dir, "listen_addresses=", "fsync=off", "shared_buffers=16MB", "autovacuum=off"}, settings...)
 	s.Run(t, "pg_ctl", "start", "-t", "120", "-l", filepath.Join(s.Dir, "log"), "-o", strings.Join(options, " -c "))
 	t.Cleanup(func() { s.Run(t, "pg_ctl", "stop", "-t", "120", "-m", "immediate") })
-	return s
 }
 
 // Command returns a command that runs as the server's user.
@@ -50,6 +71,7 @@ func (s *Server) Command(ctx context.Context, path string, args ...string) *exec
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &s.user}
 	cmd.Env = []string{"PATH=/usr/bin:/bin", "PGHOST=" + s.Dir, "PGDATA=" + filepath.Join(s.Dir, "data"), "PGOPTIONS=" + pgsession.Options(0)}
+	cmd.Env = append(cmd.Env, s.Env...)
 	return cmd
 }
 

@@ -14,6 +14,7 @@ import (
 	"net"
 	"os"
 	"path/filepath"
+	"slices"
 	"testing"
 	"time"
 )
@@ -40,6 +41,13 @@ func New(t *testing.T) *CA {
 // key and CA into one file in dir and returns its path.
 func (ca *CA) Write(t *testing.T, dir, cn string, ips ...string) string {
 	t.Helper()
+	cert, key := ca.issue(t, cn, ips)
+	return writeFile(t, filepath.Join(dir, cn+".pem"), 0o600, cert, key)
+}
+
+// issue returns a new certificate and its key in PEM format. Each host is an IP address or a DNS name.
+func (ca *CA) issue(t *testing.T, cn string, hosts []string) (certPEM, keyPEM []byte) {
+	t.Helper()
 	key := newKey(t)
 	template := &x509.Certificate{
 		SerialNumber: serial(t), Subject: pkix.Name{CommonName: cn},
@@ -47,22 +55,28 @@ func (ca *CA) Write(t *testing.T, dir, cn string, ips ...string) string {
 		KeyUsage:    x509.KeyUsageDigitalSignature,
 		ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth},
 	}
-	for _, ip := range ips {
-		template.IPAddresses = append(template.IPAddresses, net.ParseIP(ip))
+	for _, host := range hosts {
+		if ip := net.ParseIP(host); ip != nil {
+			template.IPAddresses = append(template.IPAddresses, ip)
+		} else {
+			template.DNSNames = append(template.DNSNames, host)
+		}
 	}
 	leaf := sign(t, template, ca.Cert, key, ca.key) // the parsed CA carries the key identifier
 	der, err := x509.MarshalPKCS8PrivateKey(key)
 	if err != nil {
 		t.Fatal(err)
 	}
-	var out []byte
-	for _, b := range []pem.Block{
-		{Type: "CERTIFICATE", Bytes: leaf.Raw}, {Type: "PRIVATE KEY", Bytes: der},
-	} {
-		out = append(out, pem.EncodeToMemory(&b)...)
-	}
-	path := filepath.Join(dir, cn+".pem")
-	if err := os.WriteFile(path, out, 0o600); err != nil {
+	return encodeCert(leaf), pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der})
+}
+
+func encodeCert(cert *x509.Certificate) []byte {
+	return pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: cert.Raw})
+}
+
+func writeFile(t *testing.T, path string, mode os.FileMode, parts ...[]byte) string {
+	t.Helper()
+	if err := os.WriteFile(path, slices.Concat(parts...), mode); err != nil {
 		t.Fatal(err)
 	}
 	return path
@@ -71,25 +85,54 @@ func (ca *CA) Write(t *testing.T, dir, cn string, ips ...string) string {
 // WriteCA puts the CA's certificate into a file in dir and returns its path.
 func (ca *CA) WriteCA(t *testing.T, dir string) string {
 	t.Helper()
-	path := filepath.Join(dir, "ca.pem")
-	out := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: ca.Cert.Raw})
-	if err := os.WriteFile(path, out, 0o600); err != nil {
-		t.Fatal(err)
-	}
-	return path
+	return writeFile(t, filepath.Join(dir, "ca.pem"), 0o644, encodeCert(ca.Cert))
 }
 
 // Client returns the TLS configuration of a client with a fresh certificate.
 func (ca *CA) Client(t *testing.T, cn string) *tls.Config {
 	t.Helper()
-	path := ca.Write(t, t.TempDir(), cn)
-	cert, err := tls.LoadX509KeyPair(path, path)
-	if err != nil {
+	cfg := ca.ClientTLS(t, ca.Write(t, t.TempDir(), cn))
+	cfg.MinVersion = tls.VersionTLS13
+	return cfg
+}
+
+// ClientTLS returns a configuration that trusts the CA. Unless bundle is empty, it presents the certificate in that file.
+func (ca *CA) ClientTLS(t *testing.T, bundle string) *tls.Config {
+	t.Helper()
+	cfg := &tls.Config{RootCAs: x509.NewCertPool(), MinVersion: tls.VersionTLS12}
+	cfg.RootCAs.AddCert(ca.Cert)
+	if bundle != "" {
+		cert, err := tls.LoadX509KeyPair(bundle, bundle)
+		if err != nil {
+			t.Fatal(err)
+		}
+		cfg.Certificates = []tls.Certificate{cert}
+	}
+	return cfg
+}
+
+// Dir is a CA that writes its files to one directory, for programs that run as other users.
+type Dir struct {
+	*CA
+	File string // the CA's certificate
+}
+
+// NewDir creates a CA and writes its certificate to dir.
+func NewDir(t *testing.T, dir string) *Dir {
+	t.Helper()
+	ca := New(t)
+	return &Dir{CA: ca, File: ca.WriteCA(t, dir)}
+}
+
+// WriteBundle writes a new key, its certificate and the CA to one file owned by uid and gid, and returns the path.
+func (d *Dir) WriteBundle(t *testing.T, name, cn string, uid, gid int, hosts ...string) string {
+	t.Helper()
+	cert, key := d.issue(t, cn, hosts)
+	path := writeFile(t, filepath.Join(filepath.Dir(d.File), name), 0o600, key, cert, encodeCert(d.Cert))
+	if err := os.Chown(path, uid, gid); err != nil {
 		t.Fatal(err)
 	}
-	pool := x509.NewCertPool()
-	pool.AddCert(ca.Cert)
-	return &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, MinVersion: tls.VersionTLS13}
+	return path
 }
 
 func newKey(t *testing.T) *ecdsa.PrivateKey {
