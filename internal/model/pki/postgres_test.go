@@ -3,22 +3,19 @@
 package pki
 
 import (
-	"context"
 	"crypto/tls"
 	"encoding/binary"
 	"io"
 	"net"
-	"os"
-	"os/exec"
 	"os/user"
 	"path/filepath"
 	"strconv"
 	"strings"
-	"syscall"
 	"testing"
 	"time"
 
 	"pgha/tests/freeport"
+	"pgha/tests/pgserver"
 )
 
 func ids(t *testing.T, name string) (uid, gid int) {
@@ -39,71 +36,18 @@ func ids(t *testing.T, name string) (uid, gid int) {
 // postgres is a real server that takes the bundle as certificate and as key and
 // lets in nobody without a certificate of the cluster's CA.
 type postgres struct {
-	bin, addr, port string
-	dir             Dir
-	cmd             *exec.Cmd
+	addr, port string
+	dir        Dir
+	server     *pgserver.Server
 }
 
 func startPostgres(t *testing.T, d Dir) *postgres {
 	t.Helper()
-	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin")
-	if err != nil || len(bins) == 0 {
-		t.Fatalf("no PostgreSQL under /usr/lib/postgresql: %v", err)
-	}
-	root := openTempDir(t)
-	data := filepath.Join(root, "data")
-	sockets := filepath.Join(root, "run")
-	p := &postgres{bin: bins[len(bins)-1], dir: d}
-	p.addr, p.port = "127.0.0.1", strconv.Itoa(int(freeport.Next(t)))
-	o := d.Owners[RolePostgres]
-	for _, path := range []string{data, sockets} {
-		if err := os.Mkdir(path, 0o700); err != nil {
-			t.Fatal(err)
-		}
-		if err := os.Chown(path, o.UID, o.GID); err != nil {
-			t.Fatal(err)
-		}
-	}
-	as := &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(o.UID), Gid: uint32(o.GID)}}
-	ctx, cancel := context.WithTimeout(t.Context(), 2*patience)
-	defer cancel()
-	initdb := exec.CommandContext(ctx, filepath.Join(p.bin, "initdb"), "--no-sync", "--auth=reject", "--username=postgres", "-D", data)
-	initdb.SysProcAttr = as
-	initdb.Env = append(os.Environ(), "LC_ALL=C")
-	if out, err := initdb.CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v\n%s", err, out)
-	}
-	hba := "hostssl all all all cert\n"
-	if err := os.WriteFile(filepath.Join(data, "pg_hba.conf"), []byte(hba), 0o644); err != nil {
-		t.Fatal(err)
-	}
-	args := []string{"-D", data}
-	for k, v := range map[string]string{
-		"listen_addresses": p.addr, "port": p.port, "unix_socket_directories": sockets, "fsync": "off",
-		"ssl": "on", "ssl_cert_file": d.BundlePath(RolePostgres), "ssl_key_file": d.BundlePath(RolePostgres), "ssl_ca_file": d.CAPath(),
-	} {
-		args = append(args, "-c", k+"="+v)
-	}
-	p.cmd = exec.Command(filepath.Join(p.bin, "postgres"), args...)
-	p.cmd.SysProcAttr = as
-	p.cmd.Env = append(os.Environ(), "LC_ALL=C")
-	out := start(t, p.cmd)
-	// Before start's own clean-up, which kills: an immediate shutdown takes
-	// PostgreSQL's children along.
-	t.Cleanup(func() {
-		_ = p.cmd.Process.Signal(syscall.SIGQUIT) // an error means that it has ended already
-		select {
-		case <-out.exited:
-		case <-time.After(patience):
-			t.Error("postgres did not stop")
-		}
-	})
-	eventually(t, "PostgreSQL", func() bool {
-		return exited(out) || exec.Command(filepath.Join(p.bin, "pg_isready"), "-q", "-h", sockets, "-p", p.port).Run() == nil
-	})
-	if exited(out) {
-		t.Fatalf("postgres ended:\n%s", out)
-	}
+	p := &postgres{server: pgserver.New(t), dir: d, addr: "127.0.0.1", port: strconv.Itoa(int(freeport.Next(t)))}
+	p.server.WriteConfig(t, "pg_hba.conf", "hostssl all all all cert\n")
+	bundle := d.BundlePath(RolePostgres)
+	p.server.Start(t, "listen_addresses="+p.addr, "port="+p.port,
+		"ssl=on", "ssl_cert_file="+bundle, "ssl_key_file="+bundle, "ssl_ca_file="+d.CAPath())
 	return p
 }
 
@@ -115,7 +59,7 @@ func (p *postgres) psql(t *testing.T, query string, settings ...string) (string,
 		"host=" + serverName, "hostaddr=" + p.addr, "port=" + p.port, "user=postgres", "dbname=postgres",
 		"sslmode=verify-full", "sslrootcert=" + p.dir.CAPath(), "sslcert=" + admin, "sslkey=" + admin, "connect_timeout=30",
 	}, settings...) // libpq takes the last of two
-	out, err := run(t, filepath.Join(p.bin, "psql"), "-XAtq", "-d", strings.Join(conn, " "), "-c", query)
+	out, err := run(t, filepath.Join(p.server.BinDir, "psql"), "-XAtq", "-d", strings.Join(conn, " "), "-c", query)
 	return strings.TrimSpace(out), err
 }
 
@@ -195,9 +139,7 @@ func TestPostgreSQLTakesTheBundle(t *testing.T) {
 	if err := d.WriteBundle(RolePostgres, next); err != nil {
 		t.Fatal(err)
 	}
-	if err := p.cmd.Process.Signal(syscall.SIGHUP); err != nil {
-		t.Fatal(err)
-	}
+	p.server.Run(t, "pg_ctl", "reload")
 	want := next.Leaf.SerialNumber.String()
 	if before == want {
 		t.Fatal("serial number did not change")

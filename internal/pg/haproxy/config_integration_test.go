@@ -9,16 +9,18 @@ import (
 	"path/filepath"
 	"strings"
 	"testing"
+
+	"pgha/tests/cluster/testpki"
 )
 
 // TestValidate has real HAProxy read every profile, with a node of each family.
 func TestValidate(t *testing.T) {
 	dir := t.TempDir()
-	ca := newTestCA(t, dir)
+	ca := testpki.NewDir(t, dir)
 	bin, err := exec.LookPath("haproxy")
 	must(t, err)
 	c := sampleConfig()
-	c.CAFile, c.Bundle, c.StatsBundle = ca.file(), ca.bundle(t, "haproxy.pem", "haproxy", 0, 0), ""
+	c.CAFile, c.Bundle, c.StatsBundle = ca.File, ca.WriteBundle(t, "haproxy.pem", "patroni", 0, 0, "haproxy", "127.0.0.1"), ""
 	c.SocketPath, c.Pooler = filepath.Join(dir, "sock"), 5443
 	file := filepath.Join(dir, "haproxy.cfg")
 	must(t, os.WriteFile(c.withDefaults().StateFile, []byte("1\n"), 0o644))
@@ -42,7 +44,7 @@ func TestValidate(t *testing.T) {
 		"unknown keyword":      {"balance leastconn", "balancing leastconn", "'balancing'"},
 		"no such certificate":  {c.Bundle, dir + "/none.pem", "none.pem"},
 		"no such backend":      {"default_backend be_rw", "default_backend be_none", "be_none"},
-		"certificate unusable": {c.Bundle, ca.file(), "ca.pem"},
+		"certificate unusable": {c.Bundle, ca.File, "ca.pem"},
 	} {
 		t.Run(what, func(t *testing.T) {
 			must(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(data), tc.old, tc.new)), 0o600))

@@ -14,6 +14,7 @@ import (
 
 	"go.uber.org/goleak"
 
+	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
 )
 
@@ -22,10 +23,10 @@ var discard = log.New(io.Discard, "", 0)
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 // newPair returns a HAProxy before a primary n1 and a replica n2.
-func newPair(t *testing.T) (p *proxy, ca *testCA, n1, n2 *fakeNode) {
+func newPair(t *testing.T) (p *proxy, ca *testpki.Dir, n1, n2 *fakeNode) {
 	t.Helper()
 	dir, uid, gid := newDir(t)
-	ca = newTestCA(t, dir)
+	ca = testpki.NewDir(t, dir)
 	n1, n2 = newFakeNode(t, ca, "n1", "n1"), newFakeNode(t, ca, "n2", "n2")
 	n1.role.Store(rolePrimary)
 	n2.role.Store(roleReplica)
@@ -79,7 +80,7 @@ func TestCrowd(t *testing.T) {
 func TestCheckWantsTheNodesName(t *testing.T) {
 	t.Parallel()
 	dir, uid, gid := newDir(t)
-	ca := newTestCA(t, dir)
+	ca := testpki.NewDir(t, dir)
 	n1, n2 := newFakeNode(t, ca, "n1", "n1"), newFakeNode(t, ca, "n2", "n1")
 	n1.role.Store(rolePrimary)
 	n2.role.Store(roleReplica)
@@ -102,7 +103,7 @@ func TestCheckWantsTheNodesName(t *testing.T) {
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
 	p, ca, _, _ := newPair(t)
-	cfg := ca.clientTLS(t, "")
+	cfg := ca.ClientTLS(t, "")
 	base := fmt.Sprintf("https://127.0.0.1:%d", p.conf.Ports.Stats)
 	for _, path := range []string{"/", "/metrics", "/;csv"} {
 		if code, body, _ := p.get(t, base+path, cfg, "", ""); code != 401 || strings.Contains(body, "be_rw") {

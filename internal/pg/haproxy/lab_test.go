@@ -23,6 +23,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
 )
 
@@ -45,13 +46,13 @@ type fakeNode struct {
 	askedPrimary atomic.Int32 // how often
 }
 
-func newFakeNode(t *testing.T, ca *testCA, name, certName string) *fakeNode {
+func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode {
 	t.Helper()
 	n := &fakeNode{release: make(chan struct{})}
 	n.Name, n.Addr = name, netip.MustParseAddr("127.0.0.1")
 
-	bundle := ca.bundle(t, name+".pem", certName, os.Getuid(), os.Getgid())
-	cfg := ca.clientTLS(t, bundle)
+	bundle := ca.WriteBundle(t, name+".pem", "patroni", os.Getuid(), os.Getgid(), certName, "127.0.0.1")
+	cfg := ca.ClientTLS(t, bundle)
 	cfg.ClientAuth, cfg.ClientCAs = tls.RequireAndVerifyClientCert, cfg.RootCAs
 	// A new handshake for each check, so that the certificate is always seen.
 	cfg.SessionTicketsDisabled = true
@@ -153,7 +154,7 @@ func newDir(t *testing.T) (dir string, uid, gid int) {
 	return dir, uid, gid
 }
 
-func newProxy(t *testing.T, ca *testCA, dir string, uid, gid int, nodes ...*fakeNode) *proxy {
+func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...*fakeNode) *proxy {
 	t.Helper()
 	bin, err := exec.LookPath("haproxy")
 	must(t, err)
@@ -161,9 +162,10 @@ func newProxy(t *testing.T, ca *testCA, dir string, uid, gid int, nodes ...*fake
 	free := freePorts(t, 4)
 	p.conf = Config{
 		Self: nodes[0].Name, Bind: netip.MustParseAddr("127.0.0.1"),
-		Ports:  Ports{ReadWrite: free[0], ReadOnly: free[1], Stats: free[2], Health: free[3], API: nodes[0].Patroni},
-		Bundle: ca.bundle(t, "haproxy.pem", "haproxy", uid, gid), StatsBundle: ca.bundle(t, "stats.pem", "status", uid, gid),
-		CAFile: ca.file(), SocketPath: filepath.Join(dir, "run.sock"), StatsUser: statusUser, StatsPassword: statusPassword,
+		Ports:       Ports{ReadWrite: free[0], ReadOnly: free[1], Stats: free[2], Health: free[3], API: nodes[0].Patroni},
+		Bundle:      ca.WriteBundle(t, "haproxy.pem", "patroni", uid, gid, "haproxy", "127.0.0.1"),
+		StatsBundle: ca.WriteBundle(t, "stats.pem", "patroni", uid, gid, "status", "127.0.0.1"),
+		CAFile:      ca.File, SocketPath: filepath.Join(dir, "run.sock"), StatsUser: statusUser, StatsPassword: statusPassword,
 		Profile: ProfileSteady, // its checks give a busy machine time to answer
 	}
 	for _, n := range nodes {

@@ -200,17 +200,17 @@ func TestReplaceCertificates(t *testing.T) {
 		t.Helper()
 		data, err := os.ReadFile(bundle)
 		must(t, err)
-		pair := ca.clientTLS(t, bundle).Certificates[0]
+		pair := ca.ClientTLS(t, bundle).Certificates[0]
 		return data, pair.Leaf.SerialNumber.String()
 	}
-	data, serial := cert(ca.bundle(t, "stats2.pem", "status", p.uid, p.gid))
+	data, serial := cert(ca.WriteBundle(t, "stats2.pem", "patroni", p.uid, p.gid, "status", "127.0.0.1"))
 	must(t, p.runtime.SetCert(ctx, p.conf.StatsBundle, data))
 	url := fmt.Sprintf("https://127.0.0.1:%d/", p.conf.Ports.Stats)
-	if _, _, leaf := p.get(t, url, ca.clientTLS(t, ""), statusUser, statusPassword); leaf.SerialNumber.String() != serial {
+	if _, _, leaf := p.get(t, url, ca.ClientTLS(t, ""), statusUser, statusPassword); leaf.SerialNumber.String() != serial {
 		t.Error("the status page has the old certificate")
 	}
 
-	data, serial = cert(ca.bundle(t, "haproxy2.pem", "haproxy", p.uid, p.gid))
+	data, serial = cert(ca.WriteBundle(t, "haproxy2.pem", "patroni", p.uid, p.gid, "haproxy", "127.0.0.1"))
 	must(t, p.runtime.SetCert(ctx, p.conf.Bundle, data))
 	for _, n := range []*fakeNode{n1, n2} {
 		waitFor(t, "checks with the new certificate", func(context.Context) error {

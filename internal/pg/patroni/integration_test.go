@@ -62,14 +62,14 @@ func (n *node) testBootstrap(t *testing.T) {
 func (n *node) testRESTAuth(t *testing.T) {
 	t.Helper()
 	base := "https://" + hostPort(n.conf.Addr, n.conf.Ports.Patroni)
-	if _, err := NewClient(base, n.lab.ca.clientTLS(t, ""), labUser, labPass).Status(t.Context()); err == nil {
+	if _, err := NewClient(base, n.lab.ca.ClientTLS(t, ""), labUser, labPass).Status(t.Context()); err == nil {
 		t.Error("the REST API answers without a client certificate")
 	}
 	if resp, err := http.Get("http" + strings.TrimPrefix(base, "https")); err == nil {
 		resp.Body.Close()
 		t.Error("the REST API answers without TLS")
 	}
-	err := NewClient(base, n.lab.ca.clientTLS(t, n.lab.other), labUser, "wrong").Wake(t.Context())
+	err := NewClient(base, n.lab.ca.ClientTLS(t, n.lab.other), labUser, "wrong").Wake(t.Context())
 	var status *StatusError
 	if !errors.As(err, &status) || status.Code != http.StatusUnauthorized {
 		t.Errorf("a wrong password gives %v, want 401", err)
@@ -116,10 +116,10 @@ func (n *node) testLogins(t *testing.T) {
 		_, err := n.root(t).Exec(t.Context(), sql)
 		must(t, err)
 	}
-	none := n.lab.ca.clientTLS(t, "")
-	patroni := n.lab.ca.clientTLS(t, n.conf.Bundle)
-	admin := n.lab.ca.clientTLS(t, n.lab.admin)
-	other := n.lab.ca.clientTLS(t, n.lab.other)
+	none := n.lab.ca.ClientTLS(t, "")
+	patroni := n.lab.ca.ClientTLS(t, n.conf.Bundle)
+	admin := n.lab.ca.ClientTLS(t, n.lab.admin)
+	other := n.lab.ca.ClientTLS(t, n.lab.other)
 	for _, tc := range []struct {
 		what, user, password, database string
 		tls                            *tls.Config

@@ -19,13 +19,14 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 	"go.etcd.io/etcd/server/v3/embed"
 
+	"pgha/tests/cluster/testpki"
 	"pgha/tests/freeport"
 )
 
 // lab is one etcd and any number of Patronis on this host, all over TLS.
 type lab struct {
 	dir      string
-	ca       *testCA
+	ca       *testpki.Dir
 	uid, gid int
 	bin      string
 	version  Version
@@ -51,7 +52,7 @@ func newLab(t *testing.T) *lab {
 	must(t, err)
 	version, err := InstalledVersion(t.Context(), bin)
 	must(t, err)
-	l := &lab{dir: dir, ca: newTestCA(t, dir), uid: int(cred.Uid), gid: int(cred.Gid), bin: bin, version: version}
+	l := &lab{dir: dir, ca: testpki.NewDir(t, dir), uid: int(cred.Uid), gid: int(cred.Gid), bin: bin, version: version}
 	for major := newestPostgres; major >= oldestPostgres && l.pgBin == ""; major-- {
 		path := fmt.Sprintf("/usr/lib/postgresql/%d/bin", major)
 		if _, err := os.Stat(filepath.Join(path, "postgres")); err == nil {
@@ -61,15 +62,15 @@ func newLab(t *testing.T) *lab {
 	if l.pgBin == "" {
 		t.Fatal("PostgreSQL is not installed")
 	}
-	l.admin = l.ca.bundle(t, "admin.pem", CNAdmin, 0, 0)
-	l.other = l.ca.bundle(t, "other.pem", "haproxy", 0, 0)
+	l.admin = l.ca.WriteBundle(t, "admin.pem", CNAdmin, 0, 0)
+	l.other = l.ca.WriteBundle(t, "other.pem", "haproxy", 0, 0)
 	l.startEtcd(t)
 	return l
 }
 
 func (l *lab) startEtcd(t *testing.T) {
 	t.Helper()
-	bundle := l.ca.bundle(t, "etcd.pem", "etcd", 0, 0, "127.0.0.1")
+	bundle := l.ca.WriteBundle(t, "etcd.pem", "etcd", 0, 0, "127.0.0.1")
 	l.etcdAddr = freeAddr(t, "127.0.0.1").String()
 	clientURL := url.URL{Scheme: "https", Host: l.etcdAddr}
 	peerURL := url.URL{Scheme: "http", Host: freeAddr(t, "127.0.0.1").String()}
@@ -82,7 +83,7 @@ func (l *lab) startEtcd(t *testing.T) {
 	cfg.ListenPeerUrls, cfg.AdvertisePeerUrls = []url.URL{peerURL}, []url.URL{peerURL}
 	cfg.InitialCluster = cfg.Name + "=" + peerURL.String()
 	cfg.ClientTLSInfo.CertFile, cfg.ClientTLSInfo.KeyFile = bundle, bundle
-	cfg.ClientTLSInfo.TrustedCAFile = l.ca.file()
+	cfg.ClientTLSInfo.TrustedCAFile = l.ca.File
 	cfg.ClientTLSInfo.ClientCertAuth = true
 	server, err := embed.StartEtcd(cfg)
 	must(t, err)
@@ -92,7 +93,7 @@ func (l *lab) startEtcd(t *testing.T) {
 	case <-time.After(2 * time.Minute):
 		t.Fatal("etcd is not ready after two minutes")
 	}
-	l.etcd, err = clientv3.New(clientv3.Config{Endpoints: []string{clientURL.String()}, TLS: l.ca.clientTLS(t, l.other)})
+	l.etcd, err = clientv3.New(clientv3.Config{Endpoints: []string{clientURL.String()}, TLS: l.ca.ClientTLS(t, l.other)})
 	must(t, err)
 	t.Cleanup(func() { must(t, l.etcd.Close()) })
 }
@@ -130,9 +131,9 @@ func (l *lab) node(t *testing.T, m Member, members ...Member) *node {
 			Ports:   Ports{Postgres: m.Postgres, Patroni: m.Patroni},
 			DataDir: dir + "/data/pg", BinDir: l.pgBin, PGMajor: l.pgMajor,
 			SocketDir: dir + "/run", LogDir: dir + "/log",
-			Bundle:         l.ca.bundle(t, m.Name+"-patroni.pem", CNPatroni, l.uid, l.gid, m.Addr.String()),
-			PostgresBundle: l.ca.bundle(t, m.Name+"-postgres.pem", m.Name, l.uid, l.gid, m.Addr.String()),
-			CAFile:         l.ca.file(), EtcdAddr: l.etcdAddr,
+			Bundle:         l.ca.WriteBundle(t, m.Name+"-patroni.pem", CNPatroni, l.uid, l.gid, m.Addr.String()),
+			PostgresBundle: l.ca.WriteBundle(t, m.Name+"-postgres.pem", m.Name, l.uid, l.gid, m.Addr.String()),
+			CAFile:         l.ca.File, EtcdAddr: l.etcdAddr,
 			RESTUser: labUser, RESTPassword: labPass, Members: members,
 			MemoryBytes: 256 * mib, CPUs: 2, DiskBytes: 4 * gib,
 		},
@@ -204,7 +205,7 @@ func (n *node) stop(t *testing.T) {
 }
 
 func (n *node) client(t *testing.T) *Client {
-	return NewClient("https://"+hostPort(n.conf.Addr, n.conf.Ports.Patroni), n.lab.ca.clientTLS(t, n.lab.other), labUser, labPass)
+	return NewClient("https://"+hostPort(n.conf.Addr, n.conf.Ports.Patroni), n.lab.ca.ClientTLS(t, n.lab.other), labUser, labPass)
 }
 
 // waitRole waits until the node runs in the role.

@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"os"
-	"path/filepath"
 	"strings"
 	"testing"
 	"time"
@@ -52,7 +51,7 @@ func TestLogin(t *testing.T) {
 		_, err := b.superuser(t).Exec(t.Context(), sql)
 		must(t, err)
 	}
-	own, err := pgx.Connect(t.Context(), fmt.Sprintf(`host=%s port=%d user=postgres dbname='Own "one"'`, filepath.Join(b.dir, "pg"), port))
+	own, err := pgx.Connect(t.Context(), fmt.Sprintf(`host=%s port=%d user=postgres dbname='Own "one"'`, b.pgDir, port))
 	must(t, err)
 	_, err = own.Exec(t.Context(), strings.Join(FunctionSQL(), ";"))
 	must(t, err)

@@ -8,13 +8,15 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"os/user"
 	"path/filepath"
-	"strconv"
 	"strings"
 	"syscall"
 	"testing"
 	"time"
+
+	"pgha/internal/base/host"
+	"pgha/tests/cluster/testpki"
+	"pgha/tests/pgserver"
 
 	"github.com/jackc/pgx/v5"
 )
@@ -32,6 +34,7 @@ const (
 // leads to it.
 type bed struct {
 	dir     string
+	pgDir   string // has PostgreSQL's socket
 	client  *tls.Config
 	console Console
 	conf    Config
@@ -54,47 +57,30 @@ func start(t *testing.T, uid, gid int, signal syscall.Signal, path string, args 
 
 func newBed(t *testing.T, mode Mode) *bed {
 	t.Helper()
-	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin")
-	if err != nil || len(bins) == 0 {
-		t.Fatalf("no PostgreSQL in /usr/lib/postgresql: install the package postgresql (%v)", err)
-	}
-	bin := bins[len(bins)-1]
-	u, err := user.Lookup("postgres")
-	must(t, err)
-	uid, err := strconv.Atoi(u.Uid)
-	must(t, err)
-	gid, err := strconv.Atoi(u.Gid)
+	uid, gid, _, err := host.LookupUser("postgres")
 	must(t, err)
 	// Not t.TempDir: both users must reach it, and a socket's path is short.
 	dir, err := os.MkdirTemp("", "pghapool")
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	must(t, os.Chmod(dir, 0o711))
-	ca := newTestCA(t, dir)
-	b := &bed{dir: dir, client: ca.clientTLS()}
-	data, sockets := filepath.Join(dir, "data"), filepath.Join(dir, "pg")
-	must(t, os.Mkdir(data, 0o700))
-	must(t, os.Chown(data, uid, gid))
-	must(t, os.Mkdir(sockets, 0o755))
-	must(t, os.Chown(sockets, uid, gid))
-	initdb := exec.Command(filepath.Join(bin, "initdb"), "-D", data, "--no-sync", "-U", "postgres")
-	initdb.Dir, initdb.SysProcAttr = "/", &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}}
-	if out, err := initdb.CombinedOutput(); err != nil {
-		t.Fatalf("initdb: %v: %s", err, out)
-	}
+	ca := testpki.NewDir(t, dir)
+	pg := pgserver.New(t)
+	b := &bed{dir: dir, pgDir: pg.Dir, client: ca.ClientTLS(t, "")}
+	b.client.ServerName = "localhost"
 	write := func(path string, text []byte, uid int) {
 		must(t, os.WriteFile(path, text, 0o600))
 		must(t, os.Chown(path, uid, -1))
 	}
-	write(filepath.Join(data, "pg_hba.conf"), fmt.Appendf(nil, "local all postgres peer map=test\nhostssl all %s all cert map=test\nhostssl all all all md5\n", AuthUser), uid)
-	write(filepath.Join(data, "pg_ident.conf"), fmt.Appendf(nil, "test root postgres\ntest %s %s\n", testCN, AuthUser), uid)
-	server := ca.bundle(t, "postgres.pem", "n1", uid)
-	write(filepath.Join(data, "postgresql.auto.conf"), fmt.Appendf(nil, "listen_addresses = '127.0.0.1'\nport = %d\nfsync = off\nshared_buffers = 16MB\nunix_socket_directories = '%s'\nssl = on\nssl_cert_file = '%s'\nssl_key_file = '%s'\nssl_ca_file = '%s'\n",
-		port, sockets, server, server, ca.file()), uid)
-	start(t, uid, gid, syscall.SIGQUIT, filepath.Join(bin, "postgres"), "-D", data)
+	pg.WriteConfig(t, "pg_hba.conf", "local all postgres peer map=test\nhostssl all "+AuthUser+" all cert map=test\nhostssl all all all md5\n")
+	pg.WriteConfig(t, "pg_ident.conf", fmt.Sprintf("test root postgres\ntest %s %s\n", testCN, AuthUser))
+	server := ca.WriteBundle(t, "postgres.pem", "n1", int(uid), int(gid), "localhost", "127.0.0.1")
+	pg.Start(t, "listen_addresses=127.0.0.1", fmt.Sprint("port=", port),
+		"ssl=on", "ssl_cert_file="+server, "ssl_key_file="+server, "ssl_ca_file="+ca.File)
 
 	b.conf = Config{
-		Self: "n1", Mode: mode, Port: port, PoolSize: 5, Bundle: ca.bundle(t, "pooler.pem", testCN, nobody), CAFile: ca.file(),
+		Self: "n1", Mode: mode, Port: port, PoolSize: 5,
+		Bundle: ca.WriteBundle(t, "pooler.pem", testCN, nobody, nobody, "localhost", "127.0.0.1"), CAFile: ca.File,
 		SocketDir: filepath.Join(dir, "pooler"), HBAFile: filepath.Join(dir, "hba"), UsersFile: filepath.Join(dir, "users"),
 	}
 	must(t, os.Mkdir(b.conf.SocketDir, 0o700))
@@ -139,7 +125,7 @@ func (b *bed) await(t *testing.T, what string, try func(context.Context) error) 
 func (b *bed) superuser(t *testing.T) (c *pgx.Conn) {
 	t.Helper()
 	b.await(t, "PostgreSQL", func(ctx context.Context) (err error) {
-		c, err = pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=postgres database=postgres", filepath.Join(b.dir, "pg"), port))
+		c, err = pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=postgres database=postgres", b.pgDir, port))
 		return err
 	})
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
@@ -171,5 +157,12 @@ func refused(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("error %v, want one with %q", err, want)
+	}
+}
+
+func must(t *testing.T, err error) {
+	t.Helper()
+	if err != nil {
+		t.Fatal(err)
 	}
 }
