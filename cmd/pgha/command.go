@@ -21,8 +21,14 @@ func commandName(c *cli.Context) string { return strings.TrimPrefix(c.Command.He
 // newTable returns a writer that aligns tab-separated columns.
 func newTable(w io.Writer) *tabwriter.Writer { return tabwriter.NewWriter(w, 0, 4, 2, ' ', 0) }
 
+// jsonPrinted is set in the application's metadata after a JSON result, so that a later error adds no second JSON document.
+const jsonPrinted = "JSON printed"
+
 // outputJSON prints v as the command's --json result.
-func outputJSON(c *cli.Context, v any) error { return printJSON(c.App.Writer, v) }
+func outputJSON(c *cli.Context, v any) error {
+	c.App.Metadata[jsonPrinted] = true
+	return printJSON(c.App.Writer, v)
+}
 
 // queryAction returns an action that reads one value from the daemon and prints the value as JSON or with show.
 func queryAction[T any](get func(*api.Local, context.Context) (T, error), show func(io.Writer, T) error) cli.ActionFunc {

@@ -60,8 +60,8 @@ func run(args []string) int {
 	errors.As(err, &exit)
 	if exit.err != nil {
 		fmt.Fprintln(os.Stderr, "pgha: "+err.Error())
-		if wantsJSON(args) && !answered {
-			_ = printJSON(os.Stdout, failureOf(err)) // who does not read it has the status
+		if wantsJSON(args) && app.Metadata[jsonPrinted] == nil {
+			_ = printJSON(app.Writer, failureOf(err)) // who does not read it has the status
 		}
 	}
 	return exit.code

@@ -135,7 +135,7 @@ func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req I
 	if c.Duration("timeout") < 0 {
 		return nil, errors.New("--timeout is below 0: give a time such as 5m")
 	}
-	return runOperation(c.Context, string(op), req, c.Duration("timeout"), func(step string) { p.say("%s", step) })
+	return runOperation(c.Context, op, req, c.Duration("timeout"), func(step string) { p.say("%s", step) })
 }
 
 // performAndDecode is perform that also decodes the result. --json prints the raw result, because a daemon of another version
@@ -173,13 +173,15 @@ func confirmAndOperate[In, Out any](c *cli.Context, op api.Op[In, Out], req In) 
 }
 
 // runOperation has the local daemon run an operation; a limit of 0 is the default.
-func runOperation(ctx context.Context, kind string, req any, limit time.Duration, step func(string)) (json.RawMessage, error) {
+func runOperation[In, Out any](
+	ctx context.Context, op api.Op[In, Out], req In, limit time.Duration, step func(string),
+) (json.RawMessage, error) {
 	o, err := request(req, limit)
 	if err != nil {
 		return nil, err
 	}
 	var answer json.RawMessage
-	return answer, localClient().Operate(ctx, kind, o, &answer, step)
+	return answer, localClient().Operate(ctx, string(op), o, &answer, step)
 }
 
 // finish prints the result of an operation and the status that the cluster is in.

@@ -2,7 +2,6 @@ package main
 
 import (
 	"fmt"
-	"os"
 
 	"github.com/urfave/cli/v2"
 
@@ -11,16 +10,13 @@ import (
 
 // generateSecret prints a secret for --secret-file.
 func generateSecret(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
-		return err
-	}
 	text, err := cluster.NewSharedText()
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return printJSON(os.Stdout, map[string]string{"secret": text})
+		return outputJSON(c, map[string]string{"secret": text})
 	}
-	fmt.Println(text)
+	fmt.Fprintln(c.App.Writer, text)
 	return nil
 }

@@ -17,12 +17,8 @@ import (
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 
-// answered says that programs have got their JSON already.
-var answered bool
-
 // printJSON writes v for programs.
 func printJSON(w io.Writer, v any) error {
-	answered = true
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
 	if err := e.Encode(v); err != nil {

@@ -38,7 +38,7 @@ func watchCluster(c *cli.Context) error {
 			return whyDown(ctx, paths, err)
 		},
 		Operate: func(ctx context.Context, kind string, request any, step func(string)) error {
-			_, err := runOperation(ctx, kind, request, watchLimit, step)
+			_, err := runOperation(ctx, api.Op[any, any](kind), request, watchLimit, step)
 			return err
 		},
 	}
