@@ -72,7 +72,7 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 	}
 	p := newProgress()
 	h.Postgres = hardenpg.Open(c.Context, config.DefaultPaths(), func(ctx context.Context, req api.SettingsRequest) error {
-		_, err := runOperation(ctx, string(api.OpConfig), req, 5*time.Minute, func(step string) { p.say("%s", step) })
+		_, err := runOperation(ctx, api.OpConfig, req, 5*time.Minute, func(step string) { p.say("%s", step) })
 		return err
 	})
 	o.Say = p.say

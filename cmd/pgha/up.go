@@ -56,7 +56,7 @@ func runUp(c *cli.Context, s *setup.Setup) error {
 		if err := s.Confirm("Make these changes?"); err != nil {
 			return r, err
 		}
-		answer, err := runOperation(ctx, string(api.OpConfig), req, 0, func(step string) { s.Progress("%s", step) })
+		answer, err := runOperation(ctx, api.OpConfig, req, 0, func(step string) { s.Progress("%s", step) })
 		if err != nil {
 			return r, err
 		}
