@@ -51,7 +51,9 @@ func (b boundary) addNode(pkg string, n ast.Node) {
 		b.addNamedLiteral(n)
 	case *ast.ValueSpec: // etcd keys, phases, event kinds, condition codes and file names
 		for _, expr := range n.Values {
-			if value := stringValue(expr); machineName.MatchString(value) && !routeName.MatchString(value) {
+			if value := stringValue(expr); strings.HasPrefix(types.ExprString(n.Type), "Op[") {
+				b.add("operation", value)
+			} else if machineName.MatchString(value) && !routeName.MatchString(value) {
 				b.add("constant", pkg, value)
 			}
 		}
@@ -93,7 +95,7 @@ func (b boundary) addFields(s *ast.StructType) {
 	b[line] = b[line] || tagged
 }
 
-// addNamedLiteral adds the name of a task, an operation or a hidden command.
+// addNamedLiteral adds the name of a task or a hidden command.
 func (b boundary) addNamedLiteral(lit *ast.CompositeLit) {
 	fields := map[string]ast.Expr{}
 	for _, element := range lit.Elts {
@@ -105,8 +107,6 @@ func (b boundary) addNamedLiteral(lit *ast.CompositeLit) {
 	case name == "":
 	case strings.Contains(typ, "Task["):
 		b.add("task", name)
-	case strings.Contains(typ, "Operation["):
-		b.add("operation", name)
 	case fields["Hidden"] != nil:
 		b.add("hidden", name)
 	}
