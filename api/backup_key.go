@@ -26,9 +26,13 @@ func (l *Local) BackupKey(ctx context.Context) (BackupKey, error) {
 
 // KeyToDo asks for the recovery key to be kept elsewhere, for as long as nobody has seen
 // the present one.
-func (b *Backups) KeyToDo() []string {
+func (b *Backups) KeyToDo() []string { return b.KeyConditions().Lines() }
+
+// KeyConditions returns a note until the current recovery key has been shown.
+func (b *Backups) KeyConditions() Conditions {
 	if b == nil || !b.On || b.Store == "" || b.LastFull == nil || !b.KeyShown.IsZero() {
 		return nil
 	}
-	return []string{"keep the recovery key away from these hosts, as without it the backups are lost with them: pgha backup key"}
+	c := CodeRecoveryKeyUnsaved.New("nobody has seen the recovery key of the backups: they are lost with the hosts", "pgha backup key")
+	return Conditions{c.ShownAs("keep the recovery key away from these hosts, as without it the backups are lost with them: pgha backup key")}
 }

@@ -213,41 +213,47 @@ func TargetTime(t time.Time) string {
 
 func clock(t time.Time) string { return t.Local().Format("2006-01-02 15:04") }
 
-const (
-	// archiveLate is for how long WAL may wait to be stored, and backupLate how old the
-	// last backup may be: one is made each day.
-	archiveLate = 10 * time.Minute
-	backupLate  = 26 * time.Hour
-)
+// ToDo returns the lines of [Backups.Conditions].
+func (b *Backups) ToDo(now time.Time) []string { return b.Conditions(now).Lines() }
 
-// ToDo is what is wrong with the backups, with what to do.
-func (b *Backups) ToDo(now time.Time) []string {
+// Conditions returns the faults of backups and WAL archiving.
+func (b *Backups) Conditions(now time.Time) (out Conditions) {
 	if b == nil || !b.On {
 		return nil
 	}
-	var out []string
 	if b.Paused && len(b.Disks) > 0 {
-		out = append(out, "a disk with backups was nearly full, and WAL is no longer kept: make room, and a full backup follows by itself; or name a store elsewhere: pgha backup on STORE")
+		out = append(out, CodeArchivingSuspended.New("a disk with backups was nearly full, and WAL is no longer kept",
+			"make room, and a full backup follows by itself; or name a store elsewhere: pgha backup on STORE"))
 	} else if b.Paused {
-		out = append(out, "the store of the backups was away until the disk was nearly full, and WAL is given up: bring the store back, and a full backup follows by itself")
+		out = append(out, CodeArchivingSuspended.New("the store of the backups was away until the disk was nearly full, and WAL is given up",
+			"bring the store back, and a full backup follows by itself"))
 	}
-	if b.Waiting > 0 && now.Sub(b.WaitingSince) > archiveLate {
-		out = append(out, fmt.Sprintf("WAL has not reached the store of the backups for %s, and fills the disk: pgha logs postgres", Age(now.Sub(b.WaitingSince))))
+	if waited := now.Sub(b.WaitingSince); b.Waiting > 0 && waited > ArchiveMaxDelay {
+		message := "WAL has not reached the store of the backups for " + Age(waited) + ", and fills the disk"
+		out = append(out, CodeArchivingLate.New(message, "pgha logs postgres"))
 	}
 	if b.DiskLasts > 0 && !b.Paused {
-		out = append(out, fmt.Sprintf("WAL that cannot be stored fills the disk: in %s at this rate it is given up, and nothing from then on can be restored until there is another full backup. Bring the store back, or make the disk larger: pgha backup says what is wrong", Age(b.DiskLasts)))
+		c := CodeArchivingFillsDisk.New("WAL that cannot be stored fills the disk: in "+Age(b.DiskLasts)+
+			" at this rate it is given up, and nothing from then on can be restored until there is another full backup",
+			"Bring the store back, or make the disk larger: pgha backup says what is wrong")
+		out = append(out, c.ShownAs(c.Message+". "+c.Remedy))
 	}
-	for _, g := range b.Gaps {
-		out = append(out, fmt.Sprintf("WAL is missing in the store (%s), and nothing after it can be restored: pgha backup now --full", g))
+	for _, gap := range b.Gaps {
+		message := "WAL is missing in the store (" + gap + "), and nothing after it can be restored"
+		out = append(out, CodeWALGap.New(message, "pgha backup now --full").About(gap))
 	}
 	for _, damaged := range b.Damaged {
-		out = append(out, damaged.DamageText()+": "+DamageRemedy)
+		out = append(out, CodeBackupDamaged.New(damaged.DamageText(), DamageRemedy).About(damaged.Label))
 	}
 	if late := b.Late(now); late > 0 {
-		out = append(out, fmt.Sprintf("no backup was made for %s: pgha backup now", Age(late)))
+		message := "no backup was made for " + Age(late)
+		out = append(out, CodeBackupOverdue.New(message+Because(b.Problem), "pgha backup now").ShownAs(message+": pgha backup now"))
 	}
-	if c := b.Check; c != nil && c.Problem != "" {
-		out = append(out, fmt.Sprintf("the backups may be of no use: the restore check of %s has found something wrong; pgha backup check says what", TargetTime(c.Started)))
+	if check := b.Check; check != nil && check.Problem != "" {
+		firstLine, _, _ := strings.Cut(check.Problem, "\n")
+		c := CodeRestoreCheckFailed.New("the last backup that was restored for a check was not whole: "+firstLine, "pgha backup check")
+		out = append(out, c.ShownAs("the backups may be of no use: the restore check of "+TargetTime(check.Started)+
+			" has found something wrong; pgha backup check says what"))
 	}
 	return out
 }
@@ -255,7 +261,7 @@ func (b *Backups) ToDo(now time.Time) []string {
 // Late is for how long there was no backup, if that is too long; else zero. One may take as
 // long as the last full one.
 func (b *Backups) Late(now time.Time) time.Duration {
-	last, limit := b.Since, backupLate
+	last, limit := b.Since, BackupMaxAge
 	if b.Last != nil {
 		last = b.Last.Ended
 	}

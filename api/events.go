@@ -38,6 +38,9 @@ type Event struct {
 	Subject string    `json:"subject,omitempty"` // the node that it is about
 	Actor   string    `json:"actor"`             // an operator, or pgha
 	Text    string    `json:"text"`
+	// Code is set if a condition began or changed, and also Resolved if it ended.
+	Code     Code `json:"code,omitempty"`
+	Resolved bool `json:"resolved,omitempty"`
 }
 
 // Events hands the events since a time to each, the oldest first; with follow

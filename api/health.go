@@ -1,52 +1,99 @@
 package api
 
+import (
+	"fmt"
+	"time"
+
+	"pgha/internal/model/pki"
+	"pgha/internal/pg/sqladmin"
+)
+
 // Thresholds that status, doctor and the alert rules share.
 const (
 	// WraparoundWarning and WraparoundCritical are ages of transaction or multixact IDs.
 	WraparoundWarning  = 1_000_000_000
 	WraparoundCritical = 1_600_000_000
+	// wraparoundStop is the age at which PostgreSQL assigns no more transaction or multixact IDs.
+	wraparoundStop = 1<<31 - 1 - 3_000_000
 	// ConnectionsWarning and ConnectionsCritical are percentages of the connection slots that clients may use.
 	ConnectionsWarning  = 85
 	ConnectionsCritical = 95
 	// DiskCritical and InodesCritical are the free percentages below which a file system is nearly full.
 	DiskCritical   = 5
 	InodesCritical = 2
+	// CertificateWarning is the remaining lifetime at which a certificate's renewal is long overdue.
+	CertificateWarning = pki.LeafLifetime / 6
+	// ArchiveMaxDelay is how long WAL may wait to be archived.
+	ArchiveMaxDelay = 10 * time.Minute
+	// BackupMaxAge allows for one backup a day, and RestoreCheckMaxAge for one check a week.
+	BackupMaxAge       = 26 * time.Hour
+	RestoreCheckMaxAge = 14 * 24 * time.Hour
+	// StoreKeyWarning is the remaining lifetime at which the access key of a backup repository is reported.
+	StoreKeyWarning = 14 * 24 * time.Hour
 )
 
-// Kinds of a [Condition]. Each is also the ID of the doctor check that shows it.
-const (
-	ConditionReadOnly    = "read-only"
-	ConditionCommitWait  = "commit-wait"
-	ConditionReplay      = "replay"
-	ConditionWraparound  = "wraparound"
-	ConditionConnections = "connections"
-	ConditionChecksums   = "checksums"
-	ConditionSlots       = "slots"
-	ConditionInodes      = "disk-files"
-)
+// The rules below are shared: doctor applies them to its own measurements, which it has even if the daemon is down.
 
-// Condition is a fault of a running PostgreSQL server. A cluster that has one is not healthy.
-type Condition struct {
-	Kind   string `json:"kind"`
-	Text   string `json:"text"`
-	Remedy string `json:"remedy"`
-	// BlocksWrites is set on the primary while clients cannot commit.
-	BlocksWrites bool `json:"blocks_writes,omitempty"`
+// Wraparound returns a condition if the oldest database is close to ID wraparound. ids names the kind of ID.
+func Wraparound(database, ids string, age int64) Conditions {
+	if age <= WraparoundWarning {
+		return nil
+	}
+	message := fmt.Sprintf("the %s ID age of database %q is %d million, and wraparound protection stops writes at %d million",
+		ids, database, age/1_000_000, wraparoundStop/1_000_000)
+	c := CodeWraparound.New(message, "end old transactions, prepared ones too, and drop unused replication slots, then: pgha psql -d "+
+		sqladmin.QuoteShell(database)+" -c 'VACUUM (FREEZE)'")
+	c.BlocksWrites = age >= wraparoundStop
+	return Conditions{c.CriticalIf(age > WraparoundCritical)}
 }
 
-// String returns the line that status shows.
-func (c Condition) String() string { return c.Text + ": " + c.Remedy }
-
-// WriteBlocker returns the first condition that keeps clients from committing.
-func (e *Evidence) WriteBlocker() (Condition, bool) {
-	if e != nil {
-		for _, c := range e.Conditions {
-			if c.BlocksWrites {
-				return c, true
-			}
-		}
+// ConnectionUsage returns a condition if at least minPercent of the connection slots are in use.
+func ConnectionUsage(used, slots, minPercent int) Conditions {
+	if slots <= 0 || used*100 < slots*minPercent {
+		return nil
 	}
-	return Condition{}, false
+	message := fmt.Sprintf("%d of %d connection slots are in use, and new clients are refused at the limit", used, slots)
+	c := CodeConnectionsExhausted.New(message, "close sessions or raise max_connections: pgha doctor explain connections")
+	if used*100 < slots*ConnectionsCritical {
+		c.Severity = SeverityWarning
+	}
+	return Conditions{c}
+}
+
+// ExpiringCertificates returns a condition for each of a node's certificates that was not renewed in time.
+func ExpiringCertificates(node string, certs []CertReport, trusted []CAReport, now time.Time) (out Conditions) {
+	for _, c := range certs {
+		left := c.NotAfter.Sub(now)
+		if left >= CertificateWarning {
+			continue
+		}
+		message, remedy := fmt.Sprintf("certificate %s ends in %s and was not renewed", c.Role, left.Round(time.Hour)), "pgha cert renew "+node
+		if left <= 0 {
+			message = fmt.Sprintf("certificate %s ended %s ago", c.Role, Age(-left))
+		}
+		if len(trusted) > 0 && !c.NotAfter.Before(trusted[0].NotAfter) {
+			remedy = "it ends with the CA: pgha rotate ca"
+		}
+		out = append(out, CodeCertificateExpiring.New(message, remedy).About(string(c.Role)).CriticalIf(left <= 0))
+	}
+	return out
+}
+
+// Condition describes the missing dependency. It is critical if the node would fail as the primary.
+func (l Lack) Condition() Condition {
+	return CodeDependencyMissing.New(l.What+": "+l.Text, l.Mend).About(l.What).CriticalIf(l.Fails != "")
+}
+
+// UnsafeSettings returns a condition for each danger. That of a single role or database may be intended, so it is a warning.
+func (e *Evidence) UnsafeSettings() (out Conditions) {
+	if e == nil {
+		return nil
+	}
+	for _, d := range e.Dangers {
+		c := CodeUnsafeSetting.New(d.Short()+": "+d.Harm, d.Command).About(d.Name + Paren(d.Whose))
+		out = append(out, c.CriticalIf(d.Commits && d.Whose == ""))
+	}
+	return out
 }
 
 // ReplayStalled returns for how many seconds WAL replay has been stalled, or 0.

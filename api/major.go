@@ -65,15 +65,21 @@ func (u MajorUpgrade) String() string {
 	return fmt.Sprintf("the upgrade of PostgreSQL %d to %d", u.From, u.To)
 }
 
-// ToDo says what an operator should know or do.
-func (u *MajorUpgrade) ToDo() []string {
+// ToDo returns the lines of [MajorUpgrade.Conditions].
+func (u *MajorUpgrade) ToDo() []string { return u.Conditions().Lines() }
+
+// Conditions returns a note about the upgrade's phase.
+func (u *MajorUpgrade) Conditions() Conditions {
 	switch {
 	case u == nil:
 		return nil
 	case u.Done:
-		return []string{fmt.Sprintf("PostgreSQL %d's data is kept on %s as the way back to %s; when nobody needs it: pgha upgrade postgres --finish", u.From, u.Keeper, TargetTime(u.Cut))}
+		message := fmt.Sprintf("PostgreSQL %d's data is kept on %s as the way back to %s", u.From, u.Keeper, TargetTime(u.Cut))
+		c := CodeMajorUpgrade.New(message, "when nobody needs it: pgha upgrade postgres --finish")
+		return Conditions{c.ShownAs(message + "; " + c.Remedy)}
 	case u.Serves && !u.Cut.IsZero() && !u.Back:
-		return []string{fmt.Sprintf("PostgreSQL %d runs on %s alone since %s, and the others copy it: what was written since is on one disk", u.To, u.Node, TargetTime(u.Cut))}
+		const format = "PostgreSQL %d runs on %s alone since %s, and the others copy it: what was written since is on one disk"
+		return Conditions{CodeMajorUpgrade.New(fmt.Sprintf(format, u.To, u.Node, TargetTime(u.Cut)), "")}
 	}
-	return []string{u.String() + " is under way: wait for it; if the command was cut off, it goes on with " + u.GoOn}
+	return Conditions{CodeMajorUpgrade.New(u.String()+" is under way", "wait for it; if the command was cut off, it goes on with "+u.GoOn)}
 }

@@ -23,11 +23,9 @@ type Evidence struct {
 	Dangers []Danger `json:"dangers,omitempty"`
 	// TakenBack are settings that pgha has taken back in the last hour.
 	TakenBack []TakenBack `json:"taken_back,omitempty"`
-	// Conditions are the server's faults. Each is also among the node's problems.
-	Conditions []Condition `json:"conditions,omitempty"`
 	// ReadOnlyDatabases have default_transaction_read_only on. Only the primary lists them.
 	ReadOnlyDatabases []string `json:"read_only_databases,omitempty"`
-	// ReplayStalledSeconds is 0 unless Conditions has stalled replay.
+	// ReplayStalledSeconds is 0 unless the node reports [CodeReplayStalled].
 	ReplayStalledSeconds int `json:"replay_stalled_seconds,omitempty"`
 }
 
@@ -118,6 +116,8 @@ type Report struct {
 	Children    []ChildReport  `json:"children,omitempty"`
 	Certs       []CertReport   `json:"certificates"`
 	Trusted     []CAReport     `json:"trusted_cas,omitempty"` // the one that signs first
+	// Conditions are the source of Problems. Older versions send none: read them with [Report.ActiveConditions].
+	Conditions Conditions `json:"conditions,omitempty"`
 	// TakenPorts says which ports of this node others hold, so that a part of it
 	// cannot start.
 	TakenPorts []string `json:"taken_ports,omitempty"`
@@ -170,13 +170,20 @@ const MuchUnreplayed = 1 << 30
 // Replays says what keeps a replica from taking over at once although it has received
 // everything, and what to do about it; "" when nothing does.
 func (r PostgresReport) Replays(node string) string {
+	return strings.Join(r.ReplayBacklog(node).Lines(), "")
+}
+
+// ReplayBacklog returns a condition if unreplayed WAL would delay the replica's promotion.
+func (r PostgresReport) ReplayBacklog(node string) Conditions {
 	switch {
 	case r.ReplayPaused:
-		return fmt.Sprintf("PostgreSQL receives changes and does not replay them, as that is paused: pgha psql --node %s -c 'SELECT pg_wal_replay_resume()'", node)
+		return Conditions{CodeReplayBehind.New("PostgreSQL receives changes and does not replay them, as that is paused",
+			"pgha psql --node "+node+" -c 'SELECT pg_wal_replay_resume()'")}
 	case r.Unreplayed > MuchUnreplayed:
-		return fmt.Sprintf("PostgreSQL has yet to replay %s, and nobody could write meanwhile if it took over now: wait, or end the long queries on it", LagText(int64(r.Unreplayed)))
+		message := "PostgreSQL has yet to replay " + LagText(int64(r.Unreplayed)) + ", and nobody could write meanwhile if it took over now"
+		return Conditions{CodeReplayBehind.New(message, "wait, or end the long queries on it")}
 	}
-	return ""
+	return nil
 }
 
 // PostgresReport is what the node's Patroni says of its PostgreSQL.

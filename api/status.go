@@ -78,6 +78,9 @@ type Status struct {
 	Problems  []string       `json:"problems,omitempty"`
 	Gate      *GateStatus    `json:"gate,omitempty"`
 	Paused    bool           `json:"paused,omitempty"` // automatic failover is off
+	// Conditions have unique keys. During an outage, ToDo shows only some of them.
+	// Older versions send none: read them with [Status.ActiveConditions].
+	Conditions Conditions `json:"conditions,omitzero"`
 	// Backups are nil where there never were any.
 	Backups *Backups `json:"backups,omitempty"`
 	// Restoring is there while the whole cluster is put back to another state.

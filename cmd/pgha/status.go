@@ -59,6 +59,7 @@ func showStatus(ctx context.Context, paths config.Paths, asJSON bool) error {
 		return statusDown(ctx, paths, asJSON, err)
 	}
 	if asJSON {
+		s.Conditions = s.ActiveConditions()
 		err = printJSON(os.Stdout, s)
 	} else {
 		printStatus(os.Stdout, s)
@@ -73,7 +74,9 @@ func showStatus(ctx context.Context, paths config.Paths, asJSON bool) error {
 func statusDown(ctx context.Context, paths config.Paths, asJSON bool, cause error) error {
 	why, todo := whyDown(ctx, paths, cause)
 	if asJSON {
-		if err := printJSON(os.Stdout, map[string]any{"health": api.Unknown, "verdict": why, "to_do": todo}); err != nil {
+		conditions := api.Conditions{api.CodeStateUnknown.New(why, strings.Join(todo, "; "))}
+		status := map[string]any{"health": api.Unknown, "verdict": why, "to_do": todo, "conditions": conditions}
+		if err := printJSON(os.Stdout, status); err != nil {
 			return err
 		}
 		return exitError{code: int(api.Unknown)}

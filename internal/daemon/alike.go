@@ -7,6 +7,7 @@ import (
 	"fmt"
 	"io/fs"
 	"os"
+	"strings"
 	"time"
 
 	"pgha/api"
@@ -60,8 +61,22 @@ func (n *Daemon) loadDiffering() {
 	n.mu.Lock()
 	n.differs = string(why)
 	n.mu.Unlock()
-	n.Problem(api.PartEtcdData, errors.New(string(why)))
+	n.recordEtcdMismatch(string(why), "")
 	n.noteCompared()
+}
+
+// recordEtcdMismatch records the result of a comparison; an empty text clears the condition.
+// The text may be that of an earlier comparison, to which the latest remedy does not apply.
+func (n *Daemon) recordEtcdMismatch(text, remedy string) {
+	c := api.Condition{Code: api.CodeEtcdData}.CriticalIf(n.differing() != "")
+	if message, ok := strings.CutSuffix(text, ": "+remedy); ok {
+		text, c.Remedy = message, remedy
+	}
+	var err error
+	if text != "" {
+		err = errors.New(text)
+	}
+	n.RecordCondition(c, err)
 }
 
 // differing is why this node's etcd member is distrusted, "" if it is not.
@@ -82,12 +97,6 @@ func (n *Daemon) barred() string {
 	return n.unsure
 }
 
-// What is kept on disk of comparisons, as status names it.
-const (
-	partCompared  = "tell Patroni whether etcd's data differs"
-	partDiffering = "note that etcd's data differs"
-)
-
 // noteCompared tells Patroni, and the daemon after this one, what is known.
 func (n *Daemon) noteCompared() {
 	why := n.barred()
@@ -99,7 +108,7 @@ func (n *Daemon) noteCompared() {
 	if err != nil || string(was) != why {
 		err = fsx.WriteFile(path, []byte(why), 0o644, fsx.Keep, fsx.Keep)
 	}
-	n.Problem(partCompared, err)
+	n.Problem(api.CodeEtcdCheckFile, err)
 }
 
 // alikeLoop compares this node's etcd member with the others until ctx ends.
@@ -160,7 +169,7 @@ func (n *Daemon) compareEtcd(ctx context.Context, srv *embedded.Server, tried ti
 	}
 	was := n.differing()
 	why, tell := decideAlike(was, c, n.Config.Role == cluster.RoleData, st.IsLeader, enough)
-	if why != was || len(n.ProblemsOf(partDiffering)) > 0 { // a full disk may not have taken it
+	if why != was || len(n.ProblemsOf(api.CodeEtcdMismatchFile)) > 0 { // a full disk may not have taken it
 		n.setDiffering(ctx, why)
 	}
 	if !enough {
@@ -169,11 +178,9 @@ func (n *Daemon) compareEtcd(ctx context.Context, srv *embedded.Server, tried ti
 		n.unsure = tell
 		n.mu.Unlock()
 	}
-	var told error
-	if tell != "" {
-		told = errors.New(tell)
+	if ctx.Err() == nil {
+		n.recordEtcdMismatch(tell, c.Remedy)
 	}
-	n.PartProblem(ctx, api.PartEtcdData, told)
 	switch {
 	case !enough && tell != "":
 		return max(alikeSoon, pause) // others may be back
@@ -268,5 +275,5 @@ func (n *Daemon) setDiffering(ctx context.Context, why string) {
 	} else if err = os.Remove(n.Paths.EtcdDiffers()); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	n.PartProblem(ctx, partDiffering, err)
+	n.PartProblem(ctx, api.CodeEtcdMismatchFile, err)
 }

@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/model/config"
 )
@@ -83,7 +84,7 @@ func TestNoteCompared(t *testing.T) {
 	if err := os.WriteFile(n.Paths.EtcdCompared(), nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.Problem(partCompared, errors.New("no space left on device"))
+	n.Problem(api.CodeEtcdCheckFile, errors.New("no space left on device"))
 	if n.noteCompared(); len(n.Problems()) > 0 {
 		t.Error(n.Problems())
 	}

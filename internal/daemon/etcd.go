@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -64,7 +65,7 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 				return fmt.Errorf("%w while it started, and keeps its files locked until this process ends: %w", errEtcdFatal, err)
 			}
 			n.SetEtcdState(err.Error())
-			n.Problem("etcd", err)
+			n.Problem(api.CodeEtcd, err)
 			if errors.Is(err, embedded.ErrRemoved) {
 				n.standing.EtcdRemoved(ctx)
 			}
@@ -94,7 +95,7 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 			continue // it was stopped for that
 		}
 		n.SetEtcdState(err.Error())
-		n.Problem("etcd", err)
+		n.Problem(api.CodeEtcd, err)
 		if errors.Is(err, embedded.ErrRemoved) {
 			// Nothing that waiting could mend: stay up, say so, serve status.
 			n.standing.EtcdRemoved(ctx)
@@ -170,10 +171,10 @@ func (n *Daemon) etcdReady(ctx context.Context, srv *embedded.Server) error {
 		if ctx.Err() != nil {
 			return nil
 		}
-		n.Problem("etcd", err)
+		n.Problem(api.CodeEtcd, err)
 		n.TellWaiting()
 	}
-	n.Problem("quorum", nil)
+	n.Problem(api.CodeQuorumWait, nil)
 	for n.State.Founder {
 		err := n.found(ctx)
 		if ctx.Err() != nil {
@@ -185,12 +186,12 @@ func (n *Daemon) etcdReady(ctx context.Context, srv *embedded.Server) error {
 		if errors.Is(err, cluster.ErrOtherCluster) {
 			return err
 		}
-		n.Problem("etcd", err)
+		n.Problem(api.CodeEtcd, err)
 		if !node.Sleep(ctx, time.Second) {
 			return nil
 		}
 	}
-	n.Problem("etcd", nil)
+	n.Problem(api.CodeEtcd, nil)
 	n.SetEtcdState(node.EtcdRunning)
 	n.SetWaiting("reading the cluster's state")
 	n.Wake()

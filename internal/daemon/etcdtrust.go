@@ -10,6 +10,7 @@ import (
 	"go.etcd.io/etcd/api/v3/v3rpc/rpctypes"
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/api"
 	"pgha/embedded"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
@@ -58,7 +59,7 @@ func (n *Daemon) etcdTrustLoop(ctx context.Context) error {
 		n.mu.Lock()
 		n.turnWaits = why
 		n.mu.Unlock()
-		n.PartProblem(ctx, "etcd restart", err)
+		n.PartProblem(ctx, api.CodeEtcdRestart, err)
 	}
 	return nil
 }

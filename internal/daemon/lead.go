@@ -32,7 +32,7 @@ func (n *Daemon) leadLoop(ctx context.Context) error {
 		err := d.round(round)
 		cancel()
 		if ctx.Err() == nil {
-			n.Problem("membership", err)
+			n.Problem(api.CodeMembership, err)
 		}
 	}
 	return nil
@@ -50,7 +50,7 @@ type duties struct {
 }
 
 func (d *duties) round(ctx context.Context) error {
-	d.n.Problem("source address", foreignSource(cluster.Member{Role: d.n.Config.Role, Addr: d.n.Config.Address}, d.n.World().Members))
+	d.n.Problem(api.CodeSourceAddress, foreignSource(cluster.Member{Role: d.n.Config.Role, Addr: d.n.Config.Address}, d.n.World().Members))
 	srv := d.n.etcd.Load()
 	store, err := d.n.Store()
 	if srv == nil || err != nil {
@@ -316,5 +316,5 @@ func (d *duties) relieve(ctx context.Context, srv *embedded.Server) {
 	for _, alarm := range ended {
 		d.n.Event(api.EventFault, d.n.Config.Name, api.ActorPgha, "etcd took no writes for the alarm %s; it does again", alarm)
 	}
-	d.n.PartProblem(ctx, "etcd space", err)
+	d.n.PartProblem(ctx, api.CodeEtcdSpace, err)
 }

@@ -75,17 +75,24 @@ func (n *Daemon) measureCluster(ctx context.Context, a *metrics.Answer) error {
 	if n.Config.Role == cluster.RoleData {
 		rule := refusingRule(n.World())
 		a.Is("pgha_postgres_clients_refused", rule != "", rule)
-		_, blocked := self.Postgres.Evidence.WriteBlocker()
+		_, blocked := self.Conditions.WriteBlocker()
 		a.Is("pgha_postgres_writes_blocked", blocked)
 		a.Set("pgha_postgres_replay_stalled_seconds", float64(self.Postgres.Evidence.ReplayStalled()))
 	}
 	w, reports := n.World(), n.Peers.Lately()
-	s := api.Status{Health: api.Unknown}
+	s := api.Status{Health: api.Unknown, Conditions: self.Conditions}
 	if n.standing.MayServe() {
 		reports[n.Config.Name] = self
 		s = n.Judge(ctx, w, reports)
 	}
 	a.OneOf("pgha_cluster_health", strings.ReplaceAll(s.Health.String(), " ", "_"), "healthy", "degraded", "no_leader", "unknown")
+	active := map[[3]string]float64{} // subjects are unbounded, so they are counted and not made a label
+	for _, c := range s.Conditions {
+		active[[3]string{string(c.Code), string(c.Severity), c.Node}]++
+	}
+	for labels, count := range active {
+		a.Set("pgha_conditions", count, labels[:]...)
+	}
 	a.Is("pgha_cluster_survives_node_loss", s.Survives)
 	a.Is("pgha_cluster_paused", s.Paused)
 	a.Is("pgha_cluster_synchronous", !w.Settings.Async)

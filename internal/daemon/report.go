@@ -3,7 +3,6 @@ package daemon
 import (
 	"context"
 	"fmt"
-	"maps"
 	"net/http"
 	"os"
 	"path/filepath"
@@ -17,7 +16,6 @@ import (
 	"pgha/internal/base/host"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
-	"pgha/internal/model/pki"
 	"pgha/internal/node"
 	"pgha/internal/node/install"
 	"pgha/internal/pg/patroni"
@@ -55,21 +53,17 @@ func (n *Daemon) recentReport(ctx context.Context) api.Recent {
 // peer, and ends within a second or two whatever hangs.
 func (n *Daemon) report(ctx context.Context) api.Report {
 	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.Installed(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.Waiting(), Etcd: api.EtcdReport{State: n.EtcdState()}}
-	problems := n.Problems()
-	for _, part := range slices.Sorted(maps.Keys(problems)) {
-		r.Problems = append(r.Problems, part+": "+problems[part])
-	}
 	n.mu.Lock()
 	r.Unconfirmed = n.secrets.Unconfirmed()
 	differs := n.differs != ""
 	n.mu.Unlock()
 	r.Trusted = n.secrets.Trusted()
-	r.Problems = append(append(r.Problems, n.diskProblems()...), n.firewall.ToDo()...)
+	r.Conditions = slices.Concat(n.Conditions(), n.diskConditions(), n.firewall.Conditions())
 	if srv := n.etcd.Load(); srv != nil {
 		if st, err := srv.Status(ctx); err == nil {
 			r.Etcd = etcdReport(r.Etcd.State, st)
 			for _, a := range st.Alarms {
-				r.Problems = append(r.Problems, "etcd alarm: "+a)
+				r.Conditions = append(r.Conditions, api.CodeEtcdAlarm.New("etcd alarm: "+a, "pgha logs etcd").About(a).ShownAs("etcd alarm: "+a))
 			}
 		}
 	}
@@ -77,18 +71,21 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 	for _, role := range n.Config.Role.Roles() {
 		if b, err := n.PKI.Bundle(role); err == nil {
 			r.Certs = append(r.Certs, api.NewCertReport(role, b))
-			if left := time.Until(b.Leaf.NotAfter); left < pki.LeafLifetime/6 {
-				remedy := "pgha cert renew " + n.Config.Name
-				if len(r.Trusted) > 0 && !b.Leaf.NotAfter.Before(r.Trusted[0].NotAfter) {
-					remedy = "it ends with the CA: pgha rotate ca"
-				}
-				r.Problems = append(r.Problems, fmt.Sprintf("certificate %s ends in %s and was not renewed: %s", role, left.Round(time.Hour), remedy))
-			}
 		}
 	}
-	if n.Config.Role != cluster.RoleData {
-		return r
+	r.Conditions = append(r.Conditions, api.ExpiringCertificates(r.Name, r.Certs, r.Trusted, r.At)...)
+	if n.Config.Role == cluster.RoleData {
+		n.reportDataNode(ctx, &r)
 	}
+	for i := range r.Conditions {
+		r.Conditions[i].Node = r.Name
+	}
+	r.Problems = r.Conditions.Lines()
+	return r
+}
+
+// reportDataNode adds the state of PostgreSQL and the supervised programs to a report.
+func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	for _, p := range n.programs.Children() {
 		st := p.Status()
 		r.Children = append(r.Children, api.ChildReport{
@@ -97,12 +94,13 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
 			taken := install.TakenPorts(n.Config, st.Name)
 			if len(taken) == 0 {
-				r.Problems = append(r.Problems, fmt.Sprintf("%s does not stay up: %s", st.Name, st.Reason))
+				c := api.CodeProcessFailing.New(st.Name+" does not stay up: "+st.Reason, "pgha logs "+st.Name).About(st.Name)
+				r.Conditions = append(r.Conditions, c.ShownAs(c.Message))
 			}
 			r.TakenPorts = append(r.TakenPorts, taken...)
 		}
 	}
-	n.databases.ReportNeeds(&r)
+	n.databases.ReportNeeds(r)
 	r.RestartPending = n.programs.PendingRestarts(ctx)
 	r.Postgres = n.PostgresReport(ctx, n.Config.Address, n.Config.Ports.Patroni)
 	r.Postgres.Failure = n.databases.WhyNotRunning(r.Postgres)
@@ -116,21 +114,20 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 		r.TakenPorts = append(r.TakenPorts, install.TakenPorts(n.Config, "postgres")...)
 	}
 	for _, taken := range r.TakenPorts {
-		r.Problems = append(r.Problems, taken+": stop that program")
+		r.Conditions = append(r.Conditions, api.CodePortTaken.New(taken, "stop that program"))
 	}
 	if n.keeper != nil { // not before the daemon runs
 		r.Postgres = withProbe(r.Postgres, n.watcher.Latest())
 		r.Gate, r.Contact = n.keeper.Report(ctx), n.contact.Report()
 		r.Postgres.Archive = n.backups.Report(r.Postgres.Role == api.Primary)
-		var wrong []string
-		r.Postgres.Evidence, wrong = n.databases.Evidence()
-		r.Problems = append(r.Problems, wrong...)
+		var faults api.Conditions
+		r.Postgres.Evidence, faults = n.databases.Evidence()
+		r.Conditions = append(r.Conditions, faults...)
 		r.Postgres.Confinement = n.programs.PostgresConfinement(r.Postgres.Postmaster)
 	}
-	if why := r.Postgres.Replays(n.Config.Name); why != "" && r.Postgres.Evidence.ReplayStalled() == 0 {
-		r.Problems = append(r.Problems, why)
+	if !r.Conditions.Has(api.CodeReplayStalled) {
+		r.Conditions = append(r.Conditions, r.Postgres.ReplayBacklog(r.Name)...)
 	}
-	return r
 }
 
 // withProbe adds what this node sees of its PostgreSQL itself.
@@ -162,7 +159,7 @@ func etcdReport(state string, st embedded.Status) api.EtcdReport {
 // is nearly full.
 const lowDisk = api.DiskCritical / 100.0
 
-func (n *Daemon) diskProblems() []string {
+func (n *Daemon) diskConditions() api.Conditions {
 	dirs := []string{n.Paths.Lib}
 	if n.Config.Role == cluster.RoleData {
 		dirs = []string{n.Config.Postgres.DataDir, n.Paths.Lib} // the first that is full is told
@@ -174,7 +171,8 @@ func (n *Daemon) diskProblems() []string {
 			if old := asideData(n.Config.Postgres.DataDir); len(old) > 0 && d == n.Config.Postgres.DataDir {
 				what = "data that was set aside is still there; when nobody needs it: rm -r " + strings.Join(old, " ")
 			}
-			return []string{fmt.Sprintf("disk nearly full: %s has %s left of %s: %s", d, config.FormatBytes(free), config.FormatBytes(total), what)}
+			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
+			return api.Conditions{api.CodeDiskLow.New(message, what)}
 		}
 	}
 	return nil

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"io/fs"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/config"
 )
@@ -22,15 +23,12 @@ func (n *Node) ChangeState(change func(*config.State)) error {
 	return s.Save(n.Paths)
 }
 
-// partRoster is what SaveRoster keeps, as status names it.
-const partRoster = "roster"
-
 // LoadRoster has this node know the cluster as an earlier daemon has seen it last.
 func (n *Node) LoadRoster() {
 	var c config.Roster
 	if err := fsx.ReadJSON(n.Paths.Roster(), &c); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
-			n.Problem(partRoster, err)
+			n.Problem(api.CodeMemberCache, err)
 		}
 		return
 	}
@@ -46,7 +44,7 @@ func (n *Node) SaveRoster(w World) error {
 		err = fsx.WriteJSON(n.Paths.Roster(), next, 0o600)
 	}
 	if err == nil {
-		n.Problem(partRoster, nil) // one that was damaged is whole again
+		n.Problem(api.CodeMemberCache, nil) // one that was damaged is whole again
 	}
 	return err
 }

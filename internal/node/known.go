@@ -40,9 +40,6 @@ type memory struct {
 	saved Known
 }
 
-// PartKnown is what LoadKnown reads, as status names it.
-const PartKnown = "last known state"
-
 // LoadKnown reads what an earlier daemon has kept.
 func (n *Node) LoadKnown() error {
 	n.memory.mu.Lock()
@@ -88,7 +85,7 @@ func (n *Node) KeepKnown(w World, record []byte, revision int64, position uint64
 		return fmt.Errorf("note the cluster's state: %w", err)
 	}
 	n.memory.saved = k
-	n.Problem(PartKnown, nil) // what was damaged is whole again
+	n.Problem(api.CodeStateCache, nil) // what was damaged is whole again
 	return nil
 }
 
@@ -203,6 +200,6 @@ func (n *Node) advice(members []cluster.Member, reports map[string]api.Report) [
 // TellWaiting says, while etcd waits for a quorum, what it waits for.
 func (n *Node) TellWaiting() {
 	if text := n.advice(n.World().Members, n.Peers.Lately()); len(text) > 0 {
-		n.Problem("quorum", errors.New(strings.Join(text, "; ")))
+		n.Problem(api.CodeQuorumWait, errors.New(strings.Join(text, "; ")))
 	}
 }

@@ -8,6 +8,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -88,7 +89,7 @@ func TestKnownAnew(t *testing.T) {
 	if err := os.WriteFile(n.Paths.Known(), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if n.Problem(PartKnown, n.LoadKnown()); len(n.Problems()) != 1 {
+	if n.Problem(api.CodeStateCache, n.LoadKnown()); len(n.Problems()) != 1 {
 		t.Fatalf("damaged: %v", n.Problems())
 	}
 	if err := n.KeepKnown(World{}, nil, 1, 0); err != nil || len(n.Problems()) > 0 {

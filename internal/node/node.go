@@ -3,9 +3,7 @@ package node
 import (
 	"context"
 	"log/slog"
-	"maps"
 	"net/netip"
-	"regexp"
 	"slices"
 	"sync"
 	"sync/atomic"
@@ -52,7 +50,7 @@ type Node struct {
 	mu        sync.Mutex
 	waiting   string               // what the start waits for; "" once it is over
 	etcdState string               // running, or why not
-	problems  map[string]string    // by part: what is wrong now
+	problems  map[string]problem   // active, by label
 	world     World                // what the reconciler saw last
 	admitted  map[string]admission // by name: members that the roster may not have shown yet
 	rest      map[[3]string]*patroni.Client
@@ -78,7 +76,7 @@ func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logg
 	n := &Node{
 		Paths: paths, Config: cfg, State: state, Log: log.With("component", "pgha"), logs: log, host: host,
 		kick: make(chan struct{}, 1), waiting: "starting", etcdState: EtcdStarting,
-		tasks: map[string]served{}, problems: map[string]string{}, admitted: map[string]admission{}, rest: map[[3]string]*patroni.Client{},
+		tasks: map[string]served{}, problems: map[string]problem{}, admitted: map[string]admission{}, rest: map[[3]string]*patroni.Client{},
 	}
 	n.Peers.n, n.Peers.last, n.Peers.recent, n.Peers.silent = n, map[string]api.Report{}, map[string]api.Recent{}, map[string]bool{}
 	n.Pace.Hurry()
@@ -299,74 +297,4 @@ func (n *Node) Waiting() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.waiting
-}
-
-// numbers are those in a problem's text, as of free space. One that moves is no event: all
-// of the cluster have little room.
-var numbers = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b`)
-
-// Problem records what is wrong with a part, or with a nil error that it is
-// right again. A problem is logged once, when it appears or changes.
-func (n *Node) Problem(part string, err error) {
-	text := ""
-	if err != nil {
-		text = err.Error()
-	}
-	n.mu.Lock()
-	old := n.problems[part]
-	if text == "" {
-		delete(n.problems, part)
-	} else {
-		n.problems[part] = text
-	}
-	n.mu.Unlock()
-	switch {
-	case text == old:
-	case text != "" && numbers.ReplaceAllString(text, "") == numbers.ReplaceAllString(old, ""):
-	case text == "":
-		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, "%s: all right again", part)
-	default:
-		n.chronicle(slog.LevelError, api.Event{Kind: api.EventFault, Subject: n.Config.Name, Actor: api.ActorPgha, Text: part + ": " + text})
-	}
-}
-
-// PartProblem is Problem for what was done under ctx: that it was cut short
-// because the daemon stops is none.
-func (n *Node) PartProblem(ctx context.Context, part string, err error) {
-	if ctx.Err() == nil {
-		n.Problem(part, err)
-	}
-}
-
-// servesWell is for how long a part must serve after a failure to be all right again.
-const servesWell = 5 * time.Second
-
-// Keep has f, which serves until ctx ends, begin anew whenever it fails. Until it has served
-// for a moment again, that is a problem of the part.
-func (n *Node) Keep(ctx context.Context, part string, f func(context.Context) error) {
-	for ctx.Err() == nil {
-		well := time.AfterFunc(servesWell, func() { n.PartProblem(ctx, part, nil) })
-		err := f(ctx)
-		well.Stop()
-		n.PartProblem(ctx, part, err)
-		Sleep(ctx, time.Second)
-	}
-}
-
-// ProblemsOf are what is wrong now with some parts, in words.
-func (n *Node) ProblemsOf(parts ...string) (texts []string) {
-	problems := n.Problems()
-	for _, part := range parts {
-		if text := problems[part]; text != "" {
-			texts = append(texts, part+": "+text)
-		}
-	}
-	return texts
-}
-
-// Problems are what is wrong now, by part.
-func (n *Node) Problems() map[string]string {
-	n.mu.Lock()
-	defer n.mu.Unlock()
-	return maps.Clone(n.problems)
 }

@@ -62,13 +62,13 @@ func TestProblemWhileStopping(t *testing.T) {
 	n := newNode("n1")
 	ctx, cancel := context.WithCancel(t.Context())
 	n.PartProblem(ctx, "firewall", context.DeadlineExceeded)
-	if len(n.problems) != 1 {
-		t.Errorf("problems: %v", n.problems)
+	if len(n.Problems()) != 1 {
+		t.Errorf("problems: %v", n.Problems())
 	}
 	cancel()
 	n.PartProblem(ctx, "certificates", context.Canceled)
-	if len(n.problems) != 1 {
-		t.Errorf("problems after the end: %v", n.problems)
+	if len(n.Problems()) != 1 {
+		t.Errorf("problems after the end: %v", n.Problems())
 	}
 }
 
@@ -78,11 +78,11 @@ func TestProblem(t *testing.T) {
 	n.Problem("a", errors.New("worse"))
 	n.Problem("b", errors.New("still bad"))
 	n.Problem("c", nil)
-	if diff := cmp.Diff(map[string]string{"a": "worse", "b": "still bad"}, n.problems); diff != "" {
+	if diff := cmp.Diff(map[string]string{"a": "worse", "b": "still bad"}, n.Problems()); diff != "" {
 		t.Error(diff)
 	}
 	n.Problem("b", nil)
-	if diff := cmp.Diff(map[string]string{"a": "worse"}, n.problems); diff != "" {
+	if diff := cmp.Diff(map[string]string{"a": "worse"}, n.Problems()); diff != "" {
 		t.Error(diff)
 	}
 }
@@ -95,8 +95,8 @@ func TestProblemMoves(t *testing.T) {
 	}
 	n.Problem("disk", errors.New("n2 has none left"))
 	n.Problem("disk", errors.New("n3 has none left"))
-	if got := len(n.news.waiting); got != 3 || !strings.HasPrefix(n.problems["disk"], "n3") {
-		t.Errorf("%d events of %q", got, n.problems)
+	if got := len(n.news.waiting); got != 3 || !strings.HasPrefix(n.Problems()["disk"], "n3") {
+		t.Errorf("%d events of %q", got, n.Problems())
 	}
 }
 

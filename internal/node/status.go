@@ -7,7 +7,6 @@ import (
 	"strings"
 
 	"pgha/api"
-	"pgha/internal/model/cluster"
 	"pgha/internal/pg/postgres"
 )
 
@@ -26,9 +25,8 @@ type observation struct {
 	paused   bool
 	maxLag   int64 // bytes; a replica further behind is not promoted in async mode
 	members  []api.MemberStatus
-	problems []string
-	// maintained are those of the problems that are nodes in maintenance.
-	maintained []string
+	problems api.Conditions // decided from sources other than this observation
+	reported api.Conditions // by the members about themselves
 	// restoring is the way of the whole cluster to another state; nil: there is none.
 	restoring *api.Restoring
 	major     *api.MajorUpgrade        // nil: PostgreSQL's major version does not change
@@ -43,6 +41,9 @@ type verdict struct {
 	text     string
 	todo     []string
 	stuck    bool // no majority of the voters answers; todo begins with whom to start
+
+	outage     api.Code       // the reason for NoLeader or Unknown
+	conditions api.Conditions // all others; todo omits most of them during an outage
 }
 
 // withAdvice adds to what there is to do what a node without a quorum advises. That
@@ -69,7 +70,7 @@ func CountVoters(members []api.MemberStatus) (voters, answering int) {
 
 // assess judges the cluster. It is pure: all that it says follows from o.
 func assess(o observation) verdict {
-	v := verdict{promise: promiseOf(o)}
+	v := verdict{promise: promiseOf(o), conditions: clusterConditions(o)}
 	voters, answering := CountVoters(o.members)
 	if !o.viewed && voters > 0 && answering < voters/2+1 {
 		// A learner never stands for election, and so never notices that its
@@ -79,36 +80,36 @@ func assess(o observation) verdict {
 	o.quorum = o.quorum || o.elects && answering > voters/2
 	switch {
 	case !o.viewed, o.cutOff:
-		v.health = api.Unknown
+		v.health, v.outage = api.Unknown, api.CodeStateUnknown
 		v.promise = api.Promise{Mode: v.promise.Mode, Text: "not known, as this node cannot read the cluster's state"}
 		v.text = "this node cannot read the cluster's state"
-		v.todo = append(slices.Clone(o.problems), "wait for this node to start, or ask another one: pgha status")
+		v.todo = append(o.problems.Lines(), "wait for this node to start, or ask another one: pgha status")
 		if o.cutOff {
-			v.text = "this node's etcd is cut off from the leader, so this node cannot tell"
+			v.outage, v.text = api.CodeEtcdPartitioned, "this node's etcd is cut off from the leader, so this node cannot tell"
 			to := cmp.Or(strings.Join(unreachable(o.members, api.MemberStatus.Voter), " and "), "etcd's leader")
 			v.todo = []string{"if it lasts, fix the link between this node and " + to, "ask another node meanwhile: pgha status"}
 		}
 		return v
 	case !o.quorum && answering > voters/2:
-		v.health = api.NoLeader
+		v.health, v.outage = api.NoLeader, api.CodeEtcdElection
 		v.text = "etcd has no leader just now: nobody may write until it has elected one"
 		v.todo = []string{"wait: it takes a few seconds; if it lasts, see why: pgha logs etcd"}
 		return v
 	case !o.quorum:
 		down := unreachable(o.members, api.MemberStatus.Voter)
-		v.health, v.stuck = api.NoLeader, len(down) > 0
+		v.health, v.outage, v.stuck = api.NoLeader, api.CodeQuorumLost, len(down) > 0
 		v.text = fmt.Sprintf("%s: %d of %d voters are no majority, so nobody may write", strings.Join(append(noAnswer(down), etcdGone(o.members)...), " and "), answering, voters)
 		if v.stuck {
 			v.todo = []string{"start the voters that are down: " + strings.Join(down, ", ")}
 		}
 		for _, m := range o.members {
 			if m.EtcdAway != "" {
-				v.todo = append(v.todo, problemsOf([]api.MemberStatus{m})...)
+				v.todo = append(v.todo, o.reported.On(m.Name).Lines()...)
 			}
 		}
 		return v
 	case o.restoring != nil && !o.restoring.Serves:
-		v.health = api.NoLeader
+		v.health, v.outage = api.NoLeader, api.CodeRestoreRunning
 		v.text = fmt.Sprintf("%s is under way on %s since %s: nobody is let in until the database was looked at", o.restoring.What, o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
 		if slices.Contains(unreachable(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
 			v.text = o.restoring.Node + " does not answer; " + v.text
@@ -116,24 +117,24 @@ func assess(o observation) verdict {
 		v.todo = restoringToDo(*o.restoring, o.members)
 		return v
 	case o.major != nil && !o.major.Serves:
-		v.health = api.NoLeader
+		v.health, v.outage = api.NoLeader, api.CodeMajorUpgrade
 		v.text = fmt.Sprintf("%s is under way on %s since %s: clients wait until it is over", o.major, o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
 		return v
 	case o.silent != "":
-		v.health = api.NoLeader
+		v.health, v.outage = api.NoLeader, api.CodePrimaryUnreachable
 		v.text = fmt.Sprintf("the primary %s does not answer: nobody can write through this node", o.silent)
-		v.todo = append(silentToDo(o), problemsOf(o.members)...)
+		v.todo = append(silentToDo(o), o.reported.Lines()...)
 		return v
 	case o.leader == "":
-		v.health = api.NoLeader
+		v.health, v.outage = api.NoLeader, api.CodeNoPrimary
 		v.text = "there is no primary: nobody can write"
-		v.todo = append(bringBack(o.members), problemsOf(o.members)...) // may be why nobody is promoted
+		v.todo = append(unreachableMembers(o.members).Lines(), o.reported.Lines()...) // may be why nobody is promoted
 		v.todo = append(v.todo, succession(o, "wait: a replica is promoted by itself; if none is within a minute, see why: pgha logs patroni on each data node")...)
 		return v
 	}
 	gaps := uncovered(o, voters)
 	v.survives = len(gaps) == 0
-	v.todo = todo(o, voters)
+	v.todo, v.conditions = v.conditions.Lines(), append(v.conditions, gaps...)
 	switch {
 	case v.survives && len(v.todo) == 0 && len(v.promise.Weakened) == 0:
 		v.health = api.Healthy
@@ -143,7 +144,7 @@ func assess(o observation) verdict {
 		v.text = "the loss of any one node is survivable now, but something needs attention"
 	default:
 		v.health = api.Degraded
-		v.text = strings.Join(append(lost(o.members), gaps...), "; ")
+		v.text = strings.Join(append(lost(o.members), gaps.Lines()...), "; ")
 	}
 	return v
 }
@@ -182,7 +183,8 @@ func restoringToDo(r api.Restoring, members []api.MemberStatus) []string {
 	case i < 0:
 		return []string{r.Node + " is no member any more, and the others have the former data: pgha restore undo"}
 	case !members[i].Reachable:
-		return append(bringBack(members), fmt.Sprintf("then go on with %s; if %s is lost for good: %s, then pgha restore undo", r.GoOn, r.Node, RemoveCommand(members, r.Node)))
+		return append(unreachableMembers(members).Lines(),
+			fmt.Sprintf("then go on with %s; if %s is lost for good: %s, then pgha restore undo", r.GoOn, r.Node, RemoveCommand(members, r.Node)))
 	}
 	return []string{"wait for it; if the command was cut off, it goes on with " + r.GoOn}
 }
@@ -228,109 +230,18 @@ func succession(o observation, wait string) []string {
 	why, last := noSuccessor(o), cmp.Or(o.last, o.silent)
 	switch {
 	case o.paused:
-		return append(stopped(o), "automatic failover is paused, and no replica is promoted by itself: pgha resume")
+		return append(stoppedServers(o).Lines(), "automatic failover is paused, and no replica is promoted by itself: pgha resume")
 	case why == "", last == "": // there has never been a primary, or nobody tells which
 		return []string{wait}
 	case slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == last && m.LacksCommits }):
-		return append(stopped(o), fmt.Sprintf("%s, and %s; bring back a node or data disk that has these commits; "+
+		return append(stoppedServers(o).Lines(), fmt.Sprintf("%s, and %s; bring back a node or data disk that has these commits; "+
 			"if they are lost for good: pgha failover --allow-data-loss", lacksCommitsText(last), why))
 	case slices.ContainsFunc(o.members, o.hasAll):
 		// Its successor was lost before it served, and Patroni may count on that one.
 		return []string{fmt.Sprintf("%s has every acknowledged commit; if it is not promoted within seconds: pgha failover", last)}
 	}
-	return append(append(stopped(o), o.maintained...),
+	return append(append(stoppedServers(o), o.problems.With(api.CodeMaintenance)...).Lines(),
 		fmt.Sprintf("no replica can take over: %s; bring back %s; if it is lost for good: pgha failover", why, last))
-}
-
-// todo lists what an operator should do, most urgent first.
-func todo(o observation, voters int) []string {
-	var out []string
-	if e := o.evidence[o.leader]; e != nil && !e.Looked {
-		out = append(out, "wait: pgha looks at what PostgreSQL on "+o.leader+" does with commits")
-	}
-	out = append(append(out, bringBack(o.members)...), stopped(o)...)
-	data, witness, learners := 0, 0, 0
-	for _, m := range o.members {
-		switch {
-		case m.Role == cluster.RoleWitness:
-			witness++
-		default:
-			data++
-		}
-		if m.Etcd == api.EtcdLearner {
-			learners++
-		}
-		if m.Unseen == 1 {
-			out = append(out, "wait: pgha looks at what 1 database needs on "+m.Name)
-		} else if m.Unseen > 0 {
-			out = append(out, fmt.Sprintf("wait: pgha looks at what %d databases need on %s", m.Unseen, m.Name))
-		}
-		switch {
-		case m.Astray != "":
-			out = append(out, fmt.Sprintf("%s cannot follow the primary any more (%s): pgha reinit %s", m.Name, m.Astray, m.Name))
-		case m.EtcdAway == api.EtcdDeaf:
-			out = append(out, fmt.Sprintf("fix the link between %s and etcd's leader %s", m.Name, etcdLeader(o.members)))
-		case (o.async || anySync(o.members)) && o.leader != "" && m.NotStreaming && m.Name != o.leader:
-			out = append(out, fmt.Sprintf("wait until %s streams; if it does not, see why there: pgha logs postgres", m.Name))
-		case m.Reachable && !o.async && m.Postgres == api.Replica && m.Maintenance == nil && m.EtcdAway == "" && !m.Sync && m.Name != o.leader && !anySync(o.members):
-			out = append(out, fmt.Sprintf("wait until %s is in sync (lag %s)", m.Name, api.LagText(m.LagBytes)))
-		}
-	}
-	out = append(out, problemsOf(o.members)...)
-	switch {
-	case data == 1:
-		out = append(out, "add a second data node: pgha token create")
-	case voters == 1 && learners < 2:
-		out = append(out, "automatic failover is off: add a witness (pgha token create --witness)")
-	case voters == 1:
-		out = append(out, "wait: the new members become voters when both are in sync")
-	case voters%2 == 0:
-		out = append(out, fmt.Sprintf("etcd has %d voters, and the loss of either half stops it: add a member (pgha token create --witness)", voters))
-	}
-	out = append(out, mixedVersions(o.members)...)
-	if o.paused {
-		out = append(out, "automatic failover is paused: pgha resume when you are done")
-	}
-	if o.restoring != nil {
-		out = append(out, o.restoring.What+" has not ended: wait for it; if the command was cut off, it goes on with "+o.restoring.GoOn)
-	}
-	return append(out, o.problems...)
-}
-
-// bringBack says what to do about members that do not answer.
-func bringBack(members []api.MemberStatus) []string {
-	down := unreachable(members, func(api.MemberStatus) bool { return true })
-	if len(down) == 0 {
-		return nil
-	}
-	return []string{"bring back " + strings.Join(down, ", ") + " (its pgha does not answer): start its host if that is down, then on it: systemctl start pgha"}
-}
-
-// stopped says what to do where PostgreSQL does not run.
-func stopped(o observation) []string {
-	var out []string
-	for _, m := range o.members {
-		if !m.Reachable || m.Role != cluster.RoleData || m.Postgres != "" {
-			continue
-		}
-		do := cmp.Or(m.StartFailure, "pgha logs patroni")
-		if o.paused { // Patroni starts nothing meanwhile
-			do = "pgha resume starts it"
-		}
-		out = append(out, fmt.Sprintf("PostgreSQL is not running on %s%s: %s", m.Name, api.Paren(m.State), do))
-	}
-	return out
-}
-
-// problemsOf gives what members say is wrong with them.
-func problemsOf(members []api.MemberStatus) []string {
-	var out []string
-	for _, m := range members {
-		for _, p := range m.Problems {
-			out = append(out, m.Name+": "+p)
-		}
-	}
-	return out
 }
 
 func etcdLeader(ms []api.MemberStatus) string {

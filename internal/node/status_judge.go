@@ -3,6 +3,7 @@ package node
 import (
 	"context"
 	"fmt"
+	"maps"
 	"net"
 	"net/netip"
 	"slices"
@@ -52,6 +53,9 @@ func (n *Node) Judge(ctx context.Context, w World, reports map[string]api.Report
 	o.leader, o.silent = n.primary(ctx, w, reports)
 	for _, m := range w.Members {
 		o.members = append(o.members, memberStatus(m, w.View, etcd, o.leader, reports))
+		for _, c := range reports[m.Name].ActiveConditions() {
+			o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+": "+c.String()))
+		}
 	}
 	o.heed(reports)
 	if o.leader == "" && o.silent == "" {
@@ -60,36 +64,34 @@ func (n *Node) Judge(ctx context.Context, w World, reports map[string]api.Report
 	if s.Gate = gateStatus(reports); s.Gate != nil {
 		o.last, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)
 	}
-	o.maintained = maintenanceToDo(w.Members, time.Now())
-	o.problems = append(slices.Clone(o.maintained), ghosts(w.Members, etcd.Members)...)
 	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
-	o.problems = append(o.problems, s.Backups.ToDo(s.At)...)
-	o.problems = append(o.problems, caEnds(self.Trusted, s.At, 0, caUrgent)...)
-	o.problems = append(o.problems, shutGate(o.leader, reports[o.leader].Gate)...)
+	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members), s.Backups.Conditions(s.At),
+		caExpiry(self.Trusted, s.At, 0, caUrgent), shutGate(o.leader, reports[o.leader].Gate))
 	if !o.viewed {
-		o.problems = append(o.problems, self.Problems...)
+		o.problems = append(o.problems, self.ActiveConditions()...)
 	}
 	o.strict = w.Settings.Strict
 	v := explainWrites(o, explainStrict(o, assess(o)))
 	s.OnlyReadOnly = onlyReadOnly(o, v)
 	s.Members, s.Leader = o.members, o.leader
-	s.Health, s.Promise, s.Survives, s.Verdict, s.ToDo = v.health, v.promise, v.survives, v.text, append(append(v.todo, waitingRestarts(o.members)...), silentDatabases(o.members)...)
+	s.Health, s.Promise, s.Survives, s.Verdict = v.health, v.promise, v.survives, v.text
 	s.Generation = n.host.Generation()
 	s.Problems, s.Paused = self.Problems, w.View.Paused
 	s.Restoring, s.Undo, s.Major, s.JoinTokens = w.Restoring, w.Undo, w.Major, w.Tokens
-	s.ToDo = append(s.ToDo, w.Major.ToDo()...)
 	if w.Planned != nil {
 		s.Planned = &w.Planned.PlannedSwitchover
 	}
-	s.ToDo = append(append(s.ToDo, caToDo(w, self.Trusted, s.At)...), s.Backups.KeyToDo()...)
 	if !hasMajority(o) {
-		s.ToDo = withAdvice(v, s.ToDo, n.advice(w.Members, reports))
+		v.todo = withAdvice(v, v.todo, n.advice(w.Members, reports))
 	}
+	var first api.Conditions // no other remedy works without the address
 	if have, err := net.InterfaceAddrs(); err == nil {
-		if gone := addressGone(n.Config.Address, have, len(reports) > 1); gone != "" { // nothing else helps before
-			s.ToDo = append([]string{gone}, s.ToDo...)
-		}
+		first = lostAddress(n.Config.Name, n.Config.Address, have, len(reports) > 1)
 	}
+	notes := slices.Concat(pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
+		caNotes(w, self.Trusted, s.At), s.Backups.KeyConditions())
+	s.Conditions = slices.Concat(first, verdictConditions(o, v), notes).Merged()
+	s.ToDo = slices.Concat(first.Lines(), v.todo, notes.Lines())
 	for _, m := range w.Members {
 		if m.Role == cluster.RoleData {
 			s.ReadWrite = append(s.ReadWrite, netip.AddrPortFrom(m.Addr, m.Ports.ReadWrite).String())
@@ -233,13 +235,12 @@ func lagOf(name string, lsn uint64, leader string, v patroni.ClusterView, report
 	return int64(head - lsn)
 }
 
-// ghosts names etcd members that no node of the roster stands behind: they
-// count as voters, and eat the tolerance for failures.
-func ghosts(roster []cluster.Member, members []api.EtcdMember) []string {
-	var out []string
+// orphanMembers reports etcd members that belong to no node. They count as voters, which reduces fault tolerance.
+func orphanMembers(roster []cluster.Member, members []api.EtcdMember) (out api.Conditions) {
 	for _, e := range members {
 		if !slices.ContainsFunc(roster, func(m cluster.Member) bool { return m.Name == e.Name || m.PeerURL() == e.PeerURL }) {
-			out = append(out, fmt.Sprintf("etcd has a member %q (%s) that is no node of this cluster: pgha member remove %x", e.Name, e.PeerURL, e.ID))
+			id, message := fmt.Sprintf("%x", e.ID), fmt.Sprintf("etcd has a member %q (%s) that is no node of this cluster", e.Name, e.PeerURL)
+			out = append(out, api.CodeEtcdOrphanMember.New(message, "pgha member remove "+id).About(id))
 		}
 	}
 	return out
@@ -249,8 +250,8 @@ func ghosts(roster []cluster.Member, members []api.EtcdMember) []string {
 // be replaced, as nobody believes the next.
 const caUrgent = 90 * 24 * time.Hour
 
-// caEnds tells of the end of the CA that signs, if that is between two times from now.
-func caEnds(trusted []api.CAReport, now time.Time, from, to time.Duration) []string {
+// caExpiry reports the signing CA if its remaining lifetime is in [from, to).
+func caExpiry(trusted []api.CAReport, now time.Time, from, to time.Duration) api.Conditions {
 	if len(trusted) == 0 {
 		return nil
 	}
@@ -258,13 +259,15 @@ func caEnds(trusted []api.CAReport, now time.Time, from, to time.Duration) []str
 	if left := max(0, at.Sub(now)); left < from || left >= to {
 		return nil
 	}
-	return []string{fmt.Sprintf("the CA ends on %s, and with it every connection among the nodes: pgha rotate ca", at.UTC().Format(time.DateOnly))}
+	message := "the CA ends on " + at.UTC().Format(time.DateOnly) + ", and with it every connection among the nodes"
+	return api.Conditions{api.CodeCAExpiring.New(message, "pgha rotate ca")}
 }
 
-// caToDo reminds of a replacement of the CA that has not ended, or is due.
-func caToDo(w World, trusted []api.CAReport, now time.Time) []string {
+// caNotes reports a CA rotation that is due or unfinished.
+func caNotes(w World, trusted []api.CAReport, now time.Time) api.Conditions {
 	if w.CA == nil || w.CA.Phase == cluster.CADone {
-		if due := caEnds(trusted, now, caUrgent, pki.CALate); due != nil {
+		if due := caExpiry(trusted, now, caUrgent, pki.CALate); due != nil {
+			due[0].Severity = api.SeverityNote
 			return due
 		}
 	}
@@ -281,17 +284,18 @@ func caToDo(w World, trusted []api.CAReport, now time.Time) []string {
 	since := w.CA.At.Local().Format(time.DateTime)
 	switch {
 	case len(behind) > 0:
-		return []string{fmt.Sprintf("the CA is being replaced since %s, and %s has not followed yet: it does so by itself when it can (pgha rotate ca%s waits for it)", since, strings.Join(behind, " and "), CAFlag(w.CA.Phase))}
+		message := fmt.Sprintf("the CA is being replaced since %s, and %s has not followed yet", since, strings.Join(behind, " and "))
+		remedy := "it does so by itself when it can (pgha rotate ca" + CAFlag(w.CA.Phase) + " waits for it)"
+		return api.Conditions{api.CodeCARotating.New(message, remedy)}
 	case w.CA.Phase != cluster.CADone:
-		return []string{fmt.Sprintf("the CA is being replaced (%s since %s): %s", CAText(w.CA), since, CANext(w.CA.Phase))}
+		return api.Conditions{api.CodeCARotating.New("the CA is being replaced ("+CAText(w.CA)+" since "+since+")", CANext(w.CA.Phase))}
 	}
 	return nil
 }
 
-// addressGone says what to do on a host that has no longer the address under which
-// the cluster knows it; "" if it has. others says that other members answer: without them a
-// node that joins again may end the cluster.
-func addressGone(own netip.Addr, have []net.Addr, others bool) string {
+// lostAddress reports a host that no longer has the node's address. Rejoining is advised only if other members
+// answer: without them, a reset may destroy the cluster.
+func lostAddress(node string, own netip.Addr, have []net.Addr, others bool) api.Conditions {
 	var now []string
 	for _, a := range have {
 		p, err := netip.ParsePrefix(a.String())
@@ -299,7 +303,7 @@ func addressGone(own netip.Addr, have []net.Addr, others bool) string {
 			continue
 		}
 		if p.Addr().Unmap() == own.Unmap() {
-			return ""
+			return nil
 		}
 		if !p.Addr().IsLoopback() && !p.Addr().IsLinkLocalUnicast() {
 			now = append(now, p.Addr().String())
@@ -309,8 +313,8 @@ func addressGone(own netip.Addr, have []net.Addr, others bool) string {
 	if others {
 		other = ", or pgha reset and join again"
 	}
-	return "this host has no longer the address " + own.String() + ", by which the cluster knows it (it has " + strings.Join(now, ", ") +
-		"): give it that back" + other
+	message := fmt.Sprintf("this host has no longer the address %s, by which the cluster knows it (it has %s)", own, strings.Join(now, ", "))
+	return api.Conditions{api.CodeAddressLost.New(message, "give it that back"+other).On(node)}
 }
 
 // confinement sums up how what runs on a node is confined.
@@ -330,56 +334,56 @@ func confinement(r api.Report) map[string]confine.Level {
 	return levels
 }
 
-// maintenanceToDo says for each node in maintenance what to do about it.
-func maintenanceToDo(members []cluster.Member, now time.Time) []string {
-	var out []string
+// maintenanceConditions returns a condition for each node in maintenance.
+func maintenanceConditions(members []cluster.Member, now time.Time) (out api.Conditions) {
 	for _, m := range members {
-		if m.Maintenance != nil {
-			out = append(out, fmt.Sprintf("%s is in maintenance since %s (%s%s): pgha maintenance leave %s",
-				m.Name, api.Age(now.Sub(m.Maintenance.Since)), m.Maintenance.By, api.Because(m.Maintenance.Reason), m.Name))
+		if mt := m.Maintenance; mt != nil {
+			message := fmt.Sprintf("%s is in maintenance since %s (%s%s)", m.Name, api.Age(now.Sub(mt.Since)), mt.By, api.Because(mt.Reason))
+			out = append(out, api.CodeMaintenance.New(message, "pgha maintenance leave "+m.Name).On(m.Name))
 		}
 	}
 	return out
 }
 
-// silentDatabases names those of which nobody knows whether a host has what they need. It
-// may stay so with one that is very large, and is no fault of the cluster's.
-func silentDatabases(members []api.MemberStatus) []string {
-	var out []string
+// uninspectedDatabases reports databases whose dependencies are unknown. It is a note, as a very large one may stay so.
+func uninspectedDatabases(members []api.MemberStatus) (out api.Conditions) {
 	for _, m := range members {
 		if n := len(m.Silent); n > 0 {
 			more := ""
 			if n > 1 {
 				more = fmt.Sprintf(" and %d more", n-1)
 			}
-			out = append(out, fmt.Sprintf("%s: database %s%s: whether this host has what it needs is not known, as looks at it fail: pgha logs postgres", m.Name, m.Silent[0], more))
+			message := m.Name + ": database " + m.Silent[0] + more + ": whether this host has what it needs is not known, as looks at it fail"
+			out = append(out, api.CodeDatabaseUninspected.New(message, "pgha logs postgres").On(m.Name))
 		}
 	}
 	return out
 }
 
-// waitingRestarts says what to do about restarts that are pending. It is no fault
-// of the cluster's: everything goes on as it is until it suits.
-func waitingRestarts(members []api.MemberStatus) []string {
-	var programs, settings []string
-	out := newerInstalled(members)
+// pendingRestarts reports changes that wait for a restart. They are notes, as the cluster works as before meanwhile.
+func pendingRestarts(members []api.MemberStatus) api.Conditions {
+	programs, settings := map[string]string{}, map[string]string{}
 	for _, m := range members {
 		var parts []string
 		for _, p := range m.RestartPending {
 			parts = append(parts, p.Part)
 		}
 		if len(parts) > 0 {
-			programs = append(programs, fmt.Sprintf("%s (%s)", m.Name, strings.Join(parts, ", ")))
+			programs[m.Name] = m.Name + api.Paren(strings.Join(parts, ", "))
 		}
 		if m.SettingsPending {
-			settings = append(settings, m.Name)
+			settings[m.Name] = m.Name
 		}
 	}
-	if len(programs) > 0 {
-		out = append(out, "new versions are installed on "+strings.Join(programs, " and ")+", and the old ones run: pgha upgrade postgres")
+	// Each node gets a condition, and all share one line.
+	perNode := func(code api.Code, where map[string]string, format, remedy string) (out api.Conditions) {
+		line := fmt.Sprintf(format, strings.Join(slices.Sorted(maps.Values(where)), " and ")) + ": " + remedy
+		for _, name := range slices.Sorted(maps.Keys(where)) {
+			out = append(out, code.New(fmt.Sprintf(format, where[name]), remedy).On(name).ShownAs(line))
+		}
+		return out
 	}
-	if len(settings) > 0 {
-		out = append(out, "changed settings wait for a restart of PostgreSQL on "+strings.Join(settings, " and ")+": pgha restart --rolling --pending")
-	}
-	return out
+	return slices.Concat(newerInstalled(members),
+		perNode(api.CodePackagesPending, programs, "new versions are installed on %s, and the old ones run", "pgha upgrade postgres"),
+		perNode(api.CodeSettingsPending, settings, "changed settings wait for a restart of PostgreSQL on %s", "pgha restart --rolling --pending"))
 }

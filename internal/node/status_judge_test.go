@@ -31,11 +31,11 @@ func TestAddressGone(t *testing.T) {
 		}
 		return out
 	}
-	if got := addressGone(own, host("127.0.0.1/8", "10.0.0.1/24"), true); got != "" {
+	if got := strings.Join(lostAddress("n1", own, host("127.0.0.1/8", "10.0.0.1/24"), true).Lines(), ""); got != "" {
 		t.Errorf("a host with its address: %q", got)
 	}
 	for others, remedy := range map[bool]string{true: "or pgha reset and join again", false: "if all hosts have new ones: pgha help all-hosts-have-new-addresses"} {
-		got := addressGone(own, host("127.0.0.1/8", "10.0.0.77/24", "fe80::1/64"), others)
+		got := strings.Join(lostAddress("n1", own, host("127.0.0.1/8", "10.0.0.77/24", "fe80::1/64"), others).Lines(), "")
 		for _, want := range []string{"10.0.0.1,", "(it has 10.0.0.77)", remedy} {
 			if !strings.Contains(got, want) {
 				t.Errorf("a host with another address: %q, want %q in it", got, want)
@@ -266,10 +266,10 @@ func TestGhosts(t *testing.T) {
 		{PeerURL: "https://10.0.0.2:2380"}, // n2, not started yet
 		{Name: "w", PeerURL: "https://10.9.9.9:2380"},
 	}
-	if got := ghosts(roster(), members); len(got) > 0 {
+	if got := orphanMembers(roster(), members).Lines(); len(got) > 0 {
 		t.Errorf("ghosts among members of the node list: %q", got)
 	}
-	got := ghosts(roster(), append(members, api.EtcdMember{Name: "old", PeerURL: "https://10.0.0.7:2380"}))
+	got := orphanMembers(roster(), append(members, api.EtcdMember{Name: "old", PeerURL: "https://10.0.0.7:2380"})).Lines()
 	if len(got) != 1 || !strings.Contains(got[0], `"old" (https://10.0.0.7:2380) that is no node`) {
 		t.Errorf("ghosts = %q", got)
 	}
@@ -278,7 +278,7 @@ func TestGhosts(t *testing.T) {
 func TestMaintenanceToDo(t *testing.T) {
 	m := cluster.Member{Name: "n2", Maintenance: &cluster.Maintenance{Since: time.Now().Add(-2 * time.Hour), By: "root@n1", Reason: "kernel update"}}
 	want := "n2 is in maintenance since 2h (root@n1: kernel update): pgha maintenance leave n2"
-	if got := maintenanceToDo([]cluster.Member{{Name: "n1"}, m}, time.Now()); len(got) != 1 || got[0] != want {
+	if got := maintenanceConditions([]cluster.Member{{Name: "n1"}, m}, time.Now()).Lines(); len(got) != 1 || got[0] != want {
 		t.Errorf("%q, want %q", got, want)
 	}
 }
@@ -296,7 +296,7 @@ func TestCAToDo(t *testing.T) {
 		{"one of which status tells first", caUrgent - time.Hour, nil, ""},
 		{"the second one does", pki.CALate - time.Hour, &cluster.CAState{Phase: cluster.CADone}, "pgha rotate ca"},
 	} {
-		got := strings.Join(caToDo(World{CA: tt.ca}, []api.CAReport{{NotAfter: now.Add(tt.ends)}}, now), "\n")
+		got := strings.Join(caNotes(World{CA: tt.ca}, []api.CAReport{{NotAfter: now.Add(tt.ends)}}, now).Lines(), "\n")
 		if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
@@ -304,7 +304,7 @@ func TestCAToDo(t *testing.T) {
 }
 
 func TestSilentDatabases(t *testing.T) {
-	got := silentDatabases([]api.MemberStatus{{Name: "n1"}, {Name: "n2", Silent: []string{"big", "a", "b"}}})
+	got := uninspectedDatabases([]api.MemberStatus{{Name: "n1"}, {Name: "n2", Silent: []string{"big", "a", "b"}}}).Lines()
 	if len(got) != 1 || !strings.HasPrefix(got[0], "n2: database big and 2 more: ") {
 		t.Errorf("to do is %q", got)
 	}
@@ -317,9 +317,9 @@ func TestWaitingRestarts(t *testing.T) {
 		}
 		return out
 	}
-	got := waitingRestarts([]api.MemberStatus{
+	got := pendingRestarts([]api.MemberStatus{
 		{Name: "n1", RestartPending: parts(api.PartPostgres, api.PartHAProxy)}, {Name: "n2", RestartPending: parts(api.PartPatroni), SettingsPending: true}, {Name: "w"},
-	})
+	}).Lines()
 	want := []string{
 		"new versions are installed on n1 (postgresql, haproxy) and n2 (patroni), and the old ones run: pgha upgrade postgres",
 		"changed settings wait for a restart of PostgreSQL on n2: pgha restart --rolling --pending",
@@ -327,7 +327,7 @@ func TestWaitingRestarts(t *testing.T) {
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("what is to do (-want +got):\n%s", d)
 	}
-	if got := waitingRestarts([]api.MemberStatus{{Name: "n1"}}); got != nil {
+	if got := pendingRestarts([]api.MemberStatus{{Name: "n1"}}).Lines(); got != nil {
 		t.Errorf("nothing is pending, and to do is %v", got)
 	}
 }

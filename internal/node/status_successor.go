@@ -14,7 +14,7 @@ import (
 
 // uncovered lists the single losses that would stop writes, those of one reason
 // together.
-func uncovered(o observation, voters int) []string {
+func uncovered(o observation, voters int) (gaps api.Conditions) {
 	var reasons []string
 	names := map[string][]string{}
 	gap := func(name, why string) {
@@ -48,9 +48,12 @@ func uncovered(o observation, voters int) []string {
 			gap(lost.Name, why)
 		}
 	}
-	var gaps []string
 	for _, why := range reasons {
-		gaps = append(gaps, fmt.Sprintf("the loss of %s is not covered: %s", strings.Join(names[why], " or "), why))
+		const format = "the loss of %s is not covered: %s"
+		line := fmt.Sprintf(format, strings.Join(names[why], " or "), why)
+		for _, name := range names[why] {
+			gaps = append(gaps, api.CodeNodeLossUncovered.New(fmt.Sprintf(format, name, why), "pgha doctor").On(name).ShownAs(line))
+		}
 	}
 	return gaps
 }

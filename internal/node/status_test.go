@@ -29,7 +29,7 @@ func TestAssess(t *testing.T) {
 	}{
 		{"all is well", func(o *observation) {}, api.Healthy, true, "survivable now", "", true},
 		{"the state cannot be read", func(o *observation) { o.viewed = false }, api.Unknown, false, "cannot read", "another", false},
-		{"etcd is of no use here", func(o *observation) { o.viewed = false; o.problems = []string{"etcd: its data is damaged"} },
+		{"etcd is of no use here", func(o *observation) { o.viewed = false; o.problems = reportedBy("n1", "etcd: its data is damaged") },
 			api.Unknown, false, "cannot read", "its data is damaged", false},
 		{"no majority", func(o *observation) { o.quorum = false; o.members[1].Reachable = false; o.members[2].Reachable = false },
 			api.NoLeader, false, "n2 and w do not answer: 1 of 3 voters are no majority", "n2, w", false},
@@ -46,13 +46,14 @@ func TestAssess(t *testing.T) {
 		{"no primary", func(o *observation) { o.leader = ""; o.members[0].Postgres = "" }, api.NoLeader, false, "no primary", "logs patroni", false},
 		{"no primary, and its host is gone", func(o *observation) { o.leader = ""; o.members[0].Reachable = false }, api.NoLeader, false, "no primary", "bring back n1", false},
 		{"no primary, and a reason", func(o *observation) {
-			o.leader, o.members[0].Reachable, o.members[1].Problems = "", false, []string{"etcd data: that of n2 is not that of w: start n1"}
+			o.leader, o.members[0].Reachable, o.reported = "", false, reportedBy(o.members[1].Name, "etcd data: that of n2 is not that of w: start n1")
 		}, api.NoLeader, false, "no primary", "n2: etcd data: that of n2 is not that of w: start n1", false},
 		{"no primary, paused", func(o *observation) { o.leader, o.paused = "", true; o.members[0].Postgres = "" }, api.NoLeader, false, "no primary", "no replica is promoted by itself: pgha resume", false},
 		{"no primary, and the replica was not in sync", func(o *observation) { o.leader, o.members[0].Reachable, o.members[1].Sync = "", false, false },
 			api.NoLeader, false, "no primary", "no replica can take over: n2 is not in sync yet; bring back n1; if it is lost for good: pgha failover", false},
 		{"no primary, and the replica is in maintenance", func(o *observation) {
-			o.leader, o.members[0].Reachable, o.members[1].Maintenance, o.maintained = "", false, &cluster.Maintenance{}, []string{"n2 is in maintenance: leave"}
+			o.leader, o.members[0].Reachable, o.members[1].Maintenance = "", false, &cluster.Maintenance{}
+			o.problems = api.Conditions{api.CodeMaintenance.New("n2 is in maintenance", "leave")}
 		}, api.NoLeader, false, "no primary", "n2 is in maintenance: leave\nno replica can take over: n2 is in maintenance; bring back n1", false},
 		{"no primary, and the replica is being promoted", func(o *observation) {
 			o.leader, o.heir, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
@@ -84,11 +85,11 @@ func TestAssess(t *testing.T) {
 		{"replica lost", func(o *observation) { o.members[1].Reachable = false }, api.Degraded, false, "n2 does not answer; the loss of n1 or w is not covered: etcd would lose", "bring back n2", false},
 		{"witness lost", func(o *observation) { o.members[2].Reachable = false }, api.Degraded, false, "w does not answer; the loss of n1 or n2 is not covered: etcd would lose", "bring back w", true},
 		{"the witness's etcd is refused", func(o *observation) {
-			o.members[2].EtcdAway, o.members[2].Problems = api.EtcdStopped, []string{"etcd: no space"}
+			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 		}, api.Degraded, false, "the etcd of w does not run; the loss of n1 or n2 is not covered: etcd would lose its majority", "w: etcd: no space", true},
 		{"the witness's etcd is refused, and the replica lost", func(o *observation) {
 			o.quorum, o.members[1].Reachable = false, false
-			o.members[2].EtcdAway, o.members[2].Problems = api.EtcdStopped, []string{"etcd: no space"}
+			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 		}, api.NoLeader, false, "n2 does not answer and the etcd of w does not run: 1 of 3 voters are no majority", "are down: n2\nw: etcd: no space", false},
 		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.cutOff, o.members[2].Reachable = false, true, false },
 			api.Unknown, false, "this node's etcd is cut off from the leader", "fix the link between this node and w", false},
@@ -99,7 +100,7 @@ func TestAssess(t *testing.T) {
 		}, api.Degraded, false, "the etcd of n2 hears no leader; the loss of n1 or w is not covered", "fix the link between n2 and etcd's leader w", false},
 		{"no HAProxy beside the primary's", func(o *observation) {
 			o.members[1].Children = []api.ChildReport{{Name: api.PartHAProxy, State: "failed"}}
-			o.members[1].Problems = []string{"haproxy: failed"}
+			o.reported = reportedBy(o.members[1].Name, "haproxy: failed")
 		}, api.Degraded, false, "the loss of n1 is not covered: clients cannot come in through n2", "n2: haproxy: failed", true},
 		{"replica stopped", func(o *observation) { o.members[1].Postgres = ""; o.members[1].State = "stopped" },
 			api.Degraded, false, "n2 is not a running replica (stopped)", "not running on n2", false},
@@ -139,7 +140,7 @@ func TestAssess(t *testing.T) {
 		{"two voters", func(o *observation) { o.members = o.members[:2] }, api.Degraded, false, "lose its majority", "2 voters", true},
 		{"databases nobody has looked at", func(o *observation) { o.members[1].Unseen = 7 }, api.Degraded, true, "needs attention", "wait: pgha looks at what 7 databases need on n2", true},
 		{"a database that never answers", func(o *observation) { o.members[1].Silent = []string{"big"} }, api.Healthy, true, "survivable", "", true},
-		{"a member's problem", func(o *observation) { o.members[1].Problems = []string{"disk nearly full"} }, api.Degraded, true, "needs attention", "n2: disk nearly full", true},
+		{"a member's problem", func(o *observation) { o.reported = reportedBy(o.members[1].Name, "disk nearly full") }, api.Degraded, true, "needs attention", "n2: disk nearly full", true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			o := three()
@@ -150,6 +151,9 @@ func TestAssess(t *testing.T) {
 			}
 			if !strings.Contains(v.text, tc.text) {
 				t.Errorf("verdict %q does not say %q", v.text, tc.text)
+			}
+			if cs := verdictConditions(o, v); (len(cs) == 0) != (v.health == api.Healthy) {
+				t.Errorf("%s with the conditions %q", v.health, cs)
 			}
 			all := strings.Join(v.todo, "\n")
 			if (tc.todo == "") != (all == "") || !strings.Contains(all, tc.todo) {

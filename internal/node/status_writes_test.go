@@ -8,9 +8,9 @@ import (
 )
 
 func TestReadOnlyVerdict(t *testing.T) {
-	c := api.Condition{Kind: api.ConditionReadOnly, Text: "read-only", BlocksWrites: true}
+	c := api.Condition{Code: api.CodeReadOnly, Node: "n1", Message: "read-only", BlocksWrites: true}
 	o := observation{leader: "n1", members: []api.MemberStatus{{Name: "n1"}}}
-	o.evidence = map[string]*api.Evidence{"n1": {Conditions: []api.Condition{c}}}
+	o.reported = api.Conditions{c}
 	v := explainWrites(o, verdict{health: api.Degraded, survives: true, todo: []string{c.String()}})
 	if v.text != "clients cannot commit on n1: read-only" || !onlyReadOnly(o, v) {
 		t.Errorf("%q, only read-only: %t", v.text, onlyReadOnly(o, v))

@@ -45,8 +45,9 @@ func explainStrict(o observation, v verdict) verdict {
 	case !o.strict, v.health != api.Healthy && v.health != api.Degraded:
 	case o.strictBlocksWrites():
 		v.health = api.Degraded
-		v.text = "writes wait, because strict mode is on and no replica is in sync; " + v.text
-		v.todo = append(v.todo, "writes continue when a replica is in sync; "+LiftStrict)
+		c := api.CodeStrictWritesWait.New("writes wait, because strict mode is on and no replica is in sync",
+			"writes continue when a replica is in sync; "+LiftStrict)
+		v.text, v.todo, v.conditions = c.Message+"; "+v.text, append(v.todo, c.Remedy), append(v.conditions, c)
 		v.promise = api.Promise{Mode: v.promise.Mode, Text: fmt.Sprintf("synchronous and strict: %s acknowledges no commit alone", o.leader)}
 	case v.survives && dataNodes < 3:
 		v.text += "; in strict mode, writes wait while a data node is down"

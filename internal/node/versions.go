@@ -58,7 +58,7 @@ func versionPart(s string, i int) int {
 
 // mixedVersions says what to do where not all nodes run the same version: nothing
 // is wrong with that while an upgrade is under way, and it is no state to stay in.
-func mixedVersions(members []api.MemberStatus) []string {
+func mixedVersions(members []api.MemberStatus) api.Conditions {
 	var newest api.MemberStatus
 	mixed, told := false, true
 	for _, m := range members {
@@ -86,10 +86,12 @@ func mixedVersions(members []api.MemberStatus) []string {
 	if !told || newest.Role != cluster.RoleData {
 		where = "a data node with the newer one"
 	}
-	out := []string{fmt.Sprintf("different versions of pgha run (%s): finish it with pgha upgrade on %s", api.VersionsText(members), where)}
+	message := "different versions of pgha run" + api.Paren(api.VersionsText(members))
+	out := api.Conditions{api.CodeMixedVersions.New(message, "finish it with pgha upgrade on "+where)}
 	for _, m := range members {
 		if u := m.Upgrade; u != nil && u.Failed != "" {
-			out = append(out, fmt.Sprintf("%s runs %s again, as %s has failed there: %s", m.Name, m.Version, u.Version, u.Failed))
+			message := fmt.Sprintf("%s runs %s again, as %s has failed there: %s", m.Name, m.Version, u.Version, u.Failed)
+			out = append(out, api.CodeUpgradeRolledBack.New(message, "pgha logs").On(m.Name).ShownAs(message))
 		}
 	}
 	return out
@@ -97,7 +99,7 @@ func mixedVersions(members []api.MemberStatus) []string {
 
 // newerInstalled says what to do where another pgha is installed than runs, as packages
 // leave it.
-func newerInstalled(members []api.MemberStatus) []string {
+func newerInstalled(members []api.MemberStatus) api.Conditions {
 	type change struct{ installed, runs string }
 	var order []change
 	where, data := map[change][]string{}, map[change]string{}
@@ -114,13 +116,14 @@ func newerInstalled(members []api.MemberStatus) []string {
 			data[c] = " on " + m.Name
 		}
 	}
-	var out []string
+	var out api.Conditions
 	for _, c := range order {
 		todo := "pgha upgrade" + cmp.Or(data[c], " on a data node that has it, too") // where the command can be run
 		if older, ok := CompareVersions(c.installed, c.runs); ok && older < 0 {
 			todo = "the next start would go back: install " + c.runs + " there"
 		}
-		out = append(out, fmt.Sprintf("pgha %s is installed on %s, %s runs: %s", c.installed, strings.Join(where[c], " and "), c.runs, todo))
+		message := fmt.Sprintf("pgha %s is installed on %s, %s runs", c.installed, strings.Join(where[c], " and "), c.runs)
+		out = append(out, api.CodeUpgradePending.New(message, todo).About(c.installed))
 	}
 	return out
 }

@@ -71,7 +71,7 @@ func TestMixedVersions(t *testing.T) {
 		{[]api.MemberStatus{data("n1", "dev"), data("n2", "v1.1.0")},
 			[]string{"different versions of pgha run (n1: dev; n2: v1.1.0): finish it with pgha upgrade on a data node with the newer one"}},
 	} {
-		if d := cmp.Diff(c.want, mixedVersions(c.members)); d != "" {
+		if d := cmp.Diff(c.want, mixedVersions(c.members).Lines()); d != "" {
 			t.Errorf("%s (-want +got):\n%s", api.VersionsText(c.members), d)
 		}
 	}
@@ -93,7 +93,7 @@ func TestNewerInstalled(t *testing.T) {
 			"pgha v0.3.0 is installed on n1, v0.2.0 runs: pgha upgrade on n1",
 			"pgha v0.1.0 is installed on n2, v0.2.0 runs: the next start would go back: install v0.2.0 there"}},
 	} {
-		if d := cmp.Diff(c.want, newerInstalled(c.members)); d != "" {
+		if d := cmp.Diff(c.want, newerInstalled(c.members).Lines()); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
 	}

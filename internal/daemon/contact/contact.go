@@ -143,11 +143,11 @@ func (c *Contact) Run(ctx context.Context) error {
 	for started := false; ; {
 		if !started {
 			err := c.process.Start(ctx)
-			c.n.PartProblem(ctx, "heart", err)
+			c.n.PartProblem(ctx, api.CodeHeartbeat, err)
 			started = err == nil
 		}
 		s, err := c.setup()
-		c.n.PartProblem(ctx, "contact", err)
+		c.n.PartProblem(ctx, api.CodeContact, err)
 		c.mu.Lock()
 		again := c.last.Problem != ""
 		c.mu.Unlock()
@@ -323,7 +323,7 @@ func (c *Contact) keep(ctx context.Context) {
 	}
 	err := fsx.WriteJSON(c.n.Paths.Contact(), c.kept, 0o600)
 	c.wrote, c.dirty = time.Now(), err != nil // something new may not come for months
-	c.n.PartProblem(ctx, "keep what was measured of contact", err)
+	c.n.PartProblem(ctx, api.CodeContactFile, err)
 }
 
 // Report is what was measured; nil on a witness.

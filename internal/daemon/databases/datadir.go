@@ -41,7 +41,7 @@ func (d *Databases) WatchDataDir(ctx context.Context, user pgdata.Reader) error 
 		found = slices.Compact(found)
 		// pgha's own new files belong to root for a moment, so a finding must repeat.
 		if len(found) == 0 || len(previous) > 0 {
-			d.n.PartProblem(ctx, "data directory", unreadableError(found))
+			d.n.PartProblem(ctx, api.CodeDataDirectory, unreadableError(found))
 		}
 		previous = found
 	}
@@ -66,7 +66,7 @@ func (d *Databases) relayLauncher(ctx context.Context) {
 	if text := readLauncherReport(filepath.Join(d.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
 		problem = errors.New(text)
 	}
-	d.n.PartProblem(ctx, "replica", problem)
+	d.n.PartProblem(ctx, api.CodeReplica, problem)
 	event := filepath.Join(d.n.Paths.PostgresSocket(), "patroni-event")
 	if text := readLauncherReport(event); text != "" && fsx.Remove(event) == nil {
 		d.n.Event(api.EventRecovery, d.n.Config.Name, api.ActorPgha, "%s", text)

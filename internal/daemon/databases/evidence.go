@@ -170,53 +170,42 @@ func (d *Databases) noteTakenBack(name, value string) {
 }
 
 // Evidence says what is known now of what PostgreSQL does with commits, and what is wrong.
-func (d *Databases) Evidence() (*api.Evidence, []string) {
+func (d *Databases) Evidence() (*api.Evidence, api.Conditions) {
 	d.evidence.heard(d.host.Watcher.Latest())
 	return d.evidence.report(d.n.Config.Name, d.n.World().Settings.Async)
 }
 
-func (e *evidence) report(node string, async bool) (*api.Evidence, []string) {
+func (e *evidence) report(node string, async bool) (*api.Evidence, api.Conditions) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
 	r := &api.Evidence{Looked: !e.at.IsZero() && same(e.of, e.probe) && time.Since(e.at) < lookLasts, Standbys: e.probe.StandbyNames}
-	var problems []string
+	var problems api.Conditions
 	for _, t := range e.takenBack {
 		if time.Since(t.At) < takenBackKept {
 			r.TakenBack = append(r.TakenBack, t)
 		}
 		if time.Since(t.At) < takenBackTold {
-			problems = append(problems, t.String())
+			problems = append(problems, api.CodeSettingReverted.New(t.String(), "").About(t.Name))
 		}
 	}
 	if !r.Looked {
 		if e.err != nil {
-			problems = append(problems, fmt.Sprintf("it is not known what PostgreSQL does with commits: %v", e.err))
+			problems = append(problems, api.CodeInspectionFailed.New("it is not known what PostgreSQL does with commits: "+e.err.Error(), ""))
 		}
 		return r, problems
 	}
 	r.Dangers = dangersOf(e.found, node, async, e.probe.Kind == postgres.Primary, e.parameters)
-	for _, d := range r.Dangers {
-		problems = append(problems, d.String())
-	}
-	e.addConditions(r, node)
-	for _, c := range r.Conditions {
-		problems = append(problems, c.String())
-	}
-	return r, problems
-}
-
-// addConditions must be called with e.mu held.
-func (e *evidence) addConditions(r *api.Evidence, node string) {
 	primary := e.probe.Kind == postgres.Primary
-	r.Conditions = e.health.conditions(node, e.probe)
+	problems = slices.Concat(problems, r.UnsafeSettings(), e.health.conditions(node, e.probe))
 	if c, ok := readOnlyCondition(e.found, e.health.Databases, node, primary, e.parameters); ok {
-		r.Conditions = append(r.Conditions, c)
+		problems = append(problems, c)
 	}
 	if primary {
 		r.ReadOnlyDatabases = readOnlyDatabases(e.found, e.health.Databases)
 	} else if c, ok := replayCondition(node, e.stalled, e.probe, e.health.Health); ok {
-		r.Conditions, r.ReplayStalledSeconds = append(r.Conditions, c), int(e.stalled/time.Second)
+		problems, r.ReplayStalledSeconds = append(problems, c), int(e.stalled/time.Second)
 	}
+	return r, problems
 }
 
 func resetSystem(node, name string) string {

@@ -11,7 +11,7 @@ import (
 )
 
 // sampled returns the report after two samples that are some time apart.
-func sampled(first, second postgres.Probe, h postgres.Health, found postgres.Evidence) (*api.Evidence, string) {
+func sampled(first, second postgres.Probe, h postgres.Health, found postgres.Evidence) (api.Report, string) {
 	e := evidence{at: time.Now(), found: found}
 	for _, p := range []postgres.Probe{first, second} {
 		p.At += time.Hour
@@ -19,7 +19,7 @@ func sampled(first, second postgres.Probe, h postgres.Health, found postgres.Evi
 		e.health = e.health.next(h, p.At)
 	}
 	r, problems := e.report("n1", false)
-	return r, strings.Join(problems, "\n")
+	return api.Report{Postgres: api.PostgresReport{Evidence: r}, Conditions: problems}, strings.Join(problems.Lines(), "\n")
 }
 
 func TestPrimaryConditions(t *testing.T) {
@@ -52,7 +52,7 @@ func TestPrimaryConditions(t *testing.T) {
 	} {
 		later := postgres.Probe{Kind: postgres.Primary, At: 15 * time.Second, SyncWaiting: 1}
 		r, got := sampled(postgres.Probe{Kind: postgres.Primary}, later, c.h, c.found)
-		if _, blocks := r.WriteBlocker(); blocks != c.blocks || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
+		if _, blocks := r.Conditions.WriteBlocker(); blocks != c.blocks || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q, blocks %t; want %q, %t", name, got, blocks, c.want, c.blocks)
 		}
 	}
@@ -90,8 +90,8 @@ func TestStalledReplay(t *testing.T) {
 		if c.want == "" {
 			c.seconds = 0
 		}
-		if !strings.Contains(got, c.want) || r.ReplayStalled() != c.seconds {
-			t.Errorf("%s: %q, %d s; want %q, %d s", name, got, r.ReplayStalled(), c.want, c.seconds)
+		if !strings.Contains(got, c.want) || r.Postgres.Evidence.ReplayStalled() != c.seconds {
+			t.Errorf("%s: %q, %d s; want %q, %d s", name, got, r.Postgres.Evidence.ReplayStalled(), c.want, c.seconds)
 		}
 	}
 }

@@ -10,6 +10,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -30,11 +31,11 @@ func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot
 		if w.Restoring != nil || w.View.Leader == d.n.Config.Name || len(d.n.DataNodes()) == 1 {
 			missing = nil
 		}
-		d.n.PartProblem(ctx, "logical slots", notCopied(d.n.Config.Name, missing))
-		d.n.PartProblem(ctx, "clients' slots", nil) // the primary says it
+		d.n.PartProblem(ctx, api.CodeLogicalSlots, notCopied(d.n.Config.Name, missing))
+		d.n.PartProblem(ctx, api.CodeClientSlots, nil) // the primary says it
 		return
 	}
-	d.n.PartProblem(ctx, "logical slots", errors.Join(lostSlots(now, w.Members), nodesSlots(now, w.Members), d.startsWith(w, now)))
+	d.n.PartProblem(ctx, api.CodeLogicalSlots, errors.Join(lostSlots(now, w.Members), nodesSlots(now, w.Members), d.startsWith(w, now)))
 	if w.View.Leader != d.n.Config.Name || !d.host.Owns() {
 		return
 	}
@@ -46,7 +47,7 @@ func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot
 		d.n.Log.Info("logical slots have changed", "patch", patch, "err", err)
 		d.n.Wake()
 	}
-	d.n.PartProblem(ctx, "clients' slots", err)
+	d.n.PartProblem(ctx, api.CodeClientSlots, err)
 }
 
 func notCopied(self string, missing []string) error {
@@ -159,7 +160,7 @@ func (d *Databases) endImpostors(ctx context.Context) {
 
 // endShown ends those that p shows. last is when the last one was ended, as it returns.
 func (d *Databases) endShown(ctx context.Context, p postgres.Probe, last time.Duration) time.Duration {
-	const part = "replication clients"
+	const part = api.CodeReplicationClients
 	members := d.n.World().Members
 	s, found := impostor(p.Replicas, members)
 	if !found {

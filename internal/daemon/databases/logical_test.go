@@ -8,6 +8,7 @@ import (
 
 	"github.com/google/go-cmp/cmp"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
@@ -85,7 +86,7 @@ func TestImpostor(t *testing.T) {
 func TestFormerPrimaryForgetsSlots(t *testing.T) {
 	d := New(node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
 	d.n.Remember(node.World{Viewed: true, View: patroni.ClusterView{Config: map[string]any{}}})
-	d.n.Problem("clients' slots", errors.New("Patroni does not answer"))
+	d.n.Problem(api.CodeClientSlots, errors.New("Patroni does not answer"))
 	d.followSlots(t.Context(), nil, nil, false)
 	if p := d.n.Problems(); len(p) > 0 {
 		t.Errorf("a replica has the problems %v", p)

@@ -5,6 +5,7 @@ import (
 	"fmt"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/host/logs"
 	"pgha/internal/model/config"
@@ -26,7 +27,7 @@ func (d *Databases) LimitLog(ctx context.Context) error {
 		if err != nil {
 			err = fmt.Errorf("%s can fill its disk (%w): see pgha help full-disk", files.Postgres, err)
 		}
-		d.n.PartProblem(ctx, "PostgreSQL's log", err)
+		d.n.PartProblem(ctx, api.CodePostgresLog, err)
 	}
 	return nil
 }

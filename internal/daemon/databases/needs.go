@@ -91,25 +91,29 @@ func (d *Databases) Lacking() []string {
 	return parts
 }
 
-// tellLacks makes problems of this node of what it lacks; told are those from before.
-func (d *Databases) tellLacks(ctx context.Context, lacks []api.Lack, told map[string]bool) {
-	now := map[string]error{}
+// tellLacks records the first few missing dependencies as conditions, and clears those in recorded that have ended.
+func (d *Databases) tellLacks(ctx context.Context, lacks []api.Lack, recorded map[string]bool) {
+	if ctx.Err() != nil {
+		return
+	}
+	current := map[string]api.Lack{}
 	for i, l := range lacks {
 		if i == lacksTold {
-			now[partMore] = fmt.Errorf("this host lacks %d things more that they need: pgha doctor", len(lacks)-i)
+			text := fmt.Sprintf("this host lacks %d things more that they need", len(lacks)-i)
+			current[partMore] = api.Lack{What: partMore, Text: text, Mend: "pgha doctor"}
 			break
 		}
-		now[l.What] = errors.New(l.Text + ": " + l.Mend)
+		current[l.What] = l
 	}
-	for part := range told {
-		if now[part] == nil {
-			d.n.PartProblem(ctx, part, nil)
-			delete(told, part)
+	for subject := range recorded {
+		if _, ok := current[subject]; !ok {
+			d.n.RecordCondition(api.Condition{Code: api.CodeDependencyMissing, Subject: subject}, nil)
+			delete(recorded, subject)
 		}
 	}
-	for part, err := range now {
-		d.n.PartProblem(ctx, part, err)
-		told[part] = true
+	for subject, l := range current {
+		d.n.RecordCondition(l.Condition(), errors.New(l.Text))
+		recorded[subject] = true
 	}
 }
 

@@ -30,7 +30,9 @@ func readOnlyCondition(found postgres.Evidence, apps []string, node string, prim
 		if !primary {
 			text += " even after a promotion"
 		}
-		return api.Condition{Kind: api.ConditionReadOnly, Text: text, Remedy: remedy, BlocksWrites: primary}
+		c := api.CodeReadOnly.New(text, remedy).CriticalIf(primary)
+		c.BlocksWrites = primary
+		return c
 	}
 	reset := func(database string) string {
 		_, alter := owner("", database)

@@ -27,17 +27,17 @@ func replayStall(stalled time.Duration, previous, p postgres.Probe) time.Duratio
 
 // replayCondition reports whether a stall is a fault, and names its cause.
 func replayCondition(node string, stalled time.Duration, p postgres.Probe, h postgres.Health) (api.Condition, bool) {
-	c := api.Condition{Kind: api.ConditionReplay, Text: fmt.Sprintf("WAL replay has been stalled for %d s", stalled/time.Second)}
+	c := api.CodeReplayStalled.New(fmt.Sprintf("WAL replay has been stalled for %d s", stalled/time.Second), "")
 	psql := "pgha psql --node " + node + " -c "
 	switch b := h.Blocker; {
 	case h.ReplayPaused:
-		c.Text += " because it is paused"
+		c.Message += " because it is paused"
 		c.Remedy = psql + "'SELECT pg_wal_replay_resume()'"
 	case b.PID != 0:
-		c.Text += fmt.Sprintf(" by session %d (user %q, database %q, application %q)", b.PID, b.User, b.Database, b.Application)
+		c.Message += fmt.Sprintf(" by session %d (user %q, database %q, application %q)", b.PID, b.User, b.Database, b.Application)
 		c.Remedy = fmt.Sprintf("wait for the session or end it: %s'SELECT pg_terminate_backend(%d)'", psql, b.PID)
 	case h.ReplayConflict:
-		c.Text += " by a query or an open cursor"
+		c.Message += " by a query or an open cursor"
 		c.Remedy = "find and end its session: " + psql + "'SELECT pid, xact_start, query FROM pg_stat_activity ORDER BY 2'"
 	default:
 		// An idle primary may have sent only the first pages of a record, which cannot be replayed yet.

@@ -30,22 +30,22 @@ func (d *Databases) KeepRoles(ctx context.Context) error {
 	admitted := map[uint32]bool{}
 	for node.Each(ctx, time.Second) {
 		if !d.host.Owns() || d.host.Watcher.Latest().Kind != postgres.Primary {
-			d.n.PartProblem(ctx, "database roles", nil) // the primary says it
-			d.n.PartProblem(ctx, "pooler's role", nil)
+			d.n.PartProblem(ctx, api.CodeDatabaseRoles, nil) // the primary says it
+			d.n.PartProblem(ctx, api.CodePoolerRole, nil)
 			next = time.Time{}
 			clear(admitted)
 			continue
 		}
 		if d.n.World().Settings.Pooler != "" {
-			d.n.PartProblem(ctx, "pooler's role", d.admitPooler(ctx, admitted))
+			d.n.PartProblem(ctx, api.CodePoolerRole, d.admitPooler(ctx, admitted))
 		} else {
-			d.n.PartProblem(ctx, "pooler's role", nil)
+			d.n.PartProblem(ctx, api.CodePoolerRole, nil)
 			clear(admitted)
 		}
 		if time.Now().Before(next) {
 			continue
 		}
-		d.n.PartProblem(ctx, "database roles", d.checkRoles(ctx))
+		d.n.PartProblem(ctx, api.CodeDatabaseRoles, d.checkRoles(ctx))
 		next = time.Now().Add(rolesEvery)
 	}
 	return nil

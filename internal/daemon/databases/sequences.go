@@ -5,13 +5,14 @@ import (
 	"errors"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/pg/patroni"
 	"pgha/internal/pg/postgres"
 )
 
 // RepairSequences repairs the unlogged sequences that a recovery has broken, each time this node becomes the primary.
 func (d *Databases) RepairSequences(ctx context.Context) error {
-	const part = "unlogged sequences"
+	const part = api.CodeUnloggedSequences
 	server := postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
 	var (
 		started uint64                   // identifies the postmaster, which is promoted at most once

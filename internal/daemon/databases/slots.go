@@ -41,7 +41,7 @@ func (d *Databases) KeepSlots(ctx context.Context, p postgres.Probe, before, now
 	if p.Kind == postgres.Primary {
 		problem = errors.Join(problem, d.renewSlots(ctx, now))
 	}
-	d.n.PartProblem(ctx, "replication slots", problem)
+	d.n.PartProblem(ctx, api.CodeReplicationSlots, problem)
 	d.followSlots(ctx, before, now, p.Kind == postgres.Primary)
 }
 

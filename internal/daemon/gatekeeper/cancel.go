@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/api"
 	"pgha/internal/gate/kernel"
 	"pgha/internal/pg/postgres"
 )
@@ -109,7 +110,7 @@ func (g *Keeper) guardCancels(ctx context.Context) {
 			p.Err = err.Error() // without the list of waiting sessions, no commit may count as cancelled
 		}
 		g.stalled.Store(guard.stalled > 0)
-		g.n.PartProblem(ctx, "protection of cancelled commits", guard.apply(ctx, p))
+		g.n.PartProblem(ctx, api.CodeCancelGuard, guard.apply(ctx, p))
 	})
 }
 

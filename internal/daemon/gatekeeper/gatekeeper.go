@@ -193,12 +193,12 @@ func (g *Keeper) run(ctx context.Context) {
 	wg.Go(func() { _ = g.host.Watcher.Run(ctx) })
 	wg.Go(func() { g.feed(ctx) })
 	wg.Go(func() { g.tellRoles(ctx) })
-	wg.Go(func() { g.n.Keep(ctx, "gate watch", g.watchKernel) })
+	wg.Go(func() { g.n.Keep(ctx, api.CodeGateWatch, g.watchKernel) })
 	wg.Go(func() { g.reactor.run(ctx) })
 	wg.Go(func() { g.guardCancels(ctx) })
 	wg.Go(func() { g.watchOverload(ctx) })
 	wg.Go(func() { g.readSizes(ctx) })
-	wg.Go(func() { g.n.Keep(ctx, "promotion hook", g.serveHook) })
+	wg.Go(func() { g.n.Keep(ctx, api.CodePromotionHook, g.serveHook) })
 	wg.Wait()
 }
 
@@ -237,7 +237,7 @@ func (g *Keeper) feed(ctx context.Context) {
 		if l.Process != gate.Primary || p.Kind == postgres.Primary {
 			answered = time.Now()
 		}
-		g.n.Problem("PostgreSQL does not let pgha in", shutOut(p, time.Since(answered)))
+		g.n.Problem(api.CodePostgresAccess, shutOut(p, time.Since(answered)))
 		g.demoted(p.Kind)
 		switch {
 		case p.Kind == postgres.Gone && !gone: // it has just ended: on purpose?
@@ -304,7 +304,7 @@ func (g *Keeper) watchKernel(ctx context.Context) error {
 			if ctx.Err() != nil {
 				return
 			}
-			g.n.Problem("gate", err)
+			g.n.Problem(api.CodeGate, err)
 			if err == nil {
 				g.Gate.Doubt()
 				return
@@ -372,18 +372,15 @@ func (g *Keeper) StopPostgres(why string) {
 			g.n.Log.Warn("killing PostgreSQL", "why", why)
 			err = errors.Join(err, postgres.Kill(ctx, g.n.Config.Postgres.DataDir))
 		}
-		g.n.Problem(partDemotion, err)
+		g.n.Problem(api.CodeDemotion, err)
 	}()
 }
-
-// partDemotion is what StopPostgres does, as status names it.
-const partDemotion = "demotion"
 
 // demoted takes a failure to stop PostgreSQL back once that takes no writes: it may end late,
 // or by another's hand.
 func (g *Keeper) demoted(does postgres.Kind) {
 	if does == postgres.Gone || does == postgres.Recovery {
-		g.n.Problem(partDemotion, nil)
+		g.n.Problem(api.CodeDemotion, nil)
 	}
 }
 

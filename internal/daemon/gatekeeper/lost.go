@@ -7,6 +7,7 @@ import (
 	"net/netip"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/gate"
 	"pgha/internal/gate/kernel"
@@ -44,7 +45,7 @@ func (g *Keeper) EndLost(ctx context.Context) error {
 			err = errors.Join(err, g.endGone(ctx))
 		}
 		if ctx.Err() == nil {
-			g.n.Problem("end lost sessions", err)
+			g.n.Problem(api.CodeSessionCleanup, err)
 		}
 	}
 	return nil

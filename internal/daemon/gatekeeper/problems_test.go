@@ -5,6 +5,7 @@ import (
 	"log/slog"
 	"testing"
 
+	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
@@ -24,7 +25,7 @@ func newKeeper() *Keeper {
 func TestDemoted(t *testing.T) {
 	for does, over := range map[postgres.Kind]bool{postgres.Gone: true, postgres.Recovery: true, postgres.Primary: false, postgres.Hung: false, postgres.Unknown: false} {
 		g := newKeeper()
-		g.n.Problem(partDemotion, errors.New("it does not end"))
+		g.n.Problem(api.CodeDemotion, errors.New("it does not end"))
 		if g.demoted(does); (len(g.n.Problems()) == 0) != over {
 			t.Errorf("%v: %v", does, g.n.Problems())
 		}
@@ -34,7 +35,7 @@ func TestDemoted(t *testing.T) {
 // After a hand-over that has failed, somebody may have made room.
 func TestRoomAgain(t *testing.T) {
 	g := newKeeper()
-	g.n.Problem(partHandOver, errors.New("no replica is in sync"))
+	g.n.Problem(api.CodeDiskSwitchover, errors.New("no replica is in sync"))
 	r := &reactor{g: g, watcher: g.host.Watcher, gate: g.Gate}
 	if r.diskRounds(t.Context())(); len(g.n.Problems()) > 0 {
 		t.Errorf("there is room: %v", g.n.Problems())

@@ -314,7 +314,7 @@ func (r *reactor) quorumRounds(ctx context.Context) func() {
 			defer cancel()
 			err = errors.Join(errors.New(waitsForQuorum()), r.g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
 		}
-		r.g.n.PartProblem(ctx, "patroni held", err)
+		r.g.n.PartProblem(ctx, api.CodePatroniHeld, err)
 		r.g.n.Wake()
 	}
 }
@@ -335,9 +335,6 @@ func renewSession(ctx context.Context, n *node.Node) {
 	defer cancel()
 	_, _ = c.KeepAliveOnce(ctx, clientv3.LeaseID(v.LeaderLease)) // without a majority it cannot end either
 }
-
-// partHandOver is the hand-over of a primary whose disk fills up, as status names it.
-const partHandOver = "hand-over for want of disk"
 
 // diskRounds hands the primary over before its disk is full, and keeps Patroni
 // from starting a PostgreSQL that has no room.
@@ -370,18 +367,18 @@ func (r *reactor) diskRounds(ctx context.Context) func() {
 		if low {
 			err = fmt.Errorf("%s: free some room in %s, or PostgreSQL stops", why, r.g.n.Config.Postgres.DataDir)
 		}
-		r.g.n.PartProblem(ctx, "disk", err)
+		r.g.n.PartProblem(ctx, api.CodePrimaryDisk, err)
 		if !low {
-			r.g.n.PartProblem(ctx, partHandOver, nil)
+			r.g.n.PartProblem(ctx, api.CodeDiskSwitchover, nil)
 		}
 		if candidate != "" && ctx.Err() == nil {
 			switched = now
 			r.g.n.Event(api.EventRole, r.g.n.Config.Name, api.ActorPgha, "handing the primary over to %s: %s", candidate, why)
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
-			tell := ops.Logged(r.g.n.Log, partHandOver)
+			tell := ops.Logged(r.g.n.Log, api.CodeDiskSwitchover.Label())
 			_, err := switchover.Move(ctx, r.g.n, tell, candidate, false)
-			r.g.n.PartProblem(ctx, partHandOver, err)
+			r.g.n.PartProblem(ctx, api.CodeDiskSwitchover, err)
 			if err != nil && tell.Left == "" { // it was not begun, as while no replica is in sync, and the disk goes on filling
 				switched = now - switchAgain + switchRetry
 			}
@@ -430,7 +427,7 @@ func (r *reactor) holdBack(ctx context.Context, release func(), o holdObservatio
 		defer cancel()
 		err = errors.Join(err, r.g.host.Programs.Patroni.Stop(stop))
 	}
-	r.g.n.PartProblem(ctx, "PostgreSQL", err)
+	r.g.n.PartProblem(ctx, api.CodeDiskFull, err)
 	r.g.n.Wake()
 	return release
 }

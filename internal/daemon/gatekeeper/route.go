@@ -7,6 +7,7 @@ import (
 	"sync"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/pg/haproxy"
@@ -114,7 +115,7 @@ func (r *router) loop(ctx context.Context) error {
 			continue // a node has joined: HAProxy is about to be reloaded with it
 		}
 		if ctx.Err() == nil {
-			r.g.n.Problem("haproxy routing", err)
+			r.g.n.Problem(api.CodeHAProxyRouting, err)
 		}
 	}
 }

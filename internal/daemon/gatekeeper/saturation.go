@@ -6,6 +6,7 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/procstat"
 	"pgha/internal/gate"
 	"pgha/internal/node"
@@ -78,7 +79,7 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 		case overloadEndReaders:
 			g.n.Log.Warn("ending queries that leave this replica no CPU time to take over", "err", g.endOverload(ctx))
 		}
-		g.n.PartProblem(ctx, "CPU", problem)
+		g.n.PartProblem(ctx, api.CodeCPU, problem)
 		switch {
 		case action == overloadHold && !o.held && !g.host.Holds.Ended():
 			release = g.host.Holds.Patroni(false, func() string { return why })

@@ -50,7 +50,8 @@ func (f *Firewall) State(ctx context.Context) api.FirewallState {
 	} else {
 		s.Problems = append(s.Problems, api.OneLine(err.Error()))
 	}
-	s.Problems = append(s.Problems, f.n.ProblemsOf("firewall", "firewall watch", "firewall drift", "other firewall", "SSH")...)
+	s.Problems = append(s.Problems,
+		f.n.ProblemsOf(api.CodeFirewall, api.CodeFirewallWatch, api.CodeFirewallDrift, api.CodeOtherFirewall, api.CodeSSH)...)
 	if f.table == nil {
 		return s
 	}
@@ -99,15 +100,17 @@ func (f *Firewall) Measure(ctx context.Context, a *metrics.Answer) error {
 	return err
 }
 
-// ToDo tells in status of a change that waits for its confirmation here.
-func (f *Firewall) ToDo() []string {
+// Conditions reports a firewall change that waits for confirmation on this node.
+func (f *Firewall) Conditions() api.Conditions {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	t := f.trial
 	if t == nil || !t.Here {
 		return nil
 	}
-	return []string{fmt.Sprintf("firewall: a change by %s is taken back in %s unless it is confirmed: pgha firewall confirm", t.Actor, max(0, t.left(sinceBoot())).Round(time.Second))}
+	left := max(0, t.left(sinceBoot())).Round(time.Second)
+	message := fmt.Sprintf("firewall: a change by %s is taken back in %s unless it is confirmed", t.Actor, left)
+	return api.Conditions{api.CodeFirewallUnconfirmed.New(message, "pgha firewall confirm")}
 }
 
 // ruleWords tells who may reach what.

@@ -52,6 +52,8 @@ func nodeFamilies() []Family {
 		{Name: "pgha_start_time_seconds", Type: Gauge, Help: "When pgha started."},
 		{Name: "pgha_node_info", Type: Gauge, Labels: by("role"), Help: "1; the role is data or witness."},
 		{Name: "pgha_problems", Type: Gauge, Help: "Problems that this node reports of itself: pgha status names them."},
+		{Name: "pgha_conditions", Type: Gauge, Labels: by("code", "severity", "member"),
+			Help: "Active conditions of the cluster as this node sees them: pgha help conditions lists the codes."},
 		{Name: scrapeOK, Type: Gauge, Labels: by("part"), Help: "1 if this part of the metrics was read in time; if not, its metrics are missing."},
 		{Name: "pgha_restart_pending", Type: Gauge, Help: "Programs that a package has replaced on disk and that still run: pgha upgrade postgres starts the new ones."},
 		{Name: "pgha_certificate_expiry_timestamp_seconds", Type: Gauge, Labels: by("certificate"), Help: "When a certificate of this node ends. pgha renews it long before; the one named ca is replaced with pgha rotate ca."},

@@ -192,7 +192,7 @@ func TestAssets(t *testing.T) {
 			known[f.Name+"_bucket"], known[f.Name+"_sum"], known[f.Name+"_count"] = true, true, true
 		}
 	}
-	for _, path := range []string{"../assets/prometheus/rules.yml", "../assets/grafana/dashboard.json"} {
+	for _, path := range []string{"../../../assets/prometheus/rules.yml", "../../../assets/grafana/dashboard.json"} {
 		text, err := os.ReadFile(path)
 		if err != nil {
 			t.Fatal(err)
@@ -211,7 +211,7 @@ func TestAssets(t *testing.T) {
 
 // TestDocumentation: docs/metrics.md has the table that follows from Families.
 func TestDocumentation(t *testing.T) {
-	const path, begin, end = "../docs/metrics.md", "<!-- metrics: begin -->\n", "<!-- metrics: end -->"
+	const path, begin, end = "../../../docs/metrics.md", "<!-- metrics: begin -->\n", "<!-- metrics: end -->"
 	page, err := os.ReadFile(path)
 	if err != nil {
 		t.Fatal(err)

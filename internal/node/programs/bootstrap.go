@@ -14,6 +14,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -27,7 +28,7 @@ func (ps *Programs) pendingFile() string { return filepath.Join(ps.n.Paths.Lib, 
 
 // beforePatroni runs before each start of Patroni, restarts included.
 func (ps *Programs) beforePatroni(ctx context.Context) error {
-	ps.n.PartProblem(ctx, "ALTER SYSTEM", ps.cleanAutoConf()) // a disk that is full must not keep it from starting
+	ps.n.PartProblem(ctx, api.CodeAlterSystem, ps.cleanAutoConf()) // a disk that is full must not keep it from starting
 	if !ps.n.State.Founder || ps.n.State.Adopted != "" {
 		return nil
 	}
@@ -79,9 +80,6 @@ func (ps *Programs) repairBootstrap(ctx context.Context, w node.World) error {
 	return nil
 }
 
-// partBootstrap is a bootstrap that was cut off, as status names it.
-const partBootstrap = "bootstrap"
-
 // endUnfinishedBootstrap ends a Patroni that a dead daemon has left in the
 // middle of a bootstrap. It has lost etcd on the way and would neither finish
 // nor give up; the next start of Patroni undoes what it has begun. SIGKILL,
@@ -105,7 +103,7 @@ func (ps *Programs) bootstrapDone() error {
 	if err := os.Remove(ps.pendingFile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove bootstrap marker: %w", err)
 	}
-	ps.n.Problem(partBootstrap, nil)
+	ps.n.Problem(api.CodeBootstrap, nil)
 	return nil
 }
 

@@ -6,6 +6,7 @@ import (
 	"slices"
 	"testing"
 
+	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 )
@@ -26,7 +27,7 @@ func TestDynamicPatch(t *testing.T) {
 func TestBootstrapDone(t *testing.T) {
 	ps := bare(t)
 	write(t, ps.pendingFile(), "")
-	ps.n.Problem(partBootstrap, errors.New("it does not end"))
+	ps.n.Problem(api.CodeBootstrap, errors.New("it does not end"))
 	if err := ps.bootstrapDone(); err != nil || len(ps.n.Problems()) > 0 {
 		t.Errorf("%v, %v", err, ps.n.Problems())
 	}

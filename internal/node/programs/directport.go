@@ -7,6 +7,7 @@ import (
 	"os"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/haproxy"
@@ -46,7 +47,7 @@ func (ps *Programs) directPort(ctx context.Context, w node.World) uint16 {
 	if w.Settings.DirectPort != 0 {
 		_, err = ps.checkDirectPort(ctx, DirectPortRequest{w.Settings.DirectPort})
 	}
-	ps.n.PartProblem(ctx, "direct port", err)
+	ps.n.PartProblem(ctx, api.CodeDirectPort, err)
 	if err != nil {
 		return 0
 	}

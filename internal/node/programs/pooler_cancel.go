@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbouncer"
@@ -21,7 +22,6 @@ import (
 // The daemon relays it to all data nodes. HAProxy hands over unencrypted requests; a PgBouncer with peering hands over encrypted ones.
 
 const (
-	partCancelRelay = "pooler's cancel relay"
 	// cancelTimeout limits the delivery on this node. It is longer than PgBouncer's own timeouts.
 	cancelTimeout = 2 * time.Minute
 )
@@ -72,7 +72,7 @@ func (ps *Programs) stopCancelRelay(ctx context.Context) {
 		_ = ps.pooler.relay.Close()
 		ps.pooler.relay = nil
 	}
-	ps.n.PartProblem(ctx, partCancelRelay, nil)
+	ps.n.PartProblem(ctx, api.CodePoolerCancel, nil)
 }
 
 // cancelHere delivers a cancel request to this node's PgBouncer.

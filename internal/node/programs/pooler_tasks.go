@@ -10,6 +10,7 @@ import (
 	"os"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/host"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
@@ -62,9 +63,6 @@ func installPooler(ctx context.Context, p config.Paths, out io.Writer) error {
 	return host.EnsureUser(ctx, poolerUser)
 }
 
-// partInstallPooler is the installation, as status names it.
-const partInstallPooler = "pooler's installation"
-
 // installPoolerLater installs PgBouncer beside the reconciler, for a node that was
 // away when it was switched on, or has joined since.
 func (ps *Programs) installPoolerLater(ctx context.Context) {
@@ -74,7 +72,7 @@ func (ps *Programs) installPoolerLater(ctx context.Context) {
 	go func() {
 		defer ps.pooler.installing.Store(false)
 		err := ps.onHost(ctx, hostPooler)
-		ps.n.PartProblem(ctx, partInstallPooler, err)
+		ps.n.PartProblem(ctx, api.CodePoolerInstall, err)
 		if err != nil {
 			node.Sleep(ctx, poolerAgain)
 		}

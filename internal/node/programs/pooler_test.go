@@ -6,6 +6,7 @@ import (
 	"testing"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
 	"pgha/internal/pg/pgbouncer"
@@ -18,9 +19,9 @@ func TestPoolerInstalledByHand(t *testing.T) {
 			continue // it would be installed
 		}
 		ps := bare(t)
-		ps.n.Problem(partInstallPooler, errors.New("no network"))
+		ps.n.Problem(api.CodePoolerInstall, errors.New("no network"))
 		_ = ps.ReconcilePooler(t.Context(), node.World{Settings: cluster.Settings{Pooler: mode}}) // it has no certificate
-		if why := ps.n.Problems()[partInstallPooler]; why != "" {
+		if why := ps.n.Problems()[api.CodePoolerInstall.Label()]; why != "" {
 			t.Errorf("with the pooler %q: %s", mode, why)
 		}
 	}

@@ -10,14 +10,7 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-const (
-	// keyNear is how long before its end a key of the store is told of.
-	keyNear = 14 * 24 * time.Hour
-	// checkOld is for how long a backup counts as proven: it is tried each week.
-	checkOld = 14 * 24 * time.Hour
-
-	checkStore = "backup-store"
-)
+const checkStore = "backup-store"
 
 var backupChecks = []Check{
 	{
@@ -36,13 +29,13 @@ var backupChecks = []Check{
 		ID: "backup-gaps", Group: "backups", Looks: "that no WAL is missing in the store",
 		Why:     "Nothing that was written after a gap can be restored, until there is another full backup.",
 		Mend:    "pgha makes a full backup by itself; pgha backup now --full does not wait for it.",
-		cluster: decideGaps,
+		cluster: fromStatus(api.CodeWALGap),
 	},
 	{
 		ID: "backup-checksums", Group: "backups", Looks: "that the newest backup has no page checksum errors",
 		Why:     "The node's data is damaged, and a restore of this backup has the same damaged pages.",
 		Mend:    "Check the node's disk, " + api.DamageRemedy + ". Until then, the last good backup does not expire.",
-		cluster: decideBackupChecksums,
+		cluster: fromStatus(api.CodeBackupDamaged),
 	},
 	{
 		ID: "backup-room", Group: "backups", Looks: "room for the next full backup, in a store that is a directory", needs: []string{srcStore}, after: []string{checkStore},
@@ -73,14 +66,8 @@ func (o *Observation) backups() *api.Backups {
 }
 
 func decideBackups(o *Observation) verdict {
-	if b := o.backups(); b != nil {
-		switch late := b.Late(o.At); {
-		case b.Paused:
-			return warn("WAL is given up, as the store was away until the disk was nearly full", "bring the store back: a full backup follows by itself")
-		case late > 0:
-			return warn(strings.TrimSuffix(fmt.Sprintf("no backup was made for %s: %s", short(late), b.Problem), ": "), "pgha backup now")
-		}
-		return verdict{}
+	if o.backups() != nil {
+		return fromStatus(api.CodeArchivingSuspended, api.CodeBackupOverdue)(o)
 	}
 	told := false
 	for _, f := range o.nodes() {
@@ -121,26 +108,6 @@ func (o *Observation) backupOn() string {
 	return command + " " + b.Store
 }
 
-func decideGaps(o *Observation) verdict {
-	b := o.backups()
-	if b == nil || len(b.Gaps) == 0 {
-		return verdict{}
-	}
-	return warn("WAL is missing in the store: "+some(b.Gaps), "pgha backup now --full")
-}
-
-func decideBackupChecksums(o *Observation) verdict {
-	b := o.backups()
-	if b == nil || len(b.Damaged) == 0 {
-		return verdict{}
-	}
-	var found []string
-	for _, damaged := range b.Damaged {
-		found = append(found, damaged.DamageText())
-	}
-	return critical(strings.Join(found, "; "), api.DamageRemedy)
-}
-
 func decideStoreRoom(o *Observation) verdict {
 	for _, f := range o.nodes() {
 		switch {
@@ -157,7 +124,7 @@ func decideStoreRoom(o *Observation) verdict {
 func decideStoreKey(o *Observation) verdict {
 	for _, f := range o.nodes() {
 		ends := f.Store.KeyEnds
-		if o.backups() == nil || ends.IsZero() || ends.Sub(o.At) > keyNear {
+		if o.backups() == nil || ends.IsZero() || ends.Sub(o.At) > api.StoreKeyWarning {
 			continue
 		}
 		do := "make a new SAS token, then " + o.backupOn() + " --key-file FILE"
@@ -178,11 +145,10 @@ func decideRestoreCheck(o *Observation) verdict {
 	if since.IsZero() {
 		since = b.Since
 	}
-	switch c := b.Check; {
-	case c != nil && c.Problem != "":
-		found, _, _ := strings.Cut(c.Problem, "\n")
-		return warn("the last backup that was restored for a check was not whole: "+found, "pgha backup check")
-	case o.At.Sub(since) > checkOld:
+	switch c, failed := b.Check, fromStatus(api.CodeRestoreCheckFailed)(o); {
+	case failed.severity != Fine:
+		return failed
+	case o.At.Sub(since) > api.RestoreCheckMaxAge:
 		return warn(fmt.Sprintf("no backup was proven to restore for %s", short(o.At.Sub(since))), "pgha backup check --now")
 	case c != nil && c.FilesOnly != "":
 		return note("backups are not restored for a check: "+c.FilesOnly, "make room on a data node, then pgha backup check --now")

@@ -4,16 +4,10 @@ import (
 	"fmt"
 	"slices"
 	"strings"
-	"time"
 
 	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/pki"
-)
-
-const (
-	// leafLate is when a certificate should have been renewed long ago.
-	leafLate = pki.LeafLifetime / 6
 )
 
 var certificateChecks = []Check{
@@ -22,7 +16,7 @@ var certificateChecks = []Check{
 		Why:  "With a certificate that has ended a node cannot speak to the others, or clients refuse it.",
 		Mend: "pgha cert renew NODE. They renew themselves at two thirds of their life; pgha logs says what kept them from it.",
 		node: func(o *Observation, f *Facts) verdict {
-			return decideCertificates(o.At, f.Node, f.Certs)
+			return render(api.ExpiringCertificates(f.Node, f.Certs, f.Trusted, o.At)...)
 		},
 	},
 	{
@@ -61,19 +55,6 @@ var certificateChecks = []Check{
 	},
 }
 
-func decideCertificates(now time.Time, name string, certs []api.CertReport) verdict {
-	var vs []verdict
-	for _, c := range certs {
-		switch left := c.NotAfter.Sub(now); {
-		case left <= 0:
-			vs = append(vs, critical(fmt.Sprintf("its certificate %s ended %s ago", c.Role, short(-left)), "pgha cert renew "+name))
-		case left < leafLate:
-			vs = append(vs, warn(fmt.Sprintf("its certificate %s ends in %s and was not renewed", c.Role, short(left)), "pgha cert renew "+name))
-		}
-	}
-	return all(vs...)
-}
-
 func decideNames(o *Observation, f *Facts) verdict {
 	i := slices.IndexFunc(o.Members, func(m cluster.Member) bool { return m.Name == f.Node })
 	if i < 0 {
@@ -106,6 +87,9 @@ func decideNames(o *Observation, f *Facts) verdict {
 func decideCA(o *Observation) verdict {
 	by := map[string][]string{}
 	var vs []verdict
+	for _, c := range o.Status.ActiveConditions().With(api.CodeCAExpiring) {
+		vs = append(vs, warn(c.Message, c.Remedy)) // like the alert, doctor warns before the cluster is degraded
+	}
 	for _, f := range o.nodes() {
 		name := f.Node
 		if f.missing([]string{srcCerts}) != "" {
@@ -114,9 +98,6 @@ func decideCA(o *Observation) verdict {
 		var prints []string
 		for _, ca := range f.Trusted {
 			prints = append(prints, ca.Fingerprint)
-			if left := ca.NotAfter.Sub(o.At); left < pki.CALate && len(by) == 0 {
-				vs = append(vs, warn(fmt.Sprintf("the CA %s ends in %s", ca.Fingerprint, short(left)), "pgha rotate ca"))
-			}
 		}
 		slices.Sort(prints)
 		key := "trust " + strings.Join(prints, " and ")

@@ -95,7 +95,7 @@ var clusterChecks = []Check{
 		Why: "On a member that holds other data something may succeed that has failed on all the rest: its node cannot be the primary.",
 		Mend: "Take the node out and join it again, so that it gets a new copy: pgha reset there, pgha token create on another one, pgha join. " +
 			"Is nobody promoted, as only a lost node could tell who is right? Stop pgha on the other nodes, then on the best data node: pgha recover quorum.",
-		node: func(_ *Observation, f *Facts) verdict { return decideEtcdData(f.Pgha.Report) },
+		node: fromReport(api.CodeEtcdData),
 	},
 	{
 		ID: "patroni-members", Group: "cluster", Looks: "the node list against Patroni's members", needs: []string{srcPgha}, after: []string{checkMembers, checkPostgres, checkChildren},
@@ -124,20 +124,15 @@ var clusterChecks = []Check{
 	},
 	{
 		ID: "paused", Group: "cluster", Looks: "that automatic failover is on",
-		Why:  "While it is paused, nobody takes over from a primary that is lost.",
-		Mend: "pgha resume, when the work is done for which it was paused.",
-		cluster: func(o *Observation) verdict {
-			if !o.Status.Paused {
-				return verdict{}
-			}
-			return warn("automatic failover is paused", "pgha resume")
-		},
+		Why:     "While it is paused, nobody takes over from a primary that is lost.",
+		Mend:    "pgha resume, when the work is done for which it was paused.",
+		cluster: fromStatus(api.CodeFailoverPaused),
 	},
 	{
 		ID: "maintenance", Group: "cluster", Looks: "nodes in maintenance",
 		Why:     "A node in maintenance is not promoted: the other has no successor.",
 		Mend:    "pgha maintenance leave NODE, when the work is done.",
-		cluster: decideMaintenance,
+		cluster: fromStatus(api.CodeMaintenance),
 	},
 	{
 		ID: "gate", Group: "cluster", Looks: "that the primary's gate is open and no other", needs: []string{srcPgha}, data: true, after: []string{checkPrimary, checkMembers},
@@ -151,7 +146,7 @@ var clusterChecks = []Check{
 		ID: "version", Group: "cluster", Looks: "the same pgha on all nodes",
 		Why:     "Nodes of neighbouring versions work together, for as long as an upgrade takes.",
 		Mend:    "Finish the upgrade: pgha upgrade, on a data node that has the newer version.",
-		cluster: decideVersion,
+		cluster: fromStatus(api.CodeMixedVersions),
 	},
 	{
 		ID: "starting", Group: "cluster", Looks: "that every node has finished starting", needs: []string{srcPgha}, after: []string{checkMembers, "quorum", checkNetwork},
@@ -257,47 +252,23 @@ func decideQuorum(o *Observation) verdict {
 			"start the voters that are down; all data nodes destroyed: pgha help total-loss; others lost for good: pgha recover quorum")
 	case spare == 0 && voters > 2:
 		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), down)
-	case voters%2 == 0:
-		add := "pgha token create --witness"
-		if len(o.data()) < 2 {
-			add = "pgha token create"
-		}
-		return warn(fmt.Sprintf("there are %d voters: the loss of one more stops all writes", voters), add)
 	}
-	return verdict{}
+	return fromStatus(api.CodeEvenVoters)(o)
 }
 
 func decideSize(o *Observation) verdict {
-	data, voters := len(o.data()), 0
-	for _, m := range o.Status.Members {
-		if m.Etcd == "voter" {
-			voters++
-		}
-	}
-	switch {
-	case len(o.Members) == 0:
+	if len(o.Members) == 0 {
 		return verdict{severity: CannotTell, found: "the cluster's members are not known here", command: "pgha status"}
-	case data < 2:
-		return warn("there is one data node: its loss is the loss of the data", "pgha token create")
-	case len(o.Members) < 3:
-		return warn("there is no witness: automatic failover is off", "pgha token create --witness")
-	case voters == 1:
-		return warn("only one node votes yet: automatic failover is off", "wait until all are in sync: pgha status")
 	}
-	return verdict{}
+	return fromStatus(api.CodeSingleDataNode, api.CodeNoWitness, api.CodeVotersPending)(o)
 }
 
 func decideEtcdMembers(o *Observation) verdict {
-	var vs []verdict
+	vs := []verdict{fromStatus(api.CodeEtcdOrphanMember)(o)}
 	for _, f := range o.nodes() {
 		etcd := f.Pgha.Etcd
 		if len(etcd.Members) == 0 || !etcd.HasLeader {
 			continue
-		}
-		for _, e := range etcd.Members {
-			if !slices.ContainsFunc(o.Members, func(m cluster.Member) bool { return m.Name == e.Name || m.PeerURL() == e.PeerURL }) {
-				vs = append(vs, warn(fmt.Sprintf("etcd has a member %q (%s) that is no node of this cluster", e.Name, e.PeerURL), fmt.Sprintf("pgha member remove %x", e.ID)))
-			}
 		}
 		for _, m := range o.Members {
 			if m.State == cluster.StateJoining {
@@ -313,23 +284,6 @@ func decideEtcdMembers(o *Observation) verdict {
 		return verdict{} // the source is a finding
 	}
 	return verdict{severity: CannotTell, found: "no node could tell etcd's members", command: "pgha member list"}
-}
-
-// decideEtcdData finds what a node says of its member, which ends in what to do.
-func decideEtcdData(r api.Report) verdict {
-	for _, p := range r.Problems {
-		text, ok := strings.CutPrefix(p, api.PartEtcdData+": ")
-		if !ok {
-			continue
-		}
-		end := max(strings.LastIndex(text, ": "), 0)
-		found, command := text[:end], strings.TrimPrefix(text[end:], ": ")
-		if r.Etcd.Differs {
-			return critical(found, command)
-		}
-		return warn(found, command)
-	}
-	return verdict{}
 }
 
 func inEtcd(m cluster.Member, f *Facts) bool {
@@ -433,30 +387,6 @@ func decideTimelines(o *Observation) verdict {
 	return all(vs...)
 }
 
-// longMaintenance is how long a node is in maintenance before somebody has
-// forgotten it.
-const longMaintenance = 24 * time.Hour
-
-func decideMaintenance(o *Observation) verdict {
-	var vs []verdict
-	for _, m := range o.Status.Members {
-		if m.Maintenance == nil {
-			continue
-		}
-		age := o.At.Sub(m.Maintenance.Since)
-		text := fmt.Sprintf("%s is in maintenance for %s, by %s", m.Name, short(age), m.Maintenance.By)
-		if m.Maintenance.Reason != "" {
-			text += " (" + m.Maintenance.Reason + ")"
-		}
-		v := note(text, "pgha maintenance leave "+m.Name)
-		if age > longMaintenance {
-			v.severity = Warning
-		}
-		vs = append(vs, v)
-	}
-	return all(vs...)
-}
-
 func decideGate(leads bool, g *api.GateReport) verdict {
 	owner := g != nil && g.Open && g.OpenAs == string(gate.AsOwner)
 	switch {
@@ -470,19 +400,6 @@ func decideGate(leads bool, g *api.GateReport) verdict {
 		return critical("its gate is open for writers, and it is not the primary", "pgha status; if it stays so: systemctl stop pgha").on()
 	}
 	return verdict{}
-}
-
-func decideVersion(o *Observation) verdict {
-	by := map[string][]string{}
-	for _, m := range o.Status.Members {
-		if m.Version != "" {
-			by[m.Version] = append(by[m.Version], m.Name)
-		}
-	}
-	if len(by) < 2 {
-		return verdict{}
-	}
-	return warn("different versions of pgha run: "+versions(by), "pgha upgrade, on a data node with the newer one")
 }
 
 // versions writes which nodes have what.

@@ -13,7 +13,6 @@ import (
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/patroni"
-	"pgha/internal/pg/sqladmin"
 )
 
 // What counts as much, as old or as near.
@@ -36,13 +35,7 @@ var postgresChecks = []Check{
 		ID: checkPorts, Group: "PostgreSQL", Looks: "that no other program has a port of the node", needs: []string{srcPgha}, data: true,
 		Why:  "Who needs the port cannot start: clients are refused on this node, or it holds no copy that could take over.",
 		Mend: "Stop that program, and keep it from starting at boot: systemctl status PID names its unit, systemctl disable --now UNIT ends it. pgha tries again by itself.",
-		node: func(_ *Observation, f *Facts) verdict {
-			var vs []verdict
-			for _, taken := range f.Pgha.Report.TakenPorts {
-				vs = append(vs, critical(taken, "stop that program (pgha doctor explain "+checkPorts+")").on())
-			}
-			return all(vs...)
-		},
+		node: func(o *Observation, f *Facts) verdict { return fromReport(api.CodePortTaken)(o, f).on() },
 	},
 	{
 		ID: checkChildren, Group: "PostgreSQL", Looks: "that Patroni and HAProxy run", needs: []string{srcPgha}, data: true, after: []string{checkPorts},
@@ -106,7 +99,7 @@ var postgresChecks = []Check{
 		Why:  "At 2 billion PostgreSQL takes no more writes until the database is vacuumed.",
 		Mend: "Remove what holds VACUUM up (long transactions, prepared ones, slots), then run VACUUM (FREEZE) in the database that is named.",
 		node: func(_ *Observation, f *Facts) verdict {
-			return decideWraparound(f.Postgres.XIDDatabase, f.Postgres.XIDAge)
+			return render(api.Wraparound(f.Postgres.XIDDatabase, "transaction or multixact", f.Postgres.XIDAge)...)
 		},
 	},
 	{
@@ -290,26 +283,7 @@ func decideConnections(used, most int) verdict {
 	if most <= 0 {
 		return verdict{severity: CannotTell, found: "PostgreSQL does not say how many connections it allows"}
 	}
-	text := fmt.Sprintf("%d of %d connections are used", used, most)
-	switch percent := used * 100 / most; {
-	case percent >= api.ConnectionsCritical:
-		return critical(text, "pgha doctor explain connections")
-	case percent >= api.ConnectionsWarning:
-		return warn(text, "pgha doctor explain connections")
-	}
-	return verdict{}
-}
-
-func decideWraparound(database string, age int64) verdict {
-	text := fmt.Sprintf("database %s is %d million transactions old; writes stop at 2100", database, age/1_000_000)
-	do := fmt.Sprintf("pgha psql -d %s -c 'VACUUM (FREEZE)'", sqladmin.QuoteShell(database))
-	switch {
-	case age > api.WraparoundCritical:
-		return critical(text, do)
-	case age > api.WraparoundWarning:
-		return warn(text, do)
-	}
-	return verdict{}
+	return render(api.ConnectionUsage(used, most, api.ConnectionsWarning)...)
 }
 
 func decideHBA(o *Observation, f *Facts) verdict {

@@ -1,7 +1,6 @@
 package doctor
 
 import (
-	"fmt"
 	"strings"
 )
 
@@ -20,13 +19,10 @@ func decideDataSettings(_ *Observation, f *Facts) verdict {
 		return verdict{}
 	}
 	var vs []verdict
-	for _, d := range e.Dangers {
-		v := warn(fmt.Sprintf("%s: %s", d.Short(), d.Harm), d.Command)
-		if d.Commits && d.Whose == "" { // a role may have chosen it
-			v.severity = Critical
-		}
+	for _, c := range e.UnsafeSettings() {
+		v := render(c)
 		if len(e.Dangers) > 1 { // each has a command of its own
-			v.found += " (" + d.Command + ")"
+			v.found += " (" + c.Remedy + ")"
 			v.command = "run the command behind each"
 		}
 		vs = append(vs, v)

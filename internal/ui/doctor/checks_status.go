@@ -1,6 +1,7 @@
 package doctor
 
 import (
+	"cmp"
 	"slices"
 	"strings"
 
@@ -10,11 +11,11 @@ import (
 // statusChecks repeat what status has decided, so that doctor cannot call a degraded cluster fine.
 var statusChecks = []Check{
 	{
-		ID: api.ConditionReadOnly, Group: "PostgreSQL", Looks: "read-only defaults", needs: []string{srcPgha}, data: true,
+		ID: "read-only", Group: "PostgreSQL", Looks: "read-only defaults", needs: []string{srcPgha}, data: true,
 		Why:  "Writes fail in every session that does not override default_transaction_read_only.",
 		Mend: "Reset the setting where it was made. A single role or database may stay read-only.",
-		node: func(_ *Observation, f *Facts) verdict {
-			v, e := reported(f, api.ConditionReadOnly), f.Pgha.Report.Postgres.Evidence
+		node: func(o *Observation, f *Facts) verdict {
+			v, e := fromReport(api.CodeReadOnly)(o, f), f.Pgha.Report.Postgres.Evidence
 			if v.severity != Fine || e == nil || len(e.ReadOnlyDatabases) == 0 {
 				return v
 			}
@@ -22,22 +23,22 @@ var statusChecks = []Check{
 		},
 	},
 	{
-		ID: api.ConditionCommitWait, Group: "PostgreSQL", Looks: "commits that wait for a replica", needs: []string{srcPgha}, data: true,
+		ID: "commit-wait", Group: "PostgreSQL", Looks: "commits that wait for a replica", needs: []string{srcPgha}, data: true,
 		Why:  "COMMIT does not return, and keeps its locks, until a synchronous replica confirms it.",
 		Mend: "Bring the replica back or repair its network. With synchronous_commit=remote_apply, stalled replay also blocks commits.",
-		node: func(_ *Observation, f *Facts) verdict { return reported(f, api.ConditionCommitWait) },
+		node: fromReport(api.CodeCommitWait),
 	},
 	{
-		ID: api.ConditionReplay, Group: "PostgreSQL", Looks: "that replicas replay WAL", needs: []string{srcPgha}, data: true,
+		ID: "replay", Group: "PostgreSQL", Looks: "that replicas replay WAL", needs: []string{srcPgha}, data: true,
 		Why:  "Readers of the replica see old data, WAL accumulates on its disk, and a failover takes longer.",
 		Mend: "End the blocking session, or resume a paused replay. max_standby_streaming_delay limits how long queries may block replay.",
-		node: func(_ *Observation, f *Facts) verdict { return reported(f, api.ConditionReplay) },
+		node: fromReport(api.CodeReplayStalled),
 	},
 	{
 		ID: "status", Group: "PostgreSQL", Looks: "that pgha status says HEALTHY",
 		after: []string{
 			checkMembers, checkSize, checkPostgres, checkChildren, checkPorts, "quorum", "sync", "paused", "version", "problems", "data-settings",
-			api.ConditionReadOnly, api.ConditionCommitWait, api.ConditionReplay, api.ConditionWraparound, api.ConditionConnections,
+			"read-only", "commit-wait", "replay", "wraparound", "connections", "maintenance", "etcd-data", "certificates",
 		},
 		Why:  "A degraded cluster needs attention, and may not survive the next fault.",
 		Mend: "Follow the arrows in pgha status.",
@@ -50,35 +51,39 @@ var statusChecks = []Check{
 	},
 }
 
-// reported returns the node's own condition of this kind as a verdict.
-func reported(f *Facts, kind string) verdict {
-	for _, c := range conditions(f.Pgha.Report) {
-		switch {
-		case c.Kind != kind:
-		case c.BlocksWrites:
-			return critical(c.Text, c.Remedy)
-		default:
-			return warn(c.Text, c.Remedy)
-		}
+// render turns conditions into one verdict. An unknown severity, as from a newer version, counts as a warning.
+func render(conditions ...api.Condition) verdict {
+	severities := map[api.Severity]Severity{api.SeverityNote: Note, api.SeverityCritical: Critical}
+	var vs []verdict
+	for _, c := range conditions {
+		vs = append(vs, verdict{severity: cmp.Or(severities[c.Severity], Warning), found: c.Message, command: c.Remedy})
 	}
-	return verdict{}
+	return all(vs...)
 }
 
-func conditions(r api.Report) []api.Condition {
-	if r.Postgres.Evidence == nil {
-		return nil
-	}
-	return r.Postgres.Evidence.Conditions
+// fromStatus returns a cluster check that shows the conditions with these codes.
+func fromStatus(codes ...api.Code) func(*Observation) verdict {
+	return func(o *Observation) verdict { return render(o.Status.ActiveConditions().With(codes...)...) }
 }
 
-// decideProblems shows every problem of a node, except those that the report also has in structured form for another check.
+// fromReport returns a node check that shows the node's own conditions with this code.
+func fromReport(code api.Code) func(*Observation, *Facts) verdict {
+	return func(_ *Observation, f *Facts) verdict { return render(f.Pgha.Report.ActiveConditions().With(code)...) }
+}
+
+// codesWithOwnCheck are left out of the check "problems".
+var codesWithOwnCheck = []api.Code{
+	api.CodeReadOnly, api.CodeCommitWait, api.CodeReplayStalled, api.CodeWraparound, api.CodeConnectionsExhausted, api.CodeInodesLow,
+	api.CodeChecksumFailures, api.CodeSlotLost, api.CodeUnsafeSetting, api.CodeSettingReverted, api.CodeDependencyMissing,
+	api.CodeEtcdData, api.CodePortTaken, api.CodeCertificateExpiring,
+}
+
+// decideProblems shows every condition of a node that has no check of its own.
 func decideProblems(r api.Report) verdict {
 	var vs []verdict
-	for _, p := range r.Problems {
-		isLack := func(l api.Lack) bool { return p == l.What+": "+l.Text+": "+l.Mend }
-		isCondition := func(c api.Condition) bool { return p == c.String() }
-		if !r.Postgres.Evidence.Tells(p) && !slices.ContainsFunc(r.Lacks, isLack) && !slices.ContainsFunc(conditions(r), isCondition) {
-			vs = append(vs, warn(p, "pgha logs").on())
+	for _, c := range r.ActiveConditions() {
+		if !slices.Contains(codesWithOwnCheck, c.Code) {
+			vs = append(vs, warn(c.String(), "pgha logs").on())
 		}
 	}
 	return all(vs...)

@@ -7,21 +7,36 @@ import (
 	"pgha/api"
 )
 
-func hasCondition(kind string, blocks bool) func(*Observation, *Facts, *Facts) {
+func hasCondition(code api.Code, critical bool) func(*Observation, *Facts, *Facts) {
 	return func(_ *Observation, n1, _ *Facts) {
-		c := api.Condition{Kind: kind, Text: "cause", Remedy: "remedy", BlocksWrites: blocks}
-		n1.Pgha.Report.Postgres.Evidence, n1.Pgha.Report.Problems = &api.Evidence{Conditions: []api.Condition{c}}, []string{c.String()}
+		n1.Pgha.Report.Conditions = api.Conditions{code.New("cause", "remedy").CriticalIf(critical)}
 	}
 }
 
+// statusRule expects the check to show a warning of the status.
+func statusRule(id string, code api.Code) rule {
+	return rule{id, string(code), func(o *Observation, _, _ *Facts) {
+		o.Status.Conditions = api.Conditions{code.New("cause", "remedy")}
+	}, Warning, "cause", "remedy"}
+}
+
 var statusRules = []rule{
-	{"read-only", "server", hasCondition(api.ConditionReadOnly, true), Critical, "cause", "remedy"},
+	statusRule("quorum", api.CodeEvenVoters),
+	statusRule("cluster-size", api.CodeSingleDataNode),
+	statusRule("cluster-size", api.CodeNoWitness),
+	statusRule("cluster-size", api.CodeVotersPending),
+	statusRule("etcd-members", api.CodeEtcdOrphanMember),
+	statusRule("paused", api.CodeFailoverPaused),
+	statusRule("maintenance", api.CodeMaintenance),
+	statusRule("version", api.CodeMixedVersions),
+	statusRule("ca", api.CodeCAExpiring),
+	{"read-only", "server", hasCondition(api.CodeReadOnly, true), Critical, "cause", "remedy"},
 	{"read-only", "one database", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Postgres.Evidence = &api.Evidence{ReadOnlyDatabases: []string{"archive"}}
 	}, Note, "archive", "RESET"},
-	{"commit-wait", "stuck", hasCondition(api.ConditionCommitWait, true), Critical, "cause", "remedy"},
-	{"replay", "stalled", hasCondition(api.ConditionReplay, false), Warning, "cause", "remedy"},
-	{"problems", "shown by its own check", hasCondition(api.ConditionReplay, false), Fine, "", ""},
+	{"commit-wait", "stuck", hasCondition(api.CodeCommitWait, true), Critical, "cause", "remedy"},
+	{"replay", "stalled", hasCondition(api.CodeReplayStalled, false), Warning, "cause", "remedy"},
+	{"problems", "shown by its own check", hasCondition(api.CodeReplayStalled, false), Fine, "", ""},
 	{"status", "degraded", func(o *Observation, _, _ *Facts) {
 		o.Status.Health, o.Status.ToDo = api.Degraded, []string{"unforeseen"}
 	}, Warning, "unforeseen", "pgha status"},

@@ -41,14 +41,9 @@ func lacks(kinds ...postgres.NeedKind) func(*Observation, *Facts) verdict {
 	return func(_ *Observation, f *Facts) verdict {
 		var vs []verdict
 		for _, l := range f.Pgha.Report.Lacks {
-			if !slices.Contains(kinds, l.Kind) {
-				continue
+			if slices.Contains(kinds, l.Kind) {
+				vs = append(vs, render(l.Condition()).on())
 			}
-			v := warn(l.What+": "+l.Text, l.Mend).on()
-			if l.Fails != "" {
-				v.severity = Critical
-			}
-			vs = append(vs, v)
 		}
 		return all(vs...)
 	}

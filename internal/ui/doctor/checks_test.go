@@ -99,18 +99,9 @@ var clusterRules = []rule{
 	{"quorum", "no spare", func(o *Observation, _, _ *Facts) { o.silence("w", false) }, Critical, "2 of 3 voters answer: the loss of one more", "start the voter"},
 	{"quorum", "a voter's etcd is refused", func(o *Observation, _, _ *Facts) { o.Status.Members[2].EtcdAway = api.EtcdStopped }, Critical, "2 of 3 voters answer: the loss of one more", "pgha status says why the etcd of w does not run"},
 	{"quorum", "lost", func(o *Observation, _, _ *Facts) { o.silence("w", false); o.silence("n2", false) }, Critical, "no majority", "pgha recover quorum"},
-	{"quorum", "even", func(o *Observation, _, _ *Facts) { o.Status.Members[2].Etcd = "none" }, Warning, "2 voters", "token create --witness"},
 	{"quorum", "unknown", func(o *Observation, _, _ *Facts) { o.Status.Members = nil }, CannotTell, "not known", ""},
 	{"quorum", "one node", func(o *Observation, _, _ *Facts) { o.Members, o.Status.Members = o.Members[:1], o.Status.Members[:1] }, Fine, "", ""},
-	{checkSize, "one node", func(o *Observation, _, _ *Facts) { o.Members = o.Members[:1] }, Warning, "one data node", "pgha token create"},
-	{checkSize, "no witness", func(o *Observation, _, _ *Facts) { o.Members = o.Members[:2] }, Warning, "no witness", "--witness"},
-	{checkSize, "learners", func(o *Observation, _, _ *Facts) {
-		o.Status.Members[1].Etcd, o.Status.Members[2].Etcd = "learner", "learner"
-	}, Warning, "only one node votes", "wait"},
 	{checkSize, "unknown", func(o *Observation, _, _ *Facts) { o.Members = nil }, CannotTell, "not known", ""},
-	{"etcd-members", "ghost", func(_ *Observation, n1, _ *Facts) {
-		n1.Pgha.Etcd.Members = append(n1.Pgha.Etcd.Members, api.EtcdMember{ID: 0xabc, Name: "old", PeerURL: "https://10.0.0.9:2380"})
-	}, Warning, `"old"`, "pgha member remove abc"},
 	{"etcd-members", "missing", func(o *Observation, _, _ *Facts) {
 		for _, f := range o.Nodes {
 			f.Pgha.Etcd.Members = f.Pgha.Etcd.Members[:2]
@@ -163,18 +154,10 @@ var clusterRules = []rule{
 		n2.Pgha.Report.Problems = []string{"etcd data: the data differs: that of n2 is not that of n1: start w"}
 	}, Warning, "that of n2 is not that of n1", "start w"},
 	{"timelines", "behind", func(o *Observation, _, _ *Facts) { o.Status.Members[1].Timeline = 2 }, Critical, "n2 is on timeline 2, the primary n1 on 3", "pgha reinit n2"},
-	{"paused", "paused", func(o *Observation, _, _ *Facts) { o.Status.Paused = true }, Warning, "paused", "pgha resume"},
-	{"maintenance", "today", func(o *Observation, _, _ *Facts) {
-		o.Status.Members[1].Maintenance = &cluster.Maintenance{Since: now.Add(-3 * time.Hour), By: "root@n1", Reason: "disk"}
-	}, Note, "n2 is in maintenance for 3 hours, by root@n1 (disk)", "pgha maintenance leave n2"},
-	{"maintenance", "forgotten", func(o *Observation, _, _ *Facts) {
-		o.Status.Members[1].Maintenance = &cluster.Maintenance{Since: now.Add(-72 * time.Hour), By: "root@n1"}
-	}, Warning, "3 days", "leave n2"},
 	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false }, Critical, "its gate is shut", "pgha status"},
 	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.AsOwner) }, Critical, "not the primary", "systemctl stop pgha"},
 	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" }, Critical, "nothing is gated", "systemctl restart pgha"},
 	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, CannotTell, "not been read", ""},
-	{"version", "mixed", func(o *Observation, _, _ *Facts) { o.Status.Members[2].Version = "1.1.0" }, Warning, "n1 and n2 1.0.0; w 1.1.0", "pgha upgrade"},
 	{"starting", "waits", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Waiting = "waiting for etcd" }, Warning, "waiting for etcd", "pgha logs"},
 	{"problems", "own", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Problems = []string{"node list: cannot be read"} }, Warning, "node list: cannot", "pgha logs"},
 }
@@ -188,7 +171,7 @@ var postgresRules = []rule{
 	}, Warning, "being copied", "wait"},
 	{checkPostgres, "starting", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Postgres = api.PostgresReport{State: "starting"} }, Warning, "starting", "pgha logs postgres"},
 	{checkPorts, "taken", func(_ *Observation, _, n2 *Facts) {
-		n2.Pgha.Report.TakenPorts = []string{"port 5433 is taken by nginx (pid 7), and haproxy cannot start without it"}
+		n2.Pgha.Report.Problems = []string{"port 5433 is taken by nginx (pid 7), and haproxy cannot start without it: stop that program"}
 	}, Critical, "port 5433 is taken by nginx (pid 7)", "stop that program"},
 	{checkChildren, "patroni fails", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Children[0] = api.ChildReport{Name: "patroni", State: "backing off", Reason: "exit status 1"}
@@ -234,8 +217,8 @@ var postgresRules = []rule{
 	{"wraparound", "near", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_200_000_000 }, Warning, "1200 million", "VACUUM (FREEZE)"},
 	{"wraparound", "a name with a space", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.XIDAge, n1.Postgres.XIDDatabase = 1_200_000_000, "a; b"
-	}, Warning, "database a; b", "pgha psql -d 'a; b' -c"},
-	{"wraparound", "close", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_900_000_000 }, Critical, "database app", ""},
+	}, Warning, `database "a; b"`, "pgha psql -d 'a; b' -c"},
+	{"wraparound", "close", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_900_000_000 }, Critical, `database "app"`, ""},
 	{"checksums", "replica", func(_ *Observation, _, n2 *Facts) { n2.Postgres.Checksums = 2 }, Critical, "2 pages", "pgha reinit n2"},
 	{"checksums", "primary", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Checksums = 2 }, Critical, "2 pages", "pgha switchover"},
 	{"pg-hba", "errors", func(_ *Observation, n1, _ *Facts) { n1.Settings.HBAErrors = []string{"line 9: x"} }, Critical, "line 9: x", "config get hba"},
@@ -308,7 +291,7 @@ var networkRules = []rule{
 }
 
 var certificateRules = []rule{
-	{"certificates", "late", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(72 * time.Hour) }, Warning, "ends in 3 days", "pgha cert renew n1"},
+	{"certificates", "late", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(72 * time.Hour) }, Warning, "ends in 72h", "pgha cert renew n1"},
 	{"certificates", "ended", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(-72 * time.Hour) }, Critical, "ended 3 days ago", "pgha cert renew n1"},
 	{"certificate-names", "load balancer", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Settings.SANs = []string{"db.example.com"} }, Warning, "db.example.com", "pgha cert renew n1"},
 	{"certificate-names", "none", func(_ *Observation, n1, _ *Facts) { n1.Certs = nil }, CannotTell, "cannot be read", ""},
@@ -316,11 +299,6 @@ var certificateRules = []rule{
 		n2.Trusted = append(n2.Trusted, api.CAReport{Fingerprint: "beef", NotAfter: now.AddDate(9, 0, 0)})
 	}, Warning, "nodes trust different CAs: n1 and w trust c0ffee; n2 trust beef and c0ffee", "pgha cert list"},
 	{"ca", "foreign certificate", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].Issuer = "beef" }, Critical, "signed by beef", "pgha cert renew n1"},
-	{"ca", "ends", func(o *Observation, _, _ *Facts) {
-		for _, f := range o.Nodes {
-			f.Trusted[0].NotAfter = now.AddDate(0, 1, 0)
-		}
-	}, Warning, "the CA c0ffee ends in 31 days", "pgha rotate ca"},
 	{"rotation", "unfinished", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Unconfirmed = "etcd has not read the CA" }, Warning, "etcd has not", "pgha rotate"},
 	{"secrets", "open", func(_ *Observation, n1, _ *Facts) { n1.Files.Open = []string{"/k.pem"} }, Critical, "/k.pem", "chmod o-rwx /k.pem"},
 }

@@ -23,7 +23,7 @@ func healthy() *Observation {
 	o := &Observation{
 		At: now, Here: "n1", Cluster: "main", Nodes: map[string]*Facts{}, Silent: map[string]string{},
 		Status: api.Status{
-			Cluster: "main", ClusterID: "3b218c22-2220-4f69-a669-67b8067e5aab", SeenBy: "n1", Leader: "n1",
+			Cluster: "main", ClusterID: "3b218c22-2220-4f69-a669-67b8067e5aab", SeenBy: "n1", Leader: "n1", At: now,
 			Promise: api.Promise{Mode: "sync", Holds: true},
 		},
 	}

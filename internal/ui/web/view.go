@@ -146,7 +146,7 @@ func facts(s api.Status) []fact {
 	}
 	if lines := s.Backups.Lines(s.At); len(lines) > 0 {
 		tone := "good"
-		if s.Backups.LastFull == nil || len(s.Backups.ToDo(s.At)) > 0 {
+		if s.Backups.LastFull == nil || len(s.Backups.Conditions(s.At)) > 0 {
 			tone = "warn"
 		}
 		out = append(out, fact{tone, "Backups", lines[0]})

@@ -1,0 +1,104 @@
+package api
+
+import (
+	"cmp"
+	"slices"
+)
+
+// Severity is the urgency of a [Condition].
+type Severity string
+
+// Severities. A cluster with only notes is healthy.
+const (
+	SeverityNote     Severity = "note"
+	SeverityWarning  Severity = "warning"
+	SeverityCritical Severity = "critical"
+)
+
+// Condition is one fact about the cluster or a node that needs an operator's attention.
+type Condition struct {
+	Code     Code     `json:"code"`
+	Severity Severity `json:"severity"`
+	Node     string   `json:"node,omitempty"` // empty for the whole cluster
+	// Subject tells conditions of one code and node apart. It must not change while the condition lasts.
+	Subject string `json:"subject,omitempty"`
+	Message string `json:"message"`
+	Remedy  string `json:"remedy,omitempty"`
+	// Text is the line in the status, if that is not "message: remedy". Several conditions may share one line.
+	Text string `json:"text,omitempty"`
+	// BlocksWrites is set on the primary while clients cannot commit.
+	BlocksWrites bool `json:"blocks_writes,omitempty"`
+}
+
+// New returns a condition with the code's default severity.
+func (c Code) New(message, remedy string) Condition {
+	return Condition{Code: c, Severity: c.Severity(), Message: message, Remedy: remedy}
+}
+
+// On sets the affected node.
+func (c Condition) On(node string) Condition { c.Node = node; return c }
+
+// About sets the subject.
+func (c Condition) About(subject string) Condition { c.Subject = subject; return c }
+
+// ShownAs sets the line in the status.
+func (c Condition) ShownAs(text string) Condition { c.Text = text; return c }
+
+// CriticalIf raises the severity if critical is true.
+func (c Condition) CriticalIf(critical bool) Condition {
+	if critical {
+		c.Severity = SeverityCritical
+	}
+	return c
+}
+
+// Key identifies the condition over time, while its severity and message may change.
+func (c Condition) Key() string { return string(c.Code) + "/" + c.Node + "/" + c.Subject }
+
+// String returns the line that status shows.
+func (c Condition) String() string { return cmp.Or(c.Text, c.Message+Because(c.Remedy)) }
+
+// Conditions is a list of conditions in display order.
+type Conditions []Condition
+
+// With returns the conditions that have one of the codes.
+func (cs Conditions) With(codes ...Code) Conditions {
+	return slices.DeleteFunc(slices.Clone(cs), func(c Condition) bool { return !slices.Contains(codes, c.Code) })
+}
+
+// On returns the conditions of one node.
+func (cs Conditions) On(node string) Conditions {
+	return slices.DeleteFunc(slices.Clone(cs), func(c Condition) bool { return c.Node != node })
+}
+
+// Has reports whether a condition has the code.
+func (cs Conditions) Has(code Code) bool { return len(cs.With(code)) > 0 }
+
+// Lines renders the conditions for the fields to_do and problems. A shared line appears once.
+func (cs Conditions) Lines() (lines []string) {
+	for _, c := range cs {
+		lines = append(lines, c.String())
+	}
+	return slices.Compact(lines)
+}
+
+// Merged returns one condition per key, with the messages of all. The result is never nil.
+func (cs Conditions) Merged() Conditions {
+	out := Conditions{}
+	for _, c := range cs {
+		if i := slices.IndexFunc(out, func(o Condition) bool { return o.Key() == c.Key() }); i < 0 {
+			out = append(out, c)
+		} else if out[i].Message != c.Message {
+			out[i].Message += "; " + c.Message
+		}
+	}
+	return out
+}
+
+// WriteBlocker returns the first condition that keeps clients from committing.
+func (cs Conditions) WriteBlocker() (Condition, bool) {
+	if i := slices.IndexFunc(cs, func(c Condition) bool { return c.BlocksWrites }); i >= 0 {
+		return cs[i], true
+	}
+	return Condition{}, false
+}
