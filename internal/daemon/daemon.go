@@ -450,7 +450,7 @@ func (n *Daemon) tellMended() {
 // recall reads what an earlier daemon has left on disk.
 func (n *Daemon) recall() {
 	n.LoadRoster()
-	n.Problem(node.PartKnown, n.LoadKnown())
+	n.Problem(api.CodeStateCache, n.LoadKnown())
 	n.loadDiffering()
 }
 

@@ -9,6 +9,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/daemon/server"
 	"pgha/internal/model/cluster"
@@ -77,33 +78,33 @@ func (n *Daemon) reconcile(ctx context.Context) {
 		return // nothing known yet: leave the host as it is
 	}
 	n.firewall.Follow(ctx)
-	n.PartProblem(ctx, "members' roles", unproven(w.Members))
-	n.PartProblem(ctx, "credentials", server.ForgedCredentials(w.Forged))
-	n.PartProblem(ctx, "generation", n.standing.Follow(w))
-	n.PartProblem(ctx, "CA", n.secrets.FollowCA(w))
-	n.PartProblem(ctx, "certificates", n.secrets.Renew(ctx, w))
+	n.PartProblem(ctx, api.CodeMemberRoles, unproven(w.Members))
+	n.PartProblem(ctx, api.CodeCredentials, server.ForgedCredentials(w.Forged))
+	n.PartProblem(ctx, api.CodeGeneration, n.standing.Follow(w))
+	n.PartProblem(ctx, api.CodeCA, n.secrets.FollowCA(w))
+	n.PartProblem(ctx, api.CodeCertificates, n.secrets.Renew(ctx, w))
 	if n.Config.Role != cluster.RoleData {
 		if err == nil {
 			n.SetWaiting("")
 		}
-		n.PartProblem(ctx, "rotation", n.secrets.Confirm(ctx, w))
+		n.PartProblem(ctx, api.CodeRotation, n.secrets.Confirm(ctx, w))
 		return
 	}
-	n.PartProblem(ctx, "pg_hba", shutOut(w))
-	n.PartProblem(ctx, "pooler", n.programs.ReconcilePooler(ctx, w))
-	n.PartProblem(ctx, "pooler's clients", n.programs.PoolerQueues(ctx))
-	n.PartProblem(ctx, "backups", n.backups.Follow(ctx))  // before PostgreSQL is told to use them
-	n.PartProblem(ctx, "restore", n.restores.Follow(ctx)) // before Patroni is started
-	n.PartProblem(ctx, "upgrade of PostgreSQL", n.majors.Follow(ctx))
+	n.PartProblem(ctx, api.CodeHBA, shutOut(w))
+	n.PartProblem(ctx, api.CodePooler, n.programs.ReconcilePooler(ctx, w))
+	n.PartProblem(ctx, api.CodePoolerQueue, n.programs.PoolerQueues(ctx))
+	n.PartProblem(ctx, api.CodeBackups, n.backups.Follow(ctx))  // before PostgreSQL is told to use them
+	n.PartProblem(ctx, api.CodeRestore, n.restores.Follow(ctx)) // before Patroni is started
+	n.PartProblem(ctx, api.CodeMajorUpgradeNode, n.majors.Follow(ctx))
 	patroniErr, haproxyErr := n.programs.ReconcilePatroni(ctx, w), n.programs.ReconcileHAProxy(ctx, w)
-	n.PartProblem(ctx, "patroni configuration", patroniErr)
-	n.PartProblem(ctx, "haproxy configuration", haproxyErr)
-	n.PartProblem(ctx, "pooler's end", n.programs.EndPooler(ctx, w))
+	n.PartProblem(ctx, api.CodePatroniConfiguration, patroniErr)
+	n.PartProblem(ctx, api.CodeHAProxyConfiguration, haproxyErr)
+	n.PartProblem(ctx, api.CodePoolerStop, n.programs.EndPooler(ctx, w))
 	if patroniErr == nil && haproxyErr == nil {
-		n.PartProblem(ctx, "rotation", n.secrets.Confirm(ctx, w))
+		n.PartProblem(ctx, api.CodeRotation, n.secrets.Confirm(ctx, w))
 	}
-	n.PartProblem(ctx, "shared secrets", n.members.Offer(ctx, w))
-	n.PartProblem(ctx, "gate", n.keeper.Reconcile(ctx, w))
+	n.PartProblem(ctx, api.CodeSharedSecrets, n.members.Offer(ctx, w))
+	n.PartProblem(ctx, api.CodeGate, n.keeper.Reconcile(ctx, w))
 	n.told.children(n)
 	n.programs.Followed(w)
 	if haproxyErr == nil {
@@ -235,7 +236,7 @@ func (n *Daemon) observed(err error) {
 	report := err == nil || n.unread > 2
 	n.mu.Unlock()
 	if report {
-		n.Problem("cluster state", err)
+		n.Problem(api.CodeClusterState, err)
 	}
 }
 

@@ -12,6 +12,7 @@ import (
 	"sync"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/host/firewall"
@@ -115,7 +116,7 @@ func (f *Firewall) spareSessions() {
 
 // Follow has the kernel let in whom the roster and the settings name.
 func (f *Firewall) Follow(ctx context.Context) {
-	f.n.PartProblem(ctx, "firewall", f.enforce(ctx))
+	f.n.PartProblem(ctx, api.CodeFirewall, f.enforce(ctx))
 }
 
 func (f *Firewall) enforce(ctx context.Context) error {

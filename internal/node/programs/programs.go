@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
@@ -160,11 +161,11 @@ func (ps *Programs) Adopt(ctx context.Context) {
 	if ps == nil {
 		return
 	}
-	ps.n.Problem(partBootstrap, ps.endUnfinishedBootstrap(ctx))
+	ps.n.Problem(api.CodeBootstrap, ps.endUnfinishedBootstrap(ctx))
 	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
 		adopted, err := p.Adopt(ctx)
 		name := p.Status().Name
-		ps.n.Problem(name, err)
+		ps.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: name}, err)
 		if adopted {
 			ps.n.Log.Info("took over a running child", "child", name, "pid", p.Status().PID)
 		}
@@ -176,7 +177,9 @@ func (ps *Programs) start(ctx context.Context, p *supervisor.Process) error {
 	if err := ps.host.Holds.start(ctx, p); err != nil {
 		return err
 	}
-	ps.n.PartProblem(ctx, p.Status().Name, nil)
+	if ctx.Err() == nil {
+		ps.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: p.Status().Name}, nil)
+	}
 	return nil
 }
 

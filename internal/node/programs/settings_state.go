@@ -28,7 +28,9 @@ const settingsTimeout = 5 * time.Second
 
 // settingsParts are the parts of a node that follow the settings, as their
 // problems are called.
-var settingsParts = []string{"firewall", "certificates", "patroni configuration", "haproxy configuration", "pooler", "gate"}
+var settingsParts = []api.Code{
+	api.CodeFirewall, api.CodeCertificates, api.CodePatroniConfiguration, api.CodeHAProxyConfiguration, api.CodePooler, api.CodeGate,
+}
 
 // Followed notes, after a round without a problem, whose settings were taken.
 func (ps *Programs) Followed(w node.World) {

@@ -8,6 +8,7 @@ import (
 	"net/http"
 	"net/netip"
 	"slices"
+	"strings"
 	"time"
 
 	"go.etcd.io/etcd/api/v3/mvccpb"
@@ -127,7 +128,7 @@ func (n *Standing) barNode(b Barred) {
 		err = errors.Join(err, n.ChangeState(func(s *config.State) { s.Removed = &config.Removal{At: b.At.Truncate(time.Second), Why: b.Text} }))
 	}
 	n.Log.Error("this node is out of service", "kind", b.Kind, "why", b.Text)
-	n.Problem("note that this node is out of service", err)
+	n.Problem(api.CodeFencedFile, err)
 	go func() { _ = n.EndService(context.Background()) }() // its troubles are problems
 }
 
@@ -141,19 +142,28 @@ func (n *Standing) EndService(ctx context.Context) error {
 	n.host.Holds.End()
 	n.SetEtcdState("out of service")
 	n.SetWaiting("out of service: " + b.Text)
-	n.Problem("service", errors.New(b.Text))
+	n.Problem(api.CodeFenced, errors.New(b.Text))
 	n.host.Ban(b.Text)
 	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	n.PartProblem(ctx, "end of service", n.host.Programs().Stop(ctx))
+	n.PartProblem(ctx, api.CodeFencedStop, n.host.Programs().Stop(ctx))
 	return nil
 }
 
 // barredStatus is the status of a node that is out of service.
 func (n *Standing) barredStatus(b Barred) api.Status {
+	if b.Kind == Older {
+		return n.outOfServiceStatus(api.CodeDiskRolledBack, b.Text, b.ToDo...)
+	}
+	return n.outOfServiceStatus(api.CodeGenerationReplaced, b.Text, b.ToDo...)
+}
+
+// outOfServiceStatus returns a status that has one condition and no view of the cluster.
+func (n *Standing) outOfServiceStatus(code api.Code, message string, remedies ...string) api.Status {
 	return api.Status{
 		Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, SeenBy: n.Config.Name, At: time.Now(), Health: api.Unknown,
-		Members: []api.MemberStatus{}, Verdict: b.Text, ToDo: b.ToDo, Problems: []string{b.Text},
+		Members: []api.MemberStatus{}, Verdict: message, ToDo: remedies, Problems: []string{message},
+		Conditions: api.Conditions{code.New(message, strings.Join(remedies, "; ")).On(n.Config.Name)},
 	}
 }
 
@@ -313,7 +323,7 @@ func (n *Standing) MayStartEtcd(ctx context.Context) bool {
 	if n.Barred() != nil {
 		return false
 	}
-	n.Problem("start mark", n.mark())
+	n.Problem(api.CodeStartMark, n.mark())
 	return true
 }
 
@@ -352,7 +362,7 @@ func (n *Standing) Meet(ctx context.Context) error {
 		var whom []cluster.Member
 		if position := n.host.Position(); position != marked || n.Pace.Due(node.Meetings, last) {
 			last, marked = time.Now(), position
-			n.PartProblem(ctx, "start mark", n.mark())
+			n.PartProblem(ctx, api.CodeStartMark, n.mark())
 			whom = n.Others()
 		}
 		if time.Since(lastFormer) >= formerEvery {

@@ -171,7 +171,7 @@ func (n *Standing) Remove(r config.Removal) {
 		return
 	}
 	if err := n.ChangeState(func(s *config.State) { s.Removed = &r }); err != nil {
-		n.Problem("note that this node was removed", err) // it will be told again after a restart
+		n.Problem(api.CodeRemovedFile, err) // it will be told again after a restart
 	}
 	n.Event(api.EventMembership, n.Config.Name, cmp.Or(r.By, api.ActorPgha), "%s", r.Text(n.State.ClusterName))
 	n.obeyRemoval(context.Background(), r)
@@ -184,14 +184,14 @@ func (n *Standing) obeyRemoval(ctx context.Context, r config.Removal) {
 	text := r.Text(n.State.ClusterName)
 	n.Log.Error("this node is no member any more", "cluster", n.State.ClusterName, "removed_by", r.By, "removed_at", r.At, "why", r.Why, "to_do", config.RemovalToDo)
 	n.SetEtcdState(text)
-	n.Problem("removed", errors.New(text))
+	n.Problem(api.CodeRemoved, errors.New(text))
 	if err := systemd.NotifyStatus(text + ": " + config.RemovalToDo); err != nil {
 		n.Log.Warn("cannot tell systemd", "err", err)
 	}
 	n.host.StopEtcd()
 	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	n.PartProblem(ctx, "stop after the removal", n.host.Programs().Stop(ctx))
+	n.PartProblem(ctx, api.CodeRemovedStop, n.host.Programs().Stop(ctx))
 }
 
 // EtcdRemoved is what follows when etcd says that this member was removed. The
@@ -201,14 +201,10 @@ func (n *Standing) EtcdRemoved(ctx context.Context) {
 	n.doubtful(forEver)
 	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	n.PartProblem(ctx, "stop after the removal", n.host.Programs().Stop(ctx))
+	n.PartProblem(ctx, api.CodeRemovedStop, n.host.Programs().Stop(ctx))
 }
 
 // removedStatus is all that a former member can say.
 func (n *Standing) removedStatus(r config.Removal) api.Status {
-	text := r.Text(n.State.ClusterName)
-	return api.Status{
-		Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, SeenBy: n.Config.Name, At: time.Now(), Health: api.Unknown,
-		Members: []api.MemberStatus{}, Verdict: text, ToDo: []string{config.RemovalToDo}, Problems: []string{text},
-	}
+	return n.outOfServiceStatus(api.CodeRemoved, r.Text(n.State.ClusterName), config.RemovalToDo)
 }

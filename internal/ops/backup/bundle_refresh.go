@@ -8,6 +8,7 @@ import (
 	"reflect"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/node"
 	"pgha/internal/pg/patroni"
 )
@@ -19,8 +20,6 @@ const (
 	bundleRetry = 3 * time.Second
 	// bundleLate is how long writes may fail before status reports it. Short failures are normal while PostgreSQL restarts.
 	bundleLate = time.Minute
-
-	partBundle = "recovery bundle"
 )
 
 // KeepBundle stores the recovery bundle when this node becomes the primary, and after every change of the cluster's
@@ -35,7 +34,7 @@ func (b *Backups) KeepBundle(ctx context.Context, isPrimary func() bool) error {
 		} else {
 			r = refresher{}
 		}
-		b.n.PartProblem(ctx, partBundle, r.problem)
+		b.n.PartProblem(ctx, api.CodeRecoveryBundle, r.problem)
 	}
 	return nil
 }

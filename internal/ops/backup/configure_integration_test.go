@@ -8,6 +8,7 @@ import (
 	"syscall"
 	"testing"
 
+	"pgha/api"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/pgbackrest"
@@ -22,9 +23,9 @@ func TestInstalledByHand(t *testing.T) {
 		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
 		b.host.User = func() *syscall.Credential { return &syscall.Credential{} }
 		b.stored.value.On = on
-		n.Problem(partInstall, errors.New("no network"))
+		n.Problem(api.CodeBackupInstall, errors.New("no network"))
 		_ = b.Follow(t.Context()) // it has no settings
-		if why := n.Problems()[partInstall]; why != "" {
+		if why := n.Problems()[api.CodeBackupInstall.Label()]; why != "" {
 			t.Errorf("with backups on (%v): %s", on, why)
 		}
 	}

@@ -239,7 +239,7 @@ func (b *Backups) Tend(ctx context.Context, owns func() bool) error {
 		if v, rev := b.stored.get(); v.On && !v.Paused && v.onDisks() && owns() {
 			err = refused(b.tend(ctx, v, rev))
 		}
-		b.n.PartProblem(ctx, partDisks, err)
+		b.n.PartProblem(ctx, api.CodeBackupCopies, err)
 	}
 	return nil
 }

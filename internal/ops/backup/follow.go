@@ -9,6 +9,7 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/base/host"
 	"pgha/internal/node"
@@ -18,14 +19,11 @@ import (
 // installAgain is the pause after an installation that has failed.
 const installAgain = time.Minute
 
-// partInstall is the installation, as status names it.
-const partInstall = "installation of pgBackRest"
-
 // Follow brings this host to what the cluster's backups need, in each round of the daemon.
 func (b *Backups) Follow(ctx context.Context) error {
 	v, _ := b.stored.get()
 	if !v.On {
-		b.n.PartProblem(ctx, partInstall, nil)
+		b.n.PartProblem(ctx, api.CodeBackupInstall, nil)
 		// It holds the store's key.
 		if err := os.Remove(b.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove the configuration of backups: %w", err)
@@ -45,7 +43,7 @@ func (b *Backups) Follow(ctx context.Context) error {
 		b.installLater(ctx)
 		return errors.New("WAL is kept on this disk, as pgBackRest is not installed here yet")
 	}
-	b.n.PartProblem(ctx, partInstall, nil) // somebody may have installed it by hand
+	b.n.PartProblem(ctx, api.CodeBackupInstall, nil) // somebody may have installed it by hand
 	_, err := b.configure(b.n.Paths.BackupConf(), v, nil)
 	return err
 }
@@ -59,7 +57,7 @@ func (b *Backups) installLater(ctx context.Context) {
 	go func() {
 		defer b.installing.Store(false)
 		err := b.host.Install(ctx)
-		b.n.PartProblem(ctx, partInstall, err)
+		b.n.PartProblem(ctx, api.CodeBackupInstall, err)
 		if err != nil {
 			node.Sleep(ctx, installAgain)
 		}

@@ -205,6 +205,6 @@ func (b *Backups) make(ctx context.Context, req MakeRequest) (api.Backup, error)
 		return api.Backup{}, cluster.Refusal(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
 	}
 	last := after.Backups[len(after.Backups)-1]
-	b.n.PartProblem(ctx, partState, b.storeBundle(ctx, engine, repo))
+	b.n.PartProblem(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))
 	return b.describe(ctx, engine, last), nil
 }

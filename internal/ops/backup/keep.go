@@ -28,12 +28,6 @@ const (
 	firstLater = 5 * time.Minute
 )
 
-// partDisks is what the primary looks after, as status names it.
-const partDisks = "copies on the nodes' disks"
-
-// partState is what is kept beside each backup, as status names it.
-const partState = "cluster's state beside the backup"
-
 // keeper is what the owner of the gate remembers between two looks at the store.
 type keeper struct {
 	disk    string // of this node; "": they are in a store
@@ -62,7 +56,7 @@ func (b *Backups) Keep(ctx context.Context, runner *ops.Runner, owns func() bool
 		v, _ := b.stored.get()
 		if !v.On || v.Paused || !owns() {
 			clear(all)
-			b.n.PartProblem(ctx, partState, nil) // whoever is the primary sees for itself
+			b.n.PartProblem(ctx, api.CodeBackupState, nil) // whoever is the primary sees for itself
 			if !v.On && owns() {
 				b.beginByItself(ctx, runner, &begun)
 			}
@@ -224,7 +218,7 @@ func (b *Backups) look(ctx context.Context, k *keeper, v stored) {
 	}
 	err = b.compare(ctx, engine, repo, info.Backups)
 	k.unsure = err != nil
-	b.n.PartProblem(ctx, partState, err)
+	b.n.PartProblem(ctx, api.CodeBackupState, err)
 	found := summary(v, info.Backups, c.gaps, 0, time.Now()).Gaps
 	if !slices.Equal(found, k.suspect) {
 		c.gaps = nil // it may be on its way: whoever has taken over archives what the former primary had not

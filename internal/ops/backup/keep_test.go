@@ -132,8 +132,8 @@ func TestFormerPrimaryIsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, b := newNode(t, cluster.RoleData, &shelf{}, -1)
 		b.stored.value.On = true
-		n.Problem(partState, errors.New("the store does not answer"))
-		n.Problem(partDisks, errors.New("n2 takes no WAL"))
+		n.Problem(api.CodeBackupState, errors.New("the store does not answer"))
+		n.Problem(api.CodeBackupCopies, errors.New("n2 takes no WAL"))
 		not := func() bool { return false }
 		for _, part := range []func(context.Context) error{
 			func(ctx context.Context) error { return b.Keep(ctx, nil, not) },

@@ -150,7 +150,7 @@ func (b *Backups) Read(ctx context.Context, store *cluster.Reader, w *node.World
 	}
 	before, _ := b.stored.get()
 	err = b.open(s, rev)
-	b.n.Problem("backups' settings", err)
+	b.n.Problem(api.CodeBackupSettings, err)
 	if err != nil {
 		return nil // the rest of the cluster's state is good
 	}

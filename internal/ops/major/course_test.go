@@ -10,6 +10,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 )
@@ -143,7 +144,7 @@ func TestFormerPrimaryIsSilent(t *testing.T) {
 		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 		m := New(n, Host{Owns: func() bool { return false }})
 		m.course.Knows(course{Phase: phaseCopy})
-		for _, part := range []string{partCourse, partStatistics} {
+		for _, part := range []api.Code{api.CodeMajorUpgradeStep, api.CodeMajorUpgradeAnalyze} {
 			n.Problem(part, errors.New("the store does not answer"))
 		}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)

@@ -120,30 +120,24 @@ func (m *Majors) Serve() {
 	ForgetTask.Serve(m.n, m.forget)
 }
 
-// What the node that serves looks after, as status names it.
-const (
-	partCourse     = "course of the upgrade"
-	partStatistics = "statistics after the upgrade"
-)
-
 // Carry takes the cluster through the phases that need no operator, on the node that serves.
 func (m *Majors) Carry(ctx context.Context) error {
 	for node.Each(ctx, time.Second) {
 		c := m.course.Known()
 		if c == nil || c.Phase == "" || c.Phase == phaseGaveUp || c.takesBack() || !m.host.Owns() {
-			m.n.PartProblem(ctx, partCourse, nil) // it is over, or another node sees to it
-			m.n.PartProblem(ctx, partStatistics, nil)
+			m.n.PartProblem(ctx, api.CodeMajorUpgradeStep, nil) // it is over, or another node sees to it
+			m.n.PartProblem(ctx, api.CodeMajorUpgradeAnalyze, nil)
 			continue
 		}
 		err := m.carry(ctx)
 		if errors.Is(err, cluster.ErrConflict) {
 			err = nil // in the next round
 		}
-		m.n.PartProblem(ctx, partCourse, err)
+		m.n.PartProblem(ctx, api.CodeMajorUpgradeStep, err)
 		if (c.Phase == phaseCopy || c.Phase == phaseKept) && m.tidying.CompareAndSwap(false, true) {
 			go func() {
 				defer m.tidying.Store(false)
-				m.n.PartProblem(ctx, partStatistics, m.tidy(ctx))
+				m.n.PartProblem(ctx, api.CodeMajorUpgradeAnalyze, m.tidy(ctx))
 			}()
 		}
 	}

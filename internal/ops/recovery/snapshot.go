@@ -128,7 +128,7 @@ func (n *Recovery) KeepSnapshots(ctx context.Context) error {
 	for {
 		if time.Since(last) >= snapshotAge/24 {
 			done, err := n.dailySnapshot(ctx)
-			n.PartProblem(ctx, "daily snapshot", err)
+			n.PartProblem(ctx, api.CodeDailySnapshot, err)
 			if done {
 				last = time.Now()
 			}

@@ -75,13 +75,13 @@ func (r *Restores) check(ctx context.Context, _ node.None) (api.RestoreCheck, er
 	if s.skipped != "" {
 		c.Problem = joinWarnings(c.Problem, s.skipped+": make a new one with pgha backup now --full")
 	}
-	r.n.Problem(partScratch, s.stop(context.WithoutCancel(ctx)))
+	r.n.Problem(api.CodeScratchServers, s.stop(context.WithoutCancel(ctx)))
 	return c, err
 }
 
 // tidyCheck removes what a check could not: the next one may be a week away.
 func (r *Restores) tidyCheck(ctx context.Context) {
-	if len(r.n.ProblemsOf(partScratch)) == 0 {
+	if len(r.n.ProblemsOf(api.CodeScratchServers)) == 0 {
 		return
 	}
 	ctx, end, err := r.begin(ctx, "the removal of what a restore check has left")
@@ -89,7 +89,7 @@ func (r *Restores) tidyCheck(ctx context.Context) {
 		return // later
 	}
 	defer end()
-	r.n.PartProblem(ctx, partScratch, r.place(checkName).Clear(ctx))
+	r.n.PartProblem(ctx, api.CodeScratchServers, r.place(checkName).Clear(ctx))
 }
 
 // failed is a check that has found something wrong; one that was ended has found nothing.

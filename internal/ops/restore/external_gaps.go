@@ -9,6 +9,7 @@ import (
 
 	"github.com/jackc/pgx/v5"
 
+	"pgha/api"
 	"pgha/internal/node"
 )
 
@@ -94,7 +95,7 @@ func (g replicationGaps) warnings() (lines []string) {
 
 // ReportGaps shows subscriptions and logical slots that lost changes in a restore as a problem of the primary.
 func (r *Restores) ReportGaps(ctx context.Context) error {
-	const part = "logical replication"
+	const part = api.CodeLogicalReplication
 	var (
 		resolved bool // no query is needed until the next restore or promotion
 		restored time.Time

@@ -79,16 +79,13 @@ func (c course) undo() *api.Undo {
 	return nil
 }
 
-// partFormer is that removal, as status names it.
-const partFormer = "former data"
-
 // KeepFormer removes what restores have moved aside on this node, when its time has come.
 func (r *Restores) KeepFormer(ctx context.Context) error {
 	for node.Each(ctx, dueEvery) {
 		if c := r.course.Known(); c != nil && len(c.formerOn(r.n.Config.Name)) > 0 {
-			r.n.PartProblem(ctx, partFormer, r.removeFormer(ctx))
+			r.n.PartProblem(ctx, api.CodeFormerData, r.removeFormer(ctx))
 		} else {
-			r.n.PartProblem(ctx, partFormer, nil) // there is none any more
+			r.n.PartProblem(ctx, api.CodeFormerData, nil) // there is none any more
 		}
 	}
 	return nil

@@ -10,6 +10,7 @@ import (
 	"path/filepath"
 	"testing"
 
+	"pgha/api"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 	"pgha/supervisor"
@@ -25,7 +26,7 @@ func TestTidyCheck(t *testing.T) {
 	r.busy = ""
 	left := r.place(checkName).Dir
 	must(t, os.MkdirAll(left, 0o700))
-	n.Problem(partScratch, errors.New("busy"))
+	n.Problem(api.CodeScratchServers, errors.New("busy"))
 	r.tidyCheck(t.Context())
 	if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || r.busy != "" {
 		t.Errorf("%v, %v; %q", err, n.Problems(), r.busy)

@@ -11,6 +11,7 @@ import (
 	"testing/synctest"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/model/config"
 	"pgha/internal/node"
 )
@@ -126,7 +127,7 @@ func TestDiscardParts(t *testing.T) {
 func TestFormerGone(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-		n.Problem(partFormer, errors.New("busy"))
+		n.Problem(api.CodeFormerData, errors.New("busy"))
 		ctx, cancel := context.WithTimeout(t.Context(), 2*dueEvery)
 		defer cancel()
 		if err := New(n, Host{}).KeepFormer(ctx); err != nil || len(n.Problems()) > 0 {

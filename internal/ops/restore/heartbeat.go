@@ -10,6 +10,7 @@ import (
 	"github.com/jackc/pgx/v5"
 	"github.com/jackc/pgx/v5/pgconn"
 
+	"pgha/api"
 	"pgha/internal/node"
 )
 
@@ -52,7 +53,7 @@ func (r *Restores) Beat(ctx context.Context) error {
 				err = r.beat(ctx)
 			}
 		}
-		r.n.PartProblem(ctx, "heartbeat for backups", err)
+		r.n.PartProblem(ctx, api.CodeBackupHeartbeat, err)
 	}
 	return nil
 }

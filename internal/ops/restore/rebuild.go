@@ -11,6 +11,7 @@ import (
 	"strings"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -64,7 +65,7 @@ func marked(dir, id string) (m mark, ok bool, err error) {
 func (r *Restores) rebuilding() Place {
 	p := r.place("restoring")
 	parts, err := partsOf(filepath.Clean(r.n.Config.Postgres.DataDir))
-	r.n.Problem("parts of the database", err)
+	r.n.Problem(api.CodeDataLayout, err)
 	for _, part := range parts {
 		p.outside = append(p.outside, part.making())
 	}

@@ -113,9 +113,6 @@ const (
 	checkName  = "check"
 )
 
-// partScratch is the removal of scratch servers, as status names it.
-const partScratch = "scratch servers"
-
 // Run removes what an earlier daemon has left, and at the end what this one has made.
 func (r *Restores) Run(ctx context.Context) error {
 	clear := func(ctx context.Context) error {
@@ -123,7 +120,7 @@ func (r *Restores) Run(ctx context.Context) error {
 	}
 	for {
 		err := clear(ctx)
-		r.n.PartProblem(ctx, partScratch, err)
+		r.n.PartProblem(ctx, api.CodeScratchServers, err)
 		if err == nil || !node.Sleep(ctx, again) {
 			break
 		}

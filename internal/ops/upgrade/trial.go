@@ -234,11 +234,11 @@ func (n *Upgrades) lookUnit(ctx context.Context, last systemd.Unit, renew func(c
 	}
 	unit := install.UnitOf(n.Paths, n.Config, installed)
 	// After a failure it may be half of another one, also if this one is wanted again.
-	if reflect.DeepEqual(unit, last) && len(n.ProblemsOf("unit")) == 0 {
+	if reflect.DeepEqual(unit, last) && len(n.ProblemsOf(api.CodeUnit)) == 0 {
 		return last
 	}
 	err := renew(ctx, installed)
-	n.PartProblem(ctx, "unit", err)
+	n.PartProblem(ctx, api.CodeUnit, err)
 	if err != nil {
 		return last
 	}
