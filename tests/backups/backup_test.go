@@ -44,7 +44,7 @@ func TestBackedUp(t *testing.T) {
 		clustertest.Must(t, err)
 		for _, node := range []string{"witness", "n1"} { // each reads it in its own rounds
 			r.Await(t, node, "DEGRADED", func(s api.Status) bool {
-				return s.Health == api.Degraded && strings.Contains(strings.Join(s.ToDo, "\n"), "pgha backup check says what")
+				return s.Health == api.Degraded && s.Conditions.Has(api.CodeRestoreCheckFailed)
 			})
 		}
 		r.Refused(t, "n1", []string{"status"}, "last restore check", "FAILED (pgha backup check)")

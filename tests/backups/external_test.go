@@ -34,7 +34,7 @@ CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (co
 	awaitWarnings := func(subscription, slot bool) {
 		t.Helper()
 		r.Await(t, "n1", "the expected warnings", func(s api.Status) bool {
-			todo := strings.Join(s.ToDo, "\n")
+			todo := strings.Join(s.Conditions.With(api.CodeLogicalReplication).Lines(), "\n")
 			return strings.Contains(todo, "copied again (app.prices)") == subscription && strings.Contains(todo, "restore (warehouse)") == slot
 		})
 	}

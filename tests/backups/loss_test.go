@@ -46,11 +46,11 @@ func TestTotalLoss(t *testing.T) {
 	r.Do(t, "n1", "psql", "-c", "CREATE TABLESPACE fast LOCATION '"+space+"'")
 	r.Do(t, "n1", "psql", "-d", testbed.AppDatabase, "-c", "CREATE TABLE parcels TABLESPACE fast AS SELECT generate_series(1, 1000) AS id")
 	r.Do(t, "n1", "backup", "now")
-	if s := r.Await(t, "n1", "the question for the key", func(s api.Status) bool { return strings.Contains(fmt.Sprint(s.ToDo), "pgha backup key") }); s.Backups.LastFull == nil {
+	if s := r.AwaitCondition(t, "n1", api.CodeRecoveryKeyUnsaved); s.Backups.LastFull == nil {
 		t.Errorf("the backups: %+v", s.Backups)
 	}
 	key := r.RecoveryKeyFile(t, "n2")
-	r.Await(t, "n1", "no more question for the key", func(s api.Status) bool { return !strings.Contains(fmt.Sprint(s.ToDo), "pgha backup key") })
+	r.Await(t, "n1", "no more question for the key", func(s api.Status) bool { return !s.Conditions.Has(api.CodeRecoveryKeyUnsaved) })
 
 	old := r.Session(t, "n1", config.Default().Ports.ReadWrite)
 	ca := old.Config().TLSConfig.RootCAs
@@ -124,7 +124,7 @@ func TestTotalLoss(t *testing.T) {
 	}
 	// A lost host starts again, and nobody there knows of the new ones but the store.
 	clustertest.Must(t, r.PowerOn(within(t, wait), "n1"))
-	r.Await(t, "n1", "the end of its service", func(s api.Status) bool { return strings.Contains(s.Verdict, "which m1 has replaced by generation 2") })
+	r.AwaitCondition(t, "n1", api.CodeGenerationReplaced)
 }
 
 // hourAgo has all that is in a store be from an hour ago, as when hosts are lost at night.

@@ -180,7 +180,8 @@ func (r *rig) hostOfRestoreLost(t *testing.T) {
 	}
 	remove := "pgha member remove " + lost + " --allow-even"
 	r.Await(t, left, "what to do", func(s api.Status) bool {
-		return strings.HasPrefix(s.Verdict, lost+" does not answer") && strings.Contains(strings.Join(s.ToDo, " "), remove+", then pgha restore undo")
+		return s.Conditions.On(lost).Has(api.CodeMemberUnreachable) &&
+			strings.Contains(strings.Join(s.ToDo, " "), remove+", then pgha restore undo")
 	})
 	r.Refused(t, left, []string{"member", "replace", lost}, remove)
 	r.Do(t, left, "member", "remove", lost, "--allow-even", "--yes")

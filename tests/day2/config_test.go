@@ -350,7 +350,7 @@ func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 	signal(" startup ", syscall.SIGSTOP)
 	signal(" walreceiver ", syscall.SIGTERM)
 	r.Await(t, "witness", "word that "+replica+" does not stream", func(s api.Status) bool {
-		return s.Health == api.Degraded && s.Promise.AtRisk && strings.Contains(s.Verdict, replica+" does not stream from "+s.Leader)
+		return s.Health == api.Degraded && s.Promise.AtRisk && !s.Survives && s.Conditions.On(replica).Has(api.CodeReplicaNotStreaming)
 	})
 	signal(" startup ", syscall.SIGCONT)
 	r.Healthy(t)

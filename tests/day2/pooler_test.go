@@ -150,11 +150,11 @@ func (r *rig) poolerUpgraded(t *testing.T) {
 		r.replaceOnDisk(t, host, "/usr/sbin/pgbouncer")
 	}
 	r.Await(t, "n1", "both to wait for a restart", func(s api.Status) bool {
-		return strings.Contains(strings.Join(s.ToDo, "\n"), "new versions are installed on n1 (pgbouncer) and n2 (pgbouncer)")
+		return clustertest.PendingPrograms(s, "n1") == "pgbouncer" && clustertest.PendingPrograms(s, "n2") == "pgbouncer"
 	})
 	r.Do(t, "n1", "upgrade", "postgres", "--yes", "--no-download")
 	r.Await(t, "n1", "nothing to wait", func(s api.Status) bool {
-		return s.Health == api.Healthy && !strings.Contains(strings.Join(s.ToDo, "\n"), "new versions are installed")
+		return s.Health == api.Healthy && !s.Conditions.Has(api.CodePackagesPending)
 	})
 	for host, pid := range r.children(t, "pgbouncer") {
 		if pid == before[host] {

@@ -171,7 +171,8 @@ func (r *rig) newPackages(t *testing.T, _ *testbed.Writer) {
 		}
 	}
 	s := r.Await(t, "witness", "all parts of both nodes to wait for a restart, and no harm", func(s api.Status) bool {
-		return s.Health == api.Healthy && strings.Contains(strings.Join(s.ToDo, "\n"), "new versions are installed on n1 (postgresql, patroni, haproxy) and n2 (postgresql, patroni, haproxy)")
+		return s.Health == api.Healthy && clustertest.PendingPrograms(s, "n1") == "postgresql patroni haproxy" &&
+			clustertest.PendingPrograms(s, "n2") == "postgresql patroni haproxy"
 	})
 	t.Log(s.ToDo)
 	if now := r.postmasters(t); fmt.Sprint(now) != fmt.Sprint(before) {

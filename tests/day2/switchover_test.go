@@ -254,7 +254,7 @@ func (r *rig) maintenance(t *testing.T, w *testbed.Writer) {
 	r.Refused(t, from, []string{"maintenance", "enter", "n9"}, "no node \"n9\"")
 	r.Do(t, from, "maintenance", "enter", "--reason", "kernel update")
 	s := r.Await(t, "witness", "maintenance", func(s api.Status) bool { // it comes after the other leads
-		return s.Leader == to && strings.Contains(strings.Join(s.ToDo, "; "), from+" is in maintenance since")
+		return s.Leader == to && s.Conditions.On(from).Has(api.CodeMaintenance) && s.Health == api.Degraded
 	})
 	todo := strings.Join(s.ToDo, "; ")
 	if s.Survives || !strings.Contains(todo, "kernel update") || !strings.Contains(todo, "pgha maintenance leave "+from) {

@@ -94,7 +94,7 @@ func (r *recovery) vmIsPutBack(t *testing.T, w *testbed.Writer) {
 	said := func() {
 		t.Helper()
 		s := r.Await(t, old, "refusal to serve", func(s api.Status) bool {
-			return strings.HasPrefix(s.Verdict, "this node's disk is older than what") && strings.Contains(strings.Join(s.ToDo, " "), "pgha reset --force")
+			return s.Conditions.Has(api.CodeDiskRolledBack) && strings.Contains(strings.Join(s.ToDo, " "), "pgha reset --force")
 		})
 		if s.Health != api.Unknown {
 			t.Errorf("health %s: %s", s.Health, s.Verdict)
@@ -222,9 +222,7 @@ func (r *recovery) lostComeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, host := range []string{r.lost, "witness"} {
-		s := r.Await(t, host, "the news of generation 2", func(s api.Status) bool {
-			return strings.HasPrefix(s.Verdict, "this node belongs to generation 1 of cluster")
-		})
+		s := r.AwaitCondition(t, host, api.CodeGenerationReplaced)
 		if !strings.Contains(s.Verdict, r.left+" has replaced by generation 2 at") || s.Health != api.Unknown || !strings.Contains(strings.Join(s.ToDo, " "), "pgha reset") {
 			t.Errorf("%s says %s: %s %q", host, s.Health, s.Verdict, s.ToDo)
 		}
@@ -237,9 +235,7 @@ func (r *recovery) lostComeBack(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.on(t, r.lost)
-	r.Await(t, r.lost, "what it knew before", func(s api.Status) bool {
-		return strings.HasPrefix(s.Verdict, "this node belongs to generation 1 of cluster")
-	})
+	r.AwaitCondition(t, r.lost, api.CodeGenerationReplaced)
 	r.noPostgres(t, r.lost)
 	if err := r.Host(r.left).LinkUp(); err != nil {
 		t.Fatal(err)

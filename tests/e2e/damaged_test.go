@@ -42,7 +42,7 @@ func TestDamagedEtcd(t *testing.T) {
 		s := e.status(host, "n2 to be named", func(s api.Status) bool {
 			m, todo := edgeMember(s, "n2"), strings.Join(s.ToDo, "\n")
 			return strings.Contains(todo, finding) && strings.Contains(todo, command) && (m.Sync || host == "n2") && // its own view is of its own etcd
-				strings.Contains(s.Verdict, "the loss of n1 is not covered: n2 holds other data of etcd")
+				m.EtcdDiffers && s.Conditions.On("n2").Has(api.CodeEtcdData) && s.Conditions.On("n1").Has(api.CodeNodeLossUncovered)
 		})
 		if s.Leader != "n1" || s.Health != api.Degraded {
 			t.Errorf("%s says that the primary is %q, and %s", host, s.Leader, s.Health)

@@ -79,7 +79,7 @@ func (e edge) reset(host, other string, more ...string) {
 		return // --force: the cluster need not have been told
 	}
 	s := e.status(other, host+" to be gone", func(s api.Status) bool { return edgeMember(s, host).Name == "" })
-	if strings.Contains(strings.Join(s.ToDo, " "), "no node of this cluster") {
+	if s.Conditions.Has(api.CodeEtcdOrphanMember) {
 		e.t.Errorf("%s has left something in etcd: %v", host, s.ToDo)
 	}
 }

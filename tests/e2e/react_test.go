@@ -236,7 +236,7 @@ func (c *trio) diskFull(t *testing.T) {
 		}
 	})
 	c.Await(t, "witness", before.leader+" to say that its disk is full", func(s api.Status) bool {
-		return slices.ContainsFunc(trioMember(t, s, before.leader).Problems, func(p string) bool { return strings.Contains(p, "waiting for disk space") })
+		return s.Conditions.On(before.leader).Has(api.CodeDiskFull)
 	})
 	stop()
 	wg.Wait()
@@ -265,7 +265,7 @@ func (c *trio) replicaFull(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.Await(t, "witness", replica+" to say that its disk is full", func(s api.Status) bool {
-		return slices.ContainsFunc(trioMember(t, s, replica).Problems, func(p string) bool { return strings.Contains(p, "waiting for disk space") })
+		return s.Conditions.On(replica).Has(api.CodeDiskFull)
 	})
 	if _, err := c.Pgha(within(t, trioWait), before.leader, "reinit", "--yes", "--discard", replica); err != nil {
 		t.Fatal(err)

@@ -33,7 +33,7 @@ func (c *trio) replicaLost(t *testing.T) {
 	for _, h := range []string{before.leader, "witness"} {
 		c.Await(t, h, "the loss of "+lost+" to be told", func(s api.Status) bool { // with another that is late, in other words
 			return s.Health == api.Degraded && s.Leader == before.leader && !trioMember(t, s, lost).Reachable && !s.Promise.Holds && !s.Survives &&
-				strings.Contains(s.Verdict, lost+" does not answer; the loss of "+before.leader) && strings.Contains(strings.Join(s.ToDo, "\n"), "bring back "+lost)
+				s.Conditions.On(before.leader).Has(api.CodeNodeLossUncovered) && s.Conditions.On(lost).Has(api.CodeMemberUnreachable)
 		})
 		edge{t, c.Bed}.statusSays(h, int(api.Degraded))
 	}
@@ -94,7 +94,7 @@ func (c *trio) witnessLost(t *testing.T) {
 	for _, h := range []string{"n1", "n2"} {
 		c.Await(t, h, "the loss of the witness to be told", func(s api.Status) bool {
 			return s.Health == api.Degraded && s.Leader == before.leader && !trioMember(t, s, "witness").Reachable && s.Promise.Holds && !s.Survives &&
-				strings.Contains(strings.Join(s.ToDo, "\n"), "bring back witness")
+				s.Conditions.On("witness").Has(api.CodeMemberUnreachable)
 		})
 	}
 	c.Unharmed(t, w)

@@ -113,7 +113,7 @@ func (n numbers) lacks(witness bool, not ...string) error {
 		if f.Data && witness || strings.HasPrefix(f.Name, "pgha_backup_") || strings.Contains(strings.Join(not, " ")+" ", f.Name+" ") {
 			continue
 		}
-		found := false
+		found := f.Name == "pgha_conditions" // a healthy cluster has none
 		for name := range n {
 			rest, ok := strings.CutPrefix(name, f.Name)
 			found = found || ok && (rest == "" || rest[0] == '{' || f.Type == metrics.Histogram && rest == "_count")

@@ -143,7 +143,7 @@ func loseHostInStrictMode(r *trial) {
 	r.configure(r.leader, "set", "strict=on")
 	r.powerOff(r.leader)
 	_, err := r.WaitStatus(within(r.T, patience), r.replica, "status to explain the waiting writes", func(s api.Status) bool {
-		return s.Leader == r.replica && strings.HasPrefix(s.Verdict, "writes wait") && !s.Promise.AtRisk &&
+		return s.Leader == r.replica && s.Conditions.Has(api.CodeStrictWritesWait) && !s.Promise.AtRisk &&
 			strings.Contains(strings.Join(s.ToDo, "\n"), "pgha config set strict=off")
 	})
 	r.must(err)

@@ -71,7 +71,7 @@ func (r *trial) rollBackDisk(host string) {
 		if s.Leader == host {
 			safety.LostCommits.Fatalf(r.T, "%s was promoted with an older snapshot of its data", host)
 		}
-		named := strings.Contains(strings.Join(s.ToDo, "\n"), host+" lacks acknowledged commits")
+		named := s.Conditions.On(host).Has(api.CodeCommitsMissing) && len(s.Conditions.With(api.CodeNoPrimary, api.CodePrimaryUnreachable)) > 0
 		if named && since.IsZero() {
 			since = time.Now()
 			r.Logf("%s; %s; %q", s.Verdict, s.Promise.Text, s.ToDo)

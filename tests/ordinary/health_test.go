@@ -19,7 +19,8 @@ func healthConditions(t *testing.T, c *clustertest.Cluster) {
 	replica := clustertest.Other(primary)
 	c.Do(t, primary, "psql", "-c", "ALTER SYSTEM SET default_transaction_read_only = on", "-c", "SELECT pg_reload_conf()")
 	c.Await(t, "witness", "a read-only primary", func(s api.Status) bool {
-		return s.Health == api.Degraded && strings.Contains(s.Verdict, "clients cannot commit on "+primary)
+		_, blocked := s.Conditions.On(primary).With(api.CodeReadOnly).WriteBlocker()
+		return s.Health == api.Degraded && blocked
 	})
 	c.Do(t, primary, "pause") // otherwise Patroni resumes replay
 	c.Do(t, replica, "psql", "--node", replica, "-c", "SELECT pg_wal_replay_pause()")

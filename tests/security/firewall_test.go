@@ -316,7 +316,7 @@ func (g *guarded) putBack(t *testing.T, w *testbed.Writer) {
 		})
 	}
 	g.wantScan(t, "stranger", "n1", "")
-	g.Await(t, "n2", "status to tell of it", func(s api.Status) bool { return strings.Contains(strings.Join(s.ToDo, "\n"), "n1: firewall drift") })
+	g.AwaitCondition(t, "n2", api.CodeFirewallDrift, "n1")
 	g.Unharmed(t, w)
 	g.restart(t, "n1") // it tells for a while; a daemon that starts anew has seen nothing yet
 }

@@ -14,6 +14,7 @@ import (
 	"pgha/api"
 	"pgha/internal/lab/testbed"
 	"pgha/systemd"
+	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
 )
 
@@ -57,9 +58,7 @@ func packagesAgain(ctx context.Context, t *testing.T, m *machine.Machine) {
 		t.Errorf("processes before and after (-before +after):\n%s", d)
 	}
 	s := waitStatus(t, m, "to wait for a restart of all parts", func(s api.Status) bool {
-		return slices.ContainsFunc(s.ToDo, func(todo string) bool {
-			return strings.Contains(todo, "new versions are installed on "+m.Name()+" (postgresql, patroni, haproxy)")
-		})
+		return clustertest.PendingPrograms(s, m.Name()) == "postgresql patroni haproxy"
 	})
 	if s.Leader != m.Name() {
 		t.Errorf("the primary is %q", s.Leader)
@@ -72,7 +71,7 @@ func packagesAgain(ctx context.Context, t *testing.T, m *machine.Machine) {
 	}
 	enter(ctx, t, m, 0, "pgha", "restart", "--yes", "--pending", m.Name())
 	waitStatus(t, m, "to wait for nothing", func(s api.Status) bool {
-		return s.Leader == m.Name() && !strings.Contains(strings.Join(s.ToDo, "\n"), "new versions")
+		return s.Leader == m.Name() && !s.Conditions.Has(api.CodePackagesPending)
 	})
 	oneWorker(ctx, t, m)
 	after := children(ctx, t, m)

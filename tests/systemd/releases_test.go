@@ -62,7 +62,7 @@ func (j *journey) survivable(t *testing.T) {
 	t.Helper()
 	for _, m := range j.all() {
 		waitStatus(t, m, "the loss of any one node to be survivable", func(s api.Status) bool {
-			return strings.Contains(s.Verdict, "any one node is survivable")
+			return s.Survives
 		})
 	}
 }

@@ -22,6 +22,7 @@ import (
 	"pgha/internal/lab/testbed"
 	"pgha/supervisor/confine"
 	"pgha/systemd"
+	"pgha/tests/clustertest"
 	"pgha/tests/systemd/machine"
 )
 
@@ -309,7 +310,7 @@ func (j *journey) newVersion(t *testing.T) {
 	}
 	must(ctx, t, j.n1, "mv", program+".dpkg-new", program) // as a package installs it
 	waitStatus(t, j.w, "to see what is installed", func(s api.Status) bool {
-		return slices.ContainsFunc(s.ToDo, func(todo string) bool { return strings.HasPrefix(todo, "pgha v99.0.0 is installed on n1, ") })
+		return s.Conditions.Has(api.CodeUpgradePending)
 	})
 	before := children(ctx, t, j.n1)
 	must(ctx, t, j.w, "chown", "1000", program) // as scp and mv leave it
@@ -346,7 +347,7 @@ func (j *journey) packages(t *testing.T) {
 	}
 	aptInstall(ctx, t, j.n1, "--reinstall", "haproxy")
 	waitStatus(t, j.n1, "to see that a package was installed", func(s api.Status) bool {
-		return slices.ContainsFunc(s.ToDo, func(todo string) bool { return strings.Contains(todo, "new versions are installed on n1 (haproxy)") })
+		return clustertest.PendingPrograms(s, "n1") == "haproxy"
 	})
 	enter(ctx, t, j.n1, 0, "pgha", "upgrade", "postgres", "--yes", "--no-download")
 	waitHealthy(t, j.n1, j.n2)

@@ -241,7 +241,7 @@ var (
 	moves = regexp.MustCompile(`^status(\.at|\.verdict|\.promise\.text|\.gate\..*)$` +
 		`|\.(version|lsn|lag_bytes|bytes|connections|help|made)$|\.children.*\.(reason|pid|since|restarts|adopted)$|\.certificates\[postgres]\.`)
 	// passes is what may also be gone.
-	passes = regexp.MustCompile(`^status\.(to_do|gate|waiting|problems)|\.members.*\.(etcd_leader|waiting|problems|settings_pending)`)
+	passes = regexp.MustCompile(`^status\.(to_do|conditions|gate|waiting|problems)|\.members.*\.(etcd_leader|waiting|problems|settings_pending)`)
 )
 
 // kept fails on what was told before and is not told any more, or otherwise.

@@ -9,7 +9,6 @@ import (
 	"fmt"
 	"os"
 	"os/exec"
-	"slices"
 	"strings"
 	"syscall"
 	"testing"
@@ -308,9 +307,7 @@ func (u *upgrading) interrupted(t *testing.T, w *testbed.Writer) {
 	before, leader := u.processes(t), u.Healthy(t).Leader
 	from := clustertest.Other(leader)
 	u.cutShort(t, from, "v1.1.0", "--binary", u.program("v1.1.0"))
-	s := u.Await(t, leader, "the mixture to be told", func(s api.Status) bool {
-		return slices.ContainsFunc(s.ToDo, func(d string) bool { return strings.Contains(d, "different versions of pgha run") })
-	})
+	s := u.AwaitCondition(t, leader, api.CodeMixedVersions)
 	t.Logf("killed at %v: %v", versions(s), s.ToDo)
 
 	err := testbed.Until(within(t, 2*wait), "the rest of the upgrade", func() error {
