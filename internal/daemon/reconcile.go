@@ -10,6 +10,7 @@ import (
 
 	clientv3 "go.etcd.io/etcd/client/v3"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/model/cluster"
 	"pgha/internal/node"
@@ -81,13 +82,13 @@ func (n *Daemon) reconcile(ctx context.Context) {
 		if err == nil {
 			n.SetWaiting("")
 		}
-		n.PartProblem(ctx, "rotation", n.secrets.Confirm(ctx, w))
+		n.PartProblem(ctx, api.CodeRotation, n.secrets.Confirm(ctx, w))
 		return
 	}
 	failed := n.runSteps(ctx, n.dataSteps(ctx, w))
 	n.told.children(n)
 	n.programs.Followed(w)
-	if !slices.Contains(failed, partHAProxyConfig) {
+	if !slices.Contains(failed, api.CodeHAProxyConfiguration) {
 		n.majors.Followed(w)
 	}
 }
@@ -216,7 +217,7 @@ func (n *Daemon) observed(err error) {
 	report := err == nil || n.unread > 2
 	n.mu.Unlock()
 	if report {
-		n.Problem("cluster state", err)
+		n.Problem(api.CodeClusterState, err)
 	}
 }
 

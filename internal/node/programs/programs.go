@@ -15,6 +15,7 @@ import (
 	"syscall"
 	"time"
 
+	"pgha/api"
 	"pgha/internal/base/fsx"
 	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
@@ -107,7 +108,7 @@ type Host struct {
 	// Lost are the members that a recovery of the quorum left behind.
 	Lost func() []cluster.Member
 	// SettingsParts names the reconcile steps that apply the settings.
-	SettingsParts []string
+	SettingsParts []api.Code
 	// EtcdAddr is where Patroni finds etcd.
 	EtcdAddr string
 	// Foreground is true when no service manager keeps the daemon.
@@ -171,11 +172,11 @@ func (ps *Programs) Adopt(ctx context.Context) {
 	if ps == nil {
 		return
 	}
-	ps.n.Problem(partBootstrap, ps.endUnfinishedBootstrap(ctx))
+	ps.n.Problem(api.CodeBootstrap, ps.endUnfinishedBootstrap(ctx))
 	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
 		adopted, err := p.Adopt(ctx)
 		name := p.Status().Name
-		ps.n.Problem(name, err)
+		ps.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: name}, err)
 		if adopted {
 			ps.n.Log.Info("took over a running child", "child", name, "pid", p.Status().PID)
 		}
@@ -187,7 +188,9 @@ func (ps *Programs) start(ctx context.Context, p *supervisor.Process) error {
 	if err := ps.host.Holds.start(ctx, p); err != nil {
 		return err
 	}
-	ps.n.PartProblem(ctx, p.Status().Name, nil)
+	if ctx.Err() == nil {
+		ps.n.RecordCondition(api.Condition{Code: api.CodeProcessStart, Subject: p.Status().Name}, nil)
+	}
 	return nil
 }
 
