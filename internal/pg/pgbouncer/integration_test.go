@@ -42,7 +42,7 @@ func TestLogin(t *testing.T) {
 		const quoted = "unsupported startup parameter: search_path"
 		_, err := b.dial(t, "app", "secret", "postgres", "search_path=app")
 		refused(t, err, quoted)
-		if text, err := os.ReadFile("../docs/" + page); err != nil || !strings.Contains(string(text), quoted) {
+		if text, err := os.ReadFile("../../../docs/" + page); err != nil || !strings.Contains(string(text), quoted) {
 			t.Errorf("%s does not name the refusal: %v", page, err)
 		}
 	}
