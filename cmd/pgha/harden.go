@@ -255,17 +255,6 @@ func runHardenRevert(c *cli.Context) error {
 	return harden.Revert(c.Context, h, o)
 }
 
-// hardenRule is one rule in the --json output of show.
-type hardenRule struct {
-	ID      string         `json:"id"`
-	Title   string         `json:"title"`
-	Why     string         `json:"why"`
-	Refs    []string       `json:"refs"`
-	Profile harden.Profile `json:"profile"`
-	Risk    string         `json:"risk,omitempty"`
-	Reboot  bool           `json:"reboot,omitempty"`
-}
-
 func runHardenShow(c *cli.Context) error {
 	rules := harden.Rules()
 	switch c.Args().Len() {
@@ -279,14 +268,10 @@ func runHardenShow(c *cli.Context) error {
 	default:
 		return errors.New("harden show takes one rule, or none to list all")
 	}
-	var all []hardenRule
-	for _, r := range rules {
-		all = append(all, hardenRule{r.ID, r.Title, r.Why, r.Refs, r.Profile, r.Risk, r.Reboot})
-	}
 	if c.Bool("json") {
-		return outputJSON(c, all)
+		return outputJSON(c, rules)
 	}
-	for _, r := range all {
+	for _, r := range rules {
 		if c.Args().Len() == 0 {
 			fmt.Fprintf(c.App.Writer, "%-6s %-32s %s\n", r.Profile, r.ID, r.Title)
 			continue

@@ -82,7 +82,7 @@ func (s *Setup) Leave(ctx context.Context, o ResetOptions) (r ResetResult, err e
 	if err := s.Confirm(describeReset(s.Paths, state, aside) + "Go on?"); err != nil {
 		return r, err
 	}
-	if err := o.RemoveMember(); err != nil {
+	if err := o.RemoveMember(); err != nil || s.DryRun {
 		return r, err
 	}
 	return s.resetHost(ctx, state, aside)

@@ -26,6 +26,7 @@ func TestResetAndLeave(t *testing.T) {
 		"unfinished":       {state: unfinished, calls: "confirm stop move"},
 		"a step fails":     {fail: "stop", err: "Run pgha reset again", calls: "confirm remove stop move"},
 		"leave":            {leave: true, calls: "confirm remove stop move"},
+		"leave dry run":    {leave: true, dryRun: true, calls: "confirm remove"},
 		"leave refused":    {leave: true, force: true, fail: "remove", err: "injected", calls: "confirm remove"},
 		"leave removed":    {leave: true, state: removed, err: config.RemovalToDo},
 		"leave unfinished": {leave: true, state: unfinished, err: "has not finished"},

@@ -22,7 +22,7 @@ type Prompter interface {
 	Warn(err error)
 	// CheckConfirm returns an error if Confirm would fail for lack of a terminal.
 	CheckConfirm() error
-	// Confirm returns nil if the operator agrees.
+	// Confirm returns nil if the operator agrees. It does not ask in a dry run.
 	Confirm(question string) error
 	// Ready reports the result. It is a callback because a command that runs the daemon returns only at shutdown.
 	Ready(Result) error

@@ -30,20 +30,20 @@ func (p Profile) has(other Profile) bool { return p == Strict || other == Server
 
 // Rule is one thing that should hold on a host.
 type Rule struct {
-	ID      string   // kebab-case, never used for anything else later
-	Title   string   // what is wanted, one line
-	Why     string   // what it protects from, one sentence
-	Refs    []string // "CIS Debian 12 1.1.0 5.1.16", "ANSSI R12", "Lynis SSH-7408"
-	Profile Profile  // the lowest that has it
-	Risk    string   // what an operator may notice; "" nothing
-	Reboot  bool     // fully in force after the next boot only
+	ID      string   `json:"id"`               // kebab-case, never used for anything else later
+	Title   string   `json:"title"`            // what is wanted, one line
+	Why     string   `json:"why"`              // what it protects from, one sentence
+	Refs    []string `json:"refs"`             // "CIS Debian 12 1.1.0 5.1.16", "ANSSI R12", "Lynis SSH-7408"
+	Profile Profile  `json:"profile"`          // the lowest that has it
+	Risk    string   `json:"risk,omitempty"`   // what an operator may notice; "" nothing
+	Reboot  bool     `json:"reboot,omitempty"` // fully in force after the next boot only
 
 	// Needs says why the rule does not apply to this host; "" means that it does,
 	// and so does a nil Needs.
-	Needs func(*Host) string
+	Needs func(*Host) string `json:"-"`
 	// Want lists what should hold. It only reads, and says the same before and
 	// after it has been applied.
-	Want func(context.Context, *Host) ([]Item, error)
+	Want func(context.Context, *Host) ([]Item, error) `json:"-"`
 }
 
 // groups are the rules in the order in which they are applied.

@@ -99,7 +99,6 @@ var (
 	ErrNoMember        = &Error{Code: CodeNoMember}
 	ErrNoToken         = &Error{Code: CodeNoToken}
 	ErrUnauthenticated = &Error{Code: CodeUnauthenticated}
-	ErrForbidden       = &Error{Code: CodeForbidden}
 )
 
 func refuse(c Code, format string, args ...any) *Error {

@@ -173,11 +173,6 @@ func (m Member) PeerURL() string {
 	return "https://" + netip.AddrPortFrom(m.Addr, m.Ports.EtcdPeer).String()
 }
 
-// ClientURL is the address of this member's etcd for clients.
-func (m Member) ClientURL() string {
-	return "https://" + netip.AddrPortFrom(m.Addr, m.Ports.EtcdClient).String()
-}
-
 // APIAddr is host:port of the member's pgha API.
 func (m Member) APIAddr() string {
 	return netip.AddrPortFrom(m.Addr, m.Ports.API).String()

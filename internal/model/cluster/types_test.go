@@ -89,8 +89,8 @@ func TestSettingsValidate(t *testing.T) {
 
 func TestMemberURLs(t *testing.T) {
 	m := Member{Addr: netip.MustParseAddr("fd00::1"), Ports: DefaultPorts()}
-	if m.PeerURL() != "https://[fd00::1]:2380" || m.ClientURL() != "https://[fd00::1]:2379" || m.APIAddr() != "[fd00::1]:8432" {
-		t.Errorf("got %s, %s, %s", m.PeerURL(), m.ClientURL(), m.APIAddr())
+	if m.PeerURL() != "https://[fd00::1]:2380" || m.APIAddr() != "[fd00::1]:8432" {
+		t.Errorf("got %s, %s", m.PeerURL(), m.APIAddr())
 	}
 }
 
