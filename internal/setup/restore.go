@@ -118,7 +118,11 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 	if r.Clone {
 		begin = install.BeginClone
 	}
-	state, err := begin(r.Paths, cfg, r.saved.Heritage, r.SANs)
+	sans, err := r.certificateNames()
+	if err != nil {
+		return err
+	}
+	state, err := begin(r.Paths, cfg, r.saved.Heritage, sans)
 	if err != nil {
 		return err
 	}
