@@ -42,7 +42,8 @@ func (t target) String() string {
 const (
 	newest      = "latest"
 	pointPrefix = "point:"
-	maxPoint    = 63 // bytes, of PostgreSQL
+	maxPoint    = 63                         // bytes, of PostgreSQL
+	maxAgo      = 100 * 365 * 24 * time.Hour // a time.Duration overflows at 292 years
 )
 
 var (
@@ -78,6 +79,9 @@ func parseTarget(text string, now time.Time, here *time.Location) (target, error
 	if m := agoRE.FindStringSubmatch(text); m != nil {
 		n, _ := strconv.Atoi(m[1])
 		unit := map[byte]time.Duration{'s': time.Second, 'm': time.Minute, 'h': time.Hour, 'd': 24 * time.Hour}[strings.ToLower(m[2])[0]]
+		if time.Duration(n) > maxAgo/unit {
+			return refuse("%q is more than 100 years ago: pgha backup shows the restorable period", text)
+		}
 		return target{at: now.Add(-time.Duration(n) * unit).UTC()}, nil
 	}
 	m := timeRE.FindStringSubmatch(text)

@@ -51,6 +51,7 @@ func TestParseTarget(t *testing.T) {
 		{text: "yesterday 23:59:59+01", want: "2026-12-20 22:59:59+00"},
 		{text: "10 min ago", want: "2026-12-21 14:20:00+00"},
 		{text: "2 hours ago", want: "2026-12-21 12:30:00+00"},
+		{text: "213504 days ago", err: "more than 100 years ago"},
 		{text: "1d ago", want: "2026-12-20 14:30:00+00"},
 
 		// A zone is missing, or does not tell.
