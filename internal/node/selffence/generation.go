@@ -144,9 +144,7 @@ func (n *Standing) EndService(ctx context.Context) error {
 	n.SetWaiting("out of service: " + b.Text)
 	n.Problem(api.CodeFenced, errors.New(b.Text))
 	n.host.Ban(b.Text)
-	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
-	defer cancel()
-	n.PartProblem(ctx, api.CodeFencedStop, n.host.Programs.Stop(ctx))
+	n.stopProcesses(ctx, api.CodeFencedStop)
 	return nil
 }
 

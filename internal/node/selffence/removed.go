@@ -189,9 +189,7 @@ func (n *Standing) obeyRemoval(ctx context.Context, r config.Removal) {
 		n.Log.Warn("cannot tell systemd", "err", err)
 	}
 	n.host.StopEtcd()
-	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
-	defer cancel()
-	n.PartProblem(ctx, api.CodeRemovedStop, n.host.Programs.Stop(ctx))
+	n.stopProcesses(ctx, api.CodeRemovedStop)
 }
 
 // EtcdRemoved is what follows when etcd says that this member was removed. The
@@ -199,12 +197,17 @@ func (n *Standing) obeyRemoval(ctx context.Context, r config.Removal) {
 func (n *Standing) EtcdRemoved(ctx context.Context) {
 	n.host.Holds.End()
 	n.doubtful(forEver)
-	ctx, cancel := context.WithTimeout(ctx, obeyTimeout)
-	defer cancel()
-	n.PartProblem(ctx, api.CodeRemovedStop, n.host.Programs.Stop(ctx))
+	n.stopProcesses(ctx, api.CodeRemovedStop)
 }
 
 // removedStatus is all that a former member can say.
 func (n *Standing) removedStatus(r config.Removal) api.Status {
 	return n.outOfServiceStatus(api.CodeRemoved, r.Text(n.State.ClusterName), config.RemovalToDo)
+}
+
+// stopProcesses stops the managed processes and records a failure, including a timeout, under code.
+func (n *Standing) stopProcesses(ctx context.Context, code api.Code) {
+	stopCtx, cancel := context.WithTimeout(ctx, obeyTimeout)
+	defer cancel()
+	n.PartProblem(ctx, code, n.host.Programs.Stop(stopCtx))
 }
