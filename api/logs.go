@@ -38,7 +38,7 @@ func (m *Members) Logs(name string) logs.Stream {
 		s.Buffer(nil, streamLine)
 		var before time.Time
 		for s.Scan() {
-			silent.Reset(LogSilence)
+			silent.Stop() // a slow sink, such as a pager, is not a silent node
 			if len(s.Bytes()) > 0 {
 				r := logs.Parse(s.Bytes(), before)
 				before = r.Time
@@ -50,6 +50,7 @@ func (m *Members) Logs(name string) logs.Stream {
 			if err != nil {
 				return err
 			}
+			silent.Reset(LogSilence)
 		}
 		switch {
 		case ctx.Err() != nil && !errors.Is(context.Cause(ctx), context.Canceled):
