@@ -141,7 +141,7 @@ func (n *Node) storeEvents(ctx context.Context) error {
 		}
 		n.news.mu.Lock()
 		// The oldest may have been dropped meanwhile.
-		n.news.waiting = slices.DeleteFunc(n.news.waiting, func(e api.Event) bool { return !e.At.After(batch[len(batch)-1].At) })
+		n.news.waiting = slices.DeleteFunc(n.news.waiting, func(e api.Event) bool { return slices.Contains(batch, e) })
 		n.news.mu.Unlock()
 	}
 }
