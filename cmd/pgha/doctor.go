@@ -30,9 +30,9 @@ func doctorCommand() *cli.Command {
 		Subcommands: []*cli.Command{{
 			Name: "explain", ArgsUsage: "[ID]", Usage: "explain a check and how to fix what it finds; without ID, list all",
 			Action: explainCheck,
-			BashComplete: func(*cli.Context) {
-				for _, c := range doctor.Checks() {
-					fmt.Println(c.ID)
+			BashComplete: func(c *cli.Context) {
+				for _, check := range doctor.Checks() {
+					fmt.Fprintln(c.App.Writer, check.ID)
 				}
 			},
 		}},
@@ -60,9 +60,9 @@ func runDoctor(c *cli.Context) error {
 		return err
 	}
 	if c.Bool("json") {
-		err = printJSON(os.Stdout, r)
+		err = printJSON(c.App.Writer, r)
 	} else {
-		doctor.Print(os.Stdout, r, c.Bool("all"))
+		doctor.Print(c.App.Writer, r, c.Bool("all"))
 	}
 	if code := r.Worst.ExitCode(); err == nil && code != 0 {
 		return exitError{code: code}
@@ -115,15 +115,15 @@ func explainCheck(c *cli.Context) error {
 		for _, check := range doctor.Checks() {
 			if check.Group != group {
 				group = check.Group
-				fmt.Println(group)
+				fmt.Fprintln(c.App.Writer, group)
 			}
-			fmt.Printf("  %-22s %s\n", check.ID, check.Looks)
+			fmt.Fprintf(c.App.Writer, "  %-22s %s\n", check.ID, check.Looks)
 		}
 		return nil
 	case 1:
 		check, err := doctor.Find(c.Args().First())
 		if err == nil {
-			doctor.Explain(os.Stdout, check)
+			doctor.Explain(c.App.Writer, check)
 		}
 		return err
 	}

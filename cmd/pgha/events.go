@@ -45,13 +45,13 @@ func showEvents(c *cli.Context) error {
 	if c.IsSet("since") && !c.IsSet("lines") {
 		lines = 0
 	}
-	out := json.NewEncoder(os.Stdout)
+	out := json.NewEncoder(c.App.Writer)
 	show := func(e api.Event) {
 		if c.Bool("json") {
 			_ = out.Encode(e) // standard output is gone: nobody to tell
 			return
 		}
-		fmt.Println(e.Line())
+		fmt.Fprintln(c.App.Writer, e.Line())
 	}
 	local := api.NewLocal(config.DefaultPaths())
 	if c.Bool("follow") {

@@ -30,7 +30,7 @@ func statusCommand() *cli.Command {
 		Action: func(c *cli.Context) error {
 			err := noArgs(c)
 			if err == nil {
-				err = showStatus(c.Context, config.DefaultPaths(), c.Bool("json"))
+				err = showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json"))
 			}
 			return cannotTell(err)
 		},
@@ -51,18 +51,18 @@ func cannotTell(err error) error {
 // longer than a few seconds.
 const statusTimeout = 15 * time.Second
 
-func showStatus(ctx context.Context, paths config.Paths, asJSON bool) error {
+func showStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool) error {
 	asked, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	s, err := api.NewLocal(paths).Status(asked)
 	if err != nil {
-		return statusDown(ctx, paths, asJSON, err)
+		return statusDown(ctx, w, paths, asJSON, err)
 	}
 	if asJSON {
 		s.Conditions = s.ActiveConditions()
-		err = printJSON(os.Stdout, s)
+		err = printJSON(w, s)
 	} else {
-		printStatus(os.Stdout, s)
+		printStatus(w, s)
 	}
 	if err == nil && s.Health != api.Healthy {
 		return exitError{code: int(s.Health)}
@@ -71,18 +71,18 @@ func showStatus(ctx context.Context, paths config.Paths, asJSON bool) error {
 }
 
 // statusDown says what can be said without the daemon.
-func statusDown(ctx context.Context, paths config.Paths, asJSON bool, cause error) error {
+func statusDown(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool, cause error) error {
 	why, todo := whyDown(ctx, paths, cause)
 	if asJSON {
 		conditions := api.Conditions{api.CodeStateUnknown.New(why, strings.Join(todo, "; "))}
 		status := map[string]any{"health": api.Unknown, "verdict": why, "to_do": todo, "conditions": conditions}
-		if err := printJSON(os.Stdout, status); err != nil {
+		if err := printJSON(w, status); err != nil {
 			return err
 		}
 		return exitError{code: int(api.Unknown)}
 	}
-	fmt.Printf("UNKNOWN: %s\n", api.Printable(why))
-	printToDo(os.Stdout, todo)
+	fmt.Fprintf(w, "UNKNOWN: %s\n", api.Printable(why))
+	printToDo(w, todo)
 	return exitError{code: int(api.Unknown)}
 }
 

@@ -204,7 +204,7 @@ func TestStatusDown(t *testing.T) {
 			}
 			for _, asJSON := range []bool{false, true} {
 				var err error
-				out, errs := capture(t, "", func() { err = statusDown(t.Context(), p, asJSON, tc.cause) })
+				out, errs := capture(t, "", func() { err = statusDown(t.Context(), os.Stdout, p, asJSON, tc.cause) })
 				var exit exitError
 				if !errors.As(err, &exit) || exit.code != 3 || exit.err != nil || errs != "" {
 					t.Errorf("exit %v, standard error %q", err, errs)
@@ -234,7 +234,7 @@ func TestShowStatusWithoutDaemon(t *testing.T) {
 	dir := t.TempDir()
 	var err error
 	out, _ := capture(t, "", func() {
-		err = showStatus(t.Context(), config.Paths{Etc: dir, Lib: dir, Run: filepath.Join(dir, "none"), Log: dir}, false)
+		err = showStatus(t.Context(), os.Stdout, config.Paths{Etc: dir, Lib: dir, Run: filepath.Join(dir, "none"), Log: dir}, false)
 	})
 	var exit exitError
 	if !errors.As(err, &exit) || exit.code != 3 || !strings.Contains(out, "not a node") {
