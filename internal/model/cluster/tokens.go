@@ -149,7 +149,7 @@ func (r tokenRecord) state(now time.Time) TokenState {
 // for it any more. A token in use may still serve a join to be repeated.
 func (r tokenRecord) purgeable(now time.Time) bool {
 	over := r.Expires
-	if n := len(r.UsedBy); n >= r.Uses {
+	if n := len(r.UsedBy); n > 0 && n >= r.Uses {
 		over = r.UsedBy[n-1].At
 	}
 	if r.RevokedAt != nil {

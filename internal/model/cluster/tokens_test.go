@@ -104,6 +104,7 @@ func TestPurgeTokens(t *testing.T) {
 		want bool
 	}{
 		{"valid", tokenRecord{Uses: 1, Expires: now.Add(time.Hour)}, false},
+		{"empty record", tokenRecord{}, true},
 		{"expired lately", tokenRecord{Uses: 1, Expires: ago(short)}, false},
 		{"expired long ago", tokenRecord{Uses: 1, Expires: ago(long)}, true},
 		{"used up long ago", tokenRecord{Uses: 1, Expires: now.Add(time.Hour), UsedBy: []tokenUse{{At: ago(long)}}}, true},
