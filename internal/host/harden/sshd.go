@@ -170,7 +170,7 @@ func (h *Host) maySudo(a Account, sudoers []string) bool {
 	files, _ := filepath.Glob(h.Path("/etc/sudoers.d/*")) // the pattern is good
 	for _, path := range append(files, h.Path("/etc/sudoers")) {
 		data, err := os.ReadFile(path)
-		if err != nil {
+		if err != nil || strings.ContainsAny(filepath.Base(path), ".~") { // sudo ignores such names
 			continue
 		}
 		for line := range strings.Lines(string(data)) {
@@ -192,7 +192,12 @@ func usable(hash string) bool {
 // sshAllows says whether sshd lets an account in, as far as its lists are plain names.
 func (h *Host) sshAllows(name string, settings map[string][]string) bool {
 	list := func(key string) []string { return strings.Fields(strings.Join(settings[key], " ")) }
-	if slices.Contains(list("denyusers"), name) || len(list("denygroups")) > 0 {
+	denies := func(pattern string) bool {
+		user, _, _ := strings.Cut(pattern, "@")
+		matched, err := filepath.Match(user, name)
+		return matched || err != nil
+	}
+	if slices.ContainsFunc(list("denyusers"), denies) || len(list("denygroups")) > 0 {
 		return false
 	}
 	if users := list("allowusers"); len(users) > 0 && !slices.Contains(users, name) {

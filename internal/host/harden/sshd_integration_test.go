@@ -74,6 +74,8 @@ func TestLockOut(t *testing.T) {
 		{"the administrator has no password for sudo", files{ops: someKey, "/etc/shadow": "root:*:1::::::\nops:!:1::::::\n", root: someKey}, "prohibit-password", "no"},
 		{"the administrator needs none", files{ops: someKey, "/etc/shadow": "ops:!:1::::::\n", "/etc/sudoers.d/90-cloud": "ops ALL=(ALL) NOPASSWD:ALL\n"}, "no", "no"},
 		{"the account with a key is not in sudo", files{ops: someKey, "/etc/group": "sudo:x:27:\n", root: someKey}, "prohibit-password", "no"},
+		{"sudo ignores the file", files{ops: someKey, "/etc/group": "sudo:x:27:\n", "/etc/sudoers.d/ops.bak": "ops ALL=(ALL) NOPASSWD:ALL\n"}, "without-password", "yes"},
+		{"a pattern denies the administrator", files{ops: someKey, "/etc/ssh/sshd_config.d/deny.conf": "DenyUsers op*@*\n"}, "without-password", "yes"},
 		{"it may run one command only", files{ops: someKey, "/etc/group": "sudo:x:27:\n", "/etc/sudoers.d/backup": "ops ALL=(ALL) NOPASSWD: /usr/bin/rsync\n"}, "without-password", "yes"},
 		{"it has no shell", files{ops: someKey, "/etc/passwd": "root:x:0:0::/root:/bin/bash\nops:x:1000:1000::/home/ops:/usr/sbin/nologin\n"}, "without-password", "yes"},
 		{"sshd does not let it in", files{ops: someKey, sshdMain: "AllowUsers root\n" + debianSshd}, "without-password", "yes"},
