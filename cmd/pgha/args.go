@@ -42,7 +42,10 @@ func flagsFirst(app *cli.App, args []string) []string {
 			continue
 		}
 		flags = append(flags, a)
-		if takesValue(command, a) && len(typed) > 1 {
+		if takesValue(command, a) {
+			if len(typed) == 1 { // the library reports the missing value only if no argument follows
+				return slices.Concat(args[:i], flags)
+			}
 			typed = typed[1:]
 			flags = append(flags, typed[0])
 		}

@@ -16,7 +16,7 @@ func TestFlagsFirst(t *testing.T) {
 		"pgha user create app -- --odd":                "pgha user create -- app --odd",
 		"pgha join --token-file - --yes":               "pgha join --token-file - --yes",
 		"pgha switchover n2 --bogus":                   "pgha switchover --bogus n2",
-		"pgha switchover n2 --timeout":                 "pgha switchover --timeout n2",
+		"pgha switchover n2 --timeout":                 "pgha switchover --timeout",
 		"pgha psql -c SELECT --node n1":                "pgha psql -c SELECT --node n1",
 		"pgha user create app --db x --help":           "pgha user create --help",
 		"pgha --help":                                  "pgha --help",
