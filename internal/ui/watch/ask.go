@@ -41,7 +41,7 @@ func askSwitchover(s api.Status, chosen string) (q *question, notice string) {
 		return cmp.Or(-cmp.Compare(choice(a, chosen), choice(b, chosen)), cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
 	}).Name
 	return &question{
-		kind: "switchover", words: "switchover " + to, request: api.SwitchoverRequest{Target: to}, leader: s.Leader,
+		kind: string(api.OpSwitchover), words: "switchover " + to, request: api.SwitchoverRequest{Target: to}, leader: s.Leader,
 		plan: api.SwitchoverPlan(s.Leader, to),
 	}, ""
 }
@@ -63,7 +63,7 @@ func askMaintenance(s api.Status, chosen string) (q *question, notice string) {
 	if isWitness(s, s.SeenBy) {
 		return nil, onData(s)
 	}
-	q = &question{kind: "maintenance", leader: s.Leader}
+	q = &question{kind: string(api.OpMaintenance), leader: s.Leader}
 	for _, m := range s.Members {
 		switch {
 		case m.Name != chosen && m.Maintenance != nil:

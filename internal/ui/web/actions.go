@@ -187,13 +187,13 @@ func order(action, target, reason string) (kind string, req json.RawMessage) {
 	var v any
 	switch action {
 	case "switchover":
-		kind, v = "switchover", api.SwitchoverRequest{Target: target}
+		kind, v = string(api.OpSwitchover), api.SwitchoverRequest{Target: target}
 	case "maintenance-enter":
-		kind, v = "maintenance", api.MaintenanceRequest{Node: target, Reason: strings.TrimSpace(reason)}
+		kind, v = string(api.OpMaintenance), api.MaintenanceRequest{Node: target, Reason: strings.TrimSpace(reason)}
 	case "maintenance-leave":
-		kind, v = "maintenance", api.MaintenanceRequest{Node: target, Leave: true}
+		kind, v = string(api.OpMaintenance), api.MaintenanceRequest{Node: target, Leave: true}
 	default:
-		kind, v = "reload", api.ReloadRequest{}
+		kind, v = string(api.OpReload), api.ReloadRequest{}
 	}
 	data, err := json.Marshal(v)
 	if err != nil {

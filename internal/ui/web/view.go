@@ -20,7 +20,7 @@ type view struct {
 	Headline        string
 	Verdict         string
 	Facts           []fact
-	ToDo            [][]bit
+	ToDo            []advice
 	Pictures        []picture
 	ReadWrite       []string
 	ReadOnly        []string
@@ -87,7 +87,11 @@ func viewOf(s api.Status, events []api.Event, h []api.Sample, now time.Time) vie
 		Facts: facts(s), ReadWrite: s.ReadWrite, ReadOnly: s.ReadOnly, Events: events, Buttons: buttons(s), Charts: charts(h),
 	}
 	for _, t := range s.ToDo {
-		v.ToDo = append(v.ToDo, bits(t, names))
+		a := advice{Text: bits(t, names)}
+		if i := slices.IndexFunc(s.Conditions, func(c api.Condition) bool { return c.String() == t }); i >= 0 {
+			a.Severity = s.Conditions[i].Severity
+		}
+		v.ToDo = append(v.ToDo, a)
 	}
 	if len(s.Members) > 0 {
 		v.Pictures = []picture{draw(s, true), draw(s, false)}
@@ -101,6 +105,12 @@ func viewOf(s api.Status, events []api.Event, h []api.Sample, now time.Time) vie
 		v.Members = append(v.Members, memberOf(s, m, names, now))
 	}
 	return v
+}
+
+// advice is a line of the to-do list, with the severity of its condition if it has one.
+type advice struct {
+	Severity api.Severity
+	Text     []bit
 }
 
 // sentence writes a message as one. What begins with a name stays small.

@@ -150,3 +150,14 @@ func TestDrawings(t *testing.T) {
 		t.Error("there are charts of nothing")
 	}
 }
+
+func TestAdviceShowsSeverity(t *testing.T) {
+	s := healthy()
+	s.Conditions = api.Conditions{api.LostSlot("n1", "cdc")}
+	s.ToDo = append(s.Conditions.Lines(), "wait")
+	var history []api.Sample
+	got := viewOf(s, nil, history, s.At).ToDo
+	if len(got) != 2 || got[0].Severity != api.SeverityCritical || got[1].Severity != "" {
+		t.Errorf("to-do list = %+v, want a critical line and a line without severity", got)
+	}
+}
