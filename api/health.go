@@ -4,6 +4,7 @@ import (
 	"fmt"
 	"time"
 
+	"pgha/internal/gate"
 	"pgha/internal/model/pki"
 	"pgha/internal/pg/sqladmin"
 )
@@ -33,6 +34,54 @@ const (
 )
 
 // The rules below are shared: doctor applies them to its own measurements, which it has even if the daemon is down.
+
+// IsDiskLow reports whether a file system is nearly full.
+func IsDiskLow(free, size uint64) bool { return float64(free)*100 < float64(size)*DiskCritical }
+
+// HasFewInodes reports whether a file system has nearly run out of inodes.
+func HasFewInodes(free, total uint64) bool { return free < total/100*InodesCritical }
+
+// CountVoters returns the number of etcd voters, and how many of them can vote now.
+func CountVoters(members []MemberStatus) (voters, answering int) {
+	for _, m := range members {
+		if m.Voter() {
+			voters++
+		}
+		if m.Votes() {
+			answering++
+		}
+	}
+	return voters, answering
+}
+
+// AdmitsWriters reports whether the gate is known to be open for writes.
+func (g *GateReport) AdmitsWriters() bool {
+	return g != nil && g.Open && g.OpenAs == string(gate.AsOwner)
+}
+
+// ClosedGate returns a condition if the primary's gate is known to admit no writers.
+func ClosedGate(primary string, g *GateReport) Conditions {
+	if g == nil || g.AdmitsWriters() {
+		return nil
+	}
+	message := "the gate of the primary " + primary + " is shut" + Paren(g.Why)
+	return Conditions{CodeGateShut.New(message, "wait; if it stays shut: pgha help status").On(primary)}
+}
+
+// ChecksumFailures returns a condition if PostgreSQL has read damaged pages.
+func ChecksumFailures(count int64) Conditions {
+	if count <= 0 {
+		return nil
+	}
+	message := fmt.Sprintf("PostgreSQL counts %d page checksum failures", count)
+	return Conditions{CodeChecksumFailures.New(message, "pgha doctor explain checksums")}
+}
+
+// LostSlot returns the condition for a replication slot whose WAL was removed.
+func LostSlot(node, slot string) Condition {
+	drop := fmt.Sprintf(`pgha psql --node %s -c "SELECT pg_drop_replication_slot('%s')"`, node, slot) // slot names need no quoting
+	return CodeSlotLost.New("replication slot "+slot+" has lost required WAL", "its consumer needs a new copy; drop the slot: "+drop)
+}
 
 // Wraparound returns a condition if the oldest database is close to ID wraparound. ids names the kind of ID.
 func Wraparound(database, ids string, age int64) Conditions {

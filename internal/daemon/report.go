@@ -155,10 +155,6 @@ func etcdReport(state string, st embedded.Status) api.EtcdReport {
 	}
 }
 
-// lowDisk is the part of a file system below which a node says that its disk
-// is nearly full.
-const lowDisk = api.DiskCritical / 100.0
-
 func (n *Daemon) diskConditions() api.Conditions {
 	dirs := []string{n.Paths.Lib}
 	if n.Config.Role == cluster.RoleData {
@@ -166,7 +162,7 @@ func (n *Daemon) diskConditions() api.Conditions {
 	}
 	for _, d := range dirs {
 		free, total, err := host.DiskFree(d)
-		if err == nil && total > 0 && float64(free)/float64(total) < lowDisk {
+		if err == nil && api.IsDiskLow(free, total) {
 			what := "pgha doctor says what takes the room"
 			if old := asideData(n.Config.Postgres.DataDir); len(old) > 0 && d == n.Config.Postgres.DataDir {
 				what = "data that was set aside is still there; when nobody needs it: rm -r " + strings.Join(old, " ")

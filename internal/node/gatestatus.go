@@ -80,7 +80,7 @@ func gateStatus(reports map[string]api.Report) *api.GateStatus {
 		switch g := r.Gate; {
 		case g == nil:
 		case name == s.Owner:
-			s.Unknown, s.Open, s.Remaining, s.Beat, s.Dropped = false, g.Open && g.OpenAs == string(gate.AsOwner), g.Remaining, g.Beat, g.Dropped
+			s.Unknown, s.Open, s.Remaining, s.Beat, s.Dropped = false, g.AdmitsWriters(), g.Remaining, g.Beat, g.Dropped
 			s.State, s.Promise, s.Why, s.Contact, s.Alone = g.State, g.Promise, g.Why, g.Contact, g.Alone
 		default:
 			if s.Candidates == nil {

@@ -184,7 +184,7 @@ func adviceFor(self string, role cluster.NodeRole, members []cluster.Member, ans
 // hasMajority says whether etcd has one: most of its voters answer, and one of them leads,
 // if only without this node.
 func hasMajority(o observation) bool {
-	voters, answering := CountVoters(o.members)
+	voters, answering := api.CountVoters(o.members)
 	return o.cutOff || o.quorum && answering > voters/2
 }
 

@@ -55,23 +55,10 @@ func withAdvice(v verdict, todo, advice []string) []string {
 	return append(advice, todo...)
 }
 
-// CountVoters counts etcd's voters, and those of them that answer.
-func CountVoters(members []api.MemberStatus) (voters, answering int) {
-	for _, m := range members {
-		if m.Voter() {
-			voters++
-			if m.Votes() {
-				answering++
-			}
-		}
-	}
-	return voters, answering
-}
-
 // assess judges the cluster. It is pure: all that it says follows from o.
 func assess(o observation) verdict {
 	v := verdict{promise: promiseOf(o), conditions: clusterConditions(o)}
-	voters, answering := CountVoters(o.members)
+	voters, answering := api.CountVoters(o.members)
 	if !o.viewed && voters > 0 && answering < voters/2+1 {
 		// A learner never stands for election, and so never notices that its
 		// leader is gone.
@@ -192,7 +179,7 @@ func restoringToDo(r api.Restoring, members []api.MemberStatus) []string {
 // RemoveCommand is what takes a member out that is lost for good.
 func RemoveCommand(members []api.MemberStatus, name string) string {
 	command := "pgha member remove " + name
-	voters, _ := CountVoters(members)
+	voters, _ := api.CountVoters(members)
 	voter, learners := false, 0
 	for _, m := range members {
 		switch {

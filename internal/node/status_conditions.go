@@ -78,7 +78,7 @@ func topologyConditions(members []api.MemberStatus) api.Conditions {
 			learners++
 		}
 	}
-	switch voters, _ := CountVoters(members); {
+	switch voters, _ := api.CountVoters(members); {
 	case data == 1:
 		c := api.CodeSingleDataNode.New("there is one data node: its loss is the loss of the data", "pgha token create")
 		return api.Conditions{c.ShownAs("add a second data node: " + c.Remedy)}

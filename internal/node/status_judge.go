@@ -66,7 +66,7 @@ func (n *Node) Judge(ctx context.Context, w World, reports map[string]api.Report
 	}
 	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
 	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members), s.Backups.Conditions(s.At),
-		caExpiry(self.Trusted, s.At, 0, caUrgent), shutGate(o.leader, reports[o.leader].Gate))
+		caExpiry(self.Trusted, s.At, 0, caUrgent), api.ClosedGate(o.leader, reports[o.leader].Gate))
 	if !o.viewed {
 		o.problems = append(o.problems, self.ActiveConditions()...)
 	}

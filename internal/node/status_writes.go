@@ -2,17 +2,7 @@ package node
 
 import (
 	"pgha/api"
-	"pgha/internal/gate"
 )
-
-// shutGate returns a problem if the primary runs but its gate admits no writers.
-func shutGate(primary string, g *api.GateReport) api.Conditions {
-	if g == nil || g.Open && g.OpenAs == string(gate.AsOwner) {
-		return nil
-	}
-	message := "the gate of the primary " + primary + " is shut" + api.Paren(g.Why)
-	return api.Conditions{api.CodeGateShut.New(message, "wait; if it stays shut: pgha help status").On(primary)}
-}
 
 // explainWrites begins the verdict with the reason why clients cannot commit on a running primary.
 func explainWrites(o observation, v verdict) verdict {

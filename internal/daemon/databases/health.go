@@ -62,17 +62,13 @@ func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 		c.BlocksWrites = primary && h.Connections >= h.ClientSlots
 		out = append(out, c)
 	}
-	if h.freeInodes < h.inodes/100*api.InodesCritical {
+	if api.HasFewInodes(h.freeInodes, h.inodes) {
 		add(api.CodeInodesLow, h.freeInodes == 0, "pgha doctor explain disk-files",
 			"the data disk has %d of %d inodes left", h.freeInodes, h.inodes)
 	}
-	if h.ChecksumFailures > 0 {
-		add(api.CodeChecksumFailures, false, "pgha doctor explain checksums", "PostgreSQL counts %d page checksum failures", h.ChecksumFailures)
-	}
+	out = append(out, api.ChecksumFailures(h.ChecksumFailures)...)
 	if primary && h.LostSlot != "" {
-		drop := fmt.Sprintf(`pgha psql --node %s -c "SELECT pg_drop_replication_slot('%s')"`, node, h.LostSlot) // slot names need no quoting
-		add(api.CodeSlotLost, false, "its consumer needs a new copy; drop the slot: "+drop,
-			"replication slot %s has lost required WAL", h.LostSlot)
+		out = append(out, api.LostSlot(node, h.LostSlot))
 	}
 	return out
 }

@@ -163,7 +163,7 @@ func decideReplace(o replaceObservation) error {
 // observeLeave looks at what the decisions about a node's going need.
 func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 	o := leaveObservation{members: len(s.Members), leader: s.Leader == name, noPrimary: s.Leader == ""}
-	o.voters, o.answering = node.CountVoters(s.Members)
+	o.voters, o.answering = api.CountVoters(s.Members)
 	restoring := w.Restoring != nil && !w.Restoring.Serves && w.Restoring.Node == name
 	for _, m := range s.Members {
 		switch {

@@ -269,7 +269,7 @@ func serves(ctx context.Context, n *node.Node, name string) bool {
 // TakesWrites says whether the node's kernel passes clients to a PostgreSQL that
 // takes writes.
 func TakesWrites(r api.Report) bool {
-	return r.Gate != nil && r.Gate.Open && r.Gate.OpenAs == string(gate.AsOwner) && r.Postgres.Role == api.Primary
+	return r.Gate.AdmitsWriters() && r.Postgres.Role == api.Primary
 }
 
 // appoint overwrites Patroni's leader key with a member's name, on its own

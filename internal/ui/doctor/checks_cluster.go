@@ -7,7 +7,6 @@ import (
 	"time"
 
 	"pgha/api"
-	"pgha/internal/gate"
 	"pgha/internal/model/cluster"
 	"pgha/internal/model/config"
 	"pgha/internal/pg/haproxy"
@@ -138,9 +137,7 @@ var clusterChecks = []Check{
 		ID: "gate", Group: "cluster", Looks: "that the primary's gate is open and no other", needs: []string{srcPgha}, data: true, after: []string{checkPrimary, checkMembers},
 		Why:  "The gate lets clients reach the one primary. Shut there, nobody can write; open elsewhere, two servers could take writes.",
 		Mend: "A gate opens and shuts by itself; pgha status says what it waits for. If a rule set was changed by hand, restart the daemon: systemctl restart pgha.",
-		node: func(o *Observation, f *Facts) verdict {
-			return decideGate(o.Status.Leader == f.Node, f.Pgha.Report.Gate)
-		},
+		node: decideGate,
 	},
 	{
 		ID: "version", Group: "cluster", Looks: "the same pgha on all nodes",
@@ -230,19 +227,14 @@ func tries(o *Observation, name string) (tried, answered bool) {
 }
 
 func decideQuorum(o *Observation) verdict {
-	voters, up, down := 0, 0, "start the voter that is down"
-	for _, m := range o.Status.Members {
-		if m.Etcd != "voter" {
-			continue
-		}
-		voters++
-		switch {
-		case m.EtcdAway != "":
+	members, down := slices.Clone(o.Status.Members), "start the voter that is down"
+	for i, m := range members {
+		members[i].Reachable = m.Reachable || o.Nodes[m.Name] != nil // status has a shorter timeout
+		if m.Voter() && m.EtcdAway != "" {
 			down = fmt.Sprintf("pgha status says why the etcd of %s %s", m.Name, m.EtcdAway)
-		case m.Reachable || o.Nodes[m.Name] != nil: // status has less patience
-			up++
 		}
 	}
+	voters, up := api.CountVoters(members)
 	spare := up - (voters/2 + 1)
 	switch {
 	case voters == 0:
@@ -387,16 +379,15 @@ func decideTimelines(o *Observation) verdict {
 	return all(vs...)
 }
 
-func decideGate(leads bool, g *api.GateReport) verdict {
-	owner := g != nil && g.Open && g.OpenAs == string(gate.AsOwner)
-	switch {
+func decideGate(o *Observation, f *Facts) verdict {
+	switch g := f.Pgha.Report.Gate; {
 	case g == nil:
 		return verdict{severity: CannotTell, found: "the gate has not been read yet", command: "pgha status"}
 	case g.Error != "":
 		return critical("its gate is not in order: "+g.Error, "systemctl restart pgha").on()
-	case leads && !owner:
-		return critical("it is the primary, and its gate is shut: "+g.Why, "pgha status")
-	case !leads && owner:
+	case o.Status.Leader == f.Node:
+		return render(api.ClosedGate(f.Node, g)...)
+	case g.AdmitsWriters():
 		return critical("its gate is open for writers, and it is not the primary", "pgha status; if it stays so: systemctl stop pgha").on()
 	}
 	return verdict{}

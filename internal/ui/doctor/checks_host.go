@@ -69,7 +69,7 @@ var hostChecks = []Check{
 					continue
 				}
 				v := warn(fmt.Sprintf("the disk of %s (%s) has %d of %d inodes left", d.What, d.Path, d.Unused, d.Files), "pgha doctor explain disk-files")
-				if d.Unused < d.Files/100*api.InodesCritical {
+				if api.HasFewInodes(d.Unused, d.Files) {
 					v.severity = Critical
 				}
 				vs = append(vs, v)
@@ -212,9 +212,7 @@ func decideDisk(d Disk, aside []string) verdict {
 		do = "old data is still there; unless you need it, as for commits that a failover lost: rm -r " + strings.Join(aside, " ")
 	}
 	switch {
-	case d.Size == 0:
-		return verdict{}
-	case d.Free < d.Size*api.DiskCritical/100:
+	case api.IsDiskLow(d.Free, d.Size):
 		return critical(text, do).on()
 	case d.Free < min(d.Size*15/100, 50*gib):
 		return warn(text, do).on()

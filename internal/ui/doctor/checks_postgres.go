@@ -108,14 +108,12 @@ var postgresChecks = []Check{
 		Mend: "On a replica: pgha reinit NODE. On the primary: switch over first (pgha switchover), then make a new copy. Look for errors of the disk: journalctl -k. " +
 			"After a repair by other means, clear the counter: SELECT pg_stat_reset() in the affected database.",
 		node: func(_ *Observation, f *Facts) verdict {
-			if f.Postgres.Checksums == 0 {
-				return verdict{}
-			}
-			do := "pgha reinit " + f.Node
+			v := render(api.ChecksumFailures(f.Postgres.Checksums)...)
+			v.command = "pgha reinit " + f.Node
 			if !f.Postgres.Recovery {
-				do = "pgha switchover, then " + do
+				v.command = "pgha switchover, then " + v.command
 			}
-			return critical(fmt.Sprintf("%d pages had a wrong checksum", f.Postgres.Checksums), do)
+			return v
 		},
 	},
 	{
@@ -245,14 +243,16 @@ func decideSlots(o *Observation, f *Facts) verdict {
 	}
 	var vs []verdict
 	for _, s := range f.Postgres.Slots {
+		lost := api.LostSlot(f.Node, s.Name)
 		drop := fmt.Sprintf("bring back who reads from it, or drop it: pgha psql --node %s -c \"SELECT pg_drop_replication_slot('%s')\"", f.Node, s.Name)
 		if slices.ContainsFunc(o.data(), func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name }) {
 			drop = "bring that node back; if it is gone for good: pgha member remove"
+			lost.Remedy = drop
 		}
 		kept := config.FormatBytes(uint64(max(0, s.Retained)))
 		switch {
 		case s.Lost:
-			vs = append(vs, critical(fmt.Sprintf("slot %s has lost the WAL that it needs: who reads from it cannot go on", s.Name), drop))
+			vs = append(vs, render(lost))
 		case s.Active, s.Logical && f.Postgres.Recovery: // nobody reads from the copy of a primary's slot
 		case s.Retained > much && free > 0 && uint64(s.Retained) > free:
 			vs = append(vs, critical(fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL; the disk has %s left", s.Name, kept, config.FormatBytes(free)), drop))

@@ -154,7 +154,7 @@ var clusterRules = []rule{
 		n2.Pgha.Report.Problems = []string{"etcd data: the data differs: that of n2 is not that of n1: start w"}
 	}, Warning, "that of n2 is not that of n1", "start w"},
 	{"timelines", "behind", func(o *Observation, _, _ *Facts) { o.Status.Members[1].Timeline = 2 }, Critical, "n2 is on timeline 2, the primary n1 on 3", "pgha reinit n2"},
-	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false }, Critical, "its gate is shut", "pgha status"},
+	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false }, Critical, "primary n1 is shut", "pgha help status"},
 	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.AsOwner) }, Critical, "not the primary", "systemctl stop pgha"},
 	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" }, Critical, "nothing is gated", "systemctl restart pgha"},
 	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, CannotTell, "not been read", ""},
@@ -182,7 +182,7 @@ var postgresRules = []rule{
 	{"slots", "nobody reads", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 2 * gib}} }, Warning, "slot cdc, which keeps 2.0 GB", "pg_drop_replication_slot('cdc')"},
 	{"slots", "fills the disk", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 70 * gib}} }, Critical, "the disk has 60.0 GB left", "drop"},
 	{"slots", "of a member", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}} }, Warning, "slot n2", "bring that node back"},
-	{"slots", "lost", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Lost: true}} }, Critical, "has lost the WAL", "cdc"},
+	{"slots", "lost", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Lost: true}} }, Critical, "has lost required WAL", "cdc"},
 	{"slots", "much for a small disk", func(_ *Observation, n1, _ *Facts) {
 		n1.Disks[0].Size, n1.Disks[0].Free, n1.Postgres.Slots = 2*gib, gib, []Slot{{Name: "cdc", Retained: 400 * mib}}
 	}, Warning, "slot cdc, which keeps 400.0 MB", "pg_drop_replication_slot('cdc')"},
@@ -219,8 +219,8 @@ var postgresRules = []rule{
 		n1.Postgres.XIDAge, n1.Postgres.XIDDatabase = 1_200_000_000, "a; b"
 	}, Warning, `database "a; b"`, "pgha psql -d 'a; b' -c"},
 	{"wraparound", "close", func(_ *Observation, n1, _ *Facts) { n1.Postgres.XIDAge = 1_900_000_000 }, Critical, `database "app"`, ""},
-	{"checksums", "replica", func(_ *Observation, _, n2 *Facts) { n2.Postgres.Checksums = 2 }, Critical, "2 pages", "pgha reinit n2"},
-	{"checksums", "primary", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Checksums = 2 }, Critical, "2 pages", "pgha switchover"},
+	{"checksums", "replica", func(_ *Observation, _, n2 *Facts) { n2.Postgres.Checksums = 2 }, Critical, "2 page checksum failures", "pgha reinit n2"},
+	{"checksums", "primary", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Checksums = 2 }, Critical, "2 page checksum failures", "pgha switchover"},
 	{"pg-hba", "errors", func(_ *Observation, n1, _ *Facts) { n1.Settings.HBAErrors = []string{"line 9: x"} }, Critical, "line 9: x", "config get hba"},
 	{"pg-hba", "shut out by a line", func(_ *Observation, n1, _ *Facts) { n1.Postgres.HBA[1].Users = []string{"all"} }, Critical, "through n1 and n2: line 2 rejects them", "pgha config set 'hba-=hostssl"},
 	{"pg-hba", "shut out by a rule of the operator's", func(_ *Observation, n1, _ *Facts) {
