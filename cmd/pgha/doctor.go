@@ -47,7 +47,7 @@ func runDoctor(c *cli.Context) error {
 		return err
 	}
 	examine := func() (doctor.Report, error) {
-		return doctor.Here(c.Context, config.DefaultPaths(), c.StringSlice("node")...)
+		return doctor.RunLocal(c.Context, config.DefaultPaths(), c.StringSlice("node")...)
 	}
 	r, err := examine()
 	if err == nil && c.Bool("fix") {
@@ -117,7 +117,7 @@ func explainCheck(c *cli.Context) error {
 				group = check.Group
 				fmt.Println(group)
 			}
-			fmt.Printf("  %-22s %s\n", check.ID, check.Looks)
+			fmt.Printf("  %-22s %s\n", check.ID, check.Subject)
 		}
 		return nil
 	case 1:

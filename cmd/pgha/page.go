@@ -51,7 +51,7 @@ func examineForPage(ctx context.Context, n *daemon.Daemon) ([]web.Finding, error
 		switch f.Severity {
 		case doctor.Critical:
 			tone = "bad"
-		case doctor.Note, doctor.Fine:
+		case doctor.Note, doctor.OK:
 			tone = "idle"
 		}
 		out = append(out, web.Finding{Tone: tone, Nodes: f.Nodes, Found: f.Found, Why: f.Why, Command: f.Command, On: f.On})

@@ -104,7 +104,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 			return b.Bytes(), err
 		}},
 		{Name: "doctor.txt", What: "pgha doctor: what is wrong with the nodes, and what fixes it", Get: func(ctx context.Context) ([]byte, error) {
-			r, err := doctor.Here(ctx, paths)
+			r, err := doctor.RunLocal(ctx, paths)
 			if err != nil {
 				return nil, err
 			}

@@ -100,7 +100,7 @@ type daemonDoctor struct{}
 
 // Examine looks at the daemon's own node.
 func (daemonDoctor) Examine(ctx context.Context, n *daemon.Daemon) (any, error) {
-	return doctor.Look(ctx, n.Paths, n)
+	return doctor.Collect(ctx, n.Paths, n)
 }
 
 // Diagnose judges the whole cluster.

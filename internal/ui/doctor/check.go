@@ -9,62 +9,61 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// Check looks at one thing.
+// Check is one diagnostic rule with its documentation.
 type Check struct {
-	ID    string
-	Group string
-	Looks string // at what, in a few words
-	Why   string // it matters
-	Mend  string // how it is mended in general
+	ID      string
+	Group   string
+	Subject string // short description
+	Impact  string // why a failure matters
+	Remedy  string // general repair advice
 
-	needs []string // sources of a node's facts
-	data  bool     // it looks at data nodes alone
-	after []string // ids of findings that explain one of this
+	needs    []string // required fact sources
+	dataOnly bool     // skip witnesses
+	causes   []string // checks whose findings can explain this check's
 
-	// One of these decides: of a node by its facts, or of the cluster.
+	// Exactly one is set: node runs once per node, cluster once in total.
 	node    func(*Observation, *Facts) verdict
 	cluster func(*Observation) verdict
 }
 
-// verdict is what a check says. The zero verdict is that all is fine.
+// verdict is the result of a check. The zero value means that it passed.
 type verdict struct {
-	severity Severity
-	found    string
-	command  string
-	there    bool // the command is for the node itself
+	severity  Severity
+	message   string
+	command   string
+	runOnNode bool
 }
 
-func note(found, command string) verdict     { return verdict{Note, found, command, false} }
-func warn(found, command string) verdict     { return verdict{Warning, found, command, false} }
-func critical(found, command string) verdict { return verdict{Critical, found, command, false} }
+func note(message, command string) verdict     { return verdict{Note, message, command, false} }
+func warn(message, command string) verdict     { return verdict{Warning, message, command, false} }
+func critical(message, command string) verdict { return verdict{Critical, message, command, false} }
 
-// on says that the command is to be run on the node that the verdict is about.
-func (v verdict) on() verdict {
-	v.there = true
+// onNode marks the command as having to run on the affected node.
+func (v verdict) onNode() verdict {
+	v.runOnNode = true
 	return v
 }
 
-// all makes one verdict of several: the worst says what to do, and each what it
-// has found.
-func all(vs ...verdict) verdict {
+// combine joins the messages of several verdicts, and takes severity and command from the worst.
+func combine(vs ...verdict) verdict {
 	var out verdict
-	var found []string
+	var messages []string
 	for _, v := range vs {
-		if v.severity == Fine {
+		if v.severity == OK {
 			continue
 		}
-		found = append(found, v.found)
+		messages = append(messages, v.message)
 		if v.severity > out.severity {
 			out = v
 		}
 	}
-	out.found = strings.Join(found, "; ")
+	out.message = strings.Join(messages, "; ")
 	return out
 }
 
 // Checks returns all checks, in the order in which findings are shown.
 func Checks() []Check {
-	return slices.Concat(clusterChecks, postgresChecks, statusChecks, backupChecks, recoveryChecks, successorChecks, promiseChecks,
+	return slices.Concat(clusterChecks, postgresChecks, statusChecks, backupChecks, recoveryChecks, dependencyChecks, durabilityChecks,
 		networkChecks, certificateChecks, hostChecks, systemChecks)
 }
 
@@ -78,54 +77,54 @@ func Find(id string) (Check, error) {
 	return Check{}, fmt.Errorf("there is no check %q: pgha doctor explain lists them", id)
 }
 
-// Judge makes all checks. It is pure: the same observation gives the same report.
-func Judge(o *Observation) Report {
-	r := Report{Cluster: o.Cluster, SeenBy: o.Here, At: o.At, Passed: []Passed{}}
-	var found []Finding
-	unread := map[[2]string][]string{} // node and source: the checks that were not made
+// Evaluate runs all checks. It is pure: the same observation gives the same report.
+func Evaluate(o *Observation) Report {
+	r := Report{Cluster: o.Cluster, SeenBy: o.LocalNode, At: o.At, Passed: []Passed{}}
+	var findings []Finding
+	unread := map[[2]string][]string{} // skipped checks by node and source
 	names := slices.Sorted(maps.Keys(o.Nodes))
 	for _, c := range Checks() {
-		var fine []string
-		made, passed := false, true
-		say := func(v verdict, nodes ...string) {
-			made = true
-			if v.severity == Fine {
-				fine = append(fine, nodes...)
+		var passedNodes []string
+		ran, passed := false, true
+		record := func(v verdict, nodes ...string) {
+			ran = true
+			if v.severity == OK {
+				passedNodes = append(passedNodes, nodes...)
 				return
 			}
 			passed = false
-			found = append(found, c.finding(v, nodes))
+			findings = append(findings, c.finding(v, nodes))
 		}
 		switch {
 		case c.cluster != nil && (o.Down == nil || c.ID == checkDaemon):
 			v := c.cluster(o)
 			for _, name := range names {
-				if src := o.Nodes[name].missing(c.needs); src != "" && v.severity == Fine {
+				if src := o.Nodes[name].firstUnread(c.needs); src != "" && v.severity == OK {
 					unread[[2]string{name, src}] = append(unread[[2]string{name, src}], c.ID)
 					passed = false
 				}
 			}
-			say(v)
-		case c.cluster != nil: // the finding about the daemon says that this host alone was looked at
+			record(v)
+		case c.cluster != nil: // skipped: the daemon is down, which is its own finding
 		default:
 			for _, name := range names {
 				f := o.Nodes[name]
-				if c.data && f.Role != cluster.RoleData {
+				if c.dataOnly && f.Role != cluster.RoleData {
 					continue
 				}
-				if src := f.missing(c.needs); src != "" {
+				if src := f.firstUnread(c.needs); src != "" {
 					unread[[2]string{name, src}] = append(unread[[2]string{name, src}], c.ID)
 					passed = false
 					continue
 				}
-				say(c.node(o, f), name)
+				record(c.node(o, f), name)
 			}
 		}
-		if made && passed {
-			r.Passed = append(r.Passed, Passed{ID: c.ID, Looks: c.Looks, Nodes: fine})
+		if ran && passed {
+			r.Passed = append(r.Passed, Passed{ID: c.ID, Looks: c.Subject, Nodes: passedNodes})
 		}
 	}
-	r.Findings = arrange(append(found, notMade(o, unread)...))
+	r.Findings = mergeFindings(append(findings, unreadFindings(o, unread)...))
 	for _, f := range r.Findings {
 		r.Worst = max(r.Worst, f.Severity)
 	}
@@ -133,8 +132,8 @@ func Judge(o *Observation) Report {
 }
 
 func (c Check) finding(v verdict, nodes []string) Finding {
-	f := Finding{ID: c.ID, Severity: v.severity, Nodes: nodes, Found: v.found, Why: c.Why, Command: v.command, after: c.after}
-	if v.there {
+	f := Finding{ID: c.ID, Severity: v.severity, Nodes: nodes, Found: v.message, Why: c.Impact, Command: v.command, causes: c.causes}
+	if v.runOnNode {
 		f.On = slices.Clone(nodes)
 	}
 	return f
@@ -142,30 +141,30 @@ func (c Check) finding(v verdict, nodes []string) Finding {
 
 // sourceCauses are the findings that explain why a source cannot be read.
 var sourceCauses = map[string][]string{
-	srcPgha: {checkDaemon}, srcFirewall: {checkDaemon}, srcStore: {checkDaemon}, srcSettings: {checkDaemon, checkPostgres},
-	srcPostgres: {checkPostgres, checkChildren}, srcProxy: {checkChildren},
+	srcPgha: {checkDaemon}, srcFirewall: {checkDaemon}, srcRepository: {checkDaemon}, srcSettings: {checkDaemon, checkPostgres},
+	srcPostgres: {checkPostgres, checkProcesses}, srcProxy: {checkProcesses},
 	srcPrograms: {checkDaemon, checkConfig},
 }
 
-// notMade makes a finding of each source of a node that could not be read.
-func notMade(o *Observation, unread map[[2]string][]string) []Finding {
+// unreadFindings returns a finding for each node and source that could not be read.
+func unreadFindings(o *Observation, unread map[[2]string][]string) []Finding {
 	c, _ := Find(checkUnread)
 	keys := slices.SortedFunc(maps.Keys(unread), func(a, b [2]string) int { return slices.Compare(a[:], b[:]) })
 	var out []Finding
 	for _, k := range keys {
-		f := c.finding(verdict{severity: CannotTell, found: fmt.Sprintf("%s (%s)", k[1], o.Nodes[k[0]].Unread[k[1]])}, []string{k[0]})
-		if o.Nodes[k[0]].Unread[k[1]] == tooLate {
+		f := c.finding(verdict{severity: Unknown, message: fmt.Sprintf("%s (%s)", k[1], o.Nodes[k[0]].Unread[k[1]])}, []string{k[0]})
+		if o.Nodes[k[0]].Unread[k[1]] == timeoutReason {
 			f.Command = "pgha doctor, once more: it was only too slow"
 		}
 		f.NotMade = unread[k]
-		f.after = append([]string{checkLoad}, sourceCauses[k[1]]...)
+		f.causes = append([]string{checkLoad}, sourceCauses[k[1]]...)
 		out = append(out, f)
 	}
 	return out
 }
 
-// missing returns the first source of some that could not be read, or "".
-func (f *Facts) missing(sources []string) string {
+// firstUnread returns the first of the sources that could not be read, or "".
+func (f *Facts) firstUnread(sources []string) string {
 	for _, s := range sources {
 		if _, ok := f.Unread[s]; ok {
 			return s

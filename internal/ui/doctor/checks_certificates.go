@@ -12,29 +12,29 @@ import (
 
 var certificateChecks = []Check{
 	{
-		ID: "certificates", Group: "certificates", Looks: "that certificates are renewed in time", needs: []string{srcCerts},
-		Why:  "With a certificate that has ended a node cannot speak to the others, or clients refuse it.",
-		Mend: "pgha cert renew NODE. They renew themselves at two thirds of their life; pgha logs says what kept them from it.",
+		ID: "certificates", Group: "certificates", Subject: "that certificates are renewed in time", needs: []string{srcCerts},
+		Impact: "With a certificate that has ended a node cannot speak to the others, or clients refuse it.",
+		Remedy: "pgha cert renew NODE. They renew themselves at two thirds of their life; pgha logs says what kept them from it.",
 		node: func(o *Observation, f *Facts) verdict {
 			return render(api.ExpiringCertificates(f.Node, f.Certs, f.Trusted, o.At)...)
 		},
 	},
 	{
-		ID: "certificate-names", Group: "certificates", Looks: "that certificates carry every name that clients use", needs: []string{srcCerts, srcPgha}, data: true,
-		Why:  "Clients with sslmode=verify-full refuse a server whose certificate does not name it.",
-		Mend: "pgha cert renew NODE. Names of a load balancer are set with pgha config set san+=NAME.",
-		node: func(o *Observation, f *Facts) verdict { return decideNames(o, f) },
+		ID: "certificate-names", Group: "certificates", Subject: "that certificates carry every name that clients use", needs: []string{srcCerts, srcPgha}, dataOnly: true,
+		Impact: "Clients with sslmode=verify-full refuse a server whose certificate does not name it.",
+		Remedy: "pgha cert renew NODE. Names of a load balancer are set with pgha config set san+=NAME.",
+		node:   func(o *Observation, f *Facts) verdict { return decideCertificateNames(o, f) },
 	},
 	{
-		ID: "ca", Group: "certificates", Looks: "that all nodes trust the same CA, and that it lives on", needs: []string{srcCerts},
-		Why:     "A node that trusts another CA refuses the others, and is refused.",
-		Mend:    "pgha cert list shows whom each node trusts. pgha rotate ca replaces the CA, in three steps that no session notices.",
+		ID: "ca", Group: "certificates", Subject: "that all nodes trust the same CA, and that it lives on", needs: []string{srcCerts},
+		Impact:  "A node that trusts another CA refuses the others, and is refused.",
+		Remedy:  "pgha cert list shows whom each node trusts. pgha rotate ca replaces the CA, in three steps that no session notices.",
 		cluster: decideCA,
 	},
 	{
-		ID: "rotation", Group: "certificates", Looks: "rotations of passwords or of the CA that are not finished", needs: []string{srcPgha}, after: []string{checkMembers},
-		Why:  "Until the last step the old secret is good, too.",
-		Mend: "pgha rotate ca, or pgha rotate passwords, says what is next.",
+		ID: "rotation", Group: "certificates", Subject: "rotations of passwords or of the CA that are not finished", needs: []string{srcPgha}, causes: []string{checkMembers},
+		Impact: "Until the last step the old secret is good, too.",
+		Remedy: "pgha rotate ca, or pgha rotate passwords, says what is next.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Pgha.Report.Unconfirmed == "" {
 				return verdict{}
@@ -43,19 +43,19 @@ var certificateChecks = []Check{
 		},
 	},
 	{
-		ID: "secrets", Group: "certificates", Looks: "that keys and passwords are readable by their owners alone", needs: []string{srcFiles},
-		Why:  "Whoever has read a key can be this node.",
-		Mend: "Take the rights away (chmod o-rwx FILE), then make new secrets: pgha cert renew NODE, pgha rotate passwords.",
+		ID: "secrets", Group: "certificates", Subject: "that keys and passwords are readable by their owners alone", needs: []string{srcFiles},
+		Impact: "Whoever has read a key can be this node.",
+		Remedy: "Take the rights away (chmod o-rwx FILE), then make new secrets: pgha cert renew NODE, pgha rotate passwords.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if len(f.Files.Open) == 0 {
 				return verdict{}
 			}
-			return critical("others on the host may read "+some(f.Files.Open), "chmod o-rwx "+strings.Join(f.Files.Open, " ")).on()
+			return critical("others on the host may read "+joinTruncated(f.Files.Open), "chmod o-rwx "+strings.Join(f.Files.Open, " ")).onNode()
 		},
 	},
 }
 
-func decideNames(o *Observation, f *Facts) verdict {
+func decideCertificateNames(o *Observation, f *Facts) verdict {
 	i := slices.IndexFunc(o.Members, func(m cluster.Member) bool { return m.Name == f.Node })
 	if i < 0 {
 		return verdict{}
@@ -77,39 +77,39 @@ func decideNames(o *Observation, f *Facts) verdict {
 			}
 		}
 		if len(missing) > 0 {
-			return warn("PostgreSQL's certificate does not name "+some(missing), "pgha cert renew "+f.Node)
+			return warn("PostgreSQL's certificate does not name "+joinTruncated(missing), "pgha cert renew "+f.Node)
 		}
 		return verdict{}
 	}
-	return verdict{severity: CannotTell, found: "PostgreSQL's certificate cannot be read", command: "pgha cert list"}
+	return verdict{severity: Unknown, message: "PostgreSQL's certificate cannot be read", command: "pgha cert list"}
 }
 
 func decideCA(o *Observation) verdict {
-	by := map[string][]string{}
+	nodesByTrust := map[string][]string{}
 	var vs []verdict
 	for _, c := range o.Status.ActiveConditions().With(api.CodeCAExpiring) {
 		vs = append(vs, warn(c.Message, c.Remedy)) // like the alert, doctor warns before the cluster is degraded
 	}
-	for _, f := range o.nodes() {
+	for _, f := range o.sortedFacts() {
 		name := f.Node
-		if f.missing([]string{srcCerts}) != "" {
+		if f.firstUnread([]string{srcCerts}) != "" {
 			continue
 		}
-		var prints []string
+		var fingerprints []string
 		for _, ca := range f.Trusted {
-			prints = append(prints, ca.Fingerprint)
+			fingerprints = append(fingerprints, ca.Fingerprint)
 		}
-		slices.Sort(prints)
-		key := "trust " + strings.Join(prints, " and ")
-		by[key] = append(by[key], name)
+		slices.Sort(fingerprints)
+		key := "trust " + strings.Join(fingerprints, " and ")
+		nodesByTrust[key] = append(nodesByTrust[key], name)
 		for _, c := range f.Certs {
-			if !slices.Contains(prints, c.Issuer) {
+			if !slices.Contains(fingerprints, c.Issuer) {
 				vs = append(vs, critical(fmt.Sprintf("certificate %s of %s is signed by %s, which it does not trust itself", c.Role, name, c.Issuer), "pgha cert renew "+name))
 			}
 		}
 	}
-	if len(by) > 1 {
-		vs = append(vs, warn("nodes trust different CAs: "+versions(by), "if no rotation is under way: pgha cert list"))
+	if len(nodesByTrust) > 1 {
+		vs = append(vs, warn("nodes trust different CAs: "+formatNodesByValue(nodesByTrust), "if no rotation is under way: pgha cert list"))
 	}
-	return all(vs...)
+	return combine(vs...)
 }

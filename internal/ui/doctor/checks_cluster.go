@@ -12,58 +12,58 @@ import (
 	"pgha/internal/pg/haproxy"
 )
 
-// Checks that others refer to.
+// IDs of checks that other checks refer to.
 const (
-	checkDaemon   = "daemon"
-	checkMembers  = "members"
-	checkUnread   = "unread"
-	checkPrimary  = "primary"
-	checkPostgres = "postgres"
-	checkChildren = "processes"
-	checkPorts    = "ports"
-	checkNetwork  = "network"
-	checkDisk     = "disk-space"
-	checkSize     = "cluster-size"
-	checkLoad     = "load"
-	checkConfig   = "config-file"
+	checkDaemon    = "daemon"
+	checkMembers   = "members"
+	checkUnread    = "unread"
+	checkPrimary   = "primary"
+	checkPostgres  = "postgres"
+	checkProcesses = "processes"
+	checkPorts     = "ports"
+	checkNetwork   = "network"
+	checkDisk      = "disk-space"
+	checkSize      = "cluster-size"
+	checkLoad      = "load"
+	checkConfig    = "config-file"
 )
 
 var clusterChecks = []Check{
 	{
-		ID: checkDaemon, Group: "cluster", Looks: "the daemon on this host",
-		Why:  "Without it a primary is shut out within seconds, and the node neither votes nor takes over.",
-		Mend: "Remove the cause that is named, then start the unit: systemctl start pgha. PostgreSQL may still run; starting pgha does not restart it.",
+		ID: checkDaemon, Group: "cluster", Subject: "the daemon on this host",
+		Impact: "Without it a primary is shut out within seconds, and the node neither votes nor takes over.",
+		Remedy: "Remove the cause that is named, then start the unit: systemctl start pgha. PostgreSQL may still run; starting pgha does not restart it.",
 		cluster: func(o *Observation) verdict {
 			return decideDaemon(o.Down)
 		},
 	},
 	{
-		ID: checkMembers, Group: "cluster", Looks: "that every node answers",
-		Why:  "A node that is gone is no longer there when the next one fails.",
-		Mend: "Start the host, or pgha on it. If the machine is lost for good, put a new one in its place: pgha help replace-a-vm.",
+		ID: checkMembers, Group: "cluster", Subject: "that every node answers",
+		Impact: "A node that is gone is no longer there when the next one fails.",
+		Remedy: "Start the host, or pgha on it. If the machine is lost for good, put a new one in its place: pgha help replace-a-vm.",
 		cluster: func(o *Observation) verdict {
 			return decideMembers(o)
 		},
 	},
 	{
-		ID: checkUnread, Group: "cluster", Looks: "that everything could be looked at",
-		Why:  "What cannot be read may be wrong.",
-		Mend: "The finding names the source and why it cannot be read; fix that and run pgha doctor again.",
+		ID: checkUnread, Group: "cluster", Subject: "that everything could be looked at",
+		Impact: "What cannot be read may be wrong.",
+		Remedy: "The finding names the source and why it cannot be read; fix that and run pgha doctor again.",
 		cluster: func(*Observation) verdict {
-			return verdict{} // each source that is missing makes a finding of its own
+			return verdict{} // see unreadFindings
 		},
 	},
 	{
-		ID: checkPrimary, Group: "cluster", Looks: "that there is a primary", after: []string{checkMembers},
-		Why:  "Without a primary nobody can write.",
-		Mend: "A replica takes over by itself within seconds if it may. If none does, status says why: pgha status.",
+		ID: checkPrimary, Group: "cluster", Subject: "that there is a primary", causes: []string{checkMembers},
+		Impact: "Without a primary nobody can write.",
+		Remedy: "A replica takes over by itself within seconds if it may. If none does, status says why: pgha status.",
 		cluster: func(o *Observation) verdict {
 			if o.Status.Health == api.Healthy || o.Status.Health == api.Degraded {
 				return verdict{}
 			}
 			v := critical(o.Status.Verdict, "pgha status")
 			if o.Status.Health == api.Unknown {
-				v.severity = CannotTell
+				v.severity = Unknown
 			}
 			if len(o.Status.ToDo) > 0 {
 				v.command = o.Status.ToDo[0]
@@ -72,100 +72,100 @@ var clusterChecks = []Check{
 		},
 	},
 	{
-		ID: "quorum", Group: "cluster", Looks: "how many voters may still be lost", after: []string{checkMembers},
-		Why:     "Writes need a majority of etcd's voters.",
-		Mend:    "Bring back the voters that are down. If a majority is lost for good: pgha help lost-majority.",
+		ID: "quorum", Group: "cluster", Subject: "how many voters may still be lost", causes: []string{checkMembers},
+		Impact:  "Writes need a majority of etcd's voters.",
+		Remedy:  "Bring back the voters that are down. If a majority is lost for good: pgha help lost-majority.",
 		cluster: decideQuorum,
 	},
 	{
-		ID: checkSize, Group: "cluster", Looks: "two data nodes and a witness",
-		Why:     "With fewer, the loss of one machine stops writes or loses the data.",
-		Mend:    "Make a token and join the machine that is missing: pgha token create, or pgha token create --witness.",
+		ID: checkSize, Group: "cluster", Subject: "two data nodes and a witness",
+		Impact:  "With fewer, the loss of one machine stops writes or loses the data.",
+		Remedy:  "Make a token and join the machine that is missing: pgha token create, or pgha token create --witness.",
 		cluster: decideSize,
 	},
 	{
-		ID: "etcd-members", Group: "cluster", Looks: "the node list against etcd's members", needs: []string{srcPgha},
-		Why:     "A member that no machine stands behind counts as a voter that is down for ever.",
-		Mend:    "pgha member list shows both; pgha member remove takes out what is nobody's.",
+		ID: "etcd-members", Group: "cluster", Subject: "the node list against etcd's members", needs: []string{srcPgha},
+		Impact:  "A member that no machine stands behind counts as a voter that is down for ever.",
+		Remedy:  "pgha member list shows both; pgha member remove takes out what is nobody's.",
 		cluster: decideEtcdMembers,
 	},
 	{
-		ID: "etcd-data", Group: "cluster", Looks: "that etcd's members hold the same data", needs: []string{srcPgha},
-		Why: "On a member that holds other data something may succeed that has failed on all the rest: its node cannot be the primary.",
-		Mend: "Take the node out and join it again, so that it gets a new copy: pgha reset there, pgha token create on another one, pgha join. " +
+		ID: "etcd-data", Group: "cluster", Subject: "that etcd's members hold the same data", needs: []string{srcPgha},
+		Impact: "On a member that holds other data something may succeed that has failed on all the rest: its node cannot be the primary.",
+		Remedy: "Take the node out and join it again, so that it gets a new copy: pgha reset there, pgha token create on another one, pgha join. " +
 			"Is nobody promoted, as only a lost node could tell who is right? Stop pgha on the other nodes, then on the best data node: pgha recover quorum.",
 		node: fromReport(api.CodeEtcdData),
 	},
 	{
-		ID: "patroni-members", Group: "cluster", Looks: "the node list against Patroni's members", needs: []string{srcPgha}, after: []string{checkMembers, checkPostgres, checkChildren},
-		Why:     "Patroni promotes only whom it knows; a stranger among its members is a second cluster's leftover.",
-		Mend:    "Bring back the node's Patroni: pgha logs patroni there. Stop a Patroni that is no node's on the host where it runs.",
+		ID: "patroni-members", Group: "cluster", Subject: "the node list against Patroni's members", needs: []string{srcPgha}, causes: []string{checkMembers, checkPostgres, checkProcesses},
+		Impact:  "Patroni promotes only whom it knows; a stranger among its members is a second cluster's leftover.",
+		Remedy:  "Bring back the node's Patroni: pgha logs patroni there. Stop a Patroni that is no node's on the host where it runs.",
 		cluster: decidePatroniMembers,
 	},
 	{
-		ID: "proxy", Group: "cluster", Looks: "HAProxy's servers against the data nodes and the primary", needs: []string{srcProxy, srcPgha}, data: true,
-		after: []string{checkPrimary, checkMembers, checkChildren, checkPostgres, checkNetwork},
-		Why:   "HAProxy leads clients to the primary; with a wrong server they are refused, or wait.",
-		Mend:  "pgha reload has HAProxy read its configuration again; pgha logs haproxy says why a server counts as down.",
-		node:  decideProxy,
+		ID: "proxy", Group: "cluster", Subject: "HAProxy's servers against the data nodes and the primary", needs: []string{srcProxy, srcPgha}, dataOnly: true,
+		causes: []string{checkPrimary, checkMembers, checkProcesses, checkPostgres, checkNetwork},
+		Impact: "HAProxy leads clients to the primary; with a wrong server they are refused, or wait.",
+		Remedy: "pgha reload has HAProxy read its configuration again; pgha logs haproxy says why a server counts as down.",
+		node:   decideProxy,
 	},
 	{
-		ID: "sync", Group: "cluster", Looks: "that acknowledged commits are on two nodes", after: []string{checkMembers, checkPostgres, checkChildren, checkNetwork, checkSize},
-		Why:     "Until a replica is in sync again, the loss of the primary loses commits.",
-		Mend:    "Bring the replica back; it catches up by itself. pgha status shows how far it is behind.",
+		ID: "sync", Group: "cluster", Subject: "that acknowledged commits are on two nodes", causes: []string{checkMembers, checkPostgres, checkProcesses, checkNetwork, checkSize},
+		Impact:  "Until a replica is in sync again, the loss of the primary loses commits.",
+		Remedy:  "Bring the replica back; it catches up by itself. pgha status shows how far it is behind.",
 		cluster: decideSync,
 	},
 	{
-		ID: "timelines", Group: "cluster", Looks: "that replicas are on the primary's timeline", after: []string{checkPrimary},
-		Why:     "A replica on another timeline has a history of its own: it follows nobody and cannot take over.",
-		Mend:    "Patroni rewinds such a replica by itself, which takes a moment after a failover. If it stays, make a new copy: pgha reinit NODE.",
+		ID: "timelines", Group: "cluster", Subject: "that replicas are on the primary's timeline", causes: []string{checkPrimary},
+		Impact:  "A replica on another timeline has a history of its own: it follows nobody and cannot take over.",
+		Remedy:  "Patroni rewinds such a replica by itself, which takes a moment after a failover. If it stays, make a new copy: pgha reinit NODE.",
 		cluster: decideTimelines,
 	},
 	{
-		ID: "paused", Group: "cluster", Looks: "that automatic failover is on",
-		Why:     "While it is paused, nobody takes over from a primary that is lost.",
-		Mend:    "pgha resume, when the work is done for which it was paused.",
+		ID: "paused", Group: "cluster", Subject: "that automatic failover is on",
+		Impact:  "While it is paused, nobody takes over from a primary that is lost.",
+		Remedy:  "pgha resume, when the work is done for which it was paused.",
 		cluster: fromStatus(api.CodeFailoverPaused),
 	},
 	{
-		ID: "maintenance", Group: "cluster", Looks: "nodes in maintenance",
-		Why:     "A node in maintenance is not promoted: the other has no successor.",
-		Mend:    "pgha maintenance leave NODE, when the work is done.",
+		ID: "maintenance", Group: "cluster", Subject: "nodes in maintenance",
+		Impact:  "A node in maintenance is not promoted: the other has no successor.",
+		Remedy:  "pgha maintenance leave NODE, when the work is done.",
 		cluster: fromStatus(api.CodeMaintenance),
 	},
 	{
-		ID: "gate", Group: "cluster", Looks: "that the primary's gate is open and no other", needs: []string{srcPgha}, data: true, after: []string{checkPrimary, checkMembers},
-		Why:  "The gate lets clients reach the one primary. Shut there, nobody can write; open elsewhere, two servers could take writes.",
-		Mend: "A gate opens and shuts by itself; pgha status says what it waits for. If a rule set was changed by hand, restart the daemon: systemctl restart pgha.",
-		node: decideGate,
+		ID: "gate", Group: "cluster", Subject: "that the primary's gate is open and no other", needs: []string{srcPgha}, dataOnly: true, causes: []string{checkPrimary, checkMembers},
+		Impact: "The gate lets clients reach the one primary. Shut there, nobody can write; open elsewhere, two servers could take writes.",
+		Remedy: "A gate opens and shuts by itself; pgha status says what it waits for. If a rule set was changed by hand, restart the daemon: systemctl restart pgha.",
+		node:   decideGate,
 	},
 	{
-		ID: "version", Group: "cluster", Looks: "the same pgha on all nodes",
-		Why:     "Nodes of neighbouring versions work together, for as long as an upgrade takes.",
-		Mend:    "Finish the upgrade: pgha upgrade, on a data node that has the newer version.",
+		ID: "version", Group: "cluster", Subject: "the same pgha on all nodes",
+		Impact:  "Nodes of neighbouring versions work together, for as long as an upgrade takes.",
+		Remedy:  "Finish the upgrade: pgha upgrade, on a data node that has the newer version.",
 		cluster: fromStatus(api.CodeMixedVersions),
 	},
 	{
-		ID: "starting", Group: "cluster", Looks: "that every node has finished starting", needs: []string{srcPgha}, after: []string{checkMembers, "quorum", checkNetwork},
-		Why:  "A node that waits does not take its part yet.",
-		Mend: "The finding says what it waits for.",
+		ID: "starting", Group: "cluster", Subject: "that every node has finished starting", needs: []string{srcPgha}, causes: []string{checkMembers, "quorum", checkNetwork},
+		Impact: "A node that waits does not take its part yet.",
+		Remedy: "The finding says what it waits for.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if f.Pgha.Report.Waiting == "" {
 				return verdict{}
 			}
-			return warn("it is still starting: "+f.Pgha.Report.Waiting, "pgha logs").on()
+			return warn("it is still starting: "+f.Pgha.Report.Waiting, "pgha logs").onNode()
 		},
 	},
 	{
-		ID: "problems", Group: "cluster", Looks: "what the nodes themselves complain of", needs: []string{srcPgha}, after: []string{checkMembers},
-		Why:  "A part of pgha could not do its work, and tries again.",
-		Mend: "The finding says what is wrong; pgha logs shows since when.",
-		node: func(_ *Observation, f *Facts) verdict { return decideProblems(f.Pgha.Report) },
+		ID: "problems", Group: "cluster", Subject: "what the nodes themselves complain of", needs: []string{srcPgha}, causes: []string{checkMembers},
+		Impact: "A part of pgha could not do its work, and tries again.",
+		Remedy: "The finding says what is wrong; pgha logs shows since when.",
+		node:   func(_ *Observation, f *Facts) verdict { return decideProblems(f.Pgha.Report) },
 	},
 }
 
-// decideDaemon says why the daemon is down and how to start it.
-func decideDaemon(d *Down) verdict {
+// decideDaemon reports why the daemon is down and how to start it.
+func decideDaemon(d *DaemonFailure) verdict {
 	switch {
 	case d == nil:
 		return verdict{}
@@ -178,31 +178,31 @@ func decideDaemon(d *Down) verdict {
 	case d.Taken != "":
 		return critical("pgha does not run on this host and cannot start: "+d.Taken, "stop what listens there, then: systemctl start pgha")
 	}
-	text, do := "pgha does not run on this host ("+d.Cause+")", "systemctl start pgha"
+	text, remedy := "pgha does not run on this host ("+d.Cause+")", "systemctl start pgha"
 	if d.LastError != "" {
 		text += "; its last error: " + d.LastError
 	}
 	if d.Foreground {
-		do = "start it as it was started before: pgha run"
+		remedy = "start it as it was started before: pgha run"
 	}
-	return critical(text, do)
+	return critical(text, remedy)
 }
 
 func decideMembers(o *Observation) verdict {
 	var vs []verdict
 	for _, m := range o.Members {
-		why, silent := o.Silent[m.Name]
-		if !silent {
+		reason, failed := o.NodeErrors[m.Name]
+		if !failed {
 			continue
 		}
-		s, _ := o.status(m.Name)
-		tried, host := tries(o, m.Name)
+		s, _ := o.memberStatus(m.Name)
+		tried, hostUp := probeOutcome(o, m.Name)
 		switch {
 		case m.State == cluster.StateJoining:
 			vs = append(vs, warn(m.Name+" has not finished joining", "finish it: run pgha join there again, or take it out: pgha member remove "+m.Name))
 		case s.Reachable:
-			vs = append(vs, verdict{severity: CannotTell, found: m.Name + " answers, but cannot be looked at: " + why, command: "pgha upgrade, if it runs an older version"})
-		case host:
+			vs = append(vs, verdict{severity: Unknown, message: m.Name + " answers, but cannot be looked at: " + reason, command: "pgha upgrade, if it runs an older version"})
+		case hostUp:
 			vs = append(vs, critical("pgha on "+m.Name+" does not answer, its host does", "on "+m.Name+": systemctl start pgha, then pgha doctor"))
 		case !tried:
 			vs = append(vs, critical(m.Name+" does not answer", "see whether its host is up, and there: systemctl start pgha"))
@@ -210,13 +210,13 @@ func decideMembers(o *Observation) verdict {
 			vs = append(vs, critical(m.Name+" answers nothing: its host is down, or cut off", "start the host "+m.Name+" or fix its network; lost for good: pgha member replace "+m.Name))
 		}
 	}
-	return all(vs...)
+	return combine(vs...)
 }
 
-// tries tells whether any other node has tried to reach a member, and whether its
-// host has answered on any port, if only that nothing listens there.
-func tries(o *Observation, name string) (tried, answered bool) {
-	for _, f := range o.nodes() {
+// probeOutcome reports whether any node probed the member, and whether its host answered on any port. A refused connection counts
+// as an answer.
+func probeOutcome(o *Observation, name string) (tried, answered bool) {
+	for _, f := range o.sortedFacts() {
 		for _, r := range f.Reached {
 			if r.Member == name {
 				tried, answered = true, answered || r.Error == "" || r.Refused
@@ -227,37 +227,37 @@ func tries(o *Observation, name string) (tried, answered bool) {
 }
 
 func decideQuorum(o *Observation) verdict {
-	members, down := slices.Clone(o.Status.Members), "start the voter that is down"
+	members, remedy := slices.Clone(o.Status.Members), "start the voter that is down"
 	for i, m := range members {
 		members[i].Reachable = m.Reachable || o.Nodes[m.Name] != nil // status has a shorter timeout
 		if m.Voter() && m.EtcdAway != "" {
-			down = fmt.Sprintf("pgha status says why the etcd of %s %s", m.Name, m.EtcdAway)
+			remedy = fmt.Sprintf("pgha status says why the etcd of %s %s", m.Name, m.EtcdAway)
 		}
 	}
 	voters, up := api.CountVoters(members)
 	spare := up - (voters/2 + 1)
 	switch {
 	case voters == 0:
-		return verdict{severity: CannotTell, found: "etcd's voters are not known here", command: "pgha status"}
+		return verdict{severity: Unknown, message: "etcd's voters are not known here", command: "pgha status"}
 	case spare < 0:
 		return critical(fmt.Sprintf("%d of %d voters answer: there is no majority, and nobody can write", up, voters),
 			"start the voters that are down; all data nodes destroyed: pgha help total-loss; others lost for good: pgha recover quorum")
 	case spare == 0 && voters > 2:
-		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), down)
+		return critical(fmt.Sprintf("%d of %d voters answer: the loss of one more stops all writes", up, voters), remedy)
 	}
 	return fromStatus(api.CodeEvenVoters)(o)
 }
 
 func decideSize(o *Observation) verdict {
 	if len(o.Members) == 0 {
-		return verdict{severity: CannotTell, found: "the cluster's members are not known here", command: "pgha status"}
+		return verdict{severity: Unknown, message: "the cluster's members are not known here", command: "pgha status"}
 	}
 	return fromStatus(api.CodeSingleDataNode, api.CodeNoWitness, api.CodeVotersPending)(o)
 }
 
 func decideEtcdMembers(o *Observation) verdict {
 	vs := []verdict{fromStatus(api.CodeEtcdOrphanMember)(o)}
-	for _, f := range o.nodes() {
+	for _, f := range o.sortedFacts() {
 		etcd := f.Pgha.Etcd
 		if len(etcd.Members) == 0 || !etcd.HasLeader {
 			continue
@@ -266,19 +266,19 @@ func decideEtcdMembers(o *Observation) verdict {
 			if m.State == cluster.StateJoining {
 				continue
 			}
-			if _, ok := o.status(m.Name); ok && !inEtcd(m, f) {
+			if _, ok := o.memberStatus(m.Name); ok && !isEtcdMember(m, f) {
 				vs = append(vs, critical(m.Name+" is a node of this cluster, and no member of etcd", "take it out and join it again: pgha member remove "+m.Name))
 			}
 		}
-		return all(vs...) // they all have the same list
+		return combine(vs...) // all nodes have the same member list
 	}
-	if !o.read(srcPgha) {
-		return verdict{} // the source is a finding
+	if !o.hasSource(srcPgha) {
+		return verdict{} // reported as an unread source
 	}
-	return verdict{severity: CannotTell, found: "no node could tell etcd's members", command: "pgha member list"}
+	return verdict{severity: Unknown, message: "no node could tell etcd's members", command: "pgha member list"}
 }
 
-func inEtcd(m cluster.Member, f *Facts) bool {
+func isEtcdMember(m cluster.Member, f *Facts) bool {
 	for _, e := range f.Pgha.Etcd.Members {
 		if e.Name == m.Name || e.PeerURL == m.PeerURL() {
 			return true
@@ -288,32 +288,32 @@ func inEtcd(m cluster.Member, f *Facts) bool {
 }
 
 func decidePatroniMembers(o *Observation) verdict {
-	for _, f := range o.nodes() {
+	for _, f := range o.sortedFacts() {
 		if len(f.Pgha.Patroni) == 0 {
 			continue
 		}
 		var vs []verdict
-		for _, m := range o.data() {
+		for _, m := range o.dataNodes() {
 			if m.State != cluster.StateJoining && !slices.Contains(f.Pgha.Patroni, m.Name) {
 				vs = append(vs, critical(m.Name+" is a data node, and Patroni does not know it", "see why: pgha logs patroni, on "+m.Name))
 			}
 		}
 		for _, name := range f.Pgha.Patroni {
-			if !slices.ContainsFunc(o.data(), func(m cluster.Member) bool { return m.Name == name }) {
+			if !slices.ContainsFunc(o.dataNodes(), func(m cluster.Member) bool { return m.Name == name }) {
 				vs = append(vs, warn(fmt.Sprintf("Patroni has a member %q that is no data node of this cluster", name), "stop that Patroni on the host where it runs; the entry then goes by itself"))
 			}
 		}
-		return all(vs...)
+		return combine(vs...)
 	}
-	if !o.read(srcPgha) {
+	if !o.hasSource(srcPgha) {
 		return verdict{}
 	}
-	return verdict{severity: CannotTell, found: "no node could tell Patroni's members", command: "pgha status"}
+	return verdict{severity: Unknown, message: "no node could tell Patroni's members", command: "pgha status"}
 }
 
 func decideProxy(o *Observation, f *Facts) verdict {
 	var known, up []string
-	why := ""
+	reason := ""
 	for _, s := range f.Proxy {
 		if s.Backend != haproxy.BackendReadWrite {
 			continue
@@ -322,51 +322,51 @@ func decideProxy(o *Observation, f *Facts) verdict {
 		if s.Up {
 			up = append(up, s.Name)
 		} else if s.Name == o.Status.Leader {
-			why = s.Why
+			reason = s.Why
 		}
 	}
 	var vs []verdict
-	for _, m := range o.data() {
+	for _, m := range o.dataNodes() {
 		if m.State != cluster.StateJoining && !slices.Contains(known, m.Name) {
 			vs = append(vs, warn("HAProxy does not know the data node "+m.Name, "pgha reload "+f.Node))
 		}
 	}
 	for _, name := range known {
-		if !slices.ContainsFunc(o.data(), func(m cluster.Member) bool { return m.Name == name }) {
+		if !slices.ContainsFunc(o.dataNodes(), func(m cluster.Member) bool { return m.Name == name }) {
 			vs = append(vs, warn(fmt.Sprintf("HAProxy has a server %q that is no data node", name), "pgha reload "+f.Node))
 		}
 	}
 	switch leader := o.Status.Leader; {
 	case leader == "" || slices.Equal(up, []string{leader}):
 	case len(up) == 0:
-		if why != "" {
-			why = " (" + why + ")"
+		if reason != "" {
+			reason = " (" + reason + ")"
 		}
-		vs = append(vs, critical(fmt.Sprintf("its clients cannot write: HAProxy counts the primary %s as down%s", leader, why), "pgha logs haproxy").on())
+		vs = append(vs, critical(fmt.Sprintf("its clients cannot write: HAProxy counts the primary %s as down%s", leader, reason), "pgha logs haproxy").onNode())
 	default:
-		vs = append(vs, critical(fmt.Sprintf("HAProxy leads writers to %s, the primary is %s", list(up), leader), "pgha reload "+f.Node))
+		vs = append(vs, critical(fmt.Sprintf("HAProxy leads writers to %s, the primary is %s", joinNames(up), leader), "pgha reload "+f.Node))
 	}
-	return all(vs...)
+	return combine(vs...)
 }
 
 func decideSync(o *Observation) verdict {
-	if p := o.Status.Promise; p.Mode == "async" || p.Holds || o.Status.Leader == "" || len(o.data()) < 2 {
+	if p := o.Status.Promise; p.Mode == "async" || p.Holds || o.Status.Leader == "" || len(o.dataNodes()) < 2 {
 		return verdict{}
 	}
 	v := critical(o.Status.Promise.Text, "wait until the replica has caught up, or see why it does not: pgha status")
-	for _, m := range o.data() {
-		if s, _ := o.status(m.Name); s.Sync && o.Nodes[m.Name] != nil && o.Nodes[m.Name].Pgha.Report.Postgres.Role == "replica" {
-			return verdict{} // status has less patience
+	for _, m := range o.dataNodes() {
+		if s, _ := o.memberStatus(m.Name); s.Sync && o.Nodes[m.Name] != nil && o.Nodes[m.Name].Pgha.Report.Postgres.Role == "replica" {
+			return verdict{} // status has a shorter timeout
 		}
-		if m.State == cluster.StateJoining || o.Nodes[m.Name] != nil && copying(o.Nodes[m.Name].Pgha.Report) {
-			v.severity = Warning // it has never been otherwise
+		if m.State == cluster.StateJoining || o.Nodes[m.Name] != nil && isCloning(o.Nodes[m.Name].Pgha.Report) {
+			v.severity = Warning // the replica is still being set up
 		}
 	}
 	return v
 }
 
 func decideTimelines(o *Observation) verdict {
-	leader, ok := o.status(o.Status.Leader)
+	leader, ok := o.memberStatus(o.Status.Leader)
 	if !ok || leader.Timeline == 0 {
 		return verdict{}
 	}
@@ -376,36 +376,36 @@ func decideTimelines(o *Observation) verdict {
 			vs = append(vs, critical(fmt.Sprintf("%s is on timeline %d, the primary %s on %d", m.Name, m.Timeline, leader.Name, leader.Timeline), "if it stays so for a minute: pgha reinit "+m.Name))
 		}
 	}
-	return all(vs...)
+	return combine(vs...)
 }
 
 func decideGate(o *Observation, f *Facts) verdict {
 	switch g := f.Pgha.Report.Gate; {
 	case g == nil:
-		return verdict{severity: CannotTell, found: "the gate has not been read yet", command: "pgha status"}
+		return verdict{severity: Unknown, message: "the gate has not been read yet", command: "pgha status"}
 	case g.Error != "":
-		return critical("its gate is not in order: "+g.Error, "systemctl restart pgha").on()
+		return critical("its gate is not in order: "+g.Error, "systemctl restart pgha").onNode()
 	case o.Status.Leader == f.Node:
 		return render(api.ClosedGate(f.Node, g)...)
 	case g.AdmitsWriters():
-		return critical("its gate is open for writers, and it is not the primary", "pgha status; if it stays so: systemctl stop pgha").on()
+		return critical("its gate is open for writers, and it is not the primary", "pgha status; if it stays so: systemctl stop pgha").onNode()
 	}
 	return verdict{}
 }
 
-// versions writes which nodes have what.
-func versions(by map[string][]string) string {
+// formatNodesByValue formats groups of nodes, such as "n1 and n2 15.4; n3 15.5".
+func formatNodesByValue(nodesByValue map[string][]string) string {
 	var parts []string
-	for v, names := range by {
+	for v, names := range nodesByValue {
 		slices.Sort(names)
-		parts = append(parts, list(names)+" "+v)
+		parts = append(parts, joinNames(names)+" "+v)
 	}
 	slices.Sort(parts)
 	return strings.Join(parts, "; ")
 }
 
-// short writes a duration as people say it.
-func short(d time.Duration) string {
+// formatDuration formats a duration in a single, readable unit.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 48*time.Hour:
 		return fmt.Sprintf("%d days", int(d.Hours()/24))

@@ -8,40 +8,40 @@ import (
 	"pgha/api"
 )
 
-// statusChecks repeat what status has decided, so that doctor cannot call a degraded cluster fine.
+// statusChecks show the decisions of status, so that doctor cannot report a degraded cluster as healthy.
 var statusChecks = []Check{
 	{
-		ID: "read-only", Group: "PostgreSQL", Looks: "read-only defaults", needs: []string{srcPgha}, data: true,
-		Why:  "Writes fail in every session that does not override default_transaction_read_only.",
-		Mend: "Reset the setting where it was made. A single role or database may stay read-only.",
+		ID: "read-only", Group: "PostgreSQL", Subject: "read-only defaults", needs: []string{srcPgha}, dataOnly: true,
+		Impact: "Writes fail in every session that does not override default_transaction_read_only.",
+		Remedy: "Reset the setting where it was made. A single role or database may stay read-only.",
 		node: func(o *Observation, f *Facts) verdict {
 			v, e := fromReport(api.CodeReadOnly)(o, f), f.Pgha.Report.Postgres.Evidence
-			if v.severity != Fine || e == nil || len(e.ReadOnlyDatabases) == 0 {
+			if v.severity != OK || e == nil || len(e.ReadOnlyDatabases) == 0 {
 				return v
 			}
-			return note("read-only databases: "+some(e.ReadOnlyDatabases), "if unintended: ALTER DATABASE NAME RESET default_transaction_read_only")
+			return note("read-only databases: "+joinTruncated(e.ReadOnlyDatabases), "if unintended: ALTER DATABASE NAME RESET default_transaction_read_only")
 		},
 	},
 	{
-		ID: "commit-wait", Group: "PostgreSQL", Looks: "commits that wait for a replica", needs: []string{srcPgha}, data: true,
-		Why:  "COMMIT does not return, and keeps its locks, until a synchronous replica confirms it.",
-		Mend: "Bring the replica back or repair its network. With synchronous_commit=remote_apply, stalled replay also blocks commits.",
-		node: fromReport(api.CodeCommitWait),
+		ID: "commit-wait", Group: "PostgreSQL", Subject: "commits that wait for a replica", needs: []string{srcPgha}, dataOnly: true,
+		Impact: "COMMIT does not return, and keeps its locks, until a synchronous replica confirms it.",
+		Remedy: "Bring the replica back or repair its network. With synchronous_commit=remote_apply, stalled replay also blocks commits.",
+		node:   fromReport(api.CodeCommitWait),
 	},
 	{
-		ID: "replay", Group: "PostgreSQL", Looks: "that replicas replay WAL", needs: []string{srcPgha}, data: true,
-		Why:  "Readers of the replica see old data, WAL accumulates on its disk, and a failover takes longer.",
-		Mend: "End the blocking session, or resume a paused replay. max_standby_streaming_delay limits how long queries may block replay.",
-		node: fromReport(api.CodeReplayStalled),
+		ID: "replay", Group: "PostgreSQL", Subject: "that replicas replay WAL", needs: []string{srcPgha}, dataOnly: true,
+		Impact: "Readers of the replica see old data, WAL accumulates on its disk, and a failover takes longer.",
+		Remedy: "End the blocking session, or resume a paused replay. max_standby_streaming_delay limits how long queries may block replay.",
+		node:   fromReport(api.CodeReplayStalled),
 	},
 	{
-		ID: "status", Group: "PostgreSQL", Looks: "that pgha status says HEALTHY",
-		after: []string{
-			checkMembers, checkSize, checkPostgres, checkChildren, checkPorts, "quorum", "sync", "paused", "version", "problems", "data-settings",
+		ID: "status", Group: "PostgreSQL", Subject: "that pgha status says HEALTHY",
+		causes: []string{
+			checkMembers, checkSize, checkPostgres, checkProcesses, checkPorts, "quorum", "sync", "paused", "version", "problems", "data-settings",
 			"read-only", "commit-wait", "replay", "wraparound", "connections", "maintenance", "etcd-data", "certificates",
 		},
-		Why:  "A degraded cluster needs attention, and may not survive the next fault.",
-		Mend: "Follow the arrows in pgha status.",
+		Impact: "A degraded cluster needs attention, and may not survive the next fault.",
+		Remedy: "Follow the arrows in pgha status.",
 		cluster: func(o *Observation) verdict {
 			if o.Status.Health != api.Degraded { // the check of the primary reports worse states
 				return verdict{}
@@ -56,9 +56,9 @@ func render(conditions ...api.Condition) verdict {
 	severities := map[api.Severity]Severity{api.SeverityNote: Note, api.SeverityCritical: Critical}
 	var vs []verdict
 	for _, c := range conditions {
-		vs = append(vs, verdict{severity: cmp.Or(severities[c.Severity], Warning), found: c.Message, command: c.Remedy})
+		vs = append(vs, verdict{severity: cmp.Or(severities[c.Severity], Warning), message: c.Message, command: c.Remedy})
 	}
-	return all(vs...)
+	return combine(vs...)
 }
 
 // fromStatus returns a cluster check that shows the conditions with these codes.
@@ -83,8 +83,8 @@ func decideProblems(r api.Report) verdict {
 	var vs []verdict
 	for _, c := range r.ActiveConditions() {
 		if !slices.Contains(codesWithOwnCheck, c.Code) {
-			vs = append(vs, warn(c.String(), "pgha logs").on())
+			vs = append(vs, warn(c.String(), "pgha logs").onNode())
 		}
 	}
-	return all(vs...)
+	return combine(vs...)
 }

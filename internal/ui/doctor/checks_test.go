@@ -14,27 +14,27 @@ import (
 	"pgha/supervisor/confine"
 )
 
-// rule is one way in which a healthy cluster goes wrong, and what is said of it.
-type rule struct {
+// checkCase is a change to a healthy cluster and the expected finding.
+type checkCase struct {
 	id       string
 	name     string
 	change   func(o *Observation, n1, n2 *Facts)
-	severity Severity // Fine: nothing is to be said
-	says     string   // in what was found
-	command  string   // in what to do
+	severity Severity // OK expects no finding
+	message  string   // substring of the message
+	command  string   // substring of the command
 }
 
-var rules = slices.Concat(clusterRules, postgresRules, statusRules, backupRules, successorRules, promiseRules,
-	networkRules, certificateRules, hostRules, systemRules)
+var checkCases = slices.Concat(clusterCases, postgresCases, statusCases, backupCases, dependencyCases, durabilityCases,
+	networkCases, certificateCases, hostCases, systemCases)
 
-// TestRules has a row for each rule of each check.
-func TestRules(t *testing.T) {
+// TestCheckFindings also requires a case with a finding for every check.
+func TestCheckFindings(t *testing.T) {
 	tested := map[string]bool{}
-	for _, r := range rules {
-		tested[r.id] = tested[r.id] || r.severity != Fine
-		o := healthy()
+	for _, r := range checkCases {
+		tested[r.id] = tested[r.id] || r.severity != OK
+		o := healthyCluster()
 		r.change(o, o.Nodes["n1"], o.Nodes["n2"])
-		report := Judge(o)
+		report := Evaluate(o)
 		var found []Finding
 		for _, f := range report.Findings {
 			if f.ID == r.id {
@@ -42,14 +42,14 @@ func TestRules(t *testing.T) {
 			}
 		}
 		switch {
-		case r.severity == Fine && len(found) > 0:
+		case r.severity == OK && len(found) > 0:
 			t.Errorf("%s: %s: a false alarm: %+v", r.id, r.name, found)
-		case r.severity == Fine:
+		case r.severity == OK:
 		case len(found) != 1:
 			t.Errorf("%s: %s: %d findings, want one: %+v", r.id, r.name, len(found), report.Findings)
-		case found[0].Severity != r.severity || !strings.Contains(found[0].Found, r.says) || !strings.Contains(found[0].Command, r.command):
-			t.Errorf("%s: %s: %s %q -> %q, want %s %q -> %q", r.id, r.name, found[0].Severity, found[0].Found, found[0].Command, r.severity, r.says, r.command)
-		case found[0].Why == "" || found[0].Severity != CannotTell && found[0].Command == "":
+		case found[0].Severity != r.severity || !strings.Contains(found[0].Found, r.message) || !strings.Contains(found[0].Command, r.command):
+			t.Errorf("%s: %s: %s %q -> %q, want %s %q -> %q", r.id, r.name, found[0].Severity, found[0].Found, found[0].Command, r.severity, r.message, r.command)
+		case found[0].Why == "" || found[0].Severity != Unknown && found[0].Command == "":
 			t.Errorf("%s: %s: does not say why it matters or what to do: %+v", r.id, r.name, found[0])
 		}
 	}
@@ -60,48 +60,54 @@ func TestRules(t *testing.T) {
 	}
 }
 
-// silences has a host be silent for that long.
-func silences(f *Facts, d time.Duration) {
+func setHeartbeatGap(f *Facts, d time.Duration) {
 	f.Pgha.Report.Contact = &api.Contact{Gaps: []heartbeat.Gap{{At: f.At.Add(-time.Hour), For: d}}}
 }
 
-var clusterRules = []rule{
-	{checkDaemon, "stopped", func(o *Observation, _, _ *Facts) { o.Down = &Down{Cause: "its unit was stopped"} }, Critical, "its unit was stopped", "systemctl start pgha"},
-	{checkDaemon, "configuration", func(o *Observation, _, _ *Facts) { o.Down = &Down{Config: "pgha.yml:3: no such key", LastError: "x"} }, Critical, "pgha.yml:3", "configuration"},
-	{checkDaemon, "port", func(o *Observation, _, _ *Facts) { o.Down = &Down{Taken: "port 2380 is taken by etcd (pid 7)"} }, Critical, "2380", "stop what listens"},
-	{checkDaemon, "last error", func(o *Observation, _, _ *Facts) { o.Down = &Down{Cause: "failed", LastError: "disk full"} }, Critical, "disk full", "systemctl start pgha"},
-	{checkDaemon, "no systemd", func(o *Observation, _, _ *Facts) { o.Down = &Down{Cause: "ended", Foreground: true} }, Critical, "ended", "pgha run"},
-	{checkDaemon, "hangs", func(o *Observation, _, _ *Facts) { o.Down = &Down{Hangs: true} }, Critical, "does not answer", "pgha logs"},
-	{checkDaemon, "removed", func(o *Observation, _, _ *Facts) { o.Down = &Down{Removed: "this node was removed"} }, Critical, "removed", "pgha reset"},
-	{checkMembers, "host down", func(o *Observation, _, _ *Facts) { o.silence("n2", false) }, Critical, "n2 answers nothing", "start the host n2"},
-	{checkMembers, "pgha down", func(o *Observation, _, _ *Facts) { o.silence("n2", true) }, Critical, "pgha on n2 does not answer, its host does", "on n2: systemctl start pgha"},
+var clusterCases = []checkCase{
+	{checkDaemon, "stopped", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "its unit was stopped"} }, Critical, "its unit was stopped", "systemctl start pgha"},
+	{checkDaemon, "configuration", func(o *Observation, _, _ *Facts) {
+		o.Down = &DaemonFailure{Config: "pgha.yml:3: no such key", LastError: "x"}
+	}, Critical, "pgha.yml:3", "configuration"},
+	{checkDaemon, "port", func(o *Observation, _, _ *Facts) {
+		o.Down = &DaemonFailure{Taken: "port 2380 is taken by etcd (pid 7)"}
+	}, Critical, "2380", "stop what listens"},
+	{checkDaemon, "last error", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "failed", LastError: "disk full"} }, Critical, "disk full", "systemctl start pgha"},
+	{checkDaemon, "no systemd", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Cause: "ended", Foreground: true} }, Critical, "ended", "pgha run"},
+	{checkDaemon, "hangs", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Hangs: true} }, Critical, "does not answer", "pgha logs"},
+	{checkDaemon, "removed", func(o *Observation, _, _ *Facts) { o.Down = &DaemonFailure{Removed: "this node was removed"} }, Critical, "removed", "pgha reset"},
+	{checkMembers, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) }, Critical, "n2 answers nothing", "start the host n2"},
+	{checkMembers, "pgha down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", true) }, Critical, "pgha on n2 does not answer, its host does", "on n2: systemctl start pgha"},
 	{checkMembers, "pgha down on a witness, which has no other ports", func(o *Observation, n1, _ *Facts) {
-		o.silence("w", false)
+		o.makeUnreachable("w", false)
 		for i := range n1.Reached {
 			n1.Reached[i].Refused = n1.Reached[i].Member == "w"
 		}
 	}, Critical, "pgha on w does not answer, its host does", "on w: systemctl start pgha"},
 	{checkMembers, "nobody could try", func(o *Observation, _, _ *Facts) {
-		o.silence("n2", false)
+		o.makeUnreachable("n2", false)
 		for _, f := range o.Nodes {
 			f.Reached = nil
 		}
 	}, Critical, "n2 does not answer", "see whether its host is up"},
 	{checkMembers, "older version", func(o *Observation, _, _ *Facts) {
 		delete(o.Nodes, "n2")
-		o.Silent["n2"] = "answered 404 Not Found"
-	}, CannotTell, "404", "pgha upgrade"},
-	{checkMembers, "joining", func(o *Observation, _, _ *Facts) { o.silence("w", false); o.Members[2].State = cluster.StateJoining }, Warning, "has not finished joining", "pgha member remove w"},
+		o.NodeErrors["n2"] = "answered 404 Not Found"
+	}, Unknown, "404", "pgha upgrade"},
+	{checkMembers, "joining", func(o *Observation, _, _ *Facts) {
+		o.makeUnreachable("w", false)
+		o.Members[2].State = cluster.StateJoining
+	}, Warning, "has not finished joining", "pgha member remove w"},
 	{checkPrimary, "none", func(o *Observation, _, _ *Facts) {
 		o.Status.Leader, o.Status.Health, o.Status.Verdict, o.Status.ToDo = "", api.NoLeader, "there is no primary", []string{"wait"}
 	}, Critical, "no primary", "wait"},
-	{checkPrimary, "unknown", func(o *Observation, _, _ *Facts) { o.Status.Health, o.Status.Verdict = api.Unknown, "cannot read" }, CannotTell, "cannot read", ""},
-	{"quorum", "no spare", func(o *Observation, _, _ *Facts) { o.silence("w", false) }, Critical, "2 of 3 voters answer: the loss of one more", "start the voter"},
+	{checkPrimary, "unknown", func(o *Observation, _, _ *Facts) { o.Status.Health, o.Status.Verdict = api.Unknown, "cannot read" }, Unknown, "cannot read", ""},
+	{"quorum", "no spare", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false) }, Critical, "2 of 3 voters answer: the loss of one more", "start the voter"},
 	{"quorum", "a voter's etcd is refused", func(o *Observation, _, _ *Facts) { o.Status.Members[2].EtcdAway = api.EtcdStopped }, Critical, "2 of 3 voters answer: the loss of one more", "pgha status says why the etcd of w does not run"},
-	{"quorum", "lost", func(o *Observation, _, _ *Facts) { o.silence("w", false); o.silence("n2", false) }, Critical, "no majority", "pgha recover quorum"},
-	{"quorum", "unknown", func(o *Observation, _, _ *Facts) { o.Status.Members = nil }, CannotTell, "not known", ""},
-	{"quorum", "one node", func(o *Observation, _, _ *Facts) { o.Members, o.Status.Members = o.Members[:1], o.Status.Members[:1] }, Fine, "", ""},
-	{checkSize, "unknown", func(o *Observation, _, _ *Facts) { o.Members = nil }, CannotTell, "not known", ""},
+	{"quorum", "lost", func(o *Observation, _, _ *Facts) { o.makeUnreachable("w", false); o.makeUnreachable("n2", false) }, Critical, "no majority", "pgha recover quorum"},
+	{"quorum", "unknown", func(o *Observation, _, _ *Facts) { o.Status.Members = nil }, Unknown, "not known", ""},
+	{"quorum", "one node", func(o *Observation, _, _ *Facts) { o.Members, o.Status.Members = o.Members[:1], o.Status.Members[:1] }, OK, "", ""},
+	{checkSize, "unknown", func(o *Observation, _, _ *Facts) { o.Members = nil }, Unknown, "not known", ""},
 	{"etcd-members", "missing", func(o *Observation, _, _ *Facts) {
 		for _, f := range o.Nodes {
 			f.Pgha.Etcd.Members = f.Pgha.Etcd.Members[:2]
@@ -111,7 +117,7 @@ var clusterRules = []rule{
 		for _, f := range o.Nodes {
 			f.Pgha.Etcd = api.EtcdStatus{}
 		}
-	}, CannotTell, "etcd's members", ""},
+	}, Unknown, "etcd's members", ""},
 	{"patroni-members", "missing", func(o *Observation, _, _ *Facts) {
 		for _, f := range o.Nodes {
 			f.Pgha.Patroni = []string{"n1"}
@@ -126,7 +132,7 @@ var clusterRules = []rule{
 		for _, f := range o.Nodes {
 			f.Pgha.Patroni = nil
 		}
-	}, CannotTell, "Patroni's members", ""},
+	}, Unknown, "Patroni's members", ""},
 	{"proxy", "primary down", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[0].Why = false, "timeout" }, Critical, "counts the primary n1 as down (timeout)", "pgha logs haproxy"},
 	{"proxy", "wrong primary", func(_ *Observation, n1, _ *Facts) { n1.Proxy[0].Up, n1.Proxy[1].Up = false, true }, Critical, "leads writers to n2, the primary is n1", "pgha reload n1"},
 	{"proxy", "unknown node", func(_ *Observation, n1, _ *Facts) { n1.Proxy = n1.Proxy[:1] }, Warning, "does not know the data node n2", "pgha reload n1"},
@@ -141,11 +147,11 @@ var clusterRules = []rule{
 	{"sync", "status did not wait", func(o *Observation, _, _ *Facts) {
 		o.Status.Promise = api.Promise{Mode: "sync", Text: "commits are on n1 alone"}
 		o.Status.Members[1].Sync, o.Status.Members[1].Reachable = true, false
-	}, Fine, "", ""},
+	}, OK, "", ""},
 	{"sync", "one node", func(o *Observation, _, _ *Facts) {
 		o.Status.Promise, o.Members = api.Promise{Mode: "sync"}, o.Members[:1]
-	}, Fine, "", ""},
-	{"sync", "asynchronous by choice", func(o *Observation, _, _ *Facts) { o.Status.Promise = api.Promise{Mode: "async"} }, Fine, "", ""},
+	}, OK, "", ""},
+	{"sync", "asynchronous by choice", func(o *Observation, _, _ *Facts) { o.Status.Promise = api.Promise{Mode: "async"} }, OK, "", ""},
 	{"etcd-data", "this node's", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Etcd.Differs = true
 		n2.Pgha.Report.Problems = []string{"etcd data: the data differs: that of n2 is not that of n1 and w: on n2 pgha reset, then join it again"}
@@ -157,12 +163,12 @@ var clusterRules = []rule{
 	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false }, Critical, "primary n1 is shut", "pgha help status"},
 	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.AsOwner) }, Critical, "not the primary", "systemctl stop pgha"},
 	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" }, Critical, "nothing is gated", "systemctl restart pgha"},
-	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, CannotTell, "not been read", ""},
+	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, Unknown, "not been read", ""},
 	{"starting", "waits", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Waiting = "waiting for etcd" }, Warning, "waiting for etcd", "pgha logs"},
 	{"problems", "own", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Problems = []string{"node list: cannot be read"} }, Warning, "node list: cannot", "pgha logs"},
 }
 
-var postgresRules = []rule{
+var postgresCases = []checkCase{
 	{checkPostgres, "stopped", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Postgres = api.PostgresReport{State: "start failed"}
 	}, Critical, "start failed", "pgha logs patroni"},
@@ -173,12 +179,12 @@ var postgresRules = []rule{
 	{checkPorts, "taken", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Problems = []string{"port 5433 is taken by nginx (pid 7), and haproxy cannot start without it: stop that program"}
 	}, Critical, "port 5433 is taken by nginx (pid 7)", "stop that program"},
-	{checkChildren, "patroni fails", func(_ *Observation, _, n2 *Facts) {
+	{checkProcesses, "patroni fails", func(_ *Observation, _, n2 *Facts) {
 		n2.Pgha.Report.Children[0] = api.ChildReport{Name: "patroni", State: "backing off", Reason: "exit status 1"}
 	}, Critical, "patroni is backing off: exit status 1", "pgha logs patroni"},
 	{"replication", "not connected", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys = nil }, Critical, "n2 does not stream", "on n2"},
 	{"replication", "behind", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Standbys[0].Lag = gib }, Warning, "n2 is 1.0 GB behind", "wait"},
-	{"replication", "its PostgreSQL is down", func(o *Observation, n1, _ *Facts) { n1.Postgres.Standbys, o.Status.Members[1].Postgres = nil, "" }, Fine, "", ""},
+	{"replication", "its PostgreSQL is down", func(o *Observation, n1, _ *Facts) { n1.Postgres.Standbys, o.Status.Members[1].Postgres = nil, "" }, OK, "", ""},
 	{"slots", "nobody reads", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 2 * gib}} }, Warning, "slot cdc, which keeps 2.0 GB", "pg_drop_replication_slot('cdc')"},
 	{"slots", "fills the disk", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: 70 * gib}} }, Critical, "the disk has 60.0 GB left", "drop"},
 	{"slots", "of a member", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}} }, Warning, "slot n2", "bring that node back"},
@@ -188,14 +194,14 @@ var postgresRules = []rule{
 	}, Warning, "slot cdc, which keeps 400.0 MB", "pg_drop_replication_slot('cdc')"},
 	{"slots", "the copy of a logical one", func(_ *Observation, _, n2 *Facts) {
 		n2.Postgres.Slots = []Slot{{Name: "cdc", Logical: true, Retained: 2 * gib}}
-	}, Fine, "", ""},
-	{"slots", "a little", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: mib}} }, Fine, "", ""},
+	}, OK, "", ""},
+	{"slots", "a little", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Slots = []Slot{{Name: "cdc", Retained: mib}} }, OK, "", ""},
 	{"archiving", "fails", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.ArchiveOn, n1.Postgres.ArchiveFailing, n1.Postgres.Archive, n1.Postgres.ArchiveSilent = true, true, "cp %p /x", 5*time.Minute
 	}, Warning, "cp %p /x fails", "pgha logs postgres"},
 	{"archiving", "failed when the replica was the primary", func(_ *Observation, _, n2 *Facts) {
 		n2.Postgres.ArchiveOn, n2.Postgres.ArchiveFailing, n2.Postgres.ArchiveSilent = true, true, 72*time.Hour
-	}, Fine, "", ""},
+	}, OK, "", ""},
 	{"archiving", "fails for long", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.ArchiveOn, n1.Postgres.ArchiveFailing, n1.Postgres.Archive, n1.Postgres.ArchiveSilent = true, true, "false", 3*time.Hour
 	}, Critical, "3 hours ago", ""},
@@ -204,10 +210,10 @@ var postgresRules = []rule{
 	}, Note, "nobody has seen the recovery key", "pgha backup key"},
 	{"recovery-key", "seen", func(o *Observation, _, _ *Facts) {
 		o.Status.Backups = &api.Backups{On: true, Store: "file:///mnt", LastFull: &api.Backup{}, KeyShown: o.At}
-	}, Fine, "", ""},
+	}, OK, "", ""},
 	{"connections", "many", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 170 }, Warning, "170 of 197", "explain connections"},
 	{"connections", "all", func(_ *Observation, n1, _ *Facts) { n1.Postgres.Connections = 196 }, Critical, "196 of 197", ""},
-	{"connections", "unknown", func(_ *Observation, n1, _ *Facts) { n1.Postgres.MaxConnections = 0 }, CannotTell, "does not say", ""},
+	{"connections", "unknown", func(_ *Observation, n1, _ *Facts) { n1.Postgres.MaxConnections = 0 }, Unknown, "does not say", ""},
 	{"long-transactions", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Postgres.Oldest = Transaction{Age: 5 * time.Hour, Who: "app in app, idle in transaction", PID: 77}
 	}, Warning, "5 hours: app in app", "pg_terminate_backend(77)"},
@@ -242,34 +248,34 @@ var postgresRules = []rule{
 	{"settings-foreign", "by ALTER SYSTEM", func(_ *Observation, _, n2 *Facts) { n2.Settings.Foreign = []string{"a", "b", "c", "d", "e"} }, Note, "a, b, c and 2 more", "pgha config show"},
 }
 
-var networkRules = []rule{
+var networkCases = []checkCase{
 	{checkNetwork, "one way", func(_ *Observation, n1, _ *Facts) { n1.Reached[1].Error = "no answer" }, Critical, "n1 cannot reach n2: etcd (2380), the other way it works: no answer", "TCP 2380 through from n1 to n2"},
 	{checkNetwork, "gate shut", func(_ *Observation, n1, n2 *Facts) {
 		n1.Reached[3].Error, n2.Pgha.Report.Gate.Open = "no answer", false
-	}, Fine, "", ""},
+	}, OK, "", ""},
 	{checkNetwork, "patroni down", func(_ *Observation, n1, n2 *Facts) {
 		n1.Reached[2].Error, n2.Pgha.Report.Children[0].State = "connection refused", "stopped"
-	}, Fine, "", ""},
-	{checkNetwork, "host down", func(o *Observation, _, _ *Facts) { o.silence("n2", false) }, Fine, "", ""},
-	{"contact", "silent", func(_ *Observation, n1, _ *Facts) { silences(n1, 800*time.Millisecond) }, Note, "this host was silent for 0.8 s once in 30 days: the profile instant would have failed over", "keep the profile fast"},
+	}, OK, "", ""},
+	{checkNetwork, "host down", func(o *Observation, _, _ *Facts) { o.makeUnreachable("n2", false) }, OK, "", ""},
+	{"contact", "silent", func(_ *Observation, n1, _ *Facts) { setHeartbeatGap(n1, 800*time.Millisecond) }, Note, "this host was silent for 0.8 s once in 30 days: the profile instant would have failed over", "keep the profile fast"},
 	{"contact", "silent, with the profile instant", func(_ *Observation, n1, _ *Facts) {
-		silences(n1, 800*time.Millisecond)
+		setHeartbeatGap(n1, 800*time.Millisecond)
 		n1.Pgha.Settings.Profile = "instant"
 	}, Warning, "it is replaced each time", "profile=fast"},
-	{"contact", "silent for a moment", func(_ *Observation, n1, _ *Facts) { silences(n1, 500*time.Millisecond) }, Fine, "", ""},
+	{"contact", "silent for a moment", func(_ *Observation, n1, _ *Facts) { setHeartbeatGap(n1, 500*time.Millisecond) }, OK, "", ""},
 	{"contact", "no heart", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Contact = &api.Contact{Problem: "listen: address already in use"}
 	}, Warning, "address already in use", "pgha logs"},
 	{"latency", "far", func(_ *Observation, n1, _ *Facts) { n1.Reached[0].Trip = 150 * time.Millisecond }, Warning, "n2 is 150ms away", "profile=steady"},
 	{"latency", "far, with timers for it", func(_ *Observation, n1, _ *Facts) {
 		n1.Reached[0].Trip, n1.Pgha.Settings.Profile = 150*time.Millisecond, "steady"
-	}, Fine, "", ""},
+	}, OK, "", ""},
 	{"firewall", "problem", func(_ *Observation, n1, _ *Facts) { n1.Firewall.Problems = []string{"firewall: x"} }, Warning, "firewall: x", "pgha firewall show"},
 	{"firewall", "changed", func(_ *Observation, n1, _ *Facts) { n1.Firewall.InSync = false }, Warning, "somebody has changed", ""},
 	{"firewall", "off", func(_ *Observation, n1, _ *Facts) { n1.Firewall.Settings.Mode = config.FirewallOff }, Note, "is off", ""},
 	{"firewall", "off, with another", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.File, n1.Firewall.Others = config.FirewallOff, []api.OtherFirewall{{Name: "ufw"}}
-	}, Fine, "", ""},
+	}, OK, "", ""},
 	{"firewall-trial", "on trial", func(_ *Observation, n1, _ *Facts) {
 		n1.Firewall.Trial = &api.FirewallTrialState{Actor: "root", Left: 40 * time.Second, What: []string{"mode host"}}
 	}, Warning, "taken back in 40.0 s: mode host", "pgha firewall confirm"},
@@ -286,15 +292,15 @@ var networkRules = []rule{
 		for _, f := range o.Nodes {
 			f.Reached = nil
 		}
-	}, CannotTell, "no node could read", ""},
+	}, Unknown, "no node could read", ""},
 	{"clock-sync", "nobody keeps it", func(_ *Observation, n1, _ *Facts) { n1.Clock.Synchronised = false }, Note, "no time service", "timedatectl"},
 }
 
-var certificateRules = []rule{
+var certificateCases = []checkCase{
 	{"certificates", "late", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(72 * time.Hour) }, Warning, "ends in 72h", "pgha cert renew n1"},
 	{"certificates", "ended", func(_ *Observation, n1, _ *Facts) { n1.Certs[0].NotAfter = now.Add(-72 * time.Hour) }, Critical, "ended 3 days ago", "pgha cert renew n1"},
 	{"certificate-names", "load balancer", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Settings.SANs = []string{"db.example.com"} }, Warning, "db.example.com", "pgha cert renew n1"},
-	{"certificate-names", "none", func(_ *Observation, n1, _ *Facts) { n1.Certs = nil }, CannotTell, "cannot be read", ""},
+	{"certificate-names", "none", func(_ *Observation, n1, _ *Facts) { n1.Certs = nil }, Unknown, "cannot be read", ""},
 	{"ca", "another", func(_ *Observation, _, n2 *Facts) {
 		n2.Trusted = append(n2.Trusted, api.CAReport{Fingerprint: "beef", NotAfter: now.AddDate(9, 0, 0)})
 	}, Warning, "nodes trust different CAs: n1 and w trust c0ffee; n2 trust beef and c0ffee", "pgha cert list"},
@@ -303,16 +309,16 @@ var certificateRules = []rule{
 	{"secrets", "open", func(_ *Observation, n1, _ *Facts) { n1.Files.Open = []string{"/k.pem"} }, Critical, "/k.pem", "chmod o-rwx /k.pem"},
 }
 
-var hostRules = []rule{
+var hostCases = []checkCase{
 	{checkLoad, "high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load = 9 }, Warning, "9 processes want to work at a time, and there are 2 processors", "top"},
-	{checkLoad, "too high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load, n1.Unread[srcUnit] = 40, tooLate }, Critical, "overloaded", "top"},
+	{checkLoad, "too high", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Load, n1.Unread[srcUnit] = 40, timeoutReason }, Critical, "overloaded", "top"},
 	{checkDisk, "low", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = 10 * gib }, Warning, "has 10.0 GB left of 100.0 GB", "du -axh"},
 	{checkDisk, "full", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free = gib }, Critical, "1.0 GB left", "du -axh"},
 	{checkDisk, "full of old data", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Files.Aside = gib, []string{"/d.aside-1"} }, Critical, "1.0 GB left", "rm -r /d.aside-1"},
-	{checkDisk, "large, and a small part free", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Disks[0].Size = 300*gib, 4000*gib }, Fine, "", ""},
-	{"disk-files", "few", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Unused = 50 }, Warning, "50 of 1000 inodes", "explain disk-files"},
-	{"disk-files", "none", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Unused = 1 }, Critical, "1 of 1000", ""},
-	{"disk-files", "no limit", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Unused, n1.Disks[0].Files = 0, 0 }, Fine, "", ""},
+	{checkDisk, "large, and a small part free", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].Free, n1.Disks[0].Size = 300*gib, 4000*gib }, OK, "", ""},
+	{"disk-files", "few", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes = 50 }, Warning, "50 of 1000 inodes", "explain disk-files"},
+	{"disk-files", "none", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes = 1 }, Critical, "1 of 1000", ""},
+	{"disk-files", "no limit", func(_ *Observation, n1, _ *Facts) { n1.Disks[0].FreeInodes, n1.Disks[0].Inodes = 0, 0 }, OK, "", ""},
 	{"disk-speed", "slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 90 * time.Millisecond }, Warning, "takes 90ms", "profile=steady"},
 	{"disk-speed", "too slow", func(_ *Observation, n1, _ *Facts) { n1.WAL.Typical = 400 * time.Millisecond }, Critical, "takes 400ms", "profile=steady"},
 	{"disk-speed", "at times", func(_ *Observation, n1, _ *Facts) { n1.WAL.Slow = 30 }, Warning, "30 of etcd's 1000 writes", "profile=steady"},
@@ -328,27 +334,27 @@ var hostRules = []rule{
 		n1.Memory.Overcommit, n1.Memory.Committed, n1.Memory.CommitLimit = 2, 95*mib, 100*mib
 	}, Critical, "95.0 MB of the 100.0 MB", "vm.overcommit_ratio"},
 	{"huge-pages", "unused", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 2*gib }, Warning, "2.0 GB are reserved", "explain huge-pages"},
-	{"huge-pages", "used", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 100*mib }, Fine, "", ""},
+	{"huge-pages", "used", func(_ *Observation, n1, _ *Facts) { n1.Memory.HugeTotal, n1.Memory.HugeFree = 2*gib, 100*mib }, OK, "", ""},
 	{"open-files", "kernel", func(_ *Observation, n1, _ *Facts) { n1.Kernel.FilesOpen = 900000 }, Critical, "900000 of 1000000", "fs.file-max"},
 	{"open-files", "daemon", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 1024 }, Warning, "1024 files each", "LimitNOFILE"},
-	{"open-files", "not known while pgha is down", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 0 }, Fine, "", ""},
+	{"open-files", "not known while pgha is down", func(_ *Observation, n1, _ *Facts) { n1.Kernel.DaemonFiles = 0 }, OK, "", ""},
 	{"backlog", "low", func(_ *Observation, n1, _ *Facts) { n1.Kernel.Backlog = 128 }, Warning, "128 connections", "somaxconn=4096"},
 	{"reboot", "due", func(_ *Observation, n1, _ *Facts) { n1.Kernel.RebootRequired = true }, Note, "waits for a reboot", "one host after the other"},
 }
 
-var systemRules = []rule{
+var systemCases = []checkCase{
 	{"programs", "missing", func(_ *Observation, n1, _ *Facts) { n1.Programs.Missing = []string{"haproxy"} }, Critical, "haproxy", "apt install haproxy"},
 	{"remove-ipc", "a person", func(_ *Observation, n1, _ *Facts) { n1.Unit.RemovesIPC = true }, Warning, "shared memory", "RemoveIPC=no"},
 	{"kept-packages", "dependencies", func(_ *Observation, n1, _ *Facts) { n1.Programs.Unwanted = []string{"postgresql-15"} }, Warning, "postgresql-15", "apt-mark manual postgresql-15"},
 	{"versions", "pgBackRest", func(_ *Observation, n1, n2 *Facts) {
-		n1.Programs.Versions[partBackups], n2.Programs.Versions[partBackups] = "2.45", "2.55"
+		n1.Programs.Versions[backupComponent], n2.Programs.Versions[backupComponent] = "2.45", "2.55"
 	}, Warning, "pgBackRest are installed: n1 2.45; n2 2.55", "pgha upgrade postgres"},
 	{"postgres-updates", "another release", func(_ *Observation, n1, _ *Facts) { n1.Programs.Former = "Debian 12" }, Warning, "PostgreSQL 15.15 gets no updates any more: it is of Debian 12", "pgha upgrade postgres"},
 	{"time-zones", "of Debian 13", func(_ *Observation, n1, _ *Facts) { n1.Programs.NoOldZones = true }, Warning, "US/Pacific", "apt install tzdata-legacy"},
 	{"versions", "on the way to another major version", func(o *Observation, n1, _ *Facts) {
 		n1.Programs.Versions[api.PartPostgres] = "17.12"
 		o.Status.Major = &api.MajorUpgrade{From: 15, To: 17, Phase: "copy"}
-	}, Fine, "", ""},
+	}, OK, "", ""},
 	{"versions", "mixed after the way to another major version", func(o *Observation, n1, _ *Facts) {
 		n1.Programs.Versions[api.PartPostgres] = "17.11"
 		o.Status.Major = &api.MajorUpgrade{From: 15, To: 17, Phase: "kept", Done: true}
@@ -362,7 +368,7 @@ var systemRules = []rule{
 	}, Warning, "pgha 2 did not prove itself, 1 runs again: no majority", "pgha logs"},
 	{"automatic-updates", "reboots", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Reboots: true} }, Warning, "reboots this host", "pgha harden apply --rule updates-security"},
 	{"automatic-updates", "packages", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Unattended: true, Free: []string{"haproxy"}} }, Note, "haproxy", "pgha harden"},
-	{"automatic-updates", "off", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Reboots: true} }, Fine, "", ""},
+	{"automatic-updates", "off", func(_ *Observation, n1, _ *Facts) { n1.Apt = Apt{Reboots: true} }, OK, "", ""},
 	{"needrestart", "not told", func(_ *Observation, n1, _ *Facts) { n1.Unit.Needrestart = true }, Warning, "needrestart", "systemctl restart pgha"},
 	{"unit", "disabled", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.UnitFileState = "disabled" }, Warning, "does not start at boot", "systemctl enable pgha"},
 	{"unit", "missing", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.LoadState = "not-found" }, Warning, "there is no unit", "pgha.service"},
@@ -373,7 +379,7 @@ var systemRules = []rule{
 	{"unit", "a program in /tmp", func(_ *Observation, n1, _ *Facts) {
 		n1.Unit.State.Program, n1.Unit.State.Lost = "/tmp/pgha", "the unit cannot see"
 	}, Critical, "which the unit cannot see", "copy pgha to /usr/local/bin"},
-	{"unit", "no systemd", func(_ *Observation, n1, _ *Facts) { n1.Unit = Unit{None: true} }, Fine, "", ""},
+	{"unit", "no systemd", func(_ *Observation, n1, _ *Facts) { n1.Unit = Unit{None: true} }, OK, "", ""},
 	{"unit-changes", "drop-in", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.DropIns = []string{"/etc/x.conf"} }, Note, "/etc/x.conf", "systemctl cat"},
 	{"unit-changes", "not read", func(_ *Observation, n1, _ *Facts) { n1.Unit.State.NeedReload = true }, Warning, "has not read it", "systemctl daemon-reload"},
 	{"other-services", "runs", func(_ *Observation, n1, _ *Facts) { n1.Unit.Competing = []string{"etcd.service"} }, Warning, "etcd.service", "systemctl disable --now etcd.service"},
@@ -391,6 +397,6 @@ var systemRules = []rule{
 	{"snapshots", "old", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Started, n1.Files.Snapshot = now.Add(-1000*time.Hour), now.Add(-100*time.Hour)
 	}, Warning, "not saved", "pgha snapshot save"},
-	{"snapshots", "new node", func(_ *Observation, n1, _ *Facts) { n1.Files.Snapshot = time.Time{} }, Fine, "", ""},
+	{"snapshots", "new node", func(_ *Observation, n1, _ *Facts) { n1.Files.Snapshot = time.Time{} }, OK, "", ""},
 	{"join-tokens", "open", func(_ *Observation, n1, _ *Facts) { n1.Pgha.JoinOpen = true }, Note, "still valid", "pgha token list"},
 }

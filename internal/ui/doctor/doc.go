@@ -1,17 +1,13 @@
-// Package doctor says what is wrong with a node or a cluster, why that matters and
-// which command mends it.
+// Package doctor diagnoses a node or a cluster. Each finding has its impact and a command that repairs it.
 //
-// It works in two steps. Each node looks at itself ([Look]), in its daemon or, when
-// that is down, in the command line; what it finds are plain values, the [Facts].
-// Then whoever was asked judges the facts of all nodes side by side ([Judge]).
+// First each node gathers its own [Facts] with [Collect], in the daemon or, if that is down, in the CLI. Then the caller checks
+// the facts of all nodes together with [Evaluate].
 //
 // Invariants:
 //
 //   - A check is a pure function of the facts. It reads no file and no clock.
-//   - A source of facts is bounded in time and fails alone. What could not be read
-//     is a finding; no check passes for want of facts.
-//   - Looking changes nothing, but for a few small files that are written to
-//     etcd's disk, timed and removed.
-//   - A repair says what it will do before it does it, and is a command that an
-//     operator could type.
+//   - Each source of facts has a timeout and fails independently. An unreadable source is a finding; no check passes because
+//     facts are missing.
+//   - Collection changes nothing, except for timed writes to a temporary file on etcd's disk.
+//   - A repair is announced before it runs, and is a command that an operator could type.
 package doctor

@@ -12,70 +12,70 @@ import (
 
 // Names of the sources of a node's facts.
 const (
-	srcPgha     = "pgha"
-	srcFirewall = "firewall"
-	srcSettings = "settings"
-	srcWAL      = "etcd's disk"
-	srcDisks    = "disks"
-	srcMemory   = "memory"
-	srcKernel   = "kernel limits"
-	srcClock    = "clock"
-	srcNetwork  = "network"
-	srcUnit     = "systemd"
-	srcPrograms = "programs"
-	srcApt      = "apt"
-	srcHarden   = "hardening"
-	srcFiles    = "files"
-	srcPostgres = "PostgreSQL"
-	srcProxy    = "HAProxy"
-	srcStore    = "the store of the backups"
-	srcCerts    = "certificates"
+	srcPgha       = "pgha"
+	srcFirewall   = "firewall"
+	srcSettings   = "settings"
+	srcWAL        = "etcd's disk"
+	srcDisks      = "disks"
+	srcMemory     = "memory"
+	srcKernel     = "kernel limits"
+	srcClock      = "clock"
+	srcNetwork    = "network"
+	srcUnit       = "systemd"
+	srcPrograms   = "programs"
+	srcApt        = "apt"
+	srcHarden     = "hardening"
+	srcFiles      = "files"
+	srcPostgres   = "PostgreSQL"
+	srcProxy      = "HAProxy"
+	srcRepository = "the store of the backups"
+	srcCerts      = "certificates"
 )
 
-// Facts are what a look at one node has found.
+// Facts are the measurements of one node.
 type Facts struct {
 	Node string           `json:"node"`
 	Role cluster.NodeRole `json:"role"`
 	At   time.Time        `json:"at"`
-	// Unread are the sources that could not be read, each with why.
+	// Unread maps each source that could not be read to the reason.
 	Unread map[string]string `json:"unread,omitempty"`
 
 	Pgha     api.Vitals        `json:"pgha"`
 	Firewall api.FirewallState `json:"firewall"`
 	Settings Settings          `json:"settings"`
-	WAL      WAL               `json:"wal"`
+	WAL      DiskLatency       `json:"wal"`
 	Disks    []Disk            `json:"disks"`
 	Memory   Memory            `json:"memory"`
 	Kernel   Kernel            `json:"kernel"`
 	Clock    Clock             `json:"clock"`
-	Reached  []Reached         `json:"reached"`
+	Reached  []Probe           `json:"reached"`
 	Unit     Unit              `json:"unit"`
 	Programs Programs          `json:"programs"`
 	Apt      Apt               `json:"apt"`
-	Drift    []string          `json:"drift"` // what is no longer as pgha harden left it
+	Drift    []string          `json:"drift"` // changes since pgha harden
 	Files    Files             `json:"files"`
 	Postgres Postgres          `json:"postgres"`
-	Proxy    []Server          `json:"proxy"`
+	Proxy    []ProxyServer     `json:"proxy"`
 	Store    api.StoreLook     `json:"store"`
 	Certs    []api.CertReport  `json:"certs"`
-	Trusted  []api.CAReport    `json:"trusted"` // the CA that signs first
+	Trusted  []api.CAReport    `json:"trusted"` // the signing CA comes first
 }
 
-// Settings are how far a data node follows the cluster's settings.
+// Settings describes how far a data node has applied the cluster's settings.
 type Settings struct {
 	Problems  []string `json:"problems,omitempty"`
 	Pending   []string `json:"pending,omitempty"` // parameters that wait for a restart
-	Foreign   []string `json:"foreign,omitempty"` // parameters that somebody else has set
+	Foreign   []string `json:"foreign,omitempty"` // parameters set outside pgha config
 	HBALoaded bool     `json:"hba_loaded"`
 	HBAErrors []string `json:"hba_errors,omitempty"`
-	Memory    uint64   `json:"memory"` // what PostgreSQL is sized to, in bytes
+	Memory    uint64   `json:"memory"` // bytes that PostgreSQL is tuned for
 }
 
-// WAL says how fast etcd's disk makes a small write durable.
-type WAL struct {
-	Typical time.Duration `json:"typical"` // the median of some writes just now
+// DiskLatency describes the fsync latency of etcd's disk.
+type DiskLatency struct {
+	Typical time.Duration `json:"typical"` // median of the test writes
 	Worst   time.Duration `json:"worst"`
-	Error   string        `json:"error,omitempty"` // why nothing can be written
+	Error   string        `json:"error,omitempty"` // why the test writes failed
 	// Count is how many writes etcd itself has made since pgha started, and Slow how
 	// many of them took longer than SlowWrite.
 	Count uint64 `json:"count"`
@@ -84,15 +84,15 @@ type WAL struct {
 
 // Disk is a file system.
 type Disk struct {
-	Path   string `json:"path"`
-	What   string `json:"what"` // lies there
-	Free   uint64 `json:"free"` // bytes
-	Size   uint64 `json:"size"` // bytes
-	Files  uint64 `json:"files"`
-	Unused uint64 `json:"unused"` // files that may still be made; both are 0 where there is no limit
+	Path       string `json:"path"`
+	What       string `json:"what"` // contents, separated by commas
+	Free       uint64 `json:"free"` // bytes
+	Size       uint64 `json:"size"` // bytes
+	Inodes     uint64 `json:"files"`
+	FreeInodes uint64 `json:"unused"` // both counts are 0 if there is no limit
 }
 
-// Memory is the host's, in bytes.
+// Memory describes the host's memory, in bytes.
 type Memory struct {
 	Total       uint64 `json:"total"`
 	Available   uint64 `json:"available"`
@@ -105,103 +105,98 @@ type Memory struct {
 	HugeFree    uint64 `json:"huge_free"`
 }
 
-// Kernel are limits that a busy database meets.
+// Kernel holds the kernel limits and load figures that affect a busy database.
 type Kernel struct {
 	FilesOpen      uint64 `json:"files_open"`
 	FilesMax       uint64 `json:"files_max"`
-	DaemonFiles    uint64 `json:"daemon_files"` // what pgha and its children may open each; 0 while it is down
+	DaemonFiles    uint64 `json:"daemon_files"` // open file limit per process; 0 if the daemon is down
 	Backlog        int    `json:"backlog"`      // net.core.somaxconn
 	RebootRequired bool   `json:"reboot_required"`
-	// Load is how many processes ran or waited for a processor or a disk in the last
-	// minute, and CPUs for how many there is room.
+	// Load is the one-minute load average.
 	Load float64 `json:"load"`
 	CPUs int     `json:"cpus"`
 }
 
-// Clock says whether something keeps the host's clock right.
+// Clock reports whether a time service synchronizes the host's clock.
 type Clock struct {
 	Synchronised bool `json:"synchronised"`
 }
 
-// Reached is a try to reach a port of another member.
-type Reached struct {
+// Probe is the result of connecting to a port of another member.
+type Probe struct {
 	Member string `json:"member"`
 	Port   uint16 `json:"port"`
 	What   string `json:"what"`
 	Error  string `json:"error,omitempty"`
-	// Refused says that the host answered, and that nothing listens there.
+	// Refused is true if the host answered but the port is closed.
 	Refused bool          `json:"refused,omitempty"`
-	Trip    time.Duration `json:"trip,omitempty"` // there and back, on an open connection
-	// Offset is how far the member's clock is ahead of this node's, to half a Trip;
-	// Clocked says that it is known.
+	Trip    time.Duration `json:"trip,omitempty"` // round-trip time on an open connection
+	// Offset is how far the member's clock is ahead of this node's, accurate to half of Trip. It is valid if Clocked is true.
 	Offset  time.Duration `json:"offset,omitempty"`
 	Clocked bool          `json:"clocked,omitempty"`
 }
 
-// Unit is what systemd says.
+// Unit describes pgha's systemd unit and related services.
 type Unit struct {
 	None      bool              `json:"none"` // the host has no systemd
 	State     systemd.UnitState `json:"state"`
-	Competing []string          `json:"competing,omitempty"` // services that run, or start at boot, and must not
-	// Needrestart says that needrestart is installed and was not told to let pgha be.
+	Competing []string          `json:"competing,omitempty"` // conflicting services that are active or enabled
+	// Needrestart is true if needrestart is installed without an exception for pgha.
 	Needrestart bool `json:"needrestart,omitempty"`
-	// RemovesIPC says that logind removes PostgreSQL's shared memory when the last
-	// session of its user ends.
+	// RemovesIPC is true if logind removes PostgreSQL's shared memory when the last session of its user ends.
 	RemovesIPC bool `json:"removes_ipc,omitempty"`
 }
 
-// Programs are the versions on disk.
+// Programs describes the installed packages.
 type Programs struct {
 	Missing  []string          `json:"missing,omitempty"`
-	Unwanted []string          `json:"unwanted,omitempty"` // apt autoremove may take them
+	Unwanted []string          `json:"unwanted,omitempty"` // apt autoremove may remove these
 	Versions map[string]string `json:"versions,omitempty"`
-	// Former is the release of Debian that PostgreSQL is of, where the host runs a later
-	// one that has no updates for it.
+	// Former is the Debian release that PostgreSQL came from, if the host runs a later release without updates for it.
 	Former string `json:"former,omitempty"`
-	// NoOldZones says that PostgreSQL does not know time zones by their old names.
+	// NoOldZones is true if the legacy time zone names are missing.
 	NoOldZones bool `json:"no_old_zones,omitempty"`
 }
 
-// Apt is what the host does with updates by itself.
+// Apt describes the host's unattended upgrades.
 type Apt struct {
-	Unattended bool     `json:"unattended"` // it installs some
-	Reboots    bool     `json:"reboots"`    // and restarts the host for them
+	Unattended bool     `json:"unattended"` // enabled
+	Reboots    bool     `json:"reboots"`    // automatic reboots are enabled
 	Free       []string `json:"free,omitempty"`
 }
 
-// Files are what the files of a node tell.
+// Files describes the state of a node's files.
 type Files struct {
-	Open []string `json:"open,omitempty"` // secrets that others may read
-	// ConfigChanged says that pgha.yml is not what the daemon has read, and
-	// ConfigError why it could not start with it.
+	Open []string `json:"open,omitempty"` // secrets that other users can access
+	// ConfigChanged is true if pgha.yml differs from the running configuration. ConfigError is the error from loading the file.
 	ConfigChanged bool      `json:"config_changed,omitempty"`
 	ConfigError   string    `json:"config_error,omitempty"`
 	Aside         []string  `json:"aside,omitempty"` // old data directories
 	Snapshot      time.Time `json:"snapshot,omitzero"`
 }
 
-// Postgres is what PostgreSQL says of itself.
+// Postgres holds the results of the queries to the local PostgreSQL.
 type Postgres struct {
 	Recovery       bool          `json:"recovery"`
 	Connections    int           `json:"connections"`
 	MaxConnections int           `json:"max_connections"` // for ordinary users
 	Oldest         Transaction   `json:"oldest,omitzero"`
 	Prepared       Transaction   `json:"prepared,omitzero"`
-	XIDAge         int64         `json:"xid_age"` // of the worst database
+	XIDAge         int64         `json:"xid_age"` // of the oldest database
 	XIDDatabase    string        `json:"xid_database"`
 	Slots          []Slot        `json:"slots,omitempty"`
 	Standbys       []Standby     `json:"standbys,omitempty"`
 	ArchiveOn      bool          `json:"archive_on"`
 	Archive        string        `json:"archive,omitempty"` // the command or library
 	ArchiveFailing bool          `json:"archive_failing"`
-	ArchiveSilent  time.Duration `json:"archive_silent"` // since the last that went well, or since the start
+	ArchiveSilent  time.Duration `json:"archive_silent"` // since the last success or the statistics reset
 	Checksums      int64         `json:"checksum_failures"`
 	HBA            []HBALine     `json:"hba,omitempty"`
 	RoleDrift      []string      `json:"role_drift,omitempty"`
-	OldPasswords   []string      `json:"old_passwords,omitempty"` // users whose password cannot be used
+	OldPasswords   []string      `json:"old_passwords,omitempty"` // users with an expired or md5 password
 }
 
-// Transaction is one that has been open for long.
+// Transaction describes an open or prepared transaction.
 type Transaction struct {
 	Age time.Duration `json:"age"`
 	Who string        `json:"who"`
@@ -213,8 +208,8 @@ type Slot struct {
 	Name     string `json:"name"`
 	Active   bool   `json:"active"`
 	Logical  bool   `json:"logical"`
-	Retained int64  `json:"retained"` // bytes of WAL that are kept for it
-	Lost     bool   `json:"lost"`     // what it needs is gone
+	Retained int64  `json:"retained"` // bytes of WAL
+	Lost     bool   `json:"lost"`     // required WAL was removed
 }
 
 // Standby is a replication connection, as its primary sees it.
@@ -235,40 +230,39 @@ type HBALine struct {
 	Method    string   `json:"method"`
 }
 
-// Server is one of HAProxy's.
-type Server struct {
+// ProxyServer is a server in an HAProxy backend.
+type ProxyServer struct {
 	Backend string `json:"backend"`
 	Name    string `json:"name"`
 	Up      bool   `json:"up"`
 	Why     string `json:"why,omitempty"`
 }
 
-// Down is what there is to see of a daemon that does not answer.
-type Down struct {
-	Hangs     bool   `json:"hangs"`             // it takes connections, and does not answer in time
-	Removed   string `json:"removed,omitempty"` // since when the node is no member any more
-	Config    string `json:"config,omitempty"`  // why its configuration cannot be read
-	Taken     string `json:"taken,omitempty"`   // who has one of its ports
+// DaemonFailure describes why the local daemon does not answer.
+type DaemonFailure struct {
+	Hangs     bool   `json:"hangs"`             // accepts connections but times out
+	Removed   string `json:"removed,omitempty"` // message about the node's removal
+	Config    string `json:"config,omitempty"`  // error from loading the configuration
+	Taken     string `json:"taken,omitempty"`   // processes that occupy the daemon's ports
 	LastError string `json:"last_error,omitempty"`
 	Cause     string `json:"cause"`
-	// Foreground says that the host has no systemd that would start it.
+	// Foreground is true if the host has no systemd to start the daemon.
 	Foreground bool `json:"foreground,omitempty"`
 }
 
-// Observation is everything that the checks may look at.
+// Observation is the complete input of the checks.
 type Observation struct {
-	At      time.Time
-	Here    string // the node that was asked
-	Cluster string
-	Down    *Down // nil: this host's daemon answers
-	Status  api.Status
-	Members []cluster.Member
-	Nodes   map[string]*Facts
-	Silent  map[string]string // nodes that were asked and did not answer, with why
+	At         time.Time
+	LocalNode  string
+	Cluster    string
+	Down       *DaemonFailure // nil if the local daemon answers
+	Status     api.Status
+	Members    []cluster.Member
+	Nodes      map[string]*Facts
+	NodeErrors map[string]string // why a queried node returned no facts
 }
 
-// data returns the roster's data nodes.
-func (o *Observation) data() []cluster.Member {
+func (o *Observation) dataNodes() []cluster.Member {
 	var out []cluster.Member
 	for _, m := range o.Members {
 		if m.Role == cluster.RoleData {
@@ -278,8 +272,7 @@ func (o *Observation) data() []cluster.Member {
 	return out
 }
 
-// status returns what the cluster knows of a member.
-func (o *Observation) status(name string) (api.MemberStatus, bool) {
+func (o *Observation) memberStatus(name string) (api.MemberStatus, bool) {
 	for _, m := range o.Status.Members {
 		if m.Name == name {
 			return m, true
@@ -288,8 +281,8 @@ func (o *Observation) status(name string) (api.MemberStatus, bool) {
 	return api.MemberStatus{}, false
 }
 
-// nodes returns the facts of all nodes that have answered, in order of their names.
-func (o *Observation) nodes() []*Facts {
+// sortedFacts returns the facts of all nodes that answered, sorted by name.
+func (o *Observation) sortedFacts() []*Facts {
 	var out []*Facts
 	for _, name := range slices.Sorted(maps.Keys(o.Nodes)) {
 		out = append(out, o.Nodes[name])
@@ -297,8 +290,8 @@ func (o *Observation) nodes() []*Facts {
 	return out
 }
 
-// read tells whether any node could read a source.
-func (o *Observation) read(source string) bool {
+// hasSource reports whether any node could read the source.
+func (o *Observation) hasSource(source string) bool {
 	for _, f := range o.Nodes {
 		if _, missing := f.Unread[source]; !missing {
 			return true

@@ -5,9 +5,8 @@ import (
 	"strings"
 )
 
-// safe are the commands that pgha doctor --fix may run by itself, by the check that
-// names them: none can lose data, end a session, or shut somebody out.
-var safe = map[string][]string{
+// safeCommands lists, by check, the commands that pgha doctor --fix may run. None can lose data, terminate a session or lock a user out.
+var safeCommands = map[string][]string{
 	checkDaemon:         {"systemctl start pgha"},
 	"unit":              {"systemctl enable pgha"},
 	"unit-changes":      {"systemctl daemon-reload"},
@@ -25,28 +24,27 @@ var safe = map[string][]string{
 	"collations":        {"pgha collation refresh"},
 }
 
-// Repair is a command that mends a finding.
+// Repair is a command that resolves a finding.
 type Repair struct {
 	ID      string
 	Command []string
 }
 
-// Repairs returns what can be mended from the host that was asked without a risk:
-// each command once, in the order of the findings.
+// Repairs returns the safe repairs that can run on the local node, without duplicates and in the order of the findings.
 func Repairs(r Report) []Repair {
 	var out []Repair
 	for _, f := range r.Findings {
 		if len(f.On) > 0 && !slices.Contains(f.On, r.SeenBy) {
-			continue // pgha doctor --fix does it there
+			continue // must run on another node
 		}
-		if !slices.ContainsFunc(safe[f.ID], func(s string) bool {
+		if !slices.ContainsFunc(safeCommands[f.ID], func(s string) bool {
 			return f.Command == s || strings.HasSuffix(s, " ") && strings.HasPrefix(f.Command, s)
 		}) {
 			continue
 		}
 		argv := strings.Fields(f.Command)
 		if argv[0] == "pgha" && argv[1] == "harden" {
-			argv = append(argv, "--yes") // it has been asked already
+			argv = append(argv, "--yes") // the operator has already confirmed
 		}
 		if !slices.ContainsFunc(out, func(o Repair) bool { return slices.Equal(o.Command, argv) }) {
 			out = append(out, Repair{ID: f.ID, Command: argv})

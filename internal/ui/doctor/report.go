@@ -8,32 +8,31 @@ import (
 	"time"
 )
 
-// Severity says how soon a finding wants a hand.
+// Severity is the urgency of a finding.
 type Severity int
 
-// Severities, from the least to the worst.
+// Severities in ascending order.
 const (
-	Fine Severity = iota
-	// Note is good to know, and nothing has to be done.
+	OK Severity = iota
+	// Note is informational and needs no action.
 	Note
-	// Warning wants to be mended at the next opportunity.
+	// Warning should be repaired at the next opportunity.
 	Warning
-	// CannotTell is for a check that could not be made.
-	CannotTell
-	// Critical wants a hand now: clients are not served, data is at risk, or the next
-	// fault would do that.
+	// Unknown means that a check could not run.
+	Unknown
+	// Critical needs immediate action: clients are not served or data is at risk, now or after the next fault.
 	Critical
 )
 
 var severityNames = [...]string{"fine", "note", "warning", "cannot tell", "critical"}
 
-// String names the severity.
+// String returns the severity's name.
 func (s Severity) String() string { return severityNames[s] }
 
 // MarshalText writes the severity's name.
 func (s Severity) MarshalText() ([]byte, error) { return []byte(s.String()), nil }
 
-// UnmarshalText reads what MarshalText wrote.
+// UnmarshalText parses a severity's name.
 func (s *Severity) UnmarshalText(b []byte) error {
 	i := slices.Index(severityNames[:], string(b))
 	if i < 0 {
@@ -43,39 +42,37 @@ func (s *Severity) UnmarshalText(b []byte) error {
 	return nil
 }
 
-// ExitCode is the exit status of pgha doctor for the worst finding: 0 fine (or a
-// note), 1 a warning, 2 critical, 3 something could not be told.
+// ExitCode returns the exit status of pgha doctor: 0 for OK or Note, 1 for Warning, 2 for Critical, 3 for Unknown.
 func (s Severity) ExitCode() int {
 	return [...]int{0, 0, 1, 3, 2}[s]
 }
 
-// Finding is what a check has found on some nodes, or of the cluster.
+// Finding is a problem that a check found on some nodes or in the cluster.
 type Finding struct {
 	ID       string   `json:"id"` // of the check, for Explain
 	Severity Severity `json:"severity"`
-	Nodes    []string `json:"nodes,omitempty"` // none: the whole cluster
+	Nodes    []string `json:"nodes,omitempty"` // empty for the whole cluster
 	Found    string   `json:"found"`
 	Why      string   `json:"why"`
-	// Command mends it, or says in words what does. It is to be run on the nodes of
-	// On, or on any node if there are none.
+	// Command is the repair, as a command or as instructions. It must run on the nodes in On, or on any node if On is empty.
 	Command string   `json:"command,omitempty"`
 	On      []string `json:"on,omitempty"`
 	// Follows is the id of another finding that explains this one.
 	Follows string `json:"follows,omitempty"`
-	// NotMade are the ids of checks that could not be made.
+	// NotMade lists the IDs of the checks that were skipped.
 	NotMade []string `json:"not_made,omitempty"`
 
-	after []string // ids of findings that would explain it
+	causes []string // IDs of possible root causes
 }
 
-// Passed is a check that has found nothing.
+// Passed is a check without findings.
 type Passed struct {
 	ID    string   `json:"id"`
-	Looks string   `json:"looks"` // at what
+	Looks string   `json:"looks"` // the check's subject
 	Nodes []string `json:"nodes,omitempty"`
 }
 
-// Report is a whole examination.
+// Report is the result of all checks.
 type Report struct {
 	Cluster  string        `json:"cluster"`
 	SeenBy   string        `json:"seen_by"`
@@ -86,8 +83,7 @@ type Report struct {
 	Passed   []Passed      `json:"passed"`
 }
 
-// Count returns how many findings have a severity, those that follow from others
-// left out.
+// Count returns the number of findings with the severity, excluding consequences of other findings.
 func (r Report) Count(s Severity) int {
 	n := 0
 	for _, f := range r.Findings {
@@ -98,11 +94,11 @@ func (r Report) Count(s Severity) int {
 	return n
 }
 
-// arrange joins findings that differ in their node alone, marks what follows from
-// something else, and puts the worst first, in the order of the checks.
-func arrange(found []Finding) []Finding {
+// mergeFindings merges findings that differ only in their node, links consequences to their causes, and sorts by descending
+// severity, then by check order.
+func mergeFindings(findings []Finding) []Finding {
 	out := []Finding{}
-	for _, f := range found {
+	for _, f := range findings {
 		i := slices.IndexFunc(out, func(o Finding) bool {
 			return o.ID == f.ID && o.Severity == f.Severity && o.Found == f.Found && o.Command == f.Command && len(f.Nodes) > 0
 		})
@@ -114,23 +110,22 @@ func arrange(found []Finding) []Finding {
 		out[i].On = append(out[i].On, f.On...)
 	}
 	for i, f := range out {
-		for _, cause := range f.after {
-			if slices.ContainsFunc(out, func(o Finding) bool { return o.ID == cause && o.Severity >= max(Warning, f.Severity) && o.concerns(f) }) {
+		for _, cause := range f.causes {
+			if slices.ContainsFunc(out, func(o Finding) bool { return o.ID == cause && o.Severity >= max(Warning, f.Severity) && o.overlaps(f) }) {
 				out[i].Follows = cause
 				break
 			}
 		}
 	}
-	out = joinUnread(out)
+	out = mergeUnread(out)
 	slices.SortStableFunc(out, func(a, b Finding) int { return cmp.Compare(b.Severity, a.Severity) })
 	return out
 }
 
-// joinUnread makes one finding of all that could not be read on a node for the same
-// cause: on a host that is overloaded that is much.
-func joinUnread(found []Finding) []Finding {
+// mergeUnread merges a node's unread sources with the same cause into one finding, because an overloaded host has many.
+func mergeUnread(findings []Finding) []Finding {
 	var out []Finding
-	for _, f := range found {
+	for _, f := range findings {
 		i := slices.IndexFunc(out, func(o Finding) bool {
 			return f.ID == checkUnread && o.ID == f.ID && o.Follows == f.Follows && slices.Equal(o.Nodes, f.Nodes)
 		})
@@ -143,28 +138,26 @@ func joinUnread(found []Finding) []Finding {
 	}
 	for i := range out {
 		if n := len(out[i].NotMade); n > 0 {
-			out[i].Found = fmt.Sprintf("%s not made, for this cannot be read: %s", number(n, "check was", "checks were"), out[i].Found)
+			out[i].Found = fmt.Sprintf("%s not made, for this cannot be read: %s", formatCount(n, "check was", "checks were"), out[i].Found)
 		}
 	}
 	return out
 }
 
-// number writes how many there are of something.
-func number(n int, one, many string) string {
+func formatCount(n int, singular, plural string) string {
 	if n == 1 {
-		return "1 " + one
+		return "1 " + singular
 	}
-	return fmt.Sprintf("%d %s", n, many)
+	return fmt.Sprintf("%d %s", n, plural)
 }
 
-// concerns tells whether two findings can have to do with each other: one is of the
-// cluster, or they are of the same node.
-func (f Finding) concerns(g Finding) bool {
+// overlaps reports whether two findings share a node, or either applies to the whole cluster.
+func (f Finding) overlaps(g Finding) bool {
 	return len(f.Nodes) == 0 || len(g.Nodes) == 0 || slices.ContainsFunc(f.Nodes, func(n string) bool { return slices.Contains(g.Nodes, n) })
 }
 
-// list writes names as "a, b and c".
-func list(names []string) string {
+// joinNames formats names as "a, b and c".
+func joinNames(names []string) string {
 	if len(names) < 2 {
 		return strings.Join(names, "")
 	}

@@ -16,16 +16,15 @@ import (
 	"pgha/systemd"
 )
 
-// runTimeout bounds the whole examination; the nodes answer within less.
+// runTimeout limits the whole run. The nodes' own timeouts are shorter.
 const runTimeout = 20 * time.Second
 
-// Source has the nodes look at themselves; *node.Node and *api.Local do.
+// Source collects the facts of the nodes. The daemon and *api.Local implement it.
 type Source interface {
 	Examinations(ctx context.Context, names ...string) (api.Examinations, error)
 }
 
-// Run examines the cluster through a daemon that runs: all nodes, or those with
-// these names. It takes a few seconds.
+// Run checks the named nodes, or all nodes, through a running daemon. It takes a few seconds.
 func Run(ctx context.Context, src Source, names ...string) (Report, error) {
 	start := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, runTimeout)
@@ -34,21 +33,21 @@ func Run(ctx context.Context, src Source, names ...string) (Report, error) {
 	if err != nil {
 		return Report{}, err
 	}
-	r := Judge(observe(found, start))
+	r := Evaluate(newObservation(found, start))
 	r.Took = time.Since(start)
 	return r, nil
 }
 
-// observe puts the answers side by side.
-func observe(e api.Examinations, at time.Time) *Observation {
-	o := &Observation{At: at, Here: e.Status.SeenBy, Cluster: e.Status.Cluster, Status: e.Status, Members: e.Members, Nodes: map[string]*Facts{}, Silent: map[string]string{}}
+// newObservation decodes the nodes' responses.
+func newObservation(e api.Examinations, at time.Time) *Observation {
+	o := &Observation{At: at, LocalNode: e.Status.SeenBy, Cluster: e.Status.Cluster, Status: e.Status, Members: e.Members, Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
 	for name, n := range e.Nodes {
 		f := &Facts{}
 		switch err := json.Unmarshal(n.Facts, f); {
 		case n.Error != "":
-			o.Silent[name] = n.Error
+			o.NodeErrors[name] = n.Error
 		case err != nil:
-			o.Silent[name] = "its answer cannot be read: " + err.Error()
+			o.NodeErrors[name] = "its answer cannot be read: " + err.Error()
 		default:
 			o.Nodes[name] = f
 		}
@@ -56,33 +55,32 @@ func observe(e api.Examinations, at time.Time) *Observation {
 	return o
 }
 
-// Here examines the cluster from this host: through its daemon, or this host alone
-// when the daemon does not answer. It fails on a host that is no node, and when the
-// daemon refuses.
-func Here(ctx context.Context, p config.Paths, names ...string) (Report, error) {
+// RunLocal checks the cluster through the local daemon, or only this host if the daemon does not answer. It fails if the host is
+// not a node or the daemon refuses the request.
+func RunLocal(ctx context.Context, p config.Paths, names ...string) (Report, error) {
 	r, err := Run(ctx, api.NewLocal(p), names...)
 	hangs := errors.Is(err, context.DeadlineExceeded)
 	if err == nil || ctx.Err() != nil || !hangs && !errors.Is(err, api.ErrNotRunning) {
 		return r, err
 	}
 	start := time.Now()
-	s, err := newSubject(p, nil)
+	s, err := loadLocalNode(p, nil)
 	if err != nil {
 		return Report{}, err
 	}
-	o := &Observation{At: start, Here: s.state.Node, Cluster: s.state.ClusterName, Members: s.members, Nodes: map[string]*Facts{}, Silent: map[string]string{}}
-	o.Down = s.down(ctx, hangs)
+	o := &Observation{At: start, LocalNode: s.state.Node, Cluster: s.state.ClusterName, Members: s.members, Nodes: map[string]*Facts{}, NodeErrors: map[string]string{}}
+	o.Down = s.diagnoseDaemon(ctx, hangs)
 	if len(names) == 0 || slices.Contains(names, s.state.Node) {
-		o.Nodes[s.state.Node] = look(ctx, s, sources)
+		o.Nodes[s.state.Node] = collectSources(ctx, s, sources)
 	}
-	r = Judge(o)
+	r = Evaluate(o)
 	r.Took = time.Since(start)
 	return r, nil
 }
 
-// down looks for what keeps the daemon from running.
-func (s *subject) down(ctx context.Context, hangs bool) *Down {
-	d := &Down{Hangs: hangs, Cause: "it was not started, or has ended"}
+// diagnoseDaemon finds out why the daemon does not answer.
+func (s *localNode) diagnoseDaemon(ctx context.Context, hangs bool) *DaemonFailure {
+	d := &DaemonFailure{Hangs: hangs, Cause: "it was not started, or has ended"}
 	if r := s.state.Removed; r != nil {
 		d.Removed = r.Text(s.state.ClusterName)
 	}
@@ -109,7 +107,7 @@ func (s *subject) down(ctx context.Context, hangs bool) *Down {
 			}
 		}
 	}
-	if !stopped { // the last error may be from long before
+	if !stopped { // after a clean stop, the last error may be stale
 		d.LastError = s.paths.LogFiles().LastError(s.state.CreatedAt)
 	}
 	return d

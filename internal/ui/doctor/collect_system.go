@@ -25,20 +25,20 @@ import (
 	"pgha/systemd"
 )
 
-func readClock(ctx context.Context, _ *subject) (put, error) {
-	var t unix.Timex // asks, and sets nothing
+func readClock(ctx context.Context, _ *localNode) (applyFunc, error) {
+	var t unix.Timex // zero modes: read only
 	_, err := unix.Adjtimex(&t)
-	yes := t.Status&unix.STA_UNSYNC == 0
-	if errors.Is(err, unix.EPERM) { // the daemon's sandbox
-		yes, err = systemd.ClockSynchronised(ctx)
+	synchronized := t.Status&unix.STA_UNSYNC == 0
+	if errors.Is(err, unix.EPERM) { // blocked by the daemon's sandbox
+		synchronized, err = systemd.ClockSynchronised(ctx)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("ask whether the clock is synchronised: %w", err)
 	}
-	return func(f *Facts) { f.Clock.Synchronised = yes }, nil
+	return func(f *Facts) { f.Clock.Synchronised = synchronized }, nil
 }
 
-func readUnit(ctx context.Context, s *subject) (put, error) {
+func readUnit(ctx context.Context, s *localNode) (applyFunc, error) {
 	if !systemd.Available() {
 		return func(f *Facts) { f.Unit.None = true }, nil
 	}
@@ -57,22 +57,22 @@ func readUnit(ctx context.Context, s *subject) (put, error) {
 	if _, err := os.Stat("/usr/sbin/needrestart"); err == nil {
 		u.Needrestart = !systemd.NeedrestartKept()
 	}
-	if uid, _, _, err := host.LookupUser("postgres"); err == nil && uid >= firstPerson {
+	if uid, _, _, err := host.LookupUser("postgres"); err == nil && uid >= minRegularUID {
 		out, err := exec.CommandContext(ctx, "busctl", "get-property", "org.freedesktop.login1", "/org/freedesktop/login1", "org.freedesktop.login1.Manager", "RemoveIPC").Output()
-		u.RemovesIPC = err == nil && strings.TrimSpace(string(out)) == "b true" // without logind nobody removes it
+		u.RemovesIPC = err == nil && strings.TrimSpace(string(out)) == "b true" // false without logind
 	}
 	return func(f *Facts) { f.Unit = u }, nil
 }
 
-// firstPerson is the lowest uid that is no system user's, whom logind spares.
-const firstPerson = 1000
+// minRegularUID is the lowest UID of a regular user. logind's RemoveIPC does not affect system users.
+const minRegularUID = 1000
 
-// What makes backups, for people and for apt.
-const partBackups, pgBackRest = "pgBackRest", "pgbackrest"
+// The display name and the package name of pgBackRest.
+const backupComponent, pgBackRest = "pgBackRest", "pgbackrest"
 
-// packages are those that hold the programs of a data node.
-func (s *subject) packages() map[string]string {
-	names := map[string]string{api.PartPatroni: "patroni", api.PartHAProxy: "haproxy", partBackups: pgBackRest}
+// packages returns the Debian package of each component of a data node.
+func (s *localNode) packages() map[string]string {
+	names := map[string]string{api.PartPatroni: "patroni", api.PartHAProxy: "haproxy", backupComponent: pgBackRest}
 	if major, ok := strings.CutPrefix(s.cfg.Postgres.BinDir, "/usr/lib/postgresql/"); ok {
 		major, _, _ = strings.Cut(major, "/")
 		names[api.PartPostgres] = "postgresql-" + major
@@ -80,35 +80,35 @@ func (s *subject) packages() map[string]string {
 	return names
 }
 
-func readPrograms(ctx context.Context, s *subject) (put, error) {
+func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	if s.cfgErr != nil {
 		return nil, errors.New("pgha.yml, which says where they are, cannot be read")
 	}
-	known, err := installed(ctx, s)
+	known, err := queryInstalledPackages(ctx, s)
 	if err != nil {
 		return nil, err
 	}
 	p := Programs{Versions: map[string]string{}, NoOldZones: host.LacksZones()}
 	names := s.packages()
-	for part, path := range map[string]string{
+	for component, path := range map[string]string{
 		api.PartPostgres: filepath.Join(s.cfg.Postgres.BinDir, "postgres"), api.PartPatroni: "/usr/bin/patroni", api.PartHAProxy: "/usr/sbin/haproxy",
 	} {
-		p.Versions[part] = known[names[part]].version
+		p.Versions[component] = known[names[component]].version
 		if _, err := os.Stat(path); errors.Is(err, fs.ErrNotExist) {
-			p.Missing = append(p.Missing, cmp.Or(names[part], part))
+			p.Missing = append(p.Missing, cmp.Or(names[component], component))
 		}
 	}
-	if known["patroni"].version != "" { // otherwise it has brought its own
-		for _, name := range patroniNeeds {
+	if known["patroni"].version != "" { // a Patroni from elsewhere has its own dependencies
+		for _, name := range patroniDependencies {
 			if known[name].version == "" {
 				p.Missing = append(p.Missing, name)
 			}
 		}
 	}
-	p.Versions[partBackups] = known[pgBackRest].version // without backups there is none
+	p.Versions[backupComponent] = known[pgBackRest].version // may be absent while backups are off
 	slices.Sort(p.Missing)
-	if systemd.Available() { // otherwise it is a container, whose packages nobody cleans up
-		major, _ := strconv.Atoi(strings.TrimPrefix(names[api.PartPostgres], "postgresql-")) // 0: it comes from no package
+	if systemd.Available() { // otherwise a container, where apt autoremove is not run
+		major, _ := strconv.Atoi(strings.TrimPrefix(names[api.PartPostgres], "postgresql-")) // 0 if not from a package
 		if p.Unwanted, err = host.AutoInstalled(major); err != nil {
 			return nil, err
 		}
@@ -117,20 +117,19 @@ func readPrograms(ctx context.Context, s *subject) (put, error) {
 	return func(f *Facts) { f.Programs = p }, nil
 }
 
-// patroniNeeds are packages that Debian's Patroni does not depend on, and apt
-// autoremove may take away.
-var patroniNeeds = []string{"python3-etcd", "python3-idna"}
+// patroniDependencies are required, but Debian's Patroni does not depend on them, so apt autoremove may remove them.
+var patroniDependencies = []string{"python3-etcd", "python3-idna"}
 
 type installedPackage struct {
 	version string
 	held    bool
 }
 
-// installed asks dpkg for the node's packages; those that it does not know are left
-// out, for programs may have come by other ways.
-func installed(ctx context.Context, s *subject) (map[string]installedPackage, error) {
+// queryInstalledPackages queries dpkg for the node's packages. Unknown packages are omitted, because a program may have been
+// installed without dpkg.
+func queryInstalledPackages(ctx context.Context, s *localNode) (map[string]installedPackage, error) {
 	args := []string{"-W", "-f", "${Package} ${db:Status-Abbrev} ${Version}\n"}
-	args = append(args, patroniNeeds...)
+	args = append(args, patroniDependencies...)
 	for _, name := range s.packages() {
 		args = append(args, name)
 	}
@@ -144,7 +143,7 @@ func installed(ctx context.Context, s *subject) (map[string]installedPackage, er
 	}
 	found := map[string]installedPackage{}
 	for lines := bufio.NewScanner(bytes.NewReader(out)); lines.Scan(); {
-		// "ii" is wanted and installed, "hi" held.
+		// "ii" means installed, "hi" installed and held.
 		if f := strings.Fields(lines.Text()); len(f) == 3 && strings.HasSuffix(f[1], "i") {
 			found[f[0]] = installedPackage{version: f[2], held: strings.HasPrefix(f[1], "h")}
 		}
@@ -152,15 +151,15 @@ func installed(ctx context.Context, s *subject) (map[string]installedPackage, er
 	return found, nil
 }
 
-func readApt(ctx context.Context, s *subject) (put, error) {
+func readApt(ctx context.Context, s *localNode) (applyFunc, error) {
 	if _, err := os.Stat("/usr/bin/unattended-upgrade"); err != nil {
-		return func(*Facts) {}, nil // it is not installed
+		return func(*Facts) {}, nil // not installed
 	}
 	out, err := exec.CommandContext(ctx, "apt-config", "dump").Output()
 	if err != nil {
 		return nil, fmt.Errorf("ask apt for its configuration: %w", err)
 	}
-	known, err := installed(ctx, s)
+	known, err := queryInstalledPackages(ctx, s)
 	if err != nil {
 		return nil, err
 	}
@@ -176,11 +175,10 @@ func readApt(ctx context.Context, s *subject) (put, error) {
 	return func(f *Facts) { f.Apt = a }, nil
 }
 
-// parseApt reads what apt-config dump prints, and says which of the packages it
-// leaves to unattended-upgrades.
+// parseApt parses the output of apt-config dump and lists the packages that unattended-upgrades may upgrade.
 func parseApt(dump []byte, packages []string) Apt {
 	var a Apt
-	var kept []*regexp.Regexp
+	var blocklist []*regexp.Regexp
 	for lines := bufio.NewScanner(bytes.NewReader(dump)); lines.Scan(); {
 		key, value, ok := strings.Cut(strings.TrimSuffix(lines.Text(), ";"), " ")
 		if value = strings.Trim(value, `"`); !ok {
@@ -194,23 +192,23 @@ func parseApt(dump []byte, packages []string) Apt {
 			a.Reboots = on
 		case "Unattended-Upgrade::Package-Blacklist::":
 			if re, err := regexp.Compile("^(?:" + value + ")"); err == nil {
-				kept = append(kept, re)
+				blocklist = append(blocklist, re)
 			}
 		}
 	}
 	for _, name := range sorted(packages) {
-		free := true
-		for _, re := range kept {
-			free = free && !re.MatchString(name)
+		upgradable := true
+		for _, re := range blocklist {
+			upgradable = upgradable && !re.MatchString(name)
 		}
-		if free {
+		if upgradable {
 			a.Free = append(a.Free, name)
 		}
 	}
 	return a
 }
 
-func readHarden(ctx context.Context, _ *subject) (put, error) {
+func readHarden(ctx context.Context, _ *localNode) (applyFunc, error) {
 	drift, err := harden.Drift(ctx, harden.Local())
 	if err != nil {
 		return nil, err
@@ -222,7 +220,7 @@ func readHarden(ctx context.Context, _ *subject) (put, error) {
 	return func(f *Facts) { f.Drift = texts }, nil
 }
 
-func readFiles(_ context.Context, s *subject) (put, error) {
+func readFiles(_ context.Context, s *localNode) (applyFunc, error) {
 	var out Files
 	if s.cfgErr != nil {
 		out.ConfigError = s.cfgErr.Error()

@@ -12,8 +12,8 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// readPostgres asks PostgreSQL through its unix socket, as pgha itself does.
-func readPostgres(ctx context.Context, s *subject) (put, error) {
+// readPostgres queries PostgreSQL through its Unix socket, like the daemon.
+func readPostgres(ctx context.Context, s *localNode) (applyFunc, error) {
 	c, err := pgx.ParseConfig("")
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
@@ -27,27 +27,27 @@ func readPostgres(ctx context.Context, s *subject) (put, error) {
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	var p Postgres
 	for _, q := range []struct {
-		what string
-		ask  func(context.Context, *pgx.Conn, *Postgres) error
+		subject string
+		query   func(context.Context, *pgx.Conn, *Postgres) error
 	}{
-		{"its connections", askConnections}, {"its oldest transactions", askTransactions}, {"the age of its databases", askAge},
-		{"its replication slots", askSlots}, {"its replicas", askStandbys}, {"its archiver", askArchiver}, {"pg_hba.conf", askHBA}, {"its roles", askRoles},
+		{"its connections", queryConnections}, {"its oldest transactions", queryTransactions}, {"the age of its databases", queryXIDAge},
+		{"its replication slots", querySlots}, {"its replicas", queryStandbys}, {"its archiver", queryArchiver}, {"pg_hba.conf", queryHBA}, {"its roles", queryRoles},
 	} {
-		if err := q.ask(ctx, conn, &p); err != nil {
-			return nil, fmt.Errorf("ask for %s: %w", q.what, err)
+		if err := q.query(ctx, conn, &p); err != nil {
+			return nil, fmt.Errorf("ask for %s: %w", q.subject, err)
 		}
 	}
 	return func(f *Facts) { f.Postgres = p }, nil
 }
 
-func askConnections(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func queryConnections(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return c.QueryRow(ctx, `SELECT pg_is_in_recovery(),
 		(SELECT count(*) FROM pg_stat_activity WHERE backend_type = 'client backend'),
 		`+postgres.ClientSlotsSQL+`,
 		(SELECT coalesce(sum(checksum_failures), 0)::int8 FROM pg_stat_database)`).Scan(&p.Recovery, &p.Connections, &p.MaxConnections, &p.Checksums)
 }
 
-func askTransactions(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func queryTransactions(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	var age float64
 	err := c.QueryRow(ctx, `SELECT coalesce(max(extract(epoch FROM now() - xact_start)), 0)::float8,
 			coalesce((array_agg(format('%s in %s, %s', usename, datname, state) ORDER BY xact_start))[1], ''), coalesce((array_agg(pid ORDER BY xact_start))[1], 0)
@@ -63,11 +63,11 @@ func askTransactions(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return err
 }
 
-func askAge(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func queryXIDAge(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return c.QueryRow(ctx, `SELECT datname, greatest(age(datfrozenxid), mxid_age(datminmxid))::int8 FROM pg_database ORDER BY 2 DESC LIMIT 1`).Scan(&p.XIDDatabase, &p.XIDAge)
 }
 
-func askSlots(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func querySlots(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	rows, err := c.Query(ctx, `SELECT slot_name, active, slot_type = 'logical',
 			coalesce(pg_wal_lsn_diff(CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_lsn() END, restart_lsn), 0)::int8,
 			coalesce(wal_status = 'lost', false)
@@ -79,7 +79,7 @@ func askSlots(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return err
 }
 
-func askStandbys(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func queryStandbys(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	if p.Recovery {
 		return nil
 	}
@@ -92,19 +92,19 @@ func askStandbys(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return err
 }
 
-func askArchiver(ctx context.Context, c *pgx.Conn, p *Postgres) error {
-	var silent float64
+func queryArchiver(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+	var sinceSuccess float64
 	// Without a success the time counts from the start of the statistics.
 	err := c.QueryRow(ctx, `SELECT current_setting('archive_mode') <> 'off',
 			coalesce(nullif(current_setting('archive_library', true), ''), nullif(current_setting('archive_command'), '(disabled)'), ''),
 			coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false),
 			extract(epoch FROM now() - coalesce(last_archived_time, stats_reset, pg_postmaster_start_time()))::float8
-		FROM pg_stat_archiver`).Scan(&p.ArchiveOn, &p.Archive, &p.ArchiveFailing, &silent)
-	p.ArchiveSilent = time.Duration(silent * float64(time.Second))
+		FROM pg_stat_archiver`).Scan(&p.ArchiveOn, &p.Archive, &p.ArchiveFailing, &sinceSuccess)
+	p.ArchiveSilent = time.Duration(sinceSuccess * float64(time.Second))
 	return err
 }
 
-func askHBA(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func queryHBA(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	rows, err := c.Query(ctx, `SELECT line_number, type, database, user_name, coalesce(address, ''), coalesce(netmask, ''), auth_method
 		FROM pg_hba_file_rules WHERE error IS NULL ORDER BY line_number`)
 	if err != nil {
@@ -114,7 +114,7 @@ func askHBA(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	return err
 }
 
-func askRoles(ctx context.Context, c *pgx.Conn, p *Postgres) error {
+func queryRoles(ctx context.Context, c *pgx.Conn, p *Postgres) error {
 	rows, err := c.Query(ctx, `SELECT rolname || CASE WHEN rolvaliduntil < now() THEN ' (expired)' ELSE ' (md5)' END
 		FROM pg_authid WHERE rolcanlogin AND (rolvaliduntil < now() AND rolpassword IS NOT NULL OR rolpassword LIKE 'md5%') ORDER BY 1`)
 	if err == nil {

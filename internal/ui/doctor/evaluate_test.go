@@ -14,22 +14,21 @@ import (
 	"pgha/api"
 )
 
-func ids(fs []Finding, which func(Finding) bool) []string {
+func findingIDs(fs []Finding, match func(Finding) bool) []string {
 	out := []string{}
 	for _, f := range fs {
-		if which(f) {
+		if match(f) {
 			out = append(out, f.ID)
 		}
 	}
 	return out
 }
 
-func every(Finding) bool { return true }
+func anyFinding(Finding) bool { return true }
 
-// TestHealthy: a false alarm at night is as bad as a fault that is not found.
-func TestHealthy(t *testing.T) {
-	r := Judge(healthy())
-	if diff := cmp.Diff([]string{"backups"}, ids(r.Findings, every)); diff != "" {
+func TestHealthyClusterHasNoWarnings(t *testing.T) {
+	r := Evaluate(healthyCluster())
+	if diff := cmp.Diff([]string{"backups"}, findingIDs(r.Findings, anyFinding)); diff != "" {
 		t.Errorf("findings about a healthy cluster (-want +got):\n%s\n%+v", diff, r.Findings)
 	}
 	if r.Worst.ExitCode() != 0 || len(r.Passed) != len(Checks())-1 {
@@ -37,18 +36,17 @@ func TestHealthy(t *testing.T) {
 	}
 }
 
-// TestUnread: what cannot be read passes no check, whichever source it is.
-func TestUnread(t *testing.T) {
+func TestUnreadSourcePassesNoCheck(t *testing.T) {
 	for _, src := range sources {
-		o := healthy()
+		o := healthyCluster()
 		o.Nodes["n2"].Unread[src.name] = "permission denied"
-		r := Judge(o)
-		found := ids(r.Findings, func(f Finding) bool { return f.ID == checkUnread && f.Severity == CannotTell })
+		r := Evaluate(o)
+		found := findingIDs(r.Findings, func(f Finding) bool { return f.ID == checkUnread && f.Severity == Unknown })
 		if len(found) != 1 || r.Worst.ExitCode() != 3 {
 			t.Errorf("%s: %+v", src.name, r.Findings)
 			continue
 		}
-		text, notMade := r.Findings[0].Found, r.Findings[0].NotMade
+		text, skipped := r.Findings[0].Found, r.Findings[0].NotMade
 		if !strings.Contains(text, "cannot be read: "+src.name+" (permission denied)") {
 			t.Errorf("%s: %q", src.name, text)
 		}
@@ -56,31 +54,30 @@ func TestUnread(t *testing.T) {
 			if !slices.Contains(c.needs, src.name) || slices.ContainsFunc(r.Findings, func(f Finding) bool { return f.ID == c.ID }) {
 				continue
 			}
-			if slices.ContainsFunc(r.Passed, func(p Passed) bool { return p.ID == c.ID }) || !slices.Contains(notMade, c.ID) {
-				t.Errorf("%s counts as passed without %s, or is not named in %v", c.ID, src.name, notMade)
+			if slices.ContainsFunc(r.Passed, func(p Passed) bool { return p.ID == c.ID }) || !slices.Contains(skipped, c.ID) {
+				t.Errorf("%s counts as passed without %s, or is not named in %v", c.ID, src.name, skipped)
 			}
 		}
 	}
 }
 
-// TestCauses: the finding that explains others is shown, and they are not.
-func TestCauses(t *testing.T) {
+func TestRootCauseHidesConsequences(t *testing.T) {
 	for name, c := range map[string]struct {
 		change func(*Observation)
 		want   []string
 	}{
 		"the replica's host is lost": {func(o *Observation) {
-			o.silence("n2", false)
+			o.makeUnreachable("n2", false)
 			o.Status.Promise = api.Promise{Mode: "sync", Text: "n1 alone"}
 			o.Nodes["n1"].Postgres.Standbys = nil
 			o.Nodes["n1"].Postgres.Slots = []Slot{{Name: "n2", Retained: 2 * gib}}
 		}, []string{checkMembers}},
 		"this host's daemon is down": {func(o *Observation) {
-			o.Down = &Down{Cause: "stopped"}
+			o.Down = &DaemonFailure{Cause: "stopped"}
 			delete(o.Nodes, "n2")
 			delete(o.Nodes, "w")
 			for _, s := range []string{srcPgha, srcFirewall, srcSettings} {
-				o.Nodes["n1"].Unread[s] = errDown.Error()
+				o.Nodes["n1"].Unread[s] = errDaemonDown.Error()
 			}
 		}, []string{checkDaemon}},
 		"a host is overloaded": {func(o *Observation) {
@@ -100,10 +97,10 @@ func TestCauses(t *testing.T) {
 			o.Status.Promise = api.Promise{Mode: "sync", Text: "n1 alone"}
 		}, []string{checkPostgres}},
 	} {
-		o := healthy()
+		o := healthyCluster()
 		c.change(o)
-		r := Judge(o)
-		got := ids(r.Findings, func(f Finding) bool { return f.Follows == "" && f.Severity >= Warning })
+		r := Evaluate(o)
+		got := findingIDs(r.Findings, func(f Finding) bool { return f.Follows == "" && f.Severity >= Warning })
 		if diff := cmp.Diff(c.want, got); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", name, diff)
 		}
@@ -114,17 +111,17 @@ func TestCauses(t *testing.T) {
 }
 
 func TestExitCode(t *testing.T) {
-	for s, want := range map[Severity]int{Fine: 0, Note: 0, Warning: 1, Critical: 2, CannotTell: 3} {
+	for s, want := range map[Severity]int{OK: 0, Note: 0, Warning: 1, Critical: 2, Unknown: 3} {
 		if got := s.ExitCode(); got != want {
 			t.Errorf("%s ends with %d, want %d", s, got, want)
 		}
-		var back Severity
+		var decoded Severity
 		text, err := s.MarshalText()
 		if err == nil {
-			err = back.UnmarshalText(text)
+			err = decoded.UnmarshalText(text)
 		}
-		if err != nil || back != s {
-			t.Errorf("%s comes back as %s: %v", s, back, err)
+		if err != nil || decoded != s {
+			t.Errorf("%s comes back as %s: %v", s, decoded, err)
 		}
 	}
 	if new(Severity).UnmarshalText([]byte("awful")) == nil {
@@ -133,15 +130,15 @@ func TestExitCode(t *testing.T) {
 }
 
 func TestPrint(t *testing.T) {
-	o := healthy()
+	o := healthyCluster()
 	for _, f := range o.Nodes {
 		f.Disks[0].Free = gib
 	}
 	o.Nodes["n2"].Unit.State.UnitFileState = "disabled"
 	o.Nodes["n1"].Kernel.RebootRequired = true
-	o.silence("w", false)
+	o.makeUnreachable("w", false)
 	var b strings.Builder
-	Print(&b, Judge(o), false)
+	Print(&b, Evaluate(o), false)
 	const want = `CRITICAL: w answers nothing: its host is down, or cut off [members]
      A node that is gone is no longer there when the next one fails.
   -> start the host w or fix its network; lost for good: pgha member replace w
@@ -161,7 +158,7 @@ note: n1: an update waits for a reboot [reboot]
 		t.Errorf("(-want +got):\n%s", diff)
 	}
 	b.Reset()
-	Print(&b, Judge(o), true)
+	Print(&b, Evaluate(o), true)
 	for _, s := range []string{"(follows from: members)", "passed  gate ", "NOTE: n1: an update"} {
 		if !strings.Contains(b.String(), s) {
 			t.Errorf("with everything there is no %q:\n%s", s, b.String())
@@ -169,8 +166,8 @@ note: n1: an update waits for a reboot [reboot]
 	}
 }
 
-// The names that users choose steer no terminal, and make no line of their own.
-func TestPrintNames(t *testing.T) {
+// User-chosen names must not inject terminal escapes or lines.
+func TestPrintRemovesControlCharacters(t *testing.T) {
 	var b strings.Builder
 	const name = "a\n  -> b\x1b[2J"
 	Print(&b, Report{Findings: []Finding{{ID: "x", Severity: Warning, Found: "table " + name, Why: "Why.", Command: "fix " + name}, {ID: "y", Severity: Note, Found: name}}}, false)
@@ -180,48 +177,47 @@ func TestPrintNames(t *testing.T) {
 	}
 }
 
-// TestRepairs: what --fix runs is what the finding says, on the host that it is for.
-func TestRepairs(t *testing.T) {
-	o := healthy()
+func TestRepairsAreSafeAndLocal(t *testing.T) {
+	o := healthyCluster()
 	o.Nodes["n1"].Unit.State.UnitFileState = "disabled"
-	o.Nodes["n2"].Unit.State.UnitFileState = "masked"                     // not from here
-	o.Nodes["n2"].Certs[0].NotAfter = now.Add(time.Hour)                  // from anywhere
-	o.Nodes["n1"].Postgres.Oldest = Transaction{Age: 9 * time.Hour}       // not without asking whose it is
-	o.Nodes["n1"].Apt = Apt{Unattended: true, Reboots: true}              // asks by itself
-	o.Status.Paused, o.Nodes["n1"].Settings.Pending = true, []string{"x"} // on purpose
+	o.Nodes["n2"].Unit.State.UnitFileState = "masked"                     // repairable only on n2
+	o.Nodes["n2"].Certs[0].NotAfter = now.Add(time.Hour)                  // repairable from any node
+	o.Nodes["n1"].Postgres.Oldest = Transaction{Age: 9 * time.Hour}       // needs an operator's decision
+	o.Nodes["n1"].Apt = Apt{Unattended: true, Reboots: true}              // needs --yes
+	o.Status.Paused, o.Nodes["n1"].Settings.Pending = true, []string{"x"} // intentional
 	want := []Repair{
 		{"certificates", []string{"pgha", "cert", "renew", "n2"}},
 		{"automatic-updates", []string{"pgha", "harden", "apply", "--rule", "updates-security", "--yes"}},
 		{"unit", []string{"systemctl", "enable", "pgha"}},
 	}
-	if diff := cmp.Diff(want, Repairs(Judge(o))); diff != "" {
+	if diff := cmp.Diff(want, Repairs(Evaluate(o))); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if got := Repairs(Judge(healthy())); len(got) > 0 {
+	if got := Repairs(Evaluate(healthyCluster())); len(got) > 0 {
 		t.Errorf("a healthy cluster is fixed: %v", got)
 	}
 }
 
-// TestChecks: the texts of a check are what explain and the documentation show.
-func TestChecks(t *testing.T) {
+// Explain and the manual show the texts of each check.
+func TestCheckDefinitionsAreComplete(t *testing.T) {
 	seen := map[string]bool{}
 	for _, c := range Checks() {
-		if seen[c.ID] || c.Group == "" || c.Looks == "" || !strings.HasSuffix(c.Why, ".") || !strings.HasSuffix(c.Mend, ".") || (c.node == nil) == (c.cluster == nil) {
+		if seen[c.ID] || c.Group == "" || c.Subject == "" || !strings.HasSuffix(c.Impact, ".") || !strings.HasSuffix(c.Remedy, ".") || (c.node == nil) == (c.cluster == nil) {
 			t.Errorf("%s is not whole, or there are two", c.ID)
 		}
 		seen[c.ID] = true
-		for _, id := range c.after {
+		for _, id := range c.causes {
 			if _, err := Find(id); err != nil {
 				t.Errorf("%s: %v", c.ID, err)
 			}
 		}
 		for _, src := range c.needs {
-			if !slices.ContainsFunc(sources, func(s source) bool { return s.name == src && (!s.data || c.data || c.cluster != nil) }) {
+			if !slices.ContainsFunc(sources, func(s source) bool { return s.name == src && (!s.dataOnly || c.dataOnly || c.cluster != nil) }) {
 				t.Errorf("%s needs %q, which not all its nodes have", c.ID, src)
 			}
 		}
 	}
-	for id := range safe {
+	for id := range safeCommands {
 		if !seen[id] {
 			t.Errorf("repairs for %q, which is no check", id)
 		}
@@ -231,9 +227,8 @@ func TestChecks(t *testing.T) {
 	}
 }
 
-// TestObserve: an answer that cannot be used is a finding, not a node without faults.
-func TestObserve(t *testing.T) {
-	h := healthy()
+func TestUnusableAnswerIsNodeError(t *testing.T) {
+	h := healthyCluster()
 	e := api.Examinations{Status: h.Status, Members: h.Members, Nodes: map[string]api.Examination{}}
 	for name, f := range h.Nodes {
 		data, err := json.Marshal(f)
@@ -242,13 +237,13 @@ func TestObserve(t *testing.T) {
 		}
 		e.Nodes[name] = api.Examination{Facts: data}
 	}
-	if r := Judge(observe(e, now)); r.Worst > Note {
+	if r := Evaluate(newObservation(e, now)); r.Worst > Note {
 		t.Errorf("facts do not survive the way between nodes: %+v", r.Findings)
 	}
 	e.Nodes["n2"] = api.Examination{Error: errors.New("connection refused").Error()}
 	e.Nodes["w"] = api.Examination{Facts: json.RawMessage(`{"node": 7}`)}
-	o := observe(e, now)
-	if len(o.Nodes) != 1 || o.Silent["n2"] == "" || o.Silent["w"] == "" {
-		t.Errorf("%d nodes answered, silent: %v", len(o.Nodes), o.Silent)
+	o := newObservation(e, now)
+	if len(o.Nodes) != 1 || o.NodeErrors["n2"] == "" || o.NodeErrors["w"] == "" {
+		t.Errorf("%d nodes answered, silent: %v", len(o.Nodes), o.NodeErrors)
 	}
 }

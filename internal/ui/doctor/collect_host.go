@@ -22,62 +22,61 @@ import (
 )
 
 const (
-	// Writes that are timed on etcd's disk: as many, as large, and for as long at most.
-	walWrites = 8
-	walBytes  = 4096
-	walFor    = 2 * time.Second
+	// Limits of the latency test on etcd's disk.
+	maxTestWrites     = 8
+	testWriteSize     = 4096
+	testWritesTimeout = 2 * time.Second
 )
 
-// readWAL times small writes in the file system of etcd's data, in a file without a
-// name: nothing stays behind, whatever happens.
-func readWAL(ctx context.Context, s *subject) (put, error) {
+// readDiskLatency times small writes on etcd's file system. The file is unlinked, so even a crash leaves nothing behind.
+func readDiskLatency(ctx context.Context, s *localNode) (applyFunc, error) {
 	dir := filepath.Join(s.paths.Lib, "etcd")
 	if _, err := os.Stat(dir); errors.Is(err, fs.ErrNotExist) {
 		dir = s.paths.Lib
 	}
-	w := WAL{}
-	if s.in != nil {
+	w := DiskLatency{}
+	if s.daemon != nil {
 		var err error
-		if w.Count, w.Slow, err = slowWrites(prometheus.DefaultGatherer); err != nil {
+		if w.Count, w.Slow, err = countSlowWrites(prometheus.DefaultGatherer); err != nil {
 			return nil, err
 		}
 	}
-	took, err := timeWrites(ctx, dir)
+	latencies, err := timeWrites(ctx, dir)
 	if err != nil {
 		w.Error = err.Error()
 	} else {
-		slices.Sort(took)
-		w.Typical, w.Worst = took[len(took)/2], took[len(took)-1]
+		slices.Sort(latencies)
+		w.Typical, w.Worst = latencies[len(latencies)/2], latencies[len(latencies)-1]
 	}
 	return func(f *Facts) { f.WAL = w }, nil
 }
 
-func timeWrites(ctx context.Context, dir string) (took []time.Duration, err error) {
-	f, err := unnamed(dir)
+func timeWrites(ctx context.Context, dir string) (latencies []time.Duration, err error) {
+	f, err := openUnlinkedFile(dir)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	block := make([]byte, walBytes)
+	block := make([]byte, testWriteSize)
 	start := time.Now()
-	for len(took) < walWrites && time.Since(start) < walFor && ctx.Err() == nil {
-		from := time.Now()
+	for len(latencies) < maxTestWrites && time.Since(start) < testWritesTimeout && ctx.Err() == nil {
+		writeStart := time.Now()
 		if _, err := f.Write(block); err != nil {
 			return nil, err
 		}
 		if err := unix.Fdatasync(int(f.Fd())); err != nil {
 			return nil, fmt.Errorf("make a write in %s durable: %w", dir, err)
 		}
-		took = append(took, time.Since(from))
+		latencies = append(latencies, time.Since(writeStart))
 	}
-	if len(took) == 0 {
+	if len(latencies) == 0 {
 		return nil, context.Cause(ctx)
 	}
-	return took, nil
+	return latencies, nil
 }
 
-// unnamed opens a file that is gone when it is closed.
-func unnamed(dir string) (*os.File, error) {
+// openUnlinkedFile opens a file that is deleted when it is closed.
+func openUnlinkedFile(dir string) (*os.File, error) {
 	fd, err := unix.Open(dir, unix.O_TMPFILE|unix.O_RDWR|unix.O_CLOEXEC, 0o600)
 	if err == nil {
 		return os.NewFile(uintptr(fd), filepath.Join(dir, "unnamed")), nil
@@ -85,7 +84,7 @@ func unnamed(dir string) (*os.File, error) {
 	if !errors.Is(err, unix.EOPNOTSUPP) && !errors.Is(err, unix.EISDIR) {
 		return nil, fmt.Errorf("write to %s: %w", dir, err)
 	}
-	f, err := os.CreateTemp(filepath.Dir(dir), ".doctor-") // a file system without such files
+	f, err := os.CreateTemp(filepath.Dir(dir), ".doctor-") // O_TMPFILE is not supported
 	if err != nil {
 		return nil, err
 	}
@@ -95,8 +94,8 @@ func unnamed(dir string) (*os.File, error) {
 	return f, nil
 }
 
-// slowWrites reads etcd's own figures of this process.
-func slowWrites(g prometheus.Gatherer) (count, slow uint64, err error) {
+// countSlowWrites reads the fsync histogram of the embedded etcd.
+func countSlowWrites(g prometheus.Gatherer) (count, slow uint64, err error) {
 	families, err := g.Gather()
 	if err != nil {
 		return 0, 0, fmt.Errorf("read etcd's figures: %w", err)
@@ -119,11 +118,11 @@ func slowWrites(g prometheus.Gatherer) (count, slow uint64, err error) {
 	return count, slow, nil
 }
 
-func readDisks(_ context.Context, s *subject) (put, error) {
-	type place struct{ what, path string }
+func readDisks(_ context.Context, s *localNode) (applyFunc, error) {
+	type place struct{ contents, path string }
 	places := []place{{"pgha", s.paths.Lib}, {"logs", s.paths.Log}}
 	if s.state.Role == cluster.RoleData && s.cfg.Postgres.DataDir != "" {
-		places = slices.Insert(places, 0, place{whatPostgres, s.cfg.Postgres.DataDir})
+		places = slices.Insert(places, 0, place{servicePostgres, s.cfg.Postgres.DataDir})
 		if wal, err := os.Readlink(filepath.Join(s.cfg.Postgres.DataDir, "pg_wal")); err == nil {
 			places = slices.Insert(places, 1, place{"PostgreSQL's WAL", wal})
 		}
@@ -133,12 +132,12 @@ func readDisks(_ context.Context, s *subject) (put, error) {
 	for _, p := range places {
 		var st unix.Stat_t
 		if err := unix.Stat(p.path, &st); errors.Is(err, unix.ENOENT) {
-			continue // it is being made anew
+			continue // the directory is being recreated
 		} else if err != nil {
 			return nil, fmt.Errorf("look at %s: %w", p.path, err)
 		}
 		if i, ok := seen[st.Dev]; ok {
-			disks[i].What += ", " + p.what
+			disks[i].What += ", " + p.contents
 			continue
 		}
 		var vfs unix.Statfs_t
@@ -147,12 +146,12 @@ func readDisks(_ context.Context, s *subject) (put, error) {
 		}
 		block := uint64(vfs.Frsize)
 		seen[st.Dev] = len(disks)
-		disks = append(disks, Disk{Path: p.path, What: p.what, Free: vfs.Bavail * block, Size: vfs.Blocks * block, Files: vfs.Files, Unused: vfs.Ffree})
+		disks = append(disks, Disk{Path: p.path, What: p.contents, Free: vfs.Bavail * block, Size: vfs.Blocks * block, Inodes: vfs.Files, FreeInodes: vfs.Ffree})
 	}
 	return func(f *Facts) { f.Disks = disks }, nil
 }
 
-func readMemory(context.Context, *subject) (put, error) {
+func readMemory(context.Context, *localNode) (applyFunc, error) {
 	data, err := os.ReadFile("/proc/meminfo")
 	if err != nil {
 		return nil, err
@@ -163,7 +162,7 @@ func readMemory(context.Context, *subject) (put, error) {
 		return nil, err
 	}
 	m.Overcommit = int(overcommit[0])
-	if limit := host.Memory(); limit > 0 && limit < m.Total { // a container's
+	if limit := host.Memory(); limit > 0 && limit < m.Total { // container limit
 		m.Total, m.Available = limit, min(limit, m.Available)
 	}
 	return func(f *Facts) { f.Memory = m }, nil
@@ -191,7 +190,7 @@ func parseMemory(data []byte) Memory {
 	}
 }
 
-// readNumbers reads the first numbers of one of the kernel's files.
+// readNumbers parses the first want numbers of a file in /proc.
 func readNumbers(path string, want int) ([]uint64, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -210,8 +209,8 @@ func readNumbers(path string, want int) ([]uint64, error) {
 	return out, nil
 }
 
-func readKernel(_ context.Context, s *subject) (put, error) {
-	files, err := readNumbers("/proc/sys/fs/file-nr", 3) // open, free, most
+func readKernel(_ context.Context, s *localNode) (applyFunc, error) {
+	files, err := readNumbers("/proc/sys/fs/file-nr", 3) // open, free, maximum
 	if err != nil {
 		return nil, err
 	}
@@ -227,7 +226,7 @@ func readKernel(_ context.Context, s *subject) (put, error) {
 	if _, err := fmt.Sscan(string(load), &k.Load); err != nil {
 		return nil, fmt.Errorf("read the load: %w", err)
 	}
-	if s.in != nil {
+	if s.daemon != nil {
 		var limit unix.Rlimit
 		if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &limit); err != nil {
 			return nil, fmt.Errorf("read the limit of open files: %w", err)

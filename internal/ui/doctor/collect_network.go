@@ -20,19 +20,18 @@ import (
 	"pgha/internal/pg/haproxy"
 )
 
-// What listens on the ports that members need of each other.
+// Services that members must reach on each other.
 const (
-	whatAPI      = "pgha"
-	whatEtcd     = "etcd"
-	whatPatroni  = "Patroni"
-	whatPostgres = "PostgreSQL"
+	serviceAPI      = "pgha"
+	serviceEtcd     = "etcd"
+	servicePatroni  = "Patroni"
+	servicePostgres = "PostgreSQL"
 
-	reachTimeout = 2 * time.Second
+	probeTimeout = 2 * time.Second
 )
 
-// readNetwork tries the ports that this node needs of each other member, with its
-// own certificate where they want one.
-func readNetwork(ctx context.Context, s *subject) (put, error) {
+// readNetwork probes the required ports of every other member, with this node's certificate where TLS needs it.
+func readNetwork(ctx context.Context, s *localNode) (applyFunc, error) {
 	members := s.members
 	self, err := pki.NewReloader(pki.Dir{Path: s.paths.PKI()}, s.state.Role.Own(), s.log)
 	if err != nil {
@@ -40,30 +39,30 @@ func readNetwork(ctx context.Context, s *subject) (put, error) {
 	}
 	var wg sync.WaitGroup
 	var mu sync.Mutex
-	var out []Reached
-	try := func(m cluster.Member, port uint16, what string, f func(context.Context, string, *Reached) error) {
+	var out []Probe
+	probe := func(m cluster.Member, port uint16, service string, f func(context.Context, string, *Probe) error) {
 		wg.Go(func() {
-			r := Reached{Member: m.Name, Port: port, What: what}
-			ctx, cancel := context.WithTimeout(ctx, 2*reachTimeout)
+			r := Probe{Member: m.Name, Port: port, What: service}
+			ctx, cancel := context.WithTimeout(ctx, 2*probeTimeout)
 			defer cancel()
 			if err := f(ctx, netip.AddrPortFrom(m.Addr, port).String(), &r); err != nil {
-				r.Error, r.Refused = plainError(err), errors.Is(err, syscall.ECONNREFUSED)
+				r.Error, r.Refused = probeErrorText(err), errors.Is(err, syscall.ECONNREFUSED)
 			}
 			mu.Lock()
 			out = append(out, r)
 			mu.Unlock()
 		})
 	}
-	dial := self.DialTLS(reachTimeout, nil)
-	handshake := func(ctx context.Context, addr string, _ *Reached) error {
+	dial := self.DialTLS(probeTimeout, nil)
+	handshake := func(ctx context.Context, addr string, _ *Probe) error {
 		c, err := dial(ctx, "tcp", addr)
 		if err != nil {
 			return err
 		}
 		return c.Close()
 	}
-	connect := func(ctx context.Context, addr string, _ *Reached) error {
-		c, err := (&net.Dialer{Timeout: reachTimeout}).DialContext(ctx, "tcp", addr)
+	connect := func(ctx context.Context, addr string, _ *Probe) error {
+		c, err := (&net.Dialer{Timeout: probeTimeout}).DialContext(ctx, "tcp", addr)
 		if err != nil {
 			return err
 		}
@@ -73,19 +72,19 @@ func readNetwork(ctx context.Context, s *subject) (put, error) {
 		if m.Name == s.state.Node || m.State == cluster.StateJoining {
 			continue
 		}
-		try(m, m.Ports.API, whatAPI, func(ctx context.Context, addr string, r *Reached) error { return askClock(ctx, dial, addr, r) })
-		try(m, m.Ports.EtcdPeer, whatEtcd, handshake)
+		probe(m, m.Ports.API, serviceAPI, func(ctx context.Context, addr string, r *Probe) error { return probeClock(ctx, dial, addr, r) })
+		probe(m, m.Ports.EtcdPeer, serviceEtcd, handshake)
 		if m.Role == cluster.RoleData && s.state.Role == cluster.RoleData {
-			try(m, m.Ports.Patroni, whatPatroni, func(ctx context.Context, addr string, _ *Reached) error { return askPatroni(ctx, dial, addr) })
-			try(m, m.Ports.Postgres, whatPostgres, connect)
+			probe(m, m.Ports.Patroni, servicePatroni, func(ctx context.Context, addr string, _ *Probe) error { return probePatroni(ctx, dial, addr) })
+			probe(m, m.Ports.Postgres, servicePostgres, connect)
 		}
 	}
 	wg.Wait()
 	return func(f *Facts) { f.Reached = out }, nil
 }
 
-// plainError leaves out what the finding says anyway.
-func plainError(err error) string {
+// probeErrorText omits the operation and address, which the finding already names.
+func probeErrorText(err error) string {
 	var op *net.OpError
 	if errors.As(err, &op) && op.Err != nil {
 		err = op.Err
@@ -96,22 +95,22 @@ func plainError(err error) string {
 	return err.Error()
 }
 
-// askClock asks a member for its time: the first time to open the connection, then
-// again to measure the way there and back.
-func askClock(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), addr string, r *Reached) error {
+// probeClock measures a member's round-trip time and clock offset. The fastest of several requests counts, because the first
+// opens the connection.
+func probeClock(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), addr string, r *Probe) error {
 	transport := &http.Transport{DialTLSContext: dial}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport}
 	for range 4 {
 		sent := time.Now()
-		at, err := alive(ctx, client, addr)
+		at, err := fetchPeerTime(ctx, client, addr)
 		if err != nil {
 			return err
 		}
 		trip := time.Since(sent)
 		if r.Trip == 0 || trip < r.Trip {
 			r.Trip = trip
-			if r.Clocked = !at.IsZero(); r.Clocked { // an older version does not say
+			if r.Clocked = !at.IsZero(); r.Clocked { // older versions send no time
 				r.Offset = at.Sub(sent.Add(trip / 2).Round(0))
 			}
 		}
@@ -119,9 +118,8 @@ func askClock(ctx context.Context, dial func(context.Context, string, string) (n
 	return nil
 }
 
-// askPatroni makes a whole request: Patroni logs a connection without one as an
-// error. Any answer will do.
-func askPatroni(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), addr string) error {
+// probePatroni sends a complete request, because Patroni logs a bare connection as an error. Any response is a success.
+func probePatroni(ctx context.Context, dial func(context.Context, string, string) (net.Conn, error), addr string) error {
 	transport := &http.Transport{DialTLSContext: dial, DisableKeepAlives: true}
 	defer transport.CloseIdleConnections()
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+addr+"/liveness", nil)
@@ -136,7 +134,7 @@ func askPatroni(ctx context.Context, dial func(context.Context, string, string) 
 	return errors.Join(err, resp.Body.Close())
 }
 
-func alive(ctx context.Context, c *http.Client, addr string) (time.Time, error) {
+func fetchPeerTime(ctx context.Context, c *http.Client, addr string) (time.Time, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+addr+api.PathAlive, nil)
 	if err != nil {
 		return time.Time{}, err
@@ -160,14 +158,14 @@ func alive(ctx context.Context, c *http.Client, addr string) (time.Time, error) 
 	return a.At, nil
 }
 
-func readProxy(ctx context.Context, s *subject) (put, error) {
+func readProxy(ctx context.Context, s *localNode) (applyFunc, error) {
 	stats, err := haproxy.Runtime{Socket: s.paths.ProxySocket()}.ShowStat(ctx)
 	if err != nil {
 		return nil, err
 	}
-	var out []Server
+	var out []ProxyServer
 	for _, st := range stats {
-		out = append(out, Server{Backend: st.Backend, Name: st.Server, Up: st.Up, Why: st.CheckMessage})
+		out = append(out, ProxyServer{Backend: st.Backend, Name: st.Server, Up: st.Up, Why: st.CheckMessage})
 	}
 	return func(f *Facts) { f.Proxy = out }, nil
 }

@@ -17,11 +17,10 @@ import (
 
 var now = time.Date(2026, 3, 4, 3, 0, 0, 0, time.UTC)
 
-// healthy is a cluster of n1, the primary, n2 and a witness w, with which nothing is
-// wrong.
-func healthy() *Observation {
+// healthyCluster returns an observation of the primary n1, the replica n2 and the witness w.
+func healthyCluster() *Observation {
 	o := &Observation{
-		At: now, Here: "n1", Cluster: "main", Nodes: map[string]*Facts{}, Silent: map[string]string{},
+		At: now, LocalNode: "n1", Cluster: "main", Nodes: map[string]*Facts{}, NodeErrors: map[string]string{},
 		Status: api.Status{
 			Cluster: "main", ClusterID: "3b218c22-2220-4f69-a669-67b8067e5aab", SeenBy: "n1", Leader: "n1", At: now,
 			Promise: api.Promise{Mode: "sync", Holds: true},
@@ -58,10 +57,10 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 		if other.Name == m.Name {
 			continue
 		}
-		f.Reached = append(f.Reached, Reached{Member: other.Name, Port: 8432, What: whatAPI, Trip: time.Millisecond, Clocked: true, Offset: 3 * time.Millisecond},
-			Reached{Member: other.Name, Port: 2380, What: whatEtcd})
+		f.Reached = append(f.Reached, Probe{Member: other.Name, Port: 8432, What: serviceAPI, Trip: time.Millisecond, Clocked: true, Offset: 3 * time.Millisecond},
+			Probe{Member: other.Name, Port: 2380, What: serviceEtcd})
 		if m.Role == cluster.RoleData && other.Role == cluster.RoleData {
-			f.Reached = append(f.Reached, Reached{Member: other.Name, Port: 8008, What: whatPatroni}, Reached{Member: other.Name, Port: 5442, What: whatPostgres})
+			f.Reached = append(f.Reached, Probe{Member: other.Name, Port: 8008, What: servicePatroni}, Probe{Member: other.Name, Port: 5442, What: servicePostgres})
 		}
 	}
 	id := cluster.Identity{ID: o.Status.ClusterID, Name: o.Cluster}
@@ -74,8 +73,8 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 		f.Certs = append(f.Certs, api.CertReport{Role: role, NotAfter: now.Add(pki.LeafLifetime / 2), Issuer: "c0ffee", Names: names})
 	}
 	f.Firewall = api.FirewallState{Node: m.Name, InSync: true, Settings: cluster.Firewall{Mode: config.FirewallPorts}}
-	f.WAL = WAL{Typical: 2 * time.Millisecond, Worst: 9 * time.Millisecond, Count: 1000, Slow: 1}
-	f.Disks = []Disk{{Path: "/var/lib/pgha", What: "PostgreSQL, pgha, logs", Free: 60 * gib, Size: 100 * gib, Files: 1000, Unused: 900}}
+	f.WAL = DiskLatency{Typical: 2 * time.Millisecond, Worst: 9 * time.Millisecond, Count: 1000, Slow: 1}
+	f.Disks = []Disk{{Path: "/var/lib/pgha", What: "PostgreSQL, pgha, logs", Free: 60 * gib, Size: 100 * gib, Inodes: 1000, FreeInodes: 900}}
 	f.Memory = Memory{Total: 8 * gib, Available: 5 * gib, SwapTotal: gib, SwapFree: gib}
 	f.Kernel = Kernel{FilesOpen: 1000, FilesMax: 1000000, DaemonFiles: 1 << 20, Backlog: 4096, Load: 1.5, CPUs: 2}
 	f.Clock.Synchronised = true
@@ -91,7 +90,7 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 	r.Gate = &api.GateReport{Open: true, OpenAs: string(gate.AsReplica)}
 	f.Settings = Settings{HBALoaded: true, Memory: 8 * gib}
 	f.Programs.Versions = map[string]string{api.PartPostgres: "15.15", api.PartPatroni: "3.0.2", api.PartHAProxy: "2.6.12"}
-	f.Proxy = []Server{
+	f.Proxy = []ProxyServer{
 		{Backend: haproxy.BackendReadWrite, Name: "n1", Up: true}, {Backend: haproxy.BackendReadWrite, Name: "n2"},
 		{Backend: haproxy.BackendReadOnly, Name: "n1"}, {Backend: haproxy.BackendReadOnly, Name: "n2", Up: true},
 	}
@@ -113,11 +112,10 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 	return f
 }
 
-// silence takes a node away, as it is when its host is down; alive says that its
-// host still answers.
-func (o *Observation) silence(name string, alive bool) {
+// makeUnreachable simulates a stopped daemon if hostUp is true, and a lost host otherwise.
+func (o *Observation) makeUnreachable(name string, hostUp bool) {
 	delete(o.Nodes, name)
-	o.Silent[name] = "connection refused"
+	o.NodeErrors[name] = "connection refused"
 	for i := range o.Status.Members {
 		if m := &o.Status.Members[i]; m.Name == name {
 			m.Reachable, m.Postgres, m.State = false, "", ""
@@ -125,7 +123,7 @@ func (o *Observation) silence(name string, alive bool) {
 	}
 	for _, f := range o.Nodes {
 		for i := range f.Reached {
-			if r := &f.Reached[i]; r.Member == name && (!alive || r.What == whatAPI || r.What == whatEtcd) {
+			if r := &f.Reached[i]; r.Member == name && (!hostUp || r.What == serviceAPI || r.What == serviceEtcd) {
 				r.Error, r.Clocked = "no answer", false
 			}
 		}

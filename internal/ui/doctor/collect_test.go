@@ -17,25 +17,23 @@ import (
 	"pgha/internal/model/config"
 )
 
-func witness() *subject {
-	return &subject{state: config.State{Node: "w", Role: cluster.RoleWitness}}
+func witnessNode() *localNode {
+	return &localNode{state: config.State{Node: "w", Role: cluster.RoleWitness}}
 }
 
-// TestLook: a source that fails or hangs costs its own facts and nobody else's, and
-// what it says too late changes nothing.
-func TestLook(t *testing.T) {
+func TestSourcesFailIndependently(t *testing.T) {
 	release := make(chan struct{})
 	defer close(release)
-	f := look(t.Context(), witness(), []source{
-		{name: "good", limit: time.Minute, read: func(context.Context, *subject) (put, error) {
+	f := collectSources(t.Context(), witnessNode(), []source{
+		{name: "good", timeout: time.Minute, read: func(context.Context, *localNode) (applyFunc, error) {
 			return func(f *Facts) { f.Clock.Synchronised = true }, nil
 		}},
-		{name: "bad", limit: time.Minute, read: func(context.Context, *subject) (put, error) { return nil, errors.New("broken") }},
-		{name: "hangs", limit: time.Millisecond, read: func(context.Context, *subject) (put, error) {
+		{name: "bad", timeout: time.Minute, read: func(context.Context, *localNode) (applyFunc, error) { return nil, errors.New("broken") }},
+		{name: "hangs", timeout: time.Millisecond, read: func(context.Context, *localNode) (applyFunc, error) {
 			<-release
 			return func(f *Facts) { f.Drift = []string{"late"} }, nil
 		}},
-		{name: "of a data node", data: true, limit: time.Minute, read: func(context.Context, *subject) (put, error) { return nil, errors.New("asked") }},
+		{name: "of a data node", dataOnly: true, timeout: time.Minute, read: func(context.Context, *localNode) (applyFunc, error) { return nil, errors.New("asked") }},
 	})
 	if diff := cmp.Diff(map[string]string{"bad": "broken", "hangs": "no answer in time"}, f.Unread); diff != "" {
 		t.Errorf("unread (-want +got):\n%s", diff)
@@ -49,7 +47,7 @@ func TestTimeWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		dir := t.TempDir()
 		took, err := timeWrites(t.Context(), dir)
-		if err != nil || len(took) == 0 || len(took) > walWrites {
+		if err != nil || len(took) == 0 || len(took) > maxTestWrites {
 			t.Errorf("%v, %v", took, err)
 		}
 		if left, err := os.ReadDir(dir); err != nil || len(left) > 0 {
@@ -61,14 +59,14 @@ func TestTimeWrites(t *testing.T) {
 	})
 }
 
-func TestSlowWrites(t *testing.T) {
+func TestCountSlowWrites(t *testing.T) {
 	r := prometheus.NewRegistry()
 	h := prometheus.NewHistogram(prometheus.HistogramOpts{Name: "etcd_disk_wal_fsync_duration_seconds", Buckets: prometheus.ExponentialBuckets(0.001, 2, 14)})
 	r.MustRegister(h)
 	for _, seconds := range []float64{0.001, 0.1, 0.5, 0.6, 3, 100} {
 		h.Observe(seconds)
 	}
-	if count, slow, err := slowWrites(r); count != 6 || slow != 3 || err != nil {
+	if count, slow, err := countSlowWrites(r); count != 6 || slow != 3 || err != nil {
 		t.Errorf("%d of %d are slow, %v; want 3 of 6", slow, count, err)
 	}
 }
@@ -116,18 +114,18 @@ Unattended-Upgrade::Package-Blacklist:: "p|h";`, Apt{}},
 	}
 }
 
-// TestHere: a host that is no node is told so, and not that its daemon is down.
-func TestHere(t *testing.T) {
+// A host that is not a node must be reported as such, not as a stopped daemon.
+func TestRunLocalWithoutDaemon(t *testing.T) {
 	dir := t.TempDir()
 	p := config.Paths{Etc: dir, Lib: dir, Run: dir, Log: dir}
-	if _, err := Here(t.Context(), p); !errors.Is(err, config.ErrNoNode) {
+	if _, err := RunLocal(t.Context(), p); !errors.Is(err, config.ErrNoNode) {
 		t.Errorf("%v, want that it is no node", err)
 	}
 	state := config.State{Phase: config.PhaseReady, Node: "w", Role: cluster.RoleWitness, ClusterID: "c", ClusterName: "main"}
 	if err := state.Save(p); err != nil {
 		t.Fatal(err)
 	}
-	r, err := Here(t.Context(), p)
+	r, err := RunLocal(t.Context(), p)
 	if err != nil || r.Worst != Critical || r.Findings[0].ID != checkDaemon || !strings.Contains(r.Findings[0].Found, "pgha.yml does not exist") {
 		t.Errorf("a node without its configuration: %+v, %v", r, err)
 	}

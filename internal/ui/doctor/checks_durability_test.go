@@ -2,7 +2,7 @@ package doctor
 
 import "pgha/api"
 
-var promiseRules = []rule{
+var durabilityCases = []checkCase{
 	{"data-settings", "acknowledged too early", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Postgres.Evidence = &api.Evidence{Looked: true, Dangers: []api.Danger{{Name: "fsync", Value: "off", Harm: "HARM", Commits: true, Command: "pgha reload n1"}}}
 	}, Critical, "fsync=off: HARM", "pgha reload n1"},
@@ -18,6 +18,6 @@ var promiseRules = []rule{
 	{"problems", "told by the settings", func(_ *Observation, n1, _ *Facts) {
 		d := api.Danger{Name: "fsync", Value: "off", Harm: "HARM", Command: "pgha reload n1"}
 		n1.Pgha.Report.Postgres.Evidence, n1.Pgha.Report.Problems = &api.Evidence{Looked: true, Dangers: []api.Danger{d}}, []string{d.String()}
-	}, Fine, "", ""},
-	{"data-settings", "nothing wrong", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Postgres.Evidence = &api.Evidence{Looked: true} }, Fine, "", ""},
+	}, OK, "", ""},
+	{"data-settings", "nothing wrong", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Postgres.Evidence = &api.Evidence{Looked: true} }, OK, "", ""},
 }
