@@ -7,10 +7,9 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// flagsFirst puts a command's flags before its arguments, in whichever order they
-// were typed: the library reads none behind the first argument. What follows "--"
-// stays an argument.
-func flagsFirst(app *cli.App, args []string) []string {
+// reorderArgs moves a command's flags before its arguments, because urfave/cli parses no flags after the first argument. Words
+// after "--" remain arguments.
+func reorderArgs(app *cli.App, args []string) []string {
 	if len(args) == 0 || slices.Contains(args, "--generate-bash-completion") {
 		return args
 	}
@@ -27,39 +26,39 @@ func flagsFirst(app *cli.App, args []string) []string {
 	if command == nil || command.SkipFlagParsing {
 		return args
 	}
-	var flags, rest []string
-	for typed := args[i:]; len(typed) > 0; typed = typed[1:] {
-		a := typed[0]
+	var flags, positional []string
+	for remaining := args[i:]; len(remaining) > 0; remaining = remaining[1:] {
+		a := remaining[0]
 		if a == "--" {
-			rest = append(rest, typed[1:]...)
+			positional = append(positional, remaining[1:]...)
 			break
 		}
-		if a == "--help" || a == "-h" { // with an argument beside it the library looks for help on that
+		if a == "--help" || a == "-h" { // urfave/cli would treat an argument as a help topic
 			return append(slices.Clone(args[:i]), "--help")
 		}
 		if len(a) < 2 || a[0] != '-' {
-			rest = append(rest, a)
+			positional = append(positional, a)
 			continue
 		}
 		flags = append(flags, a)
 		if takesValue(command, a) {
-			if len(typed) == 1 { // the library reports the missing value only if no argument follows
+			if len(remaining) == 1 { // the library reports the missing value only if no argument follows
 				return slices.Concat(args[:i], flags)
 			}
-			typed = typed[1:]
-			flags = append(flags, typed[0])
+			remaining = remaining[1:]
+			flags = append(flags, remaining[0])
 		}
 	}
 	out := append(slices.Clone(args[:i]), flags...)
-	if slices.ContainsFunc(rest, func(a string) bool { return strings.HasPrefix(a, "-") && a != "-" }) {
+	if slices.ContainsFunc(positional, func(a string) bool { return strings.HasPrefix(a, "-") && a != "-" }) {
 		out = append(out, "--")
 	}
-	return append(out, rest...)
+	return append(out, positional...)
 }
 
-// takesValue says whether a flag as it was typed is followed by its value.
-func takesValue(c *cli.Command, typed string) bool {
-	name := strings.TrimLeft(typed, "-")
+// takesValue reports whether the flag arg takes the next argument as its value.
+func takesValue(c *cli.Command, arg string) bool {
+	name := strings.TrimLeft(arg, "-")
 	for _, f := range c.Flags {
 		if _, isBool := f.(*cli.BoolFlag); !isBool && slices.Contains(f.Names(), name) {
 			return true

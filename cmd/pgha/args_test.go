@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-func TestFlagsFirst(t *testing.T) {
-	for typed, want := range map[string]string{
+func TestReorderArgs(t *testing.T) {
+	for input, want := range map[string]string{
 		"pgha switchover n2 --timeout 5m":              "pgha switchover --timeout 5m n2",
 		"pgha switchover n2 --timeout=5m --json":       "pgha switchover --timeout=5m --json n2",
 		"pgha switchover --at +2h n2":                  "pgha switchover --at +2h n2",
@@ -23,8 +23,8 @@ func TestFlagsFirst(t *testing.T) {
 		"pgha":                                         "pgha",
 		"pgha switchover n --generate-bash-completion": "pgha switchover n --generate-bash-completion",
 	} {
-		if got := strings.Join(flagsFirst(newApp(), strings.Fields(typed)), " "); got != want {
-			t.Errorf("%q became %q, want %q", typed, got, want)
+		if got := strings.Join(reorderArgs(newApp(), strings.Fields(input)), " "); got != want {
+			t.Errorf("%q became %q, want %q", input, got, want)
 		}
 	}
 }

@@ -19,9 +19,9 @@ import (
 )
 
 func backupCommand() *cli.Command {
-	// A large database takes its time.
-	limit := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, Value: 7 * 24 * time.Hour, DefaultText: "a week"}
-	flags := []cli.Flag{limit, yesFlag, jsonFlag, dryRunFlag}
+	// Backing up a large database is slow.
+	timeout := &cli.DurationFlag{Name: timeoutFlag.Name, Usage: timeoutFlag.Usage, Value: 7 * 24 * time.Hour, DefaultText: "a week"}
+	flags := []cli.Flag{timeout, yesFlag, jsonFlag, dryRunFlag}
 	return &cli.Command{
 		Name: "backup", Category: "recovery",
 		Usage: "show the backups, and to which time one can go back",
@@ -56,20 +56,19 @@ func backupCommand() *cli.Command {
 					&cli.IntFlag{Name: "keep", Usage: "be able to go back for `DAYS`", DefaultText: "14"},
 					&cli.BoolFlag{Name: "restart", Usage: "restart PostgreSQL first, where it cannot archive its WAL without that"},
 				}, flags...),
-				Action: backupOn,
+				Action: runBackupOn,
 			},
 			{
 				Name: "now", Usage: "make a backup at once, of what has changed since the last one",
 				Flags:  append([]cli.Flag{&cli.BoolFlag{Name: "full", Usage: "copy the whole database"}}, flags...),
-				Action: backupNow,
+				Action: runBackupNow,
 			},
 			{Name: "list", Usage: "list the backups in the store", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).BackupList, printBackupList)},
-			{Name: "off", Usage: "make no more backups; those that there are stay", Flags: flags, Action: backupOff},
+			{Name: "off", Usage: "make no more backups; those that there are stay", Flags: flags, Action: runBackupOff},
 		},
 	}
 }
 
-// printBackups writes the page of the backups.
 func printBackups(w io.Writer, b *api.Backups, now time.Time) {
 	if !b.On {
 		fmt.Fprintln(w, "Backups  "+b.OffText())
@@ -92,25 +91,25 @@ func printBackups(w io.Writer, b *api.Backups, now time.Time) {
 	}
 }
 
-func backupOn(c *cli.Context) error {
+func runBackupOn(c *cli.Context) error {
 	if c.NArg() > 1 {
 		return errors.New("backup on takes one STORE at most: file:///DIRECTORY, azure://ACCOUNT/CONTAINER or s3://BUCKET?region=REGION")
 	}
 	req := api.BackupOnRequest{At: c.String("at"), Full: c.String("full"), Keep: c.Int("keep")}
-	store := pgbackrest.Store{Kind: pgbackrest.Directory}
+	repo := pgbackrest.Store{Kind: pgbackrest.Directory}
 	if c.Args().Present() {
 		var err error
-		if store, err = pgbackrest.ParseStore(c.Args().First()); err != nil {
+		if repo, err = pgbackrest.ParseStore(c.Args().First()); err != nil {
 			return err
 		}
-		req.Store = store.String()
+		req.Store = repo.String()
 	}
-	if store.Kind != pgbackrest.Directory {
-		text, err := storeKey(c.String("key-file"), store.Kind)
+	if repo.Kind != pgbackrest.Directory {
+		text, err := readRepoKey(c.String("key-file"), repo.Kind)
 		if err != nil {
 			return err
 		}
-		if req.KeyID, req.Key, err = splitKey(text, store.Kind); err != nil {
+		if req.KeyID, req.Key, err = parseRepoKey(text, repo.Kind); err != nil {
 			return err
 		}
 		// The daemon checks this too, but only after --restart has restarted PostgreSQL.
@@ -121,22 +120,22 @@ func backupOn(c *cli.Context) error {
 		return errors.New("a directory has no key: leave out --key-file")
 	}
 	if c.Bool("restart") {
-		again, err := beginArchiving(c)
+		restarted, err := enableArchiving(c)
 		if err != nil {
 			return err
 		}
-		if again {
-			return operateBackup(c, api.OpBackupOn, req) // it was agreed to with the restart
+		if restarted {
+			return runBackupOperation(c, api.OpBackupOn, req) // confirmed with the restart
 		}
 	}
-	if err := agree(c, api.OpBackupOn, req); err != nil {
+	if err := confirmPlan(c, api.OpBackupOn, req); err != nil {
 		return err
 	}
-	return operateBackup(c, api.OpBackupOn, req)
+	return runBackupOperation(c, api.OpBackupOn, req)
 }
 
-// beginArchiving restarts PostgreSQL with archive_mode=on, and says whether that was needed.
-func beginArchiving(c *cli.Context) (bool, error) {
+// enableArchiving restarts PostgreSQL with archive_mode=on and reports whether a restart was needed.
+func enableArchiving(c *cli.Context) (bool, error) {
 	v, err := localClient().Settings(c.Context)
 	if err != nil {
 		return false, err
@@ -145,7 +144,7 @@ func beginArchiving(c *cli.Context) (bool, error) {
 	if len(changes) == 0 {
 		return false, nil
 	}
-	if !agreed(c) {
+	if !canSkipPrompt(c) {
 		if err := confirm(false, "PostgreSQL restarts, one node after the other, and the primary switches over. Then the backups begin. Go on?"); err != nil {
 			return false, err
 		}
@@ -160,38 +159,38 @@ func beginArchiving(c *cli.Context) (bool, error) {
 	return true, nil
 }
 
-// archiveChanges are the settings with which PostgreSQL can archive after a restart; none
-// where it can already. A command that somebody has chosen stays, and is told of later.
-func archiveChanges(now []config.Value) []config.Change {
+// archiveChanges returns the changes that enable WAL archiving after a restart, or nil if it is already enabled. A custom
+// archive_command is kept, and reported later.
+func archiveChanges(current []config.Value) []config.Change {
 	const mode, command = config.ParameterPrefix + "archive_mode", config.ParameterPrefix + "archive_command"
 	var out []config.Change
-	chosen := false
-	for _, v := range now {
+	hasCustomCommand := false
+	for _, v := range current {
 		switch {
 		case v.Key == mode && (v.Value != "on" || len(v.Restart) > 0):
 			out = []config.Change{{Key: mode, Value: "on"}}
 		case v.Key == command && !v.Quiet:
-			chosen = true
+			hasCustomCommand = true
 		}
 	}
-	if len(out) > 0 && !chosen {
+	if len(out) > 0 && !hasCustomCommand {
 		out = append(out, config.Change{Key: command, Value: patroni.ArchiveNothing})
 	}
 	return out
 }
 
-// operateBackup runs an operation, and shows the backups at its end.
-func operateBackup[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	result, answer, err := performAndDecode(c, newProgress(), op, req)
+// runBackupOperation runs op and then prints the backup status.
+func runBackupOperation[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	result, raw, err := performAndDecode(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return outputJSON(c, answer)
+		return outputJSON(c, raw)
 	}
-	done, _ := any(result).(api.BackupResult) // backup off has no result
-	// Another node may have done it, and this one hears of it a moment later.
-	for end := time.Now().Add(heardWithin); ; time.Sleep(200 * time.Millisecond) {
+	backupResult, _ := any(result).(api.BackupResult) // backup off has no result
+	// If another node ran the operation, the local status lags briefly.
+	for deadline := time.Now().Add(backupStatusTimeout); ; time.Sleep(200 * time.Millisecond) {
 		s, err := localClient().Status(c.Context)
 		if err != nil {
 			return fmt.Errorf("%s is done, but the status cannot be read: %w", commandName(c), err)
@@ -199,7 +198,7 @@ func operateBackup[In, Out any](c *cli.Context, op api.Op[In, Out], req In) erro
 		if s.Backups == nil {
 			s.Backups = &api.Backups{}
 		}
-		if heard(s.Backups, done) || time.Now().After(end) {
+		if reflectsResult(s.Backups, backupResult) || time.Now().After(deadline) {
 			fmt.Fprintln(os.Stderr)
 			printBackups(c.App.Writer, s.Backups, time.Now())
 			return nil
@@ -207,20 +206,19 @@ func operateBackup[In, Out any](c *cli.Context, op api.Op[In, Out], req In) erro
 	}
 }
 
-// heard says whether a node knows of what was done.
-func heard(b *api.Backups, done api.BackupResult) bool {
-	if done.Node == "" {
+// reflectsResult reports whether the backup status b already shows an operation's result.
+func reflectsResult(b *api.Backups, result api.BackupResult) bool {
+	if result.Node == "" {
 		return !b.On
 	}
-	return b.On && b.Last != nil && b.Last.Label >= done.Backup.Label // a label begins with its time
+	return b.On && b.Last != nil && b.Last.Label >= result.Backup.Label // labels sort by time
 }
 
-// heardWithin is how long a node may take to hear of a backup.
-const heardWithin = 10 * time.Second
+// backupStatusTimeout bounds the wait for a backup to appear in the local status.
+const backupStatusTimeout = 10 * time.Second
 
-// storeKey reads a store's key from a file, or asks for it. Without one the store is opened
-// as before.
-func storeKey(file string, kind pgbackrest.Kind) (string, error) {
+// readRepoKey reads a repository's access key from file, or prompts for it. An empty result keeps the previous key.
+func readRepoKey(file string, kind pgbackrest.Kind) (string, error) {
 	var text string
 	var err error
 	switch {
@@ -236,9 +234,9 @@ func storeKey(file string, kind pgbackrest.Kind) (string, error) {
 			question = "Key as ID:SECRET (none: as before): "
 		}
 		fmt.Fprint(os.Stderr, question)
-		var typed []byte
-		typed, err = term.ReadPassword(int(os.Stdin.Fd()))
-		text = string(typed)
+		var input []byte
+		input, err = term.ReadPassword(int(os.Stdin.Fd()))
+		text = string(input)
 		fmt.Fprintln(os.Stderr)
 	}
 	if err != nil {
@@ -250,8 +248,8 @@ func storeKey(file string, kind pgbackrest.Kind) (string, error) {
 	return "", errors.New("there is no key in the file")
 }
 
-// splitKey extracts the secret from a key as the user gave it. Only a key of S3 has an ID.
-func splitKey(text string, kind pgbackrest.Kind) (id, secret string, err error) {
+// parseRepoKey extracts the ID and secret from a user-supplied access key. Only S3 keys have an ID.
+func parseRepoKey(text string, kind pgbackrest.Kind) (id, secret string, err error) {
 	if text == "" {
 		return "", "", nil
 	}
@@ -269,15 +267,15 @@ func splitKey(text string, kind pgbackrest.Kind) (id, secret string, err error) 
 	return id, text, nil
 }
 
-func backupNow(c *cli.Context) error {
-	return operateBackup(c, api.OpBackupNow, api.BackupRequest{Full: c.Bool("full")})
+func runBackupNow(c *cli.Context) error {
+	return runBackupOperation(c, api.OpBackupNow, api.BackupRequest{Full: c.Bool("full")})
 }
 
-func backupOff(c *cli.Context) error {
-	if err := agree(c, api.OpBackupOff, struct{}{}); err != nil {
+func runBackupOff(c *cli.Context) error {
+	if err := confirmPlan(c, api.OpBackupOff, struct{}{}); err != nil {
 		return err
 	}
-	return operateBackup(c, api.OpBackupOff, struct{}{})
+	return runBackupOperation(c, api.OpBackupOff, struct{}{})
 }
 
 func printBackupList(w io.Writer, list []api.Backup) error {
@@ -286,11 +284,11 @@ func printBackupList(w io.Writer, list []api.Backup) error {
 		return nil
 	}
 	t := newTable(w)
-	on := ""
+	nodeColumn := ""
 	if list[0].Node != "" {
-		on = "ON\t"
+		nodeColumn = "ON\t"
 	}
-	fmt.Fprintln(t, on+"BACKUP\tKIND\tENDED\tTOOK\tDATABASE\tSTORED\tTIMELINE\tNEEDS")
+	fmt.Fprintln(t, nodeColumn+"BACKUP\tKIND\tENDED\tTOOK\tDATABASE\tSTORED\tTIMELINE\tNEEDS")
 	for _, b := range list {
 		needs := "-"
 		if len(b.Needs) > 0 {
@@ -299,7 +297,7 @@ func printBackupList(w io.Writer, list []api.Backup) error {
 		if b.Damaged {
 			needs += "  (the database had damaged pages)"
 		}
-		if on != "" {
+		if nodeColumn != "" {
 			fmt.Fprint(t, b.Node+"\t")
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%d\t%s\n", b.Label, b.Kind(), api.TargetTime(b.RestorableFrom()), b.Ended.Sub(b.Started).Round(time.Second),

@@ -10,7 +10,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// backupChannelCommand is what pgBackRest runs instead of SSH, as PostgreSQL's user.
+// backupChannelCommand returns the hidden command that pgBackRest runs instead of SSH, as the PostgreSQL user.
 func backupChannelCommand() *cli.Command {
 	return &cli.Command{
 		Name: "backup-channel", Hidden: true, SkipFlagParsing: true, ArgsUsage: "SOCKET ARGUMENT...",
@@ -19,11 +19,11 @@ func backupChannelCommand() *cli.Command {
 			if !c.Args().Present() {
 				return errors.New("backup-channel is run by pgBackRest alone")
 			}
-			wish, err := pgbackrest.ParseWish(c.Args().Tail())
+			req, err := pgbackrest.ParseWish(c.Args().Tail())
 			if err != nil {
 				return err
 			}
-			return api.PassBackup(c.Context, c.Args().First(), wish, os.Stdin, os.Stdout)
+			return api.PassBackup(c.Context, c.Args().First(), req, os.Stdin, os.Stdout)
 		},
 	}
 }

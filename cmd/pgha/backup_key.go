@@ -9,7 +9,7 @@ import (
 	"pgha/internal/base/host"
 )
 
-// backupKeyCommand prints what brings a cluster back of which no host is left.
+// backupKeyCommand returns the command that prints the recovery key, which restores a cluster after the loss of all hosts.
 func backupKeyCommand() *cli.Command {
 	return &cli.Command{
 		Name: "key", Usage: "print the recovery key, which brings the cluster back when all its hosts are lost",

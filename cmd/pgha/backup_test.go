@@ -13,12 +13,12 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-func TestSplitKey(t *testing.T) {
+func TestParseRepoKey(t *testing.T) {
 	for _, tc := range []struct {
 		text       string
 		kind       pgbackrest.Kind
 		id, secret string
-		why        string
+		wantErr    string
 	}{
 		{"a2V5", pgbackrest.Azure, "", "a2V5", ""},
 		{"sv=1&sig=a:b", pgbackrest.Azure, "", "sv=1&sig=a:b", ""},
@@ -27,9 +27,9 @@ func TestSplitKey(t *testing.T) {
 		{"secret", pgbackrest.S3, "", "", "ID:SECRET"},
 		{"one\ntwo", pgbackrest.Azure, "", "", "one line"},
 	} {
-		id, secret, err := splitKey(tc.text, tc.kind)
-		if tc.why != "" {
-			if err == nil || !strings.Contains(err.Error(), tc.why) || strings.Contains(err.Error(), tc.text) {
+		id, secret, err := parseRepoKey(tc.text, tc.kind)
+		if tc.wantErr != "" {
+			if err == nil || !strings.Contains(err.Error(), tc.wantErr) || strings.Contains(err.Error(), tc.text) {
 				t.Errorf("%q: %v", tc.text, err)
 			}
 			continue
@@ -50,32 +50,32 @@ func TestAzureKeyFromPowerShell(t *testing.T) {
 	if err := os.WriteFile(file, utf16, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	text, err := storeKey(file, pgbackrest.Azure)
+	text, err := readRepoKey(file, pgbackrest.Azure)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, secret, err := splitKey(text, pgbackrest.Azure); secret != token || err != nil {
+	if _, secret, err := parseRepoKey(text, pgbackrest.Azure); secret != token || err != nil {
 		t.Errorf("got %q, %v", secret, err)
 	}
-	if _, err := storeKey(token, pgbackrest.Azure); err == nil || strings.Contains(err.Error(), token) {
+	if _, err := readRepoKey(token, pgbackrest.Azure); err == nil || strings.Contains(err.Error(), token) {
 		t.Errorf("a key in place of the file name: %v", err)
 	}
 }
 
 func TestArchiveChanges(t *testing.T) {
 	mode, command := config.Value{Key: "postgresql.archive_mode", Value: "off", Quiet: true}, config.Value{Key: "postgresql.archive_command", Value: "(disabled)", Quiet: true}
-	on, later, own := config.Value{Key: mode.Key, Value: "on"}, config.Value{Key: mode.Key, Value: "on", Restart: []string{"n1"}}, config.Value{Key: command.Key, Value: "cp %p /x"}
+	on, pendingRestart, custom := config.Value{Key: mode.Key, Value: "on"}, config.Value{Key: mode.Key, Value: "on", Restart: []string{"n1"}}, config.Value{Key: command.Key, Value: "cp %p /x"}
 	for _, tc := range []struct {
-		name string
-		now  []config.Value
-		want string
+		name    string
+		current []config.Value
+		want    string
 	}{
 		{"a cluster of before", []config.Value{command, mode}, "[{postgresql.archive_mode on } {postgresql.archive_command /bin/true }]"},
 		{"a new one", []config.Value{command, on}, "[]"},
-		{"a restart is due", []config.Value{own, later}, "[{postgresql.archive_mode on }]"},
-		{"somebody's command", []config.Value{own, mode}, "[{postgresql.archive_mode on }]"},
+		{"a restart is due", []config.Value{custom, pendingRestart}, "[{postgresql.archive_mode on }]"},
+		{"somebody's command", []config.Value{custom, mode}, "[{postgresql.archive_mode on }]"},
 	} {
-		if got := fmt.Sprint(archiveChanges(tc.now)); got != tc.want {
+		if got := fmt.Sprint(archiveChanges(tc.current)); got != tc.want {
 			t.Errorf("%s: %s, want %s", tc.name, got, tc.want)
 		}
 	}

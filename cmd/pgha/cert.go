@@ -48,9 +48,9 @@ func printCerts(w io.Writer, nodes []api.CertsReport) error {
 		if !n.Reachable {
 			fmt.Fprintf(t, "%s\tdoes not answer\t\t\t\t\t\n", n.Node)
 		}
-		for _, k := range n.Certs {
-			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n", n.Node, k.Role, k.Issuer, k.NotAfter.Local().Format(time.DateTime),
-				int(time.Until(k.NotAfter).Hours()/24), k.RenewAt.Local().Format(time.DateOnly), strings.Join(k.Names, " "))
+		for _, cert := range n.Certs {
+			fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\n", n.Node, cert.Role, cert.Issuer, cert.NotAfter.Local().Format(time.DateTime),
+				int(time.Until(cert.NotAfter).Hours()/24), cert.RenewAt.Local().Format(time.DateOnly), strings.Join(cert.Names, " "))
 		}
 	}
 	if err := t.Flush(); err != nil {
@@ -58,11 +58,11 @@ func printCerts(w io.Writer, nodes []api.CertsReport) error {
 	}
 	for _, n := range nodes {
 		for i, ca := range n.Trusted {
-			does := "signs"
+			role := "signs"
 			if i > 0 {
-				does = "is trusted"
+				role = "is trusted"
 			}
-			fmt.Fprintf(w, "%s: the CA %s %s, until %s\n", n.Node, ca.Fingerprint, does, ca.NotAfter.Local().Format(time.DateOnly))
+			fmt.Fprintf(w, "%s: the CA %s %s, until %s\n", n.Node, ca.Fingerprint, role, ca.NotAfter.Local().Format(time.DateOnly))
 		}
 	}
 	return nil
@@ -74,7 +74,7 @@ func renewCerts(c *cli.Context) error {
 		return errors.New("--all and names of nodes exclude each other: give one")
 	}
 	if c.Bool("all") || len(names) > 0 {
-		return operate(c, api.OpRenewCerts, api.RenewOrder{Nodes: names})
+		return performAndShowStatus(c, api.OpRenewCerts, api.RenewOrder{Nodes: names})
 	}
 	local := localClient()
 	self, err := local.Report(c.Context)
@@ -82,12 +82,12 @@ func renewCerts(c *cli.Context) error {
 		return err
 	}
 	if self.Role == cluster.RoleData {
-		return operate(c, api.OpRenewCerts, api.RenewOrder{Nodes: []string{self.Name}})
+		return performAndShowStatus(c, api.OpRenewCerts, api.RenewOrder{Nodes: []string{self.Name}})
 	}
 	if isDryRun(c) {
-		return tellPlan(c, api.Plan{Title: "Renew certificates", Steps: []string{self.Name + ": all of them, by the same CA."}})
+		return printDryRun(c, api.Plan{Title: "Renew certificates", Steps: []string{self.Name + ": all of them, by the same CA."}})
 	}
-	// Operations are the data nodes'; a witness may renew its own all the same.
+	// Only data nodes run operations, so a witness renews its own certificates directly.
 	ctx := c.Context
 	if c.IsSet("timeout") {
 		var cancel context.CancelFunc

@@ -41,12 +41,12 @@ func issueCert(c *cli.Context) error {
 	if _, err := os.Lstat(dir); err == nil {
 		return fmt.Errorf("%s exists and may hold a key that is in use: name a new directory with --out", dir)
 	}
-	plan, err := planOf(c.Context, api.OpIssueClientCert, req)
+	plan, err := fetchPlan(c.Context, api.OpIssueClientCert, req)
 	if err != nil {
 		return err
 	}
 	if isDryRun(c) {
-		return tellPlan(c, plan)
+		return printDryRun(c, plan)
 	}
 	key, err := rsa.GenerateKey(rand.Reader, pki.ClientKeyBits)
 	if err != nil {

@@ -29,7 +29,7 @@ func collationCommand() *cli.Command {
 				Name: "refresh", ArgsUsage: "[DATABASE]", Usage: "put the hosts' versions on record where text is sorted as before",
 				Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 				Action: func(c *cli.Context) error {
-					return overCollations(c, api.OpCollationRefresh)
+					return runCollationOperation(c, api.OpCollationRefresh)
 				},
 			},
 			{
@@ -41,21 +41,21 @@ func collationCommand() *cli.Command {
 					yesFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
-					return overCollations(c, api.OpCollationReindex)
+					return runCollationOperation(c, api.OpCollationReindex)
 				},
 			},
 		},
 	}
 }
 
-// overCollations has one database or all of them put right.
-func overCollations(c *cli.Context, op api.Op[api.CollationRequest, api.CollationResult]) error {
+// runCollationOperation refreshes or reindexes the named database, or all databases.
+func runCollationOperation(c *cli.Context, op api.Op[api.CollationRequest, api.CollationResult]) error {
 	if c.NArg() > 1 {
 		return fmt.Errorf("%s takes one DATABASE at most: without one it is about all", commandName(c))
 	}
 	req := api.CollationRequest{Database: c.Args().First()}
 	if op == api.OpCollationReindex {
-		if err := agree(c, op, req); err != nil {
+		if err := confirmPlan(c, op, req); err != nil {
 			return err
 		}
 	}

@@ -18,7 +18,7 @@ func TestUndocumentedArgumentsAreRefused(t *testing.T) {
 	} {
 		ran := false
 		tc.command.Action = func(*cli.Context) error { ran = true; return nil }
-		plainUsageErrors(&tc.command)
+		setUsageErrorHandlers(&tc.command)
 		app := cli.App{Name: "pgha", Commands: []*cli.Command{&tc.command}}
 		if err := app.Run([]string{"pgha", tc.command.Name, "extra"}); ran != tc.want || (err == nil) != tc.want {
 			t.Errorf("%s: ran %v, error %v", tc.command.Name, ran, err)

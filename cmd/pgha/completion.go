@@ -6,7 +6,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// The scripts ask pgha itself for the words that fit.
+// The scripts call pgha to get the completion candidates.
 const bashCompletion = `_pgha() {
   local cur words
   cur="${COMP_WORDS[COMP_CWORD]}"

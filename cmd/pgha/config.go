@@ -23,7 +23,7 @@ var nodeFlag = &cli.StringFlag{Name: "node", Usage: "of this node alone"}
 
 func configCommand() *cli.Command {
 	restart := &cli.BoolFlag{Name: "restart", Usage: "then restart PostgreSQL where a change needs it, one node after the other"}
-	change := append([]cli.Flag{nodeFlag, restart}, operationFlags...)
+	changeFlags := append([]cli.Flag{nodeFlag, restart}, operationFlags...)
 	return &cli.Command{
 		Name: "config", Category: "settings", Usage: "show and change the settings of the cluster and of PostgreSQL",
 		Subcommands: []*cli.Command{
@@ -31,19 +31,19 @@ func configCommand() *cli.Command {
 				&cli.BoolFlag{Name: "all", Usage: "every parameter of PostgreSQL, also those that nobody has set"}, nodeFlag, jsonFlag,
 			}, Action: showConfig},
 			{Name: "get", Usage: "print one setting's value", ArgsUsage: "KEY", Flags: []cli.Flag{nodeFlag}, Action: getConfig},
-			{Name: "set", Usage: "change settings on all nodes, while they run", ArgsUsage: "KEY=VALUE...", Flags: change, Action: setConfig,
+			{Name: "set", Usage: "change settings on all nodes, while they run", ArgsUsage: "KEY=VALUE...", Flags: changeFlags, Action: setConfig,
 				UsageText: "pgha config set postgresql.work_mem=64MB clients+=10.9.0.0/16\n" +
 					"pgha config set --restart postgresql.max_connections=300",
 				Description: "KEY is a setting of pgha config show; postgresql.NAME is a parameter of PostgreSQL.\n" +
 					"A list takes KEY+=VALUE and KEY-=VALUE too. Several changes are made as one."},
-			{Name: "unset", Usage: "go back to a setting's default", ArgsUsage: "KEY...", Flags: change, Action: unsetConfig},
+			{Name: "unset", Usage: "go back to a setting's default", ArgsUsage: "KEY...", Flags: changeFlags, Action: unsetConfig},
 			{Name: "edit", Usage: "change all settings in an editor", Flags: append([]cli.Flag{restart}, operationFlags...), Action: editConfig},
 			{Name: "export", Usage: "print all settings as a file for config apply", Action: exportConfig},
 			{Name: "apply", Usage: "make the settings those of a file; what is not in it goes back to its default", ArgsUsage: "FILE", Flags: append([]cli.Flag{restart}, operationFlags...), Action: applyConfig},
 			{Name: "diff", Usage: "show what differs between now and before a change (the last)", ArgsUsage: "[CHANGE]", Flags: []cli.Flag{jsonFlag}, Action: diffConfig},
 			{Name: "history", Usage: "list the changes: when, who, what", Flags: []cli.Flag{
 				&cli.IntFlag{Name: "n", Value: 20, Usage: "so many, the newest; 0 = all that are kept"}, jsonFlag,
-			}, Action: configHistory},
+			}, Action: showConfigHistory},
 			{Name: "rollback", Usage: "go back to the settings before a change", ArgsUsage: "CHANGE", Flags: append([]cli.Flag{restart}, operationFlags...), Action: rollbackConfig},
 		},
 	}
@@ -54,7 +54,7 @@ func showConfig(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := checkNode(v, c.String("node")); err != nil {
+	if err := checkDataNode(v, c.String("node")); err != nil {
 		return err
 	}
 	v.Values = slices.DeleteFunc(v.Values, func(x config.Value) bool {
@@ -72,8 +72,8 @@ func showConfig(c *cli.Context) error {
 	return nil
 }
 
-// checkNode refuses a node that has no settings; "" is all nodes.
-func checkNode(v api.SettingsView, name string) error {
+// checkDataNode returns an error unless name is a data node or "", which means all nodes.
+func checkDataNode(v api.SettingsView, name string) error {
 	if name == "" || slices.Contains(v.Nodes, name) {
 		return nil
 	}
@@ -101,7 +101,7 @@ func getConfig(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	if err := checkNode(v, c.String("node")); err != nil {
+	if err := checkDataNode(v, c.String("node")); err != nil {
 		return err
 	}
 	found := false
@@ -140,7 +140,7 @@ func setConfig(c *cli.Context) error {
 	if len(req.Changes) == 0 {
 		return errors.New("config set needs a KEY=VALUE, as profile=steady: see pgha config show")
 	}
-	return askAndChange(c, req)
+	return confirmAndChangeConfig(c, req)
 }
 
 func unsetConfig(c *cli.Context) error {
@@ -154,11 +154,11 @@ func unsetConfig(c *cli.Context) error {
 	if len(req.Changes) == 0 {
 		return errors.New("config unset needs a KEY: see pgha config show")
 	}
-	return askAndChange(c, req)
+	return confirmAndChangeConfig(c, req)
 }
 
-// askAndChange is changeConfig that asks before what applications may not survive.
-func askAndChange(c *cli.Context, req api.SettingsRequest) error {
+// confirmAndChangeConfig is like changeConfig, but prompts before changes that may disrupt applications.
+func confirmAndChangeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if c.Bool("yes") || c.Bool("dry-run") {
 		return changeConfig(c, req)
 	}
@@ -166,12 +166,12 @@ func askAndChange(c *cli.Context, req api.SettingsRequest) error {
 	if err != nil {
 		return err
 	}
-	why := dangers(p, c.Bool("restart"))
-	if len(why) == 0 {
+	warnings := impactWarnings(p, c.Bool("restart"))
+	if len(warnings) == 0 {
 		return changeConfig(c, req)
 	}
-	printPlan(os.Stderr, p)
-	fmt.Fprintln(os.Stderr, strings.Join(why, "\n"))
+	printSettingsPlan(os.Stderr, p)
+	fmt.Fprintln(os.Stderr, strings.Join(warnings, "\n"))
 	if err := confirm(false, "Make these changes?"); err != nil {
 		return err
 	}
@@ -179,14 +179,14 @@ func askAndChange(c *cli.Context, req api.SettingsRequest) error {
 	return changeConfig(c, req)
 }
 
-// dangers says what a plan does that applications may notice.
-func dangers(p api.SettingsPlan, restart bool) []string {
+// impactWarnings describes the effects of a plan that applications may notice.
+func impactWarnings(p api.SettingsPlan, restart bool) []string {
 	var out []string
 	for _, d := range p.Diff {
 		switch {
 		case d.Key == "clients":
-			if gone := takenAway(d.Old, d.New); len(gone) > 0 {
-				out = append(out, fmt.Sprintf("Clients from %s cannot connect any more, and lose their sessions, unless another network of the new list holds them.", strings.Join(gone, " and ")))
+			if removed := removedNetworks(d.Old, d.New); len(removed) > 0 {
+				out = append(out, fmt.Sprintf("Clients from %s cannot connect any more, and lose their sessions, unless another network of the new list holds them.", strings.Join(removed, " and ")))
 			}
 		case d.Key == "async" && d.New == "on":
 			out = append(out, "Commits do not wait for a replica any more: a failover may lose the last ones.")
@@ -210,8 +210,8 @@ func dangers(p api.SettingsPlan, restart bool) []string {
 	return out
 }
 
-// takenAway are the networks of one list of clients that another does not cover.
-func takenAway(old, next string) []string {
+// removedNetworks returns the client networks in old that next does not cover.
+func removedNetworks(old, next string) []string {
 	networks := func(list string) (out []netip.Prefix) {
 		for text := range strings.SplitSeq(list, ",") {
 			if p, err := netip.ParsePrefix(strings.TrimSpace(text)); err == nil {
@@ -220,16 +220,16 @@ func takenAway(old, next string) []string {
 		}
 		return out
 	}
-	var gone []string
-	for _, was := range networks(old) {
-		if !slices.ContainsFunc(networks(next), func(p netip.Prefix) bool { return p.Bits() <= was.Bits() && p.Contains(was.Addr()) }) {
-			gone = append(gone, was.String())
+	var removed []string
+	for _, network := range networks(old) {
+		if !slices.ContainsFunc(networks(next), func(p netip.Prefix) bool { return p.Bits() <= network.Bits() && p.Contains(network.Addr()) }) {
+			removed = append(removed, network.String())
 		}
 	}
-	return gone
+	return removed
 }
 
-// changeConfig does a request, or shows what it would do.
+// changeConfig applies req, or prints its plan in a dry run.
 func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 	if c.Bool("dry-run") {
 		p, err := localClient().PlanSettings(c.Context, req)
@@ -239,32 +239,31 @@ func changeConfig(c *cli.Context, req api.SettingsRequest) error {
 		if c.Bool("json") {
 			return outputJSON(c, p)
 		}
-		printPlan(c.App.Writer, p)
-		fmt.Fprintln(c.App.Writer, wasDryRun)
+		printSettingsPlan(c.App.Writer, p)
+		fmt.Fprintln(c.App.Writer, dryRunNotice)
 		return nil
 	}
 	progress := newProgress()
-	r, answer, err := performAndDecode(c, progress, api.OpConfig, req)
+	r, raw, err := performAndDecode(c, progress, api.OpConfig, req)
 	if err != nil {
 		return err
 	}
-	done := map[string]any{"result": answer}
+	document := map[string]any{"result": raw}
 	if c.Bool("restart") && len(r.Pending) > 0 {
-		done["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
+		document["restart"], err = perform(c, progress, api.OpRestart, api.RestartRequest{Rolling: true, Pending: true})
 		if err != nil {
 			return fmt.Errorf("change %d is made, and PostgreSQL was to be restarted: %w", r.Change, err)
 		}
 		r.Pending = nil
 	}
-	if err := finishWith(c, "config", done); err != nil || c.Bool("json") {
+	if err := printOutcomeDocument(c, "config", document); err != nil || c.Bool("json") {
 		return err
 	}
-	printResult(c.App.Writer, r)
+	printSettingsResult(c.App.Writer, r)
 	return nil
 }
 
-// printPlan shows what a request would change.
-func printPlan(w io.Writer, p api.SettingsPlan) {
+func printSettingsPlan(w io.Writer, p api.SettingsPlan) {
 	if len(p.Diff) == 0 {
 		fmt.Fprintln(w, "The settings are so already.")
 		return
@@ -280,7 +279,7 @@ func printPlan(w io.Writer, p api.SettingsPlan) {
 	}
 }
 
-// printNoChange gives --json its document where nothing differs.
+// printNoChange prints the empty plan if --json is set, so that the output is still a JSON document.
 func printNoChange(c *cli.Context, p api.SettingsPlan) error {
 	if !c.Bool("json") {
 		return nil
@@ -288,8 +287,8 @@ func printNoChange(c *cli.Context, p api.SettingsPlan) error {
 	return outputJSON(c, p)
 }
 
-// printResult shows what a change came to, and what is left to do.
-func printResult(w io.Writer, r api.SettingsResult) {
+// printSettingsResult prints the outcome of a change and the remaining steps.
+func printSettingsResult(w io.Writer, r api.SettingsResult) {
 	fmt.Fprintln(w)
 	if r.Change == 0 {
 		fmt.Fprintln(w, "The settings are so already: nothing was changed.")
@@ -321,7 +320,7 @@ func rollbackConfig(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	printPlan(os.Stderr, p)
+	printSettingsPlan(os.Stderr, p)
 	if len(p.Diff) == 0 {
 		return printNoChange(c, p)
 	}
@@ -364,7 +363,7 @@ func diffConfig(c *cli.Context) error {
 	return nil
 }
 
-func configHistory(c *cli.Context) error {
+func showConfigHistory(c *cli.Context) error {
 	h, err := localClient().SettingsHistory(c.Context)
 	if err != nil {
 		return err
@@ -379,11 +378,11 @@ func configHistory(c *cli.Context) error {
 	t := newTable(c.App.Writer)
 	fmt.Fprintln(t, "CHANGE\tWHEN\tWHO\tWHAT")
 	for _, x := range h.Changes {
-		for i, what := range x.What {
+		for i, description := range x.What {
 			if i == 0 {
-				fmt.Fprintf(t, "%d\t%s\t%s\t%s\n", x.ID, x.At.Format(time.DateTime)+" UTC", x.Actor, what)
+				fmt.Fprintf(t, "%d\t%s\t%s\t%s\n", x.ID, x.At.Format(time.DateTime)+" UTC", x.Actor, description)
 			} else {
-				fmt.Fprintf(t, "\t\t\t%s\n", what)
+				fmt.Fprintf(t, "\t\t\t%s\n", description)
 			}
 		}
 	}

@@ -21,7 +21,7 @@ func exportConfig(c *cli.Context) error {
 	return nil
 }
 
-// applyConfig makes the settings those of a file.
+// applyConfig replaces all settings with the contents of a file.
 func applyConfig(c *cli.Context) error {
 	if c.NArg() != 1 {
 		return errors.New("config apply needs one FILE with all settings, - for standard input: pgha config export prints those of now")
@@ -33,5 +33,5 @@ func applyConfig(c *cli.Context) error {
 	if strings.TrimSpace(text) == "" {
 		return fmt.Errorf("%s is empty: pgha config export prints what it may hold", c.Args().First())
 	}
-	return askAndChange(c, api.SettingsRequest{Document: text})
+	return confirmAndChangeConfig(c, api.SettingsRequest{Document: text})
 }

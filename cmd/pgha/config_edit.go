@@ -15,10 +15,10 @@ import (
 	"pgha/internal/model/config"
 )
 
-// mistake begins the lines that tell, on top of the text, what was wrong with it.
-const mistake = "# MISTAKE: "
+// editErrorPrefix marks the validation error at the top of the edited file.
+const editErrorPrefix = "# MISTAKE: "
 
-// editConfig has the operator edit all settings until they are right.
+// editConfig opens all settings in an editor and applies them once they are valid.
 func editConfig(c *cli.Context) error {
 	local := localClient()
 	doc, err := local.SettingsDocument(c.Context)
@@ -34,15 +34,15 @@ func editConfig(c *cli.Context) error {
 		return fmt.Errorf("make a file to edit: %w", err)
 	}
 	req := api.SettingsRequest{Rev: doc.Rev}
-	err = editAndChange(c, local, path, doc.Text, &req)
+	err = editAndApply(c, local, path, doc.Text, &req)
 	if err == nil || errors.Is(err, errDeclined) && req.Document == "" {
 		return errors.Join(err, os.Remove(path))
 	}
 	return fmt.Errorf("%w (what you wrote is in %s)", err, path)
 }
 
-func editAndChange(c *cli.Context, local *api.Local, path, text string, req *api.SettingsRequest) error {
-	p, err := editUntilRight(c, local, path, text, req)
+func editAndApply(c *cli.Context, local *api.Local, path, text string, req *api.SettingsRequest) error {
+	p, err := editUntilValid(c, local, path, text, req)
 	if err != nil {
 		return err
 	}
@@ -50,17 +50,16 @@ func editAndChange(c *cli.Context, local *api.Local, path, text string, req *api
 		fmt.Fprintln(os.Stderr, "Nothing was changed.")
 		return printNoChange(c, p)
 	}
-	printPlan(os.Stderr, p)
-	if err := confirm(agreed(c), "Make these changes?"); err != nil {
+	printSettingsPlan(os.Stderr, p)
+	if err := confirm(canSkipPrompt(c), "Make these changes?"); err != nil {
 		return err
 	}
 	return changeConfig(c, *req)
 }
 
-// editUntilRight opens the editor again, with the mistake on top, until the text is
-// right or is left as it was opened. The request takes the text.
-func editUntilRight(c *cli.Context, local *api.Local, path, text string, req *api.SettingsRequest) (api.SettingsPlan, error) {
-	var last error
+// editUntilValid reopens the editor, with the error at the top, until the text is valid or left unchanged. It stores the text in req.
+func editUntilValid(c *cli.Context, local *api.Local, path, text string, req *api.SettingsRequest) (api.SettingsPlan, error) {
+	var lastErr error
 	for {
 		if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 			return api.SettingsPlan{}, fmt.Errorf("write the file to edit: %w", err)
@@ -72,19 +71,19 @@ func editUntilRight(c *cli.Context, local *api.Local, path, text string, req *ap
 		if err != nil {
 			return api.SettingsPlan{}, fmt.Errorf("read the edited file: %w", err)
 		}
-		again := strings.HasPrefix(text, mistake)
+		isRetry := strings.HasPrefix(text, editErrorPrefix)
 		if string(data) == text {
-			if again {
+			if isRetry {
 				return api.SettingsPlan{}, fmt.Errorf("the mistake was left as it is: %w", errDeclined)
 			}
 			return api.SettingsPlan{Rev: req.Rev, Diff: []config.Diff{}}, nil
 		}
-		edited := withoutMistake(string(data))
+		edited := stripErrorLines(string(data))
 		if strings.TrimSpace(edited) == "" {
 			return api.SettingsPlan{}, fmt.Errorf("the text is empty: %w", errDeclined)
 		}
-		if edited == req.Document { // a script is the editor
-			return api.SettingsPlan{}, last
+		if edited == req.Document { // a scripted editor would loop forever
+			return api.SettingsPlan{}, lastErr
 		}
 		req.Document = edited
 		p, err := local.PlanSettings(c.Context, *req)
@@ -92,25 +91,24 @@ func editUntilRight(c *cli.Context, local *api.Local, path, text string, req *ap
 			return p, nil
 		}
 		fmt.Fprintln(os.Stderr, "pgha: "+err.Error())
-		last = err
-		text = mistake + strings.ReplaceAll(err.Error(), "\n", " ") + "\n" + edited
+		lastErr = err
+		text = editErrorPrefix + strings.ReplaceAll(err.Error(), "\n", " ") + "\n" + edited
 	}
 }
 
-func withoutMistake(text string) string {
+func stripErrorLines(text string) string {
 	var b strings.Builder
 	s := bufio.NewScanner(strings.NewReader(text))
 	s.Buffer(nil, 1<<20)
 	for s.Scan() {
-		if !strings.HasPrefix(s.Text(), mistake) {
+		if !strings.HasPrefix(s.Text(), editErrorPrefix) {
 			b.WriteString(s.Text() + "\n")
 		}
 	}
 	return b.String()
 }
 
-// runEditor opens the operator's editor. Through the shell, as others do: EDITOR
-// may hold options.
+// runEditor opens the user's editor through the shell, because EDITOR may contain options.
 func runEditor(c *cli.Context, path string) error {
 	editor := cmp.Or(os.Getenv("VISUAL"), os.Getenv("EDITOR"))
 	if editor == "" {

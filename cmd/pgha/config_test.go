@@ -8,12 +8,12 @@ import (
 	"pgha/internal/model/config"
 )
 
-func TestDangers(t *testing.T) {
+func TestImpactWarnings(t *testing.T) {
 	for _, c := range []struct {
 		name    string
 		diff    config.Diff
 		restart bool
-		want    string // "" = nothing is asked
+		want    string // "" means no warning
 	}{
 		{"a parameter", config.Diff{Key: "postgresql.work_mem", New: "9MB"}, false, ""},
 		{"another network", config.Diff{Key: "clients", Old: "10.0.0.0/16", New: "10.0.0.0/16, 10.9.0.0/16"}, false, ""},
@@ -26,24 +26,24 @@ func TestDangers(t *testing.T) {
 		{"rules", config.Diff{Key: "hba", Old: "hostssl a b all cert"}, false, "who may log in"},
 		{"a restart", config.Diff{Key: "postgresql.work_mem", New: "9MB"}, true, "restarts"},
 	} {
-		got := strings.Join(dangers(api.SettingsPlan{Diff: []config.Diff{c.diff}}, c.restart), "\n")
+		got := strings.Join(impactWarnings(api.SettingsPlan{Diff: []config.Diff{c.diff}}, c.restart), "\n")
 		if c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
-	if got := dangers(api.SettingsPlan{}, true); len(got) > 0 {
+	if got := impactWarnings(api.SettingsPlan{}, true); len(got) > 0 {
 		t.Errorf("nothing changes, and it asks: %q", got)
 	}
 }
 
-func TestCheckNode(t *testing.T) {
+func TestCheckDataNode(t *testing.T) {
 	v := api.SettingsView{Nodes: []string{"n1", "n2"}}
 	for _, name := range []string{"", "n2"} {
-		if err := checkNode(v, name); err != nil {
+		if err := checkDataNode(v, name); err != nil {
 			t.Errorf("%q: %v", name, err)
 		}
 	}
-	if err := checkNode(v, "n3"); err == nil || !strings.Contains(err.Error(), `no data node "n3": use one of n1, n2`) {
+	if err := checkDataNode(v, "n3"); err == nil || !strings.Contains(err.Error(), `no data node "n3": use one of n1, n2`) {
 		t.Errorf("a node that is none: %v", err)
 	}
 }

@@ -39,10 +39,9 @@ func scrapeTokenCommand() *cli.Command {
 	}
 }
 
-// showCredential prints the secret alone to standard output, so that a script can
-// take it, and what it is for to standard error.
-func showCredential(c *cli.Context, kind cluster.CredentialKind, use func(api.CredentialAnswer) string) error {
-	a, err := localClient().Credential(c.Context, kind, api.CredentialRequest{New: c.Bool("new"), By: operator()})
+// showCredential prints only the secret to stdout, for scripts, and its purpose to stderr.
+func showCredential(c *cli.Context, kind cluster.CredentialKind, usage func(api.CredentialAnswer) string) error {
+	a, err := localClient().Credential(c.Context, kind, api.CredentialRequest{New: c.Bool("new"), By: operatorName()})
 	if err != nil {
 		return err
 	}
@@ -50,10 +49,10 @@ func showCredential(c *cli.Context, kind cluster.CredentialKind, use func(api.Cr
 		return outputJSON(c, a)
 	}
 	fmt.Fprintln(c.App.Writer, a.Secret)
-	made := "made " + a.MadeAt.Local().Format("2006-01-02 15:04")
+	created := "made " + a.MadeAt.Local().Format("2006-01-02 15:04")
 	if a.Made {
-		made = "new"
+		created = "new"
 	}
-	fmt.Fprintf(os.Stderr, "(%s; %s)\n", made, use(a))
+	fmt.Fprintf(os.Stderr, "(%s; %s)\n", created, usage(a))
 	return nil
 }

@@ -29,32 +29,32 @@ func dbCommand() *cli.Command {
 					ifMissingFlag, timeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
-					name, err := theName(c)
+					name, err := nameArg(c)
 					if err == nil {
 						err = sqladmin.CheckNewDatabase(name)
 					}
 					if err != nil {
 						return err
 					}
-					if there, err := isThere(c, "database", name); err != nil || there {
+					if exists, err := skipIfExists(c, "database", name); err != nil || exists {
 						return err
 					}
 					req := api.DatabaseRequest{Name: name, Owner: c.String("owner")}
-					answer, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
+					raw, err := perform(c, newProgress(), api.OpDatabaseCreate, req)
 					switch {
 					case err != nil:
 						return err
 					case c.Bool("json"):
-						return outputJSON(c, answer)
+						return outputJSON(c, raw)
 					case req.Owner == "":
 						return nil
 					}
-					how, err := findConnections(c.Context, req.Owner, req.Name, false)
-					if err != nil { // the database is there all the same
+					conns, err := fetchConnStrings(c.Context, req.Owner, req.Name, false)
+					if err != nil { // the database was created regardless
 						fmt.Fprintln(os.Stderr, "pgha:", err)
 						return nil
 					}
-					return how.print(c.App.Writer)
+					return conns.print(c.App.Writer)
 				},
 			},
 			{Name: "list", Usage: "list the databases", Flags: []cli.Flag{jsonFlag}, Action: queryAction((*api.Local).Databases, printDatabases)},
@@ -62,24 +62,23 @@ func dbCommand() *cli.Command {
 	}
 }
 
-// ifMissingFlag is for automation, which repeats its commands.
+// ifMissingFlag makes a create command idempotent, for automation.
 var ifMissingFlag = &cli.BoolFlag{Name: "if-missing", Usage: "change nothing, and succeed, if it is there already"}
 
-// isThere says that a database or a user is there already, where the command has been told to
-// be content with that.
-func isThere(c *cli.Context, kind, name string) (there bool, err error) {
+// skipIfExists reports whether --if-missing is set and the database or user exists. If so, it prints the command's result.
+func skipIfExists(c *cli.Context, kind, name string) (exists bool, err error) {
 	if !c.Bool(ifMissingFlag.Name) {
 		return false, nil
 	}
 	local := localClient()
 	if kind == "database" {
 		all, listErr := local.Databases(c.Context)
-		there, err = slices.ContainsFunc(all, func(d sqladmin.Database) bool { return d.Name == name }), listErr
+		exists, err = slices.ContainsFunc(all, func(d sqladmin.Database) bool { return d.Name == name }), listErr
 	} else {
 		all, listErr := local.Users(c.Context)
-		there, err = slices.ContainsFunc(all, func(u sqladmin.User) bool { return u.Name == name }), listErr
+		exists, err = slices.ContainsFunc(all, func(u sqladmin.User) bool { return u.Name == name }), listErr
 	}
-	if err != nil || !there {
+	if err != nil || !exists {
 		return false, err
 	}
 	if c.Bool("json") {
@@ -89,8 +88,8 @@ func isThere(c *cli.Context, kind, name string) (there bool, err error) {
 	return true, nil
 }
 
-// theName returns the only argument of a command.
-func theName(c *cli.Context) (string, error) {
+// nameArg returns a command's single NAME argument.
+func nameArg(c *cli.Context) (string, error) {
 	if c.NArg() != 1 || strings.HasPrefix(c.Args().First(), "-") {
 		return "", fmt.Errorf("%s needs one NAME: see %s --help", commandName(c), c.Command.HelpName)
 	}
@@ -101,11 +100,11 @@ func printDatabases(w io.Writer, list []sqladmin.Database) error {
 	t := newTable(w)
 	fmt.Fprintln(t, "DATABASE\tOWNER\tSIZE\tSESSIONS\tWHO MAY CONNECT")
 	for _, d := range list {
-		who := "its owner and users made for it"
+		access := "its owner and users made for it"
 		if d.Public {
-			who = "every user"
+			access = "every user"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\n", d.Name, d.Owner, config.FormatBytes(uint64(d.Bytes)), d.Connections, who)
+		fmt.Fprintf(t, "%s\t%s\t%s\t%d\t%s\n", d.Name, d.Owner, config.FormatBytes(uint64(d.Bytes)), d.Connections, access)
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)
@@ -113,7 +112,7 @@ func printDatabases(w io.Writer, list []sqladmin.Database) error {
 	return nil
 }
 
-// passwordFileFlag says where a password is read from; it is never on a command line.
+// passwordFileFlag names the file with a password. Passwords never appear on a command line.
 var passwordFileFlag = &cli.StringFlag{Name: "password-file", Usage: "read the password from `FILE`, - for standard input", DefaultText: "a generated one, shown once"}
 
 var errNoPassword = errors.New("there is no password in the file")

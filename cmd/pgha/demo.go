@@ -50,7 +50,7 @@ func runDemo(c *cli.Context) (err error) {
 	if err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
-	// PostgreSQL's user has to pass through it.
+	// The PostgreSQL user must be able to traverse dir.
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return fmt.Errorf("set mode of directory: %w", err)
 	}
@@ -59,39 +59,39 @@ func runDemo(c *cli.Context) (err error) {
 		return errors.Join(err, os.RemoveAll(dir))
 	}
 	defer func() { err = errors.Join(err, bed.Close(), os.RemoveAll(dir)) }()
-	d := demo{bed: bed, p: newProgress(), bin: bin, out: c.App.Writer}
-	if err := d.play(c.Context); err != nil {
+	d := demo{bed: bed, progress: newProgress(), bin: bin, out: c.App.Writer}
+	if err := d.run(c.Context); err != nil {
 		if c.Context.Err() != nil {
 			return errors.New("interrupted; everything is cleaned up")
 		}
 		return err
 	}
 	if isTerminal(os.Stdout) && isTerminal(os.Stdin) {
-		d.stay(c.Context)
+		d.waitForInterrupt(c.Context)
 	}
 	return nil
 }
 
 type demo struct {
-	bed *testbed.Bed
-	p   *progress
-	bin string
-	out io.Writer
+	bed      *testbed.Bed
+	progress *progress
+	bin      string
+	out      io.Writer
 }
 
-func (d *demo) play(ctx context.Context) error {
+func (d *demo) run(ctx context.Context) error {
 	ctx, cancel := context.WithTimeoutCause(ctx, 15*time.Minute, errors.New("the demo took longer than 15 minutes"))
 	defer cancel()
-	if err := d.build(ctx); err != nil {
+	if err := d.createCluster(ctx); err != nil {
 		return err
 	}
-	d.p.say("an application writes through port 5432 of n1 and, when that fails, of n2 (TLS, verify-full)")
+	d.progress.printf("an application writes through port 5432 of n1 and, when that fails, of n2 (TLS, verify-full)")
 	w, err := d.bed.StartWriter(ctx, 1, "n1", "n2")
 	if err != nil {
 		return err
 	}
 	defer w.Stop()
-	if err := d.eachHAProxy(ctx); err != nil {
+	if err := d.checkProxies(ctx); err != nil {
 		return err
 	}
 	if _, err := w.WaitAck(ctx); err != nil {
@@ -101,14 +101,14 @@ func (d *demo) play(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	old := s.Leader
+	oldPrimary := s.Leader
 	survivor := "n1"
-	if old == "n1" {
+	if oldPrimary == "n1" {
 		survivor = "n2"
 	}
-	d.p.say("pulling the plug of %s, the primary", old)
-	off := time.Now()
-	if err := d.bed.PowerOff(old); err != nil {
+	d.progress.printf("pulling the plug of %s, the primary", oldPrimary)
+	poweredOffAt := time.Now()
+	if err := d.bed.PowerOff(oldPrimary); err != nil {
 		return err
 	}
 	if s, err = d.bed.WaitStatus(ctx, survivor, survivor+" to become the primary", func(s api.Status) bool { return s.Leader == survivor }); err != nil {
@@ -117,16 +117,16 @@ func (d *demo) play(ctx context.Context) error {
 	if _, err := w.WaitAck(ctx); err != nil {
 		return err
 	}
-	d.p.say("%s is the primary and the application writes again", survivor)
+	d.progress.printf("%s is the primary and the application writes again", survivor)
 	showDemoStatus(d.out, s)
-	outage, from, _ := testbed.Outage(w.Writes())
-	d.p.say("the application was without a write for %.1f s (from %.1f s after the power cut)", outage.Seconds(), max(0, from.Sub(off).Seconds()))
+	outage, outageStart, _ := testbed.Outage(w.Writes())
+	d.progress.printf("the application was without a write for %.1f s (from %.1f s after the power cut)", outage.Seconds(), max(0, outageStart.Sub(poweredOffAt).Seconds()))
 
-	d.p.say("%s gets its power back", old)
-	if err := d.bed.PowerOn(ctx, old); err != nil {
+	d.progress.printf("%s gets its power back", oldPrimary)
+	if err := d.bed.PowerOn(ctx, oldPrimary); err != nil {
 		return err
 	}
-	if s, err = d.bed.WaitHealthy(ctx, old); err != nil {
+	if s, err = d.bed.WaitHealthy(ctx, oldPrimary); err != nil {
 		return err
 	}
 	writes := w.Stop()
@@ -134,7 +134,7 @@ func (d *demo) play(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.p.say("%s has rejoined as a replica by itself", old)
+	d.progress.printf("%s has rejoined as a replica by itself", oldPrimary)
 	showDemoStatus(d.out, s)
 	if len(lost) > 0 {
 		return fmt.Errorf("%d acknowledged commits are lost, the first is %d: this must not happen", len(lost), lost[0])
@@ -144,22 +144,22 @@ func (d *demo) play(ctx context.Context) error {
 	return nil
 }
 
-// build types what an operator would type on three VMs.
-func (d *demo) build(ctx context.Context) error {
-	d.p.say("making three hosts: n1, n2 and witness")
+// createCluster runs the commands that an operator would run on three VMs.
+func (d *demo) createCluster(ctx context.Context) error {
+	d.progress.printf("making three hosts: n1, n2 and witness")
 	if err := d.bed.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
 		return err
 	}
-	d.p.say("n1$ pgha init")
+	d.progress.printf("n1$ pgha init")
 	r, err := d.bed.Init(ctx, "n1")
 	if err != nil {
 		return err
 	}
-	d.p.say("n2$ pgha join %s...", cut(r.Data.Token))
+	d.progress.printf("n2$ pgha join %s...", truncateToken(r.Data.Token))
 	if _, err := d.bed.Join(ctx, "n2", r.Data.Token); err != nil {
 		return err
 	}
-	d.p.say("witness$ pgha join --witness %s...", cut(r.Witness.Token))
+	d.progress.printf("witness$ pgha join --witness %s...", truncateToken(r.Witness.Token))
 	if _, err := d.bed.Join(ctx, "witness", r.Witness.Token, "--witness"); err != nil {
 		return err
 	}
@@ -167,13 +167,13 @@ func (d *demo) build(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	d.p.say("n1$ pgha status")
+	d.progress.printf("n1$ pgha status")
 	showDemoStatus(d.out, s)
 	return d.bed.CreateApp(ctx, "n1")
 }
 
-// eachHAProxy proves that every data node's port 5432 leads to the primary.
-func (d *demo) eachHAProxy(ctx context.Context) error {
+// checkProxies verifies that port 5432 of every data node routes to the primary.
+func (d *demo) checkProxies(ctx context.Context) error {
 	for i, h := range []string{"n1", "n2"} {
 		w, err := d.bed.StartWriter(ctx, int64(i+1)<<40, h)
 		if err != nil {
@@ -184,13 +184,13 @@ func (d *demo) eachHAProxy(ctx context.Context) error {
 		if err != nil {
 			return fmt.Errorf("write through %s: %w", h, err)
 		}
-		d.p.say("wrote through %s:5432", h)
+		d.progress.printf("wrote through %s:5432", h)
 	}
 	return nil
 }
 
-// stay leaves the cluster up to play with.
-func (d *demo) stay(ctx context.Context) {
+// waitForInterrupt keeps the cluster running for the user to explore.
+func (d *demo) waitForInterrupt(ctx context.Context) {
 	var b strings.Builder
 	b.WriteString("\nThe cluster stays up until Ctrl-C. In another terminal, as root:\n\n")
 	for _, h := range d.bed.Lab.Hosts() {
@@ -212,5 +212,5 @@ func showDemoStatus(w io.Writer, s api.Status) {
 	fmt.Fprintln(w)
 }
 
-// cut shortens a token for the eye: its secret is its end.
-func cut(token string) string { return token[:min(len(token), 12)] }
+// truncateToken shortens a token for display, dropping the secret at its end.
+func truncateToken(token string) string { return token[:min(len(token), 12)] }

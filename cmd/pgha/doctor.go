@@ -26,7 +26,7 @@ func doctorCommand() *cli.Command {
 			&cli.BoolFlag{Name: "fix", Usage: "fix what can be fixed without a risk; it asks first"},
 			yesFlag, jsonFlag,
 		},
-		Action: func(c *cli.Context) error { return cannotTell(runDoctor(c)) },
+		Action: func(c *cli.Context) error { return withUnknownExitStatus(runDoctor(c)) },
 		Subcommands: []*cli.Command{{
 			Name: "explain", ArgsUsage: "[ID]", Usage: "explain a check and how to fix what it finds; without ID, list all",
 			Action: explainCheck,
@@ -46,14 +46,14 @@ func runDoctor(c *cli.Context) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	examine := func() (doctor.Report, error) {
+	diagnose := func() (doctor.Report, error) {
 		return doctor.RunLocal(c.Context, config.DefaultPaths(), c.StringSlice("node")...)
 	}
-	r, err := examine()
+	r, err := diagnose()
 	if err == nil && c.Bool("fix") {
-		var mended bool
-		if mended, err = mend(c, r); mended && err == nil {
-			r, err = examine()
+		var repaired bool
+		if repaired, err = applyRepairs(c, r); repaired && err == nil {
+			r, err = diagnose()
 		}
 	}
 	if err != nil {
@@ -70,8 +70,8 @@ func runDoctor(c *cli.Context) error {
 	return err
 }
 
-// mend runs the commands that are safe, after asking.
-func mend(c *cli.Context, r doctor.Report) (bool, error) {
+// applyRepairs runs the safe repair commands after confirmation and reports whether any ran.
+func applyRepairs(c *cli.Context, r doctor.Report) (bool, error) {
 	repairs := doctor.Repairs(r)
 	if len(repairs) == 0 {
 		fmt.Fprintln(os.Stderr, "there is nothing that --fix may do from this host")
@@ -85,16 +85,15 @@ func mend(c *cli.Context, r doctor.Report) (bool, error) {
 		return false, err
 	}
 	for _, m := range repairs {
-		if err := repair(c.Context, m.Command); err != nil {
+		if err := runRepairCommand(c.Context, m.Command); err != nil {
 			return true, fmt.Errorf("%s: %w", strings.Join(m.Command, " "), err)
 		}
 	}
 	return true, nil
 }
 
-// repair runs a command as the operator would type it; what it prints goes to
-// stderr, for the report follows on stdout.
-func repair(ctx context.Context, argv []string) error {
+// runRepairCommand runs argv with its output on stderr, because stdout is reserved for the report.
+func runRepairCommand(ctx context.Context, argv []string) error {
 	path := argv[0]
 	if path == "pgha" {
 		self, err := os.Executable()

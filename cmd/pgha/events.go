@@ -31,7 +31,7 @@ func eventsCommand() *cli.Command {
 }
 
 func showEvents(c *cli.Context) error {
-	if err := noArgs(c); err != nil {
+	if err := requireNoArgs(c); err != nil {
 		return err
 	}
 	since, err := parseSince(c.String("since"), time.Now())
@@ -48,7 +48,7 @@ func showEvents(c *cli.Context) error {
 	out := json.NewEncoder(c.App.Writer)
 	show := func(e api.Event) {
 		if c.Bool("json") {
-			_ = out.Encode(e) // standard output is gone: nobody to tell
+			_ = out.Encode(e) // a stdout write error cannot be reported
 			return
 		}
 		fmt.Fprintln(c.App.Writer, e.Line())
@@ -62,16 +62,16 @@ func showEvents(c *cli.Context) error {
 	return local.Events(ctx, since, lines, false, show)
 }
 
-// followEvents shows events until ctx ends, also after a restart of the daemon.
+// followEvents shows events until ctx is done, reconnecting after a daemon restart.
 func followEvents(ctx context.Context, local *api.Local, since time.Time, lines int, show func(api.Event)) error {
-	asked := false
+	hasConnected := false
 	return api.FollowEvents(ctx, local, since, lines, show, func(err error) error {
 		if err == nil || errors.Is(err, io.ErrUnexpectedEOF) {
 			fmt.Fprintln(os.Stderr, "pgha: the daemon has gone away; events go on when it is back")
-		} else if !asked {
+		} else if !hasConnected {
 			return err
 		}
-		asked = true
+		hasConnected = true
 		return nil
 	})
 }
@@ -79,8 +79,7 @@ func followEvents(ctx context.Context, local *api.Local, since time.Time, lines 
 // parseSince is parseTime for --since.
 func parseSince(s string, now time.Time) (time.Time, error) { return parseTime("since", s, now) }
 
-// parseTime reads what a flag gives as a point in time: how long ago, a time of
-// today, or a date; "" is no time.
+// parseTime parses a flag value as a duration before now, a time today or a date. It returns the zero time for "".
 func parseTime(flag, s string, now time.Time) (time.Time, error) {
 	if s == "" {
 		return time.Time{}, nil

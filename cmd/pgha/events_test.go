@@ -18,8 +18,8 @@ import (
 	"pgha/internal/model/config"
 )
 
-// daemonThat answers on a socket of its own.
-func daemonThat(t *testing.T, answers http.HandlerFunc) *api.Local {
+// startFakeDaemon serves handler on a temporary Unix socket and returns a client.
+func startFakeDaemon(t *testing.T, handler http.HandlerFunc) *api.Local {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgha") // t.TempDir may be too long for a socket
 	if err != nil {
@@ -30,13 +30,13 @@ func daemonThat(t *testing.T, answers http.HandlerFunc) *api.Local {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &http.Server{Handler: answers, ReadHeaderTimeout: time.Minute}
+	s := &http.Server{Handler: handler, ReadHeaderTimeout: time.Minute}
 	go func() { _ = s.Serve(l) }()
 	t.Cleanup(func() { _ = errors.Join(s.Close(), os.RemoveAll(dir)) })
 	return api.NewLocal(p)
 }
 
-// A restart of pgha ends no pgha events --follow, and shows nothing twice.
+// TestFollowEvents checks that events --follow survives a daemon restart without repeating events.
 func TestFollowEvents(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -44,11 +44,11 @@ func TestFollowEvents(t *testing.T) {
 	event := func(text string, after time.Duration) api.Event {
 		return api.Event{At: noon.Add(after), Node: "n1", Text: text}
 	}
-	var asked []string
-	local := daemonThat(t, func(w http.ResponseWriter, r *http.Request) {
-		asked = append(asked, r.URL.Query().Get("limit")+" "+r.URL.Query().Get("since"))
+	var queries []string
+	local := startFakeDaemon(t, func(w http.ResponseWriter, r *http.Request) {
+		queries = append(queries, r.URL.Query().Get("limit")+" "+r.URL.Query().Get("since"))
 		events := []api.Event{event("one", 0), event("two", time.Hour)}
-		if len(asked) > 1 {
+		if len(queries) > 1 {
 			events = []api.Event{event("late", time.Hour-time.Second), event("two", time.Hour), event("three", 2*time.Hour)}
 		}
 		for _, e := range events {
@@ -60,7 +60,7 @@ func TestFollowEvents(t *testing.T) {
 	})
 	var shown []string
 	var err error
-	_, errs := capture(t, "", func() {
+	_, stderr := captureOutput(t, "", func() {
 		err = followEvents(ctx, local, time.Time{}, 50, func(e api.Event) {
 			if shown = append(shown, e.Text); e.Text == "three" {
 				cancel()
@@ -70,20 +70,19 @@ func TestFollowEvents(t *testing.T) {
 	if diff := cmp.Diff([]string{"one", "two", "late", "three"}, shown); diff != "" || err != nil {
 		t.Errorf("%v, (-want +got):\n%s", err, diff)
 	}
-	if diff := cmp.Diff([]string{"50 ", "0 2026-01-02T12:59:00Z"}, asked); diff != "" {
+	if diff := cmp.Diff([]string{"50 ", "0 2026-01-02T12:59:00Z"}, queries); diff != "" {
 		t.Errorf("asked for (-want +got):\n%s", diff)
 	}
-	if strings.Count(errs, "the daemon has gone away") != 1 {
-		t.Errorf("standard error: %q", errs)
+	if strings.Count(stderr, "the daemon has gone away") != 1 {
+		t.Errorf("standard error: %q", stderr)
 	}
 	if err := followEvents(t.Context(), api.NewLocal(config.Paths{Run: t.TempDir()}), time.Time{}, 0, nil); !errors.Is(err, api.ErrNotRunning) {
 		t.Errorf("without a daemon: %v", err)
 	}
 }
 
-// What breaks off is not all.
-func TestEventsTorn(t *testing.T) {
-	local := daemonThat(t, func(w http.ResponseWriter, r *http.Request) {
+func TestTruncatedStreamIsAnError(t *testing.T) {
+	local := startFakeDaemon(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.WriteString(w, "{}\n{")
 		_ = http.NewResponseController(w).Flush()
 		if r.Method == http.MethodGet && r.URL.Query().Get("limit") == "7" {
@@ -94,14 +93,14 @@ func TestEventsTorn(t *testing.T) {
 	if err := local.Events(t.Context(), time.Time{}, 0, false, func(api.Event) {}); !errors.Is(err, io.ErrUnexpectedEOF) {
 		t.Errorf("events: %v", err)
 	}
-	slow := errors.New("it takes too long")
-	ctx, cancel := context.WithTimeoutCause(t.Context(), 100*time.Millisecond, slow)
+	errTimeout := errors.New("it takes too long")
+	ctx, cancel := context.WithTimeoutCause(t.Context(), 100*time.Millisecond, errTimeout)
 	defer cancel()
-	if err := local.Events(ctx, time.Time{}, 7, false, func(api.Event) {}); !errors.Is(err, slow) {
+	if err := local.Events(ctx, time.Time{}, 7, false, func(api.Event) {}); !errors.Is(err, errTimeout) {
 		t.Errorf("events that never end: %v", err)
 	}
-	var lost *api.OperationError
-	if err := local.Operate(t.Context(), "x", api.OperationRequest{}, nil, func(string) {}); !errors.As(err, &lost) || !strings.Contains(err.Error(), "went away") {
+	var opErr *api.OperationError
+	if err := local.Operate(t.Context(), "x", api.OperationRequest{}, nil, func(string) {}); !errors.As(err, &opErr) || !strings.Contains(err.Error(), "went away") {
 		t.Errorf("an operation: %v", err)
 	}
 }

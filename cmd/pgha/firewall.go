@@ -18,8 +18,7 @@ import (
 	"pgha/internal/model/config"
 )
 
-// ruleList is a flag that can be repeated and, unlike the library's, leaves the
-// commas in its values alone.
+// ruleList is a repeatable flag that, unlike cli.StringSlice, does not split values at commas.
 type ruleList []string
 
 // Set adds a value.
@@ -28,10 +27,10 @@ func (l *ruleList) Set(s string) error {
 	return nil
 }
 
-// String writes the values, for the help.
+// String formats the values for the help text.
 func (l *ruleList) String() string { return strings.Join(*l, "; ") }
 
-func rules(c *cli.Context, name string) []string {
+func ruleFlagValues(c *cli.Context, name string) []string {
 	if l, ok := c.Generic(name).(*ruleList); ok {
 		return *l
 	}
@@ -39,24 +38,24 @@ func rules(c *cli.Context, name string) []string {
 }
 
 func firewallCommand() *cli.Command {
-	one := &cli.StringFlag{Name: "node", Usage: "what this `NODE` alone has otherwise; for all nodes if left out"}
-	within := &cli.DurationFlag{Name: "confirm-within", Value: api.ConfirmWithin, Usage: "take it back unless it is confirmed within this time"}
+	nodeOnly := &cli.StringFlag{Name: "node", Usage: "what this `NODE` alone has otherwise; for all nodes if left out"}
+	confirmWithin := &cli.DurationFlag{Name: "confirm-within", Value: api.ConfirmWithin, Usage: "take it back unless it is confirmed within this time"}
 	force := &cli.BoolFlag{Name: "force", Usage: "also where it shuts out the SSH session that you are using, or a node cannot try it"}
-	changes := []cli.Flag{
+	changeFlags := []cli.Flag{
 		&cli.StringFlag{Name: "mode", Usage: "`MODE` ports: guard pgha's own ports; host: refuse everything else too; off"},
 		&cli.StringSliceFlag{Name: "managers", Usage: "`NETWORK`s from where SSH is let in, in the mode host; any is everywhere"},
 		&cli.GenericFlag{Name: "allow", Value: &ruleList{}, Usage: "let in: `RULE` such as \"tcp/9100 from 10.0.0.0/8 # node exporter\"; repeat it"},
 		&cli.GenericFlag{Name: "deny", Value: &ruleList{}, Usage: "keep out: `RULE` as with --allow; it goes before what is allowed"},
 		&cli.GenericFlag{Name: "remove", Value: &ruleList{}, Usage: "take a rule of yours away: `RULE` as pgha firewall show prints it"},
 		&cli.StringFlag{Name: "log", Usage: "on or off: dropped packets go to the kernel's log, a few a second"},
-		one,
+		nodeOnly,
 	}
-	rule := func(name, usage string) *cli.Command {
+	ruleCommand := func(name, usage string) *cli.Command {
 		return &cli.Command{
 			Name: name, ArgsUsage: "RULE", Usage: usage,
 			Description: "RULE is a protocol and a port or a range of ports, from everywhere or from networks, with a comment:\n" +
 				"   pgha firewall " + name + " \"tcp/9100 from 10.0.0.0/8, 2001:db8::/32 # node exporter\"",
-			Flags: append([]cli.Flag{&cli.BoolFlag{Name: "remove", Usage: "take the rule away"}, one, within, force}, operationFlags...),
+			Flags: append([]cli.Flag{&cli.BoolFlag{Name: "remove", Usage: "take the rule away"}, nodeOnly, confirmWithin, force}, operationFlags...),
 			Action: func(c *cli.Context) error {
 				text := strings.Join(c.Args().Slice(), " ")
 				if text == "" {
@@ -85,13 +84,13 @@ func firewallCommand() *cli.Command {
 			},
 			{
 				Name: "plan", Usage: "show what a change would come to on each node, and change nothing",
-				Flags: append([]cli.Flag{force, jsonFlag}, changes...), Action: planFirewall,
+				Flags: append([]cli.Flag{force, jsonFlag}, changeFlags...), Action: planFirewall,
 			},
 			{
 				Name: "apply", Usage: "change the firewall; what could shut you out is taken back unless you confirm it",
 				Description: "Each node tries the change until it is confirmed, and returns by itself to what was before if it is not: also when its\n" +
 					"daemon is killed, and at a reboot. Open connections go on either way, so log in again to see that you still can, and confirm there.",
-				Flags: append(append([]cli.Flag{within, force}, changes...), operationFlags...), Action: applyFirewall,
+				Flags: append(append([]cli.Flag{confirmWithin, force}, changeFlags...), operationFlags...), Action: applyFirewall,
 			},
 			{
 				Name: "confirm", Usage: "keep the change that is on trial; from a new connection, which proves that one can be made",
@@ -104,14 +103,14 @@ func firewallCommand() *cli.Command {
 				Name: "cancel", Usage: "take back the change that is on trial", Flags: operationFlags,
 				Action: func(c *cli.Context) error { return endFirewallTrial(c, api.OpFirewallCancel, api.FirewallEnd{}) },
 			},
-			rule("allow", "let somebody in on every node"),
-			rule("deny", "keep somebody out on every node"),
+			ruleCommand("allow", "let somebody in on every node"),
+			ruleCommand("deny", "keep somebody out on every node"),
 			bootFirewallCommand(), guardFirewallCommand(),
 		},
 	}
 }
 
-// What the unit of the boot and the daemon run, and no operator.
+// bootFirewallCommand returns the hidden command that the boot unit runs.
 
 func bootFirewallCommand() *cli.Command {
 	return &cli.Command{
@@ -123,6 +122,7 @@ func bootFirewallCommand() *cli.Command {
 	}
 }
 
+// guardFirewallCommand returns the hidden command that the daemon starts to revert an unconfirmed change.
 func guardFirewallCommand() *cli.Command {
 	return &cli.Command{
 		Name: "guard", Hidden: true, ArgsUsage: "ID", Usage: "take a change back that is on trial, when no daemon does",
@@ -137,7 +137,7 @@ func guardFirewallCommand() *cli.Command {
 // firewallRequest reads the flags of plan and apply.
 func firewallRequest(c *cli.Context) (api.FirewallRequest, error) {
 	req := api.FirewallRequest{
-		Mode: c.String("mode"), Log: c.String("log"), Allow: rules(c, "allow"), Deny: rules(c, "deny"), Remove: rules(c, "remove"),
+		Mode: c.String("mode"), Log: c.String("log"), Allow: ruleFlagValues(c, "allow"), Deny: ruleFlagValues(c, "deny"), Remove: ruleFlagValues(c, "remove"),
 	}
 	if c.IsSet("managers") {
 		req.Managers = c.StringSlice("managers")
@@ -148,10 +148,10 @@ func firewallRequest(c *cli.Context) (api.FirewallRequest, error) {
 	if req.Mode == "" && req.Log == "" && req.Managers == nil && len(req.Allow)+len(req.Deny)+len(req.Remove) == 0 {
 		return req, fmt.Errorf("firewall %s needs a change: --mode, --managers, --allow, --deny, --remove or --log", c.Command.Name)
 	}
-	return complete(c, req), nil
+	return withFirewallFlags(c, req), nil
 }
 
-func complete(c *cli.Context, req api.FirewallRequest) api.FirewallRequest {
+func withFirewallFlags(c *cli.Context, req api.FirewallRequest) api.FirewallRequest {
 	req.Node, req.Force, req.Session, req.Within = c.String("node"), c.Bool("force"), host.SSHConnection(), c.Duration("confirm-within")
 	return req
 }
@@ -164,9 +164,9 @@ func applyFirewall(c *cli.Context) error {
 	return changeFirewall(c, req)
 }
 
-// changeFirewall asks before a change, and does it.
+// changeFirewall applies a change, prompting first if stdin is a terminal.
 func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
-	req = complete(c, req)
+	req = withFirewallFlags(c, req)
 	if req.Within <= 0 {
 		return errors.New("--confirm-within must be above 0, as 60s")
 	}
@@ -174,19 +174,19 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 	if err != nil {
 		return err
 	}
-	if len(p.Diff) > 0 && !agreed(c) && isTerminal(os.Stdin) {
+	if len(p.Diff) > 0 && !canSkipPrompt(c) && isTerminal(os.Stdin) {
 		printFirewallPlan(os.Stderr, p, req.Within)
 		if err := confirm(false, "Make this change?"); err != nil {
 			return err
 		}
 	}
 	progress := newProgress()
-	r, answer, err := performAndDecode(c, progress, api.OpFirewall, req)
+	r, raw, err := performAndDecode(c, progress, api.OpFirewall, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return outputJSON(c, map[string]any{"result": answer})
+		return outputJSON(c, map[string]any{"result": raw})
 	}
 	switch {
 	case len(r.Diff) == 0:
@@ -200,12 +200,12 @@ func changeFirewall(c *cli.Context, req api.FirewallRequest) error {
 }
 
 func endFirewallTrial[Out any](c *cli.Context, op api.Op[api.FirewallEnd, Out], req api.FirewallEnd) error {
-	answer, err := perform(c, newProgress(), op, req)
+	raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
 	if c.Bool("json") {
-		return outputJSON(c, map[string]any{"result": answer})
+		return outputJSON(c, map[string]any{"result": raw})
 	}
 	if string(op) == string(api.OpFirewallConfirm) {
 		fmt.Fprintln(c.App.Writer, "Confirmed: the change stays.")
@@ -230,7 +230,7 @@ func planFirewall(c *cli.Context) error {
 	return nil
 }
 
-func printFirewallPlan(w io.Writer, p api.FirewallPlan, within time.Duration) {
+func printFirewallPlan(w io.Writer, p api.FirewallPlan, confirmTimeout time.Duration) {
 	if len(p.Diff) == 0 {
 		fmt.Fprintln(w, "The firewall's settings are so already.")
 		return
@@ -254,7 +254,7 @@ func printFirewallPlan(w io.Writer, p api.FirewallPlan, within time.Duration) {
 		fmt.Fprintf(w, "%s does not answer, and follows when it is back.\n", strings.Join(p.Silent, " and "))
 	}
 	if p.Try {
-		fmt.Fprintf(w, "It could shut somebody out: each node tries it for %s, and returns unless it is confirmed.\n", within)
+		fmt.Fprintf(w, "It could shut somebody out: each node tries it for %s, and returns unless it is confirmed.\n", confirmTimeout)
 	}
 }
 
@@ -264,7 +264,7 @@ func showFirewall(c *cli.Context) error {
 		return err
 	}
 	if name := c.String("node"); name != "" {
-		if v, err = viewOf(v, name); err != nil {
+		if v, err = nodeFirewallView(v, name); err != nil {
 			return err
 		}
 	}
@@ -285,8 +285,8 @@ func showFirewall(c *cli.Context) error {
 	return nil
 }
 
-// viewOf is the view of one node.
-func viewOf(v api.FirewallView, name string) (api.FirewallView, error) {
+// nodeFirewallView restricts v to the named node.
+func nodeFirewallView(v api.FirewallView, name string) (api.FirewallView, error) {
 	var names []string
 	for _, s := range v.Nodes {
 		if s.Node == name {
@@ -294,8 +294,8 @@ func viewOf(v api.FirewallView, name string) (api.FirewallView, error) {
 		}
 		names = append(names, s.Node)
 	}
-	for _, silent := range v.Silent {
-		if silent == name {
+	for _, unreachable := range v.Silent {
+		if unreachable == name {
 			return v, fmt.Errorf("%s does not answer", name)
 		}
 	}

@@ -18,8 +18,8 @@ import (
 	"pgha/internal/setup/hardenpg"
 )
 
-// hardenViolations is the exit status if check finds a violated rule, or apply leaves one for the operator to fix.
-const hardenViolations = 2
+// exitHardenViolations is the exit status if check finds a violated rule, or apply leaves a violation for the operator to fix.
+const exitHardenViolations = 2
 
 var (
 	profileFlag     = &cli.StringFlag{Name: "profile", Value: string(harden.Server), Usage: "server: nothing that a database host misses; strict: more, at a price that each rule names"}
@@ -72,10 +72,10 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 	}
 	p := newProgress()
 	h.Postgres = hardenpg.Open(c.Context, config.DefaultPaths(), func(ctx context.Context, req api.SettingsRequest) error {
-		_, err := runOperation(ctx, api.OpConfig, req, 5*time.Minute, func(step string) { p.say("%s", step) })
+		_, err := runOperation(ctx, api.OpConfig, req, 5*time.Minute, func(step string) { p.printf("%s", step) })
 		return err
 	})
-	o.Say = p.say
+	o.Say = p.printf
 	return h, o, nil
 }
 
@@ -107,7 +107,7 @@ func runHardenCheck(c *cli.Context) error {
 		}
 	}
 	if err == nil && !report.Clean() {
-		err = exitError{code: hardenViolations}
+		err = exitError{code: exitHardenViolations}
 	}
 	return err
 }
@@ -210,7 +210,7 @@ func runHardenApply(c *cli.Context) error {
 	case report.Count(harden.Failed)+report.Count(harden.Conflict) > 0:
 		return exitError{code: 1}
 	case !report.Clean():
-		return exitError{code: hardenViolations}
+		return exitError{code: exitHardenViolations}
 	}
 	return nil
 }

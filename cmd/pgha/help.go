@@ -15,36 +15,36 @@ import (
 	"pgha/internal/ui/doctor"
 )
 
-// A command's UsageText are its examples: the library's man page has them too.
+// UsageText holds a command's examples, so that the generated man page includes them too.
 const (
-	usageOf    = `{{if not .SkipFlagParsing}} [options]{{end}}{{if .ArgsUsage}} {{.ArgsUsage}}{{end}}`
-	examplesOf = "{{if .UsageText}}\nEXAMPLES:\n   {{wrap .UsageText 3}}\n{{end}}"
+	usageTemplate    = `{{if not .SkipFlagParsing}} [options]{{end}}{{if .ArgsUsage}} {{.ArgsUsage}}{{end}}`
+	examplesTemplate = "{{if .UsageText}}\nEXAMPLES:\n   {{wrap .UsageText 3}}\n{{end}}"
 )
 
 var (
-	libraryUsage   = regexp.MustCompile(`(?s)\{\{template "usageTemplate" \.\}\}\{\{if \.Category\}\}.*?\{\{end\}\}`)
-	commandHelp    = libraryUsage.ReplaceAllLiteralString(cli.CommandHelpTemplate, "{{.HelpName}}"+usageOf) + examplesOf
-	subcommandHelp = libraryUsage.ReplaceAllLiteralString(cli.SubcommandHelpTemplate, "{{.HelpName}} [COMMAND]"+usageOf) + examplesOf
+	defaultUsagePattern    = regexp.MustCompile(`(?s)\{\{template "usageTemplate" \.\}\}\{\{if \.Category\}\}.*?\{\{end\}\}`)
+	commandHelpTemplate    = defaultUsagePattern.ReplaceAllLiteralString(cli.CommandHelpTemplate, "{{.HelpName}}"+usageTemplate) + examplesTemplate
+	subcommandHelpTemplate = defaultUsagePattern.ReplaceAllLiteralString(cli.SubcommandHelpTemplate, "{{.HelpName}} [COMMAND]"+usageTemplate) + examplesTemplate
 )
 
-// tidyHelp leaves out of the commands' help what says nothing.
-func tidyHelp(commands []*cli.Command) {
+// simplifyHelp removes categories and boolean defaults from the commands' help.
+func simplifyHelp(commands []*cli.Command) {
 	for _, c := range commands {
-		c.CustomHelpTemplate = commandHelp
+		c.CustomHelpTemplate = commandHelpTemplate
 		if len(c.Subcommands) > 0 {
-			c.CustomHelpTemplate = subcommandHelp
+			c.CustomHelpTemplate = subcommandHelpTemplate
 		}
 		for _, f := range c.Flags {
 			if b, ok := f.(*cli.BoolFlag); ok && b.DefaultText == "" {
 				b.DisableDefaultText = true
 			}
 		}
-		tidyHelp(c.Subcommands)
+		simplifyHelp(c.Subcommands)
 	}
 }
 
-// namePages has the help of commands name the pages that are called like them.
-func namePages(commands []*cli.Command) {
+// linkManualPages makes each command's help refer to the manual page of the same name, if any.
+func linkManualPages(commands []*cli.Command) {
 	pages := docs.Topics()
 	for _, c := range commands {
 		if slices.Contains(pages, c.Name) {
@@ -58,7 +58,7 @@ func helpCommand() *cli.Command {
 		Name: "help", Aliases: []string{"h"}, ArgsUsage: "[TOPIC]", HideHelpCommand: true,
 		Usage: "explain a command, an alert, a finding of pgha doctor, or another TOPIC: pgha help topics lists them",
 		BashComplete: func(c *cli.Context) {
-			fmt.Fprintln(c.App.Writer, strings.Join(topics(c.App), "\n"))
+			fmt.Fprintln(c.App.Writer, strings.Join(helpTopics(c.App), "\n"))
 		},
 		Action: func(c *cli.Context) error {
 			switch {
@@ -66,18 +66,18 @@ func helpCommand() *cli.Command {
 				return cli.ShowAppHelp(c)
 			case c.Args().First() == "topics":
 				return listTopics(c.App.Writer)
-			case commandAt(c.App.Commands, c.Args().Slice()):
+			case isCommandPath(c.App.Commands, c.Args().Slice()):
 				return c.App.RunContext(c.Context, slices.Concat([]string{"pgha"}, c.Args().Slice(), []string{"--help"}))
 			case c.NArg() > 1:
 				return fmt.Errorf("no command %q: see pgha help", strings.Join(c.Args().Slice(), " "))
 			}
-			return explain(c.App, c.Args().First())
+			return printTopic(c.App, c.Args().First())
 		},
 	}
 }
 
-// commandAt says whether the words are a command's name.
-func commandAt(commands []*cli.Command, words []string) bool {
+// isCommandPath reports whether words name a visible command or subcommand.
+func isCommandPath(commands []*cli.Command, words []string) bool {
 	for _, w := range words {
 		i := slices.IndexFunc(commands, func(c *cli.Command) bool { return c.HasName(w) && !c.Hidden })
 		if i < 0 {
@@ -88,19 +88,19 @@ func commandAt(commands []*cli.Command, words []string) bool {
 	return true
 }
 
-// explain prints what there is about a topic that is no command.
-func explain(app *cli.App, topic string) error {
+// printTopic prints the help for a doctor check, manual page or alert.
+func printTopic(app *cli.App, topic string) error {
 	check, err := doctor.Find(topic)
 	if err == nil {
 		doctor.Explain(app.Writer, check)
 	}
 	page := docs.Find(topic)
 	if page == "" {
-		page = docs.Find(alerts()[topic])
+		page = docs.Find(alertRunbooks()[topic])
 	}
 	if page == "" && err != nil {
-		if near := meant(topic, topics(app)); near != "" {
-			return fmt.Errorf("no help on %q: did you mean pgha help %s?", topic, near)
+		if suggestion := suggestName(topic, helpTopics(app)); suggestion != "" {
+			return fmt.Errorf("no help on %q: did you mean pgha help %s?", topic, suggestion)
 		}
 		return fmt.Errorf("no help on %q: pgha help topics lists what there is", topic)
 	}
@@ -111,19 +111,19 @@ func explain(app *cli.App, topic string) error {
 	return nil
 }
 
-var alertRule = regexp.MustCompile(`(?s)- alert: (\w+)\n.*?runbook: (\S+)`)
+var alertRulePattern = regexp.MustCompile(`(?s)- alert: (\w+)\n.*?runbook: (\S+)`)
 
-// alerts are the pages that the alerts point to, by the alerts' names.
-func alerts() map[string]string {
+// alertRunbooks returns each alert's runbook page by alert name.
+func alertRunbooks() map[string]string {
 	out := map[string]string{}
-	for _, m := range alertRule.FindAllStringSubmatch(string(assets.PrometheusRules), -1) {
+	for _, m := range alertRulePattern.FindAllStringSubmatch(string(assets.PrometheusRules), -1) {
 		out[m[1]] = m[2]
 	}
 	return out
 }
 
-// topics are the names that pgha help takes, but for the sections of pages.
-func topics(app *cli.App) []string {
+// helpTopics returns the names that pgha help accepts, except for page sections.
+func helpTopics(app *cli.App) []string {
 	out := []string{"topics"}
 	for _, c := range app.Commands {
 		if !c.Hidden {
@@ -134,7 +134,7 @@ func topics(app *cli.App) []string {
 	for _, c := range doctor.Checks() {
 		out = append(out, c.ID)
 	}
-	for name := range alerts() {
+	for name := range alertRunbooks() {
 		out = append(out, name)
 	}
 	slices.Sort(out)
@@ -153,45 +153,44 @@ func listTopics(w io.Writer) error {
 	return nil
 }
 
-// meant returns the name that was probably meant, or "".
-func meant(typed string, names []string) string {
-	begins := func(n string) bool { return len(typed) > 2 && strings.HasPrefix(n, typed) }
-	if i := slices.IndexFunc(names, begins); i >= 0 {
+// suggestName returns the likely correction of input among names, or "".
+func suggestName(input string, names []string) string {
+	hasPrefix := func(n string) bool { return len(input) > 2 && strings.HasPrefix(n, input) }
+	if i := slices.IndexFunc(names, hasPrefix); i >= 0 {
 		return names[i]
 	}
-	near := config.Nearest(typed, names)
-	if near == "" || near[0] != typed[0] { // hardly anybody slips at once
+	suggestion := config.Nearest(input, names)
+	if suggestion == "" || suggestion[0] != input[0] { // the first letter is rarely mistyped
 		return ""
 	}
-	return near
+	return suggestion
 }
 
-// noCommand refuses a word that is none of the commands below path, and names the one
-// that was probably meant, or else the remedy.
-func noCommand(typed, path string, commands []*cli.Command, remedy string) error {
+// unknownCommandError returns the error for an unknown subcommand of path. It suggests a similar command, falling back to remedy.
+func unknownCommandError(input, path string, commands []*cli.Command, remedy string) error {
 	var names []string
 	for _, c := range commands {
 		if !c.Hidden {
 			names = append(names, c.Name)
 		}
 	}
-	if near := meant(typed, names); near != "" {
-		remedy = fmt.Sprintf("did you mean %s %s?", path, near)
+	if suggestion := suggestName(input, names); suggestion != "" {
+		remedy = fmt.Sprintf("did you mean %s %s?", path, suggestion)
 	}
-	return fmt.Errorf("no command %q: %s", typed, remedy)
+	return fmt.Errorf("no command %q: %s", input, remedy)
 }
 
-var unknownFlag = regexp.MustCompile(`not defined: -+(\S+)$`)
+var unknownFlagPattern = regexp.MustCompile(`not defined: -+(\S+)$`)
 
-// wrongFlag adds to an error of the library what to do.
-func wrongFlag(err error, flags []cli.Flag, remedy string) error {
-	if m := unknownFlag.FindStringSubmatch(err.Error()); m != nil {
+// flagUsageError adds remedy, and a similar flag if any, to a flag parsing error.
+func flagUsageError(err error, flags []cli.Flag, remedy string) error {
+	if m := unknownFlagPattern.FindStringSubmatch(err.Error()); m != nil {
 		var names []string
 		for _, f := range flags {
 			names = append(names, f.Names()[0])
 		}
-		if near := meant(m[1], names); near != "" {
-			return fmt.Errorf("%w: did you mean --%s? Else %s", err, near, remedy)
+		if suggestion := suggestName(m[1], names); suggestion != "" {
+			return fmt.Errorf("%w: did you mean --%s? Else %s", err, suggestion, remedy)
 		}
 	}
 	return fmt.Errorf("%w: %s", err, remedy)

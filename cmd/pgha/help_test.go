@@ -11,7 +11,7 @@ import (
 	"pgha/docs"
 )
 
-// What doctor and the alerts point to is there on every host.
+// TestHelpOnTopics checks that the pages referenced by doctor and the alerts are built into the binary.
 func TestHelpOnTopics(t *testing.T) {
 	for topic, want := range map[string]string{
 		"replace-a-vm":                  "sudo pgha member replace n2",
@@ -30,15 +30,15 @@ func TestHelpOnTopics(t *testing.T) {
 		"without-hands-pgha-up":         "Beside the file lie two secrets (pgha help install.md#a-secret-given-beforehand)",
 	} {
 		var code int
-		out, errs := capture(t, "", func() { code = run(append([]string{"pgha", "help"}, strings.Fields(topic)...)) })
-		if code != 0 || errs != "" || !strings.Contains(out, want) {
-			t.Errorf("pgha help %s: exit status %d, %q, prints %q, want %q", topic, code, errs, out, want)
+		out, stderr := captureOutput(t, "", func() { code = run(append([]string{"pgha", "help"}, strings.Fields(topic)...)) })
+		if code != 0 || stderr != "" || !strings.Contains(out, want) {
+			t.Errorf("pgha help %s: exit status %d, %q, prints %q, want %q", topic, code, stderr, out, want)
 		}
 	}
-	if len(alerts()) < 25 {
-		t.Errorf("only %d alerts were found", len(alerts()))
+	if len(alertRunbooks()) < 25 {
+		t.Errorf("only %d alerts were found", len(alertRunbooks()))
 	}
-	for alert, page := range alerts() {
+	for alert, page := range alertRunbooks() {
 		if docs.Find(page) == "" {
 			t.Errorf("pgha help %s: there is no %s", alert, page)
 		}
@@ -48,9 +48,8 @@ func TestHelpOnTopics(t *testing.T) {
 	}
 }
 
-// Alerts that were exported from an earlier version name pages and sections by their
-// former names, and so do people.
-func TestFormerTopics(t *testing.T) {
+// TestLegacyTopicNames checks old page and section names, which users and alerts exported by earlier versions still use.
+func TestLegacyTopicNames(t *testing.T) {
 	for topic, want := range map[string]string{
 		"docs/operators-guide.md#backups":                                          "pgha backup on",
 		"docs/operators-guide.md#certificates":                                     "pgha cert list",
@@ -82,21 +81,20 @@ func TestFormerTopics(t *testing.T) {
 	}
 }
 
-// The help of each command says nothing that needs no saying, and those that people use
-// most have examples.
-func TestHelpOfCommands(t *testing.T) {
+// TestCommandHelp checks that help omits boilerplate and that the most used commands have examples.
+func TestCommandHelp(t *testing.T) {
 	examples := strings.Split("init,join,up,status,switchover,config set,user create,db create,backup on,restore,upgrade,upgrade postgres,member replace", ",")
 	noise := regexp.MustCompile(`\(default: (false|0s)\)|CATEGORY:`)
-	var look func(path []string, commands []*cli.Command)
-	look = func(path []string, commands []*cli.Command) {
+	var walk func(path []string, commands []*cli.Command)
+	walk = func(path []string, commands []*cli.Command) {
 		for _, c := range commands {
 			words := append(slices.Clone(path), c.Name)
-			look(words, c.Subcommands)
+			walk(words, c.Subcommands)
 			if c.SkipFlagParsing {
 				continue
 			}
 			name := strings.Join(words[1:], " ")
-			out, _ := capture(t, "", func() { run(append(words, "--help")) })
+			out, _ := captureOutput(t, "", func() { run(append(words, "--help")) })
 			if !strings.Contains(out, c.Usage) || noise.MatchString(out) {
 				t.Errorf("pgha %s --help prints %s", name, out)
 			}
@@ -105,5 +103,5 @@ func TestHelpOfCommands(t *testing.T) {
 			}
 		}
 	}
-	look([]string{"pgha"}, newApp().Commands)
+	walk([]string{"pgha"}, newApp().Commands)
 }

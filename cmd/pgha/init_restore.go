@@ -56,25 +56,25 @@ func readRecoveryKey(c *cli.Context) (key backup.RecoveryKey, err error) {
 			return key, fmt.Errorf("--store: %w", err)
 		}
 	}
-	return withStoreKey(c, key)
+	return withRepoKey(c, key)
 }
 
-// withStoreKey replaces the access key in a recovery key with the one from --key-file.
-func withStoreKey(c *cli.Context, key backup.RecoveryKey) (backup.RecoveryKey, error) {
+// withRepoKey replaces the access key in a recovery key with the contents of --key-file.
+func withRepoKey(c *cli.Context, key backup.RecoveryKey) (backup.RecoveryKey, error) {
 	if !c.IsSet("key-file") {
 		return key, nil
 	}
-	store, err := pgbackrest.ParseStore(key.Store)
+	repo, err := pgbackrest.ParseStore(key.Store)
 	if err != nil {
 		return key, err
 	}
-	if store.Kind == pgbackrest.Directory {
+	if repo.Kind == pgbackrest.Directory {
 		return key, fmt.Errorf("the backups are in %s, and a directory has no key: leave out --key-file", key.Store)
 	}
-	text, err := storeKey(c.String("key-file"), store.Kind)
+	text, err := readRepoKey(c.String("key-file"), repo.Kind)
 	if err != nil {
 		return key, err
 	}
-	key.Secrets.Key.ID, key.Secrets.Key.Secret, err = splitKey(text, store.Kind)
+	key.Secrets.Key.ID, key.Secrets.Key.Secret, err = parseRepoKey(text, repo.Kind)
 	return key, err
 }

@@ -34,7 +34,7 @@ func TestKeyFileEncodings(t *testing.T) {
 	k := backup.RecoveryKey{Store: "azure://acme/backups", ClusterID: "ID",
 		Secrets: backup.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{Secret: "a2V5"}}}
 	file := filepath.Join(t.TempDir(), "key")
-	for name, save := range map[string]func(text string) []byte{
+	for name, encode := range map[string]func(text string) []byte{
 		"with a BOM": func(text string) []byte { return []byte("\ufeff" + text + "\r\n") },
 		"by PowerShell": func(text string) (out []byte) {
 			for _, u := range utf16.Encode([]rune("\ufeff" + text + "\r\n")) {
@@ -43,28 +43,28 @@ func TestKeyFileEncodings(t *testing.T) {
 			return out
 		},
 	} {
-		if err := os.WriteFile(file, save(k.String()), 0o600); err != nil {
+		if err := os.WriteFile(file, encode(k.String()), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		if got, err := readRecoveryKey(initContext(t, map[string]string{"restore-file": file})); err != nil || got.Secrets != k.Secrets {
 			t.Errorf("the recovery key, saved %s: %+v, %v", name, got, err)
 		}
-		if err := os.WriteFile(file, save(k.Secrets.Key.Secret), 0o600); err != nil {
+		if err := os.WriteFile(file, encode(k.Secrets.Key.Secret), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		if got, err := storeKey(file, pgbackrest.Azure); err != nil || got != k.Secrets.Key.Secret {
+		if got, err := readRepoKey(file, pgbackrest.Azure); err != nil || got != k.Secrets.Key.Secret {
 			t.Errorf("the store's key, saved %s: %q, %v", name, got, err)
 		}
 	}
 }
 
-func TestKeyFileReplacesStoreKey(t *testing.T) {
+func TestKeyFileReplacesRepoKey(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "key")
 	if err := os.WriteFile(file, []byte("new:secret\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	read := func(store string) (backup.RecoveryKey, error) {
-		key := backup.RecoveryKey{Store: store, ClusterID: "ID"}
+	read := func(repo string) (backup.RecoveryKey, error) {
+		key := backup.RecoveryKey{Store: repo, ClusterID: "ID"}
 		return readRecoveryKey(initContext(t, map[string]string{"restore": key.String(), "key-file": file}))
 	}
 	if got, err := read("s3://acme?region=here"); err != nil || got.Secrets.Key != (pgbackrest.Key{ID: "new", Secret: "secret"}) {

@@ -56,11 +56,11 @@ func showLogs(c *cli.Context) error {
 		}
 		fmt.Fprintln(c.App.Writer, r.Text())
 	}
-	return logs.Together(c.Context, sources, q, show, sayLog)
+	return logs.Together(c.Context, sources, q, show, reportLogAvailability)
 }
 
-// sayLog tells beside the log whose cannot be had.
-func sayLog(name string, err error) {
+// reportLogAvailability prints to stderr that a node's log is unreadable, or readable again if err is nil.
+func reportLogAvailability(name string, err error) {
 	if name != "" {
 		name = " of " + name
 	}
@@ -76,7 +76,7 @@ func logQuery(c *cli.Context, now time.Time) (logs.Query, error) {
 		return logs.Query{}, errors.New("--lines must not be negative")
 	}
 	component := c.Args().First()
-	if component == api.PartPostgres { // as status and upgrade call it
+	if component == api.PartPostgres { // the name that status and upgrade use
 		component = logs.Postgres
 	}
 	q := logs.Query{Component: component, Lines: c.Int("lines"), Follow: c.Bool("follow")}
@@ -93,8 +93,7 @@ func logQuery(c *cli.Context, now time.Time) (logs.Query, error) {
 	return q, q.Check()
 }
 
-// logSources are the nodes that are asked for: this one alone, unless others are
-// named.
+// logSources returns the log sources of the requested nodes, by default only the local node.
 func logSources(p config.Paths, component string, all bool, names []string) ([]logs.Source, error) {
 	if all && len(names) > 0 {
 		return nil, errors.New("use --all-nodes or --node, not both")
@@ -115,7 +114,7 @@ func logSources(p config.Paths, component string, all bool, names []string) ([]l
 		switch {
 		case !slices.Contains(known, name):
 			return nil, fmt.Errorf("there is no node %q: the cluster has %s", name, strings.Join(known, ", "))
-		case all && component == logs.Postgres && members.Witness(name): // it has none
+		case all && component == logs.Postgres && members.Witness(name): // no PostgreSQL log
 		case slices.ContainsFunc(out, func(s logs.Source) bool { return s.Node == name }):
 		case name == members.Self:
 			out = append(out, logs.Source{Node: name, Read: p.LogFiles().Stream})

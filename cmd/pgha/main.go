@@ -1,9 +1,7 @@
-// Command pgha runs PostgreSQL on two VMs and a witness so that it survives
-// the loss of any one of them.
+// Command pgha runs PostgreSQL on two VMs and a witness so that it survives the loss of any one of them.
 //
-// Each command has a file: its flags, its questions, and how it tells the result. None
-// knows of another, and what they do is done in the packages that they call; so this one
-// is as large as there are commands.
+// Each command has a file with its flags, prompts and output. Commands are independent of each other and leave the work to the
+// packages that they call, so this package grows only with the number of commands.
 package main
 
 import (
@@ -25,12 +23,11 @@ import (
 )
 
 func main() {
-	lab.MaybeInit() // does not return in the first process of a lab's host
+	lab.MaybeInit() // does not return in a lab host's init process
 	os.Exit(run(os.Args))
 }
 
-// exitError carries an exit status of its own, and what to say; with a nil err
-// everything has been said.
+// exitError is an error with a specific exit status. A nil err means that all output is already printed.
 type exitError struct {
 	code int
 	err  error
@@ -49,39 +46,39 @@ func run(args []string) int {
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
 	defer stop()
 	app := newApp()
-	err := app.RunContext(ctx, flagsFirst(app, args))
+	err := app.RunContext(ctx, reorderArgs(app, args))
 	if err == nil {
 		return 0
 	}
-	if next := (*upgrade.Reexec)(nil); errors.As(err, &next) {
-		err = next.Exec(ctx) // comes back only when it fails
+	if reexec := (*upgrade.Reexec)(nil); errors.As(err, &reexec) {
+		err = reexec.Exec(ctx) // returns only on failure
 	}
 	exit := exitError{code: 1, err: err}
 	errors.As(err, &exit)
 	if exit.err != nil {
 		fmt.Fprintln(os.Stderr, "pgha: "+err.Error())
 		if wantsJSON(args) && app.Metadata[jsonPrinted] == nil {
-			_ = printJSON(app.Writer, failureOf(err)) // who does not read it has the status
+			_ = printJSON(app.Writer, newJSONError(err)) // the exit status still reports the failure
 		}
 	}
 	return exit.code
 }
 
-// failure is what programs get where a command has failed.
-type failure struct {
+// jsonError is the --json output of a failed command.
+type jsonError struct {
 	Error cluster.Error `json:"error"`
 }
 
-// failureOf tells an error to programs: by its code, if it is one that a cluster gives.
-func failureOf(err error) failure {
-	var refused *cluster.Error
-	if errors.As(err, &refused) {
-		return failure{cluster.Error{Code: refused.Code, Message: err.Error()}}
+// newJSONError converts err, preserving the code of a cluster.Error.
+func newJSONError(err error) jsonError {
+	var clusterErr *cluster.Error
+	if errors.As(err, &clusterErr) {
+		return jsonError{cluster.Error{Code: clusterErr.Code, Message: err.Error()}}
 	}
-	return failure{cluster.Error{Code: "failed", Message: err.Error()}}
+	return jsonError{cluster.Error{Code: "failed", Message: err.Error()}}
 }
 
-// wantsJSON says whether the flag is among the arguments, wherever a command has failed.
+// wantsJSON reports whether args contain --json. It works even if the command failed before parsing its flags.
 func wantsJSON(args []string) bool {
 	if end := slices.Index(args, "--"); end >= 0 {
 		args = args[:end]
@@ -98,24 +95,24 @@ func newApp() *cli.App {
 			"On the second host:  pgha join TOKEN\n" +
 			"On a small third:    pgha join --witness TOKEN",
 		EnableBashCompletion: true,
-		HideVersion:          true, // it has a letter that other programs have for something else
+		HideVersion:          true, // the built-in flag claims -v, which usually means verbose
 		Flags:                []cli.Flag{&cli.BoolFlag{Name: "version", Usage: "print the version", DisableDefaultText: true}, cli.HelpFlag},
-		// main prints errors, once.
+		// run prints errors, once.
 		ExitErrHandler: func(*cli.Context, error) {},
 		OnUsageError: func(c *cli.Context, err error, _ bool) error {
-			return wrongFlag(err, c.App.VisibleFlags(), "see pgha help")
+			return flagUsageError(err, c.App.VisibleFlags(), "see pgha help")
 		},
 		Commands: []*cli.Command{
 			initCommand(), joinCommand(), upCommand(), statusCommand(), doctorCommand(), watchCommand(), configCommand(), tokenCommand(), psqlCommand(), logsCommand(), reportCommand(),
 			certCommand(), runCommand(), resetCommand(), memberCommand(), leaveCommand(), demoCommand(), versionCommand(), completionCommand(), eventsCommand(), rotateCommand(),
 			switchoverCommand(), failoverCommand(), pauseCommand(), resumeCommand(), maintenanceCommand(), upgradeCommand(), recoverCommand(), snapshotCommand(),
 			restartCommand(), reloadCommand(), hostTaskCommand(), reinitCommand(), collationCommand(), dbCommand(), userCommand(), hardenCommand(), firewallCommand(),
-			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withCheck(backupCommand()), restoreCommand(), backupChannelCommand(), heartCommand(),
+			adminPasswordCommand(), scrapeTokenCommand(), pageCommand(), monitoringCommand(), withRecoveryCommands(backupCommand()), restoreCommand(), backupChannelCommand(), heartbeatCommand(),
 		},
 		Action: func(c *cli.Context) error {
 			switch {
 			case c.Args().Present():
-				return noCommand(c.Args().First(), "pgha", c.App.Commands, "see pgha help")
+				return unknownCommandError(c.Args().First(), "pgha", c.App.Commands, "see pgha help")
 			case c.Bool("version"):
 				printVersion(c.App.Writer)
 				return nil
@@ -125,73 +122,72 @@ func newApp() *cli.App {
 	}
 	app.Commands = append(append(app.Commands, manual()...), helpCommand())
 	for _, c := range app.Commands {
-		plainUsageErrors(c)
-		takeYes(c)
+		setUsageErrorHandlers(c)
+		acceptYesFlag(c)
 	}
-	namePages(app.Commands)
-	tidyHelp(app.Commands)
+	linkManualPages(app.Commands)
+	simplifyHelp(app.Commands)
 	return app
 }
 
-// plainUsageErrors has a wrong flag answered by one line instead of the help.
-func plainUsageErrors(c *cli.Command) {
-	wrong := func(err error) error {
+// setUsageErrorHandlers makes c and its subcommands report a usage error in one line instead of printing the help.
+func setUsageErrorHandlers(c *cli.Command) {
+	withExitStatus := func(err error) error {
 		if c.Name == "status" || c.Name == "doctor" {
-			return cannotTell(err)
+			return withUnknownExitStatus(err)
 		}
 		return err
 	}
 	c.OnUsageError = func(ctx *cli.Context, err error, _ bool) error {
-		return wrong(wrongFlag(err, ctx.Command.VisibleFlags(), fmt.Sprintf("see %s --help", ctx.Command.HelpName)))
+		return withExitStatus(flagUsageError(err, ctx.Command.VisibleFlags(), fmt.Sprintf("see %s --help", ctx.Command.HelpName)))
 	}
 	var names []string
 	for _, sub := range c.Subcommands {
-		plainUsageErrors(sub)
+		setUsageErrorHandlers(sub)
 		names = append(names, sub.Name)
 	}
 	if len(names) == 0 {
 		if action := c.Action; c.ArgsUsage == "" && !c.Hidden { // a command that documents no arguments accepts none
 			c.Action = func(ctx *cli.Context) error {
-				if err := noArgs(ctx); err != nil {
-					return wrong(err)
+				if err := requireNoArgs(ctx); err != nil {
+					return withExitStatus(err)
 				}
 				return action(ctx)
 			}
 		}
 		return
 	}
-	alone, with := c.Action, "alone, or with"
-	if alone == nil { // it only groups others
-		alone, with = cli.ShowSubcommandHelp, "with"
+	defaultAction, phrase := c.Action, "alone, or with"
+	if defaultAction == nil { // c only groups subcommands
+		defaultAction, phrase = cli.ShowSubcommandHelp, "with"
 	}
 	c.Action = func(ctx *cli.Context) error {
-		if ctx.Args().Present() { // none of these takes an argument of its own
-			remedy := fmt.Sprintf("use %s %s one of %s", ctx.Command.HelpName, with, strings.Join(names, ", "))
-			return wrong(noCommand(ctx.Args().First(), ctx.Command.HelpName, c.Subcommands, remedy))
+		if ctx.Args().Present() { // parent commands take no arguments
+			remedy := fmt.Sprintf("use %s %s one of %s", ctx.Command.HelpName, phrase, strings.Join(names, ", "))
+			return withExitStatus(unknownCommandError(ctx.Args().First(), ctx.Command.HelpName, c.Subcommands, remedy))
 		}
-		return alone(ctx)
+		return defaultAction(ctx)
 	}
 }
 
 var jsonFlag = &cli.BoolFlag{Name: "json", Usage: "print JSON"}
 var yesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Usage: "do not ask"}
 
-// needlessYes is yesFlag where nothing is asked.
-var needlessYes = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Hidden: true}
+// hiddenYesFlag replaces yesFlag on commands that never prompt.
+var hiddenYesFlag = &cli.BoolFlag{Name: "yes", Aliases: []string{"y"}, Hidden: true}
 
-// takeYes has a command that never asks take --yes as well: scripts pass it
-// everywhere.
-func takeYes(c *cli.Command) {
+// acceptYesFlag adds --yes to commands that never prompt, because scripts pass it everywhere.
+func acceptYesFlag(c *cli.Command) {
 	for _, sub := range c.Subcommands {
-		takeYes(sub)
+		acceptYesFlag(sub)
 	}
 	if !c.SkipFlagParsing && !slices.Contains(c.Flags, cli.Flag(yesFlag)) {
-		c.Flags = append(slices.Clone(c.Flags), needlessYes) // others may share the list
+		c.Flags = append(slices.Clone(c.Flags), hiddenYesFlag) // the slice may be shared
 	}
 }
 
-// noArgs refuses arguments that a command would ignore.
-func noArgs(c *cli.Context) error {
+// requireNoArgs rejects arguments that a command would ignore.
+func requireNoArgs(c *cli.Context) error {
 	if c.Args().Present() {
 		return fmt.Errorf("%s takes no argument, but was given %q", commandName(c), c.Args().First())
 	}

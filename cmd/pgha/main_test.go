@@ -24,9 +24,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// capture returns what f writes to standard output and to standard error. What
-// it reads from standard input is in.
-func capture(t *testing.T, in string, f func()) (stdout, stderr string) {
+// captureOutput runs f with in as stdin and returns its stdout and stderr.
+func captureOutput(t *testing.T, in string, f func()) (stdout, stderr string) {
 	t.Helper()
 	file := func(name, text string) *os.File {
 		f, err := os.CreateTemp(t.TempDir(), name)
@@ -57,8 +56,8 @@ func capture(t *testing.T, in string, f func()) (stdout, stderr string) {
 	return read(o), read(e)
 }
 
-// A wrong command line is answered by one line on standard error that says what
-// to do; nothing is run and nothing printed. (No case gets as far as the host.)
+// TestUsageErrors checks that an invalid command line runs nothing and prints only one line, with a remedy, to stderr. No case
+// touches the host.
 func TestUsageErrors(t *testing.T) {
 	checkUsageErrors(t, []usageCase{
 		{"bogus", 1, `no command "bogus": see pgha help`},
@@ -123,66 +122,63 @@ func checkUsageErrors(t *testing.T, cases []usageCase) {
 	for _, tc := range cases {
 		t.Run(tc.args, func(t *testing.T) {
 			var code int
-			out, errs := capture(t, "", func() { code = run(append([]string{"pgha"}, strings.Fields(tc.args)...)) })
+			out, stderr := captureOutput(t, "", func() { code = run(append([]string{"pgha"}, strings.Fields(tc.args)...)) })
 			if code != tc.code || out != "" {
 				t.Errorf("exit status %d, want %d; standard output %q", code, tc.code, out)
 			}
-			if !strings.HasPrefix(errs, "pgha: ") || strings.Count(errs, "\n") != 1 || !strings.Contains(errs, tc.want) {
-				t.Errorf("standard error %q, want one line with %q", errs, tc.want)
+			if !strings.HasPrefix(stderr, "pgha: ") || strings.Count(stderr, "\n") != 1 || !strings.Contains(stderr, tc.want) {
+				t.Errorf("standard error %q, want one line with %q", stderr, tc.want)
 			}
 		})
 	}
 }
 
-// A script may pass --yes to every command, wherever it stands.
-func TestYesEverywhere(t *testing.T) {
-	var try func(path []string, commands []*cli.Command)
-	try = func(path []string, commands []*cli.Command) {
+func TestAllCommandsAcceptYes(t *testing.T) {
+	var walk func(path []string, commands []*cli.Command)
+	walk = func(path []string, commands []*cli.Command) {
 		for _, c := range commands {
 			words := append(slices.Clone(path), c.Name)
-			try(words, c.Subcommands)
+			walk(words, c.Subcommands)
 			if c.SkipFlagParsing || c.Name == "help" {
 				continue
 			}
 			for _, flag := range []string{"--yes", "-y"} {
-				app, given := newApp(), false
-				dry(app.Commands, func(ctx *cli.Context) error { given = ctx.Bool("yes"); return nil })
-				if err := app.Run(flagsFirst(app, append(slices.Clone(words), flag))); err != nil || !given {
-					t.Errorf("%s %s: taken %v, %v", strings.Join(words, " "), flag, given, err)
+				app, accepted := newApp(), false
+				stubActions(app.Commands, func(ctx *cli.Context) error { accepted = ctx.Bool("yes"); return nil })
+				if err := app.Run(reorderArgs(app, append(slices.Clone(words), flag))); err != nil || !accepted {
+					t.Errorf("%s %s: taken %v, %v", strings.Join(words, " "), flag, accepted, err)
 				}
 			}
 		}
 	}
-	try([]string{"pgha"}, newApp().Commands)
+	walk([]string{"pgha"}, newApp().Commands)
 }
 
-// Whoever changes something can be asked first what it would be.
-func TestDryRunEverywhere(t *testing.T) {
-	// What these change, they say themselves, or it is undone by one command.
-	without := []string{"token", "snapshot save", "password", "page", "monitoring", "demo", "run", "harden revert", "doctor"}
-	var look func(path string, c *cli.Command)
-	look = func(path string, c *cli.Command) {
-		asks, says := false, false
+func TestMutatingCommandsHaveDryRun(t *testing.T) {
+	// These commands describe their own changes, or a single command undoes them.
+	exempt := []string{"token", "snapshot save", "password", "page", "monitoring", "demo", "run", "harden revert", "doctor"}
+	var walk func(path string, c *cli.Command)
+	walk = func(path string, c *cli.Command) {
+		mutates, hasDryRun := false, false
 		for _, f := range c.Flags {
-			asks = asks || f == cli.Flag(yesFlag) || f == cli.Flag(timeoutFlag) || f == cli.Flag(waitFlag)
-			says = says || f == cli.Flag(dryRunFlag)
+			mutates = mutates || f == cli.Flag(yesFlag) || f == cli.Flag(timeoutFlag) || f == cli.Flag(shortTimeoutFlag)
+			hasDryRun = hasDryRun || f == cli.Flag(dryRunFlag)
 		}
-		if asks && !says && !slices.ContainsFunc(without, func(w string) bool { return strings.HasPrefix(path, w) }) {
+		if mutates && !hasDryRun && !slices.ContainsFunc(exempt, func(w string) bool { return strings.HasPrefix(path, w) }) {
 			t.Errorf("pgha %s changes something, and has no --dry-run", path)
 		}
 		for _, sub := range c.Subcommands {
-			look(strings.TrimSpace(path+" "+sub.Name), sub)
+			walk(strings.TrimSpace(path+" "+sub.Name), sub)
 		}
 	}
 	for _, c := range newApp().Commands {
-		look(c.Name, c)
+		walk(c.Name, c)
 	}
 }
 
 func TestHelp(t *testing.T) {
-	// Not "config help": the library's help command, once it has run, has itself for a
-	// subcommand for the rest of the process, and fish's completion would then
-	// not come to an end, be it in the next run of this test.
+	// "config help" is omitted: once run, urfave/cli's help command is its own subcommand for the rest of the process. Fish
+	// completion would then recurse forever, even in the next run of this test.
 	for _, c := range [][2]string{
 		{"completion fish", "complete -c pgha"},
 		{"", "pgha join --witness TOKEN"},
@@ -196,14 +192,14 @@ func TestHelp(t *testing.T) {
 	} {
 		args, want := c[0], c[1]
 		var code int
-		out, errs := capture(t, "", func() { code = run(append([]string{"pgha"}, strings.Fields(args)...)) })
-		if code != 0 || errs != "" || !strings.Contains(out, want) {
-			t.Errorf("pgha %s: exit status %d, %q, prints %q", args, code, errs, out)
+		out, stderr := captureOutput(t, "", func() { code = run(append([]string{"pgha"}, strings.Fields(args)...)) })
+		if code != 0 || stderr != "" || !strings.Contains(out, want) {
+			t.Errorf("pgha %s: exit status %d, %q, prints %q", args, code, stderr, out)
 		}
 	}
 }
 
-// The completion scripts ask pgha itself.
+// TestCompletion checks the candidates that pgha returns to the completion scripts.
 func TestCompletion(t *testing.T) {
 	defer func(args []string) { os.Args = args }(os.Args)
 	for args, want := range map[string][]string{
@@ -216,8 +212,8 @@ func TestCompletion(t *testing.T) {
 		"completion": {"bash", "zsh", "fish"},
 	} {
 		words := append(append([]string{"pgha"}, strings.Fields(args)...), "--generate-bash-completion")
-		os.Args = words // the library looks there too
-		out, _ := capture(t, "", func() { run(words) })
+		os.Args = words // urfave/cli also reads os.Args
+		out, _ := captureOutput(t, "", func() { run(words) })
 		if diff := cmp.Diff(want, strings.Fields(out)); diff != "" {
 			t.Errorf("pgha %s (-want +got):\n%s", args, diff)
 		}
@@ -225,20 +221,20 @@ func TestCompletion(t *testing.T) {
 }
 
 func TestExitError(t *testing.T) {
-	if got := cannotTell(nil); got != nil {
+	if got := withUnknownExitStatus(nil); got != nil {
 		t.Errorf("no error became %v", got)
 	}
-	said := exitError{code: 2}
-	if got := cannotTell(said); !errors.Is(got, said) {
-		t.Errorf("%v became %v", said, got)
+	silentExit := exitError{code: 2}
+	if got := withUnknownExitStatus(silentExit); !errors.Is(got, silentExit) {
+		t.Errorf("%v became %v", silentExit, got)
 	}
 	cause := errors.New("broken")
 	var exit exitError
-	if got := cannotTell(cause); !errors.As(got, &exit) || exit.code != 3 || !errors.Is(got, cause) || got.Error() != "broken" {
+	if got := withUnknownExitStatus(cause); !errors.As(got, &exit) || exit.code != 3 || !errors.Is(got, cause) || got.Error() != "broken" {
 		t.Errorf("%v became %#v", cause, got)
 	}
-	if said.Error() != "exit status 2" {
-		t.Errorf("message %q", said.Error())
+	if silentExit.Error() != "exit status 2" {
+		t.Errorf("message %q", silentExit.Error())
 	}
 }
 
@@ -247,50 +243,50 @@ func TestConfirm(t *testing.T) {
 		t.Errorf("--yes: %v", err)
 	}
 	var err error
-	_, errs := capture(t, "yes\n", func() { err = confirm(false, "Really?") })
+	_, stderr := captureOutput(t, "yes\n", func() { err = confirm(false, "Really?") })
 	if !errors.Is(err, errDeclined) || !strings.Contains(err.Error(), "--yes") {
 		t.Errorf("without a terminal: %v", err)
 	}
-	if errs != "" {
-		t.Errorf("nobody is there, but was asked %q", errs)
+	if stderr != "" {
+		t.Errorf("nobody is there, but was asked %q", stderr)
 	}
 }
 
-func TestPsqlNode(t *testing.T) {
+func TestCutNodeFlag(t *testing.T) {
 	for _, tc := range []struct {
 		in, name, rest string
-		fails          bool
+		wantErr        bool
 	}{
 		{"", "", "", false},
 		{"-c x", "", "-c x", false},
 		{"--node n2", "n2", "", false},
 		{"--node n2 -c x", "n2", "-c x", false},
 		{"--node=n2 -c x", "n2", "-c x", false},
-		{"-c x --node n2", "", "-c x --node n2", false}, // psql's to refuse
+		{"-c x --node n2", "", "-c x --node n2", false}, // left for psql to reject
 		{"--node", "", "", true},
 		{"--node=", "", "", true},
 	} {
 		t.Run(tc.in, func(t *testing.T) {
-			name, rest, err := psqlNode(strings.Fields(tc.in))
-			if name != tc.name || strings.Join(rest, " ") != tc.rest || (err != nil) != tc.fails {
+			name, rest, err := cutNodeFlag(strings.Fields(tc.in))
+			if name != tc.name || strings.Join(rest, " ") != tc.rest || (err != nil) != tc.wantErr {
 				t.Errorf("psqlNode = %q, %q, %v", name, rest, err)
 			}
 		})
 	}
-	if _, _, err := psqlNode([]string{"--node", ""}); err == nil {
+	if _, _, err := cutNodeFlag([]string{"--node", ""}); err == nil {
 		t.Error("an empty name was taken for the primary's")
 	}
 }
 
 func TestProgress(t *testing.T) {
-	_, errs := capture(t, "", func() {
+	_, stderr := captureOutput(t, "", func() {
 		p := newProgress()
 		for _, s := range []string{"one", "one", "", "two\nlines", "one"} {
-			p.say("%s", s)
+			p.printf("%s", s)
 		}
 	})
 	var got []string
-	for line := range strings.Lines(errs) {
+	for line := range strings.Lines(stderr) {
 		got = append(got, strings.Fields(line)[1])
 	}
 	if diff := cmp.Diff([]string{"one", "two", "one"}, got); diff != "" {
@@ -308,9 +304,9 @@ func TestPrintJSON(t *testing.T) {
 	}
 }
 
-func TestCutHidesTheSecret(t *testing.T) {
+func TestTruncateTokenHidesSecret(t *testing.T) {
 	token := "pgha1_" + strings.Repeat("x", 200)
-	if got := cut(token); got != token[:12] || cut("short") != "short" {
+	if got := truncateToken(token); got != token[:12] || truncateToken("short") != "short" {
 		t.Errorf("cut is %q", got)
 	}
 }

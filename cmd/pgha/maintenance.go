@@ -17,26 +17,26 @@ func maintenanceCommand() *cli.Command {
 				Flags: []cli.Flag{
 					&cli.StringFlag{Name: "reason", Usage: "`TEXT` that status shows"},
 					&cli.BoolFlag{Name: "force", Usage: "also on a primary that nobody can take over from: it stays the primary"},
-					waitFlag, jsonFlag, dryRunFlag,
+					shortTimeoutFlag, jsonFlag, dryRunFlag,
 				},
 				Action: func(c *cli.Context) error {
-					return maintain(c, api.MaintenanceRequest{Reason: c.String("reason"), Force: c.Bool("force")})
+					return runMaintenance(c, api.MaintenanceRequest{Reason: c.String("reason"), Force: c.Bool("force")})
 				},
 			},
 			{
 				Name: "leave", ArgsUsage: "[NODE]", Usage: "bring NODE (this one) back, and wait until it takes its part again",
-				Flags: []cli.Flag{waitFlag, jsonFlag, dryRunFlag},
+				Flags: []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag},
 				Action: func(c *cli.Context) error {
-					return maintain(c, api.MaintenanceRequest{Leave: true})
+					return runMaintenance(c, api.MaintenanceRequest{Leave: true})
 				},
 			},
 		},
 	}
 }
 
-func maintain(c *cli.Context, req api.MaintenanceRequest) (err error) {
-	if req.Node, err = optionalNode(c); err != nil {
+func runMaintenance(c *cli.Context, req api.MaintenanceRequest) (err error) {
+	if req.Node, err = optionalNodeArg(c); err != nil {
 		return err
 	}
-	return operate(c, api.OpMaintenance, req)
+	return performAndShowStatus(c, api.OpMaintenance, req)
 }

@@ -8,8 +8,7 @@ import (
 	"github.com/urfave/cli/v2"
 )
 
-// manual is the command that prints the man page. It is in the program that makes packages,
-// and not in them.
+// manual returns the command that prints the man page. It is used to build packages and is omitted from the packaged binary.
 func manual() []*cli.Command {
 	return []*cli.Command{{
 		Name: "man", Hidden: true, Usage: "print the man page",

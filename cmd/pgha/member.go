@@ -43,7 +43,7 @@ func memberCommand() *cli.Command {
 	}
 }
 
-func oneName(c *cli.Context) (string, error) {
+func nodeNameArg(c *cli.Context) (string, error) {
 	if c.NArg() != 1 {
 		return "", fmt.Errorf("%s needs one node's NAME: see pgha member list", commandName(c))
 	}
@@ -72,7 +72,7 @@ func printMembers(w io.Writer, l api.MemberList) {
 		}
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, cmp.Or(m.Postgres, string(m.Role)), m.Address, cmp.Or(m.Version, "-"), m.State, etcd, m.Since.Local().Format(time.DateTime))
 	}
-	_ = t.Flush() // to a terminal or memory of our own; nobody to report a failed write to
+	_ = t.Flush() // a write error cannot be reported here
 	for _, g := range l.Ghosts {
 		fmt.Fprintf(w, "\n%s\n  -> %s\n", g.What, g.Mend)
 	}
@@ -88,16 +88,16 @@ func printMembers(w io.Writer, l api.MemberList) {
 }
 
 func removeMember(c *cli.Context) error {
-	name, err := oneName(c)
+	name, err := nodeNameArg(c)
 	if err != nil {
 		return err
 	}
 	req := api.MemberRemoveRequest{Name: name, AllowEven: c.Bool("allow-even")}
-	return confirmAndOperate(c, api.OpMemberRemove, req)
+	return confirmAndPerform(c, api.OpMemberRemove, req)
 }
 
 func replaceMember(c *cli.Context) error {
-	name, err := oneName(c)
+	name, err := nodeNameArg(c)
 	if err != nil {
 		return err
 	}

@@ -21,7 +21,7 @@ import (
 )
 
 func monitoringCommand() *cli.Command {
-	print := func(data []byte) cli.ActionFunc {
+	printAction := func(data []byte) cli.ActionFunc {
 		return func(c *cli.Context) error {
 			_, err := c.App.Writer.Write(data)
 			return err
@@ -41,8 +41,8 @@ func monitoringCommand() *cli.Command {
 				},
 				Action: exportMonitoring,
 			},
-			{Name: "rules", Usage: "print the alert rules for Prometheus", Action: print(assets.PrometheusRules)},
-			{Name: "dashboard", Usage: "print the dashboard for Grafana", Action: print(assets.GrafanaDashboard)},
+			{Name: "rules", Usage: "print the alert rules for Prometheus", Action: printAction(assets.PrometheusRules)},
+			{Name: "dashboard", Usage: "print the dashboard for Grafana", Action: printAction(assets.GrafanaDashboard)},
 		},
 	}
 }
@@ -56,7 +56,7 @@ func exportMonitoring(c *cli.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(c.Context, 30*time.Second)
 	defer cancel()
-	s, err := scrapeOf(ctx)
+	s, err := fetchScrapeConfig(ctx)
 	if err != nil {
 		return err
 	}
@@ -84,11 +84,11 @@ func exportMonitoring(c *cli.Context) error {
 		}
 		return outputJSON(c, map[string]any{"cluster": s.Cluster, "files": paths})
 	}
-	return explainMonitoring(c.App.Writer, dir, c.String("at"), s, files)
+	return printMonitoringSetup(c.App.Writer, dir, c.String("at"), s, files)
 }
 
-// scrapeOf asks the cluster for what Prometheus has to know of it.
-func scrapeOf(ctx context.Context) (metrics.Scrape, error) {
+// fetchScrapeConfig returns the targets, token and CA that Prometheus needs to scrape the cluster.
+func fetchScrapeConfig(ctx context.Context) (metrics.Scrape, error) {
 	local := localClient()
 	status, err := local.Status(ctx)
 	if err != nil {
@@ -109,8 +109,8 @@ func scrapeOf(ctx context.Context) (metrics.Scrape, error) {
 	return s, err
 }
 
-// explainMonitoring says what was written, and what to do with it.
-func explainMonitoring(w io.Writer, dir, at string, s metrics.Scrape, files []metrics.File) error {
+// printMonitoringSetup lists the exported files and explains how to install them.
+func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.Scrape, files []metrics.File) error {
 	t := newTable(w)
 	for _, f := range files {
 		fmt.Fprintf(t, "%s\t%s\n", filepath.Join(dir, f.Name), f.What)
@@ -130,6 +130,6 @@ func explainMonitoring(w io.Writer, dir, at string, s metrics.Scrape, files []me
    The nodes let clients' networks in (pgha config get clients). If Prometheus is in none:
      pgha firewall allow "tcp/%[3]s from ADDRESS # Prometheus"
 4. In Grafana: Dashboards, New, Import, dashboard.json.
-`, at, s.Cluster, s.Targets[0].Address[strings.LastIndexByte(s.Targets[0].Address, ':')+1:])
+`, installDir, s.Cluster, s.Targets[0].Address[strings.LastIndexByte(s.Targets[0].Address, ':')+1:])
 	return nil
 }

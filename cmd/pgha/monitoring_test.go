@@ -11,12 +11,12 @@ import (
 	"pgha/assets"
 )
 
-var quoted = regexp.MustCompile("`pgha ([^`]+)`")
+var quotedCommandPattern = regexp.MustCompile("`pgha ([^`]+)`")
 
-// TestAlertsNameCommands holds that whoever is woken can type what an alert says.
-func TestAlertsNameCommands(t *testing.T) {
+// TestAlertCommandsExist checks that an on-call operator can run the commands quoted in alerts.
+func TestAlertCommandsExist(t *testing.T) {
 	app := newApp()
-	found := quoted.FindAllStringSubmatch(string(assets.PrometheusRules), -1)
+	found := quotedCommandPattern.FindAllStringSubmatch(string(assets.PrometheusRules), -1)
 	if len(found) < 50 {
 		t.Fatalf("only %d commands were found", len(found))
 	}
@@ -31,7 +31,7 @@ func TestAlertsNameCommands(t *testing.T) {
 			}
 			command, commands, words = commands[i], commands[i].Subcommands, words[1:]
 		}
-		// One that only groups others has no flags of its own.
+		// A command that only groups subcommands has no flags of its own.
 		if command == nil || len(commands) > 0 && len(command.Flags) == 0 {
 			t.Errorf("there is no pgha %s", f[1])
 			continue

@@ -21,59 +21,57 @@ import (
 
 var timeoutFlag = &cli.DurationFlag{Name: "timeout", Usage: "stop waiting after this long; the command says what is not finished", DefaultText: "one hour"}
 
-// dryRunFlag is of every command that changes something.
+// dryRunFlag is shared by the commands that change state.
 var dryRunFlag = &cli.BoolFlag{Name: "dry-run", Usage: "say what would be done, and change nothing"}
 
-// operationFlags are what every operation takes.
+// operationFlags are the flags common to operations.
 var operationFlags = []cli.Flag{timeoutFlag, yesFlag, jsonFlag, dryRunFlag}
 
-// operate has the local daemon run an operation: it prints each step, and at the
-// end the status that the cluster is in.
-func operate[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	answer, err := perform(c, newProgress(), op, req)
+// performAndShowStatus runs an operation on the local daemon, printing each step and then the cluster status.
+func performAndShowStatus[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	raw, err := perform(c, newProgress(), op, req)
 	if err != nil {
 		return err
 	}
-	return finish(c, string(op), answer)
+	return printOutcome(c, string(op), raw)
 }
 
-// showPlan prints what an operation would do.
+// showPlan fetches and prints an operation's plan.
 func showPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	p, err := planOf(c.Context, op, req)
+	p, err := fetchPlan(c.Context, op, req)
 	if err != nil {
 		return err
 	}
-	return tellPlan(c, p)
+	return printDryRun(c, p)
 }
 
-// tellPlan ends a dry run.
-func tellPlan(c *cli.Context, p api.Plan) error {
+// printDryRun prints p as the result of a dry run.
+func printDryRun(c *cli.Context, p api.Plan) error {
 	if c.Bool("json") {
 		return outputJSON(c, p)
 	}
 	fmt.Fprint(c.App.Writer, p)
-	fmt.Fprintln(c.App.Writer, wasDryRun)
+	fmt.Fprintln(c.App.Writer, dryRunNotice)
 	return nil
 }
 
-// agreed says that there is nothing to ask: it was agreed to, or nothing will be done.
-func agreed(c *cli.Context) bool { return given(c, yesFlag.Name) || isDryRun(c) }
+// canSkipPrompt reports whether --yes or --dry-run makes confirmation unnecessary.
+func canSkipPrompt(c *cli.Context) bool { return hasBoolFlag(c, yesFlag.Name) || isDryRun(c) }
 
-func isDryRun(c *cli.Context) bool { return given(c, dryRunFlag.Name) }
+func isDryRun(c *cli.Context) bool { return hasBoolFlag(c, dryRunFlag.Name) }
 
-// given says whether a flag was given to a command or, in pgha upgrade --yes postgres, to
-// the one above it.
-func given(c *cli.Context, flag string) bool {
+// hasBoolFlag reports whether flag is set on the command or a parent, as in pgha upgrade --yes postgres.
+func hasBoolFlag(c *cli.Context, flag string) bool {
 	return slices.ContainsFunc(c.Lineage(), func(c *cli.Context) bool { return c.Bool(flag) })
 }
 
-// agree shows what an operation would do, and asks whether to go on.
-func agree[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	if agreed(c) {
+// confirmPlan shows an operation's plan and prompts for confirmation.
+func confirmPlan[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	if canSkipPrompt(c) {
 		return nil
 	}
-	p, err := planOf(c.Context, op, req)
-	if errors.Is(err, errOlder) {
+	p, err := fetchPlan(c.Context, op, req)
+	if errors.Is(err, errDryRunUnsupported) {
 		return confirm(false, fmt.Sprintf("This is %s. Go on?", commandName(c)))
 	}
 	if err != nil {
@@ -82,25 +80,25 @@ func agree[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
 	return confirm(false, p.String()+"Go on?")
 }
 
-// errOlder says that the daemon cannot say beforehand what it would do.
-var errOlder = errors.New("the pgha that runs on this host is older than this program, and cannot say what it would do")
+// errDryRunUnsupported means that the daemon is too old to return a plan.
+var errDryRunUnsupported = errors.New("the pgha that runs on this host is older than this program, and cannot say what it would do")
 
-// planOf asks the local daemon what an operation would do.
-func planOf[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p api.Plan, err error) {
-	o, err := request(req, planTimeout(string(op)))
+// fetchPlan requests an operation's plan from the local daemon.
+func fetchPlan[In, Out any](ctx context.Context, op api.Op[In, Out], req In) (p api.Plan, err error) {
+	o, err := newOperationRequest(req, planTimeout(string(op)))
 	if err != nil {
 		return p, err
 	}
 	o.DryRun = true
 	err = localClient().Operate(ctx, string(op), o, &p, func(string) {})
 	if err != nil && strings.Contains(err.Error(), `unknown field "dry_run"`) {
-		err = errOlder
+		err = errDryRunUnsupported
 	}
 	return p, err
 }
 
-// request is an operation's, by whoever runs this command.
-func request(req any, limit time.Duration) (api.OperationRequest, error) {
+// newOperationRequest wraps req with a new operation ID and the operator's name.
+func newOperationRequest(req any, timeout time.Duration) (api.OperationRequest, error) {
 	id, err := uuid.NewRandom()
 	if err != nil {
 		return api.OperationRequest{}, fmt.Errorf("make id of operation: %w", err)
@@ -109,11 +107,10 @@ func request(req any, limit time.Duration) (api.OperationRequest, error) {
 	if err != nil {
 		return api.OperationRequest{}, fmt.Errorf("encode request: %w", err)
 	}
-	return api.OperationRequest{ID: id.String(), Actor: operator(), Timeout: limit, Request: body}, nil
+	return api.OperationRequest{ID: id.String(), Actor: operatorName(), Timeout: timeout, Request: body}, nil
 }
 
-// planTimeout bounds the look at everything that a plan depends on: before a restore that is
-// all WAL in the store.
+// planTimeout returns the timeout for planning an operation. Planning a restore scans all WAL in the repository.
 func planTimeout(kind string) time.Duration {
 	if kind == string(api.OpRestore) || kind == string(api.OpRestoreBeside) || kind == string(api.OpRestoreTable) {
 		return time.Hour
@@ -121,13 +118,12 @@ func planTimeout(kind string) time.Duration {
 	return time.Minute
 }
 
-const wasDryRun = "Nothing was changed: this was a dry run."
+const dryRunNotice = "Nothing was changed: this was a dry run."
 
-// errDryRun ends a command after it has said what it would do.
+// errDryRun stops a command with exit status 0 after its plan is printed.
 var errDryRun error = exitError{}
 
-// perform has the local daemon run an operation and prints each step. In a dry run it
-// prints what would be done, and returns errDryRun.
+// perform runs an operation on the local daemon and prints each step. In a dry run it prints the plan and returns errDryRun.
 func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (json.RawMessage, error) {
 	if isDryRun(c) {
 		return nil, cmp.Or(showPlan(c, op, req), errDryRun)
@@ -135,11 +131,11 @@ func perform[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req I
 	if c.Duration("timeout") < 0 {
 		return nil, errors.New("--timeout is below 0: give a time such as 5m")
 	}
-	return runOperation(c.Context, op, req, c.Duration("timeout"), func(step string) { p.say("%s", step) })
+	return runOperation(c.Context, op, req, c.Duration("timeout"), func(step string) { p.printf("%s", step) })
 }
 
-// performAndDecode is perform that also decodes the result. --json prints the raw result, because a daemon of another version
-// may return other fields.
+// performAndDecode is like perform, but also decodes the result. --json prints the raw result, because a daemon of another
+// version may return other fields.
 func performAndDecode[In, Out any](c *cli.Context, p *progress, op api.Op[In, Out], req In) (result Out, raw json.RawMessage, err error) {
 	if raw, err = perform(c, p, op, req); err != nil {
 		return result, nil, err
@@ -150,7 +146,7 @@ func performAndDecode[In, Out any](c *cli.Context, p *progress, op api.Op[In, Ou
 	return result, raw, nil
 }
 
-// performAndPrint runs an operation and prints its result as JSON or with show. show is nil if the steps are output enough.
+// performAndPrint runs an operation and prints its result as JSON or with show. If show is nil, text output has only the steps.
 func performAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, show func(io.Writer, Out)) error {
 	result, raw, err := performAndDecode(c, newProgress(), op, req)
 	switch {
@@ -164,34 +160,33 @@ func performAndPrint[In, Out any](c *cli.Context, op api.Op[In, Out], req In, sh
 	return nil
 }
 
-// confirmAndOperate shows the plan of an operation, asks for confirmation and runs the operation.
-func confirmAndOperate[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
-	if err := agree(c, op, req); err != nil {
+// confirmAndPerform calls confirmPlan and then performAndShowStatus.
+func confirmAndPerform[In, Out any](c *cli.Context, op api.Op[In, Out], req In) error {
+	if err := confirmPlan(c, op, req); err != nil {
 		return err
 	}
-	return operate(c, op, req)
+	return performAndShowStatus(c, op, req)
 }
 
-// runOperation has the local daemon run an operation; a limit of 0 is the default.
+// runOperation runs an operation on the local daemon. A zero timeout selects the default.
 func runOperation[In, Out any](
-	ctx context.Context, op api.Op[In, Out], req In, limit time.Duration, step func(string),
+	ctx context.Context, op api.Op[In, Out], req In, timeout time.Duration, onStep func(string),
 ) (json.RawMessage, error) {
-	o, err := request(req, limit)
+	o, err := newOperationRequest(req, timeout)
 	if err != nil {
 		return nil, err
 	}
-	var answer json.RawMessage
-	return answer, localClient().Operate(ctx, string(op), o, &answer, step)
+	var raw json.RawMessage
+	return raw, localClient().Operate(ctx, string(op), o, &raw, onStep)
 }
 
-// finish prints the result of an operation and the status that the cluster is in.
-func finish(c *cli.Context, kind string, result any) error {
-	return finishWith(c, kind, map[string]any{"result": result})
+// printOutcome prints the cluster status after an operation. The --json output also includes result.
+func printOutcome(c *cli.Context, kind string, result any) error {
+	return printOutcomeDocument(c, kind, map[string]any{"result": result})
 }
 
-// finishWith is finish for an operation of several parts: document is what --json
-// prints, to which the status is added.
-func finishWith(c *cli.Context, kind string, document map[string]any) error {
+// printOutcomeDocument is like printOutcome for several results: --json prints document with the status added.
+func printOutcomeDocument(c *cli.Context, kind string, document map[string]any) error {
 	s, err := currentStatus(context.WithoutCancel(c.Context))
 	if err != nil {
 		err = fmt.Errorf("%s is done, but the status cannot be read: %w", kind, err)
@@ -210,8 +205,8 @@ func finishWith(c *cli.Context, kind string, document map[string]any) error {
 	return nil
 }
 
-// operator is who runs this command: the user behind sudo, where there is one.
-func operator() string {
+// operatorName returns the name of the user running this command, preferring SUDO_USER.
+func operatorName() string {
 	if name := os.Getenv("SUDO_USER"); name != "" && !strings.ContainsAny(name, "@ \t\n") {
 		return name
 	}

@@ -21,7 +21,7 @@ func pageCommand() *cli.Command {
 			"the password may only look. The link works once, within two minutes. Only root on a data node can ask.",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			l, err := localClient().PageLink(c.Context, operator())
+			l, err := localClient().PageLink(c.Context, operatorName())
 			if err != nil {
 				return err
 			}
@@ -35,9 +35,8 @@ func pageCommand() *cli.Command {
 	}
 }
 
-// examineForPage has the doctor look at all nodes, for the web page. It leaves out
-// what follows from something else.
-func examineForPage(ctx context.Context, n *daemon.Daemon) ([]web.Finding, error) {
+// collectWebFindings runs doctor on all nodes for the web page, omitting findings caused by other findings.
+func collectWebFindings(ctx context.Context, n *daemon.Daemon) ([]web.Finding, error) {
 	r, err := doctor.Run(ctx, n)
 	if err != nil {
 		return nil, err

@@ -19,22 +19,22 @@ import (
 	"pgha/internal/model/config"
 )
 
-// psqlWaits is for how long a primary is waited for: one may just be taking over.
-const psqlWaits = 5 * time.Second
+// psqlPrimaryTimeout bounds the wait for a primary, in case a promotion is in progress.
+const psqlPrimaryTimeout = 5 * time.Second
 
 func psqlCommand() *cli.Command {
 	return &cli.Command{
 		Name: "psql", Category: "cluster",
 		Usage:     "open a session as the superuser, on the primary, on --node, or in the past that pgha restore shows --beside it",
 		ArgsUsage: "[--node NAME | --beside] [psql's own options and arguments]",
-		// All options but the first one are psql's.
+		// All options except a leading --node or --beside are passed to psql.
 		SkipFlagParsing: true,
 		Action:          runPsql,
 	}
 }
 
-// psqlNode takes a leading --node NAME off the arguments.
-func psqlNode(args []string) (name string, rest []string, err error) {
+// cutNodeFlag removes a leading --node NAME from args.
+func cutNodeFlag(args []string) (name string, rest []string, err error) {
 	if len(args) == 0 {
 		return "", nil, nil
 	}
@@ -57,9 +57,9 @@ func runPsql(c *cli.Context) error {
 		return cli.ShowSubcommandHelp(c)
 	}
 	if c.Args().First() == "--beside" {
-		return psqlBeside(c.Context, c.Args().Tail())
+		return execPsqlOnSideInstance(c.Context, c.Args().Tail())
 	}
-	name, args, err := psqlNode(c.Args().Slice())
+	name, args, err := cutNodeFlag(c.Args().Slice())
 	if err != nil {
 		return err
 	}
@@ -75,15 +75,15 @@ func runPsql(c *cli.Context) error {
 		return errors.New("a witness holds no key to the data: run pgha psql on a data node")
 	}
 	s, err := api.NewLocal(paths).Status(c.Context)
-	for began := time.Now(); err == nil && name == "" && s.Leader == "" && time.Since(began) < psqlWaits; {
+	for start := time.Now(); err == nil && name == "" && s.Leader == "" && time.Since(start) < psqlPrimaryTimeout; {
 		time.Sleep(200 * time.Millisecond)
 		s, err = api.NewLocal(paths).Status(c.Context)
 	}
 	if err != nil {
 		return err
 	}
-	want := cmp.Or(name, s.Leader)
-	if want == "" {
+	target := cmp.Or(name, s.Leader)
+	if target == "" {
 		return fmt.Errorf("there is no primary to connect to (%s): see pgha status, or name a node with --node", s.Verdict)
 	}
 	var names []string
@@ -92,16 +92,16 @@ func runPsql(c *cli.Context) error {
 			continue
 		}
 		names = append(names, m.Name)
-		if m.Name == want {
-			return execPsql(paths, m, args)
+		if m.Name == target {
+			return execPsqlOnMember(paths, m, args)
 		}
 	}
-	return fmt.Errorf("%q is no data node of this cluster: use one of %s", want, strings.Join(names, ", "))
+	return fmt.Errorf("%q is no data node of this cluster: use one of %s", target, strings.Join(names, ", "))
 }
 
-// psqlProgram finds psql. Debian's is a wrapper, which brings a better line editor for
-// people; for scripts it takes longer to start than psql does.
-func psqlProgram() (string, error) {
+// findPsql returns the path of psql. Debian's wrapper adds a better line editor but starts more slowly, so non-interactive use
+// bypasses it.
+func findPsql() (string, error) {
 	if !isTerminal(os.Stdin) {
 		all, err := host.PostgresBinDirs()
 		if err != nil {
@@ -116,17 +116,17 @@ func psqlProgram() (string, error) {
 	return exec.LookPath("psql")
 }
 
-// execPsql replaces this process by psql. The certificate is the credential:
-// no password is on the command line or in the environment.
-func execPsql(paths config.Paths, m api.MemberStatus, args []string) error {
+// execPsqlOnMember replaces this process with psql connected to m. It authenticates by certificate, so no password is on the
+// command line or in the environment.
+func execPsqlOnMember(paths config.Paths, m api.MemberStatus, args []string) error {
 	cert := config.AdminBundlePath(paths)
-	return becomePsql(args, "PGHOST="+m.Addr.String(), fmt.Sprintf("PGPORT=%d", m.PostgresPort),
+	return execSuperuserPsql(args, "PGHOST="+m.Addr.String(), fmt.Sprintf("PGPORT=%d", m.PostgresPort),
 		"PGSSLMODE=verify-full", "PGSSLROOTCERT="+config.CAPath(paths), "PGSSLCERT="+cert, "PGSSLKEY="+cert, "PGCONNECT_TIMEOUT=10")
 }
 
-// becomePsql replaces this process by psql, as the superuser.
-func becomePsql(args []string, where ...string) error {
-	bin, err := psqlProgram()
+// execSuperuserPsql replaces this process with psql, logging in as the superuser.
+func execSuperuserPsql(args []string, connEnv ...string) error {
+	bin, err := findPsql()
 	if err != nil {
 		return errors.New("psql is not installed: apt-get install postgresql-client")
 	}
@@ -136,7 +136,7 @@ func becomePsql(args []string, where ...string) error {
 			env = append(env, e)
 		}
 	}
-	env = append(append(env, "PGUSER=postgres", "PGDATABASE=postgres"), where...)
+	env = append(append(env, "PGUSER=postgres", "PGDATABASE=postgres"), connEnv...)
 	if err := syscall.Exec(bin, append([]string{"psql"}, args...), env); err != nil {
 		return fmt.Errorf("run psql: %w", err)
 	}

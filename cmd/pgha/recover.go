@@ -28,7 +28,7 @@ func recoverCommand() *cli.Command {
 				"or power them off, first: one that still runs, and that this node cannot reach, may still take writes.",
 			Flags: append([]cli.Flag{allowLossFlag}, operationFlags...),
 			Action: func(c *cli.Context) error {
-				return beginAnew(c, api.OpRecoverQuorum, api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
+				return runRecovery(c, api.OpRecoverQuorum, api.RecoverRequest{AllowDataLoss: c.Bool(allowLossFlag.Name)})
 			},
 		}},
 	}
@@ -50,13 +50,13 @@ func snapshotRestoreCommand() *cli.Command {
 			if err != nil {
 				return fmt.Errorf("find snapshot: %w", err)
 			}
-			return beginAnew(c, api.OpSnapshotRestore, api.RecoverRequest{File: file, AllowDataLoss: c.Bool(allowLossFlag.Name), Older: c.Bool("older")})
+			return runRecovery(c, api.OpSnapshotRestore, api.RecoverRequest{File: file, AllowDataLoss: c.Bool(allowLossFlag.Name), Older: c.Bool("older")})
 		},
 	}
 }
 
-// beginAnew shows what would be done, asks, and has the daemon do it.
-func beginAnew(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult], req api.RecoverRequest) error {
+// runRecovery shows the recovery plan, prompts for confirmation and runs op.
+func runRecovery(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult], req api.RecoverRequest) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
@@ -64,13 +64,13 @@ func beginAnew(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult],
 	if _, err := config.LoadState(paths); err != nil {
 		return err
 	}
-	named := req.File
-	if named != "" {
-		staged, done, err := stageIn(named)
+	originalPath := req.File
+	if originalPath != "" {
+		staged, cleanup, err := stageInput(originalPath)
 		if err != nil {
 			return err
 		}
-		defer done()
+		defer cleanup()
 		req.File = staged
 	}
 	ctx, cancel := context.WithTimeout(c.Context, time.Minute)
@@ -82,14 +82,14 @@ func beginAnew(c *cli.Context, op api.Op[api.RecoverRequest, api.RecoverResult],
 	if err != nil {
 		return err
 	}
-	if plan.Snapshot != nil && named != "" {
-		plan.Snapshot.File = named
+	if plan.Snapshot != nil && originalPath != "" {
+		plan.Snapshot.File = originalPath
 	}
 	if plan.Refusal != "" {
 		return errors.New(plan.Refusal)
 	}
-	if err := confirm(agreed(c), plan.Plan().String()+"Go on?"); err != nil {
+	if err := confirm(canSkipPrompt(c), plan.Plan().String()+"Go on?"); err != nil {
 		return err
 	}
-	return operate(c, op, req)
+	return performAndShowStatus(c, op, req)
 }

@@ -57,7 +57,7 @@ func writeReport(c *cli.Context) (err error) {
 	}
 	p := newProgress()
 	index, err := bundle.Write(c.Context, bundle.Request{
-		Paths: paths, Dir: name, Since: since, Alone: c.Bool("this-node"), Files: reportFiles(paths), Say: func(s string) { p.say("%s", s) },
+		Paths: paths, Dir: name, Since: since, Alone: c.Bool("this-node"), Files: reportFiles(paths), Say: func(s string) { p.printf("%s", s) },
 	}, f)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(fmt.Errorf("write the report: %w", err), os.Remove(path))
@@ -81,7 +81,7 @@ func writeReport(c *cli.Context) (err error) {
 	return nil
 }
 
-// reportFiles are what the command line shows, for those who read.
+// reportFiles returns the report entries that hold the output of pgha commands.
 func reportFiles(paths config.Paths) []bundle.File {
 	local := api.NewLocal(paths)
 	return []bundle.File{

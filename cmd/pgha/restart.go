@@ -25,29 +25,29 @@ func restartCommand() *cli.Command {
 			&cli.BoolFlag{Name: "pending", Usage: "only where changed settings or new versions wait for it"},
 		}, operationFlags...),
 		Action: func(c *cli.Context) error {
-			name, err := optionalNode(c)
+			name, err := optionalNodeArg(c)
 			if err != nil {
 				return err
 			}
 			req := api.RestartRequest{Node: name, Rolling: c.Bool("rolling"), Pending: c.Bool("pending")}
-			if err := confirmPrimary(c, req); err != nil {
+			if err := confirmPrimaryRestart(c, req); err != nil {
 				return err
 			}
-			return operate(c, api.OpRestart, req)
+			return performAndShowStatus(c, api.OpRestart, req)
 		},
 	}
 }
 
-// confirmPrimary asks before the primary is restarted in its place. In a rolling restart
-// that is so for settings that it has to take before its replicas.
-func confirmPrimary(c *cli.Context, req api.RestartRequest) error {
+// confirmPrimaryRestart prompts before the primary restarts in place. A rolling restart does so for settings that the primary
+// must apply before its replicas.
+func confirmPrimaryRestart(c *cli.Context, req api.RestartRequest) error {
 	if req.Rolling {
-		if agreed(c) {
+		if canSkipPrompt(c) {
 			return nil
 		}
-		p, err := planOf(c.Context, api.OpRestart, req)
+		p, err := fetchPlan(c.Context, api.OpRestart, req)
 		if err != nil || p.Warning == "" {
-			return nil // the restart itself will say what is wrong
+			return nil // the restart itself reports any error
 		}
 		if err := confirm(false, p.String()+"Go on?"); err != nil {
 			return fmt.Errorf("%s: %w", strings.TrimSuffix(p.Warning, "."), err)
@@ -61,7 +61,7 @@ func confirmPrimary(c *cli.Context, req api.RestartRequest) error {
 	if err != nil || s.Leader != req.Node {
 		return err
 	}
-	if err := agree(c, api.OpRestart, req); err != nil {
+	if err := confirmPlan(c, api.OpRestart, req); err != nil {
 		return fmt.Errorf("%s is the primary, and with --rolling it would switch over first: %w", req.Node, err)
 	}
 	return nil
@@ -79,11 +79,11 @@ func reloadCommand() *cli.Command {
 		Usage: "have Patroni, PostgreSQL and HAProxy read their configuration again, on one node or all",
 		Flags: []cli.Flag{timeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
-			name, err := optionalNode(c)
+			name, err := optionalNodeArg(c)
 			if err != nil {
 				return err
 			}
-			return operate(c, api.OpReload, api.ReloadRequest{Node: name})
+			return performAndShowStatus(c, api.OpReload, api.ReloadRequest{Node: name})
 		},
 	}
 }
@@ -98,7 +98,7 @@ func reinitCommand() *cli.Command {
 			&cli.BoolFlag{Name: "discard", Usage: "delete the old data first, where there is no room for two copies"},
 		}, operationFlags...),
 		Action: func(c *cli.Context) error {
-			name, err := optionalNode(c)
+			name, err := optionalNodeArg(c)
 			if err != nil {
 				return err
 			}
@@ -106,7 +106,7 @@ func reinitCommand() *cli.Command {
 				return errors.New("reinit needs the name of a replica: see pgha status")
 			}
 			req := api.ReinitRequest{Node: name, Discard: c.Bool("discard")}
-			return confirmAndOperate(c, api.OpReinit, req)
+			return confirmAndPerform(c, api.OpReinit, req)
 		},
 	}
 }

@@ -17,10 +17,10 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// restoreTimeoutFlag is timeoutFlag for what copies a whole database.
+// restoreTimeoutFlag replaces timeoutFlag for operations that copy a whole database.
 var restoreTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 7 * 24 * time.Hour, DefaultText: "a week", Usage: "give up after this long; what was copied is removed"}
 
-// discardFlag is for hosts without room for a second copy.
+// discardFlag is for hosts without free space for a second copy.
 var discardFlag = &cli.BoolFlag{Name: "discard", Usage: "overwrite the present data, where there is no room for a second copy: there is no way back but to what is in the store"}
 
 func restoreCommand() *cli.Command {
@@ -55,11 +55,11 @@ func restoreCommand() *cli.Command {
 			case c.IsSet("database"):
 				return errors.New("--database needs --table: without it, all databases would be restored")
 			case !c.Bool("beside"):
-				return restoreWhole(c, api.RestoreRequest{To: c.String("to"), Discard: c.Bool("discard"), Asked: time.Now()})
+				return restoreCluster(c, api.RestoreRequest{To: c.String("to"), Discard: c.Bool("discard"), Asked: time.Now()})
 			case c.Bool("discard"):
 				return errors.New("with --beside nothing is overwritten: leave out --discard")
 			}
-			return performAndPrint(c, api.OpRestoreBeside, api.BesideRequest{To: c.String("to"), Asked: time.Now()}, printBeside)
+			return performAndPrint(c, api.OpRestoreBeside, api.BesideRequest{To: c.String("to"), Asked: time.Now()}, printSideInstance)
 		},
 		Subcommands: []*cli.Command{restoreFindCommand(), {
 			Name: "undo", Usage: "take back the last restore of the whole cluster, or one that has not ended",
@@ -68,7 +68,7 @@ func restoreCommand() *cli.Command {
 				if c.IsSet("table") || c.IsSet("database") {
 					return errors.New("undo applies to the whole cluster: to undo the restore of a table, drop that table")
 				}
-				return restoreWhole(c, api.RestoreRequest{Undo: true, Discard: c.Bool("discard")})
+				return restoreCluster(c, api.RestoreRequest{Undo: true, Discard: c.Bool("discard")})
 			},
 		}, {
 			Name: "drop", Usage: "end what is shown beside the living database, and remove its data",
@@ -80,18 +80,18 @@ func restoreCommand() *cli.Command {
 	}
 }
 
-func printBeside(out io.Writer, b api.Beside) {
+func printSideInstance(out io.Writer, b api.Beside) {
 	fmt.Fprintf(out, "The restored copy is on %s. To read it, as root on a data node:\n  pgha psql --beside -d DATABASE\n", b.Node)
-	if b.To != "latest" { // a later command would mean a later state
+	if b.To != "latest" { // "latest" would then select a newer state
 		fmt.Fprintf(out, "To restore a table from it:\n  pgha restore --to %s --table TABLE -d DATABASE\n", sqladmin.QuoteShell(b.To))
 	}
 	fmt.Fprintln(out, "To remove it:\n  pgha restore drop")
 }
 
-// restoreWhole puts the whole cluster back, after whoever asks has typed which one it is.
-func restoreWhole(c *cli.Context, req api.RestoreRequest) error {
-	if !agreed(c) {
-		p, err := planOf(c.Context, api.OpRestore, req)
+// restoreCluster restores the whole cluster after the operator confirms by typing its name.
+func restoreCluster(c *cli.Context, req api.RestoreRequest) error {
+	if !canSkipPrompt(c) {
+		p, err := fetchPlan(c.Context, api.OpRestore, req)
 		if err != nil {
 			return err
 		}
@@ -99,41 +99,41 @@ func restoreWhole(c *cli.Context, req api.RestoreRequest) error {
 		if err != nil {
 			return err
 		}
-		if err := confirmName(p.String(), s.Cluster); err != nil {
+		if err := confirmClusterName(p.String(), s.Cluster); err != nil {
 			return err
 		}
 	}
-	return operate(c, api.OpRestore, req)
+	return performAndShowStatus(c, api.OpRestore, req)
 }
 
-// psqlBeside runs psql in the restored copy, which may be on another data node.
-func psqlBeside(ctx context.Context, args []string) error {
+// execPsqlOnSideInstance connects psql to the restored copy, which may be on another data node.
+func execPsqlOnSideInstance(ctx context.Context, args []string) error {
 	if err := host.CheckRoot(); err != nil {
 		return err
 	}
-	all, err := localClient().Beside(ctx)
+	instances, err := localClient().Beside(ctx)
 	if err != nil {
 		return err
 	}
-	if len(all) == 0 {
+	if len(instances) == 0 {
 		return errors.New("there is nothing beside the living database: show the past with pgha restore --to TIME --beside")
 	}
 	cfg, err := config.Load(config.DefaultPaths().Config())
 	if err != nil {
 		return err
 	}
-	i := slices.IndexFunc(all, func(b api.Beside) bool { return b.Node == cfg.Name })
+	i := slices.IndexFunc(instances, func(b api.Beside) bool { return b.Node == cfg.Name })
 	if i < 0 {
 		i = 0
-		if all[i].SocketDir, err = localClient().RelayBeside(ctx, all[i]); err != nil {
-			return fmt.Errorf("cannot reach the restored copy (%w): run this command on %s", err, all[i].Node)
+		if instances[i].SocketDir, err = localClient().RelayBeside(ctx, instances[i]); err != nil {
+			return fmt.Errorf("cannot reach the restored copy (%w): run this command on %s", err, instances[i].Node)
 		}
 	}
-	return becomePsql(args, "PGHOST="+filepath.Clean(all[i].SocketDir), "PGPORT=5432")
+	return execSuperuserPsql(args, "PGHOST="+filepath.Clean(instances[i].SocketDir), "PGPORT=5432")
 }
 
-// withCheck adds the restore check to the commands about backups.
-func withCheck(backup *cli.Command) *cli.Command {
+// withRecoveryCommands adds the check, point and key subcommands to backup.
+func withRecoveryCommands(backup *cli.Command) *cli.Command {
 	backup.Subcommands = append(backup.Subcommands, backupCheckCommand(), backupPointCommand(), backupKeyCommand())
 	return backup
 }
@@ -178,7 +178,7 @@ func backupCheckCommand() *cli.Command {
 				}
 			case last == nil:
 				fmt.Fprintln(c.App.Writer, "There was no restore check yet: pgha backup check --now makes one.")
-			case !c.Bool("now"): // else the steps have told it
+			case !c.Bool("now"): // with --now, the steps showed the result
 				fmt.Fprintf(c.App.Writer, "Last restore check, on %s at %s: %s\n", last.Node, last.Started.Format("2006-01-02 15:04:05-07"), last.Words())
 			}
 			if last != nil && last.Problem != "" {

@@ -27,7 +27,7 @@ func restoreTable(c *cli.Context) error {
 	req := api.TableRequest{
 		BesideRequest: api.BesideRequest{To: c.String("to"), Asked: time.Now()}, Table: c.String("table"), Database: c.String("database"),
 	}
-	if err := agree(c, api.OpRestoreTable, req); err != nil {
+	if err := confirmPlan(c, api.OpRestoreTable, req); err != nil {
 		return err
 	}
 	return performAndPrint(c, api.OpRestoreTable, req, printRestoredTable)
@@ -101,22 +101,22 @@ func printDrops(out io.Writer, found api.Drops) {
 		to, table := d.Before.Format(layout), ""
 		command = fmt.Sprintf("pgha restore --to %q --beside", to)
 		if d.Table != "" {
-			table = sqlName(d.Schema) + "." + sqlName(d.Table)
+			table = quoteIdentifier(d.Schema) + "." + quoteIdentifier(d.Table)
 			command = fmt.Sprintf("pgha restore --to %q --table %s -d %s", to, sqladmin.QuoteShell(table), sqladmin.QuoteShell(d.Database))
 		}
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", to, d.Statement, api.Printable(d.Database), api.Printable(table))
 	}
-	_ = w.Flush() // like Println
+	_ = w.Flush() // write errors are ignored, as for Println
 	if len(found.Drops) == drops.Limit {
 		fmt.Fprintf(out, "Only the newest %d are listed: give a name to find older ones.\n", drops.Limit)
 	}
 	fmt.Fprintf(out, "\nTo restore the last one:\n  %s\n", api.Printable(command))
 }
 
-var plainSQLName = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
+var plainIdentifierPattern = regexp.MustCompile(`^[a-z_][a-z0-9_]*$`)
 
-func sqlName(name string) string {
-	if plainSQLName.MatchString(name) {
+func quoteIdentifier(name string) string {
+	if plainIdentifierPattern.MatchString(name) {
 		return name
 	}
 	return pgx.Identifier{name}.Sanitize()

@@ -37,32 +37,32 @@ func rotateCommand() *cli.Command {
 }
 
 func rotatePasswords(c *cli.Context) error {
-	return operate(c, api.OpRotatePasswords, struct{}{})
+	return performAndShowStatus(c, api.OpRotatePasswords, struct{}{})
 }
 
 func rotateCA(c *cli.Context) error {
 	req, question := api.RotateCARequest{Step: api.RotateCAStart}, ""
-	asked := 0
+	stepFlags := 0
 	for _, f := range []struct{ flag, step, question string }{
 		{"sign", api.RotateCASign, "Clients that check the server and have only the former CA cannot connect from now on (--back undoes it). Have all clients got the file of both?"},
 		{"finish", api.RotateCAFinish, "The former CA is trusted no more; this cannot be undone. Go on?"},
 		{"back", api.RotateCABack, "Undo the last step of the replacement of the CA?"},
 	} {
 		if c.Bool(f.flag) {
-			asked++
+			stepFlags++
 			req.Step, question = f.step, f.question
 		}
 	}
-	if asked > 1 {
+	if stepFlags > 1 {
 		return errors.New("--sign, --finish and --back exclude each other: give one")
 	}
 	if req.FormerDestroyed = c.Bool("former-destroyed"); req.FormerDestroyed && req.Step != api.RotateCAFinish && req.Step != api.RotateCABack {
 		return errors.New("--former-destroyed goes with --finish or --back, which drop a CA")
 	}
 	if question != "" {
-		if err := confirm(agreed(c), question); err != nil {
+		if err := confirm(canSkipPrompt(c), question); err != nil {
 			return err
 		}
 	}
-	return operate(c, api.OpRotateCA, req)
+	return performAndShowStatus(c, api.OpRotateCA, req)
 }

@@ -37,21 +37,20 @@ func runCommand() *cli.Command {
 			if c.Bool("check") {
 				return upgrade.Check(config.DefaultPaths())
 			}
-			nameProcess()
+			setProcessName()
 			return runNode(c.Context, config.DefaultPaths(), os.Stderr)
 		},
 	}
 }
 
-// nameProcess has ps, top and pkill know this process as pgha, whatever the file is
-// called that it was executed from.
-func nameProcess() { _ = os.WriteFile("/proc/self/comm", []byte("pgha"), 0) }
+// setProcessName makes ps, top and pkill see this process as pgha, regardless of the executable's file name.
+func setProcessName() { _ = os.WriteFile("/proc/self/comm", []byte("pgha"), 0) }
 
-// runNode runs the daemon until ctx ends. The log goes to w as text, or to systemd's
-// journal if w leads there, and to the log file as JSON, where pgha logs reads it.
+// runNode runs the daemon until ctx is done. It logs as text to w, or to the systemd journal if w is connected to it, and as JSON
+// to the file that pgha logs reads.
 func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
-	// Keys and passwords are in this process's memory. A program that it starts is
-	// as usual again, the next pgha after an upgrade too.
+	// This process holds keys and passwords in memory. Exec resets the flag, both for child processes and for the next pgha after
+	// an upgrade.
 	if err := unix.Prctl(unix.PR_SET_DUMPABLE, 0, 0, 0, 0); err != nil {
 		return fmt.Errorf("keep memory out of core dumps: %w", err)
 	}
@@ -64,14 +63,14 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 		return fmt.Errorf("read log level: %w", err)
 	}
 	file := &lumberjack.Logger{Filename: paths.DaemonLog(), MaxSize: 20, MaxBackups: 5}
-	defer func() { _ = file.Close() }() // it is written through; nothing is lost
+	defer func() { _ = file.Close() }() // writes are unbuffered, so nothing is lost
 	opts := &slog.HandlerOptions{Level: level}
-	kept := slog.NewJSONHandler(file, opts)
-	var shown slog.Handler = slog.NewTextHandler(w, opts)
-	if w == os.Stderr && logs.InJournal() { // with fields there, and not once more as text
-		shown = logs.NewJournal(level, shown)
+	fileHandler := slog.NewJSONHandler(file, opts)
+	var consoleHandler slog.Handler = slog.NewTextHandler(w, opts)
+	if w == os.Stderr && logs.InJournal() { // structured entries replace the text
+		consoleHandler = logs.NewJournal(level, consoleHandler)
 	}
-	log := slog.New(slog.NewMultiHandler(shown, kept))
+	log := slog.New(slog.NewMultiHandler(consoleHandler, fileHandler))
 	image, err := upgrade.Begin(ctx, paths, log)
 	if err != nil {
 		return err
@@ -79,31 +78,31 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 	n, err := daemon.Open(daemon.Options{
 		Paths: paths, Log: log, Foreground: !systemd.Available() || os.Getenv("INVOCATION_ID") == "", Image: image, Doctor: daemonDoctor{},
 		Bundle: func(ctx context.Context, w io.Writer) error { return bundle.WritePart(ctx, paths, w) },
-		// The page asks the daemon as the command line does.
+		// The web page uses the same local API as the command line.
 		Page: func(n *daemon.Daemon) (http.Handler, error) {
 			return web.New(web.Options{
 				Source: api.NewLocal(paths), Access: n.Server, Log: log,
-				Examine: func(ctx context.Context) ([]web.Finding, error) { return examineForPage(ctx, n) },
+				Examine: func(ctx context.Context) ([]web.Finding, error) { return collectWebFindings(ctx, n) },
 			})
 		},
 	})
 	if err != nil {
-		// Whoever started it is told by the error; pgha status finds it in the file.
-		slog.New(kept).Error("cannot start", "component", "pgha", "err", err)
+		// The caller prints the error. Log it only to the file, for pgha status.
+		slog.New(fileHandler).Error("cannot start", "component", "pgha", "err", err)
 		return image.Ended(ctx, err)
 	}
 	return image.Ended(ctx, n.Run(ctx))
 }
 
-// daemonDoctor is the doctor that a daemon has.
+// daemonDoctor gives the daemon access to package doctor.
 type daemonDoctor struct{}
 
-// Examine looks at the daemon's own node.
+// Examine inspects the local node.
 func (daemonDoctor) Examine(ctx context.Context, n *daemon.Daemon) (any, error) {
 	return doctor.Collect(ctx, n.Paths, n)
 }
 
-// Diagnose judges the whole cluster.
+// Diagnose evaluates the whole cluster.
 func (daemonDoctor) Diagnose(ctx context.Context, n *daemon.Daemon) (any, error) {
 	return doctor.Run(ctx, n)
 }

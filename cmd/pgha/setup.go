@@ -41,10 +41,12 @@ type prompter struct {
 	printResult func(*cli.Context, setup.Result) error
 }
 
-func (p prompter) Progress(format string, args ...any) { p.progress.say(format, args...) }
+func (p prompter) Progress(format string, args ...any) { p.progress.printf(format, args...) }
 func (p prompter) Warn(err error)                      { fmt.Fprintln(os.Stderr, "pgha: "+err.Error()) }
-func (p prompter) Confirm(question string) error       { return confirm(agreed(p.c), question) }
-func (p prompter) CheckConfirm() error                 { return confirm(agreed(p.c) || isTerminal(os.Stdin), "") }
+func (p prompter) Confirm(question string) error       { return confirm(canSkipPrompt(p.c), question) }
+func (p prompter) CheckConfirm() error {
+	return confirm(canSkipPrompt(p.c) || isTerminal(os.Stdin), "")
+}
 
 func (p prompter) Ready(r setup.Result) error {
 	if !r.Repeated {
@@ -72,7 +74,7 @@ func (p prompter) runSetup(run func(*cli.Context, *setup.Setup) error) error {
 	}
 	err := run(p.c, s)
 	if dry, ok := errors.AsType[setup.DryRunError](err); ok {
-		return tellPlan(p.c, dry.Plan)
+		return printDryRun(p.c, dry.Plan)
 	}
 	return err
 }

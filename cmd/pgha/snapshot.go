@@ -63,18 +63,17 @@ func runSnapshotSave(c *cli.Context) error {
 	return nil
 }
 
-// saveSnapshot has the daemon save a snapshot where it keeps its own, or where it
-// may write, from where it is brought to file.
+// saveSnapshot saves a snapshot to file through a staging directory, or to the daemon's snapshot directory if file is "".
 func saveSnapshot(ctx context.Context, file string) (api.SnapshotInfo, error) {
 	local := localClient()
 	if file == "" {
 		return local.SaveSnapshot(ctx, "")
 	}
-	path, move, done, err := stageOut(file)
+	path, move, cleanup, err := stageOutput(file)
 	if err != nil {
 		return api.SnapshotInfo{}, err
 	}
-	defer done()
+	defer cleanup()
 	s, err := local.SaveSnapshot(ctx, path)
 	if err != nil {
 		return s, err

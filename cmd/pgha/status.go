@@ -28,18 +28,18 @@ func statusCommand() *cli.Command {
 			"until sudo pgha status > /dev/null; do sleep 5; done   # wait until the cluster is healthy",
 		Flags: []cli.Flag{jsonFlag},
 		Action: func(c *cli.Context) error {
-			err := noArgs(c)
+			err := requireNoArgs(c)
 			if err == nil {
 				err = showStatus(c.Context, c.App.Writer, config.DefaultPaths(), c.Bool("json"))
 			}
-			return cannotTell(err)
+			return withUnknownExitStatus(err)
 		},
 	}
 }
 
-// cannotTell gives an error of status the exit status that says so: any other
-// would be taken for the cluster's condition.
-func cannotTell(err error) error {
+// withUnknownExitStatus gives err the exit status api.Unknown, unless err already has a status. Any other value would be mistaken
+// for the cluster's health.
+func withUnknownExitStatus(err error) error {
 	var exit exitError
 	if err == nil || errors.As(err, &exit) {
 		return err
@@ -47,16 +47,15 @@ func cannotTell(err error) error {
 	return exitError{int(api.Unknown), err}
 }
 
-// statusTimeout bounds the wait for the daemon, which itself waits for no one for
-// longer than a few seconds.
+// statusTimeout bounds the wait for the daemon, whose own requests time out after a few seconds.
 const statusTimeout = 15 * time.Second
 
 func showStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool) error {
-	asked, cancel := context.WithTimeout(ctx, statusTimeout)
+	requestCtx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
-	s, err := api.NewLocal(paths).Status(asked)
+	s, err := api.NewLocal(paths).Status(requestCtx)
 	if err != nil {
-		return statusDown(ctx, w, paths, asJSON, err)
+		return showOfflineStatus(ctx, w, paths, asJSON, err)
 	}
 	if asJSON {
 		s.Conditions = s.ActiveConditions()
@@ -70,32 +69,32 @@ func showStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON boo
 	return err
 }
 
-// statusDown says what can be said without the daemon.
-func statusDown(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool, cause error) error {
-	why, todo := whyDown(ctx, paths, cause)
+// showOfflineStatus prints the status that is available without the daemon.
+func showOfflineStatus(ctx context.Context, w io.Writer, paths config.Paths, asJSON bool, cause error) error {
+	reason, todo := diagnoseDaemonDown(ctx, paths, cause)
 	if asJSON {
-		conditions := api.Conditions{api.CodeStateUnknown.New(why, strings.Join(todo, "; "))}
-		status := map[string]any{"health": api.Unknown, "verdict": why, "to_do": todo, "conditions": conditions}
+		conditions := api.Conditions{api.CodeStateUnknown.New(reason, strings.Join(todo, "; "))}
+		status := map[string]any{"health": api.Unknown, "verdict": reason, "to_do": todo, "conditions": conditions}
 		if err := printJSON(w, status); err != nil {
 			return err
 		}
 		return exitError{code: int(api.Unknown)}
 	}
-	fmt.Fprintf(w, "UNKNOWN: %s\n", api.Printable(why))
+	fmt.Fprintf(w, "UNKNOWN: %s\n", api.Printable(reason))
 	printToDo(w, todo)
 	return exitError{code: int(api.Unknown)}
 }
 
-// needsRoot explains why the state of this node cannot be read.
-func needsRoot(command string, err error) error {
+// withRootHint replaces an error from reading the node state with a hint to use sudo, where that applies.
+func withRootHint(command string, err error) error {
 	if os.Geteuid() != 0 && !errors.Is(err, config.ErrNoNode) {
 		return fmt.Errorf("pgha %s needs root: sudo pgha %s", command, command)
 	}
 	return err
 }
 
-// whyDown says why the daemon has not answered, and what to do.
-func whyDown(ctx context.Context, paths config.Paths, cause error) (why string, todo []string) {
+// diagnoseDaemonDown returns why the daemon did not respond, and the suggested remedies.
+func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (reason string, todo []string) {
 	todo = []string{}
 	state, err := config.LoadState(paths)
 	switch {
@@ -106,37 +105,37 @@ func whyDown(ctx context.Context, paths config.Paths, cause error) (why string, 
 	case state.Removed != nil:
 		return state.Removed.Text(state.ClusterName), []string{config.RemovalToDo}
 	case errors.Is(cause, context.DeadlineExceeded):
-		why = fmt.Sprintf("pgha runs on this host and has not answered within %s", statusTimeout)
-		return why, append(todo, "see what it does: pgha logs", "ask another node: the rest of the cluster may well be up")
+		reason = fmt.Sprintf("pgha runs on this host and has not answered within %s", statusTimeout)
+		return reason, append(todo, "see what it does: pgha logs", "ask another node: the rest of the cluster may well be up")
 	case !errors.Is(cause, api.ErrNotRunning):
 		return cause.Error(), todo
 	}
-	why = fmt.Sprintf("pgha is not running on this host, which is the %s node %q of cluster %q", state.Role, state.Node, state.ClusterName)
+	reason = fmt.Sprintf("pgha is not running on this host, which is the %s node %q of cluster %q", state.Role, state.Node, state.ClusterName)
 	c, err := config.Load(paths.Config())
 	if err == nil && c.Role == cluster.RoleData {
-		why += "; " + postgresText(c.Postgres.DataDir)
+		reason += "; " + describePostgresState(c.Postgres.DataDir)
 	}
 	if err != nil {
-		why += "; it cannot start: " + err.Error()
+		reason += "; it cannot start: " + err.Error()
 	} else if line := paths.LogFiles().LastError(state.CreatedAt); line != "" {
-		why += "; its last error: " + line
+		reason += "; its last error: " + line
 	}
 	todo = append(todo, unitHints(ctx)...)
-	return why, append(todo, "ask another node: the rest of the cluster may well be up")
+	return reason, append(todo, "ask another node: the rest of the cluster may well be up")
 }
 
-// postgresText says what has become of a node's PostgreSQL while pgha is away.
-func postgresText(dir string) string {
+// describePostgresState describes whether PostgreSQL is running while the daemon is down.
+func describePostgresState(dir string) string {
 	f, err := pgdata.ReadPIDFile(dir)
 	if err == nil {
-		if at, err := pgdata.WorksIn(f.PID, dir); err == nil && at {
+		if running, err := pgdata.WorksIn(f.PID, dir); err == nil && running {
 			return "its PostgreSQL runs on, but the kernel lets no client in until pgha is back"
 		}
 	}
 	return "its PostgreSQL does not run either"
 }
 
-// unitHints says what systemd thinks and what to run.
+// unitHints returns the systemd unit's state and the commands to run next.
 func unitHints(ctx context.Context) []string {
 	if !systemd.Available() {
 		return []string{"start it: pgha run"}
@@ -151,15 +150,14 @@ func unitHints(ctx context.Context) []string {
 	return []string{fmt.Sprintf("the unit is %s (%s): systemctl start pgha, then journalctl -u pgha", st.ActiveState, st.SubState)}
 }
 
-// printStatus writes the page an operator lives by: first what has happened, whether
-// data is at risk and what to do, then the rest.
+// printStatus prints the cluster status: first its health, any risk to data and the remedies, then the details.
 func printStatus(w io.Writer, s api.Status) {
-	// Users choose the names of databases and tables.
-	say := func(format string, args ...any) { fmt.Fprintln(w, api.Printable(fmt.Sprintf(format, args...))) }
-	say("%s: %s", strings.ToUpper(s.Health.String()), s.Verdict)
-	say("Data: %s", s.Promise.DataText())
+	// Sanitize each line, because users choose the names of databases and tables.
+	printLine := func(format string, args ...any) { fmt.Fprintln(w, api.Printable(fmt.Sprintf(format, args...))) }
+	printLine("%s: %s", strings.ToUpper(s.Health.String()), s.Verdict)
+	printLine("Data: %s", s.Promise.DataText())
 	if s.Waiting != "" {
-		say("This node is starting: %s", s.Waiting)
+		printLine("This node is starting: %s", s.Waiting)
 	}
 	printToDo(w, s.ToDo)
 	generation := ""
@@ -167,30 +165,30 @@ func printStatus(w io.Writer, s api.Status) {
 		generation = fmt.Sprintf(", generation %d", s.Generation)
 	}
 	fmt.Fprintln(w)
-	say("Cluster  %s (%s)%s, seen by %s", s.Cluster, s.ClusterID, generation, s.SeenBy)
+	printLine("Cluster  %s (%s)%s, seen by %s", s.Cluster, s.ClusterID, generation, s.SeenBy)
 	if s.Gate != nil {
-		say("Gate     %s", s.Gate.GateText())
+		printLine("Gate     %s", s.Gate.GateText())
 		if len(s.Gate.Failovers) > 0 {
-			say("Failover %s", api.FailoverText(s.Gate.Failovers[0]))
+			printLine("Failover %s", api.FailoverText(s.Gate.Failovers[0]))
 		}
 	}
 	if text := s.ContactText(time.Now()); text != "" {
-		say("Contact  %s", text)
+		printLine("Contact  %s", text)
 	}
 	if s.Health != api.Unknown && s.Leader != "" && (s.Backups == nil || !s.Backups.On) {
-		say("Backups  %s", s.Backups.OffText())
+		printLine("Backups  %s", s.Backups.OffText())
 	}
 	for i, line := range s.Backups.Lines(time.Now()) {
-		say("%-8s %s", []string{"Backups", ""}[min(i, 1)], line)
+		printLine("%-8s %s", []string{"Backups", ""}[min(i, 1)], line)
 	}
 	if s.Undo != nil {
-		say("Restored %s", s.Undo)
+		printLine("Restored %s", s.Undo)
 	}
 	if s.Planned != nil {
-		say("Planned  %s (pgha switchover --cancel)", s.Planned)
+		printLine("Planned  %s (pgha switchover --cancel)", s.Planned)
 	}
 	if s.JoinTokens > 0 {
-		say("Joining  open to who has an unused token or secret (%d): pgha token list, pgha token revoke ID", s.JoinTokens)
+		printLine("Joining  open to who has an unused token or secret (%d): pgha token list, pgha token revoke ID", s.JoinTokens)
 	}
 	fmt.Fprintln(w)
 	t := tabwriter.NewWriter(w, 0, 4, 2, ' ', 0)
@@ -198,8 +196,7 @@ func printStatus(w io.Writer, s api.Status) {
 	for _, m := range s.Members {
 		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%s\t%s\t%s\t%s\n", m.Name, m.Addr, m.RoleText(), m.StateText(), m.TimelineText(), m.LagText(), m.EtcdText(), api.DateText(m.CertExpires, time.Now()))
 	}
-	// The table goes to memory of our own or a terminal; there is nobody to
-	// report a failed write to.
+	// w is a buffer or a terminal, so there is nowhere to report a write error.
 	_ = t.Flush()
 	fmt.Fprintf(w, "\nRead-write  %s\nRead-only   %s\n", strings.Join(s.ReadWrite, "  "), strings.Join(s.ReadOnly, "  "))
 	if len(s.Direct) > 0 {

@@ -18,8 +18,8 @@ import (
 	"pgha/internal/model/config"
 )
 
-// healthy is a cluster of three as status shows it.
-func healthy() api.Status {
+// healthyStatus returns the status of a healthy three-node cluster.
+func healthyStatus() api.Status {
 	member := func(name, addr string, role cluster.NodeRole) api.MemberStatus {
 		return api.MemberStatus{Name: name, Addr: netip.MustParseAddr(addr), Role: role, Reachable: true, Etcd: "voter"}
 	}
@@ -155,7 +155,7 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 `},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			s := healthy()
+			s := healthyStatus()
 			tc.change(&s)
 			var b bytes.Buffer
 			printStatus(&b, s)
@@ -166,20 +166,19 @@ Read-only   10.0.0.1:5433  10.0.0.2:5433
 	}
 }
 
-// What status says while the daemon is down.
-func TestStatusDown(t *testing.T) {
+func TestShowOfflineStatus(t *testing.T) {
 	state := config.State{ClusterID: "0b3e", ClusterName: "shop", Node: "n1", Role: cluster.RoleData, Phase: config.PhaseReady}
 	cfg := config.Default()
 	cfg.Cluster, cfg.Name, cfg.Address = "shop", "n1", netip.MustParseAddr("10.0.0.1")
 	damaged := "state.json"
 	if os.Geteuid() != 0 {
-		damaged = "sudo pgha status" // only root is told why the state is unreadable
+		damaged = "sudo pgha status" // only root sees why the state is unreadable
 	}
 	for _, tc := range []struct {
-		name  string
-		files func(p config.Paths) error
-		cause error
-		want  []string
+		name       string
+		writeFiles func(p config.Paths) error
+		cause      error
+		want       []string
 	}{
 		{"no node", func(config.Paths) error { return nil }, api.ErrNotRunning, []string{"pgha init", "pgha join TOKEN"}},
 		{"a node", func(p config.Paths) error { return errors.Join(state.Save(p), cfg.Save(p.Config())) }, api.ErrNotRunning,
@@ -199,15 +198,15 @@ func TestStatusDown(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			dir := t.TempDir()
 			p := config.Paths{Etc: dir, Lib: dir, Run: dir, Log: dir}
-			if err := tc.files(p); err != nil {
+			if err := tc.writeFiles(p); err != nil {
 				t.Fatal(err)
 			}
 			for _, asJSON := range []bool{false, true} {
 				var err error
-				out, errs := capture(t, "", func() { err = statusDown(t.Context(), os.Stdout, p, asJSON, tc.cause) })
+				out, stderr := captureOutput(t, "", func() { err = showOfflineStatus(t.Context(), os.Stdout, p, asJSON, tc.cause) })
 				var exit exitError
-				if !errors.As(err, &exit) || exit.code != 3 || exit.err != nil || errs != "" {
-					t.Errorf("exit %v, standard error %q", err, errs)
+				if !errors.As(err, &exit) || exit.code != 3 || exit.err != nil || stderr != "" {
+					t.Errorf("exit %v, standard error %q", err, stderr)
 				}
 				if asJSON {
 					var v struct {
@@ -233,7 +232,7 @@ func TestStatusDown(t *testing.T) {
 func TestShowStatusWithoutDaemon(t *testing.T) {
 	dir := t.TempDir()
 	var err error
-	out, _ := capture(t, "", func() {
+	out, _ := captureOutput(t, "", func() {
 		err = showStatus(t.Context(), os.Stdout, config.Paths{Etc: dir, Lib: dir, Run: filepath.Join(dir, "none"), Log: dir}, false)
 	})
 	var exit exitError

@@ -11,8 +11,8 @@ import (
 	"pgha/api"
 )
 
-// waitFlag bounds an operation that waits for its result.
-var waitFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "stop waiting after this long; what has begun goes on"}
+// shortTimeoutFlag bounds the wait for the result of a short operation.
+var shortTimeoutFlag = &cli.DurationFlag{Name: "timeout", Value: 2 * time.Minute, Usage: "stop waiting after this long; what has begun goes on"}
 
 func switchoverCommand() *cli.Command {
 	return &cli.Command{
@@ -23,10 +23,10 @@ func switchoverCommand() *cli.Command {
 		Flags: []cli.Flag{
 			&cli.StringFlag{Name: "at", Usage: "carry it out at `TIME`: 2026-01-31T03:00:00Z, or +2h from now"},
 			&cli.BoolFlag{Name: "cancel", Usage: "cancel the one that is planned"},
-			waitFlag, jsonFlag, dryRunFlag,
+			shortTimeoutFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
-			target, err := optionalNode(c)
+			target, err := optionalNodeArg(c)
 			if err != nil {
 				return err
 			}
@@ -39,7 +39,7 @@ func switchoverCommand() *cli.Command {
 			if req.Cancel && (target != "" || c.IsSet("at")) {
 				return errors.New("--cancel takes neither NODE nor --at: there is one planned switchover at most")
 			}
-			return operate(c, api.OpSwitchover, req)
+			return performAndShowStatus(c, api.OpSwitchover, req)
 		},
 	}
 }
@@ -51,50 +51,50 @@ func failoverCommand() *cli.Command {
 		Description: "Shows what each node lacks and what its promotion would lose. While a primary serves, use switchover.",
 		Flags: []cli.Flag{
 			&cli.BoolFlag{Name: "allow-data-loss", Usage: "promote a node that may lack confirmed commits"},
-			waitFlag, yesFlag, jsonFlag, dryRunFlag,
+			shortTimeoutFlag, yesFlag, jsonFlag, dryRunFlag,
 		},
 		Action: func(c *cli.Context) error {
-			target, err := optionalNode(c)
+			target, err := optionalNodeArg(c)
 			if err != nil {
 				return err
 			}
 			req := api.FailoverRequest{Target: target, AllowDataLoss: c.Bool("allow-data-loss")}
 			if req.AllowDataLoss {
-				if err := agree(c, api.OpFailover, req); err != nil {
+				if err := confirmPlan(c, api.OpFailover, req); err != nil {
 					return err
 				}
 			}
-			return operate(c, api.OpFailover, req)
+			return performAndShowStatus(c, api.OpFailover, req)
 		},
 	}
 }
 
 func pauseCommand() *cli.Command {
-	return pausing(api.OpPause, "switch automatic failover off, until pgha resume", true)
+	return newPauseCommand(api.OpPause, "switch automatic failover off, until pgha resume", true)
 }
 
 func resumeCommand() *cli.Command {
-	return pausing(api.OpResume, "switch automatic failover on again", false)
+	return newPauseCommand(api.OpResume, "switch automatic failover on again", false)
 }
 
-func pausing(op api.Op[api.PauseRequest, map[string]bool], usage string, pause bool) *cli.Command {
+func newPauseCommand(op api.Op[api.PauseRequest, map[string]bool], usage string, pause bool) *cli.Command {
 	return &cli.Command{
-		Name: string(op), Category: "operations", Usage: usage, Flags: []cli.Flag{waitFlag, jsonFlag, dryRunFlag},
+		Name: string(op), Category: "operations", Usage: usage, Flags: []cli.Flag{shortTimeoutFlag, jsonFlag, dryRunFlag},
 		Action: func(c *cli.Context) error {
-			return operate(c, op, api.PauseRequest{Pause: pause})
+			return performAndShowStatus(c, op, api.PauseRequest{Pause: pause})
 		},
 	}
 }
 
-// optionalNode is a command's only argument, "" if there is none.
-func optionalNode(c *cli.Context) (string, error) {
+// optionalNodeArg returns a command's only argument, or "" if there is none.
+func optionalNodeArg(c *cli.Context) (string, error) {
 	if c.NArg() > 1 || strings.HasPrefix(c.Args().First(), "-") {
 		return "", fmt.Errorf("%s takes one NODE at most, but was given %s", commandName(c), strings.Join(c.Args().Slice(), " "))
 	}
 	return c.Args().First(), nil
 }
 
-// parseAt reads a point in time, or with + how long from now.
+// parseAt parses an RFC 3339 time, or "+" followed by a duration from now.
 func parseAt(s string, now time.Time) (time.Time, error) {
 	if rest, ok := strings.CutPrefix(s, "+"); ok {
 		if d, err := time.ParseDuration(rest); err == nil && d > 0 {

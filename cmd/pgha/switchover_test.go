@@ -31,14 +31,14 @@ func TestOperationArguments(t *testing.T) {
 		"switchover n1 n2":              "one NODE at most",
 		"switchover --cancel n2":        "--cancel takes neither",
 		"switchover --at tomorrow":      "is no time",
-		"failover --allow-data-loss":    "not running", // it looks before it asks
+		"failover --allow-data-loss":    "not running", // fetches the plan before prompting
 		"pause n1":                      "takes no argument",
 		"maintenance enter n1 n2":       "one NODE at most",
 		"maintenance leave n1 --reason": "not defined: -reason",
 		"maintenance n1":                "enter, leave",
 	} {
 		app := newApp()
-		err := app.Run(flagsFirst(app, append([]string{"pgha"}, strings.Fields(line)...)))
+		err := app.Run(reorderArgs(app, append([]string{"pgha"}, strings.Fields(line)...)))
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("pgha %s: %v, want %q", line, err, want)
 		}

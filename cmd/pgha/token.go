@@ -37,7 +37,7 @@ func tokenCommand() *cli.Command {
 }
 
 func createToken(c *cli.Context) error {
-	// In the request 0 stands for the default.
+	// In the request, 0 would select the default.
 	if c.Duration("ttl") <= 0 || c.Int("uses") <= 0 {
 		return errors.New("--ttl and --uses must be more than nothing: leave them out for a day and one node")
 	}
@@ -64,13 +64,13 @@ func printTokens(w io.Writer, tokens []cluster.TokenInfo) error {
 	}
 	t := newTable(w)
 	fmt.Fprintln(t, "ID\tROLE\tFOR\tSTATE\tUSES LEFT\tEXPIRES\tMADE ON\tUSED BY")
-	for _, k := range tokens {
-		who := cmp.Or(k.Name, "any")
-		if k.Shared {
-			who = "who has the secret"
+	for _, token := range tokens {
+		allowed := cmp.Or(token.Name, "any")
+		if token.Shared {
+			allowed = "who has the secret"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", k.ID, k.Role, who, k.State, k.UsesLeft,
-			k.Expires.Local().Format(time.DateTime), k.CreatedBy, strings.Join(k.UsedBy, ","))
+		fmt.Fprintf(t, "%s\t%s\t%s\t%s\t%d\t%s\t%s\t%s\n", token.ID, token.Role, allowed, token.State, token.UsesLeft,
+			token.Expires.Local().Format(time.DateTime), token.CreatedBy, strings.Join(token.UsedBy, ","))
 	}
 	return t.Flush()
 }

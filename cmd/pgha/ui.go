@@ -17,7 +17,7 @@ import (
 
 func isTerminal(f *os.File) bool { return term.IsTerminal(int(f.Fd())) }
 
-// printJSON writes v for programs.
+// printJSON writes v as indented JSON.
 func printJSON(w io.Writer, v any) error {
 	e := json.NewEncoder(w)
 	e.SetIndent("", "  ")
@@ -29,8 +29,7 @@ func printJSON(w io.Writer, v any) error {
 
 var errDeclined = errors.New("nothing was changed")
 
-// confirm asks before something that cannot be taken back or that changes the
-// host. Without a terminal there is nobody to ask.
+// confirm prompts before an action that is irreversible or changes the host, unless yes is set. Without a terminal, the prompt fails.
 func confirm(yes bool, question string) error {
 	if yes {
 		return nil
@@ -50,8 +49,8 @@ func confirm(yes bool, question string) error {
 	return errDeclined
 }
 
-// confirmName is confirm for what is done to a whole cluster: its name has to be typed.
-func confirmName(plan, cluster string) error {
+// confirmClusterName is like confirm for cluster-wide actions: the operator must type the cluster's name.
+func confirmClusterName(plan, cluster string) error {
 	if !isTerminal(os.Stdin) {
 		return fmt.Errorf("there is no terminal to ask on: run it with --yes (%w)", errDeclined)
 	}
@@ -66,8 +65,7 @@ func confirmName(plan, cluster string) error {
 	return nil
 }
 
-// progress tells on stderr what a command is doing or waiting for, a line a
-// change, so that nobody stares at a silent screen.
+// progress prints a command's current activity to stderr, one line per change, so that long waits are not silent.
 type progress struct {
 	start time.Time
 	last  string
@@ -75,7 +73,7 @@ type progress struct {
 
 func newProgress() *progress { return &progress{start: time.Now()} }
 
-func (p *progress) say(format string, args ...any) {
+func (p *progress) printf(format string, args ...any) {
 	text := api.Printable(fmt.Sprintf(format, args...))
 	if text == p.last || text == "" {
 		return

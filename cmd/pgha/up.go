@@ -18,9 +18,9 @@ import (
 
 // Exit statuses of up besides 0 and 1. Automation reacts differently to each.
 const (
-	upBadInput     = 2 // the file or a secret is invalid
-	upOtherCluster = 3 // this host or another host in the file belongs to another cluster
-	upTimedOut     = 4 // the other hosts did not answer in time; the command can be repeated
+	exitUpBadInput     = 2 // the file or a secret is invalid
+	exitUpOtherCluster = 3 // this host or another host in the file belongs to another cluster
+	exitUpTimedOut     = 4 // the other hosts did not respond in time; safe to retry
 )
 
 func upCommand() *cli.Command {
@@ -49,43 +49,42 @@ func upCommand() *cli.Command {
 func runUp(c *cli.Context, s *setup.Setup) error {
 	o := setup.UpOptions{Path: c.String("file"), Memory: c.String("memory"), Wait: c.Duration("wait")}
 	o.ApplySettings = func(ctx context.Context, plan api.SettingsPlan, req api.SettingsRequest) (r api.SettingsResult, err error) {
-		printPlan(os.Stderr, plan)
-		if warnings := dangers(plan, false); len(warnings) > 0 {
+		printSettingsPlan(os.Stderr, plan)
+		if warnings := impactWarnings(plan, false); len(warnings) > 0 {
 			fmt.Fprintln(os.Stderr, strings.Join(warnings, "\n"))
 		}
 		if err := s.Confirm("Make these changes?"); err != nil {
 			return r, err
 		}
-		answer, err := runOperation(ctx, api.OpConfig, req, 0, func(step string) { s.Progress("%s", step) })
+		raw, err := runOperation(ctx, api.OpConfig, req, 0, func(step string) { s.Progress("%s", step) })
 		if err != nil {
 			return r, err
 		}
-		if err := json.Unmarshal(answer, &r); err != nil {
+		if err := json.Unmarshal(raw, &r); err != nil {
 			return r, fmt.Errorf("decode result: %w", err)
 		}
 		return r, nil
 	}
 	err := s.Up(c.Context, o)
-	if status := upStatus(err); status > 1 {
+	if status := upExitStatus(err); status > 1 {
 		return exitError{status, err}
 	}
 	return err
 }
 
-// upStatus returns the exit status for an error of up.
-func upStatus(err error) int {
-	var refused *cluster.Error
-	if !errors.As(err, &refused) {
+func upExitStatus(err error) int {
+	var clusterErr *cluster.Error
+	if !errors.As(err, &clusterErr) {
 		return 1
 	}
-	switch refused.Code {
+	switch clusterErr.Code {
 	case cluster.CodeBadRequest, cluster.CodeTokenMalformed, cluster.CodeTokenRole, cluster.CodeTokenUsed,
 		cluster.CodeTokenExpired, cluster.CodeTokenRevoked, cluster.CodeTokenLocked:
-		return upBadInput
+		return exitUpBadInput
 	case cluster.CodeOtherCluster:
-		return upOtherCluster
+		return exitUpOtherCluster
 	case cluster.CodeUnreachable:
-		return upTimedOut
+		return exitUpTimedOut
 	}
 	return 1
 }
@@ -95,7 +94,7 @@ func printUp(c *cli.Context, r setup.Result) error {
 		return outputJSON(c, r)
 	}
 	if r.Settings != nil {
-		printResult(c.App.Writer, *r.Settings)
+		printSettingsResult(c.App.Writer, *r.Settings)
 	}
 	fmt.Fprintf(c.App.Writer, "This host is node %s of cluster %q: see pgha status\n", r.Node, r.Cluster)
 	return nil

@@ -6,12 +6,12 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-func TestUpStatus(t *testing.T) {
+func TestUpExitStatus(t *testing.T) {
 	for code, want := range map[cluster.Code]int{
 		cluster.CodeBadRequest: 2, cluster.CodeTokenMalformed: 2, cluster.CodeOtherCluster: 3, cluster.CodeUnreachable: 4,
 		cluster.CodeNameTaken: 1,
 	} {
-		if got := upStatus(cluster.Refusal(code, "refused")); got != want {
+		if got := upExitStatus(cluster.Refusal(code, "refused")); got != want {
 			t.Errorf("%s: exit status %d, want %d", code, got, want)
 		}
 	}

@@ -18,11 +18,10 @@ import (
 )
 
 const (
-	// hereWithin is how long this host's daemon may take to become the new version,
-	// or the one before again.
-	hereWithin = 4 * time.Minute
-	// lockWithin is how long the lock of an operation may outlive a daemon.
-	lockWithin = 30 * time.Second
+	// daemonRestartTimeout bounds the wait for the local daemon to run the new version or roll back.
+	daemonRestartTimeout = 4 * time.Minute
+	// staleLockTimeout is how long an operation lock may outlive its daemon.
+	staleLockTimeout = 30 * time.Second
 )
 
 func upgradeCommand() *cli.Command {
@@ -48,7 +47,7 @@ func upgradeCommand() *cli.Command {
 				return err
 			}
 			if c.Bool("restart") {
-				return runAnew(c)
+				return restartDaemon(c)
 			}
 			return runUpgrade(c)
 		},
@@ -71,87 +70,85 @@ func runUpgrade(c *cli.Context) error {
 	if err != nil {
 		return err
 	}
-	changing, err := askUpgrade(c, info.Version)
+	toUpgrade, err := confirmUpgrade(c, info.Version)
 	if err != nil {
 		return err
 	}
-	staged, done, err := stageIn(file)
+	staged, cleanup, err := stageInput(file)
 	if err != nil {
 		return err
 	}
-	defer done()
+	defer cleanup()
 	req := api.UpgradeRequest{File: staged, SHA256: sum, Version: info.Version, Node: c.String("node"), AllowOlder: c.Bool("allow-older")}
 	if err := upgradeAll(c, newProgress(), req); err != nil {
 		return err
 	}
-	return finish(c, "upgrade", api.UpgradeResult{Version: req.Version, Upgraded: changing})
+	return printOutcome(c, "upgrade", api.UpgradeResult{Version: req.Version, Upgraded: toUpgrade})
 }
 
-// askUpgrade asks whether to go on, if there is anything to do, and returns the nodes
-// that are to run another version.
-func askUpgrade(c *cli.Context, version string) ([]string, error) {
+// confirmUpgrade returns the nodes whose version will change, and prompts for confirmation if there are any.
+func confirmUpgrade(c *cli.Context, version string) ([]string, error) {
 	s, err := currentStatus(c.Context)
 	if err != nil {
 		return nil, err
 	}
-	only, changing := c.String("node"), []string{}
+	onlyNode, toUpgrade := c.String("node"), []string{}
 	for _, m := range s.Members {
-		if m.Version != version && (only == "" || m.Name == only) {
-			changing = append(changing, m.Name)
+		if m.Version != version && (onlyNode == "" || m.Name == onlyNode) {
+			toUpgrade = append(toUpgrade, m.Name)
 		}
 	}
-	if len(changing) == 0 {
-		return changing, nil
+	if len(toUpgrade) == 0 {
+		return toUpgrade, nil
 	}
-	return changing, confirm(agreed(c), fmt.Sprintf("%s\nThis runs pgha %s on %s. PostgreSQL, Patroni and HAProxy go on, and no client notices. Go on?",
-		api.VersionsText(s.Members), version, cmp.Or(only, "every node, one after the other")))
+	return toUpgrade, confirm(canSkipPrompt(c), fmt.Sprintf("%s\nThis runs pgha %s on %s. PostgreSQL, Patroni and HAProxy go on, and no client notices. Go on?",
+		api.VersionsText(s.Members), version, cmp.Or(onlyNode, "every node, one after the other")))
 }
 
-// upgradeAll runs the operation. This host's daemon ends with its own part and the
-// new one goes on from there: then the operation is asked for once more.
+// upgradeAll runs the upgrade operation. Upgrading the local daemon interrupts the operation, so the request is repeated for the
+// new daemon to resume.
 func upgradeAll(c *cli.Context, p *progress, req api.UpgradeRequest) error {
-	var patience time.Time // until when somebody else's lock may be what is left of ours
+	var retryDeadline time.Time // until then, a conflict may be our own stale lock
 	for {
-		asked := time.Now()
+		start := time.Now()
 		r, _, err := performAndDecode(c, p, api.OpUpgrade, req)
-		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(patience) && pause(c.Context, time.Second) {
+		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && sleep(c.Context, time.Second) {
 			continue
 		}
 		if errors.Is(err, api.ErrWentAway) {
-			// Released versions may give way to the new one before they have answered.
-			r.Here = &api.UpgradeReport{Version: req.Version, Started: asked}
+			// Released versions may execute the new binary before they respond.
+			r.Here = &api.UpgradeReport{Version: req.Version, Started: start}
 		} else if err != nil {
 			return err
 		}
 		if r.Here == nil {
 			return nil
 		}
-		if err := waitHere(c.Context, p, r.Here.Started, func(n api.Report) (bool, error) { return tried(n, *r.Here) }); err != nil {
+		if err := waitForDaemonRestart(c.Context, p, r.Here.Started, func(n api.Report) (bool, error) { return checkUpgradeTrial(n, *r.Here) }); err != nil {
 			return err
 		}
-		p.say("this host runs %s", r.Here.Version)
+		p.printf("this host runs %s", r.Here.Version)
 		if req.Node != "" {
 			return nil
 		}
-		patience = time.Now().Add(lockWithin)
+		retryDeadline = time.Now().Add(staleLockTimeout)
 	}
 }
 
-// tried says whether what this host had on trial is installed, or why it will not be. The
-// id of want may be unknown.
-func tried(n api.Report, want api.UpgradeReport) (bool, error) {
-	u := n.Upgrade
+// checkUpgradeTrial reports whether the version on trial on this host is installed, or returns why the trial failed. want.ID may be empty.
+func checkUpgradeTrial(report api.Report, want api.UpgradeReport) (bool, error) {
+	u := report.Upgrade
 	if u != nil && u.Failed != "" && (u.ID == want.ID || want.ID == "" && u.Started.After(want.Started)) {
-		return false, fmt.Errorf("this host runs %s again, as %s has failed: %s", n.Version, u.Version, u.Failed)
+		return false, fmt.Errorf("this host runs %s again, as %s has failed: %s", report.Version, u.Version, u.Failed)
 	}
-	if u == nil && n.Version != want.Version {
-		return false, fmt.Errorf("this host's pgha has started again as %s, without a trial of %s: look at pgha events, and repeat the command", n.Version, want.Version)
+	if u == nil && report.Version != want.Version {
+		return false, fmt.Errorf("this host's pgha has started again as %s, without a trial of %s: look at pgha events, and repeat the command", report.Version, want.Version)
 	}
 	return u == nil, nil
 }
 
-// runAnew has this host's daemon execute its own program again.
-func runAnew(c *cli.Context) error {
+// restartDaemon makes the local daemon re-execute its binary.
+func restartDaemon(c *cli.Context) error {
 	if c.IsSet("binary") || c.IsSet("node") || c.IsSet("allow-older") {
 		return errors.New("--restart runs the version of this host again: it goes with no other choice")
 	}
@@ -159,44 +156,43 @@ func runAnew(c *cli.Context) error {
 	if _, err := perform(c, p, api.OpRestartDaemon, struct{}{}); err != nil {
 		return err
 	}
-	if err := waitHere(c.Context, p, before, func(n api.Report) (bool, error) { return n.Waiting == "", nil }); err != nil {
+	if err := waitForDaemonRestart(c.Context, p, before, func(n api.Report) (bool, error) { return n.Waiting == "", nil }); err != nil {
 		return err
 	}
-	return finish(c, "restart", struct{}{})
+	return printOutcome(c, "restart", struct{}{})
 }
 
-// waitHere waits until this host's daemon was started after a moment and done
-// accepts what it reports.
-func waitHere(ctx context.Context, p *progress, after time.Time, done func(api.Report) (bool, error)) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, hereWithin, fmt.Errorf("not within %s", hereWithin))
+// waitForDaemonRestart waits until the local daemon has started after the given time and isReady accepts its report.
+func waitForDaemonRestart(ctx context.Context, p *progress, after time.Time, isReady func(api.Report) (bool, error)) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, daemonRestartTimeout, fmt.Errorf("not within %s", daemonRestartTimeout))
 	defer cancel()
 	local := localClient()
-	var last error
+	var lastErr error
 	for {
-		try, end := context.WithTimeout(ctx, 5*time.Second)
-		r, err := local.Report(try)
-		end()
+		pollCtx, cancelPoll := context.WithTimeout(ctx, 5*time.Second)
+		r, err := local.Report(pollCtx)
+		cancelPoll()
 		switch {
 		case err != nil:
-			last = err
+			lastErr = err
 		case !r.Started.After(after):
-			last = errors.New("the one before has not ended")
+			lastErr = errors.New("the one before has not ended")
 		default:
-			ok, err := done(r)
+			ok, err := isReady(r)
 			if ok || err != nil {
 				return err
 			}
-			last = fmt.Errorf("it is not healthy yet %s", r.Waiting)
+			lastErr = fmt.Errorf("it is not healthy yet %s", r.Waiting)
 		}
-		p.say("waiting for this host's daemon to start again")
-		if !pause(ctx, 200*time.Millisecond) {
-			return fmt.Errorf("%w: this host's daemon: %w. It goes on by itself: see pgha status, and repeat the command", context.Cause(ctx), last)
+		p.printf("waiting for this host's daemon to start again")
+		if !sleep(ctx, 200*time.Millisecond) {
+			return fmt.Errorf("%w: this host's daemon: %w. It goes on by itself: see pgha status, and repeat the command", context.Cause(ctx), lastErr)
 		}
 	}
 }
 
-// pause waits for d and says whether ctx still runs.
-func pause(ctx context.Context, d time.Duration) bool {
+// sleep waits for d. It returns false if ctx is done first.
+func sleep(ctx context.Context, d time.Duration) bool {
 	select {
 	case <-ctx.Done():
 		return false

@@ -11,8 +11,8 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// upgradeMajor changes PostgreSQL's major version. This host's daemon has to start anew on the
-// way: then the operation is asked for once more, and goes on where it is.
+// upgradeMajor changes PostgreSQL's major version. The local daemon restarts partway through, so the request is repeated to
+// resume the operation.
 func upgradeMajor(c *cli.Context) error {
 	if c.Bool("no-download") {
 		return errors.New("--no-download is for minor versions: it does not go with --to, --back and --finish")
@@ -21,30 +21,30 @@ func upgradeMajor(c *cli.Context) error {
 	if c.IsSet("to") && req.To <= 0 {
 		return fmt.Errorf("--to is %d: give a major version such as 17", req.To)
 	}
-	if err := agree(c, api.OpUpgradeMajor, req); err != nil {
+	if err := confirmPlan(c, api.OpUpgradeMajor, req); err != nil {
 		return err
 	}
-	p, all := newProgress(), api.MajorResult{}
-	var patience time.Time // until when somebody else's lock may be what is left of ours
+	p, combined := newProgress(), api.MajorResult{}
+	var retryDeadline time.Time // until then, a conflict may be our own stale lock
 	for {
-		begun := time.Now()
+		start := time.Now()
 		r, _, err := performAndDecode(c, p, api.OpUpgradeMajor, req)
-		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(patience) && pause(c.Context, time.Second) {
+		if errors.Is(err, cluster.ErrConflict) && time.Now().Before(retryDeadline) && sleep(c.Context, time.Second) {
 			continue
 		}
 		if err != nil {
 			return err
 		}
-		all.From, all.To, all.Remarks = r.From, r.To, append(all.Remarks, r.Remarks...)
+		combined.From, combined.To, combined.Remarks = r.From, r.To, append(combined.Remarks, r.Remarks...)
 		if r.Pause > 0 {
-			all.Pause = r.Pause
+			combined.Pause = r.Pause
 		}
 		if !r.Again {
-			return finish(c, "upgrade", all)
+			return printOutcome(c, "upgrade", combined)
 		}
-		if err := waitHere(c.Context, p, begun, func(n api.Report) (bool, error) { return n.Etcd.HasLeader, nil }); err != nil {
+		if err := waitForDaemonRestart(c.Context, p, start, func(n api.Report) (bool, error) { return n.Etcd.HasLeader, nil }); err != nil {
 			return err
 		}
-		patience = time.Now().Add(lockWithin)
+		retryDeadline = time.Now().Add(staleLockTimeout)
 	}
 }

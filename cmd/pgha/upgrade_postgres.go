@@ -38,23 +38,23 @@ func upgradePostgresCommand() *cli.Command {
 			if c.IsSet("to") || c.Bool("check") || c.Bool("back") || c.Bool("discard") || c.Bool("finish") {
 				return upgradeMajor(c)
 			}
-			known, err := localClient().Packages(c.Context)
+			packages, err := localClient().Packages(c.Context)
 			if err != nil {
 				return err
 			}
-			if err := printPackages(os.Stderr, known); err != nil {
+			if err := printPackages(os.Stderr, packages); err != nil {
 				return err
 			}
 			req := api.UpgradePostgresRequest{NoDownload: c.Bool("no-download")}
-			return confirmAndOperate(c, api.OpUpgradePostgres, req)
+			return confirmAndPerform(c, api.OpUpgradePostgres, req)
 		},
 	}
 }
 
-func printPackages(w io.Writer, known api.PackagesResult) error {
+func printPackages(w io.Writer, packages api.PackagesResult) error {
 	t := newTable(w)
 	fmt.Fprintln(t, "NODE\tPACKAGE\tRUNS\tINSTALLED\tAVAILABLE\t")
-	for _, n := range known.Nodes {
+	for _, n := range packages.Nodes {
 		for _, p := range n.Packages {
 			pending := ""
 			if p.Pending != "" {

@@ -46,25 +46,25 @@ func userCommand() *cli.Command {
 	}
 }
 
-// secret is a user's password, given or generated.
-type secret struct {
+// userPassword is a supplied or generated password with its verifier.
+type userPassword struct {
 	password, verifier string
 	generated          bool
 }
 
-// readSecret reads the password that --password-file names, or makes one.
-func readSecret(c *cli.Context) (s secret, err error) {
+// readOrGeneratePassword reads --password-file, or generates a password if the flag is unset.
+func readOrGeneratePassword(c *cli.Context) (s userPassword, err error) {
 	switch path := c.String("password-file"); path {
 	case "":
 		s.generated = true
 		s.password, err = sqladmin.GeneratePassword()
 	case "-":
-		s.password, err = firstLine(os.Stdin)
+		s.password, err = readPasswordLine(os.Stdin)
 	default:
 		var f *os.File
 		if f, err = os.Open(path); err == nil {
-			s.password, err = firstLine(f)
-			_ = f.Close() // it was only read
+			s.password, err = readPasswordLine(f)
+			_ = f.Close() // read-only
 		}
 	}
 	if err != nil {
@@ -74,8 +74,8 @@ func readSecret(c *cli.Context) (s secret, err error) {
 	return s, err
 }
 
-// firstLine reads a password that stands alone on the first line.
-func firstLine(r io.Reader) (string, error) {
+// readPasswordLine returns the first line of r as a password.
+func readPasswordLine(r io.Reader) (string, error) {
 	const limit = 4096
 	line, err := bufio.NewReader(io.LimitReader(r, limit)).ReadString('\n')
 	if err != nil && !errors.Is(err, io.EOF) {
@@ -94,17 +94,17 @@ func firstLine(r io.Reader) (string, error) {
 }
 
 func createUser(c *cli.Context) error {
-	name, err := theName(c)
+	name, err := nameArg(c)
 	if err == nil {
 		err = sqladmin.CheckNewRole(name)
 	}
 	if err != nil {
 		return err
 	}
-	if there, err := isThere(c, "user", name); err != nil || there {
+	if exists, err := skipIfExists(c, "user", name); err != nil || exists {
 		return err
 	}
-	s, err := readSecret(c)
+	s, err := readOrGeneratePassword(c)
 	if err != nil {
 		return err
 	}
@@ -112,18 +112,18 @@ func createUser(c *cli.Context) error {
 	if _, err := perform(c, newProgress(), api.OpUserCreate, req); err != nil {
 		return err
 	}
-	return showSecret(c, req, s)
+	return printLogin(c, req, s)
 }
 
 func changePassword(c *cli.Context) error {
-	name, err := theName(c)
+	name, err := nameArg(c)
 	if err == nil {
 		err = sqladmin.CheckRole(name)
 	}
 	if err != nil {
 		return err
 	}
-	s, err := readSecret(c)
+	s, err := readOrGeneratePassword(c)
 	if err != nil {
 		return err
 	}
@@ -131,18 +131,18 @@ func changePassword(c *cli.Context) error {
 	if _, err := perform(c, newProgress(), api.OpUserPasswd, req); err != nil {
 		return err
 	}
-	return showSecret(c, req, s)
+	return printLogin(c, req, s)
 }
 
-// showSecret prints how to connect, with the password if it was generated.
-func showSecret(c *cli.Context, u api.UserRequest, s secret) error {
-	how, err := findConnections(c.Context, u.Name, u.Database, u.ReadOnly)
+// printLogin prints the connection strings, and the password if it was generated.
+func printLogin(c *cli.Context, u api.UserRequest, s userPassword) error {
+	conns, err := fetchConnStrings(c.Context, u.Name, u.Database, u.ReadOnly)
 	if c.Bool("json") {
 		out := struct {
 			User     string `json:"user"`
 			Password string `json:"password,omitempty"`
-			connections
-		}{User: u.Name, connections: how}
+			connStrings
+		}{User: u.Name, connStrings: conns}
 		if s.generated {
 			out.Password = s.password
 		}
@@ -154,11 +154,11 @@ func showSecret(c *cli.Context, u api.UserRequest, s secret) error {
 	if err != nil {
 		return fmt.Errorf("user %s is ready, but %w", u.Name, err)
 	}
-	return how.print(c.App.Writer)
+	return conns.print(c.App.Writer)
 }
 
 func dropUser(c *cli.Context) error {
-	name, err := theName(c)
+	name, err := nameArg(c)
 	if err == nil {
 		err = sqladmin.CheckRole(name)
 	}
@@ -166,7 +166,7 @@ func dropUser(c *cli.Context) error {
 		return err
 	}
 	req := api.UserRequest{Name: name}
-	if err := agree(c, api.OpUserDrop, req); err != nil {
+	if err := confirmPlan(c, api.OpUserDrop, req); err != nil {
 		return err
 	}
 	if _, err := perform(c, newProgress(), api.OpUserDrop, req); err != nil || !c.Bool("json") {
@@ -181,18 +181,18 @@ func printUsers(w io.Writer, list []sqladmin.User) error {
 	for _, u := range list {
 		var notes []string
 		for _, n := range []struct {
-			text string
-			is   bool
+			text    string
+			applies bool
 		}{{"superuser", u.Superuser}, {"read-only", u.ReadOnly}, {"pgha's own", u.Own}} {
-			if n.is {
+			if n.applies {
 				notes = append(notes, n.text)
 			}
 		}
-		by := "password"
+		authMethod := "password"
 		if !u.Password {
-			by = "certificate"
+			authMethod = "certificate"
 		}
-		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n", u.Name, cmp.Or(strings.Join(u.Databases, ", "), "-"), u.Connections, by, strings.Join(notes, ", "))
+		fmt.Fprintf(t, "%s\t%s\t%d\t%s\t%s\n", u.Name, cmp.Or(strings.Join(u.Databases, ", "), "-"), u.Connections, authMethod, strings.Join(notes, ", "))
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)

@@ -12,9 +12,8 @@ import (
 	"pgha/internal/ui/watch"
 )
 
-// watchLimit bounds an operation that was begun from pgha watch, as --timeout does
-// elsewhere.
-const watchLimit = 2 * time.Minute
+// watchOperationTimeout replaces --timeout for operations started from pgha watch.
+const watchOperationTimeout = 2 * time.Minute
 
 func watchCommand() *cli.Command {
 	return &cli.Command{
@@ -30,24 +29,23 @@ func watchCommand() *cli.Command {
 func watchCluster(c *cli.Context) error {
 	paths := config.DefaultPaths()
 	if _, err := config.LoadState(paths); err != nil {
-		return needsRoot("watch", err)
+		return withRootHint("watch", err)
 	}
 	o := watch.Options{
 		Daemon: api.NewLocal(paths),
 		Explain: func(ctx context.Context, err error) (string, []string) {
-			return whyDown(ctx, paths, err)
+			return diagnoseDaemonDown(ctx, paths, err)
 		},
 		Operate: func(ctx context.Context, kind string, request any, step func(string)) error {
-			_, err := runOperation(ctx, api.Op[any, any](kind), request, watchLimit, step)
+			_, err := runOperation(ctx, api.Op[any, any](kind), request, watchOperationTimeout, step)
 			return err
 		},
 	}
-	if c.Bool("json") || !isTerminal(os.Stdin) || !isTerminal(os.Stdout) || dumb(os.Getenv("TERM")) {
+	if c.Bool("json") || !isTerminal(os.Stdin) || !isTerminal(os.Stdout) || isDumbTerminal(os.Getenv("TERM")) {
 		watch.Lines(c.Context, o, c.App.Writer, c.Bool("json"))
 		return nil
 	}
 	return watch.Screen(c.Context, o, os.Stdin, os.Stdout, os.Environ())
 }
 
-// dumb says whether a terminal of this kind can only write lines.
-func dumb(term string) bool { return term == "" || term == "dumb" }
+func isDumbTerminal(term string) bool { return term == "" || term == "dumb" }

@@ -10,15 +10,15 @@ import (
 	"pgha/internal/gate/kernel"
 )
 
-// heartCommand is the process that stays in contact with the other members.
-func heartCommand() *cli.Command {
+// heartbeatCommand returns the hidden command that runs the heartbeat process.
+func heartbeatCommand() *cli.Command {
 	return &cli.Command{
 		Name: "heart", Hidden: true, ArgsUsage: "GENERATION SOCKET", Usage: "stay in contact with the other nodes, for the daemon",
 		Action: func(c *cli.Context) error {
 			if c.NArg() != 2 {
 				return errors.New("heart is for the daemon alone: it needs a generation and a socket")
 			}
-			nameProcess()
+			setProcessName()
 			log := heartbeat.Log(os.Stderr)
 			heartbeat.BeReady(log)
 			return heartbeat.Serve(c.Context, log, c.Args().Get(1), func(port uint16) (heartbeat.Kernel, error) { return kernel.New(log, port) })

@@ -21,43 +21,41 @@ import (
 	"pgha/internal/ui/doctor"
 )
 
-// goesOn are words with which a sentence goes on behind "pgha", or behind a command
-// whose next word would have to be one of a few. Whoever writes another one sees it
-// in this test, and chooses: another word, a sign behind the command, or this list.
-var goesOn = strings.Fields(`a again and at by cannot did does first for has have here in is it knows lists must names of on or owns puts
+// stopWords may continue a sentence after "pgha", or after a command whose next word must come from a fixed set. If another word
+// fails the test, reword the text, add punctuation after the command, or extend this list.
+var stopWords = strings.Fields(`a again and at by cannot did does first for has have here in is it knows lists must names of on or owns puts
 	reads runs says shows that then there to was when which with without writes`)
 
-// Every command that a document, an alert, a page, doctor or a message names is one
-// that pgha takes: with its flags, as many arguments, and settings, components,
-// rules and checks that there are.
-func TestTypedCommands(t *testing.T) {
-	commands := typedCommands(t, "../..")
-	done := map[string]bool{}
+// TestMentionedCommandsAreValid checks every command mentioned in a document, alert, web page, doctor finding or message: its
+// flags, its argument count, and the settings, components, rules and checks that it names.
+func TestMentionedCommandsAreValid(t *testing.T) {
+	commands := collectMentions(t, "../..")
+	seen := map[string]bool{}
 	for _, c := range commands {
-		argv, err := tryTyped(c)
+		argv, err := validateMention(c)
 		if err != nil {
 			t.Errorf("%s:%d says pgha %s: %v", c.file, c.line, strings.Join(c.words, " "), err)
 		}
-		done[strings.Join(argv, " ")] = true
+		seen[strings.Join(argv, " ")] = true
 	}
-	if len(done) < 200 {
-		t.Errorf("only %d commands were found in the texts", len(done))
+	if len(seen) < 200 {
+		t.Errorf("only %d commands were found in the texts", len(seen))
 	}
 	for _, c := range newApp().Commands {
-		if !c.Hidden && !slices.ContainsFunc(commands, func(x typed) bool { return len(x.words) > 0 && c.HasName(x.words[0]) }) {
+		if !c.Hidden && !slices.ContainsFunc(commands, func(x commandMention) bool { return len(x.words) > 0 && c.HasName(x.words[0]) }) {
 			t.Errorf("no text names pgha %s", c.Name)
 		}
 	}
 }
 
-// pageCommands are the commands that are found on a page of documentation.
-func pageCommands(t *testing.T, text string) string {
+// markdownCommands returns the commands found in text, joined by "|".
+func markdownCommands(t *testing.T, text string) string {
 	t.Helper()
 	file := filepath.Join(t.TempDir(), "page.md")
 	if err := os.WriteFile(file, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	found, err := inMarkdown(file)
+	found, err := scanMarkdown(file)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,9 +66,9 @@ func pageCommands(t *testing.T, text string) string {
 	return strings.Join(out, "|")
 }
 
-// What the test is to find, and what it must let pass.
-func TestTypedCommandsFound(t *testing.T) {
-	for text, wrong := range map[string]string{
+// TestMentionDetection checks that invalid mentions are caught and valid text passes.
+func TestMentionDetection(t *testing.T) {
+	for text, wantErr := range map[string]string{
 		"pgha logs postgres on that node":              "",
 		"pgha logs postgresbaum says why":              "no component",
 		"see pgha statsu":                              "no command",
@@ -90,48 +88,48 @@ func TestTypedCommandsFound(t *testing.T) {
 		"pgha switchover BLANK BLANK":                  "argument",
 	} {
 		var err error
-		for _, c := range inProse(text, 1) {
-			_, e := tryTyped(c)
+		for _, c := range scanProse(text, 1) {
+			_, e := validateMention(c)
 			err = errors.Join(err, e)
 		}
-		if wrong == "" && err != nil || wrong != "" && (err == nil || !strings.Contains(err.Error(), wrong)) {
-			t.Errorf("%s: %v, want %q", text, err, wrong)
+		if wantErr == "" && err != nil || wantErr != "" && (err == nil || !strings.Contains(err.Error(), wantErr)) {
+			t.Errorf("%s: %v, want %q", text, err, wantErr)
 		}
 	}
 	const page = "Text `pgha config\nshow`.\n\n    n1# pgha reload\n    sudo pgha config set drain=5s  # short\n\n* list\n    `pgha pause`\n\n```\npgha resume; pgha watch\n```\n"
-	if got := pageCommands(t, page); got != "reload|config set drain=5s|resume|watch|config show|pause" {
+	if got := markdownCommands(t, page); got != "reload|config set drain=5s|resume|watch|config show|pause" {
 		t.Errorf("found %s", got)
 	}
 }
 
-// tryTyped has the real command line take a command, without running it, and
-// returns what was typed: nothing if the text speaks of pgha itself.
-func tryTyped(c typed) ([]string, error) {
+// validateMention parses c with the real command line parser, without running the command. It returns the argv, or nil if the
+// text only refers to pgha itself.
+func validateMention(c commandMention) ([]string, error) {
 	app := newApp()
-	command, words, err := findTyped(app, c)
-	if command == nil || err != nil || len(words) > 0 && words[0] == blank && len(command.Subcommands) > 0 {
+	command, words, err := resolveCommand(app, c)
+	if command == nil || err != nil || len(words) > 0 && words[0] == dynamicValue && len(command.Subcommands) > 0 {
 		return nil, err
 	}
 	argv := append([]string{"pgha"}, c.words[:len(c.words)-len(words)]...)
 	if command.SkipFlagParsing {
 		return argv, nil
 	}
-	argv = append(argv, wordsOf(command, words, c.prose)...)
-	app.Writer = io.Discard // of --help
+	argv = append(argv, extractArgs(command, words, c.prose)...)
+	app.Writer = io.Discard // silences --help
 	reached := false
-	dry(app.Commands, func(ctx *cli.Context) error {
+	stubActions(app.Commands, func(ctx *cli.Context) error {
 		reached = true
-		return checkTyped(ctx)
+		return checkArguments(ctx)
 	})
-	err = app.Run(flagsFirst(app, argv))
+	err = app.Run(reorderArgs(app, argv))
 	if err == nil && !reached && !slices.Contains(argv, "--help") {
 		err = errors.New("no command is run")
 	}
 	return argv, err
 }
 
-// findTyped finds which command is meant, and the words behind its name.
-func findTyped(app *cli.App, c typed) (*cli.Command, []string, error) {
+// resolveCommand returns the mentioned command and the words after its name.
+func resolveCommand(app *cli.App, c commandMention) (*cli.Command, []string, error) {
 	var command *cli.Command
 	words, commands := c.words, app.Commands
 	for len(words) > 0 {
@@ -143,17 +141,17 @@ func findTyped(app *cli.App, c typed) (*cli.Command, []string, error) {
 	}
 	switch {
 	case len(words) == 0 || strings.HasPrefix(words[0], "-") || words[0] == "help":
-	case command == nil && !c.prose && !slices.Contains(goesOn, words[0]) && regexp.MustCompile(`^[a-z-]+$`).MatchString(words[0]),
-		command == nil && near(app, words[0]),
-		// What only groups others has no flag but --yes.
-		command != nil && len(commands) > 0 && len(command.Flags) == 1 && !slices.Contains(goesOn, words[0]) && words[0] != blank:
+	case command == nil && !c.prose && !slices.Contains(stopWords, words[0]) && regexp.MustCompile(`^[a-z-]+$`).MatchString(words[0]),
+		command == nil && isCommandAnagram(app, words[0]),
+		// A command that only groups subcommands has no flag but --yes.
+		command != nil && len(commands) > 0 && len(command.Flags) == 1 && !slices.Contains(stopWords, words[0]) && words[0] != dynamicValue:
 		return nil, nil, fmt.Errorf("no command %q", words[0])
 	}
 	return command, words, nil
 }
 
-// near says whether a word looks like the name of a command with a slip.
-func near(app *cli.App, word string) bool {
+// isCommandAnagram reports whether word is a command name with transposed letters.
+func isCommandAnagram(app *cli.App, word string) bool {
 	letters := func(s string) string {
 		b := []byte(s)
 		slices.Sort(b)
@@ -162,25 +160,25 @@ func near(app *cli.App, word string) bool {
 	return slices.ContainsFunc(app.Commands, func(c *cli.Command) bool { return letters(c.Name) == letters(word) })
 }
 
-var placeholder = regexp.MustCompile(`^[A-Z_]+$|BLANK|^…$`)
+var placeholderPattern = regexp.MustCompile(`^[A-Z_]+$|BLANK|^…$`)
 
-// wordsOf are a command's flags and arguments. Placeholders of flags become values
-// that fit. In prose the first word that can be no argument ends the command.
-func wordsOf(command *cli.Command, words []string, prose bool) []string {
-	few := strings.Contains(command.ArgsUsage, "|") || slices.Contains([]string{"KEY", "KEY=VALUE...", "[ID]", "RULE", "[TOPIC]"}, command.ArgsUsage)
+// extractArgs returns a command's flags and arguments, replacing flag placeholders with valid values. In prose, the first word
+// that cannot be an argument ends the command.
+func extractArgs(command *cli.Command, words []string, prose bool) []string {
+	hasKnownArgs := strings.Contains(command.ArgsUsage, "|") || slices.Contains([]string{"KEY", "KEY=VALUE...", "[ID]", "RULE", "[TOPIC]"}, command.ArgsUsage)
 	var out []string
 	for i := 0; i < len(words); i++ {
 		w := words[i]
 		switch {
 		case len(w) > 1 && w[0] == '-':
-			out = append(out, strings.TrimSuffix(w, blank))
+			out = append(out, strings.TrimSuffix(w, dynamicValue))
 			if takesValue(command, w) && i+1 < len(words) {
 				i++
-				out = append(out, fitting(command, w, words[i]))
-			} else if takesValue(command, w) { // the flag alone is named
-				out = append(out, fitting(command, w, blank))
+				out = append(out, sampleFlagValue(command, w, words[i]))
+			} else if takesValue(command, w) { // mentioned without a value
+				out = append(out, sampleFlagValue(command, w, dynamicValue))
 			}
-		case slices.Contains(goesOn, w), w == "flags", prose && !few && !placeholder.MatchString(w) && regexp.MustCompile(`^[a-zA-Z]+$`).MatchString(w):
+		case slices.Contains(stopWords, w), w == "flags", prose && !hasKnownArgs && !placeholderPattern.MatchString(w) && regexp.MustCompile(`^[a-zA-Z]+$`).MatchString(w):
 			return out
 		default:
 			out = append(out, w)
@@ -189,9 +187,9 @@ func wordsOf(command *cli.Command, words []string, prose bool) []string {
 	return out
 }
 
-// fitting is a value that a flag takes, where the text has a placeholder.
-func fitting(command *cli.Command, flag, value string) string {
-	if !placeholder.MatchString(value) {
+// sampleFlagValue replaces a placeholder with a value of the flag's type.
+func sampleFlagValue(command *cli.Command, flag, value string) string {
+	if !placeholderPattern.MatchString(value) {
 		return value
 	}
 	for _, f := range command.Flags {
@@ -210,26 +208,26 @@ func fitting(command *cli.Command, flag, value string) string {
 	return value
 }
 
-// dry has all commands do the same thing instead of their own.
-func dry(commands []*cli.Command, action cli.ActionFunc) {
+// stubActions replaces the action of every command and subcommand.
+func stubActions(commands []*cli.Command, action cli.ActionFunc) {
 	for _, c := range commands {
 		c.Action = action
-		dry(c.Subcommands, action)
+		stubActions(c.Subcommands, action)
 	}
 }
 
-// checkTyped checks the arguments of a command as the command itself would.
-func checkTyped(c *cli.Context) error {
+// checkArguments validates a command's arguments as the command itself would.
+func checkArguments(c *cli.Context) error {
 	usage := c.Command.ArgsUsage
-	most := len(strings.Fields(usage))
+	maxArgs := len(strings.Fields(usage))
 	if strings.Contains(usage, "...") || usage == "RULE" {
-		most = c.NArg()
+		maxArgs = c.NArg()
 	}
-	if c.NArg() > most {
-		return fmt.Errorf("%s takes %d arguments at most", c.Command.HelpName, most)
+	if c.NArg() > maxArgs {
+		return fmt.Errorf("%s takes %d arguments at most", c.Command.HelpName, maxArgs)
 	}
 	for _, rule := range c.StringSlice("rule") {
-		if _, err := harden.Find(rule); err != nil && !placeholder.MatchString(rule) {
+		if _, err := harden.Find(rule); err != nil && !placeholderPattern.MatchString(rule) {
 			return err
 		}
 	}
@@ -243,14 +241,14 @@ func checkTyped(c *cli.Context) error {
 
 func checkArgument(c *cli.Context, a string) (err error) {
 	key, value, assigned := strings.Cut(a, "=")
-	open := placeholder.MatchString(key)
+	isPlaceholder := placeholderPattern.MatchString(key)
 	switch name := strings.TrimPrefix(c.Command.HelpName, "pgha "); {
-	case open:
+	case isPlaceholder:
 	case name == "logs":
 		_, err = logQuery(c, time.Now())
 	case name == "doctor explain":
 		_, err = doctor.Find(a)
-	case name == "help" && !slices.Contains(topics(c.App), a) && docs.Find(a) == "":
+	case name == "help" && !slices.Contains(helpTopics(c.App), a) && docs.Find(a) == "":
 		err = fmt.Errorf("no help on %q", a)
 	case name == "harden show":
 		_, err = harden.Find(a)
@@ -266,7 +264,7 @@ func checkArgument(c *cli.Context, a string) (err error) {
 		err = fmt.Errorf("%s is no KEY=VALUE", a)
 	case name == "config set":
 		change := config.Change{Key: strings.TrimRight(key, "+-"), Value: value}
-		if err = config.CheckKey(change.Key); err != nil || placeholder.MatchString(value) && !strings.HasPrefix(key, config.ParameterPrefix) {
+		if err = config.CheckKey(change.Key); err != nil || placeholderPattern.MatchString(value) && !strings.HasPrefix(key, config.ParameterPrefix) {
 			return err
 		}
 		if change.Key != key {

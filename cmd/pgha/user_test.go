@@ -14,7 +14,7 @@ func TestPasswordEncodings(t *testing.T) {
 	} {
 		// A terminal sends no end of file after the line.
 		in := io.MultiReader(strings.NewReader(file), iotest.ErrReader(errors.New("read past the first line")))
-		if got, err := firstLine(in); err != nil || got != "p w" {
+		if got, err := readPasswordLine(in); err != nil || got != "p w" {
 			t.Errorf("%q: got %q, %v", file, got, err)
 		}
 	}

@@ -15,14 +15,14 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// pages are the texts of all documents, by their paths from here.
-func pages(t *testing.T) map[string]string {
+// readMarkdownFiles returns the contents of all documents by relative path.
+func readMarkdownFiles(t *testing.T) map[string]string {
 	t.Helper()
-	return sources(t, ".md")
+	return readSourceFiles(t, ".md")
 }
 
-// sources reads all files of a kind, without tests.
-func sources(t *testing.T, ext string) map[string]string {
+// readSourceFiles returns the contents of all non-test files with extension ext by relative path.
+func readSourceFiles(t *testing.T, ext string) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	err := filepath.WalkDir("../..", func(path string, d fs.DirEntry, err error) error {
@@ -46,23 +46,22 @@ func sources(t *testing.T, ext string) map[string]string {
 }
 
 var (
-	linkTarget = regexp.MustCompile(`\]\(([^)\s]+)\)`)
-	heading    = regexp.MustCompile(`(?m)^#+ (.+)$`)
-	notAnchor  = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
+	linkTargetPattern = regexp.MustCompile(`\]\(([^)\s]+)\)`)
+	headingPattern    = regexp.MustCompile(`(?m)^#+ (.+)$`)
+	nonAnchorPattern  = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 )
 
-// hasSection says whether a page has the anchor that a link names.
+// hasSection reports whether page has a heading with the given anchor.
 func hasSection(page, anchor string) bool {
-	return slices.ContainsFunc(heading.FindAllStringSubmatch(page, -1), func(h []string) bool {
-		return strings.ReplaceAll(notAnchor.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
+	return slices.ContainsFunc(headingPattern.FindAllStringSubmatch(page, -1), func(h []string) bool {
+		return strings.ReplaceAll(nonAnchorPattern.ReplaceAllString(strings.ToLower(h[1]), ""), " ", "-") == anchor
 	})
 }
 
-// Each link of a document leads to a file and a section that are there.
-func TestLinks(t *testing.T) {
-	all := pages(t)
+func TestDocLinksResolve(t *testing.T) {
+	all := readMarkdownFiles(t)
 	for file, text := range all {
-		for _, m := range linkTarget.FindAllStringSubmatch(text, -1) {
+		for _, m := range linkTargetPattern.FindAllStringSubmatch(text, -1) {
 			to, anchor, _ := strings.Cut(m[1], "#")
 			if strings.Contains(m[1], "://") {
 				continue
@@ -80,24 +79,24 @@ func TestLinks(t *testing.T) {
 	}
 }
 
-// Metrics, ports and paths that a document names are the program's.
-func TestNamed(t *testing.T) {
+// TestDocumentedNamesExist checks that the documented metrics, ports and paths match the code.
+func TestDocumentedNamesExist(t *testing.T) {
 	known := []string{"pgha_gate", "pgha_contact", "pgha_admin", "pgha_pooler", "pgha_", patroni.MonitorUser}
 	for _, f := range metrics.Families() {
 		known = append(known, f.Name)
 	}
 	var code strings.Builder
 	for _, ext := range []string{".go", ".tmpl", ".py"} {
-		for _, text := range sources(t, ext) {
+		for _, text := range readSourceFiles(t, ext) {
 			code.WriteString(text)
 		}
 	}
-	program := code.String()
+	source := code.String()
 	metric := regexp.MustCompile(`\bpgha_[a-z_]*`)
 	path := regexp.MustCompile(`/(?:var/lib|var/log|etc|run)/pgha/[\w./-]*`)
 	placeholder := regexp.MustCompile(`[A-Z]|^\d+$|^[.-]?$`)
-	for file, text := range pages(t) {
-		if strings.Contains(file, "ansible") { // its variables look like metrics
+	for file, text := range readMarkdownFiles(t) {
+		if strings.Contains(file, "ansible") { // Ansible variables look like metrics
 			continue
 		}
 		for _, name := range metric.FindAllString(text, -1) {
@@ -107,7 +106,7 @@ func TestNamed(t *testing.T) {
 		}
 		for _, p := range path.FindAllString(text, -1) {
 			for _, part := range strings.Split(strings.TrimRight(p, "./"), "/")[1:] {
-				if !placeholder.MatchString(part) && !strings.Contains(program, strings.TrimSuffix(part, ".pem")) {
+				if !placeholder.MatchString(part) && !strings.Contains(source, strings.TrimSuffix(part, ".pem")) {
 					t.Errorf("%s names %s, and the program no %s", file, p, part)
 				}
 			}

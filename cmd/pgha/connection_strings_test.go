@@ -6,11 +6,10 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// TestLoginWait: each profile's clients wait for longer than its failover takes.
-func TestLoginWait(t *testing.T) {
+func TestConnectTimeoutOutlastsFailover(t *testing.T) {
 	want := map[string]int{"fast": 5, "instant": 5, "steady": 15, "wide": 30}
 	for _, profile := range cluster.Profiles {
-		if got := loginWait(profile); got != want[profile] {
+		if got := connectTimeoutSeconds(profile); got != want[profile] {
 			t.Errorf("%s: %d s, want %d", profile, got, want[profile])
 		}
 	}

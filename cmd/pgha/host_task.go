@@ -11,7 +11,7 @@ import (
 	"pgha/internal/node/programs"
 )
 
-// hostTaskCommand is what the daemon has run outside of its sandbox.
+// hostTaskCommand returns the hidden command that runs tasks for the daemon outside its sandbox.
 func hostTaskCommand() *cli.Command {
 	return &cli.Command{
 		Name: "host-task", Hidden: true, ArgsUsage: "TASK ARGUMENT...",

@@ -1,0 +1,108 @@
+package main
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"net/url"
+	"strings"
+	"time"
+)
+
+// connStrings holds a connection string for each driver, with timeouts that outlast a failover.
+type connStrings struct {
+	URL string `json:"url"` // for psycopg, pgx and other libpq-compatible drivers
+	// Libpq adds TCP keepalives, which detect the loss of the connected host.
+	Libpq string `json:"libpq"`
+	JDBC  string `json:"jdbc"`
+	// NodePostgres names a single node, because that driver accepts only one address.
+	NodePostgres string `json:"node_postgres"`
+}
+
+// connectTimeoutSeconds returns the per-host connection timeout for a profile. A failover completes within that time.
+func connectTimeoutSeconds(profile string) int {
+	switch profile {
+	case "steady":
+		return 15
+	case "wide":
+		return 30
+	}
+	return 5
+}
+
+// clientCAFile is the CA file name used in the connection strings.
+const clientCAFile = "pgha-ca.crt"
+
+func newConnStrings(user, database string, hosts []string, profile string) connStrings {
+	database = cmp.Or(database, "DATABASE")
+	seconds := connectTimeoutSeconds(profile)
+	const tls = "sslmode=verify-full&sslrootcert=" + clientCAFile
+	libpq := func(hosts []string, extraParams string) string {
+		u := url.URL{Scheme: "postgresql", User: url.User(user), Host: strings.Join(hosts, ","), Path: "/" + database, RawQuery: tls + extraParams}
+		return u.String()
+	}
+	timeout := fmt.Sprintf("&connect_timeout=%d", seconds)
+	c := connStrings{
+		URL:   libpq(hosts, timeout),
+		Libpq: libpq(hosts, timeout+"&keepalives_idle=5&keepalives_interval=2&keepalives_count=3"),
+		JDBC: fmt.Sprintf("jdbc:postgresql://%s/%s?user=%s&%s&connectTimeout=%d&sslResponseTimeout=%d&tcpKeepAlive=true",
+			strings.Join(hosts, ","), url.PathEscape(database), url.QueryEscape(user), tls, seconds, 1000*seconds),
+	}
+	if len(hosts) > 0 {
+		c.NodePostgres = libpq(hosts[:1], "")
+	}
+	return c
+}
+
+// fetchConnStrings builds connection strings from the addresses that the local daemon reports.
+func fetchConnStrings(ctx context.Context, user, database string, readOnly bool) (connStrings, error) {
+	// The caller must still print its result if the status is unavailable.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 15*time.Second)
+	defer cancel()
+	local := localClient()
+	status, err := local.Status(ctx)
+	if err != nil {
+		return newConnStrings(user, database, nil, ""), fmt.Errorf("where to connect cannot be told: %w", err)
+	}
+	hosts := status.ReadWrite
+	if readOnly {
+		hosts = status.ReadOnly
+	}
+	profile := ""
+	if view, err := local.Settings(ctx); err == nil { // on error, assume the default profile
+		for _, v := range view.Values {
+			if v.Key == "profile" {
+				profile = v.Value
+			}
+		}
+	}
+	return newConnStrings(user, database, hosts, profile), nil
+}
+
+func (c connStrings) print(w io.Writer) error {
+	_, err := fmt.Fprintf(w, `
+Clients connect over TLS and check whom they speak to. They need the cluster's CA in a file
+(pgha cert ca > %s), and the password in PGPASSWORD or ~/.pgpass.
+
+psql, psycopg and others with libpq:
+
+    %s
+
+pgx (Go):
+
+    %s
+
+JDBC:
+
+    %s
+
+node-postgres, which takes one address: that of a load balancer, or of a node:
+
+    %s
+`, clientCAFile, c.Libpq, c.URL, c.JDBC, c.NodePostgres)
+	if err != nil {
+		return fmt.Errorf("print: %w", err)
+	}
+	return nil
+}
