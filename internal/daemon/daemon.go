@@ -87,7 +87,7 @@ type Daemon struct {
 	settings *settings.Settings
 	upgrades *upgrade.Upgrades
 	backups  *backup.Backups
-	restores *restore.Restores
+	restores *restore.Manager
 	majors   *major.Majors
 	runner   *ops.Runner      // of the operations that this daemon runs
 	contact  *contact.Contact // nil where the program is not known, as in tests
@@ -321,9 +321,9 @@ func (n *Daemon) parts() []part {
 			part{"limit PostgreSQL's log", n.databases.LimitLog},
 			part{"look after scratch servers", n.restores.Run},
 			part{"report replication gaps after a restore", n.restores.ReportGaps},
-			part{"write heartbeats for backups", n.restores.Beat},
-			part{"remove what restores have moved aside", n.restores.KeepFormer},
-			part{"check that backups can be restored", func(ctx context.Context) error { return n.restores.KeepChecking(ctx, n.runner) }},
+			part{"write heartbeats for backups", n.restores.RunHeartbeat},
+			part{"remove what restores have moved aside", n.restores.RunFormerDataCleanup},
+			part{"check that backups can be restored", func(ctx context.Context) error { return n.restores.RunCheckScheduler(ctx, n.runner) }},
 			part{"carry out switchovers", func(ctx context.Context) error {
 				return switchover.CarryOut(ctx, n.Node, n.runner, n.keeper.IsPrimary)
 			}},

@@ -16,12 +16,12 @@ func (n *Daemon) restoreHost() restore.Host {
 			}
 			return n.backups.OwnFirst(pgbackrest.Runner{Config: n.Paths.BackupConf(), Command: n.programs.DatabaseCommand})
 		},
-		Former: func() (engines []restore.Engine) {
+		FormerEngines: func() (engines []restore.Engine) {
 			for _, repository := range n.backups.Former() {
 				engines = append(engines, repository)
 			}
 			return engines
 		},
-		LocalPostgres: n.programs, Holds: &n.holds, Owns: func() bool { return n.keeper.IsPrimary() },
+		LocalPostgres: n.programs, Holds: &n.holds, OwnsGate: func() bool { return n.keeper.IsPrimary() },
 	}
 }

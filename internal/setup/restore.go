@@ -32,9 +32,9 @@ type restoreRun struct {
 	RestoreOptions
 	dir      string // for temporary files, including the repository's access key
 	gid      int    // of PostgreSQL's user
-	restorer restore.Blank
+	restorer restore.FreshHost
 	saved    recovery.Left // the cluster's state from the recovery bundle
-	target   restore.Found
+	target   restore.Source
 }
 
 const utcLayout = "2006-01-02 15:04:05Z"
@@ -89,11 +89,11 @@ func (r *restoreRun) restoreNode(ctx context.Context, cfg config.File, resume bo
 		return err
 	}
 	if name := "shared_preload_libraries"; r.Clone && r.saved.Settings.Postgres[name] != "" {
-		r.saved.Settings.Postgres[name] = restore.Tame(r.saved.Settings.Postgres[name])
+		r.saved.Settings.Postgres[name] = restore.WithoutJobLibraries(r.saved.Settings.Postgres[name])
 	}
 	r.saved.Settings.Strict = r.saved.Settings.Strict && !r.Clone // a staging copy has no replica
 	r.restorer.BinDir = cfg.Postgres.BinDir
-	if err := r.restorer.Starts(ctx, r.target, r.saved.Settings.Postgres); err != nil {
+	if err := r.restorer.CheckCanStart(ctx, r.target, r.saved.Settings.Postgres); err != nil {
 		return errors.Join(err, r.restoreServices(ctx))
 	}
 	if resume {
@@ -103,7 +103,7 @@ func (r *restoreRun) restoreNode(ctx context.Context, cfg config.File, resume bo
 		}
 	}
 	err := r.restoreData(ctx, cfg)
-	if errors.As(err, new(restore.Copied)) {
+	if errors.As(err, new(restore.ResumableError)) {
 		return fmt.Errorf("%w\nWhat was copied stays here: fix that and repeat the command, which copies only what differs. To give up: pgha reset", err)
 	}
 	if err != nil {
@@ -131,7 +131,7 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 			return err
 		}
 	}
-	r.Progress("copying the backup of %s", r.target.Ended.UTC().Format(utcLayout))
+	r.Progress("copying the backup of %s", r.target.BackupEnd.UTC().Format(utcLayout))
 	newest, err := r.restorer.Restore(ctx, r.target, r.Progress)
 	if err != nil {
 		return err
@@ -142,7 +142,7 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 		r.Progress("the database is there; its last commit is of %s", newest.UTC().Format(utcLayout))
 	}
 	if !r.Clone { // check again: the restore may have taken hours
-		if err := r.restorer.AwaitLost(ctx, r.target, r.Progress); err != nil {
+		if err := r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress); err != nil {
 			return err
 		}
 	}

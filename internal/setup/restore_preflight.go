@@ -70,8 +70,8 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		return err
 	}
 	r.saved, r.gid = bundle.saved, int(gid)
-	r.restorer = restore.Blank{Engine: engine, SegmentSize: bundle.SegmentSize, Clone: r.Clone, Place: restore.Place{
-		Run: filepath.Join(r.dir, "server"), UID: int(uid), GID: int(gid), Settings: r.saved.Settings.Postgres,
+	r.restorer = restore.FreshHost{Engine: engine, SegmentSize: bundle.SegmentSize, Clone: r.Clone, Workspace: restore.Workspace{
+		RunDir: filepath.Join(r.dir, "server"), UID: int(uid), GID: int(gid), Settings: r.saved.Settings.Postgres,
 		Command: func(ctx context.Context, path string, args ...string) *exec.Cmd {
 			cmd := exec.CommandContext(ctx, path, args...)
 			cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: user}
@@ -79,7 +79,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		},
 	}}
 	r.restorer.UseSavedState(ctx, r.saved.Keys, r.saved.Identity.Name)
-	if r.target, err = r.restorer.Find(ctx, r.To); err != nil {
+	if r.target, err = r.restorer.FindSource(ctx, r.To); err != nil {
 		return err
 	}
 	r.restorer.Dir = filepath.Dir(install.DefaultDataDir(r.Paths, r.target.Major))
@@ -126,12 +126,12 @@ func (r *restoreRun) describeBackup(ctx context.Context) []string {
 		nodes = append(nodes, fmt.Sprintf("%s (%s)", m.Name, m.Addr))
 	}
 	size := fmt.Sprintf("its database has %s, of PostgreSQL %d", config.FormatBytes(uint64(r.target.Size)), r.target.Major)
-	if check := restore.CheckOf(ctx, r.saved.Keys); check != nil && check.Duration > 0 && check.Size > 0 {
+	if check := restore.SavedCheck(ctx, r.saved.Keys); check != nil && check.Duration > 0 && check.Size > 0 {
 		size += fmt.Sprintf("; to restore %s took %s in the last restore check", config.FormatBytes(uint64(check.Size)), check.Duration.Round(time.Second))
 	}
 	target := "it comes back as it was at " + r.target.To
 	if r.target.To == "latest" {
-		target = "it comes back with all that has reached the store, the last at " + at(r.target.Newest())
+		target = "it comes back with all that has reached the store, the last at " + at(r.target.LastArchived())
 	}
 	found := fmt.Sprintf("found cluster %q (%s) of %s", r.saved.Identity.Name, r.saved.Identity.ID, strings.Join(nodes, ", "))
 	if r.Clone {
@@ -183,7 +183,7 @@ func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error
 			return err
 		}
 	}
-	if err := r.restorer.Room(ctx, r.target); err != nil {
+	if err := r.restorer.CheckStorage(ctx, r.target); err != nil {
 		return err
 	}
 	if r.Clone {
@@ -200,7 +200,7 @@ func (r *restoreRun) checkRestorable(ctx context.Context, cfg config.File) error
 	if !slices.ContainsFunc(r.saved.Settings.ClientNets, func(n netip.Prefix) bool { return n.Contains(cfg.Address) }) {
 		r.Progress("note: clients are let in from %s alone, and this host has %s: if they come from elsewhere now, run pgha config set clients+=NETWORK", joinPrefixes(r.saved.Settings.ClientNets), cfg.Address)
 	}
-	return r.restorer.AwaitLost(ctx, r.target, r.Progress)
+	return r.restorer.WaitArchiveIdle(ctx, r.target, r.Progress)
 }
 
 func joinPrefixes(all []netip.Prefix) string {

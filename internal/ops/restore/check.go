@@ -18,192 +18,189 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// CheckTask restores the newest state into a scratch directory, reads all of it, and removes
-// it. What is wrong is in the answer; an error says that nothing could be tried.
+// CheckTask restores the latest state into a scratch directory, reads all of it, and deletes it. Findings are in the result; an
+// error means that the check could not run.
 var CheckTask = node.Task[node.None, api.RestoreCheck]{Name: "check-restore"}
 
-// checkOperation has the best node do that, and keeps what came of it.
+// checkOperation runs [CheckTask] on the best node and stores the result.
 var checkOperation = ops.Implement(api.OpBackupCheck, ops.DataNode, planCheck, runCheck)
 
-// KeyCheck is where the last check stands in etcd, below the cluster's own prefix.
+// KeyCheck is the etcd key of the last restore check, relative to the cluster prefix.
 const KeyCheck = "restore-check"
 
 const (
-	// staleAfter is how much older than the check the newest heartbeat may be: the primary
-	// writes one each minute, and archives each minute.
-	staleAfter = 5 * time.Minute
-	// maxProblem bounds what is kept of a report of damage.
-	maxProblem = 1000
+	// maxHeartbeatAge limits how far the newest restored heartbeat may predate the check. The primary writes a heartbeat and
+	// archives WAL every minute.
+	maxHeartbeatAge = 5 * time.Minute
+	// maxProblemLen limits the stored part of a corruption report.
+	maxProblemLen = 1000
 )
 
-func (r *Restores) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
+func (r *Manager) check(ctx context.Context, _ node.None) (api.RestoreCheck, error) {
 	c := api.RestoreCheck{Node: r.n.Config.Name, Started: time.Now().UTC().Truncate(time.Second)}
-	ctx, end, err := r.begin(ctx, "the restore check")
+	ctx, release, err := r.beginJob(ctx, "the restore check")
 	if err != nil {
 		return c, err
 	}
-	defer end()
+	defer release()
 	e, err := r.engine()
 	if err != nil {
 		return c, err
 	}
-	plan, err := r.find(ctx, target{})
+	plan, err := r.planRecovery(ctx, target{})
 	if err != nil {
-		return failed(ctx, c, err)
+		return checkResult(ctx, c, err)
 	}
 	c.Backup, c.Size = plan.first().Label, plan.first().Size
-	free, err := r.free()
+	free, err := r.freeSpace()
 	if err != nil {
 		return c, err
 	}
-	begun := time.Now()
-	if full := decideRoom(free, c.Size); full != nil {
-		c.FilesOnly = full.Error()
+	start := time.Now()
+	if spaceErr := decideFreeSpace(free, c.Size); spaceErr != nil {
+		c.FilesOnly = spaceErr.Error()
 		err := e.Verify(ctx, plan.first().Repo)
-		c.Read = time.Since(begun)
-		return failed(ctx, c, err)
+		c.Read = time.Since(start)
+		return checkResult(ctx, c, err)
 	}
-	s, err := r.place(checkName).restoreScratch(ctx, plan, false, r.hears())
-	if errors.As(err, new(youngSpace)) {
-		return c, err // nothing is wrong with the backups: the check is made after the next one
+	s, err := r.workspace(checkName).restoreScratch(ctx, plan, false, r.trackProgress())
+	if errors.As(err, new(lateTablespaceError)) {
+		return c, err // the backups are intact; check after the next backup
 	}
 	if err != nil {
-		return failed(ctx, c, err)
+		return checkResult(ctx, c, err)
 	}
-	c.Backup, c.Duration = s.from.Label, time.Since(begun)
-	c, err = s.examine(ctx, c)
+	c.Backup, c.Duration = s.from.Label, time.Since(start)
+	c, err = s.checkIntegrity(ctx, c)
 	if s.skipped != "" {
 		c.Problem = joinWarnings(c.Problem, s.skipped+": make a new one with pgha backup now --full")
 	}
-	r.n.Problem(api.CodeScratchServers, s.stop(context.WithoutCancel(ctx)))
+	r.n.Problem(api.CodeScratchServers, s.destroy(context.WithoutCancel(ctx)))
 	return c, err
 }
 
-// tidyCheck removes what a check could not: the next one may be a week away.
-func (r *Restores) tidyCheck(ctx context.Context) {
+// cleanUpCheck retries a failed cleanup, because the next check may be a week away.
+func (r *Manager) cleanUpCheck(ctx context.Context) {
 	if len(r.n.ProblemsOf(api.CodeScratchServers)) == 0 {
 		return
 	}
-	ctx, end, err := r.begin(ctx, "the removal of what a restore check has left")
+	ctx, release, err := r.beginJob(ctx, "the removal of what a restore check has left")
 	if err != nil {
-		return // later
+		return // retried later
 	}
-	defer end()
-	r.n.PartProblem(ctx, api.CodeScratchServers, r.place(checkName).Clear(ctx))
+	defer release()
+	r.n.PartProblem(ctx, api.CodeScratchServers, r.workspace(checkName).Clear(ctx))
 }
 
-// failed is a check that has found something wrong; one that was ended has found nothing.
-func failed(ctx context.Context, c api.RestoreCheck, err error) (api.RestoreCheck, error) {
+// checkResult records err as the check's finding. A canceled check returns an error instead.
+func checkResult(ctx context.Context, c api.RestoreCheck, err error) (api.RestoreCheck, error) {
 	if ctx.Err() != nil {
 		return c, fmt.Errorf("the restore check was ended: %w", context.Cause(ctx))
 	}
 	if err != nil {
-		c.Problem = explained(err).Error()
+		c.Problem = asRefusal(err).Error()
 	}
 	return c, nil
 }
 
-// examine looks for the newest heartbeat, and reads every table and index.
-func (s *scratch) examine(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
+// checkIntegrity checks the age of the newest heartbeat and reads every table and index.
+func (s *scratchServer) checkIntegrity(ctx context.Context, c api.RestoreCheck) (api.RestoreCheck, error) {
 	conn, err := s.connect(ctx, "postgres")
 	if err != nil {
-		return failed(ctx, c, err)
+		return checkResult(ctx, c, err)
 	}
-	err = conn.QueryRow(ctx, newestBeatSQL).Scan(&c.Newest)
+	err = conn.QueryRow(ctx, lastHeartbeatSQL).Scan(&c.Newest)
 	_ = conn.Close(ctx)
-	if err != nil && !lacking(err) {
-		return failed(ctx, c, err)
+	if err != nil && !isMissingTable(err) {
+		return checkResult(ctx, c, err)
 	}
 	c.Newest = c.Newest.UTC()
-	begun := time.Now()
-	_, err = s.run(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir(), fmt.Sprintf("--port=%d", scratchPort), "--username=postgres")
+	start := time.Now()
+	_, err = s.runTool(ctx, "pg_amcheck", "--all", "--install-missing", "--host="+s.SocketDir(), fmt.Sprintf("--port=%d", scratchPort), "--username=postgres")
 	if err == nil {
 		err = cmp.Or(s.verifyChecksums(ctx), decideFresh(c.Started, c.Newest))
 	} else if ctx.Err() == nil {
-		err = s.unread(err)
+		err = s.amcheckError(err)
 	}
-	c.Read = time.Since(begun)
-	return failed(ctx, c, err)
+	c.Read = time.Since(start)
+	return checkResult(ctx, c, err)
 }
 
 // verifyChecksums stops the server and reads every page: pg_amcheck skips GIN, GiST, hash and BRIN indexes.
-func (s *scratch) verifyChecksums(ctx context.Context) error {
-	control, err := s.tools().ReadControl(ctx, s.data())
+func (s *scratchServer) verifyChecksums(ctx context.Context) error {
+	control, err := s.tools().ReadControl(ctx, s.dataDir())
 	if err != nil || !control.Checksums {
 		return err
 	}
 	// pg_checksums fails on the link of a dropped tablespace.
-	if err := errors.Join(s.quit(ctx), s.unbar()); err != nil {
+	if err := errors.Join(s.shutDown(ctx), s.unlockTablespaces()); err != nil {
 		return err
 	}
-	out, err := s.tools().Run(ctx, "pg_checksums", "--check", "--pgdata="+s.data())
+	out, err := s.tools().Run(ctx, "pg_checksums", "--check", "--pgdata="+s.dataDir())
 	if first, _, _ := strings.Cut(out.Stderr, "\n"); err != nil && strings.Contains(first, "checksum verification failed") {
 		return fmt.Errorf("the restored database is damaged, and the living one may be (%s): see pgha doctor explain checksums",
-			strings.ReplaceAll(first, s.data()+"/", ""))
+			strings.ReplaceAll(first, s.dataDir()+"/", ""))
 	}
 	return err
 }
 
-// foundDamage is how pg_amcheck ends then.
-const foundDamage = 2
+// amcheckCorruptExit is pg_amcheck's exit code for corruption.
+const amcheckCorruptExit = 2
 
-// unread tells damage that pg_amcheck has found from a check that did not come to its end, as
-// when the kernel has ended the scratch server for want of memory.
-func (s *scratch) unread(err error) error {
+// amcheckError distinguishes corruption from an incomplete check, for example after an OOM kill of the scratch server.
+func (s *scratchServer) amcheckError(err error) error {
 	text := err.Error()
-	if len(text) > maxProblem {
-		text = strings.ToValidUTF8(text[:maxProblem], "") + "…"
+	if len(text) > maxProblemLen {
+		text = strings.ToValidUTF8(text[:maxProblemLen], "") + "…"
 	}
 	var exit *exec.ExitError
-	if !errors.As(err, &exit) || exit.ExitCode() != foundDamage || s.hasEnded() {
+	if !errors.As(err, &exit) || exit.ExitCode() != amcheckCorruptExit || s.hasExited() {
 		return fmt.Errorf("the restored database could not be read to its end: pgha backup check tries again. %s", text)
 	}
 	return fmt.Errorf("the restored database is damaged, and the living one may be: run pg_amcheck --all there. %s", text)
 }
 
-func (s *scratch) hasEnded() bool {
+func (s *scratchServer) hasExited() bool {
 	select {
-	case <-s.ended:
+	case <-s.exited:
 		return true
 	default:
 		return false
 	}
 }
 
-// decideFresh says whether a restored database is as new as it has to be. Recovery ends
-// without an error where WAL is missing.
+// decideFresh fails if the restored database is too old. Recovery itself reports no error when WAL is missing.
 func decideFresh(started, newest time.Time) error {
 	switch {
 	case newest.IsZero():
 		return errors.New("the restored database has no heartbeat: it is from before backups were turned on; make another one with pgha backup now --full")
-	case started.Sub(newest) > staleAfter:
-		return fmt.Errorf("the restored database ends at %s: what was committed later is not in the store; see pgha status for why WAL does not arrive there", told(newest))
+	case started.Sub(newest) > maxHeartbeatAge:
+		return fmt.Errorf("the restored database ends at %s: what was committed later is not in the store; see pgha status for why WAL does not arrive there", formatTime(newest))
 	}
 	return nil
 }
 
-// chooseChecker names the node that restores for a check: the one on which there is room,
-// and a replica's before the primary's.
-func chooseChecker(ctx context.Context, n *node.Node) (c choice, name string, err error) {
-	c = choice{order: n.DataNodes()}
+// chooseChecker chooses a node with enough free space for a restore check, preferring replicas.
+func chooseChecker(ctx context.Context, n *node.Node) (c hostSurvey, name string, err error) {
+	c = hostSurvey{dataNodes: n.DataNodes()}
 	if o, _, err := switchover.Observe(ctx, n); err == nil {
 		c.leader = o.Leader
 	}
-	c.looks = LookTask.OnAll(ctx, n, LookRequest{To: &Target{}})
+	c.statuses = InspectSideTask.OnAll(ctx, n, InspectRequest{To: &Target{}})
 	name, err = decideChecker(c)
 	return c, name, err
 }
 
-// decideChecker is [decideHost] for a check, which takes place beside whatever is shown. If
-// nobody can restore, a replica's host finds out and tells why.
-func decideChecker(c choice) (string, error) {
+// decideChecker is [decideHost] for a check, which ignores side instances. If no node can restore, a reachable node, preferably a
+// replica, runs the check to report the reason.
+func decideChecker(c hostSurvey) (string, error) {
 	var first string
 	for _, primary := range []bool{false, true} {
-		for _, name := range c.order {
+		for _, name := range c.dataNodes {
 			if (name == c.leader) != primary {
 				continue
 			}
-			a := c.looks[name]
+			a := c.statuses[name]
 			if a.Err == nil {
 				return name, nil
 			}
@@ -224,7 +221,7 @@ func planCheck(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error)
 		return api.Plan{}, err
 	}
 	p := api.Plan{Title: "Restore the newest state on " + name + ", and read all of it"}
-	if err := c.looks[name].Err; err != nil {
+	if err := c.statuses[name].Err; err != nil {
 		p.Warning = err.Error()
 	}
 	p.Steps = []string{
@@ -244,12 +241,12 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	if err != nil {
 		return api.RestoreCheck{}, err
 	}
-	seal(ctx, n, c.leader, run)
+	archiveCurrentWAL(ctx, n, c.leader, run)
 	run.Leaves("%s removes what it has copied, and the last check is the one before", name)
 	run.Say("%s: restoring the newest state", name)
-	out, err := follow(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.On(ctx, n, m, node.None{}) })
+	out, err := withNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.On(ctx, n, m, node.None{}) })
 	if err != nil {
-		return out, refusalOf(name, err)
+		return out, wrapNodeError(name, err)
 	}
 	if out.Problem != "" {
 		last, err := LastCheck(ctx, n)
@@ -258,7 +255,7 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 		}
 		out.LastWhole = last.Whole()
 	}
-	if err := keep(ctx, n, out); err != nil {
+	if err := saveCheck(ctx, n, out); err != nil {
 		return out, err
 	}
 	run.Leaves("")
@@ -267,13 +264,13 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	return out, nil
 }
 
-// keep stores the result of a check for the whole cluster.
-func keep(ctx context.Context, n *node.Node, c api.RestoreCheck) error {
+// saveCheck stores the result of a check in etcd.
+func saveCheck(ctx context.Context, n *node.Node, c api.RestoreCheck) error {
 	value, err := json.Marshal(c)
 	if err != nil {
 		return fmt.Errorf("encode restore check: %w", err)
 	}
-	err = ops.Patient(ctx, func(ctx context.Context) error { // it took hours
+	err = ops.Patient(ctx, func(ctx context.Context) error { // the check may have taken hours
 		client, err := n.Etcd()
 		if err != nil {
 			return err
@@ -288,7 +285,7 @@ func keep(ctx context.Context, n *node.Node, c api.RestoreCheck) error {
 	return nil
 }
 
-// LastCheck reads the last restore check, nil if there was none.
+// LastCheck returns the last restore check, or nil if there was none.
 func LastCheck(ctx context.Context, n *node.Node) (*api.RestoreCheck, error) {
 	store, err := n.Store()
 	if err != nil {
@@ -297,8 +294,8 @@ func LastCheck(ctx context.Context, n *node.Node) (*api.RestoreCheck, error) {
 	return readCheck(ctx, &store.Reader)
 }
 
-// Read has everybody see the last restore check beside the backups.
-func Read(ctx context.Context, store *cluster.Reader, w *node.World) error {
+// LoadCheck adds the last restore check to the backup status in w.
+func LoadCheck(ctx context.Context, store *cluster.Reader, w *node.World) error {
 	if w.Backups == nil {
 		return nil
 	}
@@ -315,8 +312,8 @@ func readCheck(ctx context.Context, store *cluster.Reader) (*api.RestoreCheck, e
 	return &c, nil
 }
 
-// Endpoints are what root can ask of it.
-func (r *Restores) Endpoints() []node.Endpoint {
+// Endpoints returns the operator endpoints for restore checks and side instances.
+func (r *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Operator.May("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
 			c, err := LastCheck(req.Context(), r.n)
@@ -327,11 +324,11 @@ func (r *Restores) Endpoints() []node.Endpoint {
 				api.Reply(w, nil, err)
 				return
 			}
-			all, silent := there(req.Context(), r.n)
+			all, listErr := listSideInstances(req.Context(), r.n)
 			if len(all) > 0 {
-				silent = nil
+				listErr = nil
 			}
-			api.Reply(w, all, silent)
+			api.Reply(w, all, listErr)
 		}),
 	}
 }

@@ -12,43 +12,42 @@ import (
 	"pgha/api"
 )
 
-// TestExamine restores a database, finds it whole, and then what is wrong with it.
-func TestExamine(t *testing.T) {
-	s := newSite(t)
+func TestCheckDetectsStaleAndCorruptData(t *testing.T) {
+	s := newFixture(t)
 	ctx := t.Context()
-	tell(t, s.live, "CREATE TABLE orders AS SELECT generate_series(1, 10000) AS id")
-	tell(t, s.live, "CREATE INDEX orders_id ON orders (id)")
+	execSQL(t, s.live, "CREATE TABLE orders AS SELECT generate_series(1, 10000) AS id")
+	execSQL(t, s.live, "CREATE INDEX orders_id ON orders (id)")
 	must(t, s.engine.Backup(ctx, 1, true, nil))
-	must(t, sealWAL(ctx, s.live)) // after the backup: the heartbeat comes with the WAL
-	p := s.place()
-	restored, err := p.restoreScratch(ctx, s.plan(t, target{}), false, hears{})
+	must(t, switchAndArchiveWAL(ctx, s.live)) // after the backup: the heartbeat comes with the WAL
+	p := s.workspace()
+	restored, err := p.restoreScratch(ctx, s.plan(t, target{}), false, progressHooks{})
 	must(t, err)
-	defer func() { must(t, restored.stop(t.Context())) }()
+	defer func() { must(t, restored.destroy(t.Context())) }()
 
 	restart := func() {
 		t.Helper()
 		restored.kill()
-		restored.scratch, err = (&recovery{Place: p}).replay(ctx, 0, nil)
+		restored.scratchServer, err = (&recovery{Workspace: p}).replay(ctx, 0, nil)
 		must(t, err)
 	}
-	examine := func(started time.Time) api.RestoreCheck {
+	check := func(started time.Time) api.RestoreCheck {
 		t.Helper()
-		c, err := restored.examine(ctx, api.RestoreCheck{Started: started})
+		c, err := restored.checkIntegrity(ctx, api.RestoreCheck{Started: started})
 		must(t, err)
 		restart() // the check stops the server
 		return c
 	}
-	if c := examine(time.Now()); c.Problem != "" || c.Newest.IsZero() || c.Read <= 0 {
+	if c := check(time.Now()); c.Problem != "" || c.Newest.IsZero() || c.Read <= 0 {
 		t.Errorf("a whole database: %+v", c)
 	}
-	if c := examine(time.Now().Add(time.Hour)); !strings.Contains(c.Problem, "what was committed later is not in the store") {
+	if c := check(time.Now().Add(time.Hour)); !strings.Contains(c.Problem, "what was committed later is not in the store") {
 		t.Errorf("one that is an hour old: %+v", c)
 	}
 
 	conn, err := restored.connect(ctx, "postgres")
 	must(t, err)
-	file := filepath.Join(p.data(), ask(t, conn, "SELECT pg_relation_filepath('orders_id')"))
-	tell(t, conn, "CHECKPOINT")
+	file := filepath.Join(p.dataDir(), queryString(t, conn, "SELECT pg_relation_filepath('orders_id')"))
+	execSQL(t, conn, "CHECKPOINT")
 	must(t, conn.Close(ctx))
 	pages, err := os.ReadFile(file)
 	must(t, err)
@@ -57,7 +56,7 @@ func TestExamine(t *testing.T) {
 	}
 	must(t, os.WriteFile(file, pages, 0o600))
 	restart() // the server has the page in its cache
-	if c := examine(time.Now()); !strings.Contains(c.Problem, "is damaged") || !strings.Contains(c.Problem, "orders_id") {
+	if c := check(time.Now()); !strings.Contains(c.Problem, "is damaged") || !strings.Contains(c.Problem, "orders_id") {
 		t.Errorf("one with a damaged index: %+v", c)
 	}
 }

@@ -1,24 +1,21 @@
-// Package restore goes back in time. Mostly it does so without touching the present: on a
-// data node it makes a scratch server from a backup, beside the living one. And it puts
-// the whole cluster back, for everybody, as a journey of several phases.
+// Package restore implements point-in-time recovery (PITR). Most restores leave production untouched: a data node starts a
+// scratch server from a backup, next to the live server. An in-place restore replaces the data of the whole cluster in several
+// phases.
 //
 // Every kind of restore gets its backups and timeline from [selector], and runs through [recovery].
 //
 // Invariants:
 //
-//   - A scratch server archives nothing, answers on a unix socket alone, and starts nothing
-//     that acts on others: no subscription, no scheduled job.
-//   - It has no way to the living one's table spaces, wherever the WAL leads it.
-//   - A journey stands in etcd before anything stops for it. Each phase can be done again,
-//     and whoever is cut off goes on with the same command, or back.
-//   - While the data of a cluster is another, no PostgreSQL serves. The replicas stop before
-//     the primary, and start after it: there are never two that take writes.
-//   - The former data is moved aside, and never removed here. What is removed is below a
-//     directory that only ever holds copies from the store.
-//   - Each history is in the store from its first moment, and where one was left for another
-//     is remembered: a later restore follows the one that was in force.
-//   - It is made where there is room for it and 15 % more, and leaves the processor and the
-//     disk to the living one.
-//   - It ends with the daemon. What a daemon that died has left is found and ended by the
-//     next one, a copy that was on its way included, and its data is removed.
+//   - A scratch server archives no WAL, listens only on a Unix socket, and runs no subscriptions or scheduled jobs.
+//   - A scratch server cannot reach the live tablespaces, regardless of the WAL that it replays.
+//   - A scratch server needs free space for its data plus 15%, and yields CPU and disk to the live server.
+//   - A scratch server stops with the daemon. After a crash, the next daemon kills leftover processes, including a running copy,
+//     and deletes their data.
+//   - An in-place restore is stored in etcd before any server stops. Each phase is idempotent, so an interrupted restore can be
+//     resumed with the same command or rolled back.
+//   - No PostgreSQL serves while the data is replaced. Replicas stop before the primary and start after it, which prevents split-brain.
+//   - Without --discard, a restore moves the former data aside and never deletes it. It deletes only in directories reserved for
+//     copies from the repository.
+//   - Each timeline is archived from its start and each fork is recorded, so a later restore follows the timeline that was active
+//     at its target.
 package restore

@@ -16,16 +16,16 @@ type externalState struct {
 	slots   []string // the logical slots of the replaced data
 }
 
-// reconcileExternal prevents restored data from resuming replication at a wrong position, and isolates a staging copy.
-// It runs after recovery has ended and can be repeated. The notes are for the operator.
-func (s *scratch) reconcileExternal(ctx context.Context) (notes []string, err error) {
+// reconcileExternal prevents restored data from resuming replication at a wrong position, and isolates a staging copy. It runs
+// after recovery has ended and is idempotent. The notes are for the operator.
+func (s *scratchServer) reconcileExternal(ctx context.Context) (notes []string, err error) {
 	if notes, err = s.exportUnlogged(ctx); err != nil {
 		return nil, err
 	}
 	if s.external.staging {
 		return s.isolateStaging(ctx)
 	}
-	err = s.maintain(ctx, "postgres", func(tx pgx.Tx) error {
+	err = s.runMaintenanceTx(ctx, "postgres", func(tx pgx.Tx) error {
 		gaps, err := recordGaps(ctx, tx, s.external)
 		notes = append(notes, gaps.warnings()...)
 		return err
@@ -36,8 +36,8 @@ func (s *scratch) reconcileExternal(ctx context.Context) (notes []string, err er
 	return notes, nil
 }
 
-// maintain runs a transaction that fires no ordinary trigger and does not wait indefinitely for a prepared transaction.
-func (s *scratch) maintain(ctx context.Context, database string, do func(pgx.Tx) error) error {
+// runMaintenanceTx runs a transaction that fires no ordinary trigger and does not wait indefinitely for a prepared transaction.
+func (s *scratchServer) runMaintenanceTx(ctx context.Context, database string, do func(pgx.Tx) error) error {
 	return withDatabase(ctx, s.connect, database, func(conn *pgx.Conn) error {
 		if _, err := conn.Exec(ctx, "SET session_replication_role = replica; SET lock_timeout = '30s'"); err != nil {
 			return err

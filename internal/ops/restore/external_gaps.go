@@ -94,17 +94,17 @@ func (g replicationGaps) warnings() (lines []string) {
 }
 
 // ReportGaps shows subscriptions and logical slots that lost changes in a restore as a problem of the primary.
-func (r *Restores) ReportGaps(ctx context.Context) error {
-	const part = api.CodeLogicalReplication
+func (r *Manager) ReportGaps(ctx context.Context) error {
+	const component = api.CodeLogicalReplication
 	var (
 		resolved bool // no query is needed until the next restore or promotion
 		restored time.Time
 	)
 	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return r.n.LocalPostgres(ctx) }
 	for node.Sleep(ctx, gapsInterval) {
-		if !r.host.Owns() {
+		if !r.host.OwnsGate() {
 			resolved = false
-			r.n.PartProblem(ctx, part, nil)
+			r.n.PartProblem(ctx, component, nil)
 			continue
 		}
 		latest := r.n.World().Restored
@@ -112,9 +112,9 @@ func (r *Restores) ReportGaps(ctx context.Context) error {
 			continue
 		}
 		var gaps replicationGaps
-		limited, cancel := context.WithTimeout(ctx, gapsTimeout)
-		err := withDatabase(limited, connect, "postgres", func(conn *pgx.Conn) (err error) {
-			gaps, err = readGaps(limited, conn)
+		queryCtx, cancel := context.WithTimeout(ctx, gapsTimeout)
+		err := withDatabase(queryCtx, connect, "postgres", func(conn *pgx.Conn) (err error) {
+			gaps, err = readGaps(queryCtx, conn)
 			return err
 		})
 		cancel()
@@ -126,7 +126,7 @@ func (r *Restores) ReportGaps(ctx context.Context) error {
 		if resolved, restored = len(warnings) == 0, latest; !resolved {
 			err = errors.New(strings.Join(warnings, "; "))
 		}
-		r.n.PartProblem(ctx, part, err)
+		r.n.PartProblem(ctx, component, err)
 	}
 	return nil
 }

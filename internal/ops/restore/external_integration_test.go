@@ -19,41 +19,41 @@ import (
 
 // asideServer is a server on data that a restore has moved aside.
 type asideServer struct {
-	*scratch
-	site *site
+	*scratchServer
+	fixture *fixture
 }
 
 func newAsideServer(t *testing.T) asideServer {
 	t.Helper()
-	site := newSite(t)
-	s := asideServer{&scratch{Place: site.place()}, site}
-	s.Run, s.former = site.mkdir(t, "aside-run"), site.mkdir(t, "data.aside-1")
-	site.mkdir(t, "aside-run/socket")
-	site.run(t, "initdb", "-D", s.data(), "--no-sync", "-U", "postgres", "-A", "trust")
-	s.up(t)
-	t.Cleanup(func() { _, _ = s.run(context.Background(), "pg_ctl", "stop", "-D", s.data(), "-m", "immediate") })
+	f := newFixture(t)
+	s := asideServer{&scratchServer{Workspace: f.workspace()}, f}
+	s.RunDir, s.existingData = f.mkdir(t, "aside-run"), f.mkdir(t, "data.aside-1")
+	f.mkdir(t, "aside-run/socket")
+	f.run(t, "initdb", "-D", s.dataDir(), "--no-sync", "-U", "postgres", "-A", "trust")
+	s.startServer(t)
+	t.Cleanup(func() { _, _ = s.runTool(context.Background(), "pg_ctl", "stop", "-D", s.dataDir(), "-m", "immediate") })
 	return s
 }
 
-func (s asideServer) up(t *testing.T) {
+func (s asideServer) startServer(t *testing.T) {
 	t.Helper()
-	s.site.run(t, "pg_ctl", "start", "-D", s.data(), "-w", "-t", "120", "-l", s.log(), "-o", "-F -h '' -k "+s.SocketDir()+
+	s.fixture.run(t, "pg_ctl", "start", "-D", s.dataDir(), "-w", "-t", "120", "-l", s.logPath(), "-o", "-F -h '' -k "+s.SocketDir()+
 		" -c wal_level=logical -c max_logical_replication_workers=0 -c hot_standby=off -c restore_command=false")
-	must(t, s.follow(t.Context(), nil))
+	must(t, s.waitReady(t.Context(), nil))
 }
 
 // recoverAfter stops the server and takes it through the recovery of an undo.
 func (s asideServer) recoverAfter(t *testing.T, shutdownMode string) {
 	t.Helper()
-	s.site.run(t, "pg_ctl", "stop", "-D", s.data(), "-m", shutdownMode)
+	s.fixture.run(t, "pg_ctl", "stop", "-D", s.dataDir(), "-m", shutdownMode)
 	must(t, s.holdUnlogged())
 	s.write(t, "recovery.signal", "")
-	s.up(t)
+	s.startServer(t)
 }
 
 func (s asideServer) write(t *testing.T, name, text string) {
 	t.Helper()
-	must(t, fsx.WriteFile(filepath.Join(s.data(), name), []byte(text), 0o600, s.UID, s.GID))
+	must(t, fsx.WriteFile(filepath.Join(s.dataDir(), name), []byte(text), 0o600, s.UID, s.GID))
 }
 
 func (s asideServer) psql(t *testing.T, database, script string) string {
@@ -99,7 +99,7 @@ func TestReplicationGaps(t *testing.T) {
 CREATE SUBSCRIPTION unused CONNECTION 'host=/publisher' PUBLICATION p WITH (connect = false);
 SELECT pg_create_physical_replication_slot('n2');
 SELECT pg_create_logical_replication_slot(name, 'pgoutput') FROM unnest('{kept,reused}'::name[]) name;`)
-	if got := listNames(logicalSlotsOnDisk(s.data())); got != "kept, reused" {
+	if got := listNames(logicalSlotsOnDisk(s.dataDir())); got != "kept, reused" {
 		t.Errorf("logical slots on disk: %s", got)
 	}
 	if got := fmt.Sprint(readInventory(t.Context(), s.connect)); got != `{[template1.public.carts] [kept reused] [template1."it's"] true}` {
@@ -129,14 +129,14 @@ func TestUndoSavesUnloggedRows(t *testing.T) {
 		table    = `"a ""cart\"`
 		rows     = "SELECT count(*), md5(string_agg(c::text, '' ORDER BY id)) FROM " + table + " c; TABLE lines"
 	)
-	s.psql(t, "postgres", "CREATE DATABASE "+pgx.Identifier{database}.Sanitize()+"; CREATE TABLESPACE t LOCATION '"+s.site.mkdir(t, "t")+"'")
+	s.psql(t, "postgres", "CREATE DATABASE "+pgx.Identifier{database}.Sanitize()+"; CREATE TABLESPACE t LOCATION '"+s.fixture.mkdir(t, "t")+"'")
 	s.psql(t, database, "CREATE UNLOGGED TABLE "+table+` (id serial PRIMARY KEY, body text, twice int GENERATED ALWAYS AS (2 * id) STORED);
 INSERT INTO `+table+` (body) SELECT string_agg(md5(i::text), '') FROM generate_series(1, 5000) i GROUP BY i % 5;
 CREATE UNLOGGED TABLE lines TABLESPACE t AS VALUES ('\.'), (E'a\nb')`)
 	want := s.psql(t, database, rows)
 
 	// Neither a failed export nor a crash loses the rows.
-	exports := unloggedExportDir(s.data())
+	exports := unloggedExportDir(s.dataDir())
 	must(t, os.WriteFile(exports, nil, 0o600))
 	s.recoverAfter(t, "fast")
 	if _, err := s.reconcileExternal(t.Context()); err == nil {
@@ -183,7 +183,7 @@ CREATE FOREIGN DATA WRAPPER other; CREATE SERVER erp FOREIGN DATA WRAPPER other 
 	must(t, s.disableStagingJobs(t.Context()))
 	preloads := func(want string) {
 		t.Helper()
-		if got, err := s.run(t.Context(), "postgres", "-C", "shared_preload_libraries", "-D", s.data()); err != nil || got != want+"\n" {
+		if got, err := s.runTool(t.Context(), "postgres", "-C", "shared_preload_libraries", "-D", s.dataDir()); err != nil || got != want+"\n" {
 			t.Errorf("the copy preloads %q (%v), want %q", got, err, want)
 		}
 	}

@@ -69,29 +69,29 @@ const (
 )
 
 // inPlaceLosses returns the plan lines for the state that an in-place restore or an undo does not bring back.
-func (r *Restores) inPlaceLosses(ctx context.Context, o outlook) []string {
-	if o.step != stepBegin {
+func (r *Manager) inPlaceLosses(ctx context.Context, pre preflight) []string {
+	if pre.step != stepBegin {
 		return nil
 	}
-	return primaryInventory(ctx, r.n, o.leader).inPlace(o.next, unloggedExportDir(r.asidePath(o.next)))
+	return primaryInventory(ctx, r.n, pre.leader).inPlace(pre.next, unloggedExportDir(r.asidePath(pre.next)))
 }
 
-func (inv externalInventory) inPlace(j journey, exportDir string) []string {
+func (inv externalInventory) inPlace(op operation, exportDir string) []string {
 	lines := []string{inv.sentence(unloggedRule, inv.unlogged), inv.sentence(slotsRule, inv.slots)}
-	if j.Undo && !j.FromStore {
+	if op.Undo && !op.FromRepo {
 		lines = []string{
 			inv.sentence("All unlogged tables will be empty", inv.unlogged) + fmt.Sprintf(
-				" If the former data was shut down cleanly, its unlogged rows are first saved in %s on %s for you to load.", exportDir, j.Node),
+				" If the former data was shut down cleanly, its unlogged rows are first saved in %s on %s for you to load.", exportDir, op.Node),
 			inv.sentence("Logical slots created since the restore are lost", inv.slots),
 		}
 	}
-	if j.rewinds() {
+	if op.rewinds() {
 		lines = append(lines, inv.sentence(subscriptionsRule, inv.subscriptions), usersRule)
 	}
 	return lines
 }
 
-// besideLosses returns the plan lines for the state that a copy beside the cluster lacks.
+// besideLosses returns the plan lines for the state that a side instance lacks.
 func besideLosses(ctx context.Context, n *node.Node, leader string) []string {
 	return primaryInventory(ctx, n, leader).beside()
 }
@@ -104,10 +104,10 @@ func (inv externalInventory) beside() []string {
 	}
 }
 
-// Losses returns the plan lines for the state that does not come back. Call [Blank.UseSavedState] first.
-func (b Blank) Losses() []string {
-	if b.Clone {
+// Losses returns the plan lines for the state that is not restored. Call [FreshHost.UseSavedState] first.
+func (h FreshHost) Losses() []string {
+	if h.Clone {
 		return []string{unloggedRule + ".", "The copy has no logical slots, and its user mappings lose their credentials.", usersRule}
 	}
-	return []string{unloggedRule + ".", externalInventory{}.sentence(slotsRule, b.external.slots), subscriptionsRule + ".", usersRule}
+	return []string{unloggedRule + ".", externalInventory{}.sentence(slotsRule, h.external.slots), subscriptionsRule + ".", usersRule}
 }

@@ -13,29 +13,30 @@ import (
 )
 
 // externalOf describes an in-place restore or its undo. Call it before the present data is moved or overwritten.
-func (r *Restores) externalOf(j journey) externalState {
-	state := externalState{rewound: j.rewinds(), slots: logicalSlotsOnDisk(r.n.Config.Postgres.DataDir)}
+func (r *Manager) externalOf(op operation) externalState {
+	state := externalState{rewound: op.rewinds(), slots: logicalSlotsOnDisk(r.n.Config.Postgres.DataDir)}
 	// The present data may be damaged, so Patroni's list counts too. But an undo must keep
 	// the slots in the former data, which that list still has shortly after the restore.
-	if !j.Undo || j.FromStore {
+	if !op.Undo || op.FromRepo {
 		state.slots = append(state.slots, declaredLogicalSlots(r.n.World().View.Config)...)
 	}
 	return state
 }
 
 // rewinds reports whether the result can lack commits of the present data.
-func (j journey) rewinds() bool { return j.Undo || j.Target != Target{} }
+func (op operation) rewinds() bool { return op.Undo || op.Target != Target{} }
 
-// UseSavedState takes the earlier restores and the logical slots from the cluster's saved etcd keys. Call it before [Blank.Find].
-func (b *Blank) UseSavedState(ctx context.Context, keys *cluster.Reader, clusterName string) {
-	var restores course
-	_, _, _ = keys.Value(ctx, KeyCourse, &restores) // without them, the archive alone decides the timeline
-	b.turns = restores.Turns
+// UseSavedState loads the earlier restores and the logical slots from the cluster's saved etcd keys. Call it before
+// [FreshHost.FindSource].
+func (h *FreshHost) UseSavedState(ctx context.Context, keys *cluster.Reader, clusterName string) {
+	var restores restoreState
+	_, _, _ = keys.Value(ctx, KeyState, &restores) // without them, the archive alone decides the timeline
+	h.forks = restores.Forks
 	var config map[string]any
 	if text, err := keys.Bytes(ctx, patroni.Prefix(clusterName)+patroni.KeyConfig); err == nil {
 		_ = json.Unmarshal(text, &config) // without names, the plan warns of slots in general
 	}
-	b.external.slots = declaredLogicalSlots(config)
+	h.external.slots = declaredLogicalSlots(config)
 }
 
 func declaredLogicalSlots(patroniConfig map[string]any) (names []string) {

@@ -12,8 +12,8 @@ import (
 
 func TestPlansListLosses(t *testing.T) {
 	inv := externalInventory{[]string{"app.public.carts"}, []string{"warehouse"}, []string{"app.prices"}, true}
-	past := journey{Target: Target{At: time.Unix(1, 0)}}
-	var lost Blank
+	past := operation{Target: Target{At: time.Unix(1, 0)}}
+	var lost FreshHost
 	lost.UseSavedState(t.Context(), cluster.ReaderOf(map[string][]byte{
 		patroni.Prefix("main") + patroni.KeyConfig: []byte(`{"slots": {"n1": {"type": "physical"}, "warehouse": {"type": "logical"}}}`),
 	}, "id", nil), "main")
@@ -23,10 +23,10 @@ func TestPlansListLosses(t *testing.T) {
 		has, lacks string
 	}{
 		"time":             {inv.inPlace(past, "/saved"), all, "/saved"},
-		"restore point":    {inv.inPlace(journey{Target: Target{Point: "p"}}, ""), all, "saved"},
-		"latest":           {inv.inPlace(journey{}, ""), "carts warehouse", "prices"},
-		"undo":             {inv.inPlace(journey{Undo: true}, "/saved"), all + " /saved", "backup"},
-		"undo from backup": {inv.inPlace(journey{Undo: true, FromStore: true}, "/saved"), all, "/saved"},
+		"restore point":    {inv.inPlace(operation{Target: Target{Point: "p"}}, ""), all, "saved"},
+		"latest":           {inv.inPlace(operation{}, ""), "carts warehouse", "prices"},
+		"undo":             {inv.inPlace(operation{Undo: true}, "/saved"), all + " /saved", "backup"},
+		"undo from backup": {inv.inPlace(operation{Undo: true, FromRepo: true}, "/saved"), all, "/saved"},
 		"no primary":       {externalInventory{}.inPlace(past, ""), "unlogged slots Subscriptions passwords", "none"},
 		"beside":           {inv.beside(), all, "lost"},
 		"total loss":       {lost.Losses(), "unlogged warehouse Subscriptions passwords", "n1"},

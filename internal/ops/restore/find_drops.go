@@ -29,10 +29,10 @@ func searchStart(req api.DropsRequest) (time.Time, error) {
 
 func planFind(_ context.Context, _ *node.Node, req api.DropsRequest) (api.Plan, error) {
 	since, err := searchStart(req)
-	return api.Plan{Title: "Find dropped and truncated tables", Steps: []string{"The WAL archived since " + told(since) + " is read."}}, err
+	return api.Plan{Title: "Find dropped and truncated tables", Steps: []string{"The WAL archived since " + formatTime(since) + " is read."}}, err
 }
 
-func (r *Restores) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
+func (r *Manager) findDrops(ctx context.Context, n *node.Node, run *ops.Run, req api.DropsRequest) (out api.Drops, err error) {
 	if out.Since, err = searchStart(req); err != nil {
 		return out, err
 	}
@@ -44,32 +44,32 @@ func (r *Restores) findDrops(ctx context.Context, n *node.Node, run *ops.Run, re
 	if err != nil {
 		return out, err
 	}
-	ctx, end, err := r.begin(ctx, "the search for dropped tables")
+	ctx, release, err := r.beginJob(ctx, "the search for dropped tables")
 	if err != nil {
 		return out, err
 	}
-	defer end()
+	defer release()
 	s := &dropSearch{run: run, major: n.Config.PGMajor(), scanner: drops.NewScanner(n.Config.PGMajor(), out.Since, req.Name)}
 	if err := s.readPrimary(ctx, n, primary); err != nil {
 		return out, err
 	}
-	seal(ctx, n, primary.Name, run)
+	archiveCurrentWAL(ctx, n, primary.Name, run)
 	// The scanner knows all names only after a checkpoint.
-	files, err := s.list(ctx, append([]Engine{current}, r.formerEngines()...), out.Since.Add(-2*s.checkpointEvery))
+	files, err := s.list(ctx, append([]Engine{current}, r.formerEngines()...), out.Since.Add(-2*s.checkpointInterval))
 	if err == nil {
 		// The restore check's directory is unused now, and a daemon removes it at startup.
-		err = s.scan(ctx, r.place(checkName), files)
+		err = s.scan(ctx, r.workspace(checkName), files)
 	}
 	out.Drops = s.scanner.Drops()
-	return out, explained(err)
+	return out, asRefusal(err)
 }
 
 type dropSearch struct {
-	run             *ops.Run
-	scanner         *drops.Scanner
-	major           int
-	segmentSize     uint64
-	checkpointEvery time.Duration
+	run                *ops.Run
+	scanner            *drops.Scanner
+	major              int
+	segmentSize        uint64
+	checkpointInterval time.Duration
 }
 
 func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary cluster.Member) error {
@@ -80,7 +80,7 @@ func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary clus
 	var databases []string
 	err = conn.QueryRow(ctx, `
 		SELECT array_agg(datname), pg_size_bytes(current_setting('wal_segment_size')), current_setting('checkpoint_timeout')::interval
-		FROM pg_database WHERE datallowconn AND datconnlimit <> -2`).Scan(&databases, &s.segmentSize, &s.checkpointEvery)
+		FROM pg_database WHERE datallowconn AND datconnlimit <> -2`).Scan(&databases, &s.segmentSize, &s.checkpointInterval)
 	if err := errors.Join(err, conn.Close(ctx)); err != nil {
 		return err
 	}
@@ -122,7 +122,7 @@ func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time
 	for _, e := range engines {
 		info, problem := e.Info(ctx)
 		err = cmp.Or(err, problem)
-		usable, _ := ofMajor(info.Backups, s.major)
+		usable, _ := splitByMajor(info.Backups, s.major)
 		for _, repo := range info.Repos {
 			backups := slices.DeleteFunc(slices.Clone(usable), func(b pgbackrest.Backup) bool { return b.Repo != repo.Number })
 			if err = cmp.Or(err, repo.Problem); len(backups) == 0 {
@@ -149,7 +149,7 @@ func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time
 // maxUnreadableWAL is the number of damaged files that a search skips. More suggest that the repository has failed.
 const maxUnreadableWAL = 3
 
-func (s *dropSearch) scan(ctx context.Context, p Place, files archivedFiles) (err error) {
+func (s *dropSearch) scan(ctx context.Context, p Workspace, files archivedFiles) (err error) {
 	if err := cmp.Or(p.Clear(ctx), p.mkdir(p.Dir)); err != nil {
 		return err
 	}

@@ -18,19 +18,19 @@ const archiveDelay = time.Minute
 // history is a timeline to follow.
 type history struct {
 	timeline uint32
-	// abandoned says that the cluster left the timeline after its last archived commit.
-	// Its end is therefore the state of every later time until the next timeline began.
+	// abandoned means that the cluster left the timeline after its last archived commit. Its end is therefore the state at every
+	// later time until the next timeline began.
 	abandoned bool
 }
 
 // decideHistories returns the timelines on which a time may lie, in the order to try; a zero time is the latest state.
 // The result is empty if the archive has no WAL of that period.
-func decideHistories(a pgbackrest.Archive, eras []pgbackrest.Era, turns []turn, at time.Time, size uint64) []history {
+func decideHistories(a pgbackrest.Archive, eras []pgbackrest.Era, forks []timelineFork, at time.Time, size uint64) []history {
 	if at.IsZero() {
 		return []history{{timeline: eras[len(eras)-1].Timeline}}
 	}
-	var previous, next turn
-	for _, t := range turns {
+	var previous, next timelineFork
+	for _, t := range forks {
 		if !at.After(t.At) {
 			next = t
 			break
@@ -57,7 +57,7 @@ func decideHistories(a pgbackrest.Archive, eras []pgbackrest.Era, turns []turn, 
 	return out
 }
 
-// describeAbandoned tells how to restore the last timeline whose end the latest state lacks; "" if there is none.
+// describeAbandoned explains how to restore the last timeline whose end the latest state lacks; "" if there is none.
 func describeAbandoned(a pgbackrest.Archive, eras []pgbackrest.Era, size uint64) string {
 	for _, next := range slices.Backward(eras[1:]) {
 		left := a.EraAt(eras, next.Begun.Add(-time.Second), size)
@@ -66,7 +66,7 @@ func describeAbandoned(a pgbackrest.Archive, eras []pgbackrest.Era, size uint64)
 			// File times have whole seconds, so the last commit may be up to a second later.
 			end := left.Ended.Add(time.Second - time.Microsecond)
 			return fmt.Sprintf("This state lacks the end of an earlier timeline, which was abandoned at %s: to restore that one, repeat with --to %q",
-				told(next.Begun), target{at: end})
+				formatTime(next.Begun), target{at: end})
 		}
 	}
 	return ""

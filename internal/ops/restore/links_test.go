@@ -12,16 +12,16 @@ import (
 
 func TestLinksToRootsDirectoriesAreRefused(t *testing.T) {
 	const user = 12345
-	private := t.TempDir() + "/" + inMaking + "x"
-	p := Place{Dir: t.TempDir(), UID: user, GID: user, outside: []string{private + "/new"}}
-	must(t, errors.Join(os.Mkdir(private, 0o700), p.mkdir(p.data()), fsx.ChosenBy(user).Symlink(private, p.data()+"/"+walDir)))
-	must(t, os.WriteFile(private+"/00000002.history", []byte(numberTaken), 0o600))
+	private := t.TempDir() + "/" + pendingPrefix + "x"
+	p := Workspace{Dir: t.TempDir(), UID: user, GID: user, externalDirs: []string{private + "/new"}}
+	must(t, errors.Join(os.Mkdir(private, 0o700), p.mkdir(p.dataDir()), fsx.ChosenBy(user).Symlink(private, p.dataDir()+"/"+walDir)))
+	must(t, os.WriteFile(private+"/00000002.history", []byte(timelinePlaceholder), 0o600))
 	for name, err := range map[string]error{
-		"chown":   p.own(private),
-		"mkdir":   p.mkdir(p.outside[0]),
-		"read":    p.release(),
-		"move":    keepParts(p.data(), "1"),
-		"discard": discardParts(p.data(), t.TempDir()),
+		"chown":   p.chownTree(private),
+		"mkdir":   p.mkdir(p.externalDirs[0]),
+		"read":    p.releaseTimelines(),
+		"move":    finalizeLinkedDirs(p.dataDir(), "1"),
+		"discard": deleteLinkedDirs(p.dataDir(), t.TempDir()),
 	} {
 		if !errors.Is(err, fsx.ErrUnsafePath) {
 			t.Errorf("%s: got %v, want a refusal", name, err)

@@ -15,113 +15,111 @@ import (
 	"pgha/internal/pg/pgtool"
 )
 
-// A host may have no room for a second copy of its database, or its data cannot be moved
-// aside. Then the present data is made into the other state, where it differs. There is no way
-// back but to have what the store has.
+// If a host has no space for a second copy, or its data cannot be moved aside, a delta restore overwrites the live data.
+// Afterwards only the states in the repository are recoverable.
 
-// overwrites says whether a journey may have changed the present data.
-func (j journey) overwrites() bool { return j.Discard && j.Phase == phasePlace }
+// isOverwriting reports whether the operation may have modified the live data.
+func (op operation) isOverwriting() bool { return op.Discard && op.Phase == phaseSwap }
 
-// mayOverwrite checks, while the data is still intact, that the repository reaches the target.
-func (r *Restores) mayOverwrite(ctx context.Context, j journey, control pgtool.Control) error {
-	plan, err := r.reachInstead(ctx, j.Target.target())
+// checkOverwrite checks, while the data is still intact, that the repository reaches the target.
+func (r *Manager) checkOverwrite(ctx context.Context, op operation, control pgtool.Control) error {
+	plan, err := r.planOverwrite(ctx, op.Target.target())
 	if err != nil {
 		return err
 	}
 	if control.State != cleanShutdown && plan.to.at.After(plan.last.at.Add(time.Second)) {
 		return cluster.Refusal(cluster.CodeConflict,
 			"the last WAL was archived at %s, and later commits are only in the data that --discard would overwrite: choose an earlier time",
-			told(plan.last.at))
+			formatTime(plan.last.at))
 	}
 	return decideComplete(plan, control)
 }
 
-// overwrite makes the data of this node into the state that is asked for. It goes on from
-// wherever it was cut off.
-func (r *Restores) overwrite(ctx context.Context, j journey) (out Rebuilt, err error) {
-	r.downtime.Stopping.Lock() // what recovers here is no PostgreSQL that was forgotten
+// overwrite restores the target over this node's data. It resumes after an interruption.
+func (r *Manager) overwrite(ctx context.Context, op operation) (out Result, err error) {
+	r.downtime.Stopping.Lock() // keep Reconcile from stopping the recovering server
 	defer r.downtime.Stopping.Unlock()
 	data := filepath.Clean(r.n.Config.Postgres.DataDir)
-	if m, ok, err := marked(data, j.ID); err != nil || ok {
-		return m.Rebuilt, err
+	if m, ok, err := readMarker(data, op.ID); err != nil || ok {
+		return m.Result, err
 	}
-	plan, err := r.reachInstead(ctx, j.Target.target())
+	plan, err := r.planOverwrite(ctx, op.Target.target())
 	if err != nil {
-		return out, explained(err)
+		return out, asRefusal(err)
 	}
 	for i, c := range plan.candidates { // the primary stopped after the target, perhaps without another commit
-		plan.candidates[i].abandoned = c.abandoned || j.Clean && c.timeline == j.From && j.Stopped.Sub(plan.last.at) < archiveDelay
+		plan.candidates[i].abandoned = c.abandoned || op.Clean && c.timeline == op.From && op.Stopped.Sub(plan.last.at) < archiveDelay
 	}
-	p := r.rebuilding()
-	p.former, p.taken, p.external = data, r.takenBy(ctx), r.externalOf(j)
-	out, err = p.overwriting(plan, r.hears()).restoreDurable(ctx, plan)
+	p := r.rebuildWorkspace()
+	p.existingData, p.highestTimeline, p.external = data, r.highestTimeline(ctx), r.externalOf(op)
+	out, err = p.overwriteRecovery(plan, r.trackProgress()).restoreDurable(ctx, plan)
 	if err != nil {
-		return out, explained(err)
+		return out, asRefusal(err)
 	}
-	return out, p.mark(j.ID, out)
+	return out, p.writeMarker(op.ID, out)
 }
 
-// reachInstead plans a recovery that overwrites this node's data.
-func (r *Restores) reachInstead(ctx context.Context, t target) (plan recoveryPlan, err error) {
-	// That a restore point does not exist would show only after the data was overwritten.
-	if t.point != "" && r.pointed(ctx, t.point).IsZero() {
+// planOverwrite plans a recovery that overwrites this node's data.
+func (r *Manager) planOverwrite(ctx context.Context, t target) (plan recoveryPlan, err error) {
+	// A missing restore point would be detected only after the data was overwritten.
+	if t.point != "" && r.pointTime(ctx, t.point).IsZero() {
 		return plan, cluster.Refusal(cluster.CodeBadRequest, "it is not known when the restore point %q was made: with --discard give a time", t.point)
 	}
-	if plan, err = r.find(ctx, t); err != nil {
+	if plan, err = r.planRecovery(ctx, t); err != nil {
 		return plan, err
 	}
 	data := filepath.Clean(r.n.Config.Postgres.DataDir)
-	then, err := plan.parts(ctx, data)
+	backupDirs, err := plan.linkedDirs(ctx, data)
 	if err != nil {
 		return plan, err
 	}
-	now, err := partsOf(data)
+	currentDirs, err := listLinkedDirs(data)
 	if err != nil {
 		return plan, err
 	}
-	return plan, decideOverwrite(now, then)
+	return plan, decideOverwrite(currentDirs, backupDirs)
 }
 
-// decideOverwrite refuses what would leave a database that is neither the one nor the other.
-func decideOverwrite(now, then []part) error {
-	for _, p := range now {
-		if !slices.ContainsFunc(then, func(t part) bool { return t.link == p.link }) {
-			return cluster.Refusal(cluster.CodeConflict, "the table space in %s was created after the backup, and cannot be made into an earlier state: make another one with pgha backup now, and choose a time after it", p.place)
+// decideOverwrite refuses a tablespace that the backup lacks, which would leave a mix of both states.
+func decideOverwrite(currentDirs, backupDirs []linkedDir) error {
+	for _, p := range currentDirs {
+		if !slices.ContainsFunc(backupDirs, func(t linkedDir) bool { return t.link == p.link }) {
+			return cluster.Refusal(cluster.CodeConflict, "the table space in %s was created after the backup, and cannot be made into an earlier state: make another one with pgha backup now, and choose a time after it", p.path)
 		}
 	}
 	return nil
 }
 
-// overwriting is a recovery over existing data. pgBackRest copies only the files that differ.
-func (p Place) overwriting(plan recoveryPlan, tell hears) *recovery {
-	layout := func(ctx context.Context, c candidate, from *pgbackrest.Restore) error {
-		if err := p.end(ctx); err != nil {
+// overwriteRecovery returns a recovery over existing data. pgBackRest copies only the files that differ.
+func (p Workspace) overwriteRecovery(plan recoveryPlan, hooks progressHooks) *recovery {
+	layout := func(ctx context.Context, c candidate, opts *pgbackrest.Restore) error {
+		if err := p.killProcesses(ctx); err != nil {
 			return err
 		}
-		now, err := partsOf(p.data())
+		currentDirs, err := listLinkedDirs(p.dataDir())
 		if err != nil {
 			return err
 		}
-		for _, dir := range append(now, part{place: p.data()}) {
-			if err := p.own(dir.place); err != nil {
+		for _, dir := range append(currentDirs, linkedDir{path: p.dataDir()}) {
+			if err := p.chownTree(dir.path); err != nil {
 				return err
 			}
 		}
-		then, err := c.parts(ctx, plan.engine, p.data())
-		for _, part := range then {
-			part.putIn(from, part.place)
+		backupDirs, err := c.linkedDirs(ctx, plan.engine, p.dataDir())
+		for _, dir := range backupDirs {
+			dir.remap(opts, dir.path)
 		}
-		from.Delta = true
+		opts.Delta = true
 		return err
 	}
-	return &recovery{Place: p, layout: layout, durable: true, tell: tell}
+	return &recovery{Workspace: p, layout: layout, durable: true, hooks: hooks}
 }
 
-// own has all files below a directory be PostgreSQL's user's. PgBackRest ends at the first that
-// is not, as a link that root has made, when the database is no whole one any more.
-func (p Place) own(dir string) error {
+// chownTree gives all files below dir to the PostgreSQL user. pgBackRest aborts at the first file of another owner, such as a
+// symlink created by root, when the data is already inconsistent.
+func (p Workspace) chownTree(dir string) error {
 	open := fsx.OpenRoot
-	if dir != p.data() { // the path comes from a link in the data directory
+	if dir != p.dataDir() { // the path comes from a link in the data directory
 		open = fsx.ChosenBy(p.UID).OpenRoot
 	}
 	root, err := open(dir)

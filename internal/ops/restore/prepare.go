@@ -23,34 +23,34 @@ type PrepareRequest struct {
 }
 
 const (
-	// keepPrepared is how long a prepared copy waits for its restore to begin.
-	keepPrepared = 2 * time.Minute
+	// preparedCopyTTL is how long a prepared copy waits for its restore to begin.
+	preparedCopyTTL = 2 * time.Minute
 	// A restore to the latest state replays new WAL in rounds, until a round is this short or the last one.
 	shortCatchUp = 10 * time.Second
 	maxCatchUps  = 5
 )
 
-// prepared is a copy that waits for the cluster to stop.
-type prepared struct {
-	id    string
-	until time.Time
+// preparedCopy is a copy that waits for the cluster to stop.
+type preparedCopy struct {
+	id      string
+	expires time.Time
 	// unfinished is the origin of a copy that has yet to replay the last WAL; nil: the copy is complete.
 	unfinished *candidate
 	warning    string
 }
 
-func (r *Restores) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
+func (r *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.None, err error) {
 	t := req.To.target()
-	ctx, end, err := r.begin(ctx, "the restore to "+t.String())
+	ctx, release, err := r.beginJob(ctx, "the restore to "+t.String())
 	if err != nil {
 		return none, err
 	}
-	defer end()
-	plan, err := r.reachApart(ctx, t)
+	defer release()
+	plan, err := r.planReplacement(ctx, t)
 	if err != nil {
-		return none, explained(err)
+		return none, asRefusal(err)
 	}
-	rec, done := r.newCopy(ctx, plan), prepared{id: req.ID}
+	rec, done := r.newCopy(ctx, plan), preparedCopy{id: req.ID}
 	rec.background = true
 	if t == (target{}) {
 		done.warning, err = rec.tryCandidates(ctx, plan, func(c candidate, _ bool) error {
@@ -61,23 +61,23 @@ func (r *Restores) prepare(ctx context.Context, req PrepareRequest) (none node.N
 			return r.catchUp(ctx, rec, c.timeline)
 		})
 	} else {
-		var out Rebuilt
+		var out Result
 		if out, err = rec.restoreDurable(ctx, plan); err == nil {
-			err = rec.mark(req.ID, out)
+			err = rec.writeMarker(req.ID, out)
 		}
 	}
 	if err != nil {
-		return none, errors.Join(explained(err), rec.Clear(context.WithoutCancel(ctx)))
+		return none, errors.Join(asRefusal(err), rec.Clear(context.WithoutCancel(ctx)))
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	done.until = time.Now().Add(keepPrepared)
-	r.prepared, r.tidied = done, false
+	done.expires = time.Now().Add(preparedCopyTTL)
+	r.prepared, r.cleanedUp = done, false
 	return none, nil
 }
 
 // catchUp replays the WAL that this primary has written until now, and leaves the copy in recovery.
-func (r *Restores) catchUp(ctx context.Context, rec *recovery, timeline uint32) error {
+func (r *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) error {
 	for range maxCatchUps {
 		// The copy can resume its replay only at a checkpoint.
 		conn, err := r.n.LocalPostgres(ctx)
@@ -88,7 +88,7 @@ func (r *Restores) catchUp(ctx context.Context, rec *recovery, timeline uint32) 
 		_ = conn.Close(ctx)
 		now := time.Now()
 		if err == nil {
-			err = sealOn(ctx, r.n, r.n.Config.Name)
+			err = archiveWALOn(ctx, r.n, r.n.Config.Name)
 		}
 		if err != nil {
 			return errNotArchived(err)
@@ -106,27 +106,27 @@ func errNotArchived(cause error) error {
 }
 
 // takePrepared returns the copy for a restore once: an interrupted replay is not continued.
-func (r *Restores) takePrepared(id string) (p prepared) {
+func (r *Manager) takePrepared(id string) (p preparedCopy) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	if r.prepared.id == id {
 		p = r.prepared
 	}
-	r.prepared = prepared{}
+	r.prepared = preparedCopy{}
 	return p
 }
 
 // prepareOn runs [PrepareTask] for a restore that has not begun.
-func prepareOn(ctx context.Context, n *node.Node, run *ops.Run, j journey) error {
-	m, err := n.Member(j.Node)
+func prepareOn(ctx context.Context, n *node.Node, run *ops.Run, op operation) error {
+	m, err := n.Member(op.Node)
 	if err != nil {
 		return err
 	}
-	run.Leaves("the database is unchanged, and %s deletes its copy", j.Node)
-	run.Say("%s: restoring into a new directory; the cluster keeps serving clients", j.Node)
-	_, err = follow(ctx, n, run, m, func() (node.None, error) { return PrepareTask.On(ctx, n, m, PrepareRequest{j.ID, j.Target}) })
+	run.Leaves("the database is unchanged, and %s deletes its copy", op.Node)
+	run.Say("%s: restoring into a new directory; the cluster keeps serving clients", op.Node)
+	_, err = withNodeProgress(ctx, n, run, m, func() (node.None, error) { return PrepareTask.On(ctx, n, m, PrepareRequest{op.ID, op.Target}) })
 	if err != nil {
-		return refusalOf(j.Node, err)
+		return wrapNodeError(op.Node, err)
 	}
 	return nil
 }

@@ -21,17 +21,16 @@ import (
 )
 
 const (
-	// markName is the file by which data is known that was made by a journey. It is written
-	// when the data is whole.
-	markName = "pgha.restored"
-	// quitTimeout bounds the checkpoint of a server that has replayed its WAL.
-	quitTimeout = time.Hour
+	// markerFile identifies the operation that restored a data directory. It is written when the data is complete.
+	markerFile = "pgha.restored"
+	// shutdownTimeout bounds the shutdown checkpoint after a replay.
+	shutdownTimeout = time.Hour
 )
 
-// Rebuilt is another state of the database that is whole, and was looked at.
-type Rebuilt struct {
+// Result describes a complete and verified restored database.
+type Result struct {
 	Timeline  uint32    `json:"timeline"`
-	Newest    time.Time `json:"newest,omitzero"` // the last commit; zero: not known
+	Newest    time.Time `json:"newest,omitzero"` // the last commit; zero if unknown
 	Databases int       `json:"databases"`
 	Size      int64     `json:"size"`
 	Warning   string    `json:"warning,omitempty"`
@@ -39,145 +38,145 @@ type Rebuilt struct {
 }
 
 // report prints the warning and the notes.
-func (r Rebuilt) report(say func(format string, args ...any)) {
-	sayWarning(say, r.Warning)
+func (r Result) report(printf func(format string, args ...any)) {
+	reportWarning(printf, r.Warning)
 	for note := range strings.Lines(r.Notes) {
-		say("%s", strings.TrimSpace(note))
+		printf("%s", strings.TrimSpace(note))
 	}
 }
 
-// mark is what stands in that file.
-type mark struct {
+// marker is the content of markerFile.
+type marker struct {
 	ID string `json:"id"`
-	Rebuilt
+	Result
 }
 
-// marked reads the mark of a journey in a data directory; ok is false if it is another's.
-func marked(dir, id string) (m mark, ok bool, err error) {
-	err = fsx.ReadJSON(filepath.Join(dir, markName), &m)
+// readMarker reads a data directory's marker. ok reports whether operation id wrote it.
+func readMarker(dir, id string) (m marker, ok bool, err error) {
+	err = fsx.ReadJSON(filepath.Join(dir, markerFile), &m)
 	if errors.Is(err, fs.ErrNotExist) {
-		return mark{}, false, nil
+		return marker{}, false, nil
 	}
 	return m, err == nil && m.ID == id, err
 }
 
-// rebuilding is the place where another state is made from the store.
-func (r *Restores) rebuilding() Place {
-	p := r.place("restoring")
-	parts, err := partsOf(filepath.Clean(r.n.Config.Postgres.DataDir))
+// rebuildWorkspace returns the workspace of an in-place restore.
+func (r *Manager) rebuildWorkspace() Workspace {
+	p := r.workspace("restoring")
+	dirs, err := listLinkedDirs(filepath.Clean(r.n.Config.Postgres.DataDir))
 	r.n.Problem(api.CodeDataLayout, err)
-	for _, part := range parts {
-		p.outside = append(p.outside, part.making())
+	for _, dir := range dirs {
+		p.externalDirs = append(p.externalDirs, dir.pendingPath())
 	}
 	return p
 }
 
-// asidePath is where the former data of a journey is.
-func (r *Restores) asidePath(j journey) string {
-	return filepath.Join(filepath.Dir(filepath.Clean(r.n.Config.Postgres.DataDir)), j.Aside)
+// asidePath returns the path of an operation's former data.
+func (r *Manager) asidePath(op operation) string {
+	return filepath.Join(filepath.Dir(filepath.Clean(r.n.Config.Postgres.DataDir)), op.Aside)
 }
 
-// mine reads the journey that is under way, which has to be this node's work.
-func (r *Restores) mine(ctx context.Context, asks func(journey) bool) (j journey, err error) {
-	c, _, err := r.course.Await(ctx)
+// assignedOperation returns the current operation, or fails unless it matches and is assigned to this node.
+func (r *Manager) assignedOperation(ctx context.Context, matches func(operation) bool) (op operation, err error) {
+	c, _, err := r.state.Await(ctx)
 	if err != nil {
-		return j, err
+		return op, err
 	}
-	if c.Now == nil || !asks(*c.Now) || c.Now.Node != r.n.Config.Name {
-		return j, cluster.Refusal(cluster.CodeConflict, "no restore asks for anything on %s now", r.n.Config.Name)
+	if c.Current == nil || !matches(*c.Current) || c.Current.Node != r.n.Config.Name {
+		return op, cluster.Refusal(cluster.CodeConflict, "no restore asks for anything on %s now", r.n.Config.Name)
 	}
-	return *c.Now, nil
+	return *c.Current, nil
 }
 
-// rebuild makes the state that is asked for, beside the data of this node.
-func (r *Restores) rebuild(ctx context.Context, _ node.None) (out Rebuilt, err error) {
-	j, err := r.mine(ctx, func(j journey) bool { return j.Phase == phaseRestore || j.overwrites() })
+// rebuild builds the requested state, normally next to this node's data.
+func (r *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err error) {
+	op, err := r.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseRestore || op.isOverwriting() })
 	if err != nil {
 		return out, err
 	}
-	ctx, end, err := r.begin(ctx, j.String())
+	ctx, release, err := r.beginJob(ctx, op.String())
 	if err != nil {
 		return out, err
 	}
-	defer end()
-	if j.overwrites() {
-		return r.overwrite(ctx, j)
+	defer release()
+	if op.isOverwriting() {
+		return r.overwrite(ctx, op)
 	}
 	if r.host.DatabaseRuns() {
 		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
 	}
-	if j.Undo && !j.FromStore {
-		out, err = r.resumeFormer(ctx, j)
-		return out, explained(err)
+	if op.Undo && !op.FromRepo {
+		out, err = r.resumeFormer(ctx, op)
+		return out, asRefusal(err)
 	}
-	control, err := r.archiveRest(ctx, j)
+	control, err := r.archiveRemainingWAL(ctx, op)
 	switch {
 	case err != nil:
-	case j.Discard:
-		err = r.mayOverwrite(ctx, j, control)
+	case op.Discard:
+		err = r.checkOverwrite(ctx, op, control)
 	default:
-		out, err = r.completeCopy(ctx, j, control)
+		out, err = r.completeCopy(ctx, op, control)
 	}
-	return out, explained(err)
+	return out, asRefusal(err)
 }
 
 // cleanShutdown is the state in pg_control after which all commits are in complete WAL files.
 const cleanShutdown = "shut down"
 
-// archiveRest archives the WAL that the stopped primary has left, so that its last state can be restored.
-func (r *Restores) archiveRest(ctx context.Context, j journey) (control pgtool.Control, err error) {
-	if control, err = r.control(ctx); err != nil {
+// archiveRemainingWAL archives the WAL that the stopped primary has left, so that its last state can be restored.
+func (r *Manager) archiveRemainingWAL(ctx context.Context, op operation) (control pgtool.Control, err error) {
+	if control, err = r.readControl(ctx); err != nil {
 		return control, err
 	}
-	if j.Target == (Target{}) && control.State != cleanShutdown {
+	if op.Target == (Target{}) && control.State != cleanShutdown {
 		return control, cluster.Refusal(cluster.CodeConflict,
-			"PostgreSQL on %s did not shut down cleanly, so its last commits are not archived: repeat the command", j.Node)
+			"PostgreSQL on %s did not shut down cleanly, so its last commits are not archived: repeat the command", op.Node)
 	}
 	e, err := r.engine()
 	if err != nil {
 		return control, err
 	}
-	return control, pushWaiting(ctx, e, r.n.Config.Postgres.DataDir)
+	return control, pushPendingWAL(ctx, e, r.n.Config.Postgres.DataDir)
 }
 
 // resumeFormer makes the data that a restore moved aside ready to serve again.
-func (r *Restores) resumeFormer(ctx context.Context, j journey) (Rebuilt, error) {
-	p := r.rebuilding()
-	p.Dir, p.former, p.taken, p.external = "", r.asidePath(j), r.takenBy(ctx), r.externalOf(j)
-	if m, ok, err := marked(p.data(), j.ID); err != nil || ok {
-		return m.Rebuilt, err
+func (r *Manager) resumeFormer(ctx context.Context, op operation) (Result, error) {
+	p := r.rebuildWorkspace()
+	p.Dir, p.existingData, p.highestTimeline, p.external = "", r.asidePath(op), r.highestTimeline(ctx), r.externalOf(op)
+	if m, ok, err := readMarker(p.dataDir(), op.ID); err != nil || ok {
+		return m.Result, err
 	}
 	command := "/bin/false"
 	if r.host.Engine() != nil { // the data has all its WAL, so a failing repository does not block the undo
-		command = pgbackrest.GetCommand(r.n.Paths.BackupConf(), p.former)
+		command = pgbackrest.GetCommand(r.n.Paths.BackupConf(), p.existingData)
 	}
-	out, err := p.resume(ctx, command, r.hears())
+	out, err := p.resume(ctx, command, r.trackProgress())
 	if err != nil {
 		return out, err
 	}
-	return out, p.mark(j.ID, out)
+	return out, p.writeMarker(op.ID, out)
 }
 
-// mark says that data is whole, and made by a journey.
-func (p Place) mark(id string, out Rebuilt) error {
-	data, err := json.Marshal(mark{id, out})
+// writeMarker records that operation id has completed the data.
+func (p Workspace) writeMarker(id string, out Result) error {
+	data, err := json.Marshal(marker{id, out})
 	if err != nil {
 		return fmt.Errorf("encode the mark of restored data: %w", err)
 	}
-	return fsx.WriteFile(filepath.Join(p.data(), markName), data, 0o600, p.UID, p.GID)
+	return fsx.WriteFile(filepath.Join(p.dataDir(), markerFile), data, 0o600, p.UID, p.GID)
 }
 
 // completeCopy finishes the copy of [PrepareTask] after the primary has stopped, or restores one if there is none.
-func (r *Restores) completeCopy(ctx context.Context, j journey, control pgtool.Control) (out Rebuilt, err error) {
-	t, ready := j.Target.target(), r.takePrepared(j.ID)
+func (r *Manager) completeCopy(ctx context.Context, op operation, control pgtool.Control) (out Result, err error) {
+	t, ready := op.Target.target(), r.takePrepared(op.ID)
 	rec := r.newCopy(ctx, recoveryPlan{to: t})
 	// A promotion during the copy may have taken the same timeline number.
-	if m, ok, err := marked(rec.data(), j.ID); err != nil || ok && m.Timeline > rec.taken {
-		return m.Rebuilt, err
+	if m, ok, err := readMarker(rec.dataDir(), op.ID); err != nil || ok && m.Timeline > rec.highestTimeline {
+		return m.Result, err
 	}
 	defer func() {
 		if err == nil {
-			err = rec.mark(j.ID, out)
+			err = rec.writeMarker(op.ID, out)
 		}
 		if err != nil {
 			err = errors.Join(err, rec.Clear(context.WithoutCancel(ctx)))
@@ -194,7 +193,7 @@ func (r *Restores) completeCopy(ctx context.Context, j journey, control pgtool.C
 	if err := rec.Clear(ctx); err != nil {
 		return out, err
 	}
-	plan, err := r.reachApart(ctx, t)
+	plan, err := r.planReplacement(ctx, t)
 	if err == nil {
 		err = decideComplete(plan, control)
 	}
@@ -221,23 +220,23 @@ func decideComplete(plan recoveryPlan, control pgtool.Control) error {
 }
 
 // newCopy is the recovery into a new directory that will replace this node's data.
-func (r *Restores) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
-	p := r.rebuilding()
-	p.taken, p.external = r.takenBy(ctx), r.externalOf(journey{Target: plan.to.asked()})
-	return p.replacing(filepath.Clean(r.n.Config.Postgres.DataDir), plan, r.hears())
+func (r *Manager) newCopy(ctx context.Context, plan recoveryPlan) *recovery {
+	p := r.rebuildWorkspace()
+	p.highestTimeline, p.external = r.highestTimeline(ctx), r.externalOf(operation{Target: plan.to.wire()})
+	return p.replacementRecovery(filepath.Clean(r.n.Config.Postgres.DataDir), plan, r.trackProgress())
 }
 
-// pushWaiting stores the WAL that a primary that has stopped could not store any more.
-func pushWaiting(ctx context.Context, e Engine, dataDir string) error {
+// pushPendingWAL archives the WAL that a stopped primary left unarchived.
+func pushPendingWAL(ctx context.Context, e Engine, dataDir string) error {
 	wal := filepath.Join(dataDir, "pg_wal")
 	ready, err := filepath.Glob(filepath.Join(wal, "archive_status", "*.ready"))
 	if err != nil {
 		return fmt.Errorf("look for WAL that is not stored: %w", err)
 	}
-	for _, mark := range ready {
-		file := filepath.Join(wal, strings.TrimSuffix(filepath.Base(mark), ".ready"))
+	for _, statusFile := range ready {
+		file := filepath.Join(wal, strings.TrimSuffix(filepath.Base(statusFile), ".ready"))
 		if _, err := os.Lstat(file); errors.Is(err, fs.ErrNotExist) {
-			continue // of a damaged database
+			continue // the database is damaged
 		}
 		if err := e.Push(ctx, file); err != nil {
 			return err
@@ -246,54 +245,53 @@ func pushWaiting(ctx context.Context, e Engine, dataDir string) error {
 	return nil
 }
 
-// replacing is a recovery whose result will replace the data directory live. Tablespaces and WAL stay on their disks.
-func (p Place) replacing(live string, plan recoveryPlan, tell hears) *recovery {
-	r := &recovery{Place: p, durable: true, besideLive: true, strict: true, tell: tell}
-	r.layout = func(ctx context.Context, c candidate, from *pgbackrest.Restore) error {
-		parts, err := c.parts(ctx, plan.engine, live)
+// replacementRecovery returns a recovery whose result will replace the data directory live. Tablespaces and WAL stay on their disks.
+func (p Workspace) replacementRecovery(live string, plan recoveryPlan, hooks progressHooks) *recovery {
+	r := &recovery{Workspace: p, durable: true, besideLive: true, strict: true, hooks: hooks}
+	r.layout = func(ctx context.Context, c candidate, opts *pgbackrest.Restore) error {
+		dirs, err := c.linkedDirs(ctx, plan.engine, live)
 		if err != nil {
 			return err
 		}
-		for _, part := range parts {
-			r.outside = append(r.outside, part.making())
-			part.putIn(from, part.making())
+		for _, dir := range dirs {
+			r.externalDirs = append(r.externalDirs, dir.pendingPath())
+			dir.remap(opts, dir.pendingPath())
 		}
-		return r.recreate(ctx, r.Dir, r.data())
+		return r.recreate(ctx, r.Dir, r.dataDir())
 	}
 	return r
 }
 
-// resume has data that was moved aside go on from where it was stopped, with a history of
-// its own: that of the time since is in the store, and must not be mixed up with it. It
-// changes nothing that was committed, and can be repeated.
-func (p Place) resume(ctx context.Context, restoreCommand string, tell hears) (out Rebuilt, err error) {
-	if info, err := patroni.InspectDataDir(p.data()); err != nil || info.State != patroni.DataDirValid {
-		return out, errors.Join(err, cluster.Refusal(cluster.CodeConflict, "there is no data any more in %s", p.data()))
+// resume continues former data from where it stopped, on a new timeline, so that its WAL is not confused with the WAL archived
+// since. It changes no committed data and is idempotent.
+func (p Workspace) resume(ctx context.Context, restoreCommand string, hooks progressHooks) (out Result, err error) {
+	if info, err := patroni.InspectDataDir(p.dataDir()); err != nil || info.State != patroni.DataDirValid {
+		return out, errors.Join(err, cluster.Refusal(cluster.CodeConflict, "there is no data any more in %s", p.dataDir()))
 	}
-	if err := p.end(ctx); err != nil {
+	if err := p.killProcesses(ctx); err != nil {
 		return out, err
 	}
 	if err := p.holdUnlogged(); err != nil {
 		return out, err
 	}
-	if err := fsx.WriteFile(filepath.Join(p.data(), "recovery.signal"), nil, 0o600, p.UID, p.GID); err != nil {
+	if err := fsx.WriteFile(filepath.Join(p.dataDir(), "recovery.signal"), nil, 0o600, p.UID, p.GID); err != nil {
 		return out, err
 	}
-	control, err := p.tools().ReadControl(ctx, p.data())
+	control, err := p.tools().ReadControl(ctx, p.dataDir())
 	if err != nil {
 		return out, err
 	}
-	r := recovery{Place: p, durable: true, tell: tell}
-	with := map[string]string{"restore_command": restoreCommand, "recovery_target_timeline": "current"}
-	return r.continueDurable(ctx, candidate{history: history{timeline: control.Timeline}}, with)
+	r := recovery{Workspace: p, durable: true, hooks: hooks}
+	overrides := map[string]string{"restore_command": restoreCommand, "recovery_target_timeline": "current"}
+	return r.continueDurable(ctx, candidate{history: history{timeline: control.Timeline}}, overrides)
 }
 
-// end ends whatever runs there, and leaves the data.
-func (p Place) end(ctx context.Context) error {
-	if err := pgtool.KillAllIn(ctx, p.data()); err != nil {
+// killProcesses kills all processes in the workspace and keeps the data.
+func (p Workspace) killProcesses(ctx context.Context) error {
+	if err := pgtool.KillAllIn(ctx, p.dataDir()); err != nil {
 		return err
 	}
-	if err := fsx.RemoveAll(p.Run); err != nil {
+	if err := fsx.RemoveAll(p.RunDir); err != nil {
 		return fmt.Errorf("remove the scratch server's directory: %w", err)
 	}
 	return nil

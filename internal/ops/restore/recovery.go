@@ -20,92 +20,92 @@ import (
 // recovery is the one path from a backup to a verified database: copy, replay, verify, and on failure the next candidate.
 // The kinds of restore differ only in these fields.
 type recovery struct {
-	Place
+	Workspace
 	// layout prepares the directories for a backup, and adds them to pgBackRest's arguments.
 	layout func(context.Context, candidate, *pgbackrest.Restore) error
-	// durable says that the result will serve clients. Other results are thrown away after use.
+	// durable means that the result will serve clients. Other results are deleted after use.
 	durable  bool
 	readOnly bool
 	// background leaves CPU and disk to a PostgreSQL that serves on this host.
 	background bool
-	// besideLive says that another data directory on this host owns the tablespaces.
+	// besideLive means that another data directory on this host owns the tablespaces.
 	besideLive bool
 	// strict refuses a result with an unreadable database. Without it, the readable ones are better than none.
 	strict bool
 	// retries is how often the replay continues after the repository failed.
 	retries int
-	tell    hears
+	hooks   progressHooks
 }
 
 // recovered is a verified result, with its running server.
 type recovered struct {
-	*scratch
-	Rebuilt
+	*scratchServer
+	Result
 	from candidate
 	// skipped describes the damaged backups that were tried first.
 	skipped string
 }
 
-// damaged is a failure that another backup may not have.
-type damaged struct{ error }
+// damagedBackupError is a failure that another backup may not have.
+type damagedBackupError struct{ error }
 
-func (d damaged) Unwrap() error { return d.error }
+func (d damagedBackupError) Unwrap() error { return d.error }
 
-// worthTrying reports whether the next candidate can succeed after another one failed with err.
-func worthTrying(next, failed candidate, to target, err error) bool {
+// isWorthTrying reports whether the next candidate can succeed after a candidate failed with err.
+func isWorthTrying(next, failed candidate, to target, err error) bool {
 	switch {
-	case errors.As(err, new(notReached)):
+	case errors.As(err, new(notReachedError)):
 		// A restore point may be older than the backup.
 		return next.timeline != failed.timeline || to.point != "" && next.Stop.Before(failed.Stop)
 	case next.timeline != failed.timeline:
 		return false // the target may well be on the first timeline, and then this one has another state
-	case errors.As(err, new(starved)), errors.As(err, new(youngSpace)):
+	case errors.As(err, new(walFetchError)), errors.As(err, new(lateTablespaceError)):
 		return next.Stop.After(failed.Stop) // older backups need the same WAL
 	}
 	text := err.Error()
 	if e := new(pgbackrest.Error); errors.As(err, &e) {
 		text = e.Said
 	}
-	return errors.As(err, new(damaged)) && !strings.Contains(text, "No space left")
+	return errors.As(err, new(damagedBackupError)) && !strings.Contains(text, "No space left")
 }
 
 // tryCandidates calls try until a candidate succeeds. It returns a description of the damaged backups before that one.
 func (r *recovery) tryCandidates(ctx context.Context, plan recoveryPlan, try func(c candidate, last bool) error) (string, error) {
 	var skipped string
 	var firstDamage error
-	for left := slices.Clone(plan.candidates); ; {
-		c := left[0]
-		err := try(c, len(left) == 1)
+	for remaining := slices.Clone(plan.candidates); ; {
+		c := remaining[0]
+		err := try(c, len(remaining) == 1)
 		if err == nil || ctx.Err() != nil {
 			return skipped, err
 		}
-		left = slices.DeleteFunc(left[1:], func(next candidate) bool { return !worthTrying(next, c, plan.to, err) })
-		if errors.As(err, new(*pgbackrest.Error)) && len(left) > 0 {
-			left = reachable(ctx, plan.engine, left)
+		remaining = slices.DeleteFunc(remaining[1:], func(next candidate) bool { return !isWorthTrying(next, c, plan.to, err) })
+		if errors.As(err, new(*pgbackrest.Error)) && len(remaining) > 0 {
+			remaining = filterReachable(ctx, plan.engine, remaining)
 		}
-		var short notReached
+		var unreached notReachedError
 		switch {
-		case len(left) == 0 && errors.As(err, &short):
-			return skipped, errors.Join(firstDamage, unreachableTarget{refuseNotReached(plan.to, short), short})
-		case len(left) == 0:
+		case len(remaining) == 0 && errors.As(err, &unreached):
+			return skipped, errors.Join(firstDamage, unreachableTargetError{refuseNotReached(plan.to, unreached), unreached})
+		case len(remaining) == 0:
 			return skipped, cmp.Or(firstDamage, c.adviseEarlierTime(err))
-		case errors.As(err, new(damaged)):
-			text := fmt.Sprintf("the backup %s cannot be restored (%s), so pgha tried %s", c.Label, err, left[0].Label)
+		case errors.As(err, new(damagedBackupError)):
+			text := fmt.Sprintf("the backup %s cannot be restored (%s), so pgha tried %s", c.Label, err, remaining[0].Label)
 			skipped, firstDamage = joinWarnings(skipped, text), cmp.Or(firstDamage, err)
 		}
 	}
 }
 
-// adviseEarlierTime adds to the error about an unreadable WAL file when the file before it was archived.
+// adviseEarlierTime extends the error about an unreadable WAL file with the archive time of the preceding file.
 func (c candidate) adviseEarlierTime(err error) error {
-	var failed starved
+	var failed walFetchError
 	if !errors.As(err, &failed) {
 		return err
 	}
-	bad, invalid := pgbackrest.ParseSegment(failed.file) // a history file has no place in time
+	bad, invalid := pgbackrest.ParseSegment(failed.file) // fails for a history file
 	var last time.Time
 	for file, at := range c.archived {
-		if invalid == nil && file.Timeline <= bad.Timeline && before(file, bad) && at.After(last) {
+		if invalid == nil && file.Timeline <= bad.Timeline && segmentBefore(file, bad) && at.After(last) {
 			last = at
 		}
 	}
@@ -113,19 +113,19 @@ func (c candidate) adviseEarlierTime(err error) error {
 		return err
 	}
 	return cluster.Refusal(cluster.CodeUnavailable,
-		"%s: the previous file was archived at %s. To make later times restorable again, run pgha backup now --full", err, told(last))
+		"%s: the previous file was archived at %s. To make later times restorable again, run pgha backup now --full", err, formatTime(last))
 }
 
-// unreachableTarget is the refusal for a target that is not in the WAL.
-type unreachableTarget struct {
+// unreachableTargetError is the refusal for a target that is not in the WAL.
+type unreachableTargetError struct {
 	error
-	cause notReached
+	cause notReachedError
 }
 
-func (u unreachableTarget) Unwrap() []error { return []error{u.error, u.cause} }
+func (u unreachableTargetError) Unwrap() []error { return []error{u.error, u.cause} }
 
-// reachable removes the candidates of repositories that do not answer: each would wait for the same timeouts.
-func reachable(ctx context.Context, e Engine, all []candidate) []candidate {
+// filterReachable removes the candidates of unreachable repositories: each would wait for the same timeouts.
+func filterReachable(ctx context.Context, e Engine, all []candidate) []candidate {
 	info, err := e.Info(ctx)
 	return slices.DeleteFunc(all, func(c candidate) bool {
 		return err != nil || slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Number == c.Repo && r.Problem != nil })
@@ -145,11 +145,11 @@ func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recove
 			return err
 		}
 		result, unreadable, err := s.verify(ctx, plan, c)
-		// A problem that two backups share is one of the database or of this host.
+		// A problem that two backups share lies in the database or on this host.
 		switch final := last || unreadable == previous; {
 		case err != nil, unreadable == "":
 		case !final:
-			previous, err = unreadable, damaged{errors.New(unreadable)}
+			previous, err = unreadable, damagedBackupError{errors.New(unreadable)}
 		case r.strict:
 			err = errUnreadable(unreadable)
 		}
@@ -157,7 +157,7 @@ func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recove
 			s.kill()
 			return err
 		}
-		out = recovered{scratch: s, Rebuilt: result, from: c}
+		out = recovered{scratchServer: s, Result: result, from: c}
 		return nil
 	})
 	out.skipped, out.Warning = skipped, joinWarnings(skipped, out.Warning)
@@ -165,7 +165,7 @@ func (r *recovery) recoverTo(ctx context.Context, plan recoveryPlan) (out recove
 }
 
 // attempt copies one backup and replays the WAL to the target.
-func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) (*scratch, error) {
+func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) (*scratchServer, error) {
 	if err := r.copyBackup(ctx, plan.engine, c); err != nil {
 		return nil, err
 	}
@@ -174,10 +174,10 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 		return s, err
 	}
 	// PostgreSQL reaches a time only when it sees a later commit.
-	var short notReached
-	if c.abandoned && errors.As(err, &short) {
+	var unreached notReachedError
+	if c.abandoned && errors.As(err, &unreached) {
 		if s, err = r.replay(ctx, c.timeline, nil); err == nil {
-			s.lastCommit = short.newest
+			s.lastCommit = unreached.lastCommit
 		}
 	}
 	if err != nil {
@@ -189,9 +189,9 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 	}
 	s.kill()
 	if err != nil {
-		return nil, damaged{err}
+		return nil, damagedBackupError{err}
 	}
-	if !strings.Contains(s.read(), "redo done at") { // the time of the last commit follows that line
+	if !strings.Contains(s.readLogTail(), "redo done at") { // the time of the last commit follows that line
 		return nil, errors.New("PostgreSQL's log does not show where the recovery ended")
 	}
 	// PostgreSQL has also replayed everything up to that later commit, and DROP DATABASE deletes files before it commits.
@@ -203,43 +203,43 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 
 // copyBackup has pgBackRest restore the files of a backup.
 func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error {
-	from := c.arguments()
-	from.Dir, from.Archives, from.Background = r.data(), r.durable, r.background
-	err := r.layout(ctx, c, &from)
+	opts := c.restoreOptions()
+	opts.Dir, opts.Archives, opts.Background = r.dataDir(), r.durable, r.background
+	err := r.layout(ctx, c, &opts)
 	if err == nil {
-		err = e.Restore(ctx, from, r.tell.copied)
+		err = e.Restore(ctx, opts, r.hooks.copied)
 	}
 	if errors.As(err, new(*pgbackrest.Error)) {
-		return damaged{err}
+		return damagedBackupError{err}
 	}
 	if err != nil {
 		return err
 	}
 	// Patroni would take the cluster settings of the backup's time from this file.
-	if err := fsx.Remove(filepath.Join(r.data(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.Remove(filepath.Join(r.dataDir(), "patroni.dynamic.json")); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove the backup's Patroni settings: %w", err)
 	}
 	if r.besideLive {
-		return r.bar()
+		return r.lockTablespaces()
 	}
 	return nil
 }
 
 // restoreDurable restores the plan's target into a stopped data directory that Patroni can start.
-func (r *recovery) restoreDurable(ctx context.Context, plan recoveryPlan) (Rebuilt, error) {
-	r.taken = max(r.taken, plan.highest)
+func (r *recovery) restoreDurable(ctx context.Context, plan recoveryPlan) (Result, error) {
+	r.highestTimeline = max(r.highestTimeline, plan.highestTimeline)
 	got, err := r.recoverTo(ctx, plan)
 	if err != nil {
-		return Rebuilt{}, err
+		return Result{}, err
 	}
-	return r.finish(ctx, got.scratch, got.Rebuilt)
+	return r.finish(ctx, got.scratchServer, got.Result)
 }
 
 // continueDurable is [recovery.restoreDurable] for data that is there already: it replays to the end of the candidate's timeline.
-func (r *recovery) continueDurable(ctx context.Context, c candidate, with map[string]string) (Rebuilt, error) {
-	s, err := r.replay(ctx, c.timeline, with)
+func (r *recovery) continueDurable(ctx context.Context, c candidate, overrides map[string]string) (Result, error) {
+	s, err := r.replay(ctx, c.timeline, overrides)
 	if err != nil {
-		return Rebuilt{}, err
+		return Result{}, err
 	}
 	defer s.kill()
 	out, unreadable, err := s.verify(ctx, recoveryPlan{}, c)
@@ -253,24 +253,24 @@ func (r *recovery) continueDurable(ctx context.Context, c candidate, with map[st
 }
 
 // finish shuts the server down cleanly and removes the recovery's traces from the data directory.
-func (r *recovery) finish(ctx context.Context, s *scratch, out Rebuilt) (Rebuilt, error) {
+func (r *recovery) finish(ctx context.Context, s *scratchServer, out Result) (Result, error) {
 	defer s.kill()
 	notes, err := s.reconcileExternal(ctx)
 	if err != nil {
 		return out, err
 	}
 	out.Notes = strings.Join(notes, "\n")
-	if err := s.quit(ctx); err != nil {
+	if err := s.shutDown(ctx); err != nil {
 		return out, err
 	}
-	path := filepath.Join(r.data(), patroni.AutoConf)
+	path := filepath.Join(r.dataDir(), patroni.AutoConf)
 	conf, err := fsx.ReadFile(path)
 	if err != nil {
 		return out, fmt.Errorf("read the settings of the restored database: %w", err)
 	}
-	err = fsx.WriteFile(path, []byte(withoutRecovery(string(conf))), 0o600, r.UID, r.GID)
+	err = fsx.WriteFile(path, []byte(withoutRecoverySettings(string(conf))), 0o600, r.UID, r.GID)
 	if r.layout != nil { // the data is from a backup
-		err = errors.Join(err, r.unbar())
+		err = errors.Join(err, r.unlockTablespaces())
 	}
-	return out, errors.Join(err, r.release(), r.disableStagingJobs(ctx), fsx.RemoveAll(r.Run))
+	return out, errors.Join(err, r.releaseTimelines(), r.disableStagingJobs(ctx), fsx.RemoveAll(r.RunDir))
 }

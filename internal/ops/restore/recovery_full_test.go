@@ -13,19 +13,19 @@ import (
 	"pgha/tests/safety"
 )
 
-func (s *site) now(t *testing.T) (to target) {
+func (s *fixture) now(t *testing.T) (to target) {
 	t.Helper()
 	must(t, s.live.QueryRow(t.Context(), "SELECT clock_timestamp()").Scan(&to.at))
 	return to
 }
 
-// checkRestore restores a target beside the site's server and checks the result of a query. It returns the warning.
-func (s *site) checkRestore(t *testing.T, to target, query, want string) string {
+// checkRestore restores a target into a scratch server and checks the result of a query. It returns the warning.
+func (s *fixture) checkRestore(t *testing.T, to target, query, want string) string {
 	t.Helper()
-	got, err := s.place().restoreScratch(t.Context(), s.plan(t, to), true, hears{})
+	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, to), true, progressHooks{})
 	must(t, err)
-	defer func() { must(t, got.stop(t.Context())) }()
-	rows, err := got.column(t.Context(), query)
+	defer func() { must(t, got.destroy(t.Context())) }()
+	rows, err := got.queryColumn(t.Context(), query)
 	must(t, err)
 	if strings.Join(rows, " ") != want {
 		safety.WrongRestoredData.Errorf(t, "%s: got %q, want %q", to, rows, want)
@@ -35,21 +35,21 @@ func (s *site) checkRestore(t *testing.T, to target, query, want string) string 
 
 // DROP DATABASE and DROP TABLESPACE delete files before the commit at which PostgreSQL ends a recovery.
 func TestRestoreBeforeDrop(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	for _, sql := range []string{"CREATE DATABASE a", "CREATE DATABASE b", "CREATE TABLESPACE c LOCATION '" + s.mkdir(t, "c") + "'"} {
-		tell(t, s.live, sql)
+		execSQL(t, s.live, sql)
 	}
-	tell(t, s.live, "CREATE TABLE orders (id text)")
+	execSQL(t, s.live, "CREATE TABLE orders (id text)")
 	s.backUp(t)
 	targets := map[string]target{"a b": s.now(t)} // no commit since the backup
-	tell(t, s.live, "DROP DATABASE a")
-	tell(t, s.live, "INSERT INTO orders VALUES (1)")
+	execSQL(t, s.live, "DROP DATABASE a")
+	execSQL(t, s.live, "INSERT INTO orders VALUES (1)")
 	targets["1 b"] = s.now(t)
-	tell(t, s.live, "DROP DATABASE b")
+	execSQL(t, s.live, "DROP DATABASE b")
 	targets["1"] = s.now(t)
-	tell(t, s.live, "DROP TABLESPACE c")
-	tell(t, s.live, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'template1'") // as after an interrupted DROP
-	must(t, sealWAL(t.Context(), s.live))
+	execSQL(t, s.live, "DROP TABLESPACE c")
+	execSQL(t, s.live, "UPDATE pg_database SET datconnlimit = -2 WHERE datname = 'template1'") // as after an interrupted DROP
+	must(t, switchAndArchiveWAL(t.Context(), s.live))
 	const query = "SELECT id FROM public.orders UNION SELECT datname FROM pg_database WHERE length(datname) = 1 ORDER BY 1"
 	for want, to := range targets {
 		if warning := s.checkRestore(t, to, query, want); warning != "" {
@@ -62,13 +62,13 @@ func TestRestoreBeforeDrop(t *testing.T) {
 }
 
 func TestRestoreFromOlderBackup(t *testing.T) {
-	s := newSite(t)
-	tell(t, s.live, "CREATE TABLE orders AS SELECT '1' AS id")
+	s := newFixture(t)
+	execSQL(t, s.live, "CREATE TABLE orders AS SELECT '1' AS id")
 	s.backUp(t)
-	tell(t, s.live, "INSERT INTO orders VALUES (2)")
+	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
 	must(t, s.engine.Backup(t.Context(), 1, false, nil))
-	tell(t, s.live, "INSERT INTO orders VALUES (3)")
-	must(t, sealWAL(t.Context(), s.live))
+	execSQL(t, s.live, "INSERT INTO orders VALUES (3)")
+	must(t, switchAndArchiveWAL(t.Context(), s.live))
 	manifests, err := filepath.Glob(filepath.Join(s.dir, "store/*/backup/main/*I/backup.manifest*"))
 	must(t, err)
 	for _, file := range manifests {
@@ -81,36 +81,36 @@ func TestRestoreFromOlderBackup(t *testing.T) {
 
 // The limit is in neither the backup nor the cluster's settings, and the prepared transaction locks a table.
 func TestRestoreWithRaisedPreparedLimit(t *testing.T) {
-	s := newSite(t)
-	tell(t, s.live, "CREATE TABLE orders ()")
+	s := newFixture(t)
+	execSQL(t, s.live, "CREATE TABLE orders ()")
 	s.backUp(t)
-	tell(t, s.live, "ALTER SYSTEM SET max_prepared_transactions = 5")
+	execSQL(t, s.live, "ALTER SYSTEM SET max_prepared_transactions = 5")
 	s.run(t, "pg_ctl", "stop", "-D", filepath.Join(s.dir, "live"), "-s", "-w")
 	_ = s.live.Close(t.Context()) // the server has closed it
-	s.live, _ = s.serve(t)
-	tell(t, s.live, "BEGIN; LOCK orders; PREPARE TRANSACTION 'xa'")
-	must(t, sealWAL(t.Context(), s.live))
+	s.live, _ = s.startLive(t)
+	execSQL(t, s.live, "BEGIN; LOCK orders; PREPARE TRANSACTION 'xa'")
+	must(t, switchAndArchiveWAL(t.Context(), s.live))
 	if warning := s.checkRestore(t, target{}, "SELECT gid FROM pg_prepared_xacts", "xa"); warning != "" {
 		t.Error(warning)
 	}
 }
 
 func TestCheckReadsGINIndexes(t *testing.T) {
-	s := newSite(t)
-	tell(t, s.live, "CREATE TABLE docs AS SELECT ARRAY[i] AS tags FROM generate_series(1, 1000) i; CREATE INDEX tags ON docs USING gin (tags)")
-	tell(t, s.live, "CHECKPOINT")
-	index := ask(t, s.live, "SELECT pg_relation_filepath('tags')")
+	s := newFixture(t)
+	execSQL(t, s.live, "CREATE TABLE docs AS SELECT ARRAY[i] AS tags FROM generate_series(1, 1000) i; CREATE INDEX tags ON docs USING gin (tags)")
+	execSQL(t, s.live, "CHECKPOINT")
+	index := queryString(t, s.live, "SELECT pg_relation_filepath('tags')")
 	f, err := os.OpenFile(filepath.Join(s.dir, "live", index), os.O_WRONLY, 0)
 	must(t, err)
 	_, err = f.WriteAt([]byte("damage"), 12000)
 	must(t, err)
 	must(t, f.Close())
 	s.backUp(t)
-	must(t, sealWAL(t.Context(), s.live))
-	got, err := s.place().restoreScratch(t.Context(), s.plan(t, target{}), false, hears{})
+	must(t, switchAndArchiveWAL(t.Context(), s.live))
+	got, err := s.workspace().restoreScratch(t.Context(), s.plan(t, target{}), false, progressHooks{})
 	must(t, err)
-	check, err := got.examine(t.Context(), api.RestoreCheck{Started: time.Now()})
-	must(t, got.stop(t.Context()))
+	check, err := got.checkIntegrity(t.Context(), api.RestoreCheck{Started: time.Now()})
+	must(t, got.destroy(t.Context()))
 	if err != nil || !strings.Contains(check.Problem, index) || !strings.Contains(got.Warning, "checksum errors") {
 		t.Errorf("the check reports %q and warns %q (%v)", check.Problem, got.Warning, err)
 	}

@@ -21,16 +21,16 @@ func TestWorthTrying(t *testing.T) {
 		to   target
 		want [3]bool // older, newer, other timeline
 	}{
-		"a missing file":        {err: damaged{cause}, want: [3]bool{true, true, false}},
-		"a full disk":           {err: damaged{&pgbackrest.Error{Said: "No space left on device"}}},
+		"a missing file":        {err: damagedBackupError{cause}, want: [3]bool{true, true, false}},
+		"a full disk":           {err: damagedBackupError{&pgbackrest.Error{Said: "No space left on device"}}},
 		"a missing library":     {err: cause},
-		"unreadable WAL":        {err: starved{error: cause}, want: [3]bool{false, true, false}},
-		"a younger tablespace":  {err: youngSpace{cause}, want: [3]bool{false, true, false}},
-		"a time after the WAL":  {err: notReached{}, want: [3]bool{false, false, true}},
-		"an older named target": {err: notReached{}, to: target{point: "p"}, want: [3]bool{true, false, true}},
+		"unreadable WAL":        {err: walFetchError{error: cause}, want: [3]bool{false, true, false}},
+		"a younger tablespace":  {err: lateTablespaceError{cause}, want: [3]bool{false, true, false}},
+		"a time after the WAL":  {err: notReachedError{}, want: [3]bool{false, false, true}},
+		"an older named target": {err: notReachedError{}, to: target{point: "p"}, want: [3]bool{true, false, true}},
 	} {
 		for i, next := range []candidate{older, newer, otherTimeline} {
-			if got := worthTrying(next, failed, tc.to, tc.err); got != tc.want[i] {
+			if got := isWorthTrying(next, failed, tc.to, tc.err); got != tc.want[i] {
 				t.Errorf("%s: candidate %d: got %v", name, i, got)
 			}
 		}
@@ -84,7 +84,7 @@ func TestAdviseEarlierTime(t *testing.T) {
 	for file := range uint32(5) {
 		c.archived[pgbackrest.Segment{Timeline: 1, File: file}] = time.Unix(int64(file), 0)
 	}
-	err := c.adviseEarlierTime(whyEnded(`FATAL:  could not restore file "000000010000000000000003" from archive`))
+	err := c.adviseEarlierTime(exitErrorFromLog(`FATAL:  could not restore file "000000010000000000000003" from archive`))
 	if !strings.Contains(err.Error(), "archived at 1970-01-01 00:00:02+00") {
 		t.Error(err)
 	}

@@ -28,17 +28,17 @@ const (
 )
 
 // RelayEndpoints give root on each data node access to the restored copy.
-func (r *Restores) RelayEndpoints() []node.Endpoint {
+func (r *Manager) RelayEndpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.DataMembers.May("POST "+pathSession, r.serveSession),
-		node.Operator.May("POST "+api.PathBesideRelay, api.Answers((&relay{Restores: r}).open)),
+		node.Operator.May("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: r}).open)),
 	}
 }
 
 func socketIn(dir string) string { return filepath.Join(dir, fmt.Sprintf(".s.PGSQL.%d", scratchPort)) }
 
-func (r *Restores) serveSession(w http.ResponseWriter, req *http.Request) {
-	b := r.shown()
+func (r *Manager) serveSession(w http.ResponseWriter, req *http.Request) {
+	b := r.sideInfo()
 	if b == nil || req.Header.Get("Upgrade") != sessionProtocol {
 		api.Reply(w, nil, cluster.Refusal(cluster.CodeBadRequest, "this request needs a restored copy and pgha psql --beside"))
 		return
@@ -55,7 +55,7 @@ func (r *Restores) serveSession(w http.ResponseWriter, req *http.Request) {
 		return
 	}
 	fmt.Fprintf(client, "HTTP/1.1 101 Switching Protocols\r\nConnection: Upgrade\r\nUpgrade: %s\r\n\r\n", sessionProtocol)
-	splice(r.life, client, server)
+	splice(r.daemonCtx, client, server)
 }
 
 // splice copies in both directions until one side or the context ends.
@@ -72,7 +72,7 @@ func splice(ctx context.Context, a, b io.ReadWriteCloser) {
 
 // relay is a Unix socket for root that leads to the restored copy on another node. It lasts from its first use until the daemon stops.
 type relay struct {
-	*Restores
+	*Manager
 
 	mu sync.Mutex
 	to string // the node; "" before the first use
@@ -96,7 +96,7 @@ func (l *relay) open(ctx context.Context, b api.Beside) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		context.AfterFunc(l.life, func() { _ = listener.Close() })
+		context.AfterFunc(l.daemonCtx, func() { _ = listener.Close() })
 		go l.accept(listener)
 	}
 	l.to = b.Node
@@ -107,7 +107,7 @@ func (l *relay) accept(listener net.Listener) {
 	for {
 		if client, err := listener.Accept(); err == nil {
 			go l.serve(client)
-		} else if !node.Sleep(l.life, time.Second) {
+		} else if !node.Sleep(l.daemonCtx, time.Second) {
 			return
 		}
 	}
@@ -133,7 +133,7 @@ func (l *relay) forward(client net.Conn, name string) error {
 	if err != nil {
 		return err
 	}
-	req, err := http.NewRequestWithContext(l.life, http.MethodPost, "https://"+m.APIAddr()+pathSession, nil)
+	req, err := http.NewRequestWithContext(l.daemonCtx, http.MethodPost, "https://"+m.APIAddr()+pathSession, nil)
 	if err != nil {
 		return err
 	}
@@ -150,6 +150,6 @@ func (l *relay) forward(client net.Conn, name string) error {
 		_ = json.NewDecoder(io.LimitReader(resp.Body, 4096)).Decode(refusal) // an older pgha sends only the status
 		return refusal
 	}
-	splice(l.life, client, server)
+	splice(l.daemonCtx, client, server)
 	return nil
 }

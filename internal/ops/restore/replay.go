@@ -12,11 +12,11 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// maxPrepared bounds the max_prepared_transactions that a recovery tries.
-const maxPrepared = 1 << 16
+// maxPreparedXacts bounds the max_prepared_transactions that a recovery tries.
+const maxPreparedXacts = 1 << 16
 
-// settings are PostgreSQL's for the target. They go on the server's command line, which needs no quoting:
-// pgBackRest would write a restore point's name into a file unescaped.
+// settings returns PostgreSQL's settings for the target. They go on the server's command line, which needs no quoting: pgBackRest
+// would write a restore point's name into a file unescaped.
 func (t target) settings() map[string]string {
 	switch {
 	case t.point != "":
@@ -29,32 +29,32 @@ func (t target) settings() map[string]string {
 
 // replay starts a server with additional settings, and waits until it has ended its recovery on a timeline.
 // After an error no server runs, and another replay continues from the last restartpoint.
-func (r *recovery) replay(ctx context.Context, timeline uint32, with map[string]string) (*scratch, error) {
+func (r *recovery) replay(ctx context.Context, timeline uint32, overrides map[string]string) (*scratchServer, error) {
 	set, err := r.serverSettings(ctx, r.durable, r.readOnly)
 	if err != nil {
 		return nil, err
 	}
-	maps.Copy(set, with)
-	if err := r.reserve(timeline); err != nil {
+	maps.Copy(set, overrides)
+	if err := r.reserveTimelines(timeline); err != nil {
 		return nil, err
 	}
 	for retries := r.retries; ; {
-		s, err := r.start(ctx, r.background, options(set))
+		s, err := r.start(ctx, r.background, settingArgs(set))
 		if err != nil {
 			return nil, err
 		}
-		if err = s.follow(ctx, r.tell.replayed); err == nil {
-			s.lastCommit = newestCommit(s.read())
+		if err = s.waitReady(ctx, r.hooks.replayed); err == nil {
+			s.lastCommit = lastCommitFromLog(s.readLogTail())
 			return s, nil
 		}
 		s.kill()
-		var failed starved
+		var failed walFetchError
 		prepared, _ := strconv.Atoi(set["max_prepared_transactions"]) // pg_controldata prints a number
 		switch {
 		case errors.As(err, &failed) && retries > 0:
 			retries--
-			r.tell.retrying(failed.why)
-		case strings.Contains(err.Error(), "maximum number of prepared transactions") && prepared < maxPrepared:
+			r.hooks.retrying(failed.reason)
+		case strings.Contains(err.Error(), "maximum number of prepared transactions") && prepared < maxPreparedXacts:
 			// The limit was raised after the backup and lowered again since.
 			set["max_prepared_transactions"] = strconv.Itoa(max(16, 4*prepared))
 		default:
@@ -73,7 +73,7 @@ func (r *recovery) replayBefore(ctx context.Context, timeline uint32, at time.Ti
 		s.kill()
 		return "", errors.New("PostgreSQL ended its recovery instead of shutting down at the target")
 	}
-	log := r.read()
+	log := r.readLogTail()
 	if strings.Contains(log, "stop point is before consistent recovery point") {
 		return "", nil
 	}
@@ -87,7 +87,7 @@ var stoppedBeforeRE = regexp.MustCompile(`recovery stopping before (?:commit|abo
 
 // replayThrough ends the recovery directly after the commit of a known time; zero: there is no commit after the backup.
 // Only a transaction ID can express that target, and PostgreSQL logs the ID only when it stops before the commit.
-func (r *recovery) replayThrough(ctx context.Context, timeline uint32, commit time.Time) (s *scratch, err error) {
+func (r *recovery) replayThrough(ctx context.Context, timeline uint32, commit time.Time) (s *scratchServer, err error) {
 	var xid string
 	if !commit.IsZero() {
 		if xid, err = r.replayBefore(ctx, timeline, commit); err != nil {

@@ -22,13 +22,12 @@ import (
 )
 
 const (
-	// scratchPort names the socket, and is what psql looks for by itself. Nothing listens.
-	scratchPort = 5432
-	// lookEvery is the pause between two looks at a server that recovers.
-	lookEvery = 200 * time.Millisecond
+	// scratchPort is psql's default port. It only names the socket; there is no TCP listener.
+	scratchPort          = 5432
+	recoveryPollInterval = 200 * time.Millisecond
 )
 
-// Engine reads a store. [pgbackrest.Runner] does.
+// Engine accesses a backup repository. [pgbackrest.Runner] implements it.
 type Engine interface {
 	Info(ctx context.Context) (pgbackrest.Info, error)
 	Archive(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
@@ -39,49 +38,48 @@ type Engine interface {
 	Push(ctx context.Context, file string) error
 }
 
-// Place is where a host has a scratch server, one at a time.
-type Place struct {
-	// Dir holds its data. It is on the disk of the living database, which has the room.
+// Workspace holds the directories and environment of a single scratch server.
+type Workspace struct {
+	// Dir holds the data. It is on the live database's disk, which has the space.
 	Dir string
-	// Run holds its log and the directory of its socket. Root's alone.
-	Run    string
-	BinDir string // PostgreSQL's programs
-	// UID and GID are PostgreSQL's user.
+	// RunDir holds the log and the socket directory, and belongs to root.
+	RunDir string
+	BinDir string // PostgreSQL binaries
+	// UID and GID identify the PostgreSQL user.
 	UID, GID int
-	// Command is a program that runs as that user.
+	// Command returns a command that runs as that user.
 	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
 	// Settings are the cluster's current PostgreSQL settings.
 	Settings map[string]string
 
-	// former is data that is there already, outside of Dir; "": it is made from a store.
-	former string
-	// taken is the highest number that another timeline has: a history that begins here gets a
-	// higher one.
-	taken uint32
-	// outside are directories for parts of what is made, which lie elsewhere.
-	outside []string
+	// existingData is a data directory outside Dir, or "" for a new copy from a repository.
+	existingData string
+	// highestTimeline is the highest timeline ID in use. A new timeline gets a higher ID.
+	highestTimeline uint32
+	// externalDirs hold the copy's tablespaces and WAL outside Dir.
+	externalDirs []string
 	// external describes the effect of the recovery on other systems.
 	external externalState
 }
 
-// SocketDir is the directory of its socket, which only root and PostgreSQL's user can enter.
-func (p Place) SocketDir() string { return filepath.Join(p.Run, "socket") }
+// SocketDir returns the socket directory, which only root and the PostgreSQL user can enter.
+func (p Workspace) SocketDir() string { return filepath.Join(p.RunDir, "socket") }
 
-func (p Place) data() string {
-	if p.former != "" {
-		return p.former
+func (p Workspace) dataDir() string {
+	if p.existingData != "" {
+		return p.existingData
 	}
 	return filepath.Join(p.Dir, "data")
 }
-func (p Place) spaces() string { return filepath.Join(p.Dir, "spaces") }
-func (p Place) log() string    { return filepath.Join(p.Run, "server.log") }
+func (p Workspace) tablespacesDir() string { return filepath.Join(p.Dir, "spaces") }
+func (p Workspace) logPath() string        { return filepath.Join(p.RunDir, "server.log") }
 
-// Clear ends whatever runs there, also what a daemon that died has left, and removes it.
-func (p Place) Clear(ctx context.Context) error {
-	if err := pgtool.KillAllIn(ctx, p.data()); err != nil {
+// Clear kills all processes in the workspace, including orphans of a crashed daemon, and deletes its directories.
+func (p Workspace) Clear(ctx context.Context) error {
+	if err := pgtool.KillAllIn(ctx, p.dataDir()); err != nil {
 		return err
 	}
-	for _, dir := range append([]string{p.Dir, p.Run}, p.outside...) {
+	for _, dir := range append([]string{p.Dir, p.RunDir}, p.externalDirs...) {
 		if err := fsx.RemoveAll(dir); err != nil {
 			return fmt.Errorf("remove the scratch server: %w", err)
 		}
@@ -89,35 +87,34 @@ func (p Place) Clear(ctx context.Context) error {
 	return nil
 }
 
-// scratch is a server that was made from a store.
-type scratch struct {
-	Place
-	end   context.CancelFunc
-	ended chan struct{} // closed when its process has ended
+// scratchServer is a temporary PostgreSQL server on restored data.
+type scratchServer struct {
+	Workspace
+	cancel context.CancelFunc
+	exited chan struct{} // closed when the process exits
 	// lastCommit is the time of the last replayed transaction; zero: there was none.
 	lastCommit time.Time
 }
 
 // kill ends the server without a checkpoint and waits for its exit.
-func (s *scratch) kill() {
-	s.end()
-	<-s.ended
+func (s *scratchServer) kill() {
+	s.cancel()
+	<-s.exited
 }
 
-// hears is told how far a scratch server is: how much is copied, and then which WAL file
-// was replayed.
-type hears struct {
+// progressHooks receive the copied fraction, and then the name of each replayed WAL file.
+type progressHooks struct {
 	copied   pgbackrest.Progress
 	replayed func(file string)
-	retrying func(why string) // needed only by a recovery with retries
+	retrying func(reason string) // needed only by a recovery with retries
 }
 
 // restoreScratch restores the plan's target into a server that is thrown away after use. A failure leaves nothing behind.
-func (p Place) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly bool, tell hears) (recovered, error) {
-	r := recovery{Place: p, readOnly: readOnly, background: true, besideLive: true, tell: tell}
-	r.layout = func(ctx context.Context, _ candidate, from *pgbackrest.Restore) error {
-		from.Spaces = p.spaces()
-		return p.recreate(ctx, p.Dir, p.data(), p.spaces())
+func (p Workspace) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly bool, hooks progressHooks) (recovered, error) {
+	r := recovery{Workspace: p, readOnly: readOnly, background: true, besideLive: true, hooks: hooks}
+	r.layout = func(ctx context.Context, _ candidate, opts *pgbackrest.Restore) error {
+		opts.Spaces = p.tablespacesDir()
+		return p.recreate(ctx, p.Dir, p.dataDir(), p.tablespacesDir())
 	}
 	out, err := r.recoverTo(ctx, plan)
 	if err != nil {
@@ -129,7 +126,7 @@ func (p Place) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly b
 }
 
 // recreate deletes an earlier attempt and creates empty directories.
-func (p Place) recreate(ctx context.Context, dirs ...string) error {
+func (p Workspace) recreate(ctx context.Context, dirs ...string) error {
 	err := p.Clear(ctx)
 	for i := 0; err == nil && i < len(dirs); i++ {
 		err = p.mkdir(dirs[i])
@@ -138,9 +135,9 @@ func (p Place) recreate(ctx context.Context, dirs ...string) error {
 }
 
 // mkdir creates a directory for PostgreSQL's user.
-func (p Place) mkdir(dir string) error {
+func (p Workspace) mkdir(dir string) error {
 	create := fsx.NewDir
-	if slices.Contains(p.outside, dir) { // the path comes from a link in the data directory
+	if slices.Contains(p.externalDirs, dir) { // the path comes from a link in the data directory
 		create = fsx.ChosenBy(p.UID).NewDir
 	}
 	if err := create(dir, 0o700, p.UID, p.GID); err != nil {
@@ -151,30 +148,30 @@ func (p Place) mkdir(dir string) error {
 
 // serverSettings returns the settings of a recovering server, and creates its socket directory. The backup's own
 // configuration is ignored: it names other paths and claims all of the host's memory.
-func (p Place) serverSettings(ctx context.Context, durable, readOnly bool) (map[string]string, error) {
-	control, err := p.tools().ReadControl(ctx, p.data())
+func (p Workspace) serverSettings(ctx context.Context, durable, readOnly bool) (map[string]string, error) {
+	control, err := p.tools().ReadControl(ctx, p.dataDir())
 	if err != nil {
 		return nil, err
 	}
-	preload, err := p.run(ctx, "postgres", "-D", p.data(), "-C", "shared_preload_libraries")
+	preload, err := p.runTool(ctx, "postgres", "-D", p.dataDir(), "-C", "shared_preload_libraries")
 	if err != nil {
 		return nil, err
 	}
 	// The WAL may have records of a library that was added after the backup.
-	preload = harmless(preload + "," + p.Settings["shared_preload_libraries"])
-	set := settings(control, preload, readOnly)
+	preload = stripJobLibraries(preload + "," + p.Settings["shared_preload_libraries"])
+	set := scratchSettings(control, preload, readOnly)
 	if durable {
-		set = lasting(control, preload)
+		set = durableSettings(control, preload)
 	}
 	raisePreparedLimit(set, p.Settings)
-	if err := fsx.MakeDir(p.Run, 0o711, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.MakeDir(p.RunDir, 0o711, fsx.Keep, fsx.Keep); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(fsx.RemoveAll(p.SocketDir()), p.mkdir(p.SocketDir())); err != nil {
 		return nil, err
 	}
-	hba := filepath.Join(p.Run, "pg_hba.conf")
-	// Who can enter the socket's directory is root, or owns the data.
+	hba := filepath.Join(p.RunDir, "pg_hba.conf")
+	// Only root and the data's owner can enter the socket directory.
 	if err := fsx.WriteFile(hba, []byte("local all all trust\n"), 0o644, fsx.Keep, fsx.Keep); err != nil {
 		return nil, err
 	}
@@ -182,80 +179,80 @@ func (p Place) serverSettings(ctx context.Context, durable, readOnly bool) (map[
 	return set, nil
 }
 
-func (p Place) tools() pgtool.Tools { return pgtool.Tools{BinDir: p.BinDir, Command: p.Command} }
+func (p Workspace) tools() pgtool.Tools { return pgtool.Tools{BinDir: p.BinDir, Command: p.Command} }
 
-// run runs one of PostgreSQL's programs and returns its standard output.
-func (p Place) run(ctx context.Context, program string, args ...string) (string, error) {
+// runTool runs a PostgreSQL binary and returns its standard output.
+func (p Workspace) runTool(ctx context.Context, program string, args ...string) (string, error) {
 	out, err := p.tools().Run(ctx, program, args...)
 	return out.Stdout, err
 }
 
-// start starts the server, in the background if nobody is down meanwhile. It ends by
-// [scratch.stop] and [scratch.quit] alone, not with ctx.
-func (p Place) start(ctx context.Context, background bool, options []string) (*scratch, error) {
-	log, err := os.OpenFile(p.log(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
+// start starts the server. background lowers its priority, for restores without an outage. The server outlives ctx; stop it with
+// [scratchServer.destroy] or [scratchServer.shutDown].
+func (p Workspace) start(ctx context.Context, background bool, options []string) (*scratchServer, error) {
+	log, err := os.OpenFile(p.logPath(), os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("make the log of the scratch server: %w", err)
 	}
-	defer func() { _ = log.Close() }() // the server has its own
-	life, end := context.WithCancel(context.WithoutCancel(ctx))
-	line := append([]string{filepath.Join(p.BinDir, "postgres"), "-D", p.data()}, options...)
+	defer func() { _ = log.Close() }() // the server has its own descriptor
+	serverCtx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	argv := append([]string{filepath.Join(p.BinDir, "postgres"), "-D", p.dataDir()}, options...)
 	if background {
-		line = append([]string{"/usr/bin/nice", "-n", "10", "/usr/bin/ionice", "-c", "3"}, line...)
+		argv = append([]string{"/usr/bin/nice", "-n", "10", "/usr/bin/ionice", "-c", "3"}, argv...)
 	}
-	cmd := p.Command(life, line[0], line[1:]...)
+	cmd := p.Command(serverCtx, argv[0], argv[1:]...)
 	// A server would pass PGOPTIONS on to the connections of foreign tables.
 	cmd.Env = append(cmd.Environ(), "PGOPTIONS=")
 	cmd.Stdout, cmd.Stderr = log, log
-	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // nothing is worth a checkpoint
+	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGQUIT) } // skip the checkpoint
 	cmd.WaitDelay = pgtool.KillGrace
 	if err := cmd.Start(); err != nil {
-		end()
+		cancel()
 		return nil, fmt.Errorf("start the scratch server: %w", err)
 	}
-	if background { // where memory runs out it goes, and not the living database
-		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("1000"), 0) // it may have ended
+	if background { // the OOM killer must prefer it to the live server
+		_ = os.WriteFile(fmt.Sprintf("/proc/%d/oom_score_adj", cmd.Process.Pid), []byte("1000"), 0) // it may have exited
 	}
-	s := &scratch{Place: p, end: end, ended: make(chan struct{})}
+	s := &scratchServer{Workspace: p, cancel: cancel, exited: make(chan struct{})}
 	go func() {
-		defer close(s.ended)
-		_ = cmd.Wait() // why it has ended is in its log
+		defer close(s.exited)
+		_ = cmd.Wait() // the log has the reason
 	}()
 	return s, nil
 }
 
-// follow waits until the server has got to its target and answers.
-func (s *scratch) follow(ctx context.Context, replayed func(file string)) error {
-	tick := time.NewTicker(lookEvery)
+// waitReady waits until the server has reached its target and accepts connections.
+func (s *scratchServer) waitReady(ctx context.Context, replayed func(file string)) error {
+	tick := time.NewTicker(recoveryPollInterval)
 	defer tick.Stop()
 	for last := ""; ; {
 		select {
-		case <-s.ended:
-			return whyEnded(s.read())
+		case <-s.exited:
+			return exitErrorFromLog(s.readLogTail())
 		case <-ctx.Done():
 			return fmt.Errorf("the scratch server has not got to its target: %w", context.Cause(ctx))
 		case <-tick.C:
 		}
-		if file := lastReplayed(s.read()); file != last {
+		if file := lastReplayed(s.readLogTail()); file != last {
 			last = file
 			if replayed != nil {
 				replayed(file)
 			}
 		}
-		if there, err := s.answers(ctx); there || err != nil {
+		if ready, err := s.isReady(ctx); ready || err != nil {
 			return err
 		}
 	}
 }
 
-// cannotConnectNow is what PostgreSQL answers while it recovers.
+// cannotConnectNow is the SQLSTATE of a connection attempt during recovery.
 const cannotConnectNow = "57P03"
 
-// answers says whether the server has ended its recovery: it lets nobody in before. One that
-// refuses for another reason would do so for ever.
-func (s *scratch) answers(ctx context.Context) (bool, error) {
-	// Each refused connection would add a line to the log, and push out those that tell where the recovery ended.
-	if pid, err := fsx.ReadFile(filepath.Join(s.data(), "postmaster.pid")); err != nil || !strings.Contains(string(pid), "\nready") {
+// isReady reports whether recovery has ended; until then the server refuses connections. A refusal for any other reason is
+// permanent and returned as an error.
+func (s *scratchServer) isReady(ctx context.Context) (bool, error) {
+	// Each refused connection would add a log line and push out the lines about the end of the recovery.
+	if pid, err := fsx.ReadFile(filepath.Join(s.dataDir(), "postmaster.pid")); err != nil || !strings.Contains(string(pid), "\nready") {
 		return false, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
@@ -266,14 +263,14 @@ func (s *scratch) answers(ctx context.Context) (bool, error) {
 		return false, fmt.Errorf("the restored database lets nobody in: %s", strings.TrimSpace(refusal.Message+". "+refusal.Detail+" "+refusal.Hint))
 	}
 	if err != nil {
-		return false, nil // it is not there yet
+		return false, nil // not ready yet
 	}
 	defer func() { _ = conn.Close(ctx) }()
-	var recovers bool
-	return conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&recovers) == nil && !recovers, nil
+	var inRecovery bool
+	return conn.QueryRow(ctx, "SELECT pg_is_in_recovery()").Scan(&inRecovery) == nil && !inRecovery, nil
 }
 
-func (s *scratch) connect(ctx context.Context, database string) (*pgx.Conn, error) {
+func (s *scratchServer) connect(ctx context.Context, database string) (*pgx.Conn, error) {
 	c, err := postgres.AsSuperuser(s.SocketDir(), scratchPort)
 	if err != nil {
 		return nil, err
@@ -282,12 +279,12 @@ func (s *scratch) connect(ctx context.Context, database string) (*pgx.Conn, erro
 	return pgx.ConnectConfig(ctx, c)
 }
 
-// logTail is more than PostgreSQL says of its end.
-const logTail = 32 << 10
+// logTailBytes is enough for PostgreSQL's final messages.
+const logTailBytes = 32 << 10
 
-// read returns the end of the server's log; "" where there is none.
-func (p Place) read() string {
-	f, err := fsx.Open(p.log())
+// readLogTail returns the end of the server log, or "" if there is none.
+func (p Workspace) readLogTail() string {
+	f, err := fsx.Open(p.logPath())
 	if err != nil {
 		return ""
 	}
@@ -296,32 +293,32 @@ func (p Place) read() string {
 	if err != nil {
 		return ""
 	}
-	text := make([]byte, min(st.Size(), logTail))
+	text := make([]byte, min(st.Size(), logTailBytes))
 	n, _ := f.ReadAt(text, st.Size()-int64(len(text)))
 	return string(text[:n])
 }
 
-// stop ends the server, and removes all of it.
-func (s *scratch) stop(ctx context.Context) error {
-	s.end()
+// destroy kills the server and deletes its workspace.
+func (s *scratchServer) destroy(ctx context.Context) error {
+	s.cancel()
 	select {
-	case <-s.ended:
+	case <-s.exited:
 	case <-ctx.Done():
 		return fmt.Errorf("end the scratch server: %w", context.Cause(ctx))
 	}
 	return s.Clear(ctx)
 }
 
-// quit stops the server in order: what it has is on the disk, and needs no recovery.
-func (s *scratch) quit(ctx context.Context) error {
-	if _, err := s.run(ctx, "pg_ctl", "stop", "-D", s.data(), "-s", "-w", "-m", "fast", "-t", fmt.Sprint(int(quitTimeout/time.Second))); err != nil {
+// shutDown stops the server cleanly, so that its data is on disk and needs no recovery.
+func (s *scratchServer) shutDown(ctx context.Context) error {
+	if _, err := s.runTool(ctx, "pg_ctl", "stop", "-D", s.dataDir(), "-s", "-w", "-m", "fast", "-t", fmt.Sprint(int(shutdownTimeout/time.Second))); err != nil {
 		return err
 	}
 	select {
-	case <-s.ended:
+	case <-s.exited:
 	case <-ctx.Done():
 		return fmt.Errorf("end the recovery: %w", context.Cause(ctx))
 	}
-	s.end()
+	s.cancel()
 	return nil
 }

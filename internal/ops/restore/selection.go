@@ -19,10 +19,10 @@ type selector struct {
 	// major is the only version of PostgreSQL whose backups can be used; 0: any.
 	major        int
 	majorChanged time.Time
-	turns        []turn
+	forks        []timelineFork
 	// pointTime is when the target's restore point was created; zero: unknown.
 	pointTime time.Time
-	// closed says that the repositories receive no WAL any more.
+	// closed means that the repositories no longer receive WAL.
 	closed bool
 	config string // pgBackRest's configuration file, for advice
 }
@@ -37,23 +37,23 @@ type candidate struct {
 	archived map[pgbackrest.Segment]time.Time
 }
 
-// recoveryPlan lists the ways to a target, the best first.
+// recoveryPlan lists the candidates for a target, best first.
 type recoveryPlan struct {
 	engine     Engine
 	to         target
 	pointTime  time.Time
 	candidates []candidate
-	// highest is the highest timeline in the repositories.
-	highest uint32
-	last    lastWAL
-	// other tells how to restore an abandoned timeline instead of the latest state.
-	other string
+	// highestTimeline covers all repositories.
+	highestTimeline uint32
+	last            lastWAL
+	// abandonedHint explains how to restore an abandoned timeline instead of the latest state.
+	abandonedHint string
 }
 
 func (p recoveryPlan) first() candidate { return p.candidates[0] }
 
-// arguments are those for pgBackRest. The target is not among them: see [target.settings].
-func (c candidate) arguments() pgbackrest.Restore {
+// restoreOptions returns pgBackRest's options. They omit the target: see [target.settings].
+func (c candidate) restoreOptions() pgbackrest.Restore {
 	return pgbackrest.Restore{
 		Repo: c.Repo, Backup: c.Label, Timeline: c.timeline, Own: c.timeline == c.From.Timeline && c.timeline == c.To.Timeline,
 	}
@@ -75,7 +75,7 @@ func (s selector) plan(ctx context.Context, e Engine, t target) (recoveryPlan, e
 	}
 	at := cmp.Or(t.at, s.pointTime)
 	var otherMajor []pgbackrest.Backup
-	info.Backups, otherMajor = ofMajor(info.Backups, s.major)
+	info.Backups, otherMajor = splitByMajor(info.Backups, s.major)
 	archives, unreadable := s.list(ctx, e, info, at)
 	var refusal error
 	for _, a := range archives {
@@ -118,31 +118,31 @@ func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at t
 // addCandidates adds the backups of an archive that reach the target. The error says why none does.
 func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error {
 	eras, last := a.Eras(a.backups, s.segmentSize), newestWAL(a.Archive)
-	p.highest = max(p.highest, eras[len(eras)-1].Timeline)
+	p.highestTimeline = max(p.highestTimeline, eras[len(eras)-1].Timeline)
 	if last.at.After(p.last.at) {
 		p.last = last
 	}
 	if p.to == (target{}) {
-		p.other = cmp.Or(p.other, describeAbandoned(a.Archive, eras, s.segmentSize))
+		p.abandonedHint = cmp.Or(p.abandonedHint, describeAbandoned(a.Archive, eras, s.segmentSize))
 	}
 	histories := []history{{timeline: p.to.timeline}}
 	if p.to.timeline == 0 {
 		// Timeline numbers begin again with each major version, so only the restores of this archive's period count.
-		turns := slices.DeleteFunc(slices.Clone(s.turns), func(t turn) bool {
+		forks := slices.DeleteFunc(slices.Clone(s.forks), func(t timelineFork) bool {
 			return t.At.Before(a.backups[0].Start) || a.closed && t.At.After(last.at)
 		})
-		histories = decideHistories(a.Archive, eras, turns, at, s.segmentSize)
+		histories = decideHistories(a.Archive, eras, forks, at, s.segmentSize)
 	}
 	if len(histories) == 0 {
-		return cluster.Refusal(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times", told(at))
+		return cluster.Refusal(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times", formatTime(at))
 	}
 	for _, h := range histories {
 		h.abandoned = h.abandoned && !a.copiedLater()
-		k, err := a.along(h.timeline, s.segmentSize, p.other)
+		k, err := a.coverageOf(h.timeline, s.segmentSize, p.abandonedHint)
 		if err != nil {
 			return err
 		}
-		backups, err := decideBegin(p.to, k.until(at))
+		backups, err := decideBaseBackups(p.to, k.until(at))
 		if err != nil {
 			return err
 		}
@@ -155,20 +155,20 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 	return nil
 }
 
-// copiedLater reports whether the file times are those of a copy of the repository, and so do not tell when a timeline began.
-// A backup ends only when its last WAL file is archived.
+// copiedLater reports whether the file times stem from copying the repository, and so do not show when a timeline began. A backup
+// ends only when its last WAL file is archived.
 func (a *archive) copiedLater() bool {
 	return slices.ContainsFunc(a.backups, func(b pgbackrest.Backup) bool { return a.Segments[b.To].Sub(b.Stop) > archiveDelay })
 }
 
-// along returns the backups and the missing WAL on the path to a timeline.
-func (a *archive) along(timeline uint32, size uint64, advice string) (kept, error) {
+// coverageOf returns the backups and the missing WAL on the path to a timeline.
+func (a *archive) coverageOf(timeline uint32, size uint64, advice string) (coverage, error) {
 	path := a.PathTo(timeline)
 	_, known := a.Forks[timeline]
 	if !known { // without the history file PostgreSQL cannot get there from another timeline
 		path = pgbackrest.Path{timeline: math.MaxUint64}
 	}
-	k := kept{backups: path.Backups(a.backups)}
+	k := coverage{backups: path.Backups(a.backups)}
 	switch {
 	case len(k.backups) > 0:
 	case !known && timeline > a.backups[0].To.Timeline:
@@ -176,7 +176,7 @@ func (a *archive) along(timeline uint32, size uint64, advice string) (kept, erro
 			"the repository lacks the history file of timeline %d: choose an earlier time, or make a backup with pgha backup now --full", timeline)
 	default:
 		return k, cluster.Refusal(cluster.CodeConflict, "no retained backup leads to that state. %s",
-			cmp.Or(advice, "Choose another time; the oldest time is "+told(whole(a.backups[0]))))
+			cmp.Or(advice, "Choose another time; the oldest time is "+formatTime(restorableFrom(a.backups[0]))))
 	}
 	k.gaps = slices.DeleteFunc(path.Gaps(pgbackrest.Gaps(a.Archive, a.backups, size), size), func(g pgbackrest.Gap) bool { return g.History })
 	if a.closed { // later commits went to another archive, or to none
@@ -211,30 +211,30 @@ func sortCandidates(all []candidate, nearest int) {
 	})
 }
 
-// majorOf is the version of PostgreSQL that a backup is of; 0: nobody knows.
+// majorOf returns a backup's PostgreSQL major version, or 0 if unknown.
 func majorOf(b pgbackrest.Backup) int {
 	version, _, _ := strings.Cut(b.Archive, "-")
-	major, _ := strconv.Atoi(version) // 0 where it does not say
+	major, _ := strconv.Atoi(version) // 0 on error
 	return major
 }
 
-// ofMajor parts the backups that this version can read from the others.
-func ofMajor(all []pgbackrest.Backup, major int) (own, other []pgbackrest.Backup) {
+// splitByMajor separates the backups that a major version can read from the others.
+func splitByMajor(all []pgbackrest.Backup, major int) (usable, other []pgbackrest.Backup) {
 	for _, b := range all {
-		if of := majorOf(b); of == 0 || major == 0 || of == major {
-			own = append(own, b)
+		if version := majorOf(b); version == 0 || major == 0 || version == major {
+			usable = append(usable, b)
 		} else {
 			other = append(other, b)
 		}
 	}
-	return own, other
+	return usable, other
 }
 
-// decideFormerMajor says what it takes to go back to a time at which the cluster ran another
-// major version; nil where no backup of one gets there.
+// decideFormerMajor returns a refusal that explains how to restore a time when the cluster ran another major version, or nil if
+// no such backup reaches that time.
 func decideFormerMajor(former []pgbackrest.Backup, at time.Time, config string) error {
 	for _, b := range slices.Backward(former) {
-		if !at.IsZero() && !at.Before(whole(b)) {
+		if !at.IsZero() && !at.Before(restorableFrom(b)) {
 			return cluster.Refusal(cluster.CodeConflict, "the cluster ran PostgreSQL %d then, whose data this version cannot read. On a host with postgresql-%d, as postgres, into an empty directory DIR: pgbackrest --config=%s --stanza=%s --repo=%d --set=%s --pg1-path=DIR --archive-mode=off --type=time --target='%s' restore",
 				majorOf(b), majorOf(b), config, pgbackrest.Stanza, b.Repo, b.Label, at.UTC().Format("2006-01-02 15:04:05+00"))
 		}
@@ -242,19 +242,18 @@ func decideFormerMajor(former []pgbackrest.Backup, at time.Time, config string) 
 	return nil
 }
 
-// decideArchive names the archive that leads to a time; zero: to the newest state. There is another
-// one from each change of the major version on, also from the way back on. ended says that the
-// cluster has left it since; changed is when it last did.
+// decideArchive returns the archive that covers a time, or the latest state if at is zero. Each major upgrade or rollback starts
+// a new archive, most recently at changed. ended reports whether the cluster has since left the archive.
 func decideArchive(backups []pgbackrest.Backup, at, changed time.Time) (archive string, ended bool) {
 	last := backups[len(backups)-1]
-	begin := last
+	base := last
 	if !at.IsZero() {
-		begin = backups[0]
+		base = backups[0]
 		for _, b := range backups {
-			if !at.Before(whole(b)) {
-				begin = b
+			if !at.Before(restorableFrom(b)) {
+				base = b
 			}
 		}
 	}
-	return begin.Archive, begin.Archive != last.Archive || changed.After(last.Stop)
+	return base.Archive, base.Archive != last.Archive || changed.After(last.Stop)
 }

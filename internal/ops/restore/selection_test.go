@@ -29,7 +29,7 @@ func TestSelection(t *testing.T) {
 		backups []pgbackrest.Backup
 	}
 	restoredAt := func(clock string, from uint32) func(*state) {
-		return func(s *state) { s.turns = []turn{{At: at(clock), From: from, To: from + 1}} }
+		return func(s *state) { s.forks = []timelineFork{{At: at(clock), From: from, To: from + 1}} }
 	}
 	failover := func(s *state) { s.Forks[3] = pgbackrest.Fork{Parent: 2, At: 4*size + 500} }
 	copied := func(s *state) {
@@ -87,7 +87,7 @@ func TestSelection(t *testing.T) {
 		if tc.to != "" {
 			to.at = at(tc.to)
 		}
-		plan, err := s.plan(t.Context(), shelf{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}, to)
+		plan, err := s.plan(t.Context(), listOnlyEngine{backups: s.backups, archives: map[string]pgbackrest.Archive{"15-1": s.Archive}}, to)
 		if tc.refusal != "" {
 			if err == nil || !strings.Contains(err.Error(), tc.refusal) {
 				t.Errorf("%s: got %v, want a refusal with %q", tc.name, err, tc.refusal)
@@ -98,8 +98,8 @@ func TestSelection(t *testing.T) {
 		for _, c := range plan.candidates {
 			got = append(got, fmt.Sprintf("%s/%d%s", c.Label, c.timeline, map[bool]string{true: "!"}[c.abandoned]))
 		}
-		if strings.Join(got, " ") != tc.want || (plan.other != "") != tc.other {
-			t.Errorf("%s: got %v (%q, %v), want %s", tc.name, got, plan.other, err, tc.want)
+		if strings.Join(got, " ") != tc.want || (plan.abandonedHint != "") != tc.other {
+			t.Errorf("%s: got %v (%q, %v), want %s", tc.name, got, plan.abandonedHint, err, tc.want)
 		}
 	}
 }

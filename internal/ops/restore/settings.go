@@ -31,40 +31,36 @@ func raisePreparedLimit(recovery, current map[string]string) {
 	}
 }
 
-// acting are libraries whose processes act by themselves, on other servers too: in a copy
-// they would do it once more.
-var acting = []string{"pg_cron", "pg_net", "pg_partman_bgw", "pglogical", "spock", "bdr"}
+// jobLibraries start background workers that can also affect other servers. A copy would repeat their actions.
+var jobLibraries = []string{"pg_cron", "pg_net", "pg_partman_bgw", "pglogical", "spock", "bdr"}
 
-// harmless leaves out of shared_preload_libraries what acts by itself. The others may be
-// needed to read the data.
-func harmless(preload string) string {
+// stripJobLibraries removes jobLibraries from a shared_preload_libraries value. The other libraries may be needed to read the data.
+func stripJobLibraries(preload string) string {
 	var out []string
 	for _, library := range strings.Split(preload, ",") {
 		library = strings.TrimSpace(library)
 		name := strings.TrimSuffix(filepath.Base(strings.Trim(library, `"`)), ".so")
-		if library != "" && !slices.Contains(acting, name) && !slices.Contains(out, library) {
+		if library != "" && !slices.Contains(jobLibraries, name) && !slices.Contains(out, library) {
 			out = append(out, library)
 		}
 	}
 	return strings.Join(out, ", ")
 }
 
-// settings are those of a scratch server.
-func settings(control pgtool.Control, preload string, readOnly bool) map[string]string {
+func scratchSettings(control pgtool.Control, preload string, readOnly bool) map[string]string {
 	set := map[string]string{
-		// Whatever the files in the backup say: its place.
+		// Override the paths and addresses in the backup's configuration.
 		"config_file": os.DevNull, "listen_addresses": "", "port": fmt.Sprint(scratchPort), "unix_socket_permissions": "0700",
 		"external_pid_file": "", "ssl": "off", "logging_collector": "off", "log_destination": "stderr",
-		"lc_messages": "C", "log_min_messages": "log", // they are read here
+		"lc_messages": "C", "log_min_messages": "log", // pgha parses the log
 		"shared_buffers": "128MB", "shared_preload_libraries": preload,
-		// It follows nobody, and nobody follows it.
+		// No archiving and no replication in either direction.
 		"archive_mode": "off", "primary_conninfo": "", "synchronous_standby_names": "",
-		// A subscription in the copy would take the changes that are for the living one.
+		// A subscription in the copy would consume the live database's changes.
 		"max_logical_replication_workers": "0",
-		// It is thrown away, and made again where it is lost.
+		// The data is disposable and can be restored again.
 		"fsync": "off", "synchronous_commit": "off", "full_page_writes": "off", "autovacuum": "off",
-		// One that answers before the target would stand still where the database was given
-		// more connections since the backup.
+		// A hot standby would pause its replay if max_connections was raised after the backup.
 		"hot_standby": "off", "recovery_target_action": "promote", "recovery_min_apply_delay": "0",
 		// Before PostgreSQL 18 this also limits replication origins.
 		"max_replication_slots": maxOrigins,
@@ -79,25 +75,24 @@ func settings(control pgtool.Control, preload string, readOnly bool) map[string]
 	return set
 }
 
-// lasting are the settings of a server that makes the data of the living one, by what
-// pg_controldata prints: what it writes has to last, and to follow the same rules.
-func lasting(control pgtool.Control, preload string) map[string]string {
-	set := settings(control, preload, false)
+// durableSettings returns the settings of a recovery whose data will go live. Its writes must be durable and use the WAL settings
+// from pg_control.
+func durableSettings(control pgtool.Control, preload string) map[string]string {
+	set := scratchSettings(control, preload, false)
 	for _, name := range []string{"fsync", "synchronous_commit", "full_page_writes"} {
 		set[name] = "on"
 	}
 	maps.Copy(set, control.WALSettings)
-	// The new history is archived from its first moment: all of its WAL is kept until there
-	// is a command. Else a later restore would follow the old history without a word.
+	// An empty archive_command retains all WAL until a command is set, so the new timeline is archived from its start. Otherwise
+	// a later restore would silently follow the old timeline.
 	set["archive_mode"], set["archive_command"] = "on", ""
-	// A replica needs the WAL since before the histories part.
+	// A replica needs WAL from before the timeline fork.
 	set["wal_keep_size"], set["max_wal_size"] = "1GB", "4GB"
 	return set
 }
 
-// withoutRecovery takes out of a postgresql.auto.conf what a recovery was told: Patroni
-// would have the server stop there again.
-func withoutRecovery(conf string) string {
+// withoutRecoverySettings filters the text of postgresql.auto.conf. Under Patroni, the server would otherwise stop at the target again.
+func withoutRecoverySettings(conf string) string {
 	var out strings.Builder
 	for line := range strings.Lines(conf) {
 		name, _, _ := strings.Cut(strings.ToLower(strings.TrimSpace(line)), "=")
@@ -108,50 +103,50 @@ func withoutRecovery(conf string) string {
 	return out.String()
 }
 
-// options are settings on a command line, where they stand above all files.
-func options(set map[string]string) (args []string) {
+// settingArgs returns settings as command-line arguments, which override all configuration files.
+func settingArgs(set map[string]string) (args []string) {
 	for _, name := range slices.Sorted(maps.Keys(set)) {
 		args = append(args, "-c", name+"="+set[name])
 	}
 	return args
 }
 
-// notReached says that the WAL ends before the target.
-type notReached struct{ newest time.Time } // commit that there is; zero: none
+// notReachedError means that the WAL ends before the target.
+type notReachedError struct{ lastCommit time.Time } // zero if there is no commit
 
 // Error implements error.
-func (e notReached) Error() string { return "the WAL in the store ends before that" }
+func (e notReachedError) Error() string { return "the WAL in the store ends before that" }
 
-// starved says that the store has failed before a server got to its target. It can go on.
-type starved struct {
+// walFetchError means that the repository failed before the server reached its target. The replay can resume.
+type walFetchError struct {
 	error
-	why, file string
+	reason, file string
 }
 
-func (s starved) Unwrap() error { return s.error }
+func (s walFetchError) Unwrap() error { return s.error }
 
 var (
-	fatalRE    = regexp.MustCompile(`(?m)(?:FATAL|PANIC):  (.*)$`)
-	newestRE   = regexp.MustCompile(`last completed transaction was at log time (\S+ \S+)`)
-	failedRE   = regexp.MustCompile(`FATAL:  could not restore file "([^"]+)" from archive`)
-	replayedRE = regexp.MustCompile(`restored log file "([0-9A-F]{24})" from archive`)
+	fatalRE       = regexp.MustCompile(`(?m)(?:FATAL|PANIC):  (.*)$`)
+	lastCommitRE  = regexp.MustCompile(`last completed transaction was at log time (\S+ \S+)`)
+	fetchFailedRE = regexp.MustCompile(`FATAL:  could not restore file "([^"]+)" from archive`)
+	replayedRE    = regexp.MustCompile(`restored log file "([0-9A-F]{24})" from archive`)
 )
 
-// whyEnded says why a server has ended before it was there, by its log.
-func whyEnded(log string) error {
+// exitErrorFromLog returns the reason why a server exited before its target.
+func exitErrorFromLog(log string) error {
 	if strings.Contains(log, "recovery ended before configured recovery target was reached") {
-		return notReached{newestCommit(log)}
+		return notReachedError{lastCommitFromLog(log)}
 	}
-	if err := newSpace(log); err != nil {
+	if err := detectLateTablespace(log); err != nil {
 		return err
 	}
-	if m := failedRE.FindStringSubmatch(log); m != nil {
-		why := pgbackrest.WhyNoWAL(log)
-		if why == nil {
-			why = errors.New("pgBackRest does not say why")
+	if m := fetchFailedRE.FindStringSubmatch(log); m != nil {
+		reason := pgbackrest.WhyNoWAL(log)
+		if reason == nil {
+			reason = errors.New("pgBackRest does not say why")
 		}
-		text := fmt.Sprintf("the replay has stopped at the WAL file %s, which the store does not give: %s", m[1], why)
-		return starved{cluster.Refusal(cluster.CodeUnavailable, "%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text, m[1]}
+		text := fmt.Sprintf("the replay has stopped at the WAL file %s, which the store does not give: %s", m[1], reason)
+		return walFetchError{cluster.Refusal(cluster.CodeUnavailable, "%s. Repeat the command when it does; if that file alone is damaged, choose a time before it", text), text, m[1]}
 	}
 	all := slices.DeleteFunc(fatalRE.FindAllStringSubmatch(log, -1), func(m []string) bool {
 		return strings.HasPrefix(m[1], "the database system is ") // the answer to pgha's own connection attempts
@@ -160,16 +155,15 @@ func whyEnded(log string) error {
 		lines := strings.Split(strings.TrimSpace(log), "\n")
 		return fmt.Errorf("the scratch server has ended by itself: %s", lines[len(lines)-1])
 	}
-	why := all[0][1] // the others follow from it
-	if strings.Contains(why, "could not access file") || strings.Contains(why, "could not load library") {
-		return fmt.Errorf("the scratch server does not start: %s: install the package that has this library on this host too", why)
+	reason := all[0][1] // later errors are consequences
+	if strings.Contains(reason, "could not access file") || strings.Contains(reason, "could not load library") {
+		return fmt.Errorf("the scratch server does not start: %s: install the package that has this library on this host too", reason)
 	}
-	return damaged{fmt.Errorf("the scratch server does not start: %s", why)}
+	return damagedBackupError{fmt.Errorf("the scratch server does not start: %s", reason)}
 }
 
-// newestCommit is the time of the last one that was replayed, by the log; zero where it
-// does not say.
-func newestCommit(log string) time.Time { return logTime(newestRE, log) }
+// lastCommitFromLog returns the time of the last replayed commit, or zero if it is not logged.
+func lastCommitFromLog(log string) time.Time { return logTime(lastCommitRE, log) }
 
 // logTime parses the time that a pattern captures in the log; zero if there is none.
 func logTime(pattern *regexp.Regexp, log string) time.Time {
@@ -183,7 +177,7 @@ func logTime(pattern *regexp.Regexp, log string) time.Time {
 	return time.Time{}
 }
 
-// lastReplayed is the WAL file that was replayed last, by the log; "" before the first.
+// lastReplayed returns the last replayed WAL file in the log, or "".
 func lastReplayed(log string) string {
 	all := replayedRE.FindAllStringSubmatch(log, -1)
 	if len(all) == 0 {

@@ -18,20 +18,20 @@ func TestRaisePreparedLimit(t *testing.T) {
 	}
 }
 
-func TestHarmless(t *testing.T) {
+func TestStripJobLibraries(t *testing.T) {
 	for preload, want := range map[string]string{
 		"":                           "",
 		"pg_cron":                    "",
 		"pg_stat_statements,pg_cron": "pg_stat_statements",
 		`$libdir/pg_cron, "timescaledb", pg_net.so, pgaudit`: `"timescaledb", pgaudit`,
 	} {
-		if got := harmless(preload); got != want {
+		if got := stripJobLibraries(preload); got != want {
 			t.Errorf("of %q is left %q, want %q", preload, got, want)
 		}
 	}
 }
 
-func TestWhyEnded(t *testing.T) {
+func TestExitErrorFromLog(t *testing.T) {
 	const stamp = "2026-12-21 14:03:00.000 GMT [7] "
 	for _, tc := range []struct{ name, log, want string }{
 		{"a library", stamp + "FATAL:  could not access file \"postgis\": No such file or directory\n" + stamp + "LOG:  database system is shut down\n", "install the package"},
@@ -44,13 +44,13 @@ func TestWhyEnded(t *testing.T) {
 		{"killed", "a line\nthe last\n", "ended by itself: the last"},
 		{"nothing", "", "ended by itself"},
 	} {
-		if err := whyEnded(tc.log); !strings.Contains(err.Error(), tc.want) {
+		if err := exitErrorFromLog(tc.log); !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
 		}
 	}
-	err := whyEnded(stamp + "LOG:  last completed transaction was at log time 2026-12-21 14:02:59.25+00\n" + stamp + "FATAL:  recovery ended before configured recovery target was reached\n")
-	var e notReached
-	if !errors.As(err, &e) || !e.newest.Equal(time.Date(2026, 12, 21, 14, 2, 59, 25e7, time.UTC)) {
+	err := exitErrorFromLog(stamp + "LOG:  last completed transaction was at log time 2026-12-21 14:02:59.25+00\n" + stamp + "FATAL:  recovery ended before configured recovery target was reached\n")
+	var e notReachedError
+	if !errors.As(err, &e) || !e.lastCommit.Equal(time.Date(2026, 12, 21, 14, 2, 59, 25e7, time.UTC)) {
 		t.Errorf("a target after the last commit: %#v", err)
 	}
 }

@@ -54,7 +54,7 @@ WHERE extname IN ('dblink', 'http', 'plproxy', 'plpython3u', 'plperlu', 'pltclu'
 }
 
 // isolateStaging disconnects a staging copy from other servers, and names the connections that it cannot prevent.
-func (s *scratch) isolateStaging(ctx context.Context) (notes []string, err error) {
+func (s *scratchServer) isolateStaging(ctx context.Context) (notes []string, err error) {
 	databases, err := namesIn(ctx, s.connect, "postgres", openDatabasesSQL)
 	if err != nil {
 		return nil, err
@@ -65,7 +65,7 @@ func (s *scratch) isolateStaging(ctx context.Context) (notes []string, err error
 		if database == "postgres" {
 			sql += ";" + detachSubscriptionsSQL
 		}
-		err := s.maintain(ctx, database, func(tx pgx.Tx) error {
+		err := s.runMaintenanceTx(ctx, database, func(tx pgx.Tx) error {
 			for i, report := range stagingReports {
 				names, err := queryNames(ctx, tx.Conn(), report.sql)
 				if err != nil {
@@ -90,13 +90,13 @@ func (s *scratch) isolateStaging(ctx context.Context) (notes []string, err error
 
 // disableStagingJobs removes the job libraries from each level of a staging copy's configuration, so that resetting one
 // level does not enable them again. It appends an override, because included files can be outside the data directory.
-func (p Place) disableStagingJobs(ctx context.Context) error {
+func (p Workspace) disableStagingJobs(ctx context.Context) error {
 	if !p.external.staging {
 		return nil
 	}
 	const setting = "shared_preload_libraries"
 	for _, name := range []string{api.WhereInitdb, "postgresql.conf", patroni.AutoConf} {
-		path := filepath.Join(p.data(), name)
+		path := filepath.Join(p.dataDir(), name)
 		conf, err := fsx.ReadFile(path)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
@@ -105,14 +105,14 @@ func (p Place) disableStagingJobs(ctx context.Context) error {
 			return fmt.Errorf("disable scheduled jobs: %w", err)
 		}
 		// With the real data directory, postgresql.auto.conf would hide the value in this file.
-		value, err := p.run(ctx, "postgres", "-C", setting, "-D", "/", "-c", "data_directory=/", "-c", "config_file="+path)
+		value, err := p.runTool(ctx, "postgres", "-C", setting, "-D", "/", "-c", "data_directory=/", "-c", "config_file="+path)
 		if err != nil {
 			return fmt.Errorf("disable scheduled jobs: %w", err)
 		}
 		if strings.TrimSpace(value) == "" {
 			continue
 		}
-		conf = fmt.Appendf(conf, "\n%s = '%s'\n", setting, strings.NewReplacer(`\`, `\\`, "'", "''").Replace(harmless(value)))
+		conf = fmt.Appendf(conf, "\n%s = '%s'\n", setting, strings.NewReplacer(`\`, `\\`, "'", "''").Replace(stripJobLibraries(value)))
 		if err := fsx.WriteFile(path, conf, 0o600, p.UID, p.GID); err != nil {
 			return fmt.Errorf("disable scheduled jobs: %w", err)
 		}

@@ -12,66 +12,64 @@ import (
 	"pgha/internal/node"
 )
 
-// swap puts the state that was made in the place of this node's data, which is aside
-// afterwards. Nothing runs meanwhile, and it goes on from wherever it was cut off.
-func (r *Restores) swap(ctx context.Context, _ node.None) (out Rebuilt, err error) {
-	j, err := r.mine(ctx, func(j journey) bool { return j.Phase == phasePlace })
+// swap moves this node's data aside and puts the restored data in its place. PostgreSQL must be stopped. It resumes after an interruption.
+func (r *Manager) swap(ctx context.Context, _ node.None) (out Result, err error) {
+	op, err := r.assignedOperation(ctx, func(op operation) bool { return op.Phase == phaseSwap })
 	if err != nil {
 		return out, err
 	}
 	if r.host.DatabaseRuns() {
 		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
 	}
-	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), r.asidePath(j)
-	made, former := r.rebuilding().data(), aside
-	if j.Undo && !j.FromStore {
-		made, former = aside, aside+".former"
-		err = hideParts(data, made)
+	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), r.asidePath(op)
+	restored, former := r.rebuildWorkspace().dataDir(), aside
+	if op.Undo && !op.FromRepo {
+		restored, former = aside, aside+".former"
+		err = hideLinkedDirs(data, restored)
 	} else {
-		err = keepParts(made, j.ID)
+		err = finalizeLinkedDirs(restored, op.ID)
 	}
 	if err != nil {
 		return out, err
 	}
-	out, err = exchange(data, made, former, j.ID)
+	out, err = swapDirs(data, restored, former, op.ID)
 	if err != nil {
 		return out, err
 	}
 	if former != aside {
-		if err := move(former, aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		if err := moveDir(former, aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return out, err
 		}
 	}
-	return out, r.rebuilding().Clear(ctx)
+	return out, r.rebuildWorkspace().Clear(ctx)
 }
 
-// exchange moves data to former, and made to where it was, if that has not been done. Made
-// is known by its mark.
-func exchange(data, made, former, id string) (Rebuilt, error) {
-	if m, there, err := marked(data, id); err != nil || there {
-		return m.Rebuilt, err
+// swapDirs moves data to former and restored to data. It is idempotent, because the marker identifies the restored data.
+func swapDirs(data, restored, former, id string) (Result, error) {
+	if m, swapped, err := readMarker(data, id); err != nil || swapped {
+		return m.Result, err
 	}
-	m, whole, err := marked(made, id)
+	m, complete, err := readMarker(restored, id)
 	if err != nil {
-		return m.Rebuilt, err
+		return m.Result, err
 	}
-	if !whole {
-		return m.Rebuilt, fmt.Errorf("the restored data is not in %s: nothing was moved", made)
+	if !complete {
+		return m.Result, fmt.Errorf("the restored data is not in %s: nothing was moved", restored)
 	}
-	if _, err := os.Lstat(former); err == nil { // cut off between the two
-		if err := fsx.Remove(data); err != nil && !errors.Is(err, fs.ErrNotExist) { // an empty one, if any
-			return m.Rebuilt, fmt.Errorf("make room for the restored data: %w", err)
+	if _, err := os.Lstat(former); err == nil { // interrupted between the two moves
+		if err := fsx.Remove(data); err != nil && !errors.Is(err, fs.ErrNotExist) { // removes only an empty directory
+			return m.Result, fmt.Errorf("make room for the restored data: %w", err)
 		}
-	} else if err := move(data, former); err != nil {
-		return m.Rebuilt, err
+	} else if err := moveDir(data, former); err != nil {
+		return m.Result, err
 	}
-	return m.Rebuilt, move(made, data)
+	return m.Result, moveDir(restored, data)
 }
 
-// move renames a directory durably, and never onto another one.
-func move(from, to string) error { return moveWith(fsx.Rename, from, to) }
+// moveDir renames a directory durably, and fails if the destination exists.
+func moveDir(from, to string) error { return moveDirWith(fsx.Rename, from, to) }
 
-func moveWith(rename func(from, to string) error, from, to string) error {
+func moveDirWith(rename func(from, to string) error, from, to string) error {
 	if _, err := os.Lstat(from); err != nil {
 		return fmt.Errorf("move data: %w", err)
 	}

@@ -30,7 +30,7 @@ type tableLoad struct {
 }
 
 // TableOperations restore one table, and find the time at which it was dropped.
-func (r *Restores) TableOperations() []ops.Spec {
+func (r *Manager) TableOperations() []ops.Spec {
 	return []ops.Spec{
 		ops.Implement(api.OpRestoreTable, ops.DataNode|ops.Commit, planTable, r.restoreTable),
 		ops.Implement(api.OpRestoreFind, ops.DataNode, planFind, r.findDrops),
@@ -38,7 +38,7 @@ func (r *Restores) TableOperations() []ops.Spec {
 }
 
 // ServeTables lets the data nodes load tables from this node's restored copy.
-func (r *Restores) ServeTables() { tableTask.Serve(r.n, r.loadTable) }
+func (r *Manager) ServeTables() { tableTask.Serve(r.n, r.loadTable) }
 
 // Limits in bytes. A table's name may be two identifiers that consist of doubled quotes.
 const (
@@ -68,7 +68,7 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 	if req.Table == "" {
 		return "", cluster.Refusal(cluster.CodeBadRequest, "--table needs the name of a table, such as orders or sales.orders")
 	}
-	t, err := parseTarget(req.To, asked(req.Asked), time.Local)
+	t, err := parseTarget(req.To, requestTime(req.Asked), time.Local)
 	if err := cmp.Or(err, validName("table", req.Table, maxTableName), validName("database", req.Database, maxDatabaseName)); err != nil {
 		return "", err
 	}
@@ -76,7 +76,7 @@ func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string
 	if err != nil {
 		return "", err
 	}
-	return tablerestore.SchemaFor(cmp.Or(t.at, asked(req.Asked))), conn.Close(ctx)
+	return tablerestore.SchemaFor(cmp.Or(t.at, requestTime(req.Asked))), conn.Close(ctx)
 }
 
 func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Plan, error) {
@@ -84,11 +84,11 @@ func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Pla
 	if err != nil {
 		return api.Plan{}, err
 	}
-	c, name, existing, err := choose(ctx, n, req.BesideRequest)
+	c, name, existing, err := chooseSideHost(ctx, n, req.BesideRequest)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	source := fmt.Sprintf("%s restores a temporary copy of all databases (%s).", name, bytes(c.looks[name].Value.Size))
+	source := fmt.Sprintf("%s restores a temporary copy of all databases (%s).", name, formatBytes(c.statuses[name].Value.Size))
 	if existing != nil {
 		source = fmt.Sprintf("The restored copy on %s is read and kept.", name)
 	}
@@ -105,13 +105,13 @@ func planTable(ctx context.Context, n *node.Node, req api.TableRequest) (api.Pla
 	}, nil
 }
 
-func (r *Restores) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, req api.TableRequest) (out api.RestoredTable, err error) {
+func (r *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, req api.TableRequest) (out api.RestoredTable, err error) {
 	schema, err := checkTable(ctx, n, req)
 	if err != nil {
 		return out, err
 	}
-	existing, _ := there(ctx, n) // showBeside reports busy and unreachable nodes
-	b, err := r.showBeside(ctx, n, run, req.BesideRequest)
+	existing, _ := listSideInstances(ctx, n) // runBeside reports busy and unreachable nodes
+	b, err := r.runBeside(ctx, n, run, req.BesideRequest)
 	if err != nil {
 		return out, err
 	}
@@ -137,29 +137,29 @@ func (r *Restores) restoreTable(ctx context.Context, n *node.Node, run *ops.Run,
 // removeTemporaryCopy retries briefly, because an interrupted load may still be using the copy.
 func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member) {
 	ctx = context.WithoutCancel(ctx)
-	for began := time.Now(); ; node.Sleep(ctx, time.Second) {
-		_, err := DropTask.On(ctx, n, m, node.None{})
+	for start := time.Now(); ; node.Sleep(ctx, time.Second) {
+		_, err := DropSideTask.On(ctx, n, m, node.None{})
 		if err == nil {
 			run.Say("%s: the temporary copy is removed", m.Name)
 			return
 		}
-		if time.Since(began) > 10*time.Second {
+		if time.Since(start) > 10*time.Second {
 			run.Say("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
 			return
 		}
 	}
 }
 
-func (r *Restores) loadTable(ctx context.Context, req tableLoad) (result tablerestore.Result, err error) {
-	ctx, end, err := r.begin(ctx, "the restore of a table")
+func (r *Manager) loadTable(ctx context.Context, req tableLoad) (result tablerestore.Result, err error) {
+	ctx, release, err := r.beginJob(ctx, "the restore of a table")
 	if err != nil {
 		return result, err
 	}
-	defer end()
+	defer release()
 	r.mu.Lock()
-	s := r.beside
+	s := r.side
 	r.mu.Unlock()
-	if s == nil || s.told.To != req.To {
+	if s == nil || s.info.To != req.To {
 		return result, cluster.Refusal(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", req.To)
 	}
 	databases := []string{req.Database}

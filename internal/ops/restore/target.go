@@ -13,37 +13,37 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// target is what to go back to. The zero value is the newest state.
+// target is a recovery target. The zero value is the latest state.
 type target struct {
 	at    time.Time
 	point string // a restore point
-	// timeline is followed to its end; 0: the one that was in force at that time.
+	// timeline is replayed to its end; 0 selects the timeline that was active at the target.
 	timeline uint32
 }
 
-// moment is how times are told. They can be typed as they are.
-const moment = "2006-01-02 15:04:05-07"
+// timeLayout formats times so that they are also valid input.
+const timeLayout = "2006-01-02 15:04:05-07"
 
-func told(t time.Time) string { return t.UTC().Format(moment) }
+func formatTime(t time.Time) string { return t.UTC().Format(timeLayout) }
 
-// String is what [parseTarget] reads.
+// String returns the form that [parseTarget] accepts.
 func (t target) String() string {
 	switch {
 	case t.point != "":
 		return pointPrefix + t.point
 	case t.at.IsZero():
-		return newest
+		return latestKeyword
 	case t.at.Nanosecond() != 0:
 		return t.at.UTC().Format("2006-01-02 15:04:05.999999-07")
 	}
-	return told(t.at)
+	return formatTime(t.at)
 }
 
 const (
-	newest      = "latest"
-	pointPrefix = "point:"
-	maxPoint    = 63                         // bytes, of PostgreSQL
-	maxAgo      = 100 * 365 * 24 * time.Hour // a time.Duration overflows at 292 years
+	latestKeyword   = "latest"
+	pointPrefix     = "point:"
+	maxPointNameLen = 63                         // PostgreSQL's limit, in bytes
+	maxAgo          = 100 * 365 * 24 * time.Hour // a time.Duration overflows at 292 years
 )
 
 var (
@@ -52,27 +52,27 @@ var (
 	dateRE = regexp.MustCompile(`^\d{4}-\d\d-\d\d$`)
 )
 
-// asked is the time against which a request is read.
-func asked(at time.Time) time.Time {
+// requestTime returns the reference for relative times: at, or the current time if at is zero.
+func requestTime(at time.Time) time.Time {
 	if at.IsZero() {
 		return time.Now()
 	}
 	return at
 }
 
-// parseTarget reads a target as people write it. What could be two times is refused, and
-// so is a time without a zone: the operator's is not this host's.
-func parseTarget(text string, now time.Time, here *time.Location) (target, error) {
+// parseTarget parses an operator's target. It refuses ambiguous times, including a time without a zone, because the operator's
+// zone may differ from the host's.
+func parseTarget(text string, now time.Time, local *time.Location) (target, error) {
 	refuse := func(format string, args ...any) (target, error) {
 		return target{}, cluster.Refusal(cluster.CodeBadRequest, format, args...)
 	}
 	text = strings.TrimSpace(text)
-	if strings.EqualFold(text, newest) {
+	if strings.EqualFold(text, latestKeyword) {
 		return target{}, nil
 	}
 	if point, ok := strings.CutPrefix(text, pointPrefix); ok {
-		if point == "" || len(point) > maxPoint || strings.ContainsFunc(point, func(r rune) bool { return r < ' ' }) {
-			return refuse("a restore point has a name of 1 to %d bytes, as point:before-release", maxPoint)
+		if point == "" || len(point) > maxPointNameLen || strings.ContainsFunc(point, func(r rune) bool { return r < ' ' }) {
+			return refuse("a restore point has a name of 1 to %d bytes, as point:before-release", maxPointNameLen)
 		}
 		return target{point: point}, nil
 	}
@@ -89,23 +89,23 @@ func parseTarget(text string, now time.Time, here *time.Location) (target, error
 	case dateRE.MatchString(text):
 		return refuse("which time on %s? Write it as \"%s 14:02:59+00\"", text, text)
 	case m == nil, strings.EqualFold(m[3], "am"), strings.EqualFold(m[3], "pm"):
-		return refuse("%q is no time: write it as \"%s\", 14:02+01 or \"10 min ago\"; or latest, or point:NAME", text, told(now))
+		return refuse("%q is no time: write it as \"%s\", 14:02+01 or \"10 min ago\"; or latest, or point:NAME", text, formatTime(now))
 	case m[3] == "":
-		offset := now.In(here).Format("-07:00")
+		offset := now.In(local).Format("-07:00")
 		if offset == "+00:00" {
 			return refuse("%s is ambiguous: add a zone, as \"%s+00\" for UTC, which the clock of this host shows", text, text)
 		}
 		return refuse("%s is ambiguous: add a zone, as \"%s%s\" for the clock of this host, or \"%s+00\" for UTC", text, text, strings.TrimSuffix(offset, ":00"), text)
 	}
-	zones, err := zonesOf(m[3], here)
+	tz, err := parseZone(m[3], local)
 	if err != nil {
 		return target{}, err
 	}
 	day, clock := strings.ToLower(m[1]), strings.Replace(m[2], ",", ".", 1)
 	if !dateRE.MatchString(day) {
-		d := now.In(zones.in)
+		d := now.In(tz.loc)
 		if day == "yesterday" {
-			d = time.Date(d.Year(), d.Month(), d.Day()-1, 12, 0, 0, 0, zones.in)
+			d = time.Date(d.Year(), d.Month(), d.Day()-1, 12, 0, 0, 0, tz.loc)
 		}
 		day = d.Format(time.DateOnly)
 	}
@@ -116,34 +116,34 @@ func parseTarget(text string, now time.Time, here *time.Location) (target, error
 	if err != nil {
 		return refuse("there is no time %s %s", day, clock)
 	}
-	all := zones.instants(wall)
+	all := tz.instants(wall)
 	switch {
-	case len(all) == 0 && zones.name != "":
-		return refuse("%s is not the zone of this host at that time, and others use the same letters: write it in hours, as +01", zones.name)
+	case len(all) == 0 && tz.abbrev != "":
+		return refuse("%s is not the zone of this host at that time, and others use the same letters: write it in hours, as +01", tz.abbrev)
 	case len(all) == 0:
-		return refuse("the clocks of %s were put forward over %s on that day: write it in UTC, as +00", zones.in, clock)
+		return refuse("the clocks of %s were put forward over %s on that day: write it in UTC, as +00", tz.loc, clock)
 	case len(all) > 1:
-		return refuse("%s was there twice on that day in %s: write %s or %s", clock, zones.in, all[0].Format("15:04:05-07"), all[1].Format("15:04:05-07"))
+		return refuse("%s was there twice on that day in %s: write %s or %s", clock, tz.loc, all[0].Format("15:04:05-07"), all[1].Format("15:04:05-07"))
 	case all[0].After(now):
 		if m[1] == "" {
-			return refuse("%s is in the future: it is %s. For another day add its date", text, told(now))
+			return refuse("%s is in the future: it is %s. For another day add its date", text, formatTime(now))
 		}
-		return refuse("%s is in the future: it is %s", text, told(now))
+		return refuse("%s is in the future: it is %s", text, formatTime(now))
 	}
 	return target{at: all[0].UTC()}, nil
 }
 
-// zone is how a zone was written.
+// zone is a parsed time zone.
 type zone struct {
-	in   *time.Location
-	name string // letters that it has to have there at that time, as CET; "": any
+	loc    *time.Location
+	abbrev string // required abbreviation, such as CET; "" for any
 }
 
-// zonesOf reads a zone: in hours, by its place, or by the letters of this host's own.
-func zonesOf(text string, here *time.Location) (zone, error) {
+// parseZone parses a UTC offset, an IANA name, or an abbreviation of this host's zone.
+func parseZone(text string, local *time.Location) (zone, error) {
 	switch upper := strings.ToUpper(text); {
 	case upper == "Z", upper == "UTC", upper == "GMT":
-		return zone{in: time.UTC}, nil
+		return zone{loc: time.UTC}, nil
 	case text[0] == '+', text[0] == '-':
 		digits := strings.Replace(text[1:], ":", "", 1) + "00"
 		hours, _ := strconv.Atoi(digits[:2])
@@ -155,149 +155,145 @@ func zonesOf(text string, here *time.Location) (zone, error) {
 		if text[0] == '-' {
 			seconds = -seconds
 		}
-		return zone{in: time.FixedZone(text, seconds)}, nil
+		return zone{loc: time.FixedZone(text, seconds)}, nil
 	case strings.Contains(text, "/"):
-		in, err := time.LoadLocation(text)
+		loc, err := time.LoadLocation(text)
 		if err != nil {
 			return zone{}, cluster.Refusal(cluster.CodeBadRequest, "this host does not know the zone %s: write it in hours, as +01", text)
 		}
-		return zone{in: in}, nil
+		return zone{loc: loc}, nil
 	default:
-		return zone{in: here, name: upper}, nil
+		return zone{loc: local, abbrev: upper}, nil
 	}
 }
 
-// instants are the moments at which the clocks of a zone show a time: two when they are
-// put back, none when they are put forward.
+// instants returns the instants that match a wall-clock time: two if a clock change repeats it, none if a change skips it.
 func (z zone) instants(wall time.Time) (out []time.Time) {
 	for _, near := range []time.Duration{-24 * time.Hour, 24 * time.Hour} {
-		_, offset := wall.Add(near).In(z.in).Zone()
-		at := wall.Add(-time.Duration(offset) * time.Second).In(z.in)
-		name, is := at.Zone()
-		if is == offset && (z.name == "" || name == z.name) && !slices.ContainsFunc(out, at.Equal) {
+		_, offset := wall.Add(near).In(z.loc).Zone()
+		at := wall.Add(-time.Duration(offset) * time.Second).In(z.loc)
+		name, actualOffset := at.Zone()
+		if actualOffset == offset && (z.abbrev == "" || name == z.abbrev) && !slices.ContainsFunc(out, at.Equal) {
 			out = append(out, at)
 		}
 	}
 	return out
 }
 
-// kept is what a repository has of the past.
-type kept struct {
+// coverage lists a repository's backups and WAL gaps.
+type coverage struct {
 	backups []pgbackrest.Backup // the oldest first
 	gaps    []pgbackrest.Gap
 }
 
-// until leaves out the backups that were not whole at a time, if there is an older one;
-// zero: none.
-func (k kept) until(at time.Time) kept {
+// until drops the backups that were incomplete at a time, unless none would remain. A zero time keeps all.
+func (cov coverage) until(at time.Time) coverage {
 	if at.IsZero() {
-		return k
+		return cov
 	}
-	whole := slices.DeleteFunc(slices.Clone(k.backups), func(b pgbackrest.Backup) bool { return at.Before(whole(b)) })
-	if len(whole) > 0 {
-		k.backups = whole
+	completed := slices.DeleteFunc(slices.Clone(cov.backups), func(b pgbackrest.Backup) bool { return at.Before(restorableFrom(b)) })
+	if len(completed) > 0 {
+		cov.backups = completed
 	}
-	return k
+	return cov
 }
 
 func errNoBackup() error {
 	return cluster.Refusal(cluster.CodeConflict, "there is no backup yet: make one with pgha backup now")
 }
 
-// missingWAL is the refusal of a target that lies behind a gap in the archive.
-type missingWAL struct {
+// missingWALError is the refusal of a target beyond a gap in the archive.
+type missingWALError struct {
 	error
 	first pgbackrest.Segment
 }
 
-func (m missingWAL) Unwrap() error { return m.error }
+func (m missingWALError) Unwrap() error { return m.error }
 
-// decideBegin returns the backups that reach a target, the newest first. A restore point may lie after any of them.
-// pgBackRest does not report missing WAL and PostgreSQL would just end its recovery there, so a gap is refused here.
-func decideBegin(t target, k kept) ([]pgbackrest.Backup, error) {
-	if len(k.backups) == 0 {
+// decideBaseBackups returns the backups that reach a target, newest first. A restore point may lie after any of them. pgBackRest
+// does not report missing WAL and PostgreSQL would just end its recovery there, so a gap is refused here.
+func decideBaseBackups(t target, cov coverage) ([]pgbackrest.Backup, error) {
+	if len(cov.backups) == 0 {
 		return nil, errNoBackup()
 	}
-	usable := slices.Clone(k.backups)
+	usable := slices.Clone(cov.backups)
 	slices.Reverse(usable)
 	if !t.at.IsZero() {
-		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.at.Before(whole(b)) })
+		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.at.Before(restorableFrom(b)) })
 		if len(usable) == 0 {
-			return nil, cluster.Refusal(cluster.CodeBadRequest, "the oldest time is %s: before it there is no backup", told(whole(k.backups[0])))
+			return nil, cluster.Refusal(cluster.CodeBadRequest, "the oldest time is %s: before it there is no backup", formatTime(restorableFrom(cov.backups[0])))
 		}
 	}
 	if t.point != "" {
 		return usable, nil
 	}
-	for _, g := range k.gaps {
-		if inTheWay(g, usable[0], t) {
-			return nil, missingWAL{missing(g, k.backups), g.First}
+	for _, g := range cov.gaps {
+		if isBlockingGap(g, usable[0], t) {
+			return nil, missingWALError{gapRefusal(g, cov.backups), g.First}
 		}
-		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return inTheWay(g, b, t) })
+		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return isBlockingGap(g, b, t) })
 	}
 	return usable, nil
 }
 
-// whole is the first time that one can go back to with a backup. Its end is known in whole
-// seconds, and may have been late in the last one.
-func whole(b pgbackrest.Backup) time.Time { return b.Stop.Add(time.Second) }
+// restorableFrom returns the earliest target time for a backup. It adds a second because the stop time is truncated to seconds.
+func restorableFrom(b pgbackrest.Backup) time.Time { return b.Stop.Add(time.Second) }
 
-// inTheWay says whether missing WAL lies between a backup and a target.
-func inTheWay(g pgbackrest.Gap, begin pgbackrest.Backup, t target) bool {
-	if before(g.Last, begin.From) {
+// isBlockingGap reports whether missing WAL lies between a backup and a target.
+func isBlockingGap(g pgbackrest.Gap, base pgbackrest.Backup, t target) bool {
+	if segmentBefore(g.Last, base.From) {
 		return false
 	}
-	// What was stored before the gap holds what was committed until then.
+	// The WAL before the gap covers the commits until g.After.
 	return t.at.IsZero() || g.After.IsZero() || !t.at.Before(g.After)
 }
 
-// before compares places in the WAL, on whichever timelines.
-func before(a, b pgbackrest.Segment) bool {
+// segmentBefore compares WAL positions, ignoring timelines.
+func segmentBefore(a, b pgbackrest.Segment) bool {
 	return a.Log < b.Log || a.Log == b.Log && a.File < b.File
 }
 
-// missing tells of a gap, and which times there are around it.
-func missing(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
+// gapRefusal describes a gap and the restorable times around it.
+func gapRefusal(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
 	text := "WAL is missing"
 	if !g.After.IsZero() {
-		text += " from " + told(g.After)
+		text += " from " + formatTime(g.After)
 	}
 	if !g.Before.IsZero() {
-		text += " to " + told(g.Before)
+		text += " to " + formatTime(g.Before)
 	}
-	i := slices.IndexFunc(backups, func(b pgbackrest.Backup) bool { return before(g.Last, b.From) })
+	i := slices.IndexFunc(backups, func(b pgbackrest.Backup) bool { return segmentBefore(g.Last, b.From) })
 	switch {
 	case g.After.IsZero() && i >= 0:
-		text += fmt.Sprintf(": choose a time from %s on", told(whole(backups[i])))
+		text += fmt.Sprintf(": choose a time from %s on", formatTime(restorableFrom(backups[i])))
 	case g.After.IsZero():
 		text += ": make a full backup with pgha backup now --full"
 	case i >= 0:
-		text += fmt.Sprintf(": choose a time before it, or from %s on", told(whole(backups[i])))
+		text += fmt.Sprintf(": choose a time before it, or from %s on", formatTime(restorableFrom(backups[i])))
 	default:
 		text += ": choose a time before it"
 	}
 	return cluster.Refusal(cluster.CodeConflict, "%s", text)
 }
 
-// refuseNotReached says what can be had where the WAL has ended before the target.
-func refuseNotReached(t target, e notReached) error {
+// refuseNotReached suggests a reachable target when the WAL ends before t.
+func refuseNotReached(t target, e notReachedError) error {
 	switch {
 	case t.point != "":
 		return cluster.Refusal(cluster.CodeBadRequest, "there is no restore point %q in what is kept: see pgha backup list for how far that goes back", t.point)
-	case e.newest.IsZero():
+	case e.lastCommit.IsZero():
 		return cluster.Refusal(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)
 	}
 	// PostgreSQL stops at a time when it sees a commit after it.
-	return cluster.Refusal(cluster.CodeBadRequest, "the newest time is %s; for the newest state: --to latest", told(e.newest.Add(-time.Microsecond)))
+	return cluster.Refusal(cluster.CodeBadRequest, "the newest time is %s; for the newest state: --to latest", formatTime(e.lastCommit.Add(-time.Microsecond)))
 }
 
-// decideRoom refuses a copy for which a disk has no room, and 15 % more: the living
-// database is on it.
-func decideRoom(free, size int64) error {
+// decideFreeSpace requires space for a copy plus 15%, because the live database shares the disk.
+func decideFreeSpace(free, size int64) error {
 	if need := size + size/100*15; free < need {
-		return cluster.Refusal(cluster.CodeConflict, "the copy takes %s with what has to stay free, and there are %s: make room on the disk of the database", bytes(need), bytes(free))
+		return cluster.Refusal(cluster.CodeConflict, "the copy takes %s with what has to stay free, and there are %s: make room on the disk of the database", formatBytes(need), formatBytes(free))
 	}
 	return nil
 }
 
-func bytes(n int64) string { return config.FormatBytes(uint64(max(n, 0))) }
+func formatBytes(n int64) string { return config.FormatBytes(uint64(max(n, 0))) }

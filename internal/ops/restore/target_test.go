@@ -26,8 +26,8 @@ func TestParseTarget(t *testing.T) {
 	now := date(t, "2026-12-21 14:30:00+00")
 	for _, tc := range []struct {
 		text string
-		want string // as the target says it
-		err  string // in place of that
+		want string // the formatted target
+		err  string // expected instead of want
 	}{
 		{text: "latest", want: "latest"},
 		{text: " Latest ", want: "latest"},
@@ -54,7 +54,7 @@ func TestParseTarget(t *testing.T) {
 		{text: "213504 days ago", err: "more than 100 years ago"},
 		{text: "1d ago", want: "2026-12-20 14:30:00+00"},
 
-		// A zone is missing, or does not tell.
+		// Missing or ambiguous zones.
 		{text: "2026-12-21 14:02:59", err: `add a zone, as "2026-12-21 14:02:59+01" for the clock of this host, or "2026-12-21 14:02:59+00" for UTC`},
 		{text: "11:30", err: `11:30 is ambiguous: add a zone, as "11:30+01"`},
 		{text: "2026-12-21 14:02 IST", err: "IST is not the zone of this host"},
@@ -62,7 +62,7 @@ func TestParseTarget(t *testing.T) {
 		{text: "2026-12-21 14:02 Europe/Bärlin", err: "is no time"},
 		{text: "2026-12-21 14:02 Europe/Berlim", err: "does not know the zone Europe/Berlim"},
 		{text: "2026-12-21 14:02+25", err: "+25 is no zone"},
-		// Clocks are changed.
+		// Daylight saving transitions.
 		{text: "2026-10-25 02:30 Europe/Berlin", err: "02:30:00 was there twice on that day in Europe/Berlin: write 02:30:00+02 or 02:30:00+01"},
 		{text: "2026-10-25 02:30 CEST", want: "2026-10-25 00:30:00+00"},
 		{text: "2026-10-25 02:30 CET", want: "2026-10-25 01:30:00+00"},
@@ -86,14 +86,14 @@ func TestParseTarget(t *testing.T) {
 		case err != nil || got.String() != tc.want:
 			t.Errorf("%q: %v, %v, want %s", tc.text, got, err, tc.want)
 		default:
-			if again, err := parseTarget(got.String(), now, time.UTC); err != nil || again != got {
-				t.Errorf("%q is told as %s, which is read as %v, %v", tc.text, got, again, err)
+			if reparsed, err := parseTarget(got.String(), now, time.UTC); err != nil || reparsed != got {
+				t.Errorf("%q is told as %s, which is read as %v, %v", tc.text, got, reparsed, err)
 			}
 		}
 	}
 }
 
-func TestDecideBegin(t *testing.T) {
+func TestDecideBaseBackups(t *testing.T) {
 	wal := func(timeline, file uint32) pgbackrest.Segment {
 		return pgbackrest.Segment{Timeline: timeline, File: file}
 	}
@@ -108,30 +108,30 @@ func TestDecideBegin(t *testing.T) {
 	for _, tc := range []struct {
 		name string
 		to   target
-		kept
+		coverage
 		want string // labels
-		err  string // in place of that
+		err  string // expected instead of want
 	}{
 		{name: "no backup", err: "make one with pgha backup now"},
-		{name: "the newest state", kept: kept{backups: both}, want: "mon sun"},
-		{name: "a time after the newest backup", to: target{at: at("10:00")}, kept: kept{backups: both}, want: "mon sun"},
-		{name: "a time between two", to: target{at: at("09:00")}, kept: kept{backups: both}, want: "sun"},
-		{name: "the very end of a backup", to: target{at: at("09:40")}, kept: kept{backups: both}, want: "sun"},
-		{name: "late in the second in which a backup ended", to: target{at: at("09:40").Add(999 * time.Millisecond)}, kept: kept{backups: both}, want: "sun"},
-		{name: "the second after it", to: target{at: at("09:40").Add(time.Second)}, kept: kept{backups: both}, want: "mon sun"},
-		{name: "before the oldest", to: target{at: at("02:04")}, kept: kept{backups: both}, err: "the oldest time is 2026-12-21 02:04:01+00: before it there is no backup"},
-		{name: "a point may be after any", to: target{point: "p"}, kept: kept{backups: both}, want: "mon sun"},
-		{name: "a gap after the time", to: target{at: at("09:09")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{between}}, want: "sun"},
-		{name: "a time in a gap", to: target{at: at("09:10")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{between}},
+		{name: "the newest state", coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "a time after the newest backup", to: target{at: at("10:00")}, coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "a time between two", to: target{at: at("09:00")}, coverage: coverage{backups: both}, want: "sun"},
+		{name: "the very end of a backup", to: target{at: at("09:40")}, coverage: coverage{backups: both}, want: "sun"},
+		{name: "late in the second in which a backup ended", to: target{at: at("09:40").Add(999 * time.Millisecond)}, coverage: coverage{backups: both}, want: "sun"},
+		{name: "the second after it", to: target{at: at("09:40").Add(time.Second)}, coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "before the oldest", to: target{at: at("02:04")}, coverage: coverage{backups: both}, err: "the oldest time is 2026-12-21 02:04:01+00: before it there is no backup"},
+		{name: "a point may be after any", to: target{point: "p"}, coverage: coverage{backups: both}, want: "mon sun"},
+		{name: "a gap after the time", to: target{at: at("09:09")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, want: "sun"},
+		{name: "a time in a gap", to: target{at: at("09:10")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}},
 			err: "WAL is missing from 2026-12-21 09:10:00+00 to 2026-12-21 09:31:00+00: choose a time before it, or from 2026-12-21 09:40:01+00 on"},
-		{name: "a time behind a gap", to: target{at: at("09:35")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{between}}, err: "WAL is missing from"},
-		{name: "a gap before the backup", kept: kept{backups: both, gaps: []pgbackrest.Gap{between}}, want: "mon"},
-		{name: "a gap at the end, for the newest state", kept: kept{backups: both, gaps: []pgbackrest.Gap{atEnd}}, err: "missing from 2026-12-21 10:10:00+00: choose a time before it"},
-		{name: "a gap at the end, for a time before it", to: target{at: at("10:00")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{atEnd}}, want: "mon sun"},
-		{name: "a gap in the only backup", kept: kept{backups: both[:1], gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "WAL is missing: make a full backup"},
-		{name: "a gap in the first backup", to: target{at: at("09:00")}, kept: kept{backups: both, gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "choose a time from 2026-12-21 09:40:01+00 on"},
+		{name: "a time behind a gap", to: target{at: at("09:35")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, err: "WAL is missing from"},
+		{name: "a gap before the backup", coverage: coverage{backups: both, gaps: []pgbackrest.Gap{between}}, want: "mon"},
+		{name: "a gap at the end, for the newest state", coverage: coverage{backups: both, gaps: []pgbackrest.Gap{atEnd}}, err: "missing from 2026-12-21 10:10:00+00: choose a time before it"},
+		{name: "a gap at the end, for a time before it", to: target{at: at("10:00")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{atEnd}}, want: "mon sun"},
+		{name: "a gap in the only backup", coverage: coverage{backups: both[:1], gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "WAL is missing: make a full backup"},
+		{name: "a gap in the first backup", to: target{at: at("09:00")}, coverage: coverage{backups: both, gaps: []pgbackrest.Gap{{First: wal(1, 10), Last: wal(1, 10)}}}, err: "choose a time from 2026-12-21 09:40:01+00 on"},
 	} {
-		got, err := decideBegin(tc.to, tc.kept)
+		got, err := decideBaseBackups(tc.to, tc.coverage)
 		var labels []string
 		for _, b := range got {
 			labels = append(labels, b.Label)
@@ -148,9 +148,9 @@ func TestDecideBegin(t *testing.T) {
 	}
 }
 
-func TestKeptUntil(t *testing.T) {
+func TestCoverageUntil(t *testing.T) {
 	at := func(clock string) time.Time { return date(t, "2026-12-21 "+clock+"+00") }
-	k := kept{backups: []pgbackrest.Backup{{Label: "old", Stop: at("02:00:00")}, {Label: "new", Stop: at("09:00:00")}}}
+	k := coverage{backups: []pgbackrest.Backup{{Label: "old", Stop: at("02:00:00")}, {Label: "new", Stop: at("09:00:00")}}}
 	for _, tc := range []struct {
 		at   time.Time
 		want int
@@ -172,31 +172,30 @@ func TestRefuseNotReached(t *testing.T) {
 		{target{at: date(t, "2026-12-21 12:00:00+00")}, time.Time{}, "nothing was committed between the backup and 2026-12-21 12:00:00+00"},
 		{target{point: "p"}, date(t, "2026-12-21 10:41:22+00"), `there is no restore point "p"`},
 	} {
-		if err := refuseNotReached(tc.to, notReached{tc.newest}); !strings.Contains(err.Error(), tc.want) {
+		if err := refuseNotReached(tc.to, notReachedError{tc.newest}); !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.to, err, tc.want)
 		}
 	}
 }
 
-func TestDecideRoom(t *testing.T) {
+func TestDecideFreeSpace(t *testing.T) {
 	for _, tc := range []struct {
 		free, size int64
 		want       bool
 	}{{1150, 1000, true}, {1149, 1000, false}, {0, 0, true}, {0, 1000, false}} {
-		if err := decideRoom(tc.free, tc.size); (err == nil) != tc.want {
+		if err := decideFreeSpace(tc.free, tc.size); (err == nil) != tc.want {
 			t.Errorf("%d bytes where %d are free: %v", tc.size, tc.free, err)
 		}
 	}
 }
 
-// TestAsked: what was ten minutes ago when the operator said so stays that time.
-func TestAsked(t *testing.T) {
-	said := time.Now().Add(-time.Hour)
-	to, err := parseTarget("10 min ago", asked(said), time.UTC)
-	if err != nil || !to.at.Equal(said.Add(-10*time.Minute).Truncate(time.Second)) && !to.at.Equal(said.Add(-10*time.Minute)) {
+func TestRelativeTargetUsesRequestTime(t *testing.T) {
+	requested := time.Now().Add(-time.Hour)
+	to, err := parseTarget("10 min ago", requestTime(requested), time.UTC)
+	if err != nil || !to.at.Equal(requested.Add(-10*time.Minute).Truncate(time.Second)) && !to.at.Equal(requested.Add(-10*time.Minute)) {
 		t.Errorf("%v, %v", to, err)
 	}
-	if now := asked(time.Time{}); time.Since(now) > time.Minute {
+	if now := requestTime(time.Time{}); time.Since(now) > time.Minute {
 		t.Errorf("without a time: %s", now)
 	}
 }

@@ -15,39 +15,37 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// A new history gets the first number of which PostgreSQL finds no history file, in the store
-// or beside its WAL. One that another history had already, as while backups were off, would
-// have the replicas and the store take the two for one, and Patroni promotes none below the
-// highest that it has seen.
+// PostgreSQL gives a new timeline the first ID without a history file in the repository or pg_wal. That ID may have been used
+// before, for example while backups were off. Replicas and the repository would then confuse the two timelines, and Patroni
+// promotes no node below the highest timeline that it has seen.
 
-// numberTaken is what stands in place of a history whose number is not free.
-const numberTaken = pgdata.TimelinePlaceholder
+// timelinePlaceholder is the content of a history file that only reserves an ID.
+const timelinePlaceholder = pgdata.TimelinePlaceholder
 
-// takenBy is the highest number that a timeline of the cluster has had, as far as this node
-// knows. The living data need not have been promoted here.
-func (r *Restores) takenBy(ctx context.Context) (highest uint32) {
+// highestTimeline returns the cluster's highest timeline ID known to this node. The promotion may have happened on another node.
+func (r *Manager) highestTimeline(ctx context.Context) (highest uint32) {
 	w := r.n.World()
-	for _, e := range w.View.History { // each is the end of one
+	for _, e := range w.View.History { // each entry ends a timeline
 		highest = max(highest, uint32(max(e.Timeline, 0))+1)
 	}
-	if c := r.course.Known(); c != nil {
-		for _, t := range c.Turns {
+	if c := r.state.Known(); c != nil {
+		for _, t := range c.Forks {
 			highest = max(highest, t.From, t.To)
 		}
-		if c.Now != nil {
-			highest = max(highest, c.Now.From)
+		if c.Current != nil {
+			highest = max(highest, c.Current.From)
 		}
 	}
 	data := r.n.Config.Postgres.DataDir
-	if control, err := r.control(ctx); err == nil { // it may just be overwritten
+	if control, err := r.readControl(ctx); err == nil { // an overwrite may be in progress
 		highest = max(highest, control.Timeline)
 	}
-	known, _ := histories(data) // there may be none
+	known, _ := listTimelines(data) // there may be none
 	return max(highest, slices.Max(append(known, 0)))
 }
 
-// histories are the timelines of which a data directory has the history.
-func histories(data string) (all []uint32, err error) {
+// listTimelines returns the timelines with a real history file in a data directory.
+func listTimelines(data string) (all []uint32, err error) {
 	files, err := filepath.Glob(filepath.Join(data, walDir, "*.history"))
 	if err != nil {
 		return nil, fmt.Errorf("look for timelines: %w", err)
@@ -58,7 +56,7 @@ func histories(data string) (all []uint32, err error) {
 			return nil, fmt.Errorf("look for timelines: %w", err)
 		}
 		n, err := strconv.ParseUint(filepath.Base(file)[:8], 16, 32)
-		if err == nil && string(text) != numberTaken {
+		if err == nil && string(text) != timelinePlaceholder {
 			all = append(all, uint32(n))
 		}
 	}
@@ -69,26 +67,26 @@ func historyFile(data string, timeline uint32) string {
 	return filepath.Join(data, walDir, fmt.Sprintf("%08X.history", timeline))
 }
 
-// reserve keeps a server that follows a timeline from giving a number up to p.taken to its own.
-func (p Place) reserve(follows uint32) error {
-	for t := follows + 1; t <= p.taken; t++ {
-		file := historyFile(p.data(), t)
+// reserveTimelines writes placeholders so that a recovery along parent picks an ID above p.highestTimeline.
+func (p Workspace) reserveTimelines(parent uint32) error {
+	for t := parent + 1; t <= p.highestTimeline; t++ {
+		file := historyFile(p.dataDir(), t)
 		if _, err := os.Lstat(file); !errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
-		if err := fsx.WriteFile(file, []byte(numberTaken), 0o600, p.UID, p.GID); err != nil {
+		if err := fsx.WriteFile(file, []byte(timelinePlaceholder), 0o600, p.UID, p.GID); err != nil {
 			return fmt.Errorf("keep the number of timeline %d: %w", t, err)
 		}
 	}
 	return nil
 }
 
-// release removes what [Place.reserve] has written.
-func (p Place) release() error {
-	files, err := filepath.Glob(filepath.Join(p.data(), walDir, "*.history"))
+// releaseTimelines removes the placeholders of [Workspace.reserveTimelines].
+func (p Workspace) releaseTimelines() error {
+	files, err := filepath.Glob(filepath.Join(p.dataDir(), walDir, "*.history"))
 	for _, file := range files {
 		text, readErr := fsx.ReadFile(file)
-		if err = errors.Join(err, readErr); readErr == nil && string(text) == numberTaken {
+		if err = errors.Join(err, readErr); readErr == nil && string(text) == timelinePlaceholder {
 			err = errors.Join(err, fsx.Remove(file))
 		}
 	}
@@ -98,39 +96,38 @@ func (p Place) release() error {
 	return nil
 }
 
-// decideOwn says whether data that was moved aside on a timeline can go on: a way back that was
-// cut off may have begun a history there whose number another one has got since. The store
-// would take them for one.
-func decideOwn(left uint32, own map[uint32]pgbackrest.Fork, stored pgbackrest.Archive) bool {
-	for t, fork := range own {
-		if other, there := stored.Forks[t]; t > left && there && other != fork {
+// decideResumable reports whether former data can be resumed. An interrupted undo may have begun a timeline there whose ID has
+// since been reused, and the repository would confuse the two.
+func decideResumable(stoppedOn uint32, local map[uint32]pgbackrest.Fork, stored pgbackrest.Archive) bool {
+	for t, fork := range local {
+		if other, ok := stored.Forks[t]; t > stoppedOn && ok && other != fork {
 			return false
 		}
 	}
 	return true
 }
 
-// mayGoOn is [decideOwn] for data on this node.
-func (r *Restores) mayGoOn(ctx context.Context, data string, left uint32) (bool, error) {
-	all, err := histories(data)
+// canResumeFormer applies [decideResumable] to data on this node.
+func (r *Manager) canResumeFormer(ctx context.Context, data string, stoppedOn uint32) (bool, error) {
+	all, err := listTimelines(data)
 	if err != nil {
 		return false, err
 	}
-	own := map[uint32]pgbackrest.Fork{}
+	local := map[uint32]pgbackrest.Fork{}
 	for _, t := range all {
-		if t <= left {
+		if t <= stoppedOn {
 			continue
 		}
 		text, err := fsx.ReadFile(historyFile(data, t))
 		if err != nil {
 			return false, fmt.Errorf("look for timelines: %w", err)
 		}
-		if own[t], err = pgbackrest.ParseHistory(text); err != nil {
+		if local[t], err = pgbackrest.ParseHistory(text); err != nil {
 			return false, err
 		}
 	}
-	e, off := r.engine()
-	if len(own) == 0 || off != nil {
+	e, engineErr := r.engine()
+	if len(local) == 0 || engineErr != nil {
 		return true, nil
 	}
 	info, err := e.Info(ctx)
@@ -139,5 +136,5 @@ func (r *Restores) mayGoOn(ctx context.Context, data string, left uint32) (bool,
 	}
 	last := info.Backups[len(info.Backups)-1]
 	stored, err := e.Archive(ctx, last.Repo, last.Archive)
-	return decideOwn(left, own, stored), err
+	return decideResumable(stoppedOn, local, stored), err
 }

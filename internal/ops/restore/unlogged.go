@@ -25,7 +25,7 @@ import (
 // Hard links keep the files through the first. The rows are exported before the second.
 
 // heldPrefix begins the name of such a link.
-const heldPrefix = unseen + "unlogged."
+const heldPrefix = hiddenPrefix + "unlogged."
 
 var mainForkRE = regexp.MustCompile(`^(\d+)(\.\d+)?$`)
 
@@ -37,12 +37,12 @@ func unloggedExportDir(aside string) string {
 
 // holdUnlogged links the files of unlogged relations before the recovery of data that was moved aside. That recovery
 // must replay no changes. After a crash the files are inconsistent, and only the links of an earlier attempt remain.
-func (p Place) holdUnlogged() error {
-	if info, err := patroni.InspectDataDir(p.data()); err != nil || !info.CleanShutdown {
+func (p Workspace) holdUnlogged() error {
+	if info, err := patroni.InspectDataDir(p.dataDir()); err != nil || !info.CleanShutdown {
 		return err
 	}
 	// pg_prewarm would cache pages of the emptied relations.
-	if err := fsx.RemoveAll(filepath.Join(p.data(), "autoprewarm.blocks")); err != nil {
+	if err := fsx.RemoveAll(filepath.Join(p.dataDir(), "autoprewarm.blocks")); err != nil {
 		return err
 	}
 	_, err := p.eachRelationFile("*", func(root *os.Root, dir, name string) error {
@@ -63,13 +63,13 @@ func (p Place) holdUnlogged() error {
 }
 
 // eachRelationFile visits the matching files in the database directories of all tablespaces, and syncs those directories.
-func (p Place) eachRelationFile(pattern string, visit func(root *os.Root, dir, name string) error) (found bool, err error) {
-	info, err := patroni.InspectDataDir(p.data())
+func (p Workspace) eachRelationFile(pattern string, visit func(root *os.Root, dir, name string) error) (found bool, err error) {
+	info, err := patroni.InspectDataDir(p.dataDir())
 	if err != nil {
 		return false, err
 	}
-	walk := func(open func(string) (*os.Root, error), place, below string) error {
-		root, err := open(place)
+	walk := func(open func(string) (*os.Root, error), base, subdir string) error {
+		root, err := open(base)
 		if errors.Is(err, fs.ErrNotExist) {
 			return nil
 		}
@@ -77,13 +77,13 @@ func (p Place) eachRelationFile(pattern string, visit func(root *os.Root, dir, n
 			return err
 		}
 		defer func() { _ = root.Close() }()
-		files, _ := fs.Glob(root.FS(), below+"/[0-9]*/"+pattern) // the pattern is valid
+		files, _ := fs.Glob(root.FS(), subdir+"/[0-9]*/"+pattern) // the pattern is valid
 		for i, file := range files {
 			found = true
 			dir, name := filepath.Split(file)
 			err := visit(root, dir, name)
 			if err == nil && (i+1 == len(files) || !strings.HasPrefix(files[i+1], dir)) {
-				err = fsx.SyncDir(filepath.Join(place, dir))
+				err = fsx.SyncDir(filepath.Join(base, dir))
 			}
 			if err != nil {
 				return err
@@ -91,11 +91,11 @@ func (p Place) eachRelationFile(pattern string, visit func(root *os.Root, dir, n
 		}
 		return nil
 	}
-	parts, err := partsOf(p.data())
-	err = errors.Join(err, walk(fsx.OpenRoot, p.data(), "base"))
-	for _, part := range parts {
-		if part.isSpace() {
-			err = errors.Join(err, walk(fsx.ChosenBy(p.UID).OpenRoot, part.place, fmt.Sprintf("PG_%d_*", info.Major)))
+	dirs, err := listLinkedDirs(p.dataDir())
+	err = errors.Join(err, walk(fsx.OpenRoot, p.dataDir(), "base"))
+	for _, linked := range dirs {
+		if linked.isTablespace() {
+			err = errors.Join(err, walk(fsx.ChosenBy(p.UID).OpenRoot, linked.path, fmt.Sprintf("PG_%d_*", info.Major)))
 		}
 	}
 	if err != nil {
@@ -106,13 +106,13 @@ func (p Place) eachRelationFile(pattern string, visit func(root *os.Root, dir, n
 
 // exportUnlogged writes the rows that holdUnlogged has kept to one psql script for each database.
 // No session may have read an unlogged relation since the recovery: its pages would be in shared buffers.
-func (s *scratch) exportUnlogged(ctx context.Context) (notes []string, err error) {
+func (s *scratchServer) exportUnlogged(ctx context.Context) (notes []string, err error) {
 	held, err := s.eachRelationFile(heldPrefix+"*", func(root *os.Root, dir, name string) error {
 		file := dir + strings.TrimPrefix(name, heldPrefix)
 		return errors.Join(root.RemoveAll(file), root.Link(dir+name, file))
 	})
-	exports := unloggedExportDir(s.data())
-	if _, missing := os.Lstat(exports); err != nil || !held && missing != nil {
+	exports := unloggedExportDir(s.dataDir())
+	if _, statErr := os.Lstat(exports); err != nil || !held && statErr != nil {
 		return nil, err
 	}
 	databases, err := namesIn(ctx, s.connect, "postgres", openDatabasesSQL)
@@ -121,8 +121,8 @@ func (s *scratch) exportUnlogged(ctx context.Context) (notes []string, err error
 	}
 	for _, database := range databases {
 		file := filepath.Join(exports, url.QueryEscape(database)+".sql")
-		if _, missing := os.Lstat(file); missing != nil { // the export of an earlier attempt is complete
-			if err := s.maintain(ctx, database, func(tx pgx.Tx) error { return saveUnlogged(ctx, tx.Conn(), file) }); err != nil {
+		if _, statErr := os.Lstat(file); statErr != nil { // the export of an earlier attempt is complete
+			if err := s.runMaintenanceTx(ctx, database, func(tx pgx.Tx) error { return saveUnlogged(ctx, tx.Conn(), file) }); err != nil {
 				return nil, fmt.Errorf("save the rows of unlogged tables: %w. Fix the cause and repeat the command. "+
 					"To accept the loss of these rows, first create the empty file %s", err, file)
 			}

@@ -15,9 +15,9 @@ import (
 
 // verify checks that a recovery has reached its target, and that every database accepts a session and has the files of its
 // relations. unreadable describes the databases that fail; the result's warning includes that text.
-func (s *scratch) verify(ctx context.Context, plan recoveryPlan, c candidate) (out Rebuilt, unreadable string, err error) {
+func (s *scratchServer) verify(ctx context.Context, plan recoveryPlan, c candidate) (out Result, unreadable string, err error) {
 	out.Newest = s.lastCommit
-	end := recoveryEnd{point: logTime(pointReachedRE, s.read())}
+	end := recoveryEnd{point: logTime(pointReachedRE, s.readLogTail())}
 	if out.Timeline, end.position, err = s.newTimeline(ctx); err != nil {
 		return out, "", err
 	}
@@ -65,16 +65,16 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 	case to.point != "":
 		if !end.point.IsZero() && end.point.Before(plan.pointTime.Add(-time.Second)) {
 			return "", cluster.Refusal(cluster.CodeConflict, "another restore point %q was created at %s: repeat with --to %q",
-				to.point, told(end.point), target{at: plan.pointTime})
+				to.point, formatTime(end.point), target{at: plan.pointTime})
 		}
 	case to.at.IsZero():
 		if end.position < c.walEnd {
 			return "", cluster.Refusal(cluster.CodeConflict,
-				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", lastCommit(end.lastCommit))
+				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", formatLastCommit(end.lastCommit))
 		}
-	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > staleAfter:
+	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > maxHeartbeatAge:
 		warning = fmt.Sprintf("the repository has no commit between %s and %s: the cluster was down, or those commits were lost",
-			told(end.lastCommit), to)
+			formatTime(end.lastCommit), to)
 	}
 	if c.Damaged {
 		warning = joinWarnings(warning, fmt.Sprintf("the backup %s has pages with checksum errors", c.Label))
@@ -83,8 +83,8 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 }
 
 // newTimeline returns the timeline that the recovery has begun, and the WAL position where it begins.
-func (s *scratch) newTimeline(ctx context.Context) (timeline uint32, start uint64, err error) {
-	names, err := s.column(ctx, "SELECT pg_walfile_name(pg_current_wal_lsn())")
+func (s *scratchServer) newTimeline(ctx context.Context) (timeline uint32, start uint64, err error) {
+	names, err := s.queryColumn(ctx, "SELECT pg_walfile_name(pg_current_wal_lsn())")
 	if err != nil {
 		return 0, 0, err
 	}
@@ -92,7 +92,7 @@ func (s *scratch) newTimeline(ctx context.Context) (timeline uint32, start uint6
 	if err != nil {
 		return 0, 0, err
 	}
-	text, err := fsx.ReadFile(historyFile(s.data(), file.Timeline))
+	text, err := fsx.ReadFile(historyFile(s.dataDir(), file.Timeline))
 	if err != nil {
 		return 0, 0, fmt.Errorf("read where the recovery ended: %w", err)
 	}
@@ -106,7 +106,7 @@ const relationFilesSQL = `SELECT pg_database_size(current_database()), ARRAY(
 	AND (pg_stat_file(pg_relation_filepath(oid), true)).size IS NULL ORDER BY 1 LIMIT 5)`
 
 // checkFiles returns the size of a database, or names relations whose file is missing.
-func (s *scratch) checkFiles(ctx context.Context, database string) (size int64, err error) {
+func (s *scratchServer) checkFiles(ctx context.Context, database string) (size int64, err error) {
 	conn, err := s.connect(ctx, database)
 	if err != nil {
 		return 0, err
@@ -120,25 +120,25 @@ func (s *scratch) checkFiles(ctx context.Context, database string) (size int64, 
 }
 
 // databases lists the databases that accept sessions.
-func (s *scratch) databases(ctx context.Context) ([]string, error) {
-	return s.column(ctx, openDatabasesSQL)
+func (s *scratchServer) databases(ctx context.Context) ([]string, error) {
+	return s.queryColumn(ctx, openDatabasesSQL)
 }
 
 // halfDropped names the databases and tablespaces whose DROP was replayed without its commit.
 // PostgreSQL marks such a database with a connection limit of -2.
-func (s *scratch) halfDropped(ctx context.Context) ([]string, error) {
-	return s.column(ctx, `SELECT format('database %I', datname) FROM pg_database WHERE datconnlimit = -2 UNION ALL
+func (s *scratchServer) halfDropped(ctx context.Context) ([]string, error) {
+	return s.queryColumn(ctx, `SELECT format('database %I', datname) FROM pg_database WHERE datconnlimit = -2 UNION ALL
 		SELECT format('tablespace %I', spcname) FROM pg_tablespace WHERE spcname NOT IN ('pg_default', 'pg_global')
 		AND NOT EXISTS (SELECT FROM pg_ls_dir('pg_tblspc/' || oid, true, false) name WHERE name LIKE 'PG%')`)
 }
 
-// column runs a query with one text column in the database postgres.
-func (s *scratch) column(ctx context.Context, query string) ([]string, error) {
+// queryColumn runs a query with one text column in the database postgres.
+func (s *scratchServer) queryColumn(ctx context.Context, query string) ([]string, error) {
 	return namesIn(ctx, s.connect, "postgres", query)
 }
 
-func sayWarning(say func(format string, args ...any), warning string) {
+func reportWarning(report func(format string, args ...any), warning string) {
 	if warning != "" {
-		say("WARNING: %s", warning)
+		report("WARNING: %s", warning)
 	}
 }

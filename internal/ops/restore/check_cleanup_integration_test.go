@@ -15,19 +15,18 @@ import (
 	"pgha/internal/node"
 )
 
-// What a restore check could not remove is removed later.
-func TestTidyCheck(t *testing.T) {
+func TestCheckCleanupIsRetried(t *testing.T) {
 	dir := t.TempDir()
 	file := config.File{Name: "n1"}
 	file.Postgres.DataDir = filepath.Join(dir, "data")
 	n := node.New(config.Paths{Run: filepath.Join(dir, "run")}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	r := New(n, Host{LocalPostgres: &fakePostgres{}})
-	r.busy = ""
-	left := r.place(checkName).Dir
-	must(t, os.MkdirAll(left, 0o700))
+	r.currentJob = ""
+	leftover := r.workspace(checkName).Dir
+	must(t, os.MkdirAll(leftover, 0o700))
 	n.Problem(api.CodeScratchServers, errors.New("busy"))
-	r.tidyCheck(t.Context())
-	if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || r.busy != "" {
-		t.Errorf("%v, %v; %q", err, n.Problems(), r.busy)
+	r.cleanUpCheck(t.Context())
+	if _, err := os.Stat(leftover); !errors.Is(err, fs.ErrNotExist) || len(n.Problems()) > 0 || r.currentJob != "" {
+		t.Errorf("%v, %v; %q", err, n.Problems(), r.currentJob)
 	}
 }

@@ -20,29 +20,29 @@ import (
 	"pgha/supervisor"
 )
 
-// site is a host with a living PostgreSQL that archives into a directory.
-type site struct {
+// fixture is a running PostgreSQL that archives into a directory.
+type fixture struct {
 	dir, bin string
 	user     *syscall.Credential
 	engine   pgbackrest.Runner
 	live     *pgx.Conn
 }
 
-// command runs a program as PostgreSQL's user.
-func (s *site) command(ctx context.Context, path string, args ...string) *exec.Cmd {
+// command returns a command that runs as the PostgreSQL user.
+func (s *fixture) command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	cmd := exec.CommandContext(ctx, path, args...)
 	cmd.Env, cmd.Dir, cmd.SysProcAttr = supervisor.PlainEnv, "/", &syscall.SysProcAttr{Credential: s.user}
 	return cmd
 }
 
-func (s *site) run(t *testing.T, program string, args ...string) {
+func (s *fixture) run(t *testing.T, program string, args ...string) {
 	t.Helper()
 	if out, err := s.command(context.Background(), filepath.Join(s.bin, program), args...).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", program, err, out)
 	}
 }
 
-func (s *site) mkdir(t *testing.T, name string) string {
+func (s *fixture) mkdir(t *testing.T, name string) string {
 	t.Helper()
 	dir := filepath.Join(s.dir, name)
 	must(t, os.Mkdir(dir, 0o700))
@@ -50,52 +50,50 @@ func (s *site) mkdir(t *testing.T, name string) string {
 	return dir
 }
 
-// backUp makes a full backup, and waits until later times can be had with it.
-func (s *site) backUp(t *testing.T) {
+// backUp takes a full backup and waits until the current time is restorable from it.
+func (s *fixture) backUp(t *testing.T) {
 	t.Helper()
 	must(t, s.engine.Backup(t.Context(), 1, true, nil))
 	info, err := s.engine.Info(t.Context())
 	must(t, err)
-	for time.Now().Before(whole(info.Backups[0])) {
+	for time.Now().Before(restorableFrom(info.Backups[0])) {
 		time.Sleep(10 * time.Millisecond)
 	}
 }
 
 // plan chooses the backups for a target.
-func (s *site) plan(t *testing.T, to target) recoveryPlan {
+func (s *fixture) plan(t *testing.T, to target) recoveryPlan {
 	t.Helper()
 	plan, err := selector{segmentSize: pgbackrest.DefaultSegmentSize}.plan(t.Context(), s.engine, to)
 	must(t, err)
 	return plan
 }
 
-// blank is where a lost database can come back.
-func (s *site) blank() Blank {
-	p := s.place()
+func (s *fixture) freshHost() FreshHost {
+	p := s.workspace()
 	p.Dir = filepath.Join(s.dir, "postgres", "15")
-	return Blank{Place: p, Engine: s.engine, SegmentSize: pgbackrest.DefaultSegmentSize}
+	return FreshHost{Workspace: p, Engine: s.engine, SegmentSize: pgbackrest.DefaultSegmentSize}
 }
 
-// place is where the site has a scratch server.
-func (s *site) place() Place {
-	return Place{
-		Dir: filepath.Join(s.dir, "live.beside"), Run: filepath.Join(s.dir, "run"), BinDir: s.bin,
+func (s *fixture) workspace() Workspace {
+	return Workspace{
+		Dir: filepath.Join(s.dir, "live.beside"), RunDir: filepath.Join(s.dir, "run"), BinDir: s.bin,
 		UID: int(s.user.Uid), GID: int(s.user.Gid), Command: s.command,
 	}
 }
 
-func newSite(t *testing.T) *site {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	versions, err := host.PostgresBinDirs()
 	must(t, err)
 	uid, gid, groups, err := host.LookupUser("postgres")
 	must(t, err)
-	// Not t.TempDir: PostgreSQL's user must reach it, and a socket's path is short.
+	// Not t.TempDir: the PostgreSQL user needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pgharestore")
 	must(t, err)
 	must(t, os.Chown(dir, int(uid), int(gid)))
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	s := &site{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
+	s := &fixture{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
 
 	data, socket := s.mkdir(t, "live"), s.mkdir(t, "socket")
 	text, err := pgbackrest.Config{
@@ -108,8 +106,7 @@ func newSite(t *testing.T) *site {
 	s.engine = pgbackrest.Runner{Config: conf, User: s.user}
 
 	s.run(t, "initdb", "-D", data, "--no-sync", "--data-checksums", "-U", "postgres", "-A", "trust")
-	// What is set here must not reach a copy: another place, a synchronous standby that it
-	// has not, and more connections than PostgreSQL's default.
+	// These settings must not break a copy: other paths, a missing synchronous standby, and more connections than the default.
 	settings := fmt.Sprintf("listen_addresses = ''\nunix_socket_directories = '%s'\nshared_buffers = 16MB\nfsync = off\nmax_connections = 130\nsynchronous_standby_names = 'n2'\nsynchronous_commit = local\narchive_mode = on\narchive_command = '%s'\n",
 		socket, pgbackrest.PushCommand(conf))
 	settings += "autovacuum = off\n" // the tests count transactions
@@ -119,7 +116,7 @@ func newSite(t *testing.T) *site {
 	t.Cleanup(func() { s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	c, err := postgres.AsSuperuser(socket, scratchPort)
 	must(t, err)
-	c.RuntimeParams["synchronous_commit"] = "local" // the site has no standby
+	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	s.live, err = pgx.ConnectConfig(t.Context(), c)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.live.Close(context.Background())) })
@@ -127,18 +124,18 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func ask(t *testing.T, conn *pgx.Conn, sql string) (out string) {
+func queryString(t *testing.T, conn *pgx.Conn, sql string) (out string) {
 	t.Helper()
-	tell(t, conn, "RESET search_path")
+	execSQL(t, conn, "RESET search_path")
 	if err := conn.QueryRow(t.Context(), sql).Scan(&out); err != nil {
 		t.Fatalf("%s: %v", sql, err)
 	}
 	return out
 }
 
-func tell(t *testing.T, conn *pgx.Conn, sql string) {
+func execSQL(t *testing.T, conn *pgx.Conn, sql string) {
 	t.Helper()
-	for _, sql := range []string{"RESET search_path; RESET synchronous_commit", sql} { // as a client has it
+	for _, sql := range []string{"RESET search_path; RESET synchronous_commit", sql} { // use a client's settings
 		if _, err := conn.Exec(t.Context(), sql); err != nil {
 			t.Fatalf("%s: %v", sql, err)
 		}

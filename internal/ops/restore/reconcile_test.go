@@ -21,52 +21,53 @@ func withEtcd(t *testing.T, n *node.Node) {
 	n.UseEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 }
 
-// TestFollow has a replica's node follow the cluster on its way to another state.
-func TestFollow(t *testing.T) {
+func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n2", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 	withEtcd(t, n)
 	pg, holds := &fakePostgres{stopped: make(chan struct{})}, &programs.Holds{}
 	r := New(n, Host{LocalPostgres: pg, Holds: holds})
 	ctx := t.Context()
-	follow := func(when string, want bool) {
+	reconcile := func(when string, want bool) {
 		t.Helper()
-		must(t, r.Follow(ctx))
+		must(t, r.Reconcile(ctx))
 		if holds.Down() != want {
 			t.Errorf("%s: Patroni is held: %v", when, !want)
 		}
 	}
-	at := func(p phase) course { return course{Now: &journey{Phase: p, Node: "n1", To: "latest"}} }
-	store := func(c course) {
+	inPhase := func(p phase) restoreState {
+		return restoreState{Current: &operation{Phase: p, Node: "n1", To: "latest"}}
+	}
+	store := func(c restoreState) {
 		t.Helper()
-		_, rev, err := r.course.Fresh(ctx)
+		_, rev, err := r.state.Fresh(ctx)
 		must(t, err)
-		must(t, r.put(ctx, c, rev))
-		if err := r.put(ctx, c, rev); !errors.As(err, new(*cluster.Error)) {
+		must(t, r.saveState(ctx, c, rev))
+		if err := r.saveState(ctx, c, rev); !errors.As(err, new(*cluster.Error)) {
 			t.Errorf("whoever comes second is told: %v", err)
 		}
 	}
 
 	pg.running.Store(true)
-	follow("nothing is known", false)
-	store(course{})
-	follow("there is no restore", false)
-	if _, err := r.haltFor(ctx, node.None{}); !errors.As(err, new(*cluster.Error)) || !pg.running.Load() {
+	reconcile("nothing is known", false)
+	store(restoreState{})
+	reconcile("there is no restore", false)
+	if _, err := r.handleHalt(ctx, node.None{}); !errors.As(err, new(*cluster.Error)) || !pg.running.Load() {
 		t.Errorf("a question that comes late is told: %v", err)
 	}
-	r.course.Knows(at(phaseRestore))
-	follow("what was read is from before the end", false)
+	r.state.Knows(inPhase(phaseRestore))
+	reconcile("what was read is from before the end", false)
 	if !pg.running.Load() {
 		t.Fatal("what serves was stopped for a restore that has ended")
 	}
 
-	store(at(phaseReplicas))
-	follow("it was away when the others stopped", true)
+	store(inPhase(phaseStopReplicas))
+	reconcile("it was away when the others stopped", true)
 	<-pg.stopped
-	follow("it has stopped", true)
-	store(at(phaseStart))
-	follow("the primary starts", true)
-	r.course.Knows(course{})
-	follow("what was read is from before the beginning", true)
-	store(at(phaseFollow))
-	follow("the primary serves", false)
+	reconcile("it has stopped", true)
+	store(inPhase(phaseStart))
+	reconcile("the primary starts", true)
+	r.state.Knows(restoreState{})
+	reconcile("what was read is from before the beginning", true)
+	store(inPhase(phaseFollow))
+	reconcile("the primary serves", false)
 }

@@ -14,20 +14,20 @@ import (
 // pendingWALTimeout bounds the wait for WAL that the primary has and the repository still lacks.
 const pendingWALTimeout = 30 * time.Second
 
-// find plans a recovery from the current repositories, or else from a former one.
-func (r *Restores) find(ctx context.Context, t target) (plan recoveryPlan, err error) {
+// planRecovery plans a recovery from the current repositories, or else from a former repository.
+func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
 	s := selector{major: r.n.Config.PGMajor(), majorChanged: r.n.World().MajorChanged, config: r.n.Paths.BackupConf()}
-	if s.segmentSize, err = r.segment(ctx); err != nil {
+	if s.segmentSize, err = r.segmentSize(ctx); err != nil {
 		return plan, err
 	}
 	if t.point != "" {
-		s.pointTime = r.pointed(ctx, t.point)
+		s.pointTime = r.pointTime(ctx, t.point)
 	}
-	if c := r.course.Known(); c != nil {
-		s.turns = c.Turns
+	if c := r.state.Known(); c != nil {
+		s.forks = c.Forks
 	}
-	e, off := r.engine()
-	if off == nil {
+	e, engineErr := r.engine()
+	if engineErr == nil {
 		plan, err = r.planWithPendingWAL(ctx, s, e, t)
 		// For a restore point the plan keeps newer backups as a last resort.
 		if err == nil && (s.pointTime.IsZero() || !s.pointTime.Before(plan.first().Stop)) {
@@ -40,33 +40,33 @@ func (r *Restores) find(ctx context.Context, t target) (plan recoveryPlan, err e
 		if formerErr == nil && (s.pointTime.IsZero() || !s.pointTime.Before(former.first().Stop)) {
 			return former, nil
 		}
-		if off != nil {
+		if engineErr != nil {
 			err = cmp.Or(err, formerErr)
 		}
 	}
-	if off != nil && err != nil {
-		return plan, cluster.Refusal(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", off, t, err)
+	if engineErr != nil && err != nil {
+		return plan, cluster.Refusal(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", engineErr, t, err)
 	}
-	return plan, cmp.Or(err, off)
+	return plan, cmp.Or(err, engineErr)
 }
 
-func (r *Restores) formerEngines() []Engine {
-	if r.host.Former == nil {
+func (r *Manager) formerEngines() []Engine {
+	if r.host.FormerEngines == nil {
 		return nil
 	}
-	return r.host.Former()
+	return r.host.FormerEngines()
 }
 
-// planWithPendingWAL does not call WAL missing while the primary can still archive it, as after a switchover.
-func (r *Restores) planWithPendingWAL(ctx context.Context, s selector, e Engine, t target) (recoveryPlan, error) {
-	for began := time.Now(); ; {
+// planWithPendingWAL does not report WAL as missing while the primary can still archive it, for example after a switchover.
+func (r *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, t target) (recoveryPlan, error) {
+	for start := time.Now(); ; {
 		plan, err := s.plan(ctx, e, t)
-		var gap missingWAL
+		var gap missingWALError
 		if !errors.As(err, &gap) {
 			return plan, err
 		}
 		present, queued := r.primaryHasWAL(ctx, gap.first)
-		if present && time.Since(began) < pendingWALTimeout && node.Sleep(ctx, 2*time.Second) {
+		if present && time.Since(start) < pendingWALTimeout && node.Sleep(ctx, 2*time.Second) {
 			continue
 		}
 		if queued {
@@ -79,8 +79,8 @@ func (r *Restores) planWithPendingWAL(ctx context.Context, s selector, e Engine,
 
 // primaryHasWAL reports whether a WAL file is in the primary's pg_wal, and whether it waits for the archiver.
 // Both are false if the primary does not answer.
-func (r *Restores) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
-	ctx, cancel := context.WithTimeout(ctx, beatTimeout)
+func (r *Manager) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (present, queued bool) {
+	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
 	m, err := r.n.Member(r.n.World().View.Leader)
 	if err != nil {

@@ -18,18 +18,17 @@ import (
 	"pgha/internal/ops"
 )
 
-// KeyPoints is where the restore points stand, below the cluster's own prefix.
+// KeyPoints is the etcd key of the restore points, relative to the cluster prefix.
 const KeyPoints = "restore-points"
 
-// maxPoints bounds them: the oldest is forgotten first, and can be gone back to all the same.
+// maxPoints limits the recorded points. The oldest record is dropped first, but its point stays restorable.
 const maxPoints = 500
 
-// pointsTold is how many are named where one is not known.
-const pointsTold = 3
+// maxListedPoints limits the names in the warning about an unknown point.
+const maxListedPoints = 3
 
-// pointed is when a restore point was made; zero: not known, as for one that somebody has
-// made in PostgreSQL.
-func (r *Restores) pointed(ctx context.Context, name string) time.Time {
+// pointTime returns when a restore point was created, or zero if unknown, for example if it was created directly in PostgreSQL.
+func (r *Manager) pointTime(ctx context.Context, name string) time.Time {
 	points, _, err := readPoints(ctx, r.n)
 	i := slices.IndexFunc(points, func(p api.Point) bool { return p.Name == name })
 	if err != nil || i < 0 {
@@ -47,21 +46,20 @@ func readPoints(ctx context.Context, n *node.Node) (points []api.Point, rev int6
 	return points, rev, err
 }
 
-// keepPoint notes a restore point. A name is given once: PostgreSQL would stop at the first
-// of two.
-func keepPoint(ctx context.Context, n *node.Node, p api.Point) error {
+// recordPoint stores a restore point in etcd. Names must be unique, because PostgreSQL stops at the first match.
+func recordPoint(ctx context.Context, n *node.Node, p api.Point) error {
 	points, rev, err := readPoints(ctx, n)
 	if err != nil {
 		return err
 	}
 	if i := slices.IndexFunc(points, func(old api.Point) bool { return old.Name == p.Name }); i >= 0 {
-		return cluster.Refusal(cluster.CodeConflict, "there is a restore point %q already, of %s: choose another name", p.Name, told(points[i].At))
+		return cluster.Refusal(cluster.CodeConflict, "there is a restore point %q already, of %s: choose another name", p.Name, formatTime(points[i].At))
 	}
 	return putPoints(ctx, n, append(points[max(0, len(points)-maxPoints+1):], p), rev)
 }
 
-// forgetPoint takes back the note of a point that PostgreSQL has not made, if p is still it.
-func forgetPoint(ctx context.Context, n *node.Node, p api.Point) error {
+// deletePointRecord removes the record of a point that PostgreSQL refused to create, if it still equals p.
+func deletePointRecord(ctx context.Context, n *node.Node, p api.Point) error {
 	points, rev, err := readPoints(ctx, n)
 	if err != nil {
 		return err
@@ -75,8 +73,8 @@ func putPoints(ctx context.Context, n *node.Node, points []api.Point, rev int64)
 		return fmt.Errorf("encode restore points: %w", err)
 	}
 	key := cluster.NewStore(nil, n.State.ClusterID).Prefix() + KeyPoints
-	same := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
-	_, done, err := cluster.Swap(ctx, n.Etcd, cluster.SwapWithin, same, clientv3.OpPut(key, string(value)))
+	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
+	_, done, err := cluster.Swap(ctx, n.Etcd, cluster.SwapWithin, unchanged, clientv3.OpPut(key, string(value)))
 	if err != nil {
 		return fmt.Errorf("note the restore point: %w", err)
 	}
@@ -86,8 +84,8 @@ func putPoints(ctx context.Context, n *node.Node, points []api.Point, rev int64)
 	return nil
 }
 
-// checkPoint refuses a name that could not be given to --to.
-func checkPoint(name string) error {
+// validatePointName refuses a name that --to would not accept.
+func validatePointName(name string) error {
 	t, err := parseTarget(pointPrefix+name, time.Now(), time.Local)
 	if err == nil && t.point != strings.TrimSpace(name) {
 		err = cluster.Refusal(cluster.CodeBadRequest, "%q is no name of a restore point", name)
@@ -96,7 +94,7 @@ func checkPoint(name string) error {
 }
 
 func planPoint(ctx context.Context, n *node.Node, req api.PointRequest) (api.Plan, error) {
-	if err := checkPoint(req.Name); err != nil {
+	if err := validatePointName(req.Name); err != nil {
 		return api.Plan{}, err
 	}
 	m, err := n.Primary(ctx)
@@ -109,9 +107,9 @@ func planPoint(ctx context.Context, n *node.Node, req api.PointRequest) (api.Pla
 	}, nil
 }
 
-// makePoint names the present moment, and returns when one can go back to it.
-func makePoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointRequest) (out api.Point, err error) {
-	if err := checkPoint(req.Name); err != nil {
+// createPoint creates a restore point and waits until it is archived.
+func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointRequest) (out api.Point, err error) {
+	if err := validatePointName(req.Name); err != nil {
 		return out, err
 	}
 	w := n.World()
@@ -128,26 +126,26 @@ func makePoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointReq
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	out.Name = strings.TrimSpace(req.Name)
-	// Its time first: the point is later, and no backup that is whole by then is too new.
+	// Read the time first, so that any backup completed by then precedes the point.
 	if err := conn.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&out.At); err != nil {
 		return out, fmt.Errorf("ask the primary for the time: %w", err)
 	}
 	out.At = out.At.UTC()
-	if err := keepPoint(ctx, n, out); err != nil {
+	if err := recordPoint(ctx, n, out); err != nil {
 		return out, err
 	}
 	_, err = conn.Exec(ctx, "SELECT pg_create_restore_point($1)", out.Name)
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) {
-		return out, errors.Join(cluster.Refusal(cluster.CodeConflict, "%s", refusal.Message), forgetPoint(ctx, n, out))
+		return out, errors.Join(cluster.Refusal(cluster.CodeConflict, "%s", refusal.Message), deletePointRecord(ctx, n, out))
 	}
 	if err != nil {
 		return out, fmt.Errorf("it is not known whether the restore point was made, so choose another name: %w", err)
 	}
 	run.Leaves("the restore point is made, and reaches the store when WAL does: see pgha status")
-	limited, cancel := context.WithTimeoutCause(ctx, sealTimeout, fmt.Errorf("not archived within %s", sealTimeout))
+	archiveCtx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not archived within %s", archiveTimeout))
 	defer cancel()
-	if err := sealWAL(limited, conn); err != nil {
+	if err := switchAndArchiveWAL(archiveCtx, conn); err != nil {
 		return out, fmt.Errorf("bring the restore point to the store: %w", err)
 	}
 	run.Leaves("")

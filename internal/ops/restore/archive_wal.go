@@ -1,0 +1,74 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/patroni"
+)
+
+// archiveTimeout bounds the wait for the current WAL to reach the repository.
+const archiveTimeout = time.Minute
+
+// errWALDiscarded means that archive_command discards WAL, for example after the disk was nearly full. PostgreSQL considers that
+// WAL archived.
+var errWALDiscarded = errors.New("no WAL is kept now")
+
+// archiveCurrentWAL makes the primary archive all commits so far plus a new commit, because PostgreSQL reaches a target time only
+// when it sees a later commit. On failure it warns, and the restore uses the WAL already archived.
+func archiveCurrentWAL(ctx context.Context, n *node.Node, leader string, run *ops.Run) {
+	err := errors.New("there is no primary")
+	if leader != "" {
+		err = archiveWALOn(ctx, n, leader)
+	}
+	if err != nil && ctx.Err() == nil {
+		run.Say("the newest WAL is not in the store (%v): the last minutes may be missing", err)
+	}
+}
+
+func archiveWALOn(ctx context.Context, n *node.Node, leader string) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not archived within %s", archiveTimeout))
+	defer cancel()
+	m, err := n.Member(leader)
+	if err != nil {
+		return err
+	}
+	conn, err := n.Postgres(ctx, m, "postgres")
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	return switchAndArchiveWAL(ctx, conn)
+}
+
+// switchAndArchiveWAL commits a heartbeat, switches the WAL segment and waits until it is archived.
+func switchAndArchiveWAL(ctx context.Context, conn *pgx.Conn) error {
+	var file, command string
+	if err := writeHeartbeat(ctx, conn); err != nil {
+		return err
+	}
+	if err := conn.QueryRow(ctx, "SELECT pg_walfile_name(pg_switch_wal()), current_setting('archive_command')").Scan(&file, &command); err != nil {
+		return err
+	}
+	if command == patroni.ArchiveNothing {
+		return errWALDiscarded
+	}
+	for archived := false; !archived; {
+		// Compare by WAL position, then by timeline (the first eight digits). A timeline begins in the segment where it leaves
+		// its parent, and the parent's segment is archived first.
+		err := conn.QueryRow(ctx, `SELECT coalesce(last_archived_wal ~ '^[0-9A-F]{24}' AND substr(last_archived_wal, 9, 16) || substr(last_archived_wal, 1, 8) >= substr($1, 9) || substr($1, 1, 8), false) FROM pg_stat_archiver`, file).Scan(&archived)
+		if err != nil {
+			return errors.Join(context.Cause(ctx), err)
+		}
+		if !archived && !node.Sleep(ctx, 100*time.Millisecond) {
+			return context.Cause(ctx)
+		}
+	}
+	return nil
+}

@@ -1,0 +1,150 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgtool"
+)
+
+// An in-place restore moves the former data aside. That data is retained for an undo and later deleted automatically.
+
+const (
+	formerDataTTL = 7 * 24 * time.Hour
+	// minFreeBytes and maxUsedPercent cause early deletion of former data when a disk passes both. Backups on the same disk are
+	// deleted only later.
+	minFreeBytes   = 12 << 30
+	maxUsedPercent = 80
+	// deletingSuffix marks a directory during deletion, so that its remains are not mistaken for a database.
+	deletingSuffix = ".gone"
+)
+
+// formerData is a data directory that a restore moved aside.
+type formerData struct {
+	name string
+	at   time.Time // time of the last restore that moved data there
+}
+
+// formerDataOn lists a node's remaining former data, oldest first. An undo reuses the directory name for other data.
+func (state restoreState) formerDataOn(node string) []formerData {
+	var out []formerData
+	for _, fork := range state.Forks {
+		out = slices.DeleteFunc(out, func(f formerData) bool { return f.name == fork.Aside })
+		if fork.Node == node && fork.Aside != "" && !fork.Deleted {
+			out = append(out, formerData{fork.Aside, fork.At})
+		}
+	}
+	return out
+}
+
+// decideFormerExpiry returns the directory to delete and the reason, or "". It keeps everything during a restore, which may need
+// the data, and while the live data is not intact: that data is lost, or is being recloned into tablespaces whose ownership
+// cannot be determined yet.
+func decideFormerExpiry(current *operation, all []formerData, liveIntact bool, free, total uint64, at time.Time) (name, reason string) {
+	switch {
+	case current != nil || len(all) == 0 || !liveIntact:
+		return "", ""
+	case at.Sub(all[0].at) >= formerDataTTL:
+		return all[0].name, fmt.Sprintf("it was kept for %d days", formerDataTTL/(24*time.Hour))
+	case total > 0 && free < minFreeBytes && total-min(free, total) >= total/100*maxUsedPercent:
+		return all[0].name, "the disk needs the room"
+	}
+	return "", ""
+}
+
+// undoStatus describes the available undo, or returns nil if none is possible without the repository.
+func (state restoreState) undoStatus() *api.Undo {
+	if state.Current != nil || state.Last == nil || state.Last.Undo {
+		return nil
+	}
+	for _, f := range state.formerDataOn(state.Last.Node) {
+		if f.name == state.Last.Aside {
+			return &api.Undo{To: state.Last.To, At: f.at, Node: state.Last.Node, Until: f.at.Add(formerDataTTL)}
+		}
+	}
+	return nil
+}
+
+// RunFormerDataCleanup deletes this node's former data when it expires.
+func (r *Manager) RunFormerDataCleanup(ctx context.Context) error {
+	for node.Each(ctx, schedulerInterval) {
+		if state := r.state.Known(); state != nil && len(state.formerDataOn(r.n.Config.Name)) > 0 {
+			r.n.PartProblem(ctx, api.CodeFormerData, r.expireFormerData(ctx))
+		} else {
+			r.n.PartProblem(ctx, api.CodeFormerData, nil) // no former data remains
+		}
+	}
+	return nil
+}
+
+func (r *Manager) expireFormerData(ctx context.Context) error {
+	parent := filepath.Dir(filepath.Clean(r.n.Config.Postgres.DataDir))
+	free, total, err := host.DiskFree(parent)
+	if err != nil {
+		return err
+	}
+	due := func(state restoreState) (name, reason string) {
+		live, err := patroni.InspectDataDir(r.n.Config.Postgres.DataDir)
+		return decideFormerExpiry(state.Current, state.formerDataOn(r.n.Config.Name), err == nil && live.State == patroni.DataDirValid, free, total, time.Now())
+	}
+	if name, _ := due(*r.state.Known()); name == "" {
+		return nil
+	}
+	ctx, release, err := r.beginJob(ctx, "the removal of what a restore has moved aside")
+	if err != nil {
+		return nil // retried later
+	}
+	defer release()
+	state, rev, err := r.state.Fresh(ctx)
+	if err != nil {
+		return nil // without a quorum, a running restore cannot be ruled out
+	}
+	name, reason := due(state)
+	if name == "" {
+		return nil
+	}
+	dir := filepath.Join(parent, filepath.Base(name))
+	if pids, err := pgtool.Processes(dir); err != nil || len(pids) > 0 {
+		return err // the directory is in use
+	}
+	existed, err := deleteDataDir(dir, r.n.Config.Postgres.DataDir)
+	if err != nil {
+		return err
+	}
+	for i := range state.Forks {
+		state.Forks[i].Deleted = state.Forks[i].Deleted || state.Forks[i].Aside == name
+	}
+	if existed {
+		r.n.Event(api.EventRecovery, r.n.Config.Name, api.ActorPgha, "the data that a restore had moved aside was removed, as %s: %s", reason, dir)
+	}
+	return r.saveState(ctx, state, rev)
+}
+
+// deleteDataDir deletes a data directory and its linked directories, except any that live uses. It is idempotent.
+func deleteDataDir(dir, live string) (existed bool, err error) {
+	deleting := dir + deletingSuffix
+	if _, err := os.Lstat(deleting); errors.Is(err, fs.ErrNotExist) {
+		err := fsx.Rename(dir, deleting)
+		if errors.Is(err, fs.ErrNotExist) {
+			return false, nil
+		}
+		if err := errors.Join(err, fsx.SyncDir(filepath.Dir(dir))); err != nil {
+			return false, fmt.Errorf("remove data that was moved aside: %w", err)
+		}
+	}
+	if err := errors.Join(deleteLinkedDirs(deleting, filepath.Clean(live)), fsx.RemoveAll(deleting)); err != nil {
+		return true, fmt.Errorf("remove data that was moved aside: %w", err)
+	}
+	return true, nil
+}

@@ -1,0 +1,301 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/internal/pg/pgtool"
+	"pgha/internal/pg/postgres"
+)
+
+// FreshHost is a host without a database that restores a lost cluster's data for permanent use. The data directory is Dir/data.
+type FreshHost struct {
+	Workspace
+	Engine Engine
+	// SegmentSize is the WAL segment size.
+	SegmentSize uint64
+	// Clone marks a copy of a running cluster. Its subscriptions are disabled, because they would consume the original's changes.
+	Clone bool
+
+	forks []timelineFork
+}
+
+// WithoutJobLibraries removes from a shared_preload_libraries value the libraries with external side effects, such as job
+// schedulers. A copy would run their jobs a second time.
+func WithoutJobLibraries(preload string) string { return stripJobLibraries(preload) }
+
+// Source describes a restorable state in a repository.
+type Source struct {
+	To        string // the formatted time, or "latest"
+	Backup    string // label of the base backup
+	BackupEnd time.Time
+	Size      int64 // of the database, in bytes
+	Major     int   // PostgreSQL version
+
+	plan recoveryPlan
+	// archive receives the WAL of a cluster that still runs, and last is its newest file.
+	archive string
+	last    lastWAL
+}
+
+// FindSource plans a recovery to a time, or to the latest state if to is "". It has no side effects.
+func (h FreshHost) FindSource(ctx context.Context, to string) (src Source, err error) {
+	t, err := parseTarget(cmp.Or(to, latestKeyword), time.Now(), time.Local)
+	if err != nil {
+		return src, err
+	}
+	info, err := h.Engine.Info(ctx)
+	if err != nil {
+		return src, asRefusal(err)
+	}
+	if len(info.Backups) == 0 && !slices.ContainsFunc(info.Repos, func(r pgbackrest.RepoInfo) bool { return r.Problem != nil }) {
+		return src, cluster.Refusal(cluster.CodeConflict, "there is no backup in the store, and nothing to restore")
+	}
+	if src.plan, err = (selector{segmentSize: h.SegmentSize, forks: h.forks}).plan(ctx, h.Engine, t); err != nil {
+		return src, asRefusal(err)
+	}
+	backup := src.plan.first()
+	src.To, src.Backup, src.BackupEnd, src.Size, src.Major = t.String(), backup.Label, backup.Stop, backup.Size, majorOf(backup.Backup)
+	src.archive, src.last = backup.Archive, src.plan.last
+	if n := len(info.Backups); n > 0 && info.Backups[n-1].Archive != src.archive { // a later major version
+		src.archive = info.Backups[n-1].Archive
+		stored, err := h.Engine.Archive(ctx, backup.Repo, src.archive)
+		if err != nil {
+			return src, asRefusal(err)
+		}
+		src.last = newestWAL(stored)
+	}
+	if src.plan.abandonedHint != "" {
+		src.To = formatTime(src.last.at) + ", when the last WAL reached the store. " + src.plan.abandonedHint
+	}
+	return src, nil
+}
+
+// SavedCheck returns the last restore check in a cluster's saved etcd keys, or nil.
+func SavedCheck(ctx context.Context, keys *cluster.Reader) *api.RestoreCheck {
+	var c api.RestoreCheck
+	if _, ok, err := keys.Value(ctx, KeyCheck, &c); err != nil || !ok {
+		return nil
+	}
+	return &c
+}
+
+// CheckStorage fails if the database does not fit on the disk or a tablespace directory is missing.
+func (h FreshHost) CheckStorage(ctx context.Context, src Source) error {
+	backupDirs, err := src.plan.linkedDirs(ctx, h.dataDir())
+	if err == nil {
+		_, err = h.checkTablespaces(backupDirs)
+	}
+	if err != nil {
+		return asRefusal(err)
+	}
+	free, _, err := host.DiskFree(h.Dir)
+	if err != nil {
+		return err
+	}
+	existingSize, err := pgtool.DirSize(h.dataDir()) // an earlier attempt's files are reused
+	if err != nil {
+		return err
+	}
+	return decideFreeSpace(int64(free)+existingSize, src.Size)
+}
+
+// localeSettings name locales that must exist for PostgreSQL to start.
+var localeSettings = []string{"lc_messages", "lc_monetary", "lc_numeric", "lc_time"}
+
+// CheckCanStart fails if the host lacks a library or locale that the cluster's settings need. Otherwise the error would appear
+// only after the copy, which may take hours.
+func (h FreshHost) CheckCanStart(ctx context.Context, src Source, settings map[string]string) error {
+	const preload = "shared_preload_libraries"
+	err := postgres.CheckPreload(preload, settings[preload], filepath.Join(h.BinDir, "../lib"), cmp.Or(settings["dynamic_library_path"], "$libdir"), src.Major)
+	if err != nil {
+		return cluster.Refusal(cluster.CodeConflict, "PostgreSQL would not start here: %s (%s). Install the package that has this library, as on the lost hosts, and repeat", err, preload)
+	}
+	for _, name := range localeSettings {
+		if settings[name] == "" {
+			continue
+		}
+		if _, err := h.runTool(ctx, "postgres", "-D", "/", "-c", "config_file="+os.DevNull, "-c", name+"="+settings[name], "-C", name); err != nil {
+			return cluster.Refusal(cluster.CodeConflict, "PostgreSQL would not start here: this host has no locale %s (%s). Choose it in dpkg-reconfigure locales, of the package locales, and repeat", settings[name], name)
+		}
+	}
+	return nil
+}
+
+// LastArchived returns when the last WAL reached the repository. Later commits are lost.
+func (src Source) LastArchived() time.Time { return src.last.at }
+
+// lastWAL is the most recently archived segment.
+type lastWAL struct {
+	file pgbackrest.Segment
+	at   time.Time
+}
+
+func newestWAL(a pgbackrest.Archive) (last lastWAL) {
+	for file, at := range a.Segments {
+		if at.After(last.at) || at.Equal(last.at) && segmentBefore(last.file, file) {
+			last = lastWAL{file, at}
+		}
+	}
+	return last
+}
+
+// archiveIdleTimeout is how long an archive must be idle before its cluster counts as lost. A live cluster writes a heartbeat
+// every minute and archives it within another.
+const archiveIdleTimeout = 2 * time.Minute
+
+// decideArchiveIdle compares the newest WAL of the first and the latest listing, and fails if it changed. wait is how much longer
+// the archive must be watched.
+func decideArchiveIdle(first, last lastWAL, now time.Time) (wait time.Duration, err error) {
+	if last != first {
+		return 0, cluster.Refusal(cluster.CodeConflict, "somebody still writes to this archive: the WAL file %s has arrived at %s. A node of the cluster lives: look at pgha status there, or power its host off, and repeat", last.file, formatTime(last.at))
+	}
+	return min(max(archiveIdleTimeout-now.Sub(last.at), 0), archiveIdleTimeout), nil // allow for clock skew
+}
+
+// WaitArchiveIdle waits until it is certain that no node writes to the repository. It fails if new WAL arrives.
+func (h FreshHost) WaitArchiveIdle(ctx context.Context, src Source, report func(format string, args ...any)) error {
+	for {
+		stored, err := h.Engine.Archive(ctx, src.plan.first().Repo, src.archive)
+		if err != nil {
+			return ResumableError{asRefusal(err)} // an existing copy is still valid
+		}
+		wait, err := decideArchiveIdle(src.last, newestWAL(stored), time.Now())
+		if err != nil || wait == 0 {
+			return err
+		}
+		report("looking for %s whether somebody still writes to the archive, which was written to at %s", wait.Round(time.Second), formatTime(src.last.at))
+		select {
+		case <-ctx.Done():
+			return ResumableError{context.Cause(ctx)}
+		case <-time.After(wait):
+		}
+	}
+}
+
+// ResumableError is a failure after which the copied files are valid and kept: either the recovering server failed, or the
+// repository failed when a copy already existed.
+type ResumableError struct{ error }
+
+// Unwrap returns the cause.
+func (c ResumableError) Unwrap() error { return c.error }
+
+// Restore copies the database, replays its WAL and shuts it down cleanly, ready for a node to use. All WAL of the new timeline is
+// queued for archiving. It returns the time of the last commit, or zero if PostgreSQL does not log it. A retry copies only the
+// files that differ.
+func (h FreshHost) Restore(ctx context.Context, src Source, report func(format string, args ...any)) (newest time.Time, err error) {
+	r := h.newRecovery(report)
+	out, err := r.restoreDurable(ctx, src.plan)
+	switch cleanupCtx := context.WithoutCancel(ctx); {
+	case err == nil:
+		out.report(report)
+		return out.Newest, nil
+	case h.hasResumableCopy() && !errors.As(err, new(notReachedError)):
+		return newest, errors.Join(ResumableError{asRefusal(err)}, h.killProcesses(cleanupCtx))
+	default:
+		return newest, errors.Join(asRefusal(err), h.Clear(cleanupCtx))
+	}
+}
+
+func (h FreshHost) newRecovery(report func(format string, args ...any)) *recovery {
+	r := &recovery{Workspace: h.Workspace, layout: h.prepareDirs, durable: true, background: h.Clone, retries: maxReplayRetries}
+	r.external.rewound, r.external.staging = true, h.Clone // even the latest state lacks the WAL that was not archived
+	meter, last := ops.NewCopyMeter(time.Now()), time.Now()
+	reportThrottled := func(text string) {
+		if time.Since(last) >= ops.ProgressEvery {
+			last = time.Now()
+			report("%s", text)
+		}
+	}
+	r.hooks = progressHooks{
+		copied:   func(done float64) { reportThrottled(meter.Describe(done, time.Now())) },
+		replayed: func(file string) { reportThrottled(replayedText + file) },
+		retrying: func(reason string) { report("%s; trying again", reason) },
+	}
+	return r
+}
+
+// checkTablespaces fails if another database uses a tablespace directory of the backup. It returns the directories of an earlier attempt.
+func (h FreshHost) checkTablespaces(backupDirs []linkedDir) (currentDirs []linkedDir, err error) {
+	if currentDirs, err = listLinkedDirs(h.dataDir()); err != nil {
+		return nil, err
+	}
+	for _, p := range backupDirs {
+		used, err := filepath.Glob(filepath.Join(p.baseDir(), "PG_*"))
+		if err == nil && len(used) > 0 && !slices.Contains(currentDirs, p) {
+			err = cluster.Refusal(cluster.CodeConflict, "a table space comes back in %s, and another database has its files there: move %s away, and repeat", p.baseDir(), strings.Join(used, " and "))
+		}
+		if err != nil {
+			return nil, err
+		}
+	}
+	return currentDirs, nil
+}
+
+// prepareDirs creates the directories for a copy. An earlier attempt is reused for a delta restore or deleted.
+func (h FreshHost) prepareDirs(ctx context.Context, c candidate, opts *pgbackrest.Restore) error {
+	backupDirs, err := c.linkedDirs(ctx, h.Engine, h.dataDir())
+	if err != nil {
+		return err
+	}
+	currentDirs, err := h.checkTablespaces(backupDirs)
+	if err != nil {
+		return err
+	}
+	for _, p := range backupDirs {
+		p.remap(opts, p.baseDir())
+	}
+	if err := h.killProcesses(ctx); err != nil {
+		return err
+	}
+	if opts.Delta = h.hasResumableCopy() && decideOverwrite(currentDirs, backupDirs) == nil; opts.Delta {
+		return h.chownTree(h.dataDir())
+	}
+	if err := h.Clear(ctx); err != nil {
+		return err
+	}
+	err = errors.Join(fsx.MakeDir(filepath.Dir(h.Dir), 0o711, fsx.Keep, fsx.Keep), fsx.MakeDir(h.Dir, 0o750, h.UID, h.GID))
+	if err != nil {
+		return err
+	}
+	return h.mkdir(h.dataDir())
+}
+
+// hasResumableCopy reports whether a full or partial copy exists. pgBackRest overwrites a directory only if it has
+// backup.manifest, present during the copy, or PG_VERSION, present afterwards.
+func (h FreshHost) hasResumableCopy() bool {
+	return slices.ContainsFunc([]string{"backup.manifest", "PG_VERSION"}, func(name string) bool {
+		_, err := os.Lstat(filepath.Join(h.dataDir(), name))
+		return err == nil
+	})
+}
+
+// Clear kills the processes of an earlier attempt and deletes its data, including tablespaces. Unrelated files there and in Dir are kept.
+func (h FreshHost) Clear(ctx context.Context) error {
+	if err := h.killProcesses(ctx); err != nil {
+		return err
+	}
+	if err := deleteLinkedDirs(h.dataDir(), h.Dir); err != nil { // no other data shares them
+		return err
+	}
+	if err := fsx.RemoveAll(h.dataDir()); err != nil {
+		return fmt.Errorf("remove what was restored: %w", err)
+	}
+	return nil
+}
+
+// maxReplayRetries is how often the replay resumes after a repository outage of over a minute. Copying the database again may take hours.
+const maxReplayRetries = 10

@@ -1,0 +1,116 @@
+//go:build full
+
+package restore
+
+import (
+	"context"
+	"errors"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// flakyEngine records the last restore's options and can simulate an unreachable repository.
+type flakyEngine struct {
+	Engine
+	last        pgbackrest.Restore
+	err         error
+	failMidCopy bool
+}
+
+func (c *flakyEngine) Restore(ctx context.Context, o pgbackrest.Restore, progress pgbackrest.Progress) error {
+	if c.last = o; c.failMidCopy {
+		return errors.Join(c.err, os.WriteFile(filepath.Join(o.Dir, "backup.manifest"), nil, 0o600))
+	}
+	if c.err != nil {
+		return c.err
+	}
+	return c.Engine.Restore(ctx, o, progress)
+}
+
+// TestFreshHostRetryReusesCopy restores a database with a tablespace on a host that lacks its locale. Retries must reuse the copy
+// and keep unrelated files in the tablespace directory.
+func TestFreshHostRetryReusesCopy(t *testing.T) {
+	s := newFixture(t)
+	ctx := t.Context()
+	tablespace := s.mkdir(t, "space")
+	execSQL(t, s.live, "CREATE TABLESPACE fast LOCATION '"+tablespace+"'")
+	execSQL(t, s.live, "CREATE TABLE orders TABLESPACE fast AS SELECT 1 AS id")
+	locale := queryString(t, s.live, "SELECT datcollate::text FROM pg_database WHERE datname = 'postgres'")
+	s.backUp(t)
+	execSQL(t, s.live, "UPDATE pg_database SET datcollate = 'tlh_XX.UTF-8' WHERE datname = 'postgres'")
+	must(t, switchAndArchiveWAL(ctx, s.live))
+
+	b := s.freshHost()
+	engine := &flakyEngine{Engine: s.engine}
+	b.Engine = engine
+	f, err := b.FindSource(ctx, "")
+	must(t, err)
+	refused := func(want string) {
+		t.Helper()
+		if err := b.CheckStorage(ctx, f); err == nil || !strings.Contains(err.Error(), want) {
+			t.Errorf("there is room: %v, want %s", err, want)
+		}
+	}
+	refused("another database has its files there: move " + tablespace + "/PG_")
+	must(t, os.Rename(tablespace, tablespace+".live"))
+	defer func() { must(t, errors.Join(os.RemoveAll(tablespace), os.Rename(tablespace+".live", tablespace))) }() // needed by the fixture's cleanup
+	refused("the table space in " + tablespace + " has no directory any more: make it with")
+	s.mkdir(t, "space")
+	must(t, b.CheckStorage(ctx, f))
+	must(t, os.WriteFile(filepath.Join(tablespace, "note"), nil, 0o600))
+
+	files := func() []string {
+		all, err := filepath.Glob(filepath.Join(tablespace, "*"))
+		must(t, err)
+		return all
+	}
+	report := func(string, ...any) {}
+	engine.err = errors.New("the store is away")
+	if _, err := b.Restore(ctx, f, report); !errors.Is(err, engine.err) || errors.As(err, new(ResumableError)) {
+		t.Errorf("without the store, at first: %v", err)
+	}
+	engine.failMidCopy = true
+	if _, err := b.Restore(ctx, f, report); !errors.Is(err, engine.err) || !errors.As(err, new(ResumableError)) {
+		t.Errorf("cut off while it copies, at first: %v", err)
+	}
+	must(t, b.Clear(ctx))
+	engine.err, engine.failMidCopy = nil, false
+	for _, wantDelta := range []bool{false, true} {
+		_, err := b.Restore(ctx, f, report)
+		if !errors.As(err, new(ResumableError)) || !strings.Contains(err.Error(), "tlh_XX") {
+			t.Fatalf("a database that lets nobody in: %v", err)
+		}
+		if engine.last.Delta != wantDelta || len(files()) != 2 {
+			t.Errorf("it was copied as %+v, and the table space has %s", engine.last, files())
+		}
+	}
+	engine.err = errors.New("the store is away")
+	if _, err := b.Restore(ctx, f, report); !errors.Is(err, engine.err) || !errors.As(err, new(ResumableError)) || len(files()) != 2 {
+		t.Errorf("without the store, when there is a copy: %v", err)
+	}
+	engine.err = nil
+	must(t, b.Clear(ctx))
+	if left := files(); len(left) != 1 || filepath.Base(left[0]) != "note" {
+		t.Errorf("in the table space's directory are left %s", left)
+	}
+	_, err = b.Restore(ctx, f, report)
+	if !errors.As(err, new(ResumableError)) {
+		t.Fatal(err)
+	}
+	// Simulate installing the locale.
+	execSQL(t, s.live, "UPDATE pg_database SET datcollate = '"+locale+"' WHERE datname = 'postgres'")
+	must(t, switchAndArchiveWAL(ctx, s.live))
+	f, err = b.FindSource(ctx, "")
+	must(t, err)
+	_, err = b.Restore(ctx, f, report)
+	must(t, err)
+	if left, err := patroni.InspectDataDir(b.dataDir()); err != nil || !engine.last.Delta || !left.CleanShutdown || !left.Tablespaces {
+		t.Errorf("the database is %+v, %v, copied as %+v", left, err, engine.last)
+	}
+	must(t, b.Clear(ctx))
+}

@@ -1,0 +1,137 @@
+//go:build integration || full
+
+package restore
+
+import (
+	"context"
+	"fmt"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+	"pgha/tests/safety"
+)
+
+func TestFreshHostRestoresLostDatabase(t *testing.T) {
+	s := newFixture(t)
+	ctx := t.Context()
+	execSQL(t, s.live, "CREATE TABLE orders (id int PRIMARY KEY)")
+	s.backUp(t)
+	execSQL(t, s.live, "INSERT INTO orders SELECT generate_series(1, 100)")
+	var afterInsert time.Time
+	must(t, s.live.QueryRow(ctx, "SELECT clock_timestamp()").Scan(&afterInsert))
+	execSQL(t, s.live, "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false)")
+	must(t, switchAndArchiveWAL(ctx, s.live))
+
+	b := s.freshHost()
+	p := b.Workspace
+	if _, err := b.FindSource(ctx, "2020-01-01 00:00Z"); err == nil || !strings.Contains(err.Error(), "the oldest time is") {
+		t.Errorf("a time before the backup: %v", err)
+	}
+	f, err := b.FindSource(ctx, "")
+	must(t, err)
+	if f.Major < 13 || f.Size == 0 || f.To != latestKeyword || f.LastArchived().IsZero() {
+		t.Errorf("found is %+v", f)
+	}
+	must(t, b.CheckStorage(ctx, f))
+	var messages []string
+	report := func(format string, _ ...any) { messages = append(messages, format) }
+	for range 2 { // idempotent
+		at, err := b.Restore(ctx, f, report)
+		must(t, err)
+		if time.Since(at) > time.Hour {
+			t.Errorf("the last commit is told as of %s", at)
+		}
+	}
+	info, err := patroni.InspectDataDir(p.dataDir())
+	must(t, err)
+	if !info.CleanShutdown || info.Standby || info.Running || info.Backup {
+		t.Errorf("the database is left as %+v", info)
+	}
+	conf, err := os.ReadFile(filepath.Join(p.dataDir(), patroni.AutoConf))
+	must(t, err)
+	if strings.Contains(string(conf), "\nrestore_command") || !strings.Contains(string(conf), "max_connections = 130") {
+		t.Errorf("its settings are: %s", conf)
+	}
+	// The new timeline is queued for archiving from its start.
+	ready, err := filepath.Glob(filepath.Join(p.dataDir(), "pg_wal", "archive_status", "00000002*.ready"))
+	must(t, err)
+	if len(ready) < 2 {
+		t.Errorf("of the new timeline wait %v", ready)
+	}
+
+	b.Clone = true
+	earlier, err := b.FindSource(ctx, afterInsert.UTC().Format("2006-01-02 15:04:05.999999-07"))
+	must(t, err)
+	if at, err := b.Restore(ctx, earlier, report); err != nil {
+		t.Errorf("restore to %s: %v", afterInsert, err)
+	} else if at.After(afterInsert) {
+		safety.WrongRestoredData.Errorf(t, "a copy as of %s has a commit of %s", afterInsert, at)
+	}
+
+	execSQL(t, s.live, "INSERT INTO orders VALUES (101)") // the original is still running
+	must(t, switchAndArchiveWAL(ctx, s.live))
+	if err := b.WaitArchiveIdle(ctx, f, report); err == nil || !strings.Contains(err.Error(), "somebody still writes") {
+		t.Errorf("a cluster that lives was taken for lost: %v", err)
+	}
+	must(t, b.Clear(context.Background()))
+}
+
+// Missing libraries and locales must be detected before the copy.
+func TestCheckCanStart(t *testing.T) {
+	s := newFixture(t)
+	b := s.freshHost()
+	for name, tc := range map[string]struct{ value, want string }{
+		"shared_preload_libraries": {"pg_stat_statements, nowhere", `"nowhere": No such file or directory (shared_preload_libraries). Install the package`},
+		"lc_time":                  {"tlh_XX.UTF-8", "no locale tlh_XX.UTF-8 (lc_time)"},
+	} {
+		if err := b.CheckCanStart(t.Context(), Source{Major: 15}, map[string]string{name: tc.value}); err == nil || !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%s: %v", name, err)
+		}
+	}
+	must(t, b.CheckCanStart(t.Context(), Source{Major: 15}, map[string]string{"lc_time": "C", "lc_messages": "C.UTF-8", "work_mem": "8MB", "shared_preload_libraries": "pg_stat_statements"}))
+}
+
+// The backup must not be copied a second time.
+func TestReplayResumesAfterRepoFailure(t *testing.T) {
+	s := newFixture(t)
+	ctx := t.Context()
+	must(t, s.engine.Backup(ctx, 1, true, nil))
+	info, err := s.engine.Info(ctx)
+	must(t, err)
+	execSQL(t, s.live, "CREATE TABLE orders AS SELECT 1 AS id")
+	must(t, switchAndArchiveWAL(ctx, s.live))
+	execSQL(t, s.live, "INSERT INTO orders VALUES (2)")
+	must(t, switchAndArchiveWAL(ctx, s.live))
+
+	b := FreshHost{Workspace: s.workspace()}
+	must(t, b.mkdir(b.Dir))
+	must(t, b.mkdir(b.dataDir()))
+	must(t, s.engine.Restore(ctx, pgbackrest.Restore{Repo: 1, Dir: b.dataDir()}, nil))
+	unavailable := info.Backups[0].To
+	unavailable.File += 2
+	repoUpFile := filepath.Join(s.dir, "answers")
+	get := "[ %f != " + unavailable.String() + " ] || [ -e " + repoUpFile + " ] || exit 255; " + pgbackrest.GetCommand(s.engine.Config, b.dataDir())
+	var messages []string
+	restored, err := b.newRecovery(func(format string, args ...any) {
+		if text := fmt.Sprintf(format, args...); !strings.HasPrefix(text, replayedText) {
+			messages = append(messages, text)
+			must(t, os.WriteFile(repoUpFile, nil, 0o644))
+		}
+	}).replay(ctx, 1, map[string]string{"restore_command": get})
+	must(t, err)
+	if len(messages) != 1 || !strings.Contains(messages[0], "stopped at the WAL file "+unavailable.String()) {
+		t.Errorf("it says %q", messages)
+	}
+	conn, err := restored.connect(ctx, "postgres")
+	must(t, err)
+	if got := queryString(t, conn, "SELECT string_agg(id::text, ' ' ORDER BY id) FROM orders"); got != "1 2" {
+		safety.WrongRestoredData.Errorf(t, "there are the orders %q", got)
+	}
+	must(t, conn.Close(ctx))
+	must(t, restored.destroy(ctx))
+}

@@ -1,0 +1,679 @@
+package restore
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/jackc/pgx/v5/pgconn"
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Node tasks for an in-place restore.
+var (
+	// PreflightTask checks that a node's data can be replaced, and reports the cost.
+	PreflightTask = node.Task[PreflightRequest, PreflightResult]{Name: "look-at-restore", Limit: listTimeout, Pressing: true}
+	// HaltTask stops PostgreSQL and keeps it stopped while the restore requires it.
+	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", Limit: ops.HaltTimeout + time.Minute}
+	// RebuildTask builds the restored data next to the live data and returns when it is complete.
+	RebuildTask = node.Task[node.None, Result]{Name: "rebuild"}
+	// SwapTask replaces the live data with the restored data.
+	SwapTask = node.Task[node.None, Result]{Name: "swap-rebuilt", Limit: 2 * time.Minute}
+	// TimelineArchivedTask reports whether the history file and first WAL of the primary's timeline are archived. Without them a
+	// later restore would follow another timeline.
+	TimelineArchivedTask = node.Task[node.None, TimelineStatus]{Name: "timeline-stored", Limit: listTimeout, Pressing: true}
+)
+
+// idFormat derives an operation's ID from its start time.
+const idFormat = "20060102T150405.000"
+
+// failoverTimeout is how long a healthy cluster may be without a primary.
+const failoverTimeout = 10 * time.Second
+
+// replicaFollowTimeout bounds the wait for a replica, so that a full reclone does not block other operations.
+const replicaFollowTimeout = 3 * time.Minute
+
+// abortTimeout bounds the rollback of an interrupted restore.
+const abortTimeout = 2 * time.Minute
+
+// PreflightRequest describes the replacement for a node's data.
+type PreflightRequest struct {
+	To *Target `json:"to,omitempty"`
+	// Aside names former data to resume, or is "" for a restore from the repository.
+	Aside string `json:"aside,omitempty"`
+	// AsideTimeline is the timeline on which that data was stopped.
+	AsideTimeline uint32 `json:"left,omitempty"`
+	// Discard overwrites the live data.
+	Discard bool `json:"discard,omitempty"`
+}
+
+// PreflightResult is the response of [PreflightTask].
+type PreflightResult struct {
+	BackupEnd time.Time `json:"ended,omitzero"`
+	Size      int64     `json:"size,omitempty"`
+	Free      int64     `json:"free,omitempty"`
+	// AsideUnusable means that the former data was deleted or cannot be resumed.
+	AsideUnusable bool `json:"gone,omitempty"`
+	// CopiesFirst means that the node serves [PrepareTask] for this request. Older versions do not.
+	CopiesFirst bool `json:"copies_first,omitempty"`
+}
+
+// TimelineStatus reports whether the primary's timeline is in the repository.
+type TimelineStatus struct {
+	Timeline uint32 `json:"timeline"`
+	Archived bool   `json:"whole"`
+}
+
+func (r *Manager) serveInPlace() {
+	PreflightTask.Serve(r.n, r.handlePreflight)
+	PrepareTask.Serve(r.n, r.prepare)
+	HaltTask.Serve(r.n, r.handleHalt)
+	RebuildTask.Serve(r.n, r.rebuild)
+	SwapTask.Serve(r.n, r.swap)
+	TimelineArchivedTask.Serve(r.n, r.timelineStatus)
+}
+
+func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (out PreflightResult, err error) {
+	r.mu.Lock()
+	busy := r.currentJob
+	r.mu.Unlock()
+	if busy != "" {
+		return out, cluster.Refusal(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", busy, r.n.Config.Name)
+	}
+	if !req.Discard {
+		if err := r.host.Movable(); err != nil {
+			return out, err
+		}
+	}
+	if req.Aside != "" {
+		aside := r.asidePath(operation{Aside: filepath.Base(req.Aside)})
+		usable, err := isIntact(aside)
+		if err == nil && usable && req.AsideTimeline != 0 {
+			usable, err = r.canResumeFormer(ctx, aside, req.AsideTimeline)
+		}
+		out.AsideUnusable = err == nil && !usable
+		return out, err
+	}
+	if req.To == nil {
+		return out, nil
+	}
+	if _, err := r.engine(); err != nil {
+		return out, cluster.Refusal(cluster.CodeConflict,
+			"backups are off, so the present state could not be restored later: use --beside, or first run pgha backup on")
+	}
+	makePlan := r.planReplacement
+	if req.Discard {
+		makePlan = r.planOverwrite
+	}
+	plan, err := makePlan(ctx, req.To.target())
+	if err != nil {
+		return out, asRefusal(err)
+	}
+	out.BackupEnd, out.Size, out.CopiesFirst = plan.first().Stop, plan.first().Size, !req.Discard
+	out.Free, err = r.freeSpace()
+	return out, err
+}
+
+func (r *Manager) timelineStatus(ctx context.Context, _ node.None) (out TimelineStatus, err error) {
+	conn, err := r.n.LocalPostgres(ctx)
+	if err != nil {
+		return out, fmt.Errorf("connect to PostgreSQL: %w", err)
+	}
+	var file string
+	err = conn.QueryRow(ctx, "SELECT pg_walfile_name(pg_current_wal_lsn())").Scan(&file)
+	_ = conn.Close(ctx)
+	if err != nil {
+		return out, fmt.Errorf("ask for the timeline: %w", err)
+	}
+	s, err := pgbackrest.ParseSegment(file)
+	if err != nil {
+		return out, err
+	}
+	out.Timeline = s.Timeline
+	e, engineErr := r.engine()
+	if engineErr != nil { // backups are off
+		return TimelineStatus{s.Timeline, true}, nil
+	}
+	info, err := e.Info(ctx)
+	if err != nil || len(info.Backups) == 0 {
+		return out, asRefusal(err)
+	}
+	last := info.Backups[len(info.Backups)-1]
+	archive, err := e.Archive(ctx, last.Repo, last.Archive)
+	if err != nil {
+		return out, asRefusal(err)
+	}
+	_, out.Archived = archive.Forks[s.Timeline]
+	if out.Archived {
+		out.Archived = false
+		for file := range archive.Segments {
+			out.Archived = out.Archived || file.Timeline == s.Timeline
+		}
+	}
+	return out, nil
+}
+
+// preflight is a request with its evaluation.
+type preflight struct {
+	request
+	step
+	rev        int64
+	next       operation // set for stepBegin
+	nodeResult PreflightResult
+	backupsOn  bool
+}
+
+// copiesFirst reports whether the restore can be prepared while the cluster serves.
+func (o preflight) copiesFirst() bool { return o.nodeResult.CopiesFirst && o.leader != "" }
+
+// observe fills in the state of the cluster, and returns the etcd revision of its restores.
+func (r *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev int64, err error) {
+	*req = request{undo: req.undo, to: req.to}
+	if req.restoreState, rev, err = r.state.Fresh(ctx); err != nil {
+		return 0, err
+	}
+	// A switchover may be in progress.
+	for start := time.Now(); req.leader == "" && time.Since(start) < failoverTimeout && ctx.Err() == nil; node.Sleep(ctx, time.Second) {
+		l, err := n.Leadership(ctx)
+		if err != nil {
+			return 0, err
+		}
+		req.paused = l.View.Paused
+		if req.leader, req.gateOwner = l.Serving(), l.Record.Owner; req.leader != "" || req.Current != nil {
+			break
+		}
+	}
+	if req.Current != nil {
+		_, err := n.Member(req.Current.Node)
+		req.nodeRemoved = err != nil
+	}
+	for name, a := range PreflightTask.OnAll(ctx, n, PreflightRequest{}) {
+		if a.Err != nil && !errors.As(a.Err, new(*cluster.Error)) {
+			req.unreachable = append(req.unreachable, name)
+		}
+	}
+	if slices.Sort(req.unreachable); len(req.unreachable) > 0 {
+		req.members = n.Status(ctx).Members
+	}
+	return rev, nil
+}
+
+// runPreflight evaluates a request without changing the cluster.
+func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.RestoreRequest) (o preflight, err error) {
+	o.undo, o.backupsOn = req.Undo, backupsEnabled(n)
+	if o.rev, err = r.observe(ctx, n, &o.request); err != nil {
+		return o, err
+	}
+	if !req.Undo {
+		if o.to, err = parseTarget(o.resolveTarget(req.To), requestTime(req.Asked), time.Local); err != nil {
+			return o, err
+		}
+	}
+	if o.step, err = decideStep(o.request); err != nil || o.step != stepBegin {
+		return o, err
+	}
+	now := time.Now().UTC()
+	aside := filepath.Base(filepath.Clean(n.Config.Postgres.DataDir)) + ".aside-" + now.Format("20060102T150405")
+	o.next = operation{
+		ID: now.Format(idFormat), Phase: phaseStopReplicas, Since: now.Truncate(time.Second), Node: cmp.Or(o.leader, o.gateOwner), To: o.to.String(), RawTo: strings.TrimSpace(req.To), Target: o.to.wire(),
+		Aside: aside,
+	}
+	o.next.Discard = req.Discard
+	nodeReq := PreflightRequest{To: new(o.to.wire()), Discard: req.Discard}
+	if o.undo {
+		last := o.lastApplied()
+		o.next.Undo, o.next.Node, o.next.Aside, o.next.To, o.next.RawTo, o.next.Target = true, last.Node, last.Aside, "", "", Target{}
+		o.next.Discard = false // an undo needs no space
+		nodeReq = PreflightRequest{Aside: last.Aside, AsideTimeline: last.From}
+	}
+	m, err := n.Member(o.next.Node)
+	if o.nodeResult.AsideUnusable = o.undo && (err != nil || o.lastApplied().Discard); !o.nodeResult.AsideUnusable { // else the node was removed or its data overwritten
+		if err != nil {
+			return o, err
+		}
+		if o.nodeResult, err = PreflightTask.On(ctx, n, m, nodeReq); err != nil {
+			return o, wrapNodeError(m.Name, err)
+		}
+	}
+	if o.nodeResult.AsideUnusable {
+		// Without the former data, recover from the repository to the end of its timeline.
+		o.next.FromRepo, o.next.Target, o.next.Discard = true, Target{Timeline: o.lastApplied().From}, req.Discard
+		o.next.Aside = aside
+		o.next.Node = cmp.Or(o.leader, o.next.Node)
+		if m, err = n.Member(o.next.Node); err != nil {
+			return o, err
+		}
+		if o.nodeResult, err = PreflightTask.On(ctx, n, m, PreflightRequest{To: &o.next.Target, Discard: req.Discard}); err != nil {
+			return o, wrapNodeError(m.Name, err)
+		}
+	}
+	return o, nil
+}
+
+func (r *Manager) planInPlace(ctx context.Context, n *node.Node, req api.RestoreRequest) (api.Plan, error) {
+	o, err := r.runPreflight(ctx, n, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	last, _ := LastCheck(ctx, n) // only for the time estimate
+	p := o.describe(last, time.Now())
+	if lostWrites := r.describeLostWrites(ctx, n, o); lostWrites != "" {
+		p.Steps[0] += " " + lostWrites
+	}
+	p.Steps = append(p.Steps, r.inPlaceLosses(ctx, o)...)
+	if unknown := r.unknownPointWarning(ctx, n, o); unknown != "" {
+		p.Warning = unknown + ". And " + p.Warning
+	}
+	return p, nil
+}
+
+func backupsEnabled(n *node.Node) bool {
+	b := n.World().Backups
+	return b != nil && b.On
+}
+
+// unknownPointWarning returns a warning for a restore point that pgha did not create, if its absence would be detected only
+// during the outage. Otherwise it returns "".
+func (r *Manager) unknownPointWarning(ctx context.Context, n *node.Node, o preflight) string {
+	if o.step != stepBegin || o.copiesFirst() || o.to.point == "" || !r.pointTime(ctx, o.to.point).IsZero() {
+		return ""
+	}
+	names := "none"
+	if points, _, err := readPoints(ctx, n); err == nil && len(points) > 0 {
+		names = ""
+		for _, p := range points[max(0, len(points)-maxListedPoints):] {
+			names = strings.TrimPrefix(fmt.Sprintf("%s, %q", names, p.Name), ", ")
+		}
+	}
+	return fmt.Sprintf("pgha has made no restore point %q (the last ones: %s). Whether there is one is found out while nobody can read or write: look with --beside first", o.to.point, names)
+}
+
+// describe returns the operator's plan, with its effects and costs.
+func (o preflight) describe(last *api.RestoreCheck, now time.Time) api.Plan {
+	switch o.step {
+	case stepDone:
+		return api.Plan{Title: "The last restore is taken back already"}
+	case stepAbort:
+		p := api.Plan{Title: "End " + o.Current.String(), Steps: []string{"PostgreSQL starts again with its data as it is. Nothing is lost."}}
+		if o.nodeRemoved && !o.status().Serves {
+			p.Steps[0] = fmt.Sprintf("PostgreSQL starts again where it was stopped, with the former data. What %s committed in the seconds after that is lost.", o.Current.Node)
+		}
+		return p
+	case stepResume:
+		op := *o.Current
+		if !o.undo { // the target may change once the data is overwritten
+			op.To = o.to.String()
+		}
+		return api.Plan{Title: fmt.Sprintf("Go on with %s, begun at %s", op, formatTime(op.Since))}
+	}
+	op := o.next
+	p := api.Plan{Title: "Put the whole cluster back to the state of " + op.To}
+	var lost string
+	switch {
+	case op.Undo:
+		p.Title = "Put the whole cluster back to before " + o.lastApplied().String()
+		lost = fmt.Sprintf("What was committed since %s is taken back.", formatTime(o.lastApplied().Stopped))
+	case !o.to.at.IsZero():
+		lost = fmt.Sprintf("All that was committed after %s is taken back: the last %s.", op.To, api.Age(now.Sub(o.to.at)))
+	case o.to.point != "":
+		lost = fmt.Sprintf("All that was committed after %s is taken back.", op.To)
+	default:
+		lost = "No commit to a logged table is lost: the database is made again from its backup."
+	}
+	duration := "as long as PostgreSQL takes to stop and to start"
+	if !op.Undo || op.FromRepo {
+		duration = fmt.Sprintf("until %s are copied and the WAL since %s is replayed; pgha backup check --now tells how long that takes", formatBytes(o.nodeResult.Size), formatTime(o.nodeResult.BackupEnd))
+		if last != nil && last.Duration > 0 && last.Size > 0 {
+			duration = fmt.Sprintf("about %s, by the last restore check", time.Duration(float64(last.Duration)*max(1, float64(o.nodeResult.Size)/float64(last.Size))).Round(time.Second))
+		}
+	}
+	kept := fmt.Sprintf("The present data is kept on %s, and pgha restore undo goes back to it.", op.Node)
+	if op.Discard {
+		kept = fmt.Sprintf("The present data is NOT kept: it is overwritten on %s. Once that has begun there is no way back but to what is in the store.", op.Node)
+	}
+	p.Steps = []string{
+		lost,
+		"Nobody can read or write meanwhile: " + duration + ".",
+		kept,
+		"The replicas follow, and a full backup is made.",
+	}
+	if o.copiesFirst() {
+		during := "Writes made during the copy are discarded too."
+		if op.Target == (Target{}) {
+			during = "Writes made during the copy are kept."
+		}
+		p.Steps[1] = fmt.Sprintf("The cluster keeps serving during the copy (%s). %s Then clients are disconnected while PostgreSQL restarts.",
+			duration, during)
+	}
+	if !o.backupsOn {
+		p.Steps[3] = "The replicas follow. Backups are off, and none is made."
+	}
+	p.Warning = "this is for everybody and all databases. To have single tables back, use --beside"
+	if o.leader == "" {
+		p.Warning += ". There is no primary now: what was written last may not be in the store"
+	}
+	return p
+}
+
+func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run, req api.RestoreRequest) (out api.Restored, err error) {
+	o, err := r.runPreflight(ctx, n, req)
+	if err != nil {
+		return out, err
+	}
+	switch o.step {
+	case stepDone:
+		run.Say("the last restore is taken back already")
+		return api.Restored{Node: o.Last.Node}, nil
+	case stepAbort:
+		return out, r.abort(ctx, n, run, o.nodeRemoved)
+	case stepResume:
+		if !o.undo && o.Current.To != o.to.String() {
+			op := *o.Current
+			op.To, op.RawTo, op.Target, op.ID = o.to.String(), strings.TrimSpace(req.To), o.to.wire(), time.Now().UTC().Format(idFormat)
+			o.restoreState.Current = &op
+			if err := r.saveState(ctx, o.restoreState, o.rev); err != nil {
+				return out, err
+			}
+		}
+		run.Say("going on with %s, begun at %s", *o.Current, formatTime(o.Current.Since))
+	case stepBegin:
+		if err := r.start(ctx, n, run, o); err != nil {
+			return out, err
+		}
+	}
+	return r.runPhases(ctx, n, run)
+}
+
+// start does the work that needs no outage, and then stores the restore in etcd.
+func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o preflight) error {
+	if o.leader != "" {
+		// The present state must stay restorable.
+		run.Say("%s: archiving the newest WAL", o.leader)
+		err := archiveWALOn(ctx, n, o.leader)
+		switch unreachable := errors.As(err, new(*pgconn.ConnectError)); {
+		case err == nil:
+		case o.undo, unreachable && o.to != target{}: // a broken database does not answer
+			run.Say("the last commits may not be archived: %v", err)
+			o.nodeResult.CopiesFirst = false
+		default:
+			return errNotArchived(err)
+		}
+	}
+	if o.copiesFirst() {
+		if err := prepareOn(ctx, n, run, o.next); err != nil {
+			return err
+		}
+		// The copy may have taken hours, so everything that allowed the restore is checked again.
+		recheck := o.request
+		rev, err := r.observe(ctx, n, &recheck)
+		if err != nil {
+			return err
+		}
+		if step, err := decideStep(recheck); err != nil || step != stepBegin || recheck.leader != o.leader {
+			return cmp.Or[error](err, cluster.Refusal(cluster.CodeConflict, "the primary changed during the copy: repeat the command"))
+		}
+		o.restoreState, o.rev = recheck.restoreState, rev
+	}
+	o.next.Actor = run.Actor()
+	state := o.restoreState
+	state.Last, state.Current = o.lastApplied(), &o.next
+	if err := r.saveState(ctx, state, o.rev); err != nil {
+		return err
+	}
+	n.Event(api.EventRecovery, "", run.Actor(), "%s has begun", o.next)
+	return nil
+}
+
+// runPhases runs the remaining phases of the stored operation.
+func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (out api.Restored, err error) {
+	for {
+		state, rev, err := r.state.Await(ctx)
+		if err != nil {
+			return out, err
+		}
+		if state.Current == nil {
+			return out, cluster.Refusal(cluster.CodeConflict, "the restore was ended by somebody else: see pgha events")
+		}
+		op := *state.Current
+		m, err := n.Member(op.Node)
+		if err != nil {
+			return out, cluster.Refusal(cluster.CodeConflict, "%s is no member any more, and %s was made there: pgha restore undo", op.Node, op)
+		}
+		run.Leaves("%s has not ended: go on with %s, see pgha status", op, op.resumeCommand())
+		var extraOps []clientv3.Op
+		switch op.Phase {
+		case phaseStopReplicas:
+			if err := haltReplicas(ctx, n, run, op); err != nil {
+				return out, errors.Join(err, r.abort(ctx, n, run, false))
+			}
+			op.Phase = phaseRestore
+		case phaseRestore:
+			result, err := r.rebuildOn(ctx, n, run, m, &op)
+			if err != nil {
+				return out, errors.Join(wrapNodeError(op.Node, err), r.abort(ctx, n, run, false))
+			}
+			if op.Phase = phaseSwap; !op.Discard {
+				run.Say("%s: the restored data is verified: %d databases, %s%s", op.Node, result.Databases, formatBytes(result.Size), formatLastCommit(result.Newest))
+				op.Newest = result.Newest
+			}
+		case phaseSwap:
+			if op.Discard {
+				run.Say("%s: making the present data into the state of %s", m.Name, cmp.Or(op.To, "before the last restore"))
+				_, err = withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.On(ctx, n, m, node.None{}) })
+			}
+			var result Result
+			if err == nil {
+				result, err = SwapTask.On(ctx, n, m, node.None{})
+			}
+			if err != nil {
+				run.Leaves("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
+				return out, wrapNodeError(op.Node, err)
+			}
+			t, former := timelineFork{At: op.Stopped, From: op.From, To: result.Timeline, Description: op.String(), Node: op.Node, Aside: op.Aside}, "the former data is in "+op.Aside
+			if op.Newest = result.Newest; op.Discard {
+				t.Aside, former = "", "the former data was overwritten"
+			}
+			run.Say("%s: it is in place; %s", op.Node, former)
+			result.report(func(format string, args ...any) { run.Say("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
+			state.Forks = append(state.Forks, t)
+			extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
+			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the database has another state now%s; %s", op, formatLastCommit(result.Newest), former)
+			op.Phase = phaseStart
+		case phaseStart:
+			if err := awaitPrimary(ctx, n, run, op.Node); err != nil {
+				return out, err
+			}
+			run.Say("%s: clients are served", op.Node)
+			op.Phase = phaseFollow
+		case phaseFollow:
+			if out, err = r.finish(ctx, n, run, m, op); err != nil {
+				return out, err
+			}
+			state.Current, state.Last = nil, &op
+			if err := r.saveState(ctx, state, rev); err != nil {
+				return out, err
+			}
+			run.Leaves("")
+			// Wait until the status reflects the completed restore.
+			for start := time.Now(); n.World().Restoring != nil && time.Since(start) < ops.FreshTimeout && node.Sleep(ctx, 50*time.Millisecond); {
+				n.Wake()
+			}
+			return out, nil
+		}
+		state.Current = &op
+		if err := r.saveState(ctx, state, rev, extraOps...); err != nil {
+			return out, err
+		}
+	}
+}
+
+// deletePatroniKeys returns etcd operations that delete Patroni's state of another timeline, which would prevent any promotion.
+func deletePatroniKeys(n *node.Node, keys ...string) (ops []clientv3.Op) {
+	for _, key := range keys {
+		ops = append(ops, clientv3.OpDelete(patroni.Prefix(n.Config.Cluster)+key))
+	}
+	return ops
+}
+
+func formatLastCommit(at time.Time) string {
+	if at.IsZero() {
+		return ""
+	}
+	return ", its last commit is of " + formatTime(at)
+}
+
+// haltReplicas stops all failover candidates before the primary stops.
+func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation) error {
+	for _, m := range n.World().Members {
+		if m.Role != cluster.RoleData || m.Name == op.Node {
+			continue
+		}
+		run.Say("%s: stopping PostgreSQL", m.Name)
+		if _, err := HaltTask.On(ctx, n, m, node.None{}); err != nil {
+			return wrapNodeError(m.Name, err)
+		}
+	}
+	if op.Undo {
+		return nil // an undo uses the former data
+	}
+	l, err := n.Leadership(ctx)
+	switch {
+	case err != nil:
+		return err
+	case l.Record.Owner != op.Node:
+		return cluster.Refusal(cluster.CodeConflict, "%s is not the primary any more: repeat the command", op.Node)
+	case l.Serving() == "" && op.Target == Target{}:
+		return cluster.Refusal(cluster.CodeConflict, "the primary %s was lost meanwhile, and what was written last may be on its disk alone: see pgha status", op.Node)
+	}
+	return nil
+}
+
+// rebuildOn stops the primary and builds the restored data next to its data.
+func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op *operation) (out Result, err error) {
+	run.Say("%s: stopping PostgreSQL; the outage begins", m.Name)
+	halted, err := HaltTask.On(ctx, n, m, node.None{})
+	if err != nil {
+		return out, err
+	}
+	op.Stopped, op.From, op.SegmentSize, op.Clean = halted.At, halted.Timeline, halted.SegmentSize, halted.Clean
+	switch {
+	case op.Discard:
+		run.Say("%s: bringing all WAL to the store", m.Name)
+	case op.FromRepo:
+		run.Say("%s: making the state before the last restore from the store, as what was moved aside is gone or cannot go on", m.Name)
+	case op.Undo:
+		run.Say("%s: having the former data go on, with a history of its own", m.Name)
+	default:
+		run.Say("%s: archiving the last WAL and completing the state of %s", m.Name, op.To)
+	}
+	return withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.On(ctx, n, m, node.None{}) })
+}
+
+// abort cancels an operation that has not moved any data, or whose node was removed from the cluster, and restarts PostgreSQL on
+// the unchanged data. It runs even if ctx is canceled.
+func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRemoved bool) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
+	defer cancel()
+	state, rev, err := r.state.Await(ctx)
+	if err != nil {
+		return err
+	}
+	if state.Current == nil {
+		return nil
+	}
+	op := *state.Current
+	if op.Phase != phaseStopReplicas && op.Phase != phaseRestore && !nodeRemoved {
+		return nil
+	}
+	var extraOps []clientv3.Op
+	if nodeRemoved && !state.status().Serves { // the replicas stopped earlier and are not in sync
+		extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover, patroni.KeyHistory)
+	}
+	state = state.afterAbort()
+	if err := r.saveState(ctx, state, rev, extraOps...); err != nil {
+		return err
+	}
+	run.Say("going back: PostgreSQL starts again with its data as it was")
+	n.Event(api.EventRecovery, "", run.Actor(), "%s has ended: PostgreSQL goes on with its data as it was", op)
+	run.Leaves("PostgreSQL starts again with its data as it was: pgha status")
+	err = ops.Until(ctx, run, time.Second, "wait for the primary", func(ctx context.Context) (string, bool, error) {
+		l, err := n.Leadership(ctx)
+		return "", err == nil && l.Serving() != "", nil
+	})
+	if err == nil {
+		run.Leaves("the database is as it was")
+	}
+	return err
+}
+
+// awaitPrimary waits until the named node serves clients.
+func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) error {
+	wake, since := switchover.Waker(n), time.Now()
+	return ops.Until(ctx, run, 200*time.Millisecond, "wait for PostgreSQL on "+name, func(ctx context.Context) (string, bool, error) {
+		if l, err := n.Leadership(ctx); err == nil && l.Serving() == name {
+			return "", true, nil
+		}
+		wake(ctx, name)
+		if time.Since(since) > time.Minute {
+			return "for PostgreSQL on " + name + " longer than it should take: pgha logs patroni there", false, nil
+		}
+		return "for PostgreSQL to start on " + name, false, nil
+	})
+}
+
+// finish archives the new timeline and waits for the replicas to follow it.
+func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op operation) (out api.Restored, err error) {
+	out = api.Restored{Node: op.Node, To: op.To, Newest: op.Newest, Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
+	run.Leaves("the database serves, but its new history is not in the store yet: repeat %s", op.resumeCommand())
+	run.Say("%s: bringing the new history to the store", op.Node)
+	if err := archiveWALOn(ctx, n, op.Node); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now
+		return out, fmt.Errorf("bring the new history to the store: %w", err)
+	}
+	s, err := TimelineArchivedTask.On(ctx, n, m, node.None{})
+	if err != nil {
+		return out, wrapNodeError(op.Node, err)
+	}
+	if out.Timeline = s.Timeline; !s.Archived {
+		return out, fmt.Errorf("the history of timeline %d has not got to the store: see pgha logs postgres on %s", s.Timeline, op.Node)
+	}
+	run.Leaves("the database serves, and the replicas do not follow yet: pgha status")
+	for _, other := range n.World().Members {
+		if other.Role != cluster.RoleData || other.Name == op.Node {
+			continue
+		}
+		waitCtx, cancel := context.WithTimeoutCause(ctx, replicaFollowTimeout, fmt.Errorf("not within %s", replicaFollowTimeout))
+		err := switchover.WaitFollows(waitCtx, n, run, n.World().Settings.Async, other.Name, op.Node)
+		cancel()
+		if ctx.Err() != nil {
+			return out, err
+		}
+		if err != nil {
+			run.Say("%s does not follow yet. If it is copied again, it goes on by itself; else pgha reinit %s: see pgha status", other.Name, other.Name)
+		}
+	}
+	if backupsEnabled(n) {
+		run.Say("a full backup follows by itself")
+	}
+	if op.Discard {
+		out.Aside, out.Until = "", time.Time{}
+		return out, nil
+	}
+	run.Say("the former data is in %s on %s until %s, or until the disk needs the room", out.Aside, op.Node, formatTime(out.Until))
+	if !op.Undo {
+		run.Say("until then pgha restore undo goes back to it")
+	}
+	return out, nil
+}

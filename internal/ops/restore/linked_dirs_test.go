@@ -1,0 +1,76 @@
+package restore
+
+import (
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+)
+
+func TestDecideSpaceByDisk(t *testing.T) {
+	for _, tc := range []struct {
+		name  string
+		disks map[string]*diskSpace
+		want  string // error substring
+	}{
+		{"there is room", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 50, free: 60}}, ""},
+		{"not for a table space", map[string]*diskSpace{"/data": {need: 100, free: 115}, "/fast": {need: 100, free: 114}}, "(/fast); or repeat with --discard"},
+		{"all is in table spaces", map[string]*diskSpace{"/data": {need: -5}}, ""},
+	} {
+		if err := decideSpaceByDisk(tc.disks); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
+		}
+	}
+}
+
+func TestDecideOverwrite(t *testing.T) {
+	wal, fast, slow := linkedDir{walDir, "/wal"}, linkedDir{tablespaceLinkDir + "/1", "/fast"}, linkedDir{tablespaceLinkDir + "/2", "/slow"}
+	for _, tc := range []struct {
+		name            string
+		current, backup []linkedDir
+		want            string // error substring
+	}{
+		{"the same", []linkedDir{fast, wal}, []linkedDir{wal, fast}, ""},
+		{"one was dropped", []linkedDir{wal}, []linkedDir{wal, fast}, ""},
+		{"one is new", []linkedDir{wal, fast, slow}, []linkedDir{wal, fast}, "the table space in /slow was created after the backup"},
+	} {
+		if err := decideOverwrite(tc.current, tc.backup); (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
+			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
+		}
+	}
+}
+
+func TestDecidePathLengths(t *testing.T) {
+	long := linkedDir{tablespaceLinkDir + "/16384", "/" + strings.Repeat("x", 80)}
+	if err := decidePathLengths([]linkedDir{{walDir, long.path}, {tablespaceLinkDir + "/1", "/fast"}}); err != nil {
+		t.Error(err)
+	}
+	if err := decidePathLengths([]linkedDir{long}); err == nil || !strings.Contains(err.Error(), "too long") {
+		t.Errorf("a table space that no replica could copy: %v", err)
+	}
+}
+
+func TestFinalizeLinkedDirsResumes(t *testing.T) {
+	const id = "20261221T140259.000"
+	dir := t.TempDir()
+	data, tablespace := filepath.Join(dir, "data"), filepath.Join(dir, "space")
+	p := linkedDir{tablespaceLinkDir + "/1", filepath.Join(tablespace, "pgha.making-1")}
+	for _, d := range []string{filepath.Join(data, tablespaceLinkDir), p.path} {
+		must(t, os.MkdirAll(d, 0o700))
+	}
+	must(t, os.Symlink(p.path, filepath.Join(data, p.link)))
+	must(t, os.Rename(p.path, p.finalPath(id))) // simulate a power loss after the rename
+	must(t, finalizeLinkedDirs(data, id))
+	dirs, err := listLinkedDirs(data)
+	must(t, err)
+	if len(dirs) != 1 || dirs[0].path != p.finalPath(id) || dirs[0].baseDir() != tablespace {
+		t.Errorf("its parts are %v", dirs)
+	}
+	// An existing directory must not be replaced.
+	must(t, os.Mkdir(p.path, 0o700))
+	must(t, os.Remove(filepath.Join(data, p.link)))
+	must(t, os.Symlink(p.path, filepath.Join(data, p.link)))
+	if err := finalizeLinkedDirs(data, id); err == nil || !strings.Contains(err.Error(), "is in the way") {
+		t.Errorf("a table space has taken the place of another: %v", err)
+	}
+}

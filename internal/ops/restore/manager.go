@@ -1,0 +1,197 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"path/filepath"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops"
+	"pgha/internal/pg/pgtool"
+)
+
+const cleanupRetryDelay = time.Minute
+
+// Host provides the daemon functions that restores need. They are called only on data nodes.
+type Host struct {
+	ops.LocalPostgres
+	Holds *programs.Holds
+	// Engine returns the repository client, or nil while backups are off.
+	Engine func() Engine
+	// FormerEngines returns clients of the repositories that no longer receive WAL, newest first.
+	FormerEngines func() []Engine
+	// OwnsGate reports whether clients write to this node.
+	OwnsGate func() bool
+}
+
+// Manager runs restores on this node and requests them from other nodes.
+type Manager struct {
+	n    *node.Node
+	host Host
+
+	daemonCtx context.Context
+	cancel    context.CancelFunc
+	jobs      sync.WaitGroup
+
+	mu         sync.Mutex
+	currentJob string // "" when idle
+	progress   Progress
+	side       *sideInstance // nil if there is none
+
+	// State of an in-place restore.
+	downtime  ops.Downtime
+	state     *ops.Course[restoreState]
+	cleanedUp bool // an aborted restore has no leftovers
+	// sawRestore is set when this daemon has held Patroni for a restore.
+	sawRestore bool
+	prepared   preparedCopy
+}
+
+// sideInstance is a restored server that runs next to the live server.
+type sideInstance struct {
+	*scratchServer
+	info api.Beside
+}
+
+// Progress describes a node's running restore.
+type Progress struct {
+	Copied   float64 `json:"copied,omitempty"`   // from 0 to 1
+	Replayed string  `json:"replayed,omitempty"` // the last WAL file
+}
+
+// New returns a node's Manager. It refuses jobs until [Manager.Run] has cleaned up after the previous daemon.
+func New(n *node.Node, host Host) *Manager {
+	r := &Manager{n: n, host: host, state: ops.NewCourse[restoreState](n, KeyState, "the restore"), currentJob: "the removal of what an earlier pgha has left"}
+	r.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: r.holdReason}
+	r.daemonCtx, r.cancel = context.WithCancel(context.Background())
+	return r
+}
+
+// Operations returns the restore operations.
+func (r *Manager) Operations() []ops.Spec {
+	return []ops.Spec{
+		ops.Implement(api.OpRestoreBeside, ops.DataNode, r.planBeside, r.runBeside),
+		ops.Implement(api.OpRestoreDrop, ops.DataNode, planDrop, runDrop),
+		checkOperation,
+		ops.Implement(api.OpRestore, ops.DataNode|ops.Lock|ops.ReplicaOutage, r.planInPlace, r.restoreInPlace),
+		ops.Implement(api.OpBackupPoint, ops.DataNode, planPoint, createPoint),
+	}
+}
+
+func (r *Manager) workspace(name string) Workspace {
+	user := r.host.DatabaseUser()
+	return Workspace{
+		// Recloning a node moves its data aside in the same parent directory.
+		Dir: filepath.Clean(r.n.Config.Postgres.DataDir) + "." + name, RunDir: filepath.Join(r.n.Paths.Run, name), BinDir: r.n.Config.Postgres.BinDir,
+		UID: int(user.UID), GID: int(user.GID), Command: r.host.DatabaseCommand, Settings: r.n.World().Settings.Postgres,
+	}
+}
+
+// Workspace names.
+const (
+	besideName = "beside"
+	checkName  = "check"
+)
+
+// Run deletes the previous daemon's scratch servers, waits until ctx is done, and then deletes its own.
+func (r *Manager) Run(ctx context.Context) error {
+	clear := func(ctx context.Context) error {
+		return errors.Join(r.workspace(besideName).Clear(ctx), r.workspace(checkName).Clear(ctx))
+	}
+	for {
+		err := clear(ctx)
+		r.n.PartProblem(ctx, api.CodeScratchServers, err)
+		if err == nil || !node.Sleep(ctx, cleanupRetryDelay) {
+			break
+		}
+	}
+	r.mu.Lock()
+	r.currentJob = ""
+	r.mu.Unlock()
+	<-ctx.Done()
+	r.mu.Lock()
+	r.cancel() // refuse new jobs
+	r.mu.Unlock()
+	r.jobs.Wait()
+	cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*pgtool.KillGrace)
+	defer cancel()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.side != nil {
+		r.side.cancel()
+	}
+	if err := clear(cleanupCtx); err != nil {
+		r.n.Log.Warn("a scratch server is left to the next pgha", "err", err)
+	}
+	return nil
+}
+
+// beginJob admits one job at a time on this node. The returned context is also canceled when the daemon stops.
+func (r *Manager) beginJob(ctx context.Context, job string) (context.Context, func(), error) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	switch {
+	case r.daemonCtx.Err() != nil:
+		return nil, nil, cluster.Refusal(cluster.CodeUnavailable, "the pgha of %s stops", r.n.Config.Name)
+	case r.currentJob != "":
+		return nil, nil, cluster.Refusal(cluster.CodeConflict, "%s has to wait on %s: %s is under way", job, r.n.Config.Name, r.currentJob)
+	}
+	r.currentJob, r.progress = job, Progress{}
+	r.jobs.Add(1)
+	ctx, cancel := context.WithCancelCause(ctx)
+	stop := context.AfterFunc(r.daemonCtx, func() { cancel(errors.New("the pgha of this node stops")) })
+	return ctx, func() {
+		stop()
+		cancel(nil)
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		r.currentJob, r.progress = "", Progress{}
+		r.jobs.Done()
+	}, nil
+}
+
+// trackProgress returns hooks that record the progress for [ProgressTask].
+func (r *Manager) trackProgress() progressHooks {
+	update := func(change func(*Progress)) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		change(&r.progress)
+	}
+	return progressHooks{
+		copied:   func(done float64) { update(func(p *Progress) { p.Copied, p.Replayed = done, "" }) },
+		replayed: func(file string) { update(func(p *Progress) { p.Copied, p.Replayed = 1, file }) },
+	}
+}
+
+// engine returns the repository client, or fails if backups are off.
+func (r *Manager) engine() (Engine, error) {
+	if e := r.host.Engine(); e != nil {
+		return e, nil
+	}
+	return nil, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", r.n.Config.Name)
+}
+
+func (r *Manager) segmentSize(ctx context.Context) (uint64, error) {
+	if c := r.state.Known(); c != nil && c.Current != nil && c.Current.SegmentSize > 0 {
+		return c.Current.SegmentSize, nil // an overwrite may be in progress
+	}
+	control, err := r.readControl(ctx)
+	return control.SegmentSize, err
+}
+
+// readControl reads pg_control of this node's data directory.
+func (r *Manager) readControl(ctx context.Context) (pgtool.Control, error) {
+	return r.workspace(besideName).tools().ReadControl(ctx, r.n.Config.Postgres.DataDir)
+}
+
+// freeSpace returns the free bytes on the live database's disk.
+func (r *Manager) freeSpace() (int64, error) {
+	free, _, err := host.DiskFree(filepath.Dir(r.n.Config.Postgres.DataDir))
+	return int64(free), err
+}

@@ -1,0 +1,112 @@
+package restore
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// listOnlyEngine returns fixed backup and WAL listings.
+type listOnlyEngine struct {
+	Engine
+	backups  []pgbackrest.Backup
+	archives map[string]pgbackrest.Archive
+	timeout  *time.Duration // receives the last WAL listing's timeout; may be nil
+}
+
+func (s listOnlyEngine) Info(context.Context) (pgbackrest.Info, error) {
+	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}}, Backups: s.backups}, nil
+}
+
+func (s listOnlyEngine) Archive(ctx context.Context, _ int, archive string) (pgbackrest.Archive, error) {
+	if deadline, ok := ctx.Deadline(); ok && s.timeout != nil {
+		*s.timeout = time.Until(deadline)
+	}
+	return s.archives[archive], nil
+}
+
+// A rolled-back upgrade leaves two restorable archives of the same major version. A time between the first archive's last WAL and
+// the second's first backup must be refused, not replaced by another state.
+func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
+	at := func(clock string) time.Time { return date(t, "2026-12-21 "+clock+":00+00") }
+	wal := func(timeline, file uint32) pgbackrest.Segment {
+		return pgbackrest.Segment{Timeline: timeline, File: file}
+	}
+	backup := func(archive, clock string, timeline, file uint32) pgbackrest.Backup {
+		return pgbackrest.Backup{Label: archive, Repo: 1, Full: true, Archive: archive, Start: at(clock), Stop: at(clock), From: wal(timeline, file), To: wal(timeline, file)}
+	}
+	all := listOnlyEngine{
+		backups: []pgbackrest.Backup{backup("15-1", "02:00", 1, 2), backup("17-2", "10:00", 1, 9), backup("15-3", "14:00", 2, 6)},
+		archives: map[string]pgbackrest.Archive{
+			"15-1": {Segments: map[pgbackrest.Segment]time.Time{wal(1, 2): at("02:00"), wal(1, 3): at("06:00"), wal(1, 4): at("09:00")}},
+			"15-3": {Segments: map[pgbackrest.Segment]time.Time{wal(2, 5): at("13:00"), wal(2, 6): at("14:00"), wal(2, 7): at("15:00")}},
+		},
+	}
+	noNewBackup := all // no backup since the rollback
+	noNewBackup.backups = all.backups[:2]
+	for _, tc := range []struct {
+		name string
+		repo listOnlyEngine
+		to   target
+		want string
+		err  string
+	}{
+		{"before the upgrade", all, target{at: at("05:00")}, "15-1", ""},
+		{"after the way back", all, target{at: at("14:30")}, "15-3", ""},
+		{"the newest state", all, target{}, "15-3", ""},
+		{"before all backups", all, target{at: at("01:00")}, "", "the oldest time is 2026-12-21 02:00:01+00"},
+		{"while the other version ran, before its first backup", all, target{at: at("09:30")}, "", "WAL is missing from 2026-12-21 09:00:00+00: choose a time before it"},
+		{"while the other version ran", all, target{at: at("10:30")}, "", "the cluster ran PostgreSQL 17 then"},
+		{"before the upgrade, without a new backup", noNewBackup, target{at: at("05:00")}, "15-1", ""},
+		{"the newest state, without a new backup", noNewBackup, target{}, "", "WAL is missing from 2026-12-21 09:00:00+00"},
+	} {
+		file := config.File{Name: "n1", Role: cluster.RoleData}
+		file.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
+		n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+		n.Remember(node.World{MajorChanged: at("12:00")})
+		r := New(n, Host{Engine: func() Engine { return tc.repo }})
+		r.state.Knows(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
+		plan, err := r.planRecovery(t.Context(), tc.to)
+		switch {
+		case tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)):
+			t.Errorf("%s: %v, want a refusal with %q", tc.name, err, tc.err)
+		case tc.err == "" && (err != nil || plan.first().Label != tc.want):
+			t.Errorf("%s: %+v, %v, want %s", tc.name, plan.candidates, err, tc.want)
+		}
+	}
+}
+
+// A restore begins by listing WAL, which takes minutes in a large repository.
+func TestTasksAllowSlowListing(t *testing.T) {
+	var timeout time.Duration
+	backup := pgbackrest.Backup{Label: "15-1", Repo: 1, Full: true, Archive: "15-1", Start: date(t, "2026-12-21 02:00:00+00"), Stop: date(t, "2026-12-21 02:00:00+00")}
+	repo := listOnlyEngine{backups: []pgbackrest.Backup{backup}, timeout: &timeout}
+	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
+	r := New(n, Host{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
+	r.currentJob = ""
+	r.state.Knows(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
+	r.Serve()
+	m := cluster.Member{Name: "n1"}
+	for name, call := range map[string]func() error{
+		"beside": func() error {
+			_, err := InspectSideTask.On(t.Context(), n, m, InspectRequest{To: &Target{}})
+			return err
+		},
+		"whole": func() error {
+			_, err := PreflightTask.On(t.Context(), n, m, PreflightRequest{To: &Target{}})
+			return err
+		},
+	} {
+		timeout = 0
+		if err := call(); timeout < 30*time.Minute { // the call then fails for lack of WAL
+			t.Errorf("%s: there are %s for the list of WAL (%v)", name, timeout, err)
+		}
+	}
+}

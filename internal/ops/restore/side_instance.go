@@ -1,0 +1,359 @@
+package restore
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// listTimeout bounds a repository listing, which takes minutes with many terabytes of WAL.
+const listTimeout = time.Hour
+
+// Node tasks for the side instance: a read-only restored copy next to the live database.
+var (
+	// InspectSideTask reports a node's side instance and whether the node can restore a target.
+	InspectSideTask = node.Task[InspectRequest, SideStatus]{Name: "look-at-past", Limit: listTimeout, Pressing: true}
+	// StartSideTask restores a side instance and returns when it is ready.
+	StartSideTask = node.Task[Target, api.Beside]{Name: "show-past"}
+	// ProgressTask reports a node's restore progress without reading the repository.
+	ProgressTask = node.Task[node.None, Progress]{Name: "past-progress", Limit: 5 * time.Second}
+	// DropSideTask stops the side instance and deletes its data.
+	DropSideTask = node.Task[node.None, SideStatus]{Name: "drop-past", Limit: 5 * time.Minute}
+)
+
+// Target is the wire form of a recovery target. The zero value is the latest state.
+type Target struct {
+	At    time.Time `json:"at,omitzero"`
+	Point string    `json:"point,omitempty"`
+	// Timeline is replayed to its end; 0 selects the timeline that was active at the target.
+	Timeline uint32 `json:"timeline,omitempty"`
+}
+
+func (t Target) target() target { return target{t.At, t.Point, t.Timeline} }
+
+func (t target) wire() Target { return Target{t.at, t.point, t.timeline} }
+
+// InspectRequest asks for a node's [SideStatus] and, if To is set, whether that target is reachable.
+type InspectRequest struct {
+	To *Target `json:"to,omitempty"`
+}
+
+// SideStatus describes a node's side instance and how the node would restore a target.
+type SideStatus struct {
+	Beside    *api.Beside `json:"beside,omitempty"`
+	Busy      string      `json:"busy,omitempty"`   // the running job
+	Backup    string      `json:"backup,omitempty"` // label of the base backup
+	BackupEnd time.Time   `json:"ended,omitzero"`
+	Size      int64       `json:"size,omitempty"`
+	Free      int64       `json:"free,omitempty"`
+}
+
+// Serve registers this node's restore task handlers.
+func (r *Manager) Serve() {
+	InspectSideTask.Serve(r.n, r.inspectSide)
+	StartSideTask.Serve(r.n, r.startSide)
+	ProgressTask.Serve(r.n, func(context.Context, node.None) (Progress, error) {
+		r.mu.Lock()
+		defer r.mu.Unlock()
+		return r.progress, nil
+	})
+	DropSideTask.Serve(r.n, r.dropSide)
+	CheckTask.Serve(r.n, r.check)
+	r.serveInPlace()
+}
+
+// sideInfo describes this node's side instance, or returns nil if there is none.
+func (r *Manager) sideInfo() *api.Beside {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.side == nil {
+		return nil
+	}
+	info := r.side.info
+	return &info
+}
+
+func (r *Manager) inspectSide(ctx context.Context, req InspectRequest) (SideStatus, error) {
+	l := SideStatus{Beside: r.sideInfo()}
+	r.mu.Lock()
+	l.Busy = r.currentJob
+	r.mu.Unlock()
+	if req.To == nil {
+		return l, nil
+	}
+	plan, err := r.planScratch(ctx, req.To.target())
+	if err != nil {
+		return l, asRefusal(err)
+	}
+	backup := plan.first()
+	l.Backup, l.BackupEnd, l.Size = backup.Label, backup.Stop, backup.Size
+	l.Free, err = r.freeSpace()
+	return l, err
+}
+
+// planScratch plans a recovery into a scratch server and checks the free space.
+func (r *Manager) planScratch(ctx context.Context, t target) (recoveryPlan, error) {
+	plan, err := r.planRecovery(ctx, t)
+	if err != nil {
+		return plan, err
+	}
+	free, err := r.freeSpace()
+	if err == nil {
+		err = decideFreeSpace(free, plan.first().Size)
+	}
+	return plan, err
+}
+
+func (r *Manager) startSide(ctx context.Context, to Target) (api.Beside, error) {
+	t := to.target()
+	ctx, release, err := r.beginJob(ctx, "the state of "+t.String())
+	if err != nil {
+		return api.Beside{}, err
+	}
+	defer release()
+	if existing := r.sideInfo(); existing != nil {
+		return api.Beside{}, errSideExists(*existing)
+	}
+	plan, err := r.planScratch(ctx, t)
+	if err != nil {
+		return api.Beside{}, asRefusal(err)
+	}
+	got, err := r.workspace(besideName).restoreScratch(ctx, plan, true, r.trackProgress())
+	if err != nil {
+		return api.Beside{}, asRefusal(err)
+	}
+	info := api.Beside{
+		Node: r.n.Config.Name, To: t.String(), Newest: got.Newest, Backup: got.from.Label, Size: got.from.Size,
+		Since: time.Now().UTC().Truncate(time.Second), SocketDir: got.SocketDir(), Warning: got.Warning,
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.side = &sideInstance{got.scratchServer, info}
+	return info, nil
+}
+
+// dropSide deletes the side instance and returns its description.
+func (r *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error) {
+	existing := r.sideInfo()
+	if existing == nil {
+		return SideStatus{}, nil
+	}
+	ctx, release, err := r.beginJob(context.WithoutCancel(ctx), "the end of the state of "+existing.To)
+	if err != nil {
+		return SideStatus{}, err
+	}
+	defer release()
+	r.mu.Lock()
+	s := r.side
+	r.mu.Unlock()
+	if s == nil {
+		return SideStatus{}, nil // dropped concurrently
+	}
+	if err := s.destroy(ctx); err != nil {
+		return SideStatus{}, err
+	}
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.side = nil
+	return SideStatus{Beside: existing}, nil
+}
+
+func errSideExists(b api.Beside) error {
+	return cluster.Refusal(cluster.CodeConflict, "%s shows the state of %s already: look at it with pgha psql --beside there, or end it with pgha restore drop", b.Node, b.To)
+}
+
+// hostSurvey is the input for choosing the node that restores a copy.
+type hostSurvey struct {
+	to        target
+	leader    string // "" if there is none
+	dataNodes []string
+	statuses  map[string]node.Answer[SideStatus]
+}
+
+// decideHost chooses the node for a side instance. It prefers a replica, where the copy does not affect clients, to the primary.
+// A cluster has at most one side instance, and a request for the same target reuses it.
+func decideHost(c hostSurvey) (name string, existing *api.Beside, err error) {
+	for _, name := range c.dataNodes {
+		b := c.statuses[name].Value.Beside
+		switch {
+		case b == nil:
+		case b.To == c.to.String() && c.to != target{}: // "latest" has moved on since
+			return name, b, nil
+		default:
+			return "", nil, errSideExists(*b)
+		}
+	}
+	var firstErr error
+	for _, primary := range []bool{false, true} {
+		for _, name := range c.dataNodes {
+			if (name == c.leader) != primary {
+				continue
+			}
+			a := c.statuses[name]
+			if a.Err == nil {
+				return name, nil, nil
+			}
+			if firstErr == nil {
+				firstErr = wrapNodeError(name, a.Err)
+			}
+		}
+	}
+	return "", nil, firstErr
+}
+
+// wrapNodeError adds the node's name to errors that lack it.
+func wrapNodeError(name string, err error) error {
+	if errors.As(err, new(*cluster.Error)) || errors.Is(err, node.ErrSilent) {
+		return err
+	}
+	return fmt.Errorf("%s: %w", name, err)
+}
+
+// asRefusal converts a pgBackRest error to a refusal, so that its message also reaches a caller on another node.
+func asRefusal(err error) error {
+	var e *pgbackrest.Error
+	if errors.As(err, &e) {
+		return cluster.Refusal(cluster.CodeUnavailable, "%s", e.Message)
+	}
+	return err
+}
+
+// chooseSideHost queries the data nodes and applies [decideHost].
+func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (hostSurvey, string, *api.Beside, error) {
+	t, err := parseTarget(req.To, requestTime(req.Asked), time.Local)
+	if err != nil {
+		return hostSurvey{}, "", nil, err
+	}
+	c := hostSurvey{to: t, dataNodes: n.DataNodes()}
+	o, _, err := switchover.Observe(ctx, n)
+	if err == nil {
+		c.leader = o.Leader // a side instance needs no leader
+	}
+	c.statuses = InspectSideTask.OnAll(ctx, n, InspectRequest{new(t.wire())})
+	name, existing, err := decideHost(c)
+	return c, name, existing, err
+}
+
+func (r *Manager) planBeside(ctx context.Context, n *node.Node, req api.BesideRequest) (api.Plan, error) {
+	c, name, existing, err := chooseSideHost(ctx, n, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p := api.Plan{Title: fmt.Sprintf("Show the state of %s beside the living database, on %s", c.to, name)}
+	if existing != nil {
+		return p, nil
+	}
+	l := c.statuses[name].Value
+	p.Steps = []string{
+		fmt.Sprintf("The backup of %s is copied, %s; %s are free.", formatTime(l.BackupEnd), formatBytes(l.Size), formatBytes(l.Free)),
+		"The WAL after it is replayed up to there.",
+		fmt.Sprintf("It can be read on %s with pgha psql --beside, until pgha restore drop.", name),
+	}
+	p.Steps = append(p.Steps, besideLosses(ctx, n, c.leader)...)
+	if name == c.leader {
+		p.Warning = name + " is the primary: the copy takes some of its disk's time"
+	}
+	return p, nil
+}
+
+func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req api.BesideRequest) (api.Beside, error) {
+	c, name, existing, err := chooseSideHost(ctx, n, req)
+	if err != nil {
+		return api.Beside{}, err
+	}
+	if existing != nil {
+		run.Say("%s shows the state of %s since %s", name, existing.To, formatTime(existing.Since))
+		return *existing, nil
+	}
+	m, err := n.Member(name)
+	if err != nil {
+		return api.Beside{}, err
+	}
+	archiveCurrentWAL(ctx, n, c.leader, run)
+	run.Leaves("%s removes what it has copied", name)
+	run.Say("%s: copying the backup of %s (%s)", name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
+	b, err := withNodeProgress(ctx, n, run, m, func() (api.Beside, error) { return StartSideTask.On(ctx, n, m, c.to.wire()) })
+	if err != nil {
+		return b, wrapNodeError(name, err)
+	}
+	run.Leaves("")
+	if b.Newest.IsZero() {
+		run.Say("%s: the state of %s is there", name, b.To)
+	} else {
+		run.Say("%s: the state of %s is there; its last commit is of %s", name, b.To, formatTime(b.Newest))
+	}
+	reportWarning(run.Say, b.Warning)
+	n.Event(api.EventOperation, name, run.Actor(), "the state of %s is shown beside the database", b.To)
+	return b, nil
+}
+
+// withNodeProgress runs do and reports the progress of the node's restore.
+func withNodeProgress[T any](ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, do func() (T, error)) (T, error) {
+	return ops.WithProgress(run, m.Name, func() (float64, string) {
+		p, _ := ProgressTask.On(ctx, n, m, node.None{}) // without an answer there is no progress line
+		if p.Replayed != "" {
+			return 0, replayedText + p.Replayed
+		}
+		return p.Copied, ""
+	}, do)
+}
+
+const replayedText = "replayed the WAL file "
+
+// listSideInstances returns the side instances of all data nodes. The error names busy and unreachable nodes.
+func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, listErr error) {
+	statuses := InspectSideTask.OnAll(ctx, n, InspectRequest{})
+	for _, name := range n.DataNodes() {
+		a := statuses[name]
+		if a.Err != nil {
+			listErr = errors.Join(listErr, fmt.Errorf("%s does not say what it shows: %w", name, a.Err))
+		}
+		if a.Value.Busy != "" {
+			listErr = errors.Join(listErr, cluster.Refusal(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", a.Value.Busy, name))
+		}
+		if a.Value.Beside != nil {
+			out = append(out, *a.Value.Beside)
+		}
+	}
+	return out, listErr
+}
+
+func planDrop(ctx context.Context, n *node.Node, _ node.None) (api.Plan, error) {
+	all, listErr := listSideInstances(ctx, n)
+	p := api.Plan{Title: "End the past beside the living database"}
+	for _, b := range all {
+		p.Steps = append(p.Steps, fmt.Sprintf("The state of %s on %s ends, with its sessions, and its data is removed (%s).", b.To, b.Node, formatBytes(b.Size)))
+	}
+	if len(all) == 0 && listErr != nil {
+		return p, listErr
+	}
+	return p, nil
+}
+
+func runDrop(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) ([]api.Beside, error) {
+	all, listErr := listSideInstances(ctx, n)
+	for _, b := range all {
+		m, err := n.Member(b.Node)
+		if err != nil {
+			return nil, err
+		}
+		run.Leaves("%s may still have the state of %s: repeat pgha restore drop", b.Node, b.To)
+		if _, err := DropSideTask.On(ctx, n, m, node.None{}); err != nil {
+			return nil, wrapNodeError(b.Node, err)
+		}
+		run.Say("%s: the state of %s has ended, and its data is removed", b.Node, b.To)
+	}
+	run.Leaves("")
+	if len(all) == 0 && listErr == nil {
+		run.Say("there is nothing beside the living database")
+	}
+	return all, listErr
+}

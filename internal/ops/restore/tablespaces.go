@@ -1,0 +1,68 @@
+package restore
+
+import (
+	"fmt"
+	"os"
+	"path/filepath"
+	"regexp"
+
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+)
+
+const tablespaceLinkDir = "pg_tblspc"
+
+// lockTablespaces keeps a recovering server out of the live tablespaces. After replaying CREATE TABLESPACE, the server would
+// write old pages to the live location. If it cannot create the link, it exits without changes.
+func (p Workspace) lockTablespaces() error { return p.chmodLinkDir(0o500) }
+
+// unlockTablespaces lets the restored database create tablespaces again.
+func (p Workspace) unlockTablespaces() error {
+	if err := p.chmodLinkDir(0o700); err != nil {
+		return err
+	}
+	// Tablespaces dropped during the replay have left their links.
+	links, err := filepath.Glob(filepath.Join(p.dataDir(), tablespaceLinkDir, "*"))
+	if err != nil {
+		return fmt.Errorf("look for table spaces: %w", err)
+	}
+	for _, link := range links {
+		if entries, err := filepath.Glob(filepath.Join(link, "PG_*")); err != nil || len(entries) > 0 {
+			continue
+		}
+		if err := fsx.Remove(link); err != nil {
+			return fmt.Errorf("forget a table space that was dropped: %w", err)
+		}
+	}
+	return nil
+}
+
+// chmodLinkDir sets the mode of pg_tblspc through a descriptor, because the PostgreSQL user could have replaced the directory
+// with a symlink.
+func (p Workspace) chmodLinkDir(mode os.FileMode) error {
+	dir, err := fsx.OpenDir(filepath.Join(p.dataDir(), tablespaceLinkDir))
+	if err == nil {
+		defer func() { _ = dir.Close() }()
+		err = dir.Chmod(mode)
+	}
+	if err != nil {
+		return fmt.Errorf("keep the living database's table spaces apart: %w", err)
+	}
+	return nil
+}
+
+var lateTablespaceRE = regexp.MustCompile(`FATAL:  could not create symbolic link "` + tablespaceLinkDir + `/[^\n]*\n(?:.*CONTEXT:  .* for Tablespace/CREATE: \d+ "(.*)")?`)
+
+// lateTablespaceError means that a tablespace was created after the newest backup. The next backup will include it.
+type lateTablespaceError struct{ error }
+
+func (e lateTablespaceError) Unwrap() error { return e.error }
+
+// detectLateTablespace returns a [lateTablespaceError] if the log shows that the server exited for that reason, or nil.
+func detectLateTablespace(log string) error {
+	m := lateTablespaceRE.FindStringSubmatch(log)
+	if m == nil {
+		return nil
+	}
+	return lateTablespaceError{cluster.Refusal(cluster.CodeConflict, "the table space in %s was created after the backup, and only the living database can have it there: choose a time before that, or after the next backup, which pgha backup now makes", m[1])}
+}
