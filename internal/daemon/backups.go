@@ -17,10 +17,10 @@ func (n *Daemon) backupHost() backup.Host {
 			u := n.owners.Postgres
 			return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
 		},
-		State: n.recovery.Heritage, Generation: n.standing.Generation, Heard: n.standing.Heard,
-		Program: n.image.Installed, AsksPrimary: true,
+		State: n.recovery.Heritage, Generation: n.standing.Generation, ObserveGeneration: n.standing.Heard,
+		Executable: n.image.Installed, CanBackUpReplica: true,
 		Install: n.programs.InstallBackups,
-		Size: func(ctx context.Context) (size int64, err error) {
+		DatabaseSize: func(ctx context.Context) (size int64, err error) {
 			self, err := n.Member(n.Config.Name)
 			if err != nil {
 				return 0, err
@@ -42,6 +42,6 @@ func (n *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
 		api.Reply(w, nil, err)
 		return
 	}
-	list, err := n.backups.InStore(r.Context())
+	list, err := n.backups.ListRepository(r.Context())
 	api.Reply(w, list, err)
 }

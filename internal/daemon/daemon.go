@@ -86,7 +86,7 @@ type Daemon struct {
 	secrets  *secrets.Secrets
 	settings *settings.Settings
 	upgrades *upgrade.Upgrades
-	backups  *backup.Backups
+	backups  *backup.Manager
 	restores *restore.Manager
 	majors   *major.Majors
 	runner   *ops.Runner      // of the operations that this daemon runs
@@ -330,10 +330,10 @@ func (n *Daemon) parts() []part {
 			part{"carry on a major upgrade", n.majors.Carry},
 			part{"replace the CA in its last days", func(ctx context.Context) error { return n.secrets.KeepCA(ctx, n.runner, n.keeper.IsPrimary) }},
 			part{"connect pgBackRest", n.backups.ServeChannel},
-			part{"keep room for WAL", func(ctx context.Context) error { return n.backups.KeepRoom(ctx, n.keeper.IsPrimary) }},
-			part{"keep copies on both disks", func(ctx context.Context) error { return n.backups.Tend(ctx, n.keeper.IsPrimary) }},
-			part{"store the recovery bundle", func(ctx context.Context) error { return n.backups.KeepBundle(ctx, n.keeper.IsPrimary) }},
-			part{"make backups", func(ctx context.Context) error { return n.backups.Keep(ctx, n.runner, n.keeper.IsPrimary) }},
+			part{"keep room for WAL", func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
+			part{"keep copies on both disks", func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},
+			part{"store the recovery bundle", func(ctx context.Context) error { return n.backups.RunBundleRefresh(ctx, n.keeper.IsPrimary) }},
+			part{"make backups", func(ctx context.Context) error { return n.backups.RunScheduler(ctx, n.runner, n.keeper.IsPrimary) }},
 		)
 	}
 	return parts
@@ -360,7 +360,7 @@ func (n *Daemon) Run(ctx context.Context) error {
 	if n.Config.Role == cluster.RoleData {
 		n.keeper, err = gatekeeper.New(ctx, n.Node, gatekeeper.Host{
 			Log: n.opts.Log, Owners: n.owners, Watcher: n.watcher, Programs: n.programs, Holds: &n.holds,
-			Succeed: n.backups.Succeed, LetStop: n.backups.LetStop,
+			Succeed: n.backups.RearchiveBeforePromotion, LetStop: n.backups.UnblockShutdown,
 			Replica: n.image.Replica, Distrust: n.differs, Compared: n.compared.Load, Heart: n.heartOrders(),
 		})
 		if err != nil {

@@ -100,7 +100,9 @@ func (n *Daemon) SettingsState(ctx context.Context) api.SettingsState {
 }
 
 // StoreLook looks at the store of the backups from this data node.
-func (n *Daemon) StoreLook(ctx context.Context) api.StoreLook { return n.backups.StoreLook(ctx) }
+func (n *Daemon) StoreLook(ctx context.Context) api.StoreLook {
+	return n.backups.InspectRepository(ctx)
+}
 
 // examine looks at this node. Those who ask at the same time get the same answer.
 func (n *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, error) {

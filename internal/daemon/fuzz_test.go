@@ -34,7 +34,7 @@ import (
 // effects are tasks and operations that do something to the host whatever they are
 // told, or end the daemon. Only their requests are read here.
 var effects = []string{restart.RenewProgramsTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
-	backup.TryTask.Name, backup.CheckTask.Name, backup.ProveTask.Name,
+	backup.ConnectTask.Name, backup.CheckArchivingTask.Name, backup.ProbeTask.Name,
 	"run-anew", "upgrade", "upgrade-postgres", "leave", "recover-quorum", "snapshot-restore"}
 
 // callers are who may send a request over the network, by their certificates: a

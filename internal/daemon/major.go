@@ -11,7 +11,7 @@ import (
 func (n *Daemon) majorHost() major.Host {
 	return major.Host{
 		LocalPostgres: n.programs, Holds: &n.holds, Owns: func() bool { return n.keeper.IsPrimary() },
-		Store: n.backups.TakeOver, Long: n.long, Restart: n.upgrades.StartAnew,
+		Store: n.backups.UpgradeStanza, Long: n.long, Restart: n.upgrades.StartAnew,
 		Doubtful: func(ctx context.Context) ([]string, error) { return reindex.Doubtful(ctx, n.Node) },
 	}
 }

@@ -41,7 +41,7 @@ func (m *measurer) postgres(ctx context.Context, a *metrics.Answer) error {
 	}
 	setStats(s, a)
 	if role == api.Primary {
-		setBackups(m.n.World().Backups.With(m.n.backups.Report(true), time.Now()), m.n.backups.KeyEnds(), a)
+		setBackups(m.n.World().Backups.With(m.n.backups.ArchiveReport(true), time.Now()), m.n.backups.KeyExpiry(), a)
 	}
 	if sizes := m.n.keeper.Sizes(); sizes != nil {
 		a.Set("pgha_postgres_wal_directory_bytes", float64(sizes.WAL))

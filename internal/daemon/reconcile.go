@@ -109,7 +109,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	defer cancel()
 	err = func() error {
 		generation := store.Prefix() + selffence.KeyGeneration
-		store, err := store.View(ctx, switchover.KeySchedule, backup.KeyStored, backup.KeySeen, restore.KeyCheck, restore.KeyState, ops.KeyMajor, generation, n.GateKey())
+		store, err := store.View(ctx, switchover.KeySchedule, backup.KeySettings, backup.KeyStatus, restore.KeyCheck, restore.KeyState, ops.KeyMajor, generation, n.GateKey())
 		if err != nil {
 			return err
 		}
@@ -147,7 +147,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Read, restore.LoadCheck, n.restores.LoadState, n.majors.Read, n.readSecrets, n.secrets.Read,
+			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majors.Read, n.readSecrets, n.secrets.Read,
 		} {
 			if err := read(ctx, store, &w); err != nil {
 				return err

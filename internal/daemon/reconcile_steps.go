@@ -36,7 +36,7 @@ func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 		{part: api.CodeHBA, run: func() error { return shutOut(w) }},
 		{part: api.CodePooler, appliesSettings: true, run: func() error { return n.programs.ReconcilePooler(ctx, w) }},
 		{part: api.CodePoolerQueue, run: func() error { return n.programs.PoolerQueues(ctx) }},
-		{part: api.CodeBackups, run: func() error { return n.backups.Follow(ctx) }},     // before PostgreSQL gets its archive_command
+		{part: api.CodeBackups, run: func() error { return n.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command
 		{part: api.CodeRestore, run: func() error { return n.restores.Reconcile(ctx) }}, // before Patroni starts
 		{part: api.CodeMajorUpgradeNode, run: func() error { return n.majors.Follow(ctx) }},
 		{part: api.CodePatroniConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcilePatroni(ctx, w) }},

@@ -119,7 +119,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	if n.keeper != nil { // not before the daemon runs
 		r.Postgres = withProbe(r.Postgres, n.watcher.Latest())
 		r.Gate, r.Contact = n.keeper.Report(ctx), n.contact.Report()
-		r.Postgres.Archive = n.backups.Report(r.Postgres.Role == api.Primary)
+		r.Postgres.Archive = n.backups.ArchiveReport(r.Postgres.Role == api.Primary)
 		var faults api.Conditions
 		r.Postgres.Evidence, faults = n.databases.Evidence()
 		r.Conditions = append(r.Conditions, faults...)

@@ -14,10 +14,10 @@ func (n *Daemon) restoreHost() restore.Host {
 			if _, err := os.Stat(n.Paths.BackupConf()); err != nil {
 				return nil // backups are off
 			}
-			return n.backups.OwnFirst(pgbackrest.Runner{Config: n.Paths.BackupConf(), Command: n.programs.DatabaseCommand})
+			return n.backups.LocalFirstReader(pgbackrest.Runner{Config: n.Paths.BackupConf(), Command: n.programs.DatabaseCommand})
 		},
 		FormerEngines: func() (engines []restore.Engine) {
-			for _, repository := range n.backups.Former() {
+			for _, repository := range n.backups.FormerRepositories() {
 				engines = append(engines, repository)
 			}
 			return engines

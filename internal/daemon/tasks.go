@@ -54,7 +54,7 @@ func (n *Daemon) serveTasks() {
 	examineTask.Serve(n.Node, n.examine)
 	n.firewall.Serve()
 	n.programs.Serve(n.Node)
-	n.backups.Serve()
+	n.backups.RegisterTasks()
 	n.restores.Serve()
 	n.restores.ServeTables()
 	n.majors.Serve()

@@ -127,7 +127,7 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 		return err
 	}
 	if !r.Clone {
-		if err := r.Key.Renew(ctx, r.Paths, r.saved.Keys, r.saved.Sealing, r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
+		if err := r.Key.WriteRestoredSettings(ctx, r.Paths, r.saved.Keys, r.saved.Sealing, r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
 			return err
 		}
 	}

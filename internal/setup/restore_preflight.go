@@ -48,7 +48,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		}
 	}
 	r.Progress("looking at %s", r.Key.Store)
-	engine, repo, err := r.Key.Open(r.dir, install.DefaultDataDir(r.Paths, 1), user)
+	engine, repo, err := r.Key.OpenRepository(r.dir, install.DefaultDataDir(r.Paths, 1), user)
 	if err != nil {
 		return err
 	}

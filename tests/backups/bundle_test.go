@@ -113,7 +113,7 @@ func openRepository(t *testing.T, key backup.RecoveryKey, program string) (pgbac
 	uid, gid, _, err := host.LookupUser("postgres")
 	clustertest.Must(t, err)
 	dir := filepath.Dir(program)
-	engine, repo, err := key.Open(dir, dir, &syscall.Credential{Uid: uid, Gid: gid})
+	engine, repo, err := key.OpenRepository(dir, dir, &syscall.Credential{Uid: uid, Gid: gid})
 	clustertest.Must(t, err)
 	engine.Program = program
 	return engine, repo

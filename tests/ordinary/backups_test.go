@@ -186,7 +186,7 @@ func scheduled(t *testing.T, c *clustertest.Cluster, store string) {
 			}
 		}
 		put(restore.KeyCheck, api.RestoreCheck{Node: old, Started: began.AddDate(0, 0, -8)})
-		put(backup.KeySeen, seen)
+		put(backup.KeyStatus, seen)
 		s = c.Await(t, next, "the restore check that is due", func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(began) })
 		if s.Backups.Check.Problem != "" || s.Backups.Check.Size == 0 {
 			t.Errorf("the restore check: %+v", s.Backups.Check)

@@ -1,10 +1,10 @@
-// Package backup decides about backups of the database: when one is due, which node makes
-// it, whether there is room, and what a successor has to archive for a primary that is lost.
+// Package backup manages database backups and WAL archiving. It schedules backups, chooses the node that takes them, guards free
+// space, and archives the WAL that a lost primary left unarchived.
 //
 // Invariants:
 //
-//   - A backup holds no lock of the cluster: a failover or a switchover never waits for one.
-//   - There is always a full backup. None is removed before there is another.
+//   - A backup holds no cluster lock, so it never delays a failover or switchover.
+//   - The last full backup is never deleted.
 package backup
 
 import (
@@ -24,46 +24,46 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// Backups are those of a cluster, as one of its nodes sees them.
-type Backups struct {
-	n      *node.Node
-	host   Host
-	made   making
-	stored memory
+// Manager runs one node's share of the cluster's backups and WAL archiving.
+type Manager struct {
+	n        *node.Node
+	host     Host
+	running  runningBackup
+	settings settingsCache
 
 	tablespaces tablespaceLog
 
-	began      time.Time // of this daemon
-	ready      readiness
-	preparing  sync.Mutex // held while a repository is made on a node's disk
-	proving    sync.Mutex // held while a repository is tested
-	installing atomic.Bool
-	held       atomic.Int64 // until when nothing is archived, as PostgreSQL stops; see LetStop
+	startedAt    time.Time // daemon start
+	readiness    repoReadiness
+	prepareMu    sync.Mutex // held while creating a node-local repository
+	probeMu      sync.Mutex // held while a repository is tested
+	installing   atomic.Bool
+	blockedUntil atomic.Int64 // archiving is blocked until this UnixNano time; see UnblockShutdown
 }
 
-// New knows the backups that this node and others make. By itself it does nothing.
-func New(n *node.Node, host Host) *Backups {
-	b := &Backups{n: n, host: host, began: time.Now()}
+// New returns a Manager. It starts no background work.
+func New(n *node.Node, host Host) *Manager {
+	b := &Manager{n: n, host: host, startedAt: time.Now()}
 	if host.Settings == nil {
 		b.host.Settings = func() Settings { s, _, _ := b.Settings(); return s }
 	}
 	if host.Engine == nil {
-		b.host.Engine, b.host.Free = b.engine, b.free
+		b.host.Engine, b.host.FreeSpace = b.engine, b.freeSpace
 	}
 	return b
 }
 
-// Operations are all that can be asked for.
-func (b *Backups) Operations() []ops.Spec {
+// Operations returns the backup operations.
+func (b *Manager) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpBackupNow, ops.DataNode, b.planNow, b.now),
-		ops.Implement(api.OpBackupOn, ops.DataNode, b.planOn, b.on),
-		ops.Implement(api.OpBackupOff, ops.DataNode, b.planOff, b.off),
+		ops.Implement(api.OpBackupNow, ops.DataNode, b.planBackup, b.runBackup),
+		ops.Implement(api.OpBackupOn, ops.DataNode, b.planEnable, b.enable),
+		ops.Implement(api.OpBackupOff, ops.DataNode, b.planDisable, b.disable),
 	}
 }
 
-// observe looks at everything that a backup depends on.
-func (b *Backups) observe(ctx context.Context, n *node.Node) (observation, error) {
+// observe collects the cluster state that a backup depends on.
+func (b *Manager) observe(ctx context.Context, n *node.Node) (observation, error) {
 	h, _, err := switchover.Observe(ctx, n)
 	o := observation{Observation: h, nodes: map[string]State{}}
 	if err != nil {
@@ -78,39 +78,38 @@ func (b *Backups) observe(ctx context.Context, n *node.Node) (observation, error
 	return o, nil
 }
 
-// choose decides who makes the backup, and of which kind: the first is always a full one.
-func (b *Backups) choose(ctx context.Context, n *node.Node, req api.BackupRequest) (name string, o observation, kind kind, err error) {
+// chooseNodeAndKind selects the node and the backup type. The first backup is always full.
+func (b *Manager) chooseNodeAndKind(ctx context.Context, n *node.Node, req api.BackupRequest) (name string, o observation, kind backupKind, err error) {
 	if o, err = b.observe(ctx, n); err != nil {
-		return "", o, none, err
+		return "", o, kindNone, err
 	}
 	if name, err = decideNode(o, b.host.Settings().From); err != nil {
-		return "", o, none, err
+		return "", o, kindNone, err
 	}
 	s := o.nodes[name]
 	switch {
 	case s.Problem != "":
-		return "", o, none, cluster.Refusal(cluster.CodeConflict, "%s cannot make a backup: %s", name, s.Problem)
+		return "", o, kindNone, cluster.Refusal(cluster.CodeConflict, "%s cannot make a backup: %s", name, s.Problem)
 	case req.Full || len(s.Backups) == 0:
-		return name, o, full, nil
+		return name, o, kindFull, nil
 	}
-	return name, o, incremental, nil
+	return name, o, kindIncremental, nil
 }
 
-func (b *Backups) planNow(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
-	if v, _ := b.stored.get(); v.On && v.onDisks() {
-		return api.Plan{Title: "Make a backup on the disks of " + strings.Join(v.holders(), " and "), Steps: []string{"Each copies its own database."}}, nil
+func (b *Manager) planBackup(ctx context.Context, n *node.Node, req api.BackupRequest) (api.Plan, error) {
+	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
+		return api.Plan{Title: "Make a backup on the disks of " + strings.Join(v.repoNodes(), " and "), Steps: []string{"Each copies its own database."}}, nil
 	}
-	name, o, kind, err := b.choose(ctx, n, req)
+	name, o, kind, err := b.chooseNodeAndKind(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return words(name, o, kind), nil
+	return backupPlan(name, o, kind), nil
 }
 
-// words tells what a backup does.
-func words(name string, o observation, kind kind) api.Plan {
+func backupPlan(name string, o observation, kind backupKind) api.Plan {
 	p := api.Plan{Title: fmt.Sprintf("Make a backup on %s", name)}
-	if kind == full {
+	if kind == kindFull {
 		p.Steps = []string{fmt.Sprintf("It copies the whole database: %s.", config.FormatBytes(uint64(o.nodes[name].Size)))}
 	} else {
 		p.Steps = []string{"It copies what has changed since the last one."}
@@ -121,16 +120,16 @@ func words(name string, o observation, kind kind) api.Plan {
 	return p
 }
 
-// now makes a backup on the node that is best for it.
-func (b *Backups) now(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
-	if v, _ := b.stored.get(); v.On && v.onDisks() {
-		return b.nowOnDisks(ctx, n, r, v, req)
+// runBackup implements pgha backup now.
+func (b *Manager) runBackup(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
+	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
+		return b.backUpToLocalRepos(ctx, n, r, v, req)
 	}
-	return b.nowInStore(ctx, n, r, req)
+	return b.backUpToExternalRepo(ctx, n, r, req)
 }
 
-func (b *Backups) nowInStore(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
-	name, _, kind, err := b.choose(ctx, n, req)
+func (b *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupRequest) (api.BackupResult, error) {
+	name, _, kind, err := b.chooseNodeAndKind(ctx, n, req)
 	if err != nil {
 		return api.BackupResult{}, err
 	}
@@ -138,79 +137,78 @@ func (b *Backups) nowInStore(ctx context.Context, n *node.Node, r *ops.Run, req 
 	if err != nil {
 		return api.BackupResult{}, err
 	}
-	return makeOn(ctx, n, r, m, kind)
+	return backUpOnNode(ctx, n, r, m, kind)
 }
 
-// makeOn has a node make a backup, and tells how far it is.
-func makeOn(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kind kind) (out api.BackupResult, err error) {
+// backUpOnNode takes a backup on m and reports its progress.
+func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kind backupKind) (out api.BackupResult, err error) {
 	name := m.Name
 	r.Say("%s: making the backup (%s)", name, kind)
 	r.Leaves("the backup on %s is not whole; those before it are as they were, and the next one goes on from its large files", name)
-	began := time.Now()
-	made, err := ops.WithProgress(r, name, func() (float64, string) {
-		p, _ := ProgressTask.On(ctx, n, m, node.None{}) // MakeTask reports a node that fails
+	start := time.Now()
+	backup, err := ops.WithProgress(r, name, func() (float64, string) {
+		p, _ := ProgressTask.On(ctx, n, m, node.None{}) // BackupTask reports node failures
 		return p.Done, ""
-	}, func() (api.Backup, error) { return MakeTask.On(ctx, n, m, MakeRequest{Full: kind == full}) })
+	}, func() (api.Backup, error) { return BackupTask.On(ctx, n, m, Request{Full: kind == kindFull}) })
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) && refusal.Code == cluster.CodeConflict {
-		r.Leaves("") // nothing was begun
+		r.Leaves("") // the backup never started
 	}
 	if err != nil {
 		return out, err
 	}
-	size, took := config.FormatBytes(uint64(made.Stored)), time.Since(began).Round(time.Second)
-	if made.Damaged {
-		r.Say("%s: WARNING: %s (%s in %s)", name, made.DamageText(), size, took)
+	size, elapsed := config.FormatBytes(uint64(backup.Stored)), time.Since(start).Round(time.Second)
+	if backup.Damaged {
+		r.Say("%s: WARNING: %s (%s in %s)", name, backup.DamageText(), size, elapsed)
 	} else {
-		r.Say("%s: the backup %s is whole: %s in %s", name, made.Label, size, took)
+		r.Say("%s: the backup %s is whole: %s in %s", name, backup.Label, size, elapsed)
 	}
-	n.Event(api.EventOperation, name, r.Actor(), "the backup %s was made (%s)", made.Label, kind)
-	return api.BackupResult{Node: name, Backup: made}, nil
+	n.Event(api.EventOperation, name, r.Actor(), "the backup %s was made (%s)", backup.Label, kind)
+	return api.BackupResult{Node: name, Backup: backup}, nil
 }
 
-// InStore lists the backups of the store, which is the same for all nodes.
-func (b *Backups) InStore(ctx context.Context) ([]api.Backup, error) {
+// ListRepository lists the backups in the repository. All nodes get the same result.
+func (b *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 	engine, repo := b.host.Engine()
 	if engine == nil {
 		return nil, cluster.Refusal(cluster.CodeConflict, "backups are off: pgha backup on")
 	}
 	out := []api.Backup{}
-	if v, _ := b.stored.get(); v.On && v.onDisks() {
+	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
 		info, err := engine.Info(ctx)
-		for _, made := range info.Backups {
-			b := shown(made)
-			b.Node = v.Disks[made.Repo-1]
+		for _, backup := range info.Backups {
+			b := toAPIBackup(backup)
+			b.Node = v.Disks[backup.Repo-1]
 			out = append(out, b)
 		}
-		return out, refused(err)
+		return out, toRefusal(err)
 	}
-	info, err := read(ctx, engine, repo)
+	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
-		return nil, refused(err)
+		return nil, toRefusal(err)
 	}
-	for _, made := range info.Backups {
-		out = append(out, shown(made))
+	for _, backup := range info.Backups {
+		out = append(out, toAPIBackup(backup))
 	}
 	return out, nil
 }
 
-// List lists the backups that there are, by the node that answers: where each has a
-// repository on its own disk, each has others.
-func (b *Backups) List(ctx context.Context, n *node.Node) (map[string][]api.Backup, error) {
+// ListByNode lists the backups that each reachable node reports. With node-local repositories, the lists differ.
+func (b *Manager) ListByNode(ctx context.Context, n *node.Node) (map[string][]api.Backup, error) {
 	out := map[string][]api.Backup{}
-	var failed error
+	var lastErr error
 	for name, a := range StateTask.OnAll(ctx, n, node.None{}) {
 		switch {
 		case a.Err != nil:
-			failed = fmt.Errorf("ask %s for its backups: %w", name, a.Err)
+			lastErr = fmt.Errorf("ask %s for its backups: %w", name, a.Err)
 		case a.Value.Problem != "":
-			failed = cluster.Refusal(cluster.CodeUnavailable, "%s cannot list backups: %s", name, a.Value.Problem)
+			lastErr = cluster.Refusal(cluster.CodeUnavailable, "%s cannot list backups: %s", name, a.Value.Problem)
 		case a.Value.On:
 			out[name] = a.Value.Backups
 		}
 	}
 	if len(out) > 0 {
-		return out, nil // one that is away does not hide the others' backups
+		return out, nil // an unreachable node must not hide the others' backups
 	}
-	return out, failed
+	return out, lastErr
 }

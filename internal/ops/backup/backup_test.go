@@ -20,38 +20,38 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// shelf is an engine whose store is a list.
-type shelf struct {
-	backups []pgbackrest.Backup
-	made    int
-	problem error         // of the repository
-	fails   error         // the next backup
-	hold    chan struct{} // a backup waits for it, if there is one
-	begun   chan struct{} // hears of a backup that waits
+// fakeEngine is an in-memory Engine.
+type fakeEngine struct {
+	backups   []pgbackrest.Backup
+	count     int
+	repoErr   error
+	backupErr error
+	release   chan struct{} // if set, Backup blocks on it
+	started   chan struct{} // signalled when Backup blocks
 }
 
-func (s *shelf) Info(context.Context) (pgbackrest.Info, error) {
+func (s *fakeEngine) Info(context.Context) (pgbackrest.Info, error) {
 	// Another repository has a backup too.
 	other := pgbackrest.Backup{Label: "other", Repo: 1, Full: true}
-	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}, {Number: 3, Problem: s.problem}}, Backups: append([]pgbackrest.Backup{other}, s.backups...)}, nil
+	return pgbackrest.Info{Repos: []pgbackrest.RepoInfo{{Number: 1}, {Number: 3, Problem: s.repoErr}}, Backups: append([]pgbackrest.Backup{other}, s.backups...)}, nil
 }
 
-func (s *shelf) Backup(_ context.Context, repo int, full bool, progress pgbackrest.Progress) error {
+func (s *fakeEngine) Backup(_ context.Context, repo int, full bool, progress pgbackrest.Progress) error {
 	progress(0.25)
-	if s.hold != nil {
-		s.begun <- struct{}{}
-		<-s.hold
+	if s.release != nil {
+		s.started <- struct{}{}
+		<-s.release
 	}
-	if s.fails != nil {
-		return s.fails
+	if s.backupErr != nil {
+		return s.backupErr
 	}
-	b := pgbackrest.Backup{Label: fmt.Sprintf("%d%v", s.made, full), Repo: repo, Full: full, Stored: 100}
-	s.made++
+	b := pgbackrest.Backup{Label: fmt.Sprintf("%d%v", s.count, full), Repo: repo, Full: full, Stored: 100}
+	s.count++
 	s.backups = append(s.backups, b)
 	return nil
 }
 
-func (s *shelf) Remove(_ context.Context, _ int, label string) error {
+func (s *fakeEngine) Remove(_ context.Context, _ int, label string) error {
 	if s.backups[0].Label != label {
 		return errors.New("not the oldest")
 	}
@@ -59,8 +59,8 @@ func (s *shelf) Remove(_ context.Context, _ int, label string) error {
 	return nil
 }
 
-// newNode is a data node n1 with backups in a shelf; nil: they are off.
-func newNode(t *testing.T, role cluster.NodeRole, s *shelf, free int64) (*node.Node, *Backups) {
+// newNode returns a node n1 that backs up to s. With a nil s, backups are off.
+func newNode(t *testing.T, role cluster.NodeRole, s *fakeEngine, free int64) (*node.Node, *Manager) {
 	t.Helper()
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: role}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	n.Remember(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
@@ -72,15 +72,14 @@ func newNode(t *testing.T, role cluster.NodeRole, s *shelf, free int64) (*node.N
 			}
 			return s, 3
 		},
-		Free: func() int64 { return free },
-		Size: func(context.Context) (int64, error) { return 1000, nil },
+		FreeSpace:    func() int64 { return free },
+		DatabaseSize: func(context.Context) (int64, error) { return 1000, nil },
 	})
-	b.Serve()
+	b.RegisterTasks()
 	return n, b
 }
 
-// What cannot be done says why, before anything is begun.
-func TestRefusals(t *testing.T) {
+func TestBackupRefusedBeforeStart(t *testing.T) {
 	for _, tc := range []struct {
 		name, req string
 		code      cluster.Code
@@ -89,12 +88,12 @@ func TestRefusals(t *testing.T) {
 		{"a wish that nobody knows", `{"colour":"red"}`, cluster.CodeBadRequest, "colour"},
 		{"without etcd", `{"full":true}`, cluster.CodeUnavailable, "not ready"},
 	} {
-		n, b := newNode(t, cluster.RoleData, &shelf{}, -1)
+		n, b := newNode(t, cluster.RoleData, &fakeEngine{}, -1)
 		for _, op := range b.Operations()[:1] {
 			r := ops.NewRun(op.Name, "root@n", n.Log, func(l api.OperationLine) { t.Errorf("%s, %s: %+v", op.Name, tc.name, l) })
 			_, err := op.Run(t.Context(), n, r, json.RawMessage(tc.req))
-			_, planned := op.Plan(t.Context(), n, json.RawMessage(tc.req))
-			for _, err := range []error{err, planned} {
+			_, planErr := op.Plan(t.Context(), n, json.RawMessage(tc.req))
+			for _, err := range []error{err, planErr} {
 				var refusal *cluster.Error
 				if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.Left() != "" {
 					t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.Left())
@@ -104,31 +103,30 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A node makes backups, and the oldest gives way when there is no room for another.
-func TestMake(t *testing.T) {
+func TestBackupDeletesOldestWhenFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &shelf{}
+		s := &fakeEngine{}
 		n, b := newNode(t, cluster.RoleData, s, 2000)
 		var steps []string
 		r := ops.NewRun("backup-now", "root@n1", n.Log, func(l api.OperationLine) { steps = append(steps, l.Step) })
 		self := n.World().Members[0]
-		for _, kind := range []kind{full, incremental, full} {
-			out, err := makeOn(t.Context(), n, r, self, kind)
-			if err != nil || out.Node != "n1" || out.Backup.Full != (kind == full) {
+		for _, kind := range []backupKind{kindFull, kindIncremental, kindFull} {
+			out, err := backUpOnNode(t.Context(), n, r, self, kind)
+			if err != nil || out.Node != "n1" || out.Backup.Full != (kind == kindFull) {
 				t.Fatalf("%s: %+v, %v", kind, out, err)
 			}
 		}
 		if len(steps) != 6 || !strings.Contains(steps[1], "is whole") {
 			t.Errorf("told: %q", steps)
 		}
-		b.host.Free = func() int64 { return 20 }
-		if _, err := makeOn(t.Context(), n, r, self, full); err != nil {
+		b.host.FreeSpace = func() int64 { return 20 }
+		if _, err := backUpOnNode(t.Context(), n, r, self, kindFull); err != nil {
 			t.Fatal(err)
 		}
-		list, err := b.List(t.Context(), n)
+		list, err := b.ListByNode(t.Context(), n)
 		var labels []string
-		for _, made := range list["n1"] {
-			labels = append(labels, made.Label)
+		for _, backup := range list["n1"] {
+			labels = append(labels, backup.Label)
 		}
 		if diff := cmp.Diff([]string{"1false", "2true", "3true"}, labels); err != nil || diff != "" {
 			t.Errorf("%v (-want +got):\n%s", err, diff)
@@ -136,47 +134,47 @@ func TestMake(t *testing.T) {
 	})
 }
 
-func TestMakeFails(t *testing.T) {
+func TestBackupFailures(t *testing.T) {
 	for _, tc := range []struct {
-		name  string
-		shelf *shelf
-		free  int64
-		want  string
-		begun bool
+		name    string
+		engine  *fakeEngine
+		free    int64
+		want    string
+		started bool
 	}{
 		{"off", nil, -1, "off on n1", false},
-		{"no room", &shelf{}, 10, "make room", false},
-		{"a store that cannot be read", &shelf{problem: errors.New("this passphrase does not open it")}, -1, "passphrase", true},
-		{"a backup that fails", &shelf{fails: errors.New("the store does not answer")}, -1, "does not answer", true},
+		{"no room", &fakeEngine{}, 10, "make room", false},
+		{"a store that cannot be read", &fakeEngine{repoErr: errors.New("this passphrase does not open it")}, -1, "passphrase", true},
+		{"a backup that fails", &fakeEngine{backupErr: errors.New("the store does not answer")}, -1, "does not answer", true},
 	} {
-		n, _ := newNode(t, cluster.RoleData, tc.shelf, tc.free)
+		n, _ := newNode(t, cluster.RoleData, tc.engine, tc.free)
 		r := ops.NewRun("backup-now", "root@n1", n.Log, func(api.OperationLine) {})
-		_, err := makeOn(t.Context(), n, r, n.World().Members[0], full)
-		wants(t, tc.name, err, tc.want)
-		if strings.Contains(r.Left(), "those before it are as they were") != tc.begun {
+		_, err := backUpOnNode(t.Context(), n, r, n.World().Members[0], kindFull)
+		checkError(t, tc.name, err, tc.want)
+		if strings.Contains(r.Left(), "those before it are as they were") != tc.started {
 			t.Errorf("%s: %q is left", tc.name, r.Left())
 		}
 	}
 }
 
-// One at a time; how far it is can be asked meanwhile.
-func TestOneAtATime(t *testing.T) {
+// Progress must stay available while the first backup runs.
+func TestConcurrentBackupIsRefused(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &shelf{hold: make(chan struct{}), begun: make(chan struct{})}
+		s := &fakeEngine{release: make(chan struct{}), started: make(chan struct{})}
 		n, b := newNode(t, cluster.RoleData, s, -1)
 		self := n.World().Members[0]
 		first := make(chan error)
 		go func() {
-			_, err := MakeTask.On(t.Context(), n, self, MakeRequest{Full: true})
+			_, err := BackupTask.On(t.Context(), n, self, Request{Full: true})
 			first <- err
 		}()
-		<-s.begun
-		_, err := MakeTask.On(t.Context(), n, self, MakeRequest{})
-		wants(t, "the second", err, "a backup runs on n1 already")
+		<-s.started
+		_, err := BackupTask.On(t.Context(), n, self, Request{})
+		checkError(t, "the second", err, "a backup runs on n1 already")
 		if p, err := ProgressTask.On(t.Context(), n, self, node.None{}); err != nil || p.Done != 0.25 {
 			t.Errorf("progress: %+v, %v", p, err)
 		}
-		close(s.hold)
+		close(s.release)
 		if err := <-first; err != nil {
 			t.Error(err)
 		}
@@ -186,13 +184,13 @@ func TestOneAtATime(t *testing.T) {
 	})
 }
 
-func TestWords(t *testing.T) {
-	o := aPair()
+func TestBackupPlan(t *testing.T) {
+	o := healthyPair()
 	o.nodes["n1"] = State{On: true, Size: 3 << 30}
-	if got, want := words("n1", o, full).String(), "Make a backup on n1:\n  It copies the whole database: 3.0 GB.\n  n1 is the primary, and reads its files in the background.\n"; got != want {
+	if got, want := backupPlan("n1", o, kindFull).String(), "Make a backup on n1:\n  It copies the whole database: 3.0 GB.\n  n1 is the primary, and reads its files in the background.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
-	if got, want := words("n2", o, incremental).String(), "Make a backup on n2:\n  It copies what has changed since the last one.\n"; got != want {
+	if got, want := backupPlan("n2", o, kindIncremental).String(), "Make a backup on n2:\n  It copies what has changed since the last one.\n"; got != want {
 		t.Errorf("got %q, want %q", got, want)
 	}
 }

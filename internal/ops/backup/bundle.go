@@ -29,7 +29,7 @@ type Bundle struct {
 }
 
 const (
-	// bundleLabel is the label for key derivation and sealing, and the file name of a legacy bundle.
+	// bundleLabel is the label for key derivation and encryption, and the file name of a legacy bundle.
 	bundleLabel  = "pgha-cluster"
 	bundlePrefix = "pgha.bundle."
 	copySuffix   = ".copy"
@@ -50,8 +50,8 @@ func bundleName(node string, g selffence.Generation) string {
 	return fmt.Sprintf("%s%d.%x", bundlePrefix, g.Number, sum[:8])
 }
 
-// stateKey returns the key that seals bundles. It is derived from the data nodes' sealing key.
-func (b *Backups) stateKey() ([]byte, error) {
+// bundleKey returns the key that encrypts bundles. It is derived from the data nodes' sealing key.
+func (b *Manager) bundleKey() ([]byte, error) {
 	key, err := hkdf.Key(sha256.New, b.n.Sealing[:], nil, bundleLabel, len(cluster.SealingKey{}))
 	if err != nil {
 		return nil, fmt.Errorf("derive the key of the recovery bundle: %w", err)
@@ -59,18 +59,18 @@ func (b *Backups) stateKey() ([]byte, error) {
 	return key, nil
 }
 
-// storingBundle orders this daemon's writes, so that an older state cannot replace a newer one.
-var storingBundle sync.Mutex
+// bundleWriteMu orders this daemon's writes, so that an older state cannot replace a newer one.
+var bundleWriteMu sync.Mutex
 
 // storeBundle stores the cluster's present state twice, so that one damaged file does not prevent a recovery.
 // Repositories on the nodes' own disks get no bundle, because they have no recovery key.
-func (b *Backups) storeBundle(ctx context.Context, engine Engine, repo int) error {
+func (b *Manager) storeBundle(ctx context.Context, engine Engine, repo int) error {
 	store, ok := engine.(attacher)
-	if !ok || b.host.State == nil || repo != storeNumber {
+	if !ok || b.host.State == nil || repo != externalRepo {
 		return nil
 	}
-	storingBundle.Lock()
-	defer storingBundle.Unlock()
+	bundleWriteMu.Lock()
+	defer bundleWriteMu.Unlock()
 	g := b.host.Generation()
 	g.Former = nil
 	state, err := b.host.State(ctx)
@@ -81,7 +81,7 @@ func (b *Backups) storeBundle(ctx context.Context, engine Engine, repo int) erro
 	if err != nil {
 		return fmt.Errorf("encode the recovery bundle: %w", err)
 	}
-	key, err := b.stateKey()
+	key, err := b.bundleKey()
 	if err != nil {
 		return err
 	}
@@ -91,9 +91,9 @@ func (b *Backups) storeBundle(ctx context.Context, engine Engine, repo int) erro
 	}
 	name := bundleName(b.n.Config.Name, g)
 	if err := store.Attach(ctx, name, data); err != nil {
-		return refused(err)
+		return toRefusal(err)
 	}
-	return refused(store.Attach(ctx, name+copySuffix, data))
+	return toRefusal(store.Attach(ctx, name+copySuffix, data))
 }
 
 var errNoBundle = cluster.Refusal(cluster.CodeConflict, "the store has no readable recovery bundle, "+
@@ -117,30 +117,30 @@ func (k RecoveryKey) Bundles(ctx context.Context, store attacher, repo int, back
 		if !strings.Contains(file, bundlePrefix) {
 			continue
 		}
-		bundle, err := k.openBundle(store.Attachment(ctx, repo, file))
-		if unreadable(err) {
-			bundle, err = k.openBundle(store.Attachment(ctx, repo, file+copySuffix))
+		bundle, err := k.decryptBundle(store.Attachment(ctx, repo, file))
+		if isMissingOrDamaged(err) {
+			bundle, err = k.decryptBundle(store.Attachment(ctx, repo, file+copySuffix))
 		}
 		switch {
 		case err == nil:
 			all = append(all, bundle)
-		case unreadable(err):
+		case isMissingOrDamaged(err):
 			damaged = append(damaged, file)
 		default:
 			return nil, nil, err
 		}
 	}
 	// The newest backup is always read: after a downgrade of pgha, its legacy bundle is the newest.
-	for _, made := range slices.Backward(backups) {
-		bundle, err := k.openBundle(store.BackupFile(ctx, repo, made.Label, bundleLabel))
+	for _, backup := range slices.Backward(backups) {
+		bundle, err := k.decryptBundle(store.BackupFile(ctx, repo, backup.Label, bundleLabel))
 		switch {
 		case err == nil:
 			bundle.Legacy = true
 			all = append(all, bundle)
-		case !unreadable(err):
+		case !isMissingOrDamaged(err):
 			return nil, nil, err
 		case !errors.Is(err, fs.ErrNotExist):
-			damaged = append(damaged, made.Label+"/"+bundleLabel)
+			damaged = append(damaged, backup.Label+"/"+bundleLabel)
 		}
 		if len(all) > 0 {
 			break
@@ -152,13 +152,13 @@ func (k RecoveryKey) Bundles(ctx context.Context, store attacher, repo int, back
 	return all, damaged, nil
 }
 
-// unreadable reports whether a file is missing or damaged, so that reading it again would not help.
-func unreadable(err error) bool {
+// isMissingOrDamaged reports whether a read failed permanently, so that a retry would not help.
+func isMissingOrDamaged(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, pgbackrest.ErrDamaged) || errors.Is(err, cluster.ErrSealed)
 }
 
-// openBundle decrypts and decodes the result of a read.
-func (k RecoveryKey) openBundle(data []byte, readErr error) (out Bundle, err error) {
+// decryptBundle decrypts and decodes the result of a read.
+func (k RecoveryKey) decryptBundle(data []byte, readErr error) (out Bundle, err error) {
 	if readErr != nil {
 		return out, readErr
 	}
@@ -176,14 +176,14 @@ func (k RecoveryKey) openBundle(data []byte, readErr error) (out Bundle, err err
 	return out, nil
 }
 
-// compare reports the bundles' generations to this node. Hosts that were believed lost can learn only from the repository
+// checkBundles reports the bundles' generations to this node. Hosts that were presumed lost can learn only from the repository
 // that their cluster was restored elsewhere. If a bundle is damaged, or all are of earlier generations, it stores a new one.
-func (b *Backups) compare(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) error {
+func (b *Manager) checkBundles(ctx context.Context, engine Engine, repo int, backups []pgbackrest.Backup) error {
 	store, ok := engine.(attacher)
-	if !ok || repo != storeNumber || b.host.Heard == nil || b.host.Generation().Number == 0 || len(backups) == 0 {
+	if !ok || repo != externalRepo || b.host.ObserveGeneration == nil || b.host.Generation().Number == 0 || len(backups) == 0 {
 		return nil
 	}
-	key, err := b.stateKey()
+	key, err := b.bundleKey()
 	if err != nil {
 		return err
 	}
@@ -193,7 +193,7 @@ func (b *Backups) compare(ctx context.Context, engine Engine, repo int, backups 
 	}
 	outdated := true
 	for _, bundle := range all {
-		outdated = b.host.Heard(bundle.Generation) && outdated
+		outdated = b.host.ObserveGeneration(bundle.Generation) && outdated
 	}
 	if outdated || len(damaged) > 0 {
 		return b.storeBundle(ctx, engine, repo)

@@ -55,13 +55,13 @@ func (f fakeAttacher) BackupFile(ctx context.Context, repo int, backup, name str
 }
 
 // bundleWriter returns a node that stores the values behind the pointers, and its recovery key.
-func bundleWriter(t *testing.T, state *string, generation *uint64) (*Backups, RecoveryKey) {
+func bundleWriter(t *testing.T, state *string, generation *uint64) (*Manager, RecoveryKey) {
 	t.Helper()
-	_, b := newNode(t, cluster.RoleData, &shelf{}, -1)
+	_, b := newNode(t, cluster.RoleData, &fakeEngine{}, -1)
 	b.n.Sealing = &cluster.SealingKey{1}
 	b.host.State = func(context.Context) ([]byte, error) { return []byte(*state), nil }
 	b.host.Generation = func() selffence.Generation { return selffence.Generation{Number: *generation} }
-	key, err := b.stateKey()
+	key, err := b.bundleKey()
 	must(t, err)
 	return b, RecoveryKey{ClusterID: b.n.State.ClusterID, State: key}
 }
@@ -71,13 +71,13 @@ func TestBundles(t *testing.T) {
 	generation := uint64(1)
 	b, key := bundleWriter(t, &state, &generation)
 	name := bundleName(b.n.Config.Name, b.host.Generation())
-	seal := func(text string) []byte {
+	encrypt := func(text string) []byte {
 		state = text
 		store := fakeAttacher{files: map[string][]byte{}}
-		must(t, b.storeBundle(t.Context(), store, storeNumber))
+		must(t, b.storeBundle(t.Context(), store, externalRepo))
 		return store.files[name+copySuffix]
 	}
-	x, y, bad := seal("x"), seal("y"), []byte("bad")
+	x, y, bad := encrypt("x"), encrypt("y"), []byte("bad")
 	type files = map[string][]byte
 	for title, c := range map[string]struct {
 		files   files
@@ -98,7 +98,7 @@ func TestBundles(t *testing.T) {
 		"none":                   {files{"pgha.other": x}, "", 0, errNoBundle},
 	} {
 		backups := []pgbackrest.Backup{{Label: "a"}, {Label: "b"}, {Label: "c"}}
-		all, damaged, err := key.Bundles(t.Context(), fakeAttacher{files: c.files}, storeNumber, backups)
+		all, damaged, err := key.Bundles(t.Context(), fakeAttacher{files: c.files}, externalRepo, backups)
 		got := ""
 		for _, bundle := range all {
 			got += string(bundle.State)
@@ -108,7 +108,7 @@ func TestBundles(t *testing.T) {
 		}
 	}
 	key.State = b.n.Sealing[:]
-	if _, err := key.openBundle(x, nil); !errors.Is(err, cluster.ErrSealed) {
+	if _, err := key.decryptBundle(x, nil); !errors.Is(err, cluster.ErrSealed) {
 		t.Errorf("with another key: %v", err)
 	}
 }
@@ -124,7 +124,7 @@ func TestReleasedBundle(t *testing.T) {
 		"1847ee98ae8e988ade09a0a0cf3be3")
 	must(t, err)
 	store := fakeAttacher{files: map[string][]byte{"a/pgha-cluster": data}}
-	all, _, err := key.Bundles(t.Context(), store, storeNumber, []pgbackrest.Backup{{Label: "a"}})
+	all, _, err := key.Bundles(t.Context(), store, externalRepo, []pgbackrest.Backup{{Label: "a"}})
 	must(t, err)
 	if b := all[0]; string(b.State) != "state" || b.Generation.Number != 2 || b.SegmentSize != pgbackrest.DefaultSegmentSize || !b.Legacy {
 		t.Errorf("read %+v", b)
@@ -135,26 +135,26 @@ func TestReleasedBundle(t *testing.T) {
 func TestBundleOfLaterGeneration(t *testing.T) {
 	state, generation := "state", uint64(1)
 	b, _ := bundleWriter(t, &state, &generation)
-	var heard []uint64
-	b.host.Heard = func(g selffence.Generation) bool {
-		heard = append(heard, g.Number)
+	var observed []uint64
+	b.host.ObserveGeneration = func(g selffence.Generation) bool {
+		observed = append(observed, g.Number)
 		return g.Number < generation
 	}
 	store, backups := fakeAttacher{files: map[string][]byte{}}, []pgbackrest.Backup{{Label: "a"}}
 	for _, generation = range []uint64{1, 2} {
-		must(t, b.compare(t.Context(), store, storeNumber, backups))
+		must(t, b.checkBundles(t.Context(), store, externalRepo, backups))
 	}
-	generation, heard = 1, nil
-	must(t, b.storeBundle(t.Context(), store, storeNumber))
-	must(t, b.compare(t.Context(), store, storeNumber, backups))
-	if !slices.Equal(heard, []uint64{1, 2}) {
-		t.Errorf("found the generations %v", heard)
+	generation, observed = 1, nil
+	must(t, b.storeBundle(t.Context(), store, externalRepo))
+	must(t, b.checkBundles(t.Context(), store, externalRepo, backups))
+	if !slices.Equal(observed, []uint64{1, 2}) {
+		t.Errorf("found the generations %v", observed)
 	}
 }
 
 func TestBundleRefresh(t *testing.T) {
-	var r refresher
-	var v stored
+	var r bundleRefresher
+	var v storedSettings
 	var w node.World
 	var failure error
 	now := time.Unix(1e9, 0)
@@ -173,8 +173,8 @@ func TestBundleRefresh(t *testing.T) {
 		{"members", func() { w.Members = []cluster.Member{{Name: "n2"}} }, true, false},
 		{"failed write", func() { v.Secrets.Key.Secret, failure = "new", errNoAnswer }, true, false},
 		{"pause", func() {}, false, false},
-		{"lasting failure", func() { now = now.Add(bundleLate) }, true, true},
-		{"recovery", func() { now, failure = now.Add(bundleRetry), nil }, true, false},
+		{"lasting failure", func() { now = now.Add(bundleReportDelay) }, true, true},
+		{"recovery", func() { now, failure = now.Add(bundleRetryDelay), nil }, true, false},
 	} {
 		step.change()
 		wrote := false
@@ -184,7 +184,7 @@ func TestBundleRefresh(t *testing.T) {
 		}
 	}
 	v.On, v.Settings.Store = true, "file:///mnt"
-	if !wantsBundle(v, w) || wantsBundle(v, node.World{Restoring: &api.Restoring{}}) || wantsBundle(stored{On: true}, w) {
+	if !needsBundle(v, w) || needsBundle(v, node.World{Restoring: &api.Restoring{}}) || needsBundle(storedSettings{On: true}, w) {
 		t.Error("a bundle must be stored only in an external repository, and not during a restore")
 	}
 }

@@ -21,26 +21,25 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// A pgBackRest reaches the disk and the database of another data node over the connections
-// that the daemons have: it runs `pgha backup-channel` as it would SSH, which asks this
-// node's daemon, which asks the other's, which starts the other pgBackRest.
+// pgBackRest reaches another data node's repository and database through the daemons. It runs `pgha backup-channel` in place of
+// SSH. That command connects to the local daemon, which connects to the peer's daemon, which starts the remote pgBackRest.
 
-// served is for how long a pgBackRest that nobody listens to any more may go on.
-const servedEnd = 5 * time.Second
+// remoteExitTimeout is how long a remote pgBackRest may run after its client disconnects.
+const remoteExitTimeout = 5 * time.Second
 
-// Endpoints are what another data node may ask for, and root.
-func (b *Backups) Endpoints() []node.Endpoint {
+// Endpoints returns the HTTP endpoints for other data nodes and for root.
+func (b *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.May("POST "+api.PathBackupChannel, b.serveOther),
+		node.DataMembers.May("POST "+api.PathBackupChannel, b.handlePeerRequest),
 		node.Operator.May("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
-			k, err := b.showKey(r.Context())
+			k, err := b.exportRecoveryKey(r.Context())
 			api.Reply(w, k, err)
 		}),
 	}
 }
 
-// ServeChannel answers PostgreSQL's user on this host, who runs pgBackRest, until ctx ends.
-func (b *Backups) ServeChannel(ctx context.Context) error {
+// ServeChannel serves the local pgBackRest on a socket owned by the PostgreSQL user, until ctx is done.
+func (b *Manager) ServeChannel(ctx context.Context) error {
 	path := b.n.Paths.BackupSocket()
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove old socket: %w", err)
@@ -55,93 +54,93 @@ func (b *Backups) ServeChannel(ctx context.Context) error {
 		return fmt.Errorf("give socket to pgBackRest: %w", err)
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+api.PathBackupChannel, b.connectOther)
+	mux.HandleFunc("POST "+api.PathBackupChannel, b.forwardToPeer)
 	return api.Serve(ctx, l, mux, b.n.Log)
 }
 
-// connectOther connects a pgBackRest of this host with another data node.
-func (b *Backups) connectOther(w http.ResponseWriter, r *http.Request) {
-	var wish pgbackrest.Wish
-	err := api.ReadStrictly(w, r, &wish)
+// forwardToPeer connects a local pgBackRest to another data node.
+func (b *Manager) forwardToPeer(w http.ResponseWriter, r *http.Request) {
+	var req pgbackrest.Wish
+	err := api.ReadStrictly(w, r, &req)
 	if err == nil {
-		err = wish.Validate()
+		err = req.Validate()
 	}
 	var m cluster.Member
 	if err == nil {
-		m, err = b.n.Member(wish.Host)
+		m, err = b.n.Member(req.Host)
 	}
 	if err == nil && m.Role != cluster.RoleData {
 		err = cluster.Refusal(cluster.CodeBadRequest, "%s is a witness", m.Name)
 	}
-	var other io.ReadWriteCloser
+	var peer io.ReadWriteCloser
 	if err == nil {
-		other, err = api.Connect(r.Context(), b.n.Peers.Client, "https://"+m.APIAddr()+api.PathBackupChannel, wish)
+		peer, err = api.Connect(r.Context(), b.n.Peers.Client, "https://"+m.APIAddr()+api.PathBackupChannel, req)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	b.ended(api.Agree(w, other))
+	b.logChannelError(api.Agree(w, peer))
 }
 
-// serveOther starts the pgBackRest that another data node wishes for. It is told by its
-// kind alone, and has this node's own paths.
-func (b *Backups) serveOther(w http.ResponseWriter, r *http.Request) {
-	var wish pgbackrest.Wish
-	err := api.ReadStrictly(w, r, &wish)
-	var s *serving
+// handlePeerRequest starts a remote pgBackRest for another data node. The peer chooses only the kind of process; all paths are
+// this node's.
+func (b *Manager) handlePeerRequest(w http.ResponseWriter, r *http.Request) {
+	var req pgbackrest.Wish
+	err := api.ReadStrictly(w, r, &req)
+	var s *remoteProcess
 	if err == nil {
-		s, err = b.serve(r.Context(), wish)
+		s, err = b.startRemote(r.Context(), req)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	b.ended(api.Agree(w, s))
+	b.logChannelError(api.Agree(w, s))
 }
 
-func (b *Backups) ended(err error) {
+func (b *Manager) logChannelError(err error) {
 	if err != nil {
 		b.n.Log.Debug("a connection of pgBackRest has ended", "err", err)
 	}
 }
 
-// serving is a pgBackRest that does what one on another host wishes.
-type serving struct {
+// remoteProcess is a local pgBackRest that serves a pgBackRest on another host.
+type remoteProcess struct {
 	io.Reader
 	io.WriteCloser
-	cmd *exec.Cmd
-	end context.CancelFunc
+	cmd    *exec.Cmd
+	cancel context.CancelFunc
 }
 
-// serve starts one, and returns when it has said its first word.
-func (b *Backups) serve(ctx context.Context, wish pgbackrest.Wish) (*serving, error) {
-	v, _ := b.stored.get()
-	if v.readsOwnDisk(b.n.Config.Name, wish) {
-		v = stored{Disks: v.Disks}
+// startRemote starts a remoteProcess and waits for its first output.
+func (b *Manager) startRemote(ctx context.Context, req pgbackrest.Wish) (*remoteProcess, error) {
+	v, _ := b.settings.get()
+	if v.isLocalRepoRead(b.n.Config.Name, req) {
+		v = storedSettings{Disks: v.Disks}
 	} else if !v.On {
 		return nil, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
 	}
-	c, _, err := b.config(v)
+	c, _, err := b.buildConfig(v)
 	if err != nil {
 		return nil, err
 	}
-	line, err := c.Serve(wish)
+	argv, err := c.Serve(req)
 	if err != nil {
 		return nil, cluster.Refusal(cluster.CodeBadRequest, "%s: %s", b.n.Config.Name, err)
 	}
-	ctx, end := context.WithCancel(context.WithoutCancel(ctx))
-	cmd := exec.CommandContext(ctx, line[0], line[1:]...)
+	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
+	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
 	cmd.Env, cmd.Dir = pgbackrest.Environment(b.n.Config.PGMajor()), "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: b.runner("").User}
 	priority.LeaveSession(cmd)
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
-	cmd.WaitDelay = servedEnd
-	var said strings.Builder
-	cmd.Stderr = &said
+	cmd.WaitDelay = remoteExitTimeout
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	in, err := cmd.StdinPipe()
 	if err != nil {
-		end()
+		cancel()
 		return nil, fmt.Errorf("run pgBackRest: %w", err)
 	}
 	out, err := cmd.StdoutPipe()
@@ -149,22 +148,22 @@ func (b *Backups) serve(ctx context.Context, wish pgbackrest.Wish) (*serving, er
 		err = cmd.Start()
 	}
 	if err != nil {
-		end()
+		cancel()
 		return nil, fmt.Errorf("run pgBackRest: %w", err)
 	}
-	s := &serving{bufio.NewReader(out), in, cmd, end}
+	s := &remoteProcess{bufio.NewReader(out), in, cmd, cancel}
 	if _, err := s.Reader.(*bufio.Reader).Peek(1); err != nil {
-		_ = s.Close() // why it has ended is what it has said
-		return nil, cluster.Refusal(cluster.CodeUnavailable, "pgBackRest on %s: %s", b.n.Config.Name, strings.TrimSpace(said.String()))
+		_ = s.Close() // stderr has the reason
+		return nil, cluster.Refusal(cluster.CodeUnavailable, "pgBackRest on %s: %s", b.n.Config.Name, strings.TrimSpace(stderr.String()))
 	}
 	return s, nil
 }
 
-// Close ends it, if it has not ended by itself.
-func (s *serving) Close() error {
-	_ = s.WriteCloser.Close() // it ends with its input
-	late := time.AfterFunc(servedEnd, s.end)
-	defer s.end()
-	defer late.Stop()
+// Close stops the process if it is still running.
+func (s *remoteProcess) Close() error {
+	_ = s.WriteCloser.Close() // it exits on EOF
+	timer := time.AfterFunc(remoteExitTimeout, s.cancel)
+	defer s.cancel()
+	defer timer.Stop()
 	return s.cmd.Wait()
 }

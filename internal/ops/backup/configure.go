@@ -8,23 +8,22 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// storeNumber is the repository in a store that all data nodes reach. Those with the
-// numbers before it are on their own disks.
-const storeNumber = 3
+// externalRepo is the number of the repository that all data nodes share. Lower numbers are node-local repositories.
+const externalRepo = 3
 
-// Secrets open a store. They are not needed for the nodes' own disks.
+// Secrets are the credentials of an external repository. Node-local repositories need none.
 type Secrets struct {
 	Passphrase string         `json:"passphrase"` // of the repository; it cannot be changed
 	Key        pgbackrest.Key `json:"key"`
 }
 
-// Configure gives what pgBackRest is told on a data node, and the number of the repository
-// to which it makes backups. disks are those that hold copies where there is no store.
-func Configure(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.Repo) (pgbackrest.Config, int, error) {
+// BuildConfig returns a data node's pgBackRest configuration and the number of the repository that it backs up to. disks are the
+// node-local repositories, used if no external repository is set.
+func BuildConfig(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.Repo) (pgbackrest.Config, int, error) {
 	c := pgbackrest.Config{
 		Repos:   disks,
 		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres,
-		LockDir: n.Paths.BackupRun(), Processes: max(1, host.CPUs()/2), // the rest is PostgreSQL's
+		LockDir: n.Paths.BackupRun(), Processes: max(1, host.CPUs()/2), // leave half to PostgreSQL
 		Connect: n.Paths.BackupConnect(),
 	}
 	if s.Store == "" {
@@ -33,16 +32,16 @@ func Configure(n *node.Node, s Settings, secrets Secrets, disks []pgbackrest.Rep
 				return c, r.Number, nil
 			}
 		}
-		return c, 0, nil // others hold them
+		return c, 0, nil // this node has no repository
 	}
 	store, err := pgbackrest.ParseStore(s.Store)
 	if err != nil {
 		return pgbackrest.Config{}, 0, err
 	}
-	if secrets.Passphrase == "" { // nobody can tell where a mounted directory is
+	if secrets.Passphrase == "" { // even a directory may be a remote mount
 		return pgbackrest.Config{}, 0, errors.New("what may leave the host has to be encrypted: there is no passphrase")
 	}
-	c.Repos = []pgbackrest.Repo{{Number: storeNumber, Store: store, ID: n.State.ClusterID, Passphrase: secrets.Passphrase, Key: secrets.Key, KeepDays: s.Keep()}}
+	c.Repos = []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: n.State.ClusterID, Passphrase: secrets.Passphrase, Key: secrets.Key, KeepDays: s.RetentionDays()}}
 	c.Repos[0].CIFS = store.NeedsCIFS()
-	return c, storeNumber, nil
+	return c, externalRepo, nil
 }

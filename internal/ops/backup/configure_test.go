@@ -11,7 +11,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-func TestConfigure(t *testing.T) {
+func TestBuildConfig(t *testing.T) {
 	file := config.Default()
 	file.Name, file.Role, file.Postgres.DataDir = "n2", cluster.RoleData, "/var/lib/pgha/postgres/15/data"
 	n := node.New(config.DefaultPaths(), file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
@@ -21,7 +21,7 @@ func TestConfigure(t *testing.T) {
 		secrets  Secrets
 		repo     int
 		want     []string // lines of the file
-		why      string
+		wantErr  string
 	}{
 		{"the nodes' disks", Settings{}, Secrets{}, 2, []string{"repo1-host=n1", "repo1-path=/var/lib/pgha/backup/repo/ID", "repo2-path=/var/lib/pgha/backup/repo/ID", "cmd-ssh=/var/lib/pgha/backup/connect", "repo2-retention-full=3", "pg1-path=/var/lib/pgha/postgres/15/data", "pg1-port=5442", "pg1-socket-path=/run/pgha/postgres"}, ""},
 		{"a mount", Settings{Store: "file:///mnt/nfs"}, Secrets{Passphrase: "p"}, 3, []string{"repo3-path=/mnt/nfs/ID", "repo3-cipher-pass=p", "repo3-retention-full=14"}, ""},
@@ -30,12 +30,12 @@ func TestConfigure(t *testing.T) {
 		{"a mount that is not encrypted", Settings{Store: "file:///mnt/nfs"}, Secrets{}, 0, nil, "passphrase"},
 		{"no store at all", Settings{Store: "x"}, Secrets{}, 0, nil, "stores are"},
 	} {
-		c, repo, err := Configure(n, tc.settings, tc.secrets, ownDisks(n, [copies]string{"n1", "n2"}, 3, func(string) bool { return true }))
+		c, repo, err := BuildConfig(n, tc.settings, tc.secrets, localRepos(n, [localRepoCount]string{"n1", "n2"}, 3, func(string) bool { return true }))
 		text := ""
 		if err == nil {
 			text, err = c.Render()
 		}
-		wants(t, tc.name, err, tc.why)
+		checkError(t, tc.name, err, tc.wantErr)
 		if repo != tc.repo {
 			t.Errorf("%s: repository %d, want %d", tc.name, repo, tc.repo)
 		}

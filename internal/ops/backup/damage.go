@@ -17,12 +17,12 @@ type damageLister interface {
 }
 
 // describe converts a backup for the API. For a backup with page checksum errors, it adds the node and the files.
-func (b *Backups) describe(ctx context.Context, engine Engine, made pgbackrest.Backup) api.Backup {
-	out := shown(made)
-	if lister, ok := engine.(damageLister); ok && made.Damaged {
-		d, err := lister.Damage(ctx, made.Repo, made.Label)
+func (b *Manager) describe(ctx context.Context, engine Engine, backup pgbackrest.Backup) api.Backup {
+	out := toAPIBackup(backup)
+	if lister, ok := engine.(damageLister); ok && backup.Damaged {
+		d, err := lister.Damage(ctx, backup.Repo, backup.Label)
 		if err != nil {
-			b.n.Log.Warn("cannot list the damaged files of a backup", "backup", made.Label, "err", err)
+			b.n.Log.Warn("cannot list the damaged files of a backup", "backup", backup.Label, "err", err)
 		}
 		out.DamagedNode, out.DamagedFileCount, out.DamagedFiles = d.Source, len(d.Files), d.Files[:min(len(d.Files), maxDamagedFiles)]
 	}
@@ -46,7 +46,7 @@ func decideProtected(backups []pgbackrest.Backup) []string {
 // decideExpendable returns the oldest full backup that is neither protected nor the newest full one, or "".
 func decideExpendable(backups []pgbackrest.Backup) string {
 	protected := decideProtected(backups)
-	for _, b := range backups[:len(backups)-len(after(backups))] {
+	for _, b := range backups[:len(backups)-len(sinceLastFull(backups))] {
 		if b.Full && !slices.Contains(protected, b.Label) {
 			return b.Label
 		}

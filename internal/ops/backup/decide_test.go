@@ -19,19 +19,19 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// wants checks a decision: a refusal that says why, or none.
-func wants(t *testing.T, what string, err error, why string) {
+// checkError requires err to contain wantErr, or to be nil if wantErr is empty.
+func checkError(t *testing.T, name string, err error, wantErr string) {
 	t.Helper()
-	if why == "" && err != nil || why != "" && (err == nil || !strings.Contains(err.Error(), why)) {
-		t.Errorf("%s: error is %v, want one that says %q", what, err, why)
+	if wantErr == "" && err != nil || wantErr != "" && (err == nil || !strings.Contains(err.Error(), wantErr)) {
+		t.Errorf("%s: error is %v, want one that says %q", name, err, wantErr)
 	}
 }
 
 func TestSettings(t *testing.T) {
 	for _, tc := range []struct {
-		settings Settings
-		keep     int
-		why      string
+		settings  Settings
+		retention int
+		wantErr   string
 	}{
 		{Settings{}, 3, ""},
 		{Settings{Store: "file:///mnt/nfs"}, 14, ""},
@@ -43,9 +43,9 @@ func TestSettings(t *testing.T) {
 		{Settings{KeepDays: -1}, -1, "not -1"},
 		{Settings{From: "n1"}, 3, `"n1"`},
 	} {
-		wants(t, fmt.Sprintf("%+v", tc.settings), tc.settings.Validate(), tc.why)
-		if got := tc.settings.Keep(); got != tc.keep {
-			t.Errorf("%+v: kept for %d days, want %d", tc.settings, got, tc.keep)
+		checkError(t, fmt.Sprintf("%+v", tc.settings), tc.settings.Validate(), tc.wantErr)
+		if got := tc.settings.RetentionDays(); got != tc.retention {
+			t.Errorf("%+v: kept for %d days, want %d", tc.settings, got, tc.retention)
 		}
 	}
 }
@@ -65,46 +65,46 @@ func TestDecideDue(t *testing.T) {
 		}
 		return v
 	}
-	// 20 December 2026 is a Sunday. The cluster is late by 10 minutes.
+	// 20 December 2026 is a Sunday. The jitter is 10 minutes.
 	for _, tc := range []struct {
-		name                  string
-		now, full, any, tried string
-		vain                  int
-		gap                   bool
-		want                  kind
+		name                     string
+		now, full, last, attempt string
+		failures                 int
+		gap                      bool
+		want                     backupKind
 	}{
-		{name: "the first, whatever the time is", now: "2026-12-22 15:00", want: full},
-		{name: "nothing to do", now: "2026-12-22 15:00", full: "2026-12-20 02:10", any: "2026-12-22 02:10", want: none},
-		{name: "a minute before the time", now: "2026-12-23 02:09", full: "2026-12-20 02:10", any: "2026-12-22 02:10", want: none},
-		{name: "at the time", now: "2026-12-23 02:10", full: "2026-12-20 02:10", any: "2026-12-22 02:10", want: incremental},
-		{name: "missed at night, as without a primary", now: "2026-12-23 15:00", full: "2026-12-20 02:10", any: "2026-12-22 02:10", want: incremental},
-		{name: "on Sunday", now: "2026-12-27 02:10", full: "2026-12-20 02:10", any: "2026-12-26 02:10", want: full},
-		{name: "on Monday, the full one was missed", now: "2026-12-28 02:10", full: "2026-12-20 02:10", any: "2026-12-27 03:00", want: full},
-		{name: "missed for weeks", now: "2026-12-22 15:00", full: "2026-11-01 02:10", any: "2026-11-01 02:10", want: full},
-		{name: "one by hand on Saturday does not stand for Sunday's", now: "2026-12-27 02:10", full: "2026-12-26 20:00", any: "2026-12-26 20:00", want: full},
-		{name: "WAL is missing", now: "2026-12-22 15:00", full: "2026-12-20 02:10", any: "2026-12-22 02:10", gap: true, want: full},
-		{name: "one was made, and the store not read since", now: "2026-12-23 02:30", full: "2026-12-20 02:10", any: "2026-12-22 02:10", tried: "2026-12-23 02:10", want: none},
-		{name: "one has just failed", now: "2026-12-23 02:10", full: "2026-12-20 02:10", any: "2026-12-22 02:10", tried: "2026-12-23 02:10", vain: 1, want: none},
-		{name: "one has failed a moment ago", now: "2026-12-23 02:11", full: "2026-12-20 02:10", any: "2026-12-22 02:10", tried: "2026-12-23 02:10", vain: 1, want: incremental},
-		{name: "the third has failed, too", now: "2026-12-23 02:14", full: "2026-12-20 02:10", any: "2026-12-22 02:10", tried: "2026-12-23 02:13", vain: 3, want: none},
-		{name: "many have failed", now: "2026-12-23 02:39", full: "2026-12-20 02:10", any: "2026-12-22 02:10", tried: "2026-12-23 02:10", vain: 99, want: none},
-		{name: "many have failed, the last a while ago", now: "2026-12-23 02:40", full: "2026-12-20 02:10", any: "2026-12-22 02:10", tried: "2026-12-23 02:10", vain: 99, want: incremental},
-		{name: "the first of all has just failed", now: "2026-12-23 02:10", tried: "2026-12-23 02:10", vain: 1, want: none},
-		{name: "the clock goes forward at two", now: "2027-03-28 03:11", full: "2027-03-21 02:10", any: "2027-03-27 02:10", want: full},
-		{name: "the clock goes back at three", now: "2026-10-25 23:00", full: "2026-10-25 02:11", any: "2026-10-25 02:11", want: none},
+		{name: "the first, whatever the time is", now: "2026-12-22 15:00", want: kindFull},
+		{name: "nothing to do", now: "2026-12-22 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindNone},
+		{name: "a minute before the time", now: "2026-12-23 02:09", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindNone},
+		{name: "at the time", now: "2026-12-23 02:10", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindIncremental},
+		{name: "missed at night, as without a primary", now: "2026-12-23 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10", want: kindIncremental},
+		{name: "on Sunday", now: "2026-12-27 02:10", full: "2026-12-20 02:10", last: "2026-12-26 02:10", want: kindFull},
+		{name: "on Monday, the full one was missed", now: "2026-12-28 02:10", full: "2026-12-20 02:10", last: "2026-12-27 03:00", want: kindFull},
+		{name: "missed for weeks", now: "2026-12-22 15:00", full: "2026-11-01 02:10", last: "2026-11-01 02:10", want: kindFull},
+		{name: "one by hand on Saturday does not stand for Sunday's", now: "2026-12-27 02:10", full: "2026-12-26 20:00", last: "2026-12-26 20:00", want: kindFull},
+		{name: "WAL is missing", now: "2026-12-22 15:00", full: "2026-12-20 02:10", last: "2026-12-22 02:10", gap: true, want: kindFull},
+		{name: "one was made, and the store not read since", now: "2026-12-23 02:30", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", want: kindNone},
+		{name: "one has just failed", now: "2026-12-23 02:10", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 1, want: kindNone},
+		{name: "one has failed a moment ago", now: "2026-12-23 02:11", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 1, want: kindIncremental},
+		{name: "the third has failed, too", now: "2026-12-23 02:14", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:13", failures: 3, want: kindNone},
+		{name: "many have failed", now: "2026-12-23 02:39", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 99, want: kindNone},
+		{name: "many have failed, the last a while ago", now: "2026-12-23 02:40", full: "2026-12-20 02:10", last: "2026-12-22 02:10", attempt: "2026-12-23 02:10", failures: 99, want: kindIncremental},
+		{name: "the first of all has just failed", now: "2026-12-23 02:10", attempt: "2026-12-23 02:10", failures: 1, want: kindNone},
+		{name: "the clock goes forward at two", now: "2027-03-28 03:11", full: "2027-03-21 02:10", last: "2027-03-27 02:10", want: kindFull},
+		{name: "the clock goes back at three", now: "2026-10-25 23:00", full: "2026-10-25 02:11", last: "2026-10-25 02:11", want: kindNone},
 	} {
 		s, err := Settings{Full: "sun"}.schedule(10 * time.Minute)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := decideDue(s, past{full: at(tc.full), any: at(tc.any), tried: at(tc.tried), vain: tc.vain, gap: tc.gap}, at(tc.now)); got != tc.want {
+		if got := decideDue(s, backupHistory{lastFull: at(tc.full), lastBackup: at(tc.last), lastAttempt: at(tc.attempt), consecutiveFailures: tc.failures, needsFull: tc.gap}, at(tc.now)); got != tc.want {
 			t.Errorf("%s: %q is due, want %q", tc.name, got, tc.want)
 		}
 	}
 }
 
-// aPair is a primary n1 with a replica n2 in sync, and a witness. Both make backups.
-func aPair() observation {
+// healthyPair returns a primary n1, a synchronous replica n2 and a witness, with backups on.
+func healthyPair() observation {
 	data := func(name, role string) switchover.Member {
 		return switchover.Member{MemberStatus: api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Postgres: role, Sync: role == api.Replica}, Streaming: role == api.Replica}
 	}
@@ -118,11 +118,11 @@ func aPair() observation {
 }
 
 func TestDecideNode(t *testing.T) {
-	for what, tc := range map[string]struct {
-		change func(*observation)
-		from   string
-		want   string
-		why    string
+	for name, tc := range map[string]struct {
+		change  func(*observation)
+		from    string
+		want    string
+		wantErr string
 	}{
 		"a replica in sync":                  {want: "n2"},
 		"the primary, if one says so":        {from: fromPrimary, want: "n1"},
@@ -133,81 +133,80 @@ func TestDecideNode(t *testing.T) {
 		"a replica without a store":          {change: func(o *observation) { o.nodes["n2"] = State{} }, want: "n1"},
 		"a replica that is away":             {change: func(o *observation) { delete(o.nodes, "n2") }, want: "n1"},
 		"a replica in maintenance":           {change: func(o *observation) { o.Members[1].Maintenance = &cluster.Maintenance{} }, want: "n1"},
-		"the cluster is put back":            {change: func(o *observation) { o.Leader, o.restoring = "", &api.Restoring{What: "the restore to latest"} }, why: "the restore to latest is under way"},
-		"no primary":                         {change: func(o *observation) { o.Leader = "" }, why: "no primary"},
-		"a primary that does not answer":     {change: func(o *observation) { delete(o.nodes, "n1") }, why: "n1 does not say"},
-		"backups are off":                    {change: func(o *observation) { o.nodes["n1"] = State{} }, why: "off"},
-		"one runs":                           {change: func(o *observation) { o.nodes["n2"] = State{On: true, Running: true} }, why: "runs on n2"},
+		"the cluster is put back":            {change: func(o *observation) { o.Leader, o.restoring = "", &api.Restoring{What: "the restore to latest"} }, wantErr: "the restore to latest is under way"},
+		"no primary":                         {change: func(o *observation) { o.Leader = "" }, wantErr: "no primary"},
+		"a primary that does not answer":     {change: func(o *observation) { delete(o.nodes, "n1") }, wantErr: "n1 does not say"},
+		"backups are off":                    {change: func(o *observation) { o.nodes["n1"] = State{} }, wantErr: "off"},
+		"one runs":                           {change: func(o *observation) { o.nodes["n2"] = State{On: true, Running: true} }, wantErr: "runs on n2"},
 	} {
-		o := aPair()
+		o := healthyPair()
 		if tc.change != nil {
 			tc.change(&o)
 		}
 		got, err := decideNode(o, tc.from)
-		wants(t, what, err, tc.why)
+		checkError(t, name, err, tc.wantErr)
 		if got != tc.want {
-			t.Errorf("%s: %q makes it, want %q", what, got, tc.want)
+			t.Errorf("%s: %q makes it, want %q", name, got, tc.want)
 		}
 	}
 }
 
-func TestDecideRoom(t *testing.T) {
+func TestDecideFreeSpace(t *testing.T) {
 	two := []pgbackrest.Backup{
 		{Label: "A", Full: true, Stored: 100}, {Label: "Ai", Needs: []string{"A"}, Stored: 40}, {Label: "B", Full: true, Stored: 80}, {Label: "Bi", Needs: []string{"B"}, Stored: 10},
 	}
 	for _, tc := range []struct {
-		name           string
-		free, database int64
-		backups        []pgbackrest.Backup
-		full           bool
-		remove, why    string
+		name            string
+		free, database  int64
+		backups         []pgbackrest.Backup
+		full            bool
+		remove, wantErr string
 	}{
 		{name: "a store that does not tell", free: -1, database: 1000, full: true},
 		{name: "the first, as large as the database", free: 1150, database: 1000, full: true},
-		{name: "the first, with too little room beside it", free: 1149, database: 1000, full: true, why: "make room"},
+		{name: "the first, with too little room beside it", free: 1149, database: 1000, full: true, wantErr: "make room"},
 		{name: "as large as the last full ones", free: 115, database: 1000, backups: two, full: true},
 		{name: "the oldest gives way, with what needs it", free: 0, database: 1000, backups: two, full: true, remove: "A"},
-		{name: "the last full one never gives way", free: 100, database: 1000, backups: two[:2], full: true, why: "make room"},
-		{name: "the oldest would not be enough", free: 0, database: 1000, backups: []pgbackrest.Backup{{Label: "A", Full: true, Stored: 10}, {Label: "B", Full: true, Stored: 80}}, full: true, why: "make room"},
+		{name: "the last full one never gives way", free: 100, database: 1000, backups: two[:2], full: true, wantErr: "make room"},
+		{name: "the oldest would not be enough", free: 0, database: 1000, backups: []pgbackrest.Backup{{Label: "A", Full: true, Stored: 10}, {Label: "B", Full: true, Stored: 80}}, full: true, wantErr: "make room"},
 		{name: "as large as the largest change", free: 46, database: 1000, backups: two},
-		{name: "the first change, which may be of everything", free: 114, database: 1000, backups: two[:1], why: "make room"},
+		{name: "the first change, which may be of everything", free: 114, database: 1000, backups: two[:1], wantErr: "make room"},
 	} {
-		remove, err := decideRoom(tc.free, tc.database, tc.backups, tc.full)
-		wants(t, tc.name, err, tc.why)
+		remove, err := decideFreeSpace(tc.free, tc.database, tc.backups, tc.full)
+		checkError(t, tc.name, err, tc.wantErr)
 		if remove != tc.remove {
 			t.Errorf("%s: %q gives way, want %q", tc.name, remove, tc.remove)
 		}
 	}
 }
 
-// file is the name of a WAL file.
-func file(timeline, number uint32) string {
+func walName(timeline, number uint32) string {
 	return pgbackrest.Segment{Timeline: timeline, File: number}.String()
 }
 
 func TestDecideUnarchived(t *testing.T) {
 	var many []string
 	for i := range uint32(200) {
-		many = append(many, file(1, i))
+		many = append(many, walName(1, i))
 	}
-	five := []string{file(1, 3), file(1, 4), file(1, 5), file(2, 5), file(2, 6)}
+	five := []string{walName(1, 3), walName(1, 4), walName(1, 5), walName(2, 5), walName(2, 6)}
 	for _, tc := range []struct {
 		name            string
 		marked, present []string
 		last            string
 		want            []string
 	}{
-		{"all was archived", five, five, file(2, 6), nil},
-		{"the last two were not", five, five, file(1, 5), five[3:]},
-		{"after a failover: what the one before had not", five, five, file(1, 4), five[2:]},
-		{"the last was a note about a file", five, five, file(1, 5) + ".00000028.backup", five[3:]},
+		{"all was archived", five, five, walName(2, 6), nil},
+		{"the last two were not", five, five, walName(1, 5), five[3:]},
+		{"after a failover: what the one before had not", five, five, walName(1, 4), five[2:]},
+		{"the last was a note about a file", five, five, walName(1, 5) + ".00000028.backup", five[3:]},
 		{"the last is not known", five, five, "", five},
 		{"the last was a history file, which goes before its turn", five, five, "00000002.history", five},
 		{"not known, and too many: the newest", many, many, "", many[72:]},
-		{"known: all of them", many, many, file(1, 9), many[10:]},
-		{"files that are gone", five, five[:4], file(1, 5), five[3:4]},
-		{"histories are always archived", []string{"00000002.history", file(2, 6)}, []string{file(2, 6), "00000002.history"}, file(2, 6), []string{"00000002.history"}},
-		{"others are not", []string{file(1, 3) + ".00000028.backup", "x"}, []string{file(1, 3) + ".00000028.backup", "x"}, "", nil},
+		{"known: all of them", many, many, walName(1, 9), many[10:]},
+		{"files that are gone", five, five[:4], walName(1, 5), five[3:4]},
+		{"histories are always archived", []string{"00000002.history", walName(2, 6)}, []string{walName(2, 6), "00000002.history"}, walName(2, 6), []string{"00000002.history"}},
+		{"others are not", []string{walName(1, 3) + ".00000028.backup", "x"}, []string{walName(1, 3) + ".00000028.backup", "x"}, "", nil},
 	} {
 		if diff := cmp.Diff(tc.want, decideUnarchived(tc.marked, tc.present, tc.last), cmpopts.EquateEmpty()); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", tc.name, diff)
@@ -221,19 +220,19 @@ func TestRearchive(t *testing.T) {
 	if err := os.MkdirAll(status, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{"../" + file(1, 3), "../" + file(1, 4), "../" + file(1, 5), file(1, 3) + ".done", file(1, 4) + ".done", file(1, 5) + ".ready"} {
+	for _, name := range []string{"../" + walName(1, 3), "../" + walName(1, 4), "../" + walName(1, 5), walName(1, 3) + ".done", walName(1, 4) + ".done", walName(1, 5) + ".ready"} {
 		if err := os.WriteFile(filepath.Join(status, name), nil, 0o600); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for _, want := range [][]string{{file(1, 4)}, nil} { // the second time there is nothing to do
-		got, err := Rearchive(dir, file(1, 3))
+	for _, want := range [][]string{{walName(1, 4)}, nil} { // the second time there is nothing to do
+		got, err := Rearchive(dir, walName(1, 3))
 		if diff := cmp.Diff(want, got); err != nil || diff != "" {
 			t.Errorf("%v (-want +got):\n%s", err, diff)
 		}
 	}
-	left, err := names(status, "")
-	if diff := cmp.Diff([]string{file(1, 3) + ".done", file(1, 4) + ".ready", file(1, 5) + ".ready"}, left); err != nil || diff != "" {
+	remaining, err := listTrimSuffix(status, "")
+	if diff := cmp.Diff([]string{walName(1, 3) + ".done", walName(1, 4) + ".ready", walName(1, 5) + ".ready"}, remaining); err != nil || diff != "" {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
 	if _, err := Rearchive(filepath.Join(dir, "none"), ""); err == nil {
@@ -241,11 +240,11 @@ func TestRearchive(t *testing.T) {
 	}
 }
 
-func TestForWantOfRoom(t *testing.T) {
+func TestExplainRepoFull(t *testing.T) {
 	failed := errors.New("unable to write")
 	const segment = 16 << 20
 	for free, full := range map[int64]bool{-1: false, 0: true, segment - 1: true, segment: false} {
-		if err := forWantOfRoom(failed, free, segment); strings.Contains(err.Error(), "the store is full") != full || !strings.Contains(err.Error(), failed.Error()) {
+		if err := explainRepoFull(failed, free, segment); strings.Contains(err.Error(), "the store is full") != full || !strings.Contains(err.Error(), failed.Error()) {
 			t.Errorf("with %d bytes free: %v", free, err)
 		}
 	}

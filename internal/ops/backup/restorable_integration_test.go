@@ -36,14 +36,14 @@ func TestRepositoryLifecycle(t *testing.T) {
 		must(t, os.Chown(path, int(uid), int(gid)))
 		return path
 	}
-	n, b := inEtcd(t, config.State{ClusterID: "ID"})
+	n, b := newNodeWithEtcd(t, config.State{ClusterID: "ID"})
 	n.Paths = config.Paths{Lib: dir + "/lib", Run: dir}
 	must(t, os.Mkdir(n.Paths.Lib, 0o755))
 	data, socket := mkdir(dir+"/data"), mkdir(n.Paths.PostgresSocket())
 	n.Config.Postgres.DataDir, n.Config.Ports.Postgres = data, 5432
 	var retention []string
 	b.host.User = func() *syscall.Credential { return user }
-	b.host.Size = func(context.Context) (int64, error) { return 1 << 20, nil }
+	b.host.DatabaseSize = func(context.Context) (int64, error) { return 1 << 20, nil }
 	b.host.Command = func(ctx context.Context, path string, args ...string) *exec.Cmd {
 		if slices.Contains(args, "backup") {
 			args = append(args, retention...)
@@ -62,21 +62,21 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	sql := func(text string) string { return run("psql", "-h", socket, "-U", "postgres", "-AtXc", text) }
 	configure := func(on bool, name string) {
-		_, rev := b.stored.get()
-		must(t, b.put(ctx, stored{On: on, Settings: Settings{Store: "file://" + dir + "/" + name}, Secrets: Secrets{Passphrase: name}}, rev))
-		follow(t, b)
-		must(t, b.Follow(ctx))
+		_, rev := b.settings.get()
+		must(t, b.putSettings(ctx, storedSettings{On: on, Settings: Settings{Store: "file://" + dir + "/" + name}, Secrets: Secrets{Passphrase: name}}, rev))
+		refresh(t, b)
+		must(t, b.Reconcile(ctx))
 	}
 	backUp := func(full bool) api.Backup {
-		made, err := b.make(ctx, MakeRequest{Full: full})
+		backup, err := b.takeBackup(ctx, Request{Full: full})
 		must(t, err)
-		return made
+		return backup
 	}
 	status := func() *api.Backups {
-		var k keeper
-		v, _ := b.stored.get()
-		b.look(ctx, &k, v)
-		return k.seen.With(&api.ArchiveReport{}, time.Now().Add(time.Hour))
+		var rs repoState
+		v, _ := b.settings.get()
+		b.scanRepo(ctx, &rs, v)
+		return rs.status.With(&api.ArchiveReport{}, time.Now().Add(time.Hour))
 	}
 	run("initdb", "-D", data, "--wal-segsize=1", "--data-checksums", "--no-sync", "-U", "postgres", "-A", "trust")
 	run("pg_ctl", "start", "-D", data, "-s", "-w", "-l", socket+"/log", "-o", fmt.Sprintf(
@@ -117,12 +117,12 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 
 	configure(false, "first")
-	if former := b.Former(); len(former) != 1 || former[0].Push(ctx, "x") == nil {
+	if former := b.FormerRepositories(); len(former) != 1 || former[0].Push(ctx, "x") == nil {
 		t.Fatalf("former repositories while backups are off: %v", former)
 	}
 	configure(true, "second")
 	restored := mkdir(dir + "/restored")
-	must(t, b.Former()[0].Restore(ctx, pgbackrest.Restore{Repo: storeNumber, Dir: restored, Backup: good.Label}, nil))
+	must(t, b.FormerRepositories()[0].Restore(ctx, pgbackrest.Restore{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
 	if control, err := tools.ReadControl(ctx, restored); err != nil || control.SegmentSize != 1<<20 || !control.Checksums {
 		t.Errorf("restored from the former repository: %+v, %v", control, err)
 	}

@@ -15,11 +15,11 @@ func TestFormerRepositories(t *testing.T) {
 		"off": "", "a": "", "a a": "", "a off": "a", "a off a": "", "a off b": "a", "a b c": "b a", "a b a": "b", "a b off": "b a",
 		"disks a": "disks", "disks off": "disks", "disks a off disks": "a", "a disks b": "disks a", "a b c d e f g h i j": "i h g f e d c b",
 	} {
-		var v stored
+		var v storedSettings
 		for _, step := range strings.Fields(steps) {
 			next := v
 			if next.On = step != "off"; step == "disks" {
-				next.Settings.Store, next.Disks = "", [copies]string{"n1", "n2"}
+				next.Settings.Store, next.Disks = "", [localRepoCount]string{"n1", "n2"}
 			} else if next.On {
 				next.Settings.Store, next.Secrets.Key.Secret = step, step
 			}
@@ -27,7 +27,7 @@ func TestFormerRepositories(t *testing.T) {
 			v = next
 		}
 		var got []string
-		for _, l := range v.former() {
+		for _, l := range v.formerRepos() {
 			if got = append(got, cmp.Or(l.Settings.Store, "disks")); l.Secrets.Key.Secret != l.Settings.Store {
 				t.Errorf("%s: wrong key in %+v", steps, l)
 			}
@@ -48,11 +48,11 @@ func TestLastGoodBackupIsProtected(t *testing.T) {
 		for i, kind := range tc.backups {
 			b := pgbackrest.Backup{Label: strconv.Itoa(i), Full: kind == 'F' || kind == 'f', Damaged: kind >= 'a', Stored: 100}
 			if !b.Full {
-				b.Needs = []string{after(backups)[0].Label}
+				b.Needs = []string{sinceLastFull(backups)[0].Label}
 			}
 			backups = append(backups, b)
 		}
-		removed, _ := decideRoom(50, 100, backups, true)
+		removed, _ := decideFreeSpace(50, 100, backups, true)
 		if got := strings.Join(decideProtected(backups), " "); got != tc.protected || removed != tc.expendable {
 			t.Errorf("%+v: protected %q, removed %q", tc, got, removed)
 		}
@@ -87,8 +87,8 @@ func TestDecideTablespaceLimits(t *testing.T) {
 
 func TestBackupFollowsNewTablespace(t *testing.T) {
 	noon := time.Date(2026, 12, 8, 12, 0, 0, 0, time.UTC)
-	for age, want := range map[time.Duration]kind{time.Second: none, tablespaceDelay: incremental} {
-		if got := decideDue(schedule{}, past{full: noon, any: noon, tablespace: noon}, noon.Add(age)); got != want {
+	for age, want := range map[time.Duration]backupKind{time.Second: kindNone, tablespaceDelay: kindIncremental} {
+		if got := decideDue(schedule{}, backupHistory{lastFull: noon, lastBackup: noon, newTablespace: noon}, noon.Add(age)); got != want {
 			t.Errorf("after %s: got %q, want %q", age, got, want)
 		}
 	}

@@ -80,7 +80,7 @@ func (l *tablespaceLog) read(ctx context.Context, from tablespaceLister, backups
 }
 
 // tablespaceLimits applies decideTablespaceLimits to the backups of one repository.
-func (b *Backups) tablespaceLimits(ctx context.Context, engine Engine, backups []pgbackrest.Backup) (from, pending time.Time) {
+func (b *Manager) tablespaceLimits(ctx context.Context, engine Engine, backups []pgbackrest.Backup) (from, pending time.Time) {
 	dataDir := b.n.Config.Postgres.DataDir
 	created := b.tablespaces.scan(dataDir)
 	lister, ok := engine.(tablespaceLister)

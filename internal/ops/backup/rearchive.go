@@ -13,18 +13,17 @@ import (
 	"pgha/internal/base/pgdata"
 )
 
-// Rearchive has the replica in a data directory archive, as soon as it is the primary,
-// what the former one has not. It is for the moment before the promotion: a checkpoint
-// after it may remove the files. last is what [decideUnarchived] takes. It returns the
-// names, and can be repeated.
+// Rearchive marks the WAL that the former primary has not archived as ready in a replica's data directory, and returns the file
+// names. It must run before the promotion, because a later checkpoint may delete the files. For last, see [decideUnarchived]. It
+// is idempotent.
 func Rearchive(dataDir, last string) ([]string, error) {
 	wal := filepath.Join(dataDir, "pg_wal")
 	status := filepath.Join(wal, "archive_status")
-	present, err := names(wal, "")
+	present, err := listTrimSuffix(wal, "")
 	if err != nil {
 		return nil, err
 	}
-	marked, err := names(status, ".done")
+	marked, err := listTrimSuffix(status, ".done")
 	if err != nil {
 		return nil, err
 	}
@@ -36,7 +35,7 @@ func Rearchive(dataDir, last string) ([]string, error) {
 	files := slices.DeleteFunc(decideUnarchived(marked, present, last), func(name string) bool { return isPlaceholder(wal, name) })
 	for _, name := range files {
 		now := time.Now()
-		// It waits from now on.
+		// The backlog's age is read from the modification time.
 		if err := errors.Join(dir.Chtimes(name+".done", now, now), dir.Rename(name+".done", name+".ready")); err != nil {
 			return nil, fmt.Errorf("have a WAL file archived: %w", err)
 		}
@@ -56,8 +55,8 @@ func isPlaceholder(wal, name string) bool {
 	return err == nil && (len(text) == 0 || string(text) == pgdata.TimelinePlaceholder)
 }
 
-// names are those of the files in a directory that end with suffix, without it.
-func names(dir, suffix string) ([]string, error) {
+// listTrimSuffix returns the file names in dir that end with suffix, without the suffix.
+func listTrimSuffix(dir, suffix string) ([]string, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)

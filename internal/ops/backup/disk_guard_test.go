@@ -9,7 +9,7 @@ func TestDecidePause(t *testing.T) {
 	const gb = 1 << 30
 	for _, tc := range []struct {
 		name                 string
-		waiting, free, total uint64
+		backlog, free, total uint64
 		want                 bool
 	}{
 		{"the store answers", 0, 5 * gb, 100 * gb, false},
@@ -18,18 +18,18 @@ func TestDecidePause(t *testing.T) {
 		{"something else fills it", 1 * gb, 2 * gb, 100 * gb, false},
 		{"the disk cannot be read", 20 * gb, 0, 0, false},
 	} {
-		if got := decidePause(tc.waiting, tc.free, tc.total); got != tc.want {
+		if got := decidePause(tc.backlog, tc.free, tc.total); got != tc.want {
 			t.Errorf("%s: %v", tc.name, got)
 		}
 	}
 }
 
-func TestDecideLasts(t *testing.T) {
+func TestDecideTimeUntilPause(t *testing.T) {
 	const gb = 1 << 30
 	for _, tc := range []struct {
 		name        string
-		waiting     uint64
-		since       time.Duration
+		backlog     uint64
+		age         time.Duration
 		free, total uint64
 		want        time.Duration
 	}{
@@ -38,10 +38,10 @@ func TestDecideLasts(t *testing.T) {
 		{"it has just begun to wait", 20 * gb, time.Minute, 25 * gb, 100 * gb, 0},
 		{"10 GB are left, at 20 an hour", 20 * gb, time.Hour, 25 * gb, 100 * gb, 30 * time.Minute},
 		{"nothing is left", 20 * gb, time.Hour, 5 * gb, 100 * gb, time.Second},
-		{"hardly anything is written", 1, time.Hour, 25 * gb, 100 * gb, maxLasts},
+		{"hardly anything is written", 1, time.Hour, 25 * gb, 100 * gb, maxTimeUntilPause},
 		{"the disk cannot be read", 20 * gb, time.Hour, 0, 0, 0},
 	} {
-		if got := decideLasts(tc.waiting, tc.since, tc.free, tc.total); (got - tc.want).Abs() > time.Minute {
+		if got := decideTimeUntilPause(tc.backlog, tc.age, tc.free, tc.total); (got - tc.want).Abs() > time.Minute {
 			t.Errorf("%s: %s, want %s", tc.name, got, tc.want)
 		}
 	}

@@ -10,23 +10,22 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// segmentSize is that of the WAL files in a data directory: initdb may have been told one.
+// segmentSize returns a data directory's WAL segment size, which is an initdb option.
 func segmentSize(dataDir string) uint64 {
 	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal"))
 	if err != nil {
 		return pgbackrest.DefaultSegmentSize
 	}
 	for _, e := range entries {
-		if st, err := e.Info(); err == nil && walFile.MatchString(e.Name()) && st.Size() > 0 {
+		if st, err := e.Info(); err == nil && walFileRE.MatchString(e.Name()) && st.Size() > 0 {
 			return uint64(st.Size())
 		}
 	}
 	return pgbackrest.DefaultSegmentSize
 }
 
-// Waiting tells how far the primary in a data directory is with its WAL, by the marks that
-// PostgreSQL keeps: they need no connection, and no store that answers.
-func Waiting(dataDir string) (*api.ArchiveReport, error) {
+// ArchiveBacklog returns a primary's archiving progress. It reads archive_status, and so needs neither a connection nor the repository.
+func ArchiveBacklog(dataDir string) (*api.ArchiveReport, error) {
 	entries, err := os.ReadDir(filepath.Join(dataDir, "pg_wal", "archive_status"))
 	if err != nil {
 		return nil, fmt.Errorf("look for WAL that is not archived: %w", err)
@@ -35,7 +34,7 @@ func Waiting(dataDir string) (*api.ArchiveReport, error) {
 	for _, e := range entries {
 		name, done := strings.CutSuffix(e.Name(), ".done")
 		if done {
-			if walFile.MatchString(name) && (out.Last == "" || place(name) > place(out.Last)) {
+			if walFileRE.MatchString(name) && (out.Last == "" || walSortKey(name) > walSortKey(out.Last)) {
 				out.Last = name
 			}
 			continue

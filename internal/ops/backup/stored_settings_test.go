@@ -12,15 +12,14 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// A node that starts without a quorum keeps its WAL as before, and nobody without the data
-// nodes' key can lead it elsewhere.
-func TestStored(t *testing.T) {
+// A node that starts without a quorum archives as before, and WAL cannot be redirected without the data nodes' key.
+func TestSettingsLoadWithoutQuorum(t *testing.T) {
 	paths := config.Paths{Lib: t.TempDir()}
 	key, err := cluster.NewSealingKey()
 	if err != nil {
 		t.Fatal(err)
 	}
-	start := func() *Backups {
+	start := func() *Manager {
 		n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 		n.Sealing = &key
 		b := New(n, Host{})
@@ -33,18 +32,18 @@ func TestStored(t *testing.T) {
 	if got := b.ArchiveCommand(nil); got != "" {
 		t.Errorf("backups are off, and WAL goes to %s", got)
 	}
-	seal := func(key cluster.SealingKey, v stored) sealed {
+	encrypt := func(key cluster.SealingKey, v storedSettings) encryptedSettings {
 		plain, err := json.Marshal(v)
 		if err != nil {
 			t.Fatal(err)
 		}
-		data, err := cluster.Seal(key, "ID", KeyStored, plain)
+		data, err := cluster.Seal(key, "ID", KeySettings, plain)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return sealed{data}
+		return encryptedSettings{data}
 	}
-	on := seal(key, stored{On: true, Settings: Settings{Store: "file:///mnt/store"}, Secrets: Secrets{Passphrase: "p"}})
+	on := encrypt(key, storedSettings{On: true, Settings: Settings{Store: "file:///mnt/store"}, Secrets: Secrets{Passphrase: "p"}})
 	if err := fsx.MakeDir(paths.Backup(), 0o700, fsx.Keep, fsx.Keep); err != nil {
 		t.Fatal(err)
 	}
@@ -59,13 +58,13 @@ func TestStored(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := b.open(seal(other, stored{On: true, Settings: Settings{Store: "file:///elsewhere"}}), 7); err == nil {
+	if err := b.cacheSettings(encrypt(other, storedSettings{On: true, Settings: Settings{Store: "file:///elsewhere"}}), 7); err == nil {
 		t.Error("a stranger's settings are taken")
 	}
 	if s, secrets, on := b.Settings(); !on || s.Store != "file:///mnt/store" || secrets.Passphrase != "p" {
 		t.Errorf("the settings are %+v", s)
 	}
-	if err := b.open(seal(key, stored{On: true, Paused: true}), 8); err != nil || b.ArchiveCommand(nil) != "/bin/true" {
+	if err := b.cacheSettings(encrypt(key, storedSettings{On: true, Paused: true}), 8); err != nil || b.ArchiveCommand(nil) != "/bin/true" {
 		t.Errorf("WAL is to be given up, and archive_command is %q, %v", b.ArchiveCommand(nil), err)
 	}
 }

@@ -27,12 +27,12 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// TestMain lets the test binary be what pgBackRest runs instead of SSH.
+// TestMain lets the test binary act as pgBackRest's SSH replacement.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == "backup-channel" {
-		wish, err := pgbackrest.ParseWish(os.Args[3:])
+		req, err := pgbackrest.ParseWish(os.Args[3:])
 		if err == nil {
-			err = api.PassBackup(context.Background(), os.Args[2], wish, os.Stdin, os.Stdout)
+			err = api.PassBackup(context.Background(), os.Args[2], req, os.Stdin, os.Stdout)
 		}
 		if err != nil {
 			fmt.Fprintln(os.Stderr, err)
@@ -43,9 +43,8 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// TestDisks has a real PostgreSQL bring its WAL to two nodes' disks, over the connection that
-// the daemons have, lose one, and fill it up again.
-func TestDisks(t *testing.T) {
+// A real PostgreSQL archives to two nodes over the daemons' channel. One node becomes unreachable and is backfilled on its return.
+func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	uid, gid, groups, err := host.LookupUser("postgres")
 	must(t, err)
 	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
@@ -60,9 +59,9 @@ func TestDisks(t *testing.T) {
 
 	key, err := cluster.NewSealingKey()
 	must(t, err)
-	v := stored{On: true, Disks: [copies]string{"n1", "n2"}, Since: time.Now().Add(-time.Minute)}
+	v := storedSettings{On: true, Disks: [localRepoCount]string{"n1", "n2"}, Since: time.Now().Add(-time.Minute)}
 	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}, {Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("127.0.0.1")}}
-	newNode := func(name string) *Backups {
+	newNode := func(name string) *Manager {
 		paths := config.Paths{Lib: filepath.Join(dir, name), Run: filepath.Join(dir, name+"-run")}
 		must(t, os.Mkdir(paths.Lib, 0o755))
 		must(t, os.Mkdir(paths.Run, 0o755))
@@ -75,9 +74,9 @@ func TestDisks(t *testing.T) {
 		n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 		n.Sealing = &key
 		n.Remember(node.World{Members: members})
-		b := New(n, Host{User: func() *syscall.Credential { return user }, Program: program, Size: func(context.Context) (int64, error) { return 1 << 20, nil }})
-		b.stored.value = v
-		_, err := b.configure(paths.BackupConf(), v, nil)
+		b := New(n, Host{User: func() *syscall.Credential { return user }, Executable: program, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
+		b.settings.value = v
+		_, err := b.writeConfig(paths.BackupConf(), v, nil)
 		must(t, err)
 		return b
 	}
@@ -107,85 +106,85 @@ func TestDisks(t *testing.T) {
 		socket, b.n.Config.Ports.Postgres, pgbackrest.PushCommand(b.n.Paths.BackupConf())))
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 
-	// Nobody asks here again, so an answer has to last for the rest of the test.
-	answers := func(to *Backups, name string) {
+	// Peers are not polled here, so a report must stay fresh for the rest of the test.
+	markReachable := func(to *Manager, name string) {
 		to.n.Peers.Heard(map[string]api.Report{name: {At: time.Now().Add(time.Hour)}})
 	}
-	answers(b, "n2")
-	answers(other, "n1")
-	_, err = b.check(t.Context(), node.None{})
+	markReachable(b, "n2")
+	markReachable(other, "n1")
+	_, err = b.checkArchiving(t.Context(), node.None{})
 	must(t, err)
-	if _, err := b.make(t.Context(), MakeRequest{Full: true}); err != nil {
+	if _, err := b.takeBackup(t.Context(), Request{Full: true}); err != nil {
 		t.Fatal(err)
 	}
 	info := mustInfo(t, b)
 	if len(info.Backups) != 1 || info.Backups[0].Repo != 1 {
 		t.Fatalf("the backups: %+v", info)
 	}
-	in := func(repo int) pgbackrest.Archive {
+	archiveOf := func(repo int) pgbackrest.Archive {
 		a, err := b.runner(b.n.Paths.BackupConf()).Archive(t.Context(), repo, info.Backups[0].Archive)
 		must(t, err)
 		return a
 	}
-	if one, two := in(1), in(2); len(one.Segments) == 0 || len(one.Segments) != len(two.Segments) {
-		t.Errorf("%d WAL files are on the first disk, %d on the second", len(one.Segments), len(two.Segments))
+	if first, second := archiveOf(1), archiveOf(2); len(first.Segments) == 0 || len(first.Segments) != len(second.Segments) {
+		t.Errorf("%d WAL files are on the first disk, %d on the second", len(first.Segments), len(second.Segments))
 	}
-	// The other node copies what the primary has.
+	// The other node backs up the primary's files.
 	file := other.n.Paths.BackupConf() + ".make"
-	_, err = other.configure(file, v, func(c *pgbackrest.Config) {
+	_, err = other.writeConfig(file, v, func(c *pgbackrest.Config) {
 		c.Repos, c.Primary = c.Repos[1:], &pgbackrest.Primary{Host: "n1", DataDir: data, Reads: true}
 	})
 	must(t, err)
 	must(t, other.runner(file).Backup(t.Context(), 2, true, nil))
 
-	// It is away, and what it has missed is brought to it.
-	b.began = time.Now().Add(-time.Hour)
-	b.n.Peers.Heard(map[string]api.Report{"n2": {At: time.Now().Add(-2 * silentFor)}})
-	must(t, b.tend(t.Context(), v, 0))
-	must(t, b.Follow(t.Context()))
+	// The node becomes unreachable, and later receives the WAL that it missed.
+	b.startedAt = time.Now().Add(-time.Hour)
+	b.n.Peers.Heard(map[string]api.Report{"n2": {At: time.Now().Add(-2 * peerSilenceTimeout)}})
+	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	must(t, b.Reconcile(t.Context()))
 	sql("CREATE TABLE orders AS SELECT 1 AS id")
 	missed, err := pgbackrest.ParseSegment(sql("SELECT pg_walfile_name(pg_switch_wal())"))
 	must(t, err)
-	for deadline := time.Now().Add(2 * time.Minute); in(1).Segments[missed].IsZero(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(2 * time.Minute); archiveOf(1).Segments[missed].IsZero(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("WAL waits for a node that is away")
 		}
 	}
-	answers(b, "n2")
-	must(t, b.tend(t.Context(), v, 0))
-	if in(2).Segments[missed].IsZero() {
+	markReachable(b, "n2")
+	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
+	if archiveOf(2).Segments[missed].IsZero() {
 		t.Errorf("%s is not on the disk that was away", missed)
 	}
 
-	// It was away while another major version began, which does not take the WAL of the former.
-	stored, err := filepath.Glob(filepath.Join(ownDisk(other.n), "ID/archive/main/*/*", missed.String()+"-*"))
+	// After a major upgrade during the outage, the former version's WAL is not copied.
+	stored, err := filepath.Glob(filepath.Join(localRepoDir(other.n), "ID/archive/main/*/*", missed.String()+"-*"))
 	must(t, err)
 	must(t, os.Remove(stored[0]))
 	for want, changed := range []time.Time{time.Now().Add(time.Minute), {}} {
 		b.n.Remember(node.World{Members: members, MajorChanged: changed})
-		if copied, err := b.level(t.Context(), v, 2); err != nil || copied != want {
+		if copied, err := b.backfillWAL(t.Context(), v, 2); err != nil || copied != want {
 			t.Errorf("the major version has changed at %s: %d files were brought, want %d; %v", changed, copied, want, err)
 		}
 	}
 
 	// With backups off, both disks can still be read, and the other node accepts no WAL.
-	for _, each := range []*Backups{b, other} {
-		each.stored.mu.Lock()
-		each.stored.value.On = false
-		each.stored.mu.Unlock()
+	for _, each := range []*Manager{b, other} {
+		each.settings.mu.Lock()
+		each.settings.value.On = false
+		each.settings.mu.Unlock()
 	}
-	if info, err := b.Former()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
+	if info, err := b.FormerRepositories()[0].Info(t.Context()); err != nil || len(info.Backups) != 2 {
 		t.Errorf("the former repositories: %+v, %v", info, err)
 	}
 	restored := filepath.Join(socket, "restored")
-	must(t, b.Former()[0].Restore(t.Context(), pgbackrest.Restore{Repo: 2, Dir: restored}, nil))
-	must(t, b.Former()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
-	_, err = other.serve(t.Context(), pgbackrest.Wish{Verb: "archive-push", Of: pgbackrest.Repository, Repo: 2, ID: "1-a"})
-	wants(t, "archiving to a former repository", err, "backups are off")
+	must(t, b.FormerRepositories()[0].Restore(t.Context(), pgbackrest.Restore{Repo: 2, Dir: restored}, nil))
+	must(t, b.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
+	_, err = other.startRemote(t.Context(), pgbackrest.Wish{Verb: "archive-push", Of: pgbackrest.Repository, Repo: 2, ID: "1-a"})
+	checkError(t, "archiving to a former repository", err, "backups are off")
 }
 
-// connect has a node's pgBackRest reach another node.
-func connect(t *testing.T, from, to *Backups) {
+// connect lets one node's pgBackRest reach another node.
+func connect(t *testing.T, from, to *Manager) {
 	t.Helper()
 	mux := http.NewServeMux()
 	for _, e := range to.Endpoints() {
@@ -199,11 +198,11 @@ func connect(t *testing.T, from, to *Backups) {
 			return new(net.Dialer).DialContext(ctx, network, server.Listener.Addr().String())
 		},
 	}}
-	ctx, end := context.WithCancel(context.Background())
+	ctx, cancel := context.WithCancel(context.Background())
 	served := make(chan error, 1)
 	go func() { served <- from.ServeChannel(ctx) }()
 	t.Cleanup(func() {
-		end()
+		cancel()
 		must(t, <-served)
 	})
 }

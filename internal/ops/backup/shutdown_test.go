@@ -13,32 +13,32 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// What hangs over a WAL file while PostgreSQL stops is ended, and what follows fails at once.
-func TestEndSlow(t *testing.T) {
+// An archive-push that hangs during a shutdown is killed, and later pushes fail immediately.
+func TestKillSlowPushes(t *testing.T) {
 	dir := t.TempDir()
 	b := New(node.New(config.Paths{Lib: dir, Run: dir}, config.File{}, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
 	conf := b.n.Paths.BackupConf()
 	must(t, os.MkdirAll(b.n.Paths.Backup(), 0o755))
 	must(t, os.WriteFile(conf, nil, 0o600))
 	// A shell that waits for a line, under pgBackRest's name.
-	start := func(conf string) (cmd *exec.Cmd, ended chan struct{}) {
+	start := func(conf string) (cmd *exec.Cmd, exited chan struct{}) {
 		cmd = &exec.Cmd{Path: "/bin/sh", Args: []string{pgbackrest.Program, "-c", "read line", "--config=" + conf, "archive-push", "x"}}
 		in, err := cmd.StdinPipe()
 		must(t, err)
 		must(t, cmd.Start())
-		ended = make(chan struct{})
+		exited = make(chan struct{})
 		go func() {
-			defer close(ended)
-			_ = cmd.Wait() // it is ended
+			defer close(exited)
+			_ = cmd.Wait() // it is killed
 		}()
 		t.Cleanup(func() { _ = in.Close() })
-		return cmd, ended
+		return cmd, exited
 	}
-	_, ended := start(conf)
+	_, exited := start(conf)
 	other, _ := start("/another.conf")
-	seen, now := map[int]time.Time{}, time.Now()
-	for deadline := now.Add(time.Minute); len(seen) == 0; time.Sleep(10 * time.Millisecond) {
-		if b.endSlow(seen, now, pushPatience); time.Now().After(deadline) {
+	firstSeen, now := map[int]time.Time{}, time.Now()
+	for deadline := now.Add(time.Minute); len(firstSeen) == 0; time.Sleep(10 * time.Millisecond) {
+		if b.killSlowPushes(firstSeen, now, shutdownPushTimeout); time.Now().After(deadline) {
 			t.Fatal("it is not seen")
 		}
 	}
@@ -46,21 +46,21 @@ func TestEndSlow(t *testing.T) {
 		t.Errorf("it has no time at all: %v", err)
 	}
 	b.n.Remember(node.World{Restoring: &api.Restoring{}})
-	b.endSlow(seen, now.Add(pushPatience), pushPatience)
+	b.killSlowPushes(firstSeen, now.Add(shutdownPushTimeout), shutdownPushTimeout)
 	if _, err := os.Stat(conf); err != nil {
 		t.Errorf("a restore of the cluster cannot bring its WAL to the store: %v", err)
 	}
 	b.n.Remember(node.World{})
-	b.endSlow(seen, now.Add(pushPatience), pushPatience)
+	b.killSlowPushes(firstSeen, now.Add(shutdownPushTimeout), shutdownPushTimeout)
 	select {
-	case <-ended:
+	case <-exited:
 	case <-time.After(time.Minute):
 		t.Error("it goes on")
 	}
 	if _, err := os.Stat(conf); err == nil {
 		t.Error("the next one hangs as well")
 	}
-	if len(seen) != 1 || !seen[other.Process.Pid].IsZero() {
-		t.Errorf("another's is ended too: %v", seen)
+	if len(firstSeen) != 1 || !firstSeen[other.Process.Pid].IsZero() {
+		t.Errorf("another's is ended too: %v", firstSeen)
 	}
 }

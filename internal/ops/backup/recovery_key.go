@@ -23,33 +23,32 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// RecoveryKey is all that is needed to bring back a cluster whose hosts are lost.
+// RecoveryKey holds the location and secrets needed to restore a cluster after all its hosts are lost.
 type RecoveryKey struct {
 	Store     string  `json:"store"`
 	ClusterID string  `json:"cluster"`
 	Secrets   Secrets `json:"secrets"`
-	// State opens the recovery bundle. The passphrase of the repository does not:
-	// PostgreSQL's user has that, and must not get at the cluster's CA.
+	// State decrypts the recovery bundle. It is separate from the repository passphrase, because the PostgreSQL user knows that
+	// and must not obtain the cluster's CA.
 	State []byte `json:"state"`
 }
 
-// keyPrefix begins a recovery key. The number grows when older versions could not read it.
+// keyPrefix starts a recovery key. Its number increases with every incompatible format.
 const keyPrefix = "pgharecovery1_"
 
-// maxPieces is into how many a key may be broken: more than there are in lines of 20 letters.
-const maxPieces = 100
+// maxKeyFragments is enough for a key that was wrapped at 20 characters.
+const maxKeyFragments = 100
 
 // keyEncoding has letters and digits only: a double click selects the whole key.
 var keyEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithPadding(base32.NoPadding)
 
-// String is the key as one word, with a checksum that finds what was mistyped.
+// String encodes the key as one word, with a checksum to detect typos.
 func (k RecoveryKey) String() string {
-	data, _ := json.Marshal(k) // texts alone
+	data, _ := json.Marshal(k) // cannot fail
 	return keyPrefix + keyEncoding.EncodeToString(binary.BigEndian.AppendUint32(data, crc32.ChecksumIEEE(data)))
 }
 
-// ParseRecoveryKey finds a key in a text, which may have other lines. It repeats nothing of
-// it in an error.
+// ParseRecoveryKey finds a key in a text that may contain other lines. Errors never quote the text.
 func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
 	refuse := func(text string) (RecoveryKey, error) {
 		return RecoveryKey{}, cluster.Refusal(cluster.CodeBadRequest, "%s", text)
@@ -62,8 +61,8 @@ func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
 	if !strings.HasPrefix(words[i], keyPrefix) {
 		return refuse("the recovery key is of another version of pgha: install that one here, or a later one")
 	}
-	// Terminals and mail programs break it: what follows belongs to it until the checksum fits.
-	for end := i + 1; end <= min(i+maxPieces, len(words)); end++ {
+	// Terminals and mail clients wrap the key, so append words until the checksum matches.
+	for end := i + 1; end <= min(i+maxKeyFragments, len(words)); end++ {
 		data, err := keyEncoding.DecodeString(strings.TrimPrefix(strings.Join(words[i:end], ""), keyPrefix))
 		if sum := len(data) - 4; err == nil && sum > 0 && binary.BigEndian.Uint32(data[sum:]) == crc32.ChecksumIEEE(data[:sum]) && json.Unmarshal(data[:sum], &k) == nil {
 			return k, nil
@@ -72,9 +71,9 @@ func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
 	return refuse("the recovery key is incomplete or mistyped: copy it again, from " + keyPrefix + " to its end")
 }
 
-// Open gives what reads the store on a host that is no node yet, and the number of the
-// repository. Its files are in dir, which user can reach; data is where a database goes.
-func (k RecoveryKey) Open(dir, data string, user *syscall.Credential) (pgbackrest.Runner, int, error) {
+// OpenRepository returns a runner and the repository number for a host that is not a node yet. It writes its files to dir, which
+// user must be able to access. dataDir is the restore destination.
+func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credential) (pgbackrest.Runner, int, error) {
 	store, err := pgbackrest.ParseStore(k.Store)
 	if err != nil {
 		return pgbackrest.Runner{}, 0, err
@@ -90,15 +89,15 @@ func (k RecoveryKey) Open(dir, data string, user *syscall.Credential) (pgbackres
 	}
 	locks := filepath.Join(dir, "locks")
 	text, err := pgbackrest.Config{
-		Repos:   []pgbackrest.Repo{{Number: storeNumber, Store: store, ID: k.ClusterID, Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, KeepDays: maxKeep}},
-		DataDir: data, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(),
+		Repos:   []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: k.ClusterID, Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, KeepDays: maxRetentionDays}},
+		DataDir: dataDir, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(),
 	}.Render()
 	if err != nil {
 		return pgbackrest.Runner{}, 0, err
 	}
 	path := filepath.Join(dir, "pgbackrest.conf")
 	err = errors.Join(fsx.MakeDir(locks, 0o700, int(user.Uid), int(user.Gid)), fsx.WriteFile(path, []byte(text), 0o640, 0, int(user.Gid)))
-	return pgbackrest.Runner{Config: path, User: user}, storeNumber, err
+	return pgbackrest.Runner{Config: path, User: user}, externalRepo, err
 }
 
 // MovedTo returns the recovery key for a repository that was moved or copied to another location.
@@ -123,28 +122,29 @@ func (k RecoveryKey) MovedTo(location string, hasKey bool) (RecoveryKey, error) 
 	return k, nil
 }
 
-// Renew writes the backup settings with which a restored cluster starts (package recovery). left holds the lost cluster's
-// settings, which sealing opens. edited says that the operator replaced k's location or access key. gid is PostgreSQL's.
-func (k RecoveryKey) Renew(ctx context.Context, paths config.Paths, left *cluster.Reader, sealing cluster.SealingKey, gid int,
+// WriteRestoredSettings writes the backup settings with which a restored cluster starts (package recovery). keyspace holds the
+// lost cluster's settings, encrypted with sealing. edited is true if the operator replaced k's location or access key. gid is the
+// PostgreSQL group.
+func (k RecoveryKey) WriteRestoredSettings(ctx context.Context, paths config.Paths, keyspace *cluster.Reader, sealing cluster.SealingKey, gid int,
 	edited bool,
 ) error {
-	var s sealed
-	_, known, err := left.Value(ctx, KeyStored, &s)
-	if err != nil || !known {
+	var s encryptedSettings
+	_, found, err := keyspace.Value(ctx, KeySettings, &s)
+	if err != nil || !found {
 		return err
 	}
-	v, err := s.open(sealing, k.ClusterID)
+	v, err := s.decrypt(sealing, k.ClusterID)
 	if err != nil {
 		return err
 	}
-	if s, err = k.renewed(v, edited, time.Now().UTC().Truncate(time.Second)).seal(sealing, k.ClusterID); err != nil {
+	if s, err = k.restoredSettings(v, edited, time.Now().UTC().Truncate(time.Second)).encrypt(sealing, k.ClusterID); err != nil {
 		return err
 	}
 	return errors.Join(fsx.MakeDir(paths.Backup(), 0o750, 0, gid), fsx.WriteJSON(paths.BackupSettings(), s, 0o600))
 }
 
-// renewed returns the settings v for a cluster that was restored with k.
-func (k RecoveryKey) renewed(v stored, edited bool, now time.Time) stored {
+// restoredSettings adapts v for a cluster that was restored with k.
+func (k RecoveryKey) restoredSettings(v storedSettings, edited bool, now time.Time) storedSettings {
 	switch {
 	case edited: // the recovery key that the operator saved is outdated
 		v.Settings.Store, v.Secrets.Key, v.KeyShown = k.Store, k.Secrets.Key, time.Time{}
@@ -154,22 +154,22 @@ func (k RecoveryKey) renewed(v stored, edited bool, now time.Time) stored {
 	return v
 }
 
-// showKey gives the recovery key, and sees to it that it is good for all that there is now.
-func (b *Backups) showKey(ctx context.Context) (out api.BackupKey, err error) {
+// exportRecoveryKey returns the recovery key and refreshes the bundle, so that the key restores the current state.
+func (b *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err error) {
 	if err := b.n.NotOnWitness("has no key to the store"); err != nil {
 		return out, err
 	}
 	if _, err := b.n.Store(); err != nil {
-		return out, err // what is in memory may be old
+		return out, err // the cached settings may be stale
 	}
-	v, rev := b.stored.get()
+	v, rev := b.settings.get()
 	if !v.On {
 		return out, cluster.Refusal(cluster.CodeConflict, "backups are off, and there is nothing that a key could bring back: pgha backup on STORE")
 	}
 	if v.Settings.Store == "" {
 		return out, cluster.Refusal(cluster.CodeConflict, "the backups are on the disks of the data nodes alone, and are lost with them: keep them elsewhere too, with pgha backup on STORE")
 	}
-	state, err := b.stateKey()
+	state, err := b.bundleKey()
 	if err != nil {
 		return out, err
 	}
@@ -178,29 +178,29 @@ func (b *Backups) showKey(ctx context.Context) (out api.BackupKey, err error) {
 		Cluster: b.n.State.ClusterName, ClusterID: b.n.State.ClusterID, Store: v.Settings.Store,
 	}
 	v.KeyShown = time.Now().UTC().Truncate(time.Second)
-	if err := b.put(ctx, v, rev); err != nil {
+	if err := b.putSettings(ctx, v, rev); err != nil {
 		return api.BackupKey{}, err
 	}
 	if w := b.n.World().Backups; w != nil {
-		seen := *w
-		seen.KeyShown = v.KeyShown
-		b.show(ctx, seen)
+		status := *w
+		status.KeyShown = v.KeyShown
+		b.tryPublishStatus(ctx, status)
 	}
 	// Last, so that the bundle records that the key was shown.
-	if err := b.renewState(ctx); err != nil {
+	if err := b.refreshBundle(ctx); err != nil {
 		out.Problem = err.Error()
 	}
 	b.n.Event(api.EventSecrets, "", api.ActorPgha, "the recovery key of the backups was shown on %s", b.n.Config.Name)
 	return out, nil
 }
 
-// renewState stores the recovery bundle, and fails if there is no backup to restore with it.
-func (b *Backups) renewState(ctx context.Context) error {
+// refreshBundle stores the recovery bundle, and fails if there is no backup to restore with it.
+func (b *Manager) refreshBundle(ctx context.Context) error {
 	engine, repo := b.host.Engine()
 	if engine == nil {
 		return errors.New("backups are off on this node")
 	}
-	info, err := read(ctx, engine, repo)
+	info, err := readRepoInfo(ctx, engine, repo)
 	if err != nil {
 		return err
 	}

@@ -13,12 +13,12 @@ import (
 func TestRecoveryKey(t *testing.T) {
 	k := RecoveryKey{"azure://acme/backups/pg", "5c2d4d4e-7c2f-4d0c-9d5e-0d8f6f7a1b2c", Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "me", Secret: "a2V5"}}, []byte("state")}
 	text := k.String()
-	var broken strings.Builder
+	var wrapped strings.Builder
 	for line := range slices.Chunk([]byte(text), 76) {
-		broken.Write(append(line, "\r\n"...))
+		wrapped.Write(append(line, "\r\n"...))
 	}
 	for name, form := range map[string]string{
-		"alone": text, "in a file": "the key of main:\n\n  " + text + "  \n", "as a mail has it": "the key:\r\n" + broken.String() + "keep it well\r\n",
+		"alone": text, "in a file": "the key of main:\n\n  " + text + "  \n", "as a mail has it": "the key:\r\n" + wrapped.String() + "keep it well\r\n",
 	} {
 		if got, err := ParseRecoveryKey(form); err != nil || !reflect.DeepEqual(got, k) {
 			t.Errorf("%s: read as %+v, %v", name, got, err)
@@ -61,18 +61,18 @@ func TestRecoveryKeyMovedTo(t *testing.T) {
 func TestSettingsAfterTotalLoss(t *testing.T) {
 	now, never := time.Unix(1e9, 0), time.Time{}
 	k := RecoveryKey{Store: "s3://a", Secrets: Secrets{Key: pgbackrest.Key{Secret: "one"}}}
-	settings := func(store, secret string, shown time.Time) stored {
-		return stored{Settings: Settings{Store: store}, Secrets: Secrets{Key: pgbackrest.Key{Secret: secret}}, KeyShown: shown}
+	settings := func(store, secret string, shown time.Time) storedSettings {
+		return storedSettings{Settings: Settings{Store: store}, Secrets: Secrets{Key: pgbackrest.Key{Secret: secret}}, KeyShown: shown}
 	}
 	for name, c := range map[string]struct {
 		edited       bool
-		before, want stored
+		before, want storedSettings
 	}{
 		"current recovery key":  {false, settings("s3://a", "one", never), settings("s3://a", "one", now)},
 		"outdated recovery key": {false, settings("s3://a", "two", never), settings("s3://a", "two", never)},
 		"moved repository":      {true, settings("s3://b", "two", now), settings("s3://a", "one", never)},
 	} {
-		if got := k.renewed(c.before, c.edited, now); !reflect.DeepEqual(got, c.want) {
+		if got := k.restoredSettings(c.before, c.edited, now); !reflect.DeepEqual(got, c.want) {
 			t.Errorf("%s: %+v", name, got)
 		}
 	}

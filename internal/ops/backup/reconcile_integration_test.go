@@ -14,19 +14,19 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// An installation that has failed is no problem any more once pgBackRest is there, or not needed.
-func TestInstalledByHand(t *testing.T) {
+// A failed installation is no longer reported once pgBackRest is installed or not needed.
+func TestReconcileClearsInstallProblem(t *testing.T) {
 	_, err := os.Stat(pgbackrest.Program)
 	must(t, err)
 	for _, on := range []bool{true, false} {
 		n, b := newNode(t, cluster.RoleData, nil, -1)
 		n.Paths = config.Paths{Lib: t.TempDir(), Run: t.TempDir()}
 		b.host.User = func() *syscall.Credential { return &syscall.Credential{} }
-		b.stored.value.On = on
+		b.settings.value.On = on
 		n.Problem(api.CodeBackupInstall, errors.New("no network"))
-		_ = b.Follow(t.Context()) // it has no settings
-		if why := n.Problems()[api.CodeBackupInstall.Label()]; why != "" {
-			t.Errorf("with backups on (%v): %s", on, why)
+		_ = b.Reconcile(t.Context()) // fails without settings
+		if problem := n.Problems()[api.CodeBackupInstall.Label()]; problem != "" {
+			t.Errorf("with backups on (%v): %s", on, problem)
 		}
 	}
 }

@@ -1,0 +1,108 @@
+package backup
+
+import (
+	"context"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/ops"
+	"pgha/internal/pg/patroni"
+)
+
+// autoEnableState is the input of decideAutoEnable.
+type autoEnableState struct {
+	pending  bool // requested at init, and backups were not enabled or disabled since
+	joined   int  // data nodes that have finished joining
+	synced   bool // a replica is in sync, or replication is asynchronous
+	attempts backupHistory
+}
+
+// decideAutoEnable reports whether to enable the default backups. They start as soon as a second node can hold a copy.
+func decideAutoEnable(s autoEnableState, now time.Time) bool {
+	return s.pending && s.joined >= localRepoCount && s.synced && now.Sub(s.attempts.lastAttempt) >= s.attempts.retryDelay()
+}
+
+// autoEnable runs the backup-on operation if init requested default backups, and records the attempt in attempts.
+func (b *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *backupHistory) {
+	w := b.n.World()
+	if !w.Viewed || b.settings.isSet() {
+		return
+	}
+	if w.Backups == nil && b.n.State.Backups {
+		b.tryPublishStatus(ctx, api.Backups{Awaited: true}) // the primary may change before they start
+		return
+	}
+	s := autoEnableState{pending: b.isAutoEnablePending(), synced: w.Settings.Async || len(w.View.Sync.Standbys) > 0, attempts: *attempts}
+	for _, m := range w.Members {
+		if m.Role == cluster.RoleData && m.State != cluster.StateJoining {
+			s.joined++
+		}
+	}
+	if !decideAutoEnable(s, time.Now()) {
+		return
+	}
+	req := api.OperationRequest{ID: "first-backups", Actor: "init", Timeout: backupTimeout}
+	result, err := ops.RunUnattended(ctx, runner, api.OpBackupOn, api.BackupOnRequest{Default: true}, req)
+	if result.Error != nil {
+		err = result.Error
+	}
+	attempts.lastAttempt = time.Now()
+	attempts.consecutiveFailures++
+	if err != nil && ctx.Err() == nil && !b.settings.isSet() {
+		b.tryPublishStatus(ctx, api.Backups{Awaited: true, Problem: strings.Join(strings.Fields(err.Error()), " ")})
+	}
+}
+
+// isAutoEnablePending reports whether the default backups have yet to start. Right after init, only the bootstrap node knows.
+func (b *Manager) isAutoEnablePending() bool {
+	status := b.n.World().Backups
+	return !b.settings.isSet() && (status == nil && b.n.State.Backups || status != nil && status.Awaited)
+}
+
+// conflictsWithArchiver reports whether the default backups conflict with the operator's archive settings. Configuring another
+// tool must not require knowing about the default backups.
+func (b *Manager) conflictsWithArchiver() bool {
+	v, _ := b.settings.get()
+	return (v.On && v.Default || b.isAutoEnablePending()) && overridesArchiving(b.n.World().Settings.Postgres)
+}
+
+// overridesArchiving reports whether the parameters configure another archiver or change archive_mode.
+func overridesArchiving(parameters map[string]string) bool {
+	for name, value := range parameters {
+		switch strings.ToLower(name) {
+		case "archive_command":
+			if value != "" && value != patroni.ArchiveNothing {
+				return true
+			}
+		case "archive_library":
+			if value != "" {
+				return true
+			}
+		case "archive_mode":
+			if value != "on" {
+				return true
+			}
+		}
+	}
+	return false
+}
+
+// disableDefaultBackups turns the default backups off permanently.
+func (b *Manager) disableDefaultBackups(ctx context.Context, v storedSettings, rev int64) {
+	v.On = false
+	if err := b.putSettings(ctx, v, rev); err != nil {
+		b.n.Log.Warn("another tool keeps the WAL, and the cluster cannot be told that pgha does not", "err", err)
+		return
+	}
+	b.n.Event(api.EventConfig, "", api.ActorPgha, "pgha makes no backups by itself, as the settings have another tool archive the WAL")
+	b.tryPublishStatus(ctx, api.Backups{Disks: v.repoNodes()})
+}
+
+// isSet reports whether the cluster has ever stored backup settings.
+func (m *settingsCache) isSet() bool {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return len(m.ciphertext) > 0
+}

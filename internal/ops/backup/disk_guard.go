@@ -1,0 +1,145 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/node"
+)
+
+const (
+	// diskFullPercent is the usage of the WAL disk at which unarchived WAL is deleted to keep the database running.
+	diskFullPercent = 85
+	// diskCriticalPercent is the usage at which no other remedy is retried first.
+	diskCriticalPercent = 95
+	// diskWarnPercent is the usage at which status starts to estimate the remaining time.
+	diskWarnPercent = 70
+	// backlogWarnDelay hides short repository outages from that estimate.
+	backlogWarnDelay = 2 * time.Minute
+	// minBacklogPercent is the smallest backlog, as a share of the disk, that is worth deleting.
+	minBacklogPercent = 5
+	// maxTimeUntilPause stands for "never".
+	maxTimeUntilPause = 365 * 24 * time.Hour
+	// repoUnreachableTimeout is the age of the backlog at which the repository counts as unreachable.
+	repoUnreachableTimeout = 30 * time.Second
+)
+
+// decidePause reports whether to stop retaining WAL for an unreachable repository. A database that stops on a full disk is worse
+// than lost WAL; a full backup closes the gap later. backlog is the unarchived WAL in bytes.
+func decidePause(backlog, free, total uint64) bool {
+	return total > 0 && total-min(free, total) >= total/100*diskFullPercent && backlog >= total/100*minBacklogPercent
+}
+
+// decideTimeUntilPause estimates the time until unarchived WAL is deleted, from the backlog's growth so far. It returns 0 if no
+// warning is needed.
+func decideTimeUntilPause(backlog uint64, age time.Duration, free, total uint64) time.Duration {
+	used, full := total-min(free, total), total/100*diskFullPercent
+	if backlog == 0 || age < backlogWarnDelay || used < total/100*diskWarnPercent {
+		return 0
+	}
+	seconds := age.Seconds() * float64(full-min(used, full)) / float64(backlog)
+	return time.Duration(min(max(seconds, 1), maxTimeUntilPause.Seconds())) * time.Second
+}
+
+// timeUntilPause applies decideTimeUntilPause to this node's disk.
+func (b *Manager) timeUntilPause(r *api.ArchiveReport) time.Duration {
+	if r.Waiting == 0 {
+		return 0
+	}
+	free, total, err := host.DiskFree(filepath.Join(b.n.Config.Postgres.DataDir, "pg_wal"))
+	if err != nil {
+		return 0 // PostgreSQL has a bigger problem
+	}
+	return decideTimeUntilPause(uint64(r.Waiting)*segmentSize(b.n.Config.Postgres.DataDir), time.Since(r.Since), free, total)
+}
+
+// RunDiskGuard pauses archiving when unarchived WAL fills the disk, and resumes it when the repository is reachable again. It
+// never waits for a backup.
+func (b *Manager) RunDiskGuard(ctx context.Context, ownsGate func() bool) error {
+	var lastAttempt time.Time
+	for node.Each(ctx, pollInterval) {
+		v, rev := b.settings.get()
+		switch {
+		case b.conflictsWithArchiver() && ownsGate():
+			b.disableDefaultBackups(ctx, v, rev)
+		case !v.On || !ownsGate():
+		case !v.Paused:
+			b.pauseArchivingIfFull(ctx, v, rev)
+		case time.Since(lastAttempt) >= rescanInterval:
+			lastAttempt = time.Now()
+			b.tryResumeArchiving(ctx, v, rev)
+		}
+	}
+	return nil
+}
+
+// pauseArchivingIfFull pauses archiving if the disk is nearly full. The unarchived WAL is lost.
+func (b *Manager) pauseArchivingIfFull(ctx context.Context, v storedSettings, rev int64) {
+	r, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
+	free, total, err2 := host.DiskFree(filepath.Join(b.n.Config.Postgres.DataDir, "pg_wal"))
+	if err != nil || err2 != nil {
+		return
+	}
+	reason := fmt.Sprintf("the disk is nearly full with %d WAL files that could not be stored: they are given up, and a full backup is made as soon as the store answers", r.Waiting)
+	if !decidePause(uint64(r.Waiting)*segmentSize(b.n.Config.Postgres.DataDir), free, total) {
+		if !v.usesLocalRepos() || v.repoNumber(b.n.Config.Name) == 0 || b.reclaimSpace(ctx, 1) != actionPauseArchiving {
+			return
+		}
+		reason = "the disk is nearly full, and holds backups beside the database: no more WAL is kept until there is room. Make room, or name a store elsewhere: pgha backup on STORE"
+	}
+	v.Paused = true
+	if err := b.putSettings(ctx, v, rev); err != nil {
+		b.n.Log.Warn("WAL fills the disk, and the cluster cannot be told to give it up", "err", err)
+		return
+	}
+	if w := b.n.World().Backups; w != nil {
+		status := *w
+		status.Paused = true
+		b.tryPublishStatus(ctx, status)
+	}
+	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "%s", reason)
+}
+
+// tryResumeArchiving resumes archiving if the repository is usable again.
+func (b *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev int64) {
+	if v.usesLocalRepos() {
+		dir := filepath.Join(b.n.Config.Postgres.DataDir, "pg_wal")
+		if v.repoNumber(b.n.Config.Name) > 0 {
+			dir = localRepoDir(b.n)
+			b.reclaimSpace(ctx, 2) // a backup may have become deletable
+		}
+		if free, total, err := host.DiskFree(dir); err != nil || isDiskLow(free/2, total) { // require a margin, to avoid flapping
+			return
+		}
+	} else if _, err := b.runner(b.n.Paths.BackupConf()).Mark(ctx, externalRepo); err != nil {
+		return
+	}
+	v.Paused, v.Since = false, time.Now().UTC().Truncate(time.Second)
+	if err := b.putSettings(ctx, v, rev); err != nil {
+		b.n.Log.Warn("the store of the backups answers again, and the cluster cannot be told", "err", err)
+		return
+	}
+	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "the store of the backups answers again: WAL is kept from now on, and a full backup follows")
+}
+
+// RearchiveBeforePromotion queues the WAL that the former primary has not archived, because that node may never return. Errors
+// are only logged: the promotion has priority.
+func (b *Manager) RearchiveBeforePromotion() {
+	v, _ := b.settings.get()
+	if !v.On || v.Paused {
+		return
+	}
+	if v.usesLocalRepos() {
+		go b.excludeUnreachable(v) // the promotion does not wait
+	}
+	files, err := Rearchive(b.n.Config.Postgres.DataDir, b.n.Peers.Archived())
+	if err != nil {
+		b.n.Log.Warn("WAL that the former primary had not archived may be missing in the store", "err", err)
+		return
+	}
+	b.n.Log.Info("archives what the former primary may not have", "files", len(files))
+}

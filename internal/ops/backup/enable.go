@@ -1,0 +1,602 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"crypto/hkdf"
+	"crypto/sha256"
+	"encoding/hex"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+)
+
+const (
+	// primaryApplyTimeout limits the wait for the primary to apply a new archive_command.
+	primaryApplyTimeout = time.Minute
+	// replicaApplyTimeout limits the wait for a replica's daemon to read new settings.
+	replicaApplyTimeout = 10 * time.Second
+	applyPollInterval   = 200 * time.Millisecond
+)
+
+// Tasks that run while backups are being enabled.
+var (
+	// ConnectTask accesses a repository from one node, before the cluster uses it.
+	ConnectTask = node.Task[ConnectRequest, ConnectResponse]{Name: "try-backup-store", Limit: programs.PackagesTimeout}
+	// CheckArchivingTask makes the primary archive one WAL segment.
+	CheckArchivingTask = node.Task[node.None, node.None]{Name: "check-archiving", Limit: 3 * time.Minute}
+)
+
+// ConnectRequest holds a repository and its credentials.
+type ConnectRequest struct {
+	Settings Settings `json:"settings"`
+	Secrets  Secrets  `json:"secrets"`
+	// Create initializes the repository for the node's database.
+	Create bool `json:"create,omitempty"`
+}
+
+// ConnectResponse is the result of [ConnectTask].
+type ConnectResponse struct {
+	// Mark is the repository's fingerprint. It is equal on all nodes that reach the same repository.
+	Mark string `json:"mark"`
+}
+
+// archiveSettings are archive_mode, archive_command and archive_library.
+type archiveSettings struct {
+	Mode, Command, Library string
+}
+
+// decideEnable returns an error if backups cannot be enabled. conf is pgBackRest's configuration file. Another tool's archiving
+// is never replaced as a side effect.
+func decideEnable(leader string, a archiveSettings, conf string) error {
+	switch {
+	case leader == "":
+		return cluster.Refusal(cluster.CodeConflict, "there is no primary now, and backups begin there: see pgha status")
+	case a.Mode != "on":
+		return cluster.Refusal(cluster.CodeConflict, "archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
+	case a.Library != "":
+		return cluster.Refusal(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat", a.Library)
+	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.ArchiveNothing:
+		return cluster.Refusal(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat", a.Command, patroni.ArchiveNothing)
+	}
+	return nil
+}
+
+// applyRequest returns the settings that result from req.
+func (v storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (next storedSettings, unchanged bool, err error) {
+	before := v
+	refuse := func(format string, args ...any) (storedSettings, bool, error) {
+		return next, false, cluster.Refusal(cluster.CodeBadRequest, format, args...)
+	}
+	if req.Store == "" && before.On && before.Settings.Store != "" {
+		return refuse("backups are kept in %s: name it to change when they are made. To keep them on the data nodes' own disks instead, end them first: pgha backup off", before.Settings.Store)
+	}
+	store := pgbackrest.Store{Kind: pgbackrest.Directory}
+	next = before
+	next.On, next.Default, next.Settings.Store = true, req.Default, ""
+	if req.Store != "" {
+		if store, err = pgbackrest.ParseStore(req.Store); err != nil {
+			return refuse("%s", err)
+		}
+		next.Settings.Store = store.String()
+	}
+	next.Settings.At, next.Settings.Full = cmp.Or(req.At, before.Settings.At), cmp.Or(req.Full, before.Settings.Full)
+	next.Settings.KeepDays = cmp.Or(req.Keep, before.Settings.KeepDays)
+	switch {
+	case store.Kind == pgbackrest.Directory:
+		next.Secrets.Key = pgbackrest.Key{}
+	case req.Key != "" && store.Kind == pgbackrest.Azure:
+		next.Secrets.Key.ID = ""
+		if next.Secrets.Key.Secret, err = pgbackrest.AzureKey(req.Key); err != nil {
+			return refuse("%s", err)
+		}
+	case req.Key != "":
+		next.Secrets.Key = pgbackrest.Key{ID: req.KeyID, Secret: req.Key}
+	case before.Settings.Store != next.Settings.Store:
+		return refuse("the store needs a key: name a file that holds it with --key-file")
+	}
+	if err := next.Secrets.Key.CheckForBackups(now); err != nil {
+		return refuse("%s", err)
+	}
+	if next.Settings.Store != before.Settings.Store || next.Secrets != before.Secrets {
+		next.KeyShown = time.Time{} // the recovery key changes
+	}
+	if err := next.Settings.Validate(); err != nil {
+		return refuse("%s", err)
+	}
+	if !before.On || before.Settings.Store != next.Settings.Store {
+		next.Since = now.UTC().Truncate(time.Second)
+	}
+	return next, next == before, nil
+}
+
+// enablePreflight is the change that pgha backup on will make, and the nodes involved.
+type enablePreflight struct {
+	next      storedSettings
+	unchanged bool
+	keyOnly   bool // no primary is serving, and only the access key changes
+	before    storedSettings
+	probe     probeLevel
+	rev       int64
+	primary   cluster.Member   // with keyOnly, this node
+	others    []cluster.Member // the other data nodes
+}
+
+// isKeyChangeOnly reports whether next differs from v only in the access key.
+func (v storedSettings) isKeyChangeOnly(next storedSettings) bool {
+	keyChanged := next.Secrets.Key != v.Secrets.Key
+	next.Secrets.Key, next.KeyShown = v.Secrets.Key, v.KeyShown
+	return v.On && keyChanged && next == v
+}
+
+// decideChangeAllowed refuses a change of the backup settings while a restore overwrites the database. The restore needs the
+// repository to resume or roll back.
+func decideChangeAllowed(r *api.Restoring) error {
+	if r == nil || r.Serves {
+		return nil
+	}
+	return cluster.Refusal(cluster.CodeConflict, "%s is under way, and needs the backups as they are: end it with %s first, then repeat", r.What, r.GoOn)
+}
+
+func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (out enablePreflight, err error) {
+	before, rev, err := b.fetchSettings(ctx)
+	if err != nil {
+		return out, err
+	}
+	if before.Secrets.Passphrase == "" {
+		if before.Secrets.Passphrase, err = firstPassphrase(n); err != nil {
+			return out, err
+		}
+	}
+	out.before, out.rev = before, rev
+	if out.next, out.unchanged, err = before.applyRequest(req, time.Now()); err != nil {
+		return out, err
+	}
+	// A restore that stopped on a rejected key needs a new key.
+	keyOnly := before.isKeyChangeOnly(out.next)
+	refusal := decideChangeAllowed(n.World().Restoring)
+	if refusal != nil && !keyOnly {
+		return out, refusal
+	}
+	if out.next.Settings.Store == "" {
+		if disks := decideRepoNodes(out.next.Disks, n.DataNodes()); disks != out.next.Disks {
+			out.next.Disks, out.unchanged = disks, false
+		}
+	}
+	h, _, err := switchover.Observe(ctx, n)
+	if out.keyOnly = keyOnly && (refusal != nil || err != nil || h.Leader == ""); out.keyOnly {
+		out.primary, err = n.Member(n.Config.Name)
+		out.others = b.dataNodesExcept(n.Config.Name)
+		return out, err
+	}
+	if err != nil {
+		return out, err
+	}
+	var a archiveSettings
+	if h.Leader != "" {
+		if out.primary, err = n.Member(h.Leader); err != nil {
+			return out, err
+		}
+		if a, err = queryArchiveSettings(ctx, n, out.primary); err != nil {
+			return out, err
+		}
+	}
+	out.others, out.probe = b.dataNodesExcept(h.Leader), decideProbeLevel(before, out.next)
+	return out, decideEnable(h.Leader, a, n.Paths.BackupConf())
+}
+
+// firstPassphrase returns the passphrase for all repositories of a cluster that has stored none yet.
+// It is derived instead of random, so that a repeated command opens the repository that a failed attempt created.
+func firstPassphrase(n *node.Node) (string, error) {
+	key, err := hkdf.Key(sha256.New, n.Sealing[:], []byte(n.State.ClusterID), "repository passphrase", 26)
+	if err != nil {
+		return "", fmt.Errorf("derive the repository passphrase: %w", err)
+	}
+	return hex.EncodeToString(key), nil
+}
+
+// preflightAndProbe tests the requested repository and returns the change to store. It changes no setting.
+func (b *Manager) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (enablePreflight, error) {
+	tested, err := b.preflightEnable(ctx, n, req)
+	if err != nil {
+		return tested, err
+	}
+	replicas, err := connectFromAllNodes(ctx, n, r, tested)
+	if err != nil || tested.probe == probeNone {
+		return tested, err
+	}
+	if err := probeFromAllNodes(ctx, n, r, tested, replicas); err != nil {
+		return tested, err
+	}
+	// The test can take hours, during which the primary may change or a restore may start.
+	o, err := b.preflightEnable(ctx, n, req)
+	automatic := o.before.On && o.before.Default // the default backups may have started meanwhile
+	if err == nil && (o.before.On != tested.before.On || o.before.Settings != tested.before.Settings) && !automatic {
+		err = cluster.Refusal(cluster.CodeConflict, "the backup settings were changed during the test: check pgha backup, then repeat")
+	}
+	return o, err
+}
+
+func (b *Manager) dataNodesExcept(name string) []cluster.Member {
+	return slices.DeleteFunc(slices.Clone(b.n.World().Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData || m.Name == name })
+}
+
+func queryArchiveSettings(ctx context.Context, n *node.Node, m cluster.Member) (a archiveSettings, err error) {
+	c, err := n.Postgres(ctx, m, "postgres")
+	if err != nil {
+		return a, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	// With archive_mode off, PostgreSQL hides the command.
+	err = c.QueryRow(ctx, "SELECT current_setting('archive_mode'), coalesce(nullif(current_setting('archive_command'), '(disabled)'), ''), coalesce(current_setting('archive_library', true), '')").
+		Scan(&a.Mode, &a.Command, &a.Library)
+	if err != nil {
+		return a, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+	}
+	return a, nil
+}
+
+func (b *Manager) planEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (api.Plan, error) {
+	o, err := b.preflightEnable(ctx, n, req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	nodes := []string{o.primary.Name}
+	for _, m := range o.others {
+		nodes = append(nodes, m.Name)
+	}
+	slices.Sort(nodes)
+	if o.keyOnly {
+		return api.Plan{Title: "Open " + o.next.Settings.Store + " with another key", Steps: []string{fmt.Sprintf("The key is tried from %s, and takes the place of the former one.", strings.Join(nodes, " and "))}}, nil
+	}
+	p := api.Plan{Title: "Keep backups " + o.next.describeLocation()}
+	if !o.unchanged && o.next.usesLocalRepos() {
+		p.Steps = append(p.Steps, fmt.Sprintf("PgBackRest is installed on %s, where it is missing.", strings.Join(nodes, " and ")),
+			"PostgreSQL brings all its WAL to these disks from now on. It is not restarted.")
+		p.Warning = localReposWarning
+	} else if !o.unchanged {
+		p.Steps = append(p.Steps, fmt.Sprintf("The store is tried from %s, where pgBackRest is installed if it is missing.", strings.Join(nodes, " and ")))
+		if o.probe != probeNone {
+			p.Steps = append(p.Steps, "Nothing changes unless the repository passes a test: "+o.probe.steps()+".")
+		}
+		p.Steps = append(p.Steps, "PostgreSQL brings all its WAL there from now on. It is not restarted.")
+	}
+	p.Steps = append(p.Steps, "A full backup is made if there is none, and others by themselves: "+o.next.Settings.describeSchedule()+".")
+	return p, nil
+}
+
+const localReposWarning = "these copies end with the two hosts: a store elsewhere outlives them, pgha backup on STORE"
+
+// describeLocation returns the backups' location for messages.
+func (v storedSettings) describeLocation() string {
+	if !v.usesLocalRepos() {
+		return "in " + v.Settings.Store
+	}
+	return "on the disks of " + strings.Join(v.repoNodes(), " and ")
+}
+
+// repoNodes returns the nodes with a node-local repository, or nil with an external repository.
+func (v storedSettings) repoNodes() []string {
+	if !v.usesLocalRepos() {
+		return nil
+	}
+	return slices.DeleteFunc(slices.Clone(v.Disks[:]), func(name string) bool { return name == "" })
+}
+
+// enable turns on WAL archiving and takes the first backup.
+func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.BackupOnRequest) (out api.BackupResult, err error) {
+	o, err := b.preflightAndProbe(ctx, n, r, req)
+	if err != nil {
+		return out, err
+	}
+	if o.keyOnly {
+		if err := b.putSettings(ctx, o.next, o.rev); err != nil {
+			return out, err
+		}
+		n.Event(api.EventSecrets, "", r.Actor(), "the backups' store is opened with another key")
+		r.Say("the store is opened with the new key from now on. The recovery key is another one too: pgha backup key")
+		out.Node = n.Config.Name
+		if w := n.World().Backups; w != nil && w.Last != nil {
+			out.Backup = *w.Last
+		}
+		return out, nil
+	}
+	if !o.unchanged {
+		before, _ := b.settings.get()
+		if err := b.putSettings(ctx, o.next, o.rev); err != nil {
+			return out, err
+		}
+		n.Event(api.EventConfig, "", r.Actor(), "backups are on, %s", o.next.describeLocation())
+		if before.usesLocalRepos() && !o.next.usesLocalRepos() {
+			r.Say("the copies on the disks of %s stay: once the new ones go back far enough, remove %s there", strings.Join(before.repoNodes(), " and "), localRepoDir(n))
+		}
+	}
+	r.Leaves("backups are on, and WAL that cannot be stored is kept on the disk: repeat the command, or take it back with pgha backup off")
+	if err := awaitSettingsApplied(ctx, n, o); err != nil {
+		return out, err
+	}
+	isPushCommand := func(command string) bool { return pgbackrest.IsPushCommand(command, n.Paths.BackupConf()) }
+	if err := awaitArchiveCommand(ctx, n, o.primary, isPushCommand); err != nil {
+		return out, err
+	}
+	r.Say("%s: bringing a first WAL file there", o.primary.Name)
+	if _, err := CheckArchivingTask.On(ctx, n, o.primary, node.None{}); err != nil {
+		return out, err
+	}
+	if !o.next.usesLocalRepos() {
+		return b.ensureFullBackup(ctx, n, r, o.next, o.primary, func() (api.BackupResult, error) {
+			return b.backUpToExternalRepo(ctx, n, r, api.BackupRequest{Full: true})
+		})
+	}
+	for _, m := range append([]cluster.Member{o.primary}, o.others...) {
+		if o.next.repoNumber(m.Name) == 0 {
+			continue
+		}
+		backup, err := b.ensureFullBackup(ctx, n, r, o.next, m, func() (api.BackupResult, error) { return backUpOnNode(ctx, n, r, m, kindFull) })
+		if err != nil && m.Name != o.primary.Name {
+			r.Say("%s has no copy yet, and makes one as soon as it can: %v", m.Name, err)
+			continue
+		}
+		if err != nil {
+			return out, err
+		}
+		out = backup
+	}
+	return out, nil
+}
+
+// ensureFullBackup calls backUp unless m has a full backup taken since archiving started.
+func (b *Manager) ensureFullBackup(ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, m cluster.Member, backUp func() (api.BackupResult, error)) (api.BackupResult, error) {
+	s, err := StateTask.On(ctx, n, m, node.None{})
+	if err != nil {
+		return api.BackupResult{}, err
+	}
+	for _, backup := range slices.Backward(s.Backups) {
+		if backup.Full && !backup.Started.Before(v.Since) {
+			r.Say("there is a full backup of %s already", backup.Ended.Local().Format(time.DateTime))
+			return api.BackupResult{Node: m.Name, Backup: backup}, nil
+		}
+	}
+	return backUp()
+}
+
+// connectFromAllNodes runs [ConnectTask] on all data nodes, first on the primary, which initializes the repository. All must
+// reach the same repository: a mount may be missing on a node. It returns the other reachable nodes.
+func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enablePreflight) (reachable []cluster.Member, err error) {
+	req := ConnectRequest{Settings: o.next.Settings, Secrets: o.next.Secrets, Create: !o.keyOnly}
+	if o.keyOnly {
+		r.Say("%s: trying the key", o.primary.Name)
+	} else {
+		r.Say("%s: preparing to keep backups %s", o.primary.Name, o.next.describeLocation())
+	}
+	first, err := ConnectTask.On(ctx, n, o.primary, req)
+	var refusal *cluster.Error
+	if errors.As(err, &refusal) { // only the refusal's own message reaches the user
+		return nil, cluster.Refusal(refusal.Code, "%s: %s", o.primary.Name, refusal.Message)
+	}
+	if err != nil {
+		return nil, fmt.Errorf("%s: %w", o.primary.Name, err)
+	}
+	req.Create = false
+	for _, m := range o.others {
+		r.Say("%s: trying the same", m.Name)
+		got, err := ConnectTask.On(ctx, n, m, req)
+		switch {
+		case errors.As(err, &refusal):
+			return nil, cluster.Refusal(refusal.Code, "%s: %s", m.Name, refusal.Message)
+		case err != nil && m.Name == n.Config.Name:
+			return nil, fmt.Errorf("%s: %w", m.Name, err)
+		case err != nil:
+			r.Say("%s does not answer, and follows when it is back", m.Name)
+		case got.Mark != first.Mark:
+			return nil, cluster.Refusal(cluster.CodeConflict, "%s and %s do not reach the same store at %s: mount the same directory on both, then repeat", o.primary.Name, m.Name, o.next.Settings.Store)
+		default:
+			reachable = append(reachable, m)
+		}
+	}
+	return reachable, nil
+}
+
+// awaitSettingsApplied waits until the data nodes use the new settings; a stale node would write the first backup to the previous
+// repository. Only the primary is required.
+func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) error {
+	for _, m := range append([]cluster.Member{o.primary}, o.others...) {
+		for start := time.Now(); ; {
+			p, err := ProgressTask.On(ctx, n, m, node.None{})
+			if err == nil && p.Since.Equal(o.next.Since) {
+				break
+			}
+			primary := m.Name == o.primary.Name
+			if !primary && (err != nil || time.Since(start) > replicaApplyTimeout) {
+				break // it catches up later
+			}
+			if time.Since(start) > primaryApplyTimeout {
+				return cluster.Refusal(cluster.CodeUnavailable, "%s has not heard within %s that backups are on: see pgha status there", m.Name, primaryApplyTimeout)
+			}
+			if !node.Sleep(ctx, applyPollInterval) {
+				return context.Cause(ctx)
+			}
+		}
+	}
+	return nil
+}
+
+// awaitArchiveCommand waits until m's archive_command matches.
+func awaitArchiveCommand(ctx context.Context, n *node.Node, m cluster.Member, matches func(command string) bool) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, primaryApplyTimeout, fmt.Errorf("PostgreSQL on %s has not taken its archive_command within %s: see pgha status", m.Name, primaryApplyTimeout))
+	defer cancel()
+	for {
+		a, err := queryArchiveSettings(ctx, n, m)
+		if err == nil && matches(a.Command) {
+			return nil
+		}
+		if !node.Sleep(ctx, applyPollInterval) {
+			return context.Cause(ctx)
+		}
+	}
+}
+
+// connectRepo runs [ConnectTask] on this node.
+func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out ConnectResponse, err error) {
+	if _, err := os.Stat(pgbackrest.Program); errors.Is(err, fs.ErrNotExist) {
+		if err := b.host.Install(ctx); err != nil {
+			b.n.Log.Warn("pgBackRest cannot be installed", "err", err)
+			return out, cluster.Refusal(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there", aptErrorLine(err.Error()))
+		}
+	}
+	if req.Settings.Store == "" {
+		return out, b.checkLocalSpace(ctx)
+	}
+	store, err := pgbackrest.ParseStore(req.Settings.Store)
+	if err != nil {
+		return out, cluster.Refusal(cluster.CodeBadRequest, "%s", err)
+	}
+	if store.Kind == pgbackrest.Directory {
+		if err := checkDirExists(store.Path); err != nil {
+			return out, err
+		}
+	}
+	path := b.n.Paths.BackupConf() + ".try"
+	repo, err := b.writeConfig(path, storedSettings{Settings: req.Settings, Secrets: req.Secrets}, nil)
+	if err != nil {
+		return out, err
+	}
+	defer func() { err = errors.Join(err, os.Remove(path)) }()
+	r := b.runner(path)
+	if err := r.Reach(ctx, repo); err != nil {
+		return out, toRefusal(err) // the next steps would take minutes to fail
+	}
+	if req.Create {
+		if err := b.createStanza(ctx, r); err != nil {
+			return out, toRefusal(err)
+		}
+	}
+	out.Mark, err = r.Mark(ctx, repo)
+	return out, toRefusal(err)
+}
+
+// aptErrorLine extracts the cause of a failure from apt's output.
+func aptErrorLine(text string) string {
+	lines := strings.Split(strings.TrimSpace(text), "\n")
+	i := max(0, slices.IndexFunc(lines, func(line string) bool { return strings.HasPrefix(line, "E: ") }))
+	return strings.TrimSpace(strings.TrimPrefix(lines[i], "E: "))
+}
+
+// checkLocalSpace returns an error if a backup does not fit on this node's disk.
+func (b *Manager) checkLocalSpace(ctx context.Context) error {
+	size, err := b.host.DatabaseSize(ctx)
+	if err != nil {
+		return err
+	}
+	free, total, err := host.DiskFree(localRepoDir(b.n))
+	if err != nil {
+		return err
+	}
+	if _, err = decideFreeSpace(int64(free), size, nil, true); err == nil && isDiskLow(free-uint64(size), total) {
+		err = cluster.Refusal(cluster.CodeConflict, "the disk would be nearly full with a copy of the database (%s are free): make it larger, or keep backups elsewhere, with pgha backup on STORE", config.FormatBytes(free))
+	}
+	return err
+}
+
+const statTimeout = 10 * time.Second
+
+// checkDirExists returns an error if dir is missing or its file server is unreachable. stat can block forever on a network mount.
+func checkDirExists(dir string) error {
+	found := make(chan bool, 1)
+	go func() {
+		st, err := os.Stat(dir)
+		found <- err == nil && st.IsDir()
+	}()
+	select {
+	case exists := <-found:
+		if exists {
+			return nil
+		}
+		return cluster.Refusal(cluster.CodeConflict, "there is no directory %s: make it, or mount what holds it, and give it to the user postgres", dir)
+	case <-time.After(statTimeout):
+		return cluster.Refusal(cluster.CodeConflict, "the directory %s does not answer: look at the server that it is mounted from", dir)
+	}
+}
+
+// toRefusal converts a pgBackRest error to a refusal, which other nodes forward unchanged.
+func toRefusal(err error) error {
+	var e *pgbackrest.Error
+	if errors.As(err, &e) {
+		return cluster.Refusal(cluster.CodeConflict, "%s", e.Message)
+	}
+	return err
+}
+
+func (b *Manager) checkArchiving(ctx context.Context, _ node.None) (none node.None, err error) {
+	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
+		if err := b.prepareLocalRepos(ctx, v); err != nil {
+			return none, toRefusal(err)
+		}
+	}
+	return none, toRefusal(b.runner(b.n.Paths.BackupConf()).Check(ctx))
+}
+
+// describeSchedule formats the schedule and the retention.
+func (s Settings) describeSchedule() string {
+	return fmt.Sprintf("each day after %s, a full one on %s; one can go back for %d days", cmp.Or(s.At, defaultAt), s.fullDays(), s.RetentionDays())
+}
+
+func (b *Manager) planDisable(_ context.Context, n *node.Node, _ node.None) (api.Plan, error) {
+	v, _ := b.settings.get()
+	if !v.On {
+		return api.Plan{Title: "Make no more backups"}, nil
+	}
+	if err := decideChangeAllowed(n.World().Restoring); err != nil {
+		return api.Plan{}, err
+	}
+	return api.Plan{
+		Title:   "Make no more backups",
+		Steps:   []string{"PostgreSQL keeps no more WAL " + v.describeLocation() + ".", "What is there stays, and can be restored."},
+		Warning: "nothing that is written from now on can be had back after an accident.",
+	}, nil
+}
+
+// disable turns backups off. It deletes no backup.
+func (b *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.None) (none node.None, err error) {
+	v, rev, err := b.fetchSettings(ctx)
+	if err != nil {
+		return none, err
+	}
+	if !v.On && !b.isAutoEnablePending() {
+		r.Say("backups are off already")
+		return none, nil
+	}
+	if !v.On {
+		if err := b.putSettings(ctx, v, rev); err != nil {
+			return none, err
+		}
+		n.Event(api.EventConfig, "", r.Actor(), "no backups begin by themselves")
+		r.Say("no backups begin by themselves any more: pgha backup on begins them")
+		return none, b.publishStatus(ctx, api.Backups{})
+	}
+	if err := decideChangeAllowed(n.World().Restoring); err != nil {
+		return none, err
+	}
+	v.On = false
+	if err := b.putSettings(ctx, v, rev); err != nil {
+		return none, err
+	}
+	n.Event(api.EventConfig, "", r.Actor(), "backups are off; those %s stay", v.describeLocation())
+	r.Say("no more backups are made; those %s stay", v.describeLocation())
+	return none, b.publishStatus(ctx, api.Backups{Store: v.Settings.Store, Disks: v.repoNodes()})
+}

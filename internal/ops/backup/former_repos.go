@@ -1,0 +1,121 @@
+package backup
+
+import (
+	"context"
+	"crypto/sha256"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"slices"
+
+	"pgha/internal/pg/pgbackrest"
+)
+
+const maxFormerRepos = 8
+
+// formerSuffix is part of the name of a former repository's configuration file.
+const formerSuffix = ".former-"
+
+// location identifies a repository and holds its secrets. The zero value means no repository.
+type location struct {
+	Settings Settings               `json:"settings,omitzero"`
+	Secrets  Secrets                `json:"secrets,omitzero"`
+	Disks    [localRepoCount]string `json:"disks,omitzero"`
+}
+
+// location returns the configured repository, also while backups are off.
+func (v storedSettings) location() location {
+	if v.Settings.Store == "" {
+		return location{Disks: v.Disks}
+	}
+	return location{Settings: v.Settings, Secrets: v.Secrets}
+}
+
+// formerRepos lists the repositories that no longer receive WAL, newest first.
+func (v storedSettings) formerRepos() []location {
+	// Older versions do not record former repositories, but keep Disks after a change to another repository.
+	all := distinct(slices.Concat([]location{v.location()}, v.Former[:], []location{{Disks: v.Disks}}))
+	return slices.DeleteFunc(all, func(l location) bool { return v.On && l.Settings.Store == v.Settings.Store })
+}
+
+// decideFormer returns the former repositories to store when next replaces before.
+func decideFormer(before, next storedSettings) (out [maxFormerRepos]location) {
+	all := distinct(append([]location{before.location()}, before.Former[:]...))
+	copy(out[:], slices.DeleteFunc(all, func(l location) bool { return l.Settings.Store == next.Settings.Store }))
+	return out
+}
+
+// distinct keeps the first entry for each repository.
+func distinct(all []location) (out []location) {
+	for _, l := range all {
+		if l != (location{}) && !slices.ContainsFunc(out, func(o location) bool { return o.Settings.Store == l.Settings.Store }) {
+			out = append(out, l)
+		}
+	}
+	return out
+}
+
+// FormerRepository reads a repository that no longer receives WAL.
+type FormerRepository struct {
+	Reader
+	location string
+}
+
+// String returns the repository's location for messages, for example "in file:///mnt/store".
+func (f FormerRepository) String() string { return f.location }
+
+// Push always fails: WAL of a later time must not be added to a former repository.
+func (f FormerRepository) Push(context.Context, string) error {
+	return fmt.Errorf("WAL is no longer archived %s", f.location)
+}
+
+// FormerRepositories returns the repositories that no longer receive WAL, newest first. Each has its own configuration file,
+// which archive_command does not read.
+func (b *Manager) FormerRepositories() (out []FormerRepository) {
+	current, _ := b.settings.get()
+	for _, l := range current.formerRepos() {
+		v := storedSettings{Settings: l.Settings, Secrets: l.Secrets, Disks: l.Disks}
+		disks := localRepos(b.n, l.Disks, maxRetentionDays, func(name string) bool {
+			return slices.Contains(b.n.DataNodes(), name) && b.repoNodeState(name).silentFor < peerSilenceTimeout
+		})
+		if v.usesLocalRepos() && len(disks) == 0 {
+			continue
+		}
+		file := b.formerConfigPath(l)
+		if _, err := b.writeConfig(file, v, func(c *pgbackrest.Config) {
+			if v.usesLocalRepos() {
+				c.Repos = disks // includes a disk that is too full to receive WAL
+			}
+		}); err != nil {
+			b.n.Log.Warn("cannot configure a former backup repository", "place", v.describeLocation(), "err", err)
+			continue
+		}
+		out = append(out, FormerRepository{Reader{b.runner(file), v.repoNumber(b.n.Config.Name)}, v.describeLocation()})
+	}
+	return out
+}
+
+// formerConfigPath depends only on the repository, because a running recovery has the path in its restore_command.
+func (b *Manager) formerConfigPath(l location) string {
+	return fmt.Sprintf("%s%s%.6x", b.n.Paths.BackupConf(), formerSuffix, sha256.Sum256([]byte(l.Settings.Store)))
+}
+
+// removeForgottenConfigs deletes the files, and thus the keys, of repositories that the cluster no longer remembers.
+func (b *Manager) removeForgottenConfigs(v storedSettings) error {
+	known := append(v.formerRepos(), v.location())
+	files, err := filepath.Glob(b.n.Paths.BackupConf() + formerSuffix + "*")
+	for _, file := range files {
+		if !slices.ContainsFunc(known, func(l location) bool { return b.formerConfigPath(l) == file }) {
+			err = errors.Join(err, os.RemoveAll(file))
+		}
+	}
+	return err
+}
+
+// isLocalRepoRead reports whether a peer's request only reads the named node's local repository. Reads stay allowed when that
+// repository no longer receives WAL.
+func (v storedSettings) isLocalRepoRead(name string, req pgbackrest.Wish) bool {
+	return req.Of == pgbackrest.Repository && req.Repo == v.repoNumber(name) &&
+		slices.Contains([]string{"archive-get", "info", "repo-get", "repo-ls", "restore", "verify"}, req.Verb)
+}

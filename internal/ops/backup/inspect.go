@@ -1,0 +1,36 @@
+package backup
+
+import (
+	"context"
+	"fmt"
+	"time"
+
+	"pgha/api"
+)
+
+// inspectTimeout is short because an operator is waiting.
+const inspectTimeout = 6 * time.Second
+
+// InspectRepository checks the repository's reachability and free space from this node.
+func (b *Manager) InspectRepository(ctx context.Context) api.StoreLook {
+	engine, repo := b.host.Engine()
+	if engine == nil {
+		return api.StoreLook{}
+	}
+	ctx, cancel := context.WithTimeoutCause(ctx, inspectTimeout, fmt.Errorf("the store did not answer within %s", inspectTimeout))
+	defer cancel()
+	out := api.StoreLook{On: true, KeyEnds: b.KeyExpiry()}
+	info, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		out.Problem = err.Error()
+		return out
+	}
+	size, err := b.host.DatabaseSize(ctx)
+	if err != nil && len(info.Backups) == 0 {
+		return out // the first backup's size cannot be estimated
+	}
+	if out.GivesWay, err = decideFreeSpace(b.host.FreeSpace(), size, info.Backups, true); err != nil {
+		out.NoRoom = err.Error()
+	}
+	return out
+}

@@ -1,0 +1,606 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/base/host"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Without an external repository, two data nodes each have a node-local repository on their own disk. The primary archives WAL to
+// both, and each node takes its own backups. Repository numbers are the same on all nodes.
+
+const (
+	localRepoCount = 2
+	// peerSilenceTimeout is how long a node may be unreachable before it is excluded from archiving. One unreachable repository
+	// blocks all archiving.
+	peerSilenceTimeout = time.Minute
+	// archiveStallTimeout exceeds PostgreSQL's pause after three failed archive attempts.
+	archiveStallTimeout = 2 * time.Minute
+	// stalledPeerRetryDelay is how long a reachable node that accepts no WAL stays excluded.
+	stalledPeerRetryDelay = 10 * time.Minute
+	// diskReserveBytes is enough free space for the database on a disk of any size.
+	diskReserveBytes = 10 << 30
+)
+
+func localRepoDir(n *node.Node) string { return filepath.Join(n.Paths.Backup(), "repo") }
+
+// decideRepoNodes chooses the nodes that have a repository. It replaces only nodes that have left the cluster.
+func decideRepoNodes(current [localRepoCount]string, dataNodes []string) [localRepoCount]string {
+	candidates := slices.DeleteFunc(slices.Clone(dataNodes), func(name string) bool { return slices.Contains(current[:], name) })
+	slices.Sort(candidates)
+	for i, name := range current {
+		switch {
+		case len(dataNodes) == 0, slices.Contains(dataNodes, name): // empty: the member list is unknown
+		case len(candidates) > 0:
+			current[i], candidates = candidates[0], candidates[1:]
+		default:
+			current[i] = ""
+		}
+	}
+	return current
+}
+
+// localRepos returns the node-local repositories of the nodes that include accepts.
+func localRepos(n *node.Node, disks [localRepoCount]string, retentionDays int, include func(name string) bool) (out []pgbackrest.Repo) {
+	for i, name := range disks {
+		if name == "" || !include(name) {
+			continue
+		}
+		r := pgbackrest.Repo{
+			Number: i + 1, Host: name, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: localRepoDir(n)}, ID: n.State.ClusterID, KeepDays: retentionDays,
+		}
+		if name == n.Config.Name {
+			r.Host = ""
+		}
+		out = append(out, r)
+	}
+	return out
+}
+
+// repoNodeState describes a node that has a node-local repository.
+type repoNodeState struct {
+	self        bool
+	ready       bool // its repository exists
+	silentFor   time.Duration
+	free, total uint64 // disk space; 0 if unknown
+}
+
+// decideReceivesWAL reports whether WAL is archived to a node's repository. The archive must not fill a peer's database disk.
+func decideReceivesWAL(d repoNodeState) bool {
+	if d.self {
+		return true // a full local disk pauses all archiving; see RunDiskGuard
+	}
+	return d.ready && d.silentFor < peerSilenceTimeout && !isDiskLow(d.free, d.total)
+}
+
+// isDiskLow reports whether the remaining space must be left to the database: less than 15% and less than diskReserveBytes is free.
+func isDiskLow(free, total uint64) bool {
+	return total > 0 && free < diskReserveBytes && total-min(free, total) >= total/100*diskFullPercent
+}
+
+// diskAction is the response to low space on a disk that backups share with the database.
+type diskAction string
+
+const (
+	actionNone           diskAction = ""
+	actionDeleteOldest   diskAction = "the oldest full backup gives way"
+	actionPauseArchiving diskAction = "WAL is given up"
+)
+
+// decideDiskAction chooses the action for this node's disk. fulls is the number of full backups on it.
+func decideDiskAction(free, total uint64, fulls int) diskAction {
+	switch {
+	case !isDiskLow(free, total):
+		return actionNone
+	case fulls > 1:
+		return actionDeleteOldest
+	}
+	return actionPauseArchiving
+}
+
+// diskActionAfterError chooses the action when pgBackRest has failed, as it does while a running backup fills the disk. The
+// caller retries until the disk is critically full.
+func diskActionAfterError(free, total uint64) diskAction {
+	if free < diskReserveBytes/4 && total-min(free, total) >= total/100*diskCriticalPercent {
+		return actionPauseArchiving
+	}
+	return actionNone
+}
+
+// reclaimSpace deletes the oldest full backup on this node if the disk is low, and returns actionPauseArchiving if that is not
+// possible. margin multiplies the required free space.
+func (b *Manager) reclaimSpace(ctx context.Context, margin uint64) diskAction {
+	free, total, err := host.DiskFree(localRepoDir(b.n))
+	if free /= margin; err != nil || !isDiskLow(free, total) {
+		return actionNone
+	}
+	engine, repo := b.host.Engine()
+	if engine == nil {
+		return actionNone
+	}
+	info, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		return diskActionAfterError(free, total)
+	}
+	label := decideExpendable(info.Backups)
+	fulls := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return !backup.Full })
+	action := decideDiskAction(free, total, len(fulls))
+	if action != actionDeleteOldest {
+		return action
+	}
+	label = cmp.Or(label, fulls[0].Label) // the running database matters more than a protected backup
+	if err := engine.Remove(ctx, repo, label); err != nil {
+		b.n.Log.Warn("the disk is nearly full, and the oldest backup on it cannot be removed", "err", err)
+		return diskActionAfterError(free, total)
+	}
+	b.n.Event(api.EventFault, b.n.Config.Name, api.ActorPgha, "the disk is nearly full: the oldest full backup on it was removed (%s)", label)
+	return action
+}
+
+// repoReadiness tracks the nodes that are not known to have a usable repository.
+type repoReadiness struct {
+	mu      sync.Mutex
+	retryAt map[string]time.Time // by unready node: earliest time to prepare it
+
+	lastArchived string    // WAL file; used only by reconcileLocalRepos
+	lastProgress time.Time // when lastArchived changed or the backlog was empty
+}
+
+// isReady is true unless this daemon has marked the node unready.
+func (r *repoReadiness) isReady(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	_, unready := r.retryAt[name]
+	return !unready
+}
+
+func (r *repoReadiness) markReady(name string) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	delete(r.retryAt, name)
+}
+
+// markUnready excludes a node's repository and delays its preparation until the given time.
+func (r *repoReadiness) markUnready(name string, until time.Time) {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if r.retryAt == nil {
+		r.retryAt = map[string]time.Time{}
+	}
+	r.retryAt[name] = until
+}
+
+func (r *repoReadiness) canPrepare(name string) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	return time.Now().After(r.retryAt[name])
+}
+
+// isStalled reports whether a backlog has made no progress for archiveStallTimeout.
+func (r *repoReadiness) isStalled(a *api.ArchiveReport, now time.Time) bool {
+	if a == nil || a.Waiting == 0 || a.Last != r.lastArchived || r.lastProgress.IsZero() {
+		r.lastProgress = now
+	}
+	if a != nil {
+		r.lastArchived = a.Last
+	}
+	return now.Sub(r.lastProgress) >= archiveStallTimeout
+}
+
+func (b *Manager) repoNodeState(name string) repoNodeState {
+	if name == b.n.Config.Name {
+		return repoNodeState{self: true}
+	}
+	last := b.n.Peers.Last(name)
+	lastSeen := last.At
+	if lastSeen.Before(b.startedAt) {
+		lastSeen = b.startedAt // grace period after a daemon start
+	}
+	return repoNodeState{ready: b.readiness.isReady(name), silentFor: time.Since(lastSeen), free: last.Postgres.DiskFree, total: last.Postgres.DiskTotal}
+}
+
+func (b *Manager) receivesWAL(name string) bool { return decideReceivesWAL(b.repoNodeState(name)) }
+
+func (v storedSettings) usesLocalRepos() bool {
+	return v.Settings.Store == "" && v.Disks != [localRepoCount]string{}
+}
+
+// repoNumber returns the number of a node's local repository, or 0 if it has none.
+func (v storedSettings) repoNumber(name string) int { return slices.Index(v.Disks[:], name) + 1 }
+
+// RunCopyPlacement maintains the two node-local repositories while this node owns the gate. It keeps running during a backup,
+// which can take days.
+func (b *Manager) RunCopyPlacement(ctx context.Context, ownsGate func() bool) error {
+	for node.Each(ctx, pollInterval) {
+		var err error
+		if v, rev := b.settings.get(); v.On && !v.Paused && v.usesLocalRepos() && ownsGate() {
+			err = toRefusal(b.reconcileLocalRepos(ctx, v, rev))
+		}
+		b.n.PartProblem(ctx, api.CodeBackupCopies, err)
+	}
+	return nil
+}
+
+// reconcileLocalRepos is one pass of [Manager.RunCopyPlacement]. A new or returning node gets a repository and the WAL that it lacks.
+func (b *Manager) reconcileLocalRepos(ctx context.Context, v storedSettings, rev int64) error {
+	if next := decideRepoNodes(v.Disks, b.n.DataNodes()); next != v.Disks {
+		for i, name := range next {
+			if name != v.Disks[i] {
+				b.readiness.markUnready(name, time.Time{})
+			}
+		}
+		v.Disks = next
+		return b.putSettings(ctx, v, rev)
+	}
+	backlog, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
+	if slices.ContainsFunc(v.repoNodes(), func(name string) bool { return b.repoNodeState(name).silentFor >= 2*pollInterval }) {
+		b.readiness.lastProgress = time.Time{} // an unreachable node blocks WAL; PostgreSQL may retry only a minute later
+	}
+	stalled := b.readiness.isStalled(backlog, time.Now())
+	errs := []error{err}
+	for _, name := range v.Disks {
+		d := b.repoNodeState(name)
+		switch {
+		case name == "":
+		case d.self && !b.hasLocalRepo():
+			errs = append(errs, b.prepareLocalRepo(ctx, v, name)) // backup on was interrupted
+		case d.self:
+		case stalled && d.ready && d.silentFor < 2*pollInterval: // a different pgBackRest version, or a broken disk
+			retryAt := time.Now().Add(stalledPeerRetryDelay)
+			if w := b.n.World().Backups; w == nil || w.LastFull == nil {
+				retryAt = time.Time{} // backup on was interrupted before preparing this node
+			}
+			b.readiness.markUnready(name, retryAt)
+			b.readiness.lastProgress = time.Now()
+		case d.silentFor >= peerSilenceTimeout:
+			if d.ready {
+				b.n.Event(api.EventFault, name, api.ActorPgha, "the backups are on the other disk alone, as %s does not answer", name)
+			}
+			b.readiness.markUnready(name, time.Time{}) // its state on return is unknown
+		case !d.ready && d.silentFor < 2*pollInterval && b.readiness.canPrepare(name):
+			errs = append(errs, b.reinstateRepo(ctx, v, name))
+		case !d.ready && d.silentFor < 2*pollInterval:
+			errs = append(errs, fmt.Errorf("%s answers and takes no WAL, so the backups are on the other disk alone: see pgha logs postgres, and whether both nodes have the same version of pgbackrest", name))
+		}
+	}
+	return errors.Join(errs...)
+}
+
+func (b *Manager) hasLocalRepo() bool {
+	_, err := os.Stat(filepath.Join(localRepoDir(b.n), b.n.State.ClusterID, "archive", pgbackrest.Stanza, "archive.info"))
+	return !errors.Is(err, fs.ErrNotExist)
+}
+
+// prepareLocalRepo creates the named node's repository if it does not exist.
+func (b *Manager) prepareLocalRepo(ctx context.Context, v storedSettings, name string) error {
+	b.prepareMu.Lock() // backup on calls this concurrently
+	defer b.prepareMu.Unlock()
+	file := b.n.Paths.BackupConf() + ".prepare"
+	r, err := b.singleRepoRunner(file, v, v.repoNumber(name))
+	if err == nil {
+		err = errors.Join(b.createStanza(ctx, r), os.Remove(file))
+	}
+	if err != nil {
+		return fmt.Errorf("prepare the disk of %s for backups: %w", name, err)
+	}
+	b.readiness.markReady(name)
+	return nil
+}
+
+// createStanza initializes a repository for the running database. An existing stanza may predate a major upgrade that ran while
+// backups were off or the repository was unreachable. It is then upgraded, and holds the WAL of both versions.
+func (b *Manager) createStanza(ctx context.Context, r pgbackrest.Runner) error {
+	err := r.Create(ctx)
+	var e *pgbackrest.Error
+	if !errors.As(err, &e) || !strings.Contains(e.Said, "do not match") {
+		return err
+	}
+	if info, infoErr := r.Info(ctx); infoErr != nil || !decideOwnsRepo(info.Backups, b.n.World().MajorChanged) {
+		return err
+	}
+	return r.Upgrade(ctx)
+}
+
+// decideOwnsRepo reports whether a mismatching repository at this cluster's path holds the cluster's earlier database.
+// majorChanged is the last change of major version, or zero. Later backups belong to another cluster, since a clone uses the same
+// path.
+func decideOwnsRepo(backups []pgbackrest.Backup, majorChanged time.Time) bool {
+	return !majorChanged.IsZero() && !slices.ContainsFunc(backups, func(backup pgbackrest.Backup) bool { return backup.Start.After(majorChanged) })
+}
+
+// UpgradeStanza makes the repository accept the running database's WAL and backups after a change of major version. Earlier
+// backups are retained. It is idempotent.
+func (b *Manager) UpgradeStanza(ctx context.Context) error {
+	if v, _ := b.settings.get(); !v.On {
+		return nil
+	}
+	b.prepareMu.Lock()
+	defer b.prepareMu.Unlock()
+	if err := b.runner(b.n.Paths.BackupConf()).Upgrade(ctx); err != nil {
+		return fmt.Errorf("have the store take another database: %w", toRefusal(err))
+	}
+	return nil
+}
+
+// prepareTimeout is how long a peer may take to learn that backups are on.
+const prepareTimeout = 20 * time.Second
+
+// prepareLocalRepos creates all node-local repositories. An unreachable node is prepared when it returns.
+func (b *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error {
+	for _, name := range v.repoNodes() {
+		d := b.repoNodeState(name)
+		err := errors.New("it does not answer")
+		for start := time.Now(); d.self || d.silentFor < 2*pollInterval; {
+			err = b.prepareLocalRepo(ctx, v, name)
+			if err == nil || d.self || time.Since(start) > prepareTimeout || !node.Sleep(ctx, time.Second) {
+				break
+			}
+		}
+		if err != nil && d.self {
+			return err
+		}
+		if err != nil {
+			b.readiness.markUnready(name, time.Time{})
+			b.n.Log.Warn("a node holds no copies yet", "node", name, "err", err)
+		}
+	}
+	_, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil)
+	return err
+}
+
+// excludeUnreachable stops archiving to unreachable nodes. After a failover, the former primary would otherwise block the new
+// primary's archiving.
+func (b *Manager) excludeUnreachable(v storedSettings) {
+	ctx, cancel := context.WithTimeout(context.Background(), 2*node.AskTimeout)
+	defer cancel()
+	reports := b.n.Peers.Ask(ctx, b.n.World().Members)
+	for _, name := range v.repoNodes() {
+		if _, ok := reports[name]; !ok && name != b.n.Config.Name {
+			b.readiness.markUnready(name, time.Time{})
+		}
+	}
+	if _, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil); err != nil {
+		b.n.Log.Warn("WAL waits for a node that does not answer", "err", err)
+	}
+}
+
+// LocalFirstReader returns a Reader that prefers this node's repository.
+func (b *Manager) LocalFirstReader(r pgbackrest.Runner) Reader {
+	v, _ := b.settings.get()
+	return Reader{r, v.repoNumber(b.n.Config.Name)}
+}
+
+// Reader reads the repositories.
+type Reader struct {
+	pgbackrest.Runner
+	localRepo int
+}
+
+// Info lists the repositories, this node's own first.
+func (r Reader) Info(ctx context.Context) (pgbackrest.Info, error) {
+	info, err := r.Runner.Info(ctx)
+	slices.SortStableFunc(info.Repos, func(a, b pgbackrest.RepoInfo) int {
+		switch r.localRepo {
+		case a.Number:
+			return -1
+		case b.Number:
+			return 1
+		}
+		return 0
+	})
+	return info, err
+}
+
+// singleRepoRunner writes a configuration for one node-local repository and returns its runner. It uses separate locks, because a
+// backup to the other repository can take days.
+func (b *Manager) singleRepoRunner(file string, v storedSettings, repo int) (pgbackrest.Runner, error) {
+	_, err := b.writeConfig(file, v, func(c *pgbackrest.Config) {
+		c.Repos = slices.DeleteFunc(localRepos(b.n, v.Disks, v.Settings.RetentionDays(), func(string) bool { return true }), func(r pgbackrest.Repo) bool { return r.Number != repo })
+		c.LockDir = filepath.Join(c.LockDir, "one")
+	})
+	return b.runner(file), err
+}
+
+// reinstateRepo resumes archiving to a node and then copies the WAL that it missed.
+func (b *Manager) reinstateRepo(ctx context.Context, v storedSettings, name string) error {
+	if err := b.prepareLocalRepo(ctx, v, name); err != nil {
+		return err
+	}
+	if _, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil); err != nil {
+		return err
+	}
+	copied, err := b.backfillWAL(ctx, v, v.repoNumber(name))
+	if err != nil {
+		return fmt.Errorf("bring %s the WAL that it has missed: %w", name, err) // a full backup closes the gap
+	}
+	b.n.Event(api.EventFault, name, api.ActorPgha, "%s holds backups again, with %d WAL files that it had missed", name, copied)
+	return nil
+}
+
+// decideMissingWAL returns the files that src has and dst lacks, oldest first. WAL before dst's oldest backup is useless there
+// and omitted.
+func decideMissingWAL(src, dst pgbackrest.Archive, backups []pgbackrest.Backup) []string {
+	if len(backups) == 0 {
+		return nil
+	}
+	var out []string
+	for s := range src.Segments {
+		if _, ok := dst.Segments[s]; !ok && walSortKey(s.String()) >= walSortKey(backups[0].From.String()) {
+			out = append(out, s.String())
+		}
+	}
+	slices.SortFunc(out, func(a, b string) int { return cmp.Compare(walSortKey(a), walSortKey(b)) })
+	for timeline := range src.Forks {
+		if _, ok := dst.Forks[timeline]; !ok {
+			out = append([]string{fmt.Sprintf("%08X.history", timeline)}, out...)
+		}
+	}
+	return out
+}
+
+// backfillWAL copies the WAL that a repository lacks from the other repositories.
+func (b *Manager) backfillWAL(ctx context.Context, v storedSettings, to int) (copied int, err error) {
+	r := b.runner(b.n.Paths.BackupConf())
+	info, err := r.Info(ctx)
+	if err != nil {
+		return 0, err
+	}
+	backups := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return backup.Repo != to })
+	if len(backups) == 0 || b.n.World().MajorChanged.After(backups[len(backups)-1].Stop) {
+		return 0, nil // a full backup follows; WAL of a former major version would be rejected
+	}
+	id := backups[len(backups)-1].Archive
+	dst, err := r.Archive(ctx, to, id)
+	if err != nil {
+		return 0, err
+	}
+	dir := filepath.Join(b.n.Paths.BackupRun(), "missed")
+	u := b.host.User()
+	if err := errors.Join(fsx.RemoveAll(dir), fsx.NewDir(dir, 0o700, int(u.Uid), int(u.Gid))); err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, fsx.RemoveAll(dir)) }()
+	file := b.n.Paths.BackupConf() + ".missed"
+	target, err := b.singleRepoRunner(file, v, to)
+	if err != nil {
+		return 0, err
+	}
+	defer func() { err = errors.Join(err, os.Remove(file)) }()
+	for _, from := range info.Repos {
+		if from.Number == to || from.Problem != nil {
+			continue
+		}
+		src, err := r.Archive(ctx, from.Number, id)
+		if err != nil {
+			return copied, err
+		}
+		for _, name := range decideMissingWAL(src, dst, backups) {
+			path := filepath.Join(dir, name)
+			if err := errors.Join(r.Get(ctx, from.Number, name, path), target.Push(ctx, path), fsx.Remove(path)); err != nil {
+				return copied, err
+			}
+			copied++
+		}
+	}
+	return copied, nil
+}
+
+// nodeEngine takes backups on this host. A replica copies its own files, but starts and stops the backup on the primary.
+type nodeEngine struct {
+	pgbackrest.Runner
+	b *Manager
+}
+
+// Backup implements [Engine].
+func (m nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pgbackrest.Progress) error {
+	v, _ := m.b.settings.get()
+	primary, err := m.b.remotePrimary(ctx)
+	if err != nil {
+		return err
+	}
+	info, err := readRepoInfo(ctx, m, repo)
+	if err != nil {
+		return err
+	}
+	m.Source, m.KeepExpired = m.b.n.Config.Name, decideProtected(info.Backups) != nil
+	if primary != nil && primary.Reads {
+		m.Source = primary.Host
+	}
+	if primary == nil && !v.usesLocalRepos() {
+		return m.Runner.Backup(ctx, repo, full, progress)
+	}
+	// pgBackRest cannot back up to a repository on another host.
+	file := m.b.n.Paths.BackupConf() + ".make"
+	if _, err := m.b.writeConfig(file, v, func(c *pgbackrest.Config) {
+		c.Repos = slices.DeleteFunc(c.Repos, func(r pgbackrest.Repo) bool { return r.Number != repo })
+		c.Primary = primary
+	}); err != nil {
+		return err
+	}
+	m.Config = file
+	return errors.Join(m.Runner.Backup(ctx, repo, full, progress), os.Remove(file))
+}
+
+// remotePrimary returns the primary if it is another node, or nil.
+func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error) {
+	leader := b.n.World().View.Leader
+	if leader == b.n.Config.Name || leader == "" { // pgBackRest reports a missing primary
+		return nil, nil
+	}
+	m, err := b.n.Member(leader)
+	if err != nil {
+		return nil, cluster.Refusal(cluster.CodeConflict, "there is no primary now, and a backup begins and ends there: see pgha status")
+	}
+	c, err := b.n.Postgres(ctx, m, "postgres")
+	if err != nil {
+		return nil, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+	}
+	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
+	p := pgbackrest.Primary{Host: m.Name}
+	err = c.QueryRow(ctx, "SELECT current_setting('data_directory'), NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming')", b.n.Config.Name).
+		Scan(&p.DataDir, &p.Reads)
+	if err != nil {
+		return nil, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
+	}
+	return &p, nil
+}
+
+// backUpToLocalRepos takes a backup on each node that has a repository. An unreachable node catches up when it returns.
+func (b *Manager) backUpToLocalRepos(ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, req api.BackupRequest) (out api.BackupResult, err error) {
+	var errs []error
+	states := StateTask.OnAll(ctx, n, node.None{})
+	for _, name := range v.repoNodes() {
+		if req.Node != "" && req.Node != name {
+			continue
+		}
+		s := states[name]
+		if errors.As(s.Err, new(*cluster.Error)) || s.Err != nil && req.Node != "" {
+			errs = append(errs, fmt.Errorf("%s: %w", name, s.Err))
+			continue
+		}
+		if s.Err != nil {
+			r.Say("%s does not answer, and makes a backup when it is back", name)
+			continue
+		}
+		m, err := n.Member(name)
+		if err != nil {
+			return out, err
+		}
+		kind := kindIncremental
+		if req.Full || !slices.ContainsFunc(s.Value.Backups, func(backup api.Backup) bool { return backup.Full }) {
+			kind = kindFull
+		}
+		backup, err := backUpOnNode(ctx, n, r, m, kind)
+		if err != nil {
+			errs = append(errs, fmt.Errorf("%s: %w", name, err))
+			continue
+		}
+		out = backup
+	}
+	if len(errs) == 0 && out.Node == "" {
+		return out, cluster.Refusal(cluster.CodeUnavailable, "no node answers that holds backups on its disk: see pgha status")
+	}
+	return out, errors.Join(errs...)
+}
+
+// connectScript returns the script that pgBackRest runs in place of SSH.
+func (b *Manager) connectScript() string {
+	quote := func(path string) string { return "'" + strings.ReplaceAll(path, "'", `'\''`) + "'" }
+	return "#!/bin/sh\n# Written by pgha: changes are lost.\nexec " + quote(b.host.Executable) + " backup-channel " + quote(b.n.Paths.BackupSocket()) + " \"$@\"\n"
+}

@@ -1,0 +1,41 @@
+package backup
+
+import (
+	"testing"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/pgbackrest"
+)
+
+func TestDecideProbeLevel(t *testing.T) {
+	a, b := Settings{Store: "azure://acme/aaa"}, Settings{Store: "azure://acme/bbb"}
+	for name, tc := range map[string]struct {
+		before, next storedSettings
+		want         probeLevel
+	}{
+		"own disks":          {storedSettings{}, storedSettings{}, probeNone},
+		"first repository":   {storedSettings{}, storedSettings{Settings: a}, probeSmallBackup},
+		"on again":           {storedSettings{Settings: a}, storedSettings{Settings: a}, probeSmallBackup},
+		"from own disks":     {storedSettings{On: true}, storedSettings{Settings: a}, probeFullBackup},
+		"another repository": {storedSettings{On: true, Settings: a}, storedSettings{Settings: b}, probeFullBackup},
+		"archiving paused":   {storedSettings{On: true, Paused: true, Settings: a}, storedSettings{Settings: b}, probeSmallBackup},
+		"another key":        {storedSettings{On: true, Settings: a}, storedSettings{Settings: a, Secrets: Secrets{Key: pgbackrest.Key{Secret: "k"}}}, probeAccess},
+		"shorter retention":  {storedSettings{On: true, Settings: a}, storedSettings{Settings: Settings{Store: a.Store, KeepDays: 1}}, probeNone},
+	} {
+		if got := decideProbeLevel(tc.before, tc.next); got != tc.want {
+			t.Errorf("%s: got %d, want %d", name, got, tc.want)
+		}
+	}
+}
+
+func TestFirstPassphrase(t *testing.T) {
+	derive := func(key byte) string {
+		passphrase, err := firstPassphrase(&node.Node{Sealing: &cluster.SealingKey{key}})
+		must(t, err)
+		return passphrase
+	}
+	if first, repeated, other := derive(1), derive(1), derive(2); first != repeated || first == other {
+		t.Errorf("first attempt %s, second attempt %s, another cluster %s", first, repeated, other)
+	}
+}

@@ -1,0 +1,264 @@
+package backup
+
+import (
+	"context"
+	"maps"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/pgbackrest"
+)
+
+const (
+	// pollInterval is the period of the scheduler and the other backup loops.
+	pollInterval = 5 * time.Second
+	// scanInterval is the time between repository scans. rescanInterval applies after a failed scan, and when missing WAL may
+	// still arrive.
+	scanInterval   = time.Hour
+	rescanInterval = 2 * time.Minute
+	// backupTimeout limits a scheduled backup. A full backup of many terabytes takes days.
+	backupTimeout = 7 * 24 * time.Hour
+	// firstBackupDelay gives pgha backup on time to take the first backup itself.
+	firstBackupDelay = 5 * time.Minute
+)
+
+// repoState is the scheduler's state for one repository. Only the gate owner has it.
+type repoState struct {
+	node                string // "" for an external repository
+	repo                int    // number of the node-local repository
+	all                 map[string]*repoState
+	lastPublished       time.Time // of the merged status
+	status              api.Backups
+	settings            storedSettings // in force at the last scan
+	lastScan            time.Time
+	unconfirmedGaps     []string // reported if the next scan finds them too
+	lastAttempt         time.Time
+	consecutiveFailures int
+	lastFailure         string // "" if the last attempt succeeded
+	scanFailed          bool
+	bundleCheckFailed   bool
+
+	tablespaces int // the number seen so far
+}
+
+// RunScheduler takes backups when they are due. Only the gate owner schedules, so a failover neither skips nor repeats a backup.
+func (b *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
+	all := map[string]*repoState{}
+	var enableAttempts backupHistory
+	for node.Each(ctx, pollInterval) {
+		v, _ := b.settings.get()
+		if !v.On || v.Paused || !ownsGate() {
+			clear(all)
+			b.n.PartProblem(ctx, api.CodeBackupState, nil) // the primary does its own check
+			if !v.On && ownsGate() {
+				b.autoEnable(ctx, runner, &enableAttempts)
+			}
+			continue
+		}
+		nodes := []string{""}
+		if v.usesLocalRepos() {
+			nodes = v.repoNodes()
+		}
+		for _, name := range nodes {
+			if name != "" && (!b.receivesWAL(name) || name == b.n.Config.Name && !b.hasLocalRepo()) {
+				delete(all, name)
+				continue
+			}
+			if all[name] == nil {
+				all[name] = &repoState{node: name, repo: v.repoNumber(name), all: all}
+			}
+			b.scheduleRepo(ctx, runner, all[name], v)
+		}
+	}
+	return nil
+}
+
+func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repoState, v storedSettings) {
+	wait := scanInterval
+	if rs.status.Problem != "" || len(rs.unconfirmedGaps) > 0 || rs.bundleCheckFailed {
+		wait = rescanInterval
+	}
+	// A node that takes a backup publishes a newer status itself.
+	if w := b.n.World().Backups; w != nil && w.On {
+		switch {
+		case rs.node == "" && w.Looked.After(rs.status.Looked):
+			rs.status, rs.lastScan, rs.lastFailure = *w, time.Time{}, "" // that status omits WAL gaps
+		case rs.node != "" && w.Looked.After(rs.lastPublished): // covers only one repository
+			rs.lastScan, rs.lastFailure = time.Time{}, ""
+		}
+	}
+	if count := len(b.tablespaces.scan(b.n.Config.Postgres.DataDir)); count != rs.tablespaces {
+		rs.tablespaces, rs.lastScan, rs.lastAttempt = count, time.Time{}, time.Time{}
+	}
+	if time.Since(rs.lastScan) >= wait || v != rs.settings {
+		rs.settings, rs.lastScan = v, time.Now()
+		b.scanRepo(ctx, rs, v)
+	}
+	s, err := v.Settings.schedule(b.scheduleJitter())
+	w := b.n.World()
+	if err != nil || rs.scanFailed || w.Restoring != nil || w.Major != nil && !w.Major.Done && w.Major.Phase != "copy" {
+		return // wait for another scan
+	}
+	if w.Restored.After(rs.lastAttempt) {
+		rs.lastAttempt = time.Time{} // earlier attempts belong to another history
+	}
+	if w.MajorChanged.After(rs.lastAttempt) {
+		rs.lastAttempt = time.Time{}
+	}
+	h := rs.history()
+	h.needsFull = h.needsFull || w.Restored.After(h.lastFull) || b.restoredAt().After(h.lastFull) // older backups would have to cross the timeline fork
+	h.needsFull = h.needsFull || w.MajorChanged.After(h.lastFull)                                 // this version cannot read older backups
+	if !h.lastAttempt.After(h.lastBackup) {
+		rs.consecutiveFailures = 0 // a backup has succeeded since
+	}
+	kind := decideDue(s, h, time.Now())
+	if kind == kindNone || h.lastFull.IsZero() && time.Since(v.Since) < firstBackupDelay || !b.running.exclusive.TryLock() {
+		return
+	}
+	b.running.exclusive.Unlock()
+	rs.lastAttempt = time.Now()
+	if w.MajorChanged.After(h.lastFull) { // the repository may have been unreachable during the upgrade
+		if err := b.UpgradeStanza(ctx); err != nil {
+			b.n.Log.Warn("the backups may be of the former major version", "err", err)
+		}
+	}
+	if rs.lastFailure = b.runScheduledBackup(ctx, runner, kind, rs.node); rs.lastFailure == "" {
+		rs.consecutiveFailures, rs.lastScan = 0, time.Time{} // rescan before the next decision
+	} else {
+		rs.lastAttempt = time.Now()
+		rs.consecutiveFailures++
+		rs.status.Problem = rs.lastFailure
+		b.publishRepoStatus(ctx, rs)
+	}
+}
+
+// restoredAt returns when this node restored the lost cluster from its backups, or zero.
+func (b *Manager) restoredAt() time.Time {
+	if s := b.n.State; s.Restored && s.Adopted == "" {
+		return s.CreatedAt
+	}
+	return time.Time{}
+}
+
+// publishRepoStatus publishes the status of the external repository, or the merged status of the node-local repositories.
+func (b *Manager) publishRepoStatus(ctx context.Context, rs *repoState) {
+	status := rs.status
+	if rs.node != "" {
+		var all []api.Backups
+		for _, name := range slices.Sorted(maps.Keys(rs.all)) {
+			all = append(all, rs.all[name].status)
+		}
+		status = mergeStatus(all)
+		for _, other := range rs.all {
+			other.lastPublished = status.Looked
+		}
+	}
+	b.tryPublishStatus(ctx, status)
+}
+
+func (rs *repoState) history() backupHistory {
+	h := backupHistory{lastAttempt: rs.lastAttempt, consecutiveFailures: rs.consecutiveFailures, needsFull: len(rs.status.Gaps) > 0, newTablespace: rs.status.NewTablespace}
+	if rs.status.LastFull != nil {
+		h.lastFull = rs.status.LastFull.Started
+	}
+	if rs.status.Last != nil {
+		h.lastBackup = rs.status.Last.Started
+	}
+	return h
+}
+
+// runScheduledBackup runs the backup-now operation and returns the reason for a failure, or "".
+func (b *Manager) runScheduledBackup(ctx context.Context, runner *ops.Runner, kind backupKind, nodeName string) string {
+	req := api.OperationRequest{ID: "scheduled-backup", Actor: "schedule", Timeout: backupTimeout}
+	result, err := ops.RunUnattended(ctx, runner, api.OpBackupNow, api.BackupRequest{Full: kind == kindFull, Node: nodeName}, req)
+	if err != nil {
+		return err.Error()
+	}
+	if result.Error != nil && ctx.Err() == nil {
+		return "the last backup has failed: " + result.Error.Message
+	}
+	return ""
+}
+
+// scanRepo lists a repository, searches it for WAL gaps and publishes the result.
+func (b *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings) {
+	engine, repo := b.host.Engine()
+	if engine == nil {
+		return
+	}
+	if rs.node != "" {
+		repo = rs.repo
+	}
+	info, err := readRepoInfo(ctx, engine, repo)
+	var c repoContents
+	if err == nil {
+		c, err = b.readContents(ctx, engine, repo, info.Backups)
+	}
+	if ctx.Err() != nil {
+		return
+	}
+	if rs.scanFailed = err != nil; rs.scanFailed {
+		rs.status.Away = true
+		rs.status.On, rs.status.Store, rs.status.Disks, rs.status.Since, rs.status.Problem = true, v.Settings.Store, v.repoNodes(), v.Since, err.Error()
+		rs.status.Looked = time.Now().UTC().Truncate(time.Second)
+		b.publishRepoStatus(ctx, rs)
+		return
+	}
+	err = b.checkBundles(ctx, engine, repo, info.Backups)
+	rs.bundleCheckFailed = err != nil
+	b.n.PartProblem(ctx, api.CodeBackupState, err)
+	found := summarize(v, info.Backups, c.gaps, 0, time.Now()).Gaps
+	if !slices.Equal(found, rs.unconfirmedGaps) {
+		c.gaps = nil // a new primary may still archive the former primary's WAL
+	}
+	rs.unconfirmedGaps = found
+	alreadyReported := len(rs.status.Gaps) > 0
+	rs.status = b.buildStatus(ctx, engine, v, c)
+	rs.status.Problem = rs.lastFailure
+	b.publishRepoStatus(ctx, rs)
+	if len(rs.status.Gaps) > 0 && !alreadyReported {
+		b.n.Event(api.EventFault, "", api.ActorPgha, "WAL is missing in the store: %s; a full backup closes the gap", rs.status.Gaps[0])
+	}
+}
+
+// archiveLister is implemented by [pgbackrest.Runner].
+type archiveLister interface {
+	Archive(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
+}
+
+// findGaps returns the WAL gaps after the last full backup. contiguous are the backups from which, apart from these gaps, every
+// later time is restorable.
+func findGaps(ctx context.Context, lister archiveLister, repo int, backups []pgbackrest.Backup, size uint64) (gaps []pgbackrest.Gap, contiguous []pgbackrest.Backup, err error) {
+	last := sinceLastFull(backups)
+	if len(last) == 0 || last[0].Archive == "" {
+		return nil, last, nil
+	}
+	a, err := lister.Archive(ctx, repo, last[0].Archive)
+	if err != nil {
+		return nil, nil, err
+	}
+	gaps = pgbackrest.Gaps(a, last, size)
+	return gaps, contiguousBackups(a, backups, gaps, size), nil
+}
+
+// contiguousBackups returns the backups starting at the oldest full backup that is followed by no additional gap and no change of
+// major version. Earlier backups can be restored only up to that break.
+func contiguousBackups(a pgbackrest.Archive, backups []pgbackrest.Backup, gaps []pgbackrest.Gap, size uint64) []pgbackrest.Backup {
+	out := sinceLastFull(backups)
+	for i, backup := range slices.Backward(backups) {
+		if backup.Archive != out[0].Archive {
+			break
+		}
+		if !backup.Full {
+			continue
+		}
+		if slices.ContainsFunc(pgbackrest.Gaps(a, backups[i:], size), func(g pgbackrest.Gap) bool { return !slices.Contains(gaps, g) }) {
+			break
+		}
+		out = backups[i:]
+	}
+	return out
+}

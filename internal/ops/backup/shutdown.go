@@ -1,0 +1,129 @@
+package backup
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"golang.org/x/sys/unix"
+
+	"pgha/internal/base/procstat"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+)
+
+const (
+	// archiveBlockTTL is how long archiving stays blocked for a PostgreSQL shutdown. shutdownPushTimeout limits each archive-push
+	// during the shutdown.
+	archiveBlockTTL     = 2 * time.Minute
+	shutdownPushTimeout = 2 * time.Second
+	pushPollInterval    = 250 * time.Millisecond
+)
+
+// UnblockShutdown keeps an unreachable repository from delaying PostgreSQL's shutdown. PostgreSQL archives until it exits, which
+// takes 100 s if the repository accepts data but never responds. No WAL is lost: the next primary archives the rest.
+func (b *Manager) UnblockShutdown() {
+	if v, _ := b.settings.get(); !v.On {
+		return
+	}
+	timeout := shutdownPushTimeout
+	r, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
+	if err == nil && r.Waiting > 0 && time.Since(r.Since) >= repoUnreachableTimeout {
+		timeout = 0
+	}
+	go func() { // the last segment is written during the shutdown
+		start, firstSeen := time.Now(), map[int]time.Time{}
+		for time.Since(start) < archiveBlockTTL && !b.isRunningReplica() && node.Sleep(context.Background(), pushPollInterval) {
+			b.killSlowPushes(firstSeen, time.Now(), timeout)
+		}
+	}()
+}
+
+// blockArchiving removes the configuration file, so that pgBackRest fails immediately.
+func (b *Manager) blockArchiving() {
+	b.blockedUntil.Store(time.Now().Add(archiveBlockTTL).UnixNano())
+	if err := os.Remove(b.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+		b.n.Log.Warn("PostgreSQL may take long to stop, as it tries to archive its WAL", "err", err)
+	}
+}
+
+// isRunningReplica reports whether Patroni lists this node as a running replica, which means that the shutdown is over.
+func (b *Manager) isRunningReplica() bool {
+	return slices.ContainsFunc(b.n.World().View.Members, func(m patroni.MemberKey) bool {
+		return m.Name == b.n.Config.Name && m.Role == patroni.RoleReplica && (m.State == "running" || m.State == "streaming")
+	})
+}
+
+// isLeaderArchiveStalled reports whether another node is the primary and cannot archive. A former primary would then fail on each
+// of its WAL files in turn before it is rewound.
+func (b *Manager) isLeaderArchiveStalled() bool {
+	leader := b.n.World().View.Leader
+	if leader == "" || leader == b.n.Config.Name {
+		return false
+	}
+	r := b.n.Peers.Last(leader).Postgres.Archive
+	return r != nil && r.Waiting > 0 && time.Since(r.Since) >= repoUnreachableTimeout
+}
+
+// killSlowPushes kills archive-push processes that exceed timeout. firstSeen is keyed by PID. Restores and major upgrades are
+// exempt, because no successor would archive their WAL.
+func (b *Manager) killSlowPushes(firstSeen map[int]time.Time, now time.Time, timeout time.Duration) {
+	if w := b.n.World(); w.Restoring != nil || w.Major != nil && !w.Major.Done {
+		return
+	}
+	files, err := filepath.Glob("/proc/[0-9]*/cmdline")
+	if err != nil {
+		return // the pattern is valid
+	}
+	for _, file := range files {
+		pid, err := strconv.Atoi(filepath.Base(filepath.Dir(file)))
+		if err != nil || !b.isPushProcess(pid) {
+			continue
+		}
+		if firstSeen[pid].IsZero() {
+			firstSeen[pid] = now
+		}
+		if now.Sub(firstSeen[pid]) < timeout {
+			continue
+		}
+		b.blockArchiving()
+		if err := b.killPush(pid); err != nil {
+			b.n.Log.Warn("PostgreSQL may take long to stop, as it tries to archive its WAL", "err", err)
+		}
+	}
+}
+
+// isPushProcess reports whether pid is an archive-push of this node.
+func (b *Manager) isPushProcess(pid int) bool {
+	cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid))
+	argv := strings.Split(string(cmdline), "\x00")
+	return err == nil && argv[0] == pgbackrest.Program && slices.Contains(argv, "archive-push") && slices.Contains(argv, "--config="+b.n.Paths.BackupConf())
+}
+
+// killPush kills an archive-push, guarding against PID reuse. PostgreSQL retries a file whose command failed, but its archiver
+// exits if a signal killed the command.
+func (b *Manager) killPush(pid int) error {
+	fd, err := procstat.Hold(pid)
+	if errors.Is(err, unix.ESRCH) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	defer func() { _ = unix.Close(fd) }()
+	if !b.isPushProcess(pid) {
+		return nil
+	}
+	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
+		return fmt.Errorf("end pgBackRest: %w", err)
+	}
+	return nil
+}

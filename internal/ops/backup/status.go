@@ -1,0 +1,150 @@
+package backup
+
+import (
+	"cmp"
+	"context"
+	"encoding/json"
+	"fmt"
+	"hash/fnv"
+	"slices"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// scheduleJitter returns a per-cluster delay of under an hour, so that clusters do not all access their storage at once.
+func (b *Manager) scheduleJitter() time.Duration {
+	h := fnv.New32a()
+	_, _ = h.Write([]byte(b.n.State.ClusterID)) // cannot fail
+	return time.Duration(h.Sum32()%60) * time.Minute
+}
+
+// next returns the time of the next scheduled backup and whether it is full.
+func (s schedule) next(now time.Time) (at time.Time, full bool) {
+	// It is due within one wall-clock day, which can have 25 hours.
+	for _, ahead := range []time.Duration{24 * time.Hour, 26 * time.Hour} {
+		if at = s.last(now.Add(ahead), false); at.After(now) {
+			break
+		}
+	}
+	day := at.Add(-s.at) // the jitter may have moved at past midnight
+	return at, s.full[day.Weekday()]
+}
+
+// summarize builds the status of a repository. gaps is the missing WAL after the last full backup.
+func summarize(v storedSettings, backups []pgbackrest.Backup, gaps []pgbackrest.Gap, jitter time.Duration, now time.Time) api.Backups {
+	out := api.Backups{On: v.On, Default: v.Default, Store: v.Settings.Store, Disks: v.repoNodes(), Since: v.Since, Paused: v.Paused, KeyShown: v.KeyShown, Looked: now.UTC().Truncate(time.Second)}
+	for _, backup := range backups {
+		if backup.Start.Before(v.Since) {
+			continue // WAL written while backups were off is missing
+		}
+		b := toAPIBackup(backup)
+		out.Stored += b.Stored
+		if out.Last = &b; backup.Full {
+			out.LastFull = &b
+			if out.From.IsZero() {
+				out.From = backup.Stop.Add(time.Second) // Stop is truncated to seconds, and a target must be later
+			}
+		}
+	}
+	for _, g := range gaps {
+		out.Gaps = append(out.Gaps, fmt.Sprintf("%s to %s", g.First, g.Last))
+	}
+	if s, err := v.Settings.schedule(jitter); err == nil && v.On {
+		out.Next, out.NextFull = s.next(now)
+	}
+	return out
+}
+
+// mergeStatus combines the status of the node-local repositories. The restorable period is that of the best repository,
+// preferably without gaps.
+func mergeStatus(all []api.Backups) api.Backups {
+	best := slices.MinFunc(all, func(a, b api.Backups) int {
+		rank := func(s api.Backups) int {
+			switch {
+			case s.LastFull == nil || len(s.Gaps) > 0:
+				return 2
+			case !s.Limit.IsZero():
+				return 1
+			}
+			return 0
+		}
+		return cmp.Or(rank(a)-rank(b), a.From.Compare(b.From))
+	})
+	out := best
+	out.Damaged = nil
+	for _, s := range all {
+		out.Damaged = append(out.Damaged, s.Damaged...)
+		if s.Last != nil && (out.Last == nil || s.Last.Ended.After(out.Last.Ended)) {
+			out.Last = s.Last
+		}
+		if s.Looked.After(out.Looked) {
+			out.Looked = s.Looked
+		}
+		out.Problem = cmp.Or(out.Problem, s.Problem)
+	}
+	return out
+}
+
+// tryPublishStatus calls publishStatus and only logs a failure; the next scan publishes again.
+func (b *Manager) tryPublishStatus(ctx context.Context, status api.Backups) {
+	if err := b.publishStatus(ctx, status); err != nil && ctx.Err() == nil {
+		b.n.Log.Warn("cannot tell the others of the backups", "err", err)
+	}
+}
+
+// publishStatus writes the backup status to etcd. It discards the result of a scan that started before backups were disabled.
+func (b *Manager) publishStatus(ctx context.Context, status api.Backups) error {
+	status.Check = nil // stored separately
+	value, err := json.Marshal(status)
+	if err != nil {
+		return fmt.Errorf("encode what is known of backups: %w", err)
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
+	defer cancel()
+	for {
+		var unchanged []clientv3.Cmp
+		if status.On || status.Awaited {
+			v, rev, err := b.fetchSettings(ctx)
+			if err != nil || status.On && !v.On || status.Awaited && rev != 0 {
+				return err
+			}
+			unchanged = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(b.etcdKey(KeySettings)), "=", rev)}
+		}
+		_, done, err := cluster.Swap(ctx, b.n.Etcd, cluster.SwapWithin, unchanged, clientv3.OpPut(b.etcdKey(KeyStatus), string(value)))
+		if err != nil {
+			return fmt.Errorf("store what is known of backups: %w", err)
+		}
+		if done {
+			b.n.Wake()
+			return nil
+		}
+	}
+}
+
+// sinceLastFull returns the last full backup and its successors. WAL that is missing before them is permanently lost.
+func sinceLastFull(backups []pgbackrest.Backup) []pgbackrest.Backup {
+	for i, backup := range slices.Backward(backups) {
+		if backup.Full {
+			return backups[i:]
+		}
+	}
+	return nil
+}
+
+// ArchiveReport returns the primary's archiving progress, or nil on a replica or while backups are off.
+func (b *Manager) ArchiveReport(primary bool) *api.ArchiveReport {
+	if v, _ := b.settings.get(); !v.On || !primary {
+		return nil
+	}
+	r, err := ArchiveBacklog(b.n.Config.Postgres.DataDir)
+	if err != nil {
+		return nil // no data directory at the moment
+	}
+	r.Lasts = b.timeUntilPause(r)
+	return r
+}

@@ -1,0 +1,238 @@
+package backup
+
+import (
+	"bytes"
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"io/fs"
+	"os"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Keys in etcd, below the cluster's prefix.
+const (
+	// KeySettings holds the settings and secrets. They are encrypted, so that write access to etcd without the data nodes' key
+	// cannot redirect WAL.
+	KeySettings = "backup"
+	// KeyStatus holds the result of the last repository scan, which every node can display.
+	KeyStatus = "backups"
+)
+
+// storedSettings is the cluster's persistent backup configuration.
+type storedSettings struct {
+	On       bool     `json:"on"`
+	Settings Settings `json:"settings"`
+	// Secrets are retained while backups are off, because a repository's passphrase never changes.
+	Secrets Secrets `json:"secrets"`
+	// Disks are the nodes with a node-local repository, in the order of the repository numbers, starting at 1.
+	Disks [localRepoCount]string `json:"disks,omitzero"`
+	// Since is the start of uninterrupted archiving to this repository. Older backups cannot be restored to a later time.
+	Since time.Time `json:"since"`
+	// Default is true if backups were enabled automatically; see [Manager.conflictsWithArchiver].
+	Default bool `json:"default,omitempty"`
+	// Paused is true while WAL is deleted unarchived, because a repository outage nearly filled the disk.
+	Paused bool `json:"paused,omitempty"`
+	// KeyShown is when the recovery key for these settings was shown.
+	KeyShown time.Time `json:"key_shown,omitzero"`
+	// Former are the repositories used before this one, newest first. [Manager.putSettings] maintains the list.
+	Former [maxFormerRepos]location `json:"former,omitzero"`
+}
+
+// encryptedSettings is the format in etcd, and on disk for a start without a quorum.
+type encryptedSettings struct {
+	Sealed []byte `json:"sealed"`
+}
+
+func (v storedSettings) encrypt(key cluster.SealingKey, clusterID string) (encryptedSettings, error) {
+	plain, err := json.Marshal(v)
+	if err != nil {
+		return encryptedSettings{}, fmt.Errorf("encode the settings of backups: %w", err)
+	}
+	data, err := cluster.Seal(key, clusterID, KeySettings, plain)
+	return encryptedSettings{data}, err
+}
+
+func (s encryptedSettings) decrypt(key cluster.SealingKey, clusterID string) (v storedSettings, err error) {
+	plain, err := cluster.Open(key, clusterID, KeySettings, s.Sealed)
+	if err != nil {
+		return v, fmt.Errorf("read the settings of backups: %w", err)
+	}
+	if err := json.Unmarshal(plain, &v); err != nil {
+		return storedSettings{}, errors.New("read the settings of backups: they are of another version")
+	}
+	return v, nil
+}
+
+// settingsCache is this node's in-memory copy of the settings.
+type settingsCache struct {
+	mu         sync.Mutex
+	ciphertext []byte
+	value      storedSettings
+	rev        int64 // of the etcd key
+}
+
+func (m *settingsCache) get() (storedSettings, int64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	return m.value, m.rev
+}
+
+// Load reads the settings from disk. WAL must be archived from the start, even without a quorum.
+func (b *Manager) Load() error {
+	var s encryptedSettings
+	err := fsx.ReadJSON(b.n.Paths.BackupSettings(), &s)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	if err != nil {
+		return err
+	}
+	return b.cacheSettings(s, 0)
+}
+
+func (b *Manager) cacheSettings(s encryptedSettings, rev int64) error {
+	b.settings.mu.Lock()
+	defer b.settings.mu.Unlock()
+	if bytes.Equal(s.Sealed, b.settings.ciphertext) {
+		b.settings.rev = rev
+		return nil
+	}
+	v, err := s.decrypt(*b.n.Sealing, b.n.State.ClusterID)
+	if err != nil {
+		return err
+	}
+	b.settings.ciphertext, b.settings.value, b.settings.rev = s.Sealed, v, rev
+	return nil
+}
+
+// Refresh reads the backup status into w and updates the cached settings. If the settings are unreadable, the node keeps the
+// previous ones.
+func (b *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.World) error {
+	var status api.Backups
+	_, found, err := store.Value(ctx, KeyStatus, &status)
+	if err != nil {
+		return err
+	}
+	if w.Backups = nil; found {
+		w.Backups = &status
+	}
+	if b.n.Sealing == nil {
+		return nil
+	}
+	var s encryptedSettings
+	rev, found, err := store.Value(ctx, KeySettings, &s)
+	if err != nil {
+		return err
+	}
+	if !found {
+		b.settings.mu.Lock()
+		defer b.settings.mu.Unlock()
+		if b.settings.ciphertext != nil {
+			b.settings.ciphertext, b.settings.value, b.settings.rev = nil, storedSettings{}, 0
+			return os.RemoveAll(b.n.Paths.BackupSettings())
+		}
+		return nil
+	}
+	before, _ := b.settings.get()
+	err = b.cacheSettings(s, rev)
+	b.n.Problem(api.CodeBackupSettings, err)
+	if err != nil {
+		return nil // the rest of the cluster's state is good
+	}
+	after, _ := b.settings.get()
+	if after == before {
+		if _, err := os.Stat(b.n.Paths.BackupSettings()); err == nil {
+			return nil
+		}
+	}
+	if err := b.makeDirs(); err != nil {
+		return err
+	}
+	return errors.Join(fsx.WriteJSON(b.n.Paths.BackupSettings(), s, 0o600), b.removeForgottenConfigs(after))
+}
+
+// fetchSettings does a quorum read, because the cache may predate the last command.
+func (b *Manager) fetchSettings(ctx context.Context) (v storedSettings, rev int64, err error) {
+	store, err := b.n.Store()
+	if err != nil {
+		return v, 0, err
+	}
+	var s encryptedSettings
+	rev, found, err := store.Value(ctx, KeySettings, &s)
+	if err != nil || !found {
+		return v, 0, err
+	}
+	v, err = s.decrypt(*b.n.Sealing, b.n.State.ClusterID)
+	return v, rev, err
+}
+
+// putSettings stores v if the key is still at rev, so that concurrent changes are detected.
+func (b *Manager) putSettings(ctx context.Context, v storedSettings, rev int64) error {
+	before, _, err := b.fetchSettings(ctx) // if this is newer than rev, the swap fails
+	if err != nil {
+		return err
+	}
+	v.Former = decideFormer(before, v)
+	s, err := v.encrypt(*b.n.Sealing, b.n.State.ClusterID)
+	if err != nil {
+		return err
+	}
+	value, err := json.Marshal(s)
+	if err != nil {
+		return fmt.Errorf("encode the settings of backups: %w", err)
+	}
+	key := b.etcdKey(KeySettings)
+	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
+	_, done, err := cluster.Swap(ctx, b.n.Etcd, cluster.SwapWithin, unchanged, clientv3.OpPut(key, string(value)))
+	if err != nil {
+		return fmt.Errorf("store the settings of backups: %w", err)
+	}
+	if !done {
+		return cluster.Refusal(cluster.CodeConflict, "somebody else has just changed the backups: look at pgha backup, and repeat")
+	}
+	b.n.Wake()
+	return nil
+}
+
+func (b *Manager) etcdKey(name string) string {
+	return cluster.NewStore(nil, b.n.State.ClusterID).Prefix() + name
+}
+
+// Settings returns the cached settings and secrets, and whether backups are enabled.
+func (b *Manager) Settings() (s Settings, secrets Secrets, on bool) {
+	v, _ := b.settings.get()
+	return v.Settings, v.Secrets, v.On
+}
+
+// KeyExpiry returns when the repository's access key expires, or zero if it states no expiry.
+func (b *Manager) KeyExpiry() time.Time {
+	_, secrets, on := b.Settings()
+	if !on {
+		return time.Time{}
+	}
+	return secrets.Key.Ends()
+}
+
+// ArchiveCommand returns archive_command, or "" while backups are off. It applies even before pgBackRest is set up, so that
+// PostgreSQL retains WAL meanwhile. parameters are the cluster's PostgreSQL settings.
+func (b *Manager) ArchiveCommand(parameters map[string]string) string {
+	switch v, _ := b.settings.get(); {
+	case !v.On, v.Default && overridesArchiving(parameters):
+		return ""
+	case v.Paused:
+		return patroni.ArchiveNothing
+	}
+	return pgbackrest.PushCommand(b.n.Paths.BackupConf())
+}

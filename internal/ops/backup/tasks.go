@@ -1,0 +1,209 @@
+package backup
+
+import (
+	"context"
+	"os/exec"
+	"sync"
+	"syscall"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/node/selffence"
+	"pgha/internal/pg/pgbackrest"
+)
+
+// Tasks that run on a data node.
+var (
+	// StateTask returns a node's backup state.
+	StateTask = node.Task[node.None, State]{Name: "backup-state", Limit: 2 * time.Minute}
+	// ProgressTask returns the running backup's progress without accessing the repository.
+	ProgressTask = node.Task[node.None, Progress]{Name: "backup-progress", Limit: 5 * time.Second}
+	// BackupTask takes a backup and returns when it is complete.
+	BackupTask = node.Task[Request, api.Backup]{Name: "make-backup"}
+)
+
+// State is a data node's backup state.
+type State struct {
+	On      bool `json:"on"`
+	Running bool `json:"running,omitempty"`
+	// AsksPrimary is true if the node can take backups as a replica.
+	AsksPrimary bool         `json:"asks_primary,omitempty"`
+	Size        int64        `json:"size,omitempty"` // of the database, in bytes
+	Backups     []api.Backup `json:"backups,omitempty"`
+	// Problem explains why the repository cannot be read, with a remedy.
+	Problem string `json:"problem,omitempty"`
+}
+
+// Progress is the result of [ProgressTask].
+type Progress struct {
+	Done float64 `json:"done"` // from 0 to 1
+	// Since identifies the node's current backup settings by their Since field.
+	Since time.Time `json:"since,omitzero"`
+}
+
+// Request is the argument of [BackupTask].
+type Request struct {
+	Full bool `json:"full,omitempty"`
+}
+
+// Engine backs up the local PostgreSQL to a repository. [pgbackrest.Runner] implements it.
+type Engine interface {
+	Info(ctx context.Context) (pgbackrest.Info, error)
+	Backup(ctx context.Context, repo int, full bool, progress pgbackrest.Progress) error
+	Remove(ctx context.Context, repo int, label string) error
+}
+
+// Host holds the dependencies that the daemon provides.
+type Host struct {
+	// User returns the PostgreSQL user.
+	User func() *syscall.Credential
+	// Command creates a process that runs as that user, in PostgreSQL's sandbox.
+	Command func(ctx context.Context, path string, args ...string) *exec.Cmd
+	// Executable is a path to pgha that the PostgreSQL user can run.
+	Executable string
+	// Install installs pgBackRest if it is missing.
+	Install func(context.Context) error
+	// Settings defaults to [Manager.Settings].
+	Settings func() Settings
+	// Engine returns the backup engine and its repository number, or nil while backups are off. The default is pgBackRest.
+	Engine func() (Engine, int)
+	// CanBackUpReplica is true if the engine can reach a primary on another host.
+	CanBackUpReplica bool
+	// FreeSpace returns the repository's free bytes, or a negative number if unknown.
+	FreeSpace func() int64
+	// DatabaseSize returns the size in bytes.
+	DatabaseSize func(context.Context) (int64, error)
+	// State returns the cluster's state and keys for the recovery bundle.
+	State func(context.Context) ([]byte, error)
+	// Generation returns this node's generation. ObserveGeneration receives a generation found in the repository and reports
+	// whether it is superseded.
+	Generation        func() selffence.Generation
+	ObserveGeneration func(selffence.Generation) (superseded bool)
+}
+
+// runningBackup tracks the backup in progress on this node.
+type runningBackup struct {
+	exclusive sync.Mutex // held for the whole backup
+
+	mu       sync.Mutex
+	progress float64
+}
+
+func (m *runningBackup) setProgress(done float64) {
+	m.mu.Lock()
+	defer m.mu.Unlock()
+	m.progress = done
+}
+
+// RegisterTasks registers this node's handlers for the backup tasks.
+func (b *Manager) RegisterTasks() {
+	StateTask.Serve(b.n, func(ctx context.Context, _ node.None) (State, error) { return b.state(ctx) })
+	ProgressTask.Serve(b.n, func(context.Context, node.None) (Progress, error) {
+		v, _ := b.settings.get()
+		b.running.mu.Lock()
+		defer b.running.mu.Unlock()
+		return Progress{Done: b.running.progress, Since: v.Since}, nil
+	})
+	BackupTask.Serve(b.n, b.takeBackup)
+	ConnectTask.Serve(b.n, b.connectRepo)
+	ProbeTask.Serve(b.n, b.probeRepo)
+	CheckArchivingTask.Serve(b.n, b.checkArchiving)
+}
+
+func (b *Manager) state(ctx context.Context) (State, error) {
+	engine, repo := b.host.Engine()
+	if engine == nil {
+		return State{}, nil
+	}
+	s := State{On: true, AsksPrimary: b.host.CanBackUpReplica}
+	info, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		s.Problem = err.Error()
+		return s, nil
+	}
+	s.Running = info.Running
+	for _, backup := range info.Backups {
+		s.Backups = append(s.Backups, toAPIBackup(backup))
+	}
+	s.Size, err = b.host.DatabaseSize(ctx)
+	return s, err
+}
+
+// readRepoInfo returns the engine's Info with the backups of one repository only.
+func readRepoInfo(ctx context.Context, engine Engine, repo int) (pgbackrest.Info, error) {
+	info, err := engine.Info(ctx)
+	if err != nil {
+		return info, err
+	}
+	for _, r := range info.Repos {
+		if r.Number == repo && r.Problem != nil {
+			return info, r.Problem
+		}
+	}
+	var inRepo []pgbackrest.Backup
+	for _, backup := range info.Backups {
+		if backup.Repo == repo {
+			inRepo = append(inRepo, backup)
+		}
+	}
+	info.Backups = inRepo
+	return info, nil
+}
+
+func toAPIBackup(b pgbackrest.Backup) api.Backup {
+	return api.Backup{
+		Label: b.Label, Full: b.Full, Started: b.Start, Ended: b.Stop, Timeline: b.From.Timeline,
+		Size: b.Size, Stored: b.Stored, Needs: b.Needs, Damaged: b.Damaged,
+	}
+}
+
+// takeBackup takes a backup on this host, if there is enough free space.
+func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, error) {
+	engine, repo := b.host.Engine()
+	if engine == nil {
+		return api.Backup{}, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
+	}
+	if !b.running.exclusive.TryLock() {
+		return api.Backup{}, cluster.Refusal(cluster.CodeConflict, "a backup runs on %s already: wait until it has ended", b.n.Config.Name)
+	}
+	defer b.running.exclusive.Unlock()
+	b.running.setProgress(0)
+	defer b.running.setProgress(0)
+	before, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		return api.Backup{}, err
+	}
+	size, err := b.host.DatabaseSize(ctx)
+	if err != nil {
+		return api.Backup{}, err
+	}
+	remove, err := decideFreeSpace(b.host.FreeSpace(), size, before.Backups, req.Full)
+	if err != nil {
+		return api.Backup{}, err
+	}
+	if remove != "" {
+		b.n.Log.Warn("there is no room for another backup: the oldest one gives way", "backup", remove)
+		if err := engine.Remove(ctx, repo, remove); err != nil {
+			return api.Backup{}, err
+		}
+	}
+	if err := engine.Backup(ctx, repo, req.Full, b.running.setProgress); err != nil {
+		return api.Backup{}, explainRepoFull(err, b.host.FreeSpace(), segmentSize(b.n.Config.Postgres.DataDir))
+	}
+	after, err := readRepoInfo(ctx, engine, repo)
+	if err != nil {
+		return api.Backup{}, err
+	}
+	v, _ := b.settings.get()
+	found, _ := b.readContents(ctx, engine, repo, after.Backups) // the scheduler reports errors and confirms gaps
+	found.gaps = nil
+	b.tryPublishStatus(ctx, b.buildStatus(ctx, engine, v, found))
+	if len(after.Backups) == 0 {
+		return api.Backup{}, cluster.Refusal(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
+	}
+	last := after.Backups[len(after.Backups)-1]
+	b.n.PartProblem(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))
+	return b.describe(ctx, engine, last), nil
+}
