@@ -88,7 +88,7 @@ type Daemon struct {
 	upgrades *upgrade.Upgrades
 	backups  *backup.Manager
 	restores *restore.Manager
-	majors   *major.Majors
+	majors   *major.Upgrader
 	runner   *ops.Runner      // of the operations that this daemon runs
 	contact  *contact.Contact // nil where the program is not known, as in tests
 
@@ -327,7 +327,7 @@ func (n *Daemon) parts() []part {
 			part{"carry out switchovers", func(ctx context.Context) error {
 				return switchover.CarryOut(ctx, n.Node, n.runner, n.keeper.IsPrimary)
 			}},
-			part{"carry on a major upgrade", n.majors.Carry},
+			part{"carry on a major upgrade", n.majors.RunPhaseLoop},
 			part{"replace the CA in its last days", func(ctx context.Context) error { return n.secrets.KeepCA(ctx, n.runner, n.keeper.IsPrimary) }},
 			part{"connect pgBackRest", n.backups.ServeChannel},
 			part{"keep room for WAL", func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},

@@ -10,8 +10,8 @@ import (
 // majorHost is what this node does for another major version of PostgreSQL.
 func (n *Daemon) majorHost() major.Host {
 	return major.Host{
-		LocalPostgres: n.programs, Holds: &n.holds, Owns: func() bool { return n.keeper.IsPrimary() },
-		Store: n.backups.UpgradeStanza, Long: n.long, Restart: n.upgrades.StartAnew,
-		Doubtful: func(ctx context.Context) ([]string, error) { return reindex.Doubtful(ctx, n.Node) },
+		LocalPostgres: n.programs, Holds: &n.holds, OwnsGate: func() bool { return n.keeper.IsPrimary() },
+		UpgradeRepo: n.backups.UpgradeStanza, AllowLongPass: n.long, Restart: n.upgrades.StartAnew,
+		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.Doubtful(ctx, n.Node) },
 	}
 }

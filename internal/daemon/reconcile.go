@@ -89,7 +89,7 @@ func (n *Daemon) reconcile(ctx context.Context) {
 	n.told.children(n)
 	n.programs.Followed(w)
 	if !slices.Contains(failed, api.CodeHAProxyConfiguration) {
-		n.majors.Followed(w)
+		n.majors.MarkReconciled(w)
 	}
 }
 
@@ -147,7 +147,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majors.Read, n.readSecrets, n.secrets.Read,
+			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majors.LoadState, n.readSecrets, n.secrets.Read,
 		} {
 			if err := read(ctx, store, &w); err != nil {
 				return err

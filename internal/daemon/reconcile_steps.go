@@ -38,7 +38,7 @@ func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 		{part: api.CodePoolerQueue, run: func() error { return n.programs.PoolerQueues(ctx) }},
 		{part: api.CodeBackups, run: func() error { return n.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command
 		{part: api.CodeRestore, run: func() error { return n.restores.Reconcile(ctx) }}, // before Patroni starts
-		{part: api.CodeMajorUpgradeNode, run: func() error { return n.majors.Follow(ctx) }},
+		{part: api.CodeMajorUpgradeNode, run: func() error { return n.majors.Reconcile(ctx) }},
 		{part: api.CodePatroniConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcilePatroni(ctx, w) }},
 		{part: api.CodeHAProxyConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcileHAProxy(ctx, w) }},
 		{part: api.CodePoolerStop, run: func() error { return n.programs.EndPooler(ctx, w) }},

@@ -16,18 +16,17 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// The first minor versions that can take data over from a cluster of pgha's, which always
-// limits what slots hold back.
-var firstMinor = map[int]int{17: 6}
+// minMinorVersion holds the first minor versions that can upgrade a pgha cluster, which always limits the WAL retained by slots.
+var minMinorVersion = map[int]int{17: 6}
 
-// observation is what decideReady looks at.
+// observation is the input of decideReady.
 type observation struct {
 	switchover.Observation
-	health  api.Health
-	verdict string
-	facts   map[string]Facts // by data node
-	silent  map[string]error // data nodes that have not told any
-	now     course
+	health      api.Health
+	verdict     string
+	facts       map[string]Facts // by data node
+	unreachable map[string]error // data nodes that returned no facts
+	state       upgradeState
 }
 
 // versionRE finds the parts of a version such as 17.12-0+deb13u1.
@@ -35,14 +34,13 @@ var versionRE = regexp.MustCompile(`^(?:\d+:)?(\d+)(?:\.(\d+))?`)
 
 func minorOf(version string) int {
 	if f := versionRE.FindStringSubmatch(version); f != nil {
-		n, _ := strconv.Atoi(f[2]) // "" is a version that is not out yet
+		n, _ := strconv.Atoi(f[2]) // "" for a prerelease
 		return n
 	}
 	return 0
 }
 
-// runsOn says why a Patroni does not run this PostgreSQL, or nil.
-func runsOn(version string, major int) error {
+func checkPatroniSupport(version string, major int) error {
 	v, err := patroni.ParseVersion(version)
 	if err != nil {
 		return err
@@ -50,16 +48,16 @@ func runsOn(version string, major int) error {
 	return v.Runs(major)
 }
 
-// decideReady refuses an upgrade that could not end well, as far as that can be told without
-// trying it. It names the version that runs, and the replica that keeps its data.
-func decideReady(o observation, to int) (from int, keeper string, err error) {
+// decideReady refuses an upgrade that is known to fail without a rehearsal. It returns the running version and the replica that
+// retains its data.
+func decideReady(o observation, to int) (from int, rollbackNode string, err error) {
 	refuse := func(format string, args ...any) (int, string, error) {
-		return from, keeper, cluster.Refusal(cluster.CodeConflict, format, args...)
+		return from, rollbackNode, cluster.Refusal(cluster.CodeConflict, format, args...)
 	}
 	if err := patroni.SupportedPostgres(to); err != nil || to < 16 {
 		return 0, "", cluster.Refusal(cluster.CodeBadRequest, "pgha upgrades to PostgreSQL 16, 17 or 18, and not to %d", to)
 	}
-	for name, err := range o.silent {
+	for name, err := range o.unreachable {
 		return refuse("%s cannot be asked what it has: %v", name, err)
 	}
 	if o.Leader == "" {
@@ -78,8 +76,8 @@ func decideReady(o observation, to int) (from int, keeper string, err error) {
 	case o.health != api.Healthy:
 		return refuse("the cluster is %s, and an upgrade takes a healthy one: %s", o.health, o.verdict)
 	}
-	if keeper, err = switchover.Decide(o.Observation, ""); err != nil {
-		return from, "", err // nobody could keep the data as the way back
+	if rollbackNode, err = switchover.Decide(o.Observation, ""); err != nil {
+		return from, "", err // no replica can retain the rollback data
 	}
 	names := []string{o.Leader}
 	for name := range o.facts {
@@ -102,113 +100,112 @@ func decideReady(o observation, to int) (from int, keeper string, err error) {
 			return refuse("%s runs %s and %s %s: bring both to the same release first", o.Leader, o.facts[o.Leader].Release, name, f.Release)
 		case version == "":
 			return refuse("%s's apt has no postgresql-%d: upgrade its system to a release that has it, or add PostgreSQL's own repository (apt.postgresql.org)", name, to)
-		case minorOf(version) < firstMinor[to]:
-			return refuse("%s has PostgreSQL %s, which cannot take over this cluster's data: %d.%d or newer is needed", name, version, to, firstMinor[to])
-		case runsOn(f.Patroni, to) != nil:
-			return refuse("%s: %v", name, runsOn(f.Patroni, to))
+		case minorOf(version) < minMinorVersion[to]:
+			return refuse("%s has PostgreSQL %s, which cannot take over this cluster's data: %d.%d or newer is needed", name, version, to, minMinorVersion[to])
+		case checkPatroniSupport(f.Patroni, to) != nil:
+			return refuse("%s: %v", name, checkPatroniSupport(f.Patroni, to))
 		case pgbackrest.SupportsPostgres(f.PgBackRest, to) != nil:
 			return refuse("%s: %v, so no WAL could be archived: upgrade the package pgbackrest on all data nodes first",
 				name, pgbackrest.SupportsPostgres(f.PgBackRest, to))
 		case len(f.Missing) > 0:
 			return refuse("%s's apt has no %s, which go with packages that are installed for PostgreSQL %d: add a repository that has them, or remove those", name, strings.Join(f.Missing, ", "), from)
-		case f.Place != "":
-			return refuse("%s has no place for the data of PostgreSQL %d: %s", name, to, f.Place)
+		case f.DataDirProblem != "":
+			return refuse("%s has no place for the data of PostgreSQL %d: %s", name, to, f.DataDirProblem)
 		case name != o.Leader && f.Free < size+size/10:
 			return refuse("%s has no room for a second copy: it needs %s and has %s: free some", name, config.FormatBytes(size+size/10), config.FormatBytes(f.Free))
-		case name == o.Leader && f.Free < needsFree:
-			return refuse("%s has only %s left on the disk of its data, and the new version needs %s for its own files: free some", name, config.FormatBytes(f.Free), config.FormatBytes(needsFree))
+		case name == o.Leader && f.Free < minFreeBytes:
+			return refuse("%s has only %s left on the disk of its data, and the new version needs %s for its own files: free some", name, config.FormatBytes(f.Free), config.FormatBytes(minFreeBytes))
 		}
 	}
-	return from, keeper, nil
+	return from, rollbackNode, nil
 }
 
-// needsFree is more than the new version's own catalogs and WAL take.
-const needsFree = 1 << 30
+// minFreeBytes is enough for the new version's catalogs and WAL.
+const minFreeBytes = 1 << 30
 
-// step is what to do about a wish.
+// step is the action that a request leads to.
 type step string
 
 const (
-	stepBegin  step = "begin"
-	stepWait   step = "wait" // it goes on by itself
-	stepDone   step = "done"
-	stepBack   step = "go back"
-	stepLeave  step = "go on back"
-	stepFinish step = "finish"
+	stepBegin          step = "begin"
+	stepWait           step = "wait" // the upgrade continues automatically
+	stepDone           step = "done"
+	stepRollback       step = "go back"
+	stepResumeRollback step = "go on back"
+	stepFinish         step = "finish"
 )
 
-// decideStep says what a request comes to, by how far the cluster is.
-func decideStep(c course, req api.MajorRequest) (step, error) {
+// decideStep chooses the action for a request in the current phase.
+func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 	refuse := func(format string, args ...any) (step, error) {
 		return "", cluster.Refusal(cluster.CodeConflict, format, args...)
 	}
-	asked := 0
-	for _, is := range []bool{req.To != 0, req.Back, req.Finish} {
-		if is {
-			asked++
+	actions := 0
+	for _, set := range []bool{req.To != 0, req.Back, req.Finish} {
+		if set {
+			actions++
 		}
 	}
-	if asked != 1 || req.Check && req.To == 0 {
+	if actions != 1 || req.Check && req.To == 0 {
 		return "", cluster.Refusal(cluster.CodeBadRequest, "ask for one of --to VERSION, --back and --finish; --check goes with --to")
 	}
 	if req.Discard && !req.Back {
 		return "", cluster.Refusal(cluster.CodeBadRequest, "--discard goes with --back")
 	}
-	up := c.Phase == phaseStart || c.Phase == phaseCopy || c.Phase == phaseKept || c.Phase == phaseTurn
-	back := c.Phase == phaseLeave || c.Phase == phaseBack || c.Phase == phaseFollow
+	upgraded := state.Phase == phaseStart || state.Phase == phaseCopy || state.Phase == phaseAwaitFinish || state.Phase == phasePrepareRollback
+	rollingBack := state.Phase == phaseRollbackHalt || state.Phase == phaseRollbackStart || state.Phase == phaseRollbackFollow
 	switch {
-	case req.Back && up:
-		return stepBack, nil
-	case req.Back && c.Phase == phaseLeave:
-		return stepLeave, nil
-	case req.Back && back:
+	case req.Back && upgraded:
+		return stepRollback, nil
+	case req.Back && state.Phase == phaseRollbackHalt:
+		return stepResumeRollback, nil
+	case req.Back && rollingBack:
 		return stepWait, nil
 	case req.Back:
 		return refuse("there is no way back to another major version: none was left, or pgha upgrade postgres --finish has removed it")
-	case back:
-		return refuse("%s is under way: go on with pgha upgrade postgres --back", *c.shown())
-	case req.Finish && c.Phase == phaseKept:
+	case rollingBack:
+		return refuse("%s is under way: go on with pgha upgrade postgres --back", *state.status())
+	case req.Finish && state.Phase == phaseAwaitFinish:
 		return stepFinish, nil
-	case req.Finish && up:
-		return refuse("not all nodes run PostgreSQL %d yet, and until they do the data of %d is the second copy: wait for it (pgha status)", c.To, c.From)
+	case req.Finish && upgraded:
+		return refuse("not all nodes run PostgreSQL %d yet, and until they do the data of %d is the second copy: wait for it (pgha status)", state.To, state.From)
 	case req.Finish:
 		return stepDone, nil
-	case up && req.To != c.To:
-		return refuse("PostgreSQL %d is kept as the way back: end that with pgha upgrade postgres --finish first", c.From)
-	case c.Phase == phaseKept:
+	case upgraded && req.To != state.To:
+		return refuse("PostgreSQL %d is kept as the way back: end that with pgha upgrade postgres --finish first", state.From)
+	case state.Phase == phaseAwaitFinish:
 		return stepDone, nil
-	case up:
+	case upgraded:
 		return stepWait, nil
 	}
 	return stepBegin, nil
 }
 
-// decideReturn refuses a way back on which a node could not copy the old data. last is who
-// serves the new version: it keeps what was written to that, unless that is discarded. Who has
-// not told its facts is away, and copies when it is back.
-func decideReturn(c course, last string, facts map[string]Facts, discard bool) error {
-	size := facts[c.Keeper].Kept
+// decideRollback refuses a rollback if a node could not clone the old data. lastPrimary also retains the new version's data,
+// unless discard is set. A node without facts is unreachable and clones when it returns.
+func decideRollback(state upgradeState, lastPrimary string, facts map[string]Facts, discard bool) error {
+	size := facts[state.RollbackNode].RetainedSize
 	if size == 0 {
-		return cluster.Refusal(cluster.CodeConflict, "%s has no whole data of PostgreSQL %d any more: there is no way back", c.Keeper, c.From)
+		return cluster.Refusal(cluster.CodeConflict, "%s has no whole data of PostgreSQL %d any more: there is no way back", state.RollbackNode, state.From)
 	}
 	need := size + size/10
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
 		f := facts[name]
-		keeps := name == last && !discard
+		retainsNew := name == lastPrimary && !discard
 		switch {
-		case f.Kept > 0: // it follows with that
-		case keeps && f.Free < need:
+		case f.RetainedSize > 0: // follows with its own old data
+		case retainsNew && f.Free < need:
 			return cluster.Refusal(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d beside what was written to %d: it needs %s and has %s: free some, or repeat with --discard, which deletes what was written since",
-				name, c.From, c.To, config.FormatBytes(need), config.FormatBytes(f.Free))
-		case !keeps && f.Free+f.Size < need: // its copy of the new version goes first
-			return cluster.Refusal(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d: it needs %s and has %s: free some", name, c.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
+				name, state.From, state.To, config.FormatBytes(need), config.FormatBytes(f.Free))
+		case !retainsNew && f.Free+f.Size < need: // its new-version copy is deleted first
+			return cluster.Refusal(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d: it needs %s and has %s: free some", name, state.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
 		}
 	}
 	return nil
 }
 
-// decideEqual says why a replica that has stopped could not be the way back, or nil.
-func decideEqual(name string, primary, replica Halted) error {
+// decideReplicaCaughtUp fails if a stopped replica is unusable for a rollback.
+func decideReplicaCaughtUp(name string, primary, replica HaltResult) error {
 	switch {
 	case primary.State != "shut down":
 		return fmt.Errorf("the primary has not stopped in order: %s", primary.State)

@@ -1,15 +1,13 @@
-// Package major brings the whole cluster to another major version of PostgreSQL, and back.
-// The primary's data is taken over in place, by links; a replica keeps its own as the way
-// back, and copies the new primary.
+// Package major upgrades the cluster to a new PostgreSQL major version and rolls such an upgrade back. The primary is upgraded in
+// place with pg_upgrade --link. A replica retains its old data for the rollback and clones the new primary.
 //
 // Invariants:
 //
-//   - One key in etcd says how far it is, and is written before what belongs to it is done.
-//     Each node follows it by itself; all that is done in one phase can be done again.
-//   - Until the new version may start nothing is lost by whatever is cut off: the old data of
-//     every node is whole, and the cluster goes back to it by itself.
-//   - From then on no old data can become the cluster's again but by the operator's word:
-//     PostgreSQL does not run on it, and the cluster has another system identifier.
-//   - Two versions never serve at the same time: all nodes have stopped before one starts.
-//   - Old data that is a way back is removed by Finish alone.
+//   - A single etcd key holds the phase and is written before the phase's work begins. Each node reconciles to it independently,
+//     and each phase is idempotent.
+//   - Until the new version may start, an interruption loses no data: every node's old data is intact, and the cluster returns to
+//     it automatically.
+//   - From then on only the operator can reactivate old data: PostgreSQL does not run on it, and the cluster has a new system identifier.
+//   - Two versions never serve at once: all nodes stop before any starts.
+//   - Only --finish deletes the rollback data.
 package major

@@ -20,7 +20,7 @@ func TestPlainLibraries(t *testing.T) {
 
 func TestExplainIgnoresPassedChecks(t *testing.T) {
 	const output = "Checking for valid logical replication slots   ok\nChecking for not-null constraint inconsistencies   fatal\n"
-	if got := explain(output, nil, Wish{From: 17, To: 18}); len(got) != 1 || !strings.Contains(got[0], "not-null") {
+	if got := explainCheckFailure(output, nil, Request{From: 17, To: 18}); len(got) != 1 || !strings.Contains(got[0], "not-null") {
 		t.Errorf("got %q, want the failed check", got)
 	}
 }

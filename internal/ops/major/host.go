@@ -23,29 +23,29 @@ import (
 	"pgha/internal/pg/pgtool"
 )
 
-// Facts are what a node tells before an upgrade.
+// Facts describes a node before an upgrade.
 type Facts struct {
 	Major   int    `json:"major"`
-	Release string `json:"release"` // of the system, as "Debian GNU/Linux 13 (trixie)"
+	Release string `json:"release"` // such as "Debian GNU/Linux 13 (trixie)"
 	Patroni string `json:"patroni"`
 	// PgBackRest is the installed version while backups are on.
 	PgBackRest string `json:"pgbackrest,omitempty"`
-	// Installed is the version of the other PostgreSQL, and Available the one that apt has.
+	// Installed and Available are the target PostgreSQL's installed version and apt candidate.
 	Installed string `json:"installed,omitempty"`
 	Available string `json:"available,omitempty"`
-	// Missing are packages that apt has not for the other version.
+	// Missing lists required packages that apt lacks for the target version.
 	Missing []string `json:"missing,omitempty"`
-	// Install are those that have to be installed.
+	// Install lists the packages to install.
 	Install []string `json:"install,omitempty"`
-	// Place is why there is no place for the data of the other version; "": there is.
-	Place string `json:"place,omitempty"`
-	Size  uint64 `json:"size"` // of the data
-	// Kept is the size of the other version's data, if it is whole; 0: there is none.
-	Kept uint64 `json:"kept,omitempty"`
-	Free uint64 `json:"free"` // on its disk
+	// DataDirProblem explains why the target data directory cannot be created, or is "".
+	DataDirProblem string `json:"place,omitempty"`
+	Size           uint64 `json:"size"` // of the data directory
+	// RetainedSize is the size of the target version's intact data, or 0 if there is none.
+	RetainedSize uint64 `json:"kept,omitempty"`
+	Free         uint64 `json:"free"` // on the data disk
 }
 
-func (m *Majors) look(ctx context.Context, w Wish) (f Facts, err error) {
+func (m *Upgrader) gatherFacts(ctx context.Context, req Request) (f Facts, err error) {
 	f.Major, f.Patroni = m.n.Config.PGMajor(), m.host.PatroniVersion()
 	if b := m.n.World().Backups; b != nil && b.On {
 		f.PgBackRest = pgbackrest.InstalledRelease(ctx)
@@ -62,19 +62,19 @@ func (m *Majors) look(ctx context.Context, w Wish) (f Facts, err error) {
 		return f, err
 	}
 	f.Size = uint64(size)
-	if f.Kept, err = kept(data, f, w); err != nil {
+	if f.RetainedSize, err = retainedSize(data, f, req); err != nil {
 		return f, err
 	}
-	names, err := packagesOf(ctx, w)
+	names, err := requiredPackages(ctx, req)
 	if err != nil {
 		return f, err
 	}
-	known, err := host.Candidates(ctx, names...)
+	candidates, err := host.Candidates(ctx, names...)
 	if err != nil {
 		return f, err
 	}
 	for i, name := range names {
-		c := known[name]
+		c := candidates[name]
 		if i == 0 {
 			f.Installed, f.Available = c.Installed, c.Available
 		}
@@ -86,20 +86,20 @@ func (m *Majors) look(ctx context.Context, w Wish) (f Facts, err error) {
 			f.Install = append(f.Install, name)
 		}
 	}
-	if err := m.place(w); err != nil {
-		f.Place = err.Error()
+	if err := m.checkNewDataDir(req); err != nil {
+		f.DataDirProblem = err.Error()
 	}
 	return f, nil
 }
 
-// kept is the size of the data of the version w.To, if it is whole.
-func kept(data string, f Facts, w Wish) (uint64, error) {
-	if f.Major == w.To {
+// retainedSize returns the size of version req.To's data, or 0 unless it is intact.
+func retainedSize(data string, f Facts, req Request) (uint64, error) {
+	if f.Major == req.To {
 		return f.Size, nil
 	}
-	other, err := dirOf(data, w.From, w.To)
+	other, err := dirForVersion(data, req.From, req.To)
 	if err != nil {
-		return 0, nil // look says it: see place
+		return 0, nil // checkNewDataDir reports this
 	}
 	if info, err := patroni.InspectDataDir(other); err != nil || info.State != patroni.DataDirValid {
 		return 0, err
@@ -108,19 +108,18 @@ func kept(data string, f Facts, w Wish) (uint64, error) {
 	return uint64(size), err
 }
 
-// packagesOf names the packages of the other version that go with those of this one, that
-// of the server first.
-func packagesOf(ctx context.Context, w Wish) ([]string, error) {
-	all, err := host.InstalledHeld(ctx, w.From)
+// requiredPackages returns the target version's counterparts of the installed packages, the server first.
+func requiredPackages(ctx context.Context, req Request) ([]string, error) {
+	all, err := host.InstalledHeld(ctx, req.From)
 	if err != nil {
 		return nil, err
 	}
-	return successors(all, w), nil
+	return successorPackages(all, req), nil
 }
 
-func successors(installed []string, w Wish) []string {
-	out := []string{fmt.Sprintf("postgresql-%d", w.To)}
-	from, to := fmt.Sprintf("-%d", w.From), fmt.Sprintf("-%d", w.To)
+func successorPackages(installed []string, req Request) []string {
+	out := []string{fmt.Sprintf("postgresql-%d", req.To)}
+	from, to := fmt.Sprintf("-%d", req.From), fmt.Sprintf("-%d", req.To)
 	for _, name := range installed {
 		if !strings.HasPrefix(name, "postgresql") || !strings.Contains(name+"-", from+"-") || strings.Contains(name, "-dbgsym") || strings.HasPrefix(name, "postgresql-client") {
 			continue
@@ -132,10 +131,10 @@ func successors(installed []string, w Wish) []string {
 	return out
 }
 
-// place says why the data of the other version has no place beside this one's.
-func (m *Majors) place(w Wish) error {
+// checkNewDataDir fails if the target data directory cannot be created next to the current directory.
+func (m *Upgrader) checkNewDataDir(req Request) error {
 	data := filepath.Clean(m.n.Config.Postgres.DataDir)
-	other, err := dirOf(data, w.From, w.To)
+	other, err := dirForVersion(data, req.From, req.To)
 	if err != nil {
 		return err
 	}
@@ -146,66 +145,66 @@ func (m *Majors) place(w Wish) error {
 	if info.Tablespaces {
 		return errors.New("it has table spaces, which pgha does not upgrade yet")
 	}
-	above := filepath.Dir(other)
+	parent := filepath.Dir(other)
 	for {
-		if _, err := os.Stat(above); !errors.Is(err, fs.ErrNotExist) {
+		if _, err := os.Stat(parent); !errors.Is(err, fs.ErrNotExist) {
 			break
 		}
-		above = filepath.Dir(above)
+		parent = filepath.Dir(parent)
 	}
-	var own, there unix.Stat_t
-	if err := errors.Join(unix.Stat(data, &own), unix.Stat(above, &there)); err != nil {
-		return fmt.Errorf("look at %s: %w", above, err)
+	var dataStat, parentStat unix.Stat_t
+	if err := errors.Join(unix.Stat(data, &dataStat), unix.Stat(parent, &parentStat)); err != nil {
+		return fmt.Errorf("look at %s: %w", parent, err)
 	}
-	if own.Dev != there.Dev {
+	if dataStat.Dev != parentStat.Dev {
 		return fmt.Errorf("%s is on another file system than %s, so that it cannot share its files: mount the disk one directory higher", other, data)
 	}
-	if err := unix.Access(above, unix.W_OK); err != nil {
-		return fmt.Errorf("%s is read-only for pgha: let it write there (sandbox.writable in pgha.yml)", above)
+	if err := unix.Access(parent, unix.W_OK); err != nil {
+		return fmt.Errorf("%s is read-only for pgha: let it write there (sandbox.writable in pgha.yml)", parent)
 	}
-	if _, err := os.Lstat(other); err == nil && !m.ours(other) {
+	if _, err := os.Lstat(other); err == nil && !m.hasMarker(other) {
 		return fmt.Errorf("%s is there already, and pgha has not made it: move it elsewhere", other)
 	}
 	return nil
 }
 
-// mark is beside a directory of data that pgha has made for an upgrade, until that serves.
-func mark(dir string) string { return dir + ".upgrading" }
+// markerPath returns the file that marks a data directory as created for an upgrade, until that data serves.
+func markerPath(dir string) string { return dir + ".upgrading" }
 
-func (m *Majors) ours(dir string) bool {
-	_, err := os.Stat(mark(dir))
+func (m *Upgrader) hasMarker(dir string) bool {
+	_, err := os.Stat(markerPath(dir))
 	return err == nil
 }
 
-// remove removes a directory of data, which may have terabytes.
-func (m *Majors) remove(dir string) error {
-	defer m.host.Long()()
+// removeDataDir deletes a data directory, which may hold terabytes.
+func (m *Upgrader) removeDataDir(dir string) error {
+	defer m.host.AllowLongPass()()
 	return fsx.RemoveAll(dir)
 }
 
-// clear removes a directory that was made for an upgrade which came to nothing.
-func (m *Majors) clear(dir string) error {
-	if !m.ours(dir) {
+// removeIfMarked deletes a directory that was created for an abandoned upgrade.
+func (m *Upgrader) removeIfMarked(dir string) error {
+	if !m.hasMarker(dir) {
 		return nil
 	}
-	if err := m.remove(dir); err != nil {
+	if err := m.removeDataDir(dir); err != nil {
 		return fmt.Errorf("remove what was made for the upgrade: %w", err)
 	}
 	return m.unmark(dir)
 }
 
-func (m *Majors) unmark(dir string) error {
-	if err := errors.Join(fsx.RemoveAll(workDir(dir)), fsx.RemoveAll(mark(dir))); err != nil {
+func (m *Upgrader) unmark(dir string) error {
+	if err := errors.Join(fsx.RemoveAll(workDir(dir)), fsx.RemoveAll(markerPath(dir))); err != nil {
 		return fmt.Errorf("remove what was made for the upgrade: %w", err)
 	}
 	return nil
 }
 
-// workDir is where the programs of an upgrade work, and leave their logs.
+// workDir returns the working and log directory of the upgrade tools.
 func workDir(dir string) string { return dir + ".work" }
 
-// mkdir makes a directory of PostgreSQL's user, and those above it.
-func (m *Majors) mkdir(dir string) error {
+// mkdir creates dir and its parents for the PostgreSQL user.
+func (m *Upgrader) mkdir(dir string) error {
 	if _, err := os.Stat(dir); err == nil {
 		return nil
 	}
@@ -216,8 +215,8 @@ func (m *Majors) mkdir(dir string) error {
 	return fsx.MakeDir(dir, 0o750, int(u.UID), int(u.GID))
 }
 
-func (m *Majors) install(ctx context.Context, w Wish) (none node.None, err error) {
-	f, err := m.look(ctx, w)
+func (m *Upgrader) install(ctx context.Context, req Request) (none node.None, err error) {
+	f, err := m.gatherFacts(ctx, req)
 	if err != nil || len(f.Install) == 0 {
 		return none, err
 	}
@@ -225,16 +224,16 @@ func (m *Majors) install(ctx context.Context, w Wish) (none node.None, err error
 	return none, m.host.InstallPackages(context.WithoutCancel(ctx), f.Install...)
 }
 
-// ready returns when this node has done what the first phase asks for.
-func (m *Majors) ready(ctx context.Context, _ node.None) (none node.None, err error) {
+// waitPrepared waits until this node has applied the first phase of an upgrade or rollback.
+func (m *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.None, err error) {
 	for {
 		m.mu.Lock()
-		followed := m.followed
+		reconciled := m.reconciledPhase
 		m.mu.Unlock()
-		if followed == phaseReady || followed == phaseTurn {
+		if reconciled == phasePrepare || reconciled == phasePrepareRollback {
 			return none, nil
 		}
-		if c := m.course.Known(); c != nil && !slices.Contains([]phase{phaseReady, phaseTurn, "", phaseGaveUp, phaseKept, phaseCopy}, c.Phase) {
+		if c := m.state.Known(); c != nil && !slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
 			return none, cluster.Refusal(cluster.CodeConflict, "no upgrade begins now")
 		}
 		m.n.Wake()
@@ -244,30 +243,29 @@ func (m *Majors) ready(ctx context.Context, _ node.None) (none node.None, err er
 	}
 }
 
-// Halted is a PostgreSQL that was stopped.
-type Halted struct {
+// HaltResult describes a stopped PostgreSQL.
+type HaltResult struct {
 	SystemID string `json:"system_id"`
-	// Checkpoint is where its last one is, and State what it says of its end.
+	// Checkpoint and State are the last checkpoint's location and the cluster state in pg_control.
 	Checkpoint string `json:"checkpoint"`
 	State      string `json:"state"`
 }
 
-// halt stops this node's PostgreSQL if the cluster's way asks for it. A replica first replays
-// all that it has received.
-func (m *Majors) halt(ctx context.Context, _ node.None) (out Halted, err error) {
-	c, _, err := m.course.Await(ctx)
+// halt stops this node's PostgreSQL if the stored phase requires it. A replica first replays all received WAL.
+func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err error) {
+	c, _, err := m.state.Await(ctx)
 	if err != nil {
 		return out, err
 	}
-	what := decideMode(c, m.n.Config.Name)
-	if what == runs || c.Phase == phaseReady {
+	nodeMode := decideMode(c, m.n.Config.Name)
+	if nodeMode == modeRunning || c.Phase == phasePrepare {
 		return out, cluster.Refusal(cluster.CodeConflict, "no upgrade asks for the end of PostgreSQL on %s", m.n.Config.Name)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)
 	defer cancel()
 	m.downtime.Hold(true)
-	if what == alone {
-		m.replayed(ctx)
+	if nodeMode == modePostgresOnly {
+		m.waitForReplay(ctx)
 	}
 	m.downtime.Stopping.Lock()
 	defer m.downtime.Stopping.Unlock()
@@ -276,7 +274,7 @@ func (m *Majors) halt(ctx context.Context, _ node.None) (out Halted, err error) 
 			return out, err
 		}
 	}
-	if c.Phase == phaseLeave { // its data may be a copy that is not whole, and is given up
+	if c.Phase == phaseRollbackHalt { // the data is abandoned and may be incomplete
 		return out, nil
 	}
 	data := m.n.Config.Postgres.DataDir
@@ -284,16 +282,16 @@ func (m *Majors) halt(ctx context.Context, _ node.None) (out Halted, err error) 
 	if err != nil {
 		return out, err
 	}
-	return Halted{SystemID: patroni.SystemID(data), Checkpoint: control.Checkpoint, State: control.State}, nil
+	return HaltResult{SystemID: patroni.SystemID(data), Checkpoint: control.Checkpoint, State: control.State}, nil
 }
 
-// replayed waits until a replica whose primary has stopped has replayed what it has.
-func (m *Majors) replayed(ctx context.Context) {
+// waitForReplay waits until a replica of a stopped primary has replayed all received WAL.
+func (m *Upgrader) waitForReplay(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	conn, err := m.n.LocalPostgres(ctx)
 	if err != nil {
-		return // then the checkpoints differ, which is looked at
+		return // the checkpoint comparison catches any lag
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
 	for {
@@ -305,17 +303,17 @@ func (m *Majors) replayed(ctx context.Context) {
 	}
 }
 
-// exec runs one of PostgreSQL's programs in a directory, and returns what it prints.
-func (m *Majors) exec(ctx context.Context, dir, path string, args ...string) (string, error) {
+// exec runs a PostgreSQL binary in dir and returns its combined output.
+func (m *Upgrader) exec(ctx context.Context, dir, path string, args ...string) (string, error) {
 	out, err := m.tools(filepath.Dir(path), dir).Run(ctx, filepath.Base(path), args...)
 	return out.Stdout + out.Stderr, err
 }
 
-func (m *Majors) tools(binDir, workingDir string) pgtool.Tools {
+func (m *Upgrader) tools(binDir, workingDir string) pgtool.Tools {
 	return pgtool.Tools{BinDir: binDir, Command: m.host.DatabaseCommand, Dir: workingDir}
 }
 
-// tail is the end of what a program has printed, on one line.
+// tail joins the last lines of a command's output into a single line.
 func tail(text string) string {
 	lines := strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })
 	var out []string

@@ -12,31 +12,29 @@ import (
 )
 
 const (
-	// firstWithSlots is the version from which on logical slots and subscriptions are taken over.
-	// pg_upgrade leaves out those of earlier ones, and says nothing.
+	// firstWithSlots is the first source version whose logical slots and subscriptions pg_upgrade preserves. For older versions
+	// it silently omits them.
 	firstWithSlots = 17
-	// slotBehind is how much WAL a reader may have before it, in bytes: a PostgreSQL that stops
-	// sends it the rest.
-	slotBehind = 64 << 20
+	// maxSlotLag is a consumer's permitted lag in bytes. PostgreSQL sends the rest during shutdown.
+	maxSlotLag = 64 << 20
 )
 
-// logical is what copies rows from and to the cluster.
-type logical struct {
-	slots         []slot
-	subscriptions []string // that are enabled, as DATABASE.NAME
+// logicalReplication lists the cluster's outgoing and incoming logical replication.
+type logicalReplication struct {
+	slots         []logicalSlot
+	subscriptions []string // enabled only, as DATABASE.NAME
 }
 
-// slot is one of a client.
-type slot struct {
-	Name string
-	Read bool // its reader is there, and has nearly all
+type logicalSlot struct {
+	Name     string
+	CaughtUp bool // the consumer is connected and within maxSlotLag
 }
 
-func readLogical(ctx context.Context, conn *pgx.Conn) (l logical, err error) {
+func readLogical(ctx context.Context, conn *pgx.Conn) (l logicalReplication, err error) {
 	rows, err := conn.Query(ctx, `SELECT slot_name::text, coalesce(pg_wal_lsn_diff(pg_current_wal_lsn(), sent_lsn) < $1, false)
-		FROM pg_replication_slots LEFT JOIN pg_stat_replication ON pid = active_pid WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1`, slotBehind)
+		FROM pg_replication_slots LEFT JOIN pg_stat_replication ON pid = active_pid WHERE slot_type = 'logical' AND NOT temporary ORDER BY 1`, maxSlotLag)
 	if err == nil {
-		l.slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[slot])
+		l.slots, err = pgx.CollectRows(rows, pgx.RowToStructByPos[logicalSlot])
 	}
 	if err != nil {
 		return l, fmt.Errorf("list logical slots: %w", err)
@@ -48,8 +46,8 @@ func readLogical(ctx context.Context, conn *pgx.Conn) (l logical, err error) {
 	return l, err
 }
 
-// endsLogical is decideLogical for the cluster.
-func (m *Majors) endsLogical(ctx context.Context, leader string, from int) ([]string, error) {
+// checkLogical applies decideLogical to the primary.
+func (m *Upgrader) checkLogical(ctx context.Context, leader string, from int) ([]string, error) {
 	primary, err := m.n.Member(leader)
 	if err != nil {
 		return nil, err
@@ -66,15 +64,15 @@ func (m *Majors) endsLogical(ctx context.Context, leader string, from int) ([]st
 	return decideLogical(l, from)
 }
 
-// decideLogical tells what an upgrade from a version ends, with what to do afterwards. It refuses to
-// end a slot whose reader would lose what it has not read.
-func decideLogical(l logical, from int) (ends []string, err error) {
+// decideLogical describes the replication that an upgrade breaks, with remedies. It refuses if a slot's consumer would lose
+// unread changes.
+func decideLogical(l logicalReplication, from int) (losses []string, err error) {
 	var unread []string
 	for _, s := range l.slots {
-		if !s.Read {
+		if !s.CaughtUp {
 			unread = append(unread, s.Name)
 		}
-		ends = append(ends, fmt.Sprintf("The logical slot %s ends, as PostgreSQL %d cannot pass it on. Afterwards its reader has to make it again, and to copy its tables again.", s.Name, from))
+		losses = append(losses, fmt.Sprintf("The logical slot %s ends, as PostgreSQL %d cannot pass it on. Afterwards its reader has to make it again, and to copy its tables again.", s.Name, from))
 	}
 	if from >= firstWithSlots {
 		if len(unread) == 0 {
@@ -90,7 +88,7 @@ func decideLogical(l logical, from int) (ends []string, err error) {
 			from, strings.Join(unread, ", "), unread[0])
 	}
 	for _, name := range l.subscriptions {
-		ends = append(ends, fmt.Sprintf("The subscription %s is switched off, and its publisher keeps WAL for it. Afterwards make it again for the same slot, with create_slot=false and copy_data=false.", name))
+		losses = append(losses, fmt.Sprintf("The subscription %s is switched off, and its publisher keeps WAL for it. Afterwards make it again for the same slot, with create_slot=false and copy_data=false.", name))
 	}
-	return ends, nil
+	return losses, nil
 }

@@ -16,11 +16,11 @@ import (
 	"pgha/internal/base/host"
 )
 
-// TestReadLogical asks a real PostgreSQL, with one reader that is there and one that is not.
+// TestReadLogical queries a real PostgreSQL with an active and an inactive slot.
 func TestReadLogical(t *testing.T) {
 	uid, gid, groups, err := host.LookupUser("postgres")
 	must(t, err)
-	dir, err := os.MkdirTemp("", "pghalogical") // PostgreSQL has to reach it
+	dir, err := os.MkdirTemp("", "pghalogical") // must be accessible to PostgreSQL
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	must(t, os.Chown(dir, int(uid), int(gid)))
@@ -60,7 +60,7 @@ func TestReadLogical(t *testing.T) {
 		must(t, reader.Process.Kill())
 		_ = reader.Wait() // it was killed
 	}()
-	want := []slot{{"away", false}, {"cdc", true}}
+	want := []logicalSlot{{"away", false}, {"cdc", true}}
 	for begun := time.Now(); ; time.Sleep(50 * time.Millisecond) {
 		l, err := readLogical(t.Context(), conn)
 		must(t, err)

@@ -10,21 +10,21 @@ import (
 	"pgha/internal/ops"
 )
 
-// Giving the lock back can take seconds, as the other nodes start again just then. A daemon
-// that did so meanwhile would take the command's answer with it.
-func TestAnswerComesBeforeRestart(t *testing.T) {
+// Releasing the lock can take seconds while the other nodes restart. If this daemon restarted meanwhile, the command's reply
+// would be lost.
+func TestReplyPrecedesRestart(t *testing.T) {
 	n := node.New(config.Paths{Etc: t.TempDir()}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	m := New(n, Host{})
-	// This node has no configuration: a change that is not put off fails at its first step.
-	begins := func() bool { return m.change(course{From: 15, To: 17}, 17) != nil }
+	// The node has no configuration file, so a switch that is not deferred fails at once.
+	switchStarts := func() bool { return m.switchVersion(upgradeState{From: 15, To: 17}, 17) != nil }
 	spec := m.Operations()[0]
-	spec.Needs = 0 // nor has it an etcd for the lock
+	spec.Needs = 0 // there is no etcd for the lock
 	ops.NewRunner(n, nil).Do(t.Context(), spec, api.OperationRequest{}, func(api.OperationLine) {
-		if begins() {
+		if switchStarts() {
 			t.Error("the daemon may start again before the command has its answer")
 		}
 	})
-	if !begins() {
+	if !switchStarts() {
 		t.Error("the daemon does not start again after the answer either")
 	}
 }

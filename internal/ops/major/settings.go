@@ -12,42 +12,40 @@ import (
 	"pgha/internal/node/programs"
 )
 
-// decideSettings takes out of the cluster's settings what the version that serves has not, as
-// none could be changed otherwise, and has the way back bring them again. It names what it has
-// changed.
-func decideSettings(c course, set map[string]string) (next map[string]string, changed []string) {
+// decideSettings removes the settings that the new version does not support, because they would block all settings changes, and
+// restores them after a rollback. changed describes the edits.
+func decideSettings(state upgradeState, set map[string]string) (next map[string]string, changed []string) {
 	next = maps.Clone(set)
-	for _, name := range slices.Sorted(maps.Keys(c.Lacks)) {
-		_, is := set[name]
+	for _, name := range slices.Sorted(maps.Keys(state.RemovedSettings)) {
+		_, present := set[name]
 		switch {
-		case is && (c.Phase == phaseCopy || c.Phase == phaseKept):
+		case present && (state.Phase == phaseCopy || state.Phase == phaseAwaitFinish):
 			delete(next, name)
-			changed = append(changed, fmt.Sprintf("postgresql.%s is gone: PostgreSQL %d has no such setting", name, c.To))
-		case !is && c.Phase == phaseFollow:
+			changed = append(changed, fmt.Sprintf("postgresql.%s is gone: PostgreSQL %d has no such setting", name, state.To))
+		case !present && state.Phase == phaseRollbackFollow:
 			if next == nil {
 				next = map[string]string{}
 			}
-			next[name] = c.Lacks[name]
-			changed = append(changed, fmt.Sprintf("postgresql.%s=%s, as before PostgreSQL %d", name, c.Lacks[name], c.To))
+			next[name] = state.RemovedSettings[name]
+			changed = append(changed, fmt.Sprintf("postgresql.%s=%s, as before PostgreSQL %d", name, state.RemovedSettings[name], state.To))
 		}
 	}
 	return next, changed
 }
 
-// settings brings the cluster's to the version that serves.
-func (m *Majors) settings(ctx context.Context, c course) error {
-	if len(c.Lacks) == 0 {
+// adaptSettings applies decideSettings to the cluster.
+func (m *Upgrader) adaptSettings(ctx context.Context, state upgradeState) error {
+	if len(state.RemovedSettings) == 0 {
 		return nil
 	}
 	return m.changeSettings(ctx, func(set map[string]string) (map[string]string, []string, error) {
-		next, changed := decideSettings(c, set)
+		next, changed := decideSettings(state, set)
 		return next, changed, nil
 	})
 }
 
-// prune takes out of the cluster's settings what was set for the new version, and this node's
-// does not know after the way back.
-func (m *Majors) prune(ctx context.Context, c course) error {
+// pruneUnknownSettings removes, after a rollback, the settings that only the new version supports.
+func (m *Upgrader) pruneUnknownSettings(ctx context.Context, state upgradeState) error {
 	self, err := m.n.Member(m.n.Config.Name)
 	if err != nil {
 		return err
@@ -60,19 +58,19 @@ func (m *Majors) prune(ctx context.Context, c course) error {
 			if err != nil {
 				return nil, nil, err
 			}
-			name := unknownIn(v.Refusal, next)
+			name := findUnknownSetting(v.Refusal, next)
 			if name == "" {
 				return next, changed, nil
 			}
 			delete(next, name)
-			changed = append(changed, fmt.Sprintf("postgresql.%s is gone: PostgreSQL %d has no such setting", name, c.From))
+			changed = append(changed, fmt.Sprintf("postgresql.%s is gone: PostgreSQL %d has no such setting", name, state.From))
 		}
 	})
 }
 
-// unknownIn names the setting that PostgreSQL refuses as unknown, if it is one of these.
-func unknownIn(refusal string, set map[string]string) string {
-	if found := unknownRE.FindStringSubmatch(refusal); found != nil {
+// findUnknownSetting returns the key of set that PostgreSQL refused as unknown, or "".
+func findUnknownSetting(refusal string, set map[string]string) string {
+	if found := unknownSettingRE.FindStringSubmatch(refusal); found != nil {
 		for name := range set {
 			if strings.EqualFold(name, found[1]) {
 				return name
@@ -82,8 +80,8 @@ func unknownIn(refusal string, set map[string]string) string {
 	return ""
 }
 
-// changeSettings changes the cluster's settings of PostgreSQL, if there is anything to change.
-func (m *Majors) changeSettings(ctx context.Context, decide func(map[string]string) (next map[string]string, changed []string, err error)) error {
+// changeSettings stores the PostgreSQL settings that decide returns, if it reports changes.
+func (m *Upgrader) changeSettings(ctx context.Context, decide func(map[string]string) (next map[string]string, changed []string, err error)) error {
 	store, err := m.n.Store()
 	if err != nil {
 		return err

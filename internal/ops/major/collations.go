@@ -13,29 +13,29 @@ import (
 	"pgha/internal/pg/collation"
 )
 
-// ordersFile is where a rehearsal notes by which ICU text is sorted, by database.
-func ordersFile(dir string) string { return filepath.Join(workDir(dir), "orders.json") }
+// collationsFile returns the file in which a rehearsal records each database's ICU collation versions.
+func collationsFile(dir string) string { return filepath.Join(workDir(dir), "orders.json") }
 
-// noteOrders notes what PostgreSQL's new list of collations will have forgotten.
-func (m *Majors) noteOrders(ctx context.Context, p paths) error {
+// saveCollationVersions records the versions that the new collation catalog will lack.
+func (m *Upgrader) saveCollationVersions(ctx context.Context, p paths) error {
 	all := map[string][]collation.Recorded{}
 	err := m.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
-		noted, err := collation.Note(ctx, conn)
-		if len(noted) > 0 {
-			all[name] = noted
+		versions, err := collation.Note(ctx, conn)
+		if len(versions) > 0 {
+			all[name] = versions
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	return fsx.WriteJSON(ordersFile(p.fresh), all, 0o600)
+	return fsx.WriteJSON(collationsFile(p.newData), all, 0o600)
 }
 
-// putOrders has it on record again: by that PostgreSQL knows which indexes another ICU may sort
-// otherwise. It is done once, as an index that is made anew changes the record.
-func (m *Majors) putOrders(ctx context.Context, data string) error {
-	file := ordersFile(data)
+// restoreCollationVersions writes the saved versions to the catalog, so that PostgreSQL knows which indexes another ICU may sort
+// differently. It runs only once, because reindexing updates the versions.
+func (m *Upgrader) restoreCollationVersions(ctx context.Context, data string) error {
+	file := collationsFile(data)
 	var all map[string][]collation.Recorded
 	if err := fsx.ReadJSON(file, &all); errors.Is(err, fs.ErrNotExist) || err == nil && len(all) == 0 {
 		return nil
@@ -52,10 +52,10 @@ func (m *Majors) putOrders(ctx context.Context, data string) error {
 	return fsx.WriteJSON(file, all, 0o600)
 }
 
-// sortAnew makes those indexes anew. What cannot be made is left to pgha collation, as PostgreSQL
-// still knows of it.
-func (m *Majors) sortAnew(ctx context.Context, data string) error {
-	file := ordersFile(data)
+// reindexChangedCollations rebuilds the affected indexes. Indexes that fail are left to pgha collation, since PostgreSQL still
+// records their mismatch.
+func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) error {
+	file := collationsFile(data)
 	if !fileExists(file) {
 		return nil
 	}
@@ -89,8 +89,8 @@ func (m *Majors) sortAnew(ctx context.Context, data string) error {
 	return nil
 }
 
-// eachDatabase does something in every database of this node that takes connections.
-func (m *Majors) eachDatabase(ctx context.Context, do func(context.Context, string, *pgx.Conn) error) error {
+// eachDatabase calls do for every local database that accepts connections.
+func (m *Upgrader) eachDatabase(ctx context.Context, do func(context.Context, string, *pgx.Conn) error) error {
 	conn, err := m.n.LocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("list databases: %w", err)
