@@ -26,10 +26,10 @@ import (
 	"pgha/tests/wait"
 )
 
-// opened is a data node that is not running: it has its files and no etcd.
-func opened(t testing.TB) *Daemon {
+// openTestDaemon returns a data node that has its files but is not running and has no etcd.
+func openTestDaemon(t testing.TB) *Daemon {
 	t.Helper()
-	p, _ := founder(t)
+	p, _ := initNodeFiles(t)
 	n, err := Open(Options{Paths: p, Log: discardLog()})
 	if err != nil {
 		t.Fatal(err)
@@ -47,12 +47,12 @@ func useLoopback(t testing.TB, n *Daemon) {
 
 func TestLocalAPI(t *testing.T) {
 	wait.NoLeaks(t)
-	n := opened(t)
+	n := openTestDaemon(t)
 	local := api.NewLocal(n.Paths)
 	if _, err := local.Status(t.Context()); !errors.Is(err, api.ErrNotRunning) {
 		t.Fatalf("without a daemon: %v", err)
 	}
-	write(t, n.Paths.Socket(), "") // of a daemon that died
+	writeFile(t, n.Paths.Socket(), "") // left by a dead daemon
 	wait.Run(t, func(ctx context.Context) error { return n.Server.ServeLocal(ctx, n.endpoints()) })
 	wait.Until(t, "the daemon answers", func() bool {
 		_, err := local.Report(t.Context())
@@ -75,8 +75,8 @@ func TestLocalAPI(t *testing.T) {
 	if s.Health != api.Unknown || s.SeenBy != "n1" || s.Cluster != "shop" {
 		t.Errorf("status is %+v", s)
 	}
-	// Nothing that needs etcd waits for it.
-	for what, f := range map[string]func() error{
+	// Requests that need etcd fail instead of waiting for it.
+	for name, f := range map[string]func() error{
 		"create token": func() error {
 			_, err := local.CreateToken(t.Context(), api.TokenRequest{Role: cluster.RoleData})
 			return err
@@ -87,7 +87,7 @@ func TestLocalAPI(t *testing.T) {
 		"renew":   func() error { return local.RenewCertificates(t.Context()) },
 	} {
 		if err := f(); !errors.Is(err, cluster.ErrUnavailable) || !strings.Contains(err.Error(), "not ready: starting") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 	err = local.Call(t.Context(), http.MethodPost, "/v1/tokens", map[string]string{"rolle": "data"}, nil)
@@ -99,13 +99,12 @@ func TestLocalAPI(t *testing.T) {
 	}
 }
 
-// Over the network only the nodes of the roster may ask; anybody may say hello
-// and try to join.
+// Only members may use the network API, but hello and join are open to all.
 func TestRemoteAPI(t *testing.T) {
-	n := opened(t)
+	n := openTestDaemon(t)
 	n.Config.Ports.API = 0
-	stranger := opened(t) // of another cluster
-	mine := n.Certs.ClientConfig(nil)
+	foreign := openTestDaemon(t) // of another cluster
+	nodeTLS := n.Certs.ClientConfig(nil)
 	admin, err := pki.NewReloader(n.PKI, pki.RoleAdmin, discardLog())
 	if err != nil {
 		t.Fatal(err)
@@ -134,16 +133,16 @@ func TestRemoteAPI(t *testing.T) {
 		name    string
 		conf    *tls.Config
 		members []cluster.Member
-		want    string // part of the error; "" = it is answered
+		want    string // error substring; "" for success
 	}{
-		{"a member", pinned(mine.GetClientCertificate), roster(), ""},
-		{"a member, before the roster is read", pinned(mine.GetClientCertificate), nil, ""},
-		{"a host that was replaced by another of its name", pinned(mine.GetClientCertificate), joinedAgain(time.Hour), "this host was replaced"},
-		{"a host whose clock was behind when it joined", pinned(mine.GetClientCertificate), joinedAgain(time.Minute), ""},
-		{"a node that was removed", pinned(mine.GetClientCertificate), roster()[1:], `node \"n1\" is not a member`},
-		{"no certificate", pinned(nil), roster(), "needs the certificate of a node"},
-		{"the operator's certificate", pinned(admin.ClientConfig(nil).GetClientCertificate), roster(), "not of a node"},
-		{"another cluster's node", pinned(stranger.Certs.ClientConfig(nil).GetClientCertificate), roster(), "bad certificate"},
+		{"a member", pinned(nodeTLS.GetClientCertificate), testMembers(), ""},
+		{"a member, before the roster is read", pinned(nodeTLS.GetClientCertificate), nil, ""},
+		{"a host that was replaced by another of its name", pinned(nodeTLS.GetClientCertificate), membersAfterRejoin(time.Hour), "this host was replaced"},
+		{"a host whose clock was behind when it joined", pinned(nodeTLS.GetClientCertificate), membersAfterRejoin(time.Minute), ""},
+		{"a node that was removed", pinned(nodeTLS.GetClientCertificate), testMembers()[1:], `node \"n1\" is not a member`},
+		{"no certificate", pinned(nil), testMembers(), "needs the certificate of a node"},
+		{"the operator's certificate", pinned(admin.ClientConfig(nil).GetClientCertificate), testMembers(), "not of a node"},
+		{"another cluster's node", pinned(foreign.Certs.ClientConfig(nil).GetClientCertificate), testMembers(), "bad certificate"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			n.Remember(node.World{Members: tc.members})
@@ -156,7 +155,7 @@ func TestRemoteAPI(t *testing.T) {
 			case tc.want != "" && (err == nil || got != ""):
 				t.Errorf("answer %q, %v", got, err)
 			case tc.want == "bad certificate":
-				// What TLS says depends on who notices first.
+				// The TLS error depends on which side notices first.
 			case tc.want != "" && !strings.Contains(err.Error(), strings.ReplaceAll(tc.want, `\`, "")):
 				t.Errorf("error %q does not say %q", err, tc.want)
 			}
@@ -171,16 +170,16 @@ func TestRemoteAPI(t *testing.T) {
 	})
 }
 
-// joinedAgain is the roster with an n1 that has joined a while from now.
-func joinedAgain(d time.Duration) []cluster.Member {
-	out := slices.Clone(roster())
+// membersAfterRejoin returns the test members with n1's join time d from now.
+func membersAfterRejoin(d time.Duration) []cluster.Member {
+	out := slices.Clone(testMembers())
 	out[0].JoinedAt = time.Now().Add(d)
 	return out
 }
 
 // A second daemon would take the socket and the children of the first.
-func TestOneDaemon(t *testing.T) {
-	n := opened(t)
+func TestSecondDaemonIsRefused(t *testing.T) {
+	n := openTestDaemon(t)
 	unlock, err := config.LockDaemon(n.Paths)
 	if err != nil {
 		t.Fatal(err)
@@ -197,12 +196,11 @@ func TestOneDaemon(t *testing.T) {
 	unlock()
 }
 
-// A node without etcd leaves the host as it is.
-func TestReconcileKnowsNothing(t *testing.T) {
-	n := opened(t)
-	before := files(t, n.Paths)
+func TestReconcileWithoutEtcdChangesNothing(t *testing.T) {
+	n := openTestDaemon(t)
+	before := fileHashes(t, n.Paths)
 	n.reconcile(t.Context())
-	if diff := cmp.Diff(before, files(t, n.Paths)); diff != "" {
+	if diff := cmp.Diff(before, fileHashes(t, n.Paths)); diff != "" {
 		t.Errorf("files (-before +after):\n%s", diff)
 	}
 	if p := n.Problems(); len(p) > 0 {
@@ -210,13 +208,12 @@ func TestReconcileKnowsNothing(t *testing.T) {
 	}
 }
 
-// What needs etcd's client says so when the member has just ended.
-func TestEtcdGone(t *testing.T) {
-	n := opened(t)
+func TestCallsFailAfterEtcdStops(t *testing.T) {
+	n := openTestDaemon(t)
 	if _, err := n.Etcd(); !errors.Is(err, cluster.ErrUnavailable) {
 		t.Errorf("client: %v", err)
 	}
-	if err := n.found(t.Context()); !errors.Is(err, cluster.ErrUnavailable) {
+	if err := n.bootstrapCluster(t.Context()); !errors.Is(err, cluster.ErrUnavailable) {
 		t.Errorf("found: %v", err)
 	}
 	if _, err := n.members.AddLearner(t.Context(), "https://10.0.0.2:2380"); err == nil {
@@ -224,20 +221,20 @@ func TestEtcdGone(t *testing.T) {
 	}
 }
 
-func TestMarkFounded(t *testing.T) {
-	n := opened(t)
+func TestMarkBootstrapped(t *testing.T) {
+	n := openTestDaemon(t)
 	if !n.etcdConfig(nil).Bootstrap {
 		t.Error("a founder does not begin the cluster")
 	}
 	for range 2 {
-		if err := n.markFounded(); err != nil {
+		if err := n.markBootstrapped(); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if s, err := config.LoadState(n.Paths); err != nil || !s.Founded {
 		t.Errorf("state is %+v, %v", s, err)
 	}
-	n.Remember(node.World{Members: roster()})
+	n.Remember(node.World{Members: testMembers()})
 	c := n.etcdConfig(nil)
 	if c.Bootstrap {
 		t.Error("a cluster that exists would be begun again")
@@ -251,12 +248,12 @@ func TestMarkFounded(t *testing.T) {
 	}
 }
 
-func TestAdmit(t *testing.T) {
-	n := opened(t)
-	n.Remember(node.World{Members: roster()[:1:1]})
+func TestAdmitAddsMemberOnce(t *testing.T) {
+	n := openTestDaemon(t)
+	n.Remember(node.World{Members: testMembers()[:1:1]})
 	before := n.World()
-	n.members.Admit(roster()[1])
-	n.members.Admit(roster()[1])
+	n.members.Admit(testMembers()[1])
+	n.members.Admit(testMembers()[1])
 	if got := len(n.World().Members); got != 2 {
 		t.Errorf("%d members, want 2", got)
 	}

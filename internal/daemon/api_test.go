@@ -9,7 +9,7 @@ import (
 )
 
 func TestIsPeer(t *testing.T) {
-	n := bare(config.File{})
+	n := newBareDaemon(config.File{})
 	n.State.ClusterID = "here"
 	for _, tc := range []struct {
 		id   pki.Identity

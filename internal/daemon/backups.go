@@ -10,14 +10,14 @@ import (
 	"pgha/internal/ops/backup"
 )
 
-// backupHost is what backups need of this node.
+// backupHost returns the dependencies of package backup.
 func (n *Daemon) backupHost() backup.Host {
 	return backup.Host{
 		User: func() *syscall.Credential {
 			u := n.owners.Postgres
 			return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
 		},
-		State: n.recovery.Heritage, Generation: n.standing.Generation, ObserveGeneration: n.standing.Heard,
+		State: n.recovery.Heritage, Generation: n.selfFence.Generation, ObserveGeneration: n.selfFence.Heard,
 		Executable: n.image.Installed, CanBackUpReplica: true,
 		Install: n.programs.InstallBackups,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {
@@ -36,7 +36,7 @@ func (n *Daemon) backupHost() backup.Host {
 	}
 }
 
-// backupsHandler lists the backups in their store for the command line.
+// backupsHandler lists the backups in the repository for the CLI.
 func (n *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
 	if err := n.NotOnWitness("has no key to the store"); err != nil {
 		api.Reply(w, nil, err)

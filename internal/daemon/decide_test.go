@@ -10,19 +10,19 @@ import (
 	"pgha/internal/node"
 )
 
-func TestVotersNeeded(t *testing.T) {
-	n := bare(config.File{})
-	if got := n.votersNeeded(); got != "starting this member" {
+func TestDescribeQuorumWait(t *testing.T) {
+	n := newBareDaemon(config.File{})
+	if got := n.describeQuorumWait(); got != "starting this member" {
 		t.Errorf("nothing is known: %s", got)
 	}
-	n.Remember(node.World{Members: roster()})
-	if got := n.votersNeeded(); got != "a majority of its voters must be up (n1, n2, w)" {
+	n.Remember(node.World{Members: testMembers()})
+	if got := n.describeQuorumWait(); got != "a majority of its voters must be up (n1, n2, w)" {
 		t.Errorf("of three: %s", got)
 	}
 }
 
-// roster is that of two data nodes and a witness.
-func roster() []cluster.Member {
+// testMembers returns two data nodes and a witness.
+func testMembers() []cluster.Member {
 	member := func(name, addr string, role cluster.NodeRole) cluster.Member {
 		return cluster.Member{Name: name, Role: role, Addr: netip.MustParseAddr(addr), Ports: cluster.DefaultPorts(), State: cluster.StateMember}
 	}
@@ -48,20 +48,19 @@ func TestHealthText(t *testing.T) {
 	}
 }
 
-// One failed read of the cluster's state is the normal price of a change of
-// etcd's leader; three in a row are a problem.
-func TestObserved(t *testing.T) {
-	n := bare(config.File{})
+// One failed read is normal when etcd's leader changes; three in a row are a problem.
+func TestOnlyRepeatedReadFailuresAreReported(t *testing.T) {
+	n := newBareDaemon(config.File{})
 	fail := cluster.ErrUnavailable
 	for i, want := range []int{0, 0, 1, 1} {
-		if n.observed(fail); len(n.Problems()) != want {
+		if n.recordObserveResult(fail); len(n.Problems()) != want {
 			t.Errorf("after %d failed rounds there are %d problems, want %d", i+1, len(n.Problems()), want)
 		}
 	}
-	if n.observed(nil); len(n.Problems()) != 0 {
+	if n.recordObserveResult(nil); len(n.Problems()) != 0 {
 		t.Errorf("problems after a good round: %v", n.Problems())
 	}
-	if n.observed(fail); len(n.Problems()) != 0 {
+	if n.recordObserveResult(fail); len(n.Problems()) != 0 {
 		t.Errorf("a good round does not count: %v", n.Problems())
 	}
 }

@@ -23,6 +23,6 @@
 //     its first look to its end, tells its steps, can be repeated, and ends with
 //     the command line that asked for it. What several nodes have to do stands in
 //     etcd, and each follows it in its rounds, also one that was down.
-//   - PostgreSQL's leadership is handed over in one place, [switchover.Move].
+//   - PostgreSQL's leadership is handed over in one place, [switchover.Execute].
 //   - Decisions are pure functions (decide…); effects stand elsewhere.
 package daemon

@@ -17,32 +17,30 @@ import (
 )
 
 const (
-	// pathDoctor judges the whole cluster.
+	// pathDoctor serves the diagnosis of the whole cluster.
 	pathDoctor = "/v1/doctor"
 
-	// examineTimeout bounds the look at one node. Each source in it has less.
+	// examineTimeout bounds the examination of one node. Each check has a shorter timeout.
 	examineTimeout = 8 * time.Second
-	// examinedFresh is how long a look at this node is as good as a new one: it
-	// writes to etcd's disk, and there may be many who ask.
-	examinedFresh = 2 * time.Second
+	// examineCacheTTL is how long a result is reused. An examination writes to etcd's disk, and there may be many callers.
+	examineCacheTTL = 2 * time.Second
 )
 
-// examineTask looks at one node.
+// examineTask collects diagnostics from one node.
 var examineTask = node.Task[node.None, json.RawMessage]{Name: "examine", Method: http.MethodGet, Path: pathDoctor + "/node", Limit: examineTimeout + time.Second, Witness: true}
 
-// Doctor looks at nodes. What it returns goes out as JSON.
+// Doctor runs diagnostics. Its results are sent as JSON.
 type Doctor interface {
-	// Examine looks at this node alone.
+	// Examine collects facts about this node.
 	Examine(ctx context.Context, n *Daemon) (any, error)
-	// Diagnose judges the whole cluster.
+	// Diagnose evaluates the whole cluster.
 	Diagnose(ctx context.Context, n *Daemon) (any, error)
 }
 
-// errNoEtcd says that there is no member to ask.
 var errNoEtcd = errors.New("etcd does not run")
 
-// askEtcd is how this node's etcd member sees its cluster.
-func (n *Daemon) askEtcd(ctx context.Context) (api.EtcdStatus, error) {
+// localEtcdStatus returns the local etcd member's view of its cluster.
+func (n *Daemon) localEtcdStatus(ctx context.Context) (api.EtcdStatus, error) {
 	srv := n.etcd.Load()
 	if srv == nil {
 		return api.EtcdStatus{}, errNoEtcd
@@ -51,10 +49,10 @@ func (n *Daemon) askEtcd(ctx context.Context) (api.EtcdStatus, error) {
 	if err != nil {
 		return api.EtcdStatus{}, err
 	}
-	return etcdStatus(st), nil
+	return toAPIEtcdStatus(st), nil
 }
 
-func etcdStatus(st embedded.Status) api.EtcdStatus {
+func toAPIEtcdStatus(st embedded.Status) api.EtcdStatus {
 	s := api.EtcdStatus{
 		MemberID: st.MemberID, LeaderID: st.LeaderID, ClusterID: st.ClusterID, Learner: st.Learner,
 		Term: st.Term, Applied: st.Applied, Committed: st.Committed, DBSize: st.DBSize, DBInUse: st.DBInUse,
@@ -67,8 +65,8 @@ func etcdStatus(st embedded.Status) api.EtcdStatus {
 	return s
 }
 
-// examiner keeps the last look at this node.
-type examiner struct {
+// examineCache holds the last examination of this node.
+type examineCache struct {
 	mu   sync.Mutex
 	last json.RawMessage
 	at   time.Time
@@ -76,8 +74,7 @@ type examiner struct {
 
 var errNoDoctor = &cluster.Error{Code: cluster.CodeUnavailable, Message: "this pgha runs without its doctor"}
 
-// Vitals returns what the daemon knows. It needs no quorum, and ends within a
-// second or two whatever hangs.
+// Vitals returns the daemon's current state. It needs no quorum, and returns within a second or two even if a component hangs.
 func (n *Daemon) Vitals(ctx context.Context) api.Vitals {
 	w := n.World()
 	v := api.Vitals{Config: n.Config, Members: w.Members, Settings: w.Settings, JoinOpen: w.JoinOpen, Report: n.report(ctx)}
@@ -85,34 +82,34 @@ func (n *Daemon) Vitals(ctx context.Context) api.Vitals {
 		v.Patroni = append(v.Patroni, m.Name)
 	}
 	if srv := n.etcd.Load(); srv != nil {
-		st, _ := srv.Status(ctx) // the report says why it has ended
-		v.Etcd = etcdStatus(st)
+		st, _ := srv.Status(ctx) // the report says why etcd stopped
+		v.Etcd = toAPIEtcdStatus(st)
 	}
 	return v
 }
 
-// FirewallState looks at this node's firewall.
+// FirewallState inspects this node's firewall.
 func (n *Daemon) FirewallState(ctx context.Context) api.FirewallState { return n.firewall.State(ctx) }
 
-// SettingsState says how far this data node has followed the settings.
+// SettingsState reports how far this data node has applied the settings.
 func (n *Daemon) SettingsState(ctx context.Context) api.SettingsState {
 	return n.programs.SettingsState(ctx)
 }
 
-// StoreLook looks at the store of the backups from this data node.
-func (n *Daemon) StoreLook(ctx context.Context) api.StoreLook {
+// InspectRepository checks the backup repository from this data node.
+func (n *Daemon) InspectRepository(ctx context.Context) api.StoreLook {
 	return n.backups.InspectRepository(ctx)
 }
 
-// examine looks at this node. Those who ask at the same time get the same answer.
+// examine collects facts about this node. Concurrent callers share one result.
 func (n *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, error) {
 	if n.opts.Doctor == nil {
 		return nil, errNoDoctor
 	}
-	n.examined.mu.Lock()
-	defer n.examined.mu.Unlock()
-	if n.examined.last != nil && time.Since(n.examined.at) < examinedFresh {
-		return n.examined.last, nil
+	n.examineCache.mu.Lock()
+	defer n.examineCache.mu.Unlock()
+	if n.examineCache.last != nil && time.Since(n.examineCache.at) < examineCacheTTL {
+		return n.examineCache.last, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
 	defer cancel()
@@ -124,33 +121,33 @@ func (n *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, err
 	if err != nil {
 		return nil, err
 	}
-	if ctx.Err() == nil { // nobody gets what another's impatience has cut short
-		n.examined.last, n.examined.at = data, time.Now()
+	if ctx.Err() == nil { // do not cache a result that cancellation cut short
+		n.examineCache.last, n.examineCache.at = data, time.Now()
 	}
 	return data, nil
 }
 
-// Examinations has the nodes with these names, or all, look at themselves.
+// Examinations collects diagnostics from the named nodes, or from all if none is named.
 func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examinations, error) {
 	all := n.World().Members
-	if !node.Includes(all, n.Config.Name) { // the roster is not known yet
+	if !node.Includes(all, n.Config.Name) { // the member list is not known yet
 		all = append(slices.Clone(all), cluster.Member{Name: n.Config.Name, Role: n.Config.Role, Addr: n.Config.Address, Ports: n.Config.Ports})
 	}
-	asked := all
+	targets := all
 	if len(names) > 0 {
-		asked = nil
+		targets = nil
 		for _, name := range names {
 			i := slices.IndexFunc(all, func(m cluster.Member) bool { return m.Name == name })
 			if i < 0 {
 				return api.Examinations{}, cluster.Refusal(cluster.CodeNoMember, "the cluster has no member %q: it has %s", name, strings.Join(node.Names(all), ", "))
 			}
-			asked = append(asked, all[i])
+			targets = append(targets, all[i])
 		}
 	}
 	out := api.Examinations{Members: all, Nodes: map[string]api.Examination{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { out.Status = n.Status(ctx) })
-	answers := examineTask.OnThese(ctx, n.Node, asked, node.None{})
+	answers := examineTask.OnThese(ctx, n.Node, targets, node.None{})
 	wg.Wait()
 	for name, a := range answers {
 		e := api.Examination{Facts: a.Value}

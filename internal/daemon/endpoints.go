@@ -12,10 +12,9 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// endpoints are all that this node answers: to others over the network, and to root on
-// its host.
+// endpoints returns all endpoints of this node: for the network, and for root on the local socket.
 func (n *Daemon) endpoints() []node.Endpoint {
-	return slices.Concat(n.Server.Endpoints(), n.firewall.Endpoints(n.Node), n.members.Endpoints(), n.settings.Endpoints(), n.secrets.Endpoints(), n.upgrades.Endpoints(), n.standing.Endpoints(), n.recovery.Endpoints(), n.restores.Endpoints(), n.restores.RelayEndpoints(), n.backups.Endpoints(), []node.Endpoint{
+	return slices.Concat(n.Server.Endpoints(), n.firewall.Endpoints(n.Node), n.members.Endpoints(), n.settings.Endpoints(), n.secrets.Endpoints(), n.upgrades.Endpoints(), n.selfFence.Endpoints(), n.recovery.Endpoints(), n.restores.Endpoints(), n.restores.RelayEndpoints(), n.backups.Endpoints(), []node.Endpoint{
 		node.Members.May("GET "+api.PathNode, n.nodeHandler),
 		node.Members.May("GET "+api.PathAlive, n.aliveHandler),
 		node.Readers.May("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
@@ -56,8 +55,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 	})
 }
 
-// Endpoints returns the patterns of the API over the network, as [http.ServeMux]
-// knows them.
+// Endpoints returns the [http.ServeMux] patterns of the network API.
 func Endpoints() []string {
 	var out []string
 	for _, e := range new(Daemon).endpoints() {

@@ -19,29 +19,27 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// retryEtcd is the pause before etcd is started again after an error that an
-// operator has to mend, such as a full disk.
-const retryEtcd = 5 * time.Second
+// etcdRetryDelay is the delay before etcd is restarted after an error that an operator must fix, such as a full disk.
+const etcdRetryDelay = 5 * time.Second
 
-// lockedTries is how often etcd's files may be found locked, one time after the other.
-const lockedTries = 3
+// maxLockedAttempts limits the consecutive starts that find etcd's files locked.
+const maxLockedAttempts = 3
 
-// runEtcd starts the etcd member and keeps it. What an operator can mend is
-// tried again without a restart of the daemon; a fatal error inside etcd ends
-// the daemon, because etcd's own state is then undefined.
+// runEtcd starts and supervises the etcd member. Errors that an operator can fix are retried without a daemon restart. A fatal
+// error inside etcd stops the daemon, because etcd's state is then undefined.
 func (n *Daemon) runEtcd(ctx context.Context) error {
 	fatal := make(chan error, 1)
-	if !n.standing.MayStartEtcd(ctx) {
-		n.jobsOnly(ctx)
+	if !n.selfFence.MayStartEtcd(ctx) {
+		n.serveEtcdJobs(ctx)
 		return nil
 	}
-	begun, locked := false, 0 // whether a start has failed, and how often its files were locked since
+	startFailed, lockedAttempts := false, 0 // attempts count from the last failed start
 	for ctx.Err() == nil {
-		if n.standing.Barred() != nil {
-			n.jobsOnly(ctx)
+		if n.selfFence.Barred() != nil {
+			n.serveEtcdJobs(ctx)
 			return nil
 		}
-		if n.standing.Removal() != nil {
+		if n.selfFence.Removal() != nil {
 			<-ctx.Done()
 			return nil
 		}
@@ -49,27 +47,27 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		n.etcdTrust.Store(&trust) // read before etcd does: in doubt it is started once too often
+		n.etcdTrust.Store(&trust) // read before etcd does: a race only costs an extra restart
 		var srv *embedded.Server
-		if err = n.foundAnew(ctx); err == nil {
+		if err = n.bootstrapFromRestore(ctx); err == nil {
 			srv, err = embedded.Start(ctx, n.etcdConfig(fatal))
 		}
 		if err != nil {
 			if ctx.Err() != nil {
 				return nil
 			}
-			switch locked++; {
+			switch lockedAttempts++; {
 			case !errors.Is(err, embedded.ErrInUse):
-				begun, locked = true, 0
-			case begun && locked == lockedTries: // a member that has stopped may need a moment
+				startFailed, lockedAttempts = true, 0
+			case startFailed && lockedAttempts == maxLockedAttempts: // a stopped member may hold its locks briefly
 				return fmt.Errorf("%w while it started, and keeps its files locked until this process ends: %w", errEtcdFatal, err)
 			}
 			n.SetEtcdState(err.Error())
 			n.Problem(api.CodeEtcd, err)
 			if errors.Is(err, embedded.ErrRemoved) {
-				n.standing.EtcdRemoved(ctx)
+				n.selfFence.EtcdRemoved(ctx)
 			}
-			if !n.etcdPause(ctx, retryEtcd) {
+			if !n.waitBeforeEtcdRetry(ctx, etcdRetryDelay) {
 				return nil
 			}
 			continue
@@ -78,9 +76,9 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 		err = n.superviseEtcd(ctx, srv, fatal)
 		if ctx.Err() != nil {
 			if job := (errEtcdJob{}); errors.As(err, &job) {
-				job.done <- ctx.Err() // somebody waits for it
+				job.done <- ctx.Err() // the caller is waiting
 			}
-			return nil // stop() ends the server, after the children
+			return nil // stop() stops the server after the children
 		}
 		n.setEtcd(nil)
 		if errors.Is(err, errEtcdFatal) {
@@ -91,18 +89,18 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 			job.done <- job.run(ctx)
 			continue
 		}
-		if !n.standing.MayServe() {
-			continue // it was stopped for that
+		if !n.selfFence.MayServe() {
+			continue // stopped deliberately
 		}
 		n.SetEtcdState(err.Error())
 		n.Problem(api.CodeEtcd, err)
 		if errors.Is(err, embedded.ErrRemoved) {
-			// Nothing that waiting could mend: stay up, say so, serve status.
-			n.standing.EtcdRemoved(ctx)
+			// Retrying cannot help: stay up and report the removal in status.
+			n.selfFence.EtcdRemoved(ctx)
 			<-ctx.Done()
 			return nil
 		}
-		if !n.etcdPause(ctx, retryEtcd) {
+		if !n.waitBeforeEtcdRetry(ctx, etcdRetryDelay) {
 			return nil
 		}
 	}
@@ -111,9 +109,9 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 
 var errEtcdFatal = errors.New("etcd met a fatal error")
 
-// setEtcd has everybody use the member that runs now; nil: none does.
+// setEtcd publishes the running member to all components; nil means none runs.
 func (n *Daemon) setEtcd(srv *embedded.Server) {
-	if srv != nil { // first, so that whoever sees the member has its store
+	if srv != nil { // first, so that a visible member always has its store
 		n.UseEtcd(srv.Client(), cluster.NewStore(srv.Client(), n.State.ClusterID).WithKey(n.Sealing))
 	}
 	if n.etcd.Store(srv); srv == nil {
@@ -121,17 +119,17 @@ func (n *Daemon) setEtcd(srv *embedded.Server) {
 	}
 }
 
-// superviseEtcd waits until the member is of use, then until it ends.
+// superviseEtcd waits until the member is ready, then until it stops or must be stopped.
 func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal <-chan error) error {
-	// A removal stops the member that is in use. One that was just starting was not, yet.
-	if n.standing.Removal() != nil {
+	// A removal stops only the published member, and misses one that was still starting.
+	if n.selfFence.Removal() != nil {
 		return errors.New("this node was removed")
 	}
 	ready := make(chan error, 1)
 	readyCtx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	// It is not waited for: after a fatal error in etcd its calls may never return.
-	go func() { ready <- n.etcdReady(readyCtx, srv) }()
+	// Do not wait for this goroutine: after a fatal etcd error it may block forever.
+	go func() { ready <- n.waitEtcdReady(readyCtx, srv) }()
 	for {
 		select {
 		case <-ctx.Done():
@@ -140,7 +138,7 @@ func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal 
 			return fmt.Errorf("%w: %w", errEtcdFatal, err)
 		case job := <-n.etcdJobs:
 			return errEtcdJob{job}
-		case <-n.standing.Bar():
+		case <-n.selfFence.Bar():
 			return errors.New("this node is out of service")
 		case <-srv.Done():
 			if err := srv.Err(); err != nil {
@@ -156,14 +154,13 @@ func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal 
 	}
 }
 
-// etcdReady waits for a leader, founds the cluster's record if this is the
-// founder's first start, and lets the rest of the node begin.
-func (n *Daemon) etcdReady(ctx context.Context, srv *embedded.Server) error {
+// waitEtcdReady waits for a leader, writes the cluster record on the bootstrap node's first start, and unblocks the rest of the node.
+func (n *Daemon) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 	n.SetEtcdState("waiting for a majority")
-	n.SetWaiting("waiting for etcd: " + n.votersNeeded())
+	n.SetWaiting("waiting for etcd: " + n.describeQuorumWait())
 	for {
-		wait, cancel := context.WithTimeout(ctx, 10*time.Second)
-		err := srv.WaitReady(wait)
+		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
+		err := srv.WaitReady(waitCtx)
 		cancel()
 		if err == nil {
 			break
@@ -176,7 +173,7 @@ func (n *Daemon) etcdReady(ctx context.Context, srv *embedded.Server) error {
 	}
 	n.Problem(api.CodeQuorumWait, nil)
 	for n.State.Founder {
-		err := n.found(ctx)
+		err := n.bootstrapCluster(ctx)
 		if ctx.Err() != nil {
 			return nil
 		}
@@ -206,7 +203,7 @@ func (n *Daemon) etcdConfig(fatal chan<- error) embedded.Config {
 		PeerURL:  peerURL(n.Config.Address, n.Config.Ports),
 		CertFile: bundle, KeyFile: bundle, CAFile: n.PKI.CAPath(),
 		Token: n.State.ClusterID, InitialCluster: maps.Clone(n.State.InitialCluster),
-		Bootstrap: n.State.Founder && !n.founded.Load(), Profile: embedded.Profile{Heartbeat: config.EtcdHeartbeat, Election: config.EtcdElection},
+		Bootstrap: n.State.Founder && !n.bootstrapped.Load(), Profile: embedded.Profile{Heartbeat: config.EtcdHeartbeat, Election: config.EtcdElection},
 		FatalFile: n.Paths.EtcdFatal(),
 		OnFatal: func(err error) {
 			select {
@@ -218,32 +215,31 @@ func (n *Daemon) etcdConfig(fatal chan<- error) embedded.Config {
 		Log: n.opts.Log,
 	}
 	c.PatroniPrefix = patroni.Prefix(n.Config.Cluster)
-	guardEtcd(&c, pki.Identity{ClusterID: n.State.ClusterID, Node: n.Config.Name, Role: n.Config.Role.Own()})
-	if n.founded.Load() { // whom to ask if this member's data is lost
+	configureEtcdAuth(&c, pki.Identity{ClusterID: n.State.ClusterID, Node: n.Config.Name, Role: n.Config.Role.Own()})
+	if n.bootstrapped.Load() { // peers to contact if this member's data is lost
 		for _, m := range n.World().Members {
 			c.InitialCluster[m.Name] = m.PeerURL()
 		}
 	}
 	if n.Config.Role == cluster.RoleData {
-		c.ClientURL = "https://" + n.etcdAddr()
+		c.ClientURL = "https://" + n.etcdClientAddr()
 	}
 	return c
 }
 
-// watchKeys wakes the reconciler whenever the roster, the settings or one of
-// Patroni's keys change. It ends with ctx.
+// watchKeys wakes the reconciler whenever the member list, the settings or Patroni's keys change, until ctx ends.
 func (n *Daemon) watchKeys(ctx context.Context, srv *embedded.Server) error {
 	go func() {
 		for ctx.Err() == nil {
-			watched, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+			watchCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 			c := srv.Client()
-			own := c.Watch(watched, cluster.NewStore(c, n.State.ClusterID).Prefix(), clientv3.WithPrefix())
-			theirs := c.Watch(watched, patroni.Prefix(n.Config.Cluster), clientv3.WithPrefix())
+			clusterEvents := c.Watch(watchCtx, cluster.NewStore(c, n.State.ClusterID).Prefix(), clientv3.WithPrefix())
+			patroniEvents := c.Watch(watchCtx, patroni.Prefix(n.Config.Cluster), clientv3.WithPrefix())
 			for open := true; open; {
 				var r clientv3.WatchResponse
 				select {
-				case r, open = <-own:
-				case r, open = <-theirs:
+				case r, open = <-clusterEvents:
+				case r, open = <-patroniEvents:
 				}
 				open = open && r.Err() == nil
 				n.Wake()
@@ -255,8 +251,8 @@ func (n *Daemon) watchKeys(ctx context.Context, srv *embedded.Server) error {
 	return nil
 }
 
-// votersNeeded names the members that etcd may be waiting for.
-func (n *Daemon) votersNeeded() string {
+// describeQuorumWait names the members that etcd may be waiting for.
+func (n *Daemon) describeQuorumWait() string {
 	w := n.World()
 	if len(w.Members) <= 1 {
 		return "starting this member"
@@ -271,9 +267,8 @@ func (n *Daemon) votersNeeded() string {
 	return s + ")"
 }
 
-// etcdAddr is where Patroni finds etcd on this host, and the only address at
-// which etcd serves clients: nobody else needs it (docs/design.md).
-func (n *Daemon) etcdAddr() string {
+// etcdClientAddr returns etcd's only client address. It is on loopback because only the local Patroni needs it (docs/design.md).
+func (n *Daemon) etcdClientAddr() string {
 	return hostPort(netip.AddrFrom4([4]byte{127, 0, 0, 1}), n.Config.Ports.EtcdClient)
 }
 

@@ -31,15 +31,14 @@ import (
 	"pgha/internal/ops/restart"
 )
 
-// effects are tasks and operations that do something to the host whatever they are
-// told, or end the daemon. Only their requests are read here.
-var effects = []string{restart.RenewProgramsTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
+// unsafeToFuzz lists the tasks and operations that change the host regardless of their input, or stop the daemon. The fuzz tests
+// do not run them.
+var unsafeToFuzz = []string{restart.RenewProgramsTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
 	backup.ConnectTask.Name, backup.CheckArchivingTask.Name, backup.ProbeTask.Name,
 	"run-anew", "upgrade", "upgrade-postgres", "leave", "recover-quorum", "snapshot-restore"}
 
-// callers are who may send a request over the network, by their certificates: a
-// data node, the witness, a former member, another role, nobody.
-func callers(f *testing.F, n *Daemon) []*tls.ConnectionState {
+// callerTLSStates returns the TLS states of an anonymous caller, a data node, the witness, a former member and a non-node role.
+func callerTLSStates(f *testing.F, n *Daemon) []*tls.ConnectionState {
 	f.Helper()
 	ca, err := n.secrets.CA()
 	if err != nil {
@@ -68,38 +67,37 @@ func callers(f *testing.F, n *Daemon) []*tls.ConnectionState {
 	return out
 }
 
-// answered fails unless an answer is one that pgha means to give: a refusal that
-// says why, or 503 for what this node, which has no etcd, cannot do.
-func checkAnswer(t *testing.T, what string, w *httptest.ResponseRecorder) {
+// checkResponse fails unless an error response is deliberate: a refusal with a reason, or 503 because this node has no etcd.
+func checkResponse(t *testing.T, name string, w *httptest.ResponseRecorder) {
 	t.Helper()
 	var e cluster.Error
 	switch {
 	case w.Code < 400, w.Code == http.StatusNotFound, w.Code == http.StatusMethodNotAllowed:
 	case w.Code >= 500 && w.Code != http.StatusServiceUnavailable:
-		t.Errorf("%s: status %d: %s", what, w.Code, w.Body)
+		t.Errorf("%s: status %d: %s", name, w.Code, w.Body)
 	case json.Unmarshal(w.Body.Bytes(), &e) != nil || e.Code == "" || e.Message == "":
-		t.Errorf("%s: status %d without a reason: %s", what, w.Code, w.Body)
+		t.Errorf("%s: status %d without a reason: %s", name, w.Code, w.Body)
 	}
 	if w.Body.Len() > 1<<20 {
-		t.Errorf("%s: an answer of %d bytes", what, w.Body.Len())
+		t.Errorf("%s: an answer of %d bytes", name, w.Body.Len())
 	}
 }
 
-// FuzzRemoteAPI: every endpoint, asked by everybody, with any path, query and body.
+// FuzzRemoteAPI calls every endpoint as every caller, with any path, query and body.
 func FuzzRemoteAPI(f *testing.F) {
-	n, program := opened(f), filepath.Join(f.TempDir(), "pgha")
-	from := callers(f, n)
+	n, binary := openTestDaemon(f), filepath.Join(f.TempDir(), "pgha")
+	callers := callerTLSStates(f, n)
 	var all []node.Endpoint
 	var mux http.Handler
-	ask := func(asked *Daemon) {
-		asked.Config = n.Config
-		n = asked
-		n.image.Installed = program
-		n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
+	setDaemon := func(d *Daemon) {
+		d.Config = n.Config
+		n = d
+		n.image.Installed = binary
+		n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
 		all = slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who == node.Operator })
 		mux = n.Server.Remote(all)
 	}
-	ask(n)
+	setDaemon(n)
 	for i := range all {
 		for _, body := range []string{"", "{}", `{"member_id":"7","by":"root","why":"x"}`, `{"epoch":1,"for":1000000,"roster":["n1","n2","w"]}`, "[" /* torn */, `"x"`} {
 			f.Add(i, 1, "x", "sha256=00", []byte(body))
@@ -107,47 +105,46 @@ func FuzzRemoteAPI(f *testing.F) {
 		f.Add(i, 2, "reload", "", []byte(`{"settings":{"profile":"fast"},"names":["work_mem"]}`))
 		f.Add(i, 0, "restart", "", []byte(`{"generation":{"number":9,"id":"x"},"mark":{"run":"a","start":1,"beat":2},"seen":{"start":99}}`))
 	}
-	f.Fuzz(func(t *testing.T, which, who int, segment, query string, body []byte) {
-		e := all[uint(which)%uint(len(all))]
-		for _, name := range effects {
+	f.Fuzz(func(t *testing.T, endpointIndex, callerIndex int, segment, query string, body []byte) {
+		e := all[uint(endpointIndex)%uint(len(all))]
+		for _, name := range unsafeToFuzz {
 			if strings.Contains(segment, name) {
 				return
 			}
 		}
 		method, path, _ := strings.Cut(e.Pattern, " ")
 		path = strings.Replace(path, "{task}", url.PathEscape(segment), 1)
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // a log can be followed for ever
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // following a log never ends
 		defer cancel()
 		r := httptest.NewRequestWithContext(ctx, method, "/", bytes.NewReader(body))
 		r.URL = &url.URL{Path: path, RawQuery: query}
-		caller := uint(who) % uint(len(from))
-		r.TLS = from[caller]
+		caller := uint(callerIndex) % uint(len(callers))
+		r.TLS = callers[caller]
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
-		checkAnswer(t, e.Pattern, w)
+		checkResponse(t, e.Pattern, w)
 		if allowed := e.Who == node.Anyone || caller == 1 || caller == 2 && e.Who != node.DataMembers || caller == 3 && e.Who == node.Nodes; !allowed && w.Code != http.StatusForbidden && w.Code < 300 {
 			t.Errorf("%s answers caller %d with %d: %s", e.Pattern, caller, w.Code, w.Body)
 		}
-		// One input must not decide what the next one finds.
+		// Reset the state, so that one input does not affect the next.
 		n.holds.Resume()
-		if n.standing.Removal() != nil { // what it was when it was opened is a member
+		if n.selfFence.Removal() != nil { // n.State still describes a member
 			if err := n.State.Save(n.Paths); err != nil {
 				t.Fatal(err)
 			}
-			again, err := Open(Options{Paths: n.Paths, Log: discardLog()})
+			reopened, err := Open(Options{Paths: n.Paths, Log: discardLog()})
 			if err != nil {
 				t.Fatal(err)
 			}
-			ask(again)
+			setDaemon(reopened)
 		}
 	})
 }
 
-// FuzzLocalAPI: every endpoint of the unix socket, which is root's; what is asked
-// for is checked all the same.
+// FuzzLocalAPI calls every endpoint of the unix socket. Only root can use it, but requests must still be validated.
 func FuzzLocalAPI(f *testing.F) {
-	n := opened(f)
-	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
+	n := openTestDaemon(f)
+	n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
 	all := slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who != node.Operator })
 	mux := server.Local(all)
 	for i, e := range all {
@@ -160,9 +157,9 @@ func FuzzLocalAPI(f *testing.F) {
 			f.Add(i, "admin", []byte(`{"new":true,"by":"root"}`))
 		}
 	}
-	f.Fuzz(func(t *testing.T, which int, segment string, body []byte) {
-		e := all[uint(which)%uint(len(all))]
-		for _, name := range effects {
+	f.Fuzz(func(t *testing.T, endpointIndex int, segment string, body []byte) {
+		e := all[uint(endpointIndex)%uint(len(all))]
+		for _, name := range unsafeToFuzz {
 			if strings.Contains(segment, name) {
 				return
 			}
@@ -174,26 +171,25 @@ func FuzzLocalAPI(f *testing.F) {
 			to = &url.URL{Path: path + url.PathEscape(segment)}
 		}
 		if e.Pattern == "POST /v1/certificates" || e.Pattern == "GET /v1/packages" {
-			return // they read nothing, and take long
+			return // slow, and they take no input
 		}
-		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // events can be followed for ever
+		ctx, cancel := context.WithTimeout(t.Context(), time.Second) // following events never ends
 		defer cancel()
 		r := httptest.NewRequestWithContext(ctx, method, "/", bytes.NewReader(body))
 		r.URL = to
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
-		checkAnswer(t, e.Pattern, w)
+		checkResponse(t, e.Pattern, w)
 		n.holds.Resume()
 	})
 }
 
-// FuzzCredentials: what people, browsers and monitoring systems show to be let in.
-// Nobody is who has not the right secret, and no answer repeats what was shown.
+// FuzzCredentials checks that only the correct password, token or session is accepted, and that no response echoes the credential.
 func FuzzCredentials(f *testing.F) {
-	n := opened(f)
+	n := openTestDaemon(f)
 	const token = "right-token"
 	sum := sha256.Sum256([]byte(token))
-	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
+	n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
 		cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: "no bcrypt: none is right"},
 		cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: hex.EncodeToString(sum[:])},
 	}})
@@ -217,16 +213,16 @@ func FuzzCredentials(f *testing.F) {
 			r.Header.Set("Authorization", authorization)
 			w := httptest.NewRecorder()
 			mux.ServeHTTP(w, r)
-			scheme, shown, _ := strings.Cut(authorization, " ")
-			if shown = strings.TrimSpace(shown); !strings.EqualFold(scheme, "Bearer") {
-				shown = ""
+			scheme, presented, _ := strings.Cut(authorization, " ")
+			if presented = strings.TrimSpace(presented); !strings.EqualFold(scheme, "Bearer") {
+				presented = ""
 			}
-			if right := path == api.PathMetrics && shown == token; right != (w.Code == http.StatusOK) {
+			if valid := path == api.PathMetrics && presented == token; valid != (w.Code == http.StatusOK) {
 				t.Errorf("%s answers %q with %d", path, authorization, w.Code)
 			}
-			checkAnswer(t, path, w)
+			checkResponse(t, path, w)
 			_, secret, _ := r.BasicAuth()
-			for _, s := range []string{shown, secret} {
+			for _, s := range []string{presented, secret} {
 				if len(s) > 8 && w.Code != http.StatusOK && strings.Contains(w.Body.String(), s) && !strings.Contains("pgha admin-password scrape-token certificate", s) {
 					t.Errorf("%s repeats a secret: %s", path, w.Body)
 				}
@@ -241,19 +237,17 @@ func FuzzCredentials(f *testing.F) {
 	})
 }
 
-// sameToken tells whether two tokens say the same: the decoder passes over line
-// breaks, and over the last bits.
+// sameToken reports whether two tokens decode to the same bytes. The decoder ignores line breaks and trailing bits.
 func sameToken(a, b string) bool {
 	x, errX := base64.RawURLEncoding.DecodeString(a)
 	y, errY := base64.RawURLEncoding.DecodeString(b)
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-// FuzzOperation: the requests of operations. Without etcd each ends at the latest
-// where it would begin.
+// FuzzOperation fuzzes operation requests. Without etcd, each must fail before it acts.
 func FuzzOperation(f *testing.F) {
-	n := opened(f)
-	n.Remember(node.World{Members: onLoopback(n, roster()), Settings: testSettings})
+	n := openTestDaemon(f)
+	n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
 	for _, kind := range n.runner.Names() {
 		for _, body := range []string{"", "{}", "[]", `{"name":"n2"}`, `{"node":"n2","force":true}`, `{"changes":[{"key":"async","value":"maybe"}]}`, `{"user":"app","password":"x"}`} {
 			f.Add(kind, []byte(body))
@@ -261,8 +255,8 @@ func FuzzOperation(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, kind string, req []byte) {
 		spec, err := n.runner.Find(kind)
-		if err != nil || slices.Contains(effects, kind) || !json.Valid(req) && len(req) > 0 {
-			return // the operation's own request is JSON already
+		if err != nil || slices.Contains(unsafeToFuzz, kind) || !json.Valid(req) && len(req) > 0 {
+			return // the API passes on only valid JSON
 		}
 		o := ops.NewRun(kind, "root@n1", discardLog(), func(api.OperationLine) {})
 		if _, err := spec.Run(t.Context(), n.Node, o, req); err == nil {

@@ -14,16 +14,14 @@ import (
 )
 
 const (
-	// sampleEvery is the time between two samples of the history.
-	sampleEvery = 5 * time.Second
-	// samplesKept is how many there are of the last hour.
-	samplesKept = int(time.Hour / sampleEvery)
+	sampleInterval = 5 * time.Second
+	maxSamples     = int(time.Hour / sampleInterval)
 )
 
-// measurement is a sample with what only this node needs of it.
+// measurement is a sample plus fields that only this node uses.
 type measurement struct {
 	api.Sample
-	head uint64 // on a replica, how far the primary has written WAL; 0 when not known
+	primaryLSN uint64 // set on a replica; 0 if unknown
 }
 
 // history keeps the samples of the last hour, oldest first.
@@ -35,14 +33,13 @@ type history struct {
 func (h *history) add(s measurement) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	if len(h.samples) == samplesKept {
+	if len(h.samples) == maxSamples {
 		h.samples = slices.Delete(h.samples, 0, 1)
 	}
 	h.samples = append(h.samples, s)
 }
 
-// History returns the samples of the last hour, one in 5 seconds, oldest first.
-// They begin with the daemon. It asks nobody.
+// History returns the local samples of the last hour, 5 seconds apart, oldest first. They are lost when the daemon restarts.
 func (n *Daemon) History() []measurement {
 	n.history.mu.Lock()
 	defer n.history.mu.Unlock()
@@ -59,63 +56,62 @@ func (n *Daemon) sampleLoop(ctx context.Context) error {
 	var last postgres.Stats
 	for {
 		var s measurement
-		s, last = n.sample(ctx, last)
+		s, last = n.takeSample(ctx, last)
 		if ctx.Err() != nil {
 			return nil
 		}
 		n.history.add(s)
-		if !node.Sleep(ctx, sampleEvery) {
+		if !node.Sleep(ctx, sampleInterval) {
 			return nil
 		}
 	}
 }
 
-// sample looks at this node now. last are PostgreSQL's statistics of the sample
-// before, zero if it had none; it returns those of this one.
-func (n *Daemon) sample(ctx context.Context, last postgres.Stats) (measurement, postgres.Stats) {
+// takeSample measures this node. last holds PostgreSQL's statistics from the previous sample, or is zero; the current statistics
+// are returned.
+func (n *Daemon) takeSample(ctx context.Context, last postgres.Stats) (measurement, postgres.Stats) {
 	s := measurement{Sample: api.Sample{At: time.Now(), Commits: -1, Active: -1, LagBytes: -1, BeatMS: -1}}
 	if n.keeper == nil {
 		return s, last
 	}
-	s.beat(n.keeper.Status())
+	s.setRenewalLatency(n.keeper.Status())
 	p := n.watcher.Latest()
 	switch p.Kind {
 	case postgres.Primary:
-		s.Role, s.LagBytes = api.Primary, furthestBehind(p.Replicas)
+		s.Role, s.LagBytes = api.Primary, maxReplicaLag(p.Replicas)
 	case postgres.Recovery:
 		reports := n.Peers.Lately()
-		s.Role, s.LagBytes, s.head = api.Replica, behind(p.ReceivedLSN, reports), head(reports)
+		s.Role, s.LagBytes, s.primaryLSN = api.Replica, receiveLag(p.ReceivedLSN, reports), primaryLSN(reports)
 	default:
-		return s, postgres.Stats{} // it would not answer
+		return s, postgres.Stats{} // PostgreSQL would not answer
 	}
-	now, err := n.keeper.Stats.Stats(ctx)
+	stats, err := n.keeper.Stats.Stats(ctx)
 	if err != nil {
 		n.Log.Debug("no statistics for the history", "err", err)
 		return s, postgres.Stats{}
 	}
-	s.Active, s.Commits = now.Connections.Active, perSecond(last, now)
-	n.databases.KeepSlots(ctx, p, last.Slots, now.Slots)
-	return s, now
+	s.Active, s.Commits = stats.Connections.Active, commitRate(last, stats)
+	n.databases.KeepSlots(ctx, p, last.Slots, stats.Slots)
+	return s, stats
 }
 
-func (s *measurement) beat(g gate.Status) {
+func (s *measurement) setRenewalLatency(g gate.Status) {
 	if g.Self && g.Beat > 0 {
 		s.BeatMS = float64(g.Beat.Microseconds()) / 1000
 	}
 }
 
-// perSecond is how many commits there were in a second between two looks; -1 when
-// that is not known.
-func perSecond(from, to postgres.Stats) float64 {
-	took := to.At.Sub(from.At).Seconds()
-	if from.At.IsZero() || took <= 0 || to.Commits < from.Commits { // they were reset
+// commitRate returns the commits per second between two samples, or -1 if unknown.
+func commitRate(from, to postgres.Stats) float64 {
+	elapsed := to.At.Sub(from.At).Seconds()
+	if from.At.IsZero() || elapsed <= 0 || to.Commits < from.Commits { // the statistics were reset
 		return -1
 	}
-	return float64(to.Commits-from.Commits) / took
+	return float64(to.Commits-from.Commits) / elapsed
 }
 
-// furthestBehind is the lag of the slowest of a primary's replicas; -1 for none.
-func furthestBehind(replicas []postgres.Replica) int64 {
+// maxReplicaLag returns the lag of the slowest replica, or -1 if there is none.
+func maxReplicaLag(replicas []postgres.Replica) int64 {
 	lag := int64(-1)
 	for _, r := range replicas {
 		if r.State == "streaming" || r.State == "catchup" {
@@ -125,20 +121,17 @@ func furthestBehind(replicas []postgres.Replica) int64 {
 	return lag
 }
 
-// behind is how many bytes a replica that has received as much lacks of what the
-// primary has written by its own node's last report; -1 when no primary has
-// answered lately.
-func behind(received uint64, reports map[string]api.Report) int64 {
-	written := head(reports)
+// receiveLag returns how many bytes received is behind the primary's last reported WAL position, or -1 if either is unknown.
+func receiveLag(received uint64, reports map[string]api.Report) int64 {
+	written := primaryLSN(reports)
 	if written == 0 || received == 0 {
 		return -1
 	}
 	return max(int64(written)-int64(received), 0)
 }
 
-// head is how far the primary had written WAL when it last answered; 0 when none has
-// lately.
-func head(reports map[string]api.Report) uint64 {
+// primaryLSN returns the primary's last reported WAL position, or 0 if no primary has answered recently.
+func primaryLSN(reports map[string]api.Report) uint64 {
 	written := uint64(0)
 	for _, r := range reports {
 		if r.Postgres.Role == api.Primary {

@@ -11,20 +11,20 @@ import (
 )
 
 func TestHistoryKeepsAnHour(t *testing.T) {
-	n := bare(config.File{})
+	n := newBareDaemon(config.File{})
 	if len(n.History()) != 0 {
 		t.Error("there is a history before the first sample")
 	}
-	for i := range samplesKept + 3 {
+	for i := range maxSamples + 3 {
 		n.history.add(measurement{Sample: api.Sample{Active: i}})
 	}
 	got := n.History()
-	if len(got) != samplesKept || got[0].Active != 3 || got[len(got)-1].Active != samplesKept+2 {
+	if len(got) != maxSamples || got[0].Active != 3 || got[len(got)-1].Active != maxSamples+2 {
 		t.Errorf("%d samples from %d to %d", len(got), got[0].Active, got[len(got)-1].Active)
 	}
 }
 
-func TestPerSecond(t *testing.T) {
+func TestCommitRate(t *testing.T) {
 	at := func(seconds int, commits uint64) postgres.Stats {
 		return postgres.Stats{At: time.Unix(int64(seconds), 0), Commits: commits}
 	}
@@ -39,13 +39,13 @@ func TestPerSecond(t *testing.T) {
 		{"reset meanwhile", at(5, 10), at(10, 3), -1},
 		{"same moment", at(5, 10), at(5, 10), -1},
 	} {
-		if got := perSecond(c.from, c.to); got != c.want {
+		if got := commitRate(c.from, c.to); got != c.want {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
 	}
 }
 
-func TestLagOfSample(t *testing.T) {
+func TestSampleLag(t *testing.T) {
 	for _, c := range []struct {
 		name     string
 		replicas []postgres.Replica
@@ -55,7 +55,7 @@ func TestLagOfSample(t *testing.T) {
 		{"a backup is none", []postgres.Replica{{State: "backup", LagBytes: 7}}, -1},
 		{"the slowest", []postgres.Replica{{State: "streaming", LagBytes: 3}, {State: "catchup", LagBytes: 9}}, 9},
 	} {
-		if got := furthestBehind(c.replicas); got != c.want {
+		if got := maxReplicaLag(c.replicas); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
@@ -73,18 +73,18 @@ func TestLagOfSample(t *testing.T) {
 		{"the report is older than what came since", 100, map[string]api.Report{"n1": report(api.Primary, 90)}, 0},
 		{"own position unknown", 0, map[string]api.Report{"n1": report(api.Primary, 90)}, -1},
 	} {
-		if got := behind(c.received, c.reports); got != c.want {
+		if got := receiveLag(c.received, c.reports); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
 }
 
-func TestBeatOfSample(t *testing.T) {
+func TestSampleRenewalLatency(t *testing.T) {
 	s := measurement{Sample: api.Sample{BeatMS: -1}}
-	if s.beat(gate.Status{Beat: time.Second}); s.BeatMS != -1 {
+	if s.setRenewalLatency(gate.Status{Beat: time.Second}); s.BeatMS != -1 {
 		t.Errorf("a node that does not own the gate beats in %v ms", s.BeatMS)
 	}
-	if s.beat(gate.Status{Self: true, Beat: 1500 * time.Microsecond}); s.BeatMS != 1.5 {
+	if s.setRenewalLatency(gate.Status{Self: true, Beat: 1500 * time.Microsecond}); s.BeatMS != 1.5 {
 		t.Errorf("the owner beats in %v ms, want 1.5", s.BeatMS)
 	}
 }

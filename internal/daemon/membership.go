@@ -14,10 +14,10 @@ import (
 	"pgha/internal/pg/haproxy"
 )
 
-// memberHost is what this node does for who joins and who leaves.
+// memberHost returns the dependencies of joins and removals.
 func (n *Daemon) memberHost() member.Host {
 	return member.Host{
-		Log: n.opts.Log, CA: n.secrets.CA, Traces: n.traces,
+		Log: n.opts.Log, CA: n.secrets.CA, Traces: n.collectMemberTraces,
 		Etcd: func() member.Etcd {
 			if srv := n.etcd.Load(); srv != nil {
 				return etcdMember{srv}
@@ -36,20 +36,20 @@ func (n *Daemon) memberHost() member.Host {
 			n.programs.WaitShut(ctx)
 			return nil
 		},
-		Removed: n.standing.Removal, Remove: n.standing.Remove,
+		Removed: n.selfFence.Removal, Remove: n.selfFence.Remove,
 	}
 }
 
-// etcdMember is the etcd member that runs here, as the operations on members see it.
+// etcdMember adapts the local etcd member for package member.
 type etcdMember struct{ *embedded.Server }
 
-// Status is how it sees the others.
+// Status returns the member's view of its cluster.
 func (e etcdMember) Status(ctx context.Context) (api.EtcdStatus, error) {
 	st, err := e.Server.Status(ctx)
-	return etcdStatus(st), err
+	return toAPIEtcdStatus(st), err
 }
 
-// AddLearner adds another member.
+// AddLearner adds a non-voting member and returns all members.
 func (e etcdMember) AddLearner(ctx context.Context, peerURL string) (all []api.EtcdMember, err error) {
 	_, members, err := e.Server.AddLearner(ctx, peerURL)
 	for _, m := range members {
@@ -58,11 +58,11 @@ func (e etcdMember) AddLearner(ctx context.Context, peerURL string) (all []api.E
 	return all, err
 }
 
-// Removed says whether it has ended because it was removed.
+// Removed reports whether the member stopped because it was removed.
 func (e etcdMember) Removed() bool { return errors.Is(e.Err(), embedded.ErrRemoved) }
 
-// traces looks at this node; what cannot be read is left out.
-func (n *Daemon) traces(ctx context.Context) member.Traces {
+// collectMemberTraces lists this node's physical replication slots and HAProxy servers. Unreadable sources are skipped.
+func (n *Daemon) collectMemberTraces(ctx context.Context) member.Traces {
 	t := member.Traces{Slots: []string{}, Servers: []string{}}
 	if n.Config.Role != cluster.RoleData {
 		return t
@@ -71,8 +71,8 @@ func (n *Daemon) traces(ctx context.Context) member.Traces {
 	defer cancel()
 	if stats, err := n.programs.Runtime.ShowStat(ctx); err == nil {
 		for _, s := range stats {
-			nodes := s.Backend == haproxy.BackendReadWrite || s.Backend == haproxy.BackendReadOnly
-			if nodes && !slices.Contains(t.Servers, s.Server) && s.Server != "BACKEND" && s.Server != "FRONTEND" {
+			isNodeBackend := s.Backend == haproxy.BackendReadWrite || s.Backend == haproxy.BackendReadOnly
+			if isNodeBackend && !slices.Contains(t.Servers, s.Server) && s.Server != "BACKEND" && s.Server != "FRONTEND" {
 				t.Servers = append(t.Servers, s.Server)
 			}
 		}

@@ -16,7 +16,7 @@ import (
 	"pgha/internal/node"
 )
 
-// metricsHandler answers scrapes. The registry is made with the first.
+// metricsHandler serves scrapes. The first one creates the registry.
 func (n *Daemon) metricsHandler(w http.ResponseWriter, r *http.Request) {
 	n.metricsOnce.Do(func() { n.metrics, n.metricsErr = n.newMetrics() })
 	if n.metricsErr != nil {
@@ -26,27 +26,27 @@ func (n *Daemon) metricsHandler(w http.ResponseWriter, r *http.Request) {
 	n.metrics.Handler().ServeHTTP(w, r)
 }
 
-// newMetrics has each part of the node that can hang on its own asked on its own.
+// newMetrics builds the registry, with a separate collector for each source that can hang.
 func (n *Daemon) newMetrics() (*metrics.Registry, error) {
-	parts := []metrics.Part{
-		{Name: "node", Read: n.measureNode}, {Name: "cluster", Read: n.measureCluster}, {Name: "etcd", Read: n.measureEtcd},
-		{Name: "failovers", Read: n.measureFailovers}, {Name: "disks", Read: n.measureDisks}, {Name: "firewall", Read: n.firewall.Measure},
+	collectors := []metrics.Part{
+		{Name: "node", Read: n.collectNodeMetrics}, {Name: "cluster", Read: n.collectClusterMetrics}, {Name: "etcd", Read: n.collectEtcdMetrics},
+		{Name: "failovers", Read: n.collectFailoverMetrics}, {Name: "disks", Read: n.collectDiskMetrics}, {Name: "firewall", Read: n.firewall.Measure},
 	}
-	var beats *metrics.Heartbeats
+	var renewals *metrics.Heartbeats
 	if n.keeper != nil {
-		m := &measurer{n: n}
-		parts = append(parts, metrics.Part{Name: "gate", Read: n.keeper.Measure}, metrics.Part{Name: "postgres", Read: m.postgres},
+		m := &postgresCollector{n: n}
+		collectors = append(collectors, metrics.Part{Name: "gate", Read: n.keeper.Measure}, metrics.Part{Name: "postgres", Read: m.collect},
 			metrics.Part{Name: "proxy", Read: n.programs.MeasureProxy}, metrics.Part{Name: "children", Read: n.programs.MeasureChildren})
-		beats = n.keeper.Beats
+		renewals = n.keeper.Beats
 	}
-	if n.contact != nil && n.keeper != nil {
-		parts = append(parts, metrics.Part{Name: "contact", Read: n.contact.Measure})
+	if n.heartbeat != nil && n.keeper != nil {
+		collectors = append(collectors, metrics.Part{Name: "contact", Read: n.heartbeat.Measure})
 	}
-	return metrics.New(n.opts.Log, parts, beats)
+	return metrics.New(n.opts.Log, collectors, renewals)
 }
 
-// measureNode tells what needs no look.
-func (n *Daemon) measureNode(_ context.Context, a *metrics.Answer) error {
+// collectNodeMetrics sets the metrics that need no I/O.
+func (n *Daemon) collectNodeMetrics(_ context.Context, a *metrics.Answer) error {
 	a.Set("pgha_build_info", 1, api.Version, runtime.Version())
 	a.Set("pgha_start_time_seconds", unixSeconds(n.started))
 	a.Set("pgha_node_info", 1, string(n.Config.Role))
@@ -57,9 +57,8 @@ func (n *Daemon) measureNode(_ context.Context, a *metrics.Answer) error {
 	return nil
 }
 
-// measureCluster judges by what the others have answered lately. Nobody is asked: a
-// scrape must not wait for hosts that are gone.
-func (n *Daemon) measureCluster(ctx context.Context, a *metrics.Answer) error {
+// collectClusterMetrics evaluates the peers' cached reports: a scrape must not wait for unreachable hosts.
+func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) error {
 	self := n.report(ctx)
 	a.Set("pgha_problems", float64(len(self.Problems)))
 	a.Set("pgha_restart_pending", float64(len(self.RestartPending)))
@@ -73,7 +72,7 @@ func (n *Daemon) measureCluster(ctx context.Context, a *metrics.Answer) error {
 		a.Is("pgha_postgres_pending_restart", self.Postgres.PendingRestart)
 	}
 	if n.Config.Role == cluster.RoleData {
-		rule := refusingRule(n.World())
+		rule := rejectAllHBARule(n.World())
 		a.Is("pgha_postgres_clients_refused", rule != "", rule)
 		_, blocked := self.Conditions.WriteBlocker()
 		a.Is("pgha_postgres_writes_blocked", blocked)
@@ -81,7 +80,7 @@ func (n *Daemon) measureCluster(ctx context.Context, a *metrics.Answer) error {
 	}
 	w, reports := n.World(), n.Peers.Lately()
 	s := api.Status{Health: api.Unknown, Conditions: self.Conditions}
-	if n.standing.MayServe() {
+	if n.selfFence.MayServe() {
 		reports[n.Config.Name] = self
 		s = n.Judge(ctx, w, reports)
 	}
@@ -99,7 +98,7 @@ func (n *Daemon) measureCluster(ctx context.Context, a *metrics.Answer) error {
 	a.Is("pgha_cluster_promise_holds", s.Promise.Holds)
 	weakened := map[string]float64{}
 	for _, d := range s.Promise.Weakened {
-		weakened[concerns(d)]++
+		weakened[commitScope(d)]++
 	}
 	for _, commits := range []string{allCommits, someCommits} {
 		a.Set("pgha_cluster_promise_weakened", weakened[commits], commits)
@@ -117,7 +116,7 @@ func (n *Daemon) measureCluster(ctx context.Context, a *metrics.Answer) error {
 	return nil
 }
 
-func (n *Daemon) measureEtcd(ctx context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectEtcdMetrics(ctx context.Context, a *metrics.Answer) error {
 	srv := n.etcd.Load()
 	if srv == nil {
 		a.Is("pgha_etcd_has_leader", false)
@@ -134,13 +133,13 @@ func (n *Daemon) measureEtcd(ctx context.Context, a *metrics.Answer) error {
 	for _, r := range n.Peers.Lately() {
 		up[r.Etcd.MemberID] = true
 	}
-	voters, learners, answer := 0, 0, 0
+	voters, learners, votersUp := 0, 0, 0
 	for _, m := range st.Members {
 		switch {
 		case m.Learner:
 			learners++
 		case up[m.ID]:
-			answer++
+			votersUp++
 			fallthrough
 		default:
 			voters++
@@ -148,12 +147,12 @@ func (n *Daemon) measureEtcd(ctx context.Context, a *metrics.Answer) error {
 	}
 	a.Set("pgha_etcd_voters", float64(voters))
 	a.Set("pgha_etcd_learners", float64(learners))
-	a.Set("pgha_etcd_voters_up", float64(answer))
-	a.Set("pgha_etcd_quorum_margin", float64(answer-(voters/2+1)))
+	a.Set("pgha_etcd_voters_up", float64(votersUp))
+	a.Set("pgha_etcd_quorum_margin", float64(votersUp-(voters/2+1)))
 	return nil
 }
 
-func (n *Daemon) measureFailovers(ctx context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectFailoverMetrics(ctx context.Context, a *metrics.Answer) error {
 	if n.keeper != nil {
 		for kind, count := range n.keeper.Failovers() {
 			a.Set("pgha_failovers_total", float64(count), kind)
@@ -168,36 +167,35 @@ func (n *Daemon) measureFailovers(ctx context.Context, a *metrics.Answer) error 
 	return nil
 }
 
-func (n *Daemon) measureDisks(_ context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectDiskMetrics(_ context.Context, a *metrics.Answer) error {
 	disks := map[string][]string{"state": {n.Paths.Lib}}
 	if n.Config.Role == cluster.RoleData {
 		disks["data"] = []string{n.Config.Postgres.DataDir, filepath.Join(n.Config.Postgres.DataDir, "pg_wal")}
 	}
 	for disk, dirs := range disks {
-		free, size, err := fullest(dirs)
+		free, size, err := fullestDisk(dirs)
 		if err != nil {
 			return err
 		}
 		a.Set("pgha_disk_free_bytes", float64(free), disk)
 		a.Set("pgha_disk_size_bytes", float64(size), disk)
 	}
-	for _, path := range asideData(n.Config.Postgres.DataDir) {
+	for _, path := range oldDataDirs(n.Config.Postgres.DataDir) {
 		a.Set("pgha_old_data", 1, path)
 	}
 	return nil
 }
 
-// fullest measures the file system of these directories that has the least part of
-// it free.
-func fullest(dirs []string) (free, size uint64, err error) {
-	part := 2.0
+// fullestDisk measures the file system of dirs that has the smallest share of free space.
+func fullestDisk(dirs []string) (free, size uint64, err error) {
+	minFreeRatio := 2.0
 	for _, d := range dirs {
 		f, s, err := host.DiskFree(d)
 		if err != nil {
 			return 0, 0, err
 		}
-		if p := float64(f) / max(float64(s), 1); p < part {
-			part, free, size = p, f, s
+		if p := float64(f) / max(float64(s), 1); p < minFreeRatio {
+			minFreeRatio, free, size = p, f, s
 		}
 	}
 	return free, size, nil
@@ -205,10 +203,10 @@ func fullest(dirs []string) (free, size uint64, err error) {
 
 func unixSeconds(t time.Time) float64 { return float64(t.UnixMilli()) / 1000 }
 
-// Whose commits a danger concerns, as metrics have it.
+// Label values for the commits that an unsafe setting affects.
 const allCommits, someCommits = "all", "some"
 
-func concerns(d api.Danger) string {
+func commitScope(d api.Danger) string {
 	if d.Whose != "" {
 		return someCommits
 	}

@@ -35,12 +35,12 @@ func TestFailoverKind(t *testing.T) {
 	}
 }
 
-func TestDataAge(t *testing.T) {
+func TestReplayDelay(t *testing.T) {
 	now := time.Unix(1000, 0)
 	for _, c := range []struct {
-		name  string
-		heads []uint64 // 5 seconds apart, the last 2 seconds ago
-		want  time.Duration
+		name        string
+		primaryLSNs []uint64 // 5 seconds apart, the last 2 seconds ago
+		want        time.Duration
 	}{
 		{"no sample", nil, 0},
 		{"all is replayed", []uint64{80, 90, 100}, 0},
@@ -50,17 +50,17 @@ func TestDataAge(t *testing.T) {
 		{"a primary that was lost had been further", []uint64{500, 90, 110}, 2 * time.Second},
 	} {
 		var samples []measurement
-		for i, h := range c.heads {
-			samples = append(samples, measurement{Sample: api.Sample{At: now.Add(-2*time.Second - time.Duration(len(c.heads)-1-i)*sampleEvery)}, head: h})
+		for i, h := range c.primaryLSNs {
+			samples = append(samples, measurement{Sample: api.Sample{At: now.Add(-2*time.Second - time.Duration(len(c.primaryLSNs)-1-i)*sampleInterval)}, primaryLSN: h})
 		}
-		if got := dataAge(samples, 100, now); got != c.want {
+		if got := replayDelay(samples, 100, now); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}
 }
 
-func TestStandbys(t *testing.T) {
-	got := standbys([]postgres.Replica{
+func TestStandbyLags(t *testing.T) {
+	got := standbyLags([]postgres.Replica{
 		{Name: "n2", State: "streaming", LagBytes: 9}, {Name: "n2", State: "catchup", LagBytes: 900}, {Name: "n3", State: "startup", LagBytes: -1}, {Name: "copy", State: "backup", LagBytes: 5},
 		{Name: "debezium", State: "streaming"},
 	}, []cluster.Member{{Name: "n1"}, {Name: "n2"}, {Name: "n3"}})
@@ -69,15 +69,15 @@ func TestStandbys(t *testing.T) {
 	}
 }
 
-// Who has no restore check yet is not told that one has failed.
-func TestSetBackups(t *testing.T) {
+// A restore check that has not run yet must not be reported as failed.
+func TestSetBackupMetrics(t *testing.T) {
 	at := func(seconds int64) time.Time { return time.Unix(seconds, 0) }
 	b := api.Backups{On: true, Since: at(100), From: at(200), To: at(900), Stored: 5}
 	checked := b
 	checked.Away, checked.Check = true, &api.RestoreCheck{Started: at(700), Duration: time.Minute, Problem: "x", LastWhole: at(600)}
 	for _, tc := range []struct {
-		b         *api.Backups
-		has, lack string
+		b               *api.Backups
+		present, absent string
 	}{
 		{nil, "", "pgha_backup_"},
 		{&api.Backups{}, "", "pgha_backup_"},
@@ -85,7 +85,7 @@ func TestSetBackups(t *testing.T) {
 		{&checked, "store_up 0;check_ok 0;check_last_success_timestamp_seconds 600;check_duration_seconds 60", ""},
 	} {
 		r, err := metrics.New(slog.New(slog.DiscardHandler), []metrics.Part{{Name: "x", Read: func(_ context.Context, a *metrics.Answer) error {
-			setBackups(tc.b, at(2000), a)
+			setBackupMetrics(tc.b, at(2000), a)
 			return nil
 		}}}, nil)
 		if err != nil {
@@ -93,13 +93,13 @@ func TestSetBackups(t *testing.T) {
 		}
 		w := httptest.NewRecorder()
 		r.Handler().ServeHTTP(w, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", http.NoBody))
-		for _, want := range strings.Split(tc.has, ";") {
+		for _, want := range strings.Split(tc.present, ";") {
 			if want != "" && !strings.Contains(w.Body.String(), "\npgha_backup_"+want+"\n") {
 				t.Errorf("%+v: there is no %s", tc.b, want)
 			}
 		}
-		if tc.lack != "" && strings.Contains(w.Body.String(), tc.lack) {
-			t.Errorf("%+v: there is %s", tc.b, tc.lack)
+		if tc.absent != "" && strings.Contains(w.Body.String(), tc.absent) {
+			t.Errorf("%+v: there is %s", tc.b, tc.absent)
 		}
 	}
 }

@@ -15,11 +15,11 @@ import (
 
 // TestOperationInterrupted depends on timing: the client gives the daemon two seconds to accept the interruption.
 func TestOperationInterrupted(t *testing.T) {
-	n := bare(config.File{Name: "n1", Role: cluster.RoleData})
-	// The operator goes away: the operation ends, and says what it has left.
+	n := newBareDaemon(config.File{Name: "n1", Role: cluster.RoleData})
+	// The operator cancels: the operation stops and reports the state that it left.
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
-	withOperations(n, waitingOperation(cancel))
+	setOperations(n, blockingOperation(cancel))
 	local := operationClient(t, n)
 	var failed *api.OperationError
 	err := local.Operate(ctx, "wait", api.OperationRequest{ID: "3"}, nil, func(string) {})

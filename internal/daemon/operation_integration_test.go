@@ -6,9 +6,8 @@ import (
 	"testing"
 )
 
-// TestPlans: every operation can say beforehand what it would do.
-func TestPlans(t *testing.T) {
-	for _, spec := range opened(t).operations() {
+func TestEveryOperationHasPlan(t *testing.T) {
+	for _, spec := range openTestDaemon(t).operations() {
 		if spec.Plan == nil {
 			t.Errorf("%s has no plan", spec.Name)
 		}

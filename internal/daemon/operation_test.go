@@ -29,22 +29,21 @@ func operationClient(t *testing.T, n *Daemon) *api.Local {
 	mux.HandleFunc("POST /v1/operations/{kind}", n.operationHandler)
 	mux.HandleFunc("DELETE /v1/operations/{id}", n.interruptHandler)
 	ctx, cancel := context.WithCancel(context.Background())
-	ended := make(chan error, 1)
-	go func() { ended <- api.Serve(ctx, l, mux, discardLog()) }()
+	done := make(chan error, 1)
+	go func() { done <- api.Serve(ctx, l, mux, discardLog()) }()
 	t.Cleanup(func() {
 		cancel()
-		if err := <-ended; err != nil {
+		if err := <-done; err != nil {
 			t.Error(err)
 		}
 	})
 	return api.NewLocal(p)
 }
 
-// withOperations has n know these operations alone.
-func withOperations(n *Daemon, specs ...ops.Spec) { n.runner = ops.NewRunner(n.Node, nil, specs...) }
+func setOperations(n *Daemon, specs ...ops.Spec) { n.runner = ops.NewRunner(n.Node, nil, specs...) }
 
 func TestOperation(t *testing.T) {
-	n := bare(config.File{Name: "n1", Role: cluster.RoleData})
+	n := newBareDaemon(config.File{Name: "n1", Role: cluster.RoleData})
 	local := operationClient(t, n)
 	specs := []ops.Spec{
 		{Name: "add", Run: func(_ context.Context, _ *node.Node, o *ops.Run, req json.RawMessage) (any, error) {
@@ -55,7 +54,7 @@ func TestOperation(t *testing.T) {
 			o.Say("adding %d and %d for %s", v.A, v.B, o.Actor())
 			return v.A + v.B, nil
 		}},
-		waitingOperation(func() {}),
+		blockingOperation(func() {}),
 		{Name: "refuse", Run: func(_ context.Context, _ *node.Node, _ *ops.Run, _ json.RawMessage) (any, error) {
 			return nil, &cluster.Error{Code: cluster.CodeConflict, Message: "it cannot be"}
 		}},
@@ -64,44 +63,44 @@ func TestOperation(t *testing.T) {
 			return nil, nil
 		}},
 	}
-	withOperations(n, specs...)
+	setOperations(n, specs...)
 
 	var steps []string
-	note := func(s string) { steps = append(steps, s) }
+	recordStep := func(s string) { steps = append(steps, s) }
 	var sum int
 	req := api.OperationRequest{ID: "1", Actor: "ann", Request: json.RawMessage(`{"A":2,"B":3}`)}
-	if err := local.Operate(t.Context(), "add", req, &sum, note); err != nil || sum != 5 {
+	if err := local.Operate(t.Context(), "add", req, &sum, recordStep); err != nil || sum != 5 {
 		t.Fatalf("add: %d, %v", sum, err)
 	}
 	if len(steps) != 1 || steps[0] != "adding 2 and 3 for ann@n1" {
 		t.Errorf("steps: %q", steps)
 	}
 
-	// What ends the daemon waits until the answer is there.
-	answered, then := make(chan struct{}), make(chan error, 1)
-	withOperations(n, ops.Spec{Name: "leave", Run: func(_ context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
+	// A follow-up action, which may stop the daemon, runs only after the response is sent.
+	answered, followUp := make(chan struct{}), make(chan error, 1)
+	setOperations(n, ops.Spec{Name: "leave", Run: func(_ context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
 		o.Then(func() {
 			select {
 			case <-answered:
-				then <- nil
+				followUp <- nil
 			case <-time.After(time.Minute):
-				then <- errors.New("there was no answer")
+				followUp <- errors.New("there was no answer")
 			}
 		})
 		return 7, nil
 	}})
-	if err := local.Operate(t.Context(), "leave", api.OperationRequest{ID: "2"}, &sum, note); err != nil || sum != 7 {
+	if err := local.Operate(t.Context(), "leave", api.OperationRequest{ID: "2"}, &sum, recordStep); err != nil || sum != 7 {
 		t.Errorf("leave: %d, %v", sum, err)
 	}
 	close(answered)
-	if err := <-then; err != nil {
+	if err := <-followUp; err != nil {
 		t.Error(err)
 	}
-	withOperations(n, specs...)
+	setOperations(n, specs...)
 
-	refused := func(kind, req string, code cluster.Code, words ...string) {
+	expectRefusal := func(kind, req string, code cluster.Code, words ...string) {
 		t.Helper()
-		err := local.Operate(t.Context(), kind, api.OperationRequest{ID: "2", Actor: "ann", Request: json.RawMessage(req)}, nil, note)
+		err := local.Operate(t.Context(), kind, api.OperationRequest{ID: "2", Actor: "ann", Request: json.RawMessage(req)}, nil, recordStep)
 		var refusal *cluster.Error
 		if !errors.As(err, &refusal) || refusal.Code != code {
 			t.Errorf("%s: %v, want code %s", kind, err, code)
@@ -113,28 +112,28 @@ func TestOperation(t *testing.T) {
 			}
 		}
 	}
-	refused("add", `{"C":1}`, cluster.CodeBadRequest, "C")
-	refused("nosuch", `null`, cluster.CodeBadRequest, "add, ", "locked, ")
-	refused("refuse", `null`, cluster.CodeConflict, "it cannot be")
-	refused("locked", `null`, cluster.CodeUnavailable)
+	expectRefusal("add", `{"C":1}`, cluster.CodeBadRequest, "C")
+	expectRefusal("nosuch", `null`, cluster.CodeBadRequest, "add, ", "locked, ")
+	expectRefusal("refuse", `null`, cluster.CodeConflict, "it cannot be")
+	expectRefusal("locked", `null`, cluster.CodeUnavailable)
 
 	var failed *api.OperationError
-	err := local.Operate(t.Context(), "wait", api.OperationRequest{ID: "4", Timeout: time.Millisecond}, nil, note)
+	err := local.Operate(t.Context(), "wait", api.OperationRequest{ID: "4", Timeout: time.Millisecond}, nil, recordStep)
 	if !errors.As(err, &failed) || failed.Left != "half is done" || !strings.Contains(err.Error(), "not done within 1ms") {
 		t.Errorf("too late: %v", err)
 	}
 
 	n.Config.Role = cluster.RoleWitness
 	n.Remember(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}})
-	withOperations(n, ops.Spec{Name: "data", Needs: ops.DataNode})
-	refused("data", `null`, cluster.CodeBadRequest, "run it on n1")
+	setOperations(n, ops.Spec{Name: "data", Needs: ops.DataNode})
+	expectRefusal("data", `null`, cluster.CodeBadRequest, "run it on n1")
 }
 
-// waitingOperation calls begun and then blocks until its context ends.
-func waitingOperation(begun func()) ops.Spec {
+// blockingOperation calls onStart and then blocks until its context ends.
+func blockingOperation(onStart func()) ops.Spec {
 	return ops.Spec{Name: "wait", Run: func(ctx context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
 		o.Leaves("half is done")
-		begun()
+		onStart()
 		<-ctx.Done()
 		return nil, ctx.Err()
 	}}

@@ -16,45 +16,45 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// operations are what an operator can ask this daemon to do.
+// operations returns all operations that an operator can request.
 func (n *Daemon) operations() []ops.Spec {
 	return slices.Concat(database.Operations, reindex.Operations, switchover.Operations, restart.Operations, n.firewall.Operations(), n.members.Operations(), n.settings.Operations(), n.secrets.Operations(), n.upgrades.Operations(), n.recovery.Operations(), n.backups.Operations(),
-		n.restores.Operations(), n.restores.TableOperations(), n.majors.Operations())
+		n.restores.Operations(), n.restores.TableOperations(), n.majorUpgrades.Operations())
 }
 
-// operationHandler runs an operation and streams its steps, a JSON value a line.
+// operationHandler runs an operation and streams its steps as JSON lines.
 func (n *Daemon) operationHandler(w http.ResponseWriter, r *http.Request) {
 	var req api.OperationRequest
-	spec, known := n.runner.Find(r.PathValue("kind"))
+	spec, findErr := n.runner.Find(r.PathValue("kind"))
 	err := api.Read(w, r, &req)
 	if err == nil {
-		err = known
+		err = findErr
 	}
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
 	control := http.NewResponseController(w)
-	// It may take longer than a request may to arrive.
+	// An operation may outlast the server's read timeout.
 	_ = control.SetReadDeadline(time.Time{})
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	var mu sync.Mutex
-	lines := json.NewEncoder(w)
+	enc := json.NewEncoder(w)
 	out := func(l api.OperationLine) {
 		mu.Lock()
 		defer mu.Unlock()
-		_ = lines.Encode(l) // whoever has gone reads it in the log
+		_ = enc.Encode(l) // if the client is gone, the log still has it
 		_ = control.Flush()
 	}
 	n.runner.Do(r.Context(), spec, req, out)
 }
 
-// interruptHandler ends an operation at the operator's wish.
+// interruptHandler cancels an operation at the operator's request.
 func (n *Daemon) interruptHandler(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, struct{}{}, n.runner.Interrupt(r.PathValue("id")))
 }
 
-// failoverPlanHandler says what a failover would do.
+// failoverPlanHandler serves the plan of a failover without running it.
 func (n *Daemon) failoverPlanHandler(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 30*time.Second)
 	defer cancel()
@@ -67,7 +67,7 @@ func (n *Daemon) failoverPlanHandler(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, p, err)
 }
 
-// packagesHandler serves the command line.
+// packagesHandler serves the package report to the CLI.
 func (n *Daemon) packagesHandler(w http.ResponseWriter, r *http.Request) {
 	if err := n.NotOnWitness("has none of these packages"); err != nil {
 		api.Reply(w, nil, err)

@@ -22,15 +22,13 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// reconcileStuck is how long a round may last before the watchdog is no
-// longer pinged; the slowest step (validating a configuration on a busy
-// host) takes a few seconds.
-const reconcileStuck = 2 * time.Minute
+// reconcileStallTimeout is how long a pass may take before the watchdog pings stop. The slowest step (validating a configuration
+// on a busy host) takes a few seconds.
+const reconcileStallTimeout = 2 * time.Minute
 
-// reconcileLoop brings the host to what the cluster's state asks for, on every
-// change and every few seconds.
+// reconcileLoop reconciles the host with the cluster state, on every change and every few seconds.
 func (n *Daemon) reconcileLoop(ctx context.Context) error {
-	for n.tick(); ; n.tick() {
+	for n.markReconciled(); ; n.markReconciled() {
 		n.reconcile(ctx)
 		select {
 		case <-ctx.Done():
@@ -41,39 +39,36 @@ func (n *Daemon) reconcileLoop(ctx context.Context) error {
 	}
 }
 
-// tick notes that the reconciler has finished a round.
-func (n *Daemon) tick() {
+func (n *Daemon) markReconciled() {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.lastTick = time.Now()
-	n.alive = n.lastTick
+	n.lastReconcile = time.Now()
+	n.lastProgress = n.lastReconcile
 }
 
-// long keeps the watchdog from taking a round for stuck that is known to last, as one that
-// removes terabytes, until the function that it returns is called.
-func (n *Daemon) long() (end func()) {
+// beginLongStep keeps the watchdog pings going during a step that is known to be slow, such as deleting terabytes, until end is called.
+func (n *Daemon) beginLongStep() (end func()) {
 	ctx, end := context.WithCancel(context.Background())
-	lives := func() {
+	markProgress := func() {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		n.alive = time.Now()
+		n.lastProgress = time.Now()
 	}
 	go func() {
-		for lives(); node.Sleep(ctx, reconcileStuck/4); lives() {
+		for markProgress(); node.Sleep(ctx, reconcileStallTimeout/4); markProgress() {
 		}
 	}()
 	return end
 }
 
-// reconcile does one round. A part that fails is a problem in status and is
-// tried again in the next round; it never keeps the other parts from theirs.
+// reconcile runs one pass. A failed step is reported in status and retried in the next pass; it never blocks the other steps.
 func (n *Daemon) reconcile(ctx context.Context) {
-	if !n.standing.MayServe() {
+	if !n.selfFence.MayServe() {
 		n.firewall.Follow(ctx)
-		return // nothing is served here any more
+		return // this node is out of service
 	}
 	w, err := n.observe(ctx)
-	n.observed(err)
+	n.recordObserveResult(err)
 	if len(w.Members) == 0 {
 		return // nothing known yet: leave the host as it is
 	}
@@ -86,16 +81,15 @@ func (n *Daemon) reconcile(ctx context.Context) {
 		return
 	}
 	failed := n.runSteps(ctx, n.dataSteps(ctx, w))
-	n.told.children(n)
+	n.recorder.recordChildRestarts(n)
 	n.programs.Followed(w)
 	if !slices.Contains(failed, api.CodeHAProxyConfiguration) {
-		n.majors.MarkReconciled(w)
+		n.majorUpgrades.MarkReconciled(w)
 	}
 }
 
-// observe reads the world from etcd through the local member. What is pgha's own
-// needs a quorum, and is as it was while there is none; a write wakes the next
-// round.
+// observe reads the World through the local etcd member. pgha's own keys need a quorum, and keep their last values without one.
+// Any write triggers the next pass.
 func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	w := n.World()
 	w.Viewed = false
@@ -147,7 +141,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majors.LoadState, n.readSecrets, n.secrets.Read,
+			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majorUpgrades.LoadState, n.readSecrets, n.secrets.Read,
 		} {
 			if err := read(ctx, store, &w); err != nil {
 				return err
@@ -177,8 +171,8 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	return w, err
 }
 
-// unproven names the members that somebody but a data node has called data nodes.
-func unproven(members []cluster.Member) error {
+// unverifiedMembersError names the members that are listed as data nodes without a data node's signature.
+func unverifiedMembersError(members []cluster.Member) error {
 	var names []string
 	for _, m := range members {
 		if m.Unproven {
@@ -192,45 +186,44 @@ func unproven(members []cluster.Member) error {
 		strings.Join(names, " and "))
 }
 
-// refusingRule is the operator's rule for pg_hba.conf that keeps out all clients, or "".
-func refusingRule(w node.World) string {
+// rejectAllHBARule returns the operator's pg_hba.conf rule that rejects all clients, or "".
+func rejectAllHBARule(w node.World) string {
 	return patroni.ShutsOut(w.Settings.HBA, w.DataAddrs())
 }
 
-// shutOut tells of a rule that keeps out all clients, and how to take it back.
-func shutOut(w node.World) error {
-	rule := refusingRule(w)
+// hbaLockoutError describes a rule that rejects all clients, and how to remove it.
+func hbaLockoutError(w node.World) error {
+	rule := rejectAllHBARule(w)
 	if rule == "" {
 		return nil
 	}
 	return fmt.Errorf("your rule %q refuses all clients, who come with the address of a data node's HAProxy: pgha config set 'hba-=%s'", rule, rule)
 }
 
-// observed reports a state that cannot be read. One failed round is the normal
-// price of a change of etcd's leader.
-func (n *Daemon) observed(err error) {
+// recordObserveResult reports repeated failures to read the cluster state. One failed pass is normal when etcd's leader changes.
+func (n *Daemon) recordObserveResult(err error) {
 	n.mu.Lock()
-	n.unread++
+	n.readFailures++
 	if err == nil {
-		n.unread = 0
+		n.readFailures = 0
 	}
-	report := err == nil || n.unread > 2
+	report := err == nil || n.readFailures > 2
 	n.mu.Unlock()
 	if report {
 		n.Problem(api.CodeClusterState, err)
 	}
 }
 
-// readSecrets keeps the node's secrets as etcd has them; a witness has none.
+// readSecrets reads the secrets from etcd and updates the copy on disk. A witness has none.
 func (n *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node.World) error {
 	if n.Sealing == nil {
 		return nil
 	}
-	sealed, err := store.SealedSecrets(ctx)
+	encrypted, err := store.SealedSecrets(ctx)
 	if err != nil {
 		return err
 	}
-	secrets, err := cluster.OpenSecrets(*n.Sealing, n.State.ClusterID, sealed)
+	secrets, err := cluster.OpenSecrets(*n.Sealing, n.State.ClusterID, encrypted)
 	if err != nil {
 		return err
 	}
@@ -239,14 +232,13 @@ func (n *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node
 		return err
 	}
 	old, err := os.ReadFile(n.Paths.Secrets())
-	if err == nil && string(old) == string(sealed) {
+	if err == nil && string(old) == string(encrypted) {
 		return nil
 	}
-	return fsx.WriteFile(n.Paths.Secrets(), sealed, 0o600, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(n.Paths.Secrets(), encrypted, 0o600, fsx.Keep, fsx.Keep)
 }
 
-// writeStatsPassword keeps the status page's password where root can read it:
-// nothing ever prints it.
+// writeStatsPassword saves the status page's password for root. It is never printed.
 func (n *Daemon) writeStatsPassword(password string) error {
 	old, err := os.ReadFile(n.Paths.StatsPassword())
 	if err == nil && string(old) == password+"\n" {

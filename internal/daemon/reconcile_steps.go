@@ -22,9 +22,9 @@ type reconcileStep struct {
 func (n *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
 		{part: api.CodeFirewall, appliesSettings: true, run: func() error { return n.firewall.Enforce(ctx) }},
-		{part: api.CodeMemberRoles, run: func() error { return unproven(w.Members) }},
+		{part: api.CodeMemberRoles, run: func() error { return unverifiedMembersError(w.Members) }},
 		{part: api.CodeCredentials, run: func() error { return server.ForgedCredentials(w.Forged) }},
-		{part: api.CodeGeneration, run: func() error { return n.standing.Follow(w) }},
+		{part: api.CodeGeneration, run: func() error { return n.selfFence.Follow(w) }},
 		{part: api.CodeCA, run: func() error { return n.secrets.FollowCA(w) }},
 		{part: api.CodeCertificates, appliesSettings: true, run: func() error { return n.secrets.Renew(ctx, w) }},
 	}
@@ -33,12 +33,12 @@ func (n *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep 
 // dataSteps returns the additional steps of a data node, in order.
 func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
-		{part: api.CodeHBA, run: func() error { return shutOut(w) }},
+		{part: api.CodeHBA, run: func() error { return hbaLockoutError(w) }},
 		{part: api.CodePooler, appliesSettings: true, run: func() error { return n.programs.ReconcilePooler(ctx, w) }},
 		{part: api.CodePoolerQueue, run: func() error { return n.programs.PoolerQueues(ctx) }},
 		{part: api.CodeBackups, run: func() error { return n.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command
 		{part: api.CodeRestore, run: func() error { return n.restores.Reconcile(ctx) }}, // before Patroni starts
-		{part: api.CodeMajorUpgradeNode, run: func() error { return n.majors.Reconcile(ctx) }},
+		{part: api.CodeMajorUpgradeNode, run: func() error { return n.majorUpgrades.Reconcile(ctx) }},
 		{part: api.CodePatroniConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcilePatroni(ctx, w) }},
 		{part: api.CodeHAProxyConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcileHAProxy(ctx, w) }},
 		{part: api.CodePoolerStop, run: func() error { return n.programs.EndPooler(ctx, w) }},

@@ -7,14 +7,13 @@ import (
 	"pgha/tests/wait"
 )
 
-// A round that is known to last is not taken for stuck.
-func TestLongRound(t *testing.T) {
-	was := time.Now().Add(-time.Hour)
-	n := &Daemon{lastTick: was, alive: was}
-	defer n.long()()
+func TestLongStepIsNotAStall(t *testing.T) {
+	hourAgo := time.Now().Add(-time.Hour)
+	n := &Daemon{lastReconcile: hourAgo, lastProgress: hourAgo}
+	defer n.beginLongStep()()
 	wait.Until(t, "a sign of life", func() bool {
 		n.mu.Lock()
 		defer n.mu.Unlock()
-		return time.Since(n.alive) < reconcileStuck && n.lastTick.Equal(was) // no round is over
+		return time.Since(n.lastProgress) < reconcileStallTimeout && n.lastReconcile.Equal(hourAgo) // no pass has finished
 	})
 }

@@ -12,12 +12,11 @@ import (
 	"pgha/systemd"
 )
 
-// imageWatchdog is how long systemd waits for a sign of life while images
-// change. A version that hangs at once is ended then, and the installed one
-// started.
-const imageWatchdog = 30 * time.Second
+// reexecWatchdogTimeout is systemd's watchdog timeout during a re-exec. A version that hangs at startup is then killed, and the
+// installed version started.
+const reexecWatchdogTimeout = 30 * time.Second
 
-// upgradeHost is what this node does for a change of its program.
+// upgradeHost returns the dependencies of upgrades of the pgha binary.
 func (n *Daemon) upgradeHost() upgrade.Host {
 	return upgrade.Host{
 		Foreground: n.opts.Foreground, Holds: &n.holds,
@@ -31,34 +30,32 @@ func (n *Daemon) upgradeHost() upgrade.Host {
 		LastRound: func() time.Time {
 			n.mu.Lock()
 			defer n.mu.Unlock()
-			return n.lastTick
+			return n.lastReconcile
 		},
 		HostProblems: func() []string {
-			parts := []string{"other firewall", "source address"}
+			keys := []string{"other firewall", "source address"}
 			if n.databases != nil {
-				parts = append(parts, n.databases.Lacking()...)
+				keys = append(keys, n.databases.Lacking()...)
 			}
-			return parts
+			return keys
 		},
 		PromiseRestart: func() error { return n.keeper.PromiseRestart() }, GiveWay: n.reexec,
 	}
 }
 
-// reexec has the daemon end, leaving its children running, and another program
-// run in its process. It returns at once; whatever answers a request has a moment
-// to do so.
+// reexec asks the daemon to stop, leave its children running, and exec another binary. It returns at once, which gives a request
+// handler a moment to reply.
 func (n *Daemon) reexec(next *upgrade.Reexec) {
 	if n.keeper != nil {
 		next.AsReplica = n.keeper.AsReplica
 	}
-	// The watchdog is not fed while images change.
-	n.notifyWatchdog(imageWatchdog)
-	n.end(next)
+	// The watchdog is not pinged during the re-exec.
+	n.setWatchdogTimeout(reexecWatchdogTimeout)
+	n.cancelRun(next)
 }
 
-// notifyWatchdog sets the time within which systemd expects a sign of life, where
-// it does at all.
-func (n *Daemon) notifyWatchdog(d time.Duration) {
+// setWatchdogTimeout sets systemd's watchdog timeout, if the watchdog is enabled.
+func (n *Daemon) setWatchdogTimeout(d time.Duration) {
 	if systemd.WatchdogInterval() <= 0 {
 		return
 	}
@@ -67,12 +64,10 @@ func (n *Daemon) notifyWatchdog(d time.Duration) {
 	}
 }
 
-// giveWay ends the node's parts for a program that takes over in this process.
-// Nothing keeps it from that: what goes wrong here, the next program finds as it
-// would after a crash.
-func (n *Daemon) giveWay(next *upgrade.Reexec) error {
+// stopForReexec stops the node's components before an exec. Errors are only logged: the next binary recovers as it would after a crash.
+func (n *Daemon) stopForReexec(next *upgrade.Reexec) error {
 	n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "pgha gives way to another program in its process; Patroni, PostgreSQL and HAProxy go on")
-	if err := errors.Join(n.keeper.PromiseRestart(), n.programs.Detach(), n.contact.Detach(), n.SaveEvents()); err != nil {
+	if err := errors.Join(n.keeper.PromiseRestart(), n.programs.Detach(), n.heartbeat.Detach(), n.SaveEvents()); err != nil {
 		n.Log.Error("cannot prepare for the next program", "err", err)
 	}
 	if s := n.etcd.Load(); s != nil {

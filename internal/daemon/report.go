@@ -23,39 +23,38 @@ import (
 	"pgha/supervisor"
 )
 
-// recentReport is the last one that was made for the other members.
-type recentReport struct {
-	mu   sync.Mutex // held while one is made, for all who wait
+// reportCache holds the last report that was built for the other members.
+type reportCache struct {
+	mu   sync.Mutex // held while building, so that concurrent callers share one report
 	last api.Recent
 }
 
 // nodeHandler answers with this node's report.
 func (n *Daemon) nodeHandler(w http.ResponseWriter, r *http.Request) {
 	if query := r.URL.Query(); query.Has("recent") {
-		api.Reply(w, n.recentReport(r.Context()).For(query), nil)
+		api.Reply(w, n.cachedReport(r.Context()).For(query), nil)
 		return
 	}
 	api.Reply(w, n.report(r.Context()), nil)
 }
 
-func (n *Daemon) recentReport(ctx context.Context) api.Recent {
-	n.recent.mu.Lock()
-	defer n.recent.mu.Unlock()
-	if time.Since(n.recent.last.At) > recentFor {
-		n.recent.last = api.NewRecent(n.report(context.WithoutCancel(ctx))) // others want it too
+func (n *Daemon) cachedReport(ctx context.Context) api.Recent {
+	n.reportCache.mu.Lock()
+	defer n.reportCache.mu.Unlock()
+	if time.Since(n.reportCache.last.At) > reportCacheTTL {
+		n.reportCache.last = api.NewRecent(n.report(context.WithoutCancel(ctx))) // shared with other callers
 	}
-	r := n.recent.last
-	r.At = time.Now() // by which the clocks are compared
+	r := n.reportCache.last
+	r.At = time.Now() // peers use it to compare clocks
 	return r
 }
 
-// report gathers what this node knows of itself. It needs no quorum and no
-// peer, and ends within a second or two whatever hangs.
+// report collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
 func (n *Daemon) report(ctx context.Context) api.Report {
 	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.Installed(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.Waiting(), Etcd: api.EtcdReport{State: n.EtcdState()}}
 	n.mu.Lock()
 	r.Unconfirmed = n.secrets.Unconfirmed()
-	differs := n.differs != ""
+	mismatch := n.hashMismatch != ""
 	n.mu.Unlock()
 	r.Trusted = n.secrets.Trusted()
 	r.Conditions = slices.Concat(n.Conditions(), n.diskConditions(), n.firewall.Conditions())
@@ -67,7 +66,7 @@ func (n *Daemon) report(ctx context.Context) api.Report {
 			}
 		}
 	}
-	r.Etcd.Differs, r.Etcd.Unsure = differs, !differs && n.barred() != ""
+	r.Etcd.Differs, r.Etcd.Unsure = mismatch, !mismatch && n.promotionBlocker() != ""
 	for _, role := range n.Config.Role.Roles() {
 		if b, err := n.PKI.Bundle(role); err == nil {
 			r.Certs = append(r.Certs, api.NewCertReport(role, b))
@@ -116,9 +115,9 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	for _, taken := range r.TakenPorts {
 		r.Conditions = append(r.Conditions, api.CodePortTaken.New(taken, "stop that program"))
 	}
-	if n.keeper != nil { // not before the daemon runs
+	if n.keeper != nil { // nil until Run
 		r.Postgres = withProbe(r.Postgres, n.watcher.Latest())
-		r.Gate, r.Contact = n.keeper.Report(ctx), n.contact.Report()
+		r.Gate, r.Contact = n.keeper.Report(ctx), n.heartbeat.Report()
 		r.Postgres.Archive = n.backups.ArchiveReport(r.Postgres.Role == api.Primary)
 		var faults api.Conditions
 		r.Postgres.Evidence, faults = n.databases.Evidence()
@@ -130,7 +129,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	}
 }
 
-// withProbe adds what this node sees of its PostgreSQL itself.
+// withProbe adds the result of the daemon's own PostgreSQL probe to r.
 func withProbe(r api.PostgresReport, p postgres.Probe) api.PostgresReport {
 	r.DiskFree, r.DiskTotal = p.DiskFree, p.DiskTotal
 	if p.Kind == postgres.Primary || p.Kind == postgres.Recovery {
@@ -158,13 +157,13 @@ func etcdReport(state string, st embedded.Status) api.EtcdReport {
 func (n *Daemon) diskConditions() api.Conditions {
 	dirs := []string{n.Paths.Lib}
 	if n.Config.Role == cluster.RoleData {
-		dirs = []string{n.Config.Postgres.DataDir, n.Paths.Lib} // the first that is full is told
+		dirs = []string{n.Config.Postgres.DataDir, n.Paths.Lib} // only the first full one is reported
 	}
 	for _, d := range dirs {
 		free, total, err := host.DiskFree(d)
 		if err == nil && api.IsDiskLow(free, total) {
 			what := "pgha doctor says what takes the room"
-			if old := asideData(n.Config.Postgres.DataDir); len(old) > 0 && d == n.Config.Postgres.DataDir {
+			if old := oldDataDirs(n.Config.Postgres.DataDir); len(old) > 0 && d == n.Config.Postgres.DataDir {
 				what = "data that was set aside is still there; when nobody needs it: rm -r " + strings.Join(old, " ")
 			}
 			message := fmt.Sprintf("disk nearly full: %s has %s left of %s", d, config.FormatBytes(free), config.FormatBytes(total))
@@ -174,19 +173,17 @@ func (n *Daemon) diskConditions() api.Conditions {
 	return nil
 }
 
-// asideData are former data directories of a node's PostgreSQL, which Patroni and
-// pgha have moved aside and never delete.
-func asideData(dir string) []string {
+// oldDataDirs returns the former data directories that Patroni or pgha moved aside. Neither ever deletes them.
+func oldDataDirs(dir string) []string {
 	var out []string
 	for _, pattern := range []string{".aside-*", ".failed-*"} {
 		found, err := filepath.Glob(dir + pattern)
 		if dir == "" || err != nil {
-			continue // a directory with a name that is a pattern itself: it is only advice
+			continue // dir may contain glob characters; the result is only advice
 		}
 		out = append(out, found...)
 	}
 	return out
 }
 
-// recentFor is how old an api.Recent may be.
-const recentFor = 1500 * time.Millisecond
+const reportCacheTTL = 1500 * time.Millisecond

@@ -8,18 +8,18 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// A Patroni that is away for a moment is no PostgreSQL that is away.
-func TestSeenWithoutPatroni(t *testing.T) {
-	silent := api.PostgresReport{State: node.NoPatroni}
+// A briefly unreachable Patroni does not mean that PostgreSQL is down.
+func TestRoleFromProbeWithoutPatroni(t *testing.T) {
+	noPatroni := api.PostgresReport{State: node.NoPatroni}
 	for _, tc := range []struct {
 		kind postgres.Kind
 		from api.PostgresReport
 		want string
 	}{
-		{postgres.Primary, silent, api.Primary},
-		{postgres.Recovery, silent, api.Replica},
-		{postgres.Unknown, silent, ""},
-		{postgres.Hung, silent, ""},
+		{postgres.Primary, noPatroni, api.Primary},
+		{postgres.Recovery, noPatroni, api.Replica},
+		{postgres.Unknown, noPatroni, ""},
+		{postgres.Hung, noPatroni, ""},
 		{postgres.Primary, api.PostgresReport{State: "stopped"}, ""},
 		{postgres.Primary, api.PostgresReport{State: "running", Role: api.Replica}, api.Replica},
 	} {

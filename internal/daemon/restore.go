@@ -7,7 +7,7 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-// restoreHost is what this node gives those who look at the past of its database.
+// restoreHost returns the dependencies of restores and point-in-time recovery.
 func (n *Daemon) restoreHost() restore.Host {
 	return restore.Host{
 		Engine: func() restore.Engine {

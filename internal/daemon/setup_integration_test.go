@@ -20,8 +20,8 @@ import (
 	"pgha/internal/node/install"
 )
 
-// founder writes what init writes.
-func founder(t testing.TB) (config.Paths, config.State) {
+// initNodeFiles writes the same files as pgha init.
+func initNodeFiles(t testing.TB) (config.Paths, config.State) {
 	t.Helper()
 	p := tempPaths(t)
 	cfg := testConfig("n1", cluster.RoleData)
@@ -33,13 +33,13 @@ func founder(t testing.TB) (config.Paths, config.State) {
 	return p, s
 }
 
-func open(p config.Paths) error {
+func tryOpen(p config.Paths) error {
 	_, err := Open(Options{Paths: p, Log: discardLog()})
 	return err
 }
 
 func TestPrepareInit(t *testing.T) {
-	p, s := founder(t)
+	p, s := initNodeFiles(t)
 	if s.Phase != config.PhaseReady || !s.Founder || s.Founded || s.Node != "n1" || s.ClusterName != "shop" {
 		t.Errorf("state is %+v", s)
 	}
@@ -50,7 +50,7 @@ func TestPrepareInit(t *testing.T) {
 	if diff := cmp.Diff(s, read, cmpAddrs); diff != "" {
 		t.Errorf("state read back (-want +got):\n%s", diff)
 	}
-	if err := open(p); err != nil {
+	if err := tryOpen(p); err != nil {
 		t.Errorf("open: %v", err)
 	}
 	for path, mode := range map[string]fs.FileMode{
@@ -64,7 +64,7 @@ func TestPrepareInit(t *testing.T) {
 	if config.AdminBundlePath(p) != p.PKI()+"/admin.pem" {
 		t.Errorf("the admin's bundle is %s", config.AdminBundlePath(p))
 	}
-	// The CA's key and the secrets stand sealed: nothing else could open them.
+	// The CA key and the secrets are stored encrypted.
 	for _, path := range []string{p.SealedCAKey(), p.Secrets()} {
 		data, err := os.ReadFile(path)
 		if err != nil || strings.Contains(string(data), "PRIVATE KEY") || strings.Contains(string(data), "patroni_rest") {
@@ -74,7 +74,7 @@ func TestPrepareInit(t *testing.T) {
 }
 
 func TestOpenRefuses(t *testing.T) {
-	other, otherState := founder(t)
+	other, otherState := initNodeFiles(t)
 	copyOther := func(t *testing.T, p config.Paths, names ...string) {
 		for _, name := range names {
 			data, err := os.ReadFile(filepath.Join(other.PKI(), name))
@@ -86,12 +86,12 @@ func TestOpenRefuses(t *testing.T) {
 			}
 		}
 	}
-	edit := func(t *testing.T, path, old, with string) {
+	edit := func(t *testing.T, path, old, replacement string) {
 		data, err := os.ReadFile(path)
 		if err != nil || !strings.Contains(string(data), old) {
 			t.Fatalf("%s holds no %q (%v)", path, old, err)
 		}
-		write(t, path, strings.ReplaceAll(string(data), old, with))
+		writeFile(t, path, strings.ReplaceAll(string(data), old, replacement))
 	}
 	remove := func(t *testing.T, path string) {
 		if err := os.Remove(path); err != nil {
@@ -101,11 +101,11 @@ func TestOpenRefuses(t *testing.T) {
 	for _, tc := range []struct {
 		name   string
 		change func(t *testing.T, p config.Paths, s config.State)
-		want   func(s config.State) []string // all are in the message
+		want   func(s config.State) []string // error substrings
 	}{
 		{"no node", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.State()) }, func(config.State) []string { return []string{"pgha init", "pgha join"} }},
-		{"damaged state", func(t *testing.T, p config.Paths, s config.State) { write(t, p.State(), "{") }, func(config.State) []string { return []string{"state.json"} }},
-		{"empty state", func(t *testing.T, p config.Paths, s config.State) { write(t, p.State(), "{}") }, func(config.State) []string { return []string{"names no cluster and node"} }},
+		{"damaged state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{") }, func(config.State) []string { return []string{"state.json"} }},
+		{"empty state", func(t *testing.T, p config.Paths, s config.State) { writeFile(t, p.State(), "{}") }, func(config.State) []string { return []string{"names no cluster and node"} }},
 		{"unfinished init", func(t *testing.T, p config.Paths, s config.State) { edit(t, p.State(), "ready", "preparing") },
 			func(config.State) []string { return []string{"pgha init was interrupted", "pgha reset"} }},
 		{"unfinished join", func(t *testing.T, p config.Paths, s config.State) {
@@ -145,10 +145,10 @@ func TestOpenRefuses(t *testing.T) {
 		{"sealing key missing", func(t *testing.T, p config.Paths, s config.State) { remove(t, p.SealingKey()) }, func(config.State) []string { return []string{"sealing.key"} }},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			p, s := founder(t)
+			p, s := initNodeFiles(t)
 			tc.change(t, p, s)
-			before := files(t, p)
-			err := open(p)
+			before := fileHashes(t, p)
+			err := tryOpen(p)
 			if err == nil {
 				t.Fatal("it opened")
 			}
@@ -157,7 +157,7 @@ func TestOpenRefuses(t *testing.T) {
 					t.Errorf("error %q does not say %q", err, want)
 				}
 			}
-			if diff := cmp.Diff(before, files(t, p)); diff != "" {
+			if diff := cmp.Diff(before, fileHashes(t, p)); diff != "" {
 				t.Errorf("files were changed (-before +after):\n%s", diff)
 			}
 		})
@@ -165,11 +165,11 @@ func TestOpenRefuses(t *testing.T) {
 }
 
 func TestRemovePrepared(t *testing.T) {
-	p, s := founder(t)
+	p, s := initNodeFiles(t)
 	if err := install.RemovePrepared(p); err == nil {
 		t.Error("the files of a node were removed")
 	}
-	if err := open(p); err != nil {
+	if err := tryOpen(p); err != nil {
 		t.Fatalf("the node was harmed: %v", err)
 	}
 	s.Phase = config.PhasePreparing
@@ -179,7 +179,7 @@ func TestRemovePrepared(t *testing.T) {
 	if err := install.RemovePrepared(p); err != nil {
 		t.Fatal(err)
 	}
-	for path := range files(t, p) {
+	for path := range fileHashes(t, p) {
 		if !strings.HasPrefix(path, p.PatroniDir()) { // Patroni's launcher, which Open has written
 			t.Errorf("%s is left", path)
 		}
@@ -215,11 +215,11 @@ func newJoinFixture(t *testing.T) joinFixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return joinFixture{id: id, ca: ca, key: key, self: roster()[0]}
+	return joinFixture{id: id, ca: ca, key: key, self: testMembers()[0]}
 }
 
-// answer takes the node of req in.
-func (f joinFixture) answer(t *testing.T, req cluster.JoinRequest) cluster.JoinResponse {
+// accept returns the response that admits the node of req.
+func (f joinFixture) accept(t *testing.T, req cluster.JoinRequest) cluster.JoinResponse {
 	t.Helper()
 	joined := cluster.Member{Name: req.Name, Role: req.Role, Addr: req.Addr, Ports: req.Ports, SANs: req.SANs, State: cluster.StateJoining}
 	members := []cluster.Member{f.self, joined}
@@ -243,11 +243,11 @@ func (f joinFixture) answer(t *testing.T, req cluster.JoinRequest) cluster.JoinR
 		if err != nil {
 			t.Fatal(err)
 		}
-		sealed, err := cluster.SealCAKey(f.key, f.id.ID, keyPEM)
+		encrypted, err := cluster.SealCAKey(f.key, f.id.ID, keyPEM)
 		if err != nil {
 			t.Fatal(err)
 		}
-		resp.Secrets, resp.SealedCAKey, resp.ClusterKey = &secrets, sealed, f.key[:]
+		resp.Secrets, resp.SealedCAKey, resp.ClusterKey = &secrets, encrypted, f.key[:]
 	}
 	return resp
 }
@@ -265,9 +265,9 @@ func TestJoining(t *testing.T) {
 			}
 			tok := cluster.Token{ID: "t1", ClusterID: f.id.ID, Role: role}
 
-			asked := cfg
-			asked.Postgres.BinDir = ""
-			j := install.NewJoining(p, asked, tok, []string{"db.example.com"})
+			requested := cfg
+			requested.Postgres.BinDir = ""
+			j := install.NewJoining(p, requested, tok, []string{"db.example.com"})
 			check, err := j.Check(cluster.Hello{PGMajor: 15})
 			if err != nil {
 				t.Fatal(err)
@@ -276,7 +276,7 @@ func TestJoining(t *testing.T) {
 			if check.PGMajor != major || j.PGMajor() != major || len(check.CSRs) != len(role.Roles()) {
 				t.Errorf("the question is %v with PostgreSQL %d and %d requests", check, check.PGMajor, len(check.CSRs))
 			}
-			if got := files(t, p); len(got) > 0 {
+			if got := fileHashes(t, p); len(got) > 0 {
 				t.Fatalf("a question wrote %v", got)
 			}
 
@@ -288,26 +288,26 @@ func TestJoining(t *testing.T) {
 			if s, err := config.LoadState(p); err != nil || s.Phase != config.PhasePreparing || s.Founder {
 				t.Errorf("state is %+v, %v", s, err)
 			}
-			// The answer is lost; the repetition is known by its keys.
+			// The response is lost; the retry is recognized by its keys.
 			j = install.NewJoining(p, cfg, tok, []string{"db.example.com"})
-			again, err := j.Request()
+			retry, err := j.Request()
 			if err != nil {
 				t.Fatal(err)
 			}
 			a, errA := cluster.CSRHash(first.CSRs)
-			b, errB := cluster.CSRHash(again.CSRs)
+			b, errB := cluster.CSRHash(retry.CSRs)
 			if a != b || errA != nil || errB != nil {
 				t.Errorf("the repetition has other keys: %s %v, %s %v", a, errA, b, errB)
 			}
 
-			s, err := j.Finish(f.answer(t, again))
+			s, err := j.Finish(f.accept(t, retry))
 			if err != nil {
 				t.Fatal(err)
 			}
 			if s.Phase != config.PhaseReady || s.ClusterName != "shop" || s.ClusterID != f.id.ID || s.TokenID != "t1" {
 				t.Errorf("state is %+v", s)
 			}
-			if err := open(p); err != nil {
+			if err := tryOpen(p); err != nil {
 				t.Errorf("open: %v", err)
 			}
 			entries, err := os.ReadDir(p.PKI())
@@ -319,7 +319,7 @@ func TestJoining(t *testing.T) {
 				names = append(names, e.Name())
 			}
 			want := []string{"admin.pem", "ca.crt", "ca.key.sealed", "haproxy.pem", "node.pem", "patroni.pem", "postgres.pem", "sealing.key"}
-			if role == cluster.RoleWitness { // no secret but the key of its own
+			if role == cluster.RoleWitness { // its only secret is its own key
 				want = []string{"ca.crt", "witness.pem"}
 				if _, err := os.Stat(p.Secrets()); !errors.Is(err, fs.ErrNotExist) {
 					t.Errorf("a witness has secrets (%v)", err)
@@ -332,8 +332,7 @@ func TestJoining(t *testing.T) {
 	}
 }
 
-// A data node without the secrets could not run: the answer is refused, and the
-// join can be repeated.
+// A data node cannot run without the secrets: the response is rejected, and the join can be retried.
 func TestJoiningWithoutSecrets(t *testing.T) {
 	f, p := newJoinFixture(t), tempPaths(t)
 	j := install.NewJoining(p, testConfig("n2", cluster.RoleData), cluster.Token{ClusterID: f.id.ID}, nil)
@@ -349,7 +348,7 @@ func TestJoiningWithoutSecrets(t *testing.T) {
 		"no CA":           func(r *cluster.JoinResponse) { r.CAPEM = nil },
 		"nobody's answer": func(r *cluster.JoinResponse) { *r = cluster.JoinResponse{} },
 	} {
-		resp := f.answer(t, req)
+		resp := f.accept(t, req)
 		change(&resp)
 		if _, err := j.Finish(resp); err == nil {
 			t.Errorf("%s: no error", name)
@@ -358,7 +357,7 @@ func TestJoiningWithoutSecrets(t *testing.T) {
 			t.Errorf("%s: state is %+v, %v", name, s, err)
 		}
 	}
-	if _, err := j.Finish(f.answer(t, req)); err != nil {
+	if _, err := j.Finish(f.accept(t, req)); err != nil {
 		t.Errorf("a good answer afterwards: %v", err)
 	}
 }

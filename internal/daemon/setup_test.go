@@ -26,8 +26,8 @@ func testConfig(name string, role cluster.NodeRole) config.File {
 
 var testSettings = cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/16")}}
 
-// files are the names and contents of all files below the paths.
-func files(t *testing.T, p config.Paths) map[string]string {
+// fileHashes returns the SHA-256 of every file under p, by path.
+func fileHashes(t *testing.T, p config.Paths) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for _, root := range []string{p.Etc, p.Lib, p.Run, p.Log} {
@@ -62,7 +62,7 @@ func TestPrepareInitRefuses(t *testing.T) {
 			if err == nil || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("error %v, want %q", err, tc.want)
 			}
-			if got := files(t, p); len(got) > 0 {
+			if got := fileHashes(t, p); len(got) > 0 {
 				t.Errorf("it left %v", got)
 			}
 		})
@@ -78,7 +78,7 @@ func TestJoiningUndo(t *testing.T) {
 	if err := j.Undo(); err != nil {
 		t.Fatal(err)
 	}
-	if got := files(t, p); len(got) > 0 {
+	if got := fileHashes(t, p); len(got) > 0 {
 		t.Errorf("it left %v", got)
 	}
 }

@@ -12,31 +12,29 @@ import (
 	"pgha/systemd"
 )
 
-// What each part of a stop may take, so that a host that shuts down is not held up for
-// long. The unit gives it the time of all (TimeoutStopSec).
+// Timeouts for the phases of a stop, so that a host shutdown is not delayed for long. The unit's TimeoutStopSec covers their sum.
 const (
-	// stopCheckpoint is the disk's, while clients go on: whatever it has not written by then
-	// is written while nobody can write.
-	stopCheckpoint = time.Minute
-	stopHandOver   = 30 * time.Second
-	stopPrograms   = 2 * time.Minute
+	// stopCheckpointTimeout bounds the checkpoint that runs while clients can still write. Any remaining pages are flushed while
+	// writes are blocked.
+	stopCheckpointTimeout = time.Minute
+	stopSwitchoverTimeout = 30 * time.Second
+	stopProcessesTimeout  = 2 * time.Minute
 )
 
-// decideStop says whether the node hands its leadership over before it stops, and
-// to whom. why is set where it is the primary and cannot.
-func decideStop(self string, o switchover.Observation) (to, why string) {
+// decideStop returns the node to switch over to before a stop, if any. reason is set if this node is the primary and cannot switch over.
+func decideStop(self string, o switchover.Observation) (target, reason string) {
 	if o.Leader != self {
 		return "", ""
 	}
-	to, err := switchover.Decide(o, "")
+	target, err := switchover.Decide(o, "")
 	if err != nil {
 		return "", err.Error()
 	}
-	return to, ""
+	return target, ""
 }
 
-// whyStopping asks systemd why the daemon was told to end.
-func (n *Daemon) whyStopping() systemd.StopReason {
+// stopReason asks systemd why the daemon is being stopped.
+func (n *Daemon) stopReason() systemd.StopReason {
 	if n.opts.Foreground {
 		return systemd.StopUnit
 	}
@@ -45,11 +43,10 @@ func (n *Daemon) whyStopping() systemd.StopReason {
 	return systemd.WhyStopping(ctx)
 }
 
-// beforeStop hands the leadership over while everything still runs, if the node
-// is going to stop with its PostgreSQL. It is best effort: what it could not do
-// is told, and the node stops all the same.
-func (n *Daemon) beforeStop(ctx context.Context, why systemd.StopReason) {
-	if n.keeper == nil || why == systemd.RestartUnit || n.holds.Ended() || !n.keeper.Status().Self {
+// switchOverBeforeStop switches over while all components still run, if PostgreSQL is going to stop with the node. It is best
+// effort: a failure is reported, and the node stops anyway.
+func (n *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopReason) {
+	if n.keeper == nil || reason == systemd.RestartUnit || n.holds.Ended() || !n.keeper.Status().Self {
 		return
 	}
 	err := stepDown(ctx, n.databases.Checkpoint, func(ctx context.Context) error {
@@ -57,28 +54,28 @@ func (n *Daemon) beforeStop(ctx context.Context, why systemd.StopReason) {
 		if err != nil {
 			return err
 		}
-		to, cannot := decideStop(n.Config.Name, o)
+		target, blocker := decideStop(n.Config.Name, o)
 		switch {
-		case cannot != "":
-			return errors.New(cannot)
-		case to == "":
+		case blocker != "":
+			return errors.New(blocker)
+		case target == "":
 			return nil
 		}
-		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is to stop (%s): handing the primary over to %s first", why, to)
-		_, err = switchover.Move(ctx, n.Node, ops.Logged(n.Log, "hand-over before the stop"), to, false)
+		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is to stop (%s): handing the primary over to %s first", reason, target)
+		_, err = switchover.Move(ctx, n.Node, ops.Logged(n.Log, "hand-over before the stop"), target, false)
 		return err
 	})
 	if err != nil {
-		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, "the node stops (%s) as the primary without having switched over: %v", why, err)
+		n.Event(api.EventFault, n.Config.Name, api.ActorPgha, "the node stops (%s) as the primary without having switched over: %v", reason, err)
 	}
 }
 
-// stepDown hands over after a checkpoint, which takes none of the time for that.
-func stepDown(ctx context.Context, checkpoint, handOver func(context.Context) error) error {
-	disk, cancel := context.WithTimeout(ctx, stopCheckpoint)
-	_ = checkpoint(disk) // the next one has less to write all the same
+// stepDown runs a checkpoint and then the switchover, each with its own timeout.
+func stepDown(ctx context.Context, checkpoint, switchOver func(context.Context) error) error {
+	checkpointCtx, cancel := context.WithTimeout(ctx, stopCheckpointTimeout)
+	_ = checkpoint(checkpointCtx) // even a partial checkpoint shortens the next
 	cancel()
-	ctx, cancel = context.WithTimeoutCause(ctx, stopHandOver, fmt.Errorf("not within %s", stopHandOver))
+	ctx, cancel = context.WithTimeoutCause(ctx, stopSwitchoverTimeout, fmt.Errorf("not within %s", stopSwitchoverTimeout))
 	defer cancel()
-	return handOver(ctx)
+	return switchOver(ctx)
 }

@@ -15,8 +15,8 @@ import (
 	"pgha/systemd"
 )
 
-// fitMembers are a primary n1, a replica n2 in sync, and a witness.
-func fitMembers() []switchover.Member {
+// healthyMembers returns a primary n1, a synchronous replica n2 and a witness.
+func healthyMembers() []switchover.Member {
 	return []switchover.Member{
 		{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, Timeline: 3}},
 		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
@@ -26,10 +26,10 @@ func fitMembers() []switchover.Member {
 
 func TestDecideStop(t *testing.T) {
 	for _, c := range []struct {
-		name     string
-		with     func(*switchover.Observation)
-		to, why  string
-		selfName string
+		name           string
+		modify         func(*switchover.Observation)
+		target, reason string
+		selfName       string
 	}{
 		{"the primary", func(*switchover.Observation) {}, "n2", "", "n1"},
 		{"a replica", func(*switchover.Observation) {}, "", "", "n2"},
@@ -38,37 +38,37 @@ func TestDecideStop(t *testing.T) {
 		{"paused", func(o *switchover.Observation) { o.Paused = true }, "", "paused", "n1"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := switchover.Observation{Leader: "n1", Members: fitMembers()}
-			c.with(&o)
-			to, why := decideStop(c.selfName, o)
-			if to != c.to || (why == "") != (c.why == "") || !strings.Contains(why, c.why) {
-				t.Errorf("%q, %q; want %q, %q", to, why, c.to, c.why)
+			o := switchover.Observation{Leader: "n1", Members: healthyMembers()}
+			c.modify(&o)
+			target, reason := decideStop(c.selfName, o)
+			if target != c.target || (reason == "") != (c.reason == "") || !strings.Contains(reason, c.reason) {
+				t.Errorf("%q, %q; want %q, %q", target, reason, c.target, c.reason)
 			}
 		})
 	}
 }
 
-// A disk that is slow to write a checkpoint leaves all of its time to the hand-over.
+// A slow checkpoint does not reduce the time for the switchover.
 func TestStepDown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := func(ctx context.Context) error {
 			<-ctx.Done()
 			return ctx.Err()
 		}
-		began, left := time.Now(), time.Duration(0)
+		start, remaining := time.Now(), time.Duration(0)
 		err := stepDown(t.Context(), slow, func(ctx context.Context) error {
-			end, _ := ctx.Deadline()
-			left = time.Until(end)
+			deadline, _ := ctx.Deadline()
+			remaining = time.Until(deadline)
 			return slow(ctx)
 		})
-		if took := time.Since(began); err == nil || left != stopHandOver || took != stopCheckpoint+stopHandOver {
-			t.Errorf("the hand-over had %s, all has taken %s: %v", left, took, err)
+		if took := time.Since(start); err == nil || remaining != stopSwitchoverTimeout || took != stopCheckpointTimeout+stopSwitchoverTimeout {
+			t.Errorf("the hand-over had %s, all has taken %s: %v", remaining, took, err)
 		}
 	})
 }
 
-// systemd must not kill a daemon that still stops PostgreSQL.
-func TestStopFitsUnit(t *testing.T) {
+// systemd must not kill a daemon that is still stopping PostgreSQL.
+func TestStopFitsUnitTimeout(t *testing.T) {
 	unit, err := systemd.UnitText(systemd.Unit{Binary: "/usr/bin/pgha"})
 	if err != nil {
 		t.Fatal(err)
@@ -77,7 +77,7 @@ func TestStopFitsUnit(t *testing.T) {
 	if _, err := fmt.Sscanf(regexp.MustCompile(`TimeoutStopSec=\d+`).FindString(string(unit)), "TimeoutStopSec=%d", &seconds); err != nil {
 		t.Fatal(err)
 	}
-	if limit, most := time.Duration(seconds)*time.Second, stopCheckpoint+stopHandOver+stopPrograms; limit <= most {
-		t.Errorf("the unit gives a stop %s, which may take %s and etcd's end", limit, most)
+	if limit, worstCase := time.Duration(seconds)*time.Second, stopCheckpointTimeout+stopSwitchoverTimeout+stopProcessesTimeout; limit <= worstCase {
+		t.Errorf("the unit gives a stop %s, which may take %s and etcd's end", limit, worstCase)
 	}
 }

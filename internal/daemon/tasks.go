@@ -11,15 +11,14 @@ import (
 	"pgha/internal/ops/switchover"
 )
 
-// serveTasks has this node do what data nodes may ask of each other.
-func (n *Daemon) serveTasks() {
+// registerTasks registers the handlers of the tasks that data nodes send each other.
+func (n *Daemon) registerTasks() {
 	contact.Serve(n.Node)
 	restart.ReloadTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.Reload(ctx)
 	})
 	restart.RestartTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
-		// The gate is told first: a primary that ends without a reason is given up to the
-		// replica at once.
+		// Notify the gate first: a primary that stops unexpectedly causes an immediate failover.
 		defer n.holds.Restart()()
 		return none, n.databases.Restart(ctx)
 	})
@@ -57,5 +56,5 @@ func (n *Daemon) serveTasks() {
 	n.backups.RegisterTasks()
 	n.restores.Serve()
 	n.restores.ServeTables()
-	n.majors.Serve()
+	n.majorUpgrades.Serve()
 }

@@ -13,11 +13,10 @@ import (
 	"pgha/internal/ops/restart"
 )
 
-// TestTaskNeedsAnObject: a restart reads nothing of its request, and is not to be had by
-// one that is none. Only what is merely looked at is had by an empty one.
-func TestTaskNeedsAnObject(t *testing.T) {
-	n := opened(t)
-	ask := func(e node.Endpoint, task, body string) (int, string) {
+// A restart takes no arguments, but its body must still be a JSON object. Only read-only tasks accept an empty body.
+func TestTaskRequiresJSONObject(t *testing.T) {
+	n := openTestDaemon(t)
+	call := func(e node.Endpoint, task, body string) (int, string) {
 		method, path, _ := strings.Cut(e.Pattern, " ")
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
 		r.SetPathValue("task", task)
@@ -27,14 +26,14 @@ func TestTaskNeedsAnObject(t *testing.T) {
 	}
 	for _, e := range []node.Endpoint{n.TaskEndpoint(), programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers)} {
 		for _, body := range []string{"", "[1]", `"x"`, "1", "["} {
-			if code, said := ask(e, restart.RestartTask.Name, body); code != http.StatusBadRequest || !strings.Contains(said, "cannot be read") {
-				t.Errorf("%s %q: %d %s", e.Pattern, body, code, said)
+			if code, response := call(e, restart.RestartTask.Name, body); code != http.StatusBadRequest || !strings.Contains(response, "cannot be read") {
+				t.Errorf("%s %q: %d %s", e.Pattern, body, code, response)
 			}
 		}
 	}
 	for _, body := range []string{"", "{"} {
-		if code, said := ask(programs.SettingsStateTask.Endpoint(n.Node, node.DataMembers), "", body); code != http.StatusOK {
-			t.Errorf("the settings, asked with %q: %d %s", body, code, said)
+		if code, response := call(programs.SettingsStateTask.Endpoint(n.Node, node.DataMembers), "", body); code != http.StatusOK {
+			t.Errorf("the settings, asked with %q: %d %s", body, code, response)
 		}
 	}
 }

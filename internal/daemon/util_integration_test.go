@@ -15,8 +15,7 @@ import (
 
 var cmpAddrs = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
 
-// storeOf is the store of a node whose etcd runs.
-func storeOf(t *testing.T, n *Daemon) *cluster.Store {
+func mustStore(t *testing.T, n *Daemon) *cluster.Store {
 	t.Helper()
 	s, err := n.Store()
 	if err != nil {
@@ -25,7 +24,7 @@ func storeOf(t *testing.T, n *Daemon) *cluster.Store {
 	return s
 }
 
-func write(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)

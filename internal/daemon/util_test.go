@@ -14,13 +14,13 @@ import (
 
 func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// bare is a daemon that has nothing of a node but its configuration.
-func bare(cfg config.File) *Daemon {
+// newBareDaemon returns a daemon with only a configuration.
+func newBareDaemon(cfg config.File) *Daemon {
 	return newDaemon(Options{Log: discardLog()}, cfg, config.State{})
 }
 
-// waitingEvents are those that wait for etcd, which does not run.
-func waitingEvents(t *testing.T, n *Daemon) (events []api.Event) {
+// pendingEvents returns the events that are queued because etcd is not running.
+func pendingEvents(t *testing.T, n *Daemon) (events []api.Event) {
 	t.Helper()
 	if err := n.SaveEvents(); err != nil {
 		t.Fatal(err)
@@ -31,7 +31,7 @@ func waitingEvents(t *testing.T, n *Daemon) (events []api.Event) {
 	return events
 }
 
-// tempPaths are a node's paths in a directory of the test's own.
+// tempPaths returns a node's paths in a temporary directory.
 func tempPaths(t testing.TB) config.Paths {
 	t.Helper()
 	dir := t.TempDir()

@@ -18,10 +18,9 @@ import (
 	"pgha/internal/node/install"
 )
 
-// TestWitnessAlone: a witness has no PostgreSQL and no programs. What its daemon does all the
-// time, and what root can ask it, must not look for them. What needs the host's kernel or etcd
-// is tried by the tests of whole clusters.
-func TestWitnessAlone(t *testing.T) {
+// A witness has no PostgreSQL and no managed processes, so its components and local endpoints must not use them. The cluster
+// tests cover the components that need the kernel or etcd.
+func TestWitnessRunsWithoutPostgres(t *testing.T) {
 	f := newJoinFixture(t)
 	p, cfg := tempPaths(t), testConfig("n2", cluster.RoleWitness)
 	cfg.Address = netip.MustParseAddr("10.0.0.2")
@@ -30,7 +29,7 @@ func TestWitnessAlone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := j.Finish(f.answer(t, req)); err != nil {
+	if _, err := j.Finish(f.accept(t, req)); err != nil {
 		t.Fatal(err)
 	}
 	n, err := Open(Options{Paths: p, Log: discardLog(), Foreground: true})
@@ -38,18 +37,18 @@ func TestWitnessAlone(t *testing.T) {
 		t.Fatal(err)
 	}
 	useLoopback(t, n)
-	n.recall()
+	n.loadSavedState()
 	world := n.World()
 	world.Members = onLoopback(n, world.Members)
 	n.Remember(world)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
-	parts, ctx := errgroup.WithContext(ctx)
-	for _, p := range n.parts() {
+	group, ctx := errgroup.WithContext(ctx)
+	for _, p := range n.components() {
 		if strings.Contains(p.name, "firewall") || strings.HasPrefix(p.name, "serve") || p.name == "run etcd" || p.name == "reconcile" {
 			continue
 		}
-		parts.Go(func() error { return p.run(ctx) })
+		group.Go(func() error { return p.run(ctx) })
 	}
 	for _, e := range n.endpoints() {
 		if path, ok := strings.CutPrefix(e.Pattern, "GET "); ok && e.Who == node.Operator {
@@ -60,7 +59,7 @@ func TestWitnessAlone(t *testing.T) {
 			}
 		}
 	}
-	if err := parts.Wait(); err != nil {
+	if err := group.Wait(); err != nil {
 		t.Error(err)
 	}
 }

@@ -19,7 +19,7 @@ type DaemonState interface {
 	Vitals(ctx context.Context) api.Vitals
 	FirewallState(ctx context.Context) api.FirewallState
 	SettingsState(ctx context.Context) api.SettingsState
-	StoreLook(ctx context.Context) api.StoreLook
+	InspectRepository(ctx context.Context) api.StoreLook
 }
 
 // localNode is the node whose facts are collected.
@@ -200,7 +200,7 @@ func readRepository(ctx context.Context, s *localNode) (applyFunc, error) {
 	if s.daemon == nil {
 		return nil, errDaemonDown
 	}
-	l := s.daemon.StoreLook(ctx)
+	l := s.daemon.InspectRepository(ctx)
 	return func(f *Facts) { f.Store = l }, nil
 }
 

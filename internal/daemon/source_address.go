@@ -9,11 +9,10 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// foreignSource tells when this node speaks to others from an address that they do not
-// know it by, which their firewalls and pg_hba.conf refuse. With IPv4 the kernel takes
-// a network's first address, which matters between data nodes: etcd names its own. With
-// IPv6 it is the newest, such as one that a router has given.
-func foreignSource(self cluster.Member, members []cluster.Member) error {
+// checkSourceAddr returns an error if this node connects to peers from an address other than its own, which their firewalls and
+// pg_hba.conf reject. With IPv4 the kernel picks a network's first address; that matters only between data nodes, because etcd
+// sets its source address. With IPv6 it picks the newest, such as one from a router advertisement.
+func checkSourceAddr(self cluster.Member, members []cluster.Member) error {
 	own := self.Addr
 	for _, m := range members {
 		if m.Addr == own || m.Addr.Is6() != own.Is6() || own.Is4() && (self.Role != cluster.RoleData || m.Role != cluster.RoleData) {
@@ -21,9 +20,9 @@ func foreignSource(self cluster.Member, members []cluster.Member) error {
 		}
 		from, err := host.SourceTo(m.APIAddr())
 		if err != nil || from == own {
-			continue // without a way there other parts complain
+			continue // other components report a missing route
 		}
-		prefix, link := whereIs(from)
+		prefix, link := findInterface(from)
 		remedy := fmt.Sprintf("ip address change %s dev %s preferred_lft 0", prefix, link)
 		if own.Is4() {
 			remedy = fmt.Sprintf("name %s first in the network's configuration, and until then add src %s to the route that ip route get %s shows", own, own, m.Addr)
@@ -36,13 +35,13 @@ func foreignSource(self cluster.Member, members []cluster.Member) error {
 	return nil
 }
 
-// whereIs finds an address of this host, with its network's size, and its interface.
-func whereIs(a netip.Addr) (prefix, link string) {
-	links, _ := net.Interfaces() // without an answer the operator has to look himself
+// findInterface returns a local address in CIDR form, and its interface's name.
+func findInterface(a netip.Addr) (prefix, link string) {
+	links, _ := net.Interfaces() // on error the message has a placeholder
 	for _, l := range links {
 		addrs, _ := l.Addrs()
-		for _, has := range addrs {
-			if p, err := netip.ParsePrefix(has.String()); err == nil && p.Addr() == a {
+		for _, addr := range addrs {
+			if p, err := netip.ParsePrefix(addr.String()); err == nil && p.Addr() == a {
 				return p.String(), l.Name
 			}
 		}

@@ -13,12 +13,12 @@ import (
 	"pgha/internal/model/config"
 )
 
-// What a node was told stays true after a restart, and what it served is off.
-func TestRemovalIsKept(t *testing.T) {
-	n := opened(t)
+// A removed node stays removed after a restart, and its services stay stopped.
+func TestRemovalSurvivesRestart(t *testing.T) {
+	n := openTestDaemon(t)
 	r := config.Removal{At: time.Unix(1900000000, 0).UTC(), By: "root@n2", Why: "it was removed"}
-	n.standing.Remove(r)
-	n.standing.Remove(config.Removal{Why: "again"}) // the first word counts
+	n.selfFence.Remove(r)
+	n.selfFence.Remove(config.Removal{Why: "again"}) // the first removal wins
 	const text = `this node was removed from cluster "shop" by root@n2 at 2030-03-17T17:46:40Z (it was removed)`
 	s := n.Status(t.Context())
 	if s.Health != api.Unknown || s.Verdict != text || len(s.ToDo) != 1 || !strings.Contains(s.ToDo[0], "pgha reset, then pgha join TOKEN") {
@@ -31,12 +31,12 @@ func TestRemovalIsKept(t *testing.T) {
 	if d := cmp.Diff(&r, state.Removed); d != "" || state.ClusterID != n.State.ClusterID {
 		t.Errorf("on disk (-want +got):\n%s", d)
 	}
-	again, err := Open(Options{Paths: n.Paths, Log: discardLog()})
+	restarted, err := Open(Options{Paths: n.Paths, Log: discardLog()})
 	if err != nil {
 		t.Fatal(err)
 	}
-	useLoopback(t, again)
-	if got := again.Status(t.Context()).Verdict; got != text {
+	useLoopback(t, restarted)
+	if got := restarted.Status(t.Context()).Verdict; got != text {
 		t.Errorf("after a restart: %s", got)
 	}
 	if !n.holds.Ended() {

@@ -8,12 +8,10 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// etcdCaller says what the holder of a client's certificate may do with the etcd
-// member of self, which nobody can reach but from its own host: the node's pgha
-// everything, its Patroni what Patroni needs. A certificate of another node, one
-// that was a member once included, has no business here, and neither has a
-// witness's: the etcd of a witness serves no clients.
-func etcdCaller(self, caller pki.Identity) (embedded.Caller, error) {
+// authorizeEtcdClient maps a client certificate to its access to the etcd member of self, which is reachable only from its own
+// host. The node's pgha gets full access, and its Patroni only the access it needs. Certificates of other nodes, former members
+// included, are rejected. So is a witness's: its etcd serves no clients.
+func authorizeEtcdClient(self, caller pki.Identity) (embedded.Caller, error) {
 	switch {
 	case caller.ClusterID != self.ClusterID:
 		return "", fmt.Errorf("the certificate is of cluster %s, this is %s: use one of this cluster", caller.ClusterID, self.ClusterID)
@@ -27,10 +25,9 @@ func etcdCaller(self, caller pki.Identity) (embedded.Caller, error) {
 	return "", fmt.Errorf("the certificate is for the role %s, and etcd serves pgha and Patroni alone: use pgha's commands (pgha --help)", caller.Role)
 }
 
-// etcdPeer refuses who has a certificate of the cluster's CA, but none of a
-// member. Which nodes are members now is not looked at: a member that has been
-// down may know an old roster, and must let in those that it needs for a quorum.
-func etcdPeer(self, peer pki.Identity) error {
+// authorizeEtcdPeer rejects certificates other than those of this cluster's nodes. It does not check current membership: a member
+// that was down may have a stale member list, and must admit the peers that it needs for a quorum.
+func authorizeEtcdPeer(self, peer pki.Identity) error {
 	switch {
 	case peer.ClusterID != self.ClusterID:
 		return fmt.Errorf("the certificate is of cluster %s, this is %s", peer.ClusterID, self.ClusterID)
@@ -40,20 +37,20 @@ func etcdPeer(self, peer pki.Identity) error {
 	return nil
 }
 
-// guardEtcd has the member of c look at who calls.
-func guardEtcd(c *embedded.Config, self pki.Identity) {
+// configureEtcdAuth installs the client and peer checks in c.
+func configureEtcdAuth(c *embedded.Config, self pki.Identity) {
 	c.Caller = func(cs tls.ConnectionState) (embedded.Caller, error) {
 		id, err := pki.PeerIdentity(cs)
 		if err != nil {
 			return "", err
 		}
-		return etcdCaller(self, id)
+		return authorizeEtcdClient(self, id)
 	}
 	c.Peer = func(cs tls.ConnectionState) error {
 		id, err := pki.PeerIdentity(cs)
 		if err != nil {
 			return err
 		}
-		return etcdPeer(self, id)
+		return authorizeEtcdPeer(self, id)
 	}
 }

@@ -13,25 +13,25 @@ import (
 )
 
 const (
-	// statsTimeout leaves a scrape the time to say that PostgreSQL was silent.
+	// statsTimeout leaves a scrape enough time to report that PostgreSQL did not answer.
 	statsTimeout = 1500 * time.Millisecond
 )
 
-// measurer reads what only data nodes have.
-type measurer struct {
+// postgresCollector collects the PostgreSQL and backup metrics of a data node.
+type postgresCollector struct {
 	n *Daemon
 }
 
-func (m *measurer) postgres(ctx context.Context, a *metrics.Answer) error {
+func (m *postgresCollector) collect(ctx context.Context, a *metrics.Answer) error {
 	p := m.n.watcher.Latest()
 	role := map[postgres.Kind]string{postgres.Primary: api.Primary, postgres.Recovery: api.Replica}[p.Kind]
 	a.Is("pgha_postgres_up", role != "")
 	a.OneOf("pgha_postgres_role", role, api.Primary, api.Replica)
 	if role == "" {
 		a.Is("pgha_postgres_scrape_ok", false)
-		return nil // that PostgreSQL is down is an answer
+		return nil // a stopped PostgreSQL is a valid result
 	}
-	m.replication(p, a)
+	m.collectReplication(p, a)
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	s, err := m.n.keeper.Stats.Stats(ctx)
@@ -39,9 +39,9 @@ func (m *measurer) postgres(ctx context.Context, a *metrics.Answer) error {
 	if err != nil {
 		return err
 	}
-	setStats(s, a)
+	setStatsMetrics(s, a)
 	if role == api.Primary {
-		setBackups(m.n.World().Backups.With(m.n.backups.ArchiveReport(true), time.Now()), m.n.backups.KeyExpiry(), a)
+		setBackupMetrics(m.n.World().Backups.With(m.n.backups.ArchiveReport(true), time.Now()), m.n.backups.KeyExpiry(), a)
 	}
 	if sizes := m.n.keeper.Sizes(); sizes != nil {
 		a.Set("pgha_postgres_wal_directory_bytes", float64(sizes.WAL))
@@ -52,63 +52,61 @@ func (m *measurer) postgres(ctx context.Context, a *metrics.Answer) error {
 	return nil
 }
 
-// replication tells how far a server is that has answered.
-func (m *measurer) replication(p postgres.Probe, a *metrics.Answer) {
+// collectReplication sets the WAL position and lag from a successful probe.
+func (m *postgresCollector) collectReplication(p postgres.Probe, a *metrics.Answer) {
 	if p.Timeline > 0 {
 		a.Set("pgha_postgres_timeline", float64(p.Timeline))
 	}
-	if at := cmp.Or(p.WriteLSN, p.ReceivedLSN); at > 0 {
-		a.Set("pgha_postgres_wal_position_bytes", float64(at))
+	if lsn := cmp.Or(p.WriteLSN, p.ReceivedLSN); lsn > 0 {
+		a.Set("pgha_postgres_wal_position_bytes", float64(lsn))
 	}
 	if p.Kind == postgres.Primary {
 		for _, name := range []string{"pgha_postgres_lag_bytes", "pgha_postgres_replay_lag_bytes", "pgha_postgres_lag_seconds"} {
 			a.Set(name, 0)
 		}
-		for name, lag := range standbys(p.Replicas, m.n.World().Members) {
+		for name, lag := range standbyLags(p.Replicas, m.n.World().Members) {
 			a.Set("pgha_postgres_standby_lag_bytes", float64(lag), name)
 		}
 		return
 	}
-	if lag := behind(p.ReceivedLSN, m.n.Peers.Lately()); lag >= 0 {
+	if lag := receiveLag(p.ReceivedLSN, m.n.Peers.Lately()); lag >= 0 {
 		a.Set("pgha_postgres_lag_bytes", float64(lag))
 	}
 	if p.ReplayedLSN > 0 {
 		a.Set("pgha_postgres_replay_lag_bytes", float64(p.ReceivedLSN-p.ReplayedLSN))
-		a.Set("pgha_postgres_lag_seconds", dataAge(m.n.History(), p.ReplayedLSN, time.Now()).Seconds())
+		a.Set("pgha_postgres_lag_seconds", replayDelay(m.n.History(), p.ReplayedLSN, time.Now()).Seconds())
 	}
 }
 
-// standbys returns the known lags of the members that follow a primary, by name. One that
-// has two connections for a moment lags as little as the better of them. Others who read
-// its WAL, as subscribers do, take over from nobody.
-func standbys(replicas []postgres.Replica, members []cluster.Member) map[string]int64 {
+// standbyLags returns the known lag of each member that follows the primary. If a member briefly has two connections, the smaller
+// lag counts. Other WAL consumers, such as subscribers, are omitted because they cannot take over.
+func standbyLags(replicas []postgres.Replica, members []cluster.Member) map[string]int64 {
 	out := map[string]int64{}
 	for _, r := range replicas {
 		if r.LagBytes < 0 || r.State == "backup" || !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == r.Name }) {
 			continue
 		}
-		if was, ok := out[r.Name]; !ok || r.LagBytes < was {
+		if previous, ok := out[r.Name]; !ok || r.LagBytes < previous {
 			out[r.Name] = r.LagBytes
 		}
 	}
 	return out
 }
 
-// dataAge is for how long the primary has been ahead of what a replica has replayed,
-// by the samples; 0 when it was not at the last.
-func dataAge(samples []measurement, replayed uint64, now time.Time) time.Duration {
+// replayDelay returns for how long the samples show the primary ahead of replayed, or 0 if the last sample does not.
+func replayDelay(samples []measurement, replayed uint64, now time.Time) time.Duration {
 	age := time.Duration(0)
-	for i := len(samples) - 1; i >= 0 && samples[i].head > replayed; i-- {
+	for i := len(samples) - 1; i >= 0 && samples[i].primaryLSN > replayed; i-- {
 		age = now.Sub(samples[i].At)
 	}
 	return age
 }
 
-func setBackups(b *api.Backups, keyEnds time.Time, a *metrics.Answer) {
+func setBackupMetrics(b *api.Backups, keyExpiry time.Time, a *metrics.Answer) {
 	if b == nil || !b.On {
 		return
 	}
-	at := func(name string, t time.Time) {
+	setTime := func(name string, t time.Time) {
 		if !t.IsZero() {
 			a.Set(name, float64(t.Unix()))
 		}
@@ -120,10 +118,10 @@ func setBackups(b *api.Backups, keyEnds time.Time, a *metrics.Answer) {
 	if b.Waiting > 0 {
 		waiting = time.Since(b.WaitingSince).Seconds()
 	}
-	at("pgha_backup_last_success_timestamp_seconds", last)
-	at("pgha_backup_restorable_from_timestamp_seconds", b.From)
-	at("pgha_backup_restorable_to_timestamp_seconds", b.To)
-	at("pgha_backup_key_expiry_timestamp_seconds", keyEnds)
+	setTime("pgha_backup_last_success_timestamp_seconds", last)
+	setTime("pgha_backup_restorable_from_timestamp_seconds", b.From)
+	setTime("pgha_backup_restorable_to_timestamp_seconds", b.To)
+	setTime("pgha_backup_key_expiry_timestamp_seconds", keyExpiry)
 	a.Set("pgha_backup_size_bytes", float64(b.Stored))
 	a.Is("pgha_backup_overdue", b.Late(time.Now()) > 0)
 	a.Is("pgha_backup_store_up", !b.Away)
@@ -132,11 +130,11 @@ func setBackups(b *api.Backups, keyEnds time.Time, a *metrics.Answer) {
 		a.Set("pgha_backup_disk_lasts_seconds", b.DiskLasts.Seconds())
 	}
 	a.Set("pgha_backup_wal_gaps", float64(len(b.Gaps)))
-	whole := b.Check.Whole()
-	if whole.IsZero() {
-		whole = b.Since
+	lastSuccess := b.Check.Whole()
+	if lastSuccess.IsZero() {
+		lastSuccess = b.Since
 	}
-	at("pgha_backup_check_last_success_timestamp_seconds", whole)
+	setTime("pgha_backup_check_last_success_timestamp_seconds", lastSuccess)
 	if c := b.Check; c != nil {
 		a.Is("pgha_backup_check_ok", c.Problem == "")
 		if c.Duration > 0 {
@@ -145,7 +143,7 @@ func setBackups(b *api.Backups, keyEnds time.Time, a *metrics.Answer) {
 	}
 }
 
-func setStats(s postgres.Stats, a *metrics.Answer) {
+func setStatsMetrics(s postgres.Stats, a *metrics.Answer) {
 	for state, count := range map[string]int{
 		"active": s.Connections.Active, "idle": s.Connections.Idle, "idle_in_transaction": s.Connections.IdleInTransaction, "other": s.Connections.Other,
 	} {

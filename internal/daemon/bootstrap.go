@@ -12,17 +12,17 @@ import (
 	"pgha/internal/node/install"
 )
 
-// found writes the cluster's record at the founder's first start. It may be
-// repeated: a record of the same cluster is left as it is.
-func (n *Daemon) found(ctx context.Context) error {
+// bootstrapCluster writes the cluster record on the bootstrap node's first start. It is idempotent: an existing record of the
+// same cluster is left unchanged.
+func (n *Daemon) bootstrapCluster(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	store, err := n.Store()
-	if err != nil { // etcd has ended meanwhile
+	if err != nil { // etcd has stopped meanwhile
 		return err
 	}
 	if id, err := store.Identity(ctx); err == nil && id.ID == n.State.ClusterID {
-		return n.markFounded()
+		return n.markBootstrapped()
 	}
 	if n.State.Settings == nil {
 		return errors.New("found the cluster: the settings that init wrote are gone from the state file: pgha reset, then init again")
@@ -35,40 +35,39 @@ func (n *Daemon) found(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read CA key: %w", err)
 	}
-	if err := store.Create(ctx, n.State.Identity(), n.self(), *n.State.Settings, secrets, caKey); err != nil {
+	if err := store.Create(ctx, n.State.Identity(), n.selfMember(), *n.State.Settings, secrets, caKey); err != nil {
 		return err
 	}
-	return n.markFounded()
+	return n.markBootstrapped()
 }
 
-// foundAnew makes this node's etcd of the state that a lost cluster had, at the first start
-// after pgha init --restore.
-func (n *Daemon) foundAnew(ctx context.Context) error {
-	if !n.State.Restored || n.State.Adopted != "" || n.founded.Load() {
+// bootstrapFromRestore creates this node's etcd data from a lost cluster's state, on the first start after pgha init --restore.
+func (n *Daemon) bootstrapFromRestore(ctx context.Context) error {
+	if !n.State.Restored || n.State.Adopted != "" || n.bootstrapped.Load() {
 		return nil
 	}
 	if err := n.recovery.FoundAnew(ctx); err != nil {
 		return fmt.Errorf("begin the restored cluster: %w", err)
 	}
-	if err := n.markFounded(); err != nil {
+	if err := n.markBootstrapped(); err != nil {
 		return err
 	}
 	return os.Remove(n.Paths.Restored())
 }
 
-// markFounded takes away this node's right to begin a cluster.
-func (n *Daemon) markFounded() error {
-	if n.founded.Load() {
+// markBootstrapped prevents this node from bootstrapping a cluster again.
+func (n *Daemon) markBootstrapped() error {
+	if n.bootstrapped.Load() {
 		return nil
 	}
 	if err := n.ChangeState(func(s *config.State) { s.Founded = true }); err != nil {
 		return fmt.Errorf("note that the cluster is founded: %w", err)
 	}
-	n.founded.Store(true)
+	n.bootstrapped.Store(true)
 	return nil
 }
 
-// self is this node's own entry in the roster.
-func (n *Daemon) self() cluster.Member {
+// selfMember returns this node's entry for the member list.
+func (n *Daemon) selfMember() cluster.Member {
 	return install.SelfMember(n.Config, n.State)
 }

@@ -12,21 +12,21 @@ import (
 )
 
 func TestJoinIsAnnouncedOnce(t *testing.T) {
-	l := newLeaving(t)
-	ctx, store := l.long(), storeOf(t, l.n)
+	f := newEtcdFixture(t)
+	ctx, store := f.newContext(), mustStore(t, f.n)
 	var stale cluster.Member
-	l.must(store.UpdateMember(ctx, "n1", func(m *cluster.Member) error {
+	f.must(store.UpdateMember(ctx, "n1", func(m *cluster.Member) error {
 		m.State = cluster.StateJoining
 		stale = *m
 		return nil
 	}))
-	l.n.Remember(node.World{Members: []cluster.Member{stale}})
+	f.n.Remember(node.World{Members: []cluster.Member{stale}})
 	for range 3 {
-		l.must((&duties{n: l.n}).settle(ctx, store))
+		f.must((&leaderDuties{n: f.n}).updateOwnMember(ctx, store))
 	}
-	l.must(l.n.SaveEvents())
-	events, _, err := l.n.Events(ctx, time.Time{}, 100)
-	l.must(err)
+	f.must(f.n.SaveEvents())
+	events, _, err := f.n.Events(ctx, time.Time{}, 100)
+	f.must(err)
 	count := 0
 	for _, e := range events {
 		if strings.Contains(e.Text, "has joined") || strings.Contains(e.Text, "vouched") {

@@ -19,11 +19,10 @@ import (
 	"pgha/tests/wait"
 )
 
-// TestStepCA goes through the steps in etcd, with a member that is down and with
-// one of a past generation.
-func TestStepCA(t *testing.T) {
-	n, srv := newAlone(t)
-	store := storeOf(t, n)
+// TestCARotationSteps runs the steps against etcd, with a member that is down and a member of a past generation.
+func TestCARotationSteps(t *testing.T) {
+	n, srv := newSingleNode(t)
+	store := mustStore(t, n)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -31,14 +30,14 @@ func TestStepCA(t *testing.T) {
 		}
 	}
 	o := ops.NewRun("rotate-ca", "root@n1", discardLog(), func(api.OperationLine) {})
-	down := n.self()
+	down := n.selfMember()
 	down.Name, down.Addr = "n2", netip.MustParseAddr("127.0.0.2")
 	must(store.PutMember(t.Context(), down))
-	var at int64
-	taken := func(names ...string) {
+	var currentStep int64
+	confirm := func(names ...string) {
 		t.Helper()
 		for _, name := range names {
-			must(store.PutTaken(t.Context(), name, cluster.Taken{CA: at}))
+			must(store.PutTaken(t.Context(), name, cluster.Taken{CA: currentStep}))
 		}
 	}
 	step := func(req api.RotateCARequest, phase cluster.CAPhase, signed bool) {
@@ -48,53 +47,53 @@ func TestStepCA(t *testing.T) {
 		if s.Phase != phase || s.Signed != signed {
 			t.Fatalf("after %+v: phase %s, signed %v, want %s, %v", req, s.Phase, s.Signed, phase, signed)
 		}
-		at = s.Step
+		currentStep = s.Step
 	}
-	refused := func(req api.RotateCARequest, why string) {
+	expectRefusal := func(req api.RotateCARequest, wantErr string) {
 		t.Helper()
-		if s, err := n.secrets.Step(t.Context(), o, req); err == nil || !strings.Contains(err.Error(), why) {
-			t.Fatalf("%+v: %+v, %v; want a refusal with %q", req, s, err, why)
+		if s, err := n.secrets.Step(t.Context(), o, req); err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Fatalf("%+v: %+v, %v; want a refusal with %q", req, s, err, wantErr)
 		}
 	}
 	back := api.RotateCARequest{Step: api.RotateCABack}
 	step(api.RotateCARequest{Step: api.RotateCAStart}, cluster.CATrust, false)
-	taken("n1", "n2")
+	confirm("n1", "n2")
 	step(api.RotateCARequest{Step: api.RotateCASign}, cluster.CASign, true)
-	taken("n1", "n2")
+	confirm("n1", "n2")
 	step(back, cluster.CATrust, true)
-	taken("n1") // and n2 has certificates of the next
+	confirm("n1") // n2 still has certificates from the new CA
 	step(back, cluster.CATrust, true)
-	taken("n2")
+	confirm("n2")
 
 	g, err := json.Marshal(selffence.Generation{Number: 2, By: "n1", Former: []cluster.Member{down, {Name: "n9", Addr: netip.MustParseAddr("127.0.0.9")}}})
 	must(err)
 	_, err = srv.Client().Put(t.Context(), store.Prefix()+selffence.KeyGeneration, string(g))
 	must(err)
-	refused(back, "n9 (127.0.0.9), of a generation")
+	expectRefusal(back, "n9 (127.0.0.9), of a generation")
 	step(api.RotateCARequest{Step: api.RotateCASign}, cluster.CASign, true)
-	taken("n1", "n2")
-	refused(api.RotateCARequest{Step: api.RotateCAFinish}, "pgha rotate ca --finish --former-destroyed")
+	confirm("n1", "n2")
+	expectRefusal(api.RotateCARequest{Step: api.RotateCAFinish}, "pgha rotate ca --finish --former-destroyed")
 	step(api.RotateCARequest{Step: api.RotateCAFinish, FormerDestroyed: true}, cluster.CADone, false)
 }
 
-// newAlone is a founder's node whose etcd runs in the place where the node has it.
-func newAlone(t *testing.T) (*Daemon, *embedded.Server) {
+// newSingleNode returns a bootstrapped node whose etcd runs in the node's own data directory.
+func newSingleNode(t *testing.T) (*Daemon, *embedded.Server) {
 	t.Helper()
 	wait.NoLeaks(t)
-	n := opened(t)
+	n := openTestDaemon(t)
 	n.Config.Address, n.Config.Ports = netip.MustParseAddr("127.0.0.1"), cluster.DefaultPorts()
 	for _, port := range []*uint16{&n.Config.Ports.EtcdPeer, &n.Config.Ports.EtcdClient} {
 		*port = freeport.Next(t)
 	}
 	n.State.InitialCluster[n.Config.Name] = peerURL(n.Config.Address, n.Config.Ports)
-	srv := startAlone(t, n)
-	if err := n.found(t.Context()); err != nil {
+	srv := startSingleEtcd(t, n)
+	if err := n.bootstrapCluster(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	return n, srv
 }
 
-func startAlone(t *testing.T, n *Daemon) *embedded.Server {
+func startSingleEtcd(t *testing.T, n *Daemon) *embedded.Server {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()

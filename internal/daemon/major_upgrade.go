@@ -7,11 +7,11 @@ import (
 	"pgha/internal/ops/reindex"
 )
 
-// majorHost is what this node does for another major version of PostgreSQL.
+// majorHost returns the dependencies of PostgreSQL major upgrades.
 func (n *Daemon) majorHost() major.Host {
 	return major.Host{
 		LocalPostgres: n.programs, Holds: &n.holds, OwnsGate: func() bool { return n.keeper.IsPrimary() },
-		UpgradeRepo: n.backups.UpgradeStanza, AllowLongPass: n.long, Restart: n.upgrades.StartAnew,
+		UpgradeRepo: n.backups.UpgradeStanza, AllowLongPass: n.beginLongStep, Restart: n.upgrades.StartAnew,
 		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.Doubtful(ctx, n.Node) },
 	}
 }

@@ -15,13 +15,12 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// shownInEtcd says whether a key's value is for everybody's eyes: Patroni's keys, the
-// gate's record, the roster and the settings are; secrets, tokens and whatever a later
-// version adds are not.
-func shownInEtcd(key, clusterID, patroniPrefix string) bool {
-	own := cluster.Root + clusterID + "/"
+// isPublicEtcdKey reports whether a key's value may be displayed. Patroni's keys, the gate record, the member list and the
+// settings may; secrets, tokens and keys added by later versions may not.
+func isPublicEtcdKey(key, clusterID, patroniPrefix string) bool {
+	prefix := cluster.Root + clusterID + "/"
 	return strings.HasPrefix(key, patroniPrefix) || strings.HasPrefix(key, node.GatePrefix) ||
-		key == own+"identity" || key == own+"config" || strings.HasPrefix(key, own+"members/")
+		key == prefix+"identity" || key == prefix+"config" || strings.HasPrefix(key, prefix+"members/")
 }
 
 func (n *Daemon) etcdHandler(w http.ResponseWriter, r *http.Request) {
@@ -29,7 +28,6 @@ func (n *Daemon) etcdHandler(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, v, err)
 }
 
-// etcdViewTimeout bounds a look at all that is in etcd.
 const etcdViewTimeout = 3 * time.Second
 
 // etcdView reads the local member; it needs no quorum.
@@ -44,7 +42,7 @@ func (n *Daemon) etcdView(ctx context.Context) (v api.EtcdView, err error) {
 	if err != nil {
 		return v, err
 	}
-	v.Status = etcdStatus(st)
+	v.Status = toAPIEtcdStatus(st)
 	c, err := n.Etcd()
 	if err != nil {
 		return v, err
@@ -58,13 +56,13 @@ func (n *Daemon) etcdView(ctx context.Context) (v api.EtcdView, err error) {
 			key := string(kv.Key)
 			from = key + "\x00"
 			if strings.HasPrefix(key, node.EventPrefix) {
-				continue // pgha events has them
+				continue // shown by pgha events
 			}
 			k := api.EtcdKey{Key: key, Revision: kv.ModRevision, Size: len(kv.Value)}
 			if kv.Lease != 0 {
 				k.Lease = fmt.Sprintf("%x", kv.Lease)
 			}
-			if shownInEtcd(key, n.State.ClusterID, patroni.Prefix(n.Config.Cluster)) {
+			if isPublicEtcdKey(key, n.State.ClusterID, patroni.Prefix(n.Config.Cluster)) {
 				k.Value = string(kv.Value)
 			}
 			v.Keys = append(v.Keys, k)

@@ -8,8 +8,8 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// The kernel speaks from 127.0.0.1 with all of that network.
-func TestForeignSource(t *testing.T) {
+// The kernel uses 127.0.0.1 as the source address for all of 127.0.0.0/8.
+func TestCheckSourceAddr(t *testing.T) {
 	member := func(addr string, role cluster.NodeRole) cluster.Member {
 		return cluster.Member{Name: "n" + addr[len(addr)-1:], Role: role, Addr: netip.MustParseAddr(addr), Ports: cluster.DefaultPorts()}
 	}
@@ -25,7 +25,7 @@ func TestForeignSource(t *testing.T) {
 		{"to a witness", n2, member("127.0.0.4", cluster.RoleWitness), ""},
 		{"of a witness", member("127.0.0.4", cluster.RoleWitness), n2, ""},
 	} {
-		err := foreignSource(tc.self, []cluster.Member{tc.self, tc.other})
+		err := checkSourceAddr(tc.self, []cluster.Member{tc.self, tc.other})
 		if (err == nil) != (tc.want == "") || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("%s: %v, want %q", tc.name, err, tc.want)
 		}

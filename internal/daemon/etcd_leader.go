@@ -1,0 +1,316 @@
+package daemon
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"time"
+
+	"pgha/api"
+	"pgha/embedded"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+)
+
+const (
+	leaderInterval    = time.Second
+	defragInterval    = time.Hour
+	leaderPassTimeout = 20 * time.Second
+	// minLeaderMoveInterval keeps Raft leadership from flapping.
+	minLeaderMoveInterval = 10 * time.Second
+)
+
+// etcdLeaderLoop runs the tasks that exactly one node must do, on the node of the Raft leader. It promotes learners, removes
+// members that never started, and keeps Raft leadership off the primary's host.
+func (n *Daemon) etcdLeaderLoop(ctx context.Context) error {
+	d := leaderDuties{n: n, nextDefrag: time.Now().Add(defragInterval)}
+	for node.Each(ctx, leaderInterval) {
+		passCtx, cancel := context.WithTimeout(ctx, leaderPassTimeout)
+		err := d.runPass(passCtx)
+		cancel()
+		if ctx.Err() == nil {
+			n.Problem(api.CodeMembership, err)
+		}
+	}
+	return nil
+}
+
+// leaderDuties holds the state of etcdLeaderLoop between passes.
+type leaderDuties struct {
+	n               *Daemon
+	lastMove        time.Time
+	lastReason      string
+	unstartedSince  map[uint64]time.Time // by member ID
+	evenVotersSince time.Time            // zero while the number of voters is odd
+	nextDefrag      time.Time
+	recorder        eventRecorder
+}
+
+func (d *leaderDuties) runPass(ctx context.Context) error {
+	d.n.Problem(api.CodeSourceAddress, checkSourceAddr(cluster.Member{Role: d.n.Config.Role, Addr: d.n.Config.Address}, d.n.World().Members))
+	srv := d.n.etcd.Load()
+	store, err := d.n.Store()
+	if srv == nil || err != nil {
+		return nil
+	}
+	st, err := srv.Status(ctx)
+	if err != nil {
+		return nil // runEtcd reports it
+	}
+	if d.n.Config.Role != cluster.RoleData { // data nodes get better and earlier signals from PostgreSQL and the gate
+		d.n.Pace.See(node.Sight{Leader: d.n.World().View.Leader, Late: !st.HasLeader, Silent: d.n.Peers.Silent()})
+	}
+	d.recorder.recordQuorumLoss(d.n, st, time.Now())
+	d.recorder.recordPeerChanges(d.n, d.n.World().Members, st.IsLeader, time.Now())
+	if !st.HasLeader {
+		return nil
+	}
+	d.reclaimEtcdSpace(ctx, srv) // before any write
+	if err := d.updateOwnMember(ctx, store); err != nil {
+		return err
+	}
+	if !st.IsLeader {
+		d.unstartedSince, d.evenVotersSince = nil, time.Time{}
+		return nil
+	}
+	if err := d.reconcileMembership(ctx, srv, store, st); err != nil {
+		return err
+	}
+	return d.placeLeader(ctx, srv, st)
+}
+
+// updateOwnMember marks this node as a full member once its etcd member participates, and keeps its recorded version current.
+func (d *leaderDuties) updateOwnMember(ctx context.Context, store *cluster.Store) error {
+	for _, m := range d.n.World().Members {
+		if m.Name != d.n.Config.Name || (m.State == cluster.StateMember && m.Version == api.Version && !m.Unproven) {
+			continue
+		}
+		var old cluster.Member // as stored: the cached member list may be stale
+		err := store.UpdateMember(ctx, m.Name, func(m *cluster.Member) error {
+			old = *m
+			m.State, m.Version = cluster.StateMember, api.Version
+			m.Confirm(d.n.Config.Role)
+			return nil
+		})
+		switch {
+		case err != nil:
+			return err
+		case old.State != cluster.StateMember:
+			d.n.Event(api.EventMembership, m.Name, api.ActorPgha, "%s has joined as a %s node, at %s", m.Name, m.Role, m.Addr)
+		case old.Version == api.Version && !old.Unproven:
+		case old.Version == api.Version:
+			d.n.Event(api.EventSecrets, m.Name, api.ActorPgha, "%s has vouched for itself as a %s node: somebody had taken the proof of it away", m.Name, d.n.Config.Role)
+		default:
+			d.n.Event(api.EventUpgrade, m.Name, api.ActorPgha, "pgha on %s is version %s now, it was %s", m.Name, api.Version, old.Version)
+		}
+		return nil
+	}
+	return nil
+}
+
+func (d *leaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Server, store *cluster.Store, st embedded.Status) error {
+	now := time.Now()
+	joining := func(m cluster.Member) bool { return m.State == cluster.StateJoining }
+	if slices.ContainsFunc(d.n.World().Members, joining) { // otherwise skip the quorum read
+		if err := d.removeAbandonedJoins(ctx, srv, store, st, now); err != nil {
+			return err
+		}
+	}
+	o := embedded.MembershipObservation{
+		Members: st.Members, Committed: st.Committed,
+		Expected: map[string]bool{}, NotStartedFor: map[uint64]time.Duration{}, Witnesses: map[string]bool{},
+	}
+	for _, m := range d.n.World().Members {
+		o.Expected[m.PeerURL()] = true
+		if m.Role == cluster.RoleWitness {
+			o.Witnesses[m.PeerURL()] = true
+		}
+	}
+	o.Reachable, o.Applied = d.memberProgress(st)
+	if d.unstartedSince == nil {
+		d.unstartedSince = map[uint64]time.Time{}
+	}
+	voters := 0
+	for _, m := range st.Members {
+		if !m.Learner {
+			voters++
+		}
+		if m.Started {
+			delete(d.unstartedSince, m.ID)
+			continue
+		}
+		if _, ok := d.unstartedSince[m.ID]; !ok {
+			d.unstartedSince[m.ID] = now
+		}
+		o.NotStartedFor[m.ID] = now.Sub(d.unstartedSince[m.ID])
+	}
+	if voters%2 != 0 {
+		d.evenVotersSince = time.Time{}
+	} else if d.evenVotersSince.IsZero() {
+		d.evenVotersSince = now
+	}
+	o.EvenFor = now.Sub(d.evenVotersSince)
+	act, reason := embedded.DecideMembership(o)
+	if reason != d.lastReason {
+		d.lastReason = reason
+		if reason != "" {
+			d.n.Log.Info("membership", "decision", reason)
+		}
+	}
+	for _, id := range act.Promote {
+		if err := d.promoteLearner(ctx, srv, st, id); err != nil {
+			return err
+		}
+	}
+	if act.Remove != 0 {
+		d.n.Log.Warn("removing an etcd member", "id", fmt.Sprintf("%x", act.Remove), "why", reason)
+		return srv.Remove(ctx, act.Remove)
+	}
+	return nil
+}
+
+// memberProgress returns the members that answered recently and their applied indexes.
+func (d *leaderDuties) memberProgress(st embedded.Status) (reachable map[uint64]bool, applied map[uint64]uint64) {
+	reachable, applied = map[uint64]bool{st.MemberID: true}, map[uint64]uint64{st.MemberID: st.Applied}
+	for _, r := range d.n.Peers.Lately() {
+		if r.Etcd.MemberID != 0 {
+			reachable[r.Etcd.MemberID], applied[r.Etcd.MemberID] = true, r.Etcd.Applied
+		}
+	}
+	return reachable, applied
+}
+
+// promoteLearner makes a learner a voter. It retries until ctx ends: between two promotions the number of voters is even, which
+// is worse than before or after.
+func (d *leaderDuties) promoteLearner(ctx context.Context, srv *embedded.Server, st embedded.Status, id uint64) error {
+	for {
+		err := srv.Promote(ctx, id)
+		if err == nil {
+			d.n.Event(api.EventMembership, d.memberName(st, id), api.ActorPgha, "its etcd member votes now")
+			d.n.Wake()
+			return nil
+		}
+		if !node.Sleep(ctx, 50*time.Millisecond) {
+			return errors.Join(fmt.Errorf("promote learner %x", id), err)
+		}
+	}
+}
+
+// memberName returns the node name of an etcd member, or else its ID. etcd itself may not know the name yet.
+func (d *leaderDuties) memberName(st embedded.Status, id uint64) string {
+	if m, ok := d.findNode(st, id); ok {
+		return m.Name
+	}
+	return fmt.Sprintf("%x", id)
+}
+
+// findNode returns the member list entry of an etcd member.
+func (d *leaderDuties) findNode(st embedded.Status, id uint64) (cluster.Member, bool) {
+	for _, e := range st.Members {
+		for _, m := range d.n.World().Members {
+			if e.ID == id && m.PeerURL() == e.PeerURL {
+				return m, true
+			}
+		}
+	}
+	return cluster.Member{}, false
+}
+
+// removeAbandonedJoins frees the names of unfinished joins. They are recorded as former members, because the primary may already
+// have replication slots for them.
+func (d *leaderDuties) removeAbandonedJoins(ctx context.Context, srv *embedded.Server, store *cluster.Store, st embedded.Status, now time.Time) error {
+	abandoned, err := store.AbandonedJoins(ctx, now)
+	if err != nil {
+		return err
+	}
+	for _, m := range abandoned {
+		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, RemovedAt: now, By: api.ActorPgha, Why: "its join was not finished"}
+		started := false
+		for _, e := range st.Members {
+			if e.PeerURL != m.PeerURL() {
+				continue
+			}
+			if started = e.Started; !started {
+				if err := srv.Remove(ctx, e.ID); err != nil {
+					return fmt.Errorf("remove abandoned member %s: %w", m.Name, err)
+				}
+				f.MemberID = e.ID
+			}
+		}
+		if started {
+			continue
+		}
+		switch err := store.TakeOut(ctx, m, f); {
+		case errors.Is(err, cluster.ErrConflict): // the join has resumed
+		case err != nil:
+			return err
+		default:
+			d.n.Event(api.EventMembership, m.Name, api.ActorPgha, "its join was abandoned at %s; the name is free again", m.JoinedAt.Format(time.DateTime))
+		}
+	}
+	return nil
+}
+
+// placeLeader moves Raft leadership to the witness, or at least off the primary's host, so that losing that host does not also
+// cost an election.
+func (d *leaderDuties) placeLeader(ctx context.Context, srv *embedded.Server, st embedded.Status) error {
+	damaged := d.n.hashMismatchReason() != ""
+	w := d.n.World()
+	if (!w.Viewed || w.View.Leader == "") && !damaged {
+		return nil
+	}
+	o := embedded.PlacementObservation{
+		Members: st.Members, LeaderID: st.LeaderID, Committed: st.Committed, PostgresLeader: w.View.Leader,
+		SinceLastMove: time.Since(d.lastMove), MinInterval: minLeaderMoveInterval, Damaged: damaged,
+	}
+	o.Reachable, o.Applied = d.memberProgress(st)
+	target, reason := embedded.DecideLeaderPlacement(o)
+	if target == 0 || !d.isFollowing(ctx, st, target) {
+		return nil
+	}
+	return d.n.members.UnlessTakingOut(func() error {
+		d.lastMove = time.Now()
+		d.n.Log.Info("moving etcd's leadership", "to", fmt.Sprintf("%x", target), "why", reason)
+		return srv.MoveLeader(ctx, target)
+	})
+}
+
+// isFollowing queries whether an etcd member currently follows a leader. During a transfer to a member that is still starting,
+// Raft drops every proposal until the transfer is aborted a second later.
+func (d *leaderDuties) isFollowing(ctx context.Context, st embedded.Status, id uint64) bool {
+	m, ok := d.findNode(st, id)
+	if !ok {
+		return false
+	}
+	etcd := d.n.Peers.Ask(ctx, []cluster.Member{m})[m.Name].Etcd
+	return etcd.MemberID == id && etcd.HasLeader
+}
+
+// etcdCatchUpTimeout is how long a member may take to catch up after a start.
+const etcdCatchUpTimeout = 10 * time.Second
+
+// aliveHandler serves api.PathAlive. Version 34696d4 transfers etcd leadership to a node on which this succeeds, so it must fail
+// right after a start: see isFollowing.
+func (n *Daemon) aliveHandler(w http.ResponseWriter, _ *http.Request) {
+	var err error
+	if n.World().ViewedAt.IsZero() && time.Since(n.started) < etcdCatchUpTimeout {
+		err = errors.New("pgha has just started here")
+	}
+	api.Reply(w, api.AliveAnswer{At: time.Now()}, err)
+}
+
+// reclaimEtcdSpace keeps etcd writable. Members defragment at different times because they start at different times; within the
+// 256 MiB quota it takes milliseconds.
+func (d *leaderDuties) reclaimEtcdSpace(ctx context.Context, srv *embedded.Server) {
+	defrag := !time.Now().Before(d.nextDefrag)
+	if defrag {
+		d.nextDefrag = time.Now().Add(defragInterval)
+	}
+	cleared, err := srv.Relieve(ctx, defrag)
+	for _, alarm := range cleared {
+		d.n.Event(api.EventFault, d.n.Config.Name, api.ActorPgha, "etcd took no writes for the alarm %s; it does again", alarm)
+	}
+	d.n.PartProblem(ctx, api.CodeEtcdSpace, err)
+}

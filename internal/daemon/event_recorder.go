@@ -1,0 +1,84 @@
+package daemon
+
+import (
+	"time"
+
+	"pgha/api"
+	"pgha/embedded"
+	"pgha/internal/model/cluster"
+)
+
+// This file turns unplanned changes into events. Each node reports on its own processes; the etcd leader's node reports on other
+// nodes and on the quorum.
+
+// minReportedQuorumLoss filters out elections, which take a second or two.
+const minReportedQuorumLoss = 3 * time.Second
+
+// eventRecorder holds the last observed state, to emit one event per change.
+type eventRecorder struct {
+	pids             map[string]int       // by child name
+	unreachableSince map[string]time.Time // by node
+	lastSeen         map[string]time.Time // by node
+	quorumLostAt     time.Time            // zero while there is a quorum
+}
+
+// recordChildRestarts emits an event when Patroni, HAProxy or PgBouncer has restarted.
+func (r *eventRecorder) recordChildRestarts(n *Daemon) {
+	if r.pids == nil {
+		r.pids = map[string]int{}
+	}
+	for _, p := range n.programs.Children() {
+		st := p.Status()
+		old := r.pids[st.Name]
+		if st.PID == 0 || st.PID == old {
+			continue
+		}
+		r.pids[st.Name] = st.PID
+		if old != 0 {
+			n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "%s was started again, as process %d instead of %d%s", st.Name, st.PID, old, api.Paren(st.Reason))
+		}
+	}
+}
+
+// recordPeerChanges tracks which members are reachable. Only the leader emits events.
+func (r *eventRecorder) recordPeerChanges(n *Daemon, members []cluster.Member, isLeader bool, now time.Time) {
+	if r.unreachableSince == nil {
+		r.unreachableSince, r.lastSeen = map[string]time.Time{}, map[string]time.Time{}
+	}
+	recent := n.Peers.Lately()
+	for _, m := range members {
+		if m.Name == n.Config.Name || m.State != cluster.StateMember {
+			continue
+		}
+		_, reachable := recent[m.Name]
+		since, wasUnreachable := r.unreachableSince[m.Name]
+		switch {
+		case reachable && wasUnreachable:
+			delete(r.unreachableSince, m.Name)
+			if isLeader {
+				n.Event(api.EventFault, m.Name, api.ActorPgha, "pgha on %s answers again, after %s", m.Name, now.Sub(since).Round(time.Second))
+			}
+		case !reachable && !wasUnreachable && !r.lastSeen[m.Name].IsZero():
+			r.unreachableSince[m.Name] = r.lastSeen[m.Name]
+			if isLeader {
+				n.Event(api.EventFault, m.Name, api.ActorPgha, "pgha on %s does not answer", m.Name)
+			}
+		}
+		if reachable {
+			r.lastSeen[m.Name] = recent[m.Name].At
+		}
+	}
+}
+
+// recordQuorumLoss emits an event about a quorum loss once the quorum is back.
+func (r *eventRecorder) recordQuorumLoss(n *Daemon, st embedded.Status, now time.Time) {
+	switch {
+	case !st.HasLeader && r.quorumLostAt.IsZero():
+		r.quorumLostAt = now
+	case st.HasLeader && !r.quorumLostAt.IsZero():
+		if outage := now.Sub(r.quorumLostAt); outage > minReportedQuorumLoss && st.IsLeader {
+			n.Event(api.EventFault, "", api.ActorPgha, "etcd has a majority again; it had none for %s", outage.Round(time.Second))
+		}
+		r.quorumLostAt = time.Time{}
+	}
+}

@@ -1,0 +1,30 @@
+package daemon
+
+import (
+	"pgha/internal/daemon/contact"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node/programs"
+)
+
+// openHeartbeat prepares the heartbeat process, which every node has.
+func (n *Daemon) openHeartbeat() (err error) {
+	host := contact.Host{Log: n.opts.Log, Program: n.image.Installed, OOM: programs.HeartScore()}
+	if n.Config.Role == cluster.RoleData {
+		host.Heard = func(status gate.News) {
+			if n.keeper != nil { // nil until Run
+				n.keeper.Gate.Heard(status)
+			}
+		}
+	}
+	n.heartbeat, err = contact.New(n.Node, host)
+	return err
+}
+
+// heartbeatConfigFunc returns the function with which the gate configures the heartbeat process, or nil if there is no such process.
+func (n *Daemon) heartbeatConfigFunc() func(gate.Orders) {
+	if n.heartbeat == nil {
+		return nil
+	}
+	return n.heartbeat.Obey
+}
