@@ -126,7 +126,7 @@ func TestRemoteAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mux := n.Server.Remote(append(n.members.Endpoints(), node.Members.May("GET /v1/node", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, "secret", nil) })))
+	mux := n.Server.Remote(append(n.members.Endpoints(), node.Members.Allow("GET /v1/node", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, "secret", nil) })))
 	wait.Run(t, func(ctx context.Context) error { return api.Serve(ctx, l, mux, discardLog()) })
 
 	for _, tc := range []struct {
@@ -145,7 +145,7 @@ func TestRemoteAPI(t *testing.T) {
 		{"another cluster's node", pinned(foreign.Certs.ClientConfig(nil).GetClientCertificate), testMembers(), "bad certificate"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			n.Remember(node.World{Members: tc.members})
+			n.SetWorld(node.World{Members: tc.members})
 			c := &http.Client{Transport: &http.Transport{TLSClientConfig: tc.conf, DisableKeepAlives: true}}
 			var got string
 			err := api.Call(t.Context(), c, http.MethodGet, "https://"+l.Addr().String()+"/v1/node", nil, &got)
@@ -234,7 +234,7 @@ func TestMarkBootstrapped(t *testing.T) {
 	if s, err := config.LoadState(n.Paths); err != nil || !s.Founded {
 		t.Errorf("state is %+v, %v", s, err)
 	}
-	n.Remember(node.World{Members: testMembers()})
+	n.SetWorld(node.World{Members: testMembers()})
 	c := n.etcdConfig(nil)
 	if c.Bootstrap {
 		t.Error("a cluster that exists would be begun again")
@@ -250,7 +250,7 @@ func TestMarkBootstrapped(t *testing.T) {
 
 func TestAdmitAddsMemberOnce(t *testing.T) {
 	n := openTestDaemon(t)
-	n.Remember(node.World{Members: testMembers()[:1:1]})
+	n.SetWorld(node.World{Members: testMembers()[:1:1]})
 	before := n.World()
 	n.members.Admit(testMembers()[1])
 	n.members.Admit(testMembers()[1])
@@ -261,7 +261,7 @@ func TestAdmitAddsMemberOnce(t *testing.T) {
 		t.Error("an earlier snapshot has changed")
 	}
 	select {
-	case <-n.Woken():
+	case <-n.Wakeups():
 	default:
 		t.Error("the reconciler was not woken")
 	}

@@ -19,7 +19,7 @@ func TestIsPeer(t *testing.T) {
 		{pki.Identity{ClusterID: "there", Node: "n2", Role: pki.RoleNode}, "of cluster there, this is cluster here"},
 		{pki.Identity{ClusterID: "here", Node: "n2", Role: pki.RolePatroni}, "of role patroni"},
 	} {
-		err := n.IsPeer(tc.id)
+		err := n.VerifyPeer(tc.id)
 		if (tc.want == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), tc.want) {
 			t.Errorf("IsPeer(%v) = %v, want %q", tc.id, err, tc.want)
 		}

@@ -25,7 +25,7 @@ func (n *Daemon) backupHost() backup.Host {
 			if err != nil {
 				return 0, err
 			}
-			c, err := n.Postgres(ctx, self, "postgres")
+			c, err := n.ConnectPostgres(ctx, self, "postgres")
 			if err != nil {
 				return 0, err
 			}
@@ -38,7 +38,7 @@ func (n *Daemon) backupHost() backup.Host {
 
 // backupsHandler lists the backups in the repository for the CLI.
 func (n *Daemon) backupsHandler(w http.ResponseWriter, r *http.Request) {
-	if err := n.NotOnWitness("has no key to the store"); err != nil {
+	if err := n.RequireDataNode("has no key to the store"); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}

@@ -130,10 +130,10 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	}
 	n.Node = node.New(opts.Paths, cfg, state, opts.Log, node.Host{
 		Report: n.report, OutOfService: func() *api.Status { return n.selfFence.OutOfService() }, Etcd: n.localEtcdStatus,
-		Generation: func() uint64 { return n.selfFence.Generation().Number },
-		Stranger:   func() { n.selfFence.Doubt() },
+		Generation:  func() uint64 { return n.selfFence.Generation().Number },
+		OnNotMember: func() { n.selfFence.Doubt() },
 	})
-	n.Pace.Changed = tuneRuntime
+	n.Pacer.OnIdleChange = tuneRuntime
 	n.Server = server.New(n.Node, opts.Log, opts.Bundle)
 	if cfg.Role == cluster.RoleData {
 		n.programs = programs.New(n.Node)
@@ -210,7 +210,7 @@ func Open(opts Options) (*Daemon, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load node certificate: %w", err)
 	}
-	n.Identify(certs)
+	n.SetCerts(certs)
 	if cfg.Role == cluster.RoleData {
 		if err := n.openDataNode(); err != nil {
 			return nil, err
@@ -240,7 +240,7 @@ func (n *Daemon) openDataNode() error {
 	if err != nil {
 		return fmt.Errorf("load sealing key: %w", err)
 	}
-	n.Sealing = &key
+	n.EncryptionKey = &key
 	if err := n.backups.Load(); err != nil {
 		return err
 	}
@@ -283,14 +283,14 @@ func (n *Daemon) components() []component {
 		{"reconcile", n.reconcileLoop},
 		{"lead", n.etcdLeaderLoop},
 		{"compare etcd's members", n.etcdHashCheckLoop},
-		{"watch peers", n.Peers.Loop},
+		{"watch peers", n.Peers.Run},
 		{"meet the others", n.selfFence.Meet},
 		{"stay out of service", n.selfFence.EndService},
 		{"save snapshots", n.recovery.KeepSnapshots},
 		{"watch own membership", n.selfFence.Watch},
 		{"watch firewall", n.firewall.Watch},
 		{"look after the firewall", n.firewall.Run},
-		{"keep events", n.KeepEvents},
+		{"keep events", n.RunEventWriter},
 		{"prove this version", n.upgrades.Prove},
 		{"renew the unit", n.upgrades.RenewUnit},
 		{"watch the installed program", n.upgrades.WatchInstalled},
@@ -445,8 +445,8 @@ func (n *Daemon) reportPermissionRepairs() {
 
 // loadSavedState reads the state that an earlier daemon left on disk.
 func (n *Daemon) loadSavedState() {
-	n.LoadRoster()
-	n.Problem(api.CodeStateCache, n.LoadKnown())
+	n.LoadMemberCache()
+	n.Problem(api.CodeStateCache, n.LoadKnownState())
 	n.loadHashMismatch()
 }
 
@@ -467,7 +467,7 @@ func (n *Daemon) stop(requested bool, reason systemd.StopReason) error {
 		defer cancel()
 		err = errors.Join(n.programs.Stop(ctx), n.heartbeat.Stop(ctx))
 	}
-	err = errors.Join(err, n.SaveEvents())
+	err = errors.Join(err, n.FlushEvents())
 	if s := n.etcd.Load(); s != nil {
 		n.setEtcd(nil)
 		s.Stop()

@@ -15,7 +15,7 @@ func TestDescribeQuorumWait(t *testing.T) {
 	if got := n.describeQuorumWait(); got != "starting this member" {
 		t.Errorf("nothing is known: %s", got)
 	}
-	n.Remember(node.World{Members: testMembers()})
+	n.SetWorld(node.World{Members: testMembers()})
 	if got := n.describeQuorumWait(); got != "a majority of its voters must be up (n1, n2, w)" {
 		t.Errorf("of three: %s", got)
 	}

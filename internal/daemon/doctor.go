@@ -27,7 +27,7 @@ const (
 )
 
 // examineTask collects diagnostics from one node.
-var examineTask = node.Task[node.None, json.RawMessage]{Name: "examine", Method: http.MethodGet, Path: pathDoctor + "/node", Limit: examineTimeout + time.Second, Witness: true}
+var examineTask = node.Task[node.None, json.RawMessage]{Name: "examine", Method: http.MethodGet, Path: pathDoctor + "/node", Timeout: examineTimeout + time.Second, RunsOnWitness: true}
 
 // Doctor runs diagnostics. Its results are sent as JSON.
 type Doctor interface {
@@ -130,7 +130,7 @@ func (n *Daemon) examine(ctx context.Context, _ node.None) (json.RawMessage, err
 // Examinations collects diagnostics from the named nodes, or from all if none is named.
 func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examinations, error) {
 	all := n.World().Members
-	if !node.Includes(all, n.Config.Name) { // the member list is not known yet
+	if !node.HasMember(all, n.Config.Name) { // the member list is not known yet
 		all = append(slices.Clone(all), cluster.Member{Name: n.Config.Name, Role: n.Config.Role, Addr: n.Config.Address, Ports: n.Config.Ports})
 	}
 	targets := all
@@ -139,7 +139,7 @@ func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 		for _, name := range names {
 			i := slices.IndexFunc(all, func(m cluster.Member) bool { return m.Name == name })
 			if i < 0 {
-				return api.Examinations{}, cluster.Refusal(cluster.CodeNoMember, "the cluster has no member %q: it has %s", name, strings.Join(node.Names(all), ", "))
+				return api.Examinations{}, cluster.Refusal(cluster.CodeNoMember, "the cluster has no member %q: it has %s", name, strings.Join(node.MemberNames(all), ", "))
 			}
 			targets = append(targets, all[i])
 		}
@@ -147,7 +147,7 @@ func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 	out := api.Examinations{Members: all, Nodes: map[string]api.Examination{}}
 	var wg sync.WaitGroup
 	wg.Go(func() { out.Status = n.Status(ctx) })
-	answers := examineTask.OnThese(ctx, n.Node, targets, node.None{})
+	answers := examineTask.RunOnMembers(ctx, n.Node, targets, node.None{})
 	wg.Wait()
 	for name, a := range answers {
 		e := api.Examination{Facts: a.Value}

@@ -15,12 +15,12 @@ import (
 // endpoints returns all endpoints of this node: for the network, and for root on the local socket.
 func (n *Daemon) endpoints() []node.Endpoint {
 	return slices.Concat(n.Server.Endpoints(), n.firewall.Endpoints(n.Node), n.members.Endpoints(), n.settings.Endpoints(), n.secrets.Endpoints(), n.upgrades.Endpoints(), n.selfFence.Endpoints(), n.recovery.Endpoints(), n.restores.Endpoints(), n.restores.RelayEndpoints(), n.backups.Endpoints(), []node.Endpoint{
-		node.Members.May("GET "+api.PathNode, n.nodeHandler),
-		node.Members.May("GET "+api.PathAlive, n.aliveHandler),
-		node.Readers.May("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
-		node.Scrapers.May("GET "+api.PathMetrics, n.metricsHandler),
-		node.Readers.May("GET "+api.PathHistory, n.historyHandler),
-		node.Readers.May("GET "+pathDoctor, n.doctorHandler),
+		node.Members.Allow("GET "+api.PathNode, n.nodeHandler),
+		node.Members.Allow("GET "+api.PathAlive, n.aliveHandler),
+		node.Readers.Allow("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
+		node.Scrapers.Allow("GET "+api.PathMetrics, n.metricsHandler),
+		node.Readers.Allow("GET "+api.PathHistory, n.historyHandler),
+		node.Readers.Allow("GET "+pathDoctor, n.doctorHandler),
 		examineTask.Endpoint(n.Node, node.Members),
 		n.keeper.Endpoint(n.Node),
 		switchover.CheckpointTask.Endpoint(n.Node, node.DataMembers),
@@ -28,30 +28,30 @@ func (n *Daemon) endpoints() []node.Endpoint {
 		programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers),
 		n.TaskEndpoint(),
 
-		node.Operator.May("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
-		node.Operator.May("GET "+api.PathNode, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.report(r.Context()), nil) }),
-		node.Operator.May("GET "+api.PathHistory, n.historyHandler),
-		node.Operator.May("POST /v1/failover", n.failoverPlanHandler),
-		node.Operator.May("POST /v1/operations/{kind}", n.operationHandler),
-		node.Operator.May("DELETE /v1/operations/{id}", n.interruptHandler),
-		node.Operator.May("GET "+api.PathEtcd, n.etcdHandler),
-		node.Operator.May("GET "+api.PathMetrics, n.metricsHandler),
-		node.Operator.May("GET /v1/packages", n.packagesHandler),
-		node.Operator.May("GET /v1/databases", func(w http.ResponseWriter, r *http.Request) {
+		node.Operator.Allow("GET /v1/status", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.Status(r.Context()), nil) }),
+		node.Operator.Allow("GET "+api.PathNode, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, n.report(r.Context()), nil) }),
+		node.Operator.Allow("GET "+api.PathHistory, n.historyHandler),
+		node.Operator.Allow("POST /v1/failover", n.failoverPlanHandler),
+		node.Operator.Allow("POST /v1/operations/{kind}", n.operationHandler),
+		node.Operator.Allow("DELETE /v1/operations/{id}", n.interruptHandler),
+		node.Operator.Allow("GET "+api.PathEtcd, n.etcdHandler),
+		node.Operator.Allow("GET "+api.PathMetrics, n.metricsHandler),
+		node.Operator.Allow("GET /v1/packages", n.packagesHandler),
+		node.Operator.Allow("GET /v1/databases", func(w http.ResponseWriter, r *http.Request) {
 			out, err := database.Databases(r.Context(), n.Node)
 			api.Reply(w, out, err)
 		}),
-		node.Operator.May("GET /v1/users", func(w http.ResponseWriter, r *http.Request) {
+		node.Operator.Allow("GET /v1/users", func(w http.ResponseWriter, r *http.Request) {
 			out, err := database.Users(r.Context(), n.Node)
 			api.Reply(w, out, err)
 		}),
-		node.Operator.May("GET /v1/collations", func(w http.ResponseWriter, r *http.Request) {
+		node.Operator.Allow("GET /v1/collations", func(w http.ResponseWriter, r *http.Request) {
 			out, err := reindex.List(r.Context(), n.Node)
 			api.Reply(w, out, err)
 		}),
-		node.Operator.May("GET "+api.PathBackups, n.backupsHandler),
-		node.Operator.May("GET "+pathDoctor, n.doctorHandler),
-		node.Operator.May("GET "+api.PathExaminations, n.examinationsHandler),
+		node.Operator.Allow("GET "+api.PathBackups, n.backupsHandler),
+		node.Operator.Allow("GET "+pathDoctor, n.doctorHandler),
+		node.Operator.Allow("GET "+api.PathExaminations, n.examinationsHandler),
 	})
 }
 
@@ -59,7 +59,7 @@ func (n *Daemon) endpoints() []node.Endpoint {
 func Endpoints() []string {
 	var out []string
 	for _, e := range new(Daemon).endpoints() {
-		if e.Who != node.Operator {
+		if e.Access != node.Operator {
 			out = append(out, e.Pattern)
 		}
 	}

@@ -112,10 +112,10 @@ var errEtcdFatal = errors.New("etcd met a fatal error")
 // setEtcd publishes the running member to all components; nil means none runs.
 func (n *Daemon) setEtcd(srv *embedded.Server) {
 	if srv != nil { // first, so that a visible member always has its store
-		n.UseEtcd(srv.Client(), cluster.NewStore(srv.Client(), n.State.ClusterID).WithKey(n.Sealing))
+		n.SetEtcd(srv.Client(), cluster.NewStore(srv.Client(), n.State.ClusterID).WithKey(n.EncryptionKey))
 	}
 	if n.etcd.Store(srv); srv == nil {
-		n.UseEtcd(nil, nil)
+		n.SetEtcd(nil, nil)
 	}
 }
 
@@ -157,7 +157,7 @@ func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal 
 // waitEtcdReady waits for a leader, writes the cluster record on the bootstrap node's first start, and unblocks the rest of the node.
 func (n *Daemon) waitEtcdReady(ctx context.Context, srv *embedded.Server) error {
 	n.SetEtcdState("waiting for a majority")
-	n.SetWaiting("waiting for etcd: " + n.describeQuorumWait())
+	n.SetWaitReason("waiting for etcd: " + n.describeQuorumWait())
 	for {
 		waitCtx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		err := srv.WaitReady(waitCtx)
@@ -169,7 +169,7 @@ func (n *Daemon) waitEtcdReady(ctx context.Context, srv *embedded.Server) error 
 			return nil
 		}
 		n.Problem(api.CodeEtcd, err)
-		n.TellWaiting()
+		n.ReportQuorumWait()
 	}
 	n.Problem(api.CodeQuorumWait, nil)
 	for n.State.Founder {
@@ -190,7 +190,7 @@ func (n *Daemon) waitEtcdReady(ctx context.Context, srv *embedded.Server) error 
 	}
 	n.Problem(api.CodeEtcd, nil)
 	n.SetEtcdState(node.EtcdRunning)
-	n.SetWaiting("reading the cluster's state")
+	n.SetWaitReason("reading the cluster's state")
 	n.Wake()
 	n.keeper.WatchEtcd(ctx, srv.Client())
 	return n.watchKeys(ctx, srv)
@@ -211,7 +211,7 @@ func (n *Daemon) etcdConfig(fatal chan<- error) embedded.Config {
 			default:
 			}
 		},
-		Due: func(last time.Time) bool { return n.Pace.Due(node.Sockets, last) },
+		Due: func(last time.Time) bool { return n.Pacer.IsDue(node.SocketScanInterval, last) },
 		Log: n.opts.Log,
 	}
 	c.PatroniPrefix = patroni.Prefix(n.Config.Cluster)

@@ -190,7 +190,7 @@ func (n *Daemon) compareEtcdHashes(ctx context.Context, srv *embedded.Server, el
 
 // hasMixedVersions reports whether a reachable node runs another version of pgha, which may hash different data.
 func (n *Daemon) hasMixedVersions() bool {
-	for _, r := range n.Peers.Lately() {
+	for _, r := range n.Peers.RecentReports() {
 		if r.Name != n.Config.Name && r.Version != api.Version {
 			return true
 		}
@@ -268,5 +268,5 @@ func (n *Daemon) setHashMismatch(ctx context.Context, reason string) {
 	} else if err = os.Remove(n.Paths.EtcdDiffers()); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}
-	n.PartProblem(ctx, api.CodeEtcdMismatchFile, err)
+	n.ProblemContext(ctx, api.CodeEtcdMismatchFile, err)
 }

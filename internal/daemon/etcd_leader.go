@@ -26,7 +26,7 @@ const (
 // members that never started, and keeps Raft leadership off the primary's host.
 func (n *Daemon) etcdLeaderLoop(ctx context.Context) error {
 	d := leaderDuties{n: n, nextDefrag: time.Now().Add(defragInterval)}
-	for node.Each(ctx, leaderInterval) {
+	for node.WaitTick(ctx, leaderInterval) {
 		passCtx, cancel := context.WithTimeout(ctx, leaderPassTimeout)
 		err := d.runPass(passCtx)
 		cancel()
@@ -60,7 +60,7 @@ func (d *leaderDuties) runPass(ctx context.Context) error {
 		return nil // runEtcd reports it
 	}
 	if d.n.Config.Role != cluster.RoleData { // data nodes get better and earlier signals from PostgreSQL and the gate
-		d.n.Pace.See(node.Sight{Leader: d.n.World().View.Leader, Late: !st.HasLeader, Silent: d.n.Peers.Silent()})
+		d.n.Pacer.Observe(node.Sample{Leader: d.n.World().View.Leader, Late: !st.HasLeader, Unreachable: d.n.Peers.UnreachableCount()})
 	}
 	d.recorder.recordQuorumLoss(d.n, st, time.Now())
 	d.recorder.recordPeerChanges(d.n, d.n.World().Members, st.IsLeader, time.Now())
@@ -174,7 +174,7 @@ func (d *leaderDuties) reconcileMembership(ctx context.Context, srv *embedded.Se
 // memberProgress returns the members that answered recently and their applied indexes.
 func (d *leaderDuties) memberProgress(st embedded.Status) (reachable map[uint64]bool, applied map[uint64]uint64) {
 	reachable, applied = map[uint64]bool{st.MemberID: true}, map[uint64]uint64{st.MemberID: st.Applied}
-	for _, r := range d.n.Peers.Lately() {
+	for _, r := range d.n.Peers.RecentReports() {
 		if r.Etcd.MemberID != 0 {
 			reachable[r.Etcd.MemberID], applied[r.Etcd.MemberID] = true, r.Etcd.Applied
 		}
@@ -258,7 +258,7 @@ func (d *leaderDuties) removeAbandonedJoins(ctx context.Context, srv *embedded.S
 func (d *leaderDuties) placeLeader(ctx context.Context, srv *embedded.Server, st embedded.Status) error {
 	damaged := d.n.hashMismatchReason() != ""
 	w := d.n.World()
-	if (!w.Viewed || w.View.Leader == "") && !damaged {
+	if (!w.ViewFresh || w.View.Leader == "") && !damaged {
 		return nil
 	}
 	o := embedded.PlacementObservation{
@@ -284,7 +284,7 @@ func (d *leaderDuties) isFollowing(ctx context.Context, st embedded.Status, id u
 	if !ok {
 		return false
 	}
-	etcd := d.n.Peers.Ask(ctx, []cluster.Member{m})[m.Name].Etcd
+	etcd := d.n.Peers.FetchReports(ctx, []cluster.Member{m})[m.Name].Etcd
 	return etcd.MemberID == id && etcd.HasLeader
 }
 
@@ -295,7 +295,7 @@ const etcdCatchUpTimeout = 10 * time.Second
 // right after a start: see isFollowing.
 func (n *Daemon) aliveHandler(w http.ResponseWriter, _ *http.Request) {
 	var err error
-	if n.World().ViewedAt.IsZero() && time.Since(n.started) < etcdCatchUpTimeout {
+	if n.World().ViewReadAt.IsZero() && time.Since(n.started) < etcdCatchUpTimeout {
 		err = errors.New("pgha has just started here")
 	}
 	api.Reply(w, api.AliveAnswer{At: time.Now()}, err)
@@ -312,5 +312,5 @@ func (d *leaderDuties) reclaimEtcdSpace(ctx context.Context, srv *embedded.Serve
 	for _, alarm := range cleared {
 		d.n.Event(api.EventFault, d.n.Config.Name, api.ActorPgha, "etcd took no writes for the alarm %s; it does again", alarm)
 	}
-	d.n.PartProblem(ctx, api.CodeEtcdSpace, err)
+	d.n.ProblemContext(ctx, api.CodeEtcdSpace, err)
 }

@@ -20,11 +20,11 @@ func TestJoinIsAnnouncedOnce(t *testing.T) {
 		stale = *m
 		return nil
 	}))
-	f.n.Remember(node.World{Members: []cluster.Member{stale}})
+	f.n.SetWorld(node.World{Members: []cluster.Member{stale}})
 	for range 3 {
 		f.must((&leaderDuties{n: f.n}).updateOwnMember(ctx, store))
 	}
-	f.must(f.n.SaveEvents())
+	f.must(f.n.FlushEvents())
 	events, _, err := f.n.Events(ctx, time.Time{}, 100)
 	f.must(err)
 	count := 0

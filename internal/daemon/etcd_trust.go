@@ -44,7 +44,7 @@ func (n *Daemon) etcdTrustMismatch() string {
 // etcdTrustLoop restarts the local etcd member when its trusted CAs differ from the cluster's: one node at a time, and only if a
 // quorum remains.
 func (n *Daemon) etcdTrustLoop(ctx context.Context) error {
-	for node.Each(ctx, time.Second) {
+	for node.WaitTick(ctx, time.Second) {
 		srv := n.etcd.Load()
 		if srv == nil {
 			continue
@@ -56,7 +56,7 @@ func (n *Daemon) etcdTrustLoop(ctx context.Context) error {
 		n.mu.Lock()
 		n.etcdRestartBlocker = reason
 		n.mu.Unlock()
-		n.PartProblem(ctx, api.CodeEtcdRestart, err)
+		n.ProblemContext(ctx, api.CodeEtcdRestart, err)
 	}
 	return nil
 }
@@ -99,7 +99,7 @@ func (n *Daemon) tryRestartEtcd(ctx context.Context, srv *embedded.Server) (stri
 	}
 	healthy := map[uint64]bool{st.MemberID: true}
 	// Query the peers now: a cached answer may be from a node that has since gone down.
-	for _, r := range n.Peers.Ask(callCtx, n.World().Members) {
+	for _, r := range n.Peers.FetchReports(callCtx, n.World().Members) {
 		healthy[r.Etcd.MemberID] = r.Etcd.HasLeader
 	}
 	for _, m := range st.Members {

@@ -34,7 +34,7 @@ const etcdViewTimeout = 3 * time.Second
 func (n *Daemon) etcdView(ctx context.Context) (v api.EtcdView, err error) {
 	srv := n.etcd.Load()
 	if srv == nil {
-		return v, n.NotReady()
+		return v, n.NotReadyError()
 	}
 	ctx, cancel := context.WithTimeout(ctx, etcdViewTimeout)
 	defer cancel()

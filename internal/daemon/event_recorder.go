@@ -45,7 +45,7 @@ func (r *eventRecorder) recordPeerChanges(n *Daemon, members []cluster.Member, i
 	if r.unreachableSince == nil {
 		r.unreachableSince, r.lastSeen = map[string]time.Time{}, map[string]time.Time{}
 	}
-	recent := n.Peers.Lately()
+	recent := n.Peers.RecentReports()
 	for _, m := range members {
 		if m.Name == n.Config.Name || m.State != cluster.StateMember {
 			continue

@@ -15,7 +15,7 @@ func TestRecordPeerChanges(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newBareDaemon(config.File{Name: "n1"})
 		n.Paths = tempPaths(t)
-		n.Peers.Heard(map[string]api.Report{"n2": {Name: "n2", At: time.Now()}})
+		n.Peers.RecordReports(map[string]api.Report{"n2": {Name: "n2", At: time.Now()}})
 		members := []cluster.Member{{Name: "n1", State: cluster.StateMember}, {Name: "n2", State: cluster.StateMember}, {Name: "n3", State: cluster.StateJoining}}
 		var recorder eventRecorder
 		expectEvents := func(want int) {
@@ -26,12 +26,12 @@ func TestRecordPeerChanges(t *testing.T) {
 		}
 		recorder.recordPeerChanges(n, members, false, time.Now())
 		expectEvents(0)
-		n.Peers.Heard(map[string]api.Report{"n2": {Name: "n2", At: time.Now().Add(-time.Minute)}})
+		n.Peers.RecordReports(map[string]api.Report{"n2": {Name: "n2", At: time.Now().Add(-time.Minute)}})
 		recorder.recordPeerChanges(n, members, true, time.Now())
 		expectEvents(1)
 		recorder.recordPeerChanges(n, members, true, time.Now())
 		expectEvents(1)
-		n.Peers.Heard(map[string]api.Report{"n2": {Name: "n2", At: time.Now()}})
+		n.Peers.RecordReports(map[string]api.Report{"n2": {Name: "n2", At: time.Now()}})
 		recorder.recordPeerChanges(n, members, true, time.Now())
 		expectEvents(2)
 	})

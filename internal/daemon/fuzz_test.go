@@ -93,8 +93,8 @@ func FuzzRemoteAPI(f *testing.F) {
 		d.Config = n.Config
 		n = d
 		n.image.Installed = binary
-		n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
-		all = slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who == node.Operator })
+		n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
+		all = slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Access == node.Operator })
 		mux = n.Server.Remote(all)
 	}
 	setDaemon(n)
@@ -123,7 +123,7 @@ func FuzzRemoteAPI(f *testing.F) {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
 		checkResponse(t, e.Pattern, w)
-		if allowed := e.Who == node.Anyone || caller == 1 || caller == 2 && e.Who != node.DataMembers || caller == 3 && e.Who == node.Nodes; !allowed && w.Code != http.StatusForbidden && w.Code < 300 {
+		if allowed := e.Access == node.Anyone || caller == 1 || caller == 2 && e.Access != node.DataMembers || caller == 3 && e.Access == node.Nodes; !allowed && w.Code != http.StatusForbidden && w.Code < 300 {
 			t.Errorf("%s answers caller %d with %d: %s", e.Pattern, caller, w.Code, w.Body)
 		}
 		// Reset the state, so that one input does not affect the next.
@@ -144,8 +144,8 @@ func FuzzRemoteAPI(f *testing.F) {
 // FuzzLocalAPI calls every endpoint of the unix socket. Only root can use it, but requests must still be validated.
 func FuzzLocalAPI(f *testing.F) {
 	n := openTestDaemon(f)
-	n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
-	all := slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Who != node.Operator })
+	n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
+	all := slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Access != node.Operator })
 	mux := server.Local(all)
 	for i, e := range all {
 		for _, body := range []string{"", "{}", `{"role":"data","ttl":-1,"uses":99999999}`, `{"to":"n2"}`, `{"changes":[{"key":"profile","value":"wide"}]}`, `{"file":"../x"}`, "["} {
@@ -189,7 +189,7 @@ func FuzzCredentials(f *testing.F) {
 	n := openTestDaemon(f)
 	const token = "right-token"
 	sum := sha256.Sum256([]byte(token))
-	n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
+	n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings, Credentials: map[cluster.CredentialKind]cluster.Credential{
 		cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: "no bcrypt: none is right"},
 		cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: hex.EncodeToString(sum[:])},
 	}})
@@ -247,7 +247,7 @@ func sameToken(a, b string) bool {
 // FuzzOperation fuzzes operation requests. Without etcd, each must fail before it acts.
 func FuzzOperation(f *testing.F) {
 	n := openTestDaemon(f)
-	n.Remember(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
+	n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
 	for _, kind := range n.runner.Names() {
 		for _, body := range []string{"", "{}", "[]", `{"name":"n2"}`, `{"node":"n2","force":true}`, `{"changes":[{"key":"async","value":"maybe"}]}`, `{"user":"app","password":"x"}`} {
 			f.Add(kind, []byte(body))

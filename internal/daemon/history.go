@@ -80,7 +80,7 @@ func (n *Daemon) takeSample(ctx context.Context, last postgres.Stats) (measureme
 	case postgres.Primary:
 		s.Role, s.LagBytes = api.Primary, maxReplicaLag(p.Replicas)
 	case postgres.Recovery:
-		reports := n.Peers.Lately()
+		reports := n.Peers.RecentReports()
 		s.Role, s.LagBytes, s.primaryLSN = api.Replica, receiveLag(p.ReceivedLSN, reports), primaryLSN(reports)
 	default:
 		return s, postgres.Stats{} // PostgreSQL would not answer

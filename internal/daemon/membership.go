@@ -67,7 +67,7 @@ func (n *Daemon) collectMemberTraces(ctx context.Context) member.Traces {
 	if n.Config.Role != cluster.RoleData {
 		return t
 	}
-	ctx, cancel := context.WithTimeout(ctx, node.AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
 	defer cancel()
 	if stats, err := n.programs.Runtime.ShowStat(ctx); err == nil {
 		for _, s := range stats {
@@ -77,7 +77,7 @@ func (n *Daemon) collectMemberTraces(ctx context.Context) member.Traces {
 			}
 		}
 	}
-	c, err := n.LocalPostgres(ctx)
+	c, err := n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return t
 	}

@@ -116,7 +116,7 @@ func (f etcdFixture) setReachable(names ...string) {
 		// Dated in the future, because the test never polls the peers.
 		reports[name] = api.Report{At: time.Now().Add(time.Hour), Etcd: api.EtcdReport{MemberID: f.memberID(name)}}
 	}
-	f.n.Peers.Heard(reports)
+	f.n.Peers.RecordReports(reports)
 }
 
 // describeMembers formats the member list and etcd's members. Learners get a question mark.
@@ -260,7 +260,7 @@ func TestRemoveMemberDuringLeaderPlacement(t *testing.T) {
 	nodes, _, err := mustStore(t, f.n).Members(f.newContext())
 	f.must(err)
 	nodes[1].Ports.API = netip.MustParseAddrPort(n2.Listener.Addr().String()).Port()
-	f.n.Remember(node.World{Members: nodes, Viewed: true, View: patroni.ClusterView{Leader: "n1"}})
+	f.n.SetWorld(node.World{Members: nodes, ViewFresh: true, View: patroni.ClusterView{Leader: "n1"}})
 	f.setReachable("n3")
 	var placed atomic.Bool
 	wait.Run(t, func(ctx context.Context) error {
@@ -275,7 +275,7 @@ func TestRemoveMemberDuringLeaderPlacement(t *testing.T) {
 					st.Members[i].ClientURL = "https://127.0.0.1:2379" // only n2 looks like a witness
 				}
 			}
-			f.n.Peers.Ask(ctx, nodes[1:2])
+			f.n.Peers.FetchReports(ctx, nodes[1:2])
 			_ = (&leaderDuties{n: f.n}).placeLeader(ctx, n1, st) // fails once n2 is removed
 		}
 		return nil
@@ -325,7 +325,7 @@ func TestMemberLeaveAPI(t *testing.T) {
 		f.must(err)
 		pair, err := tls.X509KeyPair(cert, key)
 		f.must(err)
-		conf := f.n.Certs.ClientConfig(f.n.IsPeer)
+		conf := f.n.Certs.ClientConfig(f.n.VerifyPeer)
 		conf.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &pair, nil }
 		return &http.Client{Transport: &http.Transport{TLSClientConfig: conf, DisableKeepAlives: true}}
 	}
@@ -375,6 +375,6 @@ func TestMemberLeaveAPI(t *testing.T) {
 		if got, want := f.describeMembers(), "n1 n3 n4, etcd n1 n3 n4?"; got != want {
 			t.Errorf("%s has left %q, want %q", name, got, want)
 		}
-		f.n.Remember(node.World{Members: []cluster.Member{f.n.selfMember()}})
+		f.n.SetWorld(node.World{Members: []cluster.Member{f.n.selfMember()}})
 	}
 }

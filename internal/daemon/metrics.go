@@ -68,7 +68,7 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) e
 	if len(self.Trusted) > 0 {
 		a.Set("pgha_certificate_expiry_timestamp_seconds", unixSeconds(self.Trusted[0].NotAfter), "ca")
 	}
-	if n.Config.Role == cluster.RoleData && self.Postgres.State != node.NoPatroni {
+	if n.Config.Role == cluster.RoleData && self.Postgres.State != node.StatePatroniUnreachable {
 		a.Is("pgha_postgres_pending_restart", self.Postgres.PendingRestart)
 	}
 	if n.Config.Role == cluster.RoleData {
@@ -78,11 +78,11 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) e
 		a.Is("pgha_postgres_writes_blocked", blocked)
 		a.Set("pgha_postgres_replay_stalled_seconds", float64(self.Postgres.Evidence.ReplayStalled()))
 	}
-	w, reports := n.World(), n.Peers.Lately()
+	w, reports := n.World(), n.Peers.RecentReports()
 	s := api.Status{Health: api.Unknown, Conditions: self.Conditions}
 	if n.selfFence.MayServe() {
 		reports[n.Config.Name] = self
-		s = n.Judge(ctx, w, reports)
+		s = n.EvaluateStatus(ctx, w, reports)
 	}
 	a.OneOf("pgha_cluster_health", strings.ReplaceAll(s.Health.String(), " ", "_"), "healthy", "degraded", "no_leader", "unknown")
 	active := map[[3]string]float64{} // subjects are unbounded, so they are counted and not made a label
@@ -130,7 +130,7 @@ func (n *Daemon) collectEtcdMetrics(ctx context.Context, a *metrics.Answer) erro
 		return fmt.Errorf("ask etcd: %w", err)
 	}
 	up := map[uint64]bool{st.MemberID: true}
-	for _, r := range n.Peers.Lately() {
+	for _, r := range n.Peers.RecentReports() {
 		up[r.Etcd.MemberID] = true
 	}
 	voters, learners, votersUp := 0, 0, 0

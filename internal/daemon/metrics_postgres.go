@@ -69,7 +69,7 @@ func (m *postgresCollector) collectReplication(p postgres.Probe, a *metrics.Answ
 		}
 		return
 	}
-	if lag := receiveLag(p.ReceivedLSN, m.n.Peers.Lately()); lag >= 0 {
+	if lag := receiveLag(p.ReceivedLSN, m.n.Peers.RecentReports()); lag >= 0 {
 		a.Set("pgha_postgres_lag_bytes", float64(lag))
 	}
 	if p.ReplayedLSN > 0 {

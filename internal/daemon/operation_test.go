@@ -124,7 +124,7 @@ func TestOperation(t *testing.T) {
 	}
 
 	n.Config.Role = cluster.RoleWitness
-	n.Remember(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}})
+	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}})
 	setOperations(n, ops.Spec{Name: "data", Needs: ops.DataNode})
 	expectRefusal("data", `null`, cluster.CodeBadRequest, "run it on n1")
 }

@@ -69,7 +69,7 @@ func (n *Daemon) failoverPlanHandler(w http.ResponseWriter, r *http.Request) {
 
 // packagesHandler serves the package report to the CLI.
 func (n *Daemon) packagesHandler(w http.ResponseWriter, r *http.Request) {
-	if err := n.NotOnWitness("has none of these packages"); err != nil {
+	if err := n.RequireDataNode("has none of these packages"); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}

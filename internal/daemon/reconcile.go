@@ -33,8 +33,8 @@ func (n *Daemon) reconcileLoop(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.Woken():
-		case <-time.After(n.Pace.Of(node.Rounds)):
+		case <-n.Wakeups():
+		case <-time.After(n.Pacer.Interval(node.ReconcileInterval)):
 		}
 	}
 }
@@ -75,9 +75,9 @@ func (n *Daemon) reconcile(ctx context.Context) {
 	n.runSteps(ctx, n.commonSteps(ctx, w))
 	if n.Config.Role != cluster.RoleData {
 		if err == nil {
-			n.SetWaiting("")
+			n.SetWaitReason("")
 		}
-		n.PartProblem(ctx, api.CodeRotation, n.secrets.Confirm(ctx, w))
+		n.ProblemContext(ctx, api.CodeRotation, n.secrets.Confirm(ctx, w))
 		return
 	}
 	failed := n.runSteps(ctx, n.dataSteps(ctx, w))
@@ -92,11 +92,11 @@ func (n *Daemon) reconcile(ctx context.Context) {
 // Any write triggers the next pass.
 func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 	w := n.World()
-	w.Viewed = false
+	w.ViewFresh = false
 	store, err := n.Store()
 	srv := n.etcd.Load()
 	if err != nil || srv == nil {
-		n.Remember(w)
+		n.SetWorld(w)
 		return w, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
@@ -161,13 +161,13 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		if w.View, err = patroni.ParseView(n.Config.Cluster, kvs); err != nil {
 			return err
 		}
-		w.Viewed, w.ViewedAt = true, time.Now()
+		w.ViewFresh, w.ViewReadAt = true, time.Now()
 		return nil
 	}()
 	if err == nil {
-		err = n.SaveRoster(w)
+		err = n.SaveMemberCache(w)
 	}
-	n.Remember(w)
+	n.SetWorld(w)
 	return w, err
 }
 
@@ -216,14 +216,14 @@ func (n *Daemon) recordObserveResult(err error) {
 
 // readSecrets reads the secrets from etcd and updates the copy on disk. A witness has none.
 func (n *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node.World) error {
-	if n.Sealing == nil {
+	if n.EncryptionKey == nil {
 		return nil
 	}
 	encrypted, err := store.SealedSecrets(ctx)
 	if err != nil {
 		return err
 	}
-	secrets, err := cluster.OpenSecrets(*n.Sealing, n.State.ClusterID, encrypted)
+	secrets, err := cluster.OpenSecrets(*n.EncryptionKey, n.State.ClusterID, encrypted)
 	if err != nil {
 		return err
 	}

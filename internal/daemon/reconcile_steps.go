@@ -61,7 +61,7 @@ func (n *Daemon) runSteps(ctx context.Context, steps []reconcileStep) (failed []
 		if err != nil {
 			failed = append(failed, step.part)
 		}
-		n.PartProblem(ctx, step.part, err)
+		n.ProblemContext(ctx, step.part, err)
 	}
 	return failed
 }

@@ -51,7 +51,7 @@ func (n *Daemon) cachedReport(ctx context.Context) api.Recent {
 
 // report collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
 func (n *Daemon) report(ctx context.Context) api.Report {
-	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.Installed(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.Waiting(), Etcd: api.EtcdReport{State: n.EtcdState()}}
+	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.Installed(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.WaitReason(), Etcd: api.EtcdReport{State: n.EtcdState()}}
 	n.mu.Lock()
 	r.Unconfirmed = n.secrets.Unconfirmed()
 	mismatch := n.hashMismatch != ""
@@ -135,7 +135,7 @@ func withProbe(r api.PostgresReport, p postgres.Probe) api.PostgresReport {
 	if p.Kind == postgres.Primary || p.Kind == postgres.Recovery {
 		r.Postmaster = p.PID
 	}
-	if r.State != node.NoPatroni {
+	if r.State != node.StatePatroniUnreachable {
 		return r
 	}
 	switch p.Kind {

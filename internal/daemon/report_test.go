@@ -10,7 +10,7 @@ import (
 
 // A briefly unreachable Patroni does not mean that PostgreSQL is down.
 func TestRoleFromProbeWithoutPatroni(t *testing.T) {
-	noPatroni := api.PostgresReport{State: node.NoPatroni}
+	noPatroni := api.PostgresReport{State: node.StatePatroniUnreachable}
 	for _, tc := range []struct {
 		kind postgres.Kind
 		from api.PostgresReport

@@ -14,43 +14,43 @@ import (
 // registerTasks registers the handlers of the tasks that data nodes send each other.
 func (n *Daemon) registerTasks() {
 	contact.Serve(n.Node)
-	restart.ReloadTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+	restart.ReloadTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.Reload(ctx)
 	})
-	restart.RestartTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+	restart.RestartTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		// Notify the gate first: a primary that stops unexpectedly causes an immediate failover.
 		defer n.holds.Restart()()
 		return none, n.databases.Restart(ctx)
 	})
-	restart.RenewProgramsTask.Serve(n.Node, func(ctx context.Context, _ node.None) (out restart.Renewed, err error) {
+	restart.RenewProgramsTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.Renewed, err error) {
 		out.Parts, err = n.programs.Renew(ctx)
 		return out, err
 	})
-	restart.PackagesTask.Serve(n.Node, func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
-	restart.UpgradePackagesTask.Serve(n.Node, func(ctx context.Context, _ node.None) (out restart.UpgradedPackages, err error) {
+	restart.PackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
+	restart.UpgradePackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.UpgradedPackages, err error) {
 		out.Changed, err = n.programs.UpgradePackages(ctx)
 		return out, err
 	})
-	restart.SetAsideTask.Serve(n.Node, func(ctx context.Context, in restart.SetAsideRequest) (out restart.SetAsideAnswer, err error) {
+	restart.SetAsideTask.Register(n.Node, func(ctx context.Context, in restart.SetAsideRequest) (out restart.SetAsideAnswer, err error) {
 		out.Path, err = n.programs.SetAside(ctx, in.Bytes, in.Primary)
 		return out, err
 	})
-	restart.DiscardTask.Serve(n.Node, func(ctx context.Context, in restart.DiscardRequest) (none node.None, err error) {
+	restart.DiscardTask.Register(n.Node, func(ctx context.Context, in restart.DiscardRequest) (none node.None, err error) {
 		return none, n.programs.Discard(ctx, in.Primary)
 	})
-	switchover.CheckpointTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+	switchover.CheckpointTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		ctx, cancel := context.WithTimeout(ctx, switchover.CheckpointTimeout)
 		defer cancel()
 		return none, n.databases.Checkpoint(ctx)
 	})
-	switchover.HoldTask.Serve(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
+	switchover.HoldTask.Register(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
 		return n.keeper.Hold(ctx, req)
 	})
-	switchover.LetGoTask.Serve(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) { return n.keeper.LetGo(ctx) })
-	settings.PreparePoolerTask.Serve(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
+	switchover.LetGoTask.Register(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) { return n.keeper.LetGo(ctx) })
+	settings.PreparePoolerTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.PreparePooler(ctx)
 	})
-	examineTask.Serve(n.Node, n.examine)
+	examineTask.Register(n.Node, n.examine)
 	n.firewall.Serve()
 	n.programs.Serve(n.Node)
 	n.backups.RegisterTasks()

@@ -21,7 +21,7 @@ func TestTaskRequiresJSONObject(t *testing.T) {
 		r := httptest.NewRequestWithContext(t.Context(), method, path, strings.NewReader(body))
 		r.SetPathValue("task", task)
 		w := httptest.NewRecorder()
-		e.Serve(w, r)
+		e.Handler(w, r)
 		return w.Code, w.Body.String()
 	}
 	for _, e := range []node.Endpoint{n.TaskEndpoint(), programs.TrySettingsTask.Endpoint(n.Node, node.DataMembers)} {

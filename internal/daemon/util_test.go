@@ -22,7 +22,7 @@ func newBareDaemon(cfg config.File) *Daemon {
 // pendingEvents returns the events that are queued because etcd is not running.
 func pendingEvents(t *testing.T, n *Daemon) (events []api.Event) {
 	t.Helper()
-	if err := n.SaveEvents(); err != nil {
+	if err := n.FlushEvents(); err != nil {
 		t.Fatal(err)
 	}
 	if err := fsx.ReadJSON(n.Paths.Events(), &events); err != nil && !errors.Is(err, fs.ErrNotExist) {

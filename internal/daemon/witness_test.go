@@ -40,7 +40,7 @@ func TestWitnessRunsWithoutPostgres(t *testing.T) {
 	n.loadSavedState()
 	world := n.World()
 	world.Members = onLoopback(n, world.Members)
-	n.Remember(world)
+	n.SetWorld(world)
 	ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 	defer cancel()
 	group, ctx := errgroup.WithContext(ctx)
@@ -51,9 +51,9 @@ func TestWitnessRunsWithoutPostgres(t *testing.T) {
 		group.Go(func() error { return p.run(ctx) })
 	}
 	for _, e := range n.endpoints() {
-		if path, ok := strings.CutPrefix(e.Pattern, "GET "); ok && e.Who == node.Operator {
+		if path, ok := strings.CutPrefix(e.Pattern, "GET "); ok && e.Access == node.Operator {
 			w := httptest.NewRecorder()
-			e.Serve(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
+			e.Handler(w, httptest.NewRequestWithContext(ctx, http.MethodGet, path, nil))
 			if w.Code >= 500 && w.Code != http.StatusServiceUnavailable {
 				t.Errorf("%s: %d %s", path, w.Code, w.Body)
 			}

@@ -7,7 +7,7 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// CAFlag is how the present phase is asked for again.
+// CAFlag returns the flag of "pgha rotate ca" that repeats phase p.
 func CAFlag(p cluster.CAPhase) string {
 	switch p {
 	case cluster.CASign:
@@ -18,8 +18,8 @@ func CAFlag(p cluster.CAPhase) string {
 	return ""
 }
 
-// CANext is what an operator does after a phase; "" for nothing.
-func CANext(p cluster.CAPhase) string {
+// CANextStep returns the operator's next step after phase p, or "".
+func CANextStep(p cluster.CAPhase) string {
 	switch p {
 	case cluster.CATrust:
 		return "give every client that checks the server the file that pgha cert ca prints now (it holds both), then run pgha rotate ca --sign"
@@ -29,15 +29,15 @@ func CANext(p cluster.CAPhase) string {
 	return ""
 }
 
-// CAText describes a state.
-func CAText(s *cluster.CAState) string {
-	prints := []string{}
+// DescribeCA describes which CA signs and which CAs are trusted.
+func DescribeCA(s *cluster.CAState) string {
+	fingerprints := []string{}
 	for _, c := range s.Certs {
-		f, _ := pki.Fingerprint(c) // it was parsed
-		prints = append(prints, f)
+		f, _ := pki.Fingerprint(c) // already parsed successfully
+		fingerprints = append(fingerprints, f)
 	}
-	if len(prints) == 1 {
-		return "the CA " + prints[0] + " signs and is trusted alone"
+	if len(fingerprints) == 1 {
+		return "the CA " + fingerprints[0] + " signs and is trusted alone"
 	}
-	return fmt.Sprintf("the CA %s signs, and %s is trusted beside it", prints[0], prints[1])
+	return fmt.Sprintf("the CA %s signs, and %s is trusted beside it", fingerprints[0], fingerprints[1])
 }

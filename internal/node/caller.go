@@ -10,42 +10,39 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// Caller tells which node of this cluster asks, by its certificate alone: it
-// may be on the roster no more.
+// Caller identifies the requesting node by its certificate alone. The node may no longer be a member.
 func (n *Node) Caller(r *http.Request) (pki.Identity, error) {
 	id, err := pki.PeerIdentity(*r.TLS)
 	if err == nil {
-		err = n.IsPeer(id)
+		err = n.VerifyPeer(id)
 	}
 	if err != nil {
-		return pki.Identity{}, NoPeer(err)
+		return pki.Identity{}, NotPeerError(err)
 	}
 	return id, nil
 }
 
-// NoPeer refuses who is no node of this cluster, or none any more.
-func NoPeer(err error) error {
+// NotPeerError returns the refusal for a caller that is not, or is no longer, a node of this cluster.
+func NotPeerError(err error) error {
 	return cluster.Refusal(cluster.CodeNoMember, "this needs the certificate of a node of this cluster: %s", err)
 }
 
-// lifeSlack is by how much a node's certificate may be older than its entry in
-// the roster, for clocks that are set.
-const lifeSlack = 5 * time.Minute
+// joinClockSkew is how far a node's certificate may predate its join time, to allow for clock adjustments.
+const joinClockSkew = 5 * time.Minute
 
-// OfFormerLife says whether a certificate was made before the member of its name has joined.
-func OfFormerLife(leaf *x509.Certificate, m cluster.Member) bool {
-	return pki.IssuedAt(leaf).Add(lifeSlack).Before(m.JoinedAt)
+// IssuedBeforeJoin reports whether leaf was issued before m joined.
+func IssuedBeforeJoin(leaf *x509.Certificate, m cluster.Member) bool {
+	return pki.IssuedAt(leaf).Add(joinClockSkew).Before(m.JoinedAt)
 }
 
-// OfThisLife refuses the certificate of a node that has left, after another has
-// joined under its name.
-func (n *Node) OfThisLife(r *http.Request, name string) error {
+// CheckNotReplaced rejects the certificate of a former member after another node has joined under its name.
+func (n *Node) CheckNotReplaced(r *http.Request, name string) error {
 	for _, m := range n.World().Members {
 		if m.Name != name || len(r.TLS.VerifiedChains) == 0 {
 			continue
 		}
-		if leaf := r.TLS.VerifiedChains[0][0]; OfFormerLife(leaf, m) {
-			return NoPeer(fmt.Errorf("the certificate of %s is of %s, and the node of that name has joined at %s: this host was replaced",
+		if leaf := r.TLS.VerifiedChains[0][0]; IssuedBeforeJoin(leaf, m) {
+			return NotPeerError(fmt.Errorf("the certificate of %s is of %s, and the node of that name has joined at %s: this host was replaced",
 				name, pki.IssuedAt(leaf).UTC().Format(time.RFC3339), m.JoinedAt.UTC().Format(time.RFC3339)))
 		}
 	}

@@ -1,15 +1,12 @@
-// Package node is what everybody holds who works for a node: a part of its daemon, or an
-// operation that an operator asked for. A [Node] knows what the last round has read of the
-// cluster, asks the other members, their Patroni and their PostgreSQL, and tells of events
-// and problems. What only the daemon can say or do, it gives to the node as a [Host].
+// Package node holds the state and clients that all components and operations of the daemon share. A [Node] caches the cluster
+// state from the last reconcile pass, connects to the other members and their Patroni and PostgreSQL, and records events and
+// problems. The daemon supplies its callbacks as a [Host].
 //
-// The package also judges how the whole cluster is, from what its members report.
+// The package also evaluates the cluster's health from the members' reports.
 //
 // Invariants:
 //
-//   - It starts nothing, changes nothing on the host but notes of its own, and needs no
-//     etcd server in the program.
-//   - Who leads is read with a quorum, by [Node.Leadership]. What [Node.World] says may be
-//     of the past.
-//   - The judgement (assess) is a pure function of an observation.
+//   - The package starts nothing, changes only its own state files on the host, and needs no etcd server in the binary.
+//   - [Node.Leadership] is a quorum read. [Node.World] may be stale.
+//   - The health evaluation (assess) is a pure function of an observation.
 package node

@@ -2,39 +2,38 @@ package node
 
 import "net/http"
 
-// Access says whose requests an endpoint of the API answers.
+// Access is the class of callers that an API endpoint accepts.
 type Access int
 
 const (
-	// Operator is root on this host: what can be asked through the unix socket alone.
+	// Operator is root on this host, through the unix socket only.
 	Operator Access = iota
-	// Anyone needs no certificate: a host that joins has none yet.
+	// Anyone needs no certificate: a joining host has none yet.
 	Anyone
-	// Nodes hold the certificate of a node of this cluster, and may have left it: a
-	// former member has to hear that it is one. The handler looks who asks.
+	// Nodes hold a node certificate of this cluster. That includes former members, which must learn of their removal, so the
+	// handler checks the caller.
 	Nodes
-	// Members are on the roster.
+	// Members are the nodes in the member list.
 	Members
-	// DataMembers are on the roster as data nodes: no witness.
+	// DataMembers are the members other than witnesses.
 	DataMembers
-	// Readers are members, and people with the admin password or the operator's
-	// certificate: what they ask for changes nothing.
+	// Readers are members, and users with the admin password or the operator's certificate. Their endpoints are read-only.
 	Readers
 	// Scrapers are readers, and monitoring systems with their token.
 	Scrapers
-	// Browsers are let in by the page itself, which is small for who has not logged in.
+	// Browsers are authenticated by the web page itself, which exposes little before login.
 	Browsers
 )
 
-// Endpoint is something that a part of the daemon answers. What is not for members
-// alone has to be small: strangers may ask for it while a token is open.
+// Endpoint is an API route of a daemon component. Routes that are not restricted to members must be lightweight: unknown hosts
+// can reach them while a join token is valid.
 type Endpoint struct {
-	Pattern string // as [http.ServeMux] knows it
-	Who     Access
-	Serve   http.HandlerFunc
+	Pattern string // in [http.ServeMux] syntax
+	Access  Access
+	Handler http.HandlerFunc
 }
 
-// May makes an endpoint for those who have this access.
-func (a Access) May(pattern string, serve http.HandlerFunc) Endpoint {
-	return Endpoint{Pattern: pattern, Who: a, Serve: serve}
+// Allow returns an endpoint that accepts callers of class a.
+func (a Access) Allow(pattern string, handler http.HandlerFunc) Endpoint {
+	return Endpoint{Pattern: pattern, Access: a, Handler: handler}
 }

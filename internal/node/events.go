@@ -20,51 +20,49 @@ import (
 )
 
 const (
-	// EventsKept is how many events stay in etcd, the newest.
-	EventsKept = 2000
-	// eventsWaiting is how many a node keeps while there is no quorum.
-	eventsWaiting = 500
-	// eventsPruned is how often the oldest are taken away.
-	eventsPruned = time.Minute
-	eventTimeout = 3 * time.Second
+	// MaxStoredEvents is the number of most recent events retained in etcd.
+	MaxStoredEvents = 2000
+	// maxPendingEvents limits the events that a node buffers without a quorum.
+	maxPendingEvents   = 500
+	eventPruneInterval = time.Minute
+	eventTimeout       = 3 * time.Second
 
-	// EventPrefix is where events stand in etcd, apart from what the reconciler reads.
+	// EventPrefix is the etcd prefix of events, outside the keys that the reconciler reads.
 	EventPrefix = "/pgha-events/"
 )
 
-// eventLog holds the events that are not stored yet.
-type eventLog struct {
+// eventQueue buffers events that are not in etcd yet.
+type eventQueue struct {
 	mu      sync.Mutex
-	waiting []api.Event
-	last    time.Time // of the newest, so that no two are of the same moment
-	kick    chan struct{}
+	pending []api.Event
+	last    time.Time // newest timestamp; keeps timestamps unique
+	wake    chan struct{}
 }
 
-// Event tells of something that has happened. It never waits: the event is stored
-// in the cluster soon after, or when there is a quorum again.
+// Event records an event without blocking. The event is written to etcd shortly afterwards, or when the quorum returns.
 func (n *Node) Event(kind api.EventKind, subject, actor, format string, args ...any) {
-	n.chronicle(slog.LevelInfo, api.Event{Kind: kind, Subject: subject, Actor: actor, Text: fmt.Sprintf(format, args...)})
+	n.recordEvent(slog.LevelInfo, api.Event{Kind: kind, Subject: subject, Actor: actor, Text: fmt.Sprintf(format, args...)})
 }
 
-// chronicle is Event, logged at a level; e needs no node and no time.
-func (n *Node) chronicle(level slog.Level, e api.Event) {
-	n.Pace.Hurry() // what is told of has happened
+// recordEvent logs e at level, sets its node and time, and queues it.
+func (n *Node) recordEvent(level slog.Level, e api.Event) {
+	n.Pacer.MarkActive()
 	e.Node, e.Text = n.Config.Name, api.OneLine(e.Text)
 	n.Log.Log(context.Background(), level, e.Text, "event", string(e.Kind), "subject", e.Subject, "actor", e.Actor)
-	n.news.mu.Lock()
-	defer n.news.mu.Unlock()
+	n.events.mu.Lock()
+	defer n.events.mu.Unlock()
 	e.At = time.Now().UTC()
-	if !e.At.After(n.news.last) {
-		e.At = n.news.last.Add(time.Microsecond)
+	if !e.At.After(n.events.last) {
+		e.At = n.events.last.Add(time.Microsecond)
 	}
-	n.news.last = e.At
-	n.news.waiting = append(n.news.waiting, e)
-	if over := len(n.news.waiting) - eventsWaiting; over > 0 {
-		n.news.waiting = slices.Delete(n.news.waiting, 0, over)
+	n.events.last = e.At
+	n.events.pending = append(n.events.pending, e)
+	if excess := len(n.events.pending) - maxPendingEvents; excess > 0 {
+		n.events.pending = slices.Delete(n.events.pending, 0, excess)
 	}
-	if n.news.kick != nil {
+	if n.events.wake != nil {
 		select {
-		case n.news.kick <- struct{}{}:
+		case n.events.wake <- struct{}{}:
 		default:
 		}
 	}
@@ -72,39 +70,39 @@ func (n *Node) chronicle(level slog.Level, e api.Event) {
 
 func (n *Node) eventDir() string { return EventPrefix + n.State.ClusterID + "/" }
 
-// eventKey sorts by time; two nodes never share one.
+// eventKey returns a key that sorts by time and is unique across nodes.
 func (n *Node) eventKey(e api.Event) string {
 	return fmt.Sprintf("%s%020d-%s", n.eventDir(), e.At.UnixNano(), e.Node)
 }
 
-// KeepEvents stores what Event has taken until ctx ends.
-func (n *Node) KeepEvents(ctx context.Context) error {
-	kick := make(chan struct{}, 1)
-	n.news.mu.Lock()
-	n.news.kick = kick
+// RunEventWriter writes queued events to etcd until ctx is done.
+func (n *Node) RunEventWriter(ctx context.Context) error {
+	wake := make(chan struct{}, 1)
+	n.events.mu.Lock()
+	n.events.wake = wake
 	var old []api.Event
 	err := fsx.ReadJSON(n.Paths.Events(), &old)
-	n.news.waiting = append(old, n.news.waiting...)
-	n.news.mu.Unlock()
+	n.events.pending = append(old, n.events.pending...)
+	n.events.mu.Unlock()
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		n.Log.Warn("cannot read the events that were not stored", "err", err)
 	}
-	kick <- struct{}{}
+	wake <- struct{}{}
 	t := time.NewTicker(time.Second)
 	defer t.Stop()
-	pruned := time.Now()
+	lastPrune := time.Now()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-kick:
+		case <-wake:
 		case <-t.C:
 		}
 		if err := n.storeEvents(ctx); err != nil {
 			n.Log.Debug("events wait for etcd", "err", err)
 		}
-		if time.Since(pruned) > eventsPruned {
-			pruned = time.Now()
+		if time.Since(lastPrune) > eventPruneInterval {
+			lastPrune = time.Now()
 			if err := n.pruneEvents(ctx); err != nil {
 				n.Log.Debug("cannot prune events", "err", err)
 			}
@@ -112,12 +110,12 @@ func (n *Node) KeepEvents(ctx context.Context) error {
 	}
 }
 
-// storeEvents writes the waiting events, in their order.
+// storeEvents writes the pending events in order.
 func (n *Node) storeEvents(ctx context.Context) error {
 	for {
-		n.news.mu.Lock()
-		batch := slices.Clone(n.news.waiting[:min(len(n.news.waiting), 100)])
-		n.news.mu.Unlock()
+		n.events.mu.Lock()
+		batch := slices.Clone(n.events.pending[:min(len(n.events.pending), 100)])
+		n.events.mu.Unlock()
 		if len(batch) == 0 {
 			return nil
 		}
@@ -133,37 +131,36 @@ func (n *Node) storeEvents(ctx context.Context) error {
 			}
 			ops = append(ops, clientv3.OpPut(n.eventKey(e), string(value)))
 		}
-		try, cancel := context.WithTimeout(ctx, eventTimeout)
-		_, err = c.Txn(try).Then(ops...).Commit()
+		txnCtx, cancel := context.WithTimeout(ctx, eventTimeout)
+		_, err = c.Txn(txnCtx).Then(ops...).Commit()
 		cancel()
 		if err != nil {
 			return fmt.Errorf("store events: %w", err)
 		}
-		n.news.mu.Lock()
+		n.events.mu.Lock()
 		// The oldest may have been dropped meanwhile.
-		n.news.waiting = slices.DeleteFunc(n.news.waiting, func(e api.Event) bool { return slices.Contains(batch, e) })
-		n.news.mu.Unlock()
+		n.events.pending = slices.DeleteFunc(n.events.pending, func(e api.Event) bool { return slices.Contains(batch, e) })
+		n.events.mu.Unlock()
 	}
 }
 
-// SaveEvents stores what is left when the daemon ends: in the cluster, or on disk
-// for the next daemon.
-func (n *Node) SaveEvents() error {
+// FlushEvents writes the pending events at shutdown: to etcd, or else to disk for the next daemon.
+func (n *Node) FlushEvents() error {
 	ctx, cancel := context.WithTimeout(context.Background(), eventTimeout)
 	defer cancel()
-	_ = n.storeEvents(ctx) // what it did not store goes to disk
-	n.news.mu.Lock()
-	defer n.news.mu.Unlock()
-	if len(n.news.waiting) == 0 {
+	_ = n.storeEvents(ctx) // the remainder goes to disk
+	n.events.mu.Lock()
+	defer n.events.mu.Unlock()
+	if len(n.events.pending) == 0 {
 		if err := os.Remove(n.Paths.Events()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove stored events: %w", err)
 		}
 		return nil
 	}
-	return fsx.WriteJSON(n.Paths.Events(), n.news.waiting, 0o600)
+	return fsx.WriteJSON(n.Paths.Events(), n.events.pending, 0o600)
 }
 
-// pruneEvents takes the oldest away, on the node that leads etcd.
+// pruneEvents deletes the oldest events if this node is the etcd leader.
 func (n *Node) pruneEvents(ctx context.Context) error {
 	c := n.client.Load()
 	if c == nil {
@@ -175,10 +172,10 @@ func (n *Node) pruneEvents(ctx context.Context) error {
 		return err
 	}
 	r, err := c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithCountOnly(), clientv3.WithSerializable())
-	if err != nil || r.Count <= EventsKept {
+	if err != nil || r.Count <= MaxStoredEvents {
 		return err
 	}
-	r, err = c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(r.Count-EventsKept), clientv3.WithSerializable())
+	r, err = c.Get(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithKeysOnly(), clientv3.WithLimit(r.Count-MaxStoredEvents), clientv3.WithSerializable())
 	if err != nil || len(r.Kvs) == 0 {
 		return err
 	}
@@ -186,8 +183,7 @@ func (n *Node) pruneEvents(ctx context.Context) error {
 	return err
 }
 
-// Events returns the newest limit events since a time, the oldest first, and
-// etcd's revision. It needs no quorum.
+// Events returns the newest limit events since the given time, oldest first, and the etcd revision. It needs no quorum.
 func (n *Node) Events(ctx context.Context, since time.Time, limit int64) ([]api.Event, int64, error) {
 	c, err := n.Etcd()
 	if err != nil {
@@ -220,8 +216,8 @@ func decodeEvents(kvs []*mvccpb.KeyValue) []api.Event {
 	return out
 }
 
-// WatchEvents gives to send what is stored after a revision of etcd, until ctx ends or
-// the watch is lost. It returns the revision of what was seen last.
+// WatchEvents calls send with the events stored after revision rev, until ctx is done or the watch fails. It returns the last
+// revision seen.
 func (n *Node) WatchEvents(ctx context.Context, rev int64, send func([]api.Event)) (int64, error) {
 	c, err := n.Etcd()
 	if err != nil {
@@ -231,7 +227,7 @@ func (n *Node) WatchEvents(ctx context.Context, rev int64, send func([]api.Event
 	defer cancel()
 	for resp := range c.Watch(ctx, n.eventDir(), clientv3.WithPrefix(), clientv3.WithRev(rev+1), clientv3.WithFilterDelete()) {
 		if resp.CompactRevision > rev {
-			rev = resp.CompactRevision // what is older is gone
+			rev = resp.CompactRevision // older revisions were compacted
 		}
 		if resp.Err() != nil {
 			break

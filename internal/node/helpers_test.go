@@ -13,8 +13,8 @@ var cmpAddrs = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
 
 func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// roster is that of two data nodes and a witness.
-func roster() []cluster.Member {
+// testMembers returns two data nodes and a witness.
+func testMembers() []cluster.Member {
 	member := func(name, addr string, role cluster.NodeRole) cluster.Member {
 		return cluster.Member{Name: name, Role: role, Addr: netip.MustParseAddr(addr), Ports: cluster.DefaultPorts(), State: cluster.StateMember}
 	}

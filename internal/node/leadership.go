@@ -18,15 +18,14 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// Leadership is who has it, as one linearizable transaction shows it.
+// Leadership holds Patroni's keys and the gate record from one linearizable transaction.
 type Leadership struct {
 	View   patroni.ClusterView
 	Record gate.Record // the zero value when there is none
-	Rev    int64       // of the record
+	Rev    int64       // etcd revision of Record
 }
 
-// Serving is the node that may serve writes, "" for none: it owns the gate, has
-// it open, and holds Patroni's leader key.
+// Serving returns the node that may serve writes, or "". That node owns the open gate and holds Patroni's leader key.
 func (l Leadership) Serving() string {
 	if l.Record.State == gate.Open && l.View.Leader == l.Record.Owner {
 		return l.Record.Owner
@@ -34,7 +33,7 @@ func (l Leadership) Serving() string {
 	return ""
 }
 
-// Leadership reads who leads, with a quorum.
+// Leadership returns the current leadership from a quorum read.
 func (n *Node) Leadership(ctx context.Context) (Leadership, error) {
 	var l Leadership
 	c, err := n.Etcd()
@@ -61,26 +60,26 @@ func (n *Node) Leadership(ctx context.Context) (Leadership, error) {
 	return l, err
 }
 
-// settles is for how long one that has Patroni's leader key may yet have to open its gate.
-const settles = 5 * time.Second
+// gateOpenTimeout bounds the wait for the holder of Patroni's leader key to open its gate.
+const gateOpenTimeout = 5 * time.Second
 
-// Settled is [Node.Leadership] once nobody is just about to serve. An operation that was
-// asked for in the moment before the gate opens need not be refused.
-func (n *Node) Settled(ctx context.Context) (Leadership, error) {
-	for began := time.Now(); ; {
+// StableLeadership is like [Node.Leadership] but waits briefly for a new leader to open its gate, so that an operation requested
+// just before is not refused.
+func (n *Node) StableLeadership(ctx context.Context) (Leadership, error) {
+	for start := time.Now(); ; {
 		l, err := n.Leadership(ctx)
-		if err != nil || l.Serving() != "" || l.View.Leader == "" || time.Since(began) > settles || !Sleep(ctx, 100*time.Millisecond) {
+		if err != nil || l.Serving() != "" || l.View.Leader == "" || time.Since(start) > gateOpenTimeout || !Sleep(ctx, 100*time.Millisecond) {
 			return l, err
 		}
 	}
 }
 
-// Member returns a member of the roster.
+// Member returns the named member.
 func (n *Node) Member(name string) (cluster.Member, error) {
 	return FindMember(n.World().Members, name)
 }
 
-// FindMember returns the member of that name, or says that there is none.
+// FindMember returns the named member, or an error if there is none.
 func FindMember(members []cluster.Member, name string) (cluster.Member, error) {
 	i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Name == name })
 	if i < 0 {
@@ -89,51 +88,51 @@ func FindMember(members []cluster.Member, name string) (cluster.Member, error) {
 	return members[i], nil
 }
 
-// Names are those of members.
-func Names(members []cluster.Member) (names []string) {
+// MemberNames returns the names of members.
+func MemberNames(members []cluster.Member) (names []string) {
 	for _, m := range members {
 		names = append(names, m.Name)
 	}
 	return names
 }
 
-// UnknownNode refuses a name that is none of the known ones.
-func UnknownNode(name string, known []string) error {
+// UnknownNodeError returns the refusal for a name that is not in known.
+func UnknownNodeError(name string, known []string) error {
 	return cluster.Refusal(cluster.CodeBadRequest, "there is no node %q: the cluster has %s", name, strings.Join(known, ", "))
 }
 
-// Patroni speaks to the Patroni of a member.
+// Patroni returns a client for the Patroni of m.
 func (n *Node) Patroni(m cluster.Member) *patroni.Client {
 	return n.PatroniAt(n.World(), m.Addr, m.Ports.Patroni)
 }
 
-// ReportOf asks a member, which may be this node, for its report.
-func (n *Node) ReportOf(ctx context.Context, m cluster.Member) (api.Report, error) {
+// FetchReport returns the current report of m, which may be this node.
+func (n *Node) FetchReport(ctx context.Context, m cluster.Member) (api.Report, error) {
 	if m.Name == n.Config.Name {
 		return n.Report(ctx), nil
 	}
 	var r api.Report
-	ctx, cancel := context.WithTimeout(ctx, 2*AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, 2*PeerTimeout)
 	defer cancel()
 	return r, n.Peers.Call(ctx, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
 }
 
-// PatroniStatus asks the Patroni of a member.
+// PatroniStatus queries the Patroni of m.
 func (n *Node) PatroniStatus(ctx context.Context, m cluster.Member) (patroni.NodeStatus, error) {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	return n.Patroni(m).Status(ctx)
 }
 
-// NotOnWitness refuses, on a witness, what only a data node can do, naming those.
-func (n *Node) NotOnWitness(why string) error {
+// RequireDataNode returns an error that lists the data nodes if this node is a witness.
+func (n *Node) RequireDataNode(reason string) error {
 	if n.Config.Role == cluster.RoleData {
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeBadRequest, "a witness %s: run it on %s", why, api.OrList(n.DataNodes()))
+	return cluster.Refusal(cluster.CodeBadRequest, "a witness %s: run it on %s", reason, api.OrList(n.DataNodes()))
 }
 
-// DataNodes names the data nodes of the roster.
+// DataNodes returns the names of the data nodes.
 func (n *Node) DataNodes() []string {
 	var out []string
 	for _, m := range n.World().Members {
@@ -144,11 +143,10 @@ func (n *Node) DataNodes() []string {
 	return out
 }
 
-// maxRestClients is how many clients of Patroni's API are kept.
-const maxRestClients = 100
+// maxPatroniClients limits the client cache.
+const maxPatroniClients = 100
 
-// PatroniAt speaks to a member's Patroni as this node. Clients are kept, and
-// with them their connections.
+// PatroniAt returns a Patroni client that authenticates as this node. Clients and their connections are cached.
 func (n *Node) PatroniAt(w World, addr netip.Addr, port uint16) *patroni.Client {
 	user, password := "", "" // reading needs the certificate only
 	var former []string
@@ -156,35 +154,35 @@ func (n *Node) PatroniAt(w World, addr netip.Addr, port uint16) *patroni.Client 
 		user, password, former = cluster.PatroniRESTUser, w.Secrets.PatroniREST, w.Secrets.FormerPasswords()
 	}
 	url := "https://" + netip.AddrPortFrom(addr, port).String()
-	// Another client for other passwords and other CAs.
+	// Changed passwords or CAs need a new client.
 	key := [3]string{url, user, strings.Join(append(former, password), " ") + string(n.Certs.Trust())}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	c, ok := n.rest[key]
+	c, ok := n.patroniClients[key]
 	if !ok {
-		if len(n.rest) > maxRestClients { // of passwords and CAs that are no more
-			clear(n.rest)
+		if len(n.patroniClients) > maxPatroniClients { // mostly for obsolete passwords and CAs
+			clear(n.patroniClients)
 		}
-		// There is a connection for each question, and so at least no full handshake.
+		// Each request uses a new connection; session resumption avoids a full handshake.
 		tlsConfig := n.Certs.ClientConfig(nil)
 		tlsConfig.ClientSessionCache = tls.NewLRUClientSessionCache(1)
 		c = patroni.NewClient(url, tlsConfig, user, password, former...)
-		n.rest[key] = c
+		n.patroniClients[key] = c
 	}
 	return c
 }
 
-// NoPatroni is the state of a PostgreSQL whose Patroni does not answer, as while
-// it takes over renewed certificates.
-const NoPatroni = "patroni does not answer"
+// StatePatroniUnreachable is the PostgreSQL state reported while Patroni does not respond, for example while it loads renewed
+// certificates.
+const StatePatroniUnreachable = "patroni does not answer"
 
-// PostgresReport asks the Patroni at an address.
+// PostgresReport returns PostgreSQL's state according to the Patroni at addr.
 func (n *Node) PostgresReport(ctx context.Context, addr netip.Addr, port uint16) api.PostgresReport {
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
 	st, err := n.PatroniAt(n.World(), addr, port).Status(ctx)
 	if err != nil {
-		return api.PostgresReport{State: NoPatroni}
+		return api.PostgresReport{State: StatePatroniUnreachable}
 	}
 	r := api.PostgresReport{State: st.State, Timeline: st.Timeline, LSN: max(st.Location, st.ReceivedLocation), PendingRestart: st.PendingRestart, SystemID: st.SystemID}
 	if patroni.Running(st.State) {

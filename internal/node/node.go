@@ -19,8 +19,7 @@ import (
 	"pgha/systemd"
 )
 
-// Node is what every part of a node's daemon holds: what this node knows of the cluster,
-// whom it can ask, and what it tells.
+// Node holds the cluster state, clients, events and problems that all components of the daemon share.
 type Node struct {
 	// Paths, Config and State are as they were when the daemon started.
 	Paths  config.Paths
@@ -28,110 +27,108 @@ type Node struct {
 	State  config.State
 
 	Log   *slog.Logger
-	PKI   pki.Dir       // set before anybody needs a certificate
+	PKI   pki.Dir       // set before any certificate is needed
 	Certs *pki.Reloader // this node's own certificate
-	// Sealing is the key to the cluster's secrets. A witness has none.
-	Sealing *cluster.SealingKey
-	Peers   Peers
-	Pace    Pace // how often this node looks
+	// EncryptionKey encrypts the cluster's secrets. It is nil on a witness.
+	EncryptionKey *cluster.SealingKey
+	Peers         Peers
+	Pacer         Pacer // selects the polling intervals
 
-	host   Host
-	logs   *slog.Logger // of those who name themselves in it
-	client atomic.Pointer[clientv3.Client]
-	store  atomic.Pointer[cluster.Store]
-	kick   chan struct{} // wakes the reconciler
-	news   eventLog      // events that are not stored yet
-	memory memory        // what was last known of the whole cluster
+	host    Host
+	baseLog *slog.Logger // without a "component" attribute
+	client  atomic.Pointer[clientv3.Client]
+	store   atomic.Pointer[cluster.Store]
+	wake    chan struct{} // wakes the reconciler
+	events  eventQueue
+	known   knownStateCache
 
-	tasks map[string]served // by name; whole before anybody can ask
+	tasks map[string]taskHandler // by name; complete before the API is served
 
-	stateMu sync.Mutex // one change of the state file at a time
+	stateMu sync.Mutex // serializes updates of the state file
 
-	mu        sync.Mutex
-	waiting   string               // what the start waits for; "" once it is over
-	etcdState string               // running, or why not
-	problems  map[string]problem   // active, by label
-	world     World                // what the reconciler saw last
-	admitted  map[string]admission // by name: members that the roster may not have shown yet
-	rest      map[[3]string]*patroni.Client
+	mu             sync.Mutex
+	waitReason     string               // why startup is blocked; "" after startup
+	etcdState      string               // EtcdRunning, or the reason it is not
+	problems       map[string]problem   // active, by label
+	world          World                // from the last reconcile pass
+	admitted       map[string]admission // by name; possibly not in the member list yet
+	patroniClients map[[3]string]*patroni.Client
 }
 
-// Host is what only the daemon of this node can say or do.
+// Host holds the callbacks that the daemon provides.
 type Host struct {
-	// Report is what this node knows of itself. It needs no quorum and no peer.
+	// Report returns this node's report. It needs no quorum and no peer.
 	Report func(context.Context) api.Report
-	// OutOfService is the status of a node that must not serve any more; nil: it may.
+	// OutOfService returns the status of a node that must no longer serve, or nil.
 	OutOfService func() *api.Status
-	// Etcd is how this node's etcd member sees the others.
+	// Etcd returns the local etcd member's status.
 	Etcd func(context.Context) (api.EtcdStatus, error)
-	// Generation counts how often the cluster was begun anew; 0 = not known.
+	// Generation returns the cluster's generation number, or 0 if unknown.
 	Generation func() uint64
-	// Stranger hears that a peer takes this node for no member.
-	Stranger func()
+	// OnNotMember is called when a peer rejects this node as a non-member.
+	OnNotMember func()
 }
 
-// New makes the handle of a node by what is on its disk. Before it can ask others it
-// needs its certificates: see [Node.Identify].
+// New returns a Node for the given on-disk configuration and state. Call [Node.SetCerts] before contacting peers.
 func New(paths config.Paths, cfg config.File, state config.State, log *slog.Logger, host Host) *Node {
 	n := &Node{
-		Paths: paths, Config: cfg, State: state, Log: log.With("component", "pgha"), logs: log, host: host,
-		kick: make(chan struct{}, 1), waiting: "starting", etcdState: EtcdStarting,
-		tasks: map[string]served{}, problems: map[string]problem{}, admitted: map[string]admission{}, rest: map[[3]string]*patroni.Client{},
+		Paths: paths, Config: cfg, State: state, Log: log.With("component", "pgha"), baseLog: log, host: host,
+		wake: make(chan struct{}, 1), waitReason: "starting", etcdState: EtcdStarting,
+		tasks: map[string]taskHandler{}, problems: map[string]problem{}, admitted: map[string]admission{}, patroniClients: map[[3]string]*patroni.Client{},
 	}
-	n.Peers.n, n.Peers.last, n.Peers.recent, n.Peers.silent = n, map[string]api.Report{}, map[string]api.Recent{}, map[string]bool{}
-	n.Pace.Hurry()
+	n.Peers.n, n.Peers.last, n.Peers.deltaBase, n.Peers.unreachable = n, map[string]api.Report{}, map[string]api.Recent{}, map[string]bool{}
+	n.Pacer.MarkActive()
 	return n
 }
 
-// Identify gives the node the certificate by which the others know it.
-func (n *Node) Identify(certs *pki.Reloader) {
+// SetCerts sets the node's certificate and creates the peer client.
+func (n *Node) SetCerts(certs *pki.Reloader) {
 	n.Certs = certs
-	n.Peers.connect()
+	n.Peers.initClient()
 }
 
-// World is what is known of the cluster, as of one round of the reconciler.
+// World is the cluster state as of one reconcile pass.
 type World struct {
 	Members  []cluster.Member
 	Settings cluster.Settings
 	// SettingsRev is etcd's revision of Settings; 0 before they were read from etcd.
 	SettingsRev int64
 
-	Former   []cluster.FormerMember
-	JoinOpen bool // unexpired join tokens exist
-	Tokens   int  // how many
-	View     patroni.ClusterView
-	Viewed   bool      // View was read from etcd in this round
-	ViewedAt time.Time // when View was last read from etcd
-	Secrets  *cluster.Secrets
-	CA       *cluster.CAState         // nil: it was never replaced
-	Taken    map[string]cluster.Taken // by name: what the members have followed
-	Planned  *Schedule                // nil: none
-	Backups  *api.Backups             // as they were last seen; nil: there never were any
+	Former     []cluster.FormerMember
+	JoinOpen   bool // unexpired join tokens exist
+	Tokens     int  // number of those tokens
+	View       patroni.ClusterView
+	ViewFresh  bool      // View was read from etcd in this pass
+	ViewReadAt time.Time // when View was last read from etcd
+	Secrets    *cluster.Secrets
+	CA         *cluster.CAState         // nil if the CA was never rotated
+	Applied    map[string]cluster.Taken // by member: the changes it has applied
+	Planned    *ScheduledSwitchover     // nil if none
+	Backups    *api.Backups             // last seen; nil if there never were any
 
-	Restoring *api.Restoring // nil: the cluster is not put back to another state
-	Restored  time.Time      // when the database was last stopped for that; zero: never
-	Undo      *api.Undo      // nil: there is no way back by what was moved aside
+	Restoring  *api.Restoring // nil unless a restore is in progress
+	RestoredAt time.Time      // when a restore last stopped the database, or zero
+	Undo       *api.Undo      // nil if no set-aside data allows an undo
 
-	// Generation and Record are the cluster's generation and the gate's record as they
-	// stand in etcd at Revision, nil for none.
+	// Generation and Record are the encoded generation and gate record in etcd at Revision, or nil.
 	Generation, Record []byte
 	Revision           int64
 
-	Major        *api.MajorUpgrade // nil: PostgreSQL's major version does not change
-	MajorChanged time.Time         // when that of another one was made the cluster's database; zero: never
+	Major          *api.MajorUpgrade // nil unless a major upgrade is in progress
+	MajorChangedAt time.Time         // last switch to another major version, or zero
 
-	Credentials map[cluster.CredentialKind]cluster.Credential // of people and monitoring systems
-	Forged      []cluster.CredentialKind                      // that no data node has made
+	Credentials map[cluster.CredentialKind]cluster.Credential // for users and monitoring systems
+	Forged      []cluster.CredentialKind                      // credentials not issued by a data node
 }
 
-// World is what the last round has read.
+// World returns the state from the last reconcile pass.
 func (n *Node) World() World {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.world
 }
 
-// DataAddrs are the addresses of the data nodes.
+// DataAddrs returns the addresses of the data nodes.
 func (w World) DataAddrs() (data []netip.Addr) {
 	for _, m := range w.Members {
 		if m.Role == cluster.RoleData {
@@ -141,160 +138,156 @@ func (w World) DataAddrs() (data []netip.Addr) {
 	return data
 }
 
-// Schedule is a planned switchover as it stands in etcd.
-type Schedule struct {
+// ScheduledSwitchover is a planned switchover with its etcd key.
+type ScheduledSwitchover struct {
 	api.PlannedSwitchover
 	Key string `json:"-"`
-	Rev int64  `json:"-"` // of its key
+	Rev int64  `json:"-"` // etcd revision of Key
 }
 
-// Remember makes w the world that everybody sees.
-func (n *Node) Remember(w World) {
+// SetWorld publishes w to all components.
+func (n *Node) SetWorld(w World) {
 	n.mu.Lock()
 	w.Members = n.withAdmitted(w.Members, time.Now())
 	n.world = w
 	n.mu.Unlock()
 }
 
-// admitFor is how long a member that was let in may be missing from the roster
-// as it is read: longer than a round of the reconciler takes to read it.
-const admitFor = 10 * time.Second
+// admissionTTL is how long a newly admitted member may be missing from the member list. It exceeds the time that a reconcile pass
+// takes to read the list.
+const admissionTTL = 10 * time.Second
 
-// admission is a member that was let in, and until when that holds by itself.
+// admission is a provisional entry in the member list.
 type admission struct {
 	member cluster.Member
 	until  time.Time
 }
 
-// Admit makes a member known here before the roster shows it.
+// Admit adds m to the local member list before a read from etcd shows it.
 func (n *Node) Admit(m cluster.Member) {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	n.admitted[m.Name] = admission{m, time.Now().Add(admitFor)}
-	if !Includes(n.world.Members, m.Name) {
+	n.admitted[m.Name] = admission{m, time.Now().Add(admissionTTL)}
+	if !HasMember(n.world.Members, m.Name) {
 		n.world.Members = append(slices.Clip(n.world.Members), m)
 	}
 }
 
-// withAdmitted adds to a roster the members that were let in while it was being
-// read: a round that ended without them would shut them out again until the
-// next. The caller holds n.mu.
-func (n *Node) withAdmitted(roster []cluster.Member, now time.Time) []cluster.Member {
+// withAdmitted adds the members that were admitted while the list was being read. Otherwise the reconcile pass would block them
+// again until the next pass. The caller holds n.mu.
+func (n *Node) withAdmitted(members []cluster.Member, now time.Time) []cluster.Member {
 	for name, a := range n.admitted {
-		if Includes(roster, name) || now.After(a.until) {
+		if HasMember(members, name) || now.After(a.until) {
 			delete(n.admitted, name)
 			continue
 		}
-		roster = append(slices.Clip(roster), a.member)
+		members = append(slices.Clip(members), a.member)
 	}
-	return roster
+	return members
 }
 
-// Others are the members of the roster but this node.
-func (n *Node) Others() []cluster.Member {
+// OtherMembers returns all members except this node.
+func (n *Node) OtherMembers() []cluster.Member {
 	return slices.DeleteFunc(slices.Clone(n.World().Members), func(m cluster.Member) bool { return m.Name == n.Config.Name })
 }
 
-// Includes says whether a roster has a member of that name.
-func Includes(roster []cluster.Member, name string) bool {
-	return slices.ContainsFunc(roster, func(m cluster.Member) bool { return m.Name == name })
+// HasMember reports whether members contains the named member.
+func HasMember(members []cluster.Member, name string) bool {
+	return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == name })
 }
 
-// Wake begins a round of the reconciler now.
+// Wake triggers a reconcile pass.
 func (n *Node) Wake() {
 	select {
-	case n.kick <- struct{}{}:
+	case n.wake <- struct{}{}:
 	default:
 	}
 }
 
-// Woken receives when a round is to begin at once.
-func (n *Node) Woken() <-chan struct{} { return n.kick }
+// Wakeups returns the channel that [Node.Wake] signals.
+func (n *Node) Wakeups() <-chan struct{} { return n.wake }
 
-// Report is what this node knows of itself. It needs no quorum and no peer.
+// Report returns this node's report. It needs no quorum and no peer.
 func (n *Node) Report(ctx context.Context) api.Report { return n.host.Report(ctx) }
 
-// EtcdStatus is how this node's etcd member sees the others; an error while it does not run.
+// EtcdStatus returns the local etcd member's status, or an error if the member is not running.
 func (n *Node) EtcdStatus(ctx context.Context) (api.EtcdStatus, error) { return n.host.Etcd(ctx) }
 
-// UseEtcd has everybody use the etcd member that runs now; nil: none does.
-func (n *Node) UseEtcd(c *clientv3.Client, store *cluster.Store) {
+// SetEtcd publishes the client and store of the running etcd member. Both are nil if none is running.
+func (n *Node) SetEtcd(c *clientv3.Client, store *cluster.Store) {
 	n.client.Store(c)
 	n.store.Store(store)
 }
 
-// Etcd returns the local member's client, or says why there is none now:
-// the member can end at any time.
+// Etcd returns the local member's client, or an error that explains its absence. The member can stop at any time.
 func (n *Node) Etcd() (*clientv3.Client, error) {
 	if c := n.client.Load(); c != nil {
 		return c, nil
 	}
-	return nil, n.NotReady()
+	return nil, n.NotReadyError()
 }
 
-// Store is the store of the running etcd member, of which there may be
-// several in the daemon's life.
+// Store returns the store of the running etcd member, which can change during the daemon's lifetime.
 func (n *Node) Store() (*cluster.Store, error) {
 	if store := n.store.Load(); store != nil {
 		return store, nil
 	}
-	return nil, n.NotReady()
+	return nil, n.NotReadyError()
 }
 
 const (
-	// EtcdStarting is the state of the etcd member until its first start has ended.
+	// EtcdStarting is the etcd member's state until its first start attempt completes.
 	EtcdStarting = "starting"
-	// EtcdRunning is its state once it is of use.
+	// EtcdRunning is the state of a usable member.
 	EtcdRunning = "running"
 )
 
-// SetEtcdState says whether this node's etcd member runs, or why not.
+// SetEtcdState records that the local etcd member is running, or why it is not.
 func (n *Node) SetEtcdState(s string) {
 	n.mu.Lock()
 	n.etcdState = s
 	n.mu.Unlock()
 }
 
-// EtcdState is what SetEtcdState was told last.
+// EtcdState returns the value last passed to SetEtcdState.
 func (n *Node) EtcdState() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	return n.etcdState
 }
 
-// NotReady says, as an error, what this node still waits for.
-func (n *Node) NotReady() error {
+// NotReadyError returns an error that explains why this node is not ready.
+func (n *Node) NotReadyError() error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	why := "etcd: " + n.etcdState
-	if n.waiting != "" {
-		why = n.waiting + "; " + why
+	reason := "etcd: " + n.etcdState
+	if n.waitReason != "" {
+		reason = n.waitReason + "; " + reason
 	}
-	return &cluster.Error{Code: cluster.CodeUnavailable, Message: "this node is not ready: " + why}
+	return &cluster.Error{Code: cluster.CodeUnavailable, Message: "this node is not ready: " + reason}
 }
 
-// SetWaiting says what the start waits for, in the log, to systemd and in
-// status; "" says that it waits for nothing more.
-func (n *Node) SetWaiting(what string) {
+// SetWaitReason publishes why startup is blocked to the log, systemd and status. An empty reason means that startup is complete.
+func (n *Node) SetWaitReason(reason string) {
 	n.mu.Lock()
-	changed := n.waiting != what
-	n.waiting = what
+	changed := n.waitReason != reason
+	n.waitReason = reason
 	n.mu.Unlock()
 	if !changed {
 		return
 	}
-	if what == "" {
-		what = "running"
+	if reason == "" {
+		reason = "running"
 	}
-	n.Log.Info("start", "state", what)
-	if err := systemd.NotifyStatus(what); err != nil {
+	n.Log.Info("start", "state", reason)
+	if err := systemd.NotifyStatus(reason); err != nil {
 		n.Log.Warn("cannot tell systemd", "err", err)
 	}
 }
 
-// Waiting is what the start waits for; "" once it is over.
-func (n *Node) Waiting() string {
+// WaitReason returns why startup is blocked, or "" after startup.
+func (n *Node) WaitReason() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.waiting
+	return n.waitReason
 }

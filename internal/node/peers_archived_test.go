@@ -14,9 +14,9 @@ func TestArchivedSurvivesDemotion(t *testing.T) {
 		p := Peers{last: map[string]api.Report{}}
 		primary := api.Report{At: time.Now().Add(-age)}
 		primary.Postgres.Archive = &api.ArchiveReport{Last: last}
-		p.Heard(map[string]api.Report{"n1": primary})
-		p.Heard(map[string]api.Report{"n1": {At: time.Now()}})
-		if got := p.Archived(); got != want {
+		p.RecordReports(map[string]api.Report{"n1": primary})
+		p.RecordReports(map[string]api.Report{"n1": {At: time.Now()}})
+		if got := p.LastArchivedWAL(); got != want {
 			t.Errorf("after %s: got %q, want %q", age, got, want)
 		}
 	}

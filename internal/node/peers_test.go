@@ -14,7 +14,7 @@ import (
 	"pgha/internal/model/config"
 )
 
-// A request gets through although the member closes the connection that was kept just as it is sent.
+// A request succeeds even if the member closes the reused connection while it is in flight.
 func TestCallOverClosedConnection(t *testing.T) {
 	var requests atomic.Int32
 	member := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
@@ -26,19 +26,19 @@ func TestCallOverClosedConnection(t *testing.T) {
 	}))
 	defer member.Close()
 	n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{})
-	n.Peers.connect()
-	transport, ok := n.Peers.Client.Transport.(repeatable)
+	n.Peers.initClient()
+	transport, ok := n.Peers.Client.Transport.(retryTransport)
 	if !ok {
 		t.Fatalf("the peers' transport is a %T", n.Peers.Client.Transport)
 	}
 	transport.DialTLSContext = new(net.Dialer).DialContext // this member has no certificate
-	at := netip.MustParseAddrPort(member.Listener.Addr().String())
-	m := cluster.Member{Name: "n2", Addr: at.Addr(), Ports: cluster.Ports{API: at.Port()}}
+	addr := netip.MustParseAddrPort(member.Listener.Addr().String())
+	m := cluster.Member{Name: "n2", Addr: addr.Addr(), Ports: cluster.Ports{API: addr.Port()}}
 	for range 2 {
 		if err := n.Peers.Call(t.Context(), http.MethodPost, m.APIAddr(), "/v1/renew", None{}, nil); err != nil {
 			t.Errorf("a call: %v", err)
 		}
-		if _, err := (Task[None, None]{Name: "halt"}).On(t.Context(), n, m, None{}); err != nil {
+		if _, err := (Task[None, None]{Name: "halt"}).RunOn(t.Context(), n, m, None{}); err != nil {
 			t.Errorf("a task: %v", err)
 		}
 	}
@@ -47,14 +47,13 @@ func TestCallOverClosedConnection(t *testing.T) {
 	}
 }
 
-// Since when a member's etcd has no leader is known by its answers.
-func TestLedAt(t *testing.T) {
+func TestRecordReportsTracksLastEtcdLeader(t *testing.T) {
 	p := &New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{}).Peers
-	for i, led := range []bool{false, true, false, false} {
-		answers := map[string]api.Report{"n2": {At: time.Unix(int64(i), 0), Etcd: api.EtcdReport{HasLeader: led}}}
-		p.Heard(answers)
+	for i, hasLeader := range []bool{false, true, false, false} {
+		reports := map[string]api.Report{"n2": {At: time.Unix(int64(i), 0), Etcd: api.EtcdReport{HasLeader: hasLeader}}}
+		p.RecordReports(reports)
 		want := time.Unix(int64(min(i, 1)), 0)
-		if got := answers["n2"].Etcd.LedAt; !got.Equal(want) || !p.Last("n2").Etcd.LedAt.Equal(want) {
+		if got := reports["n2"].Etcd.LedAt; !got.Equal(want) || !p.LastReport("n2").Etcd.LedAt.Equal(want) {
 			t.Errorf("after answer %d it had a leader at %s, want %s", i, got, want)
 		}
 	}
@@ -64,10 +63,10 @@ func TestClockOffset(t *testing.T) {
 	at := func(s int) time.Time { return time.Unix(int64(s), 0) }
 	for _, c := range []struct {
 		name   string
-		theirs int
+		remote int
 		want   time.Duration
 	}{{"the same, as far as can be seen", 11, 0}, {"ahead", 15, 3 * time.Second}, {"behind", 4, -6 * time.Second}} {
-		if got := clockOffset(at(10), at(c.theirs), at(12)); got != c.want {
+		if got := clockOffset(at(10), at(c.remote), at(12)); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

@@ -12,9 +12,9 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// LocalPostgres connects to this node's PostgreSQL through its private socket,
-// as the superuser: peer authentication lets root in.
-func (n *Node) LocalPostgres(ctx context.Context) (*pgx.Conn, error) {
+// ConnectLocalPostgres connects to the local PostgreSQL as the superuser through the private socket, where peer authentication
+// admits root.
+func (n *Node) ConnectLocalPostgres(ctx context.Context) (*pgx.Conn, error) {
 	c, err := postgres.AsSuperuser(n.Paths.PostgresSocket(), n.Config.Ports.Postgres)
 	if err != nil {
 		return nil, err
@@ -23,9 +23,9 @@ func (n *Node) LocalPostgres(ctx context.Context) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, c)
 }
 
-// Primary is the member whose PostgreSQL takes writes.
+// Primary returns the member whose PostgreSQL accepts writes.
 func (n *Node) Primary(ctx context.Context) (cluster.Member, error) {
-	l, err := n.Settled(ctx)
+	l, err := n.StableLeadership(ctx)
 	if err != nil {
 		return cluster.Member{}, err
 	}
@@ -35,9 +35,9 @@ func (n *Node) Primary(ctx context.Context) (cluster.Member, error) {
 	return n.Member(l.Serving())
 }
 
-// Postgres connects to the PostgreSQL of a data node as the superuser: through
-// the private socket on this node, else over TLS with the operator's certificate.
-func (n *Node) Postgres(ctx context.Context, m cluster.Member, database string) (*pgx.Conn, error) {
+// ConnectPostgres connects to a data node's PostgreSQL as the superuser: locally through the private socket, otherwise over TLS
+// with the operator's certificate.
+func (n *Node) ConnectPostgres(ctx context.Context, m cluster.Member, database string) (*pgx.Conn, error) {
 	c, err := pgx.ParseConfig("connect_timeout=10")
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
@@ -48,7 +48,7 @@ func (n *Node) Postgres(ctx context.Context, m cluster.Member, database string) 
 		c.Host, c.Port, c.TLSConfig = n.Paths.PostgresSocket(), n.Config.Ports.Postgres, nil
 		return pgx.ConnectConfig(ctx, c)
 	}
-	admin, err := pki.NewReloader(n.PKI, pki.RoleAdmin, n.logs)
+	admin, err := pki.NewReloader(n.PKI, pki.RoleAdmin, n.baseLog)
 	if err != nil {
 		return nil, fmt.Errorf("load the operator's certificate: %w", err)
 	}

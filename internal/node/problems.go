@@ -18,8 +18,8 @@ type problem struct {
 	detail string // its line without the label
 }
 
-// numbers matches sizes and durations. Changed numbers are ignored, or they would flood the bounded event log.
-var numbers = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b`)
+// numberRE matches sizes and durations. Changed numbers are ignored, or they would flood the bounded event log.
+var numberRE = regexp.MustCompile(`\b(\d[\d.]*(h|ms|m|s)?)+\b`)
 
 // Problem records the error of a component as a condition. A nil error clears it.
 func (n *Node) Problem(code api.Code, err error) { n.RecordCondition(api.Condition{Code: code}, err) }
@@ -46,29 +46,29 @@ func (n *Node) RecordCondition(c api.Condition, err error) {
 	case detail == old:
 	case detail == "":
 		event.Text, event.Resolved = label+": all right again", true
-		n.chronicle(slog.LevelInfo, event)
-	case numbers.ReplaceAllString(detail, "") != numbers.ReplaceAllString(old, ""):
-		n.chronicle(slog.LevelError, event)
+		n.recordEvent(slog.LevelInfo, event)
+	case numberRE.ReplaceAllString(detail, "") != numberRE.ReplaceAllString(old, ""):
+		n.recordEvent(slog.LevelError, event)
 	}
 }
 
-// PartProblem is [Node.Problem] unless ctx is done: work that a shutdown interrupts has not failed.
-func (n *Node) PartProblem(ctx context.Context, code api.Code, err error) {
+// ProblemContext is [Node.Problem] unless ctx is done: work that a shutdown interrupts has not failed.
+func (n *Node) ProblemContext(ctx context.Context, code api.Code, err error) {
 	if ctx.Err() == nil {
 		n.Problem(code, err)
 	}
 }
 
-// servesWell is how long a restarted component must run before its condition is cleared.
-const servesWell = 5 * time.Second
+// problemClearDelay is how long a restarted component must run before its condition is cleared.
+const problemClearDelay = 5 * time.Second
 
-// Keep runs f until ctx is done. It records each failure under code and restarts f.
-func (n *Node) Keep(ctx context.Context, code api.Code, f func(context.Context) error) {
+// RunWithRestart runs f until ctx is done. It records each failure under code and restarts f.
+func (n *Node) RunWithRestart(ctx context.Context, code api.Code, f func(context.Context) error) {
 	for ctx.Err() == nil {
-		recovered := time.AfterFunc(servesWell, func() { n.PartProblem(ctx, code, nil) })
+		recovered := time.AfterFunc(problemClearDelay, func() { n.ProblemContext(ctx, code, nil) })
 		err := f(ctx)
 		recovered.Stop()
-		n.PartProblem(ctx, code, err)
+		n.ProblemContext(ctx, code, err)
 		Sleep(ctx, time.Second)
 	}
 }

@@ -7,7 +7,7 @@ import (
 	"pgha/internal/base/tick"
 )
 
-// Sleep waits for d and says whether ctx is still alive.
+// Sleep waits for d. It returns false if ctx is done first.
 func Sleep(ctx context.Context, d time.Duration) bool {
 	t := time.NewTimer(d)
 	defer t.Stop()
@@ -19,6 +19,5 @@ func Sleep(ctx context.Context, d time.Duration) bool {
 	}
 }
 
-// Each waits for the next moment of a period, which is that of others too, and says whether
-// ctx is still alive.
-func Each(ctx context.Context, period time.Duration) bool { return Sleep(ctx, tick.Until(period)) }
+// WaitTick waits for the next tick of period, aligned with other periodic work. It returns false if ctx is done first.
+func WaitTick(ctx context.Context, period time.Duration) bool { return Sleep(ctx, tick.Until(period)) }

@@ -10,83 +10,82 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// observation is everything that assess may look at.
+// observation is the complete input of assess.
 type observation struct {
-	quorum   bool // this node's etcd member has a leader
-	elects   bool // it had one a moment ago
-	cutOff   bool // it has had none for longer, and another voter has one
-	viewed   bool // Patroni's keys could be read
-	leader   string
-	silent   string // holds Patroni's leader key, but neither its pgha nor its Patroni answers this node
-	heir     string // holds Patroni's leader key, answers, and is no primary yet
-	last     string // was the last to serve; "" = not known
-	async    bool
-	strict   bool
-	paused   bool
-	maxLag   int64 // bytes; a replica further behind is not promoted in async mode
-	members  []api.MemberStatus
-	problems api.Conditions // decided from sources other than this observation
-	reported api.Conditions // by the members about themselves
-	// restoring is the way of the whole cluster to another state; nil: there is none.
+	quorum            bool // this node's etcd member has a leader
+	electing          bool // the local member lost its leader moments ago
+	partitioned       bool // leaderless for longer, while another voter has a leader
+	hasView           bool // Patroni's keys could be read
+	leader            string
+	unreachableLeader string // holds the leader key; neither its pgha nor its Patroni responds
+	promoting         string // holds the leader key and responds, but is not primary yet
+	lastPrimary       string // last to serve writes; "" if unknown
+	async             bool
+	strict            bool
+	paused            bool
+	maxLag            int64 // bytes; a replica further behind is not promoted in async mode
+	members           []api.MemberStatus
+	problems          api.Conditions // decided from sources other than this observation
+	reported          api.Conditions // by the members about themselves
+	// restoring is the cluster-wide restore in progress, or nil.
 	restoring *api.Restoring
-	major     *api.MajorUpgrade        // nil: PostgreSQL's major version does not change
-	evidence  map[string]*api.Evidence // by node: what its PostgreSQL does with commits
-	unlogged  postgres.Unlogged        // as the primary has them
+	major     *api.MajorUpgrade        // nil unless a major upgrade is in progress
+	evidence  map[string]*api.Evidence // observed commit behavior by node
+	unlogged  postgres.Unlogged        // the primary's unlogged tables
 }
 
 type verdict struct {
-	health   api.Health
-	survives bool
-	promise  api.Promise
-	text     string
-	todo     []string
-	stuck    bool // no majority of the voters answers; todo begins with whom to start
+	health     api.Health
+	survives   bool
+	durability api.Promise
+	text       string
+	todo       []string
+	quorumLost bool // todo[0] names the voters to start
 
 	outage     api.Code       // the reason for NoLeader or Unknown
 	conditions api.Conditions // all others; todo omits most of them during an outage
 }
 
-// withAdvice adds to what there is to do what a node without a quorum advises. That
-// says whom to start too, and more.
+// withAdvice prepends the quorum loss advice to todo. The advice supersedes the item that names the voters to start.
 func withAdvice(v verdict, todo, advice []string) []string {
-	if v.stuck && len(advice) > 0 {
+	if v.quorumLost && len(advice) > 0 {
 		todo = todo[1:]
 	}
 	return append(advice, todo...)
 }
 
-// assess judges the cluster. It is pure: all that it says follows from o.
+// assess evaluates the cluster's health. It is a pure function of o.
 func assess(o observation) verdict {
-	v := verdict{promise: promiseOf(o), conditions: clusterConditions(o)}
-	voters, answering := api.CountVoters(o.members)
-	if !o.viewed && voters > 0 && answering < voters/2+1 {
+	v := verdict{durability: evaluateDurability(o), conditions: clusterConditions(o)}
+	voters, reachable := api.CountVoters(o.members)
+	if !o.hasView && voters > 0 && reachable < voters/2+1 {
 		// A learner never stands for election, and so never notices that its
 		// leader is gone.
-		o.viewed, o.quorum = true, false
+		o.hasView, o.quorum = true, false
 	}
-	o.quorum = o.quorum || o.elects && answering > voters/2
+	o.quorum = o.quorum || o.electing && reachable > voters/2
 	switch {
-	case !o.viewed, o.cutOff:
+	case !o.hasView, o.partitioned:
 		v.health, v.outage = api.Unknown, api.CodeStateUnknown
-		v.promise = api.Promise{Mode: v.promise.Mode, Text: "not known, as this node cannot read the cluster's state"}
+		v.durability = api.Promise{Mode: v.durability.Mode, Text: "not known, as this node cannot read the cluster's state"}
 		v.text = "this node cannot read the cluster's state"
 		v.todo = append(o.problems.Lines(), "wait for this node to start, or ask another one: pgha status")
-		if o.cutOff {
+		if o.partitioned {
 			v.outage, v.text = api.CodeEtcdPartitioned, "this node's etcd is cut off from the leader, so this node cannot tell"
-			to := cmp.Or(strings.Join(unreachable(o.members, api.MemberStatus.Voter), " and "), "etcd's leader")
+			to := cmp.Or(strings.Join(unreachableNames(o.members, api.MemberStatus.Voter), " and "), "etcd's leader")
 			v.todo = []string{"if it lasts, fix the link between this node and " + to, "ask another node meanwhile: pgha status"}
 		}
 		return v
-	case !o.quorum && answering > voters/2:
+	case !o.quorum && reachable > voters/2:
 		v.health, v.outage = api.NoLeader, api.CodeEtcdElection
 		v.text = "etcd has no leader just now: nobody may write until it has elected one"
 		v.todo = []string{"wait: it takes a few seconds; if it lasts, see why: pgha logs etcd"}
 		return v
 	case !o.quorum:
-		down := unreachable(o.members, api.MemberStatus.Voter)
-		v.health, v.outage, v.stuck = api.NoLeader, api.CodeQuorumLost, len(down) > 0
-		v.text = fmt.Sprintf("%s: %d of %d voters are no majority, so nobody may write", strings.Join(append(noAnswer(down), etcdGone(o.members)...), " and "), answering, voters)
-		if v.stuck {
+		down := unreachableNames(o.members, api.MemberStatus.Voter)
+		v.health, v.outage, v.quorumLost = api.NoLeader, api.CodeQuorumLost, len(down) > 0
+		v.text = fmt.Sprintf("%s: %d of %d voters are no majority, so nobody may write", strings.Join(append(describeUnreachable(down), describeEtcdOutages(o.members)...), " and "), reachable, voters)
+		if v.quorumLost {
 			v.todo = []string{"start the voters that are down: " + strings.Join(down, ", ")}
 		}
 		for _, m := range o.members {
@@ -98,7 +97,7 @@ func assess(o observation) verdict {
 	case o.restoring != nil && !o.restoring.Serves:
 		v.health, v.outage = api.NoLeader, api.CodeRestoreRunning
 		v.text = fmt.Sprintf("%s is under way on %s since %s: nobody is let in until the database was looked at", o.restoring.What, o.restoring.Node, o.restoring.Since.UTC().Format("15:04:05Z"))
-		if slices.Contains(unreachable(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
+		if slices.Contains(unreachableNames(o.members, func(api.MemberStatus) bool { return true }), o.restoring.Node) {
 			v.text = o.restoring.Node + " does not answer; " + v.text
 		}
 		v.todo = restoringToDo(*o.restoring, o.members)
@@ -107,23 +106,23 @@ func assess(o observation) verdict {
 		v.health, v.outage = api.NoLeader, api.CodeMajorUpgrade
 		v.text = fmt.Sprintf("%s is under way on %s since %s: clients wait until it is over", o.major, o.major.Node, o.major.Since.UTC().Format("15:04:05Z"))
 		return v
-	case o.silent != "":
+	case o.unreachableLeader != "":
 		v.health, v.outage = api.NoLeader, api.CodePrimaryUnreachable
-		v.text = fmt.Sprintf("the primary %s does not answer: nobody can write through this node", o.silent)
-		v.todo = append(silentToDo(o), o.reported.Lines()...)
+		v.text = fmt.Sprintf("the primary %s does not answer: nobody can write through this node", o.unreachableLeader)
+		v.todo = append(unreachableLeaderToDo(o), o.reported.Lines()...)
 		return v
 	case o.leader == "":
 		v.health, v.outage = api.NoLeader, api.CodeNoPrimary
 		v.text = "there is no primary: nobody can write"
-		v.todo = append(unreachableMembers(o.members).Lines(), o.reported.Lines()...) // may be why nobody is promoted
-		v.todo = append(v.todo, succession(o, "wait: a replica is promoted by itself; if none is within a minute, see why: pgha logs patroni on each data node")...)
+		v.todo = append(unreachableMembers(o.members).Lines(), o.reported.Lines()...) // may explain the lack of a promotion
+		v.todo = append(v.todo, failoverToDo(o, "wait: a replica is promoted by itself; if none is within a minute, see why: pgha logs patroni on each data node")...)
 		return v
 	}
-	gaps := uncovered(o, voters)
+	gaps := singlePointsOfFailure(o, voters)
 	v.survives = len(gaps) == 0
 	v.todo, v.conditions = v.conditions.Lines(), append(v.conditions, gaps...)
 	switch {
-	case v.survives && len(v.todo) == 0 && len(v.promise.Weakened) == 0:
+	case v.survives && len(v.todo) == 0 && len(v.durability.Weakened) == 0:
 		v.health = api.Healthy
 		v.text = "the loss of any one node is survivable now"
 	case v.survives:
@@ -131,19 +130,18 @@ func assess(o observation) verdict {
 		v.text = "the loss of any one node is survivable now, but something needs attention"
 	default:
 		v.health = api.Degraded
-		v.text = strings.Join(append(lost(o.members), gaps.Lines()...), "; ")
+		v.text = strings.Join(append(describeOutages(o.members), gaps.Lines()...), "; ")
 	}
 	return v
 }
 
-// lost says who has gone: what has happened, before what it means.
-func lost(members []api.MemberStatus) []string {
-	gone := unreachable(members, func(m api.MemberStatus) bool { return m.Waiting == "" })
-	return append(noAnswer(gone), etcdGone(members)...)
+// describeOutages lists the members that are down. The verdict states these causes before their consequences.
+func describeOutages(members []api.MemberStatus) []string {
+	down := unreachableNames(members, func(m api.MemberStatus) bool { return m.Waiting == "" })
+	return append(describeUnreachable(down), describeEtcdOutages(members)...)
 }
 
-// noAnswer says that the pgha of these members does not answer, if there are any.
-func noAnswer(names []string) []string {
+func describeUnreachable(names []string) []string {
 	switch len(names) {
 	case 0:
 		return nil
@@ -153,8 +151,8 @@ func noAnswer(names []string) []string {
 	return []string{strings.Join(names, " and ") + " do not answer"}
 }
 
-// etcdGone says whose etcd is away although their pgha answers.
-func etcdGone(members []api.MemberStatus) (out []string) {
+// describeEtcdOutages lists the members whose etcd is unavailable although their pgha responds.
+func describeEtcdOutages(members []api.MemberStatus) (out []string) {
 	for _, m := range members {
 		if m.EtcdAway != "" {
 			out = append(out, "the etcd of "+m.Name+" "+m.EtcdAway)
@@ -163,7 +161,7 @@ func etcdGone(members []api.MemberStatus) (out []string) {
 	return out
 }
 
-// restoringToDo says what ends a restore during which nobody is let in.
+// restoringToDo returns the steps to finish a restore that is blocking clients.
 func restoringToDo(r api.Restoring, members []api.MemberStatus) []string {
 	i := slices.IndexFunc(members, func(m api.MemberStatus) bool { return m.Name == r.Node })
 	switch {
@@ -176,7 +174,7 @@ func restoringToDo(r api.Restoring, members []api.MemberStatus) []string {
 	return []string{"wait for it; if the command was cut off, it goes on with " + r.GoOn}
 }
 
-// RemoveCommand is what takes a member out that is lost for good.
+// RemoveCommand returns the command that removes a permanently lost member.
 func RemoveCommand(members []api.MemberStatus, name string) string {
 	command := "pgha member remove " + name
 	voters, _ := api.CountVoters(members)
@@ -189,46 +187,46 @@ func RemoveCommand(members []api.MemberStatus, name string) string {
 			learners++
 		}
 	}
-	if voter && EvenWithout(voters, learners) {
+	if voter && LeavesEvenVoters(voters, learners) {
 		command += " --allow-even"
 	}
 	return command
 }
 
-// EvenWithout says whether an even number of voters would remain without one of them: half of
-// it is no majority. A learner that answers takes the empty place within seconds.
-func EvenWithout(voters, learners int) bool {
+// LeavesEvenVoters reports whether removing a voter leaves an even number, half of which is not a quorum. A reachable learner
+// fills the vacancy within seconds.
+func LeavesEvenVoters(voters, learners int) bool {
 	return learners == 0 && voters > 1 && voters%2 != 0
 }
 
-// silentToDo tells a dead primary, whose lease has to run out, from a cut link.
-func silentToDo(o observation) []string {
-	return append(succession(o, fmt.Sprintf("if %s is down, wait: a replica takes over by itself within seconds", o.silent)),
-		fmt.Sprintf("bring back %s; if another node's pgha status still shows it, fix the link between it and this node", o.silent))
+// unreachableLeaderToDo covers both a dead primary, whose lease must expire, and a network partition.
+func unreachableLeaderToDo(o observation) []string {
+	return append(failoverToDo(o, fmt.Sprintf("if %s is down, wait: a replica takes over by itself within seconds", o.unreachableLeader)),
+		fmt.Sprintf("bring back %s; if another node's pgha status still shows it, fix the link between it and this node", o.unreachableLeader))
 }
 
-// hasAll says whether a member that runs was the last to serve, while nobody does.
-func (o observation) hasAll(m api.MemberStatus) bool {
-	return o.leader == "" && m.Name == o.last && m.Unfit(m.Name) == "" && !m.LacksCommits
+// isIntactLastPrimary reports whether there is no primary and m, the last to serve, is eligible and has all commits.
+func (o observation) isIntactLastPrimary(m api.MemberStatus) bool {
+	return o.leader == "" && m.Name == o.lastPrimary && m.Unfit(m.Name) == "" && !m.LacksCommits
 }
 
-// succession says what brings the next primary: wait, if a replica takes over by itself.
-func succession(o observation, wait string) []string {
-	why, last := noSuccessor(o), cmp.Or(o.last, o.silent)
+// failoverToDo returns the steps that lead to a new primary. It returns wait if failover is automatic.
+func failoverToDo(o observation, wait string) []string {
+	reason, last := failoverBlocker(o), cmp.Or(o.lastPrimary, o.unreachableLeader)
 	switch {
 	case o.paused:
 		return append(stoppedServers(o).Lines(), "automatic failover is paused, and no replica is promoted by itself: pgha resume")
-	case why == "", last == "": // there has never been a primary, or nobody tells which
+	case reason == "", last == "": // there never was a primary, or it is unknown
 		return []string{wait}
 	case slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == last && m.LacksCommits }):
 		return append(stoppedServers(o).Lines(), fmt.Sprintf("%s, and %s; bring back a node or data disk that has these commits; "+
-			"if they are lost for good: pgha failover --allow-data-loss", lacksCommitsText(last), why))
-	case slices.ContainsFunc(o.members, o.hasAll):
-		// Its successor was lost before it served, and Patroni may count on that one.
+			"if they are lost for good: pgha failover --allow-data-loss", lacksCommitsText(last), reason))
+	case slices.ContainsFunc(o.members, o.isIntactLastPrimary):
+		// The successor was lost before it served, and Patroni may still expect it to lead.
 		return []string{fmt.Sprintf("%s has every acknowledged commit; if it is not promoted within seconds: pgha failover", last)}
 	}
 	return append(append(stoppedServers(o), o.problems.With(api.CodeMaintenance)...).Lines(),
-		fmt.Sprintf("no replica can take over: %s; bring back %s; if it is lost for good: pgha failover", why, last))
+		fmt.Sprintf("no replica can take over: %s; bring back %s; if it is lost for good: pgha failover", reason, last))
 }
 
 func etcdLeader(ms []api.MemberStatus) string {
@@ -240,14 +238,14 @@ func etcdLeader(ms []api.MemberStatus) string {
 	return ""
 }
 
-func anySync(ms []api.MemberStatus) bool {
+func hasSyncReplica(ms []api.MemberStatus) bool {
 	return slices.ContainsFunc(ms, func(m api.MemberStatus) bool { return m.Sync && m.Reachable })
 }
 
-func unreachable(ms []api.MemberStatus, which func(api.MemberStatus) bool) []string {
+func unreachableNames(ms []api.MemberStatus, match func(api.MemberStatus) bool) []string {
 	var out []string
 	for _, m := range ms {
-		if !m.Reachable && which(m) {
+		if !m.Reachable && match(m) {
 			out = append(out, m.Name)
 		}
 	}

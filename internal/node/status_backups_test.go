@@ -11,14 +11,13 @@ import (
 	"pgha/internal/model/config"
 )
 
-// Backups that are not as they should be are in status, with what to do.
-func TestJudgeBackups(t *testing.T) {
+func TestStatusReportsBackupProblems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := New(config.Paths{}, config.File{Name: "n1"}, config.State{}, discardLog(), Host{
 			Etcd:       func(context.Context) (api.EtcdStatus, error) { return api.EtcdStatus{HasLeader: true}, nil },
 			Generation: func() uint64 { return 1 },
 		})
-		w := World{Members: roster(), ViewedAt: time.Now(), Backups: &api.Backups{On: true, Since: time.Now().Add(-48 * time.Hour)}}
+		w := World{Members: testMembers(), ViewReadAt: time.Now(), Backups: &api.Backups{On: true, Since: time.Now().Add(-48 * time.Hour)}}
 		w.View.Leader = "n1"
 		archive := &api.ArchiveReport{Waiting: 2, Since: time.Now().Add(-time.Hour)}
 		reports := map[string]api.Report{}
@@ -26,12 +25,12 @@ func TestJudgeBackups(t *testing.T) {
 			reports[name] = api.Report{Name: name}
 		}
 		reports["n1"] = api.Report{Name: "n1", Postgres: api.PostgresReport{Role: api.Primary, Archive: archive}}
-		s := n.Judge(t.Context(), w, reports)
+		s := n.EvaluateStatus(t.Context(), w, reports)
 		todo := strings.Join(s.ToDo, "\n")
 		if s.Health != api.Degraded || s.Backups == nil || s.Backups.Waiting != 2 || !strings.Contains(todo, "no backup was made") || !strings.Contains(todo, "WAL has not reached the store") {
 			t.Errorf("%s, %+v, to do:\n%s", s.Health, s.Backups, todo)
 		}
-		if w.Backups = nil; n.Judge(t.Context(), w, reports).Backups != nil {
+		if w.Backups = nil; n.EvaluateStatus(t.Context(), w, reports).Backups != nil {
 			t.Error("there are backups, and nobody has switched them on")
 		}
 	})

@@ -21,7 +21,7 @@ func clusterConditions(o observation) (out api.Conditions) {
 	for _, m := range o.members {
 		out = append(out, memberConditions(o, m)...)
 	}
-	out = slices.Concat(out, o.reported, topologyConditions(o.members), mixedVersions(o.members))
+	out = slices.Concat(out, o.reported, topologyConditions(o.members), mixedVersionsToDo(o.members))
 	if o.paused {
 		c := api.CodeFailoverPaused.New("automatic failover is paused", "pgha resume")
 		out = append(out, c.ShownAs(c.String()+" when you are done"))
@@ -49,7 +49,7 @@ func memberConditions(o observation, m api.MemberStatus) (out api.Conditions) {
 	advise := func(code api.Code, state, remedy string) api.Conditions {
 		return append(out, code.New(m.Name+" "+state, remedy).On(m.Name).ShownAs(remedy))
 	}
-	needsSyncReplica := !o.async && !anySync(o.members)
+	needsSyncReplica := !o.async && !hasSyncReplica(o.members)
 	switch {
 	case m.Astray != "":
 		message := m.Name + " cannot follow the primary any more" + api.Paren(m.Astray)
@@ -98,7 +98,7 @@ func topologyConditions(members []api.MemberStatus) api.Conditions {
 // unreachableMembers returns a condition for each member whose daemon does not answer. They share one line.
 func unreachableMembers(members []api.MemberStatus) (out api.Conditions) {
 	const remedy = "start its host if that is down, then on it: systemctl start pgha"
-	down := unreachable(members, func(api.MemberStatus) bool { return true })
+	down := unreachableNames(members, func(api.MemberStatus) bool { return true })
 	line := "bring back " + strings.Join(down, ", ") + " (its pgha does not answer): " + remedy
 	for _, name := range down {
 		out = append(out, api.CodeMemberUnreachable.New(name+" does not answer", remedy).On(name).ShownAs(line))
@@ -113,7 +113,7 @@ func stoppedServers(o observation) (out api.Conditions) {
 			continue
 		}
 		remedy := cmp.Or(m.StartFailure, "pgha logs patroni")
-		if o.paused { // Patroni starts nothing meanwhile
+		if o.paused { // a paused Patroni starts nothing
 			remedy = "pgha resume starts it"
 		}
 		out = append(out, api.CodePostgresStopped.New("PostgreSQL is not running on "+m.Name+api.Paren(m.State), remedy).On(m.Name))
@@ -133,8 +133,8 @@ func verdictConditions(o observation, v verdict) (out api.Conditions) {
 		}
 	}
 	// A single data node and unsafe settings have conditions of their own.
-	if v.promise.AtRisk && len(v.promise.Weakened) == 0 && !out.Has(api.CodeSingleDataNode) {
-		out = append(out, api.CodeCommitsAtRisk.New(v.promise.Text, "pgha doctor"))
+	if v.durability.AtRisk && len(v.durability.Weakened) == 0 && !out.Has(api.CodeSingleDataNode) {
+		out = append(out, api.CodeCommitsAtRisk.New(v.durability.Text, "pgha doctor"))
 	}
 	return out
 }

@@ -14,12 +14,12 @@ func reportedBy(node, line string) api.Conditions {
 
 func TestConditionKeys(t *testing.T) {
 	for key, change := range map[string]func(*observation){
-		"state_unknown//":           func(o *observation) { o.viewed = false },
-		"etcd_partitioned//":        func(o *observation) { o.cutOff = true },
+		"state_unknown//":           func(o *observation) { o.hasView = false },
+		"etcd_partitioned//":        func(o *observation) { o.partitioned = true },
 		"etcd_election//":           func(o *observation) { o.quorum = false },
 		"quorum_lost//":             func(o *observation) { o.quorum, o.members[1].Reachable, o.members[2].Reachable = false, false, false },
 		"no_primary//":              func(o *observation) { o.leader = "" },
-		"primary_unreachable//":     func(o *observation) { o.leader, o.silent = "", "n1" },
+		"primary_unreachable//":     func(o *observation) { o.leader, o.unreachableLeader = "", "n1" },
 		"restore_running//":         func(o *observation) { o.restoring = &api.Restoring{} },
 		"major_upgrade//":           func(o *observation) { o.major = &api.MajorUpgrade{} },
 		"failover_paused//":         func(o *observation) { o.paused, o.leader = true, "" }, // an outage must not hide it
@@ -35,7 +35,7 @@ func TestConditionKeys(t *testing.T) {
 		"no_witness//":              func(o *observation) { o.members[1].Etcd, o.members = api.EtcdLearner, o.members[:2] },
 		"voters_pending//":          func(o *observation) { o.members[1].Etcd, o.members[2].Etcd = api.EtcdLearner, api.EtcdLearner },
 	} {
-		o := three()
+		o := healthyObservation()
 		change(&o)
 		got := verdictConditions(o, explainStrict(o, assess(o)))
 		if !slices.ContainsFunc(got, func(c api.Condition) bool { return c.Key() == key }) {
@@ -51,7 +51,7 @@ func TestProblemIsAConditionWithEvents(t *testing.T) {
 		t.Errorf("conditions: %#v", cs)
 	}
 	n.Problem(api.CodeDiskFull, nil)
-	if e := n.news.waiting; len(e) != 2 || e[0].Code != api.CodeDiskFull || e[1].Code != e[0].Code || e[0].Resolved || !e[1].Resolved {
+	if e := n.events.pending; len(e) != 2 || e[0].Code != api.CodeDiskFull || e[1].Code != e[0].Code || e[0].Resolved || !e[1].Resolved {
 		t.Errorf("events: %+v", e)
 	}
 }

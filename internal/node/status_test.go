@@ -8,9 +8,8 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// three is a healthy cluster; cases change what they are about.
-func three() observation {
-	return observation{quorum: true, viewed: true, leader: "n1", last: "n1", maxLag: 1 << 20, members: []api.MemberStatus{
+func healthyObservation() observation {
+	return observation{quorum: true, hasView: true, leader: "n1", lastPrimary: "n1", maxLag: 1 << 20, members: []api.MemberStatus{
 		{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, State: "running", Etcd: api.EtcdVoter},
 		{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, State: "streaming", Sync: true, Etcd: api.EtcdVoter},
 		{Name: "w", Role: cluster.RoleWitness, Reachable: true, Etcd: api.EtcdVoter},
@@ -23,23 +22,23 @@ func TestAssess(t *testing.T) {
 		change   func(*observation)
 		health   api.Health
 		survives bool
-		text     string // part of the verdict
-		todo     string // part of one thing to do; "" = nothing to do
-		promise  bool
+		text     string // substring of the verdict
+		todo     string // substring of the to-do list; "" if it is empty
+		durable  bool
 	}{
 		{"all is well", func(o *observation) {}, api.Healthy, true, "survivable now", "", true},
-		{"the state cannot be read", func(o *observation) { o.viewed = false }, api.Unknown, false, "cannot read", "another", false},
-		{"etcd is of no use here", func(o *observation) { o.viewed = false; o.problems = reportedBy("n1", "etcd: its data is damaged") },
+		{"the state cannot be read", func(o *observation) { o.hasView = false }, api.Unknown, false, "cannot read", "another", false},
+		{"etcd is of no use here", func(o *observation) { o.hasView = false; o.problems = reportedBy("n1", "etcd: its data is damaged") },
 			api.Unknown, false, "cannot read", "its data is damaged", false},
 		{"no majority", func(o *observation) { o.quorum = false; o.members[1].Reachable = false; o.members[2].Reachable = false },
 			api.NoLeader, false, "n2 and w do not answer: 1 of 3 voters are no majority", "n2, w", false},
-		{"etcd has just lost its leader", func(o *observation) { o.quorum, o.elects = false, true }, api.Healthy, true, "survivable now", "", true},
+		{"etcd has just lost its leader", func(o *observation) { o.quorum, o.electing = false, true }, api.Healthy, true, "survivable now", "", true},
 		{"etcd has just lost its leader and the majority", func(o *observation) {
-			o.quorum, o.elects, o.members[1].Reachable, o.members[2].Reachable = false, true, false, false
+			o.quorum, o.electing, o.members[1].Reachable, o.members[2].Reachable = false, true, false, false
 		}, api.NoLeader, false, "1 of 3 voters are no majority", "n2, w", false},
 		{"etcd elects", func(o *observation) { o.quorum = false }, api.NoLeader, false, "etcd has no leader just now", "wait", true},
 		{"the only voter is lost, as a learner sees it", func(o *observation) {
-			o.viewed = false
+			o.hasView = false
 			o.members = o.members[:2]
 			o.members[0].Reachable, o.members[1].Etcd = false, api.EtcdLearner
 		}, api.NoLeader, false, "n1 does not answer: 0 of 1 voters", "are down: n1", true},
@@ -56,10 +55,10 @@ func TestAssess(t *testing.T) {
 			o.problems = api.Conditions{api.CodeMaintenance.New("n2 is in maintenance", "leave")}
 		}, api.NoLeader, false, "no primary", "n2 is in maintenance: leave\nno replica can take over: n2 is in maintenance; bring back n1", false},
 		{"no primary, and the replica is being promoted", func(o *observation) {
-			o.leader, o.heir, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
+			o.leader, o.promoting, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
 		}, api.NoLeader, false, "no primary", "wait: a replica is promoted by itself", false},
 		{"the primary was lost in its promotion", func(o *observation) {
-			o.leader, o.silent, o.members[1].Reachable, o.members[1].Sync = "", "n2", false, false
+			o.leader, o.unreachableLeader, o.members[1].Reachable, o.members[1].Sync = "", "n2", false, false
 			o.members[0].Postgres = api.Replica
 		}, api.NoLeader, false, "n2 does not answer", "n1 has every acknowledged commit; if it is not promoted within seconds: pgha failover", false},
 		{"the replica's disk was rolled back", func(o *observation) {
@@ -68,18 +67,18 @@ func TestAssess(t *testing.T) {
 		{"the primary's disk was rolled back", func(o *observation) {
 			o.leader, o.members[0].Postgres, o.members[0].LacksCommits, o.members[1].Reachable = "", api.Replica, true, false
 		}, api.NoLeader, false, "no primary", "n1 lacks acknowledged commits", false},
-		{"no primary yet", func(o *observation) { o.leader, o.last, o.members = "", "", o.members[:1] }, api.NoLeader, false, "no primary", "wait: ", false},
+		{"no primary yet", func(o *observation) { o.leader, o.lastPrimary, o.members = "", "", o.members[:1] }, api.NoLeader, false, "no primary", "wait: ", false},
 		{"primary silent, paused", func(o *observation) {
-			o.leader, o.silent, o.paused = "", "n1", true
+			o.leader, o.unreachableLeader, o.paused = "", "n1", true
 			o.members[0].Reachable, o.members[0].Postgres = false, ""
 		}, api.NoLeader, false, "n1 does not answer", "no replica is promoted by itself: pgha resume", false},
 		{"primary silent", func(o *observation) {
-			o.leader, o.silent = "", "n1"
+			o.leader, o.unreachableLeader = "", "n1"
 			o.members[0].Reachable, o.members[0].Postgres = false, ""
 		},
 			api.NoLeader, false, "n1 does not answer", "takes over by itself within seconds", false},
 		{"primary silent, replica behind", func(o *observation) {
-			o.leader, o.silent = "", "n1"
+			o.leader, o.unreachableLeader = "", "n1"
 			o.members[0].Reachable, o.members[0].Postgres, o.members[1].Sync = false, "", false
 		}, api.NoLeader, false, "n1 does not answer", "no replica can take over: n2 is not in sync yet", false},
 		{"replica lost", func(o *observation) { o.members[1].Reachable = false }, api.Degraded, false, "n2 does not answer; the loss of n1 or w is not covered: etcd would lose", "bring back n2", false},
@@ -91,9 +90,9 @@ func TestAssess(t *testing.T) {
 			o.quorum, o.members[1].Reachable = false, false
 			o.members[2].EtcdAway, o.reported = api.EtcdStopped, reportedBy(o.members[2].Name, "etcd: no space")
 		}, api.NoLeader, false, "n2 does not answer and the etcd of w does not run: 1 of 3 voters are no majority", "are down: n2\nw: etcd: no space", false},
-		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.cutOff, o.members[2].Reachable = false, true, false },
+		{"cut off from etcd's leader", func(o *observation) { o.quorum, o.partitioned, o.members[2].Reachable = false, true, false },
 			api.Unknown, false, "this node's etcd is cut off from the leader", "fix the link between this node and w", false},
-		{"cut off from etcd's leader alone", func(o *observation) { o.quorum, o.cutOff = false, true },
+		{"cut off from etcd's leader alone", func(o *observation) { o.quorum, o.partitioned = false, true },
 			api.Unknown, false, "this node's etcd is cut off from the leader", "fix the link between this node and etcd's leader", false},
 		{"the replica is cut off from etcd's leader", func(o *observation) {
 			o.members[1].EtcdAway, o.members[1].Sync, o.members[2].EtcdLeader = api.EtcdDeaf, false, true
@@ -143,7 +142,7 @@ func TestAssess(t *testing.T) {
 		{"a member's problem", func(o *observation) { o.reported = reportedBy(o.members[1].Name, "disk nearly full") }, api.Degraded, true, "needs attention", "n2: disk nearly full", true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			o := three()
+			o := healthyObservation()
 			tc.change(&o)
 			v := assess(o)
 			if v.health != tc.health || v.survives != tc.survives {
@@ -159,20 +158,19 @@ func TestAssess(t *testing.T) {
 			if (tc.todo == "") != (all == "") || !strings.Contains(all, tc.todo) {
 				t.Errorf("to do %q, want %q", all, tc.todo)
 			}
-			if v.promise.Holds != tc.promise {
-				t.Errorf("promise holds %v, want %v: %s", v.promise.Holds, tc.promise, v.promise.Text)
+			if v.durability.Holds != tc.durable {
+				t.Errorf("promise holds %v, want %v: %s", v.durability.Holds, tc.durable, v.durability.Text)
 			}
 		})
 	}
 }
 
-// What a status says of the data must hold whatever has happened to the nodes.
-func TestPromise(t *testing.T) {
+func TestDurabilityUnderFailures(t *testing.T) {
 	lose := func(i int) func(*observation) {
 		return func(o *observation) {
 			o.members[i].Reachable, o.members[i].Postgres = false, ""
 			if i == 0 {
-				o.leader, o.silent = "", "n1"
+				o.leader, o.unreachableLeader = "", "n1"
 			}
 		}
 	}
@@ -188,21 +186,21 @@ func TestPromise(t *testing.T) {
 		{"the primary is away", []func(*observation){lose(0)}, false, "no primary now, and every acknowledged commit is on n2"},
 		{"both are away", []func(*observation){lose(0), lose(1)}, false, "every acknowledged commit is on n1 and n2"},
 		{"the primary is away, and was alone", []func(*observation){lose(0), func(o *observation) { o.members[1].Sync = false }}, true, "the last commits may be on n1 alone"},
-		{"nobody has the leader key", []func(*observation){func(o *observation) { o.leader, o.last, o.members[1].Sync = "", "", false }}, true, "on the last primary alone"},
+		{"nobody has the leader key", []func(*observation){func(o *observation) { o.leader, o.lastPrimary, o.members[1].Sync = "", "", false }}, true, "on the last primary alone"},
 		{"the next primary was lost before it served", []func(*observation){lose(1), func(o *observation) {
-			o.leader, o.silent, o.members[0].Postgres, o.members[1].Sync = "", "n2", api.Replica, false
+			o.leader, o.unreachableLeader, o.members[0].Postgres, o.members[1].Sync = "", "n2", api.Replica, false
 		}}, false, "no primary now, and every acknowledged commit is on n1"},
 		{"async", []func(*observation){func(o *observation) { o.async = true; o.members[1].LagBytes = 1024 }}, false, "has not received (now 1.0 KB)"},
 		{"async, the replica is away", []func(*observation){func(o *observation) { o.async = true }, lose(1)}, true, "no replica streams"},
 		{"async, no stream", []func(*observation){func(o *observation) { o.async, o.members[1].NotStreaming = true, true }}, true, "no replica streams"},
 		{"async, the primary is away", []func(*observation){func(o *observation) { o.async = true }, lose(0)}, true, "on its disk alone"},
-		{"unknown", []func(*observation){func(o *observation) { o.viewed = false }}, false, "not known"},
+		{"unknown", []func(*observation){func(o *observation) { o.hasView = false }}, false, "not known"},
 	} {
-		o := three()
+		o := healthyObservation()
 		for _, f := range tc.change {
 			f(&o)
 		}
-		p := assess(o).promise
+		p := assess(o).durability
 		if p.AtRisk != tc.atRisk || !strings.Contains(p.Text, tc.text) || strings.HasPrefix(p.DataText(), "AT RISK: ") != tc.atRisk {
 			t.Errorf("%s: at risk %t, %q; want %t, %q", tc.name, p.AtRisk, p.DataText(), tc.atRisk, tc.text)
 		}
@@ -222,7 +220,7 @@ func TestRemoveCommand(t *testing.T) {
 			o.members = append(o.members, api.MemberStatus{Name: "n3", Reachable: true, Etcd: api.EtcdLearner})
 		}, false},
 	} {
-		o := three()
+		o := healthyObservation()
 		tc.change(&o)
 		if got := RemoveCommand(o.members, "n2"); strings.HasSuffix(got, " n2 --allow-even") != tc.even {
 			t.Errorf("%s: %s", tc.name, got)
@@ -232,7 +230,7 @@ func TestRemoveCommand(t *testing.T) {
 
 func TestWithAdvice(t *testing.T) {
 	for _, tc := range []struct {
-		stuck        bool
+		quorumLost   bool
 		advice, want string
 	}{
 		{true, "start n2 or w", "start n2 or w, c"}, {true, "", "b, c"}, {false, "a", "a, b, c"},
@@ -241,14 +239,14 @@ func TestWithAdvice(t *testing.T) {
 		if tc.advice != "" {
 			advice = []string{tc.advice}
 		}
-		if got := strings.Join(withAdvice(verdict{stuck: tc.stuck}, []string{"b", "c"}, advice), ", "); got != tc.want {
-			t.Errorf("stuck %t, advice %q: %q, want %q", tc.stuck, tc.advice, got, tc.want)
+		if got := strings.Join(withAdvice(verdict{quorumLost: tc.quorumLost}, []string{"b", "c"}, advice), ", "); got != tc.want {
+			t.Errorf("stuck %t, advice %q: %q, want %q", tc.quorumLost, tc.advice, got, tc.want)
 		}
 	}
 }
 
-func TestTwoNodesSurviveTheSecond(t *testing.T) {
-	o := three()
+func TestTwoNodesSurviveLossOfLearner(t *testing.T) {
+	o := healthyObservation()
 	o.members = o.members[:2]
 	o.members[1].Etcd = api.EtcdLearner
 	if v := assess(o); strings.Contains(v.text, "loss of n2") {

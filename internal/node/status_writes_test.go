@@ -20,7 +20,7 @@ func TestReadOnlyVerdict(t *testing.T) {
 	}
 }
 
-func TestShutGateIsAProblem(t *testing.T) {
+func TestClosedGateIsAProblem(t *testing.T) {
 	if api.ClosedGate("n1", &api.GateReport{}) == nil || api.ClosedGate("n1", &api.GateReport{Open: true, OpenAs: string(gate.AsOwner)}) != nil {
 		t.Error("want a problem for the shut gate only")
 	}

@@ -9,8 +9,8 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// LiftStrict names the way out when strict mode makes writes wait.
-const LiftStrict = "to accept commits on one node alone: pgha config set strict=off"
+// DisableStrictHint is the remedy shown when strict mode blocks writes.
+const DisableStrictHint = "to accept commits on one node alone: pgha config set strict=off"
 
 // WritesWait reports whether strict mode makes all commits wait because no replica is synchronous.
 func (w World) WritesWait() bool { return w.Settings.Strict && len(w.View.Sync.Standbys) == 0 }
@@ -46,9 +46,9 @@ func explainStrict(o observation, v verdict) verdict {
 	case o.strictBlocksWrites():
 		v.health = api.Degraded
 		c := api.CodeStrictWritesWait.New("writes wait, because strict mode is on and no replica is in sync",
-			"writes continue when a replica is in sync; "+LiftStrict)
+			"writes continue when a replica is in sync; "+DisableStrictHint)
 		v.text, v.todo, v.conditions = c.Message+"; "+v.text, append(v.todo, c.Remedy), append(v.conditions, c)
-		v.promise = api.Promise{Mode: v.promise.Mode, Text: fmt.Sprintf("synchronous and strict: %s acknowledges no commit alone", o.leader)}
+		v.durability = api.Promise{Mode: v.durability.Mode, Text: fmt.Sprintf("synchronous and strict: %s acknowledges no commit alone", o.leader)}
 	case v.survives && dataNodes < 3:
 		v.text += "; in strict mode, writes wait while a data node is down"
 	}

@@ -20,21 +20,21 @@ func TestStatusInStrictMode(t *testing.T) {
 		"strict mode is off":            {func(o *observation) { o.members[1].Sync, o.strict = false, false }, api.Degraded, false},
 		"no primary":                    {func(o *observation) { o.leader = "" }, api.NoLeader, false},
 	} {
-		o := three()
+		o := healthyObservation()
 		o.strict = true
 		c.change(&o)
 		v := explainStrict(o, assess(o))
 		remedy := strings.Contains(strings.Join(v.todo, "\n"), "pgha config set strict=off")
-		if v.health != c.health || strings.HasPrefix(v.text, "writes wait") != c.wait || remedy != c.wait || c.wait && v.promise.AtRisk {
+		if v.health != c.health || strings.HasPrefix(v.text, "writes wait") != c.wait || remedy != c.wait || c.wait && v.durability.AtRisk {
 			t.Errorf("%s: %+v", name, v)
 		}
 	}
 }
 
 func TestCommitsAreNotAtRiskDuringPromotion(t *testing.T) {
-	o := three()
-	o.leader, o.heir, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
-	if p := promiseOf(o); p.AtRisk || !strings.HasSuffix(p.Text, "every acknowledged commit is on n2") {
+	o := healthyObservation()
+	o.leader, o.promoting, o.members[0].Reachable, o.members[1].Sync = "", "n2", false, false
+	if p := evaluateDurability(o); p.AtRisk || !strings.HasSuffix(p.Text, "every acknowledged commit is on n2") {
 		t.Errorf("%+v", p)
 	}
 }

@@ -15,129 +15,124 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// Task is something that a node does or tells because another one asks, or the same. It can
-// be repeated. Whoever asks watches the node meanwhile: a host that has lost its power closes
-// no connection, and the operation would keep the cluster's lock.
+// Task is an idempotent call that runs on a peer or on this node. The caller monitors the target meanwhile: a host that loses
+// power closes no connections, and the operation would keep holding the cluster lock.
 type Task[In, Out any] struct {
 	Name string
-	// Method and Path are of the API, for what version 34696d4 knows by others; "": POST, and
-	// [PathTask] with the name.
-	Method, Path string
-	Limit        time.Duration // how long it may take; 0: as long as who asks has
-	Witness      bool          // a witness does it too
-	// Pressing: clients, a failover or an operator's next step wait for it, and so a silent
-	// node is given up sooner.
-	Pressing bool
+	// Method and Path override the API route, for compatibility with version 34696d4. The defaults are POST and [PathTask]
+	// followed by Name.
+	Method, Path  string
+	Timeout       time.Duration // 0 leaves only the caller's deadline
+	RunsOnWitness bool
+	// Urgent abandons an unresponsive node sooner, because clients, a failover or an operator's next step are waiting.
+	Urgent bool
 }
 
-// For how long a node may answer nothing during a task. One that copies a database is slow, and
-// giving it up costs what it has done.
+// How long a node may be unresponsive during a task. A node that copies a database is slow, and abandoning the task loses its progress.
 const (
-	silentFor         = 30 * time.Second
-	silentForPressing = 10 * time.Second
+	unresponsiveTimeout       = 30 * time.Second
+	urgentUnresponsiveTimeout = 10 * time.Second
 )
 
-// None is a request or an answer that says nothing.
+// None is an empty request or response.
 type None = struct{}
 
-// PathTask is where a data node asks another for a task; its name follows.
+// PathTask is the API path prefix of tasks. The task name follows.
 const PathTask = "/v1/tasks/"
 
-// served is a task that this node does.
-type served struct {
-	do      any // a func(context.Context, In) (Out, error)
-	read    func(ctx context.Context, req json.RawMessage) (any, error)
-	witness bool
+type taskHandler struct {
+	run           any // a func(context.Context, In) (Out, error)
+	runJSON       func(ctx context.Context, req json.RawMessage) (any, error)
+	runsOnWitness bool
 }
 
-// Serve has this node do the task. All are served before anybody can ask.
-func (t Task[In, Out]) Serve(n *Node, do func(context.Context, In) (Out, error)) {
-	n.tasks[t.Name] = served{do: do, witness: t.Witness, read: func(ctx context.Context, req json.RawMessage) (any, error) {
+// Register sets this node's handler for the task. All tasks are registered before the API is served.
+func (t Task[In, Out]) Register(n *Node, run func(context.Context, In) (Out, error)) {
+	n.tasks[t.Name] = taskHandler{run: run, runsOnWitness: t.RunsOnWitness, runJSON: func(ctx context.Context, req json.RawMessage) (any, error) {
 		var in In
 		if err := Decode(req, &in); err != nil {
 			return nil, err
 		}
-		return do(ctx, in)
+		return run(ctx, in)
 	}}
 }
 
-// On has a node, which may be this one, do the task.
-func (t Task[In, Out]) On(ctx context.Context, n *Node, m cluster.Member, in In) (out Out, err error) {
-	if t.Limit > 0 {
+// RunOn runs the task on m, which may be this node.
+func (t Task[In, Out]) RunOn(ctx context.Context, n *Node, m cluster.Member, in In) (out Out, err error) {
+	if t.Timeout > 0 {
 		var cancel context.CancelFunc
-		ctx, cancel = context.WithTimeout(ctx, t.Limit)
+		ctx, cancel = context.WithTimeout(ctx, t.Timeout)
 		defer cancel()
 	}
 	if m.Name == n.Config.Name {
-		n.Pace.Hurry()
-		if do, ok := n.tasks[t.Name].do.(func(context.Context, In) (Out, error)); ok {
-			return do(ctx, in)
+		n.Pacer.MarkActive()
+		if run, ok := n.tasks[t.Name].run.(func(context.Context, In) (Out, error)); ok {
+			return run(ctx, in)
 		}
-		return out, n.unknownTask(t.Name)
+		return out, n.unknownTaskError(t.Name)
 	}
 	var req any
 	if t.method() != http.MethodGet {
 		req = in
 	}
-	silence := silentFor
-	if t.Pressing {
-		silence = silentForPressing
+	timeout := unresponsiveTimeout
+	if t.Urgent {
+		timeout = urgentUnresponsiveTimeout
 	}
-	watched, cancel := context.WithCancelCause(ctx)
+	callCtx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	go func() { cancel(n.awaitSilence(watched, m, silence)) }()
-	err = n.Peers.reach(watched, m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
-	if cause := context.Cause(watched); err != nil && errors.Is(cause, ErrSilent) {
+	go func() { cancel(n.waitUnresponsive(callCtx, m, timeout)) }()
+	err = n.Peers.callWithRetry(callCtx, m, t.method(), cmp.Or(t.Path, PathTask+t.Name), req, &out)
+	if cause := context.Cause(callCtx); err != nil && errors.Is(cause, ErrUnresponsive) {
 		err = cause
 	}
 	return out, err
 }
 
-// ErrSilent is in an error that names the node which has gone silent during a task.
-var ErrSilent = errors.New("does not answer any more")
+// ErrUnresponsive is returned, wrapped with the node's name, when a node stops responding during a task.
+var ErrUnresponsive = errors.New("does not answer any more")
 
-// awaitSilence returns when a node has not answered for that long, or with the context.
-func (n *Node) awaitSilence(ctx context.Context, m cluster.Member, limit time.Duration) error {
-	for heard := time.Now(); Sleep(ctx, limit/10); {
-		if _, err := n.ReportOf(ctx, m); err == nil {
-			heard = time.Now()
-		} else if time.Since(heard) > limit {
-			return fmt.Errorf("%s %w", m.Name, ErrSilent)
+// waitUnresponsive returns when m has not responded for timeout, or when ctx is done.
+func (n *Node) waitUnresponsive(ctx context.Context, m cluster.Member, timeout time.Duration) error {
+	for lastSeen := time.Now(); Sleep(ctx, timeout/10); {
+		if _, err := n.FetchReport(ctx, m); err == nil {
+			lastSeen = time.Now()
+		} else if time.Since(lastSeen) > timeout {
+			return fmt.Errorf("%s %w", m.Name, ErrUnresponsive)
 		}
 	}
 	return context.Cause(ctx)
 }
 
-// OnAll has all nodes that can do the task do it at once. There is an answer of each, by
-// name.
-func (t Task[In, Out]) OnAll(ctx context.Context, n *Node, in In) map[string]Answer[Out] {
-	able := slices.DeleteFunc(slices.Clone(n.World().Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData && !t.Witness })
-	return t.OnThese(ctx, n, able, in)
+// RunOnAll runs the task concurrently on all eligible nodes and returns each node's result by name.
+func (t Task[In, Out]) RunOnAll(ctx context.Context, n *Node, in In) map[string]Result[Out] {
+	eligible := slices.DeleteFunc(slices.Clone(n.World().Members), func(m cluster.Member) bool { return m.Role != cluster.RoleData && !t.RunsOnWitness })
+	return t.RunOnMembers(ctx, n, eligible, in)
 }
 
-// OnThese is [Task.OnAll] for some of them.
-func (t Task[In, Out]) OnThese(ctx context.Context, n *Node, nodes []cluster.Member, in In) map[string]Answer[Out] {
-	return each(nodes, func(m cluster.Member) (Out, error) { return t.On(ctx, n, m, in) })
+// RunOnMembers is like [Task.RunOnAll] for the given nodes.
+func (t Task[In, Out]) RunOnMembers(ctx context.Context, n *Node, nodes []cluster.Member, in In) map[string]Result[Out] {
+	return fanOut(nodes, func(m cluster.Member) (Out, error) { return t.RunOn(ctx, n, m, in) })
 }
 
 func (t Task[In, Out]) method() string { return cmp.Or(t.Method, http.MethodPost) }
 
-// Endpoint is where those who have this access ask for a task that has a path of its own.
-func (t Task[In, Out]) Endpoint(n *Node, who Access) Endpoint {
-	_, nothing := any(*new(In)).(None)
-	return who.May(t.method()+" "+t.Path, func(w http.ResponseWriter, r *http.Request) { n.answer(w, r, t.Name, !nothing) })
+// Endpoint returns the endpoint of a task that has its own Path.
+func (t Task[In, Out]) Endpoint(n *Node, access Access) Endpoint {
+	_, noInput := any(*new(In)).(None)
+	return access.Allow(t.method()+" "+t.Path, func(w http.ResponseWriter, r *http.Request) { n.handleTask(w, r, t.Name, !noInput) })
 }
 
-// TaskEndpoint is where data nodes ask for all the others.
+// TaskEndpoint returns the shared endpoint through which data nodes request all other tasks.
 func (n *Node) TaskEndpoint() Endpoint {
-	return DataMembers.May("POST "+PathTask+"{task}", func(w http.ResponseWriter, r *http.Request) { n.answer(w, r, r.PathValue("task"), true) })
+	return DataMembers.Allow("POST "+PathTask+"{task}", func(w http.ResponseWriter, r *http.Request) { n.handleTask(w, r, r.PathValue("task"), true) })
 }
 
-// answer does a task for another node. Most need nothing of the request, and are yet not to
-// be had by one that is no object; where it is not read, whatever it holds will do.
-func (n *Node) answer(w http.ResponseWriter, r *http.Request, task string, reads bool) {
+// handleTask serves a task request from another node. If readBody is set, the body must be a JSON object, even for a task without
+// arguments. Otherwise the body is ignored.
+func (n *Node) handleTask(w http.ResponseWriter, r *http.Request, task string, readBody bool) {
 	var req json.RawMessage
-	if reads {
+	if readBody {
 		err := api.Read(w, r, &req)
 		if err == nil && json.Unmarshal(req, &map[string]json.RawMessage{}) != nil {
 			err = cluster.Refusal(cluster.CodeBadRequest, "the request cannot be read: it is no object")
@@ -147,58 +142,57 @@ func (n *Node) answer(w http.ResponseWriter, r *http.Request, task string, reads
 			return
 		}
 	}
-	// It may take longer than a request may to arrive.
+	// The task may outlast the server's read timeout.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	result, err := n.do(r.Context(), task, req)
+	result, err := n.dispatchTask(r.Context(), task, req)
 	api.Reply(w, result, err)
 }
 
-// do does a task that another node asks this one for.
-func (n *Node) do(ctx context.Context, task string, req json.RawMessage) (any, error) {
-	n.Pace.Hurry()
+func (n *Node) dispatchTask(ctx context.Context, task string, req json.RawMessage) (any, error) {
+	n.Pacer.MarkActive()
 	t, known := n.tasks[task]
 	switch {
 	case !known:
-		return nil, n.unknownTask(task)
-	case n.Config.Role != cluster.RoleData && !t.witness:
+		return nil, n.unknownTaskError(task)
+	case n.Config.Role != cluster.RoleData && !t.runsOnWitness:
 		return nil, cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL", n.Config.Name)
 	}
-	return t.read(ctx, req)
+	return t.runJSON(ctx, req)
 }
 
-func (n *Node) unknownTask(name string) error {
+func (n *Node) unknownTaskError(name string) error {
 	return cluster.Refusal(cluster.CodeBadRequest, "%s does not know the task %q: it may run an older pgha", n.Config.Name, name)
 }
 
-// Answer is what a node answered.
-type Answer[T any] struct {
+// Result is the outcome of a task on one node.
+type Result[T any] struct {
 	Value T
 	Err   error
 }
 
-// each asks these nodes at once.
-func each[T any](nodes []cluster.Member, ask func(cluster.Member) (T, error)) map[string]Answer[T] {
+// fanOut runs call concurrently for each node.
+func fanOut[T any](nodes []cluster.Member, call func(cluster.Member) (T, error)) map[string]Result[T] {
 	type named struct {
 		name string
-		Answer[T]
+		Result[T]
 	}
-	answers := make(chan named)
+	results := make(chan named)
 	for _, m := range nodes {
 		go func() {
 			a := named{name: m.Name}
-			a.Value, a.Err = ask(m)
-			answers <- a
+			a.Value, a.Err = call(m)
+			results <- a
 		}()
 	}
-	out := map[string]Answer[T]{}
+	out := map[string]Result[T]{}
 	for range nodes {
-		a := <-answers
-		out[a.name] = a.Answer
+		a := <-results
+		out[a.name] = a.Result
 	}
 	return out
 }
 
-// Decode reads a request strictly: no wish is ignored.
+// Decode decodes a request and rejects unknown fields, so that no option is silently ignored.
 func Decode(req json.RawMessage, v any) error {
 	if len(req) == 0 {
 		return nil

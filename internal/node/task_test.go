@@ -15,53 +15,52 @@ import (
 	"pgha/internal/model/config"
 )
 
-// worker is a host that needs an hour for a task, and answers nothing between two moments. It
-// closes no connection, like one that has lost its power.
-type worker struct{ silentFrom, silentUntil time.Time }
+// slowPeer simulates a host that takes an hour per task. While down it neither responds nor closes connections, as after a power loss.
+type slowPeer struct{ downFrom, downUntil time.Time }
 
-func (w worker) RoundTrip(r *http.Request) (*http.Response, error) {
-	takes := time.Hour
+func (w slowPeer) RoundTrip(r *http.Request) (*http.Response, error) {
+	delay := time.Hour
 	if r.URL.Path == api.PathNode {
-		takes = 0
+		delay = 0
 	}
-	if end := time.Now().Add(takes); !end.Before(w.silentFrom) && end.Before(w.silentUntil) {
-		takes = time.Until(w.silentUntil)
+	if end := time.Now().Add(delay); !end.Before(w.downFrom) && end.Before(w.downUntil) {
+		delay = time.Until(w.downUntil)
 	}
-	if !Sleep(r.Context(), takes) {
+	if !Sleep(r.Context(), delay) {
 		return nil, r.Context().Err()
 	}
-	answer := httptest.NewRecorder()
-	api.Reply(answer, None{}, nil)
-	return answer.Result(), nil
+	rec := httptest.NewRecorder()
+	api.Reply(rec, None{}, nil)
+	return rec.Result(), nil
 }
 
-// A task waits for a node for as long as that lives, and no longer.
-func TestTaskOnSilentHost(t *testing.T) {
-	const forEver = 24 * time.Hour
+// A task waits exactly as long as the node stays responsive.
+func TestTaskAbandonsUnresponsiveHost(t *testing.T) {
+	const forever = 24 * time.Hour
 	for _, c := range []struct {
 		name         string
-		pressing     bool
-		from, silent time.Duration
+		urgent       bool
+		from, outage time.Duration
 		want         error
 		within       time.Duration
 	}{
 		{"it works for long", true, 0, 0, nil, time.Hour},
-		{"it is gone before it is asked", false, 0, forEver, ErrSilent, 40 * time.Second},
-		{"it is lost at its work", false, time.Minute, forEver, ErrSilent, time.Minute + 40*time.Second},
+		{"it is gone before it is asked", false, 0, forever, ErrUnresponsive, 40 * time.Second},
+		{"it is lost at its work", false, time.Minute, forever, ErrUnresponsive, time.Minute + 40*time.Second},
 		{"it stands still for a while", false, time.Minute, 20 * time.Second, nil, time.Hour},
-		{"it does so where others wait", true, time.Minute, 20 * time.Second, ErrSilent, time.Minute + 15*time.Second},
+		{"it does so where others wait", true, time.Minute, 20 * time.Second, ErrUnresponsive, time.Minute + 15*time.Second},
 		{"only for a moment", true, time.Minute, 5 * time.Second, nil, time.Hour},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				began := time.Now()
+				start := time.Now()
 				n := New(config.Paths{}, config.File{Name: "n2"}, config.State{}, discardLog(), Host{})
-				n.Peers.Client = &http.Client{Transport: worker{began.Add(c.from), began.Add(c.from + c.silent)}}
+				n.Peers.Client = &http.Client{Transport: slowPeer{start.Add(c.from), start.Add(c.from + c.outage)}}
 				ctx, cancel := context.WithTimeout(t.Context(), 2*time.Hour)
 				defer cancel()
-				task := Task[None, None]{Name: "work", Pressing: c.pressing}
-				_, err := task.On(ctx, n, cluster.Member{Name: "n1", Addr: netip.MustParseAddr("192.0.2.1")}, None{})
-				if took := time.Since(began); !errors.Is(err, c.want) || took > c.within {
+				task := Task[None, None]{Name: "work", Urgent: c.urgent}
+				_, err := task.RunOn(ctx, n, cluster.Member{Name: "n1", Addr: netip.MustParseAddr("192.0.2.1")}, None{})
+				if took := time.Since(start); !errors.Is(err, c.want) || took > c.within {
 					t.Errorf("it ended after %s with %v, want %v within %s", took, err, c.want, c.within)
 				}
 			})

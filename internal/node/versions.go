@@ -12,15 +12,13 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// A version is one of a release, as v1.2.3 or v1.2.3-rc1, with how many commits
-// came after it where git describes it so.
+// versionRE matches a release such as v1.2.3 or v1.2.3-rc1, with the optional commit count of git describe.
 var versionRE = regexp.MustCompile(`^v?(\d+)\.(\d+)\.(\d+)(?:-rc\.?(\d+))?(?:-(\d+)-g[0-9a-f]+)?(?:-dirty)?$`)
 
-// hashRE is what a build calls itself that was made before versions had an order.
+// hashRE matches the commit hash that identifies builds from before ordered versions.
 var hashRE = regexp.MustCompile(`^[0-9a-f]{7,40}(?:-dirty)?$`)
 
-// CompareVersions says whether a is older than, the same as or newer than b: -1, 0
-// or 1. ok is false where that cannot be told.
+// CompareVersions returns -1, 0 or 1 if a is older than, equal to or newer than b. ok is false if the versions cannot be ordered.
 func CompareVersions(a, b string) (order int, ok bool) {
 	if a == b {
 		return 0, true
@@ -40,11 +38,10 @@ func CompareVersions(a, b string) (order int, ok bool) {
 			return c, true
 		}
 	}
-	return 0, false // of the same release, and yet not the same
+	return 0, false // different builds of the same release
 }
 
-// versionPart is a part of a version as a number. Without a fourth one it is the
-// release, which comes after its candidates.
+// versionPart parses submatch i of versionRE. An empty rc number (i == 4) means the final release, which sorts after its candidates.
 func versionPart(s string, i int) int {
 	if s == "" && i == 4 {
 		return 1 << 30
@@ -56,11 +53,10 @@ func versionPart(s string, i int) int {
 	return n
 }
 
-// mixedVersions says what to do where not all nodes run the same version: nothing
-// is wrong with that while an upgrade is under way, and it is no state to stay in.
-func mixedVersions(members []api.MemberStatus) api.Conditions {
+// mixedVersionsToDo returns the actions for nodes that run different versions. That is normal during an upgrade but should not persist.
+func mixedVersionsToDo(members []api.MemberStatus) api.Conditions {
 	var newest api.MemberStatus
-	mixed, told := false, true
+	mixed, ordered := false, true
 	for _, m := range members {
 		if m.Version == "" {
 			continue
@@ -69,25 +65,25 @@ func mixedVersions(members []api.MemberStatus) api.Conditions {
 		case newest.Version == "":
 			newest = m
 		case !ok:
-			mixed, told = true, false
+			mixed, ordered = true, false
 		case order != 0:
 			mixed = true
 			if order > 0 {
 				newest = m
 			}
-		case newest.Role != cluster.RoleData: // where the command can be run
+		case newest.Role != cluster.RoleData: // the command needs a data node
 			newest = m
 		}
 	}
 	if !mixed {
 		return nil
 	}
-	where := newest.Name
-	if !told || newest.Role != cluster.RoleData {
-		where = "a data node with the newer one"
+	target := newest.Name
+	if !ordered || newest.Role != cluster.RoleData {
+		target = "a data node with the newer one"
 	}
 	message := "different versions of pgha run" + api.Paren(api.VersionsText(members))
-	out := api.Conditions{api.CodeMixedVersions.New(message, "finish it with pgha upgrade on "+where)}
+	out := api.Conditions{api.CodeMixedVersions.New(message, "finish it with pgha upgrade on "+target)}
 	for _, m := range members {
 		if u := m.Upgrade; u != nil && u.Failed != "" {
 			message := fmt.Sprintf("%s runs %s again, as %s has failed there: %s", m.Name, m.Version, u.Version, u.Failed)
@@ -97,41 +93,40 @@ func mixedVersions(members []api.MemberStatus) api.Conditions {
 	return out
 }
 
-// newerInstalled says what to do where another pgha is installed than runs, as packages
-// leave it.
-func newerInstalled(members []api.MemberStatus) api.Conditions {
-	type change struct{ installed, runs string }
+// installedVersionsToDo returns the actions for nodes whose installed pgha differs from the running version, for example after a
+// package upgrade.
+func installedVersionsToDo(members []api.MemberStatus) api.Conditions {
+	type change struct{ installed, running string }
 	var order []change
-	where, data := map[change][]string{}, map[change]string{}
+	nodes, onDataNode := map[change][]string{}, map[change]string{}
 	for _, m := range members {
 		if m.Installed == "" {
 			continue
 		}
 		c := change{m.Installed, m.Version}
-		if where[c] == nil {
+		if nodes[c] == nil {
 			order = append(order, c)
 		}
-		where[c] = append(where[c], m.Name)
-		if m.Role == cluster.RoleData && data[c] == "" {
-			data[c] = " on " + m.Name
+		nodes[c] = append(nodes[c], m.Name)
+		if m.Role == cluster.RoleData && onDataNode[c] == "" {
+			onDataNode[c] = " on " + m.Name
 		}
 	}
 	var out api.Conditions
 	for _, c := range order {
-		todo := "pgha upgrade" + cmp.Or(data[c], " on a data node that has it, too") // where the command can be run
-		if older, ok := CompareVersions(c.installed, c.runs); ok && older < 0 {
-			todo = "the next start would go back: install " + c.runs + " there"
+		todo := "pgha upgrade" + cmp.Or(onDataNode[c], " on a data node that has it, too") // the command needs a data node
+		if older, ok := CompareVersions(c.installed, c.running); ok && older < 0 {
+			todo = "the next start would go back: install " + c.running + " there"
 		}
-		message := fmt.Sprintf("pgha %s is installed on %s, %s runs", c.installed, strings.Join(where[c], " and "), c.runs)
+		message := fmt.Sprintf("pgha %s is installed on %s, %s runs", c.installed, strings.Join(nodes[c], " and "), c.running)
 		out = append(out, api.CodeUpgradePending.New(message, todo).About(c.installed))
 	}
 	return out
 }
 
-// MaintenanceTags are Patroni's for a node. One that stays the primary keeps its
-// part: tagged, nobody would be promoted after its restart. Commits do not wait for
-// a node in maintenance, so that to stop it stalls nobody.
+// MaintenanceTags returns the Patroni tags for m. Commits do not wait for a node in maintenance, so stopping it stalls no client.
+// A node that remains primary is not tagged, or no node would be promoted after its restart.
 func MaintenanceTags(m cluster.Member) patroni.Tags {
-	away := m.Maintenance != nil && !m.Maintenance.Primary
-	return patroni.Tags{NoFailover: away, NoSync: away}
+	excluded := m.Maintenance != nil && !m.Maintenance.Primary
+	return patroni.Tags{NoFailover: excluded, NoSync: excluded}
 }

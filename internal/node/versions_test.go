@@ -33,9 +33,9 @@ func TestCompareVersions(t *testing.T) {
 		{"34696d4-dirty", "v0.2.0", -1, true},
 		{"v1.1.0-beta", "v1.1.0", 0, false},
 	} {
-		for _, turned := range []bool{false, true} {
+		for _, swapped := range []bool{false, true} {
 			a, b, want := c.a, c.b, c.order
-			if turned {
+			if swapped {
 				a, b, want = b, a, -want
 			}
 			if order, ok := CompareVersions(a, b); order != want || ok != c.ok {
@@ -71,13 +71,13 @@ func TestMixedVersions(t *testing.T) {
 		{[]api.MemberStatus{data("n1", "dev"), data("n2", "v1.1.0")},
 			[]string{"different versions of pgha run (n1: dev; n2: v1.1.0): finish it with pgha upgrade on a data node with the newer one"}},
 	} {
-		if d := cmp.Diff(c.want, mixedVersions(c.members).Lines()); d != "" {
+		if d := cmp.Diff(c.want, mixedVersionsToDo(c.members).Lines()); d != "" {
 			t.Errorf("%s (-want +got):\n%s", api.VersionsText(c.members), d)
 		}
 	}
 }
 
-func TestNewerInstalled(t *testing.T) {
+func TestInstalledVersionsToDo(t *testing.T) {
 	node := func(name string, role cluster.NodeRole, installed string) api.MemberStatus {
 		return api.MemberStatus{Name: name, Role: role, Version: "v0.2.0", Installed: installed}
 	}
@@ -93,7 +93,7 @@ func TestNewerInstalled(t *testing.T) {
 			"pgha v0.3.0 is installed on n1, v0.2.0 runs: pgha upgrade on n1",
 			"pgha v0.1.0 is installed on n2, v0.2.0 runs: the next start would go back: install v0.2.0 there"}},
 	} {
-		if d := cmp.Diff(c.want, newerInstalled(c.members).Lines()); d != "" {
+		if d := cmp.Diff(c.want, installedVersionsToDo(c.members).Lines()); d != "" {
 			t.Errorf("(-want +got):\n%s", d)
 		}
 	}
@@ -101,10 +101,10 @@ func TestNewerInstalled(t *testing.T) {
 
 func TestMaintenanceTags(t *testing.T) {
 	for _, c := range []struct {
-		m    *cluster.Maintenance
-		away bool
+		m        *cluster.Maintenance
+		excluded bool
 	}{{nil, false}, {&cluster.Maintenance{}, true}, {&cluster.Maintenance{Primary: true}, false}} {
-		if got := MaintenanceTags(cluster.Member{Maintenance: c.m}); got.NoFailover != c.away || got.NoSync != c.away {
+		if got := MaintenanceTags(cluster.Member{Maintenance: c.m}); got.NoFailover != c.excluded || got.NoSync != c.excluded {
 			t.Errorf("%+v: %+v", c.m, got)
 		}
 	}

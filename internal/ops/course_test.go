@@ -54,7 +54,7 @@ func TestCourseAnswerLost(t *testing.T) {
 	lossy := &deaf{KV: c.KV}
 	c.KV = lossy
 	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
-	n.UseEtcd(c, cluster.NewStore(c, n.State.ClusterID))
+	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 	course := NewCourse[string](n, "way", "the way")
 	ctx := t.Context()
 

@@ -13,10 +13,10 @@ const ProgressEvery = 10 * time.Second
 // WithProgress runs do and reports its progress on the named node until it returns.
 // poll returns the copied fraction from 0 to 1, or a text to print instead. Zero values print nothing.
 func WithProgress[T any](steps Steps, name string, poll func() (copied float64, text string), do func() (T, error)) (T, error) {
-	answer := make(chan node.Answer[T], 1)
+	answer := make(chan node.Result[T], 1)
 	go func() {
 		v, err := do()
-		answer <- node.Answer[T]{Value: v, Err: err}
+		answer <- node.Result[T]{Value: v, Err: err}
 	}()
 	meter, tick := NewCopyMeter(time.Now()), time.NewTicker(ProgressEvery)
 	defer tick.Stop()

@@ -51,7 +51,7 @@ func (r *Runner) Find(name string) (Spec, error) {
 		return spec, err
 	}
 	if spec.Needs&DataNode != 0 {
-		return spec, r.n.NotOnWitness("has no passwords and cannot do this")
+		return spec, r.n.RequireDataNode("has no passwords and cannot do this")
 	}
 	return spec, nil
 }

@@ -14,10 +14,10 @@ func refuseIfWritesWait(needs Needs, w node.World) error {
 		return nil
 	}
 	return cluster.Refusal(cluster.CodeUnavailable, "writes wait, because strict mode is on and no replica is in sync: bring a replica back; %s",
-		node.LiftStrict)
+		node.DisableStrictHint)
 }
 
-const strictWarning = "strict mode is on, so all writes wait while no replica is in sync; " + node.LiftStrict
+const strictWarning = "strict mode is on, so all writes wait while no replica is in sync; " + node.DisableStrictHint
 
 func mayStopWrites(needs Needs, w node.World) bool {
 	return needs&ReplicaOutage != 0 && w.Settings.Strict && len(w.DataAddrs()) <= 2

@@ -51,11 +51,11 @@ func Load(t testing.TB, p config.Paths, host node.Host) *node.Node {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Sealing = &key
+	n.EncryptionKey = &key
 	certs, err := pki.NewReloader(n.PKI, cfg.Role.Own(), log)
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Identify(certs)
+	n.SetCerts(certs)
 	return n
 }

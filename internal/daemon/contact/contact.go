@@ -56,7 +56,7 @@ type KeyAnswer struct {
 
 // KeyTask is what a data node asks each other member for. All data nodes know the
 // cluster's secrets, so that none has to prove which of them it is.
-var KeyTask = node.Task[KeyRequest, KeyAnswer]{Name: "contact-key", Limit: 2 * time.Second, Witness: true}
+var KeyTask = node.Task[KeyRequest, KeyAnswer]{Name: "contact-key", Timeout: 2 * time.Second, RunsOnWitness: true}
 
 // Host is what the package is given of this node.
 type Host struct {
@@ -113,7 +113,7 @@ func New(n *node.Node, host Host) (*Contact, error) {
 
 // Serve has this node answer those who ask for its key.
 func Serve(n *node.Node) {
-	KeyTask.Serve(n, func(_ context.Context, req KeyRequest) (KeyAnswer, error) {
+	KeyTask.Register(n, func(_ context.Context, req KeyRequest) (KeyAnswer, error) {
 		secret, err := secretOf(n)
 		if err != nil || req.Asker == "" {
 			return KeyAnswer{}, errors.Join(err, cluster.ValidateNodeName(req.Asker))
@@ -143,11 +143,11 @@ func (c *Contact) Run(ctx context.Context) error {
 	for started := false; ; {
 		if !started {
 			err := c.process.Start(ctx)
-			c.n.PartProblem(ctx, api.CodeHeartbeat, err)
+			c.n.ProblemContext(ctx, api.CodeHeartbeat, err)
 			started = err == nil
 		}
 		s, err := c.setup()
-		c.n.PartProblem(ctx, api.CodeContact, err)
+		c.n.ProblemContext(ctx, api.CodeContact, err)
 		c.mu.Lock()
 		again := c.last.Problem != ""
 		c.mu.Unlock()
@@ -296,7 +296,7 @@ func (c *Contact) askKeys(ctx context.Context) {
 		}
 	}
 	c.mu.Unlock()
-	for name, a := range KeyTask.OnThese(ctx, c.n, ask, KeyRequest{Asker: c.n.Config.Name}) {
+	for name, a := range KeyTask.RunOnMembers(ctx, c.n, ask, KeyRequest{Asker: c.n.Config.Name}) {
 		if a.Err != nil { // it is down, or of a version without a heart
 			c.n.Log.Debug("no key for contact", "member", name, "err", a.Err)
 			continue
@@ -323,7 +323,7 @@ func (c *Contact) keep(ctx context.Context) {
 	}
 	err := fsx.WriteJSON(c.n.Paths.Contact(), c.kept, 0o600)
 	c.wrote, c.dirty = time.Now(), err != nil // something new may not come for months
-	c.n.PartProblem(ctx, api.CodeContactFile, err)
+	c.n.ProblemContext(ctx, api.CodeContactFile, err)
 }
 
 // Report is what was measured; nil on a witness.

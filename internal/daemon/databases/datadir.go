@@ -25,7 +25,7 @@ func (d *Databases) WatchDataDir(ctx context.Context, user pgdata.Reader) error 
 	dir := d.n.Config.Postgres.DataDir
 	var previous, deep []string
 	var nextDeep time.Time
-	for node.Each(ctx, 2*time.Second) {
+	for node.WaitTick(ctx, 2*time.Second) {
 		d.relayLauncher(ctx)
 		if began := time.Now(); began.After(nextDeep) {
 			deep = user.Unreadable(dir, true)
@@ -41,7 +41,7 @@ func (d *Databases) WatchDataDir(ctx context.Context, user pgdata.Reader) error 
 		found = slices.Compact(found)
 		// pgha's own new files belong to root for a moment, so a finding must repeat.
 		if len(found) == 0 || len(previous) > 0 {
-			d.n.PartProblem(ctx, api.CodeDataDirectory, unreadableError(found))
+			d.n.ProblemContext(ctx, api.CodeDataDirectory, unreadableError(found))
 		}
 		previous = found
 	}
@@ -66,7 +66,7 @@ func (d *Databases) relayLauncher(ctx context.Context) {
 	if text := readLauncherReport(filepath.Join(d.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
 		problem = errors.New(text)
 	}
-	d.n.PartProblem(ctx, api.CodeReplica, problem)
+	d.n.ProblemContext(ctx, api.CodeReplica, problem)
 	event := filepath.Join(d.n.Paths.PostgresSocket(), "patroni-event")
 	if text := readLauncherReport(event); text != "" && fsx.Remove(event) == nil {
 		d.n.Event(api.EventRecovery, d.n.Config.Name, api.ActorPgha, "%s", text)

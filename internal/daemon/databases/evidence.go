@@ -119,7 +119,7 @@ func (d *Databases) lookAtSettings(ctx context.Context, conn **pgx.Conn) (found 
 		*conn = nil
 	}
 	if *conn == nil {
-		if *conn, err = d.n.LocalPostgres(ctx); err != nil {
+		if *conn, err = d.n.ConnectLocalPostgres(ctx); err != nil {
 			*conn = nil
 			return found, fmt.Errorf("connect to PostgreSQL: %w", err)
 		}

@@ -20,7 +20,7 @@ const (
 // ReleaseRows has a primary remove rows again that replicas need which are away.
 func (d *Databases) ReleaseRows(ctx context.Context) error {
 	since := map[string]time.Time{}
-	for node.Each(ctx, heldRowsEvery) {
+	for node.WaitTick(ctx, heldRowsEvery) {
 		if !d.host.Owns() || d.host.Watcher.Latest().Kind != postgres.Primary {
 			clear(since)
 			continue
@@ -37,7 +37,7 @@ func (d *Databases) ReleaseRows(ctx context.Context) error {
 func (d *Databases) releaseRows(ctx context.Context, since map[string]time.Time, now time.Time) error {
 	ctx, cancel := context.WithTimeout(ctx, heldRowsEvery)
 	defer cancel()
-	conn, err := d.n.LocalPostgres(ctx)
+	conn, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}

@@ -22,7 +22,7 @@ import (
 // of those that would not. before are the slots of the look before this one.
 func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot, primary bool) {
 	w := d.n.World()
-	if !w.Viewed || w.View.Config == nil {
+	if !w.ViewFresh || w.View.Config == nil {
 		return
 	}
 	if !primary {
@@ -31,11 +31,11 @@ func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot
 		if w.Restoring != nil || w.View.Leader == d.n.Config.Name || len(d.n.DataNodes()) == 1 {
 			missing = nil
 		}
-		d.n.PartProblem(ctx, api.CodeLogicalSlots, notCopied(d.n.Config.Name, missing))
-		d.n.PartProblem(ctx, api.CodeClientSlots, nil) // the primary says it
+		d.n.ProblemContext(ctx, api.CodeLogicalSlots, notCopied(d.n.Config.Name, missing))
+		d.n.ProblemContext(ctx, api.CodeClientSlots, nil) // the primary says it
 		return
 	}
-	d.n.PartProblem(ctx, api.CodeLogicalSlots, errors.Join(lostSlots(now, w.Members), nodesSlots(now, w.Members), d.startsWith(w, now)))
+	d.n.ProblemContext(ctx, api.CodeLogicalSlots, errors.Join(lostSlots(now, w.Members), nodesSlots(now, w.Members), d.startsWith(w, now)))
 	if w.View.Leader != d.n.Config.Name || !d.host.Owns() {
 		return
 	}
@@ -47,7 +47,7 @@ func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot
 		d.n.Log.Info("logical slots have changed", "patch", patch, "err", err)
 		d.n.Wake()
 	}
-	d.n.PartProblem(ctx, api.CodeClientSlots, err)
+	d.n.ProblemContext(ctx, api.CodeClientSlots, err)
 }
 
 func notCopied(self string, missing []string) error {
@@ -109,7 +109,7 @@ func (d *Databases) dropGone(ctx context.Context, w node.World, slots []postgres
 	}
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := d.n.LocalPostgres(ctx)
+	c, err := d.n.ConnectLocalPostgres(ctx)
 	if err == nil {
 		defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 		_, err = c.Exec(ctx, `SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT active AND slot_name = ANY($1)`, names)
@@ -165,7 +165,7 @@ func (d *Databases) endShown(ctx context.Context, p postgres.Probe, last time.Du
 	s, found := impostor(p.Replicas, members)
 	if !found {
 		if last != 0 && p.At-last > impostorTold {
-			d.n.PartProblem(ctx, part, nil)
+			d.n.ProblemContext(ctx, part, nil)
 			return 0
 		}
 		return last
@@ -173,7 +173,7 @@ func (d *Databases) endShown(ctx context.Context, p postgres.Probe, last time.Du
 	err := func() error {
 		ctx, cancel := context.WithTimeout(ctx, askTimeout)
 		defer cancel()
-		c, err := d.n.LocalPostgres(ctx)
+		c, err := d.n.ConnectLocalPostgres(ctx)
 		if err != nil {
 			return err
 		}
@@ -185,7 +185,7 @@ func (d *Databases) endShown(ctx context.Context, p postgres.Probe, last time.Du
 	if err != nil {
 		text += fmt.Sprintf(" (this time it failed: %v)", err)
 	}
-	d.n.PartProblem(ctx, part, errors.New(text))
+	d.n.ProblemContext(ctx, part, errors.New(text))
 	return max(p.At, 1)
 }
 

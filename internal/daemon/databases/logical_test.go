@@ -85,7 +85,7 @@ func TestImpostor(t *testing.T) {
 // replica would name it for ever.
 func TestFormerPrimaryForgetsSlots(t *testing.T) {
 	d := New(node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
-	d.n.Remember(node.World{Viewed: true, View: patroni.ClusterView{Config: map[string]any{}}})
+	d.n.SetWorld(node.World{ViewFresh: true, View: patroni.ClusterView{Config: map[string]any{}}})
 	d.n.Problem(api.CodeClientSlots, errors.New("Patroni does not answer"))
 	d.followSlots(t.Context(), nil, nil, false)
 	if p := d.n.Problems(); len(p) > 0 {

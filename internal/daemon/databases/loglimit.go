@@ -15,7 +15,7 @@ import (
 // LimitLog keeps PostgreSQL's log files within postgres.log_size. PostgreSQL has no such limit of its own.
 func (d *Databases) LimitLog(ctx context.Context) error {
 	files := d.n.Paths.LogFiles()
-	for node.Each(ctx, time.Second) {
+	for node.WaitTick(ctx, time.Second) {
 		limit, err := d.logLimit(files.Postgres)
 		var deleted []string
 		if err == nil {
@@ -27,7 +27,7 @@ func (d *Databases) LimitLog(ctx context.Context) error {
 		if err != nil {
 			err = fmt.Errorf("%s can fill its disk (%w): see pgha help full-disk", files.Postgres, err)
 		}
-		d.n.PartProblem(ctx, api.CodePostgresLog, err)
+		d.n.ProblemContext(ctx, api.CodePostgresLog, err)
 	}
 	return nil
 }
@@ -43,7 +43,7 @@ func (d *Databases) logLimit(dir string) (uint64, error) {
 func (d *Databases) reopenLog(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, askTimeout)
 	defer cancel()
-	conn, err := d.n.LocalPostgres(ctx)
+	conn, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}

@@ -45,7 +45,7 @@ func (d *Databases) SeekNeeds(ctx context.Context) error {
 	var next time.Time
 	var seen postgres.Survey
 	packages, elsewhere, told := map[string]string{}, map[string]string{}, map[string]bool{}
-	for node.Each(ctx, time.Second) {
+	for node.WaitTick(ctx, time.Second) {
 		if k := d.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
 			continue // what keeps it from starting is told elsewhere
 		}
@@ -268,7 +268,7 @@ func findPackages(used []postgres.Need, packages map[string]string) {
 // othersPackages are the packages in which the other nodes have what databases use.
 func (d *Databases) othersPackages() map[string]string {
 	out := map[string]string{}
-	for _, r := range d.n.Peers.Lately() {
+	for _, r := range d.n.Peers.RecentReports() {
 		for what, p := range r.Packages {
 			if p != "" {
 				out[what] = p

@@ -18,7 +18,7 @@ import (
 func (d *Databases) admitPooler(ctx context.Context, done map[uint32]bool) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := d.n.LocalPostgres(ctx)
+	c, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return rolesError(err)
 	}

@@ -33,7 +33,7 @@ func (d *Databases) Restart(ctx context.Context) error {
 
 // Checkpoint writes one in this node's PostgreSQL.
 func (d *Databases) Checkpoint(ctx context.Context) error {
-	c, err := d.n.LocalPostgres(ctx)
+	c, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}

@@ -28,24 +28,24 @@ const (
 func (d *Databases) KeepRoles(ctx context.Context) error {
 	var next time.Time
 	admitted := map[uint32]bool{}
-	for node.Each(ctx, time.Second) {
+	for node.WaitTick(ctx, time.Second) {
 		if !d.host.Owns() || d.host.Watcher.Latest().Kind != postgres.Primary {
-			d.n.PartProblem(ctx, api.CodeDatabaseRoles, nil) // the primary says it
-			d.n.PartProblem(ctx, api.CodePoolerRole, nil)
+			d.n.ProblemContext(ctx, api.CodeDatabaseRoles, nil) // the primary says it
+			d.n.ProblemContext(ctx, api.CodePoolerRole, nil)
 			next = time.Time{}
 			clear(admitted)
 			continue
 		}
 		if d.n.World().Settings.Pooler != "" {
-			d.n.PartProblem(ctx, api.CodePoolerRole, d.admitPooler(ctx, admitted))
+			d.n.ProblemContext(ctx, api.CodePoolerRole, d.admitPooler(ctx, admitted))
 		} else {
-			d.n.PartProblem(ctx, api.CodePoolerRole, nil)
+			d.n.ProblemContext(ctx, api.CodePoolerRole, nil)
 			clear(admitted)
 		}
 		if time.Now().Before(next) {
 			continue
 		}
-		d.n.PartProblem(ctx, api.CodeDatabaseRoles, d.checkRoles(ctx))
+		d.n.ProblemContext(ctx, api.CodeDatabaseRoles, d.checkRoles(ctx))
 		next = time.Now().Add(rolesEvery)
 	}
 	return nil
@@ -55,7 +55,7 @@ func (d *Databases) KeepRoles(ctx context.Context) error {
 func (d *Databases) checkRoles(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	c, err := d.n.LocalPostgres(ctx)
+	c, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return rolesError(err)
 	}

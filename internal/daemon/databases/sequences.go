@@ -23,7 +23,7 @@ func (d *Databases) RepairSequences(ctx context.Context) error {
 	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if p.Kind == postgres.Recovery && pending != nil {
 			pending = nil
-			d.n.PartProblem(ctx, part, nil)
+			d.n.ProblemContext(ctx, part, nil)
 		}
 		if p.Kind != postgres.Primary || !d.host.Owns() {
 			return
@@ -45,7 +45,7 @@ func (d *Databases) RepairSequences(ctx context.Context) error {
 			d.n.Log.Debug("cannot check unlogged sequences", "err", err) // SeekNeeds reports databases that do not open
 			err = nil
 		}
-		d.n.PartProblem(ctx, part, err)
+		d.n.ProblemContext(ctx, part, err)
 	})
 	return nil
 }

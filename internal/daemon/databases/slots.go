@@ -41,7 +41,7 @@ func (d *Databases) KeepSlots(ctx context.Context, p postgres.Probe, before, now
 	if p.Kind == postgres.Primary {
 		problem = errors.Join(problem, d.renewSlots(ctx, now))
 	}
-	d.n.PartProblem(ctx, api.CodeReplicationSlots, problem)
+	d.n.ProblemContext(ctx, api.CodeReplicationSlots, problem)
 	d.followSlots(ctx, before, now, p.Kind == postgres.Primary)
 }
 
@@ -54,7 +54,7 @@ func (d *Databases) renewSlots(ctx context.Context, slots []postgres.Slot) error
 	}
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
-	conn, err := d.n.LocalPostgres(ctx)
+	conn, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("drop slots that were given up: %w", err)
 	}

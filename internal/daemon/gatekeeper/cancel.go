@@ -110,7 +110,7 @@ func (g *Keeper) guardCancels(ctx context.Context) {
 			p.Err = err.Error() // without the list of waiting sessions, no commit may count as cancelled
 		}
 		g.stalled.Store(guard.stalled > 0)
-		g.n.PartProblem(ctx, api.CodeCancelGuard, guard.apply(ctx, p))
+		g.n.ProblemContext(ctx, api.CodeCancelGuard, guard.apply(ctx, p))
 	})
 }
 

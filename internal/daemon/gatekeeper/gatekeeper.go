@@ -193,12 +193,12 @@ func (g *Keeper) run(ctx context.Context) {
 	wg.Go(func() { _ = g.host.Watcher.Run(ctx) })
 	wg.Go(func() { g.feed(ctx) })
 	wg.Go(func() { g.tellRoles(ctx) })
-	wg.Go(func() { g.n.Keep(ctx, api.CodeGateWatch, g.watchKernel) })
+	wg.Go(func() { g.n.RunWithRestart(ctx, api.CodeGateWatch, g.watchKernel) })
 	wg.Go(func() { g.reactor.run(ctx) })
 	wg.Go(func() { g.guardCancels(ctx) })
 	wg.Go(func() { g.watchOverload(ctx) })
 	wg.Go(func() { g.readSizes(ctx) })
-	wg.Go(func() { g.n.Keep(ctx, api.CodePromotionHook, g.serveHook) })
+	wg.Go(func() { g.n.RunWithRestart(ctx, api.CodePromotionHook, g.serveHook) })
 	wg.Wait()
 }
 
@@ -322,7 +322,7 @@ func (g *Keeper) changed(s gate.Status) {
 }
 
 func (g *Keeper) failedOver(f gate.Failover) {
-	if g.n.State.Restored && !node.Includes(g.n.World().Members, f.From) {
+	if g.n.State.Restored && !node.HasMember(g.n.World().Members, f.From) {
 		return // the first start after a total loss takes over the lost primary's record, which is not a failover
 	}
 	g.mu.Lock()
@@ -407,7 +407,7 @@ func (g *Keeper) Reconcile(ctx context.Context, w node.World) error {
 	g.kept = nil
 	g.mu.Unlock()
 	for i, f := range kept {
-		if err := g.n.KeepFailover(ctx, f); err != nil {
+		if err := g.n.RecordFailover(ctx, f); err != nil {
 			g.mu.Lock()
 			g.kept = append(kept[i:], g.kept...)
 			g.mu.Unlock()

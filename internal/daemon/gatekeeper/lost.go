@@ -39,7 +39,7 @@ func goneAfter(profile string) time.Duration {
 // with clients whose hosts are gone. Those would keep their locks.
 func (g *Keeper) EndLost(ctx context.Context) error {
 	var silence unanswered
-	for node.Each(ctx, lostEvery) {
+	for node.WaitTick(ctx, lostEvery) {
 		err := g.endLost(ctx)
 		if count, cerr := host.Unanswered(); cerr != nil || silence.worthALook(count, goneAfter(g.n.World().Settings.Profile), time.Now()) {
 			err = errors.Join(err, g.endGone(ctx))

@@ -16,28 +16,28 @@ const promotionLook = 10 * time.Millisecond
 // gate is, says whether all is quiet on this node.
 func (g *Keeper) Pause(p postgres.Probe) time.Duration {
 	s := g.Status()
-	sight := node.Sight{
+	sight := node.Sample{
 		Owner: s.Owner, Epoch: s.Epoch, State: s.State, Leader: s.Leader, Late: !s.Quorum || s.Silent > s.Promise/2,
-		Kind: p.Kind, PID: p.PID, Follows: p.Streaming, Position: max(p.WriteLSN, p.ReceivedLSN), Waiting: p.SyncWaiting > 0,
-		Silent: g.n.Peers.Silent(),
+		Kind: p.Kind, PID: p.PID, Following: p.Streaming, Position: max(p.WriteLSN, p.ReceivedLSN), CommitsWaiting: p.SyncWaiting > 0,
+		Unreachable: g.n.Peers.UnreachableCount(),
 	}
 	for _, r := range p.Replicas {
 		if r.State == "streaming" {
 			sight.Standbys = append(sight.Standbys, r.Name)
 		}
 	}
-	g.n.Pace.See(sight)
+	g.n.Pacer.Observe(sight)
 	if s.Self && s.State == gate.Promoting && p.Kind == postgres.Recovery {
 		return promotionLook
 	}
 	if g.stalled.Load() {
 		return stallProbeInterval
 	}
-	return g.n.Pace.Of(node.Looks)
+	return g.n.Pacer.Interval(node.PostgresPollInterval)
 }
 
 // hurry has this node look often from now on, beginning with PostgreSQL.
 func (g *Keeper) hurry() {
-	g.n.Pace.Hurry()
+	g.n.Pacer.MarkActive()
 	g.host.Watcher.Hurry()
 }

@@ -35,7 +35,7 @@ type gatePeers struct{ n *node.Node }
 // KeepOff implements gate.Peers.
 func (p gatePeers) KeepOff(ctx context.Context, epoch uint64, d time.Duration) error {
 	members := p.n.World().Members
-	req := KeepOffRequest{Epoch: epoch, For: d, Roster: slices.Sorted(slices.Values(node.Names(members)))}
+	req := KeepOffRequest{Epoch: epoch, For: d, Roster: slices.Sorted(slices.Values(node.MemberNames(members)))}
 	all, ctx := errgroup.WithContext(ctx)
 	others := 0
 	for _, m := range members {
@@ -59,7 +59,7 @@ func (p gatePeers) KeepOff(ctx context.Context, epoch uint64, d time.Duration) e
 // Endpoint is where a member asks another one to keep off. g is that of the node asked;
 // a witness has none, and owns nothing. The certificate says who asks.
 func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
-	return node.Members.May("POST "+pathKeepOff, func(w http.ResponseWriter, r *http.Request) {
+	return node.Members.Allow("POST "+pathKeepOff, func(w http.ResponseWriter, r *http.Request) {
 		var req KeepOffRequest
 		if err := api.Read(w, r, &req); err != nil {
 			api.Reply(w, nil, err)
@@ -70,7 +70,7 @@ func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
 			if err != nil {
 				return err
 			}
-			if own := slices.Sorted(slices.Values(node.Names(n.World().Members))); !slices.Equal(own, req.Roster) {
+			if own := slices.Sorted(slices.Values(node.MemberNames(n.World().Members))); !slices.Equal(own, req.Roster) {
 				return fmt.Errorf("this node knows the members %s", strings.Join(own, ", "))
 			}
 			if g == nil {

@@ -65,7 +65,7 @@ func (r *reactor) every(ctx context.Context, f func()) {
 	defer late.Stop()
 	for {
 		f()
-		late.Reset(2 * r.g.n.Pace.Of(node.Looks))
+		late.Reset(2 * r.g.n.Pacer.Interval(node.PostgresPollInterval))
 		select {
 		case <-ctx.Done():
 			return
@@ -314,7 +314,7 @@ func (r *reactor) quorumRounds(ctx context.Context) func() {
 			defer cancel()
 			err = errors.Join(errors.New(waitsForQuorum()), r.g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
 		}
-		r.g.n.PartProblem(ctx, api.CodePatroniHeld, err)
+		r.g.n.ProblemContext(ctx, api.CodePatroniHeld, err)
 		r.g.n.Wake()
 	}
 }
@@ -355,7 +355,7 @@ func (r *reactor) diskRounds(ctx context.Context) func() {
 			primary: s.Self && p.Kind == postgres.Primary, paused: w.View.Paused, underWay: w.View.Request.Pending(r.g.n.Config.Name) != "",
 			free: p.DiskFree, total: p.DiskTotal, since: now - switched,
 		}
-		for name, report := range r.g.n.Peers.Lately() {
+		for name, report := range r.g.n.Peers.RecentReports() {
 			if report.Role == cluster.RoleData {
 				o.replicas = append(o.replicas, diskReplica{
 					name: name, unfit: unfit(name, report.Postgres, w, p), free: report.Postgres.DiskFree, total: report.Postgres.DiskTotal,
@@ -367,9 +367,9 @@ func (r *reactor) diskRounds(ctx context.Context) func() {
 		if low {
 			err = fmt.Errorf("%s: free some room in %s, or PostgreSQL stops", why, r.g.n.Config.Postgres.DataDir)
 		}
-		r.g.n.PartProblem(ctx, api.CodePrimaryDisk, err)
+		r.g.n.ProblemContext(ctx, api.CodePrimaryDisk, err)
 		if !low {
-			r.g.n.PartProblem(ctx, api.CodeDiskSwitchover, nil)
+			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, nil)
 		}
 		if candidate != "" && ctx.Err() == nil {
 			switched = now
@@ -378,7 +378,7 @@ func (r *reactor) diskRounds(ctx context.Context) func() {
 			defer cancel()
 			tell := ops.Logged(r.g.n.Log, api.CodeDiskSwitchover.Label())
 			_, err := switchover.Move(ctx, r.g.n, tell, candidate, false)
-			r.g.n.PartProblem(ctx, api.CodeDiskSwitchover, err)
+			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, err)
 			if err != nil && tell.Left == "" { // it was not begun, as while no replica is in sync, and the disk goes on filling
 				switched = now - switchAgain + switchRetry
 			}
@@ -427,7 +427,7 @@ func (r *reactor) holdBack(ctx context.Context, release func(), o holdObservatio
 		defer cancel()
 		err = errors.Join(err, r.g.host.Programs.Patroni.Stop(stop))
 	}
-	r.g.n.PartProblem(ctx, api.CodeDiskFull, err)
+	r.g.n.ProblemContext(ctx, api.CodeDiskFull, err)
 	r.g.n.Wake()
 	return release
 }

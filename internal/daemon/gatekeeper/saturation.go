@@ -60,7 +60,7 @@ func decideOverload(o loadObservation) overloadAction {
 func (g *Keeper) watchOverload(ctx context.Context) {
 	const why = "waiting for CPU time; PostgreSQL continues without Patroni"
 	var release func() // nil: Patroni is not held
-	for node.Each(ctx, time.Second) {
+	for node.WaitTick(ctx, time.Second) {
 		s := g.Status()
 		o := loadObservation{
 			serving: g.IsPrimary(), patroniUp: g.patroniUp(), held: release != nil,
@@ -79,7 +79,7 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 		case overloadEndReaders:
 			g.n.Log.Warn("ending queries that leave this replica no CPU time to take over", "err", g.endOverload(ctx))
 		}
-		g.n.PartProblem(ctx, api.CodeCPU, problem)
+		g.n.ProblemContext(ctx, api.CodeCPU, problem)
 		switch {
 		case action == overloadHold && !o.held && !g.host.Holds.Ended():
 			release = g.host.Holds.Patroni(false, func() string { return why })
@@ -98,7 +98,7 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 func (g *Keeper) endOverload(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, overloadedTimeout)
 	defer cancel()
-	c, err := g.n.LocalPostgres(ctx)
+	c, err := g.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return err
 	}

@@ -34,9 +34,9 @@ func TestRenewSession(t *testing.T) {
 		return l.TTL
 	}
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
-	n.UseEtcd(c, cluster.NewStore(c, "ID"))
+	n.SetEtcd(c, cluster.NewStore(c, "ID"))
 	for leader, renewed := range map[string]bool{"n1": true, "n2": false} {
-		n.Remember(node.World{Viewed: true, View: patroni.ClusterView{Leader: leader, LeaderLease: int64(lease.ID)}})
+		n.SetWorld(node.World{ViewFresh: true, View: patroni.ClusterView{Leader: leader, LeaderLease: int64(lease.ID)}})
 		for left() > 50 {
 			time.Sleep(100 * time.Millisecond)
 		}

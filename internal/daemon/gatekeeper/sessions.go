@@ -74,7 +74,7 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 func (g *Keeper) withPostgres(ctx context.Context, f func(*pgx.Conn) error) error {
 	dial, cancel := context.WithTimeout(ctx, endFor)
 	defer cancel()
-	c, err := g.n.LocalPostgres(dial)
+	c, err := g.n.ConnectLocalPostgres(dial)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}

@@ -149,8 +149,8 @@ func (f *Firewall) plan(ctx context.Context, req api.FirewallRequest) (*plan, er
 	if req.Within < minConfirmWithin || req.Within > maxConfirmWithin {
 		return nil, cluster.Refusal(cluster.CodeBadRequest, "--confirm-within is %s: give from %s to %s", req.Within, minConfirmWithin, maxConfirmWithin)
 	}
-	if req.Node != "" && !slices.Contains(node.Names(f.n.World().Members), req.Node) {
-		return nil, node.UnknownNode(req.Node, node.Names(f.n.World().Members))
+	if req.Node != "" && !slices.Contains(node.MemberNames(f.n.World().Members), req.Node) {
+		return nil, node.UnknownNodeError(req.Node, node.MemberNames(f.n.World().Members))
 	}
 	p := &plan{FirewallPlan: api.FirewallPlan{Diff: []config.Diff{}}}
 	if p.before, p.rev, err = store.Settings(ctx); err != nil {
@@ -176,8 +176,8 @@ func (f *Firewall) plan(ctx context.Context, req api.FirewallRequest) (*plan, er
 
 // ask has every node look at a plan.
 func (f *Firewall) ask(ctx context.Context, p *plan, req api.FirewallRequest) error {
-	answers := checkTask.OnAll(ctx, f.n, check{Next: config.FirewallsOf(p.next), Node: req.Node, Session: req.Session, Force: req.Force})
-	for _, name := range node.Names(f.n.World().Members) {
+	answers := checkTask.RunOnAll(ctx, f.n, check{Next: config.FirewallsOf(p.next), Node: req.Node, Session: req.Session, Force: req.Force})
+	for _, name := range node.MemberNames(f.n.World().Members) {
 		a := answers[name]
 		if a.Err != nil {
 			p.Silent = append(p.Silent, name)
@@ -295,7 +295,7 @@ func (f *Firewall) await(ctx context.Context, o *ops.Run, parts config.Firewalls
 	end := time.Now().Add(followFor)
 	return ops.Until(ctx, o, 200*time.Millisecond, "wait until the firewalls follow", func(ctx context.Context) (string, bool, error) {
 		var missing, done, away []string
-		v, lately := f.view(ctx), f.n.Peers.Lately()
+		v, lately := f.view(ctx), f.n.Peers.RecentReports()
 		for _, name := range v.Silent {
 			if _, ok := lately[name]; ok {
 				missing = append(missing, name+" (it does not answer)")

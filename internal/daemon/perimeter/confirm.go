@@ -54,7 +54,7 @@ func (f *Firewall) try(ctx context.Context, o *ops.Run, req api.FirewallRequest,
 		if !slices.Contains(t.Nodes, m.Name) && (m.Role != cluster.RoleData || slices.Contains(r.Silent, m.Name)) {
 			continue
 		}
-		if _, err := tryTask.On(ctx, f.n, m, t); err != nil {
+		if _, err := tryTask.RunOn(ctx, f.n, m, t); err != nil {
 			f.takeBack(ctx, t.ID, "it could not begin on "+m.Name)
 			return fmt.Errorf("try on %s: %w", m.Name, err)
 		}
@@ -68,8 +68,8 @@ func (f *Firewall) try(ctx context.Context, o *ops.Run, req api.FirewallRequest,
 }
 
 // takeBack ends a trial on all nodes; who does not answer ends it in time.
-func (f *Firewall) takeBack(ctx context.Context, id, why string) map[string]node.Answer[node.None] {
-	return returnTask.OnAll(context.WithoutCancel(ctx), f.n, trialEnd{ID: id, Why: why})
+func (f *Firewall) takeBack(ctx context.Context, id, why string) map[string]node.Result[node.None] {
+	return returnTask.RunOnAll(context.WithoutCancel(ctx), f.n, trialEnd{ID: id, Why: why})
 }
 
 // trialEnd ends a trial before its time.

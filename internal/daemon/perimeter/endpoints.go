@@ -12,18 +12,18 @@ import (
 
 // What nodes ask of each other's firewalls, of a witness too.
 var (
-	stateTask  = node.Task[node.None, api.FirewallState]{Name: "firewall", Method: http.MethodGet, Path: api.PathFirewall, Limit: askTimeout, Witness: true}
-	checkTask  = node.Task[check, api.FirewallVerdict]{Name: "check-firewall", Path: "/v1/firewall/check", Limit: askTimeout, Witness: true}
-	tryTask    = node.Task[trial, node.None]{Name: "try-firewall", Path: "/v1/firewall/try", Limit: askTimeout, Witness: true}
-	returnTask = node.Task[trialEnd, node.None]{Name: "return-firewall", Path: "/v1/firewall/return", Limit: askTimeout, Witness: true}
+	stateTask  = node.Task[node.None, api.FirewallState]{Name: "firewall", Method: http.MethodGet, Path: api.PathFirewall, Timeout: askTimeout, RunsOnWitness: true}
+	checkTask  = node.Task[check, api.FirewallVerdict]{Name: "check-firewall", Path: "/v1/firewall/check", Timeout: askTimeout, RunsOnWitness: true}
+	tryTask    = node.Task[trial, node.None]{Name: "try-firewall", Path: "/v1/firewall/try", Timeout: askTimeout, RunsOnWitness: true}
+	returnTask = node.Task[trialEnd, node.None]{Name: "return-firewall", Path: "/v1/firewall/return", Timeout: askTimeout, RunsOnWitness: true}
 )
 
 // Serve has this node do them.
 func (f *Firewall) Serve() {
-	stateTask.Serve(f.n, func(ctx context.Context, _ node.None) (api.FirewallState, error) { return f.State(ctx), nil })
-	checkTask.Serve(f.n, f.verdict)
-	tryTask.Serve(f.n, func(ctx context.Context, t trial) (none node.None, err error) { return none, f.tryHere(ctx, t) })
-	returnTask.Serve(f.n, func(ctx context.Context, e trialEnd) (none node.None, err error) {
+	stateTask.Register(f.n, func(ctx context.Context, _ node.None) (api.FirewallState, error) { return f.State(ctx), nil })
+	checkTask.Register(f.n, f.verdict)
+	tryTask.Register(f.n, func(ctx context.Context, t trial) (none node.None, err error) { return none, f.tryHere(ctx, t) })
+	returnTask.Register(f.n, func(ctx context.Context, e trialEnd) (none node.None, err error) {
 		return none, f.drop(ctx, e.ID, e.Why)
 	})
 }
@@ -45,14 +45,14 @@ func (f *Firewall) Endpoints(n *node.Node) []node.Endpoint {
 		checkTask.Endpoint(n, node.DataMembers),
 		tryTask.Endpoint(n, node.DataMembers),
 		returnTask.Endpoint(n, node.DataMembers),
-		node.Operator.May("GET "+api.PathFirewall, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.view(r.Context()), nil) }),
-		node.Operator.May("POST "+api.PathFirewall+"/plan", api.Answers(f.planHere)),
+		node.Operator.Allow("GET "+api.PathFirewall, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.view(r.Context()), nil) }),
+		node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.planHere)),
 	}
 }
 
 // planHere tells what a change would do, for root on a data node.
 func (f *Firewall) planHere(ctx context.Context, req api.FirewallRequest) (*plan, error) {
-	if err := f.n.NotOnWitness("cannot change settings"); err != nil {
+	if err := f.n.RequireDataNode("cannot change settings"); err != nil {
 		return nil, err
 	}
 	return f.plan(ctx, req)

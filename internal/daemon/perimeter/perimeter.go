@@ -116,7 +116,7 @@ func (f *Firewall) spareSessions() {
 
 // Follow has the kernel let in whom the roster and the settings name.
 func (f *Firewall) Follow(ctx context.Context) {
-	f.n.PartProblem(ctx, api.CodeFirewall, f.Enforce(ctx))
+	f.n.ProblemContext(ctx, api.CodeFirewall, f.Enforce(ctx))
 }
 
 // Enforce applies the firewall rules of the current settings, or of the change on trial.

@@ -151,7 +151,7 @@ func ruleWords(p firewall.Policy) []string {
 // states asks all nodes; who does not answer is not in the map.
 func (f *Firewall) states(ctx context.Context) map[string]api.FirewallState {
 	out := map[string]api.FirewallState{}
-	for name, a := range stateTask.OnAll(ctx, f.n, node.None{}) {
+	for name, a := range stateTask.RunOnAll(ctx, f.n, node.None{}) {
 		if a.Err == nil {
 			out[name] = a.Value
 		}
@@ -162,7 +162,7 @@ func (f *Firewall) states(ctx context.Context) map[string]api.FirewallState {
 func (f *Firewall) view(ctx context.Context) api.FirewallView {
 	v := api.FirewallView{Nodes: []api.FirewallState{}}
 	states := f.states(ctx)
-	for _, name := range node.Names(f.n.World().Members) {
+	for _, name := range node.MemberNames(f.n.World().Members) {
 		if s, ok := states[name]; ok {
 			v.Nodes = append(v.Nodes, s)
 		} else {

@@ -29,7 +29,7 @@ func (f *Firewall) Watch(ctx context.Context) error {
 	if f.table == nil {
 		return nil
 	}
-	f.n.Keep(ctx, api.CodeFirewallWatch, func(ctx context.Context) error {
+	f.n.RunWithRestart(ctx, api.CodeFirewallWatch, func(ctx context.Context) error {
 		return f.table.Watch(ctx, func() {
 			f.mu.Lock()
 			f.compared = time.Time{}
@@ -77,18 +77,18 @@ func (f *Firewall) survey(ctx context.Context) {
 	if applied.Mode != config.FirewallHost {
 		sshErr = nil // SSH is left alone
 	}
-	f.n.PartProblem(ctx, api.CodeSSH, sshErr)
+	f.n.ProblemContext(ctx, api.CodeSSH, sshErr)
 	others, err := firewall.Coexisting(ctx, *applied, f.n.Config.Address)
 	if err != nil {
-		f.n.PartProblem(ctx, api.CodeOtherFirewall, err)
+		f.n.ProblemContext(ctx, api.CodeOtherFirewall, err)
 		return
 	}
 	f.mu.Lock()
 	f.others = others
 	healed := len(slices.DeleteFunc(slices.Clone(f.healed), func(t time.Time) bool { return time.Since(t) > healedWithin }))
 	f.mu.Unlock()
-	f.n.PartProblem(ctx, api.CodeOtherFirewall, shutByOthers(others))
-	f.n.PartProblem(ctx, api.CodeFirewallDrift, healedTooOften(healed))
+	f.n.ProblemContext(ctx, api.CodeOtherFirewall, shutByOthers(others))
+	f.n.ProblemContext(ctx, api.CodeFirewallDrift, healedTooOften(healed))
 }
 
 // surveySSH looks where sshd listens. What it cannot see is an error of f.

@@ -121,7 +121,7 @@ func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	if req.Step == api.RotateCABack { // there is nothing more to step back
 		again = "pgha rotate ca" + node.CAFlag(state.Phase)
 	}
-	o.Leaves("%s; every node follows by itself as soon as it can, and %s goes on waiting for that", node.CAText(state), again)
+	o.Leaves("%s; every node follows by itself as soon as it can, and %s goes on waiting for that", node.DescribeCA(state), again)
 	n.Wake()
 	what := map[cluster.CAPhase]string{
 		cluster.CATrust: "it trusts both CAs, in every part",
@@ -137,7 +137,7 @@ func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	if err != nil {
 		return api.RotateCAResult{}, err
 	}
-	r := api.RotateCAResult{Phase: state.Phase, Next: node.CANext(state.Phase)}
+	r := api.RotateCAResult{Phase: state.Phase, Next: node.CANextStep(state.Phase)}
 	cas, err := pki.TrustedCAs(state.Trust())
 	if err != nil {
 		return api.RotateCAResult{}, err
@@ -145,7 +145,7 @@ func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	for _, ca := range cas {
 		r.Trusted = append(r.Trusted, api.CAReport{Fingerprint: ca.Fingerprint, NotAfter: ca.NotAfter})
 	}
-	o.Say("every member has confirmed: %s", node.CAText(state))
+	o.Say("every member has confirmed: %s", node.DescribeCA(state))
 	if r.Next != "" {
 		o.Say("next: %s", r.Next)
 	}
@@ -176,7 +176,7 @@ func (n *Secrets) Step(ctx context.Context, o *ops.Run, req api.RotateCARequest)
 		return nil, err
 	}
 	if plan == caAwait {
-		o.Say("goes on: %s", node.CAText(state))
+		o.Say("goes on: %s", node.DescribeCA(state))
 		return state, nil
 	}
 	next, err := n.nextCAState(*state, plan)
@@ -184,11 +184,11 @@ func (n *Secrets) Step(ctx context.Context, o *ops.Run, req api.RotateCARequest)
 		return nil, err
 	}
 	next.By, next.At = o.Actor(), time.Now()
-	if err := store.PutCAState(ctx, *n.Sealing, next, rev); err != nil {
+	if err := store.PutCAState(ctx, *n.EncryptionKey, next, rev); err != nil {
 		return nil, err
 	}
-	o.Say("%s", node.CAText(&next))
-	n.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.CAText(&next))
+	o.Say("%s", node.DescribeCA(&next))
+	n.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.DescribeCA(&next))
 	if plan == caSign || plan == caBack {
 		return &next, n.revokeForCA(ctx, o, store)
 	}
@@ -201,7 +201,7 @@ func (n *Secrets) judgeCA(ctx context.Context, store *cluster.Store, req api.Rot
 	if err != nil {
 		return what, nil, 0, err
 	}
-	state, rev, err = store.CAState(ctx, n.Sealing)
+	state, rev, err = store.CAState(ctx, n.EncryptionKey)
 	// After etcd was put back from a snapshot the nodes' files are what is right.
 	lost := err == nil && last > 0 && (state == nil || state.Step < last)
 	if err == nil && (state == nil || lost) {
@@ -289,7 +289,7 @@ func (n *Secrets) nextCAState(s cluster.CAState, plan caPlan) (cluster.CAState, 
 	if err != nil {
 		return s, err
 	}
-	sealed, err := cluster.SealCAKey(*n.Sealing, n.State.ClusterID, key)
+	sealed, err := cluster.SealCAKey(*n.EncryptionKey, n.State.ClusterID, key)
 	if err != nil {
 		return s, err
 	}

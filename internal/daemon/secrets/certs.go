@@ -48,7 +48,7 @@ func (n *Secrets) dueCertificates(w node.World, now time.Time) (map[pki.Role]str
 		}
 		if ok, why := pki.NeedsRenewal(b, spec, trust, now); ok {
 			due[role] = why
-		} else if self := w.Members[n.onRoster(w)]; self.TokenID == n.State.TokenID && !now.Before(self.JoinedAt) && node.OfFormerLife(b.Leaf, self) {
+		} else if self := w.Members[n.onRoster(w)]; self.TokenID == n.State.TokenID && !now.Before(self.JoinedAt) && node.IssuedBeforeJoin(b.Leaf, self) {
 			due[role] = "it is older than this node's membership: the clock was behind when it was made"
 		}
 	}
@@ -121,7 +121,7 @@ func (n *Secrets) load(ctx context.Context) error {
 // sign has requests signed: by this node where it holds the CA's key, and by
 // a data node otherwise. It returns the certificates and that of the CA.
 func (n *Secrets) sign(ctx context.Context, w node.World, csrs map[pki.Role][]byte) (certs map[pki.Role][]byte, caPEM []byte, err error) {
-	if n.Sealing == nil {
+	if n.EncryptionKey == nil {
 		return n.renewRemotely(ctx, w, csrs)
 	}
 	ca, err := n.CA()
@@ -140,7 +140,7 @@ func (n *Secrets) sign(ctx context.Context, w node.World, csrs map[pki.Role][]by
 
 // CA opens the CA's key, which stands sealed on data nodes.
 func (n *Secrets) CA() (*pki.CA, error) {
-	if n.Sealing == nil {
+	if n.EncryptionKey == nil {
 		return nil, errors.New("a witness holds no CA key: ask a data node")
 	}
 	cert, err := n.PKI.CACert()
@@ -151,7 +151,7 @@ func (n *Secrets) CA() (*pki.CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read CA key: %w", err)
 	}
-	key, err := cluster.OpenCAKey(*n.Sealing, n.State.ClusterID, sealed)
+	key, err := cluster.OpenCAKey(*n.EncryptionKey, n.State.ClusterID, sealed)
 	if err != nil {
 		return nil, fmt.Errorf("open CA key: %w", err)
 	}
@@ -196,7 +196,7 @@ func (n *Secrets) renewNow(ctx context.Context) error {
 		due[role] = "asked for"
 	}
 	if len(due) == 0 {
-		return n.NotReady()
+		return n.NotReadyError()
 	}
 	return errors.Join(n.reissue(ctx, w, due), n.load(ctx))
 }

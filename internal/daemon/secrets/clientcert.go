@@ -54,7 +54,7 @@ func (n *Secrets) checkClientRole(ctx context.Context, user string) error {
 	if err != nil {
 		return err
 	}
-	conn, err := n.Postgres(ctx, primary, "postgres")
+	conn, err := n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return err
 	}

@@ -11,7 +11,7 @@ import (
 
 // writePostgresTrust keeps PostgreSQL's ssl_ca_file in step with ca.crt. state is nil until a rotation is read from etcd.
 func (n *Secrets) writePostgresTrust(state *cluster.CAState) error {
-	if n.Sealing == nil {
+	if n.EncryptionKey == nil {
 		return nil
 	}
 	trust, err := n.PKI.Trust()
@@ -50,7 +50,7 @@ func (n *Secrets) clientCAs(state *cluster.CAState) (certs [][]byte, err error) 
 	if err := add(n.CA()); err != nil || state == nil || len(state.Keys) < 2 {
 		return certs, err
 	}
-	key, err := cluster.OpenCAKey(*n.Sealing, n.State.ClusterID, state.Keys[1])
+	key, err := cluster.OpenCAKey(*n.EncryptionKey, n.State.ClusterID, state.Keys[1])
 	if err == nil {
 		err = add(pki.LoadCA(state.Certs[1], key))
 	}

@@ -38,10 +38,10 @@ type follower struct {
 
 // Read reads what this node has to follow.
 func (n *Secrets) Read(ctx context.Context, store *cluster.Reader, w *node.World) (err error) {
-	if w.CA, _, err = store.CAState(ctx, n.Sealing); err != nil {
+	if w.CA, _, err = store.CAState(ctx, n.EncryptionKey); err != nil {
 		return err
 	}
-	w.Taken, err = store.TakenBy(ctx)
+	w.Applied, err = store.TakenBy(ctx)
 	return err
 }
 
@@ -78,7 +78,7 @@ func (n *Secrets) FollowCA(w node.World) error {
 		// taken out of trust for a reason.
 		return fmt.Errorf("etcd holds step %d of the CA and this node has followed step %d already, so it stays with what it has: was etcd put back from an old snapshot? Then rotate the CA again (pgha rotate ca)", w.CA.Step, last)
 	}
-	if n.Sealing != nil {
+	if n.EncryptionKey != nil {
 		// Before the certificate: a node that stops in between cannot sign, and
 		// goes on here.
 		if old, err := os.ReadFile(n.Paths.SealedCAKey()); err != nil || !bytes.Equal(old, w.CA.Keys[0]) {
@@ -88,7 +88,7 @@ func (n *Secrets) FollowCA(w node.World) error {
 		}
 	}
 	trust := w.CA.Trust()
-	if n.Sealing == nil {
+	if n.EncryptionKey == nil {
 		// A data node gives itself certificates of the CA that signs in this same
 		// round; a witness has to be let in to get one.
 		if err := n.trustsItself(w.CA); err != nil {
@@ -130,14 +130,14 @@ func (n *Secrets) trustsItself(s *cluster.CAState) error {
 // Confirm tells the cluster that every part of this node uses the present
 // secrets and CAs, once that is so. Until then it says what is missing.
 func (n *Secrets) Confirm(ctx context.Context, w node.World) error {
-	want := w.Taken[n.Config.Name]
+	want := w.Applied[n.Config.Name]
 	if w.CA != nil {
 		want.CA = w.CA.Step
 	}
 	if w.Secrets != nil {
 		want.Secrets = w.Secrets.Generation
 	}
-	if w.Viewed && want != w.Taken[n.Config.Name] {
+	if w.ViewFresh && want != w.Applied[n.Config.Name] {
 		why, err := n.unconfirmed(ctx, w)
 		n.setUnconfirmed(why)
 		if err != nil || why != "" {
@@ -171,7 +171,7 @@ func (n *Secrets) setUnconfirmed(why string) {
 // unconfirmed does what is left to do and says what that waits for; "" when
 // there is nothing left.
 func (n *Secrets) unconfirmed(ctx context.Context, w node.World) (string, error) {
-	if w.CA != nil && w.Taken[n.Config.Name].CA != w.CA.Step {
+	if w.CA != nil && w.Applied[n.Config.Name].CA != w.CA.Step {
 		if last, err := n.caStep(); err != nil || last < w.CA.Step {
 			return "it has not taken the CA certificates (see its problems)", err
 		}
@@ -188,7 +188,7 @@ func (n *Secrets) unconfirmed(ctx context.Context, w node.World) (string, error)
 			return why, nil
 		}
 	}
-	if w.Secrets != nil && w.Taken[n.Config.Name].Secrets != w.Secrets.Generation {
+	if w.Secrets != nil && w.Applied[n.Config.Name].Secrets != w.Secrets.Generation {
 		return n.patroniTakes(ctx, w)
 	}
 	return "", nil
@@ -244,7 +244,7 @@ func (n *Secrets) patroniServes(ctx context.Context) bool {
 	if err != nil {
 		return false
 	}
-	conn, err := n.Certs.DialTLS(node.AskTimeout, nil)(ctx, "tcp", netip.AddrPortFrom(n.Config.Address, n.Config.Ports.Patroni).String())
+	conn, err := n.Certs.DialTLS(node.PeerTimeout, nil)(ctx, "tcp", netip.AddrPortFrom(n.Config.Address, n.Config.Ports.Patroni).String())
 	if err != nil {
 		return false
 	}
@@ -258,7 +258,7 @@ func (n *Secrets) patroniTakes(ctx context.Context, w node.World) (string, error
 	if n.host.Programs.Patroni.Status().State != supervisor.Running {
 		return "", nil // its configuration is written before it starts
 	}
-	ctx, cancel := context.WithTimeout(ctx, node.AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
 	defer cancel()
 	url := "https://" + netip.AddrPortFrom(n.Config.Address, n.Config.Ports.Patroni).String()
 	err := patroni.NewClient(url, n.Certs.ClientConfig(nil), cluster.PatroniRESTUser, w.Secrets.PatroniREST).CheckPassword(ctx)
@@ -276,11 +276,11 @@ func (n *Secrets) patroniTakes(ctx context.Context, w node.World) (string, error
 // forgetPasswords drops the former passwords once every data node has taken the
 // present ones. Any of them may do that.
 func (n *Secrets) forgetPasswords(ctx context.Context, w node.World) error {
-	if w.Secrets == nil || len(w.Secrets.FormerPasswords()) == 0 || !w.Viewed {
+	if w.Secrets == nil || len(w.Secrets.FormerPasswords()) == 0 || !w.ViewFresh {
 		return nil
 	}
 	for _, m := range w.Members {
-		if m.Role == cluster.RoleData && w.Taken[m.Name].Secrets != w.Secrets.Generation {
+		if m.Role == cluster.RoleData && w.Applied[m.Name].Secrets != w.Secrets.Generation {
 			return nil
 		}
 	}
@@ -294,14 +294,14 @@ func (n *Secrets) forgetPasswords(ctx context.Context, w node.World) error {
 	if err != nil {
 		return err
 	}
-	s, err := cluster.OpenSecrets(*n.Sealing, n.State.ClusterID, old)
+	s, err := cluster.OpenSecrets(*n.EncryptionKey, n.State.ClusterID, old)
 	if err != nil {
 		return err
 	}
 	if s.Generation != w.Secrets.Generation {
 		return nil // there is a newer rotation
 	}
-	next, err := cluster.SealSecrets(*n.Sealing, n.State.ClusterID, s.Forget())
+	next, err := cluster.SealSecrets(*n.EncryptionKey, n.State.ClusterID, s.Forget())
 	if err != nil {
 		return err
 	}
@@ -317,7 +317,7 @@ func (n *Secrets) forgetPasswords(ctx context.Context, w node.World) error {
 
 // missing names the members that have not taken something, each with the reason.
 func (n *Secrets) missing(members []cluster.Member, taken map[string]cluster.Taken, has func(cluster.Taken) bool) (silent, waiting []string) {
-	lately := n.Peers.Lately()
+	lately := n.Peers.RecentReports()
 	for _, m := range members {
 		if has(taken[m.Name]) {
 			continue

@@ -39,7 +39,7 @@ func decideLast(phase cluster.CAPhase, left time.Duration) (req api.RotateCARequ
 
 // KeepCA replaces the CA in its last days, on the node that owns the gate.
 func (n *Secrets) KeepCA(ctx context.Context, runner *ops.Runner, owns func() bool) error {
-	for node.Each(ctx, caLook) {
+	for node.WaitTick(ctx, caLook) {
 		trusted, phase := n.Trusted(), cluster.CADone
 		if w := n.World(); w.CA != nil {
 			phase = w.CA.Phase

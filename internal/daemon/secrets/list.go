@@ -40,7 +40,7 @@ func (n *Secrets) certsHandler(w http.ResponseWriter, r *http.Request) {
 // allCerts asks every member for its certificates.
 func (n *Secrets) allCerts(ctx context.Context) []api.CertsReport {
 	w := n.World()
-	reports := n.Peers.Ask(ctx, w.Members)
+	reports := n.Peers.FetchReports(ctx, w.Members)
 	reports[n.Config.Name] = n.Report(ctx)
 	if len(w.Members) == 0 { // not read yet
 		w.Members = []cluster.Member{{Name: n.Config.Name}}
@@ -60,7 +60,7 @@ const pathRenewNow = "/v1/certificates"
 func (n *Secrets) renewed(req api.RenewOrder) ([]cluster.Member, error) {
 	roster := n.World().Members
 	for _, name := range req.Nodes {
-		if known := node.Names(roster); !slices.Contains(known, name) {
+		if known := node.MemberNames(roster); !slices.Contains(known, name) {
 			return nil, &cluster.Error{Code: cluster.CodeNoMember, Message: fmt.Sprintf("the cluster has no member %q: it has %s", name, strings.Join(known, ", "))}
 		}
 	}

@@ -28,7 +28,7 @@ func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if err != nil {
 			return err
 		}
-		secrets, err := cluster.OpenSecrets(*n.Sealing, n.State.ClusterID, old)
+		secrets, err := cluster.OpenSecrets(*n.EncryptionKey, n.State.ClusterID, old)
 		if err != nil {
 			return err
 		}
@@ -38,7 +38,7 @@ func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if next, err = secrets.Rotate(); err != nil {
 			return err
 		}
-		sealed, err := cluster.SealSecrets(*n.Sealing, n.State.ClusterID, next)
+		sealed, err := cluster.SealSecrets(*n.EncryptionKey, n.State.ClusterID, next)
 		if err != nil {
 			return err
 		}

@@ -28,7 +28,7 @@ func (n *Secrets) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequ
 	p := api.Plan{Title: "Replace the cluster's CA"}
 	switch what {
 	case caAwait:
-		p.Steps = []string{"It is waited until every member has followed: " + node.CAText(state) + "."}
+		p.Steps = []string{"It is waited until every member has followed: " + node.DescribeCA(state) + "."}
 	case caStart:
 		p.Steps = []string{"A new CA is made, and every part of every node trusts both."}
 	case caSign:
@@ -48,5 +48,5 @@ func (n *Secrets) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all of them, by the same CA.", strings.Join(node.Names(who), ", "))}, Clients: "Sessions go on."}, nil
+	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all of them, by the same CA.", strings.Join(node.MemberNames(who), ", "))}, Clients: "Sessions go on."}, nil
 }

@@ -61,8 +61,8 @@ func (n *Secrets) Operations() []ops.Spec {
 // Endpoints are what data nodes and the command line ask for.
 func (n *Secrets) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.May("POST "+pathRenewNow, n.renewHandler),
-		node.Operator.May("POST "+pathRenewNow, n.renewHandler),
-		node.Operator.May("GET "+pathRenewNow, n.certsHandler),
+		node.DataMembers.Allow("POST "+pathRenewNow, n.renewHandler),
+		node.Operator.Allow("POST "+pathRenewNow, n.renewHandler),
+		node.Operator.Allow("GET "+pathRenewNow, n.certsHandler),
 	}
 }

@@ -95,7 +95,7 @@ func TestFollowCAOnAWitness(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.Sealing = nil
+	n.EncryptionKey = nil
 	signs, err := n.nextCAState(started, caSign)
 	if err != nil {
 		t.Fatal(err)
@@ -191,7 +191,7 @@ func TestDueCertificates(t *testing.T) {
 
 func TestRenew(t *testing.T) {
 	n := opened(t)
-	n.Remember(asFounder(n))
+	n.SetWorld(asFounder(n))
 	before := map[pki.Role][]byte{}
 	for _, r := range cluster.RoleData.Roles() {
 		b, err := n.PKI.Bundle(r)
@@ -222,7 +222,7 @@ func TestRenew(t *testing.T) {
 // A node without the CA's key asks the data nodes, and says which did not sign.
 func TestRenewRemotely(t *testing.T) {
 	n := opened(t)
-	n.Sealing = nil
+	n.EncryptionKey = nil
 	w := asFounder(n)
 	w.Members = append(w.Members, cluster.Member{Name: "w", Role: cluster.RoleWitness, Addr: netip.MustParseAddr("127.0.0.1")})
 	w.Members[0].Addr, w.Members[0].Ports.API = netip.MustParseAddr("127.0.0.1"), 1 // nobody listens there

@@ -21,21 +21,21 @@ const answerTime = time.Minute
 
 // guard lets those alone through to an endpoint who may ask.
 func (s *Server) guard(e node.Endpoint) http.Handler {
-	switch e.Who {
+	switch e.Access {
 	case node.Browsers:
-		return e.Serve
+		return e.Handler
 	case node.Anyone:
-		return once(e.Serve)
+		return once(e.Handler)
 	case node.Readers, node.Scrapers:
-		return s.readersOnly(e.Serve, e.Who == node.Scrapers)
+		return s.readersOnly(e.Handler, e.Access == node.Scrapers)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := s.certified(r, e.Who); err != nil {
+		if err := s.certified(r, e.Access); err != nil {
 			s.turnedAway(remoteAddr(r), err)
 			api.Reply(w, nil, err)
 			return
 		}
-		e.Serve(w, r)
+		e.Handler(w, r)
 	})
 }
 
@@ -47,9 +47,9 @@ func (s *Server) certified(r *http.Request, who node.Access) error {
 		return err
 	}
 	if !s.onRoster(id.Node) {
-		return node.NoPeer(fmt.Errorf("node %q is not a member of this cluster", id.Node))
+		return node.NotPeerError(fmt.Errorf("node %q is not a member of this cluster", id.Node))
 	}
-	if err := s.n.OfThisLife(r, id.Node); err != nil || who == node.Members {
+	if err := s.n.CheckNotReplaced(r, id.Node); err != nil || who == node.Members {
 		return err
 	}
 	// The certificate says who is a data node: every voter could write the roster.
@@ -114,7 +114,7 @@ func bearer(r *http.Request) (string, bool) {
 // not read the roster yet believes the certificate.
 func (s *Server) onRoster(name string) bool {
 	members := s.n.World().Members
-	return len(members) == 0 || node.Includes(members, name)
+	return len(members) == 0 || node.HasMember(members, name)
 }
 
 // once has a stranger's connection end with the answer: the places for strangers

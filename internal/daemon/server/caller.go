@@ -134,7 +134,7 @@ func (s *Server) byCertificate(r *http.Request) (api.Caller, bool) {
 		return api.Caller{}, false
 	}
 	id, err := pki.PeerIdentity(*r.TLS)
-	if err != nil || id.ClusterID != s.n.State.ClusterID || id.Role != pki.RoleAdmin || !s.onRoster(id.Node) || s.n.OfThisLife(r, id.Node) != nil {
+	if err != nil || id.ClusterID != s.n.State.ClusterID || id.Role != pki.RoleAdmin || !s.onRoster(id.Node) || s.n.CheckNotReplaced(r, id.Node) != nil {
 		return api.Caller{}, false
 	}
 	return api.Caller{Name: "root@" + id.Node, Admin: true, Operator: true}, true

@@ -38,7 +38,7 @@ func bare(t *testing.T) *Server {
 	}
 	log := slog.New(slog.DiscardHandler)
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "6ba7b810-9dad-11d1-80b4-00c04fd430c8"}, log, node.Host{})
-	n.Sealing = &key
+	n.EncryptionKey = &key
 	return New(n, log, nil)
 }
 
@@ -60,7 +60,7 @@ func withPassword(t *testing.T, password, token string, all ...*Server) {
 			cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: string(hash)},
 			cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: tokenSum(token)},
 		}
-		s.n.Remember(w)
+		s.n.SetWorld(w)
 	}
 }
 
@@ -118,9 +118,9 @@ func TestCheckPassword(t *testing.T) {
 
 func TestSessions(t *testing.T) {
 	s, other := bare(t), bare(t)
-	other.n.Sealing = s.n.Sealing // another data node
+	other.n.EncryptionKey = s.n.EncryptionKey // another data node
 	witness := bare(t)
-	witness.n.Sealing = nil
+	witness.n.EncryptionKey = nil
 	withPassword(t, "sesame", "token", s, other, witness)
 	sign := func(s *Server, lasts time.Duration) string {
 		t.Helper()
@@ -164,7 +164,7 @@ func TestSessions(t *testing.T) {
 func TestReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := bare(t)
-		s.n.Remember(node.World{Members: members})
+		s.n.SetWorld(node.World{Members: members})
 		withPassword(t, "sesame", "token", s)
 		ca, err := pki.NewCA(s.n.State.ClusterID, "shop", time.Now())
 		if err != nil {
@@ -249,7 +249,7 @@ func TestReaders(t *testing.T) {
 			t.Errorf("a member is held up: %d %s", w.Code, w.Body)
 		}
 		// The operator's certificate of a host that is no member any more opens nothing.
-		s.n.Remember(node.World{Members: members[1:]})
+		s.n.SetWorld(node.World{Members: members[1:]})
 		if w := ask(cert(pki.RoleAdmin), ""); w.Code != 401 {
 			t.Errorf("the operator's certificate of a former member: %d", w.Code)
 		}

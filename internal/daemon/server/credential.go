@@ -31,7 +31,7 @@ func (s *Server) serveCredential(w http.ResponseWriter, r *http.Request) {
 	var req api.CredentialRequest
 	err := api.Read(w, r, &req)
 	if err == nil {
-		err = s.n.NotOnWitness("can check passwords and tokens, and knows none")
+		err = s.n.RequireDataNode("can check passwords and tokens, and knows none")
 	}
 	var a api.CredentialAnswer
 	if err == nil {
@@ -49,7 +49,7 @@ func (s *Server) credential(ctx context.Context, kind cluster.CredentialKind, re
 			return api.CredentialAnswer{}, err
 		}
 		if c.Hash != "" {
-			secret, err := cluster.OpenCredential(*s.n.Sealing, s.n.State.ClusterID, c)
+			secret, err := cluster.OpenCredential(*s.n.EncryptionKey, s.n.State.ClusterID, c)
 			return credentialAnswer(kind, secret, c), err
 		}
 	}

@@ -16,7 +16,7 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	limit, err := strconv.ParseInt(q.Get("limit"), 10, 64)
 	if err != nil || limit <= 0 {
-		limit = node.EventsKept
+		limit = node.MaxStoredEvents
 	}
 	since, _ := time.Parse(time.RFC3339Nano, q.Get("since")) // no time: from the beginning
 	past, rev, err := s.n.Events(r.Context(), since, limit)

@@ -56,7 +56,7 @@ func (o *openLinks) take(key string, now time.Time) (api.Caller, bool) {
 
 // pageLink makes a link for root on a data node, who may do everything here.
 func (s *Server) pageLink(_ context.Context, req api.PageLinkRequest) (l api.PageLink, err error) {
-	if err := s.n.NotOnWitness("lets nobody operate the cluster from its page"); err != nil {
+	if err := s.n.RequireDataNode("lets nobody operate the cluster from its page"); err != nil {
 		return l, err
 	}
 	key, now := rand.Text(), time.Now()

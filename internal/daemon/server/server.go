@@ -49,14 +49,14 @@ func New(n *node.Node, log *slog.Logger, bundle func(context.Context, io.Writer)
 // Endpoints are what the server itself answers.
 func (s *Server) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Browsers.May("GET /{$}", s.servePage),
-		node.Browsers.May("GET "+api.PagePath, s.servePage),
-		node.Browsers.May("POST "+api.PagePath, s.servePage),
-		node.DataMembers.May("GET "+api.PathLogs, s.serveLogs),
-		node.DataMembers.May("GET "+api.PathBundle, s.serveBundle),
-		node.Operator.May("GET /v1/events", s.serveEvents),
-		node.Operator.May("POST "+api.PathCredentials+"{kind}", s.serveCredential),
-		node.Operator.May("POST "+api.PathPageLink, api.Answers(s.pageLink)),
+		node.Browsers.Allow("GET /{$}", s.servePage),
+		node.Browsers.Allow("GET "+api.PagePath, s.servePage),
+		node.Browsers.Allow("POST "+api.PagePath, s.servePage),
+		node.DataMembers.Allow("GET "+api.PathLogs, s.serveLogs),
+		node.DataMembers.Allow("GET "+api.PathBundle, s.serveBundle),
+		node.Operator.Allow("GET /v1/events", s.serveEvents),
+		node.Operator.Allow("POST "+api.PathCredentials+"{kind}", s.serveCredential),
+		node.Operator.Allow("POST "+api.PathPageLink, api.Answers(s.pageLink)),
 	}
 }
 
@@ -82,8 +82,8 @@ func (s *Server) ServeLocal(ctx context.Context, all []node.Endpoint) error {
 func Local(all []node.Endpoint) http.Handler {
 	mux := http.NewServeMux()
 	for _, e := range all {
-		if e.Who == node.Operator {
-			mux.Handle(e.Pattern, e.Serve)
+		if e.Access == node.Operator {
+			mux.Handle(e.Pattern, e.Handler)
 		}
 	}
 	return mux
@@ -105,7 +105,7 @@ func (s *Server) ServeRemote(ctx context.Context, all []node.Endpoint) error {
 func (s *Server) Remote(all []node.Endpoint) http.Handler {
 	mux := http.NewServeMux()
 	for _, e := range all {
-		if e.Who != node.Operator {
+		if e.Access != node.Operator {
 			mux.Handle(e.Pattern, s.guard(e))
 		}
 	}

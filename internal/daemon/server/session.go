@@ -56,9 +56,9 @@ func (s *Server) OpenSession(token string) (api.Caller, error) {
 // signature is over the password's hash too.
 func (s *Server) signature(data []byte) ([]byte, error) {
 	key := s.doors.key[:]
-	if s.n.Sealing != nil {
+	if s.n.EncryptionKey != nil {
 		var err error
-		if key, err = s.n.Sealing.SessionKey(s.n.State.ClusterID); err != nil {
+		if key, err = s.n.EncryptionKey.SessionKey(s.n.State.ClusterID); err != nil {
 			return nil, err
 		}
 	}

@@ -54,7 +54,7 @@ func TestSetAsideStartsAnew(t *testing.T) {
 	ps := bare(t)
 	dir := t.TempDir()
 	ps.n.Config.Postgres.DataDir = filepath.Join(dir, "data")
-	ps.n.Remember(node.World{View: patroni.ClusterView{Leader: "n2"}})
+	ps.n.SetWorld(node.World{View: patroni.ClusterView{Leader: "n2"}})
 	var err error
 	ps.Patroni, err = supervisor.New(supervisor.Spec{
 		Name: "patroni", Path: "/bin/false", Marker: t.Name(), RunDir: dir, LogFile: filepath.Join(dir, "log"), LogMax: logMax, LogKeep: logKeep,

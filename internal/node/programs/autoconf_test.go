@@ -35,7 +35,7 @@ func TestCleanAutoConf(t *testing.T) {
 		t.Errorf("left is %q, %v", got, err)
 	}
 	var told []api.Event
-	if err := errors.Join(ps.n.SaveEvents(), fsx.ReadJSON(ps.n.Paths.Events(), &told)); err != nil {
+	if err := errors.Join(ps.n.FlushEvents(), fsx.ReadJSON(ps.n.Paths.Events(), &told)); err != nil {
 		t.Fatal(err)
 	}
 	if len(told) != 1 || !strings.Contains(told[0].Text, "ALTER SYSTEM had set unix_socket_directories") {

@@ -28,7 +28,7 @@ func (ps *Programs) pendingFile() string { return filepath.Join(ps.n.Paths.Lib, 
 
 // beforePatroni runs before each start of Patroni, restarts included.
 func (ps *Programs) beforePatroni(ctx context.Context) error {
-	ps.n.PartProblem(ctx, api.CodeAlterSystem, ps.cleanAutoConf()) // a disk that is full must not keep it from starting
+	ps.n.ProblemContext(ctx, api.CodeAlterSystem, ps.cleanAutoConf()) // a disk that is full must not keep it from starting
 	if !ps.n.State.Founder || ps.n.State.Adopted != "" {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (ps *Programs) beforePatroni(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	if !w.Viewed {
+	if !w.ViewFresh {
 		return errors.New("the cluster's state cannot be read yet")
 	}
 	return ps.repairBootstrap(ctx, w)
@@ -163,7 +163,7 @@ func (ps *Programs) prepareAdopted(ctx context.Context, w node.World, cfg patron
 // dynamicConfig keeps what must be the same on all nodes, such as the slots of
 // the members, as the roster asks for.
 func (ps *Programs) dynamicConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
-	if !w.Viewed {
+	if !w.ViewFresh {
 		return nil
 	}
 	if w.View.SystemID != "" && w.View.Leader == ps.n.Config.Name {

@@ -24,9 +24,9 @@ func TestMustWait(t *testing.T) {
 		why     string
 	}{
 		{"nothing is known", true, node.World{}, true, "waiting for etcd: n1, n2"},
-		{"the founder initialises", true, node.World{Viewed: true}, false, ""},
-		{"others wait for it", false, node.World{Viewed: true}, true, "waiting for the first node to initialise PostgreSQL"},
-		{"others once it has", false, node.World{Viewed: true, View: up}, false, ""},
+		{"the founder initialises", true, node.World{ViewFresh: true}, false, ""},
+		{"others wait for it", false, node.World{ViewFresh: true}, true, "waiting for the first node to initialise PostgreSQL"},
+		{"others once it has", false, node.World{ViewFresh: true, View: up}, false, ""},
 		{"what was known does not count", false, node.World{View: up}, true, "waiting for etcd"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

@@ -19,7 +19,7 @@ type DirectPortRequest struct {
 }
 
 // CheckDirectPortTask refuses a port on which a data node's HAProxy could not listen.
-var CheckDirectPortTask = node.Task[DirectPortRequest, node.None]{Name: "check-direct-port", Limit: 10 * time.Second}
+var CheckDirectPortTask = node.Task[DirectPortRequest, node.None]{Name: "check-direct-port", Timeout: 10 * time.Second}
 
 func (ps *Programs) checkDirectPort(ctx context.Context, req DirectPortRequest) (none node.None, err error) {
 	refuse := func(why string) error {
@@ -47,7 +47,7 @@ func (ps *Programs) directPort(ctx context.Context, w node.World) uint16 {
 	if w.Settings.DirectPort != 0 {
 		_, err = ps.checkDirectPort(ctx, DirectPortRequest{w.Settings.DirectPort})
 	}
-	ps.n.PartProblem(ctx, api.CodeDirectPort, err)
+	ps.n.ProblemContext(ctx, api.CodeDirectPort, err)
 	if err != nil {
 		return 0
 	}

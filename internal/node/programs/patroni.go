@@ -81,7 +81,7 @@ func (ps *Programs) patroniHealth() func(context.Context) error {
 	var by int             // which process
 	return func(ctx context.Context) error {
 		pid := ps.Patroni.Status().PID
-		if pid == by && !ps.n.Pace.Due(node.Liveness, answered) {
+		if pid == by && !ps.n.Pacer.IsDue(node.LivenessInterval, answered) {
 			return nil
 		}
 		by = pid
@@ -148,7 +148,7 @@ func (ps *Programs) ReconcilePatroni(ctx context.Context, w node.World) error {
 	switch ps.Patroni.Status().State {
 	case supervisor.Stopped, supervisor.Waiting:
 	default:
-		ps.n.SetWaiting("")
+		ps.n.SetWaitReason("")
 		return ps.dynamicConfig(ctx, w, cfg)
 	}
 	if ps.host.Holds.Ended() {
@@ -156,7 +156,7 @@ func (ps *Programs) ReconcilePatroni(ctx context.Context, w node.World) error {
 	}
 	if wait, why := ps.mustWait(w); wait {
 		ps.Patroni.SetWaiting(why)
-		ps.n.SetWaiting(why)
+		ps.n.SetWaitReason(why)
 		return nil
 	}
 	if err := ps.prepareAdopted(ctx, w, cfg); err != nil {
@@ -215,7 +215,7 @@ func keysOf(text []byte) string {
 // initialises; anybody else would run initdb for a second cluster.
 func (ps *Programs) mustWait(w node.World) (bool, string) {
 	switch {
-	case !w.Viewed:
+	case !w.ViewFresh:
 		return true, "waiting for etcd: " + ps.host.Voters()
 	case !w.View.Initialized && !ps.n.State.Founder:
 		return true, "waiting for the first node to initialise PostgreSQL"

@@ -100,7 +100,7 @@ func (ps *Programs) poolerSpec(user *supervisor.User) supervisor.Spec {
 func (ps *Programs) ReconcilePooler(ctx context.Context, w node.World) error {
 	if w.Settings.Pooler == "" {
 		ps.pooler.ready, ps.pooler.since = false, time.Time{}
-		ps.n.PartProblem(ctx, api.CodePoolerInstall, nil)
+		ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil)
 		return nil // [Programs.EndPooler] follows, after HAProxy
 	}
 	if ps.pooler.since.IsZero() {
@@ -114,13 +114,13 @@ func (ps *Programs) ReconcilePooler(ctx context.Context, w node.World) error {
 		ps.installPoolerLater(ctx)
 		return err
 	}
-	ps.n.PartProblem(ctx, api.CodePoolerInstall, nil) // somebody may have installed it by hand
+	ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil) // somebody may have installed it by hand
 	ps.detectPeering(ctx)
 	changed, err := ps.writePooler(ctx, w, user)
 	if err != nil {
 		return err
 	}
-	ps.n.PartProblem(ctx, api.CodePoolerCancel, ps.startCancelRelay(ctx, user))
+	ps.n.ProblemContext(ctx, api.CodePoolerCancel, ps.startCancelRelay(ctx, user))
 	p := ps.pooler.process.Load()
 	if p == nil {
 		if p, err = supervisor.New(ps.poolerSpec(user), ps.host.Log); err != nil {

@@ -31,7 +31,7 @@ type cancelRequest struct {
 }
 
 // The limit is short because the client waits for all nodes, including one that is down.
-var cancelTask = node.Task[cancelRequest, node.None]{Name: "cancel-statement", Limit: 2 * time.Second}
+var cancelTask = node.Task[cancelRequest, node.None]{Name: "cancel-statement", Timeout: 2 * time.Second}
 
 func (ps *Programs) cancelDir() string { return filepath.Join(ps.n.Paths.Run, "cancel") }
 
@@ -58,7 +58,7 @@ func (ps *Programs) startCancelRelay(ctx context.Context, pooler *supervisor.Use
 	}
 	ps.pooler.relay = l
 	go pgbouncer.ServeCancels(l, func(key pgbouncer.CancelKey) {
-		for name, a := range cancelTask.OnAll(context.WithoutCancel(ctx), ps.n, cancelRequest{key}) {
+		for name, a := range cancelTask.RunOnAll(context.WithoutCancel(ctx), ps.n, cancelRequest{key}) {
 			if a.Err != nil {
 				ps.n.Log.Debug("a cancel request was not delivered", "node", name, "err", a.Err)
 			}
@@ -72,7 +72,7 @@ func (ps *Programs) stopCancelRelay(ctx context.Context) {
 		_ = ps.pooler.relay.Close()
 		ps.pooler.relay = nil
 	}
-	ps.n.PartProblem(ctx, api.CodePoolerCancel, nil)
+	ps.n.ProblemContext(ctx, api.CodePoolerCancel, nil)
 }
 
 // cancelHere delivers a cancel request to this node's PgBouncer.

@@ -72,7 +72,7 @@ func (ps *Programs) installPoolerLater(ctx context.Context) {
 	go func() {
 		defer ps.pooler.installing.Store(false)
 		err := ps.onHost(ctx, hostPooler)
-		ps.n.PartProblem(ctx, api.CodePoolerInstall, err)
+		ps.n.ProblemContext(ctx, api.CodePoolerInstall, err)
 		if err != nil {
 			node.Sleep(ctx, poolerAgain)
 		}
@@ -133,7 +133,7 @@ func (ps *Programs) tellPoolers(ctx context.Context, task node.Task[node.None, n
 	if !pooled(ps.n.World().Settings) {
 		return
 	}
-	for name, a := range task.OnAll(ctx, ps.n, node.None{}) {
+	for name, a := range task.RunOnAll(ctx, ps.n, node.None{}) {
 		if a.Err != nil && ctx.Err() == nil {
 			ps.n.Log.Warn(otherwise, "node", name, "err", a.Err)
 		}

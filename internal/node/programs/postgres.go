@@ -39,7 +39,7 @@ func (ps *Programs) ReloadPostgres(ctx context.Context) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	c, err := ps.n.LocalPostgres(ctx)
+	c, err := ps.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}

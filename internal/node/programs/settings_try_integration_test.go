@@ -151,7 +151,7 @@ func trying(t *testing.T, script string) *Programs {
 	t.Helper()
 	ps := trialNode(t)
 	self := cluster.Member{Name: "n1", Role: cluster.RoleData, Addr: ps.n.Config.Address, Ports: ps.n.Config.Ports}
-	ps.n.Remember(node.World{Members: []cluster.Member{self}, Secrets: &cluster.Secrets{PatroniREST: "x"}})
+	ps.n.SetWorld(node.World{Members: []cluster.Member{self}, Secrets: &cluster.Secrets{PatroniREST: "x"}})
 	ps.host.EtcdAddr, ps.version, ps.n.PKI = "127.0.0.1:2379", patroni.Version{Major: 4}, install.PKIDir(ps.n.Paths, ps.host.Owners)
 	ps.n.Config.Postgres.BinDir = filepath.Join(ps.n.Paths.Lib, fmt.Sprint(installedPostgres(t).Major), "bin")
 	path := filepath.Join(ps.n.Config.Postgres.BinDir, "postgres")
@@ -194,7 +194,7 @@ func TestTryWrong(t *testing.T) {
 	ps := trying(t, `case "$*" in *"-C shared_memory_size"*) echo 8;; *) exec `+installedPostgres(t).BinDir+`/postgres "$@";; esac`)
 	w := ps.n.World()
 	w.View.Config = map[string]any{"postgresql": map[string]any{"parameters": map[string]any{"Work_Mem": "8MB"}}}
-	ps.n.Remember(w)
+	ps.n.SetWorld(w)
 	for _, c := range []struct {
 		name string
 		set  map[string]string

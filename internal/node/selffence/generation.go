@@ -125,7 +125,7 @@ func (n *Standing) barNode(b Barred) {
 	err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: n.own, Barred: &b}, 0o600)
 	n.mu.Unlock()
 	if b.Kind == Replaced { // it is no member any more, and can be reset as any other that is none
-		err = errors.Join(err, n.ChangeState(func(s *config.State) { s.Removed = &config.Removal{At: b.At.Truncate(time.Second), Why: b.Text} }))
+		err = errors.Join(err, n.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: b.At.Truncate(time.Second), Why: b.Text} }))
 	}
 	n.Log.Error("this node is out of service", "kind", b.Kind, "why", b.Text)
 	n.Problem(api.CodeFencedFile, err)
@@ -141,7 +141,7 @@ func (n *Standing) EndService(ctx context.Context) error {
 	}
 	n.host.Holds.End()
 	n.SetEtcdState("out of service")
-	n.SetWaiting("out of service: " + b.Text)
+	n.SetWaitReason("out of service: " + b.Text)
 	n.Problem(api.CodeFenced, errors.New(b.Text))
 	n.host.Ban(b.Text)
 	n.stopProcesses(ctx, api.CodeFencedStop)
@@ -248,7 +248,7 @@ func (n *Standing) meetHandler(w http.ResponseWriter, r *http.Request) {
 		return
 	}
 	out := n.tell(id.Node) // before what it says of itself is noted
-	if !node.Includes(n.World().Members, id.Node) || n.OfThisLife(r, id.Node) != nil {
+	if !node.HasMember(n.World().Members, id.Node) || n.CheckNotReplaced(r, id.Node) != nil {
 		// It is told what it is not any more. What it says must not stop this node,
 		// and what this node knows of its successor is not for it.
 		api.Reply(w, meeting{Generation: out.Generation}, nil)
@@ -260,7 +260,7 @@ func (n *Standing) meetHandler(w http.ResponseWriter, r *http.Request) {
 
 // meet introduces this node to another one, and says whether that one answered.
 func (n *Standing) meet(ctx context.Context, m cluster.Member) bool {
-	ctx, cancel := context.WithTimeout(ctx, node.AskTimeout)
+	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
 	defer cancel()
 	var out meeting
 	err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathMeet, n.tell(m.Name), &out)
@@ -313,7 +313,7 @@ func (n *Standing) FormerAddrs() []netip.Addr {
 // answer of anybody it goes on after a moment, and hears later.
 func (n *Standing) MayStartEtcd(ctx context.Context) bool {
 	for range 2 {
-		others := n.Others()
+		others := n.OtherMembers()
 		if len(others) == 0 || ctx.Err() != nil || n.meetAll(ctx, others) {
 			break
 		}
@@ -344,7 +344,7 @@ func (n *Standing) mark() error {
 
 // Meet keeps the nodes acquainted until ctx ends or this node is barred.
 func (n *Standing) Meet(ctx context.Context) error {
-	t := time.NewTicker(node.Meetings.Quick())
+	t := time.NewTicker(node.MarkExchangeInterval.Active())
 	defer t.Stop()
 	var last, lastFormer time.Time
 	var marked uint64 // how much WAL there was at the last mark
@@ -358,10 +358,10 @@ func (n *Standing) Meet(ctx context.Context) error {
 		case <-t.C:
 		}
 		var whom []cluster.Member
-		if position := n.host.Position(); position != marked || n.Pace.Due(node.Meetings, last) {
+		if position := n.host.Position(); position != marked || n.Pacer.IsDue(node.MarkExchangeInterval, last) {
 			last, marked = time.Now(), position
-			n.PartProblem(ctx, api.CodeStartMark, n.mark())
-			whom = n.Others()
+			n.ProblemContext(ctx, api.CodeStartMark, n.mark())
+			whom = n.OtherMembers()
 		}
 		if time.Since(lastFormer) >= formerEvery {
 			lastFormer = time.Now()
@@ -408,7 +408,7 @@ func byKey(kvs []*mvccpb.KeyValue) map[string][]byte {
 // keeps in mind what the cluster looked like. Both were read with a quorum: what a
 // member that lags behind has of it may be of the past.
 func (n *Standing) Follow(w node.World) error {
-	if !w.Viewed {
+	if !w.ViewFresh {
 		return nil // without a quorum there is nothing to follow
 	}
 	g, err := decodeGeneration(w.Generation)
@@ -424,7 +424,7 @@ func (n *Standing) Follow(w node.World) error {
 			return err
 		}
 	}
-	return n.KeepKnown(w, w.Record, w.Revision, n.host.Position())
+	return n.RecordKnownState(w, w.Record, w.Revision, n.host.Position())
 }
 
 // LeftBehind are the members that a recovery of the quorum left behind.

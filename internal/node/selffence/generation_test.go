@@ -178,7 +178,7 @@ func TestMarksKeepPace(t *testing.T) {
 			while string
 			each  func()
 			marks uint64
-		}{{"all is quiet", func() {}, 4}, {"PostgreSQL writes", func() { position.Add(1) }, 20}, {"something happens", h.Pace.Hurry, 20}} {
+		}{{"all is quiet", func() {}, 4}, {"PostgreSQL writes", func() { position.Add(1) }, 20}, {"something happens", h.Pacer.MarkActive, 20}} {
 			before := h.tell("n2").Mark.Beat
 			for range 20 {
 				c.each()

@@ -52,7 +52,7 @@ func decideStanding(roster []cluster.Member, former []cluster.FormerMember, name
 	switch {
 	case id != 0 && ok:
 		return f, true
-	case node.Includes(roster, name):
+	case node.HasMember(roster, name):
 		return cluster.FormerMember{}, false // or it was never told apart from who has its name now
 	case !ok:
 		f, ok = cluster.FormerOf(former, name, 0)
@@ -82,7 +82,7 @@ func (n *Standing) standingHandler(w http.ResponseWriter, r *http.Request) {
 func (n *Standing) Of(ctx context.Context, name string, id uint64) (*cluster.FormerMember, error) {
 	store, err := n.Store()
 	if err != nil || n.Removal() != nil {
-		return nil, n.NotReady()
+		return nil, n.NotReadyError()
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
@@ -154,7 +154,7 @@ func (n *Standing) askStanding(ctx context.Context, id uint64) *cluster.FormerMe
 			continue
 		}
 		var s answer
-		try, cancel := context.WithTimeout(ctx, 2*node.AskTimeout)
+		try, cancel := context.WithTimeout(ctx, 2*node.PeerTimeout)
 		err := n.Peers.Call(try, http.MethodPost, m.APIAddr(), pathStanding, question{MemberID: id}, &s)
 		cancel()
 		if err == nil {
@@ -170,7 +170,7 @@ func (n *Standing) Remove(r config.Removal) {
 	if !n.removal.CompareAndSwap(nil, &r) {
 		return
 	}
-	if err := n.ChangeState(func(s *config.State) { s.Removed = &r }); err != nil {
+	if err := n.UpdateState(func(s *config.State) { s.Removed = &r }); err != nil {
 		n.Problem(api.CodeRemovedFile, err) // it will be told again after a restart
 	}
 	n.Event(api.EventMembership, n.Config.Name, cmp.Or(r.By, api.ActorPgha), "%s", r.Text(n.State.ClusterName))
@@ -209,5 +209,5 @@ func (n *Standing) removedStatus(r config.Removal) api.Status {
 func (n *Standing) stopProcesses(ctx context.Context, code api.Code) {
 	stopCtx, cancel := context.WithTimeout(ctx, obeyTimeout)
 	defer cancel()
-	n.PartProblem(ctx, code, n.host.Programs.Stop(stopCtx))
+	n.ProblemContext(ctx, code, n.host.Programs.Stop(stopCtx))
 }

@@ -65,8 +65,8 @@ func (n *Standing) Load() error {
 // Endpoints are what nodes ask of each other, former members too.
 func (n *Standing) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Nodes.May("POST "+pathStanding, n.standingHandler),
-		node.Nodes.May("POST "+pathMeet, n.meetHandler),
+		node.Nodes.Allow("POST "+pathStanding, n.standingHandler),
+		node.Nodes.Allow("POST "+pathMeet, n.meetHandler),
 	}
 }
 

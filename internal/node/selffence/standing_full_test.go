@@ -44,7 +44,7 @@ func TestWatchStanding(t *testing.T) {
 	at := netip.MustParseAddrPort(sock.Addr().String())
 	peer := cluster.Member{Name: "n2", Addr: at.Addr()}
 	peer.Ports.API = at.Port()
-	n.Remember(node.World{Members: []cluster.Member{install.SelfMember(n.Config, n.State), peer}})
+	n.SetWorld(node.World{Members: []cluster.Member{install.SelfMember(n.Config, n.State), peer}})
 	n.doubtful(forEver)
 	wait.Run(t, n.Watch)
 	wait.Until(t, "the node believes it", func() bool { return n.Removal() != nil })

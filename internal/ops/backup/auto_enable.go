@@ -27,7 +27,7 @@ func decideAutoEnable(s autoEnableState, now time.Time) bool {
 // autoEnable runs the backup-on operation if init requested default backups, and records the attempt in attempts.
 func (b *Manager) autoEnable(ctx context.Context, runner *ops.Runner, attempts *backupHistory) {
 	w := b.n.World()
-	if !w.Viewed || b.settings.isSet() {
+	if !w.ViewFresh || b.settings.isSet() {
 		return
 	}
 	if w.Backups == nil && b.n.State.Backups {

@@ -70,7 +70,7 @@ func (b *Manager) observe(ctx context.Context, n *node.Node) (observation, error
 		return o, err
 	}
 	o.restoring = n.World().Restoring
-	for name, a := range StateTask.OnAll(ctx, n, node.None{}) {
+	for name, a := range StateTask.RunOnAll(ctx, n, node.None{}) {
 		if a.Err == nil {
 			o.nodes[name] = a.Value
 		}
@@ -147,9 +147,9 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	r.Leaves("the backup on %s is not whole; those before it are as they were, and the next one goes on from its large files", name)
 	start := time.Now()
 	backup, err := ops.WithProgress(r, name, func() (float64, string) {
-		p, _ := ProgressTask.On(ctx, n, m, node.None{}) // BackupTask reports node failures
+		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // BackupTask reports node failures
 		return p.Done, ""
-	}, func() (api.Backup, error) { return BackupTask.On(ctx, n, m, Request{Full: kind == kindFull}) })
+	}, func() (api.Backup, error) { return BackupTask.RunOn(ctx, n, m, Request{Full: kind == kindFull}) })
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) && refusal.Code == cluster.CodeConflict {
 		r.Leaves("") // the backup never started
@@ -197,7 +197,7 @@ func (b *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 func (b *Manager) ListByNode(ctx context.Context, n *node.Node) (map[string][]api.Backup, error) {
 	out := map[string][]api.Backup{}
 	var lastErr error
-	for name, a := range StateTask.OnAll(ctx, n, node.None{}) {
+	for name, a := range StateTask.RunOnAll(ctx, n, node.None{}) {
 		switch {
 		case a.Err != nil:
 			lastErr = fmt.Errorf("ask %s for its backups: %w", name, a.Err)

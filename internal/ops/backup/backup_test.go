@@ -63,7 +63,7 @@ func (s *fakeEngine) Remove(_ context.Context, _ int, label string) error {
 func newNode(t *testing.T, role cluster.NodeRole, s *fakeEngine, free int64) (*node.Node, *Manager) {
 	t.Helper()
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: role}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	n.Remember(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
+	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1", Role: cluster.RoleData}}})
 	b := New(n, Host{
 		Settings: func() Settings { return Settings{} },
 		Engine: func() (Engine, int) {
@@ -165,13 +165,13 @@ func TestConcurrentBackupIsRefused(t *testing.T) {
 		self := n.World().Members[0]
 		first := make(chan error)
 		go func() {
-			_, err := BackupTask.On(t.Context(), n, self, Request{Full: true})
+			_, err := BackupTask.RunOn(t.Context(), n, self, Request{Full: true})
 			first <- err
 		}()
 		<-s.started
-		_, err := BackupTask.On(t.Context(), n, self, Request{})
+		_, err := BackupTask.RunOn(t.Context(), n, self, Request{})
 		checkError(t, "the second", err, "a backup runs on n1 already")
-		if p, err := ProgressTask.On(t.Context(), n, self, node.None{}); err != nil || p.Done != 0.25 {
+		if p, err := ProgressTask.RunOn(t.Context(), n, self, node.None{}); err != nil || p.Done != 0.25 {
 			t.Errorf("progress: %+v, %v", p, err)
 		}
 		close(s.release)

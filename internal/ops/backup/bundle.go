@@ -52,7 +52,7 @@ func bundleName(node string, g selffence.Generation) string {
 
 // bundleKey returns the key that encrypts bundles. It is derived from the data nodes' sealing key.
 func (b *Manager) bundleKey() ([]byte, error) {
-	key, err := hkdf.Key(sha256.New, b.n.Sealing[:], nil, bundleLabel, len(cluster.SealingKey{}))
+	key, err := hkdf.Key(sha256.New, b.n.EncryptionKey[:], nil, bundleLabel, len(cluster.SealingKey{}))
 	if err != nil {
 		return nil, fmt.Errorf("derive the key of the recovery bundle: %w", err)
 	}

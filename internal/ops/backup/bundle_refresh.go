@@ -25,7 +25,7 @@ const (
 // settings, members, CA or passwords.
 func (b *Manager) RunBundleRefresh(ctx context.Context, isPrimary func() bool) error {
 	var r bundleRefresher
-	for node.Each(ctx, bundleCheckInterval) {
+	for node.WaitTick(ctx, bundleCheckInterval) {
 		v, _ := b.settings.get()
 		w := b.n.World()
 		if isPrimary() && b.host.Generation().Number > 0 && needsBundle(v, w) {
@@ -33,7 +33,7 @@ func (b *Manager) RunBundleRefresh(ctx context.Context, isPrimary func() bool) e
 		} else {
 			r = bundleRefresher{}
 		}
-		b.n.PartProblem(ctx, api.CodeRecoveryBundle, r.problem)
+		b.n.ProblemContext(ctx, api.CodeRecoveryBundle, r.problem)
 	}
 	return nil
 }
@@ -47,7 +47,7 @@ func needsBundle(v storedSettings, w node.World) bool {
 func bundleInputs(v storedSettings, w node.World) []any {
 	return []any{
 		v, w.SettingsRev, w.View.ModRevisions[patroni.KeyConfig], w.Members, w.Secrets, w.CA, w.Credentials,
-		w.Generation, w.Restored, w.MajorChanged,
+		w.Generation, w.RestoredAt, w.MajorChangedAt,
 	}
 }
 

@@ -58,7 +58,7 @@ func (f fakeAttacher) BackupFile(ctx context.Context, repo int, backup, name str
 func bundleWriter(t *testing.T, state *string, generation *uint64) (*Manager, RecoveryKey) {
 	t.Helper()
 	_, b := newNode(t, cluster.RoleData, &fakeEngine{}, -1)
-	b.n.Sealing = &cluster.SealingKey{1}
+	b.n.EncryptionKey = &cluster.SealingKey{1}
 	b.host.State = func(context.Context) ([]byte, error) { return []byte(*state), nil }
 	b.host.Generation = func() selffence.Generation { return selffence.Generation{Number: *generation} }
 	key, err := b.bundleKey()
@@ -107,7 +107,7 @@ func TestBundles(t *testing.T) {
 			t.Errorf("%s: read %q, damaged %v, error %v", title, got, damaged, err)
 		}
 	}
-	key.State = b.n.Sealing[:]
+	key.State = b.n.EncryptionKey[:]
 	if _, err := key.decryptBundle(x, nil); !errors.Is(err, cluster.ErrSealed) {
 		t.Errorf("with another key: %v", err)
 	}

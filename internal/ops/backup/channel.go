@@ -30,8 +30,8 @@ const remoteExitTimeout = 5 * time.Second
 // Endpoints returns the HTTP endpoints for other data nodes and for root.
 func (b *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.May("POST "+api.PathBackupChannel, b.handlePeerRequest),
-		node.Operator.May("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
+		node.DataMembers.Allow("POST "+api.PathBackupChannel, b.handlePeerRequest),
+		node.Operator.Allow("POST "+api.PathBackupKey, func(w http.ResponseWriter, r *http.Request) {
 			k, err := b.exportRecoveryKey(r.Context())
 			api.Reply(w, k, err)
 		}),

@@ -61,7 +61,7 @@ func (b *Manager) timeUntilPause(r *api.ArchiveReport) time.Duration {
 // never waits for a backup.
 func (b *Manager) RunDiskGuard(ctx context.Context, ownsGate func() bool) error {
 	var lastAttempt time.Time
-	for node.Each(ctx, pollInterval) {
+	for node.WaitTick(ctx, pollInterval) {
 		v, rev := b.settings.get()
 		switch {
 		case b.conflictsWithArchiver() && ownsGate():
@@ -136,7 +136,7 @@ func (b *Manager) RearchiveBeforePromotion() {
 	if v.usesLocalRepos() {
 		go b.excludeUnreachable(v) // the promotion does not wait
 	}
-	files, err := Rearchive(b.n.Config.Postgres.DataDir, b.n.Peers.Archived())
+	files, err := Rearchive(b.n.Config.Postgres.DataDir, b.n.Peers.LastArchivedWAL())
 	if err != nil {
 		b.n.Log.Warn("WAL that the former primary had not archived may be missing in the store", "err", err)
 		return

@@ -37,9 +37,9 @@ const (
 // Tasks that run while backups are being enabled.
 var (
 	// ConnectTask accesses a repository from one node, before the cluster uses it.
-	ConnectTask = node.Task[ConnectRequest, ConnectResponse]{Name: "try-backup-store", Limit: programs.PackagesTimeout}
+	ConnectTask = node.Task[ConnectRequest, ConnectResponse]{Name: "try-backup-store", Timeout: programs.PackagesTimeout}
 	// CheckArchivingTask makes the primary archive one WAL segment.
-	CheckArchivingTask = node.Task[node.None, node.None]{Name: "check-archiving", Limit: 3 * time.Minute}
+	CheckArchivingTask = node.Task[node.None, node.None]{Name: "check-archiving", Timeout: 3 * time.Minute}
 )
 
 // ConnectRequest holds a repository and its credentials.
@@ -203,7 +203,7 @@ func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.Bac
 // firstPassphrase returns the passphrase for all repositories of a cluster that has stored none yet.
 // It is derived instead of random, so that a repeated command opens the repository that a failed attempt created.
 func firstPassphrase(n *node.Node) (string, error) {
-	key, err := hkdf.Key(sha256.New, n.Sealing[:], []byte(n.State.ClusterID), "repository passphrase", 26)
+	key, err := hkdf.Key(sha256.New, n.EncryptionKey[:], []byte(n.State.ClusterID), "repository passphrase", 26)
 	if err != nil {
 		return "", fmt.Errorf("derive the repository passphrase: %w", err)
 	}
@@ -237,7 +237,7 @@ func (b *Manager) dataNodesExcept(name string) []cluster.Member {
 }
 
 func queryArchiveSettings(ctx context.Context, n *node.Node, m cluster.Member) (a archiveSettings, err error) {
-	c, err := n.Postgres(ctx, m, "postgres")
+	c, err := n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return a, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
 	}
@@ -335,7 +335,7 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		return out, err
 	}
 	r.Say("%s: bringing a first WAL file there", o.primary.Name)
-	if _, err := CheckArchivingTask.On(ctx, n, o.primary, node.None{}); err != nil {
+	if _, err := CheckArchivingTask.RunOn(ctx, n, o.primary, node.None{}); err != nil {
 		return out, err
 	}
 	if !o.next.usesLocalRepos() {
@@ -362,7 +362,7 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 
 // ensureFullBackup calls backUp unless m has a full backup taken since archiving started.
 func (b *Manager) ensureFullBackup(ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, m cluster.Member, backUp func() (api.BackupResult, error)) (api.BackupResult, error) {
-	s, err := StateTask.On(ctx, n, m, node.None{})
+	s, err := StateTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return api.BackupResult{}, err
 	}
@@ -384,7 +384,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 	} else {
 		r.Say("%s: preparing to keep backups %s", o.primary.Name, o.next.describeLocation())
 	}
-	first, err := ConnectTask.On(ctx, n, o.primary, req)
+	first, err := ConnectTask.RunOn(ctx, n, o.primary, req)
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) { // only the refusal's own message reaches the user
 		return nil, cluster.Refusal(refusal.Code, "%s: %s", o.primary.Name, refusal.Message)
@@ -395,7 +395,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 	req.Create = false
 	for _, m := range o.others {
 		r.Say("%s: trying the same", m.Name)
-		got, err := ConnectTask.On(ctx, n, m, req)
+		got, err := ConnectTask.RunOn(ctx, n, m, req)
 		switch {
 		case errors.As(err, &refusal):
 			return nil, cluster.Refusal(refusal.Code, "%s: %s", m.Name, refusal.Message)
@@ -417,7 +417,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) error {
 	for _, m := range append([]cluster.Member{o.primary}, o.others...) {
 		for start := time.Now(); ; {
-			p, err := ProgressTask.On(ctx, n, m, node.None{})
+			p, err := ProgressTask.RunOn(ctx, n, m, node.None{})
 			if err == nil && p.Since.Equal(o.next.Since) {
 				break
 			}

@@ -26,7 +26,7 @@ func withEtcd(t *testing.T, n *node.Node) {
 	c, stop, err := testetcd.Start(t.TempDir())
 	must(t, err)
 	t.Cleanup(func() { must(t, stop()) })
-	n.UseEtcd(c, cluster.NewStore(c, n.State.ClusterID).WithKey(n.Sealing))
+	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey))
 }
 
 // refresh reads the backup keys from etcd, as a reconcile pass does.
@@ -38,7 +38,7 @@ func refresh(t *testing.T, b *Manager) {
 	must(t, err)
 	w := b.n.World()
 	must(t, b.Refresh(t.Context(), view, &w))
-	b.n.Remember(w)
+	b.n.SetWorld(w)
 }
 
 func newNodeWithEtcd(t *testing.T, s config.State) (*node.Node, *Manager) {
@@ -46,7 +46,7 @@ func newNodeWithEtcd(t *testing.T, s config.State) (*node.Node, *Manager) {
 	key, err := cluster.NewSealingKey()
 	must(t, err)
 	n := node.New(config.Paths{Lib: t.TempDir(), Run: t.TempDir()}, config.File{Name: "n1", Role: cluster.RoleData}, s, slog.New(slog.DiscardHandler), node.Host{OutOfService: func() *api.Status { return &api.Status{} }})
-	n.Sealing = &key
+	n.EncryptionKey = &key
 	withEtcd(t, n)
 	return n, New(n, Host{User: func() *syscall.Credential {
 		return &syscall.Credential{Uid: uint32(os.Getuid()), Gid: uint32(os.Getgid())}
@@ -66,8 +66,8 @@ func TestDefaultBackupsCanBeOverridden(t *testing.T) {
 		t.Error("right after init pgha backup off would change nothing")
 	}
 	w := n.World()
-	w.Viewed = true
-	n.Remember(w)
+	w.ViewFresh = true
+	n.SetWorld(w)
 	b.autoEnable(ctx, nil, &backupHistory{})
 	if status := readStatus(); status == nil || !status.Awaited || status.On || !b.isAutoEnablePending() || b.conflictsWithArchiver() {
 		t.Fatalf("at first: %+v", status)
@@ -85,7 +85,7 @@ func TestDefaultBackupsCanBeOverridden(t *testing.T) {
 	}
 	w = n.World()
 	w.Settings.Postgres = map[string]string{"archive_command": "cp %p /srv"}
-	n.Remember(w)
+	n.SetWorld(w)
 	if b.ArchiveCommand(w.Settings.Postgres) != "" || !b.conflictsWithArchiver() {
 		t.Error("another tool cannot archive")
 	}
@@ -134,7 +134,7 @@ func TestSettingsInEtcd(t *testing.T) {
 	// A restore that is overwriting the database needs the backups until it finishes.
 	run, w := ops.NewRun("backup-off", "root@n1", n.Log, func(api.OperationLine) {}), n.World()
 	w.Restoring = &api.Restoring{What: "the restore to latest", GoOn: `pgha restore --to "latest" --discard`}
-	n.Remember(w)
+	n.SetWorld(w)
 	const wantErr = `the restore to latest is under way, and needs the backups as they are: end it with pgha restore --to "latest" --discard first`
 	_, err = b.planDisable(ctx, n, node.None{})
 	checkError(t, "the plan of backup off", err, wantErr)
@@ -168,7 +168,7 @@ func TestKeyChangeWithoutPrimary(t *testing.T) {
 		{}, {at: "03:00", refusal: "there is no primary"},
 	} {
 		w.Restoring = tc.restoring
-		n.Remember(w)
+		n.SetWorld(w)
 		o, err := b.preflightEnable(t.Context(), n, api.BackupOnRequest{Store: v.Settings.Store, Key: "new", At: tc.at})
 		checkError(t, fmt.Sprintf("%+v", tc), err, tc.refusal)
 		if err == nil && (!o.keyOnly || o.primary.Name != n.Config.Name || len(o.others) != 1 || o.next.Secrets.Key.Secret != "new") {

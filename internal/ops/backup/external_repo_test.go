@@ -74,7 +74,7 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
 	key, err := cluster.NewSealingKey()
 	must(t, err)
-	n.Sealing = &key
+	n.EncryptionKey = &key
 	b := New(n, Host{User: func() *syscall.Credential { return user }, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 
 	req := ConnectRequest{Settings: Settings{Store: "file://" + store}, Secrets: Secrets{Passphrase: "open sesame"}}
@@ -178,8 +178,8 @@ func TestExternalRepoEndToEnd(t *testing.T) {
 	checkError(t, "a database that was never this cluster's", err, "the store holds another database")
 	w := n.World()
 	setMajorChanged := func(at time.Time) {
-		w.MajorChanged = at
-		n.Remember(w)
+		w.MajorChangedAt = at
+		n.SetWorld(w)
 	}
 	setMajorChanged(time.Now().Add(-time.Hour))
 	_, err = b.connectRepo(t.Context(), req)

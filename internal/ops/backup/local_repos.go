@@ -207,7 +207,7 @@ func (b *Manager) repoNodeState(name string) repoNodeState {
 	if name == b.n.Config.Name {
 		return repoNodeState{self: true}
 	}
-	last := b.n.Peers.Last(name)
+	last := b.n.Peers.LastReport(name)
 	lastSeen := last.At
 	if lastSeen.Before(b.startedAt) {
 		lastSeen = b.startedAt // grace period after a daemon start
@@ -227,12 +227,12 @@ func (v storedSettings) repoNumber(name string) int { return slices.Index(v.Disk
 // RunCopyPlacement maintains the two node-local repositories while this node owns the gate. It keeps running during a backup,
 // which can take days.
 func (b *Manager) RunCopyPlacement(ctx context.Context, ownsGate func() bool) error {
-	for node.Each(ctx, pollInterval) {
+	for node.WaitTick(ctx, pollInterval) {
 		var err error
 		if v, rev := b.settings.get(); v.On && !v.Paused && v.usesLocalRepos() && ownsGate() {
 			err = toRefusal(b.reconcileLocalRepos(ctx, v, rev))
 		}
-		b.n.PartProblem(ctx, api.CodeBackupCopies, err)
+		b.n.ProblemContext(ctx, api.CodeBackupCopies, err)
 	}
 	return nil
 }
@@ -311,7 +311,7 @@ func (b *Manager) createStanza(ctx context.Context, r pgbackrest.Runner) error {
 	if !errors.As(err, &e) || !strings.Contains(e.Said, "do not match") {
 		return err
 	}
-	if info, infoErr := r.Info(ctx); infoErr != nil || !decideOwnsRepo(info.Backups, b.n.World().MajorChanged) {
+	if info, infoErr := r.Info(ctx); infoErr != nil || !decideOwnsRepo(info.Backups, b.n.World().MajorChangedAt) {
 		return err
 	}
 	return r.Upgrade(ctx)
@@ -367,9 +367,9 @@ func (b *Manager) prepareLocalRepos(ctx context.Context, v storedSettings) error
 // excludeUnreachable stops archiving to unreachable nodes. After a failover, the former primary would otherwise block the new
 // primary's archiving.
 func (b *Manager) excludeUnreachable(v storedSettings) {
-	ctx, cancel := context.WithTimeout(context.Background(), 2*node.AskTimeout)
+	ctx, cancel := context.WithTimeout(context.Background(), 2*node.PeerTimeout)
 	defer cancel()
-	reports := b.n.Peers.Ask(ctx, b.n.World().Members)
+	reports := b.n.Peers.FetchReports(ctx, b.n.World().Members)
 	for _, name := range v.repoNodes() {
 		if _, ok := reports[name]; !ok && name != b.n.Config.Name {
 			b.readiness.markUnready(name, time.Time{})
@@ -462,7 +462,7 @@ func (b *Manager) backfillWAL(ctx context.Context, v storedSettings, to int) (co
 		return 0, err
 	}
 	backups := slices.DeleteFunc(info.Backups, func(backup pgbackrest.Backup) bool { return backup.Repo != to })
-	if len(backups) == 0 || b.n.World().MajorChanged.After(backups[len(backups)-1].Stop) {
+	if len(backups) == 0 || b.n.World().MajorChangedAt.After(backups[len(backups)-1].Stop) {
 		return 0, nil // a full backup follows; WAL of a former major version would be rejected
 	}
 	id := backups[len(backups)-1].Archive
@@ -547,7 +547,7 @@ func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error
 	if err != nil {
 		return nil, cluster.Refusal(cluster.CodeConflict, "there is no primary now, and a backup begins and ends there: see pgha status")
 	}
-	c, err := b.n.Postgres(ctx, m, "postgres")
+	c, err := b.n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return nil, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
 	}
@@ -564,7 +564,7 @@ func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error
 // backUpToLocalRepos takes a backup on each node that has a repository. An unreachable node catches up when it returns.
 func (b *Manager) backUpToLocalRepos(ctx context.Context, n *node.Node, r *ops.Run, v storedSettings, req api.BackupRequest) (out api.BackupResult, err error) {
 	var errs []error
-	states := StateTask.OnAll(ctx, n, node.None{})
+	states := StateTask.RunOnAll(ctx, n, node.None{})
 	for _, name := range v.repoNodes() {
 		if req.Node != "" && req.Node != name {
 			continue

@@ -72,8 +72,8 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		file := config.Default()
 		file.Name, file.Role, file.Postgres.DataDir = name, cluster.RoleData, filepath.Join(dir, name, "data")
 		n := node.New(paths, file, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
-		n.Sealing = &key
-		n.Remember(node.World{Members: members})
+		n.EncryptionKey = &key
+		n.SetWorld(node.World{Members: members})
 		b := New(n, Host{User: func() *syscall.Credential { return user }, Executable: program, DatabaseSize: func(context.Context) (int64, error) { return 1 << 20, nil }})
 		b.settings.value = v
 		_, err := b.writeConfig(paths.BackupConf(), v, nil)
@@ -108,7 +108,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 
 	// Peers are not polled here, so a report must stay fresh for the rest of the test.
 	markReachable := func(to *Manager, name string) {
-		to.n.Peers.Heard(map[string]api.Report{name: {At: time.Now().Add(time.Hour)}})
+		to.n.Peers.RecordReports(map[string]api.Report{name: {At: time.Now().Add(time.Hour)}})
 	}
 	markReachable(b, "n2")
 	markReachable(other, "n1")
@@ -139,7 +139,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 
 	// The node becomes unreachable, and later receives the WAL that it missed.
 	b.startedAt = time.Now().Add(-time.Hour)
-	b.n.Peers.Heard(map[string]api.Report{"n2": {At: time.Now().Add(-2 * peerSilenceTimeout)}})
+	b.n.Peers.RecordReports(map[string]api.Report{"n2": {At: time.Now().Add(-2 * peerSilenceTimeout)}})
 	must(t, b.reconcileLocalRepos(t.Context(), v, 0))
 	must(t, b.Reconcile(t.Context()))
 	sql("CREATE TABLE orders AS SELECT 1 AS id")
@@ -161,7 +161,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	must(t, err)
 	must(t, os.Remove(stored[0]))
 	for want, changed := range []time.Time{time.Now().Add(time.Minute), {}} {
-		b.n.Remember(node.World{Members: members, MajorChanged: changed})
+		b.n.SetWorld(node.World{Members: members, MajorChangedAt: changed})
 		if copied, err := b.backfillWAL(t.Context(), v, 2); err != nil || copied != want {
 			t.Errorf("the major version has changed at %s: %d files were brought, want %d; %v", changed, copied, want, err)
 		}
@@ -188,7 +188,7 @@ func connect(t *testing.T, from, to *Manager) {
 	t.Helper()
 	mux := http.NewServeMux()
 	for _, e := range to.Endpoints() {
-		mux.Handle(e.Pattern, e.Serve)
+		mux.Handle(e.Pattern, e.Handler)
 	}
 	server := httptest.NewTLSServer(mux)
 	t.Cleanup(server.Close)

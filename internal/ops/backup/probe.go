@@ -60,9 +60,9 @@ func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enablePr
 		}
 		r.Say("%s: testing the repository: %s", m.Name, req.Level.steps())
 		_, err := ops.WithProgress(r, m.Name, func() (float64, string) {
-			p, _ := ProgressTask.On(ctx, n, m, node.None{}) // ProbeTask reports node failures
+			p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // ProbeTask reports node failures
 			return p.Done, ""
-		}, func() (node.None, error) { return ProbeTask.On(ctx, n, m, req) })
+		}, func() (node.None, error) { return ProbeTask.RunOn(ctx, n, m, req) })
 		switch {
 		case err == nil:
 		case ctx.Err() != nil:

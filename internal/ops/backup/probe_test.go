@@ -31,7 +31,7 @@ func TestDecideProbeLevel(t *testing.T) {
 
 func TestFirstPassphrase(t *testing.T) {
 	derive := func(key byte) string {
-		passphrase, err := firstPassphrase(&node.Node{Sealing: &cluster.SealingKey{key}})
+		passphrase, err := firstPassphrase(&node.Node{EncryptionKey: &cluster.SealingKey{key}})
 		must(t, err)
 		return passphrase
 	}

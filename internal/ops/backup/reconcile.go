@@ -22,7 +22,7 @@ const installRetryDelay = time.Minute
 func (b *Manager) Reconcile(ctx context.Context) error {
 	v, _ := b.settings.get()
 	if !v.On {
-		b.n.PartProblem(ctx, api.CodeBackupInstall, nil)
+		b.n.ProblemContext(ctx, api.CodeBackupInstall, nil)
 		// The file contains the repository's access key.
 		if err := os.Remove(b.n.Paths.BackupConf()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove the configuration of backups: %w", err)
@@ -42,7 +42,7 @@ func (b *Manager) Reconcile(ctx context.Context) error {
 		b.installInBackground(ctx)
 		return errors.New("WAL is kept on this disk, as pgBackRest is not installed here yet")
 	}
-	b.n.PartProblem(ctx, api.CodeBackupInstall, nil) // it may have been installed manually
+	b.n.ProblemContext(ctx, api.CodeBackupInstall, nil) // it may have been installed manually
 	_, err := b.writeConfig(b.n.Paths.BackupConf(), v, nil)
 	return err
 }
@@ -55,7 +55,7 @@ func (b *Manager) installInBackground(ctx context.Context) {
 	go func() {
 		defer b.installing.Store(false)
 		err := b.host.Install(ctx)
-		b.n.PartProblem(ctx, api.CodeBackupInstall, err)
+		b.n.ProblemContext(ctx, api.CodeBackupInstall, err)
 		if err != nil {
 			node.Sleep(ctx, installRetryDelay)
 		}

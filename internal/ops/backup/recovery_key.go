@@ -156,7 +156,7 @@ func (k RecoveryKey) restoredSettings(v storedSettings, edited bool, now time.Ti
 
 // exportRecoveryKey returns the recovery key and refreshes the bundle, so that the key restores the current state.
 func (b *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err error) {
-	if err := b.n.NotOnWitness("has no key to the store"); err != nil {
+	if err := b.n.RequireDataNode("has no key to the store"); err != nil {
 		return out, err
 	}
 	if _, err := b.n.Store(); err != nil {

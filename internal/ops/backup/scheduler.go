@@ -48,11 +48,11 @@ type repoState struct {
 func (b *Manager) RunScheduler(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
 	all := map[string]*repoState{}
 	var enableAttempts backupHistory
-	for node.Each(ctx, pollInterval) {
+	for node.WaitTick(ctx, pollInterval) {
 		v, _ := b.settings.get()
 		if !v.On || v.Paused || !ownsGate() {
 			clear(all)
-			b.n.PartProblem(ctx, api.CodeBackupState, nil) // the primary does its own check
+			b.n.ProblemContext(ctx, api.CodeBackupState, nil) // the primary does its own check
 			if !v.On && ownsGate() {
 				b.autoEnable(ctx, runner, &enableAttempts)
 			}
@@ -102,15 +102,15 @@ func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	if err != nil || rs.scanFailed || w.Restoring != nil || w.Major != nil && !w.Major.Done && w.Major.Phase != "copy" {
 		return // wait for another scan
 	}
-	if w.Restored.After(rs.lastAttempt) {
+	if w.RestoredAt.After(rs.lastAttempt) {
 		rs.lastAttempt = time.Time{} // earlier attempts belong to another history
 	}
-	if w.MajorChanged.After(rs.lastAttempt) {
+	if w.MajorChangedAt.After(rs.lastAttempt) {
 		rs.lastAttempt = time.Time{}
 	}
 	h := rs.history()
-	h.needsFull = h.needsFull || w.Restored.After(h.lastFull) || b.restoredAt().After(h.lastFull) // older backups would have to cross the timeline fork
-	h.needsFull = h.needsFull || w.MajorChanged.After(h.lastFull)                                 // this version cannot read older backups
+	h.needsFull = h.needsFull || w.RestoredAt.After(h.lastFull) || b.restoredAt().After(h.lastFull) // older backups would have to cross the timeline fork
+	h.needsFull = h.needsFull || w.MajorChangedAt.After(h.lastFull)                                 // this version cannot read older backups
 	if !h.lastAttempt.After(h.lastBackup) {
 		rs.consecutiveFailures = 0 // a backup has succeeded since
 	}
@@ -120,7 +120,7 @@ func (b *Manager) scheduleRepo(ctx context.Context, runner *ops.Runner, rs *repo
 	}
 	b.running.exclusive.Unlock()
 	rs.lastAttempt = time.Now()
-	if w.MajorChanged.After(h.lastFull) { // the repository may have been unreachable during the upgrade
+	if w.MajorChangedAt.After(h.lastFull) { // the repository may have been unreachable during the upgrade
 		if err := b.UpgradeStanza(ctx); err != nil {
 			b.n.Log.Warn("the backups may be of the former major version", "err", err)
 		}
@@ -209,7 +209,7 @@ func (b *Manager) scanRepo(ctx context.Context, rs *repoState, v storedSettings)
 	}
 	err = b.checkBundles(ctx, engine, repo, info.Backups)
 	rs.bundleCheckFailed = err != nil
-	b.n.PartProblem(ctx, api.CodeBackupState, err)
+	b.n.ProblemContext(ctx, api.CodeBackupState, err)
 	found := summarize(v, info.Backups, c.gaps, 0, time.Now()).Gaps
 	if !slices.Equal(found, rs.unconfirmedGaps) {
 		c.gaps = nil // a new primary may still archive the former primary's WAL

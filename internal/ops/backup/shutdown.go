@@ -69,7 +69,7 @@ func (b *Manager) isLeaderArchiveStalled() bool {
 	if leader == "" || leader == b.n.Config.Name {
 		return false
 	}
-	r := b.n.Peers.Last(leader).Postgres.Archive
+	r := b.n.Peers.LastReport(leader).Postgres.Archive
 	return r != nil && r.Waiting > 0 && time.Since(r.Since) >= repoUnreachableTimeout
 }
 

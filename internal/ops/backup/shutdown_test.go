@@ -45,12 +45,12 @@ func TestKillSlowPushes(t *testing.T) {
 	if _, err := os.Stat(conf); err != nil {
 		t.Errorf("it has no time at all: %v", err)
 	}
-	b.n.Remember(node.World{Restoring: &api.Restoring{}})
+	b.n.SetWorld(node.World{Restoring: &api.Restoring{}})
 	b.killSlowPushes(firstSeen, now.Add(shutdownPushTimeout), shutdownPushTimeout)
 	if _, err := os.Stat(conf); err != nil {
 		t.Errorf("a restore of the cluster cannot bring its WAL to the store: %v", err)
 	}
-	b.n.Remember(node.World{})
+	b.n.SetWorld(node.World{})
 	b.killSlowPushes(firstSeen, now.Add(shutdownPushTimeout), shutdownPushTimeout)
 	select {
 	case <-exited:

@@ -109,7 +109,7 @@ func (b *Manager) cacheSettings(s encryptedSettings, rev int64) error {
 		b.settings.rev = rev
 		return nil
 	}
-	v, err := s.decrypt(*b.n.Sealing, b.n.State.ClusterID)
+	v, err := s.decrypt(*b.n.EncryptionKey, b.n.State.ClusterID)
 	if err != nil {
 		return err
 	}
@@ -128,7 +128,7 @@ func (b *Manager) Refresh(ctx context.Context, store *cluster.Reader, w *node.Wo
 	if w.Backups = nil; found {
 		w.Backups = &status
 	}
-	if b.n.Sealing == nil {
+	if b.n.EncryptionKey == nil {
 		return nil
 	}
 	var s encryptedSettings
@@ -174,7 +174,7 @@ func (b *Manager) fetchSettings(ctx context.Context) (v storedSettings, rev int6
 	if err != nil || !found {
 		return v, 0, err
 	}
-	v, err = s.decrypt(*b.n.Sealing, b.n.State.ClusterID)
+	v, err = s.decrypt(*b.n.EncryptionKey, b.n.State.ClusterID)
 	return v, rev, err
 }
 
@@ -185,7 +185,7 @@ func (b *Manager) putSettings(ctx context.Context, v storedSettings, rev int64) 
 		return err
 	}
 	v.Former = decideFormer(before, v)
-	s, err := v.encrypt(*b.n.Sealing, b.n.State.ClusterID)
+	s, err := v.encrypt(*b.n.EncryptionKey, b.n.State.ClusterID)
 	if err != nil {
 		return err
 	}

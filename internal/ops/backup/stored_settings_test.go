@@ -21,7 +21,7 @@ func TestSettingsLoadWithoutQuorum(t *testing.T) {
 	}
 	start := func() *Manager {
 		n := node.New(paths, config.File{Name: "n1", Role: cluster.RoleData}, config.State{ClusterID: "ID"}, slog.New(slog.DiscardHandler), node.Host{})
-		n.Sealing = &key
+		n.EncryptionKey = &key
 		b := New(n, Host{})
 		if err := b.Load(); err != nil {
 			t.Fatal(err)

@@ -17,9 +17,9 @@ import (
 // Tasks that run on a data node.
 var (
 	// StateTask returns a node's backup state.
-	StateTask = node.Task[node.None, State]{Name: "backup-state", Limit: 2 * time.Minute}
+	StateTask = node.Task[node.None, State]{Name: "backup-state", Timeout: 2 * time.Minute}
 	// ProgressTask returns the running backup's progress without accessing the repository.
-	ProgressTask = node.Task[node.None, Progress]{Name: "backup-progress", Limit: 5 * time.Second}
+	ProgressTask = node.Task[node.None, Progress]{Name: "backup-progress", Timeout: 5 * time.Second}
 	// BackupTask takes a backup and returns when it is complete.
 	BackupTask = node.Task[Request, api.Backup]{Name: "make-backup"}
 )
@@ -99,17 +99,17 @@ func (m *runningBackup) setProgress(done float64) {
 
 // RegisterTasks registers this node's handlers for the backup tasks.
 func (b *Manager) RegisterTasks() {
-	StateTask.Serve(b.n, func(ctx context.Context, _ node.None) (State, error) { return b.state(ctx) })
-	ProgressTask.Serve(b.n, func(context.Context, node.None) (Progress, error) {
+	StateTask.Register(b.n, func(ctx context.Context, _ node.None) (State, error) { return b.state(ctx) })
+	ProgressTask.Register(b.n, func(context.Context, node.None) (Progress, error) {
 		v, _ := b.settings.get()
 		b.running.mu.Lock()
 		defer b.running.mu.Unlock()
 		return Progress{Done: b.running.progress, Since: v.Since}, nil
 	})
-	BackupTask.Serve(b.n, b.takeBackup)
-	ConnectTask.Serve(b.n, b.connectRepo)
-	ProbeTask.Serve(b.n, b.probeRepo)
-	CheckArchivingTask.Serve(b.n, b.checkArchiving)
+	BackupTask.Register(b.n, b.takeBackup)
+	ConnectTask.Register(b.n, b.connectRepo)
+	ProbeTask.Register(b.n, b.probeRepo)
+	CheckArchivingTask.Register(b.n, b.checkArchiving)
 }
 
 func (b *Manager) state(ctx context.Context) (State, error) {
@@ -204,6 +204,6 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 		return api.Backup{}, cluster.Refusal(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
 	}
 	last := after.Backups[len(after.Backups)-1]
-	b.n.PartProblem(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))
+	b.n.ProblemContext(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))
 	return b.describe(ctx, engine, last), nil
 }

@@ -28,14 +28,16 @@ var Operations = []ops.Spec{
 
 // primary connects to databases of the primary.
 func primary(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
-	if err := n.NotOnWitness("has no key to the data"); err != nil {
+	if err := n.RequireDataNode("has no key to the data"); err != nil {
 		return nil, err
 	}
 	m, err := n.Primary(ctx)
 	if err != nil {
 		return nil, err
 	}
-	return func(ctx context.Context, database string) (*pgx.Conn, error) { return n.Postgres(ctx, m, database) }, nil
+	return func(ctx context.Context, database string) (*pgx.Conn, error) {
+		return n.ConnectPostgres(ctx, m, database)
+	}, nil
 }
 
 // refusal makes a refusal of sqladmin one of an operation.

@@ -71,7 +71,7 @@ func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 		if err != nil || len(d.Orders) == 0 {
 			return err
 		}
-		dial := func(ctx context.Context) (*pgx.Conn, error) { return m.n.Postgres(ctx, self, name) }
+		dial := func(ctx context.Context) (*pgx.Conn, error) { return m.n.ConnectPostgres(ctx, self, name) }
 		faults, err := collation.Remaking{
 			Dial: dial, Skip: func(collation.Index) bool { return false }, Made: func(collation.Index) {}, Doing: func(collation.Index, float64, string) {},
 		}.Run(ctx, d)
@@ -91,7 +91,7 @@ func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 
 // eachDatabase calls do for every local database that accepts connections.
 func (m *Upgrader) eachDatabase(ctx context.Context, do func(context.Context, string, *pgx.Conn) error) error {
-	conn, err := m.n.LocalPostgres(ctx)
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("list databases: %w", err)
 	}
@@ -109,7 +109,7 @@ func (m *Upgrader) eachDatabase(ctx context.Context, do func(context.Context, st
 		return err
 	}
 	for _, name := range names {
-		conn, err := m.n.Postgres(ctx, self, name)
+		conn, err := m.n.ConnectPostgres(ctx, self, name)
 		if err != nil {
 			return fmt.Errorf("connect to database %s: %w", name, err)
 		}

@@ -289,7 +289,7 @@ func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 func (m *Upgrader) waitForReplay(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	conn, err := m.n.LocalPostgres(ctx)
+	conn, err := m.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return // the checkpoint comparison catches any lag
 	}

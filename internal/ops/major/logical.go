@@ -52,7 +52,7 @@ func (m *Upgrader) checkLogical(ctx context.Context, leader string, from int) ([
 	if err != nil {
 		return nil, err
 	}
-	conn, err := m.n.Postgres(ctx, primary, "postgres")
+	conn, err := m.n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return nil, fmt.Errorf("ask PostgreSQL on %s for logical slots: %w", leader, err)
 	}

@@ -26,7 +26,7 @@ import (
 func (m *Upgrader) LoadState(ctx context.Context, store *cluster.Reader, w *node.World) error {
 	state, err := m.state.Read(ctx, store)
 	if err == nil {
-		w.Major, w.MajorChanged = state.status(), state.Changed
+		w.Major, w.MajorChangedAt = state.status(), state.Changed
 	}
 	return err
 }

@@ -56,7 +56,7 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	if st.OnlyReadOnly { // operators often freeze a database before an upgrade
 		obs.health = api.Healthy
 	}
-	for name, a := range FactsTask.OnAll(ctx, m.n, Request{From: m.n.Config.PGMajor(), To: req.To}) {
+	for name, a := range FactsTask.RunOnAll(ctx, m.n, Request{From: m.n.Config.PGMajor(), To: req.To}) {
 		if obs.facts[name] = a.Value; a.Err != nil {
 			obs.unreachable[name] = a.Err
 		}
@@ -85,7 +85,7 @@ func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discar
 		return err
 	}
 	facts := map[string]Facts{}
-	for name, a := range FactsTask.OnAll(ctx, m.n, Request{From: state.To, To: state.From}) {
+	for name, a := range FactsTask.RunOnAll(ctx, m.n, Request{From: state.To, To: state.From}) {
 		if a.Err == nil {
 			facts[name] = a.Value
 		} else if name == state.RollbackNode {
@@ -202,13 +202,13 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		return err
 	}
 	run.Say("installing PostgreSQL %d beside %d", versions.To, versions.From)
-	for name, a := range InstallTask.OnAll(ctx, n, versions) {
+	for name, a := range InstallTask.RunOnAll(ctx, n, versions) {
 		if a.Err != nil {
 			return fmt.Errorf("install PostgreSQL %d on %s: %w", versions.To, name, a.Err)
 		}
 	}
 	run.Say("%s: trying all of it while clients work", primary.Name)
-	rehearsal, err := RehearseTask.On(ctx, n, primary, Request{From: versions.From, To: versions.To, CheckOnly: req.Check})
+	rehearsal, err := RehearseTask.RunOn(ctx, n, primary, Request{From: versions.From, To: versions.To, CheckOnly: req.Check})
 	if err != nil {
 		return err
 	}
@@ -227,7 +227,7 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 	out.Pause = 0
 	for _, name := range []string{o.leader, o.rollbackNode} { // shortens the shutdown checkpoint
 		if member, err := n.Member(name); err == nil {
-			if _, err := switchover.CheckpointTask.On(ctx, n, member, node.None{}); err != nil {
+			if _, err := switchover.CheckpointTask.RunOn(ctx, n, member, node.None{}); err != nil {
 				return fmt.Errorf("write a checkpoint on %s: %w", name, err)
 			}
 		}
@@ -253,7 +253,7 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 
 // cutOver runs the steps of the write outage. The caller aborts the upgrade if it fails.
 func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, primary cluster.Member) error {
-	for name, a := range WaitPreparedTask.OnAll(ctx, n, node.None{}) {
+	for name, a := range WaitPreparedTask.RunOnAll(ctx, n, node.None{}) {
 		if a.Err != nil {
 			return fmt.Errorf("prepare %s: %w", name, a.Err)
 		}
@@ -265,12 +265,12 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 		return err
 	}
 	run.Say("%s: stopping PostgreSQL %d", state.Node, state.From)
-	stopped, err := HaltTask.On(ctx, n, primary, node.None{})
+	stopped, err := HaltTask.RunOn(ctx, n, primary, node.None{})
 	if err != nil {
 		return err
 	}
 	others := slices.DeleteFunc(slices.Clone(n.World().Members), func(o cluster.Member) bool { return o.Role != cluster.RoleData || o.Name == state.Node })
-	for name, a := range HaltTask.OnThese(ctx, n, others, node.None{}) {
+	for name, a := range HaltTask.RunOnMembers(ctx, n, others, node.None{}) {
 		if a.Err != nil {
 			return fmt.Errorf("stop %s: %w", name, a.Err)
 		}
@@ -284,7 +284,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 		return err
 	}
 	run.Say("%s has all that was written; PostgreSQL %d takes over the data of %s", state.RollbackNode, state.To, state.Node)
-	linked, err := LinkTask.On(ctx, n, primary, node.None{})
+	linked, err := LinkTask.RunOn(ctx, n, primary, node.None{})
 	if err != nil {
 		return err
 	}
@@ -402,7 +402,7 @@ func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 	if err := m.saveState(ctx, state, o.rev, nil); err != nil {
 		return err
 	}
-	for name, a := range WaitPreparedTask.OnAll(ctx, m.n, node.None{}) {
+	for name, a := range WaitPreparedTask.RunOnAll(ctx, m.n, node.None{}) {
 		if a.Err != nil {
 			run.Say("%s: clients may see errors: %v", name, a.Err)
 		}
@@ -423,7 +423,7 @@ func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state upgradeState, out *api.MajorResult) error {
 	run.Leaves("PostgreSQL %d stops: go on with pgha upgrade postgres --back", state.To)
 	run.Say("stopping PostgreSQL %d", state.To)
-	for name, a := range HaltTask.OnAll(ctx, m.n, node.None{}) {
+	for name, a := range HaltTask.RunOnAll(ctx, m.n, node.None{}) {
 		// An unreachable node learns from the stored phase that it must not start.
 		if a.Err != nil && name == state.RollbackNode {
 			return fmt.Errorf("stop %s: %w", name, a.Err)
@@ -444,7 +444,7 @@ func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state u
 func (m *Upgrader) finish(ctx context.Context, run *ops.Run, o preflight) error {
 	state := o.state
 	run.Leaves("PostgreSQL %d may be removed from some nodes: repeat the command", state.From)
-	for name, a := range RemoveOldTask.OnAll(ctx, m.n, Request{From: state.From, To: state.To}) {
+	for name, a := range RemoveOldTask.RunOnAll(ctx, m.n, Request{From: state.From, To: state.To}) {
 		if a.Err != nil {
 			return fmt.Errorf("remove PostgreSQL %d from %s: %w", state.From, name, a.Err)
 		}

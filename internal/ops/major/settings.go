@@ -54,7 +54,7 @@ func (m *Upgrader) pruneUnknownSettings(ctx context.Context, state upgradeState)
 		trial := programs.SettingsTrial{Settings: m.n.World().Settings}
 		next = maps.Clone(set)
 		for trial.Settings.Postgres = next; ; {
-			v, err := programs.TrySettingsTask.On(ctx, m.n, self, trial)
+			v, err := programs.TrySettingsTask.RunOn(ctx, m.n, self, trial)
 			if err != nil {
 				return nil, nil, err
 			}

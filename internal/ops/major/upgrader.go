@@ -70,19 +70,19 @@ func (m *Upgrader) Operations() []ops.Spec {
 // Node tasks for a major upgrade.
 var (
 	// FactsTask reports the node's installation and the target version's requirements.
-	FactsTask = node.Task[Request, Facts]{Name: "look-at-major", Limit: time.Minute, Pressing: true}
+	FactsTask = node.Task[Request, Facts]{Name: "look-at-major", Timeout: time.Minute, Urgent: true}
 	// InstallTask installs the target version next to the running version.
-	InstallTask = node.Task[Request, node.None]{Name: "install-major", Limit: 30 * time.Minute, Pressing: true}
+	InstallTask = node.Task[Request, node.None]{Name: "install-major", Timeout: 30 * time.Minute, Urgent: true}
 	// RehearseTask rehearses the upgrade on the primary's host without an outage.
-	RehearseTask = node.Task[Request, RehearsalResult]{Name: "rehearse-major", Limit: 30 * time.Minute, Pressing: true}
+	RehearseTask = node.Task[Request, RehearsalResult]{Name: "rehearse-major", Timeout: 30 * time.Minute, Urgent: true}
 	// WaitPreparedTask returns when the node has applied the preparation phase.
-	WaitPreparedTask = node.Task[node.None, node.None]{Name: "ready-for-major", Limit: time.Minute, Pressing: true}
+	WaitPreparedTask = node.Task[node.None, node.None]{Name: "ready-for-major", Timeout: time.Minute, Urgent: true}
 	// HaltTask stops PostgreSQL and returns its last checkpoint.
-	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-major", Limit: ops.HaltTimeout + time.Minute, Pressing: true}
+	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-major", Timeout: ops.HaltTimeout + time.Minute, Urgent: true}
 	// LinkTask runs pg_upgrade --link.
-	LinkTask = node.Task[node.None, LinkResult]{Name: "link-major", Limit: time.Hour, Pressing: true}
+	LinkTask = node.Task[node.None, LinkResult]{Name: "link-major", Timeout: time.Hour, Urgent: true}
 	// RemoveOldTask deletes the old version's data and packages.
-	RemoveOldTask = node.Task[Request, node.None]{Name: "forget-major", Limit: 30 * time.Minute, Pressing: true}
+	RemoveOldTask = node.Task[Request, node.None]{Name: "forget-major", Timeout: 30 * time.Minute, Urgent: true}
 )
 
 // Request names the source and target versions for a task.
@@ -95,33 +95,33 @@ type Request struct {
 
 // Serve registers this node's upgrade task handlers.
 func (m *Upgrader) Serve() {
-	FactsTask.Serve(m.n, m.gatherFacts)
-	InstallTask.Serve(m.n, m.install)
-	RehearseTask.Serve(m.n, m.rehearse)
-	WaitPreparedTask.Serve(m.n, m.waitPrepared)
-	HaltTask.Serve(m.n, m.halt)
-	LinkTask.Serve(m.n, m.link)
-	RemoveOldTask.Serve(m.n, m.removeOldVersion)
+	FactsTask.Register(m.n, m.gatherFacts)
+	InstallTask.Register(m.n, m.install)
+	RehearseTask.Register(m.n, m.rehearse)
+	WaitPreparedTask.Register(m.n, m.waitPrepared)
+	HaltTask.Register(m.n, m.halt)
+	LinkTask.Register(m.n, m.link)
+	RemoveOldTask.Register(m.n, m.removeOldVersion)
 }
 
 // RunPhaseLoop advances the phases that need no operator, while this node owns the gate.
 func (m *Upgrader) RunPhaseLoop(ctx context.Context) error {
-	for node.Each(ctx, time.Second) {
+	for node.WaitTick(ctx, time.Second) {
 		state := m.state.Known()
 		if state == nil || state.Phase == "" || state.Phase == phaseAborted || state.canAbort() || !m.host.OwnsGate() {
-			m.n.PartProblem(ctx, api.CodeMajorUpgradeStep, nil) // finished, or handled by another node
-			m.n.PartProblem(ctx, api.CodeMajorUpgradeAnalyze, nil)
+			m.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, nil) // finished, or handled by another node
+			m.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, nil)
 			continue
 		}
 		err := m.advancePhase(ctx)
 		if errors.Is(err, cluster.ErrConflict) {
 			err = nil // retried in the next iteration
 		}
-		m.n.PartProblem(ctx, api.CodeMajorUpgradeStep, err)
+		m.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, err)
 		if (state.Phase == phaseCopy || state.Phase == phaseAwaitFinish) && m.inPostUpgrade.CompareAndSwap(false, true) {
 			go func() {
 				defer m.inPostUpgrade.Store(false)
-				m.n.PartProblem(ctx, api.CodeMajorUpgradeAnalyze, m.runPostUpgrade(ctx))
+				m.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, m.runPostUpgrade(ctx))
 			}()
 		}
 	}

@@ -70,7 +70,7 @@ func quorumWithout(o leaveObservation) string {
 
 // evenWithout says why the number of voters that would remain is a bad one, or "".
 func evenWithout(o leaveObservation) string {
-	if !o.voter || o.allowEven || !node.EvenWithout(o.voters, o.learners) {
+	if !o.voter || o.allowEven || !node.LeavesEvenVoters(o.voters, o.learners) {
 		return ""
 	}
 	instead := "put another node in its place with pgha member replace, add one first (pgha token create, or --witness), or "
@@ -100,7 +100,7 @@ func decideRemove(o removeObservation) error {
 	case o.self:
 		return cluster.Refusal(cluster.CodeBadRequest, "%s is this node: pgha leave takes it out, or run this on another node", o.name)
 	case !slices.Contains(o.known, o.name) && !o.ghost:
-		return node.UnknownNode(o.name, o.known)
+		return node.UnknownNodeError(o.name, o.known)
 	case o.joining:
 		return nil
 	}
@@ -133,7 +133,7 @@ func decideReplace(o replaceObservation) error {
 	}
 	switch {
 	case !slices.Contains(o.known, o.name):
-		return node.UnknownNode(o.name, o.known)
+		return node.UnknownNodeError(o.name, o.known)
 	case o.self:
 		return cluster.Refusal(cluster.CodeBadRequest, "%s is this node: run this on another one", o.name)
 	case o.as != "" && o.as != o.role:
@@ -178,7 +178,7 @@ func observeLeave(w node.World, s api.Status, name string) leaveObservation {
 			o.copies++
 		}
 	}
-	if o.noSuccess = w.NoSuccessor(s); o.noSuccess == "" {
+	if o.noSuccess = w.FailoverBlocker(s); o.noSuccess == "" {
 		o.successor = "yes"
 	}
 	return o

@@ -20,7 +20,7 @@ const slotTimeout = 5 * time.Second
 func (ms *Members) AddLearner(ctx context.Context, peerURL string) (map[string]string, error) {
 	etcd := ms.host.Etcd()
 	if etcd == nil {
-		return nil, ms.n.NotReady()
+		return nil, ms.n.NotReadyError()
 	}
 	members, err := etcd.AddLearner(ctx, peerURL)
 	if err != nil {
@@ -61,9 +61,9 @@ func (ms *Members) serveJoin(w http.ResponseWriter, r *http.Request) {
 			Version: api.Version, PGMajor: ms.n.Config.PGMajor,
 			Membership: ms, Replace: ms.replace, Refuse: ms.refuse, OnMember: ms.Admit, Roster: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
 		}
-		if ms.n.Sealing != nil {
+		if ms.n.EncryptionKey != nil {
 			ms.server.CA, ms.server.Trust = ms.host.CA, ms.n.PKI.Trust
-			ms.server.Key = func() (cluster.SealingKey, error) { return *ms.n.Sealing, nil }
+			ms.server.Key = func() (cluster.SealingKey, error) { return *ms.n.EncryptionKey, nil }
 		}
 	}
 	h := ms.server.Handler()
@@ -78,7 +78,7 @@ func (ms *Members) refuse(ctx context.Context, m cluster.Member, replaces string
 	}
 	etcd := ms.host.Etcd()
 	if etcd == nil {
-		return ms.n.NotReady()
+		return ms.n.NotReadyError()
 	}
 	st, err := etcd.Status(ctx)
 	if err != nil {
@@ -129,7 +129,7 @@ func (ms *Members) slotOnPrimary(ctx context.Context, slot string) (found, logic
 	if err != nil {
 		return false, false
 	}
-	conn, err := ms.n.Postgres(ctx, primary, "postgres")
+	conn, err := ms.n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return false, false
 	}
@@ -152,7 +152,7 @@ func decideSlot(name, slot string, logical, nodes bool) error {
 func (ms *Members) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	id, err := ms.n.Caller(r)
 	if err == nil {
-		err = ms.n.OfThisLife(r, id.Node)
+		err = ms.n.CheckNotReplaced(r, id.Node)
 	}
 	if err != nil {
 		api.Reply(w, nil, err)

@@ -45,7 +45,7 @@ func (ms *Members) serveLeave(w http.ResponseWriter, r *http.Request) {
 	var req Leaving
 	id, err := ms.n.Caller(r)
 	if err == nil {
-		err = ms.n.OfThisLife(r, id.Node)
+		err = ms.n.CheckNotReplaced(r, id.Node)
 	}
 	if err == nil {
 		err = api.ReadStrictly(w, r, &req)
@@ -74,7 +74,7 @@ type leaveRequest struct {
 func (ms *Members) leave(ctx context.Context, tell ops.Steps, r leaveRequest) error {
 	etcd := ms.host.Etcd()
 	if etcd == nil {
-		return ms.n.NotReady()
+		return ms.n.NotReadyError()
 	}
 	st, err := etcd.Status(ctx)
 	if err != nil {
@@ -104,7 +104,7 @@ func (ms *Members) leave(ctx context.Context, tell ops.Steps, r leaveRequest) er
 // settled is the status once it names the primary that there is. After a hand-over this node may
 // not have heard of it yet.
 func (ms *Members) settled(ctx context.Context) api.Status {
-	l, err := ms.n.Settled(ctx)
+	l, err := ms.n.StableLeadership(ctx)
 	for began := time.Now(); ; ms.n.Wake() {
 		s := ms.n.Status(ctx)
 		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(began) > ops.FreshTimeout || !node.Sleep(ctx, 100*time.Millisecond) {

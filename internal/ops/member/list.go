@@ -28,7 +28,7 @@ func (ms *Members) list(ctx context.Context) (api.MemberList, error) {
 		return api.MemberList{}, cluster.Refusal(cluster.CodeNoMember, "%s: %s", r.Text(ms.n.State.ClusterName), config.RemovalToDo)
 	}
 	if etcd == nil || err != nil {
-		return api.MemberList{}, ms.n.NotReady()
+		return api.MemberList{}, ms.n.NotReadyError()
 	}
 	read, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -112,7 +112,7 @@ func (ms *Members) tracesOf(ctx context.Context, s api.Status) map[string]Traces
 			out[m.Name] = ms.host.Traces(ctx)
 		case slices.ContainsFunc(s.Members, func(r api.MemberStatus) bool { return r.Name == m.Name && r.Reachable }):
 			var t Traces
-			ask, cancel := context.WithTimeout(ctx, 2*node.AskTimeout)
+			ask, cancel := context.WithTimeout(ctx, 2*node.PeerTimeout)
 			if ms.n.Peers.Call(ask, http.MethodGet, m.APIAddr(), pathTraces, nil, &t) == nil {
 				out[m.Name] = t
 			}
@@ -146,7 +146,7 @@ func findGhosts(roster []cluster.Member, members []api.EtcdMember, v patroni.Clu
 		add("pgha member remove "+m.Name+"; then pgha reset and pgha join on it", "%s is on the node list, but has no etcd member", m.Name)
 	}
 	for _, k := range v.Members {
-		if !node.Includes(roster, k.Name) {
+		if !node.HasMember(roster, k.Name) {
 			add("pgha member remove "+k.Name, "Patroni has a member %q that is no node of this cluster", k.Name)
 		}
 	}
@@ -154,12 +154,12 @@ func findGhosts(roster []cluster.Member, members []api.EtcdMember, v patroni.Clu
 	for _, name := range slices.Sorted(maps.Keys(seen)) {
 		t := seen[name]
 		for _, slot := range t.Slots {
-			if _, meant := slots[slot]; !meant && !node.Includes(roster, slot) && t.Primary {
+			if _, meant := slots[slot]; !meant && !node.HasMember(roster, slot) && t.Primary {
 				add(fmt.Sprintf("on %s: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", name, slot), "PostgreSQL on %s keeps WAL in a replication slot %q for nobody", name, slot)
 			}
 		}
 		for _, server := range t.Servers {
-			if !node.Includes(roster, server) {
+			if !node.HasMember(roster, server) {
 				add(fmt.Sprintf("on %s: pgha logs haproxy says why it has not been loaded again", name), "HAProxy on %s has a server %q that is no node of this cluster", name, server)
 			}
 		}

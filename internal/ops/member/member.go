@@ -79,15 +79,15 @@ func (ms *Members) Operations() []ops.Spec {
 // Endpoints are what nodes ask of each other, and the command line of all.
 func (ms *Members) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Anyone.May("POST "+cluster.PathJoin, ms.serveJoin),
-		node.Anyone.May("GET "+cluster.PathHello, ms.serveJoin),
-		node.Nodes.May("POST "+cluster.PathRenew, ms.serveRenewal),
-		node.Nodes.May("POST "+PathLeave, ms.serveLeave),
-		node.Members.May("GET "+pathTraces, ms.serveTraces),
-		node.DataMembers.May("POST "+pathRetire, ms.serveRetire),
-		node.Operator.May("GET /v1/tokens", ms.serveTokens),
-		node.Operator.May("POST /v1/tokens", api.Answers(ms.createToken)),
-		node.Operator.May("DELETE /v1/tokens/{id}", ms.serveRevoke),
-		node.Operator.May("GET /v1/members", ms.serveList),
+		node.Anyone.Allow("POST "+cluster.PathJoin, ms.serveJoin),
+		node.Anyone.Allow("GET "+cluster.PathHello, ms.serveJoin),
+		node.Nodes.Allow("POST "+cluster.PathRenew, ms.serveRenewal),
+		node.Nodes.Allow("POST "+PathLeave, ms.serveLeave),
+		node.Members.Allow("GET "+pathTraces, ms.serveTraces),
+		node.DataMembers.Allow("POST "+pathRetire, ms.serveRetire),
+		node.Operator.Allow("GET /v1/tokens", ms.serveTokens),
+		node.Operator.Allow("POST /v1/tokens", api.Answers(ms.createToken)),
+		node.Operator.Allow("DELETE /v1/tokens/{id}", ms.serveRevoke),
+		node.Operator.Allow("GET /v1/members", ms.serveList),
 	}
 }

@@ -113,10 +113,10 @@ func (ms *Members) retire(ctx context.Context, o *ops.Run, m cluster.Member, see
 	if err2 != nil {
 		return false, errors.Join(err, err2)
 	}
-	if !node.Includes(roster, m.Name) {
+	if !node.HasMember(roster, m.Name) {
 		return true, nil
 	}
-	if _, err2 := ms.n.ReportOf(ctx, m); err2 == nil {
+	if _, err2 := ms.n.FetchReport(ctx, m); err2 == nil {
 		return false, fmt.Errorf("have %s leave: %w", m.Name, err)
 	}
 	o.Say("%s does not answer any more: taking it out; it will be told when it comes back", m.Name)
@@ -129,7 +129,7 @@ func (ms *Members) observeRemove(ctx context.Context, name string) (removeObserv
 	etcd := ms.host.Etcd()
 	store, err := ms.n.Store()
 	if etcd == nil || err != nil {
-		return removeObservation{}, cluster.Member{}, ms.n.NotReady()
+		return removeObservation{}, cluster.Member{}, ms.n.NotReadyError()
 	}
 	roster, _, err := store.Members(ctx)
 	if err != nil {
@@ -140,7 +140,7 @@ func (ms *Members) observeRemove(ctx context.Context, name string) (removeObserv
 		return removeObservation{}, cluster.Member{}, err
 	}
 	e, seen := ms.observeTakeOut(name, roster, st)
-	o := removeObservation{leaveObservation: observeLeave(ms.n.World(), ms.n.Status(ctx), name), name: name, self: name == ms.n.Config.Name, known: node.Names(roster), etcd: e.ID}
+	o := removeObservation{leaveObservation: observeLeave(ms.n.World(), ms.n.Status(ctx), name), name: name, self: name == ms.n.Config.Name, known: node.MemberNames(roster), etcd: e.ID}
 	if i := slices.IndexFunc(roster, func(m cluster.Member) bool { return m.Name == name }); i >= 0 {
 		m := roster[i]
 		o.joining = m.State == cluster.StateJoining && !e.Started

@@ -61,7 +61,7 @@ func (ms *Members) observeReplace(ctx context.Context, name string) (replaceObse
 	o.owner = l.View.Leader == name || l.Record.Owner == name
 	if m.Role == cluster.RoleData && !o.answers {
 		// PostgreSQL and Patroni outlive pgha.
-		o.answers = ms.n.PostgresReport(ctx, m.Addr, m.Ports.Patroni).State != node.NoPatroni
+		o.answers = ms.n.PostgresReport(ctx, m.Addr, m.Ports.Patroni).State != node.StatePatroniUnreachable
 	}
 	return o, nil
 }

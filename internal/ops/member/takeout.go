@@ -40,7 +40,7 @@ func (ms *Members) TakeOut(ctx context.Context, d Departure) error {
 	etcd := ms.host.Etcd()
 	store, err := ms.n.Store()
 	if etcd == nil || err != nil {
-		return ms.n.NotReady()
+		return ms.n.NotReadyError()
 	}
 	refuse := func(why string) error {
 		return cluster.Refusal(cluster.CodeConflict, "%s does not take %s out of the cluster: %s", ms.n.Config.Name, d.Name, why)
@@ -153,7 +153,7 @@ func (ms *Members) breakLockOf(ctx context.Context, c *clientv3.Client, name str
 // answering are the etcd members that have answered lately, this one among them.
 func (ms *Members) answering(st api.EtcdStatus) map[uint64]bool {
 	answers := map[uint64]bool{st.MemberID: true}
-	for _, r := range ms.n.Peers.Lately() {
+	for _, r := range ms.n.Peers.RecentReports() {
 		answers[r.Etcd.MemberID] = true
 	}
 	return answers

@@ -201,8 +201,8 @@ func (n *Recovery) replaceEtcd(ctx context.Context, o *ops.Run, source string, g
 	}
 	w := n.World()
 	w.Members = slices.DeleteFunc(slices.Clone(w.Members), func(m cluster.Member) bool { return m.Name != n.Config.Name })
-	n.Remember(w)
-	return n.SaveRoster(w)
+	n.SetWorld(w)
+	return n.SaveMemberCache(w)
 }
 
 // prepareEtcd makes the member of cfg from the database db, and puts its keyspace
@@ -236,7 +236,7 @@ func (n *Recovery) prepareEtcd(ctx context.Context, db string, cfg embedded.Conf
 // roster and of those that the node knows. They and whom the keyspace knows from
 // earlier recoveries are added to the former members of g.
 func (n *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selffence.Generation, b basis) ([]cluster.Member, error) {
-	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.Sealing)
+	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey)
 	roster, _, err := store.Members(ctx)
 	if err != nil {
 		return nil, err
@@ -245,7 +245,7 @@ func (n *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selff
 	if err != nil {
 		return nil, err
 	}
-	lost := mergeFormer(n.Config.Name, roster, b.roster, n.Others())
+	lost := mergeFormer(n.Config.Name, roster, b.roster, n.OtherMembers())
 	g.Former = mergeFormer(n.Config.Name, past.Former, g.Former, lost)
 	return lost, nil
 }
@@ -253,7 +253,7 @@ func (n *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selff
 // amend takes out of a keyspace what must not come back from the past, and
 // writes what the new generation begins with.
 func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g selffence.Generation, b basis, lost []cluster.Member) error {
-	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.Sealing)
+	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey)
 	id, err := store.Identity(ctx)
 	if err != nil {
 		return err
@@ -324,7 +324,7 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 		return err
 	}
 	for _, m := range g.Former {
-		if !node.Includes(lost, m.Name) && slices.ContainsFunc(recorded, func(f cluster.FormerMember) bool { return f.Name == m.Name }) {
+		if !node.HasMember(lost, m.Name) && slices.ContainsFunc(recorded, func(f cluster.FormerMember) bool { return f.Name == m.Name }) {
 			continue // it was lost earlier, as is written there
 		}
 		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, MemberID: b.ids[m.PeerURL()], RemovedAt: g.At, By: o.Actor(),

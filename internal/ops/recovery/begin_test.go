@@ -90,14 +90,14 @@ func (a *alone) start(t *testing.T) *clientv3.Client {
 		t.Fatal(err)
 	}
 	a.srv = srv
-	a.UseEtcd(srv.Client(), cluster.NewStore(srv.Client(), a.State.ClusterID).WithKey(a.Sealing))
+	a.SetEtcd(srv.Client(), cluster.NewStore(srv.Client(), a.State.ClusterID).WithKey(a.EncryptionKey))
 	return srv.Client()
 }
 
 func (a *alone) stop() {
 	a.srv.Stop()
 	a.srv = nil
-	a.UseEtcd(nil, nil)
+	a.SetEtcd(nil, nil)
 }
 
 // found starts its etcd and writes the cluster's record.
@@ -198,7 +198,7 @@ func TestReplaceEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	n.stop()
-	n.Remember(node.World{Members: []cluster.Member{n.self(), lost}})
+	n.SetWorld(node.World{Members: []cluster.Member{n.self(), lost}})
 	if n.moved() {
 		t.Error("the node has moved, it says")
 	}
@@ -263,7 +263,7 @@ func TestReplaceEtcd(t *testing.T) {
 	if err := json.Unmarshal([]byte(get(store.Prefix()+selffence.KeyGeneration)), &stored); err != nil {
 		t.Fatal(err)
 	}
-	if stored.Number != 2 || !node.Includes(stored.Former, "n2") || !node.Includes(stored.Former, "n3") || len(stored.Former) != 2 {
+	if stored.Number != 2 || !node.HasMember(stored.Former, "n2") || !node.HasMember(stored.Former, "n3") || len(stored.Former) != 2 {
 		t.Errorf("the generation in etcd is %+v", stored)
 	}
 	roster, _, err := store.Members(t.Context())
@@ -309,7 +309,7 @@ func TestReplaceEtcd(t *testing.T) {
 		t.Fatal(err)
 	}
 	again := loaded(t, n.Node)
-	if f := again.Generation().Former; len(f) != 2 || !node.Includes(f, "n2") || !node.Includes(f, "n3") {
+	if f := again.Generation().Former; len(f) != 2 || !node.HasMember(f, "n2") || !node.HasMember(f, "n3") {
 		t.Errorf("after a restart, without a majority, it knows the former members %v", f)
 	}
 	if _, err := os.Stat(filepath.Join(aside+"-2-before", "member", "snap", "db")); err != nil {

@@ -36,7 +36,7 @@ type heritage struct {
 // Heritage gives the cluster's state with all that opens it. It is not encrypted: the
 // caller does that before it leaves the host.
 func (n *Recovery) Heritage(ctx context.Context) (_ []byte, err error) {
-	if n.Sealing == nil {
+	if n.EncryptionKey == nil {
 		return nil, errors.New("a witness cannot open the cluster's secrets")
 	}
 	dir, err := os.MkdirTemp(n.Paths.Lib, ".snapshot-")
@@ -48,7 +48,7 @@ func (n *Recovery) Heritage(ctx context.Context) (_ []byte, err error) {
 	if err := n.saveSnapshotTo(ctx, file, reasonHeritage, time.Now().UTC()); err != nil {
 		return nil, err
 	}
-	h := heritage{Sealing: n.Sealing[:]}
+	h := heritage{Sealing: n.EncryptionKey[:]}
 	if h.Snapshot, err = os.ReadFile(file); err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}

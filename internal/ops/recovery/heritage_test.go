@@ -101,7 +101,7 @@ func TestHeritage(t *testing.T) {
 		}
 	}
 	// A node that was not lost after all hears that it was replaced.
-	if g := n.host.Standing.Generation(); g.Number != 2 || !node.Includes(g.Former, "n1") {
+	if g := n.host.Standing.Generation(); g.Number != 2 || !node.HasMember(g.Former, "n1") {
 		t.Errorf("the generation is %+v", g)
 	}
 	old, err := lost.PKI.Trust()
@@ -128,10 +128,10 @@ func TestHeritageDuringCARotation(t *testing.T) {
 	check(err)
 	key, err := ca.KeyPEM()
 	check(err)
-	sealed, err := cluster.SealCAKey(*n.Sealing, n.State.ClusterID, key)
+	sealed, err := cluster.SealCAKey(*n.EncryptionKey, n.State.ClusterID, key)
 	check(err)
 	next := cluster.CAState{Step: 3, Phase: cluster.CADone, Certs: [][]byte{ca.CertPEM()}, Keys: [][]byte{sealed}}
-	check(n.store(t).PutCAState(t.Context(), *n.Sealing, next, 0))
+	check(n.store(t).PutCAState(t.Context(), *n.EncryptionKey, next, 0))
 	data, err := n.Heritage(t.Context())
 	check(err)
 	left, err := OpenHeritage(t.Context(), data, t.TempDir())

@@ -40,7 +40,7 @@ type recoverObservation struct {
 	answering       []string // other members whose ports answer, with the port
 	etcd            string   // why this node's own etcd cannot be read, or ""
 	database        string   // why there is no PostgreSQL here to go on with, or ""
-	holds           node.Holding
+	holds           node.CommitCoverage
 	restore         *api.SnapshotInfo // nil: recover from this node's own etcd
 	inSnapshot      bool              // this node is on the snapshot's roster
 	newer           *api.SnapshotInfo // the newest at hand, if newer than that
@@ -94,7 +94,7 @@ func (n *Recovery) planHandler(w http.ResponseWriter, r *http.Request) {
 type basis struct {
 	keys     map[string][]byte // of this node's etcd; nil = cannot be read
 	snapshot map[string][]byte // of the snapshot to restore
-	known    node.Known        // the newest that is known of the cluster
+	known    node.KnownState   // the newest that is known of the cluster
 	roster   []cluster.Member  // the one that the new generation begins with
 	ids      map[string]uint64 // etcd members, by peer URL
 	// newcomer is this node where it was never a member of the cluster before; else nil.
@@ -139,18 +139,18 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 		}
 		p.Snapshot = o.restore
 	}
-	o.holds = n.checkWatermark(node.HoldingOf(n.Config.Name, b.known), b.keys)
+	o.holds = n.checkWatermark(node.EvaluateCoverage(n.Config.Name, b.known), b.keys)
 	if b.keys == nil && b.known.Record == nil {
-		o.holds = node.Holding{Text: "nothing is known of this cluster but what the snapshot says, so nobody can say whether this node has every acknowledged commit"}
+		o.holds = node.CommitCoverage{Text: "nothing is known of this cluster but what the snapshot says, so nobody can say whether this node has every acknowledged commit"}
 	}
 	if o.older {
-		o.holds = node.Holding{Text: "this node's disk was put back to an older state: it lacks whatever was acknowledged since"}
+		o.holds = node.CommitCoverage{Text: "this node's disk was put back to an older state: it lacks whatever was acknowledged since"}
 	}
 	o.database = n.noDatabase()
 	others := slices.DeleteFunc(slices.Clone(b.roster), func(m cluster.Member) bool { return m.Name == n.Config.Name })
 	// Those that the node itself knows count too: a snapshot may be from before.
-	for _, m := range n.Others() {
-		if !node.Includes(others, m.Name) {
+	for _, m := range n.OtherMembers() {
+		if !node.HasMember(others, m.Name) {
 			others = append(others, m)
 		}
 	}
@@ -186,7 +186,7 @@ func (n *Recovery) planRestore(file string, o *recoverObservation, b *basis) err
 		}
 		b.roster = append(b.roster, m)
 	}
-	o.inSnapshot = node.Includes(b.roster, n.Config.Name)
+	o.inSnapshot = node.HasMember(b.roster, n.Config.Name)
 	all, err := api.ListSnapshots(n.Paths)
 	if err != nil {
 		return err
@@ -259,7 +259,7 @@ func (n *Recovery) currentKeys(ctx context.Context) (map[string][]byte, int64, e
 // knownFrom brings what was last known up to what the keys say. They may be of
 // before that: a member without a quorum cannot tell which of the last entries in
 // its log were agreed on.
-func (n *Recovery) knownFrom(keys map[string][]byte, revision int64, k node.Known) node.Known {
+func (n *Recovery) knownFrom(keys map[string][]byte, revision int64, k node.KnownState) node.KnownState {
 	if revision < k.Revision {
 		return k
 	}

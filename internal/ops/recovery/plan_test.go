@@ -11,7 +11,7 @@ import (
 
 func TestDecideRecover(t *testing.T) {
 	fit := recoverObservation{
-		self: "n2", clusterID: "c1", dataNodes: []string{"n1", "n2"}, holds: node.Holding{Complete: true, Text: "it has all"}, inSnapshot: true,
+		self: "n2", clusterID: "c1", dataNodes: []string{"n1", "n2"}, holds: node.CommitCoverage{Complete: true, Text: "it has all"}, inSnapshot: true,
 	}
 	mine, foreign := &api.SnapshotInfo{ClusterID: "c1", Cluster: "main"}, &api.SnapshotInfo{ClusterID: "c2", Cluster: "other"}
 	newer := &api.SnapshotInfo{File: "new.snap", ClusterID: "c1", At: time.Unix(10, 0)}
@@ -24,10 +24,10 @@ func TestDecideRecover(t *testing.T) {
 		{"a witness", func(o *recoverObservation) { o.witness = true }, "n1, n2"},
 		{"a node that was replaced", func(o *recoverObservation) { o.outOfService = "of the past" }, "of the past"},
 		{"its disk was put back", func(o *recoverObservation) {
-			o.outOfService, o.older, o.holds = "put back", true, node.Holding{Text: "it lacks some"}
+			o.outOfService, o.older, o.holds = "put back", true, node.CommitCoverage{Text: "it lacks some"}
 		}, "put back"},
 		{"every disk was put back, and that is accepted", func(o *recoverObservation) {
-			o.outOfService, o.older, o.holds, o.req.AllowDataLoss = "put back", true, node.Holding{Text: "it lacks some"}, true
+			o.outOfService, o.older, o.holds, o.req.AllowDataLoss = "put back", true, node.CommitCoverage{Text: "it lacks some"}, true
 		}, ""},
 		{"a node that was replaced, whatever is accepted", func(o *recoverObservation) {
 			o.outOfService, o.req.AllowDataLoss = "of the past", true
@@ -36,9 +36,9 @@ func TestDecideRecover(t *testing.T) {
 		{"another member answers", func(o *recoverObservation) { o.answering = []string{"n1 answers on 10.0.0.1:2380 (etcd)"} }, "n1 answers on 10.0.0.1:2380"},
 		{"its etcd is damaged", func(o *recoverObservation) { o.etcd = "damaged" }, "restore a snapshot"},
 		{"it has no copy of the data", func(o *recoverObservation) { o.database = "no database here" }, "no database here"},
-		{"it may lack commits", func(o *recoverObservation) { o.holds = node.Holding{Text: "it may lack some"} }, "it may lack some. To go on all the same, and lose them: --allow-data-loss"},
+		{"it may lack commits", func(o *recoverObservation) { o.holds = node.CommitCoverage{Text: "it may lack some"} }, "it may lack some. To go on all the same, and lose them: --allow-data-loss"},
 		{"it may lack commits, and that is accepted", func(o *recoverObservation) {
-			o.holds, o.req.AllowDataLoss = node.Holding{Text: "it may lack some"}, true
+			o.holds, o.req.AllowDataLoss = node.CommitCoverage{Text: "it may lack some"}, true
 		}, ""},
 		{"acceptance of loss does not pass by another member", func(o *recoverObservation) {
 			o.answering, o.req.AllowDataLoss = []string{"n1 answers"}, true
@@ -53,7 +53,7 @@ func TestDecideRecover(t *testing.T) {
 		{"an older snapshot", func(o *recoverObservation) { o.restore, o.newer = mine, newer }, "new.snap"},
 		{"an older snapshot, as asked for", func(o *recoverObservation) { o.restore, o.newer, o.req.Older = mine, newer, true }, ""},
 		{"a snapshot on a node that may lack commits", func(o *recoverObservation) {
-			o.restore, o.holds = mine, node.Holding{Text: "it may lack some"}
+			o.restore, o.holds = mine, node.CommitCoverage{Text: "it may lack some"}
 		}, "--allow-data-loss"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {

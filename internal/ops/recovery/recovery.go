@@ -54,8 +54,8 @@ func (n *Recovery) Operations() []ops.Spec {
 // Endpoints are what the command line asks for.
 func (n *Recovery) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Operator.May("POST /v1/recovery", n.planHandler),
-		node.Operator.May("POST /v1/snapshots", n.snapshotHandler),
+		node.Operator.Allow("POST /v1/recovery", n.planHandler),
+		node.Operator.Allow("POST /v1/snapshots", n.snapshotHandler),
 	}
 }
 

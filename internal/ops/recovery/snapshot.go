@@ -69,7 +69,7 @@ func (n *Recovery) addSnapshot(ctx context.Context, reason string) (string, erro
 func (n *Recovery) saveSnapshotTo(ctx context.Context, path, reason string, at time.Time) error {
 	srv := n.host.Etcd()
 	if srv == nil {
-		return n.NotReady()
+		return n.NotReadyError()
 	}
 	rev, err := srv.Revision()
 	if err != nil {
@@ -128,7 +128,7 @@ func (n *Recovery) KeepSnapshots(ctx context.Context) error {
 	for {
 		if time.Since(last) >= snapshotAge/24 {
 			done, err := n.dailySnapshot(ctx)
-			n.PartProblem(ctx, api.CodeDailySnapshot, err)
+			n.ProblemContext(ctx, api.CodeDailySnapshot, err)
 			if done {
 				last = time.Now()
 			}

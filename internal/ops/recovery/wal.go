@@ -17,13 +17,13 @@ import (
 const timelinesPerSide = 100
 
 // checkWatermark corrects holds if this node's WAL ends before the acknowledged position, as after a rollback of its data disk.
-func (n *Recovery) checkWatermark(holds node.Holding, keys map[string][]byte) node.Holding {
+func (n *Recovery) checkWatermark(holds node.CommitCoverage, keys map[string][]byte) node.CommitCoverage {
 	record, err := gate.ParseRecord(keys[n.GateKey()])
 	mark := record.Acked.Position
 	if err != nil || !holds.Complete || mark.LSN == 0 || pgdata.WALReaches(n.Config.Postgres.DataDir, mark.Timeline, mark.LSN) {
 		return holds
 	}
-	return node.Holding{Text: fmt.Sprintf("this node lacks acknowledged commits: its WAL ends before %s", mark)}
+	return node.CommitCoverage{Text: fmt.Sprintf("this node lacks acknowledged commits: its WAL ends before %s", mark)}
 }
 
 // timelineDistance differs for each data node, because an operator may recover the quorum on both sides of a partition.

@@ -28,7 +28,7 @@ type observation struct {
 // observe asks all data nodes; "" is about all databases.
 func observe(ctx context.Context, n *node.Node, database string) (observation, error) {
 	o := observation{nodes: map[string]map[string]collation.Database{}, silent: map[string]error{}}
-	if err := n.NotOnWitness("has no key to the data"); err != nil {
+	if err := n.RequireDataNode("has no key to the data"); err != nil {
 		return o, err
 	}
 	primary, err := n.Primary(ctx)
@@ -70,7 +70,7 @@ func observe(ctx context.Context, n *node.Node, database string) (observation, e
 
 // databases lists those that can be opened, or refuses the one that cannot.
 func databases(ctx context.Context, n *node.Node, primary cluster.Member, only string) ([]string, error) {
-	conn, err := n.Postgres(ctx, primary, "postgres")
+	conn, err := n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for its databases: %w", primary.Name, err)
 	}
@@ -93,7 +93,7 @@ func databases(ctx context.Context, n *node.Node, primary cluster.Member, only s
 func lookAll(ctx context.Context, n *node.Node, m cluster.Member, names []string) (map[string]collation.Database, error) {
 	out := map[string]collation.Database{}
 	for _, name := range names {
-		conn, err := n.Postgres(ctx, m, name)
+		conn, err := n.ConnectPostgres(ctx, m, name)
 		if err != nil {
 			return nil, fmt.Errorf("ask %s how it sorts text: %w", m.Name, err)
 		}

@@ -31,7 +31,7 @@ func session(n *node.Node, primary, database string) collation.Session {
 		if err != nil {
 			return nil, err
 		}
-		conn, err := n.Postgres(ctx, m, database)
+		conn, err := n.ConnectPostgres(ctx, m, database)
 		if err != nil {
 			return nil, fmt.Errorf("connect to database %s on %s: %w", database, primary, err)
 		}

@@ -44,7 +44,7 @@ const (
 func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 	i := slices.IndexFunc(o.members, func(m switchover.Member) bool { return m.Name == o.node })
 	if i < 0 {
-		return maintenanceNone, node.UnknownNode(o.node, switchover.Names(o.members))
+		return maintenanceNone, node.UnknownNodeError(o.node, switchover.Names(o.members))
 	}
 	m := o.members[i]
 	switch {
@@ -206,7 +206,7 @@ func waitBack(ctx context.Context, n *node.Node, o *ops.Run, name string) error 
 	return ops.Until(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again", func(ctx context.Context) (string, bool, error) {
 		m, l, err := freshMember(ctx, n, name)
 		shown, runs := patroniSees(l.View, m)
-		_, answers := n.Peers.Lately()[l.View.Leader]
+		_, answers := n.Peers.RecentReports()[l.View.Leader]
 		back := backText(name, l.View, answers || l.View.Leader == n.Config.Name)
 		switch {
 		case err != nil:

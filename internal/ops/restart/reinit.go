@@ -26,7 +26,7 @@ func decideReinit(o switchover.Observation, name string) error {
 	m, known := o.Member(name)
 	switch {
 	case !known:
-		return node.UnknownNode(name, switchover.Names(o.Members))
+		return node.UnknownNodeError(name, switchover.Names(o.Members))
 	case m.Role == cluster.RoleWitness:
 		return cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", name)
 	case o.Leader == "":
@@ -62,7 +62,7 @@ func sourceFor(ctx context.Context, n *node.Node, name string) (s source, err er
 	if s.primary, err = n.Member(s.Leader); err != nil {
 		return s, err
 	}
-	if s.conn, err = n.Postgres(ctx, s.primary, "postgres"); err != nil {
+	if s.conn, err = n.ConnectPostgres(ctx, s.primary, "postgres"); err != nil {
 		return s, fmt.Errorf("connect to the primary %s: %w", s.Leader, err)
 	}
 	if s.bytes, err = sqladmin.Size(ctx, s.conn); err != nil {
@@ -90,7 +90,7 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 	case req.Discard && silent != nil: // as where pgha holds it, for want of disk
 		op.Say("%s: its Patroni does not answer; stopping PostgreSQL and deleting its data", req.Node)
 		op.Leaves("the data of %s may be deleted in part: repeat the same command", req.Node)
-		if _, err := DiscardTask.On(ctx, n, m, DiscardRequest{Primary: from.Leader}); err != nil {
+		if _, err := DiscardTask.RunOn(ctx, n, m, DiscardRequest{Primary: from.Leader}); err != nil {
 			return api.ReinitResult{}, err
 		}
 	case req.Discard:
@@ -102,7 +102,7 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 	default:
 		op.Say("%s: stopping PostgreSQL and moving its data aside", req.Node)
 		op.Leaves("%s may have stopped; it starts again by itself, with its old data or a new copy: pgha status", req.Node)
-		a, err := SetAsideTask.On(ctx, n, m, SetAsideRequest{Bytes: uint64(r.Bytes), Primary: from.Leader})
+		a, err := SetAsideTask.RunOn(ctx, n, m, SetAsideRequest{Bytes: uint64(r.Bytes), Primary: from.Leader})
 		if err != nil {
 			return api.ReinitResult{}, err
 		}

@@ -76,7 +76,7 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	case req.Node == "" && !req.Rolling:
 		return p, cluster.Refusal(cluster.CodeBadRequest, "which node? Name one of %s, or restart all, one after the other, with --rolling", strings.Join(data, ", "))
 	case req.Node != "" && !known:
-		return p, node.UnknownNode(req.Node, switchover.Names(o.Members))
+		return p, node.UnknownNodeError(req.Node, switchover.Names(o.Members))
 	case req.Node != "" && named.Role == cluster.RoleWitness:
 		return p, cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: the data nodes are %s", req.Node, strings.Join(data, ", "))
 	case o.Leader == "":
@@ -139,7 +139,7 @@ func observeRestart(ctx context.Context, n *node.Node) (restartObservation, erro
 	}
 	for i := range h.Members {
 		m := &h.Members[i]
-		if m.Reachable && m.State == node.NoPatroni && m.Postgres != "" { // it was asked for a moment only
+		if m.Reachable && m.State == node.StatePatroniUnreachable && m.Postgres != "" { // it was asked for a moment only
 			waits, err := settingsWait(ctx, n, m.Name)
 			if m.SettingsPending = waits; err != nil {
 				o.unsure = append(o.unsure, m.Name)
@@ -183,7 +183,7 @@ func pendingParameters(ctx context.Context, n *node.Node, name string) []postgre
 	if err != nil {
 		return nil
 	}
-	conn, err := n.Postgres(ctx, m, "postgres")
+	conn, err := n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return nil
 	}
@@ -311,7 +311,7 @@ func stillPending(ctx context.Context, n *node.Node, tell *ops.Run, before resta
 // keeps the primary's awake, which has to let go of a synchronous standby first.
 func askRestart(ctx context.Context, n *node.Node, tell ops.Steps, leader string, m cluster.Member) error {
 	tell.Say("%s: writing a checkpoint, so that it stops quickly", m.Name)
-	if _, err := switchover.CheckpointTask.On(ctx, n, m, node.None{}); err != nil {
+	if _, err := switchover.CheckpointTask.RunOn(ctx, n, m, node.None{}); err != nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("write a checkpoint on %s: %w", m.Name, context.Cause(ctx))
 		}
@@ -328,7 +328,7 @@ func askRestart(ctx context.Context, n *node.Node, tell ops.Steps, leader string
 	}
 	asked := make(chan error, 1)
 	go func() {
-		_, err := RestartTask.On(ctx, n, m, node.None{})
+		_, err := RestartTask.RunOn(ctx, n, m, node.None{})
 		asked <- err
 	}()
 	t := time.NewTicker(time.Second)
@@ -375,7 +375,7 @@ func restartPrimary(ctx context.Context, n *node.Node, tell ops.Steps, name stri
 		return err
 	}
 	return ops.Until(ctx, tell, 200*time.Millisecond, "wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
-		if r, err := n.ReportOf(ctx, m); err == nil && switchover.TakesWrites(r) {
+		if r, err := n.FetchReport(ctx, m); err == nil && switchover.TakesWrites(r) {
 			tell.Say("%s takes writes again; the restart took %s", name, time.Since(began).Round(100*time.Millisecond))
 			tell.Leaves("PostgreSQL on %s has restarted", name)
 			return "", true, nil
@@ -465,7 +465,7 @@ func renewPrograms(ctx context.Context, n *node.Node, tell ops.Steps, name strin
 	if err != nil {
 		return nil, err
 	}
-	r, err := RenewProgramsTask.On(ctx, n, m, node.None{})
+	r, err := RenewProgramsTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return nil, fmt.Errorf("start the new programs of %s: %w", name, err)
 	}
@@ -502,7 +502,7 @@ func reload(ctx context.Context, n *node.Node, op *ops.Run, req api.ReloadReques
 	var errs []error
 	for _, m := range members {
 		// One that is down reads its configuration when it starts; the others need not wait for it.
-		if _, err := ReloadTask.On(ctx, n, m, node.None{}); err != nil {
+		if _, err := ReloadTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			op.Leaves("reloaded: %s", strings.Join(append(out.Reloaded, "and no other"), ", "))
 			errs = append(errs, fmt.Errorf("reload %s: %w", m.Name, err))
 			continue

@@ -266,7 +266,7 @@ func TestSortShrinking(t *testing.T) {
 // A lost primary, and no etcd that tells who it was, keep no node in maintenance.
 func TestLeaveMaintenance(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-	n.Remember(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2", Maintenance: &cluster.Maintenance{}}}})
+	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2", Maintenance: &cluster.Maintenance{}}}})
 	req := api.MaintenanceRequest{Leave: true}
 	if what, _, err := judgeMaintenance(t.Context(), n, &req); err != nil || what != maintenanceUnmark || req.Node != "n2" {
 		t.Errorf("%q, %v", what, err)

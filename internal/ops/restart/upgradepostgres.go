@@ -19,7 +19,7 @@ func Packages(ctx context.Context, n *node.Node) (api.PackagesResult, error) {
 		if m.Role != cluster.RoleData {
 			continue
 		}
-		p, err := PackagesTask.On(ctx, n, m, node.None{})
+		p, err := PackagesTask.RunOn(ctx, n, m, node.None{})
 		if err != nil {
 			return out, fmt.Errorf("ask %s for its packages: %w", m.Name, err)
 		}
@@ -121,7 +121,7 @@ func upgradePackagesOf(ctx context.Context, n *node.Node, op *ops.Run, name stri
 	}
 	op.Say("%s: upgrading the packages on disk", name)
 	op.Leaves("packages may be upgraded on %s, and what waits for a restart is in pgha status: repeat the command", name)
-	u, err := UpgradePackagesTask.On(ctx, n, m, node.None{})
+	u, err := UpgradePackagesTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return fmt.Errorf("upgrade the packages of %s: %w", name, err)
 	}

@@ -39,7 +39,7 @@ func archiveWALOn(ctx context.Context, n *node.Node, leader string) error {
 	if err != nil {
 		return err
 	}
-	conn, err := n.Postgres(ctx, m, "postgres")
+	conn, err := n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return err
 	}

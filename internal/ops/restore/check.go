@@ -89,7 +89,7 @@ func (r *Manager) cleanUpCheck(ctx context.Context) {
 		return // retried later
 	}
 	defer release()
-	r.n.PartProblem(ctx, api.CodeScratchServers, r.workspace(checkName).Clear(ctx))
+	r.n.ProblemContext(ctx, api.CodeScratchServers, r.workspace(checkName).Clear(ctx))
 }
 
 // checkResult records err as the check's finding. A canceled check returns an error instead.
@@ -186,7 +186,7 @@ func chooseChecker(ctx context.Context, n *node.Node) (c hostSurvey, name string
 	if o, _, err := switchover.Observe(ctx, n); err == nil {
 		c.leader = o.Leader
 	}
-	c.statuses = InspectSideTask.OnAll(ctx, n, InspectRequest{To: &Target{}})
+	c.statuses = InspectSideTask.RunOnAll(ctx, n, InspectRequest{To: &Target{}})
 	name, err = decideChecker(c)
 	return c, name, err
 }
@@ -244,7 +244,7 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	archiveCurrentWAL(ctx, n, c.leader, run)
 	run.Leaves("%s removes what it has copied, and the last check is the one before", name)
 	run.Say("%s: restoring the newest state", name)
-	out, err := withNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.On(ctx, n, m, node.None{}) })
+	out, err := withNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.RunOn(ctx, n, m, node.None{}) })
 	if err != nil {
 		return out, wrapNodeError(name, err)
 	}
@@ -315,12 +315,12 @@ func readCheck(ctx context.Context, store *cluster.Reader) (*api.RestoreCheck, e
 // Endpoints returns the operator endpoints for restore checks and side instances.
 func (r *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Operator.May("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
+		node.Operator.Allow("GET "+api.PathRestoreCheck, func(w http.ResponseWriter, req *http.Request) {
 			c, err := LastCheck(req.Context(), r.n)
 			api.Reply(w, c, err)
 		}),
-		node.Operator.May("GET "+api.PathBeside, func(w http.ResponseWriter, req *http.Request) {
-			if err := r.n.NotOnWitness("has no database to go back in"); err != nil {
+		node.Operator.Allow("GET "+api.PathBeside, func(w http.ResponseWriter, req *http.Request) {
+			if err := r.n.RequireDataNode("has no database to go back in"); err != nil {
 				api.Reply(w, nil, err)
 				return
 			}

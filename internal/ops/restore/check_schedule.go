@@ -43,7 +43,7 @@ func decideCheckDue(c checkHistory, now time.Time) bool {
 // RunCheckScheduler starts a weekly restore check while this node owns the gate.
 func (r *Manager) RunCheckScheduler(ctx context.Context, runner *ops.Runner) error {
 	var lastAttempt time.Time
-	for node.Each(ctx, schedulerInterval) {
+	for node.WaitTick(ctx, schedulerInterval) {
 		r.cleanUpCheck(ctx)
 		b := r.n.World().Backups
 		if b == nil || !b.On || !r.host.OwnsGate() {

@@ -13,16 +13,16 @@ import (
 
 func TestDecideHost(t *testing.T) {
 	at := target{at: date(t, "2026-12-21 14:02:59+00")}
-	healthy, off := node.Answer[SideStatus]{}, node.Answer[SideStatus]{Err: cluster.Refusal(cluster.CodeConflict, "backups are off")}
-	unreachable := node.Answer[SideStatus]{Err: errors.New("no route")}
-	withSide := func(to target) node.Answer[SideStatus] {
-		return node.Answer[SideStatus]{Value: SideStatus{Beside: &api.Beside{Node: "n2", To: to.String()}}}
+	healthy, off := node.Result[SideStatus]{}, node.Result[SideStatus]{Err: cluster.Refusal(cluster.CodeConflict, "backups are off")}
+	unreachable := node.Result[SideStatus]{Err: errors.New("no route")}
+	withSide := func(to target) node.Result[SideStatus] {
+		return node.Result[SideStatus]{Value: SideStatus{Beside: &api.Beside{Node: "n2", To: to.String()}}}
 	}
 	for _, tc := range []struct {
 		name     string
 		to       target
 		leader   string
-		n1, n2   node.Answer[SideStatus]
+		n1, n2   node.Result[SideStatus]
 		want     string
 		existing bool
 		err      string
@@ -37,7 +37,7 @@ func TestDecideHost(t *testing.T) {
 		{name: "another one is there", to: at, leader: "n2", n1: healthy, n2: withSide(target{point: "p"}), err: "n2 shows the state of point:p already"},
 		{name: "what was the newest state", leader: "n1", n1: healthy, n2: withSide(target{}), err: "n2 shows the state of latest already"},
 	} {
-		name, existing, err := decideHost(hostSurvey{to: tc.to, leader: tc.leader, dataNodes: []string{"n1", "n2"}, statuses: map[string]node.Answer[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
+		name, existing, err := decideHost(hostSurvey{to: tc.to, leader: tc.leader, dataNodes: []string{"n1", "n2"}, statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
 		if tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)) || tc.err == "" && err != nil || name != tc.want || (existing != nil) != tc.existing {
 			t.Errorf("%s: %q, %v, %v", tc.name, name, existing, err)
 		}
@@ -45,11 +45,11 @@ func TestDecideHost(t *testing.T) {
 }
 
 func TestDecideChecker(t *testing.T) {
-	healthy, full := node.Answer[SideStatus]{}, node.Answer[SideStatus]{Err: cluster.Refusal(cluster.CodeConflict, "no room")}
-	unreachable := node.Answer[SideStatus]{Err: errors.New("no route")}
+	healthy, full := node.Result[SideStatus]{}, node.Result[SideStatus]{Err: cluster.Refusal(cluster.CodeConflict, "no room")}
+	unreachable := node.Result[SideStatus]{Err: errors.New("no route")}
 	for _, tc := range []struct {
 		name   string
-		n1, n2 node.Answer[SideStatus] // n1 is the primary
+		n1, n2 node.Result[SideStatus] // n1 is the primary
 		want   string
 	}{
 		{"the replica's", healthy, healthy, "n2"},
@@ -58,7 +58,7 @@ func TestDecideChecker(t *testing.T) {
 		{"the replica's is away, and the primary's has no room", full, unreachable, "n1"},
 		{"all are away", unreachable, unreachable, ""},
 	} {
-		name, err := decideChecker(hostSurvey{leader: "n1", dataNodes: []string{"n1", "n2"}, statuses: map[string]node.Answer[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
+		name, err := decideChecker(hostSurvey{leader: "n1", dataNodes: []string{"n1", "n2"}, statuses: map[string]node.Result[SideStatus]{"n1": tc.n1, "n2": tc.n2}})
 		if name != tc.want || (err != nil) != (tc.want == "") {
 			t.Errorf("%s: %q, %v", tc.name, name, err)
 		}

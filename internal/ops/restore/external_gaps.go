@@ -100,14 +100,14 @@ func (r *Manager) ReportGaps(ctx context.Context) error {
 		resolved bool // no query is needed until the next restore or promotion
 		restored time.Time
 	)
-	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return r.n.LocalPostgres(ctx) }
+	connect := func(ctx context.Context, _ string) (*pgx.Conn, error) { return r.n.ConnectLocalPostgres(ctx) }
 	for node.Sleep(ctx, gapsInterval) {
 		if !r.host.OwnsGate() {
 			resolved = false
-			r.n.PartProblem(ctx, component, nil)
+			r.n.ProblemContext(ctx, component, nil)
 			continue
 		}
-		latest := r.n.World().Restored
+		latest := r.n.World().RestoredAt
 		if resolved && latest.Equal(restored) {
 			continue
 		}
@@ -126,7 +126,7 @@ func (r *Manager) ReportGaps(ctx context.Context) error {
 		if resolved, restored = len(warnings) == 0, latest; !resolved {
 			err = errors.New(strings.Join(warnings, "; "))
 		}
-		r.n.PartProblem(ctx, component, err)
+		r.n.ProblemContext(ctx, component, err)
 	}
 	return nil
 }

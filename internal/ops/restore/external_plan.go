@@ -40,7 +40,9 @@ func primaryInventory(ctx context.Context, n *node.Node, leader string) (inv ext
 	ctx, cancel := context.WithTimeout(ctx, inventoryTimeout)
 	defer cancel()
 	if m, err := n.Member(leader); err == nil {
-		inv = readInventory(ctx, func(ctx context.Context, database string) (*pgx.Conn, error) { return n.Postgres(ctx, m, database) })
+		inv = readInventory(ctx, func(ctx context.Context, database string) (*pgx.Conn, error) {
+			return n.ConnectPostgres(ctx, m, database)
+		})
 	}
 	if !inv.complete {
 		inv.slots = append(inv.slots, declaredLogicalSlots(n.World().View.Config)...)

@@ -73,7 +73,7 @@ type dropSearch struct {
 }
 
 func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary cluster.Member) error {
-	conn, err := n.Postgres(ctx, primary, "postgres")
+	conn, err := n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return err
 	}
@@ -85,7 +85,7 @@ func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary clus
 		return err
 	}
 	for _, database := range databases {
-		conn, err := n.Postgres(ctx, primary, database)
+		conn, err := n.ConnectPostgres(ctx, primary, database)
 		if err == nil {
 			err = errors.Join(s.scanner.Learn(ctx, conn), conn.Close(ctx))
 		}

@@ -78,11 +78,11 @@ func (state restoreState) undoStatus() *api.Undo {
 
 // RunFormerDataCleanup deletes this node's former data when it expires.
 func (r *Manager) RunFormerDataCleanup(ctx context.Context) error {
-	for node.Each(ctx, schedulerInterval) {
+	for node.WaitTick(ctx, schedulerInterval) {
 		if state := r.state.Known(); state != nil && len(state.formerDataOn(r.n.Config.Name)) > 0 {
-			r.n.PartProblem(ctx, api.CodeFormerData, r.expireFormerData(ctx))
+			r.n.ProblemContext(ctx, api.CodeFormerData, r.expireFormerData(ctx))
 		} else {
-			r.n.PartProblem(ctx, api.CodeFormerData, nil) // no former data remains
+			r.n.ProblemContext(ctx, api.CodeFormerData, nil) // no former data remains
 		}
 	}
 	return nil

@@ -50,7 +50,7 @@ func (r *Manager) RunHeartbeat(ctx context.Context) error {
 				err = r.writeLocalHeartbeat(ctx)
 			}
 		}
-		r.n.PartProblem(ctx, api.CodeBackupHeartbeat, err)
+		r.n.ProblemContext(ctx, api.CodeBackupHeartbeat, err)
 	}
 	return nil
 }
@@ -58,7 +58,7 @@ func (r *Manager) RunHeartbeat(ctx context.Context) error {
 func (r *Manager) writeLocalHeartbeat(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, heartbeatTimeout)
 	defer cancel()
-	conn, err := r.n.LocalPostgres(ctx)
+	conn, err := r.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to write it: %w", err)
 	}

@@ -25,16 +25,16 @@ import (
 // Node tasks for an in-place restore.
 var (
 	// PreflightTask checks that a node's data can be replaced, and reports the cost.
-	PreflightTask = node.Task[PreflightRequest, PreflightResult]{Name: "look-at-restore", Limit: listTimeout, Pressing: true}
+	PreflightTask = node.Task[PreflightRequest, PreflightResult]{Name: "look-at-restore", Timeout: listTimeout, Urgent: true}
 	// HaltTask stops PostgreSQL and keeps it stopped while the restore requires it.
-	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", Limit: ops.HaltTimeout + time.Minute}
+	HaltTask = node.Task[node.None, HaltResult]{Name: "halt-for-restore", Timeout: ops.HaltTimeout + time.Minute}
 	// RebuildTask builds the restored data next to the live data and returns when it is complete.
 	RebuildTask = node.Task[node.None, Result]{Name: "rebuild"}
 	// SwapTask replaces the live data with the restored data.
-	SwapTask = node.Task[node.None, Result]{Name: "swap-rebuilt", Limit: 2 * time.Minute}
+	SwapTask = node.Task[node.None, Result]{Name: "swap-rebuilt", Timeout: 2 * time.Minute}
 	// TimelineArchivedTask reports whether the history file and first WAL of the primary's timeline are archived. Without them a
 	// later restore would follow another timeline.
-	TimelineArchivedTask = node.Task[node.None, TimelineStatus]{Name: "timeline-stored", Limit: listTimeout, Pressing: true}
+	TimelineArchivedTask = node.Task[node.None, TimelineStatus]{Name: "timeline-stored", Timeout: listTimeout, Urgent: true}
 )
 
 // idFormat derives an operation's ID from its start time.
@@ -78,12 +78,12 @@ type TimelineStatus struct {
 }
 
 func (r *Manager) serveInPlace() {
-	PreflightTask.Serve(r.n, r.handlePreflight)
-	PrepareTask.Serve(r.n, r.prepare)
-	HaltTask.Serve(r.n, r.handleHalt)
-	RebuildTask.Serve(r.n, r.rebuild)
-	SwapTask.Serve(r.n, r.swap)
-	TimelineArchivedTask.Serve(r.n, r.timelineStatus)
+	PreflightTask.Register(r.n, r.handlePreflight)
+	PrepareTask.Register(r.n, r.prepare)
+	HaltTask.Register(r.n, r.handleHalt)
+	RebuildTask.Register(r.n, r.rebuild)
+	SwapTask.Register(r.n, r.swap)
+	TimelineArchivedTask.Register(r.n, r.timelineStatus)
 }
 
 func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (out PreflightResult, err error) {
@@ -128,7 +128,7 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 }
 
 func (r *Manager) timelineStatus(ctx context.Context, _ node.None) (out TimelineStatus, err error) {
-	conn, err := r.n.LocalPostgres(ctx)
+	conn, err := r.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return out, fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
@@ -200,7 +200,7 @@ func (r *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev 
 		_, err := n.Member(req.Current.Node)
 		req.nodeRemoved = err != nil
 	}
-	for name, a := range PreflightTask.OnAll(ctx, n, PreflightRequest{}) {
+	for name, a := range PreflightTask.RunOnAll(ctx, n, PreflightRequest{}) {
 		if a.Err != nil && !errors.As(a.Err, new(*cluster.Error)) {
 			req.unreachable = append(req.unreachable, name)
 		}
@@ -244,7 +244,7 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		if err != nil {
 			return o, err
 		}
-		if o.nodeResult, err = PreflightTask.On(ctx, n, m, nodeReq); err != nil {
+		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, m, nodeReq); err != nil {
 			return o, wrapNodeError(m.Name, err)
 		}
 	}
@@ -256,7 +256,7 @@ func (r *Manager) runPreflight(ctx context.Context, n *node.Node, req api.Restor
 		if m, err = n.Member(o.next.Node); err != nil {
 			return o, err
 		}
-		if o.nodeResult, err = PreflightTask.On(ctx, n, m, PreflightRequest{To: &o.next.Target, Discard: req.Discard}); err != nil {
+		if o.nodeResult, err = PreflightTask.RunOn(ctx, n, m, PreflightRequest{To: &o.next.Target, Discard: req.Discard}); err != nil {
 			return o, wrapNodeError(m.Name, err)
 		}
 	}
@@ -472,11 +472,11 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 		case phaseSwap:
 			if op.Discard {
 				run.Say("%s: making the present data into the state of %s", m.Name, cmp.Or(op.To, "before the last restore"))
-				_, err = withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.On(ctx, n, m, node.None{}) })
+				_, err = withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
 			}
 			var result Result
 			if err == nil {
-				result, err = SwapTask.On(ctx, n, m, node.None{})
+				result, err = SwapTask.RunOn(ctx, n, m, node.None{})
 			}
 			if err != nil {
 				run.Leaves("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
@@ -542,7 +542,7 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 			continue
 		}
 		run.Say("%s: stopping PostgreSQL", m.Name)
-		if _, err := HaltTask.On(ctx, n, m, node.None{}); err != nil {
+		if _, err := HaltTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			return wrapNodeError(m.Name, err)
 		}
 	}
@@ -564,7 +564,7 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 // rebuildOn stops the primary and builds the restored data next to its data.
 func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op *operation) (out Result, err error) {
 	run.Say("%s: stopping PostgreSQL; the outage begins", m.Name)
-	halted, err := HaltTask.On(ctx, n, m, node.None{})
+	halted, err := HaltTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return out, err
 	}
@@ -579,7 +579,7 @@ func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m c
 	default:
 		run.Say("%s: archiving the last WAL and completing the state of %s", m.Name, op.To)
 	}
-	return withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.On(ctx, n, m, node.None{}) })
+	return withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
 }
 
 // abort cancels an operation that has not moved any data, or whose node was removed from the cluster, and restarts PostgreSQL on
@@ -642,7 +642,7 @@ func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m clus
 	if err := archiveWALOn(ctx, n, op.Node); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now
 		return out, fmt.Errorf("bring the new history to the store: %w", err)
 	}
-	s, err := TimelineArchivedTask.On(ctx, n, m, node.None{})
+	s, err := TimelineArchivedTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return out, wrapNodeError(op.Node, err)
 	}

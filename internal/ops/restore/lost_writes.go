@@ -46,7 +46,7 @@ func (r *Manager) describeLostWrites(ctx context.Context, n *node.Node, o prefli
 	if err != nil {
 		return ""
 	}
-	conn, err := n.Postgres(ctx, m, "postgres")
+	conn, err := n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return ""
 	}

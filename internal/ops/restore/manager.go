@@ -106,7 +106,7 @@ func (r *Manager) Run(ctx context.Context) error {
 	}
 	for {
 		err := clear(ctx)
-		r.n.PartProblem(ctx, api.CodeScratchServers, err)
+		r.n.ProblemContext(ctx, api.CodeScratchServers, err)
 		if err == nil || !node.Sleep(ctx, cleanupRetryDelay) {
 			break
 		}

@@ -70,7 +70,7 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 		file := config.File{Name: "n1", Role: cluster.RoleData}
 		file.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
 		n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
-		n.Remember(node.World{MajorChanged: at("12:00")})
+		n.SetWorld(node.World{MajorChangedAt: at("12:00")})
 		r := New(n, Host{Engine: func() Engine { return tc.repo }})
 		r.state.Knows(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
 		plan, err := r.planRecovery(t.Context(), tc.to)
@@ -96,11 +96,11 @@ func TestTasksAllowSlowListing(t *testing.T) {
 	m := cluster.Member{Name: "n1"}
 	for name, call := range map[string]func() error{
 		"beside": func() error {
-			_, err := InspectSideTask.On(t.Context(), n, m, InspectRequest{To: &Target{}})
+			_, err := InspectSideTask.RunOn(t.Context(), n, m, InspectRequest{To: &Target{}})
 			return err
 		},
 		"whole": func() error {
-			_, err := PreflightTask.On(t.Context(), n, m, PreflightRequest{To: &Target{}})
+			_, err := PreflightTask.RunOn(t.Context(), n, m, PreflightRequest{To: &Target{}})
 			return err
 		},
 	} {

@@ -80,7 +80,7 @@ func (r *Manager) prepare(ctx context.Context, req PrepareRequest) (none node.No
 func (r *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) error {
 	for range maxCatchUps {
 		// The copy can resume its replay only at a checkpoint.
-		conn, err := r.n.LocalPostgres(ctx)
+		conn, err := r.n.ConnectLocalPostgres(ctx)
 		if err != nil {
 			return err
 		}
@@ -124,7 +124,7 @@ func prepareOn(ctx context.Context, n *node.Node, run *ops.Run, op operation) er
 	}
 	run.Leaves("the database is unchanged, and %s deletes its copy", op.Node)
 	run.Say("%s: restoring into a new directory; the cluster keeps serving clients", op.Node)
-	_, err = withNodeProgress(ctx, n, run, m, func() (node.None, error) { return PrepareTask.On(ctx, n, m, PrepareRequest{op.ID, op.Target}) })
+	_, err = withNodeProgress(ctx, n, run, m, func() (node.None, error) { return PrepareTask.RunOn(ctx, n, m, PrepareRequest{op.ID, op.Target}) })
 	if err != nil {
 		return wrapNodeError(op.Node, err)
 	}

@@ -24,12 +24,12 @@ func (r *Manager) LoadState(ctx context.Context, store *cluster.Reader, w *node.
 	if err != nil {
 		return err
 	}
-	w.Restoring, w.Restored, w.Undo = state.status(), time.Time{}, state.undoStatus()
+	w.Restoring, w.RestoredAt, w.Undo = state.status(), time.Time{}, state.undoStatus()
 	if u := w.Undo; u != nil && !slices.ContainsFunc(w.Members, func(m cluster.Member) bool { return m.Name == u.Node }) {
 		w.Undo = nil // the former data left with its node
 	}
 	if n := len(state.Forks); n > 0 {
-		w.Restored = state.Forks[n-1].At
+		w.RestoredAt = state.Forks[n-1].At
 	}
 	return nil
 }

@@ -18,7 +18,7 @@ func withEtcd(t *testing.T, n *node.Node) {
 	c, stop, err := testetcd.Start(t.TempDir())
 	must(t, err)
 	t.Cleanup(func() { must(t, stop()) })
-	n.UseEtcd(c, cluster.NewStore(c, n.State.ClusterID))
+	n.SetEtcd(c, cluster.NewStore(c, n.State.ClusterID))
 }
 
 func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {

@@ -16,7 +16,7 @@ const pendingWALTimeout = 30 * time.Second
 
 // planRecovery plans a recovery from the current repositories, or else from a former repository.
 func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan, err error) {
-	s := selector{major: r.n.Config.PGMajor(), majorChanged: r.n.World().MajorChanged, config: r.n.Paths.BackupConf()}
+	s := selector{major: r.n.Config.PGMajor(), majorChanged: r.n.World().MajorChangedAt, config: r.n.Paths.BackupConf()}
 	if s.segmentSize, err = r.segmentSize(ctx); err != nil {
 		return plan, err
 	}
@@ -86,7 +86,7 @@ func (r *Manager) primaryHasWAL(ctx context.Context, file pgbackrest.Segment) (p
 	if err != nil {
 		return false, false
 	}
-	conn, err := r.n.Postgres(ctx, m, "postgres")
+	conn, err := r.n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return false, false
 	}

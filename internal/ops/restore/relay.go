@@ -30,8 +30,8 @@ const (
 // RelayEndpoints give root on each data node access to the restored copy.
 func (r *Manager) RelayEndpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.May("POST "+pathSession, r.serveSession),
-		node.Operator.May("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: r}).open)),
+		node.DataMembers.Allow("POST "+pathSession, r.serveSession),
+		node.Operator.Allow("POST "+api.PathBesideRelay, api.Answers((&relay{Manager: r}).open)),
 	}
 }
 
@@ -79,7 +79,7 @@ type relay struct {
 }
 
 func (l *relay) open(ctx context.Context, b api.Beside) (string, error) {
-	if err := l.n.NotOnWitness("has no access to the data"); err != nil {
+	if err := l.n.RequireDataNode("has no access to the data"); err != nil {
 		return "", err
 	}
 	if !slices.Contains(l.n.DataNodes(), b.Node) {

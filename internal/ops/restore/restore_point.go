@@ -120,7 +120,7 @@ func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 	if err != nil {
 		return out, err
 	}
-	conn, err := n.Postgres(ctx, m, "postgres")
+	conn, err := n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
 		return out, fmt.Errorf("connect to the primary %s: %w", m.Name, err)
 	}

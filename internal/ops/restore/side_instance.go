@@ -20,13 +20,13 @@ const listTimeout = time.Hour
 // Node tasks for the side instance: a read-only restored copy next to the live database.
 var (
 	// InspectSideTask reports a node's side instance and whether the node can restore a target.
-	InspectSideTask = node.Task[InspectRequest, SideStatus]{Name: "look-at-past", Limit: listTimeout, Pressing: true}
+	InspectSideTask = node.Task[InspectRequest, SideStatus]{Name: "look-at-past", Timeout: listTimeout, Urgent: true}
 	// StartSideTask restores a side instance and returns when it is ready.
 	StartSideTask = node.Task[Target, api.Beside]{Name: "show-past"}
 	// ProgressTask reports a node's restore progress without reading the repository.
-	ProgressTask = node.Task[node.None, Progress]{Name: "past-progress", Limit: 5 * time.Second}
+	ProgressTask = node.Task[node.None, Progress]{Name: "past-progress", Timeout: 5 * time.Second}
 	// DropSideTask stops the side instance and deletes its data.
-	DropSideTask = node.Task[node.None, SideStatus]{Name: "drop-past", Limit: 5 * time.Minute}
+	DropSideTask = node.Task[node.None, SideStatus]{Name: "drop-past", Timeout: 5 * time.Minute}
 )
 
 // Target is the wire form of a recovery target. The zero value is the latest state.
@@ -58,15 +58,15 @@ type SideStatus struct {
 
 // Serve registers this node's restore task handlers.
 func (r *Manager) Serve() {
-	InspectSideTask.Serve(r.n, r.inspectSide)
-	StartSideTask.Serve(r.n, r.startSide)
-	ProgressTask.Serve(r.n, func(context.Context, node.None) (Progress, error) {
+	InspectSideTask.Register(r.n, r.inspectSide)
+	StartSideTask.Register(r.n, r.startSide)
+	ProgressTask.Register(r.n, func(context.Context, node.None) (Progress, error) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
 		return r.progress, nil
 	})
-	DropSideTask.Serve(r.n, r.dropSide)
-	CheckTask.Serve(r.n, r.check)
+	DropSideTask.Register(r.n, r.dropSide)
+	CheckTask.Register(r.n, r.check)
 	r.serveInPlace()
 }
 
@@ -175,7 +175,7 @@ type hostSurvey struct {
 	to        target
 	leader    string // "" if there is none
 	dataNodes []string
-	statuses  map[string]node.Answer[SideStatus]
+	statuses  map[string]node.Result[SideStatus]
 }
 
 // decideHost chooses the node for a side instance. It prefers a replica, where the copy does not affect clients, to the primary.
@@ -211,7 +211,7 @@ func decideHost(c hostSurvey) (name string, existing *api.Beside, err error) {
 
 // wrapNodeError adds the node's name to errors that lack it.
 func wrapNodeError(name string, err error) error {
-	if errors.As(err, new(*cluster.Error)) || errors.Is(err, node.ErrSilent) {
+	if errors.As(err, new(*cluster.Error)) || errors.Is(err, node.ErrUnresponsive) {
 		return err
 	}
 	return fmt.Errorf("%s: %w", name, err)
@@ -237,7 +237,7 @@ func chooseSideHost(ctx context.Context, n *node.Node, req api.BesideRequest) (h
 	if err == nil {
 		c.leader = o.Leader // a side instance needs no leader
 	}
-	c.statuses = InspectSideTask.OnAll(ctx, n, InspectRequest{new(t.wire())})
+	c.statuses = InspectSideTask.RunOnAll(ctx, n, InspectRequest{new(t.wire())})
 	name, existing, err := decideHost(c)
 	return c, name, existing, err
 }
@@ -280,7 +280,7 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 	archiveCurrentWAL(ctx, n, c.leader, run)
 	run.Leaves("%s removes what it has copied", name)
 	run.Say("%s: copying the backup of %s (%s)", name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
-	b, err := withNodeProgress(ctx, n, run, m, func() (api.Beside, error) { return StartSideTask.On(ctx, n, m, c.to.wire()) })
+	b, err := withNodeProgress(ctx, n, run, m, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, m, c.to.wire()) })
 	if err != nil {
 		return b, wrapNodeError(name, err)
 	}
@@ -298,7 +298,7 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 // withNodeProgress runs do and reports the progress of the node's restore.
 func withNodeProgress[T any](ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, do func() (T, error)) (T, error) {
 	return ops.WithProgress(run, m.Name, func() (float64, string) {
-		p, _ := ProgressTask.On(ctx, n, m, node.None{}) // without an answer there is no progress line
+		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // without an answer there is no progress line
 		if p.Replayed != "" {
 			return 0, replayedText + p.Replayed
 		}
@@ -310,7 +310,7 @@ const replayedText = "replayed the WAL file "
 
 // listSideInstances returns the side instances of all data nodes. The error names busy and unreachable nodes.
 func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, listErr error) {
-	statuses := InspectSideTask.OnAll(ctx, n, InspectRequest{})
+	statuses := InspectSideTask.RunOnAll(ctx, n, InspectRequest{})
 	for _, name := range n.DataNodes() {
 		a := statuses[name]
 		if a.Err != nil {
@@ -346,7 +346,7 @@ func runDrop(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) ([]ap
 			return nil, err
 		}
 		run.Leaves("%s may still have the state of %s: repeat pgha restore drop", b.Node, b.To)
-		if _, err := DropSideTask.On(ctx, n, m, node.None{}); err != nil {
+		if _, err := DropSideTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			return nil, wrapNodeError(b.Node, err)
 		}
 		run.Say("%s: the state of %s has ended, and its data is removed", b.Node, b.To)

@@ -38,7 +38,7 @@ func (r *Manager) TableOperations() []ops.Spec {
 }
 
 // ServeTables lets the data nodes load tables from this node's restored copy.
-func (r *Manager) ServeTables() { tableTask.Serve(r.n, r.loadTable) }
+func (r *Manager) ServeTables() { tableTask.Register(r.n, r.loadTable) }
 
 // Limits in bytes. A table's name may be two identifiers that consist of doubled quotes.
 const (
@@ -59,7 +59,7 @@ func connectToPrimary(n *node.Node) tablerestore.Connect {
 		if err != nil {
 			return nil, err
 		}
-		return n.Postgres(ctx, m, database)
+		return n.ConnectPostgres(ctx, m, database)
 	}
 }
 
@@ -124,8 +124,8 @@ func (r *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, 
 	}
 	run.Say("%s: loading table %s into the primary", m.Name, api.Printable(req.Table))
 	out.To = b.To
-	if out.Result, err = tableTask.On(ctx, n, m, tableLoad{b.To, req.Table, req.Database, schema}); err != nil {
-		if ctx.Err() != nil || errors.Is(err, node.ErrSilent) {
+	if out.Result, err = tableTask.RunOn(ctx, n, m, tableLoad{b.To, req.Table, req.Database, schema}); err != nil {
+		if ctx.Err() != nil || errors.Is(err, node.ErrUnresponsive) {
 			run.Leaves("the table was restored either completely or not at all")
 		}
 		return out, err
@@ -138,7 +138,7 @@ func (r *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, 
 func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member) {
 	ctx = context.WithoutCancel(ctx)
 	for start := time.Now(); ; node.Sleep(ctx, time.Second) {
-		_, err := DropSideTask.On(ctx, n, m, node.None{})
+		_, err := DropSideTask.RunOn(ctx, n, m, node.None{})
 		if err == nil {
 			run.Say("%s: the temporary copy is removed", m.Name)
 			return

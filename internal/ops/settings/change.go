@@ -250,7 +250,7 @@ func differsForGood(row api.PostgresSetting, wanted string) bool {
 // want it.
 func (n *Settings) dynamicMissing() string {
 	w := n.World()
-	if !w.Viewed || w.View.Config == nil {
+	if !w.ViewFresh || w.View.Config == nil {
 		return "it cannot be read now"
 	}
 	if len(patroni.DynamicPatch(w.View.Config, n.programs.PatroniConfig(w))) > 0 {
@@ -335,7 +335,7 @@ func poolerWarnings(before, next cluster.Settings) (warnings []string) {
 }
 
 // PreparePoolerTask makes sure that PgBouncer can run on a node.
-var PreparePoolerTask = node.Task[node.None, node.None]{Name: "prepare-pooler", Limit: programs.PackagesTimeout}
+var PreparePoolerTask = node.Task[node.None, node.None]{Name: "prepare-pooler", Timeout: programs.PackagesTimeout}
 
 // preparePoolers has every data node that answers get ready before the pooler is
 // switched on. One that cannot run it refuses for all; one that is away follows
@@ -345,7 +345,7 @@ func (n *Settings) preparePoolers(ctx context.Context, o *ops.Run, p *plan) erro
 		return nil
 	}
 	o.Say("preparing PgBouncer on the data nodes")
-	for name, a := range PreparePoolerTask.OnAll(ctx, n.Node, node.None{}) {
+	for name, a := range PreparePoolerTask.RunOnAll(ctx, n.Node, node.None{}) {
 		var no *cluster.Error
 		if errors.As(a.Err, &no) {
 			return no

@@ -17,7 +17,7 @@ func (n *Settings) checkDirectPort(ctx context.Context, p *plan) error {
 	if port == 0 || port == p.before.DirectPort {
 		return nil
 	}
-	answers := programs.CheckDirectPortTask.OnAll(ctx, n.Node, programs.DirectPortRequest{Port: port})
+	answers := programs.CheckDirectPortTask.RunOnAll(ctx, n.Node, programs.DirectPortRequest{Port: port})
 	for _, name := range slices.Sorted(maps.Keys(answers)) {
 		var refusal *cluster.Error
 		if err := answers[name].Err; errors.As(err, &refusal) {

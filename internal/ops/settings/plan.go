@@ -77,7 +77,7 @@ func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*pl
 	if err := n.checkNodes(p); err != nil {
 		return nil, config.Refusal(err)
 	}
-	if err := config.NeedsTrial(before, p.next, node.Names(n.World().Members)); err != nil {
+	if err := config.NeedsTrial(before, p.next, node.MemberNames(n.World().Members)); err != nil {
 		return nil, config.Refusal(err)
 	}
 	if len(p.Diff) == 0 {
@@ -163,7 +163,7 @@ func (n *Settings) checkNodes(p *plan) error {
 	for _, d := range p.Diff {
 		switch {
 		case d.Node == "" || d.New == "" || slices.Contains(data, d.Node):
-		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.Names(n.World().Members), d.Node): // a witness has a firewall too
+		case strings.HasPrefix(d.Key, config.FirewallPrefix) && slices.Contains(node.MemberNames(n.World().Members), d.Node): // a witness has a firewall too
 		default:
 			return fmt.Errorf("there is no data node %q: use one of %s", d.Node, strings.Join(data, ", "))
 		}
@@ -362,7 +362,7 @@ func (n *Settings) configPlanHandler(w http.ResponseWriter, r *http.Request) {
 	err := api.Read(w, r, &req)
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the trial takes longer than a request may to arrive
 	if err == nil {
-		err = n.NotOnWitness("has no PostgreSQL to ask")
+		err = n.RequireDataNode("has no PostgreSQL to ask")
 	}
 	var p *plan
 	if err == nil {

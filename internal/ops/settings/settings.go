@@ -30,10 +30,10 @@ func (n *Settings) Operations() []ops.Spec {
 // Endpoints are what the command line asks about them.
 func (n *Settings) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Operator.May("GET /v1/config", n.configHandler),
-		node.Operator.May("GET /v1/config/history", n.configHistoryHandler),
-		node.Operator.May("GET /v1/config/document", n.configDocumentHandler),
-		node.Operator.May("POST /v1/config/plan", n.configPlanHandler),
+		node.Operator.Allow("GET /v1/config", n.configHandler),
+		node.Operator.Allow("GET /v1/config/history", n.configHistoryHandler),
+		node.Operator.Allow("GET /v1/config/document", n.configDocumentHandler),
+		node.Operator.Allow("POST /v1/config/plan", n.configPlanHandler),
 	}
 }
 
@@ -49,7 +49,7 @@ func (n *Settings) foretell(ctx context.Context, _ *node.Node, req api.SettingsR
 // states asks every data node how far it is; who does not answer is not in the map.
 func (n *Settings) states(ctx context.Context) map[string]api.SettingsState {
 	out := map[string]api.SettingsState{}
-	for name, a := range programs.SettingsStateTask.OnAll(ctx, n.Node, node.None{}) {
+	for name, a := range programs.SettingsStateTask.RunOnAll(ctx, n.Node, node.None{}) {
 		if a.Err == nil {
 			out[name] = a.Value
 		}

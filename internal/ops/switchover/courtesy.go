@@ -37,11 +37,11 @@ func (r HoldResult) String() string {
 
 var (
 	// CheckpointTask has a node's PostgreSQL write a checkpoint.
-	CheckpointTask = node.Task[node.None, node.None]{Name: "checkpoint", Path: "/v1/checkpoint", Limit: CheckpointTimeout}
+	CheckpointTask = node.Task[node.None, node.None]{Name: "checkpoint", Path: "/v1/checkpoint", Timeout: CheckpointTimeout}
 	// HoldTask has a primary's node hold new connections, and end the sessions that are
 	// there, as soon as Patroni is about to stop PostgreSQL. In an upgrade nobody can take
 	// over until it has ended.
-	HoldTask = node.Task[HoldRequest, node.None]{Name: "hold", Pressing: true}
+	HoldTask = node.Task[HoldRequest, node.None]{Name: "hold", Urgent: true}
 	// LetGoTask ends what HoldTask has prepared, and says what came of it.
 	LetGoTask = node.Task[node.None, HoldResult]{Name: "let-go"}
 )
@@ -70,13 +70,13 @@ func spare(ctx context.Context, most time.Duration) time.Duration {
 func Hold(ctx context.Context, n *node.Node, tell ops.Steps, m cluster.Member) (letGo func()) {
 	drain := spare(ctx, n.World().Settings.DrainFor(config.DefaultDrain)).Round(time.Second)
 	tell.Say("open transactions on %s have %s to finish; then new connections wait", m.Name, drain)
-	if _, err := HoldTask.On(ctx, n, m, HoldRequest{Drain: drain}); err != nil && ctx.Err() == nil {
+	if _, err := HoldTask.RunOn(ctx, n, m, HoldRequest{Drain: drain}); err != nil && ctx.Err() == nil {
 		tell.Say("without it: %v", err)
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
 		defer cancel()
-		r, err := LetGoTask.On(ctx, n, m, node.None{})
+		r, err := LetGoTask.RunOn(ctx, n, m, node.None{})
 		if err != nil {
 			n.Log.Warn("new connections may be held until the kernel lets go by itself", "node", m.Name, "for", HeldFor, "err", err)
 		} else if r != (HoldResult{}) {

@@ -97,7 +97,7 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 		for _, m := range o.members {
 			known = append(known, m.Name)
 		}
-		return api.Candidate{}, node.UnknownNode(req.Target, known)
+		return api.Candidate{}, node.UnknownNodeError(req.Target, known)
 	case o.serving != "":
 		return api.Candidate{}, cluster.Refusal(cluster.CodeConflict, "%s is the primary and serves: to move the primary use pgha switchover", o.serving)
 	case o.paused:
@@ -155,7 +155,7 @@ func silentAlive(members []api.MemberStatus, l node.Leadership) bool {
 // PlanFailover looks at everything and changes nothing. It does not wait until a
 // primary that has gone silent is surely shut: the failover does, and decides anew.
 func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (api.FailoverPlan, error) {
-	if err := n.NotOnWitness("cannot judge the data nodes"); err != nil {
+	if err := n.RequireDataNode("cannot judge the data nodes"); err != nil {
 		return api.FailoverPlan{}, err
 	}
 	l, err := n.Leadership(ctx)
@@ -262,7 +262,7 @@ func serves(ctx context.Context, n *node.Node, name string) bool {
 	if err != nil {
 		return false
 	}
-	r, err := n.ReportOf(ctx, m)
+	r, err := n.FetchReport(ctx, m)
 	return err == nil && TakesWrites(r)
 }
 

@@ -71,7 +71,7 @@ func Decide(o Observation, target string) (string, error) {
 	m, known := o.Member(target)
 	switch {
 	case target != "" && !known:
-		return "", node.UnknownNode(target, Names(o.Members))
+		return "", node.UnknownNodeError(target, Names(o.Members))
 	case target != "" && m.Role == cluster.RoleWitness:
 		return "", cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", target)
 	case o.Leader == "":
@@ -164,7 +164,7 @@ func Names(members []Member) []string {
 }
 
 func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, error) {
-	l, err := n.Settled(ctx)
+	l, err := n.StableLeadership(ctx)
 	if err != nil {
 		return Observation{}, l, err
 	}
@@ -261,7 +261,7 @@ func Move(ctx context.Context, n *node.Node, tell ops.Steps, target string, foll
 	}
 	tell.Say("checkpoint on %s, so that it stops quickly", o.Leader)
 	disk, cancel := context.WithTimeout(ctx, spare(ctx, CheckpointTimeout))
-	_, err = CheckpointTask.On(disk, n, old, node.None{})
+	_, err = CheckpointTask.RunOn(disk, n, old, node.None{})
 	cancel()
 	if err != nil {
 		if ctx.Err() != nil {
@@ -380,7 +380,7 @@ func (h *handing) waitWritable(ctx context.Context) error {
 		return err
 	}
 	return ops.Until(ctx, h.tell, handOverPoll, "wait until "+h.r.To+" takes writes", func(ctx context.Context) (string, bool, error) {
-		r, err := h.n.ReportOf(ctx, m)
+		r, err := h.n.FetchReport(ctx, m)
 		if err != nil || !TakesWrites(r) {
 			return "", false, nil
 		}

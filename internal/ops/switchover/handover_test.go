@@ -108,7 +108,7 @@ func TestDecidePlan(t *testing.T) {
 		{"one that is not fit now", func(o *planObservation) { o.members[1].Reachable = false }, ""},
 		{"no primary now", func(o *planObservation) { o.leader = "" }, ""},
 		{"another is planned", func(o *planObservation) {
-			o.planned = &node.Schedule{PlannedSwitchover: api.PlannedSwitchover{By: "root@n1"}}
+			o.planned = &node.ScheduledSwitchover{PlannedSwitchover: api.PlannedSwitchover{By: "root@n1"}}
 		}, "--cancel first"},
 		{"now", func(o *planObservation) { o.at = now }, "not in the future"},
 		{"the past", func(o *planObservation) { o.at = now.Add(-time.Hour) }, "not in the future"},

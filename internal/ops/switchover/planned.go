@@ -32,7 +32,7 @@ const (
 type planObservation struct {
 	now, at time.Time
 	target  string
-	planned *node.Schedule
+	planned *node.ScheduledSwitchover
 	leader  string
 	members []Member
 }
@@ -49,7 +49,7 @@ func decidePlan(o planObservation) error {
 	case o.target == "":
 		return nil
 	case i < 0:
-		return node.UnknownNode(o.target, Names(o.members))
+		return node.UnknownNodeError(o.target, Names(o.members))
 	case o.members[i].Role == cluster.RoleWitness:
 		return cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", o.target)
 	case o.members[i].Maintenance != nil:
@@ -60,7 +60,7 @@ func decidePlan(o planObservation) error {
 	return nil
 }
 
-func observePlan(s api.Status, req api.SwitchoverRequest, planned *node.Schedule) planObservation {
+func observePlan(s api.Status, req api.SwitchoverRequest, planned *node.ScheduledSwitchover) planObservation {
 	o := planObservation{now: time.Now(), at: req.At, target: req.Target, planned: planned, leader: s.Leader}
 	for _, m := range s.Members {
 		o.members = append(o.members, Member{MemberStatus: m})
@@ -115,7 +115,7 @@ func cancelSwitchover(ctx context.Context, n *node.Node, o *ops.Run) (any, error
 
 // cancellable are the planned switchover, and what Patroni itself was asked for. It is a
 // refusal that there is neither.
-func cancellable(ctx context.Context, n *node.Node) (plans []*node.Schedule, err error) {
+func cancellable(ctx context.Context, n *node.Node) (plans []*node.ScheduledSwitchover, err error) {
 	store, err := n.Store()
 	if err != nil {
 		return nil, err
@@ -143,7 +143,7 @@ func cancellable(ctx context.Context, n *node.Node) (plans []*node.Schedule, err
 
 // asked is what Patroni was asked for and has not done, nil for nothing: with patronictl,
 // or by somebody who has given up.
-func asked(l node.Leadership) *node.Schedule {
+func asked(l node.Leadership) *node.ScheduledSwitchover {
 	r := l.View.Later
 	if l.View.Request.Pending(l.Record.Owner) != "" {
 		r = l.View.Request
@@ -154,7 +154,7 @@ func asked(l node.Leadership) *node.Schedule {
 	if r.At.IsZero() {
 		r.At = time.Now()
 	}
-	return &node.Schedule{PlannedSwitchover: api.PlannedSwitchover{At: r.At, Target: r.Member, By: "patronictl"}, Rev: l.View.ModRevisions[patroni.KeyFailover]}
+	return &node.ScheduledSwitchover{PlannedSwitchover: api.PlannedSwitchover{At: r.At, Target: r.Member, By: "patronictl"}, Rev: l.View.ModRevisions[patroni.KeyFailover]}
 }
 
 func scheduleKey(n *node.Node) string {
@@ -162,8 +162,8 @@ func scheduleKey(n *node.Node) string {
 }
 
 // Planned reads the plan, nil for none.
-func Planned(ctx context.Context, store *cluster.Reader) (*node.Schedule, error) {
-	var p node.Schedule
+func Planned(ctx context.Context, store *cluster.Reader) (*node.ScheduledSwitchover, error) {
+	var p node.ScheduledSwitchover
 	rev, ok, err := store.Value(ctx, KeySchedule, &p.PlannedSwitchover)
 	if err != nil {
 		return nil, fmt.Errorf("read planned switchover: %w", err)
@@ -177,7 +177,7 @@ func Planned(ctx context.Context, store *cluster.Reader) (*node.Schedule, error)
 
 // takePlan deletes a plan, and says whether it was there: whoever has deleted it
 // carries it out.
-func takePlan(ctx context.Context, n *node.Node, p node.Schedule) (bool, error) {
+func takePlan(ctx context.Context, n *node.Node, p node.ScheduledSwitchover) (bool, error) {
 	c, err := n.Etcd()
 	if err != nil {
 		return false, err
@@ -222,7 +222,7 @@ func CarryOut(ctx context.Context, n *node.Node, runner *ops.Runner, primary fun
 		rev int64
 		why error // the last time
 	}
-	for node.Each(ctx, scheduleEvery) {
+	for node.WaitTick(ctx, scheduleEvery) {
 		p := n.World().Planned
 		if p == nil {
 			continue
@@ -259,7 +259,7 @@ func CarryOut(ctx context.Context, n *node.Node, runner *ops.Runner, primary fun
 }
 
 // due is the operation that carries a plan out.
-func due(p *node.Schedule) ops.Spec {
+func due(p *node.ScheduledSwitchover) ops.Spec {
 	return ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode, nil,
 		func(ctx context.Context, n *node.Node, o *ops.Run, _ api.SwitchoverRequest) (any, error) {
 			if ok, err := takePlan(ctx, n, *p); err != nil || !ok {

@@ -61,9 +61,9 @@ func (n *Upgrades) Operations() []ops.Spec {
 // Endpoints are what the node that upgrades the cluster asks of the others.
 func (n *Upgrades) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.May("PUT "+pathProgram, n.programHandler),
-		node.DataMembers.May("POST "+pathProgramCheck, n.programCheckHandler),
-		node.DataMembers.May("POST "+pathProgramTrial, n.programTrialHandler),
+		node.DataMembers.Allow("PUT "+pathProgram, n.programHandler),
+		node.DataMembers.Allow("POST "+pathProgramCheck, n.programCheckHandler),
+		node.DataMembers.Allow("POST "+pathProgramTrial, n.programTrialHandler),
 	}
 }
 

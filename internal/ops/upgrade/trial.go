@@ -111,8 +111,8 @@ func (n *Upgrades) observeTrial(ctx context.Context, t *trial, start time.Time, 
 	if st, err := n.EtcdStatus(ctx); err == nil {
 		o.etcd = st.HasLeader
 	}
-	if w := n.World(); first.IsZero() && w.ViewedAt.After(start) {
-		*first = w.ViewedAt
+	if w := n.World(); first.IsZero() && w.ViewReadAt.After(start) {
+		*first = w.ViewReadAt
 	}
 	o.read = !first.IsZero() && n.host.LastRound().After(*first)
 	if g := n.host.Gate(ctx); g != nil {
@@ -238,7 +238,7 @@ func (n *Upgrades) lookUnit(ctx context.Context, last systemd.Unit, renew func(c
 		return last
 	}
 	err := renew(ctx, installed)
-	n.PartProblem(ctx, api.CodeUnit, err)
+	n.ProblemContext(ctx, api.CodeUnit, err)
 	if err != nil {
 		return last
 	}

@@ -177,7 +177,7 @@ func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 
 // reports asks all members, this one too.
 func (n *Upgrades) reports(ctx context.Context) map[string]api.Report {
-	out := n.Peers.Ask(ctx, n.World().Members)
+	out := n.Peers.FetchReports(ctx, n.World().Members)
 	out[n.Config.Name] = n.Report(ctx)
 	return out
 }
@@ -345,7 +345,7 @@ func (n *Upgrades) watchTrial(ctx context.Context, m cluster.Member, t *api.Upgr
 	defer cancel()
 	var last error
 	for {
-		try, end := context.WithTimeout(wait, node.AskTimeout)
+		try, end := context.WithTimeout(wait, node.PeerTimeout)
 		var r api.Report
 		err := n.Peers.Call(try, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
 		end()

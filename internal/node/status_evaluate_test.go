@@ -19,8 +19,8 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-func TestAddressGone(t *testing.T) {
-	own := netip.MustParseAddr("10.0.0.1")
+func TestMissingAddressAdvice(t *testing.T) {
+	configured := netip.MustParseAddr("10.0.0.1")
 	host := func(list ...string) (out []net.Addr) {
 		for _, s := range list {
 			ip, n, err := net.ParseCIDR(s)
@@ -31,11 +31,11 @@ func TestAddressGone(t *testing.T) {
 		}
 		return out
 	}
-	if got := strings.Join(lostAddress("n1", own, host("127.0.0.1/8", "10.0.0.1/24"), true).Lines(), ""); got != "" {
+	if got := strings.Join(lostAddress("n1", configured, host("127.0.0.1/8", "10.0.0.1/24"), true).Lines(), ""); got != "" {
 		t.Errorf("a host with its address: %q", got)
 	}
-	for others, remedy := range map[bool]string{true: "or pgha reset and join again", false: "if all hosts have new ones: pgha help all-hosts-have-new-addresses"} {
-		got := strings.Join(lostAddress("n1", own, host("127.0.0.1/8", "10.0.0.77/24", "fe80::1/64"), others).Lines(), "")
+	for peersReachable, remedy := range map[bool]string{true: "or pgha reset and join again", false: "if all hosts have new ones: pgha help all-hosts-have-new-addresses"} {
+		got := strings.Join(lostAddress("n1", configured, host("127.0.0.1/8", "10.0.0.77/24", "fe80::1/64"), peersReachable).Lines(), "")
 		for _, want := range []string{"10.0.0.1,", "(it has 10.0.0.77)", remedy} {
 			if !strings.Contains(got, want) {
 				t.Errorf("a host with another address: %q, want %q in it", got, want)
@@ -66,7 +66,7 @@ func TestLeaderOf(t *testing.T) {
 	}
 }
 
-func TestLagOf(t *testing.T) {
+func TestReplicationLag(t *testing.T) {
 	at := func(lsn uint64) api.Report { return api.Report{Postgres: api.PostgresReport{LSN: lsn}} }
 	for _, tc := range []struct {
 		name    string
@@ -88,7 +88,7 @@ func TestLagOf(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			v := patroni.ClusterView{Status: patroni.StatusState{Optime: tc.optime}}
-			if got := lagOf(tc.member, tc.lsn, tc.leader, v, tc.reports); got != tc.want {
+			if got := replicationLag(tc.member, tc.lsn, tc.leader, v, tc.reports); got != tc.want {
 				t.Errorf("lagOf = %d, want %d", got, tc.want)
 			}
 		})
@@ -115,7 +115,7 @@ func TestMemberStatus(t *testing.T) {
 			Certs:    []api.CertReport{{Role: pki.RoleNode, NotAfter: late}, {Role: pki.RolePostgres, NotAfter: soon}}},
 		"w": {Version: "2"},
 	}
-	members := roster()
+	members := testMembers()
 	addr := func(i int) netip.Addr { return members[i].Addr }
 	for _, tc := range []struct {
 		name   string
@@ -169,23 +169,23 @@ func TestMemberStatus(t *testing.T) {
 	}
 }
 
-// onN2 is the node n2 of three, whose etcd has a leader or none.
-func onN2(leader bool) *Node {
+// newNodeN2 returns node n2 of a three-node cluster.
+func newNodeN2(hasEtcdLeader bool) *Node {
 	return New(config.Paths{}, config.File{Name: "n2"}, config.State{}, discardLog(), Host{
 		Etcd: func(context.Context) (api.EtcdStatus, error) {
-			return api.EtcdStatus{HasLeader: leader, Members: []api.EtcdMember{{Name: "n1"}, {Name: "n2"}, {Name: "w"}}}, nil
+			return api.EtcdStatus{HasLeader: hasEtcdLeader, Members: []api.EtcdMember{{Name: "n1"}, {Name: "n2"}, {Name: "w"}}}, nil
 		},
 		Generation: func() uint64 { return 1 },
 	})
 }
 
-// Who has all commits is known by the gates, and who is being promoted by Patroni's keys.
-func TestJudgeWithoutPrimary(t *testing.T) {
+// The gate reports identify the node with all commits; Patroni's keys identify the node being promoted.
+func TestStatusWithoutPrimary(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		replica := api.Report{Postgres: api.PostgresReport{Role: api.Replica}, Gate: &api.GateReport{Status: gate.Status{Owner: "n1", Last: "n1"}}}
 		for leader, want := range map[string]string{"": "n2 is not in sync yet; bring back n1", "n2": "wait: a replica is promoted"} {
-			w := World{Members: roster(), ViewedAt: time.Now(), View: patroni.ClusterView{Leader: leader, Sync: patroni.SyncState{Leader: "n1"}}}
-			s := onN2(true).Judge(t.Context(), w, map[string]api.Report{"n2": replica, "w": {}})
+			w := World{Members: testMembers(), ViewReadAt: time.Now(), View: patroni.ClusterView{Leader: leader, Sync: patroni.SyncState{Leader: "n1"}}}
+			s := newNodeN2(true).EvaluateStatus(t.Context(), w, map[string]api.Report{"n2": replica, "w": {}})
 			if todo := strings.Join(s.ToDo, "\n"); s.Health != api.NoLeader || !strings.Contains(todo, want) {
 				t.Errorf("%q has the leader key: %s, to do:\n%s\nwant %q", leader, s.Health, todo, want)
 			}
@@ -193,41 +193,40 @@ func TestJudgeWithoutPrimary(t *testing.T) {
 	})
 }
 
-// Of two that tell of the same owner, the one that has seen its gate open knows more.
-func TestGateStatusLast(t *testing.T) {
-	tells := func(last string) api.Report {
+func TestGateStatusPrefersOpenedGate(t *testing.T) {
+	report := func(last string) api.Report {
 		return api.Report{Gate: &api.GateReport{Status: gate.Status{Owner: "n2", Epoch: 4, Last: last}}}
 	}
-	for range 20 { // a map has no order
-		if s := gateStatus(map[string]api.Report{"n1": tells("n1"), "n3": tells("n2")}); s.Last != "n2" {
+	for range 20 { // map order is random
+		if s := gateStatus(map[string]api.Report{"n1": report("n1"), "n3": report("n2")}); s.Last != "n2" {
 			t.Fatalf("the last to serve was %s", s.Last)
 		}
 	}
 }
 
-func TestCutOff(t *testing.T) {
+func TestStatusWhenPartitioned(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		has := func(leader bool) api.Report {
+		report := func(leader bool) api.Report {
 			return api.Report{Etcd: api.EtcdReport{State: EtcdRunning, MemberID: 1, HasLeader: leader}}
 		}
-		learner := has(true)
+		learner := report(true)
 		learner.Etcd.Learner = true
 		for _, tc := range []struct {
-			name   string
-			viewed time.Duration // since this node has read the cluster's state
-			n1     api.Report
-			want   api.Health
+			name    string
+			viewAge time.Duration
+			n1      api.Report
+			want    api.Health
 		}{
-			{"the primary hears a leader", time.Minute, has(true), api.Unknown},
-			{"nobody does", time.Minute, has(false), api.NoLeader},
+			{"the primary hears a leader", time.Minute, report(true), api.Unknown},
+			{"nobody does", time.Minute, report(false), api.NoLeader},
 			{"a learner believes so", time.Minute, learner, api.NoLeader},
-			{"an election", 0, has(true), api.Healthy},
+			{"an election", 0, report(true), api.Healthy},
 		} {
-			w := World{Members: roster(), ViewedAt: time.Now().Add(-tc.viewed), View: patroni.ClusterView{Leader: "n1", Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}}
+			w := World{Members: testMembers(), ViewReadAt: time.Now().Add(-tc.viewAge), View: patroni.ClusterView{Leader: "n1", Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}}
 			tc.n1.Postgres.Role = api.Primary
-			replica := has(false)
+			replica := report(false)
 			replica.Postgres.Role = api.Replica
-			s := onN2(false).Judge(t.Context(), w, map[string]api.Report{"n1": tc.n1, "n2": replica, "w": has(false)})
+			s := newNodeN2(false).EvaluateStatus(t.Context(), w, map[string]api.Report{"n1": tc.n1, "n2": replica, "w": report(false)})
 			if s.Health != tc.want || strings.Contains(strings.Join(s.ToDo, "\n"), "nobody can write") {
 				t.Errorf("%s: %s: %s, %q; want %s", tc.name, s.Health, s.Verdict, s.ToDo, tc.want)
 			}
@@ -235,13 +234,13 @@ func TestCutOff(t *testing.T) {
 	})
 }
 
-func TestEtcdAway(t *testing.T) {
+func TestEtcdOutageReason(t *testing.T) {
 	long, now := time.Now().Add(-time.Minute), time.Now()
 	for _, tc := range []struct {
-		name string
-		r    api.EtcdReport
-		led  bool
-		want string
+		name           string
+		r              api.EtcdReport
+		localHasLeader bool
+		want           string
 	}{
 		{"it votes", api.EtcdReport{State: EtcdRunning, MemberID: 1, HasLeader: true, LedAt: now}, true, ""},
 		{"refused", api.EtcdReport{State: "no space for etcd", LedAt: now}, true, api.EtcdStopped},
@@ -254,22 +253,22 @@ func TestEtcdAway(t *testing.T) {
 		{"this node, whom nobody has asked", api.EtcdReport{State: EtcdRunning, MemberID: 1}, true, ""},
 		{"not told", api.EtcdReport{LedAt: long}, true, ""},
 	} {
-		if got := etcdAway(api.Report{At: now, Etcd: tc.r}, tc.led); got != tc.want {
+		if got := etcdOutageReason(api.Report{At: now, Etcd: tc.r}, tc.localHasLeader); got != tc.want {
 			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
 		}
 	}
 }
 
-func TestGhosts(t *testing.T) {
+func TestOrphanEtcdMembers(t *testing.T) {
 	members := []api.EtcdMember{
 		{Name: "n1", PeerURL: "https://10.0.0.1:2380"},
 		{PeerURL: "https://10.0.0.2:2380"}, // n2, not started yet
 		{Name: "w", PeerURL: "https://10.9.9.9:2380"},
 	}
-	if got := orphanMembers(roster(), members).Lines(); len(got) > 0 {
+	if got := orphanMembers(testMembers(), members).Lines(); len(got) > 0 {
 		t.Errorf("ghosts among members of the node list: %q", got)
 	}
-	got := orphanMembers(roster(), append(members, api.EtcdMember{Name: "old", PeerURL: "https://10.0.0.7:2380"})).Lines()
+	got := orphanMembers(testMembers(), append(members, api.EtcdMember{Name: "old", PeerURL: "https://10.0.0.7:2380"})).Lines()
 	if len(got) != 1 || !strings.Contains(got[0], `"old" (https://10.0.0.7:2380) that is no node`) {
 		t.Errorf("ghosts = %q", got)
 	}
@@ -286,39 +285,39 @@ func TestMaintenanceToDo(t *testing.T) {
 func TestCAToDo(t *testing.T) {
 	now := time.Now()
 	for _, tt := range []struct {
-		name string
-		ends time.Duration
-		ca   *cluster.CAState
-		want string // "" = nothing
+		name      string
+		expiresIn time.Duration
+		ca        *cluster.CAState
+		want      string // "" = nothing
 	}{
 		{"a young one", 2 * pki.CALate, nil, ""},
 		{"one that ends within a year", pki.CALate - time.Hour, nil, "pgha rotate ca"},
-		{"one of which status tells first", caUrgent - time.Hour, nil, ""},
+		{"one of which status tells first", caUrgentWindow - time.Hour, nil, ""},
 		{"the second one does", pki.CALate - time.Hour, &cluster.CAState{Phase: cluster.CADone}, "pgha rotate ca"},
 	} {
-		got := strings.Join(caNotes(World{CA: tt.ca}, []api.CAReport{{NotAfter: now.Add(tt.ends)}}, now).Lines(), "\n")
+		got := strings.Join(caNotes(World{CA: tt.ca}, []api.CAReport{{NotAfter: now.Add(tt.expiresIn)}}, now).Lines(), "\n")
 		if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {
 			t.Errorf("%s: %q, want %q", tt.name, got, tt.want)
 		}
 	}
 }
 
-func TestSilentDatabases(t *testing.T) {
+func TestUninspectedDatabases(t *testing.T) {
 	got := uninspectedDatabases([]api.MemberStatus{{Name: "n1"}, {Name: "n2", Silent: []string{"big", "a", "b"}}}).Lines()
 	if len(got) != 1 || !strings.HasPrefix(got[0], "n2: database big and 2 more: ") {
 		t.Errorf("to do is %q", got)
 	}
 }
 
-func TestWaitingRestarts(t *testing.T) {
-	parts := func(names ...string) (out []api.PendingRestart) {
+func TestPendingRestartsToDo(t *testing.T) {
+	pending := func(names ...string) (out []api.PendingRestart) {
 		for _, n := range names {
 			out = append(out, api.PendingRestart{Part: n})
 		}
 		return out
 	}
 	got := pendingRestarts([]api.MemberStatus{
-		{Name: "n1", RestartPending: parts(api.PartPostgres, api.PartHAProxy)}, {Name: "n2", RestartPending: parts(api.PartPatroni), SettingsPending: true}, {Name: "w"},
+		{Name: "n1", RestartPending: pending(api.PartPostgres, api.PartHAProxy)}, {Name: "n2", RestartPending: pending(api.PartPatroni), SettingsPending: true}, {Name: "w"},
 	}).Lines()
 	want := []string{
 		"new versions are installed on n1 (postgresql, haproxy) and n2 (patroni), and the old ones run: pgha upgrade postgres",

@@ -12,13 +12,12 @@ import (
 	"pgha/internal/gate"
 )
 
-// failoversKept is how many records of past failovers stay in etcd.
-const failoversKept = 50
+const maxFailoverRecords = 50
 
 func (n *Node) failoverDir() string { return GatePrefix + n.State.ClusterID + "/failovers/" }
 
-// KeepFailover stores the record of a failover to this node.
-func (n *Node) KeepFailover(ctx context.Context, f gate.Failover) error {
+// RecordFailover stores the record of a failover to this node.
+func (n *Node) RecordFailover(ctx context.Context, f gate.Failover) error {
 	c, err := n.Etcd()
 	if err != nil {
 		return err
@@ -31,8 +30,8 @@ func (n *Node) KeepFailover(ctx context.Context, f gate.Failover) error {
 	defer cancel()
 	key := func(epoch uint64) string { return fmt.Sprintf("%s%020d", n.failoverDir(), epoch) }
 	ops := []clientv3.Op{clientv3.OpPut(key(f.Epoch), string(value))}
-	if f.Epoch > failoversKept {
-		ops = append(ops, clientv3.OpDelete(key(0), clientv3.WithRange(key(f.Epoch-failoversKept))))
+	if f.Epoch > maxFailoverRecords {
+		ops = append(ops, clientv3.OpDelete(key(0), clientv3.WithRange(key(f.Epoch-maxFailoverRecords))))
 	}
 	if _, err := c.Txn(ctx).Then(ops...).Commit(); err != nil {
 		return fmt.Errorf("keep the record of a failover: %w", err)
@@ -40,7 +39,7 @@ func (n *Node) KeepFailover(ctx context.Context, f gate.Failover) error {
 	return nil
 }
 
-// Failovers returns the last few, newest first. It needs no quorum.
+// Failovers returns up to limit failover records, newest first. It needs no quorum.
 func (n *Node) Failovers(ctx context.Context, limit int64) []gate.Failover {
 	c, err := n.Etcd()
 	if err != nil {
@@ -63,8 +62,7 @@ func (n *Node) Failovers(ctx context.Context, limit int64) []gate.Failover {
 	return out
 }
 
-// gateStatus puts together what the nodes say of their gates. The highest epoch
-// is the newest knowledge, and with the same that of the owner's open gate.
+// gateStatus merges the nodes' gate reports. The highest epoch wins; within an epoch, a report that has seen the owner's gate open wins.
 func gateStatus(reports map[string]api.Report) *api.GateStatus {
 	var s *api.GateStatus
 	for _, r := range reports {

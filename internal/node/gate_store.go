@@ -12,22 +12,20 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// GatePrefix is apart from the cluster's other keys: its record changes twice a
-// second, and nobody who watches those should wake for it.
+// GatePrefix is the etcd prefix of the gate's keys. It is separate because the gate record changes twice a second, which must not
+// wake watchers of the other keys.
 const GatePrefix = "/pgha-gate/"
 
-// gateStore carries out the gate's transactions on the local etcd member.
 type gateStore struct{ n *Node }
 
-// GateStore carries out the gate's transactions on this node's etcd member.
+// GateStore returns a store that runs the gate's transactions on the local etcd member.
 func (n *Node) GateStore() gate.Store { return gateStore{n} }
 
-// GateKey is where the gate's record stands in etcd.
+// GateKey returns the etcd key of the gate record.
 func (n *Node) GateKey() string { return GatePrefix + n.State.ClusterID + "/record" }
 
-// Do implements gate.Store. The transaction reads everything after its write, so that a
-// condition that fails also says why. A beat goes to every member's disk: the reads stand
-// in it once, and not in two branches.
+// Do implements gate.Store. The transaction reads all keys after its write, so the result also shows why a comparison failed.
+// Every member writes each lease renewal to disk, so the reads appear once and not in both branches.
 func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 	c, err := s.n.Etcd()
 	if err != nil {
@@ -37,14 +35,14 @@ func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 	leader, member := prefix+patroni.KeyLeader, prefix+patroni.KeyMembers+s.n.Config.Name
 	reads := []clientv3.Op{clientv3.OpGet(s.n.GateKey()), clientv3.OpGet(prefix, clientv3.WithPrefix())}
 	var cmps []clientv3.Cmp
-	revision := func(key string, want *int64) {
+	requireRevision := func(key string, want *int64) {
 		if want != nil {
 			cmps = append(cmps, clientv3.Compare(clientv3.ModRevision(key), "=", *want))
 		}
 	}
-	revision(s.n.GateKey(), op.Record)
-	revision(prefix+patroni.KeySync, op.Sync)
-	revision(prefix+patroni.KeyConfig, op.Config)
+	requireRevision(s.n.GateKey(), op.Record)
+	requireRevision(prefix+patroni.KeySync, op.Sync)
+	requireRevision(prefix+patroni.KeyConfig, op.Config)
 	switch {
 	case op.Leader == nil:
 	case *op.Leader == "":
@@ -69,30 +67,28 @@ func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 	}
 	got := resp.Responses[len(write):]
 	r := gate.Result{Done: op.Kind == gate.Read || resp.Responses[0].GetResponseTxn().GetSucceeded()}
-	r.View, err = s.view(got[0].GetResponseRange().Kvs, got[1].GetResponseRange().Kvs)
+	r.View, err = s.parseView(got[0].GetResponseRange().Kvs, got[1].GetResponseRange().Kvs)
 	return r, err
 }
 
-// view translates etcd's keys.
-func (s gateStore) view(own, theirs []*mvccpb.KeyValue) (gate.View, error) {
+func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View, error) {
 	var v gate.View
-	if len(own) > 0 {
-		r, err := gate.ParseRecord(own[0].Value)
+	if len(gateKVs) > 0 {
+		r, err := gate.ParseRecord(gateKVs[0].Value)
 		if err != nil {
 			return v, err
 		}
-		v.Record, v.RecordRev = &r, own[0].ModRevision
+		v.Record, v.RecordRev = &r, gateKVs[0].ModRevision
 	}
-	kvs := make([]patroni.KV, 0, len(theirs))
+	kvs := make([]patroni.KV, 0, len(patroniKVs))
 	statusKey := patroni.Prefix(s.n.Config.Cluster) + patroni.KeyStatus
-	for _, kv := range theirs {
+	for _, kv := range patroniKVs {
 		if string(kv.Key) == statusKey {
 			v.History = kv.CreateRevision
 		}
 		kvs = append(kvs, patroni.KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
 	}
-	// What cannot be read keeps nobody from owning what is theirs, but nobody
-	// takes over by it.
+	// Unparsable Patroni keys prevent a takeover but do not affect the current owner.
 	c, err := patroni.ParseView(s.n.Config.Cluster, kvs)
 	v.NoFailover = err != nil || c.Config == nil
 	v.Sync.Rev, v.ConfigRev = c.ModRevisions[patroni.KeySync], c.ModRevisions[patroni.KeyConfig]

@@ -15,7 +15,7 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-func TestDecideHolding(t *testing.T) {
+func TestEvaluateCoverage(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
 	record := func(owner, last string) *gate.Record { return &gate.Record{Owner: owner, Last: last} }
 	sync := func(leader string, standbys ...string) patroni.SyncState {
@@ -23,24 +23,24 @@ func TestDecideHolding(t *testing.T) {
 	}
 	for _, tc := range []struct {
 		name     string
-		known    Known
+		known    KnownState
 		complete bool
 		lacks    uint64
 		want     string
 	}{
-		{"nothing is known", Known{}, false, 0, "does not know who was the primary"},
-		{"the primary", Known{At: at, Record: record("n2", "n2")}, true, 0, "was the primary at"},
-		{"it had just taken over", Known{At: at, Record: record("n2", "n1")}, true, 0, "was the primary"},
-		{"another has taken over and never opened", Known{At: at, Record: record("n1", "n2")}, true, 0, "was the primary"},
-		{"the synchronous replica", Known{At: at, Record: record("n1", "n1"), Sync: sync("n1", "n2")}, true, 0, "synchronous replica of n1"},
-		{"the primary had gone on alone", Known{At: at, Record: record("n1", "n1"), Sync: sync("n1")}, false, 0, "was no synchronous replica of n1"},
-		{"the sync key is of a primary before", Known{At: at, Record: record("n1", "n1"), Sync: sync("n3", "n2")}, false, 0, "may lack"},
-		{"one of several of which any may lack a commit", Known{At: at, Record: record("n1", "n1"), Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2", "n3"}, Quorum: 1}}, false, 0, "may lack"},
-		{"asynchronous", Known{At: at, Async: true, Record: record("n1", "n1"), Sync: sync("n1", "n2")}, false, 0, "asynchronous replica of n1"},
-		{"asynchronous and behind", Known{At: at, Async: true, Record: record("n1", "n1"), Optime: 5000, Position: 3000}, false, 2000, "at least"},
+		{"nothing is known", KnownState{}, false, 0, "does not know who was the primary"},
+		{"the primary", KnownState{At: at, Record: record("n2", "n2")}, true, 0, "was the primary at"},
+		{"it had just taken over", KnownState{At: at, Record: record("n2", "n1")}, true, 0, "was the primary"},
+		{"another has taken over and never opened", KnownState{At: at, Record: record("n1", "n2")}, true, 0, "was the primary"},
+		{"the synchronous replica", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1", "n2")}, true, 0, "synchronous replica of n1"},
+		{"the primary had gone on alone", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n1")}, false, 0, "was no synchronous replica of n1"},
+		{"the sync key is of a primary before", KnownState{At: at, Record: record("n1", "n1"), Sync: sync("n3", "n2")}, false, 0, "may lack"},
+		{"one of several of which any may lack a commit", KnownState{At: at, Record: record("n1", "n1"), Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2", "n3"}, Quorum: 1}}, false, 0, "may lack"},
+		{"asynchronous", KnownState{At: at, Async: true, Record: record("n1", "n1"), Sync: sync("n1", "n2")}, false, 0, "asynchronous replica of n1"},
+		{"asynchronous and behind", KnownState{At: at, Async: true, Record: record("n1", "n1"), Optime: 5000, Position: 3000}, false, 2000, "at least"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			h := HoldingOf("n2", tc.known)
+			h := EvaluateCoverage("n2", tc.known)
 			if h.Complete != tc.complete || h.Lacks != tc.lacks || !strings.Contains(h.Text, tc.want) {
 				t.Errorf("got %+v", h)
 			}
@@ -51,16 +51,16 @@ func TestDecideHolding(t *testing.T) {
 	}
 }
 
-func TestAdvice(t *testing.T) {
-	roster := []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
-	k := Known{At: time.Unix(1, 0), Record: &gate.Record{Owner: "n1", Last: "n1"}, Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}
+func TestQuorumLossAdvice(t *testing.T) {
+	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
+	k := KnownState{At: time.Unix(1, 0), Record: &gate.Record{Owner: "n1", Last: "n1"}, Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}
 	for _, tc := range []struct {
 		name      string
 		self      string
 		role      cluster.NodeRole
-		answering []string
+		reachable []string
 		want      []string
-		not       string
+		notWant   string
 	}{
 		{"alone", "n2", cluster.RoleData, []string{"n2"}, []string{"start n1 or w", "synchronous replica of n1", "pgha recover quorum", "n1 and w are lost for good"}, ""},
 		{"with somebody else", "n2", cluster.RoleData, []string{"n2", "w"}, []string{"start n1:"}, "recover quorum"},
@@ -70,45 +70,43 @@ func TestAdvice(t *testing.T) {
 		{"everybody is there", "n2", cluster.RoleData, []string{"n1", "n2", "w"}, nil, "start"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			got := strings.Join(adviceFor(tc.self, tc.role, roster, tc.answering, k), "\n")
+			got := strings.Join(quorumLossAdvice(tc.self, tc.role, members, tc.reachable, k), "\n")
 			for _, w := range tc.want {
 				if !strings.Contains(got, w) {
 					t.Errorf("%q is not said: %s", w, got)
 				}
 			}
-			if tc.not != "" && strings.Contains(got, tc.not) {
-				t.Errorf("%q is said: %s", tc.not, got)
+			if tc.notWant != "" && strings.Contains(got, tc.notWant) {
+				t.Errorf("%q is said: %s", tc.notWant, got)
 			}
 		})
 	}
 }
 
-// What was damaged on disk is a problem until it is written anew.
-func TestKnownAnew(t *testing.T) {
+func TestRewritingKnownStateClearsProblem(t *testing.T) {
 	n := New(config.Paths{Lib: t.TempDir()}, config.File{}, config.State{}, discardLog(), Host{})
 	if err := os.WriteFile(n.Paths.Known(), []byte("{"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if n.Problem(api.CodeStateCache, n.LoadKnown()); len(n.Problems()) != 1 {
+	if n.Problem(api.CodeStateCache, n.LoadKnownState()); len(n.Problems()) != 1 {
 		t.Fatalf("damaged: %v", n.Problems())
 	}
-	if err := n.KeepKnown(World{}, nil, 1, 0); err != nil || len(n.Problems()) > 0 {
+	if err := n.RecordKnownState(World{}, nil, 1, 0); err != nil || len(n.Problems()) > 0 {
 		t.Errorf("written anew: %v, %v", err, n.Problems())
 	}
 }
 
-// A node in which nothing moves notes that seldom.
-func TestKnownIdle(t *testing.T) {
+func TestKnownStateSavedLessOftenWhenIdle(t *testing.T) {
 	for _, c := range []struct {
 		age      time.Duration
 		position uint64
 		written  bool
-	}{{0, 2, false}, {2 * knownEvery, 2, true}, {2 * knownEvery, 1, false}, {knownIdle, 1, true}} {
+	}{{0, 2, false}, {2 * knownSaveInterval, 2, true}, {2 * knownSaveInterval, 1, false}, {knownIdleSaveInterval, 1, true}} {
 		synctest.Test(t, func(t *testing.T) {
 			n := New(config.Paths{Lib: t.TempDir()}, config.File{}, config.State{}, discardLog(), Host{})
-			first := n.KeepKnown(World{}, nil, 1, 1)
+			first := n.RecordKnownState(World{}, nil, 1, 1)
 			time.Sleep(c.age)
-			if err := errors.Join(first, n.KeepKnown(World{}, nil, 2, c.position), n.LoadKnown()); err != nil {
+			if err := errors.Join(first, n.RecordKnownState(World{}, nil, 2, c.position), n.LoadKnownState()); err != nil {
 				t.Fatal(err)
 			}
 			if written := n.LastKnown().Revision == 2; written != c.written {

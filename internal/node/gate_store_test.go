@@ -9,12 +9,11 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// Others leave a lost primary's place to whom Patroni was asked to hand it to, and to
-// nobody by a request that is over or for later.
+// Replicas yield to the target of a pending Patroni switchover request, but ignore completed and future requests.
 func TestGateViewTarget(t *testing.T) {
 	n := newNode("n3")
 	n.Config.Cluster = "main"
-	own := []*mvccpb.KeyValue{{Value: []byte(gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Shut}.Encode())}}
+	gateKVs := []*mvccpb.KeyValue{{Value: []byte(gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Shut}.Encode())}}
 	for request, want := range map[string]string{
 		`{}`:                            "",
 		`{"leader":"n1","member":"n2"}`: "n2",
@@ -25,7 +24,7 @@ func TestGateViewTarget(t *testing.T) {
 		`{"leader":"n1","member":"n2","scheduled_at":"2020-01-02T03:04:05+00:00"}`: "n2",
 		`{"leader":"n1","member":"n2","scheduled_at":"2999-01-02T03:04:05+00:00"}`: "",
 	} {
-		v, err := gateStore{n}.view(own, []*mvccpb.KeyValue{{Key: []byte(patroni.Prefix("main") + patroni.KeyFailover), Value: []byte(request)}})
+		v, err := gateStore{n}.parseView(gateKVs, []*mvccpb.KeyValue{{Key: []byte(patroni.Prefix("main") + patroni.KeyFailover), Value: []byte(request)}})
 		if err != nil || v.Target != want {
 			t.Errorf("%s: to %q, want %q: %v", request, v.Target, want, err)
 		}

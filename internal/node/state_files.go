@@ -10,9 +10,8 @@ import (
 	"pgha/internal/model/config"
 )
 
-// ChangeState changes the state on disk. What others have written to it stays, and
-// [Node.State] is as it was.
-func (n *Node) ChangeState(change func(*config.State)) error {
+// UpdateState applies change to the state file, preserving other writers' changes. It does not update [Node.State].
+func (n *Node) UpdateState(change func(*config.State)) error {
 	n.stateMu.Lock()
 	defer n.stateMu.Unlock()
 	var s config.State
@@ -23,8 +22,8 @@ func (n *Node) ChangeState(change func(*config.State)) error {
 	return s.Save(n.Paths)
 }
 
-// LoadRoster has this node know the cluster as an earlier daemon has seen it last.
-func (n *Node) LoadRoster() {
+// LoadMemberCache restores the members, settings and credentials that the previous daemon last saw.
+func (n *Node) LoadMemberCache() {
 	var c config.Roster
 	if err := fsx.ReadJSON(n.Paths.Roster(), &c); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
@@ -32,11 +31,11 @@ func (n *Node) LoadRoster() {
 		}
 		return
 	}
-	n.Remember(World{Members: c.Members, Settings: c.Settings, Credentials: c.Credentials})
+	n.SetWorld(World{Members: c.Members, Settings: c.Settings, Credentials: c.Credentials})
 }
 
-// SaveRoster keeps what a later daemon has to know before it can ask etcd.
-func (n *Node) SaveRoster(w World) error {
+// SaveMemberCache persists the state that the next daemon needs before it can query etcd.
+func (n *Node) SaveMemberCache(w World) error {
 	var old config.Roster
 	next := config.Roster{Members: w.Members, Settings: w.Settings, Credentials: w.Credentials}
 	err := fsx.ReadJSON(n.Paths.Roster(), &old)
@@ -44,7 +43,7 @@ func (n *Node) SaveRoster(w World) error {
 		err = fsx.WriteJSON(n.Paths.Roster(), next, 0o600)
 	}
 	if err == nil {
-		n.Problem(api.CodeMemberCache, nil) // one that was damaged is whole again
+		n.Problem(api.CodeMemberCache, nil) // a corrupt cache has been replaced
 	}
 	return err
 }

@@ -5,8 +5,7 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// FormerSlots are the names of the replication slots that former members had; lost are
-// those that a recovery of the quorum left behind.
+// FormerSlots returns the replication slot names of former members. lost lists the members that a quorum recovery dropped.
 func (w World) FormerSlots(lost []cluster.Member) map[string]bool {
 	former := map[string]bool{}
 	for _, f := range w.Former {

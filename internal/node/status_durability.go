@@ -9,40 +9,39 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// promiseOf says what becomes of acknowledged commits, by who has them and by what
-// PostgreSQL does with them.
-func promiseOf(o observation) api.Promise {
-	p, e := promiseOfCopies(o), o.evidence[o.leader]
+// evaluateDurability derives the guarantee for acknowledged commits from the replication state and PostgreSQL's commit settings.
+func evaluateDurability(o observation) api.Promise {
+	p, e := replicationDurability(o), o.evidence[o.leader]
 	switch {
 	case !p.Holds || e == nil:
 		return p
 	case !e.Looked:
 		return api.Promise{Mode: p.Mode, Text: fmt.Sprintf("not known yet: pgha looks at what PostgreSQL on %s does with commits", o.leader)}
 	}
-	p = weakened(p, o)
+	p = applyUnsafeSettings(p, o)
 	p.Text += unloggedText(o.unlogged)
 	return p
 }
 
-// unloggedText names the tables that no promise holds for: their owners have chosen so,
-// but on a single server they keep their rows.
+// unloggedText names the unlogged tables, which no guarantee covers. Their owners chose that, but on a single server the tables
+// would retain their rows.
 func unloggedText(u postgres.Unlogged) string {
 	if u.Count == 0 {
 		return ""
 	}
-	what, names := "1 unlogged table is", strings.Join(u.Names, ", ")
+	subject, names := "1 unlogged table is", strings.Join(u.Names, ", ")
 	if u.Count > 1 {
-		what = fmt.Sprintf("%d unlogged tables are", u.Count)
+		subject = fmt.Sprintf("%d unlogged tables are", u.Count)
 	}
 	if u.Count > len(u.Names) {
 		names += ", …"
 	}
-	return fmt.Sprintf("; %s empty after each change of the primary: %s", what, names)
+	return fmt.Sprintf("; %s empty after each change of the primary: %s", subject, names)
 }
 
-// weakened takes from a promise what settings on the nodes that it names break.
-func weakened(p api.Promise, o observation) api.Promise {
-	var all, some []string // that concern all commits, and those of some
+// applyUnsafeSettings downgrades p for unsafe settings on the primary and its synchronous replicas.
+func applyUnsafeSettings(p api.Promise, o observation) api.Promise {
+	var all, some []string // settings that affect all commits, or only some
 	for _, m := range o.members {
 		e := o.evidence[m.Name]
 		if e == nil || m.Name != o.leader && !m.Sync {
@@ -76,9 +75,9 @@ func weakened(p api.Promise, o observation) api.Promise {
 	return p
 }
 
-// heed notes what the nodes' PostgreSQL do with commits. A standby that the primary's
-// commits do not wait for is none that is in sync, whatever Patroni's key says.
-func (o *observation) heed(reports map[string]api.Report) {
+// applyEvidence records each node's observed commit behavior. A standby that the primary's commits do not wait for is not
+// synchronous, regardless of Patroni's sync key.
+func (o *observation) applyEvidence(reports map[string]api.Report) {
 	o.evidence = map[string]*api.Evidence{}
 	for name, r := range reports {
 		o.evidence[name] = r.Postgres.Evidence
@@ -94,45 +93,45 @@ func (o *observation) heed(reports map[string]api.Report) {
 	}
 }
 
-func promiseOfCopies(o observation) api.Promise {
-	var sync, named []string // who is in sync and answers; who is by Patroni's word, which no commit precedes
-	var behind []string      // should have every commit, but do not
+func replicationDurability(o observation) api.Promise {
+	var sync, listed []string // running sync replicas; all in the sync key, which commits never outrun
+	var behind []string       // should have every commit, but do not
 	lag, replicas := int64(0), 0
 	for _, m := range o.members {
-		if m.LacksCommits && (m.Sync || m.Name == o.last) {
+		if m.LacksCommits && (m.Sync || m.Name == o.lastPrimary) {
 			behind = append(behind, m.Name)
 		}
-		runs := m.Reachable && m.Postgres == api.Replica
-		// Patroni rewrites the sync key before it promotes, so the heir is no longer listed there.
-		promoted := runs && m.Name == o.heir && m.Name != o.last
-		if (m.Sync || promoted) && m.Name != o.leader && !m.LacksCommits || o.hasAll(m) {
-			named = append(named, m.Name)
-			if runs {
+		running := m.Reachable && m.Postgres == api.Replica
+		// Patroni rewrites the sync key before it promotes, so the new leader is no longer listed there.
+		promoted := running && m.Name == o.promoting && m.Name != o.lastPrimary
+		if (m.Sync || promoted) && m.Name != o.leader && !m.LacksCommits || o.isIntactLastPrimary(m) {
+			listed = append(listed, m.Name)
+			if running {
 				sync = append(sync, m.Name)
 			}
 		}
-		if runs && !m.NotStreaming {
+		if running && !m.NotStreaming {
 			replicas++
 			lag = max(lag, m.LagBytes)
 		}
 	}
 	switch {
 	case o.async:
-		return promiseAsync(o, lag, replicas)
+		return asyncDurability(o, lag, replicas)
 	case len(sync) == 0 && len(behind) > 0:
 		text := "synchronous; there is no primary now, and acknowledged commits are missing on " + strings.Join(behind, ", ")
 		return api.Promise{Mode: "sync", AtRisk: true, Text: text}
 	case o.leader == "":
-		return promiseWithoutPrimary(cmp.Or(o.last, o.silent, "the last primary"), sync, named)
+		return durabilityWithoutPrimary(cmp.Or(o.lastPrimary, o.unreachableLeader, "the last primary"), sync, listed)
 	case len(sync) > 0:
 		return api.Promise{Mode: "sync", Holds: true, Text: "synchronous: every acknowledged commit is on " + o.leader + " and " + strings.Join(sync, ", ")}
-	case len(named) > 0:
-		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous: every acknowledged commit is on %s and %s, which is away", o.leader, strings.Join(named, ", "))}
+	case len(listed) > 0:
+		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous: every acknowledged commit is on %s and %s, which is away", o.leader, strings.Join(listed, ", "))}
 	}
 	return api.Promise{Mode: "sync", AtRisk: true, Text: "synchronous, but no replica is in sync now: commits are on " + o.leader + " alone"}
 }
 
-func promiseAsync(o observation, lag int64, replicas int) api.Promise {
+func asyncDurability(o observation, lag int64, replicas int) api.Promise {
 	switch {
 	case o.leader == "":
 		return api.Promise{Mode: "async", AtRisk: true, Text: "asynchronous; there is no primary now, and what it had not sent to a replica is on its disk alone"}
@@ -142,14 +141,12 @@ func promiseAsync(o observation, lag int64, replicas int) api.Promise {
 	return api.Promise{Mode: "async", Holds: true, Text: fmt.Sprintf("asynchronous: the loss of the primary would lose what a replica has not received (now %s)", api.LagText(lag))}
 }
 
-// promiseWithoutPrimary says where the acknowledged commits are when nobody adds to
-// them.
-func promiseWithoutPrimary(last string, sync, named []string) api.Promise {
+func durabilityWithoutPrimary(last string, sync, listed []string) api.Promise {
 	switch {
 	case len(sync) > 0:
 		return api.Promise{Mode: "sync", Text: "synchronous; there is no primary now, and every acknowledged commit is on " + strings.Join(sync, ", ")}
-	case len(named) > 0:
-		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous; there is no primary now, and every acknowledged commit is on %s and %s", last, strings.Join(named, ", "))}
+	case len(listed) > 0:
+		return api.Promise{Mode: "sync", Text: fmt.Sprintf("synchronous; there is no primary now, and every acknowledged commit is on %s and %s", last, strings.Join(listed, ", "))}
 	}
 	return api.Promise{Mode: "sync", AtRisk: true, Text: fmt.Sprintf("synchronous; there is no primary now, and no replica was in sync: the last commits may be on %s alone", last)}
 }

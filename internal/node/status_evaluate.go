@@ -17,76 +17,73 @@ import (
 	"pgha/supervisor/confine"
 )
 
-// staleView is how old the last look at Patroni's keys may be. A round of reads
-// that fails is the normal price of a change of etcd's leader.
-const staleView = 10 * time.Second
+// maxViewAge is the maximum age of the last read of Patroni's keys. One failed reconcile pass is normal when the etcd leader changes.
+const maxViewAge = 10 * time.Second
 
-// Status asks every member for its report and judges the whole.
+// Status fetches every member's report and evaluates the cluster's health.
 func (n *Node) Status(ctx context.Context) api.Status {
 	if s := n.host.OutOfService(); s != nil {
 		return *s
 	}
 	w := n.World()
-	reports := n.Peers.Ask(ctx, w.Members)
+	reports := n.Peers.FetchReports(ctx, w.Members)
 	reports[n.Config.Name] = n.host.Report(ctx)
-	return n.Judge(ctx, w, reports)
+	return n.EvaluateStatus(ctx, w, reports)
 }
 
-// electing is for how long after the last look at Patroni's keys, one of which is in each round,
-// etcd may be without a leader before that is news: pgha moves the leadership itself, and neither
-// that nor an election is felt by clients.
-var electing = Rounds.quiet + 3*time.Second
+// electionGracePeriod is how long a missing etcd leader goes unreported, counted from the last read of Patroni's keys (one per
+// reconcile pass). pgha moves the leadership itself, and clients notice neither that nor an election.
+var electionGracePeriod = ReconcileInterval.idle + 3*time.Second
 
-// Judge says how the cluster is by what its members have reported, this one among
-// them.
-func (n *Node) Judge(ctx context.Context, w World, reports map[string]api.Report) api.Status {
+// EvaluateStatus builds the cluster status from the members' reports, including this node's.
+func (n *Node) EvaluateStatus(ctx context.Context, w World, reports map[string]api.Report) api.Status {
 	self := reports[n.Config.Name]
 	s := api.Status{Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, SeenBy: n.Config.Name, At: time.Now(), Waiting: self.Waiting}
 	o := observation{async: w.Settings.Async, maxLag: w.maxLag(), paused: w.View.Paused, restoring: w.Restoring, major: w.Major}
 	etcd, err := n.host.Etcd(ctx)
 	if err == nil {
 		o.quorum = etcd.HasLeader
-		o.elects = !etcd.HasLeader && time.Since(w.ViewedAt) < electing
-		o.viewed = !etcd.HasLeader || time.Since(w.ViewedAt) < staleView
-		o.cutOff = !etcd.HasLeader && !o.elects && ledElsewhere(reports)
+		o.electing = !etcd.HasLeader && time.Since(w.ViewReadAt) < electionGracePeriod
+		o.hasView = !etcd.HasLeader || time.Since(w.ViewReadAt) < maxViewAge
+		o.partitioned = !etcd.HasLeader && !o.electing && anyVoterHasLeader(reports)
 	}
-	o.leader, o.silent = n.primary(ctx, w, reports)
+	o.leader, o.unreachableLeader = n.findPrimary(ctx, w, reports)
 	for _, m := range w.Members {
 		o.members = append(o.members, memberStatus(m, w.View, etcd, o.leader, reports))
 		for _, c := range reports[m.Name].ActiveConditions() {
 			o.reported = append(o.reported, c.On(m.Name).ShownAs(m.Name+": "+c.String()))
 		}
 	}
-	o.heed(reports)
-	if o.leader == "" && o.silent == "" {
-		o.heir = w.View.Leader
+	o.applyEvidence(reports)
+	if o.leader == "" && o.unreachableLeader == "" {
+		o.promoting = w.View.Leader
 	}
 	if s.Gate = gateStatus(reports); s.Gate != nil {
-		o.last, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)
+		o.lastPrimary, s.Gate.Failovers = s.Gate.Last, n.Failovers(ctx, 5)
 	}
 	s.Backups = w.Backups.With(reports[o.leader].Postgres.Archive, s.At)
 	o.problems = slices.Concat(maintenanceConditions(w.Members, s.At), orphanMembers(w.Members, etcd.Members), s.Backups.Conditions(s.At),
-		caExpiry(self.Trusted, s.At, 0, caUrgent), api.ClosedGate(o.leader, reports[o.leader].Gate))
-	if !o.viewed {
+		caExpiry(self.Trusted, s.At, 0, caUrgentWindow), api.ClosedGate(o.leader, reports[o.leader].Gate))
+	if !o.hasView {
 		o.problems = append(o.problems, self.ActiveConditions()...)
 	}
 	o.strict = w.Settings.Strict
 	v := explainWrites(o, explainStrict(o, assess(o)))
 	s.OnlyReadOnly = onlyReadOnly(o, v)
 	s.Members, s.Leader = o.members, o.leader
-	s.Health, s.Promise, s.Survives, s.Verdict = v.health, v.promise, v.survives, v.text
+	s.Health, s.Promise, s.Survives, s.Verdict = v.health, v.durability, v.survives, v.text
 	s.Generation = n.host.Generation()
 	s.Problems, s.Paused = self.Problems, w.View.Paused
 	s.Restoring, s.Undo, s.Major, s.JoinTokens = w.Restoring, w.Undo, w.Major, w.Tokens
 	if w.Planned != nil {
 		s.Planned = &w.Planned.PlannedSwitchover
 	}
-	if !hasMajority(o) {
-		v.todo = withAdvice(v, v.todo, n.advice(w.Members, reports))
+	if !hasQuorum(o) {
+		v.todo = withAdvice(v, v.todo, n.localQuorumAdvice(w.Members, reports))
 	}
 	var first api.Conditions // no other remedy works without the address
-	if have, err := net.InterfaceAddrs(); err == nil {
-		first = lostAddress(n.Config.Name, n.Config.Address, have, len(reports) > 1)
+	if addrs, err := net.InterfaceAddrs(); err == nil {
+		first = lostAddress(n.Config.Name, n.Config.Address, addrs, len(reports) > 1)
 	}
 	notes := slices.Concat(pendingRestarts(o.members), uninspectedDatabases(o.members), w.Major.Conditions(),
 		caNotes(w, self.Trusted, s.At), s.Backups.KeyConditions())
@@ -113,10 +110,9 @@ func leaderOf(v patroni.ClusterView, reports map[string]api.Report) string {
 	return v.Leader
 }
 
-// primary returns the primary that serves, or the holder of the leader key that
-// answers nothing. PostgreSQL outlives pgha: a primary whose pgha is silent is
-// asked through its Patroni.
-func (n *Node) primary(ctx context.Context, w World, reports map[string]api.Report) (leader, silent string) {
+// findPrimary returns the serving primary, or else the unreachable holder of the leader key. PostgreSQL outlives pgha, so Patroni
+// is queried if the leader's pgha does not respond.
+func (n *Node) findPrimary(ctx context.Context, w World, reports map[string]api.Report) (leader, unreachableLeader string) {
 	leader = leaderOf(w.View, reports)
 	if _, answered := reports[leader]; answered {
 		return leader, ""
@@ -142,7 +138,7 @@ func memberStatus(m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, 
 		s.EtcdLeader = e.ID == etcd.LeaderID
 	}
 	if m.Role == cluster.RoleData {
-		s.PostgresPort = m.Ports.Postgres // it may serve while its pgha is silent
+		s.PostgresPort = m.Ports.Postgres // PostgreSQL may serve while pgha is down
 	}
 	s.Sync = slices.Contains(v.Sync.Standbys, m.Name)
 	for _, k := range v.Members {
@@ -153,7 +149,7 @@ func memberStatus(m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, 
 	r, ok := reports[m.Name]
 	if !ok {
 		s.State = ""
-		if m.Name == leader { // its Patroni has said so
+		if m.Name == leader { // confirmed by its Patroni
 			s.Postgres = api.Primary
 		}
 		if m.State == cluster.StateJoining {
@@ -164,7 +160,7 @@ func memberStatus(m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, 
 	s.Installed = r.Installed
 	s.Reachable, s.Version, s.Waiting, s.Problems, s.Upgrade = true, r.Version, r.Waiting, r.Problems, r.Upgrade
 	s.Children, s.Certificates, s.EtcdDiffers, s.EtcdUnsure = r.Children, r.Certs, r.Etcd.Differs, r.Etcd.Unsure
-	s.EtcdAway = etcdAway(r, etcd.HasLeader)
+	s.EtcdAway = etcdOutageReason(r, etcd.HasLeader)
 	if m.Role == cluster.RoleData {
 		s.Postgres, s.State, s.StartFailure = r.Postgres.Role, r.Postgres.State, r.Postgres.Failure
 		s.Astray, s.SystemID, s.Replays = r.Postgres.Astray, r.Postgres.SystemID, r.Postgres.Replays(m.Name)
@@ -177,11 +173,11 @@ func memberStatus(m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, 
 			}
 		}
 		s.RestartPending, s.SettingsPending = r.RestartPending, r.Postgres.PendingRestart
-		s.Confinement, s.Contact = confinement(r), r.Contact
+		s.Confinement, s.Contact = confinementLevels(r), r.Contact
 		if r.Postgres.Timeline != 0 {
 			s.Timeline, s.LSN = r.Postgres.Timeline, r.Postgres.LSN
 		}
-		s.LagBytes = lagOf(m.Name, s.LSN, leader, v, reports)
+		s.LagBytes = replicationLag(m.Name, s.LSN, leader, v, reports)
 	}
 	for _, c := range r.Certs {
 		if s.CertExpires.IsZero() || c.NotAfter.Before(s.CertExpires) {
@@ -191,9 +187,8 @@ func memberStatus(m cluster.Member, v patroni.ClusterView, etcd api.EtcdStatus, 
 	return s
 }
 
-// ledElsewhere says whether the etcd of any voter has a leader. A learner does not notice
-// when its own is gone.
-func ledElsewhere(reports map[string]api.Report) bool {
+// anyVoterHasLeader ignores learners, which do not notice the loss of their leader.
+func anyVoterHasLeader(reports map[string]api.Report) bool {
 	for _, r := range reports {
 		if r.Etcd.HasLeader && !r.Etcd.Learner {
 			return true
@@ -202,23 +197,23 @@ func ledElsewhere(reports map[string]api.Report) bool {
 	return false
 }
 
-// etcdAway says why the etcd of a member whose pgha answers takes no part, or "". led says
-// that this node's has a leader: without one, that of others is no news.
-func etcdAway(r api.Report, led bool) string {
+// etcdOutageReason returns why a reachable member's etcd is not participating, or "". A missing leader counts only if the local
+// member has a leader.
+func etcdOutageReason(r api.Report, localHasLeader bool) string {
 	switch e := r.Etcd; {
-	case e.HasLeader, e.State == "": // not told
+	case e.HasLeader, e.State == "": // healthy, or not reported
 		return ""
-	case e.MemberID == 0 && e.State != EtcdRunning: // or it is only started anew
+	case e.MemberID == 0 && e.State != EtcdRunning: // if EtcdRunning, it is only restarting
 		return api.EtcdStopped
-	case led && (e.State != EtcdRunning || !e.LedAt.IsZero() && r.At.Sub(e.LedAt) > electing): // since its start, or for long
+	case localHasLeader && (e.State != EtcdRunning || !e.LedAt.IsZero() && r.At.Sub(e.LedAt) > electionGracePeriod): // leaderless since startup, or for too long
 		return api.EtcdDeaf
 	}
 	return ""
 }
 
-// lagOf is how many bytes a member is behind the primary, or behind what the
-// primary last wrote to etcd where the primary does not answer; -1 if unknown.
-func lagOf(name string, lsn uint64, leader string, v patroni.ClusterView, reports map[string]api.Report) int64 {
+// replicationLag returns how many bytes a member is behind the primary, or -1 if unknown. For an unreachable primary it uses the
+// position last published in etcd.
+func replicationLag(name string, lsn uint64, leader string, v patroni.ClusterView, reports map[string]api.Report) int64 {
 	if name == leader {
 		return 0
 	}
@@ -246,9 +241,9 @@ func orphanMembers(roster []cluster.Member, members []api.EtcdMember) (out api.C
 	return out
 }
 
-// caUrgent is how long before its CA's end a cluster is no longer well: an ended one cannot
-// be replaced, as nobody believes the next.
-const caUrgent = 90 * 24 * time.Hour
+// caUrgentWindow is how long before the CA's expiry the cluster becomes degraded. An expired CA cannot be rotated, because no
+// node would trust its successor.
+const caUrgentWindow = 90 * 24 * time.Hour
 
 // caExpiry reports the signing CA if its remaining lifetime is in [from, to).
 func caExpiry(trusted []api.CAReport, now time.Time, from, to time.Duration) api.Conditions {
@@ -266,7 +261,7 @@ func caExpiry(trusted []api.CAReport, now time.Time, from, to time.Duration) api
 // caNotes reports a CA rotation that is due or unfinished.
 func caNotes(w World, trusted []api.CAReport, now time.Time) api.Conditions {
 	if w.CA == nil || w.CA.Phase == cluster.CADone {
-		if due := caExpiry(trusted, now, caUrgent, pki.CALate); due != nil {
+		if due := caExpiry(trusted, now, caUrgentWindow, pki.CALate); due != nil {
 			due[0].Severity = api.SeverityNote
 			return due
 		}
@@ -276,7 +271,7 @@ func caNotes(w World, trusted []api.CAReport, now time.Time) api.Conditions {
 	}
 	var behind []string
 	for _, m := range w.Members {
-		if w.Taken[m.Name].CA < w.CA.Step {
+		if w.Applied[m.Name].CA < w.CA.Step {
 			behind = append(behind, m.Name)
 		}
 	}
@@ -288,7 +283,7 @@ func caNotes(w World, trusted []api.CAReport, now time.Time) api.Conditions {
 		remedy := "it does so by itself when it can (pgha rotate ca" + CAFlag(w.CA.Phase) + " waits for it)"
 		return api.Conditions{api.CodeCARotating.New(message, remedy)}
 	case w.CA.Phase != cluster.CADone:
-		return api.Conditions{api.CodeCARotating.New("the CA is being replaced ("+CAText(w.CA)+" since "+since+")", CANext(w.CA.Phase))}
+		return api.Conditions{api.CodeCARotating.New("the CA is being replaced ("+DescribeCA(w.CA)+" since "+since+")", CANextStep(w.CA.Phase))}
 	}
 	return nil
 }
@@ -317,8 +312,8 @@ func lostAddress(node string, own netip.Addr, have []net.Addr, others bool) api.
 	return api.Conditions{api.CodeAddressLost.New(message, "give it that back"+other).On(node)}
 }
 
-// confinement sums up how what runs on a node is confined.
-func confinement(r api.Report) map[string]confine.Level {
+// confinementLevels returns the confinement level of each process on a node.
+func confinementLevels(r api.Report) map[string]confine.Level {
 	levels := map[string]confine.Level{}
 	add := func(name string, s *confine.State) {
 		if s != nil {
@@ -383,7 +378,7 @@ func pendingRestarts(members []api.MemberStatus) api.Conditions {
 		}
 		return out
 	}
-	return slices.Concat(newerInstalled(members),
+	return slices.Concat(installedVersionsToDo(members),
 		perNode(api.CodePackagesPending, programs, "new versions are installed on %s, and the old ones run", "pgha upgrade postgres"),
 		perNode(api.CodeSettingsPending, settings, "changed settings wait for a restart of PostgreSQL on %s", "pgha restart --rolling --pending"))
 }

@@ -1,0 +1,200 @@
+package node
+
+import (
+	"errors"
+	"fmt"
+	"io/fs"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/fsx"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
+)
+
+// Maximum age of the saved state while only WAL positions change, and while nothing changes.
+const knownSaveInterval, knownIdleSaveInterval = 10 * time.Second, time.Minute
+
+// KnownState is the cluster state that a node last saw with a quorum.
+type KnownState struct {
+	At       time.Time         `json:"at"`
+	Revision int64             `json:"revision"` // etcd revision
+	Record   *gate.Record      `json:"gate,omitempty"`
+	Leader   string            `json:"leader,omitempty"`
+	Sync     patroni.SyncState `json:"sync"`
+	Async    bool              `json:"async"`
+	Optime   uint64            `json:"optime"` // the primary's last published WAL position
+	Position uint64            `json:"position"`
+}
+
+type knownStateCache struct {
+	mu     sync.Mutex
+	latest KnownState
+	saved  KnownState
+}
+
+// LoadKnownState reads the state that the previous daemon saved.
+func (n *Node) LoadKnownState() error {
+	n.known.mu.Lock()
+	defer n.known.mu.Unlock()
+	err := fsx.ReadJSON(n.Paths.Known(), &n.known.latest)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil
+	}
+	return err
+}
+
+// LastKnown returns the state that this node last saw with a quorum. At is zero if there is none.
+func (n *Node) LastKnown() KnownState {
+	n.known.mu.Lock()
+	defer n.known.mu.Unlock()
+	return n.known.latest
+}
+
+// RecordKnownState saves the state of a cluster that has a quorum. record is the gate record at the given etcd revision, and
+// position is the local WAL position.
+func (n *Node) RecordKnownState(w World, record []byte, revision int64, position uint64) error {
+	k := KnownState{At: time.Now().UTC().Truncate(time.Second), Revision: revision, Leader: w.View.Leader, Sync: w.View.Sync, Async: w.Settings.Async, Optime: w.View.Status.Optime, Position: position}
+	if len(record) > 0 {
+		r, err := gate.ParseRecord(record)
+		if err != nil {
+			return err
+		}
+		r.Acked = gate.Watermark{} // changes with every renewal; a new generation starts without it
+		k.Record = &r
+	}
+	n.known.mu.Lock()
+	defer n.known.mu.Unlock()
+	k.Position = max(k.Position, n.known.latest.Position) // monotonic; a starting PostgreSQL reports none
+	n.known.latest = k
+	old, interval := n.known.saved, knownSaveInterval
+	if k.Optime == old.Optime && k.Position == old.Position {
+		interval = knownIdleSaveInterval
+	}
+	if k.At.Sub(old.At) < interval && fsx.SameJSON(old.withoutVolatileFields(), k.withoutVolatileFields()) {
+		return nil
+	}
+	if err := fsx.RenewJSON(n.Paths.Known(), k, 0o600); err != nil {
+		return fmt.Errorf("note the cluster's state: %w", err)
+	}
+	n.known.saved = k
+	n.Problem(api.CodeStateCache, nil) // a corrupt file has been replaced
+	return nil
+}
+
+// withoutVolatileFields returns only the fields whose changes must be saved immediately.
+func (k KnownState) withoutVolatileFields() KnownState {
+	k.At, k.Revision, k.Optime, k.Position = time.Time{}, 0, 0, 0
+	if k.Record != nil {
+		r := *k.Record
+		r.Seq, r.PromiseMS = 0, 0
+		k.Record = &r
+	}
+	return k
+}
+
+// CommitCoverage describes whether a node has every acknowledged commit, as far as the node can know.
+type CommitCoverage struct {
+	Complete bool   `json:"complete"`
+	Text     string `json:"text"`
+	Lacks    uint64 `json:"lacks_bytes,omitempty"` // lower bound, if not Complete
+}
+
+// EvaluateCoverage derives the coverage of node self from its last known state. Later changes cannot be known: a node that was
+// partitioned before the others were lost sees only the state before the partition.
+func EvaluateCoverage(self string, k KnownState) CommitCoverage {
+	at := k.At.Local().Format(time.DateTime)
+	if k.At.IsZero() {
+		at = "an unknown time"
+	}
+	r := k.Record
+	switch {
+	case r == nil:
+		return CommitCoverage{Text: "this node does not know who was the primary, so it may lack acknowledged commits"}
+	case r.Last == self, r.Owner == self:
+		return CommitCoverage{Complete: true, Text: fmt.Sprintf("this node was the primary at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", at)}
+	}
+	primary := r.Last
+	if primary == "" {
+		primary = r.Owner
+	}
+	if !k.Async && k.Sync.Leader == primary && slices.Contains(k.Sync.Standbys, self) && k.Sync.Quorum == 0 {
+		return CommitCoverage{Complete: true, Text: fmt.Sprintf("this node was the synchronous replica of %s at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", primary, at)}
+	}
+	coverage := CommitCoverage{}
+	reason := "was no synchronous replica"
+	if k.Async {
+		reason = "was an asynchronous replica"
+	}
+	coverage.Text = fmt.Sprintf("this node %s of %s at %s, when it last saw the cluster whole: it may lack commits that %s has acknowledged", reason, primary, at, primary)
+	if k.Position > 0 && k.Optime > k.Position {
+		coverage.Lacks = k.Optime - k.Position
+		coverage.Text += fmt.Sprintf(", at least %s of them, and all that it wrote later", config.FormatBytes(coverage.Lacks))
+	} else {
+		coverage.Text += " since"
+	}
+	return coverage
+}
+
+// quorumLossAdvice explains, on a node without a quorum, which members are missing, which may have newer data, and how to proceed.
+func quorumLossAdvice(self string, role cluster.NodeRole, members []cluster.Member, reachable []string, k KnownState) []string {
+	var missing, missingData []string
+	for _, m := range members {
+		if m.Name == self || slices.Contains(reachable, m.Name) {
+			continue
+		}
+		missing = append(missing, m.Name)
+		if m.Role == cluster.RoleData {
+			missingData = append(missingData, m.Name)
+		}
+	}
+	if len(missing) == 0 {
+		return nil
+	}
+	out := []string{"start " + strings.Join(missing, " or ") + ": nobody can write before a majority of the voters is up"}
+	if role != cluster.RoleData {
+		if len(missingData) > 0 {
+			out = append(out, fmt.Sprintf("this witness has no data; if the others are lost for good, the cluster is recovered on a data node (pgha recover quorum there): here it is not possible; that needs one of %s", strings.Join(missingData, ", ")))
+		}
+		if !slices.ContainsFunc(members, func(m cluster.Member) bool {
+			return m.Role == cluster.RoleData && !slices.Contains(missingData, m.Name)
+		}) {
+			out = append(out, "if all data nodes are permanently lost, stop pgha on this witness and restore the backups on a new host "+
+				"(pgha help total-loss): pgha init --restore-file FILE")
+		}
+		return out
+	}
+	coverage := EvaluateCoverage(self, k)
+	newer := "; what others have acknowledged after that without this node would be on their disks alone"
+	out = append(out, coverage.Text+newer)
+	if len(missing) == len(members)-1 {
+		out = append(out, fmt.Sprintf("only if %s are lost for good (destroyed, or powered off and never to return as they are): pgha recover quorum", strings.Join(missing, " and ")))
+	}
+	return out
+}
+
+// hasQuorum reports whether a majority of etcd's voters is reachable and has a leader, possibly without this node.
+func hasQuorum(o observation) bool {
+	voters, reachable := api.CountVoters(o.members)
+	return o.partitioned || o.quorum && reachable > voters/2
+}
+
+func (n *Node) localQuorumAdvice(members []cluster.Member, reports map[string]api.Report) []string {
+	var reachable []string
+	for name := range reports {
+		reachable = append(reachable, name)
+	}
+	return quorumLossAdvice(n.Config.Name, n.Config.Role, members, reachable, n.LastKnown())
+}
+
+// ReportQuorumWait records a problem that names the members etcd needs for a quorum.
+func (n *Node) ReportQuorumWait() {
+	if text := n.localQuorumAdvice(n.World().Members, n.Peers.RecentReports()); len(text) > 0 {
+		n.Problem(api.CodeQuorumWait, errors.New(strings.Join(text, "; ")))
+	}
+}
