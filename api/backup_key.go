@@ -5,27 +5,26 @@ import (
 	"net/http"
 )
 
-// PathBackupKey is where root asks for the recovery key.
+// PathBackupKey is the root-only endpoint for the recovery key.
 const PathBackupKey = "/v1/backups/key"
 
-// BackupKey is what brings a cluster back of which nothing is left but its backups.
+// BackupKey is the recovery key, needed to rebuild a cluster from its backups alone.
 type BackupKey struct {
-	Key       string `json:"key"` // opens the store, and all that is in it
+	Key       string `json:"key"` // unlocks the repository and all its contents
 	Cluster   string `json:"cluster"`
 	ClusterID string `json:"cluster_id"`
 	Store     string `json:"store"`
-	// Problem is why the key would not bring everything back now; "": it would.
+	// Problem explains why the key cannot currently recover everything; empty if it can.
 	Problem string `json:"problem,omitempty"`
 }
 
-// BackupKey asks for the recovery key, and has the cluster remember that it was shown.
+// BackupKey returns the recovery key and records in the cluster that it was shown.
 func (l *Local) BackupKey(ctx context.Context) (BackupKey, error) {
 	var k BackupKey
 	return k, l.Call(ctx, http.MethodPost, PathBackupKey, nil, &k)
 }
 
-// KeyToDo asks for the recovery key to be kept elsewhere, for as long as nobody has seen
-// the present one.
+// KeyToDo returns a reminder to save the recovery key elsewhere, until the current key has been shown.
 func (b *Backups) KeyToDo() []string { return b.KeyConditions().Lines() }
 
 // KeyConditions returns a note until the current recovery key has been shown.

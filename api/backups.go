@@ -9,28 +9,28 @@ import (
 
 // BackupRequest asks for a backup.
 type BackupRequest struct {
-	// Full copies all; else what has changed since the last one.
+	// Full requests a full backup instead of an incremental backup.
 	Full bool `json:"full,omitempty"`
-	// Node is the one on whose own disk it is made, where there is no store; "": on each.
+	// Node selects the node when backups are on local disks; empty means all.
 	Node string `json:"node,omitempty"`
 }
 
-// BackupOnRequest has WAL and backups kept in a store.
+// BackupOnRequest enables WAL archiving and backups to a repository.
 type BackupOnRequest struct {
-	Store string `json:"store"` // as azure://ACCOUNT/CONTAINER; "": the data nodes' own disks
-	// KeyID and Key let one into it. Without a key the one that was given last counts.
+	Store string `json:"store"` // such as azure://ACCOUNT/CONTAINER; "": the data nodes' disks
+	// KeyID and Key are the repository credentials. If Key is empty, the previous key is used.
 	KeyID string `json:"key_id,omitempty"`
 	Key   string `json:"key,omitempty"`
-	// What is empty stays as it is: when backups are made, as 02:00, on which days a full
-	// one, as sun,wed, and for how many days one can go back.
+	// At is the daily backup time ("02:00"), Full the days of full backups ("sun,wed") and Keep the retention in days. Empty
+	// fields keep their current values.
 	At   string `json:"at,omitempty"`
 	Full string `json:"full,omitempty"`
 	Keep int    `json:"keep,omitempty"`
-	// Default says that nobody asks for them: they end when another tool is to archive.
+	// Default marks backups as enabled automatically. They are disabled when another archiving tool is configured.
 	Default bool `json:"default,omitempty"`
 }
 
-// Backup is a backup that is whole.
+// Backup describes a completed backup.
 type Backup struct {
 	Label   string    `json:"label"`
 	Full    bool      `json:"full"`
@@ -38,22 +38,22 @@ type Backup struct {
 	// Ended is rounded down to the second; see [Backup.RestorableFrom].
 	Ended    time.Time `json:"ended"`
 	Timeline uint32    `json:"timeline"`
-	Size     int64     `json:"size"`   // of the database, in bytes
-	Stored   int64     `json:"stored"` // what it has added to the store
-	// Needs are the labels of those that it cannot be restored without.
+	Size     int64     `json:"size"`   // database size in bytes
+	Stored   int64     `json:"stored"` // bytes added to the repository
+	// Needs lists the labels of the backups that this backup depends on.
 	Needs []string `json:"needs,omitempty"`
-	// Damaged says that pages of the database had a wrong checksum.
+	// Damaged is set if the backup found page checksum errors.
 	Damaged bool `json:"damaged,omitempty"`
 	// DamagedNode is the node that the damaged pages were read from, and DamagedFiles are the first
 	// of DamagedFileCount files. They are set in [BackupResult] and [Backups.Damaged], if known.
 	DamagedNode      string   `json:"damaged_node,omitempty"`
 	DamagedFiles     []string `json:"damaged_files,omitempty"`
 	DamagedFileCount int      `json:"damaged_file_count,omitempty"`
-	// Node has it on its own disk; "": it is in a store.
+	// Node holds the backup on its local disk; empty for an external repository.
 	Node string `json:"node,omitempty"`
 }
 
-// Kind says of which kind it is.
+// Kind returns "full" or "incremental".
 func (b Backup) Kind() string {
 	if b.Full {
 		return "full"
@@ -79,29 +79,27 @@ func (b Backup) DamageText() string {
 // DamageRemedy is the advice that follows [Backup.DamageText].
 const DamageRemedy = "repair the data (see pgha help backups), then run pgha backup now --full"
 
-// BackupResult says who has made a backup.
+// BackupResult describes a new backup and the node that took it.
 type BackupResult struct {
 	Node   string `json:"node"`
 	Backup Backup `json:"backup"`
 }
 
-// Backups is what is known of a cluster's backups, without a look at their store.
+// Backups is the cluster's last known backup status. Reading it does not access the repository.
 type Backups struct {
 	On bool `json:"on"`
-	// Awaited says that they begin by themselves, as soon as two data nodes can hold them.
-	// Problem is then what keeps them from it.
+	// Awaited is set if backups will start automatically once two data nodes can hold them. Problem then names the obstacle.
 	Awaited bool `json:"awaited,omitempty"`
-	// Default says that they have begun so, and end when another tool is to archive.
+	// Default is set if backups started automatically. They are disabled when another archiving tool is configured.
 	Default bool   `json:"default,omitempty"`
 	Store   string `json:"store,omitempty"`
-	// Disks are the nodes on whose own disks they are, where there is no store.
+	// Disks lists the nodes that hold the backups if there is no external repository.
 	Disks []string `json:"disks,omitempty"`
-	// From and To are the earliest and the latest time that one can go back to; zero if
-	// there is none.
+	// From and To bound the point-in-time recovery (PITR) window; zero if there is none.
 	From     time.Time `json:"restorable_from,omitzero"`
 	To       time.Time `json:"restorable_to,omitzero"`
 	LastFull *Backup   `json:"last_full,omitempty"`
-	Last     *Backup   `json:"last,omitempty"` // of any kind
+	Last     *Backup   `json:"last,omitempty"` // full or incremental
 	Next     time.Time `json:"next,omitzero"`
 	NextFull bool      `json:"next_full,omitempty"`
 	// Limit is the time at which missing WAL or a new tablespace ends the restorable period; zero if neither does.
@@ -110,35 +108,33 @@ type Backups struct {
 	NewTablespace time.Time `json:"new_tablespace,omitzero"`
 	// Damaged has the newest backup of each repository, if that backup has page checksum errors.
 	Damaged []Backup `json:"damaged,omitempty"`
-	// Since is from when on WAL is kept there without a pause.
+	// Since is the start of uninterrupted WAL archiving.
 	Since time.Time `json:"since,omitzero"`
-	// Paused says that WAL was given up, as the store was away until the disk was nearly full.
+	// Paused is set if unarchived WAL was deleted because the repository stayed unreachable until the disk was nearly full.
 	Paused bool `json:"paused,omitempty"`
-	// KeyShown is when somebody has last seen the recovery key; zero: nobody, or it was
-	// another one.
+	// KeyShown is when the current recovery key was last shown; zero if never.
 	KeyShown time.Time `json:"key_shown,omitzero"`
 	// Gaps are WAL files that are missing, as "FIRST to LAST".
 	Gaps []string `json:"gaps,omitempty"`
-	// Looked is when the store was looked at last, and Problem why it cannot be read, or
-	// why the last backup has failed, with what to do.
+	// Looked is the time of the last repository scan. Problem explains why the repository is unreadable or the last backup
+	// failed, and gives a remedy.
 	Looked  time.Time `json:"looked,omitzero"`
 	Problem string    `json:"problem,omitempty"`
-	// Waiting are the WAL files that the primary could not bring there yet, and
-	// WaitingSince is for how long the oldest has waited.
+	// Waiting counts the WAL files that the primary has yet to archive. WaitingSince is when the oldest became ready.
 	Waiting      int       `json:"waiting,omitempty"`
 	WaitingSince time.Time `json:"waiting_since,omitzero"`
-	// Stored is what the backups take in the store, in bytes, without the WAL between them.
+	// Stored is the size of the backups in the repository, in bytes, excluding archived WAL.
 	Stored int64 `json:"stored,omitempty"`
-	// Away says that the store could not be read when it was looked at last.
+	// Away is set if the last scan could not read the repository.
 	Away bool `json:"away,omitempty"`
 	// Check is the last restore check; nil: there was none.
 	Check *RestoreCheck `json:"check,omitempty"`
-	// DiskLasts is set when the disk is more than 70 % full and WAL waits: in so long WAL is
-	// given up, if the store stays away.
+	// DiskLasts estimates the time until unarchived WAL is deleted if the repository stays unreachable. It is set when the disk
+	// is over 70% full and WAL is pending.
 	DiskLasts time.Duration `json:"disk_lasts,omitempty"`
 }
 
-// Place says where they are.
+// Place describes where the backups are stored.
 func (b *Backups) Place() string {
 	if len(b.Disks) > 0 {
 		return "the disks of " + strings.Join(b.Disks, " and ")
@@ -146,7 +142,7 @@ func (b *Backups) Place() string {
 	return b.Store
 }
 
-// Lines say in words how the backups are; none while they are off.
+// Lines formats the backup status. It returns nil if backups are off.
 func (b *Backups) Lines(now time.Time) []string {
 	if b == nil || !b.On {
 		return nil
@@ -158,18 +154,18 @@ func (b *Backups) Lines(now time.Time) []string {
 	if !b.To.IsZero() {
 		to = TargetTime(b.To)
 	}
-	first := fmt.Sprintf("restorable to any time from %s to %s, from %s", TargetTime(b.From), to, b.Place())
+	period := fmt.Sprintf("restorable to any time from %s to %s, from %s", TargetTime(b.From), to, b.Place())
 	if c := b.Check; c != nil && c.Problem != "" && !b.LastFull.Started.After(c.Started) {
-		first = fmt.Sprintf("backups and WAL from %s to %s are in %s, but their restore check failed", TargetTime(b.From), to, b.Place())
+		period = fmt.Sprintf("backups and WAL from %s to %s are in %s, but their restore check failed", TargetTime(b.From), to, b.Place())
 	}
-	second := []string{"last full " + made(*b.LastFull)}
+	schedule := []string{"last full " + formatBackupTime(*b.LastFull)}
 	if b.Last != nil && !b.Last.Full {
-		second = append(second, "last incremental "+made(*b.Last))
+		schedule = append(schedule, "last incremental "+formatBackupTime(*b.Last))
 	}
 	if !b.Next.IsZero() {
-		second = append(second, "next "+clock(b.Next))
+		schedule = append(schedule, "next "+formatDateTime(b.Next))
 	}
-	out := []string{first, strings.Join(second, ", "), "last restore check " + b.CheckText()}
+	out := []string{period, strings.Join(schedule, ", "), "last restore check " + b.CheckText()}
 	if !b.NewTablespace.IsZero() {
 		out = append(out, "later times are not restorable until a backup has the new tablespace: one starts soon, or run pgha backup now")
 	}
@@ -179,7 +175,7 @@ func (b *Backups) Lines(now time.Time) []string {
 	return out
 }
 
-// OffText says in a line, while they are off, how there will be some.
+// OffText explains in one line how backups that are off will be enabled.
 func (b *Backups) OffText() string {
 	switch {
 	case b == nil || !b.Awaited:
@@ -190,7 +186,7 @@ func (b *Backups) OffText() string {
 	return "none yet: they begin by themselves, on the disks of two data nodes, as soon as both are there"
 }
 
-// CheckText says in a line what came of the last restore check.
+// CheckText summarizes the last restore check in one line.
 func (b *Backups) CheckText() string {
 	switch c := b.Check; {
 	case c == nil:
@@ -202,7 +198,7 @@ func (b *Backups) CheckText() string {
 	}
 }
 
-func made(b Backup) string {
+func formatBackupTime(b Backup) string {
 	return fmt.Sprintf("%s (%s)", TargetTime(b.RestorableFrom()), cmp.Or(b.Ended.Sub(b.Started).Round(time.Second), time.Second))
 }
 
@@ -211,7 +207,7 @@ func TargetTime(t time.Time) string {
 	return strings.TrimSuffix(t.Local().Format("2006-01-02 15:04:05-07:00"), ":00")
 }
 
-func clock(t time.Time) string { return t.Local().Format("2006-01-02 15:04") }
+func formatDateTime(t time.Time) string { return t.Local().Format("2006-01-02 15:04") }
 
 // ToDo returns the lines of [Backups.Conditions].
 func (b *Backups) ToDo(now time.Time) []string { return b.Conditions(now).Lines() }
@@ -258,8 +254,8 @@ func (b *Backups) Conditions(now time.Time) (out Conditions) {
 	return out
 }
 
-// Late is for how long there was no backup, if that is too long; else zero. One may take as
-// long as the last full one.
+// Late returns the time since the last backup if a backup is overdue, or zero. It allows for a running backup that takes as long
+// as the last full backup.
 func (b *Backups) Late(now time.Time) time.Duration {
 	last, limit := b.Since, BackupMaxAge
 	if b.Last != nil {
@@ -274,16 +270,16 @@ func (b *Backups) Late(now time.Time) time.Duration {
 	return 0
 }
 
-// ArchiveReport is how far a primary is with bringing its WAL to the store.
+// ArchiveReport describes the primary's WAL archiving progress.
 type ArchiveReport struct {
 	Waiting int       `json:"waiting"`
-	Since   time.Time `json:"since,omitzero"` // the oldest that waits was complete
-	Last    string    `json:"last,omitempty"` // the newest that is there
-	// Lasts is set when the disk fills with what waits: for how long it has room at this rate.
+	Since   time.Time `json:"since,omitzero"` // when the oldest pending file was completed
+	Last    string    `json:"last,omitempty"` // newest archived file
+	// Lasts estimates how long the free space will last. It is set while pending WAL fills the disk.
 	Lasts time.Duration `json:"lasts,omitempty"`
 }
 
-// With returns the backups as they are by what the primary has reported; nil: nothing.
+// With returns b updated with the primary's archive report, which may be nil.
 func (b *Backups) With(r *ArchiveReport, now time.Time) *Backups {
 	if b == nil || !b.On {
 		return b

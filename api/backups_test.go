@@ -40,8 +40,8 @@ func TestBackupsLines(t *testing.T) {
 	full := Backup{Full: true, Started: now.Add(-50 * time.Hour), Ended: now.Add(-49 * time.Hour)}
 	b := &Backups{On: true, Store: "file:///mnt/store", From: full.RestorableFrom(), LastFull: &full, Last: &full, Next: now.Add(14 * time.Hour)}
 	got := strings.Join(b.With(&ArchiveReport{}, now).Lines(now), "\n")
-	from := "2026-12-06 11:00:01" + zone(full.Ended)
-	want := "restorable to any time from " + from + " to 2026-12-08 11:59:00" + zone(now) + ", from file:///mnt/store\n" +
+	from := "2026-12-06 11:00:01" + zoneOffset(full.Ended)
+	want := "restorable to any time from " + from + " to 2026-12-08 11:59:00" + zoneOffset(now) + ", from file:///mnt/store\n" +
 		"last full " + from + " (1h0m0s), next 2026-12-09 02:00\n" +
 		"last restore check none yet: the first follows by itself"
 	if got != want {
@@ -52,7 +52,7 @@ func TestBackupsLines(t *testing.T) {
 	}
 }
 
-func zone(t time.Time) string { return strings.TrimSuffix(t.Format("-07:00"), ":00") }
+func zoneOffset(t time.Time) string { return strings.TrimSuffix(t.Format("-07:00"), ":00") }
 
 func TestRestorablePeriodEnd(t *testing.T) {
 	now := time.Date(2026, 12, 8, 12, 0, 0, 0, time.Local)
@@ -74,23 +74,22 @@ func TestRestorablePeriodEnd(t *testing.T) {
 	}
 }
 
-// What came of the last restore check is in one line, however much there is to say.
-func TestCheckText(t *testing.T) {
+func TestCheckTextIsOneLine(t *testing.T) {
 	c := RestoreCheck{Node: "n2", Started: time.Date(2026, 12, 6, 4, 10, 0, 0, time.Local), Size: 41 << 30, Duration: 11 * time.Minute, Read: 3 * time.Minute}
 	for want, change := range map[string]func(*RestoreCheck){
 		" on n2: whole, 41.0 GB in 11m0s; every table and index was read in 3m0s": func(*RestoreCheck) {},
 		" on n2: nothing was restored":                                            func(c *RestoreCheck) { c.FilesOnly = "there is no room" },
 		" on n2: FAILED (pgha backup check)":                                      func(c *RestoreCheck) { c.Problem = "heap orders: many\nlines" },
 	} {
-		of := c
-		change(&of)
-		if got := (&Backups{Check: &of}).CheckText(); !strings.HasPrefix(got, "2026-12-06 04:10:00"+zone(c.Started)+want) {
+		check := c
+		change(&check)
+		if got := (&Backups{Check: &check}).CheckText(); !strings.HasPrefix(got, "2026-12-06 04:10:00"+zoneOffset(c.Started)+want) {
 			t.Errorf("got  %s\nwant %s", got, want)
 		}
 	}
 }
 
-func TestWhole(t *testing.T) {
+func TestLastSuccessfulRestoreCheck(t *testing.T) {
 	now := time.Now()
 	var never *RestoreCheck
 	for _, tc := range []struct {
@@ -106,18 +105,18 @@ func TestWhole(t *testing.T) {
 	}
 }
 
-func TestLate(t *testing.T) {
+func TestBackupOverdue(t *testing.T) {
 	now := time.Now()
-	ended := func(ago, took time.Duration) *Backup {
-		return &Backup{Started: now.Add(-ago - took), Ended: now.Add(-ago)}
+	backupAt := func(ago, duration time.Duration) *Backup {
+		return &Backup{Started: now.Add(-ago - duration), Ended: now.Add(-ago)}
 	}
 	for name, c := range map[string]struct {
 		b    Backups
 		late bool
 	}{
-		"one a day":                  {Backups{Last: ended(25*time.Hour, 0)}, false},
-		"none today":                 {Backups{Last: ended(27*time.Hour, 0)}, true},
-		"a full one that takes long": {Backups{Last: ended(28*time.Hour, 0), LastFull: ended(170*time.Hour, 8*time.Hour)}, false},
+		"one a day":                  {Backups{Last: backupAt(25*time.Hour, 0)}, false},
+		"none today":                 {Backups{Last: backupAt(27*time.Hour, 0)}, true},
+		"a full one that takes long": {Backups{Last: backupAt(28*time.Hour, 0), LastFull: backupAt(170*time.Hour, 8*time.Hour)}, false},
 		"none since the first hour":  {Backups{Since: now.Add(-27 * time.Hour)}, true},
 	} {
 		if got := c.b.Late(now); got > 0 != c.late {

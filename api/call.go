@@ -12,13 +12,12 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// ErrAnswered is in an error of a peer that is there and has no answer.
+// ErrAnswered means that a peer was reachable but returned an error status without an error body.
 var ErrAnswered = errors.New("answered")
 
-// peerBody is the most that is read of a peer's answer, in bytes.
-const peerBody = 4 << 20
+const maxResponseBytes = 4 << 20
 
-// Call does one request with JSON both ways.
+// Call sends in as JSON and decodes the JSON response into out.
 func Call(ctx context.Context, c *http.Client, method, url string, in, out any) error {
 	req, err := newRequest(ctx, method, url, in)
 	if err != nil {
@@ -28,7 +27,7 @@ func Call(ctx context.Context, c *http.Client, method, url string, in, out any) 
 	return Do(c, req, out)
 }
 
-// newRequest makes a request with in as JSON, or without a body where in is nil.
+// newRequest builds a request with in as its JSON body, or without a body if in is nil.
 func newRequest(ctx context.Context, method, url string, in any) (*http.Request, error) {
 	var body io.Reader
 	if in != nil {
@@ -45,7 +44,7 @@ func newRequest(ctx context.Context, method, url string, in any) (*http.Request,
 	return req, nil
 }
 
-// Do sends a request and reads the answer as JSON into out, if that is not nil.
+// Do sends req and decodes the JSON response into out, unless out is nil.
 func Do(c *http.Client, req *http.Request, out any) error {
 	url := req.URL
 	resp, err := c.Do(req)
@@ -53,7 +52,7 @@ func Do(c *http.Client, req *http.Request, out any) error {
 		return err // net/http names the method and the address
 	}
 	defer func() { _ = resp.Body.Close() }()
-	data, err := io.ReadAll(io.LimitReader(resp.Body, peerBody))
+	data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err != nil {
 		return fmt.Errorf("read answer of %s: %w", url, err)
 	}

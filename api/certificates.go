@@ -18,7 +18,7 @@ import (
 type CertReport struct {
 	Role     pki.Role  `json:"role"`
 	NotAfter time.Time `json:"not_after"`
-	RenewAt  time.Time `json:"renew_at"` // when the node renews it by itself
+	RenewAt  time.Time `json:"renew_at"` // time of automatic renewal
 	Serial   string    `json:"serial"`
 	Issuer   string    `json:"issuer"` // fingerprint of the CA
 	Names    []string  `json:"names,omitempty"`
@@ -26,7 +26,7 @@ type CertReport struct {
 
 // CAReport describes a CA certificate.
 type CAReport struct {
-	Fingerprint string    `json:"fingerprint"` // the beginning of its SHA-256
+	Fingerprint string    `json:"fingerprint"` // prefix of its SHA-256
 	NotAfter    time.Time `json:"not_after"`
 }
 
@@ -34,33 +34,32 @@ type CAReport struct {
 func NewCertReport(role pki.Role, b pki.Bundle) CertReport {
 	c := CertReport{Role: role, NotAfter: b.Leaf.NotAfter, RenewAt: pki.RenewAt(b.Leaf), Serial: b.Leaf.SerialNumber.Text(16)}
 	for _, name := range b.Leaf.DNSNames {
-		if _, err := netip.ParseAddr(name); err != nil { // those stand there twice
+		if _, err := netip.ParseAddr(name); err != nil { // IP addresses are added below
 			c.Names = append(c.Names, name)
 		}
 	}
-	c.Issuer, _ = pki.Fingerprint(b.CAPEM) // the bundle was parsed: it is one
+	c.Issuer, _ = pki.Fingerprint(b.CAPEM) // cannot fail: the bundle was parsed
 	for _, ip := range b.Leaf.IPAddresses {
 		c.Names = append(c.Names, ip.String())
 	}
 	return c
 }
 
-// CertsReport are the certificates of a node.
+// CertsReport lists a node's certificates.
 type CertsReport struct {
 	Node      string       `json:"node"`
 	Reachable bool         `json:"reachable"`
-	Trusted   []CAReport   `json:"trusted_cas,omitempty"` // the one that signs first
+	Trusted   []CAReport   `json:"trusted_cas,omitempty"` // signing CA first
 	Certs     []CertReport `json:"certificates,omitempty"`
 }
 
-// Certificates returns the certificates of all members that answer.
+// Certificates returns the certificates of all reachable members.
 func (l *Local) Certificates(ctx context.Context) ([]CertsReport, error) {
 	var out []CertsReport
 	return out, l.Call(ctx, http.MethodGet, "/v1/certificates", nil, &out)
 }
 
-// AllCACerts returns the certificates of the CAs that this host trusts, PEM, and
-// what is to be said about them; "" for nothing.
+// AllCACerts returns the PEM certificates of the CAs that this host trusts and, during a CA rotation, a note for the operator.
 func AllCACerts(p config.Paths) (pem []byte, note string, err error) {
 	trust, err := pki.Dir{Path: p.PKI()}.Trust()
 	if errors.Is(err, fs.ErrNotExist) {
@@ -79,8 +78,8 @@ func AllCACerts(p config.Paths) (pem []byte, note string, err error) {
 	return trust, note, nil
 }
 
-// CertificatesOf reads a node's certificates and the CAs that it trusts from disk.
-// One that cannot be read is an error, for the node needs all.
+// CertificatesOf reads a node's certificates and trusted CAs from disk. Any unreadable certificate is an error, because the node
+// needs them all.
 func CertificatesOf(p config.Paths, role cluster.NodeRole) (certs []CertReport, trusted []CAReport, err error) {
 	dir := pki.Dir{Path: p.PKI()}
 	for _, r := range role.Roles() {

@@ -7,7 +7,7 @@ import (
 	"pgha/internal/pg/collation"
 )
 
-// Collation is an order of text that is on record in another version than a data node has.
+// Collation is a collation whose recorded version differs from the version on a data node.
 type Collation struct {
 	Database string `json:"database"`
 	collation.Order
@@ -15,26 +15,26 @@ type Collation struct {
 	Nodes map[string]string `json:"nodes"`
 }
 
-// Collations says how text is sorted in the databases.
+// Collations lists the collation version mismatches of all databases.
 type Collations struct {
 	Collations []Collation `json:"collations"`
-	// Silent are data nodes that have not answered, with the reason.
+	// Silent maps each unresponsive data node to its error.
 	Silent map[string]string `json:"silent,omitempty"`
 	ToDo   []string          `json:"to_do,omitempty"`
 }
 
-// CollationRequest asks for what is to be done about the order of text.
+// CollationRequest asks to repair collation version mismatches.
 type CollationRequest struct {
 	Database string `json:"database,omitempty"` // "" is all
 }
 
-// CollationResult is what was done about it.
+// CollationResult is the result of a [CollationRequest].
 type CollationResult struct {
-	Databases []string `json:"databases"` // whose versions are on record
-	Indexes   int      `json:"indexes"`   // that were made anew, by earlier runs too
+	Databases []string `json:"databases"` // databases whose versions were recorded
+	Indexes   int      `json:"indexes"`   // indexes rebuilt, including by earlier runs
 }
 
-// Collations compares the versions on record with those of all data nodes.
+// Collations compares the recorded collation versions with the versions on all data nodes.
 func (l *Local) Collations(ctx context.Context) (Collations, error) {
 	var out Collations
 	return out, l.Call(ctx, http.MethodGet, "/v1/collations", nil, &out)

@@ -9,34 +9,31 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// PathCredentials is where root on a data node asks for what lets people and
-// monitoring systems in.
+// PathCredentials is the endpoint for login and monitoring credentials. It requires root on a data node.
 const PathCredentials = "/v1/credentials/"
 
-// CredentialRequest asks for a secret; it is made if there is none.
+// CredentialRequest asks for a secret, which is created if missing.
 type CredentialRequest struct {
-	New bool   `json:"new,omitempty"` // replace the one that there is
-	By  string `json:"by,omitempty"`  // who asks, as the command line knows it
+	New bool   `json:"new,omitempty"` // replace the existing secret
+	By  string `json:"by,omitempty"`  // requester, as identified by the CLI
 }
 
-// CredentialAnswer shows a secret.
+// CredentialAnswer is the response to a [CredentialRequest].
 type CredentialAnswer struct {
-	User   string    `json:"user,omitempty"` // who logs in with it; "" for a token
+	User   string    `json:"user,omitempty"` // login name; "" for a token
 	Secret string    `json:"secret"`
 	MadeAt time.Time `json:"made_at"`
-	Made   bool      `json:"made"` // just now
+	Made   bool      `json:"made"` // created by this request
 }
 
-// Credential returns a secret that lets people or monitoring systems in. It is made
-// if there is none yet, or if a new one is asked for, which ends the former one. A
-// witness refuses: it knows none.
+// Credential returns a login or monitoring secret, creating it if missing. req.New replaces and revokes the existing secret. It
+// fails on a witness, which holds no such secrets.
 func (l *Local) Credential(ctx context.Context, kind cluster.CredentialKind, req CredentialRequest) (CredentialAnswer, error) {
 	var a CredentialAnswer
 	return a, l.Call(ctx, http.MethodPost, PathCredentials+url.PathEscape(string(kind)), req, &a)
 }
 
-// ScrapeToken returns the bearer token for /metrics on every node, and makes it if
-// there is none yet. A witness refuses.
+// ScrapeToken returns the bearer token for /metrics on every node, creating it if missing. It fails on a witness.
 func (l *Local) ScrapeToken(ctx context.Context) (string, error) {
 	a, err := l.Credential(ctx, cluster.CredentialScrape, CredentialRequest{})
 	return a.Secret, err

@@ -1,11 +1,7 @@
-// Package api is what a pgha daemon says and takes: requests, results, status,
-// reports and events, with the words in which people read them, and the clients that
-// ask for them. [Local] speaks to this host's daemon through its unix socket,
-// [Members] to those of the other nodes.
+// Package api defines the pgha daemon's requests, results, status, reports and events, their display formats, and the API
+// clients. [Local] calls this host's daemon over its Unix socket; [Members] calls the daemons of the other nodes.
 //
-// Daemons of two versions speak to each other during an upgrade, and programs of
-// other people read the JSON: a field may be added, and must not change.
+// Daemons of two versions communicate during an upgrade, and third-party programs read the JSON: fields may be added, but must not change.
 //
-// Whoever shows a cluster, or asks something of it, needs this package and config, and
-// not the daemon: it imports neither node nor embedded, which has etcd's server in it.
+// A client needs only this package and config. It imports neither node nor embedded, which contains the etcd server.
 package api

@@ -11,21 +11,21 @@ import (
 	"pgha/internal/model/config"
 )
 
-// PathExaminations is where a node has the members look at themselves.
+// PathExaminations is the endpoint that runs the members' self-checks.
 const PathExaminations = "/v1/doctor/nodes"
 
-// PathAlive is where a member answers with [AliveAnswer], and does nothing else.
+// PathAlive is the liveness endpoint. It only returns an [AliveAnswer].
 const PathAlive = "/v1/alive"
 
-// Vitals are what the daemon has in memory of its node and the cluster.
+// Vitals is the daemon's in-memory view of its node and the cluster.
 type Vitals struct {
-	Config   config.File      `json:"config"` // as the daemon has read it when it started
+	Config   config.File      `json:"config"` // as read at daemon startup
 	Members  []cluster.Member `json:"members"`
 	Settings cluster.Settings `json:"settings"`
 	JoinOpen bool             `json:"join_open"` // an unused join token is valid
 	Report   Report           `json:"report"`
-	Patroni  []string         `json:"patroni"` // the members that Patroni's keys name
-	Etcd     EtcdStatus       `json:"etcd"`    // zero while it does not run
+	Patroni  []string         `json:"patroni"` // members listed in Patroni's keys
+	Etcd     EtcdStatus       `json:"etcd"`    // zero while etcd is not running
 }
 
 // EtcdStatus is a member's own view of etcd, which can lag behind the leader's.
@@ -37,36 +37,35 @@ type EtcdStatus struct {
 	Members                       []EtcdMember
 	Alarms                        []string // "NOSPACE" (quota reached), "CORRUPT"
 	HasLeader, IsLeader           bool
-	Refused                       uint64 // connections and requests turned away since the start, for whose they were
-	Version                       string // of its server
+	Refused                       uint64 // unauthorized connections and requests since startup
+	Version                       string // server version
 	ClusterVersion                string // "" until decided
 }
 
 // EtcdMember is one member of the etcd cluster.
 type EtcdMember struct {
 	ID        uint64
-	Name      string // "" until the member has made itself known
+	Name      string // "" until Started
 	PeerURL   string
-	ClientURL string // "" on a witness, and until it has made itself known
+	ClientURL string // "" on a witness, and until Started
 	Learner   bool
-	Started   bool // has made itself known through the leader at least once
+	Started   bool // has published its attributes through the leader
 }
 
-// Examinations are what a look at all nodes has found.
+// Examinations holds the self-check results of the nodes.
 type Examinations struct {
 	Status  Status                 `json:"status"`
 	Members []cluster.Member       `json:"members"`
-	Nodes   map[string]Examination `json:"nodes"` // by name, of each that was asked
+	Nodes   map[string]Examination `json:"nodes"` // keyed by the name of each queried node
 }
 
-// Examination is what a node's own look at itself has found, or why there is none.
+// Examination is one node's self-check result or error.
 type Examination struct {
 	Facts json.RawMessage `json:"facts,omitempty"`
 	Error string          `json:"error,omitempty"`
 }
 
-// Examinations has the nodes with these names, or all that answer, look at
-// themselves.
+// Examinations runs the self-checks of the named nodes, or of all reachable nodes if names is empty.
 func (l *Local) Examinations(ctx context.Context, names ...string) (Examinations, error) {
 	path := PathExaminations
 	if len(names) > 0 {
@@ -76,7 +75,7 @@ func (l *Local) Examinations(ctx context.Context, names ...string) (Examinations
 	return e, l.Call(ctx, http.MethodGet, path, nil, &e)
 }
 
-// AliveAnswer tells a member that this one lives, and what its clock says.
+// AliveAnswer is the liveness response. It carries the member's current time.
 type AliveAnswer struct {
 	At time.Time `json:"at"`
 }

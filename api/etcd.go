@@ -7,37 +7,37 @@ import (
 	"net/http"
 )
 
-// PathBundle is where a node gives its part of a report out, to data nodes.
+// PathBundle is the endpoint that serves a node's part of a diagnostic report to data nodes.
 const PathBundle = "/v1/bundle"
 
-// PathEtcd is where a node shows what its etcd holds.
+// PathEtcd is the endpoint that returns an [EtcdView].
 const PathEtcd = "/v1/etcd"
 
-// PathMetrics is where a node is scraped.
+// PathMetrics is the Prometheus endpoint.
 const PathMetrics = "/metrics"
 
-// EtcdView is what etcd holds, without what is secret.
+// EtcdView is the content of etcd, with secrets omitted.
 type EtcdView struct {
 	Status EtcdStatus `json:"status"`
 	Keys   []EtcdKey  `json:"keys"`
 }
 
-// EtcdKey is a key of etcd.
+// EtcdKey describes one etcd key.
 type EtcdKey struct {
 	Key      string `json:"key"`
-	Revision int64  `json:"revision"` // of its last change
+	Revision int64  `json:"revision"` // modification revision
 	Lease    string `json:"lease,omitempty"`
-	Size     int    `json:"size"`            // of its value, in bytes
-	Value    string `json:"value,omitempty"` // unless it can hold a secret
+	Size     int    `json:"size"`            // value size in bytes
+	Value    string `json:"value,omitempty"` // omitted if it may hold a secret
 }
 
-// Etcd returns what etcd holds, as this node has it.
+// Etcd returns the content of this node's etcd member.
 func (l *Local) Etcd(ctx context.Context) (EtcdView, error) {
 	var v EtcdView
 	return v, l.Call(ctx, http.MethodGet, PathEtcd, nil, &v)
 }
 
-// Metrics returns the metrics of this node, as a scrape gets them.
+// Metrics returns this node's metrics in the scrape format.
 func (l *Local) Metrics(ctx context.Context) ([]byte, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "http://pgha"+PathMetrics, nil)
 	if err != nil {
@@ -47,7 +47,7 @@ func (l *Local) Metrics(ctx context.Context) ([]byte, error) {
 	if err != nil {
 		return nil, localError(err)
 	}
-	defer func() { _ = resp.Body.Close() }() // it was only read
+	defer func() { _ = resp.Body.Close() }()
 	data, err := io.ReadAll(io.LimitReader(resp.Body, 16<<20))
 	if err == nil && resp.StatusCode >= 300 {
 		err = fmt.Errorf("the daemon answered %s", resp.Status)

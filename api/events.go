@@ -11,18 +11,18 @@ import (
 	"time"
 )
 
-// ActorPgha is the actor of what pgha does by itself.
+// ActorPgha is the actor of pgha's automatic actions.
 const ActorPgha = "pgha"
 
-// EventKind says what an event is about.
+// EventKind is the category of an event.
 type EventKind string
 
 // Kinds of events.
 const (
-	EventRole       EventKind = "role"       // a PostgreSQL or the gate has changed its role
-	EventFault      EventKind = "fault"      // something is wrong, or right again
-	EventRestart    EventKind = "restart"    // a daemon, Patroni, HAProxy or PostgreSQL has started again
-	EventMembership EventKind = "membership" // nodes and voters came and went
+	EventRole       EventKind = "role"       // PostgreSQL or the gate changed its role
+	EventFault      EventKind = "fault"      // a fault appeared or cleared
+	EventRestart    EventKind = "restart"    // the daemon, Patroni, HAProxy or PostgreSQL restarted
+	EventMembership EventKind = "membership" // a node or voter was added or removed
 	EventConfig     EventKind = "config"
 	EventSecrets    EventKind = "secrets" // passwords and certificates
 	EventOperation  EventKind = "operation"
@@ -30,12 +30,12 @@ const (
 	EventRecovery   EventKind = "recovery"
 )
 
-// Event is something that happened to the cluster, in words.
+// Event is an entry in the cluster's event log.
 type Event struct {
 	At      time.Time `json:"at"`
-	Node    string    `json:"node"` // who tells
+	Node    string    `json:"node"` // reporting node
 	Kind    EventKind `json:"kind"`
-	Subject string    `json:"subject,omitempty"` // the node that it is about
+	Subject string    `json:"subject,omitempty"` // affected node
 	Actor   string    `json:"actor"`             // an operator, or pgha
 	Text    string    `json:"text"`
 	// Code is set if a condition began or changed, and also Resolved if it ended.
@@ -43,9 +43,9 @@ type Event struct {
 	Resolved bool `json:"resolved,omitempty"`
 }
 
-// Events hands the events since a time to each, the oldest first; with follow
-// those to come too, until ctx ends or the daemon does. limit 0 means all.
-func (l *Local) Events(ctx context.Context, since time.Time, limit int, follow bool, each func(Event)) error {
+// Events calls onEvent for each event since the given time, oldest first. A limit of 0 means all. With follow it also streams new
+// events until ctx is done or the daemon stops.
+func (l *Local) Events(ctx context.Context, since time.Time, limit int, follow bool, onEvent func(Event)) error {
 	path := "/v1/events?limit=" + strconv.Itoa(limit)
 	if !since.IsZero() {
 		path += "&since=" + since.UTC().Format(time.RFC3339Nano)
@@ -58,32 +58,30 @@ func (l *Local) Events(ctx context.Context, since time.Time, limit int, follow b
 		if err := json.Unmarshal(line, &e); err != nil {
 			return false, fmt.Errorf("decode event: %w", err)
 		}
-		each(e)
+		onEvent(e)
 		return false, nil
 	})
 	switch {
 	case errors.Is(ctx.Err(), context.DeadlineExceeded):
 		return context.Cause(ctx)
 	case ctx.Err() != nil:
-		return nil // the operator has seen enough
+		return nil // canceled by the operator
 	}
 	return err
 }
 
 const (
-	// eventsEvery is how often a daemon that has gone away is asked again.
-	eventsEvery = time.Second
-	// eventsAgain is how far before the last event it is asked for them: another node may
-	// store one late.
-	eventsAgain = time.Minute
+	eventsRetryInterval = time.Second
+	// eventsOverlap is how far before the last event a stream resumes, because another node may store an event late.
+	eventsOverlap = time.Minute
 )
 
-// FollowEvents hands each event since a time to show, at most limit of the past, and those
-// to come, until ctx ends. Each time when the daemon goes away, as for an upgrade, or does
-// not answer, away is told why; it is asked again unless away returns an error.
+// FollowEvents calls show for at most limit past events since the given time, then for new events until ctx is done. Whenever the
+// daemon disconnects (as during an upgrade) or does not respond, it passes the cause to onDisconnect, and reconnects unless that
+// returns an error.
 func FollowEvents(ctx context.Context, daemon interface {
-	Events(ctx context.Context, since time.Time, limit int, follow bool, each func(Event)) error
-}, since time.Time, limit int, show func(Event), away func(error) error,
+	Events(ctx context.Context, since time.Time, limit int, follow bool, onEvent func(Event)) error
+}, since time.Time, limit int, show func(Event), onDisconnect func(error) error,
 ) error {
 	type key struct {
 		at   int64
@@ -96,10 +94,10 @@ func FollowEvents(ctx context.Context, daemon interface {
 			if shown[k] {
 				return
 			}
-			if again := e.At.Add(-eventsAgain); len(shown) == 0 {
-				since, limit = e.At, 0 // what is older was not asked for
-			} else if again.After(since) {
-				since = again
+			if resumeAt := e.At.Add(-eventsOverlap); len(shown) == 0 {
+				since, limit = e.At, 0 // older events were not requested
+			} else if resumeAt.After(since) {
+				since = resumeAt
 			}
 			shown[k] = true
 			show(e)
@@ -107,14 +105,14 @@ func FollowEvents(ctx context.Context, daemon interface {
 		if ctx.Err() != nil {
 			return nil
 		}
-		if err := away(err); err != nil {
+		if err := onDisconnect(err); err != nil {
 			return err
 		}
 		maps.DeleteFunc(shown, func(k key, _ bool) bool { return k.at < since.UnixNano() })
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(eventsEvery):
+		case <-time.After(eventsRetryInterval):
 		}
 	}
 }

@@ -9,38 +9,37 @@ import (
 	"pgha/internal/model/config"
 )
 
-// PathFirewall is where a node tells of its firewall.
+// PathFirewall is the endpoint for the firewall state.
 const PathFirewall = "/v1/firewall"
 
-// ConfirmWithin is for how long a change is tried if nobody says otherwise.
+// ConfirmWithin is the default time allowed to confirm a trial change.
 const ConfirmWithin = time.Minute
 
-// FirewallRequest asks for a change of the firewalls.
+// FirewallRequest asks for a firewall change.
 type FirewallRequest struct {
-	Node   string   `json:"node,omitempty"` // whose own settings change; "" = the cluster's
-	Mode   string   `json:"mode,omitempty"` // "" = as it is
+	Node   string   `json:"node,omitempty"` // "" = cluster-wide settings
+	Mode   string   `json:"mode,omitempty"` // "" = unchanged
 	Log    string   `json:"log,omitempty"`
-	Allow  []string `json:"allow,omitempty"` // rules without their first word, or with it
+	Allow  []string `json:"allow,omitempty"` // rules; the leading keyword is optional
 	Deny   []string `json:"deny,omitempty"`
 	Remove []string `json:"remove,omitempty"` // rules as they are shown
-	// Managers replaces the managers' networks; an empty list, unlike none, takes
-	// all away.
+	// Managers replaces the management networks. An empty list removes all; nil leaves them unchanged.
 	Managers []string `json:"managers"`
 
 	Within  time.Duration `json:"within,omitempty"`  // nanoseconds; 0 = ConfirmWithin
-	Session string        `json:"session,omitempty"` // SSH session of the command line, as SSHConnection gives it
+	Session string        `json:"session,omitempty"` // the CLI's SSH session, from SSHConnection
 	Force   bool          `json:"force,omitempty"`
 }
 
-// FirewallPlan is what a request would change.
+// FirewallPlan previews a [FirewallRequest].
 type FirewallPlan struct {
 	Diff   []config.Diff     `json:"diff"`
 	Nodes  []FirewallVerdict `json:"nodes"`
-	Silent []string          `json:"silent,omitempty"` // nodes that do not answer
-	Try    bool              `json:"try"`              // it is tried, and has to be confirmed
+	Silent []string          `json:"silent,omitempty"` // unresponsive nodes
+	Try    bool              `json:"try"`              // applied on trial; needs confirmation
 }
 
-// Plan tells it in words.
+// Plan returns the human-readable form of p.
 func (p FirewallPlan) Plan() Plan {
 	out := Plan{Title: "Change the firewall", Steps: config.Lines(p.Diff)}
 	for _, v := range p.Nodes {
@@ -54,51 +53,50 @@ func (p FirewallPlan) Plan() Plan {
 	return out
 }
 
-// FirewallVerdict is what a node makes of a change.
+// FirewallVerdict is one node's evaluation of a change.
 type FirewallVerdict struct {
 	Node    string         `json:"node"`
 	Action  FirewallAction `json:"action,omitempty"` // "apply", "try", or "" for nothing to do
 	Refusal *cluster.Error `json:"refusal,omitempty"`
 	Notes   []string       `json:"notes,omitempty"`
-	// Rules are the lines of its ruleset that come and go.
+	// Rules lists the added and removed ruleset lines.
 	Rules []string `json:"rules,omitempty"`
 }
 
-// FirewallResult is what a change came to.
+// FirewallResult is the result of a [FirewallRequest].
 type FirewallResult struct {
 	FirewallPlan
-	Change int64     `json:"change,omitempty"` // its number; 0 when nothing has changed, or it is on trial
-	Until  time.Time `json:"until,omitzero"`   // on trial: when it is taken back
+	Change int64     `json:"change,omitempty"` // change number; 0 if unchanged or on trial
+	Until  time.Time `json:"until,omitzero"`   // when an unconfirmed trial is reverted
 }
 
-// FirewallEnd confirms a change that is on trial, or takes it back.
+// FirewallEnd confirms or reverts a trial change.
 type FirewallEnd struct {
 	Session string `json:"session,omitempty"`
 	Force   bool   `json:"force,omitempty"`
 }
 
-// FirewallAction is what a node does with changed settings of its firewall.
+// FirewallAction is a node's response to changed firewall settings.
 type FirewallAction string
 
-// What a node does with changed settings.
+// Firewall actions.
 const (
-	FirewallNone  FirewallAction = ""      // they change nothing here
-	FirewallApply FirewallAction = "apply" // at once: nobody can be shut out
-	FirewallTry   FirewallAction = "try"   // until it is confirmed, or back
+	FirewallNone  FirewallAction = ""      // no effect on this node
+	FirewallApply FirewallAction = "apply" // apply immediately: no risk of a lockout
+	FirewallTry   FirewallAction = "try"   // apply, and revert unless confirmed
 )
 
-// FirewallState is a node's firewall as it is now.
+// FirewallState is the current state of a node's firewall.
 type FirewallState struct {
 	Node string `json:"node"`
-	// Settings are those that hold on this node; those on trial, while there are.
+	// Settings are the settings in effect on this node, including a trial change.
 	Settings cluster.Firewall `json:"settings"`
-	File     string           `json:"file,omitempty"` // the mode of its pgha.yml, which goes first
-	Rules    []string         `json:"rules"`          // in words
-	Ruleset  string           `json:"ruleset"`        // as nft reads it
+	File     string           `json:"file,omitempty"` // mode set in pgha.yml, which takes precedence
+	Rules    []string         `json:"rules"`          // human-readable
+	Ruleset  string           `json:"ruleset"`        // in nft syntax
 	Counters []FirewallCount  `json:"counters"`
 	InSync   bool             `json:"in_sync"` // the kernel holds the ruleset
-	// Written says how often the table was written since the daemon has started, by
-	// why: "start", "policy", "drift".
+	// Written counts the table writes since daemon startup, by cause: "start", "policy" or "drift".
 	Written  map[string]uint64   `json:"written"`
 	SSH      []uint16            `json:"ssh"` // sshd's ports
 	Others   []OtherFirewall     `json:"others,omitempty"`
@@ -107,18 +105,18 @@ type FirewallState struct {
 	Problems []string            `json:"problems,omitempty"`
 }
 
-// FirewallCount is what a rule has matched.
+// FirewallCount holds the match counters of a rule.
 type FirewallCount struct {
 	Rule    string `json:"rule"`
 	Packets uint64 `json:"packets"`
 	Bytes   uint64 `json:"bytes"`
 }
 
-// OtherFirewall is another program that filters on the host.
+// OtherFirewall is another packet filter on the host.
 type OtherFirewall struct {
 	Name   string   `json:"name"`
 	What   string   `json:"what"`
-	Blocks []uint16 `json:"blocks,omitempty"` // ports of ours that it keeps shut
+	Blocks []uint16 `json:"blocks,omitempty"` // pgha ports that it blocks
 	Advice string   `json:"advice,omitempty"`
 }
 
@@ -128,12 +126,12 @@ type FirewallTrialState struct {
 	Actor string        `json:"actor"`
 	What  []string      `json:"what"`
 	Left  time.Duration `json:"left"` // nanoseconds
-	Here  bool          `json:"here"` // this node tries it
-	// LoggedIn says that somebody was seen to come in anew by SSH since it began.
+	Here  bool          `json:"here"` // the trial applies to this node
+	// LoggedIn is set if a new SSH login was seen since the trial began.
 	LoggedIn bool `json:"logged_in,omitempty"`
 }
 
-// FirewallView is the firewalls of all nodes.
+// FirewallView holds the firewall state of all nodes.
 type FirewallView struct {
 	Nodes  []FirewallState `json:"nodes"`
 	Silent []string        `json:"silent,omitempty"` // nodes that did not answer
@@ -145,7 +143,7 @@ func (l *Local) Firewall(ctx context.Context) (FirewallView, error) {
 	return v, l.Call(ctx, http.MethodGet, PathFirewall, nil, &v)
 }
 
-// PlanFirewall says what a request would change, and changes nothing.
+// PlanFirewall previews req without applying it.
 func (l *Local) PlanFirewall(ctx context.Context, req FirewallRequest) (FirewallPlan, error) {
 	var p FirewallPlan
 	return p, l.Call(ctx, http.MethodPost, PathFirewall+"/plan", req, &p)

@@ -6,32 +6,28 @@ import (
 	"time"
 )
 
-// PathHistory is where a node has its last hour's samples.
+// PathHistory is the endpoint for a node's samples of the last hour.
 const PathHistory = "/v1/history"
 
-// Sample is how a node was doing at one moment: a point of each chart. What is not
-// known, or not there on such a node, is -1. A gap in the times is one in which the
-// daemon did not run.
+// Sample holds one point of each of a node's charts. Unknown or inapplicable values are -1. A gap between samples means that the
+// daemon was not running.
 type Sample struct {
 	At time.Time `json:"at"`
 	// Role is primary or replica, or "" while PostgreSQL does not answer, and on a
 	// witness.
 	Role string `json:"role"`
-	// Commits are those of applications in a second, on average since the sample
-	// before. A replica has some too: reading ends in a commit.
+	// Commits is the average number of application commits per second since the previous sample. Read-only transactions count, so
+	// replicas have commits too.
 	Commits float64 `json:"commits"`
-	// Active is how many clients' sessions were at work.
+	// Active is the number of active client sessions.
 	Active int `json:"active"`
-	// LagBytes is how far a replica is behind the primary; on a primary, how far the
-	// replica that streams and is furthest behind is, or -1 if none streams.
+	// LagBytes is a replica's replication lag. On a primary it is the largest lag of any streaming replica, or -1 if none is streaming.
 	LagBytes int64 `json:"lag_bytes"`
-	// BeatMS is how long the gate's last commit in etcd has taken, in milliseconds, on
-	// the gate's owner.
+	// BeatMS is the latency of the last lease renewal in etcd, in milliseconds. Only the gate owner has it.
 	BeatMS float64 `json:"beat_ms"`
 }
 
-// History returns the samples of this host's last hour: one in 5 seconds, oldest
-// first. They begin with the daemon.
+// History returns this host's samples of the last hour, 5 seconds apart and oldest first. They do not survive a daemon restart.
 func (l *Local) History(ctx context.Context) ([]Sample, error) {
 	var s []Sample
 	return s, l.Call(ctx, http.MethodGet, PathHistory, nil, &s)

@@ -11,10 +11,10 @@ import (
 	"pgha/internal/model/config"
 )
 
-// ErrNotRunning says that the daemon does not answer on this host.
+// ErrNotRunning means that this host's daemon is not listening.
 var ErrNotRunning = errors.New("the daemon is not running on this host")
 
-// Local speaks to this host's daemon through its unix socket.
+// Local is a client for this host's daemon, reached over its Unix socket.
 type Local struct{ http *http.Client }
 
 // NewLocal returns a client; it does not connect yet.
@@ -26,7 +26,7 @@ func NewLocal(p config.Paths) *Local {
 	return &Local{http: &http.Client{Transport: &http.Transport{DialContext: dial, DisableKeepAlives: true}}}
 }
 
-// Call does one request for which there is no method.
+// Call sends a request to an endpoint that has no dedicated method.
 func (l *Local) Call(ctx context.Context, method, path string, in, out any) error {
 	return localError(Call(ctx, l.http, method, "http://pgha"+path, in, out))
 }
@@ -37,7 +37,7 @@ func (l *Local) Status(ctx context.Context) (Status, error) {
 	return s, l.Call(ctx, http.MethodGet, "/v1/status", nil, &s)
 }
 
-// CreateToken makes a join token.
+// CreateToken creates a join token.
 func (l *Local) CreateToken(ctx context.Context, req TokenRequest) (TokenAnswer, error) {
 	var a TokenAnswer
 	return a, l.Call(ctx, http.MethodPost, "/v1/tokens", req, &a)
@@ -49,7 +49,7 @@ func (l *Local) Tokens(ctx context.Context) ([]cluster.TokenInfo, error) {
 	return t, l.Call(ctx, http.MethodGet, "/v1/tokens", nil, &t)
 }
 
-// RevokeToken makes a token useless.
+// RevokeToken revokes a join token.
 func (l *Local) RevokeToken(ctx context.Context, id string) error {
 	return l.Call(ctx, http.MethodDelete, "/v1/tokens/"+url.PathEscape(id), nil, nil)
 }

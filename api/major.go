@@ -7,56 +7,54 @@ import (
 
 // MajorRequest asks for another major version of PostgreSQL on all data nodes.
 type MajorRequest struct {
-	// To is the version; 0 with Back and Finish.
+	// To is the target version; 0 with Back and Finish.
 	To int `json:"to,omitempty"`
-	// Check tries all of it, and interrupts nobody.
+	// Check rehearses the upgrade without interrupting clients.
 	Check bool `json:"check,omitempty"`
-	// Back goes back to the version before.
+	// Back rolls back to the previous version.
 	Back bool `json:"back,omitempty"`
-	// Discard, with Back, deletes what was written to the new version, where there is no room
-	// to keep it.
+	// Discard, with Back, deletes the data written under the new version, for when there is no space to keep it.
 	Discard bool `json:"discard,omitempty"`
-	// Finish removes the data and the packages of the version before.
+	// Finish deletes the previous version's data and packages.
 	Finish bool `json:"finish,omitempty"`
 }
 
-// MajorResult is what came of it.
+// MajorResult is the result of a [MajorRequest].
 type MajorResult struct {
 	From int `json:"from"`
 	To   int `json:"to"`
-	// Again says that it goes on once this host's daemon has started anew: ask once more.
+	// Again is set if the caller must repeat the request after this host's daemon has restarted.
 	Again bool `json:"again,omitempty"`
-	// Pause is for how long nobody could write; after a check, for how long about.
+	// Pause is the write downtime, or its estimate after a check.
 	Pause time.Duration `json:"pause,omitempty"` // nanoseconds
-	// Remarks are what the operator has to know, and need not do anything about now.
+	// Remarks are notes for the operator that need no immediate action.
 	Remarks []string `json:"remarks,omitempty"`
 }
 
-// MajorUpgrade is the way of the cluster to another major version of PostgreSQL, as status
-// tells it.
+// MajorUpgrade is the status of a PostgreSQL major version upgrade.
 type MajorUpgrade struct {
 	From  int       `json:"from"`
 	To    int       `json:"to"`
 	Phase string    `json:"phase"`
 	Since time.Time `json:"since"`
-	Node  string    `json:"node"` // whose data is taken over
-	// Keeper has the data of the version before, as the way back.
+	Node  string    `json:"node"` // node whose data is upgraded
+	// Keeper is the node that retains the previous version's data for a rollback.
 	Keeper string `json:"keeper"`
-	// Cut is when the version before was stopped: the way back leads there.
+	// Cut is when the previous version was stopped. A rollback returns to that time.
 	Cut time.Time `json:"cut,omitzero"`
-	// Serves says that clients are served.
+	// Serves is set while clients are served.
 	Serves bool `json:"serves"`
-	// Back says that it is the way back.
+	// Back is set during a rollback.
 	Back bool `json:"back,omitempty"`
-	// Done says that all nodes run the new version, and that there is a way back.
+	// Done is set when all nodes run the new version and a rollback is still possible.
 	Done bool `json:"done,omitempty"`
-	// GoOn is the command that goes on with it if it was cut off.
+	// GoOn is the command that resumes an interrupted upgrade.
 	GoOn string `json:"go_on"`
 }
 
-// String names it in the middle of a sentence.
+// String describes the upgrade as a noun phrase.
 func (u MajorUpgrade) String() string {
-	if u.To == 0 { // it came back from a backup or a snapshot
+	if u.To == 0 { // restored from a backup or a snapshot
 		return fmt.Sprintf("the return to PostgreSQL %d", u.From)
 	}
 	if u.Back {

@@ -17,19 +17,19 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// connectTimeout bounds a connection to a member: a host that is gone answers nothing.
+// connectTimeout bounds dialing a member, because a dead host never responds.
 const connectTimeout = 1500 * time.Millisecond
 
-// Members speaks to the members of this host's cluster as its node, by what is on
-// disk: also while the daemon is down.
+// Members is a client for the cluster's members that authenticates as this host's node. It uses only on-disk state, so it works
+// while the daemon is down.
 type Members struct {
 	Self string
-	All  []cluster.Member // with this host's own
+	All  []cluster.Member // including this node
 
 	client *http.Client
 }
 
-// OpenMembers reads who they are. It needs root, for the node's key.
+// OpenMembers returns a client for the member list on disk. It needs root to read the node's key.
 func OpenMembers(p config.Paths) (*Members, error) {
 	state, cfg, err := config.LoadNode(p)
 	if err != nil {
@@ -52,12 +52,12 @@ func OpenMembers(p config.Paths) (*Members, error) {
 	}}), nil
 }
 
-// NewMembers speaks to these members by a client that they know as self.
+// NewMembers returns a client for the given members. client must authenticate as self.
 func NewMembers(self string, all []cluster.Member, client *http.Client) *Members {
 	return &Members{Self: self, All: all, client: client}
 }
 
-// Names are the members' names, this host's first.
+// Names returns the member names, this node first.
 func (m *Members) Names() []string {
 	names := []string{m.Self}
 	for _, x := range m.All {
@@ -68,13 +68,12 @@ func (m *Members) Names() []string {
 	return names
 }
 
-// Witness says whether the member with this name is one.
+// Witness reports whether the named member is a witness.
 func (m *Members) Witness(name string) bool {
 	return slices.ContainsFunc(m.All, func(x cluster.Member) bool { return x.Name == name && x.Role == cluster.RoleWitness })
 }
 
-// Get asks a member's API for what lies at path. The caller closes the answer. An
-// error that the member has answered is a [cluster.Error].
+// Get requests path from the named member. The caller must close the body. An error returned by the member is a [cluster.Error].
 func (m *Members) Get(ctx context.Context, name, path string) (io.ReadCloser, error) {
 	i := slices.IndexFunc(m.All, func(x cluster.Member) bool { return x.Name == name })
 	if i < 0 {
@@ -87,14 +86,14 @@ func (m *Members) Get(ctx context.Context, name, path string) (io.ReadCloser, er
 	resp, err := m.client.Do(req)
 	if err != nil {
 		if u := (*url.Error)(nil); errors.As(err, &u) {
-			err = u.Err // without the address, which says nothing to people
+			err = u.Err // omit the URL, which does not help the operator
 		}
 		return nil, fmt.Errorf("pgha there does not answer: %w", err)
 	}
 	if resp.StatusCode < 300 {
 		return resp.Body, nil
 	}
-	data, err := io.ReadAll(io.LimitReader(resp.Body, peerBody))
+	data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err = errors.Join(err, resp.Body.Close()); err != nil {
 		return nil, fmt.Errorf("read answer: %w", err)
 	}

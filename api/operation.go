@@ -12,43 +12,40 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// OperationLine is a line of the answer to a running operation: a step, or the
-// end with its result or its error.
+// OperationLine is one line of an operation's response stream: a step, or the final result or error.
 type OperationLine struct {
 	Step   string          `json:"step,omitempty"`
 	Done   bool            `json:"done,omitempty"`
 	Result json.RawMessage `json:"result,omitempty"`
 	Error  *cluster.Error  `json:"error,omitempty"`
-	// Left says what state an operation that did not succeed has left.
+	// Left describes the state left by a failed operation.
 	Left string `json:"left,omitempty"`
 }
 
 // OperationRequest asks for an operation.
 type OperationRequest struct {
-	ID      string          `json:"id"`                // to cancel it by; any text
-	Actor   string          `json:"actor"`             // who asks, as the command line knows it
+	ID      string          `json:"id"`                // any text; used for cancellation
+	Actor   string          `json:"actor"`             // requester, as identified by the CLI
 	Timeout time.Duration   `json:"timeout,omitempty"` // nanoseconds; 0 = the default of an hour
 	Request json.RawMessage `json:"request,omitempty"`
-	// DryRun asks for the [Plan] alone, as the result: nothing is changed.
+	// DryRun returns the [Plan] as the result and changes nothing.
 	DryRun bool `json:"dry_run,omitempty"`
 }
 
-// Operate has the daemon run an operation and calls step for each of its steps.
-// result, a pointer or nil, takes what it returns. When ctx ends the operation is
-// asked to end, and what state it has left comes with the error, which is a
-// [OperationError].
+// Operate runs an operation in the daemon, calls step for each step, and decodes the outcome into result, a pointer or nil. When
+// ctx is done the operation is canceled, and an [OperationError] describes the state that it left.
 func (l *Local) Operate(ctx context.Context, kind string, req OperationRequest, result any, step func(string)) error {
-	run, end := context.WithCancel(context.WithoutCancel(ctx))
-	defer end()
+	streamCtx, cancelStream := context.WithCancel(context.WithoutCancel(ctx))
+	defer cancelStream()
 	stop := context.AfterFunc(ctx, func() {
-		late, cancel := context.WithTimeout(run, 2*time.Second)
+		abortCtx, cancel := context.WithTimeout(streamCtx, 2*time.Second)
 		defer cancel()
-		if l.Call(late, http.MethodDelete, "/v1/operations/"+req.ID, nil, nil) != nil {
-			end()
+		if l.Call(abortCtx, http.MethodDelete, "/v1/operations/"+req.ID, nil, nil) != nil {
+			cancelStream()
 		}
 	})
 	defer stop()
-	last, err := l.stream(run, http.MethodPost, "/v1/operations/"+kind, req, func(line json.RawMessage) (bool, error) {
+	last, err := l.stream(streamCtx, http.MethodPost, "/v1/operations/"+kind, req, func(line json.RawMessage) (bool, error) {
 		var o OperationLine
 		if err := json.Unmarshal(line, &o); err != nil {
 			return false, fmt.Errorf("decode step: %w", err)
@@ -77,13 +74,13 @@ func (l *Local) Operate(ctx context.Context, kind string, req OperationRequest, 
 	return nil
 }
 
-// ErrWentAway says that how an operation has ended is not known.
+// ErrWentAway means that the daemon disconnected and the operation's outcome is unknown.
 var ErrWentAway = errors.New("the daemon went away before the operation ended")
 
-// OperationError is why an operation failed, with the state that it has left.
+// OperationError holds the cause of a failed operation and the state that it left.
 type OperationError struct {
 	Err  error
-	Left string // "" when nothing was begun
+	Left string // "" if the operation never started
 }
 
 // Error implements error.

@@ -5,32 +5,30 @@ import (
 	"net/http"
 )
 
-// PackageVersion is a package of a node: which version runs, which is on disk,
-// and which apt has.
+// PackageVersion holds the running, installed and available (apt) versions of a component.
 type PackageVersion struct {
 	Part      string `json:"part"`
-	Package   string `json:"package,omitempty"` // "" where it does not come from one
+	Package   string `json:"package,omitempty"` // "" if not installed from a package
 	Running   string `json:"running,omitempty"`
 	Installed string `json:"installed,omitempty"`
 	Available string `json:"available,omitempty"`
-	// Pending says why what runs is not what is on disk.
+	// Pending explains how the running component differs from the files on disk.
 	Pending string `json:"pending,omitempty"`
 }
 
-// PackagesReport are the packages of a node.
+// PackagesReport lists a node's packages.
 type PackagesReport struct {
 	Node     string           `json:"node"`
-	Major    int              `json:"major"` // of its PostgreSQL
+	Major    int              `json:"major"` // PostgreSQL major version
 	Packages []PackageVersion `json:"packages"`
 }
 
-// PackagesResult is the packages of all data nodes.
+// PackagesResult lists the packages of all data nodes.
 type PackagesResult struct {
 	Nodes []PackagesReport `json:"nodes"`
 }
 
-// Packages returns the packages of all data nodes: which version runs, is
-// installed, and could be. It fails if one of the nodes does not answer.
+// Packages returns the package versions of all data nodes. It fails if any of them does not respond.
 func (l *Local) Packages(ctx context.Context) (PackagesResult, error) {
 	var p PackagesResult
 	return p, l.Call(ctx, http.MethodGet, "/v1/packages", nil, &p)

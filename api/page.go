@@ -6,36 +6,34 @@ import (
 	"time"
 )
 
-// PathPageLink is where root on a node asks for a link to its page.
+// PathPageLink is the root-only endpoint that creates a login link to the node's web page.
 const PathPageLink = "/v1/page/link"
 
-// Caller is a person, or a program of his, who has shown who he is. He may see what
-// pgha shows. With the password alone he may change nothing: it is known to a witness
-// on which he has typed it, and root there is not root on a data node.
+// Caller is an authenticated user or program. The password alone grants read-only access: a witness learns it when a user logs in
+// there, and root on a witness must not gain root's rights on a data node.
 type Caller struct {
 	Name  string `json:"name"`
-	Admin bool   `json:"admin"` // always so today: there is one kind of person
-	// Operator has shown that he is root on a data node, by the operator's certificate
-	// or a link of pgha page: he may also have the daemon do something.
+	Admin bool   `json:"admin"` // always true: there is only one kind of user
+	// Operator is set if the caller proved root access to a data node, with the operator certificate or a link from pgha page. An
+	// operator may also run operations.
 	Operator bool `json:"operator,omitempty"`
 }
 
-// SessionCookie holds the token of a session in a browser. It begins with
-// what makes browsers take it from this host over TLS alone.
+// SessionCookie names the browser's session cookie. The __Host- prefix restricts it to this host and to TLS.
 const SessionCookie = "__Host-pgha"
 
-// PagePath is below which the page has all that it needs beside "/".
+// PagePath is the prefix of all the web page's paths except "/".
 const PagePath = "/page/"
 
-// PageEnter is where the page takes the key of a link, as ?key=….
+// PageEnter is the path that redeems a login link, given as ?key=….
 const PageEnter = PagePath + "enter"
 
 // PageLinkRequest asks for a link to this node's page.
 type PageLinkRequest struct {
-	By string `json:"by"` // who asks, as the command line knows it
+	By string `json:"by"` // requester, as identified by the CLI
 }
 
-// PageLink opens this node's page as the one who asked for it, once.
+// PageLink is a single-use link that logs its requester in to this node's page.
 type PageLink struct {
 	URL  string    `json:"url"`
 	Ends time.Time `json:"ends"`
@@ -43,7 +41,7 @@ type PageLink struct {
 
 // PageLink returns a link that opens the page of this node without a password. A
 // witness refuses.
-func (l *Local) PageLink(ctx context.Context, by string) (PageLink, error) {
+func (l *Local) PageLink(ctx context.Context, actor string) (PageLink, error) {
 	var p PageLink
-	return p, l.Call(ctx, http.MethodPost, PathPageLink, PageLinkRequest{By: by}, &p)
+	return p, l.Call(ctx, http.MethodPost, PathPageLink, PageLinkRequest{By: actor}, &p)
 }

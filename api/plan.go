@@ -5,16 +5,15 @@ import (
 	"slices"
 )
 
-// Plan says in words what an operation would do. The command line, the page and the live
-// view show the same.
+// Plan is the human-readable preview of an operation. The CLI, the web page and the live view all show it.
 type Plan struct {
 	Title   string   `json:"title"`             // in one line, without a full stop
-	Steps   []string `json:"steps"`             // whole sentences; none: there is nothing to do
-	Clients string   `json:"clients,omitempty"` // what they notice; "" = nothing
-	Warning string   `json:"warning,omitempty"` // why to think twice
+	Steps   []string `json:"steps"`             // full sentences; empty if there is nothing to do
+	Clients string   `json:"clients,omitempty"` // impact on clients; "" = none
+	Warning string   `json:"warning,omitempty"` // risk to consider
 }
 
-// Lines are all that stands below the title.
+// Lines returns the lines below the title.
 func (p Plan) Lines() []string {
 	out := slices.Clone(p.Steps)
 	if len(out) == 0 {
@@ -29,7 +28,7 @@ func (p Plan) Lines() []string {
 	return out
 }
 
-// String shows it in lines.
+// String formats the title and the indented lines.
 func (p Plan) String() string {
 	out := Printable(p.Title) + ":\n"
 	for _, line := range p.Lines() {
@@ -38,10 +37,9 @@ func (p Plan) String() string {
 	return out
 }
 
-// handOverClients is what a planned change of the primary means to clients.
-const handOverClients = "Open transactions have a few seconds to finish; then sessions end, and clients connect again. New connections wait meanwhile, for about a second."
+const switchoverClientImpact = "Open transactions have a few seconds to finish; then sessions end, and clients connect again. New connections wait meanwhile, for about a second."
 
-// SwitchoverPlan hands the primary over.
+// SwitchoverPlan returns the plan for a switchover.
 func SwitchoverPlan(from, to string) Plan {
 	return Plan{
 		Title: fmt.Sprintf("Hand the primary over from %s to %s", from, to),
@@ -50,43 +48,43 @@ func SwitchoverPlan(from, to string) Plan {
 			fmt.Sprintf("%s has every acknowledged commit, and takes over.", to),
 			fmt.Sprintf("%s comes back as its replica.", from),
 		},
-		Clients: handOverClients,
+		Clients: switchoverClientImpact,
 	}
 }
 
-// ReloadPlan has a node, or with "" all data nodes, read their configuration.
+// ReloadPlan returns the plan for a configuration reload on node, or on all data nodes if node is empty.
 func ReloadPlan(node string) Plan {
-	where := "each data node"
+	target := "each data node"
 	if node != "" {
-		where = node
+		target = node
 	}
 	return Plan{
 		Title: "Reload the configuration",
-		Steps: []string{fmt.Sprintf("On %s, Patroni, PostgreSQL and HAProxy read their configuration again. Settings that need a restart wait for one.", where)},
+		Steps: []string{fmt.Sprintf("On %s, Patroni, PostgreSQL and HAProxy read their configuration again. Settings that need a restart wait for one.", target)},
 	}
 }
 
-// MaintenancePlan takes a node out of service. to is who takes over from it, "" if it is
-// not the primary; stays, that it is and stays so.
-func MaintenancePlan(node, to string, stays, witness bool) Plan {
+// MaintenancePlan returns the plan for putting node into maintenance. successor is the new primary, or "" if node is not the
+// primary. staysPrimary is set if node is the primary and no other node can take over.
+func MaintenancePlan(node, successor string, staysPrimary, witness bool) Plan {
 	p := Plan{Title: fmt.Sprintf("Take %s out of service for maintenance", node)}
 	switch {
 	case witness:
 		p.Steps = []string{"Status shows it as in maintenance. Nothing else changes until you stop it."}
 		return p
-	case stays:
+	case staysPrimary:
 		p.Steps = []string{fmt.Sprintf("Nobody can take over: %s stays the primary.", node)}
 		p.Warning = "To stop it stops the database."
 		return p
-	case to != "":
-		p.Steps, p.Clients = []string{fmt.Sprintf("%s hands the primary over to %s first.", node, to)}, handOverClients
+	case successor != "":
+		p.Steps, p.Clients = []string{fmt.Sprintf("%s hands the primary over to %s first.", node, successor)}, switchoverClientImpact
 	}
 	p.Steps = append(p.Steps, fmt.Sprintf("Until you bring it back, also across reboots, %s is not promoted, and no commit waits for it.", node))
 	p.Warning = "Until then the loss of the primary may not be survivable."
 	return p
 }
 
-// MaintenanceEndPlan brings a node back.
+// MaintenanceEndPlan returns the plan for returning node to service.
 func MaintenanceEndPlan(node string) Plan {
 	return Plan{
 		Title: fmt.Sprintf("Bring %s back from maintenance", node),

@@ -14,30 +14,30 @@ import (
 	"pgha/internal/model/config"
 )
 
-// RecoverRequest asks to begin the cluster anew from this node.
+// RecoverRequest asks to start a new cluster generation from this node.
 type RecoverRequest struct {
-	// File is the snapshot to restore; "" = what this node's etcd holds.
+	// File is the snapshot to restore; "" = this node's etcd data.
 	File string `json:"file,omitempty"`
-	// AllowDataLoss goes on where acknowledged commits may be missing here.
+	// AllowDataLoss proceeds even if this node may lack acknowledged commits.
 	AllowDataLoss bool `json:"allow_data_loss,omitempty"`
-	// Older restores a snapshot although a newer one is at hand.
+	// Older restores the snapshot even if a newer snapshot is available.
 	Older bool `json:"older,omitempty"`
 }
 
-// RecoverPlan says what would be done, or why not.
+// RecoverPlan previews a recovery or explains why it is refused.
 type RecoverPlan struct {
 	Refusal    string        `json:"refusal,omitempty"`
 	Node       string        `json:"node"`
 	Cluster    string        `json:"cluster"`
-	Generation uint64        `json:"generation"` // that would begin
+	Generation uint64        `json:"generation"` // the new generation
 	Lost       []string      `json:"lost"`       // members that would be declared lost
 	Complete   bool          `json:"complete"`   // this node has every acknowledged commit, as far as it can know
-	Holds      string        `json:"holds"`      // the same in words
+	Holds      string        `json:"holds"`      // human-readable form of Complete
 	Snapshot   *SnapshotInfo `json:"snapshot,omitempty"`
 	Warnings   []string      `json:"warnings,omitempty"`
 }
 
-// Plan tells it in words, and what nobody can check for the operator.
+// Plan returns the human-readable form of p, including the checks that only the operator can make.
 func (p RecoverPlan) Plan() Plan {
 	from := "what its etcd holds"
 	if s := p.Snapshot; s != nil {
@@ -58,30 +58,30 @@ func (p RecoverPlan) Plan() Plan {
 	return out
 }
 
-// RecoverResult is what a recovery has done.
+// RecoverResult is the result of a [RecoverRequest].
 type RecoverResult struct {
 	Generation uint64   `json:"generation"`
 	Lost       []string `json:"lost"`
-	Snapshot   string   `json:"snapshot,omitempty"` // of the state before
-	OldEtcd    string   `json:"old_etcd"`           // where its directory is now
-	Leader     string   `json:"leader,omitempty"`   // "" = not within the time
+	Snapshot   string   `json:"snapshot,omitempty"` // snapshot of the previous state
+	OldEtcd    string   `json:"old_etcd"`           // new path of the old etcd directory
+	Leader     string   `json:"leader,omitempty"`   // "" = none before the timeout
 }
 
-// PlanRecovery asks the daemon what a recovery would do.
+// PlanRecovery previews a recovery.
 func (l *Local) PlanRecovery(ctx context.Context, req RecoverRequest) (RecoverPlan, error) {
 	var p RecoverPlan
 	return p, l.Call(ctx, http.MethodPost, "/v1/recovery", req, &p)
 }
 
-// SnapshotSuffix ends the names of snapshots' files.
+// SnapshotSuffix is the extension of snapshot files.
 const SnapshotSuffix = ".snap"
 
 // SnapshotInfo describes a snapshot of the cluster's state: of etcd, not of the
 // database.
 type SnapshotInfo struct {
-	File       string    `json:"file,omitempty"` // where it is; not in the file itself
+	File       string    `json:"file,omitempty"` // path; not stored in the snapshot
 	Bytes      int64     `json:"bytes,omitempty"`
-	Damaged    string    `json:"damaged,omitempty"` // what is wrong with it
+	Damaged    string    `json:"damaged,omitempty"` // error from reading the file
 	Cluster    string    `json:"cluster"`
 	ClusterID  string    `json:"cluster_id"`
 	Node       string    `json:"node"`
@@ -92,8 +92,7 @@ type SnapshotInfo struct {
 	Version    string    `json:"version"` // of pgha
 }
 
-// ListSnapshots returns this node's snapshots, the newest first. Damaged ones are
-// among them and say so. It needs no daemon.
+// ListSnapshots returns this node's snapshots, newest first, including damaged files, which have Damaged set. It needs no daemon.
 func ListSnapshots(p config.Paths) ([]SnapshotInfo, error) {
 	files, err := filepath.Glob(filepath.Join(p.Snapshots(), "*"+SnapshotSuffix))
 	if err != nil {
@@ -124,12 +123,12 @@ func ListSnapshots(p config.Paths) ([]SnapshotInfo, error) {
 
 // SnapshotRequest asks the daemon to save the cluster's state.
 type SnapshotRequest struct {
-	// File is where to, absolute; "" = among the node's snapshots.
+	// File is the absolute destination path; "" = the node's snapshot directory.
 	File string `json:"file,omitempty"`
 }
 
-// SaveSnapshot has the daemon save the cluster's state to file, which must be
-// absolute and absent, or with "" among the node's snapshots.
+// SaveSnapshot saves the cluster's state to file, an absolute path that must not exist, or to the node's snapshot directory if
+// file is empty.
 func (l *Local) SaveSnapshot(ctx context.Context, file string) (SnapshotInfo, error) {
 	var s SnapshotInfo
 	return s, l.Call(ctx, http.MethodPost, "/v1/snapshots", SnapshotRequest{File: file}, &s)

@@ -13,15 +13,15 @@ import (
 	"pgha/supervisor/confine"
 )
 
-// Evidence is what a node's PostgreSQL does with acknowledged commits.
+// Evidence holds the observed durability settings and faults of a node's PostgreSQL.
 type Evidence struct {
-	// Looked says that it was looked at since it has started.
+	// Looked is set once the server has been inspected since it started.
 	Looked bool `json:"looked"`
-	// Standbys is synchronous_standby_names as it is in force.
+	// Standbys is the effective synchronous_standby_names.
 	Standbys string `json:"standbys,omitempty"`
-	// Dangers are settings under which less is safe than pgha promises.
+	// Dangers are settings that weaken pgha's guarantees.
 	Dangers []Danger `json:"dangers,omitempty"`
-	// TakenBack are settings that pgha has taken back in the last hour.
+	// TakenBack are settings that pgha reverted in the last hour.
 	TakenBack []TakenBack `json:"taken_back,omitempty"`
 	// ReadOnlyDatabases have default_transaction_read_only on. Only the primary lists them.
 	ReadOnlyDatabases []string `json:"read_only_databases,omitempty"`
@@ -29,25 +29,25 @@ type Evidence struct {
 	ReplayStalledSeconds int `json:"replay_stalled_seconds,omitempty"`
 }
 
-// Tells says whether a problem of the node's is one that this has, too.
+// Tells reports whether problem is the text of an entry in Dangers or TakenBack.
 func (e *Evidence) Tells(problem string) bool {
 	return e != nil && (slices.ContainsFunc(e.Dangers, func(d Danger) bool { return d.String() == problem }) ||
 		slices.ContainsFunc(e.TakenBack, func(t TakenBack) bool { return t.String() == problem }))
 }
 
-// Danger is a setting that breaks a promise, or something that pgha relies on.
+// Danger is a setting that breaks a guarantee or an assumption of pgha.
 type Danger struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
-	// Whose says for whose sessions it holds, as in "role batch"; "" for all.
+	// Whose is the setting's scope, such as "role batch"; "" for all sessions.
 	Whose string `json:"whose,omitempty"`
-	Harm  string `json:"harm"` // what it does
-	// Commits says that acknowledged commits may be lost by it.
+	Harm  string `json:"harm"` // the consequence
+	// Commits is set if the setting can lose acknowledged commits.
 	Commits bool   `json:"commits,omitempty"`
-	Command string `json:"command"` // mends it
+	Command string `json:"command"` // command that fixes it
 }
 
-// Short names the setting and whose it is.
+// Short returns the setting and its scope.
 func (d Danger) Short() string {
 	if d.Whose != "" {
 		return fmt.Sprintf("%s=%s of %s", d.Name, d.Value, d.Whose)
@@ -55,10 +55,10 @@ func (d Danger) Short() string {
 	return d.Name + "=" + d.Value
 }
 
-// String says what it does, and what to do.
+// String returns the setting, its consequence and the remedy.
 func (d Danger) String() string { return fmt.Sprintf("%s: %s: %s", d.Short(), d.Harm, d.Command) }
 
-// TakenBack is a setting that ALTER SYSTEM had made, and that pgha has taken back.
+// TakenBack is an ALTER SYSTEM setting that pgha has reverted.
 type TakenBack struct {
 	Name  string    `json:"name"`
 	Value string    `json:"value"`
@@ -66,47 +66,45 @@ type TakenBack struct {
 	At    time.Time `json:"at"`
 }
 
-// String says what has happened.
+// String describes the reverted setting and the reason.
 func (t TakenBack) String() string {
 	return fmt.Sprintf("ALTER SYSTEM had set %s to '%s', and pgha has taken it back: %s", t.Name, strings.Trim(t.Value, `"`), t.Why)
 }
 
-// Report returns what this node knows of itself.
+// Report returns this node's report.
 func (l *Local) Report(ctx context.Context) (Report, error) {
 	var r Report
 	return r, l.Call(ctx, http.MethodGet, PathNode, nil, &r)
 }
 
-// Parts of a node that come in packages, as status and upgrade name them.
+// Names of the components installed from packages, as shown by status and upgrade.
 const (
 	PartPostgres = "postgresql"
 	PartPatroni  = "patroni"
 	PartHAProxy  = "haproxy"
-	PartPooler   = "pgbouncer" // where it is switched on
+	PartPooler   = "pgbouncer" // if enabled
 )
 
-// PendingRestart is a part that runs as something else than what is on disk.
+// PendingRestart is a running component that differs from its files on disk.
 type PendingRestart struct {
 	Part   string `json:"part"`
 	Reason string `json:"reason"`
 }
 
-// PathNode answers with a node's report.
+// PathNode is the endpoint for a node's report.
 const PathNode = "/v1/node"
 
-// Report is what a node knows of itself. Peers ask for it; status is made of
-// the reports of all members.
+// Report is a node's view of itself. Peers poll it, and [Status] is built from the reports of all members.
 type Report struct {
 	Name    string           `json:"name"`
 	Role    cluster.NodeRole `json:"role"`
 	Version string           `json:"version"`
-	// Installed is the version of the program on disk where another one runs.
+	// Installed is the version of the binary on disk, if it differs from Version.
 	Installed string    `json:"installed,omitempty"`
 	PID       int       `json:"pid"` // of the daemon
 	At        time.Time `json:"at"`
-	Started   time.Time `json:"started"` // of the daemon's program, in this process
-	// ClockOffset is how far its clock is ahead of that of the node which has asked, at
-	// least. Who asks notes it.
+	Started   time.Time `json:"started"` // when this process began running the current binary
+	// ClockOffset is a lower bound on how far the node's clock is ahead of the requester's. The requester sets it.
 	ClockOffset time.Duration  `json:"-"`
 	Upgrade     *UpgradeReport `json:"upgrade,omitempty"`
 	Waiting     string         `json:"waiting,omitempty"`
@@ -115,36 +113,34 @@ type Report struct {
 	Postgres    PostgresReport `json:"postgres,omitzero"`
 	Children    []ChildReport  `json:"children,omitempty"`
 	Certs       []CertReport   `json:"certificates"`
-	Trusted     []CAReport     `json:"trusted_cas,omitempty"` // the one that signs first
+	Trusted     []CAReport     `json:"trusted_cas,omitempty"` // signing CA first
 	// Conditions are the source of Problems. Older versions send none: read them with [Report.ActiveConditions].
 	Conditions Conditions `json:"conditions,omitempty"`
-	// TakenPorts says which ports of this node others hold, so that a part of it
-	// cannot start.
+	// TakenPorts lists ports held by other processes, which keep a component from starting.
 	TakenPorts []string `json:"taken_ports,omitempty"`
-	// Unconfirmed is what the node still has to do for a rotation; "" for nothing.
+	// Unconfirmed describes the node's outstanding rotation work, if any.
 	Unconfirmed string      `json:"unconfirmed,omitempty"`
-	Gate        *GateReport `json:"gate,omitempty"`    // of a data node
-	Contact     *Contact    `json:"contact,omitempty"` // the same
-	// RestartPending are the parts that packages have replaced on disk.
+	Gate        *GateReport `json:"gate,omitempty"`    // data nodes only
+	Contact     *Contact    `json:"contact,omitempty"` // heartbeat gaps; data nodes only
+	// RestartPending lists the components whose files a package upgrade has replaced.
 	RestartPending []PendingRestart `json:"restart_pending,omitempty"`
-	// Lacks is what databases need and its host does not have, and Packages are those
-	// in which it has libraries and extensions that they use.
+	// Lacks lists the database dependencies missing on this host. Packages names the packages that provide the libraries and
+	// extensions in use.
 	Lacks    []Lack            `json:"lacks,omitempty"`
 	Packages map[string]string `json:"packages,omitempty"`
-	// Unseen is of how many databases it is not known yet what they need, and Silent are
-	// those that have not answered when somebody looked.
+	// Unseen counts the databases whose dependencies are not known yet. Silent lists the databases that did not respond to the scan.
 	Unseen int      `json:"unseen_databases,omitempty"`
 	Silent []string `json:"silent_databases,omitempty"`
-	// Unlogged are the tables that a change of the primary empties.
+	// Unlogged describes the unlogged tables, which a change of primary empties.
 	Unlogged postgres.Unlogged `json:"unlogged,omitzero"`
 }
 
-// PartEtcdData begins the problem of a node whose etcd member differs from others.
+// PartEtcdData prefixes the problem of a node whose etcd data has diverged.
 const PartEtcdData = "etcd data"
 
 // EtcdReport is the state of a node's etcd member. Indexes are raft's.
 type EtcdReport struct {
-	State     string `json:"state"` // "running", or what is wrong
+	State     string `json:"state"` // "running", or the problem
 	MemberID  uint64 `json:"member_id,string"`
 	HasLeader bool   `json:"has_leader"`
 	IsLeader  bool   `json:"is_leader"`
@@ -152,23 +148,22 @@ type EtcdReport struct {
 	Applied   uint64 `json:"applied"`
 	Committed uint64 `json:"committed"`
 	DBSize    int64  `json:"db_size"` // bytes
-	// Refused counts connections and requests that etcd has turned away for whose
-	// they were, since it started.
+	// Refused counts the unauthorized connections and requests since etcd started.
 	Refused uint64 `json:"refused,omitempty"`
-	// Differs says that it holds other data than a majority of the members.
+	// Differs is set if the member's data differs from a quorum's.
 	Differs bool `json:"differs,omitempty"`
-	// Unsure says that since its start it differs from those that are there, while
-	// others are away: PostgreSQL is not promoted on this node by itself.
+	// Unsure is set if, since startup, the member differs from the reachable members while others are unreachable. PostgreSQL is
+	// then not promoted automatically on this node.
 	Unsure bool `json:"unsure,omitempty"`
-	// LedAt is when it was last known to have a leader. Who asks notes it.
+	// LedAt is when the member was last known to have a leader. The requester sets it.
 	LedAt time.Time `json:"-"`
 }
 
-// MuchUnreplayed is from how many bytes on a takeover would take much longer.
+// MuchUnreplayed is the replay backlog, in bytes, above which a promotion takes much longer.
 const MuchUnreplayed = 1 << 30
 
-// Replays says what keeps a replica from taking over at once although it has received
-// everything, and what to do about it; "" when nothing does.
+// Replays explains why WAL replay would delay the promotion of a replica that has received all WAL, and gives a remedy. It
+// returns "" if there is no delay.
 func (r PostgresReport) Replays(node string) string {
 	return strings.Join(r.ReplayBacklog(node).Lines(), "")
 }
@@ -186,36 +181,33 @@ func (r PostgresReport) ReplayBacklog(node string) Conditions {
 	return nil
 }
 
-// PostgresReport is what the node's Patroni says of its PostgreSQL.
+// PostgresReport is the state of a node's PostgreSQL, as reported by Patroni.
 type PostgresReport struct {
 	State          string `json:"state"`
 	Role           string `json:"role"` // primary, replica, or "" while it does not run
 	Timeline       int    `json:"timeline"`
 	LSN            uint64 `json:"lsn"` // written by a primary, received by a replica
 	PendingRestart bool   `json:"pending_restart"`
-	// Unreplayed is how many bytes of LSN a replica has yet to replay: nobody could write
-	// meanwhile if it took over now.
+	// Unreplayed is a replica's replay backlog in bytes. After a promotion, writes wait until it is replayed.
 	Unreplayed   uint64 `json:"unreplayed,omitempty"`
 	ReplayPaused bool   `json:"replay_paused,omitempty"`
-	// SystemID is the identifier of its data; "" where it does not run.
+	// SystemID is the database system identifier; "" if PostgreSQL is not running.
 	SystemID   string `json:"system_id,omitempty"`
-	Postmaster int    `json:"postmaster,omitempty"` // process id
-	// Confinement is what it was started without. It outlives the Patroni that has
-	// started it, and then tells of that one.
+	Postmaster int    `json:"postmaster,omitempty"` // PID
+	// Confinement is the postmaster's sandbox state. It is inherited from the Patroni that started it, which may have exited since.
 	Confinement *confine.State `json:"confinement,omitempty"`
-	// DiskFree and DiskTotal are of the file system of its WAL, in bytes; 0 when
-	// not known.
+	// DiskFree and DiskTotal describe the WAL file system, in bytes; 0 if unknown.
 	DiskFree  uint64 `json:"disk_free,omitempty"`
 	DiskTotal uint64 `json:"disk_total,omitempty"`
-	// Archive is how far a primary is with its WAL where there are backups.
+	// Archive is the primary's archiving progress, if backups are on.
 	Archive *ArchiveReport `json:"archive,omitempty"`
-	// Failure is why it does not start, in its own words, and what to do.
+	// Failure is PostgreSQL's startup error, with a remedy.
 	Failure string `json:"failure,omitempty"`
-	// NotStreaming says that it is a replica, and gets no WAL from a primary now.
+	// NotStreaming is set on a replica that receives no WAL from a primary.
 	NotStreaming bool `json:"not_streaming,omitempty"`
-	// Astray is why it will not follow the primary any more, in PostgreSQL's words.
+	// Astray is PostgreSQL's reason why the replica can no longer follow the primary.
 	Astray string `json:"astray,omitempty"`
-	// Evidence is what it does with commits; nil from a pgha that does not look.
+	// Evidence is nil from a pgha version that does not collect it.
 	Evidence *Evidence `json:"evidence,omitempty"`
 }
 
@@ -228,26 +220,25 @@ type ChildReport struct {
 	Since    time.Time `json:"since"`
 	Restarts int       `json:"restarts"`
 	Adopted  bool      `json:"adopted"`
-	// Confinement is what the running child was started without.
+	// Confinement is the sandbox state of the running child.
 	Confinement *confine.State `json:"confinement,omitempty"`
 }
 
-// Lack is something that databases need and this host does not have.
+// Lack is a database dependency that is missing on this host.
 type Lack struct {
 	Kind  postgres.NeedKind `json:"kind"`
-	What  string            `json:"what"`            // as "locale de_DE.utf8"
-	Text  string            `json:"text"`            // what it endangers
-	Mend  string            `json:"mend"`            // commands
-	Fails string            `json:"fails,omitempty"` // what this node could not do as the primary; "" for nothing
+	What  string            `json:"what"`            // such as "locale de_DE.utf8"
+	Text  string            `json:"text"`            // the risk
+	Mend  string            `json:"mend"`            // commands that fix it
+	Fails string            `json:"fails,omitempty"` // functionality that would fail if this node were the primary
 }
 
-// UpgradeReport tells of a new version on trial on a node, or of the last one
-// that has failed there.
+// UpgradeReport describes the pgha version on trial on a node, or the last version that failed there.
 type UpgradeReport struct {
 	ID      string    `json:"id"`
 	Version string    `json:"version"`
-	From    string    `json:"from"` // the version before
+	From    string    `json:"from"` // previous version
 	Started time.Time `json:"started"`
-	// Failed says why it runs no more; "" while it is on trial.
+	// Failed is the cause of the failure; "" during the trial.
 	Failed string `json:"failed,omitempty"`
 }

@@ -6,9 +6,9 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// RenewOrder asks for the renewal of all certificates of nodes.
+// RenewOrder asks to renew all certificates of the given nodes.
 type RenewOrder struct {
-	Nodes []string `json:"nodes,omitempty"` // none: all
+	Nodes []string `json:"nodes,omitempty"` // empty = all
 }
 
 // DatabaseRequest asks for a new database.
@@ -17,82 +17,77 @@ type DatabaseRequest struct {
 	Owner string `json:"owner,omitempty"` // "" = the superuser
 }
 
-// UserRequest asks for a user, or for what becomes of one.
+// UserRequest asks to create or change a database user.
 type UserRequest struct {
 	Name string `json:"name"`
-	// Verifier is what PostgreSQL keeps of the password ([sqladmin.Verifier]): the
-	// password itself stays on the operator's side.
+	// Verifier is the password verifier that PostgreSQL stores ([sqladmin.Verifier]). The password itself is never sent.
 	Verifier string `json:"verifier,omitempty"`
 	Database string `json:"database,omitempty"`
 	ReadOnly bool   `json:"read_only,omitempty"`
 }
 
-// HandOverResult is what a hand-over has done.
+// HandOverResult is the result of a switchover.
 type HandOverResult struct {
 	From  string `json:"from"`
 	To    string `json:"to"`
 	Epoch uint64 `json:"epoch"`
-	// Paused is for about how long nobody took writes, in nanoseconds.
+	// Paused is the approximate write downtime, in nanoseconds.
 	Paused time.Duration `json:"paused"`
 }
 
 // MaintenanceRequest takes a node out of service for a while, or brings it back.
 type MaintenanceRequest struct {
-	Node   string `json:"node,omitempty"` // "" = the node that is asked
+	Node   string `json:"node,omitempty"` // "" = the node that receives the request
 	Leave  bool   `json:"leave,omitempty"`
 	Reason string `json:"reason,omitempty"`
-	// Force enters on a primary that nobody can take over from: it stays the
-	// primary.
+	// Force enters maintenance on a primary that has no successor. It stays the primary.
 	Force bool `json:"force,omitempty"`
 }
 
-// LeaveRequest has this node leave its cluster.
+// LeaveRequest asks this node to leave its cluster.
 type LeaveRequest struct {
 	// AllowEven accepts that an even number of voters remains.
 	AllowEven bool `json:"allow_even,omitempty"`
-	// Last accepts that this is the last node, and the cluster ends.
+	// Last confirms that this is the last node, so the cluster ceases to exist.
 	Last bool `json:"last,omitempty"`
 }
 
-// MemberRemoveRequest names the node to take out: by its name, or what is left of
-// one by the name or the id that etcd or Patroni has.
+// MemberRemoveRequest asks to remove a node by name, or an orphaned entry by its name or ID in etcd or Patroni.
 type MemberRemoveRequest struct {
 	Name      string `json:"name"`
 	AllowEven bool   `json:"allow_even,omitempty"`
 }
 
-// MemberReplaceRequest asks for a token with which a new node takes the place of
-// one that is gone for good.
+// MemberReplaceRequest asks for a join token with which a new node replaces a permanently lost node.
 type MemberReplaceRequest struct {
 	Name string           `json:"name"`
-	Role cluster.NodeRole `json:"role,omitempty"` // of the new one; "" = the same
+	Role cluster.NodeRole `json:"role,omitempty"` // of the new node; "" = the same
 	TTL  time.Duration    `json:"ttl,omitempty"`  // nanoseconds; 0 = the default
 }
 
 // ReinitRequest asks for a new copy of the primary's data on a replica.
 type ReinitRequest struct {
 	Node string `json:"node"`
-	// Discard deletes the data that the replica has, first. Without it that is
-	// moved aside, for which there must be room.
+	// Discard deletes the replica's data first. Otherwise the data is moved aside, which needs free space.
 	Discard bool `json:"discard,omitempty"`
 }
 
-// ReinitResult says what a new copy has cost.
+// ReinitResult is the result of a [ReinitRequest].
 type ReinitResult struct {
 	Node string `json:"node"`
 	From string `json:"from"`
 	// Aside is the directory that holds the old data; "" if it was deleted, or
 	// there was none.
 	Aside string `json:"aside,omitempty"`
-	Bytes int64  `json:"bytes"` // of the data that was to be copied
+	Bytes int64  `json:"bytes"` // size of the data to copy
 }
 
 // RestartRequest asks for restarts of PostgreSQL.
 type RestartRequest struct {
 	Node string `json:"node,omitempty"` // "" = all data nodes
-	// Rolling restarts replicas first, and hands over before the primary's turn.
+	// Rolling restarts the replicas first and switches over before restarting the primary.
 	Rolling bool `json:"rolling,omitempty"`
-	// Pending leaves out whoever has nothing that waits for a restart.
+	// Pending skips nodes without a pending restart.
 	Pending bool `json:"pending,omitempty"`
 }
 
@@ -101,22 +96,21 @@ type ReloadRequest struct {
 	Node string `json:"node,omitempty"` // "" = all data nodes
 }
 
-// Steps of a replacement of the CA, as an operator asks for them.
+// Steps of a CA rotation.
 const (
-	RotateCAStart  = "start"  // make a new CA that is trusted beside the present one
-	RotateCASign   = "sign"   // reissue every certificate by the new one
-	RotateCAFinish = "finish" // trust the new one alone
-	RotateCABack   = "back"   // undo the last of these that can be undone
+	RotateCAStart  = "start"  // create a new CA and trust both
+	RotateCASign   = "sign"   // reissue every certificate from the new CA
+	RotateCAFinish = "finish" // trust only the new CA
+	RotateCABack   = "back"   // undo the last reversible step
 )
 
-// RotateCARequest asks for a step.
+// RotateCARequest asks for one step of a CA rotation.
 type RotateCARequest struct {
 	Step string `json:"step"`
-	// FormerDestroyed is the operator's word that the machines of past generations
-	// which have not joined again cannot come back as they were.
+	// FormerDestroyed confirms that hosts of past generations that have not rejoined cannot return with their old state.
 	FormerDestroyed bool `json:"former_destroyed,omitempty"`
-	// Unconfirmed leaves behind whoever has not confirmed the step before, as on the last day of
-	// the CA: their certificates end with it.
+	// Unconfirmed skips nodes that have not confirmed the previous step, for example on the CA's last day. Their certificates
+	// become invalid with the old CA.
 	Unconfirmed bool `json:"unconfirmed,omitempty"`
 }
 
@@ -124,7 +118,7 @@ type RotateCARequest struct {
 type SwitchoverRequest struct {
 	Target string    `json:"target,omitempty"` // "" = the best replica
 	At     time.Time `json:"at,omitzero"`      // zero = now
-	Cancel bool      `json:"cancel,omitempty"` // the planned one
+	Cancel bool      `json:"cancel,omitempty"` // cancel the scheduled switchover
 }
 
 // PauseRequest switches automatic failover off or on.
@@ -132,24 +126,22 @@ type PauseRequest struct {
 	Pause bool `json:"pause"`
 }
 
-// UpgradeRequest asks for another version of pgha on all nodes, one after the
-// other. Repeated, it goes on where it was. Programs of two versions speak here:
-// fields may be added, and must not change.
+// UpgradeRequest asks for a rolling upgrade of pgha. Repeating it resumes the upgrade. Different versions exchange it: fields may
+// be added, but must not change.
 type UpgradeRequest struct {
-	File    string `json:"file,omitempty"`    // the program, on the host of this daemon
+	File    string `json:"file,omitempty"`    // path of the binary on this daemon's host
 	SHA256  string `json:"sha256,omitempty"`  // of the file, in hexadecimal
-	Version string `json:"version,omitempty"` // of the program
-	Node    string `json:"node,omitempty"`    // this one alone, whatever state the cluster is in
-	// AllowOlder permits a version that is not newer than what runs.
+	Version string `json:"version,omitempty"` // of the binary
+	Node    string `json:"node,omitempty"`    // upgrade only this node, regardless of cluster state
+	// AllowOlder permits a version that is not newer than the running version.
 	AllowOlder bool `json:"allow_older,omitempty"`
 }
 
-// UpgradeResult says what an upgrade has done.
+// UpgradeResult is the result of an [UpgradeRequest].
 type UpgradeResult struct {
 	Version  string   `json:"version"`
 	Upgraded []string `json:"upgraded"` // nodes
-	// Here says that the node that was asked begins its own part now. Whoever has
-	// asked waits until it is over, and asks again.
+	// Here is set if the receiving node is about to upgrade itself. The caller waits for that to finish and repeats the request.
 	Here *UpgradeReport `json:"here,omitempty"`
 }
 

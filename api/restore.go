@@ -9,49 +9,47 @@ import (
 	"pgha/internal/model/config"
 )
 
-// BesideRequest asks for the past beside the living database.
+// BesideRequest asks for a point-in-time recovery (PITR) into a side instance.
 type BesideRequest struct {
 	// To is a time with its zone, latest, or point:NAME.
 	To    string    `json:"to"`
 	Asked time.Time `json:"asked,omitzero"` // as for a [RestoreRequest]
 }
 
-// Beside is the past, as a server that can be read beside the living database.
+// Beside describes a side instance: a readable restored copy that runs next to the production database.
 type Beside struct {
-	Node string `json:"node"` // on whose host it is
-	To   string `json:"to"`   // what was asked for
-	// Newest is when its last transaction was committed; zero where there was none since
-	// the backup.
+	Node string `json:"node"` // node that runs it
+	To   string `json:"to"`   // recovery target
+	// Newest is the time of its last commit; zero if there was none after the backup.
 	Newest time.Time `json:"newest,omitzero"`
-	Backup string    `json:"backup"` // the label of the one that it began with
-	Size   int64     `json:"size"`   // of the database, in bytes
-	Since  time.Time `json:"since"`  // it has been there
-	// SocketDir is where it answers, on port 5432.
+	Backup string    `json:"backup"` // label of the base backup
+	Size   int64     `json:"size"`   // database size in bytes
+	Since  time.Time `json:"since"`  // creation time
+	// SocketDir is its Unix socket directory. The port is 5432.
 	SocketDir string `json:"socket_dir"`
 	// Warning describes damaged backups that were skipped, and defects of the restored data.
 	Warning string `json:"warning,omitempty"`
 }
 
-// RestoreCheck is what came of restoring the newest backup and reading all of it.
+// RestoreCheck is the result of restoring the newest backup and reading all its data.
 type RestoreCheck struct {
 	Node     string        `json:"node"`
 	Started  time.Time     `json:"started"`
-	Duration time.Duration `json:"duration"` // of the restore, until the database was there; nanoseconds
-	Read     time.Duration `json:"read"`     // of reading every table and index; nanoseconds
+	Duration time.Duration `json:"duration"` // time until the database was available; nanoseconds
+	Read     time.Duration `json:"read"`     // time to read every table and index; nanoseconds
 	Backup   string        `json:"backup,omitempty"`
-	Size     int64         `json:"size,omitempty"` // of the database, in bytes
-	// Newest is the newest heartbeat in it: what was committed until then is there.
+	Size     int64         `json:"size,omitempty"` // database size in bytes
+	// Newest is the latest heartbeat in the restored data. All earlier commits are present.
 	Newest time.Time `json:"newest,omitzero"`
-	// FilesOnly says why nothing was restored: then the store's files were compared with
-	// their checksums alone.
+	// FilesOnly explains why the restore was skipped and only the repository's checksums were verified.
 	FilesOnly string `json:"files_only,omitempty"`
-	// Problem is what was wrong, and what to do; "": all was whole.
+	// Problem describes the failure and its remedy; empty on success.
 	Problem string `json:"problem,omitempty"`
-	// LastWhole is when a check found everything whole before this one, which did not.
+	// LastWhole is the time of the last successful check, if this check failed.
 	LastWhole time.Time `json:"last_whole,omitzero"`
 }
 
-// Whole is when everything was whole last; zero: never.
+// Whole returns the time of the last successful check, or zero if there was none.
 func (c *RestoreCheck) Whole() time.Time {
 	switch {
 	case c == nil:
@@ -62,7 +60,7 @@ func (c *RestoreCheck) Whole() time.Time {
 	return c.LastWhole
 }
 
-// Words tell what came of the check.
+// Words describes the result of the check.
 func (c RestoreCheck) Words() string {
 	switch {
 	case c.Problem != "":
@@ -74,53 +72,53 @@ func (c RestoreCheck) Words() string {
 		config.FormatBytes(uint64(max(c.Size, 0))), c.Duration.Round(time.Second), c.Read.Round(time.Second))
 }
 
-// RestoreRequest asks for the whole cluster to be put back.
+// RestoreRequest asks for an in-place restore of the cluster.
 type RestoreRequest struct {
 	// To is a time with its zone, latest, or point:NAME.
 	To string `json:"to,omitempty"`
-	// Undo, in place of To, goes back to before the last restore.
+	// Undo, instead of To, reverts the last restore.
 	Undo bool `json:"undo,omitempty"`
-	// Discard overwrites the present data, where there is no room for a second copy.
+	// Discard overwrites the current data, for when there is no space for a second copy.
 	Discard bool `json:"discard,omitempty"`
-	// Asked is when the operator has said so: "10 min ago" is before then, however long the
-	// question takes whether he wants it. Zero: now.
+	// Asked is when the operator issued the command; zero means now. Targets such as "10 min ago" are relative to it, however
+	// long the confirmation prompt takes.
 	Asked time.Time `json:"asked,omitzero"`
 }
 
-// Restored is a cluster that was put back.
+// Restored is the result of a [RestoreRequest].
 type Restored struct {
-	Node string `json:"node"`         // the primary, on whose host it was done
-	To   string `json:"to,omitempty"` // what was asked for; "": the way back
-	// Newest is when the last transaction that is there was committed; zero: not known.
+	Node string `json:"node"`         // the primary, which ran the restore
+	To   string `json:"to,omitempty"` // recovery target; "" for an undo
+	// Newest is the time of the last restored commit; zero if unknown.
 	Newest   time.Time `json:"newest,omitzero"`
-	Timeline uint32    `json:"timeline"`        // of the new history
-	Aside    string    `json:"aside,omitempty"` // where the former data is, on Node; "": it was overwritten
-	// Until is when that is removed, if the disk does not need the room before.
+	Timeline uint32    `json:"timeline"`        // the new timeline
+	Aside    string    `json:"aside,omitempty"` // path of the previous data on Node; "" if overwritten
+	// Until is when the previous data is deleted, unless its space is needed sooner.
 	Until time.Time `json:"aside_until,omitzero"`
 }
 
-// Undo is how to take back the last restore of the whole cluster.
+// Undo describes the last in-place restore while it can be reverted.
 type Undo struct {
-	To   string    `json:"to"`   // what was asked for
-	At   time.Time `json:"at"`   // the database was stopped for it
-	Node string    `json:"node"` // has the former data
-	// Until is when that is removed, if the disk does not need the room before.
+	To   string    `json:"to"`   // recovery target
+	At   time.Time `json:"at"`   // when the database was stopped for the restore
+	Node string    `json:"node"` // node that holds the previous data
+	// Until is when the previous data is deleted, unless its space is needed sooner.
 	Until time.Time `json:"until"`
 }
 
-// String says it in a line.
+// String describes the restore and how to revert it.
 func (u Undo) String() string {
-	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before", u.To, TargetTime(u.At), clock(u.Until), u.Node)
+	return fmt.Sprintf("to %s, at %s: pgha restore undo takes that back until %s, if the disk of %s does not need the room before", u.To, TargetTime(u.At), formatDateTime(u.Until), u.Node)
 }
 
-// Restoring is the way of the whole cluster to another state, as status tells it.
+// Restoring is the status of a running in-place restore.
 type Restoring struct {
 	What  string    `json:"what"`
 	Since time.Time `json:"since"`
 	Node  string    `json:"node"`
-	// Serves says that clients are served meanwhile.
+	// Serves is set while clients are served.
 	Serves bool `json:"serves,omitempty"`
-	// GoOn is the command that goes on with it if it was cut off.
+	// GoOn is the command that resumes an interrupted restore.
 	GoOn string `json:"go_on"`
 }
 
@@ -135,15 +133,15 @@ type Point struct {
 	At   time.Time `json:"at"`
 }
 
-// PathBeside is where root asks for what is beside the living database.
+// PathBeside is the root-only endpoint that lists side instances.
 const PathBeside = "/v1/beside"
 
-// Beside lists what is beside the living database, on all data nodes.
+// Beside lists the side instances on all data nodes.
 func (l *Local) Beside(ctx context.Context) (out []Beside, err error) {
 	return out, l.Call(ctx, http.MethodGet, PathBeside, nil, &out)
 }
 
-// PathRestoreCheck is where root asks for the last restore check.
+// PathRestoreCheck is the root-only endpoint for the last restore check.
 const PathRestoreCheck = "/v1/restore-check"
 
 // RestoreCheck returns the last restore check, nil if there was none.

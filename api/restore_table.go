@@ -34,7 +34,7 @@ type Drops struct {
 	Drops []drops.Drop `json:"drops"`
 }
 
-// PathBesideRelay is where root asks for a local socket that leads to another node's restored copy.
+// PathBesideRelay is the root-only endpoint that relays a local socket to another node's restored copy.
 const PathBesideRelay = "/v1/beside/relay"
 
 // RelayBeside returns a socket directory on this host for a restored copy on another data node.

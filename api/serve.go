@@ -16,25 +16,25 @@ import (
 )
 
 const (
-	requestSize     = 1 << 20  // bytes of a request that are read
-	headersSize     = 16 << 10 // bytes
+	maxRequestBytes = 1 << 20
+	maxHeaderBytes  = 16 << 10
 	idleTimeout     = time.Minute
 	headerTimeout   = 5 * time.Second
 	readTimeout     = 30 * time.Second
 	shutdownTimeout = 2 * time.Second
 )
 
-// Serve answers on a listener until ctx ends.
+// Serve serves HTTP on l until ctx is done.
 func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger) error {
 	srv := &http.Server{
-		Handler: h, ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: headersSize,
+		Handler: h, ReadHeaderTimeout: headerTimeout, ReadTimeout: readTimeout, IdleTimeout: idleTimeout, MaxHeaderBytes: maxHeaderBytes,
 		ErrorLog: slog.NewLogLogger(log.With("component", "api").Handler(), slog.LevelDebug),
 	}
 	stop := context.AfterFunc(ctx, func() {
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
+		shutdownCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
-		if srv.Shutdown(end) != nil {
-			_ = srv.Close() // whoever still talks has had its time
+		if srv.Shutdown(shutdownCtx) != nil {
+			_ = srv.Close() // the grace period is over
 		}
 	})
 	defer stop()
@@ -44,20 +44,20 @@ func Serve(ctx context.Context, l net.Listener, h http.Handler, log *slog.Logger
 	return nil
 }
 
-// Read reads a JSON request: of the command line strictly, so that no wish is
-// ignored, of a peer without that, for a newer version may have more to say.
+// Read decodes a JSON request. Unknown fields are rejected from the CLI, so that no option is ignored, but accepted from peers,
+// which may run a newer version.
 func Read(w http.ResponseWriter, r *http.Request, v any) error {
-	return read(w, r, v, r.TLS == nil)
+	return decodeRequest(w, r, v, r.TLS == nil)
 }
 
-// ReadStrictly is Read for what must not be done by halves, of a peer too.
+// ReadStrictly is like [Read] but also rejects unknown fields from peers, for requests that must not be applied in part.
 func ReadStrictly(w http.ResponseWriter, r *http.Request, v any) error {
-	return read(w, r, v, true)
+	return decodeRequest(w, r, v, true)
 }
 
-func read(w http.ResponseWriter, r *http.Request, v any, strictly bool) error {
-	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, requestSize))
-	if strictly {
+func decodeRequest(w http.ResponseWriter, r *http.Request, v any, strict bool) error {
+	d := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes))
+	if strict {
 		d.DisallowUnknownFields()
 	}
 	if err := d.Decode(v); err != nil {
@@ -66,16 +66,15 @@ func read(w http.ResponseWriter, r *http.Request, v any, strictly bool) error {
 	return nil
 }
 
-// Answers makes a handler of a function: it reads the request strictly, and replies with
-// what the function gives.
-func Answers[In, Out any](do func(context.Context, In) (Out, error)) http.HandlerFunc {
+// Answers returns a handler that decodes the request strictly and replies with the result of handle.
+func Answers[In, Out any](handle func(context.Context, In) (Out, error)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var in In
 		if err := ReadStrictly(w, r, &in); err != nil {
 			Reply(w, nil, err)
 			return
 		}
-		out, err := do(r.Context(), in)
+		out, err := handle(r.Context(), in)
 		Reply(w, out, err)
 	}
 }
@@ -93,8 +92,8 @@ func Reply(w http.ResponseWriter, v any, err error) {
 	var body bytes.Buffer
 	_ = json.NewEncoder(&body).Encode(v)
 	w.Header().Set("Content-Type", "application/json")
-	// Who knows the length has the whole answer, even if this daemon ends at once.
+	// With Content-Length the client knows that the response is complete, even if this daemon exits right away.
 	w.Header().Set("Content-Length", strconv.Itoa(body.Len()))
 	w.WriteHeader(status)
-	_, _ = w.Write(body.Bytes()) // the client has gone; nobody to tell
+	_, _ = w.Write(body.Bytes()) // the client has disconnected
 }

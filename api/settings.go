@@ -12,51 +12,50 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// SettingsResult is what a change of the settings came to.
+// SettingsResult is the result of a [SettingsRequest].
 type SettingsResult struct {
 	SettingsPlan
-	Change  int64    `json:"change,omitempty"`  // its number; 0 when nothing was to change
+	Change  int64    `json:"change,omitempty"`  // change number; 0 if nothing changed
 	Taken   []string `json:"taken,omitempty"`   // nodes that have the new settings
-	Silent  []string `json:"silent,omitempty"`  // nodes that did not answer: they follow when they are back
+	Silent  []string `json:"silent,omitempty"`  // unresponsive nodes; they apply the change when they return
 	Pending []string `json:"pending,omitempty"` // nodes whose PostgreSQL needs a restart for it
 }
 
-// SettingsHistory is what has been changed, and what the settings are now.
+// SettingsHistory holds the current settings and past changes.
 type SettingsHistory struct {
 	Now     cluster.Settings         `json:"now"`
 	Changes []cluster.SettingsChange `json:"changes"` // the oldest first
 }
 
-// SettingsHistory returns the changes of the settings that are kept.
+// SettingsHistory returns the retained settings changes.
 func (l *Local) SettingsHistory(ctx context.Context) (SettingsHistory, error) {
 	var h SettingsHistory
 	return h, l.Call(ctx, http.MethodGet, "/v1/config/history", nil, &h)
 }
 
-// SettingsRequest asks for a change of the settings: by Changes, by a Document of
-// all settings, or by going back to before change Rollback; one of the three.
+// SettingsRequest asks for a settings change. Set exactly one of Changes, Document (all settings) and Rollback (return to the
+// state before that change number).
 type SettingsRequest struct {
-	Node     string          `json:"node,omitempty"` // whose settings Changes are about; "" = the cluster's
+	Node     string          `json:"node,omitempty"` // scope of Changes; "" = cluster-wide
 	Changes  []config.Change `json:"changes,omitempty"`
-	Document string          `json:"document,omitempty"` // YAML, as SettingsDocument gives it
+	Document string          `json:"document,omitempty"` // YAML, in the format of SettingsDocument
 	Rollback int64           `json:"rollback,omitempty"`
-	// Rev, unless 0, is the revision that the request was made for: it is refused
-	// when the settings have changed since.
+	// Rev, if nonzero, is the expected revision. The request is refused if the settings have changed since.
 	Rev int64 `json:"rev,omitempty"`
 }
 
-// SettingsPlan is what a request would change.
+// SettingsPlan previews a [SettingsRequest].
 type SettingsPlan struct {
-	Rev      int64         `json:"rev"` // of the settings that it is for
+	Rev      int64         `json:"rev"` // settings revision that the plan is based on
 	Diff     []config.Diff `json:"diff"`
 	Warnings []string      `json:"warnings,omitempty"`
 	Restart  []string      `json:"restart,omitempty"` // parameters that need a restart of PostgreSQL
-	On       []string      `json:"on,omitempty"`      // nodes on which
-	// Smaller are those of Restart that the primary has to take before its replicas can.
+	On       []string      `json:"on,omitempty"`      // nodes that need the restart
+	// Smaller lists the parameters in Restart that the primary must apply before its replicas can.
 	Smaller []string `json:"smaller,omitempty"`
 }
 
-// Plan tells it in words.
+// Plan returns the human-readable form of p.
 func (p SettingsPlan) Plan() Plan {
 	out := Plan{Title: "Change the settings", Steps: config.Lines(p.Diff)}
 	for _, w := range p.Warnings {
@@ -68,28 +67,28 @@ func (p SettingsPlan) Plan() Plan {
 	return out
 }
 
-// PlanSettings says what a request would change, and changes nothing.
+// PlanSettings previews req without applying it.
 func (l *Local) PlanSettings(ctx context.Context, req SettingsRequest) (SettingsPlan, error) {
 	var p SettingsPlan
 	return p, l.Call(ctx, http.MethodPost, "/v1/config/plan", req, &p)
 }
 
-// SettingsView is all settings as they are now.
+// SettingsView holds all current settings.
 type SettingsView struct {
 	Rev    int64          `json:"rev"`
 	Values []config.Value `json:"values"`
 	Nodes  []string       `json:"nodes"` // the data nodes
-	// Silent names data nodes that did not answer; nothing of them is in Values.
+	// Silent lists unresponsive data nodes, which Values omits.
 	Silent []string `json:"silent,omitempty"`
 }
 
-// Settings returns the settings as they are now.
+// Settings returns the current settings.
 func (l *Local) Settings(ctx context.Context) (SettingsView, error) {
 	var v SettingsView
 	return v, l.Call(ctx, http.MethodGet, "/v1/config", nil, &v)
 }
 
-// SettingsDocument is all settings that can be changed, as YAML with comments.
+// SettingsDocument holds all editable settings as commented YAML.
 type SettingsDocument struct {
 	Rev  int64  `json:"rev"`
 	Text string `json:"text"`
@@ -101,38 +100,36 @@ func (l *Local) SettingsDocument(ctx context.Context) (SettingsDocument, error) 
 	return d, l.Call(ctx, http.MethodGet, "/v1/config/document", nil, &d)
 }
 
-// SettingsState is how far a data node has followed the settings.
+// SettingsState describes how far a data node has applied the settings.
 type SettingsState struct {
-	// Rev is etcd's revision of the settings that the node has taken.
+	// Rev is the etcd revision of the applied settings.
 	Rev      int64    `json:"rev"`
-	Problems []string `json:"problems,omitempty"` // of the parts that follow settings
-	// Parameters are those that pgha sets on this node, Foreign those that are
-	// somebody else's doing.
+	Problems []string `json:"problems,omitempty"` // from the components that apply settings
+	// Parameters are set by pgha on this node. Foreign are set outside pgha.
 	Parameters []patroni.Parameter `json:"parameters"`
 	Foreign    []ForeignParameter  `json:"foreign,omitempty"`
-	Memory     uint64              `json:"memory"`            // what PostgreSQL is sized to, in bytes
-	Settings   []PostgresSetting   `json:"settings"`          // the catalogue; none while PostgreSQL does not answer
-	Shut       string              `json:"shut,omitempty"`    // what PostgreSQL says to each new session, while it lets nobody in
+	Memory     uint64              `json:"memory"`            // bytes of memory that PostgreSQL is tuned for
+	Settings   []PostgresSetting   `json:"settings"`          // pg_settings; empty if PostgreSQL does not respond
+	Shut       string              `json:"shut,omitempty"`    // PostgreSQL's error while it rejects all new sessions
 	HBALoaded  bool                `json:"hba_loaded"`        // PostgreSQL has read the pg_hba.conf that the settings ask for
-	HBAErrors  []string            `json:"hba_errors"`        // of pg_hba.conf, as PostgreSQL reads it
-	Primary    bool                `json:"primary,omitempty"` // its PostgreSQL is no standby
+	HBAErrors  []string            `json:"hba_errors"`        // errors that PostgreSQL found in pg_hba.conf
+	Primary    bool                `json:"primary,omitempty"` // PostgreSQL is not a standby
 	// LogicalSlots are the names of its logical replication slots, which outlive a
 	// restart.
 	LogicalSlots []string `json:"logical_slots,omitempty"`
-	// Slots counts all that outlive a restart, Prepared the transactions that do.
+	// Slots counts all persistent replication slots, and Prepared the prepared transactions. Both survive a restart.
 	Slots    int `json:"slots,omitempty"`
 	Prepared int `json:"prepared,omitempty"`
 }
 
-// ForeignParameter has a value that is not pgha's.
+// ForeignParameter is a PostgreSQL parameter set outside pgha.
 type ForeignParameter struct {
 	Name  string `json:"name"`
 	Value string `json:"value"`
 	Where string `json:"where"`
 }
 
-// WhereInitdb is the Where of what was set before pgha: by initdb, or in the
-// configuration of a database that was adopted.
+// WhereInitdb is the Where of parameters that predate pgha: set by initdb or in an adopted database's configuration.
 const WhereInitdb = "postgresql.base.conf"
 
 // PostgresSetting is a row of pg_settings.
@@ -143,11 +140,11 @@ type PostgresSetting struct {
 	Unit    string `json:"unit,omitempty"`
 	Context string `json:"context"` // "postmaster" needs a restart
 	Source  string `json:"source"`
-	File    string `json:"file,omitempty"` // that set it
+	File    string `json:"file,omitempty"` // source file
 	Pending bool   `json:"pending,omitempty"`
 }
 
-// Parameter returns the catalogue's row of a parameter, in any case.
+// Parameter returns the pg_settings row for name, ignoring case.
 func (s SettingsState) Parameter(name string) (PostgresSetting, bool) {
 	i := slices.IndexFunc(s.Settings, func(p PostgresSetting) bool { return strings.EqualFold(p.Name, name) })
 	if i < 0 {

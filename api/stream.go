@@ -14,13 +14,11 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// streamLine bounds a line of an answer, in bytes.
-const streamLine = 4 << 20
+const maxLineBytes = 4 << 20
 
-// stream asks the daemon for an answer of many lines, each a JSON value, and
-// hands them to line until that says that it was the last. It returns the last
-// that came. If the daemon went away meanwhile, the error is an [io.ErrUnexpectedEOF].
-func (l *Local) stream(ctx context.Context, method, path string, in any, line func(json.RawMessage) (last bool, err error)) (json.RawMessage, error) {
+// stream passes each line of a JSON Lines response to onLine until that reports the last line. It returns the last line received.
+// If the daemon disconnects, the error wraps [io.ErrUnexpectedEOF].
+func (l *Local) stream(ctx context.Context, method, path string, in any, onLine func(json.RawMessage) (last bool, err error)) (json.RawMessage, error) {
 	req, err := newRequest(ctx, method, "http://pgha"+path, in)
 	if err != nil {
 		return nil, err
@@ -31,7 +29,7 @@ func (l *Local) stream(ctx context.Context, method, path string, in any, line fu
 	}
 	defer func() { _ = resp.Body.Close() }()
 	if resp.StatusCode >= 300 {
-		data, err := io.ReadAll(io.LimitReader(resp.Body, peerBody))
+		data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 		if err != nil {
 			return nil, fmt.Errorf("read answer: %w", err)
 		}
@@ -43,14 +41,14 @@ func (l *Local) stream(ctx context.Context, method, path string, in any, line fu
 	}
 	var last json.RawMessage
 	s := bufio.NewScanner(resp.Body)
-	s.Buffer(nil, streamLine)
+	s.Buffer(nil, maxLineBytes)
 	for s.Scan() {
 		last = bytes.Clone(s.Bytes())
-		end, err := line(last)
+		done, err := onLine(last)
 		if err != nil && s.Err() != nil {
-			break // it is half a line
+			break // truncated line
 		}
-		if end || err != nil {
+		if done || err != nil {
 			return last, err
 		}
 	}
@@ -60,7 +58,7 @@ func (l *Local) stream(ctx context.Context, method, path string, in any, line fu
 	return last, nil
 }
 
-// localError says in words why the daemon could not be spoken to.
+// localError translates a socket error for the operator.
 func localError(err error) error {
 	switch {
 	case err == nil:

@@ -8,15 +8,14 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// MemberInfo is a node of the roster with what etcd knows of it.
+// MemberInfo combines a member list entry with its etcd state.
 type MemberInfo struct {
 	Name    string           `json:"name"`
 	Role    cluster.NodeRole `json:"role"`
 	Address string           `json:"address"`
-	API     string           `json:"api"` // host:port of its pgha
+	API     string           `json:"api"` // host:port of its daemon
 	Version string           `json:"version"`
-	// State is member; joining, or abandoned when the join has stood still for so
-	// long that it is dropped; or unreachable.
+	// State is "member", "joining", "unreachable", or "abandoned" for a join that stalled long enough to be dropped.
 	State      string    `json:"state"`
 	Postgres   string    `json:"postgres,omitempty"` // primary or replica
 	Etcd       string    `json:"etcd"`               // voter, learner or none
@@ -25,20 +24,20 @@ type MemberInfo struct {
 	Since      time.Time `json:"since"`
 }
 
-// Ghost is something in the cluster behind which no node stands.
+// Ghost is an orphaned cluster entry that belongs to no node.
 type Ghost struct {
 	What string `json:"what"`
-	Mend string `json:"mend"` // the command for it
+	Mend string `json:"mend"` // command that fixes it
 }
 
-// MemberList is who is in the cluster, what is of nobody, and who was in it.
+// MemberList holds the current members, orphaned entries and former members.
 type MemberList struct {
 	Members []MemberInfo           `json:"members"`
 	Ghosts  []Ghost                `json:"ghosts"`
 	Former  []cluster.FormerMember `json:"former"`
 }
 
-// MemberList returns who is in the cluster, and what is of nobody.
+// MemberList returns the cluster's members and orphaned entries.
 func (l *Local) MemberList(ctx context.Context) (MemberList, error) {
 	var m MemberList
 	return m, l.Call(ctx, http.MethodGet, "/v1/members", nil, &m)

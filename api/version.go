@@ -2,11 +2,10 @@ package api
 
 import "strings"
 
-// Version of the program; the build sets it.
+// Version is the pgha version, set at build time.
 var Version = "dev"
 
-// VersionsText says which node runs which version of pgha, as "n1, witness: v1.0.0;
-// n2: v1.1.0".
+// VersionsText lists the nodes by pgha version, for example "n1, witness: v1.0.0; n2: v1.1.0".
 func VersionsText(members []MemberStatus) string {
 	var order []string
 	nodes := map[string][]string{}

@@ -7,9 +7,11 @@ import (
 	"pgha/internal/gate/heartbeat"
 )
 
-func TestContactText(t *testing.T) {
+func TestHeartbeatGapText(t *testing.T) {
 	now := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
-	gap := func(ago, long time.Duration) heartbeat.Gap { return heartbeat.Gap{At: now.Add(-ago), For: long} }
+	gap := func(ago, duration time.Duration) heartbeat.Gap {
+		return heartbeat.Gap{At: now.Add(-ago), For: duration}
+	}
 	const day, ms = 24 * time.Hour, time.Millisecond
 	for name, tc := range map[string]struct {
 		gaps []heartbeat.Gap

@@ -5,10 +5,10 @@ import (
 	"net/http"
 )
 
-// PathBackups lists the backups in their store.
+// PathBackups is the endpoint that lists the backups in the repository.
 const PathBackups = "/v1/backups"
 
-// BackupList lists the backups that there are, the oldest first.
+// BackupList returns the existing backups, oldest first.
 func (l *Local) BackupList(ctx context.Context) ([]Backup, error) {
 	var out []Backup
 	return out, l.Call(ctx, http.MethodGet, PathBackups, nil, &out)

@@ -7,13 +7,12 @@ import (
 	"testing"
 )
 
-// Whoever asks has the whole report in the end, whatever it had, and is sent the lasting part
-// only when that is new to it.
-func TestRecent(t *testing.T) {
+// The requester always ends up with the full report, and receives the stable fields only when they have changed.
+func TestReportDeltaRoundTrip(t *testing.T) {
 	first := Report{Name: "n1", Certs: []CertReport{{Serial: "1"}}, Packages: map[string]string{"plpgsql": "postgresql-15"}}
 	later, renewed, bare := first, first, Report{Name: "n1"}
 	later.Problems, renewed.Certs = []string{"disk nearly full"}, []CertReport{{Serial: "2"}}
-	var has Recent
+	var cached Recent
 	for _, step := range []struct {
 		name  string
 		sent  Recent
@@ -27,23 +26,23 @@ func TestRecent(t *testing.T) {
 		{"of a version without digests", Recent{Report: first}, false},
 		{"its next", Recent{Report: first}, false},
 	} {
-		asked, err := url.Parse(has.Next())
-		if err != nil || asked.Path != PathNode || !asked.Query().Has("recent") {
-			t.Fatalf("%s: asked for at %s: %v", step.name, has.Next(), err)
+		reqURL, err := url.Parse(cached.Next())
+		if err != nil || reqURL.Path != PathNode || !reqURL.Query().Has("recent") {
+			t.Fatalf("%s: asked for at %s: %v", step.name, cached.Next(), err)
 		}
-		wire, err := json.Marshal(step.sent.For(asked.Query()))
+		wire, err := json.Marshal(step.sent.For(reqURL.Query()))
 		if err != nil {
 			t.Fatal(err)
 		}
-		var answer Recent
-		if err := json.Unmarshal(wire, &answer); err != nil {
+		var resp Recent
+		if err := json.Unmarshal(wire, &resp); err != nil {
 			t.Fatal(err)
 		}
-		if answer.Short != step.short || step.short && (answer.Certs != nil || answer.Packages != nil) {
+		if resp.Short != step.short || step.short && (resp.Certs != nil || resp.Packages != nil) {
 			t.Errorf("%s: sent %s, want short: %t", step.name, wire, step.short)
 		}
-		if has = has.Then(answer); !reflect.DeepEqual(has, step.sent) {
-			t.Errorf("%s: has %+v, want %+v", step.name, has, step.sent)
+		if cached = cached.Then(resp); !reflect.DeepEqual(cached, step.sent) {
+			t.Errorf("%s: has %+v, want %+v", step.name, cached, step.sent)
 		}
 	}
 	if got := NewRecent(first).For(url.Values{"recent": {"1"}}); got.Short {

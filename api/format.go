@@ -11,10 +11,9 @@ import (
 	"pgha/internal/model/config"
 )
 
-// The words in which an operator reads a status, wherever it is shown.
+// Formatting shared by all status displays.
 
-// DataText says whether acknowledged commits are safe, in capitals where they may
-// not be.
+// DataText describes the durability of acknowledged commits, flagging a risk in capitals.
 func (p Promise) DataText() string {
 	if p.AtRisk {
 		return "AT RISK: " + p.Text
@@ -22,8 +21,7 @@ func (p Promise) DataText() string {
 	return p.Text
 }
 
-// RoleText names the member's part now: primary, replica (sync), replica, witness,
-// or - for none.
+// RoleText returns "primary", "replica (sync)", "replica", "witness" or "-".
 func (m MemberStatus) RoleText() string {
 	switch {
 	case m.Role == cluster.RoleWitness:
@@ -38,7 +36,7 @@ func (m MemberStatus) RoleText() string {
 	return "-"
 }
 
-// StateText says whether the member runs. What needs a hand is in capitals.
+// StateText returns the member's state, in capitals if it needs attention.
 func (m MemberStatus) StateText() string {
 	switch {
 	case !m.Reachable && m.Waiting != "":
@@ -57,29 +55,29 @@ func (m MemberStatus) StateText() string {
 	return m.State
 }
 
-// Unfit says why the member could not take over from any primary, or "". who is its name,
-// or another word for it. Whether it has all commits is another question.
-func (m MemberStatus) Unfit(who string) string {
+// Unfit returns why the member is ineligible for promotion, or "". subject names the member in the text. It does not check
+// whether the member has all commits.
+func (m MemberStatus) Unfit(subject string) string {
 	switch {
 	case m.Maintenance != nil:
-		return who + " is in maintenance"
+		return subject + " is in maintenance"
 	case !m.Reachable:
-		return who + " does not answer"
+		return subject + " does not answer"
 	case m.Postgres != Replica:
-		return who + " is not a running replica" + Paren(m.State)
+		return subject + " is not a running replica" + Paren(m.State)
 	case m.NoFailover:
-		return who + " is tagged nofailover"
+		return subject + " is tagged nofailover"
 	case m.EtcdAway != "":
-		return who + " has an etcd that " + m.EtcdAway
+		return subject + " has an etcd that " + m.EtcdAway
 	case m.EtcdDiffers:
-		return who + " holds other data of etcd than the rest"
+		return subject + " holds other data of etcd than the rest"
 	case m.EtcdUnsure:
-		return who + " may have lost a write of etcd"
+		return subject + " may have lost a write of etcd"
 	}
 	return ""
 }
 
-// EtcdText says what the member is to etcd.
+// EtcdText returns the member's role in etcd.
 func (m MemberStatus) EtcdText() string {
 	if m.EtcdLeader {
 		return m.Etcd + " (leader)"
@@ -87,8 +85,7 @@ func (m MemberStatus) EtcdText() string {
 	return m.Etcd + Paren(m.EtcdAway)
 }
 
-// LagText says how far the member is behind the primary; - where that means
-// nothing.
+// LagText formats the member's replication lag, or "-" if not applicable.
 func (m MemberStatus) LagText() string {
 	if m.Role == cluster.RoleWitness || m.Postgres == Primary {
 		return "-"
@@ -96,7 +93,7 @@ func (m MemberStatus) LagText() string {
 	return LagText(m.LagBytes)
 }
 
-// TimelineText is the timeline of the member's PostgreSQL; - for none.
+// TimelineText formats the member's timeline, or "-" if it has none.
 func (m MemberStatus) TimelineText() string {
 	if m.Timeline == 0 {
 		return "-"
@@ -104,7 +101,7 @@ func (m MemberStatus) TimelineText() string {
 	return fmt.Sprint(m.Timeline)
 }
 
-// DateText writes the day of t and how far away it is; - for none.
+// DateText formats the date of t and the days until then, or "-" if t is zero.
 func DateText(t, now time.Time) string {
 	if t.IsZero() {
 		return "-"
@@ -112,7 +109,7 @@ func DateText(t, now time.Time) string {
 	return fmt.Sprintf("%s (%d days)", t.Local().Format(time.DateOnly), int(t.Sub(now).Hours()/24))
 }
 
-// Age writes how long something has lasted, roughly: 40s, 5m, 2h or 3 days.
+// Age formats a duration coarsely: 40s, 5m, 2h or 3 days.
 func Age(d time.Duration) string {
 	switch {
 	case d < time.Minute:
@@ -127,18 +124,17 @@ func Age(d time.Duration) string {
 
 // Line writes the event on one line, with its time, kind and subject in columns.
 func (e Event) Line() string {
-	about := e.Subject
-	if about == "" {
-		about = "-"
+	subject := e.Subject
+	if subject == "" {
+		subject = "-"
 	}
-	return fmt.Sprintf("%s  %-10s  %-12s  %s (%s)", e.At.Local().Format("2006-01-02 15:04:05.000"), e.Kind, about, Printable(e.Text), Printable(e.Actor))
+	return fmt.Sprintf("%s  %-10s  %-12s  %s (%s)", e.At.Local().Format("2006-01-02 15:04:05.000"), e.Kind, subject, Printable(e.Text), Printable(e.Actor))
 }
 
-// Printable takes out of a text what would steer a terminal: parts of it come from
-// logs, packages and other programs.
+// Printable strips terminal control characters from s, which may come from logs, packages or other programs.
 func Printable(s string) string { return logs.Printable(s, "") }
 
-// LagText says how far something is behind, in bytes; below 0 is unknown.
+// LagText formats a lag in bytes. A negative lag is "unknown".
 func LagText(n int64) string {
 	if n < 0 {
 		return "unknown"
@@ -146,7 +142,7 @@ func LagText(n int64) string {
 	return config.FormatBytes(uint64(n))
 }
 
-// OrList writes names as "a or b".
+// OrList joins names as "a, b or c".
 func OrList(names []string) string {
 	out := ""
 	for i, name := range names {
@@ -162,12 +158,12 @@ func OrList(names []string) string {
 	return out
 }
 
-// OneLine writes a text, such as that of joined errors, on one line.
+// OneLine joins the lines of s, such as joined errors, with semicolons.
 func OneLine(s string) string {
 	return strings.Join(strings.FieldsFunc(s, func(r rune) bool { return r == '\n' || r == '\r' }), "; ")
 }
 
-// Clip bounds what another node says of itself before it is kept and shown.
+// Clip sanitizes and truncates text from another node before it is stored and shown.
 func Clip(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
@@ -178,7 +174,7 @@ func Clip(s string) string {
 	return strings.ToValidUTF8(s[:min(len(s), 200)], "")
 }
 
-// Because writes a reason behind what was done for it; nothing for none.
+// Because returns ": reason", or "" if reason is empty.
 func Because(reason string) string {
 	if reason == "" {
 		return ""
@@ -186,7 +182,7 @@ func Because(reason string) string {
 	return ": " + reason
 }
 
-// Paren writes a remark in parentheses behind something; nothing for none.
+// Paren returns " (s)", or "" if s is empty.
 func Paren(s string) string {
 	if s == "" {
 		return ""
