@@ -1,5 +1,4 @@
-// Package assets holds the files that are built into the binary. It imports
-// nothing of the product.
+// Package assets holds the files embedded in the binary. It imports no other pgha package.
 package assets
 
 import "embed"
@@ -9,7 +8,7 @@ import "embed"
 //go:embed *.tmpl
 var Templates embed.FS
 
-// PatroniLauncher is the program that starts Patroni before 3.1.2.
+// PatroniLauncher is the script that starts Patroni versions before 3.1.2.
 //
 //go:embed patroni_launcher.py
 var PatroniLauncher []byte
@@ -29,12 +28,12 @@ var PatroniHook []byte
 //go:embed prometheus/rules.yml
 var PrometheusRules []byte
 
-// GrafanaDashboard is the dashboard, as Grafana imports it.
+// GrafanaDashboard is the dashboard in Grafana's import format.
 //
 //go:embed grafana/dashboard.json
 var GrafanaDashboard []byte
 
-// Web holds the page that a node serves to people.
+// Web holds the templates and static files of the web UI.
 //
 //go:embed web
 var Web embed.FS

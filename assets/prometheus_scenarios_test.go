@@ -2,9 +2,8 @@
 
 package assets
 
-// healthy is what a healthy cluster exports, as far as the rules look at it: n1 is
-// the primary, n2 its synchronous replica.
-const healthy = `
+// healthySeries holds the series that the rules use, for a healthy cluster with primary n1 and synchronous replica n2.
+const healthySeries = `
 	up{job="pgha",node=each} 1
 	pgha_cluster_health{node=each,state="healthy"} 1
 	pgha_cluster_health{node=each,state="degraded"} 0
@@ -78,43 +77,43 @@ const healthy = `
 	pgha_firewall_pending_confirm{node=each} 0
 `
 
-// The clock of promtool begins at 0, so that certificates end at a small number.
+// promtool's clock starts at 0, so the certificate expiry timestamps are small.
 var scenarios = []scenario{
-	{name: "nothing happens for hours", fire: map[string][]string{"0s": nil, "1h": nil, "8h": nil}},
+	{name: "nothing happens for hours", wantAlerts: map[string][]string{"0s": nil, "1h": nil, "8h": nil}},
 
-	{name: "no primary", then: `
+	{name: "no primary", changes: `
 		pgha_cluster_health{node=each,state="healthy"} 0
 		pgha_cluster_health{node=each,state="no_leader"} 1
 		pgha_gate_open{node="n1"} 0
 		pgha_gate_owner{node="n1"} 0
 		pgha_postgres_role{node="n1",role="primary"} 0`,
-		fire: map[string][]string{"15s": nil, "1m": {"PghaNoPrimary"}}},
-	{name: "no majority, and the primary goes on because all nodes answer it", then: `
+		wantAlerts: map[string][]string{"15s": nil, "1m": {"PghaNoPrimary"}}},
+	{name: "no majority, and the primary goes on because all nodes answer it", changes: `
 		pgha_cluster_health{node=each,state="healthy"} 0
 		pgha_cluster_health{node=each,state="no_leader"} 1
 		pgha_etcd_has_leader{node=each} 0`,
-		fire: map[string][]string{"30s": nil, "2m": {"PghaEtcdNoLeader"}}},
-	{name: "two primaries", then: `
+		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaEtcdNoLeader"}}},
+	{name: "two primaries", changes: `
 		pgha_gate_owner{node="n2"} 1
 		pgha_postgres_role{node="n2",role="primary"} 1
 		pgha_postgres_role{node="n2",role="replica"} 0`,
-		fire: map[string][]string{"15s": nil, "1m": {"PghaTwoPrimaries"}}},
-	{name: "the primary's gate shuts, and nobody takes over", then: `
+		wantAlerts: map[string][]string{"15s": nil, "1m": {"PghaTwoPrimaries"}}},
+	{name: "the primary's gate shuts, and nobody takes over", changes: `
 		pgha_gate_open{node="n1"} 0`,
-		fire: map[string][]string{"15s": nil, "1m": {"PghaGateShut node=n1 role=primary"}}},
-	{name: "an old primary behind its gate, and a new one", then: `
+		wantAlerts: map[string][]string{"15s": nil, "1m": {"PghaGateShut node=n1 role=primary"}}},
+	{name: "an old primary behind its gate, and a new one", changes: `
 		pgha_gate_open{node="n1"} 0
 		pgha_gate_owner{node="n2"} 1
 		pgha_postgres_role{node="n2",role="primary"} 1
 		pgha_postgres_role{node="n2",role="replica"} 0
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
 		pgha_postgres_standby_lag_bytes{node="n2",standby="n1"} 0`,
-		fire: map[string][]string{"15s": nil, "20m": nil}},
-	{name: "renewals of the gate come late", then: `
+		wantAlerts: map[string][]string{"15s": nil, "20m": nil}},
+	{name: "renewals of the gate come late", changes: `
 		pgha_gate_remaining_seconds{node="n1"} 0.7`,
-		fire: map[string][]string{"2m": nil, "8m": {"PghaGateNearlyExpires node=n1"}}},
+		wantAlerts: map[string][]string{"2m": nil, "8m": {"PghaGateNearlyExpires node=n1"}}},
 
-	{name: "the replica's host is lost", then: `
+	{name: "the replica's host is lost", changes: `
 		n2 gone
 		pgha_member_up{node="n1",member="n2"} 0
 		pgha_member_up{node="witness",member="n2"} 0
@@ -125,23 +124,23 @@ var scenarios = []scenario{
 		pgha_etcd_quorum_margin{node="n1"} 0
 		pgha_etcd_quorum_margin{node="witness"} 0
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone`,
-		fire: map[string][]string{
+		wantAlerts: map[string][]string{
 			"4m":  nil,
 			"6m":  {"PghaNodeDown member=n2 node=n2"},
 			"11m": {"PghaNodeDown member=n2 node=n2", "PghaNoReplica node=n1", "PghaEtcdQuorumMargin"},
 			"31m": {"PghaNodeDown member=n2 node=n2", "PghaNoReplica node=n1", "PghaEtcdQuorumMargin", "PghaNodeLossNotCovered"},
 		}},
-	{name: "the replica is lost while the witness is in maintenance", then: `
+	{name: "the replica is lost while the witness is in maintenance", changes: `
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
 		pgha_postgres_role{node="n2",role="replica"} gone
 		pgha_member_maintenance{node=each,member="witness"} 1`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
-	{name: "the replica was removed", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
+	{name: "the replica was removed", changes: `
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
 		pgha_postgres_role{node="n2",role="replica"} gone
 		pgha_cluster_leader{node=each,member="n2"} gone`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
-	{name: "the replica's host is off for maintenance", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNoReplica node=n1"}}},
+	{name: "the replica's host is off for maintenance", changes: `
 		n2 gone
 		pgha_member_up{node="n1",member="n2"} 0
 		pgha_member_up{node="witness",member="n2"} 0
@@ -152,200 +151,200 @@ var scenarios = []scenario{
 		pgha_cluster_survives_node_loss{node="n1"} 0
 		pgha_cluster_survives_node_loss{node="witness"} 0
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone`,
-		fire: map[string][]string{"11h": nil, "13h": {"PghaMaintenanceForLong member=n2 node=n2"}}},
-	{name: "the numbers of PostgreSQL cannot be read", then: `
+		wantAlerts: map[string][]string{"11h": nil, "13h": {"PghaMaintenanceForLong member=n2 node=n2"}}},
+	{name: "the numbers of PostgreSQL cannot be read", changes: `
 		pgha_postgres_scrape_ok{node="n1"} 0
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone`,
-		fire: map[string][]string{"20m": nil}},
-	{name: "the replica streams and is not in sync", then: `
+		wantAlerts: map[string][]string{"20m": nil}},
+	{name: "the replica streams and is not in sync", changes: `
 		pgha_cluster_promise_holds{node=each} 0
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} 5e9`,
-		fire: map[string][]string{"14m": nil, "16m": {"PghaPromiseBroken"}}},
-	{name: "synchronous_commit is off", then: `
+		wantAlerts: map[string][]string{"14m": nil, "16m": {"PghaPromiseBroken"}}},
+	{name: "synchronous_commit is off", changes: `
 		pgha_cluster_promise_holds{node=each} 0
 		pgha_cluster_promise_weakened{node=each,commits="all"} 1`,
-		fire: map[string][]string{"4m": nil, "20m": {"PghaSettingLosesCommits"}}},
-	{name: "a role does not wait", then: `
+		wantAlerts: map[string][]string{"4m": nil, "20m": {"PghaSettingLosesCommits"}}},
+	{name: "a role does not wait", changes: `
 		pgha_cluster_promise_holds{node=each} 0
 		pgha_cluster_promise_weakened{node=each,commits="some"} 2`,
-		fire: map[string][]string{"59m": nil, "61m": {"PghaRoleLosesCommits"}}},
-	{name: "the witness was removed", then: `
+		wantAlerts: map[string][]string{"59m": nil, "61m": {"PghaRoleLosesCommits"}}},
+	{name: "the witness was removed", changes: `
 		pgha_cluster_survives_node_loss{node=each} 0
 		pgha_etcd_quorum_margin{node=each} 0
 		pgha_etcd_voters{node=each} 1`,
-		fire: map[string][]string{"29m": nil, "31m": {"PghaNodeLossNotCovered"}}},
-	{name: "a failover", then: `
+		wantAlerts: map[string][]string{"29m": nil, "31m": {"PghaNodeLossNotCovered"}}},
+	{name: "a failover", changes: `
 		pgha_failovers_total{node=each,kind="failover"} 4`,
-		fire: map[string][]string{"1m": {"PghaFailover"}, "16m": nil}},
-	{name: "a switchover", then: `
+		wantAlerts: map[string][]string{"1m": {"PghaFailover"}, "16m": nil}},
+	{name: "a switchover", changes: `
 		pgha_failovers_total{node=each,kind="switchover"} 4`,
-		fire: map[string][]string{"1m": nil}},
-	{name: "paused", then: `
+		wantAlerts: map[string][]string{"1m": nil}},
+	{name: "paused", changes: `
 		pgha_cluster_paused{node=each} 1
 		pgha_cluster_survives_node_loss{node=each} 0`,
-		fire: map[string][]string{"56m": nil, "68m": {"PghaPausedForLong"}}},
+		wantAlerts: map[string][]string{"56m": nil, "68m": {"PghaPausedForLong"}}},
 
-	{name: "a node is cut off from the others, not from Prometheus", then: `
+	{name: "a node is cut off from the others, not from Prometheus", changes: `
 		pgha_member_up{node="n1",member="witness"} 0
 		pgha_member_up{node="n2",member="witness"} 0
 		pgha_member_up{node="witness",member="n1"} 0
 		pgha_member_up{node="witness",member="n2"} 0`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaNodeDown member=witness node=witness"}}},
-	{name: "everything is dark", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaNodeDown member=witness node=witness"}}},
+	{name: "everything is dark", changes: `
 		n1 gone
 		n2 gone
 		witness gone`,
-		fire: map[string][]string{"1m": nil, "3m": {"PghaClusterSilent"}}},
-	{name: "no target", then: `
+		wantAlerts: map[string][]string{"1m": nil, "3m": {"PghaClusterSilent"}}},
+	{name: "no target", changes: `
 		up{job="pgha",node=each} gone
 		pgha_member_up{node=each,member="n1"} gone
 		pgha_member_up{node=each,member="n2"} gone
 		pgha_member_up{node=each,member="witness"} gone`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaNotScraped job=pgha"}}},
-	{name: "a target that refuses the credential", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNotScraped job=pgha"}}},
+	{name: "a target that refuses the credential", changes: `
 		up{job="pgha",node="n2"} 0`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaNodeNotScraped node=n2 member=n2"}}},
-	{name: "a new member that is no target", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNodeNotScraped node=n2 member=n2"}}},
+	{name: "a new member that is no target", changes: `
 		pgha_member_up{node=each,member="n3"} 1`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaNodeNotScraped node=n3 member=n3"}}},
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaNodeNotScraped node=n3 member=n3"}}},
 
-	{name: "a disk is nearly full", then: `
+	{name: "a disk is nearly full", changes: `
 		pgha_disk_free_bytes{node="n2",disk="data"} 4e9`,
-		fire: map[string][]string{"30s": nil, "2m": {"PghaDiskFull node=n2 disk=data"}}},
-	{name: "a disk fills", then: `
+		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaDiskFull node=n2 disk=data"}}},
+	{name: "a disk fills", changes: `
 		pgha_disk_free_bytes{node="n1",disk="data"} -8e7/min`,
-		fire: map[string][]string{"6h": nil, "9h": {"PghaDiskWillFill node=n1 disk=data"}}},
-	{name: "a clock is wrong", then: `
+		wantAlerts: map[string][]string{"6h": nil, "9h": {"PghaDiskWillFill node=n1 disk=data"}}},
+	{name: "a clock is wrong", changes: `
 		pgha_member_clock_offset_seconds{node="n1",member="n2"} -4
 		pgha_member_clock_offset_seconds{node="witness",member="n2"} -4
 		pgha_member_clock_offset_seconds{node="n2",member="n1"} 4
 		pgha_member_clock_offset_seconds{node="n2",member="witness"} 4`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaClockOffset member=n2 node=n2"}}},
-	{name: "a certificate is not renewed", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaClockOffset member=n2 node=n2"}}},
+	{name: "a certificate is not renewed", changes: `
 		pgha_certificate_expiry_timestamp_seconds{node="n2",certificate="node"} 1.2e6`,
-		fire: map[string][]string{"56m": nil, "68m": {"PghaCertificateExpires node=n2 certificate=node"}}},
-	{name: "the CA nears its end", then: `
+		wantAlerts: map[string][]string{"56m": nil, "68m": {"PghaCertificateExpires node=n2 certificate=node"}}},
+	{name: "the CA nears its end", changes: `
 		pgha_certificate_expiry_timestamp_seconds{node="n2",certificate="ca"} 3.1e7`,
-		fire: map[string][]string{"56m": nil, "68m": {"PghaCAExpires"}}},
-	{name: "HAProxy does not start", then: `
+		wantAlerts: map[string][]string{"56m": nil, "68m": {"PghaCAExpires"}}},
+	{name: "HAProxy does not start", changes: `
 		pgha_proxy_up{node="n2"} 0`,
-		fire: map[string][]string{"1m": nil, "3m": {"PghaProxyDown node=n2"}}},
-	{name: "the firewall was changed", then: `
+		wantAlerts: map[string][]string{"1m": nil, "3m": {"PghaProxyDown node=n2"}}},
+	{name: "the firewall was changed", changes: `
 		pgha_firewall_in_sync{node="witness"} 0`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaFirewallDrift node=witness"}}},
-	{name: "a change of the firewall is not confirmed", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaFirewallDrift node=witness"}}},
+	{name: "a change of the firewall is not confirmed", changes: `
 		pgha_firewall_pending_confirm{node="n1"} 1`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaFirewallUnconfirmed node=n1"}}},
-	{name: "HAProxy was started again once", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaFirewallUnconfirmed node=n1"}}},
+	{name: "HAProxy was started again once", changes: `
 		pgha_child_restarts_total{node="n1",child="haproxy"} 1`,
-		fire: map[string][]string{"1m": nil, "20m": nil}},
-	{name: "HAProxy does not stay up", then: `
+		wantAlerts: map[string][]string{"1m": nil, "20m": nil}},
+	{name: "HAProxy does not stay up", changes: `
 		pgha_child_restarts_total{node="n1",child="haproxy"} +1/min`,
-		fire: map[string][]string{"1m": nil, "10m": {"PghaChildRestarts node=n1 child=haproxy"}}},
-	{name: "packages were upgraded", then: `
+		wantAlerts: map[string][]string{"1m": nil, "10m": {"PghaChildRestarts node=n1 child=haproxy"}}},
+	{name: "packages were upgraded", changes: `
 		pgha_restart_pending{node="n1"} 2
 		pgha_postgres_pending_restart{node="n2"} 1`,
-		fire: map[string][]string{"23h": nil, "25h": {"PghaRestartPending node=n1", "PghaRestartPending node=n2"}}},
+		wantAlerts: map[string][]string{"23h": nil, "25h": {"PghaRestartPending node=n1", "PghaRestartPending node=n2"}}},
 
-	{name: "a slow disk", then: `
+	{name: "a slow disk", changes: `
 		etcd_disk_wal_fsync_duration_seconds_bucket{node="n2",le="0.128"} +60/min
 		etcd_disk_wal_fsync_duration_seconds_bucket{node="n2",le="+Inf"} +60/min`,
-		fire: map[string][]string{"9m": nil, "12m": {"PghaEtcdSlowDisk node=n2"}}},
-	{name: "a disk that is fast enough", then: `
+		wantAlerts: map[string][]string{"9m": nil, "12m": {"PghaEtcdSlowDisk node=n2"}}},
+	{name: "a disk that is fast enough", changes: `
 		etcd_disk_wal_fsync_duration_seconds_bucket{node="n2",le="0.064"} +60/min
 		etcd_disk_wal_fsync_duration_seconds_bucket{node="n2",le="0.128"} +60/min
 		etcd_disk_wal_fsync_duration_seconds_bucket{node="n2",le="+Inf"} +60/min`,
-		fire: map[string][]string{"12m": nil}},
-	{name: "etcd fills", then: `
+		wantAlerts: map[string][]string{"12m": nil}},
+	{name: "etcd fills", changes: `
 		etcd_mvcc_db_total_size_in_bytes{node="n1"} 240e6`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaEtcdNearQuota node=n1"}}},
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaEtcdNearQuota node=n1"}}},
 
-	{name: "PostgreSQL is stopped for maintenance", then: `
+	{name: "PostgreSQL is stopped for maintenance", changes: `
 		pgha_postgres_up{node="n2"} 0
 		pgha_member_maintenance{node=each,member="n2"} 1`,
-		fire: map[string][]string{"20m": nil}},
-	{name: "PostgreSQL is down", then: `
+		wantAlerts: map[string][]string{"20m": nil}},
+	{name: "PostgreSQL is down", changes: `
 		pgha_postgres_up{node="n2"} 0`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaPostgresDown node=n2"}}},
-	{name: "a rule refuses all clients", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaPostgresDown node=n2"}}},
+	{name: "a rule refuses all clients", changes: `
 		pgha_postgres_clients_refused{node=data,rule="reject"} 1`,
-		fire: map[string][]string{"30s": nil, "2m": {"PghaClientsRefused rule=reject"}}},
-	{name: "vacuum has failed for long", then: `
+		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaClientsRefused rule=reject"}}},
+	{name: "vacuum has failed for long", changes: `
 		pgha_postgres_wraparound_age{node="n1"} 1.2e9`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaWraparound node=n1"}}},
-	{name: "the primary is read-only", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaWraparound node=n1"}}},
+	{name: "the primary is read-only", changes: `
 		pgha_postgres_writes_blocked{node="n1"} 1`,
-		fire: map[string][]string{"30s": nil, "2m": {"PghaWritesBlocked node=n1"}}},
-	{name: "wraparound is near", then: `
+		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaWritesBlocked node=n1"}}},
+	{name: "wraparound is near", changes: `
 		pgha_postgres_wraparound_age{node="n1"} 1.9e9`,
-		fire: map[string][]string{"30s": nil, "20m": {"PghaWraparoundNear node=n1"}}},
-	{name: "a slot that nobody reads", then: `
+		wantAlerts: map[string][]string{"30s": nil, "20m": {"PghaWraparoundNear node=n1"}}},
+	{name: "a slot that nobody reads", changes: `
 		pgha_postgres_slot_retained_bytes{node="n1",slot="old"} 20e9
 		pgha_postgres_slot_retained_bytes{node="n1",slot="n2"} 10e9`,
-		fire: map[string][]string{"9m": nil, "11m": {"PghaSlotRetainsWal node=n1 slot=old"}}},
-	{name: "an idle primary", then: `
+		wantAlerts: map[string][]string{"9m": nil, "11m": {"PghaSlotRetainsWal node=n1 slot=old"}}},
+	{name: "an idle primary", changes: `
 		pgha_postgres_lag_seconds{node="n2"} +60/min`,
-		fire: map[string][]string{"20m": nil}},
-	{name: "the replica lags", then: `
+		wantAlerts: map[string][]string{"20m": nil}},
+	{name: "the replica lags", changes: `
 		pgha_postgres_lag_seconds{node="n2"} 300
 		pgha_postgres_lag_bytes{node="n2"} 1e9`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
-	{name: "the replica has everything and does not replay it", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
+	{name: "the replica has everything and does not replay it", changes: `
 		pgha_postgres_lag_seconds{node="n2"} 300
 		pgha_postgres_replay_lag_bytes{node="n2"} 1e9`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
-	{name: "a replica cannot stream, another does", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaReplicaLags node=n2"}}},
+	{name: "a replica cannot stream, another does", changes: `
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n2"} gone
 		pgha_postgres_standby_lag_bytes{node="n1",standby="n3"} 0`,
-		fire: map[string][]string{"4m": nil, "20m": {"PghaReplicaNotStreaming node=n2 role=replica"}}},
-	{name: "connections run out", then: `
+		wantAlerts: map[string][]string{"4m": nil, "20m": {"PghaReplicaNotStreaming node=n2 role=replica"}}},
+	{name: "connections run out", changes: `
 		pgha_postgres_connections{node="n1",state="idle"} 85`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaConnectionsNearLimit node=n1"}}},
-	{name: "long transactions, one of them a report on the replica", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaConnectionsNearLimit node=n1"}}},
+	{name: "long transactions, one of them a report on the replica", changes: `
 		pgha_postgres_oldest_transaction_seconds{node=data} 4000`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaLongTransaction node=n1"}}},
-	{name: "the archive is full", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaLongTransaction node=n1"}}},
+	{name: "the archive is full", changes: `
 		pgha_postgres_wal_archive_failing{node="n1"} 1`,
-		fire: map[string][]string{"14m": nil, "16m": {"PghaArchivingFails node=n1"}}},
-	{name: "the archive was full when the replica was the primary", then: `
+		wantAlerts: map[string][]string{"14m": nil, "16m": {"PghaArchivingFails node=n1"}}},
+	{name: "the archive was full when the replica was the primary", changes: `
 		pgha_postgres_wal_archive_failing{node="n2"} 1`,
-		fire: map[string][]string{"1h": nil}},
-	{name: "no backup since yesterday", then: `
+		wantAlerts: map[string][]string{"1h": nil}},
+	{name: "no backup since yesterday", changes: `
 		pgha_backup_last_success_timestamp_seconds{node="n1"} -1.4e5`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaBackupOld "}}},
-	{name: "WAL that cannot be stored fills the disk", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaBackupOld "}}},
+	{name: "WAL that cannot be stored fills the disk", changes: `
 		pgha_backup_disk_lasts_seconds{node="n1"} 7200`,
-		fire: map[string][]string{"1m": nil, "3m": {"PghaBackupDiskFills "}}},
-	{name: "WAL is missing in the store", then: `
+		wantAlerts: map[string][]string{"1m": nil, "3m": {"PghaBackupDiskFills "}}},
+	{name: "WAL is missing in the store", changes: `
 		pgha_backup_wal_gaps{node="n1"} 1`,
-		fire: map[string][]string{"14m": nil, "16m": {"PghaBackupGap "}}},
-	{name: "WAL does not reach the store", then: `
+		wantAlerts: map[string][]string{"14m": nil, "16m": {"PghaBackupGap "}}},
+	{name: "WAL does not reach the store", changes: `
 		pgha_postgres_wal_archive_failing{node="n1"} 1
 		pgha_backup_wal_waiting_seconds{node="n1"} 700`,
-		fire: map[string][]string{"30s": nil, "20m": {"PghaArchiveBehind "}}},
-	{name: "the store is away", then: `
+		wantAlerts: map[string][]string{"30s": nil, "20m": {"PghaArchiveBehind "}}},
+	{name: "the store is away", changes: `
 		pgha_backup_store_up{node="n1"} 0`,
-		fire: map[string][]string{"14m": nil, "16m": {"PghaBackupStoreDown "}}},
-	{name: "the store's key ends in a few days", then: `
+		wantAlerts: map[string][]string{"14m": nil, "16m": {"PghaBackupStoreDown "}}},
+	{name: "the store's key ends in a few days", changes: `
 		pgha_backup_key_expiry_timestamp_seconds{node="n1"} 1e6`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaBackupKeyEnds "}}},
-	{name: "the store's key ends in a month", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaBackupKeyEnds "}}},
+	{name: "the store's key ends in a month", changes: `
 		pgha_backup_key_expiry_timestamp_seconds{node="n1"} 2.6e6`,
-		fire: map[string][]string{"20m": nil}},
-	{name: "a backup cannot be restored", then: `
+		wantAlerts: map[string][]string{"20m": nil}},
+	{name: "a backup cannot be restored", changes: `
 		pgha_backup_check_ok{node="n1"} 0`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckFailed "}}},
-	{name: "no restore was tried for weeks", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckFailed "}}},
+	{name: "no restore was tried for weeks", changes: `
 		pgha_backup_check_last_success_timestamp_seconds{node="n1"} -1.3e6`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckOld "}}},
-	{name: "a damaged page", then: `
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaRestoreCheckOld "}}},
+	{name: "a damaged page", changes: `
 		pgha_postgres_checksum_failures_total{node="n2"} 1`,
-		fire: map[string][]string{"4m": {"PghaChecksumFailure node=n2"}, "2h": {"PghaChecksumFailure node=n2"}}},
+		wantAlerts: map[string][]string{"4m": {"PghaChecksumFailure node=n2"}, "2h": {"PghaChecksumFailure node=n2"}}},
 
-	{name: "a proxy is cut off from the primary", then: `
+	{name: "a proxy is cut off from the primary", changes: `
 		pgha_proxy_server_up{node="n2",proxy="rw",server="n1"} 0`,
-		fire: map[string][]string{"30s": nil, "2m": {"PghaProxyNoPrimary node=n2"}}},
-	{name: "a proxy is full", then: `
+		wantAlerts: map[string][]string{"30s": nil, "2m": {"PghaProxyNoPrimary node=n2"}}},
+	{name: "a proxy is full", changes: `
 		pgha_proxy_sessions{node="n1",proxy="rw"} 1900`,
-		fire: map[string][]string{"4m": nil, "6m": {"PghaProxySessionsNearLimit node=n1 proxy=rw"}}},
+		wantAlerts: map[string][]string{"4m": nil, "6m": {"PghaProxySessionsNearLimit node=n1 proxy=rw"}}},
 }

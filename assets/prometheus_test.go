@@ -13,7 +13,7 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// rule is an alert rule as it stands in the file.
+// rule is an alert rule in rules.yml.
 type rule struct {
 	Alert       string            `yaml:"alert"`
 	Expr        string            `yaml:"expr"`
@@ -22,7 +22,7 @@ type rule struct {
 	Annotations map[string]string `yaml:"annotations"`
 }
 
-func rules(t *testing.T) []rule {
+func loadRules(t *testing.T) []rule {
 	t.Helper()
 	var file struct {
 		Groups []struct {
@@ -42,13 +42,13 @@ func rules(t *testing.T) []rule {
 	return all
 }
 
-// TestRulesSayWhatToDo holds that whoever is woken needs nothing but the alert.
-func TestRulesSayWhatToDo(t *testing.T) {
+// TestRulesAreActionable checks that each alert tells the on-call operator how to respond.
+func TestRulesAreActionable(t *testing.T) {
 	guide, err := os.ReadFile("../docs/monitoring.md")
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, r := range rules(t) {
+	for _, r := range loadRules(t) {
 		for _, key := range []string{"summary", "description", "data", "action", "runbook"} {
 			if strings.TrimSpace(r.Annotations[key]) == "" {
 				t.Errorf("%s has no %s", r.Alert, key)
@@ -78,8 +78,7 @@ var (
 	metricInDoc = regexp.MustCompile("(?m)^\\| `(pgha_[a-z0-9_]+)`")
 )
 
-// TestMetricsAreExported holds that rules and dashboard ask for nothing that the
-// list of metrics, which follows the program's, does not have.
+// TestMetricsAreExported checks that the rules and the dashboard use only metrics from docs/metrics.md, which is generated from the code.
 func TestMetricsAreExported(t *testing.T) {
 	list, err := os.ReadFile("../docs/metrics.md")
 	if err != nil {
@@ -90,7 +89,7 @@ func TestMetricsAreExported(t *testing.T) {
 		exported[m[1]] = true
 	}
 	var exprs []string
-	for _, r := range rules(t) {
+	for _, r := range loadRules(t) {
 		exprs = append(exprs, r.Expr)
 	}
 	var dashboard struct {
@@ -108,24 +107,24 @@ func TestMetricsAreExported(t *testing.T) {
 			exprs = append(exprs, q.Expr)
 		}
 	}
-	asked := 0
+	references := 0
 	for _, e := range exprs {
 		for _, name := range metricName.FindAllString(e, -1) {
-			asked++
-			// etcd's and the process's own are asked for at a real cluster, by tests/day2.
+			references++
+			// tests/day2 checks the etcd and process metrics on a real cluster.
 			if strings.HasPrefix(name, "pgha_") && !exported[name] && !exported[strings.TrimSuffix(name, "_bucket")] {
 				t.Errorf("%s is not exported, but asked for by %s", name, e)
 			}
 		}
 	}
-	if asked < 100 {
-		t.Errorf("only %d names were found", asked)
+	if references < 100 {
+		t.Errorf("only %d names were found", references)
 	}
 }
 
 var notInAnchors = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 
-// anchors gives the names under which a page's sections can be linked to.
+// anchors returns the link anchors of a page's headings.
 func anchors(markdown string) []string {
 	var out []string
 	for line := range strings.Lines(markdown) {

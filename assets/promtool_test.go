@@ -18,25 +18,23 @@ import (
 	"github.com/goccy/go-yaml"
 )
 
-// A scenario is a healthy cluster to which something happens after some minutes.
+// A scenario is a healthy cluster whose metrics change after the warmup.
 type scenario struct {
 	name string
-	// then are lines "SERIES VALUE": from then on the series has this value, grows
-	// by that much each minute ("+5/min"), or is gone ("gone"). "n2 gone" takes all that the
-	// node exports.
-	then string
-	// fire are the alerts that fire so long after, and no others.
-	fire map[string][]string
+	// changes holds "SERIES VALUE" lines. VALUE is a constant, a growth rate ("+5/min") or "gone". "n2 gone" removes all series
+	// of that node.
+	changes string
+	// wantAlerts maps the time since the change to the exact set of firing alerts.
+	wantAlerts map[string][]string
 }
 
-// calm is how long all is well before something happens.
-const calm = 12 * time.Minute
+// warmup is the healthy period before the change.
+const warmup = 12 * time.Minute
 
-// pace is how often a scenario is sampled and its rules are evaluated: seldom if it
-// lasts long, since each evaluation takes time. Beyond five minutes Prometheus takes
-// a series for gone.
-func (s scenario) pace() (every, last time.Duration, err error) {
-	for after := range s.fire {
+// timing returns the sampling and evaluation interval, and the time of the last check. Long scenarios use a longer interval to
+// run faster, but below the five minutes after which a series is stale.
+func (s scenario) timing() (interval, last time.Duration, err error) {
+	for after := range s.wantAlerts {
 		d, err := time.ParseDuration(after)
 		if err != nil {
 			return 0, 0, fmt.Errorf("%s: %w", s.name, err)
@@ -82,7 +80,7 @@ type promFile struct {
 	Tests     []promTest `yaml:"tests"`
 }
 
-// TestRulesFire has promtool play each scenario.
+// TestRulesFire runs each scenario in promtool.
 func TestRulesFire(t *testing.T) {
 	dir := t.TempDir()
 	if err := os.WriteFile(filepath.Join(dir, "rules.yml"), PrometheusRules, 0o600); err != nil {
@@ -92,24 +90,24 @@ func TestRulesFire(t *testing.T) {
 		t.Fatalf("promtool: %v: %s", err, out)
 	}
 	byName := map[string]rule{}
-	for _, r := range rules(t) {
+	for _, r := range loadRules(t) {
 		byName[r.Alert] = r
 	}
 	files := map[time.Duration]*promFile{}
 	fired := map[string]bool{}
 	for _, s := range scenarios {
-		every, last, err := s.pace()
+		interval, last, err := s.timing()
 		if err != nil {
 			t.Fatal(err)
 		}
-		test := promTest{Name: s.name, Interval: every.String(), Series: s.series(every, last)}
-		for _, after := range slices.Sorted(maps.Keys(s.fire)) {
+		test := promTest{Name: s.name, Interval: interval.String(), Series: s.series(interval, last)}
+		for _, after := range slices.Sorted(maps.Keys(s.wantAlerts)) {
 			d, err := time.ParseDuration(after)
 			if err != nil {
 				t.Fatal(err)
 			}
-			e := promExpr{Expr: `ALERTS{alertstate="firing"}`, EvalTime: (calm + d).String(), Samples: []promSample{}}
-			for _, a := range s.fire[after] {
+			e := promExpr{Expr: `ALERTS{alertstate="firing"}`, EvalTime: (warmup + d).String(), Samples: []promSample{}}
+			for _, a := range s.wantAlerts[after] {
 				name, labels, _ := strings.Cut(a, " ")
 				r, ok := byName[name]
 				if !ok {
@@ -124,8 +122,8 @@ func TestRulesFire(t *testing.T) {
 				if name != "PghaNotScraped" {
 					given["cluster"] = "main"
 				}
-				e.Samples = append(e.Samples, promSample{Labels: "ALERTS" + labelText(given), Value: 1})
-				for _, used := range labelsUsed.FindAllStringSubmatch(fmt.Sprint(r.Annotations), -1) {
+				e.Samples = append(e.Samples, promSample{Labels: "ALERTS" + formatLabels(given), Value: 1})
+				for _, used := range labelRefPattern.FindAllStringSubmatch(fmt.Sprint(r.Annotations), -1) {
 					if given[used[1]] == "" {
 						t.Errorf("%s speaks of the label %s, which it does not have", name, used[1])
 					}
@@ -133,27 +131,27 @@ func TestRulesFire(t *testing.T) {
 			}
 			test.Exprs = append(test.Exprs, e)
 		}
-		if files[every] == nil {
-			files[every] = &promFile{RuleFiles: []string{"rules.yml"}, Interval: every.String()}
+		if files[interval] == nil {
+			files[interval] = &promFile{RuleFiles: []string{"rules.yml"}, Interval: interval.String()}
 		}
-		files[every].Tests = append(files[every].Tests, test)
+		files[interval].Tests = append(files[interval].Tests, test)
 	}
 	for name := range byName {
 		if !fired[name] {
 			t.Errorf("%s fires in no scenario", name)
 		}
 	}
-	for every, file := range files {
+	for interval, file := range files {
 		data, err := yaml.Marshal(file)
 		if err != nil {
 			t.Fatal(err)
 		}
-		path := filepath.Join(dir, every.String()+".yml")
+		path := filepath.Join(dir, interval.String()+".yml")
 		if err := os.WriteFile(path, data, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		cmd := exec.Command("promtool", "test", "rules", path)
-		// It makes a database for each test, and waits for the disk each time; and much garbage.
+		// promtool creates and syncs a database per test, and allocates heavily.
 		cmd.Env = append(os.Environ(), "TMPDIR=/dev/shm", "GOGC=800")
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Errorf("promtool: %v: %s", err, out)
@@ -161,9 +159,9 @@ func TestRulesFire(t *testing.T) {
 	}
 }
 
-var labelsUsed = regexp.MustCompile(`\$labels\.(\w+)`)
+var labelRefPattern = regexp.MustCompile(`\$labels\.(\w+)`)
 
-func labelText(labels map[string]string) string {
+func formatLabels(labels map[string]string) string {
 	var out []string
 	for _, k := range slices.Sorted(maps.Keys(labels)) {
 		out = append(out, fmt.Sprintf("%s=%q", k, labels[k]))
@@ -171,39 +169,38 @@ func labelText(labels map[string]string) string {
 	return "{" + strings.Join(out, ",") + "}"
 }
 
-// series writes the scenario's series in promtool's notation.
+// series returns the scenario's series in promtool's notation.
 func (s scenario) series(step, last time.Duration) []promSeries {
-	before, after := int(calm/step), int(last/step)+1
+	before, after := int(warmup/step), int(last/step)+1
 
-	then := seriesOf(s.then)
+	changes := parseSeries(s.changes)
 	var out []promSeries
-	base := seriesOf(healthy)
+	base := parseSeries(healthySeries)
 	for _, series := range slices.Sorted(maps.Keys(base)) {
 		value := base[series]
-		change, ok := then[series]
-		delete(then, series)
+		change, ok := changes[series]
+		delete(changes, series)
 		for _, n := range []string{"n1", "n2", "witness"} {
-			if then[n] == "gone" && strings.Contains(series, fmt.Sprintf("node=%q", n)) && !ok {
+			if changes[n] == "gone" && strings.Contains(series, fmt.Sprintf("node=%q", n)) && !ok {
 				change = "gone"
 				if strings.HasPrefix(series, "up{") {
 					change = "0"
 				}
 			}
 		}
-		out = append(out, promSeries{Series: inMain(series), Values: fmt.Sprintf("%sx%d %s", value, before-1, values(value, change, step, after))})
+		out = append(out, promSeries{Series: withClusterLabel(series), Values: fmt.Sprintf("%sx%d %s", value, before-1, valuesAfterChange(value, change, step, after))})
 	}
 	for _, n := range []string{"n1", "n2", "witness"} {
-		delete(then, n)
+		delete(changes, n)
 	}
-	for series, value := range then { // not there before
-		out = append(out, promSeries{Series: inMain(series), Values: fmt.Sprintf("_x%d %s", before, values("0", value, step, after))})
+	for series, value := range changes { // new series
+		out = append(out, promSeries{Series: withClusterLabel(series), Values: fmt.Sprintf("_x%d %s", before, valuesAfterChange("0", value, step, after))})
 	}
 	return out
 }
 
-// seriesOf reads lines "SERIES VALUE". node=each stands for a line for each node,
-// node=data for one for each data node.
-func seriesOf(text string) map[string]string {
+// parseSeries parses "SERIES VALUE" lines. node=each expands to all nodes, and node=data to the data nodes.
+func parseSeries(text string) map[string]string {
 	out := map[string]string{}
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
@@ -232,11 +229,10 @@ func expand(series, group, node string) string {
 	return strings.Replace(series, group, fmt.Sprintf("node=%q", node), 1)
 }
 
-// values writes what comes after the change.
-func values(was, change string, step time.Duration, n int) string {
+func valuesAfterChange(initial, change string, step time.Duration, n int) string {
 	switch {
 	case change == "":
-		return fmt.Sprintf("%sx%d", was, n)
+		return fmt.Sprintf("%sx%d", initial, n)
 	case change == "gone":
 		return fmt.Sprintf("stale _x%d", n)
 	case strings.HasSuffix(change, "/min"):
@@ -244,10 +240,12 @@ func values(was, change string, step time.Duration, n int) string {
 		if err != nil {
 			return err.Error() // promtool refuses it
 		}
-		return fmt.Sprintf("%s%+gx%d", was, perMinute*step.Minutes(), n)
+		return fmt.Sprintf("%s%+gx%d", initial, perMinute*step.Minutes(), n)
 	default:
 		return fmt.Sprintf("%sx%d", change, n)
 	}
 }
 
-func inMain(series string) string { return strings.Replace(series, "{", `{cluster="main",`, 1) }
+func withClusterLabel(series string) string {
+	return strings.Replace(series, "{", `{cluster="main",`, 1)
+}
