@@ -23,24 +23,23 @@ const (
 	grey   = "text"
 )
 
-func source() common.DataSourceRef {
+func dataSource() common.DataSourceRef {
 	return common.DataSourceRef{Type: cog.ToPtr("prometheus"), Uid: cog.ToPtr("${datasource}")}
 }
 
-// selectors are short for what each query has to select: NODES the chosen nodes
-// of the chosen cluster, CLUSTER all of them, because roles and quorum are
-// everybody's.
+// selectors expands two shorthands: NODES for the selected nodes of the selected cluster, and CLUSTER for all its nodes, because
+// roles and quorum are cluster-wide.
 var selectors = strings.NewReplacer("NODES", `cluster="$cluster",node=~"$node"`, "CLUSTER", `cluster="$cluster"`)
 
-// query is an expression with the name of its series.
+// query is a PromQL expression and its legend.
 type query struct{ expr, legend string }
 
 func (q query) build(ref int) *prometheus.DataqueryBuilder {
-	return prometheus.NewDataqueryBuilder().RefId(string(rune('A' + ref))).Datasource(source()).
+	return prometheus.NewDataqueryBuilder().RefId(string(rune('A' + ref))).Datasource(dataSource()).
 		Expr(selectors.Replace(q.expr)).LegendFormat(q.legend).Range()
 }
 
-// state is a value that has a name and a colour.
+// state maps a value to a label and a colour.
 type state struct {
 	value string
 	text  string
@@ -58,7 +57,7 @@ func mappings(states []state) []dashboard.ValueMapping {
 	return []dashboard.ValueMapping{{ValueMap: m}}
 }
 
-// step is a colour that begins at a value.
+// step is a colour threshold.
 type step struct {
 	from  float64
 	color string
@@ -72,17 +71,17 @@ func thresholds(base string, steps ...step) *dashboard.ThresholdsConfigBuilder {
 	return dashboard.NewThresholdsConfigBuilder().Mode(dashboard.ThresholdsModeAbsolute).Steps(all)
 }
 
-// tile is one number or word as it is now, three of the grid's columns wide. Over a
-// range of time, each node that was the primary in it would show.
-func tile(title, about string, q query) *stat.PanelBuilder {
-	return stat.NewPanelBuilder().Title(title).Description(about).Datasource(source()).Height(4).Span(fullWidth / 8).
+// statPanel shows a single current value, three grid columns wide. It uses an instant query, because a range query would show
+// every past primary too.
+func statPanel(title, description string, q query) *stat.PanelBuilder {
+	return stat.NewPanelBuilder().Title(title).Description(description).Datasource(dataSource()).Height(4).Span(fullWidth / 8).
 		WithTarget(q.build(0).Instant()).Orientation(common.VizOrientationAuto).GraphMode(common.BigValueGraphModeNone).ColorMode(common.BigValueColorModeBackground).
 		ReduceOptions(common.NewReduceDataOptionsBuilder().Calcs([]string{"lastNotNull"})).Thresholds(thresholds(blue))
 }
 
-// graph shows series over time, a third of the grid wide.
-func graph(title, about, unit string, queries ...query) *timeseries.PanelBuilder {
-	p := timeseries.NewPanelBuilder().Title(title).Description(about).Datasource(source()).Unit(unit).Height(7).Span(fullWidth / 3).
+// graphPanel shows time series, a third of the grid wide.
+func graphPanel(title, description, unit string, queries ...query) *timeseries.PanelBuilder {
+	p := timeseries.NewPanelBuilder().Title(title).Description(description).Datasource(dataSource()).Unit(unit).Height(7).Span(fullWidth / 3).
 		LineWidth(1).FillOpacity(8).ShowPoints(common.VisibilityModeNever).AxisSoftMin(0).
 		Legend(common.NewVizLegendOptionsBuilder().ShowLegend(true).DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom)).
 		Tooltip(common.NewVizTooltipOptionsBuilder().Mode(common.TooltipDisplayModeMulti).Sort(common.SortOrderDescending))
@@ -96,21 +95,21 @@ func stacked(p *timeseries.PanelBuilder) *timeseries.PanelBuilder {
 	return p.Stacking(common.NewStackingConfigBuilder().Mode(common.StackingModeNormal).Group("A")).FillOpacity(30)
 }
 
-// band shows states over time, a line for each series.
-func band(title, about string, height, width uint32, states []state, q query) *statetimeline.PanelBuilder {
-	return statetimeline.NewPanelBuilder().Title(title).Description(about).Datasource(source()).Height(height).Span(width).
+// timelinePanel shows states over time, a row per series.
+func timelinePanel(title, description string, height, width uint32, states []state, q query) *statetimeline.PanelBuilder {
+	return statetimeline.NewPanelBuilder().Title(title).Description(description).Datasource(dataSource()).Height(height).Span(width).
 		Mappings(mappings(states)).Thresholds(thresholds(grey)).MergeValues(true).ShowValue(common.VisibilityModeAuto).RowHeight(0.85).
 		Legend(common.NewVizLegendOptionsBuilder().ShowLegend(false).DisplayMode(common.LegendDisplayModeList).Placement(common.LegendPlacementBottom)).
 		WithTarget(q.build(0))
 }
 
 func variable(name, label, values string) *dashboard.QueryVariableBuilder {
-	return dashboard.NewQueryVariableBuilder(name).Label(label).Datasource(source()).
+	return dashboard.NewQueryVariableBuilder(name).Label(label).Datasource(dataSource()).
 		Query(dashboard.StringOrMap{Map: map[string]any{"query": values, "refId": "Variable-" + name}}).Definition(values).
 		Refresh(dashboard.VariableRefreshOnTimeRangeChanged).Sort(dashboard.VariableSortAlphabeticalAsc)
 }
 
-// Build makes the dashboard. An error names what the schema does not allow.
+// Build returns the dashboard, or an error if it violates the schema.
 //
 //nolint:staticcheck // The schema's next version cannot be imported by Grafana before 12.
 func Build() (dashboard.Dashboard, error) {
@@ -120,7 +119,7 @@ func Build() (dashboard.Dashboard, error) {
 		WithVariable(dashboard.NewDatasourceVariableBuilder("datasource").Label("Prometheus").Type("prometheus")).
 		WithVariable(variable("cluster", "Cluster", "label_values(pgha_build_info, cluster)")).
 		WithVariable(variable("node", "Node", `label_values(pgha_build_info{cluster="$cluster"}, node)`).Multi(true).IncludeAll(true).AllValue(".*")).
-		Annotation(dashboard.NewAnnotationQueryBuilder().Name("Failovers and switchovers").Datasource(source()).Enable(true).IconColor(red).
+		Annotation(dashboard.NewAnnotationQueryBuilder().Name("Failovers and switchovers").Datasource(dataSource()).Enable(true).IconColor(red).
 			Expr(selectors.Replace(`max by (kind) (changes(pgha_failovers_total{CLUSTER}[1m])) > 0`)).TitleFormat("{{kind}}").Step("30s"))
 	for _, r := range rows() {
 		b.WithRow(dashboard.NewRowBuilder(r.title))
@@ -132,7 +131,7 @@ func Build() (dashboard.Dashboard, error) {
 	if err != nil {
 		return d, err
 	}
-	for i, p := range d.Panels { // links to a panel go by its number
+	for i, p := range d.Panels { // links refer to panels by ID
 		if p.Panel != nil {
 			p.Panel.Id = cog.ToPtr(uint32(i + 1))
 		} else {

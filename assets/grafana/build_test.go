@@ -18,7 +18,7 @@ import (
 
 var update = flag.Bool("update", false, "write dashboard.json")
 
-const file = "dashboard.json"
+const dashboardFile = "dashboard.json"
 
 type board = dashboard.Dashboard //nolint:staticcheck // see Build
 
@@ -35,22 +35,21 @@ func TestDashboardIsCurrent(t *testing.T) {
 		t.Fatal(err)
 	}
 	if *update {
-		if err := os.WriteFile(file, want.Bytes(), 0o644); err != nil {
+		if err := os.WriteFile(dashboardFile, want.Bytes(), 0o644); err != nil {
 			t.Fatal(err)
 		}
 	}
-	got, err := os.ReadFile(file)
+	got, err := os.ReadFile(dashboardFile)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(got, want.Bytes()) {
-		t.Errorf("%s is not what its source makes: run go generate ./assets/grafana", file)
+		t.Errorf("%s is not what its source makes: run go generate ./assets/grafana", dashboardFile)
 	}
 }
 
-// TestDashboardKeepsTheSchema reads the file as Grafana's own schema has it: a
-// field that is unknown, missing or of another type is an error.
-func TestDashboardKeepsTheSchema(t *testing.T) {
+// TestDashboardMatchesSchema fails on fields that are unknown, missing or mistyped according to Grafana's schema.
+func TestDashboardMatchesSchema(t *testing.T) {
 	for _, v := range []func(*cog.Runtime){
 		func(r *cog.Runtime) { r.RegisterPanelcfgVariant(stat.VariantConfig()) },
 		func(r *cog.Runtime) { r.RegisterPanelcfgVariant(timeseries.VariantConfig()) },
@@ -59,39 +58,38 @@ func TestDashboardKeepsTheSchema(t *testing.T) {
 	} {
 		v(cog.NewRuntime())
 	}
-	text, err := os.ReadFile(file)
+	text, err := os.ReadFile(dashboardFile)
 	if err != nil {
 		t.Fatal(err)
 	}
-	d, faults := read(text)
-	if len(faults) > 0 {
-		t.Fatal(faults)
+	d, errs := decodeStrict(text)
+	if len(errs) > 0 {
+		t.Fatal(errs)
 	}
 	for _, wrong := range [][2]string{{`"targets"`, `"target"`}, {`"graphMode"`, `"graphmode"`}, {`"expr"`, `"expression"`}} {
 		broken := bytes.Replace(text, []byte(wrong[0]), []byte(wrong[1]), 1)
-		if _, faults := read(broken); len(faults) == 0 {
+		if _, errs := decodeStrict(broken); len(errs) == 0 {
 			t.Errorf("%s is taken for %s", wrong[1], wrong[0])
 		}
 	}
-	placed(t, d)
+	checkLayout(t, d)
 }
 
-// read decodes strictly. The library's strict decoder always returns an error, which
-// is an empty list if all is well, and then leaves panels out: so it only judges.
-func read(text []byte) (d board, faults cog.BuildErrors) {
+// decodeStrict validates and decodes a dashboard. The library's strict decoder serves only for validation: it always returns an
+// error (an empty list on success) and then omits panels.
+func decodeStrict(text []byte) (d board, errs cog.BuildErrors) {
 	err := new(board).UnmarshalJSONStrict(text)
-	if errors.As(err, &faults) && len(faults) == 0 {
+	if errors.As(err, &errs) && len(errs) == 0 {
 		err = json.Unmarshal(text, &d)
 	}
-	if err != nil && len(faults) == 0 && !errors.As(err, &faults) {
-		faults = cog.BuildErrors{{Message: err.Error()}}
+	if err != nil && len(errs) == 0 && !errors.As(err, &errs) {
+		errs = cog.BuildErrors{{Message: err.Error()}}
 	}
-	return d, faults
+	return d, errs
 }
 
-// placed checks that the panels fill the grid: none outside, none upon another, and
-// each with a type that the schema's check knows.
-func placed(t *testing.T, d board) {
+// checkLayout checks that panels stay within the grid, do not overlap, and have types that the schema check covers.
+func checkLayout(t *testing.T, d board) {
 	t.Helper()
 	type cell struct{ x, y uint32 }
 	taken := map[cell]string{}

@@ -1,9 +1,7 @@
-// Package grafana is the source of dashboard.json, the dashboard that pgha brings
-// for Grafana. Change it here, then run go generate: nothing of this package is in
-// the program, which embeds the file.
+// Package grafana generates dashboard.json, pgha's Grafana dashboard. Edit it here and run go generate. The binary embeds the
+// file and does not link this package.
 //
-// A panel's queries return data in a healthy cluster too: what is rightly empty
-// there is written so that it returns 0.
+// Every query returns data in a healthy cluster: a query that would be empty there returns 0 instead.
 package grafana
 
 //go:generate go test -run TestDashboardIsCurrent -update
