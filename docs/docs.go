@@ -1,5 +1,4 @@
-// Package docs holds the pages of the documentation, so that pgha can show them where
-// they are needed: on a host, at night. It imports nothing of the product.
+// Package docs embeds the documentation, so that pgha can show it on the host during an incident. It imports no other pgha package.
 package docs
 
 import (
@@ -13,20 +12,20 @@ import (
 //go:embed *.md runbooks/*.md
 var pages embed.FS
 
-// Topics lists the names under which Find knows the pages.
+// Topics lists the page names that Find accepts.
 func Topics() []string {
 	var out []string
-	for _, file := range files() {
+	for _, file := range pagePaths() {
 		out = append(out, strings.TrimSuffix(path.Base(file), ".md"))
 	}
 	return out
 }
 
-// files are the pages' paths, those that are no runbooks first.
-func files() []string {
+// pagePaths returns the paths of all pages, runbooks last.
+func pagePaths() []string {
 	var out []string
 	for _, dir := range []string{".", "runbooks"} {
-		entries, _ := pages.ReadDir(dir) // it is built in
+		entries, _ := pages.ReadDir(dir) // embedded; cannot fail
 		for _, e := range entries {
 			if !e.IsDir() {
 				out = append(out, path.Join(dir, e.Name()))
@@ -36,9 +35,8 @@ func files() []string {
 	return out
 }
 
-// former are the names of pages and sections that others have replaced. Alerts that were
-// exported from an earlier version name them.
-var former = map[string]string{
+// redirects maps old page and section names to their replacements. Alert rules exported by earlier versions still use the old names.
+var redirects = map[string]string{
 	"operators-guide":          "status",
 	"checksums":                "reinit#switch-data-checksums-on",
 	"lost-majority":            "recover#most-nodes-are-lost-for-good",
@@ -50,7 +48,7 @@ var former = map[string]string{
 	"wiped-disk":               "replace-a-vm",
 	"witness-lost":             "replace-a-vm",
 
-	"backups":                          "backups", // no section elsewhere
+	"backups":                          "backups", // the page, not a section of another page
 	"connecting":                       "connect",
 	"failover":                         "status#the-gate",
 	"pgha-init":                        "requirements#profiles-and-distances",
@@ -59,53 +57,52 @@ var former = map[string]string{
 	"what-happens-when-something-dies": "failures",
 }
 
-// Title is a page's first line.
+// Title returns a page's first line.
 func Title(topic string) string {
 	title, _, _ := strings.Cut(Find(topic), "\n")
 	return strings.TrimLeft(title, "# ")
 }
 
-// Find returns a page or one of its sections as text, or "". A topic is a page's path
-// or name, with "#SECTION" or without, or the name of a section alone. Former names lead
-// to where the same is said.
+// Find returns a page or section as text, or "" if there is none. topic is a page path or name with an optional "#SECTION", or
+// only a section name. Old names are redirected.
 func Find(topic string) string {
 	name, section, _ := strings.Cut(strings.TrimPrefix(topic, "docs/"), "#")
 	name = strings.TrimSuffix(name, ".md")
 	if name == "" {
 		return ""
 	}
-	for _, file := range files() {
+	for _, file := range pagePaths() {
 		if bare := strings.TrimSuffix(file, ".md"); name == bare || name == path.Base(bare) {
-			return cut(file, section)
+			return renderSection(file, section)
 		}
 	}
-	now, isFormer := former[path.Base(name)]
-	if section == "" && isFormer {
-		return Find(now)
+	target, redirected := redirects[path.Base(name)]
+	if section == "" && redirected {
+		return Find(target)
 	}
 	if section == "" {
 		section = name
-	} else if !isFormer {
+	} else if !redirected {
 		return ""
 	}
-	if moved := former[section]; moved != "" {
+	if moved := redirects[section]; moved != "" {
 		return Find(moved)
 	}
-	for _, file := range files() {
-		if text := cut(file, section); text != "" {
+	for _, file := range pagePaths() {
+		if text := renderSection(file, section); text != "" {
 			return text
 		}
 	}
-	return Find(now)
+	return Find(target)
 }
 
 var notInAnchors = regexp.MustCompile(`[^\p{L}\p{N} _-]`)
 
-// cut returns a section of a page with those below it; all of the page if none is named.
-func cut(file, section string) string {
-	data, _ := pages.ReadFile(file) // files has it
+// renderSection returns a section with its subsections, or the entire page if section is empty.
+func renderSection(file, section string) string {
+	data, _ := pages.ReadFile(file) // listed by pagePaths; cannot fail
 	var out strings.Builder
-	depth, fenced := 0, false // depth is that of the section's heading, once it was found
+	depth, fenced := 0, false // depth is the section's heading level, once found
 	for line := range strings.Lines(string(data)) {
 		if strings.HasPrefix(line, "```") {
 			fenced = !fenced
@@ -124,14 +121,14 @@ func cut(file, section string) string {
 			out.WriteString(line)
 		}
 	}
-	return link.ReplaceAllStringFunc(out.String(), func(l string) string { return plain(file, l) })
+	return linkPattern.ReplaceAllStringFunc(out.String(), func(l string) string { return renderLink(file, l) })
 }
 
-var link = regexp.MustCompile(`\[([^\]]+)\]\(([^)\s]+)\)`)
+var linkPattern = regexp.MustCompile(`\[([^\]]+)\]\(([^)\s]+)\)`)
 
-// plain writes a link of a page for who reads it in a terminal.
-func plain(file, l string) string {
-	m := link.FindStringSubmatch(l)
+// renderLink rewrites a Markdown link for display in a terminal.
+func renderLink(file, l string) string {
+	m := linkPattern.FindStringSubmatch(l)
 	text, target := m[1], m[2]
 	if strings.Contains(target, "://") {
 		return text + " (" + target + ")"
@@ -140,7 +137,7 @@ func plain(file, l string) string {
 	if to = path.Join(path.Dir(file), to); strings.HasPrefix(target, "#") {
 		to = file
 	}
-	if !slices.Contains(files(), to) {
+	if !slices.Contains(pagePaths(), to) {
 		return text
 	}
 	if section != "" {
