@@ -7,10 +7,9 @@ import (
 	pb "go.etcd.io/etcd/api/v3/etcdserverpb"
 )
 
-// TestForbidden has a row for each rule of forbidden. Everything that CallerNode
-// asks for is allowed, and everything that an unknown caller asks for is not.
-func TestForbidden(t *testing.T) {
-	const mine = "/service/demo/"
+// TestDeniedAction has a row for each rule. Every request is allowed for CallerNode and denied for an unknown caller.
+func TestDeniedAction(t *testing.T) {
+	const prefix = "/service/demo/"
 	put := func(key string) *pb.PutRequest { return &pb.PutRequest{Key: []byte(key)} }
 	get := func(key, end string) *pb.RangeRequest {
 		return &pb.RangeRequest{Key: []byte(key), RangeEnd: []byte(end)}
@@ -36,7 +35,7 @@ func TestForbidden(t *testing.T) {
 		return &pb.RequestOp{Request: &pb.RequestOp_RequestTxn{RequestTxn: t}}
 	}
 	cmp := func(key, end string) *pb.Compare { return &pb.Compare{Key: []byte(key), RangeEnd: []byte(end)} }
-	deep := &pb.TxnRequest{Success: []*pb.RequestOp{opPut(mine + "leader")}}
+	deep := &pb.TxnRequest{Success: []*pb.RequestOp{opPut(prefix + "leader")}}
 	for range maxTxnDepth {
 		deep = &pb.TxnRequest{Failure: []*pb.RequestOp{opTxn(deep)}}
 	}
@@ -44,40 +43,40 @@ func TestForbidden(t *testing.T) {
 	for _, r := range []struct {
 		name string
 		req  any
-		want string // a part of what is refused; "" = allowed
+		want string // substring of the denied action; "" = allowed
 	}{
-		{"read own key", get(mine+"leader", ""), ""},
-		{"read own prefix", get(mine, "/service/demo0"), ""},
-		{"read a part of it", get(mine+"members/", mine+"members0"), ""},
+		{"read own key", get(prefix+"leader", ""), ""},
+		{"read own prefix", get(prefix, "/service/demo0"), ""},
+		{"read a part of it", get(prefix+"members/", prefix+"members0"), ""},
 		{"read another key", get("/pgha/x/tokens/a", ""), `read "/pgha/x/tokens/a"`},
 		{"read another scope", get("/service/demo2/leader", ""), `read "/service/demo2/leader"`},
 		{"read the directory itself", get("/service/demo", ""), `read "/service/demo"`},
 		{"read without a key", get("", ""), `read ""`},
 		{"read everything", get("\x00", "\x00"), `read "\x00"`},
-		{"read everything behind an own key", get(mine, "\x00"), "keys behind"},
-		{"read past the own prefix", get(mine, "/service/demo1"), "keys behind"},
+		{"read everything behind an own key", get(prefix, "\x00"), "keys behind"},
+		{"read past the own prefix", get(prefix, "/service/demo1"), "keys behind"},
 		{"read up to the own prefix", get("/service/", "/service/demo0"), `read "/service/"`},
 		{"read the gate's record", get("/pgha-gate/x/record", ""), "/pgha-gate/"},
 		{"a long key is cut", get(strings.Repeat("k", 300), ""), strings.Repeat("k", 80) + `"…`},
 
-		{"write own key", put(mine + "leader"), ""},
+		{"write own key", put(prefix + "leader"), ""},
 		{"write another key", put("/pgha/x/settings"), `write "/pgha/x/settings"`},
 		{"write a key of the same beginning", put("/service/demonstration/leader"), "write"},
-		{"delete own keys", del(mine, "/service/demo0"), ""},
+		{"delete own keys", del(prefix, "/service/demo0"), ""},
 		{"delete another key", del("/pgha/x/members/n2", ""), `delete "/pgha/x/members/n2"`},
 		{"delete everything", del("\x00", "\x00"), "delete"},
-		{"watch own keys", watch(mine, "/service/demo0"), ""},
+		{"watch own keys", watch(prefix, "/service/demo0"), ""},
 		{"watch another key", watch("/pgha/", "/pgha0"), `watch "/pgha/"`},
-		{"watch everything behind", watch(mine, "\x00"), "keys behind"},
+		{"watch everything behind", watch(prefix, "\x00"), "keys behind"},
 		{"end a watch", &pb.WatchRequest{RequestUnion: &pb.WatchRequest_CancelRequest{}}, ""},
 
 		{"transaction on own keys", &pb.TxnRequest{
-			Compare: []*pb.Compare{cmp(mine+"leader", "")},
-			Success: []*pb.RequestOp{opPut(mine + "leader"), opGet(mine, "/service/demo0")},
-			Failure: []*pb.RequestOp{opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{opPut(mine + "leader")}})},
+			Compare: []*pb.Compare{cmp(prefix+"leader", "")},
+			Success: []*pb.RequestOp{opPut(prefix + "leader"), opGet(prefix, "/service/demo0")},
+			Failure: []*pb.RequestOp{opTxn(&pb.TxnRequest{Success: []*pb.RequestOp{opPut(prefix + "leader")}})},
 		}, ""},
 		{"compare another key", &pb.TxnRequest{Compare: []*pb.Compare{cmp("/pgha/x/tokens/a", "")}}, "compare"},
-		{"compare everything", &pb.TxnRequest{Compare: []*pb.Compare{cmp(mine, "\x00")}}, "compare"},
+		{"compare everything", &pb.TxnRequest{Compare: []*pb.Compare{cmp(prefix, "\x00")}}, "compare"},
 		{"write another key on success", &pb.TxnRequest{Success: []*pb.RequestOp{opPut("/x")}}, `write "/x"`},
 		{"write another key on failure", &pb.TxnRequest{Failure: []*pb.RequestOp{opPut("/x")}}, `write "/x"`},
 		{"read another key on success", &pb.TxnRequest{Success: []*pb.RequestOp{opGet("/x", "")}}, `read "/x"`},
@@ -117,17 +116,17 @@ func TestForbidden(t *testing.T) {
 		{"something new", struct{}{}, "struct"},
 		{"nothing", nil, "nil"},
 	} {
-		got := forbidden(CallerPatroni, mine, r.req)
+		got := deniedAction(CallerPatroni, prefix, r.req)
 		if (got == "") != (r.want == "") || !strings.Contains(got, r.want) {
 			t.Errorf("%s: refused as %q, want %q", r.name, got, r.want)
 		}
-		if got := forbidden(CallerNode, mine, r.req); got != "" {
+		if got := deniedAction(CallerNode, prefix, r.req); got != "" {
 			t.Errorf("%s: pgha itself is refused: %s", r.name, got)
 		}
-		if forbidden("", mine, r.req) == "" || forbidden("haproxy", mine, r.req) == "" {
+		if deniedAction("", prefix, r.req) == "" || deniedAction("haproxy", prefix, r.req) == "" {
 			t.Errorf("%s: somebody else is allowed", r.name)
 		}
-		if forbidden(CallerPatroni, "", r.req) == "" {
+		if deniedAction(CallerPatroni, "", r.req) == "" {
 			t.Errorf("%s: allowed although no prefix is set", r.name)
 		}
 	}

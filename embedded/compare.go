@@ -18,96 +18,90 @@ import (
 )
 
 const (
-	// compareTimes is how often in a row members must seem to differ in the same way,
-	// so that no moment in which they change counts.
-	compareTimes = 3
-	// compareAgain is the pause in between: the gate's beats change the data meanwhile.
-	compareAgain = 500 * time.Millisecond
-	// hashTimeout is how long a member may take to answer; later it counts as away.
+	// mismatchConfirmations is how many consecutive comparisons must find the same mismatch, to rule out transient differences.
+	mismatchConfirmations = 3
+	// compareRetryDelay separates the comparisons. Lease renewals change the data meanwhile.
+	compareRetryDelay = 500 * time.Millisecond
+	// hashTimeout is how long a member may take to respond before it counts as unreachable.
 	hashTimeout = time.Second
 )
 
-// Likeness says what a comparison has shown of the member that made it.
+// Likeness is the outcome of a hash comparison for the local member.
 type Likeness int
 
 const (
-	// Unsure means that no majority of the voters is known to be alike.
+	// Unsure means that no quorum is known to hold identical data.
 	Unsure Likeness = iota
-	// Alike means that a majority of the voters holds what this one holds.
+	// Alike means that this member's data matches a quorum's.
 	Alike
-	// Apart means that a majority of the voters is alike, and this one is not.
+	// Apart means that a quorum holds identical data and this member has diverged.
 	Apart
 )
 
-// Comparison is what the members' hashes have shown.
+// Comparison is the result of comparing the members' hashes.
 type Comparison struct {
 	Own Likeness
-	// Differs says which member holds other data than the rest, and Remedy what to do;
-	// both are "" when all that are known are equal.
+	// Differs describes the diverged member and Remedy the fix. Both are empty if all known hashes match.
 	Differs, Remedy string
-	// Away says that there are voters that could not be compared.
+	// Away is set if some voters could not be compared.
 	Away bool
-	// Took is for how long this member has taken no writes, each time that it made a hash.
+	// Took is how long each hash computation blocked writes on this member.
 	Took time.Duration
 }
 
-// errUnsettled: members seemed to differ, and then no longer in the same way.
-var errUnsettled = errors.New("compare etcd's members: their data was changing")
+// errUnstableMismatch means that consecutive comparisons found different mismatches.
+var errUnstableMismatch = errors.New("compare etcd's members: their data was changing")
 
-// Compare asks all members for a hash of what they hold, as etcd's own check does.
-// That one raises an alarm about a member that differs, which stops the writes of
-// all; this one tells. Members that are away are left out, and what they hold is not
-// guessed.
+// Compare compares the keyspace hashes of all members. Unlike etcd's own check it only reports a mismatch and raises no alarm,
+// which would block all writes. Unreachable members are skipped, and nothing is assumed about their data.
 func (s *Server) Compare(ctx context.Context) (Comparison, error) {
 	var c Comparison
-	for i := range compareTimes {
-		hashes, took, err := s.hashes(ctx)
+	for i := range mismatchConfirmations {
+		hashes, took, err := s.collectHashes(ctx)
 		if err != nil {
 			return Comparison{}, err
 		}
-		next := decideDamage(s.members(), hashes, uint64(s.es.MemberID()), uint64(s.es.Leader()))
+		next := decideDivergence(s.members(), hashes, uint64(s.es.MemberID()), uint64(s.es.Leader()))
 		next.Took = took
 		if next.Differs == "" {
 			return next, nil
 		}
 		if i > 0 && (next.Own != c.Own || next.Differs != c.Differs) {
-			return Comparison{}, errUnsettled
+			return Comparison{}, errUnstableMismatch
 		}
-		if c = next; i == compareTimes-1 {
+		if c = next; i == mismatchConfirmations-1 {
 			break
 		}
 		select {
 		case <-ctx.Done():
 			return Comparison{}, fmt.Errorf("compare etcd's members: %w", ctx.Err())
-		case <-time.After(compareAgain):
+		case <-time.After(compareRetryDelay):
 		}
 	}
 	return c, nil
 }
 
-// hashes returns the members' hashes at one revision, of those that can be compared, and
-// how long it took to make this member's own.
+// collectHashes returns the hashes of all comparable members at one revision, and the time taken to compute the local hash.
 //
-// A member that has lost its last write is like the others were before it. From the next
-// write on it differs, but only there: so this one first carries out all that is
-// committed, and then must be as far as the others.
-func (s *Server) hashes(ctx context.Context) (map[uint64]uint32, time.Duration, error) {
-	if err := s.ended(); err != nil {
+// A member that lost its last write matches the others at its own revision and differs only from the next write on. This member
+// therefore first applies all committed entries, and must then have reached the others' revision.
+func (s *Server) collectHashes(ctx context.Context) (map[uint64]uint32, time.Duration, error) {
+	if err := s.checkRunning(); err != nil {
 		return nil, 0, fmt.Errorf("compare etcd's members: %w", err)
 	}
-	var behind view // where others were ahead of this one
+	var behind revisionHashes // the previous result, in which peers were ahead
 	for {
 		if err := s.catchUp(ctx); err != nil {
 			return nil, 0, fmt.Errorf("compare etcd's members: %w", err)
 		}
 		rev := s.es.KV().Rev()
-		if rev == behind.rev { // it has carried out all that they have, and yet made fewer writes
+		if rev == behind.rev { // applied the same entries, yet has fewer writes
 			for _, id := range behind.ahead {
 				behind.hashes[id] = ^behind.hashes[id]
 			}
 			return behind.hashes, behind.took, nil
 		}
-		v, err := s.viewAt(ctx, rev, time.Now().Add(hashTimeout/2))
+		v, err := s.hashesAt(ctx, rev, time.Now().Add(hashTimeout/2))
 		if err != nil {
 			return nil, 0, err
 		}
@@ -118,62 +112,61 @@ func (s *Server) hashes(ctx context.Context) (map[uint64]uint32, time.Duration, 
 	}
 }
 
-// catchUp returns when this member has carried out all that was committed before.
+// catchUp waits until this member has applied all entries committed before the call.
 func (s *Server) catchUp(ctx context.Context) error {
 	err := s.es.LinearizableReadNotify(ctx)
 	if errors.Is(err, etcderrors.ErrStopped) {
-		select { // it is known in a moment why
+		select { // the cause is available shortly
 		case <-s.done:
-			return s.ended()
+			return s.checkRunning()
 		case <-ctx.Done():
 		}
 	}
 	return err
 }
 
-// view is what the members hold at one revision.
-type view struct {
+// revisionHashes holds the members' hashes at one revision.
+type revisionHashes struct {
 	rev    int64
 	hashes map[uint64]uint32
-	ahead  []uint64      // of them, who has made later writes
-	took   time.Duration // for this member's own hash
+	ahead  []uint64      // members with later writes
+	took   time.Duration // time to compute the local hash
 }
 
-// viewAt compares the members at the revision rev. Those that are slow have until the
-// moment patience to get there. Who still has not is compared at the revision where it is,
-// which can show that it differs, as a member does that has lost writes and counts fewer
-// for good. It cannot show that it will be alike: then it is left out.
-func (s *Server) viewAt(ctx context.Context, rev int64, patience time.Time) (view, error) {
-	v := view{rev: rev}
-	own, err := during(s, func() (mvcc.KeyValueHash, error) {
-		began := time.Now()
+// hashesAt collects the members' hashes at rev. Lagging members have until deadline to reach it, and are then compared at their
+// own revision. That can prove a mismatch, for example on a member whose revision stays lower because it lost writes. It cannot
+// prove a match at rev, so a lagging member that matches is omitted.
+func (s *Server) hashesAt(ctx context.Context, rev int64, deadline time.Time) (revisionHashes, error) {
+	v := revisionHashes{rev: rev}
+	local, err := whileRunning(s, func() (mvcc.KeyValueHash, error) {
+		startTime := time.Now()
 		hash, _, err := s.es.KV().HashStorage().HashByRev(rev)
-		v.took = time.Since(began)
+		v.took = time.Since(startTime)
 		return hash, err
 	})
 	if err != nil {
-		return view{}, fmt.Errorf("compare etcd's members: %w", err)
+		return revisionHashes{}, fmt.Errorf("compare etcd's members: %w", err)
 	}
 	self, id := uint64(s.es.MemberID()), s.es.Cluster().ID()
-	v.hashes = map[uint64]uint32{self: own.Hash}
+	v.hashes = map[uint64]uint32{self: local.Hash}
 	var mu sync.Mutex
-	var all sync.WaitGroup
-	next := int64(0) // the newest revision of those that are not there
+	var wg sync.WaitGroup
+	laggingRev := int64(0) // highest revision among lagging members
 	for _, m := range s.members() {
 		if m.ID == self {
 			continue
 		}
-		all.Go(func() {
+		wg.Go(func() {
 			ctx, cancel := context.WithTimeout(ctx, hashTimeout)
 			defer cancel()
-			r, err := etcdserver.HashByRev(ctx, id, s.others, m.PeerURL, rev)
-			for errors.Is(err, rpctypes.ErrFutureRev) && time.Now().Before(patience) {
+			r, err := etcdserver.HashByRev(ctx, id, s.peerClient, m.PeerURL, rev)
+			for errors.Is(err, rpctypes.ErrFutureRev) && time.Now().Before(deadline) {
 				time.Sleep(hashTimeout / 20)
-				r, err = etcdserver.HashByRev(ctx, id, s.others, m.PeerURL, rev)
+				r, err = etcdserver.HashByRev(ctx, id, s.peerClient, m.PeerURL, rev)
 			}
-			late := errors.Is(err, rpctypes.ErrFutureRev)
-			if late { // where is it?
-				r, err = etcdserver.HashByRev(ctx, id, s.others, m.PeerURL, 0)
+			lagging := errors.Is(err, rpctypes.ErrFutureRev)
+			if lagging { // get its current revision
+				r, err = etcdserver.HashByRev(ctx, id, s.peerClient, m.PeerURL, 0)
 			}
 			if err != nil {
 				return
@@ -181,9 +174,9 @@ func (s *Server) viewAt(ctx context.Context, rev int64, patience time.Time) (vie
 			mu.Lock()
 			defer mu.Unlock()
 			switch {
-			case late:
-				next = max(next, r.GetHashRevision())
-			case r.GetCompactRevision() == own.CompactRevision:
+			case lagging:
+				laggingRev = max(laggingRev, r.GetHashRevision())
+			case r.GetCompactRevision() == local.CompactRevision:
 				v.hashes[m.ID] = r.GetHash()
 				if r.GetHeader().GetRevision() > rev {
 					v.ahead = append(v.ahead, m.ID)
@@ -191,33 +184,29 @@ func (s *Server) viewAt(ctx context.Context, rev int64, patience time.Time) (vie
 			}
 		})
 	}
-	all.Wait()
-	if next > own.CompactRevision && next > 0 && next < rev {
-		then, err := s.viewAt(ctx, next, patience)
+	wg.Wait()
+	if laggingRev > local.CompactRevision && laggingRev > 0 && laggingRev < rev {
+		older, err := s.hashesAt(ctx, laggingRev, deadline)
 		if err != nil {
-			return view{}, err
+			return revisionHashes{}, err
 		}
-		for _, h := range then.hashes {
-			if h != then.hashes[self] {
-				v.hashes = then.hashes
+		for _, h := range older.hashes {
+			if h != older.hashes[self] {
+				v.hashes = older.hashes
 			}
 		}
 	}
 	return v, ctx.Err()
 }
 
-// decideDamage says which member holds other data than the rest, and what to do, and
-// how the member self stands in that. One at a time: with its new copy there is one
-// more to compare the rest with.
+// decideDivergence identifies a diverged member, the remedy, and the outcome for self. It names one member at a time, since each
+// rebuilt member gives the next comparison one more reference.
 //
-//  1. A majority of the voters that is alike is right. Whoever is known to hold
-//     something else is damaged.
-//  2. Without one nobody is known to be damaged, whoever differs from whom: voters
-//     that are away may make the majority.
-//  3. With all there, nobody knows who is right. The leader stays, for the others get
-//     theirs from it.
-//  4. Who has left since it was asked does not count, and who has left itself says nothing.
-func decideDamage(members []Member, hashes map[uint64]uint32, self, leader uint64) Comparison {
+//  1. A quorum with identical data is correct. Any member known to differ from it is corrupt.
+//  2. Without such a quorum no member is known to be corrupt: unreachable voters may complete it.
+//  3. If all voters responded and no quorum agrees, the correct data is unknown. The leader is kept, because the others copy from it.
+//  4. Members removed since they were queried are ignored. If self was removed, the result is empty.
+func decideDivergence(members []Member, hashes map[uint64]uint32, self, leader uint64) Comparison {
 	present := map[uint64]uint32{}
 	for _, m := range members {
 		if h, known := hashes[m.ID]; known {
@@ -228,71 +217,71 @@ func decideDamage(members []Member, hashes map[uint64]uint32, self, leader uint6
 	if _, member := hashes[self]; !member {
 		return Comparison{}
 	}
-	votes := voters(members)
-	alike := map[uint32]int{}
-	var away []string
-	for _, m := range votes {
+	voting := voters(members)
+	hashCounts := map[uint32]int{}
+	var unreachable []string
+	for _, m := range voting {
 		if h, known := hashes[m.ID]; known {
-			alike[h]++
+			hashCounts[h]++
 		} else {
-			away = append(away, m.label())
+			unreachable = append(unreachable, m.label())
 		}
 	}
-	c := Comparison{Away: len(away) > 0}
-	right, found := hashes[leader]
+	c := Comparison{Away: len(unreachable) > 0}
+	reference, found := hashes[leader]
 	if !found {
-		right = hashes[self]
+		reference = hashes[self]
 	}
-	sure := false
-	for h, n := range alike {
-		if n > len(votes)/2 {
-			right, sure = h, true
+	hasQuorum := false
+	for h, n := range hashCounts {
+		if n > len(voting)/2 {
+			reference, hasQuorum = h, true
 		}
 	}
 	switch {
-	case !sure:
-	case hashes[self] == right:
+	case !hasQuorum:
+	case hashes[self] == reference:
 		c.Own = Alike
 	default:
 		c.Own = Apart
 	}
-	var differ, keep []string
+	var diverged, matching []string
 	for _, m := range members {
 		h, known := hashes[m.ID]
 		switch {
 		case !known:
-		case h == right:
-			keep = append(keep, m.label())
+		case h == reference:
+			matching = append(matching, m.label())
 		default:
-			differ = append(differ, m.label())
+			diverged = append(diverged, m.label())
 		}
 	}
-	if len(differ) == 0 {
+	if len(diverged) == 0 {
 		return c
 	}
-	for _, names := range [][]string{differ, keep, away} {
-		slices.Sort(names) // the same words each time
+	for _, names := range [][]string{diverged, matching, unreachable} {
+		slices.Sort(names) // keep the message stable
 	}
-	damaged := differ[0]
+	damaged := diverged[0]
 	for _, m := range members {
 		if m.ID == self && c.Own == Apart {
 			damaged = m.label()
 		}
 	}
-	c.Differs = fmt.Sprintf("that of %s is not that of %s", damaged, strings.Join(keep, " and "))
+	c.Differs = fmt.Sprintf("that of %s is not that of %s", damaged, strings.Join(matching, " and "))
 	c.Remedy = fmt.Sprintf("on %s pgha reset, then join it again", damaged)
 	switch {
-	case sure:
-	case len(away) > 0:
+	case hasQuorum:
+	case len(unreachable) > 0:
 		c.Differs += ", and which is right shows when there are more to compare"
-		c.Remedy = "start " + strings.Join(away, " and ")
+		c.Remedy = "start " + strings.Join(unreachable, " and ")
 	default:
-		c.Differs += ", and nobody can tell which is right; the others copy " + keep[0]
+		c.Differs += ", and nobody can tell which is right; the others copy " + matching[0]
 	}
 	return c
 }
 
-// peerClient calls other members as this one. Its connections are to be closed.
+// peerClient returns a client that authenticates as this member. The caller must close its idle connections.
 func (c Config) peerClient() (*http.Client, error) {
 	info := c.tlsInfo()
 	tc, err := info.ClientConfig()
@@ -300,6 +289,6 @@ func (c Config) peerClient() (*http.Client, error) {
 		return nil, fmt.Errorf("load etcd certificate: %w", err)
 	}
 	tc.MinVersion = tls.VersionTLS13
-	// It gives a connection up before the other end does, which may meet a question.
-	return &http.Client{Transport: &http.Transport{TLSClientConfig: tc, IdleConnTimeout: peerSilence - time.Second}, Timeout: peerTimeout}, nil
+	// Close idle connections before the server does, which could race with a request.
+	return &http.Client{Transport: &http.Transport{TLSClientConfig: tc, IdleConnTimeout: peerIdleTimeout - time.Second}, Timeout: peerTimeout}, nil
 }

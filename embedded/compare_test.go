@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// TestDecideDamage has a row for each case of the rules. The member that compares is a.
-func TestDecideDamage(t *testing.T) {
+// TestDecideDivergence has a row for each case of the rules. The local member is a.
+func TestDecideDivergence(t *testing.T) {
 	const reset = "pgha reset, then join it again"
 	five := []Member{va, vb, vc, {ID: 4, Name: "d"}, {ID: 5, Name: "e"}}
 	tests := []struct {
@@ -15,7 +15,7 @@ func TestDecideDamage(t *testing.T) {
 		hashes  map[uint64]uint32
 		leader  uint64
 		own     Likeness
-		differs string // "" = nothing is said
+		differs string // "" = no mismatch
 		remedy  string
 	}{
 		{"alone", []Member{va}, map[uint64]uint32{1: 7}, 1, Alike, "", ""},
@@ -40,38 +40,37 @@ func TestDecideDamage(t *testing.T) {
 		{"two of five, and no majority of the rest answers", five, map[uint64]uint32{1: 9, 3: 7, 4: 7}, 3, Unsure, "which is right shows", "start b and e"},
 	}
 	for _, tt := range tests {
-		got := decideDamage(tt.members, tt.hashes, 1, tt.leader)
+		got := decideDivergence(tt.members, tt.hashes, 1, tt.leader)
 		if got.Own != tt.own || (got.Differs == "") != (tt.differs == "") || !strings.Contains(got.Differs, tt.differs) || got.Remedy != tt.remedy {
 			t.Errorf("%s: %+v, want %d, %q, %q", tt.name, got, tt.own, tt.differs, tt.remedy)
 		}
-		if away := strings.Contains(tt.name, "away") || strings.Contains(tt.name, "answers"); got.Away != away {
+		if unreachable := strings.Contains(tt.name, "away") || strings.Contains(tt.name, "answers"); got.Away != unreachable {
 			t.Errorf("%s: away is %v", tt.name, got.Away)
 		}
 	}
 }
 
-// TestDecideDamageNamesBoth goes through whatever three members can be found in: nothing
-// panics, and where some differ both sides have a name.
-func TestDecideDamageNamesBoth(t *testing.T) {
+// No state of three members causes a panic, and every mismatch names both sides.
+func TestDecideDivergenceNamesBothSides(t *testing.T) {
 	all := []Member{va, vb, vc}
-	for there := range 8 {
+	for memberMask := range 8 {
 		var members []Member
 		for i, m := range all {
-			if there&(1<<i) != 0 {
+			if memberMask&(1<<i) != 0 {
 				members = append(members, m)
 			}
 		}
-		for asked := range 64 { // 0: no answer, else one of three hashes
+		for responses := range 64 { // two bits per member: 0 = no response, else its hash
 			hashes := map[uint64]uint32{}
 			for i, m := range all {
-				if h := asked >> (2 * i) & 3; h != 0 {
+				if h := responses >> (2 * i) & 3; h != 0 {
 					hashes[m.ID] = uint32(h)
 				}
 			}
 			for leader := range uint64(4) {
-				c := decideDamage(members, hashes, va.ID, leader)
+				c := decideDivergence(members, hashes, va.ID, leader)
 				if (c.Differs == "") != (c.Remedy == "") || strings.Contains(c.Differs, "of  ") || strings.HasSuffix(c.Differs, " ") {
-					t.Errorf("members %b, hashes %v, leader %d: %+v", there, hashes, leader, c)
+					t.Errorf("members %b, hashes %v, leader %d: %+v", memberMask, hashes, leader, c)
 				}
 			}
 		}

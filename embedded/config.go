@@ -23,15 +23,15 @@ import (
 )
 
 const (
-	defaultQuota       = 256 << 20
-	defaultDataSegment = 16 << 20
-	defaultWitnessSeg  = 4 << 20
-	defaultHeartbeat   = 100 * time.Millisecond
-	defaultElection    = time.Second
-	maxLearners        = 2
-	compactionWindow   = "5m"
-	tlsMinVersion      = "TLS1.3"
-	snapshotEntries    = 100
+	defaultQuota          = 256 << 20
+	defaultDataSegment    = 16 << 20
+	defaultWitnessSegment = 4 << 20
+	defaultHeartbeat      = 100 * time.Millisecond
+	defaultElection       = time.Second
+	maxLearners           = 2
+	compactionWindow      = "5m"
+	tlsMinVersion         = "TLS1.3"
+	snapshotEntries       = 100
 )
 
 // Profile holds raft's timers. They must be equal on all members.
@@ -43,7 +43,7 @@ type Profile struct {
 // Config describes this process's etcd member.
 type Config struct {
 	Name    string // member name, unique in the cluster
-	DataDir string // made with mode 0700 if missing
+	DataDir string // created with mode 0700 if missing
 	WALDir  string // directory of the write-ahead log; "" = inside DataDir
 
 	PeerURL   string // https://IP:2380, listened on and advertised
@@ -55,28 +55,25 @@ type Config struct {
 	// needs no restart; a new CAFile does. The three may be one file.
 	CertFile, KeyFile, CAFile string
 
-	// Caller tells who holds a certificate with which somebody calls on the client
-	// port; an error turns it away with that text. nil: everyone is CallerNode.
+	// Caller identifies a client by its certificate. An error rejects the client with that text. If nil, every client is CallerNode.
 	Caller func(tls.ConnectionState) (Caller, error)
-	// PatroniPrefix is where the keys begin that CallerPatroni may use; "" = none.
+	// PatroniPrefix is the key prefix that CallerPatroni may use; "" = none.
 	PatroniPrefix string
-	// Peer refuses the certificate of who is no member, although the CA has
-	// signed it. nil: nobody.
+	// Peer rejects certificates that the CA signed but that belong to no member. If nil, all are accepted.
 	Peer func(tls.ConnectionState) error
 
 	Token          string            // initial cluster token: the cluster's UUID
 	InitialCluster map[string]string // name -> peer URL of members to ask; only used without data
-	// Bootstrap makes a new cluster when there is no data: for the first node's
-	// very first start, and never again. Members in InitialCluster are asked
-	// first, and their answer refuses it.
+	// Bootstrap creates a new cluster if there is no data. Set it only for the first start of the first node. The start fails if
+	// a member of InitialCluster responds.
 	Bootstrap bool
 
 	Profile         Profile
-	QuotaBytes      int64 // largest database; default 256 MiB
+	QuotaBytes      int64 // maximum database size; default 256 MiB
 	WALSegmentBytes int64 // default 16 MiB, 4 MiB without a client listener
 
-	// Due says whether the connections between members, last looked at at that time, are
-	// to be looked at again; nil: every second. New ones need their timeouts.
+	// Due reports whether to rescan the peer connections, given the time of the last scan. The scan sets TCP timeouts on new
+	// connections. If nil, it runs every second.
 	Due func(last time.Time) bool
 
 	FatalFile string      // where a fatal cause is recorded; default DataDir/../etcd-fatal.json
@@ -97,8 +94,8 @@ func (c Config) walDir() string {
 
 func (c Config) dbPath() string { return filepath.Join(c.DataDir, "member", "snap", "db") }
 
-// complete fills in the defaults and checks the rest.
-func (c Config) complete() (Config, error) {
+// withDefaults fills in the defaults and validates the result.
+func (c Config) withDefaults() (Config, error) {
 	if c.Profile.Heartbeat == 0 {
 		c.Profile.Heartbeat = defaultHeartbeat
 	}
@@ -111,7 +108,7 @@ func (c Config) complete() (Config, error) {
 	if c.WALSegmentBytes == 0 {
 		c.WALSegmentBytes = defaultDataSegment
 		if c.ClientURL == "" {
-			c.WALSegmentBytes = defaultWitnessSeg
+			c.WALSegmentBytes = defaultWitnessSegment
 		}
 	}
 	if c.FatalFile == "" {
@@ -126,41 +123,41 @@ func (c Config) complete() (Config, error) {
 
 func (c Config) validate() error {
 	var errs []error
-	bad := func(format string, args ...any) {
+	addErr := func(format string, args ...any) {
 		errs = append(errs, fmt.Errorf("%w: "+format, append([]any{ErrConfig}, args...)...))
 	}
 	if c.Name == "" || strings.ContainsAny(c.Name, "=, ") {
-		bad("name %q must not be empty or contain '=', ',' or spaces", c.Name)
+		addErr("name %q must not be empty or contain '=', ',' or spaces", c.Name)
 	}
 	if c.DataDir == "" {
-		bad("data directory is empty")
+		addErr("data directory is empty")
 	}
 	if c.Token == "" {
-		bad("cluster token is empty")
+		addErr("cluster token is empty")
 	}
-	for what, path := range map[string]string{"certificate": c.CertFile, "key": c.KeyFile, "CA": c.CAFile} {
+	for kind, path := range map[string]string{"certificate": c.CertFile, "key": c.KeyFile, "CA": c.CAFile} {
 		if _, err := os.Stat(path); err != nil {
-			bad("%s file: %w", what, err)
+			addErr("%s file: %w", kind, err)
 		}
 	}
 	if _, err := parseURL(c.PeerURL); err != nil {
-		bad("peer URL: %w", err)
+		addErr("peer URL: %w", err)
 	}
 	if c.ClientURL != "" {
 		if _, err := parseURL(c.ClientURL); err != nil {
-			bad("client URL: %w", err)
+			addErr("client URL: %w", err)
 		}
 	}
 	if c.Profile.Heartbeat < time.Millisecond || c.Profile.Election < 5*c.Profile.Heartbeat {
-		bad("election timeout %s must be at least five times the heartbeat %s", c.Profile.Election, c.Profile.Heartbeat)
+		addErr("election timeout %s must be at least five times the heartbeat %s", c.Profile.Election, c.Profile.Heartbeat)
 	}
 	if c.QuotaBytes < 1<<20 || c.WALSegmentBytes < 1<<16 {
-		bad("quota %d or log segment %d bytes too small", c.QuotaBytes, c.WALSegmentBytes)
+		addErr("quota %d or log segment %d bytes too small", c.QuotaBytes, c.WALSegmentBytes)
 	}
 	return errors.Join(errs...)
 }
 
-// parseURL accepts https://IP:port alone: etcd listens on addresses, not names.
+// parseURL accepts only https://IP:port, because etcd listens on addresses, not names.
 func parseURL(raw string) (url.URL, error) {
 	u, err := url.Parse(raw)
 	if err != nil {
@@ -187,7 +184,7 @@ func (c Config) embedConfig(state string, cluster map[string]string) (*embed.Con
 	}
 	ec := embed.NewConfig()
 	ec.Name, ec.Dir, ec.WalDir = c.Name, c.DataDir, c.WALDir
-	// Both ports are ours (ports.go).
+	// This package serves both ports (listeners.go).
 	ec.ListenPeerUrls, ec.AdvertisePeerUrls = []url.URL{}, []url.URL{peer}
 	ec.ListenClientUrls, ec.AdvertiseClientUrls = []url.URL{}, []url.URL{}
 	if c.ClientURL != "" {
@@ -197,7 +194,7 @@ func (c Config) embedConfig(state string, cluster map[string]string) (*embed.Con
 		}
 		ec.AdvertiseClientUrls = []url.URL{client}
 	}
-	ec.PeerTLSInfo = c.tlsInfo() // to call peers with
+	ec.PeerTLSInfo = c.tlsInfo() // for outgoing peer connections
 	ec.TlsMinVersion = tlsMinVersion
 
 	pairs := make([]string, 0, len(cluster))
@@ -214,30 +211,25 @@ func (c Config) embedConfig(state string, cluster map[string]string) (*embed.Con
 	ec.PreVote, ec.StrictReconfigCheck = true, true
 	ec.MaxLearners = maxLearners
 	ec.QuotaBackendBytes = c.QuotaBytes
-	// What is committed is in the log; each write of the database behind it rewrites
-	// pages, and the gate's heartbeats come several times a second. After a crash the
-	// log gives it what it lacks.
+	// Flush the database rarely: each flush rewrites pages, and the gate's lease is renewed several times a second. Committed
+	// entries are in the WAL and are replayed after a crash.
 	ec.BackendBatchInterval = 30 * time.Second
-	// After that many entries etcd shortens its log in memory, at a start too, and there
-	// before raft has heard that they are applied. A member that then stands for election
-	// looks for the first of them and ends: "requested index is unavailable due to
-	// compaction". With a snapshot on the disk as often, none that a start goes through
-	// is cut away.
+	// etcd compacts its in-memory log after this many entries. At startup it does so before raft knows that they are applied, and
+	// a member that then campaigns crashes with "requested index is unavailable due to compaction". Snapshotting to disk just as
+	// often ensures that no entry replayed at startup is compacted.
 	ec.SnapshotCount = snapshotEntries
 	ec.AutoCompactionMode, ec.AutoCompactionRetention = embed.CompactorModePeriodic, compactionWindow
 	gate, ok := ec.ServerFeatureGate.(featuregate.MutableFeatureGate)
 	if !ok {
 		return nil, fmt.Errorf("set etcd features: %T cannot be changed", ec.ServerFeatureGate)
 	}
-	// SetMemberLocalAddr: call peers from the address they know us by, the one
-	// in our certificate and in their firewall, on hosts that have several. etcd
-	// 3.7 puts a port behind it without brackets, hence IPv4 alone.
-	// CompactHashCheck stays off: see Compare.
-	own, err := netip.ParseAddr(peer.Hostname())
+	// On a multihomed host, SetMemberLocalAddr dials peers from the address in our certificate and in their firewall. It is
+	// IPv4-only because etcd 3.7 appends a port without brackets. CompactHashCheck stays off: see Compare.
+	localAddr, err := netip.ParseAddr(peer.Hostname())
 	if err != nil {
 		return nil, fmt.Errorf("peer URL: %w", err)
 	}
-	err = gate.SetFromMap(map[string]bool{string(features.SetMemberLocalAddr): own.Is4()})
+	err = gate.SetFromMap(map[string]bool{string(features.SetMemberLocalAddr): localAddr.Is4()})
 	if err != nil {
 		return nil, fmt.Errorf("set etcd features: %w", err)
 	}

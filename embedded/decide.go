@@ -8,30 +8,26 @@ import (
 )
 
 const (
-	// inSyncDistance is how many raft entries a learner may be behind and still
-	// count as in sync: what a busy cluster commits between two reports. etcd
-	// itself asks for nine tenths of the log.
-	inSyncDistance = 100
-	// ghostAge is how long a member that nobody expects may stay without ever
-	// having run: a join can be between two of its steps.
-	ghostAge = 10 * time.Minute
-	// witnessComes is how long an even number of voters without a witness waits for one that
-	// is on the roster, and witnessMayCome for one that is not yet: the one that was replaced
-	// goes a moment before.
-	witnessComes, witnessMayCome = time.Minute, 10 * time.Second
+	// maxLearnerLag is how many raft entries a learner may lag and still count as in sync: as many as a busy cluster commits
+	// between two reports. etcd itself requires 90% of the log.
+	maxLearnerLag = 100
+	// orphanLearnerTimeout is how long an unlisted learner that never started is kept, since a join may be in progress.
+	orphanLearnerTimeout = 10 * time.Minute
+	// listedWitnessTimeout is how long an even number of voters without a witness waits for a witness on the member list.
+	// unlistedWitnessTimeout applies if none is listed yet: a replaced witness is removed shortly before its successor is added.
+	listedWitnessTimeout, unlistedWitnessTimeout = time.Minute, 10 * time.Second
 )
 
-// MembershipObservation is what DecideMembership looks at.
+// MembershipObservation is the input of DecideMembership.
 type MembershipObservation struct {
 	Members   []Member
-	Reachable map[uint64]bool   // the member answered its API lately
+	Reachable map[uint64]bool   // the member's API responded recently
 	Applied   map[uint64]uint64 // raft applied index that each member reported; missing = unknown
 	Committed uint64            // the leader's committed index
-	// Expected holds the names or peer URLs of the roster. Empty means that the
-	// roster could not be read: then nobody is removed.
+	// Expected holds the names or peer URLs on the member list. It is empty if the list could not be read; then no member is removed.
 	Expected      map[string]bool
 	NotStartedFor map[uint64]time.Duration // how long a member has been listed without having run
-	Witnesses     map[string]bool          // peer URLs of the roster's witnesses
+	Witnesses     map[string]bool          // peer URLs of the listed witnesses
 	EvenFor       time.Duration            // how long the number of voters has been even
 }
 
@@ -44,17 +40,14 @@ type MembershipAction struct {
 // None reports whether there is nothing to do.
 func (a MembershipAction) None() bool { return len(a.Promote) == 0 && a.Remove == 0 }
 
-// DecideMembership keeps the number of voters odd and takes out learners that do
-// not belong. It returns one action and, also when there is none, a reason to
-// show to the operator ("" when all is well). It never removes a voter.
+// DecideMembership keeps the number of voters odd and removes unlisted learners. It returns at most one action, and a reason for
+// the operator even without an action ("" if all is well). It never removes a voter.
 //
-//  1. An even number of voters is an interrupted promotion or replacement: the
-//     first learner in sync is promoted at once. Only where no witness votes a data
-//     node's waits for one, a minute at most: it would keep the place for good, and all
-//     votes would be where the data is.
-//  2. A learner that is not in the roster is removed, one that never ran only
-//     after ten minutes.
-//  3. Two learners in sync are promoted together; a single one is held back.
+//  1. An even number of voters means an interrupted promotion or replacement: the first learner in sync is promoted immediately.
+//     But if no witness votes, a data node waits up to a minute for a witness. Otherwise it would keep the seat permanently and
+//     all votes would be on data nodes.
+//  2. A learner that is not on the member list is removed; after ten minutes if it never started.
+//  3. Two learners in sync are promoted together; a single learner waits.
 func DecideMembership(o MembershipObservation) (MembershipAction, string) {
 	vs := voters(o.Members)
 	if len(vs) == 0 {
@@ -66,7 +59,7 @@ func DecideMembership(o MembershipObservation) (MembershipAction, string) {
 		case !m.Learner:
 		case len(o.Expected) > 0 && !o.Expected[m.Name] && !o.Expected[m.PeerURL]:
 			unexpected = append(unexpected, m)
-		case o.why(m) == "":
+		case o.notReadyReason(m) == "":
 			ready = append(ready, m)
 		default:
 			waiting = append(waiting, m)
@@ -74,15 +67,15 @@ func DecideMembership(o MembershipObservation) (MembershipAction, string) {
 	}
 	even := len(vs)%2 == 0
 	if even && len(ready) > 0 {
-		next := ready[max(0, slices.IndexFunc(ready, o.witness))]
-		if !o.witness(next) && o.awaitsWitness(vs) {
+		next := ready[max(0, slices.IndexFunc(ready, o.isListedWitness))]
+		if !o.isListedWitness(next) && o.awaitsWitness(vs) {
 			return MembershipAction{}, fmt.Sprintf("%s waits: a witness may be about to take the free place", next.label())
 		}
 		return MembershipAction{Promote: []uint64{next.ID}},
 			fmt.Sprintf("promoting %s: %d voters bear no more losses than %d", next.label(), len(vs), len(vs)-1)
 	}
 	for _, m := range unexpected {
-		if m.Started || o.NotStartedFor[m.ID] > ghostAge {
+		if m.Started || o.NotStartedFor[m.ID] > orphanLearnerTimeout {
 			return MembershipAction{Remove: m.ID}, fmt.Sprintf("removing %s: it is not on the node list", m.label())
 		}
 	}
@@ -90,25 +83,23 @@ func DecideMembership(o MembershipObservation) (MembershipAction, string) {
 		return MembershipAction{Promote: []uint64{ready[0].ID, ready[1].ID}},
 			fmt.Sprintf("promoting %s and %s: from %d to %d voters", ready[0].label(), ready[1].label(), len(vs), len(vs)+2)
 	}
-	return MembershipAction{}, o.standing(vs, ready, waiting)
+	return MembershipAction{}, o.idleReason(vs, ready, waiting)
 }
 
-func (o MembershipObservation) witness(m Member) bool { return o.Witnesses[m.PeerURL] }
+func (o MembershipObservation) isListedWitness(m Member) bool { return o.Witnesses[m.PeerURL] }
 
-// awaitsWitness says whether a witness may still take the place that an even number of
-// voters leaves free.
+// awaitsWitness reports whether the free voter seat is still reserved for a witness.
 func (o MembershipObservation) awaitsWitness(vs []Member) bool {
-	limit := witnessMayCome
+	limit := unlistedWitnessTimeout
 	if len(o.Witnesses) > 0 {
-		limit = witnessComes
+		limit = listedWitnessTimeout
 	}
-	return o.EvenFor < limit && !slices.ContainsFunc(vs, o.witness)
+	return o.EvenFor < limit && !slices.ContainsFunc(vs, o.isListedWitness)
 }
 
-// why returns what a learner lacks, "" when it is in sync. A learner that
-// reports its applied index runs, whether or not its name is known yet: that
-// comes through the leader and can take seven seconds longer.
-func (o MembershipObservation) why(m Member) string {
+// notReadyReason returns why a learner is not in sync, or "". A learner that reports an applied index is running even if its name
+// is unknown: the name is published through the leader and can take seven seconds longer.
+func (o MembershipObservation) notReadyReason(m Member) string {
 	applied, known := o.Applied[m.ID]
 	switch {
 	case !known && !m.Started:
@@ -117,18 +108,18 @@ func (o MembershipObservation) why(m Member) string {
 		return "to answer"
 	case !known:
 		return "to report how far it is"
-	case o.Committed > applied && o.Committed-applied > inSyncDistance:
+	case o.Committed > applied && o.Committed-applied > maxLearnerLag:
 		return fmt.Sprintf("to catch up (%d entries behind)", o.Committed-applied)
 	default:
 		return ""
 	}
 }
 
-// standing says why nothing is done.
-func (o MembershipObservation) standing(vs, ready, waiting []Member) string {
+// idleReason explains why no action is taken.
+func (o MembershipObservation) idleReason(vs, ready, waiting []Member) string {
 	var waits []string
 	for _, m := range waiting {
-		waits = append(waits, "waiting for "+m.label()+" "+o.why(m))
+		waits = append(waits, "waiting for "+m.label()+" "+o.notReadyReason(m))
 	}
 	wait := strings.Join(waits, "; ")
 	learners := len(ready) + len(waiting)
@@ -142,47 +133,46 @@ func (o MembershipObservation) standing(vs, ready, waiting []Member) string {
 	case len(vs) == 1 && learners == 0:
 		return "automatic failover is off: add a second node and a witness (pgha token create, pgha token create --witness)"
 	case len(vs) == 1 && isWitness(slices.Concat(ready, waiting)[0]):
-		return join("automatic failover is off: add a second node (pgha token create)", wait)
+		return joinReasons("automatic failover is off: add a second node (pgha token create)", wait)
 	case len(vs) == 1:
-		return join("automatic failover is off: add a witness (pgha token create --witness)", wait)
+		return joinReasons("automatic failover is off: add a witness (pgha token create --witness)", wait)
 	case learners == 1:
-		return join(fmt.Sprintf("%s stays a learner until another member joins: %d voters bear no more losses than %d",
+		return joinReasons(fmt.Sprintf("%s stays a learner until another member joins: %d voters bear no more losses than %d",
 			slices.Concat(ready, waiting)[0].label(), len(vs)+1, len(vs)), wait)
 	default:
 		return ""
 	}
 }
 
-func join(a, b string) string {
+func joinReasons(a, b string) string {
 	if b == "" {
 		return a
 	}
 	return a + "; " + b
 }
 
-// isWitness tells a witness by what it lacks: a client listener.
+// isWitness recognizes a witness by its missing client listener.
 func isWitness(m Member) bool { return m.Started && m.ClientURL == "" }
 
-// PlacementObservation is what DecideLeaderPlacement looks at.
+// PlacementObservation is the input of DecideLeaderPlacement.
 type PlacementObservation struct {
 	Members        []Member
 	LeaderID       uint64            // etcd leader, 0 = none
 	PostgresLeader string            // member name of PostgreSQL's leader; "" = none or unknown
-	Reachable      map[uint64]bool   // the member answered its API lately
+	Reachable      map[uint64]bool   // the member's API responded recently
 	Applied        map[uint64]uint64 // raft applied index that each member reported; missing = unknown
 	Committed      uint64            // the leader's committed index
 	SinceLastMove  time.Duration     // since pgha last moved the leader
-	MinInterval    time.Duration     // no move sooner than this after the last one
-	Damaged        bool              // the leader is known to hold other data than the rest
+	MinInterval    time.Duration     // minimum time between moves
+	Damaged        bool              // the leader's data is known to have diverged
 }
 
-// DecideLeaderPlacement keeps the etcd leader on the witness, where there is
-// one: the data nodes may lose each other while both still see the witness, and
-// a PostgreSQL leader that does not see the etcd leader is demoted. At least
-// the leader is kept off the host of PostgreSQL's leader, so that losing that
-// host costs no election; without a witness it goes to the voter that is
-// furthest. A damaged leader does not stay: whoever has been away for long gets a copy of
-// its data. It returns the voter to move to, or 0 and why the leader stays.
+// DecideLeaderPlacement returns the voter that should become etcd leader, or 0 and the reason why the leader stays.
+//
+// The witness is preferred: the data nodes may be partitioned from each other while both reach the witness, and a primary that
+// cannot reach the etcd leader is demoted. Otherwise the leader moves off the primary's host to the most up-to-date voter, so
+// that losing that host needs no election. A diverged leader is moved too, because members that return from a long outage copy
+// its data.
 func DecideLeaderPlacement(o PlacementObservation) (target uint64, reason string) {
 	vs := voters(o.Members)
 	switch {
@@ -202,9 +192,9 @@ func DecideLeaderPlacement(o PlacementObservation) (target uint64, reason string
 		return 0, "the etcd leader is on the witness"
 	}
 	sync := MembershipObservation{Reachable: o.Reachable, Applied: o.Applied, Committed: o.Committed}
-	mayStay := leader.Name != o.PostgresLeader && !o.Damaged // where no witness can take over
+	mayStay := leader.Name != o.PostgresLeader && !o.Damaged // unless a witness can take over
 	candidates := slices.DeleteFunc(vs, func(m Member) bool {
-		return m.ID == o.LeaderID || sync.why(m) != "" || mayStay && !isWitness(m)
+		return m.ID == o.LeaderID || sync.notReadyReason(m) != "" || mayStay && !isWitness(m)
 	})
 	switch {
 	case len(candidates) == 0 && mayStay:

@@ -8,8 +8,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// Members of the tables: a, b, c... are voters, x, y learners that have made
-// themselves known, u one that has not.
+// In the tables, a to d are voters, x and y started learners, and u a learner that has not started.
 func testMember(name string, id uint64, learner bool) Member {
 	return Member{ID: id, Name: name, PeerURL: "https://" + name, ClientURL: "https://c" + name, Learner: learner, Started: true}
 }
@@ -36,7 +35,7 @@ func TestDecideMembership(t *testing.T) {
 		members []Member
 		change  func(o *MembershipObservation)
 		want    MembershipAction
-		reason  string // part of it; "-" = none at all
+		reason  string // substring; "-" = must be empty
 	}{
 		{name: "nothing known", reason: "not known"},
 		{name: "one voter alone", members: []Member{va}, reason: "failover is off: add a second node and a witness"},
@@ -58,7 +57,7 @@ func TestDecideMembership(t *testing.T) {
 		},
 		{
 			name: "at the edge of in sync", members: []Member{va, lx, ly},
-			change: func(o *MembershipObservation) { o.Applied[11] = committed - inSyncDistance },
+			change: func(o *MembershipObservation) { o.Applied[11] = committed - maxLearnerLag },
 			want:   MembershipAction{Promote: []uint64{11, 12}},
 		},
 		{
@@ -68,7 +67,7 @@ func TestDecideMembership(t *testing.T) {
 		},
 		{
 			name: "one is behind", members: []Member{va, lx, ly},
-			change: func(o *MembershipObservation) { o.Applied[12] = committed - inSyncDistance - 1 },
+			change: func(o *MembershipObservation) { o.Applied[12] = committed - maxLearnerLag - 1 },
 			reason: "waiting for y to catch up (101 entries behind)",
 		},
 		{
@@ -154,7 +153,7 @@ func TestDecideMembership(t *testing.T) {
 			name: "a join between its steps may stay", members: []Member{va, lx, lu},
 			change: func(o *MembershipObservation) {
 				delete(o.Applied, 13)
-				o.Expected, o.NotStartedFor[13] = without("https://u"), ghostAge
+				o.Expected, o.NotStartedFor[13] = without("https://u"), orphanLearnerTimeout
 			},
 			reason: "add a witness",
 		},
@@ -162,7 +161,7 @@ func TestDecideMembership(t *testing.T) {
 			name: "a ghost goes", members: []Member{va, lx, lu},
 			change: func(o *MembershipObservation) {
 				delete(o.Applied, 13)
-				o.Expected, o.NotStartedFor[13] = without("https://u"), ghostAge+time.Second
+				o.Expected, o.NotStartedFor[13] = without("https://u"), orphanLearnerTimeout+time.Second
 			},
 			want: MembershipAction{Remove: 13},
 		},

@@ -1,68 +1,51 @@
-// Package embedded runs one etcd member inside this process and looks after
-// the membership of its cluster.
+// Package embedded runs one etcd member in this process and manages the membership of its cluster.
 //
-// # What holds
+// # Invariants
 //
-//   - A member starts from what is on its disk. Without data it either makes
-//     the cluster (Config.Bootstrap, the first node alone) or joins one that
-//     already lists it as a learner that has never run. A member that has run
-//     before is never started from an empty directory: it would have forgotten
-//     what it voted for.
-//   - Data is inspected before etcd touches it, because etcd answers damage by
-//     ending the process. Damage, a full disk, another cluster's data and the
-//     data of a removed member are refused with an error that says what to do.
-//   - The number of voters stays odd. DecideMembership and
-//     DecideLeaderPlacement are pure; the Server's methods carry them out.
-//   - Stop ends, whatever state the cluster is in.
+//   - A member starts from its data on disk. Without data it either bootstraps the cluster (Config.Bootstrap, first node only) or
+//     joins a cluster that lists it as a learner that has never run. A member that has run is never started from an empty
+//     directory, because it would have forgotten its votes.
+//   - Data is inspected before etcd opens it, because etcd exits on corruption. Corruption, a full disk, another cluster's data
+//     and a removed member's data are rejected with an error that gives a remedy.
+//   - The number of voters stays odd. DecideMembership and DecideLeaderPlacement are pure; the Server's methods apply their decisions.
+//   - Stop returns regardless of the cluster's state.
 //
 // # Fatal errors
 //
-// etcd meets an error that it cannot survive (a failed write to its log, a
-// broken invariant) with log.Fatal or log.Panic. Here both first write the
-// cause to Config.FatalFile, then call Config.OnFatal, then block the goroutine
-// for ever: nothing runs past the point at which etcd wanted the process dead,
-// no lock is released, no vote or write leaves this member. Done is closed and
-// Err tells the cause. The owner must then end the process; memory, locks and
-// ports of the dead member are given back by that alone. A bare Go panic inside
-// etcd or raft (there are a few that bypass the logger) cannot be caught and
-// ends the process with a stack trace; the next Start inspects what it left.
+// etcd calls log.Fatal or log.Panic on an unrecoverable error, such as a failed WAL write or a broken invariant. Here both write
+// the cause to Config.FatalFile, call Config.OnFatal, and then block the goroutine forever: nothing runs past the point where
+// etcd would have exited, no lock is released, and no vote or write leaves this member. Done is closed and Err returns the cause.
+// The owner must then exit the process, which is the only way to free the member's memory, locks and ports. The few panics in
+// etcd and raft that bypass the logger cannot be caught and crash the process; the next Start inspects the data.
 //
-// The record is read again by the next Start. A full disk is refused until
-// there is space; damage, a lost directory and removal are refused as long as
-// the same member's data is there; other causes are logged and tried again.
+// The next Start reads the recorded cause. After a full disk it fails until there is space. After corruption, a lost directory or
+// removal it fails as long as the same member's data exists. Other causes are logged and the start proceeds.
 //
 // # Corruption checks
 //
-// Start verifies the write-ahead log's checksums, reads every page and key of
-// the database, and compares the two. etcd's own InitialCorruptCheck stays off:
-// it asks every peer before it serves anyone, so that one powered-off peer
-// would delay each start by seven seconds. Its CompactHashCheck stays off, too: what
-// it finds about one member stops the writes of all. Compare finds the same, and tells
-// who calls how its own member stands.
+// Start verifies the WAL checksums, reads every page and key of the database, and compares the two. etcd's InitialCorruptCheck is
+// off: it queries every peer before serving, so one powered-off peer would delay each start by seven seconds. CompactHashCheck is
+// off too, because a mismatch on one member blocks writes on all. Compare detects the same mismatches and reports whether the
+// local member has diverged.
 //
 // # Snapshots
 //
-// SaveSnapshot writes the keyspace that this member has, quorum or not, to one
-// file with a hash over everything. Restore makes a member of a new cluster of
-// one from that: with new IDs, so that members of the old one, alive or not, are
-// strangers to it for good. Exchange puts it in the old one's place in one step.
+// SaveSnapshot writes this member's keyspace to one checksummed file and needs no quorum. Restore creates a single-member cluster
+// from it, with new IDs so that members of the old cluster can never take part. Exchange atomically swaps the new data directory
+// in.
 //
 // # Learners
 //
-// etcd's gRPC layer refuses most calls on a learner. A cluster of two nodes has
-// one for as long as no witness has joined, and that node's Patroni speaks to
-// its local member alone; so the calls that Patroni makes are answered on a
-// learner too. They go through the leader, as on any follower.
+// etcd's gRPC layer rejects most calls on a learner. A two-node cluster has a learner until a witness joins, and Patroni uses
+// only its local member, so Patroni's calls are served on a learner too. They go through the leader, as on any follower.
 //
-// # Who may call
+// # Authorization
 //
-// etcd itself takes every client with a certificate of its CA for root. The
-// member's ports are therefore served here (ports.go): Config.Caller and
-// Config.Peer tell who somebody is by certificate, and forbidden, which is pure,
-// what he may do. Calls in process, raft and what the daemon does pass none of it.
+// etcd treats every client with a certificate from its CA as root, so this package serves the member's ports itself
+// (listeners.go). Config.Caller and Config.Peer authenticate by certificate, and the pure function deniedAction authorizes
+// requests. In-process calls, raft and the daemon's own requests bypass it.
 //
-// # One per process
+// # Global state
 //
-// etcd's metrics and its log segment size are global to the process. Several
-// members in one process work (the tests do it), but share those.
+// etcd's metrics and WAL segment size are process-wide. Several members can run in one process, as in the tests, but they share both.
 package embedded

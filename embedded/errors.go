@@ -2,16 +2,15 @@ package embedded
 
 import "errors"
 
-// Causes for which Start fails or a running member ends; test with errors.Is.
-// The error around them says what was found and what to do.
+// Reasons why Start fails or a running member stops; test with errors.Is. The wrapping error gives details and a remedy.
 var (
 	// ErrConfig means that a field of Config is missing or wrong.
 	ErrConfig = errors.New("invalid etcd configuration")
 	// ErrCorrupt means that the data directory is damaged.
 	ErrCorrupt = errors.New("etcd data is damaged")
-	// ErrDiskFull means that there is too little space to run on.
+	// ErrDiskFull means that there is too little free disk space.
 	ErrDiskFull = errors.New("no space for etcd")
-	// ErrFull means that what is in use takes the room that etcd may use.
+	// ErrFull means that live data fills etcd's quota.
 	ErrFull = errors.New("etcd is full")
 	// ErrIO means that the disk failed to read or write.
 	ErrIO = errors.New("etcd cannot use its disk")
@@ -33,7 +32,7 @@ var (
 	ErrNoPeer = errors.New("no etcd member answers")
 	// ErrRemoved means that this member was removed from the cluster.
 	ErrRemoved = errors.New("etcd member was removed from the cluster")
-	// ErrInternal means that etcd failed in a way that has no better name.
+	// ErrInternal is any other etcd failure.
 	ErrInternal = errors.New("etcd failed")
 	// ErrStopped means that the server was stopped.
 	ErrStopped = errors.New("etcd is stopped")

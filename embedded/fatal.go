@@ -18,8 +18,7 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// fatalRecord is what FatalFile holds: why the member last ended against its
-// will. It outlives the process so that the next one need not find out again.
+// fatalRecord is the content of FatalFile: the cause of the member's last failure, saved so that the next process need not rediscover it.
 type fatalRecord struct {
 	Time     time.Time `json:"time"`
 	Cause    string    `json:"cause"`
@@ -27,8 +26,8 @@ type fatalRecord struct {
 	Message  string    `json:"message"`
 }
 
-// causes gives each error that may be recorded its name in the file.
-var causes = []struct {
+// fatalCauses maps each recordable error to its name in the file.
+var fatalCauses = []struct {
 	name string
 	err  error
 }{
@@ -41,7 +40,7 @@ var causes = []struct {
 }
 
 func causeName(err error) string {
-	for _, c := range causes {
+	for _, c := range fatalCauses {
 		if errors.Is(err, c.err) {
 			return c.name
 		}
@@ -50,7 +49,7 @@ func causeName(err error) string {
 }
 
 func (r fatalRecord) err() error {
-	for _, c := range causes {
+	for _, c := range fatalCauses {
 		if c.name == r.Cause {
 			return c.err
 		}
@@ -58,9 +57,8 @@ func (r fatalRecord) err() error {
 	return ErrInternal
 }
 
-// refuses reports whether the recorded cause still stands for the data of
-// member id: such data does not get better by trying again.
-func (r fatalRecord) refuses(id string) bool {
+// blocksStart reports whether the record is a permanent failure of member id's data.
+func (r fatalRecord) blocksStart(id string) bool {
 	if r.MemberID != id {
 		return false
 	}
@@ -68,8 +66,8 @@ func (r fatalRecord) refuses(id string) bool {
 	return errors.Is(err, ErrCorrupt) || errors.Is(err, ErrNeedsRejoin) || errors.Is(err, ErrRemoved)
 }
 
-// readRecord returns nil when there is none.
-func readRecord(path string) (*fatalRecord, error) {
+// readFatalRecord returns nil if there is no record.
+func readFatalRecord(path string) (*fatalRecord, error) {
 	var r fatalRecord
 	err := fsx.ReadJSON(path, &r)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -81,23 +79,23 @@ func readRecord(path string) (*fatalRecord, error) {
 	return &r, nil
 }
 
-func writeRecord(path, memberID string, cause error) error {
+func writeFatalRecord(path, memberID string, cause error) error {
 	r := fatalRecord{Time: time.Now().UTC(), Cause: causeName(cause), MemberID: memberID, Message: cause.Error()}
 	return fsx.WriteJSON(path, r, 0o600)
 }
 
-func clearRecord(path string) error {
+func clearFatalRecord(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove %s: %w", path, err)
 	}
 	return nil
 }
 
-// fatalHook runs where etcd would end the process. See the package comment.
+// fatalHook runs where etcd would exit. See the package comment.
 type fatalHook struct {
 	cfg      Config
 	log      *slog.Logger
-	memberID atomic.Pointer[string] // of the data, once known
+	memberID atomic.Pointer[string] // owner of the data, once known
 	once     sync.Once
 	err      error         // set before ch is closed
 	ch       chan struct{} // closed when etcd has failed
@@ -107,17 +105,17 @@ func newFatalHook(cfg Config) *fatalHook {
 	return &fatalHook{cfg: cfg, log: cfg.Log, ch: make(chan struct{})}
 }
 
-// OnWrite implements zapcore.CheckWriteHook. It never returns: the goroutine
-// must not go on, and to unwind it would release locks over broken state.
+// OnWrite implements zapcore.CheckWriteHook. It never returns: the goroutine must not continue, and unwinding it would release
+// locks that guard broken state.
 func (h *fatalHook) OnWrite(ce *zapcore.CheckedEntry, fields []zapcore.Field) {
 	h.once.Do(func() {
-		h.err = classify(ce.Message, fields)
+		h.err = classifyFatal(ce.Message, fields)
 		id := ""
 		if p := h.memberID.Load(); p != nil {
 			id = *p
 		}
-		if err := writeRecord(h.cfg.FatalFile, id, h.err); err != nil {
-			// On a full disk this may fail as well; Start looks at the space.
+		if err := writeFatalRecord(h.cfg.FatalFile, id, h.err); err != nil {
+			// This can fail on a full disk; Start checks the free space anyway.
 			h.log.Error("cannot record why etcd failed", "error", err)
 		}
 		h.log.Error("etcd failed, this process must end", "cause", causeName(h.err), "error", h.err)
@@ -129,9 +127,9 @@ func (h *fatalHook) OnWrite(ce *zapcore.CheckedEntry, fields []zapcore.Field) {
 	select {}
 }
 
-// classify turns etcd's last words into one of our errors. Where libraries
-// format an error instead of wrapping it, only its text is left to go by.
-func classify(msg string, fields []zapcore.Field) error {
+// classifyFatal maps etcd's fatal log entry to an error of this package. It also matches text, because some libraries format
+// errors instead of wrapping them.
+func classifyFatal(msg string, fields []zapcore.Field) error {
 	var cause error
 	for _, f := range fields {
 		if err, ok := f.Interface.(error); ok && f.Type == zapcore.ErrorType {
@@ -166,5 +164,5 @@ func classify(msg string, fields []zapcore.Field) error {
 	}
 }
 
-// adviceRejoin is what an operator does with a member whose data is of no use.
+// adviceRejoin is the remedy for a member with unusable data.
 const adviceRejoin = "take this host out of the cluster (pgha reset --force) and join it again"

@@ -17,7 +17,7 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-func TestClassify(t *testing.T) {
+func TestClassifyFatal(t *testing.T) {
 	tests := []struct {
 		msg  string
 		err  error
@@ -38,33 +38,33 @@ func TestClassify(t *testing.T) {
 		if tt.err != nil {
 			fields = append(fields, zap.Error(tt.err))
 		}
-		got := classify(tt.msg, fields)
+		got := classifyFatal(tt.msg, fields)
 		if !errors.Is(got, tt.want) || !strings.Contains(got.Error(), tt.msg) {
 			t.Errorf("%s (%v): %v, want %v", tt.msg, tt.err, got, tt.want)
 		}
 	}
 }
 
-func TestRecordRoundTrip(t *testing.T) {
+func TestFatalRecordRoundTrip(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "etcd-fatal.json")
-	if r, err := readRecord(path); r != nil || err != nil {
+	if r, err := readFatalRecord(path); r != nil || err != nil {
 		t.Fatalf("no record: %v, %v", r, err)
 	}
-	for _, c := range causes {
-		if err := writeRecord(path, "ab", fmt.Errorf("%w: because", c.err)); err != nil {
+	for _, c := range fatalCauses {
+		if err := writeFatalRecord(path, "ab", fmt.Errorf("%w: because", c.err)); err != nil {
 			t.Fatal(err)
 		}
-		r, err := readRecord(path)
+		r, err := readFatalRecord(path)
 		if err != nil || !errors.Is(r.err(), c.err) || r.Cause != c.name {
 			t.Errorf("%s: %+v, %v", c.name, r, err)
 		}
-		stands := errors.Is(c.err, ErrCorrupt) || errors.Is(c.err, ErrRemoved) || errors.Is(c.err, ErrNeedsRejoin)
-		if r.refuses("ab") != stands || r.refuses("cd") {
-			t.Errorf("%s: refuses own data %v, other data %v", c.name, r.refuses("ab"), r.refuses("cd"))
+		permanent := errors.Is(c.err, ErrCorrupt) || errors.Is(c.err, ErrRemoved) || errors.Is(c.err, ErrNeedsRejoin)
+		if r.blocksStart("ab") != permanent || r.blocksStart("cd") {
+			t.Errorf("%s: refuses own data %v, other data %v", c.name, r.blocksStart("ab"), r.blocksStart("cd"))
 		}
 	}
 	for range 2 {
-		if err := clearRecord(path); err != nil {
+		if err := clearFatalRecord(path); err != nil {
 			t.Fatal(err)
 		}
 	}

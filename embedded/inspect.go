@@ -27,10 +27,10 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// lockTimeout bounds the wait for another process to let go of the database.
+// lockTimeout bounds the wait for another process to release the database.
 const lockTimeout = 2 * time.Second
 
-// dataInfo is what a sound data directory says about itself.
+// dataInfo describes an intact data directory.
 type dataInfo struct {
 	memberID uint64
 	removed  bool // the member saw its own removal
@@ -47,12 +47,11 @@ type dbInfo struct {
 	removed map[string]bool // member IDs, hexadecimal
 }
 
-// inspect reads the whole log and database. It fails with ErrCorrupt where etcd
-// would end the process, and with ErrInUse when another process has the
-// database open. It writes nothing: etcd itself cuts off a torn last record.
+// inspect reads the entire WAL and database. It returns ErrCorrupt where etcd would exit, and ErrInUse if another process has the
+// database open. It writes nothing: etcd itself truncates a torn last record.
 func inspect(cfg Config) (dataInfo, error) {
 	if _, err := os.Stat(cfg.dbPath()); errors.Is(err, fs.ErrNotExist) {
-		return dataInfo{}, corrupt("database %s is missing", cfg.dbPath())
+		return dataInfo{}, corruptErrorf("database %s is missing", cfg.dbPath())
 	}
 	db, err := inspectDB(cfg.dbPath())
 	if err != nil {
@@ -63,20 +62,19 @@ func inspect(cfg Config) (dataInfo, error) {
 		return dataInfo{}, err
 	}
 	if db.applied > w.lastIndex {
-		return dataInfo{}, corrupt("the log %s ends at entry %d, the database has applied %d: the end of the log is lost",
+		return dataInfo{}, corruptErrorf("the log %s ends at entry %d, the database has applied %d: the end of the log is lost",
 			cfg.walDir(), w.lastIndex, db.applied)
 	}
 	return dataInfo{memberID: w.memberID, removed: db.removed[types.ID(w.memberID).String()]}, nil
 }
 
-func corrupt(format string, args ...any) error {
+func corruptErrorf(format string, args ...any) error {
 	return fmt.Errorf("%w: "+format+"; %s", append(append([]any{ErrCorrupt}, args...), adviceRejoin)...)
 }
 
-// checkLeftover looks at a database without a log. A start that was cut off
-// early leaves an empty one, which etcd takes over. One with content has lost
-// its log, and with it the votes of this member.
-func checkLeftover(cfg Config) error {
+// checkDBWithoutWAL accepts the empty database left by an interrupted start, which etcd reuses. A database with content has lost
+// its WAL, and with it this member's votes.
+func checkDBWithoutWAL(cfg Config) error {
 	if _, err := os.Stat(cfg.dbPath()); errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
@@ -85,7 +83,7 @@ func checkLeftover(cfg Config) error {
 		return err
 	}
 	if db.applied > 0 || db.members > 0 {
-		return corrupt("database %s is there and its log %s is gone", cfg.dbPath(), cfg.walDir())
+		return corruptErrorf("database %s is there and its log %s is gone", cfg.dbPath(), cfg.walDir())
 	}
 	return nil
 }
@@ -95,23 +93,22 @@ func checkLeftover(cfg Config) error {
 func inspectWAL(dir string) (info walInfo, err error) {
 	defer func() {
 		if r := recover(); r != nil {
-			err = corrupt("log %s: %v", dir, r)
+			err = corruptErrorf("log %s: %v", dir, r)
 		}
 	}()
 	lg := zap.NewNop()
 	snaps, err := wal.ValidSnapshotEntries(lg, dir)
 	if err != nil {
-		return info, corrupt("log %s: %v", dir, err)
+		return info, corruptErrorf("log %s: %v", dir, err)
 	}
 	snap := &walpb.Snapshot{}
 	if len(snaps) > 0 {
 		snap = snaps[len(snaps)-1]
 	}
 	if _, err := wal.Verify(lg, dir, snap); err != nil {
-		return info, corrupt("log %s: %v", dir, err)
+		return info, corruptErrorf("log %s: %v", dir, err)
 	}
-	// Verify takes a record cut short for the end, wherever it is. That is so
-	// in the last file only.
+	// Verify treats any truncated record as the end of the WAL, which is valid only in the last segment.
 	names, err := filepath.Glob(filepath.Join(dir, "*.wal"))
 	if err != nil {
 		return info, fmt.Errorf("list log %s: %w", dir, err)
@@ -139,7 +136,7 @@ func inspectSegment(name string, last bool, info *walInfo) (err error) {
 		case errors.Is(err, io.EOF), last && errors.Is(err, io.ErrUnexpectedEOF):
 			return nil
 		case err != nil:
-			return corrupt("log segment %s: %v", name, err)
+			return corruptErrorf("log segment %s: %v", name, err)
 		}
 		switch rec.GetType() {
 		case wal.CrcType:
@@ -147,35 +144,34 @@ func inspectSegment(name string, last bool, info *walInfo) (err error) {
 		case wal.MetadataType:
 			var m etcdserverpb.Metadata
 			if err := proto.Unmarshal(rec.Data, &m); err != nil {
-				return corrupt("log segment %s: read its owner: %v", name, err)
+				return corruptErrorf("log segment %s: read its owner: %v", name, err)
 			}
 			info.memberID = m.GetNodeID()
 		case wal.EntryType:
 			var e raftpb.Entry
 			if err := proto.Unmarshal(rec.Data, &e); err != nil {
-				return corrupt("log segment %s: read an entry: %v", name, err)
+				return corruptErrorf("log segment %s: read an entry: %v", name, err)
 			}
-			// A later entry of the same index replaces the ones after it.
+			// An entry supersedes earlier entries with the same or a higher index.
 			info.lastIndex = e.GetIndex()
 		case wal.SnapshotType:
 			var s walpb.Snapshot
 			if err := proto.Unmarshal(rec.Data, &s); err != nil {
-				return corrupt("log segment %s: read a snapshot: %v", name, err)
+				return corruptErrorf("log segment %s: read a snapshot: %v", name, err)
 			}
-			// One from the leader stands for entries that this log never had.
+			// A snapshot from the leader covers entries that this WAL never had.
 			info.lastIndex = max(info.lastIndex, s.GetIndex())
 		}
 	}
 }
 
-// inspectDB reads every page and key. bbolt answers damage with panics and, for
-// a page beyond the end of the file, with a memory fault; both are caught here
-// because all of it happens on this goroutine (bbolt's own check does not).
+// inspectDB reads every page and key. bbolt panics on corruption, and faults on a page beyond the end of the file. Both are
+// recovered here because, unlike bbolt's own check, everything runs on this goroutine.
 func inspectDB(path string) (info dbInfo, err error) {
 	defer debug.SetPanicOnFault(debug.SetPanicOnFault(true))
 	defer func() {
 		if r := recover(); r != nil {
-			err = corrupt("database %s: %v", path, r)
+			err = corruptErrorf("database %s: %v", path, r)
 		}
 	}()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
@@ -183,7 +179,7 @@ func inspectDB(path string) (info dbInfo, err error) {
 		return info, fmt.Errorf("%w: %s is locked by another process; stop it first", ErrInUse, path)
 	}
 	if err != nil {
-		return info, corrupt("database %s: %v", path, err)
+		return info, corruptErrorf("database %s: %v", path, err)
 	}
 	defer func() { err = errors.Join(err, db.Close()) }()
 	tx, err := db.Begin(false)
@@ -197,7 +193,7 @@ func inspectDB(path string) (info dbInfo, err error) {
 		return info, fmt.Errorf("read size of etcd database: %w", err)
 	}
 	if tx.Size() > st.Size() {
-		return info, corrupt("database %s has %d bytes and should have %d", path, st.Size(), tx.Size())
+		return info, corruptErrorf("database %s has %d bytes and should have %d", path, st.Size(), tx.Size())
 	}
 	info.removed = map[string]bool{}
 	err = tx.ForEach(func(name []byte, b *bbolt.Bucket) error {
@@ -210,14 +206,14 @@ func inspectBucket(path string, name []byte, b *bbolt.Bucket, info *dbInfo) erro
 	var prev []byte
 	return b.ForEach(func(k, v []byte) error {
 		if prev != nil && bytes.Compare(prev, k) >= 0 {
-			return corrupt("database %s: keys of bucket %q are out of order", path, name)
+			return corruptErrorf("database %s: keys of bucket %q are out of order", path, name)
 		}
 		prev = k
 		switch {
 		case bytes.Equal(name, schema.Key.Name()):
 			var kv mvccpb.KeyValue
 			if err := proto.Unmarshal(v, &kv); err != nil {
-				return corrupt("database %s: key at revision %x: %v", path, k, err)
+				return corruptErrorf("database %s: key at revision %x: %v", path, k, err)
 			}
 		case bytes.Equal(name, schema.Members.Name()):
 			info.members++
@@ -225,7 +221,7 @@ func inspectBucket(path string, name []byte, b *bbolt.Bucket, info *dbInfo) erro
 			info.removed[string(k)] = true
 		case bytes.Equal(name, schema.Meta.Name()) && bytes.Equal(k, schema.MetaConsistentIndexKeyName):
 			if len(v) != 8 {
-				return corrupt("database %s: applied index has %d bytes", path, len(v))
+				return corruptErrorf("database %s: applied index has %d bytes", path, len(v))
 			}
 			info.applied = binary.BigEndian.Uint64(v)
 		}

@@ -16,7 +16,7 @@ import (
 	"go.uber.org/zap"
 )
 
-func segments(t *testing.T, cfg Config) []string {
+func walSegments(t *testing.T, cfg Config) []string {
 	t.Helper()
 	names, err := filepath.Glob(filepath.Join(cfg.walDir(), "*.wal"))
 	if err != nil || len(names) < 3 {
@@ -37,8 +37,8 @@ func overwrite(t *testing.T, path string, at int64, data []byte) {
 	}
 }
 
-func TestDamageIsRefused(t *testing.T) {
-	cfg, id := withData(t)
+func TestStartRejectsCorruptData(t *testing.T) {
+	cfg, id := stoppedMemberWithData(t)
 	size := func(t *testing.T, path string) int64 {
 		st, err := os.Stat(path)
 		must(t, err)
@@ -52,16 +52,16 @@ func TestDamageIsRefused(t *testing.T) {
 	}{
 		{"none", func(*testing.T, Config) {}, nil, ""},
 		{"flipped byte in the log", func(t *testing.T, c Config) {
-			overwrite(t, segments(t, c)[1], 20_000, []byte{0xff, 0x00, 0xff})
+			overwrite(t, walSegments(t, c)[1], 20_000, []byte{0xff, 0x00, 0xff})
 		}, ErrCorrupt, "crc mismatch"},
 		{"inner segment cut short", func(t *testing.T, c Config) {
-			must(t, os.Truncate(segments(t, c)[1], 20_001))
+			must(t, os.Truncate(walSegments(t, c)[1], 20_001))
 		}, ErrCorrupt, ""},
 		{"inner segment gone", func(t *testing.T, c Config) {
-			must(t, os.Remove(segments(t, c)[1]))
+			must(t, os.Remove(walSegments(t, c)[1]))
 		}, ErrCorrupt, ""},
 		{"end of the log gone", func(t *testing.T, c Config) {
-			for _, name := range segments(t, c)[1:] {
+			for _, name := range walSegments(t, c)[1:] {
 				must(t, os.Remove(name))
 			}
 		}, ErrCorrupt, "the end of the log is lost"},
@@ -85,10 +85,10 @@ func TestDamageIsRefused(t *testing.T) {
 			c.DataDir = filepath.Join(t.TempDir(), "etcd")
 			must(t, os.CopyFS(c.DataDir, os.DirFS(cfg.DataDir)))
 			tt.damage(t, c)
-			s, err := Start(within(t), c)
+			s, err := Start(testContext(t), c)
 			if err == nil {
 				defer s.Stop()
-				if s.WaitReady(within(t)) == nil && uint64(s.es.MemberID()) != id {
+				if s.WaitReady(testContext(t)) == nil && uint64(s.es.MemberID()) != id {
 					t.Errorf("member is %x, was %x", s.es.MemberID(), id)
 				}
 			}
@@ -102,18 +102,17 @@ func TestDamageIsRefused(t *testing.T) {
 	}
 }
 
-// Every place of the database in turn is overwritten: whatever inspect makes of
-// it, it must come back.
-func TestInspectSurvivesAnyDamage(t *testing.T) {
-	cfg, _ := withData(t)
+// Each page is overwritten in turn. inspectDB may accept or reject it, but must return.
+func TestInspectSurvivesAnyCorruptPage(t *testing.T) {
+	cfg, _ := stoppedMemberWithData(t)
 	db, err := os.ReadFile(cfg.dbPath())
 	must(t, err)
-	sound, err := inspectDB(cfg.dbPath())
+	intact, err := inspectDB(cfg.dbPath())
 	must(t, err)
-	if sound.applied == 0 || sound.members != 1 {
-		t.Fatalf("sound database gives %+v", sound)
+	if intact.applied == 0 || intact.members != 1 {
+		t.Fatalf("sound database gives %+v", intact)
 	}
-	db = db[:usedBytes(t, cfg.dbPath())] // the rest is allocated ahead
+	db = db[:usedBytes(t, cfg.dbPath())] // the rest is preallocated
 	refused := 0
 	path := filepath.Join(t.TempDir(), "db")
 	must(t, os.WriteFile(path, db, 0o600))
@@ -139,11 +138,11 @@ func TestInspectSurvivesAnyDamage(t *testing.T) {
 }
 
 // A page number that lies far outside the file is a memory fault, not a panic.
-func TestInspectSurvivesWildPageNumber(t *testing.T) {
-	cfg, _ := withData(t)
+func TestInspectSurvivesOutOfRangePageID(t *testing.T) {
+	cfg, _ := stoppedMemberWithData(t)
 	db, err := os.ReadFile(cfg.dbPath())
 	must(t, err)
-	const branch, header, pageNumber = 1, 16, 8 // flag, its size, offset in an element
+	const branch, header, pageNumber = 1, 16, 8 // page flag, header size, offset in an element
 	found := 0
 	for at := 2 * 4096; at < len(db); at += 4096 {
 		if binary.LittleEndian.Uint16(db[at+8:]) != branch {
@@ -154,7 +153,7 @@ func TestInspectSurvivesWildPageNumber(t *testing.T) {
 		binary.LittleEndian.PutUint64(broken[at+header+pageNumber:], 1<<30)
 		path := filepath.Join(t.TempDir(), "db")
 		must(t, os.WriteFile(path, broken, 0o600))
-		// A page that is free by now may be as broken as it likes.
+		// Corruption in a free page does not matter.
 		if _, err := inspectDB(path); err != nil && !errors.Is(err, ErrCorrupt) {
 			t.Errorf("page %d: %v", at/4096, err)
 		} else if err == nil {
@@ -176,13 +175,12 @@ func usedBytes(t *testing.T, path string) int64 {
 	return size
 }
 
-func TestTornLastRecordIsNoDamage(t *testing.T) {
-	cfg, _ := withData(t)
-	names := segments(t, cfg)
+func TestTornLastRecordIsAccepted(t *testing.T) {
+	cfg, _ := stoppedMemberWithData(t)
+	names := walSegments(t, cfg)
 	info, err := inspectWAL(cfg.walDir())
 	must(t, err)
-	// A record that a power cut left half written follows the last sound one:
-	// a length, then nothing.
+	// Append a record torn by a power failure: a length without data.
 	f, err := os.ReadFile(names[len(names)-1])
 	must(t, err)
 	end := len(bytes.TrimRight(f, "\x00"))
@@ -193,13 +191,13 @@ func TestTornLastRecordIsNoDamage(t *testing.T) {
 		t.Fatalf("%+v, %v; want %+v", torn, err, info)
 	}
 	s := mustStart(t, cfg)
-	if resp, err := s.Client().Get(within(t), "k000299"); err != nil || len(resp.Kvs) != 1 {
+	if resp, err := s.Client().Get(testContext(t), "k000299"); err != nil || len(resp.Kvs) != 1 {
 		t.Errorf("last key: %v, %v", resp, err)
 	}
 }
 
-func TestHalfMadeBootstrapIsRepaired(t *testing.T) {
-	cfg, _ := single(t)
+func TestInterruptedBootstrapResumes(t *testing.T) {
+	cfg, _ := singleMemberConfig(t)
 	// Killed after etcd made its database and before it made its log.
 	must(t, os.MkdirAll(filepath.Dir(cfg.dbPath()), 0o700))
 	db, err := bbolt.Open(cfg.dbPath(), 0o600, nil)
@@ -214,9 +212,8 @@ func TestHalfMadeBootstrapIsRepaired(t *testing.T) {
 	}
 }
 
-// TestSnapshotOfTheLeader: a member that was away for long gets a copy of the leader's
-// database, whose entries its own log has never had.
-func TestSnapshotOfTheLeader(t *testing.T) {
+// After a long outage a member receives the leader's snapshot, which covers entries that its own WAL never had.
+func TestInspectWALCountsLeaderSnapshot(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "wal")
 	w, err := wal.Create(zap.NewNop(), dir, nil)
 	must(t, err)

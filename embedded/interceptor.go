@@ -12,16 +12,14 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// interceptor stands before etcd's gRPC server (the HTTP gateway goes through it too).
-// It refuses what its caller may not do, ends all streams when the member stops,
-// and on a learner answers what etcd's own interceptors, which come after it,
-// would refuse.
+// interceptor wraps etcd's gRPC server, including calls from the HTTP gateway. It authorizes requests and cancels all streams
+// when the member stops. On a learner it serves requests that etcd's own interceptors, which run later, would reject.
 type interceptor struct {
-	ctx     context.Context // ends when the member stops
+	ctx     context.Context // canceled when the member stops
 	es      *etcdserver.EtcdServer
 	caller  Caller
-	prefix  string // of Patroni's keys
-	refused *refusals
+	prefix  string // Patroni's key prefix
+	refused *denialLog
 }
 
 // options uses the plain, not the chained, interceptors: they run first.
@@ -31,35 +29,37 @@ func (g *interceptor) options() []grpc.ServerOption {
 
 var errStopping = status.Error(codes.Unavailable, ErrStopped.Error())
 
-// check returns the refusal of a request that the caller may not make.
-func (g *interceptor) check(req any) error {
-	what := forbidden(g.caller, g.prefix, req)
-	if what == "" {
+// authorize returns PermissionDenied if the caller may not make req.
+func (g *interceptor) authorize(req any) error {
+	action := deniedAction(g.caller, g.prefix, req)
+	if action == "" {
 		return nil
 	}
-	g.refused.note(string(g.caller), "client", what,
+	g.refused.record(string(g.caller), "client", action,
 		"Patroni does not ask for this: find out who works as its user on this host; pgha rotate ca makes a stolen certificate worthless")
 	return status.Error(codes.PermissionDenied, fmt.Sprintf(
 		"%s may not %s: its certificate opens the keys under %s alone; use pgha's commands for the rest (pgha --help)",
-		g.caller, what, g.prefix))
+		g.caller, action, g.prefix))
 }
 
-func (g *interceptor) learner() bool { return g.es.IsMemberExist(g.es.MemberID()) && g.es.IsLearner() }
+func (g *interceptor) isLearner() bool {
+	return g.es.IsMemberExist(g.es.MemberID()) && g.es.IsLearner()
+}
 
 func (g *interceptor) unary(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
 	if g.ctx.Err() != nil {
 		return nil, errStopping
 	}
-	if err := g.check(req); err != nil {
+	if err := g.authorize(req); err != nil {
 		return nil, err
 	}
-	resp, err := steady(ctx, g.es, func(ctx context.Context) (any, error) { return g.answer(ctx, req, info, handler) })
-	return resp, again(err)
+	resp, err := retryWrite(ctx, g.es, func(ctx context.Context) (any, error) { return g.dispatch(ctx, req, info, handler) })
+	return resp, toRetryable(err)
 }
 
-// answer has etcd answer a request, on a learner too.
-func (g *interceptor) answer(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
-	if !g.learner() {
+// dispatch passes req to etcd, bypassing the restrictions on learners.
+func (g *interceptor) dispatch(ctx context.Context, req any, info *grpc.UnaryServerInfo, handler grpc.UnaryHandler) (any, error) {
+	if !g.isLearner() {
 		return handler(ctx, req)
 	}
 	switch r := req.(type) {
@@ -91,56 +91,55 @@ func (g *interceptor) stream(srv any, ss grpc.ServerStream, info *grpc.StreamSer
 	ctx, cancel := context.WithCancel(ss.Context())
 	defer cancel()
 	defer context.AfterFunc(g.ctx, cancel)()
-	bound := &boundStream{ServerStream: ss, ctx: ctx, cancel: cancel, check: g.check}
-	ss = bound
+	wrapped := &authorizedStream{ServerStream: ss, ctx: ctx, cancel: cancel, authorize: g.authorize}
+	ss = wrapped
 	var err error
 	switch {
-	case g.learner() && info.FullMethod == pb.Watch_Watch_FullMethodName:
+	case g.isLearner() && info.FullMethod == pb.Watch_Watch_FullMethodName:
 		err = srv.(pb.WatchServer).Watch(&grpc.GenericServerStream[pb.WatchRequest, pb.WatchResponse]{ServerStream: ss})
-	case g.learner() && info.FullMethod == pb.Lease_LeaseKeepAlive_FullMethodName:
+	case g.isLearner() && info.FullMethod == pb.Lease_LeaseKeepAlive_FullMethodName:
 		err = srv.(pb.LeaseServer).LeaseKeepAlive(
 			&grpc.GenericServerStream[pb.LeaseKeepAliveRequest, pb.LeaseKeepAliveResponse]{ServerStream: ss})
 	default:
 		err = handler(srv, ss)
 	}
-	if refused := bound.refused.Load(); refused != nil {
-		return *refused // instead of what the handler makes of it
+	if refused := wrapped.refused.Load(); refused != nil {
+		return *refused // overrides the handler's error
 	}
-	return again(err)
+	return toRetryable(err)
 }
 
-// again has a client try once more where etcd says no more than that it could not: it
-// stops, or leads no longer. Patroni takes all else for the end of its leadership, and
-// stops PostgreSQL. See https://github.com/patroni/patroni/issues/3407.
-func again(err error) error {
+// toRetryable maps the generic errors that etcd returns when it stops or loses leadership to Unavailable, so that clients retry.
+// Patroni treats any other error as the loss of its leader lock and stops PostgreSQL. See
+// https://github.com/patroni/patroni/issues/3407.
+func toRetryable(err error) error {
 	if st := status.Convert(err); st.Code() == codes.Unknown || st.Code() == codes.Canceled {
 		return status.Error(codes.Unavailable, st.Message())
 	}
 	return err
 }
 
-// boundStream is a stream whose context also ends with the member, and each of
-// whose requests is checked.
-type boundStream struct {
+// authorizedStream authorizes each received request. Its context is also canceled when the member stops.
+type authorizedStream struct {
 	grpc.ServerStream
-	ctx     context.Context
-	cancel  context.CancelFunc
-	check   func(req any) error
-	refused atomic.Pointer[error]
+	ctx       context.Context
+	cancel    context.CancelFunc
+	authorize func(req any) error
+	refused   atomic.Pointer[error]
 }
 
 // Context implements grpc.ServerStream.
-func (b *boundStream) Context() context.Context { return b.ctx }
+func (b *authorizedStream) Context() context.Context { return b.ctx }
 
 // RecvMsg implements grpc.ServerStream.
-func (b *boundStream) RecvMsg(m any) error {
+func (b *authorizedStream) RecvMsg(m any) error {
 	if err := b.ServerStream.RecvMsg(m); err != nil {
 		return err
 	}
-	err := b.check(m)
+	err := b.authorize(m)
 	if err != nil {
 		b.refused.Store(&err)
-		b.cancel() // as if the client had gone: of that etcd logs no warning
+		b.cancel() // looks like a client disconnect, so etcd logs no warning
 	}
 	return err
 }

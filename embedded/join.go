@@ -16,23 +16,21 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/membership"
 )
 
-// peerTimeout bounds one question to one peer.
+// peerTimeout bounds one request to a peer.
 const peerTimeout = 3 * time.Second
 
-// maxMembersBody bounds the answer: nine members are some kilobytes.
+// maxMembersBody bounds the response. Nine members take a few kilobytes.
 const maxMembersBody = 1 << 20
 
-// peersToAsk is InitialCluster without this member.
-func (c Config) peersToAsk() map[string]string {
+// initialPeers returns InitialCluster without this member.
+func (c Config) initialPeers() map[string]string {
 	peers := maps.Clone(c.InitialCluster)
 	maps.DeleteFunc(peers, func(_, u string) bool { return u == c.PeerURL })
 	return peers
 }
 
-// joinCluster asks the members of cfg.InitialCluster for the membership and
-// returns it in the form of an initial cluster. It refuses to start a member
-// that the cluster knows to have run: etcd would start it with an empty log and
-// panic on the first message that refers to what it once acknowledged.
+// joinCluster fetches the membership from cfg.InitialCluster and returns it as an initial cluster. It fails if this member has
+// run before: etcd would start it with an empty log and panic on the first message that refers to an entry it once acknowledged.
 func joinCluster(ctx context.Context, cfg Config) (map[string]string, error) {
 	client, err := cfg.peerClient()
 	if err != nil {
@@ -42,7 +40,7 @@ func joinCluster(ctx context.Context, cfg Config) (map[string]string, error) {
 
 	var failures []string
 	answered := false
-	for name, u := range cfg.peersToAsk() {
+	for name, u := range cfg.initialPeers() {
 		members, err := fetchMembers(ctx, client, u)
 		if errors.Is(err, ErrOtherCluster) {
 			return nil, err
@@ -73,9 +71,8 @@ func joinCluster(ctx context.Context, cfg Config) (map[string]string, error) {
 	}
 }
 
-// initialCluster takes the list as the cluster has it, which etcd compares with
-// its own answer. Names matter to etcd only as keys: members that have not run
-// have none yet.
+// initialCluster converts the cluster's member list, which etcd checks against the list that it fetches itself. Names serve only
+// as keys; members that never ran have none.
 func initialCluster(cfg Config, members []*membership.Member) map[string]string {
 	out := make(map[string]string, len(members))
 	for _, m := range members {
@@ -113,7 +110,7 @@ func fetchMembers(ctx context.Context, client *http.Client, peerURL string) (mem
 	return members, nil
 }
 
-// tlsError tells another cluster's certificates from a peer that is away.
+// tlsError distinguishes another cluster's certificates from an unreachable peer.
 func tlsError(peerURL string, err error) error {
 	var unknown x509.UnknownAuthorityError
 	if errors.As(err, &unknown) || strings.Contains(err.Error(), "unknown certificate authority") {

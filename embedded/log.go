@@ -12,54 +12,52 @@ import (
 	"go.uber.org/zap/zapcore"
 )
 
-// zapCore passes etcd's log to slog. etcd tells at Info what an operator reads
-// at Debug, and at Debug what nobody reads; both go down one level.
+// zapCore forwards etcd's log to slog. Info and Debug are lowered one level, because they are too verbose for operators.
 type zapCore struct {
 	h        slog.Handler
 	stopping *atomic.Bool
-	told     *told
+	limiter  *logLimiter
 }
 
 func newZap(h slog.Handler, stopping *atomic.Bool, hook zapcore.CheckWriteHook) *zap.Logger {
-	return zap.New(&zapCore{h: h, stopping: stopping, told: &told{by: map[string]*repeats{}}}, zap.WithFatalHook(hook), zap.WithPanicHook(hook))
+	return zap.New(&zapCore{h: h, stopping: stopping, limiter: &logLimiter{entries: map[string]*limiterEntry{}}}, zap.WithFatalHook(hook), zap.WithPanicHook(hook))
 }
 
-// tellEvery is how often a message about a peer is told that comes again and
-// again: while a member is away there are some every second.
-const tellEvery = time.Minute
+// repeatLogInterval rate-limits each message per peer. An unreachable member causes several per second.
+const repeatLogInterval = time.Minute
 
-// told is what was told, by message and peer.
-type told struct {
-	mu sync.Mutex
-	by map[string]*repeats
+// logLimiter tracks recent log entries by message and peer.
+type logLimiter struct {
+	mu      sync.Mutex
+	entries map[string]*limiterEntry
 }
 
-type repeats struct {
-	at   time.Time // when it was told last
-	kept int       // how many have been kept back since
+type limiterEntry struct {
+	loggedAt   time.Time
+	suppressed int // since loggedAt
 }
 
-// toldMost bounds the memory for messages that are each another.
-const toldMost = 1000
+// maxLimiterEntries bounds memory use when messages are all distinct.
+const maxLimiterEntries = 1000
 
-// again says whether a message is to be kept back, and otherwise how many were.
-func (t *told) again(message, peer string, at time.Time) (keep bool, kept int) {
+// throttle reports whether to suppress a message and, if not, how many repeats were suppressed before it.
+func (t *logLimiter) throttle(message, peer string, at time.Time) (suppress bool, suppressed int) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	key := message + "\n" + peer
-	r := t.by[key]
-	if r != nil && at.Sub(r.at) < tellEvery {
-		r.kept++
+	r := t.entries[key]
+	if r != nil && at.Sub(r.loggedAt) < repeatLogInterval {
+		r.suppressed++
 		return true, 0
 	}
-	if r == nil && len(t.by) == toldMost {
-		clear(t.by)
+	if r == nil && len(t.entries) == maxLimiterEntries {
+		clear(t.entries)
 	}
 	if r != nil {
-		kept = r.kept
+		suppressed = r.suppressed
 	}
-	t.by[key] = &repeats{at: at}
-	return false, kept
+	t.entries[key] = &limiterEntry{loggedAt: at}
+	return false, suppressed
 }
 
 func slogLevel(l zapcore.Level) slog.Level {
@@ -75,30 +73,29 @@ func slogLevel(l zapcore.Level) slog.Level {
 	}
 }
 
-// harmless are messages that sound worse than they are.
-var harmless = map[string]bool{
+// harmlessMessages sound worse than they are, and are logged at Debug.
+var harmlessMessages = map[string]bool{
 	// One port for gRPC and HTTP: Patroni needs that.
 	"Running http and grpc server on single port. This is not recommended for production.": true,
-	// Refusals that the caller gets as an error, tries again and reports.
+	// Rejections that the caller receives as errors, retries and reports.
 	"rejecting promote learner: learner is not ready":                   true,
 	"Validation on configuration change failed":                         true,
 	"rejecting member promote; started member will be less than quorum": true,
 	"failed to get hashKV":                                              true,
-	// What Server.watch reports in its own words.
+	// Already reported by Server.cache.
 	"setting up serving from embedded etcd failed.": true,
 	// A new member before it has the leader's data.
 	"failed to update storage version": true,
 	"Failed to detect schema version":  true,
-	// etcd's own user authentication, which is off, and addresses of a lab.
+	// etcd's user authentication, which is off, and test addresses.
 	"simple token is not cryptographically signed":                                 true,
 	"unable to set a member local address due to lack of suitable local addresses": true,
 }
 
-// level demotes what is no news. While we stop, every listener and stream
-// reports that it was closed, three of them as errors.
+// level demotes expected messages. During shutdown every listener and stream logs that it was closed, three of them as errors.
 func (c *zapCore) level(ent zapcore.Entry) slog.Level {
 	l := slogLevel(ent.Level)
-	if ent.Level < zapcore.DPanicLevel && l > slog.LevelDebug && (c.stopping.Load() || harmless[ent.Message]) {
+	if ent.Level < zapcore.DPanicLevel && l > slog.LevelDebug && (c.stopping.Load() || harmlessMessages[ent.Message]) {
 		return slog.LevelDebug
 	}
 	return l
@@ -111,7 +108,7 @@ func (c *zapCore) Enabled(l zapcore.Level) bool {
 
 // With implements zapcore.Core.
 func (c *zapCore) With(fields []zapcore.Field) zapcore.Core {
-	return &zapCore{h: c.h.WithAttrs(attrs(fields)), stopping: c.stopping, told: c.told}
+	return &zapCore{h: c.h.WithAttrs(toSlogAttrs(fields)), stopping: c.stopping, limiter: c.limiter}
 }
 
 // Check implements zapcore.Core.
@@ -124,11 +121,11 @@ func (c *zapCore) Check(ent zapcore.Entry, ce *zapcore.CheckedEntry) *zapcore.Ch
 
 // Write implements zapcore.Core.
 func (c *zapCore) Write(ent zapcore.Entry, fields []zapcore.Field) error {
-	level, all := c.level(ent), attrs(fields)
-	kept := 0
+	level, fieldAttrs := c.level(ent), toSlogAttrs(fields)
+	suppressed := 0
 	if ent.Level < zapcore.DPanicLevel && level > slog.LevelDebug {
-		var keep bool
-		if keep, kept = c.told.again(ent.Message, peerOf(all), ent.Time); keep {
+		var suppress bool
+		if suppress, suppressed = c.limiter.throttle(ent.Message, peerOf(fieldAttrs), ent.Time); suppress {
 			level = slog.LevelDebug
 		}
 	}
@@ -139,9 +136,9 @@ func (c *zapCore) Write(ent zapcore.Entry, fields []zapcore.Field) error {
 	if ent.LoggerName != "" {
 		rec.AddAttrs(slog.String("logger", ent.LoggerName))
 	}
-	rec.AddAttrs(all...)
-	if kept > 0 {
-		rec.AddAttrs(slog.Int("repeated", kept))
+	rec.AddAttrs(fieldAttrs...)
+	if suppressed > 0 {
+		rec.AddAttrs(slog.Int("repeated", suppressed))
 	}
 	return c.h.Handle(context.Background(), rec)
 }
@@ -159,12 +156,12 @@ func peerOf(attrs []slog.Attr) string {
 // Sync implements zapcore.Core.
 func (c *zapCore) Sync() error { return nil }
 
-func attrs(fields []zapcore.Field) []slog.Attr {
+func toSlogAttrs(fields []zapcore.Field) []slog.Attr {
 	out := make([]slog.Attr, 0, len(fields))
 	for _, f := range fields {
 		enc := zapcore.NewMapObjectEncoder()
 		f.AddTo(enc)
-		if v, ok := enc.Fields[f.Key]; ok { // not "errorVerbose" and its like
+		if v, ok := enc.Fields[f.Key]; ok { // skips extra fields such as "errorVerbose"
 			out = append(out, slog.Any(f.Key, v))
 		}
 	}

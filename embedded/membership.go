@@ -13,17 +13,15 @@ import (
 )
 
 const (
-	retryMin = 100 * time.Millisecond
-	retryMax = 400 * time.Millisecond
-	// moveTimeout bounds a change of the leader, which takes 0.1 s.
-	moveTimeout = 5 * time.Second
+	minRetryDelay = 100 * time.Millisecond
+	maxRetryDelay = 400 * time.Millisecond
+	// moveLeaderTimeout bounds a leadership transfer, which normally takes 0.1 s.
+	moveLeaderTimeout = 5 * time.Second
 )
 
-// AddLearner adds the member with the given peer URL as a learner and returns
-// it and all members. A member that is there already, learner or voter, is
-// returned as it is, so the call can be repeated. While etcd refuses because
-// members are away, have just connected, or two learners are waiting, it is
-// tried again until ctx ends; the error then names that cause.
+// AddLearner adds a learner with the given peer URL and returns it and all members. It is idempotent: an existing learner or
+// voter is returned unchanged. While etcd refuses because members are unreachable or newly connected, or two learners are
+// waiting, it retries until ctx is done; the error then names that cause.
 func (s *Server) AddLearner(ctx context.Context, peerURL string) (Member, []Member, error) {
 	if _, err := parseURL(peerURL); err != nil {
 		return Member{}, nil, fmt.Errorf("add learner: %w: %w", ErrConfig, err)
@@ -55,9 +53,8 @@ func (s *Server) AddLearner(ctx context.Context, peerURL string) (Member, []Memb
 	return members[i], members, nil
 }
 
-// Promote makes a learner a voter. While the learner is not in sync it is tried
-// again until ctx ends. A voter stays one. The caller sees to it that the number
-// of voters stays odd (DecideMembership, Apply).
+// Promote makes a learner a voter, retrying until the learner is in sync or ctx is done. It is a no-op for a voter. The caller
+// must keep the number of voters odd (see DecideMembership and Apply).
 func (s *Server) Promote(ctx context.Context, id uint64) error {
 	return s.retry(ctx, "promote member "+memberIDString(id), func(ctx context.Context) error {
 		_, err := s.client.MemberPromote(ctx, id)
@@ -68,8 +65,8 @@ func (s *Server) Promote(ctx context.Context, id uint64) error {
 	})
 }
 
-// Remove takes a member out. One that is out already is fine. etcd refuses when
-// the rest would have no quorum; that is tried again until ctx ends.
+// Remove removes a member. It is idempotent. While etcd refuses because the remaining members would have no quorum, it retries
+// until ctx is done.
 func (s *Server) Remove(ctx context.Context, id uint64) error {
 	return s.retry(ctx, "remove member "+memberIDString(id), func(ctx context.Context) error {
 		_, err := s.client.MemberRemove(ctx, id)
@@ -80,8 +77,7 @@ func (s *Server) Remove(ctx context.Context, id uint64) error {
 	})
 }
 
-// Apply carries out what DecideMembership decided. Promotions follow each other
-// without a pause: between two of them the loss of either voter stops both.
+// Apply executes a decision of DecideMembership. Promotions run back to back, because between them the loss of either voter stops both.
 func (s *Server) Apply(ctx context.Context, a MembershipAction) error {
 	for _, id := range a.Promote {
 		if err := s.Promote(ctx, id); err != nil {
@@ -94,12 +90,11 @@ func (s *Server) Apply(ctx context.Context, a MembershipAction) error {
 	return nil
 }
 
-// MoveLeader makes the voter to the leader and waits for it. Any member may
-// ask. It fails when to is no voter, and with ctx's error when to does not take
-// over within seconds; the old leader then stays or a new election settles it.
-// etcd looks ten times a second: it misses a leader that is moved on sooner.
+// MoveLeader transfers leadership to the given voter and waits for it. Any member may call it. It fails if the target is not a
+// voter, and with a context error if the target does not take over within seconds; the old leader then stays or an election
+// follows. etcd polls ten times a second and misses a leadership that lasts less than that.
 func (s *Server) MoveLeader(ctx context.Context, to uint64) error {
-	if err := s.ended(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return fmt.Errorf("move etcd leader: %w", err)
 	}
 	lead := s.es.Lead()
@@ -109,7 +104,7 @@ func (s *Server) MoveLeader(ctx context.Context, to uint64) error {
 	if lead == 0 {
 		return fmt.Errorf("move etcd leader: there is none now")
 	}
-	ctx, cancel := context.WithTimeout(ctx, moveTimeout)
+	ctx, cancel := context.WithTimeout(ctx, moveLeaderTimeout)
 	defer cancel()
 	if err := s.es.MoveLeader(ctx, lead, to); err != nil {
 		if ctx.Err() != nil {
@@ -120,11 +115,10 @@ func (s *Server) MoveLeader(ctx context.Context, to uint64) error {
 	return nil
 }
 
-// Defragment gives the database's empty pages back to the file system. This
-// member serves nothing meanwhile, so the caller does one member at a time, the
-// leader last. It cannot be interrupted.
+// Defragment returns the database's free pages to the file system. The member serves no requests meanwhile, so defragment one
+// member at a time, the leader last. It cannot be interrupted.
 func (s *Server) Defragment(ctx context.Context) error {
-	if err := s.ended(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return fmt.Errorf("defragment etcd: %w", err)
 	}
 	if err := ctx.Err(); err != nil {
@@ -133,9 +127,9 @@ func (s *Server) Defragment(ctx context.Context) error {
 	s.defragMu.Lock()
 	defer s.defragMu.Unlock()
 	before := s.sizes()
-	s.defrag.Store(true)
+	s.defragRunning.Store(true)
 	err := s.es.Defragment()
-	s.defrag.Store(false)
+	s.defragRunning.Store(false)
 	if err != nil {
 		return fmt.Errorf("defragment etcd: %w", err)
 	}
@@ -143,44 +137,43 @@ func (s *Server) Defragment(ctx context.Context) error {
 	return nil
 }
 
-// transient are refusals that time heals.
-var transient = []error{
+var transientErrors = []error{
 	rpctypes.ErrUnhealthy, rpctypes.ErrMemberNotEnoughStarted, rpctypes.ErrTooManyLearners,
 	rpctypes.ErrMemberLearnerNotReady, rpctypes.ErrNoLeader, rpctypes.ErrLeaderChanged, rpctypes.ErrNotLeader,
 	rpctypes.ErrTimeout, rpctypes.ErrTimeoutDueToLeaderFail, rpctypes.ErrTimeoutDueToConnectionLost,
 }
 
 func isTransient(err error) bool {
-	return dropped(err) || slices.ContainsFunc(transient, func(t error) bool { return errors.Is(err, t) })
+	return isDropped(err) || slices.ContainsFunc(transientErrors, func(t error) bool { return errors.Is(err, t) })
 }
 
-// retry runs op until it succeeds, fails for good, or ctx or the member ends.
-func (s *Server) retry(ctx context.Context, what string, op func(context.Context) error) error {
-	var last error
+// retry runs op until it succeeds or fails permanently, ctx is done, or the member stops.
+func (s *Server) retry(ctx context.Context, action string, op func(context.Context) error) error {
+	var lastErr error
 	for {
-		if err := s.ended(); err != nil {
-			return fmt.Errorf("%s: %w", what, err)
+		if err := s.checkRunning(); err != nil {
+			return fmt.Errorf("%s: %w", action, err)
 		}
 		err := op(ctx)
 		switch {
 		case err == nil:
 			return nil
 		case isTransient(err):
-			// An attempt that ctx has cut short does not know why.
-			if last == nil || ctx.Err() == nil {
-				last = err
+			// An attempt interrupted by ctx does not show the real cause.
+			if lastErr == nil || ctx.Err() == nil {
+				lastErr = err
 			}
 		case ctx.Err() == nil:
-			return fmt.Errorf("%s: %w", what, err)
+			return fmt.Errorf("%s: %w", action, err)
 		}
 		select {
 		case <-ctx.Done():
-			if last != nil {
-				return fmt.Errorf("%s: %w (%w)", what, last, ctx.Err())
+			if lastErr != nil {
+				return fmt.Errorf("%s: %w (%w)", action, lastErr, ctx.Err())
 			}
-			return fmt.Errorf("%s: %w", what, ctx.Err())
+			return fmt.Errorf("%s: %w", action, ctx.Err())
 		case <-s.done:
-		case <-time.After(retryMin + rand.N(retryMax-retryMin)):
+		case <-time.After(minRetryDelay + rand.N(maxRetryDelay-minRetryDelay)):
 		}
 	}
 }

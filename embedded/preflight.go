@@ -12,95 +12,92 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// spaceMargin is what the database and a record may grow by before the next
-// check, beyond the log segment that etcd preallocates as soon as it starts.
+// spaceMargin allows for growth of the database and a record before the next check, beyond the WAL segment that etcd preallocates
+// at startup.
 const spaceMargin = 8 << 20
 
-// newDataSpace is what a new member writes beside its log.
+// newDataSpace is the space that a new member needs in addition to its WAL.
 const newDataSpace = 32 << 20
 
-// identity is the file in DataDir that says whose data it is. etcd's own
-// cluster ID is a hash that cannot be told from the token.
+// identity is the file in DataDir that names the data's cluster. etcd's own cluster ID is a hash that cannot be derived from the token.
 type identity struct {
 	Token string `json:"cluster_token"`
 }
 
 func (c Config) identityPath() string { return filepath.Join(c.DataDir, "pgha-cluster.json") }
 
-// plan is what prepare found out: how etcd is to be started.
-type plan struct {
+// startPlan describes how to start etcd.
+type startPlan struct {
 	state    string            // etcd's initial-cluster-state
 	cluster  map[string]string // initial cluster
 	memberID string            // hexadecimal; "" without data
 }
 
-// prepare refuses what etcd would answer with the end of the process, and
-// decides how to start. It does not change existing data.
-func prepare(ctx context.Context, cfg Config) (plan, error) {
+// preflight rejects conditions that would make etcd exit, and decides how to start. It does not change existing data.
+func preflight(ctx context.Context, cfg Config) (startPlan, error) {
 	if err := os.MkdirAll(cfg.DataDir, 0o700); err != nil {
-		return plan{}, fmt.Errorf("make etcd data directory: %w", err)
+		return startPlan{}, fmt.Errorf("make etcd data directory: %w", err)
 	}
-	rec, err := readRecord(cfg.FatalFile)
+	rec, err := readFatalRecord(cfg.FatalFile)
 	if err != nil {
-		// A torn or foreign record must not keep a sound member down.
+		// A torn or foreign record must not block a healthy member.
 		cfg.Log.Warn("ignoring the record of etcd's last failure", "error", err)
 	}
 	hasData := cfg.HasData()
 	if err := checkSpace(cfg, hasData, rec); err != nil {
-		return plan{}, err
+		return startPlan{}, err
 	}
 	if err := checkIdentity(cfg, hasData); err != nil {
-		return plan{}, err
+		return startPlan{}, err
 	}
 	if !hasData {
-		if err := checkLeftover(cfg); err != nil {
-			return plan{}, err
+		if err := checkDBWithoutWAL(cfg); err != nil {
+			return startPlan{}, err
 		}
-		p, err := planEmpty(ctx, cfg)
+		p, err := planFirstStart(ctx, cfg)
 		if err != nil {
-			return plan{}, err
+			return startPlan{}, err
 		}
-		return p, clearRecord(cfg.FatalFile)
+		return p, clearFatalRecord(cfg.FatalFile)
 	}
 
 	info, err := inspect(cfg)
 	if err != nil {
-		return plan{}, err
+		return startPlan{}, err
 	}
 	id := memberIDString(info.memberID)
 	if info.removed {
-		return plan{}, removedError(id)
+		return startPlan{}, removedError(id)
 	}
-	if rec != nil && rec.refuses(id) {
-		return plan{}, fmt.Errorf("%w: recorded %s in %s: %s (to try this data again all the same, delete that file)",
+	if rec != nil && rec.blocksStart(id) {
+		return startPlan{}, fmt.Errorf("%w: recorded %s in %s: %s (to try this data again all the same, delete that file)",
 			rec.err(), rec.Time.Format("2006-01-02 15:04:05Z"), cfg.FatalFile, rec.Message)
 	}
 	if rec != nil {
 		cfg.Log.Warn("etcd ended with an error last time, starting again", "cause", rec.Cause, "at", rec.Time, "error", rec.Message)
 	}
-	return plan{
+	return startPlan{
 		state: "existing", cluster: map[string]string{cfg.Name: cfg.PeerURL}, memberID: id,
-	}, clearRecord(cfg.FatalFile)
+	}, clearFatalRecord(cfg.FatalFile)
 }
 
-// planEmpty decides how a member without data starts.
-func planEmpty(ctx context.Context, cfg Config) (plan, error) {
+// planFirstStart decides how a member without data starts.
+func planFirstStart(ctx context.Context, cfg Config) (startPlan, error) {
 	if !cfg.Bootstrap {
 		cluster, err := joinCluster(ctx, cfg)
-		return plan{state: "existing", cluster: cluster}, err
+		return startPlan{state: "existing", cluster: cluster}, err
 	}
-	// A first node that lost its data would make the same cluster again, down
-	// to its IDs, and its peers would take it for what it was.
-	if len(cfg.peersToAsk()) > 0 {
+	// A first node that lost its data would bootstrap again with identical IDs, and its peers would mistake it for the original member.
+	if len(cfg.initialPeers()) > 0 {
 		_, err := joinCluster(ctx, cfg)
 		if err == nil || errors.Is(err, ErrNotMember) {
-			return plan{}, fmt.Errorf("%w: asked to make a new cluster, but the members of one answer; join that", ErrOtherCluster)
+			return startPlan{}, fmt.Errorf("%w: asked to make a new cluster, but the members of one answer; join that", ErrOtherCluster)
 		}
 		if !errors.Is(err, ErrNoPeer) {
-			return plan{}, err
+			return startPlan{}, err
 		}
 	}
-	return plan{state: "new", cluster: map[string]string{cfg.Name: cfg.PeerURL}}, nil
+	return startPlan{state: "new", cluster: map[string]string{cfg.Name: cfg.PeerURL}}, nil
 }
 
 func memberIDString(id uint64) string { return fmt.Sprintf("%x", id) }
@@ -109,9 +106,8 @@ func removedError(id string) error {
 	return fmt.Errorf("%w: member %s; its data is of no use any more: %s", ErrRemoved, id, adviceRejoin)
 }
 
-// checkSpace wants room for the log segment that etcd preallocates at start.
-// After a full disk it wants twice that, so that a member does not come and go
-// with every small file that is deleted.
+// checkSpace requires free space for the WAL segment that etcd preallocates at startup. After a full disk it requires twice as
+// much, so that the member does not flap whenever a small file is deleted.
 func checkSpace(cfg Config, hasData bool, rec *fatalRecord) error {
 	need := uint64(cfg.WALSegmentBytes) + spaceMargin
 	if !hasData {
@@ -147,8 +143,8 @@ func existingParent(dir string) string {
 	}
 }
 
-// checkIdentity compares the data's cluster with ours. The file is written
-// before etcd makes its first one, so data without it was not made here.
+// checkIdentity verifies that the data belongs to this cluster. The identity file is written before any etcd file, so data
+// without it was not created by pgha.
 func checkIdentity(cfg Config, hasData bool) error {
 	var id identity
 	err := fsx.ReadJSON(cfg.identityPath(), &id)

@@ -4,24 +4,23 @@ import (
 	"time"
 	_ "unsafe" // go:linkname
 
-	_ "go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp" // whose variables these are
+	_ "go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp" // defines the linked variables
 )
 
-// etcd probes each peer twice every 4 s, to measure the way there and the clocks, and
-// says so every 30 s. Most probes are a connection of their own, for which both
-// sides prove who they are: a tenth of what an idle member does. Raft does not go by
-// them. There is no setting for it, so these are etcd's own variables.
-const probeEvery = 5 * time.Minute
+// peerProbeInterval replaces etcd's default of two probes per peer every 4 s, which measure latency and clock drift and are
+// reported every 30 s. Most probes need their own mutual TLS handshake, a tenth of an idle member's work. Raft does not depend on
+// them. There is no setting, so etcd's own variables are linked below.
+const peerProbeInterval = 5 * time.Minute
 
 // proberInterval is the time between two probes.
 //
 //go:linkname proberInterval go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp.proberInterval
 var proberInterval time.Duration
 
-// statusErrorInterval is when etcd first says what a probe has found, and says again
-// that one has failed: not before there was one.
+// statusErrorInterval is the delay before etcd first reports a probe result, and between reports of a failure. It must not elapse
+// before the first probe.
 //
 //go:linkname statusErrorInterval go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp.statusErrorInterval
 var statusErrorInterval time.Duration
 
-func init() { proberInterval, statusErrorInterval = probeEvery, probeEvery+5*time.Second }
+func init() { proberInterval, statusErrorInterval = peerProbeInterval, peerProbeInterval+5*time.Second }

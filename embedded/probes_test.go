@@ -7,15 +7,15 @@ import (
 	"go.etcd.io/etcd/server/v3/etcdserver/api/rafthttp"
 )
 
-// What etcd has set itself, before an init function runs.
-var etcdsProbes = proberInterval
+// defaultProberInterval captures etcd's value before init overrides it.
+var defaultProberInterval = proberInterval
 
-// The variables are etcd's own, and not ones that nobody reads.
-func TestProbes(t *testing.T) {
-	if want := rafthttp.ConnReadTimeout - time.Second; etcdsProbes != want {
-		t.Errorf("etcd probed every %s, want %s: has it renamed the variable?", etcdsProbes, want)
+// The linkname directives must resolve to etcd's own variables.
+func TestProbeIntervalsAreLinked(t *testing.T) {
+	if want := rafthttp.ConnReadTimeout - time.Second; defaultProberInterval != want {
+		t.Errorf("etcd probed every %s, want %s: has it renamed the variable?", defaultProberInterval, want)
 	}
-	if proberInterval != probeEvery || statusErrorInterval <= proberInterval {
+	if proberInterval != peerProbeInterval || statusErrorInterval <= proberInterval {
 		t.Errorf("it probes every %s now, and tells after %s", proberInterval, statusErrorInterval)
 	}
 }

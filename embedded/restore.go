@@ -16,19 +16,16 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// revisionBump is what a restored keyspace's revision is raised by: whoever
-// compares with a revision that he knows from before finds it gone.
+// revisionBump is added to the revision of a restored keyspace, invalidating all revisions that clients saw before.
 const revisionBump = 1_000_000_000
 
-// Restore makes the member of cfg anew, as the only one of a new etcd cluster
-// that holds the keyspace of the database at db. The cluster's and the member's
-// IDs are new: members of the old cluster, and what they still have under way,
-// find nobody who would listen to them, now or later. cfg.DataDir must be absent
-// or empty. cfg.Token stays what the data is known by.
+// Restore creates the member of cfg as a new single-member cluster with the keyspace of the database at db. The cluster and
+// member IDs are new, so the old cluster's members and their in-flight messages are never accepted. cfg.DataDir must be absent or
+// empty. cfg.Token still identifies the data.
 //
-// db is what snapfile.Unpack has written, or the Database of a stopped member.
+// db is the output of snapfile.Unpack, or the Database of a stopped member.
 func Restore(db string, cfg Config) (err error) {
-	cfg, err = cfg.complete()
+	cfg, err = cfg.withDefaults()
 	if err != nil {
 		return err
 	}
@@ -43,7 +40,7 @@ func Restore(db string, cfg Config) (err error) {
 		return fmt.Errorf("restore etcd: %w", err)
 	}
 	setSegmentSize(cfg.WALSegmentBytes)
-	// It logs what it cannot do, and ends the process.
+	// etcd's restore logs failures as fatal, which would exit the process.
 	lg := zap.New(zapcore.NewNopCore(), zap.WithFatalHook(zapcore.WriteThenPanic))
 	defer func() {
 		if r := recover(); r != nil {
@@ -51,7 +48,7 @@ func Restore(db string, cfg Config) (err error) {
 		}
 	}()
 	err = snapshot.NewV3(lg).Restore(snapshot.RestoreConfig{
-		SnapshotPath: db, SkipHashCheck: true, // our own file has had one
+		SnapshotPath: db, SkipHashCheck: true, // the snapshot file has its own hash
 		Name: cfg.Name, PeerURLs: []string{cfg.PeerURL}, InitialCluster: cfg.Name + "=" + cfg.PeerURL,
 		InitialClusterToken: cfg.Token + "/" + hex.EncodeToString(raw),
 		OutputDataDir:       cfg.DataDir, OutputWALDir: cfg.WALDir,
@@ -60,26 +57,22 @@ func Restore(db string, cfg Config) (err error) {
 	if err != nil {
 		return fmt.Errorf("restore etcd: %w", err)
 	}
-	// An alarm would come along and stop the new cluster's writes from the first on,
-	// in the name of a member that there is not.
+	// A restored alarm would block all writes on behalf of a member that no longer exists.
 	if err := dropAlarms(cfg.dbPath()); err != nil {
 		return fmt.Errorf("restore etcd: %w", err)
 	}
 	return fsx.WriteJSON(cfg.identityPath(), identity{Token: cfg.Token}, 0o600)
 }
 
-// HoldsMember says whether cfg.DataDir is known to be that of a member. Restore
-// makes it so at its end: what was cut off before holds none.
+// HoldsMember reports whether cfg.DataDir has an identity file. Restore writes that last, so an interrupted restore does not count.
 func HoldsMember(cfg Config) bool {
 	_, err := os.Lstat(cfg.identityPath())
 	return err == nil
 }
 
-// Exchange puts the data directory fresh in the place of dir, and what was there
-// at aside, in this order: at no moment does dir not hold one of the two whole. No
-// member may run on either. aside must be absent and on the same file system.
-// After an error the exchange may have been made; what was in dir is then in
-// fresh, or at aside.
+// Exchange atomically replaces the data directory dir with fresh, then moves the old data to aside. dir always holds either the
+// old or the new data in full. No member may run on either. aside must be absent and on the same file system. After an error the
+// swap may have happened; the old data is then at fresh or aside.
 func Exchange(fresh, dir, aside string) error {
 	if _, err := os.Lstat(aside); err == nil {
 		return fmt.Errorf("replace etcd data: %s is there already: %w", aside, os.ErrExist)

@@ -18,71 +18,64 @@ import (
 )
 
 const (
-	// joinRetries: the membership may change between our question and etcd's.
-	joinRetries = 5
-	// handoverTime is what a leader gets to hand over before it stops; measured
-	// 10 to 20 ms, up to a heartbeat more when it has to be polled for.
-	handoverTime = 500 * time.Millisecond
-	// drainTime is what requests that are being answered get once raft, data and
-	// listeners are closed, before their connections are cut. Nothing that is
-	// well takes that long by then.
-	drainTime = 200 * time.Millisecond
-	// stopTime bounds each part of a stop. Nothing should take that long.
-	stopTime = 3 * time.Second
-	// readyPoll is how often WaitReady looks. All it reads is in memory.
-	readyPoll = 20 * time.Millisecond
+	// maxJoinAttempts allows for membership changes between our query and etcd's.
+	maxJoinAttempts = 5
+	// leaderTransferTimeout bounds the leadership transfer before a stop. It was measured at 10 to 20 ms, plus up to one
+	// heartbeat of polling.
+	leaderTransferTimeout = 500 * time.Millisecond
+	// drainTimeout is how long in-flight requests may run after raft, data and listeners are closed. No healthy request takes
+	// that long by then.
+	drainTimeout = 200 * time.Millisecond
+	// stopTimeout bounds each step of a stop. No step should take that long.
+	stopTimeout = 3 * time.Second
+	// readyPollInterval can be short because WaitReady reads only memory.
+	readyPollInterval = 20 * time.Millisecond
 )
 
-// Server is a running etcd member. Its methods may be called from several
-// goroutines, and after its end, when they fail with Err or ErrStopped.
+// Server is a running etcd member. Its methods are safe for concurrent use. After the member has stopped they fail with Err or ErrStopped.
 type Server struct {
-	cfg    Config
-	log    *slog.Logger
-	etcd   *embed.Etcd
-	es     *etcdserver.EtcdServer
-	client *clientv3.Client
-	hook   *fatalHook
-	ports  *ports
-	// others keeps its connections from one comparison to the next: a handshake takes ten
-	// times the bytes of a question.
-	others *http.Client
+	cfg       Config
+	log       *slog.Logger
+	etcd      *embed.Etcd
+	es        *etcdserver.EtcdServer
+	client    *clientv3.Client
+	hook      *fatalHook
+	listeners *listeners
+	// peerClient reuses connections across comparisons: a handshake takes ten times the bytes of a request.
+	peerClient *http.Client
 
-	stopping  *atomic.Bool
-	stopOnce  sync.Once
-	stopc     chan struct{}
-	done      chan struct{}
-	err       error // set before done is closed
-	defragMu  sync.Mutex
-	defrag    atomic.Bool
-	lastSizes atomic.Pointer[dbSizes]
-	reliefMu  sync.Mutex
-	stuckAt   time.Time // when Relieve has last done all it can, in vain
+	stopping      *atomic.Bool
+	stopOnce      sync.Once
+	stopc         chan struct{}
+	done          chan struct{}
+	err           error // set before done is closed
+	defragMu      sync.Mutex
+	defragRunning atomic.Bool
+	lastSizes     atomic.Pointer[dbSizes]
+	maintenanceMu sync.Mutex
+	stillFullAt   time.Time // when Relieve last failed to free enough space
 }
 
-// Start starts the member and returns when its listeners are up; it is not
-// ready then, see WaitReady. ctx bounds the start alone.
+// Start starts the member and returns once its listeners are up; see WaitReady for readiness. ctx bounds only the start.
 //
-// With data in cfg.DataDir the member continues from that and InitialCluster is
-// not looked at. Without, it makes a new cluster (Bootstrap) or joins the one
-// of InitialCluster, which must list it as a learner (AddLearner).
+// If cfg.DataDir has data, the member resumes from it and InitialCluster is ignored. Otherwise it bootstraps a new cluster or
+// joins InitialCluster, which must list it as a learner (AddLearner).
 //
-// It fails with one of this package's errors: ErrConfig, ErrCorrupt,
-// ErrDiskFull, ErrInUse, ErrPortInUse, ErrAddress, ErrOtherCluster,
-// ErrNeedsRejoin, ErrNotMember, ErrNoPeer, ErrRemoved. Of these ErrNoPeer,
-// ErrDiskFull and ErrNotMember are worth another try later.
+// It fails with ErrConfig, ErrCorrupt, ErrDiskFull, ErrInUse, ErrPortInUse, ErrAddress, ErrOtherCluster, ErrNeedsRejoin,
+// ErrNotMember, ErrNoPeer or ErrRemoved. ErrNoPeer, ErrDiskFull and ErrNotMember are worth retrying.
 func Start(ctx context.Context, cfg Config) (*Server, error) {
-	cfg, err := cfg.complete()
+	cfg, err := cfg.withDefaults()
 	if err != nil {
 		return nil, err
 	}
 	setSegmentSize(cfg.WALSegmentBytes)
-	for try := 1; ; try++ {
-		p, err := prepare(ctx, cfg)
+	for attempt := 1; ; attempt++ {
+		p, err := preflight(ctx, cfg)
 		if err != nil {
 			return nil, err
 		}
 		s, err := start(ctx, cfg, p)
-		if errors.Is(err, errMembershipMoved) && try < joinRetries && ctx.Err() == nil {
+		if errors.Is(err, errMembershipChanged) && attempt < maxJoinAttempts && ctx.Err() == nil {
 			cfg.Log.Debug("membership changed while joining, asking again", "error", err)
 			continue
 		}
@@ -90,8 +83,8 @@ func Start(ctx context.Context, cfg Config) (*Server, error) {
 	}
 }
 
-func start(ctx context.Context, cfg Config, p plan) (*Server, error) {
-	cfg.QuotaBytes = roomFor(cfg)
+func start(ctx context.Context, cfg Config, p startPlan) (*Server, error) {
+	cfg.QuotaBytes = effectiveQuota(cfg)
 	s := &Server{
 		cfg: cfg, log: cfg.Log,
 		hook: newFatalHook(cfg), stopping: new(atomic.Bool),
@@ -104,16 +97,15 @@ func start(ctx context.Context, cfg Config, p plan) (*Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	if s.others, err = cfg.peerClient(); err != nil {
+	if s.peerClient, err = cfg.peerClient(); err != nil {
 		return nil, err
 	}
-	if s.ports, err = listen(cfg); err != nil {
+	if s.listeners, err = listen(cfg); err != nil {
 		return nil, startError(cfg, err)
 	}
 	ec.ZapLoggerBuilder = embed.NewZapLoggerBuilder(newZap(s.log.Handler(), s.stopping, s.hook))
 
-	// StartEtcd knows no context, and its goroutine does not come back from a
-	// fatal error.
+	// StartEtcd takes no context and never returns after a fatal error.
 	type result struct {
 		etcd *embed.Etcd
 		err  error
@@ -126,21 +118,21 @@ func start(ctx context.Context, cfg Config, p plan) (*Server, error) {
 	select {
 	case r := <-started:
 		if r.err != nil {
-			s.ports.close()
+			s.listeners.close()
 			return nil, startError(cfg, r.err)
 		}
 		s.etcd = r.etcd
 	case <-s.hook.ch:
-		s.ports.close()
+		s.listeners.close()
 		return nil, fmt.Errorf("start etcd: %w", s.hook.err)
 	}
 	s.es = s.etcd.Server
 	id := memberIDString(uint64(s.es.MemberID()))
 	s.hook.memberID.Store(&id)
 	s.client = newClient(s.es)
-	err = s.ports.serve(s.es)
+	err = s.listeners.serve(s.es)
 	go s.watch()
-	go s.tunePeers()
+	go s.tunePeerSocketsLoop()
 	if err = errors.Join(err, ctx.Err()); err != nil {
 		s.Stop()
 		return nil, fmt.Errorf("start etcd: %w", err)
@@ -160,7 +152,7 @@ func startEtcd(ec *embed.Config) (e *embed.Etcd, err error) {
 	return embed.StartEtcd(ec)
 }
 
-var errMembershipMoved = errors.New("etcd membership changed")
+var errMembershipChanged = errors.New("etcd membership changed")
 
 // startError names the cause of a failed StartEtcd. Several of its errors have
 // no type, only a text.
@@ -178,7 +170,7 @@ func startError(cfg Config, err error) error {
 	case has("does not match with snapshot"), has("of the backend is missing"):
 		return fmt.Errorf("%w: %w; %s", ErrCorrupt, err, adviceRejoin)
 	case has("error validating peerURLs"), has("member count is unequal"):
-		return fmt.Errorf("%w: %w", errMembershipMoved, err)
+		return fmt.Errorf("%w: %w", errMembershipChanged, err)
 	case has("cannot fetch cluster info"):
 		return fmt.Errorf("%w: %w", ErrNoPeer, err)
 	default:
@@ -186,10 +178,10 @@ func startError(cfg Config, err error) error {
 	}
 }
 
-// watch waits for the member's end, wanted or not, and cleans up after it.
+// watch waits for the member to stop or fail, then cleans up.
 func (s *Server) watch() {
 	defer close(s.done)
-	defer s.others.CloseIdleConnections()
+	defer s.peerClient.CloseIdleConnections()
 	stopped := s.es.StopNotify()
 	changed := s.es.LeaderChangedNotify()
 	for {
@@ -202,12 +194,11 @@ func (s *Server) watch() {
 			s.abandon()
 			return
 		case <-stopped:
-			// Nothing but a removal makes etcd stop by itself: it saw its own
-			// in the log, or a peer turned it away for it.
-			s.err = s.removed()
+			// etcd stops on its own only after a removal, which it learns from the log or from a peer's rejection.
+			s.err = s.recordRemoval()
 			s.shutdown()
 			return
-		case err := <-s.ports.errc:
+		case err := <-s.listeners.errc:
 			s.err = fmt.Errorf("%w: serve clients or peers: %w", ErrInternal, err)
 			s.shutdown()
 			return
@@ -218,76 +209,70 @@ func (s *Server) watch() {
 	}
 }
 
-// removed records the removal: the next Start must refuse this data even when
-// the member was away at the time and never saw it in its own log.
-func (s *Server) removed() error {
+// recordRemoval makes the next Start reject this data, even if the member was offline and its own log lacks the removal.
+func (s *Server) recordRemoval() error {
 	id := memberIDString(uint64(s.es.MemberID()))
 	err := removedError(id)
-	if werr := writeRecord(s.cfg.FatalFile, id, err); werr != nil {
+	if werr := writeFatalRecord(s.cfg.FatalFile, id, err); werr != nil {
 		s.log.Error("cannot record that this member was removed", "error", werr)
 	}
 	return err
 }
 
-// shutdown ends a member whose goroutines still answer. The order matters:
-// Close alone waits 7 s for a client's open watch, and for ever when the
-// cluster has no leader.
+// shutdown stops a member that is still responsive. The order matters: Close alone waits 7 s for a client's open watch, and
+// forever if the cluster has no leader.
 func (s *Server) shutdown() {
 	s.stopping.Store(true)
-	s.ports.close()
-	clientClosed := inTime(stopTime, func() {
+	s.listeners.close()
+	clientClosed := runWithTimeout(stopTimeout, func() {
 		if err := s.client.Close(); err != nil && !errors.Is(err, context.Canceled) {
 			s.log.Debug("close in-process client", "error", err)
 		}
 	})
-	go s.es.Stop() // hands leadership over, then stops
+	go s.es.Stop() // transfers leadership, then stops
 	select {
 	case <-s.es.StopNotify():
-	case <-time.After(handoverTime):
-		if !inTime(stopTime, s.es.HardStop) || !clientClosed {
+	case <-time.After(leaderTransferTimeout):
+		if !runWithTimeout(stopTimeout, s.es.HardStop) || !clientClosed {
 			s.log.Warn("etcd does not stop, leaving it behind", "client_closed", clientClosed)
 		}
 	}
-	drain, cancel := context.WithTimeout(context.Background(), drainTime)
+	drainCtx, cancel := context.WithTimeout(context.Background(), drainTimeout)
 	defer cancel()
-	s.ports.end(drain)
-	inTime(drainTime, s.etcd.Close)
+	s.listeners.shutdown(drainCtx)
+	runWithTimeout(drainTimeout, s.etcd.Close)
 }
 
-// inTime reports whether f ended within limit; else f goes on in the background.
-func inTime(limit time.Duration, f func()) bool {
+// runWithTimeout reports whether f returned in time. If not, f keeps running in the background.
+func runWithTimeout(timeout time.Duration, f func()) bool {
 	done := make(chan struct{})
 	go func() { defer close(done); f() }()
 	select {
 	case <-done:
 		return true
-	case <-time.After(limit):
+	case <-time.After(timeout):
 		return false
 	}
 }
 
-// abandon frees the ports of a member that has failed. Its goroutines are
-// blocked; to wait for any of them would be to wait for ever.
+// abandon frees the ports of a failed member without waiting for its goroutines, which are blocked forever.
 func (s *Server) abandon() {
 	s.stopping.Store(true)
-	s.ports.close()
+	s.listeners.close()
 }
 
-// Stop ends the member and returns when it has let go of data and ports; a
-// leader hands over first. It takes well under a second, and a few at the very
-// most, without quorum and with clients' streams open too. Err stays nil. It
-// may be called more than once.
+// Stop stops the member and waits until its data and ports are released. A leader first transfers leadership. It normally takes
+// well under a second and at most a few, even without quorum or with open client streams. Err stays nil. Stop is idempotent.
 func (s *Server) Stop() {
 	s.stopOnce.Do(func() { close(s.stopc) })
 	<-s.done
 }
 
-// Done is closed when the member has ended.
+// Done returns a channel that is closed when the member has stopped.
 func (s *Server) Done() <-chan struct{} { return s.done }
 
-// Err tells why the member ended by itself: ErrRemoved, or after a fatal error
-// ErrDiskFull, ErrCorrupt, ErrIO, ErrNeedsRejoin or ErrInternal. It is nil while
-// the member runs and after Stop.
+// Err returns why the member stopped on its own: ErrRemoved or, after a fatal error, ErrDiskFull, ErrCorrupt, ErrIO,
+// ErrNeedsRejoin or ErrInternal. It is nil while the member runs and after Stop.
 func (s *Server) Err() error {
 	select {
 	case <-s.done:
@@ -297,8 +282,8 @@ func (s *Server) Err() error {
 	}
 }
 
-// ended returns the error for a call on a member that has ended, else nil.
-func (s *Server) ended() error {
+// checkRunning returns an error if the member has stopped or failed.
+func (s *Server) checkRunning() error {
 	select {
 	case <-s.done:
 		if s.err != nil {
@@ -312,36 +297,34 @@ func (s *Server) ended() error {
 	}
 }
 
-// during reads the member's database, which must not be closed meanwhile: that would
-// end the process. A member that was removed closes it by itself.
-func during[T any](s *Server, read func() (T, error)) (T, error) {
-	type answer struct {
+// whileRunning calls read and keeps etcd from closing the database meanwhile, which would crash the process. A removed member
+// closes its database on its own.
+func whileRunning[T any](s *Server, read func() (T, error)) (T, error) {
+	type result struct {
 		value T
 		err   error
 	}
-	got := make(chan answer, 1)
-	s.es.GoAttach(func() { // etcd waits for its end, and begins none once it stops
+	results := make(chan result, 1)
+	s.es.GoAttach(func() { // etcd waits for attached goroutines and starts none while stopping
 		value, err := read()
-		got <- answer{value, err}
+		results <- result{value, err}
 	})
 	select {
-	case a := <-got:
+	case a := <-results:
 		return a.value, a.err
 	case <-s.done:
 	}
 	select {
-	case a := <-got:
+	case a := <-results:
 		return a.value, a.err
 	default:
-		var none T
-		return none, s.ended()
+		var zero T
+		return zero, s.checkRunning()
 	}
 }
 
-// Client is the in-process client: no socket, no certificate. It works without
-// a client listener, and on a learner for everything, linearizable reads and
-// writes included (they go through the leader). It ends with the Server; do not
-// close it.
+// Client returns the in-process client, which needs no socket, certificate or client listener. All calls work on a learner too;
+// linearizable reads and writes go through the leader. The Server closes it; callers must not.
 func (s *Server) Client() *clientv3.Client { return s.client }
 
 // LeaderChanged returns a channel that is closed when a member becomes leader.
@@ -349,30 +332,29 @@ func (s *Server) Client() *clientv3.Client { return s.client }
 // for each change; changes in between can be missed.
 func (s *Server) LeaderChanged() <-chan struct{} { return s.es.LeaderChangedNotify() }
 
-// WaitReady waits until the member can be used: it knows a leader, the cluster's
-// version is decided (Patroni crashes on an undecided one) and, with a client
-// listener, that port serves. When ctx ends first the error says what was
-// missing; when the member ends it is Err or ErrStopped.
+// WaitReady waits until the member knows a leader, the cluster version is decided (Patroni crashes otherwise) and the client
+// port, if any, is serving. If ctx is done first, the error names the unmet condition. If the member stops, the error is Err or
+// ErrStopped.
 func (s *Server) WaitReady(ctx context.Context) error {
-	tick := time.NewTicker(readyPoll)
+	tick := time.NewTicker(readyPollInterval)
 	defer tick.Stop()
 	for {
-		missing := s.missing()
-		if missing == "" {
+		reason := s.notReadyReason()
+		if reason == "" {
 			return nil
 		}
 		select {
 		case <-tick.C:
 		case <-s.done:
-			return fmt.Errorf("wait for etcd: %w", s.ended())
+			return fmt.Errorf("wait for etcd: %w", s.checkRunning())
 		case <-ctx.Done():
-			return fmt.Errorf("wait for etcd: %s: %w", missing, ctx.Err())
+			return fmt.Errorf("wait for etcd: %s: %w", reason, ctx.Err())
 		}
 	}
 }
 
-func (s *Server) missing() string {
-	if err := s.ended(); err != nil {
+func (s *Server) notReadyReason() string {
+	if err := s.checkRunning(); err != nil {
 		return "etcd has ended"
 	}
 	if s.es.Leader() == 0 {

@@ -9,22 +9,21 @@ import (
 	"testing"
 )
 
-// levels counts what a member logs.
-type levels struct {
+type lineRecorder struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (l *levels) Write(p []byte) (int, error) {
+func (l *lineRecorder) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.lines = append(l.lines, string(p))
 	return len(p), nil
 }
 
-func TestOrdinaryLifeLogsNoWarning(t *testing.T) {
-	cfg, _ := single(t)
-	var got levels
+func TestStartAndStopLogNoWarning(t *testing.T) {
+	cfg, _ := singleMemberConfig(t)
+	var got lineRecorder
 	cfg.Log = slog.New(slog.NewTextHandler(&got, nil))
 	for range 2 {
 		mustStart(t, cfg).Stop()
@@ -33,7 +32,7 @@ func TestOrdinaryLifeLogsNoWarning(t *testing.T) {
 	defer got.mu.Unlock()
 	for _, line := range got.lines {
 		if strings.Contains(line, "took too long") || strings.Contains(line, "slow ") {
-			continue // true of a busy machine
+			continue // expected on a busy machine
 		}
 		if strings.Contains(line, "cannot campaign at term") {
 			continue // raft's election timer fired before the member had applied its log

@@ -23,15 +23,14 @@ import (
 	"pgha/tests/wait"
 )
 
-const patience = 90 * time.Second
+const testTimeout = 90 * time.Second
 
 func TestMain(m *testing.M) {
 	grpclog.SetLoggerV2(grpclog.NewLoggerV2(io.Discard, io.Discard, io.Discard))
 	wait.ExitWithoutLeaks(m.Run())
 }
 
-// single returns the configuration of a one-member cluster and its CA.
-func single(t *testing.T) (Config, *testpki.CA) {
+func singleMemberConfig(t *testing.T) (Config, *testpki.CA) {
 	t.Helper()
 	ca, dir := testpki.New(t), t.TempDir()
 	leaf := ca.Write(t, dir, "n1", "127.0.0.1")
@@ -47,34 +46,33 @@ func freeURL(t *testing.T) string {
 	return fmt.Sprintf("https://127.0.0.1:%d", freeport.Next(t))
 }
 
-func within(t *testing.T) context.Context {
+func testContext(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), testTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
 func mustStart(t *testing.T, cfg Config) *Server {
 	t.Helper()
-	s, err := Start(within(t), cfg)
+	s, err := Start(testContext(t), cfg)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(s.Stop)
-	if err := s.WaitReady(within(t)); err != nil {
+	if err := s.WaitReady(testContext(t)); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-// withData returns the configuration of a stopped member with several log
-// segments, its ID, and a key k000000 of value 0.
-func withData(t *testing.T) (Config, uint64) {
+// stoppedMemberWithData returns the configuration and ID of a stopped member with several WAL segments and keys from k000000 on.
+func stoppedMemberWithData(t *testing.T) (Config, uint64) {
 	t.Helper()
-	cfg, _ := single(t)
+	cfg, _ := singleMemberConfig(t)
 	s := mustStart(t, cfg)
 	for i := range 300 {
-		if _, err := s.Client().Put(within(t), fmt.Sprintf("k%06d", i), fmt.Sprint(i)+strings.Repeat(" ", 1000)); err != nil {
+		if _, err := s.Client().Put(testContext(t), fmt.Sprintf("k%06d", i), fmt.Sprint(i)+strings.Repeat(" ", 1000)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -89,57 +87,57 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestRecordOfLastFailure(t *testing.T) {
-	cfg, id := withData(t)
+func TestStartHonorsFatalRecord(t *testing.T) {
+	cfg, id := stoppedMemberWithData(t)
 	cfg.FatalFile = filepath.Join(t.TempDir(), "etcd-fatal.json")
 	hex := memberIDString(id)
-	must(t, writeRecord(cfg.FatalFile, hex, fmt.Errorf("%w: seen at run time", ErrCorrupt)))
-	_, err := Start(within(t), cfg)
+	must(t, writeFatalRecord(cfg.FatalFile, hex, fmt.Errorf("%w: seen at run time", ErrCorrupt)))
+	_, err := Start(testContext(t), cfg)
 	if !errors.Is(err, ErrCorrupt) || !strings.Contains(err.Error(), cfg.FatalFile) || !strings.Contains(err.Error(), "seen at run time") {
 		t.Fatalf("got %v, want ErrCorrupt and where it is recorded", err)
 	}
-	for what, write := range map[string]func() error{
-		"of other data":          func() error { return writeRecord(cfg.FatalFile, "1234", ErrRemoved) },
-		"of something transient": func() error { return writeRecord(cfg.FatalFile, hex, ErrInternal) },
+	for name, write := range map[string]func() error{
+		"of other data":          func() error { return writeFatalRecord(cfg.FatalFile, "1234", ErrRemoved) },
+		"of something transient": func() error { return writeFatalRecord(cfg.FatalFile, hex, ErrInternal) },
 		"that is torn":           func() error { return os.WriteFile(cfg.FatalFile, []byte("{"), 0o600) },
 	} {
 		must(t, write())
-		s, err := Start(within(t), cfg)
+		s, err := Start(testContext(t), cfg)
 		if err != nil {
-			t.Fatalf("record %s: %v", what, err)
+			t.Fatalf("record %s: %v", name, err)
 		}
 		s.Stop()
 		if _, err := os.Stat(cfg.FatalFile); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("record %s is still there: %v", what, err)
+			t.Errorf("record %s is still there: %v", name, err)
 		}
 	}
 }
 
-func TestStartNamesWhatIsInTheWay(t *testing.T) {
-	cfg, _ := single(t)
+func TestStartReportsResourceConflicts(t *testing.T) {
+	cfg, _ := singleMemberConfig(t)
 	s := mustStart(t, cfg)
 
-	other, _ := single(t)
+	other, _ := singleMemberConfig(t)
 	other.PeerURL = cfg.PeerURL
 	port := mustURL(t, cfg.PeerURL).Port()
-	if _, err := Start(within(t), other); !errors.Is(err, ErrPortInUse) || !strings.Contains(err.Error(), port) {
+	if _, err := Start(testContext(t), other); !errors.Is(err, ErrPortInUse) || !strings.Contains(err.Error(), port) {
 		t.Errorf("peer port taken: %v, want ErrPortInUse and the port", err)
 	}
 	other.PeerURL, other.ClientURL = freeURL(t), cfg.ClientURL
-	if _, err := Start(within(t), other); !errors.Is(err, ErrPortInUse) {
+	if _, err := Start(testContext(t), other); !errors.Is(err, ErrPortInUse) {
 		t.Errorf("client port taken: %v, want ErrPortInUse", err)
 	}
 	other.ClientURL = ""
 	other.PeerURL = "https://192.0.2.1:2380"
-	if _, err := Start(within(t), other); !errors.Is(err, ErrAddress) {
+	if _, err := Start(testContext(t), other); !errors.Is(err, ErrAddress) {
 		t.Errorf("address of another host: %v, want ErrAddress", err)
 	}
-	twice := cfg
-	twice.PeerURL, twice.ClientURL = freeURL(t), freeURL(t)
-	if _, err := Start(within(t), twice); !errors.Is(err, ErrInUse) {
+	sameDir := cfg
+	sameDir.PeerURL, sameDir.ClientURL = freeURL(t), freeURL(t)
+	if _, err := Start(testContext(t), sameDir); !errors.Is(err, ErrInUse) {
 		t.Errorf("data directory taken: %v, want ErrInUse", err)
 	}
-	if _, err := s.Client().Put(within(t), "k", "v"); err != nil {
+	if _, err := s.Client().Put(testContext(t), "k", "v"); err != nil {
 		t.Errorf("the member that was there first: %v", err)
 	}
 }
@@ -151,11 +149,11 @@ func mustURL(t *testing.T, raw string) *url.URL {
 	return u
 }
 
-func TestConfigIsChecked(t *testing.T) {
-	good, _ := single(t)
+func TestConfigValidation(t *testing.T) {
+	good, _ := singleMemberConfig(t)
 	tests := []struct {
-		spoil func(c *Config)
-		text  string
+		mutate func(c *Config)
+		text   string
 	}{
 		{func(c *Config) { c.Name = "" }, "name"},
 		{func(c *Config) { c.Name = "a=b" }, "a=b"},
@@ -173,8 +171,8 @@ func TestConfigIsChecked(t *testing.T) {
 	}
 	for _, tt := range tests {
 		c := good
-		tt.spoil(&c)
-		if _, err := Start(within(t), c); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tt.text) {
+		tt.mutate(&c)
+		if _, err := Start(testContext(t), c); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), tt.text) {
 			t.Errorf("got %v, want ErrConfig with %q", err, tt.text)
 		}
 	}
@@ -182,13 +180,13 @@ func TestConfigIsChecked(t *testing.T) {
 		t.Error("a refused configuration left a data directory")
 	}
 	good.Bootstrap = false
-	if _, err := Start(within(t), good); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "whom to ask") {
+	if _, err := Start(testContext(t), good); !errors.Is(err, ErrConfig) || !strings.Contains(err.Error(), "whom to ask") {
 		t.Errorf("joining nobody: %v, want ErrConfig", err)
 	}
 }
 
-func TestTLSIsMutualAndModern(t *testing.T) {
-	cfg, ca := single(t)
+func TestRequiresMutualTLS13(t *testing.T) {
+	cfg, ca := singleMemberConfig(t)
 	mustStart(t, cfg)
 	dial := func(raw string, tc *tls.Config) (serial string, err error) {
 		conn, err := tls.Dial("tcp", mustURL(t, raw).Host, tc)
@@ -196,7 +194,7 @@ func TestTLSIsMutualAndModern(t *testing.T) {
 			return "", err
 		}
 		defer conn.Close()
-		must(t, conn.SetDeadline(time.Now().Add(patience)))
+		must(t, conn.SetDeadline(time.Now().Add(testTimeout)))
 		// In TLS 1.3 the server's refusal comes with the first read.
 		if _, err := conn.Write([]byte("GET /version HTTP/1.1\r\nHost: x\r\n\r\n")); err != nil {
 			return "", err
@@ -240,20 +238,19 @@ func TestTLSIsMutualAndModern(t *testing.T) {
 	client, err := clientv3.New(clientv3.Config{Endpoints: []string{cfg.ClientURL}, TLS: trusted})
 	must(t, err)
 	defer client.Close()
-	if _, err := client.Put(within(t), "k", "v"); err != nil {
+	if _, err := client.Put(testContext(t), "k", "v"); err != nil {
 		t.Errorf("write through the port: %v", err)
 	}
 }
 
-// TestRetryTellsTheCause: the last attempt is cut short by the deadline, and what the
-// one before was refused for is still told.
-func TestRetryTellsTheCause(t *testing.T) {
+// If the context interrupts the last attempt, the previous attempt's error is still reported.
+func TestRetryReportsCause(t *testing.T) {
 	s := &Server{done: make(chan struct{}), hook: &fatalHook{}}
 	ctx, cancel := context.WithCancel(t.Context())
-	refusals := []error{rpctypes.ErrTooManyLearners, rpctypes.ErrTimeoutDueToConnectionLost}
+	errs := []error{rpctypes.ErrTooManyLearners, rpctypes.ErrTimeoutDueToConnectionLost}
 	err := s.retry(ctx, "add learner", func(context.Context) error {
-		err := refusals[0]
-		if refusals = refusals[1:]; len(refusals) == 0 {
+		err := errs[0]
+		if errs = errs[1:]; len(errs) == 0 {
 			cancel()
 		}
 		return err

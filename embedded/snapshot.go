@@ -18,23 +18,21 @@ import (
 	"pgha/internal/base/snapfile"
 )
 
-// Revision is the keyspace's as this member has applied it. It needs no quorum.
+// Revision returns the revision that this member has applied. It needs no quorum.
 func (s *Server) Revision() (int64, error) {
-	if err := s.ended(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return 0, fmt.Errorf("read etcd revision: %w", err)
 	}
 	return s.es.KV().Rev(), nil
 }
 
-// SaveSnapshot writes this member's keyspace, as it has applied it, to a new file
-// at path with mode 0600, compressed, with a hash over everything. meta, which is
-// encoded as JSON, describes it. It needs no quorum. It fails with fs.ErrExist
-// when there is a file, and leaves none behind when it fails.
+// SaveSnapshot writes this member's applied keyspace, and meta as JSON, to a new compressed and checksummed file at path with
+// mode 0600. It needs no quorum. It returns fs.ErrExist if path exists, and leaves no file behind on failure.
 func (s *Server) SaveSnapshot(ctx context.Context, path string, meta any) error {
-	if err := errors.Join(s.ended(), ctx.Err()); err != nil {
+	if err := errors.Join(s.checkRunning(), ctx.Err()); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
-	snap, err := during(s, func() (backend.Snapshot, error) { return s.es.Backend().Snapshot(), nil })
+	snap, err := whileRunning(s, func() (backend.Snapshot, error) { return s.es.Backend().Snapshot(), nil })
 	if err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
@@ -61,7 +59,7 @@ func Keys(db string) (keys map[string][]byte, revision int64, err error) {
 	}
 	defer func() {
 		if r := recover(); r != nil {
-			err = corrupt("database %s: %v", db, r)
+			err = corruptErrorf("database %s: %v", db, r)
 		}
 	}()
 	b, err := bbolt.Open(db, 0o600, &bbolt.Options{ReadOnly: true, Timeout: lockTimeout})
@@ -82,7 +80,7 @@ func Keys(db string) (keys map[string][]byte, revision int64, err error) {
 				return fmt.Errorf("decode key at revision %d: %w", revision, err)
 			}
 			switch {
-			case len(kv.Key) == 0: // a revision that was passed over
+			case len(kv.Key) == 0: // a skipped revision
 			case mvcc.IsTombstone(k):
 				delete(keys, string(kv.Key))
 			default:
@@ -94,9 +92,8 @@ func Keys(db string) (keys map[string][]byte, revision int64, err error) {
 	return keys, revision, err
 }
 
-// Database is where the member of cfg keeps its keyspace. While it is stopped it
-// can be restored from as an unpacked snapshot can; the last moments before a
-// crash may be in its log alone.
+// Database returns the path of the member's database. A stopped member's database can be restored like an unpacked snapshot, but
+// the last writes before a crash may be only in the WAL.
 func (c Config) Database() string { return c.dbPath() }
 
 // KeysOf is Keys for the member of cfg, which must be stopped.

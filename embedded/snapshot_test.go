@@ -20,17 +20,17 @@ type testMeta struct {
 	Revision int64  `json:"revision"`
 }
 
-// saved is a running member with a key, and a snapshot of it.
-func saved(t *testing.T) (Config, *Server, string) {
+// startWithSnapshot starts a member with one key and saves a snapshot.
+func startWithSnapshot(t *testing.T) (Config, *Server, string) {
 	t.Helper()
-	cfg, _ := single(t)
+	cfg, _ := singleMemberConfig(t)
 	s := mustStart(t, cfg)
 	for _, kv := range [][2]string{{"a", "1"}, {"b", "2"}, {"a", "3"}} {
-		if _, err := s.Client().Put(within(t), kv[0], kv[1]); err != nil {
+		if _, err := s.Client().Put(testContext(t), kv[0], kv[1]); err != nil {
 			t.Fatal(err)
 		}
 	}
-	if _, err := s.Client().Delete(within(t), "b"); err != nil {
+	if _, err := s.Client().Delete(testContext(t), "b"); err != nil {
 		t.Fatal(err)
 	}
 	rev, err := s.Revision()
@@ -38,14 +38,14 @@ func saved(t *testing.T) (Config, *Server, string) {
 		t.Fatal(err)
 	}
 	file := filepath.Join(t.TempDir(), "one.snap")
-	if err := s.SaveSnapshot(within(t), file, testMeta{"uuid-1", rev}); err != nil {
+	if err := s.SaveSnapshot(testContext(t), file, testMeta{"uuid-1", rev}); err != nil {
 		t.Fatal(err)
 	}
 	return cfg, s, file
 }
 
 func TestSnapshotHoldsTheKeyspace(t *testing.T) {
-	_, s, file := saved(t)
+	_, s, file := startWithSnapshot(t)
 	st, err := os.Stat(file)
 	if err != nil {
 		t.Fatal(err)
@@ -58,34 +58,33 @@ func TestSnapshotHoldsTheKeyspace(t *testing.T) {
 		t.Fatal(err)
 	}
 	db := filepath.Join(t.TempDir(), "db")
-	var again testMeta
-	if err := snapfile.Unpack(file, db, &again); err != nil {
+	var unpacked testMeta
+	if err := snapfile.Unpack(file, db, &unpacked); err != nil {
 		t.Fatal(err)
 	}
 	keys, rev, err := Keys(db)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if again != meta || meta.Cluster != "uuid-1" || rev != meta.Revision {
-		t.Errorf("described as %+v and %+v, holds revision %d", meta, again, rev)
+	if unpacked != meta || meta.Cluster != "uuid-1" || rev != meta.Revision {
+		t.Errorf("described as %+v and %+v, holds revision %d", meta, unpacked, rev)
 	}
 	if len(keys) != 1 || string(keys["a"]) != "3" {
 		safety.WrongRestoredData.Errorf(t, "keys are %q", keys)
 	}
-	if err := s.SaveSnapshot(within(t), file, meta); !errors.Is(err, fs.ErrExist) {
+	if err := s.SaveSnapshot(testContext(t), file, meta); !errors.Is(err, fs.ErrExist) {
 		t.Errorf("a second snapshot of the same name: %v", err)
 	}
-	left, err := filepath.Glob(filepath.Join(filepath.Dir(file), ".*"))
-	if err != nil || len(left) > 0 {
-		t.Errorf("left behind: %v %v", left, err)
+	tempFiles, err := filepath.Glob(filepath.Join(filepath.Dir(file), ".*"))
+	if err != nil || len(tempFiles) > 0 {
+		t.Errorf("left behind: %v %v", tempFiles, err)
 	}
 }
 
-// A restored member has the keys and is nobody's peer: its IDs are new, and its
-// revision is past all that anybody has seen.
-func TestRestoreMakesAnotherCluster(t *testing.T) {
-	cfg, s, file := saved(t)
-	before, err := s.Status(within(t))
+// A restored member has the keys, new IDs, and a revision above all earlier revisions.
+func TestRestoreCreatesNewCluster(t *testing.T) {
+	cfg, s, file := startWithSnapshot(t)
+	before, err := s.Status(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -108,8 +107,8 @@ func TestRestoreMakesAnotherCluster(t *testing.T) {
 	if err := Exchange(fresh.DataDir, cfg.DataDir, aside); err != nil {
 		t.Fatal(err)
 	}
-	again := mustStart(t, cfg)
-	after, err := again.Status(within(t))
+	restored := mustStart(t, cfg)
+	after, err := restored.Status(testContext(t))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -119,7 +118,7 @@ func TestRestoreMakesAnotherCluster(t *testing.T) {
 	if len(after.Members) != 1 || after.Members[0].Name != "n1" || after.Learner {
 		t.Errorf("members are %+v", after.Members)
 	}
-	r, err := again.Client().Get(within(t), "\x00", withAll...)
+	r, err := restored.Client().Get(testContext(t), "\x00", withAll...)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -129,7 +128,7 @@ func TestRestoreMakesAnotherCluster(t *testing.T) {
 	if r.Header.Revision < meta.Revision+revisionBump {
 		t.Errorf("revision is %d", r.Header.Revision)
 	}
-	if _, err := again.Client().Put(within(t), "c", "4"); err != nil {
+	if _, err := restored.Client().Put(testContext(t), "c", "4"); err != nil {
 		t.Error(err)
 	}
 	if _, _, err := KeysOf(Config{DataDir: aside}); err != nil {
@@ -140,7 +139,7 @@ func TestRestoreMakesAnotherCluster(t *testing.T) {
 	}
 }
 
-func TestKeysOfNothing(t *testing.T) {
+func TestKeysOfMissingDatabase(t *testing.T) {
 	if _, _, err := KeysOf(Config{DataDir: t.TempDir()}); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("got %v", err)
 	}

@@ -11,25 +11,20 @@ import (
 )
 
 const (
-	// tuneEvery is how often the connections between members are looked at, or whether that
-	// is due.
-	tuneEvery = time.Second
-	// peerUserTimeout is for how long a peer's kernel may leave data unanswered.
-	// Longer than an election, so that a short cut costs no connection.
+	// socketScanInterval is how often peer connections are scanned, subject to Config.Due.
+	socketScanInterval = time.Second
+	// peerUserTimeout is how long sent data may stay unacknowledged. It exceeds the election timeout, so that connections survive
+	// a brief partition.
 	peerUserTimeout = 5 * time.Second
-	// keepalive of a connection on which nothing is sent, in seconds: it is asked twice
-	// before that time is over.
-	peerIdle, peerInterval = 3, 1
+	// TCP keepalive in seconds: an idle connection is probed twice within peerUserTimeout.
+	keepaliveIdle, keepaliveInterval = 3, 1
 )
 
-// tunePeers has the kernel end this process's connections to and from peers when
-// nobody answers on them. etcd means to give up after a read timeout of 5 s, but
-// its transport (3.7.3, client/pkg/transport/timeout_transport.go) sets net/http's
-// Dial, which DialContext, set before, overrides. After a silent cut the kernel
-// then goes on with an exponential backoff, and members did not find each other
-// for up to two minutes after it was over.
-func (s *Server) tunePeers() {
-	t := time.NewTicker(tuneEvery)
+// tunePeerSocketsLoop sets TCP timeouts so that the kernel closes dead peer connections. etcd intends a 5 s read timeout, but its
+// transport (3.7.3, client/pkg/transport/timeout_transport.go) sets net/http's Dial, which the DialContext set earlier overrides.
+// After a silent partition the kernel's exponential backoff would keep members apart for up to two minutes.
+func (s *Server) tunePeerSocketsLoop() {
+	t := time.NewTicker(socketScanInterval)
 	defer t.Stop()
 	for last := (time.Time{}); ; {
 		select {
@@ -45,7 +40,7 @@ func (s *Server) tunePeers() {
 		last = time.Now()
 		ports := map[uint16]bool{}
 		for _, m := range s.members() {
-			if port, ok := portOf(m.PeerURL); ok {
+			if port, ok := urlPort(m.PeerURL); ok {
 				ports[port] = true
 			}
 		}
@@ -55,7 +50,7 @@ func (s *Server) tunePeers() {
 	}
 }
 
-func portOf(peerURL string) (uint16, bool) {
+func urlPort(peerURL string) (uint16, bool) {
 	u, err := url.Parse(peerURL)
 	if err != nil {
 		return 0, false
@@ -64,9 +59,8 @@ func portOf(peerURL string) (uint16, bool) {
 	return uint16(port), err == nil
 }
 
-// tuneSockets sets the timeouts of this process's TCP connections with one of
-// these ports at either end. A descriptor may be closed and used anew meanwhile;
-// to set the timeouts of another connection would do no harm.
+// tuneSockets sets timeouts on this process's TCP connections whose local or remote port is in ports. A descriptor may be reused
+// meanwhile, but tuning another connection is harmless.
 func tuneSockets(ports map[uint16]bool) error {
 	entries, err := os.ReadDir("/proc/self/fd")
 	if err != nil {
@@ -82,14 +76,14 @@ func tuneSockets(ports map[uint16]bool) error {
 			continue // no connection
 		}
 		local, err := unix.Getsockname(fd)
-		if err != nil || !ports[portAt(remote)] && !ports[portAt(local)] {
+		if err != nil || !ports[sockaddrPort(remote)] && !ports[sockaddrPort(local)] {
 			continue
 		}
 		for _, o := range []struct{ level, name, value int }{
 			{unix.IPPROTO_TCP, unix.TCP_USER_TIMEOUT, int(peerUserTimeout.Milliseconds())},
 			{unix.SOL_SOCKET, unix.SO_KEEPALIVE, 1},
-			{unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, peerIdle},
-			{unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, peerInterval},
+			{unix.IPPROTO_TCP, unix.TCP_KEEPIDLE, keepaliveIdle},
+			{unix.IPPROTO_TCP, unix.TCP_KEEPINTVL, keepaliveInterval},
 		} {
 			if err := unix.SetsockoptInt(fd, o.level, o.name, o.value); err != nil {
 				break // it has been closed
@@ -99,8 +93,8 @@ func tuneSockets(ports map[uint16]bool) error {
 	return nil
 }
 
-// portAt is the TCP port of a socket's end, 0 where it has none.
-func portAt(a unix.Sockaddr) uint16 {
+// sockaddrPort returns the port of a, or 0 if it has none.
+func sockaddrPort(a unix.Sockaddr) uint16 {
 	switch a := a.(type) {
 	case *unix.SockaddrInet4:
 		return uint16(a.Port)

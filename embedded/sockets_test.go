@@ -14,7 +14,7 @@ func TestTuneSockets(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { _ = l.Close() }) // the test is over
+		t.Cleanup(func() { _ = l.Close() })
 		out, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -56,9 +56,9 @@ func TestTuneSockets(t *testing.T) {
 	}
 }
 
-func TestPortOf(t *testing.T) {
+func TestURLPort(t *testing.T) {
 	for url, want := range map[string]uint16{"https://10.0.0.1:2380": 2380, "https://[fd00::1]:12380": 12380, "https://10.0.0.1": 0, "": 0} {
-		if got, ok := portOf(url); got != want || ok != (want != 0) {
+		if got, ok := urlPort(url); got != want || ok != (want != 0) {
 			t.Errorf("%q: %d, %t", url, got, ok)
 		}
 	}

@@ -10,14 +10,14 @@ import (
 // Member is one member of the etcd cluster.
 type Member struct {
 	ID        uint64
-	Name      string // "" until the member has made itself known
+	Name      string // "" until Started
 	PeerURL   string
-	ClientURL string // "" on a witness, and until it has made itself known
+	ClientURL string // "" on a witness, and until Started
 	Learner   bool
-	Started   bool // has made itself known through the leader at least once
+	Started   bool // has published its attributes through the leader
 }
 
-// label is how messages to the operator call a member.
+// label returns the member's display name.
 func (m Member) label() string {
 	if m.Name != "" {
 		return m.Name
@@ -34,18 +34,17 @@ type Status struct {
 	Members                       []Member
 	Alarms                        []string // "NOSPACE" (quota reached), "CORRUPT"
 	HasLeader, IsLeader           bool
-	Refused                       uint64 // connections and requests turned away since the start, for whose they were
+	Refused                       uint64 // unauthorized connections and requests since startup
 	Version                       string // of this server
 	ClusterVersion                string // "" until decided
 }
 
 type dbSizes struct{ size, inUse int64 }
 
-// Status reads memory alone: it needs no quorum and does not wait, not even for
-// a defragmentation (but for the moment in which a snapshot is taken over). It
-// fails with Err or ErrStopped when the member has ended.
+// Status returns the member's in-memory state. It needs no quorum and does not block, even during defragmentation, except briefly
+// while a snapshot is applied. It fails with Err or ErrStopped if the member has stopped.
 func (s *Server) Status(ctx context.Context) (Status, error) {
-	if err := s.ended(); err != nil {
+	if err := s.checkRunning(); err != nil {
 		return Status{}, err
 	}
 	if err := ctx.Err(); err != nil {
@@ -57,7 +56,7 @@ func (s *Server) Status(ctx context.Context) (Status, error) {
 		MemberID: uint64(es.MemberID()), LeaderID: uint64(es.Leader()), ClusterID: uint64(es.Cluster().ID()),
 		Term: es.Term(), Applied: es.AppliedIndex(), Committed: es.CommittedIndex(),
 		DBSize: sizes.size, DBInUse: sizes.inUse,
-		Members: s.members(), Version: version.Version, Refused: s.ports.refused.total.Load(),
+		Members: s.members(), Version: version.Version, Refused: s.listeners.refused.total.Load(),
 	}
 	st.HasLeader, st.IsLeader = st.LeaderID != 0, st.LeaderID == st.MemberID
 	for _, m := range st.Members {
@@ -74,9 +73,9 @@ func (s *Server) Status(ctx context.Context) (Status, error) {
 	return st, nil
 }
 
-// sizes returns the last known ones while a defragmentation holds the database.
+// sizes returns the database sizes, from a cache while defragmentation locks the database.
 func (s *Server) sizes() dbSizes {
-	if last := s.lastSizes.Load(); s.defrag.Load() && last != nil {
+	if last := s.lastSizes.Load(); s.defragRunning.Load() && last != nil {
 		return *last
 	}
 	be := s.es.Backend()

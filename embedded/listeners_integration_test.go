@@ -16,18 +16,17 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-// TestPatroniReadsRefusals: Debian's own Patroni must know what it was refused for. It
-// takes a lease that has run out, and a new try that may help, for what they are; all
-// else costs it its leadership.
-func TestPatroniReadsRefusals(t *testing.T) {
-	s, ca, _ := guarded(t)
+// Debian's Patroni must parse the gateway's errors. It handles expired leases and retryable errors; any other error costs it the
+// leader lock.
+func TestPatroniParsesErrors(t *testing.T) {
+	s, ca, _ := startWithAuth(t)
 	patroni := ca.Client(t, "patroni")
 	const leader = "L3NlcnZpY2UvZGVtby9sZWFkZXI=" // /service/demo/leader
-	var answers []any
+	var responses []any
 	var want []string
-	reads := func(answer, as string) {
+	expect := func(response, exception string) {
 		t.Helper()
-		answers, want = append(answers, json.RawMessage(answer)), append(want, as)
+		responses, want = append(responses, json.RawMessage(response)), append(want, exception)
 	}
 	for _, r := range []struct{ path, body, want string }{
 		{"/v3/kv/put", `{"key":"` + leader + `","value":"eA==","lease":"4711"}`, "LeaseNotFound"},
@@ -35,20 +34,20 @@ func TestPatroniReadsRefusals(t *testing.T) {
 		{"/v3/watch", `{"create_request":{"key":"eA=="}}`, "PermissionDenied"},
 	} {
 		_, body := post(t, patroni, s.cfg.ClientURL+r.path, r.body)
-		reads(body, r.want)
+		expect(body, r.want)
 	}
-	m := olderErrors{&gw.JSONPb{}}
+	m := legacyErrorMarshaler{&gw.JSONPb{}}
 	for _, err := range []error{raft.ErrProposalDropped, context.Canceled, errStopping} {
-		refusal := status.Convert(again(err)).Proto()
-		for _, v := range []any{refusal, map[string]proto.Message{"error": refusal}} {
+		st := status.Convert(toRetryable(err)).Proto()
+		for _, v := range []any{st, map[string]proto.Message{"error": st}} {
 			body, err := m.Marshal(v)
 			must(t, err)
-			reads(string(body), "Unavailable")
+			expect(string(body), "Unavailable")
 		}
 	}
-	input, err := json.Marshal(answers)
+	input, err := json.Marshal(responses)
 	must(t, err)
-	cmd := exec.CommandContext(within(t), "/usr/bin/python3", "-c", `
+	cmd := exec.CommandContext(testContext(t), "/usr/bin/python3", "-c", `
 import json, sys
 from patroni.dcs.etcd3 import _raise_for_data
 for answer in json.load(sys.stdin):
@@ -65,7 +64,7 @@ for answer in json.load(sys.stdin):
 	}
 	for i, line := range lines {
 		if !strings.HasPrefix(line, want[i]+" ") || strings.Contains(line, "'None'") {
-			t.Errorf("Patroni reads %s as %s, want %s", answers[i], line, want[i])
+			t.Errorf("Patroni reads %s as %s, want %s", responses[i], line, want[i])
 		}
 	}
 }

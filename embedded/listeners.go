@@ -30,42 +30,38 @@ import (
 )
 
 const (
-	// headerTime bounds how long a client may take for its request's header.
-	headerTime = 30 * time.Second
-	// peerSilence is for how long a connection of another member may say nothing: longer
-	// than from one comparison to the next. One that is dead ends sooner, see tunePeers.
-	peerSilence = 15 * time.Second
-	// maxJSON bounds a request of Patroni's, in bytes. etcd takes 1.5 MB, which
-	// base64 makes a third longer.
-	maxJSON = 4 << 20
-	// innerBuffer is that of the connection between gateway and gRPC server.
-	innerBuffer = 64 << 10
+	readHeaderTimeout = 30 * time.Second
+	// peerIdleTimeout exceeds the interval between hash comparisons. Dead connections are closed sooner; see tunePeerSocketsLoop.
+	peerIdleTimeout = 15 * time.Second
+	// maxJSONBytes bounds a request from Patroni. etcd accepts 1.5 MB, and base64 adds a third.
+	maxJSONBytes = 4 << 20
+	// gatewayBufferSize sizes the connection between the gateway and the gRPC server.
+	gatewayBufferSize = 64 << 10
 )
 
-// ports are the member's two listeners. embed.Etcd could serve them itself, but
-// lets nobody look at who calls: its gateway calls its gRPC server over TLS with
-// the server's own certificate, so that Patroni and pgha look the same there.
-type ports struct {
+// listeners serves the member's peer and client ports. embed.Etcd could do so, but hides the caller: its gateway calls the gRPC
+// server with the server's own certificate, making Patroni and pgha indistinguishable.
+type listeners struct {
 	cfg     Config
-	refused *refusals
-	ctx     context.Context // ends the clients' streams
+	refused *denialLog
+	ctx     context.Context // cancels client streams
 	cancel  context.CancelFunc
 	errc    chan error // a listener failed
 
 	peerListener, clientListener net.Listener // clientListener nil on a witness
 	peers, clients               *http.Server
-	doors                        map[Caller]*door
+	handlers                     map[Caller]*callerHandler
 }
 
-// listen binds the ports; nothing is answered before serve.
-func listen(cfg Config) (*ports, error) {
-	p := &ports{cfg: cfg, refused: &refusals{log: cfg.Log}, errc: make(chan error, 2), doors: map[Caller]*door{}}
+// listen binds the ports. Requests are not handled until serve is called.
+func listen(cfg Config) (*listeners, error) {
+	p := &listeners{cfg: cfg, refused: &denialLog{log: cfg.Log}, errc: make(chan error, 2), handlers: map[Caller]*callerHandler{}}
 	p.ctx, p.cancel = context.WithCancel(context.Background())
 	var err error
-	if p.peerListener, err = p.bind(cfg.PeerURL, "peer", transport.WithTimeout(peerSilence, rafthttp.ConnWriteTimeout)); err != nil {
+	if p.peerListener, err = p.bind(cfg.PeerURL, "peer", transport.WithTimeout(peerIdleTimeout, rafthttp.ConnWriteTimeout)); err != nil {
 		return nil, err
 	}
-	p.peerListener = &peersOnly{Listener: p.peerListener, check: cfg.Peer, refused: p.refused}
+	p.peerListener = &peerAuthListener{Listener: p.peerListener, check: cfg.Peer, refused: p.refused}
 	if cfg.ClientURL == "" {
 		return p, nil
 	}
@@ -76,16 +72,16 @@ func listen(cfg Config) (*ports, error) {
 	return p, nil
 }
 
-func (p *ports) bind(raw, port string, opts ...transport.ListenerOption) (net.Listener, error) {
+func (p *listeners) bind(raw, port string, opts ...transport.ListenerOption) (net.Listener, error) {
 	u, err := parseURL(raw)
 	if err != nil {
 		return nil, fmt.Errorf("%s URL: %w", port, err)
 	}
 	info := p.cfg.tlsInfo()
 	info.MinVersion = tls.VersionTLS13
-	info.HandshakeFailure = p.refused.handshake(port)
-	// Clients are known by their certificate; the address they come from (the
-	// loopback, a virtual address) need not be in it. Peers' must.
+	info.HandshakeFailure = p.refused.onHandshakeFailure(port)
+	// Clients are identified by certificate, which need not list their source address (loopback or a virtual address). Peer
+	// certificates must list it.
 	info.SkipClientSANVerify = port == "client"
 	l, err := transport.NewListenerWithOpts(u.Host, u.Scheme, append(opts, transport.WithTLSInfo(&info))...)
 	if err != nil {
@@ -94,10 +90,10 @@ func (p *ports) bind(raw, port string, opts ...transport.ListenerOption) (net.Li
 	return l, nil
 }
 
-// serve answers peers from now on, and clients as soon as the member is ready.
-func (p *ports) serve(es *etcdserver.EtcdServer) error {
-	quiet := slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // what peers and clients do wrong
-	p.peers = &http.Server{Handler: etcdhttp.NewPeerHandler(es.Logger(), es), ReadTimeout: 5 * time.Minute, ErrorLog: quiet}
+// serve starts serving peers immediately, and clients once the member is ready.
+func (p *listeners) serve(es *etcdserver.EtcdServer) error {
+	discardLog := slog.NewLogLogger(slog.DiscardHandler, slog.LevelError) // ignore errors caused by peers and clients
+	p.peers = &http.Server{Handler: etcdhttp.NewPeerHandler(es.Logger(), es), ReadTimeout: 5 * time.Minute, ErrorLog: discardLog}
 	go p.run("peers", p.peers, p.peerListener)
 	if p.clientListener == nil {
 		return nil
@@ -105,13 +101,13 @@ func (p *ports) serve(es *etcdserver.EtcdServer) error {
 	version := http.NewServeMux()
 	etcdhttp.HandleVersion(version, es)
 	for _, c := range []Caller{CallerNode, CallerPatroni} {
-		d, err := newDoor(p.ctx, es, &interceptor{ctx: p.ctx, es: es, caller: c, prefix: p.cfg.PatroniPrefix, refused: p.refused}, version)
+		d, err := newCallerHandler(p.ctx, es, &interceptor{ctx: p.ctx, es: es, caller: c, prefix: p.cfg.PatroniPrefix, refused: p.refused}, version)
 		if err != nil {
 			return err
 		}
-		p.doors[c] = d
+		p.handlers[c] = d
 	}
-	p.clients = &http.Server{Handler: p, ReadHeaderTimeout: headerTime, ErrorLog: quiet}
+	p.clients = &http.Server{Handler: p, ReadHeaderTimeout: readHeaderTimeout, ErrorLog: discardLog}
 	go func() {
 		select {
 		case <-es.ReadyNotify():
@@ -122,20 +118,20 @@ func (p *ports) serve(es *etcdserver.EtcdServer) error {
 	return nil
 }
 
-func (p *ports) run(whom string, srv *http.Server, l net.Listener) {
+func (p *listeners) run(name string, srv *http.Server, l net.Listener) {
 	err := srv.Serve(l)
 	if err != nil && !errors.Is(err, http.ErrServerClosed) && !errors.Is(err, net.ErrClosed) {
-		p.errc <- fmt.Errorf("serve %s: %w", whom, err)
+		p.errc <- fmt.Errorf("serve %s: %w", name, err)
 	}
 }
 
-// ServeHTTP answers a client according to who it is.
-func (p *ports) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+// ServeHTTP authenticates the client and passes the request to its handler.
+func (p *listeners) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	caller, err := CallerNode, error(nil)
 	if p.cfg.Caller != nil {
 		caller, err = p.cfg.Caller(*r.TLS)
 	}
-	d := p.doors[caller]
+	d := p.handlers[caller]
 	if err == nil && d == nil {
 		err = fmt.Errorf("etcd does not serve %q", caller)
 	}
@@ -144,16 +140,15 @@ func (p *ports) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		if certs := r.TLS.PeerCertificates; len(certs) > 0 {
 			name = certs[0].Subject.CommonName
 		}
-		p.refused.note(name, "client", err.Error(), "if nobody on this host should have done this, find out who runs as the user that has this certificate")
+		p.refused.record(name, "client", err.Error(), "if nobody on this host should have done this, find out who runs as the user that has this certificate")
 		http.Error(w, err.Error(), http.StatusForbidden)
 		return
 	}
 	d.ServeHTTP(w, r)
 }
 
-// close frees the ports and ends the clients' streams. Requests that are being
-// answered are finished, unless end is called.
-func (p *ports) close() {
+// close frees the ports and cancels client streams. In-flight requests finish unless shutdown is called.
+func (p *listeners) close() {
 	p.cancel()
 	for _, l := range []net.Listener{p.peerListener, p.clientListener} {
 		if l != nil {
@@ -162,33 +157,31 @@ func (p *ports) close() {
 	}
 }
 
-// end closes what connections there are once they are idle, at the latest when
-// ctx ends.
-func (p *ports) end(ctx context.Context) {
+// shutdown closes connections once they are idle, or when ctx is done.
+func (p *listeners) shutdown(ctx context.Context) {
 	p.close()
 	for _, srv := range []*http.Server{p.clients, p.peers} {
 		if srv == nil {
 			continue
 		}
 		if err := srv.Shutdown(ctx); err != nil {
-			_ = srv.Close() // nothing waits for these any more
+			_ = srv.Close() // the grace period is over
 		}
 	}
-	for _, d := range p.doors {
+	for _, d := range p.handlers {
 		d.close()
 	}
 }
 
-// peersOnly lets in only whom check accepts: other certificates of the same CA
-// are not members'.
-type peersOnly struct {
+// peerAuthListener accepts only connections that pass check, because the CA also signs certificates of non-members.
+type peerAuthListener struct {
 	net.Listener
-	check   func(tls.ConnectionState) error // nil: everyone whom TLS lets in
-	refused *refusals
+	check   func(tls.ConnectionState) error // nil accepts every valid certificate
+	refused *denialLog
 }
 
 // Accept implements net.Listener.
-func (l *peersOnly) Accept() (net.Conn, error) {
+func (l *peerAuthListener) Accept() (net.Conn, error) {
 	for {
 		c, err := l.Listener.Accept()
 		if err != nil || l.check == nil {
@@ -198,18 +191,17 @@ func (l *peersOnly) Accept() (net.Conn, error) {
 		if !ok {
 			return nil, fmt.Errorf("accept peer: got %T, want a TLS connection", c)
 		}
-		if err = l.check(t.ConnectionState()); err == nil { // its handshake is over
+		if err = l.check(t.ConnectionState()); err == nil { // the handshake is complete
 			return c, nil
 		}
-		l.refused.note("a connection from "+hostOf(c), "peer", err.Error(),
+		l.refused.record("a connection from "+remoteHost(c), "peer", err.Error(),
 			"if nobody on that host should have done this, find out who runs as the user that has this certificate")
-		_ = c.Close() // it is turned away
+		_ = c.Close()
 	}
 }
 
-// door is what one caller sees of etcd: gRPC, and the HTTP gateway that Patroni
-// speaks to. Both pass the caller's interceptor.
-type door struct {
+// callerHandler serves gRPC and the HTTP gateway, which Patroni uses, to one Caller. Both go through that caller's interceptor.
+type callerHandler struct {
 	rpc     *grpc.Server
 	inner   *bufconn.Listener // between gateway and rpc
 	conn    *grpc.ClientConn
@@ -217,8 +209,8 @@ type door struct {
 	version http.Handler
 }
 
-func newDoor(ctx context.Context, es *etcdserver.EtcdServer, g *interceptor, version http.Handler) (*door, error) {
-	d := &door{rpc: v3rpc.Server(es, nil, nil, g.options()...), inner: bufconn.Listen(innerBuffer), version: version}
+func newCallerHandler(ctx context.Context, es *etcdserver.EtcdServer, g *interceptor, version http.Handler) (*callerHandler, error) {
+	d := &callerHandler{rpc: v3rpc.Server(es, nil, nil, g.options()...), inner: bufconn.Listen(gatewayBufferSize), version: version}
 	var err error
 	d.conn, err = grpc.NewClient("passthrough:///etcd",
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return d.inner.DialContext(ctx) }),
@@ -227,8 +219,8 @@ func newDoor(ctx context.Context, es *etcdserver.EtcdServer, g *interceptor, ver
 	if err != nil {
 		return nil, fmt.Errorf("open etcd's gateway: %w", err)
 	}
-	// As embed.Etcd does, because Patroni is used to it.
-	d.gateway = gw.NewServeMux(gw.WithMarshalerOption(gw.MIMEWildcard, olderErrors{&gw.HTTPBodyMarshaler{Marshaler: &gw.JSONPb{
+	// Use the same options as embed.Etcd, which Patroni expects.
+	d.gateway = gw.NewServeMux(gw.WithMarshalerOption(gw.MIMEWildcard, legacyErrorMarshaler{&gw.HTTPBodyMarshaler{Marshaler: &gw.JSONPb{
 		MarshalOptions:   protojson.MarshalOptions{UseProtoNames: true},
 		UnmarshalOptions: protojson.UnmarshalOptions{DiscardUnknown: true},
 	}}}))
@@ -240,17 +232,16 @@ func newDoor(ctx context.Context, es *etcdserver.EtcdServer, g *interceptor, ver
 			return nil, errors.Join(fmt.Errorf("open etcd's gateway: %w", err), d.conn.Close())
 		}
 	}
-	go func() { _ = d.rpc.Serve(d.inner) }() // ends with close
+	go func() { _ = d.rpc.Serve(d.inner) }() // returns on close
 	return d, nil
 }
 
-// olderErrors writes errors, of single requests and in a stream such as the renewal of
-// a lease, the way that the gateway of etcd 3.5 did. Patroni before 4.0.8 reads no
-// other, and takes what it cannot read for the end of its leadership.
-type olderErrors struct{ gw.Marshaler }
+// legacyErrorMarshaler encodes unary and stream errors (such as in lease renewals) in the format of the etcd 3.5 gateway. Patroni
+// before 4.0.8 parses no other format, and treats an unparsable error as the loss of its leader lock.
+type legacyErrorMarshaler struct{ gw.Marshaler }
 
 // Marshal implements gw.Marshaler.
-func (m olderErrors) Marshal(v any) ([]byte, error) {
+func (m legacyErrorMarshaler) Marshal(v any) ([]byte, error) {
 	if st, ok := v.(*rpcstatus.Status); ok {
 		return json.Marshal(map[string]any{"error": st.Message, "code": st.Code, "message": st.Message})
 	}
@@ -265,19 +256,19 @@ func (m olderErrors) Marshal(v any) ([]byte, error) {
 }
 
 // ServeHTTP implements http.Handler.
-func (d *door) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (d *callerHandler) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	switch {
 	case r.ProtoMajor == 2 && strings.HasPrefix(r.Header.Get("Content-Type"), "application/grpc"):
 		d.rpc.ServeHTTP(w, r)
 	case r.URL.Path == "/version":
 		d.version.ServeHTTP(w, r)
 	default:
-		r.Body = http.MaxBytesReader(w, r.Body, maxJSON)
+		r.Body = http.MaxBytesReader(w, r.Body, maxJSONBytes)
 		d.gateway.ServeHTTP(w, r)
 	}
 }
 
-func (d *door) close() {
+func (d *callerHandler) close() {
 	_ = d.conn.Close() // it fails only when it is closed already
 	d.rpc.Stop()       // closes inner, too
 }

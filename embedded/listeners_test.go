@@ -22,12 +22,11 @@ import (
 	"pgha/tests/wait"
 )
 
-// guarded returns a member that knows its callers by the common name of their
-// certificate, what signs those, and what it logs.
-func guarded(t *testing.T) (*Server, *testpki.CA, *logged) {
+// startWithAuth starts a member that identifies callers by their certificate's common name. It also returns the CA and the log.
+func startWithAuth(t *testing.T) (*Server, *testpki.CA, *logBuffer) {
 	t.Helper()
-	cfg, ca := single(t)
-	var out logged
+	cfg, ca := singleMemberConfig(t)
+	var out logBuffer
 	cfg.Log = slog.New(slog.NewTextHandler(&out, nil))
 	cfg.PatroniPrefix = "/service/demo/"
 	nameOf := func(cs tls.ConnectionState) string { return cs.PeerCertificates[0].Subject.CommonName }
@@ -50,37 +49,37 @@ func guarded(t *testing.T) (*Server, *testpki.CA, *logged) {
 	return mustStart(t, cfg), ca, &out
 }
 
-type logged struct {
+type logBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (l *logged) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.buf.Write(p)
 }
 
-func (l *logged) count(part string) int {
+func (l *logBuffer) count(substr string) int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	return strings.Count(l.buf.String(), part)
+	return strings.Count(l.buf.String(), substr)
 }
 
 func connect(t *testing.T, url string, cfg *tls.Config) *clientv3.Client {
 	t.Helper()
 	c, err := clientv3.New(clientv3.Config{Endpoints: []string{url}, TLS: cfg, Logger: zap.NewNop()})
 	must(t, err)
-	t.Cleanup(func() { _ = c.Close() }) // its context may have ended with it
+	t.Cleanup(func() { _ = c.Close() }) // its context may already be canceled
 	return c
 }
 
-// post asks the gateway and returns the status and the answer's first line.
+// post calls the gateway and returns the status and the first chunk of the response.
 func post(t *testing.T, cfg *tls.Config, url, body string) (int, string) {
 	t.Helper()
 	tr := &http.Transport{TLSClientConfig: cfg}
 	defer tr.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(within(t), http.MethodPost, url, strings.NewReader(body))
+	req, err := http.NewRequestWithContext(testContext(t), http.MethodPost, url, strings.NewReader(body))
 	must(t, err)
 	resp, err := (&http.Client{Transport: tr}).Do(req)
 	must(t, err)
@@ -93,18 +92,18 @@ func post(t *testing.T, cfg *tls.Config, url, body string) (int, string) {
 	return resp.StatusCode, string(b[:n])
 }
 
-// TestCallers: each protocol and each way of calling passes the same check.
-func TestCallers(t *testing.T) {
-	s, ca, out := guarded(t)
+// Every protocol and call type is subject to the same authorization.
+func TestCallerAuthorization(t *testing.T) {
+	s, ca, out := startWithAuth(t)
 	url := s.cfg.ClientURL
 	patroni := ca.Client(t, "patroni")
 	c := connect(t, url, patroni)
-	ctx := within(t)
+	ctx := testContext(t)
 
-	denied := func(what string, err error) {
+	assertDenied := func(action string, err error) {
 		t.Helper()
 		if status.Code(err) != codes.PermissionDenied || !strings.Contains(err.Error(), "/service/demo/") {
-			t.Errorf("%s by Patroni over gRPC: %v", what, err)
+			t.Errorf("%s by Patroni over gRPC: %v", action, err)
 		}
 	}
 	lease, err := c.Grant(ctx, 30)
@@ -114,26 +113,26 @@ func TestCallers(t *testing.T) {
 	_, err = c.Put(ctx, "/service/demo/leader", "n1", clientv3.WithLease(lease.ID))
 	must(t, err)
 	_, err = c.Put(ctx, "/pgha/settings", "x")
-	denied("a write", err)
+	assertDenied("a write", err)
 	_, err = c.Get(ctx, "", clientv3.WithFromKey())
-	denied("a read of everything", err)
+	assertDenied("a read of everything", err)
 	_, err = c.Revoke(ctx, lease.ID)
-	denied("the end of a lease", err)
+	assertDenied("the end of a lease", err)
 	_, err = c.AuthEnable(ctx)
-	denied("auth", err)
-	none, err := c.Snapshot(ctx)
+	assertDenied("auth", err)
+	deniedSnapshot, err := c.Snapshot(ctx)
 	must(t, err)
-	_, err = io.ReadAll(none)
-	denied("a snapshot", err)
+	_, err = io.ReadAll(deniedSnapshot)
+	assertDenied("a snapshot", err)
 	for resp := range c.Watch(ctx, "/pgha/", clientv3.WithPrefix()) {
 		if resp.Err() == nil {
 			t.Errorf("Patroni may watch /pgha/: %+v", resp)
 		}
 	}
-	// Other metadata, hence a stream of its own: the refused one ends whatever it carries.
-	watching, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
+	// Different metadata forces a new stream. A denial cancels every watch on its stream.
+	watchCtx, cancel := context.WithCancel(clientv3.WithRequireLeader(ctx))
 	defer cancel()
-	events := c.Watch(watching, "/service/demo/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	events := c.Watch(watchCtx, "/service/demo/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	if r := <-events; !r.Created {
 		t.Errorf("Patroni may not watch its keys: %+v", r)
 	}
@@ -143,7 +142,7 @@ func TestCallers(t *testing.T) {
 	for _, r := range []struct {
 		path, body string
 		status     int
-		part       string
+		substr     string
 	}{
 		{"/v3/kv/range", `{"key":"` + first + `","range_end":"` + last + `"}`, 200, leader},
 		{"/v3/kv/range", `{"key":"` + foreign + `"}`, 403, "may not read"},
@@ -161,8 +160,8 @@ func TestCallers(t *testing.T) {
 		{"/v3/auth/enable", `{}`, 403, "may not"},
 		{"/v3/lock/lock", `{}`, 404, ""},
 	} {
-		if code, body := post(t, patroni, url+r.path, r.body); code != r.status || !strings.Contains(body, r.part) {
-			t.Errorf("%s %s by Patroni: %d %s, want %d with %q", r.path, r.body, code, body, r.status, r.part)
+		if code, body := post(t, patroni, url+r.path, r.body); code != r.status || !strings.Contains(body, r.substr) {
+			t.Errorf("%s %s by Patroni: %d %s, want %d with %q", r.path, r.body, code, body, r.status, r.substr)
 		}
 	}
 
@@ -187,10 +186,10 @@ func TestCallers(t *testing.T) {
 	}
 	must(t, snap.Close())
 
-	// Many refusals, few lines.
+	// Denials are rate-limited in the log.
 	st, err := s.Status(ctx)
 	must(t, err)
-	wait.Until(t, "the refusals to be logged", func() bool { return out.count("etcd has refused") >= 2 }) // it is done beside
+	wait.Until(t, "the refusals to be logged", func() bool { return out.count("etcd has refused") >= 2 }) // logging is asynchronous
 	if lines := out.count("etcd has refused"); st.Refused < 15 || lines != 2 {
 		t.Errorf("%d refusals and %d lines that say so, want at least 15 and 2", st.Refused, lines)
 	}
@@ -199,12 +198,12 @@ func TestCallers(t *testing.T) {
 	}
 }
 
-func TestPeersOnly(t *testing.T) {
-	s, ca, out := guarded(t)
+func TestPeerPortRejectsNonMembers(t *testing.T) {
+	s, ca, out := startWithAuth(t)
 	get := func(cfg *tls.Config) error {
 		tr := &http.Transport{TLSClientConfig: cfg}
 		defer tr.CloseIdleConnections()
-		req, err := http.NewRequestWithContext(within(t), http.MethodGet, s.cfg.PeerURL+"/members", nil)
+		req, err := http.NewRequestWithContext(testContext(t), http.MethodGet, s.cfg.PeerURL+"/members", nil)
 		must(t, err)
 		resp, err := (&http.Client{Transport: tr}).Do(req)
 		if err == nil {
@@ -222,22 +221,21 @@ func TestPeersOnly(t *testing.T) {
 	wait.Until(t, "the log to say who was turned away", func() bool { return out.count("no member") == 1 })
 }
 
-// TestStopWithClients: neither an open watch by either protocol nor a client's
-// idle connection keeps a member from stopping, and nothing is left behind.
+// Neither an open watch over either protocol nor an idle connection blocks Stop, and nothing leaks.
 func TestStopWithClients(t *testing.T) {
-	s, ca, _ := guarded(t)
+	s, ca, _ := startWithAuth(t)
 	c := connect(t, s.cfg.ClientURL, ca.Client(t, "patroni"))
-	events := c.Watch(within(t), "/service/demo/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
+	events := c.Watch(testContext(t), "/service/demo/", clientv3.WithPrefix(), clientv3.WithCreatedNotify())
 	<-events
 	tr := &http.Transport{TLSClientConfig: ca.Client(t, "patroni")}
 	defer tr.CloseIdleConnections()
-	req, err := http.NewRequestWithContext(within(t), http.MethodPost, s.cfg.ClientURL+"/v3/watch",
+	req, err := http.NewRequestWithContext(testContext(t), http.MethodPost, s.cfg.ClientURL+"/v3/watch",
 		strings.NewReader(`{"create_request":{"key":"L3NlcnZpY2UvZGVtby8="}}`))
 	must(t, err)
 	resp, err := (&http.Client{Transport: tr}).Do(req)
 	must(t, err)
 	defer resp.Body.Close()
 	s.Stop()
-	_, _ = io.ReadAll(resp.Body) // it ends, in order or not
+	_, _ = io.ReadAll(resp.Body) // must return, with or without an error
 	mustStart(t, s.cfg).Stop()   // its ports are free
 }
