@@ -68,10 +68,10 @@ func InstallFirewall(ctx context.Context, binPath, policyPath string) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
 		err := os.MkdirAll(filepath.Dir(FirewallDropInPath), 0o755)
 		if err == nil {
-			err = fsx.WriteFile(FirewallDropInPath, dropIn, 0o644, fsx.Keep, fsx.Keep)
+			err = fsx.WriteFile(FirewallDropInPath, dropIn, 0o644, fsx.KeepOwner, fsx.KeepOwner)
 		}
 		if err == nil {
-			err = fsx.WriteFile(FirewallUnitPath, unit, 0o644, fsx.Keep, fsx.Keep)
+			err = fsx.WriteFile(FirewallUnitPath, unit, 0o644, fsx.KeepOwner, fsx.KeepOwner)
 		}
 		if err != nil {
 			return fmt.Errorf("install %s: %w", FirewallUnitName, err)

@@ -41,7 +41,7 @@ func keepNeedrestartAway(path string) error {
 	}
 	err = os.MkdirAll(filepath.Dir(path), 0o755)
 	if err == nil {
-		err = fsx.WriteFile(path, []byte(needrestart), 0o644, fsx.Keep, fsx.Keep)
+		err = fsx.WriteFile(path, []byte(needrestart), 0o644, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if err != nil {
 		return fmt.Errorf("keep needrestart away: %w", err)

@@ -69,7 +69,7 @@ func Install(ctx context.Context, u Unit) error {
 		return err
 	}
 	return withConn(ctx, func(conn *dbus.Conn) error {
-		if err := fsx.WriteFile(UnitPath, text, 0o644, fsx.Keep, fsx.Keep); err != nil {
+		if err := fsx.WriteFile(UnitPath, text, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return fmt.Errorf("install %s: %w", UnitName, err)
 		}
 		if err := KeepNeedrestartAway(); err != nil {

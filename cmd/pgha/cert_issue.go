@@ -94,7 +94,7 @@ func writeClientFiles(dir string, cert api.ClientCert, key *rsa.PrivateKey) erro
 		"postgresql.key": pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: der}),
 		"postgresql.pk8": der,
 	} {
-		if err := fsx.WriteFile(filepath.Join(dir, name), data, 0o600, fsx.Keep, fsx.Keep); err != nil {
+		if err := fsx.WriteFile(filepath.Join(dir, name), data, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return err
 		}
 	}

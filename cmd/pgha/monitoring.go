@@ -73,7 +73,7 @@ func exportMonitoring(c *cli.Context) error {
 		if f.Secret {
 			mode = 0o600
 		}
-		if err := fsx.WriteFile(filepath.Join(dir, f.Name), f.Data, mode, fsx.Keep, fsx.Keep); err != nil {
+		if err := fsx.WriteFile(filepath.Join(dir, f.Name), f.Data, mode, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return err
 		}
 	}

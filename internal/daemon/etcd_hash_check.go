@@ -102,7 +102,7 @@ func (n *Daemon) saveHashCheckResult() {
 	path := n.Paths.EtcdCompared()
 	previous, err := os.ReadFile(path)
 	if err != nil || string(previous) != reason {
-		err = fsx.WriteFile(path, []byte(reason), 0o644, fsx.Keep, fsx.Keep)
+		err = fsx.WriteFile(path, []byte(reason), 0o644, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	n.Problem(api.CodeEtcdCheckFile, err)
 }
@@ -264,7 +264,7 @@ func (n *Daemon) setHashMismatch(ctx context.Context, reason string) {
 	}
 	var err error
 	if reason != "" {
-		err = fsx.WriteFile(n.Paths.EtcdDiffers(), []byte(reason), 0o600, fsx.Keep, fsx.Keep)
+		err = fsx.WriteFile(n.Paths.EtcdDiffers(), []byte(reason), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	} else if err = os.Remove(n.Paths.EtcdDiffers()); errors.Is(err, fs.ErrNotExist) {
 		err = nil
 	}

@@ -235,7 +235,7 @@ func (n *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node
 	if err == nil && string(old) == string(encrypted) {
 		return nil
 	}
-	return fsx.WriteFile(n.Paths.Secrets(), encrypted, 0o600, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(n.Paths.Secrets(), encrypted, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // writeStatsPassword saves the status page's password for root. It is never printed.
@@ -244,5 +244,5 @@ func (n *Daemon) writeStatsPassword(password string) error {
 	if err == nil && string(old) == password+"\n" {
 		return nil
 	}
-	return fsx.WriteFile(n.Paths.StatsPassword(), []byte(password+"\n"), 0o600, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(n.Paths.StatsPassword(), []byte(password+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }

@@ -79,7 +79,7 @@ func (n *Node) RecordKnownState(w World, record []byte, revision int64, position
 	if k.At.Sub(old.At) < interval && fsx.SameJSON(old.withoutVolatileFields(), k.withoutVolatileFields()) {
 		return nil
 	}
-	if err := fsx.RenewJSON(n.Paths.Known(), k, 0o600); err != nil {
+	if err := fsx.UpdateJSON(n.Paths.Known(), k, 0o600); err != nil {
 		return fmt.Errorf("note the cluster's state: %w", err)
 	}
 	n.known.saved = k

@@ -43,7 +43,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 	user := &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}
 	r.dir = filepath.Join(r.Paths.Run, "restore")
 	for _, dir := range []string{r.Paths.Run, r.dir} {
-		if err := fsx.MakeDir(dir, 0o711, fsx.Keep, fsx.Keep); err != nil {
+		if err := fsx.MakeDir(dir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return err
 		}
 	}

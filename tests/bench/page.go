@@ -284,7 +284,7 @@ func (r results) write() (err error) {
 		if err := os.MkdirAll(filepath.Dir(file), 0o755); err != nil {
 			return fmt.Errorf("make directory: %w", err)
 		}
-		if err := fsx.WriteFile(file, text, 0o644, fsx.Keep, fsx.Keep); err != nil {
+		if err := fsx.WriteFile(file, text, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return err
 		}
 	}

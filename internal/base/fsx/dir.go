@@ -42,7 +42,7 @@ func (u ChosenBy) OpenRoot(path string) (*os.Root, error) {
 	return root, nil
 }
 
-// OwnerOf returns the owner of a directory, who chooses the targets of the links in it.
+// OwnerOf returns the owner of a directory. That user controls the targets of the links in it.
 func OwnerOf(path string) (ChosenBy, error) {
 	dir, err := OpenDir(path)
 	if err != nil {
@@ -64,14 +64,14 @@ func NewDir(path string, mode fs.FileMode, uid, gid int) error {
 // NewDir creates a directory that must not exist yet, in one of the user's directories.
 func (u ChosenBy) NewDir(path string, mode fs.FileMode, uid, gid int) error {
 	return u.inParent(path, func(dir *os.Root, name string) error {
-		if err := dir.Mkdir(name, mode.Perm()); err != nil || uid == Keep && gid == Keep {
+		if err := dir.Mkdir(name, mode.Perm()); err != nil || uid == KeepOwner && gid == KeepOwner {
 			return err
 		}
 		return dir.Lchown(name, uid, gid)
 	})
 }
 
-// MakeDir creates a directory, or sets mode and owner of the one that is there.
+// MakeDir creates a directory if needed and sets its mode and owner.
 func MakeDir(path string, mode fs.FileMode, uid, gid int) error {
 	dir, err := OpenDir(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -86,7 +86,7 @@ func MakeDir(path string, mode fs.FileMode, uid, gid int) error {
 	if err := dir.Chmod(mode); err != nil {
 		return fmt.Errorf("set mode of directory: %w", err)
 	}
-	if uid != Keep || gid != Keep {
+	if uid != KeepOwner || gid != KeepOwner {
 		if err := dir.Chown(uid, gid); err != nil {
 			return fmt.Errorf("set owner of directory: %w", err)
 		}
@@ -98,7 +98,7 @@ func MakeDir(path string, mode fs.FileMode, uid, gid int) error {
 func newDirs(path string, mode fs.FileMode, uid, gid int) error {
 	err := NewDir(path, mode, uid, gid)
 	if parent := filepath.Dir(path); errors.Is(err, fs.ErrNotExist) && parent != path {
-		if err = newDirs(parent, mode, Keep, Keep); err == nil {
+		if err = newDirs(parent, mode, KeepOwner, KeepOwner); err == nil {
 			err = NewDir(path, mode, uid, gid)
 		}
 	}

@@ -20,7 +20,7 @@ func TestMakeDir(t *testing.T) {
 		}
 	}
 	write(t, filepath.Dir(dir)+"/file", "")
-	if err := MakeDir(filepath.Dir(dir)+"/file/c", 0o700, Keep, Keep); err == nil {
+	if err := MakeDir(filepath.Dir(dir)+"/file/c", 0o700, KeepOwner, KeepOwner); err == nil {
 		t.Error("a directory was made below a file")
 	}
 }

@@ -59,13 +59,13 @@ func (u ChosenBy) RemoveAll(path string) error {
 	return nil
 }
 
-// Symlink creates a link at path that belongs to the user, and so is never trusted as one of root's.
+// Symlink creates a link owned by the user, so that it is never trusted like root's links.
 func (u ChosenBy) Symlink(target, path string) error {
 	return byRoot.inParent(path, func(dir *os.Root, name string) error {
 		if err := dir.Symlink(target, name); err != nil {
 			return err
 		}
-		return dir.Lchown(name, int(u), Keep)
+		return dir.Lchown(name, int(u), KeepOwner)
 	})
 }
 

@@ -1,9 +1,8 @@
-// Package fsx writes files so that a crash or a power cut leaves either the
-// old content or the new one, never a mixture.
+// Package fsx writes files atomically: a crash or power loss leaves either the old or the new content.
 //
-// It also lets root work below directories of other users: a path through another user's symbolic link must end in a
-// directory which that user owns. So pg_wal may lead to another disk, but not to root's keys. Use these functions
-// instead of those of package os wherever another user owns a directory on the path. RenewJSON is for root's files only.
+// It also lets root work below directories of other users: a path through another user's symbolic link must end in a directory
+// which that user owns. So pg_wal may lead to another disk, but not to root's keys. Use these functions instead of package os
+// wherever another user owns a directory on the path. UpdateJSON is for root's files only.
 package fsx
 
 import (
@@ -18,8 +17,8 @@ import (
 	"path/filepath"
 )
 
-// Keep as a uid or gid leaves the owner as the process creates it.
-const Keep = -1
+// KeepOwner as a uid or gid leaves that ID unchanged.
+const KeepOwner = -1
 
 // WriteFile replaces path atomically: it writes a temporary file in the same
 // directory, sets mode and owner before the content can be read, syncs it,
@@ -28,17 +27,15 @@ func WriteFile(path string, data []byte, mode fs.FileMode, uid, gid int) error {
 	return WriteFrom(path, bytes.NewReader(data), mode, uid, gid)
 }
 
-// WriteChanged is WriteFile, and leaves alone what is there already: a full disk is no reason
-// to fail then.
-func WriteChanged(path string, data []byte, mode fs.FileMode, uid, gid int) error {
-	if was, err := ReadFile(path); err == nil && bytes.Equal(was, data) {
+// WriteIfChanged is like WriteFile but skips identical content, and then succeeds even on a full disk.
+func WriteIfChanged(path string, data []byte, mode fs.FileMode, uid, gid int) error {
+	if current, err := ReadFile(path); err == nil && bytes.Equal(current, data) {
 		return nil
 	}
 	return WriteFile(path, data, mode, uid, gid)
 }
 
-// WriteFrom is WriteFile for content that does not have to be in memory. An error
-// of r, which may be one about its content, leaves path as it was.
+// WriteFrom is like WriteFile but streams from r. A read error, such as a failed validation, leaves path unchanged.
 func WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid int) error {
 	return byRoot.WriteFrom(path, r, mode, uid, gid)
 }
@@ -60,7 +57,7 @@ func (u ChosenBy) WriteFrom(path string, r io.Reader, mode fs.FileMode, uid, gid
 			err = errors.Join(err, f.Close(), dir.Remove(temporary))
 		}
 	}()
-	if uid != Keep || gid != Keep {
+	if uid != KeepOwner || gid != KeepOwner {
 		if err = f.Chown(uid, gid); err != nil {
 			return fmt.Errorf("set owner of %s: %w", path, err)
 		}
@@ -90,7 +87,7 @@ func WriteJSON(path string, v any, mode fs.FileMode) error {
 	if err != nil {
 		return fmt.Errorf("encode %s: %w", path, err)
 	}
-	return WriteFile(path, append(data, '\n'), mode, Keep, Keep)
+	return WriteFile(path, append(data, '\n'), mode, KeepOwner, KeepOwner)
 }
 
 // ReadJSON decodes the file at path into v. A missing file gives an error that
@@ -118,8 +115,7 @@ func SyncDir(dir string) error {
 	return nil
 }
 
-// SameJSON tells whether two values have the same JSON form, which is what
-// would be written of them.
+// SameJSON reports whether two values have the same JSON encoding.
 func SameJSON(a, b any) bool {
 	x, errX := json.Marshal(a)
 	y, errY := json.Marshal(b)

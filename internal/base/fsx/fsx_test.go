@@ -8,10 +8,10 @@ import (
 	"testing"
 )
 
-func TestWriteFileReplacesWholeAndSetsMode(t *testing.T) {
+func TestWriteFileReplacesContentAndSetsMode(t *testing.T) {
 	p := filepath.Join(t.TempDir(), "a")
 	for _, content := range []string{"first, the longer one", "second"} {
-		if err := WriteFile(p, []byte(content), 0o600, Keep, Keep); err != nil {
+		if err := WriteFile(p, []byte(content), 0o600, KeepOwner, KeepOwner); err != nil {
 			t.Fatal(err)
 		}
 		got, err := os.ReadFile(p)
@@ -23,9 +23,9 @@ func TestWriteFileReplacesWholeAndSetsMode(t *testing.T) {
 	if err != nil || st.Mode().Perm() != 0o600 {
 		t.Fatalf("mode %v, %v; want 0600", st.Mode(), err)
 	}
-	left, err := os.ReadDir(filepath.Dir(p))
-	if err != nil || len(left) != 1 {
-		t.Fatalf("%d files left in the directory, %v; want 1", len(left), err)
+	entries, err := os.ReadDir(filepath.Dir(p))
+	if err != nil || len(entries) != 1 {
+		t.Fatalf("%d files left in the directory, %v; want 1", len(entries), err)
 	}
 }
 
@@ -36,12 +36,12 @@ func TestWriteFileFailureKeepsOldContent(t *testing.T) {
 	if err := os.MkdirAll(filepath.Join(p, "child"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	if err := WriteFile(p, []byte("x"), 0o600, Keep, Keep); err == nil {
+	if err := WriteFile(p, []byte("x"), 0o600, KeepOwner, KeepOwner); err == nil {
 		t.Fatal("no error although the target is a directory")
 	}
-	left, err := os.ReadDir(dir)
-	if err != nil || len(left) != 1 {
-		t.Fatalf("temporary file left behind: %v, %v", left, err)
+	entries, err := os.ReadDir(dir)
+	if err != nil || len(entries) != 1 {
+		t.Fatalf("temporary file left behind: %v, %v", entries, err)
 	}
 }
 

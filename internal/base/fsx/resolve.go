@@ -17,8 +17,8 @@ var ErrUnsafePath = errors.New("following it could expose or change another user
 // maxLinks is the kernel's limit for one path.
 const maxLinks = 40
 
-// ChosenBy is the uid of the user who supplied a path, for example as the target of a link. Its methods work only in
-// directories which that user owns. Paths chosen by root have no such limit until they pass another user's link.
+// ChosenBy is the uid of the user that supplied a path, for example as the target of a link. Its methods work only in directories
+// which that user owns. Paths chosen by root have no such limit until they pass another user's link.
 type ChosenBy int
 
 const byRoot ChosenBy = 0
@@ -27,7 +27,7 @@ const byRoot ChosenBy = 0
 // os.Root cannot do this: it follows links in the path of the root itself, and refuses pg_wal on another disk.
 type walk struct {
 	dir  int      // descriptor of the current directory
-	user ChosenBy // the user who has influenced the path so far
+	user ChosenBy // the user that has influenced the path so far
 }
 
 // open opens an existing file or, if flags has O_DIRECTORY, a directory.
@@ -145,7 +145,7 @@ func (w *walk) readLink(name string) (string, error) {
 // restricted reports whether this process has privileges that the user must not gain.
 func (u ChosenBy) restricted() bool { return u > byRoot && os.Geteuid() == 0 }
 
-// check refuses the current directory unless it belongs to the user who has influenced the path.
+// check refuses the current directory unless w.user owns it.
 func (w *walk) check() error {
 	if !w.user.restricted() {
 		return nil

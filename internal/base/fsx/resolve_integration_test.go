@@ -33,7 +33,7 @@ func TestLinksOfOtherUsers(t *testing.T) {
 			link, target := top+"/home/link", top+"/target"
 			write(t, link+".file", "")
 			write(t, target+"/file", "text")
-			must(t, errors.Join(os.Chown(top+"/home", user, user), os.Chown(target, c.targetOwner, Keep)))
+			must(t, errors.Join(os.Chown(top+"/home", user, user), os.Chown(target, c.targetOwner, KeepOwner)))
 			must(t, ChosenBy(c.linkOwner).Symlink(map[bool]string{false: target, true: "../target"}[c.relative], link))
 			if err := operation(link); !errors.Is(err, c.want) {
 				t.Errorf("%s, %+v: got %v", name, c, err)

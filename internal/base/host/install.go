@@ -83,7 +83,7 @@ func (i installer) install(ctx context.Context, pkgs []Package, out io.Writer, o
 	if err := os.MkdirAll(filepath.Dir(i.dropIn), 0o755); err != nil {
 		return fmt.Errorf("write PostgreSQL package settings: %w", err)
 	}
-	if err := fsx.WriteFile(i.dropIn, []byte(dropIn), 0o644, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(i.dropIn, []byte(dropIn), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return fmt.Errorf("write PostgreSQL package settings: %w", err)
 	}
 	if err := i.policy.install(); err != nil {

@@ -55,7 +55,7 @@ func (g policyGuard) install() error {
 			return fmt.Errorf("save %s: %w", g.path, err)
 		}
 	}
-	if err := fsx.WriteFile(g.path, g.script(), 0o755, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(g.path, g.script(), 0o755, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return errors.Join(err, g.restore())
 	}
 	return nil

@@ -111,7 +111,7 @@ func addFormer(ctx context.Context, names []string, out io.Writer) (added bool, 
 			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 				return added, fmt.Errorf("tell apt of Debian %d: %w", d.version, err)
 			}
-			if err := fsx.WriteFile(path, []byte(text), 0o644, fsx.Keep, fsx.Keep); err != nil {
+			if err := fsx.WriteFile(path, []byte(text), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 				return added, fmt.Errorf("tell apt of Debian %d: %w", d.version, err)
 			}
 		}

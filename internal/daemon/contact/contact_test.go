@@ -24,7 +24,7 @@ import (
 func newContact(t *testing.T, dir string, heard func(gate.News)) *Contact {
 	t.Helper()
 	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
-	if err := fsx.MakeDir(p.Lib, 0o700, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.MakeDir(p.Lib, 0o700, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		t.Fatal(err)
 	}
 	log := slog.New(slog.NewTextHandler(t.Output(), nil))

@@ -92,7 +92,7 @@ const stopTimeout = longestHold + switchover.HeldFor
 
 // Hooks writes the hook and returns the commands that Patroni runs.
 func Hooks(p config.Paths) (programs.Hooks, error) {
-	if err := fsx.WriteChanged(hookScript(p), patroni.Hook(), 0o644, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteIfChanged(hookScript(p), patroni.Hook(), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return programs.Hooks{}, err
 	}
 	path, args, err := patroni.Interpreter(patroni.Program)

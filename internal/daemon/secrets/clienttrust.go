@@ -32,7 +32,7 @@ func (n *Secrets) writePostgresTrust(state *cluster.CAState) error {
 			return nil // written when more keys were available
 		}
 	}
-	return fsx.WriteChanged(path, text, 0o644, fsx.Keep, fsx.Keep)
+	return fsx.WriteIfChanged(path, text, 0o644, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // clientCAs returns the certificates of the client CAs. Without a state, only the key of the signing CA is known.

@@ -82,7 +82,7 @@ func (n *Secrets) FollowCA(w node.World) error {
 		// Before the certificate: a node that stops in between cannot sign, and
 		// goes on here.
 		if old, err := os.ReadFile(n.Paths.SealedCAKey()); err != nil || !bytes.Equal(old, w.CA.Keys[0]) {
-			if err := fsx.WriteFile(n.Paths.SealedCAKey(), w.CA.Keys[0], 0o600, fsx.Keep, fsx.Keep); err != nil {
+			if err := fsx.WriteFile(n.Paths.SealedCAKey(), w.CA.Keys[0], 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 				return fmt.Errorf("write CA key: %w", err)
 			}
 		}
@@ -107,7 +107,7 @@ func (n *Secrets) FollowCA(w node.World) error {
 	if w.CA.Step == last {
 		return nil
 	}
-	return fsx.WriteFile(n.caStepFile(), fmt.Appendln(nil, w.CA.Step), 0o600, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(n.caStepFile(), fmt.Appendln(nil, w.CA.Step), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // trustsItself refuses a state under which this node would not believe its own

@@ -131,7 +131,7 @@ func (r *record) save() error {
 		if _, err := os.Stat(h.blobPath(s.Sum)); err == nil {
 			return nil
 		}
-		return fsx.WriteFile(h.blobPath(s.Sum), s.data, 0o600, fsx.Keep, fsx.Keep)
+		return fsx.WriteFile(h.blobPath(s.Sum), s.data, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	for _, e := range r.Entries {
 		states := slices.Clone(e.Left)

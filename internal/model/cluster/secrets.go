@@ -99,7 +99,7 @@ func SealingKeyFrom(b []byte) (SealingKey, error) {
 // Save writes the key to path, mode 0600.
 func (k SealingKey) Save(path string) error {
 	data := base64.StdEncoding.AppendEncode(nil, k[:])
-	if err := fsx.WriteFile(path, append(data, '\n'), 0o600, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(path, append(data, '\n'), 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return fmt.Errorf("save sealing key: %w", err)
 	}
 	return nil

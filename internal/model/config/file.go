@@ -285,7 +285,7 @@ func (c File) Save(path string) error {
 	}
 	head := "# This node's own settings. pgha reads them at start: systemctl restart pgha\n" +
 		"# (PostgreSQL goes on running). Settings of the whole cluster are kept in the cluster.\n"
-	return fsx.WriteFile(path, append([]byte(head), body...), 0o644, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(path, append([]byte(head), body...), 0o644, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 func checkLogSize(s string) error {

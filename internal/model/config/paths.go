@@ -188,7 +188,7 @@ func MakeDirs(p Paths) error {
 		{p.Etc, 0o755}, {p.Lib, 0o711}, {p.Run, 0o711}, {p.Log, 0o755},
 		{p.PKI(), 0o711}, {p.Etcd(), 0o700},
 	} {
-		if err := fsx.MakeDir(d.path, d.mode, fsx.Keep, fsx.Keep); err != nil {
+		if err := fsx.MakeDir(d.path, d.mode, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return err
 		}
 	}

@@ -70,7 +70,7 @@ func (d Dir) WriteBundle(r Role, b Bundle) error {
 	if err := d.make(); err != nil {
 		return err
 	}
-	uid, gid := fsx.Keep, fsx.Keep
+	uid, gid := fsx.KeepOwner, fsx.KeepOwner
 	if o, ok := d.Owners[r]; ok {
 		uid, gid = o.UID, o.GID
 	}
@@ -110,7 +110,7 @@ func (d Dir) WriteCA(trustPEM []byte) error {
 	if err := d.make(); err != nil {
 		return err
 	}
-	return fsx.WriteFile(d.CAPath(), trustPEM, caMode, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(d.CAPath(), trustPEM, caMode, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // make creates the directory; the chmod undoes a umask and an older mode.

@@ -192,7 +192,7 @@ func copyAway(from, to string) error {
 	if err != nil {
 		return err
 	}
-	if err := fsx.WriteFile(to, data, 0o600, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(to, data, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
 	return os.Remove(from)

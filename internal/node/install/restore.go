@@ -76,7 +76,7 @@ func BeginRestore(p config.Paths, cfg config.File, h Heritage, sans []string) (c
 		return s, err
 	}
 	roster := config.Roster{Members: []cluster.Member{SelfMember(cfg, s)}, Settings: h.Settings}
-	return s, errors.Join(fsx.WriteJSON(p.Roster(), roster, 0o600), fsx.WriteFile(p.Restored(), h.Snapshot, 0o600, fsx.Keep, fsx.Keep))
+	return s, errors.Join(fsx.WriteJSON(p.Roster(), roster, 0o600), fsx.WriteFile(p.Restored(), h.Snapshot, 0o600, fsx.KeepOwner, fsx.KeepOwner))
 }
 
 // BeginClone is [BeginRestore] for a cluster of its own that takes the database over, and may

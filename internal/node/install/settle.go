@@ -34,7 +34,7 @@ func settleAt(bin, to string) (path string, copied bool, err error) {
 		return to, false, nil
 	}
 	if err = os.MkdirAll(filepath.Dir(to), 0o755); err == nil {
-		err = fsx.WriteFile(to, program, 0o755, fsx.Keep, fsx.Keep)
+		err = fsx.WriteFile(to, program, 0o755, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if err != nil {
 		return "", false, fmt.Errorf("%s does not stay there: move this program to a directory such as /usr/bin, and run it from there: %w", bin, err)

@@ -162,7 +162,7 @@ func writeKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.State, key
 }
 
 func writeSecret(path string, data []byte) error {
-	return fsx.WriteFile(path, data, 0o600, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(path, data, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // SetConfig replaces the configuration, once the host is prepared.

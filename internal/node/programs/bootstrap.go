@@ -72,7 +72,7 @@ func (ps *Programs) repairBootstrap(ctx context.Context, w node.World) error {
 		ps.n.Log.Warn("a half-made bootstrap was undone", "why", why)
 	}
 	if w.View.SystemID == "" && !pending {
-		return fsx.WriteFile(ps.pendingFile(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o600, fsx.Keep, fsx.Keep)
+		return fsx.WriteFile(ps.pendingFile(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if w.View.SystemID != "" {
 		return ps.bootstrapDone()

@@ -149,7 +149,7 @@ func (ps *Programs) ReconcilePooler(ctx context.Context, w node.World) error {
 	}
 	err = ps.tryPooler(ctx)
 	if ps.pooler.ready = err == nil; ps.pooler.ready {
-		return fsx.WriteFile(ps.poolerProven(), nil, 0o600, fsx.Keep, fsx.Keep)
+		return fsx.WriteFile(ps.poolerProven(), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if time.Since(ps.pooler.since) > poolerLate {
 		return fmt.Errorf("clients reach PostgreSQL without it: %w", err)

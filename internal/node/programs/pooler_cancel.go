@@ -46,7 +46,7 @@ func (ps *Programs) startCancelRelay(ctx context.Context, pooler *supervisor.Use
 		return nil
 	}
 	path := ps.cancelSocket()
-	if err := errors.Join(fsx.MakeDir(ps.cancelDir(), 0o711, fsx.Keep, fsx.Keep), os.RemoveAll(path)); err != nil {
+	if err := errors.Join(fsx.MakeDir(ps.cancelDir(), 0o711, fsx.KeepOwner, fsx.KeepOwner), os.RemoveAll(path)); err != nil {
 		return fmt.Errorf("prepare the socket for cancel requests: %w", err)
 	}
 	l, err := (&net.ListenConfig{}).Listen(ctx, "unix", path)

@@ -100,7 +100,7 @@ func (m *marks) beat(path string) error {
 }
 
 func (m *marks) save(path string, runs []mark) error {
-	if err := fsx.RenewJSON(path, marks{Runs: runs, Seen: m.Seen}, 0o600); err != nil {
+	if err := fsx.UpdateJSON(path, marks{Runs: runs, Seen: m.Seen}, 0o600); err != nil {
 		return fmt.Errorf("write start mark: %w", err)
 	}
 	m.Runs = runs

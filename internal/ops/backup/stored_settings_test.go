@@ -44,7 +44,7 @@ func TestSettingsLoadWithoutQuorum(t *testing.T) {
 		return encryptedSettings{data}
 	}
 	on := encrypt(key, storedSettings{On: true, Settings: Settings{Store: "file:///mnt/store"}, Secrets: Secrets{Passphrase: "p"}})
-	if err := fsx.MakeDir(paths.Backup(), 0o700, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.MakeDir(paths.Backup(), 0o700, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		t.Fatal(err)
 	}
 	if err := fsx.WriteJSON(b.n.Paths.BackupSettings(), on, 0o600); err != nil {

@@ -72,7 +72,7 @@ func (m *Upgrader) initNewData(ctx context.Context, p paths, req Request) error 
 	if err := m.mkdir(filepath.Dir(p.newData)); err != nil {
 		return err
 	}
-	if err := fsx.WriteFile(markerPath(p.newData), nil, 0o600, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(markerPath(p.newData), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
 	if err := m.mkdir(p.work); err != nil {
@@ -484,7 +484,7 @@ func (m *Upgrader) analyze(ctx context.Context, data string, connArgs []string) 
 			return err
 		}
 	}
-	return fsx.WriteFile(done, nil, 0o600, fsx.Keep, fsx.Keep)
+	return fsx.WriteFile(done, nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }
 
 // analyzePasses returns the options of each vacuumdb run that an upgraded database needs.

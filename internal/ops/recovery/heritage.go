@@ -77,7 +77,7 @@ func OpenHeritage(ctx context.Context, data []byte, dir string) (out Left, err e
 	}
 	out.Trust, out.Snapshot = h.Trust, h.Snapshot
 	file := filepath.Join(dir, "state")
-	if err := fsx.WriteFile(file, h.Snapshot, 0o600, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(file, h.Snapshot, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return out, err
 	}
 	defer func() { err = errors.Join(err, os.Remove(file)) }()

@@ -267,7 +267,7 @@ func (h FreshHost) prepareDirs(ctx context.Context, c candidate, opts *pgbackres
 	if err := h.Clear(ctx); err != nil {
 		return err
 	}
-	err = errors.Join(fsx.MakeDir(filepath.Dir(h.Dir), 0o711, fsx.Keep, fsx.Keep), fsx.MakeDir(h.Dir, 0o750, h.UID, h.GID))
+	err = errors.Join(fsx.MakeDir(filepath.Dir(h.Dir), 0o711, fsx.KeepOwner, fsx.KeepOwner), fsx.MakeDir(h.Dir, 0o750, h.UID, h.GID))
 	if err != nil {
 		return err
 	}

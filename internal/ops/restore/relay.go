@@ -89,7 +89,7 @@ func (l *relay) open(ctx context.Context, b api.Beside) (string, error) {
 	defer l.mu.Unlock()
 	dir := filepath.Join(l.n.Paths.Run, "relay")
 	if l.to == "" {
-		if err := cmp.Or(fsx.RemoveAll(dir), fsx.NewDir(dir, 0o700, fsx.Keep, fsx.Keep)); err != nil {
+		if err := cmp.Or(fsx.RemoveAll(dir), fsx.NewDir(dir, 0o700, fsx.KeepOwner, fsx.KeepOwner)); err != nil {
 			return "", err
 		}
 		listener, err := new(net.ListenConfig).Listen(ctx, "unix", socketIn(dir))

@@ -164,7 +164,7 @@ func (p Workspace) serverSettings(ctx context.Context, durable, readOnly bool) (
 		set = durableSettings(control, preload)
 	}
 	raisePreparedLimit(set, p.Settings)
-	if err := fsx.MakeDir(p.RunDir, 0o711, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.MakeDir(p.RunDir, 0o711, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return nil, err
 	}
 	if err := errors.Join(fsx.RemoveAll(p.SocketDir()), p.mkdir(p.SocketDir())); err != nil {
@@ -172,7 +172,7 @@ func (p Workspace) serverSettings(ctx context.Context, durable, readOnly bool) (
 	}
 	hba := filepath.Join(p.RunDir, "pg_hba.conf")
 	// Only root and the data's owner can enter the socket directory.
-	if err := fsx.WriteFile(hba, []byte("local all all trust\n"), 0o644, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(hba, []byte("local all all trust\n"), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return nil, err
 	}
 	set["hba_file"], set["unix_socket_directories"] = hba, p.SocketDir()

@@ -156,13 +156,13 @@ func saveUnlogged(ctx context.Context, conn *pgx.Conn, file string) error {
 	if err != nil || len(tables) == 0 {
 		return err
 	}
-	if err := fsx.MakeDir(filepath.Dir(file), 0o700, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.MakeDir(filepath.Dir(file), 0o700, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
 	reader, writer := io.Pipe()
 	saved := make(chan error, 1)
 	go func() {
-		err := fsx.WriteFrom(file, reader, 0o600, fsx.Keep, fsx.Keep)
+		err := fsx.WriteFrom(file, reader, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 		_ = reader.CloseWithError(err)
 		saved <- err
 	}()

@@ -183,7 +183,7 @@ func firstLine(s string) string {
 // receive stores a program beside the installed one, if it is the one that sum
 // names and nothing longer than a program may be.
 func receive(installed, sum string, r io.Reader) error {
-	err := fsx.WriteFrom(candidate(installed), &checked{r: io.LimitReader(r, programMax+1), sum: sum, h: sha256.New()}, 0o755, fsx.Keep, fsx.Keep)
+	err := fsx.WriteFrom(candidate(installed), &checked{r: io.LimitReader(r, programMax+1), sum: sum, h: sha256.New()}, 0o755, fsx.KeepOwner, fsx.KeepOwner)
 	switch {
 	case errors.Is(err, fs.ErrPermission), errors.Is(err, syscall.EROFS):
 		return fmt.Errorf("store the new program: %s, where the installed one lies, cannot be written: replace it by hand and restart pgha: %w", filepath.Dir(installed), err)
@@ -240,5 +240,5 @@ func copyProgram(from, to string) error {
 		return fmt.Errorf("read program: %w", err)
 	}
 	defer func() { _ = f.Close() }()
-	return fsx.WriteFrom(to, f, 0o755, fsx.Keep, fsx.Keep)
+	return fsx.WriteFrom(to, f, 0o755, fsx.KeepOwner, fsx.KeepOwner)
 }

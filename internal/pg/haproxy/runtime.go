@@ -172,7 +172,7 @@ func (r Runtime) SaveState(ctx context.Context, stateFile string, servers []Serv
 			states += fmt.Sprintf("\n0 %s 0 %s %s 0 0 1 1 0 1 0 0 6 0 0 0 - %d - 1 0 - - 0", BackendPrimary, s.Name, s.Addr, s.Postgres)
 		}
 	}
-	if err := fsx.WriteFile(stateFile, []byte(states+"\n"), 0o644, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(stateFile, []byte(states+"\n"), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return fmt.Errorf("save the states of HAProxy's servers: %w", err)
 	}
 	return nil

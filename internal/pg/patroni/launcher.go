@@ -30,7 +30,7 @@ func launcherFiles() map[string][]byte {
 // WriteLauncher writes launcher.py and its modules to dir.
 func WriteLauncher(dir string) error {
 	for name, text := range launcherFiles() {
-		if err := fsx.WriteChanged(filepath.Join(dir, name), text, 0o644, fsx.Keep, fsx.Keep); err != nil {
+		if err := fsx.WriteIfChanged(filepath.Join(dir, name), text, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 			return err
 		}
 	}

@@ -35,7 +35,7 @@ func (r Runner) Attach(ctx context.Context, name string, data []byte) error {
 		return fmt.Errorf("the attachment name %q does not match %s", name, attachmentName)
 	}
 	file := filepath.Join(filepath.Dir(r.Config), name) // pgBackRest can read this directory from its sandbox
-	if err := fsx.WriteFile(file, data, 0o644, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(file, data, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
 	return errors.Join(r.tell(ctx, short, nil, "archive-push", file), os.Remove(file))

@@ -91,7 +91,7 @@ func (j *job) script(ctx context.Context, entries []entry, options ...string) (s
 		ids = fmt.Appendln(ids, e.id)
 	}
 	list := filepath.Join(j.WorkDir, "schema.list")
-	if err := fsx.WriteFile(list, ids, 0o644, fsx.Keep, fsx.Keep); err != nil {
+	if err := fsx.WriteFile(list, ids, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return "", err
 	}
 	return j.run(ctx, "pg_restore", append(options, "--use-list="+list, "--file=-", j.archive())...)

@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-func TestRenewJSON(t *testing.T) {
+func TestUpdateJSON(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "marks.json")
 	type file struct {
 		Beat int
@@ -24,8 +24,8 @@ func TestRenewJSON(t *testing.T) {
 		}
 		return st.Ino
 	}
-	long := strings.Repeat("x", sector)
-	var was uint64
+	long := strings.Repeat("x", sectorSize)
+	var previous uint64
 	for _, c := range []struct {
 		name    string
 		v       file
@@ -39,23 +39,23 @@ func TestRenewJSON(t *testing.T) {
 		{"one digit, in the second sector", file{Beat: 100, Rest: long, Last: 2}, true},
 		{"digits in two sectors", file{Beat: 101, Rest: long, Last: 3}, false},
 	} {
-		if err := RenewJSON(path, c.v, 0o600); err != nil {
+		if err := UpdateJSON(path, c.v, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		var got file
 		if err := ReadJSON(path, &got); err != nil || got != c.v {
 			t.Errorf("%s: it has %+v, %v", c.name, got, err)
 		}
-		now := inode()
-		if (now == was) != c.inPlace {
-			t.Errorf("%s: overwritten in its place: %t", c.name, now == was)
+		current := inode()
+		if (current == previous) != c.inPlace {
+			t.Errorf("%s: overwritten in its place: %t", c.name, current == previous)
 		}
-		was = now
+		previous = current
 	}
 	if err := os.WriteFile(path, bytes.Repeat([]byte{'{'}, 40), 0o600); err != nil { // damaged
 		t.Fatal(err)
 	}
-	if err := RenewJSON(path, file{Beat: 7}, 0o600); err != nil {
+	if err := UpdateJSON(path, file{Beat: 7}, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	var got file
