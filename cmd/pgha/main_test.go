@@ -312,10 +312,10 @@ func TestTruncateTokenHidesSecret(t *testing.T) {
 }
 
 func TestLocalRoute(t *testing.T) {
-	if a, err := host.SourceTo("127.0.0.1:8432"); err != nil || fmt.Sprint(a) != "127.0.0.1" {
+	if a, err := host.SourceAddress("127.0.0.1:8432"); err != nil || fmt.Sprint(a) != "127.0.0.1" {
 		t.Errorf("route to loopback is from %v, %v", a, err)
 	}
-	if _, err := host.SourceTo("nowhere"); err == nil {
+	if _, err := host.SourceAddress("nowhere"); err == nil {
 		t.Error("a route to nowhere")
 	}
 }

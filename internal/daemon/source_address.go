@@ -18,7 +18,7 @@ func checkSourceAddr(self cluster.Member, members []cluster.Member) error {
 		if m.Addr == own || m.Addr.Is6() != own.Is6() || own.Is4() && (self.Role != cluster.RoleData || m.Role != cluster.RoleData) {
 			continue
 		}
-		from, err := host.SourceTo(m.APIAddr())
+		from, err := host.SourceAddress(m.APIAddr())
 		if err != nil || from == own {
 			continue // other components report a missing route
 		}

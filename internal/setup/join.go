@@ -140,7 +140,7 @@ func (s *Setup) retryOptions(o JoinOptions) cluster.JoinOptions {
 // sourceAddress returns the local address of the first route to one of the servers, or "" if there is none.
 func sourceAddress(servers []string) string {
 	for _, server := range servers {
-		if local, err := host.SourceTo(server); err == nil {
+		if local, err := host.SourceAddress(server); err == nil {
 			return local.String()
 		}
 	}

@@ -70,7 +70,7 @@ func describeInstall(ctx context.Context, cfg *config.File, missing []host.Packa
 	fmt.Fprintf(&b, "This makes %s the %s node %q (address %s).\n", hostname(), cfg.Role, cfg.Name, cfg.Address)
 	if len(missing) > 0 {
 		fmt.Fprintf(&b, "It installs %s with the distribution's package manager.\n", PackageNames(missing))
-		if former := host.FormerRelease(ctx, major); former != "" && cfg.Role == cluster.RoleData {
+		if former := host.MissingReleaseSource(ctx, major); former != "" && cfg.Role == cluster.RoleData {
 			fmt.Fprintf(&b, "The cluster runs PostgreSQL %d, which is of %s: it adds that to apt's sources, for what no other source has.\n", major, former)
 		}
 	}

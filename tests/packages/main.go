@@ -27,13 +27,13 @@ func install(ctx context.Context, names []string) error {
 	if err != nil {
 		return err
 	}
-	if host.LacksZones() { // which pgha init would install on the hosts of a test
-		names = append(names, host.ZonesPackage)
+	if host.NeedsLegacyZones() { // which pgha init would install on the hosts of a test
+		names = append(names, host.LegacyZonesPackage)
 	}
 	var missing []host.Package
 	for _, name := range names {
 		if !present[name] {
-			missing = append(missing, host.Package{Name: name, Why: "the tests run it"})
+			missing = append(missing, host.Package{Name: name, Purpose: "the tests run it"})
 		}
 	}
 	return host.InstallPackages(ctx, missing, os.Stderr)

@@ -21,9 +21,8 @@ func HasAddress(a netip.Addr) (bool, error) {
 	return slices.ContainsFunc(addrs, func(h hostAddr) bool { return h.addr == a.Unmap().WithZone("") }), nil
 }
 
-// DefaultAddress gives the address by which other hosts most likely know this
-// one: that of the interface with the default route, IPv4 before IPv6. Where
-// there are several to choose from, or none, the error lists them.
+// DefaultAddress returns the address of the interface with the default route, preferring IPv4. Other hosts most likely use it to
+// reach this host. It fails if there is no single candidate, and lists any candidates.
 func DefaultAddress() (netip.Addr, error) {
 	addrs, err := addresses()
 	if err != nil {
@@ -35,43 +34,40 @@ func DefaultAddress() (netip.Addr, error) {
 	}
 	got, err := chooseAddress(routes, addrs)
 	if err != nil {
-		if from, ok := sentFrom(routes, addrs); ok {
+		if from, ok := preferredSource(routes, addrs); ok {
 			return from, nil
 		}
 	}
 	return got, err
 }
 
-// sentFrom gives the one of several addresses on the interface of the default route from
-// which the kernel speaks: the others are for something else.
-func sentFrom(routes []defaultRoute, addrs []hostAddr) (netip.Addr, bool) {
-	// Addresses that are kept for documentation: nobody has them, and nothing is sent there.
-	for i, far := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
+// preferredSource returns the source address that the kernel picks among several on the default route's interface.
+func preferredSource(routes []defaultRoute, addrs []hostAddr) (netip.Addr, bool) {
+	// These addresses are reserved for documentation. No packet is sent.
+	for i, remote := range []string{"192.0.2.1:9", "[2001:db8::1]:9"} {
 		best := bestRoutes(routes, i == 1)
 		if len(best) == 0 {
 			continue
 		}
-		from, err := SourceTo(far)
+		from, err := SourceAddress(remote)
 		ok := err == nil && len(best) == 1 && slices.ContainsFunc(addrs, func(a hostAddr) bool { return a.usable && a.addr == from && a.link == best[0].link })
 		return from, ok
 	}
 	return netip.Addr{}, false
 }
 
-// hostAddr is an address of the host.
 type hostAddr struct {
 	addr netip.Addr
 	link int
-	// usable says that other hosts can reach it and that it is there to stay.
+	// usable is set for a stable address that other hosts can reach.
 	usable bool
 }
 
-// defaultRoute is a way to everywhere.
 type defaultRoute struct {
 	link   int
 	v6     bool
 	metric int
-	source netip.Addr // the address that the route asks for, if any
+	source netip.Addr // preferred source address, if any
 }
 
 // chooseAddress is the decision behind DefaultAddress.
@@ -84,14 +80,14 @@ func chooseAddress(routes []defaultRoute, addrs []hostAddr) (netip.Addr, error) 
 		if src := best[0].source; src.IsValid() && len(best) == 1 {
 			return src, nil
 		}
-		return only(addrs, func(a hostAddr) bool {
+		return singleAddress(addrs, func(a hostAddr) bool {
 			return a.addr.Is6() == v6 && slices.ContainsFunc(best, func(r defaultRoute) bool { return r.link == a.link })
 		})
 	}
-	return only(addrs, func(hostAddr) bool { return true })
+	return singleAddress(addrs, func(hostAddr) bool { return true })
 }
 
-// bestRoutes gives the routes of one family with the lowest metric.
+// bestRoutes returns the routes of one family with the lowest metric.
 func bestRoutes(routes []defaultRoute, v6 bool) []defaultRoute {
 	var best []defaultRoute
 	for _, r := range routes {
@@ -106,8 +102,8 @@ func bestRoutes(routes []defaultRoute, v6 bool) []defaultRoute {
 	return best
 }
 
-// only gives the one usable address among the candidates.
-func only(addrs []hostAddr, candidate func(hostAddr) bool) (netip.Addr, error) {
+// singleAddress returns the only usable candidate, or an error.
+func singleAddress(addrs []hostAddr, candidate func(hostAddr) bool) (netip.Addr, error) {
 	var found []netip.Addr
 	var texts []string
 	for _, a := range addrs {
@@ -130,7 +126,7 @@ func addresses() ([]hostAddr, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list addresses: %w", err)
 	}
-	const passing = unix.IFA_F_TENTATIVE | unix.IFA_F_DADFAILED | unix.IFA_F_DEPRECATED
+	const transient = unix.IFA_F_TENTATIVE | unix.IFA_F_DADFAILED | unix.IFA_F_DEPRECATED
 	var out []hostAddr
 	for _, a := range list {
 		addr, ok := netip.AddrFromSlice(a.IP)
@@ -138,9 +134,9 @@ func addresses() ([]hostAddr, error) {
 			continue
 		}
 		addr = addr.Unmap()
-		flags := passing
+		flags := transient
 		if addr.Is6() {
-			flags |= unix.IFA_F_TEMPORARY // for IPv4 the same bit says "secondary"
+			flags |= unix.IFA_F_TEMPORARY // for IPv4 this bit means "secondary"
 		}
 		out = append(out, hostAddr{
 			addr: addr, link: a.LinkIndex,
@@ -182,9 +178,9 @@ func defaultRoutes() ([]defaultRoute, error) {
 	return out, nil
 }
 
-// SourceTo returns the address from which this host speaks to hostport. No packet is
-// sent: connecting a UDP socket only asks the routing table.
-func SourceTo(hostport string) (netip.Addr, error) {
+// SourceAddress returns the local address used to reach hostport. No packet is sent: connecting a UDP socket only consults the
+// routing table.
+func SourceAddress(hostport string) (netip.Addr, error) {
 	c, err := net.Dial("udp", hostport)
 	if err != nil {
 		return netip.Addr{}, fmt.Errorf("find route to %s: %w", hostport, err)

@@ -1,6 +1,4 @@
-// Package host knows the machine: what is installed on it, what it has, and
-// who uses its ports.
+// Package host inspects the machine's software, resources and ports, and installs packages.
 //
-// Everything but what installs and removes only looks. That leaves the machine's own
-// settings as they were: what it adds are files of pgha's own.
+// Only the functions that install or remove change the host. They leave its existing settings intact and add only pgha's own files.
 package host

@@ -23,19 +23,17 @@ import (
 // IsRoot reports whether the process runs as root.
 func IsRoot() bool { return os.Geteuid() == 0 }
 
-// CPUs gives the number of processors that this process may use.
+// CPUs returns the number of CPUs that this process may use.
 func CPUs() int { return runtime.NumCPU() }
 
-// Memory gives the bytes of memory that the host's processes share: the
-// machine's, or the container's limit where that is less. It is 0 where the
-// kernel does not say.
+// Memory returns the machine's memory in bytes, or the container's limit if lower. It returns 0 if unknown.
 func Memory() uint64 {
 	var info unix.Sysinfo_t
 	if err := unix.Sysinfo(&info); err != nil {
 		return 0
 	}
 	total := uint64(info.Totalram) * uint64(info.Unit) //nolint:unconvert // some machines have 32 bits here
-	// The root of a machine's hierarchy has no such file; a container's has.
+	// The root cgroup has this file only in a container.
 	limit, err := os.ReadFile("/sys/fs/cgroup/memory.max")
 	if err != nil {
 		return total
@@ -47,9 +45,8 @@ func Memory() uint64 {
 	return min(total, n)
 }
 
-// DiskFree gives the bytes that ordinary users may still write and the size of
-// the file system that holds path. Where path does not exist yet, its nearest
-// existing parent counts.
+// DiskFree returns the bytes available to unprivileged users and the size of the file system that holds path, or its nearest
+// existing parent.
 func DiskFree(path string) (free, total uint64, err error) {
 	var st unix.Statfs_t
 	for {
@@ -67,8 +64,7 @@ func DiskFree(path string) (free, total uint64, err error) {
 	return st.Bavail * block, st.Blocks * block, nil
 }
 
-// DirEmpty reports whether the directory at path is empty or does not exist.
-// It is an error if path is something else than a directory.
+// DirEmpty reports whether the directory at path is empty or missing. It fails if path is not a directory.
 func DirEmpty(path string) (bool, error) {
 	d, err := os.Open(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -88,28 +84,26 @@ func DirEmpty(path string) (bool, error) {
 	return false, nil
 }
 
-// LookupUser gives the ids of a user and of all groups that the user is in, the
-// primary one included. A process that drops to the user needs all of them:
-// PostgreSQL reads keys as a member of ssl-cert.
+// LookupUser returns a user's UID, GID and all group IDs, including the primary group. A process that drops to the user needs all
+// of them: PostgreSQL reads keys as a member of ssl-cert.
 func LookupUser(name string) (uid, gid uint32, groups []uint32, err error) {
-	ids, err := askUser(name)
+	ids, err := lookupNSS(name)
 	if err != nil {
-		return LocalUser(name)
+		return LookupLocalUser(name)
 	}
-	return numbersOf(name, ids)
+	return parseIDs(name, ids)
 }
 
-// LocalUser is LookupUser for who is in /etc with all groups, as users that packages make for
-// their programs alone. It asks nobody.
-func LocalUser(name string) (uid, gid uint32, groups []uint32, err error) {
-	ids, err := readUser(name)
+// LookupLocalUser is like LookupUser but reads only /etc, which suffices for service users created by packages.
+func LookupLocalUser(name string) (uid, gid uint32, groups []uint32, err error) {
+	ids, err := lookupFiles(name)
 	if err != nil {
 		return 0, 0, nil, err
 	}
-	return numbersOf(name, ids)
+	return parseIDs(name, ids)
 }
 
-func numbersOf(name string, ids []string) (uid, gid uint32, groups []uint32, err error) {
+func parseIDs(name string, ids []string) (uid, gid uint32, groups []uint32, err error) {
 	numbers := make([]uint32, 0, len(ids))
 	for _, id := range ids {
 		n, err := strconv.ParseUint(id, 10, 32)
@@ -119,18 +113,16 @@ func numbersOf(name string, ids []string) (uid, gid uint32, groups []uint32, err
 		numbers = append(numbers, uint32(n))
 	}
 	groups = numbers[2:]
-	slices.Sort(groups) // a child is replaced when they change
+	slices.Sort(groups) // a changed list would restart the child process
 	return numbers[0], numbers[1], slices.Compact(groups), nil
 }
 
-// userTimeout bounds the question to a directory service that does not answer: clients may
-// wait for a daemon that is started anew.
-const userTimeout = time.Second
+// nssTimeout bounds a lookup in an unresponsive directory service: clients may be waiting for a restarting daemon.
+const nssTimeout = time.Second
 
-// askUser asks all that the host knows users and groups from, as LDAP: its uid, its gid
-// and its groups. Go's own look-up reads /etc alone.
-func askUser(name string) ([]string, error) {
-	ctx, cancel := context.WithTimeout(context.Background(), userTimeout)
+// lookupNSS returns the UID, GID and groups from all configured sources, such as LDAP. Go's own lookup reads only /etc.
+func lookupNSS(name string) ([]string, error) {
+	ctx, cancel := context.WithTimeout(context.Background(), nssTimeout)
 	defer cancel()
 	entry, err := exec.CommandContext(ctx, "getent", "passwd", name).Output()
 	if err != nil {
@@ -147,8 +139,8 @@ func askUser(name string) ([]string, error) {
 	return append(f[2:4:4], strings.Fields(string(groups))...), nil
 }
 
-// readUser reads in /etc what askUser asks for.
-func readUser(name string) ([]string, error) {
+// lookupFiles is like lookupNSS but reads only /etc.
+func lookupFiles(name string) ([]string, error) {
 	u, err := user.Lookup(name)
 	if err != nil {
 		var unknown user.UnknownUserError
@@ -164,8 +156,7 @@ func readUser(name string) ([]string, error) {
 	return append([]string{u.Uid, u.Gid}, ids...), nil
 }
 
-// OSRelease gives the distribution's id ("debian"), version ("12") and name for
-// people.
+// OSRelease returns the distribution's ID ("debian"), version ("12") and display name.
 func OSRelease() (id, versionID, pretty string, err error) {
 	f, err := os.Open("/etc/os-release")
 	if errors.Is(err, fs.ErrNotExist) {

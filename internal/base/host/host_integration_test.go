@@ -21,8 +21,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// enterNewNS moves the test into a fresh network namespace. The test's thread
-// is never given back and ends with it.
+// enterNewNS moves the test into a new network namespace. The thread stays locked and exits with the test.
 func enterNewNS(t *testing.T) {
 	t.Helper()
 	runtime.LockOSThread()
@@ -44,7 +43,7 @@ func TestPortOwner(t *testing.T) {
 			t.Fatal(err)
 		}
 		port := uint16(l.Addr().(*net.TCPAddr).Port)
-		// A connection from and to the port is not what takes it.
+		// An established connection does not count as owning the port.
 		c, err := net.Dial("tcp", l.Addr().String())
 		if err != nil {
 			t.Fatal(err)
@@ -63,7 +62,7 @@ func TestPortOwner(t *testing.T) {
 	}
 }
 
-func TestPortOwnerSeesItsOwnNamespaceAlone(t *testing.T) {
+func TestPortOwnerIgnoresOtherNamespaces(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -201,8 +200,8 @@ func TestLookupUser(t *testing.T) {
 	}
 }
 
-// TestLookupUserOfDirectory: groups may come from a directory service, which may be away.
-func TestLookupUserOfDirectory(t *testing.T) {
+// Groups may come from a directory service, which may be unreachable.
+func TestLookupUserThroughNSS(t *testing.T) {
 	dir := t.TempDir()
 	for name, text := range map[string]string{
 		"getent": "echo 'postgres:x:70001:70002:PostgreSQL:/var/lib/postgresql:/bin/bash'",
@@ -255,7 +254,7 @@ func TestPostgresBinDirs(t *testing.T) {
 	usr := t.TempDir()
 	for _, path := range []string{
 		"lib/postgresql/9.6/bin/postgres", "lib/postgresql/9/bin/postgres", "lib/postgresql/15/bin/postgres", "pgsql-17/bin/postgres",
-		"lib/postgresql/18/bin/psql", // a client alone
+		"lib/postgresql/18/bin/psql", // client only
 	} {
 		path = filepath.Join(usr, path)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {

@@ -12,9 +12,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestPortOwnerThatCannotBeSeen(t *testing.T) {
-	// A socket that was handed to nobody's file table: its only descriptor is in
-	// flight inside another socket.
+func TestPortOwnerInvisible(t *testing.T) {
+	// The socket is in no process's file table: its only descriptor is in flight in another socket.
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
 		t.Fatal(err)

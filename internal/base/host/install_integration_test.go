@@ -20,12 +20,12 @@ func TestMissingPackages(t *testing.T) {
 	}
 }
 
-func TestSpeaksEtcd(t *testing.T) {
+func TestHasEtcdClient(t *testing.T) {
 	patroni, err := exec.LookPath("patroni")
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !speaksEtcd(patroni) {
+	if !hasEtcdClient(patroni) {
 		t.Error("the installed Patroni does not")
 	}
 	dir := t.TempDir()
@@ -42,13 +42,13 @@ func TestSpeaksEtcd(t *testing.T) {
 		if err := os.WriteFile(path, []byte(tc.content), 0o755); err != nil {
 			t.Fatal(err)
 		}
-		if got := speaksEtcd(path); got != tc.want {
+		if got := hasEtcdClient(path); got != tc.want {
 			t.Errorf("%s: %v", name, got)
 		}
 	}
 }
 
-// TestDropIn asks the tool that Debian's postgresql packages ask.
+// TestDropIn reads the file with the tool that Debian's postgresql packages use.
 func TestDropIn(t *testing.T) {
 	dir := t.TempDir()
 	conf := filepath.Join(dir, "createcluster.conf")

@@ -17,7 +17,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestLacksZones(t *testing.T) {
+func TestNeedsLegacyZones(t *testing.T) {
 	with, without := t.TempDir(), t.TempDir()
 	if err := os.MkdirAll(filepath.Join(with, "US/Pacific"), 0o755); err != nil {
 		t.Fatal(err)
@@ -27,16 +27,16 @@ func TestLacksZones(t *testing.T) {
 		want             bool
 	}{
 		{without, "debian", "13", true}, {with, "debian", "13", false},
-		{without, "debian", "12", false}, {without, "other", "13", false}, // whose apt has no such package
+		{without, "debian", "12", false}, {without, "other", "13", false}, // these have no such package
 	} {
-		if got := lacksZones(c.dir, c.id, c.version); got != c.want {
+		if got := needsLegacyZones(c.dir, c.id, c.version); got != c.want {
 			t.Errorf("%+v: %t", c, got)
 		}
 	}
 }
 
-// policy runs the script as Debian's tools do and gives its exit status.
-func policy(t *testing.T, path string, args ...string) int {
+// runPolicy runs the script like Debian's tools and returns its exit status.
+func runPolicy(t *testing.T, path string, args ...string) int {
 	t.Helper()
 	err := exec.Command(path, args...).Run()
 	var exit *exec.ExitError
@@ -61,15 +61,15 @@ func TestPolicyGuard(t *testing.T) {
 	check := func(when string, ours, others int) {
 		t.Helper()
 		for _, args := range [][]string{{"postgresql", "start", "15"}, {"--quiet", "haproxy", "restart", ""}, {"patroni@a.service", "start"}, {"etcd.service", "start"}} {
-			if got := policy(t, path, args...); got != ours {
+			if got := runPolicy(t, path, args...); got != ours {
 				t.Errorf("%s: %v gives %d, want %d", when, args, got, ours)
 			}
 		}
-		if got := policy(t, path, "ssh.service", "start"); got != others {
+		if got := runPolicy(t, path, "ssh.service", "start"); got != others {
 			t.Errorf("%s: ssh gives %d, want %d", when, got, others)
 		}
 	}
-	gone := func(when, path string) {
+	checkAbsent := func(when, path string) {
 		t.Helper()
 		if _, err := os.Lstat(path); err == nil {
 			t.Errorf("%s: %s is there", when, path)
@@ -79,34 +79,34 @@ func TestPolicyGuard(t *testing.T) {
 	must(g.install())
 	check("without one of the host's", 101, 0)
 	must(g.restore())
-	gone("restored to nothing", path)
+	checkAbsent("restored to nothing", path)
 
-	own := []byte("#!/bin/sh\n# the host's own\nexit 104\n")
-	must(os.WriteFile(path, own, 0o755))
+	original := []byte("#!/bin/sh\n# the host's own\nexit 104\n")
+	must(os.WriteFile(path, original, 0o755))
 	must(g.install())
 	check("with one of the host's", 101, 104)
-	must(g.install()) // a pgha that was killed, and its successor
+	must(g.install()) // as if pgha was killed and restarted
 	check("installed twice", 101, 104)
 
-	// Killed for good: as if the process that is named in the script had ended.
+	// Simulate a killed pgha by naming an exited process in the script.
 	script, err := os.ReadFile(path)
 	must(err)
-	ended := exec.Command("true")
-	must(ended.Run())
-	stale := strings.ReplaceAll(string(script), fmt.Sprintf("/proc/%d ", os.Getpid()), fmt.Sprintf("/proc/%d ", ended.Process.Pid))
+	exited := exec.Command("true")
+	must(exited.Run())
+	stale := strings.ReplaceAll(string(script), fmt.Sprintf("/proc/%d ", os.Getpid()), fmt.Sprintf("/proc/%d ", exited.Process.Pid))
 	must(os.WriteFile(path, []byte(stale), 0o755))
 	check("after the end of pgha", 104, 104)
 
 	must(g.restore())
 	restored, err := os.ReadFile(path)
 	must(err)
-	if d := cmp.Diff(string(own), string(restored)); d != "" {
+	if d := cmp.Diff(string(original), string(restored)); d != "" {
 		t.Errorf("restored (-own +restored):\n%s", d)
 	}
-	gone("restored", g.saved())
+	checkAbsent("restored", g.backupPath())
 }
 
-// TestInstall puts a stand-in before apt-get that writes down how it was called.
+// TestInstall uses a fake apt-get that records its calls.
 func TestInstall(t *testing.T) {
 	dir := t.TempDir()
 	apt := `#!/bin/sh
@@ -130,7 +130,7 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 	if err := os.WriteFile(filepath.Join(dir, "dpkg-query"), []byte("#!/bin/sh\necho 'ii  bash'\necho 'iHR perl-base:amd64'\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	// An operator has put a package on hold, which apt forgets when it changes it.
+	// A package is on hold, and apt clears the hold when it changes the package.
 	if err := os.WriteFile(filepath.Join(dir, "apt-mark"), []byte("#!/bin/sh\n[ $1 = showhold ] && echo haproxy || echo mark $@ >>$TEST_DIR/calls\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -171,7 +171,7 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 		t.Errorf("the output was shown %d times of 2", n)
 	}
 
-	// A failed update alone is no failure.
+	// A failed update is not an error by itself.
 	t.Setenv("TEST_FAIL", "update")
 	if err := i.install(context.Background(), pkgs, io.Discard); err != nil {
 		t.Errorf("update failed: %v", err)
@@ -180,14 +180,14 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 	if err := i.install(context.Background(), pkgs, io.Discard); err != nil {
 		t.Errorf("an installation that was interrupted: %v", err)
 	}
-	// And now in the middle of a package.
+	// Interrupted while unpacking a package.
 	if err := errors.Join(os.WriteFile(filepath.Join(dir, "torn"), nil, 0o644), os.Remove(filepath.Join(dir, "configured"))); err != nil {
 		t.Fatal(err)
 	}
 	if err := i.install(context.Background(), pkgs, io.Discard); err != nil || !strings.Contains(read("calls"), "--reinstall -- perl-base:amd64\n") {
 		t.Errorf("a package that is torn: %v, %s", err, read("calls"))
 	}
-	// One that a node can do without keeps nothing from being installed, and is no failure alone.
+	// A failing optional package neither blocks the others nor causes an error.
 	t.Setenv("TEST_FAIL", "tzdata-legacy")
 	optional := Package{Name: "tzdata-legacy", Optional: true}
 	if err := i.install(context.Background(), append(pkgs, optional), io.Discard); err != nil || !strings.HasSuffix(read("calls"), "-- postgresql haproxy\npolicy 101\nmark hold -- haproxy\n") {
@@ -230,13 +230,13 @@ case "$*" in *"$TEST_FAIL"*) echo "E: cannot $TEST_FAIL" >&2; exit 100;; esac
 	}
 }
 
-func TestInstallEnds(t *testing.T) {
+func TestInstallCancellation(t *testing.T) {
 	dir := t.TempDir()
 	started := filepath.Join(dir, "started")
 	if err := os.Mkdir(started, 0o755); err != nil {
 		t.Fatal(err)
 	}
-	// It ends in good order when it is asked to, and not before.
+	// The fake runs until SIGTERM and then exits cleanly.
 	apt := "#!/bin/sh\ntrap 'echo in good order; exit 3' TERM\nrmdir $TEST_STARTED\nwhile :; do sleep 0.05; done\n"
 	if err := os.WriteFile(filepath.Join(dir, "apt-get"), []byte(apt), 0o755); err != nil {
 		t.Fatal(err)

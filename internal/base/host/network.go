@@ -9,8 +9,7 @@ import (
 	"strings"
 )
 
-// NetworkOf returns the network that an address of this host is in, as its
-// interface has it: 10.0.1.0/24 for 10.0.1.5/24.
+// NetworkOf returns the subnet of a local address, such as 10.0.1.0/24 for 10.0.1.5/24.
 func NetworkOf(a netip.Addr) (netip.Prefix, error) {
 	addrs, err := net.InterfaceAddrs()
 	if err != nil {
@@ -25,17 +24,15 @@ func NetworkOf(a netip.Addr) (netip.Prefix, error) {
 	return netip.Prefix{}, fmt.Errorf("address %s is not on this host", a)
 }
 
-// HasIPv6 says whether the kernel speaks IPv6, so that a program can listen on it.
+// HasIPv6 reports whether the kernel supports IPv6.
 func HasIPv6() bool {
 	_, err := os.Stat("/proc/net/if_inet6")
 	return err == nil
 }
 
-// Unanswered changes whenever this host has to send something again over TCP because
-// nobody answered, or asks whether a peer takes data again. While it stays as it is, no
-// session waits for a peer that is gone. What the kernel sends twice because an answer is
-// only a little late says nothing, and comes time and again.
-func Unanswered() (uint64, error) {
+// TCPStallCount returns a counter that changes with every TCP retransmission or window probe. While it is constant, no session is
+// waiting for a dead peer. Tail loss probes are excluded: they are frequent and only indicate a slightly late ACK.
+func TCPStallCount() (uint64, error) {
 	const minus = ^uint64(0)
 	var n uint64
 	for table, columns := range map[string]map[string]uint64{
@@ -46,7 +43,7 @@ func Unanswered() (uint64, error) {
 			return 0, fmt.Errorf("read the kernel's counters of TCP: %w", err)
 		}
 		for column, sign := range columns {
-			v, err := counter(string(data), column)
+			v, err := parseCounter(string(data), column)
 			if err != nil {
 				return 0, fmt.Errorf("read the kernel's counters of TCP: %w", err)
 			}
@@ -56,9 +53,8 @@ func Unanswered() (uint64, error) {
 	return n, nil
 }
 
-// counter finds one in a table of the kernel's, in which a line of names stands above one
-// of values.
-func counter(table, name string) (uint64, error) {
+// parseCounter reads a counter from a kernel table with alternating lines of names and values.
+func parseCounter(table, name string) (uint64, error) {
 	lines := strings.Split(table, "\n")
 	for i := 0; i+1 < len(lines); i += 2 {
 		values := strings.Fields(lines[i+1])

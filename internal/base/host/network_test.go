@@ -15,17 +15,17 @@ func TestNetworkOf(t *testing.T) {
 	}
 }
 
-func TestUnanswered(t *testing.T) {
-	if _, err := Unanswered(); err != nil {
-		t.Fatal(err) // the kernel has all of them
+func TestTCPStallCount(t *testing.T) {
+	if _, err := TCPStallCount(); err != nil {
+		t.Fatal(err) // the kernel has all the counters
 	}
 	const table = "Tcp: InSegs RetransSegs\nTcp: 7 12\nUdp: InDatagrams\nUdp: 3\n"
 	for name, want := range map[string]uint64{"RetransSegs": 12, "InDatagrams": 3} {
-		if got, err := counter(table, name); got != want || err != nil {
+		if got, err := parseCounter(table, name); got != want || err != nil {
 			t.Errorf("%s: %d, %v; want %d", name, got, err, want)
 		}
 	}
-	if _, err := counter(table, "Retrans"); err == nil {
+	if _, err := parseCounter(table, "Retrans"); err == nil {
 		t.Error("no error for a counter that is not there")
 	}
 }

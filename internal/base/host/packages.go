@@ -16,73 +16,70 @@ import (
 	"time"
 )
 
-// The roles of a node, as MissingPackages knows them.
+// Node roles for MissingPackages.
 const (
 	RoleData    = "data"
 	RoleWitness = "witness"
 )
 
-// Package is a package of the distribution that a node needs.
+// Package is a distribution package that a node needs.
 type Package struct {
 	// Name is the package's name.
 	Name string
-	// Why says in a few words what it is for.
-	Why string
-	// Optional says that a node works without it.
+	// Purpose briefly describes why it is needed.
+	Purpose string
+	// Optional is set if a node works without it.
 	Optional bool
 	// MaxMajor is the newest major version that the metapackage postgresql may install; 0 means any.
 	MaxMajor int
 }
 
-// MissingPackages gives the packages that a node of the role needs and the host
-// lacks. Programs count however they were installed: what matters is that they
-// are there. A witness needs none.
+// MissingPackages returns the packages that a node with this role needs and the host lacks. Binaries count however they were
+// installed. A witness needs none.
 func MissingPackages(role string) []Package {
 	if role == RoleWitness {
 		return nil
 	}
 	var missing []Package
 	if pgs, err := PostgresBinDirs(); err != nil || len(pgs) == 0 {
-		missing = append(missing, Package{Name: "postgresql", Why: "the database server"})
+		missing = append(missing, Package{Name: "postgresql", Purpose: "the database server"})
 	}
-	if patroni, err := lookBinary("patroni"); err != nil {
+	if patroni, err := findBinary("patroni"); err != nil {
 		missing = append(missing,
-			Package{Name: "patroni", Why: "runs PostgreSQL and follows the cluster's leader"},
-			Package{Name: "python3-etcd", Why: "Patroni's way to etcd"}, Package{Name: "python3-idna", Why: "verifies etcd's certificate"})
-	} else if !speaksEtcd(patroni) {
-		missing = append(missing, Package{Name: "python3-etcd", Why: "Patroni's way to etcd"}, Package{Name: "python3-idna", Why: "verifies etcd's certificate"})
+			Package{Name: "patroni", Purpose: "runs PostgreSQL and follows the cluster's leader"},
+			Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"}, Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
+	} else if !hasEtcdClient(patroni) {
+		missing = append(missing, Package{Name: "python3-etcd", Purpose: "Patroni's way to etcd"}, Package{Name: "python3-idna", Purpose: "verifies etcd's certificate"})
 	}
-	if _, err := lookBinary("haproxy"); err != nil {
-		missing = append(missing, Package{Name: "haproxy", Why: "leads connections to the primary"})
+	if _, err := findBinary("haproxy"); err != nil {
+		missing = append(missing, Package{Name: "haproxy", Purpose: "leads connections to the primary"})
 	}
-	if LacksZones() {
-		missing = append(missing, Package{Name: ZonesPackage, Why: "old names of time zones", Optional: true})
+	if NeedsLegacyZones() {
+		missing = append(missing, Package{Name: LegacyZonesPackage, Purpose: "old names of time zones", Optional: true})
 	}
 	return missing
 }
 
-// ZonesPackage has the old names of time zones, as US/Pacific, which Debian 13 has taken out of
-// tzdata. Without them PostgreSQL refuses settings and clients that use one.
-const ZonesPackage = "tzdata-legacy"
+// LegacyZonesPackage has the legacy time zone names, such as US/Pacific, that Debian 13 removed from tzdata. Without it
+// PostgreSQL rejects settings and clients that use them.
+const LegacyZonesPackage = "tzdata-legacy"
 
-// LacksZones says whether ZonesPackage is missing here.
-func LacksZones() bool {
+// NeedsLegacyZones reports whether the host lacks LegacyZonesPackage.
+func NeedsLegacyZones() bool {
 	id, version, _, err := OSRelease()
-	return err == nil && lacksZones("/usr/share/zoneinfo", id, version)
+	return err == nil && needsLegacyZones("/usr/share/zoneinfo", id, version)
 }
 
-func lacksZones(dir, id, version string) bool {
-	release, _ := strconv.Atoi(version) // 0: a release to come
+func needsLegacyZones(dir, id, version string) bool {
+	release, _ := strconv.Atoi(version) // 0 for an unreleased version
 	_, err := os.Stat(filepath.Join(dir, "US/Pacific"))
 	return id == "debian" && release >= 13 && errors.Is(err, fs.ErrNotExist)
 }
 
-// speaksEtcd reports whether the interpreter that runs Patroni finds what
-// Patroni's etcd v3 client imports, idna included: without it urllib3's OpenSSL
-// fails on a certificate with a DNS name, and Patroni says that it has no
-// configuration store. Debian's package of Patroni is content with
-// the client of any of five stores.
-func speaksEtcd(patroni string) bool {
+// hasEtcdClient reports whether Patroni's interpreter can import the etcd v3 client and idna. Debian's Patroni package accepts
+// the client of any of five stores. Without idna, urllib3's OpenSSL fails on a certificate with a DNS name, and Patroni reports
+// that it has no configuration store.
+func hasEtcdClient(patroni string) bool {
 	f, err := os.Open(patroni)
 	if err != nil {
 		return false
@@ -95,7 +92,7 @@ func speaksEtcd(patroni string) bool {
 	shebang, ok := strings.CutPrefix(strings.TrimSpace(line), "#!")
 	interpreter := strings.Fields(shebang)
 	if !ok || len(interpreter) == 0 {
-		return true // no script: a build that carries its libraries with it
+		return true // not a script: a self-contained build
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -103,9 +100,8 @@ func speaksEtcd(patroni string) bool {
 	return cmd.Run() == nil
 }
 
-// lookBinary finds a program in PATH or, as the PATH of an ordinary user and of
-// su lacks them, in the system's directories.
-func lookBinary(name string) (string, error) {
+// findBinary searches PATH and then the system directories, which PATH lacks for ordinary users and under su.
+func findBinary(name string) (string, error) {
 	path, err := exec.LookPath(name)
 	if err == nil {
 		return path, nil
@@ -126,8 +122,7 @@ type PG struct {
 	BinDir string
 }
 
-// PostgresBinDirs gives the PostgreSQL servers that the distribution or PGDG
-// has installed, the newest first. It is empty where there are none.
+// PostgresBinDirs returns the PostgreSQL servers installed from the distribution or PGDG, if any, newest first.
 func PostgresBinDirs() ([]PG, error) { return postgresBinDirs("/usr") }
 
 func postgresBinDirs(usr string) ([]PG, error) {
@@ -140,7 +135,7 @@ func postgresBinDirs(usr string) ([]PG, error) {
 		for _, path := range paths {
 			bin := filepath.Dir(path)
 			version := strings.TrimPrefix(filepath.Base(filepath.Dir(bin)), "pgsql-")
-			if major, err := strconv.Atoi(version); err == nil { // else 9.6 or a stranger
+			if major, err := strconv.Atoi(version); err == nil { // skip 9.6 and unrelated directories
 				found = append(found, PG{Major: major, BinDir: bin})
 			}
 		}

@@ -13,20 +13,18 @@ import (
 // policyPath is where Debian's packages look for the script.
 const policyPath = "/usr/sbin/policy-rc.d"
 
-// policyGuard puts a policy-rc.d of ours in the place of the host's own, if it
-// has one. Debian's packages ask it before they start a service.
+// policyGuard temporarily installs pgha's policy-rc.d, which Debian packages consult before starting a service.
 type policyGuard struct {
 	path string
 }
 
-// saved is where the host's own script waits.
-func (g policyGuard) saved() string { return g.path + ".pgha-saved" }
+// backupPath is where the host's own script is kept meanwhile.
+func (g policyGuard) backupPath() string { return g.path + ".pgha-saved" }
 
 const policyMark = "# Written by pgha"
 
-// script refuses our services alone, asks the host's own script about all
-// others, and refuses nothing once this process is gone: a pgha that was killed
-// leaves no trap behind.
+// script denies only pgha's services and delegates the rest to the host's script. It denies nothing once this process has exited,
+// so it is harmless if pgha is killed.
 func (g policyGuard) script() []byte {
 	return fmt.Appendf(nil, `#!/bin/sh
 %s while it installs packages: their services are pgha's to start.
@@ -41,7 +39,7 @@ if [ -x %[3]s ]; then
 	exec %[3]s "$@"
 fi
 exit 0
-`, policyMark, os.Getpid(), g.saved())
+`, policyMark, os.Getpid(), g.backupPath())
 }
 
 func (g policyGuard) install() error {
@@ -50,8 +48,8 @@ func (g policyGuard) install() error {
 	case errors.Is(err, fs.ErrNotExist):
 	case err != nil:
 		return fmt.Errorf("read %s: %w", g.path, err)
-	case !bytes.Contains(current, []byte(policyMark)): // else a leftover of ours
-		if err := os.Rename(g.path, g.saved()); err != nil {
+	case !bytes.Contains(current, []byte(policyMark)): // not left over from pgha
+		if err := os.Rename(g.path, g.backupPath()); err != nil {
 			return fmt.Errorf("save %s: %w", g.path, err)
 		}
 	}
@@ -62,7 +60,7 @@ func (g policyGuard) install() error {
 }
 
 func (g policyGuard) restore() error {
-	err := os.Rename(g.saved(), g.path)
+	err := os.Rename(g.backupPath(), g.path)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = os.Remove(g.path)
 	}

@@ -16,61 +16,60 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// debian is a release of Debian. Each has one major version of PostgreSQL.
-type debian struct {
+// debianRelease is a Debian release and the PostgreSQL major version that it ships.
+type debianRelease struct {
 	version  int
 	name     string
 	postgres int
 }
 
-var debians = []debian{{12, "bookworm", 15}, {13, "trixie", 17}}
+var debianReleases = []debianRelease{{12, "bookworm", 15}, {13, "trixie", 17}}
 
-// formerOf is the release that a major version of PostgreSQL is of, if the host's, as
-// /etc/os-release names it, is a later one.
-func formerOf(major int, id, version string) (d debian, former bool) {
-	own, err := strconv.Atoi(version)
-	i := slices.IndexFunc(debians, func(d debian) bool { return d.postgres == major })
-	if id != "debian" || err != nil || i < 0 || own <= debians[i].version {
-		return debian{}, false
+// olderReleaseFor returns the release that ships a PostgreSQL major version, if it is older than the host's. id and version come
+// from /etc/os-release.
+func olderReleaseFor(major int, id, version string) (d debianRelease, older bool) {
+	current, err := strconv.Atoi(version)
+	i := slices.IndexFunc(debianReleases, func(d debianRelease) bool { return d.postgres == major })
+	if id != "debian" || err != nil || i < 0 || current <= debianReleases[i].version {
+		return debianRelease{}, false
 	}
-	return debians[i], true
+	return debianReleases[i], true
 }
 
-// FormerRelease names the release of Debian whose PostgreSQL has this major version, if apt
-// on this host, which runs a later one, has no updates for it; else it is "".
-func FormerRelease(ctx context.Context, major int) string {
+// MissingReleaseSource names the older Debian release that ships this PostgreSQL major version if apt has no source for its
+// updates. Otherwise it returns "".
+func MissingReleaseSource(ctx context.Context, major int) string {
 	id, version, _, err := OSRelease()
 	if err != nil {
 		return ""
 	}
-	d, former := formerOf(major, id, version)
-	if !former || !lacksSource(ctx, major) {
+	d, older := olderReleaseFor(major, id, version)
+	if !older || !lacksSource(ctx, major) {
 		return ""
 	}
 	return fmt.Sprintf("Debian %d", d.version)
 }
 
-// lacksSource says whether apt could get everything but this major version.
+// lacksSource reports whether apt has working sources but none for this major version.
 func lacksSource(ctx context.Context, major int) bool {
 	server := fmt.Sprintf("postgresql-%d", major)
 	known, err := Candidates(ctx, server, "postgresql-common")
-	return err == nil && known["postgresql-common"].Repository && !known[server].Repository
+	return err == nil && known["postgresql-common"].InRepository && !known[server].InRepository
 }
 
-// sourceFiles are where apt is told of a former release for the sake of a major version.
+// sourceFiles returns the paths of the apt files that add an older release for a major version.
 func sourceFiles(apt string, major int) (sources, pins string) {
 	name := fmt.Sprintf("pgha-postgresql-%d", major)
 	return filepath.Join(apt, "sources.list.d", name+".sources"), filepath.Join(apt, "preferences.d", name+".pref")
 }
 
-// RemoveSources has apt forget the former releases that it was told of. One that is not supported
-// any more would have each update fail.
+// RemoveSources deletes the apt sources added for older releases. An end-of-life release would make every update fail.
 func RemoveSources() error { return removeSources("/etc/apt", nil) }
 
-// removeSources leaves those of the PostgreSQLs to keep.
+// removeSources spares the sources of the versions in keep.
 func removeSources(apt string, keep []PG) error {
 	var errs []error
-	for _, d := range debians {
+	for _, d := range debianReleases {
 		if slices.ContainsFunc(keep, func(pg PG) bool { return pg.Major == d.postgres }) {
 			continue
 		}
@@ -84,21 +83,21 @@ func removeSources(apt string, keep []PG) error {
 	return errors.Join(errs...)
 }
 
-// addFormer has apt know the release of each major version of PostgreSQL among packages that
-// it cannot get, and says whether it did. Its lists must be new.
-func addFormer(ctx context.Context, names []string, out io.Writer) (added bool, err error) {
+// addOlderReleases adds apt sources for the unavailable PostgreSQL major versions in names, and reports whether it added any.
+// apt's lists must be current.
+func addOlderReleases(ctx context.Context, names []string, out io.Writer) (added bool, err error) {
 	id, version, _, err := OSRelease()
 	if err != nil {
-		return false, nil // apt says what it lacks
+		return false, nil // apt reports missing packages
 	}
 	for _, name := range names {
-		m := ofMajor.FindStringSubmatch(name)
+		m := packageMajorRE.FindStringSubmatch(name)
 		if m == nil {
 			continue
 		}
 		major, _ := strconv.Atoi(m[1])
-		d, former := formerOf(major, id, version)
-		if !former || !lacksSource(ctx, major) {
+		d, older := olderReleaseFor(major, id, version)
+		if !older || !lacksSource(ctx, major) {
 			continue
 		}
 		list, err := indexTargets(ctx)
@@ -107,7 +106,7 @@ func addFormer(ctx context.Context, names []string, out io.Writer) (added bool, 
 		}
 		sources, pins := sourceFiles("/etc/apt", major)
 		fmt.Fprintf(out, "PostgreSQL %d is of Debian %d: %s has apt find it there\n", major, d.version, sources)
-		for path, text := range map[string]string{sources: formerSources(list, d), pins: formerPins(d)} {
+		for path, text := range map[string]string{sources: renderSources(list, d), pins: renderPins(d)} {
 			if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 				return added, fmt.Errorf("tell apt of Debian %d: %w", d.version, err)
 			}
@@ -115,7 +114,7 @@ func addFormer(ctx context.Context, names []string, out io.Writer) (added bool, 
 				return added, fmt.Errorf("tell apt of Debian %d: %w", d.version, err)
 			}
 		}
-		if _, err := indexTargets(ctx); err != nil { // apt would do nothing at all any more
+		if _, err := indexTargets(ctx); err != nil { // invalid sources would break apt entirely
 			return added, errors.Join(fmt.Errorf("tell apt of Debian %d: %w", d.version, err), os.Remove(sources), os.Remove(pins))
 		}
 		added = true
@@ -123,8 +122,8 @@ func addFormer(ctx context.Context, names []string, out io.Writer) (added bool, 
 	return added, nil
 }
 
-// indexTargets lists apt's sources of Debian itself: a mirror, a release, a component and keys a line.
-// Other vendors use the same release and component names.
+// indexTargets lists apt's sources from Debian itself, one per line: mirror, release, component and keys. Other vendors use the
+// same release and component names.
 func indexTargets(ctx context.Context) (string, error) {
 	out, err := exec.CommandContext(ctx, "apt-get", "indextargets", "--format", "$(REPO_URI) $(RELEASE) $(COMPONENT) $(SIGNED_BY)",
 		"Identifier: Packages", "Origin: Debian").Output()
@@ -134,9 +133,8 @@ func indexTargets(ctx context.Context) (string, error) {
 	return string(out), nil
 }
 
-// formerSources are the host's own mirrors, with a former release in place of its own.
-// targets are apt's, a line each.
-func formerSources(targets string, d debian) string {
+// renderSources returns a sources file for release d on the host's own mirrors. targets is the output of indexTargets.
+func renderSources(targets string, d debianRelease) string {
 	const keys = "/usr/share/keyrings/debian-archive-keyring.gpg"
 	var out strings.Builder
 	fmt.Fprintf(&out, "# Written by pgha: PostgreSQL %d is of Debian %d, and gets its updates from there.\n", d.postgres, d.version)
@@ -156,26 +154,26 @@ func formerSources(targets string, d debian) string {
 		if len(f) < 3 || f[2] != "main" {
 			continue
 		}
-		for _, own := range debians {
-			if rest, is := strings.CutPrefix(f[1], own.name); is && (rest == "" || rest == "-updates" || rest == "-security") {
+		for _, current := range debianReleases {
+			if rest, ok := strings.CutPrefix(f[1], current.name); ok && (rest == "" || rest == "-updates" || rest == "-security") {
 				signed := strings.Join(f[3:], " ")
-				if strings.HasPrefix(signed, "$(") { // apt has nothing to put there
+				if strings.HasPrefix(signed, "$(") { // unexpanded, so not set
 					signed = ""
-				} else if signed != "" && !strings.HasPrefix(signed, "/") { // the keys themselves
+				} else if signed != "" && !strings.HasPrefix(signed, "/") { // inline keys
 					signed = keys
 				}
 				write(f[0], d.name+rest, signed)
 			}
 		}
 	}
-	if !seen[d.name] { // the host calls its release stable, or has another way to it
+	if !seen[d.name] { // the host uses "stable" or another kind of source
 		write("http://deb.debian.org/debian", d.name, keys)
 		write("http://deb.debian.org/debian-security", d.name+"-security", keys)
 	}
 	return out.String()
 }
 
-// formerPins let nothing come from a former release that the host's own has.
-func formerPins(d debian) string {
+// renderPins returns apt preferences that limit release d to packages that the host's release lacks.
+func renderPins(d debianRelease) string {
 	return fmt.Sprintf("# Written by pgha: from Debian %d comes only what no other source has.\nPackage: *\nPin: release n=%s*\nPin-Priority: 100\n", d.version, d.name)
 }

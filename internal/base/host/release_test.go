@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestFormerOf(t *testing.T) {
+func TestOlderReleaseFor(t *testing.T) {
 	for _, c := range []struct {
 		major       int
 		id, version string
@@ -16,20 +16,20 @@ func TestFormerOf(t *testing.T) {
 		{15, "debian", "13", "bookworm"}, {15, "debian", "12", ""}, {17, "debian", "13", ""}, {17, "debian", "12", ""}, {16, "debian", "13", ""},
 		{15, "ubuntu", "24", ""}, {15, "debian", "", ""}, {0, "debian", "13", ""},
 	} {
-		if d, former := formerOf(c.major, c.id, c.version); d.name != c.want || former != (c.want != "") {
+		if d, older := olderReleaseFor(c.major, c.id, c.version); d.name != c.want || older != (c.want != "") {
 			t.Errorf("PostgreSQL %d on %s %s is of %q, want %q", c.major, c.id, c.version, d.name, c.want)
 		}
 	}
 }
 
-// The former release comes from the host's own mirrors, in the same way.
-func TestFormerSources(t *testing.T) {
-	got := formerSources(`http://mirror.example/debian/ trixie main /usr/share/keyrings/debian-archive-keyring.gpg
+// The older release uses the host's own mirrors and keys.
+func TestRenderSources(t *testing.T) {
+	got := renderSources(`http://mirror.example/debian/ trixie main /usr/share/keyrings/debian-archive-keyring.gpg
 http://mirror.example/debian/ trixie-updates main $(SIGNED_BY)
 http://mirror.example/debian/ trixie contrib
 http://security.example/ trixie-security main
 http://other.example/ trixie-pgdg main
-`, debians[0])
+`, debianReleases[0])
 	const want = `
 Types: deb
 URIs: http://mirror.example/debian/
@@ -50,12 +50,12 @@ Components: main
 	if !strings.HasSuffix(got, want) || strings.Count(got, "Types:") != 3 {
 		t.Errorf("the sources are:\n%s", got)
 	}
-	if got := formerSources("http://mirror.example/debian/ stable main\n", debians[0]); !strings.Contains(got, "deb.debian.org/debian-security\nSuites: bookworm-security\n") {
+	if got := renderSources("http://mirror.example/debian/ stable main\n", debianReleases[0]); !strings.Contains(got, "deb.debian.org/debian-security\nSuites: bookworm-security\n") {
 		t.Errorf("on a host that calls its release stable:\n%s", got)
 	}
 }
 
-// Without their PostgreSQL they would have apt ask a release for ever that goes to the archive.
+// Leftover sources would make apt keep querying a release that is eventually archived.
 func TestRemoveSources(t *testing.T) {
 	apt := t.TempDir()
 	for _, major := range []int{15, 17} {

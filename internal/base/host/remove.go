@@ -8,8 +8,8 @@ import (
 	"strings"
 )
 
-// RemovePackages removes packages by name, with their configuration left in place, and copies
-// apt-get's output to out. With the last of a PostgreSQL goes what apt was told for its sake.
+// RemovePackages removes packages, keeps their configuration and copies apt-get's output to out. It also deletes the apt sources
+// added for PostgreSQL versions that are no longer installed.
 func RemovePackages(ctx context.Context, names []string, out io.Writer) error {
 	apt, err := exec.LookPath("apt-get")
 	if err != nil {
@@ -18,9 +18,9 @@ func RemovePackages(ctx context.Context, names []string, out io.Writer) error {
 	if err := runApt(ctx, apt, out, "remove", append([]string{"--yes", allowHeld, "--"}, names...)...); err != nil {
 		return err
 	}
-	left, err := PostgresBinDirs()
+	remaining, err := PostgresBinDirs()
 	if err != nil {
 		return err
 	}
-	return removeSources("/etc/apt", left)
+	return removeSources("/etc/apt", remaining)
 }

@@ -2,8 +2,7 @@ package host
 
 import "errors"
 
-// CheckRoot refuses to go on without root, which everything that changes the
-// host needs.
+// CheckRoot returns an error unless the process runs as root, which all host changes require.
 func CheckRoot() error {
 	if IsRoot() {
 		return nil

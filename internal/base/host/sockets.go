@@ -13,26 +13,26 @@ import (
 	"strings"
 )
 
-// The states of a socket that pgha asks for, as the kernel writes them.
+// Socket states, as the kernel numbers them.
 const (
 	SocketEstablished = 0x01
-	SocketListens     = 0x0A
+	SocketListening   = 0x0A
 )
 
-// Socket is one of TCP or UDP. Who waits for anybody has no Remote port.
+// Socket is a TCP or UDP socket. An unconnected socket has no Remote port.
 type Socket struct {
-	Local, Remote netip.AddrPort // IPv4 in its own form
+	Local, Remote netip.AddrPort // IPv4 addresses are unmapped
 	State         int
 	Inode         uint64
 }
 
 // Sockets returns the TCP sockets of this host, of both families.
-func Sockets() ([]Socket, error) { return socketsIn("tcp") }
+func Sockets() ([]Socket, error) { return readSockets("tcp") }
 
 // UDPSockets returns the UDP sockets of this host, of both families.
-func UDPSockets() ([]Socket, error) { return socketsIn("udp") }
+func UDPSockets() ([]Socket, error) { return readSockets("udp") }
 
-func socketsIn(table string) ([]Socket, error) {
+func readSockets(table string) ([]Socket, error) {
 	var out []Socket
 	// The calling thread's own view: a process's threads may be in different
 	// network namespaces.
@@ -49,7 +49,7 @@ func socketsIn(table string) ([]Socket, error) {
 	return out, nil
 }
 
-// ParseSockets reads a table of the kernel's; lines that are none are left out.
+// ParseSockets parses a /proc/net socket table and skips other lines.
 func ParseSockets(table []byte) []Socket {
 	var out []Socket
 	for line := range strings.Lines(string(table)) {
@@ -68,8 +68,8 @@ func ParseSockets(table []byte) []Socket {
 	return out
 }
 
-// parseSocketAddr reads "0100007F:0016": words of the address in the byte order of
-// the machine, which is little-endian wherever pgha runs, and the port.
+// parseSocketAddr parses an address and port such as "0100007F:0016". The address words are in host byte order, which is
+// little-endian on all supported platforms.
 func parseSocketAddr(s string) (netip.AddrPort, bool) {
 	host, port, ok := strings.Cut(s, ":")
 	b, err := hex.DecodeString(host)
@@ -84,9 +84,8 @@ func parseSocketAddr(s string) (netip.AddrPort, bool) {
 	return netip.AddrPortFrom(a.Unmap(), uint16(n)), ok
 }
 
-// SocketsOf are the inodes of a process's sockets; none where it has ended or is
-// not ours to look at.
-func SocketsOf(pid int) []uint64 {
+// SocketInodes returns the inodes of a process's sockets, or nil if it has exited or is inaccessible.
+func SocketInodes(pid int) []uint64 {
 	var out []uint64
 	dir := fmt.Sprintf("/proc/%d/fd", pid)
 	entries, err := os.ReadDir(dir)
@@ -106,7 +105,7 @@ func SocketsOf(pid int) []uint64 {
 	return out
 }
 
-// Processes are the ids of all processes, the lowest first.
+// Processes returns all PIDs in ascending order.
 func Processes() []int {
 	entries, err := os.ReadDir("/proc")
 	if err != nil {
@@ -122,28 +121,26 @@ func Processes() []int {
 	return out
 }
 
-// PortOwner tells which process listens on the TCP port, on whatever address.
-// found says that the port is taken; proc is "an unknown process" and pid 0
-// where the owner cannot be seen, because it lives in another container or this
-// process is not root. Of several processes that share the socket it is the one
-// with the lowest pid.
+// PortOwner returns the process that listens on a TCP port at any address, or the lowest PID if several do. found reports whether
+// the port is in use. If the owner is invisible, because it is in another container or the caller is not root, proc is "an
+// unknown process" and pid is 0.
 func PortOwner(port uint16) (proc string, pid int, found bool, err error) {
 	sockets, err := Sockets()
 	if err != nil {
 		return "", 0, false, err
 	}
-	sockets = slices.DeleteFunc(sockets, func(s Socket) bool { return s.State != SocketListens || s.Local.Port() != port })
+	sockets = slices.DeleteFunc(sockets, func(s Socket) bool { return s.State != SocketListening || s.Local.Port() != port })
 	if len(sockets) == 0 {
 		return "", 0, false, nil
 	}
 	for _, pid := range Processes() {
-		inodes := SocketsOf(pid)
+		inodes := SocketInodes(pid)
 		if !slices.ContainsFunc(sockets, func(s Socket) bool { return slices.Contains(inodes, s.Inode) }) {
 			continue
 		}
 		comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
 		if err != nil {
-			continue // it has just ended
+			continue // it has just exited
 		}
 		return strings.TrimSpace(string(comm)), pid, true, nil
 	}

@@ -41,11 +41,11 @@ func TestVendorRepository(t *testing.T) {
 		t.Fatalf("%v: %s", err, out)
 	}
 	targets, err := indexTargets(t.Context())
-	if got := formerSources(targets, debians[0]); err != nil || !strings.Contains(got, "/Debian/\nSuites: bookworm\n") {
+	if got := renderSources(targets, debianReleases[0]); err != nil || !strings.Contains(got, "/Debian/\nSuites: bookworm\n") {
 		t.Errorf("the sources lack Debian's mirror (%v):\n%s", err, got)
 	}
 	for limit, want := range map[int]string{0: "postgresql", 18: "postgresql-18", 19: "postgresql", 20: "postgresql"} {
-		if got := names(limitPostgres(t.Context(), []Package{{Name: "postgresql", MaxMajor: limit}})); got != want {
+		if got := joinNames(limitPostgres(t.Context(), []Package{{Name: "postgresql", MaxMajor: limit}})); got != want {
 			t.Errorf("limit %d: got %s, want %s", limit, got, want)
 		}
 	}

@@ -8,9 +8,8 @@ import (
 	"strings"
 )
 
-// SSHConnection tells of the SSH session that a command line runs in, as "client
-// port server port", or "" for none. sudo takes the variable out of the
-// environment, so the processes above are looked at too.
+// SSHConnection returns the current SSH session as "client port server port", or "". It also searches ancestor processes, because
+// sudo removes the variable.
 func SSHConnection() string {
 	if s := os.Getenv("SSH_CONNECTION"); s != "" {
 		return s
@@ -30,8 +29,7 @@ func SSHConnection() string {
 		if err != nil {
 			return ""
 		}
-		// The name in brackets may hold anything; the parent is the second field
-		// behind it.
+		// The name in parentheses may contain any character. The parent PID is the second field after it.
 		f := strings.Fields(string(stat[bytes.LastIndexByte(stat, ')')+1:]))
 		if len(f) < 2 {
 			return ""

@@ -12,19 +12,17 @@ import (
 	"strings"
 )
 
-// Candidate is what apt knows of a package.
+// Candidate is apt's version information for a package.
 type Candidate struct {
-	// Installed is the version that is on disk; empty where the package is not.
+	// Installed is the installed version, or "".
 	Installed string
-	// Available is the version that an upgrade would bring; the installed one if
-	// there is nothing newer.
+	// Available is the version that an upgrade would install, or Installed if none is newer.
 	Available string
-	// Repository says that it could be had from one, in whichever version.
-	Repository bool
+	// InRepository is set if a repository offers any version.
+	InRepository bool
 }
 
-// Candidates asks apt, by its lists as they are, about packages by name. One that
-// apt does not know is left out. It fails on distributions without apt.
+// Candidates queries apt without updating its lists. Unknown packages are omitted. It fails on distributions without apt.
 func Candidates(ctx context.Context, names ...string) (map[string]Candidate, error) {
 	cmd := exec.CommandContext(ctx, "apt-cache", append([]string{"policy", "--"}, names...)...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
@@ -48,7 +46,7 @@ func parsePolicy(out string) map[string]Candidate {
 		key, value, _ := strings.Cut(strings.TrimSpace(line), ": ")
 		c := found[name]
 		if m := sourceRE.FindStringSubmatch(line); m != nil && m[1] != "/var/lib/dpkg/status" {
-			c.Repository = true
+			c.InRepository = true
 			found[name] = c
 		}
 		if value == "(none)" {
@@ -67,13 +65,11 @@ func parsePolicy(out string) map[string]Candidate {
 	return found
 }
 
-// sourceRE finds where a version comes from: a priority and a place.
+// sourceRE matches the priority and origin of a version.
 var sourceRE = regexp.MustCompile(`^ +-?\d+ (\S+)`)
 
-// UpgradePackages brings installed packages to the newest version that apt can
-// get, without asking, and copies apt-get's output to out. It removes nothing,
-// installs no package of the list that is not there, and restarts no service of
-// PostgreSQL, Patroni or HAProxy. Otherwise it is as [InstallPackages].
+// UpgradePackages is like [InstallPackages] but only upgrades the named packages that are installed. It removes nothing and
+// restarts no PostgreSQL, Patroni or HAProxy service.
 func UpgradePackages(ctx context.Context, names []string, out io.Writer) error {
 	var pkgs []Package
 	for _, n := range names {
@@ -89,11 +85,10 @@ func UpgradePackages(ctx context.Context, names []string, out io.Writer) error {
 	return i.install(ctx, pkgs, out, "--only-upgrade", "--no-remove")
 }
 
-// majorPattern finds the major version in a Debian package's.
 var majorPattern = regexp.MustCompile(`^(?:\d+:)?(\d+)`)
 
-// MajorOf is the major version in that of a Debian package; 0 if there is none.
-func MajorOf(version string) int {
+// MajorVersion returns the major number of a Debian package version, or 0.
+func MajorVersion(version string) int {
 	m := majorPattern.FindStringSubmatch(version)
 	if m == nil {
 		return 0

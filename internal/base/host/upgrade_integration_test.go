@@ -4,7 +4,7 @@ package host
 
 import "testing"
 
-// TestCandidates asks the apt of this host, which has the packages.
+// TestCandidates queries the real apt and needs the packages installed.
 func TestCandidates(t *testing.T) {
 	got, err := Candidates(t.Context(), "haproxy", "patroni", "no-such-package-at-all")
 	if err != nil {

@@ -29,8 +29,8 @@ haproxy:
         100 /var/lib/dpkg/status
 `
 	want := map[string]Candidate{
-		"postgresql-15": {Installed: "15.14-0+deb12u1", Available: "15.15-0+deb12u1", Repository: true},
-		"patroni":       {Available: "3.0.2-1", Repository: true},
+		"postgresql-15": {Installed: "15.14-0+deb12u1", Available: "15.15-0+deb12u1", InRepository: true},
+		"patroni":       {Available: "3.0.2-1", InRepository: true},
 		"haproxy":       {Installed: "2.6.12-1+deb12u2"},
 	}
 	if d := cmp.Diff(want, parsePolicy(out)); d != "" {

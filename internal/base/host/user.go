@@ -7,14 +7,12 @@ import (
 	"strings"
 )
 
-// EnsureUser makes a user of the system, who cannot log in, has no home and is in
-// no group but the one of the same name. One that is there stays as it is. It needs
-// root.
+// EnsureUser creates a system user with its own group and no login or home, unless the user exists. It needs root.
 func EnsureUser(ctx context.Context, name string) error {
 	if _, _, _, err := LookupUser(name); err == nil {
 		return nil
 	}
-	path, err := lookBinary("useradd")
+	path, err := findBinary("useradd")
 	if err != nil {
 		return err
 	}
@@ -22,8 +20,8 @@ func EnsureUser(ctx context.Context, name string) error {
 	if err == nil {
 		return nil
 	}
-	if _, _, _, found := LookupUser(name); found == nil {
-		return nil // somebody else was faster
+	if _, _, _, lookupErr := LookupUser(name); lookupErr == nil {
+		return nil // created concurrently
 	}
 	return fmt.Errorf("make user %s: %w: %s", name, err, strings.TrimSpace(string(out)))
 }

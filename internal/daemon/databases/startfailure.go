@@ -102,7 +102,7 @@ func withRemedy(reason string, packages map[string]string) string {
 		return reason + ": " + localeRemedy(m[1])
 	}
 	if missingZone.MatchString(reason) {
-		return reason + ": apt install " + host.ZonesPackage
+		return reason + ": apt install " + host.LegacyZonesPackage
 	}
 	if m := missingDir.FindStringSubmatch(reason); m != nil {
 		return fmt.Sprintf("directory %q does not exist: install -d -m 700 -o postgres -g postgres %s", m[1], sqladmin.QuoteShell(m[1]))

@@ -41,7 +41,7 @@ func (g *Keeper) EndLost(ctx context.Context) error {
 	var silence unanswered
 	for node.WaitTick(ctx, lostEvery) {
 		err := g.endLost(ctx)
-		if count, cerr := host.Unanswered(); cerr != nil || silence.worthALook(count, goneAfter(g.n.World().Settings.Profile), time.Now()) {
+		if count, cerr := host.TCPStallCount(); cerr != nil || silence.worthALook(count, goneAfter(g.n.World().Settings.Profile), time.Now()) {
 			err = errors.Join(err, g.endGone(ctx))
 		}
 		if ctx.Err() == nil {

@@ -135,7 +135,7 @@ func lookForSSH(ctx context.Context, sockets []host.Socket) sshSeen {
 	inodes := socketsOf("sshd", sshdPaths)
 	for _, s := range sockets {
 		// On loopback it listens for what a session forwards.
-		if s.State == host.SocketListens && inodes[s.Inode] && !s.Local.Addr().IsLoopback() {
+		if s.State == host.SocketListening && inodes[s.Inode] && !s.Local.Addr().IsLoopback() {
 			seen.ports, seen.found = append(seen.ports, s.Local.Port()), true
 		}
 	}
@@ -170,7 +170,7 @@ func sshPortsNow(seen sshSeen, known, ours []uint16, sockets []host.Socket) (por
 // name.
 func stillListening(ports []uint16, sockets []host.Socket) []uint16 {
 	return slices.DeleteFunc(slices.Clone(ports), func(port uint16) bool {
-		return !slices.ContainsFunc(sockets, func(s host.Socket) bool { return s.State == host.SocketListens && s.Local.Port() == port })
+		return !slices.ContainsFunc(sockets, func(s host.Socket) bool { return s.State == host.SocketListening && s.Local.Port() == port })
 	})
 }
 
@@ -228,7 +228,7 @@ func socketsOf(name string, paths []string) map[uint64]bool {
 		if err == nil && !slices.Contains(paths, strings.TrimSuffix(exe, " (deleted)")) {
 			continue
 		}
-		for _, inode := range host.SocketsOf(pid) {
+		for _, inode := range host.SocketInodes(pid) {
 			out[inode] = true
 		}
 	}

@@ -25,7 +25,7 @@ func TestOwnSockets(t *testing.T) {
 		t.Fatal(err)
 	}
 	at := netip.MustParseAddrPort(l.Addr().String())
-	i := slices.IndexFunc(sockets, func(s host.Socket) bool { return s.Local == at && s.State == host.SocketListens })
+	i := slices.IndexFunc(sockets, func(s host.Socket) bool { return s.Local == at && s.State == host.SocketListening })
 	if i < 0 {
 		t.Fatalf("%s is not among %d sockets", at, len(sockets))
 	}

@@ -46,7 +46,7 @@ func TestParseSockets(t *testing.T) {
 	if len(sockets) != 7 {
 		t.Fatalf("%d sockets: %+v", len(sockets), sockets)
 	}
-	if s := sockets[0]; s.State != host.SocketListens || s.Local != netip.MustParseAddrPort("0.0.0.0:22") || s.Inode != 24561 {
+	if s := sockets[0]; s.State != host.SocketListening || s.Local != netip.MustParseAddrPort("0.0.0.0:22") || s.Inode != 24561 {
 		t.Errorf("the listening socket is %+v", s)
 	}
 	// Only who is connected, from elsewhere, whichever family the socket has.

@@ -145,7 +145,7 @@ func mailListens(_ context.Context, h *Host) (string, bool, error) {
 			continue // no IPv6
 		}
 		for _, s := range host.ParseSockets(data) {
-			if port := s.Local.Port(); s.State == host.SocketListens && !s.Local.Addr().IsLoopback() && (port == 25 || port == 465 || port == 587) {
+			if port := s.Local.Port(); s.State == host.SocketListening && !s.Local.Addr().IsLoopback() && (port == 25 || port == 465 || port == 587) {
 				found = append(found, fmt.Sprintf("port %d", port))
 			}
 		}

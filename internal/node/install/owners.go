@@ -25,7 +25,7 @@ func LookupOwners(role cluster.NodeRole) (Owners, error) {
 	}
 	var errs [2]error
 	o.Postgres, errs[0] = postgresUser()
-	o.HAProxy, errs[1] = userOf("haproxy", host.LocalUser)
+	o.HAProxy, errs[1] = userOf("haproxy", host.LookupLocalUser)
 	return o, errors.Join(errs[:]...)
 }
 

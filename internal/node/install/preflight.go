@@ -159,7 +159,7 @@ func MissingPackages(role cluster.NodeRole, major int) []host.Package {
 	missing = slices.DeleteFunc(missing, func(p host.Package) bool { return p.Name == "postgresql" }) // may be another version
 	found, err := host.PostgresBinDirs()
 	if err != nil || !slices.ContainsFunc(found, func(pg host.PG) bool { return pg.Major == major }) {
-		missing = slices.Insert(missing, 0, host.Package{Name: fmt.Sprintf("postgresql-%d", major), Why: "the database server"})
+		missing = slices.Insert(missing, 0, host.Package{Name: fmt.Sprintf("postgresql-%d", major), Purpose: "the database server"})
 	}
 	return missing
 }

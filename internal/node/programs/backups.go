@@ -20,7 +20,7 @@ func InstallBackupsHere(ctx context.Context, p config.Paths, out io.Writer) erro
 	if _, err := os.Stat(pgbackrest.Program); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
-	if err := host.InstallPackages(ctx, []host.Package{{Name: "pgbackrest", Why: "makes backups"}}, out); err != nil {
+	if err := host.InstallPackages(ctx, []host.Package{{Name: "pgbackrest", Purpose: "makes backups"}}, out); err != nil {
 		return err
 	}
 	_, err := systemd.Quiesce(ctx, p.Units(), "pgbackrest.service")

@@ -67,7 +67,7 @@ func HostTask(ctx context.Context, p config.Paths, task string, args []string, o
 	case task == hostRemove && len(args) > 0:
 		return host.RemovePackages(ctx, args, out)
 	case task == hostWanted && len(args) > 0:
-		return host.WantPackages(ctx, args, out)
+		return host.MarkManual(ctx, args, out)
 	case task == hostPooler && len(args) == 0:
 		return installPooler(ctx, p, out)
 	case task == hostBackups && len(args) == 0:

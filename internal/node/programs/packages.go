@@ -362,7 +362,7 @@ func minorUpgrades(known map[string]host.Candidate) []string {
 	for name, c := range known {
 		// These count otherwise, and serve every major version.
 		serves := strings.HasSuffix(name, "-common") || name == "libpq5"
-		if c.Installed != "" && (serves || host.MajorOf(c.Installed) == host.MajorOf(c.Available)) {
+		if c.Installed != "" && (serves || host.MajorVersion(c.Installed) == host.MajorVersion(c.Available)) {
 			out = append(out, name)
 		}
 	}

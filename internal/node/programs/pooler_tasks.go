@@ -41,7 +41,7 @@ func poolerInstalled() (*supervisor.User, error) {
 	if _, err := os.Stat(poolerBin); err != nil {
 		return nil, fmt.Errorf("PgBouncer is not installed here yet: %w", err)
 	}
-	uid, gid, groups, err := host.LocalUser(poolerUser)
+	uid, gid, groups, err := host.LookupLocalUser(poolerUser)
 	if err != nil {
 		return nil, fmt.Errorf("PgBouncer is not prepared here yet: %w", err)
 	}
@@ -53,7 +53,7 @@ func poolerInstalled() (*supervisor.User, error) {
 // is the host's own.
 func installPooler(ctx context.Context, p config.Paths, out io.Writer) error {
 	if _, err := os.Stat(poolerBin); errors.Is(err, fs.ErrNotExist) {
-		if err := host.InstallPackages(ctx, []host.Package{{Name: "pgbouncer", Why: "keeps clients' connections"}}, out); err != nil {
+		if err := host.InstallPackages(ctx, []host.Package{{Name: "pgbouncer", Purpose: "keeps clients' connections"}}, out); err != nil {
 			return err
 		}
 		if _, err := systemd.Quiesce(ctx, p.Units(), "pgbouncer.service"); err != nil {

@@ -35,7 +35,7 @@ func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
 			return cluster.Refusal(cluster.CodeConflict, "%s has PostgreSQL %d and %s has %d: a cluster runs one major version", nodes[0].Node, nodes[0].Major, node.Node, node.Major)
 		}
 		for _, p := range node.Packages {
-			installed, available := host.MajorOf(p.Installed), host.MajorOf(p.Available)
+			installed, available := host.MajorVersion(p.Installed), host.MajorVersion(p.Available)
 			switch {
 			case noDownload:
 			case p.Part == api.PartPostgres && p.Package == "":

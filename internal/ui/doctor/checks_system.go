@@ -54,12 +54,12 @@ var systemChecks = []Check{
 		ID: "time-zones", Group: "system", Subject: "that PostgreSQL knows the old names of time zones, too", needs: []string{srcPrograms}, dataOnly: true,
 		Impact: "Debian 13 has them in a package of its own. Clients that ask for one are refused, as Java's where its zone is Asia/Calcutta, " +
 			"and PostgreSQL does not start with one in its settings.",
-		Remedy: "apt install " + host.ZonesPackage + ". Nothing has to be restarted.",
+		Remedy: "apt install " + host.LegacyZonesPackage + ". Nothing has to be restarted.",
 		node: func(_ *Observation, f *Facts) verdict {
 			if !f.Programs.NoOldZones {
 				return verdict{}
 			}
-			return warn("it has no old names of time zones, as US/Pacific", "apt install "+host.ZonesPackage).onNode()
+			return warn("it has no old names of time zones, as US/Pacific", "apt install "+host.LegacyZonesPackage).onNode()
 		},
 	},
 	{

@@ -88,7 +88,7 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 	if err != nil {
 		return nil, err
 	}
-	p := Programs{Versions: map[string]string{}, NoOldZones: host.LacksZones()}
+	p := Programs{Versions: map[string]string{}, NoOldZones: host.NeedsLegacyZones()}
 	names := s.packages()
 	for component, path := range map[string]string{
 		api.PartPostgres: filepath.Join(s.cfg.Postgres.BinDir, "postgres"), api.PartPatroni: "/usr/bin/patroni", api.PartHAProxy: "/usr/sbin/haproxy",
@@ -112,7 +112,7 @@ func readPrograms(ctx context.Context, s *localNode) (applyFunc, error) {
 		if p.Unwanted, err = host.AutoInstalled(major); err != nil {
 			return nil, err
 		}
-		p.Former = host.FormerRelease(ctx, major)
+		p.Former = host.MissingReleaseSource(ctx, major)
 	}
 	return func(f *Facts) { f.Programs = p }, nil
 }

@@ -66,7 +66,7 @@ func Root(ctx context.Context, also ...string) (string, error) { return rootOf(c
 func rootOf(ctx context.Context, suite string, also ...string) (string, error) {
 	install, download := strings.Join(base, ","), strings.Join(slices.Concat(Packages, also), ",")
 	if suite != "bookworm" {
-		download += "," + host.ZonesPackage
+		download += "," + host.LegacyZonesPackage
 	}
 	key := sha256.Sum256([]byte(strings.Join([]string{suite, runtime.GOARCH, install, download, buildScript}, "\n")))
 	root := filepath.Join(cache.Dir(), fmt.Sprintf("%s-%x", suite, key[:6]))

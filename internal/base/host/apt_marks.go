@@ -16,18 +16,16 @@ import (
 	"strings"
 )
 
-// HeldPackages are patterns of the packages that pgha alone upgrades; each is
-// matched from the beginning of a name.
+// HeldPackages are prefix patterns of the packages that only pgha upgrades.
 var HeldPackages = []string{"postgresql", "libpq5$", "patroni", "python3-etcd", "haproxy", "etcd", "pgha", "pgbackrest", "timescaledb", "postgis"}
 
-var held = regexp.MustCompile("^(?:" + strings.Join(HeldPackages, "|") + ")")
+var heldRE = regexp.MustCompile("^(?:" + strings.Join(HeldPackages, "|") + ")")
 
-// ofMajor finds the major version of PostgreSQL that a package's name is for.
-var ofMajor = regexp.MustCompile(`\bpostgresql(?:-[a-z][a-z0-9+.]*)*-(\d+)(?:-|$)`)
+// packageMajorRE extracts the PostgreSQL major version from a package name.
+var packageMajorRE = regexp.MustCompile(`\bpostgresql(?:-[a-z][a-z0-9+.]*)*-(\d+)(?:-|$)`)
 
-// InstalledHeld lists the installed packages of HeldPackages, but for those of other
-// major versions of PostgreSQL, and for pgha, whose new version only `pgha upgrade`
-// puts on trial. It fails on distributions without dpkg.
+// InstalledHeld lists the installed HeldPackages. It omits other PostgreSQL major versions and pgha itself, because only `pgha
+// upgrade` gives a new version a trial run. It fails on distributions without dpkg.
 func InstalledHeld(ctx context.Context, major int) ([]string, error) {
 	out, err := exec.CommandContext(ctx, "dpkg-query", "-W", "-f", "${db:Status-Abbrev} ${Package}\n").Output()
 	if err != nil {
@@ -35,34 +33,31 @@ func InstalledHeld(ctx context.Context, major int) ([]string, error) {
 	}
 	var names []string
 	for line := range strings.Lines(string(out)) {
-		// "ii" is wanted and installed, "hi" held.
+		// "ii" is installed; "hi" is installed and held.
 		if f := strings.Fields(line); len(f) == 2 && len(f[0]) > 1 && f[0][1] == 'i' {
 			names = append(names, f[1])
 		}
 	}
-	return heldOf(names, major), nil
+	return filterHeld(names, major), nil
 }
 
-func heldOf(names []string, major int) []string {
+func filterHeld(names []string, major int) []string {
 	out := slices.DeleteFunc(slices.Clone(names), func(name string) bool {
-		m := ofMajor.FindStringSubmatch(name)
-		return name == "pgha" || !held.MatchString(name) || m != nil && m[1] != strconv.Itoa(major)
+		m := packageMajorRE.FindStringSubmatch(name)
+		return name == "pgha" || !heldRE.MatchString(name) || m != nil && m[1] != strconv.Itoa(major)
 	})
 	slices.Sort(out)
 	return slices.Compact(out)
 }
 
-// Where apt notes which packages came as mere dependencies, and dpkg the files of
-// those that are installed.
+// Locations of apt's auto-installed marks and dpkg's file lists.
 const (
 	aptStates = "/var/lib/apt/extended_states"
 	dpkgInfo  = "/var/lib/dpkg/info"
 )
 
-// AutoInstalled lists the packages that a data node needs and apt takes for mere
-// dependencies: apt autoremove removes them once nothing depends on them. So it is
-// with PostgreSQL's after an upgrade of the distribution, which brings the next major
-// version.
+// AutoInstalled lists the packages that a data node needs but that are marked as automatically installed. apt autoremove deletes
+// them once nothing depends on them, as happens to PostgreSQL when a distribution upgrade brings the next major version.
 func AutoInstalled(major int) ([]string, error) {
 	f, err := os.Open(aptStates)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -71,8 +66,8 @@ func AutoInstalled(major int) ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read apt's marks: %w", err)
 	}
-	defer func() { _ = f.Close() }() // it was only read
-	names, err := autoInstalled(f, major)
+	defer func() { _ = f.Close() }() // read-only
+	names, err := parseAutoInstalled(f, major)
 	return slices.DeleteFunc(names, func(name string) bool {
 		files, _ := filepath.Glob(filepath.Join(dpkgInfo, name+"*.list")) // postgresql-15.list, libpq5:amd64.list
 		return !slices.ContainsFunc(files, func(path string) bool {
@@ -82,8 +77,7 @@ func AutoInstalled(major int) ([]string, error) {
 	}), err
 }
 
-// autoInstalled reads apt's marks.
-func autoInstalled(r io.Reader, major int) ([]string, error) {
+func parseAutoInstalled(r io.Reader, major int) ([]string, error) {
 	var out []string
 	name := ""
 	s := bufio.NewScanner(r)
@@ -92,7 +86,7 @@ func autoInstalled(r io.Reader, major int) ([]string, error) {
 		switch {
 		case key == "Package":
 			name = value
-		case key == "Auto-Installed" && value == "1" && needed(name, major):
+		case key == "Auto-Installed" && value == "1" && isRequired(name, major):
 			out = append(out, name)
 		}
 	}
@@ -100,19 +94,17 @@ func autoInstalled(r io.Reader, major int) ([]string, error) {
 	return slices.Compact(out), s.Err()
 }
 
-// needed says whether a data node needs a package for itself, and not only what
-// another one brings along.
-func needed(name string, major int) bool {
+// isRequired reports whether a data node needs a package directly.
+func isRequired(name string, major int) bool {
 	if slices.Contains([]string{"patroni", "python3-etcd", "python3-idna", "haproxy", "pgbouncer"}, name) {
 		return true
 	}
-	m := ofMajor.FindStringSubmatch(name) // the server and its extensions
+	m := packageMajorRE.FindStringSubmatch(name) // the server and its extensions
 	return m != nil && m[1] == strconv.Itoa(major) && !strings.HasPrefix(name, "postgresql-client-") && !strings.HasPrefix(name, "postgresql-doc-")
 }
 
-// WantPackages marks packages as installed for their own sake, so that apt does not
-// remove them by itself. It needs root.
-func WantPackages(ctx context.Context, names []string, out io.Writer) error {
+// MarkManual marks packages as manually installed, which protects them from autoremove. It needs root.
+func MarkManual(ctx context.Context, names []string, out io.Writer) error {
 	cmd := exec.CommandContext(ctx, "apt-mark", append([]string{"manual", "--"}, names...)...)
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Run(); err != nil {

@@ -7,8 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestHeldOf(t *testing.T) {
-	got := heldOf([]string{
+func TestFilterHeld(t *testing.T) {
+	got := filterHeld([]string{
 		"postgresql-15", "postgresql-client-15", "postgresql-17", "postgresql-client-17", "postgresql-common", "postgresql", "libpq5", "libpq-dev", "python3-etcd",
 		"postgresql-15-postgis-3", "postgresql-17-postgis-3", "postgresql-plpython3-17", "postgresql-plpython3-15", "timescaledb-2-postgresql-16", "pgbackrest", "bash", "haproxy", "patroni", "pgha",
 	}, 15)
@@ -18,14 +18,14 @@ func TestHeldOf(t *testing.T) {
 	}
 }
 
-// What apt autoremove would take from under a node after an upgrade of Debian.
+// apt autoremove would delete these packages after a Debian upgrade.
 func TestAutoInstalled(t *testing.T) {
 	var states strings.Builder
 	for _, name := range []string{"libllvm14", "postgresql-15", "postgresql-client-15", "postgresql-17", "python3-etcd", "postgresql-15-postgis-3", "timescaledb-2-postgresql-15"} {
 		states.WriteString("Package: " + name + "\nArchitecture: amd64\nAuto-Installed: 1\n\n")
 	}
 	states.WriteString("Package: haproxy\nArchitecture: amd64\nAuto-Installed: 0\n\n")
-	got, err := autoInstalled(strings.NewReader(states.String()), 15)
+	got, err := parseAutoInstalled(strings.NewReader(states.String()), 15)
 	want := []string{"postgresql-15", "postgresql-15-postgis-3", "python3-etcd", "timescaledb-2-postgresql-15"}
 	if d := cmp.Diff(want, got); err != nil || d != "" {
 		t.Errorf("packages: %v (-want +got):\n%s", err, d)
