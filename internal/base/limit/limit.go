@@ -1,4 +1,4 @@
-// Package limit bounds how often a remote host may fail to prove who it is.
+// Package limit rate-limits failed authentication attempts.
 package limit
 
 import (
@@ -10,24 +10,24 @@ import (
 	"golang.org/x/time/rate"
 )
 
-// Failures limits failed attempts by remote address: [Burst] at once, then one
-// every [Every]. The zero value is ready; it is safe for concurrent use.
+// Failures limits failed attempts by remote address: [Burst] at once, then one per [RefillInterval]. The zero value is ready and
+// safe for concurrent use.
 type Failures struct {
-	mu sync.Mutex
-	by map[netip.Prefix]*rate.Limiter
+	mu       sync.Mutex
+	limiters map[netip.Prefix]*rate.Limiter
 }
 
-// How many failures a remote host has.
+// The failure budget of a remote host.
 const (
-	Burst = 10
-	Every = 6 * time.Second
+	Burst          = 10
+	RefillInterval = 6 * time.Second
 
-	// maxRemotes bounds the memory: so many remotes are remembered.
+	// maxRemotes bounds memory use.
 	maxRemotes = 1024
 )
 
-// network groups what one attacker can choose freely.
-func network(a netip.Addr) netip.Prefix {
+// bucketKey groups the addresses that one attacker can choose freely.
+func bucketKey(a netip.Addr) netip.Prefix {
 	a = a.Unmap().WithZone("")
 	bits := 32
 	if a.Is6() {
@@ -35,17 +35,16 @@ func network(a netip.Addr) netip.Prefix {
 	}
 	p, err := a.Prefix(bits)
 	if err != nil {
-		return netip.Prefix{} // no address: one bucket for all of those
+		return netip.Prefix{} // invalid addresses share a bucket
 	}
 	return p
 }
 
-// Wait returns how long the remote host has to wait for its next attempt; 0 when
-// it may try now.
-func (f *Failures) Wait(remote netip.Addr, now time.Time) time.Duration {
+// RetryAfter returns the delay before the remote host may try again, or 0.
+func (f *Failures) RetryAfter(remote netip.Addr, now time.Time) time.Duration {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	l := f.by[network(remote)]
+	l := f.limiters[bucketKey(remote)]
 	if l == nil {
 		return 0
 	}
@@ -53,47 +52,47 @@ func (f *Failures) Wait(remote netip.Addr, now time.Time) time.Duration {
 	if missing <= 0 {
 		return 0
 	}
-	return time.Duration(math.Ceil(missing * float64(Every)))
+	return time.Duration(math.Ceil(missing * float64(RefillInterval)))
 }
 
 // Allow reports whether the remote host may try now.
-func (f *Failures) Allow(remote netip.Addr, now time.Time) bool { return f.Wait(remote, now) == 0 }
+func (f *Failures) Allow(remote netip.Addr, now time.Time) bool {
+	return f.RetryAfter(remote, now) == 0
+}
 
-// Note counts a failure. It reports whether it is the first one for a while: one
-// that is worth a line in a log.
-func (f *Failures) Note(remote netip.Addr, now time.Time) (first bool) {
+// Record counts a failure and reports whether it is the first in a while, and so worth logging.
+func (f *Failures) Record(remote netip.Addr, now time.Time) (first bool) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.by == nil {
-		f.by = map[netip.Prefix]*rate.Limiter{}
+	if f.limiters == nil {
+		f.limiters = map[netip.Prefix]*rate.Limiter{}
 	}
-	n := network(remote)
-	l := f.by[n]
+	n := bucketKey(remote)
+	l := f.limiters[n]
 	if l == nil {
-		f.makeRoom(now)
-		l = rate.NewLimiter(rate.Every(Every), Burst)
-		f.by[n] = l
+		f.evict(now)
+		l = rate.NewLimiter(rate.Every(RefillInterval), Burst)
+		f.limiters[n] = l
 	}
 	first = l.TokensAt(now) >= Burst
 	l.AllowN(now, 1)
 	return first
 }
 
-// makeRoom forgets remotes that have not failed for a while, any other one if
-// there are none: memory stays bounded whatever arrives.
-func (f *Failures) makeRoom(now time.Time) {
-	if len(f.by) < maxRemotes {
+// evict keeps the table bounded. It drops remotes without recent failures or, failing that, an arbitrary remote.
+func (f *Failures) evict(now time.Time) {
+	if len(f.limiters) < maxRemotes {
 		return
 	}
-	for n, l := range f.by {
+	for n, l := range f.limiters {
 		if l.TokensAt(now) >= Burst {
-			delete(f.by, n)
+			delete(f.limiters, n)
 		}
 	}
-	for n := range f.by {
-		if len(f.by) < maxRemotes {
+	for n := range f.limiters {
+		if len(f.limiters) < maxRemotes {
 			break
 		}
-		delete(f.by, n)
+		delete(f.limiters, n)
 	}
 }

@@ -11,32 +11,32 @@ func TestFailures(t *testing.T) {
 	now := time.Now()
 	a, b := netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")
 	for i := range Burst {
-		if wait := f.Wait(a, now); wait != 0 {
+		if wait := f.RetryAfter(a, now); wait != 0 {
 			t.Fatalf("failure %d: wait %s", i, wait)
 		}
-		if first := f.Note(a, now); first != (i == 0) {
+		if first := f.Record(a, now); first != (i == 0) {
 			t.Errorf("failure %d: first is %v", i, first)
 		}
 	}
-	if wait := f.Wait(a, now); wait <= 0 || wait > Every {
+	if wait := f.RetryAfter(a, now); wait <= 0 || wait > RefillInterval {
 		t.Errorf("after %d failures: wait %s", Burst, wait)
 	}
 	if !f.Allow(b, now) {
 		t.Error("another address is held up")
 	}
-	if now = now.Add(Every); !f.Allow(a, now) {
+	if now = now.Add(RefillInterval); !f.Allow(a, now) {
 		t.Error("it is held up after a pause")
 	}
-	if f.Note(a, now); f.Allow(a, now) {
+	if f.Record(a, now); f.Allow(a, now) {
 		t.Error("the pause was for more than one attempt")
 	}
-	if now = now.Add((Burst + 1) * Every); !f.Note(a, now) {
+	if now = now.Add((Burst + 1) * RefillInterval); !f.Record(a, now) {
 		t.Error("after a long pause a failure is nothing new")
 	}
-	// Of one network in IPv6, which a single host can have.
+	// A single host can own a whole IPv6 /64.
 	c, d := netip.MustParseAddr("2001:db8::1"), netip.MustParseAddr("2001:db8::2")
 	for range Burst {
-		f.Note(c, now)
+		f.Record(c, now)
 	}
 	if f.Allow(d, now) {
 		t.Error("a neighbour in the same /64 is another source")
@@ -49,12 +49,12 @@ func TestFailuresStayBounded(t *testing.T) {
 	a := netip.MustParseAddr("10.0.0.0")
 	for range 3 * maxRemotes {
 		a = a.Next()
-		f.Note(a, now)
+		f.Record(a, now)
 	}
-	if len(f.by) > maxRemotes {
-		t.Errorf("%d remotes are remembered", len(f.by))
+	if len(f.limiters) > maxRemotes {
+		t.Errorf("%d remotes are remembered", len(f.limiters))
 	}
-	if f.Note(netip.Addr{}, now); !f.Allow(netip.Addr{}, now) {
+	if f.Record(netip.Addr{}, now); !f.Allow(netip.Addr{}, now) {
 		t.Error("one failure without an address is too many")
 	}
 }

@@ -101,7 +101,7 @@ func (s *Server) turnedAway(from netip.Addr, err error) {
 	}
 	s.doors.refused[reason]++
 	s.doors.mu.Unlock()
-	if s.doors.told.Note(from, time.Now()) {
+	if s.doors.told.Record(from, time.Now()) {
 		s.n.Log.Warn("refused a caller of the API; more from there is counted, not logged", "remote", from, "reason", err)
 	}
 }
@@ -169,14 +169,14 @@ func (s *Server) checkPassword(ctx context.Context, addr netip.Addr, user, passw
 	case <-ctx.Done():
 		return ctx.Err()
 	}
-	if wait := s.doors.fails.Wait(addr, time.Now()); wait > 0 {
+	if wait := s.doors.fails.RetryAfter(addr, time.Now()); wait > 0 {
 		return tooMany(wait)
 	}
 	if !s.doors.pace.Allow() {
 		return &Refusal{Code: cluster.CodeTooManyAttempts, Message: "too many are logging in at once: wait a second", RetryAfter: time.Second}
 	}
 	if right := c.Matches(password); !right || user != cluster.AdminUser {
-		s.doors.fails.Note(addr, time.Now())
+		s.doors.fails.Record(addr, time.Now())
 		return &Refusal{Code: cluster.CodeUnauthenticated, Message: fmt.Sprintf("wrong user or password: the user is %s, and pgha admin-password shows the password on a data node", cluster.AdminUser)}
 	}
 	s.doors.mu.Lock()
@@ -195,9 +195,9 @@ func (s *Server) checkScraper(addr netip.Addr, token string) error {
 	if s.n.World().Credentials[cluster.CredentialScrape].Matches(token) {
 		return nil
 	}
-	if wait := s.doors.fails.Wait(addr, time.Now()); wait > 0 {
+	if wait := s.doors.fails.RetryAfter(addr, time.Now()); wait > 0 {
 		return tooMany(wait)
 	}
-	s.doors.fails.Note(addr, time.Now())
+	s.doors.fails.Record(addr, time.Now())
 	return &Refusal{Code: cluster.CodeUnauthenticated, Message: "wrong token: pgha scrape-token shows the present one on a data node"}
 }

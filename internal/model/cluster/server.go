@@ -258,7 +258,7 @@ func (s *Server) authenticate(ctx context.Context, remote netip.Addr, v joinView
 	if v.found && v.token.matches(req.Secret) {
 		return nil
 	}
-	s.fails.Note(remote, s.now())
+	s.fails.Record(remote, s.now())
 	cause := errors.New("token id is not known")
 	if v.found {
 		cause = fmt.Errorf("wrong secret for token %s (%d before)", v.token.ID, v.token.Wrong)

@@ -583,7 +583,7 @@ func TestFailuresAreLimitedByAddress(t *testing.T) {
 	if err := try(other, good); err != nil {
 		t.Errorf("another network is held up: %v", err)
 	}
-	now = now.Add(limit.Every)
+	now = now.Add(limit.RefillInterval)
 	req.Time = now
 	if err := try(attacker, req); !errors.Is(err, ErrTokenUnknown) {
 		t.Errorf("after a pause: %v", err)
