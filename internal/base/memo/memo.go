@@ -1,35 +1,34 @@
-// Package memo spares a program that asks the same again and again the work of answering.
+// Package memo caches the results of pure functions.
 package memo
 
 import "sync"
 
-// most bounds what is kept of one kind. A node has a dozen certificates.
-const most = 64
+// maxEntries bounds each cache. A node has a dozen certificates.
+const maxEntries = 64
 
-// Results are those of a function whose result depends on its input alone. They may be
-// asked for from any goroutine.
-type Results[K comparable, V any] struct {
-	mu sync.Mutex
-	of map[K]V
+// Cache holds the results of a pure function. It is safe for concurrent use.
+type Cache[K comparable, V any] struct {
+	mu      sync.Mutex
+	entries map[K]V
 }
 
-// Get returns what find has returned for that key, or has it found. A failure is not kept.
-func (r *Results[K, V]) Get(key K, find func() (V, error)) (V, error) {
+// Get returns the cached value for key, or computes it. Errors are not cached.
+func (r *Cache[K, V]) Get(key K, compute func() (V, error)) (V, error) {
 	r.mu.Lock()
-	v, ok := r.of[key]
+	v, ok := r.entries[key]
 	r.mu.Unlock()
 	if ok {
 		return v, nil
 	}
-	v, err := find()
+	v, err := compute()
 	if err != nil {
 		return v, err
 	}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if r.of == nil || len(r.of) >= most {
-		r.of = map[K]V{}
+	if r.entries == nil || len(r.entries) >= maxEntries {
+		r.entries = map[K]V{}
 	}
-	r.of[key] = v
+	r.entries[key] = v
 	return v, nil
 }

@@ -24,7 +24,7 @@ type Bundle struct {
 
 // bundles are the leaves of those that were found right: a node reads its own ones many
 // times a minute. The keys are not kept.
-var bundles memo.Results[[sha256.Size]byte, *x509.Certificate]
+var bundles memo.Cache[[sha256.Size]byte, *x509.Certificate]
 
 // ParseBundle reads a file of one PKCS8 key, the leaf and its CA. It refuses
 // anything else, a key that does not belong to the leaf, and a leaf that this

@@ -333,7 +333,7 @@ func parseCA(data []byte) (*x509.Certificate, string, error) {
 
 // signed are the pairs of a certificate and its CA whose signature was checked: a node
 // reads its own ones many times a minute.
-var signed memo.Results[[2][sha256.Size]byte, struct{}]
+var signed memo.Cache[[2][sha256.Size]byte, struct{}]
 
 // issuedBy checks issuer name and signature; validity times are left alone.
 func issuedBy(leaf, ca *x509.Certificate) error {

@@ -27,7 +27,7 @@ func onlyBlock(data []byte, typ string) ([]byte, error) {
 }
 
 // certificates are those that were parsed. Nobody changes one.
-var certificates memo.Results[[sha256.Size]byte, *x509.Certificate]
+var certificates memo.Cache[[sha256.Size]byte, *x509.Certificate]
 
 func parseCert(data []byte) (*x509.Certificate, error) {
 	der, err := onlyBlock(data, pemCertificate)

@@ -9,7 +9,7 @@ import (
 )
 
 // hashes are costly on purpose, and a configuration is rendered in every round.
-var hashes memo.Results[[sha512.Size]byte, string]
+var hashes memo.Cache[[sha512.Size]byte, string]
 
 // statusHash returns a crypt(3) hash of password for a userlist. Its salt comes
 // from the password, so that the same input renders the same file and nothing is
