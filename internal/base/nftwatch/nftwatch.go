@@ -1,7 +1,7 @@
-// Package nftwatch hears of changes of one nf_tables table in the kernel.
+// Package nftwatch watches one nf_tables table for changes.
 //
-// The monitor of google/nftables decodes every message of every table, and stops
-// at what it does not know. Here the table's name is all that is read.
+// The monitor of google/nftables decodes every message of every table and stops at unknown content. This package reads only the
+// table name.
 package nftwatch
 
 import (
@@ -16,18 +16,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// header is the length of struct nfgenmsg, which every message of nf_tables
-// begins with: family, version, resource id.
-const header = 4
+// headerLen is the size of struct nfgenmsg (family, version, resource ID), which starts every nf_tables message.
+const headerLen = 4
 
-// Watch calls look once when it listens, so that no change before goes unseen,
-// and then after each change of or inside the table, in the same goroutine. own,
-// if not nil, tells by the address of the socket that asked for it which changes
-// do not count. look may be called once too often; an error of it ends Watch.
+// Watch calls onChange once after subscribing, so that no earlier change is missed, and then after each change to the table or
+// its contents, in the calling goroutine. Calls may be spurious; an error stops Watch. ignore, if not nil, filters changes by the
+// netlink address of their sender.
 //
-// Watch blocks until ctx ends, then returns nil; any other end is an error. netns
-// is the file descriptor of a network namespace, 0 for the process's own.
-func Watch(ctx context.Context, netns int, table *nftables.Table, own func(address uint32) bool, look func() error) error {
+// Watch returns nil when ctx is done and an error otherwise. netns is the file descriptor of a network namespace, or 0 for the
+// process's own.
+func Watch(ctx context.Context, netns int, table *nftables.Table, ignore func(address uint32) bool, onChange func() error) error {
 	conn, err := netlink.Dial(unix.NETLINK_NETFILTER, &netlink.Config{NetNS: netns})
 	if err != nil {
 		return fmt.Errorf("connect to nf_tables: %w", Explain(err))
@@ -41,35 +39,34 @@ func Watch(ctx context.Context, netns int, table *nftables.Table, own func(addre
 	if err != nil {
 		return fmt.Errorf("subscribe to nf_tables: %w", err)
 	}
-	buf := make([]byte, room)
-	for touched := true; ctx.Err() == nil; {
-		if touched {
-			if err := look(); err != nil && ctx.Err() == nil {
+	buf := make([]byte, bufferSize)
+	for changed := true; ctx.Err() == nil; {
+		if changed {
+			if err := onChange(); err != nil && ctx.Err() == nil {
 				return err
 			}
-			touched = false
+			changed = false
 		}
 		msgs, err := receive(raw, buf)
 		switch {
 		case ctx.Err() != nil:
 		case errors.Is(err, unix.ENOBUFS):
-			touched = true // messages were lost: some may be about our table
+			changed = true // messages were lost: some may be about our table
 		case err != nil:
 			return fmt.Errorf("receive changes: %w", err)
 		}
 		for _, m := range msgs {
-			touched = touched || concerns(m, table) && (own == nil || !own(m.Header.Pid))
+			changed = changed || affectsTable(m, table) && (ignore == nil || !ignore(m.Header.Pid))
 		}
 	}
 	return nil
 }
 
-// room is for what the kernel sends at once.
-const room = 64 << 10
+// bufferSize fits one batch from the kernel.
+const bufferSize = 64 << 10
 
-// receive waits for the next changes; they are in buf. The gate has some several times a
-// second, and for each [netlink.Conn.Receive] starts two goroutines and makes a page of
-// garbage. ENOBUFS says that some were lost.
+// receive waits for the next messages, which alias buf. ENOBUFS means that some were lost. It avoids [netlink.Conn.Receive],
+// which starts two goroutines and allocates a page per call, because the gate changes several times a second.
 func receive(raw syscall.RawConn, buf []byte) ([]syscall.NetlinkMessage, error) {
 	var n, flags int
 	var err error
@@ -90,14 +87,13 @@ func receive(raw syscall.RawConn, buf []byte) ([]syscall.NetlinkMessage, error) 
 	return syscall.ParseNetlinkMessage(buf[:min((n+3)&^3, len(buf))]) // messages are padded to 4 bytes
 }
 
-// concerns reports whether m announces a change of or inside the table.
-func concerns(m syscall.NetlinkMessage, table *nftables.Table) bool {
-	if m.Header.Type>>8 != unix.NFNL_SUBSYS_NFTABLES || len(m.Data) < header || m.Data[0] != byte(table.Family) {
+func affectsTable(m syscall.NetlinkMessage, table *nftables.Table) bool {
+	if m.Header.Type>>8 != unix.NFNL_SUBSYS_NFTABLES || len(m.Data) < headerLen || m.Data[0] != byte(table.Family) {
 		return false
 	}
-	ad, err := netlink.NewAttributeDecoder(m.Data[header:])
+	ad, err := netlink.NewAttributeDecoder(m.Data[headerLen:])
 	if err != nil {
-		return true // unreadable: looking costs little
+		return true // unreadable, and a spurious check is cheap
 	}
 	// The first attribute type of every kind of object is its table's name.
 	for ad.Next() {
@@ -108,8 +104,7 @@ func concerns(m syscall.NetlinkMessage, table *nftables.Table) bool {
 	return ad.Err() != nil
 }
 
-// Explain adds what to do to the errors of nf_tables that an operator can do
-// something about.
+// Explain adds a hint to nf_tables errors that an operator can fix.
 func Explain(err error) error {
 	switch {
 	case errors.Is(err, unix.EPERM):
