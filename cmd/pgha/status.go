@@ -128,7 +128,7 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 func describePostgresState(dir string) string {
 	f, err := pgdata.ReadPIDFile(dir)
 	if err == nil {
-		if running, err := pgdata.WorksIn(f.PID, dir); err == nil && running {
+		if running, err := pgdata.HasCwd(f.PID, dir); err == nil && running {
 			return "its PostgreSQL runs on, but the kernel lets no client in until pgha is back"
 		}
 	}

@@ -1,5 +1,4 @@
-// Package pgdata reads what PostgreSQL's data directory and the kernel tell of
-// the server that works in it. It changes nothing and speaks to no server.
+// Package pgdata inspects a PostgreSQL data directory and the processes that run in it. It is read-only and never connects to the server.
 package pgdata
 
 import (
@@ -11,14 +10,13 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// PIDFile is what postmaster.pid says. Two of them that are equal were written
-// by the same server at the same stage of its start.
+// PIDFile is a parsed postmaster.pid. Equal values come from the same server at the same stage of startup.
 type PIDFile struct {
-	PID      int   // of the postmaster; below zero: of a single-user server, which serves no clients
-	Start    int64 // when it started, by the wall clock in seconds since 1970; 0 when not said
-	HasShm   bool  // the two below are said: the server got as far as its shared memory
-	ShmKey   int32 // key and
-	ShmID    int   // id of the System V segment that every process of the server holds
+	PID      int   // negative for a single-user server, which serves no clients
+	Start    int64 // Unix time in seconds; 0 if absent
+	HasShm   bool  // the server has created its shared memory
+	ShmKey   int32 // key of the System V segment that all server processes attach
+	ShmID    int   // ID of that segment
 	Stopping bool  // the server was asked to stop
 	contents string
 }
@@ -31,8 +29,7 @@ const (
 	lineState = 7
 )
 
-// ReadPIDFile reads dir/postmaster.pid. The error is fs.ErrNotExist when there
-// is none; a file without a process id is an error too.
+// ReadPIDFile reads dir/postmaster.pid. It fails with fs.ErrNotExist if the file is missing, and also fails if it has no PID.
 func ReadPIDFile(dir string) (PIDFile, error) {
 	data, err := fsx.ReadFile(filepath.Join(dir, "postmaster.pid"))
 	if err != nil {
@@ -53,7 +50,7 @@ func parsePIDFile(text string) (PIDFile, error) {
 	}
 	f := PIDFile{PID: pid, contents: text}
 	f.Stopping = len(lines) > lineState && strings.TrimSpace(lines[lineState]) == "stopping"
-	// The server adds the later lines as it gets on.
+	// The server adds the later lines during startup.
 	if len(lines) > lineStart {
 		if start, err := strconv.ParseInt(strings.TrimSpace(lines[lineStart]), 10, 64); err == nil {
 			f.Start = start

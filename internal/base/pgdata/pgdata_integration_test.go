@@ -19,7 +19,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// startIn starts a process that works in dir, as a user, until stop is called.
+// startIn runs a process in dir as uid until stop is called.
 func startIn(t *testing.T, dir string, uid uint32) (pid int, stop func()) {
 	t.Helper()
 	cmd := exec.Command("cat")
@@ -61,14 +61,14 @@ func must(t *testing.T, err error) {
 	}
 }
 
-func TestWorksIn(t *testing.T) {
+func TestHasCwd(t *testing.T) {
 	dir := t.TempDir()
 	link := filepath.Join(t.TempDir(), "link")
 	must(t, os.Symlink(dir, link))
 	pid, stop := startIn(t, dir, 0)
 	check := func(when, dir string, want bool) {
 		t.Helper()
-		if got, err := WorksIn(pid, dir); err != nil || got != want {
+		if got, err := HasCwd(pid, dir); err != nil || got != want {
 			t.Errorf("%s: works in %s: %v, %v, want %v", when, dir, got, err, want)
 		}
 	}
@@ -83,67 +83,66 @@ func TestWorksIn(t *testing.T) {
 	check("directory made again", dir, true)
 	stop()
 	check("ended", dir, false)
-	if _, err := WorksIn(pid, dir+"/\x00"); err == nil {
+	if _, err := HasCwd(pid, dir+"/\x00"); err == nil {
 		t.Error("a directory that cannot be looked at gives no error")
 	}
 }
 
-// TestWorksInWithoutPermission has processes that may not be looked at, as in a
-// container.
-func TestWorksInWithoutPermission(t *testing.T) {
+// Processes may be inaccessible, for example in a container.
+func TestHasCwdWithoutPermission(t *testing.T) {
 	const uid = 61234
-	mine, others := t.TempDir(), t.TempDir()
-	must(t, os.Chown(mine, uid, uid))
-	must(t, os.Chmod(filepath.Dir(mine), 0o711))
+	userDir, rootDir := t.TempDir(), t.TempDir()
+	must(t, os.Chown(userDir, uid, uid))
+	must(t, os.Chmod(filepath.Dir(userDir), 0o711))
 	asRoot, _ := startIn(t, "/", 0)
 	asUser, _ := startIn(t, "/", uid)
-	server, _ := startIn(t, mine, uid)
-	// As a login as the server's user has it: the user was changed, and nothing executed.
+	server, _ := startIn(t, userDir, uid)
+	// Like a login session: setuid without a later exec.
 	login := startHidden(t, uid, "login")
 	hidden := startHidden(t, uid, "postgres")
-	absent := filepath.Join(mine, "absent")
+	absent := filepath.Join(userDir, "absent")
 
-	// Capabilities are a thread's; this one ends with the test.
+	// Capabilities are per thread, and this thread exits with the test.
 	runtime.LockOSThread()
-	drop(t, unix.CAP_SYS_PTRACE)
+	dropCapability(t, unix.CAP_SYS_PTRACE)
 	for _, c := range []struct {
 		name, dir string
 		pid       int
 		want      bool
 	}{
-		{"the owner may look", mine, server, true},
-		{"the owner may look, and it is not", mine, asUser, false},
+		{"the owner may look", userDir, server, true},
+		{"the owner may look, and it is not", userDir, asUser, false},
 		{"its own user may look", absent, asUser, false},
 		{"root's is none", absent, asRoot, false},
-		{"what its own user may not look at is none", mine, login, false},
+		{"what its own user may not look at is none", userDir, login, false},
 	} {
-		if works, err := WorksIn(c.pid, c.dir); err != nil || works != c.want {
-			t.Errorf("without CAP_SYS_PTRACE: %s: %v, %v, want %v", c.name, works, err, c.want)
+		if got, err := HasCwd(c.pid, c.dir); err != nil || got != c.want {
+			t.Errorf("without CAP_SYS_PTRACE: %s: %v, %v, want %v", c.name, got, err, c.want)
 		}
 	}
-	if _, err := WorksIn(hidden, mine); !errors.Is(err, fs.ErrPermission) {
+	if _, err := HasCwd(hidden, userDir); !errors.Is(err, fs.ErrPermission) {
 		t.Errorf("hidden, and called as a server: %v, want doubt", err)
 	}
-	drop(t, unix.CAP_SETUID) // nor may it act as another user
+	dropCapability(t, unix.CAP_SETUID) // nor may it act as another user
 	for _, c := range []struct {
 		name, dir string
 		pid       int
-		doubt     bool
+		wantErr   bool
 	}{
-		{"no server runs as root", mine, asRoot, false},
-		{"nor as another than the owner", others, asUser, false},
-		{"but as the owner", mine, asUser, true},
+		{"no server runs as root", userDir, asRoot, false},
+		{"nor as another than the owner", rootDir, asUser, false},
+		{"but as the owner", userDir, asUser, true},
 		{"no owner to compare", absent, asUser, true},
 		{"no owner, but root", absent, asRoot, false},
 	} {
-		works, err := WorksIn(c.pid, c.dir)
-		if works || (err != nil) != c.doubt || err != nil && !errors.Is(err, fs.ErrPermission) {
-			t.Errorf("%s: %v, %v, want doubt %v", c.name, works, err, c.doubt)
+		got, err := HasCwd(c.pid, c.dir)
+		if got || (err != nil) != c.wantErr || err != nil && !errors.Is(err, fs.ErrPermission) {
+			t.Errorf("%s: %v, %v, want doubt %v", c.name, got, err, c.wantErr)
 		}
 	}
 }
 
-func drop(t *testing.T, capability uint) {
+func dropCapability(t *testing.T, capability uint) {
 	t.Helper()
 	head := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 	var caps [2]unix.CapUserData

@@ -19,7 +19,7 @@ func TestReadPIDFile(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		want       PIDFile
-		wrong      bool
+		wantErr    bool
 	}{
 		{name: "complete", text: "4711\n/data\n1700000000\n5442\n/run/x\n*\n  5432001     32771\nready   \n",
 			want: PIDFile{PID: 4711, Start: 1700000000, HasShm: true, ShmKey: 5432001, ShmID: 32771}},
@@ -31,22 +31,22 @@ func TestReadPIDFile(t *testing.T) {
 		{name: "first line alone", text: "4711\n", want: PIDFile{PID: 4711}},
 		{name: "odd later lines", text: "4711\n/data\nsoon\n\n\n\nkey id\n", want: PIDFile{PID: 4711}},
 		{name: "single user", text: "-4711\n/data\n1700000000\n", want: PIDFile{PID: -4711, Start: 1700000000}},
-		{name: "empty", text: "", wrong: true},
-		{name: "zero", text: "0\n", wrong: true},
-		{name: "init", text: "1\n", wrong: true},
-		{name: "words", text: "postmaster\n", wrong: true},
+		{name: "empty", text: "", wantErr: true},
+		{name: "zero", text: "0\n", wantErr: true},
+		{name: "init", text: "1\n", wantErr: true},
+		{name: "words", text: "postmaster\n", wantErr: true},
 	} {
 		if err := os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(c.text), 0o600); err != nil {
 			t.Fatal(err)
 		}
 		got, err := ReadPIDFile(dir)
-		if (err != nil) != c.wrong {
+		if (err != nil) != c.wantErr {
 			t.Errorf("%s: error %v", c.name, err)
 		}
 		if diff := cmp.Diff(c.want, got, cmpopts.IgnoreUnexported(PIDFile{})); diff != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, diff)
 		}
-		if again, err := ReadPIDFile(dir); !c.wrong && (err != nil || again != got) {
+		if again, err := ReadPIDFile(dir); !c.wantErr && (err != nil || again != got) {
 			t.Errorf("%s: the same file gives %+v, %v", c.name, again, err)
 		}
 	}

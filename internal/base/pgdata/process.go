@@ -13,15 +13,15 @@ import (
 	"pgha/internal/base/procstat"
 )
 
-// Dir is a data directory, as the place where a server's processes work.
+// Dir identifies a data directory, the working directory of all server processes.
 type Dir struct {
 	path   string
 	exists bool
 	stat   unix.Stat_t
 }
 
-// Look returns the directory at path, which need not exist.
-func Look(path string) (Dir, error) {
+// StatDir returns the directory at path, which need not exist.
+func StatDir(path string) (Dir, error) {
 	d := Dir{path: filepath.Clean(path)}
 	err := unix.Stat(path, &d.stat)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -31,31 +31,28 @@ func Look(path string) (Dir, error) {
 	return d, nil
 }
 
-// HasAtWork reports whether process pid lives and has d as its working
-// directory, as every process of a server has; also if the directory has been
-// removed since. An error means that the process may not be looked at, and could
-// be a server by its user and its name: a server runs as the owner of its data
-// directory, and never as root.
-func (d Dir) HasAtWork(pid int) (bool, error) {
+// IsCwdOf reports whether process pid is alive and has d as its working directory, even if d was deleted. An error means that the
+// process cannot be inspected and, by its user and name, could be a server. A server runs as the owner of its data directory,
+// never as root.
+func (d Dir) IsCwdOf(pid int) (bool, error) {
 	link := fmt.Sprintf("/proc/%d/cwd", pid)
 	var cwd unix.Stat_t
 	err := unix.Stat(link, &cwd)
 	if errors.Is(err, fs.ErrPermission) {
 		if uid, uidErr := effectiveUID(pid); uidErr == nil && uid != 0 && (!d.exists || uid == d.stat.Uid) {
 			err = procstat.Look(pid, func() error { return unix.Stat(link, &cwd) })
-			if errors.Is(err, procstat.ErrHidden) && !calledServer(pid) {
-				// As what has changed its user, has capabilities, or secrets in its memory
-				// is: somebody's login as the server's user, an SSH agent. A server, which
-				// its user has executed, is not.
+			if errors.Is(err, procstat.ErrHidden) && !mayBePostgres(pid) {
+				// A process is hidden if it changed its user, has capabilities or protects secrets, like a login session or an
+				// SSH agent. A server executed by its own user is not.
 				return false, nil
 			}
 		}
 	}
 	switch {
-	case Ended(err):
+	case IsProcessGone(err):
 		return false, nil
 	case errors.Is(err, fs.ErrPermission):
-		if uid, uidErr := effectiveUID(pid); uidErr == nil && (uid == 0 || d.exists && uid != d.stat.Uid) || Ended(uidErr) {
+		if uid, uidErr := effectiveUID(pid); uidErr == nil && (uid == 0 || d.exists && uid != d.stat.Uid) || IsProcessGone(uidErr) {
 			return false, nil
 		}
 	}
@@ -68,32 +65,30 @@ func (d Dir) HasAtWork(pid int) (bool, error) {
 	if cwd.Nlink > 0 {
 		return false, nil
 	}
-	var was string
-	err = procstat.Look(pid, func() (err error) { was, err = os.Readlink(link); return err })
-	if err != nil && !Ended(err) {
+	var target string
+	err = procstat.Look(pid, func() (err error) { target, err = os.Readlink(link); return err })
+	if err != nil && !IsProcessGone(err) {
 		return false, fmt.Errorf("see where process %d works: %w", pid, err)
 	}
-	return was == d.path+" (deleted)", nil
+	return target == d.path+" (deleted)", nil
 }
 
-// WorksIn is Look and HasAtWork.
-func WorksIn(pid int, dir string) (bool, error) {
-	d, err := Look(dir)
+// HasCwd combines [StatDir] and [Dir.IsCwdOf].
+func HasCwd(pid int, dir string) (bool, error) {
+	d, err := StatDir(dir)
 	if err != nil {
 		return false, err
 	}
-	return d.HasAtWork(pid)
+	return d.IsCwdOf(pid)
 }
 
-// calledServer reports whether a process is called as a server's are, or may be.
-// Everybody may read that, of any process.
-func calledServer(pid int) bool {
+// mayBePostgres reports whether a process is named postgres or its name is unknown. Process names are world-readable.
+func mayBePostgres(pid int) bool {
 	comm, err := os.ReadFile(fmt.Sprintf("/proc/%d/comm", pid))
-	return err != nil && !Ended(err) || err == nil && strings.TrimSpace(string(comm)) == "postgres"
+	return err != nil && !IsProcessGone(err) || err == nil && strings.TrimSpace(string(comm)) == "postgres"
 }
 
-// effectiveUID returns whom a process acts as. The owner of /proc/PID may be
-// root instead.
+// effectiveUID reads /proc/PID/status, because /proc/PID itself may be owned by root.
 func effectiveUID(pid int) (uint32, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
@@ -107,8 +102,7 @@ func effectiveUID(pid int) (uint32, error) {
 	return effective, nil
 }
 
-// Ended reports whether reading something under /proc/PID failed because the
-// process has ended.
-func Ended(err error) bool {
+// IsProcessGone reports whether a read under /proc/PID failed because the process has exited.
+func IsProcessGone(err error) bool {
 	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH)
 }

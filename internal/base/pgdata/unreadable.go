@@ -17,7 +17,7 @@ type Reader struct {
 	Groups []uint32
 }
 
-// canRead judges by the mode bits. pg_basebackup and pg_rewind skip special files.
+// canRead checks the mode bits. pg_basebackup and pg_rewind skip special files.
 func (r Reader) canRead(info fs.FileInfo) bool {
 	stat, ok := info.Sys().(*syscall.Stat_t)
 	if !ok || !info.IsDir() && !info.Mode().IsRegular() {
@@ -39,9 +39,9 @@ func (r Reader) canRead(info fs.FileInfo) bool {
 func (r Reader) Unreadable(dir string, deep bool) []string {
 	found := r.walk(dir, deep)
 	if deep {
-		spaces, _ := fs.Glob(os.DirFS(dir), "pg_tblspc/*/PG_*") // the pattern is valid
-		for _, space := range spaces {
-			found = append(found, r.walk(filepath.Join(dir, space), true)...)
+		tablespaces, _ := fs.Glob(os.DirFS(dir), "pg_tblspc/*/PG_*") // the pattern is valid
+		for _, tablespace := range tablespaces {
+			found = append(found, r.walk(filepath.Join(dir, tablespace), true)...)
 		}
 	}
 	return found

@@ -11,7 +11,7 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// TimelinePlaceholder is the content of a history file that only keeps PostgreSQL from taking its number.
+// TimelinePlaceholder is the content of a history file that only reserves its timeline ID.
 const TimelinePlaceholder = "# the number of this timeline is taken\n"
 
 // WALPageSize is PostgreSQL's wal_block_size.
@@ -23,7 +23,7 @@ type recoveryPoints struct {
 	timeline               int // of the checkpoint
 }
 
-// readRecoveryPoints knows ControlFileData of PostgreSQL 13 to 18. For any other file it returns the zero value.
+// readRecoveryPoints parses ControlFileData of PostgreSQL 13 to 18. For any other file it returns the zero value.
 func readRecoveryPoints(dir string) recoveryPoints {
 	b, err := fsx.ReadFile(filepath.Join(dir, "global", "pg_control"))
 	order := binary.NativeEndian

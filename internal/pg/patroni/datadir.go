@@ -150,7 +150,7 @@ func postmaster(dir string) (int, bool) {
 	if err != nil || file.PID < 0 {
 		return 0, false
 	}
-	works, err := pgdata.WorksIn(file.PID, dir)
+	works, err := pgdata.HasCwd(file.PID, dir)
 	if err != nil {
 		// Not ours to look at: it may be the postmaster, so say so.
 		return file.PID, true

@@ -86,7 +86,7 @@ func Processes(dataDirs ...string) (pids []int, err error) {
 
 func uses(pid int, dataDirs []string) (bool, error) {
 	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty for a zombie
-	if err != nil && !pgdata.Ended(err) {
+	if err != nil && !pgdata.IsProcessGone(err) {
 		return false, fmt.Errorf("list processes: %w", err)
 	}
 	args := strings.Split(string(line), "\x00")
@@ -94,7 +94,7 @@ func uses(pid int, dataDirs []string) (bool, error) {
 		if slices.Contains(args, "--pg1-path="+dir) || slices.Contains(args, "--new-datadir="+dir) {
 			return true, nil
 		}
-		if found, err := pgdata.WorksIn(pid, dir); err != nil || found {
+		if found, err := pgdata.HasCwd(pid, dir); err != nil || found {
 			return found, err
 		}
 	}

@@ -134,7 +134,7 @@ func holder(dataDir string) (found int, err error) {
 // memory, until f returns false. A process that cannot be looked at is an error,
 // and does not keep it from the others.
 func holders(dataDir string, f func(pid int) bool) error {
-	dir, err := pgdata.Look(dataDir)
+	dir, err := pgdata.StatDir(dataDir)
 	if err != nil {
 		return err
 	}
@@ -152,7 +152,7 @@ func holders(dataDir string, f func(pid int) bool) error {
 		if err != nil {
 			continue
 		}
-		works, err := dir.HasAtWork(pid)
+		works, err := dir.IsCwdOf(pid)
 		if err != nil || !works {
 			errs = append(errs, err)
 			continue

@@ -47,11 +47,11 @@ func killHolder(pid int, dataDir string) error {
 		return fmt.Errorf("open pidfd of process %d: %w", pid, err)
 	}
 	defer func() { _ = unix.Close(fd) }()
-	dir, err := pgdata.Look(dataDir)
+	dir, err := pgdata.StatDir(dataDir)
 	if err != nil {
 		return err
 	}
-	if works, err := dir.HasAtWork(pid); err != nil || !works {
+	if works, err := dir.IsCwdOf(pid); err != nil || !works {
 		return err
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {

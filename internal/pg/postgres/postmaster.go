@@ -123,12 +123,12 @@ func ended(fd int) bool {
 // clock has been set since, that a server holds shared memory.
 func isPostmaster(file pgdata.PIDFile, dataDir string) (bool, error) {
 	pid := max(file.PID, -file.PID)
-	works, err := pgdata.WorksIn(pid, dataDir)
+	works, err := pgdata.HasCwd(pid, dataDir)
 	if err != nil || !works {
 		return false, err
 	}
 	st, err := procstat.Read(pid)
-	if pgdata.Ended(err) {
+	if pgdata.IsProcessGone(err) {
 		return false, nil
 	}
 	if err != nil {
@@ -145,7 +145,7 @@ func isPostmaster(file pgdata.PIDFile, dataDir string) (bool, error) {
 func holdsSharedMemory(pid int) (bool, error) {
 	var maps []byte
 	err := procstat.Look(pid, func() (err error) { maps, err = os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)); return err })
-	if pgdata.Ended(err) {
+	if pgdata.IsProcessGone(err) {
 		return false, nil
 	}
 	if err != nil {
@@ -158,7 +158,7 @@ func holdsSharedMemory(pid int) (bool, error) {
 // still there.
 func Runs(pid int, started uint64) (bool, error) {
 	st, err := procstat.Read(pid)
-	if pgdata.Ended(err) {
+	if pgdata.IsProcessGone(err) {
 		return false, nil
 	}
 	return st.Started == started, err

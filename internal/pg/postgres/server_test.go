@@ -174,7 +174,7 @@ func (s *server) pids(t *testing.T) []int {
 	var pids []int
 	for _, e := range entries {
 		if pid, err := strconv.Atoi(e.Name()); err == nil {
-			if works, err := pgdata.WorksIn(pid, s.data); err == nil && works {
+			if works, err := pgdata.HasCwd(pid, s.data); err == nil && works {
 				pids = append(pids, pid)
 			}
 		}
