@@ -103,7 +103,7 @@ func Apply(c *pgx.ConnConfig) *pgx.ConnConfig {
 	// Unlike the startup packet, SET keeps the configured value available for RESET and [Configured].
 	c.AfterConnect = func(ctx context.Context, conn *pgconn.PgConn) error {
 		var sql strings.Builder
-		all := settings(majorOf(conn.ParameterStatus("server_version")))
+		all := settings(parseMajor(conn.ParameterStatus("server_version")))
 		if encoding := conn.ParameterStatus("server_encoding"); encoding != conn.ParameterStatus("client_encoding") {
 			all = append(all, setting{name: "client_encoding", value: encoding})
 		}
@@ -120,8 +120,8 @@ func Apply(c *pgx.ConnConfig) *pgx.ConnConfig {
 	return c
 }
 
-// majorOf reads a version such as "17.2 (Debian)" or "18beta1". It returns 0 if there is no number.
-func majorOf(version string) int {
+// parseMajor reads a version such as "17.2 (Debian)" or "18beta1". It returns 0 if there is no number.
+func parseMajor(version string) int {
 	major, _ := strconv.Atoi(strings.TrimSuffix(version, strings.TrimLeft(version, "0123456789")))
 	return major
 }
