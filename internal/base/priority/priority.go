@@ -29,8 +29,8 @@ const (
 
 var sessionRaised atomic.Bool
 
-// Keep raises the priority of all present and future threads until ctx ends. It returns early if that is not permitted.
-func Keep(ctx context.Context) error {
+// Maintain raises the priority of all present and future threads until ctx ends. It returns early if that is not permitted.
+func Maintain(ctx context.Context) error {
 	// The kernel resets the priority of new threads as it does for children. Go reuses idle threads, so a reserve
 	// spares the process most starts at normal priority.
 	startThreads(spareThreads)

@@ -37,7 +37,7 @@ func TestChildrenDoNotInheritPriority(t *testing.T) {
 		}
 		return
 	}
-	wait.Run(t, Keep)
+	wait.Run(t, Maintain)
 	wait.Until(t, "raised threads", allThreadsRaised)
 	startThreads(threadCount() + 5)
 	wait.Until(t, "new threads to be raised", allThreadsRaised)
