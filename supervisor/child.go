@@ -35,7 +35,7 @@ type child struct {
 // holdPID opens a pidfd for pid, which may be anybody's. A process that has gone
 // gives an error that satisfies errors.Is(err, unix.ESRCH).
 func holdPID(pid int) (*child, error) {
-	fd, err := procstat.Hold(pid)
+	fd, err := procstat.OpenPidfd(pid)
 	if err != nil {
 		return nil, err
 	}

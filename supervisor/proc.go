@@ -38,7 +38,7 @@ const (
 // readMarker returns the marker in the environment of a process.
 func readMarker(pid int, want string) (markerState, string) {
 	var data []byte
-	err := procstat.Look(pid, func() (err error) { data, err = os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)); return err })
+	err := procstat.Inspect(pid, func() (err error) { data, err = os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid)); return err })
 	if errors.Is(err, fs.ErrPermission) {
 		return markerUnreadable, ""
 	}

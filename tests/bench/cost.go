@@ -140,7 +140,7 @@ func (c *cluster) usage(primary string) (usage, error) {
 			if !hasEtcd(p) && !isHeart(p) && !isPatroni(p) && p.Comm != "haproxy" {
 				continue
 			}
-			of, err := procstat.UsageOf(p.PID, 0)
+			of, err := procstat.ReadUsage(p.PID, 0)
 			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
 				continue // it has just ended
 			}

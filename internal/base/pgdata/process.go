@@ -40,7 +40,7 @@ func (d Dir) IsCwdOf(pid int) (bool, error) {
 	err := unix.Stat(link, &cwd)
 	if errors.Is(err, fs.ErrPermission) {
 		if uid, uidErr := effectiveUID(pid); uidErr == nil && uid != 0 && (!d.exists || uid == d.stat.Uid) {
-			err = procstat.Look(pid, func() error { return unix.Stat(link, &cwd) })
+			err = procstat.Inspect(pid, func() error { return unix.Stat(link, &cwd) })
 			if errors.Is(err, procstat.ErrHidden) && !mayBePostgres(pid) {
 				// A process is hidden if it changed its user, has capabilities or protects secrets, like a login session or an
 				// SSH agent. A server executed by its own user is not.
@@ -66,7 +66,7 @@ func (d Dir) IsCwdOf(pid int) (bool, error) {
 		return false, nil
 	}
 	var target string
-	err = procstat.Look(pid, func() (err error) { target, err = os.Readlink(link); return err })
+	err = procstat.Inspect(pid, func() (err error) { target, err = os.Readlink(link); return err })
 	if err != nil && !IsProcessGone(err) {
 		return false, fmt.Errorf("see where process %d works: %w", pid, err)
 	}

@@ -11,35 +11,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// ErrHidden says that a process may not even be looked at by its own user: it has
-// capabilities, or has asked for that.
+// ErrHidden means that even its own user cannot inspect a process, because it has capabilities or made itself non-dumpable.
 var ErrHidden = errors.New("hidden from its own user")
 
-// Look calls f, which looks at files below /proc/PID that the kernel shows to
-// those alone who may trace the process: root without CAP_SYS_PTRACE may not,
-// the process's own user may. So f is called again as that user, with its view of
-// the file system's permissions, where it fails with fs.ErrPermission at first.
-// Nothing but f's own system calls is affected; it must start no goroutine. The
-// error is fs.ErrPermission as well as ErrHidden if that does not help, and not
-// ErrHidden where this process may not act as another user.
-func Look(pid int, f func() error) error {
+// Inspect calls f, which reads files under /proc/PID that need ptrace access. The process's own user has that access, but root
+// without CAP_SYS_PTRACE does not. So if f fails with fs.ErrPermission, Inspect retries it with that user's file system IDs. Only
+// f's own system calls are affected; it must not start goroutines.
+//
+// If the retry is denied, the error matches both fs.ErrPermission and ErrHidden. It does not match ErrHidden if this process
+// cannot switch users.
+func Inspect(pid int, f func() error) error {
 	err := f()
 	if !errors.Is(err, fs.ErrPermission) {
 		return err
 	}
-	uid, gid, uerr := owner(pid)
+	uid, gid, uerr := effectiveIDs(pid)
 	if uerr != nil {
 		return errors.Join(err, uerr)
 	}
 	if uid == unix.Geteuid() {
 		return err
 	}
-	// What the kernel checks here are the thread's file system ids.
+	// The kernel checks the thread's file system IDs.
 	runtime.LockOSThread()
 	oldGID, gerr := unix.SetfsgidRetGid(gid)
 	oldUID, uerr := unix.SetfsuidRetUid(uid)
-	now, nerr := unix.SetfsuidRetUid(-1) // the call above fails without a word
-	if gerr == nil && uerr == nil && nerr == nil && now == uid {
+	current, nerr := unix.SetfsuidRetUid(-1) // the call above fails silently
+	if gerr == nil && uerr == nil && nerr == nil && current == uid {
 		if err = f(); errors.Is(err, fs.ErrPermission) {
 			err = fmt.Errorf("%w: %w", ErrHidden, err)
 		}
@@ -48,13 +46,12 @@ func Look(pid int, f func() error) error {
 	_, gerr = unix.SetfsgidRetGid(oldGID)
 	if uerr == nil && gerr == nil && unix.Geteuid() == oldUID {
 		runtime.UnlockOSThread()
-	} // or else the thread ends with this goroutine
+	} // otherwise the thread exits with this goroutine
 	return err
 }
 
-// owner returns the effective user and group of a process. The owner of
-// /proc/PID may be root instead.
-func owner(pid int) (uid, gid int, err error) {
+// effectiveIDs reads /proc/PID/status, because /proc/PID itself may be owned by root.
+func effectiveIDs(pid int) (uid, gid int, err error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return 0, 0, fmt.Errorf("read owner of process %d: %w", pid, err)

@@ -16,12 +16,11 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestLook looks at a process of another user without the right to trace.
-func TestLook(t *testing.T) {
+func TestInspectOtherUserWithoutPtrace(t *testing.T) {
 	const uid, gid = 54321, 54322
 	cmd := exec.Command("/bin/sleep", "600")
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uid, Gid: gid}, Pdeathsig: syscall.SIGKILL}
-	runtime.LockOSThread() // also for the signal of the parent's death
+	runtime.LockOSThread() // Pdeathsig needs this too
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
@@ -42,16 +41,16 @@ func TestLook(t *testing.T) {
 		t.Fatalf("without Look: %v, want that it is not permitted", err)
 	}
 	var got string
-	err := Look(cmd.Process.Pid, func() (err error) { got, err = os.Readlink(link); return err })
+	err := Inspect(cmd.Process.Pid, func() (err error) { got, err = os.Readlink(link); return err })
 	if want, _ := filepath.EvalSymlinks("/bin/sleep"); err != nil || got != want {
 		t.Errorf("%q, %v; want %q", got, err, want)
 	}
 	if now, err := unix.SetfsuidRetUid(-1); err != nil || now != os.Geteuid() {
 		t.Errorf("the thread acts as %d afterwards, %v", now, err)
 	}
-	// What f says stands, also the second time.
+	// Errors from f are returned unchanged.
 	failed := errors.New("failed")
-	if err := Look(cmd.Process.Pid, func() error { return failed }); !errors.Is(err, failed) {
+	if err := Inspect(cmd.Process.Pid, func() error { return failed }); !errors.Is(err, failed) {
 		t.Errorf("error is %v", err)
 	}
 }

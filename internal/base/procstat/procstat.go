@@ -1,4 +1,4 @@
-// Package procstat reads what the kernel tells of a process in /proc/PID/stat.
+// Package procstat reads process information from /proc.
 package procstat
 
 import (
@@ -13,11 +13,10 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// userHZ is the unit of times in /proc/PID/stat: 100 a second on every
-// architecture that Linux gives to userland here.
+// userHZ is the tick rate of times in /proc/PID/stat on all supported architectures.
 const userHZ = 100
 
-// Stat is what is used of it.
+// Stat holds the fields of /proc/PID/stat that pgha uses.
 type Stat struct {
 	State                  byte // R, S, D, T for stopped by a signal, Z for dead and not reaped
 	Parent, Group, Session int
@@ -54,7 +53,7 @@ func parse(data []byte) (st Stat, err error) {
 	return st, errors.Join(errs[:]...)
 }
 
-// StartedAt is Started as a time of day, by the wall clock of now.
+// StartedAt converts Started to a time, using the current wall clock.
 func (st Stat) StartedAt() time.Time {
 	var boot unix.Timespec
 	// It cannot fail for a clock that every kernel has.

@@ -11,23 +11,22 @@ import (
 	"time"
 )
 
-// Usage is what a process takes of the host, with its children.
+// Usage is the resource usage of a process and its children.
 type Usage struct {
-	// Started tells one process of a number from another, in clock ticks since boot.
+	// Started is in clock ticks since boot. It detects PID reuse.
 	Started uint64
-	// CPU is the processor time of all, of those that have ended too. It may go back
-	// a little when a child ends between two looks.
+	// CPU is the total CPU time, including exited children. It may decrease slightly when a child exits between two reads.
 	CPU time.Duration
-	// Memory is in bytes: what each has for itself, and once what they share.
+	// Memory is in bytes: all private memory, plus shared memory counted once.
 	Memory uint64
-	// Shared is the part of Memory that others who run the same program have as well.
+	// Shared is the part of Memory that is shared with other processes of the same program.
 	Shared uint64
 }
 
-// UsageOf looks at a process and its children, at most most of them, which bounds
-// what the look costs. It fails with fs.ErrNotExist or ESRCH when there is none.
-func UsageOf(pid, most int) (Usage, error) {
-	u, err := usage(pid, true)
+// ReadUsage measures a process and, to bound the cost, at most maxChildren of its children. It fails with fs.ErrNotExist or ESRCH
+// if the process does not exist.
+func ReadUsage(pid, maxChildren int) (Usage, error) {
+	u, err := processUsage(pid, true)
 	if err != nil {
 		return u, fmt.Errorf("read usage of process %d: %w", pid, err)
 	}
@@ -36,29 +35,28 @@ func UsageOf(pid, most int) (Usage, error) {
 		return u, fmt.Errorf("list children of process %d: %w", pid, err)
 	}
 	children := strings.Fields(string(data))
-	for _, c := range children[:min(len(children), most)] {
+	for _, c := range children[:min(len(children), maxChildren)] {
 		child, err := strconv.Atoi(c)
 		if err != nil {
 			return u, fmt.Errorf("list children of process %d: %w", pid, err)
 		}
-		of, err := usage(child, false)
+		childUsage, err := processUsage(child, false)
 		if errors.Is(err, os.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-			continue // it has just ended
+			continue // it has just exited
 		}
 		if err != nil {
 			return u, fmt.Errorf("read usage of process %d: %w", child, err)
 		}
-		u.CPU += of.CPU
-		u.Memory += of.Memory
-		u.Shared = max(u.Shared, of.Shared)
+		u.CPU += childUsage.CPU
+		u.Memory += childUsage.Memory
+		u.Shared = max(u.Shared, childUsage.Shared)
 	}
 	u.Memory += u.Shared
 	return u, nil
 }
 
-// usage looks at one process, and with reaped at its children that have ended. Its Memory
-// is without what is shared.
-func usage(pid int, reaped bool) (u Usage, err error) {
+// processUsage measures one process and, if reaped is set, its exited children. Memory excludes shared memory.
+func processUsage(pid int, reaped bool) (u Usage, err error) {
 	stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
 		return u, err
@@ -75,7 +73,7 @@ func parseUsage(stat, statm []byte, reaped bool, page uint64) (u Usage, err erro
 	if len(f) < 20 {
 		return u, fmt.Errorf("unknown format %q", stat)
 	}
-	times := f[11:13] // of its own: user, system
+	times := f[11:13] // utime and stime
 	if reaped {
 		times = f[11:15]
 	}

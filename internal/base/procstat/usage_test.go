@@ -31,8 +31,8 @@ func TestParseUsage(t *testing.T) {
 	}
 }
 
-func TestUsageOf(t *testing.T) {
-	alone, err := UsageOf(os.Getpid(), 0)
+func TestReadUsage(t *testing.T) {
+	alone, err := ReadUsage(os.Getpid(), 0)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,11 +41,11 @@ func TestUsageOf(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }()
-	both, err := UsageOf(os.Getpid(), 100)
+	both, err := ReadUsage(os.Getpid(), 100)
 	if err != nil || both.Started != alone.Started || both.CPU < alone.CPU || both.Memory == 0 {
 		t.Errorf("%+v, %v; alone it was %+v", both, err, alone)
 	}
-	if _, err := UsageOf(1<<30, 1); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := ReadUsage(1<<30, 1); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("no process: %v", err)
 	}
 }

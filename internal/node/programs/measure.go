@@ -73,7 +73,7 @@ func (ps *Programs) MeasureChildren(_ context.Context, a *metrics.Answer) error 
 		if pid == 0 {
 			continue
 		}
-		u, err := procstat.UsageOf(pid, processesSeen)
+		u, err := procstat.ReadUsage(pid, processesSeen)
 		if err != nil {
 			errs = append(errs, err) // it may just have ended
 			continue

@@ -92,7 +92,7 @@ func lookPending(programs []running) []api.PendingRestart {
 			continue
 		}
 		why := ""
-		err := procstat.Look(r.pid, func() (err error) { why, err = replacedOnDisk("/proc", r); return err })
+		err := procstat.Inspect(r.pid, func() (err error) { why, err = replacedOnDisk("/proc", r); return err })
 		if err != nil {
 			continue // it has just ended, or is being started
 		}

@@ -111,7 +111,7 @@ func (b *Manager) isPushProcess(pid int) bool {
 // killPush kills an archive-push, guarding against PID reuse. PostgreSQL retries a file whose command failed, but its archiver
 // exits if a signal killed the command.
 func (b *Manager) killPush(pid int) error {
-	fd, err := procstat.Hold(pid)
+	fd, err := procstat.OpenPidfd(pid)
 	if errors.Is(err, unix.ESRCH) {
 		return nil
 	}

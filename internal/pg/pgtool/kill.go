@@ -45,7 +45,7 @@ func KillAllIn(ctx context.Context, dataDirs ...string) error {
 
 // signal checks the process again while it holds a pidfd, because the PID may have been reused.
 func signal(pid int, dataDirs []string, sig unix.Signal) error {
-	fd, err := procstat.Hold(pid)
+	fd, err := procstat.OpenPidfd(pid)
 	if errors.Is(err, unix.ESRCH) {
 		return nil
 	}

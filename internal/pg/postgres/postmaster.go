@@ -43,7 +43,7 @@ type postmaster struct {
 // holdPostmaster takes hold of the process in file and watches it. It returns
 // nil without an error when there is none, or when its pid has gone to another.
 func holdPostmaster(file pgdata.PIDFile, dataDir string) (*postmaster, error) {
-	fd, err := procstat.Hold(file.PID)
+	fd, err := procstat.OpenPidfd(file.PID)
 	if errors.Is(err, unix.ESRCH) {
 		return nil, nil
 	}
@@ -144,7 +144,7 @@ func isPostmaster(file pgdata.PIDFile, dataDir string) (bool, error) {
 // as every process of a server has that can touch the database.
 func holdsSharedMemory(pid int) (bool, error) {
 	var maps []byte
-	err := procstat.Look(pid, func() (err error) { maps, err = os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)); return err })
+	err := procstat.Inspect(pid, func() (err error) { maps, err = os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)); return err })
 	if pgdata.IsProcessGone(err) {
 		return false, nil
 	}

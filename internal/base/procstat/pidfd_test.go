@@ -10,12 +10,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestHold(t *testing.T) {
+func TestOpenPidfd(t *testing.T) {
 	cmd := exec.Command("sleep", "1000")
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	fd, err := Hold(cmd.Process.Pid)
+	fd, err := OpenPidfd(cmd.Process.Pid)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -28,7 +28,7 @@ func TestHold(t *testing.T) {
 		t.Error(err)
 	}
 	_ = cmd.Wait() // it was killed
-	if _, err := Hold(cmd.Process.Pid); !errors.Is(err, unix.ESRCH) {
+	if _, err := OpenPidfd(cmd.Process.Pid); !errors.Is(err, unix.ESRCH) {
 		t.Errorf("a process that has gone: %v", err)
 	}
 }
