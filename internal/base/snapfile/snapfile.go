@@ -1,5 +1,4 @@
-// Package snapfile is the file format of a snapshot: a line that describes it, the
-// compressed content, and a hash over both. What it is a snapshot of, it does not know.
+// Package snapfile implements the snapshot file format: a metadata line, the compressed content and a hash of both. The content is opaque.
 package snapfile
 
 import (
@@ -20,21 +19,20 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// ErrDamaged means that a file is no snapshot, or a damaged one.
-var ErrDamaged = errors.New("damaged snapshot")
+// ErrCorrupt means that a file is corrupt or not a snapshot.
+var ErrCorrupt = errors.New("damaged snapshot")
 
 const (
-	magic  = "pgha-snapshot-1 "
-	hashAt = len(magic)
-	// bodyAt is where what the hash covers begins.
-	bodyAt = hashAt + sha256.Size*2 + 1
-	// maxMeta bounds the line that describes a snapshot, in bytes.
+	magic      = "pgha-snapshot-1 "
+	hashOffset = len(magic)
+	// bodyOffset is the start of the hashed data.
+	bodyOffset = hashOffset + sha256.Size*2 + 1
+	// maxMeta is the maximum size of the metadata line in bytes.
 	maxMeta = 1 << 20
 )
 
-// Write makes a new file at path, with mode 0600, of what write gives. meta, which is
-// encoded as JSON, describes it. It fails with fs.ErrExist when there is a file, and
-// leaves none behind when it fails.
+// Write creates a snapshot with mode 0600 from meta, encoded as JSON, and the output of write. It fails with fs.ErrExist if path
+// exists, and leaves no file behind on failure.
 func Write(path string, meta any, write func(io.Writer) error) (err error) {
 	line, err := json.Marshal(meta)
 	if err != nil {
@@ -59,44 +57,42 @@ func Write(path string, meta any, write func(io.Writer) error) (err error) {
 	if err := errors.Join(write(z), z.Close(), out.Flush()); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
-	if _, err := f.WriteAt([]byte(hex.EncodeToString(sum.Sum(nil))), int64(hashAt)); err != nil {
+	if _, err := f.WriteAt([]byte(hex.EncodeToString(sum.Sum(nil))), int64(hashOffset)); err != nil {
 		return fmt.Errorf("write %s: %w", path, err)
 	}
 	if err := f.Sync(); err != nil {
 		return fmt.Errorf("sync %s: %w", path, err)
 	}
-	// A link replaces nothing, where a rename would.
+	// Unlike a rename, a link never replaces a file.
 	if err := os.Link(f.Name(), path); err != nil {
 		return fmt.Errorf("put %s in place: %w", path, err)
 	}
 	return fsx.SyncDir(dir)
 }
 
-// Read verifies the whole file and decodes its description into meta. ErrDamaged
-// means that it is damaged or none.
+// Read verifies the whole file and decodes its metadata into meta. It fails with ErrCorrupt for an invalid file.
 func Read(path string, meta any) error {
-	return open(path, meta, func(body io.Reader) error {
+	return readVerified(path, meta, func(body io.Reader) error {
 		_, err := io.Copy(io.Discard, body)
 		return err
 	})
 }
 
-// Unpack verifies the file at path as Read does, and writes its content to a new file
-// at to. What a damaged one holds is removed again.
+// Unpack is like Read but also writes the content to the new file to, which it deletes on failure.
 func Unpack(path, to string, meta any) error {
 	f, err := os.OpenFile(to, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
 		return fmt.Errorf("unpack snapshot: %w", err)
 	}
-	err = open(path, meta, func(body io.Reader) error {
+	err = readVerified(path, meta, func(body io.Reader) error {
 		z, err := gzip.NewReader(body)
 		if err != nil {
-			return damage(path, err)
+			return corruptError(path, err)
 		}
 		if _, err := io.Copy(f, z); err != nil {
-			return damage(path, err)
+			return corruptError(path, err)
 		}
-		// Behind the end of the compressed part the hash still counts.
+		// The hash also covers any trailing bytes.
 		_, err = io.Copy(io.Discard, body)
 		return err
 	})
@@ -106,50 +102,48 @@ func Unpack(path, to string, meta any) error {
 	return nil
 }
 
-func damage(path string, why any) error {
-	return fmt.Errorf("%w: %s: %v", ErrDamaged, path, why)
+func corruptError(path string, reason any) error {
+	return fmt.Errorf("%w: %s: %v", ErrCorrupt, path, reason)
 }
 
-// open gives what follows the description to read, which must read it
-// to its end, and then compares the hash.
-func open(path string, meta any, read func(io.Reader) error) (err error) {
+// readVerified passes the body to read, which must consume all of it, and then checks the hash.
+func readVerified(path string, meta any, read func(io.Reader) error) (err error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return fmt.Errorf("open snapshot: %w", err)
 	}
 	defer func() { err = errors.Join(err, f.Close()) }()
-	head := make([]byte, bodyAt)
+	head := make([]byte, bodyOffset)
 	if _, err := io.ReadFull(f, head); err != nil || !bytes.HasPrefix(head, []byte(magic)) {
-		return damage(path, "it is no snapshot of pgha")
+		return corruptError(path, "it is no snapshot of pgha")
 	}
 	sum := sha256.New()
 	in := bufio.NewReaderSize(f, maxMeta)
 	line, err := in.ReadSlice('\n')
 	if err != nil {
-		return damage(path, "it is cut off")
+		return corruptError(path, "it is cut off")
 	}
 	line = bytes.Clone(line)
 	sum.Write(line)
-	if err := read(&hashing{in, sum}); err != nil {
+	if err := read(&hashingReader{in, sum}); err != nil {
 		return err
 	}
-	if want := string(head[hashAt : bodyAt-1]); hex.EncodeToString(sum.Sum(nil)) != want {
-		return damage(path, "its content does not fit its hash")
+	if want := string(head[hashOffset : bodyOffset-1]); hex.EncodeToString(sum.Sum(nil)) != want {
+		return corruptError(path, "its content does not fit its hash")
 	}
 	if err := json.Unmarshal(line, meta); err != nil {
-		return damage(path, err)
+		return corruptError(path, err)
 	}
 	return nil
 }
 
-// hashing reads and hashes.
-type hashing struct {
+type hashingReader struct {
 	r   io.Reader
 	sum hash.Hash
 }
 
 // Read implements io.Reader.
-func (h *hashing) Read(p []byte) (int, error) {
+func (h *hashingReader) Read(p []byte) (int, error) {
 	n, err := h.r.Read(p)
 	h.sum.Write(p[:n])
 	return n, err

@@ -14,7 +14,7 @@ type testMeta struct {
 	Name string `json:"name"`
 }
 
-func TestDamagedFileIsRefused(t *testing.T) {
+func TestCorruptFileIsRefused(t *testing.T) {
 	file := filepath.Join(t.TempDir(), "one.snap")
 	text := ""
 	for i := range 1000 {
@@ -35,12 +35,12 @@ func TestDamagedFileIsRefused(t *testing.T) {
 	if got, err := os.ReadFile(copied); err != nil || string(got) != text {
 		t.Fatalf("the sound one holds %q: %v", got, err)
 	}
-	sound, err := os.ReadFile(file)
+	intact, err := os.ReadFile(file)
 	if err != nil {
 		t.Fatal(err)
 	}
 	flipped := func(at int) []byte {
-		b := append([]byte(nil), sound...)
+		b := append([]byte(nil), intact...)
 		b[at] ^= 1
 		return b
 	}
@@ -48,13 +48,13 @@ func TestDamagedFileIsRefused(t *testing.T) {
 		"empty":       {},
 		"other file":  []byte("hello"),
 		"magic":       flipped(2),
-		"hash":        flipped(hashAt + 3),
-		"description": flipped(bodyAt + 3),
-		"content":     flipped(len(sound) / 2),
-		"last byte":   flipped(len(sound) - 1),
-		"cut off":     sound[:len(sound)-10],
-		"no content":  sound[:bodyAt+5],
-		"appended":    append(append([]byte(nil), sound...), 'x'),
+		"hash":        flipped(hashOffset + 3),
+		"description": flipped(bodyOffset + 3),
+		"content":     flipped(len(intact) / 2),
+		"last byte":   flipped(len(intact) - 1),
+		"cut off":     intact[:len(intact)-10],
+		"no content":  intact[:bodyOffset+5],
+		"appended":    append(append([]byte(nil), intact...), 'x'),
 	} {
 		t.Run(name, func(t *testing.T) {
 			bad, db := filepath.Join(t.TempDir(), "bad.snap"), filepath.Join(t.TempDir(), "db")
@@ -62,10 +62,10 @@ func TestDamagedFileIsRefused(t *testing.T) {
 				t.Fatal(err)
 			}
 			var meta testMeta
-			if err := Read(bad, &meta); !errors.Is(err, ErrDamaged) {
+			if err := Read(bad, &meta); !errors.Is(err, ErrCorrupt) {
 				t.Errorf("read: %v", err)
 			}
-			if err := Unpack(bad, db, &meta); !errors.Is(err, ErrDamaged) {
+			if err := Unpack(bad, db, &meta); !errors.Is(err, ErrCorrupt) {
 				t.Errorf("unpack: %v", err)
 			}
 			if _, err := os.Stat(db); !errors.Is(err, fs.ErrNotExist) {

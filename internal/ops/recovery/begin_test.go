@@ -343,7 +343,7 @@ func TestReplaceEtcdRefusesOtherData(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := openSnapshot(n.Paths.Lib, file); !errors.Is(err, snapfile.ErrDamaged) {
+	if _, _, err := openSnapshot(n.Paths.Lib, file); !errors.Is(err, snapfile.ErrCorrupt) {
 		t.Errorf("a snapshot that holds another cluster than it says: %v", err)
 	}
 	n.stop()
