@@ -84,7 +84,7 @@ func readPasswordLine(r io.Reader) (string, error) {
 	if err == nil && strings.HasPrefix(line, "\xff\xfe") {
 		line += "\x00" // the second byte of the line feed in UTF-16LE
 	}
-	if line, err = textfile.Text([]byte(line)); err != nil {
+	if line, err = textfile.Decode([]byte(line)); err != nil {
 		return "", fmt.Errorf("the file %w", err)
 	}
 	if line = strings.TrimRight(line, "\r\n"); line == "" {

@@ -1,4 +1,4 @@
-// Package textfile reads files that people have written, as editors and shells save them.
+// Package textfile reads hand-edited files, handling BOMs, UTF-16 and CRLF.
 package textfile
 
 import (
@@ -14,8 +14,8 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-// MaxFile bounds a file that somebody has typed: it is a thousand times what people write.
-const MaxFile = 4 << 20
+// MaxSize is the size limit, a thousand times a typical hand-written file.
+const MaxSize = 4 << 20
 
 // Read reads the file at path, or standard input for "-".
 func Read(path string) (string, error) {
@@ -25,27 +25,26 @@ func Read(path string) (string, error) {
 		if err != nil {
 			return "", err
 		}
-		defer func() { _ = f.Close() }() // it was read alone
+		defer func() { _ = f.Close() }() // read-only
 		in = f
 	}
-	data, err := io.ReadAll(io.LimitReader(in, MaxFile+1))
+	data, err := io.ReadAll(io.LimitReader(in, MaxSize+1))
 	if err != nil {
 		return "", fmt.Errorf("read %s: %w", path, err)
 	}
-	if len(data) > MaxFile {
-		return "", fmt.Errorf("%s has more than %d MB: this is another file", path, MaxFile>>20)
+	if len(data) > MaxSize {
+		return "", fmt.Errorf("%s has more than %d MB: this is another file", path, MaxSize>>20)
 	}
-	text, err := Text(data)
+	text, err := Decode(data)
 	if err != nil {
 		return "", fmt.Errorf("%s %w", path, err)
 	}
 	return text, nil
 }
 
-// Text gives the characters of a text, with line feeds alone at the ends of its lines. UTF-16 is
-// known by its byte-order mark: PowerShell writes it. What is no text is refused; the error goes
-// on after the name of the file.
-func Text(data []byte) (string, error) {
+// Decode returns data as UTF-8 with LF line endings. It detects UTF-16, which PowerShell writes, by its BOM, and rejects non-text
+// data. Errors are worded to follow a file name.
+func Decode(data []byte) (string, error) {
 	if len(data) >= 2 && (binary.BigEndian.Uint16(data) == 0xfeff || binary.LittleEndian.Uint16(data) == 0xfeff) {
 		decoded, err := unicode.UTF16(unicode.BigEndian, unicode.ExpectBOM).NewDecoder().Bytes(data)
 		if err != nil || len(data)%2 != 0 {
@@ -60,8 +59,8 @@ func Text(data []byte) (string, error) {
 	if !utf8.Valid(data) {
 		line := 1
 		for rest := data; ; line++ {
-			this, after, _ := bytes.Cut(rest, []byte("\n"))
-			if !utf8.Valid(this) {
+			current, after, _ := bytes.Cut(rest, []byte("\n"))
+			if !utf8.Valid(current) {
 				break
 			}
 			rest = after

@@ -44,7 +44,7 @@ type clusterDocument struct {
 
 // ParseClusterFile reads and checks what stands in the file at path.
 func ParseClusterFile(path string, data []byte) (ClusterFile, error) {
-	plain, err := textfile.Text(data)
+	plain, err := textfile.Decode(data)
 	if err != nil {
 		return ClusterFile{}, fmt.Errorf("%s %w", path, err)
 	}

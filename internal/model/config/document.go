@@ -121,7 +121,7 @@ type nodeDocument struct {
 // ParseDocument returns the settings that a document asks for; now are those that
 // it was made of.
 func ParseDocument(now cluster.Settings, doc string) (cluster.Settings, error) {
-	plain, err := textfile.Text([]byte(doc))
+	plain, err := textfile.Decode([]byte(doc))
 	if err != nil {
 		return now, Refusal(fmt.Errorf("the file %w", err))
 	}

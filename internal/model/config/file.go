@@ -113,7 +113,7 @@ func Load(path string) (File, error) {
 
 // Parse reads and checks what stands in the file at path.
 func Parse(path string, file []byte) (File, error) {
-	plain, err := textfile.Text(file)
+	plain, err := textfile.Decode(file)
 	if err != nil {
 		return File{}, fmt.Errorf("%s %w", path, err)
 	}
