@@ -6,14 +6,14 @@ import (
 )
 
 func TestNext(t *testing.T) {
-	full := time.Unix(1000, 0)
+	boundary := time.Unix(1000, 0)
 	for after, want := range map[time.Duration]time.Duration{
 		-time.Millisecond: 10 * time.Second, // early
 		0:                 10 * time.Second,
 		4 * time.Second:   10 * time.Second,
-		6 * time.Second:   20 * time.Second, // its work took long
+		6 * time.Second:   20 * time.Second, // after slow work
 	} {
-		if got := Next(full.Add(after), 10*time.Second).Sub(full); got != want {
+		if got := Next(boundary.Add(after), 10*time.Second).Sub(boundary); got != want {
 			t.Errorf("%s after a full moment the next is %s after it, want %s", after, got, want)
 		}
 	}
