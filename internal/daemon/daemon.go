@@ -88,7 +88,7 @@ type Daemon struct {
 	restores      *restore.Manager
 	majorUpgrades *major.Upgrader
 	runner        *ops.Runner
-	heartbeat     *contact.Contact // nil if the binary's path is unknown, as in tests
+	heartbeat     *contact.Manager // nil if the binary's path is unknown, as in tests
 
 	// Components of a data node, nil on a witness.
 	keeper    *gatekeeper.Keeper // nil until Run

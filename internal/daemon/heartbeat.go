@@ -9,9 +9,9 @@ import (
 
 // openHeartbeat prepares the heartbeat process, which every node has.
 func (n *Daemon) openHeartbeat() (err error) {
-	host := contact.Host{Log: n.opts.Log, Program: n.image.Installed, OOM: programs.HeartScore()}
+	host := contact.Host{Log: n.opts.Log, Binary: n.image.Installed, OOMScoreAdj: programs.HeartScore()}
 	if n.Config.Role == cluster.RoleData {
-		host.Heard = func(status gate.News) {
+		host.OnStatus = func(status gate.News) {
 			if n.keeper != nil { // nil until Run
 				n.keeper.Gate.Heard(status)
 			}
@@ -26,5 +26,5 @@ func (n *Daemon) heartbeatConfigFunc() func(gate.Orders) {
 	if n.heartbeat == nil {
 		return nil
 	}
-	return n.heartbeat.Obey
+	return n.heartbeat.Configure
 }

@@ -40,7 +40,7 @@ func (n *Daemon) newMetrics() (*metrics.Registry, error) {
 		renewals = n.keeper.Beats
 	}
 	if n.heartbeat != nil && n.keeper != nil {
-		collectors = append(collectors, metrics.Part{Name: "contact", Read: n.heartbeat.Measure})
+		collectors = append(collectors, metrics.Part{Name: "contact", Read: n.heartbeat.CollectMetrics})
 	}
 	return metrics.New(n.opts.Log, collectors, renewals)
 }

@@ -26,104 +26,102 @@ import (
 	"pgha/supervisor"
 )
 
-// generation is raised when a heart of an earlier version may not go on beside a newer
-// daemon: it is replaced then. Its gate's promise is longer than that takes.
-const generation = "1"
+// processVersion is incremented when an older heartbeat process must not keep running with a newer daemon. The process is then
+// replaced, which takes less time than the write lease lasts.
+const processVersion = "1"
 
 const (
-	// keysEvery is the pause between two questions for the key of a member that is mute. In
-	// the first keysSoon of a daemon, in which others start too, it asks all the time.
-	keysEvery = 10 * time.Second
-	keysSoon  = time.Minute
-	// lookEvery is the pause between two looks whether the heart has to be told anything new,
-	// beside those that something gives cause for.
-	lookEvery = 5 * time.Second
-	// gapsKept is how many are kept.
-	gapsKept = 200
-	// keepEvery is the shortest time between two writes of them.
-	keepEvery = time.Minute
+	// keyFetchInterval is the delay between requests for an unresponsive member's key. During startupPeriod, when other nodes may
+	// be starting too, it is one second.
+	keyFetchInterval = 10 * time.Second
+	startupPeriod    = time.Minute
+	// syncInterval is how often the process's setup is checked, in addition to triggered checks.
+	syncInterval = 5 * time.Second
+	maxGaps      = 200
+	// minSaveInterval is the shortest time between two writes of the gap history.
+	minSaveInterval = time.Minute
 )
 
-// KeyRequest asks a member for the key of questions to it.
+// KeyRequest asks a member for the key that authenticates heartbeats sent to it.
 type KeyRequest struct {
 	Asker string `json:"asker"`
 }
 
-// KeyAnswer has it.
-type KeyAnswer struct {
+// KeyResponse is the reply to a KeyRequest.
+type KeyResponse struct {
 	Key []byte `json:"key"`
 }
 
-// KeyTask is what a data node asks each other member for. All data nodes know the
-// cluster's secrets, so that none has to prove which of them it is.
-var KeyTask = node.Task[KeyRequest, KeyAnswer]{Name: "contact-key", Timeout: 2 * time.Second, RunsOnWitness: true}
+// KeyTask fetches a member's heartbeat key for a data node. All data nodes know the cluster's secrets, so the caller need not
+// prove which of them it is.
+var KeyTask = node.Task[KeyRequest, KeyResponse]{Name: "contact-key", Timeout: 2 * time.Second, RunsOnWitness: true}
 
-// Host is what the package is given of this node.
+// Host holds the dependencies that the daemon provides.
 type Host struct {
-	Log     *slog.Logger
-	Program string // the installed one
-	// Heard takes news for the gate; nil on a witness.
-	Heard func(gate.News)
-	// OOM is the heart's score for the OOM killer, nil where it cannot be set.
-	OOM *int
+	Log    *slog.Logger
+	Binary string // path of the installed binary
+	// OnStatus passes the process's status to the gate. It is nil on a witness.
+	OnStatus func(gate.News)
+	// OOMScoreAdj is the process's oom_score_adj, or nil if it cannot be set.
+	OOMScoreAdj *int
 }
 
-// Contact keeps a member's heart.
-type Contact struct {
+// Manager supervises and configures the heartbeat process.
+type Manager struct {
 	n       *node.Node
 	host    Host
 	process *supervisor.Process
 	client  *heartbeat.Client
 	wake    chan struct{}
 
-	mu    sync.Mutex
-	keys  map[string][]byte
-	began time.Time
-	last  heartbeat.Report
-	kept  api.Contact
-	dirty bool
-	wrote time.Time
-	lost  int // gaps that would have been failovers, since the daemon has started
+	mu         sync.Mutex
+	keys       map[string][]byte
+	startedAt  time.Time
+	lastReport heartbeat.Report
+	history    api.Contact
+	dirty      bool
+	lastSave   time.Time
+	longGaps   int // gaps long enough for a failover, since the daemon started
 }
 
-// New prepares the heart, and starts nothing.
-func New(n *node.Node, host Host) (*Contact, error) {
+// New returns a Manager. It does not start the process.
+func New(n *node.Node, host Host) (*Manager, error) {
 	socket := filepath.Join(n.Paths.Run, "heart.sock")
-	c := &Contact{n: n, host: host, client: heartbeat.NewClient(socket), wake: make(chan struct{}, 1), keys: map[string][]byte{}, began: time.Now()}
+	c := &Manager{n: n, host: host, client: heartbeat.NewClient(socket), wake: make(chan struct{}, 1), keys: map[string][]byte{}, startedAt: time.Now()}
 	p, err := supervisor.New(supervisor.Spec{
-		Name: "heart", Path: host.Program, Args: []string{"heart", generation, socket},
-		// The installed program is another one while this one is on trial.
+		Name: "heart", Path: host.Binary, Args: []string{"heart", processVersion, socket},
+		// During an upgrade trial, the running binary is not the installed one.
 		Image: "/proc/self/exe",
-		// One thread is enough for a few packets, and small is what it should stay.
+		// One thread is enough for a few packets, and the process should stay small.
 		Env: append(slices.Clone(supervisor.PlainEnv), "GOMAXPROCS=1", "GOGC=50"), Dir: "/", Marker: n.State.ClusterID + "/heart",
 		RunDir: n.Paths.Run, LogFile: filepath.Join(n.Paths.Log, "heart.log"), LogMax: 1 << 20, LogKeep: 1, ParseLine: heartbeat.ParseLine,
-		OOMScoreAdj: host.OOM, StopSignal: syscall.SIGTERM, Grace: 2 * time.Second,
+		OOMScoreAdj: host.OOMScoreAdj, StopSignal: syscall.SIGTERM, Grace: 2 * time.Second,
 		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second, Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 	}, host.Log)
 	if err != nil {
 		return nil, fmt.Errorf("prepare the heart: %w", err)
 	}
 	c.process = p
-	if err := fsx.ReadJSON(n.Paths.Contact(), &c.kept); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.ReadJSON(n.Paths.Contact(), &c.history); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		n.Log.Warn("what was measured of contact is lost", "err", err)
-		c.kept = api.Contact{}
+		c.history = api.Contact{}
 	}
 	return c, nil
 }
 
-// Serve has this node answer those who ask for its key.
-func Serve(n *node.Node) {
-	KeyTask.Register(n, func(_ context.Context, req KeyRequest) (KeyAnswer, error) {
-		secret, err := secretOf(n)
+// RegisterTasks registers the handler of KeyTask.
+func RegisterTasks(n *node.Node) {
+	KeyTask.Register(n, func(_ context.Context, req KeyRequest) (KeyResponse, error) {
+		secret, err := deriveSecret(n)
 		if err != nil || req.Asker == "" {
-			return KeyAnswer{}, errors.Join(err, cluster.ValidateNodeName(req.Asker))
+			return KeyResponse{}, errors.Join(err, cluster.ValidateNodeName(req.Asker))
 		}
-		return KeyAnswer{Key: heartbeat.KeyFor(secret, req.Asker)}, nil
+		return KeyResponse{Key: heartbeat.KeyFor(secret, req.Asker)}, nil
 	})
 }
 
-// secretOf is made of the key of this node's certificate, and changes with it.
-func secretOf(n *node.Node) ([]byte, error) {
+// deriveSecret derives a secret from the private key of this node's certificate, so it changes with that key.
+func deriveSecret(n *node.Node) ([]byte, error) {
 	b, err := n.PKI.Bundle(n.Config.Role.Own())
 	if err != nil {
 		return nil, err
@@ -131,36 +129,36 @@ func secretOf(n *node.Node) ([]byte, error) {
 	return hkdf.Key(sha256.New, b.KeyPEM, nil, "pgha contact", sha256.Size)
 }
 
-// Run keeps the heart until ctx ends, and leaves it running.
-func (c *Contact) Run(ctx context.Context) error {
+// Run supervises the heartbeat process until ctx ends, and leaves it running.
+func (c *Manager) Run(ctx context.Context) error {
 	var wg sync.WaitGroup
 	defer wg.Wait()
-	wg.Go(func() { c.client.Run(ctx, c.meet, c.told) })
-	wg.Go(func() { c.keepKeys(ctx) })
-	t := time.NewTicker(lookEvery)
+	wg.Go(func() { c.client.Run(ctx, c.onConnect, c.onReport) })
+	wg.Go(func() { c.fetchKeysLoop(ctx) })
+	t := time.NewTicker(syncInterval)
 	defer t.Stop()
-	var was heartbeat.Setup
+	var previous heartbeat.Setup
 	for started := false; ; {
 		if !started {
 			err := c.process.Start(ctx)
 			c.n.ProblemContext(ctx, api.CodeHeartbeat, err)
 			started = err == nil
 		}
-		s, err := c.setup()
+		s, err := c.buildSetup()
 		c.n.ProblemContext(ctx, api.CodeContact, err)
 		c.mu.Lock()
-		again := c.last.Problem != ""
+		resend := c.lastReport.Problem != ""
 		c.mu.Unlock()
-		if err == nil && (again || !reflect.DeepEqual(s, was)) {
-			was = s
+		if err == nil && (resend || !reflect.DeepEqual(s, previous)) {
+			previous = s
 			c.client.Setup(s)
 		}
-		c.acquaint(ctx)
-		c.keep(ctx)
+		c.sendGateRevision(ctx)
+		c.saveHistory(ctx)
 		select {
 		case <-ctx.Done():
-			c.wrote = time.Time{}
-			c.keep(context.WithoutCancel(ctx))
+			c.lastSave = time.Time{}
+			c.saveHistory(context.WithoutCancel(ctx))
 			return nil
 		case <-c.wake:
 		case <-t.C:
@@ -168,93 +166,92 @@ func (c *Contact) Run(ctx context.Context) error {
 	}
 }
 
-// acquaint tells the heart of a witness of the gate's record, as a gate does on a data
-// node: before that it answers no owner.
-func (c *Contact) acquaint(ctx context.Context) {
+// sendGateRevision gives a witness's heartbeat process the revision of the gate record, as the gate does on a data node. Until
+// then the process answers no gate owner.
+func (c *Manager) sendGateRevision(ctx context.Context) {
 	c.mu.Lock()
-	known := c.last.News.Known || c.last.Problem == notMet
+	known := c.lastReport.News.Known || c.lastReport.Problem == needsSetup
 	c.mu.Unlock()
 	client, err := c.n.Etcd()
-	if known || c.host.Heard != nil || err != nil {
+	if known || c.host.OnStatus != nil || err != nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(ctx, time.Second)
 	defer cancel()
-	read := gate.SystemClock{}.Now()
+	readAt := gate.SystemClock{}.Now()
 	got, err := client.Get(ctx, c.n.GateKey())
 	if err != nil {
-		return // without a quorum; the next round tries again
+		return // no quorum; the next pass retries
 	}
-	o := gate.Orders{At: read, Read: read}
+	o := gate.Orders{At: readAt, Read: readAt}
 	if len(got.Kvs) > 0 {
 		o.Rev = got.Kvs[0].ModRevision
 	}
 	c.client.Obey(o)
 }
 
-// Detach leaves the heart to the next daemon.
-func (c *Contact) Detach() error {
+// Detach leaves the heartbeat process running for the next daemon.
+func (c *Manager) Detach() error {
 	if c == nil {
 		return nil
 	}
 	return c.process.Detach()
 }
 
-// Stop ends it, with the node.
-func (c *Contact) Stop(ctx context.Context) error {
+// Stop stops the heartbeat process when the node stops.
+func (c *Manager) Stop(ctx context.Context) error {
 	if c == nil {
 		return nil
 	}
 	return c.process.Stop(ctx)
 }
 
-// Obey brings the heart the gate's orders.
-func (c *Contact) Obey(o gate.Orders) { c.client.Obey(o) }
+// Configure forwards the gate's configuration to the heartbeat process.
+func (c *Manager) Configure(o gate.Orders) { c.client.Obey(o) }
 
-// notMet marks that the heart has to be told all.
-const notMet = "the heart has just been met"
+// needsSetup is a placeholder problem that causes the full setup to be sent.
+const needsSetup = "the heart has just been met"
 
-// meet is called for each new connection.
-func (c *Contact) meet() {
+func (c *Manager) onConnect() {
 	c.mu.Lock()
-	c.last = heartbeat.Report{Problem: notMet}
+	c.lastReport = heartbeat.Report{Problem: needsSetup}
 	c.mu.Unlock()
-	c.hurry()
+	c.triggerSync()
 }
 
-func (c *Contact) hurry() {
+func (c *Manager) triggerSync() {
 	select {
 	case c.wake <- struct{}{}:
 	default:
 	}
 }
 
-// told takes what the heart tells.
-func (c *Contact) told(r heartbeat.Report) {
+// onReport handles a report from the heartbeat process.
+func (c *Manager) onReport(r heartbeat.Report) {
 	c.mu.Lock()
-	c.last = r
+	c.lastReport = r
 	for _, g := range r.Gaps {
-		if len(c.kept.Gaps) > 0 && !g.At.After(c.kept.Gaps[len(c.kept.Gaps)-1].At) {
-			continue // told twice
+		if len(c.history.Gaps) > 0 && !g.At.After(c.history.Gaps[len(c.history.Gaps)-1].At) {
+			continue // duplicate
 		}
-		c.kept.Gaps, c.dirty = append(c.kept.Gaps, g), true
+		c.history.Gaps, c.dirty = append(c.history.Gaps, g), true
 		if g.For >= heartbeat.Lost {
-			c.lost++
+			c.longGaps++
 		}
 		c.n.Log.Info("no other member has answered this host for a while", "for", g.For.Round(time.Millisecond))
 	}
-	c.kept.Gaps = slices.Clone(c.kept.Gaps[max(0, len(c.kept.Gaps)-gapsKept):])
+	c.history.Gaps = slices.Clone(c.history.Gaps[max(0, len(c.history.Gaps)-maxGaps):])
 	c.mu.Unlock()
-	if c.host.Heard != nil {
-		c.host.Heard(r.News)
-	} else if !r.News.Known { // see acquaint
-		c.hurry()
+	if c.host.OnStatus != nil {
+		c.host.OnStatus(r.News)
+	} else if !r.News.Known { // see sendGateRevision
+		c.triggerSync()
 	}
 }
 
-// setup is what the heart has to know now.
-func (c *Contact) setup() (heartbeat.Setup, error) {
-	secret, err := secretOf(c.n)
+// buildSetup returns the current addresses and keys for the heartbeat process.
+func (c *Manager) buildSetup() (heartbeat.Setup, error) {
+	secret, err := deriveSecret(c.n)
 	if err != nil {
 		return heartbeat.Setup{}, err
 	}
@@ -272,79 +269,79 @@ func (c *Contact) setup() (heartbeat.Setup, error) {
 	return s, nil
 }
 
-// keepKeys sees to the keys of the others until ctx ends. A witness asks nobody anything.
-func (c *Contact) keepKeys(ctx context.Context) {
+// fetchKeysLoop keeps the peers' keys current until ctx ends. A witness needs none.
+func (c *Manager) fetchKeysLoop(ctx context.Context) {
 	for c.n.Config.Role == cluster.RoleData {
-		c.askKeys(ctx)
-		pause := keysEvery
-		if time.Since(c.began) < keysSoon {
-			pause = time.Second
+		c.fetchKeys(ctx)
+		delay := keyFetchInterval
+		if time.Since(c.startedAt) < startupPeriod {
+			delay = time.Second
 		}
-		if !node.Sleep(ctx, pause) {
+		if !node.Sleep(ctx, delay) {
 			return
 		}
 	}
 }
 
-// askKeys gets the keys of those of whom none is known, or a wrong one.
-func (c *Contact) askKeys(ctx context.Context) {
-	var ask []cluster.Member
+// fetchKeys requests the keys that are missing or may be wrong.
+func (c *Manager) fetchKeys(ctx context.Context) {
+	var targets []cluster.Member
 	c.mu.Lock()
 	for _, m := range c.n.World().Members {
-		if m.Name != c.n.Config.Name && (c.keys[m.Name] == nil || slices.Contains(c.last.Mute, m.Name)) {
-			ask = append(ask, m)
+		if m.Name != c.n.Config.Name && (c.keys[m.Name] == nil || slices.Contains(c.lastReport.Mute, m.Name)) {
+			targets = append(targets, m)
 		}
 	}
 	c.mu.Unlock()
-	for name, a := range KeyTask.RunOnMembers(ctx, c.n, ask, KeyRequest{Asker: c.n.Config.Name}) {
-		if a.Err != nil { // it is down, or of a version without a heart
+	for name, a := range KeyTask.RunOnMembers(ctx, c.n, targets, KeyRequest{Asker: c.n.Config.Name}) {
+		if a.Err != nil { // the member is down, or its version has no heartbeats
 			c.n.Log.Debug("no key for contact", "member", name, "err", a.Err)
 			continue
 		}
 		c.mu.Lock()
 		c.keys[name] = a.Value.Key
 		c.mu.Unlock()
-		c.hurry()
+		c.triggerSync()
 	}
 }
 
-// keep writes what was measured, seldom and only if there is something new.
-func (c *Contact) keep(ctx context.Context) {
+// saveHistory writes the gap history if it changed, at most once per minSaveInterval.
+func (c *Manager) saveHistory(ctx context.Context) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	if c.n.Config.Role != cluster.RoleData {
 		return
 	}
-	if c.kept.Since.IsZero() {
-		c.kept.Since, c.dirty = time.Now().UTC().Truncate(time.Second), true
+	if c.history.Since.IsZero() {
+		c.history.Since, c.dirty = time.Now().UTC().Truncate(time.Second), true
 	}
-	if !c.dirty || time.Since(c.wrote) < keepEvery {
+	if !c.dirty || time.Since(c.lastSave) < minSaveInterval {
 		return
 	}
-	err := fsx.WriteJSON(c.n.Paths.Contact(), c.kept, 0o600)
-	c.wrote, c.dirty = time.Now(), err != nil // something new may not come for months
+	err := fsx.WriteJSON(c.n.Paths.Contact(), c.history, 0o600)
+	c.lastSave, c.dirty = time.Now(), err != nil // retry: the next gap may be months away
 	c.n.ProblemContext(ctx, api.CodeContactFile, err)
 }
 
-// Report is what was measured; nil on a witness.
-func (c *Contact) Report() *api.Contact {
+// Report returns the measured heartbeat gaps, or nil on a witness.
+func (c *Manager) Report() *api.Contact {
 	if c == nil || c.n.Config.Role != cluster.RoleData {
 		return nil
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	r := c.kept
+	r := c.history
 	r.Gaps = slices.Clone(r.Gaps)
-	if r.Problem = c.last.Problem; r.Problem == notMet {
+	if r.Problem = c.lastReport.Problem; r.Problem == needsSetup {
 		r.Problem = ""
 	}
 	return &r
 }
 
-// Measure tells it in numbers.
-func (c *Contact) Measure(_ context.Context, a *metrics.Answer) error {
+// CollectMetrics sets the heartbeat metrics.
+func (c *Manager) CollectMetrics(_ context.Context, a *metrics.Answer) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	a.Set("pgha_contact_gaps_total", float64(c.lost))
+	a.Set("pgha_contact_gaps_total", float64(c.longGaps))
 	return nil
 }

@@ -1,10 +1,10 @@
-// Package contact keeps this member's heart: the process beside the daemon that stays in
-// contact with the other members (docs/contact.md). It starts it, tells it who they are,
-// brings it the gate's orders and the gate its news, and keeps what it has measured.
+// Package contact manages the heartbeat process, which runs next to the daemon and exchanges heartbeats with the other members
+// (docs/contact.md). It starts the process, gives it the member list, relays configuration and status between it and the gate,
+// and saves the gaps that it measures.
 //
 // Invariants:
 //
-//   - The heart outlives the daemon, and ends with the node.
-//   - Each pair of members has a key of its own, made of a secret that only the member
-//     which is asked has. It goes over the members' API and is nowhere on a disk.
+//   - The heartbeat process outlives the daemon, and stops with the node.
+//   - Each pair of members has its own key, derived from a secret that only the responding member has. The key is sent over the
+//     member API and never written to disk.
 package contact
