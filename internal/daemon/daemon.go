@@ -93,7 +93,7 @@ type Daemon struct {
 	// Components of a data node, nil on a witness.
 	keeper    *gatekeeper.Keeper // nil until Run
 	watcher   *postgres.Watcher
-	databases *databases.Databases
+	databases *databases.Manager
 	programs  *programs.Programs
 	holds     programs.Holds // on the managed processes
 
@@ -142,7 +142,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.recovery = recovery.New(n.Node, recovery.Host{
 		Standing: n.selfFence, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) }, WithoutEtcd: n.withEtcdStopped,
 		Gate: func() gate.Status { return n.keeper.Status() }, Position: n.walPosition,
-		StartFailure: func() string { return n.databases.WhyNotRunning(api.PostgresReport{}) },
+		StartFailure: func() string { return n.databases.NotRunningReason(api.PostgresReport{}) },
 		Database: func(stored []byte, id string, chosen bool) ([]byte, error) {
 			return n.majorUpgrades.Resume(stored, id, chosen)
 		},
@@ -262,8 +262,8 @@ func (n *Daemon) openDataNode() error {
 		return err
 	}
 	n.databases = databases.New(n.Node, databases.Host{
-		Watcher: n.watcher, Owns: func() bool { return n.keeper.Status().Self }, Patroni: n.programs.PatroniConfig,
-		Lost: n.selfFence.LeftBehind,
+		Watcher: n.watcher, OwnsGate: func() bool { return n.keeper.Status().Self }, PatroniConfig: n.programs.PatroniConfig,
+		LostMembers: n.selfFence.LeftBehind,
 	})
 	return nil
 }
@@ -304,14 +304,14 @@ func (n *Daemon) components() []component {
 			component{"keep CPU priority", n.maintainCPUPriority},
 			component{"route", n.keeper.Route},
 			component{"end lost sessions", n.keeper.EndLost},
-			component{"release rows", n.databases.ReleaseRows},
+			component{"release rows", n.databases.RunXminRelease},
 			component{"keep packages", n.programs.KeepPackages},
 			component{"watch the data directory", func(ctx context.Context) error {
 				u := n.owners.Postgres
 				return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
 			}},
-			component{"check roles", n.databases.KeepRoles},
-			component{"check what databases need", n.databases.SeekNeeds},
+			component{"check roles", n.databases.MaintainRoles},
+			component{"check what databases need", n.databases.MonitorDependencies},
 			component{"repair unlogged sequences", n.databases.RepairSequences},
 			component{"limit PostgreSQL's log", n.databases.LimitLog},
 			component{"look after scratch servers", n.restores.Run},

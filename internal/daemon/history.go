@@ -91,7 +91,7 @@ func (n *Daemon) takeSample(ctx context.Context, last postgres.Stats) (measureme
 		return s, postgres.Stats{}
 	}
 	s.Active, s.Commits = stats.Connections.Active, commitRate(last, stats)
-	n.databases.KeepSlots(ctx, p, last.Slots, stats.Slots)
+	n.databases.MaintainSlots(ctx, p, last.Slots, stats.Slots)
 	return s, stats
 }
 

@@ -35,7 +35,7 @@ func (n *Daemon) upgradeHost() upgrade.Host {
 		HostProblems: func() []string {
 			keys := []string{"other firewall", "source address"}
 			if n.databases != nil {
-				keys = append(keys, n.databases.Lacking()...)
+				keys = append(keys, n.databases.DependencyProblemKeys()...)
 			}
 			return keys
 		},

@@ -99,10 +99,10 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 			r.TakenPorts = append(r.TakenPorts, taken...)
 		}
 	}
-	n.databases.ReportNeeds(r)
+	n.databases.ReportDependencies(r)
 	r.RestartPending = n.programs.PendingRestarts(ctx)
 	r.Postgres = n.PostgresReport(ctx, n.Config.Address, n.Config.Ports.Patroni)
-	r.Postgres.Failure = n.databases.WhyNotRunning(r.Postgres)
+	r.Postgres.Failure = n.databases.NotRunningReason(r.Postgres)
 	if n.keeper != nil {
 		if p := n.watcher.Latest(); p.Kind == postgres.Recovery && !p.Streaming {
 			r.Postgres.NotStreaming = true

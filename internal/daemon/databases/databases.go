@@ -12,52 +12,52 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// askTimeout bounds a short request to this node's PostgreSQL or Patroni.
-const askTimeout = 3 * time.Second
+// requestTimeout bounds a short request to the local PostgreSQL or Patroni.
+const requestTimeout = 3 * time.Second
 
-// Databases looks after what is inside this node's PostgreSQL.
-type Databases struct {
+// Manager monitors and maintains the contents of the local PostgreSQL.
+type Manager struct {
 	n    *node.Node
 	host Host
 
-	evidence evidence
-	failed   failure
+	evidence     evidence
+	startFailure startFailureCache
 
-	mu    sync.Mutex
-	needs needs
+	mu   sync.Mutex
+	deps dependencyState
 }
 
-// Host is what the package is given of this node.
+// Host holds the dependencies that the daemon provides.
 type Host struct {
 	Watcher *postgres.Watcher
-	// Owns says whether this node owns the gate.
-	Owns func() bool
-	// Patroni is the configuration of this node's Patroni.
-	Patroni func(node.World) patroni.Config
-	// Lost are the members that a recovery of the quorum left behind.
-	Lost func() []cluster.Member
+	// OwnsGate reports whether this node holds the write lease.
+	OwnsGate func() bool
+	// PatroniConfig returns the configuration of the local Patroni.
+	PatroniConfig func(node.World) patroni.Config
+	// LostMembers returns the members that a quorum recovery left behind.
+	LostMembers func() []cluster.Member
 }
 
-// New returns what looks after the databases of a node. It does nothing by itself.
-func New(n *node.Node, host Host) *Databases { return &Databases{n: n, host: host} }
+// New returns a Manager. It starts no background work.
+func New(n *node.Node, host Host) *Manager { return &Manager{n: n, host: host} }
 
-// Start begins what has to go on for as long as PostgreSQL does, also while the node stops.
-func (d *Databases) Start(ctx context.Context) (end func()) {
+// Start starts the monitors that must run as long as PostgreSQL does, even during shutdown.
+func (d *Manager) Start(ctx context.Context) (stop func()) {
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	var wg sync.WaitGroup
-	wg.Go(func() { d.seekEvidence(ctx) })
-	wg.Go(func() { d.endImpostors(ctx) })
+	wg.Go(func() { d.monitorSettings(ctx) })
+	wg.Go(func() { d.watchImpostors(ctx) })
 	return func() {
 		cancel()
 		wg.Wait()
 	}
 }
 
-// ReportNeeds adds to this node's report what the databases need and this host has not,
-// the packages in which it has what they use, and what they do not keep.
-func (d *Databases) ReportNeeds(r *api.Report) {
+// ReportDependencies adds to r the dependencies that this host is missing, the packages that provide the others, and the unlogged
+// relations.
+func (d *Manager) ReportDependencies(r *api.Report) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	r.Lacks, r.Packages, r.Unlogged = d.needs.lacks, d.needs.packages, d.needs.unlogged
-	r.Unseen, r.Silent = d.needs.unseen, d.needs.silent
+	r.Lacks, r.Packages, r.Unlogged = d.deps.missing, d.deps.packages, d.deps.unlogged
+	r.Unseen, r.Silent = d.deps.unscanned, d.deps.unresponsive
 }

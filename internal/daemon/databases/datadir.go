@@ -21,20 +21,20 @@ import (
 const maxLauncherReport = 1000
 
 // WatchDataDir reports files that would break a rewind or a copy from this node, and the state of this node's own rewind or copy.
-func (d *Databases) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
+func (d *Manager) WatchDataDir(ctx context.Context, user pgdata.Reader) error {
 	dir := d.n.Config.Postgres.DataDir
 	var previous, deep []string
 	var nextDeep time.Time
 	for node.WaitTick(ctx, 2*time.Second) {
 		d.relayLauncher(ctx)
-		if began := time.Now(); began.After(nextDeep) {
+		if start := time.Now(); start.After(nextDeep) {
 			deep = user.Unreadable(dir, true)
 			// A database may have millions of files.
-			pause := max(time.Minute, 200*time.Since(began))
+			delay := max(time.Minute, 200*time.Since(start))
 			if len(deep) > 0 {
-				pause = 10 * time.Since(began)
+				delay = 10 * time.Since(start)
 			}
-			nextDeep = time.Now().Add(pause)
+			nextDeep = time.Now().Add(delay)
 		}
 		found := slices.Concat(user.Unreadable(dir, false), deep)
 		slices.Sort(found)
@@ -61,7 +61,7 @@ func unreadableError(paths []string) error {
 }
 
 // relayLauncher publishes the messages of report in assets/launcher/pgha_transfer.py.
-func (d *Databases) relayLauncher(ctx context.Context) {
+func (d *Manager) relayLauncher(ctx context.Context) {
 	var problem error
 	if text := readLauncherReport(filepath.Join(d.n.Paths.PostgresSocket(), "patroni-problem")); text != "" {
 		problem = errors.New(text)
@@ -80,6 +80,6 @@ func readLauncherReport(path string) string {
 		return ""
 	}
 	defer func() { _ = f.Close() }()
-	text, _ := io.ReadAll(io.LimitReader(f, maxLauncherReport)) // a part is better than nothing
+	text, _ := io.ReadAll(io.LimitReader(f, maxLauncherReport)) // use a partial read too
 	return strings.Join(strings.FieldsFunc(string(text), func(r rune) bool { return r == ' ' || !unicode.IsPrint(r) }), " ")
 }

@@ -1,11 +1,11 @@
-// Package databases looks after what is inside this node's PostgreSQL: the roles and
-// replication slots that the cluster rests on, what ALTER SYSTEM and roles have set, and
-// what the databases need of this host. It also finds out why PostgreSQL does not start.
+// Package databases monitors and maintains the contents of the local PostgreSQL: the roles and replication slots that the cluster
+// depends on, settings made by ALTER SYSTEM or per role, and the databases' dependencies on this host. It also diagnoses failed
+// starts.
 //
 // Invariants:
 //
-//   - What would break failover, replication or logins is put right, with an event that
-//     names it. Everything else that is wrong is told, with what to do.
-//   - Only the gate's owner changes what all nodes share.
-//   - What it writes waits for no standby.
+//   - A change that would break failover, replication or logins is repaired and recorded as an event. Any other fault is reported
+//     with a remedy.
+//   - Only the gate owner changes state that all nodes share.
+//   - The package's writes never wait for a standby.
 package databases

@@ -29,8 +29,8 @@ func (h health) next(sample postgres.Health, at time.Duration) health {
 	return h
 }
 
-// inodesOf returns zeros if the file system has no limit or cannot be read.
-func inodesOf(dir string) (total, free uint64) {
+// countInodes returns zeros if the file system has no limit or cannot be read.
+func countInodes(dir string) (total, free uint64) {
 	var st unix.Statfs_t
 	if unix.Statfs(dir, &st) != nil {
 		return 0, 0
@@ -38,7 +38,7 @@ func inodesOf(dir string) (total, free uint64) {
 	return st.Files, st.Ffree
 }
 
-// conditions judges the sample. p is the latest probe.
+// conditions evaluates the sample. p is the latest probe.
 func (h health) conditions(node string, p postgres.Probe) api.Conditions {
 	var out api.Conditions
 	primary := p.Kind == postgres.Primary

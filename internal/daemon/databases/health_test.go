@@ -10,12 +10,12 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// sampled returns the report after two samples that are some time apart.
-func sampled(first, second postgres.Probe, h postgres.Health, found postgres.Evidence) (api.Report, string) {
-	e := evidence{at: time.Now(), found: found}
+// reportAfterSamples returns the report after two samples that are some time apart.
+func reportAfterSamples(first, second postgres.Probe, h postgres.Health, found postgres.Evidence) (api.Report, string) {
+	e := evidence{checkedAt: time.Now(), settings: found}
 	for _, p := range []postgres.Probe{first, second} {
 		p.At += time.Hour
-		e.heard(p)
+		e.recordProbe(p)
 		e.health = e.health.next(h, p.At)
 	}
 	r, problems := e.report("n1", false)
@@ -24,7 +24,7 @@ func sampled(first, second postgres.Probe, h postgres.Health, found postgres.Evi
 
 func TestPrimaryConditions(t *testing.T) {
 	type sample = postgres.Health
-	own := func(role, database, value string) postgres.Evidence {
+	override := func(role, database, value string) postgres.Evidence {
 		return postgres.Evidence{Own: []postgres.OwnSetting{{Role: role, Database: database, Name: readOnlySetting, Value: value}}}
 	}
 	on := []postgres.Setting{{Name: readOnlySetting, Value: "on", Written: true}}
@@ -44,14 +44,14 @@ func TestPrimaryConditions(t *testing.T) {
 		"damaged page":     {h: sample{ChecksumFailures: 1}, want: "checksum"},
 		"lost slot":        {h: sample{LostSlot: "cdc"}, want: "slot cdc"},
 		"read-only server": {found: postgres.Evidence{Server: on, System: on}, want: "ALTER SYSTEM RESET", blocks: true},
-		"overridden":       {found: postgres.Evidence{Server: on, Own: own("", "", "of").Own}},
-		"all roles":        {found: own("", "", "YES"), want: "ALTER ROLE ALL RESET", blocks: true},
-		"one role":         {h: sample{Databases: []string{"app"}}, found: own("reports", "app", "on")},
-		"one database":     {h: sample{Databases: []string{"app", "archive"}}, found: own("", "archive", "on")},
-		"only database":    {h: sample{Databases: []string{"app"}}, found: own("", "app", "t"), want: `ALTER DATABASE "app" RESET`, blocks: true},
+		"overridden":       {found: postgres.Evidence{Server: on, Own: override("", "", "of").Own}},
+		"all roles":        {found: override("", "", "YES"), want: "ALTER ROLE ALL RESET", blocks: true},
+		"one role":         {h: sample{Databases: []string{"app"}}, found: override("reports", "app", "on")},
+		"one database":     {h: sample{Databases: []string{"app", "archive"}}, found: override("", "archive", "on")},
+		"only database":    {h: sample{Databases: []string{"app"}}, found: override("", "app", "t"), want: `ALTER DATABASE "app" RESET`, blocks: true},
 	} {
 		later := postgres.Probe{Kind: postgres.Primary, At: 15 * time.Second, SyncWaiting: 1}
-		r, got := sampled(postgres.Probe{Kind: postgres.Primary}, later, c.h, c.found)
+		r, got := reportAfterSamples(postgres.Probe{Kind: postgres.Primary}, later, c.h, c.found)
 		if _, blocks := r.Conditions.WriteBlocker(); blocks != c.blocks || !strings.Contains(got, c.want) || (got == "") != (c.want == "") {
 			t.Errorf("%s: %q, blocks %t; want %q, %t", name, got, blocks, c.want, c.blocks)
 		}
@@ -86,7 +86,7 @@ func TestStalledReplay(t *testing.T) {
 		first := postgres.Probe{Kind: postgres.Recovery, Streaming: true, ReceivedLSN: c.received, ReplayedLSN: 100}
 		second := first
 		second.At, second.ReplayedLSN = time.Duration(c.seconds)*time.Second, 100+c.advance
-		r, got := sampled(first, second, c.h, postgres.Evidence{})
+		r, got := reportAfterSamples(first, second, c.h, postgres.Evidence{})
 		if c.want == "" {
 			c.seconds = 0
 		}

@@ -13,22 +13,22 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// admitPooler makes, on the primary, the role by which PgBouncer asks for users, and
-// in each database the function that answers. done are the databases that have it.
-func (d *Databases) admitPooler(ctx context.Context, done map[uint32]bool) error {
+// ensurePoolerAuth creates, on the primary, PgBouncer's auth user and its lookup function in each database. done holds the OIDs
+// of the databases that have the function.
+func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
 	c, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
-		return rolesError(err)
+		return withRoleRemedy(err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	if len(done) == 0 {
 		if err := execAll(ctx, c, pgbouncer.RoleSQL()); err != nil {
-			return fmt.Errorf("make the role %s: %w", pgbouncer.AuthUser, rolesError(err))
+			return fmt.Errorf("make the role %s: %w", pgbouncer.AuthUser, withRoleRemedy(err))
 		}
 	}
-	// Somebody may have shut it out of a database since.
+	// The role's CONNECT privilege may have been revoked since.
 	rows, err := c.Query(ctx, `SELECT d.oid, datname, coalesce(pg_catalog.has_database_privilege(r.oid, d.oid, 'CONNECT'), false)
 		FROM pg_catalog.pg_database d LEFT JOIN pg_catalog.pg_roles r ON rolname = $1 WHERE datallowconn ORDER BY datname <> 'postgres'`, pgbouncer.AuthUser)
 	if err != nil {
@@ -43,22 +43,22 @@ func (d *Databases) admitPooler(ctx context.Context, done map[uint32]bool) error
 	if err != nil {
 		return fmt.Errorf("list databases: %w", err)
 	}
-	var failed []error
+	var errs []error
 	for _, db := range all {
 		if done[db.OID] && db.Open {
 			continue
 		}
-		if err := d.admitPoolerTo(ctx, db.Name); err != nil {
-			delete(done, db.OID) // with the last one, the role is made anew
-			failed = append(failed, fmt.Errorf("let PgBouncer into the database %s: %w", db.Name, err))
+		if err := d.installAuthFunction(ctx, db.Name); err != nil {
+			delete(done, db.OID) // once done is empty, the role is recreated
+			errs = append(errs, fmt.Errorf("let PgBouncer into the database %s: %w", db.Name, err))
 			continue
 		}
 		done[db.OID] = true
 	}
-	return errors.Join(failed...)
+	return errors.Join(errs...)
 }
 
-func (d *Databases) admitPoolerTo(ctx context.Context, database string) error {
+func (d *Manager) installAuthFunction(ctx context.Context, database string) error {
 	cfg, err := postgres.AsSuperuser(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
 	if err != nil {
 		return err
@@ -72,8 +72,7 @@ func (d *Databases) admitPoolerTo(ctx context.Context, database string) error {
 	return execAll(ctx, c, pgbouncer.FunctionSQL())
 }
 
-// execAll runs statements in one transaction. A standby that is away does not hold
-// it up.
+// execAll runs statements in one transaction that does not wait for a standby.
 func execAll(ctx context.Context, c *pgx.Conn, sql []string) error {
 	_, err := c.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; "+sqladmin.UsualPath+strings.Join(sql, "; ")+"; COMMIT")
 	return err

@@ -35,7 +35,7 @@ func readOnlyCondition(found postgres.Evidence, apps []string, node string, prim
 		return c
 	}
 	reset := func(database string) string {
-		_, alter := owner("", database)
+		_, alter := settingScope("", database)
 		// The operator's session may be read-only too.
 		return "pgha psql -c 'SET " + readOnlySetting + " = off' -c " + sqladmin.QuoteShell(alter+" RESET "+readOnlySetting)
 	}

@@ -9,13 +9,12 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// What an operator types on a host of Debian that lacks something a database needs.
+// This file builds the Debian commands that install a missing dependency.
 
-// libraryName is how PostgreSQL's libraries are told: without directory and suffix.
+// libraryName returns a library's name without directory and suffix.
 func libraryName(file string) string { return strings.TrimSuffix(filepath.Base(file), ".so") }
 
-// libraryRemedy says how to install a library of PostgreSQL. packages are those in
-// which the other nodes have theirs, by the library's name.
+// libraryRemedy returns instructions for installing a PostgreSQL library. packages maps library names to their OS packages on other nodes.
 func libraryRemedy(file string, packages map[string]string) string {
 	name := libraryName(file)
 	if p := packages[name]; p != "" {
@@ -25,20 +24,20 @@ func libraryRemedy(file string, packages map[string]string) string {
 }
 
 var (
-	// localeParts are language, character set and variant, as in ca_ES.utf8@valencia.
-	localeParts = regexp.MustCompile(`^([A-Za-z]+(?:_[A-Za-z]+)?)(?:\.([A-Za-z0-9_-]+))?(@[A-Za-z0-9]+)?$`)
-	isoCharset  = regexp.MustCompile(`^iso8859(\d+)$`)
+	// localePattern captures language, character set and variant, as in ca_ES.utf8@valencia.
+	localePattern = regexp.MustCompile(`^([A-Za-z]+(?:_[A-Za-z]+)?)(?:\.([A-Za-z0-9_-]+))?(@[A-Za-z0-9]+)?$`)
+	isoCharset    = regexp.MustCompile(`^iso8859(\d+)$`)
 )
 
-// localeRemedy says how to make a locale. Debian's locale-gen takes no names: it makes
-// what its file lists, and forgets everything else.
+// localeRemedy returns the commands that generate a locale. Debian's locale-gen takes no names: it builds the locales in
+// /etc/locale.gen and deletes all others.
 func localeRemedy(name string) string {
-	m := localeParts.FindStringSubmatch(name)
+	m := localePattern.FindStringSubmatch(name)
 	choose := fmt.Sprintf("choose the locale %q in: apt install locales; dpkg-reconfigure locales", name)
 	if m == nil {
 		return choose
 	}
-	if m[2] == "" { // each language has a character set of its own
+	if m[2] == "" { // the default character set depends on the language
 		return fmt.Sprintf("apt install locales; grep '^%s ' /usr/share/i18n/SUPPORTED >>/etc/locale.gen; locale-gen", name)
 	}
 	charset := strings.ToLower(strings.NewReplacer("-", "", "_", "").Replace(m[2]))

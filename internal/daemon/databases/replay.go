@@ -19,7 +19,7 @@ const (
 
 // replayStall returns for how long replay has not advanced although WAL is waiting, given that duration at the previous probe.
 func replayStall(stalled time.Duration, previous, p postgres.Probe) time.Duration {
-	if !same(previous, p) || p.ReplayedLSN != previous.ReplayedLSN || previous.ReceivedLSN <= previous.ReplayedLSN {
+	if !samePostmaster(previous, p) || p.ReplayedLSN != previous.ReplayedLSN || previous.ReceivedLSN <= previous.ReplayedLSN {
 		return 0
 	}
 	return stalled + p.At - previous.At

@@ -11,28 +11,26 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// restartTimeout bounds a restart of PostgreSQL, the recovery of what it had
-// not yet written included.
+// restartTimeout bounds a restart of PostgreSQL, including WAL recovery.
 const restartTimeout = 30 * time.Minute
 
-// Restart has this node's Patroni restart PostgreSQL, and waits for it. It goes on when
-// whoever asked has gone.
-func (d *Databases) Restart(ctx context.Context) error {
+// Restart restarts PostgreSQL through the local Patroni and waits for it, even if ctx is canceled.
+func (d *Manager) Restart(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), restartTimeout)
 	defer cancel()
 	err := d.n.PatroniAt(d.n.World(), d.n.Config.Address, d.n.Config.Ports.Patroni).Restart(ctx, false)
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
 		err = cluster.Refusal(cluster.CodeUnavailable, "Patroni says %q: see pgha logs postgres on %s", status.Message, d.n.Config.Name)
-		if why := d.StartFailure(); why != "" && strings.Contains(status.Message, "restart failed") {
-			err = cluster.Refusal(cluster.CodeUnavailable, "PostgreSQL does not start: %s", why)
+		if reason := d.StartFailure(); reason != "" && strings.Contains(status.Message, "restart failed") {
+			err = cluster.Refusal(cluster.CodeUnavailable, "PostgreSQL does not start: %s", reason)
 		}
 	}
 	return err
 }
 
-// Checkpoint writes one in this node's PostgreSQL.
-func (d *Databases) Checkpoint(ctx context.Context) error {
+// Checkpoint runs CHECKPOINT on the local PostgreSQL.
+func (d *Manager) Checkpoint(ctx context.Context) error {
 	c, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)

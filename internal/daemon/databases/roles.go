@@ -17,61 +17,59 @@ import (
 )
 
 const (
-	// rolesEvery is the pause between looks at the database's roles.
-	rolesEvery   = 30 * time.Second
-	rolesTimeout = 10 * time.Second
+	roleCheckInterval = 30 * time.Second
+	rolesTimeout      = 10 * time.Second
 )
 
-// KeepRoles looks, on the primary, after the database roles that pgha itself
-// uses: somebody may have given them a password, or taken a right from them. A new
-// primary is looked at at once: its cluster may have none yet.
-func (d *Databases) KeepRoles(ctx context.Context) error {
+// MaintainRoles repairs pgha's own database roles on the primary, in case a user set a password or revoked a privilege. A new
+// primary is checked at once, because the roles may not exist yet.
+func (d *Manager) MaintainRoles(ctx context.Context) error {
 	var next time.Time
-	admitted := map[uint32]bool{}
+	poolerReady := map[uint32]bool{}
 	for node.WaitTick(ctx, time.Second) {
-		if !d.host.Owns() || d.host.Watcher.Latest().Kind != postgres.Primary {
-			d.n.ProblemContext(ctx, api.CodeDatabaseRoles, nil) // the primary says it
+		if !d.host.OwnsGate() || d.host.Watcher.Latest().Kind != postgres.Primary {
+			d.n.ProblemContext(ctx, api.CodeDatabaseRoles, nil) // the primary reports it
 			d.n.ProblemContext(ctx, api.CodePoolerRole, nil)
 			next = time.Time{}
-			clear(admitted)
+			clear(poolerReady)
 			continue
 		}
 		if d.n.World().Settings.Pooler != "" {
-			d.n.ProblemContext(ctx, api.CodePoolerRole, d.admitPooler(ctx, admitted))
+			d.n.ProblemContext(ctx, api.CodePoolerRole, d.ensurePoolerAuth(ctx, poolerReady))
 		} else {
 			d.n.ProblemContext(ctx, api.CodePoolerRole, nil)
-			clear(admitted)
+			clear(poolerReady)
 		}
 		if time.Now().Before(next) {
 			continue
 		}
-		d.n.ProblemContext(ctx, api.CodeDatabaseRoles, d.checkRoles(ctx))
-		next = time.Now().Add(rolesEvery)
+		d.n.ProblemContext(ctx, api.CodeDatabaseRoles, d.repairRoles(ctx))
+		next = time.Now().Add(roleCheckInterval)
 	}
 	return nil
 }
 
-// checkRoles puts right what is wrong with the roles, with an event that names it.
-func (d *Databases) checkRoles(ctx context.Context) error {
+// repairRoles reverts changes to the roles and records each as an event.
+func (d *Manager) repairRoles(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
 	defer cancel()
 	c, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {
-		return rolesError(err)
+		return withRoleRemedy(err)
 	}
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
-	if err := giveTime(ctx, c); err != nil {
-		return rolesError(err)
+	if err := extendWALSenderTimeout(ctx, c); err != nil {
+		return withRoleRemedy(err)
 	}
 	found, err := roleDrift(ctx, c)
 	if err != nil || len(found) == 0 {
-		return rolesError(err)
+		return withRoleRemedy(err)
 	}
-	// A standby that is away must not hold this up.
+	// Do not wait for an unreachable standby.
 	sql := append([]string{"SET synchronous_commit = local"}, patroni.RoleSQL()...)
 	for _, s := range sql {
 		if _, err := c.Exec(ctx, s); err != nil {
-			return fmt.Errorf("put the database roles right (%s): %w", strings.Join(found, "; "), rolesError(err))
+			return fmt.Errorf("put the database roles right (%s): %w", strings.Join(found, "; "), withRoleRemedy(err))
 		}
 	}
 	for _, f := range found {
@@ -84,7 +82,7 @@ func (d *Databases) checkRoles(ctx context.Context) error {
 	return nil
 }
 
-// roleDrift names what differs from [patroni.RoleSQL].
+// roleDrift lists the differences from [patroni.RoleSQL].
 func roleDrift(ctx context.Context, c *pgx.Conn) ([]string, error) {
 	rows, err := c.Query(ctx, patroni.RoleDriftSQL())
 	if err != nil {
@@ -97,18 +95,18 @@ func roleDrift(ctx context.Context, c *pgx.Conn) ([]string, error) {
 	return found, nil
 }
 
-// rolesError says what to do where pgha cannot: its own superuser was changed.
-func rolesError(err error) error {
+// withRoleRemedy adds instructions to err if pgha's own superuser was altered, which pgha cannot repair.
+func withRoleRemedy(err error) error {
 	var pg *pgconn.PgError
 	if err == nil || !errors.As(err, &pg) {
 		return err
 	}
-	const by = "as another superuser, or in single-user mode (man postgres)"
+	const hint = "as another superuser, or in single-user mode (man postgres)"
 	switch pg.Code {
 	case "28000": // invalid_authorization_specification
-		return fmt.Errorf("pgha cannot log in as %s (%s): run ALTER ROLE %s LOGIN %s", patroni.Superuser, pg.Message, patroni.Superuser, by)
+		return fmt.Errorf("pgha cannot log in as %s (%s): run ALTER ROLE %s LOGIN %s", patroni.Superuser, pg.Message, patroni.Superuser, hint)
 	case "42501": // insufficient_privilege
-		return fmt.Errorf("%s is no superuser any more (%s): run ALTER ROLE %s SUPERUSER %s", patroni.Superuser, pg.Message, patroni.Superuser, by)
+		return fmt.Errorf("%s is no superuser any more (%s): run ALTER ROLE %s SUPERUSER %s", patroni.Superuser, pg.Message, patroni.Superuser, hint)
 	}
 	return err
 }

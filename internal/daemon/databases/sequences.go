@@ -11,25 +11,25 @@ import (
 )
 
 // RepairSequences repairs the unlogged sequences that a recovery has broken, each time this node becomes the primary.
-func (d *Databases) RepairSequences(ctx context.Context) error {
-	const part = api.CodeUnloggedSequences
+func (d *Manager) RepairSequences(ctx context.Context) error {
+	const problemKey = api.CodeUnloggedSequences
 	server := postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser}
 	var (
 		started uint64                   // identifies the postmaster, which is promoted at most once
 		pending *postgres.SequenceRepair // nil when all databases are checked
 		retry   time.Time
-		pause   time.Duration
+		backoff time.Duration
 	)
 	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
 		if p.Kind == postgres.Recovery && pending != nil {
 			pending = nil
-			d.n.ProblemContext(ctx, part, nil)
+			d.n.ProblemContext(ctx, problemKey, nil)
 		}
-		if p.Kind != postgres.Primary || !d.host.Owns() {
+		if p.Kind != postgres.Primary || !d.host.OwnsGate() {
 			return
 		}
 		if p.Started != started {
-			started, pending, retry, pause = p.Started, postgres.NewSequenceRepair(server), time.Time{}, 100*time.Millisecond
+			started, pending, retry, backoff = p.Started, postgres.NewSequenceRepair(server), time.Time{}, 100*time.Millisecond
 		}
 		if pending == nil || time.Now().Before(retry) {
 			return
@@ -38,14 +38,14 @@ func (d *Databases) RepairSequences(ctx context.Context) error {
 		if len(repaired) > 0 {
 			d.n.Log.Info("repaired unlogged sequences", "count", len(repaired), "first", repaired[0])
 		}
-		retry, pause = time.Now().Add(pause), min(2*pause, time.Minute)
+		retry, backoff = time.Now().Add(backoff), min(2*backoff, time.Minute)
 		if err == nil {
 			pending = nil
 		} else if !errors.Is(err, postgres.ErrSequenceBroken) {
-			d.n.Log.Debug("cannot check unlogged sequences", "err", err) // SeekNeeds reports databases that do not open
+			d.n.Log.Debug("cannot check unlogged sequences", "err", err) // MonitorDependencies reports databases that do not open
 			err = nil
 		}
-		d.n.ProblemContext(ctx, part, err)
+		d.n.ProblemContext(ctx, problemKey, err)
 	})
 	return nil
 }

@@ -13,43 +13,40 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// slotMuch is the part of PostgreSQL's disk from which on WAL that is kept for
-// nobody is worth telling: it is half of what a slot may keep at most.
-const slotMuch = 0.15
+// idleSlotWarnRatio is the share of the data disk at which an inactive slot's WAL is reported. It is half of the most that a slot
+// may retain.
+const idleSlotWarnRatio = 0.15
 
-// spentSlots names the slots of members that PostgreSQL has given up, as the member was
-// away for more WAL than a slot may keep. From PostgreSQL 16 on such a slot never holds
-// anything again, not even for a new copy of the data, and Patroni leaves it because
-// its configuration has it. Dropped, it is made anew. One that is in use stays: its
-// standby streams, and finds a new one when it is back from its next absence.
-func spentSlots(slots []postgres.Slot, members []cluster.Member) (names []string) {
+// invalidatedMemberSlots returns the members' slots that PostgreSQL invalidated for retaining too much WAL. Since PostgreSQL 16
+// such a slot never retains WAL again, not even for a new base backup, and Patroni keeps it because it is configured. Once
+// dropped, it is recreated. An active slot is skipped: its standby is streaming, and gets a new slot after its next outage.
+func invalidatedMemberSlots(slots []postgres.Slot, members []cluster.Member) (names []string) {
 	for _, s := range slots {
-		ours := slices.ContainsFunc(members, func(m cluster.Member) bool {
+		isMemberSlot := slices.ContainsFunc(members, func(m cluster.Member) bool {
 			return m.Role == cluster.RoleData && patroni.SlotName(m.Name) == s.Name
 		})
-		if ours && !s.Logical() && s.Lost && !s.Active {
+		if isMemberSlot && !s.Logical() && s.Lost && !s.Active {
 			names = append(names, s.Name)
 		}
 	}
 	return names
 }
 
-// KeepSlots looks after the replication slots of the PostgreSQL that p is of. before are
-// the slots of the look before this one.
-func (d *Databases) KeepSlots(ctx context.Context, p postgres.Probe, before, now []postgres.Slot) {
-	problem := idleSlots(d.n.Config.Name, now, p.DiskTotal, d.n.World().Members, p.Kind == postgres.Primary)
+// MaintainSlots checks and repairs the replication slots of the probed server. previous holds the slots of the last sample.
+func (d *Manager) MaintainSlots(ctx context.Context, p postgres.Probe, previous, current []postgres.Slot) {
+	problem := idleSlotsError(d.n.Config.Name, current, p.DiskTotal, d.n.World().Members, p.Kind == postgres.Primary)
 	if p.Kind == postgres.Primary {
-		problem = errors.Join(problem, d.renewSlots(ctx, now))
+		problem = errors.Join(problem, d.dropInvalidatedSlots(ctx, current))
 	}
 	d.n.ProblemContext(ctx, api.CodeReplicationSlots, problem)
-	d.followSlots(ctx, before, now, p.Kind == postgres.Primary)
+	d.syncLogicalSlots(ctx, previous, current, p.Kind == postgres.Primary)
 }
 
-// renewSlots drops the primary's spent slots, so that Patroni makes them anew.
-func (d *Databases) renewSlots(ctx context.Context, slots []postgres.Slot) error {
+// dropInvalidatedSlots drops the primary's invalidated member slots, so that Patroni recreates them.
+func (d *Manager) dropInvalidatedSlots(ctx context.Context, slots []postgres.Slot) error {
 	members := d.n.World().Members
-	names := spentSlots(slots, members)
-	if len(names) == 0 || !d.host.Owns() {
+	names := invalidatedMemberSlots(slots, members)
+	if len(names) == 0 || !d.host.OwnsGate() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rolesTimeout)
@@ -68,13 +65,12 @@ func (d *Databases) renewSlots(ctx context.Context, slots []postgres.Slot) error
 	return err
 }
 
-// idleSlots tells of replication slots from which nobody reads while they keep much
-// WAL on a disk of so many bytes. On a replica nobody reads from logical ones: they are
-// copies of the primary's.
-func idleSlots(self string, slots []postgres.Slot, disk uint64, members []cluster.Member, primary bool) error {
+// idleSlotsError reports inactive slots that retain a large share of diskSize bytes. A replica's logical slots are skipped: they
+// are copies of the primary's and have no consumer.
+func idleSlotsError(self string, slots []postgres.Slot, diskSize uint64, members []cluster.Member, primary bool) error {
 	var errs []error
 	for _, s := range slots {
-		if s.Active || s.Logical() && !primary || disk == 0 || float64(s.Retained) < slotMuch*float64(disk) {
+		if s.Active || s.Logical() && !primary || diskSize == 0 || float64(s.Retained) < idleSlotWarnRatio*float64(diskSize) {
 			continue
 		}
 		text := fmt.Sprintf("nobody reads from slot %s, which keeps %s of WAL", s.Name, config.FormatBytes(s.Retained))

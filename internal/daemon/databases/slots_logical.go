@@ -8,19 +8,17 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// tableSync fits PostgreSQL's names for the slots of a subscription's first copies.
-var tableSync = regexp.MustCompile(`^pg_\d+_sync_\d+_\d+$`)
+// tableSyncSlotPattern matches the slots of a subscription's initial table synchronization.
+var tableSyncSlotPattern = regexp.MustCompile(`^pg_\d+_sync_\d+_\d+$`)
 
-// slotPatch returns what to change in Patroni's configuration so that replicas have
-// copies of the logical slots that clients made on the primary, and of no others. It
-// is nil when nothing must. before and now are the primary's slots at two looks: one
-// that is gone again by the second is not worth a copy, for which a replica is
-// restarted.
-func slotPatch(config map[string]any, before, now []postgres.Slot) map[string]any {
+// slotPatch returns the Patroni configuration patch that gives replicas copies of exactly the clients' logical slots, or nil if
+// none is needed. A slot must appear in two consecutive samples of the primary: a short-lived slot is not worth a copy, which
+// restarts the replica.
+func slotPatch(config map[string]any, previous, current []postgres.Slot) map[string]any {
 	declared, _ := config["slots"].(map[string]any)
 	patch := map[string]any{}
-	for _, s := range now {
-		if !ofClient(s) || !slices.ContainsFunc(before, func(b postgres.Slot) bool { return b.Name == s.Name }) {
+	for _, s := range current {
+		if !shouldSurviveFailover(s) || !slices.ContainsFunc(previous, func(b postgres.Slot) bool { return b.Name == s.Name }) {
 			continue
 		}
 		have, known := declared[s.Name].(map[string]any)
@@ -29,7 +27,7 @@ func slotPatch(config map[string]any, before, now []postgres.Slot) map[string]an
 		}
 	}
 	for name, v := range declared {
-		if slot, _ := v.(map[string]any); slot[patroni.SlotBy] == patroni.SlotByClient && !slices.ContainsFunc(now, func(s postgres.Slot) bool { return s.Name == name && ofClient(s) }) {
+		if slot, _ := v.(map[string]any); slot[patroni.SlotBy] == patroni.SlotByClient && !slices.ContainsFunc(current, func(s postgres.Slot) bool { return s.Name == name && shouldSurviveFailover(s) }) {
 			patch[name] = nil
 		}
 	}
@@ -39,14 +37,13 @@ func slotPatch(config map[string]any, before, now []postgres.Slot) map[string]an
 	return map[string]any{"slots": patch}
 }
 
-// ofClient says whether a slot is to outlive the primary. Those with which a
-// subscription copies a table are made anew with the copy.
-func ofClient(s postgres.Slot) bool {
-	return s.Logical() && !s.Temporary && !s.Lost && !tableSync.MatchString(s.Name)
+// shouldSurviveFailover reports whether replicas need a copy of a slot. Table synchronization slots are excluded, because they
+// are recreated when the synchronization restarts.
+func shouldSurviveFailover(s postgres.Slot) bool {
+	return s.Logical() && !s.Temporary && !s.Lost && !tableSyncSlotPattern.MatchString(s.Name)
 }
 
-// missingSlots names the logical slots in Patroni's configuration of which a replica,
-// which has these, has no copy.
+// missingSlots returns the logical slots in Patroni's configuration that have no valid copy among a replica's slots.
 func missingSlots(config map[string]any, have []postgres.Slot) []string {
 	declared, _ := config["slots"].(map[string]any)
 	var missing []string

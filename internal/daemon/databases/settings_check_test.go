@@ -9,7 +9,7 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-func TestDangers(t *testing.T) {
+func TestUnsafeSettings(t *testing.T) {
 	const reset = `pgha psql --node n1 -c "ALTER SYSTEM RESET %" -c "SELECT pg_reload_conf()"`
 	server := func(name, value string) postgres.Evidence {
 		return postgres.Evidence{Server: []postgres.Setting{{Name: name, Value: value}}}
@@ -17,7 +17,7 @@ func TestDangers(t *testing.T) {
 	system := func(name, value string) postgres.Evidence {
 		return postgres.Evidence{System: []postgres.Setting{{Name: name, Value: value, Written: true}}}
 	}
-	own := func(role, database, value string) postgres.Evidence {
+	override := func(role, database, value string) postgres.Evidence {
 		return postgres.Evidence{Own: []postgres.OwnSetting{{Role: role, Database: database, Name: "synchronous_commit", Value: value}}}
 	}
 	subscription := func(commit string) postgres.Evidence {
@@ -54,15 +54,15 @@ func TestDangers(t *testing.T) {
 		{name: "pgha's own, with its value", found: system("log_directory", "/a"), parameters: set("")},
 		{name: "nobody's", found: system("work_mem", "5MB")},
 		{name: "taken back anyway", found: system("ssl_cert_file", "/x")},
-		{name: "of a role", found: own("o'Neil", "", "off"), short: "synchronous_commit=off of role o'Neil", commits: true,
+		{name: "of a role", found: override("o'Neil", "", "off"), short: "synchronous_commit=off of role o'Neil", commits: true,
 			command: `pgha psql -c 'ALTER ROLE "o'\''Neil" RESET synchronous_commit'`},
-		{name: "of a database", found: own("", "A b", "local"), short: "synchronous_commit=local of database A b", commits: true,
+		{name: "of a database", found: override("", "A b", "local"), short: "synchronous_commit=local of database A b", commits: true,
 			command: `pgha psql -c 'ALTER DATABASE "A b" RESET synchronous_commit'`},
-		{name: "of a role in a database", found: own("a", "b", "0"), short: "synchronous_commit=0 of role a in database b", commits: true,
+		{name: "of a role in a database", found: override("a", "b", "0"), short: "synchronous_commit=0 of role a in database b", commits: true,
 			command: `pgha psql -c 'ALTER ROLE "a" IN DATABASE "b" RESET synchronous_commit'`},
-		{name: "of all", found: own("", "", "off"), short: "synchronous_commit=off", commits: true, command: "pgha psql -c 'ALTER ROLE ALL RESET synchronous_commit'"},
-		{name: "of a role, told by the primary", found: own("a", "", "off"), replica: true},
-		{name: "of a role that waits for nobody anyway", found: own("a", "", "local"), async: true},
+		{name: "of all", found: override("", "", "off"), short: "synchronous_commit=off", commits: true, command: "pgha psql -c 'ALTER ROLE ALL RESET synchronous_commit'"},
+		{name: "of a role, told by the primary", found: override("a", "", "off"), replica: true},
+		{name: "of a role that waits for nobody anyway", found: override("a", "", "local"), async: true},
 		{name: "of a subscription", found: subscription("off"), short: "synchronous_commit=off of subscription o'Neil in database A b", commits: true,
 			command: `pgha psql -d 'A b' -c 'ALTER SUBSCRIPTION "o'\''Neil" SET (synchronous_commit = on)'`},
 		{name: "of a subscription that waits", found: subscription("on")},
@@ -70,7 +70,7 @@ func TestDangers(t *testing.T) {
 		{name: "of a subscription that waits for nobody anyway", found: subscription("off"), async: true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			got := dangersOf(tc.found, "n1", tc.async, !tc.replica, tc.parameters)
+			got := unsafeSettings(tc.found, "n1", tc.async, !tc.replica, tc.parameters)
 			if tc.short == "" {
 				if len(got) > 0 {
 					t.Errorf("found %+v", got)
@@ -87,17 +87,17 @@ func TestDangers(t *testing.T) {
 	}
 }
 
-// TestManyDangers: a program has given each of its roles the same setting.
-func TestManyDangers(t *testing.T) {
+// An application has given each of its roles the same setting.
+func TestManyOverridesAreSummarized(t *testing.T) {
 	found := postgres.Evidence{Own: []postgres.OwnSetting{{Role: "a", Name: "ignore_checksum_failure", Value: "on"}}}
 	for i := range 5000 {
 		found.Own = append(found.Own, postgres.OwnSetting{Role: fmt.Sprintf("tenant%d", i), Name: "synchronous_commit", Value: "off"})
 	}
-	got := dangersOf(found, "n1", false, true, nil)
-	if len(got) != ownTold+1 {
+	got := unsafeSettings(found, "n1", false, true, nil)
+	if len(got) != maxListedOverrides+1 {
 		t.Fatalf("%d are told", len(got))
 	}
-	if first, last := got[0], got[ownTold]; first.Short() != "synchronous_commit=off of role tenant0" || !last.Commits ||
+	if first, last := got[0], got[maxListedOverrides]; first.Short() != "synchronous_commit=off of role tenant0" || !last.Commits ||
 		last.Short() != "synchronous_commit=… of 4991 more roles and databases" || last.Command != `pgha psql -c '\drds'` {
 		t.Errorf("told are %+v to %+v", first, last)
 	}

@@ -18,30 +18,30 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// followSlots has the logical slots that clients made go with the primary, and tells
-// of those that would not. before are the slots of the look before this one.
-func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot, primary bool) {
+// syncLogicalSlots makes clients' logical slots survive a failover, and reports slots that would not. previous holds the slots of
+// the last sample.
+func (d *Manager) syncLogicalSlots(ctx context.Context, previous, current []postgres.Slot, primary bool) {
 	w := d.n.World()
 	if !w.ViewFresh || w.View.Config == nil {
 		return
 	}
 	if !primary {
-		missing := missingSlots(w.View.Config, now)
+		missing := missingSlots(w.View.Config, current)
 		// A restored primary starts as a standby. Its slots are lost, and no copy will arrive.
 		if w.Restoring != nil || w.View.Leader == d.n.Config.Name || len(d.n.DataNodes()) == 1 {
 			missing = nil
 		}
-		d.n.ProblemContext(ctx, api.CodeLogicalSlots, notCopied(d.n.Config.Name, missing))
-		d.n.ProblemContext(ctx, api.CodeClientSlots, nil) // the primary says it
+		d.n.ProblemContext(ctx, api.CodeLogicalSlots, missingSlotsError(d.n.Config.Name, missing))
+		d.n.ProblemContext(ctx, api.CodeClientSlots, nil) // the primary reports it
 		return
 	}
-	d.n.ProblemContext(ctx, api.CodeLogicalSlots, errors.Join(lostSlots(now, w.Members), nodesSlots(now, w.Members), d.startsWith(w, now)))
-	if w.View.Leader != d.n.Config.Name || !d.host.Owns() {
+	d.n.ProblemContext(ctx, api.CodeLogicalSlots, errors.Join(lostSlotsError(current, w.Members), slotNameConflictError(current, w.Members), d.checkWALLevel(w, current)))
+	if w.View.Leader != d.n.Config.Name || !d.host.OwnsGate() {
 		return
 	}
-	err := d.dropGone(ctx, w, now)
-	if patch := slotPatch(w.View.Config, before, now); patch != nil && err == nil {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	err := d.dropFormerMemberSlots(ctx, w, current)
+	if patch := slotPatch(w.View.Config, previous, current); patch != nil && err == nil {
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		err = d.n.PatroniAt(w, d.n.Config.Address, d.n.Config.Ports.Patroni).PatchConfig(ctx, patch)
 		d.n.Log.Info("logical slots have changed", "patch", patch, "err", err)
@@ -50,16 +50,15 @@ func (d *Databases) followSlots(ctx context.Context, before, now []postgres.Slot
 	d.n.ProblemContext(ctx, api.CodeClientSlots, err)
 }
 
-func notCopied(self string, missing []string) error {
+func missingSlotsError(self string, missing []string) error {
 	if len(missing) == 0 {
 		return nil
 	}
 	return fmt.Errorf("%s has no copy of the logical slot %s yet: if it took over now, whoever reads from it would have to begin again", self, strings.Join(missing, ", "))
 }
 
-// lostSlots tells of slots that are of no use any more. Those of members are the
-// cluster's own matter.
-func lostSlots(slots []postgres.Slot, members []cluster.Member) error {
+// lostSlotsError reports invalidated slots, except members' slots, which pgha handles itself.
+func lostSlotsError(slots []postgres.Slot, members []cluster.Member) error {
 	var errs []error
 	for _, s := range slots {
 		if s.Lost && !slices.ContainsFunc(members, func(m cluster.Member) bool { return patroni.SlotName(m.Name) == s.Name }) {
@@ -69,9 +68,9 @@ func lostSlots(slots []postgres.Slot, members []cluster.Member) error {
 	return errors.Join(errs...)
 }
 
-// nodesSlots tells of clients' slots that have the name of a node's. There is room for
-// one while that node is the primary, or was away for so long that its own was given up.
-func nodesSlots(slots []postgres.Slot, members []cluster.Member) error {
+// slotNameConflictError reports client slots that use a node's slot name. The name is free while that node is the primary, or
+// after its slot was dropped during a long outage.
+func slotNameConflictError(slots []postgres.Slot, members []cluster.Member) error {
 	var errs []error
 	for _, s := range slots {
 		i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Role == cluster.RoleData && patroni.SlotName(m.Name) == s.Name })
@@ -82,10 +81,9 @@ func nodesSlots(slots []postgres.Slot, members []cluster.Member) error {
 	return errors.Join(errs...)
 }
 
-// startsWith tells of logical slots with which PostgreSQL will not start again,
-// because they were made after wal_level was taken back.
-func (d *Databases) startsWith(w node.World, slots []postgres.Slot) error {
-	values, _ := patroni.SharedParameters(w.View.Config, d.host.Patroni(w))
+// checkWALLevel reports logical slots that will keep PostgreSQL from restarting, because they were created after wal_level was lowered.
+func (d *Manager) checkWALLevel(w node.World, slots []postgres.Slot) error {
+	values, _ := patroni.SharedParameters(w.View.Config, d.host.PatroniConfig(w))
 	i := slices.IndexFunc(slots, func(s postgres.Slot) bool { return s.Logical() && !s.Temporary })
 	if i < 0 || values["wal_level"] == "logical" {
 		return nil
@@ -93,14 +91,13 @@ func (d *Databases) startsWith(w node.World, slots []postgres.Slot) error {
 	return fmt.Errorf("PostgreSQL does not start again with wal_level=%s and the logical slot %s: pgha config set %swal_level=logical", values["wal_level"], slots[i].Name, config.ParameterPrefix)
 }
 
-// dropGone drops the slots of former members, which Patroni leaves alone as it does
-// those of clients.
-func (d *Databases) dropGone(ctx context.Context, w node.World, slots []postgres.Slot) error {
-	gone := w.FormerSlots(d.host.Lost())
+// dropFormerMemberSlots drops the slots of former members. Patroni ignores them, as it does clients' slots.
+func (d *Manager) dropFormerMemberSlots(ctx context.Context, w node.World, slots []postgres.Slot) error {
+	former := w.FormerSlots(d.host.LostMembers())
 	declared, _ := w.View.Config["slots"].(map[string]any)
 	var names []string
 	for _, s := range slots {
-		if _, is := declared[s.Name]; !is && gone[s.Name] && !s.Logical() && !s.Active {
+		if _, ok := declared[s.Name]; !ok && former[s.Name] && !s.Logical() && !s.Active {
 			names = append(names, s.Name)
 		}
 	}
@@ -121,10 +118,10 @@ func (d *Databases) dropGone(ctx context.Context, w node.World, slots []postgres
 	return nil
 }
 
-// giveTime lets roles that read changes be silent for a minute. A member that is
-// silent for seconds is lost; a subscriber only waits for a lock, and would be sent
-// the same transaction over and over. A role's own setting stays.
-func giveTime(ctx context.Context, c *pgx.Conn) error {
+// extendWALSenderTimeout sets wal_sender_timeout to a minute for client roles that can replicate, unless they have their own
+// value. A member that is silent for seconds is down, but a subscriber may just be waiting for a lock, and would be sent the same
+// transaction over and over.
+func extendWALSenderTimeout(ctx context.Context, c *pgx.Conn) error {
 	rows, err := c.Query(ctx, `SELECT format('ALTER ROLE %I SET wal_sender_timeout = ''1min''', rolname) FROM pg_catalog.pg_roles r
 WHERE rolcanlogin AND (rolreplication OR rolsuper) AND NOT rolname = ANY($1)
   AND NOT EXISTS (SELECT FROM pg_catalog.pg_db_role_setting s, unnest(setconfig) c WHERE setrole = r.oid AND c LIKE 'wal\_sender\_timeout=%')`,
@@ -133,7 +130,7 @@ WHERE rolcanlogin AND (rolreplication OR rolsuper) AND NOT rolname = ANY($1)
 	if err == nil {
 		statements, err = pgx.CollectRows(rows, pgx.RowTo[string])
 	}
-	if len(statements) > 0 { // a standby that is away must not hold this up
+	if len(statements) > 0 { // do not wait for an unreachable standby
 		statements = append([]string{"SET synchronous_commit = local"}, statements...)
 	}
 	for _, s := range statements {
@@ -147,31 +144,30 @@ WHERE rolcanlogin AND (rolreplication OR rolsuper) AND NOT rolname = ANY($1)
 	return nil
 }
 
-// impostorTold is for how long it is told that somebody took a member's name.
-const impostorTold = time.Minute
+// impostorProblemTTL is how long status reports a client that used a member's name.
+const impostorProblemTTL = time.Minute
 
-// endImpostors ends, until ctx ends, the connections of replication clients that call
-// themselves by a member's name. PostgreSQL knows standbys by that name alone, and would
-// take their word that a commit is safe.
-func (d *Databases) endImpostors(ctx context.Context) {
+// watchImpostors terminates replication clients that use a member's name, until ctx ends. PostgreSQL identifies standbys only by
+// that name, and would accept their acknowledgment of a synchronous commit.
+func (d *Manager) watchImpostors(ctx context.Context) {
 	last := time.Duration(0)
-	d.host.Watcher.Follow(ctx, func(p postgres.Probe) { last = d.endShown(ctx, p, last) })
+	d.host.Watcher.Follow(ctx, func(p postgres.Probe) { last = d.terminateImpostor(ctx, p, last) })
 }
 
-// endShown ends those that p shows. last is when the last one was ended, as it returns.
-func (d *Databases) endShown(ctx context.Context, p postgres.Probe, last time.Duration) time.Duration {
-	const part = api.CodeReplicationClients
+// terminateImpostor terminates an impostor that p shows. It takes and returns the probe time of the last termination.
+func (d *Manager) terminateImpostor(ctx context.Context, p postgres.Probe, last time.Duration) time.Duration {
+	const problemKey = api.CodeReplicationClients
 	members := d.n.World().Members
-	s, found := impostor(p.Replicas, members)
+	s, found := findImpostor(p.Replicas, members)
 	if !found {
-		if last != 0 && p.At-last > impostorTold {
-			d.n.ProblemContext(ctx, part, nil)
+		if last != 0 && p.At-last > impostorProblemTTL {
+			d.n.ProblemContext(ctx, problemKey, nil)
 			return 0
 		}
 		return last
 	}
 	err := func() error {
-		ctx, cancel := context.WithTimeout(ctx, askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
 		c, err := d.n.ConnectLocalPostgres(ctx)
 		if err != nil {
@@ -185,13 +181,12 @@ func (d *Databases) endShown(ctx context.Context, p postgres.Probe, last time.Du
 	if err != nil {
 		text += fmt.Sprintf(" (this time it failed: %v)", err)
 	}
-	d.n.ProblemContext(ctx, part, errors.New(text))
+	d.n.ProblemContext(ctx, problemKey, errors.New(text))
 	return max(p.At, 1)
 }
 
-// impostor finds a replication connection with a member's name that is not the
-// member's.
-func impostor(replicas []postgres.Replica, members []cluster.Member) (postgres.Replica, bool) {
+// findImpostor returns a client's replication connection that uses a member's name.
+func findImpostor(replicas []postgres.Replica, members []cluster.Member) (postgres.Replica, bool) {
 	for _, r := range replicas {
 		if r.User != "" && r.User != patroni.ReplicationUser &&
 			slices.ContainsFunc(members, func(m cluster.Member) bool { return strings.EqualFold(m.Name, r.Name) }) {

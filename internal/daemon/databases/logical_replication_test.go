@@ -30,10 +30,10 @@ func TestSlotPatch(t *testing.T) {
 	temporary.Temporary, lost.Lost, sync.Name = true, true, "pg_16394_sync_16385_7300000000000000000"
 	member := postgres.Slot{Name: "n2"}
 	for _, c := range []struct {
-		name        string
-		declared    map[string]any
-		before, now []postgres.Slot
-		want        map[string]any
+		name              string
+		declared          map[string]any
+		previous, current []postgres.Slot
+		want              map[string]any
 	}{
 		{"none", nil, nil, []postgres.Slot{member}, nil},
 		{"just made", nil, nil, []postgres.Slot{cdc}, nil},
@@ -47,7 +47,7 @@ func TestSlotPatch(t *testing.T) {
 		{"of a session", nil, []postgres.Slot{temporary}, []postgres.Slot{temporary}, nil},
 		{"of a subscription's first copy", nil, []postgres.Slot{sync}, []postgres.Slot{sync}, nil},
 	} {
-		got := slotPatch(map[string]any{"slots": c.declared}, c.before, c.now)
+		got := slotPatch(map[string]any{"slots": c.declared}, c.previous, c.current)
 		var want map[string]any
 		if c.want != nil {
 			want = map[string]any{"slots": c.want}
@@ -64,8 +64,8 @@ func TestSlotPatch(t *testing.T) {
 	}
 }
 
-// PostgreSQL would take anybody's word who streams under a member's name.
-func TestImpostor(t *testing.T) {
+// PostgreSQL accepts commit acknowledgments from any client that streams under a member's name.
+func TestFindImpostor(t *testing.T) {
 	for _, c := range []struct {
 		user, name string
 		want       bool
@@ -75,25 +75,24 @@ func TestImpostor(t *testing.T) {
 		{"barman", "n2", true},
 		{"postgres", "N2", true},
 	} {
-		if _, got := impostor([]postgres.Replica{{Name: c.name, User: c.user}}, []cluster.Member{{Name: "n1"}, {Name: "n2"}}); got != c.want {
+		if _, got := findImpostor([]postgres.Replica{{Name: c.name, User: c.user}}, []cluster.Member{{Name: "n1"}, {Name: "n2"}}); got != c.want {
 			t.Errorf("%s as %s: %v", c.user, c.name, got)
 		}
 	}
 }
 
-// What the primary could not tell Patroni about slots is the next primary's matter: a
-// replica would name it for ever.
-func TestFormerPrimaryForgetsSlots(t *testing.T) {
+// The next primary retries a failed slot update. A replica would report the failure forever.
+func TestFormerPrimaryClearsSlotProblem(t *testing.T) {
 	d := New(node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), Host{})
 	d.n.SetWorld(node.World{ViewFresh: true, View: patroni.ClusterView{Config: map[string]any{}}})
 	d.n.Problem(api.CodeClientSlots, errors.New("Patroni does not answer"))
-	d.followSlots(t.Context(), nil, nil, false)
+	d.syncLogicalSlots(t.Context(), nil, nil, false)
 	if p := d.n.Problems(); len(p) > 0 {
 		t.Errorf("a replica has the problems %v", p)
 	}
 }
 
-func TestNodesSlots(t *testing.T) {
+func TestSlotNameConflict(t *testing.T) {
 	members := []cluster.Member{{Name: "n-1", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
 	for name, c := range map[string]struct {
 		slot postgres.Slot
@@ -105,7 +104,7 @@ func TestNodesSlots(t *testing.T) {
 		"a client's by a witness's name":  {postgres.Slot{Name: "w", Plugin: "pgoutput"}, false},
 		"a client's by a name of its own": {postgres.Slot{Name: "cdc", Plugin: "pgoutput"}, false},
 	} {
-		if err := nodesSlots([]postgres.Slot{c.slot}, members); (err != nil) != c.want {
+		if err := slotNameConflictError([]postgres.Slot{c.slot}, members); (err != nil) != c.want {
 			t.Errorf("%s: %v", name, err)
 		}
 	}

@@ -13,7 +13,7 @@ import (
 )
 
 // LimitLog keeps PostgreSQL's log files within postgres.log_size. PostgreSQL has no such limit of its own.
-func (d *Databases) LimitLog(ctx context.Context) error {
+func (d *Manager) LimitLog(ctx context.Context) error {
 	files := d.n.Paths.LogFiles()
 	for node.WaitTick(ctx, time.Second) {
 		limit, err := d.logLimit(files.Postgres)
@@ -32,7 +32,7 @@ func (d *Databases) LimitLog(ctx context.Context) error {
 	return nil
 }
 
-func (d *Databases) logLimit(dir string) (uint64, error) {
+func (d *Manager) logLimit(dir string) (uint64, error) {
 	if size := d.n.Config.Postgres.LogSize; size != "" {
 		return config.ParseBytes(size)
 	}
@@ -40,8 +40,8 @@ func (d *Databases) logLimit(dir string) (uint64, error) {
 	return logs.DefaultPostgresLimit(disk), err
 }
 
-func (d *Databases) reopenLog(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+func (d *Manager) reopenLog(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	conn, err := d.n.ConnectLocalPostgres(ctx)
 	if err != nil {

@@ -16,18 +16,17 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// failureEvery bounds how often the logs are read while PostgreSQL does not start.
-const failureEvery = 3 * time.Second
+// minLogReadInterval limits how often the logs are read while PostgreSQL fails to start.
+const minLogReadInterval = 3 * time.Second
 
-// lastFatal returns the last reason for which one of these processes has ended, with
-// what PostgreSQL adds to it, and the process.
+// lastFatal returns the last FATAL or PANIC message with its DETAIL and HINT, and the PID that logged it.
 func lastFatal(lines []postgres.LogLine) (reason, pid string) {
 	for i := len(lines) - 1; i >= 0; i-- {
 		l := lines[i]
 		if l.Severity != "FATAL" && l.Severity != "PANIC" {
 			continue
 		}
-		var before []string // that the configuration has errors says less than which
+		var before []string // the preceding lines name the configuration errors
 		for _, b := range lines[:i] {
 			if b.PID == l.PID && b.Severity == "LOG" {
 				before = append(before, b.Text)
@@ -48,26 +47,26 @@ func lastFatal(lines []postgres.LogLine) (reason, pid string) {
 	return "", ""
 }
 
-// startFailure finds why PostgreSQL's last start has failed: in what Patroni has
-// passed on of it, or from where PostgreSQL has a log of its own, in that.
-func startFailure(patroniLog, serverLog string) string {
-	first := postgres.LogLines(patroniLog)
-	if len(first) == 0 {
+// parseStartFailure finds why PostgreSQL's last start failed. Early output is in Patroni's log; once the logging collector runs,
+// it is in the server log.
+func parseStartFailure(patroniLog, serverLog string) string {
+	lines := postgres.LogLines(patroniLog)
+	if len(lines) == 0 {
 		return ""
 	}
-	last := first[len(first)-1].PID
-	for i, l := range first {
-		if l.PID == last {
-			first = first[i:]
+	lastPID := lines[len(lines)-1].PID
+	for i, l := range lines {
+		if l.PID == lastPID {
+			lines = lines[i:]
 			break
 		}
 	}
-	if reason, pid := lastFatal(first); pid == last {
+	if reason, pid := lastFatal(lines); pid == lastPID {
 		return reason
 	}
 	var since []postgres.LogLine
 	for _, l := range postgres.LogLines(serverLog) {
-		if l.At >= first[0].At {
+		if l.At >= lines[0].At {
 			since = append(since, l)
 		}
 	}
@@ -75,14 +74,13 @@ func startFailure(patroniLog, serverLog string) string {
 	return reason
 }
 
-// StartFailure returns why the last start of this host's PostgreSQL has failed, in its
-// own words, and what to do; "" if the logs do not say.
-func (d *Databases) StartFailure() string {
-	reason := startFailure(postgres.LogTail(filepath.Join(d.n.Paths.Log, "patroni.log")), postgres.NewestLog(d.n.Paths.LogFiles().Postgres))
+// StartFailure returns PostgreSQL's message about its last failed start, with a remedy, or "" if the logs have none.
+func (d *Manager) StartFailure() string {
+	reason := parseStartFailure(postgres.LogTail(filepath.Join(d.n.Paths.Log, "patroni.log")), postgres.NewestLog(d.n.Paths.LogFiles().Postgres))
 	if reason == "" {
 		return ""
 	}
-	return withRemedy(reason, d.othersPackages())
+	return withRemedy(reason, d.peerPackages())
 }
 
 var (
@@ -92,8 +90,7 @@ var (
 	missingDir    = regexp.MustCompile(`directory "([^"]+)" does not exist`)
 )
 
-// withRemedy adds to why PostgreSQL does not start what to do. packages are those of
-// which the other nodes have libraries.
+// withRemedy appends a remedy to a start failure. packages maps library names to their OS packages on other nodes.
 func withRemedy(reason string, packages map[string]string) string {
 	if m := missingFile.FindStringSubmatch(reason); m != nil {
 		return reason + ": " + libraryRemedy(m[1], packages)
@@ -113,22 +110,22 @@ func withRemedy(reason string, packages map[string]string) string {
 	return reason
 }
 
-// failure remembers why PostgreSQL does not start, until it runs.
-type failure struct {
-	mu   sync.Mutex
-	text string
-	read time.Time
+// startFailureCache holds the reason for a failed start until PostgreSQL runs.
+type startFailureCache struct {
+	mu     sync.Mutex
+	text   string
+	readAt time.Time
 }
 
-// WhyNotRunning says why the PostgreSQL of a report does not start, and what to do.
-func (d *Databases) WhyNotRunning(r api.PostgresReport) string {
-	d.failed.mu.Lock()
-	defer d.failed.mu.Unlock()
+// NotRunningReason returns why the PostgreSQL of r does not start, with a remedy, or "".
+func (d *Manager) NotRunningReason(r api.PostgresReport) string {
+	d.startFailure.mu.Lock()
+	defer d.startFailure.mu.Unlock()
 	switch {
 	case r.Role != "":
-		d.failed.text, d.failed.read = "", time.Time{}
-	case r.State == patroni.StartFailed && time.Since(d.failed.read) > failureEvery:
-		d.failed.text, d.failed.read = cmp.Or(d.StartFailure(), d.failed.text), time.Now()
+		d.startFailure.text, d.startFailure.readAt = "", time.Time{}
+	case r.State == patroni.StartFailed && time.Since(d.startFailure.readAt) > minLogReadInterval:
+		d.startFailure.text, d.startFailure.readAt = cmp.Or(d.StartFailure(), d.startFailure.text), time.Now()
 	}
-	return d.failed.text
+	return d.startFailure.text
 }

@@ -3,13 +3,13 @@ package databases
 import "testing"
 
 const (
-	passed = `2026-03-01 10:00:00.584 UTC [60] LOG:  redirecting log output to logging collector process
+	redirectedLog = `2026-03-01 10:00:00.584 UTC [60] LOG:  redirecting log output to logging collector process
 2026-03-01 10:00:00.584 UTC [60] HINT:  Future log output will appear in directory "/var/log/pgha/postgres".
 10.0.0.12:5434 - no response
 `
 )
 
-func TestStartFailure(t *testing.T) {
+func TestParseStartFailure(t *testing.T) {
 	for _, c := range []struct{ name, patroni, server, want string }{
 		{"no log", "", "", ""},
 		{"a library that lacks",
@@ -23,8 +23,8 @@ func TestStartFailure(t *testing.T) {
 2026-03-01 10:00:02,123 INFO: Lock owner: n1; I am n2
 `, "", `invalid value for parameter "lc_messages": "de_DE.utf8"; invalid value for parameter "lc_time": "de_DE.utf8"`},
 		{"the last start counts", `2026-03-01 09:00:01.871 UTC [50] FATAL:  could not access file "x": No such file or directory
-` + passed, "", ""},
-		{"what PostgreSQL has logged itself", passed,
+` + redirectedLog, "", ""},
+		{"what PostgreSQL has logged itself", redirectedLog,
 			`2026-03-01 09:59:00.841 UTC [40] FATAL:  an older one
 2026-03-01 10:00:00.584 UTC [60] LOG:  starting PostgreSQL 15.18
 2026-03-01 10:00:00.700 UTC [62] app@app/[unknown] 10.0.0.3 FATAL:  the database system is starting up
@@ -35,7 +35,7 @@ func TestStartFailure(t *testing.T) {
 2026-03-01 10:00:00.899 UTC [60] LOG:  database system is shut down
 `, `directory "/srv/fast" does not exist: Create this directory for the tablespace before restarting the server`},
 	} {
-		if got := startFailure(c.patroni, c.server); got != c.want {
+		if got := parseStartFailure(c.patroni, c.server); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

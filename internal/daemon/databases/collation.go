@@ -1,0 +1,57 @@
+package databases
+
+import (
+	"fmt"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/pg/collation"
+	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
+)
+
+// describeCollationMismatch describes the impact of a recorded collation version that differs from the host's. Only the primary
+// reports a harmless mismatch.
+func describeCollationMismatch(dep postgres.Need, replica bool) (l api.Lack, report bool) {
+	library := collation.Glibc
+	if dep.ICU {
+		library = collation.ICU
+	}
+	dbNames := formatDatabases(dep.Databases)
+	l = api.Lack{Kind: dep.Kind, What: "order of " + dep.Name}
+	l.Text = fmt.Sprintf("%s was sorted by %s %s, and this host has %s: ", dbNames, library, dep.Want, dep.Have)
+	changed := collation.Compare(library, dep.Name, dep.Want, dep.Have)
+	harmless := changed == collation.Same || !dep.Sorted
+	switch {
+	case !dep.Sorted:
+		l.Text += "no index depends on it, only the version on record is old"
+	case changed == collation.Same:
+		l.Text += "the order is the same, only the version on record is old"
+	case changed == collation.Changed:
+		l.Text += "the order has changed, so that indexes miss rows here and let duplicates in"
+		l.Fails = fmt.Sprintf("sorts %s otherwise than %s, whose indexes would miss rows", dep.Name, dbNames)
+	default:
+		l.Text += "whether the order has changed is not known; if it has, indexes miss rows here"
+	}
+	l.Mend = collationRemedy(dep.Databases, !harmless)
+	if replica {
+		l.Mend = "bring both data nodes to the same release of the system, then: " + l.Mend
+	}
+	return l, !replica || !harmless
+}
+
+// collationRemedy returns the commands that reindex the databases if needed and refresh their collation versions.
+func collationRemedy(databases []string, reindex bool) string {
+	const command = "pgha collation reindex"
+	if !reindex {
+		return "pgha collation refresh" // safe for all databases: it hides no real mismatch
+	}
+	if len(databases) > maxListedDatabases {
+		return command
+	}
+	var commands []string
+	for _, d := range databases {
+		commands = append(commands, command+" "+sqladmin.QuoteShell(d))
+	}
+	return strings.Join(commands, "; ")
+}

@@ -1,0 +1,276 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+const (
+	// dependencyScanInterval is the normal delay between scans. dependencyRescanInterval applies while a dependency is missing,
+	// which an operator may be about to fix, or while some databases are unscanned.
+	dependencyScanInterval   = 20 * time.Second
+	dependencyRescanInterval = 4 * time.Second
+	// maxListedMissing limits the missing dependencies that get their own line in status.
+	maxListedMissing = 5
+	// maxListedDatabases limits the databases that one line names.
+	maxListedDatabases = 3
+)
+
+// dependencyState is the result of the last scan.
+type dependencyState struct {
+	missing      []api.Lack
+	packages     map[string]string // local OS package of each library in use
+	unlogged     postgres.Unlogged
+	unscanned    int      // number of databases
+	unresponsive []string // database names
+}
+
+// MonitorDependencies checks that this host has the locales, libraries and files that the databases need, before it has to serve them.
+func (d *Manager) MonitorDependencies(ctx context.Context) error {
+	surveyor := postgres.NewSurveyor(postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser})
+	var next time.Time
+	var lastScan postgres.Survey
+	packages, peerPackages, reported := map[string]string{}, map[string]string{}, map[string]bool{}
+	for node.WaitTick(ctx, time.Second) {
+		if k := d.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
+			continue // start failures are reported elsewhere
+		}
+		if time.Now().After(next) {
+			start := time.Now()
+			found, err := surveyor.Look(ctx)
+			next = start.Add(dependencyScanInterval)
+			if len(reported) > 0 || found.Unseen > 0 {
+				next = start.Add(dependencyRescanInterval)
+			}
+			if ctx.Err() != nil {
+				continue
+			}
+			if err != nil {
+				d.n.Log.Debug("cannot see what the databases need", "err", err)
+				continue // keep the last result
+			}
+			findPackages(found.Needs, packages)
+			lastScan = found
+		}
+		// Peers may report their package names only after the scan.
+		maps.Copy(peerPackages, d.peerPackages())
+		missing := missingDependencies(d.n.Config.Name, lastScan, peerPackages)
+		d.mu.Lock()
+		d.deps = dependencyState{missing, maps.Clone(packages), lastScan.Unlogged, lastScan.Unseen, lastScan.Silent}
+		d.mu.Unlock()
+		d.reportMissing(ctx, missing, reported)
+	}
+	return nil
+}
+
+// problemMoreMissing is the key of the problem that counts the unlisted dependencies.
+const problemMoreMissing = "databases"
+
+// DependencyProblemKeys returns the keys of the problems that reportMissing sets.
+func (d *Manager) DependencyProblemKeys() []string {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	keys := []string{problemMoreMissing}
+	for _, l := range d.deps.missing {
+		keys = append(keys, l.What)
+	}
+	return keys
+}
+
+// reportMissing records the first few missing dependencies as conditions, and clears those in recorded that have ended.
+func (d *Manager) reportMissing(ctx context.Context, missing []api.Lack, recorded map[string]bool) {
+	if ctx.Err() != nil {
+		return
+	}
+	current := map[string]api.Lack{}
+	for i, l := range missing {
+		if i == maxListedMissing {
+			text := fmt.Sprintf("this host lacks %d things more that they need", len(missing)-i)
+			current[problemMoreMissing] = api.Lack{What: problemMoreMissing, Text: text, Mend: "pgha doctor"}
+			break
+		}
+		current[l.What] = l
+	}
+	for subject := range recorded {
+		if _, ok := current[subject]; !ok {
+			d.n.RecordCondition(api.Condition{Code: api.CodeDependencyMissing, Subject: subject}, nil)
+			delete(recorded, subject)
+		}
+	}
+	for subject, l := range current {
+		d.n.RecordCondition(l.Condition(), errors.New(l.Text))
+		recorded[subject] = true
+	}
+}
+
+// missingDependencies describes the impact and remedy of each missing dependency. packages maps libraries and extensions to their
+// OS packages on other nodes.
+func missingDependencies(self string, s postgres.Survey, packages map[string]string) []api.Lack {
+	var out []api.Lack
+	for _, dep := range s.Needs {
+		if !dep.Missing {
+			continue
+		}
+		l := api.Lack{Kind: dep.Kind}
+		name := libraryName(dep.Name)
+		dbNames := formatDatabases(dep.Databases)
+		switch dep.Kind {
+		case postgres.NeedLocale:
+			l.What = "locale " + dep.Name
+			l.Fails = fmt.Sprintf("cannot open %s: it has no locale %s", dbNames, dep.Name)
+			l.Text = fmt.Sprintf("this host has no such locale, so nobody can open %s here", dbNames)
+			// The server reads the list of locales at startup.
+			l.Mend = localeRemedy(dep.Name) + "; pgha restart " + self
+		case postgres.NeedCollation:
+			l.What = "locale " + dep.Name
+			l.Fails = fmt.Sprintf("cannot sort or format by the locale %s in %s", dep.Name, dbNames)
+			l.Text = fmt.Sprintf("this host has no such locale, and what sorts or formats by it in %s fails here", dbNames)
+			l.Mend = localeRemedy(dep.Name) + "; pgha restart " + self
+		case postgres.NeedLibrary:
+			l.What = "library " + name
+			l.Fails = fmt.Sprintf("has no library %s, which %s uses", name, dbNames)
+			l.Text = fmt.Sprintf("this host has no such library, and what %s calls of it fails here", dbNames)
+			l.Mend = libraryRemedy(dep.Name, packages)
+		case postgres.NeedPreload:
+			l.What = "library " + name
+			l.Fails = fmt.Sprintf("lets nobody into %s: it has no library %s", dbNames, name)
+			l.Text = fmt.Sprintf("this host has no such library, and without it no session of %s begins here", dbNames)
+			l.Mend = libraryRemedy(dep.Name, packages)
+		case postgres.NeedStart:
+			l.What = "library " + name
+			l.Text = "this host has no such library any more, and PostgreSQL does not start again without it (shared_preload_libraries)"
+			l.Mend = libraryRemedy(dep.Name, packages)
+		case postgres.NeedExtension:
+			if dep.Have == "" && slices.ContainsFunc(s.Needs, func(o postgres.Need) bool {
+				return o.Missing && o.Kind == postgres.NeedLibrary && strings.HasPrefix(libraryName(o.Name), dep.Name)
+			}) {
+				continue // already reported as a missing library
+			}
+			l = describeMissingExtension(l, dep, dbNames, packages)
+		case postgres.NeedDictionary:
+			dir, file := filepath.Split(dep.Name)
+			l.What = "dictionary " + file
+			l.Fails = fmt.Sprintf("has no dictionary %s, by which %s searches text", file, dbNames)
+			l.Text = fmt.Sprintf("%s has no such file here, and what searches text by it in %s fails, writes to such tables too", filepath.Clean(dir), dbNames)
+			l.Mend = "copy it from the other data node, or install its package as there"
+		case postgres.NeedDirectory:
+			l.What = "table space in " + dep.Name
+			l.Fails = "has no directory " + dep.Name + " of a table space"
+			l.Text = "this host has no such directory, in which a table space is"
+			l.Mend = "mount the disk that it is on, or make a new copy: pgha reinit " + self
+		case postgres.NeedAccess:
+			l.What = dbNames
+			l.Fails = fmt.Sprintf("cannot open %s: %s", dbNames, dep.Name)
+			l.Text = fmt.Sprintf("nobody can open %s here: %s", dbNames, dep.Name)
+			l.Mend = "pgha logs postgres"
+		case postgres.NeedOrder:
+			var reported bool
+			if l, reported = describeCollationMismatch(dep, s.Recovery); !reported {
+				continue
+			}
+		}
+		out = append(out, l)
+	}
+	// Entries that would break clients come first.
+	slices.SortStableFunc(out, func(a, b api.Lack) int { return boolInt(a.Fails == "") - boolInt(b.Fails == "") })
+	return out
+}
+
+func boolInt(b bool) int {
+	if b {
+		return 1
+	}
+	return 0
+}
+
+func describeMissingExtension(l api.Lack, dep postgres.Need, dbNames string, packages map[string]string) api.Lack {
+	l.What = "extension " + dep.Name
+	l.Mend = "install its package on this host, as on the other data node"
+	if p := packages[extensionKeyPrefix+dep.Name]; p != "" {
+		l.Mend = "apt install " + p
+	}
+	if dep.Have == "" {
+		l.Text = fmt.Sprintf("this host does not have the extension of %s: it cannot be updated or restored here", dbNames)
+		return l
+	}
+	l.Fails = fmt.Sprintf("has version %s of the extension %s, and %s uses %s", dep.Have, dep.Name, dbNames, dep.Want)
+	l.Text = fmt.Sprintf("%s uses version %s, and this host has %s: what is new in it fails here", dbNames, dep.Want, dep.Have)
+	return l
+}
+
+func formatDatabases(names []string) string {
+	switch {
+	case len(names) == 0:
+		return "all databases"
+	case len(names) == 1:
+		return "database " + names[0]
+	case len(names) > maxListedDatabases:
+		return fmt.Sprintf("databases %s and %d more", strings.Join(names[:maxListedDatabases], ", "), len(names)-maxListedDatabases)
+	}
+	return "databases " + strings.Join(names, ", ")
+}
+
+// extensionKeyPrefix distinguishes extensions from libraries in the package map.
+const extensionKeyPrefix = "extension "
+
+// findPackages looks up the OS package of each library and extension in dpkg's file lists, for the nodes that are missing it.
+// Known entries are skipped.
+func findPackages(used []postgres.Need, packages map[string]string) {
+	wanted := map[string]string{} // by path suffix
+	for _, dep := range used {
+		name, file := libraryName(dep.Name), "/lib/"+libraryName(dep.Name)+".so"
+		switch dep.Kind {
+		case postgres.NeedLibrary, postgres.NeedPreload, postgres.NeedStart:
+		case postgres.NeedExtension:
+			name, file = extensionKeyPrefix+dep.Name, "/extension/"+dep.Name+".control"
+		default:
+			continue
+		}
+		if _, known := packages[name]; !known && !dep.Missing {
+			wanted[file], packages[name] = name, ""
+		}
+	}
+	if len(wanted) == 0 {
+		return
+	}
+	lists, _ := filepath.Glob("/var/lib/dpkg/info/*.list") // empty without dpkg
+	for _, list := range lists {
+		data, err := os.ReadFile(list)
+		if err != nil || !strings.Contains(string(data), "/postgresql/") {
+			continue
+		}
+		for line := range strings.Lines(string(data)) {
+			line = strings.TrimSpace(line)
+			for file, name := range wanted {
+				if strings.HasSuffix(line, file) && strings.Contains(line, "/postgresql/") {
+					packages[name], _, _ = strings.Cut(strings.TrimSuffix(filepath.Base(list), ".list"), ":")
+				}
+			}
+		}
+	}
+}
+
+// peerPackages returns the package names that the other nodes have reported.
+func (d *Manager) peerPackages() map[string]string {
+	out := map[string]string{}
+	for _, r := range d.n.Peers.RecentReports() {
+		for name, p := range r.Packages {
+			if p != "" {
+				out[name] = p
+			}
+		}
+	}
+	return out
+}

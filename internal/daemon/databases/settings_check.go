@@ -1,0 +1,317 @@
+package databases
+
+import (
+	"context"
+	"fmt"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/api"
+	"pgha/internal/model/config"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+	"pgha/internal/pg/sqladmin"
+)
+
+// Status derives its durability guarantee from PostgreSQL's effective settings, not from pgha's configuration: a value may also
+// come from ALTER SYSTEM, a role or a database.
+
+const (
+	// settingsCheckInterval is the delay between checks. A reload is detected at once, but a per-role setting changes without any signal.
+	settingsCheckInterval = 5 * time.Second
+	settingsCheckTimeout  = 5 * time.Second
+	// settingsCheckTTL is how long a result stays valid when later checks fail.
+	settingsCheckTTL = time.Minute
+	// revertedStatusTTL is how long status shows a setting that pgha reverted, so that its author notices. Doctor shows it for
+	// revertedHistoryTTL.
+	revertedStatusTTL  = 20 * time.Second
+	revertedHistoryTTL = time.Hour
+	// maxListedOverrides limits the role, database or subscription settings that are listed individually.
+	maxListedOverrides = 10
+)
+
+// evidence holds the latest observations of the local PostgreSQL. The zero value is ready to use.
+type evidence struct {
+	mu           sync.Mutex
+	probe        postgres.Probe // the last successful probe
+	settings     postgres.Evidence
+	checkedProbe postgres.Probe // identifies the postmaster that settings came from
+	checkedAt    time.Time
+	err          error // of the last check
+	reverted     []api.TakenBack
+	// parameters are the values that pgha had configured at the last check.
+	parameters []patroni.Parameter
+	health     health
+	stalled    time.Duration // of WAL replay, at probe
+}
+
+func samePostmaster(p, q postgres.Probe) bool { return p.PID == q.PID && p.Started == q.Started }
+
+func isResponding(p postgres.Probe) bool {
+	return p.Kind == postgres.Primary || p.Kind == postgres.Recovery
+}
+
+// recordProbe keeps the newest successful probe. A failed probe does not invalidate it.
+func (e *evidence) recordProbe(p postgres.Probe) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	if isResponding(p) && p.At > e.probe.At {
+		e.stalled, e.probe = replayStall(e.stalled, e.probe, p), p
+	}
+}
+
+// monitorSettings checks PostgreSQL's effective settings and health until ctx ends.
+func (d *Manager) monitorSettings(ctx context.Context) {
+	e := &d.evidence
+	var last postgres.Probe
+	var next time.Time
+	var conn *pgx.Conn // reused: many installations log every new connection
+	defer func() {
+		if conn != nil {
+			_ = conn.Close(context.WithoutCancel(ctx))
+		}
+	}()
+	d.host.Watcher.Follow(ctx, func(p postgres.Probe) {
+		if !isResponding(p) {
+			return
+		}
+		e.recordProbe(p)
+		if samePostmaster(p, last) && p.Loaded.Equal(last.Loaded) && time.Now().Before(next) {
+			return
+		}
+		last, next = p, time.Now().Add(settingsCheckInterval)
+		at := time.Now()
+		found, err := d.checkSettings(ctx, &conn)
+		var sample postgres.Health
+		if err == nil {
+			healthCtx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
+			sample, err = postgres.ReadHealth(healthCtx, conn)
+			cancel()
+		}
+		if ctx.Err() != nil {
+			return
+		}
+		parameters := d.host.PatroniConfig(d.n.World()).Parameters() // reads the disk, which may hang
+		inodes, free := countInodes(d.n.Config.Postgres.DataDir)
+		e.mu.Lock()
+		if e.err = err; err == nil {
+			e.settings, e.checkedProbe, e.checkedAt, e.parameters = found, p, at, parameters
+			e.health = e.health.next(sample, p.At)
+			e.health.inodes, e.health.freeInodes = inodes, free
+		}
+		e.mu.Unlock()
+	})
+}
+
+// checkSettings reads the effective settings and reverts the forbidden ones. It connects if *conn is nil or broken, such as after
+// a PostgreSQL restart.
+func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found postgres.Evidence, err error) {
+	ctx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
+	defer cancel()
+	if *conn != nil && (*conn).Ping(ctx) != nil {
+		_ = (*conn).Close(ctx) // it has failed already
+		*conn = nil
+	}
+	if *conn == nil {
+		if *conn, err = d.n.ConnectLocalPostgres(ctx); err != nil {
+			*conn = nil
+			return found, fmt.Errorf("connect to PostgreSQL: %w", err)
+		}
+	}
+	if found, err = postgres.Look(ctx, *conn, append(patroni.Safeguards(), readOnlySetting)); err != nil {
+		return found, err
+	}
+	return found, d.revertAlterSystem(ctx, *conn, found.System)
+}
+
+// revertAlterSystem resets ALTER SYSTEM changes to the settings that failover, replication and logins depend on.
+func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []postgres.Setting) error {
+	var reverted []postgres.Setting
+	for _, s := range system {
+		if !s.Written || !patroni.TakenBack(s.Name) {
+			continue
+		}
+		if _, err := c.Exec(ctx, "ALTER SYSTEM RESET "+pgx.Identifier{s.Name}.Sanitize()); err != nil {
+			return fmt.Errorf("take back what ALTER SYSTEM has set (%s): %w: take its line out of %s, then pgha reload %s",
+				s.Name, err, filepath.Join(d.n.Config.Postgres.DataDir, patroni.AutoConf), d.n.Config.Name)
+		}
+		reverted = append(reverted, s)
+	}
+	if len(reverted) == 0 {
+		return nil
+	}
+	for _, s := range reverted {
+		d.recordReverted(s.Name, s.Value)
+	}
+	if _, err := c.Exec(ctx, "SELECT pg_reload_conf()"); err != nil {
+		return fmt.Errorf("reload PostgreSQL: %w", err)
+	}
+	return nil
+}
+
+func (d *Manager) recordReverted(name, value string) {
+	reason, _ := patroni.Owned(name)
+	if name == "synchronous_standby_names" {
+		reason = "it says whom commits wait for, and who may take over; pgha config set async=on has them wait for nobody"
+	}
+	t := api.TakenBack{Name: name, Value: value, Why: reason, At: time.Now()}
+	d.n.Event(api.EventConfig, d.n.Config.Name, api.ActorPgha, "%s", t)
+	e := &d.evidence
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	e.reverted = append(slices.DeleteFunc(e.reverted, func(old api.TakenBack) bool { return old.Name == name || time.Since(old.At) > revertedHistoryTTL }), t)
+}
+
+// Evidence returns the observed commit durability of the local PostgreSQL, and any problems.
+func (d *Manager) Evidence() (*api.Evidence, api.Conditions) {
+	d.evidence.recordProbe(d.host.Watcher.Latest())
+	return d.evidence.report(d.n.Config.Name, d.n.World().Settings.Async)
+}
+
+func (e *evidence) report(node string, async bool) (*api.Evidence, api.Conditions) {
+	e.mu.Lock()
+	defer e.mu.Unlock()
+	r := &api.Evidence{Looked: !e.checkedAt.IsZero() && samePostmaster(e.checkedProbe, e.probe) && time.Since(e.checkedAt) < settingsCheckTTL, Standbys: e.probe.StandbyNames}
+	var problems api.Conditions
+	for _, t := range e.reverted {
+		if time.Since(t.At) < revertedHistoryTTL {
+			r.TakenBack = append(r.TakenBack, t)
+		}
+		if time.Since(t.At) < revertedStatusTTL {
+			problems = append(problems, api.CodeSettingReverted.New(t.String(), "").About(t.Name))
+		}
+	}
+	if !r.Looked {
+		if e.err != nil {
+			problems = append(problems, api.CodeInspectionFailed.New("it is not known what PostgreSQL does with commits: "+e.err.Error(), ""))
+		}
+		return r, problems
+	}
+	r.Dangers = unsafeSettings(e.settings, node, async, e.probe.Kind == postgres.Primary, e.parameters)
+	primary := e.probe.Kind == postgres.Primary
+	problems = slices.Concat(problems, r.UnsafeSettings(), e.health.conditions(node, e.probe))
+	if c, ok := readOnlyCondition(e.settings, e.health.Databases, node, primary, e.parameters); ok {
+		problems = append(problems, c)
+	}
+	if primary {
+		r.ReadOnlyDatabases = readOnlyDatabases(e.settings, e.health.Databases)
+	} else if c, ok := replayCondition(node, e.stalled, e.probe, e.health.Health); ok {
+		problems, r.ReplayStalledSeconds = append(problems, c), int(e.stalled/time.Second)
+	}
+	return r, problems
+}
+
+func resetSystemCommand(node, name string) string {
+	return fmt.Sprintf(`pgha psql --node %s -c "ALTER SYSTEM RESET %s" -c "SELECT pg_reload_conf()"`, node, name)
+}
+
+// undoCommand returns the command that removes a server setting from the place where it was made.
+func undoCommand(s postgres.Setting, system []postgres.Setting, node string, parameters []patroni.Parameter) string {
+	i := slices.IndexFunc(parameters, func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, s.Name) })
+	switch {
+	case slices.ContainsFunc(system, func(o postgres.Setting) bool { return o.Name == s.Name && (o.Written || !o.Pending) }):
+		return resetSystemCommand(node, s.Name)
+	case s.Pending:
+		return "pgha restart " + node
+	case i >= 0 && parameters[i].Origin == patroni.OriginCluster:
+		return "pgha config unset " + config.ParameterPrefix + s.Name
+	case i >= 0 && parameters[i].Origin == patroni.OriginNode:
+		return fmt.Sprintf("pgha config unset --node %s %s", node, config.ParameterPrefix+s.Name)
+	}
+	return "pgha reload " + node
+}
+
+// unsafeSettings returns the harmful settings in found. parameters are the values that pgha configures on the node. It is pure.
+func unsafeSettings(found postgres.Evidence, node string, async, primary bool, parameters []patroni.Parameter) []api.Danger {
+	var out []api.Danger
+	for _, s := range found.Server {
+		harm, commits := patroni.Harm(s.Name, s.Value, async)
+		if harm == "" {
+			continue
+		}
+		d := api.Danger{Name: s.Name, Value: s.Value, Harm: harm, Commits: commits}
+		d.Command = undoCommand(s, found.System, node, parameters)
+		out = append(out, d)
+	}
+	for _, s := range found.System {
+		if !s.Written || slices.ContainsFunc(out, func(d api.Danger) bool { return d.Name == s.Name }) {
+			continue
+		}
+		harm, _ := patroni.Harm(s.Name, s.Value, async)
+		if harm != "" {
+			harm = "from the next reload or restart on " + harm
+		} else if reason, ok := patroni.Overridden(s.Name); ok && !patroni.TakenBack(s.Name) &&
+			!slices.ContainsFunc(parameters, func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, s.Name) && p.Value == s.Value }) {
+			harm = "ALTER SYSTEM goes before pgha's value, and " + reason
+		}
+		if harm != "" {
+			out = append(out, api.Danger{Name: s.Name, Value: s.Value, Harm: harm, Command: resetSystemCommand(node, s.Name)})
+		}
+	}
+	if !primary {
+		return out // role and database settings are replicated; the primary reports them
+	}
+	var overrides []api.Danger
+	for _, s := range found.Own {
+		harm, commits := patroni.Harm(s.Name, s.Value, async)
+		if harm == "" {
+			continue
+		}
+		scope, alter := settingScope(s.Role, s.Database)
+		overrides = append(overrides, api.Danger{Name: s.Name, Value: s.Value, Whose: scope, Harm: harm, Commits: commits,
+			Command: "pgha psql -c " + sqladmin.QuoteShell(alter+" RESET "+s.Name)})
+	}
+	out = append(out, summarizeOverrides(overrides, "roles and databases", `pgha psql -c '\drds'`)...)
+	if async {
+		return out // a subscription acknowledges only changes on the primary's disk
+	}
+	return append(out, summarizeOverrides(unsafeSubscriptions(found.Subscriptions), "subscriptions", `pgha psql -c "SELECT datname, subname, subsynccommit FROM pg_subscription JOIN pg_database d ON d.oid = subdbid"`)...)
+}
+
+// unsafeSubscriptions returns the subscriptions whose commits do not wait for a second node.
+func unsafeSubscriptions(subscriptions []postgres.Subscription) []api.Danger {
+	var out []api.Danger
+	for _, s := range subscriptions {
+		const name = "synchronous_commit"
+		if harm, _ := patroni.Harm(name, s.Commit, false); harm == "" {
+			continue
+		}
+		out = append(out, api.Danger{Name: name, Value: s.Commit, Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,
+			Harm: "changes are confirmed to the publisher before a second node has them, and are missing after the loss of the primary",
+			Command: fmt.Sprintf("pgha psql -d %s -c %s", sqladmin.QuoteShell(s.Database),
+				sqladmin.QuoteShell("ALTER SUBSCRIPTION "+pgx.Identifier{s.Name}.Sanitize()+" SET (synchronous_commit = on)"))})
+	}
+	return out
+}
+
+// summarizeOverrides keeps the first overrides and replaces the rest with a count and a command that lists all. An application
+// may have thousands of roles with the same setting.
+func summarizeOverrides(overrides []api.Danger, noun, command string) []api.Danger {
+	if len(overrides) <= maxListedOverrides {
+		return overrides
+	}
+	slices.SortStableFunc(overrides, func(a, b api.Danger) int { return boolInt(b.Commits) - boolInt(a.Commits) })
+	more := overrides[maxListedOverrides]
+	more.Value, more.Whose, more.Command = "…", fmt.Sprintf("%d more %s", len(overrides)-maxListedOverrides, noun), command
+	return append(overrides[:maxListedOverrides:maxListedOverrides], more)
+}
+
+// settingScope describes the scope of a role or database setting ("" for all roles), and returns the start of the ALTER statement
+// that changes it.
+func settingScope(role, database string) (scope, alter string) {
+	quote := func(s string) string { return pgx.Identifier{s}.Sanitize() }
+	switch {
+	case role == "" && database == "":
+		return "", "ALTER ROLE ALL"
+	case role == "":
+		return "database " + database, "ALTER DATABASE " + quote(database)
+	case database == "":
+		return "role " + role, "ALTER ROLE " + quote(role)
+	}
+	return fmt.Sprintf("role %s in database %s", role, database), fmt.Sprintf("ALTER ROLE %s IN DATABASE %s", quote(role), quote(database))
+}

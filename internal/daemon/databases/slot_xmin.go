@@ -1,0 +1,75 @@
+package databases
+
+import (
+	"context"
+	"errors"
+	"time"
+
+	"pgha/internal/node"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+const (
+	xminCheckInterval = time.Minute
+	// xminReleaseDelay is how long a replica may be disconnected before the rows that its queries needed are released. The delay
+	// keeps a restart from canceling queries.
+	xminReleaseDelay = 5 * time.Minute
+)
+
+// RunXminRelease lets the primary vacuum dead rows that the slots of disconnected replicas hold back.
+func (d *Manager) RunXminRelease(ctx context.Context) error {
+	firstSeen := map[string]time.Time{}
+	for node.WaitTick(ctx, xminCheckInterval) {
+		if !d.host.OwnsGate() || d.host.Watcher.Latest().Kind != postgres.Primary {
+			clear(firstSeen)
+			continue
+		}
+		if err := d.releaseStaleXmins(ctx, firstSeen, time.Now()); err != nil && ctx.Err() == nil {
+			d.n.Log.Warn("rows may be held for a replica that is away", "err", err)
+		}
+	}
+	return nil
+}
+
+// releaseStaleXmins releases the xmin of slots that have held it for xminReleaseDelay. firstSeen is keyed by slot name.
+func (d *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]time.Time, now time.Time) error {
+	ctx, cancel := context.WithTimeout(ctx, xminCheckInterval)
+	defer cancel()
+	conn, err := d.n.ConnectLocalPostgres(ctx)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
+	holders, err := postgres.RowHolders(ctx, conn)
+	if err != nil {
+		return err
+	}
+	held := map[string]bool{}
+	var errs []error
+	for _, h := range holders {
+		held[h.Slot] = true
+		if firstSeen[h.Slot].IsZero() {
+			firstSeen[h.Slot] = now
+		}
+		if now.Sub(firstSeen[h.Slot]) < xminReleaseDelay {
+			continue
+		}
+		cfg, err := postgres.AsSuperuser(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
+		if err != nil {
+			return err
+		}
+		cfg.User = patroni.ReplicationUser
+		if err := postgres.ReleaseRows(ctx, &cfg.Config, h); err != nil {
+			errs = append(errs, err)
+			continue
+		}
+		d.n.Log.Info("rows released that a replica held which is away", "slot", h.Slot)
+	}
+	for slot := range firstSeen {
+		if !held[slot] {
+			delete(firstSeen, slot)
+		}
+	}
+	return errors.Join(errs...)
+}
