@@ -246,7 +246,7 @@ func (n *Daemon) openDataNode() error {
 	}
 	n.watcher = postgres.New(postgres.Config{
 		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres, User: patroni.Superuser,
-		Pause: func(p postgres.Probe) time.Duration { return n.keeper.Pause(p) }, Timeout: time.Second, HungAfter: 5 * time.Second,
+		Pause: func(p postgres.Probe) time.Duration { return n.keeper.NextProbeDelay(p) }, Timeout: time.Second, HungAfter: 5 * time.Second,
 		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: n.opts.Log,
 	})
 	err = n.programs.Prepare(programs.Host{
@@ -254,7 +254,7 @@ func (n *Daemon) openDataNode() error {
 		Sessions: func(ctx context.Context, port uint16) (int, error) {
 			return n.keeper.Kernel.Count(ctx, kernel.Ends{Local: port})
 		},
-		Hooks: func() (programs.Hooks, error) { return gatekeeper.Hooks(n.Paths) }, Observe: n.observe, Voters: n.describeQuorumWait, Archive: n.backups.ArchiveCommand,
+		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe, Voters: n.describeQuorumWait, Archive: n.backups.ArchiveCommand,
 		Lost: n.selfFence.LeftBehind, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, Installed: n.image.Installed,
 		SettingsParts: n.settingsParts(),
 	})
@@ -302,8 +302,8 @@ func (n *Daemon) components() []component {
 	if n.Config.Role == cluster.RoleData {
 		all = append(all,
 			component{"keep CPU priority", n.maintainCPUPriority},
-			component{"route", n.keeper.Route},
-			component{"end lost sessions", n.keeper.EndLost},
+			component{"route", n.keeper.RunRouter},
+			component{"end lost sessions", n.keeper.RunSessionReaper},
 			component{"release rows", n.databases.RunXminRelease},
 			component{"keep packages", n.programs.KeepPackages},
 			component{"watch the data directory", func(ctx context.Context) error {
@@ -355,8 +355,8 @@ func (n *Daemon) Run(ctx context.Context) error {
 	if n.Config.Role == cluster.RoleData {
 		n.keeper, err = gatekeeper.New(ctx, n.Node, gatekeeper.Host{
 			Log: n.opts.Log, Owners: n.owners, Watcher: n.watcher, Programs: n.programs, Holds: &n.holds,
-			Succeed: n.backups.RearchiveBeforePromotion, LetStop: n.backups.UnblockShutdown,
-			Replica: n.image.Replica, Distrust: n.hashMismatch, Compared: n.hashChecked.Load, Heart: n.heartbeatConfigFunc(),
+			BeforePromote: n.backups.RearchiveBeforePromotion, BeforeStop: n.backups.UnblockShutdown,
+			WasReplica: n.image.Replica, DistrustReason: n.hashMismatch, EtcdVerified: n.hashChecked.Load, ConfigureHeartbeat: n.heartbeatConfigFunc(),
 		})
 		if err != nil {
 			return err
@@ -456,7 +456,7 @@ func (n *Daemon) stop(requested bool, reason systemd.StopReason) error {
 	var err error
 	if !requested || reason == systemd.RestartUnit {
 		n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "pgha stops and leaves Patroni, PostgreSQL and HAProxy running for the next daemon")
-		err = errors.Join(n.keeper.PromiseRestart(), n.programs.Detach(), n.heartbeat.Detach())
+		err = errors.Join(n.keeper.ExtendLeaseForRestart(), n.programs.Detach(), n.heartbeat.Detach())
 	} else {
 		if err := systemd.NotifyStopping(); err != nil {
 			n.Log.Warn("cannot tell systemd", "err", err)

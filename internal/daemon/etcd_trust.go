@@ -130,7 +130,7 @@ func (n *Daemon) restartEtcd(ctx context.Context, srv *embedded.Server, lease cl
 	ctx, cancel := context.WithTimeout(ctx, etcdRestartLockTTL*time.Second)
 	defer cancel()
 	start := time.Now()
-	if err := n.keeper.PromiseRestart(); err != nil { // clients must not notice
+	if err := n.keeper.ExtendLeaseForRestart(); err != nil { // clients must not notice
 		return err
 	}
 	if n.keeper != nil {

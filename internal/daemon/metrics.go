@@ -35,9 +35,9 @@ func (n *Daemon) newMetrics() (*metrics.Registry, error) {
 	var renewals *metrics.Heartbeats
 	if n.keeper != nil {
 		m := &postgresCollector{n: n}
-		collectors = append(collectors, metrics.Part{Name: "gate", Read: n.keeper.Measure}, metrics.Part{Name: "postgres", Read: m.collect},
+		collectors = append(collectors, metrics.Part{Name: "gate", Read: n.keeper.CollectMetrics}, metrics.Part{Name: "postgres", Read: m.collect},
 			metrics.Part{Name: "proxy", Read: n.programs.MeasureProxy}, metrics.Part{Name: "children", Read: n.programs.MeasureChildren})
-		renewals = n.keeper.Beats
+		renewals = n.keeper.Renewals
 	}
 	if n.heartbeat != nil && n.keeper != nil {
 		collectors = append(collectors, metrics.Part{Name: "contact", Read: n.heartbeat.CollectMetrics})
@@ -154,7 +154,7 @@ func (n *Daemon) collectEtcdMetrics(ctx context.Context, a *metrics.Answer) erro
 
 func (n *Daemon) collectFailoverMetrics(ctx context.Context, a *metrics.Answer) error {
 	if n.keeper != nil {
-		for kind, count := range n.keeper.Failovers() {
+		for kind, count := range n.keeper.FailoverCounts() {
 			a.Set("pgha_failovers_total", float64(count), kind)
 		}
 	}

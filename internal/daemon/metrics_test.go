@@ -29,7 +29,7 @@ func TestFailoverKind(t *testing.T) {
 		{"its PostgreSQL had died", gate.Failover{Kind: gate.Takeover}, gatekeeper.Failover},
 		{"Patroni chose after the old one's session had ended", gate.Failover{Kind: gate.Claim, Detect: time.Second, Fence: time.Second}, gatekeeper.Failover},
 	} {
-		if got := gatekeeper.KindOf(c.f); got != c.want {
+		if got := gatekeeper.FailoverKind(c.f); got != c.want {
 			t.Errorf("%s: %s, want %s", c.name, got, c.want)
 		}
 	}

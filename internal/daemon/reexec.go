@@ -39,7 +39,7 @@ func (n *Daemon) upgradeHost() upgrade.Host {
 			}
 			return keys
 		},
-		PromiseRestart: func() error { return n.keeper.PromiseRestart() }, GiveWay: n.reexec,
+		PromiseRestart: func() error { return n.keeper.ExtendLeaseForRestart() }, GiveWay: n.reexec,
 	}
 }
 
@@ -47,7 +47,7 @@ func (n *Daemon) upgradeHost() upgrade.Host {
 // handler a moment to reply.
 func (n *Daemon) reexec(next *upgrade.Reexec) {
 	if n.keeper != nil {
-		next.AsReplica = n.keeper.AsReplica
+		next.AsReplica = n.keeper.IsReplicaMode
 	}
 	// The watchdog is not pinged during the re-exec.
 	n.setWatchdogTimeout(reexecWatchdogTimeout)
@@ -67,7 +67,7 @@ func (n *Daemon) setWatchdogTimeout(d time.Duration) {
 // stopForReexec stops the node's components before an exec. Errors are only logged: the next binary recovers as it would after a crash.
 func (n *Daemon) stopForReexec(next *upgrade.Reexec) error {
 	n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "pgha gives way to another program in its process; Patroni, PostgreSQL and HAProxy go on")
-	if err := errors.Join(n.keeper.PromiseRestart(), n.programs.Detach(), n.heartbeat.Detach(), n.FlushEvents()); err != nil {
+	if err := errors.Join(n.keeper.ExtendLeaseForRestart(), n.programs.Detach(), n.heartbeat.Detach(), n.FlushEvents()); err != nil {
 		n.Log.Error("cannot prepare for the next program", "err", err)
 	}
 	if s := n.etcd.Load(); s != nil {

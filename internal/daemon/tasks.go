@@ -44,9 +44,11 @@ func (n *Daemon) registerTasks() {
 		return none, n.databases.Checkpoint(ctx)
 	})
 	switchover.HoldTask.Register(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
-		return n.keeper.Hold(ctx, req)
+		return n.keeper.PrepareStop(ctx, req)
 	})
-	switchover.LetGoTask.Register(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) { return n.keeper.LetGo(ctx) })
+	switchover.LetGoTask.Register(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
+		return n.keeper.ReleaseHold(ctx)
+	})
 	settings.PreparePoolerTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		return none, n.programs.PreparePooler(ctx)
 	})

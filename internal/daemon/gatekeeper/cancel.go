@@ -19,8 +19,8 @@ import (
 // pg_cancel_backend. So while replication stalls, the kernel withholds the replies to the waiting sessions instead.
 
 const (
-	// stallAfter is how long commits wait without any progress of the standby before replies are withheld.
-	stallAfter = 50 * time.Millisecond
+	// stallDelay is how long commits wait without any progress of the standby before replies are withheld.
+	stallDelay = 50 * time.Millisecond
 	// stallProbeInterval bounds the time in which a new commit can be cancelled unseen during a stall.
 	stallProbeInterval = 50 * time.Millisecond
 	// warningLength is less than the packet with PostgreSQL's warning, and more than the usual reply to a COMMIT.
@@ -28,9 +28,9 @@ const (
 	warningLength = 220
 	// longStall is the time after which all replies are withheld, because client_min_messages can suppress the warning.
 	longStall = time.Second
-	// disconnectAfter gives PostgreSQL time to show a regular end of the wait before a commit counts as cancelled.
-	disconnectAfter = time.Second
-	withholdRenewal = kernel.WithholdTimeout / 12
+	// disconnectDelay gives PostgreSQL time to show a regular end of the wait before a commit counts as cancelled.
+	disconnectDelay       = time.Second
+	withholdRenewInterval = kernel.WithholdTimeout / 12
 )
 
 // unconfirmedCommit is a commit that was seen waiting during a stall.
@@ -46,7 +46,7 @@ type replyAction string
 const (
 	replyWithhold replyAction = "withhold"
 	replyRelease  replyAction = "release"
-	replyDiscard  replyAction = "discard" // the client loses its connection, so it knows that the outcome is open
+	replyDiscard  replyAction = "discard" // disconnects the client, which then knows that the outcome is uncertain
 )
 
 // decideReply decides whether the reply to a commit may reach its client.
@@ -60,7 +60,7 @@ func decideReply(c unconfirmedCommit, p postgres.Probe) replyAction {
 		return replyRelease
 	case p.ConfirmedLSN() >= c.lsn:
 		return replyRelease
-	case p.At-c.seen >= disconnectAfter && p.ConfirmedLSN() <= c.confirmed:
+	case p.At-c.seen >= disconnectDelay && p.ConfirmedLSN() <= c.confirmed:
 		return replyDiscard
 	}
 	return replyWithhold
@@ -98,9 +98,9 @@ type cancelGuard struct {
 	// The last state that the kernel accepted. At first it may hold the list of an earlier daemon.
 	changed   bool
 	minLength uint32
-	written   time.Duration
+	writtenAt time.Duration
 
-	swept time.Duration // when endAbandoned last ran
+	sweptAt time.Duration // when terminateAbandoned last ran
 }
 
 func (g *Keeper) guardCancels(ctx context.Context) {
@@ -123,14 +123,14 @@ func (c *cancelGuard) observe(ctx context.Context, p postgres.Probe) error {
 		return nil
 	}
 	c.stalled = c.timer.observe(p)
-	if p.SyncWaiting == 0 || c.stalled < stallAfter && len(c.commits) == 0 {
+	if p.SyncWaiting == 0 || c.stalled < stallDelay && len(c.commits) == 0 {
 		return nil
 	}
 	waits, err := c.g.host.Watcher.CommitWaits(ctx)
 	for _, w := range waits {
 		commit, known := c.commits[w.Client]
 		switch {
-		case c.stalled >= stallAfter:
+		case c.stalled >= stallDelay:
 			commit.lsn = w.LSN
 		case !known:
 			continue
@@ -138,9 +138,9 @@ func (c *cancelGuard) observe(ctx context.Context, p postgres.Probe) error {
 		commit.postmaster, commit.confirmed, commit.seen = p.PID, p.ConfirmedLSN(), p.At
 		c.commits[w.Client], c.changed = commit, c.changed || !known
 	}
-	if c.stalled >= withholdRenewal && p.At-c.swept >= withholdRenewal {
-		c.swept = p.At
-		go c.g.endAbandoned(ctx, waits)
+	if c.stalled >= withholdRenewInterval && p.At-c.sweptAt >= withholdRenewInterval {
+		c.sweptAt = p.At
+		go c.g.terminateAbandoned(ctx, waits)
 	}
 	return err
 }
@@ -166,21 +166,21 @@ func (c *cancelGuard) apply(ctx context.Context, p postgres.Probe) (err error) {
 	if c.stalled >= longStall {
 		minLength = 0
 	}
-	c.changed = c.changed || len(c.commits) != before || before > 0 && (minLength < c.minLength || p.At-c.written >= withholdRenewal)
+	c.changed = c.changed || len(c.commits) != before || before > 0 && (minLength < c.minLength || p.At-c.writtenAt >= withholdRenewInterval)
 	if !c.changed {
 		return err
 	}
 	if err := c.g.Kernel.Withhold(ctx, slices.Collect(maps.Keys(c.commits)), minLength); err != nil {
 		return err
 	}
-	c.changed, c.minLength, c.written = false, minLength, p.At
+	c.changed, c.minLength, c.writtenAt = false, minLength, p.At
 	return err
 }
 
-// endAbandoned ends waiting commits whose clients have disconnected, which PostgreSQL does not notice. They would take all
-// connection slots from readers and from pg_rewind. Their rows become visible, so they stay until slots run short.
-func (g *Keeper) endAbandoned(ctx context.Context, waits []postgres.CommitWait) {
-	ctx, cancel := context.WithTimeout(ctx, endFor)
+// terminateAbandoned terminates waiting commits whose clients have disconnected, which PostgreSQL does not notice. They would
+// take all connection slots from readers and pg_rewind. Termination makes their rows visible, so it waits until slots run short.
+func (g *Keeper) terminateAbandoned(ctx context.Context, waits []postgres.CommitWait) {
+	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
 	abandoned := map[netip.AddrPort]int32{}
 	for _, w := range waits {

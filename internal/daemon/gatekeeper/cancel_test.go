@@ -18,7 +18,7 @@ func primaryAt(at time.Duration, confirmed int64, waiting int) postgres.Probe {
 }
 
 func TestDecideReply(t *testing.T) {
-	const seen, later = time.Second, time.Second + disconnectAfter
+	const seen, later = time.Second, time.Second + disconnectDelay
 	commit := unconfirmedCommit{postmaster: 7, lsn: 900, confirmed: 500, seen: seen}
 	for name, c := range map[string]struct {
 		probe postgres.Probe

@@ -1,12 +1,11 @@
-// Package gatekeeper keeps this data node's gate, which lets clients reach the one
-// PostgreSQL that may take writes. It tells the gate what PostgreSQL and Patroni do, does
-// at once what cannot wait for Patroni's next round, and leads HAProxy and its sessions to
-// the gate's owner.
+// Package gatekeeper runs a data node's gate, the fence that lets clients reach only one writable PostgreSQL. It reports the
+// state of PostgreSQL and Patroni to the gate, handles failures that cannot wait for Patroni's next loop, and routes HAProxy and
+// its sessions to the gate owner.
 //
 // Invariants:
 //
-//   - The gate is in the kernel, shut or as an earlier daemon has left it, before anything
-//     of the node starts ([New]), and is kept until PostgreSQL has ended.
-//   - PostgreSQL is promoted only once the gate has admitted this node: Patroni asks first.
-//   - Decisions are pure functions (decide…); effects stand elsewhere.
+//   - The gate is installed, closed or as an earlier daemon left it, before any other component starts ([New]), and is maintained
+//     until PostgreSQL has exited.
+//   - PostgreSQL is promoted only after the gate has admitted this node: Patroni asks first.
+//   - Decisions are pure functions (decideX), separate from their side effects.
 package gatekeeper

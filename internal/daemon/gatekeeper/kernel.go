@@ -8,29 +8,27 @@ import (
 	"pgha/internal/gate/kernel"
 )
 
-// gateKernel lets the gate speak to the kernel. The gate uses it from one
-// goroutine at a time.
-type gateKernel struct {
+// kernelAdapter implements gate.Kernel. The gate calls it from one goroutine at a time.
+type kernelAdapter struct {
 	k       *kernel.Kernel
-	replica atomic.Bool // no session of an ownership can be left
+	replica atomic.Bool // no session from owner mode can remain
 }
 
-// Open implements gate.Kernel. Answers that this node gave as an owner, and that
-// the gate has held back, must not leave when it opens as a replica.
-func (g *gateKernel) Open(ctx context.Context, as gate.Pass, contact bool, until gate.Moment) error {
-	if as == gate.AsOwner {
+// Open implements gate.Kernel. Blocked replies from this node's time as the owner must not be sent when the gate opens in replica mode.
+func (g *kernelAdapter) Open(ctx context.Context, mode gate.Pass, requireHeartbeat bool, until gate.Moment) error {
+	if mode == gate.AsOwner {
 		g.replica.Store(false)
-		if contact {
+		if requireHeartbeat {
 			return g.k.OpenWithContact(ctx, until)
 		}
 		return g.k.Open(ctx, kernel.Owner, until)
 	}
 	if !g.replica.Load() {
 		// An earlier daemon may have opened it as a replica.
-		if was, err := g.k.Read(ctx); err != nil {
+		if previous, err := g.k.Read(ctx); err != nil {
 			return err
-		} else if !was.Open || was.Role != kernel.Replica {
-			if err := g.endSessions(ctx); err != nil {
+		} else if !previous.Open || previous.Role != kernel.Replica {
+			if err := g.killSessions(ctx); err != nil {
 				return err
 			}
 		}
@@ -39,7 +37,7 @@ func (g *gateKernel) Open(ctx context.Context, as gate.Pass, contact bool, until
 	return g.k.Open(ctx, kernel.Replica, until)
 }
 
-func (g *gateKernel) endSessions(ctx context.Context) error {
+func (g *kernelAdapter) killSessions(ctx context.Context) error {
 	if err := g.k.Shut(ctx); err != nil {
 		return err
 	}
@@ -47,12 +45,12 @@ func (g *gateKernel) endSessions(ctx context.Context) error {
 	return err
 }
 
-// Shut implements gate.Kernel.
-func (g *gateKernel) Shut(ctx context.Context) error { return g.k.Shut(ctx) }
+// CloseGate implements gate.Kernel.
+func (g *kernelAdapter) Shut(ctx context.Context) error { return g.k.Shut(ctx) }
 
-// Reset implements gate.Kernel. When ownership has moved, sessions end on this
-// side too, as this node may become the owner again.
-func (g *gateKernel) Reset(ctx context.Context, on bool) error {
+// SetReject implements gate.Kernel. When ownership has moved it also kills the local sockets, because this node may become the
+// owner again.
+func (g *kernelAdapter) Reset(ctx context.Context, on bool) error {
 	if err := g.k.Moved(ctx, on); err != nil || !on {
 		return err
 	}

@@ -16,35 +16,33 @@ import (
 	"pgha/internal/node"
 )
 
-const pathKeepOff = "/v1/gate/keep-off"
+const pathNoTakeover = "/v1/gate/keep-off"
 
-// KeepOffRequest asks a member not to become the gate's owner for a while. The
-// owner asks all others when it has lost its quorum
-// (docs/gate.md).
-type KeepOffRequest struct {
+// NoTakeoverRequest asks a member not to become the gate owner for a while. An owner without a quorum sends it to all other
+// members (docs/gate.md).
+type NoTakeoverRequest struct {
 	Epoch uint64        `json:"epoch"`
 	For   time.Duration `json:"for"` // nanoseconds
-	// Roster is what the owner takes the cluster to be: a member that knows of
-	// others refuses, for one of those might take over.
-	Roster []string `json:"roster"`
+	// Members is the owner's member list. A member with a different list refuses, because a node unknown to the owner might take over.
+	Members []string `json:"roster"`
 }
 
 // gatePeers implements gate.Peers over the members' API.
 type gatePeers struct{ n *node.Node }
 
-// KeepOff implements gate.Peers.
+// RequestNoTakeover implements gate.Peers.
 func (p gatePeers) KeepOff(ctx context.Context, epoch uint64, d time.Duration) error {
 	members := p.n.World().Members
-	req := KeepOffRequest{Epoch: epoch, For: d, Roster: slices.Sorted(slices.Values(node.MemberNames(members)))}
-	all, ctx := errgroup.WithContext(ctx)
+	req := NoTakeoverRequest{Epoch: epoch, For: d, Members: slices.Sorted(slices.Values(node.MemberNames(members)))}
+	group, ctx := errgroup.WithContext(ctx)
 	others := 0
 	for _, m := range members {
 		if m.Name == p.n.Config.Name {
 			continue
 		}
 		others++
-		all.Go(func() error {
-			if err := p.n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathKeepOff, req, nil); err != nil {
+		group.Go(func() error {
+			if err := p.n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathNoTakeover, req, nil); err != nil {
 				return fmt.Errorf("%s: %w", m.Name, err)
 			}
 			return nil
@@ -53,14 +51,14 @@ func (p gatePeers) KeepOff(ctx context.Context, epoch uint64, d time.Duration) e
 	if others == 0 {
 		return errors.New("there is nobody to ask")
 	}
-	return all.Wait()
+	return group.Wait()
 }
 
-// Endpoint is where a member asks another one to keep off. g is that of the node asked;
-// a witness has none, and owns nothing. The certificate says who asks.
+// Endpoint returns the handler for NoTakeoverRequest. g is nil on a witness, which never owns the gate. The client certificate
+// identifies the caller.
 func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
-	return node.Members.Allow("POST "+pathKeepOff, func(w http.ResponseWriter, r *http.Request) {
-		var req KeepOffRequest
+	return node.Members.Allow("POST "+pathNoTakeover, func(w http.ResponseWriter, r *http.Request) {
+		var req NoTakeoverRequest
 		if err := api.Read(w, r, &req); err != nil {
 			api.Reply(w, nil, err)
 			return
@@ -70,8 +68,8 @@ func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
 			if err != nil {
 				return err
 			}
-			if own := slices.Sorted(slices.Values(node.MemberNames(n.World().Members))); !slices.Equal(own, req.Roster) {
-				return fmt.Errorf("this node knows the members %s", strings.Join(own, ", "))
+			if members := slices.Sorted(slices.Values(node.MemberNames(n.World().Members))); !slices.Equal(members, req.Members) {
+				return fmt.Errorf("this node knows the members %s", strings.Join(members, ", "))
 			}
 			if g == nil {
 				return nil

@@ -14,30 +14,30 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// newKeeper keeps the gate of a node on which nothing runs.
+// newKeeper returns a Keeper for a node without running processes.
 func newKeeper() *Keeper {
 	log := slog.New(slog.DiscardHandler)
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, log, node.Host{})
 	return &Keeper{n: n, host: Host{Watcher: postgres.New(postgres.Config{}), Holds: &programs.Holds{}}, Gate: gate.New(gate.Config{Self: "n1", Log: log})}
 }
 
-// A PostgreSQL that could not be stopped may end later.
-func TestDemoted(t *testing.T) {
-	for does, over := range map[postgres.Kind]bool{postgres.Gone: true, postgres.Recovery: true, postgres.Primary: false, postgres.Hung: false, postgres.Unknown: false} {
+// A PostgreSQL that could not be stopped may exit later.
+func TestDemotionProblemClears(t *testing.T) {
+	for state, cleared := range map[postgres.Kind]bool{postgres.Gone: true, postgres.Recovery: true, postgres.Primary: false, postgres.Hung: false, postgres.Unknown: false} {
 		g := newKeeper()
 		g.n.Problem(api.CodeDemotion, errors.New("it does not end"))
-		if g.demoted(does); (len(g.n.Problems()) == 0) != over {
-			t.Errorf("%v: %v", does, g.n.Problems())
+		if g.clearDemotionProblem(state); (len(g.n.Problems()) == 0) != cleared {
+			t.Errorf("%v: %v", state, g.n.Problems())
 		}
 	}
 }
 
-// After a hand-over that has failed, somebody may have made room.
-func TestRoomAgain(t *testing.T) {
+// An operator may free disk space after a failed switchover.
+func TestDiskSwitchoverProblemClears(t *testing.T) {
 	g := newKeeper()
 	g.n.Problem(api.CodeDiskSwitchover, errors.New("no replica is in sync"))
 	r := &reactor{g: g, watcher: g.host.Watcher, gate: g.Gate}
-	if r.diskRounds(t.Context())(); len(g.n.Problems()) > 0 {
+	if r.newDiskCheck(t.Context())(); len(g.n.Problems()) > 0 {
 		t.Errorf("there is room: %v", g.n.Problems())
 	}
 }

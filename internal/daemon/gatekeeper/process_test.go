@@ -7,13 +7,13 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-func TestProcessOf(t *testing.T) {
-	served := postmaster{PID: 7, Started: 100}
+func TestProcessState(t *testing.T) {
+	lastPrimary := postmaster{PID: 7, Started: 100}
 	for _, tt := range []struct {
-		name  string
-		probe postgres.Probe
-		does  gate.Process
-		was   bool
+		name       string
+		probe      postgres.Probe
+		state      gate.Process
+		wasPrimary bool
 	}{
 		{"a replica", postgres.Probe{Kind: postgres.Recovery, PID: 7, Started: 100}, gate.Recovery, false},
 		{"it does not let pgha in", postgres.Probe{Kind: postgres.Unknown, PID: 7, Started: 100}, gate.Primary, false},
@@ -22,11 +22,11 @@ func TestProcessOf(t *testing.T) {
 		{"one hangs of which nothing is known", postgres.Probe{Kind: postgres.Hung, PID: 8, Started: 100}, gate.Hung, false},
 		{"there is none", postgres.Probe{Kind: postgres.Gone}, gate.Gone, false},
 	} {
-		if does, was := processOf(tt.probe, served); does != tt.does || was != tt.was {
-			t.Errorf("%s: %s, %v", tt.name, does, was)
+		if state, wasPrimary := processState(tt.probe, lastPrimary); state != tt.state || wasPrimary != tt.wasPrimary {
+			t.Errorf("%s: %s, %v", tt.name, state, wasPrimary)
 		}
 	}
-	if does, _ := processOf(postgres.Probe{Kind: postgres.Unknown}, postmaster{}); does == gate.Primary {
+	if state, _ := processState(postgres.Probe{Kind: postgres.Unknown}, postmaster{}); state == gate.Primary {
 		t.Error("without a postmaster it seems to take writes")
 	}
 }

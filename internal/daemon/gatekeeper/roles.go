@@ -8,12 +8,12 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// tellRoles tells what this node's PostgreSQL becomes, until ctx ends.
-func (g *Keeper) tellRoles(ctx context.Context) {
+// reportRoleChanges emits an event for each state change of the local PostgreSQL until ctx is done.
+func (g *Keeper) reportRoleChanges(ctx context.Context) {
 	var last postgres.Probe
 	known := false
 	g.host.Watcher.Follow(ctx, func(p postgres.Probe) {
-		if text := roleText(last, p); known && text != "" {
+		if text := roleChangeMessage(last, p); known && text != "" {
 			kind := api.EventRole
 			if p.Kind == postgres.Gone || p.Kind == postgres.Hung {
 				kind = api.EventFault
@@ -23,14 +23,13 @@ func (g *Keeper) tellRoles(ctx context.Context) {
 			}
 			g.n.Event(kind, g.n.Config.Name, api.ActorPgha, "%s", text)
 		}
-		if toldKind(p.Kind) {
+		if isStableState(p.Kind) {
 			last, known = p, true
 		}
 	})
 }
 
-// toldKind says whether a kind of probe tells of something lasting.
-func toldKind(k postgres.Kind) bool {
+func isStableState(k postgres.Kind) bool {
 	switch k {
 	case postgres.Primary, postgres.Recovery, postgres.Gone, postgres.Hung:
 		return true
@@ -38,9 +37,9 @@ func toldKind(k postgres.Kind) bool {
 	return false
 }
 
-// roleText says what has changed from one probe to the next, or "".
-func roleText(last, p postgres.Probe) string {
-	if !toldKind(p.Kind) || p.Kind == last.Kind {
+// roleChangeMessage describes the change between two probes, or returns "".
+func roleChangeMessage(last, p postgres.Probe) string {
+	if !isStableState(p.Kind) || p.Kind == last.Kind {
 		return ""
 	}
 	switch p.Kind {

@@ -6,7 +6,7 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-func TestRoleText(t *testing.T) {
+func TestRoleChangeMessage(t *testing.T) {
 	probe := func(k postgres.Kind, pid, timeline int) postgres.Probe {
 		var p postgres.Probe
 		p.Kind, p.PID, p.Timeline = k, pid, timeline
@@ -24,7 +24,7 @@ func TestRoleText(t *testing.T) {
 		{"hangs", probe(postgres.Primary, 7, 3), postgres.Probe{Kind: postgres.Hung, PID: 7, Err: "no answer for 5s"}, "PostgreSQL hangs: no answer for 5s"},
 		{"answers again", probe(postgres.Hung, 7, 3), probe(postgres.Primary, 7, 3), "PostgreSQL answers again, as the primary"},
 	} {
-		if got := roleText(c.last, c.p); got != c.want {
+		if got := roleChangeMessage(c.last, c.p); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

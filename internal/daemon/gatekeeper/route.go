@@ -14,16 +14,14 @@ import (
 	"pgha/supervisor"
 )
 
-// routeEvery is how often HAProxy is told that the owner serves: before a second
-// check of a Patroni that is away can fail.
-const routeEvery = 250 * time.Millisecond
+// routeInterval is how often the owner is marked up in HAProxy: before a second health check of an unavailable Patroni can fail.
+const routeInterval = 250 * time.Millisecond
 
-// routeSoon is after how long a HAProxy that has just been started is told again.
-const routeSoon = 10 * time.Millisecond
+// routeRetryDelay applies while HAProxy is starting.
+const routeRetryDelay = 10 * time.Millisecond
 
-// router leads HAProxy to the gate's owner as soon as this node knows of it.
-// HAProxy's own checks are the safety net: they find the same a little later,
-// and go on when the daemon is away.
+// router points HAProxy at the gate owner as soon as this node learns of it. HAProxy's health checks are the fallback: they reach
+// the same result slightly later, and work while the daemon is down.
 type router struct {
 	g    *Keeper
 	kick chan struct{}
@@ -31,12 +29,12 @@ type router struct {
 	mu     sync.Mutex
 	target route
 
-	// The loop's own:
-	done route     // what HAProxy was told last
-	cut  time.Time // when to end the sessions to everybody but the owner; zero: that is done
+	// Owned by loop.
+	applied      route
+	disconnectAt time.Time // when to close sessions to non-owners; zero once done
 }
 
-// route is where writing clients are led.
+// route is the destination of read-write clients.
 type route struct {
 	owner string
 	epoch uint64
@@ -45,8 +43,8 @@ type route struct {
 
 func (r *router) init(g *Keeper) { r.g, r.kick = g, make(chan struct{}, 1) }
 
-// tell notes what the gate knows; it does not block.
-func (r *router) tell(s gate.Status) {
+// setTarget updates the route from the gate's status without blocking.
+func (r *router) setTarget(s gate.Status) {
 	r.mu.Lock()
 	r.target = route{owner: s.Owner, epoch: s.Epoch, open: s.State == gate.Open}
 	r.mu.Unlock()
@@ -60,55 +58,53 @@ func (r *router) wake() {
 	}
 }
 
-// Route leads HAProxy to the gate's owner until ctx ends.
-func (g *Keeper) Route(ctx context.Context) error { return g.router.loop(ctx) }
+// RunRouter routes HAProxy to the gate owner until ctx is done.
+func (g *Keeper) RunRouter(ctx context.Context) error { return g.router.loop(ctx) }
 
-// loop follows the target, and tries again what HAProxy could not be told.
+// loop applies the target to HAProxy and retries after failures.
 func (r *router) loop(ctx context.Context) error {
-	t := time.NewTicker(routeEvery)
+	t := time.NewTicker(routeInterval)
 	defer t.Stop()
-	changes, end := r.g.host.Programs.HAProxy.Subscribe()
-	defer end()
-	var soon <-chan time.Time
+	changes, unsubscribe := r.g.host.Programs.HAProxy.Subscribe()
+	defer unsubscribe()
+	var retry <-chan time.Time
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-r.kick:
 		case <-changes:
-		case <-soon:
+		case <-retry:
 		case <-t.C:
-		case <-r.whenToCut():
+		case <-r.disconnectTimer():
 		}
 		r.mu.Lock()
 		want := r.target
 		r.mu.Unlock()
-		steady := want == r.done
-		if want.owner == "" || steady && r.cut.IsZero() && !(want.open && r.serves()) {
+		unchanged := want == r.applied
+		if want.owner == "" || unchanged && r.disconnectAt.IsZero() && !(want.open && r.isOwnerServing()) {
 			continue
 		}
 		st := r.g.host.Programs.HAProxy.Status()
 		if st.State != supervisor.Running {
-			continue // told when it runs
+			continue // applied once HAProxy runs
 		}
 		var err error
-		if !steady {
-			err = r.follow(ctx, want)
-		} else if want.open && r.serves() {
-			// Patroni's answers are not awaited: that of the owner is missed while it is
-			// started anew, and that of the one before says for a moment longer that it is
-			// the primary.
-			err = r.g.host.Programs.Runtime.Lead(ctx, want.owner, true, r.others(want.owner))
+		if !unchanged {
+			err = r.apply(ctx, want)
+		} else if want.open && r.isOwnerServing() {
+			// Override the health checks: the owner's Patroni does not answer while it restarts, and the previous owner's briefly
+			// still claims to be the primary.
+			err = r.g.host.Programs.Runtime.Lead(ctx, want.owner, true, r.nonOwners(want.owner))
 		}
-		if err == nil && !r.cut.IsZero() && !time.Now().Before(r.cut) {
-			if err = r.endSessions(ctx, want.owner); err == nil {
-				r.cut = time.Time{}
+		if err == nil && !r.disconnectAt.IsZero() && !time.Now().Before(r.disconnectAt) {
+			if err = r.disconnectNonOwners(ctx, want.owner); err == nil {
+				r.disconnectAt = time.Time{}
 			}
 		}
-		if soon = nil; err != nil && st.Health.Checked.IsZero() {
-			// It is about to listen. Until it is told, or has checked all, it takes no
-			// clients.
-			soon = time.After(routeSoon)
+		if retry = nil; err != nil && st.Health.Checked.IsZero() {
+			// HAProxy is about to listen. It accepts no clients until it has a route or has checked all servers.
+			retry = time.After(routeRetryDelay)
 			continue
 		}
 		if errors.Is(err, haproxy.ErrNoServer) {
@@ -120,41 +116,37 @@ func (r *router) loop(ctx context.Context) error {
 	}
 }
 
-// whenToCut ticks when sessions are to be ended. What fails then is tried again with
-// the rest.
-func (r *router) whenToCut() <-chan time.Time {
-	if d := time.Until(r.cut); d > 0 {
+// disconnectTimer fires at disconnectAt. The regular ticks retry a failed disconnect.
+func (r *router) disconnectTimer() <-chan time.Time {
+	if d := time.Until(r.disconnectAt); d > 0 {
 		return time.After(d)
 	}
 	return nil
 }
 
-// serves says whether the owner has committed just now, as this node sees it, or
-// has asked just now to be left alone without a quorum: then it takes writes,
-// whatever Patroni answers.
-func (r *router) serves() bool {
+// isOwnerServing reports whether the owner's gate is open and its lease was recently renewed or extended by agreement. It then
+// accepts writes regardless of Patroni's health check.
+func (r *router) isOwnerServing() bool {
 	s := r.g.Gate.Status()
-	return s.State == gate.Open && informed(s)
+	return s.State == gate.Open && isOwnerCurrent(s)
 }
 
-// informed says whether the owner that a gate names is the owner now. Without a quorum
-// another may have taken over, and serve the clients that come through this node.
-func informed(s gate.Status) bool {
+// isOwnerCurrent reports whether s.Owner is known to still be the owner. Without a quorum, another node may have taken over and
+// be serving clients that connect through this node.
+func isOwnerCurrent(s gate.Status) bool {
 	return s.Owner != "" && (s.Quorum && s.Silent < s.Promise/2 || s.Agreed || s.KeptOff)
 }
 
-// follow tells HAProxy: no new sessions begin with anybody but the owner, and its
-// own once it takes writes.
-func (r *router) follow(ctx context.Context, want route) error {
-	if err := r.g.host.Programs.Runtime.Lead(ctx, want.owner, want.open, r.others(want.owner)); err != nil {
+// apply makes HAProxy send new sessions only to the owner, once it accepts writes.
+func (r *router) apply(ctx context.Context, want route) error {
+	if err := r.g.host.Programs.Runtime.Lead(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
 		return err
 	}
-	if want.owner != r.done.owner || want.epoch != r.done.epoch {
-		// Those that are still trying to connect to the old owner are none to it yet:
-		// they turn to the new one when nobody has answered.
-		r.cut = time.Now().Add(haproxy.AttemptOf(r.g.n.World().Settings.Profile) * 3 / 2)
+	if want.owner != r.applied.owner || want.epoch != r.applied.epoch {
+		// Spare clients that are still connecting to the old owner: they move to the new owner when the attempt times out.
+		r.disconnectAt = time.Now().Add(haproxy.AttemptOf(r.g.n.World().Settings.Profile) * 3 / 2)
 	}
-	r.done = want
+	r.applied = want
 	level := slog.LevelDebug
 	if want.open {
 		level = slog.LevelInfo
@@ -163,20 +155,19 @@ func (r *router) follow(ctx context.Context, want route) error {
 	return nil
 }
 
-// endSessions ends the sessions of clients that write to everybody but the owner, in
-// whatever process of HAProxy they are.
-func (r *router) endSessions(ctx context.Context, owner string) error {
+// disconnectNonOwners closes the read-write sessions to all nodes but the owner, in every HAProxy process.
+func (r *router) disconnectNonOwners(ctx context.Context, owner string) error {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	var errs []error
-	for _, name := range r.others(owner) {
+	for _, name := range r.nonOwners(owner) {
 		errs = append(errs, r.g.host.Programs.Runtime.ShutdownSessions(ctx, haproxy.BackendReadWrite, name))
 	}
-	return errors.Join(append(errs, r.g.endLost(ctx))...)
+	return errors.Join(append(errs, r.g.reapDownNodes(ctx))...)
 }
 
-// others are the data nodes but the owner.
-func (r *router) others(owner string) []string {
+// nonOwners returns all data nodes except the owner.
+func (r *router) nonOwners(owner string) []string {
 	var names []string
 	for _, m := range r.g.n.World().Members {
 		if m.Role == cluster.RoleData && m.Name != owner {

@@ -35,10 +35,10 @@ type loadObservation struct {
 type overloadAction string
 
 const (
-	overloadNone       overloadAction = ""
-	overloadRenew      overloadAction = "renew Patroni's lease"
-	overloadHold       overloadAction = "keep Patroni stopped and renew its lease"
-	overloadEndReaders overloadAction = "end the queries on this replica"
+	overloadNone             overloadAction = ""
+	overloadRenew            overloadAction = "renew Patroni's lease"
+	overloadHold             overloadAction = "keep Patroni stopped and renew its lease"
+	overloadTerminateReaders overloadAction = "end the queries on this replica"
 )
 
 // decideOverload keeps saturated CPUs from causing a failover, and from preventing one. Fencing does not depend on Patroni.
@@ -47,7 +47,7 @@ func decideOverload(o loadObservation) overloadAction {
 	case o.runnable < postgres.Saturated:
 		return overloadNone
 	case o.primaryLost:
-		return overloadEndReaders
+		return overloadTerminateReaders
 	case !o.serving, o.patroniUp && !o.held:
 		return overloadNone
 	case o.runnable >= starvingLoad, o.held && o.runnable >= starvingLoad/2:
@@ -58,12 +58,12 @@ func decideOverload(o loadObservation) overloadAction {
 
 // watchOverload carries out decideOverload until ctx ends.
 func (g *Keeper) watchOverload(ctx context.Context) {
-	const why = "waiting for CPU time; PostgreSQL continues without Patroni"
+	const reason = "waiting for CPU time; PostgreSQL continues without Patroni"
 	var release func() // nil: Patroni is not held
 	for node.WaitTick(ctx, time.Second) {
 		s := g.Status()
 		o := loadObservation{
-			serving: g.IsPrimary(), patroniUp: g.patroniUp(), held: release != nil,
+			serving: g.IsPrimary(), patroniUp: g.isPatroniUp(), held: release != nil,
 			primaryLost: !s.Self && s.Owner != "" && s.Quorum && (s.State == gate.Shut || s.Silent > s.Promise),
 		}
 		if o.primaryLost || !o.patroniUp {
@@ -73,18 +73,18 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 		var problem error
 		switch action {
 		case overloadRenew, overloadHold:
-			renewSession(ctx, g.n)
+			renewPatroniLease(ctx, g.n)
 			problem = fmt.Errorf("PostgreSQL runs %d or more queries per CPU, and Patroni gets no CPU time: reduce the load or add CPUs",
 				postgres.Saturated)
-		case overloadEndReaders:
-			g.n.Log.Warn("ending queries that leave this replica no CPU time to take over", "err", g.endOverload(ctx))
+		case overloadTerminateReaders:
+			g.n.Log.Warn("ending queries that leave this replica no CPU time to take over", "err", g.terminateReaders(ctx))
 		}
 		g.n.ProblemContext(ctx, api.CodeCPU, problem)
 		switch {
 		case action == overloadHold && !o.held && !g.host.Holds.Ended():
-			release = g.host.Holds.Patroni(false, func() string { return why })
+			release = g.host.Holds.Patroni(false, func() string { return reason })
 			stop, cancel := context.WithTimeout(ctx, 10*time.Second)
-			g.n.Log.Warn("stopping Patroni", "why", why, "err", g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
+			g.n.Log.Warn("stopping Patroni", "why", reason, "err", g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
 			cancel()
 		case action != overloadHold && o.held:
 			release()
@@ -94,8 +94,8 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 	}
 }
 
-// endOverload ends the sessions that the promotion would end.
-func (g *Keeper) endOverload(ctx context.Context) error {
+// terminateReaders terminates the sessions that the promotion would terminate.
+func (g *Keeper) terminateReaders(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, overloadedTimeout)
 	defer cancel()
 	c, err := g.n.ConnectLocalPostgres(ctx)

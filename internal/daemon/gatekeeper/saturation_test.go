@@ -16,7 +16,7 @@ func TestDecideOverload(t *testing.T) {
 		"the load has ended":               {loadObservation{serving: true, held: true}, overloadNone},
 		"another node has taken over":      {loadObservation{runnable: 200, held: true}, overloadNone},
 		"a busy replica":                   {loadObservation{runnable: 200}, overloadNone},
-		"a busy replica must take over":    {loadObservation{runnable: 200, primaryLost: true}, overloadEndReaders},
+		"a busy replica must take over":    {loadObservation{runnable: 200, primaryLost: true}, overloadTerminateReaders},
 		"an idle replica must take over":   {loadObservation{runnable: 1, primaryLost: true}, overloadNone},
 	} {
 		if got := decideOverload(c.o); got != c.want {

@@ -12,32 +12,30 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// Sessions that PostgreSQL would wait for while nobody can write, when the primary changes.
+// This file terminates sessions that would prolong the write outage when the primary changes.
 
 const (
-	// readersCatchUp is how long readers of changes have to take what is there.
-	readersCatchUp = time.Second
-	// endFor is how long the end of sessions may take in all, and before that the way to a
-	// PostgreSQL that may hang.
-	endFor = 3 * time.Second
+	// logicalCatchUpTimeout is how long logical replication consumers get to receive pending changes.
+	logicalCatchUpTimeout = time.Second
+	// terminateTimeout bounds the termination of sessions and, separately, connecting to a PostgreSQL that may hang.
+	terminateTimeout = 3 * time.Second
 	// unblockInterval is the time between two searches for sessions that delay a promotion.
 	unblockInterval = 500 * time.Millisecond
 )
 
-// beforeStop has the sessions end that PostgreSQL would wait for, or that would see errors.
+// beforeStop closes the sessions that would delay the shutdown or see errors.
 func (g *Keeper) beforeStop(ctx context.Context) error {
 	return g.withPostgres(ctx, func(c *pgx.Conn) error {
-		return errors.Join(g.quiesce(ctx, c), endReaders(ctx, c))
+		return errors.Join(g.quiesce(ctx, c), terminateLogicalSenders(ctx, c))
 	})
 }
 
-// endReaders ends the readers of changes before this PostgreSQL stops: it would wait until
-// each has confirmed everything. Their slots know what they lack. Who copies all of the WAL
-// stays: commits are on it.
-func endReaders(ctx context.Context, c *pgx.Conn) error {
-	return endSessions(ctx, c, `SELECT CASE WHEN clock_timestamp() > $1
+// terminateLogicalSenders terminates logical WAL senders before a shutdown, which would wait until each consumer has confirmed
+// all changes. Their slots keep their positions. Physical senders stay, because commits depend on them.
+func terminateLogicalSenders(ctx context.Context, c *pgx.Conn) error {
+	return terminateSessions(ctx, c, `SELECT CASE WHEN clock_timestamp() > $1
 			OR sent_lsn >= CASE WHEN pg_is_in_recovery() THEN pg_last_wal_replay_lsn() ELSE pg_current_wal_flush_lsn() END THEN pg_terminate_backend(pid) END
-		FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_type = 'logical'`, time.Now().Add(readersCatchUp))
+		FROM pg_stat_replication JOIN pg_replication_slots ON active_pid = pid WHERE slot_type = 'logical'`, time.Now().Add(logicalCatchUpTimeout))
 }
 
 // replayBlockersSQL ends the sessions that can delay replay on a replica. Patroni and pgha use the Unix socket for short
@@ -54,10 +52,10 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 		return
 	}
 	defer g.unblocking.Store(false)
-	for began, warned := time.Now(), false; ; {
+	for start, warned := time.Now(), false; ; {
 		// With track_activities off, a session shows no transaction.
-		everySession := time.Since(began) > endFor
-		err := g.withPostgres(ctx, func(c *pgx.Conn) error { return endSessions(ctx, c, replayBlockersSQL, everySession) })
+		everySession := time.Since(start) > terminateTimeout
+		err := g.withPostgres(ctx, func(c *pgx.Conn) error { return terminateSessions(ctx, c, replayBlockersSQL, everySession) })
 		if err != nil && !warned {
 			warned = true
 			g.n.Log.Warn("the promotion may wait for clients that read here", "err", err)
@@ -72,9 +70,9 @@ func (g *Keeper) unblockPromotion(ctx context.Context) {
 }
 
 func (g *Keeper) withPostgres(ctx context.Context, f func(*pgx.Conn) error) error {
-	dial, cancel := context.WithTimeout(ctx, endFor)
+	dialCtx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
-	c, err := g.n.ConnectLocalPostgres(dial)
+	c, err := g.n.ConnectLocalPostgres(dialCtx)
 	if err != nil {
 		return fmt.Errorf("connect to PostgreSQL: %w", err)
 	}
@@ -82,18 +80,18 @@ func (g *Keeper) withPostgres(ctx context.Context, f func(*pgx.Conn) error) erro
 	return f(c)
 }
 
-// endSessions has PostgreSQL end sessions until query, which does that, finds none any
-// more. One whose client takes nothing hangs in telling it why, until it is ended again.
-func endSessions(ctx context.Context, c *pgx.Conn, query string, args ...any) error {
-	ctx, cancel := context.WithTimeout(ctx, endFor)
+// terminateSessions repeats a terminating query until it finds no sessions. A backend whose client does not read blocks while
+// sending the error, until it is terminated again.
+func terminateSessions(ctx context.Context, c *pgx.Conn, query string, args ...any) error {
+	ctx, cancel := context.WithTimeout(ctx, terminateTimeout)
 	defer cancel()
 	for {
 		found, err := c.Exec(ctx, query, args...)
 		if err != nil || found.RowsAffected() == 0 {
 			return err
 		}
-		if !node.Sleep(ctx, drainPoll) {
-			return fmt.Errorf("%d sessions have not ended within %s", found.RowsAffected(), endFor)
+		if !node.Sleep(ctx, drainPollInterval) {
+			return fmt.Errorf("%d sessions have not ended within %s", found.RowsAffected(), terminateTimeout)
 		}
 	}
 }

@@ -59,7 +59,7 @@ func (g *Keeper) serveWALCheck(w http.ResponseWriter, r *http.Request) {
 		if check.Refusal == "" {
 			return
 		}
-		g.hurry()
+		g.speedUpPolling()
 		g.Gate.Kick()
 		if node.Sleep(ctx, 20*time.Millisecond) {
 			continue

@@ -8,8 +8,8 @@ import (
 	"pgha/internal/host/metrics"
 )
 
-// Measure tells how the gate is, in numbers.
-func (g *Keeper) Measure(ctx context.Context, a *metrics.Answer) error {
+// CollectMetrics adds the gate's metrics to a.
+func (g *Keeper) CollectMetrics(ctx context.Context, a *metrics.Answer) error {
 	s := g.Status()
 	a.Is("pgha_gate_owner", s.Self)
 	a.Set("pgha_gate_promise_seconds", s.Promise.Seconds())

@@ -8,27 +8,26 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// promotionLook is the time between two looks at a PostgreSQL that is being promoted. It
-// takes a tenth of a second or two, in which clients wait.
-const promotionLook = 10 * time.Millisecond
+// promotionProbeInterval is short because clients wait during a promotion, which takes 100 to 200 ms.
+const promotionProbeInterval = 10 * time.Millisecond
 
-// Pause is the time from a look at PostgreSQL to the next. What it has shown, and how the
-// gate is, says whether all is quiet on this node.
-func (g *Keeper) Pause(p postgres.Probe) time.Duration {
+// NextProbeDelay returns the delay before the next PostgreSQL probe. It uses p and the gate's status to determine whether the
+// node is idle.
+func (g *Keeper) NextProbeDelay(p postgres.Probe) time.Duration {
 	s := g.Status()
-	sight := node.Sample{
+	sample := node.Sample{
 		Owner: s.Owner, Epoch: s.Epoch, State: s.State, Leader: s.Leader, Late: !s.Quorum || s.Silent > s.Promise/2,
 		Kind: p.Kind, PID: p.PID, Following: p.Streaming, Position: max(p.WriteLSN, p.ReceivedLSN), CommitsWaiting: p.SyncWaiting > 0,
 		Unreachable: g.n.Peers.UnreachableCount(),
 	}
 	for _, r := range p.Replicas {
 		if r.State == "streaming" {
-			sight.Standbys = append(sight.Standbys, r.Name)
+			sample.Standbys = append(sample.Standbys, r.Name)
 		}
 	}
-	g.n.Pacer.Observe(sight)
+	g.n.Pacer.Observe(sample)
 	if s.Self && s.State == gate.Promoting && p.Kind == postgres.Recovery {
-		return promotionLook
+		return promotionProbeInterval
 	}
 	if g.stalled.Load() {
 		return stallProbeInterval
@@ -36,8 +35,8 @@ func (g *Keeper) Pause(p postgres.Probe) time.Duration {
 	return g.n.Pacer.Interval(node.PostgresPollInterval)
 }
 
-// hurry has this node look often from now on, beginning with PostgreSQL.
-func (g *Keeper) hurry() {
+// speedUpPolling switches the node to fast polling, starting with a PostgreSQL probe.
+func (g *Keeper) speedUpPolling() {
 	g.n.Pacer.MarkActive()
 	g.host.Watcher.Hurry()
 }

@@ -14,8 +14,8 @@ import (
 	"pgha/tests/testetcd"
 )
 
-// TestRenewSession: the leader key outlives a Patroni that stands still for long.
-func TestRenewSession(t *testing.T) {
+// The leader key survives while Patroni is stopped for a long time.
+func TestRenewPatroniLease(t *testing.T) {
 	c, stop, err := testetcd.Start(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
@@ -40,7 +40,7 @@ func TestRenewSession(t *testing.T) {
 		for left() > 50 {
 			time.Sleep(100 * time.Millisecond)
 		}
-		if renewSession(t.Context(), n); (left() > 50) != renewed {
+		if renewPatroniLease(t.Context(), n); (left() > 50) != renewed {
 			t.Errorf("with the leader %s, %d of 53 s are left", leader, left())
 		}
 	}

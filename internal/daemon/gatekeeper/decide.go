@@ -1,0 +1,409 @@
+package gatekeeper
+
+import (
+	"fmt"
+	"slices"
+	"time"
+
+	"pgha/internal/model/config"
+	"pgha/internal/node/programs"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+)
+
+// This file has the reactor's pure decisions about the local PostgreSQL and Patroni; reactor.go observes and acts.
+
+const (
+	// standbySilenceTimeout is how long commits wait for a silent standby before its node is pinged.
+	standbySilenceTimeout = 100 * time.Millisecond
+	// maxFailedPings is the number of consecutive unanswered pings after which a standby is dropped.
+	maxFailedPings = 2
+	pingReplyTTL   = 500 * time.Millisecond
+	// wakeInterval is the minimum time between wakeups of Patroni for the same reason.
+	wakeInterval = 500 * time.Millisecond
+)
+
+type standbyAction string
+
+const (
+	standbyNone standbyAction = ""
+	standbyPing standbyAction = "ask its node"
+	standbyDrop standbyAction = "end its replication"
+	standbyWake standbyAction = "wake Patroni"
+)
+
+// standbyObservation is the input of decideStandbyLost.
+type standbyObservation struct {
+	primary     bool          // this node owns the gate, and its PostgreSQL takes writes
+	waiting     time.Duration // how long commits have waited continuously; 0 = none waits
+	connected   bool          // the standby has a replication connection
+	silent      time.Duration // how long that connection has been silent while commits waited
+	nodeAlive   bool          // its node answered a recent ping
+	failedPings int           // consecutive
+	sinceWake   time.Duration // since Patroni was last woken for this standby
+}
+
+// decideStandbyLost chooses the action for a synchronous standby that may have failed. A failed host leaves its replication
+// connection open until wal_sender_timeout, and Patroni sees only that connection. So the connection is terminated when both it
+// and the standby's node are silent, and Patroni is woken to decide. A slow standby is left alone while its node answers.
+func decideStandbyLost(o standbyObservation) (standbyAction, string) {
+	round := func(d time.Duration) time.Duration { return d.Round(time.Millisecond) }
+	switch {
+	case !o.primary:
+		return standbyNone, "this node is not the primary"
+	case o.waiting == 0:
+		return standbyNone, "no commit waits"
+	case !o.connected && o.waiting < standbySilenceTimeout:
+		return standbyNone, "it has only just gone"
+	case !o.connected && o.sinceWake < wakeInterval:
+		return standbyNone, "Patroni was woken"
+	case !o.connected:
+		return standbyWake, fmt.Sprintf("commits have waited for %s for a synchronous replica that is not connected", round(o.waiting))
+	case o.silent < standbySilenceTimeout:
+		return standbyNone, "it shows signs of life"
+	case o.nodeAlive:
+		return standbyNone, "its node answers: it is slow, not gone"
+	case o.failedPings < maxFailedPings:
+		return standbyPing, fmt.Sprintf("commits wait, and it has been silent for %s", round(o.silent))
+	}
+	return standbyDrop, fmt.Sprintf("commits wait, it has been silent for %s, and its node has not answered %d times", round(o.silent), o.failedPings)
+}
+
+// syncWakeInterval is the time between wakeups for a missing synchronous standby. Patroni sleeps for 2 s while it appoints one.
+const syncWakeInterval = 5 * time.Second
+
+// syncWakeObservation is the input of decideSyncWake.
+type syncWakeObservation struct {
+	primary        bool // this node owns the gate, and its PostgreSQL takes writes
+	synchronous    bool
+	hasSyncStandby bool
+	candidate      string        // see syncCandidate
+	sinceWake      time.Duration // since Patroni was last woken for this reason
+}
+
+// decideSyncWake decides whether to wake Patroni because a streaming replica could become the synchronous standby. Until it does,
+// losing the primary loses data, and Patroni would notice the replica only in its next loop.
+func decideSyncWake(o syncWakeObservation) (bool, string) {
+	if !o.primary || !o.synchronous || o.hasSyncStandby || o.candidate == "" || o.sinceWake < syncWakeInterval {
+		return false, ""
+	}
+	return true, o.candidate + " follows, and no replica confirms commits yet"
+}
+
+// unlistedStandbyTimeout is how long commits may wait for a standby that is not in the sync key. It exceeds Patroni's sleep while
+// it appoints a standby.
+const unlistedStandbyTimeout = 4 * time.Second
+
+// syncObservation is the input of decideSyncRecheck: the synchronous standbys according to Patroni and to PostgreSQL.
+type syncObservation struct {
+	primary      bool // this node owns the gate, and its PostgreSQL takes writes
+	synchronous  bool
+	listed       []string      // the standbys in the sync key, which may take over
+	standbyNames string        // the effective synchronous_standby_names
+	waiting      time.Duration // how long commits have waited continuously
+}
+
+// decideSyncRecheck decides whether Patroni must choose the synchronous standbys again because its sync key and PostgreSQL
+// disagree. Patroni consults only the key (process_sync_replication in ha.py) and would never notice.
+//
+// Patroni adds a standby to PostgreSQL's settings first and to the key 2 s later. A standby lost in between, or during a
+// recovery, would block all commits forever. A Patroni killed while writing the settings leaves them without a standby: commits
+// then do not wait, and the node in the key would take over without them.
+func decideSyncRecheck(c syncObservation) (bool, string) {
+	if !c.primary || !c.synchronous {
+		return false, ""
+	}
+	for _, name := range c.listed {
+		if !postgres.WaitsFor(c.standbyNames, name) {
+			return true, fmt.Sprintf("commits do not wait for %s, which could take over without them", name)
+		}
+	}
+	if len(c.listed) > 0 || c.standbyNames == patroni.AbsentStandby || c.waiting < unlistedStandbyTimeout {
+		return false, ""
+	}
+	return true, fmt.Sprintf("commits have waited for %s for a replica that is none any more", c.waiting.Round(time.Second))
+}
+
+// standbyTracker derives standby observations from successive probes.
+type standbyTracker struct {
+	since  time.Duration // when commits began to wait; 0 = none waits
+	byName map[string]*standbyState
+}
+
+// waitingFor returns how long commits have been waiting, or 0.
+func (w *standbyTracker) waitingFor(at time.Duration) time.Duration {
+	if w.since == 0 {
+		return 0
+	}
+	return max(at-w.since, 1)
+}
+
+type standbyState struct {
+	replyTime   time.Time     // the last sign of life, by the standby's clock
+	replySeenAt time.Duration // by this node's clock
+	failedPings int
+	aliveUntil  time.Duration // expiry of the last ping reply
+	wokenAt     time.Duration // when Patroni was woken; 0 = never
+}
+
+// observe processes a probe and returns an observation for each of the given synchronous standbys.
+func (w *standbyTracker) observe(p postgres.Probe, primary bool, standbys []string) map[string]standbyObservation {
+	if !primary || p.SyncWaiting == 0 {
+		w.since = 0
+	} else if w.since == 0 {
+		w.since = p.At
+	}
+	out, byName := map[string]standbyObservation{}, map[string]*standbyState{}
+	for _, name := range standbys {
+		s := w.byName[name]
+		if s == nil {
+			s = &standbyState{}
+		}
+		byName[name] = s
+		o := standbyObservation{primary: primary, sinceWake: time.Hour}
+		for _, r := range p.Replicas {
+			if r.Name != name {
+				continue
+			}
+			o.connected = true
+			if !r.ReplyTime.Equal(s.replyTime) {
+				s.replyTime, s.replySeenAt, s.failedPings = r.ReplyTime, p.At, 0
+			}
+		}
+		if s.wokenAt != 0 {
+			o.sinceWake = p.At - s.wokenAt
+		}
+		if w.since == 0 {
+			s.failedPings = 0
+		} else {
+			o.waiting = w.waitingFor(p.At)
+			o.silent = p.At - max(s.replySeenAt, w.since)
+		}
+		o.nodeAlive, o.failedPings = p.At < s.aliveUntil, s.failedPings
+		out[name] = o
+	}
+	w.byName = byName
+	return out
+}
+
+const (
+	// patroniStoppedTimeout is how long Patroni may be seen stopped by a signal.
+	patroniStoppedTimeout = 500 * time.Millisecond
+	maxMissedLoops        = 3
+)
+
+// patroniObservation is the input of decidePatroni.
+type patroniObservation struct {
+	running    bool
+	uptime     time.Duration
+	stoppedFor time.Duration // by a signal
+	leaseAge   time.Duration // since it last renewed its etcd lease; 0 = unknown
+	loopWait   time.Duration
+	quorumFor  time.Duration // how long etcd has answered this node continuously
+	hung       bool          // PostgreSQL hangs
+}
+
+// timeUntilOverdue returns the time before Patroni's lease renewal can be overdue, or 0 if unknown. The lease need not be queried
+// until then.
+func (o patroniObservation) timeUntilOverdue() time.Duration {
+	if o.leaseAge == 0 || o.loopWait == 0 {
+		return 0
+	}
+	return maxMissedLoops*o.loopWait - o.leaseAge
+}
+
+// decidePatroni decides whether to kill and restart Patroni, which does not affect PostgreSQL. A stopped process justifies that,
+// as do loops missed while etcd was available; a slow API does not.
+func decidePatroni(o patroniObservation) (bool, string) {
+	maxAge := maxMissedLoops * o.loopWait
+	switch {
+	case !o.running:
+		return false, "it does not run"
+	case o.stoppedFor >= patroniStoppedTimeout:
+		return true, fmt.Sprintf("it has been stopped by a signal for %s", o.stoppedFor.Round(time.Millisecond))
+	case o.leaseAge == 0 || o.loopWait == 0 || o.leaseAge <= maxAge:
+		return false, "it goes its rounds"
+	case o.uptime < max(maxAge, programs.StartTimeout):
+		return false, "it has only just started"
+	case o.quorumFor <= maxAge:
+		return false, "etcd was not there"
+	case o.hung:
+		return false, "it waits for PostgreSQL, which hangs"
+	}
+	return true, fmt.Sprintf("it has not renewed its session for %s, with rounds of %s", o.leaseAge, o.loopWait)
+}
+
+// crashRestartDelay is the time that a successor gets to take over from a crashed PostgreSQL.
+const crashRestartDelay = time.Second
+
+// serverObservation is the input of decideServer.
+type serverObservation struct {
+	kind            postgres.Kind
+	self            string        // this node
+	owner           string        // of the gate; "" = unknown
+	leader          string        // Patroni's leader key; "" = absent
+	downFor         time.Duration // how long PostgreSQL has been down or in recovery while this node is owner and leader
+	streaming       bool
+	reportedRunning bool          // in Patroni's member key
+	stopping        bool          // PostgreSQL is being stopped or restarted on purpose
+	sinceWake       time.Duration // since Patroni was last woken for this reason
+}
+
+// decideServer decides whether to wake Patroni because of PostgreSQL's state. A crashed server without a successor need not wait
+// for Patroni's next loop to restart, and a streaming replica does not count until Patroni has reported it.
+func decideServer(o serverObservation) (bool, string) {
+	isLeader := o.owner == o.self && o.leader == o.self && o.downFor >= crashRestartDelay
+	switch {
+	case o.stopping || o.sinceWake < wakeInterval:
+	case isLeader && o.kind == postgres.Gone:
+		return true, "PostgreSQL has crashed and nobody has taken over"
+	case isLeader && o.kind == postgres.Recovery:
+		return true, "PostgreSQL runs and is not promoted yet"
+	case o.streaming && !o.reportedRunning:
+		return true, "PostgreSQL follows the primary, and the cluster does not know"
+	}
+	return false, ""
+}
+
+// quorumObservation is the input of decideWithoutQuorum.
+type quorumObservation struct {
+	held         bool          // Patroni is held already
+	quorum       bool          // the gate's last transaction succeeded
+	primary      bool          // this node owns the gate, which is open, and PostgreSQL takes writes
+	agreed       bool          // all other members have agreed not to take over
+	paused       bool          // Patroni is paused, and would not demote
+	lostFor      time.Duration // since the last successful transaction
+	retryTimeout time.Duration // Patroni's retry_timeout; 0 = unknown
+}
+
+// decideWithoutQuorum decides whether to keep Patroni stopped because etcd has no quorum. After retry_timeout, Patroni would
+// demote a primary that all other members have agreed not to replace. The gate fences without Patroni. Once stopped, Patroni
+// stays stopped until the quorum returns, because it could only wait.
+func decideWithoutQuorum(o quorumObservation) (bool, string) {
+	switch {
+	case o.quorum:
+		return false, "etcd has a majority"
+	case o.held:
+		return true, "waiting for a majority of etcd"
+	case !o.primary:
+		return false, "there is no primary here to keep"
+	case o.paused:
+		return false, "Patroni is paused"
+	case !o.agreed:
+		return false, "not everybody agrees to keep off"
+	case o.retryTimeout == 0:
+		return false, "it is not known for how long Patroni tries"
+	case o.lostFor < o.retryTimeout/2:
+		return false, "Patroni tries on"
+	}
+	return true, "waiting for a majority of etcd, which has been lost for " + o.lostFor.Round(time.Second).String()
+}
+
+const (
+	// minSwitchoverInterval is the minimum time between switchovers for low disk space.
+	minSwitchoverInterval = 10 * time.Minute
+	switchoverRetryDelay  = 30 * time.Second
+	// walSegmentSize is initdb's default.
+	walSegmentSize = 16 << 20
+	// A server that exited with less than minFreeToRun is not restarted until there is minFreeToResume.
+	minFreeToRun    = 2 * walSegmentSize
+	minFreeToResume = 4 * walSegmentSize
+	// diskHoldDelay is how long a full disk must keep the server down before Patroni is held. maxDiskExits within diskExitWindow
+	// also suffice, because a restarted server may come up as a replica each time and exit on promotion.
+	diskHoldDelay  = 10 * time.Second
+	maxDiskExits   = 2
+	diskExitWindow = time.Minute
+)
+
+// lowDiskThreshold returns the free bytes below which a file system is too full for WAL: 5% of total, but at least four segments
+// and at most 1 GB.
+func lowDiskThreshold(total uint64) uint64 { return min(max(total/20, 4*walSegmentSize), 1<<30) }
+
+// diskReplica is a switchover candidate with its disk space.
+type diskReplica struct {
+	name        string
+	ineligible  string // why it cannot be promoted; "" = it can
+	free, total uint64
+}
+
+// diskObservation is the input of decideDisk.
+type diskObservation struct {
+	primary           bool // this node owns the gate, and its PostgreSQL takes writes
+	paused            bool // Patroni is paused
+	switchoverPending bool
+	free, total       uint64
+	sinceSwitchover   time.Duration // for low disk space
+	replicas          []diskReplica
+}
+
+// decideDisk returns the replica to switch over to because the local disk is filling up, or "". low reports low disk space even
+// without a candidate.
+func decideDisk(o diskObservation) (candidate string, low bool, reason string) {
+	if !o.primary || o.total == 0 || o.free >= lowDiskThreshold(o.total) {
+		return "", false, "there is room"
+	}
+	prefix := config.FormatBytes(o.free) + " are left for PostgreSQL's WAL"
+	switch {
+	case o.paused:
+		return "", true, prefix + ", and Patroni is paused"
+	case o.switchoverPending:
+		return "", true, prefix + ", and a switchover is under way"
+	case o.sinceSwitchover < minSwitchoverInterval:
+		return "", true, prefix + ", and a switchover was tried " + o.sinceSwitchover.Round(time.Second).String() + " ago"
+	}
+	reason = prefix + ", and there is no replica"
+	var best uint64
+	for _, r := range o.replicas {
+		switch {
+		case r.ineligible != "":
+			reason = prefix + ", and " + r.name + " cannot take over: " + r.ineligible
+		case r.free < 2*max(lowDiskThreshold(r.total), o.free):
+			reason = prefix + ", and " + r.name + " has not clearly more: " + config.FormatBytes(r.free)
+		case r.free > best:
+			best, candidate = r.free, r.name
+		}
+	}
+	if candidate != "" {
+		reason = prefix + ", and " + config.FormatBytes(best) + " on " + candidate
+	}
+	return candidate, true, reason
+}
+
+// diskHoldObservation is the input of decideDiskHold.
+type diskHoldObservation struct {
+	held        bool
+	kind        postgres.Kind
+	downFor     time.Duration // since PostgreSQL last answered as primary or replica
+	exits       int           // within diskExitWindow, with less than minFreeToRun
+	free, total uint64
+}
+
+// decideDiskHold decides whether Patroni must wait for free space, without which PostgreSQL exits after every start.
+func decideDiskHold(o diskHoldObservation) (bool, string) {
+	reason := fmt.Sprintf("waiting for disk space: PostgreSQL cannot run with %s left for its WAL; free some room, and it starts by itself with %s", config.FormatBytes(o.free), config.FormatBytes(minFreeToResume))
+	switch {
+	case o.total == 0:
+		return o.held, reason // unknown: no change
+	case o.held:
+		return o.free < minFreeToResume, reason
+	case o.kind == postgres.Gone && o.free < minFreeToRun && (o.downFor >= diskHoldDelay || o.exits >= maxDiskExits):
+		return true, reason
+	}
+	return false, ""
+}
+
+// diskExitCounter counts server exits with a full disk.
+type diskExitCounter struct {
+	previous postgres.Kind
+	times    []time.Duration
+}
+
+// observe processes a probe and returns the number of exits within diskExitWindow.
+func (e *diskExitCounter) observe(p postgres.Probe, now time.Duration) int {
+	if p.Kind == postgres.Gone && e.previous != postgres.Gone && e.previous != "" && p.DiskTotal > 0 && p.DiskFree < minFreeToRun {
+		e.times = append(e.times, now)
+	}
+	e.previous = p.Kind
+	e.times = slices.DeleteFunc(e.times, func(at time.Duration) bool { return now-at > diskExitWindow })
+	return len(e.times)
+}

@@ -1,0 +1,256 @@
+package gatekeeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"sync/atomic"
+	"time"
+
+	"github.com/jackc/pgx/v5"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops/switchover"
+)
+
+// Just before a planned stop of PostgreSQL, the primary holds new connections in its kernel, which covers every HAProxy, and
+// drains the existing sessions. Patroni triggers this, because it needs some tenths of a second between the request and the stop,
+// during which clients can continue. See docs/design.md.
+
+const (
+	// plannedStopTimeout is how long Patroni may take to stop PostgreSQL. It writes a checkpoint first.
+	plannedStopTimeout = switchover.CheckpointTimeout + switchover.HeldFor
+	// longTransaction is the age from which a transaction is drained before the hold, so that other clients need not wait for it.
+	longTransaction = 300 * time.Millisecond
+	// maxHold limits how long new connections wait for a transaction that began just before the hold.
+	maxHold = 5 * time.Second
+	// maxOneShotAge is the longest lifetime of a single-transaction session. An older idle session belongs to a pool.
+	maxOneShotAge = time.Second
+	// maxOneShotIdle is the longest idle time of a single-transaction session: one round trip.
+	maxOneShotIdle = 100 * time.Millisecond
+
+	drainPollInterval = 20 * time.Millisecond
+	// minEmptyPolls is how many consecutive polls must find no client to wait for. A connection that just passed may still be in flight.
+	minEmptyPolls = 2
+)
+
+// plannedStop is a PostgreSQL stop that is about to be requested from Patroni.
+type plannedStop struct {
+	drainTimeout time.Duration
+	startedAt    time.Time
+	result       atomic.Pointer[switchover.HoldResult] // set once Patroni's hook has run
+}
+
+// drainSession is a client session as seen by decideDrain.
+type drainSession struct {
+	pid        int
+	local      bool // on the Unix socket
+	connecting bool // not yet logged in
+	busy       bool // in a transaction
+	fresh      bool // has sent no query yet
+	txAge      time.Duration
+	age        time.Duration // of the session
+	idle       time.Duration // since its last transaction
+}
+
+// drainObservation is the input of decideDrain.
+type drainObservation struct {
+	sessions     []drainSession
+	drainTimeout time.Duration // how long an open transaction may continue
+	elapsed      time.Duration // since the switchover began
+	held         bool          // new connections are held
+	heldFor      time.Duration
+}
+
+// decideDrain returns the PIDs to terminate, the number of sessions to wait for, and the number that are no longer waited for.
+func decideDrain(o drainObservation) (terminate []int, wait, overdue int) {
+	for _, s := range o.sessions {
+		switch {
+		case s.busy && (min(s.txAge, o.elapsed) >= o.drainTimeout || o.heldFor >= maxHold):
+			overdue++
+		case s.busy && (o.held || s.txAge >= longTransaction):
+			wait++
+		case !o.held, s.busy, s.local:
+		case s.connecting && o.heldFor < maxOneShotAge:
+			wait++
+		case s.connecting: // may never log in
+		case s.fresh && s.idle < maxOneShotAge: // its first transaction may be in flight from a busy host
+			wait++
+		case s.age >= maxOneShotAge || s.idle >= maxOneShotIdle:
+			terminate = append(terminate, s.pid)
+			wait++
+		default: // has just finished its only transaction
+			wait++
+		}
+	}
+	return terminate, wait, overdue
+}
+
+// A session in an unknown state (track_activities is off) counts as busy. A session that is still logging in is "starting" in
+// PostgreSQL 18 and later, and unlisted in older versions.
+const drainQuery = `SELECT pid, backend_type = 'client backend', COALESCE(host(client_addr), ''), COALESCE(client_port, 0), COALESCE(state, ''),
+	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(xact_start, backend_start))::float8, EXTRACT(EPOCH FROM clock_timestamp() - backend_start)::float8,
+	EXTRACT(EPOCH FROM clock_timestamp() - COALESCE(state_change, backend_start))::float8, COALESCE(query, '') = ''
+	FROM pg_stat_activity WHERE pid <> pg_backend_pid() AND client_port IS NOT NULL`
+
+// listSessions lists the client sessions of the local PostgreSQL.
+func (g *Keeper) listSessions(ctx context.Context, c *pgx.Conn) ([]drainSession, error) {
+	// List sockets first, so that a session that logs in between the two listings is recognized.
+	sockets, err := g.Kernel.Clients(ctx)
+	if err != nil {
+		return nil, err
+	}
+	rows, err := c.Query(ctx, drainQuery)
+	if err != nil {
+		return nil, fmt.Errorf("list sessions: %w", err)
+	}
+	defer rows.Close()
+	var out []drainSession
+	known := map[netip.AddrPort]bool{}
+	for rows.Next() {
+		var s drainSession
+		var client bool
+		var host, state string
+		var port int
+		var transaction, age, idle float64
+		if err := rows.Scan(&s.pid, &client, &host, &port, &state, &transaction, &age, &idle, &s.fresh); err != nil {
+			return nil, fmt.Errorf("list sessions: %w", err)
+		}
+		s.setState(state)
+		if a, err := netip.ParseAddr(host); err == nil {
+			known[netip.AddrPortFrom(a.Unmap(), uint16(port))] = true
+		} else {
+			s.local = true
+		}
+		if client {
+			s.txAge, s.age, s.idle = seconds(transaction), seconds(age), seconds(idle)
+			out = append(out, s)
+		}
+	}
+	if err := rows.Err(); err != nil {
+		return nil, fmt.Errorf("list sessions: %w", err)
+	}
+	for _, a := range sockets {
+		if !known[a] {
+			out = append(out, drainSession{connecting: true})
+		}
+	}
+	return out, nil
+}
+
+// setState applies pg_stat_activity.state.
+func (s *drainSession) setState(state string) {
+	s.connecting = state == "starting"
+	s.busy = state != "idle" && !s.connecting
+}
+
+func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
+
+// PrepareStop waits for long transactions without blocking clients, and arranges for new connections to be held when Patroni is
+// about to stop PostgreSQL.
+func (g *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest) (none node.None, err error) {
+	if !g.Gate.Status().Self {
+		return none, cluster.Refusal(cluster.CodeConflict, "%s is not the primary", g.n.Config.Name)
+	}
+	p := &plannedStop{drainTimeout: req.Drain, startedAt: time.Now()}
+	err = g.withPostgres(ctx, func(c *pgx.Conn) error {
+		_, err := g.drain(ctx, c, p, false)
+		return err
+	})
+	if err == nil {
+		g.planned.Store(p)
+	}
+	return none, err
+}
+
+// quiesce holds new connections and returns when the sessions are drained. Patroni waits for it before stopping PostgreSQL. An
+// unannounced stop is not delayed.
+func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
+	p := g.planned.Load()
+	if p == nil || p.result.Load() != nil || time.Since(p.startedAt) > p.drainTimeout+plannedStopTimeout || !g.Gate.Status().Self {
+		return nil
+	}
+	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
+	// left to close.
+	g.host.Programs.EmptyPoolers(ctx)
+	if err := g.Kernel.Hold(ctx, maxHold+switchover.HeldFor); err != nil {
+		return err
+	}
+	g.host.Programs.EmptyPoolers(ctx)
+	r, err := g.drain(ctx, c, p, true)
+	if err != nil {
+		return errors.Join(err, g.releaseConnections(ctx))
+	}
+	p.result.Store(&r)
+	go g.releaseAfterSwitchover()
+	return nil
+}
+
+// drain waits for long transactions or, once new connections are held, for all clients.
+func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bool) (r switchover.HoldResult, err error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, p.drainTimeout+maxOneShotAge+switchover.HeldFor, errors.New("the sessions have not ended in time"))
+	defer cancel()
+	o := drainObservation{drainTimeout: p.drainTimeout, held: held}
+	start, emptyPolls := time.Now(), 0
+	terminated := map[int]bool{}
+	for {
+		if o.sessions, err = g.listSessions(ctx, c); err != nil {
+			return r, err
+		}
+		o.elapsed = time.Since(p.startedAt)
+		if held {
+			o.heldFor = time.Since(start)
+		}
+		terminate, wait, overdue := decideDrain(o)
+		if len(terminate) > 0 {
+			// Clients get 57P01 (admin_shutdown), on which pools reconnect. Sessions that have begun a transaction meanwhile are spared.
+			if _, err := c.Exec(ctx, "SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE pid = ANY($1) AND state = 'idle'", terminate); err != nil {
+				return r, fmt.Errorf("end idle sessions: %w", err)
+			}
+			for _, pid := range terminate {
+				terminated[pid] = true
+			}
+		}
+		if wait > 0 {
+			emptyPolls = 0
+		} else if emptyPolls++; !held || emptyPolls >= minEmptyPolls {
+			r.Ended, r.Open, r.Held = len(terminated), overdue, o.heldFor
+			return r, nil
+		}
+		if !node.Sleep(ctx, drainPollInterval) {
+			return r, fmt.Errorf("wait for open transactions: %w", context.Cause(ctx))
+		}
+	}
+}
+
+// releaseAfterSwitchover releases the hold as soon as another node is the primary, because new connections are then meant for a replica.
+func (g *Keeper) releaseAfterSwitchover() {
+	ctx, cancel := context.WithTimeout(context.Background(), switchover.HeldFor)
+	defer cancel()
+	for g.Gate.Status().Self && node.Sleep(ctx, 50*time.Millisecond) {
+	}
+	_ = g.releaseConnections(ctx)
+}
+
+func (g *Keeper) releaseConnections(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
+	defer cancel()
+	return g.Kernel.LetGo(ctx)
+}
+
+// ReleaseHold undoes PrepareStop and returns the result of the drain.
+func (g *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error) {
+	var r switchover.HoldResult
+	if p := g.planned.Swap(nil); p != nil {
+		if held := p.result.Load(); held != nil {
+			r = *held
+		}
+	}
+	err := g.releaseConnections(ctx)
+	if g.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
+		go g.host.Programs.FillPoolers(context.WithoutCancel(ctx))
+	}
+	return r, err
+}

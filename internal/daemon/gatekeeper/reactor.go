@@ -1,0 +1,437 @@
+package gatekeeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/http"
+	"slices"
+	"sync"
+	"syscall"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/api"
+	"pgha/internal/base/procstat"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/ops/switchover"
+	"pgha/internal/pg/patroni"
+	"pgha/internal/pg/postgres"
+	"pgha/supervisor"
+)
+
+const (
+	// maxStoppedPerCheck limits how much of the time between two checks counts as Patroni being stopped.
+	maxStoppedPerCheck = 200 * time.Millisecond
+	// pingTimeout bounds a ping to a silent standby's node, which replies from memory.
+	pingTimeout = 200 * time.Millisecond
+	wakeTimeout = 3 * time.Second
+	// leaseCheckInterval is the minimum time between queries for the age of Patroni's lease, which go to the etcd leader.
+	leaseCheckInterval, leaseCheckTimeout = time.Second, 300 * time.Millisecond
+)
+
+// reactor responds immediately to problems of the local PostgreSQL and Patroni. Its decisions are in decide.go.
+type reactor struct {
+	g       *Keeper
+	watcher *postgres.Watcher
+	gate    *gate.Gate
+}
+
+func (r *reactor) run(ctx context.Context) {
+	var wg sync.WaitGroup
+	wg.Go(func() { r.watchStandbys(ctx) })
+	wg.Go(func() { r.afterEachProbe(ctx, r.newPatroniCheck(ctx)) })
+	wg.Go(func() { r.afterEachProbe(ctx, r.newPostgresCheck(ctx)) })
+	wg.Go(func() { r.afterEachProbe(ctx, r.newDiskCheck(ctx)) })
+	wg.Go(func() { r.afterEachProbe(ctx, r.newQuorumCheck(ctx)) })
+	wg.Wait()
+}
+
+// afterEachProbe calls f after each PostgreSQL probe, or when a probe is overdue, until ctx is done. All callers thus share one
+// process wakeup.
+func (r *reactor) afterEachProbe(ctx context.Context, f func()) {
+	probes, stop := r.watcher.Subscribe()
+	defer stop()
+	fallback := time.NewTimer(0)
+	defer fallback.Stop()
+	for {
+		f()
+		fallback.Reset(2 * r.g.n.Pacer.Interval(node.PostgresPollInterval))
+		select {
+		case <-ctx.Done():
+			return
+		case <-probes:
+		case <-fallback.C:
+		}
+	}
+}
+
+func monotonic() time.Duration { return gate.SystemClock{}.Now().Mono }
+
+// watchStandbys keeps commits from waiting for a failed standby.
+func (r *reactor) watchStandbys(ctx context.Context) {
+	var watch standbyTracker
+	wokenAt := monotonic() - syncWakeInterval
+	recheckedAt := wokenAt
+	r.watcher.Follow(ctx, func(p postgres.Probe) {
+		v := r.g.n.World().View
+		var standbys []string
+		if v.Sync.Leader == r.g.n.Config.Name {
+			standbys = v.Sync.Standbys
+		}
+		primary := p.Kind == postgres.Primary && r.gate.Status().Self
+		for name, o := range watch.observe(p, primary, standbys) {
+			action, reason := decideStandbyLost(o)
+			r.applyStandbyAction(ctx, name, watch.byName[name], action, reason)
+		}
+		o := syncWakeObservation{
+			primary: primary, synchronous: v.Synchronous(), hasSyncStandby: len(standbys) > 0, candidate: syncCandidate(p, v), sinceWake: monotonic() - wokenAt,
+		}
+		if wake, reason := decideSyncWake(o); wake {
+			wokenAt = monotonic()
+			r.wakePatroni(ctx, reason)
+		}
+		c := syncObservation{primary: primary, synchronous: v.Synchronous(), listed: standbys, standbyNames: p.StandbyNames, waiting: watch.waitingFor(p.At)}
+		if mismatch, reason := decideSyncRecheck(c); mismatch && monotonic()-recheckedAt >= syncWakeInterval {
+			recheckedAt, watch.since = monotonic(), 0 // start over if this does not help
+			if done, err := r.forceSyncRecheck(ctx, v); done || err != nil {
+				r.g.n.Log.Warn("having Patroni check who confirms commits", "why", reason, "err", err)
+			}
+		}
+	})
+}
+
+// forceSyncRecheck makes Patroni choose the synchronous standbys again and reconfigure PostgreSQL, unless the sync key has
+// changed since v.
+func (r *reactor) forceSyncRecheck(ctx context.Context, v patroni.ClusterView) (done bool, err error) {
+	c, err := r.g.n.Etcd()
+	if err != nil {
+		return false, err
+	}
+	value, err := patroni.UnsureSync(r.g.n.Config.Name)
+	if err != nil {
+		return false, err
+	}
+	txnCtx, cancel := context.WithTimeout(ctx, wakeTimeout)
+	defer cancel()
+	key := patroni.Prefix(r.g.n.Config.Cluster) + patroni.KeySync
+	resp, err := c.Txn(txnCtx).If(clientv3.Compare(clientv3.ModRevision(key), "=", v.ModRevisions[patroni.KeySync])).Then(clientv3.OpPut(key, string(value))).Commit()
+	if err != nil {
+		return false, fmt.Errorf("write who confirms commits: %w", err)
+	}
+	if resp.Succeeded {
+		r.wakePatroni(ctx, "who confirms commits is not sure")
+	}
+	return resp.Succeeded, nil
+}
+
+// syncCandidate returns a streaming replica that may become a synchronous standby, or "".
+func syncCandidate(p postgres.Probe, v patroni.ClusterView) string {
+	for _, s := range p.Replicas {
+		if m, ok := v.Member(s.Name); ok && s.State == "streaming" && patroni.Running(m.State) && m.Tags["nosync"] != true {
+			return s.Name
+		}
+	}
+	return ""
+}
+
+func (r *reactor) applyStandbyAction(ctx context.Context, name string, s *standbyState, action standbyAction, reason string) {
+	switch action {
+	case standbyPing:
+		if r.ping(ctx, name) {
+			s.failedPings, s.aliveUntil = 0, monotonic()+pingReplyTTL
+		} else {
+			s.failedPings++
+		}
+	case standbyDrop:
+		s.failedPings = 0 // start over if this does not help
+		ended, err := r.watcher.TerminateWalSenders(ctx, name)
+		r.g.n.Log.Warn("a synchronous replica is lost", "standby", name, "why", reason, "connections_ended", ended, "err", err)
+		r.watcher.Now(ctx) // probe the state that Patroni will see
+	case standbyWake:
+		s.wokenAt = monotonic()
+		r.wakePatroni(ctx, reason, "standby", name)
+	}
+}
+
+// ping reports whether a member's host is alive. Any response counts, including a refused or reset connection.
+func (r *reactor) ping(ctx context.Context, name string) bool {
+	for _, m := range r.g.n.World().Members {
+		if m.Name != name {
+			continue
+		}
+		ctx, cancel := context.WithTimeout(ctx, pingTimeout)
+		defer cancel()
+		req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+m.APIAddr()+api.PathAlive, nil)
+		if err != nil {
+			return true
+		}
+		resp, err := r.g.n.Peers.Client.Do(req)
+		if err != nil {
+			return errors.Is(err, syscall.ECONNREFUSED) || errors.Is(err, syscall.ECONNRESET)
+		}
+		_ = resp.Body.Close() // the content is irrelevant
+		return true
+	}
+	return true // not a member: no evidence of failure
+}
+
+func (r *reactor) wakePatroni(ctx context.Context, reason string, args ...any) {
+	w := r.g.n.World()
+	if w.Secrets == nil { // a daemon that starts has not read Patroni's password yet
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, wakeTimeout)
+	defer cancel()
+	err := r.g.n.PatroniAt(w, r.g.n.Config.Address, r.g.n.Config.Ports.Patroni).Wake(ctx)
+	r.g.n.Log.Info("Patroni is woken", append(args, "why", reason, "err", err)...)
+}
+
+// newPatroniCheck returns a check that restarts a stuck Patroni.
+func (r *reactor) newPatroniCheck(ctx context.Context) func() {
+	var (
+		o                      patroniObservation
+		pid                    int
+		checkedAt, quorumSince time.Duration
+		leaseCheckedAt         time.Duration
+	)
+	return func() {
+		now, st := monotonic(), r.g.host.Programs.Patroni.Status()
+		elapsed := now - checkedAt
+		checkedAt = now
+		if st.PID != pid || st.State != supervisor.Running {
+			pid, o.stoppedFor, o.leaseAge = st.PID, 0, 0
+		}
+		o.running, o.uptime = st.State == supervisor.Running && pid != 0, time.Since(st.StartedAt)
+		if stat, err := procstat.Read(pid); o.running && err == nil && stat.State == 'T' {
+			if o.stoppedFor == 0 {
+				r.g.speedUpPolling()
+			}
+			// This process may have been stopped too, with the whole host.
+			o.stoppedFor += min(elapsed, maxStoppedPerCheck)
+		} else {
+			o.stoppedFor = 0
+		}
+		if !r.gate.Status().Quorum {
+			quorumSince = now
+		}
+		o.quorumFor = now - quorumSince
+		o.hung = r.watcher.Latest().Kind == postgres.Hung
+		if now-leaseCheckedAt >= max(leaseCheckInterval, o.timeUntilOverdue()) {
+			leaseCheckedAt = now
+			o.leaseAge, o.loopWait = r.patroniLeaseAge(ctx)
+		}
+		if restart, reason := decidePatroni(o); restart && ctx.Err() == nil {
+			r.g.n.Log.Warn("restarting Patroni; PostgreSQL goes on", "pid", pid, "why", reason)
+			r.g.RestartPatroni(reason)
+			o.stoppedFor, o.leaseAge = 0, 0
+		}
+	}
+}
+
+// patroniLeaseAge returns the time since the local Patroni renewed its etcd lease, which it does in every loop, and its
+// loop_wait. Both are 0 if unknown.
+func (r *reactor) patroniLeaseAge(ctx context.Context) (age, loop time.Duration) {
+	v := r.g.n.World().View
+	m, ok := v.Member(r.g.n.Config.Name)
+	seconds, _ := v.Config["loop_wait"].(float64)
+	c, err := r.g.n.Etcd()
+	if !ok || m.LeaseID == 0 || seconds <= 0 || err != nil {
+		return 0, 0
+	}
+	ctx, cancel := context.WithTimeout(ctx, leaseCheckTimeout)
+	defer cancel()
+	l, err := c.TimeToLive(ctx, clientv3.LeaseID(m.LeaseID))
+	if err != nil || l.TTL < 0 || l.TTL > l.GrantedTTL {
+		return 0, 0
+	}
+	return time.Duration(l.GrantedTTL-l.TTL) * time.Second, time.Duration(seconds * float64(time.Second))
+}
+
+// newPostgresCheck returns a check that wakes Patroni as decideServer directs, for example after a PostgreSQL crash.
+func (r *reactor) newPostgresCheck(ctx context.Context) func() {
+	var lastUp, wokenAt time.Duration
+	return func() {
+		now, p, s := monotonic(), r.watcher.Latest(), r.gate.Status()
+		isLeader := s.Self && s.Leader == r.g.n.Config.Name
+		if !isLeader || (p.Kind != postgres.Gone && p.Kind != postgres.Recovery) {
+			lastUp = now
+		}
+		m, _ := r.g.n.World().View.Member(r.g.n.Config.Name)
+		o := serverObservation{
+			kind: p.Kind, self: r.g.n.Config.Name, owner: s.Owner, leader: s.Leader, downFor: now - lastUp,
+			streaming: p.Kind == postgres.Recovery && p.Streaming, reportedRunning: patroni.Running(m.State),
+			// Do not wake Patroni while it is blocked from starting or promoting PostgreSQL.
+			stopping:  r.g.host.Holds.Ended() || r.g.host.Holds.Why() != "" || !r.g.host.EtcdVerified(),
+			sinceWake: now - wokenAt,
+		}
+		if wake, reason := decideServer(o); wake {
+			wokenAt = now
+			r.wakePatroni(ctx, reason)
+		}
+	}
+}
+
+// newQuorumCheck returns a check that keeps Patroni from demoting the primary while etcd has no quorum and all members agree not
+// to take over.
+func (r *reactor) newQuorumCheck(ctx context.Context) func() {
+	var release func() // nil: Patroni is not held
+	var renewedAt time.Duration
+	return func() {
+		s, v, state := r.gate.Status(), r.g.n.World().View, r.watcher.Latest().Kind
+		retry, _ := v.Config["retry_timeout"].(float64)
+		o := quorumObservation{
+			held: release != nil, quorum: s.Quorum, agreed: s.Agreed, paused: v.Paused,
+			// A hung primary may be waiting for the same disk as etcd, and resume with it.
+			primary: s.Self && s.State == gate.Open && (state == postgres.Primary || state == postgres.Hung),
+			lostFor: s.Lost, retryTimeout: time.Duration(retry * float64(time.Second)),
+		}
+		hold, _ := decideWithoutQuorum(o)
+		if now := monotonic(); hold && o.held && o.primary && o.agreed && now-renewedAt >= leaseRenewInterval {
+			renewedAt = now
+			renewPatroniLease(ctx, r.g.n)
+		}
+		if hold == o.held || ctx.Err() != nil || r.g.host.Holds.Ended() {
+			return
+		}
+		var err error
+		if !hold {
+			release()
+			release = nil
+		} else {
+			release = r.g.host.Holds.Patroni(false, quorumHoldReason)
+			stop, cancel := context.WithTimeout(ctx, 10*time.Second)
+			defer cancel()
+			err = errors.Join(errors.New(quorumHoldReason()), r.g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
+		}
+		r.g.n.ProblemContext(ctx, api.CodePatroniHeld, err)
+		r.g.n.Wake()
+	}
+}
+
+// leaseRenewInterval is how often the lease of a held Patroni is renewed.
+const leaseRenewInterval = 5 * time.Second
+
+// renewPatroniLease renews the etcd lease of the leader key while the local Patroni cannot. An etcd that is merely slow still has
+// a quorum and would expire it.
+func renewPatroniLease(ctx context.Context, n *node.Node) {
+	v := n.World().View
+	c, err := n.Etcd()
+	if v.Leader != n.Config.Name || v.LeaderLease == 0 || err != nil {
+		return
+	}
+	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
+	defer cancel()
+	_, _ = c.KeepAliveOnce(ctx, clientv3.LeaseID(v.LeaderLease)) // without a quorum the lease cannot expire either
+}
+
+// newDiskCheck returns a check that switches over before the primary's disk is full, and keeps Patroni from starting PostgreSQL
+// without free space.
+func (r *reactor) newDiskCheck(ctx context.Context) func() {
+	lastUp := monotonic() // when PostgreSQL last answered
+	switchedAt := lastUp - minSwitchoverInterval
+	var exits diskExitCounter
+	var release func() // nil: Patroni is not held
+	return func() {
+		p, s, now := r.watcher.Latest(), r.gate.Status(), monotonic()
+		if p.Kind == postgres.Primary || p.Kind == postgres.Recovery || p.Kind == postgres.Hung {
+			lastUp = now
+		}
+		release = r.applyDiskHold(ctx, release, diskHoldObservation{held: release != nil, kind: p.Kind, downFor: now - lastUp, exits: exits.observe(p, now), free: p.DiskFree, total: p.DiskTotal})
+
+		w := r.g.n.World()
+		o := diskObservation{
+			primary: s.Self && p.Kind == postgres.Primary, paused: w.View.Paused, switchoverPending: w.View.Request.Pending(r.g.n.Config.Name) != "",
+			free: p.DiskFree, total: p.DiskTotal, sinceSwitchover: now - switchedAt,
+		}
+		for name, report := range r.g.n.Peers.RecentReports() {
+			if report.Role == cluster.RoleData {
+				o.replicas = append(o.replicas, diskReplica{
+					name: name, ineligible: ineligibleReason(name, report.Postgres, w, p), free: report.Postgres.DiskFree, total: report.Postgres.DiskTotal,
+				})
+			}
+		}
+		candidate, low, reason := decideDisk(o)
+		var err error
+		if low {
+			err = fmt.Errorf("%s: free some room in %s, or PostgreSQL stops", reason, r.g.n.Config.Postgres.DataDir)
+		}
+		r.g.n.ProblemContext(ctx, api.CodePrimaryDisk, err)
+		if !low {
+			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, nil)
+		}
+		if candidate != "" && ctx.Err() == nil {
+			switchedAt = now
+			r.g.n.Event(api.EventRole, r.g.n.Config.Name, api.ActorPgha, "handing the primary over to %s: %s", candidate, reason)
+			ctx, cancel := context.WithTimeout(ctx, time.Minute)
+			defer cancel()
+			run := ops.Logged(r.g.n.Log, api.CodeDiskSwitchover.Label())
+			_, err := switchover.Move(ctx, r.g.n, run, candidate, false)
+			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, err)
+			if err != nil && run.Left == "" { // never started (for example, no replica is in sync), and the disk keeps filling
+				switchedAt = now - minSwitchoverInterval + switchoverRetryDelay
+			}
+		}
+	}
+}
+
+// ineligibleReason returns why a replica cannot take over from the primary probed in p, or "".
+func ineligibleReason(name string, r api.PostgresReport, w node.World, p postgres.Probe) string {
+	m, _ := w.View.Member(name)
+	switch {
+	case r.Role != api.Replica:
+		return "it is not a running replica"
+	case m.Tags["nofailover"] == true:
+		return "it is tagged nofailover"
+	case r.DiskTotal == 0:
+		return "its disk is not known"
+	case r.Timeline != p.Timeline:
+		return "it is on another timeline"
+	case w.View.Synchronous() && !slices.Contains(w.View.Sync.Standbys, name):
+		return "it is not in sync"
+	case p.WriteLSN > r.LSN && p.WriteLSN-r.LSN > w.View.MaxLag() && !w.View.Synchronous():
+		return "it lags too far behind"
+	case r.Replays(name) != "":
+		return r.Replays(name)
+	}
+	return ""
+}
+
+// applyDiskHold stops Patroni while PostgreSQL lacks the disk space to run, and releases it when there is enough. It takes and
+// returns the hold's release function, which is nil if Patroni is not held.
+func (r *reactor) applyDiskHold(ctx context.Context, release func(), o diskHoldObservation) func() {
+	hold, reason := decideDiskHold(o)
+	if hold == o.held || ctx.Err() != nil || r.g.host.Holds.Ended() {
+		return release
+	}
+	var err error
+	if !hold {
+		release()
+		release = nil
+	} else {
+		release = r.g.host.Holds.Patroni(false, r.diskHoldReason)
+		err = errors.New(reason)
+		stop, cancel := context.WithTimeout(ctx, 2*time.Minute)
+		defer cancel()
+		err = errors.Join(err, r.g.host.Programs.Patroni.Stop(stop))
+	}
+	r.g.n.ProblemContext(ctx, api.CodeDiskFull, err)
+	r.g.n.Wake()
+	return release
+}
+
+func (r *reactor) diskHoldReason() string {
+	p := r.watcher.Latest()
+	_, reason := decideDiskHold(diskHoldObservation{held: true, free: p.DiskFree, total: p.DiskTotal})
+	return reason
+}
+
+// quorumHoldReason explains why Patroni is stopped while PostgreSQL runs.
+func quorumHoldReason() string {
+	_, reason := decideWithoutQuorum(quorumObservation{held: true})
+	return reason + ", and PostgreSQL goes on without Patroni"
+}

@@ -1,0 +1,142 @@
+package gatekeeper
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net/netip"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/base/host"
+	"pgha/internal/gate"
+	"pgha/internal/gate/kernel"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/pg/haproxy"
+)
+
+// A failed host does not close its sessions. HAProxy closes only the sessions of its newest process; old processes left by a
+// reload run no health checks and accept no such command. So the sessions of all processes are killed in the kernel.
+
+const reapInterval = 2 * time.Second
+
+// deadPeerTimeout returns how long a peer may be unresponsive before its sessions are killed. The kernel alone would retransmit
+// for 15 minutes.
+func deadPeerTimeout(profile string) time.Duration {
+	switch profile {
+	case haproxy.ProfileSteady:
+		return 20 * time.Second
+	case haproxy.ProfileWide:
+		return 40 * time.Second
+	}
+	return 10 * time.Second
+}
+
+// RunSessionReaper periodically kills sessions with data nodes that are down, and with clients whose hosts are unreachable, which
+// would otherwise keep their locks.
+func (g *Keeper) RunSessionReaper(ctx context.Context) error {
+	var retransmits retransmitTracker
+	for node.WaitTick(ctx, reapInterval) {
+		err := g.reapDownNodes(ctx)
+		if count, cerr := host.TCPStallCount(); cerr != nil || retransmits.needsScan(count, deadPeerTimeout(g.n.World().Settings.Profile), time.Now()) {
+			err = errors.Join(err, g.reapDeadPeers(ctx))
+		}
+		if ctx.Err() == nil {
+			g.n.Problem(api.CodeSessionCleanup, err)
+		}
+	}
+	return nil
+}
+
+// retransmitTracker follows the host-wide TCP retransmission count to avoid session scans, the most expensive step here.
+type retransmitTracker struct {
+	count                uint64
+	changedAt, scannedAt time.Time
+}
+
+// needsScan reports whether a peer may have been dead for limit, which implies a recent retransmission. The window is three times
+// limit because the backoff doubles. One scan per window runs in any case.
+func (u *retransmitTracker) needsScan(count uint64, limit time.Duration, now time.Time) bool {
+	if count != u.count {
+		u.count, u.changedAt = count, now
+	}
+	if now.Sub(u.changedAt) >= 3*limit && now.Sub(u.scannedAt) < 3*limit {
+		return false
+	}
+	u.scannedAt = now
+	return true
+}
+
+// reapDownNodes kills HAProxy's sessions with the nodes that downNodes returns.
+func (g *Keeper) reapDownNodes(ctx context.Context) error {
+	stats, err := g.host.Programs.Runtime.ShowStat(ctx)
+	if err != nil {
+		return nil // HAProxy is starting: it has no sessions, or the next pass retries
+	}
+	down := map[netip.AddrPort]bool{}
+	var ports []kernel.Ends
+	for _, m := range downNodes(g.n.World().Members, stats, g.Gate.Status()) {
+		down[netip.AddrPortFrom(m.Addr.Unmap(), m.Ports.Postgres)] = true
+		ports = append(ports, kernel.Ends{Remote: m.Ports.Postgres})
+	}
+	if len(down) == 0 {
+		return nil
+	}
+	killed, err := g.Kernel.EndWhere(ctx, ports, func(s kernel.Session) bool {
+		return down[s.Remote] && s.UID == g.host.Owners.HAProxy.UID
+	})
+	if killed > 0 {
+		g.n.Log.Info("sessions with lost nodes ended", "sessions", killed)
+	}
+	if err != nil {
+		return fmt.Errorf("end sessions with lost nodes: %w", err)
+	}
+	return nil
+}
+
+// downNodes returns the data nodes that are neither the gate owner nor, by HAProxy's checks, a replica; sessions with them are
+// useless. The owner is exempt regardless of the checks. It returns nil while the owner is uncertain, because a new owner fails
+// the replica check too.
+func downNodes(members []cluster.Member, stats []haproxy.ServerStat, s gate.Status) []cluster.Member {
+	if !isOwnerCurrent(s) {
+		return nil
+	}
+	down := map[string]bool{}
+	for _, srv := range stats {
+		down[srv.Server] = down[srv.Server] || srv.Backend == haproxy.BackendReadOnly && !srv.Up
+	}
+	var nodes []cluster.Member
+	for _, m := range members {
+		if m.Role == cluster.RoleData && m.Name != s.Owner && down[m.Name] {
+			nodes = append(nodes, m)
+		}
+	}
+	return nodes
+}
+
+// reapDeadPeers kills the PostgreSQL and HAProxy sessions that have data to send to an unresponsive peer.
+func (g *Keeper) reapDeadPeers(ctx context.Context) error {
+	w := g.n.World()
+	p := g.n.Config.Ports
+	ports := []kernel.Ends{{Local: p.ReadWrite}, {Local: p.ReadOnly}, {Local: p.Postgres}}
+	if port := w.Settings.DirectPort; port != 0 {
+		ports = append(ports, kernel.Ends{Local: port})
+	}
+	seen := map[uint16]bool{}
+	for _, m := range w.Members {
+		if m.Role == cluster.RoleData && !seen[m.Ports.Postgres] {
+			seen[m.Ports.Postgres] = true
+			ports = append(ports, kernel.Ends{Remote: m.Ports.Postgres})
+		}
+	}
+	limit := deadPeerTimeout(w.Settings.Profile)
+	killed, err := g.Kernel.EndWhere(ctx, ports, func(s kernel.Session) bool { return s.Gone(limit) })
+	if killed > 0 {
+		g.n.Log.Info("sessions ended whose other end answers no more", "sessions", killed, "for", limit)
+	}
+	if err != nil {
+		return fmt.Errorf("end sessions whose other end is gone: %w", err)
+	}
+	return nil
+}
