@@ -117,7 +117,7 @@ func bootFirewallCommand() *cli.Command {
 		Name: "boot", Hidden: true, Usage: "shut this node's ports until pgha is up",
 		Action: func(c *cli.Context) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-			return perimeter.Boot(c.Context, config.DefaultPaths(), log)
+			return perimeter.ApplyBootPolicy(c.Context, config.DefaultPaths(), log)
 		},
 	}
 }
@@ -128,7 +128,7 @@ func guardFirewallCommand() *cli.Command {
 		Name: "guard", Hidden: true, ArgsUsage: "ID", Usage: "take a change back that is on trial, when no daemon does",
 		Action: func(c *cli.Context) error {
 			log := slog.New(slog.NewTextHandler(os.Stderr, nil))
-			perimeter.Guard(c.Context, config.DefaultPaths(), c.Args().First(), log)
+			perimeter.RunGuard(c.Context, config.DefaultPaths(), c.Args().First(), log)
 			return nil
 		},
 	}

@@ -351,7 +351,7 @@ func (n *Daemon) Run(ctx context.Context) error {
 	n.loadSavedState()
 	tuneRuntime(false)
 	// Apply the firewall before opening any listener.
-	n.firewall.Follow(ctx)
+	n.firewall.Reconcile(ctx)
 	if n.Config.Role == cluster.RoleData {
 		n.keeper, err = gatekeeper.New(ctx, n.Node, gatekeeper.Host{
 			Log: n.opts.Log, Owners: n.owners, Watcher: n.watcher, Programs: n.programs, Holds: &n.holds,

@@ -24,7 +24,7 @@ func (n *Daemon) memberHost() member.Host {
 			}
 			return nil
 		},
-		Admit: func() { n.firewall.Follow(context.Background()) },
+		Admit: func() { n.firewall.Reconcile(context.Background()) },
 		Leave: n.holds.End, Stay: n.holds.Resume, Leaves: n.holds.Ended,
 		StopPostgres: func(ctx context.Context) error {
 			if err := n.programs.Patroni.Stop(ctx); err != nil {

@@ -30,7 +30,7 @@ func (n *Daemon) metricsHandler(w http.ResponseWriter, r *http.Request) {
 func (n *Daemon) newMetrics() (*metrics.Registry, error) {
 	collectors := []metrics.Part{
 		{Name: "node", Read: n.collectNodeMetrics}, {Name: "cluster", Read: n.collectClusterMetrics}, {Name: "etcd", Read: n.collectEtcdMetrics},
-		{Name: "failovers", Read: n.collectFailoverMetrics}, {Name: "disks", Read: n.collectDiskMetrics}, {Name: "firewall", Read: n.firewall.Measure},
+		{Name: "failovers", Read: n.collectFailoverMetrics}, {Name: "disks", Read: n.collectDiskMetrics}, {Name: "firewall", Read: n.firewall.CollectMetrics},
 	}
 	var renewals *metrics.Heartbeats
 	if n.keeper != nil {

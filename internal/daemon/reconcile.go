@@ -64,7 +64,7 @@ func (n *Daemon) beginLongStep() (end func()) {
 // reconcile runs one pass. A failed step is reported in status and retried in the next pass; it never blocks the other steps.
 func (n *Daemon) reconcile(ctx context.Context) {
 	if !n.selfFence.MayServe() {
-		n.firewall.Follow(ctx)
+		n.firewall.Reconcile(ctx)
 		return // this node is out of service
 	}
 	w, err := n.observe(ctx)

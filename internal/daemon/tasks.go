@@ -53,7 +53,7 @@ func (n *Daemon) registerTasks() {
 		return none, n.programs.PreparePooler(ctx)
 	})
 	examineTask.Register(n.Node, n.examine)
-	n.firewall.Serve()
+	n.firewall.RegisterTasks()
 	n.programs.Serve(n.Node)
 	n.backups.RegisterTasks()
 	n.restores.Serve()

@@ -22,28 +22,28 @@ const (
 	minConfirmWithin = 10 * time.Second
 	maxConfirmWithin = time.Hour
 
-	askTimeout = 5 * time.Second
-	// followFor is how long the nodes have to follow the firewall's settings.
-	followFor = time.Minute
+	requestTimeout = 5 * time.Second
+	// applyTimeout is how long the nodes get to apply new firewall settings.
+	applyTimeout = time.Minute
 )
 
-// plan is what a change would do, with what that was made of.
-type plan struct {
+// changePlan is a plan together with the settings that it was computed from.
+type changePlan struct {
 	api.FirewallPlan
 	rev          int64
 	before, next cluster.Settings
 }
 
-// check asks a node what it makes of a change.
-type check struct {
+// checkRequest asks a node to evaluate a change.
+type checkRequest struct {
 	Next    config.Firewalls `json:"next"`
-	Node    string           `json:"node,omitempty"` // the one that is named
-	Session string           `json:"-"`              // of SSH, that the change comes from: on the same node
+	Node    string           `json:"node,omitempty"` // the target; "" for all nodes
+	Session string           `json:"-"`              // the operator's SSH session; local node only
 	Force   bool             `json:"force,omitempty"`
 }
 
-// changesOf turns a request into changes of settings.
-func changesOf(r api.FirewallRequest, own cluster.Firewall) ([]config.Change, error) {
+// settingsChanges converts a request to changes of the settings.
+func settingsChanges(r api.FirewallRequest, current cluster.Firewall) ([]config.Change, error) {
 	var out []config.Change
 	if r.Mode != "" {
 		out = append(out, config.Change{Key: config.KeyFirewallMode, Value: r.Mode})
@@ -58,11 +58,11 @@ func changesOf(r api.FirewallRequest, own cluster.Firewall) ([]config.Change, er
 		}
 		out = append(out, config.Change{Key: config.KeyFirewallManagers, Value: strings.Join(r.Managers, ","), Op: op})
 	}
-	rules, err := rulesAfter(r, own.Rules)
+	rules, err := rulesAfter(r, current.Rules)
 	if err != nil {
 		return nil, err
 	}
-	if !slices.Equal(rules, own.Rules) {
+	if !slices.Equal(rules, current.Rules) {
 		op := config.ChangeSet
 		if len(rules) == 0 {
 			op = config.ChangeUnset
@@ -75,10 +75,9 @@ func changesOf(r api.FirewallRequest, own cluster.Firewall) ([]config.Change, er
 	return out, nil
 }
 
-// rulesAfter returns the operator's rules after a request. A deny comes first, so that
-// no rule before it lets in what it keeps out.
-func rulesAfter(r api.FirewallRequest, have []string) ([]string, error) {
-	out := slices.Clone(have)
+// rulesAfter returns the operator's rules after a request. New deny rules go first, so that no earlier rule overrides them.
+func rulesAfter(r api.FirewallRequest, existing []string) ([]string, error) {
+	out := slices.Clone(existing)
 	parse := func(action, text string) (string, error) {
 		if strings.Contains(text, ";") {
 			return "", fmt.Errorf("rule %q holds a semicolon: leave it out", text)
@@ -98,7 +97,7 @@ func rulesAfter(r api.FirewallRequest, have []string) ([]string, error) {
 		}
 		i := slices.IndexFunc(out, func(h string) bool { return sameRule(h, rule) })
 		if i < 0 {
-			return nil, fmt.Errorf("there is no rule %q%s: see pgha firewall show", rule, anyOf(have))
+			return nil, fmt.Errorf("there is no rule %q%s: see pgha firewall show", rule, noRulesHint(existing))
 		}
 		out = slices.Delete(out, i, i+1)
 	}
@@ -130,15 +129,15 @@ func sameRule(a, b string) bool {
 	return a == b
 }
 
-func anyOf(rules []string) string {
+func noRulesHint(rules []string) string {
 	if len(rules) == 0 {
 		return " (there is none)"
 	}
 	return ""
 }
 
-// plan works out what a request changes, and has every node look at it.
-func (f *Firewall) plan(ctx context.Context, req api.FirewallRequest) (*plan, error) {
+// buildPlan computes the changes of a request and has every node evaluate them.
+func (f *Firewall) buildPlan(ctx context.Context, req api.FirewallRequest) (*changePlan, error) {
 	store, err := f.n.Store()
 	if err != nil {
 		return nil, err
@@ -152,15 +151,15 @@ func (f *Firewall) plan(ctx context.Context, req api.FirewallRequest) (*plan, er
 	if req.Node != "" && !slices.Contains(node.MemberNames(f.n.World().Members), req.Node) {
 		return nil, node.UnknownNodeError(req.Node, node.MemberNames(f.n.World().Members))
 	}
-	p := &plan{FirewallPlan: api.FirewallPlan{Diff: []config.Diff{}}}
+	p := &changePlan{FirewallPlan: api.FirewallPlan{Diff: []config.Diff{}}}
 	if p.before, p.rev, err = store.Settings(ctx); err != nil {
 		return nil, err
 	}
-	own := p.before.Firewall
+	current := p.before.Firewall
 	if req.Node != "" {
-		own = p.before.Nodes[req.Node].Firewall
+		current = p.before.Nodes[req.Node].Firewall
 	}
-	changes, err := changesOf(req, own)
+	changes, err := settingsChanges(req, current)
 	if err != nil {
 		return nil, config.Refusal(err)
 	}
@@ -171,12 +170,12 @@ func (f *Firewall) plan(ctx context.Context, req api.FirewallRequest) (*plan, er
 		return nil, config.Refusal(err)
 	}
 	p.Diff = config.Compare(p.before, p.next)
-	return p, f.ask(ctx, p, req)
+	return p, f.collectVerdicts(ctx, p, req)
 }
 
-// ask has every node look at a plan.
-func (f *Firewall) ask(ctx context.Context, p *plan, req api.FirewallRequest) error {
-	answers := checkTask.RunOnAll(ctx, f.n, check{Next: config.FirewallsOf(p.next), Node: req.Node, Session: req.Session, Force: req.Force})
+// collectVerdicts has every node evaluate p, and adds the results to it.
+func (f *Firewall) collectVerdicts(ctx context.Context, p *changePlan, req api.FirewallRequest) error {
+	answers := checkTask.RunOnAll(ctx, f.n, checkRequest{Next: config.FirewallsOf(p.next), Node: req.Node, Session: req.Session, Force: req.Force})
 	for _, name := range node.MemberNames(f.n.World().Members) {
 		a := answers[name]
 		if a.Err != nil {
@@ -195,10 +194,10 @@ func (f *Firewall) ask(ctx context.Context, p *plan, req api.FirewallRequest) er
 	return nil
 }
 
-// verdict is what this node makes of a change.
-func (f *Firewall) verdict(ctx context.Context, c check) (api.FirewallVerdict, error) {
+// evaluateChange returns this node's verdict on a change.
+func (f *Firewall) evaluateChange(ctx context.Context, c checkRequest) (api.FirewallVerdict, error) {
 	v := api.FirewallVerdict{Node: f.n.Config.Name}
-	f.surveySSH(ctx)
+	f.refreshSSHPorts(ctx)
 	sockets, err := host.Sockets()
 	if err != nil {
 		return v, err
@@ -209,22 +208,22 @@ func (f *Firewall) verdict(ctx context.Context, c check) (api.FirewallVerdict, e
 	}
 	w := f.n.World()
 	f.mu.Lock()
-	in := f.input(w)
+	in := f.collectInput(w)
 	o := observation{
-		node: f.n.Config.Name, file: f.n.Config.Firewall.Mode, named: c.Node == f.n.Config.Name, members: w.Members,
-		voters: peersOf(sockets, []uint16{f.n.Config.Ports.EtcdPeer}), sessions: peersOf(sockets, f.ssh),
-		served:  append(servedBy(firewall.ProtoUDP, datagrams), servedBy(firewall.ProtoTCP, sockets)...),
-		session: c.Session, trial: f.trial, at: sinceBoot(), sshFound: f.sshFound, force: c.Force,
+		node: f.n.Config.Name, fileMode: f.n.Config.Firewall.Mode, targeted: c.Node == f.n.Config.Name, members: w.Members,
+		etcdPeers: remoteAddrs(sockets, []uint16{f.n.Config.Ports.EtcdPeer}), sshPeers: remoteAddrs(sockets, f.sshPorts),
+		listening: append(listeningPorts(firewall.ProtoUDP, datagrams), listeningPorts(firewall.ProtoTCP, sockets)...),
+		session:   c.Session, trial: f.trial, at: bootTimeNow(), sshFound: f.sshFound, force: c.Force,
 	}
 	f.mu.Unlock()
 	o.old = config.FirewallsOf(w.Settings).Of(f.n.Config.Name, f.n.Config.Firewall.Mode)
 	o.next = c.Next.Of(f.n.Config.Name, f.n.Config.Firewall.Mode)
-	in.own = o.old
-	o.was, _ = policyOf(in) // what is wrong with it was told when it was set
-	in.own = o.next
-	o.will, o.badRules = policyOf(in)
-	o.was, o.will = withoutLive(o.was), withoutLive(o.will)
-	action, notes, err := decide(o)
+	in.settings = o.old
+	o.oldPolicy, _ = buildPolicy(in) // errors were reported when it was set
+	in.settings = o.next
+	o.newPolicy, o.rulesErr = buildPolicy(in)
+	o.oldPolicy, o.newPolicy = withoutSSHGrace(o.oldPolicy), withoutSSHGrace(o.newPolicy)
+	action, notes, err := decideChange(o)
 	v.Action, v.Notes = action, notes
 	if err != nil {
 		if !errors.As(err, &v.Refusal) {
@@ -233,15 +232,14 @@ func (f *Firewall) verdict(ctx context.Context, c check) (api.FirewallVerdict, e
 		return v, nil
 	}
 	if action != api.FirewallNone {
-		v.Rules = firewall.Difference(o.was, o.will)
+		v.Rules = firewall.Difference(o.oldPolicy, o.newPolicy)
 	}
 	return v, nil
 }
 
-// change has the nodes follow other settings of their firewalls: at once where nobody
-// can be shut out, on trial otherwise.
-func (f *Firewall) change(ctx context.Context, _ *node.Node, o *ops.Run, req api.FirewallRequest) (r api.FirewallResult, err error) {
-	p, err := f.plan(ctx, req)
+// runChange changes the firewall settings: at once if there is no risk of a lockout, otherwise as a trial.
+func (f *Firewall) runChange(ctx context.Context, _ *node.Node, o *ops.Run, req api.FirewallRequest) (r api.FirewallResult, err error) {
+	p, err := f.buildPlan(ctx, req)
 	if err != nil {
 		return r, err
 	}
@@ -253,19 +251,19 @@ func (f *Firewall) change(ctx context.Context, _ *node.Node, o *ops.Run, req api
 	for _, d := range p.Diff {
 		o.Say("%s", d)
 	}
-	sayNotes(o, p.Nodes)
+	printNotes(o, p.Nodes)
 	if p.Try {
 		if len(p.Silent) > 0 {
 			o.Say("%s does not answer, and follows when it is back", strings.Join(p.Silent, " and "))
 		}
-		err = f.try(ctx, o, req, p, &r)
+		err = f.startTrial(ctx, o, req, p, &r)
 	} else {
-		r.Change, err = f.store(ctx, o, p.before, p.next, p.rev)
+		r.Change, err = f.commitSettings(ctx, o, p.before, p.next, p.rev)
 	}
 	return r, err
 }
 
-func sayNotes(o *ops.Run, nodes []api.FirewallVerdict) {
+func printNotes(o *ops.Run, nodes []api.FirewallVerdict) {
 	for _, v := range nodes {
 		for _, note := range v.Notes {
 			o.Say("%s: note: %s", v.Node, note)
@@ -273,60 +271,60 @@ func sayNotes(o *ops.Run, nodes []api.FirewallVerdict) {
 	}
 }
 
-// store stores changed settings and waits until the nodes follow them.
-func (f *Firewall) store(ctx context.Context, o *ops.Run, before, next cluster.Settings, rev int64) (int64, error) {
-	what := config.Lines(config.Compare(before, next))
+// commitSettings stores the new settings and waits until the nodes apply them.
+func (f *Firewall) commitSettings(ctx context.Context, o *ops.Run, before, next cluster.Settings, rev int64) (int64, error) {
+	summary := config.Lines(config.Compare(before, next))
 	store, err := f.n.Store()
 	if err != nil {
 		return 0, err
 	}
-	change, _, err := store.ChangeSettings(ctx, before, next, rev, cluster.SettingsChange{Actor: o.Actor(), What: what})
+	change, _, err := store.ChangeSettings(ctx, before, next, rev, cluster.SettingsChange{Actor: o.Actor(), What: summary})
 	if err != nil {
 		return 0, err
 	}
 	o.Leaves("change %d of the settings is stored, and the nodes follow it by themselves", change.ID)
-	f.n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(what, "; "))
+	f.n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(summary, "; "))
 	f.n.Wake()
-	return change.ID, f.await(ctx, o, config.FirewallsOf(next))
+	return change.ID, f.waitUntilApplied(ctx, o, config.FirewallsOf(next))
 }
 
-// await waits until every node that answers enforces parts.
-func (f *Firewall) await(ctx context.Context, o *ops.Run, parts config.Firewalls) error {
-	end := time.Now().Add(followFor)
+// waitUntilApplied waits until every reachable node enforces want.
+func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config.Firewalls) error {
+	deadline := time.Now().Add(applyTimeout)
 	return ops.Until(ctx, o, 200*time.Millisecond, "wait until the firewalls follow", func(ctx context.Context) (string, bool, error) {
-		var missing, done, away []string
-		v, lately := f.view(ctx), f.n.Peers.RecentReports()
+		var pending, done, unreachable []string
+		v, recent := f.clusterView(ctx), f.n.Peers.RecentReports()
 		for _, name := range v.Silent {
-			if _, ok := lately[name]; ok {
-				missing = append(missing, name+" (it does not answer)")
+			if _, ok := recent[name]; ok {
+				pending = append(pending, name+" (it does not answer)")
 			} else {
-				away = append(away, name)
+				unreachable = append(unreachable, name)
 			}
 		}
 		for _, s := range v.Nodes {
 			name := s.Node
 			switch {
-			case !fsx.SameJSON(s.Settings, parts.Of(name, s.File)):
-				missing = append(missing, name)
+			case !fsx.SameJSON(s.Settings, want.Of(name, s.File)):
+				pending = append(pending, name)
 			case s.Trial != nil:
-				missing = append(missing, name+" (it is still on trial there)")
+				pending = append(pending, name+" (it is still on trial there)")
 			case !s.InSync:
-				missing = append(missing, fmt.Sprintf("%s (%s)", name, strings.Join(append(s.Problems, "its table is not as it should be"), "; ")))
+				pending = append(pending, fmt.Sprintf("%s (%s)", name, strings.Join(append(s.Problems, "its table is not as it should be"), "; ")))
 			default:
 				done = append(done, name)
 			}
 		}
-		if len(missing) == 0 {
+		if len(pending) == 0 {
 			o.Say("in force on %s", strings.Join(done, ", "))
-			if len(away) > 0 {
-				o.Say("no answer from %s: it follows when it is back", strings.Join(away, ", "))
+			if len(unreachable) > 0 {
+				o.Say("no answer from %s: it follows when it is back", strings.Join(unreachable, ", "))
 			}
 			o.Leaves("")
 			return "", true, nil
 		}
-		text := strings.Join(missing, ", ")
-		if time.Now().After(end) {
-			return "", false, cluster.Refusal(cluster.CodeUnavailable, "not in force within %s on %s: see pgha firewall show", followFor, text)
+		text := strings.Join(pending, ", ")
+		if time.Now().After(deadline) {
+			return "", false, cluster.Refusal(cluster.CodeUnavailable, "not in force within %s on %s: see pgha firewall show", applyTimeout, text)
 		}
 		return "for " + text, false, nil
 	})

@@ -18,9 +18,8 @@ import (
 	"pgha/internal/ops"
 )
 
-// try has the nodes try a change, this one last: where it goes wrong the
-// others are still to be reached.
-func (f *Firewall) try(ctx context.Context, o *ops.Run, req api.FirewallRequest, p *plan, r *api.FirewallResult) error {
+// startTrial starts a trial on the nodes. This node goes last, so that it can still reach the others if a step fails.
+func (f *Firewall) startTrial(ctx context.Context, o *ops.Run, req api.FirewallRequest, p *changePlan, r *api.FirewallResult) error {
 	id, err := uuid.NewRandom()
 	if err != nil {
 		return fmt.Errorf("make id of the trial: %w", err)
@@ -50,12 +49,12 @@ func (f *Firewall) try(ctx context.Context, o *ops.Run, req api.FirewallRequest,
 		return 0
 	})
 	for _, m := range members {
-		// The data nodes keep it too where they do not try it: any of them can confirm.
+		// Unaffected data nodes store the trial too, so that any of them can confirm it.
 		if !slices.Contains(t.Nodes, m.Name) && (m.Role != cluster.RoleData || slices.Contains(r.Silent, m.Name)) {
 			continue
 		}
-		if _, err := tryTask.RunOn(ctx, f.n, m, t); err != nil {
-			f.takeBack(ctx, t.ID, "it could not begin on "+m.Name)
+		if _, err := trialTask.RunOn(ctx, f.n, m, t); err != nil {
+			f.rollBackTrial(ctx, t.ID, "it could not begin on "+m.Name)
 			return fmt.Errorf("try on %s: %w", m.Name, err)
 		}
 		if slices.Contains(t.Nodes, m.Name) {
@@ -67,19 +66,19 @@ func (f *Firewall) try(ctx context.Context, o *ops.Run, req api.FirewallRequest,
 	return nil
 }
 
-// takeBack ends a trial on all nodes; who does not answer ends it in time.
-func (f *Firewall) takeBack(ctx context.Context, id, why string) map[string]node.Result[node.None] {
-	return returnTask.RunOnAll(context.WithoutCancel(ctx), f.n, trialEnd{ID: id, Why: why})
+// rollBackTrial aborts a trial on all nodes. An unreachable node rolls back at its deadline.
+func (f *Firewall) rollBackTrial(ctx context.Context, id, reason string) map[string]node.Result[node.None] {
+	return rollbackTask.RunOnAll(context.WithoutCancel(ctx), f.n, rollbackRequest{ID: id, Why: reason})
 }
 
-// trialEnd ends a trial before its time.
-type trialEnd struct {
+// rollbackRequest aborts a trial before its deadline.
+type rollbackRequest struct {
 	ID  string `json:"id"`
 	Why string `json:"why"`
 }
 
-// toConfirm is what a confirmation comes to, if it may be given now.
-func (f *Firewall) toConfirm(ctx context.Context, req api.FirewallEnd) (p plan, err error) {
+// prepareConfirm returns the plan of a confirmation, or an error if the trial cannot be confirmed now.
+func (f *Firewall) prepareConfirm(ctx context.Context, req api.FirewallEnd) (p changePlan, err error) {
 	store, err := f.n.Store()
 	if err != nil {
 		return p, err
@@ -88,49 +87,49 @@ func (f *Firewall) toConfirm(ctx context.Context, req api.FirewallEnd) (p plan, 
 		return p, err
 	}
 	f.mu.Lock()
-	c := confirmObservation{trial: f.trial, returned: f.returned, session: req.Session, node: f.n.Config.Name, force: req.Force, left: map[string]time.Duration{}}
+	c := confirmObservation{trial: f.trial, lastRollback: f.lastRollback, session: req.Session, node: f.n.Config.Name, force: req.Force, remaining: map[string]time.Duration{}}
 	f.mu.Unlock()
 	if c.trial != nil {
-		c.same = fsx.SameJSON(config.FirewallsOf(p.before), c.trial.Before)
+		c.settingsUnchanged = fsx.SameJSON(config.FirewallsOf(p.before), c.trial.Before)
 		p.next = c.trial.Next.Into(p.before)
-		states := f.states(ctx)
-		p.Diff, p.Nodes = config.Compare(p.before, p.next), untried(c.trial, states)
+		states := f.fetchStates(ctx)
+		p.Diff, p.Nodes = config.Compare(p.before, p.next), unverifiedSSHNodes(c.trial, states)
 		for name, s := range states {
-			c.left[name] = 0
+			c.remaining[name] = 0
 			if s.Trial != nil && s.Trial.ID == c.trial.ID {
-				c.left[name] = s.Trial.Left
+				c.remaining[name] = s.Trial.Left
 			}
 		}
 	}
 	return p, decideConfirm(c)
 }
 
-// confirm makes a change last that is on trial.
-func (f *Firewall) confirm(ctx context.Context, _ *node.Node, o *ops.Run, req api.FirewallEnd) (r api.FirewallResult, err error) {
-	p, err := f.toConfirm(ctx, req)
+// runConfirm makes the change on trial permanent.
+func (f *Firewall) runConfirm(ctx context.Context, _ *node.Node, o *ops.Run, req api.FirewallEnd) (r api.FirewallResult, err error) {
+	p, err := f.prepareConfirm(ctx, req)
 	if err != nil {
 		return r, err
 	}
 	r.FirewallPlan = p.FirewallPlan
-	if r.Change, err = f.store(ctx, o, p.before, p.next, p.rev); err != nil {
+	if r.Change, err = f.commitSettings(ctx, o, p.before, p.next, p.rev); err != nil {
 		return r, err
 	}
-	sayNotes(o, p.Nodes)
+	printNotes(o, p.Nodes)
 	return r, nil
 }
 
-// cancel takes a change back that is on trial.
-func (f *Firewall) cancel(ctx context.Context, _ *node.Node, o *ops.Run, _ api.FirewallEnd) (none node.None, err error) {
+// runCancel rolls back the change on trial.
+func (f *Firewall) runCancel(ctx context.Context, _ *node.Node, o *ops.Run, _ api.FirewallEnd) (none node.None, err error) {
 	f.mu.Lock()
 	t := f.trial
 	f.mu.Unlock()
 	if t == nil {
-		return none, nothingOnTrial()
+		return none, noTrialError()
 	}
-	answers := f.takeBack(ctx, t.ID, o.Actor()+" has taken it back")
+	answers := f.rollBackTrial(ctx, t.ID, o.Actor()+" has taken it back")
 	for _, name := range slices.Sorted(maps.Keys(answers)) {
 		if answers[name].Err != nil {
-			o.Say("%s does not answer: it returns by itself within %s", name, max(0, t.left(sinceBoot())).Round(time.Second))
+			o.Say("%s does not answer: it returns by itself within %s", name, max(0, t.remaining(bootTimeNow())).Round(time.Second))
 		}
 	}
 	o.Say("taken back: %s", strings.Join(t.What, "; "))

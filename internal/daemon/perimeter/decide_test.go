@@ -15,32 +15,32 @@ import (
 	"pgha/internal/node"
 )
 
-// fwObservation is one of a node whose mode changes from ports to host.
-func fwObservation(change func(old, next *cluster.Firewall, o *observation)) observation {
+// newObservation describes a node whose mode changes from ports to host.
+func newObservation(change func(old, next *cluster.Firewall, o *observation)) observation {
 	o := observation{
-		node: "n1", members: roster(), voters: someAddrs("10.0.0.2", "10.0.0.3"), sessions: someAddrs("10.9.0.7"), sshFound: true,
+		node: "n1", members: testMembers(), etcdPeers: parseAddrs("10.0.0.2", "10.0.0.3"), sshPeers: parseAddrs("10.9.0.7"), sshFound: true,
 		old: cluster.Firewall{Mode: config.FirewallPorts}, next: cluster.Firewall{Mode: config.FirewallHost},
 	}
 	if change != nil {
 		change(&o.old, &o.next, &o)
 	}
-	in := input{role: cluster.RoleData, address: o.members[0].Addr, ports: cluster.DefaultPorts(), world: node.World{Members: roster()}, ssh: []uint16{22}}
-	in.own = o.old
-	o.was, _ = policyOf(in)
-	in.own = o.next
-	o.will, o.badRules = policyOf(in)
+	in := policyInput{role: cluster.RoleData, address: o.members[0].Addr, ports: cluster.DefaultPorts(), world: node.World{Members: testMembers()}, sshPorts: []uint16{22}}
+	in.settings = o.old
+	o.oldPolicy, _ = buildPolicy(in)
+	in.settings = o.next
+	o.newPolicy, o.rulesErr = buildPolicy(in)
 	return o
 }
 
-func TestDecideFirewall(t *testing.T) {
+func TestDecideChange(t *testing.T) {
 	type fw = cluster.Firewall
 	session := func(from string) string { return from + " 50000 10.0.0.1 22" }
 	for _, c := range []struct {
 		name    string
 		change  func(old, next *fw, o *observation)
 		want    api.FirewallAction
-		note    string // that is among the notes
-		refused string
+		note    string // expected among the notes
+		wantErr string
 	}{
 		{"the host is shut: tried", nil, api.FirewallTry, "SSH stays open to everybody", ""},
 		{"nothing changes", func(_, next *fw, _ *observation) { next.Mode = config.FirewallPorts }, api.FirewallNone, "", ""},
@@ -53,43 +53,43 @@ func TestDecideFirewall(t *testing.T) {
 		}, api.FirewallApply, "", ""},
 		{"another change waits", func(_, _ *fw, o *observation) { o.trial = &trial{Actor: "root@n2"} }, "", "", "by root@n2 waits for its confirmation"},
 		{"a rule that nobody can read", func(_, next *fw, _ *observation) { next.Rules = []string{"permit tcp/1"} }, "", "", "permit"},
-		{"off in the file of the node that is named", func(_, _ *fw, o *observation) { o.file, o.named = config.FirewallOff, true }, "", "", "pgha.yml"},
-		{"off in the file of one of all", func(_, _ *fw, o *observation) { o.file = config.FirewallOff }, api.FirewallNone, "pgha.yml", ""},
+		{"off in the file of the node that is named", func(_, _ *fw, o *observation) { o.fileMode, o.targeted = config.FirewallOff, true }, "", "", "pgha.yml"},
+		{"off in the file of one of all", func(_, _ *fw, o *observation) { o.fileMode = config.FirewallOff }, api.FirewallNone, "pgha.yml", ""},
 		{"a deny that holds a member", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2380 from 10.0.0.0/24"} }, "", "", "holds the member"},
 		{"a deny of etcd's port", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/2000-3000"} }, "", "", "members, who have to reach it"},
-		{"an etcd member speaks from another address", func(_, _ *fw, o *observation) { o.voters = someAddrs("10.0.7.3") }, "", "", "connected from 10.0.7.3"},
+		{"an etcd member speaks from another address", func(_, _ *fw, o *observation) { o.etcdPeers = parseAddrs("10.0.7.3") }, "", "", "connected from 10.0.7.3"},
 		{"nobody would reach sshd", func(_, next *fw, _ *observation) { next.Rules = []string{"deny tcp/22"} }, "", "", "nobody in by SSH"},
 		{"the operator's own session, let in", func(_, next *fw, o *observation) {
-			next.Managers, o.session, o.sessions = someNets("10.9.0.0/16"), session("10.9.0.7"), nil
+			next.Managers, o.session, o.sshPeers = parsePrefixes("10.9.0.0/16"), session("10.9.0.7"), nil
 		}, api.FirewallTry, "", ""},
 		{"the operator's own session, shut out", func(_, next *fw, o *observation) {
-			next.Managers, o.session = someNets("10.8.0.0/16"), session("10.9.0.7")
+			next.Managers, o.session = parsePrefixes("10.8.0.0/16"), session("10.9.0.7")
 		}, "", "", "you are logged in from 10.9.0.7"},
 		{"and he has another way in", func(_, next *fw, o *observation) {
-			next.Managers, o.session, o.force = someNets("10.8.0.0/16"), session("10.9.0.7"), true
+			next.Managers, o.session, o.force = parsePrefixes("10.8.0.0/16"), session("10.9.0.7"), true
 		}, api.FirewallTry, "stays open to them for 15m", ""},
 		{"his session over IPv6, shut out", func(_, next *fw, o *observation) {
-			next.Managers, o.session = someNets("10.9.0.0/16"), "2001:db8::7 50000 2001:db8::1 22"
+			next.Managers, o.session = parsePrefixes("10.9.0.0/16"), "2001:db8::7 50000 2001:db8::1 22"
 		}, "", "", "2001:db8::7"},
 		{"his session, shut out by a rule in the mode ports", func(_, next *fw, o *observation) {
 			next.Mode, next.Rules, o.session = config.FirewallPorts, []string{"deny tcp/22 from 10.9.0.0/16"}, session("10.9.0.7")
 		}, "", "", "your rule"},
 		{"his session came in through a rule", func(_, next *fw, o *observation) {
-			next.Managers, next.Rules, o.session = someNets("10.8.0.0/16"), []string{"allow tcp/22 from 10.9.0.7"}, session("10.9.0.7")
+			next.Managers, next.Rules, o.session = parsePrefixes("10.8.0.0/16"), []string{"allow tcp/22 from 10.9.0.7"}, session("10.9.0.7")
 		}, api.FirewallTry, "", ""},
 		{"his session on a port where no sshd is known", func(_, _ *fw, o *observation) { o.session = "10.9.0.7 50000 10.0.0.1 2222" }, "", "", "--allow 'tcp/2222'"},
-		{"somebody else's session", func(_, next *fw, _ *observation) { next.Managers = someNets("10.8.0.0/16") }, api.FirewallTry, "logged in from 10.9.0.7", ""},
+		{"somebody else's session", func(_, next *fw, _ *observation) { next.Managers = parsePrefixes("10.8.0.0/16") }, api.FirewallTry, "logged in from 10.9.0.7", ""},
 		{"no sshd", func(_, _ *fw, o *observation) { o.sshFound = false }, api.FirewallTry, "no sshd was found: port 22 is left open", ""},
 		{"a VPN that ends here", func(_, next *fw, o *observation) {
-			o.served = []served{{"udp", 51820}, {"udp", 8432}, {"udp", 68}, {"tcp", 22}, {"tcp", 5432}, {"tcp", 9100}}
+			o.listening = []listeningPort{{"udp", 51820}, {"udp", 8432}, {"udp", 68}, {"tcp", 22}, {"tcp", 5432}, {"tcp", 9100}}
 			next.Rules = []string{"allow tcp/9100 from 10.3.0.0/16"}
 		}, api.FirewallTry, "somebody listens on udp/51820, which will be shut: let in what others need, such as a VPN, with --allow 'udp/51820'", ""},
 		{"much that is served, over both families", func(_, _ *fw, o *observation) {
-			o.served = []served{{"udp", 500}, {"udp", 500}, {"udp", 4500}, {"tcp", 80}, {"tcp", 443}, {"tcp", 8080}, {"tcp", 9100}, {"tcp", 9187}}
+			o.listening = []listeningPort{{"udp", 500}, {"udp", 500}, {"udp", 4500}, {"tcp", 80}, {"tcp", 443}, {"tcp", 8080}, {"tcp", 9100}, {"tcp", 9187}}
 		}, api.FirewallTry, "on udp/500, udp/4500, tcp/80, tcp/443, tcp/8080 and 2 more, which", ""},
 		{"a rule is taken away from what is served", func(old, next *fw, o *observation) {
 			old.Mode, old.Rules, next.Rules = config.FirewallHost, []string{"allow udp/51820", "allow udp/500"}, []string{"allow udp/500"}
-			o.served = []served{{"udp", 500}, {"udp", 4500}, {"udp", 51820}}
+			o.listening = []listeningPort{{"udp", 500}, {"udp", 4500}, {"udp", 51820}}
 		}, api.FirewallTry, "on udp/51820, which", ""},
 		{"an allow opens", func(old, next *fw, _ *observation) {
 			old.Mode, next.Rules = config.FirewallHost, []string{"allow tcp/9100"}
@@ -102,8 +102,8 @@ func TestDecideFirewall(t *testing.T) {
 		}, api.FirewallTry, "", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, notes, err := decide(fwObservation(c.change))
-			refusedWith(t, err, c.refused)
+			got, notes, err := decideChange(newObservation(c.change))
+			checkRefusal(t, err, c.wantErr)
 			if got != c.want {
 				t.Errorf("action %q, want %q", got, c.want)
 			}
@@ -115,50 +115,50 @@ func TestDecideFirewall(t *testing.T) {
 }
 
 func TestDecideConfirm(t *testing.T) {
-	at := bootMoment{"a", time.Hour}
+	at := bootTime{"a", time.Hour}
 	trial := func() *trial {
 		return &trial{ID: "1", Actor: "root@n1", By: "n1", SSH: "10.9.0.7 50000 10.0.0.1 22", Nodes: []string{"n1", "n2"}}
 	}
 	for _, c := range []struct {
 		name    string
 		change  func(o *confirmObservation)
-		refused string
+		wantErr string
 	}{
 		{"from a new session", nil, ""},
 		{"from the console", func(o *confirmObservation) { o.session = "" }, ""},
 		{"nothing waits", func(o *confirmObservation) { o.trial = nil }, "nothing waits for a confirmation"},
-		{"it has returned", func(o *confirmObservation) { o.trial, o.returned = nil, "the change was taken back" }, "taken back; apply it again"},
+		{"it has returned", func(o *confirmObservation) { o.trial, o.lastRollback = nil, "the change was taken back" }, "taken back; apply it again"},
 		{"from the session that applied it", func(o *confirmObservation) { o.session = o.trial.SSH }, "log in again"},
 		{"from another one that was open before", func(o *confirmObservation) { o.trial.Logins = []string{o.session} }, "log in again"},
 		{"that again, on purpose", func(o *confirmObservation) { o.session, o.force = o.trial.SSH, true }, ""},
 		{"the same ports to another node are another session", func(o *confirmObservation) { o.session, o.node = o.trial.SSH, "n2" }, ""},
-		{"the settings have changed", func(o *confirmObservation) { o.same = false }, "changed meanwhile"},
-		{"a node does not answer", func(o *confirmObservation) { delete(o.left, "n2") }, "n2 has not answered"},
-		{"and is to follow later", func(o *confirmObservation) { delete(o.left, "n2"); o.force = true }, ""},
-		{"a node is back", func(o *confirmObservation) { o.left["n2"] = 0 }, "n2 is already back"},
-		{"a node is nearly back", func(o *confirmObservation) { o.left["n1"] = time.Second }, "about to be"},
-		{"force helps a node back to nothing", func(o *confirmObservation) { o.left["n1"] = 0; o.force = true }, "n1 is already back"},
+		{"the settings have changed", func(o *confirmObservation) { o.settingsUnchanged = false }, "changed meanwhile"},
+		{"a node does not answer", func(o *confirmObservation) { delete(o.remaining, "n2") }, "n2 has not answered"},
+		{"and is to follow later", func(o *confirmObservation) { delete(o.remaining, "n2"); o.force = true }, ""},
+		{"a node is back", func(o *confirmObservation) { o.remaining["n2"] = 0 }, "n2 is already back"},
+		{"a node is nearly back", func(o *confirmObservation) { o.remaining["n1"] = time.Second }, "about to be"},
+		{"force helps a node back to nothing", func(o *confirmObservation) { o.remaining["n1"] = 0; o.force = true }, "n1 is already back"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := confirmObservation{trial: trial(), at: at, session: "10.9.0.7 50001 10.0.0.1 22", node: "n1", same: true,
-				left: map[string]time.Duration{"n1": time.Minute, "n2": time.Minute}}
+			o := confirmObservation{trial: trial(), at: at, session: "10.9.0.7 50001 10.0.0.1 22", node: "n1", settingsUnchanged: true,
+				remaining: map[string]time.Duration{"n1": time.Minute, "n2": time.Minute}}
 			if c.change != nil {
 				c.change(&o)
 			}
-			refusedWith(t, decideConfirm(o), c.refused)
+			checkRefusal(t, decideConfirm(o), c.wantErr)
 		})
 	}
 }
 
-// TestUntried: whoever has logged in to one host has shown nothing of the others.
-func TestUntried(t *testing.T) {
+// A login to one host proves nothing about the others.
+func TestUnverifiedSSHNodes(t *testing.T) {
 	type fw = cluster.Firewall
-	in := func(yes bool) api.FirewallState {
-		return api.FirewallState{SSH: []uint16{22, 2222}, Trial: &api.FirewallTrialState{LoggedIn: yes}}
+	state := func(loggedIn bool) api.FirewallState {
+		return api.FirewallState{SSH: []uint16{22, 2222}, Trial: &api.FirewallTrialState{LoggedIn: loggedIn}}
 	}
-	states := map[string]api.FirewallState{"n1": in(true), "n2": in(false)} // the witness does not answer
+	states := map[string]api.FirewallState{"n1": state(true), "n2": state(false)} // the witness does not answer
 	all := []string{"n2", "witness"}
-	host := fw{Mode: config.FirewallHost, Managers: someNets("10.9.0.0/16")}
+	host := fw{Mode: config.FirewallHost, Managers: parsePrefixes("10.9.0.0/16")}
 	for _, c := range []struct {
 		name      string
 		old, next config.Firewalls
@@ -166,14 +166,14 @@ func TestUntried(t *testing.T) {
 	}{
 		{"the hosts are shut but to managers", config.Firewalls{}, config.Firewalls{All: host}, all},
 		{"SSH stays open to everybody", config.Firewalls{}, config.Firewalls{All: fw{Mode: config.FirewallHost}}, nil},
-		{"fewer managers", config.Firewalls{All: host}, config.Firewalls{All: fw{Mode: config.FirewallHost, Managers: someNets("10.9.1.0/24")}}, all},
+		{"fewer managers", config.Firewalls{All: host}, config.Firewalls{All: fw{Mode: config.FirewallHost, Managers: parsePrefixes("10.9.1.0/24")}}, all},
 		{"managers where there were none", config.Firewalls{All: fw{Mode: config.FirewallHost}}, config.Firewalls{All: host}, all},
 		{"on one node", config.Firewalls{}, config.Firewalls{Nodes: map[string]fw{"n2": host}}, []string{"n2"}},
 		{"SSH is denied to some", config.Firewalls{}, config.Firewalls{All: fw{Rules: []string{"deny tcp/2000-3000 from 10.7.0.0/16"}}}, []string{"n2"}},
 		{"another port is denied", config.Firewalls{All: host}, config.Firewalls{All: fw{Mode: host.Mode, Managers: host.Managers, Rules: []string{"deny tcp/9100", "deny udp/22"}}}, nil},
 	} {
 		var got []string
-		for _, v := range untried(&trial{Nodes: []string{"n1", "n2", "witness"}, Before: c.old, Next: c.next}, states) {
+		for _, v := range unverifiedSSHNodes(&trial{Nodes: []string{"n1", "n2", "witness"}, Before: c.old, Next: c.next}, states) {
 			if got = append(got, v.Node); !strings.Contains(strings.Join(v.Notes, ""), "pgha firewall apply --managers any") {
 				t.Errorf("%s: %s is told %q", c.name, v.Node, v.Notes)
 			}
@@ -184,7 +184,7 @@ func TestUntried(t *testing.T) {
 	}
 }
 
-func TestAdmits(t *testing.T) {
+func TestAllowsTCP(t *testing.T) {
 	rule := func(s string) firewall.Extra {
 		e, err := firewall.ParseExtra(s)
 		if err != nil {
@@ -193,8 +193,8 @@ func TestAdmits(t *testing.T) {
 		return e
 	}
 	p := firewall.Policy{
-		Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.2", "fd00::2"),
-		SSH: []uint16{22}, Managers: someNets("10.1.0.0/16"), Live: someAddrs("10.2.0.2"),
+		Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.2", "fd00::2"),
+		SSH: []uint16{22}, Managers: parsePrefixes("10.1.0.0/16"), Live: parseAddrs("10.2.0.2"),
 		Extra: []firewall.Extra{rule("deny tcp/22 from 10.1.1.0/24"), rule("allow tcp/9000-9100 from 10.3.0.0/16"), rule("allow udp/53"), rule("allow tcp/22 from fd01::/64")},
 	}
 	ports := p
@@ -225,19 +225,19 @@ func TestAdmits(t *testing.T) {
 		{"in the mode ports pgha's own", ports, "10.9.0.9", 2380, false},
 		{"without a firewall", firewall.Policy{Mode: config.FirewallOff}, "10.9.0.9", 2380, true},
 	} {
-		if got, why := admits(c.p, netip.MustParseAddr(c.from), c.port); got != c.want {
-			t.Errorf("%s: let in %v (%s), want %v", c.name, got, why, c.want)
+		if got, reason := allowsTCP(c.p, netip.MustParseAddr(c.from), c.port); got != c.want {
+			t.Errorf("%s: let in %v (%s), want %v", c.name, got, reason, c.want)
 		}
 	}
 }
 
-func TestFirewallRequest(t *testing.T) {
-	own := cluster.Firewall{Rules: []string{"allow tcp/1 # one", "allow tcp/2 from 10.0.0.0/8"}}
+func TestSettingsChanges(t *testing.T) {
+	current := cluster.Firewall{Rules: []string{"allow tcp/1 # one", "allow tcp/2 from 10.0.0.0/8"}}
 	for _, c := range []struct {
 		name    string
 		req     api.FirewallRequest
 		want    []config.Change
-		refused string
+		wantErr string
 	}{
 		{"a mode", api.FirewallRequest{Mode: "host"}, []config.Change{{Key: config.KeyFirewallMode, Value: "host"}}, ""},
 		{"managers", api.FirewallRequest{Managers: []string{"10.0.0.0/8", "fd00::/8"}}, []config.Change{{Key: config.KeyFirewallManagers, Value: "10.0.0.0/8,fd00::/8"}}, ""},
@@ -254,10 +254,10 @@ func TestFirewallRequest(t *testing.T) {
 		{"nothing", api.FirewallRequest{}, nil, "nothing is asked for"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			got, err := changesOf(c.req, own)
-			if c.refused != "" {
-				if err == nil || !strings.Contains(err.Error(), c.refused) {
-					t.Fatalf("%v, want %q", err, c.refused)
+			got, err := settingsChanges(c.req, current)
+			if c.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
+					t.Fatalf("%v, want %q", err, c.wantErr)
 				}
 				return
 			}

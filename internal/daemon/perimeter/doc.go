@@ -1,13 +1,11 @@
-// Package perimeter is the firewall of a node's host: it has the kernel let in whom the
-// roster and the settings name, puts that right when somebody else changes it, and changes
-// the settings of all nodes' firewalls.
+// Package perimeter manages a node's host firewall. It allows the sources that the member list and the settings name, restores
+// the rules after outside changes, and changes the firewall settings of all nodes.
 //
 // Invariants:
 //
-//   - A change that could shut an operator out is tried by each node until a deadline on
-//     its own disk. To confirm it is to write the settings, and a node whose trial ends
-//     unconfirmed is back at them, by a process of its own should no daemon be there.
-//   - Between the boot and the daemon's start the host is as shut as it was before.
-//   - A rule of the operator that no longer fits is left out alone, and told of.
-//   - What a node does with a change is a pure function of an observation (decide).
+//   - A change that could lock an operator out runs as a trial, with a deadline stored on each node's disk. Confirming it writes
+//     the settings. An unconfirmed trial is rolled back, by a separate guard process if no daemon is running.
+//   - From boot until the daemon starts, the host has the same rules as before.
+//   - An operator's rule that has become invalid is skipped and reported; the other rules stay.
+//   - A node's response to a change is a pure function of an observation (decideChange).
 package perimeter

@@ -10,65 +10,64 @@ import (
 	"pgha/internal/ops"
 )
 
-// What nodes ask of each other's firewalls, of a witness too.
+// Firewall tasks between nodes, witnesses included.
 var (
-	stateTask  = node.Task[node.None, api.FirewallState]{Name: "firewall", Method: http.MethodGet, Path: api.PathFirewall, Timeout: askTimeout, RunsOnWitness: true}
-	checkTask  = node.Task[check, api.FirewallVerdict]{Name: "check-firewall", Path: "/v1/firewall/check", Timeout: askTimeout, RunsOnWitness: true}
-	tryTask    = node.Task[trial, node.None]{Name: "try-firewall", Path: "/v1/firewall/try", Timeout: askTimeout, RunsOnWitness: true}
-	returnTask = node.Task[trialEnd, node.None]{Name: "return-firewall", Path: "/v1/firewall/return", Timeout: askTimeout, RunsOnWitness: true}
+	stateTask    = node.Task[node.None, api.FirewallState]{Name: "firewall", Method: http.MethodGet, Path: api.PathFirewall, Timeout: requestTimeout, RunsOnWitness: true}
+	checkTask    = node.Task[checkRequest, api.FirewallVerdict]{Name: "check-firewall", Path: "/v1/firewall/check", Timeout: requestTimeout, RunsOnWitness: true}
+	trialTask    = node.Task[trial, node.None]{Name: "try-firewall", Path: "/v1/firewall/try", Timeout: requestTimeout, RunsOnWitness: true}
+	rollbackTask = node.Task[rollbackRequest, node.None]{Name: "return-firewall", Path: "/v1/firewall/return", Timeout: requestTimeout, RunsOnWitness: true}
 )
 
-// Serve has this node do them.
-func (f *Firewall) Serve() {
+// RegisterTasks registers the handlers of the firewall tasks.
+func (f *Firewall) RegisterTasks() {
 	stateTask.Register(f.n, func(ctx context.Context, _ node.None) (api.FirewallState, error) { return f.State(ctx), nil })
-	checkTask.Register(f.n, f.verdict)
-	tryTask.Register(f.n, func(ctx context.Context, t trial) (none node.None, err error) { return none, f.tryHere(ctx, t) })
-	returnTask.Register(f.n, func(ctx context.Context, e trialEnd) (none node.None, err error) {
-		return none, f.drop(ctx, e.ID, e.Why)
+	checkTask.Register(f.n, f.evaluateChange)
+	trialTask.Register(f.n, func(ctx context.Context, t trial) (none node.None, err error) { return none, f.startLocalTrial(ctx, t) })
+	rollbackTask.Register(f.n, func(ctx context.Context, e rollbackRequest) (none node.None, err error) {
+		return none, f.abortLocalTrial(ctx, e.ID, e.Why)
 	})
 }
 
-// Operations are what can be asked for that changes the firewalls of all nodes.
+// Operations returns the operations that change the firewalls of all nodes.
 func (f *Firewall) Operations() []ops.Spec {
 	const needs = ops.Lock | ops.DataNode
 	return []ops.Spec{
-		ops.Implement(api.OpFirewall, needs, f.foretell, f.change),
-		ops.Implement(api.OpFirewallConfirm, needs, f.foretellConfirm, f.confirm),
-		ops.Implement(api.OpFirewallCancel, needs, f.foretellCancel, f.cancel),
+		ops.Implement(api.OpFirewall, needs, f.planChange, f.runChange),
+		ops.Implement(api.OpFirewallConfirm, needs, f.planConfirm, f.runConfirm),
+		ops.Implement(api.OpFirewallCancel, needs, f.planCancel, f.runCancel),
 	}
 }
 
-// Endpoints are where they ask, and what the command line asks of all.
+// Endpoints returns the firewall endpoints for peers and the CLI.
 func (f *Firewall) Endpoints(n *node.Node) []node.Endpoint {
 	return []node.Endpoint{
 		stateTask.Endpoint(n, node.Members),
 		checkTask.Endpoint(n, node.DataMembers),
-		tryTask.Endpoint(n, node.DataMembers),
-		returnTask.Endpoint(n, node.DataMembers),
-		node.Operator.Allow("GET "+api.PathFirewall, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.view(r.Context()), nil) }),
-		node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.planHere)),
+		trialTask.Endpoint(n, node.DataMembers),
+		rollbackTask.Endpoint(n, node.DataMembers),
+		node.Operator.Allow("GET "+api.PathFirewall, func(w http.ResponseWriter, r *http.Request) { api.Reply(w, f.clusterView(r.Context()), nil) }),
+		node.Operator.Allow("POST "+api.PathFirewall+"/plan", api.Answers(f.servePlan)),
 	}
 }
 
-// planHere tells what a change would do, for root on a data node.
-func (f *Firewall) planHere(ctx context.Context, req api.FirewallRequest) (*plan, error) {
+// servePlan returns the plan of a change to root on a data node.
+func (f *Firewall) servePlan(ctx context.Context, req api.FirewallRequest) (*changePlan, error) {
 	if err := f.n.RequireDataNode("cannot change settings"); err != nil {
 		return nil, err
 	}
-	return f.plan(ctx, req)
+	return f.buildPlan(ctx, req)
 }
 
-// foretell says what a change would come to.
-func (f *Firewall) foretell(ctx context.Context, _ *node.Node, req api.FirewallRequest) (api.Plan, error) {
-	p, err := f.plan(ctx, req)
+func (f *Firewall) planChange(ctx context.Context, _ *node.Node, req api.FirewallRequest) (api.Plan, error) {
+	p, err := f.buildPlan(ctx, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	return p.FirewallPlan.Plan(), nil
 }
 
-func (f *Firewall) foretellConfirm(ctx context.Context, _ *node.Node, req api.FirewallEnd) (api.Plan, error) {
-	c, err := f.toConfirm(ctx, req)
+func (f *Firewall) planConfirm(ctx context.Context, _ *node.Node, req api.FirewallEnd) (api.Plan, error) {
+	c, err := f.prepareConfirm(ctx, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -77,16 +76,16 @@ func (f *Firewall) foretellConfirm(ctx context.Context, _ *node.Node, req api.Fi
 	return p, nil
 }
 
-func (f *Firewall) foretellCancel(context.Context, *node.Node, api.FirewallEnd) (api.Plan, error) {
+func (f *Firewall) planCancel(context.Context, *node.Node, api.FirewallEnd) (api.Plan, error) {
 	f.mu.Lock()
 	t := f.trial
 	f.mu.Unlock()
 	if t == nil {
-		return api.Plan{}, nothingOnTrial()
+		return api.Plan{}, noTrialError()
 	}
 	return api.Plan{Title: "Take back the change of the firewall", Steps: t.What}, nil
 }
 
-func nothingOnTrial() error {
+func noTrialError() error {
 	return cluster.Refusal(cluster.CodeConflict, "nothing waits for a confirmation")
 }

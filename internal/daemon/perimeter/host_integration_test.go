@@ -13,8 +13,8 @@ import (
 	"pgha/internal/base/host"
 )
 
-// TestOwnSockets has the real kernel show a connection of this process.
-func TestOwnSockets(t *testing.T) {
+// TestFindsOwnSockets reads this process's sockets from the real kernel.
+func TestFindsOwnSockets(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -24,10 +24,10 @@ func TestOwnSockets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	at := netip.MustParseAddrPort(l.Addr().String())
-	i := slices.IndexFunc(sockets, func(s host.Socket) bool { return s.Local == at && s.State == host.SocketListening })
+	addr := netip.MustParseAddrPort(l.Addr().String())
+	i := slices.IndexFunc(sockets, func(s host.Socket) bool { return s.Local == addr && s.State == host.SocketListening })
 	if i < 0 {
-		t.Fatalf("%s is not among %d sockets", at, len(sockets))
+		t.Fatalf("%s is not among %d sockets", addr, len(sockets))
 	}
 	u, err := net.ListenPacket("udp", "127.0.0.1:0")
 	if err != nil {
@@ -47,13 +47,13 @@ func TestOwnSockets(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if !socketsOf(name, []string{self})[sockets[i].Inode] {
+	if !socketInodes(name, []string{self})[sockets[i].Inode] {
 		t.Errorf("the socket is not found among those of %q", name)
 	}
-	if socketsOf("no such program", []string{self})[sockets[i].Inode] {
+	if socketInodes("no such program", []string{self})[sockets[i].Inode] {
 		t.Error("the socket is found among those of another program")
 	}
-	if socketsOf(name, sshdPaths)[sockets[i].Inode] {
+	if socketInodes(name, sshdPaths)[sockets[i].Inode] {
 		t.Error("the socket of a program that has sshd's name alone is taken for sshd's")
 	}
 }

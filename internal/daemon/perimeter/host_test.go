@@ -34,9 +34,9 @@ const procUDP = `   sl  local_address rem_address   st tx_queue rx_queue tr tm->
   3: 0100000A:9C40 0800080A:0035 01 00000000:00000000 00:00000000 00000000   101        0 24572 2 0000000000000000 0
 `
 
-func TestServedBy(t *testing.T) {
-	got := append(servedBy("udp", host.ParseSockets([]byte(procUDP))), servedBy("tcp", host.ParseSockets([]byte(procTCP)))...)
-	if want := []served{{"udp", 51820}, {"tcp", 22}}; !slices.Equal(got, want) {
+func TestListeningPorts(t *testing.T) {
+	got := append(listeningPorts("udp", host.ParseSockets([]byte(procUDP))), listeningPorts("tcp", host.ParseSockets([]byte(procTCP)))...)
+	if want := []listeningPort{{"udp", 51820}, {"tcp", 22}}; !slices.Equal(got, want) {
 		t.Errorf("%v, want %v", got, want)
 	}
 }
@@ -49,51 +49,51 @@ func TestParseSockets(t *testing.T) {
 	if s := sockets[0]; s.State != host.SocketListening || s.Local != netip.MustParseAddrPort("0.0.0.0:22") || s.Inode != 24561 {
 		t.Errorf("the listening socket is %+v", s)
 	}
-	// Only who is connected, from elsewhere, whichever family the socket has.
+	// Only established connections from other hosts count, in either address family.
 	for port, want := range map[uint16][]string{22: {"10.9.0.7", "10.9.0.9", "2001:db8::7"}, 2380: {"10.0.0.2"}, 80: nil} {
-		got := config.Texts(peersOf(sockets, []uint16{port}))
+		got := config.Texts(remoteAddrs(sockets, []uint16{port}))
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("peers on port %d: %s", port, diff)
 		}
 	}
 }
 
-func TestSSHPortsNow(t *testing.T) {
-	sockets := host.ParseSockets([]byte(procTCP)) // somebody listens on 22
+func TestDecideSSHPorts(t *testing.T) {
+	sockets := host.ParseSockets([]byte(procTCP)) // has a listener on port 22
 	failed := errors.New("bad configuration option")
 	for _, c := range []struct {
 		name        string
-		seen        sshSeen
+		detected    sshDetection
 		known, want []uint16
-		told        string
+		wantErr     string
 	}{
-		{"between a change of its configuration and its reload", sshSeen{ports: []uint16{2222}}, []uint16{22}, []uint16{22, 2222}, ""},
-		{"it has moved", sshSeen{ports: []uint16{2222}}, []uint16{2022}, []uint16{2222}, ""},
-		{"the first look", sshSeen{ports: []uint16{2222}}, nil, []uint16{2222}, ""},
-		{"twice", sshSeen{ports: []uint16{22, 22}}, []uint16{22}, []uint16{22}, ""},
-		{"no sshd", sshSeen{}, nil, []uint16{22}, ""},
-		{"no sshd any more", sshSeen{}, []uint16{2222}, []uint16{2222}, ""},
-		{"sshd -T fails", sshSeen{err: failed}, []uint16{2222}, []uint16{2222}, "cannot read sshd's ports: bad configuration option; keeping 2222"},
-		{"sshd -T fails at the first look", sshSeen{err: failed}, nil, []uint16{22}, "keeping 22"},
-		{"sshd -T fails, and a socket is found", sshSeen{ports: []uint16{2200}, err: failed}, []uint16{2222}, []uint16{2200, 2222}, "keeping 2200, 2222"},
-		{"a port of pgha's", sshSeen{ports: []uint16{2222, 8432}}, []uint16{8432}, []uint16{2222}, ""},
-		{"a port of pgha's alone", sshSeen{ports: []uint16{8432}}, []uint16{2222}, []uint16{2222}, ""},
+		{"between a change of its configuration and its reload", sshDetection{ports: []uint16{2222}}, []uint16{22}, []uint16{22, 2222}, ""},
+		{"it has moved", sshDetection{ports: []uint16{2222}}, []uint16{2022}, []uint16{2222}, ""},
+		{"the first look", sshDetection{ports: []uint16{2222}}, nil, []uint16{2222}, ""},
+		{"twice", sshDetection{ports: []uint16{22, 22}}, []uint16{22}, []uint16{22}, ""},
+		{"no sshd", sshDetection{}, nil, []uint16{22}, ""},
+		{"no sshd any more", sshDetection{}, []uint16{2222}, []uint16{2222}, ""},
+		{"sshd -T fails", sshDetection{err: failed}, []uint16{2222}, []uint16{2222}, "cannot read sshd's ports: bad configuration option; keeping 2222"},
+		{"sshd -T fails at the first look", sshDetection{err: failed}, nil, []uint16{22}, "keeping 22"},
+		{"sshd -T fails, and a socket is found", sshDetection{ports: []uint16{2200}, err: failed}, []uint16{2222}, []uint16{2200, 2222}, "keeping 2200, 2222"},
+		{"a port of pgha's", sshDetection{ports: []uint16{2222, 8432}}, []uint16{8432}, []uint16{2222}, ""},
+		{"a port of pgha's alone", sshDetection{ports: []uint16{8432}}, []uint16{2222}, []uint16{2222}, ""},
 	} {
-		got, err := sshPortsNow(c.seen, c.known, []uint16{5432, 8432}, sockets)
+		got, err := decideSSHPorts(c.detected, c.known, []uint16{5432, 8432}, sockets)
 		if !slices.Equal(got, c.want) {
 			t.Errorf("%s: %v, want %v", c.name, got, c.want)
 		}
-		if (err == nil) != (c.told == "") || err != nil && !strings.Contains(err.Error(), c.told) {
-			t.Errorf("%s: told %v, want %q", c.name, err, c.told)
+		if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: told %v, want %q", c.name, err, c.wantErr)
 		}
 	}
 }
 
-func TestAnyAnew(t *testing.T) {
+func TestHasNewLogin(t *testing.T) {
 	sockets, ssh := host.ParseSockets([]byte(procTCP)), []uint16{22}
-	p := firewall.Policy{Mode: config.FirewallHost, SSH: ssh, Managers: someNets("10.9.0.0/16")}
-	others := p
-	others.Managers, others.Live = someNets("10.8.0.0/16"), someAddrs("10.9.0.7")
+	p := firewall.Policy{Mode: config.FirewallHost, SSH: ssh, Managers: parsePrefixes("10.9.0.0/16")}
+	graceOnly := p
+	graceOnly.Managers, graceOnly.Live = parsePrefixes("10.8.0.0/16"), parseAddrs("10.9.0.7")
 	for _, c := range []struct {
 		name   string
 		before []string
@@ -101,10 +101,10 @@ func TestAnyAnew(t *testing.T) {
 		want   bool
 	}{
 		{"a new session", nil, p, true},
-		{"one of before", loginsOf(sockets, ssh), p, false},
-		{"one that is let in for a while", nil, others, false},
+		{"one of before", sshSessions(sockets, ssh), p, false},
+		{"one that is let in for a while", nil, graceOnly, false},
 	} {
-		if got := anyAnew(sockets, ssh, c.before, c.p); got != c.want {
+		if got := hasNewLogin(sockets, ssh, c.before, c.p); got != c.want {
 			t.Errorf("%s: %v", c.name, got)
 		}
 	}
@@ -119,12 +119,12 @@ func TestParseSSHDPorts(t *testing.T) {
 
 func TestSSHConnection(t *testing.T) {
 	t.Setenv("SSH_CONNECTION", "fe80::7%eth0 50000 fe80::1%eth0 2222")
-	a, port, ok := sshClient(host.SSHConnection())
+	a, port, ok := parseSSHConnection(host.SSHConnection())
 	if !ok || port != 2222 || a != netip.MustParseAddr("fe80::7") {
 		t.Errorf("%v %d %v", a, port, ok)
 	}
 	for _, s := range []string{"", "10.0.0.1 1 10.0.0.2", "somebody 1 10.0.0.2 22", "10.0.0.1 1 10.0.0.2 many"} {
-		if _, _, ok := sshClient(s); ok {
+		if _, _, ok := parseSSHConnection(s); ok {
 			t.Errorf("%q is taken for a session", s)
 		}
 	}

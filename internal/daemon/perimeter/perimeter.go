@@ -21,71 +21,69 @@ import (
 )
 
 const (
-	// liveFor is how long SSH stays open to whom a change would shut out while he is
-	// logged in. The kernel ends it, whatever becomes of the daemon.
-	liveFor = 15 * time.Minute
-	// compareEvery is how often the table is read back when nobody has told of a
-	// change to it.
-	compareEvery = 10 * time.Second
+	// sshGracePeriod is how long SSH stays open to logged-in clients that a change would block. The kernel expires it, even
+	// without the daemon.
+	sshGracePeriod = 15 * time.Minute
+	// driftCheckInterval is how often the table is read back without a change notification.
+	driftCheckInterval = 10 * time.Second
 )
 
-// Why the table was written.
+// Reasons for writing the table.
 const (
-	wroteAtStart = "start"
-	wrotePolicy  = "policy" // the roster, the settings or the host have changed
-	wroteDrift   = "drift"  // somebody else had changed it
+	reasonStart  = "start"
+	reasonPolicy = "policy" // the member list, the settings or the host changed
+	reasonDrift  = "drift"  // another program changed the table
 )
 
-// Firewall lets into this host whom the roster and the settings name.
+// Firewall restricts access to this host according to the member list and the settings.
 type Firewall struct {
 	n      *node.Node
 	log    *slog.Logger
 	former func() []netip.Addr
-	table  *firewall.Firewall // nil: it is off
+	table  *firewall.Firewall // nil if the firewall is off
 
-	beginning sync.Mutex // one trial begins at a time
+	trialStartMu sync.Mutex
 
-	mu        sync.Mutex // also held over every write of the table
-	applied   *firewall.Policy
-	compared  time.Time    // when it was last seen to be in the kernel; zero: look
-	trial     *trial       // nil: none
-	live      []netip.Addr // peers of SSH sessions when the last trial began
-	liveUntil time.Time
-	cameAnew  bool     // somebody has, by SSH, since the last trial began
-	ssh       []uint16 // sshd's ports
-	sshFound  bool     // there is an sshd
-	sshErr    error    // why there may be more of its ports
-	others    []firewall.Other
-	written   map[string]uint64 // by why
-	healed    []time.Time       // lately
-	returned  string            // how the last trial ended, unless it was confirmed
+	mu             sync.Mutex // also held over every write of the table
+	applied        *firewall.Policy
+	verifiedAt     time.Time    // when applied last matched the kernel; zero forces a check
+	trial          *trial       // nil if none
+	graceAddrs     []netip.Addr // SSH clients at the start of the last trial
+	graceUntil     time.Time
+	sawNewLogin    bool // by SSH, since the last trial started
+	sshPorts       []uint16
+	sshFound       bool  // there is an sshd
+	sshErr         error // why sshPorts may be incomplete
+	otherFirewalls []firewall.Other
+	writeCounts    map[string]uint64 // by reason
+	driftRepairs   []time.Time       // within driftWindow
+	lastRollback   string            // how the last trial ended, unless it was confirmed
 }
 
-// New makes the firewall of a node. former are the addresses of members of past
-// generations, who may ask what became of them; log is for those who name themselves.
+// New returns the firewall of a node. former returns the addresses of members of past generations, which may query their status.
+// log must have no "component" attribute.
 func New(n *node.Node, log *slog.Logger, former func() []netip.Addr) *Firewall {
 	return &Firewall{n: n, log: log, former: former}
 }
 
-// Open prepares the firewall, or takes it away where it is off, and goes on with a trial
-// that an earlier daemon has begun.
+// Open prepares the firewall, or removes its table if it is off, and resumes a trial that an earlier daemon started.
 func (f *Firewall) Open(ctx context.Context) error {
-	err := f.open(ctx)
+	err := f.openTable(ctx)
 	if err == nil {
-		f.loadTrial() // who was logged in when it began counts, not who is now
+		f.loadTrial() // the sessions at the trial's start override the current ones
 	}
 	return err
 }
 
-func (f *Firewall) open(ctx context.Context) error {
+func (f *Firewall) openTable(ctx context.Context) error {
 	table, err := firewall.New(f.log)
 	if f.n.Config.Firewall.Mode != config.FirewallOff {
 		if err != nil {
 			return fmt.Errorf("open nftables: %w", err)
 		}
 		f.table = table
-		f.surveySSH(ctx)
-		f.spareSessions()
+		f.refreshSSHPorts(ctx)
+		f.grantSSHGrace()
 		return nil
 	}
 	if err == nil {
@@ -94,12 +92,11 @@ func (f *Firewall) open(ctx context.Context) error {
 	if err != nil { // it may be off because this host has no nftables
 		f.n.Log.Warn("cannot make sure that the firewall's table is gone", "err", err)
 	}
-	return f.keepForBoot(firewall.Policy{Mode: config.FirewallOff})
+	return f.saveBootPolicy(firewall.Policy{Mode: config.FirewallOff})
 }
 
-// spareSessions lets whoever is logged in while this host is shut for the first
-// time, as when it joins a cluster that shuts its hosts, come again for a while.
-func (f *Firewall) spareSessions() {
+// grantSSHGrace lets current SSH clients reconnect for a while when host mode first applies, such as on joining a cluster that uses it.
+func (f *Firewall) grantSSHGrace() {
 	var before firewall.Policy
 	if err := fsx.ReadJSON(f.n.Paths.FirewallBoot(), &before); err == nil && before.Mode == config.FirewallHost {
 		return
@@ -111,11 +108,11 @@ func (f *Firewall) spareSessions() {
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.live, f.liveUntil = peersOf(sockets, f.ssh), time.Now().Add(liveFor)
+	f.graceAddrs, f.graceUntil = remoteAddrs(sockets, f.sshPorts), time.Now().Add(sshGracePeriod)
 }
 
-// Follow has the kernel let in whom the roster and the settings name.
-func (f *Firewall) Follow(ctx context.Context) {
+// Reconcile applies the rules that follow from the member list and the settings.
+func (f *Firewall) Reconcile(ctx context.Context) {
 	f.n.ProblemContext(ctx, api.CodeFirewall, f.Enforce(ctx))
 }
 
@@ -123,78 +120,78 @@ func (f *Firewall) Follow(ctx context.Context) {
 func (f *Firewall) Enforce(ctx context.Context) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	w := f.n.World() // under the lock, so that no older one comes last
-	over, ended := f.trial.ended(w.Settings, sinceBoot())
+	w := f.n.World() // under the lock, so that an older World is never applied last
+	over, ended := f.trial.outcome(w.Settings, bootTimeNow())
 	if ended {
 		f.trial = nil
 	}
-	if f.table == nil { // it may keep another node's trial
+	if f.table == nil { // it may still store another node's trial
 		if ended {
-			f.end(over)
+			f.finishTrial(over)
 		}
 		return nil
 	}
-	p, badRules := policyOf(f.input(w))
-	p, unfit := withFitRules(p)
-	err := f.write(ctx, p)
+	p, badRules := buildPolicy(f.collectInput(w))
+	p, unfit := dropInvalidRules(p)
+	err := f.syncTable(ctx, p)
 	if err != nil && len(p.Extra) > 0 && f.applied == nil {
-		// pgha's own ports must not stand open for a rule that the kernel refuses.
+		// A rule that the kernel rejects must not leave pgha's own ports unprotected.
 		p.Extra = nil
-		if f.write(ctx, p) == nil {
+		if f.syncTable(ctx, p) == nil {
 			err = fmt.Errorf("the firewall stands without your rules: %w", err)
 		}
 	}
 	switch {
 	case ended && f.applied != nil && fsx.SameJSON(*f.applied, p):
-		f.end(over)
-		err = errors.Join(err, f.keepForBoot(p)) // it was not kept while it was tried
-	case ended: // not before its rules are gone
+		f.finishTrial(over)
+		err = errors.Join(err, f.saveBootPolicy(p)) // not saved during the trial
+	case ended: // keep the trial until its rules are gone
 		f.trial = over.trial
 	}
 	return errors.Join(err, badRules, unfit)
 }
 
-// write writes the table unless it is as it should be. f.mu is held.
-func (f *Firewall) write(ctx context.Context, p firewall.Policy) error {
-	why := wrotePolicy
+// syncTable writes the table unless it already matches p. f.mu must be held.
+func (f *Firewall) syncTable(ctx context.Context, p firewall.Policy) error {
+	reason := reasonPolicy
 	switch {
 	case f.applied == nil:
-		why = wroteAtStart
+		reason = reasonStart
 	case fsx.SameJSON(*f.applied, p):
-		if f.trial == nil && time.Since(f.compared) < compareEvery {
+		if f.trial == nil && time.Since(f.verifiedAt) < driftCheckInterval {
 			return nil
 		}
 		ok, err := f.table.InSync(ctx)
 		if err == nil && ok && f.trial == nil {
-			f.compared = time.Now()
-			return f.keepForBoot(p) // what was on trial may have been confirmed
+			f.verifiedAt = time.Now()
+			return f.saveBootPolicy(p) // a trial may just have been confirmed
 		}
 		if err != nil || ok {
 			return err
 		}
-		why = wroteDrift
+		reason = reasonDrift
 	}
-	f.compared = time.Time{}
+	f.verifiedAt = time.Time{}
 	if err := f.table.Apply(ctx, p); err != nil {
 		return err
 	}
 	f.applied = &p
-	if f.written == nil {
-		f.written = map[string]uint64{}
+	if f.writeCounts == nil {
+		f.writeCounts = map[string]uint64{}
 	}
-	f.written[why]++
-	if why == wroteDrift {
-		f.healed = append(slices.DeleteFunc(f.healed, func(t time.Time) bool { return time.Since(t) > healedWithin }), time.Now())
+	f.writeCounts[reason]++
+	if reason == reasonDrift {
+		f.driftRepairs = append(slices.DeleteFunc(f.driftRepairs, func(t time.Time) bool { return time.Since(t) > driftWindow }), time.Now())
 	}
 	if f.trial == nil {
-		return f.keepForBoot(p)
+		return f.saveBootPolicy(p)
 	}
 	return nil
 }
 
-// keepForBoot keeps the policy by which the host is shut from its next boot until
-// the daemon is up. A change on trial is none: after a reboot it is gone.
-func (f *Firewall) keepForBoot(p firewall.Policy) error {
+// saveBootPolicy saves the policy that applies from the next boot until the daemon starts. A trial's policy is never saved, so a
+// reboot rolls it back.
+func (f *Firewall) saveBootPolicy(p firewall.Policy) error {
 	path := f.n.Paths.FirewallBoot()
 	var err error
 	if p.Mode == config.FirewallOff {
@@ -214,14 +211,13 @@ func (f *Firewall) keepForBoot(p firewall.Policy) error {
 	return nil
 }
 
-// Boot shuts the node's ports from its boot until the daemon is up, as the
-// daemon has last kept it, unless pgha's table is there already. It is what
-// pgha-firewall.service runs.
-func Boot(ctx context.Context, paths config.Paths, log *slog.Logger) error {
+// ApplyBootPolicy applies the last saved policy to protect the host until the daemon starts, unless pgha's table already exists.
+// pgha-firewall.service runs it.
+func ApplyBootPolicy(ctx context.Context, paths config.Paths, log *slog.Logger) error {
 	var p firewall.Policy
 	err := fsx.ReadJSON(paths.FirewallBoot(), &p)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // it is off, or this is no node
+		return nil // the firewall is off, or this host is not a node
 	}
 	if err != nil {
 		return fmt.Errorf("read firewall for the boot: %w", err)

@@ -13,92 +13,90 @@ import (
 	"pgha/internal/node"
 )
 
-// input is all that a node's policy follows from.
-type input struct {
-	role    cluster.NodeRole
-	address netip.Addr
-	ports   cluster.Ports
-	world   node.World
-	initial map[string]string // peer URLs that the cluster named when this node came
-	former  []netip.Addr      // of former members
-	own     cluster.Firewall  // the settings that hold on this node
-	ssh     []uint16
-	live    []netip.Addr
+// policyInput is the input of buildPolicy.
+type policyInput struct {
+	role           cluster.NodeRole
+	address        netip.Addr
+	ports          cluster.Ports
+	world          node.World
+	initialCluster map[string]string // peer URLs received when this node joined
+	former         []netip.Addr      // of former members
+	settings       cluster.Firewall  // effective on this node
+	sshPorts       []uint16
+	graceAddrs     []netip.Addr
 }
 
-// input gathers it. f.mu is held.
-func (f *Firewall) input(w node.World) input {
-	parts := config.FirewallsOf(w.Settings)
+// collectInput must be called with f.mu held.
+func (f *Firewall) collectInput(w node.World) policyInput {
+	settings := config.FirewallsOf(w.Settings)
 	if t := f.trial; t != nil && t.Here {
-		parts = t.Next
+		settings = t.Next
 	}
-	in := input{
+	in := policyInput{
 		role: f.n.Config.Role, address: f.n.Config.Address, ports: f.n.Config.Ports, world: w,
-		initial: f.n.State.InitialCluster, former: formerAddrs(w, f.former()),
-		own: parts.Of(f.n.Config.Name, f.n.Config.Firewall.Mode), ssh: f.ssh,
+		initialCluster: f.n.State.InitialCluster, former: formerAddrs(w, f.former()),
+		settings: settings.Of(f.n.Config.Name, f.n.Config.Firewall.Mode), sshPorts: f.sshPorts,
 	}
-	if time.Now().Before(f.liveUntil) {
-		in.live = f.live
+	if time.Now().Before(f.graceUntil) {
+		in.graceAddrs = f.graceAddrs
 	}
 	return in
 }
 
-// Azure's load balancer probes the back ends of IPv4 rules from the one and those of IPv6
-// rules from the other address.
+// The source addresses of Azure's load balancer probes, for IPv4 and IPv6 rules.
 var azureProbe, azureProbe6 = netip.MustParseAddr("168.63.129.16"), netip.MustParseAddr("fe80::1234:5678:9abc")
 
-func probesFrom(set []netip.Addr) []netip.Addr {
+func probeAddrs(set []netip.Addr) []netip.Addr {
 	if slices.Contains(set, azureProbe) && !slices.Contains(set, azureProbe6) {
 		return append(slices.Clone(set), azureProbe6)
 	}
 	return set
 }
 
-// guarded returns a node's configured ports in the firewall's form.
-func guarded(p cluster.Ports) firewall.Ports {
+// firewallPorts converts a node's configured ports to the firewall's type.
+func firewallPorts(p cluster.Ports) firewall.Ports {
 	return firewall.Ports{
 		Postgres: p.Postgres, ReadWrite: p.ReadWrite, ReadOnly: p.ReadOnly, Patroni: p.Patroni,
 		EtcdClient: p.EtcdClient, EtcdPeer: p.EtcdPeer, Stats: p.Stats, Health: p.Health, API: p.API,
 	}
 }
 
-// policyOf says who may reach what on a node. Rules that cannot be read are
-// left out of it, and are the error.
-func policyOf(in input) (firewall.Policy, error) {
+// buildPolicy returns a node's firewall policy. Rules that cannot be parsed are skipped and returned as the error.
+func buildPolicy(in policyInput) (firewall.Policy, error) {
 	s := in.world.Settings
 	for _, port := range in.ports.All() {
 		if in.role == cluster.RoleWitness && !port.Witness {
-			*port.Number = 0 // what listens there is the host's own
+			*port.Number = 0 // any listener on this port is not pgha's
 		}
 	}
 	p := firewall.Policy{
-		Mode: in.own.Mode, Ports: guarded(in.ports),
-		Clients: s.ClientNets, Probes: probesFrom(s.ProbeAddrs), JoinOpen: in.world.JoinOpen, Former: in.former,
-		Log: in.own.Log != "off",
+		Mode: in.settings.Mode, Ports: firewallPorts(in.ports),
+		Clients: s.ClientNets, Probes: probeAddrs(s.ProbeAddrs), JoinOpen: in.world.JoinOpen, Former: in.former,
+		Log: in.settings.Log != "off",
 	}
 	// A node that joined later may use the number for another purpose.
-	if in.role == cluster.RoleData && !in.ports.Has(s.DirectPort) && !slices.Contains(in.ssh, s.DirectPort) {
+	if in.role == cluster.RoleData && !in.ports.Has(s.DirectPort) && !slices.Contains(in.sshPorts, s.DirectPort) {
 		p.Ports.Direct = s.DirectPort
 	}
 	for _, m := range in.world.Members {
 		p.Members = append(p.Members, m.Addr)
 	}
-	if len(in.world.Members) == 0 { // first start: the roster is not readable yet
+	if len(in.world.Members) == 0 { // first start: the member list is not readable yet
 		p.Members = append(p.Members, in.address)
-		for _, u := range in.initial {
+		for _, u := range in.initialCluster {
 			if a, err := peerAddr(u); err == nil && a != in.address {
 				p.Members = append(p.Members, a)
 			}
 		}
 	}
 	if p.Mode == config.FirewallHost {
-		p.SSH, p.Managers = in.ssh, in.own.Managers
-		if len(in.live) > 0 {
-			p.Live, p.LiveFor = in.live, liveFor
+		p.SSH, p.Managers = in.sshPorts, in.settings.Managers
+		if len(in.graceAddrs) > 0 {
+			p.Live, p.LiveFor = in.graceAddrs, sshGracePeriod
 		}
 	}
 	var errs []error
-	for _, text := range in.own.Rules {
+	for _, text := range in.settings.Rules {
 		e, err := firewall.ParseExtra(text)
 		if err != nil {
 			errs = append(errs, err)
@@ -109,8 +107,7 @@ func policyOf(in input) (firewall.Policy, error) {
 	return p, errors.Join(errs...)
 }
 
-// formerAddrs are the addresses of former members, and of others that must be
-// told something, that no member has now.
+// formerAddrs returns the addresses of former members, plus others, without the addresses of current members.
 func formerAddrs(w node.World, others []netip.Addr) []netip.Addr {
 	out := slices.Clone(others)
 	for _, f := range w.Former {
@@ -123,7 +120,7 @@ func formerAddrs(w node.World, others []netip.Addr) []netip.Addr {
 	return slices.Compact(out)
 }
 
-// peerAddr is where a member of etcd is reached.
+// peerAddr returns the address in an etcd peer URL.
 func peerAddr(url string) (netip.Addr, error) {
 	const scheme = "https://"
 	if len(url) < len(scheme) || url[:len(scheme)] != scheme {
@@ -136,27 +133,26 @@ func peerAddr(url string) (netip.Addr, error) {
 	return ap.Addr(), nil
 }
 
-// withFitRules leaves those of the operator's rules out of a policy with which it is
-// not valid, and no others, and tells of them: they were right when they were set,
-// but a member may have come since.
-func withFitRules(p firewall.Policy) (firewall.Policy, error) {
+// dropInvalidRules removes exactly the operator's rules that make p invalid, and returns them as the error. They were valid when
+// set, but a member may have joined since.
+func dropInvalidRules(p firewall.Policy) (firewall.Policy, error) {
 	if p.Validate() == nil {
 		return p, nil
 	}
-	fit := p
-	fit.Extra = nil
-	if fit.Validate() != nil {
-		return p, nil // it is not for the rules
+	valid := p
+	valid.Extra = nil
+	if valid.Validate() != nil {
+		return p, nil // the rules are not the cause
 	}
 	var errs []error
 	for _, e := range p.Extra {
-		with := fit
-		with.Extra = append(slices.Clone(fit.Extra), e)
-		if err := with.Validate(); err != nil {
+		candidate := valid
+		candidate.Extra = append(slices.Clone(valid.Extra), e)
+		if err := candidate.Validate(); err != nil {
 			errs = append(errs, fmt.Errorf("the firewall stands without your rule %q: %w", e, err))
 			continue
 		}
-		fit = with
+		valid = candidate
 	}
-	return fit, errors.Join(errs...)
+	return valid, errors.Join(errs...)
 }

@@ -18,28 +18,28 @@ import (
 
 var cmpAddrs = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
 
-// bare is the firewall of a node that is not open.
-func bare(cfg config.File, state config.State) *Firewall {
+// newBareFirewall returns a Firewall on which Open has not been called.
+func newBareFirewall(cfg config.File, state config.State) *Firewall {
 	log := slog.New(slog.DiscardHandler)
 	return New(node.New(config.Paths{}, cfg, state, log, node.Host{}), log, func() []netip.Addr { return nil })
 }
 
-func someAddrs(list ...string) (out []netip.Addr) {
+func parseAddrs(list ...string) (out []netip.Addr) {
 	for _, s := range list {
 		out = append(out, netip.MustParseAddr(s))
 	}
 	return out
 }
 
-func someNets(list ...string) (out []netip.Prefix) {
+func parsePrefixes(list ...string) (out []netip.Prefix) {
 	for _, s := range list {
 		out = append(out, netip.MustParsePrefix(s))
 	}
 	return out
 }
 
-// roster is that of two data nodes and a witness.
-func roster() []cluster.Member {
+// testMembers returns two data nodes and a witness.
+func testMembers() []cluster.Member {
 	member := func(name, addr string, role cluster.NodeRole) cluster.Member {
 		return cluster.Member{Name: name, Role: role, Addr: netip.MustParseAddr(addr), Ports: cluster.DefaultPorts(), State: cluster.StateMember}
 	}
@@ -48,22 +48,22 @@ func roster() []cluster.Member {
 	}
 }
 
-// refusedWith checks that err is a refusal that says why, or nil for "".
-func refusedWith(t *testing.T, err error, why string) {
+// checkRefusal checks that err is a refusal that contains want, or nil if want is "".
+func checkRefusal(t *testing.T, err error, want string) {
 	t.Helper()
 	var refusal *cluster.Error
 	switch {
-	case why == "" && err == nil:
-	case why == "" || !errors.As(err, &refusal) || !strings.Contains(err.Error(), why):
-		t.Errorf("error %v, want a refusal with %q", err, why)
+	case want == "" && err == nil:
+	case want == "" || !errors.As(err, &refusal) || !strings.Contains(err.Error(), want):
+		t.Errorf("error %v, want a refusal with %q", err, want)
 	}
 }
 
 func TestPolicy(t *testing.T) {
 	cfg := config.Default()
 	cfg.Name, cfg.Address = "n1", netip.MustParseAddr("10.0.0.1")
-	clients := someNets("10.1.0.0/16")
-	w := node.World{Members: roster(), JoinOpen: true, Settings: cluster.Settings{ClientNets: clients, ProbeAddrs: someAddrs("168.63.129.16")}}
+	clients := parsePrefixes("10.1.0.0/16")
+	w := node.World{Members: testMembers(), JoinOpen: true, Settings: cluster.Settings{ClientNets: clients, ProbeAddrs: parseAddrs("168.63.129.16")}}
 	all := firewall.Ports{Postgres: 5442, ReadWrite: 5432, ReadOnly: 5433, Patroni: 8008, EtcdClient: 2379, EtcdPeer: 2380, Stats: 8404, Health: 8405, API: 8432}
 	for _, tc := range []struct {
 		name  string
@@ -73,25 +73,25 @@ func TestPolicy(t *testing.T) {
 		want  firewall.Policy
 	}{
 		{"a data node", cluster.RoleData, config.State{}, w, firewall.Policy{
-			Mode: config.FirewallPorts, Ports: all, Members: someAddrs("10.0.0.1", "10.0.0.2", "10.0.0.3"), Clients: clients, Probes: someAddrs("168.63.129.16", "fe80::1234:5678:9abc"), JoinOpen: true,
+			Mode: config.FirewallPorts, Ports: all, Members: parseAddrs("10.0.0.1", "10.0.0.2", "10.0.0.3"), Clients: clients, Probes: parseAddrs("168.63.129.16", "fe80::1234:5678:9abc"), JoinOpen: true,
 		}},
 		{"a witness guards two ports", cluster.RoleWitness, config.State{}, w, firewall.Policy{
-			Mode: config.FirewallPorts, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.1", "10.0.0.2", "10.0.0.3"),
-			Clients: clients, Probes: someAddrs("168.63.129.16", "fe80::1234:5678:9abc"), JoinOpen: true,
+			Mode: config.FirewallPorts, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1", "10.0.0.2", "10.0.0.3"),
+			Clients: clients, Probes: parseAddrs("168.63.129.16", "fe80::1234:5678:9abc"), JoinOpen: true,
 		}},
-		{"former members may ask what became of them", cluster.RoleData, config.State{}, node.World{Members: roster(), Former: []cluster.FormerMember{
-			{Name: "n2", Addr: someAddrs("10.0.0.9")[0]}, {Name: "n4", Addr: someAddrs("10.0.0.2")[0]}, {Name: "n2", Addr: someAddrs("10.0.0.9")[0]},
-		}}, firewall.Policy{Mode: config.FirewallPorts, Ports: all, Members: someAddrs("10.0.0.1", "10.0.0.2", "10.0.0.3"), Former: someAddrs("10.0.0.9")}},
+		{"former members may ask what became of them", cluster.RoleData, config.State{}, node.World{Members: testMembers(), Former: []cluster.FormerMember{
+			{Name: "n2", Addr: parseAddrs("10.0.0.9")[0]}, {Name: "n4", Addr: parseAddrs("10.0.0.2")[0]}, {Name: "n2", Addr: parseAddrs("10.0.0.9")[0]},
+		}}, firewall.Policy{Mode: config.FirewallPorts, Ports: all, Members: parseAddrs("10.0.0.1", "10.0.0.2", "10.0.0.3"), Former: parseAddrs("10.0.0.9")}},
 		{"the first start lets in whom the cluster's answer named", cluster.RoleData, config.State{InitialCluster: map[string]string{
 			"n1": "https://10.0.0.1:2380", "n2": "https://10.0.0.2:2380", "bad": "nonsense", "worse": "https://host:2380",
-		}}, node.World{}, firewall.Policy{Mode: config.FirewallPorts, Ports: all, Members: someAddrs("10.0.0.1", "10.0.0.2")}},
+		}}, node.World{}, firewall.Policy{Mode: config.FirewallPorts, Ports: all, Members: parseAddrs("10.0.0.1", "10.0.0.2")}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			cfg.Role = tc.role
-			f := bare(cfg, tc.state)
-			f.ssh = []uint16{22}
+			f := newBareFirewall(cfg, tc.state)
+			f.sshPorts = []uint16{22}
 			tc.want.Log = true
-			got, err := policyOf(f.input(tc.w))
+			got, err := buildPolicy(f.collectInput(tc.w))
 			if err != nil {
 				t.Error(err)
 			}

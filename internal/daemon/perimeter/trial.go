@@ -26,34 +26,31 @@ import (
 	"pgha/supervisor"
 )
 
-// A change of the firewall that could shut an operator out is tried: each node
-// enforces it until a deadline of its own, and returns to what the settings say
-// unless they have become the same by then. To confirm is to write the settings.
-// The trial stands on disk, so a daemon that starts goes on with it; a reboot ends
-// it; and should no daemon be there at its end, a process that was started with it
-// takes its rules away.
+// A firewall change that could lock an operator out runs as a trial. Each node enforces it until its own deadline, then reverts
+// to the settings unless they match the trial by then: confirming means writing the settings. The trial is stored on disk, so a
+// restarted daemon resumes it. A reboot ends it. If no daemon runs at the deadline, a guard process that was started with the
+// trial rolls it back.
 
 const (
-	// guardLate is how long after the deadline the guard leaves it to the daemon.
-	guardLate = 5 * time.Second
-	guardLook = 500 * time.Millisecond
+	// guardDelay is how long after the deadline the guard waits for the daemon to act.
+	guardDelay        = 5 * time.Second
+	guardPollInterval = 500 * time.Millisecond
 )
 
-// trial is a change of the firewall on trial.
+// trial is a firewall change that is rolled back unless confirmed.
 type trial struct {
 	ID     string           `json:"id"`
 	Actor  string           `json:"actor"`
-	By     string           `json:"by"`                // the node on which it was asked for
-	SSH    string           `json:"session,omitempty"` // SSH session it was asked for in; "" for none
+	By     string           `json:"by"`                // the node that received the request
+	SSH    string           `json:"session,omitempty"` // the requesting SSH session, or ""
 	Began  time.Time        `json:"began"`
 	Within time.Duration    `json:"within"` // nanoseconds
-	Nodes  []string         `json:"nodes"`  // that try it
+	Nodes  []string         `json:"nodes"`  // that enforce it
 	What   []string         `json:"what"`   // the settings that differ, in words
 	Before config.Firewalls `json:"before"`
 	Next   config.Firewalls `json:"next"`
 
-	// Of this node: whether it tries it or keeps it for the others, how long it
-	// goes, and what comes back.
+	// Local state: whether this node enforces the trial or only stores it, its deadline, and the policy to restore.
 	Here     bool            `json:"here"`
 	Boot     string          `json:"boot"`
 	Deadline time.Duration   `json:"deadline"` // since the boot
@@ -62,13 +59,13 @@ type trial struct {
 	Logins   []string        `json:"logins,omitempty"` // SSH sessions that were open when it began
 }
 
-// bootMoment is a time that goes on while the host sleeps, and is of one boot.
-type bootMoment struct {
-	boot  string
-	since time.Duration // since the boot
+// bootTime is a CLOCK_BOOTTIME reading. It advances during suspend, and is valid for one boot.
+type bootTime struct {
+	bootID string
+	uptime time.Duration
 }
 
-func sinceBoot() bootMoment {
+func bootTimeNow() bootTime {
 	data, err := os.ReadFile("/proc/sys/kernel/random/boot_id")
 	if err != nil {
 		data = []byte("unknown")
@@ -77,39 +74,37 @@ func sinceBoot() bootMoment {
 	if err := unix.ClockGettime(unix.CLOCK_BOOTTIME, &t); err != nil {
 		t = unix.NsecToTimespec(time.Now().UnixNano())
 	}
-	return bootMoment{strings.TrimSpace(string(data)), time.Duration(t.Nano())}
+	return bootTime{strings.TrimSpace(string(data)), time.Duration(t.Nano())}
 }
 
-// left is for how long a trial goes on; below 0 since its end. One of another boot
-// has ended with that.
-func (t *trial) left(at bootMoment) time.Duration {
-	if t.Boot != at.boot {
+// remaining returns the time until the deadline. It is negative after the deadline or a reboot.
+func (t *trial) remaining(at bootTime) time.Duration {
+	if t.Boot != at.bootID {
 		return -t.Within
 	}
-	return min(t.Deadline-at.since, t.Within)
+	return min(t.Deadline-at.uptime, t.Within)
 }
 
-// endedTrial is a trial that is over: confirmed, or not in time.
-type endedTrial struct {
+// trialOutcome is a finished trial: confirmed or expired.
+type trialOutcome struct {
 	trial     *trial
 	confirmed bool
 }
 
-// ended says whether a trial is over. It is confirmed once the settings are what
-// it tried. There need be none.
-func (t *trial) ended(s cluster.Settings, at bootMoment) (endedTrial, bool) {
+// outcome reports whether the trial is over. It is confirmed once the settings match it. t may be nil.
+func (t *trial) outcome(s cluster.Settings, at bootTime) (trialOutcome, bool) {
 	if t == nil {
-		return endedTrial{}, false
+		return trialOutcome{}, false
 	}
 	confirmed := fsx.SameJSON(config.FirewallsOf(s), t.Next)
-	return endedTrial{t, confirmed}, confirmed || t.left(at) <= 0
+	return trialOutcome{t, confirmed}, confirmed || t.remaining(at) <= 0
 }
 
-// loadTrial goes on with a trial that an earlier daemon has begun.
+// loadTrial resumes a trial that an earlier daemon started.
 func (f *Firewall) loadTrial() {
 	t, err := readTrial(f.n.Paths)
 	if err != nil {
-		// Without it the node returns to what the settings say, as it would anyway.
+		// Without the file the node reverts to the settings, as it would at the deadline.
 		f.n.Log.Error("the firewall's change on trial is given up", "err", errors.Join(err, os.Remove(f.n.Paths.FirewallTrial())))
 	}
 	f.mu.Lock()
@@ -117,9 +112,9 @@ func (f *Firewall) loadTrial() {
 	if f.trial = t; t == nil {
 		return
 	}
-	f.live, f.liveUntil = t.Live, t.Began.Add(liveFor)
+	f.graceAddrs, f.graceUntil = t.Live, t.Began.Add(sshGracePeriod)
 	if t.Here {
-		// The guard may have been killed with the earlier daemon; if not, one ends.
+		// The guard may have been killed with the earlier daemon. If not, the duplicate exits.
 		if err := f.startGuard(t.ID); err != nil {
 			f.n.Log.Error("nobody but this daemon ends the firewall's change on trial", "err", err)
 		}
@@ -139,31 +134,31 @@ func readTrial(p config.Paths) (*trial, error) {
 	return &t, nil
 }
 
-// tryHere enforces a change until its deadline.
-func (f *Firewall) tryHere(ctx context.Context, t trial) error {
+// startLocalTrial enforces a change on this node until its deadline.
+func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	if t.ID == "" || t.Within < minConfirmWithin || t.Within > maxConfirmWithin {
 		return cluster.Refusal(cluster.CodeBadRequest, "the trial has no id, or is to go for %s", t.Within)
 	}
-	f.beginning.Lock()
-	defer f.beginning.Unlock()
-	f.surveySSH(ctx)
+	f.trialStartMu.Lock()
+	defer f.trialStartMu.Unlock()
+	f.refreshSSHPorts(ctx)
 	sockets, err := host.Sockets()
 	if err != nil {
 		return err
 	}
-	at := sinceBoot()
+	at := bootTimeNow()
 	f.mu.Lock()
 	if old := f.trial; old != nil {
 		f.mu.Unlock()
-		return waitsAlready(old, at)
+		return trialPendingError(old, at)
 	}
 	here := slices.Contains(t.Nodes, f.n.Config.Name)
-	if here && f.table != nil && f.applied == nil { // there is nothing yet to return to
+	if here && f.table != nil && f.applied == nil { // no policy to roll back to yet
 		f.mu.Unlock()
 		return cluster.Refusal(cluster.CodeUnavailable, "the firewall of %s is not in force yet: try again when pgha firewall show says that it is", f.n.Config.Name)
 	}
-	t.Boot, t.Deadline, t.Here = at.boot, at.since+t.Within, here
-	t.Live, t.Logins = peersOf(sockets, f.ssh), loginsOf(sockets, f.ssh)
+	t.Boot, t.Deadline, t.Here = at.bootID, at.uptime+t.Within, here
+	t.Live, t.Logins = remoteAddrs(sockets, f.sshPorts), sshSessions(sockets, f.sshPorts)
 	if f.applied != nil {
 		t.Previous = *f.applied
 	} else {
@@ -171,7 +166,7 @@ func (f *Firewall) tryHere(ctx context.Context, t trial) error {
 	}
 	err = fsx.WriteJSON(f.n.Paths.FirewallTrial(), t, 0o600)
 	if err == nil {
-		f.trial, f.live, f.liveUntil, f.cameAnew, f.returned = &t, t.Live, time.Now().Add(liveFor), false, ""
+		f.trial, f.graceAddrs, f.graceUntil, f.sawNewLogin, f.lastRollback = &t, t.Live, time.Now().Add(sshGracePeriod), false, ""
 	}
 	f.mu.Unlock()
 	if err != nil {
@@ -181,18 +176,17 @@ func (f *Firewall) tryHere(ctx context.Context, t trial) error {
 		return nil
 	}
 	if err := f.startGuard(t.ID); err != nil {
-		return errors.Join(err, f.drop(ctx, t.ID, "it could not begin"))
+		return errors.Join(err, f.abortLocalTrial(ctx, t.ID, "it could not begin"))
 	}
 	if err := f.Enforce(ctx); err != nil {
-		return errors.Join(err, f.drop(ctx, t.ID, "it could not begin"))
+		return errors.Join(err, f.abortLocalTrial(ctx, t.ID, "it could not begin"))
 	}
 	f.n.Event(api.EventConfig, f.n.Config.Name, t.Actor, "the firewall is tried for %s with %s", t.Within, strings.Join(t.What, "; "))
 	return nil
 }
 
-// watchLogins remembers whether somebody has come in by SSH during a trial, and says whether
-// there is one.
-func (f *Firewall) watchLogins() bool {
+// pollTrialLogins records new SSH logins during a trial, and reports whether a trial is active.
+func (f *Firewall) pollTrialLogins() bool {
 	f.mu.Lock()
 	trial := f.trial
 	f.mu.Unlock()
@@ -203,29 +197,28 @@ func (f *Firewall) watchLogins() bool {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if err == nil && f.trial != nil && f.applied != nil {
-		f.cameAnew = f.cameAnew || anyAnew(sockets, f.ssh, f.trial.Logins, *f.applied)
+		f.sawNewLogin = f.sawNewLogin || hasNewLogin(sockets, f.sshPorts, f.trial.Logins, *f.applied)
 	}
 	return true
 }
 
-// drop ends a trial before its time.
-func (f *Firewall) drop(ctx context.Context, id, why string) error {
+// abortLocalTrial rolls a trial back before its deadline.
+func (f *Firewall) abortLocalTrial(ctx context.Context, id, reason string) error {
 	f.mu.Lock()
 	t := f.trial
 	if t != nil && t.ID == id {
-		ended := *t
-		ended.Deadline = 0
-		f.trial, f.returned = &ended, why
+		expired := *t
+		expired.Deadline = 0
+		f.trial, f.lastRollback = &expired, reason
 	}
 	f.mu.Unlock()
 	return f.Enforce(context.WithoutCancel(ctx))
 }
 
-// end takes a trial off the disk, once its rules are in force for good or
-// gone. f.mu is held.
-func (f *Firewall) end(e endedTrial) {
+// finishTrial deletes the trial file once its rules are permanent or rolled back. f.mu must be held.
+func (f *Firewall) finishTrial(e trialOutcome) {
 	if err := os.Remove(f.n.Paths.FirewallTrial()); err != nil && !errors.Is(err, fs.ErrNotExist) {
-		// The guard would act on it, and the daemon put that right at once.
+		// The guard would act on the stale file, but the daemon corrects that at once.
 		f.n.Log.Warn("cannot remove the firewall's change on trial", "err", err)
 	}
 	t := e.trial
@@ -235,21 +228,20 @@ func (f *Firewall) end(e endedTrial) {
 		}
 		return
 	}
-	why := f.returned
-	if why == "" {
-		why = fmt.Sprintf("nobody has confirmed it within %s", t.Within)
-		if t.Boot != sinceBoot().boot {
-			why = "the host has booted meanwhile"
+	reason := f.lastRollback
+	if reason == "" {
+		reason = fmt.Sprintf("nobody has confirmed it within %s", t.Within)
+		if t.Boot != bootTimeNow().bootID {
+			reason = "the host has booted meanwhile"
 		}
 	}
-	f.returned = fmt.Sprintf("the change by %s was taken back at %s: %s", t.Actor, time.Now().UTC().Format(time.TimeOnly+" UTC"), why)
+	f.lastRollback = fmt.Sprintf("the change by %s was taken back at %s: %s", t.Actor, time.Now().UTC().Format(time.TimeOnly+" UTC"), reason)
 	if t.Here {
-		f.n.Event(api.EventConfig, f.n.Config.Name, api.ActorPgha, "the firewall is back at the rules from before (%s): %s", strings.Join(t.What, "; "), why)
+		f.n.Event(api.EventConfig, f.n.Config.Name, api.ActorPgha, "the firewall is back at the rules from before (%s): %s", strings.Join(t.What, "; "), reason)
 	}
 }
 
-// startGuard starts the process that takes the trial's rules away if no daemon
-// does. It outlives the daemon.
+// startGuard starts the process that rolls the trial back if no daemon does. It outlives the daemon.
 func (f *Firewall) startGuard(id string) error {
 	self, err := os.Executable()
 	if err != nil {
@@ -262,36 +254,34 @@ func (f *Firewall) startGuard(id string) error {
 	if err := cmd.Start(); err != nil {
 		return fmt.Errorf("start the guard of the firewall's trial: %w", err)
 	}
-	go func() { _ = cmd.Wait() }() // its end is of no interest
+	go func() { _ = cmd.Wait() }() // only to reap it
 	return nil
 }
 
-// Guard waits for the end of the trial with this id, and takes its rules
-// away when the daemon has not done so some seconds later. It goes on trying until
-// that is done, or ctx ends; where another guard waits for the same, it ends at once.
-// What goes wrong is logged.
-func Guard(ctx context.Context, p config.Paths, id string, log *slog.Logger) {
+// RunGuard waits for the deadline of trial id, and rolls it back if the daemon has not done so a few seconds later. It logs
+// errors and retries until it succeeds or ctx ends. It returns at once if the trial already has a guard.
+func RunGuard(ctx context.Context, p config.Paths, id string, log *slog.Logger) {
 	unlock, err := lockTrial(p)
-	if errors.Is(err, errGuarded) {
+	if errors.Is(err, errAlreadyGuarded) {
 		return
 	}
 	if err == nil {
 		defer unlock()
 	}
-	said := ""
+	lastLogged := ""
 	for {
-		if err != nil && err.Error() != said {
-			said = err.Error()
+		if err != nil && err.Error() != lastLogged {
+			lastLogged = err.Error()
 			log.Error("the firewall's change on trial is guarded on", "id", id, "err", err)
 		}
 		var done bool
-		if done, err = guardOnce(ctx, p, id, log); done || !node.Sleep(ctx, guardLook) {
+		if done, err = guardOnce(ctx, p, id, log); done || !node.Sleep(ctx, guardPollInterval) {
 			return
 		}
 	}
 }
 
-// guardOnce says whether the trial with this id needs a guard no more.
+// guardOnce rolls back trial id if it is overdue, and reports whether the guard can exit.
 func guardOnce(ctx context.Context, p config.Paths, id string, log *slog.Logger) (done bool, err error) {
 	t, err := readTrial(p)
 	if err != nil {
@@ -300,18 +290,16 @@ func guardOnce(ctx context.Context, p config.Paths, id string, log *slog.Logger)
 	if t == nil || t.ID != id {
 		return true, nil
 	}
-	if t.left(sinceBoot()) >= -guardLate {
+	if t.remaining(bootTimeNow()) >= -guardDelay {
 		return false, nil
 	}
-	err = takeTrialAway(ctx, p, t, log)
+	err = restorePreviousPolicy(ctx, p, t, log)
 	return err == nil, err
 }
 
-// errGuarded says that another process guards the trial.
-var errGuarded = errors.New("another process guards the firewall's trial")
+var errAlreadyGuarded = errors.New("another process guards the firewall's trial")
 
-// lockTrial makes this process the trial's guard. The lock is the file's, which is
-// written once for each trial.
+// lockTrial makes this process the trial's only guard. It locks the trial file, which is written once per trial.
 func lockTrial(p config.Paths) (unlock func(), err error) {
 	f, err := os.Open(p.FirewallTrial())
 	if errors.Is(err, fs.ErrNotExist) {
@@ -323,14 +311,14 @@ func lockTrial(p config.Paths) (unlock func(), err error) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		_ = f.Close() // opened for reading
 		if errors.Is(err, unix.EWOULDBLOCK) {
-			return nil, errGuarded
+			return nil, errAlreadyGuarded
 		}
 		return nil, fmt.Errorf("lock firewall's change on trial: %w", err)
 	}
 	return func() { _ = f.Close() }, nil
 }
 
-func takeTrialAway(ctx context.Context, p config.Paths, t *trial, log *slog.Logger) error {
+func restorePreviousPolicy(ctx context.Context, p config.Paths, t *trial, log *slog.Logger) error {
 	fw, err := firewall.New(log)
 	if err != nil {
 		return fmt.Errorf("open nftables: %w", err)
@@ -345,7 +333,7 @@ func takeTrialAway(ctx context.Context, p config.Paths, t *trial, log *slog.Logg
 	return nil
 }
 
-func waitsAlready(t *trial, at bootMoment) error {
+func trialPendingError(t *trial, at bootTime) error {
 	return cluster.Refusal(cluster.CodeConflict, "a change of the firewall by %s waits for its confirmation (%s): pgha firewall confirm, pgha firewall cancel, or wait %s",
-		t.Actor, strings.Join(t.What, "; "), max(0, t.left(at)).Round(time.Second))
+		t.Actor, strings.Join(t.What, "; "), max(0, t.remaining(at)).Round(time.Second))
 }

@@ -21,38 +21,38 @@ import (
 	"pgha/internal/node"
 )
 
-func TestTrialEnds(t *testing.T) {
+func TestTrialOutcome(t *testing.T) {
 	host := cluster.Settings{Profile: "fast", Firewall: cluster.Firewall{Mode: config.FirewallHost}}
 	ports := cluster.Settings{Profile: "wide"}
-	tried := trial{Within: time.Minute, Boot: "a", Deadline: time.Hour, Before: config.FirewallsOf(ports), Next: config.FirewallsOf(host)}
+	active := trial{Within: time.Minute, Boot: "a", Deadline: time.Hour, Before: config.FirewallsOf(ports), Next: config.FirewallsOf(host)}
 	for _, c := range []struct {
 		name             string
 		trial            *trial
 		settings         cluster.Settings
-		at               bootMoment
+		at               bootTime
 		ended, confirmed bool
 	}{
-		{"there is none", nil, ports, bootMoment{"a", 0}, false, false},
-		{"it goes on", &tried, ports, bootMoment{"a", time.Hour - time.Second}, false, false},
-		{"its time is over", &tried, ports, bootMoment{"a", time.Hour}, true, false},
-		{"the host has booted", &tried, ports, bootMoment{"b", 0}, true, false},
-		{"the settings have become the same", &tried, host, bootMoment{"a", 0}, true, true},
-		{"as its time is over", &tried, host, bootMoment{"a", 2 * time.Hour}, true, true},
+		{"there is none", nil, ports, bootTime{"a", 0}, false, false},
+		{"it goes on", &active, ports, bootTime{"a", time.Hour - time.Second}, false, false},
+		{"its time is over", &active, ports, bootTime{"a", time.Hour}, true, false},
+		{"the host has booted", &active, ports, bootTime{"b", 0}, true, false},
+		{"the settings have become the same", &active, host, bootTime{"a", 0}, true, true},
+		{"as its time is over", &active, host, bootTime{"a", 2 * time.Hour}, true, true},
 	} {
-		e, ended := c.trial.ended(c.settings, c.at)
+		e, ended := c.trial.outcome(c.settings, c.at)
 		if ended != c.ended || e.confirmed != c.confirmed {
 			t.Errorf("%s: ended %v, confirmed %v", c.name, ended, e.confirmed)
 		}
 	}
-	if left := tried.left(bootMoment{"a", 0}); left != time.Minute {
-		t.Errorf("a clock that stands far before the deadline leaves %s", left)
+	if remaining := active.remaining(bootTime{"a", 0}); remaining != time.Minute {
+		t.Errorf("a clock that stands far before the deadline leaves %s", remaining)
 	}
-	if a, b := sinceBoot(), sinceBoot(); a.boot == "" || a.boot == "unknown" || a.boot != b.boot || b.since < a.since || a.since <= 0 {
+	if a, b := bootTimeNow(), bootTimeNow(); a.bootID == "" || a.bootID == "unknown" || a.bootID != b.bootID || b.uptime < a.uptime || a.uptime <= 0 {
 		t.Errorf("the moments are %+v and %+v", a, b)
 	}
 }
 
-// TestTrialOnDisk has what a daemon keeps be what the next one and the guard find.
+// TestTrialOnDisk checks that the next daemon and the guard read a saved trial back unchanged.
 func TestTrialOnDisk(t *testing.T) {
 	p := config.Paths{Lib: t.TempDir()}
 	if got, err := readTrial(p); got != nil || err != nil {
@@ -64,11 +64,11 @@ func TestTrialOnDisk(t *testing.T) {
 	}
 	want := trial{
 		ID: "1", Actor: "root@n1", By: "n1", SSH: "10.9.0.7 1 10.0.0.1 22", Began: time.Now().UTC(), Within: time.Minute, Nodes: []string{"n1"}, What: []string{"x"},
-		Next: config.Firewalls{All: cluster.Firewall{Mode: config.FirewallHost, Managers: someNets("10.0.0.0/8")}, Nodes: map[string]cluster.Firewall{"n2": {Mode: config.FirewallOff}}},
-		Here: true, Boot: "a", Deadline: time.Hour, Live: someAddrs("10.9.0.7"),
+		Next: config.Firewalls{All: cluster.Firewall{Mode: config.FirewallHost, Managers: parsePrefixes("10.0.0.0/8")}, Nodes: map[string]cluster.Firewall{"n2": {Mode: config.FirewallOff}}},
+		Here: true, Boot: "a", Deadline: time.Hour, Live: parseAddrs("10.9.0.7"),
 		Previous: firewall.Policy{
-			Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.1", "fd00::1"), Clients: someNets("10.0.0.0/8"),
-			SSH: []uint16{22}, Live: someAddrs("10.9.0.7"), LiveFor: liveFor, Extra: []firewall.Extra{extra}, Log: true, JoinOpen: true,
+			Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1", "fd00::1"), Clients: parsePrefixes("10.0.0.0/8"),
+			SSH: []uint16{22}, Live: parseAddrs("10.9.0.7"), LiveFor: sshGracePeriod, Extra: []firewall.Extra{extra}, Log: true, JoinOpen: true,
 		},
 	}
 	if err := fsx.WriteJSON(p.FirewallTrial(), want, 0o600); err != nil {
@@ -86,7 +86,7 @@ func TestTrialOnDisk(t *testing.T) {
 		t.Error(err)
 	}
 	// A guard of another trial has nothing to do.
-	Guard(t.Context(), p, "2", slog.New(slog.DiscardHandler))
+	RunGuard(t.Context(), p, "2", slog.New(slog.DiscardHandler))
 	if _, err := os.Stat(p.FirewallTrial()); err != nil {
 		t.Errorf("the guard of another trial has taken this one away: %v", err)
 	}
@@ -98,25 +98,25 @@ func TestTrialOnDisk(t *testing.T) {
 	}
 }
 
-// sink collects what is printed; it may be read while it is written.
-type sink struct {
+// syncBuffer is a buffer that is safe for concurrent use.
+type syncBuffer struct {
 	mu sync.Mutex
 	b  bytes.Buffer
 }
 
-func (s *sink) Write(p []byte) (int, error) {
+func (s *syncBuffer) Write(p []byte) (int, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.Write(p)
 }
 
-func (s *sink) String() string {
+func (s *syncBuffer) String() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.b.String()
 }
 
-// TestTrialGuard has a guard go on after an error, and be the only one.
+// TestTrialGuard checks that a guard survives an error, and that only one guard runs.
 func TestTrialGuard(t *testing.T) {
 	p := config.Paths{Lib: t.TempDir()}
 	if err := os.WriteFile(p.FirewallTrial(), []byte("{"), 0o600); err != nil {
@@ -125,18 +125,18 @@ func TestTrialGuard(t *testing.T) {
 	ended := make(chan struct{})
 	ctx, cancel := context.WithCancel(t.Context())
 	t.Cleanup(func() { cancel(); <-ended })
-	var said sink
+	var output syncBuffer
 	go func() {
 		defer close(ended)
-		Guard(ctx, p, "1", slog.New(slog.NewTextHandler(&said, nil)))
+		RunGuard(ctx, p, "1", slog.New(slog.NewTextHandler(&output, nil)))
 	}()
-	for deadline := time.Now().Add(time.Minute); !strings.Contains(said.String(), "read firewall's change on trial"); {
+	for deadline := time.Now().Add(time.Minute); !strings.Contains(output.String(), "read firewall's change on trial"); {
 		if time.Now().After(deadline) {
-			t.Fatalf("the guard has not told of the file that it cannot read: %q", said.String())
+			t.Fatalf("the guard has not told of the file that it cannot read: %q", output.String())
 		}
 		node.Sleep(t.Context(), 10*time.Millisecond)
 	}
-	Guard(t.Context(), p, "1", slog.New(slog.DiscardHandler)) // returns: there is one
+	RunGuard(t.Context(), p, "1", slog.New(slog.DiscardHandler)) // returns at once: already guarded
 	select {
 	case <-ended:
 		t.Fatal("the guard has ended with an error")
@@ -155,10 +155,10 @@ func TestTrialGuard(t *testing.T) {
 	}
 }
 
-func TestTryBeforeTheFirewallStands(t *testing.T) {
-	f := bare(config.File{Name: "n1"}, config.State{})
+func TestTrialRequiresAppliedPolicy(t *testing.T) {
+	f := newBareFirewall(config.File{Name: "n1"}, config.State{})
 	f.table, f.n.Paths = &firewall.Firewall{}, config.Paths{Lib: t.TempDir()}
-	err := f.tryHere(t.Context(), trial{ID: "1", Nodes: []string{"n1"}, Within: time.Minute})
+	err := f.startLocalTrial(t.Context(), trial{ID: "1", Nodes: []string{"n1"}, Within: time.Minute})
 	var e *cluster.Error
 	if !errors.As(err, &e) || e.Code != cluster.CodeUnavailable || !strings.Contains(err.Error(), "not in force yet") {
 		t.Errorf("a trial with nothing to return to: %v", err)
@@ -168,7 +168,7 @@ func TestTryBeforeTheFirewallStands(t *testing.T) {
 	}
 }
 
-func TestFirewallRulesThatFit(t *testing.T) {
+func TestDropInvalidRules(t *testing.T) {
 	rule := func(s string) firewall.Extra {
 		e, err := firewall.ParseExtra(s)
 		if err != nil {
@@ -176,15 +176,15 @@ func TestFirewallRulesThatFit(t *testing.T) {
 		}
 		return e
 	}
-	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.1"), SSH: []uint16{22}}
+	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1"), SSH: []uint16{22}}
 	first, bad, last := rule("allow tcp/9100"), rule("deny tcp/8432 from 10.0.0.0/24"), rule("deny tcp/9200 from 10.7.0.0/24")
 	broken := p
 	broken.Members = nil
 	for _, c := range []struct {
-		name       string
-		policy     firewall.Policy
-		rules, fit []firewall.Extra
-		told       string
+		name        string
+		policy      firewall.Policy
+		rules, want []firewall.Extra
+		wantErr     string
 	}{
 		{"none", p, nil, nil, ""},
 		{"all", p, []firewall.Extra{first, last}, []firewall.Extra{first, last}, ""},
@@ -193,26 +193,26 @@ func TestFirewallRulesThatFit(t *testing.T) {
 		{"it is not for the rules", broken, []firewall.Extra{first}, []firewall.Extra{first}, ""},
 	} {
 		c.policy.Extra = c.rules
-		got, err := withFitRules(c.policy)
-		if !fsx.SameJSON(got.Extra, c.fit) {
-			t.Errorf("%s: %v stay, want %v", c.name, got.Extra, c.fit)
+		got, err := dropInvalidRules(c.policy)
+		if !fsx.SameJSON(got.Extra, c.want) {
+			t.Errorf("%s: %v stay, want %v", c.name, got.Extra, c.want)
 		}
-		if (err == nil) != (c.told == "") || err != nil && !strings.Contains(err.Error(), c.told) {
-			t.Errorf("%s: told %v, want %q", c.name, err, c.told)
+		if (err == nil) != (c.wantErr == "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%s: told %v, want %q", c.name, err, c.wantErr)
 		}
 	}
 }
 
-func TestRuleWords(t *testing.T) {
-	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: someAddrs("10.0.0.1"), SSH: []uint16{22, 2222}}
+func TestDescribeRules(t *testing.T) {
+	p := firewall.Policy{Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1"), SSH: []uint16{22, 2222}}
 	want := []string{
 		"members: 10.0.0.1 to 2380, 8432", "SSH: everybody to 22, 2222",
 		"answers to this host's own connections, ping, neighbours and DHCP are let in", "everything else is dropped",
 	}
-	if diff := cmp.Diff(want, ruleWords(p)); diff != "" {
+	if diff := cmp.Diff(want, describeRules(p)); diff != "" {
 		t.Error(diff)
 	}
-	if diff := cmp.Diff([]string{"everything is let in: the firewall is off"}, ruleWords(firewall.Policy{Mode: config.FirewallOff})); diff != "" {
+	if diff := cmp.Diff([]string{"everything is let in: the firewall is off"}, describeRules(firewall.Policy{Mode: config.FirewallOff})); diff != "" {
 		t.Error(diff)
 	}
 }

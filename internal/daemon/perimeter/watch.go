@@ -15,16 +15,14 @@ import (
 )
 
 const (
-	// healedWithin and healedOften say when it is worth telling that the table has to
-	// be put back again and again.
-	healedWithin = 10 * time.Minute
-	healedOften  = 3
-	// surveyEvery is how often the host is looked at for what the firewall follows:
-	// sshd's ports and other firewalls.
-	surveyEvery = 30 * time.Second
+	// driftWindow is the period in which minReportedDrifts repairs of the table become a problem.
+	driftWindow       = 10 * time.Minute
+	minReportedDrifts = 3
+	// hostScanInterval is how often sshd's ports and other firewalls are checked.
+	hostScanInterval = 30 * time.Second
 )
 
-// Watch puts the ruleset back as soon as somebody else removes it.
+// Watch restores the ruleset as soon as another program removes it.
 func (f *Firewall) Watch(ctx context.Context) error {
 	if f.table == nil {
 		return nil
@@ -32,42 +30,41 @@ func (f *Firewall) Watch(ctx context.Context) error {
 	f.n.RunWithRestart(ctx, api.CodeFirewallWatch, func(ctx context.Context) error {
 		return f.table.Watch(ctx, func() {
 			f.mu.Lock()
-			f.compared = time.Time{}
+			f.verifiedAt = time.Time{}
 			f.mu.Unlock()
-			f.Follow(ctx)
+			f.Reconcile(ctx)
 		})
 	})
 	return nil
 }
 
-// Run ends trials in time and follows what changes on the host.
+// Run expires trials and tracks changes on the host.
 func (f *Firewall) Run(ctx context.Context) error {
 	t := time.NewTicker(500 * time.Millisecond)
 	defer t.Stop()
-	f.survey(ctx)
-	for surveyed := time.Now(); ; {
+	f.scanHost(ctx)
+	for lastScan := time.Now(); ; {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-t.C:
 		}
-		if f.watchLogins() {
-			f.Follow(ctx)
+		if f.pollTrialLogins() {
+			f.Reconcile(ctx)
 		}
-		if time.Since(surveyed) > surveyEvery {
-			f.survey(ctx)
-			surveyed = time.Now()
+		if time.Since(lastScan) > hostScanInterval {
+			f.scanHost(ctx)
+			lastScan = time.Now()
 		}
 	}
 }
 
-// survey looks at the host: an sshd that moves must not be shut out, and another
-// firewall that keeps from us what we let in must be told of.
-func (f *Firewall) survey(ctx context.Context) {
+// scanHost checks for a changed sshd port, which must not be blocked, and reports other firewalls that block traffic which pgha allows.
+func (f *Firewall) scanHost(ctx context.Context) {
 	if f.table == nil {
 		return
 	}
-	f.surveySSH(ctx)
+	f.refreshSSHPorts(ctx)
 	f.mu.Lock()
 	applied, sshErr := f.applied, f.sshErr
 	f.mu.Unlock()
@@ -84,50 +81,50 @@ func (f *Firewall) survey(ctx context.Context) {
 		return
 	}
 	f.mu.Lock()
-	f.others = others
-	healed := len(slices.DeleteFunc(slices.Clone(f.healed), func(t time.Time) bool { return time.Since(t) > healedWithin }))
+	f.otherFirewalls = others
+	repairs := len(slices.DeleteFunc(slices.Clone(f.driftRepairs), func(t time.Time) bool { return time.Since(t) > driftWindow }))
 	f.mu.Unlock()
-	f.n.ProblemContext(ctx, api.CodeOtherFirewall, shutByOthers(others))
-	f.n.ProblemContext(ctx, api.CodeFirewallDrift, healedTooOften(healed))
+	f.n.ProblemContext(ctx, api.CodeOtherFirewall, otherFirewallsError(others))
+	f.n.ProblemContext(ctx, api.CodeFirewallDrift, repeatedDriftError(repairs))
 }
 
-// surveySSH looks where sshd listens. What it cannot see is an error of f.
-func (f *Firewall) surveySSH(ctx context.Context) {
+// refreshSSHPorts updates sshd's ports. A detection failure is stored in f.sshErr.
+func (f *Firewall) refreshSSHPorts(ctx context.Context) {
 	sockets, err := host.Sockets()
-	seen := lookForSSH(ctx, sockets)
+	detected := detectSSH(ctx, sockets)
 	if ctx.Err() != nil {
-		return // cut short: it says nothing
+		return // the result is incomplete
 	}
-	seen.err = errors.Join(seen.err, err)
-	ours := guarded(f.n.Config.Ports).Numbers()
+	detected.err = errors.Join(detected.err, err)
+	pghaPorts := firewallPorts(f.n.Config.Ports).Numbers()
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	known := f.ssh
-	if known == nil { // what an earlier daemon knew
-		var kept firewall.Policy
-		if err := fsx.ReadJSON(f.n.Paths.FirewallBoot(), &kept); err == nil {
-			known = kept.SSH
+	known := f.sshPorts
+	if known == nil { // use the ports that an earlier daemon saved
+		var saved firewall.Policy
+		if err := fsx.ReadJSON(f.n.Paths.FirewallBoot(), &saved); err == nil {
+			known = saved.SSH
 		}
 	}
-	f.sshFound = seen.found
-	f.ssh, f.sshErr = sshPortsNow(seen, known, ours, sockets)
+	f.sshFound = detected.found
+	f.sshPorts, f.sshErr = decideSSHPorts(detected, known, pghaPorts, sockets)
 }
 
-// shutByOthers tells of other firewalls that keep out whom pgha's lets in.
-func shutByOthers(others []firewall.Other) error {
+// otherFirewallsError reports other firewalls that block ports which pgha opens.
+func otherFirewallsError(others []firewall.Other) error {
 	var errs []error
 	for _, o := range others {
 		if len(o.Blocks) > 0 {
 			errs = append(errs, fmt.Errorf("%s keeps the ports %s shut, which pgha's firewall opens: pgha firewall show says what to do",
-				o.Name, portsText(o.Blocks)))
+				o.Name, formatPorts(o.Blocks)))
 		}
 	}
 	return errors.Join(errs...)
 }
 
-func healedTooOften(times int) error {
-	if times < healedOften {
+func repeatedDriftError(count int) error {
+	if count < minReportedDrifts {
 		return nil
 	}
-	return fmt.Errorf("pgha's table was changed or removed by somebody else %d times within %s, and put back each time: find out who runs nft flush ruleset or restarts nftables.service", times, healedWithin)
+	return fmt.Errorf("pgha's table was changed or removed by somebody else %d times within %s, and put back each time: find out who runs nft flush ruleset or restarts nftables.service", count, driftWindow)
 }

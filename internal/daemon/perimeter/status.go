@@ -15,28 +15,27 @@ import (
 	"pgha/internal/node"
 )
 
-// State looks at this node's firewall, and at what else filters on the host now: whoever asks
-// may just have changed that.
+// State inspects this node's firewall. It rescans the host's other firewalls, which the caller may just have changed.
 func (f *Firewall) State(ctx context.Context) api.FirewallState {
-	f.survey(ctx)
-	f.watchLogins()
+	f.scanHost(ctx)
+	f.pollTrialLogins()
 	w := f.n.World()
 	f.mu.Lock()
-	in := f.input(w)
+	in := f.collectInput(w)
 	s := api.FirewallState{
-		Node: f.n.Config.Name, Settings: in.own, File: f.n.Config.Firewall.Mode, SSH: slices.Clone(in.ssh), Counters: []api.FirewallCount{},
-		Written: map[string]uint64{}, Returned: f.returned, InSync: f.table == nil,
+		Node: f.n.Config.Name, Settings: in.settings, File: f.n.Config.Firewall.Mode, SSH: slices.Clone(in.sshPorts), Counters: []api.FirewallCount{},
+		Written: map[string]uint64{}, Returned: f.lastRollback, InSync: f.table == nil,
 	}
-	for why, times := range f.written {
-		s.Written[why] = times
+	for reason, count := range f.writeCounts {
+		s.Written[reason] = count
 	}
-	for _, o := range f.others {
+	for _, o := range f.otherFirewalls {
 		s.Others = append(s.Others, api.OtherFirewall{Name: o.Name, What: o.What, Blocks: o.Blocks, Advice: o.Advice})
 	}
 	if t := f.trial; t != nil {
-		s.Trial = &api.FirewallTrialState{ID: t.ID, Actor: t.Actor, What: t.What, Left: max(0, t.left(sinceBoot())), Here: t.Here, LoggedIn: f.cameAnew}
+		s.Trial = &api.FirewallTrialState{ID: t.ID, Actor: t.Actor, What: t.What, Left: max(0, t.remaining(bootTimeNow())), Here: t.Here, LoggedIn: f.sawNewLogin}
 	}
-	p, err := policyOf(in)
+	p, err := buildPolicy(in)
 	if f.applied != nil {
 		p = *f.applied
 	}
@@ -44,7 +43,7 @@ func (f *Firewall) State(ctx context.Context) api.FirewallState {
 	if err != nil {
 		s.Problems = append(s.Problems, err.Error())
 	}
-	s.Rules = ruleWords(p)
+	s.Rules = describeRules(p)
 	if r, err := firewall.Compile(p); err == nil {
 		s.Ruleset = r.String()
 	} else {
@@ -73,12 +72,12 @@ func (f *Firewall) counters(ctx context.Context) ([]api.FirewallCount, error) {
 	return out, err
 }
 
-// Measure gives the metrics of the firewall.
-func (f *Firewall) Measure(ctx context.Context, a *metrics.Answer) error {
+// CollectMetrics sets the firewall metrics.
+func (f *Firewall) CollectMetrics(ctx context.Context, a *metrics.Answer) error {
 	f.mu.Lock()
 	a.Is("pgha_firewall_pending_confirm", f.trial != nil && f.trial.Here)
-	for why, times := range f.written {
-		a.Set("pgha_firewall_reapplied_total", float64(times), why)
+	for reason, count := range f.writeCounts {
+		a.Set("pgha_firewall_reapplied_total", float64(count), reason)
 	}
 	f.mu.Unlock()
 	if f.table == nil {
@@ -93,9 +92,9 @@ func (f *Firewall) Measure(ctx context.Context, a *metrics.Answer) error {
 		a.Set("pgha_firewall_packets_total", float64(c.Packets), rule)
 		a.Set("pgha_firewall_bytes_total", float64(c.Bytes), rule)
 	}
-	same, err := f.table.InSync(ctx)
+	inSync, err := f.table.InSync(ctx)
 	if err == nil {
-		a.Is("pgha_firewall_in_sync", same)
+		a.Is("pgha_firewall_in_sync", inSync)
 	}
 	return err
 }
@@ -108,20 +107,20 @@ func (f *Firewall) Conditions() api.Conditions {
 	if t == nil || !t.Here {
 		return nil
 	}
-	left := max(0, t.left(sinceBoot())).Round(time.Second)
+	left := max(0, t.remaining(bootTimeNow())).Round(time.Second)
 	message := fmt.Sprintf("firewall: a change by %s is taken back in %s unless it is confirmed", t.Actor, left)
 	return api.Conditions{api.CodeFirewallUnconfirmed.New(message, "pgha firewall confirm")}
 }
 
-// ruleWords tells who may reach what.
-func ruleWords(p firewall.Policy) []string {
+// describeRules returns a readable summary of p.
+func describeRules(p firewall.Policy) []string {
 	if p.Mode == config.FirewallOff {
 		return []string{"everything is let in: the firewall is off"}
 	}
 	var out []string
-	add := func(ports []uint16, who, what string) {
-		if len(ports) > 0 && who != "" {
-			out = append(out, fmt.Sprintf("%s: %s to %s", what, who, portsText(ports)))
+	add := func(ports []uint16, sources, label string) {
+		if len(ports) > 0 && sources != "" {
+			out = append(out, fmt.Sprintf("%s: %s to %s", label, sources, formatPorts(ports)))
 		}
 	}
 	add(p.Ports.Numbers(), strings.Join(config.Texts(p.Members), ", "), "members")
@@ -132,11 +131,11 @@ func ruleWords(p firewall.Policy) []string {
 		add([]uint16{p.Ports.API}, "everybody, at a limited rate", "joining, while a token is valid")
 	}
 	if p.Mode == config.FirewallHost {
-		who := "everybody"
+		sources := "everybody"
 		if len(p.Managers) > 0 {
-			who = strings.Join(config.Texts(p.Managers), ", ")
+			sources = strings.Join(config.Texts(p.Managers), ", ")
 		}
-		add(p.SSH, who, "SSH")
+		add(p.SSH, sources, "SSH")
 		add(p.SSH, strings.Join(config.Texts(p.Live), ", "), fmt.Sprintf("SSH, for %s since the change, because they were logged in", p.LiveFor))
 	}
 	for _, e := range p.Extra {
@@ -148,8 +147,8 @@ func ruleWords(p firewall.Policy) []string {
 	return append(out, "everybody else is kept from pgha's ports; other ports of the host are left alone")
 }
 
-// states asks all nodes; who does not answer is not in the map.
-func (f *Firewall) states(ctx context.Context) map[string]api.FirewallState {
+// fetchStates returns the firewall state of each reachable node.
+func (f *Firewall) fetchStates(ctx context.Context) map[string]api.FirewallState {
 	out := map[string]api.FirewallState{}
 	for name, a := range stateTask.RunOnAll(ctx, f.n, node.None{}) {
 		if a.Err == nil {
@@ -159,9 +158,9 @@ func (f *Firewall) states(ctx context.Context) map[string]api.FirewallState {
 	return out
 }
 
-func (f *Firewall) view(ctx context.Context) api.FirewallView {
+func (f *Firewall) clusterView(ctx context.Context) api.FirewallView {
 	v := api.FirewallView{Nodes: []api.FirewallState{}}
-	states := f.states(ctx)
+	states := f.fetchStates(ctx)
 	for _, name := range node.MemberNames(f.n.World().Members) {
 		if s, ok := states[name]; ok {
 			v.Nodes = append(v.Nodes, s)
@@ -169,7 +168,7 @@ func (f *Firewall) view(ctx context.Context) api.FirewallView {
 			v.Silent = append(v.Silent, name)
 		}
 	}
-	if len(v.Nodes)+len(v.Silent) == 0 { // the roster is not known yet
+	if len(v.Nodes)+len(v.Silent) == 0 { // the member list is not known yet
 		v.Nodes = append(v.Nodes, f.State(ctx))
 	}
 	return v
