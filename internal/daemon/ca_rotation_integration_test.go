@@ -42,7 +42,7 @@ func TestCARotationSteps(t *testing.T) {
 	}
 	step := func(req api.RotateCARequest, phase cluster.CAPhase, signed bool) {
 		t.Helper()
-		s, err := n.secrets.Step(t.Context(), o, req)
+		s, err := n.secrets.AdvanceRotation(t.Context(), o, req)
 		must(err)
 		if s.Phase != phase || s.Signed != signed {
 			t.Fatalf("after %+v: phase %s, signed %v, want %s, %v", req, s.Phase, s.Signed, phase, signed)
@@ -51,7 +51,7 @@ func TestCARotationSteps(t *testing.T) {
 	}
 	expectRefusal := func(req api.RotateCARequest, wantErr string) {
 		t.Helper()
-		if s, err := n.secrets.Step(t.Context(), o, req); err == nil || !strings.Contains(err.Error(), wantErr) {
+		if s, err := n.secrets.AdvanceRotation(t.Context(), o, req); err == nil || !strings.Contains(err.Error(), wantErr) {
 			t.Fatalf("%+v: %+v, %v; want a refusal with %q", req, s, err, wantErr)
 		}
 	}

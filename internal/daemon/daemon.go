@@ -81,7 +81,7 @@ type Daemon struct {
 	recovery      *recovery.Recovery
 	firewall      *perimeter.Firewall
 	members       *member.Members
-	secrets       *secrets.Secrets
+	secrets       *secrets.Manager
 	settings      *settings.Settings
 	upgrades      *upgrade.Upgrades
 	backups       *backup.Manager
@@ -149,7 +149,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	})
 	n.firewall = perimeter.New(n.Node, opts.Log, n.selfFence.FormerAddrs)
 	n.secrets = secrets.New(n.Node, secrets.Host{
-		Programs: n.programs, EtcdTrustDiffers: n.etcdTrustMismatch, Former: n.selfFence.ReadLeftBehind,
+		Programs: n.programs, EtcdTrustMismatch: n.etcdTrustMismatch, FormerMembers: n.selfFence.ReadLeftBehind,
 	})
 	n.members = member.New(n.Node, n.memberHost())
 	n.settings = settings.New(n.Node, n.programs)
@@ -323,7 +323,7 @@ func (n *Daemon) components() []component {
 				return switchover.CarryOut(ctx, n.Node, n.runner, n.keeper.IsPrimary)
 			}},
 			component{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
-			component{"replace the CA in its last days", func(ctx context.Context) error { return n.secrets.KeepCA(ctx, n.runner, n.keeper.IsPrimary) }},
+			component{"replace the CA in its last days", func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},
 			component{"connect pgBackRest", n.backups.ServeChannel},
 			component{"keep room for WAL", func(ctx context.Context) error { return n.backups.RunDiskGuard(ctx, n.keeper.IsPrimary) }},
 			component{"keep copies on both disks", func(ctx context.Context) error { return n.backups.RunCopyPlacement(ctx, n.keeper.IsPrimary) }},

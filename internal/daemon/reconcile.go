@@ -77,7 +77,7 @@ func (n *Daemon) reconcile(ctx context.Context) {
 		if err == nil {
 			n.SetWaitReason("")
 		}
-		n.ProblemContext(ctx, api.CodeRotation, n.secrets.Confirm(ctx, w))
+		n.ProblemContext(ctx, api.CodeRotation, n.secrets.ConfirmRotation(ctx, w))
 		return
 	}
 	failed := n.runSteps(ctx, n.dataSteps(ctx, w))
@@ -141,7 +141,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{
-			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majorUpgrades.LoadState, n.readSecrets, n.secrets.Read,
+			n.backups.Refresh, restore.LoadCheck, n.restores.LoadState, n.majorUpgrades.LoadState, n.readSecrets, n.secrets.ReadRotationState,
 		} {
 			if err := read(ctx, store, &w); err != nil {
 				return err

@@ -25,7 +25,7 @@ func (n *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep 
 		{part: api.CodeMemberRoles, run: func() error { return unverifiedMembersError(w.Members) }},
 		{part: api.CodeCredentials, run: func() error { return server.ForgedCredentials(w.Forged) }},
 		{part: api.CodeGeneration, run: func() error { return n.selfFence.Follow(w) }},
-		{part: api.CodeCA, run: func() error { return n.secrets.FollowCA(w) }},
+		{part: api.CodeCA, run: func() error { return n.secrets.ApplyCA(w) }},
 		{part: api.CodeCertificates, appliesSettings: true, run: func() error { return n.secrets.Renew(ctx, w) }},
 	}
 }
@@ -44,7 +44,7 @@ func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 		{part: api.CodePoolerStop, run: func() error { return n.programs.EndPooler(ctx, w) }},
 		{
 			part: api.CodeRotation, requires: []api.Code{api.CodePatroniConfiguration, api.CodeHAProxyConfiguration},
-			run: func() error { return n.secrets.Confirm(ctx, w) },
+			run: func() error { return n.secrets.ConfirmRotation(ctx, w) },
 		},
 		{part: api.CodeSharedSecrets, run: func() error { return n.members.Offer(ctx, w) }},
 		{part: api.CodeGate, appliesSettings: true, run: func() error { return n.keeper.Reconcile(ctx, w) }},

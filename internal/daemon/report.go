@@ -53,10 +53,10 @@ func (n *Daemon) cachedReport(ctx context.Context) api.Recent {
 func (n *Daemon) report(ctx context.Context) api.Report {
 	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.Installed(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.WaitReason(), Etcd: api.EtcdReport{State: n.EtcdState()}}
 	n.mu.Lock()
-	r.Unconfirmed = n.secrets.Unconfirmed()
+	r.Unconfirmed = n.secrets.WaitReason()
 	mismatch := n.hashMismatch != ""
 	n.mu.Unlock()
-	r.Trusted = n.secrets.Trusted()
+	r.Trusted = n.secrets.TrustedCAs()
 	r.Conditions = slices.Concat(n.Conditions(), n.diskConditions(), n.firewall.Conditions())
 	if srv := n.etcd.Load(); srv != nil {
 		if st, err := srv.Status(ctx); err == nil {

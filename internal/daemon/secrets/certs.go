@@ -18,20 +18,19 @@ import (
 	"pgha/internal/node"
 )
 
-// Renew replaces the certificates that are past two thirds of
-// their life, or whose names no longer match the roster, and has every part
-// load them without a restart.
-func (n *Secrets) Renew(ctx context.Context, w node.World) error {
+// Renew replaces the certificates that are past two thirds of their lifetime, or whose names no longer match the member list, and
+// has every component reload them without a restart.
+func (n *Manager) Renew(ctx context.Context, w node.World) error {
 	due, err := n.dueCertificates(w, time.Now())
 	if err == nil && len(due) > 0 {
 		err = n.reissue(ctx, w, due)
 	}
-	return errors.Join(err, n.load(ctx))
+	return errors.Join(err, n.reloadCerts(ctx))
 }
 
-// dueCertificates returns the roles to renew, each with its reason. One that was made while
-// the clock was behind may look to the others like that of a host that was replaced.
-func (n *Secrets) dueCertificates(w node.World, now time.Time) (map[pki.Role]string, error) {
+// dueCertificates returns the roles to renew, each with its reason. That includes a certificate issued while the clock was
+// behind, which peers could mistake for that of a replaced host.
+func (n *Manager) dueCertificates(w node.World, now time.Time) (map[pki.Role]string, error) {
 	specs := n.leafSpecs(w)
 	trust, err := n.PKI.Trust()
 	if err != nil {
@@ -41,39 +40,38 @@ func (n *Secrets) dueCertificates(w node.World, now time.Time) (map[pki.Role]str
 	for role, spec := range specs {
 		b, err := n.PKI.Bundle(role)
 		if role == pki.RolePooler && errors.Is(err, fs.ErrNotExist) {
-			err = nil // it was just switched on
+			err = nil // the pooler was just enabled
 		}
 		if err != nil {
 			return nil, fmt.Errorf("read certificate %s: %w", role, err)
 		}
-		if ok, why := pki.NeedsRenewal(b, spec, trust, now); ok {
-			due[role] = why
-		} else if self := w.Members[n.onRoster(w)]; self.TokenID == n.State.TokenID && !now.Before(self.JoinedAt) && node.IssuedBeforeJoin(b.Leaf, self) {
+		if ok, reason := pki.NeedsRenewal(b, spec, trust, now); ok {
+			due[role] = reason
+		} else if self := w.Members[n.selfIndex(w)]; self.TokenID == n.State.TokenID && !now.Before(self.JoinedAt) && node.IssuedBeforeJoin(b.Leaf, self) {
 			due[role] = "it is older than this node's membership: the clock was behind when it was made"
 		}
 	}
 	return due, nil
 }
 
-// leafSpecs says what this node's certificates must look like; it is empty
-// until the roster names this node.
-func (n *Secrets) leafSpecs(w node.World) map[pki.Role]pki.LeafSpec {
-	i := n.onRoster(w)
+// leafSpecs returns the specifications of this node's certificates, or nil until the node is in the member list.
+func (n *Manager) leafSpecs(w node.World) map[pki.Role]pki.LeafSpec {
+	i := n.selfIndex(w)
 	if i < 0 {
 		return nil
 	}
 	return cluster.LeafSpecs(n.State.Identity(), w.Members[i], w.Members, w.Settings)
 }
 
-// onRoster is where the roster names this node, or -1.
-func (n *Secrets) onRoster(w node.World) int {
+// selfIndex returns this node's index in the member list, or -1.
+func (n *Manager) selfIndex(w node.World) int {
 	return slices.IndexFunc(w.Members, func(m cluster.Member) bool { return m.Name == n.Config.Name })
 }
 
-// reissue makes a new key and has a new certificate signed for each role.
-func (n *Secrets) reissue(ctx context.Context, w node.World, due map[pki.Role]string) error {
-	n.renewing.Lock()
-	defer n.renewing.Unlock()
+// reissue creates a new key and certificate for each role in due.
+func (n *Manager) reissue(ctx context.Context, w node.World, due map[pki.Role]string) error {
+	n.renewMu.Lock()
+	defer n.renewMu.Unlock()
 	keys, csrs := map[pki.Role][]byte{}, map[pki.Role][]byte{}
 	for role := range due {
 		key, csr, err := pki.NewKeyAndCSR(string(role))
@@ -94,33 +92,33 @@ func (n *Secrets) reissue(ctx context.Context, w node.World, due map[pki.Role]st
 			continue
 		}
 		n.Log.Info("certificate renewed", "role", role, "why", due[role])
-		if n.unloaded == nil {
-			n.unloaded = map[pki.Role]bool{}
+		if n.pendingReload == nil {
+			n.pendingReload = map[pki.Role]bool{}
 		}
-		n.unloaded[role] = true
+		n.pendingReload[role] = true
 	}
 	return errors.Join(errs...)
 }
 
-// load has renewed certificates read by those that use them, until each has done it: a
-// file that is fine says nothing of what is served.
-func (n *Secrets) load(ctx context.Context) error {
-	n.renewing.Lock()
-	defer n.renewing.Unlock()
+// reloadCerts makes the processes load their renewed certificates. Failures stay pending, because a valid file does not prove
+// that it is being served.
+func (n *Manager) reloadCerts(ctx context.Context) error {
+	n.renewMu.Lock()
+	defer n.renewMu.Unlock()
 	var errs []error
-	for _, role := range slices.Sorted(maps.Keys(n.unloaded)) {
+	for _, role := range slices.Sorted(maps.Keys(n.pendingReload)) {
 		if err := n.host.Programs.LoadCert(ctx, role); err != nil {
 			errs = append(errs, fmt.Errorf("load new certificate %s: %w", role, err))
 			continue
 		}
-		delete(n.unloaded, role)
+		delete(n.pendingReload, role)
 	}
 	return errors.Join(errs...)
 }
 
-// sign has requests signed: by this node where it holds the CA's key, and by
-// a data node otherwise. It returns the certificates and that of the CA.
-func (n *Secrets) sign(ctx context.Context, w node.World, csrs map[pki.Role][]byte) (certs map[pki.Role][]byte, caPEM []byte, err error) {
+// sign signs the CSRs locally if this node has the CA key, or else through a data node. It returns the certificates and the CA
+// certificate.
+func (n *Manager) sign(ctx context.Context, w node.World, csrs map[pki.Role][]byte) (certs map[pki.Role][]byte, caPEM []byte, err error) {
 	if n.EncryptionKey == nil {
 		return n.renewRemotely(ctx, w, csrs)
 	}
@@ -138,8 +136,8 @@ func (n *Secrets) sign(ctx context.Context, w node.World, csrs map[pki.Role][]by
 	return out, ca.CertPEM(), nil
 }
 
-// CA opens the CA's key, which stands sealed on data nodes.
-func (n *Secrets) CA() (*pki.CA, error) {
+// CA loads the signing CA, whose key is stored encrypted on data nodes.
+func (n *Manager) CA() (*pki.CA, error) {
 	if n.EncryptionKey == nil {
 		return nil, errors.New("a witness holds no CA key: ask a data node")
 	}
@@ -147,11 +145,11 @@ func (n *Secrets) CA() (*pki.CA, error) {
 	if err != nil {
 		return nil, err
 	}
-	sealed, err := os.ReadFile(n.Paths.SealedCAKey())
+	encrypted, err := os.ReadFile(n.Paths.SealedCAKey())
 	if err != nil {
 		return nil, fmt.Errorf("read CA key: %w", err)
 	}
-	key, err := cluster.OpenCAKey(*n.EncryptionKey, n.State.ClusterID, sealed)
+	key, err := cluster.OpenCAKey(*n.EncryptionKey, n.State.ClusterID, encrypted)
 	if err != nil {
 		return nil, fmt.Errorf("open CA key: %w", err)
 	}
@@ -159,8 +157,8 @@ func (n *Secrets) CA() (*pki.CA, error) {
 }
 
 // renewRemotely has a data node sign this node's requests.
-func (n *Secrets) renewRemotely(ctx context.Context, w node.World, csrs map[pki.Role][]byte) (certs map[pki.Role][]byte, caPEM []byte, err error) {
-	own, err := n.PKI.CACert()
+func (n *Manager) renewRemotely(ctx context.Context, w node.World, csrs map[pki.Role][]byte) (certs map[pki.Role][]byte, caPEM []byte, err error) {
+	localCA, err := n.PKI.CACert()
 	if err != nil {
 		return nil, nil, err
 	}
@@ -173,8 +171,8 @@ func (n *Secrets) renewRemotely(ctx context.Context, w node.World, csrs map[pki.
 		var resp cluster.RenewResponse
 		err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), "/v1/renew", cluster.RenewRequest{CSRs: csrs}, &resp)
 		cancel()
-		if err == nil && !bytes.Equal(resp.CAPEM, own) {
-			err = errors.New("it signs with another CA than this node expects: it is just changing") // and so is tried again
+		if err == nil && !bytes.Equal(resp.CAPEM, localCA) {
+			err = errors.New("it signs with another CA than this node expects: it is just changing") // retried later
 		}
 		if err == nil {
 			return resp.Certs, resp.CAPEM, nil
@@ -184,12 +182,12 @@ func (n *Secrets) renewRemotely(ctx context.Context, w node.World, csrs map[pki.
 	return nil, nil, errors.Join(errs...)
 }
 
-func (n *Secrets) renewHandler(w http.ResponseWriter, r *http.Request) {
-	api.Reply(w, struct{}{}, n.renewNow(r.Context()))
+func (n *Manager) renewHandler(w http.ResponseWriter, r *http.Request) {
+	api.Reply(w, struct{}{}, n.renewAll(r.Context()))
 }
 
-// renewNow replaces every certificate of this node at once.
-func (n *Secrets) renewNow(ctx context.Context) error {
+// renewAll replaces every certificate of this node immediately.
+func (n *Manager) renewAll(ctx context.Context) error {
 	w := n.World()
 	due := map[pki.Role]string{}
 	for role := range n.leafSpecs(w) {
@@ -198,5 +196,5 @@ func (n *Secrets) renewNow(ctx context.Context) error {
 	if len(due) == 0 {
 		return n.NotReadyError()
 	}
-	return errors.Join(n.reissue(ctx, w, due), n.load(ctx))
+	return errors.Join(n.reissue(ctx, w, due), n.reloadCerts(ctx))
 }

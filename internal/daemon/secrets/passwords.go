@@ -15,7 +15,7 @@ import (
 
 // rotatePasswords gives Patroni's API and the status page new passwords. The
 // roles that pgha uses in PostgreSQL have none (docs/design.md).
-func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
+func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run, _ node.None) (api.RotatePasswordsResult, error) {
 	store, err := n.Store()
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
@@ -38,11 +38,11 @@ func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if next, err = secrets.Rotate(); err != nil {
 			return err
 		}
-		sealed, err := cluster.SealSecrets(*n.EncryptionKey, n.State.ClusterID, next)
+		encrypted, err := cluster.SealSecrets(*n.EncryptionKey, n.State.ClusterID, next)
 		if err != nil {
 			return err
 		}
-		return store.ReplaceSecrets(ctx, old, sealed)
+		return store.ReplaceSecrets(ctx, old, encrypted)
 	}()
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
@@ -51,19 +51,19 @@ func (n *Secrets) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	o.Say("new passwords for Patroni's API and the status page are sealed in the cluster")
 	n.Event(api.EventSecrets, "", o.Actor(), "new passwords for Patroni's API and the status page (generation %d)", next.Generation)
 	n.Wake()
-	silent, err := n.awaitTaken(ctx, o, "Patroni and HAProxy use the new passwords",
+	unreachable, err := n.waitForConfirmations(ctx, o, "Patroni and HAProxy use the new passwords",
 		func(m cluster.Member) bool { return m.Role == cluster.RoleData },
 		func(t cluster.Taken) bool { return t.Secrets >= next.Generation }, true)
-	var late *notTaken
-	if errors.As(err, &late) {
-		return api.RotatePasswordsResult{}, late.refusal(ctx, "the new passwords are in force, and are taken by themselves when that is over")
+	var timeout *unconfirmedError
+	if errors.As(err, &timeout) {
+		return api.RotatePasswordsResult{}, timeout.toOperationError(ctx, "the new passwords are in force, and are taken by themselves when that is over")
 	}
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
 	}
-	if len(silent) > 0 {
-		o.Say("%s did not answer: it takes the new passwords when it returns; until then the former ones stay known", strings.Join(silent, " and "))
-		return api.RotatePasswordsResult{Generation: next.Generation, Silent: silent}, nil
+	if len(unreachable) > 0 {
+		o.Say("%s did not answer: it takes the new passwords when it returns; until then the former ones stay known", strings.Join(unreachable, " and "))
+		return api.RotatePasswordsResult{Generation: next.Generation, Silent: unreachable}, nil
 	}
 	o.Say("the former passwords are forgotten")
 	return api.RotatePasswordsResult{Generation: next.Generation}, nil

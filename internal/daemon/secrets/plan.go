@@ -9,24 +9,24 @@ import (
 	"pgha/internal/node"
 )
 
-func (n *Secrets) planPasswords(context.Context, *node.Node, node.None) (api.Plan, error) {
+func (n *Manager) planPasswords(context.Context, *node.Node, node.None) (api.Plan, error) {
 	return api.Plan{
 		Title: "Replace the passwords by which the nodes speak with each other",
 		Steps: []string{"Each node follows by itself, one that is away when it is back: the former ones are good until then."},
 	}, nil
 }
 
-func (n *Secrets) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequest) (api.Plan, error) {
+func (n *Manager) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequest) (api.Plan, error) {
 	store, err := n.Store()
 	if err != nil {
 		return api.Plan{}, err
 	}
-	what, state, _, err := n.judgeCA(ctx, store, req)
+	action, state, _, err := n.evaluateRotation(ctx, store, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	p := api.Plan{Title: "Replace the cluster's CA"}
-	switch what {
+	switch action {
 	case caAwait:
 		p.Steps = []string{"It is waited until every member has followed: " + node.DescribeCA(state) + "."}
 	case caStart:
@@ -34,7 +34,7 @@ func (n *Secrets) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequ
 	case caSign:
 		p.Steps = []string{"Every part gets certificates of the new CA."}
 		p.Clients = "Those that check the server and have only the former CA cannot connect from then on (--back undoes it)."
-	case caBack:
+	case caRollBack:
 		p.Steps = []string{"Every part gets certificates of the former CA again."}
 	case caDrop:
 		p.Steps = []string{"One CA alone is trusted.", "Client certificates that were issued under the other CA stop working."}
@@ -43,10 +43,10 @@ func (n *Secrets) planCA(ctx context.Context, _ *node.Node, req api.RotateCARequ
 	return p, nil
 }
 
-func (n *Secrets) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder) (api.Plan, error) {
-	who, err := n.renewed(req)
+func (n *Manager) planCerts(_ context.Context, _ *node.Node, req api.RenewOrder) (api.Plan, error) {
+	targets, err := n.renewalTargets(req)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all of them, by the same CA.", strings.Join(node.MemberNames(who), ", "))}, Clients: "Sessions go on."}, nil
+	return api.Plan{Title: "Renew certificates", Steps: []string{fmt.Sprintf("%s: all of them, by the same CA.", strings.Join(node.MemberNames(targets), ", "))}, Clients: "Sessions go on."}, nil
 }

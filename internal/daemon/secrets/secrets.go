@@ -1,12 +1,11 @@
-// Package secrets keeps the certificates, CAs and passwords by which the nodes of a cluster
-// know each other: it renews them in time, replaces them when asked to, and tells the
-// cluster what this node has followed.
+// Package secrets manages the certificates, CAs and passwords with which nodes authenticate each other. It renews them before
+// they expire, rotates them on request, and confirms each applied step to the cluster.
 //
 // Invariants:
 //
-//   - Nothing is dropped that a member may still need: a replaced CA or password is good
-//     until every member has said that it uses the next.
-//   - A CA that was taken out of trust does not come back, whatever etcd says.
+//   - No secret is dropped while a member may need it: a replaced CA or password stays valid until every member has confirmed its
+//     successor.
+//   - A CA that was removed from trust is never trusted again, regardless of the state in etcd.
 package secrets
 
 import (
@@ -21,48 +20,48 @@ import (
 	"pgha/internal/ops"
 )
 
-// Host is what the package is given of this node.
+// Host holds the dependencies that the daemon provides.
 type Host struct {
-	// Programs are nil on a witness.
+	// Programs returns the managed processes, or nil on a witness.
 	Programs *programs.Programs
-	// EtcdTrustDiffers says why this node's etcd does not trust the present CAs, or "".
-	EtcdTrustDiffers func() string
-	// Former reads, with a quorum, the nodes that a recovery left behind.
-	Former func(context.Context) ([]cluster.Member, error)
+	// EtcdTrustMismatch returns why the local etcd does not trust the current CAs, or "".
+	EtcdTrustMismatch func() string
+	// FormerMembers reads, with a quorum, the nodes that a recovery left behind.
+	FormerMembers func(context.Context) ([]cluster.Member, error)
 }
 
-// Secrets are those of this node.
-type Secrets struct {
+// Manager manages this node's certificates, CAs and passwords.
+type Manager struct {
 	*node.Node
-	host     Host
-	renewing sync.Mutex        // one renewal of certificates at a time
-	unloaded map[pki.Role]bool // under renewing: renewed, and whoever uses it still has the former one
-	rotation follower          // used by the reconciler, and why under mu
+	host          Host
+	renewMu       sync.Mutex        // one renewal of certificates at a time
+	pendingReload map[pki.Role]bool // under renewMu: renewed, but not yet loaded by its process
+	rotation      rotationProgress  // owned by the reconciler; waitReason is under mu
 
 	postgresTrust []byte // the reconciler's cache of PostgreSQL's ssl_ca_file
 
 	mu sync.Mutex
 }
 
-// New makes the part of a node that looks after its secrets.
-func New(n *node.Node, host Host) *Secrets { return &Secrets{Node: n, host: host} }
+// New returns the Manager of a node.
+func New(n *node.Node, host Host) *Manager { return &Manager{Node: n, host: host} }
 
-// Operations are all that can be asked for.
-func (n *Secrets) Operations() []ops.Spec {
+// Operations returns the rotation and certificate operations.
+func (n *Manager) Operations() []ops.Spec {
 	const needs = ops.Lock | ops.DataNode
 	return []ops.Spec{
 		ops.Implement(api.OpRotatePasswords, needs|ops.Snapshot, n.planPasswords, n.rotatePasswords),
 		ops.Implement(api.OpRotateCA, needs|ops.Snapshot, n.planCA, n.rotateCA),
-		ops.Implement(api.OpRenewCerts, needs, n.planCerts, n.renewCertsOf),
+		ops.Implement(api.OpRenewCerts, needs, n.planCerts, n.renewMemberCerts),
 		ops.Implement(api.OpIssueClientCert, ops.DataNode, n.planClientCert, n.issueClientCert),
 	}
 }
 
-// Endpoints are what data nodes and the command line ask for.
-func (n *Secrets) Endpoints() []node.Endpoint {
+// Endpoints returns the certificate endpoints for data nodes and the CLI.
+func (n *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.DataMembers.Allow("POST "+pathRenewNow, n.renewHandler),
-		node.Operator.Allow("POST "+pathRenewNow, n.renewHandler),
-		node.Operator.Allow("GET "+pathRenewNow, n.certsHandler),
+		node.DataMembers.Allow("POST "+pathCertificates, n.renewHandler),
+		node.Operator.Allow("POST "+pathCertificates, n.renewHandler),
+		node.Operator.Allow("GET "+pathCertificates, n.certsHandler),
 	}
 }

@@ -17,27 +17,26 @@ import (
 	"pgha/tests/founder"
 )
 
-// TestFollowCA walks a node's files through a replacement of the CA, and back to
-// an older state, as whoever holds etcd's keys could write it again.
-func TestFollowCA(t *testing.T) {
-	n := opened(t)
-	w := asFounder(n)
-	state, err := n.ownCAState(0)
+// TestApplyCA takes a node's files through a CA rotation, then replays an older state, as an attacker with write access to etcd could.
+func TestApplyCA(t *testing.T) {
+	n := newTestManager(t)
+	w := singleNodeWorld(n)
+	state, err := n.localCAState(0)
 	if err != nil {
 		t.Fatal(err)
 	}
 	old := state.Certs[0]
-	follow := func(s cluster.CAState) error {
+	apply := func(s cluster.CAState) error {
 		w.CA = &s
-		return n.FollowCA(w)
+		return n.ApplyCA(w)
 	}
-	step := func(plan caPlan, roles int) cluster.CAState {
+	step := func(action caAction, roles int) cluster.CAState {
 		t.Helper()
-		next, err := n.nextCAState(*state, plan)
+		next, err := n.nextCAState(*state, action)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := follow(next); err != nil {
+		if err := apply(next); err != nil {
 			t.Fatal(err)
 		}
 		if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(next.Trust()) {
@@ -66,62 +65,61 @@ func TestFollowCA(t *testing.T) {
 	}
 	trusted := step(caStart, 0)
 	step(caSign, 5)
-	step(caBack, 5)
+	step(caRollBack, 5)
 	step(caSign, 5)
 	last := step(caDrop, 0)
-	if err := follow(trusted); err == nil || !strings.Contains(err.Error(), "step 1") {
+	if err := apply(trusted); err == nil || !strings.Contains(err.Error(), "step 1") {
 		t.Errorf("an older state is followed: %v", err)
 	}
 	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(last.Trust()) || strings.Contains(string(trust), string(old)) {
 		t.Errorf("an older state has brought the former CA back: %v", err)
 	}
-	// What etcd has lost, the node's own files still say.
-	own, err := n.ownCAState(last.Step)
-	if err != nil || own.Step != last.Step || string(own.Trust()) != string(last.Trust()) {
-		t.Errorf("the node's own state is %+v, %v", own, err)
+	// The node's files still have the state that etcd lost.
+	local, err := n.localCAState(last.Step)
+	if err != nil || local.Step != last.Step || string(local.Trust()) != string(last.Trust()) {
+		t.Errorf("the node's own state is %+v, %v", local, err)
 	}
 }
 
-// TestFollowCAOnAWitness: who cannot give itself certificates must not take the
-// CA that has signed its own out of trust, or it would never start again.
-func TestFollowCAOnAWitness(t *testing.T) {
-	n := opened(t)
-	w := asFounder(n)
-	own, err := n.ownCAState(0)
+// A witness cannot issue its own certificates, so it must keep trusting their CA, or it could never start again.
+func TestApplyCAOnWitness(t *testing.T) {
+	n := newTestManager(t)
+	w := singleNodeWorld(n)
+	local, err := n.localCAState(0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	started, err := n.nextCAState(*own, caStart)
+	started, err := n.nextCAState(*local, caStart)
 	if err != nil {
 		t.Fatal(err)
 	}
 	n.EncryptionKey = nil
-	signs, err := n.nextCAState(started, caSign)
+	signing, err := n.nextCAState(started, caSign)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for _, s := range []cluster.CAState{started, signs} {
+	for _, s := range []cluster.CAState{started, signing} {
 		w.CA = &s
-		if err := n.FollowCA(w); err != nil {
+		if err := n.ApplyCA(w); err != nil {
 			t.Fatalf("phase %s: %v", s.Phase, err)
 		}
 	}
-	dropped, err := n.nextCAState(signs, caDrop)
+	dropped, err := n.nextCAState(signing, caDrop)
 	if err != nil {
 		t.Fatal(err)
 	}
 	w.CA = &dropped
-	if err := n.FollowCA(w); err == nil || !strings.Contains(err.Error(), "pgha member replace "+n.Config.Name) {
+	if err := n.ApplyCA(w); err == nil || !strings.Contains(err.Error(), "pgha member replace "+n.Config.Name) {
 		t.Errorf("it trusts its own certificates no more, and says %v", err)
 	}
-	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(signs.Trust()) {
+	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(signing.Trust()) {
 		t.Errorf("ca.crt holds %s (%v)", trust, err)
 	}
-	if step, err := n.caStep(); err != nil || step != signs.Step {
-		t.Errorf("it has followed step %d (%v), want %d", step, err, signs.Step)
+	if step, err := n.appliedCAStep(); err != nil || step != signing.Step {
+		t.Errorf("it has followed step %d (%v), want %d", step, err, signing.Step)
 	}
-	if why, err := n.unconfirmed(t.Context(), w); err != nil || !strings.Contains(why, "has not taken the CA certificates") {
-		t.Errorf("it confirms what it has not taken: %q, %v", why, err)
+	if reason, err := n.applyPending(t.Context(), w); err != nil || !strings.Contains(reason, "has not taken the CA certificates") {
+		t.Errorf("it confirms what it has not taken: %q, %v", reason, err)
 	}
 	for _, r := range n.Config.Role.Roles() {
 		if err := n.PKI.Verify(n.State.ClusterID, n.Config.Name, r); err != nil {
@@ -130,21 +128,21 @@ func TestFollowCAOnAWitness(t *testing.T) {
 	}
 }
 
-// opened are the secrets of a data node that is not running: it has its files and no etcd.
-func opened(t *testing.T) *Secrets {
+// newTestManager returns the Manager of a data node that has its files but is not running and has no etcd.
+func newTestManager(t *testing.T) *Manager {
 	t.Helper()
-	return New(founder.New(t, node.Host{}), Host{EtcdTrustDiffers: func() string { return "" }})
+	return New(founder.New(t, node.Host{}), Host{EtcdTrustMismatch: func() string { return "" }})
 }
 
-// asFounder is the roster with the address that the certificates were made for.
-func asFounder(n *Secrets) node.World {
+// singleNodeWorld returns a World with only this node, at the address in its certificates.
+func singleNodeWorld(n *Manager) node.World {
 	self := cluster.Member{Name: n.Config.Name, Role: n.Config.Role, Addr: n.Config.Address, Ports: n.Config.Ports}
 	return node.World{Members: []cluster.Member{self}, Settings: founder.Settings}
 }
 
 func TestDueCertificates(t *testing.T) {
-	n := opened(t)
-	w := asFounder(n)
+	n := newTestManager(t)
+	w := singleNodeWorld(n)
 	now := time.Now()
 	roles := func(w node.World, now time.Time) (out []pki.Role) {
 		t.Helper()
@@ -153,7 +151,7 @@ func TestDueCertificates(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, r := range cluster.RoleData.Roles() {
-			if why, ok := due[r]; ok && why != "" {
+			if reason, ok := due[r]; ok && reason != "" {
 				out = append(out, r)
 			}
 		}
@@ -168,7 +166,7 @@ func TestDueCertificates(t *testing.T) {
 	if diff := cmp.Diff(cluster.RoleData.Roles(), roles(w, now.Add(pki.LeafLifetime*2/3+time.Hour))); diff != "" {
 		t.Errorf("due after two thirds of their life (-want +got):\n%s", diff)
 	}
-	// A clock that was behind when they were made is right now, or is not yet.
+	// The clock was behind when they were issued. They are due only once it is corrected.
 	w.Members[0].JoinedAt = now.Add(time.Hour)
 	if got := roles(w, now); got != nil {
 		t.Errorf("due while the clock is behind: %v", got)
@@ -181,7 +179,7 @@ func TestDueCertificates(t *testing.T) {
 		t.Errorf("a host that was replaced renews %v", got)
 	}
 	w.Members[0].JoinedAt, w.Members[0].TokenID = time.Time{}, ""
-	// A new member belongs into PostgreSQL's certificate: clients reach it by any.
+	// PostgreSQL's certificate must name a new member, because clients connect through any member.
 	w.Members = append(w.Members, cluster.Member{Name: "n2", Role: cluster.RoleData, Addr: netip.MustParseAddr("10.0.0.2"), Ports: cluster.DefaultPorts()})
 	got := roles(w, now)
 	if len(got) == 0 || len(got) == len(cluster.RoleData.Roles()) {
@@ -190,8 +188,8 @@ func TestDueCertificates(t *testing.T) {
 }
 
 func TestRenew(t *testing.T) {
-	n := opened(t)
-	n.SetWorld(asFounder(n))
+	n := newTestManager(t)
+	n.SetWorld(singleNodeWorld(n))
 	before := map[pki.Role][]byte{}
 	for _, r := range cluster.RoleData.Roles() {
 		b, err := n.PKI.Bundle(r)
@@ -200,7 +198,7 @@ func TestRenew(t *testing.T) {
 		}
 		before[r] = b.Encode()
 	}
-	if err := n.renewNow(t.Context()); err != nil {
+	if err := n.renewAll(t.Context()); err != nil {
 		t.Fatal(err)
 	}
 	for r, old := range before {
@@ -221,11 +219,11 @@ func TestRenew(t *testing.T) {
 
 // A node without the CA's key asks the data nodes, and says which did not sign.
 func TestRenewRemotely(t *testing.T) {
-	n := opened(t)
+	n := newTestManager(t)
 	n.EncryptionKey = nil
-	w := asFounder(n)
+	w := singleNodeWorld(n)
 	w.Members = append(w.Members, cluster.Member{Name: "w", Role: cluster.RoleWitness, Addr: netip.MustParseAddr("127.0.0.1")})
-	w.Members[0].Addr, w.Members[0].Ports.API = netip.MustParseAddr("127.0.0.1"), 1 // nobody listens there
+	w.Members[0].Addr, w.Members[0].Ports.API = netip.MustParseAddr("127.0.0.1"), 1 // a closed port
 	err := n.reissue(t.Context(), w, map[pki.Role]string{pki.RoleNode: "asked for"})
 	if err == nil || !strings.Contains(err.Error(), "no data node signs") || !strings.Contains(err.Error(), "n1: ") || strings.Contains(err.Error(), "w: ") {
 		t.Errorf("error %v", err)

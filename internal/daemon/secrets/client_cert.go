@@ -26,8 +26,8 @@ const (
 	maxRoleName       = 63 // PostgreSQL truncates longer names
 )
 
-// checkClientCert refuses bad input, and each name that pgha uses for a role or as a common name.
-// PostgreSQL maps a certificate to a role by its common name alone, whichever CA has signed it.
+// checkClientCert refuses bad input, and any name that pgha uses as a role or common name. PostgreSQL maps a certificate to a
+// role by its common name alone, regardless of the signing CA.
 func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error {
 	reserved := []string{
 		cluster.AdminCN, cluster.PatroniCN, cluster.PoolerCN, cluster.HAProxyCN,
@@ -49,7 +49,7 @@ func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error 
 }
 
 // checkClientRole refuses all but ordinary login roles.
-func (n *Secrets) checkClientRole(ctx context.Context, user string) error {
+func (n *Manager) checkClientRole(ctx context.Context, user string) error {
 	primary, err := n.Primary(ctx)
 	if err != nil {
 		return err
@@ -73,7 +73,7 @@ func (n *Secrets) checkClientRole(ctx context.Context, user string) error {
 	return nil
 }
 
-func (n *Secrets) planClientCert(ctx context.Context, _ *node.Node, req api.ClientCertRequest) (api.Plan, error) {
+func (n *Manager) planClientCert(ctx context.Context, _ *node.Node, req api.ClientCertRequest) (api.Plan, error) {
 	if err := checkClientCert(req, n.World().Members); err != nil {
 		return api.Plan{}, err
 	}
@@ -81,7 +81,7 @@ func (n *Secrets) planClientCert(ctx context.Context, _ *node.Node, req api.Clie
 	return api.Plan{Title: "Issue a client certificate", Steps: []string{step}}, n.checkClientRole(ctx, req.User)
 }
 
-func (n *Secrets) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ClientCertRequest) (api.ClientCert, error) {
+func (n *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run, req api.ClientCertRequest) (api.ClientCert, error) {
 	if _, err := n.planClientCert(ctx, n.Node, req); err != nil {
 		return api.ClientCert{}, err
 	}

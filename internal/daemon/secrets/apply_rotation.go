@@ -28,16 +28,15 @@ import (
 	"pgha/supervisor"
 )
 
-// follower is what the reconciler has done for changes of secrets and of the CA
-// that are not confirmed yet. It may be done again after a restart.
-type follower struct {
-	step   int64 // of the CA, that loaded is about
-	loaded map[string]bool
-	why    string // what the confirmation waits for
+// rotationProgress tracks the reconciler's work on an unconfirmed password or CA rotation. The work is safe to repeat after a restart.
+type rotationProgress struct {
+	step       int64 // the CA step that loaded refers to
+	loaded     map[string]bool
+	waitReason string
 }
 
-// Read reads what this node has to follow.
-func (n *Secrets) Read(ctx context.Context, store *cluster.Reader, w *node.World) (err error) {
+// ReadRotationState reads the CA state and the members' confirmations into w.
+func (n *Manager) ReadRotationState(ctx context.Context, store *cluster.Reader, w *node.World) (err error) {
 	if w.CA, _, err = store.CAState(ctx, n.EncryptionKey); err != nil {
 		return err
 	}
@@ -45,10 +44,10 @@ func (n *Secrets) Read(ctx context.Context, store *cluster.Reader, w *node.World
 	return err
 }
 
-func (n *Secrets) caStepFile() string { return filepath.Join(n.Paths.PKI(), "ca.step") }
+func (n *Manager) caStepFile() string { return filepath.Join(n.Paths.PKI(), "ca.step") }
 
-// caStep is the last state of the CA that this node has followed.
-func (n *Secrets) caStep() (int64, error) {
+// appliedCAStep returns the last CA rotation step that this node applied.
+func (n *Manager) appliedCAStep() (int64, error) {
 	data, err := os.ReadFile(n.caStepFile())
 	if errors.Is(err, fs.ErrNotExist) {
 		return 0, nil
@@ -63,24 +62,21 @@ func (n *Secrets) caStep() (int64, error) {
 	return step, nil
 }
 
-// FollowCA brings the files of the CA to what the cluster has agreed on. What
-// uses them follows in Confirm, and by the renewal of certificates.
-func (n *Secrets) FollowCA(w node.World) error {
+// ApplyCA updates the local CA files to the cluster's CA state. The processes load them through ConfirmRotation and certificate renewal.
+func (n *Manager) ApplyCA(w node.World) error {
 	if w.CA == nil {
 		return n.writePostgresTrust(nil)
 	}
-	last, err := n.caStep()
+	last, err := n.appliedCAStep()
 	if err != nil {
 		return err
 	}
 	if w.CA.Step < last {
-		// Whoever can write to etcd, a witness too, could bring back a CA that was
-		// taken out of trust for a reason.
+		// Any node that can write to etcd, even a witness, could otherwise restore a deliberately distrusted CA.
 		return fmt.Errorf("etcd holds step %d of the CA and this node has followed step %d already, so it stays with what it has: was etcd put back from an old snapshot? Then rotate the CA again (pgha rotate ca)", w.CA.Step, last)
 	}
 	if n.EncryptionKey != nil {
-		// Before the certificate: a node that stops in between cannot sign, and
-		// goes on here.
+		// Write the key before the certificate. A node that stops in between cannot sign, and resumes here.
 		if old, err := os.ReadFile(n.Paths.SealedCAKey()); err != nil || !bytes.Equal(old, w.CA.Keys[0]) {
 			if err := fsx.WriteFile(n.Paths.SealedCAKey(), w.CA.Keys[0], 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 				return fmt.Errorf("write CA key: %w", err)
@@ -89,9 +85,8 @@ func (n *Secrets) FollowCA(w node.World) error {
 	}
 	trust := w.CA.Trust()
 	if n.EncryptionKey == nil {
-		// A data node gives itself certificates of the CA that signs in this same
-		// round; a witness has to be let in to get one.
-		if err := n.trustsItself(w.CA); err != nil {
+		// A data node reissues its own certificates in this same pass, but a witness needs a trusted certificate to request a new one.
+		if err := n.checkOwnCertsTrusted(w.CA); err != nil {
 			return err
 		}
 	}
@@ -110,26 +105,25 @@ func (n *Secrets) FollowCA(w node.World) error {
 	return fsx.WriteFile(n.caStepFile(), fmt.Appendln(nil, w.CA.Step), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 }
 
-// trustsItself refuses a state under which this node would not believe its own
-// certificates, and so never start again.
-func (n *Secrets) trustsItself(s *cluster.CAState) error {
+// checkOwnCertsTrusted rejects a state that distrusts this node's own certificates, with which it could never start again.
+func (n *Manager) checkOwnCertsTrusted(s *cluster.CAState) error {
 	for _, r := range n.Config.Role.Roles() {
 		b, err := n.PKI.Bundle(r)
 		if err != nil {
 			return fmt.Errorf("check certificate %s before the trusted CAs change: %w", r, err)
 		}
-		// The bundle holds the CA that has signed it.
+		// The bundle includes its issuing CA.
 		if !pki.SameTrust(b.CAPEM, s.Certs[0]) && (len(s.Certs) < 2 || !pki.SameTrust(b.CAPEM, s.Certs[1])) {
-			by, _ := pki.Fingerprint(b.CAPEM) // it was parsed
-			return fmt.Errorf("step %d of the CA does not trust the CA %s, which has signed this node's certificate %s, so this node stays with what it has: if it does not get on with the others any more, run pgha member replace %s on a data node and do what it says", s.Step, by, r, n.Config.Name)
+			issuer, _ := pki.Fingerprint(b.CAPEM) // already parsed once
+			return fmt.Errorf("step %d of the CA does not trust the CA %s, which has signed this node's certificate %s, so this node stays with what it has: if it does not get on with the others any more, run pgha member replace %s on a data node and do what it says", s.Step, issuer, r, n.Config.Name)
 		}
 	}
 	return nil
 }
 
-// Confirm tells the cluster that every part of this node uses the present
-// secrets and CAs, once that is so. Until then it says what is missing.
-func (n *Secrets) Confirm(ctx context.Context, w node.World) error {
+// ConfirmRotation records in etcd that every local component uses the current secrets and CAs. Until that is true, it sets the
+// wait reason.
+func (n *Manager) ConfirmRotation(ctx context.Context, w node.World) error {
 	want := w.Applied[n.Config.Name]
 	if w.CA != nil {
 		want.CA = w.CA.Step
@@ -138,41 +132,40 @@ func (n *Secrets) Confirm(ctx context.Context, w node.World) error {
 		want.Secrets = w.Secrets.Generation
 	}
 	if w.ViewFresh && want != w.Applied[n.Config.Name] {
-		why, err := n.unconfirmed(ctx, w)
-		n.setUnconfirmed(why)
-		if err != nil || why != "" {
+		reason, err := n.applyPending(ctx, w)
+		n.setWaitReason(reason)
+		if err != nil || reason != "" {
 			return err
 		}
 		store, err := n.Store()
 		if err != nil {
-			return nil // the next round
+			return nil // the next pass retries
 		}
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
 		return store.PutTaken(ctx, n.Config.Name, want)
 	}
-	n.setUnconfirmed("")
-	return n.forgetPasswords(ctx, w)
+	n.setWaitReason("")
+	return n.dropOldPasswords(ctx, w)
 }
 
-// Unconfirmed is what the confirmation waits for, or "".
-func (n *Secrets) Unconfirmed() string {
+// WaitReason returns why this node has not yet confirmed a rotation, or "".
+func (n *Manager) WaitReason() string {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.rotation.why
+	return n.rotation.waitReason
 }
 
-func (n *Secrets) setUnconfirmed(why string) {
+func (n *Manager) setWaitReason(reason string) {
 	n.mu.Lock()
-	n.rotation.why = why
+	n.rotation.waitReason = reason
 	n.mu.Unlock()
 }
 
-// unconfirmed does what is left to do and says what that waits for; "" when
-// there is nothing left.
-func (n *Secrets) unconfirmed(ctx context.Context, w node.World) (string, error) {
+// applyPending runs the remaining local steps of a rotation. It returns why it must wait, or "" when done.
+func (n *Manager) applyPending(ctx context.Context, w node.World) (string, error) {
 	if w.CA != nil && w.Applied[n.Config.Name].CA != w.CA.Step {
-		if last, err := n.caStep(); err != nil || last < w.CA.Step {
+		if last, err := n.appliedCAStep(); err != nil || last < w.CA.Step {
 			return "it has not taken the CA certificates (see its problems)", err
 		}
 		due, err := n.dueCertificates(w, time.Now())
@@ -180,34 +173,33 @@ func (n *Secrets) unconfirmed(ctx context.Context, w node.World) (string, error)
 			return "its certificates are being reissued", err
 		}
 		if n.Config.Role == cluster.RoleData {
-			if why, err := n.loadTrust(ctx, w); err != nil || why != "" {
-				return why, err
+			if reason, err := n.reloadTrust(ctx, w); err != nil || reason != "" {
+				return reason, err
 			}
 		}
-		if why := n.host.EtcdTrustDiffers(); why != "" {
-			return why, nil
+		if reason := n.host.EtcdTrustMismatch(); reason != "" {
+			return reason, nil
 		}
 	}
 	if w.Secrets != nil && w.Applied[n.Config.Name].Secrets != w.Secrets.Generation {
-		return n.patroniTakes(ctx, w)
+		return n.checkPatroniPassword(ctx, w)
 	}
 	return "", nil
 }
 
-// loadTrust has the children read certificates and CAs again. Each is told once
-// a step.
-func (n *Secrets) loadTrust(ctx context.Context, w node.World) (string, error) {
+// reloadTrust makes the child processes reload certificates and CAs, once per step.
+func (n *Manager) reloadTrust(ctx context.Context, w node.World) (string, error) {
 	if n.rotation.step != w.CA.Step || n.rotation.loaded == nil {
 		n.rotation.step, n.rotation.loaded = w.CA.Step, map[string]bool{}
 	}
-	once := func(part string, f func() error) error {
-		if n.rotation.loaded[part] {
+	once := func(component string, f func() error) error {
+		if n.rotation.loaded[component] {
 			return nil
 		}
 		if err := f(); err != nil {
-			return fmt.Errorf("load CA certificates into %s: %w", part, err)
+			return fmt.Errorf("load CA certificates into %s: %w", component, err)
 		}
-		n.rotation.loaded[part] = true
+		n.rotation.loaded[component] = true
 		return nil
 	}
 	err := errors.Join(
@@ -220,7 +212,7 @@ func (n *Secrets) loadTrust(ctx context.Context, w node.World) (string, error) {
 			// and a CA file are both replaced there. Sessions stay with the old worker.
 			return n.host.Programs.ReloadHAProxy(ctx)
 		}),
-		// Patroni's API reads the CAs again with a new certificate only.
+		// Patroni's API reloads the CAs only when its certificate changes.
 		once("Patroni", func() error {
 			return n.reissue(ctx, w, map[pki.Role]string{pki.RolePatroni: "the trusted CAs have changed"})
 		}),
@@ -228,15 +220,14 @@ func (n *Secrets) loadTrust(ctx context.Context, w node.World) (string, error) {
 	if err != nil {
 		return "its parts are loading the CA certificates", err
 	}
-	if !n.patroniServes(ctx) {
+	if !n.isPatroniCertCurrent(ctx) {
 		return "its Patroni has not loaded the CA certificates yet", nil
 	}
 	return "", nil
 }
 
-// patroniServes says whether Patroni's API, if it runs, shows the certificate
-// that is on disk.
-func (n *Secrets) patroniServes(ctx context.Context) bool {
+// isPatroniCertCurrent reports whether Patroni's API, if it runs, serves the certificate that is on disk.
+func (n *Manager) isPatroniCertCurrent(ctx context.Context) bool {
 	if n.host.Programs.Patroni.Status().State != supervisor.Running {
 		return true // it reads the files when it starts
 	}
@@ -253,8 +244,8 @@ func (n *Secrets) patroniServes(ctx context.Context) bool {
 	return ok && t.ConnectionState().PeerCertificates[0].Equal(b.Leaf)
 }
 
-// patroniTakes says what it waits for until Patroni accepts the present password.
-func (n *Secrets) patroniTakes(ctx context.Context, w node.World) (string, error) {
+// checkPatroniPassword returns "" if Patroni accepts the current password, or else the reason to wait.
+func (n *Manager) checkPatroniPassword(ctx context.Context, w node.World) (string, error) {
 	if n.host.Programs.Patroni.Status().State != supervisor.Running {
 		return "", nil // its configuration is written before it starts
 	}
@@ -267,15 +258,14 @@ func (n *Secrets) patroniTakes(ctx context.Context, w node.World) (string, error
 	case err == nil:
 		return "", nil
 	case errors.As(err, &status) && status.Code == http.StatusUnauthorized:
-		// A reload that came too early is asked for again.
+		// The last reload may have come too early, so repeat it.
 		return "its Patroni has not taken the new password yet", programs.SignalRunning(n.host.Programs.Patroni, syscall.SIGHUP)
 	}
 	return "its Patroni does not answer", nil
 }
 
-// forgetPasswords drops the former passwords once every data node has taken the
-// present ones. Any of them may do that.
-func (n *Secrets) forgetPasswords(ctx context.Context, w node.World) error {
+// dropOldPasswords deletes the previous passwords once every data node has confirmed the current ones. Any data node may do so.
+func (n *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 	if w.Secrets == nil || len(w.Secrets.FormerPasswords()) == 0 || !w.ViewFresh {
 		return nil
 	}
@@ -315,40 +305,40 @@ func (n *Secrets) forgetPasswords(ctx context.Context, w node.World) error {
 	return err
 }
 
-// missing names the members that have not taken something, each with the reason.
-func (n *Secrets) missing(members []cluster.Member, taken map[string]cluster.Taken, has func(cluster.Taken) bool) (silent, waiting []string) {
-	lately := n.Peers.RecentReports()
+// unconfirmedMembers lists the members whose confirmation is not current, with their wait reasons.
+func (n *Manager) unconfirmedMembers(members []cluster.Member, confirmed map[string]cluster.Taken, isCurrent func(cluster.Taken) bool) (unreachable, waiting []string) {
+	recent := n.Peers.RecentReports()
 	for _, m := range members {
-		if has(taken[m.Name]) {
+		if isCurrent(confirmed[m.Name]) {
 			continue
 		}
-		r, answers := lately[m.Name]
+		r, reachable := recent[m.Name]
 		if m.Name == n.Config.Name {
-			r.Unconfirmed, answers = n.Unconfirmed(), true
+			r.Unconfirmed, reachable = n.WaitReason(), true
 		}
 		switch {
-		case !answers:
-			silent = append(silent, m.Name)
+		case !reachable:
+			unreachable = append(unreachable, m.Name)
 		case r.Unconfirmed == "":
 			waiting = append(waiting, m.Name)
 		default:
 			waiting = append(waiting, m.Name+" ("+r.Unconfirmed+")")
 		}
 	}
-	slices.Sort(silent)
+	slices.Sort(unreachable)
 	slices.Sort(waiting)
-	return silent, waiting
+	return unreachable, waiting
 }
 
-// blocked puts in words for what a rotation waits.
-func blocked(silent, waiting []string) string {
+// formatBlockers describes the members that a rotation is waiting for.
+func formatBlockers(unreachable, waiting []string) string {
 	var parts []string
-	if len(silent) > 0 {
-		does := "does"
-		if len(silent) > 1 {
-			does = "do"
+	if len(unreachable) > 0 {
+		verb := "does"
+		if len(unreachable) > 1 {
+			verb = "do"
 		}
-		parts = append(parts, strings.Join(silent, " and ")+" "+does+" not answer")
+		parts = append(parts, strings.Join(unreachable, " and ")+" "+verb+" not answer")
 	}
 	if len(waiting) > 0 {
 		parts = append(parts, "waiting for "+strings.Join(waiting, ", "))
@@ -356,59 +346,58 @@ func blocked(silent, waiting []string) string {
 	return strings.Join(parts, "; ")
 }
 
-// awaitTaken tells, name by name, who has taken something, until all members
-// have, or, if it is enough, all that answer. It returns who is silent.
-func (n *Secrets) awaitTaken(ctx context.Context, o *ops.Run, what string, members func(cluster.Member) bool, has func(cluster.Taken) bool, reachable bool) (silent []string, err error) {
-	done, said := map[string]bool{}, ""
-	seen, since := "", time.Time{} // what it waits for, and since when
+// waitForConfirmations prints each confirmation and waits for all included members, or with skipUnreachable for all reachable
+// ones. It returns the unreachable members.
+func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg string, include func(cluster.Member) bool, isCurrent func(cluster.Taken) bool, skipUnreachable bool) (unreachable []string, err error) {
+	done, printed := map[string]bool{}, ""
+	blockers, since := "", time.Time{}
 	for {
-		silent, waiting := []string(nil), []string{"etcd"}
+		unreachable, waiting := []string(nil), []string{"etcd"}
 		if store, err := n.Store(); err == nil {
-			try, cancel := context.WithTimeout(ctx, 3*time.Second)
-			roster, _, err := store.Members(try)
-			var taken map[string]cluster.Taken
+			callCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
+			nodes, _, err := store.Members(callCtx)
+			var confirmed map[string]cluster.Taken
 			if err == nil {
-				taken, err = store.TakenBy(try)
+				confirmed, err = store.TakenBy(callCtx)
 			}
 			cancel()
 			if err == nil {
-				roster = slices.DeleteFunc(roster, func(m cluster.Member) bool { return !members(m) })
-				for _, m := range roster {
-					if has(taken[m.Name]) && !done[m.Name] {
+				nodes = slices.DeleteFunc(nodes, func(m cluster.Member) bool { return !include(m) })
+				for _, m := range nodes {
+					if isCurrent(confirmed[m.Name]) && !done[m.Name] {
 						done[m.Name] = true
-						o.Say("%s: %s", m.Name, what)
+						o.Say("%s: %s", m.Name, doneMsg)
 					}
 				}
-				silent, waiting = n.missing(roster, taken, has)
+				unreachable, waiting = n.unconfirmedMembers(nodes, confirmed, isCurrent)
 			}
 		}
-		if len(waiting) == 0 && (len(silent) == 0 || reachable) {
-			return silent, nil
+		if len(waiting) == 0 && (len(unreachable) == 0 || skipUnreachable) {
+			return unreachable, nil
 		}
-		if text := blocked(silent, waiting); text != seen {
-			seen, since = text, time.Now()
+		if text := formatBlockers(unreachable, waiting); text != blockers {
+			blockers, since = text, time.Now()
 		}
-		if seen != said && time.Since(since) > 2*time.Second { // not every passing moment
-			said = seen
-			o.Say("%s", said)
+		if blockers != printed && time.Since(since) > 2*time.Second { // skip transient states
+			printed = blockers
+			o.Say("%s", printed)
 		}
 		if !node.Sleep(ctx, 300*time.Millisecond) {
-			return silent, &notTaken{why: seen}
+			return unreachable, &unconfirmedError{reason: blockers}
 		}
 	}
 }
 
-// notTaken says that time ran out before every member had followed.
-type notTaken struct{ why string }
+// unconfirmedError means that time ran out before every member confirmed.
+type unconfirmedError struct{ reason string }
 
 // Error implements error.
-func (e *notTaken) Error() string { return e.why }
+func (e *unconfirmedError) Error() string { return e.reason }
 
-// refusal is the error that an operation ends with: an operator who has ended it
-// himself need not be told why it took so long.
-func (e *notTaken) refusal(ctx context.Context, rest string) error {
+// toOperationError returns the operation's final error. After an interrupt it omits the reason for the delay.
+func (e *unconfirmedError) toOperationError(ctx context.Context, advice string) error {
 	if errors.Is(context.Cause(ctx), ops.ErrInterrupted) {
 		return ops.ErrInterrupted
 	}
-	return &cluster.Error{Code: cluster.CodeUnavailable, Message: e.why + ": " + rest}
+	return &cluster.Error{Code: cluster.CodeUnavailable, Message: e.reason + ": " + advice}
 }

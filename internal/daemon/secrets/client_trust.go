@@ -10,7 +10,7 @@ import (
 )
 
 // writePostgresTrust keeps PostgreSQL's ssl_ca_file in step with ca.crt. state is nil until a rotation is read from etcd.
-func (n *Secrets) writePostgresTrust(state *cluster.CAState) error {
+func (n *Manager) writePostgresTrust(state *cluster.CAState) error {
 	if n.EncryptionKey == nil {
 		return nil
 	}
@@ -36,7 +36,7 @@ func (n *Secrets) writePostgresTrust(state *cluster.CAState) error {
 }
 
 // clientCAs returns the certificates of the client CAs. Without a state, only the key of the signing CA is known.
-func (n *Secrets) clientCAs(state *cluster.CAState) (certs [][]byte, err error) {
+func (n *Manager) clientCAs(state *cluster.CAState) (certs [][]byte, err error) {
 	add := func(ca *pki.CA, err error) error {
 		if err != nil {
 			return err

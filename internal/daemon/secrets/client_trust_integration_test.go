@@ -12,20 +12,20 @@ import (
 )
 
 func TestPostgresTrustFollowsRotation(t *testing.T) {
-	n := opened(t)
+	n := newTestManager(t)
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
 		}
 	}
-	state, err := n.ownCAState(0)
+	state, err := n.localCAState(0)
 	must(err)
 	first, err := n.clientCAs(nil)
 	must(err)
-	follow := func(s *cluster.CAState, certs int, trustsFirst bool) {
+	apply := func(s *cluster.CAState, certs int, trustsFirst bool) {
 		t.Helper()
-		must(n.FollowCA(node.World{CA: s}))
+		must(n.ApplyCA(node.World{CA: s}))
 		text, err := os.ReadFile(n.PKI.PostgresTrustPath())
 		must(err)
 		count := bytes.Count(text, []byte("-BEGIN"))
@@ -33,15 +33,15 @@ func TestPostgresTrustFollowsRotation(t *testing.T) {
 			t.Errorf("phase %s: want %d certificates, first client CA trusted = %t:\n%s", state.Phase, certs, trustsFirst, text)
 		}
 	}
-	follow(nil, 2, true)
-	for _, plan := range []caPlan{caStart, caSign} {
-		*state, err = n.nextCAState(*state, plan)
+	apply(nil, 2, true)
+	for _, action := range []caAction{caStart, caSign} {
+		*state, err = n.nextCAState(*state, action)
 		must(err)
-		follow(state, 4, true)
+		apply(state, 4, true)
 		n.postgresTrust = nil // a restarted daemon that cannot read etcd yet
-		follow(nil, 4, true)
+		apply(nil, 4, true)
 	}
 	*state, err = n.nextCAState(*state, caDrop)
 	must(err)
-	follow(state, 2, false)
+	apply(state, 2, false)
 }

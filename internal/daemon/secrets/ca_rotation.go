@@ -16,34 +16,34 @@ import (
 	"pgha/internal/ops"
 )
 
-// caPlan is what a request means in the present phase.
-type caPlan int
+// caAction is the action that a request causes in the current phase.
+type caAction int
 
 const (
-	caRefuse caPlan = iota
-	caAwait         // it was begun before: wait until all have followed
+	caRefuse caAction = iota
+	caAwait           // already started: wait for all members to confirm
 	caStart
 	caSign
-	caBack
+	caRollBack
 	caDrop
 )
 
-// rotationFacts is what the decision about a request goes by.
+// rotationFacts is the input of decideRotation.
 type rotationFacts struct {
-	phase   cluster.CAPhase
-	signed  bool     // the next CA has signed, now or before it was taken back
-	behind  []string // members that have not confirmed the present state
-	joining []string // members that are just joining
-	former  []string // of past generations, that may come back as they were
+	phase       cluster.CAPhase
+	signed      bool     // the new CA has signed, even if that step was rolled back
+	unconfirmed []string // members that have not confirmed the current state
+	joining     []string // members that are still joining
+	former      []string // members of past generations that may return unchanged
 }
 
-// decideRotation says what a request does, or why it is refused.
-func decideRotation(f rotationFacts, step string) (caPlan, string) {
-	phase, behind, joining := f.phase, f.behind, f.joining
+// decideRotation returns the action for a requested step, or the reason to refuse it.
+func decideRotation(f rotationFacts, step string) (caAction, string) {
+	phase, unconfirmed, joining := f.phase, f.unconfirmed, f.joining
 	if len(joining) > 0 && step != api.RotateCABack {
 		return caRefuse, fmt.Sprintf("%s is just joining: wait until it is a member, or take it out, and repeat", strings.Join(joining, " and "))
 	}
-	waits := fmt.Sprintf("not every member has confirmed the step before (%s): bring it up, run pgha rotate ca%s again, and then this", strings.Join(behind, ", "), node.CAFlag(phase))
+	unconfirmedMsg := fmt.Sprintf("not every member has confirmed the step before (%s): bring it up, run pgha rotate ca%s again, and then this", strings.Join(unconfirmed, ", "), node.CAFlag(phase))
 	switch step {
 	case api.RotateCAStart:
 		switch {
@@ -51,8 +51,8 @@ func decideRotation(f rotationFacts, step string) (caPlan, string) {
 			return caAwait, ""
 		case phase == cluster.CASign:
 			return caRefuse, "a replacement of the CA is under way, and the new one signs already: end it with pgha rotate ca --finish, or go back with --back"
-		case len(behind) > 0:
-			return caRefuse, fmt.Sprintf("not every member has confirmed the end of the last replacement (%s): bring it up, run pgha rotate ca --finish again, and then this", strings.Join(behind, ", "))
+		case len(unconfirmed) > 0:
+			return caRefuse, fmt.Sprintf("not every member has confirmed the end of the last replacement (%s): bring it up, run pgha rotate ca --finish again, and then this", strings.Join(unconfirmed, ", "))
 		}
 		return caStart, ""
 	case api.RotateCASign:
@@ -61,36 +61,36 @@ func decideRotation(f rotationFacts, step string) (caPlan, string) {
 			return caAwait, ""
 		case phase == cluster.CADone:
 			return caRefuse, "no replacement of the CA is under way: begin one with pgha rotate ca"
-		case len(behind) > 0:
-			return caRefuse, waits
+		case len(unconfirmed) > 0:
+			return caRefuse, unconfirmedMsg
 		}
 		return caSign, ""
 	case api.RotateCAFinish:
 		switch {
-		case phase == cluster.CADone && len(behind) > 0:
+		case phase == cluster.CADone && len(unconfirmed) > 0:
 			return caAwait, ""
 		case phase == cluster.CADone:
 			return caRefuse, "no replacement of the CA is under way: begin one with pgha rotate ca"
 		case phase == cluster.CATrust:
 			return caRefuse, "the new CA does not sign yet: give clients the file of both (pgha cert ca), then run pgha rotate ca --sign"
-		case len(behind) > 0:
-			return caRefuse, waits
+		case len(unconfirmed) > 0:
+			return caRefuse, unconfirmedMsg
 		case len(f.former) > 0:
-			return caRefuse, formerBack(f.former, step)
+			return caRefuse, formerNodesRefusal(f.former, step)
 		}
 		return caDrop, ""
 	case api.RotateCABack:
 		switch {
 		case phase == cluster.CASign:
-			return caBack, ""
+			return caRollBack, ""
 		case phase == cluster.CATrust && !f.signed:
-			return caDrop, "" // nobody has a certificate of the next
+			return caDrop, "" // the new CA has issued no certificates
 		case phase == cluster.CATrust && len(joining) > 0:
 			return caRefuse, fmt.Sprintf("%s is just joining, maybe by the CA that would be trusted no more: wait until it is a member, or take it out, and repeat", strings.Join(joining, " and "))
-		case phase == cluster.CATrust && len(behind) > 0:
-			return caAwait, "" // they may have certificates of the next
+		case phase == cluster.CATrust && len(unconfirmed) > 0:
+			return caAwait, "" // they may have certificates from the new CA
 		case phase == cluster.CATrust && len(f.former) > 0:
-			return caRefuse, formerBack(f.former, step)
+			return caRefuse, formerNodesRefusal(f.former, step)
 		case phase == cluster.CATrust:
 			return caDrop, ""
 		}
@@ -99,40 +99,38 @@ func decideRotation(f rotationFacts, step string) (caPlan, string) {
 	return caRefuse, fmt.Sprintf("%q is no step: use %s, %s, %s or %s", step, api.RotateCAStart, api.RotateCASign, api.RotateCAFinish, api.RotateCABack)
 }
 
-// formerBack says why a CA cannot be dropped while nodes of a past generation
-// have certificates of it: nobody could tell them that they were replaced, and
-// enough of them would serve as the cluster that they were.
-func formerBack(former []string, step string) string {
+// formerNodesRefusal explains why a CA cannot be dropped while nodes of a past generation have its certificates. They could not
+// learn that they were replaced, and a quorum of them would serve as the old cluster (split-brain).
+func formerNodesRefusal(former []string, step string) string {
 	return fmt.Sprintf("%s, of a generation that was replaced, could come back with certificates of the CA that is to be dropped, would be refused before it hears that it was replaced, and could serve on: destroy each such machine, or run pgha reset on it, and then give pgha rotate ca%s --former-destroyed",
 		strings.Join(former, " and "), caFlags[step])
 }
 
-// caFlags says how a step is asked for.
+// caFlags maps each step to its CLI flag.
 var caFlags = map[string]string{api.RotateCAStart: "", api.RotateCASign: " --sign", api.RotateCAFinish: " --finish", api.RotateCABack: " --back"}
 
-// rotateCA is the operation behind pgha rotate ca. Its steps stand in etcd, and
-// every node follows by itself: the operation only takes them, and waits.
-func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req api.RotateCARequest) (api.RotateCAResult, error) {
-	state, err := n.Step(ctx, o, req)
+// rotateCA implements pgha rotate ca. It only writes the step to etcd and waits; every node applies the step on its own.
+func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req api.RotateCARequest) (api.RotateCAResult, error) {
+	state, err := n.AdvanceRotation(ctx, o, req)
 	if err != nil {
 		return api.RotateCAResult{}, err
 	}
-	again := "pgha rotate ca" + caFlags[req.Step]
-	if req.Step == api.RotateCABack { // there is nothing more to step back
-		again = "pgha rotate ca" + node.CAFlag(state.Phase)
+	resumeCommand := "pgha rotate ca" + caFlags[req.Step]
+	if req.Step == api.RotateCABack { // resuming must not roll back a further step
+		resumeCommand = "pgha rotate ca" + node.CAFlag(state.Phase)
 	}
-	o.Leaves("%s; every node follows by itself as soon as it can, and %s goes on waiting for that", node.DescribeCA(state), again)
+	o.Leaves("%s; every node follows by itself as soon as it can, and %s goes on waiting for that", node.DescribeCA(state), resumeCommand)
 	n.Wake()
-	what := map[cluster.CAPhase]string{
+	doneMsg := map[cluster.CAPhase]string{
 		cluster.CATrust: "it trusts both CAs, in every part",
 		cluster.CASign:  "its certificates are of the new CA, in every part",
 		cluster.CADone:  "it trusts one CA alone, in every part",
 	}[state.Phase]
-	_, err = n.awaitTaken(ctx, o, what, func(cluster.Member) bool { return true },
+	_, err = n.waitForConfirmations(ctx, o, doneMsg, func(cluster.Member) bool { return true },
 		func(t cluster.Taken) bool { return t.CA >= state.Step }, false)
-	var late *notTaken
-	if errors.As(err, &late) {
-		return api.RotateCAResult{}, late.refusal(ctx, "this step is not done until every member has confirmed it; "+again+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
+	var timeout *unconfirmedError
+	if errors.As(err, &timeout) {
+		return api.RotateCAResult{}, timeout.toOperationError(ctx, "this step is not done until every member has confirmed it; "+resumeCommand+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
 	}
 	if err != nil {
 		return api.RotateCAResult{}, err
@@ -152,8 +150,8 @@ func (n *Secrets) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	return r, nil
 }
 
-// absent names those of former that are not members at the same address.
-func absent(former, members []cluster.Member) (out []string) {
+// absentMembers lists the nodes in former that are not members at the same address.
+func absentMembers(former, members []cluster.Member) (out []string) {
 	for _, f := range former {
 		if !slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == f.Name && m.Addr == f.Addr }) {
 			out = append(out, fmt.Sprintf("%s (%s)", f.Name, f.Addr))
@@ -162,24 +160,23 @@ func absent(former, members []cluster.Member) (out []string) {
 	return out
 }
 
-// Step writes the next state, if the request means one, and returns the state
-// that the members are to follow.
-func (n *Secrets) Step(ctx context.Context, o *ops.Run, req api.RotateCARequest) (*cluster.CAState, error) {
+// AdvanceRotation writes the next CA state if the request calls for it, and returns the state that the members must apply.
+func (n *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.RotateCARequest) (*cluster.CAState, error) {
 	ctx, cancel := context.WithTimeout(ctx, 15*time.Second)
 	defer cancel()
 	store, err := n.Store()
 	if err != nil {
 		return nil, err
 	}
-	plan, state, rev, err := n.judgeCA(ctx, store, req)
+	action, state, rev, err := n.evaluateRotation(ctx, store, req)
 	if err != nil {
 		return nil, err
 	}
-	if plan == caAwait {
+	if action == caAwait {
 		o.Say("goes on: %s", node.DescribeCA(state))
 		return state, nil
 	}
-	next, err := n.nextCAState(*state, plan)
+	next, err := n.nextCAState(*state, action)
 	if err != nil {
 		return nil, err
 	}
@@ -189,61 +186,61 @@ func (n *Secrets) Step(ctx context.Context, o *ops.Run, req api.RotateCARequest)
 	}
 	o.Say("%s", node.DescribeCA(&next))
 	n.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.DescribeCA(&next))
-	if plan == caSign || plan == caBack {
-		return &next, n.revokeForCA(ctx, o, store)
+	if action == caSign || action == caRollBack {
+		return &next, n.revokeJoinTokens(ctx, o, store)
 	}
 	return &next, nil
 }
 
-// judgeCA says what a step of the rotation comes to now, with the state before it.
-func (n *Secrets) judgeCA(ctx context.Context, store *cluster.Store, req api.RotateCARequest) (what caPlan, state *cluster.CAState, rev int64, err error) {
-	last, err := n.caStep()
+// evaluateRotation returns the action for a request, and the current CA state.
+func (n *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, req api.RotateCARequest) (action caAction, state *cluster.CAState, rev int64, err error) {
+	last, err := n.appliedCAStep()
 	if err != nil {
-		return what, nil, 0, err
+		return action, nil, 0, err
 	}
 	state, rev, err = store.CAState(ctx, n.EncryptionKey)
-	// After etcd was put back from a snapshot the nodes' files are what is right.
-	lost := err == nil && last > 0 && (state == nil || state.Step < last)
-	if err == nil && (state == nil || lost) {
-		state, err = n.ownCAState(last)
+	// After etcd is restored from a snapshot, the nodes' files are authoritative.
+	etcdRolledBack := err == nil && last > 0 && (state == nil || state.Step < last)
+	if err == nil && (state == nil || etcdRolledBack) {
+		state, err = n.localCAState(last)
 	}
 	if err != nil {
-		return what, nil, 0, err
+		return action, nil, 0, err
 	}
 	members, _, err := store.Members(ctx)
 	if err != nil {
-		return what, nil, 0, err
+		return action, nil, 0, err
 	}
-	taken, err := store.TakenBy(ctx)
+	confirmed, err := store.TakenBy(ctx)
 	if err != nil {
-		return what, nil, 0, err
+		return action, nil, 0, err
 	}
-	var behind, joining []string
+	var unconfirmed, joining []string
 	for _, m := range members {
 		if m.State == cluster.StateJoining {
 			joining = append(joining, m.Name)
 		}
-		if taken[m.Name].CA < state.Step && !lost && !req.Unconfirmed {
-			behind = append(behind, m.Name)
+		if confirmed[m.Name].CA < state.Step && !etcdRolledBack && !req.Unconfirmed {
+			unconfirmed = append(unconfirmed, m.Name)
 		}
 	}
-	facts := rotationFacts{phase: state.Phase, signed: state.Signed, behind: behind, joining: joining}
+	facts := rotationFacts{phase: state.Phase, signed: state.Signed, unconfirmed: unconfirmed, joining: joining}
 	if !req.FormerDestroyed {
-		former, err := n.host.Former(ctx)
+		former, err := n.host.FormerMembers(ctx)
 		if err != nil {
-			return what, nil, 0, err
+			return action, nil, 0, err
 		}
-		facts.former = absent(former, members) // they may come back
+		facts.former = absentMembers(former, members) // they may come back
 	}
-	what, why := decideRotation(facts, req.Step)
-	if what == caRefuse {
-		err = &cluster.Error{Code: cluster.CodeConflict, Message: why}
+	action, reason := decideRotation(facts, req.Step)
+	if action == caRefuse {
+		err = &cluster.Error{Code: cluster.CodeConflict, Message: reason}
 	}
-	return what, state, rev, err
+	return action, state, rev, err
 }
 
-// revokeForCA revokes the join tokens, which name the CA that signed before.
-func (n *Secrets) revokeForCA(ctx context.Context, o *ops.Run, store *cluster.Store) error {
+// revokeJoinTokens revokes all join tokens, because they pin the previous signing CA.
+func (n *Manager) revokeJoinTokens(ctx context.Context, o *ops.Run, store *cluster.Store) error {
 	ids, err := store.RevokeTokens(ctx)
 	if len(ids) > 0 {
 		o.Say("join tokens %s are revoked: they name the other CA; make new ones when every member has confirmed", strings.Join(ids, ", "))
@@ -251,9 +248,8 @@ func (n *Secrets) revokeForCA(ctx context.Context, o *ops.Run, store *cluster.St
 	return err
 }
 
-// ownCAState is the state that this node's files are in: of a cluster that has
-// the CA that init has made, or that has lost what etcd knew.
-func (n *Secrets) ownCAState(step int64) (*cluster.CAState, error) {
+// localCAState builds the CA state from this node's files, for a cluster that still has its initial CA or whose state in etcd was lost.
+func (n *Manager) localCAState(step int64) (*cluster.CAState, error) {
 	trust, err := n.PKI.Trust()
 	if err != nil {
 		return nil, err
@@ -272,11 +268,11 @@ func (n *Secrets) ownCAState(step int64) (*cluster.CAState, error) {
 	return &cluster.CAState{Step: step, Phase: cluster.CADone, Certs: certs, Keys: [][]byte{key}}, nil
 }
 
-func (n *Secrets) nextCAState(s cluster.CAState, plan caPlan) (cluster.CAState, error) {
-	switch plan {
+func (n *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CAState, error) {
+	switch action {
 	case caSign:
 		return s.Sign()
-	case caBack:
+	case caRollBack:
 		return s.Back()
 	case caDrop:
 		return s.Drop()
@@ -289,9 +285,9 @@ func (n *Secrets) nextCAState(s cluster.CAState, plan caPlan) (cluster.CAState, 
 	if err != nil {
 		return s, err
 	}
-	sealed, err := cluster.SealCAKey(*n.EncryptionKey, n.State.ClusterID, key)
+	encrypted, err := cluster.SealCAKey(*n.EncryptionKey, n.State.ClusterID, key)
 	if err != nil {
 		return s, err
 	}
-	return s.Start(ca.CertPEM(), sealed)
+	return s.Start(ca.CertPEM(), encrypted)
 }

@@ -8,14 +8,14 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-func TestDecideLast(t *testing.T) {
+func TestDecideAutoRotation(t *testing.T) {
 	const day = 24 * time.Hour
 	for _, c := range []struct {
-		name  string
-		phase cluster.CAPhase
-		left  time.Duration
-		step  string
-		alone bool
+		name      string
+		phase     cluster.CAPhase
+		remaining time.Duration
+		step      string
+		force     bool
 	}{
 		{"years are left", cluster.CADone, 3000 * day, "", false},
 		{"the operator is reminded", cluster.CADone, 40 * day, "", false},
@@ -28,8 +28,8 @@ func TestDecideLast(t *testing.T) {
 		{"the next one signs", cluster.CASign, 3650 * day, "", false},
 		{"its own end comes near, and nobody has finished", cluster.CASign, 300 * day, api.RotateCAFinish, false},
 	} {
-		if got := decideLast(c.phase, c.left); got.Step != c.step || got.Unconfirmed != c.alone {
-			t.Errorf("%s: %+v, want %q, %t", c.name, got, c.step, c.alone)
+		if got := decideAutoRotation(c.phase, c.remaining); got.Step != c.step || got.Unconfirmed != c.force {
+			t.Errorf("%s: %+v, want %q, %t", c.name, got, c.step, c.force)
 		}
 	}
 }

@@ -1,0 +1,64 @@
+package secrets
+
+import (
+	"context"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+)
+
+// An expired CA would break all connections between nodes, and no successor could be trusted, so pgha rotates it if no operator
+// has. The thresholds apply to the signing CA's remaining lifetime.
+const (
+	caExpiryCheckInterval = 10 * time.Minute // also the retry delay
+	autoRotationTimeout   = time.Minute      // for confirmations; blocks other operations
+
+	autoStartThreshold  = 30 * 24 * time.Hour  // create and trust a new CA
+	autoSignThreshold   = 3 * 24 * time.Hour   // sign with it, even if some clients do not trust it
+	autoForceThreshold  = 24 * time.Hour       // stop waiting for members that are down
+	autoFinishThreshold = 365 * 24 * time.Hour // of the new CA: the old one is long obsolete
+)
+
+// decideAutoRotation returns the rotation step to take without an operator; Step is "" for none. remaining is the time until the
+// signing CA expires.
+func decideAutoRotation(phase cluster.CAPhase, remaining time.Duration) (req api.RotateCARequest) {
+	req.Unconfirmed = remaining < autoForceThreshold
+	switch {
+	case phase == cluster.CADone && remaining < autoStartThreshold:
+		req.Step = api.RotateCAStart
+	case phase == cluster.CATrust && remaining < autoSignThreshold:
+		req.Step = api.RotateCASign
+	case phase == cluster.CASign && remaining < autoFinishThreshold:
+		req.Step = api.RotateCAFinish
+	}
+	return req
+}
+
+// RunAutoRotation rotates the CA shortly before it expires. Only the gate owner acts.
+func (n *Manager) RunAutoRotation(ctx context.Context, runner *ops.Runner, ownsGate func() bool) error {
+	for node.WaitTick(ctx, caExpiryCheckInterval) {
+		trusted, phase := n.TrustedCAs(), cluster.CADone
+		if w := n.World(); w.CA != nil {
+			phase = w.CA.Phase
+		}
+		if len(trusted) == 0 || !ownsGate() {
+			continue
+		}
+		step := decideAutoRotation(phase, time.Until(trusted[0].NotAfter))
+		if step.Step == "" {
+			continue
+		}
+		if _, err := n.planCA(ctx, nil, step); err != nil { // check first: the operation would take a snapshot
+			n.Log.Warn("the CA ends, and cannot be replaced yet", "step", step.Step, "err", err)
+			continue
+		}
+		req := api.OperationRequest{ID: "last-days-of-the-ca", Actor: api.ActorPgha, Timeout: autoRotationTimeout}
+		if _, err := ops.RunUnattended(ctx, runner, api.OpRotateCA, step, req); err != nil {
+			return err
+		}
+	}
+	return nil
+}
