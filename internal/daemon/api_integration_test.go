@@ -126,7 +126,7 @@ func TestRemoteAPI(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	mux := n.Server.Remote(append(n.members.Endpoints(), node.Members.Allow("GET /v1/node", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, "secret", nil) })))
+	mux := n.Server.RemoteHandler(append(n.members.Endpoints(), node.Members.Allow("GET /v1/node", func(w http.ResponseWriter, r *http.Request) { api.Reply(w, "secret", nil) })))
 	wait.Run(t, func(ctx context.Context) error { return api.Serve(ctx, l, mux, discardLog()) })
 
 	for _, tc := range []struct {

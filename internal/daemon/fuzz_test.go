@@ -95,7 +95,7 @@ func FuzzRemoteAPI(f *testing.F) {
 		n.image.Installed = binary
 		n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
 		all = slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Access == node.Operator })
-		mux = n.Server.Remote(all)
+		mux = n.Server.RemoteHandler(all)
 	}
 	setDaemon(n)
 	for i := range all {
@@ -146,7 +146,7 @@ func FuzzLocalAPI(f *testing.F) {
 	n := openTestDaemon(f)
 	n.SetWorld(node.World{Members: onLoopback(n, testMembers()), Settings: testSettings})
 	all := slices.DeleteFunc(n.endpoints(), func(e node.Endpoint) bool { return e.Access != node.Operator })
-	mux := server.Local(all)
+	mux := server.LocalHandler(all)
 	for i, e := range all {
 		for _, body := range []string{"", "{}", `{"role":"data","ttl":-1,"uses":99999999}`, `{"to":"n2"}`, `{"changes":[{"key":"profile","value":"wide"}]}`, `{"file":"../x"}`, "["} {
 			f.Add(i, "x", []byte(body))
@@ -193,7 +193,7 @@ func FuzzCredentials(f *testing.F) {
 		cluster.CredentialAdmin:  {Kind: cluster.CredentialAdmin, Hash: "no bcrypt: none is right"},
 		cluster.CredentialScrape: {Kind: cluster.CredentialScrape, Hash: hex.EncodeToString(sum[:])},
 	}})
-	mux := n.Server.Remote(n.endpoints())
+	mux := n.Server.RemoteHandler(n.endpoints())
 	signed, err := n.Server.SignSession(api.Caller{Name: "anna", Operator: true}, time.Hour)
 	if err != nil {
 		f.Fatal(err)
@@ -228,10 +228,10 @@ func FuzzCredentials(f *testing.F) {
 				}
 			}
 		}
-		if c, err := n.Server.OpenSession(session); err == nil && (c.Name != "anna" || !sameToken(session, signed)) {
+		if c, err := n.Server.VerifySession(session); err == nil && (c.Name != "anna" || !sameToken(session, signed)) {
 			t.Errorf("%q is a session of %+v", session, c)
 		}
-		if c, err := n.Server.TakePageLink(session); err == nil {
+		if c, err := n.Server.RedeemPageLink(session); err == nil {
 			t.Errorf("%q is a link of %+v", session, c)
 		}
 	})

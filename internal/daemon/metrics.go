@@ -51,7 +51,7 @@ func (n *Daemon) collectNodeMetrics(_ context.Context, a *metrics.Answer) error 
 	a.Set("pgha_start_time_seconds", unixSeconds(n.started))
 	a.Set("pgha_node_info", 1, string(n.Config.Role))
 	a.Set("pgha_join_tokens_active", float64(n.World().Tokens))
-	for reason, count := range n.Server.Refusals() {
+	for reason, count := range n.Server.RefusalCounts() {
 		a.Set("pgha_api_refused_total", float64(count), reason)
 	}
 	return nil

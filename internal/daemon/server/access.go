@@ -16,22 +16,22 @@ import (
 	"pgha/internal/node"
 )
 
-// answerTime is for making an answer for no member, and having it read.
-const answerTime = time.Minute
+// nonMemberWriteTimeout bounds building and sending a response to a non-member.
+const nonMemberWriteTimeout = time.Minute
 
-// guard lets those alone through to an endpoint who may ask.
-func (s *Server) guard(e node.Endpoint) http.Handler {
+// withAccessControl wraps an endpoint's handler in the check for its access level.
+func (s *Server) withAccessControl(e node.Endpoint) http.Handler {
 	switch e.Access {
 	case node.Browsers:
 		return e.Handler
 	case node.Anyone:
-		return once(e.Handler)
+		return closeIfAnonymous(e.Handler)
 	case node.Readers, node.Scrapers:
-		return s.readersOnly(e.Handler, e.Access == node.Scrapers)
+		return s.requireReader(e.Handler, e.Access == node.Scrapers)
 	}
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if err := s.certified(r, e.Access); err != nil {
-			s.turnedAway(remoteAddr(r), err)
+		if err := s.authorizeNode(r, e.Access); err != nil {
+			s.recordRefusal(remoteAddr(r), err)
 			api.Reply(w, nil, err)
 			return
 		}
@@ -39,44 +39,42 @@ func (s *Server) guard(e node.Endpoint) http.Handler {
 	})
 }
 
-// certified refuses whose certificate does not give the access of nodes, members or
-// data members.
-func (s *Server) certified(r *http.Request, who node.Access) error {
+// authorizeNode returns an error unless the client certificate grants the access level: any node, member or data member.
+func (s *Server) authorizeNode(r *http.Request, access node.Access) error {
 	id, err := s.n.Caller(r)
-	if err != nil || who == node.Nodes {
+	if err != nil || access == node.Nodes {
 		return err
 	}
-	if !s.onRoster(id.Node) {
+	if !s.isMember(id.Node) {
 		return node.NotPeerError(fmt.Errorf("node %q is not a member of this cluster", id.Node))
 	}
-	if err := s.n.CheckNotReplaced(r, id.Node); err != nil || who == node.Members {
+	if err := s.n.CheckNotReplaced(r, id.Node); err != nil || access == node.Members {
 		return err
 	}
-	// The certificate says who is a data node: every voter could write the roster.
+	// Only the certificate proves the data role, because any voter could write the member list.
 	if id.Role != pki.RoleNode || !slices.Contains(s.n.DataNodes(), id.Node) {
 		return cluster.Refusal(cluster.CodeNoMember, "only a data node may ask for this, and %s is none", id.Node)
 	}
 	return nil
 }
 
-// readersOnly admits members and people, and with the token monitoring systems
-// where scrapers is set.
-func (s *Server) readersOnly(h http.HandlerFunc, scrapers bool) http.Handler {
+// requireReader admits members and authenticated users, and with allowScrapers also the scrape token.
+func (s *Server) requireReader(h http.HandlerFunc, allowScrapers bool) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		if s.certified(r, node.Members) == nil {
+		if s.authorizeNode(r, node.Members) == nil {
 			h(w, r)
 			return
 		}
-		mustRead(w)
-		token, hasToken := bearer(r)
-		if hasToken && scrapers {
-			err := s.checkScraper(remoteAddr(r), token)
+		setWriteDeadline(w)
+		token, hasToken := bearerToken(r)
+		if hasToken && allowScrapers {
+			err := s.checkScrapeToken(remoteAddr(r), token)
 			if err == nil {
 				h(w, r)
 				return
 			}
-			s.turnedAway(remoteAddr(r), err)
-			deny(w, err)
+			s.recordRefusal(remoteAddr(r), err)
+			writeRefusal(w, err)
 			return
 		}
 		_, err := s.Authenticate(r)
@@ -84,15 +82,14 @@ func (s *Server) readersOnly(h http.HandlerFunc, scrapers bool) http.Handler {
 			h(w, r)
 			return
 		}
-		if refusal := (*Refusal)(nil); errors.As(err, &refusal) && refusal.Missing {
-			s.turnedAway(remoteAddr(r), err) // of a wrong password that was done
+		if refusal := (*Refusal)(nil); errors.As(err, &refusal) && refusal.NoCredentials {
+			s.recordRefusal(remoteAddr(r), err) // a wrong password is already recorded
 		}
-		deny(w, err)
+		writeRefusal(w, err)
 	})
 }
 
-// deny answers who is not let in.
-func deny(w http.ResponseWriter, err error) {
+func writeRefusal(w http.ResponseWriter, err error) {
 	refusal := (*Refusal)(nil)
 	if errors.As(err, &refusal) && refusal.RetryAfter > 0 {
 		w.Header().Set("Retry-After", strconv.Itoa(int(math.Ceil(refusal.RetryAfter.Seconds()))))
@@ -104,34 +101,32 @@ func deny(w http.ResponseWriter, err error) {
 	api.Reply(w, nil, err)
 }
 
-// bearer returns the token of a request, if it has one.
-func bearer(r *http.Request) (string, bool) {
+func bearerToken(r *http.Request) (string, bool) {
 	scheme, token, ok := strings.Cut(r.Header.Get("Authorization"), " ")
 	return strings.TrimSpace(token), ok && strings.EqualFold(scheme, "Bearer")
 }
 
-// onRoster tells whether the cluster has a node of that name. A node that has
-// not read the roster yet believes the certificate.
-func (s *Server) onRoster(name string) bool {
+// isMember reports whether name is in the member list. Until the list has been read, the certificate alone is trusted.
+func (s *Server) isMember(name string) bool {
 	members := s.n.World().Members
 	return len(members) == 0 || node.HasMember(members, name)
 }
 
-// once has a stranger's connection end with the answer: the places for strangers
-// are few, and a host that joins asks twice.
-func once(h http.HandlerFunc) http.Handler {
+// closeIfAnonymous closes a connection without a client certificate after the response. Few anonymous connections are allowed,
+// and a joining host makes only two requests.
+func closeIfAnonymous(h http.HandlerFunc) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.TLS != nil && len(r.TLS.PeerCertificates) == 0 {
-			mustRead(w)
+			setWriteDeadline(w)
 			w.Header().Set("Connection", "close")
 		}
 		h(w, r)
 	})
 }
 
-// mustRead ends the connection of somebody who does not read his answer. Members
-// have their own limits: some of what they ask takes long.
-func mustRead(w http.ResponseWriter) {
-	// A test's recorder knows no deadline.
-	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(answerTime))
+// setWriteDeadline disconnects a client that does not read its response. Members have their own timeouts, because some of their
+// requests are slow.
+func setWriteDeadline(w http.ResponseWriter) {
+	// httptest's recorder does not support deadlines.
+	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(nonMemberWriteTimeout))
 }

@@ -12,16 +12,16 @@ import (
 	"pgha/internal/node"
 )
 
-// ForgedCredentials names those that no data node has made.
-func ForgedCredentials(kinds []cluster.CredentialKind) error {
+// ForgedCredentialsError reports credentials in etcd that no data node created.
+func ForgedCredentialsError(kinds []cluster.CredentialKind) error {
 	commands := map[cluster.CredentialKind]string{cluster.CredentialAdmin: "pgha admin-password --new", cluster.CredentialScrape: "pgha scrape-token --new"}
 	var errs []error
 	for _, k := range kinds {
-		how := commands[k]
-		if how == "" {
-			continue // of a later version
+		command := commands[k]
+		if command == "" {
+			continue // a kind from a later version
 		}
-		errs = append(errs, fmt.Errorf("etcd holds a secret that no data node has made, so it lets nobody in: %s replaces it. Whoever is root on a voter can write such a thing: look at the witness first (SECURITY.md)", how))
+		errs = append(errs, fmt.Errorf("etcd holds a secret that no data node has made, so it lets nobody in: %s replaces it. Whoever is root on a voter can write such a thing: look at the witness first (SECURITY.md)", command))
 	}
 	return errors.Join(errs...)
 }
@@ -35,22 +35,22 @@ func (s *Server) serveCredential(w http.ResponseWriter, r *http.Request) {
 	}
 	var a api.CredentialAnswer
 	if err == nil {
-		a, err = s.credential(r.Context(), cluster.CredentialKind(r.PathValue("kind")), req)
+		a, err = s.getOrCreateCredential(r.Context(), cluster.CredentialKind(r.PathValue("kind")), req)
 	}
 	api.Reply(w, a, err)
 }
 
-func (s *Server) credential(ctx context.Context, kind cluster.CredentialKind, req api.CredentialRequest) (api.CredentialAnswer, error) {
+func (s *Server) getOrCreateCredential(ctx context.Context, kind cluster.CredentialKind, req api.CredentialRequest) (api.CredentialAnswer, error) {
 	ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 	defer cancel()
 	if !req.New {
-		c, err := s.presentCredential(ctx, kind)
+		c, err := s.currentCredential(ctx, kind)
 		if err != nil {
 			return api.CredentialAnswer{}, err
 		}
 		if c.Hash != "" {
 			secret, err := cluster.OpenCredential(*s.n.EncryptionKey, s.n.State.ClusterID, c)
-			return credentialAnswer(kind, secret, c), err
+			return credentialResponse(kind, secret, c), err
 		}
 	}
 	store, err := s.n.Store()
@@ -72,27 +72,26 @@ func (s *Server) credential(ctx context.Context, kind cluster.CredentialKind, re
 		s.n.Event(api.EventSecrets, "", actor, "a new token for monitoring systems: a former one is let in no more")
 	}
 	s.n.Wake()
-	for s.n.World().Credentials[kind].Hash != c.Hash { // so that it is good here when it is shown
+	for s.n.World().Credentials[kind].Hash != c.Hash { // it must work on this node once it is shown
 		if !node.Sleep(ctx, 20*time.Millisecond) {
-			break // it stands in etcd: each node follows
+			break // it is in etcd, so every node will apply it
 		}
 	}
-	a := credentialAnswer(kind, secret, c)
+	a := credentialResponse(kind, secret, c)
 	a.Made = true
 	return a, nil
 }
 
-// presentCredential is the newest that etcd holds, or without a quorum the last
-// that this node has seen; it is empty if there is none.
-func (s *Server) presentCredential(ctx context.Context, kind cluster.CredentialKind) (cluster.Credential, error) {
+// currentCredential returns the credential in etcd or, without a quorum, the cached one. It is empty if none exists.
+func (s *Server) currentCredential(ctx context.Context, kind cluster.CredentialKind) (cluster.Credential, error) {
 	known := s.n.World().Credentials
 	store, err := s.n.Store()
 	if err == nil {
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		var now map[cluster.CredentialKind]cluster.Credential
-		if now, _, err = store.Credentials(ctx); err == nil {
-			known = now
+		var latest map[cluster.CredentialKind]cluster.Credential
+		if latest, _, err = store.Credentials(ctx); err == nil {
+			known = latest
 		}
 	}
 	c := known[kind]
@@ -102,7 +101,7 @@ func (s *Server) presentCredential(ctx context.Context, kind cluster.CredentialK
 	return c, err
 }
 
-func credentialAnswer(kind cluster.CredentialKind, secret string, c cluster.Credential) api.CredentialAnswer {
+func credentialResponse(kind cluster.CredentialKind, secret string, c cluster.Credential) api.CredentialAnswer {
 	a := api.CredentialAnswer{Secret: secret, MadeAt: c.MadeAt}
 	if kind == cluster.CredentialAdmin {
 		a.User = cluster.AdminUser

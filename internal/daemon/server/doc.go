@@ -1,14 +1,10 @@
-// Package server is who may ask a node's daemon what: its listeners, the limits of those
-// who connect, certificates, passwords and tokens, and the sessions of the web page. What
-// can be asked for is handed to it as a list; it knows none of the parts that answer.
+// Package server controls access to the daemon's API: listeners, connection limits, authentication by certificate, password or
+// token, and web sessions. It receives the endpoints as a list and does not know the components behind them.
 //
 // Invariants:
 //
-//   - Root on this host asks through a unix socket, and may do everything.
-//   - A certificate says which node asks, and the roster whether it is a member. A
-//     former member's opens nothing but what tells it so.
-//   - What strangers hold open leaves room for the members, whose calls decide over the
-//     leadership.
-//   - A wrong password or token holds up its source, and nobody else. No answer and no
-//     log has a secret in it.
+//   - Local root connects through a unix socket and has full access.
+//   - A certificate identifies a node, and the member list decides whether it is a member. A former member can only learn of its removal.
+//   - Anonymous connections cannot crowd out members, whose calls decide leadership.
+//   - A wrong password or token rate-limits only its source. No response or log reveals a secret.
 package server

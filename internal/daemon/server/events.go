@@ -10,8 +10,7 @@ import (
 	"pgha/internal/node"
 )
 
-// serveEvents streams events, one a line: those of the past, and with follow
-// those to come until the client goes away.
+// serveEvents streams the stored events as JSON lines and, with follow, new events until the client disconnects.
 func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 	q := r.URL.Query()
 	limit, err := strconv.ParseInt(q.Get("limit"), 10, 64)
@@ -19,27 +18,27 @@ func (s *Server) serveEvents(w http.ResponseWriter, r *http.Request) {
 		limit = node.MaxStoredEvents
 	}
 	since, _ := time.Parse(time.RFC3339Nano, q.Get("since")) // no time: from the beginning
-	past, rev, err := s.n.Events(r.Context(), since, limit)
+	backlog, rev, err := s.n.Events(r.Context(), since, limit)
 	if err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Time{}) // it lasts longer than a request may take to arrive
+	_ = control.SetReadDeadline(time.Time{}) // outlasts the server's read timeout
 	w.Header().Set("Content-Type", "application/x-ndjson")
-	lines := json.NewEncoder(w)
+	enc := json.NewEncoder(w)
 	send := func(events []api.Event) {
 		for _, e := range events {
-			_ = lines.Encode(e) // when the client has gone, the context ends
+			_ = enc.Encode(e) // a disconnect cancels the context
 		}
 		_ = control.Flush()
 	}
-	send(past)
+	send(backlog)
 	for ctx := r.Context(); q.Get("follow") != "" && ctx.Err() == nil; {
-		pause := 500 * time.Millisecond
+		delay := 500 * time.Millisecond
 		if rev, err = s.n.WatchEvents(ctx, rev, send); err != nil {
-			pause = time.Second
+			delay = time.Second
 		}
-		node.Sleep(ctx, pause)
+		node.Sleep(ctx, delay)
 	}
 }

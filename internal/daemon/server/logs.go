@@ -13,33 +13,31 @@ import (
 )
 
 const (
-	// logReaders is how many may read a node's log at the same time over the network.
-	logReaders = 8
-	// logBeat is how often a reader that follows hears that the node is there.
-	logBeat = 2 * time.Second
+	// maxLogReaders limits the concurrent remote readers of a node's log.
+	maxLogReaders        = 8
+	logKeepaliveInterval = 2 * time.Second
 )
 
-// serveLogs sends this node's log, a record a line. An empty line ends the past,
-// and comes now and then afterwards.
+// serveLogs streams this node's log, one record per line. The first empty line marks the end of the backlog; later ones are keepalives.
 func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 	q, err := logs.ParseValues(r.URL.Query())
 	if err != nil {
 		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeBadRequest, Message: err.Error()})
 		return
 	}
-	if s.logReaders.Add(1) > logReaders {
+	if s.logReaders.Add(1) > maxLogReaders {
 		s.logReaders.Add(-1)
-		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("%d others read the log of %s already", logReaders, s.n.Config.Name)})
+		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("%d others read the log of %s already", maxLogReaders, s.n.Config.Name)})
 		return
 	}
 	defer s.logReaders.Add(-1)
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Time{}) // it lasts longer than a request may take to arrive
+	_ = control.SetReadDeadline(time.Time{}) // outlasts the server's read timeout
 	w.Header().Set("Content-Type", "application/x-ndjson")
 	ctx, cancel := context.WithCancel(r.Context())
 	defer cancel()
 	lines := make(chan []byte, 100)
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	send := func(line []byte) error {
 		select {
 		case lines <- line:
@@ -49,31 +47,31 @@ func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	go func() {
-		ended <- s.n.Paths.LogFiles().Stream(ctx, q, logs.Sink{
+		done <- s.n.Paths.LogFiles().Stream(ctx, q, logs.Sink{
 			Record: func(r logs.Record) error { return send(r.JSON()) },
 			Past:   func() error { return send(nil) },
 		})
 		close(lines)
 	}()
 	out := bufio.NewWriter(w)
-	beat := time.NewTicker(logBeat)
-	defer beat.Stop()
-	past := false
+	keepalive := time.NewTicker(logKeepaliveInterval)
+	defer keepalive.Stop()
+	backlogSent := false
 	for {
 		var line []byte
 		open := true
 		select {
 		case line, open = <-lines:
-		case <-beat.C:
-			if !past {
-				continue // an empty line would say that it was all
+		case <-keepalive.C:
+			if !backlogSent {
+				continue // an empty line would end the backlog
 			}
 		}
 		if !open {
 			break
 		}
-		past = past || line == nil
-		_ = control.SetWriteDeadline(time.Now().Add(api.LogSilence)) // who takes nothing is let go
+		backlogSent = backlogSent || line == nil
+		_ = control.SetWriteDeadline(time.Now().Add(api.LogSilence)) // drop a client that stops reading
 		_, err := out.Write(append(line, '\n'))
 		if err == nil && len(lines) == 0 {
 			if err = out.Flush(); err == nil {
@@ -82,14 +80,14 @@ func (s *Server) serveLogs(w http.ResponseWriter, r *http.Request) {
 		}
 		if err != nil {
 			cancel()
-			for range lines { // the reader ends
+			for range lines { // drain until the goroutine exits
 			}
 			return
 		}
 	}
-	if err := <-ended; err != nil && !past {
+	if err := <-done; err != nil && !backlogSent {
 		api.Reply(w, nil, err) // nothing was sent yet
 		return
 	}
-	_ = out.Flush() // when the client has gone there is nobody to tell
+	_ = out.Flush() // fails only if the client is gone
 }

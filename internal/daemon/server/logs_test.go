@@ -20,24 +20,23 @@ import (
 	"pgha/internal/model/config"
 )
 
-// record is a line of the daemon's log.
-func record(component, level, msg string) string {
+// logLine returns a line of the daemon's log.
+func logLine(component, level, msg string) string {
 	return fmt.Sprintf(`{"time":"2026-01-02T03:04:05.678Z","level":%q,"msg":%q,"component":%q}`+"\n", level, msg, component)
 }
 
-// What one node's handler sends is what another reads, live records too; who may
-// ask is TestEndpoints' to show.
-func TestLogsOfMember(t *testing.T) {
-	s := bare(t)
+// A peer receives the backlog and live records. TestEndpoints covers access control.
+func TestStreamMemberLogs(t *testing.T) {
+	s := newTestServer(t)
 	s.n.Paths = config.Paths{Log: t.TempDir()}
-	past := record("pgha", "INFO", "one") + record("etcd", "WARN", "two") + record("gate", "INFO", "three")
-	if err := os.WriteFile(s.n.Paths.DaemonLog(), []byte(past), 0o600); err != nil {
+	backlog := logLine("pgha", "INFO", "one") + logLine("etcd", "WARN", "two") + logLine("gate", "INFO", "three")
+	if err := os.WriteFile(s.n.Paths.DaemonLog(), []byte(backlog), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	srv := httptest.NewTLSServer(http.HandlerFunc(s.serveLogs))
 	defer srv.Close()
-	at := netip.MustParseAddrPort(srv.Listener.Addr().String())
-	m := api.NewMembers("n1", []cluster.Member{{Name: "n2", Addr: at.Addr(), Ports: cluster.Ports{API: at.Port()}}}, srv.Client())
+	addr := netip.MustParseAddrPort(srv.Listener.Addr().String())
+	m := api.NewMembers("n1", []cluster.Member{{Name: "n2", Addr: addr.Addr(), Ports: cluster.Ports{API: addr.Port()}}}, srv.Client())
 
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -53,7 +52,7 @@ func TestLogsOfMember(t *testing.T) {
 			got = append(got, "-")
 			f, err := os.OpenFile(s.n.Paths.DaemonLog(), os.O_APPEND|os.O_WRONLY, 0)
 			if err == nil {
-				_, err = f.WriteString(record("pgha", "INFO", "live"))
+				_, err = f.WriteString(logLine("pgha", "INFO", "live"))
 				err = errors.Join(err, f.Close())
 			}
 			return err
@@ -67,12 +66,12 @@ func TestLogsOfMember(t *testing.T) {
 	}
 
 	ignore := logs.Sink{Record: func(logs.Record) error { return nil }, Past: func() error { return nil }}
-	for what, q := range map[string]logs.Query{
+	for wantErr, q := range map[string]logs.Query{
 		`no component "mysql"`: {Component: "mysql"},
 		"has written no log":   {Component: logs.Postgres, Lines: 1},
 	} {
-		if err := m.Logs("n2")(t.Context(), q, ignore); err == nil || !strings.Contains(err.Error(), what) {
-			t.Errorf("error %v does not say %q", err, what)
+		if err := m.Logs("n2")(t.Context(), q, ignore); err == nil || !strings.Contains(err.Error(), wantErr) {
+			t.Errorf("error %v does not say %q", err, wantErr)
 		}
 	}
 	if err := m.Logs("n9")(t.Context(), logs.Query{}, ignore); err == nil || !strings.Contains(err.Error(), `no node "n9"`) {

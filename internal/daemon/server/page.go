@@ -13,67 +13,63 @@ import (
 )
 
 const (
-	// guestStays is for how long an address counts as a guest's after the last sight
-	// of a session.
-	guestStays = 10 * time.Minute
-	// guestsKnown is how many such addresses are remembered.
-	guestsKnown = 256
+	// sessionAddrTTL is how long an address is remembered after its last request with a session.
+	sessionAddrTTL  = 10 * time.Minute
+	maxSessionAddrs = 256
 )
 
-// guests are the addresses of browsers that have logged in to the page. Their
-// connections do not compete with strangers'.
-type guests struct {
-	mu   sync.Mutex
-	seen map[netip.Addr]time.Time
+// sessionAddrs holds the addresses of logged-in browsers. Their connections do not compete with anonymous ones.
+type sessionAddrs struct {
+	mu       sync.Mutex
+	lastSeen map[netip.Addr]time.Time
 }
 
-func (g *guests) note(a netip.Addr, now time.Time) {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	if g.seen == nil {
-		g.seen = map[netip.Addr]time.Time{}
+func (s *sessionAddrs) add(a netip.Addr, now time.Time) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.lastSeen == nil {
+		s.lastSeen = map[netip.Addr]time.Time{}
 	}
-	if _, known := g.seen[a]; !known && len(g.seen) >= guestsKnown {
-		maps.DeleteFunc(g.seen, func(_ netip.Addr, at time.Time) bool { return now.Sub(at) > guestStays })
-		if len(g.seen) >= guestsKnown {
-			return // it goes on as a stranger
+	if _, known := s.lastSeen[a]; !known && len(s.lastSeen) >= maxSessionAddrs {
+		maps.DeleteFunc(s.lastSeen, func(_ netip.Addr, at time.Time) bool { return now.Sub(at) > sessionAddrTTL })
+		if len(s.lastSeen) >= maxSessionAddrs {
+			return // the address stays anonymous
 		}
 	}
-	g.seen[a] = now
+	s.lastSeen[a] = now
 }
 
-func (g *guests) knows(a netip.Addr, now time.Time) bool {
-	g.mu.Lock()
-	defer g.mu.Unlock()
-	at, ok := g.seen[a]
-	return ok && now.Sub(at) <= guestStays
+func (s *sessionAddrs) contains(a netip.Addr, now time.Time) bool {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	at, ok := s.lastSeen[a]
+	return ok && now.Sub(at) <= sessionAddrTTL
 }
 
-// whoConnects tells the listener how to count a source.
-func (s *Server) whoConnects(a netip.Addr) standing {
+func (s *Server) classifySource(a netip.Addr) sourceClass {
 	switch {
 	case slices.ContainsFunc(s.n.World().Members, func(m cluster.Member) bool { return m.Addr == a }):
-		return member
-	case s.guests.knows(a, time.Now()):
-		return guest
+		return classMember
+	case s.sessionAddrs.contains(a, time.Now()):
+		return classSession
 	}
-	return stranger
+	return classAnonymous
 }
 
-// servePage hands a browser to the page, which looks itself who asks. A stranger's
-// connection ends with the answer: the places for strangers are few.
+// servePage passes a request to the web page, which does its own authentication. An anonymous connection is closed after the
+// response, because few are allowed.
 func (s *Server) servePage(w http.ResponseWriter, r *http.Request) {
 	if s.Page == nil {
 		http.NotFound(w, r)
 		return
 	}
 	if c, err := r.Cookie(api.SessionCookie); err == nil {
-		_, err = s.OpenSession(c.Value)
+		_, err = s.VerifySession(c.Value)
 		if err == nil {
-			s.guests.note(remoteAddr(r), time.Now())
+			s.sessionAddrs.add(remoteAddr(r), time.Now())
 			s.Page.ServeHTTP(w, r)
 			return
 		}
 	}
-	once(s.Page.ServeHTTP).ServeHTTP(w, r)
+	closeIfAnonymous(s.Page.ServeHTTP).ServeHTTP(w, r)
 }

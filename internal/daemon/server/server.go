@@ -20,33 +20,33 @@ import (
 	"pgha/internal/node"
 )
 
-// Server answers who asks this node's daemon.
+// Server serves the daemon's API.
 type Server struct {
-	// Page is what browsers are shown; nil: nothing.
+	// Page, if set, serves the web page.
 	Page http.Handler
 
-	n      *node.Node
-	log    *slog.Logger
-	bundle func(context.Context, io.Writer) error
+	n           *node.Node
+	log         *slog.Logger
+	writeBundle func(context.Context, io.Writer) error
 
-	doors  doorkeeper // who was refused
-	guests guests     // who has logged in to the page
-	links  openLinks  // to it
+	auth         authState
+	sessionAddrs sessionAddrs
+	links        pendingLinks
 
-	logReaders atomic.Int32 // over the network
-	bundling   sync.Mutex   // one part of a report at a time
+	logReaders atomic.Int32 // active remote readers
+	bundleMu   sync.Mutex   // one support report at a time
 }
 
-// New makes the server of a node. log is for those who name themselves in it, and bundle
-// writes what this node has to say in a report; nil: it has none.
+// New returns the server of a node. log must have no "component" attribute. bundle, if not nil, writes this node's part of a
+// support report.
 func New(n *node.Node, log *slog.Logger, bundle func(context.Context, io.Writer) error) *Server {
-	s := &Server{n: n, log: log, bundle: bundle}
-	s.doors.slow, s.doors.pace = make(chan struct{}, 1), rate.NewLimiter(checksASecond, checksBurst)
-	_, _ = rand.Read(s.doors.key[:]) // it never fails
+	s := &Server{n: n, log: log, writeBundle: bundle}
+	s.auth.checkSem, s.auth.checkLimiter = make(chan struct{}, 1), rate.NewLimiter(passwordChecksPerSecond, passwordCheckBurst)
+	_, _ = rand.Read(s.auth.key[:]) // it never fails
 	return s
 }
 
-// Endpoints are what the server itself answers.
+// Endpoints returns the endpoints that this package implements.
 func (s *Server) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Browsers.Allow("GET /{$}", s.servePage),
@@ -56,13 +56,12 @@ func (s *Server) Endpoints() []node.Endpoint {
 		node.DataMembers.Allow("GET "+api.PathBundle, s.serveBundle),
 		node.Operator.Allow("GET /v1/events", s.serveEvents),
 		node.Operator.Allow("POST "+api.PathCredentials+"{kind}", s.serveCredential),
-		node.Operator.Allow("POST "+api.PathPageLink, api.Answers(s.pageLink)),
+		node.Operator.Allow("POST "+api.PathPageLink, api.Answers(s.createPageLink)),
 	}
 }
 
-// ServeLocal answers the command line on the unix socket, until ctx ends. Who may open
-// the socket, root alone, may do everything.
-func (s *Server) ServeLocal(ctx context.Context, all []node.Endpoint) error {
+// ServeLocal serves the CLI on the unix socket until ctx ends. Only root can open the socket, and has full access.
+func (s *Server) ServeLocal(ctx context.Context, endpoints []node.Endpoint) error {
 	path := s.n.Paths.Socket()
 	if err := os.Remove(path); err != nil && !errors.Is(err, os.ErrNotExist) {
 		return fmt.Errorf("remove old socket: %w", err)
@@ -75,13 +74,13 @@ func (s *Server) ServeLocal(ctx context.Context, all []node.Endpoint) error {
 	if err := os.Chmod(path, 0o600); err != nil {
 		return fmt.Errorf("set mode of socket: %w", err)
 	}
-	return api.Serve(ctx, l, Local(all), s.log)
+	return api.Serve(ctx, l, LocalHandler(endpoints), s.log)
 }
 
-// Local has the endpoints of the unix socket.
-func Local(all []node.Endpoint) http.Handler {
+// LocalHandler returns the handler for the endpoints of the unix socket.
+func LocalHandler(endpoints []node.Endpoint) http.Handler {
 	mux := http.NewServeMux()
-	for _, e := range all {
+	for _, e := range endpoints {
 		if e.Access == node.Operator {
 			mux.Handle(e.Pattern, e.Handler)
 		}
@@ -89,24 +88,23 @@ func Local(all []node.Endpoint) http.Handler {
 	return mux
 }
 
-// ServeRemote answers peers, people and joining nodes over TLS, until ctx ends.
-func (s *Server) ServeRemote(ctx context.Context, all []node.Endpoint) error {
+// ServeRemote serves peers, users and joining nodes over TLS until ctx ends.
+func (s *Server) ServeRemote(ctx context.Context, endpoints []node.Endpoint) error {
 	var lc net.ListenConfig
 	l, err := lc.Listen(ctx, "tcp", net.JoinHostPort("", fmt.Sprint(s.n.Config.Ports.API)))
 	if err != nil {
 		return fmt.Errorf("listen: %w", err)
 	}
-	l = tls.NewListener(&crowd{Listener: l, who: s.whoConnects}, s.n.Certs.ServerConfig(tls.VerifyClientCertIfGiven))
-	return api.Serve(ctx, l, s.Remote(all), s.log)
+	l = tls.NewListener(&limitListener{Listener: l, classify: s.classifySource}, s.n.Certs.ServerConfig(tls.VerifyClientCertIfGiven))
+	return api.Serve(ctx, l, s.RemoteHandler(endpoints), s.log)
 }
 
-// Remote has the endpoints that can be asked over the network, each for those alone who
-// may ask.
-func (s *Server) Remote(all []node.Endpoint) http.Handler {
+// RemoteHandler returns the handler for the network endpoints, with access control.
+func (s *Server) RemoteHandler(endpoints []node.Endpoint) http.Handler {
 	mux := http.NewServeMux()
-	for _, e := range all {
+	for _, e := range endpoints {
 		if e.Access != node.Operator {
-			mux.Handle(e.Pattern, s.guard(e))
+			mux.Handle(e.Pattern, s.withAccessControl(e))
 		}
 	}
 	return mux

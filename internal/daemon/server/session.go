@@ -12,50 +12,49 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// session is what a session's token says.
-type session struct {
+// sessionClaims is the payload of a session token.
+type sessionClaims struct {
 	Name     string `json:"n"`
-	Ends     int64  `json:"e"` // Unix seconds
+	Ends     int64  `json:"e"` // expiry in Unix seconds
 	Operator bool   `json:"o,omitempty"`
 }
 
-var errSession = &Refusal{Code: cluster.CodeUnauthenticated, Message: "the session has ended: log in again"}
+var errInvalidSession = &Refusal{Code: cluster.CodeUnauthenticated, Message: "the session has ended: log in again"}
 
-// SignSession returns a token that stands for the caller for so long. All data nodes
-// know it, and a witness its own alone, until it restarts. A new password ends it.
-func (s *Server) SignSession(c api.Caller, lasts time.Duration) (string, error) {
-	data, err := json.Marshal(session{Name: c.Name, Ends: time.Now().Add(lasts).Unix(), Operator: c.Operator})
+// SignSession returns a session token for c that is valid for ttl. A data node's token works on all data nodes; a witness's works
+// only there, until it restarts. A password change invalidates it.
+func (s *Server) SignSession(c api.Caller, ttl time.Duration) (string, error) {
+	data, err := json.Marshal(sessionClaims{Name: c.Name, Ends: time.Now().Add(ttl).Unix(), Operator: c.Operator})
 	if err != nil {
 		return "", fmt.Errorf("encode session: %w", err)
 	}
-	mac, err := s.signature(data)
+	mac, err := s.sessionMAC(data)
 	if err != nil {
 		return "", err
 	}
 	return base64.RawURLEncoding.EncodeToString(append(mac, data...)), nil
 }
 
-// OpenSession returns whom a token of SignSession stands for. The error is a
-// [*Refusal] with CodeUnauthenticated.
-func (s *Server) OpenSession(token string) (api.Caller, error) {
+// VerifySession returns the caller of a token from SignSession. The error is a [*Refusal] with CodeUnauthenticated.
+func (s *Server) VerifySession(token string) (api.Caller, error) {
 	raw, err := base64.RawURLEncoding.DecodeString(token)
 	if err != nil || len(raw) < sha256.Size {
-		return api.Caller{}, errSession
+		return api.Caller{}, errInvalidSession
 	}
-	mac, err := s.signature(raw[sha256.Size:])
+	mac, err := s.sessionMAC(raw[sha256.Size:])
 	if err != nil {
 		return api.Caller{}, err
 	}
-	var said session
-	if !hmac.Equal(mac, raw[:sha256.Size]) || json.Unmarshal(raw[sha256.Size:], &said) != nil || time.Now().Unix() >= said.Ends {
-		return api.Caller{}, errSession
+	var claims sessionClaims
+	if !hmac.Equal(mac, raw[:sha256.Size]) || json.Unmarshal(raw[sha256.Size:], &claims) != nil || time.Now().Unix() >= claims.Ends {
+		return api.Caller{}, errInvalidSession
 	}
-	return api.Caller{Name: said.Name, Admin: true, Operator: said.Operator}, nil
+	return api.Caller{Name: claims.Name, Admin: true, Operator: claims.Operator}, nil
 }
 
-// signature is over the password's hash too.
-func (s *Server) signature(data []byte) ([]byte, error) {
-	key := s.doors.key[:]
+// sessionMAC returns an HMAC of data and the admin password's hash.
+func (s *Server) sessionMAC(data []byte) ([]byte, error) {
+	key := s.auth.key[:]
 	if s.n.EncryptionKey != nil {
 		var err error
 		if key, err = s.n.EncryptionKey.SessionKey(s.n.State.ClusterID); err != nil {
@@ -64,7 +63,7 @@ func (s *Server) signature(data []byte) ([]byte, error) {
 	}
 	hash := s.n.World().Credentials[cluster.CredentialAdmin].Hash
 	mac := hmac.New(sha256.New, key)
-	_, _ = fmt.Fprintf(mac, "session %d %s", len(hash), hash) // a hash takes everything
+	_, _ = fmt.Fprintf(mac, "session %d %s", len(hash), hash) // hash writes never fail
 	mac.Write(data)
 	return mac.Sum(nil), nil
 }

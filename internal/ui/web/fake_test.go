@@ -142,7 +142,7 @@ func (f *fake) CheckPassword(_ context.Context, _ netip.Addr, user, given string
 	return api.Caller{Name: user}, nil
 }
 
-func (f *fake) TakePageLink(key string) (api.Caller, error) {
+func (f *fake) RedeemPageLink(key string) (api.Caller, error) {
 	if key != "good" {
 		return api.Caller{}, errors.New("unknown")
 	}
@@ -171,7 +171,7 @@ func (f *fake) SignSession(c api.Caller, _ time.Duration) (string, error) {
 	return strings.ReplaceAll(string(data), `"`, "'"), err
 }
 
-func (f *fake) OpenSession(token string) (c api.Caller, err error) {
+func (f *fake) VerifySession(token string) (c api.Caller, err error) {
 	return c, json.Unmarshal([]byte(strings.ReplaceAll(token, "'", `"`)), &c)
 }
 

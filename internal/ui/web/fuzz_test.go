@@ -21,7 +21,7 @@ const goodSession = "good-session"
 
 func (sealed) SignSession(api.Caller, time.Duration) (string, error) { return goodSession, nil }
 
-func (sealed) OpenSession(token string) (api.Caller, error) {
+func (sealed) VerifySession(token string) (api.Caller, error) {
 	if token != goodSession {
 		return api.Caller{}, errors.New("unknown")
 	}

@@ -25,10 +25,10 @@ type Access interface {
 	Authenticate(r *http.Request) (api.Caller, error)
 	CheckPassword(ctx context.Context, addr netip.Addr, user, password string) (api.Caller, error)
 	// TakePageLink tells for whom a link was made, once.
-	TakePageLink(key string) (api.Caller, error)
+	RedeemPageLink(key string) (api.Caller, error)
 	// SignSession makes a token by which all data nodes know the caller again.
 	SignSession(c api.Caller, life time.Duration) (string, error)
-	OpenSession(token string) (api.Caller, error)
+	VerifySession(token string) (api.Caller, error)
 }
 
 // sessionLife is a shift and a bit.
@@ -55,7 +55,7 @@ func (s *Server) session(r *http.Request) (visitor, error) {
 	if err != nil {
 		return visitor{}, errStranger
 	}
-	who, err := s.access.OpenSession(c.Value)
+	who, err := s.access.VerifySession(c.Value)
 	return visitor{who, c.Value}, err
 }
 
@@ -114,7 +114,7 @@ func (s *Server) confirmed(next visited) visited {
 // the pass that every page of the cluster holds.
 func (s *Server) fromMember(next visited) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
-		who, err := s.access.OpenSession(r.PostFormValue("pass"))
+		who, err := s.access.VerifySession(r.PostFormValue("pass"))
 		if err != nil {
 			s.fail(w, http.StatusForbidden, "Log in on this node.")
 			return
@@ -194,7 +194,7 @@ func (s *Server) login(w http.ResponseWriter, r *http.Request) {
 
 // enter begins the session that a link of pgha page stands for.
 func (s *Server) enter(w http.ResponseWriter, r *http.Request) {
-	who, err := s.access.TakePageLink(r.URL.Query().Get("key"))
+	who, err := s.access.RedeemPageLink(r.URL.Query().Get("key"))
 	if err == nil {
 		_, err = s.begin(w, who)
 	}
