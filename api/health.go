@@ -56,7 +56,7 @@ func CountVoters(members []MemberStatus) (voters, answering int) {
 
 // AdmitsWriters reports whether the gate is known to be open for writes.
 func (g *GateReport) AdmitsWriters() bool {
-	return g != nil && g.Open && g.OpenAs == string(gate.AsOwner)
+	return g != nil && g.Open && g.OpenAs == string(gate.ModeOwner)
 }
 
 // ClosedGate returns a condition if the primary's gate is known to admit no writers.

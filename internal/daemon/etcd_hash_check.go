@@ -201,7 +201,7 @@ func (n *Daemon) hasMixedVersions() bool {
 // markHashChecked allows PostgreSQL to be promoted on this node.
 func (n *Daemon) markHashChecked() {
 	if !n.hashChecked.Swap(true) && n.keeper != nil {
-		n.keeper.Gate.Defer("")
+		n.keeper.Gate.DeferOwnership("")
 	}
 }
 

@@ -134,7 +134,7 @@ func (n *Daemon) restartEtcd(ctx context.Context, srv *embedded.Server, lease cl
 		return err
 	}
 	if n.keeper != nil {
-		defer n.keeper.Gate.GoOn()
+		defer n.keeper.Gate.CancelExtend()
 	}
 	if err := n.withEtcdStopped(ctx, func(context.Context) error { return nil }); err != nil {
 		return err

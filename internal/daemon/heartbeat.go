@@ -11,9 +11,9 @@ import (
 func (n *Daemon) openHeartbeat() (err error) {
 	host := contact.Host{Log: n.opts.Log, Binary: n.image.Installed, OOMScoreAdj: programs.HeartScore()}
 	if n.Config.Role == cluster.RoleData {
-		host.OnStatus = func(status gate.News) {
+		host.OnStatus = func(status gate.HeartbeatStatus) {
 			if n.keeper != nil { // nil until Run
-				n.keeper.Gate.Heard(status)
+				n.keeper.Gate.SetHeartbeatStatus(status)
 			}
 		}
 	}
@@ -22,7 +22,7 @@ func (n *Daemon) openHeartbeat() (err error) {
 }
 
 // heartbeatConfigFunc returns the function with which the gate configures the heartbeat process, or nil if there is no such process.
-func (n *Daemon) heartbeatConfigFunc() func(gate.Orders) {
+func (n *Daemon) heartbeatConfigFunc() func(gate.HeartbeatConfig) {
 	if n.heartbeat == nil {
 		return nil
 	}

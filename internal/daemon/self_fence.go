@@ -10,7 +10,7 @@ func (n *Daemon) selfFenceHost() selffence.Host {
 		Holds: &n.holds, Programs: n.programs, Position: n.walPosition,
 		Ban: func(reason string) {
 			if n.keeper != nil {
-				n.keeper.Gate.Ban(reason)
+				n.keeper.Gate.Fence(reason)
 			}
 		},
 		StopEtcd: func() {

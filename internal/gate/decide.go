@@ -6,65 +6,62 @@ import (
 	"time"
 )
 
-// observation is all that a decision looks at.
+// observation is the input of the decision functions.
 type observation struct {
-	self string
-	now  Moment
-	view View
-	t    Timers
+	self   string
+	now    Instant
+	view   View
+	timers Timers
 
-	silent   time.Duration // for how long the record has not changed, by this node's clock
-	quorum   time.Duration // for how long this node's own transactions have gone through
-	oath     time.Duration // for how long this node has yet to keep off; 0 = no promise given
-	closed   bool          // all whom the record names have closed it; see Heart
-	distrust string        // why what this node reads in etcd counts for nothing; see Machine.Distrust
-	deferred string        // why this node is not to become the owner yet; see Machine.Defer
-	cooldown time.Duration // for how long yet, after a promotion that failed here
+	recordAge      time.Duration // since the record last changed, by this node's clock
+	quorumFor      time.Duration // how long this node's transactions have been succeeding
+	oath           time.Duration // time left of this node's agreement not to take over; 0 = none
+	revoked        bool          // all listed peers have revoked the heartbeat lease
+	distrustReason string        // see Machine.Distrust
+	deferReason    string        // see Machine.DeferOwnership
+	cooldown       time.Duration // time left after a failed promotion on this node
 
-	local    Local
+	local    LocalState
 	localAge time.Duration // since local.At
 
-	// As owner.
-	sinceBeat time.Duration // since the last beat was sent
-	stalled   time.Duration // for how long PostgreSQL has not become writable under this ownership
-	hung      time.Duration // for how long PostgreSQL has been hung
-	recovers  time.Duration // for how long PostgreSQL has let nobody in since it was the primary
-	kernel    bool          // the kernel is known to be shut
-	admitted  bool          // a promotion was allowed here and has not been seen
-	wantOpen  bool          // a beat is wanted at once
+	// Owner state.
+	sinceRenewal  time.Duration // since the last renewal was sent
+	promotingFor  time.Duration // how long this owner has waited for PostgreSQL to become writable
+	hungFor       time.Duration
+	recoveringFor time.Duration // how long the former primary has refused connections
+	kernelClosed  bool          // the kernel has confirmed that the gate is closed
+	admitted      bool          // a promotion was admitted but not yet observed
+	renewNow      bool
 }
 
-// freshLocal is the age up to which knowledge of the local PostgreSQL counts.
-const freshLocal = time.Second
+// maxLocalAge is the age after which a probe of the local PostgreSQL is stale.
+const maxLocalAge = time.Second
 
-// waited says whether everything that the record's owner has promised is over,
-// and how long that will take if not. A record that says shut is over at once. One
-// that tells of contact is over too when all whom it names have closed it: each waits
-// until its own answers are over.
-func waited(o observation, g guards) (bool, time.Duration) {
+// isLeaseExpired reports whether all of the owner's promises have expired and, if not, returns the time left. A Closed record
+// needs no wait. Neither does a record that all listed peers have revoked: each peer has waited for its own grants to expire.
+func isLeaseExpired(o observation, g guards) (bool, time.Duration) {
 	r := o.view.Record
-	if r == nil || r.State == Shut {
+	if r == nil || r.State == Closed {
 		return true, 0
 	}
-	need := r.Promise()
-	if who, _ := r.Near(); len(who) > 0 && o.closed {
+	wait := r.Promise()
+	if peers, _ := r.HeartbeatLease(); len(peers) > 0 && o.revoked {
 		return true, 0
 	}
-	if g.on(guardMargin) {
-		need += Margin(need)
+	if g.enabled(guardMargin) {
+		wait += Margin(wait)
 	}
-	return o.silent >= need, max(need-o.silent, 0)
+	return o.recordAge >= wait, max(wait-o.recordAge, 0)
 }
 
-// holdsLeader says whether Patroni's leader key allows self to own the gate.
-// While Patroni is paused a primary goes on without the key.
-func holdsLeader(self string, v View) bool {
+// holdsLeaderKey reports whether Patroni's leader key allows self to own the gate. While Patroni is paused, a primary keeps
+// running without the key.
+func holdsLeaderKey(self string, v View) bool {
 	return v.Leader == self || (v.Paused && v.Leader == "")
 }
 
-// decideTakeover says whether this node may take the gate and the leader key
-// from an owner that is gone, with the reason if not. Overwriting the leader key
-// passes by every check of Patroni's own, so all of them stand here.
+// decideTakeover decides whether this node may take the gate and the leader key from a failed owner, and returns the reason.
+// Overwriting the leader key bypasses Patroni's checks, so they are all repeated here.
 func decideTakeover(o observation, g guards) (bool, string) {
 	v := o.view
 	if v.Record == nil {
@@ -72,10 +69,10 @@ func decideTakeover(o observation, g guards) (bool, string) {
 	}
 	owner := v.Record.Owner
 	switch {
-	case o.distrust != "":
-		return false, o.distrust
-	case o.deferred != "":
-		return false, o.deferred
+	case o.distrustReason != "":
+		return false, o.distrustReason
+	case o.deferReason != "":
+		return false, o.deferReason
 	case owner == o.self:
 		return false, "this node is the owner"
 	case v.Paused:
@@ -84,48 +81,46 @@ func decideTakeover(o observation, g guards) (bool, string) {
 		return false, "this node is tagged nofailover"
 	case o.local.Stopping:
 		return false, "this node is being stopped"
-	case v.Target != "" && v.Target != o.self:
-		return false, "a switchover to " + v.Target + " is under way"
+	case v.SwitchoverTarget != "" && v.SwitchoverTarget != o.self:
+		return false, "a switchover to " + v.SwitchoverTarget + " is under way"
 	case v.Leader != "" && v.Leader != owner:
 		return false, "the leader key names " + v.Leader + ": Patroni decides"
 	}
-	if ok, left := waited(o, g); !ok {
+	if ok, left := isLeaseExpired(o, g); !ok {
 		return false, fmt.Sprintf("%s may still be open for %s", owner, left.Round(time.Millisecond))
 	}
 	switch {
 	case o.oath > 0:
 		return false, fmt.Sprintf("this node has promised %s to keep off for %s", owner, o.oath.Round(time.Millisecond))
-	case o.quorum < o.t.Settle && g.on(guardQuorum):
-		return false, fmt.Sprintf("this node has had a majority for only %s", o.quorum.Round(time.Millisecond))
+	case o.quorumFor < o.timers.SettleDelay && g.enabled(guardQuorum):
+		return false, fmt.Sprintf("this node has had a majority for only %s", o.quorumFor.Round(time.Millisecond))
 	case o.cooldown > 0:
 		return false, fmt.Sprintf("a promotion has failed here; next try in %s", o.cooldown.Round(time.Second))
 	case o.local.Process != Recovery:
 		return false, "PostgreSQL here is " + string(o.local.Process) + ", not a running replica"
-	case o.localAge > freshLocal:
+	case o.localAge > maxLocalAge:
 		return false, fmt.Sprintf("PostgreSQL here has not been heard of for %s", o.localAge.Round(time.Millisecond))
 	case !o.local.PatroniUp:
 		return false, "Patroni here does not answer"
 	case v.Lease == 0:
 		return false, "Patroni here has no session in etcd"
-	case v.System != "" && o.local.System != "" && v.System != o.local.System:
-		// Its timeline says nothing: that of a database from before a major upgrade may be
-		// higher.
-		return false, fmt.Sprintf("the data here is of the system %s, and the cluster's of %s", o.local.System, v.System)
-	case v.Timeline == 0 && o.local.Timeline != 0 && v.Synchronous && v.Record.State == Shut:
-		// A PostgreSQL that has stopped has none. Whoever is in the sync key has
-		// confirmed its commits, and so is on its timeline.
+	case v.SystemID != "" && o.local.SystemID != "" && v.SystemID != o.local.SystemID:
+		// Timelines are not comparable: data from before a major upgrade may be on a higher timeline.
+		return false, fmt.Sprintf("the data here is of the system %s, and the cluster's of %s", o.local.SystemID, v.SystemID)
+	case v.Timeline == 0 && o.local.Timeline != 0 && v.Synchronous && v.Record.State == Closed:
+		// A stopped PostgreSQL reports no timeline. A node in the sync key has acknowledged its commits and so is on its timeline.
 	case v.Timeline == 0 || v.Timeline != o.local.Timeline:
 		return false, fmt.Sprintf("PostgreSQL here is on timeline %d, that of %s on %d", o.local.Timeline, owner, v.Timeline)
 	}
-	ok, why := hasAll(o)
+	ok, reason := hasRequiredCommits(o)
 	if refusal := checkWAL(o, g).Refusal; ok && refusal != "" {
 		return false, refusal
 	}
-	return ok, why
+	return ok, reason
 }
 
-// hasAll says whether this replica has all the commits that it must have.
-func hasAll(o observation) (bool, string) {
+// hasRequiredCommits reports whether this replica is current enough for the replication mode.
+func hasRequiredCommits(o observation) (bool, string) {
 	v := o.view
 	if v.Synchronous {
 		switch {
@@ -141,22 +136,21 @@ func hasAll(o observation) (bool, string) {
 	if lag := int64(v.Optime - o.local.Received); v.Optime > o.local.Received && uint64(lag) > v.MaxLag {
 		return false, fmt.Sprintf("this node lacks %d bytes, more than maximum_lag_on_failover %d", lag, v.MaxLag)
 	}
-	// It must have been streaming when the owner was heard of last.
-	if lost := o.now.Mono - o.local.StreamedAt; o.local.StreamedAt == 0 || lost > o.silent+freshLocal+o.t.Promise {
-		return false, fmt.Sprintf("this node had stopped streaming %s before %s was lost", (lost - o.silent).Round(time.Millisecond), v.Record.Owner)
+	// The replica must have been streaming when the owner was last seen.
+	if sinceStreaming := o.now.Mono - o.local.StreamedAt; o.local.StreamedAt == 0 || sinceStreaming > o.recordAge+maxLocalAge+o.timers.Promise {
+		return false, fmt.Sprintf("this node had stopped streaming %s before %s was lost", (sinceStreaming - o.recordAge).Round(time.Millisecond), v.Record.Owner)
 	}
 	return true, "asynchronous replica within bounds"
 }
 
-// decideClaim says whether the holder of the leader key may become owner. It
-// serves promotions that Patroni has decided on.
+// decideClaim decides whether the holder of the leader key may become the owner. It handles promotions that Patroni initiates.
 func decideClaim(o observation, g guards) (bool, string) {
 	v := o.view
 	switch {
-	case o.distrust != "":
-		return false, o.distrust
-	case o.deferred != "":
-		return false, o.deferred
+	case o.distrustReason != "":
+		return false, o.distrustReason
+	case o.deferReason != "":
+		return false, o.deferReason
 	case v.Leader != o.self:
 		return false, "this node does not hold the leader key"
 	case v.Record == nil:
@@ -165,10 +159,9 @@ func decideClaim(o observation, g guards) (bool, string) {
 		return false, "this node is the owner"
 	case o.oath > 0:
 		return false, fmt.Sprintf("this node has promised to keep off for %s", o.oath.Round(time.Millisecond))
-	case o.local.Process == Primary && v.Record.Last != o.self && v.Record.Last != "":
-		// It was frozen or cut off while others went on, and Patroni gives the key
-		// to whoever is a primary without looking at what it lacks. It comes back
-		// as a replica first, which Patroni checks.
+	case o.local.Process == Primary && v.Record.LastOpened != o.self && v.Record.LastOpened != "":
+		// This node was frozen or partitioned while another took writes, and Patroni gives the key to any primary without
+		// checking for missing commits. It must rejoin as a replica, which Patroni does check.
 		return false, "PostgreSQL here takes writes and has not been admitted"
 	case o.local.Process != Recovery && o.local.Process != Primary:
 		return false, "PostgreSQL here is " + string(o.local.Process)
@@ -176,19 +169,19 @@ func decideClaim(o observation, g guards) (bool, string) {
 	if refusal := checkWAL(o, g).Refusal; refusal != "" {
 		return false, refusal
 	}
-	if ok, left := waited(o, g); !ok {
+	if ok, left := isLeaseExpired(o, g); !ok {
 		return false, fmt.Sprintf("%s may still be open for %s", v.Record.Owner, left.Round(time.Millisecond))
 	}
 	return true, "holds the leader key, and the promise of " + v.Record.Owner + " is over"
 }
 
-// decideCreate says whether this node may write a cluster's first record.
+// decideCreate decides whether this node may write the cluster's first record.
 func decideCreate(o observation) (bool, string) {
 	switch {
-	case o.distrust != "":
-		return false, o.distrust
-	case o.deferred != "":
-		return false, o.deferred
+	case o.distrustReason != "":
+		return false, o.distrustReason
+	case o.deferReason != "":
+		return false, o.deferReason
 	case o.view.Record != nil:
 		return false, "there is a record"
 	case o.view.Leader != o.self:
@@ -197,52 +190,50 @@ func decideCreate(o observation) (bool, string) {
 		return false, "this node has promised to keep off"
 	case o.local.Process != Primary && o.local.Process != Recovery:
 		return false, "PostgreSQL here is " + string(o.local.Process)
-	case o.silent < o.t.Promise+Margin(o.t.Promise):
-		// It may have been deleted under a living owner.
+	case o.recordAge < o.timers.Promise+Margin(o.timers.Promise):
+		// The record may have been deleted while its owner is still running.
 		return false, "the record has not been missing for long"
 	}
 	return true, "the leader of a cluster without a record"
 }
 
-// decideOwner says what an owner does next: Beat, Release or None.
+// decideOwner returns the owner's next operation: Renew, Release or None.
 func decideOwner(o observation) (Kind, string) {
 	v := o.view
-	if why := surrender(o); why != "" {
+	if reason := releaseReason(o); reason != "" {
 		switch {
-		case v.Record.State == Shut:
-			return None, why
-		case !o.kernel:
-			return None, why + "; shutting the gate first"
+		case v.Record.State == Closed:
+			return None, reason
+		case !o.kernelClosed:
+			return None, reason + "; shutting the gate first"
 		}
-		return Release, why
+		return Release, reason
 	}
-	if o.wantOpen || o.sinceBeat >= o.t.Beat {
-		return Beat, "due"
+	if o.renewNow || o.sinceRenewal >= o.timers.RenewInterval {
+		return Renew, "due"
 	}
 	return None, ""
 }
 
-// surrender gives the reason for which an owner must shut its gate and say so,
-// or "".
-func surrender(o observation) string {
+// releaseReason returns the reason why the owner must close and release its gate, or "".
+func releaseReason(o observation) string {
 	v := o.view
 	switch {
-	case o.distrust != "":
-		return o.distrust
-	case !holdsLeader(o.self, v):
+	case o.distrustReason != "":
+		return o.distrustReason
+	case !holdsLeaderKey(o.self, v):
 		return "the leader key names " + orNobody(v.Leader)
 	case o.local.Process == Gone && o.local.Restarting:
-		return "" // it comes back by itself in a moment, on this node
+		return "" // PostgreSQL will be back on this node shortly
 	case o.local.Process == Gone:
 		return "PostgreSQL is gone"
-	case o.local.Process == Hung && o.hung >= o.t.Hung && v.Successor:
-		return fmt.Sprintf("PostgreSQL has hung for %s", o.hung.Round(time.Second))
-	case o.recovers >= o.t.Help && !o.local.Restarting && v.Synchronous && v.Successor && v.Target == "" && !v.Paused:
-		// One of its processes has crashed, and it replays what it has written since its last
-		// checkpoint, which the standby has done already.
-		return fmt.Sprintf("PostgreSQL has been recovering from a crash for %s", o.recovers.Round(time.Second))
-	case o.local.Process == Recovery && o.stalled >= 3*o.t.Help && v.Successor:
-		return fmt.Sprintf("PostgreSQL has not been promoted within %s", o.stalled.Round(time.Second))
+	case o.local.Process == Hung && o.hungFor >= o.timers.HungTimeout && v.HasSuccessor:
+		return fmt.Sprintf("PostgreSQL has hung for %s", o.hungFor.Round(time.Second))
+	case o.recoveringFor >= o.timers.RemedyDelay && !o.local.Restarting && v.Synchronous && v.HasSuccessor && v.SwitchoverTarget == "" && !v.Paused:
+		// After a process crash, PostgreSQL replays the WAL since its last checkpoint. The standby has already replayed it.
+		return fmt.Sprintf("PostgreSQL has been recovering from a crash for %s", o.recoveringFor.Round(time.Second))
+	case o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
+		return fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Second))
 	}
 	return ""
 }
@@ -254,37 +245,35 @@ func orNobody(name string) string {
 	return name
 }
 
-// help is what a node does about a Patroni that does not do its part.
-type help string
+// remedy is an intervention for a promotion or demotion that Patroni does not complete.
+type remedy string
 
 const (
-	helpNone           help = ""
-	helpRestartPatroni help = "restart Patroni"
-	helpStopPostgres   help = "stop PostgreSQL"
-	helpGiveUp         help = "give up"
+	remedyNone             remedy = ""
+	remedyRestartPatroni   remedy = "restart Patroni"
+	remedyStopPostgres     remedy = "stop PostgreSQL"
+	remedyAbandonPromotion remedy = "give up"
 )
 
-// decideHelp says what to do about a promotion, or a demotion, that does not
-// happen. helped counts the times that Patroni was started again for it;
-// foreign is for how long another node has been the owner.
-func decideHelp(o observation, helped int, foreign time.Duration) (help, string) {
+// decideRemedy chooses the remedy for a stuck promotion or demotion. attempts counts the remedies already applied; otherOwnerFor
+// is how long another node has been the owner.
+func decideRemedy(o observation, attempts int, otherOwnerFor time.Duration) (remedy, string) {
 	v := o.view
 	owner := v.Record != nil && v.Record.Owner == o.self
 	switch {
-	case owner && v.Leader == "" && !v.Paused && !v.Successor && o.local.Process == Recovery && o.stalled >= 3*o.t.Help && helped == 0:
-		// After a promotion that failed it stands back for as long as its lease, so
-		// that others may try. A new one does not know of that.
-		return helpRestartPatroni, "it leaves the leader key to others, and no other node may take it"
-	case owner && v.Leader == o.self && o.local.Process == Recovery && o.stalled >= 3*o.t.Help && v.Successor:
-		return helpGiveUp, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.stalled.Round(time.Second))
-	case owner && v.Leader == o.self && o.local.Process == Recovery && o.stalled >= o.t.Help && helped == 0:
-		return helpRestartPatroni, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.stalled.Round(time.Millisecond))
-	case v.Record != nil && !owner && !v.Paused && o.local.writable() && foreign >= o.t.Help && helped == 0:
-		// One that hangs hears neither its Patroni nor a signal to stop.
-		return helpStopPostgres, fmt.Sprintf("%s is the owner and PostgreSQL here has not been demoted within %s", v.Record.Owner, foreign.Round(time.Millisecond))
-	case v.Record != nil && !owner && o.admitted && foreign >= o.t.Help && helped == 0:
-		// A promotion that has begun does not end with Patroni.
-		return helpStopPostgres, "it may still act on a permission to promote that is no longer good"
+	case owner && v.Leader == "" && !v.Paused && !v.HasSuccessor && o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && attempts == 0:
+		// After a failed promotion, Patroni backs off for one lease TTL to let other nodes try. A restart clears the backoff.
+		return remedyRestartPatroni, "it leaves the leader key to others, and no other node may take it"
+	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= 3*o.timers.RemedyDelay && v.HasSuccessor:
+		return remedyAbandonPromotion, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Second))
+	case owner && v.Leader == o.self && o.local.Process == Recovery && o.promotingFor >= o.timers.RemedyDelay && attempts == 0:
+		return remedyRestartPatroni, fmt.Sprintf("PostgreSQL has not been promoted within %s", o.promotingFor.Round(time.Millisecond))
+	case v.Record != nil && !owner && !v.Paused && o.local.isWritable() && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
+		// A hung PostgreSQL responds neither to Patroni nor to a shutdown signal.
+		return remedyStopPostgres, fmt.Sprintf("%s is the owner and PostgreSQL here has not been demoted within %s", v.Record.Owner, otherOwnerFor.Round(time.Millisecond))
+	case v.Record != nil && !owner && o.admitted && otherOwnerFor >= o.timers.RemedyDelay && attempts == 0:
+		// Stopping Patroni does not cancel a promotion in progress.
+		return remedyStopPostgres, "it may still act on a permission to promote that is no longer good"
 	}
-	return helpNone, ""
+	return remedyNone, ""
 }

@@ -1,51 +1,43 @@
-// Package gate decides which node's kernel may let clients through to a
-// PostgreSQL that takes writes, and sees to it that there is never more than
-// one.
+// Package gate prevents split-brain. It decides which node's kernel may pass client traffic to a writable PostgreSQL, and ensures
+// that at most one does.
 //
-// One key in etcd, the [Record], names the owner. The owner renews it with a
-// transaction every beat; each renewal that is committed lets its kernel pass
-// clients until a moment that is reckoned from before it was sent. When the
-// renewals stop, the kernel shuts by itself, without any process, and another
-// node that has waited for longer than that takes the record and Patroni's
-// leader key in one transaction. docs/gate.md has the protocol, what it
-// assumes and why it is safe.
+// One etcd key, the [Record], names the gate owner, which holds the write lease and renews it periodically with a transaction.
+// Each committed renewal lets the owner's kernel pass traffic for one promise (the lease duration), counted from before the
+// renewal was sent. When renewals stop, the kernel closes the gate without the help of any process. A node that has waited longer
+// than the promise then takes the record and Patroni's leader key in one transaction. See docs/gate.md for the protocol, its
+// assumptions and its proof.
 //
-// With the profile instant the gate also needs an answer of another member, given from
-// memory ten times a second: the contact lease, [Heart]. When the answers stop, the
-// others close the record, and need not wait for the promise. docs/contact.md has that
-// part.
+// With the "instant" profile the gate also requires a heartbeat lease, which other members grant from memory ten times a second;
+// see [HeartbeatMachine]. When the owner's heartbeats stop, the other members revoke that lease and need not wait for the
+// promise. See docs/contact.md.
 //
 // Invariants:
 //
-//   - Clients reach a writable PostgreSQL through its owner's element in the
-//     kernel and through nothing else, in both directions.
-//   - The owner's element ends no later than the promise that is committed, or
-//     than what all other members have agreed to while there is no quorum.
-//   - A promise counts from a clock that was read before it was sent; what
-//     others have promised counts from after it was received.
-//   - Nobody becomes the owner before every promise of the last one is over, as
-//     the candidate's own clock has measured it with a margin, or before the
-//     last one has said that its gate is shut. It says so after its kernel has
-//     confirmed it, and opens again only with another commit.
-//   - Nobody is promoted who is not the owner, or while a replica's element may be
-//     left.
-//   - A record tells of contact only while the kernel is known to need it, and the kernel
-//     needs it until a record without is committed. Whoever has closed a record never
-//     holds a gate open by it again.
-//   - An answer that is lost counts as whatever is worse. No transaction is
-//     sent twice, and each is bound to the revision of the record that it knows,
-//     so that one that is carried out late does no harm.
-//   - What the kernel does not confirm is not known. What it was last asked for
-//     then counts as promised and not as shut.
+//   - Traffic between clients and a writable PostgreSQL passes only through the owner's nftables set element, in both directions.
+//   - That element expires no later than the committed promise or, without a quorum, the oath of all other members (their
+//     agreement not to take over).
+//   - The owner counts a promise from before sending it; other members count from after receiving it.
+//   - A node becomes the owner only after all promises of the previous owner have expired, by the candidate's clock plus a
+//     margin, or after that owner has released the gate. An owner releases only after its kernel has confirmed that the gate is
+//     closed, and reopens only after another commit.
+//   - Only the owner is promoted, and never while its replica element may remain.
+//   - A record lists heartbeat peers only while the kernel is known to require heartbeats, and the kernel requires them until a
+//     record without peers is committed. A member that has revoked a revision never grants a heartbeat lease for it again.
+//   - A lost response counts as the worse outcome. Each transaction is sent once and compares the record's revision, so applying
+//     it late is harmless.
+//   - Kernel state is unknown until confirmed. An unconfirmed request to open counts as promised, and an unconfirmed request to
+//     close does not count as closed.
 //
-// The files: record.go has the record and the types that go in and out.
-// decide.go has the decisions, pure functions of an observation, a reason with
-// each. machine.go has the [Machine], which keeps what must be remembered
-// between them and does nothing itself; the simulation drives it, and so does
-// [Gate], in gate.go, with a real etcd, kernel and clock behind small
-// interfaces. heart.go has the [Heart], the same for contact, and contact.go what the
-// Machine has to do with it; the program around it is in package heart below this
-// one. guards.go names the rules that the tests take out one at a time. status.go
-// tells what the gate believes, and how long the phases of a failover took. The
-// kernel's side is in package kernel below this one.
+// Files:
+//
+//   - record.go: the record and the input and output types.
+//   - decide.go: pure functions from an observation to a decision and its reason.
+//   - machine.go: the [Machine], which holds the state between decisions and does no I/O. The simulation drives it, as does
+//     [Gate] in gate.go with the real etcd, kernel and clock.
+//   - heartbeat.go and heartbeat_lease.go: the [HeartbeatMachine] and the Machine's side of the heartbeat lease. Subpackage
+//     heartbeat has the process.
+//   - guards.go: the safety rules that mutation tests disable one at a time.
+//   - status.go: status reporting and failover timing.
+//
+// Subpackage kernel has the nftables side.
 package gate

@@ -6,30 +6,29 @@ import (
 	"time"
 )
 
-type handClock struct{ now Moment }
+type fakeClock struct{ now Instant }
 
-func (c *handClock) Now() Moment { return c.now }
+func (c *fakeClock) Now() Instant { return c.now }
 
-// TestFenced: a promise that has run out counts once, and only the owner's.
-func TestFenced(t *testing.T) {
-	c := &handClock{now: Moment{Mono: time.Hour, Wall: int64(time.Hour)}}
-	g := New(Config{Self: "n1", Timers: TimersOf("fast"), Clock: c, Log: slog.New(slog.DiscardHandler)})
+func TestOwnerLeaseExpiryCountsOnce(t *testing.T) {
+	c := &fakeClock{now: Instant{Mono: time.Hour, Wall: int64(time.Hour)}}
+	g := New(Config{Self: "n1", Timers: TimersFor("fast"), Clock: c, Log: slog.New(slog.DiscardHandler)})
 	for _, step := range []struct {
 		name string
-		pass Pass          // what the kernel was told last
+		mode Mode          // last applied
 		left time.Duration // of the promise
 		want uint64
 	}{
-		{"open", AsOwner, time.Second, 0},
-		{"run out", AsOwner, 0, 1},
-		{"still", AsOwner, -time.Second, 1},
-		{"open again", AsOwner, time.Second, 1},
-		{"run out again", AsOwner, -time.Second, 2},
-		{"shut on purpose", Nobody, -time.Second, 2},
-		{"a replica", AsReplica, -time.Second, 2},
+		{"open", ModeOwner, time.Second, 0},
+		{"run out", ModeOwner, 0, 1},
+		{"still", ModeOwner, -time.Second, 1},
+		{"open again", ModeOwner, time.Second, 1},
+		{"run out again", ModeOwner, -time.Second, 2},
+		{"shut on purpose", ModeClosed, -time.Second, 2},
+		{"a replica", ModeReplica, -time.Second, 2},
 	} {
-		g.applied = Want{Pass: step.pass, Until: c.now.Add(step.left)}
-		g.settle(t.Context())
+		g.applied = DesiredState{Mode: step.mode, Until: c.now.Add(step.left)}
+		g.syncKernel(t.Context())
 		if got := g.Status().Fenced; got != step.want {
 			t.Errorf("%s: fenced %d times, want %d", step.name, got, step.want)
 		}

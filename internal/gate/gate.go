@@ -9,141 +9,131 @@ import (
 	"time"
 )
 
-// Store carries out transactions on etcd. Do must be linearizable, must send op
-// once, and must return a View in both outcomes of the conditions.
+// Store executes etcd transactions. Do must be linearizable, send op only once, and return a View whether or not the conditions hold.
 type Store interface {
 	Do(ctx context.Context, op Op) (Result, error)
 }
 
-// Kernel is the fence. Its methods return only after the kernel has confirmed;
-// after an error it is unknown what the kernel does.
+// Kernel is the fence. Its methods return only after the kernel has confirmed the change; after an error the kernel's state is unknown.
 type Kernel interface {
-	// Open lets clients through until the moment at the latest, in place of
-	// whatever it did before. With contact, which is for an owner alone, they pass
-	// only while this node's heart holds the gate open too.
-	Open(ctx context.Context, as Pass, contact bool, until Moment) error
-	// Shut lets nobody through.
-	Shut(ctx context.Context) error
-	// Reset says whether clients are answered with resets while it is shut.
-	Reset(ctx context.Context, on bool) error
+	// Open passes client traffic until the deadline at the latest, replacing the previous state. With requireHeartbeat (owners
+	// only), traffic also needs a valid heartbeat lease.
+	Open(ctx context.Context, mode Mode, requireHeartbeat bool, until Instant) error
+	// CloseGate blocks all client traffic.
+	CloseGate(ctx context.Context) error
+	// SetReject sets whether a closed gate answers with TCP resets.
+	SetReject(ctx context.Context, on bool) error
 }
 
-// Peers asks all other members of the cluster to keep off for d. It returns nil
-// only if every one of them has agreed, and knows the same members.
+// Peers asks all other members not to take over for d. The request succeeds only if every member agrees and has the same member list.
 type Peers interface {
-	KeepOff(ctx context.Context, epoch uint64, d time.Duration) error
+	RequestNoTakeover(ctx context.Context, epoch uint64, d time.Duration) error
 }
 
-// Actor helps a Patroni that does not do its part.
-type Actor interface {
-	// RestartPatroni kills Patroni and starts it again; PostgreSQL goes on.
-	RestartPatroni(why string)
-	// StopPostgres ends a PostgreSQL that should long have been demoted, be it that
-	// it hangs.
-	StopPostgres(why string)
+// Remediator intervenes when Patroni does not complete a promotion or demotion.
+type Remediator interface {
+	// RestartPatroni kills and restarts Patroni; PostgreSQL keeps running.
+	RestartPatroni(reason string)
+	// StopPostgres terminates a PostgreSQL whose demotion is overdue, even if it is hung.
+	StopPostgres(reason string)
 }
 
-// Config makes a Gate.
+// Config configures a Gate.
 type Config struct {
-	Self   string
-	Timers Timers
-	Store  Store
-	Kernel Kernel
-	Peers  Peers
-	Actor  Actor
-	Clock  Clock
-	// Held is until when the kernel may let clients through by what an earlier
-	// daemon told it; the zero Moment if it is shut.
-	Held Moment
-	// Permit, if not nil, is called before PostgreSQL is let be promoted. It must
-	// note this so that it outlives the daemon, for as long as the same postmaster
-	// runs: a daemon that starts then has Permitted set. Without it a promotion
-	// that comes late could find the replica's gate of a new daemon open.
-	Permit    func() error
-	Permitted bool
-	// Changed is called, one call at a time, when the owner, the record's state or
-	// what the kernel is asked for has changed. It must not block.
-	Changed func(Status)
-	// Failover is called once a change of owner to this node is complete.
-	Failover func(Failover)
-	// Beaten, if not nil, is called after each of the owner's heartbeats: how long the
-	// commit took, and whether it was done. err is etcd's, if it did not answer. It
-	// must not block, nor call the gate.
-	Beaten func(took time.Duration, done bool, err error)
-	// Heart, if not nil, is given what this node's heart is to do. It must not block.
-	Heart func(Orders)
-	Log   *slog.Logger
+	Self       string
+	Timers     Timers
+	Store      Store
+	Kernel     Kernel
+	Peers      Peers
+	Remediator Remediator
+	Clock      Clock
+	// OpenUntil is the deadline that an earlier daemon left in the kernel, or zero if the gate is closed.
+	OpenUntil Instant
+	// PersistAdmission, if not nil, is called before a promotion is admitted. It must store the admission for the lifetime of the
+	// postmaster, so that a new daemon starts with Admitted set. Otherwise a late promotion could find the gate reopened in
+	// replica mode.
+	PersistAdmission func() error
+	Admitted         bool
+	// OnChange is called serially when the owner, the record's state or the requested kernel mode changes. It must not block.
+	OnChange func(Status)
+	// OnFailover is called when a change of ownership to this node is complete.
+	OnFailover func(Failover)
+	// OnRenewal, if not nil, is called after each lease renewal with its latency, whether it committed, and any etcd error. It
+	// must not block or call the gate.
+	OnRenewal func(took time.Duration, done bool, err error)
+	// ConfigureHeartbeat, if not nil, sends a configuration to the local heartbeat process. It must not block.
+	ConfigureHeartbeat func(HeartbeatConfig)
+	Log                *slog.Logger
 }
 
-// Gate drives a Machine.
+// Gate drives a Machine with the real etcd, kernel and clock.
 type Gate struct {
-	cfg     Config
-	log     *slog.Logger
-	kick    chan struct{}
-	watched chan written
+	cfg         Config
+	log         *slog.Logger
+	kick        chan struct{}
+	watchEvents chan watchEvent
 
-	mu        sync.Mutex
-	m         *Machine
-	applied   Want   // what the kernel has confirmed
-	sure      bool   // applied is still so, as far as is known
-	why       string // of what is not done
-	told      string // the last write that was logged
-	explained Moment // when the log last said why there is no takeover
-	beat      time.Duration
-	helped    int
-	foreign   Moment // since when another node has been the owner
-	failed    error  // the kernel's last error
-	ranOut    bool   // the promise that the kernel was told of has run out
-	fenced    uint64 // how often one has
-	change    chan struct{}
-	trace     tracer
+	mu              sync.Mutex
+	m               *Machine
+	applied         DesiredState // last state sent to the kernel
+	confirmed       bool         // applied is confirmed and not known to have changed
+	waitReason      string
+	lastLoggedWrite string
+	blockedLoggedAt Instant // see logBlockedTakeover
+	renewLatency    time.Duration
+	remedyAttempts  int
+	otherOwnerSince Instant
+	kernelErr       error // from the last update
+	leaseExpired    bool  // the owner's deadline in the kernel has passed
+	expirations     uint64
+	change          chan struct{}
+	trace           failoverTracer
 }
 
-// New makes a Gate. It does nothing before Run.
+// New returns a Gate, which is idle until Run is called.
 func New(c Config) *Gate {
 	if c.Clock == nil {
 		c.Clock = SystemClock{}
 	}
-	m := NewMachine(c.Self, c.Timers, c.Held)
-	if c.Permitted {
-		m.Permitted(c.Clock.Now())
+	m := NewMachine(c.Self, c.Timers, c.OpenUntil)
+	if c.Admitted {
+		m.RestoreAdmission(c.Clock.Now())
 	}
 	return &Gate{
-		cfg: c, log: c.Log.With("component", "gate"), kick: make(chan struct{}, 1), watched: make(chan written, 1),
+		cfg: c, log: c.Log.With("component", "gate"), kick: make(chan struct{}, 1), watchEvents: make(chan watchEvent, 1),
 		m: m, change: make(chan struct{}),
-		trace: tracer{self: c.Self, done: c.Failover},
+		trace: failoverTracer{self: c.Self, onComplete: c.OnFailover},
 	}
 }
 
-type answer struct {
+type response struct {
 	op  Op
 	res Result
 	err error
 }
 
-// Run drives the gate until ctx ends. It leaves the kernel as it is: an owner's
-// gate then shuts by itself when its promise has run out.
+// Run drives the gate until ctx is done. It leaves the kernel unchanged on return, so an owner's gate closes when its promise expires.
 func (g *Gate) Run(ctx context.Context) error {
-	answers, sworn := make(chan answer, 1), make(chan bool, 1)
-	busy, asking := false, false
+	responses, oathsDone := make(chan response, 1), make(chan bool, 1)
+	busy, requestingOaths := false, false
 	t := time.NewTimer(0)
 	defer t.Stop()
-	var next time.Duration // on the clock: when the next transaction may go out
+	var next time.Duration // earliest monotonic time for the next transaction
 	for {
-		g.settle(ctx)
+		g.syncKernel(ctx)
 		now := g.cfg.Clock.Now()
 		if !busy && now.Mono >= next {
-			if op := g.next(); op.Kind != None {
+			if op := g.nextOp(); op.Kind != None {
 				busy = true
-				go func() { answers <- g.do(ctx, op) }()
+				go func() { responses <- g.execute(ctx, op) }()
 			}
-			next = g.due(now)
+			next = g.nextDue(now)
 		}
-		if !asking {
-			asking = g.ask(ctx, sworn)
+		if !requestingOaths {
+			requestingOaths = g.requestOaths(ctx, oathsDone)
 		}
-		g.help(now)
-		wait := g.timers().Poll
+		g.remediate(now)
+		wait := g.timers().PollInterval
 		if !busy {
 			wait = max(next-now.Mono, time.Millisecond)
 		}
@@ -151,20 +141,20 @@ func (g *Gate) Run(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case a := <-answers:
+		case a := <-responses:
 			busy = false
-			if g.done(a) {
-				next = 0 // something has changed: go on at once, as after a kick meanwhile
+			if g.handleResponse(a) {
+				next = 0 // continue immediately, as after a kick
 			} else if next != 0 {
-				next = g.due(a.op.At)
+				next = g.nextDue(a.op.At)
 			}
-		case <-sworn:
-			asking = false
+		case <-oathsDone:
+			requestingOaths = false
 		case <-g.kick:
 			next = 0
-		case w := <-g.watched:
+		case w := <-g.watchEvents:
 			if next = 0; !busy {
-				next = g.dueAfter(w)
+				next = g.dueAfterWatch(w)
 			}
 		case <-t.C:
 		}
@@ -177,140 +167,137 @@ func (g *Gate) timers() Timers {
 	return g.m.timers
 }
 
-// due is when the transaction after the one of that moment may go out.
-func (g *Gate) due(sent Moment) time.Duration {
+// nextDue returns when the next transaction is due, given when the last was sent.
+func (g *Gate) nextDue(sent Instant) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.m.Due(sent).Mono
+	return g.m.NextDue(sent).Mono
 }
 
-// dueAfter is when a transaction may go out once a watch has told of w: at once, unless
-// that stands for a read.
-func (g *Gate) dueAfter(w written) time.Duration {
+// dueAfterWatch returns when the next transaction is due after w: immediately, unless w replaces a read.
+func (g *Gate) dueAfterWatch(w watchEvent) time.Duration {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := g.cfg.Clock.Now()
-	if !g.m.Watched(w.record, w.rev, now) {
+	if !g.m.HandleWatchEvent(w.record, w.rev, now) {
 		return 0
 	}
-	return g.m.Due(now).Mono
+	return g.m.NextDue(now).Mono
 }
 
-func (g *Gate) next() Op {
+func (g *Gate) nextOp() Op {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	op, why := g.m.Next(g.cfg.Clock.Now())
-	if why != g.why && why != "due" {
-		g.why = why
+	op, reason := g.m.NextOp(g.cfg.Clock.Now())
+	if reason != g.waitReason && reason != "due" {
+		g.waitReason = reason
 	}
 	if op.Kind == Read {
-		g.explain(why)
+		g.logBlockedTakeover(reason)
 	}
-	if op.Kind != None && op.Kind != Read && op.Kind != Beat {
+	if op.Kind != None && op.Kind != Read && op.Kind != Renew {
 		level := slog.LevelInfo
-		if told := string(op.Kind) + why; told == g.told { // without a quorum it is tried again and again
+		if logKey := string(op.Kind) + reason; logKey == g.lastLoggedWrite { // retried continuously without a quorum
 			level = slog.LevelDebug
 		} else {
-			g.told = told
+			g.lastLoggedWrite = logKey
 		}
 		if op.Kind == Takeover {
 			v := g.m.view
-			g.log.Log(context.Background(), level, takeoverText(ownerOf(v), stateOf(v), g.cfg.Clock.Now().Sub(g.m.seenAt)))
+			g.log.Log(context.Background(), level, takeoverMessage(ownerOf(v), stateOf(v), g.cfg.Clock.Now().Sub(g.m.seenAt)))
 		}
-		g.log.Log(context.Background(), level, "writing the gate's record", "kind", string(op.Kind), "state", string(op.Put.State), "epoch", op.Put.Epoch, "why", why)
-		g.trace.sent(op, g.m)
+		g.log.Log(context.Background(), level, "writing the gate's record", "kind", string(op.Kind), "state", string(op.Put.State), "epoch", op.Put.Epoch, "why", reason)
+		g.trace.recordSend(op, g.m)
 	}
 	return op
 }
 
-// explainEvery is how often the log says why a lost owner is not replaced.
-const explainEvery = 10 * time.Second
+const blockedLogInterval = 10 * time.Second
 
-// explain logs why this node leaves the gate to an owner that is long overdue: clients wait
-// meanwhile, and afterwards somebody will ask. g.mu is held.
-func (g *Gate) explain(why string) {
+// logBlockedTakeover logs why this node does not replace a long overdue owner, so that operators can explain the outage later.
+// g.mu must be held.
+func (g *Gate) logBlockedTakeover(reason string) {
 	now, r := g.cfg.Clock.Now(), g.m.view.Record
-	if r == nil || g.m.owner() || !g.m.quorum || now.Sub(g.m.seenAt) < 2*r.Promise() || now.Sub(g.explained) < explainEvery {
+	if r == nil || g.m.isOwner() || !g.m.quorum || now.Sub(g.m.seenAt) < 2*r.Promise() || now.Sub(g.blockedLoggedAt) < blockedLogInterval {
 		return
 	}
-	g.explained = now
-	g.log.Warn("not taking over from "+r.Owner, "silent", now.Sub(g.m.seenAt).Round(time.Second), "why", why)
+	g.blockedLoggedAt = now
+	g.log.Warn("not taking over from "+r.Owner, "silent", now.Sub(g.m.seenAt).Round(time.Second), "why", reason)
 }
 
-// takeoverText says what has become of the owner that a takeover replaces.
-func takeoverText(owner string, s State, silent time.Duration) string {
-	if s == Shut {
+func takeoverMessage(owner string, s State, recordAge time.Duration) string {
+	if s == Closed {
 		return "taking over: " + owner + " has shut its gate and given it up"
 	}
-	return fmt.Sprintf("taking over: %s has not renewed its promise for %s", owner, silent.Round(10*time.Millisecond))
+	return fmt.Sprintf("taking over: %s has not renewed its promise for %s", owner, recordAge.Round(10*time.Millisecond))
 }
 
-func (g *Gate) do(ctx context.Context, op Op) answer {
-	ctx, cancel := context.WithTimeout(ctx, g.timers().Attempt)
+func (g *Gate) execute(ctx context.Context, op Op) response {
+	ctx, cancel := context.WithTimeout(ctx, g.timers().TxnTimeout)
 	defer cancel()
 	res, err := g.cfg.Store.Do(ctx, op)
-	return answer{op, res, err}
+	return response{op, res, err}
 }
 
-// done takes an answer and says whether it changed anything.
-func (g *Gate) done(a answer) bool {
+// handleResponse processes an etcd response and reports whether the state changed.
+func (g *Gate) handleResponse(resp response) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := g.cfg.Clock.Now()
-	if a.err == nil {
-		g.told = ""
+	if resp.err == nil {
+		g.lastLoggedWrite = ""
 	}
 	before := g.m.view
-	had := g.m.quorum
-	g.m.Done(a.op, a.res, a.err, now)
-	g.order(now)
-	if a.op.Kind == Beat && g.cfg.Beaten != nil {
-		g.cfg.Beaten(now.Sub(a.op.At), a.res.Done, a.err)
+	hadQuorum := g.m.quorum
+	g.m.HandleResult(resp.op, resp.res, resp.err, now)
+	g.configureHeartbeat(now)
+	if resp.op.Kind == Renew && g.cfg.OnRenewal != nil {
+		g.cfg.OnRenewal(now.Sub(resp.op.At), resp.res.Committed, resp.err)
 	}
-	if a.err != nil {
-		if had {
-			g.log.Warn("etcd does not answer the gate", "kind", string(a.op.Kind), "err", a.err)
+	if resp.err != nil {
+		if hadQuorum {
+			g.log.Warn("etcd does not answer the gate", "kind", string(resp.op.Kind), "err", resp.err)
 		}
 		return false
 	}
-	if a.op.Kind == Beat && a.res.Done {
-		g.beat = now.Sub(a.op.At)
+	if resp.op.Kind == Renew && resp.res.Committed {
+		g.renewLatency = now.Sub(resp.op.At)
 	}
-	g.trace.answered(a, g.m, now)
+	g.trace.recordResponse(resp, g.m, now)
 	after := g.m.view
-	if !a.res.Done && a.op.Kind != Read {
-		g.log.Warn("the gate's record was not written: something else had changed first", "kind", string(a.op.Kind), "leader", after.Leader)
+	if !resp.res.Committed && resp.op.Kind != Read {
+		g.log.Warn("the gate's record was not written: something else had changed first", "kind", string(resp.op.Kind), "leader", after.Leader)
 	}
 	changed := ownerOf(before) != ownerOf(after) || stateOf(before) != stateOf(after) || before.Leader != after.Leader
 	if changed {
 		g.log.Info("the gate has changed", "owner", ownerOf(after), "state", string(stateOf(after)), "leader", after.Leader)
 		if ownerOf(after) != "" && ownerOf(after) != g.cfg.Self {
-			g.foreign = now
+			g.otherOwnerSince = now
 		}
-		g.helped = 0
+		g.remedyAttempts = 0
 		g.publish(now)
 	}
-	return changed || (a.op.Kind != Read && a.op.Kind != Beat)
+	return changed || (resp.op.Kind != Read && resp.op.Kind != Renew)
 }
 
-// order tells the heart what it is to do. g.mu is held.
-func (g *Gate) order(now Moment) {
-	if g.cfg.Heart == nil {
+// configureHeartbeat sends any new configuration to the heartbeat process. g.mu must be held.
+func (g *Gate) configureHeartbeat(now Instant) {
+	if g.cfg.ConfigureHeartbeat == nil {
 		return
 	}
-	if o, ok := g.m.Orders(now); ok {
-		g.cfg.Heart(o)
+	if o, ok := g.m.NextHeartbeatConfig(now); ok {
+		g.cfg.ConfigureHeartbeat(o)
 	}
 }
 
-// Heard takes what this node's heart tells; the zero value says that there is none.
-func (g *Gate) Heard(n News) {
+// SetHeartbeatStatus records the status of the local heartbeat process. The zero value means that it is not running.
+func (g *Gate) SetHeartbeatStatus(status HeartbeatStatus) {
 	g.mu.Lock()
 	now := g.cfg.Clock.Now()
-	look := g.m.Heard(n, now)
-	g.order(now)
+	changed := g.m.SetHeartbeatStatus(status, now)
+	g.configureHeartbeat(now)
 	g.mu.Unlock()
-	if look {
+	if changed {
 		g.Kick()
 	}
 }
@@ -329,78 +316,76 @@ func stateOf(v View) State {
 	return v.Record.State
 }
 
-// settle makes the kernel do what the machine wants.
-func (g *Gate) settle(ctx context.Context) {
+// syncKernel applies the machine's desired state to the kernel.
+func (g *Gate) syncKernel(ctx context.Context) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	now := g.cfg.Clock.Now()
-	ranOut := g.applied.Pass == AsOwner && g.applied.Until.Mono <= now.Mono
-	if ranOut && !g.ranOut {
-		g.fenced++
+	expired := g.applied.Mode == ModeOwner && g.applied.Until.Mono <= now.Mono
+	if expired && !g.leaseExpired {
+		g.expirations++
 	}
-	g.ranOut = ranOut
-	w := g.m.Want(now)
-	if w.Pass == Keep || (g.sure && !g.differs(w)) {
+	g.leaseExpired = expired
+	w := g.m.Desired(now)
+	if w.Mode == ModeUnchanged || (g.confirmed && !g.needsUpdate(w)) {
 		return
 	}
-	g.m.Applying(w)
+	g.m.BeginApply(w)
 	err := g.apply(ctx, w)
 	if err == nil {
-		g.m.Applied(w)
+		g.m.ConfirmApply(w)
 	} else {
-		g.m.Refused(w)
+		g.m.ApplyFailed(w)
 	}
-	if err != nil && (g.failed == nil || err.Error() != g.failed.Error()) && ctx.Err() == nil {
-		g.log.Error("cannot set the gate", "want", string(w.Pass), "err", err)
+	if err != nil && (g.kernelErr == nil || err.Error() != g.kernelErr.Error()) && ctx.Err() == nil {
+		g.log.Error("cannot set the gate", "want", string(w.Mode), "err", err)
 	}
-	passed := g.applied.Pass
-	g.sure, g.failed, g.applied = err == nil, err, w
-	if passed != w.Pass {
-		g.log.Info(passText[w.Pass], "why", w.Why)
+	previousMode := g.applied.Mode
+	g.confirmed, g.kernelErr, g.applied = err == nil, err, w
+	if previousMode != w.Mode {
+		g.log.Info(modeMessages[w.Mode], "why", w.Reason)
 		g.publish(now)
 	}
 }
 
-// passText says what the kernel does now.
-var passText = map[Pass]string{
-	Nobody:    "the kernel shuts clients out of PostgreSQL",
-	AsReplica: "the kernel lets clients through to read",
-	AsOwner:   "the kernel lets clients through to write",
+var modeMessages = map[Mode]string{
+	ModeClosed:  "the kernel shuts clients out of PostgreSQL",
+	ModeReplica: "the kernel lets clients through to read",
+	ModeOwner:   "the kernel lets clients through to write",
 }
 
-// differs says whether w asks for more than what the kernel already does. A
-// replica's proof is newer at every probe; a few of them a second are enough.
-func (g *Gate) differs(w Want) bool {
+// needsUpdate reports whether w must be written to the kernel. A replica's deadline advances with every probe, but a few updates
+// per second are enough.
+func (g *Gate) needsUpdate(w DesiredState) bool {
 	a := g.applied
-	if a.Pass != w.Pass || a.Reset != w.Reset || a.Contact != w.Contact {
+	if a.Mode != w.Mode || a.Reject != w.Reject || a.RequireHeartbeat != w.RequireHeartbeat {
 		return true
 	}
 	step := time.Duration(0)
-	if w.Pass == AsReplica {
-		step = g.m.timers.Beat
+	if w.Mode == ModeReplica {
+		step = g.m.timers.RenewInterval
 	}
-	return w.Pass != Nobody && w.Until.Mono > a.Until.Mono+step
+	return w.Mode != ModeClosed && w.Until.Mono > a.Until.Mono+step
 }
 
-func (g *Gate) apply(ctx context.Context, w Want) error {
-	if w.Pass != Nobody {
-		if err := g.cfg.Kernel.Open(ctx, w.Pass, w.Contact, w.Until); err != nil {
+func (g *Gate) apply(ctx context.Context, w DesiredState) error {
+	if w.Mode != ModeClosed {
+		if err := g.cfg.Kernel.Open(ctx, w.Mode, w.RequireHeartbeat, w.Until); err != nil {
 			return err
 		}
-		if g.applied.Reset {
-			return g.cfg.Kernel.Reset(ctx, false)
+		if g.applied.Reject {
+			return g.cfg.Kernel.SetReject(ctx, false)
 		}
 		return nil
 	}
-	return errors.Join(g.cfg.Kernel.Shut(ctx), g.cfg.Kernel.Reset(ctx, w.Reset))
+	return errors.Join(g.cfg.Kernel.CloseGate(ctx), g.cfg.Kernel.SetReject(ctx, w.Reject))
 }
 
-// ask has the others keep off while there is no quorum, and says whether it
-// has begun to.
-func (g *Gate) ask(ctx context.Context, sworn chan<- bool) bool {
+// requestOaths asks the other members not to take over while there is no quorum. It reports whether it started a request.
+func (g *Gate) requestOaths(ctx context.Context, oathsDone chan<- bool) bool {
 	g.mu.Lock()
 	at := g.cfg.Clock.Now()
-	d, ok := g.m.Asking(at)
+	d, ok := g.m.NeedsOaths(at)
 	epoch := uint64(0)
 	if ok {
 		epoch = g.m.view.Record.Epoch
@@ -410,65 +395,65 @@ func (g *Gate) ask(ctx context.Context, sworn chan<- bool) bool {
 		return false
 	}
 	go func() {
-		ctx, cancel := context.WithTimeout(ctx, g.timers().Attempt*2)
+		ctx, cancel := context.WithTimeout(ctx, g.timers().TxnTimeout*2)
 		defer cancel()
-		err := g.cfg.Peers.KeepOff(ctx, epoch, d)
+		err := g.cfg.Peers.RequestNoTakeover(ctx, epoch, d)
 		g.mu.Lock()
 		if err == nil {
-			g.m.Sworn(at, d, g.cfg.Clock.Now())
+			g.m.RecordOaths(at, d, g.cfg.Clock.Now())
 		} else {
-			g.why = "no majority, and not everybody agrees to keep off: " + err.Error()
+			g.waitReason = "no majority, and not everybody agrees to keep off: " + err.Error()
 		}
 		g.mu.Unlock()
 		g.Kick()
-		<-ctx.Done() // a question every now and then is enough
-		sworn <- err == nil
+		<-ctx.Done() // limits the request rate
+		oathsDone <- err == nil
 	}()
 	return true
 }
 
-// help looks after a Patroni that does not do its part.
-func (g *Gate) help(now Moment) {
+// remediate applies the result of decideRemedy.
+func (g *Gate) remediate(now Instant) {
 	g.mu.Lock()
 	o := g.m.observe(now)
-	foreign := time.Duration(0)
-	if g.foreign != (Moment{}) {
-		foreign = now.Sub(g.foreign)
+	otherOwnerFor := time.Duration(0)
+	if g.otherOwnerSince != (Instant{}) {
+		otherOwnerFor = now.Sub(g.otherOwnerSince)
 	}
-	what, why := helpNone, ""
-	if g.m.viewed {
-		what, why = decideHelp(o, g.helped, foreign)
+	action, reason := remedyNone, ""
+	if g.m.hasView {
+		action, reason = decideRemedy(o, g.remedyAttempts, otherOwnerFor)
 	}
-	switch what {
-	case helpNone:
+	switch action {
+	case remedyNone:
 		g.mu.Unlock()
 		return
-	case helpGiveUp:
-		g.m.GiveUp(now)
+	case remedyAbandonPromotion:
+		g.m.AbandonPromotion(now)
 	}
-	g.helped++
+	g.remedyAttempts++
 	g.mu.Unlock()
-	switch what {
-	case helpRestartPatroni:
-		g.log.Warn("helping Patroni", "by", "restarting it", "why", why)
-		g.cfg.Actor.RestartPatroni(why)
-	case helpStopPostgres:
-		g.log.Warn("helping Patroni", "by", "stopping PostgreSQL", "why", why)
-		g.cfg.Actor.StopPostgres(why)
+	switch action {
+	case remedyRestartPatroni:
+		g.log.Warn("helping Patroni", "by", "restarting it", "why", reason)
+		g.cfg.Remediator.RestartPatroni(reason)
+	case remedyStopPostgres:
+		g.log.Warn("helping Patroni", "by", "stopping PostgreSQL", "why", reason)
+		g.cfg.Remediator.StopPostgres(reason)
 	}
 }
 
-// Local takes news of this node's PostgreSQL and acts on it at once.
-func (g *Gate) Local(l Local) {
+// SetLocal records the state of the local PostgreSQL and reacts immediately.
+func (g *Gate) SetLocal(l LocalState) {
 	g.mu.Lock()
 	before := g.m.local
-	g.m.Local(l)
-	if before.writable() && !l.writable() { // help has come; the next trouble is another
-		g.helped, g.foreign = 0, l.At
+	g.m.SetLocal(l)
+	if before.isWritable() && !l.isWritable() { // demoted: reset for the next incident
+		g.remedyAttempts, g.otherOwnerSince = 0, l.At
 	}
-	g.trace.local(l, g.m)
+	g.trace.recordLocal(l, g.m)
 	mark := g.m.view.Watermark()
-	caughtUp := stateOf(g.m.view) == Shut && !before.WAL.Reaches(mark) && l.WAL.Reaches(mark) // clients are waiting
+	caughtUp := stateOf(g.m.view) == Closed && !before.WAL.Reaches(mark) && l.WAL.Reaches(mark) // clients are waiting
 	g.mu.Unlock()
 	if caughtUp || before.Process != l.Process || before.Timeline != l.Timeline ||
 		before.PatroniUp != l.PatroniUp || before.Restarting != l.Restarting {
@@ -483,7 +468,7 @@ func (g *Gate) SetTimers(t Timers) {
 	g.m.SetTimers(t)
 }
 
-// Kick makes the gate look again at once, as when the leader key has changed.
+// Kick makes the gate re-evaluate immediately, for example after the leader key has changed.
 func (g *Gate) Kick() {
 	select {
 	case g.kick <- struct{}{}:
@@ -491,18 +476,16 @@ func (g *Gate) Kick() {
 	}
 }
 
-// written is a record with its revision.
-type written struct {
+type watchEvent struct {
 	record Record
 	rev    int64
 }
 
-// Watched takes the record's value and revision from a watch. The gate looks at once,
-// unless it is a plain beat.
-func (g *Gate) Watched(value []byte, rev int64) {
+// HandleWatchEvent accepts the record's value and revision from an etcd watch. Any change but a plain renewal triggers an immediate read.
+func (g *Gate) HandleWatchEvent(value []byte, rev int64) {
 	if r, err := ParseRecord(value); err == nil {
 		select {
-		case g.watched <- written{r, rev}:
+		case g.watchEvents <- watchEvent{r, rev}:
 			return
 		default:
 		}
@@ -510,67 +493,62 @@ func (g *Gate) Watched(value []byte, rev int64) {
 	g.Kick()
 }
 
-// Ban shuts the gate for as long as this daemon lives, because of why.
-func (g *Gate) Ban(why string) {
+// Fence closes the gate for the rest of this daemon's lifetime.
+func (g *Gate) Fence(reason string) {
 	g.mu.Lock()
-	g.m.Ban(why)
+	g.m.Fence(reason)
 	g.mu.Unlock()
 	g.Kick()
 }
 
-// GoOn ends what [Gate.Extend] began, where the daemon lives on: the record tells of contact
-// again.
-func (g *Gate) GoOn() {
+// CancelExtend undoes [Gate.Extend] if the daemon does not restart after all, so that the heartbeat lease resumes.
+func (g *Gate) CancelExtend() {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	g.m.GoOn()
+	g.m.CancelExtend()
 }
 
-// Distrust keeps this node from becoming or staying the owner, because of why,
-// until it is called with "". See [Machine.Distrust].
-func (g *Gate) Distrust(why string) {
+// Distrust prevents this node from becoming or remaining the owner until it is called with "". See [Machine.Distrust].
+func (g *Gate) Distrust(reason string) {
 	g.mu.Lock()
-	g.m.Distrust(why)
+	g.m.Distrust(reason)
 	g.mu.Unlock()
 	g.Kick()
 }
 
-// Defer keeps this node from becoming the owner, because of why, until it is called
-// with "". See [Machine.Defer].
-func (g *Gate) Defer(why string) {
+// DeferOwnership prevents this node from becoming the owner until it is called with "". See [Machine.DeferOwnership].
+func (g *Gate) DeferOwnership(reason string) {
 	g.mu.Lock()
-	g.m.Defer(why)
+	g.m.DeferOwnership(reason)
 	g.mu.Unlock()
 	g.Kick()
 }
 
-// Doubt says that somebody else has changed the kernel's rules: what was
-// confirmed counts no more.
-func (g *Gate) Doubt() {
+// InvalidateKernelState discards the confirmed kernel state after another process has changed the rules.
+func (g *Gate) InvalidateKernelState() {
 	g.mu.Lock()
-	g.sure = false
-	g.m.Applying(Want{Pass: Keep})
+	g.confirmed = false
+	g.m.BeginApply(DesiredState{Mode: ModeUnchanged})
 	g.mu.Unlock()
 	g.Kick()
 }
 
-// Swear is a peer's question to keep off.
-func (g *Gate) Swear(owner string, epoch uint64, d time.Duration) error {
+// GrantNoTakeover handles the owner's request not to take over for d. An error is a refusal.
+func (g *Gate) GrantNoTakeover(owner string, epoch uint64, d time.Duration) error {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return g.m.Swear(owner, epoch, d, g.cfg.Clock.Now())
+	return g.m.GrantOath(owner, epoch, d, g.cfg.Clock.Now())
 }
 
-// Admit waits until PostgreSQL here may be promoted. It returns an error with
-// the reason when ctx ends first.
+// Admit waits until the local PostgreSQL may be promoted. If ctx is done first, the error gives the reason for the refusal.
 func (g *Gate) Admit(ctx context.Context) error {
 	for {
 		g.mu.Lock()
-		ok, why := g.m.Admit(g.cfg.Clock.Now())
+		ok, reason := g.m.Admit(g.cfg.Clock.Now())
 		change := g.change
 		g.mu.Unlock()
-		if ok && g.cfg.Permit != nil {
-			if err := g.cfg.Permit(); err != nil {
+		if ok && g.cfg.PersistAdmission != nil {
+			if err := g.cfg.PersistAdmission(); err != nil {
 				return fmt.Errorf("note that this node may be promoted: %w", err)
 			}
 		}
@@ -578,11 +556,11 @@ func (g *Gate) Admit(ctx context.Context) error {
 			return nil
 		}
 		g.Kick()
-		t := time.NewTimer(g.timers().Poll)
+		t := time.NewTimer(g.timers().PollInterval)
 		select {
 		case <-ctx.Done():
 			t.Stop()
-			return errors.New("this node may not be promoted: " + why)
+			return errors.New("this node may not be promoted: " + reason)
 		case <-change:
 		case <-t.C:
 		}
@@ -590,15 +568,14 @@ func (g *Gate) Admit(ctx context.Context) error {
 	}
 }
 
-// Extend makes one promise of d, for a planned restart of the daemon, and
-// returns when it is committed and the kernel knows. A node that is not the
-// owner has nothing to promise, and keeps the gate open for its readers as long.
+// Extend renews the lease once for d before a planned daemon restart, and returns when the renewal is committed and applied to
+// the kernel. A node that is not the owner instead keeps its gate open for readers for d.
 func (g *Gate) Extend(ctx context.Context, d time.Duration) error {
 	g.mu.Lock()
-	if !g.m.owner() || !g.m.wasPrimary || g.m.distrust != "" {
-		g.m.KeepReaders(d)
+	if !g.m.isOwner() || !g.m.wasPrimary || g.m.distrustReason != "" {
+		g.m.ExtendReplica(d)
 		g.mu.Unlock()
-		g.settle(ctx)
+		g.syncKernel(ctx)
 		return nil
 	}
 	g.m.Extend(d)
@@ -606,8 +583,8 @@ func (g *Gate) Extend(ctx context.Context, d time.Duration) error {
 	for {
 		g.Kick()
 		g.mu.Lock()
-		ok := !g.m.Extending() && g.sure && g.applied.Pass == AsOwner && g.applied.Until.Mono >= g.m.lease.Mono
-		owner := g.m.owner()
+		ok := !g.m.IsExtending() && g.confirmed && g.applied.Mode == ModeOwner && g.applied.Until.Mono >= g.m.leaseExpiry.Mono
+		owner := g.m.isOwner()
 		g.mu.Unlock()
 		if ok || !owner {
 			return nil
@@ -617,7 +594,7 @@ func (g *Gate) Extend(ctx context.Context, d time.Duration) error {
 		case <-ctx.Done():
 			t.Stop()
 			g.mu.Lock()
-			g.m.GoOn() // else each record to come would promise as much
+			g.m.CancelExtend() // or all later records would promise d
 			g.mu.Unlock()
 			return errors.New("promise a longer gate: " + ctx.Err().Error())
 		case <-t.C:

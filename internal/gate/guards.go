@@ -1,36 +1,36 @@
 package gate
 
-// guards is the set of rules that are off. It is empty in every program; the
-// tests take one rule out at a time to see that the simulation misses it.
+// guards is the set of disabled safety rules. It is empty in production; mutation tests disable one rule at a time and expect the
+// simulation to find a violation.
 type guards uint32
 
-// The rules that can be taken out.
+// The rules that can be disabled.
 const (
-	guardLeader      guards = 1 << iota // every commit compares the leader key
-	guardRecord                         // every commit compares the record's revision
-	guardLease                          // a takeover compares the lease of the member key
-	guardSync                           // a takeover compares the sync key
-	guardSend                           // a promise counts from before the send
-	guardMargin                         // a candidate waits a margin more
-	guardAdmission                      // nobody is promoted who is not the owner
-	guardQuorum                         // a candidate has had a quorum for a while
-	guardPause                          // the kernel's deadline is absolute
-	guardOutput                         // answers are stopped too
-	guardShutFirst                      // a replica's gate is shut before PostgreSQL may be promoted
-	guardOutstanding                    // a shorter promise covers a longer one before it
-	guardOath                           // who promised to keep off keeps off
-	guardAsk                            // without a quorum the gate stays open only if all others agree
-	guardPermit                         // a replica's gate stays shut while a promotion may be to come
-	guardClosed                         // who has closed a record holds no gate open by it
-	guardBoot                           // a heart that has started answers for newer records alone
-	guardOver                           // a record is closed once what was answered for it is over
-	guardAll                            // all whom the record names must have closed it
-	guardAsked                          // an answer counts from before the question
-	guardNeeds                          // a record tells of contact only once the kernel needs it
-	guardTied                           // the kernel needs contact until a record without it is committed
-	guardNamed                          // nobody holds the gate open whom the record does not name
-	guardWatermark                      // a node whose WAL ends before the acknowledged position is not promoted
+	guardLeader           guards = 1 << iota // every commit compares the leader key
+	guardRecord                              // every commit compares the record's revision
+	guardLease                               // a takeover compares the lease of the member key
+	guardSync                                // a takeover compares the sync key
+	guardSendTime                            // a promise counts from before the send
+	guardMargin                              // a candidate waits an extra margin
+	guardAdmission                           // only the owner is promoted
+	guardQuorum                              // a candidate has had a quorum for a while
+	guardWallDeadline                        // the kernel's deadline is absolute
+	guardOutput                              // outgoing packets are blocked too
+	guardCloseFirst                          // a replica's gate closes before a promotion is admitted
+	guardOutstanding                         // a promise covers any longer, earlier promise
+	guardOath                                // a member under oath does not take over
+	guardUnanimous                           // without a quorum the gate stays open only if all others agree
+	guardPendingPromotion                    // a replica's gate stays closed while a promotion may be pending
+	guardRevoked                             // no heartbeat lease is granted for a revoked revision
+	guardBoot                                // a new heartbeat process grants leases only for newer revisions
+	guardGrantExpiry                         // a revocation waits for earlier grants to expire
+	guardAllPeers                            // all listed peers must revoke
+	guardRequestTime                         // a grant counts from before the request
+	guardKernelFirst                         // a record lists peers only once the kernel requires heartbeats
+	guardCommitFirst                         // the kernel requires heartbeats until a record without peers is committed
+	guardListedPeers                         // only listed peers hold the gate open
+	guardWatermark                           // a node whose WAL ends before the acknowledged position is not promoted
 	lastGuard
 )
 
-func (g guards) on(rule guards) bool { return g&rule == 0 }
+func (g guards) enabled(rule guards) bool { return g&rule == 0 }

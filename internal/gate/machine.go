@@ -6,305 +6,297 @@ import (
 	"time"
 )
 
-// Pass is whom the kernel lets through to this node's PostgreSQL.
-type Pass string
+// Mode is the kind of access to the local PostgreSQL that the kernel allows.
+type Mode string
 
-// What the kernel is asked for.
+// The gate modes.
 const (
-	// Keep leaves the kernel as it is: a new daemon does not yet know.
-	Keep Pass = "keep"
-	// Nobody shuts the gate.
-	Nobody Pass = "nobody"
-	// AsOwner lets clients write.
-	AsOwner Pass = "owner"
-	// AsReplica lets clients read a PostgreSQL that is proved to be in recovery.
-	AsReplica Pass = "replica"
+	// ModeUnchanged leaves the kernel as it is, for example until a new daemon has read etcd.
+	ModeUnchanged Mode = "keep"
+	// ModeClosed blocks all clients.
+	ModeClosed Mode = "nobody"
+	// ModeOwner lets clients write.
+	ModeOwner Mode = "owner"
+	// ModeReplica lets clients read from a PostgreSQL that is verified to be in recovery.
+	ModeReplica Mode = "replica"
 )
 
-// Want is what the kernel should do now.
-type Want struct {
-	Pass  Pass
-	Until Moment // for AsOwner and AsReplica; the kernel shuts by itself then
-	// Reset answers with resets instead of silence: another node is known to be
-	// the owner, so that no session here can ever go on.
-	Reset bool
-	// Contact, for AsOwner, says that clients pass only while another member holds the
-	// gate open too; see Heart.
-	Contact bool
-	Why     string
+// DesiredState is the state that the gate should have in the kernel.
+type DesiredState struct {
+	Mode  Mode
+	Until Instant // when the kernel closes an open gate
+	// Reject sends TCP resets instead of dropping packets. It is set when another node is known to be the owner, so no local
+	// session can resume.
+	Reject bool
+	// RequireHeartbeat makes ModeOwner depend on a heartbeat lease too; see HeartbeatMachine.
+	RequireHeartbeat bool
+	Reason           string
 
-	from Moment // when it was decided
+	decidedAt Instant
 }
 
-// Machine is the gate of one node: it decides, and does nothing itself. Its
-// driver feeds it with what happens and carries out what it asks for; the
-// simulation is another such driver. It is not safe for concurrent use.
+// Machine is the state machine of one node's gate. It does no I/O: a driver, either Gate or the simulation, feeds it events and
+// executes its decisions. It is not safe for concurrent use.
 //
-// The driver's part: Local for news of PostgreSQL; then Want, which is carried
-// out and reported with Applied; then Next, whose Op is sent and whose answer is
-// given to Done; and again. Watched may spare it a round. Between Next and Done the other
-// calls are allowed.
+// The driver repeats these steps:
+//
+//  1. Report PostgreSQL's state with SetLocal.
+//  2. Apply the result of Desired between BeginApply and ConfirmApply.
+//  3. Send the result of NextOp and pass the response to HandleResult.
+//
+// HandleWatchEvent may save a read. The other methods may be called while a transaction is in flight.
 type Machine struct {
-	self   string
-	timers Timers
-	off    guards
+	self     string
+	timers   Timers
+	disabled guards
 
-	view   View
-	viewed bool
-	seenAt Moment // when the record was first seen at its present revision
+	view    View
+	hasView bool
+	seenAt  Instant // when the record was first seen at its present revision
 
-	quorumSince Moment
+	quorumSince Instant
 	quorum      bool
-	lastRead    Moment // when the last transaction that went through was sent
-	lastDone    Moment // that, or when a watch has told of a beat since
+	lastRead    Instant // send time of the last successful transaction
+	lastUpdate  Instant // lastRead, or a later renewal from the watch
 
-	local    Local
-	turnedAt Moment // since when PostgreSQL does what it does
+	local            LocalState
+	processChangedAt Instant
 
-	// As owner.
-	lease       Moment // until when the gate may be open by the last commit
-	beatAt      Moment // when the last beat was sent
-	extend      time.Duration
-	ownedAt     Moment // when this ownership began
-	wasPrimary  bool   // PostgreSQL was seen writable under it
-	wasOwner    bool   // this daemon was owner of the record before the present one
-	gaveUp      Moment // when a promotion failed here
-	outstanding Moment // the kernel may pass clients until then
-	kernelShut  bool   // the kernel is known to be shut
-	admitted    Moment // when a promotion was allowed that may still be to come
+	// Owner state.
+	leaseExpiry  Instant
+	renewSentAt  Instant
+	extension    time.Duration
+	ownedAt      Instant // when this ownership began
+	wasPrimary   bool    // PostgreSQL was seen writable during this ownership
+	wasOwner     bool    // this daemon owned an earlier record
+	abandonedAt  Instant // when a local promotion failed
+	outstanding  Instant // the kernel may pass clients until then
+	kernelClosed bool    // the kernel has confirmed that the gate is closed
+	admittedAt   Instant // set while an admitted promotion may be pending
 
-	readers Moment // until when a replica's proof counts at least; see KeepReaders
+	replicaUntil Instant // see ExtendReplica
 
-	contact contact
+	heartbeat heartbeatLease
 
-	// least is the shortest promise of the beats that were sent since a transaction of this
-	// node's was last known to be committed: any of them may have been, or still be. 0 = none.
-	least time.Duration
+	// minPendingPromise is the shortest promise sent since this node's last known commit, or 0. Any of these renewals may have
+	// committed or may still commit.
+	minPendingPromise time.Duration
 
-	oath  Moment // until when this node has promised to keep off
-	sworn Moment // until when all others have promised this owner to
+	oathUntil      Instant // end of this node's oath, its agreement not to take over
+	peerOathsUntil Instant // end of all other members' oaths to this owner
 
-	banned   string // why this node may not serve anybody; see Ban
-	distrust string // why what it reads in etcd counts for nothing; see Distrust
-	deferred string // why it is not to become the owner yet; see Defer
+	fenceReason    string // see Fence
+	distrustReason string // see Distrust
+	deferReason    string // see DeferOwnership
 }
 
-// NewMachine returns the gate of the node self. kernel is until when the kernel
-// may let clients through by what an earlier daemon told it, with a [Margin] for
-// the kernel's clock, or the zero Moment if it is shut.
-func NewMachine(self string, t Timers, kernel Moment) *Machine {
-	return &Machine{self: self, timers: t, outstanding: kernel}
+// NewMachine returns the state machine of the node self. openUntil is the deadline that an earlier daemon left in the kernel,
+// plus a [Margin] for the kernel's clock, or zero if the gate is closed.
+func NewMachine(self string, t Timers, openUntil Instant) *Machine {
+	return &Machine{self: self, timers: t, outstanding: openUntil}
 }
 
-// SetTimers changes the timers. Promises given before stay good.
+// SetTimers changes the timers. Earlier promises remain valid.
 func (m *Machine) SetTimers(t Timers) { m.timers = t }
 
-// Local takes news of this node's PostgreSQL and Patroni.
-func (m *Machine) Local(l Local) {
+// SetLocal records the state of the local PostgreSQL and Patroni.
+func (m *Machine) SetLocal(l LocalState) {
 	if l.Process != m.local.Process {
-		m.turnedAt = l.At
+		m.processChangedAt = l.At
 	}
-	if m.owner() {
+	if m.isOwner() {
 		switch {
 		case l.Process == Primary:
 			m.wasPrimary = true
 		case l.Process == Recovery && (m.wasPrimary || m.local.Process == Gone || m.local.Process == Starting):
-			// Demoted or started anew; it may be promoted again.
+			// PostgreSQL was demoted or restarted, and may be promoted again.
 			m.wasPrimary, m.ownedAt = false, l.At
 		case l.Process == Recovery && l.Replayed > m.local.Replayed:
-			m.ownedAt = l.At // what it has received comes first
-		case l.Process == Recovery && m.view.Record.State == Shut && l.At.Sub(m.ownedAt) >= 6*m.timers.Help:
-			m.ownedAt = l.At // it was left to others, and they have not taken it: another try
+			m.ownedAt = l.At // replay of received WAL must finish first
+		case l.Process == Recovery && m.view.Record.State == Closed && l.At.Sub(m.ownedAt) >= 6*m.timers.RemedyDelay:
+			m.ownedAt = l.At // no other node took the released gate: retry
 		}
 	}
-	// A promotion that was allowed is over when it has been seen, and comes to
-	// nothing without a PostgreSQL. It does not end with the Patroni that began it.
-	if l.At.Mono > m.admitted.Mono && (l.Process == Primary || l.Process == Gone) {
-		m.admitted = Moment{}
+	// An admission ends when the promotion is observed or PostgreSQL has exited. It outlives the Patroni process that requested it.
+	if l.At.Mono > m.admittedAt.Mono && (l.Process == Primary || l.Process == Gone) {
+		m.admittedAt = Instant{}
 	}
 	m.local = l
 }
 
-// owner says whether the last view names this node.
-func (m *Machine) owner() bool {
-	return m.viewed && m.view.Record != nil && m.view.Record.Owner == m.self
+// isOwner reports whether the last view names this node as the owner.
+func (m *Machine) isOwner() bool {
+	return m.hasView && m.view.Record != nil && m.view.Record.Owner == m.self
 }
 
-func (m *Machine) observe(now Moment) observation {
-	since := func(t Moment) time.Duration { return max(now.Sub(t), 0) }
+func (m *Machine) observe(now Instant) observation {
+	since := func(t Instant) time.Duration { return max(now.Sub(t), 0) }
 	o := observation{
-		self: m.self, now: now, view: m.view, t: m.timers, local: m.local, localAge: now.Sub(m.local.At),
-		silent: since(m.seenAt), sinceBeat: since(m.beatAt), kernel: m.kernelShut,
-		oath: max(m.oath.Sub(now), 0), admitted: m.admitted != (Moment{}) && m.off.on(guardPermit),
-		distrust: m.distrust, deferred: m.deferred,
-		closed: m.contact.news.Quiet != 0 && m.contact.news.Quiet == m.view.RecordRev,
+		self: m.self, now: now, view: m.view, timers: m.timers, local: m.local, localAge: now.Sub(m.local.At),
+		recordAge: since(m.seenAt), sinceRenewal: since(m.renewSentAt), kernelClosed: m.kernelClosed,
+		oath: max(m.oathUntil.Sub(now), 0), admitted: m.admittedAt != (Instant{}) && m.disabled.enabled(guardPendingPromotion),
+		distrustReason: m.distrustReason, deferReason: m.deferReason,
+		revoked: m.heartbeat.status.RevokedRev != 0 && m.heartbeat.status.RevokedRev == m.view.RecordRev,
 	}
-	if !m.off.on(guardOath) {
+	if !m.disabled.enabled(guardOath) {
 		o.oath = 0
 	}
-	if m.quorum && !m.slept(now) {
-		o.quorum = since(m.quorumSince)
+	if m.quorum && !m.wasSuspended(now) {
+		o.quorumFor = since(m.quorumSince)
 	}
-	if m.gaveUp != (Moment{}) {
-		o.cooldown = max(10*m.timers.Help-since(m.gaveUp), 0)
+	if m.abandonedAt != (Instant{}) {
+		o.cooldown = max(10*m.timers.RemedyDelay-since(m.abandonedAt), 0)
 	}
-	if m.local.Process == Hung && m.quorum { // else nobody could take over
-		o.hung = since(m.turnedAt)
+	if m.local.Process == Hung && m.quorum { // no takeover is possible without a quorum
+		o.hungFor = since(m.processChangedAt)
 	}
-	if m.owner() {
+	if m.isOwner() {
 		if !m.wasPrimary {
-			o.stalled = since(m.ownedAt)
+			o.promotingFor = since(m.ownedAt)
 		} else if m.local.Process == Starting && m.quorum {
-			o.recovers = since(m.turnedAt)
+			o.recoveringFor = since(m.processChangedAt)
 		}
-		o.wantOpen = m.extend > 0 || m.weak(now) || (m.view.Record.State != Open && m.local.Process == Primary)
+		o.renewNow = m.extension > 0 || m.needsFallback(now) || (m.view.Record.State != Open && m.local.Process == Primary)
 	}
 	return o
 }
 
-// Want says what the kernel should do now.
-func (m *Machine) Want(now Moment) Want {
-	w := m.want(now)
-	w.from = now
+// Desired returns the state that the kernel should have now.
+func (m *Machine) Desired(now Instant) DesiredState {
+	w := m.desired(now)
+	w.decidedAt = now
 	return w
 }
 
-func (m *Machine) want(now Moment) Want {
-	if m.banned != "" {
-		return Want{Pass: Nobody, Reset: true, Why: m.banned}
+func (m *Machine) desired(now Instant) DesiredState {
+	if m.fenceReason != "" {
+		return DesiredState{Mode: ModeClosed, Reject: true, Reason: m.fenceReason}
 	}
-	if !m.viewed {
-		return Want{Pass: Keep, Why: "etcd has not been read yet"}
+	if !m.hasView {
+		return DesiredState{Mode: ModeUnchanged, Reason: "etcd has not been read yet"}
 	}
 	o := m.observe(now)
-	if m.owner() && (m.distrust == "" || m.local.Process != Recovery) {
-		return m.wantAsOwner(o)
+	if m.isOwner() && (m.distrustReason == "" || m.local.Process != Recovery) {
+		return m.desiredAsOwner(o)
 	}
 	if o.admitted {
-		return Want{Pass: Nobody, Why: "PostgreSQL may be promoted by a permission given before"}
+		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL may be promoted by a permission given before"}
 	}
 	if m.local.Process == Recovery {
-		// Whoever is proved to be a replica now is one until pre_promote has asked.
-		if until := later(m.local.At.Add(m.timers.Promise), m.readers); until.Mono > now.Mono {
-			return Want{Pass: AsReplica, Until: until, Why: "PostgreSQL is in recovery"}
+		// A verified replica remains a replica until pre_promote requests admission.
+		if until := later(m.local.At.Add(m.timers.Promise), m.replicaUntil); until.Mono > now.Mono {
+			return DesiredState{Mode: ModeReplica, Until: until, Reason: "PostgreSQL is in recovery"}
 		}
 	}
-	w := Want{Pass: Nobody, Why: "this node is not the owner"}
-	w.Reset = m.view.Record != nil && m.wasOwner && m.local.Process != Recovery
+	w := DesiredState{Mode: ModeClosed, Reason: "this node is not the owner"}
+	w.Reject = m.view.Record != nil && m.wasOwner && m.local.Process != Recovery
 	return w
 }
 
-func (m *Machine) wantAsOwner(o observation) Want {
-	if why := surrender(o); why != "" {
-		return Want{Pass: Nobody, Why: why}
+func (m *Machine) desiredAsOwner(o observation) DesiredState {
+	if reason := releaseReason(o); reason != "" {
+		return DesiredState{Mode: ModeClosed, Reason: reason}
 	}
 	switch {
 	case m.local.Process == Recovery || (m.local.Process == Gone && m.local.Restarting):
-		return Want{Pass: Nobody, Why: "PostgreSQL does not take writes yet"}
-	case m.lease.Mono <= o.now.Mono:
-		// Whatever is in the kernel runs out by itself, at a time that counts as
-		// promised.
-		return Want{Pass: Keep, Why: "no commit within the promise"}
+		return DesiredState{Mode: ModeClosed, Reason: "PostgreSQL does not take writes yet"}
+	case m.leaseExpiry.Mono <= o.now.Mono:
+		// Any element in the kernel expires automatically within the promise.
+		return DesiredState{Mode: ModeUnchanged, Reason: "no commit within the promise"}
 	case m.view.Record.State != Open:
-		return Want{Pass: Nobody, Why: "the record does not say yet that it opens"}
+		return DesiredState{Mode: ModeClosed, Reason: "the record does not say yet that it opens"}
 	case m.local.Process == Primary || m.wasPrimary:
-		return Want{Pass: AsOwner, Until: m.lease, Contact: m.needs(o.now), Why: "owner"}
+		return DesiredState{Mode: ModeOwner, Until: m.leaseExpiry, RequireHeartbeat: m.requiresHeartbeat(o.now), Reason: "owner"}
 	}
-	return Want{Pass: Keep, Why: "PostgreSQL is " + string(m.local.Process)}
+	return DesiredState{Mode: ModeUnchanged, Reason: "PostgreSQL is " + string(m.local.Process)}
 }
 
-// Applied reports that the kernel does what w asked for. It must not be called
-// unless the kernel has confirmed it.
-func (m *Machine) Applied(w Want) {
-	if m.kernelShut = w.Pass == Nobody; m.kernelShut {
-		m.outstanding = Moment{}
+// ConfirmApply records that w is in effect. Call it only after the kernel has confirmed w.
+func (m *Machine) ConfirmApply(w DesiredState) {
+	if m.kernelClosed = w.Mode == ModeClosed; m.kernelClosed {
+		m.outstanding = Instant{}
 	}
-	m.contact.needed = w.Pass != AsOwner || w.Contact
+	m.heartbeat.enforced = w.Mode != ModeOwner || w.RequireHeartbeat
 }
 
-// Applying must be called before w is carried out: from then on the kernel may
-// pass clients, whether it answers or not.
-func (m *Machine) Applying(w Want) {
-	m.kernelShut, m.contact.needed = false, false
-	if w.Pass == AsOwner || w.Pass == AsReplica {
-		// The kernel counts with a clock that may run slower than this one.
-		m.outstanding = later(m.outstanding, w.Until.Add(Margin(w.Until.Sub(w.from))))
+// BeginApply must be called before w is applied. From then on the kernel may pass clients, whether or not it confirms.
+func (m *Machine) BeginApply(w DesiredState) {
+	m.kernelClosed, m.heartbeat.enforced = false, false
+	if w.Mode == ModeOwner || w.Mode == ModeReplica {
+		// The kernel's timers may run slower than the raw monotonic clock.
+		m.outstanding = later(m.outstanding, w.Until.Add(Margin(w.Until.Sub(w.decidedAt))))
 	}
 }
 
-// Admit says whether PostgreSQL here may be promoted now. Patroni asks before
-// each promotion, whoever decided on it.
-func (m *Machine) Admit(now Moment) (bool, string) {
+// Admit reports whether the local PostgreSQL may be promoted now, and records the admission. Patroni asks before every promotion,
+// however it was initiated.
+func (m *Machine) Admit(now Instant) (bool, string) {
 	switch {
-	case m.banned != "":
-		return false, m.banned
-	case !m.viewed:
+	case m.fenceReason != "":
+		return false, m.fenceReason
+	case !m.hasView:
 		return false, "etcd has not been read yet"
-	case !m.owner():
-		_, why := decideClaim(m.observe(now), m.off)
-		return false, why
-	case m.lease.Mono <= now.Mono:
+	case !m.isOwner():
+		_, reason := decideClaim(m.observe(now), m.disabled)
+		return false, reason
+	case m.leaseExpiry.Mono <= now.Mono:
 		return false, "no commit within the promise"
-	case surrender(m.observe(now)) != "":
-		return false, surrender(m.observe(now))
-	case !m.kernelShut && !m.wasPrimary && m.off.on(guardShutFirst):
+	case releaseReason(m.observe(now)) != "":
+		return false, releaseReason(m.observe(now))
+	case !m.kernelClosed && !m.wasPrimary && m.disabled.enabled(guardCloseFirst):
 		return false, "the gate of the replica is not yet shut"
 	}
 	if refusal := m.CheckWAL(now).Refusal; refusal != "" {
 		return false, refusal
 	}
-	m.admitted = now
+	m.admittedAt = now
 	return true, "this node is the owner"
 }
 
-// Permitted says that an earlier daemon has let the PostgreSQL that runs here be
-// promoted, and that this has not been seen to happen.
-func (m *Machine) Permitted(now Moment) { m.admitted = now }
+// RestoreAdmission records that an earlier daemon admitted a promotion of the running PostgreSQL that has not been observed yet.
+func (m *Machine) RestoreAdmission(now Instant) { m.admittedAt = now }
 
-// Next returns the transaction to send now, with Kind None if there is none. The
-// clock must be read right before.
-func (m *Machine) Next(now Moment) (Op, string) {
-	op, why := m.next(now)
+// NextOp returns the transaction to send, or an Op of Kind None. now must be read immediately before the call.
+func (m *Machine) NextOp(now Instant) (Op, string) {
+	op, reason := m.nextOp(now)
 	if op.Kind != None {
 		op.At = now
-		m.contact.told = m.contact.told || op.Put.ContactMS > 0
+		m.heartbeat.advertised = m.heartbeat.advertised || op.Put.HeartbeatMS > 0
 		switch op.Kind {
-		case Beat:
-			m.beatAt = now
-			if p := op.Put.Promise(); m.least == 0 || p < m.least {
-				m.least = p
+		case Renew:
+			m.renewSentAt = now
+			if p := op.Put.Promise(); m.minPendingPromise == 0 || p < m.minPendingPromise {
+				m.minPendingPromise = p
 			}
 		case Release:
-			// From now on the record may say that the gate is shut, whether an
-			// answer comes or not. Only another commit can open it again.
-			m.lease = Moment{}
+			// From here on the record may say Closed, even if no response arrives. Only another commit can reopen the gate.
+			m.leaseExpiry = Instant{}
 		}
 	}
-	return op, why
+	return op, reason
 }
 
-// Due is when a transaction that follows one sent at the moment sent may go out,
-// unless something changes before. While all is as it should be, the owner has
-// its beats to send and nothing else, and a bystander reads when one is late: its
-// driver watches the record, see [Machine.Watched].
-func (m *Machine) Due(sent Moment) Moment {
-	next, r := sent.Add(m.timers.Poll), m.view.Record
+// NextDue returns when the next transaction is due if nothing changes, given when the last was sent. In steady state the owner
+// sends only renewals, and other nodes read only when a renewal is late, because they watch the record; see
+// [Machine.HandleWatchEvent].
+func (m *Machine) NextDue(sent Instant) Instant {
+	next, r := sent.Add(m.timers.PollInterval), m.view.Record
 	switch {
-	case m.distrust != "" && m.banned == "": // whatever it reads, it waits for something else
-		return sent.Add(m.timers.Beat)
-	case !m.quorum || m.banned != "" || m.extend > 0 || r == nil || r.State != Open:
-	case m.owner() && m.local.Process == Primary:
-		next = later(next, m.beatAt.Add(m.timers.Beat))
-		if c := m.contact; c.told { // then a record without contact has to come first
-			if end := later(sent.Add(m.timers.Poll/10), c.news.Until.Add(-c.d/2)); end.Mono < next.Mono {
+	case m.distrustReason != "" && m.fenceReason == "": // no read can lift the distrust
+		return sent.Add(m.timers.RenewInterval)
+	case !m.quorum || m.fenceReason != "" || m.extension > 0 || r == nil || r.State != Open:
+	case m.isOwner() && m.local.Process == Primary:
+		next = later(next, m.renewSentAt.Add(m.timers.RenewInterval))
+		if c := m.heartbeat; c.advertised { // leave time to commit a fallback record
+			if end := later(sent.Add(m.timers.PollInterval/10), c.status.Until.Add(-c.ttl/2)); end.Mono < next.Mono {
 				return end
 			}
 		}
 		return next
-	case !m.owner() && m.local.Process == Recovery:
-		next = later(next, m.seenAt.Add(m.timers.Beat+m.timers.Poll))
+	case !m.isOwner() && m.local.Process == Recovery:
+		next = later(next, m.seenAt.Add(m.timers.RenewInterval+m.timers.PollInterval))
 	}
-	if r != nil && !m.owner() { // whoever may take over does not wait for the next poll
+	if r != nil && !m.isOwner() { // a candidate acts at expiry, not at the next poll
 		end := m.seenAt.Add(r.Promise() + Margin(r.Promise()))
 		if sent.Mono < end.Mono && end.Mono < next.Mono {
 			return end
@@ -313,83 +305,80 @@ func (m *Machine) Due(sent Moment) Moment {
 	return next
 }
 
-func (m *Machine) next(now Moment) (Op, string) {
+func (m *Machine) nextOp(now Instant) (Op, string) {
 	read := Op{Kind: Read}
-	if m.banned != "" {
-		return read, m.banned
+	if m.fenceReason != "" {
+		return read, m.fenceReason
 	}
-	if !m.viewed || (!m.quorum && !m.owner()) {
+	if !m.hasView || (!m.quorum && !m.isOwner()) {
 		return read, "etcd does not answer"
 	}
 	o := m.observe(now)
-	if m.owner() {
-		kind, why := decideOwner(o)
+	if m.isOwner() {
+		kind, reason := decideOwner(o)
 		switch kind {
-		case Beat:
-			return m.write(Beat, now, m.beatState()), why
+		case Renew:
+			return m.buildWrite(Renew, now, m.renewalState()), reason
 		case Release:
-			return m.write(Release, now, Shut), why
+			return m.buildWrite(Release, now, Closed), reason
 		}
-		if why != "" || now.Sub(m.lastDone) >= m.timers.Beat {
-			return read, why
+		if reason != "" || now.Sub(m.lastUpdate) >= m.timers.RenewInterval {
+			return read, reason
 		}
 		return Op{}, ""
 	}
-	if ok, why := decideCreate(o); ok {
-		return m.write(Create, now, Promoting), why
+	if ok, reason := decideCreate(o); ok {
+		return m.buildWrite(Create, now, Promoting), reason
 	}
-	ok, why := decideClaim(o, m.off)
+	ok, reason := decideClaim(o, m.disabled)
 	kind := Claim
 	if !ok && m.view.Leader != m.self {
-		ok, why = decideTakeover(o, m.off)
+		ok, reason = decideTakeover(o, m.disabled)
 		kind = Takeover
 	}
 	if !ok {
-		return read, why
+		return read, reason
 	}
-	return m.write(kind, now, Promoting), why
+	return m.buildWrite(kind, now, Promoting), reason
 }
 
-func (m *Machine) beatState() State {
+func (m *Machine) renewalState() State {
 	switch {
 	case m.local.Process == Primary || (m.wasPrimary && m.local.Process != Recovery):
 		return Open
-	case m.view.Record.State == Shut:
-		return Promoting // a beat makes it possible to open again
+	case m.view.Record.State == Closed:
+		return Promoting // a renewal allows the gate to reopen
 	}
 	return m.view.Record.State
 }
 
-// write makes the operation that puts a new record.
-func (m *Machine) write(kind Kind, now Moment, state State) Op {
+// buildWrite returns the transaction that writes a new record.
+func (m *Machine) buildWrite(kind Kind, now Instant, state State) Op {
 	op := Op{Kind: kind}
 	v := m.view
-	if m.off.on(guardRecord) {
+	if m.disabled.enabled(guardRecord) {
 		op.Record = &v.RecordRev
 	}
-	// A member with other data than the rest may count its revisions differently:
-	// then one alone does not show that the record is this node's.
-	if m.off.on(guardLeader) && (kind != Release || m.distrust != "") {
+	// A diverged etcd member may number revisions differently, so the revision alone does not prove that this node owns the record.
+	if m.disabled.enabled(guardLeader) && (kind != Release || m.distrustReason != "") {
 		op.Leader = &v.Leader
 	}
 	var old Record
 	if v.Record != nil {
 		old = *v.Record
 	}
-	op.Put = Record{Owner: m.self, Epoch: old.Epoch, Seq: old.Seq + 1, State: state, Last: old.Last, Acked: old.Acked}
+	op.Put = Record{Owner: m.self, Epoch: old.Epoch, Seq: old.Seq + 1, State: state, LastOpened: old.LastOpened, Acked: old.Acked}
 	if state == Open {
-		op.Put.Last, op.Put.Acked = m.self, nextWatermark(v, m.local)
+		op.Put.LastOpened, op.Put.Acked = m.self, nextWatermark(v, m.local)
 	}
 	promise := m.timers.Promise
 	switch kind {
-	case Beat:
-		promise = max(promise, m.extend)
-		// What the kernel is given is not what is promised to cover it, or each would
-		// make the other longer for ever.
-		op.hold = promise
-		// The kernel may still have more time by an earlier, longer promise, and
-		// nobody knows whether the next update will reach it.
-		if m.off.on(guardOutstanding) {
+	case Renew:
+		promise = max(promise, m.extension)
+		// The kernel gets the base duration, not the promise that covers it. Otherwise each would extend the other forever.
+		op.openFor = promise
+		// The kernel may still hold an earlier, longer promise, and the next update may not reach it.
+		if m.disabled.enabled(guardOutstanding) {
 			promise = max(promise, m.outstanding.Sub(now))
 		}
 	case Takeover, Claim, Create:
@@ -397,206 +386,197 @@ func (m *Machine) write(kind Kind, now Moment, state State) Op {
 		if kind == Takeover {
 			op.TakeLeader = v.Lease
 			op.Config = &v.ConfigRev
-			if m.off.on(guardLease) {
+			if m.disabled.enabled(guardLease) {
 				op.Lease = &v.Lease
 			}
-			if v.Synchronous && m.off.on(guardSync) {
+			if v.Synchronous && m.disabled.enabled(guardSync) {
 				op.Sync = &v.Sync.Rev
 			}
 		}
 	}
 	op.Put.PromiseMS = int64(math.Ceil(float64(promise) / float64(time.Millisecond)))
-	if kind == Beat {
-		m.tell(&op.Put, now)
+	if kind == Renew {
+		m.advertisePeers(&op.Put, now)
 	}
 	return op
 }
 
-// Done takes the answer to op. now is the clock after it came. With an error it
-// is unknown whether op was carried out.
-func (m *Machine) Done(op Op, r Result, err error, now Moment) {
+// HandleResult processes the response to op. now must be read after the response arrived. If err is not nil, op may or may not
+// have been applied.
+func (m *Machine) HandleResult(op Op, r Result, err error, now Instant) {
 	if err != nil {
 		m.quorum = false
 		return
 	}
-	if !m.quorum || m.slept(op.At) {
+	if !m.quorum || m.wasSuspended(op.At) {
 		m.quorum, m.quorumSince = true, now
 	}
-	m.lastRead, m.lastDone = op.At, op.At
-	if r.Done && op.Kind != Read { // and none that was sent before can be committed any more
-		m.least = 0
-		m.contact.told = m.contact.told && op.Put.ContactMS > 0
+	m.lastRead, m.lastUpdate = op.At, op.At
+	if r.Committed && op.Kind != Read { // earlier transactions can no longer commit
+		m.minPendingPromise = 0
+		m.heartbeat.advertised = m.heartbeat.advertised && op.Put.HeartbeatMS > 0
 	}
-	if !m.viewed || r.View.RecordRev != m.view.RecordRev {
+	if !m.hasView || r.View.RecordRev != m.view.RecordRev {
 		m.seenAt = now
 	}
-	before, leader := m.owner(), m.view.Leader
-	m.view, m.viewed = r.View, true
-	if !m.owner() {
-		m.wasOwner = m.wasOwner || before
-		m.lease = Moment{}
+	wasOwner, leader := m.isOwner(), m.view.Leader
+	m.view, m.hasView = r.View, true
+	if !m.isOwner() {
+		m.wasOwner = m.wasOwner || wasOwner
+		m.leaseExpiry = Instant{}
 		return
 	}
-	if !before {
-		m.ownedAt, m.wasPrimary, m.lease = now, m.local.Process == Primary, Moment{}
+	if !wasOwner {
+		m.ownedAt, m.wasPrimary, m.leaseExpiry = now, m.local.Process == Primary, Instant{}
 	} else if leader != m.self && m.view.Leader == m.self && !m.wasPrimary {
-		m.ownedAt = now // Patroni has the key again, and another try
+		m.ownedAt = now // Patroni has regained the key and gets another attempt
 	}
-	if r.Done && op.Kind != Read && op.Kind != Release {
+	if r.Committed && op.Kind != Read && op.Kind != Release {
 		from := op.At
-		if !m.off.on(guardSend) {
+		if !m.disabled.enabled(guardSendTime) {
 			from = now
 		}
-		m.lease = from.Add(op.Put.Promise())
-		if op.hold > 0 {
-			m.lease = from.Add(op.hold)
+		m.leaseExpiry = from.Add(op.Put.Promise())
+		if op.openFor > 0 {
+			m.leaseExpiry = from.Add(op.openFor)
 		}
-		if op.Kind == Beat && op.Put.Promise() >= m.extend {
-			m.extend = 0
+		if op.Kind == Renew && op.Put.Promise() >= m.extension {
+			m.extension = 0
 		}
 	}
-	if op.Kind == Beat && !r.Done {
-		// Most likely a beat of its own, whose answer was lost, has come through
-		// after all. Others may be about to conclude that this node is gone.
-		m.beatAt = Moment{}
+	if op.Kind == Renew && !r.Committed {
+		// Most likely an earlier renewal committed although its response was lost. Retry immediately, before other nodes consider
+		// this node failed.
+		m.renewSentAt = Instant{}
 	}
-	if m.view.Record.State == Shut {
-		m.lease = Moment{}
+	if m.view.Record.State == Closed {
+		m.leaseExpiry = Instant{}
 	}
 }
 
-// readEvery is how often a bystander reads although its watch tells of every beat.
-const readEvery = 5 * time.Second
+// maxReadInterval is how often a non-owner reads etcd even though its watch delivers every renewal.
+const maxReadInterval = 5 * time.Second
 
-// Watched takes a record that a watch has told of, and says whether that stands for a read,
-// which is a round of messages among all members of etcd. It does if it is a plain beat of
-// the owner that was read last, in time. now is the clock after it came: it may come late,
-// twice or out of order, but never before its commit.
-func (m *Machine) Watched(r Record, rev int64, now Moment) bool {
-	if !m.quorum || m.slept(now) || now.Sub(m.lastRead) >= readEvery || m.distrust != "" || m.view.Record == nil || m.owner() {
+// HandleWatchEvent processes a record from a watch and reports whether it replaces a read, which costs a round of messages among
+// all etcd members. Only a timely, plain renewal by the last read owner does. now must be read after the event arrived. Events
+// may be late, duplicated or reordered, but never precede their commit.
+func (m *Machine) HandleWatchEvent(r Record, rev int64, now Instant) bool {
+	if !m.quorum || m.wasSuspended(now) || now.Sub(m.lastRead) >= maxReadInterval || m.distrustReason != "" || m.view.Record == nil || m.isOwner() {
 		return false
 	}
-	was := *m.view.Record
-	was.Seq, was.Acked = r.Seq, r.Acked
-	// A heart that has just started needs a read, and contact rests on reads alone.
-	if r != was || r.State != Open || r.ContactMS > 0 || !m.contact.news.Known || rev <= m.view.RecordRev {
+	expected := *m.view.Record
+	expected.Seq, expected.Acked = r.Seq, r.Acked
+	// A new heartbeat process needs a read, and the heartbeat lease relies only on reads.
+	if r != expected || r.State != Open || r.HeartbeatMS > 0 || !m.heartbeat.status.Ready || rev <= m.view.RecordRev {
 		return false
 	}
-	m.view.Record, m.view.RecordRev, m.seenAt, m.lastDone = &r, rev, now, now
+	m.view.Record, m.view.RecordRev, m.seenAt, m.lastUpdate = &r, rev, now, now
 	return true
 }
 
-// slept says whether this node had been stopped itself at the moment at: it has
-// not been watching then.
-func (m *Machine) slept(at Moment) bool {
-	return at.Sub(m.lastDone) > m.timers.Attempt+2*m.timers.Beat
+// wasSuspended reports whether the gap since the last update shows that this node was suspended, and so was not watching the record.
+func (m *Machine) wasSuspended(at Instant) bool {
+	return at.Sub(m.lastUpdate) > m.timers.TxnTimeout+2*m.timers.RenewInterval
 }
 
-// Extend asks for one promise of d, for a planned restart. Extended says when it
-// is given.
-func (m *Machine) Extend(d time.Duration) { m.extend, m.contact.ends = d, true }
+// Extend requests a single promise of d for a planned restart. IsExtending returns false once it is committed.
+func (m *Machine) Extend(d time.Duration) { m.extension, m.heartbeat.exiting = d, true }
 
-// KeepReaders is Extend for a replica: the last proof that PostgreSQL is in recovery counts
-// for d. Nobody has to be told, as no promotion is admitted before the gate is shut.
-func (m *Machine) KeepReaders(d time.Duration) {
+// ExtendReplica is Extend for a replica: the last probe that showed recovery stays valid for d. Other nodes need not know,
+// because no promotion is admitted before the gate is closed.
+func (m *Machine) ExtendReplica(d time.Duration) {
 	if m.local.Process == Recovery {
-		m.readers = m.local.At.Add(d)
+		m.replicaUntil = m.local.At.Add(d)
 	}
 }
 
-// GoOn ends what [Machine.Extend] began, where the daemon lives on.
-func (m *Machine) GoOn() { m.extend, m.contact.ends = 0, false }
+// CancelExtend undoes [Machine.Extend] if the daemon does not restart after all.
+func (m *Machine) CancelExtend() { m.extension, m.heartbeat.exiting = 0, false }
 
-// Extending says whether that promise is still to be committed.
-func (m *Machine) Extending() bool { return m.extend > 0 }
+// IsExtending reports whether the extended promise has yet to be committed.
+func (m *Machine) IsExtending() bool { return m.extension > 0 }
 
-// Asking says whether the owner should now ask the others to keep off, because
-// its beats fail while its gate is still open, and for how long.
-func (m *Machine) Asking(now Moment) (time.Duration, bool) {
-	// The gate of an owner that knows it has lost is never held open.
-	ok := m.banned == "" && m.distrust == "" && m.owner() && !m.quorum && m.wasPrimary && m.lease.Mono > now.Mono && m.view.Record.State == Open
+// NeedsOaths reports whether, and for how long, the owner should ask the other members not to take over. It should when renewals
+// fail while its gate is still open.
+func (m *Machine) NeedsOaths(now Instant) (time.Duration, bool) {
+	// An owner that knows it has lost the lease never holds its gate open.
+	ok := m.fenceReason == "" && m.distrustReason == "" && m.isOwner() && !m.quorum && m.wasPrimary && m.leaseExpiry.Mono > now.Mono && m.view.Record.State == Open
 	if !ok {
 		return 0, false
 	}
-	// Not for longer than the record says, be it one that was committed without an answer: a
-	// member that is started anew forgets that it was asked, and waits for that.
+	// Never exceed the promise in the record, including a record whose response was lost: a restarted member forgets its oath and
+	// waits only for that promise.
 	d := min(m.timers.Promise, m.view.Record.Promise())
-	if m.least > 0 {
-		d = min(d, m.least)
+	if m.minPendingPromise > 0 {
+		d = min(d, m.minPendingPromise)
 	}
 	return d, true
 }
 
-// agreeFor is for how long a member that has a quorum itself agrees to an owner
-// that has none: its own etcd is stuck, and will not come back by waiting.
-const agreeFor = 30 * time.Second
+// stuckOwnerTimeout is how long a member with a quorum keeps granting oaths to an owner without one. After that the owner's etcd
+// is considered stuck, and waiting does not help.
+const stuckOwnerTimeout = 30 * time.Second
 
-// Swear is the other side: owner asks this node not to become owner for d. An
-// error says that it will not promise.
+// GrantOath handles the owner's request for an oath: an agreement that this node will not become the owner for d. An error is a refusal.
 //
-// It makes no difference that a transaction of this node's own may be under way,
-// or may have been lost on the way back. It was sent when the gate that it
-// replaces was surely shut. Such a gate opens again with a commit alone, of a
-// newer record, and then that transaction fails; until then an agreement holds
-// nothing open, see Sworn.
-func (m *Machine) Swear(owner string, epoch uint64, d time.Duration, now Moment) error {
+// A transaction from this node that is in flight, or whose response was lost, does not matter. It was sent when the owner's gate
+// was certainly closed. That gate reopens only with a newer commit, which makes the transaction fail; until then oaths have no
+// effect (see RecordOaths).
+func (m *Machine) GrantOath(owner string, epoch uint64, d time.Duration, now Instant) error {
 	r := m.view.Record
 	switch {
-	case m.distrust != "" && d <= time.Minute:
-		// It takes over from nobody, and knows nothing that could speak against it.
-	case m.viewed && r != nil && (r.Owner != owner || r.Epoch != epoch):
+	case m.distrustReason != "" && d <= time.Minute:
+		// This node will not take over, and has no trusted data on which to refuse.
+	case m.hasView && r != nil && (r.Owner != owner || r.Epoch != epoch):
 		return fmt.Errorf("the gate is owned by %s since epoch %d", r.Owner, r.Epoch)
-	case m.quorum && !m.slept(now) && min(now.Sub(m.quorumSince), now.Sub(m.seenAt)) >= agreeFor:
+	case m.quorum && !m.wasSuspended(now) && min(now.Sub(m.quorumSince), now.Sub(m.seenAt)) >= stuckOwnerTimeout:
 		return fmt.Errorf("this node has a majority, and %s has not committed for %s", owner, now.Sub(m.seenAt).Round(time.Second))
 	case d > time.Minute:
 		return fmt.Errorf("%s is longer than any promise", d)
 	}
-	m.oath = later(m.oath, now.Add(d+Margin(d)))
+	m.oathUntil = later(m.oathUntil, now.Add(d+Margin(d)))
 	return nil
 }
 
-// Sworn takes the agreement of all others to a question sent at the moment at.
-func (m *Machine) Sworn(at Moment, d time.Duration, now Moment) {
-	// It holds an open gate open; it never opens one that has shut.
-	if m.owner() && m.lease.Mono > now.Mono {
-		m.sworn = at.Add(d)
-		m.lease = later(m.lease, m.sworn)
+// RecordOaths extends the lease after all other members have granted an oath of d. sent is when the oaths were requested.
+func (m *Machine) RecordOaths(sent Instant, d time.Duration, now Instant) {
+	// Oaths keep an open gate open; they never reopen a closed gate.
+	if m.isOwner() && m.leaseExpiry.Mono > now.Mono {
+		m.peerOathsUntil = sent.Add(d)
+		m.leaseExpiry = later(m.leaseExpiry, m.peerOathsUntil)
 	}
 }
 
-// Agreed says whether the gate is held open by the agreement of all others.
-func (m *Machine) Agreed(now Moment) bool {
-	return m.owner() && !m.quorum && min(m.sworn.Mono, m.lease.Mono) > now.Mono
+// HasOaths reports whether the oaths of all other members are holding the gate open.
+func (m *Machine) HasOaths(now Instant) bool {
+	return m.isOwner() && !m.quorum && min(m.peerOathsUntil.Mono, m.leaseExpiry.Mono) > now.Mono
 }
 
-// Ban shuts the gate for as long as this daemon lives: this node must not serve
-// anybody, whatever etcd says. The kernel shuts at the next Want, and nothing is
-// written to etcd any more.
-func (m *Machine) Ban(why string) { m.banned = why }
+// Fence closes the gate for the rest of this daemon's lifetime, regardless of etcd. It takes effect at the next call of Desired,
+// and stops all writes to etcd.
+func (m *Machine) Fence(reason string) { m.fenceReason = reason }
 
-// Distrust says why what this node reads in etcd counts for nothing: its member
-// holds other data than the rest. Until Distrust("") the node neither becomes nor
-// stays the owner. A replica goes on serving readers, for PostgreSQL itself says
-// that it is one.
-func (m *Machine) Distrust(why string) {
-	if (why == "") != (m.distrust == "") {
-		m.lease = Moment{} // it opens by a commit that is read afterwards alone
+// Distrust marks the local etcd member as diverged from the others. Until Distrust(""), the node neither becomes nor remains the
+// owner. A replica keeps serving readers, because PostgreSQL itself confirms that role.
+func (m *Machine) Distrust(reason string) {
+	if (reason == "") != (m.distrustReason == "") {
+		m.leaseExpiry = Instant{} // only a later commit reopens the gate
 	}
-	m.distrust = why
+	m.distrustReason = reason
 }
 
-// Defer says why this node is not to become the owner yet, as it does not know whether
-// it may heed its member; "" lets it. An owner stays one.
-func (m *Machine) Defer(why string) { m.deferred = why }
+// DeferOwnership prevents this node from becoming the owner while its etcd member is unverified; "" lifts the restriction. A
+// current owner is not affected.
+func (m *Machine) DeferOwnership(reason string) { m.deferReason = reason }
 
-// GiveUp makes this node leave promotions to others for a while.
-func (m *Machine) GiveUp(now Moment) {
-	if m.gaveUp == (Moment{}) || now.Sub(m.gaveUp) >= 10*m.timers.Help {
-		m.gaveUp = now
+// AbandonPromotion starts a cooldown during which this node leaves promotions to other nodes.
+func (m *Machine) AbandonPromotion(now Instant) {
+	if m.abandonedAt == (Instant{}) || now.Sub(m.abandonedAt) >= 10*m.timers.RemedyDelay {
+		m.abandonedAt = now
 	}
 }
 
-func later(a, b Moment) Moment {
+func later(a, b Instant) Instant {
 	if a.Mono > b.Mono {
 		return a
 	}

@@ -8,50 +8,48 @@ import (
 	"time"
 )
 
-// reign is an owner's machine with its clock, and what it has read.
-type reign struct {
+type ownerFixture struct {
 	m    *Machine
-	now  Moment
+	now  Instant
 	view View
 }
 
-func newReign(profile string) *reign {
-	r := &reign{m: NewMachine("n1", TimersOf(profile), Moment{}), now: Moment{Mono: time.Hour, Wall: int64(time.Hour)}}
+func newOwnerFixture(profile string) *ownerFixture {
+	r := &ownerFixture{m: NewMachine("n1", TimersFor(profile), Instant{}), now: Instant{Mono: time.Hour, Wall: int64(time.Hour)}}
 	r.view = View{Record: &Record{Owner: "n1", Epoch: 1, State: Open}, RecordRev: 1, Leader: "n1", Lease: 7, Timeline: 1}
-	r.m.Local(Local{At: r.now, Process: Primary, Timeline: 1, PatroniUp: true})
-	r.m.Done(Op{Kind: Read, At: r.now}, Result{View: r.view}, nil, r.now)
+	r.m.SetLocal(LocalState{At: r.now, Process: Primary, Timeline: 1, PatroniUp: true})
+	r.m.HandleResult(Op{Kind: Read, At: r.now}, Result{View: r.view}, nil, r.now)
 	return r
 }
 
-// send is its next beat, at its time.
-func (r *reign) send(t *testing.T) Op {
+// sendRenewal advances the clock to the next renewal and returns it.
+func (r *ownerFixture) sendRenewal(t *testing.T) Op {
 	t.Helper()
-	r.now = r.now.Add(r.m.timers.Beat)
-	r.m.Local(Local{At: r.now, Process: Primary, Timeline: 1, PatroniUp: true})
-	op, why := r.m.Next(r.now)
-	if op.Kind != Beat {
-		t.Fatalf("the owner sends %q: %s", op.Kind, why)
+	r.now = r.now.Add(r.m.timers.RenewInterval)
+	r.m.SetLocal(LocalState{At: r.now, Process: Primary, Timeline: 1, PatroniUp: true})
+	op, reason := r.m.NextOp(r.now)
+	if op.Kind != Renew {
+		t.Fatalf("the owner sends %q: %s", op.Kind, reason)
 	}
 	return op
 }
 
-// commit answers a beat, and returns what the kernel was then told to do.
-func (r *reign) commit(op Op) Want {
+// commit commits a renewal and returns the resulting kernel state.
+func (r *ownerFixture) commit(op Op) DesiredState {
 	r.now = r.now.Add(3 * time.Millisecond)
 	r.view.Record, r.view.RecordRev = &op.Put, r.view.RecordRev+1
-	r.m.Done(op, Result{Done: true, View: r.view}, nil, r.now)
-	w := r.m.Want(r.now)
-	if w.Pass == AsOwner {
-		r.m.Applying(w)
-		r.m.Applied(w)
+	r.m.HandleResult(op, Result{Committed: true, View: r.view}, nil, r.now)
+	w := r.m.Desired(r.now)
+	if w.Mode == ModeOwner {
+		r.m.BeginApply(w)
+		r.m.ConfirmApply(w)
 	}
 	return w
 }
 
-// TestPromiseComesDownAgain: after a longer promise, for a planned restart or
-// from a slower profile, the owner's promises cover what the kernel may still
-// have of it, and then are what the timers say.
-func TestPromiseComesDownAgain(t *testing.T) {
+// After a longer promise, for a planned restart or from a slower profile, promises cover the time that may remain in the kernel
+// and then return to the configured value.
+func TestPromiseReturnsToNormal(t *testing.T) {
 	for _, tc := range []struct {
 		name     string
 		from, to string
@@ -64,119 +62,116 @@ func TestPromiseComesDownAgain(t *testing.T) {
 		{"a restart, wide", "wide", "wide", time.Minute},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			r := newReign(tc.from)
-			var open time.Duration // until when the kernel may pass clients, by its own slow clock
-			beat := func() time.Duration {
+			r := newOwnerFixture(tc.from)
+			var openUntil time.Duration // allowing for a slow kernel clock
+			renew := func() time.Duration {
 				t.Helper()
-				op := r.send(t)
-				if left := open - r.now.Mono; op.Put.Promise() < left {
+				op := r.sendRenewal(t)
+				if left := openUntil - r.now.Mono; op.Put.Promise() < left {
 					t.Errorf("promises %s while the kernel may be open for %s", op.Put.Promise(), left)
 				}
 				sent := r.now
-				if w := r.commit(op); w.Pass == AsOwner {
+				if w := r.commit(op); w.Mode == ModeOwner {
 					if w.Until.Sub(sent) > op.Put.Promise() {
 						t.Errorf("open for %s by a promise of %s", w.Until.Sub(sent), op.Put.Promise())
 					}
-					open = max(open, w.Until.Mono+w.Until.Sub(r.now)/12)
+					openUntil = max(openUntil, w.Until.Mono+w.Until.Sub(r.now)/12)
 				}
 				return op.Put.Promise()
 			}
 			for range 5 {
-				beat()
+				renew()
 			}
-			r.m.SetTimers(TimersOf(tc.to))
+			r.m.SetTimers(TimersFor(tc.to))
 			r.m.Extend(tc.extend)
-			if got := beat(); got < tc.extend {
+			if got := renew(); got < tc.extend {
 				t.Errorf("promises %s, asked for %s", got, tc.extend)
 			}
-			end := r.now.Mono + 2*(TimersOf(tc.from).Promise+tc.extend)
+			end := r.now.Mono + 2*(TimersFor(tc.from).Promise+tc.extend)
 			for r.now.Mono < end {
-				beat()
+				renew()
 			}
-			if got, want := beat(), TimersOf(tc.to).Promise; got != want {
+			if got, want := renew(), TimersFor(tc.to).Promise; got != want {
 				t.Errorf("in the end it promises %s, want %s", got, want)
 			}
 		})
 	}
 }
 
-// TestPromiseGivenUp: a restart that does not take place leaves no longer promise behind.
-func TestPromiseGivenUp(t *testing.T) {
-	r := newReign("fast")
-	r.commit(r.send(t))
+func TestCancelExtendRestoresPromise(t *testing.T) {
+	r := newOwnerFixture("fast")
+	r.commit(r.sendRenewal(t))
 	r.m.Extend(12 * time.Second)
-	r.m.GoOn()
-	if got, want := r.send(t).Put.Promise(), TimersOf("fast").Promise; got != want {
+	r.m.CancelExtend()
+	if got, want := r.sendRenewal(t).Put.Promise(), TimersFor("fast").Promise; got != want {
 		t.Errorf("the next beat promises %s, want %s", got, want)
 	}
 }
 
-// toldKernel notes what it was last told.
-type toldKernel struct {
-	pass  Pass
-	until Moment
+// fakeKernel records the last requested state.
+type fakeKernel struct {
+	mode  Mode
+	until Instant
 }
 
-func (k *toldKernel) Open(_ context.Context, as Pass, _ bool, until Moment) error {
-	k.pass, k.until = as, until
+func (k *fakeKernel) Open(_ context.Context, mode Mode, _ bool, until Instant) error {
+	k.mode, k.until = mode, until
 	return nil
 }
 
-func (k *toldKernel) Shut(context.Context) error {
-	k.pass, k.until = Nobody, Moment{}
+func (k *fakeKernel) CloseGate(context.Context) error {
+	k.mode, k.until = ModeClosed, Instant{}
 	return nil
 }
 
-func (*toldKernel) Reset(context.Context, bool) error { return nil }
+func (*fakeKernel) SetReject(context.Context, bool) error { return nil }
 
-// TestReadersOutlastARestart: before a planned restart a replica's gate is opened for as long
-// as an owner's. That holds for as long as PostgreSQL is a replica, and no longer.
-func TestReadersOutlastARestart(t *testing.T) {
+// Before a planned restart a replica's gate is extended like an owner's, but only while PostgreSQL remains a replica.
+func TestReplicaGateSurvivesRestart(t *testing.T) {
 	const restart = 12 * time.Second
-	for _, does := range []Process{Primary, Starting, Gone} {
-		c, k := &handClock{now: Moment{Mono: time.Hour, Wall: int64(time.Hour)}}, &toldKernel{}
-		g := New(Config{Self: "n2", Timers: TimersOf("fast"), Kernel: k, Clock: c, Log: slog.New(slog.DiscardHandler)})
-		proved := c.now
-		g.Local(Local{At: proved, Process: Recovery})
-		g.m.Done(Op{Kind: Read, At: proved}, Result{View: newReign("fast").view}, nil, proved)
-		g.settle(t.Context())
+	for _, state := range []ProcessState{Primary, Starting, Gone} {
+		c, k := &fakeClock{now: Instant{Mono: time.Hour, Wall: int64(time.Hour)}}, &fakeKernel{}
+		g := New(Config{Self: "n2", Timers: TimersFor("fast"), Kernel: k, Clock: c, Log: slog.New(slog.DiscardHandler)})
+		probedAt := c.now
+		g.SetLocal(LocalState{At: probedAt, Process: Recovery})
+		g.m.HandleResult(Op{Kind: Read, At: probedAt}, Result{View: newOwnerFixture("fast").view}, nil, probedAt)
+		g.syncKernel(t.Context())
 
 		c.now = c.now.Add(time.Second)
 		if err := g.Extend(t.Context(), restart); err != nil {
 			t.Fatal(err)
 		}
-		if got := k.until.Sub(proved); k.pass != AsReplica || got != restart {
-			t.Errorf("the kernel passes as %q until %s after the proof, want a replica for %s", k.pass, got, restart)
+		if got := k.until.Sub(probedAt); k.mode != ModeReplica || got != restart {
+			t.Errorf("the kernel passes as %q until %s after the proof, want a replica for %s", k.mode, got, restart)
 		}
 
-		g.Local(Local{At: c.now, Process: does})
+		g.SetLocal(LocalState{At: c.now, Process: state})
 		if err := g.Extend(t.Context(), restart); err != nil {
 			t.Fatal(err)
 		}
-		if k.pass != Nobody {
-			t.Errorf("PostgreSQL is %s, and the kernel passes as %q", does, k.pass)
+		if k.mode != ModeClosed {
+			t.Errorf("PostgreSQL is %s, and the kernel passes as %q", state, k.mode)
 		}
 	}
 }
 
-// TestAskingHeedsTheUnanswered: a beat that was never answered may be committed late, and who
-// is started anew waits for its promise alone.
-func TestAskingHeedsTheUnanswered(t *testing.T) {
-	r := newReign("steady")
-	first := r.send(t)
+// An unanswered renewal may commit late, and a restarted member waits only for that renewal's promise.
+func TestOathLimitedByPendingRenewals(t *testing.T) {
+	r := newOwnerFixture("steady")
+	first := r.sendRenewal(t)
 	r.commit(first)
-	r.m.SetTimers(TimersOf("fast"))
-	var least time.Duration
-	for range 6 { // each covers what the kernel still has of the first
-		op := r.send(t)
-		r.m.Done(op, Result{}, errors.New("timeout"), r.now)
-		least = op.Put.Promise()
+	r.m.SetTimers(TimersFor("fast"))
+	var minPromise time.Duration
+	for range 6 { // each covers the remainder of the first promise
+		op := r.sendRenewal(t)
+		r.m.HandleResult(op, Result{}, errors.New("timeout"), r.now)
+		minPromise = op.Put.Promise()
 	}
-	if last := first.Put.Promise(); least >= last {
-		t.Fatalf("the last beat promises %s, no less than %s", least, last)
+	if last := first.Put.Promise(); minPromise >= last {
+		t.Fatalf("the last beat promises %s, no less than %s", minPromise, last)
 	}
-	r.m.SetTimers(TimersOf("steady"))
-	if d, ok := r.m.Asking(r.now); !ok || d > least {
-		t.Errorf("it asks for %s (%v), and a record may promise %s", d, ok, least)
+	r.m.SetTimers(TimersFor("steady"))
+	if d, ok := r.m.NeedsOaths(r.now); !ok || d > minPromise {
+		t.Errorf("it asks for %s (%v), and a record may promise %s", d, ok, minPromise)
 	}
 }

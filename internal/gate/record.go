@@ -7,19 +7,18 @@ import (
 	"time"
 )
 
-// State is what an owner says of its gate.
+// State is the gate state that the owner publishes in the record.
 type State string
 
 // The states of a record.
 const (
-	// Promoting: the owner's PostgreSQL does not take writes yet, and its gate is
-	// shut. It may open at any time: others wait for it as for an open one.
+	// Promoting means that the owner's PostgreSQL is not writable yet and its gate is closed. The gate may open at any time, so
+	// other nodes wait as for Open.
 	Promoting State = "promoting"
-	// Open: the owner's gate may be open until its promise has run out.
+	// Open means that the owner's gate may be open until its promise expires.
 	Open State = "open"
-	// Shut: the owner's gate is shut and opens only after another commit. Nobody
-	// has to wait for anything.
-	Shut State = "shut"
+	// Closed means that the owner has released its gate, which reopens only after another commit. Other nodes need not wait.
+	Closed State = "shut"
 )
 
 // Record is the value of the gate's key in etcd. The node that it names is the
@@ -30,59 +29,54 @@ type Record struct {
 	Epoch uint64 `json:"epoch"`
 	// Seq grows by one with each write.
 	Seq uint64 `json:"seq"`
-	// PromiseMS is for how long after it sent this record the owner's gate may
-	// stay open, in milliseconds.
+	// PromiseMS is the write lease duration in milliseconds: how long the owner's gate may stay open after this record was sent.
 	PromiseMS int64 `json:"promise_ms"`
 	State     State `json:"state"`
-	// Last is the node whose gate was the last to be allowed to open: it has every
-	// write that was acknowledged to clients. "" = none has been yet.
-	Last string `json:"last,omitempty"`
+	// LastOpened is the last node whose gate was allowed to open, or "". It has every write that was acknowledged to clients.
+	LastOpened string `json:"last,omitempty"`
 	// Acked is the WAL position that a node must have to be promoted. Older versions drop it.
 	Acked Watermark `json:"acked,omitzero"`
-	// ContactMS, if not 0, says that the gate needs more than the promise: an answer of
-	// another member, which holds it open for so many milliseconds. Contact names those
-	// that may answer, with commas between them.
-	ContactMS int64  `json:"contact_ms,omitempty"`
-	Contact   string `json:"contact,omitempty"`
+	// HeartbeatMS, if not 0, means that the gate also requires a heartbeat lease, and is its TTL in milliseconds. HeartbeatPeers
+	// is the comma-separated list of members that may grant it.
+	HeartbeatMS    int64  `json:"contact_ms,omitempty"`
+	HeartbeatPeers string `json:"contact,omitempty"`
 }
 
 // Promise is PromiseMS as a duration.
 func (r Record) Promise() time.Duration { return time.Duration(r.PromiseMS) * time.Millisecond }
 
-// Near are the members that hold the gate open, and for how long an answer of one
-// does. There are none where the promise alone counts: so it is too where this cannot
-// be understood, for the promise always counts as well.
-func (r Record) Near() (who []string, d time.Duration) {
-	if r.ContactMS <= 0 || r.ContactMS > MaxContact.Milliseconds() || r.Contact == "" || r.State != Open {
+// HeartbeatLease returns the peers and TTL of the heartbeat lease. It returns no peers if the lease is unused or its fields are
+// invalid, which is safe because the promise always applies too.
+func (r Record) HeartbeatLease() (peers []string, ttl time.Duration) {
+	if r.HeartbeatMS <= 0 || r.HeartbeatMS > MaxHeartbeatTTL.Milliseconds() || r.HeartbeatPeers == "" || r.State != Open {
 		return nil, 0
 	}
-	return strings.Split(r.Contact, ","), time.Duration(r.ContactMS) * time.Millisecond
+	return strings.Split(r.HeartbeatPeers, ","), time.Duration(r.HeartbeatMS) * time.Millisecond
 }
 
-// Encode returns the record as it stands in etcd.
+// Encode returns the record as stored in etcd.
 func (r Record) Encode() string {
 	b, err := json.Marshal(r)
-	if err != nil { // numbers and strings alone
+	if err != nil { // impossible with only numbers and strings
 		return ""
 	}
 	return string(b)
 }
 
-// ParseRecord reads a record. One that cannot be read is an error: nobody may
-// own a gate whose record is not understood.
+// ParseRecord decodes and validates a record. No node may own a gate whose record is invalid.
 func ParseRecord(data []byte) (Record, error) {
 	var r Record
 	if err := json.Unmarshal(data, &r); err != nil {
 		return Record{}, fmt.Errorf("parse gate record: %w", err)
 	}
-	// A promise that overflows would seem to be over.
-	if r.Owner == "" || r.PromiseMS <= 0 || r.Promise().Milliseconds() != r.PromiseMS || (r.State != Promoting && r.State != Open && r.State != Shut) {
+	// An overflowing promise would appear expired.
+	if r.Owner == "" || r.PromiseMS <= 0 || r.Promise().Milliseconds() != r.PromiseMS || (r.State != Promoting && r.State != Open && r.State != Closed) {
 		return Record{}, fmt.Errorf("parse gate record: %s is not one", data)
 	}
 	return r, nil
 }
 
-// Sync is Patroni's key of that name.
+// Sync is the content of Patroni's sync key.
 type Sync struct {
 	Leader   string
 	Standbys []string
@@ -90,15 +84,14 @@ type Sync struct {
 	Rev      int64 // its revision in etcd; 0 = absent
 }
 
-// View is what one linearizable transaction has shown of etcd.
+// View is the state of etcd as read by one linearizable transaction.
 type View struct {
-	Record    *Record // nil: there is none
-	RecordRev int64   // 0: there is none
+	Record    *Record // nil = absent
+	RecordRev int64   // 0 = absent
 
 	Leader string // the leader key's value; "" = absent
 
-	// Lease is the lease of this node's own member key: the session of its
-	// Patroni. 0 when it has none.
+	// Lease is the etcd lease of this node's Patroni member key, or 0.
 	Lease int64
 
 	Sync        Sync
@@ -106,42 +99,41 @@ type View struct {
 	Paused      bool   // Patroni is paused
 	ConfigRev   int64  // revision of Patroni's config key
 	MaxLag      uint64 // bytes that an asynchronous replica may lack
-	Optime      uint64 // the primary's position as it reported it last
+	Optime      uint64 // the primary's last reported LSN
 	// History identifies the WAL history: it is the create revision of Patroni's status key, 0 if absent.
 	// A restore, a major upgrade and a quorum recovery replace the history, and delete that key.
 	History int64
-	// System is the identifier of the database that the cluster has; "" = unknown.
-	System string
-	// Timeline is the record's owner's, as its member key says; 0 = unknown.
+	// SystemID is the cluster's database system identifier; "" = unknown.
+	SystemID string
+	// Timeline is the owner's timeline according to its member key; 0 = unknown.
 	Timeline int
-	// Target is whom a planned switchover names; "" = nobody.
-	Target string
-	// NoFailover says that this node is tagged not to be promoted.
+	// SwitchoverTarget is the candidate of a planned switchover, or "".
+	SwitchoverTarget string
+	// NoFailover is set if this node is tagged nofailover.
 	NoFailover bool
-	// Successor tells an owner whether another node looks fit to take over.
-	Successor bool
+	// HasSuccessor tells an owner whether another node appears eligible to take over.
+	HasSuccessor bool
 }
 
-// Kind is what an Op does.
+// Kind is the type of an Op.
 type Kind string
 
 // The operations on etcd. Each returns a View, whether its conditions held or
 // not.
 const (
 	None     Kind = ""
-	Read     Kind = "read"     // nothing but the view
+	Read     Kind = "read"     // only returns the view
 	Create   Kind = "create"   // the first record of a cluster
-	Beat     Kind = "beat"     // the owner renews its promise
+	Renew    Kind = "beat"     // the owner renews its promise
 	Claim    Kind = "claim"    // the holder of the leader key becomes owner
 	Takeover Kind = "takeover" // a candidate becomes owner and overwrites the leader key
-	Release  Kind = "release"  // the owner says that its gate is shut
+	Release  Kind = "release"  // the owner publishes that its gate is closed
 )
 
-// Op is one transaction on etcd. It must be sent once: an answer that is lost
-// leaves it open whether it was carried out.
+// Op is one etcd transaction. It must not be retried: after a lost response it may already have been applied.
 type Op struct {
 	Kind Kind
-	At   Moment // read before it is sent: what it promises counts from here
+	At   Instant // read before sending; the promise counts from here
 
 	// The conditions, all of which must hold. Read has none.
 	Record *int64  // mod revision of the record; 0 = absent
@@ -151,42 +143,40 @@ type Op struct {
 	Config *int64  // mod revision of the config key
 
 	Put Record // the new record; not for Read
-	// hold is for how long a beat opens the gate. It promises as much at least.
-	hold time.Duration
-	// TakeLeader is the lease on which the leader key is overwritten with this
-	// node's name in the same transaction; 0 = the key is left alone. It is
-	// overwritten and never deleted: a living old primary would take it back.
+	// openFor is how long a renewal opens the gate. The promise is at least as long.
+	openFor time.Duration
+	// TakeLeader, if not 0, is the etcd lease with which the same transaction sets the leader key to this node. The key is
+	// overwritten, never deleted, because a live old primary would reacquire it.
 	TakeLeader int64
 }
 
-// Result is the answer to an Op.
+// Result is the response to an Op.
 type Result struct {
-	Done bool // the conditions held and the record was written
-	View View // after the operation
+	Committed bool // the conditions held and the record was written
+	View      View // after the operation
 }
 
-// Process is what is known of this node's PostgreSQL.
-type Process string
+// ProcessState is the state of the local PostgreSQL.
+type ProcessState string
 
-// What PostgreSQL may be doing; package postgres proves it.
+// The process states, as determined by package postgres.
 const (
-	Unknown  Process = "unknown"
-	Gone     Process = "gone" // proved: no process of it is left
-	Starting Process = "starting"
-	Recovery Process = "recovery" // it said that it is a replica
-	Primary  Process = "primary"  // it said that it takes writes
-	Hung     Process = "hung"
+	Unknown  ProcessState = "unknown"
+	Gone     ProcessState = "gone" // verified: no PostgreSQL process is left
+	Starting ProcessState = "starting"
+	Recovery ProcessState = "recovery" // answered as a replica
+	Primary  ProcessState = "primary"  // answered as a primary
+	Hung     ProcessState = "hung"
 )
 
-// Local is what a node knows of its own PostgreSQL and Patroni.
-type Local struct {
-	// At is the clock before PostgreSQL was asked.
-	At      Moment
-	Process Process
-	// System is the identifier of its data; "" = unknown.
-	System string
-	// Timeline, Received and Replayed (bytes) and StreamedAt (when replication was
-	// last seen to stream) are a replica's.
+// LocalState is the observed state of the local PostgreSQL and Patroni.
+type LocalState struct {
+	// At is read before PostgreSQL is probed.
+	At      Instant
+	Process ProcessState
+	// SystemID is the system identifier of the data directory; "" = unknown.
+	SystemID string
+	// Timeline, the LSNs Received and Replayed, and StreamedAt (when replication was last seen streaming) describe a replica.
 	Timeline   int
 	Received   uint64
 	Replayed   uint64
@@ -195,18 +185,17 @@ type Local struct {
 	WAL Position
 	// Acked is the LSN up to which a primary may have acknowledged commits; 0 = unknown.
 	Acked uint64
-	// WasPrimary says of a server that hangs that its last answer was that it takes
-	// writes.
+	// WasPrimary is set if a hung server last answered as a primary.
 	WasPrimary bool
-	// Restarting says of a PostgreSQL that is Gone or Starting that this is on purpose.
+	// Restarting is set if PostgreSQL is Gone or Starting on purpose.
 	Restarting bool
-	// PatroniUp says that Patroni answers and can act.
+	// PatroniUp is set if Patroni responds and can act.
 	PatroniUp bool
-	// Stopping says that this node is being stopped or leaves the cluster.
+	// Stopping is set if this node is stopping or leaving the cluster.
 	Stopping bool
 }
 
-// writable says whether PostgreSQL takes writes, or would if it went on.
-func (l Local) writable() bool {
+// isWritable reports whether PostgreSQL accepts writes, or would if it resumed.
+func (l LocalState) isWritable() bool {
 	return l.Process == Primary || (l.Process == Hung && l.WasPrimary)
 }

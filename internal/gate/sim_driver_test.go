@@ -5,50 +5,49 @@ import (
 	"time"
 )
 
-// driver is a host's pgha: the Machine, and what Gate.Run does with it, step by
-// step. Gate's lock is held where a step is between two actions of settle; as
-// faults stop the process as a whole, nothing else runs then.
+// driver simulates a host's daemon by running the steps of Gate.Run on a Machine. The real Gate holds its lock between the steps
+// of syncKernel; faults suspend the whole process, so no other code runs then.
 type driver struct {
 	proc
 	m *Machine
 
-	busy, asking bool
-	next         time.Duration // on the host's clock
-	applied      Want
-	sure         bool
-	helped       int
-	foreign      Moment
-	gen          int // of the timer
-	inLoop       bool
-	again        bool
-	longer       func()        // once a longer promise is in the kernel
-	stalled      time.Duration // nothing is sent before
-	loses        bool          // the next answer
+	busy, requestingOaths bool
+	next                  time.Duration // on the host's clock
+	applied               DesiredState
+	confirmed             bool
+	remedyAttempts        int
+	otherOwnerSince       Instant
+	timerGen              int
+	inLoop                bool
+	rerun                 bool
+	onExtended            func() // called once the extended promise is in the kernel
+	stalledUntil          time.Duration
+	dropNextResponse      bool
 }
 
-// boot starts the daemon. The kernel is as an earlier one, or the boot, left it.
+// boot starts the daemon. The kernel keeps its state from an earlier daemon or the host's boot.
 func (d *driver) boot() {
 	h := d.h
 	d.start()
-	d.busy, d.asking, d.next, d.applied, d.sure = false, false, 0, Want{}, false
-	d.helped, d.foreign, d.inLoop, d.again, d.longer = 0, Moment{}, false, false, nil
+	d.busy, d.requestingOaths, d.next, d.applied, d.confirmed = false, false, 0, DesiredState{}, false
+	d.remedyAttempts, d.otherOwnerSince, d.inLoop, d.rerun, d.onExtended = 0, Instant{}, false, false, nil
 	if !h.data {
-		if h.heart.alive {
-			h.heart.connect()
+		if h.heartbeat.alive {
+			h.heartbeat.connect()
 		}
 		return
 	}
-	d.m = NewMachine(h.name, h.timers(), h.held())
-	d.m.off = h.w.off
-	if h.pg.alive && h.permitted == h.pg.inc {
-		d.m.Permitted(h.clock())
+	d.m = NewMachine(h.name, h.timers(), h.openUntil())
+	d.m.disabled = h.w.disabled
+	if h.pg.alive && h.admittedIncarnation == h.pg.incarnation {
+		d.m.RestoreAdmission(h.clock())
 	}
-	h.heart.connect()
+	h.heartbeat.connect()
 	d.probe(false)
 	d.after(0, d.loop)
 }
 
-func (d *driver) crash(back time.Duration) {
+func (d *driver) crash(downtime time.Duration) {
 	h := d.h
 	if !d.alive {
 		return
@@ -56,17 +55,17 @@ func (d *driver) crash(back time.Duration) {
 	h.w.counts.restarts++
 	h.w.logf(h, "pgha dies")
 	d.kill()
-	h.trouble = max(h.trouble, h.w.now+back)
-	h.w.after(back, func() {
+	h.lastFault = max(h.lastFault, h.w.now+downtime)
+	h.w.after(downtime, func() {
 		if h.up && !d.alive {
-			h.w.logf(h, "pgha starts; the kernel holds %s for %s", h.kern.pass, h.held().Sub(h.clock()))
-			h.trouble = max(h.trouble, h.w.now+time.Second)
+			h.w.logf(h, "pgha starts; the kernel holds %s for %s", h.kern.mode, h.openUntil().Sub(h.clock()))
+			h.lastFault = max(h.lastFault, h.w.now+time.Second)
 			d.boot()
 		}
 	})
 }
 
-// probe is the watch over the local PostgreSQL. once: it was called by an event.
+// probe polls the local PostgreSQL. once marks an extra probe triggered by an event.
 func (d *driver) probe(once bool) {
 	h := d.h
 	if !once {
@@ -74,21 +73,21 @@ func (d *driver) probe(once bool) {
 	}
 	pg := &h.pg
 	pg.stream()
-	pg.release()
-	l := Local{At: h.clock(), Process: pg.state, PatroniUp: h.pat.running(), Restarting: pg.restarts}
+	pg.ackReplicated()
+	l := LocalState{At: h.clock(), Process: pg.state, PatroniUp: h.pat.running(), Restarting: pg.restarting}
 	if pg.alive && !pg.running() {
 		if l.Process = Unknown; h.clock().Mono-pg.hungAt > 3*time.Second {
 			l.Process, l.WasPrimary = Hung, pg.state == Primary
 		}
 	} else {
-		l.Timeline, l.Received, l.StreamedAt = pg.on.timeline, pg.lsn, pg.streamed
-		l.WAL, l.Acked = Position{pg.on.timeline, pg.lsn}, pg.on.acked
+		l.Timeline, l.Received, l.StreamedAt = pg.branch.timeline, pg.lsn, pg.streamedAt
+		l.WAL, l.Acked = Position{pg.branch.timeline, pg.lsn}, pg.branch.acked
 	}
 	d.step(atProbe, func() {
 		before := d.m.local
-		d.m.Local(l)
-		if before.writable() && !l.writable() {
-			d.helped, d.foreign = 0, l.At
+		d.m.SetLocal(l)
+		if before.isWritable() && !l.isWritable() {
+			d.remedyAttempts, d.otherOwnerSince = 0, l.At
 		}
 		if before.Process != l.Process || before.Timeline != l.Timeline || before.PatroniUp != l.PatroniUp {
 			d.kick()
@@ -101,136 +100,135 @@ func (d *driver) kick() {
 	d.loop()
 }
 
-// watched takes a record from the watch.
-func (d *driver) watched(r Record, rev int64) {
+func (d *driver) handleWatchEvent(r Record, rev int64) {
 	now := d.h.clock()
-	if d.busy || d.inLoop || !d.m.Watched(r, rev, now) {
+	if d.busy || d.inLoop || !d.m.HandleWatchEvent(r, rev, now) {
 		d.kick()
 		return
 	}
 	d.h.w.counts.watched++
-	d.next = d.m.Due(now).Mono
+	d.next = d.m.NextDue(now).Mono
 	d.loop()
 }
 
-// loop is one round of Gate.Run.
+// loop runs one iteration of Gate.Run.
 func (d *driver) loop() {
 	if d.m == nil || !d.alive {
 		return
 	}
 	if d.inLoop {
-		d.again = true
+		d.rerun = true
 		return
 	}
 	d.inLoop = true
-	d.settle(func() {
+	d.syncKernel(func() {
 		now := d.h.clock()
 		if d.busy || now.Mono < d.next {
-			d.rest()
+			d.finishIteration()
 			return
 		}
-		op, why := d.m.Next(d.h.clock())
-		d.next = d.m.Due(now).Mono
+		op, reason := d.m.NextOp(d.h.clock())
+		d.next = d.m.NextDue(now).Mono
 		if op.Kind == None {
-			d.rest()
+			d.finishIteration()
 			return
 		}
 		d.busy = true
-		if op.Kind != Read && op.Kind != Beat {
-			d.h.w.logf(d.h, "sends %s: %s", op.Kind, why)
+		if op.Kind != Read && op.Kind != Renew {
+			d.h.w.logf(d.h, "sends %s: %s", op.Kind, reason)
 		}
-		d.step(atSend+sendLabel(op.Kind), func() {
+		d.step(atSend+sendFailpoint(op.Kind), func() {
 			d.send(op)
-			d.rest()
+			d.finishIteration()
 		})
 	})
 }
 
-func sendLabel(k Kind) label {
-	return label(slices.Index([]Kind{Read, Beat, Create, Claim, Takeover, Release}, k))
+func sendFailpoint(k Kind) failpoint {
+	return failpoint(slices.Index([]Kind{Read, Renew, Create, Claim, Takeover, Release}, k))
 }
 
-// rest is the end of a round: it waits for something to happen.
-func (d *driver) rest() {
-	if !d.asking {
-		d.ask()
+// finishIteration completes an iteration and schedules the next.
+func (d *driver) finishIteration() {
+	if !d.requestingOaths {
+		d.requestOaths()
 	}
-	d.help()
+	d.remediate()
 	d.inLoop = false
-	known := d.applied.Pass == AsOwner && d.applied.Until.Mono >= d.m.lease.Mono ||
-		d.applied.Pass == AsReplica && d.applied.Until.Mono >= d.m.readers.Mono
-	if f := d.longer; f != nil && !d.m.Extending() && d.sure && known {
-		d.longer = nil
+	inKernel := d.applied.Mode == ModeOwner && d.applied.Until.Mono >= d.m.leaseExpiry.Mono ||
+		d.applied.Mode == ModeReplica && d.applied.Until.Mono >= d.m.replicaUntil.Mono
+	if f := d.onExtended; f != nil && !d.m.IsExtending() && d.confirmed && inKernel {
+		d.onExtended = nil
 		f()
 		return
 	}
-	d.gen++
-	gen := d.gen
-	wait := d.m.timers.Poll
+	d.timerGen++
+	gen := d.timerGen
+	wait := d.m.timers.PollInterval
 	if !d.busy {
 		wait = max(d.next-d.h.clock().Mono, time.Millisecond)
 	}
-	if d.again {
-		d.again, d.next, wait = false, 0, 0
+	if d.rerun {
+		d.rerun, d.next, wait = false, 0, 0
 	}
-	d.after(d.h.real(wait), func() {
-		if gen == d.gen {
+	d.after(d.h.worldDuration(wait), func() {
+		if gen == d.timerGen {
 			d.loop()
 		}
 	})
 }
 
-// settle makes the kernel do what the machine wants, and then goes on.
-func (d *driver) settle(then func()) {
-	w := d.m.Want(d.h.clock())
-	if w.Pass == Keep || (d.sure && !d.differs(w)) {
+// syncKernel applies the desired state to the kernel and calls then.
+func (d *driver) syncKernel(then func()) {
+	w := d.m.Desired(d.h.clock())
+	if w.Mode == ModeUnchanged || (d.confirmed && !d.needsUpdate(w)) {
 		then()
 		return
 	}
-	d.m.Applying(w)
-	d.step(atWant, func() {
+	d.m.BeginApply(w)
+	d.step(atDesired, func() {
 		read := d.h.clock().Mono
 		d.step(atKernel, func() {
-			if w.Pass != d.applied.Pass {
-				d.h.w.logf(d.h, "kernel: %s for %s: %s", w.Pass, w.Until.Sub(d.h.clock()), w.Why)
+			if w.Mode != d.applied.Mode {
+				d.h.w.logf(d.h, "kernel: %s for %s: %s", w.Mode, w.Until.Sub(d.h.clock()), w.Reason)
 			}
 			err := d.h.setFence(w, read)
 			d.step(atApplied, func() {
 				if err == nil {
-					d.m.Applied(w)
+					d.m.ConfirmApply(w)
 				} else {
-					d.m.Refused(w)
+					d.m.ApplyFailed(w)
 				}
-				d.sure, d.applied = err == nil, w
+				d.confirmed, d.applied = err == nil, w
 				then()
 			})
 		})
 	})
 }
 
-func (d *driver) differs(w Want) bool {
+func (d *driver) needsUpdate(w DesiredState) bool {
 	g := Gate{m: d.m, applied: d.applied}
-	return g.differs(w)
+	return g.needsUpdate(w)
 }
 
-// send gives op to etcd and takes the answer, or none in time.
+// send sends op to etcd and handles the response or timeout.
 func (d *driver) send(op Op) {
 	w := d.h.w
-	over := false
+	finished := false
 	finish := func(r Result, err error) {
-		if over {
+		if finished {
 			return
 		}
-		over = true
-		d.step(atAnswer, func() { d.done(op, r, err) })
+		finished = true
+		d.step(atResponse, func() { d.handleResponse(op, r, err) })
 	}
 	sent := w.now
-	limit := d.h.real(d.m.timers.Attempt)
-	inc := d.inc
-	delay := max(d.stalled-w.now, 0)
-	if w.chance(300) { // the goroutine does not get the processor
+	limit := d.h.worldDuration(d.m.timers.TxnTimeout)
+	inc := d.incarnation
+	delay := max(d.stalledUntil-w.now, 0)
+	if w.chance(300) { // the goroutine is starved of CPU
 		delay = w.between(0, 3*time.Second)
-		d.h.trouble = max(d.h.trouble, w.now+delay)
+		d.h.lastFault = max(d.h.lastFault, w.now+delay)
 	}
 	w.after(delay, func() {
 		d.exec(inc, func() {
@@ -248,14 +246,14 @@ func (d *driver) send(op Op) {
 	})
 }
 
-func (d *driver) done(op Op, r Result, err error) {
+func (d *driver) handleResponse(op Op, r Result, err error) {
 	now := d.h.clock()
 	before := d.m.view
-	d.m.Done(op, r, err, now)
-	d.order()
+	d.m.HandleResult(op, r, err, now)
+	d.configureHeartbeat()
 	d.busy = false
 	if d.next != 0 {
-		d.next = d.m.Due(op.At).Mono
+		d.next = d.m.NextDue(op.At).Mono
 	}
 	if err != nil {
 		d.loop()
@@ -265,35 +263,34 @@ func (d *driver) done(op Op, r Result, err error) {
 	changed := ownerOf(before) != ownerOf(after) || stateOf(before) != stateOf(after) || before.Leader != after.Leader
 	if changed {
 		if ownerOf(after) != "" && ownerOf(after) != d.h.name {
-			d.foreign = now
+			d.otherOwnerSince = now
 		}
-		d.helped = 0
+		d.remedyAttempts = 0
 		d.h.w.logf(d.h, "sees owner %s %s, leader key %q, sync %s %v", ownerOf(after), stateOf(after), after.Leader, after.Sync.Leader, after.Sync.Standbys)
 	}
-	if changed || (op.Kind != Read && op.Kind != Beat) {
+	if changed || (op.Kind != Read && op.Kind != Renew) {
 		d.next = 0
 	}
 	d.loop()
 }
 
-// ask has the others keep off.
-func (d *driver) ask() {
+func (d *driver) requestOaths() {
 	at := d.h.clock()
-	dur, ok := d.m.Asking(at)
+	dur, ok := d.m.NeedsOaths(at)
 	if !ok {
 		return
 	}
-	w, epoch, limit := d.h.w, d.m.view.Record.Epoch, d.h.real(2*d.m.timers.Attempt)
-	d.asking = true
+	w, epoch, limit := d.h.w, d.m.view.Record.Epoch, d.h.worldDuration(2*d.m.timers.TxnTimeout)
+	d.requestingOaths = true
 	missing, refused := len(w.hosts)-1, false
-	begun := w.now
-	sworn := func() {
-		if now := d.h.clock(); w.now-begun <= limit {
-			if d.m.owner() && d.m.lease.Mono > now.Mono {
+	start := w.now
+	onAllGranted := func() {
+		if now := d.h.clock(); w.now-start <= limit {
+			if d.m.isOwner() && d.m.leaseExpiry.Mono > now.Mono {
 				w.counts.oaths++
 				w.logf(d.h, "all keep off: open until %s from now", at.Add(dur).Sub(now))
 			}
-			d.m.Sworn(at, dur, now)
+			d.m.RecordOaths(at, dur, now)
 			d.kick()
 		}
 	}
@@ -301,37 +298,37 @@ func (d *driver) ask() {
 		if o == d.h {
 			continue
 		}
-		reply := func(yes bool) {
+		reply := func(granted bool) {
 			d.after(w.between(time.Millisecond, 30*time.Millisecond), func() {
 				if !w.linked(d.h, o) {
 					return
 				}
-				if refused = refused || !yes; refused {
+				if refused = refused || !granted; refused {
 					return
 				}
 				if missing--; missing == 0 {
-					d.step(atSworn, sworn)
+					d.step(atOaths, onAllGranted)
 				}
 			})
 		}
 		d.after(w.between(time.Millisecond, 30*time.Millisecond), func() {
 			if w.linked(d.h, o) && o.pgha.alive {
-				o.pgha.after(0, func() { reply(o.pgha.swear(d.h.name, epoch, dur) == nil) })
+				o.pgha.after(0, func() { reply(o.pgha.grantOath(d.h.name, epoch, dur) == nil) })
 			}
 		})
 	}
-	if !w.off.on(guardAsk) {
-		d.after(10*time.Millisecond, sworn)
+	if !w.disabled.enabled(guardUnanimous) {
+		d.after(10*time.Millisecond, onAllGranted)
 	}
-	d.after(limit, func() { d.asking = false; d.loop() })
+	d.after(limit, func() { d.requestingOaths = false; d.loop() })
 }
 
-// swear is a peer's question to this node. A witness never becomes the owner.
-func (d *driver) swear(owner string, epoch uint64, dur time.Duration) error {
+// grantOath handles an oath request. A witness always agrees, because it never becomes the owner.
+func (d *driver) grantOath(owner string, epoch uint64, dur time.Duration) error {
 	if d.m == nil {
 		return nil
 	}
-	err := d.m.Swear(owner, epoch, dur, d.h.clock())
+	err := d.m.GrantOath(owner, epoch, dur, d.h.clock())
 	if err != nil {
 		d.h.w.logf(d.h, "does not promise %s to keep off: %s", owner, err)
 	} else {
@@ -340,54 +337,53 @@ func (d *driver) swear(owner string, epoch uint64, dur time.Duration) error {
 	return err
 }
 
-// help looks after Patroni.
-func (d *driver) help() {
-	if !d.m.viewed {
+func (d *driver) remediate() {
+	if !d.m.hasView {
 		return
 	}
 	now := d.h.clock()
-	foreign := time.Duration(0)
-	if d.foreign != (Moment{}) {
-		foreign = now.Sub(d.foreign)
+	otherOwnerFor := time.Duration(0)
+	if d.otherOwnerSince != (Instant{}) {
+		otherOwnerFor = now.Sub(d.otherOwnerSince)
 	}
-	what, why := decideHelp(d.m.observe(now), d.helped, foreign)
-	switch what {
-	case helpNone:
+	action, reason := decideRemedy(d.m.observe(now), d.remedyAttempts, otherOwnerFor)
+	switch action {
+	case remedyNone:
 		return
-	case helpGiveUp:
-		d.m.GiveUp(now)
-	case helpRestartPatroni:
-		d.h.w.logf(d.h, "kills Patroni: %s", why)
+	case remedyAbandonPromotion:
+		d.m.AbandonPromotion(now)
+	case remedyRestartPatroni:
+		d.h.w.logf(d.h, "kills Patroni: %s", reason)
 		d.h.pat.crash(300 * time.Millisecond)
-	case helpStopPostgres:
-		d.h.w.logf(d.h, "stops PostgreSQL: %s", why)
+	case remedyStopPostgres:
+		d.h.w.logf(d.h, "stops PostgreSQL: %s", reason)
 		d.h.pat.crash(300 * time.Millisecond)
 		d.h.pg.stop()
 	}
-	d.helped++
+	d.remedyAttempts++
 }
 
-// restart ends the daemon on purpose and starts it again, after a longer promise.
-func (d *driver) restart(promise, back time.Duration) {
+// restart performs a planned daemon restart after extending the promise.
+func (d *driver) restart(promise, downtime time.Duration) {
 	if d.m == nil || !d.running() {
 		return
 	}
 	switch {
-	case d.m.owner() && d.m.wasPrimary:
+	case d.m.isOwner() && d.m.wasPrimary:
 		d.m.Extend(promise)
-	case d.applied.Pass == AsReplica:
-		d.m.KeepReaders(promise)
+	case d.applied.Mode == ModeReplica:
+		d.m.ExtendReplica(promise)
 	default:
-		d.crash(back)
+		d.crash(downtime)
 		return
 	}
-	inc := d.inc
-	d.longer = func() {
+	inc := d.incarnation
+	d.onExtended = func() {
 		d.h.w.logf(d.h, "a longer promise is given")
-		if d.inc == inc {
-			d.crash(back)
+		if d.incarnation == inc {
+			d.crash(downtime)
 		}
 	}
-	d.after(3*time.Second, func() { d.longer = nil })
+	d.after(3*time.Second, func() { d.onExtended = nil })
 	d.kick()
 }

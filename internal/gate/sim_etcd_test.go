@@ -8,19 +8,18 @@ import (
 
 var errNoAnswer = errors.New("no answer")
 
-// member is what a Patroni tells of itself, on its session.
+// member is a Patroni member key.
 type member struct {
 	lease    int64
 	timeline int
 }
 
-// etcd is a linearizable store with revisions, sessions and a leader. Each of
-// its members lives in one host's pgha.
+// etcd simulates a linearizable store with revisions, leases and a leader. Each member runs in one host's daemon.
 type etcd struct {
-	w    *world
-	rev  int64
-	rec  *Record
-	rrev int64
+	w         *world
+	rev       int64
+	rec       *Record
+	recordRev int64
 
 	leader      string // Patroni's leader key
 	leaderLease int64
@@ -33,50 +32,48 @@ type etcd struct {
 	target      string
 
 	nextLease int64
-	leases    map[int64]time.Duration // until when
+	leases    map[int64]time.Duration // expiry times
 
-	head     int // host of etcd's own leader; -1 = none
-	electing bool
-	lost     time.Duration // no quorum until then
+	raftLeader    int // host index; -1 = none
+	electing      bool
+	noQuorumUntil time.Duration
 }
 
-// lateMost is how late a transaction without an answer may be carried out. It
-// is below unsureFor by more than clocks can differ.
-const lateMost = 28 * time.Second
+// maxApplyDelay is how late an unanswered transaction may be applied.
+const maxApplyDelay = 28 * time.Second
 
-// session is how long Patroni's session lives.
-const session = 10 * time.Second
+// sessionTTL is the TTL of Patroni's etcd lease.
+const sessionTTL = 10 * time.Second
 
-// part says whether a host's member of etcd takes part.
-func (e *etcd) part(h *host) bool { return h.up && h.net && h.pgha.running() }
+func (e *etcd) participates(h *host) bool { return h.up && h.net && h.pgha.running() }
 
-// reachable says whether transactions from h go through now.
+// reachable reports whether transactions from h currently succeed.
 func (e *etcd) reachable(h *host) bool {
-	e.elect()
-	return e.head >= 0 && e.part(h)
+	e.checkLeader()
+	return e.raftLeader >= 0 && e.participates(h)
 }
 
-// elect notices that etcd's leader is gone.
-func (e *etcd) elect() {
-	if e.head >= 0 && e.w.now >= e.lost && e.part(e.w.hosts[e.head]) && e.quorum() {
+// checkLeader starts an election if etcd has lost its leader.
+func (e *etcd) checkLeader() {
+	if e.raftLeader >= 0 && e.w.now >= e.noQuorumUntil && e.participates(e.w.hosts[e.raftLeader]) && e.hasQuorum() {
 		return
 	}
-	if e.head >= 0 {
+	if e.raftLeader >= 0 {
 		e.w.logf(nil, "etcd has no leader")
 	}
-	e.head = -1
-	e.w.troubleQuorum = e.w.now
+	e.raftLeader = -1
+	e.w.lastQuorumLoss = e.w.now
 	if e.electing {
 		return
 	}
 	e.electing = true
-	e.w.at(max(e.lost, e.w.now)+e.w.between(300*time.Millisecond, 2500*time.Millisecond), e.vote)
+	e.w.at(max(e.noQuorumUntil, e.w.now)+e.w.between(300*time.Millisecond, 2500*time.Millisecond), e.vote)
 }
 
-func (e *etcd) quorum() bool {
+func (e *etcd) hasQuorum() bool {
 	n := 0
 	for _, h := range e.w.hosts {
-		if e.part(h) {
+		if e.participates(h) {
 			n++
 		}
 	}
@@ -84,25 +81,25 @@ func (e *etcd) quorum() bool {
 }
 
 func (e *etcd) vote() {
-	if e.w.troubleQuorum = e.w.now; e.w.now < e.lost || !e.quorum() {
+	if e.w.lastQuorumLoss = e.w.now; e.w.now < e.noQuorumUntil || !e.hasQuorum() {
 		e.w.after(e.w.between(100*time.Millisecond, 800*time.Millisecond), e.vote)
 		return
 	}
 	e.electing = false
-	for e.head < 0 {
-		if h := e.w.hosts[e.w.rng.IntN(len(e.w.hosts))]; e.part(h) {
-			e.head = h.id
+	for e.raftLeader < 0 {
+		if h := e.w.hosts[e.w.rng.IntN(len(e.w.hosts))]; e.participates(h) {
+			e.raftLeader = h.id
 		}
 	}
-	for id := range e.leases { // each is independent of the others
-		e.leases[id] = e.w.now + session
+	for id := range e.leases { // iteration order does not matter
+		e.leases[id] = e.w.now + sessionTTL
 	}
-	e.w.logf(nil, "etcd's leader is on %s", e.w.hosts[e.head].name)
+	e.w.logf(nil, "etcd's leader is on %s", e.w.hosts[e.raftLeader].name)
 }
 
-// expire ends the sessions that are over. Without a leader none ends.
+// expire removes expired leases. No lease expires without a leader.
 func (e *etcd) expire() {
-	if e.head < 0 {
+	if e.raftLeader < 0 {
 		return
 	}
 	for id, until := range e.leases {
@@ -124,7 +121,7 @@ func (e *etcd) expire() {
 
 func (e *etcd) grant() int64 {
 	e.nextLease++
-	e.leases[e.nextLease] = e.w.now + session
+	e.leases[e.nextLease] = e.w.now + sessionTTL
 	return e.nextLease
 }
 
@@ -139,28 +136,28 @@ func (e *etcd) setLeader(name string, lease int64) {
 		if h.pat.alive {
 			h.pat.after(e.w.between(5*time.Millisecond, 150*time.Millisecond), h.pat.wake)
 		}
-		e.tell(h, h.pgha.kick)
+		e.notify(h, h.pgha.kick)
 	}
 }
 
-// tell is a watch of the gate's: now and then it is broken, or says it once more, late.
-func (e *etcd) tell(h *host, news func()) {
+// notify delivers a watch event to the gate. Occasionally the event is lost or repeated late.
+func (e *etcd) notify(h *host, deliver func()) {
 	d := &h.pgha
-	if !d.alive || (d.m != nil && d.m.owner()) {
+	if !d.alive || (d.m != nil && d.m.isOwner()) {
 		return
 	}
 	if !e.w.chance(10_000) {
-		d.after(e.w.between(time.Millisecond, 20*time.Millisecond), news)
+		d.after(e.w.between(time.Millisecond, 20*time.Millisecond), deliver)
 	}
 	if e.w.chance(20_000) {
-		d.after(e.w.between(0, 3*time.Second), news)
+		d.after(e.w.between(0, 3*time.Second), deliver)
 	}
 }
 
-// tellRecord is the watch of the record, which knows nothing while its member is cut off.
-func (e *etcd) tellRecord(h *host) {
-	if r, rev := *e.rec, e.rrev; e.part(h) {
-		e.tell(h, func() { h.pgha.watched(r, rev) })
+// notifyRecord delivers the record to h's watch, unless its member is partitioned.
+func (e *etcd) notifyRecord(h *host) {
+	if r, rev := *e.rec, e.recordRev; e.participates(h) {
+		e.notify(h, func() { h.pgha.handleWatchEvent(r, rev) })
 	}
 }
 
@@ -171,8 +168,8 @@ func (e *etcd) setSync(leader string, standbys []string) {
 }
 
 func (e *etcd) view(h *host) View {
-	v := View{Record: e.rec, RecordRev: e.rrev, Leader: e.leader, Sync: e.sync, Synchronous: e.synchronous,
-		Paused: e.paused, ConfigRev: e.configRev, MaxLag: 3, Optime: e.optime, Target: e.target, History: 1}
+	v := View{Record: e.rec, RecordRev: e.recordRev, Leader: e.leader, Sync: e.sync, Synchronous: e.synchronous,
+		Paused: e.paused, ConfigRev: e.configRev, MaxLag: 3, Optime: e.optime, SwitchoverTarget: e.target, History: 1}
 	if h.data {
 		v.Lease = e.members[h.id].lease
 	}
@@ -180,48 +177,48 @@ func (e *etcd) view(h *host) View {
 		if e.rec != nil && o.name == e.rec.Owner {
 			v.Timeline = e.members[o.id].timeline
 		} else if e.members[o.id].lease != 0 && o.pg.state == Recovery && (!e.synchronous || slices.Contains(e.sync.Standbys, o.name)) {
-			v.Successor = true
+			v.HasSuccessor = true
 		}
 	}
 	return v
 }
 
-// send carries op out at some time before the answer, or much later, or never.
-func (e *etcd) send(h *host, op Op, answer func(Result, error)) {
+// send applies op before the response, much later, or never.
+func (e *etcd) send(h *host, op Op, respond func(Result, error)) {
 	w := e.w
-	there, back := w.between(300*time.Microsecond, 5*time.Millisecond), w.between(300*time.Microsecond, 5*time.Millisecond)
+	requestDelay, responseDelay := w.between(300*time.Microsecond, 5*time.Millisecond), w.between(300*time.Microsecond, 5*time.Millisecond)
 	lost := w.chance(300)
-	if w.now < w.flaky {
-		there, back = w.between(0, 350*time.Millisecond), w.between(0, 350*time.Millisecond)
+	if w.now < w.flakyUntil {
+		requestDelay, responseDelay = w.between(0, 350*time.Millisecond), w.between(0, 350*time.Millisecond)
 		lost = w.chance(150_000)
 	}
-	if lost = lost || h.pgha.loses; lost {
-		h.pgha.loses = false
-		h.trouble = max(h.trouble, w.now+h.w.t.Attempt)
+	if lost = lost || h.pgha.dropNextResponse; lost {
+		h.pgha.dropNextResponse = false
+		h.lastFault = max(h.lastFault, w.now+h.w.timers.TxnTimeout)
 	}
-	fate := 0 // carried out in time
+	outcome := 0 // applied in time
 	if lost {
-		fate = w.rng.IntN(3) // or late, or never
+		outcome = w.rng.IntN(3) // 1 = late, 2 = never
 	}
-	w.after(there, func() {
-		if fate == 0 && e.reachable(h) {
+	w.after(requestDelay, func() {
+		if outcome == 0 && e.reachable(h) {
 			r, err := e.apply(h, op)
-			w.after(back, func() {
+			w.after(responseDelay, func() {
 				if !lost && e.reachable(h) {
-					answer(r, err)
+					respond(r, err)
 				}
 			})
 			return
 		}
-		if op.Kind == Read || fate == 2 || (fate == 0 && w.chance(400_000)) {
+		if op.Kind == Read || outcome == 2 || (outcome == 0 && w.chance(400_000)) {
 			return
 		}
 		late := w.between(0, 2*time.Second)
 		if w.chance(500_000) {
-			late = w.between(0, lateMost-there)
+			late = w.between(0, maxApplyDelay-requestDelay)
 		}
 		w.after(late, func() {
-			if e.elect(); e.head >= 0 {
+			if e.checkLeader(); e.raftLeader >= 0 {
 				w.logf(h, "a late transaction arrives")
 				_, _ = e.apply(h, op)
 			}
@@ -236,11 +233,11 @@ func (e *etcd) apply(h *host, op Op) (Result, error) {
 		lease = e.members[h.id].lease
 	}
 	ok := op.Kind != Read &&
-		(op.Record == nil || *op.Record == e.rrev) && (op.Leader == nil || *op.Leader == e.leader) &&
+		(op.Record == nil || *op.Record == e.recordRev) && (op.Leader == nil || *op.Leader == e.leader) &&
 		(op.Lease == nil || *op.Lease == lease) && (op.Sync == nil || *op.Sync == e.sync.Rev) &&
 		(op.Config == nil || *op.Config == e.configRev)
-	dull := op.Kind == Beat && ok && e.rec.State == op.Put.State && e.rec.PromiseMS == op.Put.PromiseMS && e.rec.Contact == op.Put.Contact
-	if op.Kind != Read && !dull && e.w.tracing {
+	routine := op.Kind == Renew && ok && e.rec.State == op.Put.State && e.rec.PromiseMS == op.Put.PromiseMS && e.rec.HeartbeatPeers == op.Put.HeartbeatPeers
+	if op.Kind != Read && !routine && e.w.tracing {
 		e.w.logf(h, "etcd: %s done=%t %s leader=%q", op.Kind, ok, op.Put.Encode(), e.leader)
 	}
 	if ok {
@@ -250,25 +247,25 @@ func (e *etcd) apply(h *host, op Op) (Result, error) {
 		e.checkWrite(h, op)
 		put := op.Put
 		e.rev++
-		e.rec, e.rrev = &put, e.rev
+		e.rec, e.recordRev = &put, e.rev
 		for _, other := range e.w.data {
-			e.tellRecord(other)
+			e.notifyRecord(other)
 		}
 		if op.TakeLeader != 0 {
 			e.setLeader(h.name, op.TakeLeader)
 		}
 	}
-	return Result{Done: ok, View: e.view(h)}, nil
+	return Result{Committed: ok, View: e.view(h)}, nil
 }
 
-// checkWrite holds what must be so at each write of the record.
+// checkWrite asserts the invariants for each write of the record.
 func (e *etcd) checkWrite(h *host, op Op) {
 	w := e.w
 	switch op.Kind {
 	case Takeover:
 		w.counts.takeovers++
-		if m := h.pgha.m; e.rec != nil && e.rec.State != Shut && h.clock().Sub(m.seenAt) < e.rec.Promise() {
-			w.counts.soon++
+		if m := h.pgha.m; e.rec != nil && e.rec.State != Closed && h.clock().Sub(m.seenAt) < e.rec.Promise() {
+			w.counts.earlyTakeovers++
 		}
 	case Claim:
 		w.counts.claims++
@@ -276,7 +273,7 @@ func (e *etcd) checkWrite(h *host, op Op) {
 		w.counts.creates++
 	case Release:
 		w.counts.releases++
-		if h.passes() {
+		if h.isGateOpen() {
 			w.fail("I1", "%s says that its gate is shut, and it is open", h.name)
 		}
 	}
@@ -284,7 +281,7 @@ func (e *etcd) checkWrite(h *host, op Op) {
 		return
 	}
 	for _, o := range w.data {
-		if o != h && o.kern.pass == AsOwner && o.passes() {
+		if o != h && o.kern.mode == ModeOwner && o.isGateOpen() {
 			w.fail("I1", "%s becomes the owner while clients still pass to %s", h.name, o.name)
 		}
 	}
@@ -299,19 +296,17 @@ func (e *etcd) checkWrite(h *host, op Op) {
 		w.fail("I4", "%s becomes the owner while the leader key names %q", h.name, e.leader)
 	}
 	if op.Kind == Takeover {
-		w.checkLiving(h)
+		w.checkTakeoverJustified(h)
 	}
 	if op.Kind == Takeover || h.pg.state == Primary {
 		w.checkCommits(h, "becomes the owner")
 	}
-	// Nothing of what the last to be open has acknowledged may be given up for a
-	// primary that nobody has chosen.
-	if b := w.newest; b != nil && h.pg.state == Primary && !h.pg.has(b, b.acked) {
+	// An unelected primary must not cause the loss of commits that the last open owner acknowledged.
+	if b := w.lastAcked; b != nil && h.pg.state == Primary && !h.pg.hasWAL(b, b.acked) {
 		w.fail("I3", "%s becomes the owner as a primary and lacks what was acknowledged last", h.name)
 	}
 }
 
-// listed says whether sync lets name be promoted.
-func (s Sync) listed(name string) bool {
+func (s Sync) allowsPromotion(name string) bool {
 	return s.Leader == "" || s.Leader == name || slices.Contains(s.Standbys, name)
 }

@@ -2,37 +2,36 @@ package gate
 
 import "time"
 
-// label names the instants between two actions of a process.
-type label int
+// failpoint identifies a point between two actions of a process at which a fault can be injected.
+type failpoint int
 
 const (
-	atWant label = iota
+	atDesired failpoint = iota
 	atKernel
 	atApplied
-	atAnswer
+	atResponse
 	atProbe
-	atSworn
+	atOaths
 	atAdmit
 	atPromote
 	atPatroni
 	atSync
-	atAsk
-	atAnswered
-	atHeld
-	atSend // and the kinds of transaction that follow
-	atSendBeat
+	atHeartbeatRequest
+	atHeartbeatReply
+	atHeartbeatApply
+	atSend // a read; the other transaction kinds follow
+	atSendRenew
 	atSendCreate
 	atSendClaim
 	atSendTakeover
 	atSendRelease
-	lastLabel
+	numFailpoints
 )
 
-// what names a kind of fault.
-type what int
+type faultKind int
 
 const (
-	stopPgha what = iota
+	stopPgha faultKind = iota
 	killPgha
 	stopAll
 	powerOff
@@ -45,65 +44,65 @@ const (
 	killPatroni
 	killPostgres
 	stopPostgres
-	planned
-	profile
+	plannedRestart
+	changeProfile
 	switchover
-	operator
+	operatorPause
 	setClock
-	refuse
+	failKernel
 	restartPostgres
-	killHeart
-	stopHeart
-	deafHeart  // it hears no orders
-	stopHere   // the process that has come to the instant
-	stall      // no transaction of the gate's is sent
-	loseAnswer // of the transaction that is about to be sent
-	lastWhat
+	killHeartbeat
+	stopHeartbeat
+	delayHeartbeatConfig
+	stopAtFailpoint // suspends the process that hit the failpoint
+	stallSends      // the gate sends no transactions
+	loseResponse    // of the transaction that is about to be sent
+	numFaultKinds
 )
 
-var faultNames = [lastWhat]string{"stop pgha", "kill pgha", "stop all processes", "power off", "cut host", "cut from etcd",
+var faultNames = [numFaultKinds]string{"stop pgha", "kill pgha", "stop all processes", "power off", "cut host", "cut from etcd",
 	"cut direct link", "lose quorum", "slow etcd", "stop Patroni", "kill Patroni", "kill PostgreSQL", "stop PostgreSQL",
 	"planned restart", "profile", "switchover", "operator's pause", "set clock", "kernel refuses", "restart PostgreSQL",
 	"kill the heart", "stop the heart", "the heart hears no orders",
 	"stop the process", "stall", "lose the answer"}
 
-// fault is something that goes wrong at a time, or at the nth instant of a kind.
+// fault is a failure injected at a given time or at the nth hit of a failpoint.
 type fault struct {
-	kind    what
-	host    int // -1 = the owner's, -2 = another data node, -3 = wherever the instant is
-	at      time.Duration
-	label   label // -1 = at the time
-	nth     int
-	lasts   time.Duration
-	promise time.Duration // of a planned restart; 0 = any
-	done    bool
-	chain   *fault // comes right with it, or a little later
+	kind     faultKind
+	host     int // -1 = the owner, -2 = another data node, -3 = the host that hit the failpoint
+	at       time.Duration
+	point    failpoint // -1 = triggered by time
+	nth      int
+	duration time.Duration
+	promise  time.Duration // of a planned restart; 0 = any
+	done     bool
+	followUp *fault // injected at the same time or shortly after
 }
 
-// horizon is when the last fault has begun.
+// horizon is the latest start time of a fault.
 const horizon = 16 * time.Second
 
-// plan draws the faults of a schedule.
-func (w *world) plan() {
+// planFaults draws the random faults of a schedule.
+func (w *world) planFaults() {
 	if w.seed%20 == 13 { // chosen without the random generator, so that the other seeds keep their schedules
 		w.planDiskRollback()
 		return
 	}
 	n := w.rng.IntN(7)
 	if w.chance(400_000) {
-		w.theme()
+		w.planScenario()
 		n = w.rng.IntN(3)
 	}
 	var last *fault
 	for range n {
-		f := &fault{kind: what(w.rng.IntN(int(lastWhat))), label: -1, lasts: w.between(0, 3*time.Second)}
+		f := &fault{kind: faultKind(w.rng.IntN(int(numFaultKinds))), point: -1, duration: w.between(0, 3*time.Second)}
 		if w.chance(400_000) {
-			f.lasts = w.between(w.t.Promise, w.t.Promise+3*time.Second)
+			f.duration = w.between(w.timers.Promise, w.timers.Promise+3*time.Second)
 		} else if w.chance(400_000) {
-			f.lasts = w.between(2*time.Second, 12*time.Second)
+			f.duration = w.between(2*time.Second, 12*time.Second)
 		}
 		if w.chance(250_000) { // the faults that matter most
-			f.kind = []what{stopPgha, killPgha, stopAll, cutHost, cutEtcd, loseQuorum}[w.rng.IntN(6)]
+			f.kind = []faultKind{stopPgha, killPgha, stopAll, cutHost, cutEtcd, loseQuorum}[w.rng.IntN(6)]
 		}
 		switch w.rng.IntN(10) {
 		case 0, 1, 2, 3, 4:
@@ -118,49 +117,48 @@ func (w *world) plan() {
 			if w.chance(300_000) {
 				f.at = w.between(0, 6*time.Second)
 			}
-			last.chain, last = f, f
+			last.followUp, last = f, f
 			continue
 		}
 		f.at = w.between(500*time.Millisecond, horizon)
 		if w.chance(450_000) {
-			f.label, f.nth = label(w.rng.IntN(int(lastLabel))), 1+w.rng.IntN(3)
-			if f.label < atSendCreate && f.label != atAdmit && f.label != atPromote && f.label != atSync && f.label != atSworn {
+			f.point, f.nth = failpoint(w.rng.IntN(int(numFailpoints))), 1+w.rng.IntN(3)
+			if f.point < atSendCreate && f.point != atAdmit && f.point != atPromote && f.point != atSync && f.point != atOaths {
 				f.nth = 1 + w.rng.IntN(150)
 			}
 			if w.chance(700_000) {
 				f.host = -3
 			}
 			if w.chance(300_000) {
-				f.kind = stopHere
+				f.kind = stopAtFailpoint
 			}
 		}
 		w.faults, last = append(w.faults, f), f
 	}
 	for _, f := range w.faults {
-		if f.label < 0 {
-			w.at(f.at, func() { w.strike(f, nil) })
+		if f.point < 0 {
+			w.at(f.at, func() { w.inject(f, nil) })
 		}
 	}
 }
 
-// step is where the faults of an instant come in.
-func (w *world) step(h *host, p *proc, l label) {
-	w.nth[l]++
-	if w.healed != 0 {
+func (w *world) hitFailpoint(h *host, p *proc, l failpoint) {
+	w.failpointHits[l]++
+	if w.healedAt != 0 {
 		return
 	}
 	for _, f := range w.faults {
-		if f.label != l || f.done || w.nth[l] < f.nth || (f.kind == stopHere && f.host == -1 && w.pick(f, h) != h) {
+		if f.point != l || f.done || w.failpointHits[l] < f.nth || (f.kind == stopAtFailpoint && f.host == -1 && w.pickHost(f, h) != h) {
 			continue
 		}
-		if f.kind == stopHere {
-			p.pause(f.lasts)
+		if f.kind == stopAtFailpoint {
+			p.pause(f.duration)
 		}
-		w.strike(f, h)
+		w.inject(f, h)
 	}
 }
 
-func (w *world) pick(f *fault, here *host) *host {
+func (w *world) pickHost(f *fault, current *host) *host {
 	owner := w.data[0]
 	if r := w.etcd.rec; r != nil {
 		for _, h := range w.data {
@@ -171,8 +169,8 @@ func (w *world) pick(f *fault, here *host) *host {
 	}
 	switch f.host {
 	case -3:
-		if here != nil {
-			return here
+		if current != nil {
+			return current
 		}
 		return owner
 	case -2:
@@ -183,66 +181,65 @@ func (w *world) pick(f *fault, here *host) *host {
 	return w.hosts[f.host]
 }
 
-// strike makes f happen, now.
-func (w *world) strike(f *fault, here *host) {
-	if f.done || w.healed != 0 {
+func (w *world) inject(f *fault, current *host) {
+	if f.done || w.healedAt != 0 {
 		return
 	}
 	f.done = true
-	h := w.pick(f, here)
+	h := w.pickHost(f, current)
 	w.counts.faults++
-	w.logf(h, "FAULT: %s for %s", faultNames[f.kind], f.lasts)
-	if f.chain != nil {
-		w.after(f.chain.at, func() { w.strike(f.chain, here) })
+	w.logf(h, "FAULT: %s for %s", faultNames[f.kind], f.duration)
+	if f.followUp != nil {
+		w.after(f.followUp.at, func() { w.inject(f.followUp, current) })
 	}
 	if f.kind != cutDirect && f.kind != loseQuorum && f.kind != slowEtcd {
-		h.sick++
-		w.after(f.lasts, func() {
-			h.sick--
-			h.trouble = max(h.trouble, w.now)
+		h.activeFaults++
+		w.after(f.duration, func() {
+			h.activeFaults--
+			h.lastFault = max(h.lastFault, w.now)
 		})
 	}
-	w.effect(f, h)
+	w.applyFault(f, h)
 }
 
-func (w *world) effect(f *fault, h *host) {
+func (w *world) applyFault(f *fault, h *host) {
 	e := &w.etcd
 	switch f.kind {
 	case stopPgha:
-		h.pgha.pause(f.lasts)
-	case stall:
-		h.pgha.stalled = w.now + f.lasts
-	case loseAnswer:
-		h.pgha.loses = true
+		h.pgha.pause(f.duration)
+	case stallSends:
+		h.pgha.stalledUntil = w.now + f.duration
+	case loseResponse:
+		h.pgha.dropNextResponse = true
 	case killPgha:
-		h.pgha.crash(f.lasts)
+		h.pgha.crash(f.duration)
 	case cutHost, cutEtcd:
-		h.cut(f.kind == cutHost, f.lasts)
+		h.partition(f.kind == cutHost, f.duration)
 	case cutDirect:
 		o := w.hosts[(h.id+1+w.rng.IntN(len(w.hosts)-1))%len(w.hosts)]
-		w.direct[h.id][o.id] = true
-		w.after(f.lasts, func() { w.direct[h.id][o.id] = false })
+		w.cutLinks[h.id][o.id] = true
+		w.after(f.duration, func() { w.cutLinks[h.id][o.id] = false })
 	case loseQuorum:
-		e.lost = max(e.lost, w.now+f.lasts)
-		e.elect()
+		e.noQuorumUntil = max(e.noQuorumUntil, w.now+f.duration)
+		e.checkLeader()
 	case slowEtcd:
-		w.flaky = max(w.flaky, w.now+f.lasts)
-		w.troubleFlaky = w.flaky + time.Second
-	case profile:
-		t := TimersOf([]string{"fast", "steady", "wide", "instant"}[w.rng.IntN(4)])
-		w.t = t
-		for _, o := range w.data { // each learns of it in its time, and never goes back to an older one
+		w.flakyUntil = max(w.flakyUntil, w.now+f.duration)
+		w.lastFlaky = w.flakyUntil + time.Second
+	case changeProfile:
+		t := TimersFor([]string{"fast", "steady", "wide", "instant"}[w.rng.IntN(4)])
+		w.timers = t
+		for _, o := range w.data { // each node switches after its own delay, and never back to an older profile
 			w.after(w.between(0, 2*time.Second), func() {
 				if o.pgha.alive {
 					o.pgha.after(0, func() { o.pgha.m.SetTimers(o.timers()) })
 				}
 			})
 		}
-		w.troubleFlaky = w.now + 8*time.Second
-	case operator:
+		w.lastFlaky = w.now + 8*time.Second
+	case operatorPause:
 		e.rev++
 		e.paused, e.configRev = true, e.rev
-		w.after(f.lasts, w.unpause)
+		w.after(f.duration, w.unpause)
 	case setClock:
 		step := int64(w.between(-2*time.Hour, 2*time.Hour))
 		if w.chance(500_000) {
@@ -250,63 +247,63 @@ func (w *world) effect(f *fault, h *host) {
 		}
 		if !h.pgha.inLoop { // not while a write to the kernel is under way
 			h.wall += step
-			w.check()
+			w.checkInvariants()
 		}
-	case killHeart:
-		h.heart.crash(min(f.lasts, 2*time.Second))
-	case stopHeart:
-		h.heart.pause(f.lasts)
-	case deafHeart:
-		h.heart.deaf = w.now + f.lasts
-	case refuse:
-		h.broken, h.stubborn = max(h.broken, w.now+f.lasts), w.chance(500_000)
+	case killHeartbeat:
+		h.heartbeat.crash(min(f.duration, 2*time.Second))
+	case stopHeartbeat:
+		h.heartbeat.pause(f.duration)
+	case delayHeartbeatConfig:
+		h.heartbeat.configDelayedUntil = w.now + f.duration
+	case failKernel:
+		h.kernelFailsUntil, h.failsDaemonOnly = max(h.kernelFailsUntil, w.now+f.duration), w.chance(500_000)
 	default:
 		if h.data {
-			w.effectOnData(f, h)
+			w.applyDataNodeFault(f, h)
 		} else if f.kind == powerOff {
-			h.powerOff(f.lasts)
+			h.powerOff(f.duration)
 		}
 	}
 }
 
-func (w *world) effectOnData(f *fault, h *host) {
+func (w *world) applyDataNodeFault(f *fault, h *host) {
 	pg := &h.pg
 	switch f.kind {
 	case stopAll:
-		h.pgha.pause(f.lasts)
-		h.heart.pause(f.lasts)
-		h.pat.pause(f.lasts)
-		h.stopPostgres(f.lasts)
+		h.pgha.pause(f.duration)
+		h.heartbeat.pause(f.duration)
+		h.pat.pause(f.duration)
+		h.stopPostgres(f.duration)
 	case stopPostgres:
-		h.stopPostgres(2 * f.lasts)
+		h.stopPostgres(2 * f.duration)
 	case powerOff:
-		h.powerOff(f.lasts)
+		h.powerOff(f.duration)
 	case stopPatroni:
-		h.pat.pause(2 * f.lasts)
+		h.pat.pause(2 * f.duration)
 	case killPatroni:
-		h.pat.crash(f.lasts)
+		h.pat.crash(f.duration)
 	case killPostgres:
 		if pg.alive {
 			pg.stop()
 		}
 	case restartPostgres:
 		if pg.state == Primary && pg.running() && !h.pat.busy {
-			pg.restarts = true
+			pg.restarting = true
 			pg.stop()
-			w.after(w.between(100*time.Millisecond, 2*time.Second), func() { pg.restarts = false })
+			w.after(w.between(100*time.Millisecond, 2*time.Second), func() { pg.restarting = false })
 		}
-	case planned:
+	case plannedRestart:
 		promise := f.promise
 		if promise == 0 {
 			promise = w.between(3*time.Second, 30*time.Second)
 		}
-		h.pgha.restart(promise, f.lasts)
+		h.pgha.restart(promise, f.duration)
 	case switchover:
 		w.switchover(h)
 	}
 }
 
-// switchover is an operator's wish, carried out by Patroni.
+// switchover simulates an operator's switchover through Patroni.
 func (w *world) switchover(h *host) {
 	e := &w.etcd
 	if e.leader == "" || e.leader == h.name || e.paused {
@@ -322,7 +319,7 @@ func (w *world) switchover(h *host) {
 				e.target = ""
 				return
 			}
-			h.pg.stream() // the checkpoint of the shutdown
+			h.pg.stream() // the shutdown checkpoint
 			w.logf(o, "Patroni hands over to %s", e.target)
 			o.pat.demote(true)
 			o.pat.after(500*time.Millisecond, func() {
@@ -350,30 +347,30 @@ func (h *host) stopPostgres(d time.Duration) {
 		h.pg.hungAt = h.clock().Mono
 	}
 	h.pg.pause(d)
-	h.w.at(h.pg.resume, h.w.check)
-	h.w.check()
+	h.w.at(h.pg.resumeAt, h.w.checkInvariants)
+	h.w.checkInvariants()
 }
 
-func (h *host) cut(direct bool, d time.Duration) {
+func (h *host) partition(direct bool, d time.Duration) {
 	w := h.w
 	h.net = false
 	if direct {
 		for i := range w.hosts {
-			w.direct[h.id][i] = true
+			w.cutLinks[h.id][i] = true
 		}
 	}
-	w.etcd.elect()
+	w.etcd.checkLeader()
 	w.after(d, func() {
 		h.net = true
 		if direct {
 			for i := range w.hosts {
-				w.direct[h.id][i] = false
+				w.cutLinks[h.id][i] = false
 			}
 		}
 	})
 }
 
-// powerOff ends everything on the host; the kernel comes back shut.
+// powerOff kills all processes on the host, which reboots with the gate closed.
 func (h *host) powerOff(d time.Duration) {
 	if !h.up {
 		return
@@ -381,18 +378,18 @@ func (h *host) powerOff(d time.Duration) {
 	w := h.w
 	h.up = false
 	h.pgha.kill()
-	h.heart.kill()
+	h.heartbeat.kill()
 	h.pat.kill()
 	h.pg.kill()
-	h.pg.waits, h.pg.state = nil, Gone
-	h.kern, h.contact = fence{}, fence{}
-	w.check()
-	w.etcd.elect()
-	h.trouble = max(h.trouble, w.now+d+2*time.Second)
+	h.pg.pending, h.pg.state = nil, Gone
+	h.kern, h.heartbeatFence = fence{}, fence{}
+	w.checkInvariants()
+	w.etcd.checkLeader()
+	h.lastFault = max(h.lastFault, w.now+d+2*time.Second)
 	w.after(d+w.between(time.Second, 5*time.Second), func() {
 		h.up = true
 		h.pgha.boot()
-		h.heart.boot()
+		h.heartbeat.boot()
 		if h.data {
 			h.pat.boot()
 		}

@@ -8,14 +8,13 @@ import (
 	"testing"
 )
 
-// How many schedules a run plays, and after how many a rule counts as not missed.
+// The number of schedules in a full run, and the number after which a mutation counts as undetected.
 const simSchedules, mutationSchedules = 50_000, 40_000
 
-// number reads a number from the environment.
-func number(t *testing.T, name string, otherwise int) int {
+func envInt(t *testing.T, name string, fallback int) int {
 	s := os.Getenv(name)
 	if s == "" {
-		return otherwise
+		return fallback
 	}
 	n, err := strconv.Atoi(s)
 	if err != nil {
@@ -24,17 +23,16 @@ func number(t *testing.T, name string, otherwise int) int {
 	return n
 }
 
-// TestSimulation plays schedules of a cluster with faults in virtual time.
-// PGHA_SCHEDULES sets their number, PGHA_FIRST the first seed; PGHA_SEED plays
-// one and shows all of it.
+// TestSimulation runs fault schedules against a cluster in virtual time. PGHA_SCHEDULES sets their number and PGHA_FIRST the
+// first seed; PGHA_SEED runs a single schedule with a full trace.
 func TestSimulation(t *testing.T) {
-	if seed := number(t, "PGHA_SEED", -1); seed >= 0 {
-		w := newWorld(uint64(seed), guards(number(t, "PGHA_OFF", 0)), true).play()
+	if seed := envInt(t, "PGHA_SEED", -1); seed >= 0 {
+		w := newWorld(uint64(seed), guards(envInt(t, "PGHA_OFF", 0)), true).runSchedule()
 		t.Logf("%s\n%+v", w.trace(0), w.counts)
-		if w.bad != "" {
-			reportBroken(t, failure{w.seed, w.bad}, "")
+		if w.violation != "" {
+			reportViolation(t, failure{w.seed, w.violation}, "")
 		}
 		return
 	}
-	simulate(t, uint64(number(t, "PGHA_FIRST", 1)), number(t, "PGHA_SCHEDULES", simSchedules))
+	simulate(t, uint64(envInt(t, "PGHA_FIRST", 1)), envInt(t, "PGHA_SCHEDULES", simSchedules))
 }

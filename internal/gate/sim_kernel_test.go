@@ -5,51 +5,48 @@ import (
 	"time"
 )
 
-// fence is what a host's kernel holds: one element with a timeout, and the
-// guard. It does not know of the processes.
+// fence is a host's kernel state: one set element with a timeout, and the wall-clock guard. It is independent of the processes.
 type fence struct {
-	pass  Pass // "" = no element
-	until time.Duration
-	wall  int64
-	reset bool
-	needs bool // contact, too
+	mode             Mode // "" = no element
+	until            time.Duration
+	wall             int64
+	reset            bool
+	requireHeartbeat bool
 }
 
-// passes says whether the kernel lets packets of clients through now.
-func (h *host) passes() bool {
+func (h *host) isGateOpen() bool {
 	k := &h.kern
-	if !h.up || k.pass == "" {
+	if !h.up || k.mode == "" {
 		return false
 	}
-	if k.needs && !h.touched() {
+	if k.requireHeartbeat && !h.hasHeartbeatLease() {
 		return false
 	}
 	now := h.clock()
-	return h.timer() < k.until && (!h.w.off.on(guardPause) || now.Wall < k.wall)
+	return h.kernelTime() < k.until && (!h.w.disabled.enabled(guardWallDeadline) || now.Wall < k.wall)
 }
 
-// held is what a new daemon reads back: until when clients may pass.
-func (h *host) held() Moment {
-	if k, now := &h.kern, h.timer(); k.pass != "" && k.until > now {
+// openUntil returns the deadline that a new daemon reads from the kernel.
+func (h *host) openUntil() Instant {
+	if k, now := &h.kern, h.kernelTime(); k.mode != "" && k.until > now {
 		return h.clock().Add(k.until - now + Margin(k.until-now))
 	}
-	return Moment{}
+	return Instant{}
 }
 
-// setFence does what w asks for. read is the clock when the timeout was
-// computed, which may be long ago.
-func (h *host) setFence(w Want, read time.Duration) error {
-	refused := h.w.now < h.broken
-	if refused && (h.stubborn || h.w.chance(500_000)) {
+// setFence applies w. read is when the timeout was computed, which may be long ago.
+func (h *host) setFence(w DesiredState, read time.Duration) error {
+	refused := h.w.now < h.kernelFailsUntil
+	if refused && (h.failsDaemonOnly || h.w.chance(500_000)) {
 		return errors.New("refused")
 	}
 	var err error
 	if refused {
 		err = errors.New("no answer")
 	}
-	if w.Pass == Nobody {
-		h.kern = fence{reset: w.Reset}
-		h.w.check()
+	if w.Mode == ModeClosed {
+		h.kern = fence{reset: w.Reject}
+		h.w.checkInvariants()
 		return err
 	}
 	left := (w.Until.Mono - read).Truncate(time.Millisecond)
@@ -57,19 +54,18 @@ func (h *host) setFence(w Want, read time.Duration) error {
 		h.kern = fence{reset: h.kern.reset}
 		return errors.New("the promise has run out")
 	}
-	h.kern = fence{pass: w.Pass, until: h.timer() + left, wall: w.Until.Wall, needs: w.Contact}
-	h.w.check()
+	h.kern = fence{mode: w.Mode, until: h.kernelTime() + left, wall: w.Until.Wall, requireHeartbeat: w.RequireHeartbeat}
+	h.w.checkInvariants()
 	return err
 }
 
-// check holds what must be so at each moment. What can break it begins with an
-// event: a write to a kernel, a PostgreSQL that becomes writable, a process or
-// a clock that changes. Between events gates only shut.
-func (w *world) check() {
+// checkInvariants asserts the invariants that must always hold. Only an event can violate them: a kernel write, a PostgreSQL
+// becoming writable, or a process or clock change. Between events gates only close.
+func (w *world) checkInvariants() {
 	var first *host
 	for _, h := range w.data {
-		writable := h.pg.state == Primary && h.pg.running() && h.passes()
-		if writable && h.kern.pass != AsOwner {
+		writable := h.pg.state == Primary && h.pg.running() && h.isGateOpen()
+		if writable && h.kern.mode != ModeOwner {
 			w.fail("I6", "the replica's element lets clients reach the writable PostgreSQL of %s", h.name)
 		}
 		if writable && first != nil {
@@ -78,7 +74,7 @@ func (w *world) check() {
 		if writable {
 			first = h
 			if !h.open {
-				w.opener = h
+				w.lastOpened = h
 				w.logf(h, "OPEN: clients reach the primary")
 			}
 		}
@@ -86,29 +82,28 @@ func (w *world) check() {
 	}
 }
 
-// checkAck holds that an answer to a write comes from the last one to open.
+// checkAck asserts that only the most recently opened primary acknowledges writes.
 func (w *world) checkAck(h *host) {
-	if w.opener != nil && w.opener != h {
-		w.fail("I1", "%s acknowledges a write after %s has begun to take writes", h.name, w.opener.name)
+	if w.lastOpened != nil && w.lastOpened != h {
+		w.fail("I1", "%s acknowledges a write after %s has begun to take writes", h.name, w.lastOpened.name)
 	}
 }
 
-// checkCommits holds, with synchronous replication, that h has every commit
-// that a client was told of.
-func (w *world) checkCommits(h *host, what string) {
+// checkCommits asserts, with synchronous replication, that h has every acknowledged commit.
+func (w *world) checkCommits(h *host, action string) {
 	if !w.etcd.synchronous {
 		return
 	}
 	for _, b := range w.branches {
-		if b.acked > b.start && !h.pg.has(b, b.acked) {
+		if b.acked > b.start && !h.pg.hasWAL(b, b.acked) {
 			w.fail("I3", "%s %s and lacks acknowledged commits: %d on timeline %d (it has %d on %d)",
-				h.name, what, b.acked, b.timeline, h.pg.lsn, h.pg.on.timeline)
+				h.name, action, b.acked, b.timeline, h.pg.lsn, h.pg.branch.timeline)
 		}
 	}
 }
 
-// checkLiving holds that an owner that is well is not taken over from.
-func (w *world) checkLiving(by *host) {
+// checkTakeoverJustified asserts that a healthy owner is not replaced.
+func (w *world) checkTakeoverJustified(candidate *host) {
 	e := &w.etcd
 	var old *host
 	for _, h := range w.data {
@@ -116,17 +111,17 @@ func (w *world) checkLiving(by *host) {
 			old = h
 		}
 	}
-	if e.rec.State == Shut || e.leader != old.name || old.sick > 0 || !old.pgha.running() || old.pg.state != Primary || !old.pg.running() {
+	if e.rec.State == Closed || e.leader != old.name || old.activeFaults > 0 || !old.pgha.running() || old.pg.state != Primary || !old.pg.running() {
 		return
 	}
-	// It has had time for a beat, or nothing but the quorum was ever missing.
-	beat := w.t.Settle*103/100 + 50*time.Millisecond
-	whole := e.rec.Promise() + 2*Margin(e.rec.Promise()) + 2*time.Second
-	well := w.now - max(old.trouble, w.troubleFlaky)
-	if well > beat && w.now-w.troubleQuorum > beat {
-		w.fail("I2", "%s takes over from %s, which has been well for %s", by.name, old.name, well)
+	// Fail if the owner had time to renew, or only ever lacked a quorum.
+	renewWindow := w.timers.SettleDelay*103/100 + 50*time.Millisecond
+	leaseWindow := e.rec.Promise() + 2*Margin(e.rec.Promise()) + 2*time.Second
+	healthyFor := w.now - max(old.lastFault, w.lastFlaky)
+	if healthyFor > renewWindow && w.now-w.lastQuorumLoss > renewWindow {
+		w.fail("I2", "%s takes over from %s, which has been well for %s", candidate.name, old.name, healthyFor)
 	}
-	if well > whole {
-		w.fail("I2", "%s takes over from %s, which only missed a majority", by.name, old.name)
+	if healthyFor > leaseWindow {
+		w.fail("I2", "%s takes over from %s, which only missed a majority", candidate.name, old.name)
 	}
 }

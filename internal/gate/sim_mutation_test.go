@@ -9,30 +9,28 @@ import (
 	"testing"
 )
 
-// rules are those that can be taken out, each with a seed whose schedule then breaks an
-// invariant. A change of the simulation gives the seeds other schedules: the test then
-// looks for one, which takes a minute for all, and says what to note here.
-var rules = map[guards]struct {
+// mutations lists each rule with a seed that violates an invariant when the rule is disabled. Changing the simulation changes the
+// schedules; the test then searches for new seeds (about a minute in total) and logs them.
+var mutations = map[guards]struct {
 	name string
 	seed uint64
 }{
 	guardLeader: {"leader", 6342}, guardRecord: {"record", 47}, guardLease: {"lease", 210}, guardSync: {"sync", 42},
-	guardSend: {"send", 868}, guardMargin: {"margin", 19}, guardAdmission: {"admission", 5}, guardQuorum: {"quorum", 21},
-	guardPause: {"pause", 102}, guardOutput: {"output", 63}, guardShutFirst: {"shut first", 975},
-	guardOutstanding: {"outstanding", 99}, guardOath: {"oath", 8}, guardAsk: {"ask", 19}, guardPermit: {"permit", 2904},
-	guardClosed: {"closed", 511}, guardBoot: {"boot", 17279}, guardOver: {"over", 38}, guardAll: {"all", 48},
-	guardAsked: {"counts from the question", 1746}, guardNeeds: {"kernel first", 206}, guardTied: {"tied", 87},
-	guardNamed: {"named", 4374}, guardWatermark: {"watermark", 13},
+	guardSendTime: {"send", 868}, guardMargin: {"margin", 19}, guardAdmission: {"admission", 5}, guardQuorum: {"quorum", 21},
+	guardWallDeadline: {"pause", 102}, guardOutput: {"output", 63}, guardCloseFirst: {"shut first", 975},
+	guardOutstanding: {"outstanding", 99}, guardOath: {"oath", 8}, guardUnanimous: {"ask", 19}, guardPendingPromotion: {"permit", 2904},
+	guardRevoked: {"closed", 511}, guardBoot: {"boot", 17279}, guardGrantExpiry: {"over", 38}, guardAllPeers: {"all", 48},
+	guardRequestTime: {"counts from the question", 1746}, guardKernelFirst: {"kernel first", 206}, guardCommitFirst: {"tied", 87},
+	guardListedPeers: {"named", 4374}, guardWatermark: {"watermark", 13},
 }
 
-// TestMutations takes out one rule at a time: the simulation must miss it.
-// PGHA_BUDGET sets after how many schedules it counts as not missed, PGHA_ONLY
-// the rules by name.
+// TestMutations disables one rule at a time and expects a violation. PGHA_BUDGET limits the schedules per rule; PGHA_ONLY selects
+// rules by name.
 func TestMutations(t *testing.T) {
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
-	budget := number(t, "PGHA_BUDGET", mutationSchedules)
+	budget := envInt(t, "PGHA_BUDGET", mutationSchedules)
 	for g := guards(1); g < lastGuard; g <<= 1 {
-		rule, ok := rules[g]
+		rule, ok := mutations[g]
 		if !ok {
 			t.Errorf("rule %d has no name here", g)
 		}
@@ -47,9 +45,9 @@ func TestMutations(t *testing.T) {
 		case bad == nil:
 			t.Errorf("without the rule %q nothing breaks in %d schedules", rule.name, c.schedules)
 		case bad.seed != rule.seed:
-			t.Logf("note the seed %d for the rule %q: it breaks %s", bad.seed, rule.name, bad.what)
+			t.Logf("note the seed %d for the rule %q: it breaks %s", bad.seed, rule.name, bad.violation)
 		default:
-			t.Logf("without the rule %-12q seed %6d breaks %s", rule.name, bad.seed, bad.what)
+			t.Logf("without the rule %-12q seed %6d breaks %s", rule.name, bad.seed, bad.violation)
 		}
 	}
 }

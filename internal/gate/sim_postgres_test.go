@@ -5,40 +5,39 @@ import (
 	"time"
 )
 
-// branch is a timeline: where it leaves the one before it, and how far its
-// commits have been acknowledged to clients.
+// branch is a timeline with its fork point and the last LSN acknowledged to clients.
 type branch struct {
 	timeline int
-	from     *branch
+	parent   *branch
 	start    uint64
 	acked    uint64
 }
 
-// waiting is a commit that waits for the synchronous standby.
-type waiting struct {
-	on  *branch
-	lsn uint64
+// pendingCommit is a commit that waits for the synchronous standby.
+type pendingCommit struct {
+	branch *branch
+	lsn    uint64
 }
 
-// postgres is a host's PostgreSQL. Its process stands for all of its processes.
+// postgres simulates a host's PostgreSQL as a single process.
 type postgres struct {
 	proc
-	state    Process // Gone, Starting, Recovery or Primary
-	on       *branch
-	lsn      uint64
-	primary  bool     // its data directory is a primary's
-	sync     []string // synchronous_standby_names
-	syncAt   uint64   // its position when they were set
-	waits    []waiting
-	streamed time.Duration // on the host's clock
-	hungAt   time.Duration
-	restarts bool // Patroni restarts it on purpose
+	state      ProcessState // Gone, Starting, Recovery or Primary
+	branch     *branch
+	lsn        uint64
+	primary    bool     // its data directory is a primary's
+	sync       []string // synchronous_standby_names
+	syncAt     uint64   // the LSN when sync was set
+	pending    []pendingCommit
+	streamedAt time.Duration // on the host's clock
+	hungAt     time.Duration
+	restarting bool // Patroni restarts it on purpose
 }
 
-// has says whether the position lsn of b is in this data directory.
-func (p *postgres) has(b *branch, lsn uint64) bool {
+// hasWAL reports whether this data directory contains b up to lsn.
+func (p *postgres) hasWAL(b *branch, lsn uint64) bool {
 	end := p.lsn
-	for x := p.on; x != nil; x = x.from {
+	for x := p.branch; x != nil; x = x.parent {
 		if x == b {
 			return lsn <= end
 		}
@@ -47,51 +46,51 @@ func (p *postgres) has(b *branch, lsn uint64) bool {
 	return false
 }
 
-func (p *postgres) set(s Process) {
+func (p *postgres) setState(s ProcessState) {
 	if p.state != s {
 		p.h.w.logf(p.h, "PostgreSQL: %s", s)
 	}
 	p.state = s
-	p.h.w.check()
+	p.h.w.checkInvariants()
 }
 
-// stop ends it at once; whatever it was doing is not acknowledged.
+// stop kills the server. Pending commits are not acknowledged.
 func (p *postgres) stop() {
 	p.kill()
-	p.waits = p.waits[:0]
-	p.set(Gone)
+	p.pending = p.pending[:0]
+	p.setState(Gone)
 	if d := &p.h.pgha; d.alive { // the death of a process is seen at once
 		d.after(p.h.w.between(time.Millisecond, 20*time.Millisecond), func() { d.probe(true) })
 	}
 }
 
-// launch starts it, as a replica or as the primary that it was.
+// launch starts the server as a replica or in its former role of primary.
 func (p *postgres) launch(primary bool, took time.Duration) {
 	p.start()
-	p.set(Starting)
+	p.setState(Starting)
 	p.after(took, func() {
 		if primary {
 			p.primary = true
-			p.set(Primary)
+			p.setState(Primary)
 			return
 		}
 		p.primary = false
-		p.set(Recovery)
+		p.setState(Recovery)
 	})
 }
 
-// promote makes a primary of a replica, on a new timeline.
+// promote promotes a replica to a new timeline.
 func (p *postgres) promote() {
 	w := p.h.w
 	if p.state != Recovery {
 		return
 	}
 	w.counts.promotions++
-	b := &branch{timeline: p.on.timeline + 1, from: p.on, start: p.lsn}
+	b := &branch{timeline: p.branch.timeline + 1, parent: p.branch, start: p.lsn}
 	w.branches = append(w.branches, b)
-	p.on, p.primary = b, true
+	p.branch, p.primary = b, true
 	w.checkCommits(p.h, "is promoted")
-	p.set(Primary)
+	p.setState(Primary)
 }
 
 // source is the primary that this replica streams from, or nil.
@@ -100,71 +99,70 @@ func (p *postgres) source() *postgres {
 		return nil
 	}
 	for _, o := range p.h.w.data {
-		if o != p.h && o.pg.state == Primary && o.pg.running() && p.h.w.linked(p.h, o) && p.follows(&o.pg) {
+		if o != p.h && o.pg.state == Primary && o.pg.running() && p.h.w.linked(p.h, o) && p.canFollow(&o.pg) {
 			return &o.pg
 		}
 	}
 	return nil
 }
 
-// follows says whether what this replica has is a part of what the primary o has.
-func (p *postgres) follows(o *postgres) bool { return o.has(p.on, p.lsn) }
+// canFollow reports whether this replica's WAL is a prefix of the primary o's.
+func (p *postgres) canFollow(o *postgres) bool { return o.hasWAL(p.branch, p.lsn) }
 
-// stream takes over what its primary has.
+// stream catches up with the primary.
 func (p *postgres) stream() {
 	if o := p.source(); o != nil {
-		p.on, p.lsn = o.on, max(p.lsn, o.lsn)
-		p.streamed = p.h.clock().Mono
-		o.release()
+		p.branch, p.lsn = o.branch, max(p.lsn, o.lsn)
+		p.streamedAt = p.h.clock().Mono
+		o.ackReplicated()
 	}
 }
 
-// release acknowledges the commits that need not wait any longer.
-func (p *postgres) release() {
+// ackReplicated acknowledges the commits that no longer need to wait.
+func (p *postgres) ackReplicated() {
 	if p.state != Primary || !p.running() {
 		return
 	}
-	keep := p.waits[:0]
-	for _, c := range p.waits {
-		if p.synced(c) {
+	keep := p.pending[:0]
+	for _, c := range p.pending {
+		if p.isReplicated(c) {
 			p.ack(c)
 		} else {
 			keep = append(keep, c)
 		}
 	}
-	p.waits = keep
+	p.pending = keep
 }
 
-func (p *postgres) synced(c waiting) bool {
+func (p *postgres) isReplicated(c pendingCommit) bool {
 	if len(p.sync) == 0 {
 		return true
 	}
 	for _, o := range p.h.w.data {
-		if slices.Contains(p.sync, o.name) && o.pg.has(c.on, c.lsn) && p.h.w.linked(p.h, o) && o.pg.running() && o.pg.state == Recovery {
+		if slices.Contains(p.sync, o.name) && o.pg.hasWAL(c.branch, c.lsn) && p.h.w.linked(p.h, o) && o.pg.running() && o.pg.state == Recovery {
 			return true
 		}
 	}
 	return false
 }
 
-// ack sends the answer to the client, which the fence may stop.
-func (p *postgres) ack(c waiting) {
+// ack acknowledges a commit to the client, unless the gate blocks the reply.
+func (p *postgres) ack(c pendingCommit) {
 	w := p.h.w
-	if !p.h.passes() && w.off.on(guardOutput) {
-		w.counts.stopped++
+	if !p.h.isGateOpen() && w.disabled.enabled(guardOutput) {
+		w.counts.blockedAcks++
 		return
 	}
 	w.counts.acks++
-	c.on.acked, w.newest = max(c.on.acked, c.lsn), c.on
+	c.branch.acked, w.lastAcked = max(c.branch.acked, c.lsn), c.branch
 	w.checkAck(p.h)
 }
 
-// client writes now and then. Its statement reaches PostgreSQL if the gate lets
-// it, and takes its time.
-func (h *host) client() {
+// runClient issues writes at random intervals. A statement reaches PostgreSQL if the gate is open, and runs for a random time.
+func (h *host) runClient() {
 	w := h.w
-	w.after(w.between(80*time.Millisecond, 500*time.Millisecond), h.client)
-	if !h.passes() || h.pg.state != Primary || !h.pg.running() {
+	w.after(w.between(80*time.Millisecond, 500*time.Millisecond), h.runClient)
+	if !h.isGateOpen() || h.pg.state != Primary || !h.pg.running() {
 		return
 	}
 	d := w.between(time.Millisecond, 20*time.Millisecond)
@@ -172,13 +170,13 @@ func (h *host) client() {
 		d = w.between(0, 6*time.Second)
 	}
 	p := &h.pg
-	on := p.on
+	on := p.branch
 	p.after(d, func() {
-		if p.state != Primary || p.on != on {
+		if p.state != Primary || p.branch != on {
 			return
 		}
 		p.lsn++
-		c := waiting{p.on, p.lsn}
+		c := pendingCommit{p.branch, p.lsn}
 		for _, o := range w.data {
 			if o != h && o.pg.source() == p {
 				o.pg.after(w.between(time.Millisecond, 10*time.Millisecond), o.pg.stream)
@@ -188,6 +186,6 @@ func (h *host) client() {
 			p.ack(c)
 			return
 		}
-		p.waits = append(p.waits, c)
+		p.pending = append(p.pending, c)
 	})
 }

@@ -9,7 +9,7 @@ import (
 // and starts the hosts in a random order.
 func (w *world) planDiskRollback() {
 	w.etcd.synchronous = true
-	f := &fault{label: -1}
+	f := &fault{point: -1}
 	w.faults = append(w.faults, f)
 	w.at(w.between(10*time.Second, horizon), func() {
 		e := &w.etcd
@@ -20,7 +20,7 @@ func (w *world) planDiskRollback() {
 		name := []string{e.sync.Leader, e.sync.Standbys[0]}[w.rng.IntN(2)]
 		h := w.data[slices.IndexFunc(w.data, func(h *host) bool { return h.name == name })]
 		for _, o := range w.hosts {
-			w.strike(&fault{kind: powerOff, host: o.id, lasts: w.between(0, 20*time.Second)}, nil)
+			w.inject(&fault{kind: powerOff, host: o.id, duration: w.between(0, 20*time.Second)}, nil)
 			o.pg.primary = false // after a boot, Patroni starts PostgreSQL in recovery
 		}
 		h.pg.lsn = 1 + w.rng.Uint64N(e.rec.Acked.LSN-1)
@@ -28,7 +28,7 @@ func (w *world) planDiskRollback() {
 	})
 }
 
-// checkWAL is the question that pgha's launcher adds to Patroni.
+// checkWAL simulates the check that pgha's launcher adds to Patroni.
 func (p *patroni) checkWAL() WALCheck {
 	if d := &p.h.pgha; d.running() {
 		return d.m.CheckWAL(p.h.clock())

@@ -13,17 +13,17 @@ import (
 	"pgha/tests/safety"
 )
 
-// newWorld makes the cluster of a seed.
-func newWorld(seed uint64, off guards, tracing bool) *world {
-	w := &world{seed: seed, rng: rand.New(rand.NewPCG(seed, 7)), off: off, t: TimersOf("fast"), tracing: tracing}
+// newWorld builds the cluster for a seed.
+func newWorld(seed uint64, disabled guards, tracing bool) *world {
+	w := &world{seed: seed, rng: rand.New(rand.NewPCG(seed, 7)), disabled: disabled, timers: TimersFor("fast"), tracing: tracing}
 	switch n := w.rng.IntN(10); n {
 	case 0:
-		w.t = TimersOf("steady")
+		w.timers = TimersFor("steady")
 	case 1:
-		w.t = TimersOf("wide")
+		w.timers = TimersFor("wide")
 	case 2, 3, 4, 5, 6:
-		if w.t = TimersOf("instant"); w.chance(300_000) { // what is right rests on no ratio of these
-			w.t.Beat, w.t.Attempt = 150*time.Millisecond, 100*time.Millisecond
+		if w.timers = TimersFor("instant"); w.chance(300_000) { // safety must not depend on the timers' ratios
+			w.timers.RenewInterval, w.timers.TxnTimeout = 150*time.Millisecond, 100*time.Millisecond
 		}
 	}
 	names := []string{"a", "b", "w"}
@@ -41,91 +41,90 @@ func newWorld(seed uint64, off guards, tracing bool) *world {
 		switch w.rng.IntN(4) {
 		case 0: // the worst clocks
 			h.rate = []float64{0.98, 1.02}[w.rng.IntN(2)]
-		case 1: // the adjusted one is being corrected
+		case 1: // the adjusted clock is being slewed
 			h.rate, h.slew = 0.9995+0.001*w.rng.Float64(), []float64{1 - 1/12., 1 + 1/12.}[w.rng.IntN(2)]
 		}
-		h.pgha.h, h.heart.h, h.pat.h, h.pg.h = h, h, h, h
-		h.old = w.chance(50_000)
+		h.pgha.h, h.heartbeat.h, h.pat.h, h.pg.h = h, h, h, h
+		h.oldVersion = w.chance(50_000)
 		if w.chance(200_000) {
-			h.heart.few = 2 + w.rng.IntN(3)
+			h.heartbeat.dropPeerPeriod = 2 + w.rng.IntN(3)
 		}
 		w.hosts = append(w.hosts, h)
 		if h.data {
 			w.data = append(w.data, h)
 		}
 	}
-	e.head = w.rng.IntN(len(w.hosts))
+	e.raftLeader = w.rng.IntN(len(w.hosts))
 	newer := w.chance(500_000)
 	retry := []time.Duration{4 * time.Second, 9 * time.Second}[w.rng.IntN(2)]
 	for i, h := range w.data {
-		h.pg.on, h.pg.state, h.pg.primary = first, Recovery, i == 0
+		h.pg.branch, h.pg.state, h.pg.primary = first, Recovery, i == 0
 		h.pg.start()
-		h.pat.starts, h.pat.retry = newer, retry
+		h.pat.restartsAsPrimary, h.pat.retryTimeout = newer, retry
 		h.pat.start()
-		h.pat.keep()
-		h.pat.after(w.between(0, patroniLoop), h.pat.wake)
-		w.after(w.between(0, 300*time.Millisecond), h.client)
+		h.pat.keepAlive()
+		h.pat.after(w.between(0, patroniLoopInterval), h.pat.wake)
+		w.after(w.between(0, 300*time.Millisecond), h.runClient)
 	}
 	w.data[0].pg.state = Primary
 	e.leader, e.leaderLease = "a", w.data[0].pat.lease
 	e.setSync("a", nil)
 	if !w.chance(100_000) {
 		e.rev++
-		e.rec, e.rrev = &Record{Owner: "a", Epoch: 1, Seq: 1, PromiseMS: w.t.Promise.Milliseconds(), State: Promoting}, e.rev
+		e.rec, e.recordRev = &Record{Owner: "a", Epoch: 1, Seq: 1, PromiseMS: w.timers.Promise.Milliseconds(), State: Promoting}, e.rev
 	}
 	for _, h := range w.hosts {
 		h.pgha.boot()
-		h.heart.boot()
+		h.heartbeat.boot()
 	}
 	w.counts.schedules = 1
-	w.plan()
+	w.planFaults()
 	return w
 }
 
-// patience is for how long a cluster may take to serve again: a Patroni that hangs
-// is not ended by anybody here, and its session is to run out first.
-const patience = time.Minute
+// recoveryTimeout is how long a cluster may take to serve again. The simulation does not kill a hung Patroni, so its lease must
+// expire first.
+const recoveryTimeout = time.Minute
 
-// play runs a schedule: first the faults, then the time to recover.
-func (w *world) play() *world {
+// runSchedule injects the faults and then waits for recovery.
+func (w *world) runSchedule() *world {
 	w.run(horizon + 6*time.Second)
-	if w.bad != "" {
+	if w.violation != "" {
 		return w
 	}
 	w.heal()
-	end := w.healed + patience
-	for good := 0; w.bad == "" && good < 3; {
+	end := w.healedAt + recoveryTimeout
+	for good := 0; w.violation == "" && good < 3; {
 		w.run(w.now + time.Second)
-		if w.well() {
+		if w.isHealthy() {
 			good++
 			continue
 		}
 		good = 0
 		if w.now > end {
-			w.fail("I5", "%s after all faults were over: %s", patience, w.describe())
+			w.fail("I5", "%s after all faults were over: %s", recoveryTimeout, w.describe())
 		}
 	}
 	return w
 }
 
 func (w *world) heal() {
-	w.healed = w.now
+	w.healedAt = w.now
 	w.logf(nil, "HEALED: no more faults")
-	w.flaky, w.etcd.lost, w.direct = 0, 0, [4][4]bool{}
+	w.flakyUntil, w.etcd.noQuorumUntil, w.cutLinks = 0, 0, [4][4]bool{}
 	w.unpause()
 	w.etcd.target = ""
 	for _, h := range w.hosts {
-		h.net, h.broken, h.pg.restarts = true, 0, false
+		h.net, h.kernelFailsUntil, h.pg.restarting = true, 0, false
 	}
-	w.check()
+	w.checkInvariants()
 }
 
-// well says whether there is exactly one writable open primary, which the
-// leader key and the record name.
-func (w *world) well() bool {
+// isHealthy reports whether there is exactly one writable, open primary, named by both the leader key and the record.
+func (w *world) isHealthy() bool {
 	var open *host
 	for _, h := range w.data {
-		if h.pg.state == Primary && h.pg.running() && h.passes() {
+		if h.pg.state == Primary && h.pg.running() && h.isGateOpen() {
 			open = h
 		}
 		if h.pg.state == Primary && h.name != w.etcd.leader {
@@ -142,20 +141,19 @@ func (w *world) describe() string {
 		s += " record " + w.etcd.rec.Encode()
 	}
 	for _, h := range w.data {
-		s += fmt.Sprintf("; %s: PostgreSQL %s, passes %t", h.name, h.pg.state, h.passes())
+		s += fmt.Sprintf("; %s: PostgreSQL %s, passes %t", h.name, h.pg.state, h.isGateOpen())
 	}
 	return s
 }
 
 // failure is a schedule in which an invariant was broken.
 type failure struct {
-	seed uint64
-	what string
+	seed      uint64
+	violation string
 }
 
-// explore plays the schedules of n seeds on all processors, until one fails. It
-// returns the failure with the lowest seed of those found.
-func explore(first uint64, n int, off guards) (counts, *failure) {
+// explore runs the schedules of n seeds on all CPUs until one fails. It returns the failure with the lowest seed found.
+func explore(first uint64, n int, disabled guards) (counts, *failure) {
 	const block = 64
 	var (
 		mu    sync.Mutex
@@ -177,12 +175,12 @@ func explore(first uint64, n int, off guards) (counts, *failure) {
 					break
 				}
 				for i := from; i < min(from+block, n); i++ {
-					w := newWorld(first+uint64(i), off, false).play()
+					w := newWorld(first+uint64(i), disabled, false).runSchedule()
 					c.add(w.counts)
-					if w.bad != "" {
+					if w.violation != "" {
 						mu.Lock()
 						if found == nil || w.seed < found.seed {
-							found = &failure{w.seed, w.bad}
+							found = &failure{w.seed, w.violation}
 						}
 						mu.Unlock()
 						break
@@ -201,11 +199,11 @@ func explore(first uint64, n int, off guards) (counts, *failure) {
 // TestShortSimulation plays the first schedules of TestSimulation.
 func TestShortSimulation(t *testing.T) { simulate(t, 1, 2_000) }
 
-// reportBroken fails the test with a broken invariant, and marks violations of the safety invariants.
-func reportBroken(t *testing.T, bad failure, trace string) {
+// reportViolation fails the test with a violated invariant, and marks safety violations as such.
+func reportViolation(t *testing.T, bad failure, trace string) {
 	t.Helper()
-	text := fmt.Sprintf("PGHA_SEED=%d: %s\n%s", bad.seed, bad.what, trace)
-	switch invariant, _, _ := strings.Cut(bad.what, ":"); invariant {
+	text := fmt.Sprintf("PGHA_SEED=%d: %s\n%s", bad.seed, bad.violation, trace)
+	switch invariant, _, _ := strings.Cut(bad.violation, ":"); invariant {
 	case "I1", "I4", "I6":
 		safety.TwoPrimaries.Fatalf(t, "%s", text)
 	case "I3":
@@ -218,30 +216,30 @@ func reportBroken(t *testing.T, bad failure, trace string) {
 // simulate plays n schedules, starting at the seed first, and checks invariants and coverage.
 func simulate(t *testing.T, first uint64, n int) {
 	t.Helper()
-	// Little of what a schedule allocates is ever alive.
+	// Most allocations are short-lived.
 	defer debug.SetGCPercent(debug.SetGCPercent(800))
-	begun := time.Now()
+	start := time.Now()
 	c, bad := explore(first, n, 0)
-	took := time.Since(begun)
+	took := time.Since(start)
 	if bad != nil {
-		reportBroken(t, *bad, newWorld(bad.seed, 0, true).play().trace(120))
+		reportViolation(t, *bad, newWorld(bad.seed, 0, true).runSchedule().trace(120))
 	}
 	t.Logf("%d schedules in %s (%.0f/s), %d events, %d faults: %d takeovers, %d claims, %d creations, %d releases, %d oaths, %d restarts of the daemon, %d admissions, %d promotions, %d writes acknowledged, %d answers stopped, %d takeovers before the promise was over",
 		c.schedules, took.Round(time.Second), float64(c.schedules)/took.Seconds(), c.events, c.faults, c.takeovers, c.claims, c.creates, c.releases,
-		c.oaths, c.restarts, c.admissions, c.promotions, c.acks, c.stopped, c.soon)
+		c.oaths, c.restarts, c.admissions, c.promotions, c.acks, c.blockedAcks, c.earlyTakeovers)
 	// A simulation in which nothing happens proves nothing.
-	for _, least := range []struct {
-		what string
+	for _, minimum := range []struct {
+		name string
 		got  int
 		per  int // schedules
 	}{
 		{"faults", c.faults, 1}, {"takeovers", c.takeovers, 4}, {"claims", c.claims, 30}, {"creations", c.creates, 20},
 		{"releases", c.releases, 5}, {"oaths", c.oaths, 10}, {"restarts of the daemon", c.restarts, 8},
-		{"admissions", c.admissions, 4}, {"promotions", c.promotions, 4}, {"writes acknowledged", c.acks, 1}, {"answers stopped", c.stopped, 40},
-		{"takeovers before the promise was over", c.soon, 40}, {"beats taken from the watch", c.watched, 1},
+		{"admissions", c.admissions, 4}, {"promotions", c.promotions, 4}, {"writes acknowledged", c.acks, 1}, {"answers stopped", c.blockedAcks, 40},
+		{"takeovers before the promise was over", c.earlyTakeovers, 40}, {"beats taken from the watch", c.watched, 1},
 	} {
-		if least.got < c.schedules/least.per {
-			t.Errorf("%d %s in %d schedules: fewer than one in %d", least.got, least.what, c.schedules, least.per)
+		if minimum.got < c.schedules/minimum.per {
+			t.Errorf("%d %s in %d schedules: fewer than one in %d", minimum.got, minimum.name, c.schedules, minimum.per)
 		}
 	}
 }

@@ -7,51 +7,44 @@ import (
 	"time"
 )
 
-// The simulation runs a whole cluster in virtual time on one goroutine. All
-// that happens follows from the seed, so that a schedule that fails can be
-// played again.
+// The simulation runs a whole cluster in virtual time on one goroutine. It is deterministic for a seed, so a failing schedule can
+// be replayed.
 //
-// It assumes what the gate assumes: the clocks of a host run up to 2% too fast
-// or too slow, or the adjusted one alone by up to 8.3%; kernel timers and packet filters run while the host does, and no
-// element or guard is touched by anybody but the gate. A host of which
-// everything stands still, the kernel's timers too (a paused VM), is outside of
-// that; here a frozen host is one whose processes are all stopped while its
-// kernel goes on.
+// It shares the gate's assumptions: a host's clocks run up to 2% fast or slow, or only the adjusted clock by up to 8.3%; kernel
+// timers and packet filters run while the host does; and only the gate changes the element and the guard. A paused VM, whose
+// kernel timers stop too, is out of scope: on a frozen host all processes are suspended but the kernel keeps running.
 //
-// Not simulated: rules of others that open the port, and Doubt; sessions on local
-// sockets; the wall clock being set while a write to the kernel is under way;
-// TCP, so that an answer that the gate has dropped is not sent again; tags and
-// nodes that leave; more than one synchronous standby; disks that fill up or
-// lose writes newer than the last beat; a Patroni that takes a lost key back. etcd's
-// members are whole or away: a host either takes part in a quorum or does not.
+// Not simulated: foreign rules that open the port, and InvalidateKernelState; Unix socket sessions; a wall clock step during a
+// kernel write; TCP retransmission of dropped replies; tags and leaving nodes; multiple synchronous standbys; disks that fill up
+// or lose writes newer than the last renewal; a Patroni that reacquires a lost key; partial failure of an etcd member.
 
-// event is something that happens at a time of the world.
+// event is an action scheduled in virtual time.
 type event struct {
 	at  time.Duration
 	seq uint64
 	do  func()
 }
 
-// schedule is a binary heap of events.
-type schedule []event
+// eventQueue is a binary heap of events.
+type eventQueue []event
 
-func (s schedule) before(i, j int) bool {
+func (s eventQueue) less(i, j int) bool {
 	return s[i].at < s[j].at || (s[i].at == s[j].at && s[i].seq < s[j].seq)
 }
 
-func (s *schedule) push(e event) {
+func (s *eventQueue) push(e event) {
 	*s = append(*s, e)
 	for i := len(*s) - 1; i > 0; {
-		up := (i - 1) / 2
-		if !s.before(i, up) {
+		parent := (i - 1) / 2
+		if !s.less(i, parent) {
 			break
 		}
-		(*s)[i], (*s)[up] = (*s)[up], (*s)[i]
-		i = up
+		(*s)[i], (*s)[parent] = (*s)[parent], (*s)[i]
+		i = parent
 	}
 }
 
-func (s *schedule) pop() event {
+func (s *eventQueue) pop() event {
 	h := *s
 	top, n := h[0], len(h)-1
 	h[0] = h[n]
@@ -60,7 +53,7 @@ func (s *schedule) pop() event {
 	for i := 0; ; {
 		least := i
 		for c := 2*i + 1; c <= 2*i+2 && c < n; c++ {
-			if s.before(c, least) {
+			if s.less(c, least) {
 				least = c
 			}
 		}
@@ -72,11 +65,11 @@ func (s *schedule) pop() event {
 	}
 }
 
-// counts are what has happened in one or many schedules.
+// counts holds the statistics of one or more schedules.
 type counts struct {
 	schedules, events, takeovers, claims, creates, releases, oaths, restarts int
-	admissions, promotions, acks, stopped, faults, watched                   int
-	soon                                                                     int // takeovers before a promise was over
+	admissions, promotions, acks, blockedAcks, faults, watched               int
+	earlyTakeovers                                                           int // before the promise expired
 }
 
 func (c *counts) add(o counts) {
@@ -91,54 +84,54 @@ func (c *counts) add(o counts) {
 	c.admissions += o.admissions
 	c.promotions += o.promotions
 	c.acks += o.acks
-	c.stopped += o.stopped
+	c.blockedAcks += o.blockedAcks
 	c.faults += o.faults
-	c.soon += o.soon
+	c.earlyTakeovers += o.earlyTakeovers
 	c.watched += o.watched
 }
 
 // world is a cluster under simulation.
 type world struct {
-	seed uint64
-	rng  *rand.Rand
-	off  guards
+	seed     uint64
+	rng      *rand.Rand
+	disabled guards
 
-	now  time.Duration
-	seq  uint64
-	todo schedule
+	now   time.Duration
+	seq   uint64
+	queue eventQueue
 
-	t      Timers
-	hosts  []*host
-	data   []*host
-	direct [4][4]bool // the links between hosts that are cut
-	etcd   etcd
-	faults []*fault
-	nth    [lastLabel]int
-	healed time.Duration // when all faults were over
-	flaky  time.Duration // etcd is slow and loses answers until then
-	troubleFlaky,
-	troubleQuorum time.Duration // when last
-	opener *host // whose clients were the last to begin to reach a writable PostgreSQL
+	timers        Timers
+	hosts         []*host
+	data          []*host
+	cutLinks      [4][4]bool
+	etcd          etcd
+	faults        []*fault
+	failpointHits [numFailpoints]int
+	healedAt      time.Duration // when all faults were over
+	flakyUntil    time.Duration // etcd is slow and loses answers until then
+	lastFlaky,
+	lastQuorumLoss time.Duration
+	lastOpened *host // the last host to expose a writable PostgreSQL
 
-	branches []*branch
-	newest   *branch // of the last commit that was acknowledged
-	counts   counts
-	bad      string // the first invariant that was broken
-	tracing  bool
-	lines    []string
+	branches  []*branch
+	lastAcked *branch // of the last commit that was acknowledged
+	counts    counts
+	violation string // the first invariant that was broken
+	tracing   bool
+	lines     []string
 }
 
 func (w *world) after(d time.Duration, do func()) { w.at(w.now+d, do) }
 
 func (w *world) at(t time.Duration, do func()) {
 	w.seq++
-	w.todo.push(event{max(t, w.now), w.seq, do})
+	w.queue.push(event{max(t, w.now), w.seq, do})
 }
 
-// chance is true in p of a million cases.
+// chance returns true with a probability of p per million.
 func (w *world) chance(p int) bool { return w.rng.IntN(1_000_000) < p }
 
-// between returns a time from lo to hi.
+// between returns a random duration from lo to hi.
 func (w *world) between(lo, hi time.Duration) time.Duration {
 	if hi <= lo {
 		return lo
@@ -146,10 +139,10 @@ func (w *world) between(lo, hi time.Duration) time.Duration {
 	return lo + time.Duration(w.rng.Int64N(int64(hi-lo)))
 }
 
-// run lets the world go on until an invariant is broken or the end has come.
+// run processes events until end or an invariant violation.
 func (w *world) run(end time.Duration) {
-	for w.bad == "" && len(w.todo) > 0 && w.todo[0].at <= end {
-		e := w.todo.pop()
+	for w.violation == "" && len(w.queue) > 0 && w.queue[0].at <= end {
+		e := w.queue.pop()
 		w.now = e.at
 		w.counts.events++
 		e.do()
@@ -157,9 +150,9 @@ func (w *world) run(end time.Duration) {
 }
 
 func (w *world) fail(invariant, format string, args ...any) {
-	if w.bad == "" {
-		w.bad = invariant + ": " + fmt.Sprintf(format, args...)
-		w.logf(nil, "BROKEN %s", w.bad)
+	if w.violation == "" {
+		w.violation = invariant + ": " + fmt.Sprintf(format, args...)
+		w.logf(nil, "BROKEN %s", w.violation)
 	}
 }
 
@@ -191,87 +184,87 @@ type host struct {
 	data bool
 
 	rate float64
-	slew float64       // of the clock of its kernel's timers, against that of its processes
-	mono time.Duration // of its clock at the world's start
+	slew float64       // rate of the kernel's timers relative to the processes' clock
+	mono time.Duration // clock reading at the start of the simulation
 	wall int64
 
-	up      bool
-	net     bool // connected to the other members of etcd
-	kern    fence
-	contact fence // until when another member holds the gate open
-	old     bool  // runs a version that knows of no contact
-	heart   beating
-	pgha    driver
-	pat     patroni
-	pg      postgres
+	up             bool
+	net            bool // connected to the other members of etcd
+	kern           fence
+	heartbeatFence fence
+	oldVersion     bool // has no heartbeat support
+	heartbeat      heartbeatProc
+	pgha           driver
+	pat            patroni
+	pg             postgres
 
-	trouble   time.Duration // when something was last wrong with it
-	sick      int           // faults that are under way here
-	broken    time.Duration // until when its kernel refuses changes
-	stubborn  bool          // and it refuses all of the daemon's, and none of the heart's
-	permitted int           // the PostgreSQL that was let be promoted
-	open      bool          // clients reached a writable PostgreSQL at the last look
+	lastFault           time.Duration
+	activeFaults        int
+	kernelFailsUntil    time.Duration
+	failsDaemonOnly     bool // all of the daemon's kernel updates fail, but no heartbeat updates
+	admittedIncarnation int  // of the PostgreSQL whose promotion was admitted
+	open                bool // clients reached a writable PostgreSQL at the last check
 }
 
-func (h *host) clock() Moment {
+func (h *host) clock() Instant {
 	m := h.mono + time.Duration(float64(h.w.now)*h.rate)
-	return Moment{Mono: m, Wall: h.wall + int64(h.timer())}
+	return Instant{Mono: m, Wall: h.wall + int64(h.kernelTime())}
 }
 
-// timer is the adjusted clock, with which the kernel's timers and the wall clock
-// go.
-func (h *host) timer() time.Duration {
+// kernelTime returns the adjusted clock, which drives the kernel's timers and the wall clock.
+func (h *host) kernelTime() time.Duration {
 	return h.mono + time.Duration(float64(h.w.now)*h.rate*h.slew)
 }
 
-// real turns a time on the host's clock into the world's.
-func (h *host) real(d time.Duration) time.Duration { return time.Duration(float64(d) / h.rate) }
+// worldDuration converts a duration on the host's clock to simulation time.
+func (h *host) worldDuration(d time.Duration) time.Duration {
+	return time.Duration(float64(d) / h.rate)
+}
 
-// linked says whether two hosts reach each other.
+// linked reports whether two hosts can reach each other.
 func (w *world) linked(a, b *host) bool {
-	return a.up && b.up && !w.direct[a.id][b.id] && !w.direct[b.id][a.id]
+	return a.up && b.up && !w.cutLinks[a.id][b.id] && !w.cutLinks[b.id][a.id]
 }
 
-// proc is a process: it can be stopped for a while, and killed.
+// proc is a simulated process that can be suspended and killed.
 type proc struct {
-	h      *host
-	alive  bool
-	inc    int // grows with each start and end
-	resume time.Duration
+	h           *host
+	alive       bool
+	incarnation int // incremented at each start and exit
+	resumeAt    time.Duration
 }
 
-func (p *proc) kill() { p.alive, p.inc = false, p.inc+1 }
+func (p *proc) kill() { p.alive, p.incarnation = false, p.incarnation+1 }
 
-func (p *proc) start() { p.alive, p.inc, p.resume = true, p.inc+1, 0 }
+func (p *proc) start() { p.alive, p.incarnation, p.resumeAt = true, p.incarnation+1, 0 }
 
-func (p *proc) running() bool { return p.alive && p.h.w.now >= p.resume }
+func (p *proc) running() bool { return p.alive && p.h.w.now >= p.resumeAt }
 
 func (p *proc) pause(d time.Duration) {
-	p.resume = max(p.resume, p.h.w.now+d)
-	p.h.trouble = max(p.h.trouble, p.resume)
+	p.resumeAt = max(p.resumeAt, p.h.w.now+d)
+	p.h.lastFault = max(p.h.lastFault, p.resumeAt)
 }
 
-// after does something in the process, later, if it then still lives.
+// after runs do in the process after d, if the process is still alive.
 func (p *proc) after(d time.Duration, do func()) {
-	inc := p.inc
+	inc := p.incarnation
 	p.h.w.after(d, func() { p.exec(inc, do) })
 }
 
-// exec does something in the process now, or when it is no longer stopped.
+// exec runs do now, or when the process resumes.
 func (p *proc) exec(inc int, do func()) {
 	switch {
-	case !p.alive || p.inc != inc:
-	case p.h.w.now < p.resume:
-		p.h.w.at(p.resume, func() { p.exec(inc, do) })
+	case !p.alive || p.incarnation != inc:
+	case p.h.w.now < p.resumeAt:
+		p.h.w.at(p.resumeAt, func() { p.exec(inc, do) })
 	default:
 		do()
 	}
 }
 
-// step is an instant between two actions of a process. Faults may come here,
-// so that the second action is late or never comes.
-func (p *proc) step(l label, do func()) {
-	inc := p.inc
-	p.h.w.step(p.h, p, l)
+// step passes a failpoint and then runs do, which a fault may delay or prevent.
+func (p *proc) step(l failpoint, do func()) {
+	inc := p.incarnation
+	p.h.w.hitFailpoint(p.h, p, l)
 	p.exec(inc, do)
 }

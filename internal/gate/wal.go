@@ -34,7 +34,7 @@ func (v View) Watermark() Position {
 }
 
 // nextWatermark returns the watermark for a new record. Only a primary moves it.
-func nextWatermark(v View, l Local) Watermark {
+func nextWatermark(v View, l LocalState) Watermark {
 	mark := v.Watermark()
 	if l.Process == Primary && l.WAL.LSN != 0 {
 		if !l.WAL.Reaches(mark) { // an asynchronous failover has lost these commits
@@ -62,9 +62,9 @@ type WALCheck struct {
 func checkWAL(o observation, g guards) WALCheck {
 	mark := o.view.Watermark()
 	switch {
-	case mark.LSN == 0 || !g.on(guardWatermark):
+	case mark.LSN == 0 || !g.enabled(guardWatermark):
 	case o.local.Process == Primary: // there is nothing to promote
-	case !o.view.Synchronous && o.view.Record.Last != o.self: // maximum_lag_on_failover limits the loss
+	case !o.view.Synchronous && o.view.Record.LastOpened != o.self: // maximum_lag_on_failover limits the loss
 	case o.local.Process != Recovery || o.local.WAL.LSN == 0:
 		return WALCheck{Refusal: "the WAL position of this node is not known yet"}
 	case !o.local.WAL.Reaches(mark):
@@ -75,11 +75,11 @@ func checkWAL(o observation, g guards) WALCheck {
 
 // CheckWAL compares this node's WAL with the watermark. Patroni must ask before it writes the sync key,
 // which it does ahead of [Machine.Admit]: afterwards the node with all commits is no candidate any more.
-func (m *Machine) CheckWAL(now Moment) WALCheck {
-	if !m.viewed {
+func (m *Machine) CheckWAL(now Instant) WALCheck {
+	if !m.hasView {
 		return WALCheck{Refusal: "etcd has not been read yet"}
 	}
-	return checkWAL(m.observe(now), m.off)
+	return checkWAL(m.observe(now), m.disabled)
 }
 
 // CheckWAL is [Machine.CheckWAL] at the current time.

@@ -66,7 +66,7 @@ func (s gateStore) Do(ctx context.Context, op gate.Op) (gate.Result, error) {
 		return gate.Result{}, fmt.Errorf("%s the gate's record: %w", op.Kind, err)
 	}
 	got := resp.Responses[len(write):]
-	r := gate.Result{Done: op.Kind == gate.Read || resp.Responses[0].GetResponseTxn().GetSucceeded()}
+	r := gate.Result{Committed: op.Kind == gate.Read || resp.Responses[0].GetResponseTxn().GetSucceeded()}
 	r.View, err = s.parseView(got[0].GetResponseRange().Kvs, got[1].GetResponseRange().Kvs)
 	return r, err
 }
@@ -94,13 +94,13 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 	v.Sync.Rev, v.ConfigRev = c.ModRevisions[patroni.KeySync], c.ModRevisions[patroni.KeyConfig]
 	v.Leader, v.Paused, v.Optime = c.Leader, c.Paused, c.Status.Optime
 	v.Sync.Leader, v.Sync.Standbys, v.Sync.Quorum = c.Sync.Leader, c.Sync.Standbys, c.Sync.Quorum
-	v.Synchronous, v.MaxLag, v.System = c.Synchronous(), c.MaxLag(), c.SystemID
+	v.Synchronous, v.MaxLag, v.SystemID = c.Synchronous(), c.MaxLag(), c.SystemID
 	owner := ""
 	if v.Record != nil {
 		owner = v.Record.Owner
 	}
 	if c.Request.Pending(owner) != "" {
-		v.Target = c.Request.Member
+		v.SwitchoverTarget = c.Request.Member
 	}
 	for _, m := range c.Members {
 		switch {
@@ -108,7 +108,7 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 			v.Timeline = m.Timeline
 		case patroni.Running(m.State):
 			if m.Role == patroni.RoleReplica && m.Tags["nofailover"] != true && (!v.Synchronous || slices.Contains(v.Sync.Standbys, m.Name)) {
-				v.Successor = true
+				v.HasSuccessor = true
 			}
 		}
 		if m.Name == s.n.Config.Name {

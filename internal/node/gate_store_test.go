@@ -13,7 +13,7 @@ import (
 func TestGateViewTarget(t *testing.T) {
 	n := newNode("n3")
 	n.Config.Cluster = "main"
-	gateKVs := []*mvccpb.KeyValue{{Value: []byte(gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Shut}.Encode())}}
+	gateKVs := []*mvccpb.KeyValue{{Value: []byte(gate.Record{Owner: "n1", PromiseMS: 1, State: gate.Closed}.Encode())}}
 	for request, want := range map[string]string{
 		`{}`:                            "",
 		`{"leader":"n1","member":"n2"}`: "n2",
@@ -25,8 +25,8 @@ func TestGateViewTarget(t *testing.T) {
 		`{"leader":"n1","member":"n2","scheduled_at":"2999-01-02T03:04:05+00:00"}`: "",
 	} {
 		v, err := gateStore{n}.parseView(gateKVs, []*mvccpb.KeyValue{{Key: []byte(patroni.Prefix("main") + patroni.KeyFailover), Value: []byte(request)}})
-		if err != nil || v.Target != want {
-			t.Errorf("%s: to %q, want %q: %v", request, v.Target, want, err)
+		if err != nil || v.SwitchoverTarget != want {
+			t.Errorf("%s: to %q, want %q: %v", request, v.SwitchoverTarget, want, err)
 		}
 	}
 }

@@ -116,10 +116,10 @@ func EvaluateCoverage(self string, k KnownState) CommitCoverage {
 	switch {
 	case r == nil:
 		return CommitCoverage{Text: "this node does not know who was the primary, so it may lack acknowledged commits"}
-	case r.Last == self, r.Owner == self:
+	case r.LastOpened == self, r.Owner == self:
 		return CommitCoverage{Complete: true, Text: fmt.Sprintf("this node was the primary at %s, when it last saw the cluster whole: it has every commit that was acknowledged until then", at)}
 	}
-	primary := r.Last
+	primary := r.LastOpened
 	if primary == "" {
 		primary = r.Owner
 	}

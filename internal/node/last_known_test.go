@@ -17,7 +17,7 @@ import (
 
 func TestEvaluateCoverage(t *testing.T) {
 	at := time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC)
-	record := func(owner, last string) *gate.Record { return &gate.Record{Owner: owner, Last: last} }
+	record := func(owner, last string) *gate.Record { return &gate.Record{Owner: owner, LastOpened: last} }
 	sync := func(leader string, standbys ...string) patroni.SyncState {
 		return patroni.SyncState{Leader: leader, Standbys: standbys}
 	}
@@ -53,7 +53,7 @@ func TestEvaluateCoverage(t *testing.T) {
 
 func TestQuorumLossAdvice(t *testing.T) {
 	members := []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
-	k := KnownState{At: time.Unix(1, 0), Record: &gate.Record{Owner: "n1", Last: "n1"}, Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}
+	k := KnownState{At: time.Unix(1, 0), Record: &gate.Record{Owner: "n1", LastOpened: "n1"}, Sync: patroni.SyncState{Leader: "n1", Standbys: []string{"n2"}}}
 	for _, tc := range []struct {
 		name      string
 		self      string

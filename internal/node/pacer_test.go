@@ -30,7 +30,7 @@ func TestActivityDetection(t *testing.T) {
 		{"another standby", primary, func(s *Sample) { s.Standbys = []string{"n4", "n3", "n2"} }, false},
 		{"another owner", replica, func(s *Sample) { s.Owner = "n2" }, true},
 		{"the same owner anew", replica, func(s *Sample) { s.Epoch++ }, true},
-		{"the owner shuts its gate", replica, func(s *Sample) { s.State = gate.Shut }, true},
+		{"the owner shuts its gate", replica, func(s *Sample) { s.State = gate.Closed }, true},
 		{"another leader", witness, func(s *Sample) { s.Leader = "n2" }, true},
 		{"a beat is late", replica, func(s *Sample) { s.Late = true }, true},
 		{"a promotion", replica, func(s *Sample) { s.Kind = postgres.Primary }, true},

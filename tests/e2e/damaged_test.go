@@ -96,7 +96,7 @@ func (e edge) damagedPrimary() {
 	e.done("n1", "config", "set", "profile=wide", "--yes") // with time to restart and compare before n2 acts
 	e.until("n1 to promise for long", func() error {
 		r, err := e.report("n1")
-		if err == nil && (r.Gate.Promise < 15*time.Second || r.Gate.OpenAs != string(gate.AsOwner)) {
+		if err == nil && (r.Gate.Promise < 15*time.Second || r.Gate.OpenAs != string(gate.ModeOwner)) {
 			err = fmt.Errorf("its gate says %+v", r.Gate)
 		}
 		return err
@@ -112,9 +112,9 @@ func (e edge) damagedPrimary() {
 		}
 		both := []string{n1.Gate.OpenAs, n2.Gate.OpenAs}
 		switch {
-		case both[0] == both[1] && both[0] == string(gate.AsOwner):
+		case both[0] == both[1] && both[0] == string(gate.ModeOwner):
 			safety.TwoPrimaries.Fatalf(e.t, "n1 and n2 are both open for writing")
-		case both[1] != string(gate.AsOwner) || !n1.Etcd.Differs:
+		case both[1] != string(gate.ModeOwner) || !n1.Etcd.Differs:
 			return fmt.Errorf("n1 is open as %q, n2 as %q", both[0], both[1])
 		}
 		return nil
@@ -140,7 +140,7 @@ func (e edge) keepsOff(host, why string) {
 		if err != nil {
 			return err
 		}
-		if r.Postgres.Role == "primary" || r.Gate.Self || r.Gate.OpenAs == string(gate.AsOwner) {
+		if r.Postgres.Role == "primary" || r.Gate.Self || r.Gate.OpenAs == string(gate.ModeOwner) {
 			safety.TwoPrimaries.Fatalf(e.t, "%s took over with damaged etcd data: role %s, gate %+v", host, r.Postgres.Role, r.Gate)
 		}
 		if r.Postgres.Role != "replica" || !r.Gate.Quorum || r.Gate.Silent < 10*time.Second || !strings.Contains(r.Gate.Waits, why) {

@@ -108,5 +108,5 @@ func (c *cluster) followed(t *testing.T, epoch uint64) bool {
 	}
 	f := s.Gate.Failovers[i]
 	t.Log(api.FailoverText(f))
-	return f.Detect+f.Fence < gate.TimersOf("instant").Promise
+	return f.Detect+f.Fence < gate.TimersFor("instant").Promise
 }

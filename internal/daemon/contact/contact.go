@@ -61,7 +61,7 @@ type Host struct {
 	Log    *slog.Logger
 	Binary string // path of the installed binary
 	// OnStatus passes the process's status to the gate. It is nil on a witness.
-	OnStatus func(gate.News)
+	OnStatus func(gate.HeartbeatStatus)
 	// OOMScoreAdj is the process's oom_score_adj, or nil if it cannot be set.
 	OOMScoreAdj *int
 }
@@ -170,7 +170,7 @@ func (c *Manager) Run(ctx context.Context) error {
 // then the process answers no gate owner.
 func (c *Manager) sendGateRevision(ctx context.Context) {
 	c.mu.Lock()
-	known := c.lastReport.News.Known || c.lastReport.Problem == needsSetup
+	known := c.lastReport.News.Ready || c.lastReport.Problem == needsSetup
 	c.mu.Unlock()
 	client, err := c.n.Etcd()
 	if known || c.host.OnStatus != nil || err != nil {
@@ -183,7 +183,7 @@ func (c *Manager) sendGateRevision(ctx context.Context) {
 	if err != nil {
 		return // no quorum; the next pass retries
 	}
-	o := gate.Orders{At: readAt, Read: readAt}
+	o := gate.HeartbeatConfig{At: readAt, ReadAt: readAt}
 	if len(got.Kvs) > 0 {
 		o.Rev = got.Kvs[0].ModRevision
 	}
@@ -207,7 +207,7 @@ func (c *Manager) Stop(ctx context.Context) error {
 }
 
 // Configure forwards the gate's configuration to the heartbeat process.
-func (c *Manager) Configure(o gate.Orders) { c.client.Obey(o) }
+func (c *Manager) Configure(o gate.HeartbeatConfig) { c.client.Obey(o) }
 
 // needsSetup is a placeholder problem that causes the full setup to be sent.
 const needsSetup = "the heart has just been met"
@@ -244,7 +244,7 @@ func (c *Manager) onReport(r heartbeat.Report) {
 	c.mu.Unlock()
 	if c.host.OnStatus != nil {
 		c.host.OnStatus(r.News)
-	} else if !r.News.Known { // see sendGateRevision
+	} else if !r.News.Ready { // see sendGateRevision
 		c.triggerSync()
 	}
 }

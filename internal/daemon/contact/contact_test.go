@@ -21,7 +21,7 @@ import (
 )
 
 // newTestManager returns the Manager of a data node with its state in dir.
-func newTestManager(t *testing.T, dir string, onStatus func(gate.News)) *Manager {
+func newTestManager(t *testing.T, dir string, onStatus func(gate.HeartbeatStatus)) *Manager {
 	t.Helper()
 	p := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
 	if err := fsx.MakeDir(p.Lib, 0o700, fsx.KeepOwner, fsx.KeepOwner); err != nil {
@@ -40,7 +40,7 @@ func newTestManager(t *testing.T, dir string, onStatus func(gate.News)) *Manager
 func TestGapHistory(t *testing.T) {
 	dir := t.TempDir()
 	updates := 0
-	c := newTestManager(t, dir, func(gate.News) { updates++ })
+	c := newTestManager(t, dir, func(gate.HeartbeatStatus) { updates++ })
 	at := time.Date(2026, 3, 1, 12, 0, 0, 0, time.UTC)
 	short, long := heartbeat.Gap{At: at, For: 500 * time.Millisecond}, heartbeat.Gap{At: at.Add(time.Hour), For: 800 * time.Millisecond}
 	c.onReport(heartbeat.Report{Gaps: []heartbeat.Gap{short}})

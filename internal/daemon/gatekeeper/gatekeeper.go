@@ -69,7 +69,7 @@ type Host struct {
 	// BeforePromote and BeforeStop are called just before the local PostgreSQL is promoted or stopped.
 	BeforePromote, BeforeStop func()
 	// ConfigureHeartbeat configures the heartbeat process. It is nil if there is none.
-	ConfigureHeartbeat func(gate.Orders)
+	ConfigureHeartbeat func(gate.HeartbeatConfig)
 }
 
 // reasonEtcdUnverified explains why promotions are refused right after startup.
@@ -92,22 +92,22 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	g.adapter.replica.Store(host.WasReplica)
 	g.router.init(g)
 	c := gate.Config{
-		Self: n.Config.Name, Timers: gate.TimersOf(n.World().Settings.Profile),
-		Store: n.GateStore(), Kernel: g.adapter, Peers: gatePeers{n}, Actor: g,
-		Changed: g.onGateChange, Failover: g.onFailover, Beaten: g.onRenewal, Log: host.Log,
-		Permit: g.persistAdmission, Permitted: g.hasPendingAdmission(), Heart: host.ConfigureHeartbeat,
+		Self: n.Config.Name, Timers: gate.TimersFor(n.World().Settings.Profile),
+		Store: n.GateStore(), Kernel: g.adapter, Peers: gatePeers{n}, Remediator: g,
+		OnChange: g.onGateChange, OnFailover: g.onFailover, OnRenewal: g.onRenewal, Log: host.Log,
+		PersistAdmission: g.persistAdmission, Admitted: g.hasPendingAdmission(), ConfigureHeartbeat: host.ConfigureHeartbeat,
 	}
 	now := gate.SystemClock{}.Now()
 	switch {
 	case previous.Remaining > 0: // even if the heartbeat lease has expired
-		c.Held = now.Add(previous.Remaining + gate.Margin(previous.Remaining))
+		c.OpenUntil = now.Add(previous.Remaining + gate.Margin(previous.Remaining))
 	case previous.Role != "": // closed only because the wall clock is past the guard
-		c.Held = now.Add(restartLeaseTTL)
+		c.OpenUntil = now.Add(restartLeaseTTL)
 	}
 	g.Gate = gate.New(c)
 	g.Gate.Distrust(host.DistrustReason)
 	if !host.EtcdVerified() {
-		g.Gate.Defer(reasonEtcdUnverified)
+		g.Gate.DeferOwnership(reasonEtcdUnverified)
 	}
 	g.Stats = postgres.NewReader(postgres.ReaderConfig{SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres, User: patroni.MonitorUser})
 	g.reactor = &reactor{g: g, watcher: host.Watcher, gate: g.Gate}
@@ -171,7 +171,7 @@ func (g *Keeper) WatchEtcd(ctx context.Context, c *clientv3.Client) {
 					switch {
 					case r.Err() != nil || g.Gate.Status().Self:
 					case len(r.Events) == 1 && string(r.Events[0].Kv.Key) == g.n.GateKey():
-						g.Gate.Watched(r.Events[0].Kv.Value, r.Events[0].Kv.ModRevision)
+						g.Gate.HandleWatchEvent(r.Events[0].Kv.Value, r.Events[0].Kv.ModRevision)
 					default:
 						g.Gate.Kick()
 					}
@@ -222,8 +222,8 @@ func (g *Keeper) forwardProbes(ctx context.Context) {
 		if p.PID != pid || systemID == "" {
 			pid, systemID = p.PID, patroni.SystemID(g.n.Config.Postgres.DataDir)
 		}
-		l := gate.Local{
-			At: instantAt(p.At), System: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN, Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
+		l := gate.LocalState{
+			At: instantAt(p.At), SystemID: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN, Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
 			PatroniUp: g.isPatroniUp(),
 			Stopping:  g.host.Holds.Down(),
 		}
@@ -243,7 +243,7 @@ func (g *Keeper) forwardProbes(ctx context.Context) {
 		}
 		gone = p.Kind == postgres.Gone
 		l.Restarting = p.Stopping || (p.Kind == postgres.Gone || p.Kind == postgres.Starting) && restarting && time.Since(exitedAt) < postgresRestartTimeout && !l.Stopping
-		g.Gate.Local(l)
+		g.Gate.SetLocal(l)
 		if promoted { // after the gate update, which clients are waiting for
 			g.saveLastPrimary(lastPrimary)
 		}
@@ -258,12 +258,12 @@ func (g *Keeper) isPatroniUp() bool {
 
 // processState returns PostgreSQL's state and, if it is hung, whether it was a primary. A postmaster seen as a primary remains a
 // primary until it exits, even if pgha cannot connect because all slots are taken or its role may not log in.
-func processState(p postgres.Probe, lastPrimary postmaster) (state gate.Process, wasPrimary bool) {
+func processState(p postgres.Probe, lastPrimary postmaster) (state gate.ProcessState, wasPrimary bool) {
 	same := p.PID != 0 && lastPrimary == (postmaster{p.PID, p.Started})
 	if same && p.Kind == postgres.Unknown {
 		return gate.Primary, false
 	}
-	return gate.Process(p.Kind), same && p.Kind == postgres.Hung
+	return gate.ProcessState(p.Kind), same && p.Kind == postgres.Hung
 }
 
 // lockoutError returns an error with a remedy once a primary has refused pgha's connections for 10 s.
@@ -276,9 +276,9 @@ func lockoutError(p postgres.Probe, since time.Duration) error {
 
 // instantAt converts a reading of the watcher's monotonic clock, which the gate shares, to an Instant. The wall time is the
 // current time minus the reading's age.
-func instantAt(mono time.Duration) gate.Moment {
+func instantAt(mono time.Duration) gate.Instant {
 	now := gate.SystemClock{}.Now()
-	return gate.Moment{Mono: mono, Wall: now.Wall - int64(now.Mono-mono)}
+	return gate.Instant{Mono: mono, Wall: now.Wall - int64(now.Mono-mono)}
 }
 
 // isRestartingPostgres asks Patroni whether it is restarting PostgreSQL.
@@ -299,7 +299,7 @@ func (g *Keeper) watchKernel(ctx context.Context) error {
 			}
 			g.n.Problem(api.CodeGate, err)
 			if err == nil {
-				g.Gate.Doubt()
+				g.Gate.InvalidateKernelState()
 				return
 			}
 			node.Sleep(ctx, 500*time.Millisecond) // keep retrying: the port is unfenced
@@ -391,7 +391,7 @@ func (g *Keeper) Report(ctx context.Context) *api.GateReport {
 
 // Reconcile applies the cluster settings to the gate and stores pending failover records.
 func (g *Keeper) Reconcile(ctx context.Context, w node.World) error {
-	g.Gate.SetTimers(gate.TimersOf(w.Settings.Profile))
+	g.Gate.SetTimers(gate.TimersFor(w.Settings.Profile))
 	g.mu.Lock()
 	unsaved := g.unsavedFailovers
 	g.unsavedFailovers = nil

@@ -15,8 +15,8 @@ type kernelAdapter struct {
 }
 
 // Open implements gate.Kernel. Blocked replies from this node's time as the owner must not be sent when the gate opens in replica mode.
-func (g *kernelAdapter) Open(ctx context.Context, mode gate.Pass, requireHeartbeat bool, until gate.Moment) error {
-	if mode == gate.AsOwner {
+func (g *kernelAdapter) Open(ctx context.Context, mode gate.Mode, requireHeartbeat bool, until gate.Instant) error {
+	if mode == gate.ModeOwner {
 		g.replica.Store(false)
 		if requireHeartbeat {
 			return g.k.OpenWithContact(ctx, until)
@@ -46,11 +46,11 @@ func (g *kernelAdapter) killSessions(ctx context.Context) error {
 }
 
 // CloseGate implements gate.Kernel.
-func (g *kernelAdapter) Shut(ctx context.Context) error { return g.k.Shut(ctx) }
+func (g *kernelAdapter) CloseGate(ctx context.Context) error { return g.k.Shut(ctx) }
 
 // SetReject implements gate.Kernel. When ownership has moved it also kills the local sockets, because this node may become the
 // owner again.
-func (g *kernelAdapter) Reset(ctx context.Context, on bool) error {
+func (g *kernelAdapter) SetReject(ctx context.Context, on bool) error {
 	if err := g.k.Moved(ctx, on); err != nil || !on {
 		return err
 	}

@@ -31,7 +31,7 @@ type NoTakeoverRequest struct {
 type gatePeers struct{ n *node.Node }
 
 // RequestNoTakeover implements gate.Peers.
-func (p gatePeers) KeepOff(ctx context.Context, epoch uint64, d time.Duration) error {
+func (p gatePeers) RequestNoTakeover(ctx context.Context, epoch uint64, d time.Duration) error {
 	members := p.n.World().Members
 	req := NoTakeoverRequest{Epoch: epoch, For: d, Members: slices.Sorted(slices.Values(node.MemberNames(members)))}
 	group, ctx := errgroup.WithContext(ctx)
@@ -74,7 +74,7 @@ func (g *Keeper) Endpoint(n *node.Node) node.Endpoint {
 			if g == nil {
 				return nil
 			}
-			return g.Gate.Swear(owner.Node, req.Epoch, req.For)
+			return g.Gate.GrantNoTakeover(owner.Node, req.Epoch, req.For)
 		}()
 		if err != nil {
 			err = &cluster.Error{Code: cluster.CodeConflict, Message: err.Error()}

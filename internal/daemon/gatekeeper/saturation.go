@@ -64,7 +64,7 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 		s := g.Status()
 		o := loadObservation{
 			serving: g.IsPrimary(), patroniUp: g.isPatroniUp(), held: release != nil,
-			primaryLost: !s.Self && s.Owner != "" && s.Quorum && (s.State == gate.Shut || s.Silent > s.Promise),
+			primaryLost: !s.Self && s.Owner != "" && s.Quorum && (s.State == gate.Closed || s.Silent > s.Promise),
 		}
 		if o.primaryLost || !o.patroniUp {
 			o.runnable = procstat.RunnablePerCPU(g.host.Watcher.Latest().PID)

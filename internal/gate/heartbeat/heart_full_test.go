@@ -21,10 +21,10 @@ import (
 // fence is a kernel that notes until when it was told to leave the gate open.
 type fence struct {
 	mu    sync.Mutex
-	until gate.Moment
+	until gate.Instant
 }
 
-func (f *fence) Touch(_ context.Context, until gate.Moment) error {
+func (f *fence) Touch(_ context.Context, until gate.Instant) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.until = until
@@ -110,13 +110,13 @@ func during(d time.Duration, do func()) {
 func TestHearts(t *testing.T) {
 	port := freeport.Next(t)
 	n1, n2, w := start(t, "n1", port), start(t, "n2", port), start(t, "w", port)
-	now := func() gate.Moment { return gate.SystemClock{}.Now() }
+	now := func() gate.Instant { return gate.SystemClock{}.Now() }
 	wait.Until(t, "the data nodes are in contact with all", func() bool {
-		return len(n1.report().News.Near) == 2 && len(n2.report().News.Near) == 2
+		return len(n1.report().News.Responsive) == 2 && len(n2.report().News.Responsive) == 2
 	})
 	who := []string{"n2", "w"}
-	owner := func(rev int64) gate.Orders {
-		return gate.Orders{At: now(), Read: now(), Owner: "n1", Rev: rev, Who: who, For: 600 * ms, Until: now().Add(time.Hour)}
+	owner := func(rev int64) gate.HeartbeatConfig {
+		return gate.HeartbeatConfig{At: now(), ReadAt: now(), Owner: "n1", Rev: rev, Peers: who, TTL: 600 * ms, Until: now().Add(time.Hour)}
 	}
 	n1.client.Obey(owner(40))
 	during(200*ms, func() { // in which others would have answered
@@ -124,14 +124,14 @@ func TestHearts(t *testing.T) {
 			t.Fatalf("the gate is open for %s by members that have read nothing", left)
 		}
 	})
-	w.client.Obey(gate.Orders{At: now(), Read: now(), Rev: 39})
+	w.client.Obey(gate.HeartbeatConfig{At: now(), ReadAt: now(), Rev: 39})
 	wait.Until(t, "the witness holds the gate open", func() bool { return n1.kernel.left() > 300*ms })
 	wait.Until(t, "the owner's daemon knows", func() bool { return n1.report().News.Until.Sub(now()) > 300*ms })
 	follow := owner(40)
-	follow.Close = true
+	follow.Revoke = true
 	n2.client.Obey(follow) // last: on a busy machine the owner may seem silent at once
 	n1.stop()
-	wait.Until(t, "the owner's record is closed", func() bool { return n2.report().News.Quiet == 40 })
+	wait.Until(t, "the owner's record is closed", func() bool { return n2.report().News.RevokedRev == 40 })
 	if left := n1.kernel.left(); left > 0 {
 		safety.TwoPrimaries.Errorf(t, "it is closed, and the gate open for %s", left)
 	}
@@ -141,7 +141,7 @@ func TestHearts(t *testing.T) {
 func TestGap(t *testing.T) {
 	port := freeport.Next(t)
 	n1, w := start(t, "n1", port), start(t, "w", port)
-	wait.Until(t, "the data node is in contact", func() bool { return slices.Equal(n1.report().News.Near, []string{"w"}) })
+	wait.Until(t, "the data node is in contact", func() bool { return slices.Equal(n1.report().News.Responsive, []string{"w"}) })
 	w.stop()
 	during(800*ms, func() {})
 	start(t, "w", port)
@@ -164,7 +164,7 @@ func TestGap(t *testing.T) {
 func TestRenewal(t *testing.T) {
 	port := freeport.Next(t)
 	n1, n2, w := start(t, "n1", port), start(t, "n2", port), start(t, "w", port)
-	near := func() bool { return len(n1.report().News.Near) == 2 }
+	near := func() bool { return len(n1.report().News.Responsive) == 2 }
 	wait.Until(t, "the data node is in contact with all", near)
 	for _, of := range []string{"a new key of ", "another new key of "} {
 		for _, m := range []*member{n2, w} {
@@ -174,7 +174,7 @@ func TestRenewal(t *testing.T) {
 		}
 		during(3*time.Second, func() {
 			if !near() {
-				t.Fatalf("with the former keys only %v answer", n1.report().News.Near)
+				t.Fatalf("with the former keys only %v answer", n1.report().News.Responsive)
 			}
 		})
 		wait.Until(t, "its daemon is to ask for the new keys", func() bool { return len(n1.report().Mute) == 2 })

@@ -39,7 +39,7 @@ type Member struct {
 // Kernel is what a data node's heart holds open.
 type Kernel interface {
 	// Touch says that another member holds the gate open until then.
-	Touch(ctx context.Context, until gate.Moment) error
+	Touch(ctx context.Context, until gate.Instant) error
 }
 
 // Config makes a Heart.
@@ -54,7 +54,7 @@ type Config struct {
 
 // Report is what a heart tells its daemon.
 type Report struct {
-	News gate.News `json:"news"`
+	News gate.HeartbeatStatus `json:"news"`
 	// Gaps are those since the last report that was taken.
 	Gaps []Gap `json:"gaps,omitempty"`
 	// Mute are members that do not answer by the key that is known of them, or do so for
@@ -67,7 +67,7 @@ type Report struct {
 // question is one that was asked and not yet answered.
 type question struct {
 	to   string
-	sent gate.Moment
+	sent gate.Instant
 	message
 }
 
@@ -77,16 +77,16 @@ type Heart struct {
 	kick chan struct{}
 
 	mu      sync.Mutex
-	m       *gate.Heart // nil before the first setup
+	m       *gate.HeartbeatMachine // nil before the first setup
 	setup   Setup
 	conn    *net.UDPConn
 	kernel  Kernel
 	asked   map[uint64]question
 	number  uint64
-	last    map[string]gate.Moment // when each member was asked last
-	heard   map[string]gate.Moment // and when it answered last by its present secret
-	former  []byte                 // the secret before that of setup, nil if none is known
-	changed gate.Moment            // when it was replaced
+	last    map[string]gate.Instant // when each member was asked last
+	heard   map[string]gate.Instant // and when it answered last by its present secret
+	former  []byte                  // the secret before that of setup, nil if none is known
+	changed gate.Instant            // when it was replaced
 	silence silence
 	gaps    []Gap
 	problem error
@@ -99,7 +99,7 @@ func New(c Config) *Heart {
 	var seed [8]byte
 	_, _ = rand.Read(seed[:]) // it never fails
 	return &Heart{cfg: c, kick: make(chan struct{}, 1), asked: map[uint64]question{}, number: binary.BigEndian.Uint64(seed[:]),
-		last: map[string]gate.Moment{}, heard: map[string]gate.Moment{}}
+		last: map[string]gate.Instant{}, heard: map[string]gate.Instant{}}
 }
 
 // Setup has the heart be that of a member. It is called again whenever anything of it
@@ -108,7 +108,7 @@ func (h *Heart) Setup(s Setup) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.m == nil {
-		h.m = gate.NewHeart(s.Self, h.cfg.Clock.Now())
+		h.m = gate.NewHeartbeatMachine(s.Self, h.cfg.Clock.Now())
 	}
 	var errs []error
 	if h.conn == nil || h.setup.Listen != s.Listen {
@@ -139,14 +139,14 @@ func (h *Heart) Setup(s Setup) error {
 }
 
 // Obey gives the heart its daemon's orders.
-func (h *Heart) Obey(o gate.Orders) {
+func (h *Heart) Obey(o gate.HeartbeatConfig) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.m == nil {
 		return
 	}
-	h.m.Look(h.cfg.Clock.Now())
-	h.m.Obey(o)
+	h.m.Tick(h.cfg.Clock.Now())
+	h.m.Configure(o)
 	h.wake()
 }
 
@@ -185,23 +185,23 @@ func (h *Heart) round() time.Duration {
 		return time.Minute
 	}
 	now := h.cfg.Clock.Now()
-	due := h.m.Due(now)
-	h.m.Look(now)
+	due := h.m.TickDue(now)
+	h.m.Tick(now)
 	for n, q := range h.asked {
-		if now.Sub(q.sent) > gate.MaxContact {
+		if now.Sub(q.sent) > gate.MaxHeartbeatTTL {
 			delete(h.asked, n)
 		}
 	}
-	who, o := h.m.Asks(now)
+	who, o := h.m.RenewTargets(now)
 	for _, name := range who {
-		if now.Sub(h.last[name]) >= gate.AskEvery*9/10 { // orders and answers wake it, too
-			h.ask(name, now, message{Rev: o.Rev, For: o.For})
+		if now.Sub(h.last[name]) >= gate.HeartbeatInterval*9/10 { // orders and answers wake it, too
+			h.ask(name, now, message{Rev: o.Rev, For: o.TTL})
 			h.silence.asked(due)
 		}
 	}
-	closers, o := h.m.Closes(now)
+	closers, o := h.m.RevokeTargets(now)
 	for _, name := range closers {
-		h.ask(name, now, message{Rev: o.Rev, For: o.For, Owner: o.Owner})
+		h.ask(name, now, message{Rev: o.Rev, For: o.TTL, Owner: o.Owner})
 	}
 	if len(closers) > 0 && h.closing != o.Rev {
 		h.closing = o.Rev
@@ -211,16 +211,16 @@ func (h *Heart) round() time.Duration {
 		h.measure(due, now, len(who) > 0)
 	}
 	h.tell(now)
-	pause := h.m.Pause(h.measures(), now)
+	pause := h.m.ScheduleTick(h.measures(), now)
 	if h.measures() && h.anxious(now) {
-		pause = min(pause, gate.AskEvery) // to know when it ends
+		pause = min(pause, gate.HeartbeatInterval) // to know when it ends
 	}
 	return pause
 }
 
 // anxious says that nobody has answered the last questions.
-func (h *Heart) anxious(now gate.Moment) bool {
-	return h.silence.since != (gate.Moment{}) && now.Sub(h.silence.since) >= gate.MeasureEvery/2
+func (h *Heart) anxious(now gate.Instant) bool {
+	return h.silence.since != (gate.Instant{}) && now.Sub(h.silence.since) >= gate.MeasureInterval/2
 }
 
 func (h *Heart) measures() bool { return h.setup.Postgres != 0 }
@@ -228,10 +228,10 @@ func (h *Heart) measures() bool { return h.setup.Postgres != 0 }
 // measure asks all others, so that one that is down is no silence; and again soon while
 // nobody answers. An owner asks those who do not hold its gate open as often as those who
 // do: they are to know that it lives.
-func (h *Heart) measure(due, now gate.Moment, owner bool) {
-	pause := gate.MeasureEvery * 9 / 10
+func (h *Heart) measure(due, now gate.Instant, owner bool) {
+	pause := gate.MeasureInterval * 9 / 10
 	if owner || h.anxious(now) {
-		pause = gate.AskEvery * 9 / 10
+		pause = gate.HeartbeatInterval * 9 / 10
 	}
 	for _, m := range h.setup.Members {
 		if now.Sub(h.last[m.Name]) >= pause {
@@ -242,7 +242,7 @@ func (h *Heart) measure(due, now gate.Moment, owner bool) {
 }
 
 // ask sends a question. h.mu is held.
-func (h *Heart) ask(name string, now gate.Moment, m message) {
+func (h *Heart) ask(name string, now gate.Instant, m message) {
 	h.number++
 	m.Number = h.number
 	i := slices.IndexFunc(h.setup.Members, func(m Member) bool { return m.Name == name })
@@ -297,12 +297,12 @@ func (h *Heart) take(p []byte, from netip.AddrPort) {
 	}
 	now := h.cfg.Clock.Now()
 	if m, err := open(KeyFor(h.setup.Secret, name), p, name); err == nil && !m.Answer {
-		h.m.Look(now)
+		h.m.Tick(now)
 		h.answer(name, from, h.setup.Secret, m, now)
 		return
 	}
 	if m, err := open(h.setup.Members[i].Key, p, name); err == nil && m.Answer {
-		h.m.Look(now)
+		h.m.Tick(now)
 		h.answered(name, m, now)
 		return
 	}
@@ -310,30 +310,30 @@ func (h *Heart) take(p []byte, from netip.AddrPort) {
 		return
 	}
 	if m, err := open(KeyFor(h.former, name), p, name); err == nil && !m.Answer {
-		h.m.Look(now)
+		h.m.Tick(now)
 		h.answer(name, from, h.former, m, now)
 	}
 }
 
 // answer answers another member, by the secret that its question was understood with.
-func (h *Heart) answer(name string, from netip.AddrPort, secret []byte, q message, now gate.Moment) {
+func (h *Heart) answer(name string, from netip.AddrPort, secret []byte, q message, now gate.Instant) {
 	a := message{Answer: true, Number: q.Number, Clock: now.Mono, Former: !bytes.Equal(secret, h.setup.Secret)}
 	switch {
 	case q.For == 0:
-		h.m.Heard(name, now)
+		h.m.RecordRequest(name, now)
 	case q.Owner != "":
-		if a.Left, a.Yes = h.m.Close(q.Owner, q.Rev, q.For, now); h.closing != q.Rev {
+		if a.Left, a.Yes = h.m.Revoke(q.Owner, q.Rev, q.For, now); h.closing != q.Rev {
 			h.closing = q.Rev
 			h.cfg.Log.Info("asked to close the record of a primary that is silent", "by", name, "owner", q.Owner, "revision", q.Rev, "closes", a.Yes, "over_in", a.Left)
 		}
 	default:
-		a.Yes = h.m.Answer(name, q.Rev, q.For, now)
+		a.Yes = h.m.Grant(name, q.Rev, q.For, now)
 	}
 	h.send(KeyFor(secret, name), from, a)
 }
 
 // answered takes the answer of another member.
-func (h *Heart) answered(name string, a message, now gate.Moment) {
+func (h *Heart) answered(name string, a message, now gate.Instant) {
 	q, ok := h.asked[a.Number]
 	if !ok || q.to != name {
 		return // it comes late, or twice
@@ -342,7 +342,7 @@ func (h *Heart) answered(name string, a message, now gate.Moment) {
 	if !a.Former { // else it is soon told as mute, and its new key asked for
 		h.heard[name] = now
 	}
-	h.m.Answered(name, now)
+	h.m.RecordReply(name, now)
 	if gap := h.silence.answered(name, a.Clock, q.sent, now); gap >= leastGap {
 		h.gaps = append(h.gaps, Gap{At: time.Unix(0, now.Wall), For: gap})
 		h.gaps = h.gaps[max(0, len(h.gaps)-mostGaps):]
@@ -351,7 +351,7 @@ func (h *Heart) answered(name string, a message, now gate.Moment) {
 	switch {
 	case !a.Yes:
 	case q.Owner != "":
-		h.m.Closed(name, q.Rev, a.Left, now)
+		h.m.HandleRevoked(name, q.Rev, a.Left, now)
 		h.wake()
 	default:
 		h.hold(name, q, now)
@@ -362,9 +362,9 @@ func (h *Heart) answered(name string, a message, now gate.Moment) {
 const mostGaps = 100
 
 // hold has the kernel leave the gate open by an answer.
-func (h *Heart) hold(name string, q question, now gate.Moment) {
-	until, ok := h.m.Held(name, q.sent, q.For, now)
-	if !ok || h.kernel == nil || until.Sub(h.m.Until()) < gate.AskEvery/2 {
+func (h *Heart) hold(name string, q question, now gate.Instant) {
+	until, ok := h.m.HandleGrant(name, q.sent, q.For, now)
+	if !ok || h.kernel == nil || until.Sub(h.m.Expiry()) < gate.HeartbeatInterval/2 {
 		return // another member has just done the same
 	}
 	if err := h.kernel.Touch(context.Background(), until); err != nil {
@@ -372,15 +372,15 @@ func (h *Heart) hold(name string, q question, now gate.Moment) {
 		return
 	}
 	h.problem = nil
-	h.m.Applied(until)
+	h.m.SetExpiry(until)
 }
 
 // mutePatience is for how long a member must not have answered before its key is doubted.
 const mutePatience = 2 * time.Second
 
 // tell gives the daemon what has changed. h.mu is held.
-func (h *Heart) tell(now gate.Moment) {
-	r := Report{News: h.m.News(now), Gaps: h.gaps}
+func (h *Heart) tell(now gate.Instant) {
+	r := Report{News: h.m.Status(now), Gaps: h.gaps}
 	if h.problem != nil {
 		r.Problem = h.problem.Error()
 	}
@@ -392,8 +392,8 @@ func (h *Heart) tell(now gate.Moment) {
 	if r.like(h.told) {
 		return
 	}
-	if r.News.Quiet != 0 && r.News.Quiet != h.told.News.Quiet {
-		h.cfg.Log.Info("the record of the silent primary is closed", "revision", r.News.Quiet)
+	if r.News.RevokedRev != 0 && r.News.RevokedRev != h.told.News.RevokedRev {
+		h.cfg.Log.Info("the record of the silent primary is closed", "revision", r.News.RevokedRev)
 	}
 	h.told = r
 	h.cfg.Tell(r)
@@ -402,7 +402,7 @@ func (h *Heart) tell(now gate.Moment) {
 // like says whether r tells nothing new.
 func (r Report) like(o Report) bool {
 	a, b := r.News, o.News
-	return a.Follows == b.Follows && a.Known == b.Known && a.Until == b.Until && a.Quiet == b.Quiet && slices.Equal(a.Near, b.Near) &&
+	return a.ConfigAt == b.ConfigAt && a.Ready == b.Ready && a.Until == b.Until && a.RevokedRev == b.RevokedRev && slices.Equal(a.Responsive, b.Responsive) &&
 		len(r.Gaps) == len(o.Gaps) && slices.Equal(r.Mute, o.Mute) && r.Problem == o.Problem
 }
 

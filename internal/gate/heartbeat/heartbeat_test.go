@@ -11,9 +11,9 @@ import (
 )
 
 // stopwatch is a clock that a test sets.
-type stopwatch struct{ at gate.Moment }
+type stopwatch struct{ at gate.Instant }
 
-func (s *stopwatch) Now() gate.Moment { return s.at }
+func (s *stopwatch) Now() gate.Instant { return s.at }
 
 // TestFormerSecret: it is good for a while only, and where none is known nothing is.
 func TestFormerSecret(t *testing.T) {
@@ -23,7 +23,7 @@ func TestFormerSecret(t *testing.T) {
 	}
 	defer func() { _ = n2.Close() }()
 	from := n2.LocalAddr().(*net.UDPAddr).AddrPort()
-	clock := &stopwatch{gate.Moment{Mono: time.Hour}}
+	clock := &stopwatch{gate.Instant{Mono: time.Hour}}
 	h := New(Config{Log: slog.New(slog.DiscardHandler), Clock: clock})
 	setup := func(secret string) {
 		s := Setup{Self: "w", Listen: netip.MustParseAddrPort("127.0.0.1:0"), Secret: []byte(secret), Members: []Member{{Name: "n2", Addr: from}}}

@@ -17,8 +17,8 @@ import (
 
 // order is what a daemon says to its heart: one of these.
 type order struct {
-	Setup  *Setup       `json:"setup,omitempty"`
-	Orders *gate.Orders `json:"orders,omitempty"`
+	Setup  *Setup                `json:"setup,omitempty"`
+	Orders *gate.HeartbeatConfig `json:"orders,omitempty"`
 }
 
 // Serve runs a heart that its daemon speaks to at the socket, until ctx ends.
@@ -139,7 +139,7 @@ func (c *Client) Setup(s Setup) { c.say(order{Setup: &s}) }
 
 // Obey gives the heart orders. It does not block: a heart that does not keep up gets
 // newer ones.
-func (c *Client) Obey(o gate.Orders) { c.say(order{Orders: &o}) }
+func (c *Client) Obey(o gate.HeartbeatConfig) { c.say(order{Orders: &o}) }
 
 func (c *Client) say(o order) {
 	for {

@@ -21,8 +21,8 @@ const leastGap = 400 * time.Millisecond
 
 // silence measures for how long nobody has answered.
 type silence struct {
-	since gate.Moment // when the first question was due that nobody has answered
-	good  gate.Moment // when the last was sent that somebody has
+	since gate.Instant // when the first question was due that nobody has answered
+	good  gate.Instant // when the last was sent that somebody has
 	last  map[string]reading
 }
 
@@ -31,8 +31,8 @@ type reading struct{ own, theirs time.Duration }
 
 // asked notes a question that was due at that moment: a process or a host that was
 // stopped asks late.
-func (s *silence) asked(due gate.Moment) {
-	if s.since == (gate.Moment{}) {
+func (s *silence) asked(due gate.Instant) {
+	if s.since == (gate.Instant{}) {
 		s.since = due
 	}
 }
@@ -40,7 +40,7 @@ func (s *silence) asked(due gate.Moment) {
 // answered takes an answer to a question sent at the moment sent, and returns how long
 // nobody had answered before. The clock of whoever answers shows how long this host's
 // own clock has stood still, as that of a paused VM does.
-func (s *silence) answered(by string, theirs time.Duration, sent, now gate.Moment) time.Duration {
+func (s *silence) answered(by string, theirs time.Duration, sent, now gate.Instant) time.Duration {
 	var stood time.Duration
 	if r, ok := s.last[by]; ok && now.Mono-r.own < time.Minute { // clocks drift apart
 		stood = max((theirs-r.theirs)-(now.Mono-r.own), 0)
@@ -53,15 +53,15 @@ func (s *silence) answered(by string, theirs time.Duration, sent, now gate.Momen
 		s.last = map[string]reading{}
 	}
 	s.last[by] = reading{now.Mono, theirs}
-	if s.since == (gate.Moment{}) || sent.Mono < s.since.Mono {
+	if s.since == (gate.Instant{}) || sent.Mono < s.since.Mono {
 		return stood
 	}
 	gap := sent.Sub(s.since)
 	if gap > 0 { // it began at some time after the last question that was answered
-		gap += min(s.since.Sub(s.good), gate.MeasureEvery) / 2
+		gap += min(s.since.Sub(s.good), gate.MeasureInterval) / 2
 	}
 	gap += stood
-	if s.since, s.good = (gate.Moment{}), sent; first {
+	if s.since, s.good = (gate.Instant{}), sent; first {
 		return 0
 	}
 	return gap

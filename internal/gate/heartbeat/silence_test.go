@@ -35,7 +35,7 @@ func TestSilence(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var s silence
 			var got time.Duration
-			at := func(d time.Duration) gate.Moment { return gate.Moment{Mono: time.Hour + d} }
+			at := func(d time.Duration) gate.Instant { return gate.Instant{Mono: time.Hour + d} }
 			for _, step := range tc.steps {
 				s.asked(at(step.due))
 				if step.by != "" {

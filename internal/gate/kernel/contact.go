@@ -128,12 +128,12 @@ func (l *link) contact(port uint16) (s contactState, diff string, err error) {
 
 // OpenWithContact is Open for an owner, while another member holds the gate open too:
 // see [Kernel.Touch]. It proves each time that the kernel asks for that.
-func (k *Kernel) OpenWithContact(ctx context.Context, until gate.Moment) error {
+func (k *Kernel) OpenWithContact(ctx context.Context, until gate.Instant) error {
 	return k.open(ctx, Owner, until, true)
 }
 
 // needContact has the kernel ask for contact for longer than until, and proves it.
-func (k *Kernel) needContact(l *link, until gate.Moment) error {
+func (k *Kernel) needContact(l *link, until gate.Instant) error {
 	k.free = false
 	needed := max(until.Sub(k.clock.Now()), 0).Truncate(time.Millisecond) + outlasts
 	l.nft.FlushSet(contactSet(setNeeded))
@@ -173,7 +173,7 @@ func (k *Kernel) dropContact(l *link) error {
 
 // Touch says that another member holds the gate open until the moment given, and no
 // longer. Both clocks must allow a packet, as in Open.
-func (k *Kernel) Touch(ctx context.Context, until gate.Moment) error {
+func (k *Kernel) Touch(ctx context.Context, until gate.Instant) error {
 	err := k.transaction(ctx, func(l *link) error {
 		err := k.touch(l, until)
 		if !errors.Is(err, unix.ENOENT) {
@@ -190,7 +190,7 @@ func (k *Kernel) Touch(ctx context.Context, until gate.Moment) error {
 	return nil
 }
 
-func (k *Kernel) touch(l *link, until gate.Moment) error {
+func (k *Kernel) touch(l *link, until gate.Instant) error {
 	l.nft.FlushSet(contactSet(setContact))
 	l.setGuardIn(contactTable, until.Wall)
 	left := until.Sub(k.clock.Now()).Truncate(time.Millisecond)

@@ -44,7 +44,7 @@ func TestContact(t *testing.T) {
 		}, false},
 		"the wall clock has gone beyond it": {func(h *host) {
 			h.openWithContact(long)
-			must(h.t, h.k.Touch(context.Background(), gate.Moment{Mono: in(long).Mono, Wall: in(-time.Second).Wall}))
+			must(h.t, h.k.Touch(context.Background(), gate.Instant{Mono: in(long).Mono, Wall: in(-time.Second).Wall}))
 		}, false},
 		"contact is late": {func(h *host) {
 			h.openWithContact(long)

@@ -151,11 +151,11 @@ func (k *Kernel) Install(ctx context.Context) error {
 //
 // Where less than MinRemaining is left, the gate is shut, as by Shut, and the
 // error is ErrLate.
-func (k *Kernel) Open(ctx context.Context, role Role, until gate.Moment) error {
+func (k *Kernel) Open(ctx context.Context, role Role, until gate.Instant) error {
 	return k.open(ctx, role, until, false)
 }
 
-func (k *Kernel) open(ctx context.Context, role Role, until gate.Moment, contact bool) error {
+func (k *Kernel) open(ctx context.Context, role Role, until gate.Instant, contact bool) error {
 	if role != Owner && role != Replica {
 		return fmt.Errorf("open gate: unknown role %q", role)
 	}

@@ -226,15 +226,15 @@ func TestContext(t *testing.T) {
 	}
 }
 
-type fixedClock gate.Moment
+type fixedClock gate.Instant
 
-func (c fixedClock) Now() gate.Moment { return gate.Moment(c) }
+func (c fixedClock) Now() gate.Instant { return gate.Instant(c) }
 
 func TestRemaining(t *testing.T) {
 	wall := time.Now().UnixNano()
-	now := gate.Moment{Mono: 1000 * time.Second, Wall: wall}
+	now := gate.Instant{Mono: 1000 * time.Second, Wall: wall}
 	tests := map[string]struct {
-		until   gate.Moment
+		until   gate.Instant
 		late    bool
 		timeout string // of the element, as nft lists it
 		open    bool
@@ -244,11 +244,11 @@ func TestRemaining(t *testing.T) {
 		"now":                {now, true, "", false, 0},
 		"less than a tick":   {now.Add(MinRemaining - time.Nanosecond), true, "", false, 0},
 		"rounded down":       {now.Add(3600*time.Second + 999999*time.Nanosecond), false, "timeout 1h ", true, time.Hour},
-		"guard is sooner":    {gate.Moment{Mono: now.Mono + time.Hour, Wall: wall + int64(time.Minute)}, false, "timeout 1h ", true, time.Minute},
-		"guard is later":     {gate.Moment{Mono: now.Mono + time.Minute, Wall: wall + int64(time.Hour)}, false, "timeout 1m ", true, time.Minute},
-		"guard has passed":   {gate.Moment{Mono: now.Mono + time.Hour, Wall: wall - 1}, false, "timeout 1h ", false, 0},
-		"guard before 1970":  {gate.Moment{Mono: now.Mono + time.Hour, Wall: -1}, false, "timeout 1h ", false, 0},
-		"only mono has past": {gate.Moment{Mono: now.Mono - 1, Wall: wall + int64(time.Hour)}, true, "", false, 0},
+		"guard is sooner":    {gate.Instant{Mono: now.Mono + time.Hour, Wall: wall + int64(time.Minute)}, false, "timeout 1h ", true, time.Minute},
+		"guard is later":     {gate.Instant{Mono: now.Mono + time.Minute, Wall: wall + int64(time.Hour)}, false, "timeout 1m ", true, time.Minute},
+		"guard has passed":   {gate.Instant{Mono: now.Mono + time.Hour, Wall: wall - 1}, false, "timeout 1h ", false, 0},
+		"guard before 1970":  {gate.Instant{Mono: now.Mono + time.Hour, Wall: -1}, false, "timeout 1h ", false, 0},
+		"only mono has past": {gate.Instant{Mono: now.Mono - 1, Wall: wall + int64(time.Hour)}, true, "", false, 0},
 	}
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {

@@ -107,7 +107,7 @@ func newKernel(t testing.TB, ns netns.NsHandle, port uint16, opts ...Option) *Ke
 	return k
 }
 
-func in(d time.Duration) gate.Moment { return gate.SystemClock{}.Now().Add(d) }
+func in(d time.Duration) gate.Instant { return gate.SystemClock{}.Now().Add(d) }
 
 func (h *host) open(role Role, d time.Duration) {
 	h.t.Helper()

@@ -31,7 +31,7 @@ func profileOK(name string) error {
 		n, _ := dynamic[key].(int)
 		return time.Duration(n) * time.Second
 	}
-	err := timersOK(gate.TimersOf(name), EtcdElection, seconds("ttl"), seconds("loop_wait"), seconds("retry_timeout"))
+	err := timersOK(gate.TimersFor(name), EtcdElection, seconds("ttl"), seconds("loop_wait"), seconds("retry_timeout"))
 	if err != nil {
 		return fmt.Errorf("profile %s: %w", name, err)
 	}

@@ -15,7 +15,7 @@ func TestProfiles(t *testing.T) {
 		if err := profileOK(name); err != nil {
 			t.Error(err)
 		}
-		if p := gate.TimersOf(name).Promise; p < last {
+		if p := gate.TimersFor(name).Promise; p < last {
 			t.Errorf("profile %s promises %s, less than the one before", name, p)
 		} else {
 			last = p
@@ -37,14 +37,14 @@ func TestTimersOK(t *testing.T) {
 		want   string
 	}{
 		{"as they are", func(*timers) {}, ""},
-		{"no room for beats", func(x *timers) { x.gate.Promise = 4 * x.gate.Beat / 2 }, "three beats"},
+		{"no room for beats", func(x *timers) { x.gate.Promise = 4 * x.gate.RenewInterval / 2 }, "three beats"},
 		{"ttl too short", func(x *timers) { x.ttl = 44 * time.Second }, "ttl of 44s"},
 		{"a promise as long as retry_timeout", func(x *timers) { x.gate.Promise = 20 * time.Second }, "retry_timeout of 20s"},
 		{"an election as long as the promise", func(x *timers) { x.election = x.gate.Promise }, "an election of etcd"},
 		{"no loop_wait", func(x *timers) { x.loop = 0 }, "loop_wait"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			x := timers{gate.TimersOf("fast"), EtcdElection, 60 * time.Second, 5 * time.Second, 20 * time.Second}
+			x := timers{gate.TimersFor("fast"), EtcdElection, 60 * time.Second, 5 * time.Second, 20 * time.Second}
 			tc.change(&x)
 			err := timersOK(x.gate, x.election, x.ttl, x.loop, x.retry)
 			if tc.want == "" && err != nil || tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)) {

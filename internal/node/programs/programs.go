@@ -224,7 +224,7 @@ func (ps *Programs) WaitShut(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
-		if s := ps.host.Gate(); !s.Self || s.State == gate.Shut {
+		if s := ps.host.Gate(); !s.Self || s.State == gate.Closed {
 			return
 		}
 		node.Sleep(ctx, 20*time.Millisecond)

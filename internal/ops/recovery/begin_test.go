@@ -179,14 +179,14 @@ func TestReplaceEtcd(t *testing.T) {
 	for key, value := range kept {
 		put(key, value)
 	}
-	record := gate.Record{Owner: "n2", Epoch: 7, Seq: 100, PromiseMS: 2500, State: gate.Open, Last: "n2"}
+	record := gate.Record{Owner: "n2", Epoch: 7, Seq: 100, PromiseMS: 2500, State: gate.Open, LastOpened: "n2"}
 	put(n.GateKey(), record.Encode())
 	file, err := n.saveSnapshot(t.Context(), reasonManual)
 	if err != nil {
 		t.Fatal(err)
 	}
 	// Since then the gate has moved on, and a password was changed.
-	record.Epoch, record.Owner, record.Last = 9, "n1", "n2"
+	record.Epoch, record.Owner, record.LastOpened = 9, "n1", "n2"
 	put(n.GateKey(), record.Encode())
 	put(store.Prefix()+"secrets", "new")
 	keys, _, err := n.currentKeys(t.Context())
@@ -256,7 +256,7 @@ func TestReplaceEtcd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if want := (gate.Record{Owner: "n1", Epoch: 10, Seq: 101, PromiseMS: 2500, State: gate.Promoting, Last: "n2"}); got != want {
+	if want := (gate.Record{Owner: "n1", Epoch: 10, Seq: 101, PromiseMS: 2500, State: gate.Promoting, LastOpened: "n2"}); got != want {
 		t.Errorf("the gate's record is %+v, want %+v", got, want)
 	}
 	var stored selffence.Generation

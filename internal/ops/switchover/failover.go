@@ -130,7 +130,7 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 func observeFailover(ctx context.Context, n *node.Node, l node.Leadership, serving string) failoverObservation {
 	o := failoverObservation{
 		serving: serving, paused: l.View.Paused, async: !l.View.Synchronous(),
-		last: cmp.Or(l.Record.Last, l.Record.Owner), syncOf: l.View.Sync.Leader, optime: l.View.Status.Optime, system: l.View.SystemID,
+		last: cmp.Or(l.Record.LastOpened, l.Record.Owner), syncOf: l.View.Sync.Leader, optime: l.View.Status.Optime, system: l.View.SystemID,
 	}
 	if l.View.Sync.Quorum == 0 {
 		o.standby = l.View.Sync.Standbys
@@ -148,7 +148,7 @@ func observeFailover(ctx context.Context, n *node.Node, l node.Leadership, servi
 func silentAlive(members []api.MemberStatus, l node.Leadership) bool {
 	return slices.ContainsFunc(members, func(m api.MemberStatus) bool {
 		_, session := l.View.Member(m.Name)
-		return session && !m.Reachable && m.Name != l.Record.Owner && m.Name != l.Record.Last
+		return session && !m.Reachable && m.Name != l.Record.Owner && m.Name != l.Record.LastOpened
 	})
 }
 
@@ -166,7 +166,7 @@ func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (a
 		return api.FailoverPlan{}, noPrimaryEver()
 	}
 	serving := ""
-	if l.Record.State != gate.Shut && serves(ctx, n, l.Record.Owner) {
+	if l.Record.State != gate.Closed && serves(ctx, n, l.Record.Owner) {
 		serving = l.Record.Owner
 	}
 	o := observeFailover(ctx, n, l, serving)
@@ -225,7 +225,7 @@ func waitSilent(ctx context.Context, n *node.Node, tell ops.Steps) (l node.Leade
 		return l, "", noPrimaryEver()
 	}
 	began := time.Now()
-	for told := false; l.Record.State != gate.Shut; told = true {
+	for told := false; l.Record.State != gate.Closed; told = true {
 		if serves(ctx, n, l.Record.Owner) {
 			return l, l.Record.Owner, nil
 		}

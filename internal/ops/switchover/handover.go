@@ -325,10 +325,10 @@ func (h *handing) look(l node.Leadership, to string) (done bool, err error) {
 	default:
 	}
 	switch {
-	case rec.Owner == from && rec.State != gate.Shut && h.shut:
+	case rec.Owner == from && rec.State != gate.Closed && h.shut:
 		h.tell.Leaves("%s is the primary again, and no acknowledged write is lost", from)
 		return false, fmt.Errorf("%s did not take over from %s: pgha logs patroni on %s says why", to, from, to)
-	case rec.Owner == from && rec.State != gate.Shut:
+	case rec.Owner == from && rec.State != gate.Closed:
 		h.seen = time.Now()
 		switch {
 		case h.answer == nil || l.View.Request.Pending(from) != "":

@@ -243,14 +243,14 @@ func TestHandOverLook(t *testing.T) {
 		left   string
 	}{
 		{"nothing yet", nil, []node.Leadership{asked}, false, "", ""},
-		{"through", nil, []node.Leadership{asked, at("n1", 1, gate.Shut), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)}, true, "", "by itself"},
+		{"through", nil, []node.Leadership{asked, at("n1", 1, gate.Closed), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)}, true, "", "by itself"},
 		{"through at once", nil, []node.Leadership{at("n2", 2, gate.Open)}, true, "", "by itself"},
 		{"Patroni refuses", no, []node.Leadership{at("n1", 1, gate.Open)}, false, "Patroni does not switch over from n1 to n2: no good candidates", ""},
 		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "could not be asked", ""},
 		{"a bad answer, and it goes on", no, []node.Leadership{asked}, false, "", ""},
-		{"a bad answer, when it has stopped", no, []node.Leadership{at("n1", 1, gate.Shut)}, false, "", "n1 has stopped for n2"},
-		{"half way, and back", nil, []node.Leadership{asked, at("n1", 1, gate.Shut), at("n1", 1, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
-		{"another is faster", nil, []node.Leadership{asked, at("n1", 1, gate.Shut), at("n3", 2, gate.Promoting)}, false, "n3 has taken over instead of n2", "n3 is the primary"},
+		{"a bad answer, when it has stopped", no, []node.Leadership{at("n1", 1, gate.Closed)}, false, "", "n1 has stopped for n2"},
+		{"half way, and back", nil, []node.Leadership{asked, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
+		{"another is faster", nil, []node.Leadership{asked, at("n1", 1, gate.Closed), at("n3", 2, gate.Promoting)}, false, "n3 has taken over instead of n2", "n3 is the primary"},
 		{"it goes back afterwards", nil, []node.Leadership{at("n2", 2, gate.Promoting), at("n1", 3, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
 	} {
 		t.Run(c.name, func(t *testing.T) {

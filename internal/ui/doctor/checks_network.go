@@ -166,7 +166,7 @@ func decideHeartbeat(_ *Observation, f *Facts) verdict {
 }
 
 func decideLatency(_ *Observation, f *Facts) verdict {
-	limit := gate.TimersOf(f.Pgha.Settings.Profile).Attempt / 4
+	limit := gate.TimersFor(f.Pgha.Settings.Profile).TxnTimeout / 4
 	var vs []verdict
 	for _, r := range f.Reached {
 		if r.Trip > limit {

@@ -161,7 +161,7 @@ var clusterCases = []checkCase{
 	}, Warning, "that of n2 is not that of n1", "start w"},
 	{"timelines", "behind", func(o *Observation, _, _ *Facts) { o.Status.Members[1].Timeline = 2 }, Critical, "n2 is on timeline 2, the primary n1 on 3", "pgha reinit n2"},
 	{"gate", "shut", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Report.Gate.Open = false }, Critical, "primary n1 is shut", "pgha help status"},
-	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.AsOwner) }, Critical, "not the primary", "systemctl stop pgha"},
+	{"gate", "open elsewhere", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.OpenAs = string(gate.ModeOwner) }, Critical, "not the primary", "systemctl stop pgha"},
 	{"gate", "not in the kernel", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate.Error = "nothing is gated" }, Critical, "nothing is gated", "systemctl restart pgha"},
 	{"gate", "not read", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Gate = nil }, Unknown, "not been read", ""},
 	{"starting", "waits", func(_ *Observation, _, n2 *Facts) { n2.Pgha.Report.Waiting = "waiting for etcd" }, Warning, "waiting for etcd", "pgha logs"},

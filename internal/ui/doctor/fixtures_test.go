@@ -87,7 +87,7 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 	full := &confine.State{Level: confine.Full}
 	r.Children = []api.ChildReport{{Name: "patroni", State: "running", Confinement: full}, {Name: "haproxy", State: "running", Confinement: full}}
 	r.Postgres = api.PostgresReport{State: "streaming", Role: "replica", Confinement: full}
-	r.Gate = &api.GateReport{Open: true, OpenAs: string(gate.AsReplica)}
+	r.Gate = &api.GateReport{Open: true, OpenAs: string(gate.ModeReplica)}
 	f.Settings = Settings{HBALoaded: true, Memory: 8 * gib}
 	f.Programs.Versions = map[string]string{api.PartPostgres: "15.15", api.PartPatroni: "3.0.2", api.PartHAProxy: "2.6.12"}
 	f.Proxy = []ProxyServer{
@@ -104,7 +104,7 @@ func healthyNode(o *Observation, m cluster.Member) *Facts {
 		},
 	}
 	if m.Name == "n1" {
-		r.Postgres.Role, r.Postgres.State, r.Gate.OpenAs = "primary", "running", string(gate.AsOwner)
+		r.Postgres.Role, r.Postgres.State, r.Gate.OpenAs = "primary", "running", string(gate.ModeOwner)
 		f.Postgres.Recovery = false
 		f.Postgres.Slots = []Slot{{Name: "n2", Active: true}}
 		f.Postgres.Standbys = []Standby{{Name: "n2", State: "streaming"}}
