@@ -19,8 +19,8 @@ func heartbeatCommand() *cli.Command {
 				return errors.New("heart is for the daemon alone: it needs a generation and a socket")
 			}
 			setProcessName()
-			log := heartbeat.Log(os.Stderr)
-			heartbeat.BeReady(log)
+			log := heartbeat.NewLogger(os.Stderr)
+			heartbeat.TuneProcess(log)
 			return heartbeat.Serve(c.Context, log, c.Args().Get(1), func(port uint16) (heartbeat.Kernel, error) { return kernel.New(log, port) })
 		},
 	}

@@ -94,7 +94,7 @@ func New(n *node.Node, host Host) (*Manager, error) {
 		Image: "/proc/self/exe",
 		// One thread is enough for a few packets, and the process should stay small.
 		Env: append(slices.Clone(supervisor.PlainEnv), "GOMAXPROCS=1", "GOGC=50"), Dir: "/", Marker: n.State.ClusterID + "/heart",
-		RunDir: n.Paths.Run, LogFile: filepath.Join(n.Paths.Log, "heart.log"), LogMax: 1 << 20, LogKeep: 1, ParseLine: heartbeat.ParseLine,
+		RunDir: n.Paths.Run, LogFile: filepath.Join(n.Paths.Log, "heart.log"), LogMax: 1 << 20, LogKeep: 1, ParseLine: heartbeat.ParseLogLine,
 		OOMScoreAdj: host.OOMScoreAdj, StopSignal: syscall.SIGTERM, Grace: 2 * time.Second,
 		Restart: supervisor.RestartPolicy{MinBackoff: 10 * time.Millisecond, MaxBackoff: 5 * time.Second, Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 	}, host.Log)
@@ -116,7 +116,7 @@ func RegisterTasks(n *node.Node) {
 		if err != nil || req.Asker == "" {
 			return KeyResponse{}, errors.Join(err, cluster.ValidateNodeName(req.Asker))
 		}
-		return KeyResponse{Key: heartbeat.KeyFor(secret, req.Asker)}, nil
+		return KeyResponse{Key: heartbeat.DeriveKey(secret, req.Asker)}, nil
 	})
 }
 
@@ -137,7 +137,7 @@ func (c *Manager) Run(ctx context.Context) error {
 	wg.Go(func() { c.fetchKeysLoop(ctx) })
 	t := time.NewTicker(syncInterval)
 	defer t.Stop()
-	var previous heartbeat.Setup
+	var previous heartbeat.Membership
 	for started := false; ; {
 		if !started {
 			err := c.process.Start(ctx)
@@ -151,7 +151,7 @@ func (c *Manager) Run(ctx context.Context) error {
 		c.mu.Unlock()
 		if err == nil && (resend || !reflect.DeepEqual(s, previous)) {
 			previous = s
-			c.client.Setup(s)
+			c.client.SetMembership(s)
 		}
 		c.sendGateRevision(ctx)
 		c.saveHistory(ctx)
@@ -170,7 +170,7 @@ func (c *Manager) Run(ctx context.Context) error {
 // then the process answers no gate owner.
 func (c *Manager) sendGateRevision(ctx context.Context) {
 	c.mu.Lock()
-	known := c.lastReport.News.Ready || c.lastReport.Problem == needsSetup
+	known := c.lastReport.Status.Ready || c.lastReport.Problem == needsSetup
 	c.mu.Unlock()
 	client, err := c.n.Etcd()
 	if known || c.host.OnStatus != nil || err != nil {
@@ -187,7 +187,7 @@ func (c *Manager) sendGateRevision(ctx context.Context) {
 	if len(got.Kvs) > 0 {
 		o.Rev = got.Kvs[0].ModRevision
 	}
-	c.client.Obey(o)
+	c.client.Configure(o)
 }
 
 // Detach leaves the heartbeat process running for the next daemon.
@@ -207,7 +207,7 @@ func (c *Manager) Stop(ctx context.Context) error {
 }
 
 // Configure forwards the gate's configuration to the heartbeat process.
-func (c *Manager) Configure(o gate.HeartbeatConfig) { c.client.Obey(o) }
+func (c *Manager) Configure(o gate.HeartbeatConfig) { c.client.Configure(o) }
 
 // needsSetup is a placeholder problem that causes the full setup to be sent.
 const needsSetup = "the heart has just been met"
@@ -235,7 +235,7 @@ func (c *Manager) onReport(r heartbeat.Report) {
 			continue // duplicate
 		}
 		c.history.Gaps, c.dirty = append(c.history.Gaps, g), true
-		if g.For >= heartbeat.Lost {
+		if g.For >= heartbeat.FailoverGap {
 			c.longGaps++
 		}
 		c.n.Log.Info("no other member has answered this host for a while", "for", g.For.Round(time.Millisecond))
@@ -243,21 +243,21 @@ func (c *Manager) onReport(r heartbeat.Report) {
 	c.history.Gaps = slices.Clone(c.history.Gaps[max(0, len(c.history.Gaps)-maxGaps):])
 	c.mu.Unlock()
 	if c.host.OnStatus != nil {
-		c.host.OnStatus(r.News)
-	} else if !r.News.Ready { // see sendGateRevision
+		c.host.OnStatus(r.Status)
+	} else if !r.Status.Ready { // see sendGateRevision
 		c.triggerSync()
 	}
 }
 
 // buildSetup returns the current addresses and keys for the heartbeat process.
-func (c *Manager) buildSetup() (heartbeat.Setup, error) {
+func (c *Manager) buildSetup() (heartbeat.Membership, error) {
 	secret, err := deriveSecret(c.n)
 	if err != nil {
-		return heartbeat.Setup{}, err
+		return heartbeat.Membership{}, err
 	}
-	s := heartbeat.Setup{Self: c.n.Config.Name, Listen: netip.AddrPortFrom(c.n.Config.Address, c.n.Config.Ports.API), Secret: secret}
+	s := heartbeat.Membership{Self: c.n.Config.Name, Listen: netip.AddrPortFrom(c.n.Config.Address, c.n.Config.Ports.API), Secret: secret}
 	if c.n.Config.Role == cluster.RoleData {
-		s.Postgres = c.n.Config.Ports.Postgres
+		s.PostgresPort = c.n.Config.Ports.Postgres
 	}
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -288,7 +288,7 @@ func (c *Manager) fetchKeys(ctx context.Context) {
 	var targets []cluster.Member
 	c.mu.Lock()
 	for _, m := range c.n.World().Members {
-		if m.Name != c.n.Config.Name && (c.keys[m.Name] == nil || slices.Contains(c.lastReport.Mute, m.Name)) {
+		if m.Name != c.n.Config.Name && (c.keys[m.Name] == nil || slices.Contains(c.lastReport.StaleKeys, m.Name)) {
 			targets = append(targets, m)
 		}
 	}

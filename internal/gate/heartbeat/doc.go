@@ -1,17 +1,13 @@
-// Package heartbeat is the program that keeps a member in contact with the others: a
-// small process beside the daemon, which outlives it. It answers them from memory,
-// without a disk, and so tells a host that is gone from one whose etcd is slow. What
-// it decides is in [gate.Heart]; docs/contact.md has the protocol and its proof.
+// Package heartbeat implements the heartbeat process, a small companion of the daemon that outlives it. It replies to other
+// members from memory, without disk I/O, and so distinguishes a failed host from a slow etcd. [gate.HeartbeatMachine] makes the
+// decisions; docs/contact.md has the protocol and its proof.
 //
-// In every profile it measures for how long nobody has answered this host ([Gap]).
-// Only where the cluster's profile asks for it does it hold an owner's gate open, in the
-// kernel, and close that of an owner that is gone.
+// In every profile it measures periods in which no member replies ([Gap]). If the profile enables the heartbeat lease, it also
+// renews the owner's lease in the kernel and revokes the lease of a failed owner.
 //
 // Invariants:
 //
-//   - It knows nothing but what its daemon has told it over a socket of root's, and
-//     goes on by that when the daemon is gone.
-//   - Nothing that comes over the network is looked at before its authentication code
-//     is found right. An answer counts once, for the question that it was given to.
-//   - Each pair of members has a key of its own: none can answer in another's name.
+//   - All configuration comes from the daemon over a root-only socket, and stays in effect when the daemon exits.
+//   - No message is processed before its HMAC is verified. A reply counts once, and only for its own request.
+//   - Each pair of members has its own key, so no member can reply in another's name.
 package heartbeat

@@ -17,101 +17,99 @@ import (
 	"pgha/internal/gate"
 )
 
-// Setup is what a heart has to know of its cluster.
-type Setup struct {
+// Membership describes the local member and its peers.
+type Membership struct {
 	Self   string         `json:"self"`
 	Listen netip.AddrPort `json:"listen"` // UDP
-	// Postgres is the port of the gate; 0 on a witness, which has none.
-	Postgres uint16 `json:"postgres,omitempty"`
-	// Secret is this member's own: see [KeyFor].
+	// PostgresPort is the gated port, or 0 on a witness.
+	PostgresPort uint16 `json:"postgres,omitempty"`
+	// Secret is this member's secret; see [DeriveKey].
 	Secret  []byte   `json:"secret"`
-	Members []Member `json:"members"` // the others
+	Members []Member `json:"members"` // excluding Self
 }
 
-// Member is another member.
+// Member is a peer.
 type Member struct {
 	Name string         `json:"name"`
 	Addr netip.AddrPort `json:"addr"`
-	// Key is that of questions to it; none while it is not known.
+	// Key authenticates requests to the member. It is nil until known.
 	Key []byte `json:"key,omitempty"`
 }
 
-// Kernel is what a data node's heart holds open.
+// Kernel enforces the heartbeat lease on a data node.
 type Kernel interface {
-	// Touch says that another member holds the gate open until then.
+	// RenewHeartbeat sets the deadline of the heartbeat lease.
 	Touch(ctx context.Context, until gate.Instant) error
 }
 
-// Config makes a Heart.
+// Config configures an Agent.
 type Config struct {
 	Log   *slog.Logger
 	Clock gate.Clock
-	// Kernel connects to the kernel of a data node, whose PostgreSQL has that port.
-	Kernel func(port uint16) (Kernel, error)
-	// Tell gives the daemon what it is to know. It must not block.
-	Tell func(Report)
+	// OpenKernel connects to the kernel's gate for the PostgreSQL port.
+	OpenKernel func(port uint16) (Kernel, error)
+	// OnReport delivers a report to the daemon. It must not block.
+	OnReport func(Report)
 }
 
-// Report is what a heart tells its daemon.
+// Report is a message from the heartbeat process to its daemon.
 type Report struct {
-	News gate.HeartbeatStatus `json:"news"`
-	// Gaps are those since the last report that was taken.
+	Status gate.HeartbeatStatus `json:"news"`
+	// Gaps lists the gaps since the last delivered report.
 	Gaps []Gap `json:"gaps,omitempty"`
-	// Mute are members that do not answer by the key that is known of them, or do so for
-	// a while yet: they have another.
-	Mute []string `json:"mute,omitempty"`
-	// Problem is why it cannot do its part, "" if it can.
+	// StaleKeys lists the members whose keys may be outdated: they do not reply, or reply with their previous secret.
+	StaleKeys []string `json:"mute,omitempty"`
+	// Problem describes an error that impairs the process, or is "".
 	Problem string `json:"problem,omitempty"`
 }
 
-// question is one that was asked and not yet answered.
-type question struct {
+// request is a sent message that awaits its reply.
+type request struct {
 	to   string
 	sent gate.Instant
 	message
 }
 
-// Heart drives a [gate.Heart] with a network, a kernel and a clock.
-type Heart struct {
+// Agent drives a [gate.HeartbeatMachine] with the real network, kernel and clock.
+type Agent struct {
 	cfg  Config
 	kick chan struct{}
 
-	mu      sync.Mutex
-	m       *gate.HeartbeatMachine // nil before the first setup
-	setup   Setup
-	conn    *net.UDPConn
-	kernel  Kernel
-	asked   map[uint64]question
-	number  uint64
-	last    map[string]gate.Instant // when each member was asked last
-	heard   map[string]gate.Instant // and when it answered last by its present secret
-	former  []byte                  // the secret before that of setup, nil if none is known
-	changed gate.Instant            // when it was replaced
-	silence silence
-	gaps    []Gap
-	problem error
-	told    Report
-	closing int64 // the record that is being closed, as the log knows
+	mu              sync.Mutex
+	m               *gate.HeartbeatMachine // nil until SetMembership
+	membership      Membership
+	conn            *net.UDPConn
+	kernel          Kernel
+	pending         map[uint64]request
+	lastID          uint64
+	lastSent        map[string]gate.Instant // by member
+	lastReply       map[string]gate.Instant // by member; only replies with its current secret
+	previousSecret  []byte                  // nil if unknown
+	rotatedAt       gate.Instant
+	detector        gapDetector
+	gaps            []Gap
+	problem         error
+	lastReport      Report
+	loggedRevokeRev int64
 }
 
-// New makes a Heart, which does nothing before it is told what its cluster is.
-func New(c Config) *Heart {
+// New returns an Agent, which is idle until SetMembership is called.
+func New(c Config) *Agent {
 	var seed [8]byte
 	_, _ = rand.Read(seed[:]) // it never fails
-	return &Heart{cfg: c, kick: make(chan struct{}, 1), asked: map[uint64]question{}, number: binary.BigEndian.Uint64(seed[:]),
-		last: map[string]gate.Instant{}, heard: map[string]gate.Instant{}}
+	return &Agent{cfg: c, kick: make(chan struct{}, 1), pending: map[uint64]request{}, lastID: binary.BigEndian.Uint64(seed[:]),
+		lastSent: map[string]gate.Instant{}, lastReply: map[string]gate.Instant{}}
 }
 
-// Setup has the heart be that of a member. It is called again whenever anything of it
-// has changed.
-func (h *Heart) Setup(s Setup) error {
+// SetMembership applies s. Call it again after every change.
+func (h *Agent) SetMembership(s Membership) error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.m == nil {
 		h.m = gate.NewHeartbeatMachine(s.Self, h.cfg.Clock.Now())
 	}
 	var errs []error
-	if h.conn == nil || h.setup.Listen != s.Listen {
+	if h.conn == nil || h.membership.Listen != s.Listen {
 		conn, err := net.ListenUDP("udp", net.UDPAddrFromAddrPort(s.Listen))
 		if err != nil {
 			errs = append(errs, fmt.Errorf("listen: %w", err))
@@ -123,42 +121,42 @@ func (h *Heart) Setup(s Setup) error {
 			go h.receive(conn)
 		}
 	}
-	if s.Postgres != 0 && h.kernel == nil {
-		k, err := h.cfg.Kernel(s.Postgres)
+	if s.PostgresPort != 0 && h.kernel == nil {
+		k, err := h.cfg.OpenKernel(s.PostgresPort)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("open nftables: %w", err))
 		}
 		h.kernel = k
 	}
-	if h.setup.Secret != nil && !bytes.Equal(h.setup.Secret, s.Secret) {
-		h.former, h.changed = h.setup.Secret, h.cfg.Clock.Now()
+	if h.membership.Secret != nil && !bytes.Equal(h.membership.Secret, s.Secret) {
+		h.previousSecret, h.rotatedAt = h.membership.Secret, h.cfg.Clock.Now()
 	}
-	h.setup, h.problem = s, errors.Join(errs...)
+	h.membership, h.problem = s, errors.Join(errs...)
 	h.wake()
 	return h.problem
 }
 
-// Obey gives the heart its daemon's orders.
-func (h *Heart) Obey(o gate.HeartbeatConfig) {
+// Configure applies a configuration from the daemon.
+func (h *Agent) Configure(cfg gate.HeartbeatConfig) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.m == nil {
 		return
 	}
 	h.m.Tick(h.cfg.Clock.Now())
-	h.m.Configure(o)
+	h.m.Configure(cfg)
 	h.wake()
 }
 
-func (h *Heart) wake() {
+func (h *Agent) wake() {
 	select {
 	case h.kick <- struct{}{}:
 	default:
 	}
 }
 
-// Run beats until ctx ends.
-func (h *Heart) Run(ctx context.Context) {
+// Run sends heartbeats until ctx is done.
+func (h *Agent) Run(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
 	for {
@@ -173,12 +171,12 @@ func (h *Heart) Run(ctx context.Context) {
 		case <-t.C:
 		case <-h.kick:
 		}
-		t.Reset(h.round())
+		t.Reset(h.tick())
 	}
 }
 
-// round asks whom there is to ask, and returns the pause until the next.
-func (h *Heart) round() time.Duration {
+// tick sends the requests that are due and returns the delay before the next tick.
+func (h *Agent) tick() time.Duration {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if h.m == nil {
@@ -187,185 +185,183 @@ func (h *Heart) round() time.Duration {
 	now := h.cfg.Clock.Now()
 	due := h.m.TickDue(now)
 	h.m.Tick(now)
-	for n, q := range h.asked {
-		if now.Sub(q.sent) > gate.MaxHeartbeatTTL {
-			delete(h.asked, n)
+	for n, req := range h.pending {
+		if now.Sub(req.sent) > gate.MaxHeartbeatTTL {
+			delete(h.pending, n)
 		}
 	}
-	who, o := h.m.RenewTargets(now)
-	for _, name := range who {
-		if now.Sub(h.last[name]) >= gate.HeartbeatInterval*9/10 { // orders and answers wake it, too
-			h.ask(name, now, message{Rev: o.Rev, For: o.TTL})
-			h.silence.asked(due)
+	peers, cfg := h.m.RenewTargets(now)
+	for _, name := range peers {
+		if now.Sub(h.lastSent[name]) >= gate.HeartbeatInterval*9/10 { // configurations and replies trigger extra ticks
+			h.sendRequest(name, now, message{Rev: cfg.Rev, TTL: cfg.TTL})
+			h.detector.recordRequest(due)
 		}
 	}
-	closers, o := h.m.RevokeTargets(now)
-	for _, name := range closers {
-		h.ask(name, now, message{Rev: o.Rev, For: o.TTL, Owner: o.Owner})
+	revokers, cfg := h.m.RevokeTargets(now)
+	for _, name := range revokers {
+		h.sendRequest(name, now, message{Rev: cfg.Rev, TTL: cfg.TTL, Owner: cfg.Owner})
 	}
-	if len(closers) > 0 && h.closing != o.Rev {
-		h.closing = o.Rev
-		h.cfg.Log.Info("the primary's host is silent: asking the others to close its record", "owner", o.Owner, "revision", o.Rev, "others", closers)
+	if len(revokers) > 0 && h.loggedRevokeRev != cfg.Rev {
+		h.loggedRevokeRev = cfg.Rev
+		h.cfg.Log.Info("the primary's host is silent: asking the others to close its record", "owner", cfg.Owner, "revision", cfg.Rev, "others", revokers)
 	}
-	if h.measures() {
-		h.measure(due, now, len(who) > 0)
+	if h.isMeasuring() {
+		h.pingMembers(due, now, len(peers) > 0)
 	}
-	h.tell(now)
-	pause := h.m.ScheduleTick(h.measures(), now)
-	if h.measures() && h.anxious(now) {
-		pause = min(pause, gate.HeartbeatInterval) // to know when it ends
+	h.report(now)
+	delay := h.m.ScheduleTick(h.isMeasuring(), now)
+	if h.isMeasuring() && h.isReplyOverdue(now) {
+		delay = min(delay, gate.HeartbeatInterval) // to time the end of the gap
 	}
-	return pause
+	return delay
 }
 
-// anxious says that nobody has answered the last questions.
-func (h *Heart) anxious(now gate.Instant) bool {
-	return h.silence.since != (gate.Instant{}) && now.Sub(h.silence.since) >= gate.MeasureInterval/2
+// isReplyOverdue reports whether the latest requests are all unanswered.
+func (h *Agent) isReplyOverdue(now gate.Instant) bool {
+	return h.detector.since != (gate.Instant{}) && now.Sub(h.detector.since) >= gate.MeasureInterval/2
 }
 
-func (h *Heart) measures() bool { return h.setup.Postgres != 0 }
+func (h *Agent) isMeasuring() bool { return h.membership.PostgresPort != 0 }
 
-// measure asks all others, so that one that is down is no silence; and again soon while
-// nobody answers. An owner asks those who do not hold its gate open as often as those who
-// do: they are to know that it lives.
-func (h *Heart) measure(due, now gate.Instant, owner bool) {
-	pause := gate.MeasureInterval * 9 / 10
-	if owner || h.anxious(now) {
-		pause = gate.HeartbeatInterval * 9 / 10
+// pingMembers pings all peers, so that one failed peer does not count as a gap, and pings faster while none replies. An owner
+// pings unlisted peers as often as listed peers, so that they know it is alive.
+func (h *Agent) pingMembers(due, now gate.Instant, owner bool) {
+	interval := gate.MeasureInterval * 9 / 10
+	if owner || h.isReplyOverdue(now) {
+		interval = gate.HeartbeatInterval * 9 / 10
 	}
-	for _, m := range h.setup.Members {
-		if now.Sub(h.last[m.Name]) >= pause {
-			h.ask(m.Name, now, message{})
-			h.silence.asked(due)
+	for _, m := range h.membership.Members {
+		if now.Sub(h.lastSent[m.Name]) >= interval {
+			h.sendRequest(m.Name, now, message{})
+			h.detector.recordRequest(due)
 		}
 	}
 }
 
-// ask sends a question. h.mu is held.
-func (h *Heart) ask(name string, now gate.Instant, m message) {
-	h.number++
-	m.Number = h.number
-	i := slices.IndexFunc(h.setup.Members, func(m Member) bool { return m.Name == name })
-	h.last[name] = now
-	if i < 0 || h.conn == nil || h.setup.Members[i].Key == nil {
+// sendRequest sends m to a member. h.mu must be held.
+func (h *Agent) sendRequest(name string, now gate.Instant, m message) {
+	h.lastID++
+	m.ID = h.lastID
+	i := slices.IndexFunc(h.membership.Members, func(m Member) bool { return m.Name == name })
+	h.lastSent[name] = now
+	if i < 0 || h.conn == nil || h.membership.Members[i].Key == nil {
 		return
 	}
-	h.asked[m.Number] = question{name, now, m}
-	h.send(h.setup.Members[i].Key, h.setup.Members[i].Addr, m)
+	h.pending[m.ID] = request{name, now, m}
+	h.send(h.membership.Members[i].Key, h.membership.Members[i].Addr, m)
 }
 
-func (h *Heart) send(key []byte, to netip.AddrPort, m message) {
-	p, err := seal(key, h.setup.Self, m)
+func (h *Agent) send(key []byte, to netip.AddrPort, m message) {
+	p, err := signPacket(key, h.membership.Self, m)
 	if err == nil {
 		_, err = h.conn.WriteToUDPAddrPort(p, to)
 	}
-	if err != nil { // as while a network is away: silence tells of it
+	if err != nil { // for example, the network is down; this shows up as a gap
 		h.cfg.Log.Debug("cannot send", "to", to, "err", err)
 	}
 }
 
-// receive takes what comes in until the socket is closed.
-func (h *Heart) receive(conn *net.UDPConn) {
-	buf := make([]byte, maxPacket+1)
+// receive handles incoming packets until conn is closed.
+func (h *Agent) receive(conn *net.UDPConn) {
+	buf := make([]byte, maxPacketSize+1)
 	for {
 		n, from, err := conn.ReadFromUDPAddrPort(buf)
 		if errors.Is(err, net.ErrClosed) {
 			return
 		}
-		if err != nil || n > maxPacket {
-			continue // an ICMP error of an earlier packet, or nothing of ours
+		if err != nil || n > maxPacketSize {
+			continue // an ICMP error for an earlier packet, or a foreign packet
 		}
-		h.take(buf[:n], netip.AddrPortFrom(from.Addr().Unmap(), from.Port()))
+		h.handlePacket(buf[:n], netip.AddrPortFrom(from.Addr().Unmap(), from.Port()))
 	}
 }
 
-// formerFor is for how long a former secret is good: the others need some seconds to get
-// their new keys, and who has stolen an old one is to be shut out.
-const formerFor = 10 * time.Minute
+// previousSecretTTL is how long a rotated secret stays valid. Peers need some seconds to fetch their new keys, but a stolen key
+// must stop working.
+const previousSecretTTL = 10 * time.Minute
 
-// take takes a packet up, if it is of a member.
-func (h *Heart) take(p []byte, from netip.AddrPort) {
-	name, err := sender(p)
+// handlePacket authenticates a packet and dispatches it.
+func (h *Agent) handlePacket(p []byte, from netip.AddrPort) {
+	name, err := parseSender(p)
 	if err != nil {
 		return
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	i := slices.IndexFunc(h.setup.Members, func(m Member) bool { return m.Name == name && m.Addr.Addr() == from.Addr() })
+	i := slices.IndexFunc(h.membership.Members, func(m Member) bool { return m.Name == name && m.Addr.Addr() == from.Addr() })
 	if i < 0 {
 		return
 	}
 	now := h.cfg.Clock.Now()
-	if m, err := open(KeyFor(h.setup.Secret, name), p, name); err == nil && !m.Answer {
+	if m, err := verifyPacket(DeriveKey(h.membership.Secret, name), p, name); err == nil && !m.IsReply {
 		h.m.Tick(now)
-		h.answer(name, from, h.setup.Secret, m, now)
+		h.handleRequest(name, from, h.membership.Secret, m, now)
 		return
 	}
-	if m, err := open(h.setup.Members[i].Key, p, name); err == nil && m.Answer {
+	if m, err := verifyPacket(h.membership.Members[i].Key, p, name); err == nil && m.IsReply {
 		h.m.Tick(now)
-		h.answered(name, m, now)
+		h.handleReply(name, m, now)
 		return
 	}
-	if h.former == nil || now.Sub(h.changed) >= formerFor {
+	if h.previousSecret == nil || now.Sub(h.rotatedAt) >= previousSecretTTL {
 		return
 	}
-	if m, err := open(KeyFor(h.former, name), p, name); err == nil && !m.Answer {
+	if m, err := verifyPacket(DeriveKey(h.previousSecret, name), p, name); err == nil && !m.IsReply {
 		h.m.Tick(now)
-		h.answer(name, from, h.former, m, now)
+		h.handleRequest(name, from, h.previousSecret, m, now)
 	}
 }
 
-// answer answers another member, by the secret that its question was understood with.
-func (h *Heart) answer(name string, from netip.AddrPort, secret []byte, q message, now gate.Instant) {
-	a := message{Answer: true, Number: q.Number, Clock: now.Mono, Former: !bytes.Equal(secret, h.setup.Secret)}
+// handleRequest replies to a request with the secret that authenticated it.
+func (h *Agent) handleRequest(name string, from netip.AddrPort, secret []byte, req message, now gate.Instant) {
+	reply := message{IsReply: true, ID: req.ID, Clock: now.Mono, StaleKey: !bytes.Equal(secret, h.membership.Secret)}
 	switch {
-	case q.For == 0:
+	case req.TTL == 0:
 		h.m.RecordRequest(name, now)
-	case q.Owner != "":
-		if a.Left, a.Yes = h.m.Revoke(q.Owner, q.Rev, q.For, now); h.closing != q.Rev {
-			h.closing = q.Rev
-			h.cfg.Log.Info("asked to close the record of a primary that is silent", "by", name, "owner", q.Owner, "revision", q.Rev, "closes", a.Yes, "over_in", a.Left)
+	case req.Owner != "":
+		if reply.Left, reply.OK = h.m.Revoke(req.Owner, req.Rev, req.TTL, now); h.loggedRevokeRev != req.Rev {
+			h.loggedRevokeRev = req.Rev
+			h.cfg.Log.Info("asked to close the record of a primary that is silent", "by", name, "owner", req.Owner, "revision", req.Rev, "closes", reply.OK, "over_in", reply.Left)
 		}
 	default:
-		a.Yes = h.m.Grant(name, q.Rev, q.For, now)
+		reply.OK = h.m.Grant(name, req.Rev, req.TTL, now)
 	}
-	h.send(KeyFor(secret, name), from, a)
+	h.send(DeriveKey(secret, name), from, reply)
 }
 
-// answered takes the answer of another member.
-func (h *Heart) answered(name string, a message, now gate.Instant) {
-	q, ok := h.asked[a.Number]
-	if !ok || q.to != name {
-		return // it comes late, or twice
+func (h *Agent) handleReply(name string, reply message, now gate.Instant) {
+	req, ok := h.pending[reply.ID]
+	if !ok || req.to != name {
+		return // late or duplicate
 	}
-	delete(h.asked, a.Number)
-	if !a.Former { // else it is soon told as mute, and its new key asked for
-		h.heard[name] = now
+	delete(h.pending, reply.ID)
+	if !reply.StaleKey { // otherwise StaleKeys soon makes the daemon fetch the new key
+		h.lastReply[name] = now
 	}
 	h.m.RecordReply(name, now)
-	if gap := h.silence.answered(name, a.Clock, q.sent, now); gap >= leastGap {
+	if gap := h.detector.recordReply(name, reply.Clock, req.sent, now); gap >= minGap {
 		h.gaps = append(h.gaps, Gap{At: time.Unix(0, now.Wall), For: gap})
-		h.gaps = h.gaps[max(0, len(h.gaps)-mostGaps):]
+		h.gaps = h.gaps[max(0, len(h.gaps)-maxGaps):]
 		h.wake()
 	}
 	switch {
-	case !a.Yes:
-	case q.Owner != "":
-		h.m.HandleRevoked(name, q.Rev, a.Left, now)
+	case !reply.OK:
+	case req.Owner != "":
+		h.m.HandleRevoked(name, req.Rev, reply.Left, now)
 		h.wake()
 	default:
-		h.hold(name, q, now)
+		h.applyGrant(name, req, now)
 	}
 }
 
-// mostGaps is how many are kept for a daemon that is away.
-const mostGaps = 100
+// maxGaps limits the gaps buffered while the daemon is down.
+const maxGaps = 100
 
-// hold has the kernel leave the gate open by an answer.
-func (h *Heart) hold(name string, q question, now gate.Instant) {
-	until, ok := h.m.HandleGrant(name, q.sent, q.For, now)
+// applyGrant extends the heartbeat lease in the kernel.
+func (h *Agent) applyGrant(name string, req request, now gate.Instant) {
+	until, ok := h.m.HandleGrant(name, req.sent, req.TTL, now)
 	if !ok || h.kernel == nil || until.Sub(h.m.Expiry()) < gate.HeartbeatInterval/2 {
-		return // another member has just done the same
+		return // another peer has just extended it
 	}
 	if err := h.kernel.Touch(context.Background(), until); err != nil {
 		h.problem = err
@@ -375,39 +371,38 @@ func (h *Heart) hold(name string, q question, now gate.Instant) {
 	h.m.SetExpiry(until)
 }
 
-// mutePatience is for how long a member must not have answered before its key is doubted.
-const mutePatience = 2 * time.Second
+// staleKeyTimeout is how long a member may be silent before its key is reported as stale.
+const staleKeyTimeout = 2 * time.Second
 
-// tell gives the daemon what has changed. h.mu is held.
-func (h *Heart) tell(now gate.Instant) {
-	r := Report{News: h.m.Status(now), Gaps: h.gaps}
+// report sends the daemon a report if the state has changed. h.mu must be held.
+func (h *Agent) report(now gate.Instant) {
+	r := Report{Status: h.m.Status(now), Gaps: h.gaps}
 	if h.problem != nil {
 		r.Problem = h.problem.Error()
 	}
-	for _, m := range h.setup.Members {
-		if h.measures() && now.Sub(h.heard[m.Name]) > mutePatience {
-			r.Mute = append(r.Mute, m.Name)
+	for _, m := range h.membership.Members {
+		if h.isMeasuring() && now.Sub(h.lastReply[m.Name]) > staleKeyTimeout {
+			r.StaleKeys = append(r.StaleKeys, m.Name)
 		}
 	}
-	if r.like(h.told) {
+	if r.isEquivalent(h.lastReport) {
 		return
 	}
-	if r.News.RevokedRev != 0 && r.News.RevokedRev != h.told.News.RevokedRev {
-		h.cfg.Log.Info("the record of the silent primary is closed", "revision", r.News.RevokedRev)
+	if r.Status.RevokedRev != 0 && r.Status.RevokedRev != h.lastReport.Status.RevokedRev {
+		h.cfg.Log.Info("the record of the silent primary is closed", "revision", r.Status.RevokedRev)
 	}
-	h.told = r
-	h.cfg.Tell(r)
+	h.lastReport = r
+	h.cfg.OnReport(r)
 }
 
-// like says whether r tells nothing new.
-func (r Report) like(o Report) bool {
-	a, b := r.News, o.News
+func (r Report) isEquivalent(other Report) bool {
+	a, b := r.Status, other.Status
 	return a.ConfigAt == b.ConfigAt && a.Ready == b.Ready && a.Until == b.Until && a.RevokedRev == b.RevokedRev && slices.Equal(a.Responsive, b.Responsive) &&
-		len(r.Gaps) == len(o.Gaps) && slices.Equal(r.Mute, o.Mute) && r.Problem == o.Problem
+		len(r.Gaps) == len(other.Gaps) && slices.Equal(r.StaleKeys, other.StaleKeys) && r.Problem == other.Problem
 }
 
-// Taken says that the daemon has a report, and what is told of gaps.
-func (h *Heart) Taken(r Report) {
+// AckReport records that r was delivered, and drops its gaps from the buffer.
+func (h *Agent) AckReport(r Report) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	n := 0
@@ -415,13 +410,13 @@ func (h *Heart) Taken(r Report) {
 		n++
 	}
 	h.gaps = slices.Clone(h.gaps[n:])
-	h.told.Gaps = h.gaps
+	h.lastReport.Gaps = h.gaps
 }
 
-// Again has the next round tell all: there is a new daemon.
-func (h *Heart) Again() {
+// ForceReport makes the next tick send a report, for a newly connected daemon.
+func (h *Agent) ForceReport() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.told = Report{Problem: "nothing was told yet"}
+	h.lastReport = Report{Problem: "nothing was told yet"}
 	h.wake()
 }

@@ -7,11 +7,11 @@ import (
 	"time"
 )
 
-func TestMessage(t *testing.T) {
+func TestPacketAuthentication(t *testing.T) {
 	secret := []byte("of n2")
-	key := KeyFor(secret, "n1")
-	want := message{Number: 7, Rev: 40, For: 600 * time.Millisecond, Owner: "n3"}
-	good, err := seal(key, "n1", want)
+	key := DeriveKey(secret, "n1")
+	want := message{ID: 7, Rev: 40, TTL: 600 * time.Millisecond, Owner: "n3"}
+	good, err := signPacket(key, "n1", want)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -21,8 +21,8 @@ func TestMessage(t *testing.T) {
 		ok     bool
 	}{
 		"as it was sent":         {key, func(p []byte) []byte { return p }, true},
-		"of another member":      {KeyFor(secret, "n3"), func(p []byte) []byte { return p }, false},
-		"to another member":      {KeyFor([]byte("of w"), "n1"), func(p []byte) []byte { return p }, false},
+		"of another member":      {DeriveKey(secret, "n3"), func(p []byte) []byte { return p }, false},
+		"to another member":      {DeriveKey([]byte("of w"), "n1"), func(p []byte) []byte { return p }, false},
 		"without a key":          {nil, func(p []byte) []byte { return p }, false},
 		"another code":           {key, func(p []byte) []byte { p[0]++; return p }, false},
 		"another name":           {key, func(p []byte) []byte { p[macSize+2]++; return p }, false},
@@ -33,10 +33,10 @@ func TestMessage(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			p := tc.change(append([]byte(nil), good...))
-			from, err := sender(p)
+			from, err := parseSender(p)
 			var m message
 			if err == nil {
-				m, err = open(tc.key, p, from)
+				m, err = verifyPacket(tc.key, p, from)
 			}
 			if (err == nil) != tc.ok || tc.ok && (from != "n1" || m != want) {
 				t.Errorf("read %+v of %q, error %v", m, from, err)
@@ -45,9 +45,9 @@ func TestMessage(t *testing.T) {
 	}
 }
 
-func TestParseLine(t *testing.T) {
+func TestParseLogLine(t *testing.T) {
 	var b strings.Builder
-	Log(&b).Warn("a record is closed", "revision", 7)
+	NewLogger(&b).Warn("a record is closed", "revision", 7)
 	for line, want := range map[string]struct {
 		level slog.Level
 		text  string
@@ -56,28 +56,28 @@ func TestParseLine(t *testing.T) {
 		"panic: oh":                   {slog.LevelWarn, "panic: oh"},
 		"":                            {slog.LevelWarn, ""},
 	} {
-		if level, text := ParseLine(line); level != want.level || text != want.text {
+		if level, text := ParseLogLine(line); level != want.level || text != want.text {
 			t.Errorf("%q is %s %q, want %s %q", line, level, text, want.level, want.text)
 		}
 	}
 }
 
-// FuzzMessage: whatever a network brings is refused, and nothing worse.
+// FuzzMessage checks that arbitrary packets are rejected without a panic.
 func FuzzMessage(f *testing.F) {
-	key := KeyFor([]byte("secret"), "n1")
-	p, err := seal(key, "n1", message{Number: 1})
+	key := DeriveKey([]byte("secret"), "n1")
+	p, err := signPacket(key, "n1", message{ID: 1})
 	if err != nil {
 		f.Fatal(err)
 	}
 	f.Add(p)
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, p []byte) {
-		from, err := sender(p)
+		from, err := parseSender(p)
 		if err != nil {
 			return
 		}
-		if m, err := open(key, p, from); err == nil {
-			if again, err := seal(key, from, m); err != nil || len(again) == 0 {
+		if m, err := verifyPacket(key, p, from); err == nil {
+			if again, err := signPacket(key, from, m); err != nil || len(again) == 0 {
 				t.Errorf("%+v cannot be sent again: %v", m, err)
 			}
 		}

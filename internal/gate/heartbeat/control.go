@@ -15,13 +15,13 @@ import (
 	"pgha/internal/gate"
 )
 
-// order is what a daemon says to its heart: one of these.
-type order struct {
-	Setup  *Setup                `json:"setup,omitempty"`
-	Orders *gate.HeartbeatConfig `json:"orders,omitempty"`
+// command is a message from the daemon to the heartbeat process. One field is set.
+type command struct {
+	Membership *Membership           `json:"setup,omitempty"`
+	Config     *gate.HeartbeatConfig `json:"orders,omitempty"`
 }
 
-// Serve runs a heart that its daemon speaks to at the socket, until ctx ends.
+// Serve runs an Agent, controlled by the daemon over a Unix socket, until ctx is done.
 func Serve(ctx context.Context, log *slog.Logger, socket string, kernel func(port uint16) (Kernel, error)) error {
 	if err := os.Remove(socket); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove old socket: %w", err)
@@ -36,18 +36,18 @@ func Serve(ctx context.Context, log *slog.Logger, socket string, kernel func(por
 		return errors.Join(err, l.Close())
 	}
 	s := &server{log: log, wake: make(chan struct{}, 1)}
-	s.h = New(Config{Log: log, Clock: gate.SystemClock{}, Kernel: kernel, Tell: s.tell})
+	s.agent = New(Config{Log: log, Clock: gate.SystemClock{}, OpenKernel: kernel, OnReport: s.queueReport})
 	go s.write(ctx)
 	go s.accept(ctx, l)
-	s.h.Run(ctx)
+	s.agent.Run(ctx)
 	return nil
 }
 
-// server has one daemon at a time: the one that came last.
+// server serves the most recently connected daemon.
 type server struct {
-	log  *slog.Logger
-	h    *Heart
-	wake chan struct{}
+	log   *slog.Logger
+	agent *Agent
+	wake  chan struct{}
 
 	mu     sync.Mutex
 	conn   net.Conn
@@ -78,23 +78,23 @@ func (s *server) accept(ctx context.Context, l net.Listener) {
 func (s *server) read(conn net.Conn) {
 	defer func() { _ = conn.Close() }()
 	for d := json.NewDecoder(conn); ; {
-		var o order
-		if d.Decode(&o) != nil {
-			return // the daemon is gone, and the heart goes on
+		var cmd command
+		if d.Decode(&cmd) != nil {
+			return // the daemon has exited; the agent keeps running
 		}
-		if o.Setup != nil {
-			if err := s.h.Setup(*o.Setup); err != nil {
+		if cmd.Membership != nil {
+			if err := s.agent.SetMembership(*cmd.Membership); err != nil {
 				s.log.Error("cannot do all of it", "err", err)
 			}
-			s.h.Again()
+			s.agent.ForceReport()
 		}
-		if o.Orders != nil {
-			s.h.Obey(*o.Orders)
+		if cmd.Config != nil {
+			s.agent.Configure(*cmd.Config)
 		}
 	}
 }
 
-func (s *server) tell(r Report) {
+func (s *server) queueReport(r Report) {
 	s.mu.Lock()
 	s.report = &r
 	s.mu.Unlock()
@@ -120,44 +120,43 @@ func (s *server) write(ctx context.Context) {
 		}
 		_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
 		if json.NewEncoder(conn).Encode(r) == nil && len(r.Gaps) > 0 {
-			s.h.Taken(*r)
+			s.agent.AckReport(*r)
 		}
 	}
 }
 
-// Client is the daemon's end.
+// Client is the daemon's side of the control socket.
 type Client struct {
 	socket string
-	next   chan order
+	queue  chan command
 }
 
-// NewClient returns the client of the heart at the socket.
-func NewClient(socket string) *Client { return &Client{socket: socket, next: make(chan order, 16)} }
+// NewClient returns a client for the heartbeat process at socket.
+func NewClient(socket string) *Client { return &Client{socket: socket, queue: make(chan command, 16)} }
 
-// Setup tells the heart what it has to know of the cluster.
-func (c *Client) Setup(s Setup) { c.say(order{Setup: &s}) }
+// SetMembership sends the cluster membership.
+func (c *Client) SetMembership(s Membership) { c.enqueue(command{Membership: &s}) }
 
-// Obey gives the heart orders. It does not block: a heart that does not keep up gets
-// newer ones.
-func (c *Client) Obey(o gate.HeartbeatConfig) { c.say(order{Orders: &o}) }
+// Configure sends a configuration. It does not block: if the process falls behind, older commands are dropped.
+func (c *Client) Configure(cfg gate.HeartbeatConfig) { c.enqueue(command{Config: &cfg}) }
 
-func (c *Client) say(o order) {
+func (c *Client) enqueue(cmd command) {
 	for {
 		select {
-		case c.next <- o:
+		case c.queue <- cmd:
 			return
 		default:
 		}
-		select { // the oldest goes
-		case <-c.next:
+		select { // drop the oldest
+		case <-c.queue:
 		default:
 		}
 	}
 }
 
-// Run speaks with the heart until ctx ends. met is called for each connection, and
-// told with all that the heart tells; its zero value says that there is none now.
-func (c *Client) Run(ctx context.Context, met func(), told func(Report)) {
+// Run maintains the connection until ctx is done. It calls onConnect for each connection and onReport for each report; a zero
+// Report signals a disconnect.
+func (c *Client) Run(ctx context.Context, onConnect func(), onReport func(Report)) {
 	for ctx.Err() == nil {
 		var d net.Dialer
 		conn, err := d.DialContext(ctx, "unix", c.socket)
@@ -168,17 +167,17 @@ func (c *Client) Run(ctx context.Context, met func(), told func(Report)) {
 			}
 			continue
 		}
-		c.speak(ctx, conn, met, told)
-		told(Report{})
+		c.serveConn(ctx, conn, onConnect, onReport)
+		onReport(Report{})
 	}
 }
 
-func (c *Client) speak(ctx context.Context, conn net.Conn, met func(), told func(Report)) {
+func (c *Client) serveConn(ctx context.Context, conn net.Conn, onConnect func(), onReport func(Report)) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	defer context.AfterFunc(ctx, func() { _ = conn.Close() })()
-	for len(c.next) > 0 { // of a connection before
-		<-c.next
+	for len(c.queue) > 0 { // left over from the previous connection
+		<-c.queue
 	}
 	go func() {
 		defer cancel()
@@ -186,20 +185,20 @@ func (c *Client) speak(ctx context.Context, conn net.Conn, met func(), told func
 			select {
 			case <-ctx.Done():
 				return
-			case o := <-c.next:
+			case cmd := <-c.queue:
 				_ = conn.SetWriteDeadline(time.Now().Add(time.Second))
-				if e.Encode(o) != nil {
+				if e.Encode(cmd) != nil {
 					return
 				}
 			}
 		}
 	}()
-	met()
+	onConnect()
 	for d := json.NewDecoder(conn); ; {
 		var r Report
 		if d.Decode(&r) != nil {
 			return
 		}
-		told(r)
+		onReport(r)
 	}
 }

@@ -9,16 +9,16 @@ import (
 
 const ms = time.Millisecond
 
-func TestSilence(t *testing.T) {
-	// step is a question that was due at a time, and its answer, if one came.
+func TestGapDetector(t *testing.T) {
+	// step is a request and its reply, if any.
 	type step struct {
 		due, sent time.Duration
-		by        string // "" = nobody answers
-		theirs    time.Duration
+		peer      string // "" = no reply
+		remote    time.Duration
 	}
 	for name, tc := range map[string]struct {
 		steps []step
-		want  time.Duration // by the last
+		want  time.Duration // after the last step
 	}{
 		"all answer":                       {[]step{{0, 0, "n2", 5000 * ms}, {250 * ms, 250 * ms, "w", 70 * ms}}, 0},
 		"nobody is there yet":              {[]step{{0, 0, "", 0}, {time.Second, time.Second, "n2", 0}}, 0},
@@ -33,13 +33,13 @@ func TestSilence(t *testing.T) {
 		"an answer to an earlier question": {[]step{{0, 0, "n2", 0}, {250 * ms, 100 * ms, "n2", 0}}, 0},
 	} {
 		t.Run(name, func(t *testing.T) {
-			var s silence
+			var s gapDetector
 			var got time.Duration
 			at := func(d time.Duration) gate.Instant { return gate.Instant{Mono: time.Hour + d} }
 			for _, step := range tc.steps {
-				s.asked(at(step.due))
-				if step.by != "" {
-					got = s.answered(step.by, step.theirs, at(step.sent), at(step.sent))
+				s.recordRequest(at(step.due))
+				if step.peer != "" {
+					got = s.recordReply(step.peer, step.remote, at(step.sent), at(step.sent))
 				}
 			}
 			if got != tc.want {
