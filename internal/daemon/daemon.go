@@ -252,7 +252,7 @@ func (n *Daemon) openDataNode() error {
 	err = n.programs.Prepare(programs.Host{
 		Log: n.opts.Log, Owners: n.owners, Holds: &n.holds, Watcher: n.watcher, Gate: func() gate.Status { return n.keeper.Status() },
 		Sessions: func(ctx context.Context, port uint16) (int, error) {
-			return n.keeper.Kernel.Count(ctx, kernel.Ends{Local: port})
+			return n.keeper.Kernel.CountSessions(ctx, kernel.PortFilter{Local: port})
 		},
 		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe, Voters: n.describeQuorumWait, Archive: n.backups.ArchiveCommand,
 		Lost: n.selfFence.LeftBehind, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, Installed: n.image.Installed,

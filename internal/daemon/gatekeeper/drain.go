@@ -175,7 +175,7 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.
 	g.host.Programs.EmptyPoolers(ctx)
-	if err := g.Kernel.Hold(ctx, maxHold+switchover.HeldFor); err != nil {
+	if err := g.Kernel.HoldConnections(ctx, maxHold+switchover.HeldFor); err != nil {
 		return err
 	}
 	g.host.Programs.EmptyPoolers(ctx)
@@ -237,7 +237,7 @@ func (g *Keeper) releaseAfterSwitchover() {
 func (g *Keeper) releaseConnections(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), time.Second)
 	defer cancel()
-	return g.Kernel.LetGo(ctx)
+	return g.Kernel.ReleaseConnections(ctx)
 }
 
 // ReleaseHold undoes PrepareStop and returns the result of the drain.

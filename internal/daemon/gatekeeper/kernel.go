@@ -19,7 +19,7 @@ func (g *kernelAdapter) Open(ctx context.Context, mode gate.Mode, requireHeartbe
 	if mode == gate.ModeOwner {
 		g.replica.Store(false)
 		if requireHeartbeat {
-			return g.k.OpenWithContact(ctx, until)
+			return g.k.OpenWithHeartbeat(ctx, until)
 		}
 		return g.k.Open(ctx, kernel.Owner, until)
 	}
@@ -38,22 +38,22 @@ func (g *kernelAdapter) Open(ctx context.Context, mode gate.Mode, requireHeartbe
 }
 
 func (g *kernelAdapter) killSessions(ctx context.Context) error {
-	if err := g.k.Shut(ctx); err != nil {
+	if err := g.k.CloseGate(ctx); err != nil {
 		return err
 	}
-	_, err := g.k.EndSessions(ctx)
+	_, err := g.k.KillSessions(ctx)
 	return err
 }
 
 // CloseGate implements gate.Kernel.
-func (g *kernelAdapter) CloseGate(ctx context.Context) error { return g.k.Shut(ctx) }
+func (g *kernelAdapter) CloseGate(ctx context.Context) error { return g.k.CloseGate(ctx) }
 
 // SetReject implements gate.Kernel. When ownership has moved it also kills the local sockets, because this node may become the
 // owner again.
 func (g *kernelAdapter) SetReject(ctx context.Context, on bool) error {
-	if err := g.k.Moved(ctx, on); err != nil || !on {
+	if err := g.k.SetMoved(ctx, on); err != nil || !on {
 		return err
 	}
-	_, err := g.k.EndSessions(ctx)
+	_, err := g.k.KillSessions(ctx)
 	return err
 }

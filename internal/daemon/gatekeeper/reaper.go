@@ -75,15 +75,15 @@ func (g *Keeper) reapDownNodes(ctx context.Context) error {
 		return nil // HAProxy is starting: it has no sessions, or the next pass retries
 	}
 	down := map[netip.AddrPort]bool{}
-	var ports []kernel.Ends
+	var ports []kernel.PortFilter
 	for _, m := range downNodes(g.n.World().Members, stats, g.Gate.Status()) {
 		down[netip.AddrPortFrom(m.Addr.Unmap(), m.Ports.Postgres)] = true
-		ports = append(ports, kernel.Ends{Remote: m.Ports.Postgres})
+		ports = append(ports, kernel.PortFilter{Remote: m.Ports.Postgres})
 	}
 	if len(down) == 0 {
 		return nil
 	}
-	killed, err := g.Kernel.EndWhere(ctx, ports, func(s kernel.Session) bool {
+	killed, err := g.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool {
 		return down[s.Remote] && s.UID == g.host.Owners.HAProxy.UID
 	})
 	if killed > 0 {
@@ -119,19 +119,19 @@ func downNodes(members []cluster.Member, stats []haproxy.ServerStat, s gate.Stat
 func (g *Keeper) reapDeadPeers(ctx context.Context) error {
 	w := g.n.World()
 	p := g.n.Config.Ports
-	ports := []kernel.Ends{{Local: p.ReadWrite}, {Local: p.ReadOnly}, {Local: p.Postgres}}
+	ports := []kernel.PortFilter{{Local: p.ReadWrite}, {Local: p.ReadOnly}, {Local: p.Postgres}}
 	if port := w.Settings.DirectPort; port != 0 {
-		ports = append(ports, kernel.Ends{Local: port})
+		ports = append(ports, kernel.PortFilter{Local: port})
 	}
 	seen := map[uint16]bool{}
 	for _, m := range w.Members {
 		if m.Role == cluster.RoleData && !seen[m.Ports.Postgres] {
 			seen[m.Ports.Postgres] = true
-			ports = append(ports, kernel.Ends{Remote: m.Ports.Postgres})
+			ports = append(ports, kernel.PortFilter{Remote: m.Ports.Postgres})
 		}
 	}
 	limit := deadPeerTimeout(w.Settings.Profile)
-	killed, err := g.Kernel.EndWhere(ctx, ports, func(s kernel.Session) bool { return s.Gone(limit) })
+	killed, err := g.Kernel.KillMatching(ctx, ports, func(s kernel.Session) bool { return s.IsPeerDead(limit) })
 	if killed > 0 {
 		g.n.Log.Info("sessions ended whose other end answers no more", "sessions", killed, "for", limit)
 	}

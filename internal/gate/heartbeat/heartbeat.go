@@ -39,7 +39,7 @@ type Member struct {
 // Kernel enforces the heartbeat lease on a data node.
 type Kernel interface {
 	// RenewHeartbeat sets the deadline of the heartbeat lease.
-	Touch(ctx context.Context, until gate.Instant) error
+	RenewHeartbeat(ctx context.Context, until gate.Instant) error
 }
 
 // Config configures an Agent.
@@ -363,7 +363,7 @@ func (h *Agent) applyGrant(name string, req request, now gate.Instant) {
 	if !ok || h.kernel == nil || until.Sub(h.m.Expiry()) < gate.HeartbeatInterval/2 {
 		return // another peer has just extended it
 	}
-	if err := h.kernel.Touch(context.Background(), until); err != nil {
+	if err := h.kernel.RenewHeartbeat(context.Background(), until); err != nil {
 		h.problem = err
 		return
 	}

@@ -24,7 +24,7 @@ type fakeKernel struct {
 	until gate.Instant
 }
 
-func (f *fakeKernel) Touch(_ context.Context, until gate.Instant) error {
+func (f *fakeKernel) RenewHeartbeat(_ context.Context, until gate.Instant) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.until = until

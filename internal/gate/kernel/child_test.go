@@ -17,17 +17,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// The test's own program is started again as a daemon that opens the gate. The
-// variable says how.
+// The test binary re-executes itself as a daemon that opens the gate. childEnv selects the mode.
 const (
 	childEnv = "PGHA_GATE_TEST_CHILD"
-	// childOpens opens the gate for childTime, says so, and stays.
+	// childOpens opens the gate for childLeaseTTL, prints a line, and blocks.
 	childOpens = "opens"
-	// childStops stops itself between computing what remains and sending it.
+	// childStops suspends itself between computing the timeout and sending it.
 	childStops = "stops"
 
-	childTime = 4 * time.Second
-	childNS   = 3 // its file descriptor of the namespace
+	childLeaseTTL = 4 * time.Second
+	childNS       = 3 // file descriptor of the namespace
 )
 
 func TestMain(m *testing.M) {
@@ -35,24 +34,23 @@ func TestMain(m *testing.M) {
 	if mode == "" {
 		os.Exit(m.Run())
 	}
-	if err := child(mode); err != nil {
+	if err := runChild(mode); err != nil {
 		fmt.Fprintln(os.Stderr, err)
 		os.Exit(1)
 	}
 	os.Exit(0)
 }
 
-func child(mode string) error {
+func runChild(mode string) error {
 	ctx := context.Background()
 	k, err := New(slog.New(slog.DiscardHandler), testPort, InNetNS(childNS))
 	if err != nil {
 		return err
 	}
-	until := in(childTime)
+	until := deadlineIn(childLeaseTTL)
 	if mode == childStops {
 		k.beforeSend = func() {
-			// Another thread may be the one that takes the signal: this one must not
-			// go on before the process has been stopped.
+			// Another thread may receive the signal, so this thread must wait until the process has been stopped.
 			continued := make(chan os.Signal, 1)
 			signal.Notify(continued, unix.SIGCONT)
 			fmt.Println("stopping, until", until.Wall)
@@ -102,8 +100,8 @@ func (h *host) startChild(mode, line string) (cmd *exec.Cmd, out *bufio.Reader, 
 	return cmd, out, time.Unix(0, wall)
 }
 
-// untilStopped waits until every thread of the process has stopped.
-func untilStopped(t *testing.T, pid int) {
+// waitStopped waits until every thread of the process has stopped.
+func waitStopped(t *testing.T, pid int) {
 	t.Helper()
 	eventually(t, "the child has stopped", func() bool {
 		stat, err := os.ReadFile(fmt.Sprintf("/proc/%d/stat", pid))
@@ -113,8 +111,7 @@ func untilStopped(t *testing.T, pid int) {
 	})
 }
 
-// TestNobodyLeft has the kernel shut the gate all by itself.
-func TestNobodyLeft(t *testing.T) {
+func TestGateClosesWithoutDaemon(t *testing.T) {
 	for _, sig := range []unix.Signal{unix.SIGKILL, unix.SIGSTOP} {
 		t.Run(unix.SignalName(sig), func(t *testing.T) {
 			t.Parallel()
@@ -124,29 +121,28 @@ func TestNobodyLeft(t *testing.T) {
 			if sig == unix.SIGKILL {
 				_ = cmd.Wait()
 			} else {
-				untilStopped(t, cmd.Process.Pid)
+				waitStopped(t, cmd.Process.Pid)
 			}
 			sessions := h.connectAll()
 			for _, s := range sessions {
-				s.mustTalk()
+				s.mustRoundTrip()
 			}
-			h.untilShut()
+			h.waitClosed()
 			if now := time.Now(); now.Before(until.Add(-time.Second)) {
 				t.Errorf("the gate shut %v too soon", until.Sub(now))
 			}
-			h.passesNothing(sessions)
+			h.expectAllDropped(sessions)
 			eventually(t, "the element is gone", func() bool { return h.state().Role == "" })
 		})
 	}
 }
 
-// TestStoppedBeforeSending is what the guard is for: the element comes to life
-// too late, with all of its timeout before it.
-func TestStoppedBeforeSending(t *testing.T) {
+// The element is added too late but with its full timeout, so only the guard keeps the gate closed.
+func TestGuardBlocksLateOpen(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	cmd, out, until := h.startChild(childStops, "stopping")
-	untilStopped(t, cmd.Process.Pid)
+	waitStopped(t, cmd.Process.Pid)
 	eventually(t, "the promise has run out", func() bool { return time.Now().After(until) })
 	must(t, cmd.Process.Signal(unix.SIGCONT))
 	if _, err := out.ReadString('\n'); err != nil {
@@ -155,12 +151,12 @@ func TestStoppedBeforeSending(t *testing.T) {
 	if s := h.state(); s.Role != Owner || s.Open || s.Remaining != 0 {
 		t.Errorf("state is %+v, want an owner's element, and shut", s)
 	}
-	h.dropsNew(h.ways[0])
+	h.expectDialDropped(h.routes[0])
 	if h.state().Role != Owner {
 		t.Fatal("the element ran out during the test: it shows nothing")
 	}
 	must(t, cmd.Wait())
 	// A new promise opens it again.
-	h.open(Owner, long)
-	h.connect(h.ways[0]).mustTalk()
+	h.open(Owner, longTTL)
+	h.connect(h.routes[0]).mustRoundTrip()
 }

@@ -21,16 +21,13 @@ const (
 	tcpSYN, tcpACK = 0x02, 0x10
 )
 
-// holdTable is no part of the gate, which is replaced whole when it is not exactly
-// as it should be.
+// holdTable is separate from the gate's table, which is replaced on any deviation.
 var holdTable = &nftables.Table{Name: "pgha_hold", Family: nftables.TableFamilyINet}
 
-// Hold has the kernel leave new connections to the port unanswered for that long,
-// while sessions that are there go on: whoever connects tries again, and finds the
-// next primary. It ends by itself, whatever becomes of this process. Repeating it
-// sets the time anew.
-func (k *Kernel) Hold(ctx context.Context, d time.Duration) error {
-	err := k.transaction(ctx, func(l *link) error {
+// HoldConnections drops new connection attempts for d, so that clients retry and reach the next primary. Existing sessions
+// continue. The hold expires even if this process dies; another call restarts the timer.
+func (k *Kernel) HoldConnections(ctx context.Context, d time.Duration) error {
+	err := k.transaction(ctx, func(l *nftConn) error {
 		l.deleteHold()
 		l.nft.AddTable(holdTable)
 		held := &nftables.Set{Table: holdTable, Name: setHeld, KeyType: nftables.TypeInetService, HasTimeout: true}
@@ -52,9 +49,9 @@ func (k *Kernel) Hold(ctx context.Context, d time.Duration) error {
 	return nil
 }
 
-// LetGo ends Hold; without one it does nothing.
-func (k *Kernel) LetGo(ctx context.Context) error {
-	err := k.transaction(ctx, func(l *link) error {
+// ReleaseConnections ends the hold of HoldConnections, if any.
+func (k *Kernel) ReleaseConnections(ctx context.Context) error {
+	err := k.transaction(ctx, func(l *nftConn) error {
 		l.deleteHold()
 		return l.nft.Flush()
 	})
@@ -64,17 +61,15 @@ func (k *Kernel) LetGo(ctx context.Context) error {
 	return nil
 }
 
-func (l *link) deleteHold() {
+func (l *nftConn) deleteHold() {
 	l.nft.AddTable(holdTable)
 	l.nft.DelTable(holdTable)
 }
 
-// clientStates are those of a session that both sides still have: ESTABLISHED, and
-// the two of one that is just beginning.
+// clientStates are the TCP states ESTABLISHED, SYN_RECV and NEW_SYN_RECV.
 const clientStates = 1<<1 | 1<<3 | 1<<12
 
-// Clients gives the other ends of all TCP sessions with the port on this host, also
-// of those that the server has not taken from its queue yet.
+// Clients returns the remote addresses of all TCP sessions on the local port, including sessions still in the accept queue.
 func (k *Kernel) Clients(ctx context.Context) ([]netip.AddrPort, error) {
 	if err := ctx.Err(); err != nil {
 		return nil, err
@@ -87,15 +82,15 @@ func (k *Kernel) Clients(ctx context.Context) ([]netip.AddrPort, error) {
 }
 
 func (k *Kernel) clients() (out []netip.AddrPort, err error) {
-	err = k.eachSession(clientStates, func(_ *netlink.Conn, family byte, id []byte) error {
-		out = append(out, peerOf(family, id))
+	err = k.forEachSession(clientStates, func(_ *netlink.Conn, family byte, id []byte) error {
+		out = append(out, remoteAddr(family, id))
 		return nil
 	})
 	return out, err
 }
 
-// peerOf reads the remote end of a struct inet_diag_sockid: two ports, then two addresses of 16 bytes each.
-func peerOf(family byte, id []byte) netip.AddrPort {
+// remoteAddr decodes the remote end of a struct inet_diag_sockid: two ports, then two addresses of 16 bytes each.
+func remoteAddr(family byte, id []byte) netip.AddrPort {
 	addr := id[20:36]
 	if family == unix.AF_INET {
 		addr = addr[:4]

@@ -10,16 +10,15 @@ import (
 	"time"
 )
 
-// TestHold has sessions go on and new ones wait, until it is over.
-func TestHold(t *testing.T) {
+func TestHoldDelaysOnlyNewConnections(t *testing.T) {
 	h := newHost(t)
-	h.open(Owner, long)
+	h.open(Owner, longTTL)
 	sessions := h.connectAll()
-	must(t, h.k.Hold(t.Context(), long))
+	must(t, h.k.HoldConnections(t.Context(), longTTL))
 	for _, s := range sessions {
-		s.mustTalk()
+		s.mustRoundTrip()
 	}
-	dial := func(w way, d time.Duration) (err error) {
+	dial := func(w route, d time.Duration) (err error) {
 		inNS(t, w.from, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), d)
 			defer cancel()
@@ -32,21 +31,21 @@ func TestHold(t *testing.T) {
 		})
 		return err
 	}
-	for _, w := range h.ways {
-		if err := dial(w, moment); err == nil {
+	for _, w := range h.routes {
+		if err := dial(w, shortTimeout); err == nil {
 			t.Errorf("%s: a new connection came through while they were held", w.name)
 		}
 	}
 	if s := h.state(); !s.Open || !s.Installed {
 		t.Errorf("the gate is %+v, want it open as before", s)
 	}
-	must(t, h.k.LetGo(t.Context()))
-	must(t, h.k.LetGo(t.Context()))
+	must(t, h.k.ReleaseConnections(t.Context()))
+	must(t, h.k.ReleaseConnections(t.Context()))
 	h.connectAll()
 
-	must(t, h.k.Hold(t.Context(), moment))
-	for _, w := range h.ways {
-		if err := dial(w, patience); err != nil {
+	must(t, h.k.HoldConnections(t.Context(), shortTimeout))
+	for _, w := range h.routes {
+		if err := dial(w, waitTimeout); err != nil {
 			t.Errorf("%s: held for longer than it was asked for: %v", w.name, err)
 		}
 	}
@@ -54,7 +53,7 @@ func TestHold(t *testing.T) {
 
 func TestClients(t *testing.T) {
 	h := newHost(t)
-	h.open(Owner, long)
+	h.open(Owner, longTTL)
 	want := map[netip.AddrPort]bool{}
 	for _, s := range h.connectAll() {
 		a := netip.MustParseAddrPort(s.client.LocalAddr().String())
@@ -70,11 +69,11 @@ func TestClients(t *testing.T) {
 			t.Errorf("%s is no client: want %v", a, want)
 		}
 	}
-	gone := h.connectAll()
-	for _, s := range gone {
+	closed := h.connectAll()
+	for _, s := range closed {
 		must(t, s.client.Close())
 	}
-	eventually(t, "closed ones are no clients", func() bool { // their ends have to arrive
+	eventually(t, "closed ones are no clients", func() bool { // the FINs must arrive first
 		got, err = h.k.Clients(t.Context())
 		must(t, err)
 		return len(got) == len(want)

@@ -15,22 +15,20 @@ import (
 	"pgha/internal/gate"
 )
 
-// MinRemaining is the shortest time for which Open opens the gate. Kernels
-// round shorter timeouts to a tick (up to 10 ms), and some of them down to
-// nothing, which to them means "for ever".
+// MinRemaining is the shortest time for which Open opens the gate. Kernels round shorter timeouts to a tick (up to 10 ms), and
+// some round them down to zero, which means no timeout.
 const MinRemaining = 10 * time.Millisecond
 
 var (
-	// ErrLate says that the gate was to be opened until a moment that has
-	// already passed, or is less than MinRemaining away. The gate is shut.
-	ErrLate = errors.New("the promise has run out")
-	// ErrNotInstalled says that the kernel has no gate to open.
+	// ErrExpired means that the deadline has passed or is less than MinRemaining away. The gate is closed.
+	ErrExpired = errors.New("the promise has run out")
+	// ErrNotInstalled means that the gate's table is missing or incomplete.
 	ErrNotInstalled = errors.New("the gate's table is not in the kernel or not whole: install it")
 )
 
-const changedMeanwhile = "somebody has just changed it"
+const diffConcurrentChange = "somebody has just changed it"
 
-// Role says as what a node's PostgreSQL serves its clients.
+// Role is the role in which a node's PostgreSQL serves clients.
 type Role string
 
 // The roles.
@@ -39,38 +37,33 @@ const (
 	Replica Role = "replica"
 )
 
-// Counter is what a rule has matched since the table was written.
+// Counter counts the traffic that a rule has matched since the table was written.
 type Counter struct {
 	Packets uint64
 	Bytes   uint64
 }
 
-// State is the gate as the kernel holds it.
+// State is the gate's state in the kernel.
 type State struct {
-	// Installed says that the table is there and exactly right. Where it is
-	// false the other fields are zero, and the port must be taken for ungated.
+	// Installed is set if the table exists and is correct. Otherwise the other fields are zero, and the port must be treated as ungated.
 	Installed bool
-	// Open says that traffic passes at this moment.
+	// Open is set if traffic currently passes.
 	Open bool
-	// Role is the role whose element the kernel holds, empty for none. An
-	// element that the guard overrules has a role and is not open.
+	// Role names the set that holds the port, or is empty. It is set even if the guard blocks traffic.
 	Role Role
-	// Remaining is the time until the kernel shuts the gate by itself: the
-	// shorter one of the element's timeout and the guard. Zero when shut.
+	// Remaining is the time until either the element or the guard expires, or zero if the gate is closed.
 	Remaining time.Duration
-	// Moved says that a shut gate answers with resets.
+	// Moved is set if a closed gate answers with resets.
 	Moved bool
-	// Needs says that traffic passes only while another member holds the gate open too,
-	// and Contact for how long yet one does.
-	Needs   bool
-	Contact time.Duration
+	// HeartbeatRequired is set if traffic also needs a heartbeat lease. HeartbeatRemaining is the time left on it.
+	HeartbeatRequired  bool
+	HeartbeatRemaining time.Duration
 	// Dropped and Reset count the packets refused, in either direction.
 	Dropped, Reset Counter
 }
 
-// Kernel is the gate of one port. Its methods may be called from several
-// goroutines; one works at a time. They check their context before they begin,
-// and then take well under a millisecond, so it cannot end them in the middle.
+// Kernel controls the gate of one port. It is safe for concurrent use; calls are serialized. Methods check their context only on
+// entry and then take well under a millisecond.
 type Kernel struct {
 	log   *slog.Logger
 	port  uint16
@@ -79,27 +72,25 @@ type Kernel struct {
 
 	beforeSend func() // tests stop here between computing and sending
 
-	mu   sync.Mutex // one transaction at a time
-	link *link      // nil when there is none yet, or after an error
-	free bool       // no table is known to ask for contact
+	mu                sync.Mutex // one transaction at a time
+	conn              *nftConn   // nil before first use and after an error
+	heartbeatDisabled bool       // heartbeatTable is known to have been deleted
 
-	// address is the link's netlink address, by which Watch knows our changes.
-	address atomic.Uint32
+	// portID is conn's netlink port ID, by which Watch recognizes this Kernel's changes.
+	portID atomic.Uint32
 }
 
-// Option changes how a Kernel works.
+// Option configures a Kernel.
 type Option func(*Kernel)
 
 // InNetNS makes the Kernel work in the network namespace that fd refers to. fd
 // must stay open as long as the Kernel is used.
 func InNetNS(fd int) Option { return func(k *Kernel) { k.netns = fd } }
 
-// WithClock replaces the host's clock in Open. The kernel's own clock, with
-// which it compares the wall time, stays what it is.
+// WithClock replaces the clock that Open uses. The guard still compares against the kernel's real clock.
 func WithClock(c gate.Clock) Option { return func(k *Kernel) { k.clock = c } }
 
-// New makes the gate of the TCP port. It fails where the kernel has no
-// nf_tables or the process has no CAP_NET_ADMIN; it changes nothing.
+// New returns the gate for a TCP port without changing the kernel. It fails without nf_tables or CAP_NET_ADMIN.
 func New(log *slog.Logger, port uint16, opts ...Option) (*Kernel, error) {
 	if port == 0 {
 		return nil, errors.New("make gate: the port is 0")
@@ -114,25 +105,22 @@ func New(log *slog.Logger, port uint16, opts ...Option) (*Kernel, error) {
 	return k, nil
 }
 
-// Close ends the connection to the kernel and leaves the gate as it is. A
-// Kernel that is used again connects again.
+// Close closes the netlink connection and leaves the gate unchanged. A later call reconnects.
 func (k *Kernel) Close() error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.disconnect()
 }
 
-// Install puts the table into the kernel, shut. Where it is there and right,
-// nothing is written, and an open gate stays open for the rest of its time;
-// where it is there and wrong (another port, altered rules), it is replaced in
-// one batch.
+// Install installs the table with the gate closed. A correct table is left alone, so an open gate stays open until its deadline.
+// An incorrect table (another port, altered rules) is replaced in one batch.
 func (k *Kernel) Install(ctx context.Context) error {
-	err := k.transaction(ctx, func(l *link) error {
-		_, diff, err := l.state(k.port)
+	err := k.transaction(ctx, func(l *nftConn) error {
+		_, diff, err := l.readState(k.port)
 		if err != nil || diff == "" {
 			return err
 		}
-		return k.replace(l, diff, false)
+		return k.replaceTable(l, diff, false)
 	})
 	if err != nil {
 		return fmt.Errorf("install gate: %w", err)
@@ -140,37 +128,32 @@ func (k *Kernel) Install(ctx context.Context) error {
 	return nil
 }
 
-// Open lets traffic pass until the moment given and no longer, in place of
-// whatever was allowed before, and ends the state of Moved. Repeating it in
-// time is a refresh that no packet notices. After an error other than ErrLate
-// the kernel holds what it held before.
+// Open passes traffic until the deadline, replacing the previous state and clearing SetMoved. Calling it again in time refreshes
+// the gate without dropping a packet. After an error other than ErrExpired the kernel keeps its previous state.
 //
-// The monotonic part of the moment is what counts; the wall part goes to the
-// kernel as it is. Where the wall clock has meanwhile been set beyond it, Open
-// succeeds and the kernel lets nothing pass.
+// The timeout is computed from the deadline's monotonic part; the wall part is passed to the kernel unchanged. If the wall clock
+// has been stepped past it, Open succeeds but no traffic passes.
 //
-// Where less than MinRemaining is left, the gate is shut, as by Shut, and the
-// error is ErrLate.
+// If less than MinRemaining is left, Open acts like CloseGate and returns ErrExpired.
 func (k *Kernel) Open(ctx context.Context, role Role, until gate.Instant) error {
 	return k.open(ctx, role, until, false)
 }
 
-func (k *Kernel) open(ctx context.Context, role Role, until gate.Instant, contact bool) error {
+func (k *Kernel) open(ctx context.Context, role Role, until gate.Instant, withHeartbeat bool) error {
 	if role != Owner && role != Replica {
 		return fmt.Errorf("open gate: unknown role %q", role)
 	}
-	late := false
-	err := k.transaction(ctx, func(l *link) error {
-		if contact {
-			if err := k.needContact(l, until); err != nil {
+	expired := false
+	err := k.transaction(ctx, func(l *nftConn) error {
+		if withHeartbeat {
+			if err := k.requireHeartbeat(l, until); err != nil {
 				return err
 			}
 		}
 		l.flushSets(setReplica, setOwner)
-		// The rest of the time is computed last: everything that follows delays
-		// the end of the element.
+		// Compute the timeout last: all later work delays the element's expiry.
 		remaining := until.Sub(k.clock.Now()).Truncate(time.Millisecond)
-		if late = remaining < MinRemaining; late {
+		if expired = remaining < MinRemaining; expired {
 			l.setGuard(0)
 		} else {
 			l.setGuard(until.Wall)
@@ -181,19 +164,19 @@ func (k *Kernel) open(ctx context.Context, role Role, until gate.Instant, contac
 		}
 		k.beforeSend()
 		err := l.nft.Flush()
-		if late {
-			return k.settle(l, err, isShut, nil)
+		if expired {
+			return k.verifyOrReplace(l, err, isClosed, nil)
 		}
-		if err == nil && !contact {
-			err = k.dropContact(l)
+		if err == nil && !withHeartbeat {
+			err = k.disableHeartbeat(l)
 		}
 		return err
 	})
 	if errors.Is(err, unix.ENOENT) {
 		err = fmt.Errorf("%w (%w)", ErrNotInstalled, err)
 	}
-	if late {
-		err = errors.Join(ErrLate, err)
+	if expired {
+		err = errors.Join(ErrExpired, err)
 	}
 	if err != nil {
 		return fmt.Errorf("open gate as %s: %w", role, err)
@@ -201,14 +184,13 @@ func (k *Kernel) open(ctx context.Context, role Role, until gate.Instant, contac
 	return nil
 }
 
-// Shut lets no traffic pass from now on, and proves it by reading the table
-// back. A table that is missing or wrong is replaced. After an error the gate
-// may be open until the last moment given to Open.
-func (k *Kernel) Shut(ctx context.Context) error {
-	err := k.transaction(ctx, func(l *link) error {
+// CloseGate blocks all traffic and verifies that by reading the table back. A missing or incorrect table is replaced. After an
+// error the gate may stay open until the last deadline given to Open.
+func (k *Kernel) CloseGate(ctx context.Context) error {
+	err := k.transaction(ctx, func(l *nftConn) error {
 		l.flushSets(setReplica, setOwner)
 		l.setGuard(0)
-		return k.settle(l, l.nft.Flush(), isShut, nil)
+		return k.verifyOrReplace(l, l.nft.Flush(), isClosed, nil)
 	})
 	if err != nil {
 		return fmt.Errorf("shut gate: %w", err)
@@ -216,13 +198,11 @@ func (k *Kernel) Shut(ctx context.Context) error {
 	return nil
 }
 
-// Moved says whether ownership is known to have moved to another node. While it
-// has, the gate is shut, and TCP to the port is answered with a reset, so that
-// clients, those with established connections too, give up instead of waiting.
-// With on false a shut gate drops again. The next Open ends it as well. The
-// result is read back; a table that is missing or wrong is replaced.
-func (k *Kernel) Moved(ctx context.Context, on bool) error {
-	err := k.transaction(ctx, func(l *link) error {
+// SetMoved sets whether ownership is known to have moved to another node. While set, the gate is closed and answers with TCP
+// resets, so that new and established connections fail instead of waiting. When cleared, which Open also does, a closed gate
+// drops packets again. The result is read back; a missing or incorrect table is replaced.
+func (k *Kernel) SetMoved(ctx context.Context, on bool) error {
+	err := k.transaction(ctx, func(l *nftConn) error {
 		l.flushSets(setMoved)
 		if on {
 			l.flushSets(setReplica, setOwner)
@@ -231,7 +211,7 @@ func (k *Kernel) Moved(ctx context.Context, on bool) error {
 				return err
 			}
 		}
-		return k.settle(l, l.nft.Flush(), func(s State) bool { return s.Moved == on && (!on || isShut(s)) }, &on)
+		return k.verifyOrReplace(l, l.nft.Flush(), func(s State) bool { return s.Moved == on && (!on || isClosed(s)) }, &on)
 	})
 	if err != nil {
 		return fmt.Errorf("set gate's moved to %t: %w", on, err)
@@ -239,17 +219,16 @@ func (k *Kernel) Moved(ctx context.Context, on bool) error {
 	return nil
 }
 
-// Read gives the gate as the kernel holds it. A kernel without the table is no
-// error.
+// Read returns the gate's state in the kernel. A missing table is not an error.
 func (k *Kernel) Read(ctx context.Context) (State, error) {
 	var s State
-	err := k.transaction(ctx, func(l *link) (err error) {
-		if s, _, err = l.state(k.port); err != nil || s.Role != Owner {
+	err := k.transaction(ctx, func(l *nftConn) (err error) {
+		if s, _, err = l.readState(k.port); err != nil || s.Role != Owner {
 			return err
 		}
-		c, diff, err := l.contact(k.port)
-		if err == nil && diff == "" && c.needs {
-			s.Needs, s.Contact, s.Open = true, c.left, s.Open && c.left > 0
+		c, diff, err := l.readHeartbeatState(k.port)
+		if err == nil && diff == "" && c.required {
+			s.HeartbeatRequired, s.HeartbeatRemaining, s.Open = true, c.remaining, s.Open && c.remaining > 0
 		}
 		return err
 	})
@@ -259,12 +238,11 @@ func (k *Kernel) Read(ctx context.Context) (State, error) {
 	return s, nil
 }
 
-// Remove deletes the table, and with it the gate: from then on everything
-// passes. A table that is not there is no error.
+// Remove deletes the gate's tables, after which all traffic passes. A missing table is not an error.
 func (k *Kernel) Remove(ctx context.Context) error {
-	err := k.transaction(ctx, func(l *link) error {
+	err := k.transaction(ctx, func(l *nftConn) error {
 		l.deleteTable()
-		l.deleteContact()
+		l.deleteHeartbeatTable()
 		l.deleteHold()
 		l.deleteWithhold()
 		return l.nft.Flush()
@@ -275,43 +253,39 @@ func (k *Kernel) Remove(ctx context.Context) error {
 	return nil
 }
 
-// isShut asks for more than that nothing passes now: that nothing can, whatever
-// the clocks do.
-func isShut(s State) bool { return s.Role == "" }
+// isClosed reports whether no traffic can pass regardless of the clocks, which is stricter than !s.Open.
+func isClosed(s State) bool { return s.Role == "" }
 
-// settle proves after a batch, which ended with err, that the kernel's table is
-// right and in the state wanted. If not, it replaces the table by a shut one,
-// which answers with resets if moved says so or, where that is nil, if the old
-// one did.
-func (k *Kernel) settle(l *link, err error, wanted func(State) bool, moved *bool) error {
-	s, diff, lookErr := l.state(k.port)
+// verifyOrReplace checks, after a batch that returned err, that the table is correct and in the wanted state. Otherwise it writes
+// a closed table whose moved flag is *moved, or is preserved if moved is nil.
+func (k *Kernel) verifyOrReplace(l *nftConn, err error, wanted func(State) bool, moved *bool) error {
+	s, diff, readErr := l.readState(k.port)
 	switch {
-	case lookErr != nil:
-		return errors.Join(err, lookErr)
+	case readErr != nil:
+		return errors.Join(err, readErr)
 	case diff == "" && wanted(s):
 		return nil
 	case diff == "":
-		diff = changedMeanwhile
+		diff = diffConcurrentChange
 	}
 	if moved == nil {
 		moved = &s.Moved
 	}
-	if replaceErr := k.replace(l, diff, *moved); replaceErr != nil {
+	if replaceErr := k.replaceTable(l, diff, *moved); replaceErr != nil {
 		return errors.Join(err, replaceErr)
 	}
 	return nil
 }
 
-// replace writes the whole table anew, shut, and proves that the kernel holds
-// it.
-func (k *Kernel) replace(l *link, because string, moved bool) error {
+// replaceTable rewrites the table with the gate closed and verifies the result.
+func (k *Kernel) replaceTable(l *nftConn, reason string, moved bool) error {
 	if err := l.writeTable(k.port, moved); err != nil {
 		return fmt.Errorf("write table: %w", err)
 	}
-	k.log.Info("gate written to the kernel, shut", "port", k.port, "moved", moved, "because", because)
-	s, diff, err := l.state(k.port)
-	if err == nil && diff == "" && (!isShut(s) || s.Moved != moved) {
-		diff = changedMeanwhile
+	k.log.Info("gate written to the kernel, shut", "port", k.port, "moved", moved, "because", reason)
+	s, diff, err := l.readState(k.port)
+	if err == nil && diff == "" && (!isClosed(s) || s.Moved != moved) {
+		diff = diffConcurrentChange
 	}
 	if err == nil && diff != "" {
 		err = fmt.Errorf("the kernel does not hold what was written: %s", diff)
@@ -319,34 +293,34 @@ func (k *Kernel) replace(l *link, because string, moved bool) error {
 	return err
 }
 
-// transaction runs do with the connection to the kernel, alone.
-func (k *Kernel) transaction(ctx context.Context, do func(*link) error) error {
+// transaction runs do with exclusive use of the netlink connection.
+func (k *Kernel) transaction(ctx context.Context, do func(*nftConn) error) error {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return err
 	}
-	if k.link == nil {
-		l, address, err := connect(k.netns)
+	if k.conn == nil {
+		l, portID, err := connect(k.netns)
 		if err != nil {
 			return fmt.Errorf("connect to nf_tables: %w", nftwatch.Explain(err))
 		}
-		k.link = l
-		k.address.Store(address)
+		k.conn = l
+		k.portID.Store(portID)
 	}
-	err := do(k.link)
+	err := do(k.conn)
 	if err != nil {
-		// Answers that nobody has read may be left in it.
+		// Unread replies may be left on the connection.
 		return errors.Join(nftwatch.Explain(err), k.disconnect())
 	}
 	return err
 }
 
 func (k *Kernel) disconnect() error {
-	if k.link == nil {
+	if k.conn == nil {
 		return nil
 	}
-	l := k.link
-	k.link = nil
+	l := k.conn
+	k.conn = nil
 	return l.close()
 }

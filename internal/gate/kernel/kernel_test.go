@@ -18,7 +18,7 @@ import (
 	"pgha/internal/gate"
 )
 
-const shutText = `table inet pgha_gate {
+const closedRuleset = `table inet pgha_gate {
 	counter dropped {
 		packets 0 bytes 0
 	}
@@ -74,26 +74,26 @@ func TestInstall(t *testing.T) {
 	if d := cmp.Diff(State{}, s); d != "" {
 		t.Errorf("state without a table, -want +got:\n%s", d)
 	}
-	if err := k.Open(t.Context(), Owner, in(long)); !errors.Is(err, ErrNotInstalled) {
+	if err := k.Open(t.Context(), Owner, deadlineIn(longTTL)); !errors.Is(err, ErrNotInstalled) {
 		t.Errorf("opening a gate that is not there gives %v, want ErrNotInstalled", err)
 	}
 	nft(t, ns, "add table inet other")
 	must(t, k.Install(t.Context()))
-	// Names that nft takes for its own words could be listed, but not loaded again.
+	// Names that are nft keywords could be listed but not reloaded.
 	saved := newNS(t)
 	nft(t, saved, nft(t, ns, listGate))
 	if s, err := newKernel(t, saved, testPort).Read(t.Context()); err != nil || s != (State{Installed: true}) {
 		t.Errorf("state after the listing is loaded is %+v (error %v), want installed and shut", s, err)
 	}
-	if d := cmp.Diff(shutText, nft(t, ns, listGate)); d != "" {
+	if d := cmp.Diff(closedRuleset, nft(t, ns, listGate)); d != "" {
 		t.Errorf("-want +got:\n%s", d)
 	}
 	if s, err = k.Read(t.Context()); err != nil || s != (State{Installed: true}) {
 		t.Errorf("state after install is %+v (error %v), want installed and shut", s, err)
 	}
-	must(t, k.Open(t.Context(), Owner, in(long)))
-	must(t, k.Shut(t.Context()))
-	if d := cmp.Diff(shutText, nft(t, ns, listGate)); d != "" {
+	must(t, k.Open(t.Context(), Owner, deadlineIn(longTTL)))
+	must(t, k.CloseGate(t.Context()))
+	if d := cmp.Diff(closedRuleset, nft(t, ns, listGate)); d != "" {
 		t.Errorf("after open and shut, -want +got:\n%s", d)
 	}
 	for range 2 {
@@ -104,11 +104,11 @@ func TestInstall(t *testing.T) {
 	}
 }
 
-// TestInstallKeepsOpenGate is a daemon that starts again.
+// TestInstallKeepsOpenGate simulates a daemon restart.
 func TestInstallKeepsOpenGate(t *testing.T) {
 	for _, role := range []Role{Owner, Replica} {
 		h := newHost(t)
-		h.open(role, long)
+		h.open(role, longTTL)
 		sessions := h.connectAll()
 		must(t, h.k.Close())
 		before := nft(t, h.ns, "list chain inet pgha_gate guard")
@@ -116,19 +116,19 @@ func TestInstallKeepsOpenGate(t *testing.T) {
 		must(t, restarted.Install(t.Context()))
 		s, err := restarted.Read(t.Context())
 		must(t, err)
-		if !s.Open || s.Role != role || s.Remaining <= 0 || s.Remaining > long || s.Dropped.Packets != 0 {
+		if !s.Open || s.Role != role || s.Remaining <= 0 || s.Remaining > longTTL || s.Dropped.Packets != 0 {
 			t.Errorf("state after a second Install is %+v, want the gate open as %s", s, role)
 		}
 		if d := cmp.Diff(before, nft(t, h.ns, "list chain inet pgha_gate guard")); d != "" {
 			t.Errorf("guard, -want +got:\n%s", d)
 		}
 		for _, s := range sessions {
-			s.mustTalk()
+			s.mustRoundTrip()
 		}
 	}
 }
 
-// alterations are tables that are not the gate's, each made of an open one.
+// alterations are nft commands that corrupt the table of an open gate.
 var alterations = map[string]string{
 	"no table":             "delete table inet pgha_gate",
 	"dormant":              "add table inet pgha_gate { flags dormant; }",
@@ -147,33 +147,32 @@ var alterations = map[string]string{
 	"both roles":           "add element inet pgha_gate replica { 5442 timeout 1h }",
 	"other set": `flush chain inet pgha_gate input; flush chain inet pgha_gate output; delete set inet pgha_gate replica
 		add set inet pgha_gate replica { type ipv4_addr; }`,
-	"gate of another port": "delete table inet pgha_gate\n" + strings.ReplaceAll(shutText, "5442", "5443"),
-	"another priority":     "delete table inet pgha_gate\n" + strings.ReplaceAll(shutText, "priority -20", "priority 20"),
-	"drop by default":      "delete table inet pgha_gate\n" + strings.ReplaceAll(shutText, "policy accept", "policy drop"),
-	"only input":           "delete table inet pgha_gate\n" + strings.ReplaceAll(shutText, "hook output", "hook input"),
-	"no counter":           "delete table inet pgha_gate\n" + strings.ReplaceAll(shutText, `counter name "resets"`, ""),
-	"flags for later":      "delete table inet pgha_gate\n" + strings.ReplaceAll(shutText, "flags timeout", "flags timeout; timeout 1h"),
+	"gate of another port": "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "5442", "5443"),
+	"another priority":     "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "priority -20", "priority 20"),
+	"drop by default":      "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "policy accept", "policy drop"),
+	"only input":           "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "hook output", "hook input"),
+	"no counter":           "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, `counter name "resets"`, ""),
+	"flags for later":      "delete table inet pgha_gate\n" + strings.ReplaceAll(closedRuleset, "flags timeout", "flags timeout; timeout 1h"),
 }
 
-// TestRepair alters an open gate. Read must notice, and each method that wants
-// it shut must put it back, shut.
-func TestRepair(t *testing.T) {
-	moved := strings.Replace(shutText, "set moved {\n\t\ttype inet_service\n\t\tflags timeout\n",
+// Read must detect an altered table, and each method that closes the gate must restore it, closed.
+func TestAlteredTableIsRepaired(t *testing.T) {
+	moved := strings.Replace(closedRuleset, "set moved {\n\t\ttype inet_service\n\t\tflags timeout\n",
 		"set moved {\n\t\ttype inet_service\n\t\tflags timeout\n\t\telements = { 5442 }\n", 1)
 	methods := map[string]struct {
 		call func(context.Context, *Kernel) error
 		want string
 	}{
-		"install":   {func(ctx context.Context, k *Kernel) error { return k.Install(ctx) }, shutText},
-		"shut":      {func(ctx context.Context, k *Kernel) error { return k.Shut(ctx) }, shutText},
-		"moved":     {func(ctx context.Context, k *Kernel) error { return k.Moved(ctx, true) }, moved},
-		"not moved": {func(ctx context.Context, k *Kernel) error { return k.Moved(ctx, false) }, shutText},
+		"install":   {func(ctx context.Context, k *Kernel) error { return k.Install(ctx) }, closedRuleset},
+		"shut":      {func(ctx context.Context, k *Kernel) error { return k.CloseGate(ctx) }, closedRuleset},
+		"moved":     {func(ctx context.Context, k *Kernel) error { return k.SetMoved(ctx, true) }, moved},
+		"not moved": {func(ctx context.Context, k *Kernel) error { return k.SetMoved(ctx, false) }, closedRuleset},
 		"open late": {func(ctx context.Context, k *Kernel) error {
-			if err := k.Open(ctx, Owner, in(-time.Second)); !errors.Is(err, ErrLate) {
+			if err := k.Open(ctx, Owner, deadlineIn(-time.Second)); !errors.Is(err, ErrExpired) {
 				return err
 			}
 			return nil
-		}, shutText},
+		}, closedRuleset},
 	}
 	for name, alteration := range alterations {
 		t.Run(name, func(t *testing.T) {
@@ -181,7 +180,7 @@ func TestRepair(t *testing.T) {
 			k := newKernel(t, ns, testPort)
 			for method, m := range methods {
 				must(t, k.Install(t.Context()))
-				must(t, k.Open(t.Context(), Owner, in(long)))
+				must(t, k.Open(t.Context(), Owner, deadlineIn(longTTL)))
 				nft(t, ns, alteration)
 				s, err := k.Read(t.Context())
 				must(t, err)
@@ -200,7 +199,7 @@ func TestRepair(t *testing.T) {
 
 func TestOpenRefusesBadRole(t *testing.T) {
 	k := newKernel(t, newNS(t), testPort)
-	if err := k.Open(t.Context(), "witness", in(long)); err == nil {
+	if err := k.Open(t.Context(), "witness", deadlineIn(longTTL)); err == nil {
 		t.Error("opened as witness")
 	}
 	if _, err := New(slog.New(slog.DiscardHandler), 0); err == nil {
@@ -208,14 +207,14 @@ func TestOpenRefusesBadRole(t *testing.T) {
 	}
 }
 
-func TestContext(t *testing.T) {
+func TestCancelledContextWritesNothing(t *testing.T) {
 	ns := newNS(t)
 	k := newKernel(t, ns, testPort)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
 	_, readErr := k.Read(ctx)
 	for _, err := range []error{
-		k.Install(ctx), k.Open(ctx, Owner, in(long)), k.Shut(ctx), k.Moved(ctx, true), k.Remove(ctx), readErr,
+		k.Install(ctx), k.Open(ctx, Owner, deadlineIn(longTTL)), k.CloseGate(ctx), k.SetMoved(ctx, true), k.Remove(ctx), readErr,
 	} {
 		if !errors.Is(err, context.Canceled) {
 			t.Errorf("error is %v, want context.Canceled", err)
@@ -235,7 +234,7 @@ func TestRemaining(t *testing.T) {
 	now := gate.Instant{Mono: 1000 * time.Second, Wall: wall}
 	tests := map[string]struct {
 		until   gate.Instant
-		late    bool
+		expired bool
 		timeout string // of the element, as nft lists it
 		open    bool
 		atMost  time.Duration // for Remaining
@@ -255,10 +254,10 @@ func TestRemaining(t *testing.T) {
 			ns := newNS(t)
 			k := newKernel(t, ns, testPort, WithClock(fixedClock(now)))
 			must(t, k.Install(t.Context()))
-			must(t, k.Open(t.Context(), Replica, now.Add(long)))
+			must(t, k.Open(t.Context(), Replica, now.Add(longTTL)))
 			err := k.Open(t.Context(), Owner, tc.until)
-			if tc.late != errors.Is(err, ErrLate) || !tc.late && err != nil {
-				t.Errorf("error is %v, want ErrLate: %t", err, tc.late)
+			if tc.expired != errors.Is(err, ErrExpired) || !tc.expired && err != nil {
+				t.Errorf("error is %v, want ErrLate: %t", err, tc.expired)
 			}
 			s, err := k.Read(t.Context())
 			must(t, err)
@@ -266,7 +265,7 @@ func TestRemaining(t *testing.T) {
 				t.Errorf("state is %+v, want open %t for at most %v", s, tc.open, tc.atMost)
 			}
 			wantRole := Owner
-			if tc.late {
+			if tc.expired {
 				wantRole = ""
 			}
 			if s.Role != wantRole || !s.Installed {
@@ -283,15 +282,14 @@ func TestRemaining(t *testing.T) {
 	}
 }
 
-// TestReopen opens again and again at the moment when the last element runs
-// out, which is when the kernel may or may not have cleared it away.
-func TestReopen(t *testing.T) {
+// TestReopenAtExpiry repeatedly opens the gate just as the element expires, when the kernel may or may not have removed it.
+func TestReopenAtExpiry(t *testing.T) {
 	h := &host{t: t, ns: newNS(t)}
 	h.k = newKernel(t, h.ns, testPort)
 	must(t, h.k.Install(t.Context()))
 	for i := range 50 {
 		h.openBriefly([]Role{Owner, Replica}[i%2])
-		h.untilShut()
+		h.waitClosed()
 	}
 }
 
@@ -299,7 +297,7 @@ func BenchmarkOpen(b *testing.B) {
 	k := newKernel(b, newNS(b), testPort)
 	must(b, k.Install(b.Context()))
 	for b.Loop() {
-		must(b, k.Open(b.Context(), Owner, in(2500*time.Millisecond)))
+		must(b, k.Open(b.Context(), Owner, deadlineIn(2500*time.Millisecond)))
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N), "µs/open")
 }
@@ -308,7 +306,7 @@ func BenchmarkShut(b *testing.B) {
 	k := newKernel(b, newNS(b), testPort)
 	must(b, k.Install(b.Context()))
 	for b.Loop() {
-		must(b, k.Shut(b.Context()))
+		must(b, k.CloseGate(b.Context()))
 	}
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N), "µs/shut")
 }
@@ -323,8 +321,7 @@ func BenchmarkRead(b *testing.B) {
 	b.ReportMetric(float64(b.Elapsed().Microseconds())/float64(b.N), "µs/read")
 }
 
-// BenchmarkRoundTrip shows what the gate costs a client: the difference between
-// the two, for a packet each way.
+// BenchmarkRoundTrip measures the gate's overhead for one packet in each direction.
 func BenchmarkRoundTrip(b *testing.B) {
 	for _, gated := range []bool{false, true} {
 		b.Run(map[bool]string{false: "without", true: "with"}[gated], func(b *testing.B) {
@@ -332,7 +329,7 @@ func BenchmarkRoundTrip(b *testing.B) {
 			if gated {
 				k := newKernel(b, ns, testPort)
 				must(b, k.Install(b.Context()))
-				must(b, k.Open(b.Context(), Owner, in(long)))
+				must(b, k.Open(b.Context(), Owner, deadlineIn(longTTL)))
 			}
 			var client, server net.Conn
 			inNS(b, ns, func() error {
@@ -348,10 +345,10 @@ func BenchmarkRoundTrip(b *testing.B) {
 			})
 			b.Cleanup(func() { _ = client.Close() })
 			go func() { _, _ = io.Copy(server, server) }()
-			for one := []byte{0}; b.Loop(); {
-				_, err := client.Write(one)
+			for buf := []byte{0}; b.Loop(); {
+				_, err := client.Write(buf)
 				must(b, err)
-				_, err = io.ReadFull(client, one)
+				_, err = io.ReadFull(client, buf)
 				must(b, err)
 			}
 		})

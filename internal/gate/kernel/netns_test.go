@@ -26,51 +26,50 @@ import (
 
 const (
 	testPort uint16 = 5442
-	// patience is for what must happen, moment for what must not.
-	patience = 60 * time.Second
-	moment   = 150 * time.Millisecond
-	// long is a promise that outlasts every test.
-	long = time.Hour
+	// waitTimeout is for events that must happen, shortTimeout for events that must not.
+	waitTimeout  = 60 * time.Second
+	shortTimeout = 150 * time.Millisecond
+	// longTTL outlasts every test.
+	longTTL = time.Hour
 )
 
-// host is a host with a gate, a server behind it, and another host beside it.
+// host is a network namespace with a gated server, linked to a client namespace.
 type host struct {
-	t    *testing.T
-	ns   netns.NsHandle
-	k    *Kernel
-	ways []way
+	t      *testing.T
+	ns     netns.NsHandle
+	k      *Kernel
+	routes []route
 	// conns are the server's ends of the connections, in order.
 	conns chan net.Conn
 }
 
-// way is one way to the server.
-type way struct {
+// route is a network path to the server.
+type route struct {
 	name string
 	from netns.NsHandle
 	addr string
 }
 
-// newHost makes the host, its gate installed, and listens on the port on all
-// addresses.
+// newHost creates a host, installs its gate, and listens on the port on all addresses.
 func newHost(t *testing.T) *host {
 	t.Helper()
 	server, client := newNS(t), newNS(t)
-	hs, hc := handle(t, server), handle(t, client)
+	hs, hc := newHandle(t, server), newHandle(t, client)
 	err := hs.LinkAdd(&netlink.Veth{
 		LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, PeerName: "eth0", PeerNamespace: netlink.NsFd(client),
 	})
 	if err != nil {
 		t.Fatalf("make veth: %v", err)
 	}
-	plug(t, hs, "10.9.0.1/24", "fd00:9::1/64")
-	plug(t, hc, "10.9.0.2/24", "fd00:9::2/64")
+	configureLink(t, hs, "10.9.0.1/24", "fd00:9::1/64")
+	configureLink(t, hc, "10.9.0.2/24", "fd00:9::2/64")
 	for _, end := range []*netlink.Handle{hs, hc} {
-		eventually(t, "the cable to carry", func() bool { // the kernel opens it a moment later
+		eventually(t, "the cable to carry", func() bool { // the link comes up asynchronously
 			link, err := end.LinkByName("eth0")
 			return err == nil && link.Attrs().OperState == netlink.OperUp
 		})
 	}
-	h := &host{t: t, ns: server, k: newKernel(t, server, testPort), conns: make(chan net.Conn, 64), ways: []way{
+	h := &host{t: t, ns: server, k: newKernel(t, server, testPort), conns: make(chan net.Conn, 64), routes: []route{
 		{"loopback4", server, "127.0.0.1"}, {"loopback6", server, "::1"},
 		{"veth4", client, "10.9.0.1"}, {"veth6", client, "fd00:9::1"},
 	}}
@@ -107,20 +106,19 @@ func newKernel(t testing.TB, ns netns.NsHandle, port uint16, opts ...Option) *Ke
 	return k
 }
 
-func in(d time.Duration) gate.Instant { return gate.SystemClock{}.Now().Add(d) }
+func deadlineIn(d time.Duration) gate.Instant { return gate.SystemClock{}.Now().Add(d) }
 
 func (h *host) open(role Role, d time.Duration) {
 	h.t.Helper()
-	must(h.t, h.k.Open(context.Background(), role, in(d)))
+	must(h.t, h.k.Open(context.Background(), role, deadlineIn(d)))
 }
 
-// openBriefly opens the gate for so short a time that a busy machine may be too
-// late for it.
+// openBriefly opens the gate for a very short time, retrying if a busy machine misses the deadline.
 func (h *host) openBriefly(role Role) {
 	h.t.Helper()
 	eventually(h.t, "the gate is opened in time", func() bool {
-		err := h.k.Open(context.Background(), role, in(2*MinRemaining))
-		if err != nil && !errors.Is(err, ErrLate) {
+		err := h.k.Open(context.Background(), role, deadlineIn(2*MinRemaining))
+		if err != nil && !errors.Is(err, ErrExpired) {
 			h.t.Fatal(err)
 		}
 		return err == nil
@@ -139,8 +137,7 @@ func (h *host) dropped() uint64 {
 	return h.state().Dropped.Packets
 }
 
-// untilShut waits until the kernel has shut the gate.
-func (h *host) untilShut() {
+func (h *host) waitClosed() {
 	h.t.Helper()
 	eventually(h.t, "the gate is shut", func() bool { return !h.state().Open })
 }
@@ -148,13 +145,13 @@ func (h *host) untilShut() {
 // session is a connection to the server, seen from both ends.
 type session struct {
 	t              *testing.T
-	way            way
+	route          route
 	client, server net.Conn
 	fromClient     *bufio.Reader
 	fromServer     *bufio.Reader
 }
 
-func (h *host) dial(w way, timeout time.Duration) (net.Conn, error) {
+func (h *host) dial(w route, timeout time.Duration) (net.Conn, error) {
 	h.t.Helper()
 	var conn net.Conn
 	var dialErr error
@@ -168,13 +165,13 @@ func (h *host) dial(w way, timeout time.Duration) (net.Conn, error) {
 	return conn, dialErr
 }
 
-func (h *host) connect(w way) *session {
+func (h *host) connect(w route) *session {
 	h.t.Helper()
-	c, err := h.dial(w, patience)
+	c, err := h.dial(w, waitTimeout)
 	if err != nil {
 		h.t.Fatalf("%s: connect: %v", w.name, err)
 	}
-	s := &session{t: h.t, way: w, client: c, server: <-h.conns, fromServer: bufio.NewReader(c)}
+	s := &session{t: h.t, route: w, client: c, server: <-h.conns, fromServer: bufio.NewReader(c)}
 	h.t.Cleanup(func() { _ = s.server.Close() })
 	s.fromClient = bufio.NewReader(s.server)
 	return s
@@ -183,7 +180,7 @@ func (h *host) connect(w way) *session {
 func (h *host) connectAll() []*session {
 	h.t.Helper()
 	var all []*session
-	for _, w := range h.ways {
+	for _, w := range h.routes {
 		all = append(all, h.connect(w))
 	}
 	return all
@@ -209,44 +206,42 @@ func receive(conn net.Conn, r *bufio.Reader, line string, timeout time.Duration)
 	return err
 }
 
-// ask has the client send and the server receive, answer the other way round.
-func (s *session) ask(timeout time.Duration) error {
+func (s *session) sendRequest(timeout time.Duration) error {
 	return exchange(s.client, s.server, s.fromClient, timeout)
 }
 
-func (s *session) answer(timeout time.Duration) error {
+func (s *session) sendReply(timeout time.Duration) error {
 	return exchange(s.server, s.client, s.fromServer, timeout)
 }
 
-func (s *session) mustTalk() {
+func (s *session) mustRoundTrip() {
 	s.t.Helper()
-	if err := errors.Join(s.ask(patience), s.answer(patience)); err != nil {
-		s.t.Fatalf("%s: talk: %v", s.way.name, err)
+	if err := errors.Join(s.sendRequest(waitTimeout), s.sendReply(waitTimeout)); err != nil {
+		s.t.Fatalf("%s: talk: %v", s.route.name, err)
 	}
 }
 
-// passesNothing checks that both directions of open sessions are dead, and that
-// no way lets a new one in.
-func (h *host) passesNothing(sessions []*session) {
+// expectAllDropped checks that existing sessions are blocked in both directions, and new connections on every route.
+func (h *host) expectAllDropped(sessions []*session) {
 	h.t.Helper()
 	for _, s := range sessions {
 		before := h.dropped()
-		expectDropped(h.t, s.way.name+": a request", s.ask(moment))
-		expectDropped(h.t, s.way.name+": an answer", s.answer(moment))
-		eventually(h.t, s.way.name+": both are counted as dropped", func() bool { return h.dropped() >= before+2 })
+		expectDropped(h.t, s.route.name+": a request", s.sendRequest(shortTimeout))
+		expectDropped(h.t, s.route.name+": an answer", s.sendReply(shortTimeout))
+		eventually(h.t, s.route.name+": both are counted as dropped", func() bool { return h.dropped() >= before+2 })
 	}
-	for _, w := range h.ways {
-		h.dropsNew(w)
+	for _, w := range h.routes {
+		h.expectDialDropped(w)
 	}
 }
 
-// dropsNew checks that a new connection is dropped, and counted. On a busy machine a
-// moment can be over before anything was sent: that shows nothing.
-func (h *host) dropsNew(w way) {
+// expectDialDropped checks that a new connection is dropped and counted. It retries, because on a busy machine the dial can time
+// out before a packet is sent.
+func (h *host) expectDialDropped(w route) {
 	h.t.Helper()
 	before := h.dropped()
 	eventually(h.t, w.name+": a new connection is counted as dropped", func() bool {
-		_, err := h.dial(w, moment)
+		_, err := h.dial(w, shortTimeout)
 		expectDropped(h.t, w.name+": a new connection", err)
 		return !timedOut(err) || h.dropped() > before
 	})
@@ -259,8 +254,7 @@ func isTimeout(err error) bool {
 	return errors.As(err, &ne) && ne.Timeout()
 }
 
-// inNS runs do on a thread of its own inside the namespace. The thread is never
-// given back, so no other goroutine can wake up in the namespace.
+// inNS runs do on a dedicated thread in the namespace. The thread is never unlocked, so no other goroutine runs in the namespace.
 func inNS(t testing.TB, ns netns.NsHandle, do func() error) {
 	t.Helper()
 	done := make(chan error)
@@ -275,8 +269,7 @@ func inNS(t testing.TB, ns netns.NsHandle, do func() error) {
 	must(t, <-done)
 }
 
-// newNS makes an empty network namespace with loopback up. It ends with the
-// test.
+// newNS creates an empty network namespace with loopback up, for the duration of the test.
 func newNS(t testing.TB) netns.NsHandle {
 	t.Helper()
 	var ns netns.NsHandle
@@ -295,14 +288,14 @@ func newNS(t testing.TB) netns.NsHandle {
 			t.Errorf("close network namespace: %v", err)
 		}
 	})
-	h := handle(t, ns)
+	h := newHandle(t, ns)
 	lo, err := h.LinkByName("lo")
 	must(t, err)
 	must(t, h.LinkSetUp(lo))
 	return ns
 }
 
-func handle(t testing.TB, ns netns.NsHandle) *netlink.Handle {
+func newHandle(t testing.TB, ns netns.NsHandle) *netlink.Handle {
 	t.Helper()
 	h, err := netlink.NewHandleAt(ns)
 	if err != nil {
@@ -312,7 +305,7 @@ func handle(t testing.TB, ns netns.NsHandle) *netlink.Handle {
 	return h
 }
 
-func plug(t *testing.T, h *netlink.Handle, addrs ...string) {
+func configureLink(t *testing.T, h *netlink.Handle, addrs ...string) {
 	t.Helper()
 	link, err := h.LinkByName("eth0")
 	must(t, err)
@@ -341,11 +334,11 @@ func nft(t testing.TB, ns netns.NsHandle, commands ...string) string {
 }
 
 // eventually polls until ok, or fails the test after a generous time.
-func eventually(t testing.TB, what string, ok func() bool) {
+func eventually(t testing.TB, condition string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !ok(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting: %s", what)
+			t.Fatalf("gave up waiting: %s", condition)
 		}
 	}
 }

@@ -16,45 +16,42 @@ import (
 const (
 	sockDiagByFamily = 20
 	sockDestroy      = 21
-	diagHeader       = 8  // of a request, before the socket's id
-	diagID           = 48 // the id: ports, addresses, interface, cookie
-	diagMsgID        = 4  // where the id is in an answer
+	diagHeaderLen    = 8  // of a request, before the socket's id
+	diagIDLen        = 48 // the id: ports, addresses, interface, cookie
+	diagMsgID        = 4  // offset of the id in a reply
 )
 
-// sessionStates are those in which a socket may have something to send: all but
-// LISTEN, TIME_WAIT and the two of a session that is not yet there.
+// sessionStates are the TCP states in which a socket may have data to send: all but LISTEN, TIME_WAIT, SYN_RECV and NEW_SYN_RECV.
 const sessionStates = ^uint32(1<<10 | 1<<6 | 1<<3 | 1<<12)
 
-// EndSessions ends every TCP session with the port on this host, and returns
-// how many there were. The gate must be shut.
+// KillSessions destroys every TCP session on the local port and returns their number. The gate must be closed. It fails on a
+// kernel without CONFIG_INET_DIAG_DESTROY.
 //
-// A gate that shuts holds answers back and does not undo them: those that the
-// server has given stay in its socket, and the kernel goes on trying to send
-// them for a minute or more, also when the process has long gone. They were
-// given under an ownership that has ended, so they must be gone before the gate
-// opens under another. It fails on a kernel without CONFIG_INET_DIAG_DESTROY.
-func (k *Kernel) EndSessions(ctx context.Context) (int, error) {
+// A closed gate blocks replies but does not discard them. They stay in the socket, and the kernel retransmits them for a minute
+// or more, even after the process has exited. Replies from an ended ownership must be discarded before the gate opens under
+// another.
+func (k *Kernel) KillSessions(ctx context.Context) (int, error) {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	if err := ctx.Err(); err != nil {
 		return 0, err
 	}
-	n, err := k.endSessions()
+	n, err := k.killSessions()
 	if err != nil {
 		return n, fmt.Errorf("end sessions of port %d: %w", k.port, nftwatch.Explain(err))
 	}
 	return n, nil
 }
 
-func (k *Kernel) endSessions() (ended int, err error) {
-	err = k.eachSession(sessionStates, func(conn *netlink.Conn, family byte, id []byte) error {
-		return destroy(conn, family, sessionStates, id, &ended)
+func (k *Kernel) killSessions() (killed int, err error) {
+	err = k.forEachSession(sessionStates, func(conn *netlink.Conn, family byte, id []byte) error {
+		return destroySocket(conn, family, sessionStates, id, &killed)
 	})
-	return ended, err
+	return killed, err
 }
 
-// destroy ends a session, and counts it unless it has ended by itself.
-func destroy(conn *netlink.Conn, family byte, states uint32, id []byte, ended *int) error {
+// destroySocket destroys a socket and counts it, unless it is already closed.
+func destroySocket(conn *netlink.Conn, family byte, states uint32, id []byte, killed *int) error {
 	_, err := conn.Execute(diagRequest(sockDestroy, netlink.Request|netlink.Acknowledge, family, states, id))
 	switch {
 	case errors.Is(err, unix.ENOENT):
@@ -62,30 +59,29 @@ func destroy(conn *netlink.Conn, family byte, states uint32, id []byte, ended *i
 	case err != nil:
 		return fmt.Errorf("destroy socket: %w", err)
 	}
-	*ended++
+	*killed++
 	return nil
 }
 
-// eachSession hands over the sockets of the port in the given states, each as a
-// struct inet_diag_sockid, until f fails.
-func (k *Kernel) eachSession(states uint32, f func(conn *netlink.Conn, family byte, id []byte) error) (err error) {
+// forEachSession calls f with the struct inet_diag_sockid of each socket on the port in the given states, until f fails.
+func (k *Kernel) forEachSession(states uint32, f func(conn *netlink.Conn, family byte, id []byte) error) (err error) {
 	conn, err := netlink.Dial(unix.NETLINK_SOCK_DIAG, &netlink.Config{NetNS: k.netns})
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, conn.Close()) }()
 	for _, family := range []byte{unix.AF_INET, unix.AF_INET6} {
-		var id [diagID]byte
+		var id [diagIDLen]byte
 		binary.BigEndian.PutUint16(id[:], k.port)
 		found, err := conn.Execute(diagRequest(sockDiagByFamily, netlink.Request|netlink.Dump, family, states, id[:]))
 		if err != nil {
 			return fmt.Errorf("list sockets: %w", err)
 		}
 		for _, m := range found {
-			if len(m.Data) < diagMsgID+diagID {
+			if len(m.Data) < diagMsgID+diagIDLen {
 				return errors.New("decode socket: message too short")
 			}
-			id := m.Data[diagMsgID : diagMsgID+diagID]
+			id := m.Data[diagMsgID : diagMsgID+diagIDLen]
 			if binary.BigEndian.Uint16(id) != k.port {
 				continue
 			}
@@ -97,9 +93,9 @@ func (k *Kernel) eachSession(states uint32, f func(conn *netlink.Conn, family by
 	return nil
 }
 
-// diagRequest is a struct inet_diag_req_v2.
+// diagRequest builds a struct inet_diag_req_v2.
 func diagRequest(kind netlink.HeaderType, flags netlink.HeaderFlags, family byte, states uint32, id []byte) netlink.Message {
-	data := make([]byte, diagHeader, diagHeader+diagID)
+	data := make([]byte, diagHeaderLen, diagHeaderLen+diagIDLen)
 	data[0], data[1] = family, unix.IPPROTO_TCP
 	binary.NativeEndian.PutUint32(data[4:], states)
 	return netlink.Message{Header: netlink.Header{Type: kind, Flags: flags}, Data: append(data, id...)}

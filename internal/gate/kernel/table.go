@@ -25,41 +25,37 @@ const (
 	// host's order (NFT_META_TIME_NS, Linux 5.4).
 	metaTimeNS expr.MetaKey = 30
 
-	// Where TCP's header has what the rules look at.
+	// Offsets in the TCP header.
 	offsetSource, offsetDest, offsetFlags = 0, 2, 13
 
 	tcpRST = 0x04
 )
 
-// The table is the gate's own: the table "inet pgha" is replaced as a whole
-// whenever the policy changes.
+// The gate has its own table, because "inet pgha" is replaced whenever the firewall policy changes.
 var table = &nftables.Table{Name: "pgha_gate", Family: nftables.TableFamilyINet}
 
 var (
 	setNames     = []string{setMoved, setOwner, setReplica}
 	counterNames = []string{counterDropped, counterReset}
 
-	// chainPriority runs the chains before those of the table "inet pgha".
+	// chainPriority runs the gate's chains before the table "inet pgha".
 	chainPriority = *nftables.ChainPriorityFilter - 20
 )
 
-// chain is a chain as it should be.
+// chain is the expected definition of a chain.
 type chain struct {
 	name  string
-	hook  *nftables.ChainHook // nil for a chain that others jump to
+	hook  *nftables.ChainHook // nil for a jump target
 	rules [][]expr.Any
 }
 
-// layout gives the chains of the gate of a port, the guard shut. The others
-// never change.
+// layout returns the gate's chains for a port, with an expired guard. Only the guard chain ever changes.
 //
-// Matching is positive: a packet without a TCP header, such as a later fragment
-// of somebody else's, matches nothing and passes.
+// Matching is positive: a packet without a TCP header, such as a later fragment of unrelated traffic, matches no rule and passes.
 //
-// "replica" is looked up before "owner", because a lookup sees the newest
-// generation of a set even when the packet began under the rules of the one
-// before. In the step from replica to owner a packet that just misses the one
-// thus still finds the other.
+// "replica" is looked up before "owner", because a lookup sees the newest generation of a set even if the packet started under
+// the previous rules. During the transition from replica to owner, a packet that just misses the first set thus still matches the
+// second.
 func layout(port uint16) []chain {
 	jumpGuard := &expr.Verdict{Kind: expr.VerdictJump, Chain: chainGuard}
 	accept := &expr.Verdict{Kind: expr.VerdictAccept}
@@ -113,20 +109,19 @@ func count(counter string) expr.Any {
 	return &expr.Objref{Type: unix.NFT_OBJECT_COUNTER, Name: counter}
 }
 
-// guard accepts while the wall clock, in nanoseconds since 1970, is before the
-// time given. The kernel compares bytes in order, so the time is brought into
-// the network's.
+// guard returns a rule that accepts until wall, in Unix nanoseconds. The kernel compares bytewise, so the time is converted to
+// network byte order.
 func guard(wall int64) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: metaTimeNS, Register: 1},
 		&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 8, Size: 8},
-		// A negative time would be the largest of all to the kernel.
+		// The kernel would treat a negative time as the far future.
 		&expr.Cmp{Op: expr.CmpOpLt, Register: 1, Data: binaryutil.BigEndian.PutUint64(uint64(max(wall, 0)))},
 		&expr.Verdict{Kind: expr.VerdictAccept},
 	}
 }
 
-// guardTime gives the time of a guard; ok is false for a rule that is none.
+// guardTime returns the deadline of a guard rule; ok is false for any other rule.
 func guardTime(exprs []expr.Any) (wall int64, ok bool) {
 	if len(exprs) < 3 {
 		return 0, false
@@ -139,8 +134,7 @@ func guardTime(exprs []expr.Any) (wall int64, ok bool) {
 	return wall, sameRule(exprs, guard(wall))
 }
 
-// namedSet refers to one of the sets. All have timeouts, though moved does not
-// use its own, so that they are of one kind.
+// namedSet returns a reference to a set. For uniformity all sets support timeouts, although "moved" uses none.
 func namedSet(name string) *nftables.Set {
 	return &nftables.Set{Table: table, Name: name, KeyType: nftables.TypeInetService, HasTimeout: true}
 }
@@ -148,21 +142,21 @@ func namedSet(name string) *nftables.Set {
 // flushSets, setGuard, addPort and deleteTable add to the batch that the next
 // Flush of l.nft sends.
 
-func (l *link) flushSets(names ...string) {
+func (l *nftConn) flushSets(names ...string) {
 	for _, name := range names {
 		l.nft.FlushSet(namedSet(name))
 	}
 }
 
-func (l *link) setGuard(wall int64) { l.setGuardIn(table, wall) }
+func (l *nftConn) setGuard(wall int64) { l.setGuardIn(table, wall) }
 
-func (l *link) setGuardIn(table *nftables.Table, wall int64) {
+func (l *nftConn) setGuardIn(table *nftables.Table, wall int64) {
 	c := &nftables.Chain{Table: table, Name: chainGuard}
 	l.nft.FlushChain(c)
 	l.nft.AddRule(&nftables.Rule{Table: table, Chain: c, Exprs: guard(wall)})
 }
 
-func (l *link) addPort(set string, port uint16, timeout time.Duration) error {
+func (l *nftConn) addPort(set string, port uint16, timeout time.Duration) error {
 	return l.nft.SetAddElements(namedSet(set), portElement(port, timeout))
 }
 
@@ -172,13 +166,13 @@ func portElement(port uint16, timeout time.Duration) []nftables.SetElement {
 
 // deleteTable adds the table first, so that deleting it is valid whether or not
 // it was there.
-func (l *link) deleteTable() {
+func (l *nftConn) deleteTable() {
 	l.nft.AddTable(table)
 	l.nft.DelTable(table)
 }
 
-// writeTable replaces the table by a shut one in one batch.
-func (l *link) writeTable(port uint16, moved bool) error {
+// writeTable replaces the table in one batch, with the gate closed.
+func (l *nftConn) writeTable(port uint16, moved bool) error {
 	l.deleteTable()
 	l.nft.AddTable(table)
 	for _, name := range counterNames {
@@ -197,7 +191,7 @@ func (l *link) writeTable(port uint16, moved bool) error {
 	return l.nft.Flush()
 }
 
-func (l *link) addChains(table *nftables.Table, chains []chain) {
+func (l *nftConn) addChains(table *nftables.Table, chains []chain) {
 	policy := nftables.ChainPolicyAccept
 	for _, c := range chains {
 		nc := &nftables.Chain{Table: table, Name: c.name}

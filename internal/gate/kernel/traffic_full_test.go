@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// traffic has every session talk without a pause, except while the caller
-// holds the lock, until stop is called; turns tells how often they did.
-func (h *host) traffic(hold *sync.RWMutex) (turns func() int64, stop func()) {
+// startTraffic runs continuous round trips on every route until stop is called, except while the caller holds pause.
+func (h *host) startTraffic(pause *sync.RWMutex) (roundTrips func() int64, stop func()) {
 	h.t.Helper()
 	var done atomic.Bool
 	var count atomic.Int64
@@ -20,15 +19,15 @@ func (h *host) traffic(hold *sync.RWMutex) (turns func() int64, stop func()) {
 	for _, s := range h.connectAll() {
 		wg.Go(func() {
 			for !done.Load() {
-				hold.RLock()
-				err := errors.Join(s.ask(patience), s.answer(patience))
-				hold.RUnlock()
+				pause.RLock()
+				err := errors.Join(s.sendRequest(waitTimeout), s.sendReply(waitTimeout))
+				pause.RUnlock()
 				if err != nil {
-					h.t.Errorf("%s: talk: %v", s.way.name, err)
+					h.t.Errorf("%s: talk: %v", s.route.name, err)
 					return
 				}
 				count.Add(1)
-				runtime.Gosched() // loopback never makes them wait, but others want a turn
+				runtime.Gosched() // loopback never blocks, so yield
 			}
 		})
 	}
@@ -39,45 +38,45 @@ func (h *host) traffic(hold *sync.RWMutex) (turns func() int64, stop func()) {
 }
 
 func TestRefreshDropsNothing(t *testing.T) {
-	const refreshes, turnsEach = 2000, 10
+	const refreshes, tripsPerRefresh = 2000, 10
 	h := newHost(t)
-	h.open(Owner, long)
-	turns, stop := h.traffic(new(sync.RWMutex))
+	h.open(Owner, longTTL)
+	roundTrips, stop := h.startTraffic(new(sync.RWMutex))
 	for i := range refreshes {
-		h.open(Owner, long)
+		h.open(Owner, longTTL)
 		if i%100 == 0 {
-			eventually(t, "the traffic keeps up with the refreshes", func() bool { return t.Failed() || turns() >= int64(i*turnsEach) })
+			eventually(t, "the traffic keeps up with the refreshes", func() bool { return t.Failed() || roundTrips() >= int64(i*tripsPerRefresh) })
 		}
 	}
 	stop()
-	t.Logf("%d turns of question and answer during %d refreshes", turns(), refreshes)
+	t.Logf("%d turns of question and answer during %d refreshes", roundTrips(), refreshes)
 	if s := h.state(); s.Dropped.Packets != 0 || !s.Open {
 		t.Errorf("state is %+v, want open and nothing dropped", s)
 	}
 }
 
-// TestPromotion goes from replica to owner under traffic. On the way back,
-// which no cluster takes without shutting first, the traffic pauses.
-func TestPromotion(t *testing.T) {
+// The gate changes from replica to owner under traffic. Traffic pauses for the reverse change, which a cluster makes only after
+// closing the gate.
+func TestPromotionDropsNothing(t *testing.T) {
 	const promotions = 500
 	h := newHost(t)
-	h.open(Replica, long)
-	var hold sync.RWMutex
-	turns, stop := h.traffic(&hold)
+	h.open(Replica, longTTL)
+	var pause sync.RWMutex
+	roundTrips, stop := h.startTraffic(&pause)
 	for range promotions {
-		h.open(Owner, long)
+		h.open(Owner, longTTL)
 		if s := h.state(); s.Role != Owner || !s.Open || s.Dropped.Packets != 0 {
 			t.Errorf("state is %+v, want open as owner and nothing dropped", s)
 			break
 		}
-		hold.Lock()
-		h.open(Replica, long)
-		hold.Unlock()
+		pause.Lock()
+		h.open(Replica, longTTL)
+		pause.Unlock()
 		if s := h.state(); s.Role != Replica || !s.Open {
 			t.Errorf("state is %+v, want open as replica", s)
 			break
 		}
 	}
 	stop()
-	t.Logf("%d turns of question and answer during %d promotions", turns(), promotions)
+	t.Logf("%d turns of question and answer during %d promotions", roundTrips(), promotions)
 }

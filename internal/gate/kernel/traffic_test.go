@@ -12,36 +12,35 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-func TestShutAfterInstall(t *testing.T) {
+func TestClosedAfterInstall(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
-	h.passesNothing(nil)
+	h.expectAllDropped(nil)
 }
 
 func TestOpenPasses(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	for _, role := range []Role{Owner, Replica, Owner} {
-		h.open(role, long)
+		h.open(role, longTTL)
 		for _, s := range h.connectAll() {
-			s.mustTalk()
+			s.mustRoundTrip()
 		}
 		s := h.state()
-		if !s.Open || s.Role != role || s.Remaining <= 0 || s.Remaining > long || s.Moved || s.Dropped.Packets != 0 {
+		if !s.Open || s.Role != role || s.Remaining <= 0 || s.Remaining > longTTL || s.Moved || s.Dropped.Packets != 0 {
 			t.Errorf("state is %+v, want open as %s and nothing dropped", s, role)
 		}
 	}
 	sessions := h.connectAll()
-	must(t, h.k.Shut(t.Context()))
-	h.passesNothing(sessions)
+	must(t, h.k.CloseGate(t.Context()))
+	h.expectAllDropped(sessions)
 	if s := h.state(); s.Open || s.Role != "" || s.Dropped.Bytes == 0 {
 		t.Errorf("state is %+v, want shut and bytes counted", s)
 	}
 }
 
-// TestOtherTables has other people's tables accept everything before and after
-// the gate.
-func TestOtherTables(t *testing.T) {
+// Foreign tables accept all traffic before and after the gate.
+func TestOtherTablesCannotOpenGate(t *testing.T) {
 	t.Parallel()
 	h := newHost(t)
 	for _, priority := range []int{-300, -21, -20, -19, 0, 100} {
@@ -54,25 +53,24 @@ func TestOtherTables(t *testing.T) {
 				fmt.Sprintf("add rule inet %s %s tcp dport 5442 accept", name, hook))
 		}
 	}
-	h.open(Owner, long)
+	h.open(Owner, longTTL)
 	sessions := h.connectAll()
 	for _, s := range sessions {
-		s.mustTalk()
+		s.mustRoundTrip()
 	}
-	must(t, h.k.Shut(t.Context()))
-	h.passesNothing(sessions)
+	must(t, h.k.CloseGate(t.Context()))
+	h.expectAllDropped(sessions)
 }
 
-// TestOtherConnections keeps a shut gate from getting in the way of anything
-// else: another port of this host, and the same port of another.
-func TestOtherConnections(t *testing.T) {
+// A closed gate affects neither other local ports nor the same port on another host.
+func TestOtherConnectionsUnaffected(t *testing.T) {
 	h := newHost(t)
 	for _, tc := range []struct {
 		from, at netns.NsHandle
 		address  string
 	}{
-		{h.ways[2].from, h.ns, "10.9.0.1:5432"}, {h.ns, h.ns, "[::1]:5432"},
-		{h.ns, h.ways[2].from, "10.9.0.2:5442"}, {h.ns, h.ways[2].from, "[fd00:9::2]:5442"},
+		{h.routes[2].from, h.ns, "10.9.0.1:5432"}, {h.ns, h.ns, "[::1]:5432"},
+		{h.ns, h.routes[2].from, "10.9.0.2:5442"}, {h.ns, h.routes[2].from, "[fd00:9::2]:5442"},
 	} {
 		var l net.Listener
 		inNS(t, tc.at, func() (err error) {
@@ -80,7 +78,7 @@ func TestOtherConnections(t *testing.T) {
 			return err
 		})
 		inNS(t, tc.from, func() error {
-			c, err := net.DialTimeout("tcp", tc.address, patience)
+			c, err := net.DialTimeout("tcp", tc.address, waitTimeout)
 			if err == nil {
 				err = c.Close()
 			}
@@ -93,46 +91,44 @@ func TestOtherConnections(t *testing.T) {
 	}
 }
 
-// TestAnswerInFlight is a COMMIT that reached the old primary in time and was
-// finished too late: the client must not hear of it, unless the gate opens
-// again.
-func TestAnswerInFlight(t *testing.T) {
+// A COMMIT reaches the old primary in time but finishes too late. The client must not get the reply unless the gate reopens.
+func TestInFlightReplyIsBlocked(t *testing.T) {
 	h := newHost(t)
-	for _, w := range h.ways {
+	for _, w := range h.routes {
 		t.Run(w.name, func(t *testing.T) {
-			h.open(Owner, long)
+			h.open(Owner, longTTL)
 			s := h.connect(w)
-			must(t, s.ask(patience))
-			// From now on the gate shuts by itself.
+			must(t, s.sendRequest(waitTimeout))
+			// Let the gate expire.
 			h.openBriefly(Owner)
-			h.untilShut()
+			h.waitClosed()
 			before := h.dropped()
-			expectDropped(t, s.way.name+": an answer", s.answer(moment))
+			expectDropped(t, s.route.name+": an answer", s.sendReply(shortTimeout))
 			if h.dropped() == before {
 				t.Error("the answer was not counted as dropped")
 			}
-			h.open(Owner, long)
-			if err := receive(s.client, s.fromServer, "COMMIT\n", patience); err != nil {
+			h.open(Owner, longTTL)
+			if err := receive(s.client, s.fromServer, "COMMIT\n", waitTimeout); err != nil {
 				t.Errorf("the client did not receive the answer when the gate was open again: %v", err)
 			}
-			s.mustTalk()
+			s.mustRoundTrip()
 		})
 	}
 }
 
-func TestMoved(t *testing.T) {
+func TestMovedResetsConnections(t *testing.T) {
 	h := newHost(t)
-	for _, w := range h.ways {
+	for _, w := range h.routes {
 		t.Run(w.name, func(t *testing.T) {
-			h.open(Owner, long)
+			h.open(Owner, longTTL)
 			idle, busy := h.connect(w), h.connect(w)
-			must(t, busy.ask(patience))
-			must(t, h.k.Moved(t.Context(), true))
+			must(t, busy.sendRequest(waitTimeout))
+			must(t, h.k.SetMoved(t.Context(), true))
 			if s := h.state(); !s.Installed || s.Open || s.Role != "" || !s.Moved {
 				t.Fatalf("state is %+v, want shut and moved", s)
 			}
 			before := h.state()
-			expectDropped(t, busy.way.name+": an answer", busy.answer(moment))
+			expectDropped(t, busy.route.name+": an answer", busy.sendReply(shortTimeout))
 			if h.dropped() == before.Dropped.Packets {
 				t.Error("the answer was not counted as dropped")
 			}
@@ -140,50 +136,50 @@ func TestMoved(t *testing.T) {
 				if _, err := s.client.Write([]byte("SELECT 1\n")); err != nil {
 					t.Fatal(err)
 				}
-				if err := receive(s.client, s.fromServer, "", patience); !errors.Is(err, unix.ECONNRESET) {
+				if err := receive(s.client, s.fromServer, "", waitTimeout); !errors.Is(err, unix.ECONNRESET) {
 					t.Errorf("an established session ends with %v, want a reset", err)
 				}
 			}
-			if _, err := h.dial(w, patience); !errors.Is(err, unix.ECONNREFUSED) {
+			if _, err := h.dial(w, waitTimeout); !errors.Is(err, unix.ECONNREFUSED) {
 				t.Errorf("connecting gives %v, want a refusal", err)
 			}
 			if s := h.state(); s.Reset.Packets < before.Reset.Packets+3 || s.Reset.Bytes <= before.Reset.Bytes {
 				t.Errorf("resets went from %+v to %+v, want at least 3 more", before.Reset, s.Reset)
 			}
-			must(t, h.k.Moved(t.Context(), false))
+			must(t, h.k.SetMoved(t.Context(), false))
 			if s := h.state(); s.Open || s.Moved {
 				t.Errorf("state is %+v, want plainly shut", s)
 			}
-			_, err := h.dial(w, moment)
+			_, err := h.dial(w, shortTimeout)
 			expectDropped(t, w.name+": a new connection", err)
 		})
 	}
 }
 
-func TestMovedAndOpen(t *testing.T) {
+func TestOpenClearsMoved(t *testing.T) {
 	h := newHost(t)
-	must(t, h.k.Moved(t.Context(), true))
+	must(t, h.k.SetMoved(t.Context(), true))
 	must(t, h.k.Install(t.Context()))
-	must(t, h.k.Shut(t.Context()))
-	if err := h.k.Open(t.Context(), Owner, in(0)); !errors.Is(err, ErrLate) {
+	must(t, h.k.CloseGate(t.Context()))
+	if err := h.k.Open(t.Context(), Owner, deadlineIn(0)); !errors.Is(err, ErrExpired) {
 		t.Errorf("error is %v, want ErrLate", err)
 	}
 	if s := h.state(); !s.Moved || s.Open {
 		t.Errorf("state is %+v: Install, Shut and a late Open must leave moved alone", s)
 	}
-	h.open(Replica, long)
+	h.open(Replica, longTTL)
 	if s := h.state(); s.Moved || !s.Open {
 		t.Errorf("state is %+v, want open and not moved", s)
 	}
-	must(t, h.k.Moved(t.Context(), false))
+	must(t, h.k.SetMoved(t.Context(), false))
 	if s := h.state(); !s.Open {
 		t.Errorf("state is %+v: moved off must leave an open gate open", s)
 	}
-	must(t, h.k.Moved(t.Context(), true))
-	h.open(Owner, long)
+	must(t, h.k.SetMoved(t.Context(), true))
+	h.open(Owner, longTTL)
 	h.openBriefly(Owner)
-	h.untilShut()
-	if _, err := h.dial(h.ways[2], moment); !timedOut(err) {
+	h.waitClosed()
+	if _, err := h.dial(h.routes[2], shortTimeout); !timedOut(err) {
 		t.Errorf("after Open has ended moved, connecting to a gate that ran out gives %v, want a timeout", err)
 	}
 }

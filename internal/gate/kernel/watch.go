@@ -7,19 +7,15 @@ import (
 	"pgha/internal/base/nftwatch"
 )
 
-// Watch calls changed after somebody else has changed the gate's table: after
-// "nft flush ruleset", a restart of the distribution's firewall service, or a
-// hand that edits it. The callback runs in Watch's goroutine and would usually
-// call Install; nothing calls it again if that fails. It may be called once too
-// often, never for what this Kernel writes itself, and not when the kernel lets
-// an element run out.
+// Watch calls onChange after an external change to the gate's table, such as "nft flush ruleset", a restart of the distribution's
+// firewall service, or a manual edit. The callback runs in Watch's goroutine and usually calls Install; it is not retried if that
+// fails. It may be called spuriously, but never for this Kernel's own writes or for an expiring element.
 //
-// Watch also calls changed when it starts, if the table isn't right then, so
-// nothing is lost between Install and Watch. It blocks until ctx ends, then
-// returns nil; any other end is an error, and the table is watched no more.
-func (k *Kernel) Watch(ctx context.Context, changed func()) error {
+// Watch also calls onChange at the start if the table is incorrect, so no change is missed between Install and Watch. It blocks
+// until ctx is done and then returns nil. After an error the table is no longer watched.
+func (k *Kernel) Watch(ctx context.Context, onChange func()) error {
 	first := true
-	look := func() error {
+	check := func() error {
 		if first {
 			first = false
 			if s, err := k.Read(ctx); err != nil || s.Installed {
@@ -27,17 +23,16 @@ func (k *Kernel) Watch(ctx context.Context, changed func()) error {
 			}
 		}
 		k.log.Warn("gate is missing or was changed by somebody else")
-		changed()
+		onChange()
 		return nil
 	}
-	if err := nftwatch.Watch(ctx, k.netns, table, k.isOwn, look); err != nil {
+	if err := nftwatch.Watch(ctx, k.netns, table, k.isOwnChange, check); err != nil {
 		return fmt.Errorf("watch gate: %w", err)
 	}
 	return nil
 }
 
-// isOwn reports whether this Kernel asked for a change from the socket with that
-// address.
-func (k *Kernel) isOwn(address uint32) bool {
-	return address != 0 && address == k.address.Load()
+// isOwnChange reports whether portID identifies this Kernel's netlink socket.
+func (k *Kernel) isOwnChange(portID uint32) bool {
+	return portID != 0 && portID == k.portID.Load()
 }

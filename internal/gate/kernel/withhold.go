@@ -35,7 +35,7 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 	for _, c := range clients {
 		ports[c.Addr()] = append(ports[c.Addr()], portElement(c.Port(), 0)...)
 	}
-	err := k.transaction(ctx, func(l *link) error {
+	err := k.transaction(ctx, func(l *nftConn) error {
 		l.deleteWithhold()
 		if len(ports) == 0 {
 			return l.nft.Flush()
@@ -67,7 +67,7 @@ func (k *Kernel) Withhold(ctx context.Context, clients []netip.AddrPort, minLeng
 	return nil
 }
 
-func (l *link) deleteWithhold() {
+func (l *nftConn) deleteWithhold() {
 	l.nft.AddTable(withholdTable)
 	l.nft.DelTable(withholdTable)
 }
@@ -95,11 +95,11 @@ func endsMessage(minLength uint32) []expr.Any {
 
 // Disconnect resets the connections of these clients and discards their unsent replies.
 func (k *Kernel) Disconnect(clients map[netip.AddrPort]bool) error {
-	err := k.eachSession(sessionStates, func(conn *netlink.Conn, family byte, id []byte) error {
-		if !clients[peerOf(family, id)] {
+	err := k.forEachSession(sessionStates, func(conn *netlink.Conn, family byte, id []byte) error {
+		if !clients[remoteAddr(family, id)] {
 			return nil
 		}
-		return destroy(conn, family, sessionStates, id, new(int))
+		return destroySocket(conn, family, sessionStates, id, new(int))
 	})
 	if err != nil {
 		return fmt.Errorf("disconnect clients of port %d: %w", k.port, nftwatch.Explain(err))

@@ -14,9 +14,9 @@ import (
 
 func TestWithhold(t *testing.T) {
 	h := newHost(t)
-	h.open(Owner, long)
+	h.open(Owner, longTTL)
 	replies := []string{strings.Repeat("warning ", 40), "success"}
-	for _, w := range h.ways {
+	for _, w := range h.routes {
 		released, reset, other := h.connect(w), h.connect(w), h.connect(w)
 		address := func(s *session) netip.AddrPort { return netip.MustParseAddrPort(s.client.LocalAddr().String()) }
 		read := func(s *session, timeout time.Duration) (string, error) {
@@ -31,24 +31,24 @@ func TestWithhold(t *testing.T) {
 		}
 		must(t, h.k.Withhold(t.Context(), clients, 220))
 		for _, s := range []*session{released, reset, other} {
-			s.mustTalk() // short replies pass
+			s.mustRoundTrip() // short replies pass
 			for _, reply := range replies {
 				_, err := io.WriteString(s.server, reply)
 				must(t, err)
 			}
 		}
-		if _, err := read(other, patience); err != nil {
+		if _, err := read(other, waitTimeout); err != nil {
 			t.Errorf("%s: another client got no reply: %v", w.name, err)
 		}
-		if got, err := read(released, moment); got != "" || !timedOut(err) {
+		if got, err := read(released, shortTimeout); got != "" || !timedOut(err) {
 			t.Errorf("%s: a withheld reply arrived: %q, %v", w.name, got, err)
 		}
 		must(t, h.k.Disconnect(map[netip.AddrPort]bool{address(reset): true}))
 		must(t, h.k.Withhold(t.Context(), nil, 0))
-		if got, err := read(reset, patience); got != "" || !errors.Is(err, syscall.ECONNRESET) {
+		if got, err := read(reset, waitTimeout); got != "" || !errors.Is(err, syscall.ECONNRESET) {
 			t.Errorf("%s: the disconnected client read %q, %v", w.name, got, err)
 		}
-		if got, err := read(released, patience); got != strings.Join(replies, "") {
+		if got, err := read(released, waitTimeout); got != strings.Join(replies, "") {
 			t.Errorf("%s: the released client read %q, %v", w.name, got, err)
 		}
 	}

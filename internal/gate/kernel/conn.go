@@ -11,26 +11,24 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nfgenHeader is the length of struct nfgenmsg, which every message of
-// nf_tables begins with: family, version, resource id.
-const nfgenHeader = 4
+// nfgenHeaderLen is the size of struct nfgenmsg, which starts every nf_tables message: family, version, resource ID.
+const nfgenHeaderLen = 4
 
-// link is a connection to nf_tables. It is kept, because closing one makes the
-// kernel wait until what was deleted through it can be freed, some 15 ms.
-type link struct {
+// nftConn is a connection to nf_tables. It is reused, because closing it blocks for about 15 ms until the kernel can free the
+// deleted objects.
+type nftConn struct {
 	nft *nftables.Conn
-	// raw is for what nft's decoder passes over in silence: the expressions it
-	// doesn't know, byteorder of the guard among them.
+	// raw reads the expressions that nft's decoder silently skips, including the guard's byteorder.
 	raw *netlink.Conn
 }
 
-// connect gives the netlink address too from which nft's batches come.
-func connect(netns int) (l *link, address uint32, err error) {
+// connect opens a connection and returns the netlink port ID from which it sends batches.
+func connect(netns int) (l *nftConn, portID uint32, err error) {
 	nft, err := nftables.New(nftables.WithNetNSFd(netns), nftables.AsLasting())
 	if err != nil {
 		return nil, 0, err
 	}
-	address, err = nft.GetPortID()
+	portID, err = nft.GetPortID()
 	if err != nil {
 		return nil, 0, errors.Join(err, nft.CloseLasting())
 	}
@@ -38,14 +36,13 @@ func connect(netns int) (l *link, address uint32, err error) {
 	if err != nil {
 		return nil, 0, errors.Join(err, nft.CloseLasting())
 	}
-	return &link{nft: nft, raw: raw}, address, nil
+	return &nftConn{nft: nft, raw: raw}, portID, nil
 }
 
-func (l *link) close() error { return errors.Join(l.nft.CloseLasting(), l.raw.Close()) }
+func (l *nftConn) close() error { return errors.Join(l.nft.CloseLasting(), l.raw.Close()) }
 
-// rules gives the rules of a table's chains, by chain and in order. An
-// expression that the gate never uses is nil in its rule.
-func (l *link) rules(table *nftables.Table) (map[string][][]expr.Any, error) {
+// rules returns a table's rules by chain, in order. Expressions that the gate never uses are nil.
+func (l *nftConn) rules(table *nftables.Table) (map[string][][]expr.Any, error) {
 	attrs, err := netlink.MarshalAttributes([]netlink.Attribute{{Type: unix.NFTA_RULE_TABLE, Data: []byte(table.Name + "\x00")}})
 	if err != nil {
 		return nil, err
@@ -62,10 +59,10 @@ func (l *link) rules(table *nftables.Table) (map[string][][]expr.Any, error) {
 	}
 	rules := map[string][][]expr.Any{}
 	for _, m := range msgs {
-		if len(m.Data) < nfgenHeader {
+		if len(m.Data) < nfgenHeaderLen {
 			return nil, errors.New("decode rule: message too short")
 		}
-		chain, exprs, err := decodeRule(m.Data[nfgenHeader:])
+		chain, exprs, err := decodeRule(m.Data[nfgenHeaderLen:])
 		if err != nil {
 			return nil, fmt.Errorf("decode rule: %w", err)
 		}
@@ -75,7 +72,7 @@ func (l *link) rules(table *nftables.Table) (map[string][][]expr.Any, error) {
 }
 
 func decodeRule(attrs []byte) (chain string, exprs []expr.Any, err error) {
-	ad, err := decoder(attrs)
+	ad, err := newDecoder(attrs)
 	if err != nil {
 		return "", nil, err
 	}
@@ -100,9 +97,9 @@ func decodeRule(attrs []byte) (chain string, exprs []expr.Any, err error) {
 	return chain, exprs, ad.Err()
 }
 
-// decodeExpr gives nil for an expression that the gate never uses.
+// decodeExpr returns nil for an expression that the gate never uses.
 func decodeExpr(attrs []byte) (expr.Any, error) {
-	ad, err := decoder(attrs)
+	ad, err := newDecoder(attrs)
 	if err != nil {
 		return nil, err
 	}
@@ -137,7 +134,7 @@ func decodeExpr(attrs []byte) (expr.Any, error) {
 		e = &expr.Objref{}
 	case "reject":
 		e = &expr.Reject{}
-	case "immediate": // the gate loads nothing but verdicts
+	case "immediate": // the gate's only immediates are verdicts
 		e = &expr.Verdict{}
 	default:
 		return nil, nil
@@ -146,13 +143,13 @@ func decodeExpr(attrs []byte) (expr.Any, error) {
 		return nil, fmt.Errorf("%s: %w", name, err)
 	}
 	if lookup, ok := e.(*expr.Lookup); ok {
-		lookup.SetID = 0 // the kernel's number of the set
+		lookup.SetID = 0 // assigned by the kernel
 	}
 	return e, nil
 }
 
 func decodeByteorder(attrs []byte) (expr.Any, error) {
-	ad, err := decoder(attrs)
+	ad, err := newDecoder(attrs)
 	if err != nil {
 		return nil, err
 	}
@@ -174,9 +171,8 @@ func decodeByteorder(attrs []byte) (expr.Any, error) {
 	return &b, ad.Err()
 }
 
-// decoder reads attributes with numbers in the network's order, as all of
-// nf_tables has them.
-func decoder(attrs []byte) (*netlink.AttributeDecoder, error) {
+// newDecoder returns an attribute decoder for network byte order, which nf_tables uses throughout.
+func newDecoder(attrs []byte) (*netlink.AttributeDecoder, error) {
 	ad, err := netlink.NewAttributeDecoder(attrs)
 	if err != nil {
 		return nil, err
