@@ -256,7 +256,7 @@ func checkArgument(c *cli.Context, a string) (err error) {
 		err = fmt.Errorf("no shell %q", a)
 	case name == "firewall allow" || name == "firewall deny":
 		if text := strings.Join(c.Args().Slice(), " "); !regexp.MustCompile(`[A-Z]{4}`).MatchString(text) {
-			_, err = firewall.ParseExtra(c.Command.Name + " " + text)
+			_, err = firewall.ParseCustomRule(c.Command.Name + " " + text)
 		}
 	case name == "config get" || name == "config unset":
 		err = config.CheckKey(a)

@@ -232,7 +232,7 @@ func (f *Firewall) evaluateChange(ctx context.Context, c checkRequest) (api.Fire
 		return v, nil
 	}
 	if action != api.FirewallNone {
-		v.Rules = firewall.Difference(o.oldPolicy, o.newPolicy)
+		v.Rules = firewall.Diff(o.oldPolicy, o.newPolicy)
 	}
 	return v, nil
 }

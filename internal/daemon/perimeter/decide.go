@@ -263,7 +263,7 @@ func restrictsSSH(old, next cluster.Firewall, ports []uint16) bool {
 			f.Mode = config.FirewallPorts // equivalent for SSH
 		}
 		f.Rules = slices.DeleteFunc(slices.Clone(f.Rules), func(text string) bool {
-			e, err := firewall.ParseExtra(text)
+			e, err := firewall.ParseCustomRule(text)
 			return err != nil || e.Proto != firewall.ProtoTCP ||
 				!slices.ContainsFunc(ports, func(p uint16) bool { return e.Ports.First <= p && p <= e.Ports.Last })
 		})

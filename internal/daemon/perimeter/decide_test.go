@@ -185,8 +185,8 @@ func TestUnverifiedSSHNodes(t *testing.T) {
 }
 
 func TestAllowsTCP(t *testing.T) {
-	rule := func(s string) firewall.Extra {
-		e, err := firewall.ParseExtra(s)
+	rule := func(s string) firewall.CustomRule {
+		e, err := firewall.ParseCustomRule(s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -195,7 +195,7 @@ func TestAllowsTCP(t *testing.T) {
 	p := firewall.Policy{
 		Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.2", "fd00::2"),
 		SSH: []uint16{22}, Managers: parsePrefixes("10.1.0.0/16"), Live: parseAddrs("10.2.0.2"),
-		Extra: []firewall.Extra{rule("deny tcp/22 from 10.1.1.0/24"), rule("allow tcp/9000-9100 from 10.3.0.0/16"), rule("allow udp/53"), rule("allow tcp/22 from fd01::/64")},
+		Extra: []firewall.CustomRule{rule("deny tcp/22 from 10.1.1.0/24"), rule("allow tcp/9000-9100 from 10.3.0.0/16"), rule("allow udp/53"), rule("allow tcp/22 from fd01::/64")},
 	}
 	ports := p
 	ports.Mode = config.FirewallPorts

@@ -226,6 +226,6 @@ func ApplyBootPolicy(ctx context.Context, paths config.Paths, log *slog.Logger) 
 	if err != nil {
 		return fmt.Errorf("open nftables: %w", err)
 	}
-	_, err = fw.Boot(ctx, p)
+	_, err = fw.ApplyBoot(ctx, p)
 	return err
 }

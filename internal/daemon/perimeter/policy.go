@@ -97,7 +97,7 @@ func buildPolicy(in policyInput) (firewall.Policy, error) {
 	}
 	var errs []error
 	for _, text := range in.settings.Rules {
-		e, err := firewall.ParseExtra(text)
+		e, err := firewall.ParseCustomRule(text)
 		if err != nil {
 			errs = append(errs, err)
 			continue

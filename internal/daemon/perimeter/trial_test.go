@@ -58,7 +58,7 @@ func TestTrialOnDisk(t *testing.T) {
 	if got, err := readTrial(p); got != nil || err != nil {
 		t.Errorf("before there is one: %+v, %v", got, err)
 	}
-	extra, err := firewall.ParseExtra("allow tcp/9100-9110 from 10.0.0.0/8, fd00::/8 # it")
+	extra, err := firewall.ParseCustomRule("allow tcp/9100-9110 from 10.0.0.0/8, fd00::/8 # it")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func TestTrialOnDisk(t *testing.T) {
 		Here: true, Boot: "a", Deadline: time.Hour, Live: parseAddrs("10.9.0.7"),
 		Previous: firewall.Policy{
 			Mode: config.FirewallHost, Ports: firewall.Ports{EtcdPeer: 2380, API: 8432}, Members: parseAddrs("10.0.0.1", "fd00::1"), Clients: parsePrefixes("10.0.0.0/8"),
-			SSH: []uint16{22}, Live: parseAddrs("10.9.0.7"), LiveFor: sshGracePeriod, Extra: []firewall.Extra{extra}, Log: true, JoinOpen: true,
+			SSH: []uint16{22}, Live: parseAddrs("10.9.0.7"), LiveFor: sshGracePeriod, Extra: []firewall.CustomRule{extra}, Log: true, JoinOpen: true,
 		},
 	}
 	if err := fsx.WriteJSON(p.FirewallTrial(), want, 0o600); err != nil {
@@ -169,8 +169,8 @@ func TestTrialRequiresAppliedPolicy(t *testing.T) {
 }
 
 func TestDropInvalidRules(t *testing.T) {
-	rule := func(s string) firewall.Extra {
-		e, err := firewall.ParseExtra(s)
+	rule := func(s string) firewall.CustomRule {
+		e, err := firewall.ParseCustomRule(s)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -183,14 +183,14 @@ func TestDropInvalidRules(t *testing.T) {
 	for _, c := range []struct {
 		name        string
 		policy      firewall.Policy
-		rules, want []firewall.Extra
+		rules, want []firewall.CustomRule
 		wantErr     string
 	}{
 		{"none", p, nil, nil, ""},
-		{"all", p, []firewall.Extra{first, last}, []firewall.Extra{first, last}, ""},
-		{"one that holds a member", p, []firewall.Extra{first, bad, last}, []firewall.Extra{first, last}, bad.String()},
-		{"that alone", p, []firewall.Extra{bad}, nil, bad.String()},
-		{"it is not for the rules", broken, []firewall.Extra{first}, []firewall.Extra{first}, ""},
+		{"all", p, []firewall.CustomRule{first, last}, []firewall.CustomRule{first, last}, ""},
+		{"one that holds a member", p, []firewall.CustomRule{first, bad, last}, []firewall.CustomRule{first, last}, bad.String()},
+		{"that alone", p, []firewall.CustomRule{bad}, nil, bad.String()},
+		{"it is not for the rules", broken, []firewall.CustomRule{first}, []firewall.CustomRule{first}, ""},
 	} {
 		c.policy.Extra = c.rules
 		got, err := dropInvalidRules(c.policy)

@@ -75,7 +75,7 @@ func (f *Firewall) scanHost(ctx context.Context) {
 		sshErr = nil // SSH is left alone
 	}
 	f.n.ProblemContext(ctx, api.CodeSSH, sshErr)
-	others, err := firewall.Coexisting(ctx, *applied, f.n.Config.Address)
+	others, err := firewall.DetectOthers(ctx, *applied, f.n.Config.Address)
 	if err != nil {
 		f.n.ProblemContext(ctx, api.CodeOtherFirewall, err)
 		return
@@ -114,9 +114,9 @@ func (f *Firewall) refreshSSHPorts(ctx context.Context) {
 func otherFirewallsError(others []firewall.Other) error {
 	var errs []error
 	for _, o := range others {
-		if len(o.Blocks) > 0 {
+		if len(o.BlockedPorts) > 0 {
 			errs = append(errs, fmt.Errorf("%s keeps the ports %s shut, which pgha's firewall opens: pgha firewall show says what to do",
-				o.Name, formatPorts(o.Blocks)))
+				o.Name, formatPorts(o.BlockedPorts)))
 		}
 	}
 	return errors.Join(errs...)

@@ -7,19 +7,19 @@ import (
 	"strings"
 )
 
-// grant is a group of senders and what they have to reach.
+// grant is a group of sources and the ports they must reach.
 type grant struct {
-	who   string
+	group string
 	from  []netip.Prefix
 	ports []uint16
 }
 
-// grants gives whom the policy lets reach the ports.
+// grants returns the policy's grants, restricted to the given ports.
 func (p Policy) grants(ports []uint16) []grant {
 	all := []grant{
-		{"members", singles(p.Members), p.Ports.Numbers()},
+		{"members", hostPrefixes(p.Members), p.Ports.Numbers()},
 		{"clients", p.Clients, p.Ports.Client()},
-		{"probes", singles(p.Probes), p.Ports.Probe()},
+		{"probes", hostPrefixes(p.Probes), p.Ports.Probe()},
 	}
 	var out []grant
 	for _, g := range all {
@@ -32,20 +32,20 @@ func (p Policy) grants(ports []uint16) []grant {
 	return out
 }
 
-// singles gives the distinct addresses as networks.
-func singles(addrs []netip.Addr) []netip.Prefix {
+// hostPrefixes returns the distinct addresses as single-address prefixes.
+func hostPrefixes(addrs []netip.Addr) []netip.Prefix {
 	var out []netip.Prefix
 	for _, v6 := range []bool{false, true} {
-		for _, r := range hosts(addrs, v6) {
+		for _, r := range hostRanges(addrs, v6) {
 			out = append(out, netip.PrefixFrom(r.first, r.first.BitLen()))
 		}
 	}
 	return out
 }
 
-// advice says what to do about another firewall.
-func (h host) advice(o Other) string {
-	grants := h.p.grants(o.Blocks)
+// advice returns instructions for coexisting with another firewall.
+func (h detector) advice(o Other) string {
+	grants := h.p.grants(o.BlockedPorts)
 	var lines []string
 	each := func(line func(g grant, from netip.Prefix)) {
 		for _, g := range grants {
@@ -58,13 +58,13 @@ func (h host) advice(o Other) string {
 	switch o.Name {
 	case nameUFW:
 		each(func(g grant, from netip.Prefix) {
-			add("ufw allow proto tcp from %s to any port %s comment 'pgha %s'", text(from), list(g.ports, ","), g.who)
+			add("ufw allow proto tcp from %s to any port %s comment 'pgha %s'", formatPrefix(from), joinPorts(g.ports, ","), g.group)
 		})
 	case nameFirewalld:
 		each(func(g grant, from netip.Prefix) {
 			for _, port := range g.ports {
 				add("firewall-cmd --permanent --add-rich-rule='rule family=%q source address=%q port port=%q protocol=\"tcp\" accept'",
-					map[bool]string{false: "ipv4", true: "ipv6"}[from.Addr().Is6()], text(from), fmt.Sprint(port))
+					map[bool]string{false: "ipv4", true: "ipv6"}[from.Addr().Is6()], formatPrefix(from), fmt.Sprint(port))
 			}
 		})
 		if len(lines) > 0 {
@@ -73,7 +73,7 @@ func (h host) advice(o Other) string {
 	case namePersistent:
 		each(func(g grant, from netip.Prefix) {
 			program := map[bool]string{false: "iptables", true: "ip6tables"}[from.Addr().Is6()]
-			add("%s -I INPUT -p tcp -s %s -m multiport --dports %s -j ACCEPT", program, text(from), list(g.ports, ","))
+			add("%s -I INPUT -p tcp -s %s -m multiport --dports %s -j ACCEPT", program, formatPrefix(from), joinPorts(g.ports, ","))
 		})
 		if len(lines) > 0 {
 			add("netfilter-persistent save")
@@ -93,8 +93,8 @@ func (h host) advice(o Other) string {
 	return strings.Join(lines, "\n")
 }
 
-// tableAdvice opens the ports in a table of somebody's own.
-func (h host) tableAdvice(o Other, grants []grant) []string {
+// tableAdvice returns the nft commands that open the ports in a custom table.
+func (h detector) tableAdvice(o Other, grants []grant) []string {
 	var lines []string
 	for _, g := range grants {
 		for _, v6 := range []bool{false, true} {
@@ -104,7 +104,7 @@ func (h host) tableAdvice(o Other, grants []grant) []string {
 			}
 			if len(from) > 0 {
 				lines = append(lines, fmt.Sprintf("nft insert rule %s %s%s{ %s } tcp dport { %s } accept",
-					strings.TrimPrefix(o.Name, nameTable), o.chain+" ", familyOf(v6).text, strings.Join(from, ", "), list(g.ports, ", ")))
+					strings.TrimPrefix(o.Name, nameTable), o.chain+" ", familyOf(v6).text, strings.Join(from, ", "), joinPorts(g.ports, ", ")))
 			}
 		}
 	}
@@ -114,15 +114,15 @@ func (h host) tableAdvice(o Other, grants []grant) []string {
 	return lines
 }
 
-// text gives a network, or an address without its length.
-func text(p netip.Prefix) string {
+// formatPrefix omits the prefix length for a single address.
+func formatPrefix(p netip.Prefix) string {
 	if p.IsSingleIP() {
 		return p.Addr().String()
 	}
 	return p.String()
 }
 
-func list(ports []uint16, separator string) string {
+func joinPorts(ports []uint16, separator string) string {
 	var texts []string
 	for _, p := range ports {
 		texts = append(texts, fmt.Sprint(p))

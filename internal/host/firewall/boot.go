@@ -10,9 +10,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CompileBoot gives the ruleset that stands from the boot until the daemon is up:
-// pgha's own ports are shut to everyone, in ModeHost everything else but SSH and
-// what Extra opens too. It fails where Compile does.
+// CompileBoot returns the ruleset in force from boot until the daemon is up. It blocks pgha's ports for all sources and, in
+// ModeHost, all other ports except SSH and ports that Extra opens. It fails when Compile would.
 func CompileBoot(p Policy) (Ruleset, error) {
 	if err := p.Validate(); err != nil {
 		return Ruleset{}, err
@@ -20,23 +19,22 @@ func CompileBoot(p Policy) (Ruleset, error) {
 	return compile(p, true), nil
 }
 
-// Boot writes the ruleset of CompileBoot, unless there is a table: that is then
-// the daemon's, or what a daemon has left, which knows who may come in. Apply
-// replaces it in one batch. written says whether it was written.
-func (f *Firewall) Boot(ctx context.Context, p Policy) (written bool, err error) {
+// ApplyBoot writes the CompileBoot ruleset and reports whether it did. An existing table is kept, because it comes from a daemon
+// and lists the allowed sources. Apply later replaces the table in one batch.
+func (f *Firewall) ApplyBoot(ctx context.Context, p Policy) (written bool, err error) {
 	r, err := CompileBoot(p)
 	if err != nil {
 		return false, fmt.Errorf("compile firewall policy for the boot: %w", err)
 	}
-	if r.Off() {
+	if r.IsOff() {
 		return false, nil
 	}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	err = f.transaction(ctx, func(conn *nftables.Conn) error {
-		f.keepTime(&r, time.Now())
+		f.preserveExpiry(&r, time.Now())
 		conn.CreateTable(table)
-		return fill(conn, r)
+		return populateTable(conn, r)
 	})
 	if errors.Is(err, unix.EEXIST) {
 		return false, nil

@@ -11,8 +11,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// clause is a part of a rule: the text and the expressions always go together,
-// so that the text cannot promise what the kernel was not told.
+// clause is part of a rule. Its nft text and kernel expressions are built together so that they cannot diverge.
 type clause struct {
 	text  string
 	exprs []expr.Any
@@ -38,18 +37,17 @@ func loopback() clause {
 	}}
 }
 
-// meta loads something that the kernel knows of a packet and compares it.
-func meta(key expr.MetaKey, value byte) []expr.Any {
+// matchMeta compares a packet metadata field with value.
+func matchMeta(key expr.MetaKey, value byte) []expr.Any {
 	return []expr.Any{
 		&expr.Meta{Key: key, Register: 1},
 		&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{value}},
 	}
 }
 
-// transport loads a field behind the IP header, of packets of one protocol
-// alone.
-func transport(proto byte, offset, length uint32) []expr.Any {
-	return append(meta(expr.MetaKeyL4PROTO, proto),
+// loadTransport matches a protocol and loads a field of its header.
+func loadTransport(proto byte, offset, length uint32) []expr.Any {
+	return append(matchMeta(expr.MetaKeyL4PROTO, proto),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: offset, Len: length})
 }
 
@@ -60,7 +58,7 @@ func equal(data ...byte) expr.Any {
 // portLookup matches TCP packets to a port of the set.
 func portLookup(set string) clause {
 	return clause{"tcp dport @" + set,
-		append(transport(unix.IPPROTO_TCP, 2, 2), &expr.Lookup{SourceRegister: 1, SetName: set})}
+		append(loadTransport(unix.IPPROTO_TCP, 2, 2), &expr.Lookup{SourceRegister: 1, SetName: set})}
 }
 
 func port(p uint16) clause { return portRange(ProtoTCP, PortRange{p, p}) }
@@ -71,7 +69,7 @@ func portRange(proto string, r PortRange) clause {
 		number = unix.IPPROTO_UDP
 	}
 	first, last := binaryutil.BigEndian.PutUint16(r.First), binaryutil.BigEndian.PutUint16(r.Last)
-	c := clause{fmt.Sprintf("%s dport %s", proto, r), transport(number, 2, 2)}
+	c := clause{fmt.Sprintf("%s dport %s", proto, r), loadTransport(number, 2, 2)}
 	if r.First == r.Last {
 		c.exprs = append(c.exprs, equal(first...))
 	} else {
@@ -80,8 +78,7 @@ func portRange(proto string, r PortRange) clause {
 	return c
 }
 
-// family is where a family's packets have the sender's address. A table of the
-// family inet sees packets of both, so the family is compared first.
+// family locates the source address in an IP header. An inet table sees both IPv4 and IPv6, so the family is matched first.
 type family struct {
 	text           string
 	number         byte
@@ -96,18 +93,16 @@ func familyOf(v6 bool) family {
 }
 
 func (f family) load() []expr.Any {
-	return append(meta(expr.MetaKeyNFPROTO, f.number),
+	return append(matchMeta(expr.MetaKeyNFPROTO, f.number),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseNetworkHeader, Offset: f.offset, Len: f.length})
 }
 
-// source matches senders in the set.
-func source(set string, v6 bool) clause {
+func sourceInSet(set string, v6 bool) clause {
 	f := familyOf(v6)
 	return clause{f.text + "@" + set, append(f.load(), &expr.Lookup{SourceRegister: 1, SetName: set})}
 }
 
-// from matches senders in the network.
-func from(p netip.Prefix) clause {
+func sourceInPrefix(p netip.Prefix) clause {
 	f := familyOf(p.Addr().Is6())
 	c := clause{f.text + p.String(), f.load()}
 	if p.IsSingleIP() {
@@ -119,7 +114,7 @@ func from(p netip.Prefix) clause {
 	return c
 }
 
-// mask keeps the first bits of what register 1 holds.
+// mask keeps the leading bits of register 1.
 func mask(length uint32, bits int) expr.Any {
 	m := make([]byte, length)
 	for i := range bits {
@@ -134,30 +129,28 @@ const (
 	flagSYN   = 0x02
 )
 
-// synOnly matches the first packet of a connection without asking connection
-// tracking.
+// synOnly matches the first packet of a connection without connection tracking.
 func synOnly() clause { return tcpFlags(" == syn", expr.CmpOpEq) }
 
-// notSYN matches all others.
+// notSYN matches all other TCP packets.
 func notSYN() clause { return tcpFlags(" != syn", expr.CmpOpNeq) }
 
 func tcpFlags(text string, op expr.CmpOp) clause {
-	return clause{flagsText + text, append(transport(unix.IPPROTO_TCP, 13, 1),
+	return clause{flagsText + text, append(loadTransport(unix.IPPROTO_TCP, 13, 1),
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 1, Mask: []byte{flagsMask}, Xor: []byte{0}},
 		&expr.Cmp{Op: op, Register: 1, Data: []byte{flagSYN}},
 	)}
 }
 
-// protocol matches packets of a protocol in the set.
-func protocol(set string) clause {
+func protocolInSet(set string) clause {
 	return clause{"meta l4proto @" + set, []expr.Any{
 		&expr.Meta{Key: expr.MetaKeyL4PROTO, Register: 1},
 		&expr.Lookup{SourceRegister: 1, SetName: set},
 	}}
 }
 
-// state matches what connection tracking says of the packet.
-func state(text string, bits uint32) clause {
+// ctState matches the connection tracking state.
+func ctState(text string, bits uint32) clause {
 	return clause{"ct state " + text, []expr.Any{
 		&expr.Ct{Key: expr.CtKeySTATE, Register: 1},
 		&expr.Bitwise{SourceRegister: 1, DestRegister: 1, Len: 4, Mask: binaryutil.NativeEndian.PutUint32(bits), Xor: make([]byte, 4)},
@@ -165,26 +158,25 @@ func state(text string, bits uint32) clause {
 	}}
 }
 
-// icmp matches messages of a type in the set.
-func icmp(set string, v6 bool) clause {
+func icmpTypeInSet(set string, v6 bool) clause {
 	text, number := "icmp type @", byte(unix.IPPROTO_ICMP)
 	if v6 {
 		text, number = "icmpv6 type @", unix.IPPROTO_ICMPV6
 	}
-	return clause{text + set, append(transport(number, 0, 1), &expr.Lookup{SourceRegister: 1, SetName: set})}
+	return clause{text + set, append(loadTransport(number, 0, 1), &expr.Lookup{SourceRegister: 1, SetName: set})}
 }
 
 // ping matches echo requests.
 func ping(v6 bool) clause {
 	if v6 {
-		return clause{"icmpv6 type echo-request", append(transport(unix.IPPROTO_ICMPV6, 0, 1), equal(128))}
+		return clause{"icmpv6 type echo-request", append(loadTransport(unix.IPPROTO_ICMPV6, 0, 1), equal(128))}
 	}
-	return clause{"icmp type echo-request", append(transport(unix.IPPROTO_ICMP, 0, 1), equal(8))}
+	return clause{"icmp type echo-request", append(loadTransport(unix.IPPROTO_ICMP, 0, 1), equal(8))}
 }
 
 // udpPorts matches UDP packets from one port to another.
 func udpPorts(sport, dport uint16) clause {
-	c := clause{fmt.Sprintf("udp sport %d udp dport %d", sport, dport), transport(unix.IPPROTO_UDP, 0, 2)}
+	c := clause{fmt.Sprintf("udp sport %d udp dport %d", sport, dport), loadTransport(unix.IPPROTO_UDP, 0, 2)}
 	c.exprs = append(c.exprs, equal(binaryutil.BigEndian.PutUint16(sport)...),
 		&expr.Payload{DestRegister: 1, Base: expr.PayloadBaseTransportHeader, Offset: 2, Len: 2},
 		equal(binaryutil.BigEndian.PutUint16(dport)...))
@@ -207,10 +199,8 @@ func newLimit(rate uint64, burst uint32, over bool) *expr.Limit {
 	return &expr.Limit{Type: expr.LimitTypePkts, Rate: rate, Over: over, Unit: expr.LimitTimeSecond, Burst: burst}
 }
 
-// overSourceLimit matches packets of a sender, one of its first bits, beyond the
-// rate. The kernel keeps the senders in the set, and forgets each when it has
-// been quiet for as long as the set's timeout. While the set is full, no further
-// sender is matched.
+// overSourceLimit matches packets from a source prefix of the given length that exceed the rate. The kernel tracks sources in the
+// set and expires each once it has been idle for the set's timeout. While the set is full, new sources do not match.
 func overSourceLimit(set string, v6 bool, bits int, rate uint64, burst uint32) clause {
 	f := familyOf(v6)
 	key, exprs := strings.TrimSpace(f.text), f.load()
@@ -232,8 +222,8 @@ func count(counter string) clause {
 	}}
 }
 
-// logs writes the packet to the kernel's log.
-func logs(prefix string) clause {
+// logPacket writes the packet to the kernel log.
+func logPacket(prefix string) clause {
 	return clause{fmt.Sprintf("log prefix %q level info", prefix), []expr.Any{&expr.Log{
 		Key: 1<<unix.NFTA_LOG_PREFIX | 1<<unix.NFTA_LOG_LEVEL, Level: expr.LogLevelInfo, Data: []byte(prefix),
 	}}}
@@ -243,13 +233,13 @@ func accept() clause { return clause{"accept", []expr.Any{&expr.Verdict{Kind: ex
 
 func drop() clause { return clause{"drop", []expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}}} }
 
-// goTo leaves for another chain and does not come back.
+// goTo continues in another chain without returning.
 func goTo(chain string) clause {
 	return clause{"goto " + chain, []expr.Any{&expr.Verdict{Kind: expr.VerdictGoto, Chain: chain}}}
 }
 
-// duration gives d in the notation of nft, which knows no fractions.
-func duration(d time.Duration) string {
+// formatDuration formats d for nft, which does not accept fractions.
+func formatDuration(d time.Duration) string {
 	if d%time.Second != 0 {
 		return fmt.Sprintf("%dms", d.Milliseconds())
 	}

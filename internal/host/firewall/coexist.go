@@ -20,27 +20,24 @@ type Other struct {
 	// Name is a short name: "ufw", "firewalld", "docker", "nftables.service",
 	// "iptables-persistent", "iptables-legacy", or "table" with its family and name.
 	Name string
-	// What says what was found, in a sentence.
-	What string
-	// Blocks are those of the policy's ports that the other firewall keeps from a
-	// member, sorted, as far as that can be told: a port that may be open to each of
-	// them is not among them. Packets have to pass every firewall: what this one drops
-	// is dropped, whatever pgha's table says.
-	Blocks []uint16
-	// Advice says what to do, with the exact commands, one a line.
+	// Description summarizes the finding in one sentence.
+	Description string
+	// BlockedPorts lists, sorted, the policy's ports that this firewall is known to block for a member. Ports that may be open to
+	// all members are omitted. pgha's table cannot override the block, because packets must pass every firewall.
+	BlockedPorts []uint16
+	// Advice holds the remedy, with one exact command per line.
 	Advice string
 
 	chain string // the chain that was found first
 }
 
-// Coexisting finds other firewalls on this host, which has the address own, and what
-// they keep from the members of p. It changes nothing, and has to run as root.
-func Coexisting(ctx context.Context, p Policy, own netip.Addr, opts ...Option) ([]Other, error) {
+// DetectOthers finds this host's other firewalls and the ports they block for the members of p. It is read-only and requires root.
+func DetectOthers(ctx context.Context, p Policy, localAddr netip.Addr, opts ...Option) ([]Other, error) {
 	f := &Firewall{}
 	for _, opt := range opts {
 		opt(f)
 	}
-	var found foreign
+	var found foreignRuleset
 	err := f.transaction(ctx, func(conn *nftables.Conn) (err error) {
 		found, err = readForeign(conn, p.Members)
 		return err
@@ -48,37 +45,36 @@ func Coexisting(ctx context.Context, p Policy, own netip.Addr, opts ...Option) (
 	if err != nil {
 		return nil, fmt.Errorf("read other firewalls: %w", err)
 	}
-	return coexisting(found, p, own, "/")
+	return identifyOthers(found, p, localAddr, "/")
 }
 
-// coexisting tells the firewalls apart, by their tables and by the files below
-// root.
-func coexisting(found foreign, p Policy, own netip.Addr, root string) ([]Other, error) {
-	h := host{p: p, own: own, root: root, persistent: enabled(root, "netfilter-persistent.service")}
+// identifyOthers identifies firewalls by their tables and by the files below root.
+func identifyOthers(found foreignRuleset, p Policy, localAddr netip.Addr, root string) ([]Other, error) {
+	h := detector{p: p, localAddr: localAddr, root: root, persistent: isUnitEnabled(root, "netfilter-persistent.service")}
 	var others []Other
 	add := func(o Other) {
-		slices.Sort(o.Blocks)
-		o.Blocks = slices.Compact(o.Blocks)
+		slices.Sort(o.BlockedPorts)
+		o.BlockedPorts = slices.Compact(o.BlockedPorts)
 		if i := slices.IndexFunc(others, func(a Other) bool { return a.Name == o.Name }); i >= 0 {
-			others[i].Blocks = slices.Compact(slices.Sorted(slices.Values(append(others[i].Blocks, o.Blocks...))))
+			others[i].BlockedPorts = slices.Compact(slices.Sorted(slices.Values(append(others[i].BlockedPorts, o.BlockedPorts...))))
 			return
 		}
 		others = append(others, o)
 	}
 	for _, c := range found.chains {
 		if strings.HasPrefix(c.name, "DOCKER") {
-			add(Other{Name: "docker", What: "docker publishes ports of containers: packets to these are forwarded, and pgha's firewall looks at those to this host alone"})
+			add(Other{Name: "docker", Description: "docker publishes ports of containers: packets to these are forwarded, and pgha's firewall looks at those to this host alone"})
 		}
 		if !c.base {
 			continue
 		}
-		blocked := h.blocked(c)
+		blocked := h.blockedPorts(c)
 		name := h.owner(c, found)
-		if len(blocked) > 0 || c.shut || name == nameUFW || name == nameFirewalld {
-			add(Other{Name: name, What: h.what(name, c), Blocks: blocked, chain: c.name})
+		if len(blocked) > 0 || c.defaultDrop || name == nameUFW || name == nameFirewalld {
+			add(Other{Name: name, Description: h.describe(name, c), BlockedPorts: blocked, chain: c.name})
 		}
 	}
-	if err := h.files(add); err != nil {
+	if err := h.detectFromFiles(add); err != nil {
 		return nil, fmt.Errorf("read other firewalls: %w", err)
 	}
 	for i := range others {
@@ -97,55 +93,55 @@ const (
 	nameTable      = "table "
 )
 
-// host is this host as the search for other firewalls sees it.
-type host struct {
+// detector holds the inputs of the search for other firewalls.
+type detector struct {
 	p          Policy
-	own        netip.Addr
+	localAddr  netip.Addr
 	root       string
 	persistent bool
 }
 
-// blocked gives the ports that the chain keeps from a member who calls them, or from
-// everybody. Chains of a family in which the cluster has no address do not matter.
-func (h host) blocked(c foreignChain) []uint16 {
+// blockedPorts returns the ports that the chain blocks for a member that needs them, or for all sources. It ignores address
+// families that the cluster does not use.
+func (h detector) blockedPorts(c foreignChain) []uint16 {
 	var from []netip.Addr
 	for _, v6 := range []bool{false, true} {
 		if v6 && c.table.family == nftables.TableFamilyIPv4 || !v6 && c.table.family == nftables.TableFamilyIPv6 {
 			continue
 		}
-		for _, r := range hosts(h.p.Members, v6) {
+		for _, r := range hostRanges(h.p.Members, v6) {
 			from = append(from, r.first)
 		}
 	}
-	if own := h.own.Unmap(); len(from) == 1 && from[0] == own {
-		from[0] = netip.Addr{} // it is alone, and who is to come may have any address
-	} else { // it reaches itself through lo
-		from = slices.DeleteFunc(from, func(a netip.Addr) bool { return a == own })
+	if localAddr := h.localAddr.Unmap(); len(from) == 1 && from[0] == localAddr {
+		from[0] = netip.Addr{} // sole member: future members may have any address
+	} else { // this host reaches itself through lo
+		from = slices.DeleteFunc(from, func(a netip.Addr) bool { return a == localAddr })
 	}
 	if len(from) == 0 {
 		return nil
 	}
 	var out []uint16
 	for _, n := range h.p.Ports.all() {
-		kept := func(a netip.Addr) bool { return c.blocks(packet{n.port, a}) }
-		var shut bool
+		drops := func(a netip.Addr) bool { return c.blocks(packet{n.port, a}) }
+		var blocked bool
 		switch n.port {
-		case h.p.Ports.EtcdPeer, h.p.Ports.API: // every member calls them
-			shut = slices.ContainsFunc(from, kept)
-		case h.p.Ports.Postgres, h.p.Ports.Patroni: // a witness does not
-			shut = !slices.ContainsFunc(from, func(a netip.Addr) bool { return !kept(a) })
-		default: // no member does
-			shut = kept(netip.Addr{})
+		case h.p.Ports.EtcdPeer, h.p.Ports.API: // used by every member
+			blocked = slices.ContainsFunc(from, drops)
+		case h.p.Ports.Postgres, h.p.Ports.Patroni: // not used by a witness
+			blocked = !slices.ContainsFunc(from, func(a netip.Addr) bool { return !drops(a) })
+		default: // not used by members
+			blocked = drops(netip.Addr{})
 		}
-		if shut {
+		if blocked {
 			out = append(out, n.port)
 		}
 	}
 	return out
 }
 
-// owner tells whose the base chain is.
-func (h host) owner(c foreignChain, found foreign) string {
+// owner returns the name of the firewall that a base chain belongs to.
+func (h detector) owner(c foreignChain, found foreignRuleset) string {
 	has := func(prefixes ...string) bool {
 		return slices.ContainsFunc(found.chains, func(o foreignChain) bool {
 			return o.table == c.table && slices.ContainsFunc(prefixes, func(p string) bool { return strings.HasPrefix(o.name, p) })
@@ -157,12 +153,12 @@ func (h host) owner(c foreignChain, found foreign) string {
 	case has("ufw-", "ufw6-"):
 		return nameUFW
 	case h.persistent && c.table.family != nftables.TableFamilyINet && c.name == strings.ToUpper(c.name):
-		return namePersistent // it keeps what iptables has written, whose chains have such names
+		return namePersistent // iptables chains have upper-case names
 	}
 	return nameTable + c.table.String()
 }
 
-func (h host) what(name string, c foreignChain) string {
+func (h detector) describe(name string, c foreignChain) string {
 	switch name {
 	case nameUFW:
 		return "ufw is active: packets have to pass its rules as well"
@@ -171,46 +167,45 @@ func (h host) what(name string, c foreignChain) string {
 	case namePersistent:
 		return "iptables-persistent loads rules of iptables at boot: packets have to pass these as well"
 	}
-	if c.shut {
+	if c.defaultDrop {
 		return fmt.Sprintf("the chain %s of the table %s drops what it does not accept", c.name, c.table)
 	}
 	return fmt.Sprintf("the chain %s of the table %s has rules that drop packets to pgha's ports", c.name, c.table)
 }
 
-// flushes matches the command that empties nf_tables as a whole.
-var flushes = regexp.MustCompile(`(?m)^\s*flush\s+ruleset\s*(;|#|$)`)
+var flushRulesetPattern = regexp.MustCompile(`(?m)^\s*flush\s+ruleset\s*(;|#|$)`)
 
-// files adds what is not in nf_tables, or not always.
-func (h host) files(add func(Other)) error {
-	conf, err := h.read("etc/nftables.conf")
+// detectFromFiles adds firewalls that are not, or not always, visible in nf_tables.
+func (h detector) detectFromFiles(add func(Other)) error {
+	conf, err := h.readFile("etc/nftables.conf")
 	if err != nil {
 		return err
 	}
-	if enabled(h.root, nameService) && flushes.MatchString(conf) {
-		add(Other{Name: nameService, What: "/etc/nftables.conf has \"flush ruleset\": each start, reload and stop of nftables.service removes all tables, pgha's too"})
+	if isUnitEnabled(h.root, nameService) && flushRulesetPattern.MatchString(conf) {
+		add(Other{Name: nameService, Description: "/etc/nftables.conf has \"flush ruleset\": each start, reload and stop of nftables.service removes all tables, pgha's too"})
 	}
-	ufw, err := h.read("etc/ufw/ufw.conf")
+	ufw, err := h.readFile("etc/ufw/ufw.conf")
 	if err != nil {
 		return err
 	}
-	legacy, err := h.read("proc/self/net/ip_tables_names")
+	legacy, err := h.readFile("proc/self/net/ip_tables_names")
 	if err != nil {
 		return err
 	}
-	if strings.Contains("\n"+ufw, "\nENABLED=yes") && enabled(h.root, "ufw.service") {
-		add(Other{Name: nameUFW, What: "ufw is switched on, but its chains are not in nf_tables now: it comes back at the next boot, or uses iptables-legacy"})
+	if strings.Contains("\n"+ufw, "\nENABLED=yes") && isUnitEnabled(h.root, "ufw.service") {
+		add(Other{Name: nameUFW, Description: "ufw is switched on, but its chains are not in nf_tables now: it comes back at the next boot, or uses iptables-legacy"})
 	}
 	if h.persistent {
-		add(Other{Name: namePersistent, What: "iptables-persistent loads rules of iptables at boot"})
+		add(Other{Name: namePersistent, Description: "iptables-persistent loads rules of iptables at boot"})
 	}
 	if strings.TrimSpace(legacy) != "" {
-		add(Other{Name: nameLegacy, What: "iptables-legacy has tables in the kernel, which pgha cannot read: " + strings.Join(strings.Fields(legacy), ", ")})
+		add(Other{Name: nameLegacy, Description: "iptables-legacy has tables in the kernel, which pgha cannot read: " + strings.Join(strings.Fields(legacy), ", ")})
 	}
 	return nil
 }
 
-// read gives a file's text, "" where there is none.
-func (h host) read(name string) (string, error) {
+// readFile returns a file's content, or "" if it does not exist.
+func (h detector) readFile(name string) (string, error) {
 	text, err := os.ReadFile(filepath.Join(h.root, name))
 	if errors.Is(err, fs.ErrNotExist) {
 		return "", nil
@@ -218,9 +213,8 @@ func (h host) read(name string) (string, error) {
 	return string(text), err
 }
 
-// enabled reports whether systemd starts the unit at boot, by the links that it
-// makes.
-func enabled(root, unit string) bool {
+// isUnitEnabled reports whether a symlink makes systemd start the unit at boot.
+func isUnitEnabled(root, unit string) bool {
 	for _, kind := range []string{"wants", "requires"} {
 		links, err := filepath.Glob(filepath.Join(root, "etc/systemd/system/*."+kind, unit))
 		if err == nil && len(links) > 0 {

@@ -17,14 +17,14 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// TestForeignRules has nft write rules and asks which ports they shut.
+// TestForeignRules loads rules with nft and checks which ports are reported as blocked.
 func TestForeignRules(t *testing.T) {
 	all := []uint16{2380, 5432}
-	shut := "chain input { type filter hook input priority 0; policy drop; %s; }"
-	chain := func(rules string) string { return strings.ReplaceAll(shut, "%s", rules) }
+	dropChain := "chain input { type filter hook input priority 0; policy drop; %s; }"
+	chain := func(rules string) string { return strings.ReplaceAll(dropChain, "%s", rules) }
 	open := func(rules string) string { return strings.ReplaceAll(chain(rules), "policy drop", "policy accept") }
 	tests := map[string]struct {
-		table string // of the family inet, or with its family
+		table string // optional "family:" prefix; default inet
 		want  []uint16
 	}{
 		"nothing":            {"", nil},
@@ -84,7 +84,7 @@ func TestForeignRules(t *testing.T) {
 			if !ok || strings.Contains(family, " ") {
 				family, rules = "inet", tc.table
 			}
-			if d := cmp.Diff(tc.want, blocksBeside(t, p, family, rules)); d != "" {
+			if d := cmp.Diff(tc.want, portsBlockedBy(t, p, family, rules)); d != "" {
 				t.Errorf("-want +got:\n%s", d)
 			}
 		})
@@ -101,15 +101,15 @@ func TestForeignRules(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p.Members = addrs(strings.Fields(tc.members)...)
-			if d := cmp.Diff(tc.want, blocksBeside(t, p, "inet", chain(tc.rules))); d != "" {
+			if d := cmp.Diff(tc.want, portsBlockedBy(t, p, "inet", chain(tc.rules))); d != "" {
 				t.Errorf("-want +got:\n%s", d)
 			}
 		})
 	}
 }
 
-// TestForeignRulesByPort: a host that lets in who calls each port, as the manual lists them,
-// blocks nothing. 10.0.0.12 is a witness.
+// TestForeignRulesByPort checks that no port is reported as blocked if each admits the sources that the manual lists. 10.0.0.12
+// is a witness.
 func TestForeignRulesByPort(t *testing.T) {
 	p := Policy{Mode: ModePorts, Ports: Ports{Postgres: 5442, Patroni: 8008, EtcdPeer: 2380, API: 8432, ReadWrite: 5432}, Members: addrs("10.0.0.10", "10.0.0.11", "10.0.0.12")}
 	for name, tc := range map[string]struct {
@@ -123,24 +123,24 @@ func TestForeignRulesByPort(t *testing.T) {
 		"nothing for the witness": {"ip saddr 10.0.0.11 accept", []uint16{2380, 8432}},
 	} {
 		rules := "chain input { type filter hook input priority 0; policy drop; " + tc.rules + "; }"
-		if d := cmp.Diff(tc.want, blocksBeside(t, p, "inet", rules)); d != "" {
+		if d := cmp.Diff(tc.want, portsBlockedBy(t, p, "inet", rules)); d != "" {
 			t.Errorf("%s: -want +got:\n%s", name, d)
 		}
 	}
 }
 
-// blocksBeside gives what a table keeps from the members, of whom the first is this host.
-func blocksBeside(t *testing.T, p Policy, family, rules string) []uint16 {
+// portsBlockedBy returns the ports that rules block for members. The first member is this host.
+func portsBlockedBy(t *testing.T, p Policy, family, rules string) []uint16 {
 	t.Helper()
 	ns := newNS(t)
 	nft(t, ns, "table "+family+" filter { "+rules+"\n}", "-f", "-")
-	others, err := Coexisting(context.Background(), p, p.Members[0], InNetNS(int(ns)))
+	others, err := DetectOthers(context.Background(), p, p.Members[0], InNetNS(int(ns)))
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, o := range others {
 		if o.Name == "table "+family+" filter" {
-			return o.Blocks
+			return o.BlockedPorts
 		}
 	}
 	return nil
@@ -149,7 +149,7 @@ func blocksBeside(t *testing.T, p Policy, family, rules string) []uint16 {
 // findOthers reads the tables of a namespace and the files below root.
 func findOthers(t *testing.T, ns netns.NsHandle, p Policy, root string) []Other {
 	t.Helper()
-	var found foreign
+	var found foreignRuleset
 	f := newFirewall(t, ns)
 	err := f.transaction(context.Background(), func(conn *nftables.Conn) (err error) {
 		found, err = readForeign(conn, p.Members)
@@ -158,14 +158,14 @@ func findOthers(t *testing.T, ns netns.NsHandle, p Policy, root string) []Other 
 	if err != nil {
 		t.Fatal(err)
 	}
-	others, err := coexisting(found, p, netip.Addr{}, root)
+	others, err := identifyOthers(found, p, netip.Addr{}, root)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return others
 }
 
-func TestCoexisting(t *testing.T) {
+func TestDetectOthers(t *testing.T) {
 	p := Policy{
 		Mode: ModePorts, Ports: Ports{EtcdPeer: 2380, ReadWrite: 5432},
 		Members: addrs("10.0.0.12", "10.0.0.11"), Clients: prefixes("10.1.0.0/16", "2001:db8::/32"), Probes: addrs("168.63.129.16"),
@@ -180,7 +180,7 @@ func TestCoexisting(t *testing.T) {
 	tests := map[string]struct {
 		rules string
 		files map[string]string
-		want  map[string]string // what the text of the firewall of that name says, among other things
+		want  map[string]string // expected substring by firewall name
 	}{
 		"none":        {"", nil, nil},
 		"only pgha's": {"table inet pgha_gate { chain input { type filter hook input priority -20; policy drop; } }", nil, nil},
@@ -250,7 +250,7 @@ func TestCoexisting(t *testing.T) {
 					continue
 				}
 				o := others[i]
-				if text := o.What + " " + fmt.Sprint(o.Blocks) + "\n" + o.Advice; !strings.Contains(text, want) {
+				if text := o.Description + " " + fmt.Sprint(o.BlockedPorts) + "\n" + o.Advice; !strings.Contains(text, want) {
 					t.Errorf("%s says\n%s\nwant\n%s", name, text, want)
 				}
 			}

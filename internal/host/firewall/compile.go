@@ -10,10 +10,9 @@ import (
 
 const (
 	tableName = "pgha"
-	// chainInput sees every packet to this host, chainOurs those to pgha's ports,
-	// chainRefuse those that are dropped, where these are logged.
+	// chainInput sees all inbound packets and chainPgha the packets to pgha's ports. chainRefuse logs and drops packets if logging is on.
 	chainInput  = "input"
-	chainOurs   = "ours"
+	chainPgha   = "ours"
 	chainRefuse = "refuse"
 
 	counterHost   = "drop_host"
@@ -21,8 +20,7 @@ const (
 	counterJoin   = "limit_join"
 )
 
-// chainPriority runs the chain before the distribution's own filter chains, so
-// that their accepts cannot open a port of ours.
+// chainPriority runs the chain before the distribution's filter chains, so that their accept rules cannot open pgha's ports.
 var chainPriority = *nftables.ChainPriorityFilter - 10
 
 // Ruleset is a compiled policy: the content of the table "inet pgha". The zero
@@ -30,30 +28,29 @@ var chainPriority = *nftables.ChainPriorityFilter - 10
 type Ruleset struct {
 	// Counters are the names of the counters.
 	Counters []string
-	// Sets are the named sets, in the order in which they are made.
+	// Sets are the named sets, in creation order.
 	Sets []Set
-	// Chains are the chains, in the order in which they are made. Packets come to
-	// the one that is a Base.
+	// Chains are in creation order. Packets enter at the base chain.
 	Chains []Chain
 }
 
-// Off reports whether the ruleset stands for no table at all.
-func (r Ruleset) Off() bool { return len(r.Chains) == 0 }
+// IsOff reports whether the ruleset stands for no table at all.
+func (r Ruleset) IsOff() bool { return len(r.Chains) == 0 }
 
-// Chain is a list of rules, of which the first with a verdict decides.
+// Chain is a list of rules. The first verdict wins.
 type Chain struct {
 	// Name is the chain's name in the table.
 	Name string
-	// Base says that packets to this host come here from the kernel.
+	// Base attaches the chain to the kernel's input hook.
 	Base bool
-	// Shut says that what no rule of a Base accepts is dropped.
-	Shut bool
+	// DefaultDrop makes a base chain drop packets that no rule accepts.
+	DefaultDrop bool
 	// Rules are the rules in order.
 	Rules []Rule
 }
 
 func (c Chain) policy() (nftables.ChainPolicy, string) {
-	if c.Shut {
+	if c.DefaultDrop {
 		return nftables.ChainPolicyDrop, "drop"
 	}
 	return nftables.ChainPolicyAccept, "accept"
@@ -76,31 +73,29 @@ func Compile(p Policy) (Ruleset, error) {
 	return compile(p, false), nil
 }
 
-// compile makes the ruleset. Where shut is true, it lets nobody reach pgha's
-// ports.
-func compile(p Policy, shut bool) Ruleset {
+// compile builds the ruleset. blockAll blocks pgha's ports for all sources.
+func compile(p Policy, blockAll bool) Ruleset {
 	if p.Mode == ModeOff {
 		return Ruleset{}
 	}
-	c := compiler{p: p, shut: shut}
+	c := compiler{p: p, blockAll: blockAll}
 	// The sets and counters are collected while the rules are made.
-	c.set(portSet("ports", p.Ports.Numbers()))
-	ours := Chain{Name: chainOurs, Rules: c.ours()}
-	input := Chain{Name: chainInput, Base: true, Shut: p.Mode == ModeHost, Rules: c.input()}
+	c.addSet(portSet("ports", p.Ports.Numbers()))
+	pghaChain := Chain{Name: chainPgha, Rules: c.pghaPortRules()}
+	input := Chain{Name: chainInput, Base: true, DefaultDrop: p.Mode == ModeHost, Rules: c.inputRules()}
 	if p.Log {
 		c.r.Chains = append(c.r.Chains, Chain{Name: chainRefuse, Rules: []Rule{
-			rule(limit(LogRate, 2*LogRate), logs(LogPrefix)),
+			rule(limit(LogRate, 2*LogRate), logPacket(LogPrefix)),
 			rule(drop()),
 		}})
 	}
-	c.r.Chains = append(c.r.Chains, ours, input)
+	c.r.Chains = append(c.r.Chains, pghaChain, input)
 	return c.r
 }
 
-// String gives the ruleset as text that nft reads and an operator compares with
-// "nft list table inet pgha".
+// String returns the ruleset in nft syntax, comparable with "nft list table inet pgha".
 func (r Ruleset) String() string {
-	if r.Off() {
+	if r.IsOff() {
 		return "# firewall off: no table\n"
 	}
 	var b strings.Builder

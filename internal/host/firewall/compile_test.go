@@ -49,7 +49,7 @@ func testPolicies() map[string]Policy {
 		"extra": {
 			Mode: ModePorts, Ports: testPorts, Log: true,
 			Members: addrs("10.0.0.11"), Clients: prefixes("10.1.0.0/16"),
-			Extra: extras(
+			Extra: mustParseRules(
 				"deny tcp/5432-5433 from 10.1.7.0/24 # the test floor",
 				"allow tcp/5430-5450 from 10.2.0.0/16",
 				"allow tcp/9100 from 10.0.0.0/8, 2001:db8::/32 # node exporter",
@@ -65,7 +65,7 @@ func testPolicies() map[string]Policy {
 			Members: addrs("10.0.0.11", "fd00::11"), Clients: prefixes("10.1.0.0/16"),
 			SSH: []uint16{2222, 22}, Managers: prefixes("10.9.0.0/24", "fd00:9::/64"),
 			Live: addrs("192.0.2.7", "2001:db8::7"), LiveFor: 90 * time.Second,
-			Extra: extras(
+			Extra: mustParseRules(
 				"allow tcp/9100-9110 from 10.0.0.0/8, 2001:db8::/32 # exporters",
 				"deny udp/53 from 192.0.2.0/24", "allow udp/53", "allow tcp/5433",
 			),
@@ -73,10 +73,10 @@ func testPolicies() map[string]Policy {
 	}
 }
 
-func extras(texts ...string) []Extra {
-	var out []Extra
+func mustParseRules(texts ...string) []CustomRule {
+	var out []CustomRule
 	for _, s := range texts {
-		e, err := ParseExtra(s)
+		e, err := ParseCustomRule(s)
 		if err != nil {
 			panic(err)
 		}
@@ -141,7 +141,7 @@ func TestValidate(t *testing.T) {
 		"peer with zone":     {with(func(p *Policy) { p.Mode = ModeHost; p.SSH = []uint16{22}; p.Live = addrs("fe80::1%eth0") }), "SSH peer address fe80::1%eth0 has a zone"},
 		"peer for no time":   {with(func(p *Policy) { p.Mode = ModeHost; p.SSH = []uint16{22}; p.Live = addrs("10.0.0.1") }), "for 0s: use a millisecond or more"},
 		"SSH in ports mode":  {with(func(p *Policy) { p.SSH = []uint16{5432} }), ""},
-		"bad rule":           {with(func(p *Policy) { p.Extra = []Extra{{Action: "allow", Proto: "icmp", Ports: PortRange{1, 1}}} }), `"icmp" is no protocol`},
+		"bad rule":           {with(func(p *Policy) { p.Extra = []CustomRule{{Action: "allow", Proto: "icmp", Ports: PortRange{1, 1}}} }), `"icmp" is no protocol`},
 		"multicast client":   {with(func(p *Policy) { p.Clients = prefixes("224.0.0.0/4") }), "multicast"},
 	}
 	for name, tc := range tests {
@@ -191,8 +191,7 @@ func TestAggregate(t *testing.T) {
 	}
 }
 
-// TestAggregateCovers draws prefixes from a small corner of the address space
-// and asks of every address there whether both forms agree.
+// TestAggregateCovers draws random prefixes from a small address block and checks that the aggregated ranges cover the same addresses.
 func TestAggregateCovers(t *testing.T) {
 	rapid.Check(t, func(t *rapid.T) {
 		for _, base := range []netip.Addr{netip.MustParseAddr("255.255.255.0"), netip.MustParseAddr("fd00::")} {

@@ -1,33 +1,20 @@
-// Package firewall keeps strangers away from the node: from its own ports, or
-// from the whole host.
+// Package firewall restricts inbound access to pgha's ports or to the whole host.
 //
-// A [Policy] says who may reach what; [Compile] turns it into a [Ruleset], a pure
-// function with a readable text; [Firewall] puts the ruleset into the kernel over
-// netlink and compares it with what is there. [ParseExtra] reads the rules of the
-// operator's own, [Difference] tells what a change would come to, [Coexisting]
-// finds the other firewalls of the host, and what they keep shut.
+// A [Policy] defines which sources may reach which ports. [Compile], a pure function, turns it into a printable [Ruleset].
+// [Firewall] writes the ruleset to the kernel over netlink and detects drift. [ParseCustomRule] parses the operator's rules,
+// [Diff] previews a policy change, and [DetectOthers] finds the host's other firewalls and the ports they block.
 //
-// The files: policy.go and extra.go what is wanted, rules.go the rules for it,
-// clause.go and set.go their parts, each as nft's text and as the kernel's
-// expressions together; firewall.go, difference.go and watch.go the kernel;
-// foreign.go what other tables do with a packet.
+// policy.go and custom_rule.go define the policy. rules.go builds its rules from clause.go and set.go, which pair nft text with
+// kernel expressions. firewall.go, drift.go and watch.go access the kernel. foreign.go simulates how other tables handle a
+// packet.
 //
 // Invariants:
-//
-//   - Only the table "inet pgha" is ever written, and always as a whole in one
-//     batch: the kernel never sees a half of a policy.
-//   - In [ModePorts] only packets to pgha's ports, and those that a rule of the
-//     operator's denies, can be dropped. Nothing asks connection tracking, and so
-//     it is not loaded.
-//   - Rules for pgha's ports hold no connection state in any mode: an address that
-//     loses its permission loses its open connections too. In [ModeHost] packets of
-//     other connections that are there go on, those from before the table among
-//     them.
-//   - No rule of the operator's keeps a member from pgha's ports. Among themselves,
-//     the first that matches decides, and one that could never decide is refused.
-//   - What is open for a time alone, the kernel itself shuts: no process is needed.
-//   - What was written is read back and compared, expression by expression and
-//     element by element.
-//   - Packets have to pass every firewall of the host: what another drops, the
-//     gate's table among them, no rule here can let in.
+//   - Only the table "inet pgha" is written, always in full and in one batch, so the kernel never sees a partial policy.
+//   - [ModePorts] drops only packets to pgha's ports and packets that a custom rule denies. It neither uses nor loads connection tracking.
+//   - Rules for pgha's ports are stateless in every mode: revoking an address also cuts its open connections. In [ModeHost],
+//     other established connections continue, even if they predate the table.
+//   - Custom rules never block a member from pgha's ports. The first matching custom rule wins, and an unreachable rule is rejected.
+//   - Temporary access expires in the kernel, without a running process.
+//   - Every write is read back and compared, expression by expression and element by element.
+//   - Packets must pass every firewall on the host. No rule here can admit a packet that another table drops, including the gate's.
 package firewall

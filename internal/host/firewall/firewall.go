@@ -16,19 +16,18 @@ import (
 	"pgha/internal/base/nftwatch"
 )
 
-// table is the one table that this package writes.
+// table is the only table that this package writes.
 var table = &nftables.Table{Name: tableName, Family: nftables.TableFamilyINet}
 
-// Firewall writes rulesets into the kernel and watches over them. Its methods
-// may be called from several goroutines.
+// Firewall writes rulesets to the kernel and watches them for changes. It is safe for concurrent use.
 type Firewall struct {
 	log   *slog.Logger
 	netns int // file descriptor of a network namespace, 0 for the process's own
 
 	mu      sync.Mutex // one transaction at a time
-	applied *Ruleset   // what the kernel should hold; nil before the first Apply
-	// liveUntil is until when the SSH peers of the policy are let in, by address.
-	liveUntil map[string]time.Time
+	applied *Ruleset   // expected kernel state; nil before the first Apply
+	// sshPeerExpiry holds the time at which each Policy.Live address loses access.
+	sshPeerExpiry map[string]time.Time
 }
 
 // Option changes how a Firewall works.
@@ -40,8 +39,7 @@ func InNetNS(fd int) Option {
 	return func(f *Firewall) { f.netns = fd }
 }
 
-// New makes a Firewall. It fails where the kernel has no nf_tables or the
-// process has no CAP_NET_ADMIN; it changes nothing.
+// New returns a Firewall without changing the kernel's rules. It fails if the kernel lacks nf_tables or the process lacks CAP_NET_ADMIN.
 func New(log *slog.Logger, opts ...Option) (*Firewall, error) {
 	f := &Firewall{log: log.With("component", "firewall")}
 	for _, opt := range opts {
@@ -57,11 +55,9 @@ func New(log *slog.Logger, opts ...Option) (*Firewall, error) {
 	return f, nil
 }
 
-// Apply makes the kernel hold the compiled policy, in one atomic batch that
-// replaces the table "inet pgha" and touches nothing else, and reads the result
-// back. Where the kernel holds it already, nothing is written and the counters
-// keep their values; otherwise they start from zero. After an error from the
-// kernel the old table is still in force.
+// Apply compiles the policy, replaces only the table "inet pgha" in one atomic batch, and reads the result back. If the table
+// already matches, nothing is written and the counters keep their values; otherwise they are reset. After a kernel error the old
+// table remains in force.
 func (f *Firewall) Apply(ctx context.Context, p Policy) error {
 	r, err := Compile(p)
 	if err != nil {
@@ -70,8 +66,8 @@ func (f *Firewall) Apply(ctx context.Context, p Policy) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.transaction(ctx, func(conn *nftables.Conn) error {
-		f.keepTime(&r, time.Now())
-		diff, err := difference(conn, r)
+		f.preserveExpiry(&r, time.Now())
+		diff, err := findDrift(conn, r)
 		if err != nil {
 			return fmt.Errorf("read firewall table: %w", err)
 		}
@@ -79,15 +75,14 @@ func (f *Firewall) Apply(ctx context.Context, p Policy) error {
 			f.applied = &r
 			return nil
 		}
-		if err := replace(conn, r); err != nil {
+		if err := replaceTable(conn, r); err != nil {
 			return fmt.Errorf("write firewall table: %w", err)
 		}
-		// From here on this is what the kernel should hold, even if the check
-		// below finds that somebody has changed it in the meantime.
+		// r is the expected state from here on, even if the check below finds a concurrent change.
 		f.applied = &r
 		f.log.Info("firewall table written", "mode", p.Mode, "members", len(p.Members),
 			"clients", len(p.Clients), "probes", len(p.Probes), "rules", len(p.Extra), "join_open", p.JoinOpen, "because", diff)
-		if diff, err = difference(conn, r); err != nil {
+		if diff, err = findDrift(conn, r); err != nil {
 			return fmt.Errorf("read firewall table back: %w", err)
 		}
 		if diff != "" {
@@ -97,7 +92,7 @@ func (f *Firewall) Apply(ctx context.Context, p Policy) error {
 	})
 }
 
-// Remove deletes the table. A table that is not there is no error.
+// Remove deletes the table if it exists.
 func (f *Firewall) Remove(ctx context.Context) error {
 	if err := f.Apply(ctx, Policy{Mode: ModeOff}); err != nil {
 		return fmt.Errorf("remove firewall table: %w", err)
@@ -105,14 +100,13 @@ func (f *Firewall) Remove(ctx context.Context) error {
 	return nil
 }
 
-// InSync reports whether the kernel holds exactly what the last Apply or Remove
-// wrote. It is false before the first.
+// InSync reports whether the kernel's table exactly matches the last Apply or Remove. It is false before either is called.
 func (f *Firewall) InSync(ctx context.Context) (bool, error) {
 	diff, err := f.drift(ctx)
 	return err == nil && diff == "", err
 }
 
-// drift tells how the kernel's table differs from what was applied last.
+// drift describes how the kernel's table differs from the last applied ruleset.
 func (f *Firewall) drift(ctx context.Context) (diff string, err error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -120,7 +114,7 @@ func (f *Firewall) drift(ctx context.Context) (diff string, err error) {
 		return "no policy has been applied yet", nil
 	}
 	err = f.transaction(ctx, func(conn *nftables.Conn) error {
-		diff, err = difference(conn, *f.applied)
+		diff, err = findDrift(conn, *f.applied)
 		return err
 	})
 	if err != nil {
@@ -129,14 +123,13 @@ func (f *Firewall) drift(ctx context.Context) (diff string, err error) {
 	return diff, nil
 }
 
-// Counter is what a rule has matched since the table was written.
+// Counter counts the traffic that a rule has matched since the table was written.
 type Counter struct {
 	Packets uint64
 	Bytes   uint64
 }
 
-// Counters gives what was dropped, by counter: drop_postgres, drop_api and so
-// on. The map is empty when there is no table.
+// Counters returns the drop counters by name, such as drop_postgres and drop_api. The map is empty if there is no table.
 func (f *Firewall) Counters(ctx context.Context) (map[string]Counter, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -166,8 +159,7 @@ func (f *Firewall) Counters(ctx context.Context) (map[string]Counter, error) {
 	return counters, nil
 }
 
-// transaction runs do with a connection of its own: a connection is a buffer of
-// messages, and two users of one would mix their batches.
+// transaction runs do on a dedicated connection. A connection buffers messages, so sharing it would mix batches.
 func (f *Firewall) transaction(ctx context.Context, do func(*nftables.Conn) error) error {
 	if err := ctx.Err(); err != nil {
 		return err
@@ -179,29 +171,28 @@ func (f *Firewall) transaction(ctx context.Context, do func(*nftables.Conn) erro
 	return errors.Join(nftwatch.Explain(do(conn)), conn.CloseLasting())
 }
 
-// replace sends the ruleset as one batch. Adding the table first makes its
-// deletion valid whether or not it was there.
-func replace(conn *nftables.Conn, r Ruleset) error {
+// replaceTable sends the ruleset as one batch. Adding the table first makes its deletion valid even if it did not exist.
+func replaceTable(conn *nftables.Conn, r Ruleset) error {
 	conn.AddTable(table)
 	conn.DelTable(table)
-	if r.Off() {
+	if r.IsOff() {
 		return conn.Flush()
 	}
 	conn.AddTable(table)
-	return fill(conn, r)
+	return populateTable(conn, r)
 }
 
-// fill sends what the table holds, and what the batch has before.
-func fill(conn *nftables.Conn, r Ruleset) error {
+// populateTable appends the table's contents to the pending batch and sends it.
+func populateTable(conn *nftables.Conn, r Ruleset) error {
 	for _, name := range r.Counters {
 		conn.AddObj(&nftables.NamedObj{Table: table, Name: name, Type: nftables.ObjTypeCounter, Obj: &expr.Counter{}})
 	}
 	for _, s := range r.Sets {
-		if err := conn.AddSet(s.kernel(), s.encoded); err != nil {
+		if err := conn.AddSet(s.toNftables(), s.encoded); err != nil {
 			return fmt.Errorf("encode set %s: %w", s.Name, err)
 		}
 	}
-	// Rules may lead to chains that come later.
+	// Add all chains first: rules may jump to later chains.
 	chains := make([]*nftables.Chain, len(r.Chains))
 	for i, c := range r.Chains {
 		chains[i] = &nftables.Chain{Table: table, Name: c.Name}
@@ -220,32 +211,31 @@ func fill(conn *nftables.Conn, r Ruleset) error {
 	return conn.Flush()
 }
 
-// keepTime gives the elements of live that were written before the time that is
-// left of theirs, and takes those out that have none: writing the table again
-// makes it no longer. It forgets the addresses that the ruleset doesn't name.
-func (f *Firewall) keepTime(r *Ruleset, now time.Time) {
+// preserveExpiry gives known SSH peers their remaining timeout and removes expired peers, so that rewriting the table does not
+// extend access. It forgets addresses that the ruleset no longer names.
+func (f *Firewall) preserveExpiry(r *Ruleset, now time.Time) {
 	next := map[string]time.Time{}
 	for i := range r.Sets {
 		s := &r.Sets[i]
-		if !strings.HasPrefix(s.Name, setLive) {
+		if !strings.HasPrefix(s.Name, sshPeerSetPrefix) {
 			continue
 		}
-		s.until = map[string]time.Time{}
-		left := s.encoded[:0]
+		s.expiry = map[string]time.Time{}
+		unexpired := s.encoded[:0]
 		for _, e := range s.encoded {
 			key := string(e.Key)
-			until, ok := f.liveUntil[key]
+			until, ok := f.sshPeerExpiry[key]
 			if !ok {
 				until = now.Add(e.Timeout)
 			}
 			next[key] = until
-			// The kernel counts in milliseconds, and takes 0 for no timeout at all.
+			// The kernel counts in milliseconds and treats 0 as no timeout.
 			if e.Timeout = until.Sub(now).Truncate(time.Millisecond); e.Timeout > 0 {
-				s.until[key] = until
-				left = append(left, e)
+				s.expiry[key] = until
+				unexpired = append(unexpired, e)
 			}
 		}
-		s.encoded = left
+		s.encoded = unexpired
 	}
-	f.liveUntil = next
+	f.sshPeerExpiry = next
 }

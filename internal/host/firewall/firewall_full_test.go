@@ -12,22 +12,22 @@ import (
 )
 
 func TestJoinPortIsRateLimited(t *testing.T) {
-	server, client := newPair(t)
+	server, client := newVethPair(t)
 	f := newFirewall(t, server)
 	p := testPolicies()["members"]
 	p.JoinOpen = true
-	apply(t, f, p)
-	send := flood(t, client, 8432, flagSYN)
+	mustApply(t, f, p)
+	send := newSegmentSender(t, client, 8432, flagSYN)
 	eventually(t, "new connections over the limit are dropped", func() bool {
 		send()
-		return dropped(t, f, "limit_join") > 0
+		return droppedPackets(t, f, "limit_join") > 0
 	})
 }
 
-// TestReplaceIsAtomic replaces the table again and again under a stream of
-// packets to a closed port. A second table behind ours counts what gets through.
+// TestReplaceIsAtomic repeatedly replaces the table under a stream of packets to a blocked port. A second table after pgha's
+// counts leaked packets.
 func TestReplaceIsAtomic(t *testing.T) {
-	server, client := newPair(t)
+	server, client := newVethPair(t)
 	nft(t, server, `table inet behind {
 		counter leaked { packets 0 bytes 0 }
 		chain input { type filter hook input priority filter; tcp dport 5442 counter name leaked; }
@@ -37,14 +37,14 @@ func TestReplaceIsAtomic(t *testing.T) {
 	}
 	f := newFirewall(t, server)
 	a, b := testPolicies()["members"], testPolicies()["full"]
-	apply(t, f, a)
+	mustApply(t, f, a)
 
-	send := flood(t, client, 5442, flagSYN)
-	stop := again(send)
+	send := newSegmentSender(t, client, 5442, flagSYN)
+	stop := sendUntilStopped(send)
 	for range 50 {
-		apply(t, f, b)
-		eventually(t, "packets arrive", func() bool { return dropped(t, f, "drop_postgres") > 0 })
-		apply(t, f, a)
+		mustApply(t, f, b)
+		eventually(t, "packets arrive", func() bool { return droppedPackets(t, f, "drop_postgres") > 0 })
+		mustApply(t, f, a)
 	}
 	if leaked() {
 		t.Error("packets got through while the table was replaced")
@@ -57,21 +57,20 @@ func TestReplaceIsAtomic(t *testing.T) {
 	stop()
 }
 
-// again calls send over and over until the function that it returns is called.
-func again(send func()) (stop func()) {
-	end, ended := make(chan struct{}), make(chan struct{})
+func sendUntilStopped(send func()) (stop func()) {
+	quit, done := make(chan struct{}), make(chan struct{})
 	go func() {
-		defer close(ended)
+		defer close(done)
 		for {
 			select {
-			case <-end:
+			case <-quit:
 				return
 			default:
 				send()
 			}
 		}
 	}()
-	return func() { close(end); <-ended }
+	return func() { close(quit); <-done }
 }
 
 func TestWatch(t *testing.T) {
@@ -79,20 +78,20 @@ func TestWatch(t *testing.T) {
 	ns := newNS(t)
 	f := newFirewall(t, ns)
 	members, full := testPolicies()["members"], testPolicies()["full"]
-	apply(t, f, members)
+	mustApply(t, f, members)
 
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	var calls atomic.Int64
 	var want atomic.Pointer[Policy]
 	want.Store(&members)
-	ended := make(chan error, 1)
+	done := make(chan error, 1)
 	go func() {
-		ended <- f.Watch(ctx, func() {
+		done <- f.Watch(ctx, func() {
 			if err := f.Apply(ctx, *want.Load()); err != nil && ctx.Err() == nil {
 				t.Error(err)
 			}
-			calls.Add(1) // only then: Apply reads back what it wrote, and the next command would meet it
+			calls.Add(1) // last, or the next command races with Apply's read-back
 		})
 	}()
 	listing := func() string { return nft(t, ns, "", "list", "ruleset") }
@@ -103,16 +102,15 @@ func TestWatch(t *testing.T) {
 		eventually(t, command+" is undone", func() bool { return listing() == good })
 	}
 
-	// What Apply writes and what happens in other tables is no foreign change.
-	// The flush at the end shows that Watch has read all that came before it.
+	// Writes by Apply and changes to other tables must not be reported. The final flush shows that Watch has processed all earlier events.
 	before := calls.Load()
 	want.Store(&full)
-	apply(t, f, full)
+	mustApply(t, f, full)
 	nft(t, ns, "", "add table inet other; add chain inet other pgha; add rule inet other pgha accept")
 	if err := f.Remove(ctx); err != nil {
 		t.Fatal(err)
 	}
-	apply(t, f, full)
+	mustApply(t, f, full)
 	nft(t, ns, "", "flush ruleset")
 	eventually(t, "the flush is noticed", func() bool { return calls.Load() > before })
 	eventually(t, "the flush is undone", func() bool {
@@ -124,7 +122,7 @@ func TestWatch(t *testing.T) {
 	}
 
 	cancel()
-	if err := <-ended; err != nil {
+	if err := <-done; err != nil {
 		t.Errorf("Watch ended with %v", err)
 	}
 }

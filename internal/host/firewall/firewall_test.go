@@ -17,10 +17,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestTextIsWhatTheKernelHolds loads the ruleset's text with nft in one
-// namespace and applies the policy over netlink in another: both must list the
-// same.
-func TestTextIsWhatTheKernelHolds(t *testing.T) {
+// TestTextMatchesKernelRuleset loads the ruleset's text with nft in one namespace and applies the policy over netlink in another.
+// The listings must be equal.
+func TestTextMatchesKernelRuleset(t *testing.T) {
 	for name, policy := range testPolicies() {
 		t.Run(name, func(t *testing.T) {
 			r, err := Compile(policy)
@@ -29,8 +28,8 @@ func TestTextIsWhatTheKernelHolds(t *testing.T) {
 			}
 			byText, byNetlink := newNS(t), newNS(t)
 			nft(t, byText, r.String(), "-f", "-")
-			apply(t, newFirewall(t, byNetlink), policy)
-			// What has run of the time of an element differs.
+			mustApply(t, newFirewall(t, byNetlink), policy)
+			// Ignore the elements' remaining lifetimes.
 			expires := regexp.MustCompile(` expires [0-9hms]+`)
 			list := func(ns netns.NsHandle) string { return expires.ReplaceAllString(nft(t, ns, "", "list", "ruleset"), "") }
 			if d := cmp.Diff(list(byText), list(byNetlink)); d != "" {
@@ -40,7 +39,7 @@ func TestTextIsWhatTheKernelHolds(t *testing.T) {
 	}
 }
 
-func TestPackets(t *testing.T) {
+func TestPortsModeFiltersPackets(t *testing.T) {
 	const ssh = 22
 	policy := Policy{
 		Mode: ModePorts, Ports: testPorts,
@@ -51,11 +50,11 @@ func TestPackets(t *testing.T) {
 	open := policy
 	open.JoinOpen = true
 	const server4, server6 = "10.9.0.1", "fd00:9::1"
-	member, clients, probe, stranger := "10.9.0.2", "10.9.0.3", "10.9.0.4", "10.9.0.5"
+	member, clients, probe, outsider := "10.9.0.2", "10.9.0.3", "10.9.0.4", "10.9.0.5"
 	type attempt struct {
 		from, to string
 		port     uint16
-		dropped  string // the counter that must rise; "" where it must connect
+		dropped  string // counter that must increase; "" if allowed
 	}
 	tests := map[string]struct {
 		policy   Policy
@@ -78,26 +77,26 @@ func TestPackets(t *testing.T) {
 			{probe, server4, 8404, "drop_stats"}, {probe, server4, 8432, "drop_api"}, {probe, server4, 5442, "drop_postgres"},
 		}},
 		"stranger": {policy, []attempt{
-			{stranger, server4, ssh, ""}, {"fd00:9::3", server6, ssh, ""},
-			{stranger, server4, 5432, "drop_readwrite"}, {stranger, server4, 5433, "drop_readonly"},
-			{stranger, server4, 8405, "drop_health"}, {stranger, server4, 8432, "drop_api"},
+			{outsider, server4, ssh, ""}, {"fd00:9::3", server6, ssh, ""},
+			{outsider, server4, 5432, "drop_readwrite"}, {outsider, server4, 5433, "drop_readonly"},
+			{outsider, server4, 8405, "drop_health"}, {outsider, server4, 8432, "drop_api"},
 			{"fd00:9::3", server6, 5432, "drop_readwrite"}, {"fd00:9::3", server6, 2380, "drop_etcdpeer"},
 		}},
 		"stranger while joining is open": {open, []attempt{
-			{stranger, server4, 8432, ""}, {"fd00:9::3", server6, 8432, ""},
-			{stranger, server4, 5432, "drop_readwrite"}, {stranger, server4, 2380, "drop_etcdpeer"},
+			{outsider, server4, 8432, ""}, {"fd00:9::3", server6, 8432, ""},
+			{outsider, server4, 5432, "drop_readwrite"}, {outsider, server4, 2380, "drop_etcdpeer"},
 		}},
 	}
-	server, client := newPair(t)
+	server, client := newVethPair(t)
 	var ports []uint16
 	for _, n := range testPorts.all() {
 		ports = append(ports, n.port)
 	}
-	echo(t, server, append(ports, ssh)...)
+	startEchoServer(t, server, append(ports, ssh)...)
 	f := newFirewall(t, server)
 	for name, tc := range tests {
 		t.Run(name, func(t *testing.T) {
-			apply(t, f, tc.policy)
+			mustApply(t, f, tc.policy)
 			for _, a := range tc.attempts {
 				if a.dropped == "" {
 					conn, err := dial(t, client, a.from, a.to, a.port, 30*time.Second)
@@ -105,22 +104,22 @@ func TestPackets(t *testing.T) {
 						t.Errorf("%+v: %v", a, err)
 						continue
 					}
-					if err := talk(conn, 30*time.Second); err != nil {
+					if err := roundTrip(conn, 30*time.Second); err != nil {
 						t.Errorf("%+v: talk: %v", a, err)
 					}
 					continue
 				}
-				before := dropped(t, f, a.dropped)
+				before := droppedPackets(t, f, a.dropped)
 				_, err := dial(t, client, a.from, a.to, a.port, 100*time.Millisecond)
-				if !timedOut(err) {
+				if !isTimeout(err) {
 					t.Errorf("%+v: error is %v, want a timeout", a, err)
 				}
-				counted(t, f, a.dropped, before, a)
+				awaitCounterAbove(t, f, a.dropped, before, a)
 			}
 		})
 	}
 	t.Run("loopback", func(t *testing.T) {
-		apply(t, f, policy)
+		mustApply(t, f, policy)
 		for _, to := range []string{"127.0.0.1", server4, server6} {
 			if _, err := dial(t, server, "", to, 5442, 30*time.Second); err != nil {
 				t.Error(err)
@@ -128,36 +127,36 @@ func TestPackets(t *testing.T) {
 		}
 	})
 	t.Run("connection of a removed member is cut", func(t *testing.T) {
-		apply(t, f, policy)
+		mustApply(t, f, policy)
 		conn, err := dial(t, client, member, server4, 5442, 30*time.Second)
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := talk(conn, 30*time.Second); err != nil {
+		if err := roundTrip(conn, 30*time.Second); err != nil {
 			t.Fatal(err)
 		}
 		without := policy
 		without.Members = addrs("10.9.0.1")
-		apply(t, f, without)
-		if err := talk(conn, 100*time.Millisecond); !timedOut(err) {
+		mustApply(t, f, without)
+		if err := roundTrip(conn, 100*time.Millisecond); !isTimeout(err) {
 			t.Errorf("error is %v, want a timeout", err)
 		}
-		counted(t, f, "drop_postgres", 0, "the removed member")
-		apply(t, f, policy)
-		// Dropped, not reset: the session goes on where it stood.
-		if err := talk(conn, 30*time.Second); err != nil {
+		awaitCounterAbove(t, f, "drop_postgres", 0, "the removed member")
+		mustApply(t, f, policy)
+		// Packets were dropped without a reset, so the session resumes.
+		if err := roundTrip(conn, 30*time.Second); err != nil {
 			t.Errorf("talk as a member again: %v", err)
 		}
 	})
 }
 
-func timedOut(err error) bool {
+func isTimeout(err error) bool {
 	var netErr net.Error
 	return errors.As(err, &netErr) && netErr.Timeout()
 }
 
-// talk sends a byte and waits for its echo.
-func talk(conn net.Conn, timeout time.Duration) error {
+// roundTrip sends a byte and waits for its echo.
+func roundTrip(conn net.Conn, timeout time.Duration) error {
 	if _, err := conn.Write([]byte("x")); err != nil {
 		return err
 	}
@@ -168,9 +167,8 @@ func talk(conn net.Conn, timeout time.Duration) error {
 	return err
 }
 
-// flood gives a function that sends one TCP segment with the flags to the server's
-// port through a raw socket in the namespace.
-func flood(t *testing.T, ns netns.NsHandle, port uint16, flags byte) func() {
+// newSegmentSender returns a function that sends one TCP segment to the server through a raw socket in ns.
+func newSegmentSender(t *testing.T, ns netns.NsHandle, port uint16, flags byte) func() {
 	t.Helper()
 	var fd int
 	inNS(t, ns, func() (err error) {
@@ -207,7 +205,7 @@ func TestForeignTablesAreUntouched(t *testing.T) {
 	`, "-f", "-")
 	before := nft(t, ns, "", "list", "ruleset")
 	f := newFirewall(t, ns)
-	apply(t, f, testPolicies()["full"])
+	mustApply(t, f, testPolicies()["full"])
 	with := nft(t, ns, "", "list", "ruleset")
 	if !strings.Contains(with, "table inet pgha {") {
 		t.Errorf("the table is not in the ruleset:\n%s", with)
@@ -216,7 +214,7 @@ func TestForeignTablesAreUntouched(t *testing.T) {
 	if d := cmp.Diff(before, nft(t, ns, "", "list", "ruleset")); d != "" {
 		t.Errorf("Apply changed foreign tables (-before +after):\n%s", d)
 	}
-	apply(t, f, testPolicies()["members"])
+	mustApply(t, f, testPolicies()["members"])
 	for range 2 { // the second time there is nothing to remove
 		if err := f.Remove(context.Background()); err != nil {
 			t.Fatal(err)
@@ -228,17 +226,17 @@ func TestForeignTablesAreUntouched(t *testing.T) {
 }
 
 func TestApplyAgainKeepsCounters(t *testing.T) {
-	server, client := newPair(t)
+	server, client := newVethPair(t)
 	f := newFirewall(t, server)
 	policy := testPolicies()["members"]
-	apply(t, f, policy)
-	send := flood(t, client, 5442, flagSYN)
-	eventually(t, "a packet is dropped", func() bool { send(); return dropped(t, f, "drop_postgres") > 0 })
-	apply(t, f, policy)
-	// A new process finds the table of the old one in place.
-	again := newFirewall(t, server)
-	apply(t, again, policy)
-	if dropped(t, again, "drop_postgres") == 0 {
+	mustApply(t, f, policy)
+	send := newSegmentSender(t, client, 5442, flagSYN)
+	eventually(t, "a packet is dropped", func() bool { send(); return droppedPackets(t, f, "drop_postgres") > 0 })
+	mustApply(t, f, policy)
+	// A restarted process finds the table in place.
+	restarted := newFirewall(t, server)
+	mustApply(t, restarted, policy)
+	if droppedPackets(t, restarted, "drop_postgres") == 0 {
 		t.Error("applying the same policy again reset the counters")
 	}
 }
@@ -269,7 +267,7 @@ func TestInSync(t *testing.T) {
 	policy := testPolicies()["full"]
 	for name, command := range tamper {
 		t.Run(name, func(t *testing.T) {
-			apply(t, f, policy)
+			mustApply(t, f, policy)
 			if ok, err := f.InSync(ctx); !ok || err != nil {
 				t.Fatalf("after Apply: in sync %v, error %v", ok, err)
 			}
@@ -294,10 +292,10 @@ func TestInSync(t *testing.T) {
 	}
 }
 
-func TestWatchNoticesWhatHappenedBefore(t *testing.T) {
+func TestWatchDetectsEarlierChange(t *testing.T) {
 	ns := newNS(t)
 	f := newFirewall(t, ns)
-	apply(t, f, testPolicies()["members"])
+	mustApply(t, f, testPolicies()["members"])
 	nft(t, ns, "", "flush ruleset")
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
@@ -307,8 +305,8 @@ func TestWatchNoticesWhatHappenedBefore(t *testing.T) {
 }
 
 func TestManyClients(t *testing.T) {
-	server, client := newPair(t)
-	echo(t, server, 5432)
+	server, client := newVethPair(t)
+	startEchoServer(t, server, 5432)
 	f := newFirewall(t, server)
 	policy := Policy{Mode: ModePorts, Ports: testPorts, Members: addrs("10.9.0.1")}
 	a4, a6 := netip.MustParseAddr("11.0.0.0"), netip.MustParseAddr("fd01::")
@@ -316,12 +314,12 @@ func TestManyClients(t *testing.T) {
 		policy.Clients = append(policy.Clients, netip.PrefixFrom(a4, 32), netip.PrefixFrom(a6, 128))
 		a4, a6 = a4.Next().Next(), a6.Next().Next()
 	}
-	apply(t, f, policy)
+	mustApply(t, f, policy)
 	if _, err := dial(t, client, "10.9.0.2", "10.9.0.1", 5432, 100*time.Millisecond); err == nil {
 		t.Error("a stranger got through")
 	}
 	policy.Clients = append(policy.Clients, prefixes("10.9.0.2/32", "fd00:9::2/128")...)
-	apply(t, f, policy)
+	mustApply(t, f, policy)
 	for from, to := range map[string]string{"10.9.0.2": "10.9.0.1", "fd00:9::2": "fd00:9::1"} {
 		if _, err := dial(t, client, from, to, 5432, 30*time.Second); err != nil {
 			t.Error(err)
@@ -332,7 +330,7 @@ func TestManyClients(t *testing.T) {
 	}
 }
 
-func TestApplyEnds(t *testing.T) {
+func TestFailedApplyWritesNothing(t *testing.T) {
 	ns := newNS(t)
 	f := newFirewall(t, ns)
 	ctx, cancel := context.WithCancel(context.Background())

@@ -17,12 +17,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// foreign is what other programs have in nf_tables.
-type foreign struct {
+// foreignRuleset holds the nf_tables chains of other programs.
+type foreignRuleset struct {
 	chains []foreignChain
 }
 
-// foreignTable is what the rules of a table refer to.
+// foreignTable holds the chains and sets that a table's rules refer to.
 type foreignTable struct {
 	family nftables.TableFamily
 	name   string
@@ -30,18 +30,18 @@ type foreignTable struct {
 	sets   map[string]foreignSet
 }
 
-// foreignChain is a chain. Packets to this host come to those that are a base.
+// foreignChain is a chain of another program. Inbound packets enter at base chains.
 type foreignChain struct {
-	table *foreignTable
-	name  string
-	base  bool
-	shut  bool // its policy is drop
+	table       *foreignTable
+	name        string
+	base        bool
+	defaultDrop bool
 }
 
 type foreignSet struct {
-	elements []nftables.SetElement
-	interval bool
-	holds    map[string]bool // of a set of addresses: which members it has, and no others
+	elements  []nftables.SetElement
+	interval  bool
+	hasMember map[string]bool // address sets only; keyed by member address
 }
 
 func (t *foreignTable) String() string {
@@ -58,10 +58,9 @@ func familyName(f nftables.TableFamily) string {
 	return "inet"
 }
 
-// readForeign reads the tables of IP that are not pgha's, as far as they matter to the
-// members.
-func readForeign(conn *nftables.Conn, members []netip.Addr) (foreign, error) {
-	var f foreign
+// readForeign reads the parts of other programs' IP tables that affect the members.
+func readForeign(conn *nftables.Conn, members []netip.Addr) (foreignRuleset, error) {
+	var f foreignRuleset
 	chains, err := conn.ListChains()
 	if err != nil {
 		return f, fmt.Errorf("list chains: %w", err)
@@ -86,7 +85,7 @@ func readForeign(conn *nftables.Conn, members []netip.Addr) (foreign, error) {
 			tables[key] = t
 		}
 		rules, err := conn.GetRules(c.Table, c)
-		if err != nil && !errors.Is(err, unix.ENOENT) { // it may have gone since
+		if err != nil && !errors.Is(err, unix.ENOENT) { // the chain may have been deleted
 			return f, fmt.Errorf("list rules of chain %s of table %s: %w", c.Name, t, err)
 		}
 		t.rules[c.Name] = rules
@@ -94,30 +93,30 @@ func readForeign(conn *nftables.Conn, members []netip.Addr) (foreign, error) {
 			table: t, name: c.Name,
 			base: c.Hooknum != nil && (c.Type == nftables.ChainTypeFilter || c.Type == "") &&
 				(*c.Hooknum == *nftables.ChainHookInput || *c.Hooknum == *nftables.ChainHookPrerouting),
-			shut: c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop,
+			defaultDrop: c.Policy != nil && *c.Policy == nftables.ChainPolicyDrop,
 		})
 	}
 	return f, nil
 }
 
-func (t *foreignTable) readSets(conn *nftables.Conn, of *nftables.Table, members []netip.Addr) error {
-	sets, err := conn.GetSets(of)
+func (t *foreignTable) readSets(conn *nftables.Conn, nftTable *nftables.Table, members []netip.Addr) error {
+	sets, err := conn.GetSets(nftTable)
 	if err != nil {
 		return fmt.Errorf("list sets of table %s: %w", t, err)
 	}
 	for _, s := range sets {
 		if !s.IsMap && (s.KeyType.Name == nftables.TypeIPAddr.Name || s.KeyType.Name == nftables.TypeIP6Addr.Name) {
-			// A list of a million bad addresses need not be read: the kernel looks into it.
-			holds := map[string]bool{}
-			for _, r := range hosts(members, s.KeyType.Name == nftables.TypeIP6Addr.Name) {
+			// Look members up in the kernel: a blocklist may hold a million addresses.
+			hasMember := map[string]bool{}
+			for _, r := range hostRanges(members, s.KeyType.Name == nftables.TypeIP6Addr.Name) {
 				key := r.first.AsSlice()
 				_, err := conn.FindSetElements(s, []nftables.SetElement{{Key: key}})
 				if err != nil && !errors.Is(err, unix.ENOENT) {
 					return fmt.Errorf("look for %s in set %s of table %s: %w", r, s.Name, t, err)
 				}
-				holds[string(key)] = err == nil
+				hasMember[string(key)] = err == nil
 			}
-			t.sets[s.Name] = foreignSet{holds: holds}
+			t.sets[s.Name] = foreignSet{hasMember: hasMember}
 			continue
 		}
 		if s.KeyType.Bytes > 2 && s.KeyType.Name != nftables.TypeCTState.Name && !s.IsMap {
@@ -132,19 +131,19 @@ func (t *foreignTable) readSets(conn *nftables.Conn, of *nftables.Table, members
 	return nil
 }
 
-// packet is the first one of a connection to a TCP port, from another host.
+// packet is the first packet of a TCP connection from another host.
 type packet struct {
 	port uint16
-	from netip.Addr // zero: from anybody
+	from netip.Addr // zero means any source
 }
 
-// fate is what becomes of a packet.
-type fate int
+// outcome is the result of evaluating a chain for a packet.
+type outcome int
 
 const (
-	falls  fate = iota // no rule has decided
-	lets               // somebody gets through, or may get through
-	blocks             // nobody gets through
+	outcomeUndecided outcome = iota // no rule has decided
+	outcomeAccept                   // some source passes, or may pass
+	outcomeDrop                     // no source passes
 )
 
 // maxJumps bounds how deep chains are followed; the kernel allows 16.
@@ -152,94 +151,93 @@ const maxJumps = 16
 
 // blocks reports whether the chain is sure to drop the packet.
 func (c foreignChain) blocks(p packet) bool {
-	switch c.table.follow(c.name, p, maxJumps) {
-	case lets:
+	switch c.table.evalChain(c.name, p, maxJumps) {
+	case outcomeAccept:
 		return false
-	case blocks:
+	case outcomeDrop:
 		return true
 	}
-	return c.shut
+	return c.defaultDrop
 }
 
-func (t *foreignTable) follow(chain string, p packet, jumps int) fate {
+func (t *foreignTable) evalChain(chain string, p packet, jumps int) outcome {
 	if jumps == 0 {
-		return lets
+		return outcomeAccept
 	}
 	mayReturn := false
 	for _, rule := range t.rules[chain] {
-		sure, verdicts := t.match(rule.Exprs, p)
+		certain, verdicts := t.evalRule(rule.Exprs, p)
 		for _, v := range verdicts {
-			var f fate
+			var f outcome
 			switch v.Kind {
 			case expr.VerdictAccept:
-				f = lets
+				f = outcomeAccept
 			case expr.VerdictDrop:
-				f = blocks
+				f = outcomeDrop
 			case expr.VerdictJump, expr.VerdictGoto:
-				f = t.follow(v.Chain, p, jumps-1)
-				if f == falls && sure && v.Kind == expr.VerdictGoto {
-					return falls
+				f = t.evalChain(v.Chain, p, jumps-1)
+				if f == outcomeUndecided && certain && v.Kind == expr.VerdictGoto {
+					return outcomeUndecided
 				}
 			case expr.VerdictReturn:
-				if sure {
-					return falls
+				if certain {
+					return outcomeUndecided
 				}
 				mayReturn = true
 			case expr.VerdictContinue:
-			default: // somewhere into user space, or something new
-				f = lets
+			default: // user space queue or unknown verdict
+				f = outcomeAccept
 			}
 			switch {
-			case f == lets:
-				return lets
-			case f == blocks && sure && mayReturn:
-				return falls // some get here no more, and what comes later decides of them
-			case f == blocks && sure:
-				return blocks
+			case f == outcomeAccept:
+				return outcomeAccept
+			case f == outcomeDrop && certain && mayReturn:
+				return outcomeUndecided // some packets returned; later rules decide
+			case f == outcomeDrop && certain:
+				return outcomeDrop
 			}
 		}
 	}
-	return falls
+	return outcomeUndecided
 }
 
-// match tells what the rule does with the packet: no verdict where it cannot match,
-// and whether it is sure to match.
-func (t *foreignTable) match(exprs []expr.Any, p packet) (sure bool, verdicts []expr.Verdict) {
-	sure = true
-	var what expr.MetaKey // that was loaded last, if it is one
-	var value []byte      // that was loaded last; nil where it is not known
+// evalRule returns whether a rule is certain to match the packet, and its possible verdicts. A rule that cannot match has none.
+func (t *foreignTable) evalRule(exprs []expr.Any, p packet) (certain bool, verdicts []expr.Verdict) {
+	certain = true
+	var metaKey expr.MetaKey // set if the last load was a meta key
+	var value []byte         // last loaded value; nil if unknown
 	for _, e := range exprs {
-		is, known := true, true
+		matches, known := true, true
 		switch e := e.(type) {
 		case *expr.Counter, *expr.Objref, *expr.Log, *expr.Notrack, *expr.Immediate:
 		case *expr.Meta:
-			what, value = e.Key, p.meta(e.Key)
+			metaKey, value = e.Key, p.meta(e.Key)
 		case *expr.Payload:
-			what, value = 0, t.payload(e, p)
+			metaKey, value = 0, t.payload(e, p)
 		case *expr.Ct:
-			what, value = 0, nil
+			metaKey, value = 0, nil
 			switch e.Key {
 			case expr.CtKeySTATE:
 				value = binaryutil.NativeEndian.PutUint32(expr.CtStateBitNEW)
 			case expr.CtKeySTATUS:
-				is = false // whatever is asked for, the first packet has not got it
+				matches = false // the first packet has no status bits
 			}
 		case *expr.Bitwise:
-			what, value = 0, masked(value, e)
+			metaKey, value = 0, evalBitwise(value, e)
 		case *expr.Cmp:
-			is, known = compared(what, value, e)
+			matches, known = evalCmp(metaKey, value, e)
 		case *expr.Range:
-			is, known = ranged(value, e)
+			matches, known = evalRange(value, e)
 		case *expr.Lookup:
 			if e.IsDestRegSet && e.DestRegister == unix.NFT_REG_VERDICT {
-				v, exact := t.mapped(value, e)
-				sure = sure && exact
+				v, exact := t.evalVerdictMap(value, e)
+				certain = certain && exact
 				verdicts = append(verdicts, v...)
 				continue
 			}
-			is, known = t.found(value, e)
+			matches, known = t.evalLookup(value, e)
 		case *expr.Match:
-			is, known = matched(e, p.port)
+			matches, known = evalXTMatch(e, p.port)
 		case *expr.Verdict:
 			verdicts = append(verdicts, *e)
 		case *expr.Reject:
@@ -254,16 +252,16 @@ func (t *foreignTable) match(exprs []expr.Any, p packet) (sure bool, verdicts []
 			known = false
 		}
 		switch {
-		case known && !is:
+		case known && !matches:
 			return false, nil
 		case !known:
-			sure = false
+			certain = false
 		}
 	}
-	return sure, verdicts
+	return certain, verdicts
 }
 
-// The following give what is loaded of a packet, nil where it is not known.
+// meta, payload and evalBitwise return the loaded value, or nil if it is unknown.
 
 func (p packet) meta(key expr.MetaKey) []byte {
 	switch {
@@ -290,7 +288,7 @@ func (t *foreignTable) payload(e *expr.Payload, p packet) []byte {
 	return nil
 }
 
-func masked(value []byte, e *expr.Bitwise) []byte {
+func evalBitwise(value []byte, e *expr.Bitwise) []byte {
 	if value == nil || len(e.Mask) != len(value) || len(e.Xor) != len(value) {
 		return nil
 	}
@@ -301,16 +299,16 @@ func masked(value []byte, e *expr.Bitwise) []byte {
 	return out
 }
 
-// The following tell whether the packet matches, and whether that is known.
+// evalCmp, evalRange and evalLookup report whether the packet matches and whether that result is known.
 
-func compared(what expr.MetaKey, value []byte, e *expr.Cmp) (is, known bool) {
+func evalCmp(metaKey expr.MetaKey, value []byte, e *expr.Cmp) (matches, known bool) {
 	var c int
 	switch {
 	case value != nil && len(value) == len(e.Data):
 		c = bytes.Compare(value, e.Data)
-	case what == expr.MetaKeyIIF && len(e.Data) == 4 && binaryutil.NativeEndian.Uint32(e.Data) == 1:
-		c = 1 // another interface than lo, which is the first
-	case what == expr.MetaKeyIIFNAME && bytes.Equal(bytes.TrimRight(e.Data, "\x00"), []byte("lo")):
+	case metaKey == expr.MetaKeyIIF && len(e.Data) == 4 && binaryutil.NativeEndian.Uint32(e.Data) == 1:
+		c = 1 // index 1 is lo, and the packet is remote
+	case metaKey == expr.MetaKeyIIFNAME && bytes.Equal(bytes.TrimRight(e.Data, "\x00"), []byte("lo")):
 		c = 1
 	default:
 		return false, false
@@ -332,7 +330,7 @@ func compared(what expr.MetaKey, value []byte, e *expr.Cmp) (is, known bool) {
 	return false, false
 }
 
-func ranged(value []byte, e *expr.Range) (is, known bool) {
+func evalRange(value []byte, e *expr.Range) (matches, known bool) {
 	if value == nil || len(e.FromData) != len(value) || len(e.ToData) != len(value) {
 		return false, false
 	}
@@ -340,35 +338,35 @@ func ranged(value []byte, e *expr.Range) (is, known bool) {
 	return in == (e.Op == expr.CmpOpEq), true
 }
 
-func (t *foreignTable) found(value []byte, e *expr.Lookup) (is, known bool) {
+func (t *foreignTable) evalLookup(value []byte, e *expr.Lookup) (matches, known bool) {
 	set, ok := t.sets[e.SetName]
 	if !ok || value == nil {
 		return false, false
 	}
-	if set.holds != nil {
-		in, known := set.holds[string(value)]
+	if set.hasMember != nil {
+		in, known := set.hasMember[string(value)]
 		return in != e.Invert, known
 	}
 	return set.contains(value) != e.Invert, true
 }
 
-// mapped gives the verdicts that a map may give, and whether there is but one.
-func (t *foreignTable) mapped(value []byte, e *expr.Lookup) (verdicts []expr.Verdict, sure bool) {
+// evalVerdictMap returns a map's possible verdicts and whether the lookup was exact.
+func (t *foreignTable) evalVerdictMap(value []byte, e *expr.Lookup) (verdicts []expr.Verdict, certain bool) {
 	set := t.sets[e.SetName]
 	exact := value != nil && !set.interval
 	for _, element := range set.elements {
-		exact = exact && len(element.Key) == len(value) // else it is of several fields
+		exact = exact && len(element.Key) == len(value) // otherwise a concatenated key
 	}
 	for _, element := range set.elements {
 		if !exact || bytes.Equal(element.Key, value) {
-			verdicts = append(verdicts, verdictOf(element.Val))
+			verdicts = append(verdicts, decodeVerdict(element.Val))
 		}
 	}
 	return verdicts, exact
 }
 
-// verdictOf reads what a map gives, which the library leaves as it is.
-func verdictOf(value []byte) expr.Verdict {
+// decodeVerdict decodes a verdict map value, which the library leaves raw.
+func decodeVerdict(value []byte) expr.Verdict {
 	v := expr.Verdict{Kind: expr.VerdictReturn}
 	ad, err := netlink.NewAttributeDecoder(value)
 	if err != nil {
@@ -388,7 +386,7 @@ func verdictOf(value []byte) expr.Verdict {
 
 func (s foreignSet) contains(key []byte) bool {
 	in := false
-	for _, e := range slices.SortedFunc(slices.Values(s.elements), order) {
+	for _, e := range slices.SortedFunc(slices.Values(s.elements), compareElements) {
 		c := bytes.Compare(e.Key, key)
 		switch {
 		case c == 0 && !e.IntervalEnd:
@@ -400,8 +398,8 @@ func (s foreignSet) contains(key []byte) bool {
 	return in
 }
 
-// matched looks into the matches of iptables.
-func matched(e *expr.Match, port uint16) (is, known bool) {
+// evalXTMatch evaluates an iptables match extension.
+func evalXTMatch(e *expr.Match, port uint16) (matches, known bool) {
 	switch info := e.Info.(type) {
 	case *xt.Comment:
 		return true, true
@@ -414,20 +412,20 @@ func matched(e *expr.Match, port uint16) (is, known bool) {
 		}
 		return true, info.SrcPorts == [2]uint16{0, 65535} && info.FlagsMask == 0 && info.Option == 0
 	case *xt.ConntrackMtinfo1:
-		return tracked(info.MatchFlags, info.InvertFlags, uint16(info.StateMask))
+		return evalConntrack(info.MatchFlags, info.InvertFlags, uint16(info.StateMask))
 	case *xt.ConntrackMtinfo2:
-		return tracked(info.MatchFlags, info.InvertFlags, info.StateMask)
+		return evalConntrack(info.MatchFlags, info.InvertFlags, info.StateMask)
 	case *xt.ConntrackMtinfo3:
-		return tracked(info.MatchFlags, info.InvertFlags, info.StateMask)
+		return evalConntrack(info.MatchFlags, info.InvertFlags, info.StateMask)
 	case *xt.Unknown:
 		if e.Name == "multiport" {
-			return multiport(*info, port)
+			return evalMultiport(*info, port)
 		}
 	}
 	return false, false
 }
 
-func tracked(match, invert, states uint16) (is, known bool) {
+func evalConntrack(match, invert, states uint16) (matches, known bool) {
 	if xt.ConntrackFlags(match)&^xt.ConntrackStateAlias != xt.ConntrackState {
 		return false, false
 	}
@@ -435,12 +433,11 @@ func tracked(match, invert, states uint16) (is, known bool) {
 	return isNew != (xt.ConntrackFlags(invert)&xt.ConntrackState != 0), true
 }
 
-// multiport reads struct xt_multiport_v1: what the ports are compared with, how
-// many there are, 15 ports, 15 flags of which each says that the next port ends a
-// range, and whether all is inverted.
-func multiport(info []byte, port uint16) (is, known bool) {
-	const most, flags, invert, source = 15, 2 + 2*15, 2 + 3*15, 0
-	if len(info) <= invert || info[0] == source || info[1] > most {
+// evalMultiport evaluates a struct xt_multiport_v1: the direction, the port count, 15 ports, 15 flags that each mark the next
+// port as the end of a range, and an invert flag.
+func evalMultiport(info []byte, port uint16) (matches, known bool) {
+	const maxPorts, flags, invert, source = 15, 2 + 2*15, 2 + 3*15, 0
+	if len(info) <= invert || info[0] == source || info[1] > maxPorts {
 		return false, false
 	}
 	in := false

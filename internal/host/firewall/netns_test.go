@@ -22,8 +22,7 @@ import (
 	"github.com/vishvananda/netns"
 )
 
-// inNS runs do on a thread of its own inside the namespace. The thread is never
-// given back, so no other goroutine can wake up in the namespace.
+// inNS runs do on a dedicated thread in the namespace. The thread is never unlocked, so no other goroutine can run there.
 func inNS(t *testing.T, ns netns.NsHandle, do func() error) {
 	t.Helper()
 	done := make(chan error)
@@ -40,8 +39,7 @@ func inNS(t *testing.T, ns netns.NsHandle, do func() error) {
 	}
 }
 
-// newNS makes an empty network namespace with loopback up. It ends with the
-// test.
+// newNS creates an empty network namespace with loopback up, for the duration of the test.
 func newNS(t *testing.T) netns.NsHandle {
 	t.Helper()
 	var ns netns.NsHandle
@@ -60,7 +58,7 @@ func newNS(t *testing.T) netns.NsHandle {
 			t.Errorf("close network namespace: %v", err)
 		}
 	})
-	h := handle(t, ns)
+	h := netlinkHandle(t, ns)
 	lo, err := h.LinkByName("lo")
 	if err == nil {
 		err = h.LinkSetUp(lo)
@@ -71,7 +69,7 @@ func newNS(t *testing.T) netns.NsHandle {
 	return ns
 }
 
-func handle(t *testing.T, ns netns.NsHandle) *netlink.Handle {
+func netlinkHandle(t *testing.T, ns netns.NsHandle) *netlink.Handle {
 	t.Helper()
 	h, err := netlink.NewHandleAt(ns)
 	if err != nil {
@@ -84,29 +82,29 @@ func handle(t *testing.T, ns netns.NsHandle) *netlink.Handle {
 // The addresses of the two hosts of a test.
 var (
 	serverAddrs = []string{"10.9.0.1/24", "fd00:9::1/64"}
-	// The client has several addresses, to be several clients.
+	// The client has several addresses to simulate several hosts.
 	clientAddrs = []string{"10.9.0.2/24", "10.9.0.3/24", "10.9.0.4/24", "10.9.0.5/24", "fd00:9::2/64", "fd00:9::3/64"}
 )
 
-// newPair makes two namespaces joined by a cable.
-func newPair(t *testing.T) (server, client netns.NsHandle) {
+// newVethPair creates two namespaces joined by a veth pair.
+func newVethPair(t *testing.T) (server, client netns.NsHandle) {
 	t.Helper()
 	server, client = newNS(t), newNS(t)
-	hs, hc := handle(t, server), handle(t, client)
+	hs, hc := netlinkHandle(t, server), netlinkHandle(t, client)
 	err := hs.LinkAdd(&netlink.Veth{
 		LinkAttrs: netlink.LinkAttrs{Name: "eth0"}, PeerName: "eth0", PeerNamespace: netlink.NsFd(client),
 	})
 	if err != nil {
 		t.Fatalf("make veth: %v", err)
 	}
-	plug(t, hs, serverAddrs)
-	plug(t, hc, clientAddrs)
-	wired(t, hs, hc)
+	configureLink(t, hs, serverAddrs)
+	configureLink(t, hc, clientAddrs)
+	awaitLinkUp(t, hs, hc)
 	return server, client
 }
 
-// wired waits until the cable carries: the kernel opens its ends a moment after they are set up.
-func wired(t *testing.T, ends ...*netlink.Handle) {
+// awaitLinkUp waits for carrier, which the kernel reports shortly after the links are set up.
+func awaitLinkUp(t *testing.T, ends ...*netlink.Handle) {
 	t.Helper()
 	for _, h := range ends {
 		eventually(t, "the cable to carry", func() bool {
@@ -116,7 +114,7 @@ func wired(t *testing.T, ends ...*netlink.Handle) {
 	}
 }
 
-func plug(t *testing.T, h *netlink.Handle, addrs []string) {
+func configureLink(t *testing.T, h *netlink.Handle, addrs []string) {
 	t.Helper()
 	link, err := h.LinkByName("eth0")
 	if err != nil {
@@ -137,8 +135,8 @@ func plug(t *testing.T, h *netlink.Handle, addrs []string) {
 	}
 }
 
-// echo answers every line on the ports, on all addresses of the namespace.
-func echo(t *testing.T, ns netns.NsHandle, ports ...uint16) {
+// startEchoServer echoes TCP data on the ports, on all addresses of the namespace.
+func startEchoServer(t *testing.T, ns netns.NsHandle, ports ...uint16) {
 	t.Helper()
 	for _, port := range ports {
 		var l net.Listener
@@ -170,7 +168,7 @@ func dial(t *testing.T, ns netns.NsHandle, from, to string, port uint16, timeout
 	ctx, cancel := context.WithCancel(context.Background())
 	defer cancel()
 	inNS(t, ns, func() error {
-		// The time begins with the socket: a Dialer's own may be over before a packet was sent.
+		// Start the timer once the socket exists: a Dialer's timeout may expire before any packet is sent.
 		d := net.Dialer{Control: func(string, string, syscall.RawConn) error {
 			time.AfterFunc(timeout, cancel)
 			return nil
@@ -214,14 +212,14 @@ func newFirewall(t *testing.T, ns netns.NsHandle) *Firewall {
 	return f
 }
 
-func apply(t *testing.T, f *Firewall, p Policy) {
+func mustApply(t *testing.T, f *Firewall, p Policy) {
 	t.Helper()
 	if err := f.Apply(context.Background(), p); err != nil {
 		t.Fatal(err)
 	}
 }
 
-func dropped(t *testing.T, f *Firewall, counter string) uint64 {
+func droppedPackets(t *testing.T, f *Firewall, counter string) uint64 {
 	t.Helper()
 	counters, err := f.Counters(context.Background())
 	if err != nil {
@@ -234,18 +232,18 @@ func dropped(t *testing.T, f *Firewall, counter string) uint64 {
 	return c.Packets
 }
 
-// counted waits until a counter is above before: a busy kernel delivers packets late.
-func counted(t *testing.T, f *Firewall, counter string, before uint64, what any) {
+// awaitCounterAbove polls the counter, because a busy kernel delivers packets late.
+func awaitCounterAbove(t *testing.T, f *Firewall, counter string, before uint64, description any) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s counts %+v", counter, what), func() bool { return dropped(t, f, counter) > before })
+	eventually(t, fmt.Sprintf("%s counts %+v", counter, description), func() bool { return droppedPackets(t, f, counter) > before })
 }
 
 // eventually polls until ok, or fails the test after a generous time.
-func eventually(t *testing.T, what string, ok func() bool) {
+func eventually(t *testing.T, description string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(10 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting: %s", what)
+			t.Fatalf("gave up waiting: %s", description)
 		}
 	}
 }

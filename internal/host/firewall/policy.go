@@ -12,25 +12,23 @@ import (
 
 // The values of [Policy.Mode].
 const (
-	// ModePorts closes pgha's own ports to everyone but those named.
+	// ModePorts restricts pgha's ports to the sources in the policy.
 	ModePorts = "ports"
-	// ModeHost closes those and everything else inbound but SSH, what IP itself
-	// needs, and what Extra opens.
+	// ModeHost also blocks all other inbound traffic except SSH, essential IP control traffic and ports that Extra opens.
 	ModeHost = "host"
 	// ModeOff leaves no table in the kernel.
 	ModeOff = "off"
 )
 
 const (
-	// LogPrefix begins what the kernel logs of dropped packets.
+	// LogPrefix starts the kernel log line of a dropped packet.
 	LogPrefix = "pgha-drop "
-	// LogRate is how many dropped packets a second are logged at most.
+	// LogRate is the maximum number of dropped packets logged per second.
 	LogRate = 5
 )
 
-// Ports are the TCP ports that the policy guards. Zero means that this node
-// does not use the port (a witness has no PostgreSQL): it is left alone, as any
-// other port of the host. The fields stand in the order of the rules.
+// Ports are the TCP ports that the policy guards. Zero means that this node does not use the port (a witness has no PostgreSQL),
+// so it is treated like any other port on the host. Field order determines rule order.
 type Ports struct {
 	Postgres   uint16
 	ReadWrite  uint16
@@ -44,24 +42,24 @@ type Ports struct {
 	Direct     uint16 `json:",omitempty"`
 }
 
-// named is a port with its name in texts and counters.
-type named struct {
+// namedPort is a port with the name used in messages and counters.
+type namedPort struct {
 	name string
 	port uint16
 }
 
 // all lists the ports in use, in the order of the rules.
-func (p Ports) all() []named {
-	var used []named
+func (p Ports) all() []namedPort {
+	var used []namedPort
 	for field, port := range reflect.ValueOf(p).Fields() {
 		if n := port.Uint(); n != 0 {
-			used = append(used, named{strings.ToLower(field.Name), uint16(n)})
+			used = append(used, namedPort{strings.ToLower(field.Name), uint16(n)})
 		}
 	}
 	return used
 }
 
-// Numbers are the ports in use, which members reach.
+// Numbers returns the ports in use, all of which members may reach.
 func (p Ports) Numbers() []uint16 {
 	var out []uint16
 	for _, n := range p.all() {
@@ -70,19 +68,19 @@ func (p Ports) Numbers() []uint16 {
 	return out
 }
 
-// Client are those of them that clients reach.
+// Client returns the ports that clients may reach.
 func (p Ports) Client() []uint16 {
-	return used(p.ReadWrite, p.ReadOnly, p.Direct, p.Stats, p.Health, p.API)
+	return nonzeroPorts(p.ReadWrite, p.ReadOnly, p.Direct, p.Stats, p.Health, p.API)
 }
 
-// Probe are those that a load balancer's probes reach.
-func (p Ports) Probe() []uint16 { return used(p.ReadWrite, p.ReadOnly, p.Direct, p.Health) }
+// Probe returns the ports that load balancer probes may reach.
+func (p Ports) Probe() []uint16 { return nonzeroPorts(p.ReadWrite, p.ReadOnly, p.Direct, p.Health) }
 
-func used(ports ...uint16) []uint16 {
+func nonzeroPorts(ports ...uint16) []uint16 {
 	return slices.DeleteFunc(ports, func(p uint16) bool { return p == 0 })
 }
 
-// Policy says who may reach which port.
+// Policy defines which sources may reach which ports.
 type Policy struct {
 	// Mode is ModePorts, ModeHost or ModeOff.
 	Mode string
@@ -91,33 +89,27 @@ type Policy struct {
 	// Members holds the address of every member of the cluster, this one and
 	// the witness included. They may reach every port.
 	Members []netip.Addr
-	// Clients may reach ReadWrite, ReadOnly, Direct, Stats, Health and API. Empty means
-	// nobody, not everybody.
+	// Clients may reach ReadWrite, ReadOnly, Direct, Stats, Health and API. An empty list admits no clients.
 	Clients []netip.Prefix
 	// Probes are the sources of a load balancer's health probes. They may reach
 	// Health, ReadWrite, ReadOnly and Direct.
 	Probes []netip.Addr
-	// Former holds the addresses of former members. They may reach API, where they
-	// are told that they are members no more.
+	// Former holds the addresses of former members. They may reach API to learn of their removal.
 	Former []netip.Addr
-	// JoinOpen opens API to everyone, with new connections limited in rate, from
-	// each source and in total, so that a host which is no member yet can join.
+	// JoinOpen opens API to all sources so that a new host can join. New connections are rate-limited per source and in total.
 	JoinOpen bool
 
-	// SSH are the ports of sshd, open to Managers (ModeHost alone).
+	// SSH lists sshd's ports, which are open to Managers (ModeHost only).
 	SSH []uint16
-	// Managers are the networks from where SSH is let in; empty means from
-	// everywhere (ModeHost alone).
+	// Managers are the networks allowed to use SSH; empty means all (ModeHost only).
 	Managers []netip.Prefix
-	// Live are the peers of SSH sessions in use. They may reach SSH for LiveFor
-	// from the Apply that named them first, whatever Managers says; the kernel
-	// itself ends it (ModeHost alone).
+	// Live lists the peers of active SSH sessions. Regardless of Managers, they may reach SSH for LiveFor after the first Apply
+	// that names them. The kernel enforces the expiry (ModeHost only).
 	Live []netip.Addr
-	// LiveFor is how long Live holds; at least a millisecond where Live is not empty.
+	// LiveFor is the TTL of Live entries. It must be at least a millisecond if Live is not empty.
 	LiveFor time.Duration
-	// Extra are the operator's own rules. The first that matches a packet decides;
-	// none of them keeps a member from pgha's ports.
-	Extra []Extra
+	// Extra holds the operator's rules. The first match wins; none can block a member from pgha's ports.
+	Extra []CustomRule
 	// Log writes dropped packets to the kernel's log, with LogPrefix, at most
 	// LogRate of them a second.
 	Log bool
@@ -163,12 +155,11 @@ func (p Policy) Validate() error {
 	for _, c := range p.Clients {
 		errs = append(errs, checkPrefix("client network", c))
 	}
-	errs = append(errs, p.checkSSH(seen), p.checkExtra())
+	errs = append(errs, p.checkSSH(seen), p.checkCustomRules())
 	return errors.Join(errs...)
 }
 
-// checkSSH reports what is wrong with the part of the policy that is about SSH.
-func (p Policy) checkSSH(ours map[uint16]string) error {
+func (p Policy) checkSSH(pghaPorts map[uint16]string) error {
 	if p.Mode != ModeHost {
 		return nil
 	}
@@ -176,7 +167,7 @@ func (p Policy) checkSSH(ours map[uint16]string) error {
 	for _, port := range p.SSH {
 		if port == 0 {
 			errs = append(errs, errors.New("port 0 is out of range for SSH: use 1 to 65535"))
-		} else if name, ok := ours[port]; ok {
+		} else if name, ok := pghaPorts[port]; ok {
 			errs = append(errs, fmt.Errorf("port %d is given to both %s and SSH", port, name))
 		}
 	}
@@ -195,26 +186,26 @@ func (p Policy) checkSSH(ours map[uint16]string) error {
 	return errors.Join(errs...)
 }
 
-func checkAddr(what string, a netip.Addr) error {
+func checkAddr(label string, a netip.Addr) error {
 	switch {
 	case !a.IsValid():
-		return fmt.Errorf("%s address is empty", what)
+		return fmt.Errorf("%s address is empty", label)
 	case a.Zone() != "":
-		return fmt.Errorf("%s address %s has a zone: the firewall cannot match it, use an address without one", what, a)
+		return fmt.Errorf("%s address %s has a zone: the firewall cannot match it, use an address without one", label, a)
 	case a.IsUnspecified() || a.IsMulticast():
-		return fmt.Errorf("%s address %s is not the address of a host", what, a)
+		return fmt.Errorf("%s address %s is not the address of a host", label, a)
 	}
 	return nil
 }
 
-func checkPrefix(what string, c netip.Prefix) error {
+func checkPrefix(label string, c netip.Prefix) error {
 	switch {
 	case !c.IsValid():
-		return fmt.Errorf("%s %q is not a network in CIDR notation", what, c)
+		return fmt.Errorf("%s %q is not a network in CIDR notation", label, c)
 	case c.Addr().Is4In6():
-		return fmt.Errorf("%s %s is an IPv4 network in IPv6 form: write it as IPv4", what, c)
+		return fmt.Errorf("%s %s is an IPv4 network in IPv6 form: write it as IPv4", label, c)
 	case c.Addr().IsMulticast():
-		return fmt.Errorf("%s %s is multicast", what, c)
+		return fmt.Errorf("%s %s is multicast", label, c)
 	}
 	return nil
 }

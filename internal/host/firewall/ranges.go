@@ -11,8 +11,7 @@ type ipRange struct {
 	first, last netip.Addr
 }
 
-// String gives the shortest notation that nft reads: an address, a network, or
-// first-last.
+// String returns the shortest nft notation: an address, a network, or first-last.
 func (r ipRange) String() string {
 	if r.first == r.last {
 		return r.first.String()
@@ -22,21 +21,20 @@ func (r ipRange) String() string {
 		if p.Masked().Addr() != r.first {
 			break
 		}
-		if lastOf(p) == r.last {
+		if lastAddr(p) == r.last {
 			return p.String()
 		}
 	}
 	return r.first.String() + "-" + r.last.String()
 }
 
-// aggregate gives the sorted, disjoint, non-adjacent ranges that cover exactly
-// the prefixes of one family. The kernel refuses a batch with overlapping
-// intervals, so nothing else may reach it.
+// aggregate returns sorted, disjoint, non-adjacent ranges that cover exactly the prefixes of one family. The kernel rejects a
+// batch with overlapping intervals, so all intervals must pass through here.
 func aggregate(prefixes []netip.Prefix, v6 bool) []ipRange {
 	var in []ipRange
 	for _, p := range prefixes {
 		if p.Addr().Is6() == v6 {
-			in = append(in, ipRange{p.Masked().Addr(), lastOf(p)})
+			in = append(in, ipRange{p.Masked().Addr(), lastAddr(p)})
 		}
 	}
 	slices.SortFunc(in, func(a, b ipRange) int {
@@ -59,8 +57,7 @@ func aggregate(prefixes []netip.Prefix, v6 bool) []ipRange {
 	return out
 }
 
-// lastOf gives the last address of p.
-func lastOf(p netip.Prefix) netip.Addr {
+func lastAddr(p netip.Prefix) netip.Addr {
 	b := p.Addr().AsSlice()
 	for i := p.Bits(); i < len(b)*8; i++ {
 		b[i/8] |= 1 << (7 - i%8)
@@ -69,9 +66,8 @@ func lastOf(p netip.Prefix) netip.Addr {
 	return last
 }
 
-// hosts gives the sorted, distinct addresses of one family; an IPv4 address in
-// IPv6 form counts as IPv4, as it appears on the wire.
-func hosts(addrs []netip.Addr, v6 bool) []ipRange {
+// hostRanges returns the sorted, distinct addresses of one family. An IPv4-mapped address counts as IPv4, as on the wire.
+func hostRanges(addrs []netip.Addr, v6 bool) []ipRange {
 	var out []ipRange
 	for _, a := range addrs {
 		if a = a.Unmap(); a.Is6() == v6 {

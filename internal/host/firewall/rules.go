@@ -11,32 +11,29 @@ import (
 )
 
 const (
-	// New connections to an API port that is open for joining, for all strangers
-	// together: enough for people, too few to keep the TLS handshakes busy.
-	joinRate  = 20 // a second
+	// joinRate limits new API connections from all unknown sources together while joining is open: enough for operators, too few
+	// for a TLS handshake flood.
+	joinRate  = 20 // per second
 	joinBurst = 40
 
-	// The same of each source, so that one that floods takes no other's place. A
-	// source is an IPv4 address, and an IPv6 network of the size that a single
-	// host is given.
-	joinSourceRate  = 4 // a second
+	// joinSourceRate is the per-source limit, so that a flood cannot starve other sources. A source is an IPv4 address or an IPv6
+	// prefix of the size assigned to one host.
+	joinSourceRate  = 4 // per second
 	joinSourceBurst = 12
 	joinSource6Bits = 64
-	// joinSources bounds the sources that the kernel keeps, each for joinForget
-	// after its last packet. While there are more, the limit for all holds alone.
-	joinSources = 65535
-	joinForget  = time.Minute
+	// maxJoinSources bounds the sources that the kernel tracks, each for joinSourceTTL after its last packet. Further sources are
+	// subject only to the total limit.
+	maxJoinSources = 65535
+	joinSourceTTL  = time.Minute
 
-	pingRate  = 20 // a second
+	pingRate  = 20 // per second
 	pingBurst = 50
 
-	// setLive begins the names of the sets of SSH peers.
-	setLive = "live"
+	sshPeerSetPrefix = "live"
 
-	// pickUpFor is for how long after the table was written packets in the middle
-	// of a TCP connection are let in, so that connection tracking learns of those
-	// that were there before it.
-	pickUpFor = 15 * time.Minute
+	// conntrackPickupTTL is how long mid-stream TCP packets are accepted after the table is written, so that connection tracking
+	// picks up existing connections.
+	conntrackPickupTTL = 15 * time.Minute
 )
 
 var (
@@ -45,17 +42,17 @@ var (
 	linkLocal = netip.MustParsePrefix("fe80::/10")
 )
 
-// compiler collects a ruleset.
+// compiler builds a Ruleset from a Policy.
 type compiler struct {
-	p    Policy
-	shut bool
-	r    Ruleset
+	p        Policy
+	blockAll bool
+	r        Ruleset
 }
 
-func (c *compiler) set(s Set) { c.r.Sets = append(c.r.Sets, s) }
+func (c *compiler) addSet(s Set) { c.r.Sets = append(c.r.Sets, s) }
 
-// refuse counts and drops.
-func (c *compiler) refuse(counter string) []clause {
+// dropClauses registers counter and returns the clauses that count and drop a packet.
+func (c *compiler) dropClauses(counter string) []clause {
 	if !slices.Contains(c.r.Counters, counter) {
 		c.r.Counters = append(c.r.Counters, counter)
 	}
@@ -65,221 +62,215 @@ func (c *compiler) refuse(counter string) []clause {
 	return []clause{count(counter), drop()}
 }
 
-func (c *compiler) refused(counter string, match ...clause) Rule {
-	return rule(append(match, c.refuse(counter)...)...)
+func (c *compiler) dropRule(counter string, match ...clause) Rule {
+	return rule(append(match, c.dropClauses(counter)...)...)
 }
 
-// ours are the rules for packets to pgha's ports. They ask no connection
-// tracking: who loses a permission loses open connections too.
-func (c *compiler) ours() []Rule {
+// pghaPortRules returns the rules for pgha's ports. They are stateless, so revoking an address also cuts its open connections.
+func (c *compiler) pghaPortRules() []Rule {
 	var rules []Rule
-	api := named{"api", c.p.Ports.API}
-	if !c.shut {
-		rules = append(rules, c.hosts("members", c.p.Members)...)
+	api := namedPort{"api", c.p.Ports.API}
+	if !c.blockAll {
+		rules = append(rules, c.allowHosts("members", c.p.Members)...)
 		for i, e := range c.p.Extra {
-			if c.touches(e) {
-				rules = append(rules, c.extra(i, e)...)
+			if c.coversPghaPort(e) {
+				rules = append(rules, c.compileCustomRule(i, e)...)
 			}
 		}
-		rules = append(rules, c.guests()...)
+		rules = append(rules, c.nonMemberRules()...)
 		if c.p.JoinOpen {
-			rules = append(rules, c.joining(port(api.port))...)
+			rules = append(rules, c.joinRules(port(api.port))...)
 		}
 	}
 	for _, n := range c.p.Ports.all() {
-		refused := c.refused("drop_"+n.name, port(n.port))
-		if c.shut || !c.p.JoinOpen || n != api { // else the counter alone is wanted
+		refused := c.dropRule("drop_"+n.name, port(n.port))
+		if c.blockAll || !c.p.JoinOpen || n != api { // otherwise only the counter is needed
 			rules = append(rules, refused)
 		}
 	}
 	return rules
 }
 
-// guests let in who may reach some of pgha's ports.
-func (c *compiler) guests() []Rule {
+// nonMemberRules admits clients, probes and former members to their ports.
+func (c *compiler) nonMemberRules() []Rule {
 	p := c.p.Ports
-	c.set(portSet("client_ports", p.Client()))
-	c.set(portSet("probe_ports", p.Probe()))
-	rules := c.networks("clients", c.p.Clients, portLookup("client_ports"))
-	rules = append(rules, c.hosts("probes", c.p.Probes, portLookup("probe_ports"))...)
+	c.addSet(portSet("client_ports", p.Client()))
+	c.addSet(portSet("probe_ports", p.Probe()))
+	rules := c.allowNetworks("clients", c.p.Clients, portLookup("client_ports"))
+	rules = append(rules, c.allowHosts("probes", c.p.Probes, portLookup("probe_ports"))...)
 	if len(c.p.Former) > 0 && p.API != 0 {
-		rules = append(rules, c.hosts("former", c.p.Former, port(p.API))...)
+		rules = append(rules, c.allowHosts("former", c.p.Former, port(p.API))...)
 	}
 	return rules
 }
 
-// hosts let in senders with the addresses, where the packet matches.
-func (c *compiler) hosts(name string, addrs []netip.Addr, match ...clause) []Rule {
-	c.set(hostSet(name+"4", false, addrs))
-	c.set(hostSet(name+"6", true, addrs))
-	return both(name, append(match, accept()))
+// allowHosts returns rules that accept matching packets from addrs.
+func (c *compiler) allowHosts(name string, addrs []netip.Addr, match ...clause) []Rule {
+	c.addSet(hostSet(name+"4", false, addrs))
+	c.addSet(hostSet(name+"6", true, addrs))
+	return dualStackRules(name, append(match, accept()))
 }
 
-// networks let in senders out of the networks, where the packet matches.
-func (c *compiler) networks(name string, networks []netip.Prefix, match ...clause) []Rule {
-	c.set(networkSet(name+"4", false, networks))
-	c.set(networkSet(name+"6", true, networks))
-	return both(name, append(match, accept()))
+// allowNetworks returns rules that accept matching packets from networks.
+func (c *compiler) allowNetworks(name string, networks []netip.Prefix, match ...clause) []Rule {
+	c.addSet(networkSet(name+"4", false, networks))
+	c.addSet(networkSet(name+"6", true, networks))
+	return dualStackRules(name, append(match, accept()))
 }
 
-// both makes a rule of each family's set of the name.
-func both(name string, then []clause) []Rule {
+// dualStackRules returns one rule each for the IPv4 and IPv6 source sets of name.
+func dualStackRules(name string, tail []clause) []Rule {
 	return []Rule{
-		rule(append([]clause{source(name+"4", false)}, then...)...),
-		rule(append([]clause{source(name+"6", true)}, then...)...),
+		rule(append([]clause{sourceInSet(name+"4", false)}, tail...)...),
+		rule(append([]clause{sourceInSet(name+"6", true)}, tail...)...),
 	}
 }
 
-// joining opens the API to everyone, at a bounded rate.
-func (c *compiler) joining(api clause) []Rule {
-	c.set(sourceSet("joining4", false))
-	c.set(sourceSet("joining6", true))
+// joinRules opens the API to all sources, with rate limits.
+func (c *compiler) joinRules(api clause) []Rule {
+	c.addSet(joinSourceSet("joining4", false))
+	c.addSet(joinSourceSet("joining6", true))
 	return []Rule{
-		c.refused(counterJoin, api, synOnly(), overSourceLimit("joining4", false, 32, joinSourceRate, joinSourceBurst)),
-		c.refused(counterJoin, api, synOnly(), overSourceLimit("joining6", true, joinSource6Bits, joinSourceRate, joinSourceBurst)),
-		c.refused(counterJoin, api, synOnly(), overLimit(joinRate, joinBurst)),
+		c.dropRule(counterJoin, api, synOnly(), overSourceLimit("joining4", false, 32, joinSourceRate, joinSourceBurst)),
+		c.dropRule(counterJoin, api, synOnly(), overSourceLimit("joining6", true, joinSource6Bits, joinSourceRate, joinSourceBurst)),
+		c.dropRule(counterJoin, api, synOnly(), overLimit(joinRate, joinBurst)),
 		rule(api, accept()),
 	}
 }
 
-// touches reports whether a rule of the operator's is about a port of pgha's.
-func (c *compiler) touches(e Extra) bool { return c.touched(e) > 0 }
+func (c *compiler) coversPghaPort(e CustomRule) bool { return c.countPghaPorts(e) > 0 }
 
-// elsewhere reports whether it is about any other port.
-func (c *compiler) elsewhere(e Extra) bool {
-	return int(e.Ports.Last)-int(e.Ports.First)+1 > c.touched(e)
+func (c *compiler) coversOtherPort(e CustomRule) bool {
+	return int(e.Ports.Last)-int(e.Ports.First)+1 > c.countPghaPorts(e)
 }
 
-func (c *compiler) touched(e Extra) int {
+func (c *compiler) countPghaPorts(e CustomRule) int {
 	n := 0
-	for _, ours := range c.p.Ports.all() {
-		if e.Proto == ProtoTCP && e.Ports.has(ours.port) {
+	for _, pghaPort := range c.p.Ports.all() {
+		if e.Proto == ProtoTCP && e.Ports.contains(pghaPort.port) {
 			n++
 		}
 	}
 	return n
 }
 
-// extra are the rules for the operator's rule with the index i.
-func (c *compiler) extra(i int, e Extra, more ...clause) []Rule {
-	then := []clause{accept()}
+// compileCustomRule compiles e, the custom rule at index i.
+func (c *compiler) compileCustomRule(i int, e CustomRule, more ...clause) []Rule {
+	tail := []clause{accept()}
 	if e.Action == ActionDeny {
-		then = c.refuse(counterDenied)
+		tail = c.dropClauses(counterDenied)
 	}
-	then = slices.Concat([]clause{portRange(e.Proto, e.Ports)}, more, then)
+	tail = slices.Concat([]clause{portRange(e.Proto, e.Ports)}, more, tail)
 	if len(e.From) == 0 {
-		return []Rule{rule(then...)}
+		return []Rule{rule(tail...)}
 	}
 	var rules []Rule
 	for _, v6 := range []bool{false, true} {
-		set := networkSet(fmt.Sprintf("extra%d_%s", i+1, digit(v6)), v6, e.From)
+		set := networkSet(fmt.Sprintf("extra%d_%s", i+1, familySuffix(v6)), v6, e.From)
 		if len(set.Elements) == 0 {
 			continue
 		}
-		// A rule that is about pgha's ports and others has its set already.
+		// A rule that covers both pgha's and other ports already has its set.
 		if !slices.ContainsFunc(c.r.Sets, func(s Set) bool { return s.Name == set.Name }) {
-			c.set(set)
+			c.addSet(set)
 		}
-		rules = append(rules, rule(append([]clause{source(set.Name, v6)}, then...)...))
+		rules = append(rules, rule(append([]clause{sourceInSet(set.Name, v6)}, tail...)...))
 	}
 	return rules
 }
 
-// digit ends the name of a family's set.
-func digit(v6 bool) string {
+func familySuffix(v6 bool) string {
 	if v6 {
 		return "6"
 	}
 	return "4"
 }
 
-// input are the rules for all packets to this host.
-func (c *compiler) input() []Rule {
-	// The host's own packets, HAProxy's to its neighbour PostgreSQL among them.
+// inputRules returns the rules for all inbound packets.
+func (c *compiler) inputRules() []Rule {
+	// Accept local traffic, such as from HAProxy to the local PostgreSQL.
 	rules := []Rule{rule(loopback(), accept())}
 	if c.p.Mode == ModeHost {
-		// From outside, nobody has an address of the loopback.
-		rules = append(rules, c.refused(counterHost, from(loopback4)), c.refused(counterHost, from(loopback6)))
-		rules = append(rules, c.live()...)
+		// A loopback source address on another interface is never legitimate.
+		rules = append(rules, c.dropRule(counterHost, sourceInPrefix(loopback4)), c.dropRule(counterHost, sourceInPrefix(loopback6)))
+		rules = append(rules, c.sshPeerRules()...)
 	}
-	rules = append(rules, rule(portLookup("ports"), goTo(chainOurs)))
-	rules = append(rules, c.contact()...)
+	rules = append(rules, rule(portLookup("ports"), goTo(chainPgha)))
+	rules = append(rules, c.heartbeatRules()...)
 	if c.p.Mode == ModeHost {
-		return append(rules, c.host()...)
+		return append(rules, c.hostModeRules()...)
 	}
-	return append(rules, c.elsewhereRules()...)
+	return append(rules, c.otherPortRules()...)
 }
 
-// contact lets the members' hearts speak to each other, over UDP on the API's port, and
-// nobody else.
-func (c *compiler) contact() []Rule {
+// heartbeatRules restricts heartbeats, which use UDP on the API port, to members.
+func (c *compiler) heartbeatRules() []Rule {
 	if c.p.Ports.API == 0 {
 		return nil
 	}
 	to := portRange(ProtoUDP, PortRange{c.p.Ports.API, c.p.Ports.API})
 	var rules []Rule
-	if !c.shut {
-		rules = both("members", []clause{to, accept()})
+	if !c.blockAll {
+		rules = dualStackRules("members", []clause{to, accept()})
 	}
-	return append(rules, c.refused("drop_contact", to))
+	return append(rules, c.dropRule("drop_contact", to))
 }
 
-// live lets SSH sessions in use go on. It comes before whatever could drop them.
-func (c *compiler) live() []Rule {
+// sshPeerRules keeps active SSH sessions alive. They must precede any rule that could drop these sessions.
+func (c *compiler) sshPeerRules() []Rule {
 	if len(c.p.SSH) == 0 {
 		return nil
 	}
-	c.set(portSet("ssh_ports", c.p.SSH))
-	if len(c.p.Live) == 0 || c.shut {
+	c.addSet(portSet("ssh_ports", c.p.SSH))
+	if len(c.p.Live) == 0 || c.blockAll {
 		return nil
 	}
-	c.set(timed(hostSet(setLive+"4", false, c.p.Live), c.p.LiveFor))
-	c.set(timed(hostSet(setLive+"6", true, c.p.Live), c.p.LiveFor))
-	return both(setLive, []clause{portLookup("ssh_ports"), accept()})
+	c.addSet(withTimeout(hostSet(sshPeerSetPrefix+"4", false, c.p.Live), c.p.LiveFor))
+	c.addSet(withTimeout(hostSet(sshPeerSetPrefix+"6", true, c.p.Live), c.p.LiveFor))
+	return dualStackRules(sshPeerSetPrefix, []clause{portLookup("ssh_ports"), accept()})
 }
 
-// elsewhereRules are the operator's rules for ports that are not pgha's.
-func (c *compiler) elsewhereRules() []Rule {
+// otherPortRules compiles the custom rules for ports that are not pgha's.
+func (c *compiler) otherPortRules() []Rule {
 	var rules []Rule
 	for i, e := range c.p.Extra {
-		if !c.elsewhere(e) {
+		if !c.coversOtherPort(e) {
 			continue
 		}
 		var more []clause
 		if c.p.Mode == ModePorts && e.Action == ActionDeny && e.Proto == ProtoTCP {
-			// Without connection tracking, all but the first packet may be answers to
-			// this host's own connections.
+			// Without connection tracking, any packet but a SYN may be a reply on an outbound connection.
 			more = append(more, synOnly())
 		}
-		rules = append(rules, c.extra(i, e, more...)...)
+		rules = append(rules, c.compileCustomRule(i, e, more...)...)
 	}
 	return rules
 }
 
-// host are the rules of the mode "host" for packets that are not to pgha's ports.
-func (c *compiler) host() []Rule {
-	c.set(pickUpSet())
-	c.set(messageSet("needed4", nftables.TypeICMPType, needed4))
-	c.set(messageSet("needed6", nftables.TypeICMP6Type, needed6))
+// hostModeRules returns the ModeHost rules for packets that are not to pgha's ports.
+func (c *compiler) hostModeRules() []Rule {
+	c.addSet(conntrackPickupSet())
+	c.addSet(icmpTypeSet("needed4", nftables.TypeICMPType, essentialICMPv4))
+	c.addSet(icmpTypeSet("needed6", nftables.TypeICMP6Type, essentialICMPv6))
 	rules := []Rule{
-		rule(state("established,related", expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
-		rule(notSYN(), protocol("pick_up"), accept()), // nft 1.1 rejects the opposite order
-		c.refused(counterHost, state("invalid", expr.CtStateBitINVALID)),
-		rule(icmp("needed4", false), accept()),
-		rule(icmp("needed6", true), accept()),
+		rule(ctState("established,related", expr.CtStateBitESTABLISHED|expr.CtStateBitRELATED), accept()),
+		rule(notSYN(), protocolInSet("pick_up"), accept()), // nft 1.1 rejects the opposite order
+		c.dropRule(counterHost, ctState("invalid", expr.CtStateBitINVALID)),
+		rule(icmpTypeInSet("needed4", false), accept()),
+		rule(icmpTypeInSet("needed6", true), accept()),
 		rule(ping(false), limit(pingRate, pingBurst), accept()),
 		rule(ping(true), limit(pingRate, pingBurst), accept()),
-		// What a DHCP server sends answers no packet that was sent to it.
+		// DHCP replies match no tracked request to the server.
 		rule(udpPorts(67, 68), accept()),
-		rule(from(linkLocal), udpPorts(547, 546), accept()),
+		rule(sourceInPrefix(linkLocal), udpPorts(547, 546), accept()),
 	}
-	rules = append(rules, c.elsewhereRules()...)
+	rules = append(rules, c.otherPortRules()...)
 	switch {
 	case len(c.p.SSH) == 0:
 	case len(c.p.Managers) == 0:
 		rules = append(rules, rule(portLookup("ssh_ports"), accept()))
 	default:
-		rules = append(rules, c.networks("managers", c.p.Managers, portLookup("ssh_ports"))...)
+		rules = append(rules, c.allowNetworks("managers", c.p.Managers, portLookup("ssh_ports"))...)
 	}
-	return append(rules, c.refused(counterHost))
+	return append(rules, c.dropRule(counterHost))
 }

@@ -19,26 +19,23 @@ type Set struct {
 	Name string
 	// Type is nft's name for the type of the elements.
 	Type string
-	// Interval says that elements are ranges rather than single values.
+	// Interval is set if the elements are ranges rather than single values.
 	Interval bool
-	// Timeout is after how long the kernel takes elements out by itself; 0 is never.
+	// Timeout is the time after which the kernel expires an element; 0 means never.
 	Timeout time.Duration
-	// Size is how many elements the kernel itself puts in at most; 0 says that it
-	// puts in none.
+	// Size is the capacity of a set that the kernel populates; 0 means a static set.
 	Size uint32
-	// Elements are the elements in nft's notation, sorted and disjoint, as they are
-	// when the table is written.
+	// Elements are the initial elements in nft notation, sorted and disjoint.
 	Elements []string
 
 	keyType nftables.SetDatatype
 	encoded []nftables.SetElement
-	// until holds when the kernel takes an element out, by its key. It is known
-	// only of sets that a Firewall has written.
-	until map[string]time.Time
+	// expiry maps element keys to expiry times. It is known only for sets that a Firewall has written.
+	expiry map[string]time.Time
 }
 
-// kernel gives the set as the kernel is told of it, without elements.
-func (s Set) kernel() *nftables.Set {
+// toNftables returns the set's definition without elements.
+func (s Set) toNftables() *nftables.Set {
 	set := &nftables.Set{
 		Table: table, Name: s.Name, KeyType: s.keyType, Interval: s.Interval,
 		HasTimeout: s.Timeout != 0, Dynamic: s.Size != 0, Size: s.Size,
@@ -53,7 +50,7 @@ func (s Set) write(b *strings.Builder) {
 	fmt.Fprintf(b, "\tset %s {\n\t\ttype %s\n", s.Name, s.Type)
 	switch {
 	case s.Size != 0:
-		fmt.Fprintf(b, "\t\tsize %d\n\t\tflags dynamic,timeout\n\t\ttimeout %s\n", s.Size, duration(s.Timeout))
+		fmt.Fprintf(b, "\t\tsize %d\n\t\tflags dynamic,timeout\n\t\ttimeout %s\n", s.Size, formatDuration(s.Timeout))
 	case s.Timeout != 0:
 		b.WriteString("\t\tflags timeout\n")
 	case s.Interval:
@@ -64,7 +61,7 @@ func (s Set) write(b *strings.Builder) {
 		if s.Timeout != 0 {
 			elements = make([]string, len(s.Elements))
 			for i, e := range s.Elements {
-				elements[i] = e + " timeout " + duration(s.Timeout)
+				elements[i] = e + " timeout " + formatDuration(s.Timeout)
 			}
 		}
 		fmt.Fprintf(b, "\t\telements = { %s }\n", strings.Join(elements, ", "))
@@ -94,17 +91,17 @@ func addrType(v6 bool) nftables.SetDatatype {
 	return nftables.TypeIPAddr
 }
 
-// hostSet is a set of the single addresses of one family.
+// hostSet returns a set of the addresses of one family.
 func hostSet(name string, v6 bool, addrs []netip.Addr) Set {
 	s := newSet(name, addrType(v6))
-	for _, r := range hosts(addrs, v6) {
+	for _, r := range hostRanges(addrs, v6) {
 		s.Elements = append(s.Elements, r.String())
 		s.encoded = append(s.encoded, nftables.SetElement{Key: r.first.AsSlice()})
 	}
 	return s
 }
 
-// networkSet is a set of the networks of one family.
+// networkSet returns a set of the networks of one family.
 func networkSet(name string, v6 bool, networks []netip.Prefix) Set {
 	s := newSet(name, addrType(v6))
 	s.Interval = true
@@ -120,15 +117,15 @@ func networkSet(name string, v6 bool, networks []netip.Prefix) Set {
 	return s
 }
 
-// sourceSet is a set of senders that the kernel itself keeps.
-func sourceSet(name string, v6 bool) Set {
+// joinSourceSet returns a dynamic set in which the kernel tracks sources.
+func joinSourceSet(name string, v6 bool) Set {
 	s := newSet(name, addrType(v6))
-	s.Size, s.Timeout = joinSources, joinForget
+	s.Size, s.Timeout = maxJoinSources, joinSourceTTL
 	return s
 }
 
-// timed gives every element of s the timeout.
-func timed(s Set, timeout time.Duration) Set {
+// withTimeout sets the timeout on s and all its elements.
+func withTimeout(s Set, timeout time.Duration) Set {
 	s.Timeout = timeout
 	for i := range s.encoded {
 		s.encoded[i].Timeout = timeout
@@ -136,16 +133,15 @@ func timed(s Set, timeout time.Duration) Set {
 	return s
 }
 
-// pickUpSet holds TCP for as long as connections are picked up.
-func pickUpSet() Set {
+// conntrackPickupSet returns a set that contains TCP for conntrackPickupTTL.
+func conntrackPickupSet() Set {
 	s := newSet("pick_up", nftables.TypeInetProto)
 	s.Elements = []string{"tcp"}
 	s.encoded = []nftables.SetElement{{Key: []byte{unix.IPPROTO_TCP}}}
-	return timed(s, pickUpFor)
+	return withTimeout(s, conntrackPickupTTL)
 }
 
-// messageSet is a set of types of ICMP messages, given by nft's names for them.
-func messageSet(name string, keyType nftables.SetDatatype, types []message) Set {
+func icmpTypeSet(name string, keyType nftables.SetDatatype, types []icmpType) Set {
 	s := newSet(name, keyType)
 	for _, m := range types {
 		s.Elements = append(s.Elements, m.name)
@@ -154,16 +150,16 @@ func messageSet(name string, keyType nftables.SetDatatype, types []message) Set 
 	return s
 }
 
-type message struct {
+type icmpType struct {
 	name   string
 	number byte
 }
 
-// needed4 and needed6 are the messages without which IP does not work: errors,
-// the path's MTU among them, and with IPv6 who the neighbours and routers are.
+// essentialICMPv4 and essentialICMPv6 are the messages that IP needs to work: errors, including path MTU discovery, and IPv6
+// neighbor and router discovery.
 var (
-	needed4 = []message{{"destination-unreachable", 3}, {"time-exceeded", 11}, {"parameter-problem", 12}}
-	needed6 = []message{
+	essentialICMPv4 = []icmpType{{"destination-unreachable", 3}, {"time-exceeded", 11}, {"parameter-problem", 12}}
+	essentialICMPv6 = []icmpType{
 		{"destination-unreachable", 1}, {"packet-too-big", 2}, {"time-exceeded", 3}, {"parameter-problem", 4},
 		{"mld-listener-query", 130}, {"nd-router-advert", 134}, {"nd-neighbor-solicit", 135}, {"nd-neighbor-advert", 136},
 	}

@@ -7,18 +7,15 @@ import (
 	"pgha/internal/base/nftwatch"
 )
 
-// Watch calls onForeignChange whenever it sees that the kernel no longer holds
-// what the last Apply or Remove wrote: after "nft flush ruleset", a restart of
-// the distribution's firewall service, or a hand that edits the table. The
-// callback runs in Watch's goroutine and would usually call Apply; nothing calls
-// it again if that fails. What this Firewall writes itself is never reported.
+// Watch calls onForeignChange whenever the kernel's table no longer matches the last Apply or Remove, such as after "nft flush
+// ruleset", a restart of the distribution's firewall service, or a manual edit. The callback runs in Watch's goroutine and
+// usually calls Apply; it is not retried if that fails. This Firewall's own writes are never reported.
 //
-// Watch also compares once when it starts, so a change between Apply and Watch
-// is not lost. It blocks until ctx ends, then returns nil; any other end is an
-// error, and the table is watched no more.
+// Watch also compares once at the start, so a change between Apply and Watch is not missed. It blocks until ctx is canceled and
+// then returns nil. After an error the table is no longer watched.
 func (f *Firewall) Watch(ctx context.Context, onForeignChange func()) error {
 	first := true
-	look := func() error {
+	checkDrift := func() error {
 		if first {
 			first = false
 			if !f.isApplied() {
@@ -32,7 +29,7 @@ func (f *Firewall) Watch(ctx context.Context, onForeignChange func()) error {
 		}
 		return err
 	}
-	if err := nftwatch.Watch(ctx, f.netns, table, nil, look); err != nil {
+	if err := nftwatch.Watch(ctx, f.netns, table, nil, checkDrift); err != nil {
 		return fmt.Errorf("watch firewall: %w", err)
 	}
 	return nil

@@ -97,7 +97,7 @@ func some(s string) []string {
 
 // CanonicalRule writes a rule as the firewall would.
 func CanonicalRule(s string) (string, error) {
-	e, err := firewall.ParseExtra(s)
+	e, err := firewall.ParseCustomRule(s)
 	if err != nil {
 		return "", err
 	}

@@ -14,9 +14,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// difference compares the kernel's table with the ruleset and gives the first
-// difference in words, or "" where they are equal.
-func difference(conn *nftables.Conn, want Ruleset) (string, error) {
+// findDrift describes the first difference between the kernel's table and want, or returns "" if they are equal.
+func findDrift(conn *nftables.Conn, want Ruleset) (string, error) {
 	const attempts = 5
 	var diff string
 	for range attempts {
@@ -24,7 +23,7 @@ func difference(conn *nftables.Conn, want Ruleset) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("read generation: %w", err)
 		}
-		if diff, err = compare(conn, want); err != nil {
+		if diff, err = compareTable(conn, want); err != nil {
 			return "", err
 		}
 		if diff == "" {
@@ -34,8 +33,7 @@ func difference(conn *nftables.Conn, want Ruleset) (string, error) {
 		if err != nil {
 			return "", fmt.Errorf("read generation: %w", err)
 		}
-		// The table is read in several steps. A difference counts only if nobody
-		// has changed any table in between.
+		// Reading the table takes several steps. A difference counts only if no table changed in between.
 		if before.ID == after.ID {
 			break
 		}
@@ -43,24 +41,24 @@ func difference(conn *nftables.Conn, want Ruleset) (string, error) {
 	return diff, nil
 }
 
-func compare(conn *nftables.Conn, want Ruleset) (string, error) {
+func compareTable(conn *nftables.Conn, want Ruleset) (string, error) {
 	tables, err := conn.ListTablesOfFamily(table.Family)
 	if err != nil {
 		return "", fmt.Errorf("list tables: %w", err)
 	}
 	i := slices.IndexFunc(tables, func(t *nftables.Table) bool { return t.Name == table.Name })
 	switch {
-	case i < 0 && want.Off():
+	case i < 0 && want.IsOff():
 		return "", nil
 	case i < 0:
 		return "the table is not there", nil
-	case want.Off():
+	case want.IsOff():
 		return "the table is there", nil
 	case tables[i].Flags&nftables.TableFlagDormant != 0:
 		return "the table is dormant", nil
 	}
-	for _, part := range []func(*nftables.Conn, Ruleset) (string, error){compareChains, compareRules, compareSets, compareCounters} {
-		diff, err := part(conn, want)
+	for _, check := range []func(*nftables.Conn, Ruleset) (string, error){compareChains, compareRules, compareSets, compareCounters} {
+		diff, err := check(conn, want)
 		if errors.Is(err, unix.ENOENT) {
 			return "the table has just changed", nil
 		}
@@ -123,7 +121,7 @@ func compareRules(conn *nftables.Conn, want Ruleset) (string, error) {
 
 func sameExpr(have, want expr.Any) bool {
 	if l, ok := have.(*expr.Lookup); ok {
-		// The kernel's number of the set, unknown when the rule was compiled.
+		// The kernel assigns the set ID, so the compiled rule lacks it.
 		l.SetID = 0
 	}
 	return reflect.DeepEqual(have, want)
@@ -142,19 +140,19 @@ func compareSets(conn *nftables.Conn, want Ruleset) (string, error) {
 		if i < 0 {
 			return fmt.Sprintf("set %s is not there", w.Name), nil
 		}
-		if k := w.kernel(); sets[i].KeyType.Name != w.Type || sets[i].Interval != k.Interval || sets[i].HasTimeout != k.HasTimeout ||
+		if k := w.toNftables(); sets[i].KeyType.Name != w.Type || sets[i].Interval != k.Interval || sets[i].HasTimeout != k.HasTimeout ||
 			sets[i].Timeout != k.Timeout || sets[i].Dynamic != k.Dynamic || sets[i].Size != k.Size {
 			return fmt.Sprintf("set %s has another type", w.Name), nil
 		}
 		if w.Size != 0 {
-			continue // its elements are the kernel's own
+			continue // the kernel populates this set
 		}
 		have, err := conn.GetSetElements(sets[i])
 		if err != nil {
 			return "", fmt.Errorf("list elements of set %s: %w", w.Name, err)
 		}
 		if w.Timeout != 0 {
-			if !w.holds(have, time.Now()) {
+			if !w.matchesTimedElements(have, time.Now()) {
 				return fmt.Sprintf("set %s has other elements", w.Name), nil
 			}
 			continue
@@ -162,38 +160,37 @@ func compareSets(conn *nftables.Conn, want Ruleset) (string, error) {
 		if len(have) != len(w.encoded) {
 			return fmt.Sprintf("set %s has %d elements instead of %d", w.Name, len(have), len(w.encoded)), nil
 		}
-		if !slices.EqualFunc(sorted(have), sorted(w.encoded), func(a, b nftables.SetElement) bool { return order(a, b) == 0 }) {
+		if !slices.EqualFunc(sortedElements(have), sortedElements(w.encoded), func(a, b nftables.SetElement) bool { return compareElements(a, b) == 0 }) {
 			return fmt.Sprintf("set %s has other elements", w.Name), nil
 		}
 	}
 	return "", nil
 }
 
-// holds reports whether a set with a timeout has the elements have when it is as
-// it should be: none that was never put in, and those that cannot have run out.
-// The kernel's clock and ours are read apart, so one is missed only in the first
-// half of its time.
-func (s Set) holds(have []nftables.SetElement, now time.Time) bool {
-	in := map[string]bool{}
+// matchesTimedElements reports whether have is valid for a set with a timeout: it contains no unknown element and every element
+// that cannot have expired. The kernel's clock and ours are read at different times, so an element is required only in the first
+// half of its lifetime.
+func (s Set) matchesTimedElements(have []nftables.SetElement, now time.Time) bool {
+	present := map[string]bool{}
 	for _, e := range have {
-		in[string(e.Key)] = true
+		present[string(e.Key)] = true
 	}
 	for _, e := range s.encoded {
 		key := string(e.Key)
-		until, known := s.until[key]
-		if !in[key] && known && until.Sub(now) > s.Timeout/2 {
+		until, known := s.expiry[key]
+		if !present[key] && known && until.Sub(now) > s.Timeout/2 {
 			return false
 		}
-		delete(in, key)
+		delete(present, key)
 	}
-	return len(in) == 0
+	return len(present) == 0
 }
 
-func sorted(elements []nftables.SetElement) []nftables.SetElement {
-	return slices.SortedFunc(slices.Values(elements), order)
+func sortedElements(elements []nftables.SetElement) []nftables.SetElement {
+	return slices.SortedFunc(slices.Values(elements), compareElements)
 }
 
-func order(a, b nftables.SetElement) int {
+func compareElements(a, b nftables.SetElement) int {
 	end := func(e nftables.SetElement) int {
 		if e.IntervalEnd {
 			return 0

@@ -11,23 +11,23 @@ import (
 
 var compareNets = []cmp.Option{cmpopts.EquateComparable(netip.Prefix{}), cmpopts.EquateEmpty()}
 
-func TestParseExtra(t *testing.T) {
+func TestParseCustomRule(t *testing.T) {
 	tests := map[string]struct {
-		want Extra
-		text string // of String, "" where it is the same
+		want CustomRule
+		text string // result of String; "" if equal to the input
 	}{
 		"allow tcp/9100 from 10.0.0.0/8, 2001:db8::/32 # node exporter": {
-			Extra{ActionAllow, ProtoTCP, PortRange{9100, 9100}, prefixes("10.0.0.0/8", "2001:db8::/32"), "node exporter"}, ""},
-		"deny udp/5000-5100": {Extra{ActionDeny, ProtoUDP, PortRange{5000, 5100}, nil, ""}, ""},
+			CustomRule{ActionAllow, ProtoTCP, PortRange{9100, 9100}, prefixes("10.0.0.0/8", "2001:db8::/32"), "node exporter"}, ""},
+		"deny udp/5000-5100": {CustomRule{ActionDeny, ProtoUDP, PortRange{5000, 5100}, nil, ""}, ""},
 		"  allow\ttcp/1-65535   from 192.0.2.7 ,10.0.0.0/8": {
-			Extra{ActionAllow, ProtoTCP, PortRange{1, 65535}, prefixes("192.0.2.7/32", "10.0.0.0/8"), ""},
+			CustomRule{ActionAllow, ProtoTCP, PortRange{1, 65535}, prefixes("192.0.2.7/32", "10.0.0.0/8"), ""},
 			"allow tcp/1-65535 from 192.0.2.7, 10.0.0.0/8"},
 		"allow tcp/22 from fd00::1/128#a # b": {
-			Extra{ActionAllow, ProtoTCP, PortRange{22, 22}, prefixes("fd00::1/128"), "a # b"}, "allow tcp/22 from fd00::1 # a # b"},
-		"allow tcp/80-80 #": {Extra{ActionAllow, ProtoTCP, PortRange{80, 80}, nil, ""}, "allow tcp/80"},
+			CustomRule{ActionAllow, ProtoTCP, PortRange{22, 22}, prefixes("fd00::1/128"), "a # b"}, "allow tcp/22 from fd00::1 # a # b"},
+		"allow tcp/80-80 #": {CustomRule{ActionAllow, ProtoTCP, PortRange{80, 80}, nil, ""}, "allow tcp/80"},
 	}
 	for s, tc := range tests {
-		got, err := ParseExtra(s)
+		got, err := ParseCustomRule(s)
 		if err != nil {
 			t.Error(err)
 			continue
@@ -44,7 +44,7 @@ func TestParseExtra(t *testing.T) {
 	}
 }
 
-func TestParseExtraRefuses(t *testing.T) {
+func TestParseCustomRuleErrors(t *testing.T) {
 	tests := map[string]string{
 		"":                                           `is not complete: write it as "allow tcp/9100 from`,
 		"allow":                                      "is not complete",
@@ -74,7 +74,7 @@ func TestParseExtraRefuses(t *testing.T) {
 		"allow tcp/22 # " + strings.Repeat("x", 201): "its comment has 201 bytes: use at most 200",
 	}
 	for s, want := range tests {
-		_, err := ParseExtra(s)
+		_, err := ParseCustomRule(s)
 		switch {
 		case err == nil:
 			t.Errorf("%q was accepted", s)
@@ -86,7 +86,7 @@ func TestParseExtraRefuses(t *testing.T) {
 	}
 }
 
-func TestExtraBesideThePolicy(t *testing.T) {
+func TestValidateCustomRules(t *testing.T) {
 	tests := map[string]struct {
 		change func(*Policy)
 		rules  []string
@@ -123,7 +123,7 @@ func TestExtraBesideThePolicy(t *testing.T) {
 			if tc.change != nil {
 				tc.change(&p)
 			}
-			p.Extra = extras(tc.rules...)
+			p.Extra = mustParseRules(tc.rules...)
 			err := p.Validate()
 			switch {
 			case tc.want == "" && err != nil:
@@ -145,22 +145,22 @@ func FuzzParseExtra(f *testing.F) {
 		f.Add(s)
 	}
 	f.Fuzz(func(t *testing.T, s string) {
-		e, err := ParseExtra(s)
+		e, err := ParseCustomRule(s)
 		if err != nil {
 			return
 		}
-		again, err := ParseExtra(e.String())
+		reparsed, err := ParseCustomRule(e.String())
 		if err != nil {
 			t.Fatalf("the form of %q is refused: %v", s, err)
 		}
-		if d := cmp.Diff(e, again, compareNets...); d != "" {
+		if d := cmp.Diff(e, reparsed, compareNets...); d != "" {
 			t.Fatalf("%q reads as another rule than %q:\n%s", e, s, d)
 		}
-		if again.String() != e.String() {
-			t.Fatalf("%q becomes %q", e, again)
+		if reparsed.String() != e.String() {
+			t.Fatalf("%q becomes %q", e, reparsed)
 		}
-		// What is accepted compiles.
-		p := Policy{Mode: ModeHost, Ports: testPorts, Members: addrs("10.0.0.11"), Extra: []Extra{e}}
+		// Every valid policy must compile.
+		p := Policy{Mode: ModeHost, Ports: testPorts, Members: addrs("10.0.0.11"), Extra: []CustomRule{e}}
 		if p.Validate() == nil {
 			if _, err := Compile(p); err != nil {
 				t.Fatal(err)

@@ -9,22 +9,21 @@ import (
 	"unicode"
 )
 
-// The values of [Extra.Action].
+// The values of [CustomRule.Action].
 const (
 	ActionAllow = "allow"
 	ActionDeny  = "deny"
 )
 
-// The values of [Extra.Proto].
+// The values of [CustomRule.Proto].
 const (
 	ProtoTCP = "tcp"
 	ProtoUDP = "udp"
 )
 
 const (
-	extraExample = "allow tcp/9100 from 10.0.0.0/8 # node exporter"
-	// maxComment bounds a comment, in bytes.
-	maxComment = 200
+	customRuleExample = "allow tcp/9100 from 10.0.0.0/8 # node exporter"
+	maxCommentBytes   = 200
 )
 
 // PortRange is a range of ports, both ends included.
@@ -32,7 +31,7 @@ type PortRange struct {
 	First, Last uint16
 }
 
-// String gives "9100" or "9100-9110".
+// String returns "9100" or "9100-9110".
 func (r PortRange) String() string {
 	if r.First == r.Last {
 		return fmt.Sprint(r.First)
@@ -40,46 +39,46 @@ func (r PortRange) String() string {
 	return fmt.Sprintf("%d-%d", r.First, r.Last)
 }
 
-func (r PortRange) has(port uint16) bool { return r.First <= port && port <= r.Last }
+func (r PortRange) contains(port uint16) bool { return r.First <= port && port <= r.Last }
 
-// Extra is a rule of the operator's own.
-type Extra struct {
+// CustomRule is a firewall rule defined by the operator.
+type CustomRule struct {
 	// Action is ActionAllow or ActionDeny.
 	Action string
 	// Proto is ProtoTCP or ProtoUDP.
 	Proto string
-	// Ports are the ports of this host that the rule is about.
+	// Ports are the destination ports on this host.
 	Ports PortRange
-	// From are the senders' networks; empty means everyone.
+	// From lists the source networks; empty means any source.
 	From []netip.Prefix
 	// Comment is the operator's own text, one line.
 	Comment string
 }
 
-// ParseExtra reads a rule as an operator writes it:
+// ParseCustomRule parses a rule such as:
 //
 //	allow tcp/9100 from 10.0.0.0/8, 2001:db8::/32 # node exporter
 //	deny udp/5000-5100
 //
-// The error says what is wrong with which rule.
-func ParseExtra(s string) (Extra, error) {
-	e, err := parseExtra(s)
+// The error quotes the rule and names the problem.
+func ParseCustomRule(s string) (CustomRule, error) {
+	e, err := parseCustomRule(s)
 	if err == nil {
-		err = e.check()
+		err = e.validate()
 	}
 	if err != nil {
-		return Extra{}, fmt.Errorf("firewall rule %q: %w", s, err)
+		return CustomRule{}, fmt.Errorf("firewall rule %q: %w", s, err)
 	}
 	return e, nil
 }
 
-func parseExtra(s string) (Extra, error) {
-	var e Extra
+func parseCustomRule(s string) (CustomRule, error) {
+	var e CustomRule
 	s, comment, _ := strings.Cut(s, "#")
 	e.Comment = strings.TrimSpace(comment)
 	words := strings.Fields(s)
 	if len(words) < 2 {
-		return e, fmt.Errorf("is not complete: write it as %q", extraExample)
+		return e, fmt.Errorf("is not complete: write it as %q", customRuleExample)
 	}
 	e.Action = words[0]
 	proto, ports, ok := strings.Cut(words[1], "/")
@@ -138,8 +137,8 @@ func parseNetwork(s string) (netip.Prefix, error) {
 	return p, nil
 }
 
-// check reports what is wrong with the rule by itself.
-func (e Extra) check() error {
+// validate checks the rule in isolation.
+func (e CustomRule) validate() error {
 	switch {
 	case e.Action != ActionAllow && e.Action != ActionDeny:
 		return fmt.Errorf("%q is no action: use allow or deny", e.Action)
@@ -149,8 +148,8 @@ func (e Extra) check() error {
 		return errors.New("port 0 is out of range: use 1 to 65535")
 	case e.Ports.First > e.Ports.Last:
 		return fmt.Errorf("port range %s runs backwards: write %d-%d", e.Ports, e.Ports.Last, e.Ports.First)
-	case len(e.Comment) > maxComment:
-		return fmt.Errorf("its comment has %d bytes: use at most %d", len(e.Comment), maxComment)
+	case len(e.Comment) > maxCommentBytes:
+		return fmt.Errorf("its comment has %d bytes: use at most %d", len(e.Comment), maxCommentBytes)
 	case strings.TrimSpace(e.Comment) != e.Comment, strings.ContainsFunc(e.Comment, func(r rune) bool { return !unicode.IsPrint(r) }):
 		return errors.New("its comment has characters that cannot be printed, or blanks around it: leave them out")
 	}
@@ -165,8 +164,8 @@ func (e Extra) check() error {
 	return nil
 }
 
-// String gives the rule in the form that ParseExtra reads.
-func (e Extra) String() string {
+// String returns the rule in the syntax of ParseCustomRule.
+func (e CustomRule) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%s %s/%s", e.Action, e.Proto, e.Ports)
 	for i, f := range e.From {
@@ -188,18 +187,18 @@ func (e Extra) String() string {
 }
 
 // covers reports whether every packet that o matches is matched by e too.
-func (e Extra) covers(o Extra) bool {
+func (e CustomRule) covers(o CustomRule) bool {
 	if e.Proto != o.Proto || o.Ports.First < e.Ports.First || o.Ports.Last > e.Ports.Last {
 		return false
 	}
 	if len(e.From) == 0 {
 		return true
 	}
-	mine := append(aggregate(e.From, false), aggregate(e.From, true)...)
+	covering := append(aggregate(e.From, false), aggregate(e.From, true)...)
 	from := append(aggregate(o.From, false), aggregate(o.From, true)...)
 	for _, r := range from {
 		inside := false
-		for _, m := range mine {
+		for _, m := range covering {
 			inside = inside || m.first.Compare(r.first) <= 0 && r.last.Compare(m.last) <= 0 && m.first.Is6() == r.first.Is6()
 		}
 		if !inside {
@@ -209,11 +208,10 @@ func (e Extra) covers(o Extra) bool {
 	return len(o.From) > 0
 }
 
-// checkExtra reports what is wrong with the operator's rules among themselves
-// and beside the rest of the policy.
-func (p Policy) checkExtra() error {
+// checkCustomRules validates the custom rules against each other and the rest of the policy.
+func (p Policy) checkCustomRules() error {
 	for i, e := range p.Extra {
-		err := e.check()
+		err := e.validate()
 		if err == nil && e.Action == ActionDeny && e.Proto == ProtoTCP {
 			err = p.checkDeny(e)
 		}
@@ -234,14 +232,14 @@ func (p Policy) checkExtra() error {
 	return nil
 }
 
-// checkDeny reports whom a deny would cut off who must get in.
-func (p Policy) checkDeny(e Extra) error {
-	inner := map[string]bool{"postgres": true, "patroni": true, "etcdclient": true, "etcdpeer": true, "api": true}
+// checkDeny rejects a deny rule that would cut off a member or all SSH access.
+func (p Policy) checkDeny(e CustomRule) error {
+	clusterPorts := map[string]bool{"postgres": true, "patroni": true, "etcdclient": true, "etcdpeer": true, "api": true}
 	for _, n := range p.Ports.all() {
-		if !e.Ports.has(n.port) {
+		if !e.Ports.contains(n.port) {
 			continue
 		}
-		if len(e.From) == 0 && inner[n.name] {
+		if len(e.From) == 0 && clusterPorts[n.name] {
 			return fmt.Errorf("port %d (%s) is pgha's own between members, who have to reach it: leave the port out, strangers do not reach it", n.port, n.name)
 		}
 		for _, m := range p.Members {
@@ -253,7 +251,7 @@ func (p Policy) checkDeny(e Extra) error {
 		}
 	}
 	for _, port := range p.SSH {
-		if p.Mode == ModeHost && len(e.From) == 0 && e.Ports.has(port) {
+		if p.Mode == ModeHost && len(e.From) == 0 && e.Ports.contains(port) {
 			return fmt.Errorf("it would let nobody in by SSH on port %d: name who may come in as managers instead", port)
 		}
 	}

@@ -5,17 +5,16 @@ import (
 	"slices"
 )
 
-// Difference tells in readable lines, "+ ..." and "- ...", what would change in
-// the table if the policy new were applied in place of old; none where nothing
-// would. A policy that is not valid counts as no table at all: Validate first.
-func Difference(old, new Policy) []string {
+// Diff returns the table changes between two policies as "+ ..." and "- ..." lines. An invalid policy counts as no table, so call
+// Validate first.
+func Diff(old, new Policy) []string {
 	a, _ := Compile(old) // the zero value in case of an error
 	b, _ := Compile(new)
 	setsA, setsB := a.setLines(), b.setLines()
-	return slices.Concat(prefix("- ", without(setsA, setsB)), prefix("+ ", without(setsB, setsA)), differ(a.ruleLines(), b.ruleLines()))
+	return slices.Concat(prefixLines("- ", subtractLines(setsA, setsB)), prefixLines("+ ", subtractLines(setsB, setsA)), diffLines(a.ruleLines(), b.ruleLines()))
 }
 
-// setLines gives a line for every element of the sets.
+// setLines returns one line per set element.
 func (r Ruleset) setLines() []string {
 	var lines []string
 	for _, s := range r.Sets {
@@ -30,7 +29,7 @@ func (r Ruleset) setLines() []string {
 	return lines
 }
 
-// ruleLines gives a line for every rule, in order.
+// ruleLines returns one line per rule, in order.
 func (r Ruleset) ruleLines() []string {
 	var lines []string
 	for _, c := range r.Chains {
@@ -45,8 +44,8 @@ func (r Ruleset) ruleLines() []string {
 	return lines
 }
 
-// without gives the lines of a that b has not.
-func without(a, b []string) []string {
+// subtractLines returns the lines of a that are not in b.
+func subtractLines(a, b []string) []string {
 	in := map[string]bool{}
 	for _, s := range b {
 		in[s] = true
@@ -54,18 +53,17 @@ func without(a, b []string) []string {
 	return slices.DeleteFunc(slices.Clone(a), func(s string) bool { return in[s] })
 }
 
-func prefix(with string, lines []string) []string {
+func prefixLines(marker string, lines []string) []string {
 	for i := range lines {
-		lines[i] = with + lines[i]
+		lines[i] = marker + lines[i]
 	}
 	return lines
 }
 
-// differ gives the lines of a and b, in order, that are not common to both, those
-// of a first where both have some at the same place.
-func differ(a, b []string) []string {
+// diffLines returns the removed and added lines in order, with removals first at each position.
+func diffLines(a, b []string) []string {
 	var out []string
-	common := longestCommon(a, b)
+	common := longestCommonSubsequence(a, b)
 	for {
 		for len(a) > 0 && (len(common) == 0 || a[0] != common[0]) {
 			out, a = append(out, "- "+a[0]), a[1:]
@@ -80,9 +78,8 @@ func differ(a, b []string) []string {
 	}
 }
 
-// longestCommon gives the longest sequence of lines that a and b both have.
-func longestCommon(a, b []string) []string {
-	// length[i][j] is its length for a[i:] and b[j:].
+func longestCommonSubsequence(a, b []string) []string {
+	// length[i][j] is the result's length for a[i:] and b[j:].
 	length := make([][]int, len(a)+1)
 	for i := range length {
 		length[i] = make([]int, len(b)+1)
