@@ -67,7 +67,7 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 		}
 	}
 	h := harden.Local()
-	if v := h.Debian(); v != 12 && v != 13 {
+	if v := h.DebianVersion(); v != 12 && v != 13 {
 		return nil, o, errors.New("this host is neither Debian 12 nor Debian 13: pgha harden knows no rules for it")
 	}
 	p := newProgress()
@@ -75,7 +75,7 @@ func hardenHost(c *cli.Context) (*harden.Host, harden.Options, error) {
 		_, err := runOperation(ctx, api.OpConfig, req, 5*time.Minute, func(step string) { p.printf("%s", step) })
 		return err
 	})
-	o.Say = p.printf
+	o.Logf = p.printf
 	return h, o, nil
 }
 
@@ -106,13 +106,13 @@ func runHardenCheck(c *cli.Context) error {
 			fmt.Fprintf(c.App.Writer, "changed since apply: %s (%s)\n", f.Text, strings.Join(f.Rules, ", "))
 		}
 	}
-	if err == nil && !report.Clean() {
+	if err == nil && !report.IsCompliant() {
 		err = exitError{code: exitHardenViolations}
 	}
 	return err
 }
 
-var hardenStatusLabels = map[harden.Status]string{harden.Wrong: "WRONG", harden.Conflict: "CHANGED", harden.Failed: "FAILED"}
+var hardenStatusLabels = map[harden.Status]string{harden.Noncompliant: "WRONG", harden.Conflict: "CHANGED", harden.Failed: "FAILED"}
 
 func printHardenReport(w io.Writer, report harden.Report) {
 	for _, r := range report.Results {
@@ -134,7 +134,7 @@ func printHardenReport(w io.Writer, report harden.Report) {
 		}
 	}
 	var counts []string
-	for _, s := range []harden.Status{harden.OK, harden.Applied, harden.Wrong, harden.Conflict, harden.Failed, harden.Skipped} {
+	for _, s := range []harden.Status{harden.OK, harden.Applied, harden.Noncompliant, harden.Conflict, harden.Failed, harden.Skipped} {
 		if n := report.Count(s); n > 0 {
 			counts = append(counts, fmt.Sprintf("%d %s", n, s))
 		}
@@ -171,7 +171,7 @@ func runHardenPlan(c *cli.Context) error {
 			fmt.Fprintf(c.App.Writer, "FAILED %s: %s\n", r.ID, r.Note)
 		}
 	}
-	fmt.Fprintf(c.App.Writer, "%d of %d rules do not hold; apply makes %d changes\n", report.Count(harden.Wrong)+report.Count(harden.Failed), len(report.Results), len(changes))
+	fmt.Fprintf(c.App.Writer, "%d of %d rules do not hold; apply makes %d changes\n", report.Count(harden.Noncompliant)+report.Count(harden.Failed), len(report.Results), len(changes))
 	return nil
 }
 
@@ -209,7 +209,7 @@ func runHardenApply(c *cli.Context) error {
 		return err
 	case report.Count(harden.Failed)+report.Count(harden.Conflict) > 0:
 		return exitError{code: 1}
-	case !report.Clean():
+	case !report.IsCompliant():
 		return exitError{code: exitHardenViolations}
 	}
 	return nil
@@ -220,7 +220,7 @@ func hardenQuestion(changes []harden.Change, report harden.Report) string {
 	var out strings.Builder
 	out.WriteString("This changes:\n")
 	for _, r := range report.Results {
-		if r.Status != harden.Wrong {
+		if r.Status != harden.Noncompliant {
 			continue
 		}
 		fmt.Fprintf(&out, "  %-32s %s\n", r.ID, r.Title)

@@ -15,7 +15,7 @@ func TestHardenNeedrestart(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	items, err := rule.Want(t.Context(), harden.Local())
+	items, err := rule.Items(t.Context(), harden.Local())
 	if err != nil {
 		t.Fatal(err)
 	}

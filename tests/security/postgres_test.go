@@ -137,7 +137,7 @@ func pgWrong(t *testing.T, c *clustertest.Cluster, host string, rules, want []st
 	var wrong []string
 	for _, r := range report.Results {
 		switch r.Status {
-		case harden.Wrong:
+		case harden.Noncompliant:
 			wrong = append(wrong, r.ID)
 		case harden.OK:
 		default:

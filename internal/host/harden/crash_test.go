@@ -13,15 +13,14 @@ import (
 	"pgregory.net/rapid"
 )
 
-// powerCut is what ends a run at a step, with nothing cleaned up.
+// powerCut is the panic value that aborts a run without cleanup.
 type powerCut struct{ step string }
 
-// untilCut runs something on a host whose power goes at the n-th step from 0. It
-// says at which, and whether it got that far.
-func untilCut(h *Host, n int, run func(*Host)) (step string, cut bool) {
-	other := *h // what the process knew is gone as well
-	other.sshd, other.container = nil, nil
-	other.crash = func(step string) {
+// runUntilPowerCut aborts run at step n, counted from 0. It returns the step's name and whether run reached it.
+func runUntilPowerCut(h *Host, n int, run func(*Host)) (step string, cut bool) {
+	restarted := *h // in-memory state is lost too
+	restarted.sshd, restarted.container = nil, nil
+	restarted.crashHook = func(step string) {
 		if n == 0 {
 			panic(powerCut{step})
 		}
@@ -36,12 +35,11 @@ func untilCut(h *Host, n int, run func(*Host)) (step string, cut bool) {
 			panic(p)
 		}
 	}()
-	run(&other)
+	run(&restarted)
 	return "", false
 }
 
-// TestRevertIsExact makes any tree, has any rules change it, in any portions and
-// with a power cut at any step, and takes that back.
+// TestRevertIsExact applies random batches of rules to a random tree, with random power cuts, and checks that Revert restores the tree.
 func TestRevertIsExact(t *testing.T) {
 	rapid.Check(t, func(rt *rapid.T) {
 		root, err := os.MkdirTemp("/dev/shm", "pgha-harden-")
@@ -53,9 +51,9 @@ func TestRevertIsExact(t *testing.T) {
 		h := &Host{Root: root, Dir: DefaultDir, Run: f.run}
 		randomTree(rt, h)
 		rules := randomRules(rt)
-		old := groups
-		groups = []func() []Rule{func() []Rule { return rules }}
-		defer func() { groups = old }()
+		old := ruleGroups
+		ruleGroups = []func() []Rule{func() []Rule { return rules }}
+		defer func() { ruleGroups = old }()
 
 		before, state := snapshot(t, h), f.state["s"]
 		for range rapid.IntRange(1, 4).Draw(rt, "rounds") {
@@ -68,13 +66,13 @@ func TestRevertIsExact(t *testing.T) {
 			if rapid.Bool().Draw(rt, "revert") {
 				run = func(h *Host) { _ = Revert(t.Context(), h, o) }
 			}
-			untilCut(h, rapid.IntRange(0, 60).Draw(rt, "cut"), run)
+			runUntilPowerCut(h, rapid.IntRange(0, 60).Draw(rt, "cut"), run)
 		}
 		if err := Revert(t.Context(), h, Options{}); err != nil && !errors.Is(err, ErrNoRecord) {
 			rt.Fatalf("revert: %v", err)
 		}
-		same(rt, "tree", before, snapshot(t, h))
-		same(rt, "state", state, f.state["s"])
+		assertEqual(rt, "tree", before, snapshot(t, h))
+		assertEqual(rt, "state", state, f.state["s"])
 	})
 }
 
@@ -88,14 +86,14 @@ func randomTree(rt *rapid.T, h *Host) {
 	}
 	for _, path := range randomPaths {
 		full := h.Path(path)
-		kind := rapid.SampledFrom([]string{absent, file, file, link}).Draw(rt, path)
-		if kind == absent {
+		kind := rapid.SampledFrom([]string{typeAbsent, typeFile, typeFile, typeLink}).Draw(rt, path)
+		if kind == typeAbsent {
 			continue
 		}
 		must(os.MkdirAll(filepath.Dir(full), 0o755))
 		uid, gid := rapid.IntRange(0, 3).Draw(rt, "uid"), rapid.IntRange(0, 3).Draw(rt, "gid")
 		switch kind {
-		case file:
+		case typeFile:
 			content := rapid.SampledFrom([]string{"", "K=1\n", "K=2", "#K=3\nx\n", "x\nK = 1\nK=4\n", "\n\n", "\x00\xff"}).Draw(rt, "content")
 			must(os.WriteFile(full, []byte(content), 0o600))
 			must(os.Chown(full, uid, gid))
@@ -103,7 +101,7 @@ func randomTree(rt *rapid.T, h *Host) {
 			if rapid.Bool().Draw(rt, "attribute") {
 				must(unix.Setxattr(full, "user.note", []byte("theirs"), 0))
 			}
-		case link:
+		case typeLink:
 			must(os.Symlink(rapid.SampledFrom([]string{"a", "/d/b", "nowhere", "d/e/c"}).Draw(rt, "target"), full))
 			must(os.Lchown(full, uid, gid))
 		}
@@ -133,7 +131,7 @@ func randomRules(rt *rapid.T) []Rule {
 	})
 	var rules []Rule
 	for i := range rapid.IntRange(1, 5).Draw(rt, "n") {
-		rules = append(rules, Rule{ID: fmt.Sprintf("rule-%d", i), Profile: Server, Want: want(rapid.SliceOfN(item, 1, 3).Draw(rt, "items")...)})
+		rules = append(rules, Rule{ID: fmt.Sprintf("rule-%d", i), Profile: Server, Items: staticItems(rapid.SliceOfN(item, 1, 3).Draw(rt, "items")...)})
 	}
 	return rules
 }

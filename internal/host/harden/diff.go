@@ -17,14 +17,13 @@ func unifiedDiff(path, before, after string) string {
 	return diff
 }
 
-// difference shows how a path differs between two states: what it is, and for a
-// file how its lines differ.
-func difference(path string, before, after pathState) string {
+// diffStates describes the metadata and content changes between two states of a path.
+func diffStates(path string, before, after pathState) string {
 	var out strings.Builder
-	if before.Type != after.Type || before.Type != absent && (before.Mode != after.Mode || before.UID != after.UID || before.GID != after.GID || before.Target != after.Target) {
+	if before.Type != after.Type || before.Type != typeAbsent && (before.Mode != after.Mode || before.UID != after.UID || before.GID != after.GID || before.Target != after.Target) {
 		fmt.Fprintf(&out, "%s: %s -> %s\n", path, before, after)
 	}
-	if before.Type == file || after.Type == file {
+	if before.Type == typeFile || after.Type == typeFile {
 		out.WriteString(unifiedDiff(path, string(before.data), string(after.data)))
 	}
 	return out.String()

@@ -1,23 +1,19 @@
-// Package harden makes a Debian host fit for an audit, and takes that back.
+// Package harden hardens a Debian host for a security audit, and can revert its changes.
 //
-// A Rule says what should hold; its items say where. Check and Plan only read.
-// Apply changes what is not as wanted, rule by rule; Revert restores what was
-// there. Both run as root from the command line, on a node or on any other host;
-// the daemon, which may not write outside its own directories, only asks Drift.
+// A Rule is one requirement; its items describe the desired state. Check and Plan are read-only. Apply enforces the rules in
+// order, and Revert restores the original state. Both run as root from the command line, on a node or any other host. The daemon
+// cannot write outside its own directories and only calls Drift.
 //
 // Invariants:
-//   - The exact previous state of a thing is on disk before the thing is changed,
-//     and stays there until it has been restored.
-//   - What a path becomes is computed from its original and the rules that hold
-//     it, never from an earlier result. So applying twice changes nothing, and one
-//     of several rules that share a file can be reverted alone.
-//   - A path that is neither as it was before pgha nor as pgha left it was changed
-//     by somebody: it is shown and left alone, unless the operator forces it. What a
-//     forced apply then finds takes the original's place, but for revert, which asks.
-//   - A rule whose change does not validate, or does not bring what it wants, is
-//     put back at once.
-//   - A rule that could keep the operator out looks first for another way in.
+//   - A resource's exact original state is on disk before the resource is changed, and stays there until it has been restored.
+//   - A path's desired state is computed from its original and the rules that own it, never from an earlier result. Apply is
+//     therefore idempotent, and rules that share a file can be reverted separately.
+//   - A path that matches neither its original nor the state pgha left was changed externally. It is reported and left alone
+//     unless the operator forces the change. A forced apply adopts the changed state in place of the original; a revert discards
+//     it only if also forced.
+//   - A change that fails validation or does not satisfy its rule is rolled back at once.
+//   - A rule that could lock the operator out first checks for another way to log in.
 //
-// More than half of it are rules, of a few lines each. They stay together because what one
-// changes others may hold too, and all of them are planned, applied and reverted as one.
+// Short rule definitions make up more than half of the package. They stay together because they can share resources and are
+// planned, applied and reverted as a unit.
 package harden

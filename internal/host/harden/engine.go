@@ -9,53 +9,53 @@ import (
 	"time"
 )
 
-// Options choose what Check, Plan, Apply and Revert are about.
+// Options configure Check, Plan, Apply and Revert.
 type Options struct {
-	Profile Profile  // rules of this profile …
-	IDs     []string // … or, if there are any, the rules with these ids
-	Force   bool     // Apply, Revert: also what somebody has changed since
-	// Say, if not nil, hears of each step.
-	Say func(format string, args ...any)
+	Profile Profile  // selects the rules if IDs is empty
+	IDs     []string // selects rules by ID
+	Force   bool     // Apply, Revert: proceed despite external changes
+	// Logf, if not nil, reports each step.
+	Logf func(format string, args ...any)
 }
 
-func (o Options) say(format string, args ...any) {
-	if o.Say != nil {
-		o.Say(format, args...)
+func (o Options) logf(format string, args ...any) {
+	if o.Logf != nil {
+		o.Logf(format, args...)
 	}
 }
 
-// Status is what became of a rule.
+// Status is the outcome of a rule.
 type Status string
 
 const (
-	// OK holds already.
+	// OK means that the rule was already satisfied.
 	OK Status = "ok"
-	// Wrong does not hold.
-	Wrong Status = "wrong"
-	// Skipped does not apply to this host.
+	// Noncompliant means that the rule is not satisfied.
+	Noncompliant Status = "wrong"
+	// Skipped means that the rule does not apply to this host.
 	Skipped Status = "skipped"
-	// Applied holds now; Apply has changed something for it.
+	// Applied means that Apply changed the host to satisfy the rule.
 	Applied Status = "applied"
-	// Conflict does not hold, and what it wants to change was changed by somebody.
+	// Conflict means that the rule needs to edit an externally changed path.
 	Conflict Status = "conflict"
-	// Failed could not be looked at or not be brought about; it is as it was.
+	// Failed means that the rule could not be checked, or could not be applied and was rolled back.
 	Failed Status = "failed"
 )
 
-// Result is what was found of one rule.
+// Result is the outcome of one rule, with details.
 type Result struct {
 	ID      string   `json:"id"`
 	Title   string   `json:"title"`
 	Profile Profile  `json:"profile"`
 	Refs    []string `json:"refs,omitempty"`
 	Status  Status   `json:"status"`
-	Found   []string `json:"found,omitempty"`  // what is there, for each item that is not as wanted
-	Wanted  []string `json:"wanted,omitempty"` // what should be there, likewise
+	Found   []string `json:"found,omitempty"`  // actual state of each noncompliant item
+	Wanted  []string `json:"wanted,omitempty"` // desired state of the same items
 	Note    string   `json:"note,omitempty"`   // why it is skipped, failed or left alone
 	Reboot  bool     `json:"reboot,omitempty"` // applied, but fully in force after the next boot only
 }
 
-// Report is what was found of the rules.
+// Report holds the results of the selected rules.
 type Report struct {
 	Profile Profile  `json:"profile,omitempty"`
 	Results []Result `json:"rules"`
@@ -72,39 +72,38 @@ func (r Report) Count(s Status) int {
 	return n
 }
 
-// Clean says whether every rule that applies to the host holds.
-func (r Report) Clean() bool {
+// IsCompliant reports whether every applicable rule is satisfied.
+func (r Report) IsCompliant() bool {
 	return r.Count(OK)+r.Count(Skipped)+r.Count(Applied) == len(r.Results)
 }
 
-// run is one run of the engine over a host.
-type run struct {
+// engine holds the state of one Plan, Apply or Revert call.
+type engine struct {
 	*Host
 	Options
-	ctx    context.Context
-	record *record
-	items  map[string][]Item // by rule, of the rules that hold something
-	reload []Service
+	ctx            context.Context
+	record         *record
+	items          map[string][]Item // cached by rule ID
+	pendingReloads []Service
 }
 
-func newRun(ctx context.Context, h *Host, o Options) (*run, error) {
+func newEngine(ctx context.Context, h *Host, o Options) (*engine, error) {
 	r, err := h.loadRecord()
 	if err != nil {
 		return nil, err
 	}
-	return &run{Host: h, Options: o, ctx: ctx, record: r, items: map[string][]Item{}}, nil
+	return &engine{Host: h, Options: o, ctx: ctx, record: r, items: map[string][]Item{}}, nil
 }
 
-// Check looks at the rules and changes nothing. A rule that cannot be looked at
-// is a result, not an error.
+// Check evaluates the rules without changing the host. A rule that cannot be evaluated yields a Failed result, not an error.
 func Check(ctx context.Context, h *Host, o Options) (Report, error) {
-	rules, err := choose(o.Profile, o.IDs)
+	rules, err := selectRules(o.Profile, o.IDs)
 	if err != nil {
 		return Report{}, err
 	}
 	report := Report{Profile: o.Profile}
 	for _, rule := range rules {
-		_, result := h.look(ctx, rule)
+		_, result := h.checkRule(ctx, rule)
 		if ctx.Err() != nil {
 			return Report{}, context.Cause(ctx)
 		}
@@ -113,24 +112,24 @@ func Check(ctx context.Context, h *Host, o Options) (Report, error) {
 	return report, nil
 }
 
-// look finds out whether a rule holds. The items are those that it wants.
-func (h *Host) look(ctx context.Context, rule Rule) ([]Item, Result) {
+// checkRule evaluates a rule and returns its items and the result.
+func (h *Host) checkRule(ctx context.Context, rule Rule) ([]Item, Result) {
 	result := Result{ID: rule.ID, Title: rule.Title, Profile: rule.Profile, Refs: rule.Refs, Status: OK}
-	if rule.Needs != nil {
-		if result.Note = rule.Needs(h); result.Note != "" {
+	if rule.SkipReason != nil {
+		if result.Note = rule.SkipReason(h); result.Note != "" {
 			result.Status = Skipped
 			return nil, result
 		}
 	}
-	items, err := rule.Want(ctx, h)
+	items, err := rule.Items(ctx, h)
 	for _, item := range items {
 		if err != nil {
 			break
 		}
 		var found string
 		var ok bool
-		if found, ok, err = item.Found(ctx, h); err == nil && !ok {
-			result.Status = Wrong
+		if found, ok, err = item.Inspect(ctx, h); err == nil && !ok {
+			result.Status = Noncompliant
 			result.Found, result.Wanted = append(result.Found, found), append(result.Wanted, item.Wanted())
 		}
 	}
@@ -140,27 +139,26 @@ func (h *Host) look(ctx context.Context, rule Rule) ([]Item, Result) {
 	return items, result
 }
 
-// Change is what Apply would do to one thing.
+// Change is a planned change to one resource.
 type Change struct {
 	Key    string   `json:"key"`
 	Rules  []string `json:"rules"`
-	Text   string   `json:"text,omitempty"` // what happens, in words, where it is not a path
-	Diff   string   `json:"diff,omitempty"` // of a path, as diff -u has it
+	Text   string   `json:"text,omitempty"` // description, except for paths
+	Diff   string   `json:"diff,omitempty"` // unified diff, for paths
 	Before string   `json:"before,omitempty"`
 	After  string   `json:"after,omitempty"`
-	// Conflict says that somebody has changed it since pgha did: Diff is then what
-	// they changed, and Apply leaves it alone unless it is forced.
+	// Conflict is set if the resource was changed externally. Diff then shows the external change, and Apply skips the resource
+	// unless forced.
 	Conflict bool `json:"conflict,omitempty"`
 }
 
-// Plan says what Apply would change, and changes nothing. Rules that need what
-// another one installs show what they would do without it.
+// Plan returns the changes that Apply would make. Rules that depend on another rule's packages are planned without these packages.
 func Plan(ctx context.Context, h *Host, o Options) ([]Change, Report, error) {
-	rules, err := choose(o.Profile, o.IDs)
+	rules, err := selectRules(o.Profile, o.IDs)
 	if err != nil {
 		return nil, Report{}, err
 	}
-	r, err := newRun(ctx, h, o)
+	r, err := newEngine(ctx, h, o)
 	if err != nil {
 		return nil, Report{}, err
 	}
@@ -177,15 +175,15 @@ func Plan(ctx context.Context, h *Host, o Options) ([]Change, Report, error) {
 		changes[i].Rules = append(changes[i].Rules, c.Rules...)
 		changes[i].Diff, changes[i].Conflict = c.Diff, c.Conflict
 	}
-	held := map[string][]string{} // rules that will hold a path
+	owners := map[string][]string{} // planned rule IDs by path
 	for _, rule := range rules {
-		items, result := h.look(ctx, rule)
+		items, result := h.checkRule(ctx, rule)
 		if ctx.Err() != nil {
 			return nil, Report{}, context.Cause(ctx)
 		}
-		if result.Status == Wrong {
+		if result.Status == Noncompliant {
 			r.items[rule.ID] = items
-			if err := r.planRule(rule, held, add); err != nil {
+			if err := r.planRule(rule, owners, add); err != nil {
 				result.Status, result.Note = Failed, err.Error()
 			}
 		}
@@ -194,7 +192,7 @@ func Plan(ctx context.Context, h *Host, o Options) ([]Change, Report, error) {
 	return changes, report, nil
 }
 
-func (r *run) planRule(rule Rule, held map[string][]string, add func(Change)) error {
+func (r *engine) planRule(rule Rule, owners map[string][]string, add func(Change)) error {
 	for _, item := range r.items[rule.ID] {
 		switch item := item.(type) {
 		case pathItem:
@@ -202,22 +200,22 @@ func (r *run) planRule(rule Rule, held map[string][]string, add func(Change)) er
 			if err != nil {
 				return err
 			}
-			if !slices.Contains(held[path], rule.ID) {
-				held[path] = append(held[path], rule.ID)
+			if !slices.Contains(owners[path], rule.ID) {
+				owners[path] = append(owners[path], rule.ID)
 			}
-			t, err := r.target(path, held[path])
+			t, err := r.planPath(path, owners[path])
 			if err != nil {
 				return err
 			}
 			c := Change{Key: "path " + path, Rules: []string{rule.ID}, Conflict: t.conflict}
 			if t.conflict {
-				c.Diff = t.foreign
-			} else if c.Diff = difference(path, t.now, t.want); c.Diff == "" {
+				c.Diff = t.externalDiff
+			} else if c.Diff = diffStates(path, t.current, t.want); c.Diff == "" {
 				continue
 			}
 			add(c)
 		case systemItem:
-			found, ok, err := item.Found(r.ctx, r.Host)
+			found, ok, err := item.Inspect(r.ctx, r.Host)
 			if err != nil {
 				return err
 			}
@@ -229,64 +227,63 @@ func (r *run) planRule(rule Rule, held map[string][]string, add func(Change)) er
 	return nil
 }
 
-// target is what a path is and what it has to become.
-type target struct {
-	path      string
-	now, want pathState
-	entry     *entry     // nil: not changed by pgha so far
-	base      *pathState // the entry's Base from now on
-	conflict  bool       // somebody has changed it since
-	foreign   string     // how
+// pathChange holds the current and desired state of a path.
+type pathChange struct {
+	path          string
+	current, want pathState
+	entry         *entry     // nil: not changed by pgha so far
+	base          *pathState // the entry's new Base
+	conflict      bool       // the path was changed externally
+	externalDiff  string
 }
 
-// target computes what a path becomes when these rules and those that hold it
-// already have their way.
-func (r *run) target(path string, rules []string) (t target, err error) {
+// planPath computes a path's desired state under the given rules and the rules that already own it.
+func (r *engine) planPath(path string, rules []string) (t pathChange, err error) {
 	t.path = path
-	if t.now, err = r.path(path); err != nil {
+	if t.current, err = r.readState(path); err != nil {
 		return t, err
 	}
-	base := t.now
+	base := t.current
 	if t.entry = r.record.find("path " + path); t.entry != nil {
-		was, err := r.load(*t.entry.Was)
+		original, err := r.loadContent(*t.entry.Original)
 		if err != nil {
 			return t, err
 		}
 		rules = slices.Concat(t.entry.Rules, rules)
 		switch {
-		case t.now.ours(append([]pathState{was}, t.entry.Left...)):
-			base = was
-			if t.entry.Base != nil && !t.now.same(was) {
-				if base, err = r.load(*t.entry.Base); err != nil {
+		case t.current.derivesFrom(append([]pathState{original}, t.entry.Applied...)):
+			base = original
+			if t.entry.Base != nil && !t.current.equal(original) {
+				if base, err = r.loadContent(*t.entry.Base); err != nil {
 					return t, err
 				}
 				t.base = &base
 			}
 		case r.Force:
-			base = t.now.bare()
-			without, err := r.compose(path, was, rules)
+			base = t.current.withoutBlock()
+			fromOriginal, err := r.applyEdits(path, original, rules)
 			if err != nil {
 				return t, err
 			}
-			if t.want, err = r.compose(path, base, rules); err == nil && !t.want.same(without) {
+			if t.want, err = r.applyEdits(path, base, rules); err == nil && !t.want.equal(fromOriginal) {
 				t.base = &base
 			}
 			return t, err
 		default:
-			left, err := r.load(t.entry.Left[len(t.entry.Left)-1])
+			applied, err := r.loadContent(t.entry.Applied[len(t.entry.Applied)-1])
 			if err != nil {
 				return t, err
 			}
-			t.conflict, t.foreign, t.want = true, difference(path, left, t.now), t.now
+			t.conflict, t.externalDiff, t.want = true, diffStates(path, applied, t.current), t.current
 			return t, nil
 		}
 	}
-	t.want, err = r.compose(path, base, rules)
+	t.want, err = r.applyEdits(path, base, rules)
 	return t, err
 }
 
-// compose has the rules edit a state of a path, in the order of all rules.
-func (r *run) compose(path string, base pathState, ids []string) (pathState, error) {
+// applyEdits returns base as edited by the given rules, in the order of Rules.
+func (r *engine) applyEdits(path string, base pathState, ids []string) (pathState, error) {
 	state := base
 	for _, rule := range Rules() {
 		if !slices.Contains(ids, rule.ID) {
@@ -313,18 +310,18 @@ func (r *run) compose(path string, base pathState, ids []string) (pathState, err
 			}
 		}
 	}
-	if state.Type == file && base.Type == file && state.Xattrs == nil {
+	if state.Type == typeFile && base.Type == typeFile && state.Xattrs == nil {
 		state.Xattrs = base.Xattrs
 	}
 	return state, nil
 }
 
-// itemsOf returns what a rule wants, and remembers it for this run.
-func (r *run) itemsOf(rule Rule) ([]Item, error) {
+// itemsOf returns a rule's items and caches them for this run.
+func (r *engine) itemsOf(rule Rule) ([]Item, error) {
 	if items, ok := r.items[rule.ID]; ok {
 		return items, nil
 	}
-	items, err := rule.Want(r.ctx, r.Host)
+	items, err := rule.Items(r.ctx, r.Host)
 	if err != nil {
 		return nil, fmt.Errorf("find out what rule %s wants, which holds it too: %w", rule.ID, err)
 	}
@@ -332,11 +329,10 @@ func (r *run) itemsOf(rule Rule) ([]Item, error) {
 	return items, nil
 }
 
-// Apply brings about what is not as wanted, rule by rule in their order. A rule
-// that fails is put back, and the others go on; the report says which. The error
-// is about the run as a whole: the record, a signal.
+// Apply enforces the selected rules in order. A rule that fails is rolled back and marked in the report, and the run continues.
+// The error concerns the run as a whole, such as an unreadable record or a signal.
 func Apply(ctx context.Context, h *Host, o Options) (Report, error) {
-	rules, err := choose(o.Profile, o.IDs)
+	rules, err := selectRules(o.Profile, o.IDs)
 	if err != nil {
 		return Report{}, err
 	}
@@ -345,7 +341,7 @@ func Apply(ctx context.Context, h *Host, o Options) (Report, error) {
 		return Report{}, err
 	}
 	defer unlock()
-	r, err := newRun(ctx, h, o)
+	r, err := newEngine(ctx, h, o)
 	if err != nil {
 		return Report{}, err
 	}
@@ -354,8 +350,8 @@ func Apply(ctx context.Context, h *Host, o Options) (Report, error) {
 		if ctx.Err() != nil {
 			break
 		}
-		items, result := h.look(ctx, rule)
-		if result.Status == Wrong {
+		items, result := h.checkRule(ctx, rule)
+		if result.Status == Noncompliant {
 			r.items[rule.ID] = items
 			r.applyRule(rule, &result)
 		}
@@ -368,9 +364,9 @@ func Apply(ctx context.Context, h *Host, o Options) (Report, error) {
 	return report, err
 }
 
-// applyRule brings one rule about, or puts back what it has changed.
-func (r *run) applyRule(rule Rule, result *Result) {
-	tx := &transaction{run: r, rule: rule}
+// applyRule applies one rule and rolls it back on failure or conflict.
+func (r *engine) applyRule(rule Rule, result *Result) {
+	tx := &transaction{engine: r, rule: rule}
 	conflict, err := tx.apply()
 	if err == nil && conflict == "" {
 		err = tx.validate()
@@ -379,29 +375,29 @@ func (r *run) applyRule(rule Rule, result *Result) {
 		err = tx.commit()
 	}
 	switch {
-	case errors.Is(err, errLeft):
-		result.Note = errLeft.Error()
-		r.say("%s: %s: %s", rule.ID, strings.Join(result.Found, "; "), result.Note)
+	case errors.Is(err, errNeedsOperator):
+		result.Note = errNeedsOperator.Error()
+		r.logf("%s: %s: %s", rule.ID, strings.Join(result.Found, "; "), result.Note)
 	case err != nil:
 		result.Status, result.Note = Failed, errors.Join(err, tx.rollback()).Error()
-		r.say("%s: %s", rule.ID, result.Note)
+		r.logf("%s: %s", rule.ID, result.Note)
 	case conflict != "":
 		result.Status, result.Note = Conflict, conflict
 		if err := tx.rollback(); err != nil {
 			result.Status, result.Note = Failed, err.Error()
 		}
-		r.say("%s: %s", rule.ID, conflict)
+		r.logf("%s: %s", rule.ID, conflict)
 	default:
 		result.Status, result.Reboot = Applied, rule.Reboot
 		for _, s := range tx.services {
-			r.reload = addService(r.reload, s)
+			r.pendingReloads = addService(r.pendingReloads, s)
 		}
-		r.say("%s: %s", rule.ID, rule.Title)
+		r.logf("%s: %s", rule.ID, rule.Title)
 	}
 }
 
-// errLeft means that a rule does not hold and pgha has nothing to change for it.
-var errLeft = errors.New("left to you")
+// errNeedsOperator means that only the operator can satisfy the rule.
+var errNeedsOperator = errors.New("left to you")
 
 func addService(all []Service, s Service) []Service {
 	if slices.ContainsFunc(all, func(o Service) bool {
@@ -420,14 +416,14 @@ func commandText(commands [][]string) string {
 	return strings.Join(lines, "\n")
 }
 
-// reloadAll puts in force what was changed, even when the context has ended.
-func (r *run) reloadAll() error {
+// reloadAll reloads the affected services, even if the context is canceled.
+func (r *engine) reloadAll() error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(r.ctx), 5*time.Minute)
 	defer cancel()
 	var errs []error
-	for _, s := range r.reload {
+	for _, s := range r.pendingReloads {
 		if s.Unit != "" {
-			// It exits non-zero for a unit that does not run.
+			// is-active exits non-zero for an inactive unit.
 			state, _ := r.Run(ctx, "systemctl", "is-active", s.Unit)
 			if strings.TrimSpace(state) != "active" {
 				continue
@@ -437,6 +433,6 @@ func (r *run) reloadAll() error {
 			errs = append(errs, fmt.Errorf("put it in force: %w", err))
 		}
 	}
-	r.reload = nil
+	r.pendingReloads = nil
 	return errors.Join(errs...)
 }

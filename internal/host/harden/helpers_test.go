@@ -13,9 +13,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// fakeRunner stands for the commands of a host whose effect is not a file.
+// fakeRunner fakes commands whose effects are not files.
 type fakeRunner struct {
-	state    map[string]string // what "get NAME" prints and "set NAME VALUE" changes
+	state    map[string]string // read by "get NAME", written by "set NAME VALUE"
 	fails    map[string]bool   // commands that fail
 	commands []string
 }
@@ -37,11 +37,11 @@ func (f *fakeRunner) run(_ context.Context, args ...string) (string, error) {
 	return "", nil
 }
 
-// treeHost is a host that is a tree of the test.
-func treeHost(t testing.TB) (*Host, *fakeRunner) {
+// newTestHost returns a host rooted in a temporary directory.
+func newTestHost(t testing.TB) (*Host, *fakeRunner) {
 	t.Helper()
 	f := &fakeRunner{state: map[string]string{}, fails: map[string]bool{}}
-	// In memory: every step is synced, which takes its time on a disk.
+	// Use tmpfs: every step is synced, which is slow on a disk.
 	root, err := os.MkdirTemp("/dev/shm", "pgha-harden-")
 	if err != nil {
 		t.Fatal(err)
@@ -50,16 +50,16 @@ func treeHost(t testing.TB) (*Host, *fakeRunner) {
 	return &Host{Root: root, Dir: DefaultDir, Run: f.run}, f
 }
 
-// withRules has the engine know these rules alone.
+// withRules replaces all rules for the duration of the test.
 func withRules(t testing.TB, rules ...Rule) {
 	t.Helper()
-	old := groups
-	groups = []func() []Rule{func() []Rule { return rules }}
-	t.Cleanup(func() { groups = old })
+	old := ruleGroups
+	ruleGroups = []func() []Rule{func() []Rule { return rules }}
+	t.Cleanup(func() { ruleGroups = old })
 }
 
-// put makes a file of the host, and the directories above it.
-func put(t testing.TB, h *Host, path, content string, mode os.FileMode) {
+// writeFile creates a file on the host, with its parent directories.
+func writeFile(t testing.TB, h *Host, path, content string, mode os.FileMode) {
 	t.Helper()
 	full := h.Path(path)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(full), 0o755), os.WriteFile(full, []byte(content), 0o600), os.Chmod(full, mode)); err != nil {
@@ -67,7 +67,7 @@ func put(t testing.TB, h *Host, path, content string, mode os.FileMode) {
 	}
 }
 
-// snapshot is all that a host's tree holds but the lock and pgha's own directory.
+// snapshot describes every path on the host except the lock and pgha's own directory.
 func snapshot(t testing.TB, h *Host) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -87,7 +87,7 @@ func snapshot(t testing.TB, h *Host) map[string]string {
 			if err != nil {
 				return err
 			}
-			attributes, err := xattrs(path)
+			attributes, err := readXattrs(path)
 			if err != nil {
 				return err
 			}
@@ -108,17 +108,17 @@ func snapshot(t testing.TB, h *Host) map[string]string {
 	return all
 }
 
-func same(t interface {
+func assertEqual(t interface {
 	Helper()
 	Errorf(format string, args ...any)
-}, what string, want, got any) {
+}, label string, want, got any) {
 	t.Helper()
 	if d := cmp.Diff(want, got); d != "" {
-		t.Errorf("%s (-want +got):\n%s", what, d)
+		t.Errorf("%s (-want +got):\n%s", label, d)
 	}
 }
 
-func apply(t testing.TB, h *Host, o Options) Report {
+func mustApply(t testing.TB, h *Host, o Options) Report {
 	t.Helper()
 	if o.Profile == "" {
 		o.Profile = Strict

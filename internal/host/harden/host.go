@@ -14,21 +14,21 @@ import (
 	"syscall"
 )
 
-// DefaultDir is where the record of what was changed is kept, on the host.
+// DefaultDir is the directory of the change record.
 const DefaultDir = "/var/lib/pgha/harden"
 
-// Host is the host that is looked at and changed.
+// Host is the machine to check and harden.
 type Host struct {
-	Root string // "/", or the tree of a test
-	Dir  string // of the record, below Root
+	Root string // "/", or a test directory
+	Dir  string // record directory, below Root
 	// Run runs a command and returns its stdout; the error holds the end of its stderr.
 	Run func(ctx context.Context, args ...string) (string, error)
-	// Postgres is the database of the cluster's node that this host is; nil: it is none.
+	// Postgres accesses the database if this host is a data node; otherwise it is nil.
 	Postgres Postgres
 
 	container *bool
-	sshd      map[string][]string // effective settings, nil when not read since the last change
-	crash     func(step string)   // tests stop the world here
+	sshd      map[string][]string // cached effective settings; reset on each change
+	crashHook func(step string)   // lets tests simulate a crash
 }
 
 // Local returns the host this process runs on.
@@ -40,7 +40,7 @@ func runCommand(ctx context.Context, args ...string) (string, error) {
 		"PATH=/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin")
 	var stdout, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &stdout, &stderr
-	// An interrupt from the terminal is ours: apt must not be cut off in the middle.
+	// Use a separate process group, so that Ctrl-C cannot interrupt apt.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	if err := cmd.Run(); err != nil {
 		if text := strings.TrimSpace(stderr.String()); text != "" {
@@ -52,21 +52,21 @@ func runCommand(ctx context.Context, args ...string) (string, error) {
 	return stdout.String(), nil
 }
 
-// Path returns where a path of the host is for this process.
+// Path returns path prefixed with Root.
 func (h *Host) Path(path string) string { return filepath.Join(h.Root, path) }
 
 // ReadFile reads a file of the host. A missing one gives fs.ErrNotExist.
 func (h *Host) ReadFile(path string) ([]byte, error) {
-	path, err := h.resolve(path)
+	path, err := h.resolveLinks(path)
 	if err != nil {
 		return nil, err
 	}
 	return os.ReadFile(h.Path(path))
 }
 
-// Exists says whether there is something at path; a symbolic link to nothing is nothing.
+// Exists reports whether path exists. A dangling symlink does not count.
 func (h *Host) Exists(path string) bool {
-	path, err := h.resolve(path)
+	path, err := h.resolveLinks(path)
 	if err != nil {
 		return false
 	}
@@ -74,12 +74,12 @@ func (h *Host) Exists(path string) bool {
 	return err == nil
 }
 
-// resolve follows symbolic links at the end of path inside the host's tree.
-func (h *Host) resolve(path string) (string, error) {
+// resolveLinks follows symlinks in the last element of path, within Root.
+func (h *Host) resolveLinks(path string) (string, error) {
 	for range 20 {
 		target, err := os.Readlink(h.Path(path))
 		if err != nil {
-			return path, nil // no link, or nothing
+			return path, nil // missing, or not a link
 		}
 		if !filepath.IsAbs(target) {
 			target = filepath.Join(filepath.Dir(path), target)
@@ -89,8 +89,8 @@ func (h *Host) resolve(path string) (string, error) {
 	return "", fmt.Errorf("follow %s: too many symbolic links", path)
 }
 
-// Debian returns the major version of Debian, 0 when it is another system.
-func (h *Host) Debian() int {
+// DebianVersion returns Debian's major version, or 0 on another system.
+func (h *Host) DebianVersion() int {
 	data, err := h.ReadFile("/etc/os-release")
 	if err != nil {
 		return 0
@@ -108,29 +108,28 @@ func (h *Host) Debian() int {
 	return version
 }
 
-// Container says whether the host shares its kernel with another one, so that
-// settings of the kernel as a whole are not its own.
-func (h *Host) Container() bool {
+// IsContainer reports whether the host is a container, which does not control kernel-wide settings.
+func (h *Host) IsContainer() bool {
 	if h.container == nil {
-		// It exits non-zero when it finds none, and prints "none".
+		// Outside a container, the command prints "none" and exits non-zero.
 		out, _ := h.Run(context.Background(), "systemd-detect-virt", "--container")
 		kind := strings.TrimSpace(out)
-		is := kind != "" && kind != "none"
-		h.container = &is
+		inContainer := kind != "" && kind != "none"
+		h.container = &inContainer
 	}
 	return *h.container
 }
 
-// NoContainer is a Needs for what belongs to the kernel as a whole.
-func NoContainer(h *Host) string {
-	if h.Container() {
+// SkipInContainer is a Rule.SkipReason for kernel-wide settings.
+func SkipInContainer(h *Host) string {
+	if h.IsContainer() {
 		return "in a container: its host decides"
 	}
 	return ""
 }
 
-// Installed says whether a package is installed.
-func (h *Host) Installed(ctx context.Context, name string) (bool, error) {
+// IsInstalled reports whether a package is installed.
+func (h *Host) IsInstalled(ctx context.Context, name string) (bool, error) {
 	state, err := h.packageState(ctx, name)
 	return state == "installed", err
 }
@@ -138,7 +137,7 @@ func (h *Host) Installed(ctx context.Context, name string) (bool, error) {
 // packageState returns the state that dpkg has for a package, "" for none.
 func (h *Host) packageState(ctx context.Context, name string) (string, error) {
 	out, err := h.Run(ctx, "dpkg-query", "--show", "--showformat=${db:Status-Status}\n", name)
-	// It exits with 1 for a package that it does not know.
+	// dpkg-query exits with 1 for an unknown package.
 	if exit := (*exec.ExitError)(nil); errors.As(err, &exit) && exit.ExitCode() == 1 {
 		return "", nil
 	}
@@ -155,11 +154,11 @@ type Account struct {
 	UID, GID int
 	Home     string
 	Shell    string
-	Password string // the hash from shadow; "!" and "*" lead one that opens nothing
+	Password string // hash from shadow; locked if it starts with "!" or "*"
 }
 
-// Login says whether the account has a shell.
-func (a Account) Login() bool {
+// HasLoginShell reports whether the account's shell permits logins.
+func (a Account) HasLoginShell() bool {
 	base := filepath.Base(a.Shell)
 	return a.Shell != "" && base != "nologin" && base != "false" && base != "sync"
 }
@@ -216,7 +215,7 @@ func (h *Host) Group(name string) (gid int, members []string, ok bool) {
 	return 0, nil, false
 }
 
-func (h *Host) ids(owner, group string) (uid, gid int, err error) {
+func (h *Host) lookupIDs(owner, group string) (uid, gid int, err error) {
 	uid, gid = -1, -1
 	if owner != "" {
 		accounts, err := h.Accounts()
@@ -241,11 +240,10 @@ func (h *Host) ids(owner, group string) (uid, gid int, err error) {
 	return uid, gid, nil
 }
 
-// changed forgets what was read of the host.
-func (h *Host) changed() { h.sshd = nil }
+func (h *Host) invalidateCache() { h.sshd = nil }
 
-func (h *Host) step(name string) {
-	if h.crash != nil {
-		h.crash(name)
+func (h *Host) crashPoint(name string) {
+	if h.crashHook != nil {
+		h.crashHook(name)
 	}
 }

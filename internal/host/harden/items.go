@@ -10,8 +10,7 @@ import (
 	"strings"
 )
 
-// pathItem is an item that changes what is at a path. edit is pure: what the path
-// becomes depends on what it is given alone.
+// pathItem is an item that changes a path. edit is a pure function of its arguments.
 type pathItem interface {
 	Item
 	path(h *Host) (string, error)
@@ -19,24 +18,24 @@ type pathItem interface {
 	service() *Service
 }
 
-// editable is the path that an edit changes: where links lead.
-func editable(h *Host, path string) (string, error) { return h.resolve(path) }
+// editTarget returns the path to edit, with symlinks resolved.
+func editTarget(h *Host, path string) (string, error) { return h.resolveLinks(path) }
 
-// foundAt looks at the path of an item with a function that reads its state.
-func foundAt(h *Host, path string, look func(pathState) (string, bool)) (string, bool, error) {
-	real, err := h.resolve(path)
+// inspectPath resolves path and passes its state to inspect.
+func inspectPath(h *Host, path string, inspect func(pathState) (string, bool)) (string, bool, error) {
+	resolved, err := h.resolveLinks(path)
 	if err != nil {
 		return "", false, err
 	}
-	s, err := h.path(real)
+	s, err := h.readState(resolved)
 	if err != nil {
 		return "", false, err
 	}
-	found, ok := look(s)
+	found, ok := inspect(s)
 	return found, ok, nil
 }
 
-// File is a whole file that is ours. What is at its path gives way, a link too.
+// File is a file that pgha owns entirely. It replaces an existing file or symlink.
 type File struct {
 	Path    string
 	Content string
@@ -51,9 +50,9 @@ func (f File) Key() string { return "path " + f.Path }
 // Wanted implements Item.
 func (f File) Wanted() string { return f.Path + " is pgha's" }
 
-// Found implements Item.
-func (f File) Found(_ context.Context, h *Host) (string, bool, error) {
-	s, err := h.path(f.Path)
+// Inspect implements Item.
+func (f File) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	s, err := h.readState(f.Path)
 	if err != nil {
 		return "", false, err
 	}
@@ -62,11 +61,11 @@ func (f File) Found(_ context.Context, h *Host) (string, bool, error) {
 		return "", false, err
 	}
 	switch {
-	case s.same(want):
+	case s.equal(want):
 		return f.Path + " is pgha's", true, nil
-	case s.Type == file && s.Sum == want.Sum:
+	case s.Type == typeFile && s.Sum == want.Sum:
 		return fmt.Sprintf("%s is a %s", f.Path, s), false, nil
-	case s.Type == absent:
+	case s.Type == typeAbsent:
 		return "no " + f.Path, false, nil
 	}
 	return f.Path + " has other content", false, nil
@@ -81,9 +80,9 @@ func (f File) edit(h *Host, _ pathState) (pathState, error) {
 	if mode == 0 {
 		mode = 0o644
 	}
-	s := pathState{Type: file, Mode: modeBits(mode)}.withData([]byte(f.Content))
+	s := pathState{Type: typeFile, Mode: modeBits(mode)}.withData([]byte(f.Content))
 	if f.Group != "" {
-		_, gid, err := h.ids("", f.Group)
+		_, gid, err := h.lookupIDs("", f.Group)
 		if err != nil {
 			return pathState{}, err
 		}
@@ -92,7 +91,7 @@ func (f File) edit(h *Host, _ pathState) (pathState, error) {
 	return s, nil
 }
 
-// Absent is a path at which there must be nothing. It does not remove directories.
+// Absent is a path that must not exist. Directories are not removed.
 type Absent struct {
 	Path    string
 	Service *Service
@@ -104,13 +103,13 @@ func (a Absent) Key() string { return "path " + a.Path }
 // Wanted implements Item.
 func (a Absent) Wanted() string { return "no " + a.Path }
 
-// Found implements Item.
-func (a Absent) Found(_ context.Context, h *Host) (string, bool, error) {
-	s, err := h.path(a.Path)
+// Inspect implements Item.
+func (a Absent) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	s, err := h.readState(a.Path)
 	if err != nil {
 		return "", false, err
 	}
-	if s.Type == absent {
+	if s.Type == typeAbsent {
 		return "no " + a.Path, true, nil
 	}
 	return "there is " + a.Path, false, nil
@@ -121,14 +120,13 @@ func (a Absent) path(*Host) (string, error) { return a.Path, nil }
 func (a Absent) service() *Service          { return a.Service }
 
 func (a Absent) edit(_ *Host, from pathState) (pathState, error) {
-	if from.Type == dir {
+	if from.Type == typeDir {
 		return pathState{}, fmt.Errorf("%s is a directory: look at what is in it and move it away", a.Path)
 	}
-	return pathState{Type: absent}, nil
+	return pathState{Type: typeAbsent}, nil
 }
 
-// Mode is the mode and the owner of a path that exists; where there is none, all
-// is well. A mode that allows less than Max is kept.
+// Mode limits the permissions and sets the owner of a path, if it exists. A mode stricter than Max is kept.
 type Mode struct {
 	Path    string
 	Max     fs.FileMode // permission bits that are allowed
@@ -149,32 +147,32 @@ func (m Mode) Wanted() string {
 	return text
 }
 
-// Found implements Item.
-func (m Mode) Found(_ context.Context, h *Host) (string, bool, error) {
-	real, err := h.resolve(m.Path)
+// Inspect implements Item.
+func (m Mode) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	resolved, err := h.resolveLinks(m.Path)
 	if err != nil {
 		return "", false, err
 	}
-	s, err := h.path(real)
-	if err != nil || s.Type == absent {
+	s, err := h.readState(resolved)
+	if err != nil || s.Type == typeAbsent {
 		return "no " + m.Path, err == nil, err
 	}
 	want, err := m.edit(h, s)
 	if err != nil {
 		return "", false, err
 	}
-	return fmt.Sprintf("%s has mode %04o and owner %d:%d", m.Path, s.Mode, s.UID, s.GID), s.same(want), nil
+	return fmt.Sprintf("%s has mode %04o and owner %d:%d", m.Path, s.Mode, s.UID, s.GID), s.equal(want), nil
 }
 
-func (m Mode) path(h *Host) (string, error) { return editable(h, m.Path) }
+func (m Mode) path(h *Host) (string, error) { return editTarget(h, m.Path) }
 func (m Mode) service() *Service            { return m.Service }
 
 func (m Mode) edit(h *Host, from pathState) (pathState, error) {
-	if from.Type == absent {
+	if from.Type == typeAbsent {
 		return from, nil
 	}
 	from.Mode &= modeBits(m.Max)
-	uid, gid, err := h.ids(m.Owner, m.Group)
+	uid, gid, err := h.lookupIDs(m.Owner, m.Group)
 	if err != nil {
 		return pathState{}, err
 	}
@@ -187,27 +185,24 @@ func (m Mode) edit(h *Host, from pathState) (pathState, error) {
 	return from, nil
 }
 
-// Block puts lines between "# BEGIN pgha" and "# END pgha" of a file. Rules that
-// name the same file share its block; the lines are in the order of the rules. A
-// file that is not there is made of the block alone, which is how to write a
-// drop-in that several rules share.
+// Block puts lines between "# BEGIN pgha" and "# END pgha" in a file. Rules that name the same file share its block, with the
+// lines in rule order. A missing file is created with only the block, which lets several rules share a drop-in.
 type Block struct {
 	Path  string
 	Lines []string
-	Top   bool // the block leads the file; else it ends it
-	// Replaces, if not nil, turns lines outside of the block that match into
-	// comments, up to the first that matches Until.
+	Top   bool // put the block first instead of last
+	// Replaces, if not nil, comments out matching lines outside the block, up to the first line that matches Until.
 	Replaces *regexp.Regexp
 	Until    *regexp.Regexp
-	Mode     fs.FileMode // of a file that is made; 0 is 0644
+	Mode     fs.FileMode // for a new file; 0 is 0644
 	Service  *Service
 }
 
 const (
-	blockBegin = "# BEGIN pgha"
-	blockEnd   = "# END pgha"
-	blockNote  = "# Written by pgha harden; pgha harden revert takes it out."
-	replaced   = "# pgha harden: "
+	blockBegin    = "# BEGIN pgha"
+	blockEnd      = "# END pgha"
+	blockNote     = "# Written by pgha harden; pgha harden revert takes it out."
+	commentPrefix = "# pgha harden: "
 )
 
 // Key implements Item.
@@ -216,10 +211,10 @@ func (b Block) Key() string { return "path " + b.Path }
 // Wanted implements Item.
 func (b Block) Wanted() string { return b.Path + " has: " + strings.Join(b.Lines, " | ") }
 
-// Found implements Item.
-func (b Block) Found(_ context.Context, h *Host) (string, bool, error) {
-	return foundAt(h, b.Path, func(s pathState) (string, bool) {
-		if s.Type == absent {
+// Inspect implements Item.
+func (b Block) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	return inspectPath(h, b.Path, func(s pathState) (string, bool) {
+		if s.Type == typeAbsent {
 			return "no " + b.Path, false
 		}
 		rest, block := splitBlock(s.data)
@@ -235,25 +230,25 @@ func (b Block) Found(_ context.Context, h *Host) (string, bool, error) {
 	})
 }
 
-func (b Block) path(h *Host) (string, error) { return editable(h, b.Path) }
+func (b Block) path(h *Host) (string, error) { return editTarget(h, b.Path) }
 func (b Block) service() *Service            { return b.Service }
 
-// asFile is a file to edit: an empty one of that mode (0: 0644) where there is none.
-func asFile(path string, from pathState, mode fs.FileMode) (pathState, error) {
+// fileOrEmpty returns from or, if it is absent, an empty file with the given mode (0 is 0644).
+func fileOrEmpty(path string, from pathState, mode fs.FileMode) (pathState, error) {
 	switch from.Type {
-	case absent:
+	case typeAbsent:
 		if mode == 0 {
 			mode = 0o644
 		}
-		return pathState{Type: file, Mode: modeBits(mode)}, nil
-	case dir:
+		return pathState{Type: typeFile, Mode: modeBits(mode)}, nil
+	case typeDir:
 		return pathState{}, fmt.Errorf("%s is a directory: move it away", path)
 	}
 	return from, nil
 }
 
 func (b Block) edit(_ *Host, from pathState) (pathState, error) {
-	from, err := asFile(b.Path, from, b.Mode)
+	from, err := fileOrEmpty(b.Path, from, b.Mode)
 	if err != nil {
 		return pathState{}, err
 	}
@@ -267,8 +262,8 @@ func (b Block) edit(_ *Host, from pathState) (pathState, error) {
 	return from.withData(joinBlock(rest, block, b.Top)), nil
 }
 
-// nextMatch returns the first line at or after from that matches, and is not
-// behind one that matches until; -1 for none. Nil matches nothing.
+// nextMatch returns the index of the first matching line at or after from, or -1. It stops at a line that matches until. A nil
+// pattern matches nothing.
 func nextMatch(lines []string, from int, match, until *regexp.Regexp) int {
 	for i, line := range lines {
 		if until != nil && until.MatchString(line) {
@@ -283,27 +278,26 @@ func nextMatch(lines []string, from int, match, until *regexp.Regexp) int {
 
 func commentOut(lines []string, match, until *regexp.Regexp) {
 	for i := nextMatch(lines, 0, match, until); i >= 0; i = nextMatch(lines, i+1, match, until) {
-		lines[i] = replaced + lines[i]
+		lines[i] = commentPrefix + lines[i]
 	}
 }
 
-// Comment turns the lines of a file that match into comments. A file that is not
-// there is as wanted.
-type Comment struct {
+// CommentOut comments out the matching lines of a file. A missing file is compliant.
+type CommentOut struct {
 	Path    string
 	Match   *regexp.Regexp // must not match a comment
 	Service *Service
 }
 
 // Key implements Item.
-func (c Comment) Key() string { return "path " + c.Path }
+func (c CommentOut) Key() string { return "path " + c.Path }
 
 // Wanted implements Item.
-func (c Comment) Wanted() string { return c.Path + " has no line like " + c.Match.String() }
+func (c CommentOut) Wanted() string { return c.Path + " has no line like " + c.Match.String() }
 
-// Found implements Item.
-func (c Comment) Found(_ context.Context, h *Host) (string, bool, error) {
-	return foundAt(h, c.Path, func(s pathState) (string, bool) {
+// Inspect implements Item.
+func (c CommentOut) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	return inspectPath(h, c.Path, func(s pathState) (string, bool) {
 		lines := splitLines(s.data)
 		if i := nextMatch(lines, 0, c.Match, nil); i >= 0 {
 			return fmt.Sprintf("%s has: %s", c.Path, strings.TrimSpace(lines[i])), false
@@ -312,12 +306,12 @@ func (c Comment) Found(_ context.Context, h *Host) (string, bool, error) {
 	})
 }
 
-func (c Comment) path(h *Host) (string, error) { return editable(h, c.Path) }
-func (c Comment) service() *Service            { return c.Service }
+func (c CommentOut) path(h *Host) (string, error) { return editTarget(h, c.Path) }
+func (c CommentOut) service() *Service            { return c.Service }
 
 //nolint:unparam // as pathItem has it
-func (c Comment) edit(_ *Host, from pathState) (pathState, error) {
-	if from.Type != file {
+func (c CommentOut) edit(_ *Host, from pathState) (pathState, error) {
+	if from.Type != typeFile {
 		return from, nil
 	}
 	lines := splitLines(from.data)
@@ -328,7 +322,7 @@ func (c Comment) edit(_ *Host, from pathState) (pathState, error) {
 	return from.withData([]byte(strings.Join(lines, "\n") + "\n")), nil
 }
 
-// splitBlock returns the lines outside of the block and those inside.
+// splitBlock returns the lines outside and inside the block.
 func splitBlock(data []byte) (rest, block []string) {
 	if len(data) == 0 {
 		return nil, nil
@@ -350,23 +344,23 @@ func splitBlock(data []byte) (rest, block []string) {
 }
 
 func joinBlock(rest, block []string, top bool) []byte {
-	whole := slices.Concat([]string{blockBegin, blockNote}, block, []string{blockEnd})
+	lines := slices.Concat([]string{blockBegin, blockNote}, block, []string{blockEnd})
 	if top {
-		whole = append(whole, rest...)
+		lines = append(lines, rest...)
 	} else {
-		whole = append(slices.Clip(rest), whole...)
+		lines = append(slices.Clip(rest), lines...)
 	}
-	return []byte(strings.Join(whole, "\n") + "\n")
+	return []byte(strings.Join(lines, "\n") + "\n")
 }
 
-// bare is a file without the block, and with what blocks have replaced.
-func (s pathState) bare() pathState {
-	if s.Type != file {
+// withoutBlock removes pgha's block and restores the lines that pgha commented out.
+func (s pathState) withoutBlock() pathState {
+	if s.Type != typeFile {
 		return s
 	}
 	rest, _ := splitBlock(s.data)
 	for i, line := range rest {
-		rest[i] = strings.TrimPrefix(line, replaced)
+		rest[i] = strings.TrimPrefix(line, commentPrefix)
 	}
 	text := strings.Join(rest, "\n")
 	if len(rest) > 0 && bytes.HasSuffix(s.data, []byte("\n")) {
@@ -375,17 +369,16 @@ func (s pathState) bare() pathState {
 	return s.withData([]byte(text))
 }
 
-// Setting is the value of a key in a file of keys and values, as login.defs. The
-// last line that sets it counts; the edit rewrites that one, or the comment that
-// shows it, or adds it at the end.
+// Setting is a key's value in a file such as login.defs, where the last assignment wins. The edit rewrites that assignment, or
+// adds a line after a commented-out example or at the end.
 type Setting struct {
 	Path    string
-	Section string // "[…]" of an ini file, without brackets; "" for a file without
+	Section string // INI section without brackets, if any
 	Name    string // the key
 	Value   string
-	Sep     string            // written between them: " ", "\t", "=" or " = "; read is any of these
-	OK      func(string) bool // whether another value is as good, which is kept then; nil: none is
-	Mode    fs.FileMode       // of a file that is made; 0 is 0644
+	Sep     string            // separator to write: space, tab, "=" or " = "
+	OK      func(string) bool // optional: accepts and keeps other values
+	Mode    fs.FileMode       // for a new file; 0 is 0644
 	Service *Service
 }
 
@@ -395,56 +388,56 @@ func (s Setting) Key() string { return "path " + s.Path }
 // Wanted implements Item.
 func (s Setting) Wanted() string { return fmt.Sprintf("%s: %s%s%s", s.Path, s.Name, s.Sep, s.Value) }
 
-// Found implements Item.
-func (s Setting) Found(_ context.Context, h *Host) (string, bool, error) {
-	return foundAt(h, s.Path, func(state pathState) (string, bool) {
-		value, ok := s.in(state.data)
+// Inspect implements Item.
+func (s Setting) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	return inspectPath(h, s.Path, func(state pathState) (string, bool) {
+		value, ok := s.lookup(state.data)
 		if !ok {
 			return fmt.Sprintf("%s does not set %s", s.Path, s.Name), false
 		}
-		return fmt.Sprintf("%s: %s%s%s", s.Path, s.Name, s.Sep, value), s.good(value)
+		return fmt.Sprintf("%s: %s%s%s", s.Path, s.Name, s.Sep, value), s.accepts(value)
 	})
 }
 
-// in returns the value that a file's content gives to the key; ok is false for none.
-func (s Setting) in(data []byte) (value string, ok bool) {
+// lookup returns the key's value in data, and whether it is set.
+func (s Setting) lookup(data []byte) (value string, ok bool) {
 	lines := splitLines(data)
 	set, _, _, _ := s.scan(lines)
 	if set < 0 {
 		return "", false
 	}
-	return s.value(strings.TrimSpace(lines[set]))
+	return s.parseLine(strings.TrimSpace(lines[set]))
 }
 
-func (s Setting) good(value string) bool {
+func (s Setting) accepts(value string) bool {
 	return value == s.Value || s.OK != nil && s.OK(value)
 }
 
-// scan finds the line that sets the key (-1: none), the last comment that shows
-// how, where the section ends, and whether there is the section.
+// scan returns the indexes of the key's last assignment and last commented-out example (-1 if none), the end of the section, and
+// whether the section exists.
 func (s Setting) scan(lines []string) (set, example, end int, section bool) {
 	set, example, end = -1, -1, len(lines)
 	section = s.Section == ""
-	in := section
+	inSection := section
 	for i, line := range lines {
 		text := strings.TrimSpace(line)
 		if s.Section != "" && strings.HasPrefix(text, "[") {
-			if in {
+			if inSection {
 				end = i
 			}
-			in = text == "["+s.Section+"]"
-			if in {
+			inSection = text == "["+s.Section+"]"
+			if inSection {
 				section, end = true, len(lines)
 			}
 			continue
 		}
-		if !in {
+		if !inSection {
 			continue
 		}
-		if _, ok := s.value(text); ok {
+		if _, ok := s.parseLine(text); ok {
 			set = i
-		} else if comment, is := strings.CutPrefix(text, "#"); is {
-			if _, ok := s.value(strings.TrimSpace(comment)); ok {
+		} else if comment, isComment := strings.CutPrefix(text, "#"); isComment {
+			if _, ok := s.parseLine(strings.TrimSpace(comment)); ok {
 				example = i
 			}
 		}
@@ -452,8 +445,8 @@ func (s Setting) scan(lines []string) (set, example, end int, section bool) {
 	return set, example, end, section
 }
 
-// value returns the value that a line gives to the key.
-func (s Setting) value(line string) (string, bool) {
+// parseLine returns the value if line assigns the key.
+func (s Setting) parseLine(line string) (string, bool) {
 	rest, ok := strings.CutPrefix(line, s.Name)
 	if !ok || rest != "" && !strings.ContainsAny(rest[:1], " \t=") {
 		return "", false
@@ -475,7 +468,7 @@ func splitLines(data []byte) []string {
 }
 
 func (s Setting) edit(_ *Host, from pathState) (pathState, error) {
-	from, err := asFile(s.Path, from, s.Mode)
+	from, err := fileOrEmpty(s.Path, from, s.Mode)
 	if err != nil {
 		return pathState{}, err
 	}
@@ -484,7 +477,7 @@ func (s Setting) edit(_ *Host, from pathState) (pathState, error) {
 	set, example, end, section := s.scan(lines)
 	switch {
 	case set >= 0:
-		if value, _ := s.value(strings.TrimSpace(lines[set])); s.good(value) {
+		if value, _ := s.parseLine(strings.TrimSpace(lines[set])); s.accepts(value) {
 			return from, nil
 		}
 		lines[set] = line
@@ -502,5 +495,5 @@ func (s Setting) edit(_ *Host, from pathState) (pathState, error) {
 	return from.withData(out.Bytes()), nil
 }
 
-func (s Setting) path(h *Host) (string, error) { return editable(h, s.Path) }
+func (s Setting) path(h *Host) (string, error) { return editTarget(h, s.Path) }
 func (s Setting) service() *Service            { return s.Service }

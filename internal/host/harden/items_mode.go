@@ -13,9 +13,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Perm is Mode for a path whose content is somebody else's and changes all the
-// time, such as a log, or secret: of it, nothing but mode and owner is kept and
-// brought back. It is for directories of root's alone: see modesLook for others.
+// Perm is like Mode, but records and restores only mode and owner. It suits secrets and files that other programs keep changing,
+// such as logs. It works only in directories that root alone can write; use permProbe elsewhere.
 type Perm struct {
 	Path  string
 	Max   fs.FileMode // permission bits that are allowed
@@ -31,8 +30,8 @@ func (p Perm) Wanted() string {
 	return Mode{Path: p.Path, Max: p.Max, Owner: p.Owner, Group: p.Group}.Wanted()
 }
 
-// Found implements Item.
-func (p Perm) Found(_ context.Context, h *Host) (string, bool, error) {
+// Inspect implements Item.
+func (p Perm) Inspect(_ context.Context, h *Host) (string, bool, error) {
 	mode, uid, gid, err := h.permOf(p.Path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "no " + p.Path, true, nil
@@ -40,13 +39,13 @@ func (p Perm) Found(_ context.Context, h *Host) (string, bool, error) {
 	if err != nil {
 		return "", false, err
 	}
-	wantMode, wantUID, wantGID, err := p.want(h, mode, uid, gid)
+	wantMode, wantUID, wantGID, err := p.desired(h, mode, uid, gid)
 	return fmt.Sprintf("%s has mode %04o and owner %d:%d", p.Path, mode, uid, gid),
 		err == nil && mode == wantMode && uid == wantUID && gid == wantGID, err
 }
 
-func (p Perm) want(h *Host, mode uint32, uid, gid int) (uint32, int, int, error) {
-	wantUID, wantGID, err := h.ids(p.Owner, p.Group)
+func (p Perm) desired(h *Host, mode uint32, uid, gid int) (uint32, int, int, error) {
+	wantUID, wantGID, err := h.lookupIDs(p.Owner, p.Group)
 	if err != nil {
 		return 0, 0, 0, err
 	}
@@ -61,17 +60,17 @@ func (p Perm) want(h *Host, mode uint32, uid, gid int) (uint32, int, int, error)
 
 func (p Perm) service() *Service { return nil }
 
-func (p Perm) save(_ context.Context, h *Host) (system, error) {
-	was, err := h.perm(p.Path)
+func (p Perm) save(_ context.Context, h *Host) (systemState, error) {
+	original, err := h.formatPermOf(p.Path)
 	if err != nil {
-		return system{}, err
+		return systemState{}, err
 	}
 	mode, uid, gid, err := h.permOf(p.Path)
 	if err != nil {
-		return system{}, err
+		return systemState{}, err
 	}
-	mode, uid, gid, err = p.want(h, mode, uid, gid)
-	return system{Kind: "mode", Name: p.Path, Was: was, Left: permText(mode, uid, gid)}, err
+	mode, uid, gid, err = p.desired(h, mode, uid, gid)
+	return systemState{Kind: "mode", Name: p.Path, Original: original, Applied: formatPerm(mode, uid, gid)}, err
 }
 
 func (p Perm) apply(_ context.Context, h *Host) error {
@@ -79,15 +78,14 @@ func (p Perm) apply(_ context.Context, h *Host) error {
 	if err != nil {
 		return err
 	}
-	if mode, uid, gid, err = p.want(h, mode, uid, gid); err != nil {
+	if mode, uid, gid, err = p.desired(h, mode, uid, gid); err != nil {
 		return err
 	}
 	return h.setPerm(p.Path, mode, uid, gid)
 }
 
-// openPerm opens what is at a path, for a look or a change of mode and owner. Links
-// are not followed, and nothing is opened where somebody else than root could have
-// put another file: root would change that one.
+// openPerm opens path to read or change its mode and owner. It refuses symlinks and directories where another user could
+// substitute a file for root to change.
 func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
 	for dir := filepath.Dir(path); ; dir = filepath.Dir(dir) {
 		var st unix.Stat_t
@@ -101,7 +99,7 @@ func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
 			break
 		}
 	}
-	// O_NONBLOCK: a pipe must not hold us up.
+	// O_NONBLOCK keeps a FIFO from blocking the open.
 	f, err := os.OpenFile(h.Path(path), os.O_RDONLY|unix.O_NOFOLLOW|unix.O_NONBLOCK, 0)
 	if errors.Is(err, unix.ELOOP) {
 		return nil, nil, fmt.Errorf("%s is a link and is left alone: set the mode where it leads by hand", path)
@@ -122,7 +120,7 @@ func (h *Host) openPerm(path string) (*os.File, *unix.Stat_t, error) {
 	return f, &st, nil
 }
 
-// permOf returns the mode, as chmod(2) has it, and the owner of what is at a path.
+// permOf returns the chmod(2) mode and the owner of path.
 func (h *Host) permOf(path string) (mode uint32, uid, gid int, err error) {
 	f, st, err := h.openPerm(path)
 	if err != nil {
@@ -132,13 +130,13 @@ func (h *Host) permOf(path string) (mode uint32, uid, gid int, err error) {
 	return st.Mode & 0o7777, int(st.Uid), int(st.Gid), nil
 }
 
-// perm is permOf in the words of the record.
-func (h *Host) perm(path string) (string, error) {
+// formatPermOf returns the result of permOf in the record's format.
+func (h *Host) formatPermOf(path string) (string, error) {
 	mode, uid, gid, err := h.permOf(path)
-	return permText(mode, uid, gid), err
+	return formatPerm(mode, uid, gid), err
 }
 
-func permText(mode uint32, uid, gid int) string { return fmt.Sprintf("%04o %d:%d", mode, uid, gid) }
+func formatPerm(mode uint32, uid, gid int) string { return fmt.Sprintf("%04o %d:%d", mode, uid, gid) }
 
 func (h *Host) setPerm(path string, mode uint32, uid, gid int) error {
 	f, _, err := h.openPerm(path)
@@ -146,7 +144,7 @@ func (h *Host) setPerm(path string, mode uint32, uid, gid int) error {
 		return err
 	}
 	defer func() { _ = f.Close() }() // nothing was written
-	// The owner first: a change of owner takes setuid away.
+	// Chown first, because it clears the setuid bit.
 	if err := f.Chown(uid, gid); err != nil {
 		return fmt.Errorf("set owner: %w", err)
 	}
@@ -156,15 +154,15 @@ func (h *Host) setPerm(path string, mode uint32, uid, gid int) error {
 	return nil
 }
 
-// restorePerm brings mode and owner back; what is gone by now needs none.
-func (h *Host) restorePerm(s system) error {
-	bits, owner, _ := strings.Cut(s.Was, " ")
+// restorePerm restores mode and owner, unless the path has been deleted.
+func (h *Host) restorePerm(s systemState) error {
+	bits, owner, _ := strings.Cut(s.Original, " ")
 	user, group, _ := strings.Cut(owner, ":")
 	mode, err1 := strconv.ParseUint(bits, 8, 12)
 	uid, err2 := strconv.Atoi(user)
 	gid, err3 := strconv.Atoi(group)
 	if err := errors.Join(err1, err2, err3); err != nil {
-		return fmt.Errorf("read mode %q of %s: %w", s.Was, s.Name, err)
+		return fmt.Errorf("read mode %q of %s: %w", s.Original, s.Name, err)
 	}
 	err := h.setPerm(s.Name, uint32(mode), uid, gid)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -173,10 +171,10 @@ func (h *Host) restorePerm(s system) error {
 	return err
 }
 
-// modesLook is the finding of Perm for paths in directories that are not root's:
-// whoever they belong to could put a link there while root changes the mode.
-func modesLook(name string, perms []Perm) Probe {
-	return Probe{Name: name, Want: name + ": none", Look: func(_ context.Context, h *Host) (string, bool, error) {
+// permProbe is a report-only Perm for directories that root does not own. Their owner could substitute a symlink while root
+// changes the mode.
+func permProbe(name string, perms []Perm) Probe {
+	return Probe{Name: name, Want: name + ": none", Check: func(_ context.Context, h *Host) (string, bool, error) {
 		accounts, err := h.Accounts()
 		if err != nil {
 			return "", false, err
@@ -203,16 +201,15 @@ func modesLook(name string, perms []Perm) Probe {
 					break
 				}
 			}
-			// As its owner: a link there leads root anywhere.
+			// Advise running chmod as the owner: root would follow a symlink anywhere.
 			found = append(found, fmt.Sprintf("%s has mode %04o (runuser -u %s -- chmod %04o %s)", p.Path, mode, owner, want, p.Path))
 		}
-		return listed(name, found), len(found) == 0, nil
+		return formatFindings(name, found), len(found) == 0, nil
 	}}
 }
 
-// shut reports whether nobody but its owner and group may enter a directory. One
-// that is not there is.
-func (h *Host) shut(dir string) (bool, error) {
+// isPrivateDir reports whether dir is missing or accessible only to its owner and group.
+func (h *Host) isPrivateDir(dir string) (bool, error) {
 	var st unix.Stat_t
 	err := unix.Lstat(h.Path(dir), &st)
 	if errors.Is(err, fs.ErrNotExist) {

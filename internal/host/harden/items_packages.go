@@ -8,13 +8,12 @@ import (
 	"strings"
 )
 
-// Packages are installed with apt. Revert purges those that were not installed
-// before, with what came with them.
+// Packages are installed with apt. Revert purges the newly installed packages and dependencies.
 type Packages struct {
 	Names []string
-	// Touches are paths that the packages' own scripts change: they are restored
-	// after the packages are gone, as those scripts do not do it exactly.
-	Touches []string
+	// ModifiedPaths are changed by the packages' maintainer scripts. Revert restores them after the purge, because the scripts do
+	// not restore them exactly.
+	ModifiedPaths []string
 }
 
 // Key implements Item.
@@ -23,11 +22,11 @@ func (p Packages) Key() string { return "packages " + strings.Join(p.Names, " ")
 // Wanted implements Item.
 func (p Packages) Wanted() string { return "installed: " + strings.Join(p.Names, ", ") }
 
-// Found implements Item.
-func (p Packages) Found(ctx context.Context, h *Host) (string, bool, error) {
+// Inspect implements Item.
+func (p Packages) Inspect(ctx context.Context, h *Host) (string, bool, error) {
 	var missing []string
 	for _, name := range p.Names {
-		ok, err := h.Installed(ctx, name)
+		ok, err := h.IsInstalled(ctx, name)
 		if err != nil {
 			return "", false, err
 		}
@@ -45,12 +44,12 @@ func (p Packages) service() *Service { return nil }
 
 var aptInstall = []string{"apt-get", "install", "--yes", "--quiet", "--no-install-recommends", "--option=Dpkg::Options::=--force-confold", "--option=DPkg::Lock::Timeout=300"}
 
-// save asks apt what it would install, which is what revert may purge.
-func (p Packages) save(ctx context.Context, h *Host) (system, error) {
-	s := system{Kind: "packages", Name: strings.Join(p.Names, " "), Was: "not installed", Left: "installed", Paths: map[string]pathState{}}
+// save simulates the installation to record the packages that a revert may purge.
+func (p Packages) save(ctx context.Context, h *Host) (systemState, error) {
+	s := systemState{Kind: "packages", Name: strings.Join(p.Names, " "), Original: "not installed", Applied: "installed", Paths: map[string]pathState{}}
 	out, err := h.Run(ctx, slices.Concat(aptInstall, []string{"--simulate"}, p.Names)...)
 	if err != nil {
-		return system{}, fmt.Errorf("ask apt for %s (does the host reach its mirror? apt-get update): %w", s.Name, err)
+		return systemState{}, fmt.Errorf("ask apt for %s (does the host reach its mirror? apt-get update): %w", s.Name, err)
 	}
 	for line := range strings.Lines(out) {
 		// "Inst NAME (…)" is new, "Inst NAME [OLD] (…)" an upgrade, which stays.
@@ -60,72 +59,71 @@ func (p Packages) save(ctx context.Context, h *Host) (system, error) {
 		}
 		state, err := h.packageState(ctx, f[1])
 		if err != nil {
-			return system{}, err
+			return systemState{}, err
 		}
 		if state == "" || state == "not-installed" {
 			s.Items = append(s.Items, f[1])
 		}
 	}
-	for _, path := range p.Touches {
-		if s.Paths[path], err = h.path(path); err != nil {
-			return system{}, err
+	for _, path := range p.ModifiedPaths {
+		if s.Paths[path], err = h.readState(path); err != nil {
+			return systemState{}, err
 		}
 	}
 	return s, nil
 }
 
 func (p Packages) apply(ctx context.Context, h *Host) error {
-	// Not cut off by a signal: dpkg would have to be repaired by hand.
+	// Ignore cancellation: an interrupted dpkg needs manual repair.
 	if _, err := h.Run(context.WithoutCancel(ctx), slices.Concat(aptInstall, p.Names)...); err != nil {
 		return fmt.Errorf("install %s: %w", strings.Join(p.Names, ", "), err)
 	}
 	return nil
 }
 
-// restorePackages purges what pgha had installed, unless something else that is
-// installed by now would go with it.
-func (h *Host) restorePackages(ctx context.Context, s system, force bool) error {
-	foreign := map[string]bool{}
-	for path, left := range s.PathsLeft {
-		now, err := h.path(path)
+// restorePackages purges the packages that pgha installed. It fails if that would remove any other package.
+func (h *Host) restorePackages(ctx context.Context, s systemState, force bool) error {
+	changedExternally := map[string]bool{}
+	for path, applied := range s.AppliedPaths {
+		current, err := h.readState(path)
 		if err != nil {
 			return err
 		}
-		foreign[path] = !force && !now.same(left)
+		changedExternally[path] = !force && !current.equal(applied)
 	}
-	var ours []string
+	var toPurge []string
 	for _, name := range s.Items {
 		state, err := h.packageState(ctx, name)
 		if err != nil {
 			return err
 		}
 		if state != "" && state != "not-installed" {
-			ours = append(ours, name)
+			toPurge = append(toPurge, name)
 		}
 	}
-	if len(ours) > 0 {
+	if len(toPurge) > 0 {
 		purge := []string{"apt-get", "purge", "--yes", "--quiet", "--option=DPkg::Lock::Timeout=300"}
-		out, err := h.Run(ctx, slices.Concat(purge, []string{"--simulate"}, ours)...)
+		out, err := h.Run(ctx, slices.Concat(purge, []string{"--simulate"}, toPurge)...)
 		if err != nil {
-			return fmt.Errorf("ask apt to purge %s: %w", strings.Join(ours, " "), err)
+			return fmt.Errorf("ask apt to purge %s: %w", strings.Join(toPurge, " "), err)
 		}
 		for line := range strings.Lines(out) {
-			if f := strings.Fields(line); len(f) > 1 && (f[0] == "Purg" || f[0] == "Remv") && !slices.Contains(ours, f[1]) {
-				return fmt.Errorf("purge %s: %s is installed by now and needs it: remove that first, or keep the rule", strings.Join(ours, " "), f[1])
+			if f := strings.Fields(line); len(f) > 1 && (f[0] == "Purg" || f[0] == "Remv") && !slices.Contains(toPurge, f[1]) {
+				return fmt.Errorf("purge %s: %s is installed by now and needs it: remove that first, or keep the rule", strings.Join(toPurge, " "), f[1])
 			}
 		}
-		before, err := h.orphans(ctx)
+		before, err := h.orphanedServices(ctx)
 		if err != nil {
 			return err
 		}
-		if _, err := h.Run(context.WithoutCancel(ctx), slices.Concat(purge, ours)...); err != nil {
-			return fmt.Errorf("purge %s: %w", strings.Join(ours, " "), err)
+		if _, err := h.Run(context.WithoutCancel(ctx), slices.Concat(purge, toPurge)...); err != nil {
+			return fmt.Errorf("purge %s: %w", strings.Join(toPurge, " "), err)
 		}
-		after, err := h.orphans(ctx)
+		after, err := h.orphanedServices(ctx)
 		if err != nil {
 			return err
 		}
-		for _, name := range after { // not every package stops what it has started
+		for _, name := range after { // some packages leave their services running
 			if slices.Contains(before, name) {
 				continue
 			}
@@ -135,22 +133,22 @@ func (h *Host) restorePackages(ctx context.Context, s system, force bool) error 
 		}
 	}
 	for _, path := range slices.Sorted(maps.Keys(s.Paths)) {
-		if foreign[path] { // its own scripts have to do
+		if changedExternally[path] { // rely on the maintainer scripts
 			continue
 		}
-		was, err := h.load(s.Paths[path])
+		original, err := h.loadContent(s.Paths[path])
 		if err != nil {
 			return err
 		}
-		if err := h.setPath(path, was); err != nil {
+		if err := h.writeState(path, original); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// orphans returns the services that run although they have no unit.
-func (h *Host) orphans(ctx context.Context) ([]string, error) {
+// orphanedServices returns the running services that have no unit file.
+func (h *Host) orphanedServices(ctx context.Context) ([]string, error) {
 	out, err := h.Run(ctx, "systemctl", "list-units", "--type=service", "--state=active", "--plain", "--no-legend", "--no-pager")
 	if err != nil {
 		return nil, fmt.Errorf("look for services without a unit: %w", err)

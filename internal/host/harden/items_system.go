@@ -12,43 +12,40 @@ import (
 	"strings"
 )
 
-// systemItem is an item that changes something that is not a path's content.
+// systemItem is an item that changes state other than a path's content.
 type systemItem interface {
 	Item
-	// save returns the state now, and what it will be: all that the way back needs.
-	save(ctx context.Context, h *Host) (system, error)
+	// save returns the current and desired state, with all the data needed to revert.
+	save(ctx context.Context, h *Host) (systemState, error)
 	apply(ctx context.Context, h *Host) error
 	service() *Service
 }
 
-// system is the state of something that is not a path, as it was. Which fields
-// are used depends on the kind; restoring needs nothing but these.
-type system struct {
-	Kind  string               `json:"kind"` // sysctl, unit, packages, command
-	Name  string               `json:"name"`
-	Was   string               `json:"was"`             // in the words of get
-	Left  string               `json:"left"`            // what pgha made of it
-	Get   []string             `json:"get,omitempty"`   // command: prints the state
-	Boot  bool                 `json:"boot,omitempty"`  // command: a boot makes it anew
-	Undo  [][]string           `json:"undo,omitempty"`  // command: restore it
-	Links map[string]string    `json:"links,omitempty"` // unit: links that enable it
-	Items []string             `json:"items,omitempty"` // packages: what was not installed
-	Paths map[string]pathState `json:"paths,omitempty"` // packages: what their scripts change, before
-	// PathsLeft is the same after; nil until they are installed.
-	PathsLeft map[string]pathState `json:"paths_left,omitempty"`
+// systemState is the recorded state of a systemItem, sufficient to restore it. Kind determines which fields are used.
+type systemState struct {
+	Kind        string               `json:"kind"` // sysctl, unit, packages, command
+	Name        string               `json:"name"`
+	Original    string               `json:"was"`             // in the format of currentState
+	Applied     string               `json:"left"`            // the state that pgha set
+	Get         []string             `json:"get,omitempty"`   // command: prints the state
+	ResetOnBoot bool                 `json:"boot,omitempty"`  // command: a boot resets the state
+	Undo        [][]string           `json:"undo,omitempty"`  // command: restore it
+	Links       map[string]string    `json:"links,omitempty"` // unit: links that enable it
+	Items       []string             `json:"items,omitempty"` // packages: newly installed
+	Paths       map[string]pathState `json:"paths,omitempty"` // packages: originals of ModifiedPaths
+	// AppliedPaths holds the same paths after installation, and is nil until then.
+	AppliedPaths map[string]pathState `json:"paths_left,omitempty"`
 }
 
-// Sysctl is the value of a kernel parameter now. That it comes back at each boot
-// takes a Block in a file besides: see sysctl().
+// Sysctl is the runtime value of a kernel parameter. Persisting it also takes a Block; see sysctlItems.
 type Sysctl struct {
 	Name  string // "net.ipv4.conf.all.rp_filter"
 	Value string
-	OK    func(string) bool // whether another value is as good; nil: none is
+	OK    func(string) bool // optional: accepts other values
 }
 
-// sysctlPath is where the kernel shows the parameter.
 func sysctlPath(name string) string {
-	if !strings.Contains(name, "/") { // with "/" between its parts, one may hold a dot: an interface's
+	if !strings.Contains(name, "/") { // in slash form, a dot is part of an interface name
 		name = strings.ReplaceAll(name, ".", "/")
 	}
 	return "/proc/sys/" + name
@@ -60,9 +57,9 @@ func (s Sysctl) Key() string { return "sysctl " + s.Name }
 // Wanted implements Item.
 func (s Sysctl) Wanted() string { return s.Name + " = " + s.Value }
 
-// Found implements Item.
-func (s Sysctl) Found(_ context.Context, h *Host) (string, bool, error) {
-	value, err := h.sysctl(s.Name)
+// Inspect implements Item.
+func (s Sysctl) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	value, err := h.readSysctl(s.Name)
 	if errors.Is(err, fs.ErrNotExist) {
 		return "this kernel has no " + s.Name, true, nil
 	}
@@ -72,7 +69,7 @@ func (s Sysctl) Found(_ context.Context, h *Host) (string, bool, error) {
 	return s.Name + " = " + value, value == s.Value || s.OK != nil && s.OK(value), nil
 }
 
-func (h *Host) sysctl(name string) (string, error) {
+func (h *Host) readSysctl(name string) (string, error) {
 	data, err := os.ReadFile(h.Path(sysctlPath(name)))
 	if err != nil {
 		return "", fmt.Errorf("read sysctl %s: %w", name, err)
@@ -89,21 +86,20 @@ func (h *Host) setSysctl(name, value string) error {
 
 func (s Sysctl) service() *Service { return nil }
 
-func (s Sysctl) save(_ context.Context, h *Host) (system, error) {
-	value, err := h.sysctl(s.Name)
-	return system{Kind: "sysctl", Name: s.Name, Was: value, Left: s.Value}, err
+func (s Sysctl) save(_ context.Context, h *Host) (systemState, error) {
+	value, err := h.readSysctl(s.Name)
+	return systemState{Kind: "sysctl", Name: s.Name, Original: value, Applied: s.Value}, err
 }
 
 func (s Sysctl) apply(_ context.Context, h *Host) error { return h.setSysctl(s.Name, s.Value) }
 
-// Unit is the state of a systemd unit. One that is not there is as wanted, unless
-// it has to be enabled.
+// Unit is the state of a systemd unit. A missing unit is compliant unless it must be enabled.
 type Unit struct {
 	Name  string
 	State UnitState
 }
 
-// UnitState is what a unit should be.
+// UnitState is the desired state of a unit.
 type UnitState string
 
 const (
@@ -123,7 +119,7 @@ func (u Unit) Wanted() string { return u.Name + " is " + string(u.State) }
 
 // unitState returns "enabled active" or the like; "not-found inactive" for no unit.
 func (h *Host) unitState(ctx context.Context, name string) (string, error) {
-	// Both exit non-zero for most of their answers.
+	// Both commands exit non-zero for most states.
 	enabled, err := h.Run(ctx, "systemctl", "is-enabled", name)
 	if enabled = strings.TrimSpace(enabled); enabled == "" {
 		if err == nil || strings.Contains(err.Error(), "No such file") || strings.Contains(err.Error(), "not found") || strings.Contains(err.Error(), "does not exist") {
@@ -134,15 +130,15 @@ func (h *Host) unitState(ctx context.Context, name string) (string, error) {
 	}
 	active, _ := h.Run(ctx, "systemctl", "is-active", name)
 	if active = strings.TrimSpace(active); active != "active" && active != "activating" && active != "reloading" {
-		active = "inactive" // failed too: there is nothing to come back to
+		active = "inactive" // includes "failed", which is not restored
 	} else {
 		active = "active"
 	}
 	return enabled + " " + active, nil
 }
 
-// Found implements Item.
-func (u Unit) Found(ctx context.Context, h *Host) (string, bool, error) {
+// Inspect implements Item.
+func (u Unit) Inspect(ctx context.Context, h *Host) (string, bool, error) {
 	state, err := h.unitState(ctx, u.Name)
 	if err != nil {
 		return "", false, err
@@ -163,17 +159,16 @@ func (u Unit) Found(ctx context.Context, h *Host) (string, bool, error) {
 
 func (u Unit) service() *Service { return nil }
 
-func (u Unit) save(ctx context.Context, h *Host) (system, error) {
+func (u Unit) save(ctx context.Context, h *Host) (systemState, error) {
 	state, err := h.unitState(ctx, u.Name)
 	if err != nil {
-		return system{}, err
+		return systemState{}, err
 	}
 	links, err := h.unitLinks(u.Name)
-	return system{Kind: "unit", Name: u.Name, Was: state, Left: string(u.State), Links: links}, err
+	return systemState{Kind: "unit", Name: u.Name, Original: state, Applied: string(u.State), Links: links}, err
 }
 
-// unitLinks returns the links below /etc that enable or mask a unit, those of its
-// init script among them, with where they lead.
+// unitLinks maps the symlinks below /etc that enable or mask a unit or its init script to their targets.
 func (h *Host) unitLinks(name string) (map[string]string, error) {
 	links := map[string]string{}
 	short := strings.TrimSuffix(name, ".service")
@@ -187,7 +182,7 @@ func (h *Host) unitLinks(name string) (map[string]string, error) {
 		}
 		for _, path := range paths {
 			target, err := os.Readlink(path)
-			if err != nil { // no link
+			if err != nil { // not a link
 				continue
 			}
 			if filepath.Base(path) == name || filepath.Base(target) == name || strings.Contains(pattern, "rc?.d") {
@@ -206,7 +201,7 @@ func (u Unit) apply(ctx context.Context, h *Host) error {
 	var err error
 	switch u.State {
 	case Enabled:
-		// A mask is the operator's word, but the rule wants it gone: revert puts it back.
+		// The rule overrides the operator's mask; a revert restores it.
 		_, err1 := h.Run(ctx, "systemctl", "unmask", u.Name)
 		_, err2 := h.Run(ctx, "systemctl", "enable", "--now", u.Name)
 		err = errors.Join(err1, err2)
@@ -221,27 +216,27 @@ func (u Unit) apply(ctx context.Context, h *Host) error {
 	return nil
 }
 
-// restoreUnit puts the links back as they were, and has the unit run or not.
-func (h *Host) restoreUnit(ctx context.Context, s system) error {
-	now, err := h.unitLinks(s.Name)
+// restoreUnit restores a unit's symlinks and its running state.
+func (h *Host) restoreUnit(ctx context.Context, s systemState) error {
+	current, err := h.unitLinks(s.Name)
 	if err != nil {
 		return err
 	}
-	for _, path := range slices.Sorted(maps.Keys(now)) {
-		if _, was := s.Links[path]; !was {
-			if err := h.setPath(path, pathState{Type: absent}); err != nil {
+	for _, path := range slices.Sorted(maps.Keys(current)) {
+		if _, existed := s.Links[path]; !existed {
+			if err := h.writeState(path, pathState{Type: typeAbsent}); err != nil {
 				return err
 			}
 		}
 	}
 	for _, path := range slices.Sorted(maps.Keys(s.Links)) {
-		if now[path] == s.Links[path] {
+		if current[path] == s.Links[path] {
 			continue
 		}
 		if err := os.MkdirAll(filepath.Dir(h.Path(path)), 0o755); err != nil {
 			return fmt.Errorf("make directory of %s: %w", path, err)
 		}
-		if err := h.setPath(path, pathState{Type: link, Target: s.Links[path]}); err != nil {
+		if err := h.writeState(path, pathState{Type: typeLink, Target: s.Links[path]}); err != nil {
 			return err
 		}
 	}
@@ -249,7 +244,7 @@ func (h *Host) restoreUnit(ctx context.Context, s system) error {
 		return fmt.Errorf("restore unit %s: %w", s.Name, err)
 	}
 	verb := "stop"
-	if strings.HasSuffix(s.Was, " active") {
+	if strings.HasSuffix(s.Original, " active") {
 		verb = "start"
 	}
 	state, err := h.unitState(ctx, s.Name)
@@ -265,17 +260,15 @@ func (h *Host) restoreUnit(ctx context.Context, s system) error {
 	return nil
 }
 
-// Command is state that a command prints and another sets, such as the ageing of
-// an account. The commands must not need a shell.
+// Command is state that one command prints and another sets, such as password aging. The commands must not need a shell.
 type Command struct {
-	Name string                  // identity
-	Want string                  // what Get has to print, without white space around it
-	OK   func(found string) bool // whether another answer is as good; nil: none is
+	Name string                  // unique name
+	Want string                  // expected output of Get, trimmed
+	OK   func(found string) bool // optional: accepts other output
 	Get  []string
-	Set  func(value string) [][]string // the commands that bring an answer of Get about
-	// Boot says that a boot makes it anew, and perhaps in other words: what is there
-	// then was changed by nobody.
-	Boot bool
+	Set  func(value string) [][]string // returns commands that make Get print value
+	// ResetOnBoot means that a boot recreates the state, possibly in another format, so a difference is not drift.
+	ResetOnBoot bool
 }
 
 // Key implements Item.
@@ -284,14 +277,14 @@ func (c Command) Key() string { return "command " + c.Name }
 // Wanted implements Item.
 func (c Command) Wanted() string { return c.Name + ": " + c.Want }
 
-func (h *Host) ask(ctx context.Context, command []string) (string, error) {
+func (h *Host) output(ctx context.Context, command []string) (string, error) {
 	out, err := h.Run(ctx, command...)
 	return strings.TrimSpace(out), err
 }
 
-// Found implements Item.
-func (c Command) Found(ctx context.Context, h *Host) (string, bool, error) {
-	value, err := h.ask(ctx, c.Get)
+// Inspect implements Item.
+func (c Command) Inspect(ctx context.Context, h *Host) (string, bool, error) {
+	value, err := h.output(ctx, c.Get)
 	if err != nil {
 		return "", false, err
 	}
@@ -300,12 +293,12 @@ func (c Command) Found(ctx context.Context, h *Host) (string, bool, error) {
 
 func (c Command) service() *Service { return nil }
 
-func (c Command) save(ctx context.Context, h *Host) (system, error) {
-	value, err := h.ask(ctx, c.Get)
+func (c Command) save(ctx context.Context, h *Host) (systemState, error) {
+	value, err := h.output(ctx, c.Get)
 	if err != nil {
-		return system{}, err
+		return systemState{}, err
 	}
-	return system{Kind: "command", Name: c.Name, Was: value, Left: c.Want, Get: c.Get, Undo: c.Set(value), Boot: c.Boot}, nil
+	return systemState{Kind: "command", Name: c.Name, Original: value, Applied: c.Want, Get: c.Get, Undo: c.Set(value), ResetOnBoot: c.ResetOnBoot}, nil
 }
 
 func (c Command) apply(ctx context.Context, h *Host) error { return h.runAll(ctx, c.Set(c.Want)) }
@@ -319,12 +312,11 @@ func (h *Host) runAll(ctx context.Context, commands [][]string) error {
 	return nil
 }
 
-// Probe only looks: at what is in force once the other items of its rule hold, or
-// at something that pgha leaves to the operator.
+// Probe is a read-only item. It verifies the effect of its rule's other items, or checks state that pgha leaves to the operator.
 type Probe struct {
-	Name string
-	Want string
-	Look func(context.Context, *Host) (found string, ok bool, err error)
+	Name  string
+	Want  string
+	Check func(context.Context, *Host) (found string, ok bool, err error)
 }
 
 // Key implements Item.
@@ -333,33 +325,32 @@ func (p Probe) Key() string { return "probe " + p.Name }
 // Wanted implements Item.
 func (p Probe) Wanted() string { return p.Want }
 
-// Found implements Item.
-func (p Probe) Found(ctx context.Context, h *Host) (string, bool, error) { return p.Look(ctx, h) }
+// Inspect implements Item.
+func (p Probe) Inspect(ctx context.Context, h *Host) (string, bool, error) { return p.Check(ctx, h) }
 
-// current returns the state of what a saved one is about, in the same words as
-// its Was and Left, without changing anything.
-func (h *Host) current(ctx context.Context, s system) (string, error) {
+// currentState reads the resource that s describes, in the format of s.Original and s.Applied.
+func (h *Host) currentState(ctx context.Context, s systemState) (string, error) {
 	switch s.Kind {
 	case "sysctl":
-		return h.sysctl(s.Name)
+		return h.readSysctl(s.Name)
 	case "unit":
 		return h.unitState(ctx, s.Name)
 	case "command":
-		return h.ask(ctx, s.Get)
+		return h.output(ctx, s.Get)
 	case "mode":
-		return h.perm(s.Name)
+		return h.formatPermOf(s.Name)
 	case "postgres":
-		return h.ownParameters(ctx, s)
+		return h.currentParameters(ctx, s)
 	}
-	return s.Left, nil // packages: purging checks for itself
+	return s.Applied, nil // restorePackages does its own check
 }
 
-// restore brings a saved state back; one that is there already is left alone.
-func (h *Host) restore(ctx context.Context, s system, force bool) error {
-	h.step("before restore of " + s.Kind + " " + s.Name)
+// restore returns a resource to its recorded original state. It is idempotent.
+func (h *Host) restore(ctx context.Context, s systemState, force bool) error {
+	h.crashPoint("before restore of " + s.Kind + " " + s.Name)
 	switch s.Kind {
 	case "sysctl":
-		if err := h.setSysctl(s.Name, s.Was); !errors.Is(err, fs.ErrNotExist) {
+		if err := h.setSysctl(s.Name, s.Original); !errors.Is(err, fs.ErrNotExist) {
 			return err
 		}
 		return nil // its interface or module is gone

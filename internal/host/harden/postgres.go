@@ -12,48 +12,45 @@ import (
 	"pgha/internal/base/pgsession"
 )
 
-// Postgres is the PostgreSQL of the cluster whose data node this host is. Queries
-// run as the superuser and cannot write.
+// Postgres accesses the cluster of which this host is a data node. Queries run read-only as the superuser.
 type Postgres interface {
-	// Rows runs a query on this node's server, in a database ("" is postgres).
-	Rows(ctx context.Context, database, query string) ([][]string, error)
-	// Everywhere runs a query on the server of every data node, by the node's name.
-	// Nodes that do not answer are left out; it fails when none does.
-	Everywhere(ctx context.Context, query string) (map[string][][]string, error)
-	// Parameters returns what the operator has set for the whole cluster.
+	// Query runs a query on this node's server. The default database is postgres.
+	Query(ctx context.Context, database, query string) ([][]string, error)
+	// QueryAllNodes runs a query on every data node and returns the rows by node name. It omits unresponsive nodes and fails if
+	// none responds.
+	QueryAllNodes(ctx context.Context, query string) (map[string][][]string, error)
+	// Parameters returns the cluster-wide parameters that the operator has set.
 	Parameters(ctx context.Context) (map[string]string, error)
-	// Change sets parameters of the whole cluster, as one change of its settings;
-	// nil gives one back its default. It returns when the nodes have taken it.
-	Change(ctx context.Context, parameters map[string]*string) error
+	// SetParameters sets cluster-wide parameters in one settings change and waits for the nodes to apply it. A nil value restores
+	// the default.
+	SetParameters(ctx context.Context, parameters map[string]*string) error
 }
 
-// noPostgres is a Needs for what is asked of PostgreSQL.
-func noPostgres(h *Host) string {
+func skipWithoutPostgres(h *Host) string {
 	if h.Postgres == nil {
 		return "no data node of a running cluster"
 	}
 	return ""
 }
 
-// Parameter is a parameter of PostgreSQL, and what it should be.
+// Parameter is a PostgreSQL parameter and its desired value.
 type Parameter struct {
 	Name, Value string
-	// OK says whether a value, as pg_settings shows it, is good. Nil: Value alone is.
+	// OK reports whether a value from pg_settings is acceptable. If nil, only Value is.
 	OK func(string) bool
 }
 
-func (p Parameter) good(value string) bool {
+func (p Parameter) accepts(value string) bool {
 	if p.OK != nil {
 		return p.OK(value)
 	}
 	return value == p.Value
 }
 
-// Parameters are parameters of PostgreSQL, the same on all nodes. They are changed
-// as one through the cluster's settings, where anybody can see and change them
-// further; whatever the operator has set before comes back with revert.
+// Parameters sets PostgreSQL parameters on all nodes in one change of the cluster settings, where they remain visible and
+// editable. Revert restores the operator's previous values.
 type Parameters struct {
-	Name  string // identity
+	Name  string // unique name
 	Wants []Parameter
 }
 
@@ -69,22 +66,22 @@ func (p Parameters) Wanted() string {
 	return strings.Join(all, ", ") + " on all nodes"
 }
 
-// Found implements Item. A value that waits for a restart is as good.
-func (p Parameters) Found(ctx context.Context, h *Host) (string, bool, error) {
-	found, wrong, err := p.wrong(ctx, h)
-	return found, len(wrong) == 0, err
+// Inspect implements Item. A value pending a restart counts as set.
+func (p Parameters) Inspect(ctx context.Context, h *Host) (string, bool, error) {
+	found, mismatches, err := p.findMismatches(ctx, h)
+	return found, len(mismatches) == 0, err
 }
 
-func (p Parameters) wrong(ctx context.Context, h *Host) (found string, wrong []Parameter, err error) {
-	own, err := h.Postgres.Parameters(ctx)
+func (p Parameters) findMismatches(ctx context.Context, h *Host) (found string, mismatches []Parameter, err error) {
+	configured, err := h.Postgres.Parameters(ctx)
 	if err != nil {
 		return "", nil, err
 	}
-	nodes, err := h.Postgres.Everywhere(ctx, "SELECT name, setting, pending_restart::text FROM "+pgsession.Configured)
+	nodes, err := h.Postgres.QueryAllNodes(ctx, "SELECT name, setting, pending_restart::text FROM "+pgsession.Configured)
 	if err != nil {
 		return "", nil, err
 	}
-	var words []string
+	var details []string
 	for _, w := range p.Wants {
 		bad := false
 		for _, node := range slices.Sorted(maps.Keys(nodes)) {
@@ -95,59 +92,58 @@ func (p Parameters) wrong(ctx context.Context, h *Host) (found string, wrong []P
 			}
 			text := fmt.Sprintf("%s is %q on %s", w.Name, value, node)
 			switch {
-			case i >= 0 && w.good(value):
-			case own[w.Name] == w.Value && (i < 0 || nodes[node][i][2] == "true"):
+			case i >= 0 && w.accepts(value):
+			case configured[w.Name] == w.Value && (i < 0 || nodes[node][i][2] == "true"):
 				text += ", and is set from the next restart on"
 			default:
 				bad = true
 			}
-			words = append(words, text)
+			details = append(details, text)
 		}
 		if bad {
-			wrong = append(wrong, w)
+			mismatches = append(mismatches, w)
 		}
 	}
-	return strings.Join(words, ", "), wrong, nil
+	return strings.Join(details, ", "), mismatches, nil
 }
 
 func (p Parameters) service() *Service { return nil }
 
-func (p Parameters) save(ctx context.Context, h *Host) (system, error) {
-	_, wrong, err := p.wrong(ctx, h)
+func (p Parameters) save(ctx context.Context, h *Host) (systemState, error) {
+	_, mismatches, err := p.findMismatches(ctx, h)
 	if err != nil {
-		return system{}, err
+		return systemState{}, err
 	}
 	var names []string
-	for _, w := range wrong {
+	for _, w := range mismatches {
 		names = append(names, w.Name)
 	}
-	was, err := h.parametersText(ctx, names)
-	return system{Kind: "postgres", Name: p.Name, Was: was}, err
+	original, err := h.encodeParameters(ctx, names)
+	return systemState{Kind: "postgres", Name: p.Name, Original: original}, err
 }
 
 func (p Parameters) apply(ctx context.Context, h *Host) error {
-	_, wrong, err := p.wrong(ctx, h)
+	_, mismatches, err := p.findMismatches(ctx, h)
 	if err != nil {
 		return err
 	}
 	change := map[string]*string{}
-	for _, w := range wrong {
+	for _, w := range mismatches {
 		change[w.Name] = &w.Value
 	}
-	return h.Postgres.Change(ctx, change)
+	return h.Postgres.SetParameters(ctx, change)
 }
 
-// parametersText is what the operator has set of these parameters, null for what
-// is at its default, as the record has it.
-func (h *Host) parametersText(ctx context.Context, names []string) (string, error) {
-	own, err := h.Postgres.Parameters(ctx)
+// encodeParameters returns the configured values of the named parameters as JSON for the record, with null for defaults.
+func (h *Host) encodeParameters(ctx context.Context, names []string) (string, error) {
+	configured, err := h.Postgres.Parameters(ctx)
 	if err != nil {
 		return "", err
 	}
 	values := map[string]*string{}
 	for _, name := range names {
 		values[name] = nil
-		for have, value := range own {
+		for have, value := range configured {
 			if strings.EqualFold(have, name) {
 				values[name] = &value
 			}
@@ -160,7 +156,7 @@ func (h *Host) parametersText(ctx context.Context, names []string) (string, erro
 	return string(text), nil
 }
 
-func parametersOf(text string) (map[string]*string, error) {
+func decodeParameters(text string) (map[string]*string, error) {
 	values := map[string]*string{}
 	if err := json.Unmarshal([]byte(text), &values); err != nil {
 		return nil, fmt.Errorf("read parameters %q: %w", text, err)
@@ -168,27 +164,27 @@ func parametersOf(text string) (map[string]*string, error) {
 	return values, nil
 }
 
-// ownParameters is what a saved state is about, now. Where the cluster cannot be
-// asked it is taken for what was left there, so that all else can be reverted.
-func (h *Host) ownParameters(ctx context.Context, s system) (string, error) {
+// currentParameters returns the current values of the parameters in s. Without access to the cluster it assumes no change, so
+// that other entries can be reverted.
+func (h *Host) currentParameters(ctx context.Context, s systemState) (string, error) {
 	if h.Postgres == nil {
-		return s.Left, nil
+		return s.Applied, nil
 	}
-	values, err := parametersOf(s.Was)
+	values, err := decodeParameters(s.Original)
 	if err != nil {
 		return "", err
 	}
-	return h.parametersText(ctx, slices.Collect(maps.Keys(values)))
+	return h.encodeParameters(ctx, slices.Collect(maps.Keys(values)))
 }
 
-// restoreParameters gives the cluster back what the operator had set.
-func (h *Host) restoreParameters(ctx context.Context, s system) error {
+// restoreParameters restores the operator's previous values.
+func (h *Host) restoreParameters(ctx context.Context, s systemState) error {
 	if h.Postgres == nil {
 		return errors.New("the parameters of PostgreSQL are the cluster's, and its daemon does not answer here: start pgha, then revert again")
 	}
-	values, err := parametersOf(s.Was)
+	values, err := decodeParameters(s.Original)
 	if err != nil {
 		return err
 	}
-	return h.Postgres.Change(ctx, values)
+	return h.Postgres.SetParameters(ctx, values)
 }

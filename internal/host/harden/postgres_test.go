@@ -5,8 +5,8 @@ import (
 	"testing"
 )
 
-// hba makes lines as pg_hba_file_rules has them.
-func hba(text string) []hbaLine {
+// hbaFromText parses text the way pg_hba_file_rules does.
+func hbaFromText(text string) []hbaLine {
 	var rows [][]string
 	for i, line := range strings.Split(strings.TrimSpace(text), "\n") {
 		f := strings.Fields(line)
@@ -17,7 +17,7 @@ func hba(text string) []hbaLine {
 		}
 		rows = append(rows, row)
 	}
-	return hbaLines(rows)
+	return parseHBALines(rows)
 }
 
 const pghaHBA = `local all postgres peer
@@ -27,35 +27,35 @@ hostssl all replicator,rewinder all reject
 hostssl all all 10.0.0.0/255.255.0.0 scram-sha-256
 host all all all reject`
 
-func TestHBA(t *testing.T) {
+func TestHBAChecks(t *testing.T) {
 	for _, c := range []struct {
-		name  string
-		judge func([]hbaLine) []string
-		lines string
-		want  int // lines that are wrong
+		name     string
+		evaluate func([]hbaLine) []string
+		lines    string
+		want     int // number of violations
 	}{
 		{"pgha's own", hbaWithoutTLS, pghaHBA, 0},
-		{"pgha's own", hbaWeak, pghaHBA, 0},
-		{"pgha's own", hbaOpenEnd, pghaHBA, 0},
-		{"pgha's own", hbaWorld, pghaHBA, 0},
+		{"pgha's own", hbaWeakMethods, pghaHBA, 0},
+		{"pgha's own", hbaMissingFinalReject, pghaHBA, 0},
+		{"pgha's own", hbaOpenToWorld, pghaHBA, 0},
 		{"without TLS", hbaWithoutTLS, "host all all 10.0.0.0/255.0.0.0 scram-sha-256\nhostnossl a b all cert", 2},
 		{"refused without TLS", hbaWithoutTLS, "hostnossl all all all reject", 0},
-		{"trust", hbaWeak, "hostssl all all all trust\nlocal all all trust\nlocal all all peer\nhostssl all all all md5", 3},
-		{"peer over the network", hbaWeak, "hostssl all all all peer", 1},
-		{"an open end", hbaOpenEnd, "host all all all reject\nhostssl all all all scram-sha-256", 1},
-		{"an end for one database", hbaOpenEnd, "host app all all reject", 1},
-		{"the world", hbaWorld, "hostssl all all 0.0.0.0/0.0.0.0 scram-sha-256\nhostssl all all ::/:: scram-sha-256\nhostssl all all all scram-sha-256", 3},
-		{"the world with certificates", hbaWorld, "hostssl all all all cert", 0},
+		{"trust", hbaWeakMethods, "hostssl all all all trust\nlocal all all trust\nlocal all all peer\nhostssl all all all md5", 3},
+		{"peer over the network", hbaWeakMethods, "hostssl all all all peer", 1},
+		{"an open end", hbaMissingFinalReject, "host all all all reject\nhostssl all all all scram-sha-256", 1},
+		{"an end for one database", hbaMissingFinalReject, "host app all all reject", 1},
+		{"the world", hbaOpenToWorld, "hostssl all all 0.0.0.0/0.0.0.0 scram-sha-256\nhostssl all all ::/:: scram-sha-256\nhostssl all all all scram-sha-256", 3},
+		{"the world with certificates", hbaOpenToWorld, "hostssl all all all cert", 0},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got := c.judge(hba(c.lines)); len(got) != c.want {
+			if got := c.evaluate(hbaFromText(c.lines)); len(got) != c.want {
 				t.Errorf("got %q, want %d", got, c.want)
 			}
 		})
 	}
 }
 
-func TestPasswordLine(t *testing.T) {
+func TestFindPasswordLine(t *testing.T) {
 	for _, c := range []struct {
 		name, role, lines, want string // the line's number, "" for none
 	}{
@@ -68,8 +68,8 @@ func TestPasswordLine(t *testing.T) {
 		{"over the socket", "boss", "local all all scram-sha-256", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			line, in := passwordLine(hba(c.lines), c.role)
-			if line.number != c.want || in != (c.want != "") {
+			line, ok := findPasswordLine(hbaFromText(c.lines), c.role)
+			if line.number != c.want || ok != (c.want != "") {
 				t.Errorf("got line %q, want %q", line.number, c.want)
 			}
 		})
@@ -87,7 +87,7 @@ func TestStrongCiphers(t *testing.T) {
 		"":                              false,
 		"ECDHE-ECDSA-CHACHA20-POLY1305:DHE-RSA-AES256-SHA": false,
 	} {
-		if got := strongCiphers(list); got != want {
+		if got := isStrongCipherList(list); got != want {
 			t.Errorf("%q: %v, want %v", list, got, want)
 		}
 	}

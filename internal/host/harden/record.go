@@ -14,11 +14,11 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// recordVersion is that of the format; a record of a later one is refused.
+// recordVersion is the format version. A newer record is rejected.
 const recordVersion = 1
 
-// record is what was changed on this host and how it was before, in the order in
-// which things were first changed. It is on disk before the host is changed.
+// record lists the changed resources and their original states, in order of first change. It is written to disk before the host
+// is changed.
 type record struct {
 	Version int      `json:"version"`
 	Entries []*entry `json:"entries"`
@@ -26,27 +26,26 @@ type record struct {
 	h *Host
 }
 
-// entry is one thing that was changed. Either Path or System says what.
+// entry is one changed resource, identified by either Path or System.
 type entry struct {
-	Key     string      `json:"key"`
-	Rules   []string    `json:"rules"` // that hold it; never empty but for a directory made for a file
-	At      time.Time   `json:"at"`
-	Path    string      `json:"path,omitempty"`
-	Was     *pathState  `json:"was,omitempty"`
-	Left    []pathState `json:"left,omitempty"` // as pgha left it; several while it is being changed
-	Base    *pathState  `json:"base,omitempty"` // what it is made from instead of Was: somebody's changes, which a forced apply kept
-	System  *system     `json:"system,omitempty"`
-	Service *Service    `json:"service,omitempty"`
+	Key      string       `json:"key"`
+	Rules    []string     `json:"rules"` // owners; empty only for a created parent directory
+	At       time.Time    `json:"at"`
+	Path     string       `json:"path,omitempty"`
+	Original *pathState   `json:"was,omitempty"`
+	Applied  []pathState  `json:"left,omitempty"` // state set by pgha; several during a change
+	Base     *pathState   `json:"base,omitempty"` // replaces Original as edit base after a forced apply
+	System   *systemState `json:"system,omitempty"`
+	Service  *Service     `json:"service,omitempty"`
 }
 
 func (e *entry) clone() *entry {
 	c := *e
-	c.Rules, c.Left = slices.Clone(e.Rules), slices.Clone(e.Left)
+	c.Rules, c.Applied = slices.Clone(e.Rules), slices.Clone(e.Applied)
 	return &c
 }
 
-// hold notes that a rule wants the thing so.
-func (e *entry) hold(rule string) {
+func (e *entry) addRule(rule string) {
 	if !slices.Contains(e.Rules, rule) {
 		e.Rules = append(e.Rules, rule)
 	}
@@ -57,7 +56,7 @@ func (h *Host) blobPath(sum string) string {
 	return filepath.Join(h.Path(h.Dir), "originals", sum)
 }
 
-// loadRecord reads the record; a host without one has an empty one.
+// loadRecord reads the record, which is empty if its file does not exist.
 func (h *Host) loadRecord() (*record, error) {
 	r := &record{Version: recordVersion, h: h}
 	err := fsx.ReadJSON(h.recordPath(), r)
@@ -80,7 +79,7 @@ func (r *record) find(key string) *entry {
 	return nil
 }
 
-// put adds an entry, or replaces the one with its key, and writes the record.
+// put adds or replaces an entry and saves the record.
 func (r *record) put(e *entry) error {
 	i := slices.IndexFunc(r.Entries, func(o *entry) bool { return o.Key == e.Key })
 	if i >= 0 {
@@ -91,14 +90,14 @@ func (r *record) put(e *entry) error {
 	return r.save()
 }
 
-// drop takes the entry of a key out and writes the record.
+// drop deletes an entry and saves the record.
 func (r *record) drop(key string) error {
 	r.Entries = slices.DeleteFunc(r.Entries, func(e *entry) bool { return e.Key == key })
 	return r.save()
 }
 
-// holders returns the ids of all rules that hold something.
-func (r *record) holders() []string {
+// ruleIDs returns the IDs of all rules that own an entry.
+func (r *record) ruleIDs() []string {
 	var all []string
 	for _, e := range r.Entries {
 		for _, id := range e.Rules {
@@ -110,11 +109,10 @@ func (r *record) holders() []string {
 	return all
 }
 
-// save writes first the contents that the record speaks of, then the record. One
-// without entries is removed, and its directories with it.
+// save writes the referenced file contents first, then the record. An empty record is deleted with its directories.
 func (r *record) save() error {
 	h := r.h
-	h.step("before record")
+	h.crashPoint("before record")
 	if len(r.Entries) == 0 {
 		return r.remove()
 	}
@@ -124,8 +122,8 @@ func (r *record) save() error {
 	if err := os.MkdirAll(filepath.Join(h.Path(h.Dir), "originals"), 0o700); err != nil {
 		return fmt.Errorf("make directory of record: %w", err)
 	}
-	keep := func(s pathState) error {
-		if s.Type != file || s.data == nil {
+	saveBlob := func(s pathState) error {
+		if s.Type != typeFile || s.data == nil {
 			return nil
 		}
 		if _, err := os.Stat(h.blobPath(s.Sum)); err == nil {
@@ -134,35 +132,35 @@ func (r *record) save() error {
 		return fsx.WriteFile(h.blobPath(s.Sum), s.data, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	for _, e := range r.Entries {
-		states := slices.Clone(e.Left)
-		for _, s := range []*pathState{e.Was, e.Base} {
+		states := slices.Clone(e.Applied)
+		for _, s := range []*pathState{e.Original, e.Base} {
 			if s != nil {
 				states = append(states, *s)
 			}
 		}
 		if e.System != nil {
-			for _, m := range []map[string]pathState{e.System.Paths, e.System.PathsLeft} {
+			for _, m := range []map[string]pathState{e.System.Paths, e.System.AppliedPaths} {
 				for _, s := range m {
 					states = append(states, s)
 				}
 			}
 		}
 		for _, s := range states {
-			if err := keep(s); err != nil {
+			if err := saveBlob(s); err != nil {
 				return fmt.Errorf("keep original: %w", err)
 			}
 		}
 	}
-	h.step("between originals and record")
+	h.crashPoint("between originals and record")
 	if err := fsx.WriteJSON(h.recordPath(), r, 0o600); err != nil {
 		return err
 	}
-	h.step("after record")
+	h.crashPoint("after record")
 	return nil
 }
 
 func (r *record) remove() error {
-	// The record first: without it, what is beside it means nothing.
+	// Delete the record first: leftover originals are ignored without it.
 	if err := os.Remove(r.h.recordPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove record: %w", err)
 	}
@@ -174,24 +172,23 @@ func (r *record) remove() error {
 	return nil
 }
 
-// load returns a recorded state with its content.
-func (h *Host) load(s pathState) (pathState, error) {
-	if s.Type != file || s.data != nil {
+// loadContent returns a recorded state with its file content.
+func (h *Host) loadContent(s pathState) (pathState, error) {
+	if s.Type != typeFile || s.data != nil {
 		return s, nil
 	}
 	data, err := os.ReadFile(h.blobPath(s.Sum))
 	if err != nil {
 		return s, fmt.Errorf("read original: %w", err)
 	}
-	if sum(data) != s.Sum {
+	if checksum(data) != s.Sum {
 		return s, fmt.Errorf("%s is damaged: its content is another one's", h.blobPath(s.Sum))
 	}
 	s.data = data
 	return s, nil
 }
 
-// lock keeps a second run out. The lock is on a file that is not in the record's
-// directory, which a revert removes.
+// lock prevents concurrent runs. The lock file is outside the record's directory, which a revert deletes.
 func (h *Host) lock() (unlock func(), err error) {
 	path := h.Path("/run/pgha-harden.lock")
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {

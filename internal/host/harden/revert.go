@@ -14,7 +14,7 @@ import (
 // ErrNoRecord means that nothing on this host was changed by pgha harden.
 var ErrNoRecord = errors.New("pgha harden has changed nothing on this host: there is nothing to revert")
 
-// Finding is one thing that is no longer as pgha left it.
+// Finding describes a resource that has changed since pgha set it.
 type Finding struct {
 	Key   string   `json:"key"`
 	Rules []string `json:"rules"`
@@ -22,12 +22,12 @@ type Finding struct {
 	Diff  string   `json:"diff,omitempty"`
 }
 
-// ChangedError says that things were changed by somebody since pgha changed them.
+// ChangedError reports external changes that block a revert.
 type ChangedError struct {
 	Findings []Finding
 }
 
-// Error shows what was changed, a finding after the other.
+// Error lists the findings with their diffs.
 func (e *ChangedError) Error() string {
 	var out strings.Builder
 	for _, f := range e.Findings {
@@ -43,12 +43,11 @@ func AppliedRules(h *Host) ([]string, error) {
 	if err != nil {
 		return nil, err
 	}
-	return r.holders(), nil
+	return r.ruleIDs(), nil
 }
 
-// Drift returns what is no longer as pgha left it. It reads files and kernel
-// parameters and asks systemd, and needs no right to write. A host without a record
-// has no drift.
+// Drift returns the resources that have changed since pgha set them. It reads files and kernel parameters and queries systemd,
+// and needs no write access. A host without a record has no drift.
 func Drift(ctx context.Context, h *Host) ([]Finding, error) {
 	r, err := h.loadRecord()
 	if err != nil {
@@ -73,78 +72,77 @@ func Drift(ctx context.Context, h *Host) ([]Finding, error) {
 	return all, nil
 }
 
-// pathDrift compares a path with what pgha left; with wasToo, for a revert, what was
-// there before is no drift either, but what a forced apply kept is.
-func (h *Host) pathDrift(e *entry, wasToo bool) (*Finding, error) {
-	now, err := h.path(e.Path)
+// pathDrift compares a path with its applied state. With forRevert, the original state is not drift, but external changes kept by
+// a forced apply are.
+func (h *Host) pathDrift(e *entry, forRevert bool) (*Finding, error) {
+	current, err := h.readState(e.Path)
 	if err != nil {
 		return nil, err
 	}
-	known := e.Left
-	if wasToo {
-		known = append([]pathState{*e.Was}, known...)
+	known := e.Applied
+	if forRevert {
+		known = append([]pathState{*e.Original}, known...)
 	}
-	if wasToo && e.Base != nil && !now.same(*e.Was) {
-		was, err := h.load(*e.Was)
+	if forRevert && e.Base != nil && !current.equal(*e.Original) {
+		original, err := h.loadContent(*e.Original)
 		if err != nil {
 			return nil, err
 		}
-		return &Finding{Key: e.Key, Rules: e.Rules, Text: e.Path + " has changes that apply --force kept", Diff: difference(e.Path, was, now.bare())}, nil
+		return &Finding{Key: e.Key, Rules: e.Rules, Text: e.Path + " has changes that apply --force kept", Diff: diffStates(e.Path, original, current.withoutBlock())}, nil
 	}
-	if now.ours(known) || now.Type == dir && len(e.Rules) == 0 {
+	if current.derivesFrom(known) || current.Type == typeDir && len(e.Rules) == 0 {
 		return nil, nil
 	}
-	left, err := h.load(e.Left[len(e.Left)-1])
+	applied, err := h.loadContent(e.Applied[len(e.Applied)-1])
 	if err != nil {
 		return nil, err
 	}
 	text := e.Path + " is not as pgha left it"
-	if now.same(*e.Was) {
+	if current.equal(*e.Original) {
 		text = e.Path + " is again as it was before pgha"
 	}
-	return &Finding{Key: e.Key, Rules: e.Rules, Text: text, Diff: difference(e.Path, left, now)}, nil
+	return &Finding{Key: e.Key, Rules: e.Rules, Text: text, Diff: diffStates(e.Path, applied, current)}, nil
 }
 
-func (h *Host) systemDrift(ctx context.Context, e *entry, wasToo bool) (*Finding, error) {
-	if e.System.Boot {
+func (h *Host) systemDrift(ctx context.Context, e *entry, forRevert bool) (*Finding, error) {
+	if e.System.ResetOnBoot {
 		return nil, nil
 	}
-	now, err := h.current(ctx, *e.System)
+	current, err := h.currentState(ctx, *e.System)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, nil // its interface or module is gone
 	}
 	if err != nil {
 		return nil, err
 	}
-	left := e.System.Left
-	if left == "" || now == left || wasToo && now == e.System.Was {
+	applied := e.System.Applied
+	if applied == "" || current == applied || forRevert && current == e.System.Original {
 		return nil, nil
 	}
-	return &Finding{Key: e.Key, Rules: e.Rules, Text: fmt.Sprintf("%s %s is %q; pgha left it %q", e.System.Kind, e.System.Name, now, left)}, nil
+	return &Finding{Key: e.Key, Rules: e.Rules, Text: fmt.Sprintf("%s %s is %q; pgha left it %q", e.System.Kind, e.System.Name, current, applied)}, nil
 }
 
-// Revert restores what was there before the rules, or before those with the ids of
-// the options, in reverse order. What several rules share becomes what the others
-// want. If anything was changed since, it returns a *ChangedError and changes
-// nothing, unless it is forced. ErrNoRecord: there is nothing to revert.
+// Revert undoes the rules in o.IDs, or all rules, in reverse order. A shared resource is recomputed from the remaining rules. If
+// a resource was changed externally and o.Force is unset, Revert changes nothing and returns a *ChangedError. It returns
+// ErrNoRecord if there is nothing to revert.
 func Revert(ctx context.Context, h *Host, o Options) error {
 	unlock, err := h.lock()
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	r, err := newRun(ctx, h, o)
+	r, err := newEngine(ctx, h, o)
 	if err != nil {
 		return err
 	}
 	if len(r.record.Entries) == 0 {
-		// A power cut may have left originals that no record speaks of.
+		// A power cut may have left unreferenced originals.
 		return errors.Join(r.record.remove(), ErrNoRecord)
 	}
-	held := r.record.holders()
+	appliedIDs := r.record.ruleIDs()
 	ids := o.IDs
 	for _, id := range ids {
-		if slices.Contains(held, id) {
+		if slices.Contains(appliedIDs, id) {
 			continue
 		}
 		if _, err := Find(id); err != nil {
@@ -153,9 +151,9 @@ func Revert(ctx context.Context, h *Host, o Options) error {
 		return fmt.Errorf("rule %s has changed nothing on this host: there is nothing to revert", id)
 	}
 	if len(ids) == 0 {
-		ids = held
+		ids = appliedIDs
 	}
-	if err := r.refuseChanged(ids); err != nil {
+	if err := r.checkUnchanged(ids); err != nil {
 		return err
 	}
 	var errs []error
@@ -168,12 +166,12 @@ func Revert(ctx context.Context, h *Host, o Options) error {
 			errs = append(errs, fmt.Errorf("revert %s: %w", e.Key, err))
 		}
 	}
-	r.Host.changed()
-	return errors.Join(append(errs, r.recheck())...)
+	r.Host.invalidateCache()
+	return errors.Join(append(errs, r.validateAndReload())...)
 }
 
-// refuseChanged looks first at all that is to be reverted.
-func (r *run) refuseChanged(ids []string) error {
+// checkUnchanged fails if a resource of the given rules was changed externally, unless Force is set.
+func (r *engine) checkUnchanged(ids []string) error {
 	if r.Force {
 		return nil
 	}
@@ -202,65 +200,65 @@ func (r *run) refuseChanged(ids []string) error {
 	return nil
 }
 
-func (r *run) revertEntry(e *entry, ids []string) error {
+func (r *engine) revertEntry(e *entry, ids []string) error {
 	if len(e.Rules) == 0 {
 		return r.revertParent(e)
 	}
-	rest := slices.DeleteFunc(slices.Clone(e.Rules), func(id string) bool { return slices.Contains(ids, id) })
-	if len(rest) == len(e.Rules) {
+	remaining := slices.DeleteFunc(slices.Clone(e.Rules), func(id string) bool { return slices.Contains(ids, id) })
+	if len(remaining) == len(e.Rules) {
 		return nil
 	}
 	next := e.clone()
-	next.Rules, next.Base = rest, nil
-	r.Host.changed()
+	next.Rules, next.Base = remaining, nil
+	r.Host.invalidateCache()
 	switch {
 	case e.Path != "":
-		was, err := r.load(*e.Was)
+		original, err := r.loadContent(*e.Original)
 		if err != nil {
 			return err
 		}
-		want := was
-		if len(rest) > 0 {
-			if want, err = r.compose(e.Path, was, rest); err != nil {
+		want := original
+		if len(remaining) > 0 {
+			if want, err = r.applyEdits(e.Path, original, remaining); err != nil {
 				return err
 			}
-			next.Left = append(next.Left, want)
+			next.Applied = append(next.Applied, want)
 			if err := r.record.put(next); err != nil {
 				return err
 			}
 		}
-		if err := r.setPath(e.Path, want); err != nil {
+		if err := r.writeState(e.Path, want); err != nil {
 			return err
 		}
-		r.say("%s is %s", e.Path, back(rest))
-	case len(rest) == 0:
+		r.logf("%s is %s", e.Path, describeReverted(remaining))
+	case len(remaining) == 0:
 		if err := r.restore(r.ctx, *e.System, r.Force); err != nil {
 			return err
 		}
-		r.say("%s %s is %s", e.System.Kind, e.System.Name, back(rest))
+		r.logf("%s %s is %s", e.System.Kind, e.System.Name, describeReverted(remaining))
 	}
 	if e.Service != nil {
-		r.reload = addService(r.reload, *e.Service)
+		r.pendingReloads = addService(r.pendingReloads, *e.Service)
 	}
-	if len(rest) == 0 {
+	if len(remaining) == 0 {
 		return r.record.drop(e.Key)
 	}
 	if e.Path != "" {
 		next = next.clone()
-		next.Left = next.Left[len(next.Left)-1:]
+		next.Applied = next.Applied[len(next.Applied)-1:]
 	}
 	return r.record.put(next)
 }
 
-func back(rest []string) string {
-	if len(rest) == 0 {
+func describeReverted(remaining []string) string {
+	if len(remaining) == 0 {
 		return "as it was"
 	}
-	return "as " + strings.Join(rest, ", ") + " wants it"
+	return "as " + strings.Join(remaining, ", ") + " wants it"
 }
 
 // revertParent removes a directory that was made for a file, if it is empty.
-func (r *run) revertParent(e *entry) error {
+func (r *engine) revertParent(e *entry) error {
 	for _, o := range r.record.Entries {
 		if strings.HasPrefix(o.Path, e.Path+"/") {
 			return nil // still used
@@ -271,21 +269,21 @@ func (r *run) revertParent(e *entry) error {
 		return fmt.Errorf("look into %s: %w", e.Path, err)
 	}
 	if len(names) > 0 {
-		r.say("%s stays: there is %s in it, which is not pgha's", e.Path, filepath.Join(e.Path, names[0].Name()))
+		r.logf("%s stays: there is %s in it, which is not pgha's", e.Path, filepath.Join(e.Path, names[0].Name()))
 		return r.record.drop(e.Key)
 	}
-	if err := r.setPath(e.Path, *e.Was); err != nil {
+	if err := r.writeState(e.Path, *e.Original); err != nil {
 		return err
 	}
 	return r.record.drop(e.Key)
 }
 
-// recheck has the services look at what was restored, and puts it in force.
-func (r *run) recheck() error {
+// validateAndReload reloads the services whose restored configuration is valid.
+func (r *engine) validateAndReload() error {
 	var errs []error
-	r.reload = slices.DeleteFunc(r.reload, func(s Service) bool {
+	r.pendingReloads = slices.DeleteFunc(r.pendingReloads, func(s Service) bool {
 		ctx := context.WithoutCancel(r.ctx)
-		if s.Unit != "" && !r.unitThere(ctx, s.Unit) { // purged
+		if s.Unit != "" && !r.unitExists(ctx, s.Unit) { // purged
 			return true
 		}
 		err := r.runAll(ctx, s.Check)
@@ -297,7 +295,7 @@ func (r *run) recheck() error {
 	return errors.Join(append(errs, r.reloadAll())...)
 }
 
-func (r *run) unitThere(ctx context.Context, name string) bool {
+func (r *engine) unitExists(ctx context.Context, name string) bool {
 	state, _ := r.Run(ctx, "systemctl", "show", "--property=LoadState", "--value", name)
 	return strings.TrimSpace(state) != "not-found"
 }

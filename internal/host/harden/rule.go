@@ -11,9 +11,9 @@ import (
 type Profile string
 
 const (
-	// Server is the default: nothing that a database host or its operators miss.
+	// Server is the default. It disables nothing that a database host or its operators need.
 	Server Profile = "server"
-	// Strict adds rules with a price, which their Risk names.
+	// Strict adds rules with side effects, described in their Risk.
 	Strict Profile = "strict"
 )
 
@@ -25,32 +25,30 @@ func ParseProfile(s string) (Profile, error) {
 	return "", fmt.Errorf("no profile %q: use %s or %s", s, Server, Strict)
 }
 
-// has says whether the profile includes rules of the other one.
-func (p Profile) has(other Profile) bool { return p == Strict || other == Server }
+// includes reports whether p contains the rules of other.
+func (p Profile) includes(other Profile) bool { return p == Strict || other == Server }
 
-// Rule is one thing that should hold on a host.
+// Rule is one hardening requirement.
 type Rule struct {
-	ID      string   `json:"id"`               // kebab-case, never used for anything else later
-	Title   string   `json:"title"`            // what is wanted, one line
-	Why     string   `json:"why"`              // what it protects from, one sentence
+	ID      string   `json:"id"`               // kebab-case, never reused
+	Title   string   `json:"title"`            // the requirement, in one line
+	Why     string   `json:"why"`              // the threat, in one sentence
 	Refs    []string `json:"refs"`             // "CIS Debian 12 1.1.0 5.1.16", "ANSSI R12", "Lynis SSH-7408"
-	Profile Profile  `json:"profile"`          // the lowest that has it
-	Risk    string   `json:"risk,omitempty"`   // what an operator may notice; "" nothing
+	Profile Profile  `json:"profile"`          // lowest profile that includes the rule
+	Risk    string   `json:"risk,omitempty"`   // noticeable side effects, if any
 	Reboot  bool     `json:"reboot,omitempty"` // fully in force after the next boot only
 
-	// Needs says why the rule does not apply to this host; "" means that it does,
-	// and so does a nil Needs.
-	Needs func(*Host) string `json:"-"`
-	// Want lists what should hold. It only reads, and says the same before and
-	// after it has been applied.
-	Want func(context.Context, *Host) ([]Item, error) `json:"-"`
+	// SkipReason, if not nil, returns why the rule does not apply to the host, or "" if it does.
+	SkipReason func(*Host) string `json:"-"`
+	// Items returns the desired state. It is read-only and must return the same items before and after the rule is applied.
+	Items func(context.Context, *Host) ([]Item, error) `json:"-"`
 }
 
-// groups are the rules in the order in which they are applied.
-var groups = []func() []Rule{
+// ruleGroups lists the rules in the order in which they are applied.
+var ruleGroups = []func() []Rule{
 	sysctlRules,
 	moduleRules,
-	coreRules,
+	coreDumpRules,
 	mountRules,
 	apparmorRules,
 	bannerRules,
@@ -65,38 +63,38 @@ var groups = []func() []Rule{
 	cronRules,
 	fileRules,
 	aideRules,
-	loggingRules, // behind all that installs packages, which make logs
+	loggingRules, // after all package installations, which create logs
 	postgresRules,
 }
 
 // Rules returns all rules in the order in which they are applied.
 func Rules() []Rule {
 	var all []Rule
-	for _, group := range groups {
+	for _, group := range ruleGroups {
 		all = append(all, group()...)
 	}
 	return all
 }
 
-// Find returns the rule with the id, or an error that names what is alike.
+// Find returns the rule with the given ID, or an error that suggests similar IDs.
 func Find(id string) (Rule, error) {
-	var alike []string
+	var similar []string
 	for _, r := range Rules() {
 		if r.ID == id {
 			return r, nil
 		}
 		if strings.Contains(r.ID, id) {
-			alike = append(alike, r.ID)
+			similar = append(similar, r.ID)
 		}
 	}
-	if len(alike) > 0 {
-		return Rule{}, fmt.Errorf("no rule %q: did you mean %s?", id, strings.Join(alike, ", "))
+	if len(similar) > 0 {
+		return Rule{}, fmt.Errorf("no rule %q: did you mean %s?", id, strings.Join(similar, ", "))
 	}
 	return Rule{}, fmt.Errorf("no rule %q: pgha harden show lists them", id)
 }
 
-// choose returns the rules of the profile, or of them all those with the ids.
-func choose(profile Profile, ids []string) ([]Rule, error) {
+// selectRules returns the rules with the given IDs or, if ids is empty, the profile's rules.
+func selectRules(profile Profile, ids []string) ([]Rule, error) {
 	if len(ids) > 0 {
 		for _, id := range ids {
 			if _, err := Find(id); err != nil {
@@ -108,30 +106,26 @@ func choose(profile Profile, ids []string) ([]Rule, error) {
 		if len(ids) > 0 {
 			return !slices.Contains(ids, r.ID)
 		}
-		return !profile.has(r.Profile)
+		return !profile.includes(r.Profile)
 	}), nil
 }
 
-// Item is one thing on the host that is as wanted or not. The kinds are File,
-// Block, Setting, Mode, Absent (paths), Sysctl, Unit, Packages, Command (other
-// state) and Probe (looked at only).
+// Item is the desired state of one resource. The kinds are File, Block, Setting, Mode, Absent (paths), Sysctl, Unit, Packages,
+// Command (other state) and Probe (read-only).
 type Item interface {
-	// Key is the identity of what it changes, as "path /etc/issue". Items of
-	// several rules may share a path.
+	// Key identifies the resource, such as "path /etc/issue". Items of several rules may share a path.
 	Key() string
-	// Found says in words what is there now, and whether that is as wanted.
-	Found(ctx context.Context, h *Host) (found string, ok bool, err error)
-	// Wanted says in words what should be there.
+	// Inspect describes the current state and reports whether it is compliant.
+	Inspect(ctx context.Context, h *Host) (found string, ok bool, err error)
+	// Wanted describes the desired state.
 	Wanted() string
 }
 
-// Service is what has to hear of a change. The commands must not need a shell.
+// Service holds the commands to run after a configuration change. They must not need a shell.
 type Service struct {
-	// Check validates the configuration before it is in force; when it fails the
-	// change is put back. Also run after a revert.
+	// Check validates the configuration before the reload; a failure rolls the change back. It also runs after a revert.
 	Check [][]string
-	// Reload puts it in force, once at the end of apply or revert. It is run only
-	// if Unit is "" or active.
+	// Reload runs once at the end of an apply or revert, if Unit is "" or active.
 	Reload [][]string
 	Unit   string
 }

@@ -16,7 +16,7 @@ const (
 	umaskScript = "/etc/profile.d/50-pgha-umask.sh"
 )
 
-// between accepts whole numbers from lo to hi.
+// between accepts integers from lo to hi.
 func between(lo, hi int) func(string) bool {
 	return func(value string) bool {
 		n, err := strconv.Atoi(strings.TrimSpace(value))
@@ -25,10 +25,10 @@ func between(lo, hi int) func(string) bool {
 }
 
 func accountRules() []Rule {
-	return slices.Concat(newAccountRules(), shellRules(), peopleRules())
+	return slices.Concat(newAccountRules(), shellRules(), humanAccountRules())
 }
 
-// newAccountRules are about the accounts that are made from now on.
+// newAccountRules returns the rules for accounts created in the future.
 func newAccountRules() []Rule {
 	loginDef := func(key, value string, ok func(string) bool) func(context.Context, *Host) ([]Item, error) {
 		return func(context.Context, *Host) ([]Item, error) {
@@ -38,50 +38,50 @@ func newAccountRules() []Rule {
 	return []Rule{
 		{
 			ID: "login-defs-max-days", Title: "Passwords of new accounts are good for a year", Profile: Strict,
-			Why:  "a password that nobody uses any more must not open the host for ever",
-			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1", "Lynis AUTH-9286"},
-			Risk: "accounts that are made from now on have to change their password once a year, those with a key and no password too, or they are shut out: chage -M -1 -I -1 NAME; accounts that exist and service accounts are not touched",
-			Want: loginDef("PASS_MAX_DAYS", "365", between(1, 365)),
+			Why:   "a password that nobody uses any more must not open the host for ever",
+			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.1", "Lynis AUTH-9286"},
+			Risk:  "accounts that are made from now on have to change their password once a year, those with a key and no password too, or they are shut out: chage -M -1 -I -1 NAME; accounts that exist and service accounts are not touched",
+			Items: loginDef("PASS_MAX_DAYS", "365", between(1, 365)),
 		},
 		{
 			ID: "login-defs-warn-age", Title: "People are told a week before their password expires", Profile: Server,
-			Why:  "who is not told is locked out",
-			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.3"},
-			Want: loginDef("PASS_WARN_AGE", "7", between(7, 60)),
+			Why:   "who is not told is locked out",
+			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.3"},
+			Items: loginDef("PASS_WARN_AGE", "7", between(7, 60)),
 		},
 		{
 			ID: "login-defs-min-days", Title: "A new password stays for a day", Profile: Strict,
-			Why:  "the list of old passwords is no good if it can be run through in a minute",
-			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.2", "Lynis AUTH-9286"},
-			Risk: "who has just set a password cannot change it again the same day; root can",
-			Want: loginDef("PASS_MIN_DAYS", "1", between(1, 7)),
+			Why:   "the list of old passwords is no good if it can be run through in a minute",
+			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.2", "Lynis AUTH-9286"},
+			Risk:  "who has just set a password cannot change it again the same day; root can",
+			Items: loginDef("PASS_MIN_DAYS", "1", between(1, 7)),
 		},
 		{
 			ID: "login-defs-hash", Title: "Passwords are hashed with yescrypt", Profile: Server,
-			Why:  "hashes that leak must be slow to try",
-			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.4", "ANSSI R68", "Lynis AUTH-9230"},
-			Want: loginDef("ENCRYPT_METHOD", "YESCRYPT", nil),
+			Why:   "hashes that leak must be slow to try",
+			Refs:  []string{"CIS Debian 12 1.1.0 5.4.1.4", "ANSSI R68", "Lynis AUTH-9230"},
+			Items: loginDef("ENCRYPT_METHOD", "YESCRYPT", nil),
 		},
 		{
 			ID: "login-defs-umask", Title: "Homes and files of people are not for others", Profile: Server,
-			Why:  "what is not meant for all should not be readable by all",
-			Refs: []string{"CIS Debian 12 1.1.0 5.4.3.3", "ANSSI R36", "Lynis AUTH-9328"},
-			Risk: "files that people make from now on are not readable by others",
-			Want: loginDef("UMASK", "027", func(v string) bool { return v == "077" || v == "0077" }),
+			Why:   "what is not meant for all should not be readable by all",
+			Refs:  []string{"CIS Debian 12 1.1.0 5.4.3.3", "ANSSI R36", "Lynis AUTH-9328"},
+			Risk:  "files that people make from now on are not readable by others",
+			Items: loginDef("UMASK", "027", func(v string) bool { return v == "077" || v == "0077" }),
 		},
 		{
 			ID: "useradd-inactive", Title: "New accounts are closed 45 days after their password has expired", Profile: Strict,
 			Why:  "an account that nobody uses is one that nobody watches",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.5"},
 			Risk: "for accounts that useradd makes from now on, keys included, also those that have a key and no password: chage -M -1 -I -1 NAME; system accounts have passwords that do not expire",
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Setting{Path: "/etc/default/useradd", Name: "INACTIVE", Value: "45", Sep: "=", OK: between(0, 45)}}, nil
 			},
 		},
 	}
 }
 
-// shellRules are about what a login shell begins with.
+// shellRules returns the rules for login shell defaults.
 func shellRules() []Rule {
 	return []Rule{
 		{
@@ -89,9 +89,9 @@ func shellRules() []Rule {
 			Why:  "what is not meant for all should not be readable by all",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.3.3", "ANSSI R36", "Lynis AUTH-9328"},
 			Risk: "files that are made in a shell are not readable by others; a script that relies on it has to set their mode",
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				line := "umask 027"
-				if h.closedUmask() {
+				if h.hasStricterUmask() {
 					line = "umask 077"
 				}
 				return []Item{
@@ -105,25 +105,25 @@ func shellRules() []Rule {
 			Why:  "a screen that was left open is open to who walks by",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.3.2", "ANSSI R32"},
 			Risk: "idle shells end, also in screen and tmux; what runs in them goes on until it ends",
-			Want: func(context.Context, *Host) ([]Item, error) {
-				return []Item{File{Path: "/etc/profile.d/50-pgha-timeout.sh", Content: shellTimeout}}, nil
+			Items: func(context.Context, *Host) ([]Item, error) {
+				return []Item{File{Path: "/etc/profile.d/50-pgha-timeout.sh", Content: shellTimeoutScript}}, nil
 			},
 		},
 	}
 }
 
-// peopleRules are about the people whose accounts are there.
-func peopleRules() []Rule {
+// humanAccountRules returns the rules for existing user accounts.
+func humanAccountRules() []Rule {
 	return []Rule{
 		{
 			ID: "people-password-age", Title: "Passwords of the people who are there are good for a year", Profile: Strict,
 			Why:  "a password that nobody uses any more must not open the host for ever",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1", "CIS Debian 12 1.1.0 5.4.1.5"},
 			Risk: "people have to change their password once a year, or their account is closed 45 days later, keys included; never root and never an account of a service",
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
-				young, _, err := passwordsOfPeople(h)
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
+				recent, _, err := usersByPasswordAge(h)
 				var items []Item
-				for _, name := range young {
+				for _, name := range recent {
 					items = append(items, passwordAge(name))
 				}
 				return items, err
@@ -134,11 +134,11 @@ func peopleRules() []Rule {
 			Why:  "an age would lock them out, so they get none before they have changed it",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1"},
 			Risk: "nothing is changed: have them change it, then apply again",
-			Want: func(context.Context, *Host) ([]Item, error) {
-				const what = "passwords that are too old to give them an age"
-				return []Item{Probe{Name: what, Want: what + ": none", Look: func(_ context.Context, h *Host) (string, bool, error) {
-					_, old, err := passwordsOfPeople(h)
-					return listed(what, old), err == nil && len(old) == 0, err
+			Items: func(context.Context, *Host) ([]Item, error) {
+				const label = "passwords that are too old to give them an age"
+				return []Item{Probe{Name: label, Want: label + ": none", Check: func(_ context.Context, h *Host) (string, bool, error) {
+					_, old, err := usersByPasswordAge(h)
+					return formatFindings(label, old), err == nil && len(old) == 0, err
 				}}}, nil
 			},
 		},
@@ -147,11 +147,11 @@ func peopleRules() []Rule {
 			Why:  "who comes in with a key alone cannot change a password, and would be shut out",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.1.1", "CIS Debian 12 1.1.0 5.4.1.5"},
 			Risk: "nothing is changed",
-			Want: func(context.Context, *Host) ([]Item, error) {
-				const what = "accounts with no password and an age for it"
-				return []Item{Probe{Name: what, Want: what + ": none", Look: func(_ context.Context, h *Host) (string, bool, error) {
-					found, err := keyOnlyWithAge(h)
-					return listed(what, found), err == nil && len(found) == 0, err
+			Items: func(context.Context, *Host) ([]Item, error) {
+				const label = "accounts with no password and an age for it"
+				return []Item{Probe{Name: label, Want: label + ": none", Check: func(_ context.Context, h *Host) (string, bool, error) {
+					found, err := expiringKeyOnlyAccounts(h)
+					return formatFindings(label, found), err == nil && len(found) == 0, err
 				}}}, nil
 			},
 		},
@@ -160,26 +160,26 @@ func peopleRules() []Rule {
 			Why:  "history and key files lie in homes",
 			Refs: []string{"CIS Debian 12 1.1.0 7.2.9-10", "ANSSI R50", "Lynis HOME-9304"},
 			Risk: "nothing is changed: homes are not root's, who could be led elsewhere",
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
-				people, err := people(h)
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
+				users, err := humanAccounts(h)
 				if err != nil {
 					return nil, err
 				}
 				var perms []Perm
-				for _, p := range people {
+				for _, p := range users {
 					if !strings.HasPrefix(p.Home, "/home/") {
 						continue
 					}
 					perms = append(perms, Perm{Path: p.Home, Max: 0o750})
-					if shut, err := h.shut(p.Home); err != nil || shut {
-						continue // nobody else gets at what is in it
+					if private, err := h.isPrivateDir(p.Home); err != nil || private {
+						continue // other users cannot reach its files
 					}
-					// What a shell reads when it begins, and what it has written down.
+					// Shell startup and history files.
 					for _, name := range []string{".profile", ".bashrc", ".bash_profile", ".bash_login", ".bash_logout", ".bash_history"} {
 						perms = append(perms, Perm{Path: p.Home + "/" + name, Max: 0o640})
 					}
 				}
-				return []Item{modesLook("files of people that are open to others", perms)}, nil
+				return []Item{permProbe("files of people that are open to others", perms)}, nil
 			},
 		},
 	}
@@ -187,44 +187,42 @@ func peopleRules() []Rule {
 
 var umask077 = regexp.MustCompile(`(?m)^\s*umask\s+0?077\b`)
 
-// closedUmask says whether the operator has shells begin with a stricter umask than pgha's.
-func (h *Host) closedUmask() bool {
-	paths, _ := h.glob("/etc/profile.d/*.sh") // the pattern is good
+// hasStricterUmask reports whether the operator's shell startup files set umask 077.
+func (h *Host) hasStricterUmask() bool {
+	paths, _ := h.glob("/etc/profile.d/*.sh") // the pattern is valid
 	return slices.ContainsFunc(append(paths, "/etc/profile", bashrc), func(path string) bool {
-		s, err := h.path(path)
-		return err == nil && path != umaskScript && umask077.Match(s.bare().data)
+		s, err := h.readState(path)
+		return err == nil && path != umaskScript && umask077.Match(s.withoutBlock().data)
 	})
 }
 
-// bash alone knows the readonly variable; a shell in a shell has it already.
-const shellTimeout = `# Written by pgha harden; pgha harden revert removes it.
+// shellTimeoutScript sets a read-only TMOUT, which only bash supports. A nested shell inherits it.
+const shellTimeoutScript = `# Written by pgha harden; pgha harden revert removes it.
 if [ -n "${BASH_VERSION-}" ] && { [ "${TMOUT:-0}" -lt 1 ] || [ "$TMOUT" -gt 900 ]; }; then
 	declare -xr TMOUT=900
 fi
 `
 
-// people are the accounts that somebody logs in to: not root, no service's.
-func people(h *Host) ([]Account, error) {
+// humanAccounts returns the login accounts other than root and service accounts.
+func humanAccounts(h *Host) ([]Account, error) {
 	all, err := h.Accounts()
 	if err != nil {
 		return nil, err
 	}
 	var out []Account
 	for _, a := range all {
-		if a.UID >= 1000 && a.UID <= 60000 && a.Login() {
+		if a.UID >= 1000 && a.UID <= 60000 && a.HasLoginShell() {
 			out = append(out, a)
 		}
 	}
 	return out, nil
 }
 
-// maxAge is how many days a password is good for.
-const maxAge = 365
+const maxPasswordAgeDays = 365
 
-// passwordsOfPeople are the people with a password, and those whose is so old that
-// an age would lock them out at once or within two weeks.
-func passwordsOfPeople(h *Host) (young, old []string, err error) {
-	people, err := people(h)
+// usersByPasswordAge partitions the users that have a password. Aging would lock the users in old out at once or within two weeks.
+func usersByPasswordAge(h *Host) (recent, old []string, err error) {
+	users, err := humanAccounts(h)
 	if err != nil {
 		return nil, nil, err
 	}
@@ -234,23 +232,22 @@ func passwordsOfPeople(h *Host) (young, old []string, err error) {
 	}
 	for line := range strings.Lines(string(data)) {
 		f := strings.Split(strings.TrimSpace(line), ":")
-		i := slices.IndexFunc(people, func(p Account) bool { return p.Name == f[0] })
-		if len(f) < 8 || i < 0 || !strings.HasPrefix(people[i].Password, "$") {
+		i := slices.IndexFunc(users, func(p Account) bool { return p.Name == f[0] })
+		if len(f) < 8 || i < 0 || !strings.HasPrefix(users[i].Password, "$") {
 			continue // no password that could expire
 		}
 		changed, err := strconv.Atoi(f[2])
-		if age := nowDay() - changed; err != nil || age > maxAge-14 && !ageingOK(f[4]+":"+f[5]+":"+f[6]) {
+		if age := daysSinceEpoch() - changed; err != nil || age > maxPasswordAgeDays-14 && !isAgingCompliant(f[4]+":"+f[5]+":"+f[6]) {
 			old = append(old, fmt.Sprintf("%s for %d days (passwd %s)", f[0], age, f[0]))
 			continue
 		}
-		young = append(young, f[0])
+		recent = append(recent, f[0])
 	}
-	return young, old, nil
+	return recent, old, nil
 }
 
-// keyOnlyWithAge are the accounts that somebody logs in to without a password, and
-// that are shut out when it expires all the same.
-func keyOnlyWithAge(h *Host) ([]string, error) {
+// expiringKeyOnlyAccounts returns the login accounts that have no usable password but would still be locked out by password expiry.
+func expiringKeyOnlyAccounts(h *Host) ([]string, error) {
 	accounts, err := h.Accounts()
 	if err != nil {
 		return nil, err
@@ -263,23 +260,23 @@ func keyOnlyWithAge(h *Host) ([]string, error) {
 	for line := range strings.Lines(string(data)) {
 		f := strings.Split(strings.TrimSpace(line), ":")
 		i := slices.IndexFunc(accounts, func(a Account) bool { return a.Name == f[0] })
-		if len(f) < 8 || i < 0 || !accounts[i].Login() || !strings.HasPrefix(f[1], "!") && !strings.HasPrefix(f[1], "*") {
+		if len(f) < 8 || i < 0 || !accounts[i].HasLoginShell() || !strings.HasPrefix(f[1], "!") && !strings.HasPrefix(f[1], "*") {
 			continue
 		}
-		if between(0, 9999)(f[4]) { // 99999 is Debian's word for never
+		if between(0, 9999)(f[4]) { // on Debian, 99999 means never
 			found = append(found, fmt.Sprintf("%s after %s days (chage -M -1 -I -1 %s)", f[0], f[4], f[0]))
 		}
 	}
 	return found, nil
 }
 
-// nowDay is today as shadow counts.
-func nowDay() int { return int(time.Now().Unix() / 86400) }
+// daysSinceEpoch returns today's date in the format of /etc/shadow.
+func daysSinceEpoch() int { return int(time.Now().Unix() / 86400) }
 
-// passwordAge is the ageing of one account: days:warning:inactive of shadow.
+// passwordAge returns the item for an account's max:warning:inactive fields in /etc/shadow.
 func passwordAge(name string) Command {
 	return Command{
-		Name: "password age of " + name, Want: fmt.Sprintf("%d:7:45", maxAge), OK: ageingOK,
+		Name: "password age of " + name, Want: fmt.Sprintf("%d:7:45", maxPasswordAgeDays), OK: isAgingCompliant,
 		Get: []string{"awk", "-F:", `$1=="` + name + `"{print $5":"$6":"$7}`, "/etc/shadow"},
 		Set: func(value string) [][]string {
 			f := strings.Split(value, ":")
@@ -296,7 +293,7 @@ func passwordAge(name string) Command {
 	}
 }
 
-func ageingOK(value string) bool {
+func isAgingCompliant(value string) bool {
 	f := strings.Split(value, ":")
-	return len(f) == 3 && between(1, maxAge)(f[0]) && between(7, 60)(f[1]) && between(0, 45)(f[2])
+	return len(f) == 3 && between(1, maxPasswordAgeDays)(f[0]) && between(7, 60)(f[1]) && between(0, 45)(f[2])
 }

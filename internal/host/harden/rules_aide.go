@@ -10,18 +10,18 @@ func aideRules() []Rule {
 	return []Rule{
 		{
 			ID: "aide", Title: "AIDE tells which of the system's files have changed", Profile: Strict,
-			Why:   "what an intruder replaces is found the day after",
-			Refs:  []string{"CIS Debian 12 1.1.0 6.3.1", "CIS Debian 12 1.1.0 6.3.2", "ANSSI R76", "Lynis FINT-4350"},
-			Risk:  "it reads the system's files once a day, and now for the first time, in the background with the lowest priority; never the database's",
-			Needs: NoContainer,
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
+			Why:        "what an intruder replaces is found the day after",
+			Refs:       []string{"CIS Debian 12 1.1.0 6.3.1", "CIS Debian 12 1.1.0 6.3.2", "ANSSI R76", "Lynis FINT-4350"},
+			Risk:       "it reads the system's files once a day, and now for the first time, in the background with the lowest priority; never the database's",
+			SkipReason: SkipInContainer,
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				return []Item{
-					// Before the package, whose own timer would read the data.
+					// Write this first, or the package's timer would scan the database files.
 					File{Path: "/etc/aide/aide.conf.d/31_aide_pgha", Content: aideConf(h)},
 					Packages{Names: []string{"aide", "aide-common"}},
 					Unit{Name: "dailyaidecheck.timer", State: Enabled},
 					Command{
-						// Being made counts: that goes on for minutes, and nobody waits for it.
+						// A running initialization counts: it takes minutes, and Apply does not wait.
 						Name: "database of AIDE", Want: "there",
 						Get: []string{"find", "/var/lib", "/run/systemd/transient", "-maxdepth", "2", "(", "-path", "/var/lib/aide/aide.db", "-o",
 							"-name", "pgha-aideinit.service", ")", "-printf", "there", "-quit"},
@@ -46,20 +46,19 @@ func aideRules() []Rule {
 
 var dataDirLine = regexp.MustCompile(`(?m)^\s+data_dir:\s*["']?(/[^"'\s]+)`)
 
-// aideConf leaves out what changes by itself: data, logs of transactions, the
-// cluster's own state.
+// aideConf returns a configuration that excludes volatile files: data, WAL and cluster state.
 func aideConf(h *Host) string {
-	not := "!"
-	if h.Debian() >= 13 { // AIDE 0.19 enters what is left out with "!"
-		not = "-"
+	excludePrefix := "!"
+	if h.DebianVersion() >= 13 { // AIDE 0.19 descends into paths excluded with "!"
+		excludePrefix = "-"
 	}
 	lines := []string{"# Written by pgha harden; pgha harden revert removes it."}
 	for _, dir := range []string{"/var/lib/postgresql", "/var/lib/pgha", "/var/log/pgha", "/run/pgha", "/var/lib/pgbackrest", "/var/backups"} {
-		lines = append(lines, not+dir)
+		lines = append(lines, excludePrefix+dir)
 	}
 	if data, err := h.ReadFile("/etc/pgha/pgha.yml"); err == nil {
 		for _, m := range dataDirLine.FindAllSubmatch(data, -1) {
-			lines = append(lines, not+regexp.QuoteMeta(string(m[1])))
+			lines = append(lines, excludePrefix+regexp.QuoteMeta(string(m[1])))
 		}
 	}
 	return strings.Join(lines, "\n") + "\n"

@@ -11,10 +11,10 @@ func cronRules() []Rule {
 	return []Rule{
 		{
 			ID: "cron-modes", Title: "Only root reads and writes what cron runs", Profile: Server,
-			Why:   "who can write there is root at the next full hour",
-			Refs:  []string{"CIS Debian 12 1.1.0 2.4.1.2-7", "Lynis SCHD-7704"},
-			Needs: noCron,
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Why:        "who can write there is root at the next full hour",
+			Refs:       []string{"CIS Debian 12 1.1.0 2.4.1.2-7", "Lynis SCHD-7704"},
+			SkipReason: skipWithoutCron,
+			Items: func(context.Context, *Host) ([]Item, error) {
 				items := []Item{Perm{Path: "/etc/crontab", Max: 0o600, Owner: "root", Group: "root"}}
 				for _, dir := range []string{"hourly", "daily", "weekly", "monthly", "yearly", "d"} {
 					items = append(items, Perm{Path: "/etc/cron." + dir, Max: 0o700, Owner: "root", Group: "root"})
@@ -24,17 +24,17 @@ func cronRules() []Rule {
 		},
 		{
 			ID: "cron-allow", Title: "Who may use cron is written down", Profile: Server,
-			Why:   "a crontab is how an intruder comes back",
-			Refs:  []string{"CIS Debian 12 1.1.0 2.4.1.8"},
-			Risk:  "accounts other than root, postgres and those that have a crontab now cannot make one until they are in /etc/cron.allow",
-			Needs: noCron,
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
+			Why:        "a crontab is how an intruder comes back",
+			Refs:       []string{"CIS Debian 12 1.1.0 2.4.1.8"},
+			Risk:       "accounts other than root, postgres and those that have a crontab now cannot make one until they are in /etc/cron.allow",
+			SkipReason: skipWithoutCron,
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				users, err := cronUsers(h)
 				if err != nil {
 					return nil, err
 				}
 				items := []Item{Block{Path: "/etc/cron.allow", Lines: users, Mode: 0o640}}
-				// crontab reads it as its own group.
+				// crontab reads the file with its own group's permissions.
 				if _, _, ok := h.Group("crontab"); ok {
 					items = append(items, Mode{Path: "/etc/cron.allow", Max: 0o640, Owner: "root", Group: "crontab"})
 				} else {
@@ -48,13 +48,13 @@ func cronRules() []Rule {
 			Why:  "a job of at is how an intruder comes back",
 			Refs: []string{"CIS Debian 12 1.1.0 2.4.2.1"},
 			Risk: "accounts other than root cannot use at until they are in /etc/at.allow",
-			Needs: func(h *Host) string {
+			SkipReason: func(h *Host) string {
 				if !h.Exists("/usr/bin/at") {
 					return "no at"
 				}
 				return ""
 			},
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
 					Block{Path: "/etc/at.allow", Lines: []string{"root"}, Mode: 0o640},
 					Mode{Path: "/etc/at.allow", Max: 0o640, Owner: "root", Group: "daemon"},
@@ -65,15 +65,14 @@ func cronRules() []Rule {
 	}
 }
 
-func noCron(h *Host) string {
+func skipWithoutCron(h *Host) string {
 	if !h.Exists("/usr/sbin/cron") {
 		return "no cron"
 	}
 	return ""
 }
 
-// cronUsers are those who go on having crontabs: whose there are keep running in
-// any case, and they must be able to edit them.
+// cronUsers returns the accounts for cron.allow. Existing crontabs keep running regardless, so their owners must be able to edit them.
 func cronUsers(h *Host) ([]string, error) {
 	users := []string{"root", "postgres"}
 	entries, err := os.ReadDir(h.Path("/var/spool/cron/crontabs"))

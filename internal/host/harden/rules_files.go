@@ -18,7 +18,7 @@ func fileRules() []Rule {
 			ID: "system-file-modes", Title: "Accounts and their hashes are root's", Profile: Server,
 			Why:  "who can write there is root; who can read the hashes can try them",
 			Refs: []string{"CIS Debian 12 1.1.0 7.1.1-10", "ANSSI R50", "Lynis FILE-7524"},
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				var items []Item
 				for _, f := range []struct {
 					name  string
@@ -41,59 +41,58 @@ func fileRules() []Rule {
 				), nil
 			},
 		},
-		treeRule("files-world-writable", "Nothing that everybody can write to", "what all can write to, one can use against another",
-			[]string{"CIS Debian 12 1.1.0 7.1.11", "ANSSI R54", "Lynis FILE-6310"}, func(f treeFile) bool {
+		fileScanRule("files-world-writable", "Nothing that everybody can write to", "what all can write to, one can use against another",
+			[]string{"CIS Debian 12 1.1.0 7.1.11", "ANSSI R54", "Lynis FILE-6310"}, func(f scannedFile) bool {
 				if f.mode&fs.ModeSymlink != 0 || f.mode.Perm()&0o002 == 0 {
 					return false
 				}
 				return f.mode.IsRegular() || f.mode.IsDir() && f.mode&fs.ModeSticky == 0
 			}),
-		treeRule("files-unowned", "Everything has an owner", "who gets the number next gets the files",
-			[]string{"CIS Debian 12 1.1.0 7.1.12", "ANSSI R53"}, func(f treeFile) bool { return f.unowned }),
-		treeRule("files-setuid", "No programs run as root but Debian's own", "each is a way to become root",
-			[]string{"CIS Debian 12 1.1.0 7.1.13", "ANSSI R56"}, func(f treeFile) bool {
-				return f.mode.IsRegular() && f.mode&(fs.ModeSetuid|fs.ModeSetgid) != 0 && !slices.Contains(setuid, filepath.Base(f.path))
+		fileScanRule("files-unowned", "Everything has an owner", "who gets the number next gets the files",
+			[]string{"CIS Debian 12 1.1.0 7.1.12", "ANSSI R53"}, func(f scannedFile) bool { return f.unowned }),
+		fileScanRule("files-setuid", "No programs run as root but Debian's own", "each is a way to become root",
+			[]string{"CIS Debian 12 1.1.0 7.1.13", "ANSSI R56"}, func(f scannedFile) bool {
+				return f.mode.IsRegular() && f.mode&(fs.ModeSetuid|fs.ModeSetgid) != 0 && !slices.Contains(knownSetuidPrograms, filepath.Base(f.path))
 			}),
 	}
 }
 
-// setuid are Debian's programs that run as somebody else than who starts them.
-var setuid = []string{
+// knownSetuidPrograms are Debian's setuid and setgid programs.
+var knownSetuidPrograms = []string{
 	"at", "bsd-write", "chage", "chfn", "chsh", "crontab", "dbus-daemon-launch-helper", "dotlockfile", "exim4", "expiry",
 	"fusermount", "fusermount3", "gpasswd", "locate", "mlocate", "mount", "mount.nfs", "newgidmap", "newgrp", "newuidmap",
 	"ntfs-3g", "passwd", "pam_extrausers_chkpwd", "ping", "pkexec", "plocate", "polkit-agent-helper-1", "postdrop", "postqueue",
 	"pppd", "procmail", "screen", "ssh-agent", "ssh-keysign", "su", "sudo", "umount", "unix_chkpwd", "utempter", "wall", "write", "write.ul",
 }
 
-// treeFile is one file of the tree, as the rules about all files see it.
-type treeFile struct {
+type scannedFile struct {
 	path    string
 	mode    fs.FileMode
 	unowned bool
 }
 
-// treeRule looks at every file of the root file system, and changes none: who made
-// them so knows why. In the profile strict alone, because it takes a while.
-func treeRule(id, title, why string, refs []string, bad func(treeFile) bool) Rule {
-	what := strings.ReplaceAll(id, "-", " ")
+// fileScanRule returns a rule that scans the root file system. It only reports, since the permissions may be deliberate, and is
+// Strict because the scan is slow.
+func fileScanRule(id, title, rationale string, refs []string, violates func(scannedFile) bool) Rule {
+	label := strings.ReplaceAll(id, "-", " ")
 	return Rule{
-		ID: id, Title: title, Profile: Strict, Why: why, Refs: refs,
+		ID: id, Title: title, Profile: Strict, Why: rationale, Refs: refs,
 		Risk: "nothing is changed: what is found is for you to look at",
-		Want: func(context.Context, *Host) ([]Item, error) {
-			return []Item{Probe{Name: what, Want: what + ": none", Look: func(ctx context.Context, h *Host) (string, bool, error) {
-				found, err := h.tree(ctx, bad)
-				return listed(what, found), err == nil && len(found) == 0, err
+		Items: func(context.Context, *Host) ([]Item, error) {
+			return []Item{Probe{Name: label, Want: label + ": none", Check: func(ctx context.Context, h *Host) (string, bool, error) {
+				found, err := h.scanFiles(ctx, violates)
+				return formatFindings(label, found), err == nil && len(found) == 0, err
 			}}}, nil
 		},
 	}
 }
 
-// skipped are the parts of the tree that are the kernel's or hold data: a database
-// or a container has its own rules, and may have millions of files.
-var skipped = []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/lib/postgresql", "/var/lib/docker", "/var/lib/containerd", "/var/lib/containers", "/snap"}
+// excludedDirs are kernel file systems and data directories. Databases and containers have their own conventions and may hold
+// millions of files.
+var excludedDirs = []string{"/proc", "/sys", "/dev", "/run", "/tmp", "/var/tmp", "/var/lib/postgresql", "/var/lib/docker", "/var/lib/containerd", "/var/lib/containers", "/snap"}
 
-// tree walks the root file system, not what is mounted on it, and returns what is bad.
-func (h *Host) tree(ctx context.Context, bad func(treeFile) bool) ([]string, error) {
+// scanFiles returns the violating paths on the root file system, without crossing mount points.
+func (h *Host) scanFiles(ctx context.Context, violates func(scannedFile) bool) ([]string, error) {
 	users, groups, err := h.knownIDs()
 	if err != nil {
 		return nil, err
@@ -109,28 +108,28 @@ func (h *Host) tree(ctx context.Context, bad func(treeFile) bool) ([]string, err
 			return context.Cause(ctx)
 		}
 		if err != nil {
-			return skipGone(err)
+			return ignoreNotExist(err)
 		}
 		rel, err := filepath.Rel(h.Root, full)
 		if err != nil {
 			return err
 		}
 		path := filepath.Join("/", rel)
-		if slices.Contains(skipped, path) {
+		if slices.Contains(excludedDirs, path) {
 			return fs.SkipDir
 		}
 		info, err := e.Info()
 		if err != nil {
-			return skipGone(err)
+			return ignoreNotExist(err)
 		}
 		st, ok := info.Sys().(*syscall.Stat_t)
 		if !ok {
 			return nil
 		}
-		if info.IsDir() && (st.Dev != device || h.dataDir(full)) {
+		if info.IsDir() && (st.Dev != device || h.isDataDir(full)) {
 			return fs.SkipDir
 		}
-		if bad(treeFile{path: path, mode: info.Mode(), unowned: !users[int(st.Uid)] || !groups[int(st.Gid)]}) {
+		if violates(scannedFile{path: path, mode: info.Mode(), unowned: !users[int(st.Uid)] || !groups[int(st.Gid)]}) {
 			found = append(found, path)
 		}
 		return nil
@@ -141,21 +140,21 @@ func (h *Host) tree(ctx context.Context, bad func(treeFile) bool) ([]string, err
 	return found, nil
 }
 
-// dataDir says whether a directory is PostgreSQL's, wherever it lies.
-func (h *Host) dataDir(full string) bool {
+// isDataDir reports whether full is a PostgreSQL data directory.
+func (h *Host) isDataDir(full string) bool {
 	_, err := os.Lstat(filepath.Join(full, "PG_VERSION"))
 	return err == nil
 }
 
-// skipGone goes on where a file has vanished meanwhile.
-func skipGone(err error) error {
+// ignoreNotExist tolerates files that are deleted during the scan.
+func ignoreNotExist(err error) error {
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
 	}
 	return err
 }
 
-// knownIDs are the ids that have a name on this host.
+// knownIDs returns the UIDs and GIDs defined on this host.
 func (h *Host) knownIDs() (users, groups map[int]bool, err error) {
 	accounts, err := h.Accounts()
 	if err != nil {

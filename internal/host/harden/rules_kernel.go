@@ -9,12 +9,11 @@ import (
 
 const moduleFile = "/etc/modprobe.d/pgha.conf"
 
-// moduleRule keeps modules out of the kernel from the next boot on: one that is in
-// use stays. Needs gets a reason when one is in use.
+// moduleRule returns a rule that blocks kernel modules from the next boot on. The rule is skipped if any of them is in use.
 func moduleRule(r Rule, names ...string) Rule {
 	r.Reboot = true
-	r.Needs = func(h *Host) string {
-		if reason := NoContainer(h); reason != "" {
+	r.SkipReason = func(h *Host) string {
+		if reason := SkipInContainer(h); reason != "" {
 			return reason
 		}
 		data, err := h.ReadFile("/proc/modules")
@@ -30,10 +29,10 @@ func moduleRule(r Rule, names ...string) Rule {
 		}
 		return ""
 	}
-	r.Want = func(context.Context, *Host) ([]Item, error) {
+	r.Items = func(context.Context, *Host) ([]Item, error) {
 		var lines []string
 		for _, name := range names {
-			// Without the first line it is still loaded by name, without the second as an alias.
+			// "install" blocks loading by name, "blacklist" by alias.
 			lines = append(lines, "install "+name+" /bin/false", "blacklist "+name)
 		}
 		return []Item{Block{Path: moduleFile, Lines: lines}}, nil
@@ -68,26 +67,26 @@ func moduleRules() []Rule {
 	}
 }
 
-func coreRules() []Rule {
+func coreDumpRules() []Rule {
 	return []Rule{
 		{ID: "core-limits", Profile: Server, Title: "Programs of users leave no core dumps",
 			Why:  "A dump of PostgreSQL holds rows, keys and passwords, and fills the disk.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.11", "Lynis KRNL-5820"},
 			Risk: "a crash leaves no dump to look at; services have a limit of their own in their unit",
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Block{Path: "/etc/security/limits.d/pgha.conf", Lines: []string{"* hard core 0", "root hard core 0"}}}, nil
 			}},
 		sysctlRule(Rule{ID: "core-suid", Profile: Server, Title: "Programs that change their user leave no core dumps",
 			Why:  "Such a dump holds what only root may read.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.4", "ANSSI R14"}},
-			parameter{name: "fs.suid_dumpable", value: "0"}),
+			kernelParam{name: "fs.suid_dumpable", value: "0"}),
 		{ID: "core-systemd", Profile: Server, Title: "systemd keeps no core dumps",
 			Why:  "They would pile up in /var/lib/systemd/coredump, with all that memory held.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.3", "CIS Debian 13 1.0.0 1.5.12", "CIS Debian 13 1.0.0 1.5.13", "Lynis KRNL-5820"},
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				const main = "/etc/systemd/coredump.conf"
 				items := []Item{File{Path: main + ".d/pgha.conf", Content: "# Written by pgha harden.\n[Coredump]\nStorage=none\nProcessSizeMax=0\n"}}
-				if h.Exists(main) { // scanners read this one alone
+				if h.Exists(main) { // scanners read only the main file
 					items = append(items,
 						Setting{Path: main, Section: "Coredump", Name: "Storage", Value: "none", Sep: "="},
 						Setting{Path: main, Section: "Coredump", Name: "ProcessSizeMax", Value: "0", Sep: "="})
@@ -97,7 +96,7 @@ func coreRules() []Rule {
 	}
 }
 
-// bannerText says who may log in and nothing of the system, as CIS words it.
+// bannerText is the CIS login warning. It reveals nothing about the system.
 const bannerText = "Authorized users only. All activity may be monitored and reported.\n"
 
 func bannerRules() []Rule {
@@ -105,7 +104,7 @@ func bannerRules() []Rule {
 		return Rule{ID: id, Profile: Server, Title: "The text " + where + " names no system and says who may log in",
 			Why:  "The name and version of the system are not told to strangers, and who gets in was warned.",
 			Refs: refs, Risk: "the text of " + path + " is replaced",
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{File{Path: path, Content: bannerText}}, nil
 			}}
 	}
@@ -119,14 +118,14 @@ func bannerRules() []Rule {
 func apparmorRules() []Rule {
 	return []Rule{
 		{ID: "apparmor", Profile: Server, Title: "AppArmor is installed and on, with the profiles as shipped",
-			Why:   "Programs that have a profile can do what it lists and no more, even when they are taken over.",
-			Refs:  []string{"CIS Debian 12 1.1.0 1.3.1.1", "CIS Debian 13 1.0.0 1.3.1.1", "ANSSI R45", "Lynis MACF-6208"},
-			Needs: NoContainer,
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Why:        "Programs that have a profile can do what it lists and no more, even when they are taken over.",
+			Refs:       []string{"CIS Debian 12 1.1.0 1.3.1.1", "CIS Debian 13 1.0.0 1.3.1.1", "ANSSI R45", "Lynis MACF-6208"},
+			SkipReason: SkipInContainer,
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
 					Packages{Names: []string{"apparmor", "apparmor-utils"}},
 					Unit{Name: "apparmor.service", State: Enabled},
-					Probe{Name: "AppArmor in the kernel", Want: "AppArmor is on", Look: func(_ context.Context, h *Host) (string, bool, error) {
+					Probe{Name: "AppArmor in the kernel", Want: "AppArmor is on", Check: func(_ context.Context, h *Host) (string, bool, error) {
 						data, err := h.ReadFile("/sys/module/apparmor/parameters/enabled")
 						if err != nil || strings.TrimSpace(string(data)) != "Y" {
 							return "the kernel was booted without AppArmor (see its command line)", false, nil
@@ -138,61 +137,61 @@ func apparmorRules() []Rule {
 		sysctlRule(Rule{ID: "apparmor-unconfined", Profile: Server, Title: "A program without a profile cannot change to one to get rid of limits",
 			Why:  "Otherwise unprivileged programs escape restrictions on name spaces.",
 			Refs: []string{"CIS Debian 13 1.0.0 1.3.1.4"}},
-			parameter{name: "kernel.apparmor_restrict_unprivileged_unconfined", value: "1"}),
+			kernelParam{name: "kernel.apparmor_restrict_unprivileged_unconfined", value: "1"}),
 	}
 }
 
-// fstab is a line for a mount point in /etc/fstab that has the options at least.
-type fstab struct {
-	point   string
-	options []string
-	line    string // what is added if there is none
+// fstabEntry requires a line in /etc/fstab with at least the given options.
+type fstabEntry struct {
+	mountPoint  string
+	options     []string
+	defaultLine string // added if the mount point has no line
 }
 
 const fstabPath = "/etc/fstab"
 
 // Key implements Item.
-func (f fstab) Key() string { return "path " + fstabPath }
+func (f fstabEntry) Key() string { return "path " + fstabPath }
 
 // Wanted implements Item.
-func (f fstab) Wanted() string {
-	return fmt.Sprintf("%s mounts %s with %s", fstabPath, f.point, strings.Join(f.options, ","))
+func (f fstabEntry) Wanted() string {
+	return fmt.Sprintf("%s mounts %s with %s", fstabPath, f.mountPoint, strings.Join(f.options, ","))
 }
 
-// Found implements Item.
-func (f fstab) Found(_ context.Context, h *Host) (string, bool, error) {
-	return foundAt(h, fstabPath, func(s pathState) (string, bool) {
+// Inspect implements Item.
+func (f fstabEntry) Inspect(_ context.Context, h *Host) (string, bool, error) {
+	return inspectPath(h, fstabPath, func(s pathState) (string, bool) {
 		for _, line := range splitLines(s.data) {
-			if fields := strings.Fields(line); len(fields) >= 4 && fields[1] == f.point && !strings.HasPrefix(fields[0], "#") {
+			if fields := strings.Fields(line); len(fields) >= 4 && fields[1] == f.mountPoint && !strings.HasPrefix(fields[0], "#") {
 				return fstabPath + " has: " + line, withOptions(fields[3], f.options) == fields[3]
 			}
 		}
-		return fmt.Sprintf("%s has no line for %s", fstabPath, f.point), false
+		return fmt.Sprintf("%s has no line for %s", fstabPath, f.mountPoint), false
 	})
 }
 
-func (f fstab) path(h *Host) (string, error) { return editable(h, fstabPath) }
+func (f fstabEntry) path(h *Host) (string, error) { return editTarget(h, fstabPath) }
 
-func (f fstab) service() *Service {
+func (f fstabEntry) service() *Service {
 	return &Service{Reload: [][]string{{"systemctl", "daemon-reload"}}}
 }
 
 //nolint:unparam // as pathItem has it
-func (f fstab) edit(_ *Host, from pathState) (pathState, error) {
-	if from.Type == absent {
-		from = pathState{Type: file, Mode: 0o644}
+func (f fstabEntry) edit(_ *Host, from pathState) (pathState, error) {
+	if from.Type == typeAbsent {
+		from = pathState{Type: typeFile, Mode: 0o644}
 	}
 	lines := splitLines(from.data)
 	for i, line := range lines {
 		fields := strings.Fields(line)
-		if len(fields) < 4 || fields[1] != f.point || strings.HasPrefix(fields[0], "#") {
+		if len(fields) < 4 || fields[1] != f.mountPoint || strings.HasPrefix(fields[0], "#") {
 			continue
 		}
 		fields[3] = withOptions(fields[3], f.options)
 		lines[i] = strings.Join(fields, " ")
 		return from.withData([]byte(strings.Join(lines, "\n") + "\n")), nil
 	}
-	lines = append(lines, f.line)
+	lines = append(lines, f.defaultLine)
 	return from.withData([]byte(strings.Join(lines, "\n") + "\n")), nil
 }
 
@@ -207,15 +206,15 @@ func withOptions(have string, want []string) string {
 	return strings.Join(options, ",")
 }
 
-// remount is the mount as it is now; nil when nothing is mounted there.
-func remount(ctx context.Context, h *Host, point string, options []string) []Item {
+// remountItems returns the items that add options to a live mount, or nil if point is not mounted.
+func remountItems(ctx context.Context, h *Host, point string, options []string) []Item {
 	get := []string{"findmnt", "--noheadings", "--output", "VFS-OPTIONS", "--mountpoint", point}
-	now, err := h.ask(ctx, get)
-	if err != nil || now == "" { // it exits non-zero for what is no mount
+	current, err := h.output(ctx, get)
+	if err != nil || current == "" { // findmnt fails if point is not mounted
 		return nil
 	}
-	want := withOptions(now, options)
-	return []Item{Command{Name: "mount options of " + point, Want: want, Get: get, Boot: true,
+	want := withOptions(current, options)
+	return []Item{Command{Name: "mount options of " + point, Want: want, Get: get, ResetOnBoot: true,
 		OK: func(found string) bool { return withOptions(found, options) == found },
 		// With a source named, mount takes these options and nothing from fstab.
 		Set: func(value string) [][]string {
@@ -229,21 +228,21 @@ func mountRules() []Rule {
 		{ID: "mount-dev-shm", Profile: Server, Title: "/dev/shm holds no programs and no devices",
 			Why:  "It is writable by everybody, and so where an intruder puts a program first.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.2.1-1.1.2.2.4", "CIS Debian 13 1.0.0 1.1.2.2.1-1.1.2.2.4", "ANSSI R28", "Lynis FILE-6374"},
-			Want: func(ctx context.Context, h *Host) ([]Item, error) {
-				return append([]Item{fstab{"/dev/shm", options, "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0"}}, remount(ctx, h, "/dev/shm", options)...), nil
+			Items: func(ctx context.Context, h *Host) ([]Item, error) {
+				return append([]Item{fstabEntry{"/dev/shm", options, "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0"}}, remountItems(ctx, h, "/dev/shm", options)...), nil
 			}},
 		{ID: "mount-tmp", Profile: Strict, Title: "/tmp is in memory, limited in size, and holds no programs and no devices", Reboot: true,
 			Why:  "It is writable by everybody, and what is left there is gone after a boot.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.1.2.1.1-1.1.2.1.4", "CIS Debian 13 1.0.0 1.1.2.1.1-1.1.2.1.4", "ANSSI R28", "Lynis FILE-6374"},
 			Risk: "/tmp has room for a fifth of the memory, programs in it do not run, and it is empty after a boot; /var/tmp is as it was",
-			Want: func(ctx context.Context, h *Host) ([]Item, error) {
+			Items: func(ctx context.Context, h *Host) ([]Item, error) {
 				items := []Item{
-					fstab{"/tmp", options, "tmpfs /tmp tmpfs rw,nodev,nosuid,noexec,size=20%,nr_inodes=1m,mode=1777 0 0"},
-					// apt runs programs of packages where it has unpacked them.
+					fstabEntry{"/tmp", options, "tmpfs /tmp tmpfs rw,nodev,nosuid,noexec,size=20%,nr_inodes=1m,mode=1777 0 0"},
+					// apt runs package scripts from its extraction directory.
 					File{Path: "/etc/apt/apt.conf.d/60pgha-tmp", Content: "// Written by pgha harden: /tmp does not run programs.\nAPT::ExtractTemplates::TempDir \"/var/tmp\";\n"},
 				}
-				if kind, _ := h.ask(ctx, []string{"findmnt", "--noheadings", "--output", "FSTYPE", "--mountpoint", "/tmp"}); kind == "tmpfs" {
-					items = append(items, remount(ctx, h, "/tmp", options)...)
+				if kind, _ := h.output(ctx, []string{"findmnt", "--noheadings", "--output", "FSTYPE", "--mountpoint", "/tmp"}); kind == "tmpfs" {
+					items = append(items, remountItems(ctx, h, "/tmp", options)...)
 				}
 				return items, nil
 			}},

@@ -6,13 +6,13 @@ import (
 )
 
 func TestFstab(t *testing.T) {
-	f := fstab{"/dev/shm", []string{"nodev", "nosuid", "noexec"}, "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0"}
+	f := fstabEntry{"/dev/shm", []string{"nodev", "nosuid", "noexec"}, "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0"}
 	for before, want := range map[string]string{
 		"": "tmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0\n",
 		"# tmpfs /dev/shm tmpfs defaults 0 0\nUUID=1 / ext4 errors=remount-ro 0 1\n": "# tmpfs /dev/shm tmpfs defaults 0 0\nUUID=1 / ext4 errors=remount-ro 0 1\ntmpfs /dev/shm tmpfs rw,nodev,nosuid,noexec 0 0\n",
 		"tmpfs\t/dev/shm\ttmpfs\tdefaults,exec,size=2g\t0\t0\n":                      "tmpfs /dev/shm tmpfs defaults,size=2g,nodev,nosuid,noexec 0 0\n",
 	} {
-		got, err := f.edit(nil, pathState{Type: file}.withData([]byte(before)))
+		got, err := f.edit(nil, pathState{Type: typeFile}.withData([]byte(before)))
 		if err != nil || string(got.data) != want {
 			t.Errorf("%q becomes %q, %v; want %q", before, got.data, err, want)
 		}
@@ -35,9 +35,9 @@ func TestSettingEdits(t *testing.T) {
 		{"without its section", "[A]\n", "[A]\n[B]\nK=1\n", Setting{Section: "B", Name: "K", Value: "1", Sep: "="}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			from := pathState{Type: absent}
+			from := pathState{Type: typeAbsent}
 			if c.before != "" {
-				from = pathState{Type: file}.withData([]byte(c.before))
+				from = pathState{Type: typeFile}.withData([]byte(c.before))
 			}
 			got, err := c.s.edit(nil, from)
 			if err != nil || string(got.data) != c.after {
@@ -58,7 +58,7 @@ func TestUnifiedDiff(t *testing.T) {
 	}
 	before := strings.Join(lines, "")
 	after := strings.Replace(strings.Replace(before, "c\n", "C\n", 1), "q\n", "", 1)
-	same(t, "diff", "--- f\n+++ f\n@@ -1,5 +1,5 @@\n a\n b\n-c\n+C\n d\n e\n@@ -15,5 +15,4 @@\n o\n p\n-q\n r\n s\n", unifiedDiff("f", before, after))
-	same(t, "new file", "--- f\n+++ f\n@@ -0,0 +1 @@\n+x\n", unifiedDiff("f", "", "x\n"))
-	same(t, "no difference", "", unifiedDiff("f", before, before))
+	assertEqual(t, "diff", "--- f\n+++ f\n@@ -1,5 +1,5 @@\n a\n b\n-c\n+C\n d\n e\n@@ -15,5 +15,4 @@\n o\n p\n-q\n r\n s\n", unifiedDiff("f", before, after))
+	assertEqual(t, "new file", "--- f\n+++ f\n@@ -0,0 +1 @@\n+x\n", unifiedDiff("f", "", "x\n"))
+	assertEqual(t, "no difference", "", unifiedDiff("f", before, before))
 }

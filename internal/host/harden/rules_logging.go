@@ -12,7 +12,7 @@ const journaldConf = "/etc/systemd/journald.conf"
 
 var journaldService = &Service{Reload: [][]string{{"systemctl", "restart", "systemd-journald.service"}}, Unit: "systemd-journald.service"}
 
-const noForward = `# Written by pgha harden; pgha harden revert removes it.
+const noForwardConf = `# Written by pgha harden; pgha harden revert removes it.
 [Journal]
 ForwardToSyslog=no
 `
@@ -29,31 +29,31 @@ func loggingRules() []Rule {
 	return []Rule{
 		{
 			ID: "journald-persistent", Title: "The journal survives a reboot", Profile: Server,
-			Why:  "what led to a reboot is what one wants to read after it",
-			Refs: []string{"CIS Debian 12 1.1.0 6.1.2.4", "Lynis LOGG-2130"},
-			Risk: "the journal takes up to a tenth of the disk, at most 4 GB",
-			Want: journald("Storage", "persistent"),
+			Why:   "what led to a reboot is what one wants to read after it",
+			Refs:  []string{"CIS Debian 12 1.1.0 6.1.2.4", "Lynis LOGG-2130"},
+			Risk:  "the journal takes up to a tenth of the disk, at most 4 GB",
+			Items: journald("Storage", "persistent"),
 		},
 		{
 			ID: "journald-compress", Title: "The journal is compressed", Profile: Server,
-			Why:  "it reaches further back in the same space",
-			Refs: []string{"CIS Debian 12 1.1.0 6.1.2.3"},
-			Want: journald("Compress", "yes"),
+			Why:   "it reaches further back in the same space",
+			Refs:  []string{"CIS Debian 12 1.1.0 6.1.2.3"},
+			Items: journald("Compress", "yes"),
 		},
 		{
 			ID: "journald-forward", Title: "The journal is not written a second time", Profile: Server,
 			Why:  "two copies take twice the space, and one of them is read by nobody",
 			Refs: []string{"CIS Debian 12 1.1.0 6.1.2.2"},
-			Needs: func(h *Host) string {
+			SkipReason: func(h *Host) string {
 				if h.Exists("/etc/rsyslog.conf") || h.Exists("/etc/syslog-ng/syslog-ng.conf") {
 					return "a syslog daemon is installed, which gets its lines that way"
 				}
 				return ""
 			},
-			Want: func(ctx context.Context, h *Host) ([]Item, error) {
+			Items: func(ctx context.Context, h *Host) ([]Item, error) {
 				items, err := journald("ForwardToSyslog", "no")(ctx, h)
-				if h.Exists("/usr/lib/systemd/journald.conf.d/syslog.conf") { // Debian's since 13, and it goes before the main file
-					items = append(items, File{Path: "/etc/systemd/journald.conf.d/zz-pgha.conf", Content: noForward, Service: journaldService})
+				if h.Exists("/usr/lib/systemd/journald.conf.d/syslog.conf") { // since Debian 13; overrides the main file
+					items = append(items, File{Path: "/etc/systemd/journald.conf.d/zz-pgha.conf", Content: noForwardConf, Service: journaldService})
 				}
 				return items, err
 			},
@@ -62,13 +62,13 @@ func loggingRules() []Rule {
 			ID: "rsyslog-file-mode", Title: "rsyslog's files are not for others", Profile: Server,
 			Why:  "logs tell names, addresses and now and then a password",
 			Refs: []string{"CIS Debian 12 1.1.0 6.1.3.4", "ANSSI R71"},
-			Needs: func(h *Host) string {
+			SkipReason: func(h *Host) string {
 				if !h.Exists("/etc/rsyslog.conf") {
 					return "no rsyslog"
 				}
 				return ""
 			},
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{Setting{
 					Path: "/etc/rsyslog.conf", Name: "$FileCreateMode", Value: "0640", Sep: " ",
 					OK:      func(v string) bool { return v == "0600" },
@@ -78,40 +78,39 @@ func loggingRules() []Rule {
 		},
 		{
 			ID: "log-file-modes", Title: "Logs are not for others", Profile: Server,
-			Why:  "logs tell names, addresses and now and then a password",
-			Refs: []string{"CIS Debian 12 1.1.0 6.1.4.1"},
-			Risk: "who is neither root nor in a log's group cannot read it; last and w go on working for root",
-			Want: logModes,
+			Why:   "logs tell names, addresses and now and then a password",
+			Refs:  []string{"CIS Debian 12 1.1.0 6.1.4.1"},
+			Risk:  "who is neither root nor in a log's group cannot read it; last and w go on working for root",
+			Items: logModeItems,
 		},
 		{
 			ID: "log-login-modes", Title: "Records of logins stay closed after a boot", Profile: Server,
 			Why:  "the system opens them again at every boot",
 			Refs: []string{"CIS Debian 12 1.1.0 6.1.4.1"},
-			Needs: func(h *Host) string {
+			SkipReason: func(h *Host) string {
 				data, err := h.ReadFile("/usr/lib/tmpfiles.d/var.conf")
 				if err != nil || !strings.Contains(string(data), "/var/log/wtmp") {
 					return "this release does not make them at boot"
 				}
 				return ""
 			},
-			Want: func(context.Context, *Host) ([]Item, error) {
-				// The first line for a path counts, and files are read by their names.
-				return []Item{File{Path: "/etc/tmpfiles.d/00-pgha.conf", Content: loginRecords}}, nil
+			Items: func(context.Context, *Host) ([]Item, error) {
+				// The first line for a path wins, and files are read in name order.
+				return []Item{File{Path: "/etc/tmpfiles.d/00-pgha.conf", Content: loginRecordsConf}}, nil
 			},
 		},
 	}
 }
 
-const loginRecords = `# Written by pgha harden; pgha harden revert removes it.
+const loginRecordsConf = `# Written by pgha harden; pgha harden revert removes it.
 f /var/log/wtmp 0640 root utmp -
 f /var/log/btmp 0640 root utmp -
 f /var/log/lastlog 0640 root utmp -
 `
 
-// logModes are the logs that are there, and how logrotate makes those that others
-// could read anew.
-func logModes(_ context.Context, h *Host) ([]Item, error) {
-	// apt opens its logs to all each time it runs, and their directory never.
+// logModeItems restricts existing logs, and the logrotate settings that would recreate them world-readable.
+func logModeItems(_ context.Context, h *Host) ([]Item, error) {
+	// apt makes its logs world-readable on every run, but never their directory.
 	items := []Item{Perm{Path: "/var/log/apt", Max: 0o750}}
 	for _, dir := range []string{"/var/log", "/var/log/installer", "/var/log/unattended-upgrades"} {
 		entries, err := os.ReadDir(h.Path(dir))
@@ -119,7 +118,7 @@ func logModes(_ context.Context, h *Host) ([]Item, error) {
 			return nil, fmt.Errorf("list logs: %w", err)
 		}
 		for _, e := range entries {
-			if e.Type().IsRegular() && !rotated(e) {
+			if e.Type().IsRegular() && !isRotatedLog(e) {
 				items = append(items, Perm{Path: dir + "/" + e.Name(), Max: 0o640})
 			}
 		}
@@ -139,9 +138,8 @@ func logModes(_ context.Context, h *Host) ([]Item, error) {
 	return items, nil
 }
 
-// rotated says whether a log is an old one that logrotate moves and deletes: it
-// does not stay where it is, so that nothing could be brought back.
-func rotated(e fs.DirEntry) bool {
+// isRotatedLog reports whether e is an old log. logrotate renames and deletes such files, so their mode could not be restored.
+func isRotatedLog(e fs.DirEntry) bool {
 	name := strings.TrimSuffix(e.Name(), ".gz")
 	end := name[strings.LastIndexByte(name, '.')+1:]
 	return end != name && end != "" && strings.Trim(end, "0123456789-") == ""

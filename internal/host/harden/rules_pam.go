@@ -7,9 +7,8 @@ import (
 	"strings"
 )
 
-// PAM is changed through profiles of pam-auth-update, which is Debian's way: what
-// it makes of them survives upgrades of packages, and taking a profile out brings
-// the files of /etc/pam.d back to what they were.
+// PAM is configured the Debian way, through pam-auth-update profiles. The result survives package upgrades, and removing a
+// profile restores the files in /etc/pam.d.
 
 const (
 	commonAuth     = "/etc/pam.d/common-auth"
@@ -23,49 +22,49 @@ func pamRules() []Rule {
 	return []Rule{
 		{
 			ID: "pam-password-quality", Title: "New passwords are long and mixed", Profile: Server,
-			Why:   "a password that a list holds is guessed",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.3.1.3", "CIS Debian 12 1.1.0 5.3.2.3", "CIS Debian 12 1.1.0 5.3.3.2.1-8", "ANSSI R31", "ANSSI R68", "Lynis AUTH-9262"},
-			Risk:  "root, too, cannot set a password of fewer than 14 characters",
-			Needs: pamManaged, Want: passwordQuality,
+			Why:        "a password that a list holds is guessed",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.3.1.3", "CIS Debian 12 1.1.0 5.3.2.3", "CIS Debian 12 1.1.0 5.3.3.2.1-8", "ANSSI R31", "ANSSI R68", "Lynis AUTH-9262"},
+			Risk:       "root, too, cannot set a password of fewer than 14 characters",
+			SkipReason: skipUnmanagedPAM, Items: passwordQualityItems,
 		},
 		{
 			ID: "pam-password-history", Title: "The last 24 passwords are refused", Profile: Server,
-			Why:   "a password that has leaked must not come back",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.3.2.4", "CIS Debian 12 1.1.0 5.3.3.3.1-3"},
-			Needs: pamManaged, Want: passwordHistory,
+			Why:        "a password that has leaked must not come back",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.3.2.4", "CIS Debian 12 1.1.0 5.3.3.3.1-3"},
+			SkipReason: skipUnmanagedPAM, Items: passwordHistoryItems,
 		},
 		{
 			ID: "pam-faillock", Title: "Four wrong passwords lock an account for a quarter of an hour", Profile: Server,
-			Why:   "guessing takes years instead of hours",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.3.2.2", "CIS Debian 12 1.1.0 5.3.3.1.1-2", "ANSSI R31", "Lynis AUTH-9282"},
-			Risk:  "somebody who knows an account's name can lock its password out; logins with keys are not affected, and faillock --user NAME --reset unlocks",
-			Needs: pamManaged, Want: faillock,
+			Why:        "guessing takes years instead of hours",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.3.2.2", "CIS Debian 12 1.1.0 5.3.3.1.1-2", "ANSSI R31", "Lynis AUTH-9282"},
+			Risk:       "somebody who knows an account's name can lock its password out; logins with keys are not affected, and faillock --user NAME --reset unlocks",
+			SkipReason: skipUnmanagedPAM, Items: faillockItems,
 		},
 		{
 			ID: "pam-faillock-root", Title: "Wrong passwords lock root, too", Profile: Strict,
-			Why:   "root's password is the one most guessed at",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.3.3.1.3", "ANSSI R31"},
-			Risk:  "wrong passwords at the console keep root out there for a quarter of an hour; keys are not affected",
-			Needs: pamManaged,
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Why:        "root's password is the one most guessed at",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.3.3.1.3", "ANSSI R31"},
+			Risk:       "wrong passwords at the console keep root out there for a quarter of an hour; keys are not affected",
+			SkipReason: skipUnmanagedPAM,
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
 					Setting{Path: faillockConf, Name: "even_deny_root"},
-					Setting{Path: faillockConf, Name: "root_unlock_time", Value: "900", Sep: " = ", OK: staysLocked},
+					Setting{Path: faillockConf, Name: "root_unlock_time", Value: "900", Sep: " = ", OK: isLongLockout},
 				}, nil
 			},
 		},
 		{
 			ID: "pam-no-empty-password", Title: "An empty password opens nothing", Profile: Server,
-			Why:   "an account that was made without a password must not be open to all",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.3.3.4.1"},
-			Risk:  "accounts with an empty password cannot log in: set one",
-			Needs: pamManaged, Want: noEmptyPassword,
+			Why:        "an account that was made without a password must not be open to all",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.3.3.4.1"},
+			Risk:       "accounts with an empty password cannot log in: set one",
+			SkipReason: skipUnmanagedPAM, Items: noEmptyPasswordItems,
 		},
 	}
 }
 
-// pamManaged says why pam-auth-update cannot be used.
-func pamManaged(h *Host) string {
+// skipUnmanagedPAM returns why pam-auth-update cannot be used, or "".
+func skipUnmanagedPAM(h *Host) string {
 	for _, path := range []string{commonAuth, commonPassword} {
 		data, err := h.ReadFile(path)
 		if err != nil {
@@ -78,8 +77,8 @@ func pamManaged(h *Host) string {
 	return ""
 }
 
-// pamProfile is the profile and that it is in use.
-func pamProfile(name, content, kind string) []Item {
+// pamProfileItems returns the items that install and enable a profile.
+func pamProfileItems(name, content, kind string) []Item {
 	return []Item{
 		File{Path: pamConfigs + name, Content: content},
 		Command{
@@ -95,14 +94,14 @@ func pamProfile(name, content, kind string) []Item {
 	}
 }
 
-func passwordQuality(_ context.Context, h *Host) ([]Item, error) {
+func passwordQualityItems(_ context.Context, h *Host) ([]Item, error) {
 	dropIns, err := h.glob("/etc/security/pwquality.conf.d/*.conf")
 	if err != nil {
 		return nil, err
 	}
-	// Without the dictionary, which the first only recommends, every password is refused.
+	// libpam-pwquality only recommends the dictionary, but rejects every password without it.
 	items := []Item{Packages{Names: []string{"libpam-pwquality", "cracklib-runtime"}}}
-	required := between(math.MinInt, -1) // below 0 it is how many there must be
+	required := between(math.MinInt, -1) // a negative credit is a minimum count
 	for _, s := range []struct {
 		key, value string
 		ok         func(string) bool
@@ -120,15 +119,15 @@ func passwordQuality(_ context.Context, h *Host) ([]Item, error) {
 		{"enforcing", "1", nil},
 	} {
 		item := Setting{Path: pwqualityConf, Name: s.key, Value: s.value, Sep: " = ", OK: s.ok}
-		// The main file is read last, and would loosen what is stricter in the others.
+		// The main file is read last and must not loosen stricter values in drop-ins.
 		for _, path := range dropIns {
 			data, err := h.ReadFile(path)
 			if err != nil {
 				return nil, fmt.Errorf("read %s: %w", path, err)
 			}
-			if value, ok := item.in(data); ok {
+			if value, ok := item.lookup(data); ok {
 				item.Value = s.value
-				if item.good(value) {
+				if item.accepts(value) {
 					item.Value = value
 				}
 			}
@@ -138,8 +137,7 @@ func passwordQuality(_ context.Context, h *Host) ([]Item, error) {
 	return append(items, Setting{Path: pwqualityConf, Name: "enforce_for_root"}), nil
 }
 
-// The order counts: after pwquality (1024), which asks, and before pam_unix (256),
-// which stores.
+// pwhistoryProfile must run after pwquality (1024), which prompts for the password, and before pam_unix (256), which stores it.
 const pwhistoryProfile = `Name: Refuse passwords that were used before (pgha)
 Default: yes
 Priority: 512
@@ -150,13 +148,12 @@ Password-Initial:
 	requisite	pam_pwhistory.so remember=24 enforce_for_root
 `
 
-func passwordHistory(context.Context, *Host) ([]Item, error) {
-	return pamProfile("pgha-pwhistory", pwhistoryProfile, "password"), nil
+func passwordHistoryItems(context.Context, *Host) ([]Item, error) {
+	return pamProfileItems("pgha-pwhistory", pwhistoryProfile, "password"), nil
 }
 
-// pam_unix, when it is right, jumps over what comes after it, so that a wrong
-// password alone gets to authfail. The account part forgets the wrong ones after
-// a login; authsucc is never reached, and scanners ask for it.
+// On success pam_unix skips the following modules, so only a wrong password reaches authfail. The account phase resets the
+// failure count after a login. authsucc is never reached, but scanners require it.
 const (
 	preauthProfile = `Name: Lock accounts after wrong passwords: look (pgha)
 Default: yes
@@ -178,24 +175,22 @@ Auth:
 `
 )
 
-// staysLocked accepts times of a quarter of an hour and more; 0 is for ever.
-func staysLocked(value string) bool { return value == "0" || value == "never" || atLeast(900)(value) }
+// isLongLockout accepts unlock times of at least 15 minutes; 0 means forever.
+func isLongLockout(value string) bool { return value == "0" || value == "never" || atLeast(900)(value) }
 
-func faillock(context.Context, *Host) ([]Item, error) {
+func faillockItems(context.Context, *Host) ([]Item, error) {
 	items := []Item{
 		Setting{Path: faillockConf, Name: "deny", Value: "4", Sep: " = ", OK: between(1, 4)},
-		Setting{Path: faillockConf, Name: "unlock_time", Value: "900", Sep: " = ", OK: staysLocked},
+		Setting{Path: faillockConf, Name: "unlock_time", Value: "900", Sep: " = ", OK: isLongLockout},
 		Setting{Path: faillockConf, Name: "fail_interval", Value: "900", Sep: " = ", OK: atLeast(900)},
 	}
-	// The one that counts first: the other without it would do nothing, and this one
-	// without the other locks nobody who is right.
-	items = append(items, pamProfile("pgha-faillock-count", authfailProfile, "auth")...)
-	return append(items, pamProfile("pgha-faillock-look", preauthProfile, "auth")...), nil
+	// Enable the counting profile first. On its own it never blocks a correct password, and the preauth profile does nothing without it.
+	items = append(items, pamProfileItems("pgha-faillock-count", authfailProfile, "auth")...)
+	return append(items, pamProfileItems("pgha-faillock-look", preauthProfile, "auth")...), nil
 }
 
-// noEmptyPassword takes the option away where it is in use: pam-auth-update keeps
-// options that were changed there, and upgrades of packages do, too.
-func noEmptyPassword(context.Context, *Host) ([]Item, error) {
+// noEmptyPasswordItems removes nullok directly from common-auth. pam-auth-update and package upgrades preserve options edited there.
+func noEmptyPasswordItems(context.Context, *Host) ([]Item, error) {
 	edit := func(script string) [][]string {
 		return [][]string{{"sed", "--in-place", "--follow-symlinks", "--regexp-extended", script, commonAuth}}
 	}

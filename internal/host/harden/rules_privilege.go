@@ -12,29 +12,29 @@ import (
 	"syscall"
 )
 
-// suGroup is the group that su wants; it stays empty.
+// suGroup is the group required to use su. It stays empty.
 const suGroup = "sugroup"
 
 func privilegeRules() []Rule {
 	return slices.Concat(sudoRules(), identityRules())
 }
 
-// sudoRules are about becoming root.
+// sudoRules returns the rules for sudo and su.
 func sudoRules() []Rule {
 	return []Rule{
 		{
 			ID: "sudo-defaults", Title: "sudo logs, asks again after a quarter of an hour and has a terminal of its own", Profile: Server,
-			Why:   "who did what as root can be read, and a program that was started under sudo cannot type into its terminal",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.2.2", "CIS Debian 12 1.1.0 5.2.3", "CIS Debian 12 1.1.0 5.2.6", "ANSSI R39"},
-			Needs: noSudo,
-			Want:  sudoDefaults,
+			Why:        "who did what as root can be read, and a program that was started under sudo cannot type into its terminal",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.2.2", "CIS Debian 12 1.1.0 5.2.3", "CIS Debian 12 1.1.0 5.2.6", "ANSSI R39"},
+			SkipReason: skipWithoutSudo,
+			Items:      sudoDefaultsItems,
 		},
 		{
 			ID: "sudo-file-modes", Title: "Only root reads and writes what sudo allows", Profile: Server,
-			Why:   "who can write there is root, who can read there knows whom to attack",
-			Refs:  []string{"ANSSI R50"},
-			Needs: noSudo,
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
+			Why:        "who can write there is root, who can read there knows whom to attack",
+			Refs:       []string{"ANSSI R50"},
+			SkipReason: skipWithoutSudo,
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				items := []Item{
 					Perm{Path: "/etc/sudoers", Max: 0o440, Owner: "root", Group: "root"},
 					Perm{Path: "/etc/sudoers.d", Max: 0o750, Owner: "root", Group: "root"},
@@ -48,12 +48,12 @@ func sudoRules() []Rule {
 		},
 		{
 			ID: "sudo-asks", Title: "sudo asks for a password", Profile: Strict,
-			Why:   "who finds an open shell must not be root with one word",
-			Refs:  []string{"CIS Debian 12 1.1.0 5.2.4", "CIS Debian 12 1.1.0 5.2.5"},
-			Risk:  "nothing is changed: cloud images rely on it, and an account with a key and no password could not use sudo any more",
-			Needs: noSudo,
-			Want: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "sudo without a password", Want: "no NOPASSWD and no !authenticate in sudoers", Look: sudoWithoutPassword}}, nil
+			Why:        "who finds an open shell must not be root with one word",
+			Refs:       []string{"CIS Debian 12 1.1.0 5.2.4", "CIS Debian 12 1.1.0 5.2.5"},
+			Risk:       "nothing is changed: cloud images rely on it, and an account with a key and no password could not use sudo any more",
+			SkipReason: skipWithoutSudo,
+			Items: func(context.Context, *Host) ([]Item, error) {
+				return []Item{Probe{Name: "sudo without a password", Want: "no NOPASSWD and no !authenticate in sudoers", Check: checkPasswordlessSudo}}, nil
 			},
 		},
 		{
@@ -61,13 +61,13 @@ func sudoRules() []Rule {
 			Why:  "sudo is logged and can be given by the command; su is for whoever has guessed a password",
 			Refs: []string{"CIS Debian 12 1.1.0 5.2.7", "Lynis AUTH-9218"},
 			Risk: "only root may use su; others use sudo",
-			Needs: func(h *Host) string {
+			SkipReason: func(h *Host) string {
 				if !h.Exists("/etc/pam.d/su") {
 					return "no su"
 				}
 				return ""
 			},
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
 					Command{
 						Name: "group " + suGroup, Want: suGroup,
@@ -89,20 +89,20 @@ func sudoRules() []Rule {
 	}
 }
 
-// identityRules are about who the accounts are.
+// identityRules returns the consistency checks for passwd and shadow.
 func identityRules() []Rule {
 	return []Rule{
 		{
 			ID: "accounts-root", Title: "root alone has uid 0", Profile: Server,
-			Why:  "a second root is a way in that nobody looks at",
-			Refs: []string{"CIS Debian 12 1.1.0 5.4.2.1", "CIS Debian 12 1.1.0 5.4.2.2", "Lynis AUTH-9204"},
-			Want: look("accounts with uid 0", "root alone", func(a Account) bool { return a.UID == 0 && (a.Name != "root" || a.GID != 0) }),
+			Why:   "a second root is a way in that nobody looks at",
+			Refs:  []string{"CIS Debian 12 1.1.0 5.4.2.1", "CIS Debian 12 1.1.0 5.4.2.2", "Lynis AUTH-9204"},
+			Items: accountProbe("accounts with uid 0", "root alone", func(a Account) bool { return a.UID == 0 && (a.Name != "root" || a.GID != 0) }),
 		},
 		{
 			ID: "accounts-empty-password", Title: "No account has an empty password", Profile: Server,
 			Why:  "it is open to everybody",
 			Refs: []string{"CIS Debian 12 1.1.0 7.2.2", "Lynis AUTH-9283"},
-			Want: look("accounts with an empty password", "none: set one with passwd NAME, or lock it with passwd --lock NAME",
+			Items: accountProbe("accounts with an empty password", "none: set one with passwd NAME, or lock it with passwd --lock NAME",
 				func(a Account) bool { return a.Password == "" }),
 		},
 		{
@@ -110,15 +110,15 @@ func identityRules() []Rule {
 			Why:  "a service that is taken over gives no login",
 			Refs: []string{"CIS Debian 12 1.1.0 5.4.2.7"},
 			Risk: "nothing is changed; postgres keeps its shell, which runbooks and cron use",
-			Want: look("accounts of services with a shell", "none but postgres: usermod --shell /usr/sbin/nologin NAME",
-				func(a Account) bool { return a.UID > 0 && a.UID < 1000 && a.Login() && a.Name != "postgres" }),
+			Items: accountProbe("accounts of services with a shell", "none but postgres: usermod --shell /usr/sbin/nologin NAME",
+				func(a Account) bool { return a.UID > 0 && a.UID < 1000 && a.HasLoginShell() && a.Name != "postgres" }),
 		},
 		{
 			ID: "accounts-unique", Title: "No two accounts share a name or an id", Profile: Server,
 			Why:  "what one did cannot be told from what the other did",
 			Refs: []string{"CIS Debian 12 1.1.0 7.2.5", "CIS Debian 12 1.1.0 7.2.7", "Lynis AUTH-9208"},
-			Want: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "accounts that share a name or an id", Want: "none", Look: sharedAccounts}}, nil
+			Items: func(context.Context, *Host) ([]Item, error) {
+				return []Item{Probe{Name: "accounts that share a name or an id", Want: "none", Check: checkDuplicateAccounts}}, nil
 			},
 		},
 	}
@@ -126,14 +126,14 @@ func identityRules() []Rule {
 
 const sudoersFile = "/etc/sudoers.d/50-pgha"
 
-// sudoDefaults adds what the operator has not set as strictly: the last setting counts,
-// and pgha's file is read behind his.
-func sudoDefaults(_ context.Context, h *Host) ([]Item, error) {
+// sudoDefaultsItems adds only defaults that the operator has not set at least as strictly: the last setting wins, and pgha's file
+// is read later.
+func sudoDefaultsItems(_ context.Context, h *Host) ([]Item, error) {
 	text := "# Written by pgha harden; pgha harden revert removes it.\nDefaults use_pty\n"
 	var items []Item
 	if h.sudoDefault("logfile") == "" {
 		text += "Defaults logfile=\"/var/log/sudo.log\"\n"
-		items = append(items, File{Path: "/etc/logrotate.d/pgha-sudo", Content: sudoRotate})
+		items = append(items, File{Path: "/etc/logrotate.d/pgha-sudo", Content: sudoLogrotateConf})
 	}
 	if minutes, err := strconv.ParseFloat(h.sudoDefault("timestamp_timeout"), 64); err != nil || minutes < 0 || minutes > 15 {
 		text += "Defaults timestamp_timeout=15\n"
@@ -142,15 +142,14 @@ func sudoDefaults(_ context.Context, h *Host) ([]Item, error) {
 	return append(items, File{Path: sudoersFile, Content: text, Mode: 0o440, Service: check}), nil
 }
 
-// sudoDefault returns the value that the operator gives to a setting of sudo for
-// everybody, "" for none.
+// sudoDefault returns the operator's global value of a sudo setting, or "".
 func (h *Host) sudoDefault(name string) string {
 	set := regexp.MustCompile(`^\s*Defaults\s(?:[^#]*[\s,])?` + name + `\s*=\s*"?([^\s,"]+)`)
-	paths, _ := h.glob("/etc/sudoers.d/*") // the pattern is good
+	paths, _ := h.glob("/etc/sudoers.d/*") // the pattern is valid
 	value := ""
 	for _, path := range append([]string{"/etc/sudoers"}, paths...) {
 		data, err := h.ReadFile(path)
-		if err != nil || path == sudoersFile || strings.ContainsAny(filepath.Base(path), ".~") { // sudo reads no such name
+		if err != nil || path == sudoersFile || strings.ContainsAny(filepath.Base(path), ".~") { // sudo ignores such names
 			continue
 		}
 		for line := range strings.Lines(strings.ReplaceAll(string(data), "\\\n", " ")) {
@@ -162,7 +161,7 @@ func (h *Host) sudoDefault(name string) string {
 	return value
 }
 
-const sudoRotate = `# Written by pgha harden; pgha harden revert removes it.
+const sudoLogrotateConf = `# Written by pgha harden; pgha harden revert removes it.
 /var/log/sudo.log {
 	monthly
 	rotate 12
@@ -174,7 +173,7 @@ const sudoRotate = `# Written by pgha harden; pgha harden revert removes it.
 }
 `
 
-func noSudo(h *Host) string {
+func skipWithoutSudo(h *Host) string {
 	if !h.Exists("/etc/sudoers") {
 		return "no sudo"
 	}
@@ -197,38 +196,38 @@ func (h *Host) glob(pattern string) ([]string, error) {
 	return found, nil
 }
 
-// look makes a Want that names the accounts which should not be there.
-func look(name, want string, bad func(Account) bool) func(context.Context, *Host) ([]Item, error) {
+// accountProbe returns a Rule.Items that reports the violating accounts.
+func accountProbe(name, want string, violates func(Account) bool) func(context.Context, *Host) ([]Item, error) {
 	return func(context.Context, *Host) ([]Item, error) {
-		return []Item{Probe{Name: name, Want: name + ": " + want, Look: func(_ context.Context, h *Host) (string, bool, error) {
+		return []Item{Probe{Name: name, Want: name + ": " + want, Check: func(_ context.Context, h *Host) (string, bool, error) {
 			all, err := h.Accounts()
 			if err != nil {
 				return "", false, err
 			}
 			var found []string
 			for _, a := range all {
-				if bad(a) {
+				if violates(a) {
 					found = append(found, a.Name)
 				}
 			}
-			return listed(name, found), len(found) == 0, nil
+			return formatFindings(name, found), len(found) == 0, nil
 		}}}, nil
 	}
 }
 
-// listed is a finding in words; no more than a few names of many.
-func listed(what string, found []string) string {
-	const most = 8
+// formatFindings formats a labeled list, truncated if it is long.
+func formatFindings(label string, found []string) string {
+	const maxListed = 8
 	switch {
 	case len(found) == 0:
-		return what + ": none"
-	case len(found) > most:
-		return fmt.Sprintf("%s: %s and %d more", what, strings.Join(found[:most], ", "), len(found)-most)
+		return label + ": none"
+	case len(found) > maxListed:
+		return fmt.Sprintf("%s: %s and %d more", label, strings.Join(found[:maxListed], ", "), len(found)-maxListed)
 	}
-	return what + ": " + strings.Join(found, ", ")
+	return label + ": " + strings.Join(found, ", ")
 }
 
-func sharedAccounts(_ context.Context, h *Host) (string, bool, error) {
+func checkDuplicateAccounts(_ context.Context, h *Host) (string, bool, error) {
 	all, err := h.Accounts()
 	if err != nil {
 		return "", false, err
@@ -239,12 +238,12 @@ func sharedAccounts(_ context.Context, h *Host) (string, bool, error) {
 			found = append(found, fmt.Sprintf("%s and %s (%d)", all[j].Name, a.Name, a.UID))
 		}
 	}
-	return listed("accounts that share a name or an id", found), len(found) == 0, nil
+	return formatFindings("accounts that share a name or an id", found), len(found) == 0, nil
 }
 
-var withoutPassword = regexp.MustCompile(`^[^#]*(\bNOPASSWD\s*:|\s!authenticate)`)
+var noPasswordPattern = regexp.MustCompile(`^[^#]*(\bNOPASSWD\s*:|\s!authenticate)`)
 
-func sudoWithoutPassword(_ context.Context, h *Host) (string, bool, error) {
+func checkPasswordlessSudo(_ context.Context, h *Host) (string, bool, error) {
 	paths, err := h.glob("/etc/sudoers.d/*")
 	if err != nil {
 		return "", false, err
@@ -259,10 +258,10 @@ func sudoWithoutPassword(_ context.Context, h *Host) (string, bool, error) {
 			return "", false, fmt.Errorf("read %s: %w", path, err)
 		}
 		for line := range strings.Lines(string(data)) {
-			if withoutPassword.MatchString(line) {
+			if noPasswordPattern.MatchString(line) {
 				found = append(found, fmt.Sprintf("%q in %s", strings.TrimSpace(line), path))
 			}
 		}
 	}
-	return listed("sudo without a password", found), len(found) == 0, nil
+	return formatFindings("sudo without a password", found), len(found) == 0, nil
 }

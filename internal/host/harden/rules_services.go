@@ -10,9 +10,8 @@ import (
 	"pgha/internal/base/host"
 )
 
-// unused are services that a database host has no use for. They are masked, not
-// removed, and only where they are installed: what somebody put there stays.
-var unused = []struct {
+// unneededServices have no use on a database host. Where installed, they are masked; the operator's packages are never removed.
+var unneededServices = []struct {
 	id, title string
 	units     []string
 	ref       string
@@ -42,16 +41,16 @@ var unused = []struct {
 
 func serviceRules() []Rule {
 	var rules []Rule
-	for _, s := range unused {
+	for _, s := range unneededServices {
 		r := Rule{
 			ID: "service-" + s.id, Title: s.title + " does not run", Profile: s.profile,
-			Why:   "what does not run cannot be attacked",
-			Refs:  []string{"CIS Debian 12 1.1.0 " + s.ref, "ANSSI R62"},
-			Needs: needsUnit(s.id, s.units),
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
+			Why:        "what does not run cannot be attacked",
+			Refs:       []string{"CIS Debian 12 1.1.0 " + s.ref, "ANSSI R62"},
+			SkipReason: skipMissingOrUsed(s.id, s.units),
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				var items []Item
 				for _, unit := range s.units {
-					if unitInstalled(h, unit) {
+					if isUnitInstalled(h, unit) {
 						items = append(items, Unit{Name: unit, State: Masked})
 					}
 				}
@@ -68,15 +67,14 @@ func serviceRules() []Rule {
 		Why:  "a mail server that listens is one to attack",
 		Refs: []string{"CIS Debian 12 1.1.0 2.1.21", "ANSSI R74", "Lynis MAIL-8818"},
 		Risk: "nothing is changed",
-		Want: func(context.Context, *Host) ([]Item, error) {
-			return []Item{Probe{Name: "mail from the network", Want: "nothing but loopback listens on ports 25, 465 and 587", Look: mailListens}}, nil
+		Items: func(context.Context, *Host) ([]Item, error) {
+			return []Item{Probe{Name: "mail from the network", Want: "nothing but loopback listens on ports 25, 465 and 587", Check: checkMailListeners}}, nil
 		},
 	})
 }
 
-// unitInstalled looks for the unit's file: masking puts its link elsewhere, so the
-// answer is the same afterwards.
-func unitInstalled(h *Host, unit string) bool {
+// isUnitInstalled reports whether the unit file exists. Masking creates a link elsewhere and does not change the result.
+func isUnitInstalled(h *Host, unit string) bool {
 	for _, dir := range []string{"/usr/lib/systemd/system/", "/lib/systemd/system/"} {
 		if h.Exists(dir + unit) {
 			return true
@@ -85,48 +83,47 @@ func unitInstalled(h *Host, unit string) bool {
 	return h.Exists("/etc/init.d/" + strings.TrimSuffix(unit, ".service"))
 }
 
-func needsUnit(id string, units []string) func(*Host) string {
+func skipMissingOrUsed(id string, units []string) func(*Host) string {
 	return func(h *Host) string {
 		for _, unit := range units {
-			if unitInstalled(h, unit) {
-				return inUse(h, id)
+			if isUnitInstalled(h, unit) {
+				return serviceUsage(h, id)
 			}
 		}
 		return "not installed"
 	}
 }
 
-// uses show that this host would miss a service of the profile server.
-var uses = []struct {
+// usageChecks detect that the host depends on a service that the Server profile would mask.
+var usageChecks = []struct {
 	ids   []string
 	files []string // patterns
 	match *regexp.Regexp
-	note  string // with what the match names
+	note  string // format; %s is the first submatch
 }{
 	{[]string{"rpcbind"}, []string{"/proc/mounts"}, regexp.MustCompile(`(?m)^\S+ (\S+) nfs `), "%s is mounted over NFS, which needs it"},
 	{[]string{"rpcbind", "nfs-server"}, []string{"/var/lib/nfs/etab"}, regexp.MustCompile(`(?m)^(/\S*)`), "%s is exported over NFS, which needs it"},
 	{[]string{"rpcbind", "nis"}, []string{"/etc/nsswitch.conf"}, regexp.MustCompile(`(?m)^(passwd):[^#\n]*\bnis\b`), "%s in nsswitch.conf names NIS: people could not log in without it"},
-	{[]string{"telnet"}, []string{"/etc/inetd.conf", "/etc/inetd.d/*"}, regexp.MustCompile(`(?m)^\s*([^#\s]\S*)[ \t]+(?:stream|dgram|seqpacket|raw|rdm)\s`), startsMore},
-	{[]string{"xinetd"}, []string{"/etc/xinetd.conf", "/etc/xinetd.d/*"}, regexp.MustCompile(`(?m)^\s*service\s+(\S+)\s*\{[^}]*\}`), startsMore},
+	{[]string{"telnet"}, []string{"/etc/inetd.conf", "/etc/inetd.d/*"}, regexp.MustCompile(`(?m)^\s*([^#\s]\S*)[ \t]+(?:stream|dgram|seqpacket|raw|rdm)\s`), otherServiceNote},
+	{[]string{"xinetd"}, []string{"/etc/xinetd.conf", "/etc/xinetd.d/*"}, regexp.MustCompile(`(?m)^\s*service\s+(\S+)\s*\{[^}]*\}`), otherServiceNote},
 }
 
-const startsMore = "it starts %s, too, and stays: take telnet out of its configuration by hand"
+const otherServiceNote = "it starts %s, too, and stays: take telnet out of its configuration by hand"
 
-// switchedOff is a service that xinetd does not start.
-var switchedOff = regexp.MustCompile(`(?m)^\s*disable\s*=\s*yes`)
+var xinetdDisabled = regexp.MustCompile(`(?m)^\s*disable\s*=\s*yes`)
 
-// inUse says what this host does with a service, "" for nothing.
-func inUse(h *Host, id string) string {
-	for _, use := range uses {
+// serviceUsage describes how the host uses a service, or returns "" if it does not.
+func serviceUsage(h *Host, id string) string {
+	for _, use := range usageChecks {
 		if !slices.Contains(use.ids, id) {
 			continue
 		}
 		for _, pattern := range use.files {
-			paths, _ := h.glob(pattern) // the pattern is good
+			paths, _ := h.glob(pattern) // the pattern is valid
 			for _, path := range paths {
-				data, _ := h.ReadFile(path) // a directory shows nothing
+				data, _ := h.ReadFile(path) // a directory reads as empty
 				for _, m := range use.match.FindAllStringSubmatch(string(data), -1) {
-					if m[1] != "telnet" && !switchedOff.MatchString(m[0]) {
+					if m[1] != "telnet" && !xinetdDisabled.MatchString(m[0]) {
 						return fmt.Sprintf(use.note, m[1])
 					}
 				}
@@ -136,8 +133,8 @@ func inUse(h *Host, id string) string {
 	return ""
 }
 
-// mailListens looks for who takes mail from the network.
-func mailListens(_ context.Context, h *Host) (string, bool, error) {
+// checkMailListeners checks for SMTP listeners on non-loopback addresses.
+func checkMailListeners(_ context.Context, h *Host) (string, bool, error) {
 	var found []string
 	for _, table := range []string{"/proc/net/tcp", "/proc/net/tcp6"} {
 		data, err := h.ReadFile(table)
@@ -150,5 +147,5 @@ func mailListens(_ context.Context, h *Host) (string, bool, error) {
 			}
 		}
 	}
-	return listed("mail from the network", found), len(found) == 0, nil
+	return formatFindings("mail from the network", found), len(found) == 0, nil
 }

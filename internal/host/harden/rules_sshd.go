@@ -9,108 +9,107 @@ import (
 	"strings"
 )
 
-func needsSshd(h *Host) string {
-	if !h.Exists(sshdProgram) {
+func skipWithoutSshd(h *Host) string {
+	if !h.Exists(sshdBinary) {
 		return "no sshd here"
 	}
 	return ""
 }
 
-// matchBlock is where the settings for some connections begin.
+// matchBlock matches the start of a conditional section in sshd_config.
 var matchBlock = regexp.MustCompile(`(?i)^\s*Match\s`)
 
 // directive is a setting of sshd and the value that it should have.
 type directive struct {
 	name, value string
-	// choose, if not nil, returns the value to use for the one in force.
-	choose func(now string) (string, error)
+	// choose, if not nil, derives the desired value from the effective value.
+	choose func(current string) (string, error)
 }
 
-// keeping keeps the value in force if it is as good.
-func keeping(name, value string, good func(string) bool) directive {
-	return directive{name: name, value: value, choose: func(now string) (string, error) {
-		if good(now) {
-			return now, nil
+// keepIfAcceptable returns a directive that sets value unless the effective value is acceptable.
+func keepIfAcceptable(name, value string, accepts func(string) bool) directive {
+	return directive{name: name, value: value, choose: func(current string) (string, error) {
+		if accepts(current) {
+			return current, nil
 		}
 		return value, nil
 	}}
 }
 
-// sshdItems are the items of settings of sshd: in a drop-in, which stays when the
-// main file is replaced, in the main file, which is all that scanners read, and in
-// force.
+// sshdItems returns three items per directive: a probe of the effective value; a line in a drop-in, which survives replacement of
+// the main file; and a line in the main file, the only file that scanners read.
 func sshdItems(ctx context.Context, h *Host, directives ...directive) ([]Item, error) {
 	var items []Item
 	for _, d := range directives {
-		now, err := h.sshdSetting(ctx, d.name)
+		current, err := h.sshdSetting(ctx, d.name)
 		if err != nil {
 			return nil, err
 		}
 		value := d.value
 		if d.choose != nil {
-			if value, err = d.choose(now); err != nil {
+			if value, err = d.choose(current); err != nil {
 				return nil, err
 			}
 		}
 		line := d.name + " " + value
 		items = append(items,
-			Probe{Name: "sshd's " + d.name, Want: "sshd has " + line, Look: func(ctx context.Context, h *Host) (string, bool, error) {
-				now, err := h.sshdSetting(ctx, d.name)
-				return "sshd has " + d.name + " " + now, strings.EqualFold(now, value) || strings.EqualFold(now, inForce[value]), err
+			Probe{Name: "sshd's " + d.name, Want: "sshd has " + line, Check: func(ctx context.Context, h *Host) (string, bool, error) {
+				current, err := h.sshdSetting(ctx, d.name)
+				return "sshd has " + d.name + " " + current, strings.EqualFold(current, value) || strings.EqualFold(current, sshdValueAliases[value]), err
 			}},
 			Block{Path: sshdDropIn, Lines: []string{line}, Mode: 0o600, Service: sshdService},
-			Block{Path: sshdMain, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService,
+			Block{Path: sshdConfig, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService,
 				Replaces: regexp.MustCompile(`(?i)^\s*` + d.name + `[\s=]`), Until: matchBlock})
 	}
 	return items, nil
 }
 
-// inForce are words for which sshd -T has another one.
-var inForce = map[string]string{"prohibit-password": "without-password"}
+// sshdValueAliases maps values to their spelling in sshd -T.
+var sshdValueAliases = map[string]string{"prohibit-password": "without-password"}
 
 func sshdRule(r Rule, directives ...directive) Rule {
-	if r.Needs == nil {
-		r.Needs = needsSshd
+	if r.SkipReason == nil {
+		r.SkipReason = skipWithoutSshd
 	}
-	r.Want = func(ctx context.Context, h *Host) ([]Item, error) { return sshdItems(ctx, h, directives...) }
+	r.Items = func(ctx context.Context, h *Host) ([]Item, error) { return sshdItems(ctx, h, directives...) }
 	return r
 }
 
-// only keeps of a list what is allowed, in its order: what a version of sshd does
-// not know is never asked of it.
-func only(name string, allowed ...string) directive {
-	return directive{name: name, choose: func(now string) (string, error) {
-		kept := slices.DeleteFunc(strings.Split(now, ","), func(v string) bool { return !slices.Contains(allowed, v) })
+// restrictList returns a directive that filters the effective list, preserving its order. It therefore never names an algorithm
+// unknown to this version of sshd.
+func restrictList(name string, allowed ...string) directive {
+	return directive{name: name, choose: func(current string) (string, error) {
+		kept := slices.DeleteFunc(strings.Split(current, ","), func(v string) bool { return !slices.Contains(allowed, v) })
 		if len(kept) == 0 {
-			return "", fmt.Errorf("sshd has %s %s, none of which is strong: choose others by hand", name, now)
+			return "", fmt.Errorf("sshd has %s %s, none of which is strong: choose others by hand", name, current)
 		}
 		return strings.Join(kept, ","), nil
 	}}
 }
 
-func startups(now string) bool {
-	parts := strings.Split(now, ":")
+func isMaxStartupsCompliant(current string) bool {
+	parts := strings.Split(current, ":")
 	if len(parts) != 3 {
 		return false
 	}
 	return between(1, 10)(parts[0]) && between(1, 30)(parts[1]) && between(1, 60)(parts[2])
 }
 
-// cis names a recommendation of both editions of the benchmark.
-func cis(twelve, thirteen string, more ...string) []string {
-	return append([]string{"CIS Debian 12 1.1.0 " + twelve, "CIS Debian 13 1.0.0 " + thirteen}, more...)
+// cisRefs returns references to both editions of the CIS benchmark.
+func cisRefs(debian12, debian13 string, more ...string) []string {
+	return append([]string{"CIS Debian 12 1.1.0 " + debian12, "CIS Debian 13 1.0.0 " + debian13}, more...)
 }
 
 func sshdRules() []Rule {
-	return slices.Concat(sshdFiles(), sshdCrypto(), sshdLimits(), sshdAccess())
+	return slices.Concat(sshdFileRules(), sshdCryptoRules(), sshdLimitRules(), sshdAccessRules())
 }
 
-func sshdFiles() []Rule {
+func sshdFileRules() []Rule {
 	return []Rule{
-		{ID: "sshd-config-mode", Profile: Server, Title: "Only root reads the configuration of sshd", Needs: needsSshd,
-			Why: "It tells who may come in, and how.", Refs: cis("5.1.1", "5.1.1", "Lynis FILE-7524"),
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
-				items := []Item{Mode{Path: sshdMain, Max: 0o600, Owner: "root", Group: "root"}}
+		{ID: "sshd-config-mode", Profile: Server, Title: "Only root reads the configuration of sshd", SkipReason: skipWithoutSshd,
+			Why: "It tells who may come in, and how.", Refs: cisRefs("5.1.1", "5.1.1", "Lynis FILE-7524"),
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
+				items := []Item{Mode{Path: sshdConfig, Max: 0o600, Owner: "root", Group: "root"}}
 				files, err := filepath.Glob(h.Path("/etc/ssh/sshd_config.d/*.conf"))
 				if err != nil {
 					return nil, fmt.Errorf("list drop-ins of sshd: %w", err)
@@ -122,16 +121,16 @@ func sshdFiles() []Rule {
 				}
 				return items, nil
 			}},
-		{ID: "sshd-key-modes", Profile: Server, Title: "Only root reads the host's keys", Needs: needsSshd,
-			Why: "Who has them can pose as this host.", Refs: slices.Concat(cis("5.1.2", "5.1.2"), cis("5.1.3", "5.1.3")),
-			Want: func(_ context.Context, h *Host) ([]Item, error) {
+		{ID: "sshd-key-modes", Profile: Server, Title: "Only root reads the host's keys", SkipReason: skipWithoutSshd,
+			Why: "Who has them can pose as this host.", Refs: slices.Concat(cisRefs("5.1.2", "5.1.2"), cisRefs("5.1.3", "5.1.3")),
+			Items: func(_ context.Context, h *Host) ([]Item, error) {
 				files, err := filepath.Glob(h.Path("/etc/ssh/ssh_host_*_key*"))
 				if err != nil {
 					return nil, fmt.Errorf("list keys of sshd: %w", err)
 				}
 				var items []Item
 				for _, path := range files {
-					m := Perm{Path: "/etc/ssh/" + filepath.Base(path), Max: 0o600, Owner: "root", Group: "root"} // no copy of a key
+					m := Perm{Path: "/etc/ssh/" + filepath.Base(path), Max: 0o600, Owner: "root", Group: "root"} // Perm does not copy the key
 					if strings.HasSuffix(path, ".pub") {
 						m.Max = 0o644
 					}
@@ -142,99 +141,98 @@ func sshdFiles() []Rule {
 	}
 }
 
-func sshdCrypto() []Rule {
+func sshdCryptoRules() []Rule {
 	return []Rule{
 		sshdRule(Rule{ID: "sshd-ciphers", Profile: Server, Title: "sshd encrypts with strong ciphers only",
-			Why: "Weak ones can be forced on a client that knows no better.", Refs: cis("5.1.6", "5.1.6"),
+			Why: "Weak ones can be forced on a client that knows no better.", Refs: cisRefs("5.1.6", "5.1.6"),
 			Risk: "clients older than ten years do not connect"},
-			only("Ciphers", "chacha20-poly1305@openssh.com", "aes256-gcm@openssh.com", "aes128-gcm@openssh.com", "aes256-ctr", "aes192-ctr", "aes128-ctr")),
+			restrictList("Ciphers", "chacha20-poly1305@openssh.com", "aes256-gcm@openssh.com", "aes128-gcm@openssh.com", "aes256-ctr", "aes192-ctr", "aes128-ctr")),
 		sshdRule(Rule{ID: "sshd-kex", Profile: Server, Title: "sshd agrees on keys with strong methods only",
-			Why: "A weak one lets a recording be read later.", Refs: cis("5.1.12", "5.1.12"),
+			Why: "A weak one lets a recording be read later.", Refs: cisRefs("5.1.12", "5.1.12"),
 			Risk: "clients older than ten years do not connect"},
-			only("KexAlgorithms", "mlkem768x25519-sha256", "sntrup761x25519-sha512", "sntrup761x25519-sha512@openssh.com", "curve25519-sha256", "curve25519-sha256@libssh.org",
+			restrictList("KexAlgorithms", "mlkem768x25519-sha256", "sntrup761x25519-sha512", "sntrup761x25519-sha512@openssh.com", "curve25519-sha256", "curve25519-sha256@libssh.org",
 				"ecdh-sha2-nistp256", "ecdh-sha2-nistp384", "ecdh-sha2-nistp521", "diffie-hellman-group-exchange-sha256",
 				"diffie-hellman-group16-sha512", "diffie-hellman-group18-sha512", "diffie-hellman-group14-sha256")),
 		sshdRule(Rule{ID: "sshd-macs", Profile: Server, Title: "sshd authenticates packets with strong MACs only",
-			Why: "SHA-1 and 64-bit tags are within reach of an attack.", Refs: cis("5.1.15", "5.1.16"),
+			Why: "SHA-1 and 64-bit tags are within reach of an attack.", Refs: cisRefs("5.1.15", "5.1.16"),
 			Risk: "clients older than ten years do not connect"},
-			only("MACs", "hmac-sha2-512-etm@openssh.com", "hmac-sha2-256-etm@openssh.com", "hmac-sha2-512", "hmac-sha2-256")),
+			restrictList("MACs", "hmac-sha2-512-etm@openssh.com", "hmac-sha2-256-etm@openssh.com", "hmac-sha2-512", "hmac-sha2-256")),
 	}
 }
 
-func sshdLimits() []Rule {
+func sshdLimitRules() []Rule {
 	return []Rule{
 		sshdRule(Rule{ID: "sshd-max-auth-tries", Profile: Server, Title: "A connection has four tries to log in",
-			Why: "Guessing takes longer, and is logged sooner.", Refs: cis("5.1.16", "5.1.17", "Lynis SSH-7408"),
+			Why: "Guessing takes longer, and is logged sooner.", Refs: cisRefs("5.1.16", "5.1.17", "Lynis SSH-7408"),
 			Risk: "an agent that offers many keys is refused before it offers the right one: ssh -o IdentitiesOnly=yes -i KEY"},
-			keeping("MaxAuthTries", "4", between(1, 4))),
+			keepIfAcceptable("MaxAuthTries", "4", between(1, 4))),
 		sshdRule(Rule{ID: "sshd-max-sessions", Profile: Server, Title: "A connection carries ten sessions at most",
-			Why: "One connection cannot use up the host.", Refs: cis("5.1.17", "5.1.18")},
-			keeping("MaxSessions", "10", between(1, 10))),
+			Why: "One connection cannot use up the host.", Refs: cisRefs("5.1.17", "5.1.18")},
+			keepIfAcceptable("MaxSessions", "10", between(1, 10))),
 		sshdRule(Rule{ID: "sshd-max-startups", Profile: Server, Title: "Connections that have not logged in are limited",
-			Why: "Strangers cannot keep the operator out by holding all of them.", Refs: cis("5.1.18", "5.1.19")},
-			keeping("MaxStartups", "10:30:60", startups)),
+			Why: "Strangers cannot keep the operator out by holding all of them.", Refs: cisRefs("5.1.18", "5.1.19")},
+			keepIfAcceptable("MaxStartups", "10:30:60", isMaxStartupsCompliant)),
 		sshdRule(Rule{ID: "sshd-login-grace", Profile: Server, Title: "A login has a minute",
-			Why: "Connections that never log in do not pile up.", Refs: cis("5.1.13", "5.1.14")},
-			keeping("LoginGraceTime", "60", between(1, 60))),
+			Why: "Connections that never log in do not pile up.", Refs: cisRefs("5.1.13", "5.1.14")},
+			keepIfAcceptable("LoginGraceTime", "60", between(1, 60))),
 		sshdRule(Rule{ID: "sshd-client-alive", Profile: Server, Title: "A client that does not answer is disconnected",
-			Why: "A session that was left behind by a broken network does not stay open.", Refs: cis("5.1.7", "5.1.7", "Lynis SSH-7408"),
+			Why: "A session that was left behind by a broken network does not stay open.", Refs: cisRefs("5.1.7", "5.1.7", "Lynis SSH-7408"),
 			Risk: "a session whose network is gone ends after a quarter of an hour"},
-			keeping("ClientAliveInterval", "300", between(1, 300)), keeping("ClientAliveCountMax", "3", between(1, 3))),
+			keepIfAcceptable("ClientAliveInterval", "300", between(1, 300)), keepIfAcceptable("ClientAliveCountMax", "3", between(1, 3))),
 		sshdRule(Rule{ID: "sshd-log-level", Profile: Server, Title: "sshd logs who comes in",
-			Why: "Without it nobody knows afterwards.", Refs: cis("5.1.14", "5.1.15")},
-			keeping("LogLevel", "INFO", func(s string) bool { return s == "INFO" || s == "VERBOSE" })),
+			Why: "Without it nobody knows afterwards.", Refs: cisRefs("5.1.14", "5.1.15")},
+			keepIfAcceptable("LogLevel", "INFO", func(s string) bool { return s == "INFO" || s == "VERBOSE" })),
 		sshdRule(Rule{ID: "sshd-banner", Profile: Server, Title: "sshd warns before the login",
-			Why: "Who gets in was told that he may not.", Refs: cis("5.1.5", "5.1.5")},
+			Why: "Who gets in was told that he may not.", Refs: cisRefs("5.1.5", "5.1.5")},
 			directive{name: "Banner", value: "/etc/issue.net"}),
 	}
 }
 
-func sshdAccess() []Rule {
+func sshdAccessRules() []Rule {
 	return []Rule{
 		sshdRule(Rule{ID: "sshd-no-empty-passwords", Profile: Server, Title: "An account without a password does not log in",
-			Why: "Its name would be all that it takes.", Refs: cis("5.1.19", "5.1.20")},
+			Why: "Its name would be all that it takes.", Refs: cisRefs("5.1.19", "5.1.20")},
 			directive{name: "PermitEmptyPasswords", value: "no"}),
 		sshdRule(Rule{ID: "sshd-no-user-environment", Profile: Server, Title: "Users do not set the environment of their login",
-			Why: "LD_PRELOAD gets around limits on what an account may run.", Refs: cis("5.1.21", "5.1.22")},
+			Why: "LD_PRELOAD gets around limits on what an account may run.", Refs: cisRefs("5.1.21", "5.1.22")},
 			directive{name: "PermitUserEnvironment", value: "no"}),
 		sshdRule(Rule{ID: "sshd-no-rhosts", Profile: Server, Title: ".rhosts files are ignored",
-			Why: "They let a whole host in for its name.", Refs: cis("5.1.11", "5.1.11")},
+			Why: "They let a whole host in for its name.", Refs: cisRefs("5.1.11", "5.1.11")},
 			directive{name: "IgnoreRhosts", value: "yes"}),
 		sshdRule(Rule{ID: "sshd-no-host-based", Profile: Server, Title: "A host is not let in for its key alone",
-			Why: "One host that is taken over would open the others.", Refs: cis("5.1.10", "5.1.10")},
+			Why: "One host that is taken over would open the others.", Refs: cisRefs("5.1.10", "5.1.10")},
 			directive{name: "HostbasedAuthentication", value: "no"}),
 		sshdRule(Rule{ID: "sshd-pam", Profile: Server, Title: "Logins go through PAM",
-			Why: "Limits, locks and expiry of accounts are its business.", Refs: cis("5.1.22", "5.1.23")},
+			Why: "Limits, locks and expiry of accounts are its business.", Refs: cisRefs("5.1.22", "5.1.23")},
 			directive{name: "UsePAM", value: "yes"}),
 		sshdRule(Rule{ID: "sshd-no-x11", Profile: Server, Title: "X11 is not forwarded",
 			Why: "The host could read the keyboard of whoever logs in.", Refs: []string{"Lynis SSH-7408"},
 			Risk: "graphical programs on this host do not show up at the operator's"},
 			directive{name: "X11Forwarding", value: "no"}),
-		limitAccess(),
-		rootLogin(),
-		sshdRule(Rule{ID: "sshd-no-passwords", Profile: Strict, Title: "Logins are by key only", Needs: needsKey,
+		limitAccessRule(),
+		rootLoginRule(),
+		sshdRule(Rule{ID: "sshd-no-passwords", Profile: Strict, Title: "Logins are by key only", SkipReason: skipWithoutKeyLogin,
 			Why: "A key cannot be guessed.", Refs: []string{"ANSSI OpenSSH R10"},
 			Risk: "whoever has a password only is kept out"},
 			directive{name: "PasswordAuthentication", value: "no"}, directive{name: "KbdInteractiveAuthentication", value: "no"}),
 		sshdRule(Rule{ID: "sshd-no-forwarding", Profile: Strict, Title: "No connections are forwarded",
-			Why: "A login is no way around the firewall.", Refs: cis("5.1.8", "5.1.8", "Lynis SSH-7408"),
+			Why: "A login is no way around the firewall.", Refs: cisRefs("5.1.8", "5.1.8", "Lynis SSH-7408"),
 			Risk: "tunnels, jumps over this host and agents do not work"},
 			directive{name: "DisableForwarding", value: "yes"}),
 		sshdRule(Rule{ID: "sshd-no-gssapi", Profile: Strict, Title: "Kerberos does not log in",
-			Why: "What is not used need not be reachable before the login.", Refs: cis("5.1.9", "5.1.9"),
+			Why: "What is not used need not be reachable before the login.", Refs: cisRefs("5.1.9", "5.1.9"),
 			Risk: "logins with a Kerberos ticket end"},
 			directive{name: "GSSAPIAuthentication", value: "no"}),
 	}
 }
 
-// limitAccess keeps service accounts out. A list of who may come in would be
-// narrower, and keep out the operator whose account is made tomorrow.
-func limitAccess() Rule {
-	return Rule{ID: "sshd-limit-access", Profile: Server, Title: "Service accounts do not log in over SSH", Needs: needsSshd,
-		Why: "A key that somebody slips into a service's home directory opens nothing.", Refs: cis("5.1.4", "5.1.4"),
+// limitAccessRule denies SSH to service accounts. An allowlist would be stricter, but would lock out operator accounts created later.
+func limitAccessRule() Rule {
+	return Rule{ID: "sshd-limit-access", Profile: Server, Title: "Service accounts do not log in over SSH", SkipReason: skipWithoutSshd,
+		Why: "A key that somebody slips into a service's home directory opens nothing.", Refs: cisRefs("5.1.4", "5.1.4"),
 		Risk: "logging in as postgres is refused, unless it has keys already",
-		Want: func(ctx context.Context, h *Host) ([]Item, error) {
-			settings, err := h.Sshd(ctx)
+		Items: func(ctx context.Context, h *Host) ([]Item, error) {
+			settings, err := h.SshdSettings(ctx)
 			if err != nil {
 				return nil, err
 			}
@@ -249,63 +247,62 @@ func limitAccess() Rule {
 					deny = append(deny, name)
 				}
 			}
-			// Lists add up: those of the operator stay as they are.
+			// DenyUsers lists are cumulative, so the operator's lines stay.
 			line := "DenyUsers " + strings.Join(deny, " ")
 			return []Item{
 				Block{Path: sshdDropIn, Lines: []string{line}, Mode: 0o600, Service: sshdService},
-				Block{Path: sshdMain, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService},
+				Block{Path: sshdConfig, Lines: []string{line}, Top: true, Mode: 0o600, Service: sshdService},
 			}, nil
 		}}
 }
 
-// needsKey is the guard of rules that end logins by password.
-func needsKey(h *Host) string {
-	if reason := needsSshd(h); reason != "" {
+// skipWithoutKeyLogin guards the rules that disable password logins.
+func skipWithoutKeyLogin(h *Host) string {
+	if reason := skipWithoutSshd(h); reason != "" {
 		return reason
 	}
-	return needsWay(h, func(string) bool { return true })
+	return lockoutReason(h, func(string) bool { return true })
 }
 
-// needsWay says why a rule that ends the logins of some accounts by password would lock
-// somebody out.
-func needsWay(h *Host, ends func(account string) bool) string {
-	w, err := h.sshWays(context.Background())
+// lockoutReason returns why disabling password logins for the affected accounts would lock a user out, or "".
+func lockoutReason(h *Host, affects func(account string) bool) string {
+	access, err := h.inspectSSHAccess(context.Background())
 	if err != nil {
 		return err.Error()
 	}
-	if w.admin == "" && !w.root {
+	if access.admin == "" && !access.rootHasKey {
 		return "no account with a key can become root: it would lock everybody out. Make one, with a key and sudo"
 	}
-	if w.password != "" && ends(w.password) {
-		return fmt.Sprintf("you are logged in as %s, who has no key: it would lock you out. Add one first", w.password)
+	if access.passwordOnlyUser != "" && affects(access.passwordOnlyUser) {
+		return fmt.Sprintf("you are logged in as %s, who has no key: it would lock you out. Add one first", access.passwordOnlyUser)
 	}
 	return ""
 }
 
-// rootLogin ends logins as root if somebody else can become root; if root alone has
-// a key, or is logged in just now, it ends those by password.
-func rootLogin() Rule {
+// rootLoginRule disables root logins if another account can become root. If only root has a key, or the caller logged in as root,
+// it disables only root's password logins.
+func rootLoginRule() Rule {
 	return Rule{ID: "sshd-root-login", Profile: Server, Title: "Root does not log in, or by key only where no other account could become root",
-		Why: "An account of one's own says in the log who it was, and root's name need not be guessed.", Refs: cis("5.1.20", "5.1.21", "Lynis SSH-7412"),
+		Why: "An account of one's own says in the log who it was, and root's name need not be guessed.", Refs: cisRefs("5.1.20", "5.1.21", "Lynis SSH-7412"),
 		Risk: "log in with the other account and use sudo; scripts that log in as root stop working",
-		Needs: func(h *Host) string {
-			if reason := needsSshd(h); reason != "" {
+		SkipReason: func(h *Host) string {
+			if reason := skipWithoutSshd(h); reason != "" {
 				return reason
 			}
-			if now, err := h.sshdSetting(context.Background(), "PermitRootLogin"); err == nil && now == "no" {
+			if current, err := h.sshdSetting(context.Background(), "PermitRootLogin"); err == nil && current == "no" {
 				return ""
 			}
-			return needsWay(h, func(account string) bool { return account == "root" })
+			return lockoutReason(h, func(account string) bool { return account == "root" })
 		},
-		Want: func(ctx context.Context, h *Host) ([]Item, error) {
-			w, err := h.sshWays(ctx)
+		Items: func(ctx context.Context, h *Host) ([]Item, error) {
+			access, err := h.inspectSSHAccess(ctx)
 			if err != nil {
 				return nil, err
 			}
 			value := "no"
-			if w.admin == "" || h.loginUID() == "0" {
+			if access.admin == "" || h.loginUID() == "0" {
 				value = "prohibit-password"
 			}
-			return sshdItems(ctx, h, keeping("PermitRootLogin", value, func(now string) bool { return now == "no" }))
+			return sshdItems(ctx, h, keepIfAcceptable("PermitRootLogin", value, func(current string) bool { return current == "no" }))
 		}}
 }

@@ -16,22 +16,21 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// sysctlFile sorts behind every other, so that its values hold at boot.
+// sysctlFile sorts last, so that its values win at boot.
 const sysctlFile = "/etc/sysctl.d/zz-pgha.conf"
 
-// parameter is a kernel parameter and the value that it should have.
-type parameter struct {
+// kernelParam is a kernel parameter and its desired value.
+type kernelParam struct {
 	name, value string
-	ok          func(string) bool // whether another value is as good, which is then kept
+	ok          func(string) bool // accepts and keeps other values
 }
 
-// sysctls are the items of kernel parameters: the value now and at boot, and no
-// other file that says something else. Parameters that this kernel does not have
-// are left out.
-func sysctls(h *Host, parameters ...parameter) ([]Item, error) {
+// sysctlItems returns the items that set parameters at runtime and at boot, and comment them out in other files. Parameters that
+// this kernel lacks are skipped.
+func sysctlItems(h *Host, parameters ...kernelParam) ([]Item, error) {
 	var items []Item
 	for _, p := range parameters {
-		now, err := h.sysctl(p.name)
+		current, err := h.readSysctl(p.name)
 		if errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
@@ -39,8 +38,8 @@ func sysctls(h *Host, parameters ...parameter) ([]Item, error) {
 			return nil, err
 		}
 		value := p.value
-		if p.ok != nil && p.ok(now) {
-			value = now
+		if p.ok != nil && p.ok(current) {
+			value = current
 		}
 		match := regexp.MustCompile(`^\s*-?` + strings.ReplaceAll(regexp.QuoteMeta(p.name), `\.`, `[./]`) + `\s*=`)
 		files, err := filepath.Glob(h.Path("/etc/sysctl.d/*.conf"))
@@ -49,47 +48,46 @@ func sysctls(h *Host, parameters ...parameter) ([]Item, error) {
 		}
 		for _, path := range append(files, h.Path("/etc/sysctl.conf")) {
 			path = "/" + strings.TrimPrefix(strings.TrimPrefix(path, h.Root), "/")
-			if path != sysctlFile && h.sets(path, match) {
-				items = append(items, Comment{Path: path, Match: match})
+			if path != sysctlFile && h.hasMatchingLine(path, match) {
+				items = append(items, CommentOut{Path: path, Match: match})
 			}
 		}
 		lines := []string{p.name + " = " + value}
-		if perInterface(p.name) { // at boot they may be there before the default is set
+		if isPerInterface(p.name) { // at boot, interfaces may precede the default
 			lines = append(lines, strings.Replace(p.name, ".all.", ".*.", 1)+" = "+value)
 		}
 		items = append(items, Block{Path: sysctlFile, Lines: lines}, Sysctl{Name: p.name, Value: value})
-		for _, name := range h.interfaces(p.name) {
+		for _, name := range h.interfaceSysctls(p.name) {
 			items = append(items, Sysctl{Name: name, Value: value})
 		}
 	}
 	return items, nil
 }
 
-// sets says whether a line of a file matches, or did before pgha turned it into a
-// comment: what a rule wants must not depend on its having been applied.
-func (h *Host) sets(path string, match *regexp.Regexp) bool {
+// hasMatchingLine reports whether a line of the file matches, even if pgha has commented it out: a rule's items must not change
+// once it is applied.
+func (h *Host) hasMatchingLine(path string, match *regexp.Regexp) bool {
 	data, err := h.ReadFile(path)
 	if err != nil {
 		return false
 	}
 	return slices.ContainsFunc(splitLines(data), func(line string) bool {
-		return match.MatchString(strings.TrimPrefix(line, replaced))
+		return match.MatchString(strings.TrimPrefix(line, commentPrefix))
 	})
 }
 
-// virtual begin the names of interfaces that come and go, and belong to others.
-var virtual = []string{"lo", "veth", "docker", "br-", "virbr", "cni", "cali", "flannel", "vnet", "tap", "tun", "wg", "lxc", "lxd", "podman"}
+// virtualInterfacePrefixes identify transient interfaces that other software manages.
+var virtualInterfacePrefixes = []string{"lo", "veth", "docker", "br-", "virbr", "cni", "cali", "flannel", "vnet", "tap", "tun", "wg", "lxc", "lxd", "podman"}
 
-// perInterface says of a parameter of "all" interfaces that it does not overrule
-// what each has for itself, taken over from the default when it came up.
-func perInterface(name string) bool {
+// isPerInterface reports whether name is an "all" parameter that does not override the value each interface inherited from
+// "default" when it came up.
+func isPerInterface(name string) bool {
 	return strings.Contains(name, ".conf.all.") && !strings.HasSuffix(name, "forwarding") && !strings.HasSuffix(name, "log_martians") && !strings.HasSuffix(name, "rp_filter")
 }
 
-// interfaces returns the names of such a parameter for the interfaces that are
-// there, in the form with slashes.
-func (h *Host) interfaces(name string) []string {
-	if !perInterface(name) {
+// interfaceSysctls expands a per-interface parameter to the existing interfaces, in slash form.
+func (h *Host) interfaceSysctls(name string) []string {
+	if !isPerInterface(name) {
 		return nil
 	}
 	family, last, _ := strings.Cut(strings.ReplaceAll(name, ".", "/"), "/all/")
@@ -99,51 +97,50 @@ func (h *Host) interfaces(name string) []string {
 	}
 	var names []string
 	for _, e := range entries {
-		is := func(prefix string) bool { return strings.HasPrefix(e.Name(), prefix) }
-		if e.Name() != "all" && e.Name() != "default" && !slices.ContainsFunc(virtual, is) {
+		hasPrefix := func(prefix string) bool { return strings.HasPrefix(e.Name(), prefix) }
+		if e.Name() != "all" && e.Name() != "default" && !slices.ContainsFunc(virtualInterfacePrefixes, hasPrefix) {
 			names = append(names, family+"/"+e.Name()+"/"+last)
 		}
 	}
 	return names
 }
 
-// sysctlRule is a rule of kernel parameters. A whole kernel's are not a
-// container's; those of the network may be.
-func sysctlRule(r Rule, parameters ...parameter) Rule {
-	also := r.Needs
-	r.Needs = func(h *Host) string {
-		var there []string
+// sysctlRule returns a rule that sets kernel parameters. In a container, only writable network parameters apply.
+func sysctlRule(r Rule, parameters ...kernelParam) Rule {
+	extraSkip := r.SkipReason
+	r.SkipReason = func(h *Host) string {
+		var present []string
 		for _, p := range parameters {
 			if h.Exists(sysctlPath(p.name)) {
-				there = append(there, p.name)
+				present = append(present, p.name)
 			}
 		}
 		switch {
-		case len(there) == 0:
+		case len(present) == 0:
 			return "this kernel has no " + parameters[0].name
-		case h.Container() && (!strings.HasPrefix(there[0], "net.") || unix.Access(h.Path(sysctlPath(there[0])), unix.W_OK) != nil):
+		case h.IsContainer() && (!strings.HasPrefix(present[0], "net.") || unix.Access(h.Path(sysctlPath(present[0])), unix.W_OK) != nil):
 			return "in a container: its host decides"
-		case also != nil:
-			return also(h)
+		case extraSkip != nil:
+			return extraSkip(h)
 		}
 		return ""
 	}
-	r.Want = func(_ context.Context, h *Host) ([]Item, error) { return sysctls(h, parameters...) }
+	r.Items = func(_ context.Context, h *Host) ([]Item, error) { return sysctlItems(h, parameters...) }
 	return r
 }
 
-// conf is a parameter of network interfaces, present and future.
-func conf(name, value string, families ...string) []parameter {
-	var all []parameter
+// netConfParams returns a parameter for both existing and future interfaces.
+func netConfParams(name, value string, families ...string) []kernelParam {
+	var all []kernelParam
 	for _, family := range families {
-		for _, which := range []string{"all", "default"} {
-			all = append(all, parameter{name: "net." + family + ".conf." + which + "." + name, value: value})
+		for _, iface := range []string{"all", "default"} {
+			all = append(all, kernelParam{name: "net." + family + ".conf." + iface + "." + name, value: value})
 		}
 	}
 	return all
 }
 
-// atLeast accepts whole numbers from n on.
+// atLeast accepts integers of n or more.
 func atLeast(n int) func(string) bool { return between(n, math.MaxInt) }
 
 func sysctlRules() []Rule {
@@ -153,79 +150,79 @@ func sysctlRules() []Rule {
 func networkRules() []Rule {
 	return []Rule{
 		sysctlRule(Rule{ID: "sysctl-no-forwarding", Profile: Server, Title: "Packets are not forwarded",
-			Why:   "A database host that routes is a way around the firewall between two networks.",
-			Refs:  []string{"CIS Debian 12 1.1.0 3.3.1", "CIS Debian 13 1.0.0 3.3.1.1", "CIS Debian 13 1.0.0 3.3.2.1", "Lynis KRNL-6000"},
-			Needs: needsNoRouting},
-			parameter{name: "net.ipv4.ip_forward", value: "0"}, parameter{name: "net.ipv4.conf.all.forwarding", value: "0"}, parameter{name: "net.ipv4.conf.default.forwarding", value: "0"},
-			parameter{name: "net.ipv6.conf.all.forwarding", value: "0"}, parameter{name: "net.ipv6.conf.default.forwarding", value: "0"}),
+			Why:        "A database host that routes is a way around the firewall between two networks.",
+			Refs:       []string{"CIS Debian 12 1.1.0 3.3.1", "CIS Debian 13 1.0.0 3.3.1.1", "CIS Debian 13 1.0.0 3.3.2.1", "Lynis KRNL-6000"},
+			SkipReason: skipIfRouting},
+			kernelParam{name: "net.ipv4.ip_forward", value: "0"}, kernelParam{name: "net.ipv4.conf.all.forwarding", value: "0"}, kernelParam{name: "net.ipv4.conf.default.forwarding", value: "0"},
+			kernelParam{name: "net.ipv6.conf.all.forwarding", value: "0"}, kernelParam{name: "net.ipv6.conf.default.forwarding", value: "0"}),
 		sysctlRule(Rule{ID: "sysctl-no-send-redirects", Profile: Server, Title: "ICMP redirects are not sent",
 			Why:  "Only a router has redirects to send; from another host they are an attack.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.2", "CIS Debian 13 1.0.0 3.3.1.4", "ANSSI R12"}},
-			conf("send_redirects", "0", "ipv4")...),
+			netConfParams("send_redirects", "0", "ipv4")...),
 		sysctlRule(Rule{ID: "sysctl-icmp-ignore-bogus", Profile: Server, Title: "Bogus ICMP errors are not logged",
 			Why:  "Broken routers fill the log with them.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.3", "CIS Debian 13 1.0.0 3.3.1.6", "ANSSI R12"}},
-			parameter{name: "net.ipv4.icmp_ignore_bogus_error_responses", value: "1"}),
+			kernelParam{name: "net.ipv4.icmp_ignore_bogus_error_responses", value: "1"}),
 		sysctlRule(Rule{ID: "sysctl-icmp-ignore-broadcasts", Profile: Server, Title: "Echo requests to broadcast addresses are not answered",
 			Why:  "Answers to a forged broadcast multiply an attack on its victim.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.4", "CIS Debian 13 1.0.0 3.3.1.7"}},
-			parameter{name: "net.ipv4.icmp_echo_ignore_broadcasts", value: "1"}),
+			kernelParam{name: "net.ipv4.icmp_echo_ignore_broadcasts", value: "1"}),
 		sysctlRule(Rule{ID: "sysctl-no-accept-redirects", Profile: Server, Title: "ICMP redirects are not followed",
 			Why:  "A forged redirect moves the cluster's traffic through somebody else's host.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.5", "CIS Debian 13 1.0.0 3.3.1.8", "CIS Debian 13 1.0.0 3.3.2.3", "ANSSI R12"}},
-			conf("accept_redirects", "0", "ipv4", "ipv6")...),
+			netConfParams("accept_redirects", "0", "ipv4", "ipv6")...),
 		sysctlRule(Rule{ID: "sysctl-no-secure-redirects", Profile: Server, Title: "ICMP redirects of gateways are not followed either",
 			Why:  "The gateway's address can be forged as well as any other.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.6", "CIS Debian 13 1.0.0 3.3.1.10", "ANSSI R12"}},
-			conf("secure_redirects", "0", "ipv4")...),
+			netConfParams("secure_redirects", "0", "ipv4")...),
 		sysctlRule(Rule{ID: "sysctl-rp-filter", Profile: Server, Title: "Packets from addresses that cannot be there are dropped",
 			Why: "A forged source address is recognised when no way leads back to it. The loose mode is used: the strict one that CIS asks for " +
 				"drops good packets on hosts with several interfaces or moving addresses.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.7", "CIS Debian 13 1.0.0 3.3.1.12", "ANSSI R12"}},
-			reversePath("all"), reversePath("default")),
+			rpFilterParam("all"), rpFilterParam("default")),
 		sysctlRule(Rule{ID: "sysctl-no-source-route", Profile: Server, Title: "Packets that name their route are dropped",
 			Why:  "The sender would choose the way around what filters.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.8", "CIS Debian 13 1.0.0 3.3.1.14", "CIS Debian 13 1.0.0 3.3.2.5", "ANSSI R12"}},
-			conf("accept_source_route", "0", "ipv4", "ipv6")...),
+			netConfParams("accept_source_route", "0", "ipv4", "ipv6")...),
 		sysctlRule(Rule{ID: "sysctl-log-martians", Profile: Server, Title: "Packets with impossible addresses are logged",
 			Why:  "They tell of forgery or of a misconfigured network.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.9", "CIS Debian 13 1.0.0 3.3.1.16"},
 			Risk: "lines \"martian source\" in the kernel's log, rate-limited by the kernel"},
-			conf("log_martians", "1", "ipv4")...),
+			netConfParams("log_martians", "1", "ipv4")...),
 		sysctlRule(Rule{ID: "sysctl-syncookies", Profile: Server, Title: "SYN floods are met with cookies",
 			Why:  "Connections are still accepted when the backlog is full.",
 			Refs: []string{"CIS Debian 12 1.1.0 3.3.10", "CIS Debian 13 1.0.0 3.3.1.18", "ANSSI R12"}},
-			parameter{name: "net.ipv4.tcp_syncookies", value: "1", ok: func(s string) bool { return s == "2" }}),
+			kernelParam{name: "net.ipv4.tcp_syncookies", value: "1", ok: func(s string) bool { return s == "2" }}),
 		sysctlRule(Rule{ID: "sysctl-no-router-advertisements", Profile: Server, Title: "The kernel follows no IPv6 router advertisements",
-			Why:   "Anybody on the link can send one and become the router.",
-			Refs:  []string{"CIS Debian 12 1.1.0 3.3.11", "CIS Debian 13 1.0.0 3.3.2.7", "ANSSI R13"},
-			Needs: needsNoAdvertised},
-			conf("accept_ra", "0", "ipv6")...),
+			Why:        "Anybody on the link can send one and become the router.",
+			Refs:       []string{"CIS Debian 12 1.1.0 3.3.11", "CIS Debian 13 1.0.0 3.3.2.7", "ANSSI R13"},
+			SkipReason: skipIfAutoconfigured},
+			netConfParams("accept_ra", "0", "ipv6")...),
 		sysctlRule(Rule{ID: "sysctl-rfc1337", Profile: Server, Title: "A reset does not end TIME-WAIT early",
 			Why:  "A late packet of an old connection cannot get into a new one.",
 			Refs: []string{"ANSSI R12", "RFC 1337"}},
-			parameter{name: "net.ipv4.tcp_rfc1337", value: "1"}),
+			kernelParam{name: "net.ipv4.tcp_rfc1337", value: "1"}),
 		sysctlRule(Rule{ID: "sysctl-bpf-jit", Profile: Strict, Title: "Compiled BPF programs are blinded for everybody",
 			Why:  "Constants in a program cannot be used to place code in the kernel.",
 			Refs: []string{"ANSSI R9", "Lynis KRNL-6000"}, Risk: "tools that trace with BPF run slower"},
-			parameter{name: "net.core.bpf_jit_harden", value: "2"}),
+			kernelParam{name: "net.core.bpf_jit_harden", value: "2"}),
 	}
 }
 
-// reversePath keeps the strict mode where somebody has chosen it.
-func reversePath(which string) parameter {
-	return parameter{name: "net.ipv4.conf." + which + ".rp_filter", value: "2", ok: func(s string) bool { return s == "1" }}
+// rpFilterParam sets loose reverse path filtering, unless strict mode is set.
+func rpFilterParam(iface string) kernelParam {
+	return kernelParam{name: "net.ipv4.conf." + iface + ".rp_filter", value: "2", ok: func(s string) bool { return s == "1" }}
 }
 
-// routers are programs and interfaces of software that has the kernel forward.
-var routers = map[string]string{
+// routingSoftware maps telltale paths to software that needs IP forwarding.
+var routingSoftware = map[string]string{
 	"/usr/bin/dockerd": "docker", "/usr/sbin/dockerd": "docker", "/proc/sys/net/ipv4/conf/docker0": "docker", "/usr/bin/podman": "podman",
 	"/usr/sbin/libvirtd": "libvirt", "/proc/sys/net/ipv4/conf/virbr0": "libvirt", "/usr/bin/kubelet": "kubernetes", "/usr/local/bin/k3s": "k3s",
 	"/usr/bin/lxd": "lxd", "/usr/sbin/openvpn": "openvpn", "/etc/wireguard/wg0.conf": "wireguard", "/proc/sys/net/ipv4/conf/wg0": "wireguard",
 }
 
-func needsNoRouting(h *Host) string {
-	for path, name := range routers {
+func skipIfRouting(h *Host) string {
+	for path, name := range routingSoftware {
 		if h.Exists(path) {
 			return name + " is here and has the kernel forward packets"
 		}
@@ -233,10 +230,10 @@ func needsNoRouting(h *Host) string {
 	return ""
 }
 
-// advertised is the flag of routes that an advertisement has brought.
-const advertised = 0x00040000
+// rtfAddrconf flags routes learned from a router advertisement.
+const rtfAddrconf = 0x00040000
 
-func needsNoAdvertised(h *Host) string {
+func skipIfAutoconfigured(h *Host) string {
 	data, err := h.ReadFile("/proc/net/ipv6_route")
 	if err != nil {
 		return "no IPv6"
@@ -246,7 +243,7 @@ func needsNoAdvertised(h *Host) string {
 		if len(f) < 10 || f[9] == "lo" {
 			continue
 		}
-		if flags, err := strconv.ParseUint(f[8], 16, 32); err == nil && flags&advertised != 0 {
+		if flags, err := strconv.ParseUint(f[8], 16, 32); err == nil && flags&rtfAddrconf != 0 {
 			return "IPv6 of " + f[9] + " comes from router advertisements"
 		}
 	}
@@ -258,41 +255,41 @@ func kernelRules() []Rule {
 		sysctlRule(Rule{ID: "sysctl-aslr", Profile: Server, Title: "Programs are laid out at random in memory",
 			Why:  "An attack cannot know where code and data are.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.1", "CIS Debian 13 1.0.0 1.5.9", "ANSSI R9"}},
-			parameter{name: "kernel.randomize_va_space", value: "2"}),
+			kernelParam{name: "kernel.randomize_va_space", value: "2"}),
 		sysctlRule(Rule{ID: "sysctl-ptrace", Profile: Server, Title: "A process may trace its own children only",
 			Why:  "One that is taken over cannot read the memory of another of the same user, keys and passwords in it.",
 			Refs: []string{"CIS Debian 12 1.1.0 1.5.2", "CIS Debian 13 1.0.0 1.5.3", "ANSSI R11"},
 			Risk: "gdb and strace attach to a running process as root only"},
-			parameter{name: "kernel.yama.ptrace_scope", value: "1", ok: atLeast(1)}),
+			kernelParam{name: "kernel.yama.ptrace_scope", value: "1", ok: atLeast(1)}),
 		sysctlRule(Rule{ID: "sysctl-links", Profile: Server, Title: "Links, FIFOs and files in shared directories are followed for their owner only",
 			Why:  "A link planted in /tmp cannot lead a privileged program elsewhere.",
 			Refs: []string{"CIS Debian 13 1.0.0 1.5.1", "CIS Debian 13 1.0.0 1.5.2", "ANSSI R14"}},
-			parameter{name: "fs.protected_hardlinks", value: "1"}, parameter{name: "fs.protected_symlinks", value: "1"},
-			parameter{name: "fs.protected_fifos", value: "1", ok: atLeast(1)}, parameter{name: "fs.protected_regular", value: "2", ok: atLeast(1)}),
+			kernelParam{name: "fs.protected_hardlinks", value: "1"}, kernelParam{name: "fs.protected_symlinks", value: "1"},
+			kernelParam{name: "fs.protected_fifos", value: "1", ok: atLeast(1)}, kernelParam{name: "fs.protected_regular", value: "2", ok: atLeast(1)}),
 		sysctlRule(Rule{ID: "sysctl-dmesg", Profile: Server, Title: "Only root reads the kernel's log",
 			Why:  "It holds addresses that help an attack.",
 			Refs: []string{"CIS Debian 13 1.0.0 1.5.5", "ANSSI R9"}, Risk: "dmesg asks for sudo"},
-			parameter{name: "kernel.dmesg_restrict", value: "1"}),
+			kernelParam{name: "kernel.dmesg_restrict", value: "1"}),
 		sysctlRule(Rule{ID: "sysctl-kptr", Profile: Server, Title: "Only root sees addresses in the kernel",
 			Why:  "They tell an attack where to aim.",
 			Refs: []string{"CIS Debian 13 1.0.0 1.5.8", "ANSSI R9"}},
-			parameter{name: "kernel.kptr_restrict", value: "1", ok: atLeast(1)}),
+			kernelParam{name: "kernel.kptr_restrict", value: "1", ok: atLeast(1)}),
 		sysctlRule(Rule{ID: "sysctl-perf", Profile: Server, Title: "Only root measures the kernel with perf",
 			Why:  "The interface has had many holes.",
 			Refs: []string{"ANSSI R9"}},
-			parameter{name: "kernel.perf_event_paranoid", value: "3", ok: atLeast(2)}),
+			kernelParam{name: "kernel.perf_event_paranoid", value: "3", ok: atLeast(2)}),
 		sysctlRule(Rule{ID: "sysctl-bpf", Profile: Server, Title: "Only root loads BPF programs",
 			Why:  "The checker of such programs has had many holes.",
 			Refs: []string{"ANSSI R9"}},
-			// 1 cannot be taken back before the next boot.
-			parameter{name: "kernel.unprivileged_bpf_disabled", value: "2", ok: atLeast(1)}),
+			// The value 1 cannot be reverted without a reboot.
+			kernelParam{name: "kernel.unprivileged_bpf_disabled", value: "2", ok: atLeast(1)}),
 		sysctlRule(Rule{ID: "sysctl-sysrq", Profile: Strict, Title: "The console has no magic keys",
 			Why:  "Who reaches the console cannot sync, kill or reboot without logging in.",
 			Refs: []string{"ANSSI R9", "Lynis KRNL-6000"}, Risk: "a host that hangs can only be reset by its hypervisor"},
-			parameter{name: "kernel.sysrq", value: "0"}),
+			kernelParam{name: "kernel.sysrq", value: "0"}),
 		sysctlRule(Rule{ID: "sysctl-fifos", Profile: Strict, Title: "FIFOs in group-writable shared directories are protected too",
 			Why:  "A FIFO planted there cannot be fed by a privileged program.",
 			Refs: []string{"ANSSI R14", "Lynis KRNL-6000"}},
-			parameter{name: "fs.protected_fifos", value: "2"}),
+			kernelParam{name: "fs.protected_fifos", value: "2"}),
 	}
 }

@@ -6,21 +6,20 @@ import (
 	"testing"
 )
 
-// here are the rules that this file is about, with what they look at alone.
-func hereRules() []Rule {
+// userlandRules returns the rules that are tested against fakeDebian, including probe-only rules.
+func userlandRules() []Rule {
 	return slices.Concat(pamRules(), accountRules(), privilegeRules(), auditRules(), loggingRules(), updateRules(), timeRules(), serviceRules(), cronRules(), fileRules(), aideRules())
 }
 
-// TestRuleTexts: each rule has what the documentation prints.
-func TestRuleTexts(t *testing.T) {
+func TestRulesAreDocumented(t *testing.T) {
 	ids := map[string]bool{}
 	ref := regexp.MustCompile(`^(CIS Debian 12 1\.1\.0 \d|ANSSI R\d|Lynis [A-Z]+-\d|pgdsat 2\.0 \d)`)
-	for _, r := range append(hereRules(), postgresRules()...) {
+	for _, r := range append(userlandRules(), postgresRules()...) {
 		if ids[r.ID] {
 			t.Errorf("%s is there twice", r.ID)
 		}
 		ids[r.ID] = true
-		if !regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`).MatchString(r.ID) || r.Title == "" || r.Why == "" || len(r.Refs) == 0 || r.Want == nil {
+		if !regexp.MustCompile(`^[a-z0-9]+(-[a-z0-9]+)*$`).MatchString(r.ID) || r.Title == "" || r.Why == "" || len(r.Refs) == 0 || r.Items == nil {
 			t.Errorf("%s lacks something: %+v", r.ID, r)
 		}
 		for _, x := range r.Refs {

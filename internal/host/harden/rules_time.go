@@ -10,25 +10,25 @@ func timeRules() []Rule {
 	return []Rule{
 		{
 			ID: "time-sync", Title: "The clock is kept right", Profile: Server,
-			Why:   "certificates, logs and leases are told by the clock",
-			Refs:  []string{"CIS Debian 12 1.1.0 2.3.1.1", "ANSSI R71", "Lynis TIME-3104"},
-			Needs: NoContainer,
-			Want:  timeSync,
+			Why:        "certificates, logs and leases are told by the clock",
+			Refs:       []string{"CIS Debian 12 1.1.0 2.3.1.1", "ANSSI R71", "Lynis TIME-3104"},
+			SkipReason: SkipInContainer,
+			Items:      timeSyncItems,
 		},
 		{
 			ID: "time-servers", Title: "It is written down whom the clock follows", Profile: Server,
 			Why:  "a clock that follows whoever answers can be turned",
 			Refs: []string{"CIS Debian 12 1.1.0 2.3.2.1", "CIS Debian 12 1.1.0 2.3.3.1"},
-			Needs: func(h *Host) string {
-				if why := NoContainer(h); why != "" {
-					return why
+			SkipReason: func(h *Host) string {
+				if reason := SkipInContainer(h); reason != "" {
+					return reason
 				}
 				if d := timeDaemon(h); d != "" && d != timesyncd {
 					return "systemd-timesyncd is not used"
 				}
 				return ""
 			},
-			Want: timeServers,
+			Items: timeServerItems,
 		},
 	}
 }
@@ -38,19 +38,18 @@ const (
 	timesyncdDropIn = "/etc/systemd/timesyncd.conf.d/50-pgha.conf"
 )
 
-// timeDaemon is the unit of what keeps the clock here, "" for nothing.
+// timeDaemon returns the unit of the installed NTP daemon, or "".
 func timeDaemon(h *Host) string {
 	for _, unit := range []string{"chrony.service", "ntpsec.service", "openntpd.service", "ntp.service", timesyncd} {
-		if unitInstalled(h, unit) {
+		if isUnitInstalled(h, unit) {
 			return unit
 		}
 	}
 	return ""
 }
 
-// timeSync keeps what is there; one that is installed already would be removed by
-// another, for they conflict.
-func timeSync(_ context.Context, h *Host) ([]Item, error) {
+// timeSyncItems prefers the installed NTP daemon. The packages conflict, so installing another would remove it.
+func timeSyncItems(_ context.Context, h *Host) ([]Item, error) {
 	unit := timeDaemon(h)
 	if unit == "" || unit == timesyncd {
 		return []Item{
@@ -63,9 +62,9 @@ func timeSync(_ context.Context, h *Host) ([]Item, error) {
 
 var ntpLine = regexp.MustCompile(`(?m)^\s*NTP\s*=\s*\S`)
 
-// timeServers keeps the servers that are written down. Without any, timesyncd
-// follows Debian's pool already: that is written down.
-func timeServers(_ context.Context, h *Host) ([]Item, error) {
+// timeServerItems keeps the configured NTP servers. If there are none, it configures Debian's pool, which timesyncd already uses
+// by default.
+func timeServerItems(_ context.Context, h *Host) ([]Item, error) {
 	paths, err := h.glob("/etc/systemd/timesyncd.conf.d/*.conf")
 	if err != nil {
 		return nil, err
@@ -75,7 +74,7 @@ func timeServers(_ context.Context, h *Host) ([]Item, error) {
 			continue
 		}
 		if data, err := h.ReadFile(path); err == nil && ntpLine.Match(data) {
-			return []Item{Probe{Name: "time servers", Want: "NTP= in timesyncd's configuration", Look: func(context.Context, *Host) (string, bool, error) {
+			return []Item{Probe{Name: "time servers", Want: "NTP= in timesyncd's configuration", Check: func(context.Context, *Host) (string, bool, error) {
 				return "NTP= is in " + path, true, nil
 			}}}, nil
 		}

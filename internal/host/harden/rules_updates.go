@@ -16,10 +16,10 @@ func updateRules() []Rule {
 			Why:  "a hole that is known is used within days; the database is upgraded by pgha upgrade, a node at a time",
 			Refs: []string{"ANSSI R61", "Lynis PKGS-7420"},
 			Risk: "services other than the cluster's may restart when their packages are updated; the host never reboots by itself",
-			Want: func(context.Context, *Host) ([]Item, error) {
+			Items: func(context.Context, *Host) ([]Item, error) {
 				return []Item{
-					Packages{Names: []string{"unattended-upgrades"}, Touches: []string{"/etc/apt/apt.conf.d/20auto-upgrades"}},
-					File{Path: "/etc/apt/apt.conf.d/52pgha-unattended-upgrades", Content: unattended(), Service: &Service{Check: [][]string{{"apt-config", "dump"}}}},
+					Packages{Names: []string{"unattended-upgrades"}, ModifiedPaths: []string{"/etc/apt/apt.conf.d/20auto-upgrades"}},
+					File{Path: "/etc/apt/apt.conf.d/52pgha-unattended-upgrades", Content: unattendedUpgradesConf(), Service: &Service{Check: [][]string{{"apt-config", "dump"}}}},
 				}, nil
 			},
 		},
@@ -27,22 +27,22 @@ func updateRules() []Rule {
 			ID: "updates-no-restart", Title: "needrestart leaves the cluster alone", Profile: Server,
 			Why:  "an update of a library must not restart the database on all nodes at once",
 			Refs: []string{"Lynis PKGS-7420"},
-			Want: func(context.Context, *Host) ([]Item, error) {
-				return []Item{File{Path: needrestartConf, Content: needrestart}}, nil
+			Items: func(context.Context, *Host) ([]Item, error) {
+				return []Item{File{Path: needrestartConf, Content: needrestartContent}}, nil
 			},
 		},
 		{
 			ID: "updates-signed", Title: "Packages come from signed sources alone", Profile: Server,
 			Why:  "who sits between the host and its mirror must not choose what is installed",
 			Refs: []string{"CIS Debian 12 1.1.0 1.2.1.1", "ANSSI R59", "Lynis PKGS-7388"},
-			Want: func(context.Context, *Host) ([]Item, error) {
-				return []Item{Probe{Name: "sources without a signature", Want: "no trusted=yes and no AllowUnauthenticated in apt's configuration", Look: unsignedSources}}, nil
+			Items: func(context.Context, *Host) ([]Item, error) {
+				return []Item{Probe{Name: "sources without a signature", Want: "no trusted=yes and no AllowUnauthenticated in apt's configuration", Check: checkUnsignedSources}}, nil
 			},
 		},
 	}
 }
 
-func unattended() string {
+func unattendedUpgradesConf() string {
 	var b strings.Builder
 	b.WriteString(`// Written by pgha harden; pgha harden revert removes it.
 APT::Periodic::Update-Package-Lists "1";
@@ -65,18 +65,17 @@ Unattended-Upgrade::Automatic-Reboot "false";
 	return b.String()
 }
 
-// needrestartConf is the file that pgha init writes, too: the same, so that
-// neither undoes the other's.
+// needrestartConf is also written by pgha init. The content must be identical, so that neither command undoes the other.
 const needrestartConf = "/etc/needrestart/conf.d/pgha.conf"
 
-const needrestart = `# Written by pgha; pgha reset removes it.
+const needrestartContent = `# Written by pgha; pgha reset removes it.
 # An upgrade of a package must not restart the database behind the cluster's
 # back. pgha status says what waits for a restart, and pgha upgrade postgres
 # restarts it, one node after the other.
 push(@{$nrconf{blacklist_rc}}, qr(^pgha), qr(^postgresql), qr(^patroni), qr(^haproxy));
 `
 
-func unsignedSources(_ context.Context, h *Host) (string, bool, error) {
+func checkUnsignedSources(_ context.Context, h *Host) (string, bool, error) {
 	var paths []string
 	for _, pattern := range []string{"/etc/apt/sources.list", "/etc/apt/sources.list.d/*.list", "/etc/apt/sources.list.d/*.sources", "/etc/apt/apt.conf", "/etc/apt/apt.conf.d/*"} {
 		found, err := h.glob(pattern)
@@ -97,12 +96,12 @@ func unsignedSources(_ context.Context, h *Host) (string, bool, error) {
 				continue
 			}
 			squeezed := strings.Join(strings.Fields(text), "")
-			off := strings.Contains(squeezed, "trusted=yes") || strings.HasPrefix(squeezed, "trusted:yes") ||
+			insecure := strings.Contains(squeezed, "trusted=yes") || strings.HasPrefix(squeezed, "trusted:yes") ||
 				strings.Contains(squeezed, `allowunauthenticated"true"`) || strings.Contains(squeezed, `allowinsecurerepositories"true"`)
-			if off && !slices.Contains(bad, path) {
+			if insecure && !slices.Contains(bad, path) {
 				bad = append(bad, path)
 			}
 		}
 	}
-	return listed("sources without a signature", bad), len(bad) == 0, nil
+	return formatFindings("sources without a signature", bad), len(bad) == 0, nil
 }

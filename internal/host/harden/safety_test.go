@@ -10,29 +10,28 @@ import (
 	"testing"
 )
 
-// TestPermFollowsNothing: root never changes a file that somebody has linked to, or
-// one in a directory that somebody else can write to; nor does a restore.
-func TestPermFollowsNothing(t *testing.T) {
-	h, _ := treeHost(t)
-	put(t, h, "/bin/bash", "", 0o755)
-	put(t, h, "/home/ann/file", "", 0o644)
-	put(t, h, "/etc/file", "", 0o644)
+// TestPermRejectsUnsafePaths checks that apply and restore refuse symlinks and directories that other users can write.
+func TestPermRejectsUnsafePaths(t *testing.T) {
+	h, _ := newTestHost(t)
+	writeFile(t, h, "/bin/bash", "", 0o755)
+	writeFile(t, h, "/home/ann/file", "", 0o644)
+	writeFile(t, h, "/etc/file", "", 0o644)
 	if err := errors.Join(os.Symlink(h.Path("/bin/bash"), h.Path("/etc/link")), os.Chown(h.Path("/home/ann"), 1000, 1000)); err != nil {
 		t.Fatal(err)
 	}
 	before := snapshot(t, h)
 	for _, path := range []string{"/etc/link", "/home/ann/file"} {
-		if _, _, err := (Perm{Path: path, Max: 0o600}).Found(t.Context(), h); err == nil || !strings.Contains(err.Error(), "left alone") {
+		if _, _, err := (Perm{Path: path, Max: 0o600}).Inspect(t.Context(), h); err == nil || !strings.Contains(err.Error(), "left alone") {
 			t.Errorf("%s: found says %v", path, err)
 		}
 		if err := (Perm{Path: path, Max: 0o600}).apply(t.Context(), h); err == nil {
 			t.Errorf("%s: apply changes it", path)
 		}
-		if err := h.restore(t.Context(), system{Kind: "mode", Name: path, Was: "0777 1000:1000"}, true); err == nil {
+		if err := h.restore(t.Context(), systemState{Kind: "mode", Name: path, Original: "0777 1000:1000"}, true); err == nil {
 			t.Errorf("%s: restore changes it", path)
 		}
 	}
-	same(t, "tree", before, snapshot(t, h))
+	assertEqual(t, "tree", before, snapshot(t, h))
 	if err := (Perm{Path: "/etc/file", Max: 0o600}).apply(t.Context(), h); err != nil {
 		t.Fatal(err)
 	}
@@ -41,13 +40,12 @@ func TestPermFollowsNothing(t *testing.T) {
 	}
 }
 
-// TestStrictModes: sshd believes no file of keys that another account can write.
-func TestStrictModes(t *testing.T) {
+func TestKeyWritableByOthersIsIgnored(t *testing.T) {
 	const path = "/home/ops/.ssh/authorized_keys"
 	ops := Account{Name: "ops", UID: 1000, Home: "/home/ops"}
 	for _, dir := range []string{path, "/home/ops/.ssh", "/home/ops"} {
-		h, _ := treeHost(t)
-		put(t, h, path, someKey, 0o600)
+		h, _ := newTestHost(t)
+		writeFile(t, h, path, testPublicKey, 0o600)
 		if !h.hasKey(ops, nil, true) {
 			t.Fatal("a good key does not count")
 		}
@@ -66,30 +64,29 @@ func TestStrictModes(t *testing.T) {
 	}
 }
 
-// TestNoCopyOfHostKeys: the record of the modes of keys holds no key.
-func TestNoCopyOfHostKeys(t *testing.T) {
-	h, _ := sshdHost(t, debianSshd)
-	put(t, h, "/etc/ssh/ssh_host_ed25519_key", "private", 0o644)
-	withRules(t, sshdFiles()...)
-	same(t, "status", Applied, statuses(apply(t, h, Options{IDs: []string{"sshd-key-modes"}}))["sshd-key-modes"])
-	if _, err := os.Stat(h.blobPath(sum([]byte("private")))); !errors.Is(err, os.ErrNotExist) {
+func TestRecordOmitsHostKeys(t *testing.T) {
+	h, _ := sshdHost(t, debianSshdConfig)
+	writeFile(t, h, "/etc/ssh/ssh_host_ed25519_key", "private", 0o644)
+	withRules(t, sshdFileRules()...)
+	assertEqual(t, "status", Applied, statuses(mustApply(t, h, Options{IDs: []string{"sshd-key-modes"}}))["sshd-key-modes"])
+	if _, err := os.Stat(h.blobPath(checksum([]byte("private")))); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("the key is in the record (%v)", err)
 	}
 }
 
-// TestRollbackGoesOn: what cannot be put back stays in the record, all else is put back.
-func TestRollbackGoesOn(t *testing.T) {
-	h, f := treeHost(t)
-	put(t, h, "/etc/first", "theirs", 0o644)
+// TestRollbackContinuesAfterError checks that only the change that cannot be undone stays in the record.
+func TestRollbackContinuesAfterError(t *testing.T) {
+	h, f := newTestHost(t)
+	writeFile(t, h, "/etc/first", "theirs", 0o644)
 	f.state["age"] = "9"
 	f.fails["set age 9"] = true
-	withRules(t, Rule{ID: "bad", Profile: Server, Want: want(
+	withRules(t, Rule{ID: "bad", Profile: Server, Items: staticItems(
 		File{Path: "/etc/first", Content: "ours"},
 		Command{Name: "age", Want: "1", Get: []string{"get", "age"}, Set: func(v string) [][]string { return [][]string{{"set", "age", v}} }},
 		File{Path: "/etc/last", Content: "ours"},
-		Probe{Name: "never", Want: "it", Look: func(context.Context, *Host) (string, bool, error) { return "not it", false, nil }},
+		Probe{Name: "never", Want: "it", Check: func(context.Context, *Host) (string, bool, error) { return "not it", false, nil }},
 	)})
-	same(t, "status", Failed, apply(t, h, Options{}).Results[0].Status)
+	assertEqual(t, "status", Failed, mustApply(t, h, Options{}).Results[0].Status)
 	data, err := os.ReadFile(h.Path("/etc/first"))
 	if err != nil || string(data) != "theirs" || h.Exists("/etc/last") {
 		t.Errorf("files were not put back: %q, %v", data, err)
@@ -102,6 +99,6 @@ func TestRollbackGoesOn(t *testing.T) {
 	if err := Revert(t.Context(), h, Options{}); err != nil {
 		t.Fatal(err)
 	}
-	same(t, "state", "9", f.state["age"])
-	noRecord(t, h)
+	assertEqual(t, "state", "9", f.state["age"])
+	assertNoRecord(t, h)
 }

@@ -17,33 +17,31 @@ import (
 )
 
 const (
-	sshdProgram = "/usr/sbin/sshd"
-	sshdMain    = "/etc/ssh/sshd_config"
+	sshdBinary = "/usr/sbin/sshd"
+	sshdConfig = "/etc/ssh/sshd_config"
 	// sshdDropIn sorts before cloud-init's: the first value wins.
 	sshdDropIn = "/etc/ssh/sshd_config.d/00-pgha.conf"
-	// sshdRuntime is where sshd wants to be; it is made by its unit.
-	sshdRuntime = "/run/sshd"
+	// sshdRuntimeDir is required by sshd and created by its unit.
+	sshdRuntimeDir = "/run/sshd"
 )
 
-// sshdService has sshd look at its configuration before it reads it. Sessions go
-// on when it does.
+// sshdService validates the configuration before reloading sshd. Sessions survive the reload.
 var sshdService = &Service{
-	Check:  [][]string{{"install", "-d", "-m", "0755", sshdRuntime}, {sshdProgram, "-t"}},
+	Check:  [][]string{{"install", "-d", "-m", "0755", sshdRuntimeDir}, {sshdBinary, "-t"}},
 	Reload: [][]string{{"systemctl", "reload", "ssh.service"}},
 	Unit:   "ssh.service",
 }
 
-// Sshd returns the settings that sshd would run with, by lower-case name: for each
-// its values, in order.
-func (h *Host) Sshd(ctx context.Context) (map[string][]string, error) {
+// SshdSettings returns sshd's effective settings by lower-case name, each with its values in order.
+func (h *Host) SshdSettings(ctx context.Context) (map[string][]string, error) {
 	if h.sshd != nil {
 		return h.sshd, nil
 	}
-	// Without it sshd says nothing. It holds nothing, and is gone with the next boot.
-	if err := os.MkdirAll(h.Path(sshdRuntime), 0o755); err != nil {
-		return nil, fmt.Errorf("make %s: %w", sshdRuntime, err)
+	// sshd -T needs this directory. It stays empty and disappears at the next boot.
+	if err := os.MkdirAll(h.Path(sshdRuntimeDir), 0o755); err != nil {
+		return nil, fmt.Errorf("make %s: %w", sshdRuntimeDir, err)
 	}
-	out, err := h.Run(ctx, sshdProgram, "-T", "-C", "lport=22") // with "Match LocalPort" it refuses without a port
+	out, err := h.Run(ctx, sshdBinary, "-T", "-C", "lport=22") // "Match LocalPort" requires a port
 	if err != nil {
 		return nil, fmt.Errorf("read settings of sshd: %w", err)
 	}
@@ -58,55 +56,53 @@ func (h *Host) Sshd(ctx context.Context) (map[string][]string, error) {
 
 // sshdSetting returns the setting that sshd would run with, "" for none.
 func (h *Host) sshdSetting(ctx context.Context, name string) (string, error) {
-	settings, err := h.Sshd(ctx)
+	settings, err := h.SshdSettings(ctx)
 	if err != nil {
 		return "", err
 	}
 	return strings.Join(settings[strings.ToLower(name)], " "), nil
 }
 
-// ways are the ways into a host over SSH with a key.
-type ways struct {
-	root  bool   // root has a key
-	admin string // another account that has a key and can become root; "" none
-	// password is who is logged in just now and may have no way back but by password.
-	password string
+// sshAccess describes which accounts can log in with an SSH key.
+type sshAccess struct {
+	rootHasKey bool
+	admin      string // another account with a key and sudo, or ""
+	// passwordOnlyUser is the caller's account, if it may need a password to log in again.
+	passwordOnlyUser string
 }
 
-// sshWays looks for ways in. It rather misses one than sees one that is not there:
-// rules that close other ways rely on it.
-func (h *Host) sshWays(ctx context.Context) (ways, error) {
-	settings, err := h.Sshd(ctx)
+// inspectSSHAccess finds working key logins. It errs toward missing a login, because rules that disable other methods rely on the result.
+func (h *Host) inspectSSHAccess(ctx context.Context) (sshAccess, error) {
+	settings, err := h.SshdSettings(ctx)
 	if err != nil {
-		return ways{}, err
+		return sshAccess{}, err
 	}
 	accounts, err := h.Accounts()
 	if err != nil {
-		return ways{}, err
+		return sshAccess{}, err
 	}
-	w := ways{password: h.byPassword(accounts, settings)}
-	if !keyAlone(settings) {
-		return w, nil
+	access := sshAccess{passwordOnlyUser: h.passwordOnlyCaller(accounts, settings)}
+	if !allowsKeyOnlyLogin(settings) {
+		return access, nil
 	}
 	_, sudoers, _ := h.Group("sudo")
 	for _, a := range accounts {
-		if !a.Login() || !h.hasKey(a, settings["authorizedkeysfile"], true) {
+		if !a.HasLoginShell() || !h.hasKey(a, settings["authorizedkeysfile"], true) {
 			continue
 		}
 		if a.UID == 0 {
-			now := strings.Join(settings["permitrootlogin"], "")
-			w.root = w.root || a.Name == "root" && now != "no" && now != "forced-commands-only" && h.sshAllows("root", settings)
+			permitRoot := strings.Join(settings["permitrootlogin"], "")
+			access.rootHasKey = access.rootHasKey || a.Name == "root" && permitRoot != "no" && permitRoot != "forced-commands-only" && h.sshAllows("root", settings)
 			continue
 		}
-		if w.admin == "" && h.Exists("/usr/bin/sudo") && h.maySudo(a, sudoers) && h.sshAllows(a.Name, settings) {
-			w.admin = a.Name
+		if access.admin == "" && h.Exists("/usr/bin/sudo") && h.canSudo(a, sudoers) && h.sshAllows(a.Name, settings) {
+			access.admin = a.Name
 		}
 	}
-	return w, nil
+	return access, nil
 }
 
-// keyAlone says whether sshd lets anybody in for a key and nothing besides.
-func keyAlone(settings map[string][]string) bool {
+func allowsKeyOnlyLogin(settings map[string][]string) bool {
 	if strings.Join(settings["pubkeyauthentication"], "") != "yes" {
 		return false
 	}
@@ -114,10 +110,8 @@ func keyAlone(settings map[string][]string) bool {
 	return len(methods) == 0 || slices.Contains(methods, "any") || slices.Contains(methods, "publickey")
 }
 
-// hasKey says whether there is a key with which the account is let in; with sure,
-// one that sshd takes whatever its StrictModes, that does not expire, and that opens
-// a shell.
-func (h *Host) hasKey(a Account, files []string, sure bool) bool {
+// hasKey reports whether the account has an authorized key. With strict, the key must pass StrictModes, never expire and open a shell.
+func (h *Host) hasKey(a Account, files []string, strict bool) bool {
 	if len(files) == 0 {
 		files = []string{".ssh/authorized_keys"}
 	}
@@ -127,15 +121,14 @@ func (h *Host) hasKey(a Account, files []string, sure bool) bool {
 			name = filepath.Join(a.Home, name)
 		}
 		data, err := h.ReadFile(name)
-		if err != nil || sure && !h.strictModes(a, name) {
+		if err != nil || strict && !h.passesStrictModes(a, name) {
 			continue
 		}
 		for s := bufio.NewScanner(bytes.NewReader(data)); s.Scan(); {
 			line := strings.TrimSpace(s.Text())
-			// A key with a command of its own opens no shell: cloud images have one for root,
-			// backups for postgres.
+			// A key with a forced command opens no shell. Cloud images use such keys for root, and backups for postgres.
 			lower := strings.ToLower(line)
-			if strings.HasPrefix(line, "#") || sure && (strings.Contains(lower, "command=") || strings.Contains(lower, "expiry-time=")) {
+			if strings.HasPrefix(line, "#") || strict && (strings.Contains(lower, "command=") || strings.Contains(lower, "expiry-time=")) {
 				continue
 			}
 			if strings.Contains(line, "ssh-") || strings.Contains(line, "ecdsa-") {
@@ -146,10 +139,9 @@ func (h *Host) hasKey(a Account, files []string, sure bool) bool {
 	return false
 }
 
-// strictModes says whether a file of keys, and the directories above it up to the
-// home or the root, are such that sshd believes them.
-func (h *Host) strictModes(a Account, path string) bool {
-	path, err := h.resolve(path)
+// passesStrictModes reports whether sshd accepts the owner and mode of a key file and of its parents up to the home directory or /.
+func (h *Host) passesStrictModes(a Account, path string) bool {
+	path, err := h.resolveLinks(path)
 	if err != nil {
 		return false
 	}
@@ -164,10 +156,9 @@ func (h *Host) strictModes(a Account, path string) bool {
 	}
 }
 
-// maySudo says whether the account can become root: it is named by sudo, and has
-// a password to show or needs none.
-func (h *Host) maySudo(a Account, sudoers []string) bool {
-	files, _ := filepath.Glob(h.Path("/etc/sudoers.d/*")) // the pattern is good
+// canSudo reports whether the account can become root: sudoers lists it, and it has a usable password or needs none.
+func (h *Host) canSudo(a Account, sudoers []string) bool {
+	files, _ := filepath.Glob(h.Path("/etc/sudoers.d/*")) // the pattern is valid
 	for _, path := range append(files, h.Path("/etc/sudoers")) {
 		data, err := os.ReadFile(path)
 		if err != nil || strings.ContainsAny(filepath.Base(path), ".~") { // sudo ignores such names
@@ -176,7 +167,7 @@ func (h *Host) maySudo(a Account, sudoers []string) bool {
 		for line := range strings.Lines(string(data)) {
 			f := strings.Fields(line)
 			if len(f) > 1 && (f[0] == a.Name || f[0] == "%sudo" && slices.Contains(sudoers, a.Name)) && strings.HasSuffix(strings.TrimSpace(line), "ALL") &&
-				(strings.Contains(line, "NOPASSWD:") || usable(a.Password)) {
+				(strings.Contains(line, "NOPASSWD:") || isUsableHash(a.Password)) {
 				return true
 			}
 		}
@@ -184,12 +175,12 @@ func (h *Host) maySudo(a Account, sudoers []string) bool {
 	return false
 }
 
-// usable says whether a password can open with such a hash.
-func usable(hash string) bool {
+// isUsableHash reports whether any password can match hash.
+func isUsableHash(hash string) bool {
 	return hash != "" && !strings.HasPrefix(hash, "!") && !strings.HasPrefix(hash, "*") && hash != "x"
 }
 
-// sshAllows says whether sshd lets an account in, as far as its lists are plain names.
+// sshAllows reports whether sshd's allow and deny lists admit an account. It understands only literal names.
 func (h *Host) sshAllows(name string, settings map[string][]string) bool {
 	list := func(key string) []string { return strings.Fields(strings.Join(settings[key], " ")) }
 	denies := func(pattern string) bool {
@@ -210,12 +201,11 @@ func (h *Host) sshAllows(name string, settings map[string][]string) bool {
 	})
 }
 
-// byPassword returns who is logged in just now, if sshd takes passwords of him and no
-// key; "" for nobody.
-func (h *Host) byPassword(accounts []Account, settings map[string][]string) string {
-	yes := func(name string) bool { return strings.Join(settings[name], "") == "yes" }
+// passwordOnlyCaller returns the caller's login account if sshd accepts a password but no key for it, and "" otherwise.
+func (h *Host) passwordOnlyCaller(accounts []Account, settings map[string][]string) string {
+	enabled := func(name string) bool { return strings.Join(settings[name], "") == "yes" }
 	id := h.loginUID()
-	if id == "" || !yes("passwordauthentication") && !yes("kbdinteractiveauthentication") || id == "0" && !yes("permitrootlogin") {
+	if id == "" || !enabled("passwordauthentication") && !enabled("kbdinteractiveauthentication") || id == "0" && !enabled("permitrootlogin") {
 		return ""
 	}
 	for _, a := range accounts {
@@ -227,11 +217,10 @@ func (h *Host) byPassword(accounts []Account, settings map[string][]string) stri
 		}
 		return a.Name
 	}
-	return "uid " + id // of a directory
+	return "uid " + id // from a directory service
 }
 
-// loginUID returns as whom somebody has logged in who runs this, whatever he became
-// since; "" for a program that runs it.
+// loginUID returns the UID that the caller logged in with, regardless of su or sudo, or "" outside a login session.
 func (h *Host) loginUID() string {
 	data, err := h.ReadFile("/proc/self/loginuid")
 	id := strings.TrimSpace(string(data))
@@ -239,7 +228,7 @@ func (h *Host) loginUID() string {
 	case errors.Is(err, fs.ErrNotExist) || id == "4294967295":
 		return ""
 	case err != nil:
-		return "0" // who has most to lose
+		return "0" // assume root, the riskiest case
 	}
 	return id
 }

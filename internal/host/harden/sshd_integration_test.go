@@ -8,22 +8,22 @@ import (
 	"testing"
 )
 
-const someKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5 ops@laptop\n"
+const testPublicKey = "ssh-ed25519 AAAAC3NzaC1lZDI1NTE5 ops@laptop\n"
 
 func TestSshdRules(t *testing.T) {
-	h, _ := sshdHost(t, debianSshd+"Match User sftp\n  X11Forwarding yes\n")
-	put(t, h, "/home/ops/.ssh/authorized_keys", someKey, 0o600)
-	put(t, h, "/etc/ssh/ssh_host_ed25519_key", "private", 0o640)
-	put(t, h, "/etc/ssh/ssh_host_ed25519_key.pub", "public", 0o666)
-	put(t, h, "/etc/ssh/sshd_config.d/50-cloud-init.conf", "PasswordAuthentication yes\n", 0o600)
+	h, _ := sshdHost(t, debianSshdConfig+"Match User sftp\n  X11Forwarding yes\n")
+	writeFile(t, h, "/home/ops/.ssh/authorized_keys", testPublicKey, 0o600)
+	writeFile(t, h, "/etc/ssh/ssh_host_ed25519_key", "private", 0o640)
+	writeFile(t, h, "/etc/ssh/ssh_host_ed25519_key.pub", "public", 0o666)
+	writeFile(t, h, "/etc/ssh/sshd_config.d/50-cloud-init.conf", "PasswordAuthentication yes\n", 0o600)
 	withRules(t, sshdRules()...)
 	before := snapshot(t, h)
-	for id, status := range statuses(apply(t, h, Options{})) {
+	for id, status := range statuses(mustApply(t, h, Options{})) {
 		if status != Applied && status != OK {
 			t.Errorf("%s is %s after apply", id, status)
 		}
 	}
-	settings, err := h.Sshd(t.Context())
+	settings, err := h.SshdSettings(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -32,9 +32,9 @@ func TestSshdRules(t *testing.T) {
 		"permitrootlogin": "no", "passwordauthentication": "no", "disableforwarding": "yes", "x11forwarding": "no",
 		"macs": "hmac-sha2-256-etm@openssh.com", "denyusers": "bin daemon games man nobody www-data haproxy postgres bin daemon games man nobody www-data haproxy postgres",
 	} {
-		same(t, name, value, strings.Join(settings[name], " "))
+		assertEqual(t, name, value, strings.Join(settings[name], " "))
 	}
-	data, err := os.ReadFile(h.Path(sshdMain))
+	data, err := os.ReadFile(h.Path(sshdConfig))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -43,7 +43,7 @@ func TestSshdRules(t *testing.T) {
 			t.Errorf("the main file lacks %q:\n%s", line, data)
 		}
 	}
-	for id, status := range statuses(apply(t, h, Options{})) {
+	for id, status := range statuses(mustApply(t, h, Options{})) {
 		if status != OK {
 			t.Errorf("%s is %s after a second apply", id, status)
 		}
@@ -52,12 +52,11 @@ func TestSshdRules(t *testing.T) {
 		t.Fatal(err)
 	}
 	after := snapshot(t, h)
-	delete(after, "/run/sshd") // of sshd's unit, where it runs
-	same(t, "tree after revert", before, after)
+	delete(after, "/run/sshd") // normally created by sshd's unit
+	assertEqual(t, "tree after revert", before, after)
 }
 
-// TestLockOut is every way into a host, and what the rules leave of the others.
-func TestLockOut(t *testing.T) {
+func TestSshdRulesAvoidLockout(t *testing.T) {
 	type files map[string]string
 	const twoAdmins = "root:x:0:0::/root:/bin/bash\nops:x:1000:1000::/home/ops:/bin/bash\nann:x:1001:1001::/home/ann:/bin/bash\n"
 	const ops, root = "/home/ops/.ssh/authorized_keys", "/root/.ssh/authorized_keys"
@@ -67,62 +66,62 @@ func TestLockOut(t *testing.T) {
 		root, passwd string // PermitRootLogin and PasswordAuthentication after strict
 	}{
 		{"nobody has a key", nil, "without-password", "yes"},
-		{"an administrator with a key", files{ops: someKey}, "no", "no"},
-		{"root alone has a key", files{root: someKey}, "prohibit-password", "no"},
+		{"an administrator with a key", files{ops: testPublicKey}, "no", "no"},
+		{"root alone has a key", files{root: testPublicKey}, "prohibit-password", "no"},
 		{"the file of keys is empty", files{ops: "# none\n\n"}, "without-password", "yes"},
-		{"root's key only says who to log in as", files{root: `no-pty,command="echo log in as ops" ` + someKey}, "without-password", "yes"},
-		{"the administrator has no password for sudo", files{ops: someKey, "/etc/shadow": "root:*:1::::::\nops:!:1::::::\n", root: someKey}, "prohibit-password", "no"},
-		{"the administrator needs none", files{ops: someKey, "/etc/shadow": "ops:!:1::::::\n", "/etc/sudoers.d/90-cloud": "ops ALL=(ALL) NOPASSWD:ALL\n"}, "no", "no"},
-		{"the account with a key is not in sudo", files{ops: someKey, "/etc/group": "sudo:x:27:\n", root: someKey}, "prohibit-password", "no"},
-		{"sudo ignores the file", files{ops: someKey, "/etc/group": "sudo:x:27:\n", "/etc/sudoers.d/ops.bak": "ops ALL=(ALL) NOPASSWD:ALL\n"}, "without-password", "yes"},
-		{"a pattern denies the administrator", files{ops: someKey, "/etc/ssh/sshd_config.d/deny.conf": "DenyUsers op*@*\n"}, "without-password", "yes"},
-		{"it may run one command only", files{ops: someKey, "/etc/group": "sudo:x:27:\n", "/etc/sudoers.d/backup": "ops ALL=(ALL) NOPASSWD: /usr/bin/rsync\n"}, "without-password", "yes"},
-		{"it has no shell", files{ops: someKey, "/etc/passwd": "root:x:0:0::/root:/bin/bash\nops:x:1000:1000::/home/ops:/usr/sbin/nologin\n"}, "without-password", "yes"},
-		{"sshd does not let it in", files{ops: someKey, sshdMain: "AllowUsers root\n" + debianSshd}, "without-password", "yes"},
-		{"keys are elsewhere", files{"/etc/ssh/keys/ops": someKey, sshdMain: "AuthorizedKeysFile /etc/ssh/keys/%u\n" + debianSshd}, "no", "no"},
-		{"root has logged in and does this", files{ops: someKey, "/proc/self/loginuid": "0"}, "prohibit-password", "no"},
-		{"the administrator has logged in", files{ops: someKey, "/proc/self/loginuid": "1000"}, "no", "no"},
-		{"root has logged in by password", files{ops: someKey, "/proc/self/loginuid": "0", sshdMain: "PermitRootLogin yes\n" + debianSshd}, "yes", "yes"},
-		{"another administrator has logged in by password", files{ops: someKey, "/etc/passwd": twoAdmins, "/proc/self/loginuid": "1001"}, "no", "yes"},
-		{"the administrator is none of this host's accounts", files{ops: someKey, "/proc/self/loginuid": "70001"}, "no", "yes"},
-		{"nobody has logged in: a program does this", files{ops: someKey, "/proc/self/loginuid": "4294967295"}, "no", "no"},
-		{"sshd takes no keys", files{ops: someKey, sshdMain: "PubkeyAuthentication no\n" + debianSshd}, "without-password", "yes"},
-		{"a key needs a password besides", files{ops: someKey, sshdMain: "AuthenticationMethods publickey,password\n" + debianSshd}, "without-password", "yes"},
-		{"a key alone is one of the ways", files{ops: someKey, sshdMain: "AuthenticationMethods publickey,password publickey\n" + debianSshd}, "no", "no"},
-		{"the key expires", files{ops: `expiry-time="20300101" ` + someKey}, "without-password", "yes"},
-		{"root is kept out, and has the only key", files{root: someKey, sshdMain: "PermitRootLogin no\n" + debianSshd}, "no", "yes"},
+		{"root's key only says who to log in as", files{root: `no-pty,command="echo log in as ops" ` + testPublicKey}, "without-password", "yes"},
+		{"the administrator has no password for sudo", files{ops: testPublicKey, "/etc/shadow": "root:*:1::::::\nops:!:1::::::\n", root: testPublicKey}, "prohibit-password", "no"},
+		{"the administrator needs none", files{ops: testPublicKey, "/etc/shadow": "ops:!:1::::::\n", "/etc/sudoers.d/90-cloud": "ops ALL=(ALL) NOPASSWD:ALL\n"}, "no", "no"},
+		{"the account with a key is not in sudo", files{ops: testPublicKey, "/etc/group": "sudo:x:27:\n", root: testPublicKey}, "prohibit-password", "no"},
+		{"sudo ignores the file", files{ops: testPublicKey, "/etc/group": "sudo:x:27:\n", "/etc/sudoers.d/ops.bak": "ops ALL=(ALL) NOPASSWD:ALL\n"}, "without-password", "yes"},
+		{"a pattern denies the administrator", files{ops: testPublicKey, "/etc/ssh/sshd_config.d/deny.conf": "DenyUsers op*@*\n"}, "without-password", "yes"},
+		{"it may run one command only", files{ops: testPublicKey, "/etc/group": "sudo:x:27:\n", "/etc/sudoers.d/backup": "ops ALL=(ALL) NOPASSWD: /usr/bin/rsync\n"}, "without-password", "yes"},
+		{"it has no shell", files{ops: testPublicKey, "/etc/passwd": "root:x:0:0::/root:/bin/bash\nops:x:1000:1000::/home/ops:/usr/sbin/nologin\n"}, "without-password", "yes"},
+		{"sshd does not let it in", files{ops: testPublicKey, sshdConfig: "AllowUsers root\n" + debianSshdConfig}, "without-password", "yes"},
+		{"keys are elsewhere", files{"/etc/ssh/keys/ops": testPublicKey, sshdConfig: "AuthorizedKeysFile /etc/ssh/keys/%u\n" + debianSshdConfig}, "no", "no"},
+		{"root has logged in and does this", files{ops: testPublicKey, "/proc/self/loginuid": "0"}, "prohibit-password", "no"},
+		{"the administrator has logged in", files{ops: testPublicKey, "/proc/self/loginuid": "1000"}, "no", "no"},
+		{"root has logged in by password", files{ops: testPublicKey, "/proc/self/loginuid": "0", sshdConfig: "PermitRootLogin yes\n" + debianSshdConfig}, "yes", "yes"},
+		{"another administrator has logged in by password", files{ops: testPublicKey, "/etc/passwd": twoAdmins, "/proc/self/loginuid": "1001"}, "no", "yes"},
+		{"the administrator is none of this host's accounts", files{ops: testPublicKey, "/proc/self/loginuid": "70001"}, "no", "yes"},
+		{"nobody has logged in: a program does this", files{ops: testPublicKey, "/proc/self/loginuid": "4294967295"}, "no", "no"},
+		{"sshd takes no keys", files{ops: testPublicKey, sshdConfig: "PubkeyAuthentication no\n" + debianSshdConfig}, "without-password", "yes"},
+		{"a key needs a password besides", files{ops: testPublicKey, sshdConfig: "AuthenticationMethods publickey,password\n" + debianSshdConfig}, "without-password", "yes"},
+		{"a key alone is one of the ways", files{ops: testPublicKey, sshdConfig: "AuthenticationMethods publickey,password publickey\n" + debianSshdConfig}, "no", "no"},
+		{"the key expires", files{ops: `expiry-time="20300101" ` + testPublicKey}, "without-password", "yes"},
+		{"root is kept out, and has the only key", files{root: testPublicKey, sshdConfig: "PermitRootLogin no\n" + debianSshdConfig}, "no", "yes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			h, _ := sshdHost(t, debianSshd)
+			h, _ := sshdHost(t, debianSshdConfig)
 			for path, text := range c.files {
-				put(t, h, path, text, 0o600)
+				writeFile(t, h, path, text, 0o600)
 			}
-			withRules(t, sshdAccess()...)
-			for range 2 { // and again, with what the first has made of it
-				for id, status := range statuses(apply(t, h, Options{})) {
-					if status == Failed || status == Wrong || status == Conflict {
+			withRules(t, sshdAccessRules()...)
+			for range 2 { // the second pass must give the same result
+				for id, status := range statuses(mustApply(t, h, Options{})) {
+					if status == Failed || status == Noncompliant || status == Conflict {
 						t.Errorf("%s is %s", id, status)
 					}
 				}
-				settings, err := h.Sshd(t.Context())
+				settings, err := h.SshdSettings(t.Context())
 				if err != nil {
 					t.Fatal(err)
 				}
-				same(t, "PermitRootLogin", c.root, strings.Join(settings["permitrootlogin"], ""))
-				same(t, "PasswordAuthentication", c.passwd, strings.Join(settings["passwordauthentication"], ""))
+				assertEqual(t, "PermitRootLogin", c.root, strings.Join(settings["permitrootlogin"], ""))
+				assertEqual(t, "PasswordAuthentication", c.passwd, strings.Join(settings["passwordauthentication"], ""))
 			}
 		})
 	}
 }
 
-func TestServiceAccountWithKeysStays(t *testing.T) {
-	// The second is as the guide of pgBackRest has it.
-	for _, key := range []string{someKey, `no-agent-forwarding,command="/usr/bin/pgbackrest ${SSH_ORIGINAL_COMMAND#* }" ` + someKey} {
-		h, _ := sshdHost(t, debianSshd)
-		put(t, h, "/var/lib/postgresql/.ssh/authorized_keys", key, 0o600)
-		withRules(t, limitAccess())
-		apply(t, h, Options{})
-		settings, err := h.Sshd(t.Context())
+func TestServiceAccountWithKeysKeepsAccess(t *testing.T) {
+	// The second key follows the pgBackRest user guide.
+	for _, key := range []string{testPublicKey, `no-agent-forwarding,command="/usr/bin/pgbackrest ${SSH_ORIGINAL_COMMAND#* }" ` + testPublicKey} {
+		h, _ := sshdHost(t, debianSshdConfig)
+		writeFile(t, h, "/var/lib/postgresql/.ssh/authorized_keys", key, 0o600)
+		withRules(t, limitAccessRule())
+		mustApply(t, h, Options{})
+		settings, err := h.SshdSettings(t.Context())
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -11,7 +11,7 @@ import (
 	"testing"
 )
 
-// sshdDefaults are what Debian's sshd prints without any configuration.
+// sshdDefaults is the output of Debian's sshd -T without any configuration.
 var sshdDefaults = map[string]string{
 	"maxauthtries": "6", "maxsessions": "10", "maxstartups": "10:30:100", "logingracetime": "120", "clientaliveinterval": "0", "clientalivecountmax": "3",
 	"loglevel": "INFO", "banner": "none", "permitemptypasswords": "no", "permituserenvironment": "no", "ignorerhosts": "yes", "hostbasedauthentication": "no",
@@ -22,31 +22,30 @@ var sshdDefaults = map[string]string{
 	"macs":          "umac-64-etm@openssh.com,hmac-sha2-256-etm@openssh.com,hmac-sha1",
 }
 
-const debianSshd = "Include /etc/ssh/sshd_config.d/*.conf\n#Port 22\nKbdInteractiveAuthentication no\nUsePAM yes\nX11Forwarding yes\nPrintMotd no\nSubsystem sftp /usr/lib/openssh/sftp-server\n"
+const debianSshdConfig = "Include /etc/ssh/sshd_config.d/*.conf\n#Port 22\nKbdInteractiveAuthentication no\nUsePAM yes\nX11Forwarding yes\nPrintMotd no\nSubsystem sftp /usr/lib/openssh/sftp-server\n"
 
-// sshdHost is a host with sshd, which reads the files of the tree: the first value
-// wins, up to a Match.
+// sshdHost returns a host whose fake sshd reads the test tree. The first value wins, and parsing stops at a Match line.
 func sshdHost(t testing.TB, main string) (*Host, *fakeRunner) {
 	t.Helper()
-	h, f := treeHost(t)
-	put(t, h, sshdProgram, "", 0o755)
-	put(t, h, sshdMain, main, 0o644)
-	put(t, h, "/usr/bin/sudo", "", 0o755)
-	put(t, h, "/etc/sudoers", "Defaults use_pty\nroot ALL=(ALL:ALL) ALL\n%sudo ALL=(ALL:ALL) ALL\n", 0o440)
-	put(t, h, "/etc/passwd", "root:x:0:0:root:/root:/bin/bash\nops:x:1000:1000::/home/ops:/bin/bash\npostgres:x:101:104::/var/lib/postgresql:/bin/bash\n", 0o644)
-	put(t, h, "/etc/shadow", "root:*:1::::::\nops:$y$hash:1::::::\n", 0o640)
-	put(t, h, "/etc/group", "root:x:0:\nsudo:x:27:ops\n", 0o644)
+	h, f := newTestHost(t)
+	writeFile(t, h, sshdBinary, "", 0o755)
+	writeFile(t, h, sshdConfig, main, 0o644)
+	writeFile(t, h, "/usr/bin/sudo", "", 0o755)
+	writeFile(t, h, "/etc/sudoers", "Defaults use_pty\nroot ALL=(ALL:ALL) ALL\n%sudo ALL=(ALL:ALL) ALL\n", 0o440)
+	writeFile(t, h, "/etc/passwd", "root:x:0:0:root:/root:/bin/bash\nops:x:1000:1000::/home/ops:/bin/bash\npostgres:x:101:104::/var/lib/postgresql:/bin/bash\n", 0o644)
+	writeFile(t, h, "/etc/shadow", "root:*:1::::::\nops:$y$hash:1::::::\n", 0o640)
+	writeFile(t, h, "/etc/group", "root:x:0:\nsudo:x:27:ops\n", 0o644)
 	h.Run = func(ctx context.Context, args ...string) (string, error) {
-		// Without a port sshd refuses where it has "Match LocalPort".
-		if strings.Join(args, " ") == sshdProgram+" -T -C lport=22" {
-			return sshdSays(h)
+		// With "Match LocalPort", sshd requires a port.
+		if strings.Join(args, " ") == sshdBinary+" -T -C lport=22" {
+			return fakeSshdOutput(h)
 		}
 		return f.run(ctx, args...)
 	}
 	return h, f
 }
 
-func sshdSays(h *Host) (string, error) {
+func fakeSshdOutput(h *Host) (string, error) {
 	settings := map[string]string{}
 	var read func(path string) error
 	read = func(path string) error {
@@ -78,7 +77,7 @@ func sshdSays(h *Host) (string, error) {
 		}
 		return nil
 	}
-	if err := read(h.Path(sshdMain)); err != nil {
+	if err := read(h.Path(sshdConfig)); err != nil {
 		return "", err
 	}
 	var out strings.Builder
@@ -93,29 +92,28 @@ func sshdSays(h *Host) (string, error) {
 	return out.String(), nil
 }
 
-// TestSshdKeepsWhatIsStricter has an operator who has thought of it himself.
-func TestSshdKeepsWhatIsStricter(t *testing.T) {
-	h, _ := sshdHost(t, "MaxAuthTries 2\nMaxStartups 5:30:20\nLogLevel VERBOSE\nCiphers aes256-gcm@openssh.com\n"+debianSshd)
+func TestSshdKeepsStricterSettings(t *testing.T) {
+	h, _ := sshdHost(t, "MaxAuthTries 2\nMaxStartups 5:30:20\nLogLevel VERBOSE\nCiphers aes256-gcm@openssh.com\n"+debianSshdConfig)
 	withRules(t, sshdRules()...)
-	apply(t, h, Options{Profile: Server})
-	settings, err := h.Sshd(t.Context())
+	mustApply(t, h, Options{Profile: Server})
+	settings, err := h.SshdSettings(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	for name, value := range map[string]string{"maxauthtries": "2", "maxstartups": "5:30:20", "loglevel": "VERBOSE", "ciphers": "aes256-gcm@openssh.com"} {
-		same(t, name, value, strings.Join(settings[name], " "))
+		assertEqual(t, name, value, strings.Join(settings[name], " "))
 	}
 }
 
 func TestSshdWithoutStrongCiphers(t *testing.T) {
-	h, _ := sshdHost(t, "Ciphers aes128-cbc\n"+debianSshd)
-	withRules(t, sshdCrypto()...)
+	h, _ := sshdHost(t, "Ciphers aes128-cbc\n"+debianSshdConfig)
+	withRules(t, sshdCryptoRules()...)
 	before := snapshot(t, h)
-	report := apply(t, h, Options{IDs: []string{"sshd-ciphers"}})
+	report := mustApply(t, h, Options{IDs: []string{"sshd-ciphers"}})
 	if r := report.Results[0]; r.Status != Failed || !strings.Contains(r.Note, "aes128-cbc") {
 		t.Errorf("%+v", r)
 	}
 	after := snapshot(t, h)
 	delete(after, "/run/sshd")
-	same(t, "tree", before, after)
+	assertEqual(t, "tree", before, after)
 }

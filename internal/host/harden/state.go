@@ -19,65 +19,64 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// kinds of what is at a path
+// The values of pathState.Type.
 const (
-	absent = "absent"
-	file   = "file"
-	dir    = "directory"
-	link   = "link"
+	typeAbsent = "absent"
+	typeFile   = "file"
+	typeDir    = "directory"
+	typeLink   = "link"
 )
 
-// pathState is what is at a path, exactly.
+// pathState is an exact snapshot of a path.
 type pathState struct {
 	Type   string            `json:"type"`
-	Mode   uint32            `json:"mode"` // permission bits with setuid, setgid and sticky, as chmod(2) has them
+	Mode   uint32            `json:"mode"` // chmod(2) bits, with setuid, setgid and sticky
 	UID    int               `json:"uid"`
 	GID    int               `json:"gid"`
-	Sum    string            `json:"sum,omitempty"`    // SHA-256 of the content; it is kept beside the record
-	Target string            `json:"target,omitempty"` // of a link
-	Xattrs map[string][]byte `json:"xattrs,omitempty"` // ACLs among them
+	Sum    string            `json:"sum,omitempty"`    // SHA-256 of the content, which is stored separately
+	Target string            `json:"target,omitempty"` // symlink target
+	Xattrs map[string][]byte `json:"xattrs,omitempty"` // including ACLs
 
 	data []byte
 }
 
-// withData is the state with other content.
+// withData returns a copy of s with new content.
 func (s pathState) withData(data []byte) pathState {
-	s.data, s.Sum = data, sum(data)
+	s.data, s.Sum = data, checksum(data)
 	return s
 }
 
-func sum(data []byte) string {
+func checksum(data []byte) string {
 	d := sha256.Sum256(data)
 	return hex.EncodeToString(d[:])
 }
 
-// same says whether two states are alike but for extended attributes, which are
-// set after the rest.
-func (s pathState) same(o pathState) bool {
+// equal compares two states, ignoring extended attributes, which are set last.
+func (s pathState) equal(o pathState) bool {
 	if s.Type != o.Type {
 		return false
 	}
 	switch s.Type {
-	case absent:
+	case typeAbsent:
 		return true
-	case link:
+	case typeLink:
 		return s.Target == o.Target && s.UID == o.UID && s.GID == o.GID
 	}
 	return s.Mode == o.Mode && s.UID == o.UID && s.GID == o.GID && s.Sum == o.Sum
 }
 
-// ours says whether a state can have come from the known ones: a change of mode
-// and owner is several steps, between which the power may go.
-func (s pathState) ours(known []pathState) bool {
+// derivesFrom reports whether s is a known state or a mix of known states. Changing mode and owner takes several steps, which a
+// power cut can interrupt.
+func (s pathState) derivesFrom(known []pathState) bool {
 	for _, k := range known {
 		if s.Type != k.Type || s.Sum != k.Sum || s.Target != k.Target {
 			continue
 		}
-		if s.Type == absent {
+		if s.Type == typeAbsent {
 			return true
 		}
 		has := func(f func(pathState) bool) bool { return slices.ContainsFunc(known, f) }
-		return (s.Type == link || has(func(k pathState) bool { return k.Mode&0o1777 == s.Mode&0o1777 })) &&
+		return (s.Type == typeLink || has(func(k pathState) bool { return k.Mode&0o1777 == s.Mode&0o1777 })) &&
 			has(func(k pathState) bool { return k.UID == s.UID }) && has(func(k pathState) bool { return k.GID == s.GID })
 	}
 	return false
@@ -86,20 +85,20 @@ func (s pathState) ours(known []pathState) bool {
 // String describes the state in words.
 func (s pathState) String() string {
 	switch s.Type {
-	case absent:
+	case typeAbsent:
 		return "absent"
-	case link:
+	case typeLink:
 		return "a link to " + s.Target
 	}
 	return fmt.Sprintf("%s, mode %04o, owner %d:%d", s.Type, s.Mode, s.UID, s.GID)
 }
 
-// path returns what is at a path; nothing there is no error.
-func (h *Host) path(path string) (pathState, error) {
+// readState returns the state of path. A missing path is not an error.
+func (h *Host) readState(path string) (pathState, error) {
 	full := h.Path(path)
 	info, err := os.Lstat(full)
 	if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ENOTDIR) {
-		return pathState{Type: absent}, nil
+		return pathState{Type: typeAbsent}, nil
 	}
 	if err != nil {
 		return pathState{}, fmt.Errorf("look at %s: %w", path, err)
@@ -111,16 +110,16 @@ func (h *Host) path(path string) (pathState, error) {
 	s := pathState{Mode: st.Mode & 0o7777, UID: int(st.Uid), GID: int(st.Gid)}
 	switch {
 	case info.Mode().IsRegular():
-		s.Type = file
+		s.Type = typeFile
 		data, err := os.ReadFile(full)
 		if err != nil {
 			return pathState{}, fmt.Errorf("read %s: %w", path, err)
 		}
 		s = s.withData(data)
 	case info.IsDir():
-		s.Type = dir
+		s.Type = typeDir
 	case info.Mode()&fs.ModeSymlink != 0:
-		s.Type, s.Mode = link, 0
+		s.Type, s.Mode = typeLink, 0
 		if s.Target, err = os.Readlink(full); err != nil {
 			return pathState{}, fmt.Errorf("read link %s: %w", path, err)
 		}
@@ -128,63 +127,62 @@ func (h *Host) path(path string) (pathState, error) {
 	default:
 		return pathState{}, fmt.Errorf("%s is neither a file nor a directory: move it away", path)
 	}
-	if s.Xattrs, err = xattrs(full); err != nil {
+	if s.Xattrs, err = readXattrs(full); err != nil {
 		return pathState{}, fmt.Errorf("read attributes of %s: %w", path, err)
 	}
 	return s, nil
 }
 
-// setPath makes a path what the state says, in one step where the file system
-// has one. It fails on a directory that would have to give way with what is in it.
-func (h *Host) setPath(path string, want pathState) error {
+// writeState puts path into the given state, atomically where the file system allows. It fails rather than delete a directory's contents.
+func (h *Host) writeState(path string, want pathState) error {
 	full := h.Path(path)
-	now, err := h.path(path)
+	current, err := h.readState(path)
 	if err != nil {
 		return err
 	}
-	h.step("before " + path)
+	h.crashPoint("before " + path)
 	switch want.Type {
-	case absent:
-		if now.Type == absent {
+	case typeAbsent:
+		if current.Type == typeAbsent {
 			return nil
 		}
 		if err := os.Remove(full); err != nil {
 			return fmt.Errorf("remove %s: %w", path, err)
 		}
 		return fsx.SyncDir(filepath.Dir(full))
-	case link:
+	case typeLink:
 		return h.setLink(full, want)
-	case dir:
-		if now.Type == absent {
+	case typeDir:
+		if current.Type == typeAbsent {
 			if err := os.Mkdir(full, 0o700); err != nil {
 				return fmt.Errorf("make %s: %w", path, err)
 			}
-		} else if now.Type != dir {
-			return fmt.Errorf("make directory %s: there is a %s: move it away", path, now.Type)
+		} else if current.Type != typeDir {
+			return fmt.Errorf("make directory %s: there is a %s: move it away", path, current.Type)
 		}
-	case file:
-		if now.Type == dir {
+	case typeFile:
+		if current.Type == typeDir {
 			return fmt.Errorf("write %s: it is a directory: move it away", path)
 		}
-		if now.Type != file || now.Sum != want.Sum {
+		if current.Type != typeFile || current.Sum != want.Sum {
 			if err := fsx.WriteFile(full, want.data, fileMode(want.Mode), want.UID, want.GID); err != nil {
 				return err
 			}
-			now = want
-			now.Xattrs = nil
+			current = want
+			current.Xattrs = nil
 		}
 	}
-	h.step("between " + path)
-	if now.Type == absent || now.UID != want.UID || now.GID != want.GID {
+	h.crashPoint("between " + path)
+	if current.Type == typeAbsent || current.UID != want.UID || current.GID != want.GID {
 		if err := os.Chown(full, want.UID, want.GID); err != nil {
 			return fmt.Errorf("set owner: %w", err)
 		}
 	}
-	// Also after chown, which takes setuid away.
+	// Always chmod after chown, which clears the setuid bit.
 	if err := os.Chmod(full, fileMode(want.Mode)); err != nil {
 		return fmt.Errorf("set mode: %w", err)
 	}
-	if err := setXattrs(full, now.Xattrs, want.Xattrs); err != nil {
+	if err := setXattrs(full, current.Xattrs, want.Xattrs); err != nil {
 		return fmt.Errorf("set attributes of %s: %w", path, err)
 	}
 	return fsx.SyncDir(filepath.Dir(full))
@@ -204,7 +202,7 @@ func (h *Host) setLink(full string, want pathState) error {
 	return fsx.SyncDir(filepath.Dir(full))
 }
 
-// fileMode turns the bits of chmod(2) into Go's.
+// fileMode converts chmod(2) bits to an fs.FileMode.
 func fileMode(bits uint32) fs.FileMode {
 	m := fs.FileMode(bits & 0o777)
 	for bit, mode := range map[uint32]fs.FileMode{syscall.S_ISUID: fs.ModeSetuid, syscall.S_ISGID: fs.ModeSetgid, syscall.S_ISVTX: fs.ModeSticky} {
@@ -215,7 +213,7 @@ func fileMode(bits uint32) fs.FileMode {
 	return m
 }
 
-// modeBits is the way back.
+// modeBits is the inverse of fileMode.
 func modeBits(m fs.FileMode) uint32 {
 	bits := uint32(m.Perm())
 	for mode, bit := range map[fs.FileMode]uint32{fs.ModeSetuid: syscall.S_ISUID, fs.ModeSetgid: syscall.S_ISGID, fs.ModeSticky: syscall.S_ISVTX} {
@@ -226,7 +224,7 @@ func modeBits(m fs.FileMode) uint32 {
 	return bits
 }
 
-func xattrs(full string) (map[string][]byte, error) {
+func readXattrs(full string) (map[string][]byte, error) {
 	buf := make([]byte, 64<<10) // the kernel's limit
 	n, err := unix.Llistxattr(full, buf)
 	if errors.Is(err, unix.ENOTSUP) || n == 0 && err == nil {
@@ -247,11 +245,11 @@ func xattrs(full string) (map[string][]byte, error) {
 	return all, nil
 }
 
-func setXattrs(full string, now, want map[string][]byte) error {
-	if maps.EqualFunc(now, want, bytes.Equal) {
+func setXattrs(full string, current, want map[string][]byte) error {
+	if maps.EqualFunc(current, want, bytes.Equal) {
 		return nil
 	}
-	for name := range now {
+	for name := range current {
 		if _, keep := want[name]; !keep {
 			if err := unix.Lremovexattr(full, name); err != nil && !errors.Is(err, unix.ENODATA) {
 				return fmt.Errorf("remove %s: %w", name, err)

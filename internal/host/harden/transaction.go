@@ -9,24 +9,23 @@ import (
 	"time"
 )
 
-// transaction is the change that one rule needs.
+// transaction applies one rule and can roll it back.
 type transaction struct {
-	*run
+	*engine
 	rule     Rule
-	undo     []undo
-	keys     []string // of the entries that it has touched
+	undo     []undoStep
+	keys     []string // keys of the modified entries
 	services []Service
 }
 
-// undo takes back one step: the note about a thing, or what was done to it.
-type undo struct {
-	key  string
-	note bool
-	do   func(ctx context.Context) error
+// undoStep reverses one change to a resource or to its record entry.
+type undoStep struct {
+	key        string
+	recordOnly bool
+	do         func(ctx context.Context) error
 }
 
-// apply makes the changes, each after its way back is on disk. A conflict says
-// what somebody else has changed.
+// apply makes each change after its undo information is on disk. A non-empty conflict describes an external change.
 func (tx *transaction) apply() (conflict string, err error) {
 	done := map[string]bool{}
 	for _, item := range tx.items[tx.rule.ID] {
@@ -43,12 +42,12 @@ func (tx *transaction) apply() (conflict string, err error) {
 				continue
 			}
 			done[path] = true
-			t, err := tx.target(path, []string{tx.rule.ID})
+			t, err := tx.planPath(path, []string{tx.rule.ID})
 			if err != nil {
 				return "", err
 			}
 			if t.conflict {
-				return fmt.Sprintf("%s was changed since pgha did, and is left alone (--force changes it all the same):\n%s", path, t.foreign), nil
+				return fmt.Sprintf("%s was changed since pgha did, and is left alone (--force changes it all the same):\n%s", path, t.externalDiff), nil
 			}
 			if err := tx.applyPath(t, item.service()); err != nil {
 				return "", err
@@ -62,8 +61,8 @@ func (tx *transaction) apply() (conflict string, err error) {
 	return "", nil
 }
 
-func (tx *transaction) applyPath(t target, service *Service) error {
-	if t.entry == nil && t.now.same(t.want) {
+func (tx *transaction) applyPath(t pathChange, service *Service) error {
+	if t.entry == nil && t.current.equal(t.want) {
 		return nil
 	}
 	if err := tx.makeParents(t); err != nil {
@@ -72,7 +71,7 @@ func (tx *transaction) applyPath(t target, service *Service) error {
 	if service != nil {
 		tx.services = addService(tx.services, *service)
 	}
-	next := &entry{Key: "path " + t.path, Path: t.path, Was: &t.now, At: time.Now().UTC()}
+	next := &entry{Key: "path " + t.path, Path: t.path, Original: &t.current, At: time.Now().UTC()}
 	if t.entry != nil {
 		next = t.entry.clone()
 		next.Base = t.base
@@ -80,21 +79,21 @@ func (tx *transaction) applyPath(t target, service *Service) error {
 	if service != nil {
 		next.Service = service
 	}
-	next.hold(tx.rule.ID)
-	next.Left = append(next.Left, t.want)
-	if err := tx.change(next); err != nil {
+	next.addRule(tx.rule.ID)
+	next.Applied = append(next.Applied, t.want)
+	if err := tx.recordEntry(next); err != nil {
 		return err
 	}
-	if t.now.same(t.want) {
+	if t.current.equal(t.want) {
 		return nil
 	}
-	tx.undo = append(tx.undo, undo{key: next.Key, do: func(context.Context) error { return tx.setPath(t.path, t.now) }})
-	return tx.setPath(t.path, t.want)
+	tx.undo = append(tx.undo, undoStep{key: next.Key, do: func(context.Context) error { return tx.writeState(t.path, t.current) }})
+	return tx.writeState(t.path, t.want)
 }
 
-// makeParents makes the directories above a new file, each with an entry.
-func (tx *transaction) makeParents(t target) error {
-	if t.want.Type == absent {
+// makeParents creates and records the missing parent directories of a new file.
+func (tx *transaction) makeParents(t pathChange) error {
+	if t.want.Type == typeAbsent {
 		return nil
 	}
 	var missing []string
@@ -103,13 +102,13 @@ func (tx *transaction) makeParents(t target) error {
 	}
 	slices.Reverse(missing)
 	for _, path := range missing {
-		was, want := pathState{Type: absent}, pathState{Type: dir, Mode: 0o755}
-		next := &entry{Key: "path " + path, Path: path, Was: &was, Left: []pathState{want}, At: time.Now().UTC()}
-		if err := tx.change(next); err != nil {
+		original, want := pathState{Type: typeAbsent}, pathState{Type: typeDir, Mode: 0o755}
+		next := &entry{Key: "path " + path, Path: path, Original: &original, Applied: []pathState{want}, At: time.Now().UTC()}
+		if err := tx.recordEntry(next); err != nil {
 			return err
 		}
-		tx.undo = append(tx.undo, undo{key: next.Key, do: func(context.Context) error { return tx.setPath(path, was) }})
-		if err := tx.setPath(path, want); err != nil {
+		tx.undo = append(tx.undo, undoStep{key: next.Key, do: func(context.Context) error { return tx.writeState(path, original) }})
+		if err := tx.writeState(path, want); err != nil {
 			return err
 		}
 	}
@@ -117,7 +116,7 @@ func (tx *transaction) makeParents(t target) error {
 }
 
 func (tx *transaction) applySystem(item systemItem) error {
-	_, ok, err := item.Found(tx.ctx, tx.Host)
+	_, ok, err := item.Inspect(tx.ctx, tx.Host)
 	if err != nil {
 		return err
 	}
@@ -127,71 +126,70 @@ func (tx *transaction) applySystem(item systemItem) error {
 		return nil
 	case ok:
 		next := e.clone()
-		next.hold(tx.rule.ID)
-		return tx.change(next)
+		next.addRule(tx.rule.ID)
+		return tx.recordEntry(next)
 	}
 	saved, err := item.save(tx.ctx, tx.Host)
 	if err != nil {
 		return err
 	}
 	next := &entry{Key: item.Key(), System: &saved, At: time.Now().UTC()}
-	if e != nil { // changed by somebody or by a boot: the way back leads to what was there first
+	if e != nil { // changed externally or by a boot: keep the first original
 		next = e.clone()
 		first := *e.System
-		first.Left = ""
+		first.Applied = ""
 		next.System = &first
 	}
-	next.hold(tx.rule.ID)
+	next.addRule(tx.rule.ID)
 	if s := item.service(); s != nil {
 		next.Service = s
 		tx.services = addService(tx.services, *s)
 	}
 	pending := *next.System
-	pending.Left = "" // not known to be there yet
+	pending.Applied = "" // unknown until commit
 	next.System = &pending
-	if err := tx.change(next); err != nil {
+	if err := tx.recordEntry(next); err != nil {
 		return err
 	}
-	tx.undo = append(tx.undo, undo{key: next.Key, do: func(ctx context.Context) error { return tx.restore(ctx, saved, true) }})
-	tx.step("before " + item.Key())
+	tx.undo = append(tx.undo, undoStep{key: next.Key, do: func(ctx context.Context) error { return tx.restore(ctx, saved, true) }})
+	tx.crashPoint("before " + item.Key())
 	if err := item.apply(tx.ctx, tx.Host); err != nil {
 		return err
 	}
-	tx.step("after " + item.Key())
+	tx.crashPoint("after " + item.Key())
 	return nil
 }
 
-// change notes an entry on disk, and how to take the note back.
-func (tx *transaction) change(next *entry) error {
+// recordEntry saves an entry and registers its undo step.
+func (tx *transaction) recordEntry(next *entry) error {
 	before := tx.record.find(next.Key)
 	tx.keys = append(tx.keys, next.Key)
-	tx.undo = append(tx.undo, undo{key: next.Key, note: true, do: func(context.Context) error {
+	tx.undo = append(tx.undo, undoStep{key: next.Key, recordOnly: true, do: func(context.Context) error {
 		if before != nil {
 			return tx.record.put(before)
 		}
 		return tx.record.drop(next.Key)
 	}})
-	tx.Host.changed()
+	tx.Host.invalidateCache()
 	return tx.record.put(next)
 }
 
-// validate has the services look at their configuration, and then looks whether
-// the rule holds.
+// validate runs the services' configuration checks, then verifies that the rule is satisfied.
 func (tx *transaction) validate() error {
-	tx.Host.changed()
+	tx.Host.invalidateCache()
 	for _, s := range tx.services {
 		if err := tx.runAll(tx.ctx, s.Check); err != nil {
 			return fmt.Errorf("it does not validate: %w", err)
 		}
 	}
 	for _, item := range tx.items[tx.rule.ID] {
-		found, ok, err := item.Found(tx.ctx, tx.Host)
+		found, ok, err := item.Inspect(tx.ctx, tx.Host)
 		if err != nil {
 			return err
 		}
 		if !ok {
 			if _, probe := item.(Probe); probe && len(tx.undo) == 0 {
-				return errLeft
+				return errNeedsOperator
 			}
 			return fmt.Errorf("it has no effect: %s; wanted: %s", found, item.Wanted())
 		}
@@ -199,43 +197,42 @@ func (tx *transaction) validate() error {
 	return nil
 }
 
-// commit writes down what has become of what was changed.
+// commit records the final state of the changed resources.
 func (tx *transaction) commit() error {
 	for _, key := range tx.keys {
 		e := tx.record.find(key)
 		switch {
 		case e.Path != "":
-			e.Left = e.Left[len(e.Left)-1:]
-		case e.System.Left == "":
-			left, err := tx.current(tx.ctx, *e.System)
+			e.Applied = e.Applied[len(e.Applied)-1:]
+		case e.System.Applied == "":
+			applied, err := tx.currentState(tx.ctx, *e.System)
 			if err != nil {
 				return err
 			}
-			e.System.Left = left
+			e.System.Applied = applied
 			for path := range e.System.Paths {
-				now, err := tx.path(path)
+				current, err := tx.readState(path)
 				if err != nil {
 					return err
 				}
-				if e.System.PathsLeft == nil {
-					e.System.PathsLeft = map[string]pathState{}
+				if e.System.AppliedPaths == nil {
+					e.System.AppliedPaths = map[string]pathState{}
 				}
-				e.System.PathsLeft[path] = now
+				e.System.AppliedPaths[path] = current
 			}
 		}
 	}
 	return tx.record.save()
 }
 
-// rollback undoes the transaction, even when the context has ended. What cannot be
-// undone stays in the record, for revert.
+// rollback undoes the transaction, even if the context is canceled. Changes that cannot be undone stay in the record for Revert.
 func (tx *transaction) rollback() error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(tx.ctx), 5*time.Minute)
 	defer cancel()
 	var errs []error
 	failed := map[string]bool{}
 	for _, u := range slices.Backward(tx.undo) {
-		if u.note && failed[u.key] {
+		if u.recordOnly && failed[u.key] {
 			continue
 		}
 		if err := u.do(ctx); err != nil {
@@ -244,6 +241,6 @@ func (tx *transaction) rollback() error {
 		}
 	}
 	delete(tx.items, tx.rule.ID)
-	tx.Host.changed()
+	tx.Host.invalidateCache()
 	return errors.Join(errs...)
 }

@@ -61,12 +61,12 @@ func Open(ctx context.Context, paths config.Paths, apply ApplyFunc) harden.Postg
 }
 
 // Rows implements harden.Postgres.
-func (p *clusterPostgres) Rows(ctx context.Context, database, query string) ([][]string, error) {
+func (p *clusterPostgres) Query(ctx context.Context, database, query string) ([][]string, error) {
 	return p.queryNode(ctx, p.nodes[p.self], database, query)
 }
 
 // Everywhere implements harden.Postgres.
-func (p *clusterPostgres) Everywhere(ctx context.Context, query string) (map[string][][]string, error) {
+func (p *clusterPostgres) QueryAllNodes(ctx context.Context, query string) (map[string][][]string, error) {
 	out := map[string][][]string{}
 	var errs []error
 	for _, name := range slices.Sorted(maps.Keys(p.nodes)) {
@@ -129,7 +129,7 @@ func (p *clusterPostgres) Parameters(ctx context.Context) (map[string]string, er
 }
 
 // Change implements harden.Postgres.
-func (p *clusterPostgres) Change(ctx context.Context, parameters map[string]*string) error {
+func (p *clusterPostgres) SetParameters(ctx context.Context, parameters map[string]*string) error {
 	var req api.SettingsRequest
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
 		c := config.Change{Key: config.ParameterPrefix + name, Op: config.ChangeUnset}

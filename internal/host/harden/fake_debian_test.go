@@ -18,20 +18,19 @@ import (
 	"testing"
 )
 
-// debian is a tree as Debian leaves it after an installation, and what commands do
-// to it.
-type debian struct {
+// fakeDebian simulates the files and commands of a fresh Debian installation.
+type fakeDebian struct {
 	*Host
 	t         *testing.T
 	installed map[string]bool
 	active    map[string]bool
-	ran       []string          // each command, in order
-	arrives   map[string]func() // what a package brings
-	leaves    map[string]func()
-	fails     map[string]bool // commands, by their name, that fail
+	commands  []string          // each command, in order
+	onInstall map[string]func() // by package name
+	onPurge   map[string]func()
+	fails     map[string]bool // names of commands that fail
 }
 
-func (d *debian) write(path, text string, mode fs.FileMode) {
+func (d *fakeDebian) write(path, text string, mode fs.FileMode) {
 	d.t.Helper()
 	full := d.Path(path)
 	if err := errors.Join(os.MkdirAll(filepath.Dir(full), 0o755), os.WriteFile(full, []byte(text), mode), os.Chmod(full, mode)); err != nil {
@@ -39,7 +38,7 @@ func (d *debian) write(path, text string, mode fs.FileMode) {
 	}
 }
 
-func (d *debian) read(path string) string {
+func (d *fakeDebian) read(path string) string {
 	d.t.Helper()
 	data, err := os.ReadFile(d.Path(path))
 	if err != nil {
@@ -48,24 +47,23 @@ func (d *debian) read(path string) string {
 	return string(data)
 }
 
-func (d *debian) link(path, target string) {
+func (d *fakeDebian) link(path, target string) {
 	d.t.Helper()
 	if err := errors.Join(os.MkdirAll(filepath.Dir(d.Path(path)), 0o755), os.Symlink(target, d.Path(path))); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-// newDebian makes the tree of a small Debian 12 with sudo, cron, at, rsyslog and
-// avahi, a person ann and a service postgres.
-func newDebian(t *testing.T) *debian {
+// newFakeDebian builds a small Debian 12 with sudo, cron, at, rsyslog and avahi, a user ann and a service account postgres.
+func newFakeDebian(t *testing.T) *fakeDebian {
 	t.Helper()
-	d := &debian{
+	d := &fakeDebian{
 		Host: &Host{Root: t.TempDir(), Dir: DefaultDir}, t: t,
 		installed: map[string]bool{}, active: map[string]bool{"systemd-journald.service": true},
-		arrives: map[string]func(){}, leaves: map[string]func(){}, fails: map[string]bool{},
+		onInstall: map[string]func(){}, onPurge: map[string]func(){}, fails: map[string]bool{},
 	}
 	d.Run = d.run
-	today := strconv.Itoa(nowDay())
+	today := strconv.Itoa(daysSinceEpoch())
 	for _, f := range []struct {
 		path, text string
 		mode       fs.FileMode
@@ -115,21 +113,20 @@ func newDebian(t *testing.T) *debian {
 	}
 	d.link("/etc/systemd/system/multi-user.target.wants/avahi-daemon.service", "/usr/lib/systemd/system/avahi-daemon.service")
 	d.active["avahi-daemon.service"] = true
-	d.pam()
-	d.packages()
+	d.installPAM()
+	d.registerPackages()
 	return d
 }
 
-// stockPAM is PAM as Debian has it: it takes a while to make.
+// stockPAM caches Debian's default PAM files, which are slow to generate.
 var (
 	stockPAM     map[string]string
 	stockPAMOnce sync.Once
 )
 
-// pam gives the tree PAM as Debian has it.
-func (d *debian) pam() {
+func (d *fakeDebian) installPAM() {
 	d.t.Helper()
-	stockPAMOnce.Do(d.makePAM)
+	stockPAMOnce.Do(d.generateStockPAM)
 	for path, text := range stockPAM {
 		d.write(path, text, 0o644)
 	}
@@ -138,7 +135,7 @@ func (d *debian) pam() {
 	}
 }
 
-func (d *debian) makePAM() {
+func (d *fakeDebian) generateStockPAM() {
 	d.t.Helper()
 	kinds := []string{"auth", "account", "password", "session", "session-noninteractive"}
 	from := map[string]string{pamConfigs + "unix": "/usr/share/pam-configs/unix"}
@@ -163,77 +160,76 @@ func (d *debian) makePAM() {
 	}
 }
 
-// packages tells what packages bring and take with them.
-func (d *debian) packages() {
-	d.arrives["libpam-pwquality"] = func() {
+func (d *fakeDebian) registerPackages() {
+	d.onInstall["libpam-pwquality"] = func() {
 		d.write(pwqualityConf, "# difok = 1\n# minlen = 8\n", 0o644)
 		d.write(pamConfigs+"pwquality", "Name: Pwquality\nDefault: yes\nPriority: 1024\nPassword-Type: Primary\nPassword:\n\trequisite\tpam_pwquality.so retry=3\n", 0o644)
 		d.mustRun("pam-auth-update", "--package")
 	}
-	d.leaves["libpam-pwquality"] = func() {
+	d.onPurge["libpam-pwquality"] = func() {
 		d.mustRun("pam-auth-update", "--package", "--remove", "pwquality")
 		d.remove(pwqualityConf, pamConfigs+"pwquality")
 	}
-	d.arrives["cracklib-runtime"], d.leaves["cracklib-runtime"] = func() {}, func() {}
-	d.arrives["auditd"] = func() {
+	d.onInstall["cracklib-runtime"], d.onPurge["cracklib-runtime"] = func() {}, func() {}
+	d.onInstall["auditd"] = func() {
 		d.write("/etc/audit/auditd.conf", "log_group = adm\nnum_logs = 5\nmax_log_file = 8\nmax_log_file_action = keep_logs\nspace_left_action = SYSLOG\ndisk_full_action = HALT\n", 0o640)
 		d.write("/etc/audit/rules.d/audit.rules", "-D\n", 0o644)
 		d.write("/usr/lib/systemd/system/auditd.service", "", 0o644)
 	}
-	d.leaves["auditd"] = func() {
+	d.onPurge["auditd"] = func() {
 		d.remove("/etc/audit/auditd.conf", "/etc/audit/rules.d/audit.rules", "/etc/audit/rules.d", "/etc/audit", "/usr/lib/systemd/system/auditd.service")
 	}
-	d.arrives["unattended-upgrades"] = func() {
+	d.onInstall["unattended-upgrades"] = func() {
 		d.write("/etc/apt/apt.conf.d/50unattended-upgrades", "x\n", 0o644)
 		d.write("/etc/apt/apt.conf.d/20auto-upgrades", "x\n", 0o644)
 	}
-	d.leaves["unattended-upgrades"] = func() {
+	d.onPurge["unattended-upgrades"] = func() {
 		d.remove("/etc/apt/apt.conf.d/50unattended-upgrades", "/etc/apt/apt.conf.d/20auto-upgrades", "/etc/apt/apt.conf.d")
 	}
-	d.arrives["systemd-timesyncd"] = func() {
+	d.onInstall["systemd-timesyncd"] = func() {
 		d.write("/usr/lib/systemd/systemd-timesyncd", "", 0o755)
 		d.write("/usr/lib/systemd/system/systemd-timesyncd.service", "", 0o644)
 	}
-	d.leaves["systemd-timesyncd"] = func() {
+	d.onPurge["systemd-timesyncd"] = func() {
 		d.remove("/usr/lib/systemd/systemd-timesyncd", "/usr/lib/systemd/system/systemd-timesyncd.service")
 	}
-	d.arrives["aide"] = func() {}
-	d.leaves["aide"] = func() {}
-	d.arrives["aide-common"] = func() { d.write("/usr/lib/systemd/system/dailyaidecheck.timer", "", 0o644) }
-	d.leaves["aide-common"] = func() { d.remove("/usr/lib/systemd/system/dailyaidecheck.timer") }
+	d.onInstall["aide"] = func() {}
+	d.onPurge["aide"] = func() {}
+	d.onInstall["aide-common"] = func() { d.write("/usr/lib/systemd/system/dailyaidecheck.timer", "", 0o644) }
+	d.onPurge["aide-common"] = func() { d.remove("/usr/lib/systemd/system/dailyaidecheck.timer") }
 }
 
-func (d *debian) mustRun(args ...string) {
+func (d *fakeDebian) mustRun(args ...string) {
 	d.t.Helper()
 	if _, err := d.run(context.Background(), args...); err != nil {
 		d.t.Fatal(err)
 	}
 }
 
-func (d *debian) remove(paths ...string) {
+func (d *fakeDebian) remove(paths ...string) {
 	for _, path := range paths {
 		_ = os.Remove(d.Path(path)) // a directory that is not empty stays, as with dpkg
 	}
 }
 
-// run stands in for the host's commands: those that work on files do so in the tree.
-func (d *debian) run(ctx context.Context, args ...string) (string, error) {
-	d.ran = append(d.ran, strings.Join(args, " "))
+// run fakes the host's commands. File commands operate on the test tree.
+func (d *fakeDebian) run(ctx context.Context, args ...string) (string, error) {
+	d.commands = append(d.commands, strings.Join(args, " "))
 	if d.fails[args[0]] {
 		return "", fmt.Errorf("run %s: it fails", args[0])
 	}
 	switch args[0] {
 	case "sed", "awk", "find", "rm":
-		return d.real(ctx, args, nil)
+		return d.runReal(ctx, args, nil)
 	case "pam-auth-update":
-		return d.real(ctx, append([]string{args[0], "--root", d.Root}, args[1:]...), d.debconf())
+		return d.runReal(ctx, append([]string{args[0], "--root", d.Root}, args[1:]...), d.debconfEnv())
 	case "systemd-detect-virt":
-		return "none\n", errNo(d.t)
+		return "none\n", exitStatusOne(d.t)
 	case "dpkg-query":
 		if d.installed[args[len(args)-1]] {
 			return "installed\n", nil
 		}
-		return "", errNo(d.t)
+		return "", exitStatusOne(d.t)
 	case "apt-get":
 		return d.apt(args[1:])
 	case "systemctl":
@@ -254,14 +250,13 @@ func (d *debian) run(ctx context.Context, args ...string) (string, error) {
 	return "", nil
 }
 
-// errNo is what a command leaves that exits with 1.
-func errNo(t *testing.T) error {
+func exitStatusOne(t *testing.T) error {
 	err := exec.CommandContext(t.Context(), "false").Run()
 	return fmt.Errorf("run: %w", err)
 }
 
-// debconf keeps the tree's answers out of this host's.
-func (d *debian) debconf() []string {
+// debconfEnv returns an environment that isolates the test from the real debconf database.
+func (d *fakeDebian) debconfEnv() []string {
 	conf := filepath.Join(d.t.TempDir(), "debconf.conf")
 	var b strings.Builder
 	b.WriteString("Config: configdb\nTemplates: templatedb\n")
@@ -274,8 +269,8 @@ func (d *debian) debconf() []string {
 	return []string{"DEBCONF_SYSTEMRC=" + conf, "DEBIAN_FRONTEND=noninteractive"}
 }
 
-// real runs a command, with the host's paths turned into the tree's.
-func (d *debian) real(ctx context.Context, args, env []string) (string, error) {
+// runReal runs a real command with its paths redirected into the test tree.
+func (d *fakeDebian) runReal(ctx context.Context, args, env []string) (string, error) {
 	args = slices.Clone(args)
 	for i, a := range args {
 		for _, top := range []string{"/etc/", "/var/", "/run/"} {
@@ -295,7 +290,7 @@ func (d *debian) real(ctx context.Context, args, env []string) (string, error) {
 	return string(out), nil
 }
 
-func (d *debian) apt(args []string) (string, error) {
+func (d *fakeDebian) apt(args []string) (string, error) {
 	var names []string
 	for _, a := range args[1:] {
 		if !strings.HasPrefix(a, "-") {
@@ -306,18 +301,18 @@ func (d *debian) apt(args []string) (string, error) {
 	var out strings.Builder
 	for _, name := range names {
 		switch {
-		case d.arrives[name] == nil:
+		case d.onInstall[name] == nil:
 			return "", fmt.Errorf("run apt-get: unable to locate package %s", name)
 		case args[0] == "install" && !d.installed[name]:
 			fmt.Fprintf(&out, "Inst %s (1.0 Debian:12 [all])\n", name)
 			if !simulate {
 				d.installed[name] = true
-				d.arrives[name]()
+				d.onInstall[name]()
 			}
 		case args[0] == "purge" && d.installed[name]:
 			fmt.Fprintf(&out, "Purg %s [1.0]\n", name)
 			if !simulate {
-				d.leaves[name]()
+				d.onPurge[name]()
 				delete(d.installed, name)
 			}
 		}
@@ -325,7 +320,7 @@ func (d *debian) apt(args []string) (string, error) {
 	return out.String(), nil
 }
 
-func (d *debian) systemctl(args []string) (string, error) {
+func (d *fakeDebian) systemctl(args []string) (string, error) {
 	name := args[len(args)-1]
 	mask := d.Path("/etc/systemd/system/" + name)
 	wants := d.Path("/etc/systemd/system/multi-user.target.wants/" + name)
@@ -334,16 +329,16 @@ func (d *debian) systemctl(args []string) (string, error) {
 		if d.active[name] {
 			return "active\n", nil
 		}
-		return "inactive\n", errNo(d.t)
+		return "inactive\n", exitStatusOne(d.t)
 	case "is-enabled":
 		if _, err := os.Lstat(mask); err == nil {
-			return "masked\n", errNo(d.t)
+			return "masked\n", exitStatusOne(d.t)
 		}
 		if _, err := os.Lstat(wants); err == nil {
 			return "enabled\n", nil
 		}
 		if d.Exists("/usr/lib/systemd/system/" + name) {
-			return "disabled\n", errNo(d.t)
+			return "disabled\n", exitStatusOne(d.t)
 		}
 		return "", fmt.Errorf("run systemctl: %s: No such file or directory", name)
 	case "enable":
@@ -368,7 +363,7 @@ func (d *debian) systemctl(args []string) (string, error) {
 }
 
 // chage changes the tree's shadow as the program does.
-func (d *debian) chage(args []string) error {
+func (d *fakeDebian) chage(args []string) error {
 	user := args[len(args)-1]
 	var lines []string
 	for line := range strings.Lines(d.read("/etc/shadow")) {
@@ -385,8 +380,8 @@ func (d *debian) chage(args []string) error {
 	return os.WriteFile(d.Path("/etc/shadow"), []byte(strings.Join(lines, "")), 0o640)
 }
 
-// picture is everything in the tree, but for what pgha keeps for itself.
-func (d *debian) picture() map[string]string {
+// snapshot describes every path in the tree except pgha's own state.
+func (d *fakeDebian) snapshot() map[string]string {
 	d.t.Helper()
 	all := map[string]string{}
 	err := filepath.WalkDir(d.Root, func(full string, e fs.DirEntry, err error) error {

@@ -12,23 +12,23 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// pghaRoles are pgha's own, which it watches itself.
+// pghaRoles are the roles that pgha manages and monitors itself.
 const pghaRoles = "('postgres', 'replicator', 'rewinder')"
 
-func postgresRightsRules() []Rule {
+func postgresPrivilegeRules() []Rule {
 	return []Rule{
 		{
 			ID: "pg-superusers", Title: "postgres is the only superuser", Profile: Server,
 			Why: "a superuser is the operating system's account, too", Refs: postgresRefs("4.2"),
 			Risk: "nothing is changed",
-			Want: finding("further superusers", "none: ALTER ROLE NAME NOSUPERUSER", query(
+			Items: postgresProbe("further superusers", "none: ALTER ROLE NAME NOSUPERUSER", queryCheck(
 				"SELECT rolname FROM pg_catalog.pg_roles WHERE rolsuper AND rolname <> 'postgres' ORDER BY 1")),
 		},
 		{
 			ID: "pg-role-attributes", Title: "No role passes by the rights on rows, replicates or makes roles, but pgha's", Profile: Server,
 			Why: "each reads everything, or can come to", Refs: postgresRefs("4.2", "4.5", "7.1"),
 			Risk: "nothing is changed",
-			Want: finding("roles with BYPASSRLS, REPLICATION or CREATEROLE", "none: ALTER ROLE NAME NOBYPASSRLS NOREPLICATION NOCREATEROLE", query(
+			Items: postgresProbe("roles with BYPASSRLS, REPLICATION or CREATEROLE", "none: ALTER ROLE NAME NOBYPASSRLS NOREPLICATION NOCREATEROLE", queryCheck(
 				`SELECT rolname || ' (' || concat_ws(' ', CASE WHEN rolbypassrls THEN 'BYPASSRLS' END, CASE WHEN rolreplication THEN 'REPLICATION' END,
 				CASE WHEN rolcreaterole THEN 'CREATEROLE' END) || ')' FROM pg_catalog.pg_roles
 				WHERE (rolbypassrls OR rolreplication OR rolcreaterole) AND NOT rolsuper AND rolname NOT IN `+pghaRoles+` ORDER BY 1`)),
@@ -37,7 +37,7 @@ func postgresRightsRules() []Rule {
 			ID: "pg-public-schema", Title: "Not everybody may create in the schema public", Profile: Server,
 			Why: "who may can put a function there that others call", Refs: postgresRefs("4.8"),
 			Risk: "nothing is changed; PostgreSQL has it so from version 15 on, and a database that comes from before keeps what it had",
-			Want: finding("schema public open to all", "no: REVOKE CREATE ON SCHEMA public FROM PUBLIC", everyDatabase(
+			Items: postgresProbe("schema public open to all", "no: REVOKE CREATE ON SCHEMA public FROM PUBLIC", allDatabasesCheck(
 				`SELECT 'CREATE on public' FROM pg_catalog.pg_namespace n, LATERAL pg_catalog.aclexplode(coalesce(n.nspacl, pg_catalog.acldefault('n', n.nspowner))) a
 				WHERE n.nspname = 'public' AND a.grantee = 0 AND a.privilege_type = 'CREATE'`)),
 		},
@@ -45,7 +45,7 @@ func postgresRightsRules() []Rule {
 			ID: "pg-security-definer", Title: "Functions that run as a superuser say where they look for names", Profile: Server,
 			Why: "who calls one without a search_path can have it run code of their own as the superuser", Refs: postgresRefs("4.3"),
 			Risk: "nothing is changed",
-			Want: finding("functions with SECURITY DEFINER of a superuser, without search_path", "none: ALTER FUNCTION ... SET search_path = pg_catalog, pg_temp", everyDatabase(
+			Items: postgresProbe("functions with SECURITY DEFINER of a superuser, without search_path", "none: ALTER FUNCTION ... SET search_path = pg_catalog, pg_temp", allDatabasesCheck(
 				`SELECT p.oid::regprocedure::text FROM pg_catalog.pg_proc p JOIN pg_catalog.pg_roles r ON r.oid = p.proowner
 				WHERE p.prosecdef AND r.rolsuper AND p.oid >= 16384
 				AND NOT EXISTS (SELECT FROM pg_catalog.unnest(p.proconfig) c WHERE c LIKE 'search_path=%')
@@ -56,26 +56,26 @@ func postgresRightsRules() []Rule {
 			ID: "pg-untrusted-languages", Title: "No language that can do what the server can", Profile: Server,
 			Why: "a function in it reads files and runs programs", Refs: postgresRefs("1.5", "6.2"),
 			Risk: "nothing is changed",
-			Want: finding("untrusted languages", "none: DROP EXTENSION", everyDatabase(
+			Items: postgresProbe("untrusted languages", "none: DROP EXTENSION", allDatabasesCheck(
 				"SELECT lanname FROM pg_catalog.pg_language WHERE lanispl AND NOT lanpltrusted ORDER BY 1")),
 		},
 		{
 			ID: "pg-file-access", Title: "Nobody but superusers reaches files and programs of the server", Profile: Server,
 			Why: "who does is the server's account", Refs: postgresRefs("4.7"),
-			Risk: "nothing is changed",
-			Want: finding("access to files and programs", "none: REVOKE the role, DROP EXTENSION", fileAccess),
+			Risk:  "nothing is changed",
+			Items: postgresProbe("access to files and programs", "none: REVOKE the role, DROP EXTENSION", checkFileAccess),
 		},
 	}
 }
 
-func fileAccess(ctx context.Context, p Postgres) ([]string, error) {
-	roles, err := flat(p.Rows(ctx, "", `SELECT m.rolname || ' is in ' || r.rolname FROM pg_catalog.pg_auth_members a
+func checkFileAccess(ctx context.Context, p Postgres) ([]string, error) {
+	roles, err := flattenRows(p.Query(ctx, "", `SELECT m.rolname || ' is in ' || r.rolname FROM pg_catalog.pg_auth_members a
 		JOIN pg_catalog.pg_roles r ON r.oid = a.roleid JOIN pg_catalog.pg_roles m ON m.oid = a.member
 		WHERE r.rolname IN ('pg_read_server_files', 'pg_write_server_files', 'pg_execute_server_program') AND NOT m.rolsuper ORDER BY 1`))
 	if err != nil {
 		return nil, err
 	}
-	extensions, err := everyDatabase("SELECT 'extension ' || extname FROM pg_catalog.pg_extension WHERE extname IN ('adminpack', 'file_fdw') ORDER BY 1")(ctx, p)
+	extensions, err := allDatabasesCheck("SELECT 'extension ' || extname FROM pg_catalog.pg_extension WHERE extname IN ('adminpack', 'file_fdw') ORDER BY 1")(ctx, p)
 	return append(roles, extensions...), err
 }
 
@@ -87,7 +87,7 @@ type hbaLine struct {
 const hbaSQL = `SELECT line_number::text, coalesce(type, ''), coalesce(array_to_string(database, ','), ''), coalesce(array_to_string(user_name, ','), ''),
 	coalesce(address, ''), coalesce(netmask, ''), coalesce(auth_method, ''), coalesce(error, '') FROM pg_catalog.pg_hba_file_rules AS r ORDER BY r.line_number`
 
-func hbaLines(rows [][]string) []hbaLine {
+func parseHBALines(rows [][]string) []hbaLine {
 	var lines []hbaLine
 	for _, r := range rows {
 		lines = append(lines, hbaLine{r[0], r[1], r[2], r[3], r[4], r[5], r[6], r[7]})
@@ -95,21 +95,21 @@ func hbaLines(rows [][]string) []hbaLine {
 	return lines
 }
 
-// hbaLook has a function judge the lines on every node.
-func hbaLook(judge func([]hbaLine) []string) func(context.Context, Postgres) ([]string, error) {
+// hbaCheck returns a check that evaluates pg_hba.conf on every node.
+func hbaCheck(evaluate func([]hbaLine) []string) func(context.Context, Postgres) ([]string, error) {
 	return func(ctx context.Context, p Postgres) ([]string, error) {
-		nodes, err := p.Everywhere(ctx, hbaSQL)
+		nodes, err := p.QueryAllNodes(ctx, hbaSQL)
 		if err != nil {
 			return nil, err
 		}
-		var wrong []string
+		var violations []string
 		for node, rows := range nodes {
-			for _, text := range judge(hbaLines(rows)) {
-				wrong = append(wrong, text+" on "+node)
+			for _, text := range evaluate(parseHBALines(rows)) {
+				violations = append(violations, text+" on "+node)
 			}
 		}
-		slices.Sort(wrong)
-		return wrong, nil
+		slices.Sort(violations)
+		return violations, nil
 	}
 }
 
@@ -117,32 +117,33 @@ func (l hbaLine) String() string {
 	return fmt.Sprintf("line %s (%s)", l.number, strings.Join(strings.Fields(strings.Join([]string{l.kind, l.databases, l.users, l.address, l.method}, " ")), " "))
 }
 
-// remote says whether the line lets somebody in over the network.
-func (l hbaLine) remote() bool { return strings.HasPrefix(l.kind, "host") && l.method != "reject" }
-
-func hbaWithoutTLS(lines []hbaLine) (wrong []string) {
-	for _, l := range lines {
-		if l.err != "" || l.remote() && l.kind != "hostssl" {
-			wrong = append(wrong, l.String())
-		}
-	}
-	return wrong
+func (l hbaLine) allowsRemote() bool {
+	return strings.HasPrefix(l.kind, "host") && l.method != "reject"
 }
 
-func hbaWeak(lines []hbaLine) (wrong []string) {
+func hbaWithoutTLS(lines []hbaLine) (violations []string) {
+	for _, l := range lines {
+		if l.err != "" || l.allowsRemote() && l.kind != "hostssl" {
+			violations = append(violations, l.String())
+		}
+	}
+	return violations
+}
+
+func hbaWeakMethods(lines []hbaLine) (violations []string) {
 	for _, l := range lines {
 		good := []string{"scram-sha-256", "cert", "reject"}
 		if l.kind == "local" {
 			good = append(good, "peer")
 		}
 		if !slices.Contains(good, l.method) {
-			wrong = append(wrong, l.String())
+			violations = append(violations, l.String())
 		}
 	}
-	return wrong
+	return violations
 }
 
-func hbaOpenEnd(lines []hbaLine) []string {
+func hbaMissingFinalReject(lines []hbaLine) []string {
 	if len(lines) > 0 {
 		last := lines[len(lines)-1]
 		if last.kind == "host" && last.databases == "all" && last.users == "all" && last.address == "all" && last.method == "reject" {
@@ -153,35 +154,34 @@ func hbaOpenEnd(lines []hbaLine) []string {
 	return []string{"no line"}
 }
 
-func hbaWorld(lines []hbaLine) (wrong []string) {
+func hbaOpenToWorld(lines []hbaLine) (violations []string) {
 	for _, l := range lines {
 		world := l.address == "all" || l.address == "0.0.0.0" && l.mask == "0.0.0.0" || l.address == "::" && l.mask == "::"
-		if l.remote() && l.method != "cert" && world {
-			wrong = append(wrong, l.String())
+		if l.allowsRemote() && l.method != "cert" && world {
+			violations = append(violations, l.String())
 		}
 	}
-	return wrong
+	return violations
 }
 
-func superusersRemote(ctx context.Context, p Postgres) ([]string, error) {
-	superusers, err := flat(p.Rows(ctx, "", "SELECT rolname FROM pg_catalog.pg_authid WHERE rolsuper AND rolcanlogin AND rolpassword IS NOT NULL ORDER BY 1"))
+func checkRemoteSuperusers(ctx context.Context, p Postgres) ([]string, error) {
+	superusers, err := flattenRows(p.Query(ctx, "", "SELECT rolname FROM pg_catalog.pg_authid WHERE rolsuper AND rolcanlogin AND rolpassword IS NOT NULL ORDER BY 1"))
 	if err != nil {
 		return nil, err
 	}
-	return hbaLook(func(lines []hbaLine) (wrong []string) {
+	return hbaCheck(func(lines []hbaLine) (violations []string) {
 		for _, role := range superusers {
-			if line, in := passwordLine(lines, role); in {
-				wrong = append(wrong, role+" by "+line.String())
+			if line, ok := findPasswordLine(lines, role); ok {
+				violations = append(violations, role+" by "+line.String())
 			}
 		}
-		return wrong
+		return violations
 	})(ctx, p)
 }
 
-// passwordLine returns the line by which a role could log in over the network with
-// a password. The first line that fits decides, so one that fits from everywhere
-// ends the search; a line for a group is taken to be the role's.
-func passwordLine(lines []hbaLine, role string) (hbaLine, bool) {
+// findPasswordLine returns the line that lets role log in over the network with a password. The first match wins, so a line that
+// matches all addresses ends the search. Group lines are assumed to include the role.
+func findPasswordLine(lines []hbaLine, role string) (hbaLine, bool) {
 	for _, l := range lines {
 		users := strings.Split(l.users, ",")
 		named := slices.Contains(users, "all") || slices.Contains(users, role)
@@ -189,8 +189,8 @@ func passwordLine(lines []hbaLine, role string) (hbaLine, bool) {
 		if !strings.HasPrefix(l.kind, "host") || !named && !group || l.databases == "replication" {
 			continue
 		}
-		closed := l.method == "reject" || l.method == "cert"
-		if !closed {
+		rejectsPassword := l.method == "reject" || l.method == "cert"
+		if !rejectsPassword {
 			return l, true
 		}
 		if named && l.databases == "all" && l.address == "all" && (l.kind == "host" || l.kind == "hostssl") {
@@ -200,10 +200,10 @@ func passwordLine(lines []hbaLine, role string) (hbaLine, bool) {
 	return hbaLine{}, false
 }
 
-// dataModes looks at this node's directory. PostgreSQL does not start when others
-// can read it; its files may still be readable one by one.
-func dataModes(ctx context.Context, h *Host) ([]Item, error) {
-	rows, err := h.Postgres.Rows(ctx, "", "SELECT setting FROM pg_catalog.pg_settings WHERE name IN ('data_directory', 'hba_file', 'ident_file', 'config_file') ORDER BY name = 'data_directory' DESC, name")
+// dataDirModeItems checks this node's data directory. PostgreSQL does not start if the directory is world-readable, but
+// individual files still may be.
+func dataDirModeItems(ctx context.Context, h *Host) ([]Item, error) {
+	rows, err := h.Postgres.Query(ctx, "", "SELECT setting FROM pg_catalog.pg_settings WHERE name IN ('data_directory', 'hba_file', 'ident_file', 'config_file') ORDER BY name = 'data_directory' DESC, name")
 	if err != nil {
 		return nil, err
 	}
@@ -215,13 +215,12 @@ func dataModes(ctx context.Context, h *Host) ([]Item, error) {
 		}
 		perms = append(perms, Perm{Path: row[0], Max: 0o640})
 	}
-	return []Item{modesLook("files of PostgreSQL that are open to others", perms)}, nil
+	return []Item{permProbe("files of PostgreSQL that are open to others", perms)}, nil
 }
 
-// passfiles lie where libpq and Patroni look for them. pgha's own file is in a
-// directory that nobody else can enter.
-func passfiles(context.Context, *Host) ([]Item, error) {
-	return []Item{Probe{Name: "files with passwords", Want: "files with passwords: none in /tmp, and none of the account postgres", Look: func(_ context.Context, h *Host) (string, bool, error) {
+// passfileItems checks the password file locations of libpq and Patroni. pgha's own file is in a private directory.
+func passfileItems(context.Context, *Host) ([]Item, error) {
+	return []Item{Probe{Name: "files with passwords", Want: "files with passwords: none in /tmp, and none of the account postgres", Check: func(_ context.Context, h *Host) (string, bool, error) {
 		var found []string
 		accounts, err := h.Accounts()
 		if err != nil {
@@ -245,6 +244,6 @@ func passfiles(context.Context, *Host) ([]Item, error) {
 				found = append(found, path)
 			}
 		}
-		return listed("files with passwords", found), len(found) == 0, nil
+		return formatFindings("files with passwords", found), len(found) == 0, nil
 	}}}, nil
 }
