@@ -56,7 +56,7 @@ func showLogs(c *cli.Context) error {
 		}
 		fmt.Fprintln(c.App.Writer, r.Text())
 	}
-	return logs.Together(c.Context, sources, q, show, reportLogAvailability)
+	return logs.Aggregate(c.Context, sources, q, show, reportLogAvailability)
 }
 
 // reportLogAvailability prints to stderr that a node's log is unreadable, or readable again if err is nil.

@@ -67,7 +67,7 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 	opts := &slog.HandlerOptions{Level: level}
 	fileHandler := slog.NewJSONHandler(file, opts)
 	var consoleHandler slog.Handler = slog.NewTextHandler(w, opts)
-	if w == os.Stderr && logs.InJournal() { // structured entries replace the text
+	if w == os.Stderr && logs.StderrIsJournal() { // structured entries replace the text
 		consoleHandler = logs.NewJournal(level, consoleHandler)
 	}
 	log := slog.New(slog.NewMultiHandler(consoleHandler, fileHandler))

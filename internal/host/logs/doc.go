@@ -1,10 +1,8 @@
-// Package logs reads what a node has written down, puts the records of several
-// nodes in the order of their time, and writes the daemon's own to the journal.
+// Package logs reads a node's log files, merges the records of several nodes by time, and writes the daemon's log to the systemd journal.
 //
 // Invariants:
 //
-//   - Records of one node stay in the order in which it wrote them, whatever its
-//     clock did.
-//   - Reading needs no daemon: the files are enough.
-//   - A line that cannot be understood is shown as it is, never left out.
+//   - A node's records stay in the order they were written, even if its clock jumped.
+//   - Reading needs only the files, not the daemon.
+//   - A line that cannot be parsed is shown verbatim, never dropped.
 package logs

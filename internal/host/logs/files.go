@@ -18,62 +18,61 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// poll is how often a log that is followed is looked at.
-const poll = 300 * time.Millisecond
+// pollInterval is how often a followed log is polled.
+const pollInterval = 300 * time.Millisecond
 
-// Sink takes a log as it is read.
+// Sink receives the records of a log.
 type Sink struct {
-	// Record takes the next; an error of it ends the reading.
+	// Record is called for each record. An error stops the stream.
 	Record func(Record) error
-	// Past is called once, after the last record that was there at the beginning.
+	// Past is called once at the end of the backlog: after the last record that existed when the stream started.
 	Past func() error
 }
 
-// Stream reads one node's log into a sink, until its end or, if it is followed,
-// until ctx ends.
-type Stream func(ctx context.Context, q Query, to Sink) error
+// Stream reads a node's log into a sink, to the end or, with Query.Follow, until ctx is done.
+type Stream func(ctx context.Context, q Query, sink Sink) error
 
-// Files are a node's logs on its disk.
+// Files locates a node's log files.
 type Files struct {
 	Daemon   string // path of the daemon's log, which is rotated to NAME-TIME.log
-	Postgres string // directory of PostgreSQL's
+	Postgres string // PostgreSQL's log directory
 }
 
-// series is a log in several files, the newest of which is written to.
-type series struct {
-	missing string                     // error for when there is none; "" = that is no error
-	list    func() ([]string, error)   // the oldest first
-	feed    func(line []byte) []Record // records that the line has completed
-	flush   func() []Record            // what nothing more will be added to
+// logReader reads a log that is rotated across several files.
+type logReader struct {
+	missingMsg string                     // error if there are no files; "" to allow that
+	list       func() ([]string, error)   // oldest first
+	feed       func(line []byte) []Record // returns the records that the line completes
+	flush      func() []Record            // returns the pending record
 
-	f    *os.File // the newest that has been read
-	rest []byte   // of it, not yet a whole line
-	next *os.File // has taken f's place; f may still get something
+	f       *os.File // newest file read so far
+	partial []byte   // incomplete last line of f
+	next    *os.File // successor of f, which may still grow
 }
 
-func (f Files) series(q Query) []*series {
-	var before time.Time
-	daemon := &series{
-		missing: "there is no log yet: " + f.Daemon, list: f.daemonFiles, flush: func() []Record { return nil },
+func (f Files) newReaders(q Query) []*logReader {
+	var prevTime time.Time
+	daemon := &logReader{
+		missingMsg: "there is no log yet: " + f.Daemon, list: f.daemonFiles, flush: func() []Record { return nil },
 		feed: func(line []byte) []Record {
-			r := Parse(line, before)
-			before = r.Time
+			r := Parse(line, prevTime)
+			prevTime = r.Time
 			return []Record{r}
 		},
 	}
-	own := &server{}
-	db := &series{
-		missing: fmt.Sprintf("PostgreSQL has written no log on this host yet (%s)", f.Postgres),
-		list:    f.postgresFiles, feed: own.feed, flush: own.flush,
+	parser := &postgresParser{}
+	db := &logReader{
+		missingMsg: fmt.Sprintf("PostgreSQL has written no log on this host yet (%s)", f.Postgres),
+		list:       f.postgresFiles, feed: parser.feed, flush: parser.flush,
 	}
 	switch q.Component {
 	case "":
-		db.missing = "" // a witness has none
-		return []*series{daemon, db}
+		db.missingMsg = "" // a witness has none
+		return []*logReader{daemon, db}
 	case Postgres:
-		return []*series{db}
+		return []*logReader{db}
 	}
-	return []*series{daemon}
+	return []*logReader{daemon}
 }
 
 func (f Files) daemonFiles() ([]string, error) {
@@ -97,86 +96,85 @@ func (f Files) postgresFiles() ([]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("list logs: %w", err)
 	}
-	at := map[string]time.Time{}
+	modTimes := map[string]time.Time{}
 	var paths []string
 	for _, e := range entries {
 		if info, err := e.Info(); err == nil && info.Mode().IsRegular() {
 			path := filepath.Join(f.Postgres, e.Name())
-			paths, at[path] = append(paths, path), info.ModTime()
+			paths, modTimes[path] = append(paths, path), info.ModTime()
 		}
 	}
-	slices.SortFunc(paths, func(a, b string) int { return cmp.Or(at[a].Compare(at[b]), strings.Compare(a, b)) })
+	slices.SortFunc(paths, func(a, b string) int { return cmp.Or(modTimes[a].Compare(modTimes[b]), strings.Compare(a, b)) })
 	return paths, nil
 }
 
-// Stream is a [Stream]. It works while the daemon is down.
-func (f Files) Stream(ctx context.Context, q Query, to Sink) error {
+// Stream implements [Stream]. It works while the daemon is down.
+func (f Files) Stream(ctx context.Context, q Query, sink Sink) error {
 	if err := q.Check(); err != nil {
 		return err
 	}
-	all := f.series(q)
+	readers := f.newReaders(q)
 	defer func() {
-		for _, s := range all {
+		for _, s := range readers {
 			s.close()
 		}
 	}()
-	var past [][]Record
-	for _, s := range all {
-		records, err := s.past(q)
+	var backlogs [][]Record
+	for _, s := range readers {
+		records, err := s.readBacklog(q)
 		if err != nil {
 			return err
 		}
-		past = append(past, records)
+		backlogs = append(backlogs, records)
 	}
-	for _, r := range Newest(Merge(past...), q.Lines) {
-		if err := to.Record(r); err != nil {
+	for _, r := range Newest(Merge(backlogs...), q.Lines) {
+		if err := sink.Record(r); err != nil {
 			return err
 		}
 	}
-	if err := to.Past(); err != nil || !q.Follow {
+	if err := sink.Past(); err != nil || !q.Follow {
 		return err
 	}
 	for q.Until.IsZero() || time.Now().Before(q.Until) {
 		var fresh [][]Record
-		for _, s := range all {
-			records, err := s.read()
+		for _, s := range readers {
+			records, err := s.readNew()
 			if err != nil {
 				return err
 			}
 			fresh = append(fresh, records)
 		}
 		for _, r := range Merge(fresh...) {
-			if !q.wants(r) {
+			if !q.matches(r) {
 				continue
 			}
-			if err := to.Record(r); err != nil {
+			if err := sink.Record(r); err != nil {
 				return err
 			}
 		}
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-time.After(poll):
+		case <-time.After(pollInterval):
 		}
 	}
 	return nil
 }
 
-// past returns the newest records that are wanted, and leaves the newest file open
-// at the place up to which it was read.
-func (s *series) past(q Query) ([]Record, error) {
+// readBacklog returns the newest matching records. It leaves the newest file open at the read position.
+func (s *logReader) readBacklog(q Query) ([]Record, error) {
 	paths, err := s.list()
 	if err != nil {
 		return nil, err
 	}
-	if len(paths) == 0 && s.missing != "" {
-		return nil, errors.New(s.missing)
+	if len(paths) == 0 && s.missingMsg != "" {
+		return nil, errors.New(s.missingMsg)
 	}
 	var out []Record
 	for _, path := range slices.Backward(paths) {
 		f, err := fsx.Open(path)
 		if errors.Is(err, fs.ErrNotExist) {
-			continue // rotated away meanwhile
+			continue // removed by rotation
 		}
 		if err != nil {
 			return nil, fmt.Errorf("open log: %w", err)
@@ -187,7 +185,7 @@ func (s *series) past(q Query) ([]Record, error) {
 		}
 		records, rest, err := s.readFile(f, q, q.Lines-len(out))
 		if s.f == nil {
-			s.f, s.rest = f, rest
+			s.f, s.partial = f, rest
 		} else {
 			_ = f.Close()
 		}
@@ -201,14 +199,14 @@ func (s *series) past(q Query) ([]Record, error) {
 	return out, nil
 }
 
-// readFile returns the last n records of f that are wanted.
-func (s *series) readFile(f *os.File, q Query, n int) (found []Record, rest []byte, err error) {
+// readFile returns the last n matching records of f.
+func (s *logReader) readFile(f *os.File, q Query, n int) (found []Record, rest []byte, err error) {
 	keep := func(records []Record) {
 		for _, r := range records {
-			if n <= 0 || !q.wants(r) {
+			if n <= 0 || !q.matches(r) {
 				continue
 			}
-			if found = append(found, r); len(found) >= 2*n { // so that little is copied
+			if found = append(found, r); len(found) >= 2*n { // trim rarely, to limit copying
 				found = slices.Clone(Newest(found, n))
 			}
 		}
@@ -222,7 +220,7 @@ func (s *series) readFile(f *os.File, q Query, n int) (found []Record, rest []by
 			if !ok {
 				break
 			}
-			if rest = after; !older(line, q.Since) {
+			if rest = after; !isOlderThan(line, q.Since) {
 				keep(s.feed(line))
 			}
 		}
@@ -237,8 +235,8 @@ func (s *series) readFile(f *os.File, q Query, n int) (found []Record, rest []by
 	}
 }
 
-// older says cheaply of a line of the daemon's log that it is from before a time.
-func older(line []byte, since time.Time) bool {
+// isOlderThan reports whether a daemon log line predates since, without decoding its JSON.
+func isOlderThan(line []byte, since time.Time) bool {
 	text, ok := bytes.CutPrefix(line, []byte(`{"time":"`))
 	if !ok || since.IsZero() {
 		return false
@@ -248,12 +246,11 @@ func older(line []byte, since time.Time) bool {
 	return err == nil && t.Before(since)
 }
 
-// read returns what was appended, and goes on with the next file when the log is
-// rotated.
-func (s *series) read() (out []Record, err error) {
+// readNew returns the newly appended records, following rotations.
+func (s *logReader) readNew() (out []Record, err error) {
 	for {
 		if s.f == nil {
-			if s.f = s.newest(); s.f == nil {
+			if s.f = s.openNewest(); s.f == nil {
 				return out, nil
 			}
 		}
@@ -261,30 +258,30 @@ func (s *series) read() (out []Record, err error) {
 		if err != nil {
 			return out, fmt.Errorf("read log: %w", err)
 		}
-		s.rest = append(s.rest, data...)
+		s.partial = append(s.partial, data...)
 		for {
-			line, after, ok := bytes.Cut(s.rest, []byte("\n"))
+			line, after, ok := bytes.Cut(s.partial, []byte("\n"))
 			if !ok {
 				break
 			}
-			s.rest = bytes.Clone(after)
+			s.partial = bytes.Clone(after)
 			out = append(out, s.feed(line)...)
 		}
 		switch {
 		case len(data) > 0:
-		case s.next != nil: // and nothing has come since it was there
+		case s.next != nil: // f has not grown since its successor appeared
 			_ = s.f.Close()
-			s.f, s.rest, s.next = s.next, nil, nil
+			s.f, s.partial, s.next = s.next, nil, nil
 		default:
-			if s.next = s.newest(); s.next == nil {
+			if s.next = s.openNewest(); s.next == nil {
 				return append(out, s.flush()...), nil
 			}
 		}
 	}
 }
 
-// newest opens the newest file, unless that is the one that is read.
-func (s *series) newest() *os.File {
+// openNewest opens the newest file, or returns nil if it is already being read.
+func (s *logReader) openNewest() *os.File {
 	paths, err := s.list()
 	if err != nil || len(paths) == 0 {
 		return nil
@@ -305,16 +302,16 @@ func (s *series) newest() *os.File {
 	return next
 }
 
-func (s *series) close() {
+func (s *logReader) close() {
 	for _, f := range []*os.File{s.f, s.next} {
 		if f != nil {
-			_ = f.Close() // it was only read
+			_ = f.Close() // read-only
 		}
 	}
 }
 
-// LastError returns the daemon's last error message since a time, that at which the host became
-// this node, and when it was, for when it is down: it may be from long before.
+// LastError returns the daemon's last error message, for display while the daemon is down. since is when the host became this
+// node. The result includes a timestamp, because the error may be old.
 func (f Files) LastError(since time.Time) string {
 	last := ""
 	err := f.Stream(context.Background(), Query{Component: Pgha, Since: since, Level: slog.LevelError, Lines: 1}, Sink{

@@ -14,24 +14,23 @@ import (
 	"go.uber.org/goleak"
 )
 
-var start = time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.UTC)
+var baseTime = time.Date(2026, 1, 2, 3, 4, 5, 678e6, time.UTC)
 
-// record is a line of the daemon's log.
-func record(component, level, msg, more string) string {
+func logLine(component, level, msg, more string) string {
 	return fmt.Sprintf(`{"time":"2026-01-02T03:04:05.678Z","level":%q,"msg":%q,"component":%q%s}`+"\n", level, msg, component, more)
 }
 
-// at is a line of the daemon's log that was written some seconds after start.
-func at(seconds int, msg string) string {
-	return fmt.Sprintf(`{"time":%q,"level":"INFO","msg":%q,"component":"pgha"}`+"\n", start.Add(time.Duration(seconds)*time.Second).Format(time.RFC3339Nano), msg)
+// logLineAt returns a daemon log line dated the given seconds after baseTime.
+func logLineAt(seconds int, msg string) string {
+	return fmt.Sprintf(`{"time":%q,"level":"INFO","msg":%q,"component":"pgha"}`+"\n", baseTime.Add(time.Duration(seconds)*time.Second).Format(time.RFC3339Nano), msg)
 }
 
-func files(t *testing.T) Files {
+func tempFiles(t *testing.T) Files {
 	dir := t.TempDir()
 	return Files{Daemon: filepath.Join(dir, "pgha.log"), Postgres: filepath.Join(dir, "postgres")}
 }
 
-func write(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)
@@ -41,8 +40,7 @@ func write(t *testing.T, path, text string) {
 	}
 }
 
-// messages are what a query finds.
-func messages(t *testing.T, f Files, q Query) []string {
+func queryMessages(t *testing.T, f Files, q Query) []string {
 	t.Helper()
 	var got []string
 	err := f.Stream(t.Context(), q, Sink{
@@ -65,12 +63,12 @@ const postgresLog = `2026-01-02 03:04:04.000 UTC [7] LOG:  database system is re
 `
 
 func TestStreamFilters(t *testing.T) {
-	f := files(t)
-	write(t, f.Daemon, record("pgha", "INFO", "one", "")+record("etcd", "INFO", "two", "")+record("patroni", "WARN", "three", "")+
-		record("join", "INFO", "four", "")+record("haproxy", "ERROR", "five", "")+"{\"level\":\"INFO\",\"msg\":\"cut\n"+
-		record("haproxy", "INFO", "10.0.0.1:4711 [17/Dec/2026:15:00:20.080] fe_rw be_rw/n1 1/0/6580 31421 SD", "")+
-		record("postgres", "INFO", "PostgreSQL is hung", "")+record("pgha", "INFO", "six", "")+"half a re")
-	write(t, f.Postgres+"/postgresql-Fri.log", postgresLog)
+	f := tempFiles(t)
+	writeFile(t, f.Daemon, logLine("pgha", "INFO", "one", "")+logLine("etcd", "INFO", "two", "")+logLine("patroni", "WARN", "three", "")+
+		logLine("join", "INFO", "four", "")+logLine("haproxy", "ERROR", "five", "")+"{\"level\":\"INFO\",\"msg\":\"cut\n"+
+		logLine("haproxy", "INFO", "10.0.0.1:4711 [17/Dec/2026:15:00:20.080] fe_rw be_rw/n1 1/0/6580 31421 SD", "")+
+		logLine("postgres", "INFO", "PostgreSQL is hung", "")+logLine("pgha", "INFO", "six", "")+"half a re")
+	writeFile(t, f.Postgres+"/postgresql-Fri.log", postgresLog)
 	const cut, session = `{"level":"INFO","msg":"cut`, "10.0.0.1:4711 [17/Dec/2026:15:00:20.080] fe_rw be_rw/n1 1/0/6580 31421 SD"
 	for _, tc := range []struct {
 		name string
@@ -87,24 +85,23 @@ func TestStreamFilters(t *testing.T) {
 		{"haproxy, with its clients", Query{Lines: 50, Component: "haproxy"}, []string{"five", session}},
 		{"warnings and above", Query{Lines: 50, Level: 4}, []string{"three", "five", "could not write"}},
 		{"postgres", Query{Lines: 50, Level: -4, Component: Postgres}, []string{"database system is ready", "duplicate key", "checkpoint starting: time", "could not write"}},
-		{"from a time on", Query{Lines: 50, Since: start.Add(time.Second)}, []string{"could not write"}},
-		{"until a time", Query{Lines: 50, Until: start.Add(-time.Second)}, []string{"database system is ready"}},
+		{"from a time on", Query{Lines: 50, Since: baseTime.Add(time.Second)}, []string{"could not write"}},
+		{"until a time", Query{Lines: 50, Until: baseTime.Add(-time.Second)}, []string{"database system is ready"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			if diff := cmp.Diff(tc.want, messages(t, f, tc.q)); diff != "" {
+			if diff := cmp.Diff(tc.want, queryMessages(t, f, tc.q)); diff != "" {
 				t.Errorf("records (-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-// A log in several files is one log.
 func TestStreamRotated(t *testing.T) {
-	f := files(t)
+	f := tempFiles(t)
 	base := strings.TrimSuffix(f.Daemon, ".log")
-	write(t, base+"-2026-01-02T03-04-06.000.log", at(0, "1")+at(1, "2"))
-	write(t, base+"-2026-01-02T03-04-08.000.log", at(2, "3")+at(3, "4"))
-	write(t, f.Daemon, at(4, "5")+at(5, "6"))
+	writeFile(t, base+"-2026-01-02T03-04-06.000.log", logLineAt(0, "1")+logLineAt(1, "2"))
+	writeFile(t, base+"-2026-01-02T03-04-08.000.log", logLineAt(2, "3")+logLineAt(3, "4"))
+	writeFile(t, f.Daemon, logLineAt(4, "5")+logLineAt(5, "6"))
 	for _, tc := range []struct {
 		q    Query
 		want []string
@@ -112,30 +109,30 @@ func TestStreamRotated(t *testing.T) {
 		{Query{Lines: 1}, []string{"6"}},
 		{Query{Lines: 3}, []string{"4", "5", "6"}},
 		{Query{Lines: 50}, []string{"1", "2", "3", "4", "5", "6"}},
-		{Query{Lines: 50, Since: start.Add(3 * time.Second)}, []string{"4", "5", "6"}},
-		{Query{Lines: 2, Until: start.Add(2 * time.Second)}, []string{"2", "3"}},
+		{Query{Lines: 50, Since: baseTime.Add(3 * time.Second)}, []string{"4", "5", "6"}},
+		{Query{Lines: 2, Until: baseTime.Add(2 * time.Second)}, []string{"2", "3"}},
 	} {
-		if diff := cmp.Diff(tc.want, messages(t, f, tc.q)); diff != "" {
+		if diff := cmp.Diff(tc.want, queryMessages(t, f, tc.q)); diff != "" {
 			t.Errorf("%+v (-want +got):\n%s", tc.q, diff)
 		}
 	}
 }
 
 func TestStreamErrors(t *testing.T) {
-	f := files(t)
+	f := tempFiles(t)
 	sink := Sink{Record: func(Record) error { return nil }, Past: func() error { return nil }}
 	for want, q := range map[string]Query{
 		"there is no log yet":                   {Lines: 1},
 		"has written no log on this host yet":   {Component: Postgres, Lines: 1},
 		`no component "mysql": use one of pgha`: {Component: "mysql"},
 		"-1 lines":                              {Lines: -1},
-		"is before the beginning":               {Since: start, Until: start.Add(-1)},
+		"is before the beginning":               {Since: baseTime, Until: baseTime.Add(-1)},
 	} {
 		if err := f.Stream(t.Context(), q, sink); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%+v: error %v, want %q", q, err, want)
 		}
 	}
-	write(t, f.Daemon, at(0, "1"))
+	writeFile(t, f.Daemon, logLineAt(0, "1"))
 	full := errors.New("disk full")
 	if err := f.Stream(t.Context(), Query{Lines: 1}, Sink{Record: func(Record) error { return full }, Past: sink.Past}); !errors.Is(err, full) {
 		t.Errorf("the sink's error is lost: %v", err)
@@ -144,8 +141,8 @@ func TestStreamErrors(t *testing.T) {
 
 func TestStreamFollows(t *testing.T) {
 	defer goleak.VerifyNone(t)
-	f := files(t)
-	write(t, f.Daemon, at(1, "1")+at(2, "2")+at(3, "3")[:20])
+	f := tempFiles(t)
+	writeFile(t, f.Daemon, logLineAt(1, "1")+logLineAt(2, "2")+logLineAt(3, "3")[:20])
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	got, ended := make(chan string, 100), make(chan error, 1)
@@ -174,23 +171,23 @@ func TestStreamFollows(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer old.Close()
-	say := func(s string) {
+	appendLog := func(s string) {
 		t.Helper()
 		if _, err := old.WriteString(s); err != nil {
 			t.Fatal(err)
 		}
 	}
-	say(at(3, "3")[20:] + at(4, "4"))
+	appendLog(logLineAt(3, "3")[20:] + logLineAt(4, "4"))
 	want("3", "4")
-	// What the old file gets after the new one is there is not lost.
+	// Lines appended to the old file after the rotation are not lost.
 	if err := os.Rename(f.Daemon, strings.TrimSuffix(f.Daemon, ".log")+"-2026.log"); err != nil {
 		t.Fatal(err)
 	}
-	say(at(5, "5"))
-	write(t, f.Daemon, at(6, "6"))
+	appendLog(logLineAt(5, "5"))
+	writeFile(t, f.Daemon, logLineAt(6, "6"))
 	want("5", "6")
-	// PostgreSQL begins to log while it is followed.
-	write(t, f.Postgres+"/postgresql-Fri.log", "2026-01-02 03:04:04.000 UTC [7] LOG:  starting\n")
+	// PostgreSQL's first log file appears during the stream.
+	writeFile(t, f.Postgres+"/postgresql-Fri.log", "2026-01-02 03:04:04.000 UTC [7] LOG:  starting\n")
 	want("starting")
 	cancel()
 	if err := <-ended; err != nil {
@@ -198,24 +195,23 @@ func TestStreamFollows(t *testing.T) {
 	}
 }
 
-// A line that comes between the last look at a file and the look at its successor
-// is shown.
-func TestReadsToTheEnd(t *testing.T) {
+// TestRotationLosesNoLines appends a line between the last read of a file and the discovery of its successor.
+func TestRotationLosesNoLines(t *testing.T) {
 	dir := t.TempDir()
-	old, young := dir+"/old", dir+"/young"
-	write(t, old, "1\n")
-	write(t, young, "3\n")
+	old, newer := dir+"/old", dir+"/young"
+	writeFile(t, old, "1\n")
+	writeFile(t, newer, "3\n")
 	f, err := os.Open(old)
 	if err != nil {
 		t.Fatal(err)
 	}
-	s := &series{f: f, flush: func() []Record { return nil }, feed: func(line []byte) []Record { return []Record{{Msg: string(line)}} }}
+	s := &logReader{f: f, flush: func() []Record { return nil }, feed: func(line []byte) []Record { return []Record{{Msg: string(line)}} }}
 	s.list = func() ([]string, error) {
-		write(t, old, "1\n2\n") // asked for after all of it was read
-		return []string{old, young}, nil
+		writeFile(t, old, "1\n2\n") // list is called after EOF
+		return []string{old, newer}, nil
 	}
 	defer s.close()
-	records, err := s.read()
+	records, err := s.readNew()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -229,23 +225,23 @@ func TestReadsToTheEnd(t *testing.T) {
 }
 
 func TestLastError(t *testing.T) {
-	f := files(t)
+	f := tempFiles(t)
 	if got := f.LastError(time.Time{}); got != "" {
 		t.Errorf("an error without a log: %q", got)
 	}
-	write(t, f.Daemon, record("pgha", "ERROR", "old", "")+record("pgha", "ERROR", "problem", `,"err":"disk full"`)+
-		record("etcd", "ERROR", "noise", "")+record("pgha", "INFO", "fine", "")+"{cut")
+	writeFile(t, f.Daemon, logLine("pgha", "ERROR", "old", "")+logLine("pgha", "ERROR", "problem", `,"err":"disk full"`)+
+		logLine("etcd", "ERROR", "noise", "")+logLine("pgha", "INFO", "fine", "")+"{cut")
 	if got := f.LastError(time.Time{}); got != "problem: disk full (2026-01-02 03:04:05 UTC)" {
 		t.Errorf("last error is %q", got)
 	}
 	if got := f.LastError(time.Date(2026, 1, 3, 0, 0, 0, 0, time.UTC)); got != "" {
 		t.Errorf("an error of the host's former life: %q", got)
 	}
-	write(t, f.Daemon, record("pgha", "ERROR", "alone", ""))
+	writeFile(t, f.Daemon, logLine("pgha", "ERROR", "alone", ""))
 	if got := f.LastError(time.Time{}); got != "alone (2026-01-02 03:04:05 UTC)" {
 		t.Errorf("last error is %q", got)
 	}
-	write(t, f.Daemon, record("pgha", "ERROR", "event", `,"kind":"fault","text":"etcd: disk full"`))
+	writeFile(t, f.Daemon, logLine("pgha", "ERROR", "event", `,"kind":"fault","text":"etcd: disk full"`))
 	if got := f.LastError(time.Time{}); got != "etcd: disk full (2026-01-02 03:04:05 UTC)" {
 		t.Errorf("last error is %q", got)
 	}

@@ -11,36 +11,35 @@ import (
 	"github.com/coreos/go-systemd/v22/journal"
 )
 
-// identifier is what journalctl -t takes.
-const identifier = "pgha"
+// syslogIdentifier is the tag for journalctl -t.
+const syslogIdentifier = "pgha"
 
-// InJournal says whether what this process writes to standard error goes to the
-// journal.
-func InJournal() bool {
-	is, err := journal.StderrIsJournalStream()
-	return err == nil && is && journal.Enabled()
+// StderrIsJournal reports whether standard error is connected to the journal.
+func StderrIsJournal() bool {
+	ok, err := journal.StderrIsJournalStream()
+	return err == nil && ok && journal.Enabled()
 }
 
 // Journal is a handler that writes records to systemd's journal with their priority
 // and each attribute as a field: PGHA_COMPONENT, PGHA_ERR and so on.
 type Journal struct {
-	level slog.Leveler
-	other slog.Handler // takes what the journal does not
-	attrs []slog.Attr  // with the names of their groups before theirs
-	group string
-	send  sender
+	level    slog.Leveler
+	fallback slog.Handler // gets the records that the journal rejects
+	attrs    []slog.Attr  // keys are prefixed with their group names
+	group    string
+	send     sender
 }
 
 type sender func(message string, priority journal.Priority, fields map[string]string) error
 
-// journalPatience is for how long a record waits for a journal that hangs. A failover must not.
-const journalPatience = 100 * time.Millisecond
+// journalTimeout limits the wait for a hung journal, which must not delay a failover.
+const journalTimeout = 100 * time.Millisecond
 
-// patient gives a sender up that hangs, and until it has returned drops what comes next.
-func patient(send sender) sender {
-	var hangs atomic.Bool
+// withSendTimeout wraps send so that it stops waiting after journalTimeout. Further records are dropped until the blocked call returns.
+func withSendTimeout(send sender) sender {
+	var blocked atomic.Bool
 	return func(message string, priority journal.Priority, fields map[string]string) error {
-		if hangs.Load() {
+		if blocked.Load() {
 			return nil
 		}
 		var err error
@@ -49,26 +48,25 @@ func patient(send sender) sender {
 			defer close(done)
 			err = send(message, priority, fields)
 		}()
-		late := time.NewTimer(journalPatience)
-		defer late.Stop()
+		timeout := time.NewTimer(journalTimeout)
+		defer timeout.Stop()
 		select {
 		case <-done:
 			return err
-		case <-late.C:
+		case <-timeout.C:
 		}
-		hangs.Store(true)
+		blocked.Store(true)
 		go func() {
 			<-done
-			hangs.Store(false)
+			blocked.Store(false)
 		}()
 		return nil
 	}
 }
 
-// NewJournal returns a handler for records of a level and above. What the journal
-// refuses goes to other.
-func NewJournal(level slog.Leveler, other slog.Handler) *Journal {
-	return &Journal{level: level, other: other, send: patient(journal.Send)}
+// NewJournal returns a handler for records at or above level. Records that the journal rejects go to fallback.
+func NewJournal(level slog.Leveler, fallback slog.Handler) *Journal {
+	return &Journal{level: level, fallback: fallback, send: withSendTimeout(journal.Send)}
 }
 
 // Enabled implements slog.Handler.
@@ -81,7 +79,7 @@ func (j *Journal) WithAttrs(attrs []slog.Attr) slog.Handler {
 	for _, a := range attrs {
 		next.attrs = flatten(next.attrs, j.group, a)
 	}
-	next.other = j.other.WithAttrs(attrs)
+	next.fallback = j.fallback.WithAttrs(attrs)
 	return &next
 }
 
@@ -91,7 +89,7 @@ func (j *Journal) WithGroup(name string) slog.Handler {
 		return j
 	}
 	next := *j
-	next.group, next.other = j.group+name+".", j.other.WithGroup(name)
+	next.group, next.fallback = j.group+name+".", j.fallback.WithGroup(name)
 	return &next
 }
 
@@ -102,24 +100,24 @@ func (j *Journal) Handle(ctx context.Context, r slog.Record) error {
 		attrs = flatten(attrs, j.group, a)
 		return true
 	})
-	shown := Record{Level: r.Level, Component: Pgha, Msg: r.Message, Fields: map[string]any{}}
-	fields := map[string]string{"SYSLOG_IDENTIFIER": identifier}
+	rec := Record{Level: r.Level, Component: Pgha, Msg: r.Message, Fields: map[string]any{}}
+	fields := map[string]string{"SYSLOG_IDENTIFIER": syslogIdentifier}
 	for _, a := range attrs {
 		text := a.Value.String()
 		if a.Key == "component" {
-			shown.Component = text
+			rec.Component = text
 		} else {
-			shown.Fields[a.Key] = text
+			rec.Fields[a.Key] = text
 		}
 		fields[fieldName(a.Key)] = text
 	}
-	if err := j.send(shown.Component+": "+shown.body(), priority(r.Level), fields); err != nil {
-		return j.other.Handle(ctx, r)
+	if err := j.send(rec.Component+": "+rec.body(), priority(r.Level), fields); err != nil {
+		return j.fallback.Handle(ctx, r)
 	}
 	return nil
 }
 
-// flatten resolves an attribute and adds it, or those of a group.
+// flatten resolves an attribute and appends it, expanding groups.
 func flatten(to []slog.Attr, group string, a slog.Attr) []slog.Attr {
 	a.Value = a.Value.Resolve()
 	if a.Value.Kind() != slog.KindGroup {
@@ -137,8 +135,7 @@ func flatten(to []slog.Attr, group string, a slog.Attr) []slog.Attr {
 	return to
 }
 
-// fieldName is an attribute's name in the journal: capitals, digits and _, and
-// none that means something to the journal itself.
+// fieldName converts a key to a journal field name of capitals, digits and _. The prefix avoids the journal's reserved fields.
 func fieldName(key string) string {
 	name := strings.Map(func(c rune) rune {
 		switch {

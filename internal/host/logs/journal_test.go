@@ -15,12 +15,12 @@ func TestJournal(t *testing.T) {
 	var message string
 	var level journal.Priority
 	var fields map[string]string
-	var refused error
-	var other bytes.Buffer
-	j := NewJournal(slog.LevelInfo, slog.NewTextHandler(&other, nil))
+	var sendErr error
+	var fallback bytes.Buffer
+	j := NewJournal(slog.LevelInfo, slog.NewTextHandler(&fallback, nil))
 	j.send = func(m string, p journal.Priority, f map[string]string) error {
 		message, level, fields = m, p, f
-		return refused
+		return sendErr
 	}
 	log := slog.New(j)
 	log.Debug("not wanted")
@@ -35,20 +35,19 @@ func TestJournal(t *testing.T) {
 	if want := `gate: slow took.disk_ms=7 took.err=x took.why="it is full"`; message != want || level != journal.PriWarning {
 		t.Errorf("message %v %q, want %q", level, message, want)
 	}
-	if other.Len() > 0 {
-		t.Errorf("told twice: %s", other.String())
+	if fallback.Len() > 0 {
+		t.Errorf("told twice: %s", fallback.String())
 	}
-	refused = errors.New("no journal")
+	sendErr = errors.New("no journal")
 	log.Error("lost", "a", 1)
-	if !strings.Contains(other.String(), "msg=lost a=1") {
-		t.Errorf("what the journal refuses is lost: %q", other.String())
+	if !strings.Contains(fallback.String(), "msg=lost a=1") {
+		t.Errorf("what the journal refuses is lost: %q", fallback.String())
 	}
 }
 
-// TestJournalHangs: whoever logs goes on, and the journal is told again once it takes more.
-func TestJournalHangs(t *testing.T) {
+func TestHungJournalDoesNotBlock(t *testing.T) {
 	stuck, sent := make(chan struct{}), make(chan string, 9)
-	send := patient(func(message string, _ journal.Priority, _ map[string]string) error {
+	send := withSendTimeout(func(message string, _ journal.Priority, _ map[string]string) error {
 		<-stuck
 		sent <- message
 		return nil
@@ -62,7 +61,7 @@ func TestJournalHangs(t *testing.T) {
 	if got := <-sent; got != "first" {
 		t.Errorf("the journal got %q", got)
 	}
-	for len(sent) == 0 { // until it is known to take more
+	for len(sent) == 0 { // until the sender notices the recovery
 		if err := send("last", journal.PriInfo, nil); err != nil {
 			t.Error(err)
 		}

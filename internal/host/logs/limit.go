@@ -16,8 +16,8 @@ import (
 const (
 	// filesPerLimit sets the size at which a file is rotated, so that one deletion loses only part of the history.
 	filesPerLimit = 10
-	// keepRotated matches the weekday files, which PostgreSQL overwrites itself.
-	keepRotated = 7 * 24 * time.Hour
+	// rotatedRetention matches the weekday files, which PostgreSQL overwrites itself.
+	rotatedRetention = 7 * 24 * time.Hour
 )
 
 var (
@@ -47,7 +47,7 @@ func (f Files) LimitPostgres(limit uint64, now time.Time, reopen func() error) (
 	older, current := files[:len(files)-1], files[len(files)-1]
 	for _, file := range older {
 		tooLarge := total > limit
-		if !tooLarge && (!rotatedLog.MatchString(file.Name()) || now.Sub(file.ModTime()) < keepRotated) {
+		if !tooLarge && (!rotatedLog.MatchString(file.Name()) || now.Sub(file.ModTime()) < rotatedRetention) {
 			continue
 		}
 		if err := dir.Remove(file.Name()); err != nil {

@@ -5,9 +5,7 @@ import (
 	"time"
 )
 
-// Merge puts the records of several logs in the order of their time. Those of one
-// log keep theirs, also where its clock was set back; of the same moment, those of
-// an earlier log come first.
+// Merge merges logs by time. Each log keeps its own order, even if its clock was set back. Ties go to the earlier argument.
 func Merge(logs ...[]Record) []Record {
 	rest, out := slices.Clone(logs), []Record(nil)
 	for {
@@ -19,7 +17,7 @@ func Merge(logs ...[]Record) []Record {
 	}
 }
 
-// earliest returns the list whose first element is the oldest, -1 if all are empty.
+// earliest returns the index of the list with the oldest first element, or -1 if all are empty.
 func earliest[T any](lists [][]T, at func(T) time.Time) int {
 	found := -1
 	for i, l := range lists {
@@ -33,11 +31,10 @@ func earliest[T any](lists [][]T, at func(T) time.Time) int {
 // Newest returns the last n records.
 func Newest(records []Record, n int) []Record { return records[max(0, len(records)-n):] }
 
-// window puts records in order that several nodes send as they come: it holds each
-// for a while, so that what was written before it can arrive.
-type window struct {
-	hold time.Duration
-	logs [][]arrival // by node
+// reorderBuffer orders live records from several nodes. It delays each record so that older records can still arrive.
+type reorderBuffer struct {
+	delay time.Duration
+	logs  [][]arrival // by node
 }
 
 type arrival struct {
@@ -45,13 +42,13 @@ type arrival struct {
 	at time.Time
 }
 
-func (w *window) add(log int, r Record, now time.Time) {
+func (w *reorderBuffer) add(log int, r Record, now time.Time) {
 	w.logs[log] = append(w.logs[log], arrival{r, now})
 }
 
-// take returns what has been held for long enough, and what goes before that.
-func (w *window) take(now time.Time) (out []Record) {
-	due := func(l []arrival) bool { return len(l) > 0 && now.Sub(l[0].at) >= w.hold }
+// popReady removes and returns the records whose delay has elapsed, along with all older records.
+func (w *reorderBuffer) popReady(now time.Time) (out []Record) {
+	due := func(l []arrival) bool { return len(l) > 0 && now.Sub(l[0].at) >= w.delay }
 	for slices.ContainsFunc(w.logs, due) {
 		i := earliest(w.logs, func(a arrival) time.Time { return a.Time })
 		out, w.logs[i] = append(out, w.logs[i][0].Record), w.logs[i][1:]

@@ -14,15 +14,15 @@ import (
 	"go.uber.org/goleak"
 )
 
-// log is written as "a1 b2": messages with the second of each.
-func log(s string) (out []Record) {
+// makeRecords builds records from messages such as "a1 b2"; the digit is the time in seconds.
+func makeRecords(s string) (out []Record) {
 	for _, f := range strings.Fields(s) {
-		out = append(out, Record{Msg: f, Time: start.Add(time.Duration(f[1]-'0') * time.Second)})
+		out = append(out, Record{Msg: f, Time: baseTime.Add(time.Duration(f[1]-'0') * time.Second)})
 	}
 	return out
 }
 
-func text(records []Record) string {
+func joinMessages(records []Record) string {
 	var out []string
 	for _, r := range records {
 		out = append(out, r.Msg)
@@ -47,68 +47,68 @@ func TestMerge(t *testing.T) {
 		t.Run(tc.name, func(t *testing.T) {
 			var logs [][]Record
 			for _, l := range tc.logs {
-				logs = append(logs, log(l))
+				logs = append(logs, makeRecords(l))
 			}
-			if got := text(Merge(logs...)); got != tc.want {
+			if got := joinMessages(Merge(logs...)); got != tc.want {
 				t.Errorf("merged %q, want %q", got, tc.want)
 			}
 		})
 	}
 }
 
-func TestWindow(t *testing.T) {
-	now := start
-	w := window{hold: time.Second, logs: make([][]arrival, 2)}
+func TestReorderBuffer(t *testing.T) {
+	now := baseTime
+	w := reorderBuffer{delay: time.Second, logs: make([][]arrival, 2)}
 	add := func(i int, s string) {
-		for _, r := range log(s) {
+		for _, r := range makeRecords(s) {
 			w.add(i, r, now)
 		}
 	}
 	take := func(after time.Duration, want string) {
 		t.Helper()
 		now = now.Add(after)
-		if got := text(w.take(now)); got != want {
-			t.Errorf("after %s there is %q, want %q", now.Sub(start), got, want)
+		if got := joinMessages(w.popReady(now)); got != want {
+			t.Errorf("after %s there is %q, want %q", now.Sub(baseTime), got, want)
 		}
 	}
 	add(0, "a3 a5")
 	take(500*time.Millisecond, "")
-	add(1, "b2 b4 b6") // late, but in time
+	add(1, "b2 b4 b6") // late, but within the delay
 	take(500*time.Millisecond, "b2 a3 b4 a5")
 	take(499*time.Millisecond, "")
 	take(time.Millisecond, "b6")
-	add(0, "a1") // too late to be in order, and shown
+	add(0, "a1") // too late to be ordered, but still emitted
 	take(time.Second, "a1")
 }
 
-// told collects what Together shows and says.
-type told struct {
+// recorder collects the records and status reports of Aggregate.
+type recorder struct {
 	mu    sync.Mutex
 	lines []string
 }
 
-func (o *told) show(r Record) { o.add(r.Node + ":" + r.Msg) }
+func (o *recorder) emit(r Record) { o.add(r.Node + ":" + r.Msg) }
 
-func (o *told) say(node string, err error) { o.add(fmt.Sprintf("%s %v", node, err)) }
+func (o *recorder) onStatus(node string, err error) { o.add(fmt.Sprintf("%s %v", node, err)) }
 
-func (o *told) add(s string) {
+func (o *recorder) add(s string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.lines = append(o.lines, s)
 }
 
-func (o *told) get() []string {
+func (o *recorder) get() []string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return append([]string(nil), o.lines...)
 }
 
-func stream(records string, err error) Stream {
+func fakeStream(records string, err error) Stream {
 	return func(_ context.Context, _ Query, to Sink) error {
 		if err != nil {
 			return err
 		}
-		for _, r := range log(records) {
+		for _, r := range makeRecords(records) {
 			if err := to.Record(r); err != nil {
 				return err
 			}
@@ -117,26 +117,25 @@ func stream(records string, err error) Stream {
 	}
 }
 
-func TestTogether(t *testing.T) {
+func TestAggregate(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	synctest.Test(t, func(t *testing.T) {
 		off := errors.New("it is off")
-		o := &told{}
-		sources := []Source{{"n1", stream("a1 a3", nil)}, {"n2", stream("", off)}, {"w", stream("b2 b4", nil)}}
-		if err := Together(t.Context(), sources, Query{Lines: 3}, o.show, o.say); err != nil {
+		o := &recorder{}
+		sources := []Source{{"n1", fakeStream("a1 a3", nil)}, {"n2", fakeStream("", off)}, {"w", fakeStream("b2 b4", nil)}}
+		if err := Aggregate(t.Context(), sources, Query{Lines: 3}, o.emit, o.onStatus); err != nil {
 			t.Fatal(err)
 		}
 		if diff := cmp.Diff([]string{"w:b2", "n1:a3", "w:b4", "n2 it is off"}, o.get()); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
-		if err := Together(t.Context(), sources[1:2], Query{Lines: 3}, o.show, o.say); !errors.Is(err, off) || !strings.Contains(err.Error(), "n2: it is off") {
+		if err := Aggregate(t.Context(), sources[1:2], Query{Lines: 3}, o.emit, o.onStatus); !errors.Is(err, off) || !strings.Contains(err.Error(), "n2: it is off") {
 			t.Errorf("nobody answers: %v", err)
 		}
 	})
 }
 
-// Who keeps the others waiting is told, and when that is over.
-func TestTogetherAwaits(t *testing.T) {
+func TestAggregateReportsSlowNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		slow := func(d time.Duration, s Stream) Stream {
 			return func(ctx context.Context, q Query, to Sink) error {
@@ -144,20 +143,20 @@ func TestTogetherAwaits(t *testing.T) {
 				return s(ctx, q, to)
 			}
 		}
-		o := &told{}
-		sources := []Source{{"n1", slow(time.Second, stream("a1", nil))}, {"n2", slow(time.Minute, stream("b2", nil))}, {"w", slow(time.Minute, stream("", errors.New("gone")))}}
-		if err := Together(t.Context(), sources, Query{Lines: 3}, o.show, o.say); err != nil {
+		o := &recorder{}
+		sources := []Source{{"n1", slow(time.Second, fakeStream("a1", nil))}, {"n2", slow(time.Minute, fakeStream("b2", nil))}, {"w", slow(time.Minute, fakeStream("", errors.New("gone")))}}
+		if err := Aggregate(t.Context(), sources, Query{Lines: 3}, o.emit, o.onStatus); err != nil {
 			t.Fatal(err)
 		}
-		want := []string{"n2 " + errAwaited.Error(), "w " + errAwaited.Error(), "n2 <nil>", "n1:a1", "n2:b2", "w gone"}
+		want := []string{"n2 " + errSlowNode.Error(), "w " + errSlowNode.Error(), "n2 <nil>", "n1:a1", "n2:b2", "w gone"}
 		if diff := cmp.Diff(want, o.get()); diff != "" {
 			t.Errorf("(-want +got):\n%s", diff)
 		}
 	})
 }
 
-// A node that goes away while it is followed is told once, and goes on where it was.
-func TestTogetherFollows(t *testing.T) {
+// TestAggregateResumesAfterOutage also checks that the outage is reported only once.
+func TestAggregateResumesAfterOutage(t *testing.T) {
 	defer goleak.VerifyNone(t)
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithCancel(t.Context())
@@ -171,11 +170,11 @@ func TestTogetherFollows(t *testing.T) {
 				return errors.New("gone")
 			case 3:
 				records = "b4"
-				if !q.Since.After(start.Add(2*time.Second)) || q.Since.After(start.Add(3*time.Second)) {
+				if !q.Since.After(baseTime.Add(2*time.Second)) || q.Since.After(baseTime.Add(3*time.Second)) {
 					t.Errorf("it is asked again from %s on", q.Since)
 				}
 			}
-			if err := stream(records, nil)(ctx, q, to); err != nil {
+			if err := fakeStream(records, nil)(ctx, q, to); err != nil {
 				return err
 			}
 			if calls == 3 {
@@ -185,13 +184,13 @@ func TestTogetherFollows(t *testing.T) {
 			return errors.New("gone")
 		}
 		steady := func(ctx context.Context, q Query, to Sink) error {
-			err := stream("a1", nil)(ctx, q, to)
+			err := fakeStream("a1", nil)(ctx, q, to)
 			<-ctx.Done()
 			return err
 		}
-		o, ended := &told{}, make(chan error, 1)
+		o, ended := &recorder{}, make(chan error, 1)
 		go func() {
-			ended <- Together(ctx, []Source{{"n1", steady}, {"n2", flaky}}, Query{Lines: 9, Follow: true}, o.show, o.say)
+			ended <- Aggregate(ctx, []Source{{"n1", steady}, {"n2", flaky}}, Query{Lines: 9, Follow: true}, o.emit, o.onStatus)
 		}()
 		for deadline := time.Now().Add(time.Minute); len(o.get()) < 5 && time.Now().Before(deadline); time.Sleep(10 * time.Millisecond) {
 		}

@@ -11,21 +11,20 @@ import (
 	"time"
 )
 
-// MaxLines is the most that is read back of one node's log.
+// MaxLines limits the backlog read from a node's log.
 const MaxLines = 100_000
 
-// Query says which records are wanted.
+// Query selects log records.
 type Query struct {
-	// Component is one of [Components]; "" is all, of PostgreSQL and HAProxy what they
-	// say of themselves, without their clients' sessions.
+	// Component is a name from [Components]. "" selects all of them, without the client session records of PostgreSQL and HAProxy.
 	Component    string
-	Since, Until time.Time  // zero: no limit; Until ends a log that is followed too
-	Level        slog.Level // and above
-	Lines        int        // the newest so many of the past; at most MaxLines
-	Follow       bool       // go on as records come
+	Since, Until time.Time  // zero means no limit; Until also stops Follow
+	Level        slog.Level // minimum level
+	Lines        int        // number of most recent records; at most MaxLines
+	Follow       bool       // keep streaming new records
 }
 
-// Check refuses a query that cannot be answered.
+// Check returns an error if the query is invalid.
 func (q Query) Check() error {
 	switch {
 	case q.Component != "" && !slices.Contains(Components, q.Component):
@@ -38,10 +37,10 @@ func (q Query) Check() error {
 	return nil
 }
 
-// proxySession begins HAProxy's line about a client's session.
-var proxySession = regexp.MustCompile(`^\S+:\d+ \[`)
+// proxySessionPattern matches HAProxy's log line for a client session.
+var proxySessionPattern = regexp.MustCompile(`^\S+:\d+ \[`)
 
-// ParseLevel reads a level as people write it.
+// ParseLevel parses a level name, ignoring case.
 func ParseLevel(s string) (slog.Level, error) {
 	switch strings.ToLower(s) {
 	case "", "debug":
@@ -56,28 +55,27 @@ func ParseLevel(s string) (slog.Level, error) {
 	return 0, fmt.Errorf("there is no level %q: use debug, info, warn or error", s)
 }
 
-// wants says whether a record is one of those that are asked for.
-func (q Query) wants(r Record) bool {
+func (q Query) matches(r Record) bool {
 	if r.Level < q.Level || r.Time.Before(q.Since) || !q.Until.IsZero() && r.Time.After(q.Until) {
 		return false
 	}
-	fromServer := r.Fields[fieldSeverity] != nil // PostgreSQL's own log, and not pgha's view of it
+	fromServer := r.Fields[fieldSeverity] != nil // from PostgreSQL's own log, not the daemon's
 	switch q.Component {
 	case "":
 		if fromServer {
 			return r.Fields[fieldSession] == nil && r.Level > slog.LevelDebug || r.Fields[fieldSeverity] == "PANIC"
 		}
-		return r.Component != "haproxy" || !proxySession.MatchString(r.Msg)
+		return r.Component != "haproxy" || !proxySessionPattern.MatchString(r.Msg)
 	case Postgres:
 		return fromServer
 	case Pgha:
-		// Its part that watches PostgreSQL tells as "postgres".
+		// The daemon component that monitors PostgreSQL logs as "postgres".
 		return !fromServer && (r.Component == Pgha || r.Component == Postgres || !slices.Contains(Components, r.Component))
 	}
 	return r.Component == q.Component
 }
 
-// Values writes the query for a URL.
+// Values encodes the query as URL parameters.
 func (q Query) Values() url.Values {
 	v := url.Values{"level": {strconv.Itoa(int(q.Level))}, "lines": {strconv.Itoa(q.Lines)}}
 	if q.Component != "" {
@@ -94,7 +92,7 @@ func (q Query) Values() url.Values {
 	return v
 }
 
-// ParseValues is the reverse of Values. It refuses what Check refuses.
+// ParseValues decodes and validates a query encoded by Values.
 func ParseValues(v url.Values) (Query, error) {
 	q := Query{Component: v.Get("component"), Follow: v.Get("follow") != "", Level: slog.LevelDebug, Lines: MaxLines}
 	for name, to := range map[string]*time.Time{"since": &q.Since, "until": &q.Until} {

@@ -18,38 +18,36 @@ const (
 	Postgres = "postgres"
 )
 
-// Components are those that can be asked for. "pgha" is the daemon without its
-// children and etcd; "postgres" is PostgreSQL's own log.
+// Components lists the values of Query.Component. "pgha" is the daemon without its children and etcd; "postgres" is PostgreSQL's own log.
 var Components = []string{Pgha, "etcd", "patroni", Postgres, "haproxy", "pgbouncer"}
 
-// Record is an entry of a log.
+// Record is a log entry.
 type Record struct {
 	Time      time.Time
 	Level     slog.Level
 	Component string
-	Node      string // whose it is; "" where only one node is shown
+	Node      string // "" if only a single node is shown
 	Msg       string
-	// Fields are the other attributes. A record that could not be understood has none.
+	// Fields holds the other attributes. An unparsable record has none.
 	Fields map[string]any
 
-	line []byte // its JSON form, if it was read as such
+	line []byte // original JSON, if any
 }
 
-// Parse reads a line of the daemon's log. One that a crash has cut off becomes a
-// record with the line as its message and the time of the one before it.
-func Parse(line []byte, before time.Time) Record {
+// Parse parses a line of the daemon's log. A line truncated by a crash becomes the message of a record dated prevTime.
+func Parse(line []byte, prevTime time.Time) Record {
 	var m map[string]any
 	if json.Unmarshal(line, &m) != nil {
-		return Record{Time: before, Msg: strings.ToValidUTF8(string(line), "\uFFFD")}
+		return Record{Time: prevTime, Msg: strings.ToValidUTF8(string(line), "\uFFFD")}
 	}
-	r := Record{Time: before, Fields: m, line: bytes.Clone(line)}
+	r := Record{Time: prevTime, Fields: m, line: bytes.Clone(line)}
 	if at, ok := m["time"].(string); ok {
 		if t, err := time.Parse(time.RFC3339Nano, at); err == nil {
 			r.Time = t
 		}
 	}
 	if level, ok := m["level"].(string); ok {
-		_ = r.Level.UnmarshalText([]byte(level)) // another word leaves it at info
+		_ = r.Level.UnmarshalText([]byte(level)) // an unknown level stays info
 	}
 	r.Component, _ = m["component"].(string)
 	if msg, ok := m["msg"].(string); ok {
@@ -63,8 +61,7 @@ func Parse(line []byte, before time.Time) Record {
 	return r
 }
 
-// JSON is the record on one line, for programs: as the log file has it, with the
-// name of the node under "host" where there is one.
+// JSON returns the record as a line in the log file's format, plus the node name under "host" if set.
 func (r Record) JSON() []byte {
 	line := r.line
 	if line == nil {
@@ -74,7 +71,7 @@ func (r Record) JSON() []byte {
 		}
 		var err error
 		if line, err = json.Marshal(m); err != nil {
-			line = []byte("{}") // texts and numbers always have a form
+			line = []byte("{}") // unreachable: strings and numbers always marshal
 		}
 	}
 	if r.Node == "" || len(line) < 2 {
@@ -87,8 +84,7 @@ func (r Record) JSON() []byte {
 	return append(out, line[1:]...)
 }
 
-// Text is the record for people, in local time, with the name of the node in front
-// where there is one. The lines of its message below the first are indented.
+// Text formats the record for humans, in local time and prefixed with the node name if set. Continuation lines are indented.
 func (r Record) Text() string {
 	text := fmt.Sprintf("%s %-5s %-9s %s", r.Time.Local().Format("2006-01-02 15:04:05.000"), r.Level, r.Component, r.body())
 	if r.Node != "" {
@@ -97,8 +93,8 @@ func (r Record) Text() string {
 	return strings.ReplaceAll(strings.TrimRight(Printable(text, "\n\t"), "\n "), "\n", "\n    ")
 }
 
-// Printable takes out of a text what would steer a terminal, but for what is to be kept:
-// strangers can have their names logged.
+// Printable replaces control characters that are not in keep with spaces. Untrusted clients can get names logged, and must not
+// control the terminal.
 func Printable(text, keep string) string {
 	return strings.Map(func(r rune) rune {
 		if (r < ' ' || r >= 0x7f && r < 0xa0) && !strings.ContainsRune(keep, r) {
@@ -108,13 +104,13 @@ func Printable(text, keep string) string {
 	}, text)
 }
 
-// body is the message with the attributes that say something.
+// body returns the message followed by its informative attributes.
 func (r Record) body() string {
 	var b strings.Builder
 	b.WriteString(r.Msg)
 	for _, k := range slices.Sorted(maps.Keys(r.Fields)) {
 		v := fmt.Sprint(r.Fields[k])
-		if k == "stream" || v == "" || r.Fields[k] == nil || ordinary(r, k, v) {
+		if k == "stream" || v == "" || r.Fields[k] == nil || isRedundantField(r, k, v) {
 			continue
 		}
 		if strings.ContainsAny(v, " \t\n\"=") {
@@ -125,7 +121,8 @@ func (r Record) body() string {
 	return b.String()
 }
 
-// ordinary says of a field of PostgreSQL's own log that the level tells as much.
-func ordinary(r Record, field, value string) bool {
+// isRedundantField reports whether a field of a PostgreSQL record is omitted from text output: the PID, or a severity that the
+// level already conveys.
+func isRedundantField(r Record, field, value string) bool {
 	return r.Fields[fieldSeverity] != nil && (field == "pid" || field == fieldSeverity && value != "FATAL" && value != "PANIC")
 }

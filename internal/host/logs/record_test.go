@@ -8,20 +8,20 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestRecordForms(t *testing.T) {
-	local := start.Local().Format("2006-01-02 15:04:05.000")
+func TestRecordTextAndJSON(t *testing.T) {
+	local := baseTime.Local().Format("2006-01-02 15:04:05.000")
 	for _, tc := range []struct {
 		name, line, node, text, json string
 	}{
-		{"plain", record("patroni", "WARN", "no lock", `,"stream":"output","pid":7,"a":"b","none":""`), "",
-			local + " WARN  patroni   no lock a=b pid=7", record("patroni", "WARN", "no lock", `,"stream":"output","pid":7,"a":"b","none":""`)},
-		{"of a node", record("pgha", "INFO", "x", ""), "n1", "n1       " + local + " INFO  pgha      x", `{"host":"n1",` + record("pgha", "INFO", "x", "")[1:]},
-		{"several words", record("pgha", "INFO", "x", `,"why":"it is so"`), "", local + ` INFO  pgha      x why="it is so"`, record("pgha", "INFO", "x", `,"why":"it is so"`)},
-		{"several lines", record("pgha", "INFO", "x\ny", ""), "", local + " INFO  pgha      x\n    y", record("pgha", "INFO", "x\ny", "")},
+		{"plain", logLine("patroni", "WARN", "no lock", `,"stream":"output","pid":7,"a":"b","none":""`), "",
+			local + " WARN  patroni   no lock a=b pid=7", logLine("patroni", "WARN", "no lock", `,"stream":"output","pid":7,"a":"b","none":""`)},
+		{"of a node", logLine("pgha", "INFO", "x", ""), "n1", "n1       " + local + " INFO  pgha      x", `{"host":"n1",` + logLine("pgha", "INFO", "x", "")[1:]},
+		{"several words", logLine("pgha", "INFO", "x", `,"why":"it is so"`), "", local + ` INFO  pgha      x why="it is so"`, logLine("pgha", "INFO", "x", `,"why":"it is so"`)},
+		{"several lines", logLine("pgha", "INFO", "x\ny", ""), "", local + " INFO  pgha      x\n    y", logLine("pgha", "INFO", "x\ny", "")},
 		{"cut off", "{\"msg\":\"x\n", "", local + ` INFO            {"msg":"x`, `{"component":"","level":"INFO","msg":"{\"msg\":\"x","time":"2026-01-02T03:04:05.678Z"}` + "\n"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			r := Parse([]byte(tc.line[:len(tc.line)-1]), start)
+			r := Parse([]byte(tc.line[:len(tc.line)-1]), baseTime)
 			r.Node = tc.node
 			if diff := cmp.Diff(tc.text, r.Text()); diff != "" {
 				t.Errorf("text (-want +got):\n%s", diff)
@@ -36,7 +36,7 @@ func TestRecordForms(t *testing.T) {
 func TestQueryValues(t *testing.T) {
 	for _, q := range []Query{
 		{Level: slog.LevelDebug, Lines: 7},
-		{Component: "etcd", Since: start, Until: start.Add(time.Hour), Level: slog.LevelWarn, Lines: 0, Follow: true},
+		{Component: "etcd", Since: baseTime, Until: baseTime.Add(time.Hour), Level: slog.LevelWarn, Lines: 0, Follow: true},
 	} {
 		got, err := ParseValues(q.Values())
 		if diff := cmp.Diff(q, got); err != nil || diff != "" {

@@ -135,7 +135,7 @@ func (a *archive) logs(ctx context.Context, r Request, members *api.Members, oth
 			b.WriteString(withoutData(rec).Text())
 			b.WriteByte('\n')
 		}
-		err := logs.Together(ctx, asked, q, show, func(node string, err error) { missing[node] = err })
+		err := logs.Aggregate(ctx, asked, q, show, func(node string, err error) { missing[node] = err })
 		if err != nil {
 			a.miss(l.name, l.what, err)
 			continue
