@@ -88,17 +88,17 @@ func exportMonitoring(c *cli.Context) error {
 }
 
 // fetchScrapeConfig returns the targets, token and CA that Prometheus needs to scrape the cluster.
-func fetchScrapeConfig(ctx context.Context) (metrics.Scrape, error) {
+func fetchScrapeConfig(ctx context.Context) (metrics.ScrapeConfig, error) {
 	local := localClient()
 	status, err := local.Status(ctx)
 	if err != nil {
-		return metrics.Scrape{}, err
+		return metrics.ScrapeConfig{}, err
 	}
 	list, err := local.MemberList(ctx)
 	if err != nil {
-		return metrics.Scrape{}, err
+		return metrics.ScrapeConfig{}, err
 	}
-	s := metrics.Scrape{Cluster: status.Cluster}
+	s := metrics.ScrapeConfig{Cluster: status.Cluster}
 	for _, m := range list.Members {
 		s.Targets = append(s.Targets, metrics.Target{Node: m.Name, Address: m.API})
 	}
@@ -110,10 +110,10 @@ func fetchScrapeConfig(ctx context.Context) (metrics.Scrape, error) {
 }
 
 // printMonitoringSetup lists the exported files and explains how to install them.
-func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.Scrape, files []metrics.File) error {
+func printMonitoringSetup(w io.Writer, dir, installDir string, s metrics.ScrapeConfig, files []metrics.File) error {
 	t := newTable(w)
 	for _, f := range files {
-		fmt.Fprintf(t, "%s\t%s\n", filepath.Join(dir, f.Name), f.What)
+		fmt.Fprintf(t, "%s\t%s\n", filepath.Join(dir, f.Name), f.Description)
 	}
 	if err := t.Flush(); err != nil {
 		return fmt.Errorf("print: %w", err)

@@ -28,25 +28,25 @@ func (n *Daemon) metricsHandler(w http.ResponseWriter, r *http.Request) {
 
 // newMetrics builds the registry, with a separate collector for each source that can hang.
 func (n *Daemon) newMetrics() (*metrics.Registry, error) {
-	collectors := []metrics.Part{
+	collectors := []metrics.Component{
 		{Name: "node", Read: n.collectNodeMetrics}, {Name: "cluster", Read: n.collectClusterMetrics}, {Name: "etcd", Read: n.collectEtcdMetrics},
 		{Name: "failovers", Read: n.collectFailoverMetrics}, {Name: "disks", Read: n.collectDiskMetrics}, {Name: "firewall", Read: n.firewall.CollectMetrics},
 	}
-	var renewals *metrics.Heartbeats
+	var renewals *metrics.Renewals
 	if n.keeper != nil {
 		m := &postgresCollector{n: n}
-		collectors = append(collectors, metrics.Part{Name: "gate", Read: n.keeper.CollectMetrics}, metrics.Part{Name: "postgres", Read: m.collect},
-			metrics.Part{Name: "proxy", Read: n.programs.MeasureProxy}, metrics.Part{Name: "children", Read: n.programs.MeasureChildren})
+		collectors = append(collectors, metrics.Component{Name: "gate", Read: n.keeper.CollectMetrics}, metrics.Component{Name: "postgres", Read: m.collect},
+			metrics.Component{Name: "proxy", Read: n.programs.MeasureProxy}, metrics.Component{Name: "children", Read: n.programs.MeasureChildren})
 		renewals = n.keeper.Renewals
 	}
 	if n.heartbeat != nil && n.keeper != nil {
-		collectors = append(collectors, metrics.Part{Name: "contact", Read: n.heartbeat.CollectMetrics})
+		collectors = append(collectors, metrics.Component{Name: "contact", Read: n.heartbeat.CollectMetrics})
 	}
 	return metrics.New(n.opts.Log, collectors, renewals)
 }
 
 // collectNodeMetrics sets the metrics that need no I/O.
-func (n *Daemon) collectNodeMetrics(_ context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectNodeMetrics(_ context.Context, a *metrics.Recorder) error {
 	a.Set("pgha_build_info", 1, api.Version, runtime.Version())
 	a.Set("pgha_start_time_seconds", unixSeconds(n.started))
 	a.Set("pgha_node_info", 1, string(n.Config.Role))
@@ -58,7 +58,7 @@ func (n *Daemon) collectNodeMetrics(_ context.Context, a *metrics.Answer) error 
 }
 
 // collectClusterMetrics evaluates the peers' cached reports: a scrape must not wait for unreachable hosts.
-func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Recorder) error {
 	self := n.report(ctx)
 	a.Set("pgha_problems", float64(len(self.Problems)))
 	a.Set("pgha_restart_pending", float64(len(self.RestartPending)))
@@ -69,13 +69,13 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) e
 		a.Set("pgha_certificate_expiry_timestamp_seconds", unixSeconds(self.Trusted[0].NotAfter), "ca")
 	}
 	if n.Config.Role == cluster.RoleData && self.Postgres.State != node.StatePatroniUnreachable {
-		a.Is("pgha_postgres_pending_restart", self.Postgres.PendingRestart)
+		a.SetBool("pgha_postgres_pending_restart", self.Postgres.PendingRestart)
 	}
 	if n.Config.Role == cluster.RoleData {
 		rule := rejectAllHBARule(n.World())
-		a.Is("pgha_postgres_clients_refused", rule != "", rule)
+		a.SetBool("pgha_postgres_clients_refused", rule != "", rule)
 		_, blocked := self.Conditions.WriteBlocker()
-		a.Is("pgha_postgres_writes_blocked", blocked)
+		a.SetBool("pgha_postgres_writes_blocked", blocked)
 		a.Set("pgha_postgres_replay_stalled_seconds", float64(self.Postgres.Evidence.ReplayStalled()))
 	}
 	w, reports := n.World(), n.Peers.RecentReports()
@@ -84,7 +84,7 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) e
 		reports[n.Config.Name] = self
 		s = n.EvaluateStatus(ctx, w, reports)
 	}
-	a.OneOf("pgha_cluster_health", strings.ReplaceAll(s.Health.String(), " ", "_"), "healthy", "degraded", "no_leader", "unknown")
+	a.SetEnum("pgha_cluster_health", strings.ReplaceAll(s.Health.String(), " ", "_"), "healthy", "degraded", "no_leader", "unknown")
 	active := map[[3]string]float64{} // subjects are unbounded, so they are counted and not made a label
 	for _, c := range s.Conditions {
 		active[[3]string{string(c.Code), string(c.Severity), c.Node}]++
@@ -92,10 +92,10 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) e
 	for labels, count := range active {
 		a.Set("pgha_conditions", count, labels[:]...)
 	}
-	a.Is("pgha_cluster_survives_node_loss", s.Survives)
-	a.Is("pgha_cluster_paused", s.Paused)
-	a.Is("pgha_cluster_synchronous", !w.Settings.Async)
-	a.Is("pgha_cluster_promise_holds", s.Promise.Holds)
+	a.SetBool("pgha_cluster_survives_node_loss", s.Survives)
+	a.SetBool("pgha_cluster_paused", s.Paused)
+	a.SetBool("pgha_cluster_synchronous", !w.Settings.Async)
+	a.SetBool("pgha_cluster_promise_holds", s.Promise.Holds)
 	weakened := map[string]float64{}
 	for _, d := range s.Promise.Weakened {
 		weakened[commitScope(d)]++
@@ -105,10 +105,10 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) e
 	}
 	for _, m := range s.Members {
 		if m.Role == cluster.RoleData {
-			a.Is("pgha_cluster_leader", m.Name == s.Leader, m.Name)
+			a.SetBool("pgha_cluster_leader", m.Name == s.Leader, m.Name)
 		}
-		a.Is("pgha_member_up", m.Reachable, m.Name)
-		a.Is("pgha_member_maintenance", m.Maintenance != nil, m.Name)
+		a.SetBool("pgha_member_up", m.Reachable, m.Name)
+		a.SetBool("pgha_member_maintenance", m.Maintenance != nil, m.Name)
 		if m.Reachable {
 			a.Set("pgha_member_clock_offset_seconds", reports[m.Name].ClockOffset.Seconds(), m.Name)
 		}
@@ -116,16 +116,16 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Answer) e
 	return nil
 }
 
-func (n *Daemon) collectEtcdMetrics(ctx context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectEtcdMetrics(ctx context.Context, a *metrics.Recorder) error {
 	srv := n.etcd.Load()
 	if srv == nil {
-		a.Is("pgha_etcd_has_leader", false)
-		a.Is("pgha_etcd_is_leader", false)
+		a.SetBool("pgha_etcd_has_leader", false)
+		a.SetBool("pgha_etcd_is_leader", false)
 		return errNoEtcd
 	}
 	st, err := srv.Status(ctx)
-	a.Is("pgha_etcd_has_leader", err == nil && st.HasLeader)
-	a.Is("pgha_etcd_is_leader", err == nil && st.IsLeader)
+	a.SetBool("pgha_etcd_has_leader", err == nil && st.HasLeader)
+	a.SetBool("pgha_etcd_is_leader", err == nil && st.IsLeader)
 	if err != nil {
 		return fmt.Errorf("ask etcd: %w", err)
 	}
@@ -152,7 +152,7 @@ func (n *Daemon) collectEtcdMetrics(ctx context.Context, a *metrics.Answer) erro
 	return nil
 }
 
-func (n *Daemon) collectFailoverMetrics(ctx context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectFailoverMetrics(ctx context.Context, a *metrics.Recorder) error {
 	if n.keeper != nil {
 		for kind, count := range n.keeper.FailoverCounts() {
 			a.Set("pgha_failovers_total", float64(count), kind)
@@ -167,7 +167,7 @@ func (n *Daemon) collectFailoverMetrics(ctx context.Context, a *metrics.Answer) 
 	return nil
 }
 
-func (n *Daemon) collectDiskMetrics(_ context.Context, a *metrics.Answer) error {
+func (n *Daemon) collectDiskMetrics(_ context.Context, a *metrics.Recorder) error {
 	disks := map[string][]string{"state": {n.Paths.Lib}}
 	if n.Config.Role == cluster.RoleData {
 		disks["data"] = []string{n.Config.Postgres.DataDir, filepath.Join(n.Config.Postgres.DataDir, "pg_wal")}

@@ -22,20 +22,20 @@ type postgresCollector struct {
 	n *Daemon
 }
 
-func (m *postgresCollector) collect(ctx context.Context, a *metrics.Answer) error {
+func (m *postgresCollector) collect(ctx context.Context, a *metrics.Recorder) error {
 	p := m.n.watcher.Latest()
 	role := map[postgres.Kind]string{postgres.Primary: api.Primary, postgres.Recovery: api.Replica}[p.Kind]
-	a.Is("pgha_postgres_up", role != "")
-	a.OneOf("pgha_postgres_role", role, api.Primary, api.Replica)
+	a.SetBool("pgha_postgres_up", role != "")
+	a.SetEnum("pgha_postgres_role", role, api.Primary, api.Replica)
 	if role == "" {
-		a.Is("pgha_postgres_scrape_ok", false)
+		a.SetBool("pgha_postgres_scrape_ok", false)
 		return nil // a stopped PostgreSQL is a valid result
 	}
 	m.collectReplication(p, a)
 	ctx, cancel := context.WithTimeout(ctx, statsTimeout)
 	defer cancel()
 	s, err := m.n.keeper.Stats.Stats(ctx)
-	a.Is("pgha_postgres_scrape_ok", err == nil)
+	a.SetBool("pgha_postgres_scrape_ok", err == nil)
 	if err != nil {
 		return err
 	}
@@ -53,7 +53,7 @@ func (m *postgresCollector) collect(ctx context.Context, a *metrics.Answer) erro
 }
 
 // collectReplication sets the WAL position and lag from a successful probe.
-func (m *postgresCollector) collectReplication(p postgres.Probe, a *metrics.Answer) {
+func (m *postgresCollector) collectReplication(p postgres.Probe, a *metrics.Recorder) {
 	if p.Timeline > 0 {
 		a.Set("pgha_postgres_timeline", float64(p.Timeline))
 	}
@@ -102,7 +102,7 @@ func replayDelay(samples []measurement, replayed uint64, now time.Time) time.Dur
 	return age
 }
 
-func setBackupMetrics(b *api.Backups, keyExpiry time.Time, a *metrics.Answer) {
+func setBackupMetrics(b *api.Backups, keyExpiry time.Time, a *metrics.Recorder) {
 	if b == nil || !b.On {
 		return
 	}
@@ -123,8 +123,8 @@ func setBackupMetrics(b *api.Backups, keyExpiry time.Time, a *metrics.Answer) {
 	setTime("pgha_backup_restorable_to_timestamp_seconds", b.To)
 	setTime("pgha_backup_key_expiry_timestamp_seconds", keyExpiry)
 	a.Set("pgha_backup_size_bytes", float64(b.Stored))
-	a.Is("pgha_backup_overdue", b.Late(time.Now()) > 0)
-	a.Is("pgha_backup_store_up", !b.Away)
+	a.SetBool("pgha_backup_overdue", b.Late(time.Now()) > 0)
+	a.SetBool("pgha_backup_store_up", !b.Away)
 	a.Set("pgha_backup_wal_waiting_seconds", waiting)
 	if b.DiskLasts > 0 {
 		a.Set("pgha_backup_disk_lasts_seconds", b.DiskLasts.Seconds())
@@ -136,14 +136,14 @@ func setBackupMetrics(b *api.Backups, keyExpiry time.Time, a *metrics.Answer) {
 	}
 	setTime("pgha_backup_check_last_success_timestamp_seconds", lastSuccess)
 	if c := b.Check; c != nil {
-		a.Is("pgha_backup_check_ok", c.Problem == "")
+		a.SetBool("pgha_backup_check_ok", c.Problem == "")
 		if c.Duration > 0 {
 			a.Set("pgha_backup_check_duration_seconds", c.Duration.Seconds())
 		}
 	}
 }
 
-func setStatsMetrics(s postgres.Stats, a *metrics.Answer) {
+func setStatsMetrics(s postgres.Stats, a *metrics.Recorder) {
 	for state, count := range map[string]int{
 		"active": s.Connections.Active, "idle": s.Connections.Idle, "idle_in_transaction": s.Connections.IdleInTransaction, "other": s.Connections.Other,
 	} {
@@ -164,9 +164,9 @@ func setStatsMetrics(s postgres.Stats, a *metrics.Answer) {
 	a.Set("pgha_postgres_checkpoints_total", float64(s.CheckpointsRequested), "requested")
 	a.Set("pgha_postgres_wal_archived_total", float64(s.Archived))
 	a.Set("pgha_postgres_wal_archive_failures_total", float64(s.ArchiveFails))
-	a.Is("pgha_postgres_wal_archive_failing", s.ArchiveFailing)
+	a.SetBool("pgha_postgres_wal_archive_failing", s.ArchiveFailing)
 	for _, slot := range s.Slots {
-		a.Is("pgha_postgres_slot_active", slot.Active, slot.Name)
+		a.SetBool("pgha_postgres_slot_active", slot.Active, slot.Name)
 		a.Set("pgha_postgres_slot_retained_bytes", float64(slot.Retained), slot.Name)
 	}
 }

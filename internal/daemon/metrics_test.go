@@ -84,7 +84,7 @@ func TestSetBackupMetrics(t *testing.T) {
 		{&b, "restorable_to_timestamp_seconds 900;size_bytes 5;store_up 1;key_expiry_timestamp_seconds 2000;check_last_success_timestamp_seconds 100", "check_ok"},
 		{&checked, "store_up 0;check_ok 0;check_last_success_timestamp_seconds 600;check_duration_seconds 60", ""},
 	} {
-		r, err := metrics.New(slog.New(slog.DiscardHandler), []metrics.Part{{Name: "x", Read: func(_ context.Context, a *metrics.Answer) error {
+		r, err := metrics.New(slog.New(slog.DiscardHandler), []metrics.Component{{Name: "x", Read: func(_ context.Context, a *metrics.Recorder) error {
 			setBackupMetrics(tc.b, at(2000), a)
 			return nil
 		}}}, nil)

@@ -110,7 +110,7 @@ func (n numbers) are(want numbers) error {
 func (n numbers) lacks(witness bool, not ...string) error {
 	var missing []string
 	for _, f := range metrics.Families() {
-		if f.Data && witness || strings.HasPrefix(f.Name, "pgha_backup_") || strings.Contains(strings.Join(not, " ")+" ", f.Name+" ") {
+		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") || strings.Contains(strings.Join(not, " ")+" ", f.Name+" ") {
 			continue
 		}
 		found := f.Name == "pgha_conditions" // a healthy cluster has none

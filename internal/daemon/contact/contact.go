@@ -339,7 +339,7 @@ func (c *Manager) Report() *api.Contact {
 }
 
 // CollectMetrics sets the heartbeat metrics.
-func (c *Manager) CollectMetrics(_ context.Context, a *metrics.Answer) error {
+func (c *Manager) CollectMetrics(_ context.Context, a *metrics.Recorder) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	a.Set("pgha_contact_gaps_total", float64(c.longGaps))

@@ -35,7 +35,7 @@ type Keeper struct {
 	Gate     *gate.Gate
 	Kernel   *kernel.Kernel
 	Stats    *postgres.Reader
-	Renewals *metrics.Heartbeats // write lease renewals
+	Renewals *metrics.Renewals // write lease renewals
 
 	n       *node.Node
 	host    Host
@@ -88,7 +88,7 @@ func New(ctx context.Context, n *node.Node, host Host) (*Keeper, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read the gate: %w", err)
 	}
-	g := &Keeper{n: n, host: host, Kernel: k, adapter: &kernelAdapter{k: k}, Renewals: metrics.NewHeartbeats(), failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
+	g := &Keeper{n: n, host: host, Kernel: k, adapter: &kernelAdapter{k: k}, Renewals: metrics.NewRenewals(), failoverCounts: map[string]int{Failover: 0, Switchover: 0}}
 	g.adapter.replica.Store(host.WasReplica)
 	g.router.init(g)
 	c := gate.Config{
@@ -337,14 +337,14 @@ func (g *Keeper) FailoverCounts() map[string]int {
 }
 
 func (g *Keeper) onRenewal(took time.Duration, committed bool, err error) {
-	result := metrics.BeatOK
+	result := metrics.RenewalOK
 	switch {
 	case err != nil:
-		result = metrics.BeatFailed
+		result = metrics.RenewalFailed
 	case !committed:
-		result = metrics.BeatRefused
+		result = metrics.RenewalRefused
 	}
-	g.Renewals.Beat(result, took)
+	g.Renewals.Observe(result, took)
 }
 
 // RestartPatroni implements gate.Remediator.

@@ -9,9 +9,9 @@ import (
 )
 
 // CollectMetrics adds the gate's metrics to a.
-func (g *Keeper) CollectMetrics(ctx context.Context, a *metrics.Answer) error {
+func (g *Keeper) CollectMetrics(ctx context.Context, a *metrics.Recorder) error {
 	s := g.Status()
-	a.Is("pgha_gate_owner", s.Self)
+	a.SetBool("pgha_gate_owner", s.Self)
 	a.Set("pgha_gate_promise_seconds", s.Promise.Seconds())
 	a.Set("pgha_gate_fencings_total", float64(s.Fenced))
 	k, err := g.Kernel.Read(ctx)
@@ -21,7 +21,7 @@ func (g *Keeper) CollectMetrics(ctx context.Context, a *metrics.Answer) error {
 	if !k.Installed {
 		return errors.New("the gate is not in the kernel: nothing is gated")
 	}
-	a.Is("pgha_gate_open", k.Open)
+	a.SetBool("pgha_gate_open", k.Open)
 	a.Set("pgha_gate_remaining_seconds", k.Remaining.Seconds())
 	a.Set("pgha_gate_dropped_packets_total", float64(k.Dropped.Packets))
 	return nil

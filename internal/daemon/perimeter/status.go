@@ -73,15 +73,15 @@ func (f *Firewall) counters(ctx context.Context) ([]api.FirewallCount, error) {
 }
 
 // CollectMetrics sets the firewall metrics.
-func (f *Firewall) CollectMetrics(ctx context.Context, a *metrics.Answer) error {
+func (f *Firewall) CollectMetrics(ctx context.Context, a *metrics.Recorder) error {
 	f.mu.Lock()
-	a.Is("pgha_firewall_pending_confirm", f.trial != nil && f.trial.Here)
+	a.SetBool("pgha_firewall_pending_confirm", f.trial != nil && f.trial.Here)
 	for reason, count := range f.writeCounts {
 		a.Set("pgha_firewall_reapplied_total", float64(count), reason)
 	}
 	f.mu.Unlock()
 	if f.table == nil {
-		a.Is("pgha_firewall_in_sync", true)
+		a.SetBool("pgha_firewall_in_sync", true)
 		return nil
 	}
 	counters, err := f.table.Counters(ctx)
@@ -94,7 +94,7 @@ func (f *Firewall) CollectMetrics(ctx context.Context, a *metrics.Answer) error 
 	}
 	inSync, err := f.table.InSync(ctx)
 	if err == nil {
-		a.Is("pgha_firewall_in_sync", inSync)
+		a.SetBool("pgha_firewall_in_sync", inSync)
 	}
 	return err
 }

@@ -1,13 +1,11 @@
-// Package metrics serves what pgha measures in the form that Prometheus reads.
+// Package metrics serves pgha's metrics in the Prometheus format.
 //
 // Invariants:
 //
-//   - Every metric of pgha's own stands in [Families], and so in docs/metrics.md.
-//   - The parts of the node are asked when it is scraped, all at once, and nothing is
-//     kept, so that no number is older than the scrape. One that does not answer
-//     within [Timeout] is left out and says so in pgha_scrape_ok; it delays no other.
-//   - What the libraries in the process put into the global registry is none of the
-//     product's, but for etcd's own metrics.
+//   - Every pgha metric is listed in [Families], and therefore in docs/metrics.md.
+//   - Each scrape reads all components concurrently and caches nothing, so no value is older than the scrape. A component that
+//     exceeds [Timeout] is omitted and flagged in pgha_scrape_ok; it does not delay the others.
+//   - Of the metrics that libraries put into the global registry, only etcd's are served.
 //
-// It knows no other part of pgha: they hand it plain numbers.
+// The package does not depend on the components: they pass it plain numbers.
 package metrics

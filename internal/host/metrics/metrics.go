@@ -14,59 +14,57 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// Timeout bounds a scrape. What a part has not answered by then is left out of it.
+// Timeout bounds a scrape. Components that take longer are omitted.
 const Timeout = 2500 * time.Millisecond
 
-// Registry holds the parts of a node.
+// Registry gathers the metrics of a node.
 type Registry struct {
 	gatherers prometheus.Gatherers
 	log       *slog.Logger
 }
 
-// New makes a registry of the parts, and of the gate's heartbeats where there is a
-// gate (or nil).
-func New(log *slog.Logger, parts []Part, beats *Heartbeats) (*Registry, error) {
+// New returns a registry for the components. renewals is nil on a node without a gate.
+func New(log *slog.Logger, components []Component, renewals *Renewals) (*Registry, error) {
 	log = log.With("component", "metrics")
 	reg := prometheus.NewRegistry()
-	all := []prometheus.Collector{newBoard(log, parts), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})}
-	if beats != nil {
-		all = append(all, beats)
+	all := []prometheus.Collector{newCollector(log, components), collectors.NewGoCollector(), collectors.NewProcessCollector(collectors.ProcessCollectorOpts{})}
+	if renewals != nil {
+		all = append(all, renewals)
 	}
 	for _, c := range all {
 		if err := reg.Register(c); err != nil {
-			return nil, err // it names the metric
+			return nil, err // already names the metric
 		}
 	}
-	return &Registry{gatherers: prometheus.Gatherers{reg, prometheus.GathererFunc(etcdFamilies)}, log: log}, nil
+	return &Registry{gatherers: prometheus.Gatherers{reg, prometheus.GathererFunc(gatherEtcdMetrics)}, log: log}, nil
 }
 
-// Handler answers scrapes. A metric that cannot be right takes itself out of the
-// answer and is logged. A client that has gone is not: it would be, once a metric.
+// Handler returns the scrape handler. Invalid metrics are omitted and logged. A client disconnect is not logged, because it would
+// be logged once per metric.
 func (r *Registry) Handler() http.Handler {
 	h := promhttp.HandlerFor(r.gatherers, promhttp.HandlerOpts{
 		ErrorLog: slog.NewLogLogger(r.log.Handler(), slog.LevelWarn), ErrorHandling: promhttp.ContinueOnError,
 		DisableCompression: true,
 	})
-	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { h.ServeHTTP(&patient{ResponseWriter: w}, req) })
+	return http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) { h.ServeHTTP(&quietWriter{ResponseWriter: w}, req) })
 }
 
-// patient takes what is written after its client has gone, too.
-type patient struct {
+// quietWriter discards writes without an error after the client has disconnected.
+type quietWriter struct {
 	http.ResponseWriter
-	gone bool
+	disconnected bool
 }
 
-func (p *patient) Write(data []byte) (int, error) {
-	if !p.gone {
+func (p *quietWriter) Write(data []byte) (int, error) {
+	if !p.disconnected {
 		_, err := p.ResponseWriter.Write(data)
-		p.gone = err != nil
+		p.disconnected = err != nil
 	}
 	return len(data), nil
 }
 
-// etcdFamilies are etcd's own metrics, which it puts into the process's global
-// registry. What it measures for its developers is left out.
-func etcdFamilies() ([]*dto.MetricFamily, error) {
+// gatherEtcdMetrics returns etcd's metrics from the global registry, except its debugging metrics.
+func gatherEtcdMetrics() ([]*dto.MetricFamily, error) {
 	all, err := prometheus.DefaultGatherer.Gather()
 	var out []*dto.MetricFamily
 	for _, f := range all {
@@ -77,29 +75,26 @@ func etcdFamilies() ([]*dto.MetricFamily, error) {
 	return out, err
 }
 
-// Part is a part of the node that is asked in each scrape.
-type Part struct {
-	Name string // the label of pgha_scrape_ok
-	// Read sets what it knows. With an error, what it has set so far is served all
-	// the same. It is called once at a time, and may come to its end after the
-	// scrape has.
-	Read func(context.Context, *Answer) error
+// Component is a source of metrics that is read on every scrape.
+type Component struct {
+	Name string // label value in pgha_scrape_ok
+	// Read records the current values. Values set before an error are still served. Calls never overlap, but may outlast the scrape.
+	Read func(context.Context, *Recorder) error
 }
 
-// Answer takes the values of a part.
-type Answer struct {
-	descs   map[string]described
+// Recorder receives the values of a component.
+type Recorder struct {
+	descs   map[string]typedDesc
 	metrics []prometheus.Metric
 }
 
-// Set gives a metric of [Families] its value, with the values of its labels in
-// their order.
-func (a *Answer) Set(name string, value float64, labels ...string) {
+// Set records the value of a metric from [Families]. Label values are given in declaration order.
+func (a *Recorder) Set(name string, value float64, labels ...string) {
 	d, ok := a.descs[name]
 	if !ok {
-		d.desc = prometheus.NewDesc(name, "Not described: see Families.", nil, nil) // the scrape's errors tell
+		d.desc = prometheus.NewDesc(name, "Not described: see Families.", nil, nil) // reported as a scrape error
 	}
-	for i := range labels { // a database may have any name
+	for i := range labels { // database names may be invalid UTF-8
 		labels[i] = strings.ToValidUTF8(labels[i], "\uFFFD")
 	}
 	m, err := prometheus.NewConstMetric(d.desc, d.kind, value, labels...)
@@ -109,72 +104,71 @@ func (a *Answer) Set(name string, value float64, labels ...string) {
 	a.metrics = append(a.metrics, m)
 }
 
-// Is is Set for a metric that is 1 while something holds, and 0 otherwise.
-func (a *Answer) Is(name string, holds bool, labels ...string) {
+// SetBool is Set with 1 for true and 0 for false.
+func (a *Recorder) SetBool(name string, on bool, labels ...string) {
 	value := 0.0
-	if holds {
+	if on {
 		value = 1
 	}
 	a.Set(name, value, labels...)
 }
 
-// OneOf sets a metric for each of the states that something can have: 1 for the one
-// that it has.
-func (a *Answer) OneOf(name, is string, states ...string) {
+// SetEnum records a series per state: 1 for current and 0 for the others.
+func (a *Recorder) SetEnum(name, current string, states ...string) {
 	for _, s := range states {
-		a.Is(name, s == is, s)
+		a.SetBool(name, s == current, s)
 	}
 }
 
-// described is a family as client_golang wants it.
-type described struct {
+// typedDesc is a Family in client_golang's form.
+type typedDesc struct {
 	desc *prometheus.Desc
 	kind prometheus.ValueType
 }
 
-// board asks all parts at once.
-type board struct {
-	log   *slog.Logger
-	descs map[string]described
-	parts []*asked
+// collector reads all components concurrently.
+type collector struct {
+	log     *slog.Logger
+	descs   map[string]typedDesc
+	readers []*componentReader
 }
 
-func newBoard(log *slog.Logger, parts []Part) *board {
-	b := &board{log: log, descs: map[string]described{}}
+func newCollector(log *slog.Logger, components []Component) *collector {
+	b := &collector{log: log, descs: map[string]typedDesc{}}
 	for _, f := range Families() {
-		if f.Name == heartbeats || f.Name == heartbeatDuration {
-			continue // counted as they come
+		if f.Name == renewalsTotal || f.Name == renewalDuration {
+			continue // collected by Renewals
 		}
-		d := described{desc: prometheus.NewDesc(f.Name, f.Help, f.Labels, nil), kind: prometheus.GaugeValue}
+		d := typedDesc{desc: prometheus.NewDesc(f.Name, f.Help, f.Labels, nil), kind: prometheus.GaugeValue}
 		if f.Type == Counter {
 			d.kind = prometheus.CounterValue
 		}
 		b.descs[f.Name] = d
 	}
-	for _, p := range parts {
-		b.parts = append(b.parts, &asked{part: p, log: log, descs: b.descs})
+	for _, p := range components {
+		b.readers = append(b.readers, &componentReader{component: p, log: log, descs: b.descs})
 	}
 	return b
 }
 
 // Describe implements prometheus.Collector.
-func (b *board) Describe(out chan<- *prometheus.Desc) {
+func (b *collector) Describe(out chan<- *prometheus.Desc) {
 	for _, d := range b.descs {
 		out <- d.desc
 	}
 }
 
 // Collect implements prometheus.Collector.
-func (b *board) Collect(out chan<- prometheus.Metric) {
+func (b *collector) Collect(out chan<- prometheus.Metric) {
 	ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 	defer cancel()
-	var all sync.WaitGroup
-	for _, p := range b.parts {
-		all.Go(func() {
-			for _, m := range p.ask(ctx) {
+	var wg sync.WaitGroup
+	for _, p := range b.readers {
+		wg.Go(func() {
+			for _, m := range p.collect(ctx) {
 				out <- m
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 }

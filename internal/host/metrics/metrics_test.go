@@ -31,7 +31,7 @@ func scrape(t *testing.T, r *Registry) string {
 	return w.Body.String()
 }
 
-func has(t *testing.T, text string, lines ...string) {
+func checkLines(t *testing.T, text string, lines ...string) {
 	t.Helper()
 	for _, want := range lines {
 		if !strings.Contains("\n"+text, "\n"+want+"\n") {
@@ -40,22 +40,22 @@ func has(t *testing.T, text string, lines ...string) {
 	}
 }
 
-func TestParts(t *testing.T) {
+func TestScrapeReadsComponents(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		fails := errors.New("no netlink")
-		asked := 0
-		r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Part{
-			{"firewall", func(_ context.Context, a *Answer) error {
-				asked++
+		readErr := errors.New("no netlink")
+		reads := 0
+		r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Component{
+			{"firewall", func(_ context.Context, a *Recorder) error {
+				reads++
 				a.Set("pgha_firewall_packets_total", 3, "drop_api")
-				if fails == nil {
-					a.Is("pgha_firewall_in_sync", true)
+				if readErr == nil {
+					a.SetBool("pgha_firewall_in_sync", true)
 				}
-				return fails
+				return readErr
 			}},
-			{"postgres", func(_ context.Context, a *Answer) error {
-				a.OneOf("pgha_postgres_role", "replica", "primary", "replica")
+			{"postgres", func(_ context.Context, a *Recorder) error {
+				a.SetEnum("pgha_postgres_role", "replica", "primary", "replica")
 				a.Set("pgha_postgres_database_size_bytes", 7, "caf\xe9")
 				return nil
 			}},
@@ -64,7 +64,7 @@ func TestParts(t *testing.T) {
 			t.Fatal(err)
 		}
 		text := scrape(t, r)
-		has(t, text, `pgha_firewall_packets_total{rule="drop_api"} 3`, `# TYPE pgha_firewall_packets_total counter`, `pgha_scrape_ok{part="firewall"} 0`,
+		checkLines(t, text, `pgha_firewall_packets_total{rule="drop_api"} 3`, `# TYPE pgha_firewall_packets_total counter`, `pgha_scrape_ok{part="firewall"} 0`,
 			`pgha_scrape_ok{part="postgres"} 1`, `pgha_postgres_role{role="primary"} 0`, `pgha_postgres_role{role="replica"} 1`, "pgha_postgres_database_size_bytes{database=\"caf\uFFFD\"} 7")
 		for _, prefix := range []string{"go_goroutines ", "process_cpu_seconds_total "} {
 			if !strings.Contains(text, "\n"+prefix) {
@@ -78,39 +78,39 @@ func TestParts(t *testing.T) {
 		if n := strings.Count(log.String(), "no netlink"); n != 1 {
 			t.Errorf("the error was logged %d times:\n%s", n, &log)
 		}
-		fails = nil
-		has(t, scrape(t, r), `pgha_firewall_in_sync 1`, `pgha_scrape_ok{part="firewall"} 1`)
-		if asked != 3 {
-			t.Errorf("asked %d times in 3 scrapes", asked)
+		readErr = nil
+		checkLines(t, scrape(t, r), `pgha_firewall_in_sync 1`, `pgha_scrape_ok{part="firewall"} 1`)
+		if reads != 3 {
+			t.Errorf("asked %d times in 3 scrapes", reads)
 		}
 	})
 }
 
-// TestSilentPart: a part that hangs delays no other, and is not asked twice.
-func TestSilentPart(t *testing.T) {
+// TestHungComponent checks that a hung Read delays no other component and is not called twice.
+func TestHungComponent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var began atomic.Int32
+		var reads atomic.Int32
 		release := make(chan struct{})
-		r, err := New(slog.New(slog.DiscardHandler), []Part{
-			{"disks", func(_ context.Context, a *Answer) error {
-				began.Add(1)
-				<-release // whatever the context says
+		r, err := New(slog.New(slog.DiscardHandler), []Component{
+			{"disks", func(_ context.Context, a *Recorder) error {
+				reads.Add(1)
+				<-release // ignores the context
 				a.Set("pgha_disk_free_bytes", 5, "data")
 				return nil
 			}},
-			{"gate", func(_ context.Context, a *Answer) error { a.Is("pgha_gate_open", true); return nil }},
+			{"gate", func(_ context.Context, a *Recorder) error { a.SetBool("pgha_gate_open", true); return nil }},
 		}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
 		for range 2 {
 			text := scrape(t, r)
-			has(t, text, `pgha_gate_open 1`, `pgha_scrape_ok{part="disks"} 0`, `pgha_scrape_ok{part="gate"} 1`)
+			checkLines(t, text, `pgha_gate_open 1`, `pgha_scrape_ok{part="disks"} 0`, `pgha_scrape_ok{part="gate"} 1`)
 			if strings.Contains(text, "pgha_disk_free_bytes") {
 				t.Errorf("disks are told although they hang:\n%s", text)
 			}
 		}
-		if n := began.Load(); n != 1 {
+		if n := reads.Load(); n != 1 {
 			t.Errorf("%d questions are out", n)
 		}
 		close(release)
@@ -126,7 +126,7 @@ func TestSilentPart(t *testing.T) {
 func TestUnknownMetric(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var log bytes.Buffer
-		r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Part{{"x", func(_ context.Context, a *Answer) error { a.Set("pgha_unheard_of", 1); return nil }}}, nil)
+		r, err := New(slog.New(slog.NewTextHandler(&log, nil)), []Component{{"x", func(_ context.Context, a *Recorder) error { a.Set("pgha_unheard_of", 1); return nil }}}, nil)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -136,37 +136,35 @@ func TestUnknownMetric(t *testing.T) {
 	})
 }
 
-// hungUp is the way to a client that has gone.
-type hungUp struct{ http.ResponseWriter }
+type brokenPipeWriter struct{ http.ResponseWriter }
 
-func (hungUp) Write([]byte) (int, error) { return 0, syscall.EPIPE }
+func (brokenPipeWriter) Write([]byte) (int, error) { return 0, syscall.EPIPE }
 
-func TestClientGone(t *testing.T) {
+func TestClientDisconnectIsNotLogged(t *testing.T) {
 	var log bytes.Buffer
 	r, err := New(slog.New(slog.NewTextHandler(&log, nil)), nil, nil)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Handler().ServeHTTP(hungUp{httptest.NewRecorder()}, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
+	r.Handler().ServeHTTP(brokenPipeWriter{httptest.NewRecorder()}, httptest.NewRequestWithContext(t.Context(), http.MethodGet, "/metrics", nil))
 	if log.Len() > 0 {
 		t.Errorf("it fills the log: %s", log.String())
 	}
 }
 
-func TestHeartbeats(t *testing.T) {
-	h := NewHeartbeats()
+func TestRenewals(t *testing.T) {
+	h := NewRenewals()
 	r, err := New(slog.New(slog.DiscardHandler), nil, h)
 	if err != nil {
 		t.Fatal(err)
 	}
-	h.Beat(BeatOK, 3*time.Millisecond)
-	h.Beat(BeatFailed, 5*time.Second)
-	has(t, scrape(t, r), `pgha_gate_heartbeats_total{result="ok"} 1`, `pgha_gate_heartbeats_total{result="failed"} 1`, `pgha_gate_heartbeats_total{result="refused"} 0`,
+	h.Observe(RenewalOK, 3*time.Millisecond)
+	h.Observe(RenewalFailed, 5*time.Second)
+	checkLines(t, scrape(t, r), `pgha_gate_heartbeats_total{result="ok"} 1`, `pgha_gate_heartbeats_total{result="failed"} 1`, `pgha_gate_heartbeats_total{result="refused"} 0`,
 		`pgha_gate_heartbeat_duration_seconds_bucket{le="0.0025"} 0`, `pgha_gate_heartbeat_duration_seconds_bucket{le="0.005"} 1`, `pgha_gate_heartbeat_duration_seconds_count 1`)
 }
 
-// TestFamilies holds the names to Prometheus's customs.
-func TestFamilies(t *testing.T) {
+func TestFamiliesFollowConventions(t *testing.T) {
 	name := regexp.MustCompile(`^pgha_[a-z]+(_[a-z]+)*$`)
 	seen := map[string]bool{}
 	for _, f := range Families() {
@@ -183,8 +181,7 @@ func TestFamilies(t *testing.T) {
 	}
 }
 
-// TestAssets: alerts and the dashboard ask for nothing that is not there.
-func TestAssets(t *testing.T) {
+func TestAssetsUseKnownMetrics(t *testing.T) {
 	known := map[string]bool{}
 	for _, f := range Families() {
 		known[f.Name] = true
@@ -209,7 +206,7 @@ func TestAssets(t *testing.T) {
 	}
 }
 
-// TestDocumentation: docs/metrics.md has the table that follows from Families.
+// TestDocumentation checks that the table in docs/metrics.md matches Families.
 func TestDocumentation(t *testing.T) {
 	const path, begin, end = "../../../docs/metrics.md", "<!-- metrics: begin -->\n", "<!-- metrics: end -->"
 	page, err := os.ReadFile(path)
@@ -228,7 +225,7 @@ func TestDocumentation(t *testing.T) {
 	}{{"On every node", false}, {"On data nodes", true}} {
 		fmt.Fprintf(&table, "\n## %s\n\n| metric | labels | meaning |\n|---|---|---|\n", part.title)
 		for _, f := range Families() {
-			if f.Data != part.data {
+			if f.DataNodeOnly != part.data {
 				continue
 			}
 			labels := ""

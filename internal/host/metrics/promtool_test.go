@@ -10,16 +10,16 @@ import (
 	"testing"
 )
 
-// TestPromtool has Prometheus's own tool look at a scrape that has everything.
+// TestPromtool lints a scrape of all metrics with promtool.
 func TestPromtool(t *testing.T) {
-	r, err := New(slog.New(slog.DiscardHandler), []Part{{"all", func(_ context.Context, a *Answer) error {
+	r, err := New(slog.New(slog.DiscardHandler), []Component{{"all", func(_ context.Context, a *Recorder) error {
 		for _, f := range Families() {
 			if _, ok := a.descs[f.Name]; ok && f.Name != scrapeOK {
 				a.Set(f.Name, 1, append([]string{}, f.Labels...)...)
 			}
 		}
 		return nil
-	}}}, NewHeartbeats())
+	}}}, NewRenewals())
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -11,7 +11,7 @@ import (
 func exportScrapeFiles(t *testing.T) (dir string, scrape []byte) {
 	t.Helper()
 	dir = t.TempDir()
-	s := Scrape{Cluster: "main", Token: "secret", CA: []byte(testCA), Targets: []Target{
+	s := ScrapeConfig{Cluster: "main", Token: "secret", CA: []byte(testCA), Targets: []Target{
 		{"n1", "10.0.0.11:8432"}, {"witness", "[fd00::13]:8432"},
 	}}
 	files, err := s.Files(dir)
@@ -19,7 +19,7 @@ func exportScrapeFiles(t *testing.T) (dir string, scrape []byte) {
 		t.Fatal(err)
 	}
 	for _, f := range files {
-		if f.What == "" || len(f.Data) == 0 {
+		if f.Description == "" || len(f.Data) == 0 {
 			t.Errorf("%s is empty", f.Name)
 		}
 		if f.Secret != strings.Contains(string(f.Data), "secret\n") {
@@ -47,8 +47,8 @@ func TestScrapeFiles(t *testing.T) {
 	}
 }
 
-func TestScrapeRefuses(t *testing.T) {
-	s := Scrape{Cluster: "main", Targets: []Target{{"n1", "10.0.0.11:8432"}}}
+func TestScrapeFilesRejectInvalidInput(t *testing.T) {
+	s := ScrapeConfig{Cluster: "main", Targets: []Target{{"n1", "10.0.0.11:8432"}}}
 	if _, err := s.Files("pgha"); err == nil || !strings.Contains(err.Error(), "no absolute path") {
 		t.Errorf("a relative path: %v", err)
 	}
@@ -58,5 +58,5 @@ func TestScrapeRefuses(t *testing.T) {
 	}
 }
 
-// testCA is a certificate of nobody.
+// testCA is an empty placeholder certificate.
 const testCA = "-----BEGIN CERTIFICATE-----\n-----END CERTIFICATE-----\n"

@@ -15,9 +15,9 @@ import (
 const processesSeen = 1000
 
 // MeasureProxy tells how HAProxy is, in numbers.
-func (ps *Programs) MeasureProxy(ctx context.Context, a *metrics.Answer) error {
+func (ps *Programs) MeasureProxy(ctx context.Context, a *metrics.Recorder) error {
 	s, err := ps.Runtime.Stat(ctx)
-	a.Is("pgha_proxy_up", err == nil)
+	a.SetBool("pgha_proxy_up", err == nil)
 	if err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (ps *Programs) MeasureProxy(ctx context.Context, a *metrics.Answer) error {
 	}
 	for _, srv := range s.Servers {
 		if name := names[srv.Backend]; name != "" {
-			a.Is("pgha_proxy_server_up", srv.Up, name, srv.Server)
+			a.SetBool("pgha_proxy_server_up", srv.Up, name, srv.Server)
 		}
 	}
 	for _, p := range s.Proxies {
@@ -60,11 +60,11 @@ func (ps *Programs) sessions(ctx context.Context, p haproxy.ProxyStat) int {
 }
 
 // MeasureChildren tells what the processes of this node use, PostgreSQL among them.
-func (ps *Programs) MeasureChildren(_ context.Context, a *metrics.Answer) error {
+func (ps *Programs) MeasureChildren(_ context.Context, a *metrics.Recorder) error {
 	pids := map[string]int{"postgres": ps.host.Watcher.Latest().PID}
 	for _, p := range ps.Children() {
 		st := p.Status()
-		a.Is("pgha_child_up", st.State == supervisor.Running, st.Name)
+		a.SetBool("pgha_child_up", st.State == supervisor.Running, st.Name)
 		a.Set("pgha_child_restarts_total", float64(st.Restarts), st.Name)
 		pids[st.Name] = st.PID
 	}
