@@ -15,14 +15,12 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Command returns a command that runs inside the host, as root and with / as
-// working directory (Cmd.Dir has no effect). Its environment is that of a fresh
-// login; append to Cmd.Env. It gets its own process group.
+// Command returns a command that runs inside the host as root, in its own process group and with / as working directory (Cmd.Dir
+// has no effect). It has the environment of a fresh login; append to Cmd.Env to extend it.
 //
-// Cmd.Process is a guard outside the host: to signal the command itself use
-// Signal. The end of the guard, by Cmd.Process.Kill or the context's, kills the
-// command, though not its descendants. A command that dies by signal N gives
-// exit status 128+N. Start fails if the host is off.
+// Cmd.Process is a wrapper outside the host; use Signal to signal the command itself. Killing the wrapper, with Cmd.Process.Kill
+// or through ctx, kills the command but not its descendants. A command killed by signal N has exit status 128+N. Start fails if
+// the host is off.
 func (h *Host) Command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	return h.command(ctx, "/root", nil, path, args)
 }
@@ -38,9 +36,8 @@ func (h *Host) CommandAs(ctx context.Context, name, path string, args ...string)
 }
 
 func (h *Host) command(ctx context.Context, home string, ids []string, path string, args []string) *exec.Cmd {
-	// The shell is outside the PID namespace and the command is its child, in
-	// it. nsenter can fork by itself, but then stops itself when the command is
-	// stopped, and stays so.
+	// The shell stays outside the PID namespace; its child, the command, is inside. nsenter could fork too, but it stops itself
+	// when the command is stopped and never resumes.
 	argv := []string{
 		"--no-fork", "-t", strconv.Itoa(h.PID()), "-m", "-n", "-p", "-u", "-i", "--",
 		"/bin/sh", "-c", `"$@"; exit $?`, "sh", "setpriv", "--pdeathsig", "KILL",
@@ -64,9 +61,8 @@ func (h *Host) command(ctx context.Context, home string, ids []string, path stri
 	return cmd
 }
 
-// Run runs a command inside the host and returns what it wrote to its standard
-// output. An error carries what it wrote to standard error. It returns when the
-// command does, though it may have left a daemon that holds its output.
+// Run runs a command inside the host and returns its standard output. Errors include its standard error. Run returns when the
+// command exits, even if a daemonized child keeps the output open.
 func (h *Host) Run(ctx context.Context, path string, args ...string) (string, error) {
 	return runCommand(h.Command(ctx, path, args...), h.name)
 }
@@ -77,8 +73,7 @@ func (h *Host) RunAs(ctx context.Context, user, path string, args ...string) (st
 }
 
 func runCommand(cmd *exec.Cmd, host string) (string, error) {
-	// Files in memory, as a pipe would be waited on until the last descendant
-	// has closed it.
+	// Use memfds: with pipes, Wait would block until the last descendant closes them.
 	stdout, err := memFile("stdout")
 	if err != nil {
 		return "", err
@@ -91,18 +86,18 @@ func runCommand(cmd *exec.Cmd, host string) (string, error) {
 	defer func() { _ = stderr.Close() }()
 	cmd.Stdout, cmd.Stderr = stdout, stderr
 	runErr := cmd.Run()
-	said, err := readBack(stdout)
+	output, err := readBack(stdout)
 	if err != nil {
 		return "", err
 	}
 	if runErr == nil {
-		return said, nil
+		return output, nil
 	}
-	complaint, err := readBack(stderr)
+	errOutput, err := readBack(stderr)
 	if err != nil {
-		return said, err
+		return output, err
 	}
-	return said, fmt.Errorf("run on %s: %w: %s", host, runErr, strings.TrimSpace(complaint))
+	return output, fmt.Errorf("run on %s: %w: %s", host, runErr, strings.TrimSpace(errOutput))
 }
 
 func memFile(name string) (*os.File, error) {

@@ -15,56 +15,53 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// CutOneWay drops what from sends to to, until HealOneWay; the way back stays.
-// Either can be Clients.
+// CutOneWay drops packets in one direction until HealOneWay. Either end can be Clients.
 func (l *Lab) CutOneWay(from, to string) error {
-	return l.change(fmt.Sprintf("cut %s to %s", from, to), []string{from, to}, func() { l.oneWay[pair{from, to}] = true })
+	return l.updateRules(fmt.Sprintf("cut %s to %s", from, to), []string{from, to}, func() { l.oneWay[pair{from, to}] = true })
 }
 
-// HealOneWay undoes CutOneWay. A link that is cut both ways stays so.
+// HealOneWay undoes CutOneWay, but not Cut.
 func (l *Lab) HealOneWay(from, to string) error {
-	return l.change(fmt.Sprintf("heal %s to %s one way", from, to), []string{from, to}, func() { delete(l.oneWay, pair{from, to}) })
+	return l.updateRules(fmt.Sprintf("heal %s to %s one way", from, to), []string{from, to}, func() { delete(l.oneWay, pair{from, to}) })
 }
 
-// CutPort drops all TCP to and from a port between hosts, until HealPort. What
-// goes to or comes from Clients passes.
+// CutPort drops TCP traffic between hosts to and from a port until HealPort. Traffic of Clients is not affected.
 func (l *Lab) CutPort(port uint16) error {
-	return l.change(fmt.Sprintf("cut port %d", port), nil, func() { l.ports[port] = true })
+	return l.updateRules(fmt.Sprintf("cut port %d", port), nil, func() { l.ports[port] = true })
 }
 
 // HealPort undoes CutPort.
 func (l *Lab) HealPort(port uint16) error {
-	return l.change(fmt.Sprintf("heal port %d", port), nil, func() { delete(l.ports, port) })
+	return l.updateRules(fmt.Sprintf("heal port %d", port), nil, func() { delete(l.ports, port) })
 }
 
-// Lose drops that part of the packets between hosts, in percent and at random,
-// until Lose(0). What goes to or comes from Clients passes.
+// Lose randomly drops a percentage of the packets between hosts; 0 turns it off. Traffic of Clients is not affected.
 func (l *Lab) Lose(percent uint32) error {
-	return l.change(fmt.Sprintf("lose %d%% between hosts", percent), nil, func() { l.loss = percent })
+	return l.updateRules(fmt.Sprintf("lose %d%% between hosts", percent), nil, func() { l.loss = percent })
 }
 
-// dropPart returns a rule that drops so many packets of a hundred.
-func dropPart(percent uint32) []expr.Any {
+// dropPercent returns a rule that randomly drops a percentage of packets.
+func dropPercent(percent uint32) []expr.Any {
 	return []expr.Any{
 		&expr.Numgen{Register: 1, Modulus: 100, Type: unix.NFT_NG_RANDOM},
-		// The kernel compares bytes from the left.
+		// The kernel compares in big-endian byte order.
 		&expr.Byteorder{SourceRegister: 1, DestRegister: 1, Op: expr.ByteorderHton, Len: 4, Size: 4},
 		&expr.Cmp{Op: expr.CmpOpLt, Register: 1, Data: binary.BigEndian.AppendUint32(nil, percent)},
 		&expr.Verdict{Kind: expr.VerdictDrop},
 	}
 }
 
-// oneWayDrops says which packets the switch must drop for cuts of one way.
-func oneWayDrops(ways map[pair]bool) []drop {
-	var rules []drop
-	for way := range ways {
+// oneWayDrops returns the drop rules for one-way cuts.
+func oneWayDrops(cuts map[pair]bool) []dropRule {
+	var rules []dropRule
+	for cut := range cuts {
 		switch {
-		case way[0] == Clients:
-			rules = append(rules, drop{hook: "output", oif: portName(way[1])})
-		case way[1] == Clients:
-			rules = append(rules, drop{hook: "input", iif: portName(way[0])})
+		case cut[0] == Clients:
+			rules = append(rules, dropRule{hook: "output", oif: portName(cut[1])})
+		case cut[1] == Clients:
+			rules = append(rules, dropRule{hook: "input", iif: portName(cut[0])})
 		default:
-			rules = append(rules, drop{hook: "forward", iif: portName(way[0]), oif: portName(way[1])})
+			rules = append(rules, dropRule{hook: "forward", iif: portName(cut[0]), oif: portName(cut[1])})
 		}
 	}
 	return rules
@@ -73,7 +70,7 @@ func oneWayDrops(ways map[pair]bool) []drop {
 // dropPort returns two rules that drop TCP over IPv4 from a port and to it.
 func dropPort(port uint16) [][]expr.Any {
 	var rules [][]expr.Any
-	for _, offset := range []uint32{0, 2} { // the source's port, the destination's
+	for _, offset := range []uint32{0, 2} { // source port, destination port
 		rules = append(rules, []expr.Any{
 			&expr.Meta{Key: expr.MetaKeyPROTOCOL, Register: 1},
 			&expr.Cmp{Op: expr.CmpOpEq, Register: 1, Data: []byte{0x08, 0x00}},
@@ -87,10 +84,9 @@ func dropPort(port uint16) [][]expr.Any {
 	return rules
 }
 
-// LinkDown pulls the host's cable: its eth0 loses its carrier. The next boot,
-// or LinkUp, puts it back.
+// LinkDown removes the carrier from the host's eth0 until LinkUp or the next boot.
 func (h *Host) LinkDown() error {
-	if err := h.lab.do(h.linkDown); err != nil {
+	if err := h.lab.runInSwitch(h.linkDown); err != nil {
 		return fmt.Errorf("link of %s: %w", h.name, err)
 	}
 	h.lab.log.Info("link down", "host", h.name)
@@ -99,7 +95,7 @@ func (h *Host) LinkDown() error {
 
 // LinkUp undoes LinkDown.
 func (h *Host) LinkUp() error {
-	err := h.lab.do(func() error {
+	err := h.lab.runInSwitch(func() error {
 		link, err := h.port()
 		if link == nil || err != nil {
 			return err
@@ -116,17 +112,16 @@ func (h *Host) LinkUp() error {
 	return nil
 }
 
-// InNetwork calls f on a thread that is in the host's network namespace: a
-// socket that f itself makes, on its own goroutine, belongs to the host and
-// stays there. The host must be on.
+// InNetwork calls f on a thread in the host's network namespace. Sockets that f creates on its own goroutine stay in that
+// namespace. The host must be on.
 func (h *Host) InNetwork(f func() error) error {
 	p := h.init()
 	if p == nil {
 		return h.errOff()
 	}
 	result := make(chan error, 1)
-	// The thread ends with f, as there is no way back for it that cannot fail.
-	onOwnThread(func() {
+	// The thread is discarded afterwards, because restoring its namespace could fail.
+	goOnDedicatedThread(func() {
 		result <- func() error {
 			ns, err := os.Open(fmt.Sprintf("/proc/%d/ns/net", p.Pid))
 			if err != nil {
@@ -142,45 +137,43 @@ func (h *Host) InNetwork(f func() error) error {
 	return <-result
 }
 
-// SignalAll sends a signal to every process of the host that matches, the init
-// excepted, and returns how many were there. With SIGKILL and SIGSTOP it looks
-// again until no process runs that matches, as one may just have forked.
+// SignalAll signals every matching process of the host except init, and returns their number. For SIGKILL and SIGSTOP it rescans
+// until no matching process runs, to catch concurrent forks.
 func (h *Host) SignalAll(match func(Proc) bool, sig syscall.Signal) (int, error) {
-	hit := map[int]bool{}
+	signaled := map[int]bool{}
 	deadline := time.Now().Add(freezeTimeout)
 	for {
 		procs, err := h.Processes()
 		if err != nil {
-			return len(hit), err
+			return len(signaled), err
 		}
-		again := false
+		rescan := false
 		for _, p := range procs {
 			if p.NSPID == 1 || p.State == 'Z' || !match(p) {
 				continue
 			}
-			if hit[p.PID] {
-				again = again || sig == unix.SIGKILL || sig == unix.SIGSTOP && !halted(p.PID)
+			if signaled[p.PID] {
+				rescan = rescan || sig == unix.SIGKILL || sig == unix.SIGSTOP && !isHalted(p.PID)
 				continue
 			}
 			if err := unix.Kill(p.PID, sig); err != nil && !errors.Is(err, unix.ESRCH) {
-				return len(hit), fmt.Errorf("send %v to process %d on %s: %w", sig, p.NSPID, h.name, err)
+				return len(signaled), fmt.Errorf("send %v to process %d on %s: %w", sig, p.NSPID, h.name, err)
 			}
-			hit[p.PID] = true
-			again = again || sig == unix.SIGKILL || sig == unix.SIGSTOP
+			signaled[p.PID] = true
+			rescan = rescan || sig == unix.SIGKILL || sig == unix.SIGSTOP
 		}
-		if !again {
-			return len(hit), nil
+		if !rescan {
+			return len(signaled), nil
 		}
 		if time.Now().After(deadline) {
-			return len(hit), fmt.Errorf("send %v on %s: processes go on for %v", sig, h.name, freezeTimeout)
+			return len(signaled), fmt.Errorf("send %v on %s: processes go on for %v", sig, h.name, freezeTimeout)
 		}
 		time.Sleep(pollInterval)
 	}
 }
 
-// StallDisk stops all writing to a volume of the host for d, as a disk does that
-// hangs: writers, and what they hold, wait. Reading what is in memory goes on.
-// It returns when the disk goes on, whatever becomes of this process.
+// StallDisk simulates a hung disk by blocking writes to a volume for d. Writers keep their locks meanwhile, and cached reads
+// still work. It returns after the thaw, which happens even if this process dies.
 func (h *Host) StallDisk(path string, d time.Duration) error {
 	if !h.hasVolume(path) {
 		return fmt.Errorf("stall disk: %s on %s is no volume: add the host with HostOptions.Volumes", path, h.name)
@@ -190,8 +183,8 @@ func (h *Host) StallDisk(path string, d time.Duration) error {
 		return fmt.Errorf("stall disk of %s: %w", h.name, err)
 	}
 	defer func() { _ = dir.Close() }()
-	// A process of its own thaws the disk when this one is killed. It finds the
-	// disk by its descriptor, as the path is gone when the host loses power.
+	// A separate process thaws the disk even if this process is killed. It uses a descriptor because the path disappears when the
+	// host is powered off.
 	cmd := exec.CommandContext(context.Background(), "sh", "-c",
 		`fsfreeze -f /proc/self/fd/3 || exit 1; sleep "$1"; fsfreeze -u /proc/self/fd/3`, "sh", fmt.Sprintf("%.3f", d.Seconds()))
 	cmd.ExtraFiles = []*os.File{dir}

@@ -19,7 +19,7 @@ func TestLinkDown(t *testing.T) {
 		startEcho(t, h)
 	}
 	a := l.Host("aa")
-	flags := func() (up bool) {
+	hasCarrier := func() (up bool) {
 		must(t, a.InNetwork(func() error {
 			link, err := netlink.LinkByName("eth0")
 			if err == nil {
@@ -30,13 +30,13 @@ func TestLinkDown(t *testing.T) {
 		return up
 	}
 	must(t, a.LinkDown())
-	wait.Until(t, "aa's eth0 to have no carrier", func() bool { return !flags() })
-	checkReach(t, l, "down", Clients+">aa", "aa>bb", "bb>aa")
+	wait.Until(t, "aa's eth0 to have no carrier", func() bool { return !hasCarrier() })
+	checkReachability(t, l, "down", Clients+">aa", "aa>bb", "bb>aa")
 	must(t, a.LinkUp())
-	checkReach(t, l, "up again")
-	wait.Until(t, "aa's eth0 to have a carrier", flags)
+	checkReachability(t, l, "up again")
+	wait.Until(t, "aa's eth0 to have a carrier", hasCarrier)
 	must(t, a.PowerOff())
-	must(t, a.LinkUp()) // there is none
+	must(t, a.LinkUp()) // no-op without a link
 	if err := a.InNetwork(func() error { return nil }); err == nil {
 		t.Error("entered the network of a host that is off")
 	}
@@ -64,14 +64,14 @@ func TestVolumes(t *testing.T) {
 	must(t, write(ctx, "/var/lib/pgha/one/more"))
 
 	stalled := make(chan error, 1)
-	begun := time.Now()
+	startedAt := time.Now()
 	const stall = 2 * time.Second
 	go func() { stalled <- a.StallDisk("/var/lib/pgha/two", stall) }()
-	for slowest := time.Duration(0); slowest < stall/2; { // until one write has waited
+	for slowest := time.Duration(0); slowest < stall/2; { // until a write has blocked
 		at := time.Now()
 		must(t, write(ctx, "/var/lib/pgha/two/more"))
 		slowest = max(slowest, time.Since(at))
-		if time.Since(begun) > patience {
+		if time.Since(startedAt) > waitTimeout {
 			t.Fatal("no write was held up by a stalled disk")
 		}
 	}

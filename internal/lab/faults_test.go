@@ -11,8 +11,7 @@ import (
 	"time"
 )
 
-// One way cut, a request or its answer is lost: nobody hears anything. What
-// tells the way is the datagram that arrives.
+// A one-way cut breaks TCP in both directions, so only a UDP datagram reveals which direction is cut.
 func TestCutOneWay(t *testing.T) {
 	l := newLab(t, "aa", "bb", "cc")
 	for _, h := range l.Hosts() {
@@ -44,35 +43,35 @@ func TestCutOneWay(t *testing.T) {
 	defer udp.Close()
 
 	must(t, l.CutOneWay("bb", "aa"))
-	checkReach(t, l, "bb to aa", "aa>bb", "bb>aa")
+	checkReachability(t, l, "bb to aa", "aa>bb", "bb>aa")
 	_, err = udp.Write([]byte("first"))
 	must(t, err)
 	select {
-	case word := <-got:
-		if word != "first" {
-			t.Errorf("got %q", word)
+	case msg := <-got:
+		if msg != "first" {
+			t.Errorf("got %q", msg)
 		}
-	case <-time.After(patience):
+	case <-time.After(waitTimeout):
 		t.Error("bb is cut off from aa, but aa's datagram must arrive")
 	}
 	must(t, l.HealOneWay("bb", "aa"))
 	must(t, l.CutOneWay("aa", "bb"))
-	checkReach(t, l, "aa to bb", "aa>bb", "bb>aa")
+	checkReachability(t, l, "aa to bb", "aa>bb", "bb>aa")
 	_, err = udp.Write([]byte("second"))
 	must(t, err)
 	select {
-	case word := <-got:
-		t.Errorf("aa is cut off from bb, but %q arrived", word)
-	case <-time.After(silence):
+	case msg := <-got:
+		t.Errorf("aa is cut off from bb, but %q arrived", msg)
+	case <-time.After(silenceTimeout):
 	}
 	must(t, l.HealOneWay("aa", "bb"))
 	must(t, l.CutOneWay("aa", Clients))
-	checkReach(t, l, "aa to the clients", Clients+">aa")
+	checkReachability(t, l, "aa to the clients", Clients+">aa")
 	must(t, l.HealOneWay("aa", Clients))
 	must(t, l.CutOneWay(Clients, "aa"))
-	checkReach(t, l, "the clients to aa", Clients+">aa")
+	checkReachability(t, l, "the clients to aa", Clients+">aa")
 	must(t, l.HealOneWay(Clients, "aa"))
-	checkReach(t, l, "healed")
+	checkReachability(t, l, "healed")
 }
 
 func TestCutPort(t *testing.T) {
@@ -81,10 +80,10 @@ func TestCutPort(t *testing.T) {
 		startEcho(t, h)
 	}
 	must(t, l.CutPort(7000))
-	checkReach(t, l, "port 7000 cut", "aa>bb", "bb>aa") // and the clients reach both
+	checkReachability(t, l, "port 7000 cut", "aa>bb", "bb>aa") // clients still reach both
 	must(t, l.HealPort(7000))
 	must(t, l.CutPort(7001))
-	checkReach(t, l, "another port cut")
+	checkReachability(t, l, "another port cut")
 }
 
 func TestSignalAll(t *testing.T) {
@@ -111,8 +110,8 @@ func TestSignalAll(t *testing.T) {
 		return nil
 	})
 	for _, step := range []struct {
-		sig        syscall.Signal
-		one, other string
+		sig            syscall.Signal
+		matched, other string
 	}{{syscall.SIGSTOP, "1T", "2S"}, {syscall.SIGCONT, "1S", "2S"}, {syscall.SIGKILL, "", "2S"}} {
 		n, err := a.SignalAll(match, step.sig)
 		if n != 3 || err != nil {
@@ -120,7 +119,7 @@ func TestSignalAll(t *testing.T) {
 		}
 		eventually(t, step.sig.String(), func() error {
 			s := states()
-			if step.one != "" && strings.Count(s, step.one) != 3 || step.one == "" && strings.Contains(s, "1") || strings.Count(s, step.other) != 1 {
+			if step.matched != "" && strings.Count(s, step.matched) != 3 || step.matched == "" && strings.Contains(s, "1") || strings.Count(s, step.other) != 1 {
 				return fmt.Errorf("states %s", s)
 			}
 			return nil

@@ -20,17 +20,16 @@ import (
 // bootTimeout bounds PowerOn on a machine that is very busy.
 const bootTimeout = 60 * time.Second
 
-// Host is a host of a lab. Its methods may be called from several goroutines
-// at once.
+// Host is a simulated host in a lab. It is safe for concurrent use.
 type Host struct {
 	lab   *Lab
 	name  string
 	index int
 	dir   string
-	// volumes are where its own volumes are mounted; written before it boots.
+	// volumes lists the mount points of the host's volumes. It is set before boot.
 	volumes []string
 
-	power  sync.Mutex // held over PowerOn, PowerOff, Freeze and Thaw
+	power  sync.Mutex // serializes PowerOn, PowerOff, Freeze and Thaw
 	frozen []int      // PIDs that Freeze has stopped; guarded by power
 
 	mu      sync.Mutex
@@ -40,8 +39,8 @@ type Host struct {
 // initProc is a host's PID 1.
 type initProc struct {
 	*os.Process
-	ns     string   // what /proc/PID/ns/pid of the host's processes reads
-	life   *os.File // the init ends when this is closed
+	ns     string   // link target of /proc/PID/ns/pid for the host's processes
+	stdin  *os.File // init exits when this is closed
 	exited chan struct{}
 }
 
@@ -51,11 +50,10 @@ func (h *Host) Name() string { return h.name }
 // Addr is the host's address, which stays the same over a power cycle.
 func (h *Host) Addr() netip.Addr { return addrOf(h.lab.subnet, firstHost+h.index) }
 
-// Dir holds the host's disk on the machine: etc, lib and log. With TmpfsBytes,
-// lib is only to be seen through Path.
+// Dir returns the machine directory that backs the host's disk: etc, lib and log. With TmpfsBytes, lib is visible only through Path.
 func (h *Host) Dir() string { return h.dir }
 
-// Alive tells whether the host is powered on. A frozen host is.
+// Alive reports whether the host is powered on, even if frozen.
 func (h *Host) Alive() bool { return h.init() != nil }
 
 // PID is the machine's PID of the host's init, for nsenter, or 0 when off.
@@ -66,11 +64,9 @@ func (h *Host) PID() int {
 	return 0
 }
 
-// Path is where the machine sees a path of the host, as long as the host is on.
-// Absolute symbolic links in it, such as /var/run, lead into the machine's own
-// files: use their target. Never remove a directory by it on which a disk is mounted, as
-// /var/lib/pgha: from outside the kernel lets that happen, and takes the disk away from the
-// hosts of all labs of the machine.
+// Path maps a host path to a machine path, which is valid while the host is on. Absolute symlinks such as /var/run resolve to the
+// machine's own files, so pass their target. Never use the result to remove a mount point such as /var/lib/pgha: the kernel
+// allows that from outside, and unmounts the disk from all hosts of all labs on the machine.
 func (h *Host) Path(path string) string {
 	return filepath.Join("/proc", strconv.Itoa(h.PID()), "root", path)
 }
@@ -91,8 +87,7 @@ func (h *Host) init() *initProc {
 
 func (h *Host) errOff() error { return fmt.Errorf("host %s is off", h.name) }
 
-// PowerOn boots the host, with the disk as it was left and an empty /run. Links
-// that are cut stay cut. It changes nothing if the host is on.
+// PowerOn boots the host with its existing disk and an empty /run. Cut links stay cut. It is a no-op if the host is on.
 func (h *Host) PowerOn(ctx context.Context) error {
 	h.power.Lock()
 	defer h.power.Unlock()
@@ -114,15 +109,15 @@ func (h *Host) PowerOn(ctx context.Context) error {
 }
 
 func (h *Host) boot(ctx context.Context) (_ *initProc, err error) {
-	in, life, err := os.Pipe()
+	in, stdin, err := os.Pipe()
 	if err != nil {
 		return nil, fmt.Errorf("make pipe: %w", err)
 	}
-	answer, out, err := os.Pipe()
+	replyPipe, out, err := os.Pipe()
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("make pipe: %w", err), in.Close(), life.Close())
+		return nil, errors.Join(fmt.Errorf("make pipe: %w", err), in.Close(), stdin.Close())
 	}
-	defer func() { _ = answer.Close() }()
+	defer func() { _ = replyPipe.Close() }()
 	cmd := exec.Command("/proc/self/exe")
 	cmd.Args = []string{initName, h.name}
 	cmd.Env = []string{initEnv + "=1", h.lab.marker, "GOMAXPROCS=1"}
@@ -134,58 +129,56 @@ func (h *Host) boot(ctx context.Context) (_ *initProc, err error) {
 			syscall.CLONE_NEWUTS | syscall.CLONE_NEWIPC,
 		Pdeathsig: syscall.SIGKILL,
 	}
-	err = h.lab.do(cmd.Start)
+	err = h.lab.runInSwitch(cmd.Start)
 	err = errors.Join(err, in.Close(), out.Close())
 	if cmd.Process == nil {
-		return nil, errors.Join(fmt.Errorf("start init: %w", err), life.Close())
+		return nil, errors.Join(fmt.Errorf("start init: %w", err), stdin.Close())
 	}
-	p := &initProc{Process: cmd.Process, life: life, exited: make(chan struct{})}
+	p := &initProc{Process: cmd.Process, stdin: stdin, exited: make(chan struct{})}
 	go func() {
 		defer close(p.exited)
-		// Its end is the news; how it ended is not.
+		// The exit status is irrelevant.
 		_ = cmd.Wait()
 	}()
 	stop := context.AfterFunc(ctx, func() { _ = p.Kill() })
 	defer stop()
 	if err == nil {
-		err = h.handshake(p, answer)
+		err = h.handshake(p, replyPipe)
 	}
 	if err != nil {
 		if ctx.Err() != nil {
 			err = errors.Join(err, ctx.Err())
 		}
-		_ = p.Kill() // dead already, perhaps
+		_ = p.Kill() // may have exited already
 		<-p.exited
-		return nil, errors.Join(err, life.Close(), h.lab.do(h.unplug))
+		return nil, errors.Join(err, stdin.Close(), h.lab.runInSwitch(h.unplug))
 	}
 	return p, nil
 }
 
-func (h *Host) handshake(p *initProc, answer io.Reader) (err error) {
+func (h *Host) handshake(p *initProc, replyPipe io.Reader) (err error) {
 	if p.ns, err = os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", p.Pid)); err != nil {
 		return fmt.Errorf("read init's namespace: %w", err)
 	}
-	if err := h.lab.do(func() error { return h.plugIn(p.Pid) }); err != nil {
+	if err := h.lab.runInSwitch(func() error { return h.plugIn(p.Pid) }); err != nil {
 		return err
 	}
-	s := spec{Name: h.name, Dir: h.dir, HostsFile: filepath.Join(h.lab.dir, hostsFile), Index: h.index, Subnet: h.lab.subnet}
-	if err := json.NewEncoder(p.life).Encode(s); err != nil {
+	s := hostSpec{Name: h.name, Dir: h.dir, HostsFile: filepath.Join(h.lab.dir, hostsFile), Index: h.index, Subnet: h.lab.subnet}
+	if err := json.NewEncoder(p.stdin).Encode(s); err != nil {
 		return fmt.Errorf("instruct init: %w", err)
 	}
-	said, err := io.ReadAll(io.LimitReader(answer, 4096))
+	reply, err := io.ReadAll(io.LimitReader(replyPipe, 4096))
 	if err != nil {
 		return fmt.Errorf("read init's answer: %w", err)
 	}
-	if string(said) != ready {
-		return fmt.Errorf("init failed (does main call lab.MaybeInit first?): %q", said)
+	if string(reply) != readyReply {
+		return fmt.Errorf("init failed (does main call lab.MaybeInit first?): %q", reply)
 	}
 	return nil
 }
 
-// PowerOff takes the link down, so that no peer hears of the end, and then
-// kills every process of the host at once. The disk stays, what the kernel had
-// not yet written to it included; /run, /dev/shm and System V memory are lost.
-// It changes nothing if the host is off.
+// PowerOff takes the link down, so that peers are not notified, and then kills all processes of the host at once. The disk
+// survives, including unsynced writes; /run, /dev/shm and System V memory are lost. It is a no-op if the host is off.
 func (h *Host) PowerOff() error {
 	h.power.Lock()
 	defer h.power.Unlock()
@@ -197,12 +190,12 @@ func (h *Host) PowerOff() error {
 	if p == nil {
 		return nil
 	}
-	err := h.lab.do(h.linkDown)
+	err := h.lab.runInSwitch(h.linkDown)
 	if kerr := p.Kill(); kerr != nil && !errors.Is(kerr, os.ErrProcessDone) {
 		err = errors.Join(err, fmt.Errorf("kill init: %w", kerr))
 	}
 	<-p.exited // an init outlives all other processes of its namespace
-	err = errors.Join(err, p.life.Close(), h.lab.do(h.unplug))
+	err = errors.Join(err, p.stdin.Close(), h.lab.runInSwitch(h.unplug))
 	if err != nil {
 		return fmt.Errorf("power off %s: %w", h.name, err)
 	}

@@ -28,7 +28,7 @@ func TestPowerCycle(t *testing.T) {
 	conn, err := l.Dial(ctx, "tcp", "aa:"+echoPort)
 	must(t, err)
 	defer conn.Close()
-	must(t, exchange(conn, "before", patience))
+	must(t, exchange(conn, "before", waitTimeout))
 
 	_, err = a.Run(ctx, "sh", "-c", `echo kept >/var/lib/pgha/file; echo lost >/run/file; (setsid sleep 100000 &); (setsid sleep 100001 &)`)
 	must(t, err)
@@ -40,7 +40,7 @@ func TestPowerCycle(t *testing.T) {
 		}
 		return nil
 	})
-	// An orphan that dies is buried.
+	// Init reaps dead orphans.
 	must(t, a.Kill(daemons[0].NSPID, syscall.SIGKILL))
 	eventually(t, "death of a daemon", func() error {
 		if n := len(sleepers(t, a)); n != 1 {
@@ -48,7 +48,7 @@ func TestPowerCycle(t *testing.T) {
 		}
 		return nil
 	})
-	guard := start(t, a.Command(ctx, "sleep", "100002"))
+	wrapper := start(t, a.Command(ctx, "sleep", "100002"))
 	procs, err := a.Processes()
 	must(t, err)
 
@@ -58,14 +58,14 @@ func TestPowerCycle(t *testing.T) {
 			t.Errorf("process %d (%v) survived", p.PID, p.Cmdline)
 		}
 	}
-	if err := guard.Wait(); err == nil {
+	if err := wrapper.Wait(); err == nil {
 		t.Error("a command survived")
 	}
-	// No peer has heard of it: neither end nor reset of the connection.
-	if err := exchange(conn, "during", silence); !isTimeout(err) {
+	// Peers see neither a FIN nor a reset.
+	if err := exchange(conn, "during", silenceTimeout); !isTimeout(err) {
 		t.Errorf("connection to a host that is off: %v, want silence", err)
 	}
-	if err := tryEcho(l.Host("bb").Dial, a, arpGivesUp); !isTimeout(err) {
+	if err := tryEcho(l.Host("bb").Dial, a, arpTimeout); !isTimeout(err) {
 		t.Errorf("dialling a host that is off: %v, want silence", err)
 	}
 	if a.Alive() || a.PID() != 0 {
@@ -84,11 +84,11 @@ func TestPowerCycle(t *testing.T) {
 		t.Errorf("after power on: %q, %v; want the disk kept and /run empty", out, err)
 	}
 	startEcho(t, a)
-	checkReach(t, l, "power on with a cut link", "aa>bb", "bb>aa")
+	checkReachability(t, l, "power on with a cut link", "aa>bb", "bb>aa")
 	must(t, l.Heal("aa", "bb"))
-	checkReach(t, l, "healed after power on")
+	checkReachability(t, l, "healed after power on")
 
-	// An init that dies by itself is a power failure too.
+	// The death of init also counts as a power failure.
 	must(t, unix.Kill(a.PID(), unix.SIGKILL))
 	eventually(t, "death of init", func() error {
 		if a.Alive() {
@@ -112,7 +112,7 @@ func TestFreeze(t *testing.T) {
 	l := newLab(t, "aa")
 	a := l.Host("aa")
 	echo := startEcho(t, a)
-	// Something that forks all the time, and something stopped by hand.
+	// Start a process that forks constantly, and another that is already stopped.
 	start(t, a.Command(ctx, "sh", "-c", "while :; do /bin/true; done"))
 	stopped := start(t, a.Command(ctx, "sleep", "100000"))
 	eventually(t, "stop by hand", func() error {
@@ -128,7 +128,7 @@ func TestFreeze(t *testing.T) {
 	conn, err := l.Dial(ctx, "tcp", "aa:"+echoPort)
 	must(t, err)
 	defer conn.Close()
-	must(t, exchange(conn, "before", patience))
+	must(t, exchange(conn, "before", waitTimeout))
 
 	for range 3 {
 		must(t, a.Freeze())
@@ -140,23 +140,23 @@ func TestFreeze(t *testing.T) {
 				t.Errorf("%v is in state %c", p.Cmdline, p.State)
 			}
 		}
-		if err := exchange(conn, "during", silence); !isTimeout(err) {
+		if err := exchange(conn, "during", silenceTimeout); !isTimeout(err) {
 			t.Errorf("a frozen host: %v, want silence", err)
 		}
 		must(t, a.Thaw())
 		must(t, a.Thaw())
-		must(t, expect(conn, "during", patience))
+		must(t, expect(conn, "during", waitTimeout))
 	}
 	if s := sleepers(t, a); len(s) != 1 || s[0].State != 'T' {
 		t.Errorf("thaw changed what was stopped by hand: %v", s)
 	}
-	// The guard of a command that was stopped and continued sees its end.
+	// The wrapper sees the exit of a command that was stopped and resumed.
 	must(t, a.Signal(stopped, syscall.SIGCONT))
 	must(t, a.Signal(stopped, syscall.SIGTERM))
 	if err := stopped.Wait(); err == nil || stopped.ProcessState.ExitCode() != 128+15 {
 		t.Errorf("a command ended by SIGTERM gives %v", err)
 	}
-	// A guard takes its command along.
+	// Killing the wrapper kills the command.
 	must(t, echo.Process.Kill())
 	_ = echo.Wait()
 	eventually(t, "death of the echo server", func() error {
@@ -217,7 +217,7 @@ func TestPostgreSQLOnTwoHosts(t *testing.T) {
 	if err != nil || string(out) != "42\n" {
 		t.Errorf("psql from the switch: %q, %v", out, err)
 	}
-	// The survivor of a power failure goes on; the other recovers.
+	// The power-cycled server recovers while the other keeps running.
 	must(t, l.Host("aa").PowerOff())
 	must(t, l.Host("aa").PowerOn(ctx))
 	_, err = l.Host("aa").RunAs(ctx, "postgres", bin+"pg_ctl", "-D", "/var/lib/pgha/pg", "-w", "-l", "/dev/shm/log", "-o",

@@ -11,7 +11,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestHostSeesItsOwn(t *testing.T) {
+func TestHostIsolation(t *testing.T) {
 	ctx := testCtx(t)
 	l := newLab(t, "aa", "bb")
 	a, b := l.Host("aa"), l.Host("bb")
@@ -45,7 +45,7 @@ func TestHostSeesItsOwn(t *testing.T) {
 	if err := a.CommandAs(ctx, "nobody-such", "true").Run(); err == nil {
 		t.Error("ran as a user that does not exist")
 	}
-	// It waits for the command, not for what it leaves behind with its output.
+	// Run does not wait for background processes that hold the output open.
 	if _, err := a.Run(ctx, "sh", "-c", "sleep 100000 &"); err != nil {
 		t.Error(err)
 	}

@@ -16,18 +16,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// initEnv is set for a host's init, and for nothing that it runs.
+// initEnv is set only in the environment of a host's init.
 const initEnv = "PGHA_LAB_INIT"
 
 const initName = "pgha-lab-init"
 
-// ready is what an init says when the host can be used; anything else that it
-// says is why not.
-const ready = "ready"
+// readyReply is init's output once the host is usable. Any other output is an error message.
+const readyReply = "ready"
 
-// spec is what an init reads from its standard input, once its network link is
-// there. The input then stays open for as long as the owner lives.
-type spec struct {
+// hostSpec is sent to init's standard input once the network link exists. The pipe then stays open for the lifetime of the owner process.
+type hostSpec struct {
 	Name      string
 	Dir       string // the host's disk
 	HostsFile string
@@ -50,9 +48,8 @@ func mountPoints() []string {
 	return points
 }
 
-// MaybeInit must be called first thing in main, and in TestMain, of a program
-// that makes labs: the hosts' PID 1 is that program, started again. In a host's
-// init it does not return; elsewhere it does nothing.
+// MaybeInit runs a host's init and never returns if this process was re-executed as a host's PID 1; otherwise it does nothing.
+// Programs that create labs must call it at the start of main or TestMain.
 func MaybeInit() {
 	if os.Getenv(initEnv) == "" {
 		return
@@ -62,41 +59,40 @@ func MaybeInit() {
 }
 
 func initMain(in io.Reader, out io.WriteCloser) int {
-	// A shell's "kill 1" is no power off.
+	// "kill 1" in a shell must not power off the host.
 	signal.Ignore(syscall.SIGHUP, syscall.SIGINT, syscall.SIGTERM, syscall.SIGQUIT, syscall.SIGPIPE,
 		syscall.SIGUSR1, syscall.SIGUSR2)
 	children := make(chan os.Signal, 1)
 	signal.Notify(children, syscall.SIGCHLD)
 
-	var s spec
+	var s hostSpec
 	err := json.NewDecoder(in).Decode(&s)
 	if err == nil {
 		err = setUpHost(s)
 	}
-	answer := ready
+	reply := readyReply
 	if err != nil {
-		answer = err.Error()
+		reply = err.Error()
 	}
-	if _, werr := io.WriteString(out, answer); err != nil || werr != nil || out.Close() != nil {
+	if _, werr := io.WriteString(out, reply); err != nil || werr != nil || out.Close() != nil {
 		return 1
 	}
-	ownerGone := make(chan struct{})
+	ownerExited := make(chan struct{})
 	go func() {
 		_, _ = io.Copy(io.Discard, in)
-		close(ownerGone)
+		close(ownerExited)
 	}()
 	for {
 		select {
 		case <-children:
 			reap()
-		case <-ownerGone:
-			return 0 // and the kernel ends the host
+		case <-ownerExited:
+			return 0 // the kernel then kills the host's other processes
 		}
 	}
 }
 
-// reap buries every dead child. All are orphans of the host: an init starts
-// nothing itself, so that nobody else waits for them.
+// reap reaps all exited children. Init starts no processes, so all are orphans without another waiter.
 func reap() {
 	for {
 		pid, err := unix.Wait4(-1, nil, unix.WNOHANG, nil)
@@ -109,18 +105,18 @@ func reap() {
 	}
 }
 
-func setUpHost(s spec) error {
+func setUpHost(s hostSpec) error {
 	if err := unix.Sethostname([]byte(s.Name)); err != nil {
 		return fmt.Errorf("set host name: %w", err)
 	}
-	// The disk comes first, as it may lie in what is about to be hidden.
+	// Mount the disk first: later mounts may hide its source directory.
 	for _, m := range hostMounts {
 		if err := unix.Mount(filepath.Join(s.Dir, m.disk), m.point, "", unix.MS_BIND|unix.MS_REC, ""); err != nil {
 			return fmt.Errorf("mount %s: %w", m.point, err)
 		}
 	}
 	err := unix.Mount(s.HostsFile, "/etc/hosts", "", unix.MS_BIND, "")
-	if err != nil && !errors.Is(err, fs.ErrNotExist) { // a machine need not have one
+	if err != nil && !errors.Is(err, fs.ErrNotExist) { // the machine may have no /etc/hosts
 		return fmt.Errorf("mount /etc/hosts: %w", err)
 	}
 	for _, m := range []struct{ kind, point, data string }{
@@ -138,7 +134,7 @@ func setUpHost(s spec) error {
 	if err := setUpLink("eth0", firstHost+s.Index, s.Subnet); err != nil {
 		return err
 	}
-	// It leads nowhere, but a host has one, and asks it for its own address.
+	// The default route leads nowhere, but programs use it to detect the host's address.
 	err = netlink.RouteAdd(&netlink.Route{Gw: addrOf(s.Subnet, clientHost).AsSlice()})
 	if err != nil {
 		return fmt.Errorf("add default route: %w", err)

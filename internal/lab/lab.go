@@ -21,36 +21,34 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// waitDelay is how long a killed command's output is waited for while one of
-// its descendants holds it open.
+// waitDelay bounds the wait for a killed command's output while a descendant holds it open.
 const waitDelay = 5 * time.Second
 
-// killTimeout bounds the death of killed processes, which a disk can hold up.
+// killTimeout bounds the wait for killed processes to exit, which disk I/O can delay.
 const killTimeout = 60 * time.Second
 
-// hostsFile cannot be the name of a host, whose disk is beside it.
+// hostsFile is not a valid host name, so it cannot collide with a host's directory.
 const hostsFile = "etc_hosts"
 
 var errClosed = errors.New("the lab is closed")
 
-// Options of New.
+// Options configures New.
 type Options struct {
 	Dir string       // holds the hosts' disks; created if missing, never removed
 	Log *slog.Logger // nil: no log
-	// IPv6 gives the hosts addresses of IPv6 alone, but for the loopback.
+	// IPv6 makes the hosts IPv6-only, except for loopback.
 	IPv6 bool
-	// OneProcessor has programs in Go use one, as on the smallest of machines: where many
-	// hosts share a few processors, that leaves more for all.
+	// OneProcessor runs Go programs with GOMAXPROCS=1, as on the smallest machines. This saves CPU time when many hosts share few cores.
 	OneProcessor bool
 }
 
-// IPv6 sets that option.
+// IPv6 sets Options.IPv6.
 func IPv6(o *Options) { o.IPv6 = true }
 
-// OneProcessor sets that option.
+// OneProcessor sets Options.OneProcessor.
 func OneProcessor(o *Options) { o.OneProcessor = true }
 
-// HostOptions of AddHost.
+// HostOptions configures AddHost.
 type HostOptions struct {
 	// TmpfsBytes, if not 0, makes /var/lib/pgha a tmpfs of that size instead of
 	// a directory on disk. It outlives PowerOff, but not the lab.
@@ -60,38 +58,36 @@ type HostOptions struct {
 	Volumes []Volume
 }
 
-// Lab is a set of hosts on one switch. Its methods may be called from several
-// goroutines at once.
+// Lab is a set of hosts on one switch. It is safe for concurrent use.
 type Lab struct {
 	dir    string
 	subnet netip.Prefix
 	log    *slog.Logger
-	marker string   // environment entry that tells whose a process is
-	env    []string // further entries that commands on hosts have
+	marker string   // environment entry that identifies a process's owner
+	env    []string // extra environment for commands on hosts
 	claim  *claim
 
 	// The lab's thread lives in the switch's namespaces and is the parent of
 	// every host's init, whose death signal is bound to it.
 	calls      chan func()
 	done       chan struct{}
-	switchNS   string // what /proc/PID/ns/net of a process in the switch reads
+	switchNS   string // link target of /proc/PID/ns/net in the switch
 	switchPath string // a path to that namespace for any process of the machine
 
 	mu       sync.Mutex
 	hosts    []*Host
 	cuts     map[pair]bool
-	oneWay   map[pair]bool // from the first to the second
+	oneWay   map[pair]bool // keyed by {from, to}
 	ports    map[uint16]bool
 	isolated map[string]bool
 	loss     uint32 // percent of the packets between hosts
 	closed   bool
 }
 
-// New makes an empty lab and removes what dead owners of earlier labs left. It
-// needs root, and a main function that calls MaybeInit.
+// New creates an empty lab and cleans up after labs whose owner died. It needs root, and a main function that calls MaybeInit.
 func New(ctx context.Context, opts Options) (*Lab, error) {
 	if os.Getenv(initEnv) != "" {
-		// Without this a program that forgets MaybeInit starts itself for ever.
+		// Otherwise a program that forgets MaybeInit would re-execute itself forever.
 		return nil, errors.New("create lab: this process is a host's init: call lab.MaybeInit first thing in main")
 	}
 	if os.Geteuid() != 0 {
@@ -116,14 +112,14 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	if log == nil {
 		log = slog.New(slog.DiscardHandler)
 	}
-	marker, err := ownMarker()
+	marker, err := ownerMarker()
 	if err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
 	}
 	if err := killOrphans(ctx); err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
 	}
-	c, err := machine.claim()
+	c, err := machineRegistry.claim()
 	if err != nil {
 		return nil, fmt.Errorf("create lab: %w", err)
 	}
@@ -141,17 +137,16 @@ func New(ctx context.Context, opts Options) (*Lab, error) {
 	if err := l.startThread(); err != nil {
 		return nil, errors.Join(fmt.Errorf("create lab: %w", err), c.release())
 	}
-	if err := l.do(l.setUpSwitch); err != nil {
+	if err := l.runInSwitch(l.setUpSwitch); err != nil {
 		return nil, errors.Join(fmt.Errorf("create lab: %w", err), l.Close())
 	}
 	return l, nil
 }
 
-// startThread starts the lab's thread in new network and mount namespaces. A
-// mount made there is seen by the hosts started from it and by nobody else.
+// startThread starts the lab's thread in new network and mount namespaces. Its mounts are visible only to the hosts started from it.
 func (l *Lab) startThread() error {
 	started := make(chan error, 1)
-	onOwnThread(func() {
+	goOnDedicatedThread(func() {
 		err := l.enterSwitch()
 		started <- err
 		if err != nil {
@@ -183,10 +178,9 @@ func (l *Lab) enterSwitch() (err error) {
 	return nil
 }
 
-// onOwnThread runs f in a goroutine with a thread of its own, which ends with
-// it. It is never the main thread: that one cannot end, and /proc/self shows
-// its namespaces.
-func onOwnThread(f func()) {
+// goOnDedicatedThread runs f in a goroutine whose OS thread exits with it. It avoids the main thread, which cannot exit and whose
+// namespaces /proc/self shows.
+func goOnDedicatedThread(f func()) {
 	go func() {
 		runtime.LockOSThread()
 		if unix.Gettid() != os.Getpid() {
@@ -194,7 +188,7 @@ func onOwnThread(f func()) {
 			return
 		}
 		moved := make(chan struct{})
-		go func() { // on another thread, as this one is held
+		go func() { // gets another thread, since the main thread is locked
 			runtime.LockOSThread()
 			close(moved)
 			f()
@@ -204,8 +198,8 @@ func onOwnThread(f func()) {
 	}()
 }
 
-// do runs f on the lab's thread.
-func (l *Lab) do(f func() error) error {
+// runInSwitch runs f on the lab's thread.
+func (l *Lab) runInSwitch(f func() error) error {
 	result := make(chan error, 1)
 	select {
 	case l.calls <- func() { result <- f() }:
@@ -215,9 +209,8 @@ func (l *Lab) do(f func() error) error {
 	}
 }
 
-// Close kills every host and every process in the switch and gives everything
-// back but the hosts' disks. It may be called again. Connections made with Dial
-// are the caller's to close; they keep their namespace in memory until then.
+// Close kills all hosts and all processes in the switch, and releases all resources except the hosts' disks. It is idempotent.
+// The caller must close connections from Dial, which keep their namespace in memory.
 func (l *Lab) Close() error {
 	l.mu.Lock()
 	if l.closed {
@@ -241,7 +234,7 @@ func (l *Lab) Close() error {
 	return nil
 }
 
-// killClients kills what Command has started, with all descendants.
+// killClients kills the processes started with Command, and their descendants.
 func (l *Lab) killClients() error {
 	ctx, cancel := context.WithTimeout(context.Background(), killTimeout)
 	defer cancel()
@@ -251,13 +244,13 @@ func (l *Lab) killClients() error {
 	})
 }
 
-var hostName = regexp.MustCompile(`^[a-z][a-z0-9-]{0,11}[a-z0-9]$`)
+var hostNamePattern = regexp.MustCompile(`^[a-z][a-z0-9-]{0,11}[a-z0-9]$`)
 
 // AddHost makes a host and powers it on. The name becomes its host name; it is
 // 2 to 13 lower-case letters, digits and hyphens. A lab holds 16 hosts.
 // After an error the name can be used again.
 func (l *Lab) AddHost(ctx context.Context, name string, opts HostOptions) (*Host, error) {
-	if !hostName.MatchString(name) || name == Clients {
+	if !hostNamePattern.MatchString(name) || name == Clients {
 		return nil, fmt.Errorf("add host %q: use 2 to 13 lower-case letters, digits and hyphens, and not %q", name, Clients)
 	}
 	h, err := l.reserve(name)
@@ -304,7 +297,7 @@ func (l *Lab) bringUp(ctx context.Context, h *Host, opts HostOptions) error {
 		}
 	}
 	if opts.TmpfsBytes > 0 {
-		err := l.do(func() error {
+		err := l.runInSwitch(func() error {
 			return unix.Mount("pgha-lab", filepath.Join(h.dir, "lib"), "tmpfs", 0, fmt.Sprintf("mode=0755,size=%d", opts.TmpfsBytes))
 		})
 		if err != nil {
@@ -320,9 +313,7 @@ func (l *Lab) bringUp(ctx context.Context, h *Host, opts HostOptions) error {
 	return h.PowerOn(ctx)
 }
 
-// writeHostsFile writes what every host sees as /etc/hosts. It is written in
-// place because the hosts have the file itself mounted, which a rename would
-// not change for them.
+// writeHostsFile writes the hosts' /etc/hosts. It writes in place because the file is bind-mounted, so hosts would not see a rename.
 func (l *Lab) writeHostsFile() error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -354,9 +345,8 @@ func (l *Lab) Hosts() []*Host {
 	return slices.Clone(l.hosts)
 }
 
-// Dial connects from the switch: it is what an application's own host does, and
-// can serve as pgx's DialFunc. addr is ADDRESS:PORT or HOST:PORT with the name
-// of a host of the lab; the network is one of TCP's or UDP's.
+// Dial connects from the switch, like an application host, and can serve as pgx's DialFunc. addr is ADDRESS:PORT or HOST:PORT
+// with the name of a lab host; network is TCP or UDP.
 func (l *Lab) Dial(ctx context.Context, network, addr string) (net.Conn, error) {
 	return l.dialIn(ctx, l.switchPath, network, addr)
 }

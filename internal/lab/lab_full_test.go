@@ -22,31 +22,31 @@ func TestNetworkFaults(t *testing.T) {
 	for _, h := range l.Hosts() {
 		startEcho(t, h)
 	}
-	checkReach(t, l, "at first")
+	checkReachability(t, l, "at first")
 
 	old, err := l.Host("aa").Dial(testCtx(t), "tcp", "bb:"+echoPort)
 	must(t, err)
 	defer old.Close()
-	must(t, exchange(old, "before", patience))
+	must(t, exchange(old, "before", waitTimeout))
 
 	must(t, l.Cut("bb", "aa"))
 	must(t, l.Cut("aa", "bb")) // again, the other way round
-	checkReach(t, l, "cut", "aa>bb", "bb>aa")
-	if err := exchange(old, "during", silence); !isTimeout(err) {
+	checkReachability(t, l, "cut", "aa>bb", "bb>aa")
+	if err := exchange(old, "during", silenceTimeout); !isTimeout(err) {
 		t.Errorf("old connection over a cut link: %v, want silence", err)
 	}
 	must(t, l.Heal("aa", "bb"))
-	must(t, expect(old, "during", patience)) // TCP has gone on trying
-	checkReach(t, l, "healed")
+	must(t, expect(old, "during", waitTimeout)) // TCP retransmits
+	checkReachability(t, l, "healed")
 
 	must(t, l.Cut("aa", Clients))
-	checkReach(t, l, "clients cut", Clients+">aa")
+	checkReachability(t, l, "clients cut", Clients+">aa")
 	must(t, l.Isolate("aa"))
-	checkReach(t, l, "isolated", Clients+">aa", "aa>bb", "aa>cc", "bb>aa", "cc>aa")
+	checkReachability(t, l, "isolated", Clients+">aa", "aa>bb", "aa>cc", "bb>aa", "cc>aa")
 	must(t, l.Rejoin("aa"))
-	checkReach(t, l, "rejoined", Clients+">aa")
+	checkReachability(t, l, "rejoined", Clients+">aa")
 	must(t, l.Heal(Clients, "aa"))
-	checkReach(t, l, "all healed")
+	checkReachability(t, l, "all healed")
 
 	for _, err := range []error{l.Cut("aa", "nobody"), l.Cut("aa", "aa"), l.Isolate("nobody"), l.Isolate(Clients)} {
 		if err == nil {
@@ -58,28 +58,28 @@ func TestNetworkFaults(t *testing.T) {
 	}
 }
 
-// use is that of a namespace by a thread, or by a file that this process has open. The
-// kernel gives the number of one that has ended to the next, perhaps of another test's.
-type use struct {
-	namespace, by string
-	since         uint64 // in clock ticks
+// namespaceRef is a reference to a namespace from a thread or from an open file of this process. The namespace ID alone is
+// ambiguous: the kernel may reuse it for another test.
+type namespaceRef struct {
+	namespace, holder string
+	startTime         uint64 // in clock ticks
 }
 
-// uses lists the uses of every network, mount and PID namespace.
-func uses(t *testing.T) map[use]bool {
+// namespaceRefs lists the references to all network, mount and PID namespaces.
+func namespaceRefs(t *testing.T) map[namespaceRef]bool {
 	t.Helper()
-	seen := map[use]bool{}
+	seen := map[namespaceRef]bool{}
 	for _, pattern := range []string{"/proc/[0-9]*/task/*/ns/net", "/proc/[0-9]*/task/*/ns/mnt", "/proc/[0-9]*/task/*/ns/pid", "/proc/self/fd/*"} {
 		paths, err := filepath.Glob(pattern)
 		must(t, err)
 		for _, path := range paths {
-			u := use{by: path}
+			u := namespaceRef{holder: path}
 			if thread, err := strconv.Atoi(filepath.Base(filepath.Dir(filepath.Dir(path)))); err == nil {
 				st, err := procstat.Read(thread)
 				if err != nil {
-					continue // it has just ended
+					continue // the thread just exited
 				}
-				u.since = st.Started
+				u.startTime = st.Started
 			}
 			if u.namespace, err = os.Readlink(path); err == nil {
 				seen[u] = true
@@ -102,26 +102,26 @@ func TestCloseLeavesNothing(t *testing.T) {
 	must(t, err)
 	clientPID := strings.TrimSpace(string(out))
 
-	var own []string
+	var labNamespaces []string
 	for _, path := range []string{l.switchPath, strings.TrimSuffix(l.switchPath, "net") + "mnt",
 		fmt.Sprintf("/proc/%d/ns/net", a.PID()), fmt.Sprintf("/proc/%d/ns/mnt", a.PID()), fmt.Sprintf("/proc/%d/ns/pid", a.PID())} {
 		ns, err := os.Readlink(path)
 		must(t, err)
-		own = append(own, ns)
+		labNamespaces = append(labNamespaces, ns)
 	}
-	before := uses(t)
-	maps.DeleteFunc(before, func(u use, _ bool) bool { return !slices.Contains(own, u.namespace) })
-	for _, ns := range own {
-		if !slices.ContainsFunc(slices.Collect(maps.Keys(before)), func(u use) bool { return u.namespace == ns }) {
+	before := namespaceRefs(t)
+	maps.DeleteFunc(before, func(u namespaceRef, _ bool) bool { return !slices.Contains(labNamespaces, u.namespace) })
+	for _, ns := range labNamespaces {
+		if !slices.ContainsFunc(slices.Collect(maps.Keys(before)), func(u namespaceRef) bool { return u.namespace == ns }) {
 			t.Fatalf("namespace %s is not seen", ns)
 		}
 	}
 	must(t, l.Close())
 	must(t, l.Close())
 	eventually(t, "end of the namespaces", func() error {
-		for u := range uses(t) {
+		for u := range namespaceRefs(t) {
 			if before[u] {
-				return fmt.Errorf("%s is still used by %s", u.namespace, u.by)
+				return fmt.Errorf("%s is still used by %s", u.namespace, u.holder)
 			}
 		}
 		return nil
@@ -174,7 +174,7 @@ func TestDeadOwnerLeavesNothing(t *testing.T) {
 	if _, err := New(ctx, Options{Dir: ""}); err == nil {
 		t.Error("made a lab without a directory")
 	}
-	newLab(t) // a lab elsewhere on the machine may have been first
+	newLab(t) // cleans up, unless another lab already did
 	if alive(pids[0]) {
 		t.Error("the client of a dead lab lives")
 	}

@@ -23,13 +23,11 @@ import (
 const (
 	helperEnv = "LAB_TEST_HELPER"
 	echoPort  = "7000"
-	// patience is for what must come; silence is how long we listen to what
-	// must not.
-	patience = 60 * time.Second
-	silence  = 300 * time.Millisecond
-	// arpGivesUp is after the three seconds in which a kernel without permanent
-	// neighbours finds that there is no route to the host.
-	arpGivesUp = 5 * time.Second
+	// waitTimeout bounds waits for expected events, silenceTimeout for events that must not occur.
+	waitTimeout    = 60 * time.Second
+	silenceTimeout = 300 * time.Millisecond
+	// arpTimeout exceeds the three seconds after which a kernel without permanent neighbours reports "no route to host".
+	arpTimeout = 5 * time.Second
 )
 
 func TestMain(m *testing.M) {
@@ -38,7 +36,7 @@ func TestMain(m *testing.M) {
 	case "echo":
 		helperExit(echoServer())
 	case "owner":
-		helperExit(doomedOwner())
+		helperExit(runOwnerUntilKilled())
 	}
 	goleak.VerifyTestMain(m)
 }
@@ -92,17 +90,17 @@ func testCtx(t *testing.T) context.Context {
 	return ctx
 }
 
-// eventually polls until f gives no error.
-func eventually(t *testing.T, what string, f func() error) {
+// eventually polls until f returns nil.
+func eventually(t *testing.T, desc string, f func() error) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for {
 		err := f()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: %v", desc, err)
 		}
 		time.Sleep(10 * time.Millisecond)
 	}
@@ -145,23 +143,23 @@ func tryEcho(dial dialFunc, to *Host, timeout time.Duration) error {
 	return exchange(c, "hello", timeout)
 }
 
-func exchange(c net.Conn, word string, timeout time.Duration) error {
-	if _, err := io.WriteString(c, word); err != nil {
+func exchange(c net.Conn, msg string, timeout time.Duration) error {
+	if _, err := io.WriteString(c, msg); err != nil {
 		return err
 	}
-	return expect(c, word, timeout)
+	return expect(c, msg, timeout)
 }
 
-func expect(c net.Conn, word string, timeout time.Duration) error {
+func expect(c net.Conn, msg string, timeout time.Duration) error {
 	if err := c.SetReadDeadline(time.Now().Add(timeout)); err != nil {
 		return err
 	}
-	got := make([]byte, len(word))
+	got := make([]byte, len(msg))
 	if _, err := io.ReadFull(c, got); err != nil {
 		return err
 	}
-	if string(got) != word {
-		return fmt.Errorf("got %q, want %q", got, word)
+	if string(got) != msg {
+		return fmt.Errorf("got %q, want %q", got, msg)
 	}
 	return nil
 }
@@ -171,8 +169,8 @@ func isTimeout(err error) bool {
 	return errors.As(err, &n) && n.Timeout()
 }
 
-// checkReach checks who can reach whom; a pair not in want must be reachable.
-func checkReach(t *testing.T, l *Lab, what string, silent ...string) {
+// checkReachability checks that the "from>to" pairs in blocked time out and that all other pairs connect.
+func checkReachability(t *testing.T, l *Lab, desc string, blocked ...string) {
 	t.Helper()
 	from := map[string]dialFunc{Clients: l.Dial}
 	for _, h := range l.Hosts() {
@@ -183,20 +181,20 @@ func checkReach(t *testing.T, l *Lab, what string, silent ...string) {
 			if name == to.Name() {
 				continue
 			}
-			way := name + ">" + to.Name()
-			if slices.Contains(silent, way) {
-				err := tryEcho(dial, to, silence)
+			route := name + ">" + to.Name()
+			if slices.Contains(blocked, route) {
+				err := tryEcho(dial, to, silenceTimeout)
 				if !isTimeout(err) {
-					t.Errorf("%s: %s gives %v, want silence", what, way, err)
+					t.Errorf("%s: %s gives %v, want silence", desc, route, err)
 				}
 			} else {
-				eventually(t, what+": "+way, func() error { return tryEcho(dial, to, 5*time.Second) })
+				eventually(t, desc+": "+route, func() error { return tryEcho(dial, to, 5*time.Second) })
 			}
 		}
 	}
 }
 
-func TestHostRulesetIsItsOwn(t *testing.T) {
+func TestHostRulesetIsIsolated(t *testing.T) {
 	l := newLab(t, "aa", "bb")
 	for _, h := range l.Hosts() {
 		startEcho(t, h)
@@ -212,7 +210,7 @@ func TestHostRulesetIsItsOwn(t *testing.T) {
 	conn.AddRule(&nftables.Rule{Table: table, Chain: chain, Exprs: append(
 		matchName(expr.MetaKeyIIFNAME, "eth0"), &expr.Verdict{Kind: expr.VerdictDrop})})
 	must(t, conn.Flush())
-	checkReach(t, l, "with a rule on aa", Clients+">aa", "aa>bb", "bb>aa")
+	checkReachability(t, l, "with a rule on aa", Clients+">aa", "aa>bb", "bb>aa")
 	eventually(t, "aa to itself", func() error { return tryEcho(l.Host("aa").Dial, l.Host("aa"), 5*time.Second) })
 	machine, err := nftables.New()
 	must(t, err)
@@ -225,8 +223,8 @@ func TestHostRulesetIsItsOwn(t *testing.T) {
 	}
 }
 
-// doomedOwner makes a lab, says what is in it, and waits to be killed.
-func doomedOwner() error {
+// runOwnerUntilKilled creates a lab, prints the PIDs of its processes and blocks.
+func runOwnerUntilKilled() error {
 	ctx := context.Background()
 	l, err := New(ctx, Options{Dir: os.Getenv("LAB_TEST_DIR")})
 	if err != nil {

@@ -13,35 +13,33 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// cpuPeriod is how often the kernel gives a host its share anew: the default.
+// cpuPeriod is the kernel's default CFS quota period.
 const cpuPeriod = 100 * time.Millisecond
 
-// LimitCPU gives all processes of the host together that part of one core, and
-// returns what lifts the limit. Commands that are started meanwhile are free of
-// it. It needs the cpu controller of control groups, version 1.
+// LimitCPU limits the host's processes to a shared fraction of one core. Commands started later are not limited. It needs the
+// cgroup v1 cpu controller.
 func (h *Host) LimitCPU(cores float64) (undo func() error, err error) {
 	return h.limit("cpu", map[string]int64{
 		"cpu.cfs_period_us": cpuPeriod.Microseconds(), "cpu.cfs_quota_us": int64(cores * float64(cpuPeriod.Microseconds())),
 	})
 }
 
-// LimitMemory leaves all processes of the host together so many bytes beside what
-// they have now; above it, the kernel's OOM killer chooses one of them. The rest is
-// as with LimitCPU, with the memory controller.
-func (h *Host) LimitMemory(more int64) (undo func() error, err error) {
-	return h.limit("memory", map[string]int64{"memory.limit_in_bytes": more})
+// LimitMemory lets the host's processes together allocate extraBytes beyond their current usage before the OOM killer kills a
+// process. Otherwise it is like LimitCPU, with the memory controller.
+func (h *Host) LimitMemory(extraBytes int64) (undo func() error, err error) {
+	return h.limit("memory", map[string]int64{"memory.limit_in_bytes": extraBytes})
 }
 
 func (h *Host) limit(controller string, settings map[string]int64) (undo func() error, err error) {
-	// The name of a host, whose disk is beside it, has no underscore.
-	g := &controlGroup{mount: filepath.Join(h.lab.dir, controller+"_cgroup-"+h.name)}
-	// The lab's thread alone sees the mount.
-	if err := h.lab.do(func() error { return g.limit(h, controller, settings) }); err != nil {
-		return nil, errors.Join(fmt.Errorf("limit %s of %s: %w", controller, h.name, err), h.lab.do(g.lift))
+	// The underscore prevents a collision with a host's directory.
+	g := &cgroup{mount: filepath.Join(h.lab.dir, controller+"_cgroup-"+h.name)}
+	// Only the lab's thread sees the mount.
+	if err := h.lab.runInSwitch(func() error { return g.limit(h, controller, settings) }); err != nil {
+		return nil, errors.Join(fmt.Errorf("limit %s of %s: %w", controller, h.name, err), h.lab.runInSwitch(g.removeLimit))
 	}
 	h.lab.log.Info("host limited", "host", h.name, "controller", controller, "settings", settings)
 	return func() error {
-		if err := h.lab.do(g.lift); err != nil {
+		if err := h.lab.runInSwitch(g.removeLimit); err != nil {
 			return fmt.Errorf("lift limit of %s of %s: %w", controller, h.name, err)
 		}
 		h.lab.log.Info("limit lifted", "host", h.name, "controller", controller)
@@ -49,15 +47,14 @@ func (h *Host) limit(controller string, settings map[string]int64) (undo func() 
 	}, nil
 }
 
-// removeWithin is plenty for the end of a process that the kernel has killed.
-const removeWithin = 10 * time.Second
+// cgroupRemoveTimeout leaves ample time for an OOM-killed process to exit.
+const cgroupRemoveTimeout = 10 * time.Second
 
-// controlGroup is one of a host's processes, below that of the lab's owner, whose
-// own limits go on to hold.
-type controlGroup struct{ mount, parent, dir string }
+// cgroup holds a host's processes. It is a child of the lab owner's cgroup, whose limits still apply.
+type cgroup struct{ mount, parent, dir string }
 
-func (g *controlGroup) limit(h *Host, controller string, settings map[string]int64) error {
-	controllers, parent, err := ownGroup(controller)
+func (g *cgroup) limit(h *Host, controller string, settings map[string]int64) error {
+	controllers, parent, err := ownCgroup(controller)
 	if err != nil {
 		return err
 	}
@@ -78,7 +75,7 @@ func (g *controlGroup) limit(h *Host, controller string, settings map[string]int
 			return fmt.Errorf("set limit: %w", err)
 		}
 	}
-	return move(dir, func() ([]int, error) {
+	return moveToCgroup(dir, func() ([]int, error) {
 		procs, err := h.Processes()
 		var pids []int
 		for _, p := range procs {
@@ -90,8 +87,8 @@ func (g *controlGroup) limit(h *Host, controller string, settings map[string]int
 	})
 }
 
-// lift undoes as much of limit as was done.
-func (g *controlGroup) lift() error {
+// removeLimit undoes limit, also after a partial failure.
+func (g *cgroup) removeLimit() error {
 	if g.dir != "" {
 		if err := g.remove(); err != nil {
 			return err
@@ -106,25 +103,24 @@ func (g *controlGroup) lift() error {
 }
 
 // remove moves the processes out of the group, and removes it.
-func (g *controlGroup) remove() error {
-	for deadline := time.Now().Add(removeWithin); ; time.Sleep(pollInterval) {
-		if err := move(g.parent, func() ([]int, error) { return pidsOf(g.dir) }); err != nil {
+func (g *cgroup) remove() error {
+	for deadline := time.Now().Add(cgroupRemoveTimeout); ; time.Sleep(pollInterval) {
+		if err := moveToCgroup(g.parent, func() ([]int, error) { return cgroupPIDs(g.dir) }); err != nil {
 			return err
 		}
 		err := os.Remove(g.dir)
 		if err == nil {
 			return nil
 		}
-		// A process that is just ending is on no list any more, and still there.
+		// An exiting process is no longer listed but still keeps the cgroup busy.
 		if !errors.Is(err, unix.EBUSY) || time.Now().After(deadline) {
 			return fmt.Errorf("remove control group: %w", err)
 		}
 	}
 }
 
-// move puts processes into a control group, until list shows none that was not
-// moved: one may just have forked.
-func move(dir string, list func() ([]int, error)) error {
+// moveToCgroup moves processes into a cgroup until list returns no new PIDs, to catch concurrent forks.
+func moveToCgroup(dir string, list func() ([]int, error)) error {
 	moved := map[int]bool{}
 	for {
 		pids, err := list()
@@ -145,7 +141,7 @@ func move(dir string, list func() ([]int, error)) error {
 	}
 }
 
-func pidsOf(dir string) ([]int, error) {
+func cgroupPIDs(dir string) ([]int, error) {
 	data, err := os.ReadFile(filepath.Join(dir, "cgroup.procs"))
 	if err != nil {
 		return nil, fmt.Errorf("list control group: %w", err)
@@ -161,9 +157,8 @@ func pidsOf(dir string) ([]int, error) {
 	return pids, nil
 }
 
-// ownGroup returns the controllers of the hierarchy that has this one, and this
-// process's group in it.
-func ownGroup(controller string) (controllers, group string, err error) {
+// ownCgroup returns all controllers of the hierarchy that contains controller, and this process's cgroup in it.
+func ownCgroup(controller string) (controllers, group string, err error) {
 	data, err := os.ReadFile("/proc/self/cgroup")
 	if err != nil {
 		return "", "", fmt.Errorf("find own control group: %w", err)

@@ -17,8 +17,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Clients stands for everything that Dial and Command run from, in Cut and Heal
-// and as a name in the hosts' /etc/hosts.
+// Clients names the source of Lab.Dial and Lab.Command traffic, in Cut and Heal and in the hosts' /etc/hosts.
 const Clients = "clients"
 
 const (
@@ -30,40 +29,38 @@ const (
 
 var subnet, subnet6 = netip.MustParsePrefix("10.123.0.0/24"), netip.MustParsePrefix("fd00:123::/64")
 
-// Subnet is the network of every lab that is not of IPv6. Labs do not clash: each is
-// alone in its namespaces.
+// Subnet returns the network of all IPv4 labs. Labs do not clash because each has its own namespaces.
 func Subnet() netip.Prefix { return subnet }
 
-// ClientAddr is the address that Dial and Command come from in such a lab.
+// ClientAddr returns the source address of Lab.Dial and Lab.Command in an IPv4 lab.
 func ClientAddr() netip.Addr { return addrOf(subnet, clientHost) }
 
 // Subnet is the network of this lab.
 func (l *Lab) Subnet() netip.Prefix { return l.subnet }
 
-func addrOf(in netip.Prefix, n int) netip.Addr {
-	b := in.Addr().AsSlice()
+func addrOf(prefix netip.Prefix, n int) netip.Addr {
+	b := prefix.Addr().AsSlice()
 	b[len(b)-1] = byte(n)
-	a, _ := netip.AddrFromSlice(b) // it has the length of an address
+	a, _ := netip.AddrFromSlice(b) // the length is always valid
 	return a
 }
 
-// macOf is fixed, as a machine's is: others go on knowing it over a power cycle.
+// macOf returns a fixed MAC address, so that neighbour entries stay valid across power cycles.
 func macOf(n int) net.HardwareAddr { return net.HardwareAddr{0x02, 0, 0, 0, 0, byte(n)} }
 
 func portName(host string) string { return "p-" + host }
 
 // setUpSwitch runs on the lab's thread.
 func (l *Lab) setUpSwitch() error {
-	// Bridged packets are no business of the ip family here; without
-	// br_netfilter there are no such files.
+	// Keep bridged packets out of the IP-level hooks. The files exist only with br_netfilter.
 	for _, name := range []string{"iptables", "ip6tables", "arptables"} {
 		err := os.WriteFile("/proc/sys/net/bridge/bridge-nf-call-"+name, []byte("0"), 0)
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("set up bridge: %w", err)
 		}
 	}
-	// Each host has a table of TCP sessions of its own, as a small machine has. Before Linux
-	// 6.1 all share that of this machine, and whoever lists sessions goes through all of it.
+	// Give each host its own small TCP hash table. Before Linux 6.1 all hosts share the machine's table, and listing sockets
+	// scans all of it.
 	err := os.WriteFile("/proc/sys/net/ipv4/tcp_child_ehash_entries", []byte("8192"), 0)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("give hosts their own tables of sessions: %w", err)
@@ -79,10 +76,9 @@ func (l *Lab) setUpSwitch() error {
 	return l.applyCuts()
 }
 
-// setUpLink gives the link of the current network namespace its address and
-// permanent neighbours, so that a host that is gone is met with silence and not,
-// after three seconds, with "no route to host".
-func setUpLink(name string, own int, in netip.Prefix) error {
+// setUpLink assigns an address and permanent neighbours to a link in the current network namespace. Connections to an unreachable
+// host then time out instead of failing with "no route to host" after three seconds.
+func setUpLink(name string, own int, prefix netip.Prefix) error {
 	lo, err := netlink.LinkByName("lo")
 	if err != nil {
 		return fmt.Errorf("find loopback: %w", err)
@@ -94,11 +90,11 @@ func setUpLink(name string, own int, in netip.Prefix) error {
 	if err != nil {
 		return fmt.Errorf("find link %s: %w", name, err)
 	}
-	addr := addrOf(in, own)
-	a := &netlink.Addr{IPNet: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(in.Bits(), addr.BitLen())}}
+	addr := addrOf(prefix, own)
+	a := &netlink.Addr{IPNet: &net.IPNet{IP: addr.AsSlice(), Mask: net.CIDRMask(prefix.Bits(), addr.BitLen())}}
 	family := netlink.FAMILY_V4
 	if addr.Is6() {
-		family, a.Flags = netlink.FAMILY_V6, unix.IFA_F_NODAD // it can be used at once
+		family, a.Flags = netlink.FAMILY_V6, unix.IFA_F_NODAD // usable immediately
 	}
 	if err := netlink.AddrAdd(link, a); err != nil {
 		return fmt.Errorf("add address to %s: %w", name, err)
@@ -116,7 +112,7 @@ func setUpLink(name string, own int, in netip.Prefix) error {
 		}
 		err := netlink.NeighSet(&netlink.Neigh{
 			LinkIndex: link.Attrs().Index, Family: family, State: netlink.NUD_PERMANENT,
-			IP: addrOf(in, n).AsSlice(), HardwareAddr: macOf(n),
+			IP: addrOf(prefix, n).AsSlice(), HardwareAddr: macOf(n),
 		})
 		if err != nil {
 			return fmt.Errorf("add neighbour to %s: %w", name, err)
@@ -128,7 +124,7 @@ func setUpLink(name string, own int, in netip.Prefix) error {
 // plugIn connects the network namespace of pid with the switch, as eth0. It
 // runs on the lab's thread.
 func (h *Host) plugIn(pid int) error {
-	if err := h.unplug(); err != nil { // an init that died by itself
+	if err := h.unplug(); err != nil { // left over if init died unexpectedly
 		return err
 	}
 	br, err := netlink.LinkByName(bridge)
@@ -178,7 +174,7 @@ func (h *Host) unplug() error {
 	if link == nil || err != nil {
 		return err
 	}
-	// A host's namespace on its way out takes the link with it.
+	// The link may vanish concurrently with the host's namespace.
 	if err := netlink.LinkDel(link); err != nil && !errors.Is(err, unix.ENODEV) {
 		return fmt.Errorf("remove link: %w", err)
 	}
@@ -195,86 +191,83 @@ func pairOf(a, b string) pair {
 	return pair{a, b}
 }
 
-// Cut drops everything between a and b, both ways, until Heal. Either can be
-// Clients. It changes nothing if the link is cut.
+// Cut drops all packets between a and b, in both directions, until Heal. Either can be Clients. It is idempotent.
 func (l *Lab) Cut(a, b string) error {
-	return l.change(fmt.Sprintf("cut %s from %s", a, b), []string{a, b}, func() { l.cuts[pairOf(a, b)] = true })
+	return l.updateRules(fmt.Sprintf("cut %s from %s", a, b), []string{a, b}, func() { l.cuts[pairOf(a, b)] = true })
 }
 
-// Heal undoes Cut. A host that is isolated stays so.
+// Heal undoes Cut, but not Isolate.
 func (l *Lab) Heal(a, b string) error {
-	return l.change(fmt.Sprintf("heal %s to %s", a, b), []string{a, b}, func() { delete(l.cuts, pairOf(a, b)) })
+	return l.updateRules(fmt.Sprintf("heal %s to %s", a, b), []string{a, b}, func() { delete(l.cuts, pairOf(a, b)) })
 }
 
 // Isolate drops everything to and from the host, until Rejoin.
 func (l *Lab) Isolate(a string) error {
-	return l.change("isolate "+a, []string{a}, func() { l.isolated[a] = true })
+	return l.updateRules("isolate "+a, []string{a}, func() { l.isolated[a] = true })
 }
 
-// Rejoin undoes Isolate. Links that are cut stay so.
+// Rejoin undoes Isolate, but not Cut.
 func (l *Lab) Rejoin(a string) error {
-	return l.change("rejoin "+a, []string{a}, func() { delete(l.isolated, a) })
+	return l.updateRules("rejoin "+a, []string{a}, func() { delete(l.isolated, a) })
 }
 
-func (l *Lab) change(what string, names []string, change func()) error {
+func (l *Lab) updateRules(action string, names []string, change func()) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	for i, n := range names {
 		known := slices.ContainsFunc(l.hosts, func(h *Host) bool { return h.name == n })
 		if !known && (n != Clients || len(names) == 1) {
-			return fmt.Errorf("%s: no host %q", what, n)
+			return fmt.Errorf("%s: no host %q", action, n)
 		}
 		if slices.Contains(names[:i], n) {
-			return fmt.Errorf("%s: a host has no link to itself", what)
+			return fmt.Errorf("%s: a host has no link to itself", action)
 		}
 	}
 	change()
-	if err := l.do(l.applyCuts); err != nil {
-		return fmt.Errorf("%s: %w", what, err)
+	if err := l.runInSwitch(l.applyCuts); err != nil {
+		return fmt.Errorf("%s: %w", action, err)
 	}
-	l.log.Info("network changed", "change", what)
+	l.log.Info("network changed", "change", action)
 	return nil
 }
 
-// drop is a rule: what comes in by iif and goes out by oif, "" being any, is
-// dropped on that hook of the bridge.
-type drop struct {
+// dropRule drops packets on a bridge hook that enter through iif and leave through oif. "" matches any interface.
+type dropRule struct {
 	hook     string
 	iif, oif string
 }
 
-// drops says which packets the switch must drop.
-func drops(cuts map[pair]bool, isolated map[string]bool) []drop {
-	var rules []drop
+// dropRules returns the rules for cut links and isolated hosts.
+func dropRules(cuts map[pair]bool, isolated map[string]bool) []dropRule {
+	var rules []dropRule
 	for cut := range cuts {
 		for _, d := range []pair{cut, {cut[1], cut[0]}} {
 			switch {
 			case d[0] == Clients:
-				rules = append(rules, drop{hook: "output", oif: portName(d[1])})
+				rules = append(rules, dropRule{hook: "output", oif: portName(d[1])})
 			case d[1] == Clients:
-				rules = append(rules, drop{hook: "input", iif: portName(d[0])})
+				rules = append(rules, dropRule{hook: "input", iif: portName(d[0])})
 			default:
-				rules = append(rules, drop{hook: "forward", iif: portName(d[0]), oif: portName(d[1])})
+				rules = append(rules, dropRule{hook: "forward", iif: portName(d[0]), oif: portName(d[1])})
 			}
 		}
 	}
 	for name := range isolated {
 		p := portName(name)
-		rules = append(rules, drop{hook: "input", iif: p}, drop{hook: "output", oif: p},
-			drop{hook: "forward", iif: p}, drop{hook: "forward", oif: p})
+		rules = append(rules, dropRule{hook: "input", iif: p}, dropRule{hook: "output", oif: p},
+			dropRule{hook: "forward", iif: p}, dropRule{hook: "forward", oif: p})
 	}
 	return rules
 }
 
-// applyCuts replaces the switch's rules in one transaction. It runs on the
-// lab's thread; l.mu is held or the lab is not yet out.
+// applyCuts replaces the switch's rules in one transaction. It runs on the lab's thread, with l.mu held or before New returns.
 func (l *Lab) applyCuts() error {
 	conn, err := nftables.New()
 	if err != nil {
 		return fmt.Errorf("open nftables: %w", err)
 	}
 	table := &nftables.Table{Family: nftables.TableFamilyBridge, Name: "pghalab"}
-	conn.AddTable(table) // so that there is one to delete
+	conn.AddTable(table) // so that the delete cannot fail
 	conn.DelTable(table)
 	conn.AddTable(table)
 	chains := map[string]*nftables.Chain{}
@@ -286,7 +279,7 @@ func (l *Lab) applyCuts() error {
 			Hooknum: hook, Priority: nftables.ChainPriorityFilter,
 		})
 	}
-	for _, d := range slices.Concat(drops(l.cuts, l.isolated), oneWayDrops(l.oneWay)) {
+	for _, d := range slices.Concat(dropRules(l.cuts, l.isolated), oneWayDrops(l.oneWay)) {
 		exprs := slices.Concat(matchName(expr.MetaKeyIIFNAME, d.iif), matchName(expr.MetaKeyOIFNAME, d.oif),
 			[]expr.Any{&expr.Verdict{Kind: expr.VerdictDrop}})
 		conn.AddRule(&nftables.Rule{Table: table, Chain: chains[d.hook], Exprs: exprs})
@@ -297,7 +290,7 @@ func (l *Lab) applyCuts() error {
 		}
 	}
 	if l.loss > 0 {
-		conn.AddRule(&nftables.Rule{Table: table, Chain: chains["forward"], Exprs: dropPart(l.loss)})
+		conn.AddRule(&nftables.Rule{Table: table, Chain: chains["forward"], Exprs: dropPercent(l.loss)})
 	}
 	if err := conn.Flush(); err != nil {
 		return fmt.Errorf("replace the switch's rules (the kernel needs nftables' bridge family): %w", err)
@@ -326,8 +319,7 @@ func (l *Lab) dialIn(ctx context.Context, nsPath, network, addr string) (net.Con
 	if h := l.Host(host); h != nil {
 		host = h.Addr().String()
 	}
-	// With a name the dialer would ask the machine's resolver, and from other
-	// threads.
+	// A name would go to the machine's resolver, on other threads.
 	if _, err := netip.ParseAddr(host); err != nil {
 		return nil, fmt.Errorf("dial %s: neither an IP address nor a host of the lab", addr)
 	}
@@ -348,8 +340,7 @@ func (l *Lab) dialIn(ctx context.Context, nsPath, network, addr string) (net.Con
 	return r.conn, r.err
 }
 
-// dialThread dials from nsPath on the current thread, which the socket is made
-// on, and tells whether the thread is back where it was.
+// dialThread switches the current thread to nsPath and dials. restored reports whether the thread is back in its original namespace.
 func dialThread(ctx context.Context, nsPath, network, addr string) (_ net.Conn, restored bool, err error) {
 	own, err := os.Open("/proc/thread-self/ns/net")
 	if err != nil {

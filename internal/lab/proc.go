@@ -47,7 +47,7 @@ func (h *Host) Processes() ([]Proc, error) {
 	for _, pid := range pids {
 		ns, err := os.Readlink(fmt.Sprintf("/proc/%d/ns/pid", pid))
 		if err != nil || ns != p.ns {
-			continue // gone, or elsewhere
+			continue // exited, or in another namespace
 		}
 		proc, err := readProc(pid)
 		if errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH) {
@@ -119,8 +119,7 @@ func readProc(pid int) (Proc, error) {
 	return p, nil
 }
 
-// statFields returns the fields of a /proc stat file from the third, the state,
-// on. The second can contain anything.
+// statFields returns the fields of a /proc stat file, starting with the third (state). The second (comm) can contain any character.
 func statFields(path string) ([]string, error) {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -133,7 +132,7 @@ func statFields(path string) ([]string, error) {
 	return field, nil
 }
 
-// startTime tells one process with this PID from another.
+// startTime returns a process's start time, which detects PID reuse.
 func startTime(pid int) (string, error) {
 	field, err := statFields(fmt.Sprintf("/proc/%d/stat", pid))
 	if err != nil {
@@ -155,25 +154,23 @@ func (h *Host) Signal(cmd *exec.Cmd, sig syscall.Signal) error {
 	return h.signalWhere(func(p Proc) bool { return p.PPID == cmd.Process.Pid }, sig, "the command")
 }
 
-func (h *Host) signalWhere(match func(Proc) bool, sig syscall.Signal, what string) error {
+func (h *Host) signalWhere(match func(Proc) bool, sig syscall.Signal, target string) error {
 	procs, err := h.Processes()
 	if err != nil {
 		return err
 	}
 	i := slices.IndexFunc(procs, match)
 	if i < 0 {
-		return fmt.Errorf("send %v on %s: no such process: %s", sig, h.name, what)
+		return fmt.Errorf("send %v on %s: no such process: %s", sig, h.name, target)
 	}
 	if err := unix.Kill(procs[i].PID, sig); err != nil {
-		return fmt.Errorf("send %v to %s on %s: %w", sig, what, h.name, err)
+		return fmt.Errorf("send %v to %s on %s: %w", sig, target, h.name, err)
 	}
 	return nil
 }
 
-// Freeze stops every process of the host, its init last, and returns when none
-// runs any more. The kernel goes on: it acknowledges packets, and timers of
-// nftables run. Commands must not be started on a frozen host. It changes
-// nothing if the host is frozen.
+// Freeze stops all processes of the host, init last, and waits until none runs. The kernel still acknowledges packets, and
+// nftables timers keep running. Commands must not be started on a frozen host. Freeze is idempotent.
 func (h *Host) Freeze() error {
 	h.power.Lock()
 	defer h.power.Unlock()
@@ -189,36 +186,36 @@ func (h *Host) Freeze() error {
 	return nil
 }
 
-// stopAll returns the PIDs that it has stopped, in that order. Processes that
-// were stopped before are not among them, as Thaw must leave them so.
+// stopAll stops the host's processes and returns their PIDs in that order. It omits processes that were already stopped, which
+// Thaw must not resume.
 func (h *Host) stopAll() (stopped []int, err error) {
-	before := map[int]bool{}
+	alreadyStopped := map[int]bool{}
 	deadline := time.Now().Add(freezeTimeout)
 	for withInit := false; ; {
 		procs, err := h.Processes()
 		if err != nil {
 			return stopped, err
 		}
-		quiet := true
+		allHalted := true
 		for _, p := range procs {
 			switch {
-			case p.NSPID == 1 && !withInit, before[p.PID]:
+			case p.NSPID == 1 && !withInit, alreadyStopped[p.PID]:
 			case slices.Contains(stopped, p.PID):
-				quiet = quiet && halted(p.PID)
+				allHalted = allHalted && isHalted(p.PID)
 			case p.State == 'T':
-				before[p.PID] = true
+				alreadyStopped[p.PID] = true
 			default:
-				quiet = false // look again: it may have forked
+				allHalted = false // rescan: it may have forked
 				if err := unix.Kill(p.PID, unix.SIGSTOP); err != nil && !errors.Is(err, unix.ESRCH) {
 					return stopped, fmt.Errorf("stop process %d: %w", p.PID, err)
 				}
 				stopped = append(stopped, p.PID)
 			}
 		}
-		if quiet && withInit {
+		if allHalted && withInit {
 			return stopped, nil
 		}
-		withInit = withInit || quiet
+		withInit = withInit || allHalted
 		if time.Now().After(deadline) {
 			return stopped, fmt.Errorf("some processes do not stop within %v", freezeTimeout)
 		}
@@ -226,10 +223,9 @@ func (h *Host) stopAll() (stopped []int, err error) {
 	}
 }
 
-// halted tells whether no thread of a process that was sent SIGSTOP can run its
-// own code any more. A thread in the kernel that cannot be interrupted counts:
-// it stops before it returns, and may be waiting for a child that is stopped.
-func halted(pid int) bool {
+// isHalted reports whether no thread of a process can run user code after SIGSTOP. Uninterruptible sleep counts: the thread stops
+// before it leaves the kernel, and may be waiting for a stopped child.
+func isHalted(pid int) bool {
 	paths, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", pid))
 	if err != nil {
 		return false
@@ -239,11 +235,10 @@ func halted(pid int) bool {
 			return false
 		}
 	}
-	return true // or gone
+	return true // or exited
 }
 
-// Thaw lets go on what Freeze has stopped. It changes nothing if the host is
-// not frozen.
+// Thaw resumes the processes that Freeze stopped. It is a no-op if the host is not frozen.
 func (h *Host) Thaw() error {
 	h.power.Lock()
 	defer h.power.Unlock()
@@ -275,9 +270,8 @@ func (h *Host) thaw() error {
 	return errors.Join(errs...)
 }
 
-// FillDisk fills the file system at a path of the host until nothing fits, and
-// returns what empties it again. It refuses any but a tmpfs or volume of the
-// lab: see HostOptions.
+// FillDisk completely fills the file system at a host path; undo frees the space. It accepts only a tmpfs or a lab volume: see
+// HostOptions.
 func (h *Host) FillDisk(path string) (undo func() error, err error) {
 	if !h.Alive() {
 		return nil, fmt.Errorf("fill disk: %w", h.errOff())
@@ -294,14 +288,14 @@ func (h *Host) FillDisk(path string) (undo func() error, err error) {
 	if err != nil {
 		return nil, fmt.Errorf("fill disk: %w", err)
 	}
-	// Most of it at once, where the file system can; the rest is written.
-	if most := int64(st.Bavail) * st.Bsize / 10 * 9; unix.Fallocate(int(f.Fd()), 0, 0, most) == nil {
-		if _, err := f.Seek(most, io.SeekStart); err != nil {
+	// Preallocate most of the space if the file system supports it, and write the rest.
+	if prealloc := int64(st.Bavail) * st.Bsize / 10 * 9; unix.Fallocate(int(f.Fd()), 0, 0, prealloc) == nil {
+		if _, err := f.Seek(prealloc, io.SeekStart); err != nil {
 			return nil, errors.Join(fmt.Errorf("fill disk: %w", err), f.Close(), os.Remove(f.Name()))
 		}
 	}
 	for chunk := make([]byte, 1<<20); len(chunk) > 0; {
-		// Smaller and smaller, as a page may have become free since.
+		// Retry with smaller chunks: a page may have been freed meanwhile.
 		if _, err = f.Write(chunk); errors.Is(err, unix.ENOSPC) {
 			chunk = chunk[:len(chunk)/2]
 		} else if err != nil {

@@ -16,16 +16,15 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// registry counts the labs of a machine, so that the last one, and only that,
-// removes the mount points: removing a directory would unmount what other labs'
-// hosts have on it. A lab is alive while it holds the lock on its file, which
-// the kernel drops with its owner.
+// registry tracks the labs on a machine so that only the last lab removes the mount points: removing a directory would unmount
+// the disks of other labs' hosts. A lab is alive while it holds the lock on its file, which the kernel releases when the owner
+// exits.
 type registry struct {
 	dir    string
 	points []string // in the order of creation, parents first
 }
 
-var machine = registry{dir: "/run/pgha-lab", points: mountPoints()}
+var machineRegistry = registry{dir: "/run/pgha-lab", points: mountPoints()}
 
 type claim struct {
 	reg  registry
@@ -49,7 +48,7 @@ func (r registry) claim() (_ *claim, err error) {
 	if err := unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err != nil {
 		return nil, errors.Join(fmt.Errorf("lock %s: %w", f.Name(), err), f.Close())
 	}
-	if err := r.makePoints(); err != nil {
+	if err := r.createMountPoints(); err != nil {
 		return nil, errors.Join(err, f.Close(), r.sweep())
 	}
 	return c, nil
@@ -91,11 +90,11 @@ func (r registry) lock() (*os.File, error) {
 		if err := flock(f); err != nil {
 			return nil, errors.Join(fmt.Errorf("lock registry: %w", err), f.Close())
 		}
-		mine, err := f.Stat()
+		locked, err := f.Stat()
 		if err != nil {
 			return nil, errors.Join(fmt.Errorf("stat registry: %w", err), f.Close())
 		}
-		if now, err := os.Stat(r.dir); err == nil && os.SameFile(mine, now) {
+		if current, err := os.Stat(r.dir); err == nil && os.SameFile(locked, current) {
 			return f, nil
 		}
 		if err := f.Close(); err != nil {
@@ -112,8 +111,7 @@ func flock(f *os.File) error {
 	}
 }
 
-// sweep forgets dead labs and, when none lives, removes the mount points that
-// labs have made. The registry must be locked.
+// sweep unregisters dead labs and, if no lab is alive, removes the mount points that labs created. The registry must be locked.
 func (r registry) sweep() error {
 	files, err := filepath.Glob(filepath.Join(r.dir, "lab-*"))
 	if err != nil {
@@ -137,36 +135,35 @@ func (r registry) sweep() error {
 	if live {
 		return nil
 	}
-	made, err := r.made()
+	created, err := r.createdMountPoints()
 	if err != nil {
 		return err
 	}
-	for i := len(made) - 1; i >= 0; i-- {
-		err := os.Remove(made[i])
-		// A real installation may have moved in since.
+	for i := len(created) - 1; i >= 0; i-- {
+		err := os.Remove(created[i])
+		// A real installation may be using the directory.
 		if err != nil && !errors.Is(err, fs.ErrNotExist) && !errors.Is(err, unix.ENOTEMPTY) {
 			return fmt.Errorf("remove mount point: %w", err)
 		}
 	}
-	if err := os.Remove(r.record()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := os.Remove(r.recordPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove record of mount points: %w", err)
 	}
 	return nil
 }
 
-func (r registry) record() string { return filepath.Join(r.dir, "made.json") }
+func (r registry) recordPath() string { return filepath.Join(r.dir, "made.json") }
 
-func (r registry) made() (made []string, err error) {
-	if err := fsx.ReadJSON(r.record(), &made); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (r registry) createdMountPoints() (created []string, err error) {
+	if err := fsx.ReadJSON(r.recordPath(), &created); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, fmt.Errorf("read record of mount points: %w", err)
 	}
-	return made, nil
+	return created, nil
 }
 
-// makePoints makes the mount points that are missing, written down beforehand
-// so that a crash leaves none behind.
-func (r registry) makePoints() error {
-	made, err := r.made()
+// createMountPoints creates missing mount points. It records them first so that a crash cannot leak them.
+func (r registry) createMountPoints() error {
+	created, err := r.createdMountPoints()
 	if err != nil {
 		return err
 	}
@@ -181,7 +178,7 @@ func (r registry) makePoints() error {
 	if len(missing) == 0 {
 		return nil
 	}
-	if err := fsx.WriteJSON(r.record(), append(made, missing...), 0o644); err != nil {
+	if err := fsx.WriteJSON(r.recordPath(), append(created, missing...), 0o644); err != nil {
 		return fmt.Errorf("record mount points: %w", err)
 	}
 	for _, p := range missing {
@@ -195,7 +192,7 @@ func (r registry) makePoints() error {
 // ownerEnv marks the lab's processes with PID:START:PIDNS of the owner.
 const ownerEnv = "PGHA_LAB_OWNER"
 
-func ownMarker() (string, error) {
+func ownerMarker() (string, error) {
 	ns, err := os.Readlink("/proc/self/ns/pid")
 	if err != nil {
 		return "", fmt.Errorf("read own namespace: %w", err)
@@ -207,34 +204,32 @@ func ownMarker() (string, error) {
 	return fmt.Sprintf("%s=%d:%s:%s", ownerEnv, os.Getpid(), start, ns), nil
 }
 
-// orphaned tells whether environ, the content of a /proc/PID/environ, names an
-// owner that is dead. An owner in a PID namespace other than ns cannot be
-// judged and counts as alive.
-func orphaned(environ, ns string, start func(pid int) (string, error)) bool {
+// isOrphaned reports whether environ, the content of /proc/PID/environ, names a dead owner. An owner in a PID namespace other
+// than ns cannot be checked and counts as alive.
+func isOrphaned(environ, ns string, start func(pid int) (string, error)) bool {
 	for entry := range strings.SplitSeq(environ, "\x00") {
 		marker, ok := strings.CutPrefix(entry, ownerEnv+"=")
 		if !ok {
 			continue
 		}
-		part := strings.SplitN(marker, ":", 3)
-		if len(part) != 3 || part[2] != ns {
+		fields := strings.SplitN(marker, ":", 3)
+		if len(fields) != 3 || fields[2] != ns {
 			return false
 		}
-		pid, err := strconv.Atoi(part[0])
+		pid, err := strconv.Atoi(fields[0])
 		if err != nil {
 			return false
 		}
-		now, err := start(pid)
+		started, err := start(pid)
 		if err != nil {
 			return errors.Is(err, fs.ErrNotExist) || errors.Is(err, unix.ESRCH)
 		}
-		return now != part[1]
+		return started != fields[1]
 	}
 	return false
 }
 
-// killOrphans kills the processes whose owner is dead: clients in a switch, as
-// hosts die with their owner.
+// killOrphans kills processes whose owner is dead. These are clients in a switch, since hosts die with their owner.
 func killOrphans(ctx context.Context) error {
 	ns, err := os.Readlink("/proc/self/ns/pid")
 	if err != nil {
@@ -242,7 +237,7 @@ func killOrphans(ctx context.Context) error {
 	}
 	err = killAll(ctx, func(pid int) bool {
 		environ, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", pid))
-		return err == nil && orphaned(string(environ), ns, startTime)
+		return err == nil && isOrphaned(string(environ), ns, startTime)
 	})
 	if err != nil {
 		return fmt.Errorf("kill a dead lab's processes: %w", err)
@@ -257,22 +252,22 @@ func killAll(ctx context.Context, match func(pid int) bool) error {
 		if err != nil {
 			return err
 		}
-		left := 0
+		remaining := 0
 		for _, pid := range pids {
 			if pid == os.Getpid() || !match(pid) {
 				continue
 			}
-			left++
+			remaining++
 			if err := unix.Kill(pid, unix.SIGKILL); err != nil && !errors.Is(err, unix.ESRCH) {
 				return fmt.Errorf("kill process %d: %w", pid, err)
 			}
 		}
-		if left == 0 {
+		if remaining == 0 {
 			return nil
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("%d processes do not die: %w", left, ctx.Err())
+			return fmt.Errorf("%d processes do not die: %w", remaining, ctx.Err())
 		case <-time.After(pollInterval):
 		}
 	}

@@ -10,14 +10,14 @@ import (
 
 func TestRegistry(t *testing.T) {
 	root := t.TempDir()
-	there, missing := filepath.Join(root, "there"), filepath.Join(root, "missing")
-	must(t, os.Mkdir(there, 0o755))
-	reg := registry{dir: filepath.Join(root, "registry"), points: []string{there, missing}}
-	check := func(what string, paths map[string]bool) {
+	existing, missing := filepath.Join(root, "there"), filepath.Join(root, "missing")
+	must(t, os.Mkdir(existing, 0o755))
+	reg := registry{dir: filepath.Join(root, "registry"), points: []string{existing, missing}}
+	check := func(desc string, paths map[string]bool) {
 		t.Helper()
 		for path, want := range paths {
 			if _, err := os.Stat(path); (err == nil) != want {
-				t.Errorf("%s: %s: %v, want it there: %v", what, path, err, want)
+				t.Errorf("%s: %s: %v, want it there: %v", desc, path, err, want)
 			}
 		}
 	}
@@ -26,13 +26,13 @@ func TestRegistry(t *testing.T) {
 	must(t, err)
 	second, err := reg.claim()
 	must(t, err)
-	check("two labs", map[string]bool{there: true, missing: true})
+	check("two labs", map[string]bool{existing: true, missing: true})
 	must(t, first.release())
-	check("one lab", map[string]bool{there: true, missing: true})
+	check("one lab", map[string]bool{existing: true, missing: true})
 	must(t, second.release())
-	check("no lab", map[string]bool{there: true, missing: false, reg.dir: false})
+	check("no lab", map[string]bool{existing: true, missing: false, reg.dir: false})
 
-	// An owner that dies just lets its lock go.
+	// Simulate a dead owner, which only releases its lock.
 	dead, err := reg.claim()
 	must(t, err)
 	must(t, dead.file.Close())
@@ -45,7 +45,7 @@ func TestRegistry(t *testing.T) {
 	check("not empty", map[string]bool{missing: true, reg.dir: false})
 }
 
-func TestOrphaned(t *testing.T) {
+func TestIsOrphaned(t *testing.T) {
 	const ns = "pid:[1]"
 	start := func(pid int) (string, error) {
 		switch pid {
@@ -59,16 +59,16 @@ func TestOrphaned(t *testing.T) {
 	for environ, want := range map[string]bool{
 		"":                                   false,
 		"HOME=/\x00PATH=/bin":                false,
-		ownerEnv + "=10:555:" + ns:           false, // lives
-		ownerEnv + "=10:444:" + ns:           true,  // the PID has been used again
+		ownerEnv + "=10:555:" + ns:           false, // alive
+		ownerEnv + "=10:444:" + ns:           true,  // PID reused
 		ownerEnv + "=12:555:" + ns:           true,  // dead
 		"A=b\x00" + ownerEnv + "=12:1:" + ns: true,
-		ownerEnv + "=11:555:" + ns:           false, // cannot tell
-		ownerEnv + "=12:555:pid:[2]":         false, // cannot be judged from here
+		ownerEnv + "=11:555:" + ns:           false, // unknown
+		ownerEnv + "=12:555:pid:[2]":         false, // other PID namespace
 		ownerEnv + "=x:555:" + ns:            false,
 		ownerEnv + "=12":                     false,
 	} {
-		if got := orphaned(environ, ns, start); got != want {
+		if got := isOrphaned(environ, ns, start); got != want {
 			t.Errorf("orphaned(%q) = %v, want %v", environ, got, want)
 		}
 	}

@@ -15,8 +15,8 @@ import (
 	"time"
 )
 
-// As many datagrams between hosts are lost as were asked for, and none of clients.
-func TestLose(t *testing.T) {
+// The requested share of datagrams between hosts is lost; clients lose none.
+func TestPacketLoss(t *testing.T) {
 	const sent, batch = 500, 100 // a batch fits into a socket's buffer
 	l := newLab(t, "aa", "bb")
 	var pc net.PacketConn
@@ -36,7 +36,7 @@ func TestLose(t *testing.T) {
 			if (i+1)%batch != 0 {
 				continue
 			}
-			must(t, pc.SetReadDeadline(time.Now().Add(silence)))
+			must(t, pc.SetReadDeadline(time.Now().Add(silenceTimeout)))
 			for b := make([]byte, 10); ; got++ {
 				if _, _, err := pc.ReadFrom(b); errors.Is(err, os.ErrDeadlineExceeded) {
 					break
@@ -63,13 +63,13 @@ func TestLose(t *testing.T) {
 func TestLimitCPU(t *testing.T) {
 	l := newLab(t, "aa")
 	a := l.Host("aa")
-	if _, _, missing := ownGroup("cpu"); missing != nil {
-		if _, err := a.LimitCPU(0.1); err == nil || !strings.Contains(err.Error(), missing.Error()) {
-			t.Errorf("a limit where there is none: %v, want %v", err, missing)
+	if _, _, cgroupErr := ownCgroup("cpu"); cgroupErr != nil {
+		if _, err := a.LimitCPU(0.1); err == nil || !strings.Contains(err.Error(), cgroupErr.Error()) {
+			t.Errorf("a limit where there is none: %v, want %v", err, cgroupErr)
 		}
 		return
 	}
-	// The loop is a child's, and so is what it starts later.
+	// One loop runs in a child process: the limit must cover descendants too.
 	cmd := a.Command(testCtx(t), "sh", "-c", "while :; do :; done & while :; do :; done")
 	start(t, cmd)
 	eventually(t, "two loops", func() error {
@@ -78,8 +78,8 @@ func TestLimitCPU(t *testing.T) {
 		}
 		return nil
 	})
-	// used is the part of one core that they take, until they have had 0.2 s of it.
-	used := func() float64 {
+	// cpuUsage measures the fraction of a core that the loops use, over 0.2 s of CPU time.
+	cpuUsage := func() float64 {
 		ticks := func() (sum int) {
 			procs, err := a.Processes()
 			must(t, err)
@@ -94,50 +94,50 @@ func TestLimitCPU(t *testing.T) {
 			}
 			return sum
 		}
-		before, began, now := ticks(), time.Now(), 0
+		before, startedAt, now := ticks(), time.Now(), 0
 		eventually(t, "0.2 s of a processor", func() error {
 			if now = ticks(); now-before < 20 {
 				return fmt.Errorf("%d ticks", now-before)
 			}
 			return nil
 		})
-		return float64(now-before) / 100 / time.Since(began).Seconds()
+		return float64(now-before) / 100 / time.Since(startedAt).Seconds()
 	}
-	// free says whether they are where this process is, whose limits hold for it too. How
-	// much they take then hangs on what else the machine has to do.
-	free := func() bool {
+	// isUnlimited reports whether the host's processes are in this process's cgroup. Their CPU usage cannot show that, because it
+	// depends on the machine's load.
+	isUnlimited := func() bool {
 		own, err := os.ReadFile("/proc/self/cgroup")
 		must(t, err)
 		procs, err := a.Processes()
 		must(t, err)
 		return !slices.ContainsFunc(procs, func(p Proc) bool {
-			theirs, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.PID))
+			procCgroup, err := os.ReadFile(fmt.Sprintf("/proc/%d/cgroup", p.PID))
 			must(t, err)
-			return !bytes.Equal(theirs, own)
+			return !bytes.Equal(procCgroup, own)
 		})
 	}
 	undo, err := a.LimitCPU(0.1)
 	must(t, err)
-	if got := used(); got > 0.15 || free() {
+	if got := cpuUsage(); got > 0.15 || isUnlimited() {
 		t.Errorf("with a tenth of a core it takes %.2f", got)
 	}
 	must(t, undo())
-	if !free() {
+	if !isUnlimited() {
 		t.Error("the limit is not lifted from all processes")
 	}
-	again, err := a.LimitCPU(0.1)
+	undoSecond, err := a.LimitCPU(0.1)
 	must(t, err)
 	must(t, a.PowerOff())
-	must(t, again())
+	must(t, undoSecond())
 }
 
-// What takes more than there is gets killed, and nobody else.
+// Only the process that exceeds the limit is killed.
 func TestLimitMemory(t *testing.T) {
 	l := newLab(t, "aa")
 	a := l.Host("aa")
-	if _, _, missing := ownGroup("memory"); missing != nil {
-		if _, err := a.LimitMemory(1); err == nil || !strings.Contains(err.Error(), missing.Error()) {
-			t.Errorf("a limit where there is none: %v, want %v", err, missing)
+	if _, _, cgroupErr := ownCgroup("memory"); cgroupErr != nil {
+		if _, err := a.LimitMemory(1); err == nil || !strings.Contains(err.Error(), cgroupErr.Error()) {
+			t.Errorf("a limit where there is none: %v, want %v", err, cgroupErr)
 		}
 		return
 	}

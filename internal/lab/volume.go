@@ -10,18 +10,16 @@ import (
 	"strings"
 )
 
-// Volume is a disk of a host's own, with ext4 on it, which can be filled and
-// stalled without harm to the machine's.
+// Volume is a dedicated ext4 disk of a host. It can be filled and stalled without affecting the machine's disk.
 type Volume struct {
-	// Path is where the host sees it, below /var/lib/pgha.
+	// Path is the mount point in the host, below /var/lib/pgha.
 	Path string
-	// Bytes is its size. It takes up only what is written to it.
+	// Bytes is the size of the sparse image.
 	Bytes int64
 }
 
-// mountVolumes makes the volumes and mounts them on the host's disk. The mounts
-// are seen by the hosts of this lab alone, and end with the lab; the loop
-// devices end with the mounts.
+// mountVolumes creates the volumes and mounts them on the host's disk. Only this lab's hosts see the mounts, which vanish with
+// the lab and release their loop devices.
 func (h *Host) mountVolumes(volumes []Volume) error {
 	for i, v := range volumes {
 		rel, ok := strings.CutPrefix(filepath.Clean(v.Path), "/var/lib/pgha/")
@@ -36,7 +34,7 @@ func (h *Host) mountVolumes(volumes []Volume) error {
 		if err := makeImage(image, v.Bytes); err != nil {
 			return err
 		}
-		err := h.lab.do(func() error { // a child has the mounts of the thread that makes it
+		err := h.lab.runInSwitch(func() error { // the child inherits the thread's mount namespace
 			return runTool("mount", "-o", "loop,noatime", image, point)
 		})
 		if err != nil {
@@ -47,7 +45,7 @@ func (h *Host) mountVolumes(volumes []Volume) error {
 	return nil
 }
 
-// makeImage makes a file with an empty ext4, none of it reserved.
+// makeImage creates an empty ext4 image without reserved blocks.
 func makeImage(path string, bytes int64) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_WRONLY|os.O_TRUNC, 0o600)
 	if err != nil {
@@ -59,7 +57,7 @@ func makeImage(path string, bytes int64) error {
 	if err := runTool("mkfs.ext4", "-q", "-m", "0", path); err != nil {
 		return err
 	}
-	// Programs ask for an empty directory.
+	// Some programs require an empty directory.
 	return runTool("debugfs", "-w", "-R", "rmdir lost+found", path)
 }
 
