@@ -119,7 +119,7 @@ func (d *demo) run(ctx context.Context) error {
 	}
 	d.progress.printf("%s is the primary and the application writes again", survivor)
 	showDemoStatus(d.out, s)
-	outage, outageStart, _ := testbed.Outage(w.Writes())
+	outage, outageStart, _ := testbed.LongestOutage(w.Writes())
 	d.progress.printf("the application was without a write for %.1f s (from %.1f s after the power cut)", outage.Seconds(), max(0, outageStart.Sub(poweredOffAt).Seconds()))
 
 	d.progress.printf("%s gets its power back", oldPrimary)
@@ -130,7 +130,7 @@ func (d *demo) run(ctx context.Context) error {
 		return err
 	}
 	writes := w.Stop()
-	lost, err := d.bed.Lost(ctx, survivor, writes)
+	lost, err := d.bed.LostCommits(ctx, survivor, writes)
 	if err != nil {
 		return err
 	}

@@ -82,7 +82,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	clustertest.Must(t, testbed.Until(within(t, wait), "the end of init", func() error {
 		out, err := r.Output("m1")
 		if !strings.Contains(string(out), "users and passwords are restored") || strings.Contains(string(out), "pgha user create") {
-			return fmt.Errorf("init prints %s%s: %w", out, r.Errors("m1"), err)
+			return fmt.Errorf("init prints %s%s: %w", out, r.Stderr("m1"), err)
 		}
 		return nil
 	}))

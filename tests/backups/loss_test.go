@@ -70,7 +70,7 @@ func TestTotalLoss(t *testing.T) {
 	clustertest.Must(t, r.Start(within(t, wait), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
 	clustertest.Must(t, testbed.Until(within(t, wait), "the copy to begin", func() error {
 		if _, err := os.Stat(r.Host("m1").Path("/var/lib/pgha/postgres/15/data/base")); err != nil {
-			return fmt.Errorf("%w; it says %s", err, r.Errors("m1"))
+			return fmt.Errorf("%w; it says %s", err, r.Stderr("m1"))
 		}
 		return nil
 	}))
@@ -78,14 +78,14 @@ func TestTotalLoss(t *testing.T) {
 	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")}, "pgha init --restore was interrupted")
 	begun := time.Now()
 	restored, err := r.Restore(within(t, wait), "m1", key)
-	t.Logf("%s", r.Errors("m1"))
+	t.Logf("%s", r.Stderr("m1"))
 	clustertest.Must(t, err)
 	t.Logf("the cluster is back after %s", time.Since(begun).Round(time.Second))
 	if restored.ClusterID != founded.ClusterID {
 		t.Errorf("the cluster was %s, and is %s", founded.ClusterID, restored.ClusterID)
 	}
 	for _, want := range []string{`found cluster "main"`, "n1 (" + r.Addr("n1") + ")", "of PostgreSQL", "its last commit is of"} {
-		if !strings.Contains(r.Errors("m1"), want) {
+		if !strings.Contains(r.Stderr("m1"), want) {
 			t.Errorf("it does not say %q", want)
 		}
 	}
@@ -120,7 +120,7 @@ func TestTotalLoss(t *testing.T) {
 	s, err := r.Status(within(t, wait), "m2")
 	clustertest.Must(t, err)
 	if s.Generation != 2 || len(s.Members) != 2 || s.Backups == nil || !s.Backups.On {
-		t.Errorf("the cluster is %+v with the backups %+v", testbed.Members(s), s.Backups)
+		t.Errorf("the cluster is %+v with the backups %+v", testbed.FormatMembers(s), s.Backups)
 	}
 	// A lost host starts again, and nobody there knows of the new ones but the store.
 	clustertest.Must(t, r.PowerOn(within(t, wait), "n1"))
@@ -153,7 +153,7 @@ func TestClone(t *testing.T) {
 		r.Query(t, "n1", "DROP TABLE copied; ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed")
 		r.Do(t, "n1", "backup", "point", "dropped") // once it is stored, so is all before it
 		made, err := r.Restore(within(t, wait), "copy", key, "--as", "staging", "--to", before)
-		t.Logf("%s", r.Errors("copy"))
+		t.Logf("%s", r.Stderr("copy"))
 		clustertest.Must(t, err)
 		s := r.Healthy(t)
 		if made.Cluster != "staging" || made.ClusterID == s.ClusterID {

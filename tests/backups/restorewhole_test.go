@@ -202,14 +202,14 @@ type span struct{ from, to time.Time }
 // was checks that the database has all that was acknowledged in some spans.
 func (r *rig) was(t *testing.T, w *testbed.Writer, spans ...span) {
 	t.Helper()
-	w.Settle()
+	w.WaitLateAttempts()
 	var kept []testbed.Write
 	for _, x := range w.Writes() {
 		if x.Err == nil && slices.ContainsFunc(spans, func(s span) bool { return x.Sent.After(s.from) && x.At.Before(s.to) }) {
 			kept = append(kept, x)
 		}
 	}
-	lost, err := r.Lost(within(t, wait), "n1", kept)
+	lost, err := r.LostCommits(within(t, wait), "n1", kept)
 	clustertest.Must(t, err)
 	t.Logf("%d commits were to be there, %d are not", len(kept), len(lost))
 	if len(kept) == 0 {

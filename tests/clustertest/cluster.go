@@ -94,7 +94,7 @@ func (r *Cluster) GoesOn(t *testing.T, w *testbed.Writer) {
 func (r *Cluster) Brief(t *testing.T, w *testbed.Writer) {
 	t.Helper()
 	r.GoesOn(t, w)
-	if gap, from, _ := testbed.Outage(w.Writes()); gap > 20*time.Second {
+	if gap, from, _ := testbed.LongestOutage(w.Writes()); gap > 20*time.Second {
 		t.Errorf("nobody could write for %s from %s on", gap.Round(time.Millisecond), from.Format(time.StampMilli))
 	}
 }
@@ -119,7 +119,7 @@ func (r *Cluster) Report(t *testing.T, replica string) {
 func (r *Cluster) Unharmed(t *testing.T, w *testbed.Writer) {
 	t.Helper()
 	r.GoesOn(t, w)
-	w.Settle()
+	w.WaitLateAttempts()
 	failed := testbed.Failed(w.Writes())
 	for _, f := range failed[:min(3, len(failed))] {
 		t.Errorf("a client saw an error, via %s at %s: %v", f.Via, f.Sent.Format(time.StampMilli), f.Err)
@@ -132,7 +132,7 @@ func (r *Cluster) Unharmed(t *testing.T, w *testbed.Writer) {
 // NothingLost checks that every commit that was ever acknowledged is there.
 func (r *Cluster) NothingLost(t *testing.T) {
 	t.Helper()
-	lost, err := r.Lost(Within(t, Wait), "n1", r.Writes)
+	lost, err := r.LostCommits(Within(t, Wait), "n1", r.Writes)
 	if err != nil {
 		t.Fatal(err)
 	}

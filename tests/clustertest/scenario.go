@@ -55,7 +55,7 @@ func (r *Cluster) UnderWrites(t *testing.T, run func(*testing.T, *testbed.Writer
 	r.Healthy(t)
 	r.GoesOn(t, w)
 	writes := w.Stop()
-	outage, _, _ := testbed.Outage(writes)
+	outage, _, _ := testbed.LongestOutage(writes)
 	t.Logf("%d commits, %d errors, longest outage %s", len(testbed.Acked(writes)), len(testbed.Failed(writes)), outage.Round(time.Millisecond))
 	r.Writes = append(r.Writes, writes...)
 	r.NothingLost(t)

@@ -238,7 +238,7 @@ func FindSecrets(t *testing.T, b *testbed.Bed, host string, isData bool, secrets
 		t.Fatal(err)
 	}
 	for what, v := range secrets {
-		if bytes.Contains([]byte(b.Errors(host)), v) || bytes.Contains(said, v) && !bytes.Contains(said, []byte(`"join_token"`)) {
+		if bytes.Contains([]byte(b.Stderr(host)), v) || bytes.Contains(said, v) && !bytes.Contains(said, []byte(`"join_token"`)) {
 			found = append(found, "pgha on "+host+" has printed "+what)
 		}
 	}

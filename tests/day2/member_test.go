@@ -126,7 +126,7 @@ func (r *rig) memberReplaced(t *testing.T, w *testbed.Writer) {
 	s := r.Await(t, "n1", "the new n2 to be in sync", func(s api.Status) bool { return s.Health == api.Healthy })
 	t.Logf("the cluster is healthy %s after pgha join", time.Since(began).Round(time.Second))
 	if len(s.Members) != 3 || s.Members[1].Name != "n2" || s.Members[1].Addr != r.Host("spare").Addr() || s.Members[1].Etcd != "voter" {
-		t.Errorf("members: %s", testbed.Members(s))
+		t.Errorf("members: %s", testbed.FormatMembers(s))
 	}
 	r.goneFrom(t, r.Addr("n2"))
 	l := r.members(t, "n1")

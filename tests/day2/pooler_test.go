@@ -37,7 +37,7 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 	var holders []*testbed.Writer
 	var idle []*pgx.Conn
 	for _, host := range []string{"n1", "n2"} {
-		w, err := r.StartHolder(t.Context(), r.NextID(), host)
+		w, err := r.StartSessionWriter(t.Context(), r.NextID(), host)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -68,7 +68,7 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 	for _, w := range holders {
 		writes := w.Stop()
 		r.Writes = append(r.Writes, writes...)
-		gap, _, _ := testbed.Outage(writes)
+		gap, _, _ := testbed.LongestOutage(writes)
 		t.Logf("one connection through PgBouncer: %d commits, the longest time without one %s", len(testbed.Acked(writes)), gap.Round(time.Millisecond))
 	}
 	r.poolerUpgraded(t)

@@ -245,7 +245,7 @@ func (r *rig) certs(t *testing.T, host string) map[string]api.CertsReport {
 	err := testbed.Until(within(t, wait), "the certificates of all nodes", func() error {
 		var all []api.CertsReport
 		if err := json.Unmarshal([]byte(r.Do(t, host, "cert", "list", "--json")), &all); err != nil {
-			return testbed.Stop(err)
+			return testbed.Permanent(err)
 		}
 		for _, n := range all {
 			if !n.Reachable {

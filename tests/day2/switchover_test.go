@@ -144,7 +144,7 @@ func (r *rig) watch(t *testing.T, w *testbed.Writer) {
 func (r *rig) holdAndRelease(t *testing.T, _ *testbed.Writer) {
 	var visitors []*testbed.Writer
 	for _, host := range []string{"n1", "n2"} {
-		w, err := r.StartVisitor(t.Context(), r.NextID(), host)
+		w, err := r.StartConnPerWriteWriter(t.Context(), r.NextID(), host)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -175,7 +175,7 @@ func (r *rig) holdAndRelease(t *testing.T, _ *testbed.Writer) {
 	for _, w := range visitors {
 		writes := w.Stop()
 		r.Writes = append(r.Writes, writes...)
-		gap, _, _ := testbed.Outage(writes)
+		gap, _, _ := testbed.LongestOutage(writes)
 		t.Logf("a connection for each transaction: %d commits, the longest time without one %s", len(testbed.Acked(writes)), gap.Round(time.Millisecond))
 	}
 }
@@ -317,7 +317,7 @@ func (r *rig) failover(t *testing.T) {
 		t.Fatal(err)
 	}
 	r.Unharmed(t, w)
-	gap, _, _ := testbed.Outage(w.Stop())
+	gap, _, _ := testbed.LongestOutage(w.Stop())
 	t.Logf("stop of the replica: the longest time without a commit %s", gap.Round(time.Millisecond))
 	r.Await(t, "witness", "the primary alone", func(s api.Status) bool { return s.Leader == lost && !s.Promise.Holds })
 	r.insert(t, lost, -1) // which no replica has

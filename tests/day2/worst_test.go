@@ -451,7 +451,7 @@ func (r *recovery) seenSince(by, of string) error {
 // nothingLostOn is nothingLost, asked on a host.
 func (r *recovery) nothingLostOn(t *testing.T, host string) {
 	t.Helper()
-	lost, err := r.Lost(within(t, wait), host, r.Writes)
+	lost, err := r.LostCommits(within(t, wait), host, r.Writes)
 	if err != nil {
 		t.Fatal(err)
 	}

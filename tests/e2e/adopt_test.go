@@ -46,7 +46,7 @@ func TestAdoptAndInterruptedJoin(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, want := range []string{"fsync=off, full_page_writes=off", "synchronous_commit=off", "synchronous_standby_names=gone", adoptedSpace} {
-		if said := bed.Errors("n1"); !strings.Contains(said, want) {
+		if said := bed.Stderr("n1"); !strings.Contains(said, want) {
 			t.Errorf("init does not name %s: %s", want, said)
 		}
 	}
@@ -188,7 +188,7 @@ func losePrimary(t *testing.T, bed *testbed.Bed, primary, replica string) {
 		t.Fatal(err)
 	}
 	writes := w.Stop()
-	lost, err := bed.Lost(ctx, replica, writes)
+	lost, err := bed.LostCommits(ctx, replica, writes)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -85,7 +85,7 @@ func (e edge) readOnlyDisk(host string) {
 	e.must(e.bed.Kill(host))
 	sh("mount --bind " + dir + " " + dir + "; mount -o remount,bind,ro " + dir)
 	e.must(e.bed.Run(e.long(), host))
-	e.must(e.bed.Ended(e.long(), host)) // that it does not answer is so before its start as well
+	e.must(e.bed.WaitExit(e.long(), host)) // that it does not answer is so before its start as well
 	sh("umount " + dir)
 	e.must(e.bed.Run(e.long(), host))
 	e.healthy("n1")

@@ -126,7 +126,7 @@ func writable(e edge, host string) {
 	e.t.Helper()
 	s := e.status(host, host+" to be the primary", func(s api.Status) bool { return s.Leader == host && s.Waiting == "" })
 	if m := edgeMember(s, host); m.Timeline != 1 || m.Etcd != "voter" || len(s.Members) != 1 {
-		e.t.Errorf("a cluster of one is %s", testbed.Members(s))
+		e.t.Errorf("a cluster of one is %s", testbed.FormatMembers(s))
 	}
 	e.must(e.bed.CreateApp(e.long(), host))
 	w := e.writer(1, host)

@@ -205,7 +205,7 @@ func (e edge) noneLost(host string, w *testbed.Writer) []testbed.Write {
 	if len(testbed.Acked(writes)) == 0 {
 		e.t.Fatal("no write was acknowledged")
 	}
-	lost, err := e.bed.Lost(e.long(), host, writes)
+	lost, err := e.bed.LostCommits(e.long(), host, writes)
 	e.must(err)
 	if len(lost) > 0 {
 		safety.LostCommits.Errorf(e.t, "%d acknowledged commits are lost: %v", len(lost), lost)
@@ -216,7 +216,7 @@ func (e edge) noneLost(host string, w *testbed.Writer) []testbed.Write {
 // noneFailed is noneLost for what no client may notice.
 func (e edge) noneFailed(host string, w *testbed.Writer, while string) {
 	e.t.Helper()
-	w.Settle()
+	w.WaitLateAttempts()
 	for _, f := range testbed.Failed(e.noneLost(host, w)) {
 		e.t.Errorf("write %d failed while %s: %v", f.ID, while, f.Err)
 	}

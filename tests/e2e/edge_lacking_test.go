@@ -23,7 +23,7 @@ func joinLacking(e edge, host, token string) {
 	told := make(chan error, 1)
 	go func() {
 		err := testbed.Until(ctx, "the join to say what lacks", func() error {
-			said := e.bed.Errors(host)
+			said := e.bed.Stderr(host)
 			if !strings.Contains(said, `could not access file "pg_stat_statements": No such file or directory: apt install postgresql-`) {
 				return fmt.Errorf("it says: %s", said)
 			}

@@ -133,7 +133,7 @@ func lossOfTheSecond(e edge) {
 		return !edgeMember(s, "n2").Reachable && s.Promise.AtRisk
 	})
 	if s.Leader != "n1" || edgeMember(s, "n1").Timeline != edgeMember(before, "n1").Timeline || e.postmaster("n1") != pid {
-		e.t.Errorf("the loss of n2 changed the primary: %s", testbed.Members(s))
+		e.t.Errorf("the loss of n2 changed the primary: %s", testbed.FormatMembers(s))
 	}
 	e.statusSays("n1", 1, "the loss of n1 is not covered", "bring back n2", "commits are on n1 alone", "UNREACHABLE")
 	e.acked(w)

@@ -22,7 +22,7 @@ import (
 // gap prints the longest time without a commit that a writer has seen.
 func gap(t *testing.T, what string, w *testbed.Writer) {
 	t.Helper()
-	longest, _, _ := testbed.Outage(w.Writes())
+	longest, _, _ := testbed.LongestOutage(w.Writes())
 	t.Logf("%s: the longest gap was %s, with %d errors", what, longest.Round(time.Millisecond), len(testbed.Failed(w.Writes())))
 }
 

@@ -121,7 +121,7 @@ func (c *trio) certificatesRenewed(t *testing.T) {
 					err = fmt.Errorf("it is still number %x", was.SerialNumber)
 				}
 				if err == nil && now.URIs[0].String() != was.URIs[0].String() {
-					err = testbed.Stop(fmt.Errorf("it is of %s, it was of %s", now.URIs[0], was.URIs[0]))
+					err = testbed.Permanent(fmt.Errorf("it is of %s, it was of %s", now.URIs[0], was.URIs[0]))
 				}
 				return err
 			})

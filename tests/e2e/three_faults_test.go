@@ -267,7 +267,7 @@ func (c *trio) triangle(t *testing.T) {
 	c.GoesOn(t, w)
 	s := c.Await(t, before.leader, "a status from the primary", func(s api.Status) bool { return s.Leader != "" })
 	if m := trioMember(t, s, before.leader); s.Leader != before.leader || m.Timeline != before.timeline || s.Survives {
-		t.Errorf("with the link cut: %s; %s", s.Verdict, testbed.Members(s))
+		t.Errorf("with the link cut: %s; %s", s.Verdict, testbed.FormatMembers(s))
 	}
 	if err := c.Lab.Heal("n1", "n2"); err != nil {
 		t.Fatal(err)

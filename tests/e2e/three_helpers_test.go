@@ -43,7 +43,7 @@ func trioMember(t *testing.T, s api.Status, name string) api.MemberStatus {
 	t.Helper()
 	i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == name })
 	if i < 0 {
-		t.Fatalf("status knows no member %s: %s", name, testbed.Members(s))
+		t.Fatalf("status knows no member %s: %s", name, testbed.FormatMembers(s))
 	}
 	return s.Members[i]
 }

@@ -16,8 +16,8 @@ import (
 // the witness nothing at all.
 func (c *trio) secrets(t *testing.T) {
 	tokens := clustertest.Secrets{} // which are only typed once
-	tokens.AddToken(t, "n2's token", c.Founded.Data.Token)
-	tokens.AddToken(t, "the witness's token", c.Founded.Witness.Token)
+	tokens.AddToken(t, "n2's token", c.BootstrapResult.Data.Token)
+	tokens.AddToken(t, "the witness's token", c.BootstrapResult.Witness.Token)
 	for _, h := range trioHosts {
 		found := clustertest.FindSecrets(t, c.Bed, h, false, tokens)
 		if h == "witness" {

@@ -82,7 +82,7 @@ func (c *trio) create(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if err := c.Found(ctx); err != nil {
+	if err := c.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
 	c.Healthy(t)
@@ -105,7 +105,7 @@ func (c *trio) create(t *testing.T) {
 // an operator wants to know.
 func (c *trio) journey(t *testing.T) {
 	// What was never written is missed: the check after each step is one.
-	if lost, err := c.Lost(within(t, trioWait), "n1", []testbed.Write{{ID: -1}}); err != nil || !slices.Equal(lost, []int64{-1}) {
+	if lost, err := c.LostCommits(within(t, trioWait), "n1", []testbed.Write{{ID: -1}}); err != nil || !slices.Equal(lost, []int64{-1}) {
 		t.Errorf("a row that nobody wrote is not missed: %v, %v", lost, err)
 	}
 	for _, h := range []string{"n1", "n2"} {

@@ -137,7 +137,7 @@ func (c *cluster) up(ctx context.Context, initArgs ...string) (err error) {
 			return err
 		}
 	}
-	if err := c.Found(ctx, initArgs...); err != nil {
+	if err := c.Bootstrap(ctx, initArgs...); err != nil {
 		return err
 	}
 	if _, err := c.healthy(ctx); err != nil {

@@ -38,7 +38,7 @@ func (r *run) stopWrites() {
 	if r.writer == nil {
 		return
 	}
-	r.writer.Settle()
+	r.writer.WaitLateAttempts()
 	reported, last := map[int64]testbed.Write{}, r.writer.firstID
 	for _, w := range r.writer.Stop() {
 		reported[w.ID], last = w, max(last, w.ID)

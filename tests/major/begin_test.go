@@ -47,7 +47,7 @@ func set(t *testing.T, c *clustertest.Cluster, what string) {
 	err := testbed.Until(clustertest.Within(t, clustertest.Wait), what, func() error {
 		_, err := c.Pgha(t.Context(), "n1", "config", "set", "--yes", what)
 		if err != nil && !strings.Contains(err.Error(), "try again later") {
-			err = testbed.Stop(err)
+			err = testbed.Permanent(err)
 		}
 		return err
 	})

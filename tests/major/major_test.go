@@ -55,7 +55,7 @@ func TestBackups(t *testing.T) {
 	}
 	lost := time.Now()
 	if _, err := c.Restore(clustertest.Within(t, patience), "m1", key, "--to", before.Format("2006-01-02 15:04:05+00")); err != nil {
-		t.Fatalf("%v: %s", err, c.Errors("m1"))
+		t.Fatalf("%v: %s", err, c.Stderr("m1"))
 	}
 	c.Await(t, "m1", "the end of the return, and a backup", func(s api.Status) bool { return s.Major == nil && full(s, lost) })
 	if got := strings.TrimSpace(c.Do(t, "m1", "psql", "-XAtqc", "SELECT current_setting('server_version_num')::int / 10000")); got != from {

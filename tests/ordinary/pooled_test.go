@@ -30,7 +30,7 @@ func pooled(t *testing.T, c *clustertest.Cluster) {
 
 	c.Scenario(t, "switchover", func(t *testing.T) {
 		ends := hold(t, c, "n1", 30)
-		w, err := c.StartHolder(t.Context(), c.NextID(), "n2")
+		w, err := c.StartSessionWriter(t.Context(), c.NextID(), "n2")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -59,7 +59,7 @@ func pooled(t *testing.T, c *clustertest.Cluster) {
 		lost := c.Healthy(t).Leader
 		via := clustertest.Other(lost)
 		ends := hold(t, c, via, 3)
-		w, err := c.StartHolder(t.Context(), c.NextID(), via)
+		w, err := c.StartSessionWriter(t.Context(), c.NextID(), via)
 		if err != nil {
 			t.Fatal(err)
 		}

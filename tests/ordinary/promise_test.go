@@ -128,7 +128,7 @@ func examined(t *testing.T, c *clustertest.Cluster, least doctor.Severity, texts
 		// Its exit status tells how bad it is.
 		out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Wait), bin, "doctor", "--json").Output()
 		if len(out) == 0 {
-			return testbed.Stop(fmt.Errorf("it says nothing: %w", err))
+			return testbed.Permanent(fmt.Errorf("it says nothing: %w", err))
 		}
 		clustertest.Decode(t, string(out), &r)
 		for _, text := range texts {

@@ -153,7 +153,7 @@ func (v *vm) do(ctx context.Context, stdin io.Reader, script string) (string, er
 		if err == nil || time.Since(begun) < patience && strings.Contains(err.Error(), "kex_exchange_identification") {
 			return err
 		}
-		return testbed.Stop(err)
+		return testbed.Permanent(err)
 	})
 	if err != nil {
 		return string(out), fmt.Errorf("run %q: %w\n%s", script, err, tail(out))
@@ -181,7 +181,7 @@ func (v *vm) waitUp(ctx context.Context) error {
 	err := testbed.Until(ctx, "the machine to boot", func() error {
 		select {
 		case <-v.done:
-			return testbed.Stop(errors.New("QEMU has ended"))
+			return testbed.Permanent(errors.New("QEMU has ended"))
 		default:
 		}
 		state, err := v.do(ctx, nil, "systemctl is-system-running --wait || systemctl --failed --plain --no-legend")
@@ -189,7 +189,7 @@ func (v *vm) waitUp(ctx context.Context) error {
 			return err
 		}
 		if strings.TrimSpace(state) != "running" {
-			return testbed.Stop(fmt.Errorf("it is up, with failed units: %s", state))
+			return testbed.Permanent(fmt.Errorf("it is up, with failed units: %s", state))
 		}
 		return nil
 	})

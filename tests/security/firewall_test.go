@@ -288,7 +288,7 @@ func (g *guarded) counted(t *testing.T, w *testbed.Writer) {
 		// The lab's hosts have network namespaces of their own: only where the kernel is told
 		// to does it log for them. The firewall's own test needs that too, hence it stays on.
 		if err := os.WriteFile("/proc/sys/net/netfilter/nf_log_all_netns", []byte("1"), 0); err != nil {
-			return testbed.Stop(err)
+			return testbed.Permanent(err)
 		}
 		_ = g.connects("stranger", g.Addr("n1"), port)
 		for line := range strings.Lines(kernelLog(t)) {

@@ -33,8 +33,8 @@ func TestSecrets(t *testing.T) {
 	var backupsOff func()
 	c.Setup(t, func(t *testing.T) {
 		typed = clustertest.Secrets{}
-		typed.AddToken(t, "n2's token", c.Founded.Data.Token)
-		typed.AddToken(t, "the witness's token", c.Founded.Witness.Token)
+		typed.AddToken(t, "n2's token", c.BootstrapResult.Data.Token)
+		typed.AddToken(t, "the witness's token", c.BootstrapResult.Witness.Token)
 		backupsOff = c.BacksUp(t)
 		c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
 			maps.Copy(typed, clustertest.SecretsOf(t, c.Bed, "n1")) // those that are replaced now

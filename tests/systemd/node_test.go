@@ -118,7 +118,7 @@ func waitStatus(t *testing.T, m *machine.Machine, what string, ok func(api.Statu
 			return err
 		}
 		if !ok(s) {
-			return fmt.Errorf("status is %s: %s %v; %s", s.Health, s.Verdict, s.ToDo, testbed.Members(s))
+			return fmt.Errorf("status is %s: %s %v; %s", s.Health, s.Verdict, s.ToDo, testbed.FormatMembers(s))
 		}
 		return nil
 	})

@@ -111,7 +111,7 @@ func (j *journey) stopAndStart(t *testing.T) {
 	}
 	// A leadership that is not handed over takes longer than this to expire, and
 	// one that is goes over within a second or two.
-	if gap, _, _ := testbed.Outage(j.check(t, w)); gap > 20*time.Second {
+	if gap, _, _ := testbed.LongestOutage(j.check(t, w)); gap > 20*time.Second {
 		t.Errorf("the stop cost %s without a write: the leadership was not handed over", gap)
 	}
 	if got := postgresStops(ctx, t, p); got.crashed != before.crashed {
@@ -140,7 +140,7 @@ func (j *journey) reboots(t *testing.T) {
 		t.Logf("%s rebooted in %.1f s", m.Name(), time.Since(start).Seconds())
 		s := waitHealthy(t, j.all()...)
 		j.ack(t, w)
-		w.Settle()
+		w.WaitLateAttempts()
 		failed := testbed.Failed(j.check(t, w))
 		if m == j.w {
 			// Without a third voter, a busy machine may keep the primary from its promise for a moment.

@@ -244,11 +244,11 @@ func (j *journey) clients(t *testing.T) {
 				replica, err := leadsToReplica(ctx, config)
 				switch {
 				case err != nil:
-					return testbed.Stop(err)
+					return testbed.Permanent(err)
 				case replica == wantReplica:
 					return nil
 				case replica:
-					return testbed.Stop(errors.New("it leads to the replica"))
+					return testbed.Permanent(errors.New("it leads to the replica"))
 				}
 				return errors.New("it leads to the primary, as long as HAProxy has noticed no replica")
 			})
@@ -280,7 +280,7 @@ func (j *journey) clients(t *testing.T) {
 		err := testbed.Until(ctx, "the load balancer's probe "+path+" to say that it is up", func() error {
 			res, err := web.Get("http://" + net.JoinHostPort(j.n2.Addr(), "8405") + path)
 			if err != nil {
-				return testbed.Stop(err)
+				return testbed.Permanent(err)
 			}
 			defer func() { _ = res.Body.Close() }()
 			if body, _ := io.ReadAll(res.Body); res.StatusCode != http.StatusOK {
@@ -485,7 +485,7 @@ func (j *journey) ack(t *testing.T, w *testbed.Writer) {
 // unharmed sees to it that no client saw an error.
 func (j *journey) unharmed(t *testing.T, w *testbed.Writer) {
 	t.Helper()
-	w.Settle()
+	w.WaitLateAttempts()
 	for _, f := range testbed.Failed(j.check(t, w)) {
 		t.Errorf("a client saw an error at %s: %v", f.At.Format(time.TimeOnly), f.Err)
 	}
@@ -510,7 +510,7 @@ func (j *journey) check(t *testing.T, w *testbed.Writer) (writes []testbed.Write
 	if len(lost) > 0 {
 		safety.LostCommits.Errorf(t, "%d acknowledged commits are lost: %v", len(lost), lost)
 	}
-	gap, _, _ := testbed.Outage(writes)
+	gap, _, _ := testbed.LongestOutage(writes)
 	t.Logf("%d writes, %d failed, the longest pause was %.1f s", len(writes), len(testbed.Failed(writes)), gap.Seconds())
 	return writes
 }

@@ -49,7 +49,7 @@ func (j *journey) byRole(t *testing.T) {
 	a.run(ctx, t, "changed=[1-9]")
 	s := waitHealthy(t, j.all()...)
 	if len(s.Members) != 3 || s.Leader != "n1" {
-		t.Errorf("the role has made %s with the primary %q", testbed.Members(s), s.Leader)
+		t.Errorf("the role has made %s with the primary %q", testbed.FormatMembers(s), s.Leader)
 	}
 	checkInstalled(ctx, t, j.n2)
 	neverRan(ctx, t, j.n2)

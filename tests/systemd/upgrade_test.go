@@ -61,7 +61,7 @@ func (j *journey) upgrades(t *testing.T) {
 			case strings.Contains(out, "another operation is under way"): // the lock of the last one may outlive it
 				return errors.New("there is a lock")
 			}
-			return testbed.Stop(fmt.Errorf("it does not say %q", want))
+			return testbed.Permanent(fmt.Errorf("it does not say %q", want))
 		})
 		if err != nil {
 			t.Fatal(err)

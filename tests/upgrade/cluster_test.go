@@ -57,7 +57,7 @@ func (u *upgrading) create(t *testing.T, version string, initArgs ...string) {
 	for _, h := range []string{"n1", "n2", "witness"} {
 		u.install(t, h, u.program(version))
 	}
-	if err := u.Found(ctx, initArgs...); err != nil {
+	if err := u.Bootstrap(ctx, initArgs...); err != nil {
 		t.Fatal(err)
 	}
 	if err := u.CreateApp(ctx, "n1"); err != nil {

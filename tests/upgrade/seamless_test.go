@@ -31,7 +31,7 @@ func upgradeSeamlessly(t *testing.T, from release, settings ...string) {
 	password, token := u.fill(t)
 	commands := append([]string{"member list", "status", "events -n 0"}, storedState...)
 	u.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		visitor, err := u.StartVisitor(t.Context(), u.NextID(), "n2")
+		visitor, err := u.StartConnPerWriteWriter(t.Context(), u.NextID(), "n2")
 		clustertest.Must(t, err)
 		t.Cleanup(func() { visitor.Stop() })
 		u.Do(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")

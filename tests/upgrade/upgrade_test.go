@@ -181,7 +181,7 @@ func (u *upgrading) crashes(t *testing.T, w *testbed.Writer) {
 	restarted := make(chan error, 1)
 	ctx := within(t, 2*wait)
 	go func() {
-		err := u.Ended(ctx, "witness")
+		err := u.WaitExit(ctx, "witness")
 		if err == nil {
 			err = u.Run(ctx, "witness")
 		}
@@ -272,7 +272,7 @@ func (u *upgrading) cutShort(t *testing.T, host, version string, args ...string)
 		cmd := u.Host(host).Command(within(t, wait), installedPgha, append([]string{"upgrade", "--yes"}, args...)...)
 		cmd.Stderr = &out
 		if err := cmd.Start(); err != nil {
-			return testbed.Stop(err)
+			return testbed.Permanent(err)
 		}
 		ended := make(chan error, 1)
 		go func() { ended <- cmd.Wait() }()
@@ -314,7 +314,7 @@ func (u *upgrading) interrupted(t *testing.T, w *testbed.Writer) {
 		out, err := u.Host(from).Command(within(t, 2*wait), u.program("v1.1.0"), "upgrade", "--yes").CombinedOutput()
 		t.Logf("root@%s:~# ./pgha upgrade --yes\n%s", from, out)
 		if err != nil && !strings.Contains(string(out), "another operation is under way") { // what is left of the one that was killed
-			return testbed.Stop(err)
+			return testbed.Permanent(err)
 		}
 		return err
 	})
@@ -340,7 +340,7 @@ func (u *upgrading) interrupted(t *testing.T, w *testbed.Writer) {
 		case strings.Contains(string(out), "does not answer"): // a node may be late
 			return errors.New(string(out))
 		}
-		return testbed.Stop(errors.Join(errors.New(string(out)), err))
+		return testbed.Permanent(errors.Join(errors.New(string(out)), err))
 	})
 	if err != nil {
 		t.Error(err)

@@ -50,7 +50,7 @@ func AppSetup() [][]string {
 	return all
 }
 
-// CA returns the cluster's CA certificate as host has it on its disk.
+// CA returns the cluster's CA certificate, read from the host's disk.
 func (b *Bed) CA(host string) (*x509.CertPool, error) {
 	pem, err := os.ReadFile(b.Host(host).Path(config.CAPath(config.DefaultPaths())))
 	if err != nil {
@@ -63,16 +63,15 @@ func (b *Bed) CA(host string) (*x509.CertPool, error) {
 	return pool, nil
 }
 
-// Dialer connects from where clients are; a lab is one.
+// Dialer connects from the clients' network. A lab implements it.
 type Dialer interface {
 	Dial(ctx context.Context, network, addr string) (net.Conn, error)
 }
 
 var _ Dialer = (*lab.Lab)(nil)
 
-// AppConfig connects as the application to port of a host, from where clients
-// are, with sslmode=verify-full. A minute is enough for a busy machine, and for a
-// primary that HAProxy waits for; who cannot wait bounds the context.
+// AppConfig returns the application's connection settings for a host and port, with sslmode=verify-full. The one-minute connect
+// timeout allows for a busy machine and for HAProxy waiting for a primary; use the context for a shorter limit.
 func AppConfig(l Dialer, pool *x509.CertPool, addr string, port uint16) (*pgx.ConnConfig, error) {
 	c, err := pgx.ParseConfig(fmt.Sprintf("host=%s port=%d user=%s password=%s dbname=%s connect_timeout=60", addr, port, AppUser, AppPassword, AppDatabase))
 	if err != nil {
@@ -93,40 +92,37 @@ type Write struct {
 	Err      error // nil: the commit was acknowledged
 }
 
-// Writer is an application that writes all the time: one row a transaction, on
-// a connection that it keeps until it fails, through the HAProxy of one node
-// and, when that fails, of the next.
+// Writer is a client that continuously commits one row per transaction. It keeps its connection until an error, then switches to
+// the next node's HAProxy.
 type Writer struct {
-	lab    Dialer
-	pool   *x509.CertPool
-	addrs  []string
-	visits bool // it connects for each transaction
-	waits  bool // for a minute, instead of trying elsewhere
-	cancel context.CancelFunc
-	done   chan struct{}
+	dialer       Dialer
+	pool         *x509.CertPool
+	addrs        []string
+	connPerWrite bool // reconnect for each transaction
+	noFailover   bool // wait up to a minute instead of trying another node
+	cancel       context.CancelFunc
+	done         chan struct{}
 
-	mu     sync.Mutex
-	writes []Write
-	late   int // attempts that it no longer waits for
+	mu           sync.Mutex
+	writes       []Write
+	lateAttempts int // attempts still running in the background
 }
 
 const (
-	// writeTimeout is how long a Writer waits for an attempt before it makes the next;
-	// a client that waits longer would hide an outage.
+	// writeTimeout is how long a Writer waits before it starts the next attempt. A longer wait would hide an outage.
 	writeTimeout = 2 * time.Second
-	// lateTimeout bounds the attempt: on a machine that is short of time it may still
-	// end well, and only how it ends tells that from a cluster that does not answer.
-	lateTimeout = 15 * time.Second
-	// visitTimeout is for one that waits.
-	visitTimeout = time.Minute
+	// attemptTimeout bounds the attempt itself. A late attempt may still succeed, and only its result distinguishes a busy
+	// machine from an unresponsive cluster.
+	attemptTimeout = 15 * time.Second
+	// longAttemptTimeout replaces attemptTimeout if noFailover is set.
+	longAttemptTimeout = time.Minute
 )
 
-// dialTimeout is how long a Writer waits for the TCP handshake of an attempt before it makes
-// the next: a host that is gone does not answer, and a load balancer would not have chosen it.
+// dialTimeout is how long a Writer waits for the TCP handshake before it starts the next attempt. An unreachable host does not
+// answer, and a load balancer would not have chosen it.
 const dialTimeout = 500 * time.Millisecond
 
-// StartWriter begins to write through port 5432 of the hosts, the first one by
-// preference. IDs start at base.
+// StartWriter starts writing through port 5432 of the hosts, preferring the first. IDs start at base.
 func (b *Bed) StartWriter(ctx context.Context, base int64, hosts ...string) (*Writer, error) {
 	pool, err := b.CA(hosts[0])
 	if err != nil {
@@ -139,34 +135,33 @@ func (b *Bed) StartWriter(ctx context.Context, base int64, hosts ...string) (*Wr
 	return NewWriter(ctx, b.Lab, pool, base, addrs...), nil
 }
 
-// StartVisitor begins to write through port 5432 of one host, on a new connection
-// for each transaction, with more patience than an outage takes.
-func (b *Bed) StartVisitor(ctx context.Context, base int64, host string) (*Writer, error) {
+// StartConnPerWriteWriter starts writing through port 5432 of one host, with a new connection per transaction and a timeout that
+// outlasts an outage.
+func (b *Bed) StartConnPerWriteWriter(ctx context.Context, base int64, host string) (*Writer, error) {
 	pool, err := b.CA(host)
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{lab: b.Lab, pool: pool, addrs: []string{b.Addr(host)}, visits: true, waits: true}
+	w := &Writer{dialer: b.Lab, pool: pool, addrs: []string{b.Addr(host)}, connPerWrite: true, noFailover: true}
 	w.start(ctx, base)
 	return w, nil
 }
 
-// StartHolder begins to write through port 5432 of one host, on one connection, with
-// more patience than a switchover takes. It connects anew after an error alone.
-func (b *Bed) StartHolder(ctx context.Context, base int64, host string) (*Writer, error) {
+// StartSessionWriter starts writing through port 5432 of one host, with a timeout that outlasts a switchover. It reconnects only
+// after an error.
+func (b *Bed) StartSessionWriter(ctx context.Context, base int64, host string) (*Writer, error) {
 	pool, err := b.CA(host)
 	if err != nil {
 		return nil, err
 	}
-	w := &Writer{lab: b.Lab, pool: pool, addrs: []string{b.Addr(host)}, waits: true}
+	w := &Writer{dialer: b.Lab, pool: pool, addrs: []string{b.Addr(host)}, noFailover: true}
 	w.start(ctx, base)
 	return w, nil
 }
 
-// NewWriter begins to write through port 5432 of the addresses. It goes on when
-// ctx ends, until Stop.
+// NewWriter starts writing through port 5432 of the addresses. It runs until Stop, even if ctx is canceled.
 func NewWriter(ctx context.Context, d Dialer, pool *x509.CertPool, base int64, addrs ...string) *Writer {
-	w := &Writer{lab: d, pool: pool, addrs: addrs}
+	w := &Writer{dialer: d, pool: pool, addrs: addrs}
 	w.start(ctx, base)
 	return w
 }
@@ -184,38 +179,38 @@ func (w *Writer) run(ctx context.Context, id int64) {
 	var conn *pgx.Conn
 	via := 0
 	for ; ctx.Err() == nil; id++ {
-		id, addr, used, sent := id, w.addrs[via], conn, time.Now()
-		ended := make(chan *pgx.Conn, 1)
-		patience, dialed := time.NewTimer(writeTimeout), func() {}
+		id, addr, attemptConn, sent := id, w.addrs[via], conn, time.Now()
+		done := make(chan *pgx.Conn, 1)
+		timer, dialed := time.NewTimer(writeTimeout), func() {}
 		switch {
-		case w.waits:
-			patience.Reset(2 * visitTimeout) // it has its own
+		case w.noFailover:
+			timer.Reset(2 * longAttemptTimeout) // the attempt times out first
 		case conn == nil:
-			patience.Reset(dialTimeout)
-			dialed = func() { patience.Reset(time.Until(sent.Add(writeTimeout))) }
+			timer.Reset(dialTimeout)
+			dialed = func() { timer.Reset(time.Until(sent.Add(writeTimeout))) }
 		}
 		late.Go(func() {
-			err := w.write(ctx, &used, addr, id, dialed)
-			w.ended(ctx, Write{ID: id, Via: addr, Sent: sent, Err: err})
-			ended <- used
+			err := w.write(ctx, &attemptConn, addr, id, dialed)
+			w.record(ctx, Write{ID: id, Via: addr, Sent: sent, Err: err})
+			done <- attemptConn
 		})
 		select {
-		case conn = <-ended:
-			if conn == nil && !w.visits {
+		case conn = <-done:
+			if conn == nil && !w.connPerWrite {
 				via = (via + 1) % len(w.addrs)
 			}
-		case <-patience.C:
-			// It may still end well, and counts by how it ends.
+		case <-timer.C:
+			// The attempt may still succeed; its result is recorded later.
 			w.countLate(1)
 			late.Go(func() {
-				closeConn(<-ended)
+				closeConn(<-done)
 				w.countLate(-1)
 			})
 			conn, via = nil, (via+1)%len(w.addrs)
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(w.pause()):
+		case <-time.After(w.writeInterval()):
 		}
 	}
 	closeConn(conn)
@@ -224,11 +219,11 @@ func (w *Writer) run(ctx context.Context, id int64) {
 func (w *Writer) countLate(d int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.late += d
+	w.lateAttempts += d
 }
 
-// ended notes how an attempt has ended, unless the writer's own end was its end.
-func (w *Writer) ended(ctx context.Context, r Write) {
+// record stores the result of an attempt, unless Stop interrupted it.
+func (w *Writer) record(ctx context.Context, r Write) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if ctx.Err() == nil {
@@ -237,26 +232,24 @@ func (w *Writer) ended(ctx context.Context, r Write) {
 	}
 }
 
-// pause is between two writes. They are to show every outage, and to leave the
-// processors to the hosts, all of which are on this machine.
-func (w *Writer) pause() time.Duration {
-	if w.visits { // each takes PostgreSQL a process and a TLS handshake
+// writeInterval returns a delay that is short enough to reveal every outage but leaves CPU time to the hosts, which share this machine.
+func (w *Writer) writeInterval() time.Duration {
+	if w.connPerWrite { // each write costs a backend and a TLS handshake
 		return 100 * time.Millisecond
 	}
 	return 50 * time.Millisecond
 }
 
-// write commits one row; a connection that has failed is not used again. It calls dialed
-// after the TCP handshake of a new one.
+// write commits one row and discards the connection on failure. It calls dialed after the TCP handshake of a new connection.
 func (w *Writer) write(ctx context.Context, conn **pgx.Conn, addr string, id int64, dialed func()) error {
-	patience := lateTimeout
-	if w.waits {
-		patience = visitTimeout
+	timeout := attemptTimeout
+	if w.noFailover {
+		timeout = longAttemptTimeout
 	}
-	ctx, cancel := context.WithTimeout(ctx, patience)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	if *conn == nil {
-		c, err := AppConfig(w.lab, w.pool, addr, 5432)
+		c, err := AppConfig(w.dialer, w.pool, addr, 5432)
 		if err != nil {
 			return err
 		}
@@ -271,7 +264,7 @@ func (w *Writer) write(ctx context.Context, conn **pgx.Conn, addr string, id int
 		}
 	}
 	_, err := (*conn).Exec(ctx, "INSERT INTO t (id) VALUES ($1)", id)
-	if err != nil || w.visits {
+	if err != nil || w.connPerWrite {
 		closeConn(*conn)
 		*conn = nil
 	}
@@ -284,10 +277,10 @@ func closeConn(c *pgx.Conn) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 100*time.Millisecond)
 	defer cancel()
-	_ = c.Close(ctx) // the server may be gone: that is what is being tested
+	_ = c.Close(ctx) // tests take the server down on purpose
 }
 
-// Stop ends the writer and returns all its attempts in order.
+// Stop stops the writer and returns all its attempts in order.
 func (w *Writer) Stop() []Write {
 	w.cancel()
 	<-w.done
@@ -301,20 +294,19 @@ func (w *Writer) Writes() []Write {
 	return append([]Write(nil), w.writes...)
 }
 
-// Settle waits until all attempts have ended that the writer no longer waits for.
-// It is for before a question whether any has failed.
-func (w *Writer) Settle() {
-	_ = Until(context.Background(), "late attempts to end", func() error { // they have their own bound
+// WaitLateAttempts waits for the attempts still running in the background. Call it before checking for failed writes.
+func (w *Writer) WaitLateAttempts() {
+	_ = Until(context.Background(), "late attempts to end", func() error { // attempts have their own timeout
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.late > 0 {
-			return fmt.Errorf("there are %d", w.late)
+		if w.lateAttempts > 0 {
+			return fmt.Errorf("there are %d", w.lateAttempts)
 		}
 		return nil
 	})
 }
 
-// WaitAck waits for a commit that was sent after now.
+// WaitAck waits until a commit sent after this call is acknowledged.
 func (w *Writer) WaitAck(ctx context.Context) (Write, error) {
 	since := time.Now()
 	var got Write
@@ -330,20 +322,20 @@ func (w *Writer) WaitAck(ctx context.Context) (Write, error) {
 			}
 			last = r.Err
 		}
-		return fmt.Errorf("none yet: %w", orNothing(last))
+		return fmt.Errorf("none yet: %w", orNoAttempts(last))
 	})
 	return got, err
 }
 
-func orNothing(err error) error {
+func orNoAttempts(err error) error {
 	if err == nil {
 		return errors.New("nothing was tried")
 	}
 	return err
 }
 
-// Outage is the longest time without an acknowledged write.
-func Outage(writes []Write) (longest time.Duration, from, to time.Time) {
+// LongestOutage returns the longest interval without an acknowledged write.
+func LongestOutage(writes []Write) (longest time.Duration, from, to time.Time) {
 	var last time.Time
 	for _, r := range writes {
 		if r.Err != nil {
@@ -379,10 +371,10 @@ func Failed(writes []Write) []Write {
 	return out
 }
 
-// Lost returns the acknowledged ids that the primary does not have.
-func (b *Bed) Lost(ctx context.Context, host string, writes []Write) ([]int64, error) {
+// LostCommits returns the acknowledged IDs that are missing on the primary.
+func (b *Bed) LostCommits(ctx context.Context, host string, writes []Write) ([]int64, error) {
 	var out string
-	err := Until(ctx, "a primary to ask for its rows", func() (err error) { // one may just be handing over
+	err := Until(ctx, "a primary to ask for its rows", func() (err error) { // a switchover may be in progress
 		out, err = b.Pgha(ctx, host, "psql", "-d", AppDatabase, "-X", "-A", "-t", "-c", "SELECT id FROM t")
 		return err
 	})

@@ -9,20 +9,20 @@ import (
 	"testing"
 )
 
-// slowDialer gets no connection: from one address it hears so late, from others at once.
+// slowDialer fails every dial: for the slow address after release is closed, otherwise immediately.
 type slowDialer struct {
-	slow string
-	hear chan struct{}
+	slow    string
+	release chan struct{}
 }
 
 func (d slowDialer) Dial(_ context.Context, _, addr string) (net.Conn, error) {
 	if strings.HasPrefix(addr, d.slow+":") {
-		<-d.hear
+		<-d.release
 	}
 	return nil, errors.New("refused")
 }
 
-// TestLateHandshake: a writer goes on elsewhere meanwhile, and the attempt counts once it ends.
+// TestLateHandshake checks that a writer tries another address during a slow handshake, and records the slow attempt when it finishes.
 func TestLateHandshake(t *testing.T) {
 	const slow, other = "10.0.0.1", "10.0.0.2"
 	d := slowDialer{slow, make(chan struct{})}
@@ -34,8 +34,8 @@ func TestLateHandshake(t *testing.T) {
 		return nil
 	})
 	before := w.Writes()
-	close(d.hear)
-	w.Settle()
+	close(d.release)
+	w.WaitLateAttempts()
 	after := w.Stop()
 	if err != nil {
 		t.Fatal(err)

@@ -23,15 +23,14 @@ import (
 	"pgha/internal/model/config"
 )
 
-// Memory is what PostgreSQL is sized to on a host of a testbed.
+// Memory is the memory size for which PostgreSQL is tuned on testbed hosts.
 const Memory = "512MB"
 
-// Bed is a cluster in the making on a lab. Its methods may be called from
-// several goroutines at once.
+// Bed builds and controls a cluster in a lab. It is safe for concurrent use.
 type Bed struct {
 	Lab *lab.Lab
-	// Founded is what Found was told by init.
-	Founded InitResult
+	// BootstrapResult is the output of pgha init, set by Bootstrap.
+	BootstrapResult InitResult
 	// Settings are arguments for pgha config set. Init applies them before other nodes join, so only one server restarts.
 	Settings []string
 
@@ -42,14 +41,14 @@ type Bed struct {
 	daemons map[string]*daemon
 }
 
-// daemon is a pgha that runs in a host's foreground.
+// daemon is a foreground pgha process on a host.
 type daemon struct {
 	cmd  *exec.Cmd
 	out  *os.File
 	done chan struct{}
 	// Valid once done is closed.
-	err   error
-	raced bool // it has met etcdRace, and is started again
+	err         error
+	hitEtcdRace bool // crashed with etcdRaceMessage and is restarted
 }
 
 // New makes an empty lab below dir. bin is the pgha program to run.
@@ -65,7 +64,7 @@ func New(ctx context.Context, dir, bin string, opts ...func(*lab.Options)) (*Bed
 	return &Bed{Lab: l, bin: bin, dir: dir, daemons: map[string]*daemon{}}, nil
 }
 
-// Close ends everything.
+// Close closes the lab and kills all its processes.
 func (b *Bed) Close() error { return b.Lab.Close() }
 
 // Host returns the host called name, which must exist.
@@ -99,14 +98,13 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 	if err != nil {
 		return fmt.Errorf("make output file: %w", err)
 	}
-	// It lives until it is stopped, whatever becomes of ctx.
-	// Like a systemd service, the daemon leads its own session, and so has its own autogroup.
+	// The daemon outlives ctx. Like a systemd service, it leads its own session, and so has its own autogroup.
 	cmd := b.Host(host).Command(context.WithoutCancel(ctx), "setsid", append([]string{b.bin}, args...)...)
 	stderr, err := os.OpenFile(filepath.Join(b.dir, host+".err"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return errors.Join(fmt.Errorf("make output file: %w", err), out.Close())
 	}
-	said, err := stderr.Seek(0, io.SeekEnd)
+	stderrOffset, err := stderr.Seek(0, io.SeekEnd)
 	if err != nil {
 		return errors.Join(fmt.Errorf("find end of output file: %w", err), out.Close(), stderr.Close())
 	}
@@ -118,28 +116,27 @@ func (b *Bed) Start(ctx context.Context, host string, args ...string) error {
 	b.daemons[host] = d
 	go func() {
 		d.err = errors.Join(cmd.Wait(), out.Close(), stderr.Close())
-		all := b.Errors(host)
-		d.raced = int(said) < len(all) && strings.Contains(all[said:], etcdRace)
+		all := b.Stderr(host)
+		d.hitEtcdRace = int(stderrOffset) < len(all) && strings.Contains(all[stderrOffset:], etcdRaceMessage)
 		close(d.done)
-		if d.raced {
-			_ = b.Run(ctx, host) // whoever needs it finds that it is away
+		if d.hitEtcdRace {
+			_ = b.Run(ctx, host) // a failure surfaces as an unreachable daemon
 		}
 	}()
 	return nil
 }
 
-// etcdRace is what etcd 3.7 says when it ends by a fault of its own, after which a
-// unit starts pgha again: in the first moments of a member whose log is young, raft
-// looks for an entry that etcd (compactRaftLog) has dropped as applied.
-const etcdRace = "error scanning unapplied entries"
+// etcdRaceMessage identifies a crash caused by an etcd 3.7 bug, after which systemd would restart pgha. Just after a member with
+// a short log starts, raft looks up an entry that etcd (compactRaftLog) has dropped as applied.
+const etcdRaceMessage = "error scanning unapplied entries"
 
-// Output returns what the host's last started daemon wrote to standard output.
+// Output returns the standard output of the host's most recent daemon.
 func (b *Bed) Output(host string) ([]byte, error) {
 	return os.ReadFile(filepath.Join(b.dir, host+".out"))
 }
 
-// Errors returns what the host's daemons wrote to standard error.
-func (b *Bed) Errors(host string) string {
+// Stderr returns the standard error of all daemons started on the host.
+func (b *Bed) Stderr(host string) string {
 	data, err := os.ReadFile(filepath.Join(b.dir, host+".err"))
 	if err != nil {
 		return err.Error()
@@ -153,7 +150,7 @@ func (b *Bed) daemon(host string) *daemon {
 	return b.daemons[host]
 }
 
-// InitResult is what init prints with --json.
+// InitResult is the output of pgha init --json.
 type InitResult struct {
 	Cluster   string          `json:"cluster"`
 	ClusterID string          `json:"cluster_id"`
@@ -180,16 +177,15 @@ func (b *Bed) Init(ctx context.Context, host string, args ...string) (InitResult
 	})
 }
 
-// Restore makes host the first node of a cluster all of whose hosts are lost, in the
-// foreground, and waits until it accepts writes. key is a file with the recovery key.
+// Restore rebuilds a completely lost cluster with host as its first node, in the foreground, and waits until it accepts writes.
+// key is the path of the recovery key file.
 func (b *Bed) Restore(ctx context.Context, host, key string, args ...string) (InitResult, error) {
 	var r InitResult
 	all := append([]string{"init", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host, "--address", b.Addr(host), "--restore-file", key}, args...)
 	return r, b.startAndRead(ctx, host, &r, all...)
 }
 
-// Join makes host a node, in the foreground, and waits until it takes part. Without a token
-// args say how it joins.
+// Join runs pgha join in the foreground and waits until host is a member. If token is empty, args must specify how to join.
 func (b *Bed) Join(ctx context.Context, host, token string, args ...string) (api.Status, error) {
 	var s api.Status
 	all := append([]string{"join", "--no-service", "--yes", "--json", "--memory", Memory, "--name", host, "--address", b.Addr(host)}, args...)
@@ -199,14 +195,14 @@ func (b *Bed) Join(ctx context.Context, host, token string, args ...string) (api
 	return s, b.startAndRead(ctx, host, &s, all...)
 }
 
-// UpResult is what up prints with --json.
+// UpResult is the output of pgha up --json.
 type UpResult struct {
 	ClusterID string `json:"cluster_id"`
 	Node      string `json:"node"`
 	Changed   bool   `json:"changed"`
 }
 
-// Up makes host what a file on it says, in the foreground, and waits until it takes part.
+// Up runs pgha up in the foreground with a file on host, and waits until host is a member.
 func (b *Bed) Up(ctx context.Context, host, file string) (UpResult, error) {
 	var r UpResult
 	return r, b.startAndRead(ctx, host, &r, "up", "--file", file, "--no-service", "--yes", "--json", "--memory", Memory)
@@ -231,15 +227,15 @@ func (b *Bed) startAndRead(ctx context.Context, host string, v any, args ...stri
 		}
 		select {
 		case <-d.done:
-			if s, joins := v.(*api.Status); joins && d.raced { // beside a unit, the command goes on waiting
+			if s, isJoin := v.(*api.Status); isJoin && d.hitEtcdRace { // under systemd, join would keep waiting
 				if *s, err = b.Status(ctx, host); err == nil && (s.Health == api.Unknown || s.Waiting != "") {
 					err = fmt.Errorf("it was started again, and says: %s %s", s.Verdict, s.Waiting)
 				}
 				return err
 			}
-			return Stop(fmt.Errorf("pgha %s ended: %w: %s", args[0], d.err, lastLines(b.Errors(host), 15)))
+			return Permanent(fmt.Errorf("pgha %s ended: %w: %s", args[0], d.err, lastLines(b.Stderr(host), 15)))
 		default:
-			return fmt.Errorf("it has printed no result yet; last it said: %s", lastLines(b.Errors(host), 3))
+			return fmt.Errorf("it has printed no result yet; last it said: %s", lastLines(b.Stderr(host), 3))
 		}
 	})
 }
@@ -247,11 +243,10 @@ func (b *Bed) startAndRead(ctx context.Context, host string, v any, args ...stri
 // Run starts the daemon of a host that is a node already.
 func (b *Bed) Run(ctx context.Context, host string) error { return b.Start(ctx, host, "run") }
 
-// Kill sends the host's daemon SIGKILL and waits for its end. Its children
-// live on.
+// Kill sends SIGKILL to the host's daemon and waits for it to exit. Its children keep running.
 func (b *Bed) Kill(host string) error { return b.Signal(host, syscall.SIGKILL) }
 
-// Signal sends a deadly signal to the host's daemon and waits for its end.
+// Signal sends a terminating signal to the host's daemon and waits for it to exit.
 func (b *Bed) Signal(host string, sig syscall.Signal) error {
 	d := b.daemon(host)
 	if d == nil {
@@ -268,8 +263,8 @@ func (b *Bed) Signal(host string, sig syscall.Signal) error {
 	}
 }
 
-// Ended waits until the host's daemon has ended by itself.
-func (b *Bed) Ended(ctx context.Context, host string) error {
+// WaitExit waits for the host's daemon to exit.
+func (b *Bed) WaitExit(ctx context.Context, host string) error {
 	d := b.daemon(host)
 	if d == nil {
 		return fmt.Errorf("no pgha was started on %s", host)
@@ -293,7 +288,7 @@ func (b *Bed) PowerOff(host string) error {
 	return nil
 }
 
-// PowerOn boots the host and starts its daemon, as a unit would.
+// PowerOn boots the host and starts its daemon, as systemd would.
 func (b *Bed) PowerOn(ctx context.Context, host string) error {
 	if err := b.Host(host).PowerOn(ctx); err != nil {
 		return err
@@ -301,8 +296,7 @@ func (b *Bed) PowerOn(ctx context.Context, host string) error {
 	return b.Run(ctx, host)
 }
 
-// Status asks a host's daemon, as pgha status does. What that says when none runs is
-// an error here.
+// Status queries a host's daemon like pgha status, but returns an error if no daemon is running.
 func (b *Bed) Status(ctx context.Context, host string) (api.Status, error) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -315,45 +309,45 @@ func (b *Bed) Status(ctx context.Context, host string) (api.Status, error) {
 	return s, nil
 }
 
-// WaitStatus asks host until ok accepts the status.
-func (b *Bed) WaitStatus(ctx context.Context, host, what string, ok func(api.Status) bool) (api.Status, error) {
+// WaitStatus polls host until ok accepts the status.
+func (b *Bed) WaitStatus(ctx context.Context, host, desc string, ok func(api.Status) bool) (api.Status, error) {
 	var s api.Status
-	err := Until(ctx, what, func() (err error) {
+	err := Until(ctx, desc, func() (err error) {
 		if s, err = b.Status(ctx, host); err != nil {
 			return err
 		}
 		if !ok(s) {
-			return fmt.Errorf("status is %s: %s %v; %s", s.Health, s.Verdict, s.ToDo, Members(s))
+			return fmt.Errorf("status is %s: %s %v; %s", s.Health, s.Verdict, s.ToDo, FormatMembers(s))
 		}
 		return nil
 	})
 	return s, err
 }
 
-// WaitHealthy waits until host says that any one node may be lost.
+// WaitHealthy waits until host reports that the cluster can survive the loss of any node.
 func (b *Bed) WaitHealthy(ctx context.Context, host string) (api.Status, error) {
 	return b.WaitStatus(ctx, host, "a healthy cluster", func(s api.Status) bool { return s.Health == api.Healthy })
 }
 
-// Three brings up n1 and n2 with PostgreSQL and a witness, healthy.
+// Three creates a cluster of the data nodes n1 and n2 and a witness, and waits until it is healthy.
 func (b *Bed) Three(ctx context.Context, initArgs ...string) error {
 	if err := b.AddHosts(ctx, "n1", "n2", "witness"); err != nil {
 		return err
 	}
-	if err := b.Found(ctx, initArgs...); err != nil {
+	if err := b.Bootstrap(ctx, initArgs...); err != nil {
 		return err
 	}
 	_, err := b.WaitHealthy(ctx, "n1")
 	return err
 }
 
-// Found makes a cluster of the hosts n1, n2 and witness.
-func (b *Bed) Found(ctx context.Context, initArgs ...string) error {
+// Bootstrap forms a cluster from the existing hosts n1, n2 and witness.
+func (b *Bed) Bootstrap(ctx context.Context, initArgs ...string) error {
 	r, err := b.Init(ctx, "n1", initArgs...)
 	if err != nil {
 		return err
 	}
-	b.Founded = r
+	b.BootstrapResult = r
 	if _, err := b.Join(ctx, "n2", r.Data.Token); err != nil {
 		return err
 	}
@@ -361,8 +355,8 @@ func (b *Bed) Found(ctx context.Context, initArgs ...string) error {
 	return err
 }
 
-// Members writes a status's members in one line, for messages.
-func Members(s api.Status) string {
+// FormatMembers formats the members of a status as one line.
+func FormatMembers(s api.Status) string {
 	var out []string
 	for _, m := range s.Members {
 		out = append(out, fmt.Sprintf("%s[reach=%t pg=%s/%s tl=%d lag=%d sync=%t etcd=%s %s %v]", m.Name, m.Reachable, m.Postgres, m.State, m.Timeline, m.LagBytes, m.Sync, m.Etcd, m.Waiting, m.Problems))
@@ -370,35 +364,32 @@ func Members(s api.Status) string {
 	return strings.Join(out, " ")
 }
 
-// stopError ends Until at once.
-type stopError struct{ error }
+type permanentError struct{ error }
 
-// Stop makes an error after which Until does not try again.
-func Stop(err error) error { return stopError{err} }
+// Permanent wraps err so that Until stops retrying.
+func Permanent(err error) error { return permanentError{err} }
 
-// Between two calls of what Until waits for.
-const shortPause, longPause = 200 * time.Millisecond, time.Second
+const minPollInterval, maxPollInterval = 200 * time.Millisecond, time.Second
 
-// Until calls f until it returns nil or ctx ends; the error then says what was
-// waited for and what was last wrong.
-func Until(ctx context.Context, what string, f func() error) error {
+// Until polls f until it returns nil or ctx is done. The error includes desc and f's last error.
+func Until(ctx context.Context, desc string, f func() error) error {
 	var last error
-	// Whole clusters share the processors: what takes long is asked for less often.
-	for pause := shortPause; ; pause = min(pause*5/4, longPause) {
+	// Back off, because whole clusters share the CPUs.
+	for pause := minPollInterval; ; pause = min(pause*5/4, maxPollInterval) {
 		err := f()
 		if err == nil {
 			return nil
 		}
-		var stop stopError
+		var stop permanentError
 		if errors.As(err, &stop) {
-			return fmt.Errorf("wait for %s: %w", what, stop.error)
+			return fmt.Errorf("wait for %s: %w", desc, stop.error)
 		}
-		if last == nil || ctx.Err() == nil { // that the time is over says nothing of why
+		if last == nil || ctx.Err() == nil { // keep the cause rather than the timeout
 			last = err
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("wait for %s: %w; last: %w", what, context.Cause(ctx), last)
+			return fmt.Errorf("wait for %s: %w; last: %w", desc, context.Cause(ctx), last)
 		case <-time.After(pause):
 		}
 	}
