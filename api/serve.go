@@ -61,7 +61,7 @@ func decodeRequest(w http.ResponseWriter, r *http.Request, v any, strict bool) e
 		d.DisallowUnknownFields()
 	}
 	if err := d.Decode(v); err != nil {
-		return cluster.Refusal(cluster.CodeBadRequest, "the request cannot be read: %s", err)
+		return cluster.Errorf(cluster.CodeBadRequest, "the request cannot be read: %s", err)
 	}
 	return nil
 }

@@ -10,7 +10,7 @@ import (
 
 // generateSecret prints a secret for --secret-file.
 func generateSecret(c *cli.Context) error {
-	text, err := cluster.NewSharedText()
+	text, err := cluster.GenerateSharedSecret()
 	if err != nil {
 		return err
 	}

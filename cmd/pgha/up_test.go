@@ -11,7 +11,7 @@ func TestUpExitStatus(t *testing.T) {
 		cluster.CodeBadRequest: 2, cluster.CodeTokenMalformed: 2, cluster.CodeOtherCluster: 3, cluster.CodeUnreachable: 4,
 		cluster.CodeNameTaken: 1,
 	} {
-		if got := upExitStatus(cluster.Refusal(code, "refused")); got != want {
+		if got := upExitStatus(cluster.Errorf(code, "refused")); got != want {
 			t.Errorf("%s: exit status %d, want %d", code, got, want)
 		}
 	}

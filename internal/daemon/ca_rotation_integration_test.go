@@ -37,7 +37,7 @@ func TestCARotationSteps(t *testing.T) {
 	confirm := func(names ...string) {
 		t.Helper()
 		for _, name := range names {
-			must(store.PutTaken(t.Context(), name, cluster.Taken{CA: currentStep}))
+			must(store.PutRotationProgress(t.Context(), name, cluster.RotationProgress{CA: currentStep}))
 		}
 	}
 	step := func(req api.RotateCARequest, phase cluster.CAPhase, signed bool) {

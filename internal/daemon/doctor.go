@@ -139,7 +139,7 @@ func (n *Daemon) Examinations(ctx context.Context, names ...string) (api.Examina
 		for _, name := range names {
 			i := slices.IndexFunc(all, func(m cluster.Member) bool { return m.Name == name })
 			if i < 0 {
-				return api.Examinations{}, cluster.Refusal(cluster.CodeNoMember, "the cluster has no member %q: it has %s", name, strings.Join(node.MemberNames(all), ", "))
+				return api.Examinations{}, cluster.Errorf(cluster.CodeNoMember, "the cluster has no member %q: it has %s", name, strings.Join(node.MemberNames(all), ", "))
 			}
 			targets = append(targets, all[i])
 		}

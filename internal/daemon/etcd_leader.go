@@ -242,7 +242,7 @@ func (d *leaderDuties) removeAbandonedJoins(ctx context.Context, srv *embedded.S
 		if started {
 			continue
 		}
-		switch err := store.TakeOut(ctx, m, f); {
+		switch err := store.RetireMember(ctx, m, f); {
 		case errors.Is(err, cluster.ErrConflict): // the join has resumed
 		case err != nil:
 			return err

@@ -219,7 +219,7 @@ func TestRemoveMember(t *testing.T) {
 	}
 	lock("n1")
 	// Each removed member is recorded once, and its old identity counts as removed.
-	former, err := store.Former(f.newContext())
+	former, err := store.FormerMembers(f.newContext())
 	f.must(err)
 	if len(former) != 2 || former[0].Name != "n2" || former[0].MemberID != id || former[0].By != "root@n1" || former[0].Why != "a test" || former[1].Name != "n4" {
 		t.Errorf("the former members are %+v", former)
@@ -300,11 +300,11 @@ func TestRemoveAbandonedJoins(t *testing.T) {
 	st, err := f.servers["n1"].Status(f.newContext())
 	f.must(err)
 	d := leaderDuties{n: f.n}
-	f.must(d.removeAbandonedJoins(f.newContext(), f.servers["n1"], store, st, time.Now().Add(cluster.AbandonAfter+time.Minute)))
+	f.must(d.removeAbandonedJoins(f.newContext(), f.servers["n1"], store, st, time.Now().Add(cluster.AbandonedJoinTimeout+time.Minute)))
 	if got, want := f.describeMembers(), "n1 n2 n3, etcd n1 n2 n3"; got != want {
 		t.Errorf("without n4: %q, want %q", got, want)
 	}
-	former, err := store.Former(f.newContext())
+	former, err := store.FormerMembers(f.newContext())
 	f.must(err)
 	if w := (node.World{Former: former}); !w.FormerSlots(nil)["n4"] {
 		t.Errorf("n4's slot is taken for somebody else's: %+v", former)

@@ -118,7 +118,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 			return err
 		}
 		w.Revision = revision
-		if w.Former, err = store.Former(ctx); err != nil {
+		if w.Former, err = store.FormerMembers(ctx); err != nil {
 			return err
 		}
 		settings, rev, err := store.Settings(ctx)
@@ -219,11 +219,11 @@ func (n *Daemon) readSecrets(ctx context.Context, store *cluster.Reader, w *node
 	if n.EncryptionKey == nil {
 		return nil
 	}
-	encrypted, err := store.SealedSecrets(ctx)
+	encrypted, err := store.EncryptedSecrets(ctx)
 	if err != nil {
 		return err
 	}
-	secrets, err := cluster.OpenSecrets(*n.EncryptionKey, n.State.ClusterID, encrypted)
+	secrets, err := cluster.DecryptSecrets(*n.EncryptionKey, n.State.ClusterID, encrypted)
 	if err != nil {
 		return err
 	}

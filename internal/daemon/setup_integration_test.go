@@ -243,7 +243,7 @@ func (f joinFixture) accept(t *testing.T, req cluster.JoinRequest) cluster.JoinR
 		if err != nil {
 			t.Fatal(err)
 		}
-		encrypted, err := cluster.SealCAKey(f.key, f.id.ID, keyPEM)
+		encrypted, err := cluster.EncryptCAKey(f.key, f.id.ID, keyPEM)
 		if err != nil {
 			t.Fatal(err)
 		}

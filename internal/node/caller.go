@@ -24,7 +24,7 @@ func (n *Node) Caller(r *http.Request) (pki.Identity, error) {
 
 // NotPeerError returns the refusal for a caller that is not, or is no longer, a node of this cluster.
 func NotPeerError(err error) error {
-	return cluster.Refusal(cluster.CodeNoMember, "this needs the certificate of a node of this cluster: %s", err)
+	return cluster.Errorf(cluster.CodeNoMember, "this needs the certificate of a node of this cluster: %s", err)
 }
 
 // joinClockSkew is how far a node's certificate may predate its join time, to allow for clock adjustments.

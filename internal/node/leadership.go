@@ -83,7 +83,7 @@ func (n *Node) Member(name string) (cluster.Member, error) {
 func FindMember(members []cluster.Member, name string) (cluster.Member, error) {
 	i := slices.IndexFunc(members, func(m cluster.Member) bool { return m.Name == name })
 	if i < 0 {
-		return cluster.Member{}, cluster.Refusal(cluster.CodeNoMember, "the cluster has no member %q", name)
+		return cluster.Member{}, cluster.Errorf(cluster.CodeNoMember, "the cluster has no member %q", name)
 	}
 	return members[i], nil
 }
@@ -98,7 +98,7 @@ func MemberNames(members []cluster.Member) (names []string) {
 
 // UnknownNodeError returns the refusal for a name that is not in known.
 func UnknownNodeError(name string, known []string) error {
-	return cluster.Refusal(cluster.CodeBadRequest, "there is no node %q: the cluster has %s", name, strings.Join(known, ", "))
+	return cluster.Errorf(cluster.CodeBadRequest, "there is no node %q: the cluster has %s", name, strings.Join(known, ", "))
 }
 
 // Patroni returns a client for the Patroni of m.
@@ -129,7 +129,7 @@ func (n *Node) RequireDataNode(reason string) error {
 	if n.Config.Role == cluster.RoleData {
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeBadRequest, "a witness %s: run it on %s", reason, api.OrList(n.DataNodes()))
+	return cluster.Errorf(cluster.CodeBadRequest, "a witness %s: run it on %s", reason, api.OrList(n.DataNodes()))
 }
 
 // DataNodes returns the names of the data nodes.

@@ -101,10 +101,10 @@ type World struct {
 	ViewFresh  bool      // View was read from etcd in this pass
 	ViewReadAt time.Time // when View was last read from etcd
 	Secrets    *cluster.Secrets
-	CA         *cluster.CAState         // nil if the CA was never rotated
-	Applied    map[string]cluster.Taken // by member: the changes it has applied
-	Planned    *ScheduledSwitchover     // nil if none
-	Backups    *api.Backups             // last seen; nil if there never were any
+	CA         *cluster.CAState                    // nil if the CA was never rotated
+	Applied    map[string]cluster.RotationProgress // by member: the changes it has applied
+	Planned    *ScheduledSwitchover                // nil if none
+	Backups    *api.Backups                        // last seen; nil if there never were any
 
 	Restoring  *api.Restoring // nil unless a restore is in progress
 	RestoredAt time.Time      // when a restore last stopped the database, or zero

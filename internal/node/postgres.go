@@ -30,7 +30,7 @@ func (n *Node) Primary(ctx context.Context) (cluster.Member, error) {
 		return cluster.Member{}, err
 	}
 	if l.Serving() == "" {
-		return cluster.Member{}, cluster.Refusal(cluster.CodeUnavailable, "there is no primary now: see pgha status")
+		return cluster.Member{}, cluster.Errorf(cluster.CodeUnavailable, "there is no primary now: see pgha status")
 	}
 	return n.Member(l.Serving())
 }

@@ -135,7 +135,7 @@ func (n *Node) handleTask(w http.ResponseWriter, r *http.Request, task string, r
 	if readBody {
 		err := api.Read(w, r, &req)
 		if err == nil && json.Unmarshal(req, &map[string]json.RawMessage{}) != nil {
-			err = cluster.Refusal(cluster.CodeBadRequest, "the request cannot be read: it is no object")
+			err = cluster.Errorf(cluster.CodeBadRequest, "the request cannot be read: it is no object")
 		}
 		if err != nil {
 			api.Reply(w, nil, err)
@@ -155,13 +155,13 @@ func (n *Node) dispatchTask(ctx context.Context, task string, req json.RawMessag
 	case !known:
 		return nil, n.unknownTaskError(task)
 	case n.Config.Role != cluster.RoleData && !t.runsOnWitness:
-		return nil, cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL", n.Config.Name)
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL", n.Config.Name)
 	}
 	return t.runJSON(ctx, req)
 }
 
 func (n *Node) unknownTaskError(name string) error {
-	return cluster.Refusal(cluster.CodeBadRequest, "%s does not know the task %q: it may run an older pgha", n.Config.Name, name)
+	return cluster.Errorf(cluster.CodeBadRequest, "%s does not know the task %q: it may run an older pgha", n.Config.Name, name)
 }
 
 // Result is the outcome of a task on one node.
@@ -200,7 +200,7 @@ func Decode(req json.RawMessage, v any) error {
 	d := json.NewDecoder(bytes.NewReader(req))
 	d.DisallowUnknownFields()
 	if err := d.Decode(v); err != nil {
-		return cluster.Refusal(cluster.CodeBadRequest, "the request cannot be read: %s", err)
+		return cluster.Errorf(cluster.CodeBadRequest, "the request cannot be read: %s", err)
 	}
 	return nil
 }

@@ -116,12 +116,12 @@ func (c *Course[T]) Put(ctx context.Context, value T, rev int64, when []clientv3
 	}
 	key := cluster.NewStore(nil, c.n.State.ClusterID).Prefix() + c.key
 	when = append(slices.Clone(when), clientv3.Compare(clientv3.ModRevision(key), "=", rev))
-	_, done, err := cluster.Swap(ctx, c.n.Etcd, patience, when, append([]clientv3.Op{clientv3.OpPut(key, string(data))}, with...)...)
+	_, done, err := cluster.CompareAndSwap(ctx, c.n.Etcd, patience, when, append([]clientv3.Op{clientv3.OpPut(key, string(data))}, with...)...)
 	switch {
 	case err != nil:
 		return fmt.Errorf("store how far %s is: %w", c.what, err)
 	case !done:
-		return cluster.Refusal(cluster.CodeConflict, "somebody else has just changed how far %s is: look at pgha status, and repeat", c.what)
+		return cluster.Errorf(cluster.CodeConflict, "somebody else has just changed how far %s is: look at pgha status, and repeat", c.what)
 	}
 	return nil
 }

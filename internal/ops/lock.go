@@ -78,7 +78,7 @@ func lock(ctx context.Context, n *node.Node, lost context.CancelCauseFunc, o *Ru
 	}
 	key := LockKey(n)
 	free := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)}
-	now, done, err := cluster.Swap(try, n.Etcd, lockTimeout, free, clientv3.OpPut(key, string(value), clientv3.WithLease(lease.ID)))
+	now, done, err := cluster.CompareAndSwap(try, n.Etcd, lockTimeout, free, clientv3.OpPut(key, string(value), clientv3.WithLease(lease.ID)))
 	if err == nil && !done {
 		err = busy(now.Value)
 	}

@@ -45,7 +45,7 @@ func (r *Runner) Names() []string { return slices.Sorted(maps.Keys(r.specs)) }
 func (r *Runner) Find(name string) (Spec, error) {
 	spec, known := r.specs[name]
 	if !known {
-		return spec, cluster.Refusal(cluster.CodeBadRequest, "there is no operation %q: use one of %s", name, strings.Join(r.Names(), ", "))
+		return spec, cluster.Errorf(cluster.CodeBadRequest, "there is no operation %q: use one of %s", name, strings.Join(r.Names(), ", "))
 	}
 	if err := refuseIfWritesWait(spec.Needs, r.n.World()); err != nil {
 		return spec, err
@@ -65,7 +65,7 @@ func (r *Runner) Interrupt(id string) error {
 	defer r.mu.Unlock()
 	cancel, ok := r.cancel[id]
 	if !ok {
-		return cluster.Refusal(cluster.CodeConflict, "that operation does not run any more")
+		return cluster.Errorf(cluster.CodeConflict, "that operation does not run any more")
 	}
 	cancel(ErrInterrupted)
 	return nil
@@ -144,7 +144,7 @@ func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, o 
 // plan says what an operation would do.
 func plan(ctx context.Context, n *node.Node, spec Spec, req json.RawMessage) (api.Plan, error) {
 	if spec.Plan == nil {
-		return api.Plan{}, cluster.Refusal(cluster.CodeBadRequest, "%s cannot tell beforehand what it would do", spec.Name)
+		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s cannot tell beforehand what it would do", spec.Name)
 	}
 	return spec.Plan(ctx, n, req)
 }

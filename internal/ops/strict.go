@@ -13,7 +13,7 @@ func refuseIfWritesWait(needs Needs, w node.World) error {
 	if needs&Commit == 0 || !w.WritesWait() {
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeUnavailable, "writes wait, because strict mode is on and no replica is in sync: bring a replica back; %s",
+	return cluster.Errorf(cluster.CodeUnavailable, "writes wait, because strict mode is on and no replica is in sync: bring a replica back; %s",
 		node.DisableStrictHint)
 }
 

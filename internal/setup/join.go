@@ -130,9 +130,9 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 
 // retryOptions limits retries to the remainder of o.Wait.
 func (s *Setup) retryOptions(o JoinOptions) cluster.JoinOptions {
-	retry := cluster.JoinOptions{RetryFor: o.Wait, Patient: o.Wait > 0, Progress: func(step string) { s.Progress("%s", step) }}
-	if retry.Patient {
-		retry.RetryFor = max(o.Wait-time.Since(o.started), time.Second) // 0 would select the default
+	retry := cluster.JoinOptions{RetryTimeout: o.Wait, WaitForCluster: o.Wait > 0, Progress: func(step string) { s.Progress("%s", step) }}
+	if retry.WaitForCluster {
+		retry.RetryTimeout = max(o.Wait-time.Since(o.started), time.Second) // 0 would select the default
 	}
 	return retry
 }

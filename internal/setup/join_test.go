@@ -40,7 +40,7 @@ func TestRepeatedJoinAcceptsExpiredToken(t *testing.T) {
 // A join is rolled back only if the cluster cannot have accepted the node's keys.
 func TestJoinFailure(t *testing.T) {
 	const attempt = "check confirm install disable join"
-	refused := cluster.Refusal(cluster.CodeNameTaken, "name taken")
+	refused := cluster.Errorf(cluster.CodeNameTaken, "name taken")
 	for name, tc := range map[string]struct {
 		step                    string
 		err                     error
@@ -50,7 +50,7 @@ func TestJoinFailure(t *testing.T) {
 		"refused before installing": {"check", refused, false, false, "check"},
 		"refused":                   {"join", refused, false, false, attempt + " restore"},
 		"refused on a retry":        {"join", refused, true, true, attempt},
-		"unavailable":               {"join", cluster.Refusal(cluster.CodeUnavailable, "busy"), false, true, attempt},
+		"unavailable":               {"join", cluster.Errorf(cluster.CodeUnavailable, "busy"), false, true, attempt},
 		"response lost":             {"join", io.ErrUnexpectedEOF, false, true, attempt},
 	} {
 		t.Run(name, func(t *testing.T) {

@@ -18,7 +18,7 @@ type joinSecret struct {
 	spec   cluster.TokenSpec
 }
 
-var errSameSecret = cluster.Refusal(cluster.CodeTokenMalformed,
+var errSameSecret = cluster.Errorf(cluster.CodeTokenMalformed,
 	"data nodes and witness have the same secret: give the witness another one (pgha token generate), "+
 		"for it must not learn what data nodes know")
 

@@ -50,9 +50,9 @@ func (s *Setup) Up(ctx context.Context, o UpOptions) error {
 	case err != nil:
 		return err
 	case state.Removed != nil:
-		return cluster.Refusal(cluster.CodeOtherCluster, "%s: %s", state.Removed.Text(state.ClusterName), config.RemovalToDo)
+		return cluster.Errorf(cluster.CodeOtherCluster, "%s: %s", state.Removed.Text(state.ClusterName), config.RemovalToDo)
 	case state.ClusterName != u.hosts.File.Cluster || state.Node != u.hosts.Self.Name || state.Role != u.hosts.Self.Role:
-		return cluster.Refusal(cluster.CodeOtherCluster, "this host is the %s node %s of cluster %s, and %s has it as the %s node %s of cluster %s: put the file right, or pgha reset first",
+		return cluster.Errorf(cluster.CodeOtherCluster, "this host is the %s node %s of cluster %s, and %s has it as the %s node %s of cluster %s: put the file right, or pgha reset first",
 			state.Role, state.Node, state.ClusterName, u.Path, u.hosts.Self.Role, u.hosts.Self.Name, u.hosts.File.Cluster)
 	case state.Phase == config.PhaseReady:
 		return u.reconcile(ctx, state)
@@ -96,11 +96,11 @@ func (u *upRun) readClusterFile() error {
 	}
 	switch len(here) {
 	case 0:
-		return cluster.Refusal(cluster.CodeBadRequest, "%s: this host has none of the addresses %s: list the one at which the others reach it", u.Path, strings.Join(all, ", "))
+		return cluster.Errorf(cluster.CodeBadRequest, "%s: this host has none of the addresses %s: list the one at which the others reach it", u.Path, strings.Join(all, ", "))
 	case 1:
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeBadRequest, "%s: this host has the addresses of %s: each node needs a host of its own", u.Path, strings.Join(here, " and "))
+	return cluster.Errorf(cluster.CodeBadRequest, "%s: this host has the addresses of %s: each node needs a host of its own", u.Path, strings.Join(here, " and "))
 }
 
 // readSecrets reads the secrets that this host needs from the cluster file's directory.
@@ -168,9 +168,9 @@ func (u *upRun) nodeOptions() NodeOptions {
 func permanentError(next install.Next, reason string) error {
 	switch next {
 	case install.Refuse:
-		return cluster.Refusal(cluster.CodeNameTaken, "%s", reason)
+		return cluster.Errorf(cluster.CodeNameTaken, "%s", reason)
 	case install.Foreign:
-		return cluster.Refusal(cluster.CodeOtherCluster, "%s", reason)
+		return cluster.Errorf(cluster.CodeOtherCluster, "%s", reason)
 	}
 	return nil
 }
@@ -189,7 +189,7 @@ func (u *upRun) waitForHosts(ctx context.Context) (install.Next, []string, error
 		}
 		u.Progress("waiting: %s", reason)
 		if time.Now().After(deadline) {
-			return next, nil, cluster.Refusal(cluster.CodeUnreachable, "waited for %s: %s. Nothing was changed: run it again when that is fixed", u.Wait, reason)
+			return next, nil, cluster.Errorf(cluster.CodeUnreachable, "waited for %s: %s. Nothing was changed: run it again when that is fixed", u.Wait, reason)
 		}
 		select {
 		case <-ctx.Done():

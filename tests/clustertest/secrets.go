@@ -73,7 +73,7 @@ func read(t *testing.T, file string) []byte {
 func CAOf(t *testing.T, b *testbed.Bed, host string) *pki.CA {
 	t.Helper()
 	s := sealingOf(t, b, host)
-	key, err := cluster.OpenCAKey(s.key, s.clusterID, read(t, b.Host(host).Path("/var/lib/pgha/pki/ca.key.sealed")))
+	key, err := cluster.DecryptCAKey(s.key, s.clusterID, read(t, b.Host(host).Path("/var/lib/pgha/pki/ca.key.sealed")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -96,7 +96,7 @@ type Secrets map[string][]byte
 func SecretsOf(t *testing.T, b *testbed.Bed, host string) Secrets {
 	t.Helper()
 	s := sealingOf(t, b, host)
-	plain, err := cluster.Open(s.key, s.clusterID, "secrets", read(t, b.Host(host).Path("/var/lib/pgha/secrets.sealed")))
+	plain, err := cluster.Decrypt(s.key, s.clusterID, "secrets", read(t, b.Host(host).Path("/var/lib/pgha/secrets.sealed")))
 	if err != nil {
 		t.Fatal(err)
 	}

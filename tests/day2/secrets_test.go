@@ -466,7 +466,7 @@ func (r *rig) secrets(t *testing.T, host string) cluster.Secrets {
 	if err != nil {
 		t.Fatal(err)
 	}
-	s, err := cluster.OpenSecrets(key, id, read("/var/lib/pgha/secrets.sealed"))
+	s, err := cluster.DecryptSecrets(key, id, read("/var/lib/pgha/secrets.sealed"))
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -69,7 +69,7 @@ func (e *etcdTest) load(t *testing.T) {
 	etcdMust(t, err)
 	id, err := pki.IdentityOf(own.Leaf)
 	etcdMust(t, err)
-	keyPEM, err := cluster.OpenCAKey(key, id.ClusterID, sealed)
+	keyPEM, err := cluster.DecryptCAKey(key, id.ClusterID, sealed)
 	etcdMust(t, err)
 	e.id, e.trust = id.ClusterID, own.CAPEM
 	e.ca, err = pki.LoadCA(own.CAPEM, keyPEM)

@@ -21,9 +21,9 @@ func (d *Manager) Restart(ctx context.Context) error {
 	err := d.n.PatroniAt(d.n.World(), d.n.Config.Address, d.n.Config.Ports.Patroni).Restart(ctx, false)
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
-		err = cluster.Refusal(cluster.CodeUnavailable, "Patroni says %q: see pgha logs postgres on %s", status.Message, d.n.Config.Name)
+		err = cluster.Errorf(cluster.CodeUnavailable, "Patroni says %q: see pgha logs postgres on %s", status.Message, d.n.Config.Name)
 		if reason := d.StartFailure(); reason != "" && strings.Contains(status.Message, "restart failed") {
-			err = cluster.Refusal(cluster.CodeUnavailable, "PostgreSQL does not start: %s", reason)
+			err = cluster.Errorf(cluster.CodeUnavailable, "PostgreSQL does not start: %s", reason)
 		}
 	}
 	return err

@@ -152,7 +152,7 @@ func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Se
 // about to stop PostgreSQL.
 func (g *Keeper) PrepareStop(ctx context.Context, req switchover.HoldRequest) (none node.None, err error) {
 	if !g.Gate.Status().Self {
-		return none, cluster.Refusal(cluster.CodeConflict, "%s is not the primary", g.n.Config.Name)
+		return none, cluster.Errorf(cluster.CodeConflict, "%s is not the primary", g.n.Config.Name)
 	}
 	p := &plannedStop{drainTimeout: req.Drain, startedAt: time.Now()}
 	err = g.withPostgres(ctx, func(c *pgx.Conn) error {

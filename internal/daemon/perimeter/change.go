@@ -146,7 +146,7 @@ func (f *Firewall) buildPlan(ctx context.Context, req api.FirewallRequest) (*cha
 		req.Within = api.ConfirmWithin
 	}
 	if req.Within < minConfirmWithin || req.Within > maxConfirmWithin {
-		return nil, cluster.Refusal(cluster.CodeBadRequest, "--confirm-within is %s: give from %s to %s", req.Within, minConfirmWithin, maxConfirmWithin)
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "--confirm-within is %s: give from %s to %s", req.Within, minConfirmWithin, maxConfirmWithin)
 	}
 	if req.Node != "" && !slices.Contains(node.MemberNames(f.n.World().Members), req.Node) {
 		return nil, node.UnknownNodeError(req.Node, node.MemberNames(f.n.World().Members))
@@ -189,7 +189,7 @@ func (f *Firewall) collectVerdicts(ctx context.Context, p *changePlan, req api.F
 		p.Nodes = append(p.Nodes, a.Value)
 	}
 	if p.Try && len(p.Silent) > 0 && !req.Force && (req.Node == "" || slices.Contains(p.Silent, req.Node)) {
-		return cluster.Refusal(cluster.CodeConflict, "%s does not answer, and could not try the change: bring it back first, name another node with --node, or use --force (it then takes the new rules untried when it is back)", strings.Join(p.Silent, " and "))
+		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, and could not try the change: bring it back first, name another node with --node, or use --force (it then takes the new rules untried when it is back)", strings.Join(p.Silent, " and "))
 	}
 	return nil
 }
@@ -324,7 +324,7 @@ func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config
 		}
 		text := strings.Join(pending, ", ")
 		if time.Now().After(deadline) {
-			return "", false, cluster.Refusal(cluster.CodeUnavailable, "not in force within %s on %s: see pgha firewall show", applyTimeout, text)
+			return "", false, cluster.Errorf(cluster.CodeUnavailable, "not in force within %s on %s: see pgha firewall show", applyTimeout, text)
 		}
 		return "for " + text, false, nil
 	})

@@ -38,7 +38,7 @@ type observation struct {
 // cluster or the operator.
 func decideChange(o observation) (action api.FirewallAction, notes []string, err error) {
 	refuse := func(format string, args ...any) (api.FirewallAction, []string, error) {
-		return api.FirewallNone, nil, cluster.Refusal(cluster.CodeBadRequest, "%s: %s", o.node, fmt.Sprintf(format, args...))
+		return api.FirewallNone, nil, cluster.Errorf(cluster.CodeBadRequest, "%s: %s", o.node, fmt.Sprintf(format, args...))
 	}
 	if o.trial != nil {
 		return api.FirewallNone, nil, trialPendingError(o.trial, o.at)
@@ -90,11 +90,11 @@ func (o observation) decideSSH() error {
 		return nil
 	}
 	if o.newPolicy.Mode == config.FirewallHost && !slices.Contains(o.newPolicy.SSH, port) {
-		return cluster.Refusal(cluster.CodeConflict, "%s: your SSH session came in on port %d, and sshd is not known to listen there: it would be shut; allow it with --allow 'tcp/%d', or use --force if you have another way in", o.node, port, port)
+		return cluster.Errorf(cluster.CodeConflict, "%s: your SSH session came in on port %d, and sshd is not known to listen there: it would be shut; allow it with --allow 'tcp/%d', or use --force if you have another way in", o.node, port, port)
 	}
 	if permanent := withoutSSHGrace(o.newPolicy); !client.IsLoopback() {
 		if ok, reason := allowsTCP(permanent, client, port); !ok {
-			return cluster.Refusal(cluster.CodeConflict, "%s: you are logged in from %s, which SSH would not be let in from any more (%s): add it with --managers, or use --force if you have another way in", o.node, client, reason)
+			return cluster.Errorf(cluster.CodeConflict, "%s: you are logged in from %s, which SSH would not be let in from any more (%s): add it with --managers, or use --force if you have another way in", o.node, client, reason)
 		}
 	}
 	return nil
@@ -221,21 +221,21 @@ func decideConfirm(o confirmObservation) error {
 	t := o.trial
 	switch {
 	case t == nil && o.lastRollback != "":
-		return cluster.Refusal(cluster.CodeConflict, "nothing waits for a confirmation: %s; apply it again", o.lastRollback)
+		return cluster.Errorf(cluster.CodeConflict, "nothing waits for a confirmation: %s; apply it again", o.lastRollback)
 	case t == nil:
-		return cluster.Refusal(cluster.CodeConflict, "nothing waits for a confirmation")
+		return cluster.Errorf(cluster.CodeConflict, "nothing waits for a confirmation")
 	case !o.settingsUnchanged:
-		return cluster.Refusal(cluster.CodeConflict, "the firewall's settings were changed meanwhile, so this change is not confirmed: it is taken back by itself; apply it again")
+		return cluster.Errorf(cluster.CodeConflict, "the firewall's settings were changed meanwhile, so this change is not confirmed: it is taken back by itself; apply it again")
 	case o.session != "" && !o.force && (t.SSH == o.session && t.By == o.node || slices.Contains(t.Logins, o.session)):
-		return cluster.Refusal(cluster.CodeConflict, "this SSH session was open before the change, and it proves nothing: connections that are open stay open; log in again, from where you will need it, and confirm there (or --force)")
+		return cluster.Errorf(cluster.CodeConflict, "this SSH session was open before the change, and it proves nothing: connections that are open stay open; log in again, from where you will need it, and confirm there (or --force)")
 	}
 	for _, name := range t.Nodes {
 		remaining, reachable := o.remaining[name]
 		switch {
 		case !reachable && !o.force:
-			return cluster.Refusal(cluster.CodeConflict, "%s has not answered since the change was applied: it is not confirmed and is taken back by itself (--force confirms it all the same)", name)
+			return cluster.Errorf(cluster.CodeConflict, "%s has not answered since the change was applied: it is not confirmed and is taken back by itself (--force confirms it all the same)", name)
 		case reachable && remaining < minTimeToConfirm:
-			return cluster.Refusal(cluster.CodeConflict, "%s is already back at the rules from before, or about to be: apply the change again, with a longer --confirm-within", name)
+			return cluster.Errorf(cluster.CodeConflict, "%s is already back at the rules from before, or about to be: apply the change again, with a longer --confirm-within", name)
 		}
 	}
 	return nil

@@ -87,5 +87,5 @@ func (f *Firewall) planCancel(context.Context, *node.Node, api.FirewallEnd) (api
 }
 
 func noTrialError() error {
-	return cluster.Refusal(cluster.CodeConflict, "nothing waits for a confirmation")
+	return cluster.Errorf(cluster.CodeConflict, "nothing waits for a confirmation")
 }

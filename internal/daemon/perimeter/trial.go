@@ -137,7 +137,7 @@ func readTrial(p config.Paths) (*trial, error) {
 // startLocalTrial enforces a change on this node until its deadline.
 func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	if t.ID == "" || t.Within < minConfirmWithin || t.Within > maxConfirmWithin {
-		return cluster.Refusal(cluster.CodeBadRequest, "the trial has no id, or is to go for %s", t.Within)
+		return cluster.Errorf(cluster.CodeBadRequest, "the trial has no id, or is to go for %s", t.Within)
 	}
 	f.trialStartMu.Lock()
 	defer f.trialStartMu.Unlock()
@@ -155,7 +155,7 @@ func (f *Firewall) startLocalTrial(ctx context.Context, t trial) error {
 	here := slices.Contains(t.Nodes, f.n.Config.Name)
 	if here && f.table != nil && f.applied == nil { // no policy to roll back to yet
 		f.mu.Unlock()
-		return cluster.Refusal(cluster.CodeUnavailable, "the firewall of %s is not in force yet: try again when pgha firewall show says that it is", f.n.Config.Name)
+		return cluster.Errorf(cluster.CodeUnavailable, "the firewall of %s is not in force yet: try again when pgha firewall show says that it is", f.n.Config.Name)
 	}
 	t.Boot, t.Deadline, t.Here = at.bootID, at.uptime+t.Within, here
 	t.Live, t.Logins = remoteAddrs(sockets, f.sshPorts), sshSessions(sockets, f.sshPorts)
@@ -334,6 +334,6 @@ func restorePreviousPolicy(ctx context.Context, p config.Paths, t *trial, log *s
 }
 
 func trialPendingError(t *trial, at bootTime) error {
-	return cluster.Refusal(cluster.CodeConflict, "a change of the firewall by %s waits for its confirmation (%s): pgha firewall confirm, pgha firewall cancel, or wait %s",
+	return cluster.Errorf(cluster.CodeConflict, "a change of the firewall by %s waits for its confirmation (%s): pgha firewall confirm, pgha firewall cancel, or wait %s",
 		t.Actor, strings.Join(t.What, "; "), max(0, t.remaining(at)).Round(time.Second))
 }

@@ -40,7 +40,7 @@ func (n *Manager) ReadRotationState(ctx context.Context, store *cluster.Reader, 
 	if w.CA, _, err = store.CAState(ctx, n.EncryptionKey); err != nil {
 		return err
 	}
-	w.Applied, err = store.TakenBy(ctx)
+	w.Applied, err = store.RotationProgressByNode(ctx)
 	return err
 }
 
@@ -83,7 +83,7 @@ func (n *Manager) ApplyCA(w node.World) error {
 			}
 		}
 	}
-	trust := w.CA.Trust()
+	trust := w.CA.TrustPEM()
 	if n.EncryptionKey == nil {
 		// A data node reissues its own certificates in this same pass, but a witness needs a trusted certificate to request a new one.
 		if err := n.checkOwnCertsTrusted(w.CA); err != nil {
@@ -143,7 +143,7 @@ func (n *Manager) ConfirmRotation(ctx context.Context, w node.World) error {
 		}
 		ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 		defer cancel()
-		return store.PutTaken(ctx, n.Config.Name, want)
+		return store.PutRotationProgress(ctx, n.Config.Name, want)
 	}
 	n.setWaitReason("")
 	return n.dropOldPasswords(ctx, w)
@@ -280,18 +280,18 @@ func (n *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
-	old, err := store.SealedSecrets(ctx)
+	old, err := store.EncryptedSecrets(ctx)
 	if err != nil {
 		return err
 	}
-	s, err := cluster.OpenSecrets(*n.EncryptionKey, n.State.ClusterID, old)
+	s, err := cluster.DecryptSecrets(*n.EncryptionKey, n.State.ClusterID, old)
 	if err != nil {
 		return err
 	}
 	if s.Generation != w.Secrets.Generation {
 		return nil // there is a newer rotation
 	}
-	next, err := cluster.SealSecrets(*n.EncryptionKey, n.State.ClusterID, s.Forget())
+	next, err := cluster.EncryptSecrets(*n.EncryptionKey, n.State.ClusterID, s.WithoutFormer())
 	if err != nil {
 		return err
 	}
@@ -306,7 +306,7 @@ func (n *Manager) dropOldPasswords(ctx context.Context, w node.World) error {
 }
 
 // unconfirmedMembers lists the members whose confirmation is not current, with their wait reasons.
-func (n *Manager) unconfirmedMembers(members []cluster.Member, confirmed map[string]cluster.Taken, isCurrent func(cluster.Taken) bool) (unreachable, waiting []string) {
+func (n *Manager) unconfirmedMembers(members []cluster.Member, confirmed map[string]cluster.RotationProgress, isCurrent func(cluster.RotationProgress) bool) (unreachable, waiting []string) {
 	recent := n.Peers.RecentReports()
 	for _, m := range members {
 		if isCurrent(confirmed[m.Name]) {
@@ -348,7 +348,7 @@ func formatBlockers(unreachable, waiting []string) string {
 
 // waitForConfirmations prints each confirmation and waits for all included members, or with skipUnreachable for all reachable
 // ones. It returns the unreachable members.
-func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg string, include func(cluster.Member) bool, isCurrent func(cluster.Taken) bool, skipUnreachable bool) (unreachable []string, err error) {
+func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg string, include func(cluster.Member) bool, isCurrent func(cluster.RotationProgress) bool, skipUnreachable bool) (unreachable []string, err error) {
 	done, printed := map[string]bool{}, ""
 	blockers, since := "", time.Time{}
 	for {
@@ -356,9 +356,9 @@ func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg 
 		if store, err := n.Store(); err == nil {
 			callCtx, cancel := context.WithTimeout(ctx, 3*time.Second)
 			nodes, _, err := store.Members(callCtx)
-			var confirmed map[string]cluster.Taken
+			var confirmed map[string]cluster.RotationProgress
 			if err == nil {
-				confirmed, err = store.TakenBy(callCtx)
+				confirmed, err = store.RotationProgressByNode(callCtx)
 			}
 			cancel()
 			if err == nil {

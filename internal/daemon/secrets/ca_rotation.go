@@ -127,7 +127,7 @@ func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 		cluster.CADone:  "it trusts one CA alone, in every part",
 	}[state.Phase]
 	_, err = n.waitForConfirmations(ctx, o, doneMsg, func(cluster.Member) bool { return true },
-		func(t cluster.Taken) bool { return t.CA >= state.Step }, false)
+		func(t cluster.RotationProgress) bool { return t.CA >= state.Step }, false)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {
 		return api.RotateCAResult{}, timeout.toOperationError(ctx, "this step is not done until every member has confirmed it; "+resumeCommand+" goes on waiting, and a node that is gone for good is taken out with pgha member remove")
@@ -136,7 +136,7 @@ func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 		return api.RotateCAResult{}, err
 	}
 	r := api.RotateCAResult{Phase: state.Phase, Next: node.CANextStep(state.Phase)}
-	cas, err := pki.TrustedCAs(state.Trust())
+	cas, err := pki.TrustedCAs(state.TrustPEM())
 	if err != nil {
 		return api.RotateCAResult{}, err
 	}
@@ -211,7 +211,7 @@ func (n *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, re
 	if err != nil {
 		return action, nil, 0, err
 	}
-	confirmed, err := store.TakenBy(ctx)
+	confirmed, err := store.RotationProgressByNode(ctx)
 	if err != nil {
 		return action, nil, 0, err
 	}
@@ -271,11 +271,11 @@ func (n *Manager) localCAState(step int64) (*cluster.CAState, error) {
 func (n *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CAState, error) {
 	switch action {
 	case caSign:
-		return s.Sign()
+		return s.SignWithNew()
 	case caRollBack:
-		return s.Back()
+		return s.SignWithOld()
 	case caDrop:
-		return s.Drop()
+		return s.DropInactive()
 	}
 	ca, err := pki.NewCA(n.State.ClusterID, n.State.ClusterName, time.Now())
 	if err != nil {
@@ -285,9 +285,9 @@ func (n *Manager) nextCAState(s cluster.CAState, action caAction) (cluster.CASta
 	if err != nil {
 		return s, err
 	}
-	encrypted, err := cluster.SealCAKey(*n.EncryptionKey, n.State.ClusterID, key)
+	encrypted, err := cluster.EncryptCAKey(*n.EncryptionKey, n.State.ClusterID, key)
 	if err != nil {
 		return s, err
 	}
-	return s.Start(ca.CertPEM(), encrypted)
+	return s.StartRotation(ca.CertPEM(), encrypted)
 }

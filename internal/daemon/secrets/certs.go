@@ -149,7 +149,7 @@ func (n *Manager) CA() (*pki.CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read CA key: %w", err)
 	}
-	key, err := cluster.OpenCAKey(*n.EncryptionKey, n.State.ClusterID, encrypted)
+	key, err := cluster.DecryptCAKey(*n.EncryptionKey, n.State.ClusterID, encrypted)
 	if err != nil {
 		return nil, fmt.Errorf("open CA key: %w", err)
 	}

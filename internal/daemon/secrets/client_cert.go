@@ -38,11 +38,11 @@ func checkClientCert(req api.ClientCertRequest, members []cluster.Member) error 
 	}
 	switch {
 	case req.Days < 1 || req.Days > maxClientCertDays:
-		return cluster.Refusal(cluster.CodeConflict, "--days %d is out of range: use 1 to %d", req.Days, maxClientCertDays)
+		return cluster.Errorf(cluster.CodeConflict, "--days %d is out of range: use 1 to %d", req.Days, maxClientCertDays)
 	case req.User == "" || len(req.User) > maxRoleName || strings.ContainsFunc(req.User, unicode.IsControl):
-		return cluster.Refusal(cluster.CodeConflict, "user %.80q: use 1 to %d bytes without control characters", req.User, maxRoleName)
+		return cluster.Errorf(cluster.CodeConflict, "user %.80q: use 1 to %d bytes without control characters", req.User, maxRoleName)
 	case slices.ContainsFunc(reserved, func(name string) bool { return strings.EqualFold(name, req.User) }):
-		return cluster.Refusal(cluster.CodeConflict, "the name %q belongs to a node or to pgha, and the certificates could be confused: "+
+		return cluster.Errorf(cluster.CodeConflict, "the name %q belongs to a node or to pgha, and the certificates could be confused: "+
 			"use another user (pgha user create NAME)", req.User)
 	}
 	return nil
@@ -63,11 +63,11 @@ func (n *Manager) checkClientRole(ctx context.Context, user string) error {
 	err = conn.QueryRow(ctx, "SELECT rolsuper OR rolreplication FROM pg_roles WHERE rolname = $1 AND rolcanlogin", user).Scan(&privileged)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
-		return cluster.Refusal(cluster.CodeConflict, "there is no user %q that can log in: see pgha user list, or run pgha user create", user)
+		return cluster.Errorf(cluster.CodeConflict, "there is no user %q that can log in: see pgha user list, or run pgha user create", user)
 	case err != nil:
 		return fmt.Errorf("look up user %q: %w", user, err)
 	case privileged:
-		return cluster.Refusal(cluster.CodeConflict, "user %q has SUPERUSER or REPLICATION, and a single certificate cannot be revoked: "+
+		return cluster.Errorf(cluster.CodeConflict, "user %q has SUPERUSER or REPLICATION, and a single certificate cannot be revoked: "+
 			"use a password for this user, or an ordinary user (pgha user create NAME)", user)
 	}
 	return nil
@@ -87,7 +87,7 @@ func (n *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run,
 	}
 	key, err := x509.ParsePKCS1PublicKey(req.PublicKey)
 	if err != nil || key.N.BitLen() < pki.ClientKeyBits {
-		return api.ClientCert{}, cluster.Refusal(cluster.CodeConflict, "the public key must be RSA with at least %d bits", pki.ClientKeyBits)
+		return api.ClientCert{}, cluster.Errorf(cluster.CodeConflict, "the public key must be RSA with at least %d bits", pki.ClientKeyBits)
 	}
 	ca, err := n.CA()
 	if err != nil {

@@ -50,7 +50,7 @@ func (n *Manager) clientCAs(state *cluster.CAState) (certs [][]byte, err error) 
 	if err := add(n.CA()); err != nil || state == nil || len(state.Keys) < 2 {
 		return certs, err
 	}
-	key, err := cluster.OpenCAKey(*n.EncryptionKey, n.State.ClusterID, state.Keys[1])
+	key, err := cluster.DecryptCAKey(*n.EncryptionKey, n.State.ClusterID, state.Keys[1])
 	if err == nil {
 		err = add(pki.LoadCA(state.Certs[1], key))
 	}

@@ -29,7 +29,7 @@ func TestPostgresTrustFollowsRotation(t *testing.T) {
 		text, err := os.ReadFile(n.PKI.PostgresTrustPath())
 		must(err)
 		count := bytes.Count(text, []byte("-BEGIN"))
-		if !bytes.HasPrefix(text, state.Trust()) || count != certs || bytes.Contains(text, first[0]) != trustsFirst {
+		if !bytes.HasPrefix(text, state.TrustPEM()) || count != certs || bytes.Contains(text, first[0]) != trustsFirst {
 			t.Errorf("phase %s: want %d certificates, first client CA trusted = %t:\n%s", state.Phase, certs, trustsFirst, text)
 		}
 	}

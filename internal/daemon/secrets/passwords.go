@@ -24,11 +24,11 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	err = func() error {
 		ctx, cancel := context.WithTimeout(ctx, 10*time.Second)
 		defer cancel()
-		old, err := store.SealedSecrets(ctx)
+		old, err := store.EncryptedSecrets(ctx)
 		if err != nil {
 			return err
 		}
-		secrets, err := cluster.OpenSecrets(*n.EncryptionKey, n.State.ClusterID, old)
+		secrets, err := cluster.DecryptSecrets(*n.EncryptionKey, n.State.ClusterID, old)
 		if err != nil {
 			return err
 		}
@@ -38,7 +38,7 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		if next, err = secrets.Rotate(); err != nil {
 			return err
 		}
-		encrypted, err := cluster.SealSecrets(*n.EncryptionKey, n.State.ClusterID, next)
+		encrypted, err := cluster.EncryptSecrets(*n.EncryptionKey, n.State.ClusterID, next)
 		if err != nil {
 			return err
 		}
@@ -53,7 +53,7 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	n.Wake()
 	unreachable, err := n.waitForConfirmations(ctx, o, "Patroni and HAProxy use the new passwords",
 		func(m cluster.Member) bool { return m.Role == cluster.RoleData },
-		func(t cluster.Taken) bool { return t.Secrets >= next.Generation }, true)
+		func(t cluster.RotationProgress) bool { return t.Secrets >= next.Generation }, true)
 	var timeout *unconfirmedError
 	if errors.As(err, &timeout) {
 		return api.RotatePasswordsResult{}, timeout.toOperationError(ctx, "the new passwords are in force, and are taken by themselves when that is over")

@@ -39,7 +39,7 @@ func TestApplyCA(t *testing.T) {
 		if err := apply(next); err != nil {
 			t.Fatal(err)
 		}
-		if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(next.Trust()) {
+		if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(next.TrustPEM()) {
 			t.Errorf("phase %s: ca.crt holds %s (%v)", next.Phase, trust, err)
 		}
 		if _, err := n.CA(); err != nil {
@@ -71,12 +71,12 @@ func TestApplyCA(t *testing.T) {
 	if err := apply(trusted); err == nil || !strings.Contains(err.Error(), "step 1") {
 		t.Errorf("an older state is followed: %v", err)
 	}
-	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(last.Trust()) || strings.Contains(string(trust), string(old)) {
+	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(last.TrustPEM()) || strings.Contains(string(trust), string(old)) {
 		t.Errorf("an older state has brought the former CA back: %v", err)
 	}
 	// The node's files still have the state that etcd lost.
 	local, err := n.localCAState(last.Step)
-	if err != nil || local.Step != last.Step || string(local.Trust()) != string(last.Trust()) {
+	if err != nil || local.Step != last.Step || string(local.TrustPEM()) != string(last.TrustPEM()) {
 		t.Errorf("the node's own state is %+v, %v", local, err)
 	}
 }
@@ -112,7 +112,7 @@ func TestApplyCAOnWitness(t *testing.T) {
 	if err := n.ApplyCA(w); err == nil || !strings.Contains(err.Error(), "pgha member replace "+n.Config.Name) {
 		t.Errorf("it trusts its own certificates no more, and says %v", err)
 	}
-	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(signing.Trust()) {
+	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(signing.TrustPEM()) {
 		t.Errorf("ca.crt holds %s (%v)", trust, err)
 	}
 	if step, err := n.appliedCAStep(); err != nil || step != signing.Step {

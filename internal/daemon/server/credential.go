@@ -49,7 +49,7 @@ func (s *Server) getOrCreateCredential(ctx context.Context, kind cluster.Credent
 			return api.CredentialAnswer{}, err
 		}
 		if c.Hash != "" {
-			secret, err := cluster.OpenCredential(*s.n.EncryptionKey, s.n.State.ClusterID, c)
+			secret, err := cluster.DecryptCredential(*s.n.EncryptionKey, s.n.State.ClusterID, c)
 			return credentialResponse(kind, secret, c), err
 		}
 	}

@@ -37,7 +37,7 @@ func (p *pendingLinks) add(key string, l pendingLink, now time.Time) error {
 	defer p.mu.Unlock()
 	maps.DeleteFunc(p.byKey, func(_ string, l pendingLink) bool { return now.After(l.expires) })
 	if len(p.byKey) >= maxPageLinks {
-		return cluster.Refusal(cluster.CodeTooManyAttempts, "%d links to the page wait to be opened: use one of them, or wait %s", maxPageLinks, pageLinkTTL)
+		return cluster.Errorf(cluster.CodeTooManyAttempts, "%d links to the page wait to be opened: use one of them, or wait %s", maxPageLinks, pageLinkTTL)
 	}
 	if p.byKey == nil {
 		p.byKey = map[string]pendingLink{}

@@ -12,19 +12,19 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// joinView is what a join depends on, at one revision.
+// joinView is the state that a join depends on, read at one etcd revision.
 type joinView struct {
-	rev                        int64
-	token                      tokenRecord
-	found                      bool
-	members                    []Member
-	settings                   Settings
-	sealedSecrets, sealedCAKey []byte
+	rev                              int64
+	token                            tokenRecord
+	found                            bool
+	members                          []Member
+	settings                         Settings
+	encryptedSecrets, encryptedCAKey []byte
 }
 
-func (s *Store) joinView(ctx context.Context, tokenID string) (joinView, error) {
+func (s *Store) readJoinView(ctx context.Context, tokenID string) (joinView, error) {
 	if b, err := hex.DecodeString(tokenID); err != nil || len(b) != tokenIDLen {
-		return joinView{}, nil // no token has such an id
+		return joinView{}, nil // malformed ID: no such token
 	}
 	resp, err := s.c.Txn(ctx).Then(
 		clientv3.OpGet(s.tokenKey(tokenID)),
@@ -46,27 +46,26 @@ func (s *Store) joinView(ctx context.Context, tokenID string) (joinView, error) 
 	if v.members, err = s.decodeMembers(resp.Responses[1].GetResponseRange().Kvs); err != nil {
 		return joinView{}, fmt.Errorf("read node list: %w", err)
 	}
-	for i, into := range []func([]byte) error{
+	for i, decode := range []func([]byte) error{
 		func(b []byte) error { return json.Unmarshal(b, &v.settings) },
-		func(b []byte) error { v.sealedSecrets = b; return nil },
-		func(b []byte) error { v.sealedCAKey = b; return nil },
+		func(b []byte) error { v.encryptedSecrets = b; return nil },
+		func(b []byte) error { v.encryptedCAKey = b; return nil },
 	} {
 		kvs := resp.Responses[2+i].GetResponseRange().Kvs
 		if len(kvs) == 0 {
-			return joinView{}, s.noCluster()
+			return joinView{}, s.noClusterError()
 		}
-		if err := into(kvs[0].Value); err != nil {
+		if err := decode(kvs[0].Value); err != nil {
 			return joinView{}, fmt.Errorf("decode %s: %w", kvs[0].Key, err)
 		}
 	}
 	return v, nil
 }
 
-// admit writes self, and with a new member (Rev 0) consumes the token, if
-// neither the token nor any member has changed since v was read. A repeated
-// join refreshes JoinedAt, so that it is not swept as abandoned meanwhile.
+// admit writes self and, for a new member (Rev 0), consumes the token. It returns false if the token or any member has changed
+// since v was read. A retried join refreshes JoinedAt, so that it is not removed as abandoned.
 func (s *Store) admit(ctx context.Context, v joinView, self Member, now time.Time) (bool, error) {
-	self, err := s.vouched(self)
+	self, err := s.signMember(self)
 	if err != nil {
 		return false, fmt.Errorf("vouch for member %s: %w", self.Name, err)
 	}
@@ -77,17 +76,17 @@ func (s *Store) admit(ctx context.Context, v joinView, self Member, now time.Tim
 	ops := []clientv3.Op{clientv3.OpPut(s.memberKey(self.Name), string(data))}
 	if self.Rev == 0 {
 		rec := v.token
-		rec.UsedBy = append(slices.Clone(rec.UsedBy), tokenUse{Name: self.Name, At: stamp(now)})
+		rec.UsedBy = append(slices.Clone(rec.UsedBy), tokenUse{Name: self.Name, At: normalizeTime(now)})
 		data, err := json.Marshal(rec)
 		if err != nil {
 			return false, fmt.Errorf("encode token %s: %w", rec.ID, err)
 		}
 		ops = append(ops, clientv3.OpPut(s.tokenKey(rec.ID), string(data)))
 	}
-	_, err = s.swap(ctx, []clientv3.Cmp{
+	_, err = s.compareAndSwap(ctx, []clientv3.Cmp{
 		clientv3.Compare(clientv3.ModRevision(s.tokenKey(v.token.ID)), "=", v.token.rev),
 		clientv3.Compare(clientv3.ModRevision(s.memberKey(self.Name)), "=", self.Rev),
-		// Over the whole roster, for the address must be free as well.
+		// Compare all members, because the address must still be free too.
 		clientv3.Compare(clientv3.ModRevision(s.key(dirMembers)).WithPrefix(), "<", v.rev+1),
 	}, ops...)
 	switch {

@@ -21,79 +21,73 @@ import (
 )
 
 const (
-	dialTimeout    = 5 * time.Second
-	requestTimeout = finishTimeout + 10*time.Second
-	maxAnswer      = 4 << 20
+	dialTimeout      = 5 * time.Second
+	requestTimeout   = finishTimeout + 10*time.Second
+	maxResponseBytes = 4 << 20
 )
 
-// JoinOptions alter [Join]; the zero value is right outside of tests.
+// JoinOptions configures [Join]. The zero value is suitable for production.
 type JoinOptions struct {
-	// Dial opens the TCP connection, within 5 s; nil: net.Dialer.
+	// Dial opens the TCP connection, with a 5 s timeout. The default is net.Dialer.
 	Dial func(ctx context.Context, network, addr string) (net.Conn, error)
-	// Now is the clock that is compared with the members'; nil: time.Now.
+	// Now is the clock that is compared with the members' clocks. The default is time.Now.
 	Now func() time.Time
-	// RetryFor is how long Join goes on while the cluster can be reached but
-	// cannot take a member in (another one is being promoted; no quorum).
-	// 0: a minute; negative: one round only.
-	RetryFor time.Duration
-	// Patient says to go on as well while no member can be reached: the first one may just
-	// be made.
-	Patient bool
-	// RetryEvery is the mean pause between rounds; 0: 2 s.
-	RetryEvery time.Duration
-	// Progress is told what Join waits for.
+	// RetryTimeout is how long Join retries while the cluster is reachable but cannot add a member (another member is being
+	// promoted, or there is no quorum). Zero means a minute; a negative value disables retries.
+	RetryTimeout time.Duration
+	// WaitForCluster also retries while no member is reachable, because the first node may still be bootstrapping.
+	WaitForCluster bool
+	// RetryInterval is the mean delay between retries. Zero means 2 s.
+	RetryInterval time.Duration
+	// Progress receives the reason for each retry.
 	Progress func(string)
 }
 
-// Join asks the members named in the token, one after the other, to take this
-// node in. Nothing is sent before a member has proved by TLS that it belongs to
-// the CA that the token pins; then its clock is compared, build makes the
-// request (once; TokenID, Secret and Time are filled in here), and the request
-// is sent. It may be repeated with the same keys until it succeeds.
+// Join asks each member named in the token, in turn, to admit this node. Nothing is sent until the member has proved by TLS that
+// it belongs to the CA that the token pins. Join then compares clocks, calls build (only once), fills in TokenID, Secret and
+// Time, and sends the request. It can be retried with the same keys until it succeeds.
 //
-// Refusals are [*Error]: those of the server as they are, besides
-// [ErrUnreachable] (with the cause for every address), [ErrPinMismatch],
-// [ErrOtherCluster] and [ErrClocksApart]. An error of build comes back wrapped.
+// Refusals have type [*Error]. They come unchanged from the server, or are [ErrUnreachable] (with the cause for every address),
+// [ErrPinMismatch], [ErrOtherCluster] or [ErrClockSkew]. An error from build is wrapped.
 func Join(ctx context.Context, tok Token, build func(Hello) (JoinRequest, error), opts JoinOptions) (JoinResponse, error) {
 	if opts.Now == nil {
 		opts.Now = time.Now
 	}
-	if opts.RetryFor == 0 {
-		opts.RetryFor = time.Minute
+	if opts.RetryTimeout == 0 {
+		opts.RetryTimeout = time.Minute
 	}
 	j := &joiner{tok: tok, build: build, opts: opts}
 	var resp JoinResponse
-	err := opts.persist(ctx, []Code{CodeMembership, CodeUnavailable}, func() (err error) {
-		resp, err = j.round(ctx)
+	err := opts.retry(ctx, []Code{CodeMembership, CodeUnavailable}, func() (err error) {
+		resp, err = j.tryAllAddrs(ctx)
 		return err
 	})
 	return resp, err
 }
 
-// persist calls try until it succeeds, fails in a way that time does not mend, or the time
-// for it is over.
-func (o JoinOptions) persist(ctx context.Context, mends []Code, try func() error) error {
-	if o.RetryEvery <= 0 {
-		o.RetryEvery = 2 * time.Second
+// retry calls try until it succeeds, fails with a code that is not retryable, or RetryTimeout expires.
+func (o JoinOptions) retry(ctx context.Context, retryable []Code, try func() error) error {
+	if o.RetryInterval <= 0 {
+		o.RetryInterval = 2 * time.Second
 	}
-	if o.Patient {
-		mends = append(mends, CodeUnreachable)
+	if o.WaitForCluster {
+		retryable = append(retryable, CodeUnreachable)
 	}
-	deadline := time.Now().Add(o.RetryFor)
+	deadline := time.Now().Add(o.RetryTimeout)
 	for {
 		err := try()
-		if err == nil || !slices.ContainsFunc(mends, func(c Code) bool { return isCode(err, c) }) || time.Now().After(deadline) {
+		if err == nil || !slices.ContainsFunc(retryable, func(c Code) bool { return isCode(err, c) }) || time.Now().After(deadline) {
 			return err
 		}
 		if o.Progress != nil {
 			o.Progress("waiting: " + err.Error())
 		}
-		// Jitter, because nodes that join together would meet again and again.
-		pause := o.RetryEvery/2 + rand.N(o.RetryEvery)
+		// Jitter keeps concurrent joiners from colliding repeatedly.
+		delay := o.RetryInterval/2 + rand.N(o.RetryInterval)
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("join: %w; last: %w", ctx.Err(), err)
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
@@ -105,39 +99,37 @@ type joiner struct {
 	req   *JoinRequest
 }
 
-// attempt is what came of one address.
-type attempt struct {
+type failedAttempt struct {
 	addr string
 	err  *Error
 }
 
-// nextAddress are the refusals that another member may not share.
-var nextAddress = []Code{CodePinMismatch, CodeOtherCluster, CodeMembership, CodeUnavailable, CodeCannotSign, CodeUnreachable}
+// tryNextCodes are the errors after which another member may still succeed, most severe first.
+var tryNextCodes = []Code{CodePinMismatch, CodeOtherCluster, CodeMembership, CodeUnavailable, CodeCannotSign, CodeUnreachable}
 
-func (j *joiner) round(ctx context.Context) (JoinResponse, error) {
-	var failed []attempt
+func (j *joiner) tryAllAddrs(ctx context.Context) (JoinResponse, error) {
+	var failed []failedAttempt
 	for _, addr := range j.tok.Addrs {
-		resp, err := j.at(ctx, addr)
+		resp, err := j.tryAddr(ctx, addr)
 		if err == nil {
 			return resp, nil
 		}
 		var e *Error
-		if ctx.Err() != nil || !errors.As(err, &e) || !slices.Contains(nextAddress, e.Code) {
+		if ctx.Err() != nil || !errors.As(err, &e) || !slices.Contains(tryNextCodes, e.Code) {
 			return JoinResponse{}, err
 		}
-		failed = append(failed, attempt{addr, e})
+		failed = append(failed, failedAttempt{addr, e})
 	}
-	return JoinResponse{}, summary(failed)
+	return JoinResponse{}, combineFailures(failed)
 }
 
-// summary makes one error of those of all addresses: the gravest gives the
-// code, in the order of nextAddress.
-func summary(failed []attempt) error {
+// combineFailures merges the errors of all addresses. The result has the most severe code, in the order of tryNextCodes.
+func combineFailures(failed []failedAttempt) error {
 	if len(failed) == 0 {
-		return refuse(CodeTokenMalformed, "the token names no address")
+		return newError(CodeTokenMalformed, "the token names no address")
 	}
-	worst := slices.MinFunc(failed, func(a, b attempt) int {
-		return slices.Index(nextAddress, a.err.Code) - slices.Index(nextAddress, b.err.Code)
+	worst := slices.MinFunc(failed, func(a, b failedAttempt) int {
+		return slices.Index(tryNextCodes, a.err.Code) - slices.Index(tryNextCodes, b.err.Code)
 	})
 	if len(failed) == 1 && worst.err.Code != CodeUnreachable {
 		return worst.err
@@ -150,17 +142,17 @@ func summary(failed []attempt) error {
 	if worst.err.Code == CodeUnreachable {
 		head = "no member of the cluster can be reached"
 	}
-	return refuse(worst.err.Code, "%s: %s", head, strings.Join(parts, "; ")).because(worst.err)
+	return newError(worst.err.Code, "%s: %s", head, strings.Join(parts, "; ")).withCause(worst.err)
 }
 
-// at runs the protocol with one member.
-func (j *joiner) at(ctx context.Context, addr string) (JoinResponse, error) {
+// tryAddr runs the join protocol with one member.
+func (j *joiner) tryAddr(ctx context.Context, addr string) (JoinResponse, error) {
 	c, done := newClient(pki.PinnedConfig(j.tok.Pin, j.tok.ClusterID, nil), j.opts.Dial)
 	defer done()
 	var hello Hello
 	sent := j.opts.Now()
 	start := time.Now()
-	if err := call(ctx, c, http.MethodGet, addr, PathHello, nil, &hello); err != nil {
+	if err := doRequest(ctx, c, http.MethodGet, addr, PathHello, nil, &hello); err != nil {
 		return JoinResponse{}, err
 	}
 	if err := j.checkHello(hello, addr, sent, time.Since(start)); err != nil {
@@ -180,7 +172,7 @@ func (j *joiner) at(ctx context.Context, addr string) (JoinResponse, error) {
 		return JoinResponse{}, fmt.Errorf("encode join request: %w", err)
 	}
 	var resp JoinResponse
-	if err := call(ctx, c, http.MethodPost, addr, PathJoin, body, &resp); err != nil {
+	if err := doRequest(ctx, c, http.MethodPost, addr, PathJoin, body, &resp); err != nil {
 		return JoinResponse{}, err
 	}
 	if req.DryRun {
@@ -189,40 +181,39 @@ func (j *joiner) at(ctx context.Context, addr string) (JoinResponse, error) {
 	return resp, j.checkResponse(resp, req)
 }
 
-// checkHello compares cluster and clock before anything is sent.
+// checkHello checks the member's cluster ID and clock before the request is sent.
 func (j *joiner) checkHello(h Hello, addr string, sent time.Time, rtt time.Duration) error {
 	if h.ClusterID != j.tok.ClusterID {
-		return refuse(CodeOtherCluster, "%s is of cluster %s (%s), the token of cluster %s", addr, h.ClusterName, h.ClusterID, j.tok.ClusterID)
+		return newError(CodeOtherCluster, "%s is of cluster %s (%s), the token of cluster %s", addr, h.ClusterName, h.ClusterID, j.tok.ClusterID)
 	}
-	// The member read its clock somewhere within the round trip: the middle is
-	// the best guess, half of it the largest error.
-	here := sent.Add(rtt / 2)
-	if skew := h.Time.Sub(here).Abs(); skew-rtt/2 > MaxClockSkew {
-		return clocksApart(skew, h.Node, h.Time, "this node", here)
+	// The member read its clock during the round trip. The midpoint is the best estimate, with an error of at most rtt/2.
+	localTime := sent.Add(rtt / 2)
+	if skew := h.Time.Sub(localTime).Abs(); skew-rtt/2 > MaxClockSkew {
+		return clockSkewError(skew, h.Node, h.Time, "this node", localTime)
 	}
-	if !h.Signs {
-		return refuse(CodeCannotSign, "%s is a witness and cannot take members in", h.Node)
+	if !h.CanSign {
+		return newError(CodeCannotSign, "%s is a witness and cannot take members in", h.Node)
 	}
 	return nil
 }
 
-// checkResponse refuses an answer that a node could not start with.
+// checkResponse rejects a response that a node could not start with.
 func (j *joiner) checkResponse(r JoinResponse, req JoinRequest) error {
 	if r.ID != j.tok.ClusterID {
-		return refuse(CodeOtherCluster, "the answer is of cluster %s, the token of cluster %s", r.ID, j.tok.ClusterID)
+		return newError(CodeOtherCluster, "the answer is of cluster %s, the token of cluster %s", r.ID, j.tok.ClusterID)
 	}
 	if pin, err := pki.PinOf(r.CAPEM); err != nil || pin != j.tok.Pin {
-		return refuse(CodePinMismatch, "the answer holds another CA than the one that the token pins")
+		return newError(CodePinMismatch, "the answer holds another CA than the one that the token pins")
 	}
-	whole := len(r.Members) > 0 && r.InitialCluster[req.Name] != ""
+	complete := len(r.Members) > 0 && r.InitialCluster[req.Name] != ""
 	for _, role := range req.Role.Roles() {
-		whole = whole && len(r.Certs[role]) > 0
+		complete = complete && len(r.Certs[role]) > 0
 	}
 	if req.Role == RoleData {
-		whole = whole && r.Secrets != nil && len(r.SealedCAKey) > 0 && len(r.ClusterKey) == len(SealingKey{})
+		complete = complete && r.Secrets != nil && len(r.SealedCAKey) > 0 && len(r.ClusterKey) == len(SealingKey{})
 	}
-	if !whole {
-		return refuse(CodeVersion, "the answer is not complete: install the same version of pgha on both nodes")
+	if !complete {
+		return newError(CodeVersion, "the answer is not complete: install the same version of pgha on both nodes")
 	}
 	return nil
 }
@@ -232,14 +223,14 @@ func newClient(conf *tls.Config, dial func(context.Context, string, string) (net
 	if dial == nil {
 		dial = (&net.Dialer{}).DialContext
 	}
-	inTime := func(ctx context.Context, network, addr string) (net.Conn, error) {
+	dialWithTimeout := func(ctx context.Context, network, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 		defer cancel()
 		return dial(ctx, network, addr)
 	}
 	t := &http.Transport{
 		// No proxy: the secret goes to the member itself.
-		Proxy: nil, DialContext: inTime, TLSClientConfig: conf, TLSHandshakeTimeout: dialTimeout,
+		Proxy: nil, DialContext: dialWithTimeout, TLSClientConfig: conf, TLSHandshakeTimeout: dialTimeout,
 		MaxResponseHeaderBytes: 64 << 10,
 	}
 	return &http.Client{
@@ -251,35 +242,35 @@ func newClient(conf *tls.Config, dial func(context.Context, string, string) (net
 	}, t.CloseIdleConnections
 }
 
-// call makes one request; every error is an [*Error] but for a bug here.
-func call(ctx context.Context, c *http.Client, method, addr, path string, body []byte, out any) error {
+// doRequest sends one request and decodes the response into out. All errors have type [*Error].
+func doRequest(ctx context.Context, c *http.Client, method, addr, path string, body []byte, out any) error {
 	req, err := http.NewRequestWithContext(ctx, method, "https://"+addr+path, bytes.NewReader(body))
 	if err != nil {
-		return refuse(CodeUnreachable, "not an address: %s", addr)
+		return newError(CodeUnreachable, "not an address: %s", addr)
 	}
 	req.Header.Set("Content-Type", "application/json")
 	resp, err := c.Do(req)
 	if err != nil {
 		return transportError(addr, err)
 	}
-	data, err := io.ReadAll(io.LimitReader(resp.Body, maxAnswer))
+	data, err := io.ReadAll(io.LimitReader(resp.Body, maxResponseBytes))
 	if err := errors.Join(err, resp.Body.Close()); err != nil {
 		return transportError(addr, err)
 	}
 	if resp.StatusCode != http.StatusOK {
 		var e Error
 		if json.Unmarshal(data, &e) != nil || e.Code == "" || e.Message == "" {
-			return refuse(CodeUnavailable, "%s answered %s", addr, resp.Status)
+			return newError(CodeUnavailable, "%s answered %s", addr, resp.Status)
 		}
 		return &e
 	}
 	if err := json.Unmarshal(data, out); err != nil {
-		return refuse(CodeVersion, "%s gave an answer that this version of pgha does not understand: install the same on both nodes", addr)
+		return newError(CodeVersion, "%s gave an answer that this version of pgha does not understand: install the same on both nodes", addr)
 	}
 	return nil
 }
 
-// transportError puts a failed exchange into words.
+// transportError converts a connection or TLS failure to an [*Error].
 func transportError(addr string, err error) *Error {
 	var ue *url.Error
 	if errors.As(err, &ue) {
@@ -288,12 +279,12 @@ func transportError(addr string, err error) *Error {
 	var invalid x509.CertificateInvalidError
 	switch {
 	case errors.Is(err, pki.ErrPinMismatch):
-		return refuse(CodePinMismatch, "%s does not prove that it is of the token's cluster: there is someone in the middle, or the token is of another cluster (%s); nothing was sent", addr, err).because(err)
+		return newError(CodePinMismatch, "%s does not prove that it is of the token's cluster: there is someone in the middle, or the token is of another cluster (%s); nothing was sent", addr, err).withCause(err)
 	case errors.Is(err, pki.ErrOtherCluster):
-		return refuse(CodeOtherCluster, "%s is of another cluster than the token (%s); nothing was sent", addr, err).because(err)
+		return newError(CodeOtherCluster, "%s is of another cluster than the token (%s); nothing was sent", addr, err).withCause(err)
 	case errors.As(err, &invalid) && invalid.Reason == x509.Expired:
-		return refuse(CodeClocksApart, "by this node's clock the certificate of %s is not valid now (%s): set the clock and repeat", addr, err).because(err)
+		return newError(CodeClockSkew, "by this node's clock the certificate of %s is not valid now (%s): set the clock and repeat", addr, err).withCause(err)
 	default:
-		return refuse(CodeUnreachable, "%s", err).because(err)
+		return newError(CodeUnreachable, "%s", err).withCause(err)
 	}
 }

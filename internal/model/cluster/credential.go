@@ -15,48 +15,45 @@ import (
 	"golang.org/x/crypto/bcrypt"
 )
 
-// CredentialKind says whom a credential lets in.
+// CredentialKind is the type of client that a credential authenticates.
 type CredentialKind string
 
 const (
-	// CredentialAdmin is the password of AdminUser, for people: it lets them see
-	// what pgha shows, and change nothing.
+	// CredentialAdmin is the password of AdminUser. It gives operators read-only access.
 	CredentialAdmin CredentialKind = "admin"
-	// CredentialScrape is the token of a monitoring system, for metrics alone.
+	// CredentialScrape is the token of a monitoring system. It is valid only for metrics.
 	CredentialScrape CredentialKind = "scrape"
 )
 
-// AdminUser is who logs in with the password of [CredentialAdmin].
+// AdminUser is the user name for the [CredentialAdmin] password.
 const AdminUser = "admin"
 
 const (
 	dirCredentials = "credentials/"
-	// maxSecret is the longest secret that is looked at, in bytes: bcrypt takes no
-	// more.
-	maxSecret = 72
+	// maxSecretLen is bcrypt's input limit, in bytes.
+	maxSecretLen = 72
 )
 
-// Credential is what etcd holds of a secret that lets somebody in. Every node, the
-// witness too, can check the secret; data nodes alone can show it.
+// Credential is the stored form of a password or token. Every node, including a witness, can verify the secret; only data nodes
+// can decrypt it.
 type Credential struct {
 	Kind   CredentialKind `json:"kind"`
 	Hash   string         `json:"hash"`   // bcrypt of a password, SHA-256 in hex of a token
-	Sealed []byte         `json:"sealed"` // the secret, for data nodes
+	Sealed []byte         `json:"sealed"` // the secret, encrypted for data nodes
 	MadeAt time.Time      `json:"made_at"`
-	MadeOn string         `json:"made_on"` // the node
-	// Proof shows that a data node has made it.
+	MadeOn string         `json:"made_on"` // node name
+	// Proof is an HMAC that proves that a data node created the credential.
 	Proof []byte `json:"proof"`
 }
 
-func (c Credential) proven() any {
+func (c Credential) signedFields() any {
 	c.Proof = nil
 	return c
 }
 
-// Matches reports whether the secret is the right one. For a password that takes a
-// tenth of a second of a processor on purpose.
+// Matches reports whether secret is correct. Checking a password deliberately costs 0.1 s of CPU time.
 func (c Credential) Matches(secret string) bool {
-	if len(secret) > maxSecret || c.Hash == "" {
+	if len(secret) > maxSecretLen || c.Hash == "" {
 		return false
 	}
 	if c.Kind == CredentialAdmin {
@@ -70,7 +67,7 @@ func tokenHash(secret string) string {
 	return hex.EncodeToString(sum[:])
 }
 
-// newCredential makes a secret and what is stored of it.
+// newCredential generates a secret and its stored form.
 func newCredential(kind CredentialKind) (secret string, c Credential, err error) {
 	c.Kind = kind
 	switch kind {
@@ -88,13 +85,12 @@ func newCredential(kind CredentialKind) (secret string, c Credential, err error)
 		c.Hash = tokenHash(secret)
 		return secret, c, nil
 	}
-	return "", c, refuse(CodeBadRequest, "there is no credential %q: use %s or %s", string(kind), string(CredentialAdmin), string(CredentialScrape))
+	return "", c, newError(CodeBadRequest, "there is no credential %q: use %s or %s", string(kind), string(CredentialAdmin), string(CredentialScrape))
 }
 
-// randomPassword is made to be read and typed: five groups of four characters, of
-// which none looks like another; 100 bits.
+// randomPassword returns a 100-bit password that is easy to read and type: five groups of four unambiguous characters.
 func randomPassword() (string, error) {
-	const alphabet = "abcdefghijkmnpqrstuvwxyz23456789" // 32
+	const alphabet = "abcdefghijkmnpqrstuvwxyz23456789" // 32 characters
 	var raw [20]byte
 	if _, err := rand.Read(raw[:]); err != nil {
 		return "", err
@@ -109,19 +105,18 @@ func randomPassword() (string, error) {
 	return b.String(), nil
 }
 
-func sealedCredential(kind CredentialKind) string { return dirCredentials + string(kind) }
+func credentialLabel(kind CredentialKind) string { return dirCredentials + string(kind) }
 
-// OpenCredential returns the secret of a credential, for a data node to show.
-func OpenCredential(k SealingKey, clusterID string, c Credential) (string, error) {
-	secret, err := Open(k, clusterID, sealedCredential(c.Kind), c.Sealed)
+// DecryptCredential returns the secret of a credential, for display on a data node.
+func DecryptCredential(k SealingKey, clusterID string, c Credential) (string, error) {
+	secret, err := Decrypt(k, clusterID, credentialLabel(c.Kind), c.Sealed)
 	return string(secret), err
 }
 
-// NewCredential makes a new secret of the kind, which replaces the one that there
-// is. It takes a data node's key.
+// NewCredential generates a secret of the given kind and replaces the existing credential. It requires the sealing key.
 func (s *Store) NewCredential(ctx context.Context, kind CredentialKind, node string, now time.Time) (string, Credential, error) {
-	if s.sealing == nil {
-		return "", Credential{}, refuse(CodeCannotSign, "a witness makes no passwords: run this on a data node")
+	if s.sealingKey == nil {
+		return "", Credential{}, newError(CodeCannotSign, "a witness makes no passwords: run this on a data node")
 	}
 	secret, next, err := newCredential(kind)
 	if err != nil {
@@ -136,11 +131,11 @@ func (s *Store) NewCredential(ctx context.Context, kind CredentialKind, node str
 	for _, kv := range resp.Kvs {
 		rev = kv.ModRevision
 	}
-	next.MadeAt, next.MadeOn = stamp(now), node
-	if next.Sealed, err = Seal(*s.sealing, s.id, sealedCredential(kind), []byte(secret)); err != nil {
+	next.MadeAt, next.MadeOn = normalizeTime(now), node
+	if next.Sealed, err = Encrypt(*s.sealingKey, s.id, credentialLabel(kind), []byte(secret)); err != nil {
 		return "", Credential{}, err
 	}
-	if next.Proof, err = s.sealing.vouch(s.id, proofOfCredential, next.proven()); err != nil {
+	if next.Proof, err = s.sealingKey.sign(s.id, macKindCredential, next.signedFields()); err != nil {
 		return "", Credential{}, fmt.Errorf("make credential: %w", err)
 	}
 	if err := s.put(ctx, key, next, rev); err != nil {
@@ -149,25 +144,25 @@ func (s *Store) NewCredential(ctx context.Context, kind CredentialKind, node str
 	return secret, next, nil
 }
 
-// Credentials returns those that there are, by kind. A data node leaves out those
-// that no data node has made, and names them in unproven.
-func (s *Reader) Credentials(ctx context.Context) (have map[CredentialKind]Credential, unproven []CredentialKind, err error) {
+// Credentials returns the stored credentials by kind. A data node omits credentials that no data node has signed, and lists them
+// in unverified.
+func (s *Reader) Credentials(ctx context.Context) (creds map[CredentialKind]Credential, unverified []CredentialKind, err error) {
 	dir := s.key(dirCredentials)
 	resp, err := s.r.Get(ctx, dir, clientv3.WithPrefix())
 	if err != nil {
 		return nil, nil, fmt.Errorf("read credentials: %w", err)
 	}
-	have = map[CredentialKind]Credential{}
+	creds = map[CredentialKind]Credential{}
 	for _, kv := range resp.Kvs {
 		kind := CredentialKind(kv.Key[len(dir):])
 		var c Credential
-		// What others have spoilt must not keep a node from all else that it reads.
+		// A corrupt entry must not prevent a node from reading the rest of its state.
 		ok := json.Unmarshal(kv.Value, &c) == nil && c.Kind == kind
-		if !ok || s.sealing != nil && !s.sealing.vouches(s.id, proofOfCredential, c.proven(), c.Proof) {
-			unproven = append(unproven, kind)
+		if !ok || s.sealingKey != nil && !s.sealingKey.verify(s.id, macKindCredential, c.signedFields(), c.Proof) {
+			unverified = append(unverified, kind)
 			continue
 		}
-		have[kind] = c
+		creds[kind] = c
 	}
-	return have, unproven, nil
+	return creds, unverified, nil
 }

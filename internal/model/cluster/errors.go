@@ -6,8 +6,7 @@ import (
 	"net/http"
 )
 
-// Code names the reason of a refusal. It travels in the join protocol, so a
-// code keeps its meaning for ever.
+// Code identifies the reason for a refusal. Codes are part of the join protocol, so their meaning must never change.
 type Code string
 
 // The reasons for which a join, a renewal or a store operation is refused.
@@ -24,7 +23,7 @@ const (
 	CodeTokenName       Code = "token_name"
 	CodeNameTaken       Code = "name_taken"
 	CodeAddressTaken    Code = "address_taken"
-	CodeClocksApart     Code = "clocks_apart"
+	CodeClockSkew       Code = "clocks_apart"
 	CodePGMajor         Code = "pg_major"
 	CodeVersion         Code = "version"
 	CodeCannotSign      Code = "cannot_sign"
@@ -38,18 +37,17 @@ const (
 	CodeNoCluster       Code = "no_cluster"
 	CodeNoMember        Code = "no_member"
 	CodeNoToken         Code = "no_token"
-	// CodeUnauthenticated: a password, a token or a certificate is missing or wrong.
+	// CodeUnauthenticated means that a password, token or certificate is missing or wrong.
 	CodeUnauthenticated Code = "unauthenticated"
-	// CodeForbidden: it is right, and is for something else.
+	// CodeForbidden means that the credential is valid but does not permit the request.
 	CodeForbidden Code = "forbidden"
 )
 
-// Error is a refusal: a code for programs, a message for people. It is also
-// the body of an error answer of the join API.
+// Error is a refusal with a machine-readable code and a human-readable message. It is also the body of the join API's error responses.
 type Error struct {
 	Code    Code   `json:"code"`
 	Message string `json:"message"`
-	// cause is for the log of the node that refuses; it is never sent.
+	// cause is only logged locally, never sent.
 	cause error
 }
 
@@ -84,7 +82,7 @@ var (
 	ErrTokenName       = &Error{Code: CodeTokenName}
 	ErrNameTaken       = &Error{Code: CodeNameTaken}
 	ErrAddressTaken    = &Error{Code: CodeAddressTaken}
-	ErrClocksApart     = &Error{Code: CodeClocksApart}
+	ErrClockSkew       = &Error{Code: CodeClockSkew}
 	ErrPGMajor         = &Error{Code: CodePGMajor}
 	ErrVersion         = &Error{Code: CodeVersion}
 	ErrCannotSign      = &Error{Code: CodeCannotSign}
@@ -101,20 +99,20 @@ var (
 	ErrUnauthenticated = &Error{Code: CodeUnauthenticated}
 )
 
-func refuse(c Code, format string, args ...any) *Error {
+func newError(c Code, format string, args ...any) *Error {
 	return &Error{Code: c, Message: fmt.Sprintf(format, args...)}
 }
 
-// Refusal is an answer that says why something is not done.
-func Refusal(c Code, format string, args ...any) error { return refuse(c, format, args...) }
+// Errorf returns an [*Error] with the given code and a formatted message.
+func Errorf(c Code, format string, args ...any) error { return newError(c, format, args...) }
 
-// because attaches the cause that only the refusing node's log may show.
-func (e *Error) because(cause error) *Error {
+// withCause attaches a cause that may appear only in the local log.
+func (e *Error) withCause(cause error) *Error {
 	e.cause = cause
 	return e
 }
 
-// status is the HTTP status that goes with the code.
+// status returns the HTTP status for the code.
 func (c Code) status() int {
 	switch c {
 	case CodeBadRequest, CodeTokenMalformed, CodeTokenVersion:
@@ -125,7 +123,7 @@ func (c Code) status() int {
 		return http.StatusForbidden
 	case CodeTooManyAttempts:
 		return http.StatusTooManyRequests
-	case CodeNameTaken, CodeAddressTaken, CodeClocksApart, CodePGMajor, CodeVersion, CodeConflict:
+	case CodeNameTaken, CodeAddressTaken, CodeClockSkew, CodePGMajor, CodeVersion, CodeConflict:
 		return http.StatusConflict
 	default:
 		return http.StatusServiceUnavailable

@@ -21,8 +21,7 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// FuzzParseToken: what an operator pastes. The second form of each input passes
-// the checksum, which would otherwise keep everything out.
+// FuzzParseToken fuzzes pasted tokens. Each input is also tried with a valid checksum, to reach the code behind that check.
 func FuzzParseToken(f *testing.F) {
 	text, err := sampleToken().encode()
 	if err != nil {
@@ -34,17 +33,17 @@ func FuzzParseToken(f *testing.F) {
 	}
 	f.Add([]byte(text))
 	f.Add(raw[:len(raw)-4])
-	f.Add(raw[:tokenFixed])
+	f.Add(raw[:tokenHeaderLen])
 	f.Add(bytes.Replace(raw[:len(raw)-4], []byte{14}, []byte{255}, 1))
-	for _, b := range [][]byte{make([]byte, tokenFixed), append(make([]byte, tokenFixed-1), 255, 1), append([]byte{1}, make([]byte, tokenFixed)...)} {
+	for _, b := range [][]byte{make([]byte, tokenHeaderLen), append(make([]byte, tokenHeaderLen-1), 255, 1), append([]byte{1}, make([]byte, tokenHeaderLen)...)} {
 		f.Add(b)
 	}
-	for _, s := range []string{"", "_", "pgha_", "pgha0_", "pgha1_a", "pgha1_", "pgha2_aaaa", text[:40], text + "\n" + text, "pgha99999999999999999999_a", "pgha1_" + strings.Repeat("a", maxTokenText), " \t\n", "K10::server:x", text + "a", text[:len(text)-1]} {
+	for _, s := range []string{"", "_", "pgha_", "pgha0_", "pgha1_a", "pgha1_", "pgha2_aaaa", text[:40], text + "\n" + text, "pgha99999999999999999999_a", "pgha1_" + strings.Repeat("a", maxTokenLen), " \t\n", "K10::server:x", text + "a", text[:len(text)-1]} {
 		f.Add([]byte(s))
 	}
 	f.Fuzz(func(t *testing.T, data []byte) {
-		summed := tokenPrefix + tokenEncoding.EncodeToString(binary.BigEndian.AppendUint32(slices.Clone(data), tokenSum(data)))
-		for _, in := range []string{string(data), summed} {
+		withChecksum := tokenPrefix + tokenEncoding.EncodeToString(binary.BigEndian.AppendUint32(slices.Clone(data), tokenChecksum(data)))
+		for _, in := range []string{string(data), withChecksum} {
 			tok, err := ParseToken(in)
 			if err != nil {
 				if !errors.Is(err, ErrTokenMalformed) && !errors.Is(err, ErrTokenVersion) {
@@ -62,23 +61,23 @@ func FuzzParseToken(f *testing.F) {
 	})
 }
 
-// FuzzOpen: nothing opens but what was sealed, for this cluster and this name.
+// FuzzOpen checks that only values encrypted for this cluster and name decrypt.
 func FuzzOpen(f *testing.F) {
 	const id = "6f1e7bde-0d3c-4b8e-9d0b-3f7a3d1f1a11"
 	key := SealingKey{1, 2, 3}
-	sealed, err := SealSecrets(key, id, Secrets{PatroniREST: "a", StatsPage: "b"})
+	encrypted, err := EncryptSecrets(key, id, Secrets{PatroniREST: "a", StatsPage: "b"})
 	if err != nil {
 		f.Fatal(err)
 	}
-	f.Add(sealed)
-	f.Add(sealed[:20])
-	f.Add([]byte{sealVersion})
+	f.Add(encrypted)
+	f.Add(encrypted[:20])
+	f.Add([]byte{ciphertextVersion})
 	f.Add([]byte{})
 	f.Fuzz(func(t *testing.T, data []byte) {
-		if s, err := OpenSecrets(key, id, data); err == nil && s.PatroniREST != "a" {
+		if s, err := DecryptSecrets(key, id, data); err == nil && s.PatroniREST != "a" {
 			t.Errorf("%x opens", data)
 		}
-		if _, err := OpenCAKey(key, id, data); err == nil { // it was sealed under another name
+		if _, err := DecryptCAKey(key, id, data); err == nil { // encrypted under another name
 			t.Errorf("%x opens as the CA's key", data)
 		}
 		if k, err := SealingKeyFrom(data); err == nil && !bytes.Equal(k[:], data) {
@@ -87,12 +86,11 @@ func FuzzOpen(f *testing.F) {
 	})
 }
 
-// fuzzed are the numbers of inputs in this process: each comes from an address of
-// its own, for an address that fails too often is not listened to.
-var fuzzed uint32
+// fuzzInputCount gives each input its own source address, to avoid the rate limit on failures.
+var fuzzInputCount uint32
 
-// FuzzJoinRequest: whoever reaches the port while a token is open may send this.
-// TOKEN and SECRET in the input stand for those of a good token.
+// FuzzJoinRequest fuzzes the request that any client can send while a token is valid. TOKEN and SECRET in the input are replaced
+// with a valid token's values.
 func FuzzJoinRequest(f *testing.F) {
 	_, csr, err := pki.NewKeyAndCSR("n9")
 	if err != nil {
@@ -118,7 +116,7 @@ func FuzzJoinRequest(f *testing.F) {
 	for _, s := range []string{
 		"", "{}", "null", "[]", `"x"`, `{"token_id":"TOKEN","secret":"SECRET"}`, `{"token_id":"TOKEN","secret":"x"}`, `{"token_id":"../x","secret":"SECRET"}`,
 		`{"token_id":"TOKEN","secret":"SECRET","name":"n1\u0000","addr":"::1%eth0","csrs":{"node":"eA=="},"time":"0000-01-01T00:00:00Z"}`,
-		`{"csrs":{"":null}}`, strings.Repeat("[", 20000), `{"sans":["` + strings.Repeat("a", maxBody) + `"]}`,
+		`{"csrs":{"":null}}`, strings.Repeat("[", 20000), `{"sans":["` + strings.Repeat("a", maxRequestBytes) + `"]}`,
 	} {
 		f.Add([]byte(s))
 	}
@@ -127,29 +125,29 @@ func FuzzJoinRequest(f *testing.F) {
 		Store: fix.store, Identity: fix.id, Node: "node1", Version: "1.2.0", PGMajor: func() int { return 15 },
 		CA:         func() (*pki.CA, error) { return fix.ca, nil },
 		Key:        func() (SealingKey, error) { return fix.key, nil },
-		Membership: &members{urls: map[string]string{"node1": fix.self.PeerURL()}},
+		Membership: &fakeMembership{urls: map[string]string{"node1": fix.self.PeerURL()}},
 	}
 	h := srv.Handler()
 	var tok *Token
 	f.Fuzz(func(t *testing.T, data []byte) {
 		if tok == nil {
-			made, _, err := fix.store.CreateToken(t.Context(), TokenSpec{Role: RoleData}, fix.pin, []string{"10.0.0.1:8432"}, "node1", time.Now())
+			created, _, err := fix.store.CreateToken(t.Context(), TokenSpec{Role: RoleData}, fix.pin, []string{"10.0.0.1:8432"}, "node1", time.Now())
 			if err != nil {
 				t.Fatal(err)
 			}
-			tok = &made
+			tok = &created
 		}
 		in := strings.NewReplacer("TOKEN", tok.ID, "SECRET", tok.Secret, "TIME", time.Now().UTC().Format(time.RFC3339Nano)).Replace(string(data))
-		fuzzed++
+		fuzzInputCount++
 		r := httptest.NewRequest(http.MethodPost, PathJoin, strings.NewReader(in))
-		r.RemoteAddr = fmt.Sprintf("10.%d.%d.%d:999", byte(fuzzed>>16), byte(fuzzed>>8), byte(fuzzed))
+		r.RemoteAddr = fmt.Sprintf("10.%d.%d.%d:999", byte(fuzzInputCount>>16), byte(fuzzInputCount>>8), byte(fuzzInputCount))
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
 		if w.Code >= 500 || w.Code != http.StatusOK && (json.Unmarshal(w.Body.Bytes(), &Error{}) != nil) {
 			t.Errorf("status %d: %s", w.Code, w.Body)
 		}
 		secrets := []string{fix.secrets.PatroniREST, base64.StdEncoding.EncodeToString(fix.key[:])}
-		took := w.Code == http.StatusOK && !strings.Contains(in, `dry_run`)
+		admitted := w.Code == http.StatusOK && !strings.Contains(in, `dry_run`)
 		for _, s := range secrets {
 			if w.Code != http.StatusOK && strings.Contains(w.Body.String(), s) {
 				t.Error("a refusal holds a secret")
@@ -172,17 +170,17 @@ func FuzzJoinRequest(f *testing.F) {
 				}
 			}
 			tok = nil
-		case took:
+		case admitted:
 			t.Error("a join that was answered has left no member")
 		}
-		if w.Code == http.StatusUnauthorized && fuzzed%5 == 0 {
+		if w.Code == http.StatusUnauthorized && fuzzInputCount%5 == 0 {
 			tok = nil // it locks after a few wrong secrets
 		}
 	})
 }
 
-// FuzzRenewRequest: a member, or who has its certificate, may ask for any. It gets
-// its own, under its own name, and nothing in the cluster changes.
+// FuzzRenewRequest checks that the holder of a member's certificate gets only that member's certificates, and that the cluster
+// state does not change.
 func FuzzRenewRequest(f *testing.F) {
 	fix := newFixture(f)
 	srv := &Server{Store: fix.store, Identity: fix.id, Node: "node1", Version: "1.2.0"}
@@ -203,11 +201,11 @@ func FuzzRenewRequest(f *testing.F) {
 		}
 		f.Add(0, body)
 	}
-	for _, s := range []string{"", "{}", "null", "[", `{"csrs":[]}`, `{"csrs":{"node":"eA=="}}`, `{"csrs":{"node":"` + strings.Repeat("A", maxBody) + `"}}`, strings.Repeat("[", 20000)} {
+	for _, s := range []string{"", "{}", "null", "[", `{"csrs":[]}`, `{"csrs":{"node":"eA=="}}`, `{"csrs":{"node":"` + strings.Repeat("A", maxRequestBytes) + `"}}`, strings.Repeat("[", 20000)} {
 		f.Add(0, []byte(s))
 		f.Add(1, []byte(s))
 	}
-	var from []*tls.ConnectionState
+	var callers []*tls.ConnectionState
 	for _, id := range []pki.Identity{{Node: "node1", Role: pki.RoleNode}, {Node: "gone", Role: pki.RoleNode}, {Node: "node1", Role: pki.RoleWitness}, {Node: "node1", Role: pki.RolePatroni}} {
 		id.ClusterID = fix.id.ID
 		cert, err := fix.ca.Sign(csr, pki.LeafSpec{Identity: id, CommonName: id.Node}, time.Now())
@@ -219,16 +217,16 @@ func FuzzRenewRequest(f *testing.F) {
 		if err != nil {
 			f.Fatal(err)
 		}
-		from = append(from, &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{leaf}}})
+		callers = append(callers, &tls.ConnectionState{VerifiedChains: [][]*x509.Certificate{{leaf}}})
 	}
-	before := dump(f)
-	f.Fuzz(func(t *testing.T, who int, data []byte) {
+	before := dumpEtcd(f)
+	f.Fuzz(func(t *testing.T, callerIndex int, data []byte) {
 		r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, PathRenew, bytes.NewReader(data))
-		caller := uint(who) % uint(len(from))
-		r.TLS = from[caller]
+		caller := uint(callerIndex) % uint(len(callers))
+		r.TLS = callers[caller]
 		w := httptest.NewRecorder()
 		h.ServeHTTP(w, r)
-		sameDump(t, before)
+		assertEtcdUnchanged(t, before)
 		if w.Code != http.StatusOK {
 			var e Error
 			if w.Code >= 500 || json.Unmarshal(w.Body.Bytes(), &e) != nil || e.Message == "" {
@@ -253,7 +251,7 @@ func FuzzRenewRequest(f *testing.F) {
 	})
 }
 
-// FuzzAnswers: what answers at an address of the token is not known yet.
+// FuzzAnswers fuzzes the responses of the still untrusted server at a token's address.
 func FuzzAnswers(f *testing.F) {
 	req := JoinRequest{Name: "n9", Role: RoleData}
 	for _, s := range []string{
@@ -265,30 +263,30 @@ func FuzzAnswers(f *testing.F) {
 		f.Add(403, []byte(s))
 	}
 	f.Fuzz(func(t *testing.T, code int, body []byte) {
-		c := &http.Client{Transport: answering(func(r *http.Request) *http.Response {
+		c := &http.Client{Transport: roundTripFunc(func(r *http.Request) *http.Response {
 			return &http.Response{StatusCode: code, Status: fmt.Sprint(code), Header: http.Header{}, Body: io.NopCloser(bytes.NewReader(body)), Request: r}
 		})}
 		j := &joiner{tok: sampleToken()}
 		j.opts.Now = time.Now
 		var hello Hello
-		if err := call(t.Context(), c, http.MethodGet, "10.0.0.1:8432", PathHello, nil, &hello); err == nil {
+		if err := doRequest(t.Context(), c, http.MethodGet, "10.0.0.1:8432", PathHello, nil, &hello); err == nil {
 			if code != http.StatusOK {
 				t.Errorf("status %d is no error", code)
 			}
 			_ = j.checkHello(hello, "10.0.0.1:8432", time.Now(), time.Second)
 		}
 		var resp JoinResponse
-		if err := call(t.Context(), c, http.MethodPost, "10.0.0.1:8432", PathJoin, []byte("{}"), &resp); err == nil && j.checkResponse(resp, req) == nil {
-			t.Error("an answer without the pinned CA was accepted") // its hash is not that of any key
+		if err := doRequest(t.Context(), c, http.MethodPost, "10.0.0.1:8432", PathJoin, []byte("{}"), &resp); err == nil && j.checkResponse(resp, req) == nil {
+			t.Error("an answer without the pinned CA was accepted") // no key matches the sample pin
 		}
 	})
 }
 
-type answering func(*http.Request) *http.Response
+type roundTripFunc func(*http.Request) *http.Response
 
-func (a answering) RoundTrip(r *http.Request) (*http.Response, error) { return a(r), nil }
+func (a roundTripFunc) RoundTrip(r *http.Request) (*http.Response, error) { return a(r), nil }
 
-// FuzzStored: a voter that is not to be trusted can write anything into etcd.
+// FuzzStored fuzzes the values that an untrusted voter can write to etcd.
 func FuzzStored(f *testing.F) {
 	for _, s := range []string{
 		"", "{}", "null", "[]", `{"name":"n2","role":"data","addr":"10.0.0.2","ports":{},"proof":"eA=="}`, `{"name":"../n2"}`,
@@ -315,8 +313,8 @@ func FuzzStored(f *testing.F) {
 		if s, _, err := fix.store.Settings(t.Context()); err == nil {
 			_ = s.Validate()
 		}
-		if v, err := fix.store.joinView(t.Context(), id); err == nil && v.found {
-			if fix.key.vouches(fix.id.ID, proofOfToken, v.token.proven(), v.token.Proof) {
+		if v, err := fix.store.readJoinView(t.Context(), id); err == nil && v.found {
+			if fix.key.verify(fix.id.ID, macKindToken, v.token.signedFields(), v.token.Proof) {
 				t.Errorf("the token %s is believed", data)
 			}
 		}

@@ -10,13 +10,11 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// maxBody bounds a request, in bytes: a join with five certificate requests
-// takes about 5 KiB.
-const maxBody = 256 << 10
+// maxRequestBytes limits a request body. A join with five CSRs takes about 5 KiB.
+const maxRequestBytes = 256 << 10
 
-// Handler serves [PathHello], [PathJoin] and [PathRenew]. The listener's TLS
-// must verify client certificates when they are given and let joiners in
-// without one (tls.VerifyClientCertIfGiven).
+// Handler serves [PathHello], [PathJoin] and [PathRenew]. The listener must use tls.VerifyClientCertIfGiven, because joining
+// nodes have no certificate yet.
 func (s *Server) Handler() http.Handler {
 	mux := http.NewServeMux()
 	mux.HandleFunc("GET "+PathHello, s.handleHello)
@@ -26,26 +24,26 @@ func (s *Server) Handler() http.Handler {
 }
 
 func (s *Server) handleHello(w http.ResponseWriter, r *http.Request) {
-	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // without one it is nobody's
-	id, nonce := question(r)
-	hello, err := s.HelloTo(r.Context(), peer.Addr(), id, nonce)
+	peer, _ := netip.ParseAddrPort(r.RemoteAddr) // an invalid address matches no member
+	id, nonce := parseChallenge(r)
+	hello, err := s.HelloFor(r.Context(), peer.Addr(), id, nonce)
 	if err != nil {
-		s.refused(w, r, err, "")
+		s.writeError(w, r, err, "")
 		return
 	}
 	body, err := json.Marshal(hello)
-	s.answer(w, body, err)
+	s.writeResponse(w, body, err)
 }
 
-// question takes the id of a shared secret and the random bytes from a request.
-func question(r *http.Request) (id string, nonce []byte) {
+// parseChallenge returns the shared secret ID and the nonce of a hello request.
+func parseChallenge(r *http.Request) (id string, nonce []byte) {
 	q := r.URL.Query()
-	nonce, _ = hex.DecodeString(q.Get("nonce")) // the length is checked
+	nonce, _ = hex.DecodeString(q.Get("nonce")) // the length is checked later
 	return q.Get("id"), nonce
 }
 
 func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
-	// A peer address that does not parse shares one limit with its like.
+	// Unparsable peer addresses share one rate limit.
 	peer, _ := netip.ParseAddrPort(r.RemoteAddr)
 	var req JoinRequest
 	var body []byte
@@ -57,15 +55,15 @@ func (s *Server) handleJoin(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err != nil {
-		s.refused(w, r, err, req.Name)
+		s.writeError(w, r, err, req.Name)
 		return
 	}
 	if req.DryRun {
-		s.answer(w, body, nil)
+		s.writeResponse(w, body, nil)
 		return
 	}
 	s.log().Info("took a node in", "node", req.Name, "role", string(req.Role), "addr", req.Addr, "token", req.TokenID, "remote", r.RemoteAddr)
-	s.answer(w, body, nil)
+	s.writeResponse(w, body, nil)
 }
 
 func (s *Server) handleRenew(w http.ResponseWriter, r *http.Request) {
@@ -75,7 +73,7 @@ func (s *Server) handleRenew(w http.ResponseWriter, r *http.Request) {
 		id, err = pki.PeerIdentity(*r.TLS)
 	}
 	if err != nil {
-		s.refused(w, r, refuse(CodeNoMember, "a renewal needs the node's own certificate: %s", err), "")
+		s.writeError(w, r, newError(CodeNoMember, "a renewal needs the node's own certificate: %s", err), "")
 		return
 	}
 	var req RenewRequest
@@ -87,22 +85,22 @@ func (s *Server) handleRenew(w http.ResponseWriter, r *http.Request) {
 		}
 	}
 	if err != nil {
-		s.refused(w, r, err, id.Node)
+		s.writeError(w, r, err, id.Node)
 		return
 	}
 	s.log().Info("renewed certificates", "node", id.Node, "count", len(req.CSRs))
-	s.answer(w, body, nil)
+	s.writeResponse(w, body, nil)
 }
 
 func decodeBody(w http.ResponseWriter, r *http.Request, v any) error {
-	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxBody)).Decode(v); err != nil {
-		// The decoder's error may quote the body: it goes nowhere.
-		return refuse(CodeBadRequest, "the request is not the JSON that this version of pgha understands")
+	if err := json.NewDecoder(http.MaxBytesReader(w, r.Body, maxRequestBytes)).Decode(v); err != nil {
+		// Drop the decoder's error, which may quote the body.
+		return newError(CodeBadRequest, "the request is not the JSON that this version of pgha understands")
 	}
 	return nil
 }
 
-func (s *Server) answer(w http.ResponseWriter, body []byte, err error) {
+func (s *Server) writeResponse(w http.ResponseWriter, body []byte, err error) {
 	if err != nil {
 		s.log().Error("cannot encode an answer", "error", err)
 		http.Error(w, "internal error", http.StatusInternalServerError)
@@ -111,11 +109,11 @@ func (s *Server) answer(w http.ResponseWriter, body []byte, err error) {
 	writeJSON(w, http.StatusOK, body)
 }
 
-// refused answers with the error and logs it: this is where both ends of it are.
-func (s *Server) refused(w http.ResponseWriter, r *http.Request, err error, node string) {
+// writeError sends the error to the client and logs it together with its cause.
+func (s *Server) writeError(w http.ResponseWriter, r *http.Request, err error, node string) {
 	var e *Error
 	if !errors.As(err, &e) {
-		e = refuse(CodeUnavailable, "%s cannot do this now: %s", s.Node, oneLine(err)).because(err)
+		e = newError(CodeUnavailable, "%s cannot do this now: %s", s.Node, oneLine(err)).withCause(err)
 	}
 	attrs := []any{"path", r.URL.Path, "node", node, "remote", r.RemoteAddr, "code", string(e.Code), "reason", e.Message}
 	if e.cause != nil {
@@ -124,7 +122,7 @@ func (s *Server) refused(w http.ResponseWriter, r *http.Request, err error, node
 	s.log().Warn("refused a request", attrs...)
 	body, merr := json.Marshal(e)
 	if merr != nil {
-		s.answer(w, nil, merr)
+		s.writeResponse(w, nil, merr)
 		return
 	}
 	writeJSON(w, e.Code.status(), body)
@@ -134,6 +132,6 @@ func writeJSON(w http.ResponseWriter, status int, body []byte) {
 	w.Header().Set("Content-Type", "application/json")
 	w.Header().Set("Cache-Control", "no-store")
 	w.WriteHeader(status)
-	// A reader that has gone away asks again; there is nobody to tell.
+	// Ignore write errors: a disconnected client retries.
 	_, _ = w.Write(append(body, '\n'))
 }

@@ -43,7 +43,7 @@ func runWithEtcd(m *testing.M) (code int, err error) {
 	}
 	defer func() { err = errors.Join(err, stop()) }()
 	etcd = c
-	// The connection stands before any test looks for goroutines of its own.
+	// Connect before any test checks for leaked goroutines.
 	if _, err := etcd.Get(context.Background(), "x"); err != nil {
 		return 1, err
 	}
@@ -74,7 +74,7 @@ func must[T any](t testing.TB) func(T, error) T {
 	}
 }
 
-func wipe(t testing.TB) {
+func wipeEtcd(t testing.TB) {
 	t.Helper()
 	if _, err := etcd.Delete(testContext(t), "", clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
@@ -94,7 +94,7 @@ type fixture struct {
 
 func newFixture(t testing.TB) *fixture {
 	t.Helper()
-	wipe(t)
+	wipeEtcd(t)
 	now := time.Now()
 	f := &fixture{}
 	f.id = must[Identity](t)(NewIdentity("shop", now))
@@ -104,19 +104,19 @@ func newFixture(t testing.TB) *fixture {
 	f.secrets = must[Secrets](t)(NewSecrets())
 	f.self = Member{
 		Name: "node1", Role: RoleData, Addr: netip.MustParseAddr("127.0.0.1"), Ports: DefaultPorts(),
-		SANs: []string{"db.example.com"}, JoinedAt: stamp(now), State: StateMember, Version: "1.2.0",
+		SANs: []string{"db.example.com"}, JoinedAt: normalizeTime(now), State: StateMember, Version: "1.2.0",
 	}
 	f.store = NewStore(etcd, f.id.ID).WithKey(&f.key)
-	sealed := must[[]byte](t)(SealSecrets(f.key, f.id.ID, f.secrets))
-	caKey := must[[]byte](t)(SealCAKey(f.key, f.id.ID, must[[]byte](t)(f.ca.KeyPEM())))
-	if err := f.store.Create(testContext(t), f.id, f.self, Settings{Profile: "fast"}, sealed, caKey); err != nil {
+	encrypted := must[[]byte](t)(EncryptSecrets(f.key, f.id.ID, f.secrets))
+	caKey := must[[]byte](t)(EncryptCAKey(f.key, f.id.ID, must[[]byte](t)(f.ca.KeyPEM())))
+	if err := f.store.Create(testContext(t), f.id, f.self, Settings{Profile: "fast"}, encrypted, caKey); err != nil {
 		t.Fatal(err)
 	}
 	return f
 }
 
-// dump returns everything that etcd holds but the time-dependent revision.
-func dump(t testing.TB) map[string]string {
+// dumpEtcd returns all keys and values, without revisions.
+func dumpEtcd(t testing.TB) map[string]string {
 	t.Helper()
 	resp, err := etcd.Get(testContext(t), "", clientv3.WithPrefix())
 	if err != nil {
@@ -129,9 +129,9 @@ func dump(t testing.TB) map[string]string {
 	return out
 }
 
-func sameDump(t testing.TB, before map[string]string) {
+func assertEtcdUnchanged(t testing.TB, before map[string]string) {
 	t.Helper()
-	if after := dump(t); !maps.Equal(before, after) {
+	if after := dumpEtcd(t); !maps.Equal(before, after) {
 		t.Errorf("etcd has changed:\n%s", cmp.Diff(before, after))
 	}
 }

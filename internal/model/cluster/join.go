@@ -27,24 +27,24 @@ const (
 	PathRenew = "/v1/renew"
 )
 
-// Hello is what a member tells anyone who asks.
+// Hello is the public information that a member returns to any caller.
 type Hello struct {
 	ClusterID   string    `json:"cluster_id"`
 	ClusterName string    `json:"cluster_name"`
 	Node        string    `json:"node"`
 	Version     string    `json:"version"`  // of pgha
-	PGMajor     int       `json:"pg_major"` // 0: not known here
-	Signs       bool      `json:"signs"`    // false on a witness: it cannot take a new member in
+	PGMajor     int       `json:"pg_major"` // 0 if unknown
+	CanSign     bool      `json:"signs"`    // false on a witness, which cannot admit members
 	Time        time.Time `json:"time"`
-	// Waiting says that this host is no member yet: it waits for a cluster to begin.
+	// Waiting means that the host is not a member yet and is waiting for the cluster's bootstrap.
 	Waiting bool `json:"waiting,omitempty"`
-	// You is the member that has the address from which the question came.
-	You string `json:"you,omitempty"`
-	// Said answers who asks with the id of a [SharedSecret] that is known here.
-	Said *Sworn `json:"said,omitempty"`
+	// CallerName is the name of the member that has the caller's address.
+	CallerName string `json:"you,omitempty"`
+	// Statement is set if the caller sent the ID of a [SharedSecret] that this host knows.
+	Statement *SignedStatement `json:"said,omitempty"`
 }
 
-// JoinRequest is what a new node asks. [Join] fills TokenID, Secret and Time.
+// JoinRequest is a new node's request for membership. [Join] fills in TokenID, Secret and Time.
 type JoinRequest struct {
 	TokenID string              `json:"token_id"`
 	Secret  string              `json:"secret"`
@@ -53,22 +53,21 @@ type JoinRequest struct {
 	Addr    netip.Addr          `json:"addr"`
 	Ports   Ports               `json:"ports"`
 	SANs    []string            `json:"sans,omitempty"`
-	CSRs    map[pki.Role][]byte `json:"csrs"` // PEM, one for each of Role.Roles()
+	CSRs    map[pki.Role][]byte `json:"csrs"` // PEM, one for each of the node's certificate roles
 	Time    time.Time           `json:"time"`
 	Version string              `json:"version"`
 	PGMajor int                 `json:"pg_major"` // 0 on a witness
-	// DryRun asks what would be refused, and changes nothing. The answer holds
-	// nothing either.
+	// DryRun only checks the request. Nothing changes, and the response is empty.
 	DryRun bool `json:"dry_run,omitempty"`
 }
 
-// JoinResponse is what a new node needs to start.
+// JoinResponse holds the data that a new node needs to start.
 type JoinResponse struct {
 	Identity       `json:"identity"`
-	CAPEM          []byte              `json:"ca"`    // what ca.crt holds: the CA that signs comes first
+	CAPEM          []byte              `json:"ca"`    // contents of ca.crt, signing CA first
 	Certs          map[pki.Role][]byte `json:"certs"` // PEM
 	Members        []Member            `json:"members"`
-	InitialCluster map[string]string   `json:"initial_cluster"` // etcd name to peer URL, the new node's included
+	InitialCluster map[string]string   `json:"initial_cluster"` // etcd name to peer URL, including the new node
 	Settings       Settings            `json:"settings"`
 	Secrets        *Secrets            `json:"secrets,omitempty"`       // data nodes only
 	SealedCAKey    []byte              `json:"sealed_ca_key,omitempty"` // data nodes only
@@ -86,18 +85,18 @@ type RenewResponse struct {
 	Certs map[pki.Role][]byte `json:"certs"` // PEM
 }
 
-// wireJSON is the request as it is sent; its own MarshalJSON refuses.
+// wireJSON encodes the request with its secret, which MarshalJSON refuses to do.
 func (r JoinRequest) wireJSON() ([]byte, error) {
 	type plain JoinRequest
 	return json.Marshal(plain(r))
 }
 
-// wireJSON is the response as it is sent; its own MarshalJSON refuses.
+// wireJSON encodes the response with its secrets, which MarshalJSON refuses to do.
 func (r JoinResponse) wireJSON() ([]byte, error) {
 	type plain JoinResponse
 	return json.Marshal(struct {
 		*plain
-		Secrets *plainSecrets `json:"secrets,omitempty"` // in place of plain's, which refuses
+		Secrets *plainSecrets `json:"secrets,omitempty"` // shadows the field that refuses to marshal
 	}{(*plain)(&r), (*plainSecrets)(r.Secrets)})
 }
 
@@ -129,17 +128,16 @@ func CSRHash(csrs map[pki.Role][]byte) (string, error) {
 	return hex.EncodeToString(h.Sum(nil)), nil
 }
 
-// member is the roster entry that the request asks for.
+// member returns the member list entry for the request.
 func (r JoinRequest) member(csrHash string, now time.Time) Member {
 	return Member{
-		Name: r.Name, Role: r.Role, Addr: r.Addr, Ports: r.Ports, SANs: r.SANs, JoinedAt: stamp(now),
+		Name: r.Name, Role: r.Role, Addr: r.Addr, Ports: r.Ports, SANs: r.SANs, JoinedAt: normalizeTime(now),
 		TokenID: r.TokenID, CSRHash: csrHash, State: StateJoining, Version: r.Version,
 	}
 }
 
-// check returns the hash of the request's keys, or everything that is wrong
-// with the request whatever the state of the cluster.
-func (r JoinRequest) check() (csrHash string, err error) {
+// validate returns the hash of the request's keys, or all errors that do not depend on cluster state.
+func (r JoinRequest) validate() (csrHash string, err error) {
 	errs := []error{r.member("", time.Time{}).Validate()}
 	if len(r.Version) > 100 {
 		errs = append(errs, errors.New("the version is too long"))
@@ -149,21 +147,20 @@ func (r JoinRequest) check() (csrHash string, err error) {
 	}
 	hash, err := CSRHash(r.CSRs)
 	if err := errors.Join(append(errs, err)...); err != nil {
-		return "", refuse(CodeBadRequest, "the join request is not valid: %s", oneLine(err))
+		return "", newError(CodeBadRequest, "the join request is not valid: %s", oneLine(err))
 	}
 	return hash, nil
 }
 
-// checkRoles refuses requests for roles that a node does not have and, when
-// whole is set, a set that lacks one.
-func checkRoles(csrs map[pki.Role][]byte, node NodeRole, whole bool) error {
+// checkRoles rejects CSRs for roles that the node does not have. With requireAll, it also rejects a missing role.
+func checkRoles(csrs map[pki.Role][]byte, node NodeRole, requireAll bool) error {
 	allowed := node.Roles()
 	for role := range csrs {
 		if !slices.Contains(allowed, role) {
 			return fmt.Errorf("a %s node gets no certificate for %q", string(node), string(role))
 		}
 	}
-	if len(csrs) == 0 || whole && len(csrs) != len(allowed) {
+	if len(csrs) == 0 || requireAll && len(csrs) != len(allowed) {
 		return fmt.Errorf("certificate requests are missing: there are %d, a %s node has %d", len(csrs), string(node), len(allowed))
 	}
 	return nil
@@ -171,55 +168,54 @@ func checkRoles(csrs map[pki.Role][]byte, node NodeRole, whole bool) error {
 
 func oneLine(err error) string { return strings.ReplaceAll(err.Error(), "\n", "; ") }
 
-// joinAction is what an admissible join does to the store.
+// joinAction is the effect of a join on the store.
 type joinAction int
 
 const (
 	joinRefused joinAction = iota
 	joinNew                // consume the token and write the member
-	joinReplace            // take out the member that the token replaces, then look again
-	joinRepeat             // the token has been consumed by this very join
+	joinReplace            // remove the member that the token replaces, then evaluate again
+	joinRetry              // an earlier attempt of this join consumed the token
 )
 
-// joinFacts is what the decision about a join rests on. The secret has been
-// proved already.
+// joinFacts is the input of decideJoin. The token's secret has already been verified.
 type joinFacts struct {
 	token   tokenRecord
 	members []Member
 	node    string // the member that decides
 	version string
-	pgMajor int // 0: not known
+	pgMajor int // 0 if unknown
 	now     time.Time
 }
 
-// decideJoin is the whole policy of joins; it has no effects.
+// decideJoin implements the join policy. It has no side effects.
 func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error) {
 	if err := decideToken(f, req); err != nil {
 		return joinRefused, err
 	}
 	if skew := f.now.Sub(req.Time).Abs(); skew > MaxClockSkew {
-		return joinRefused, clocksApart(skew, f.node, f.now, req.Name, req.Time)
+		return joinRefused, clockSkewError(skew, f.node, f.now, req.Name, req.Time)
 	}
 	if !CompatibleVersions(f.version, req.Version) {
-		return joinRefused, refuse(CodeVersion, "pgha is %s here and %s on %s: install the same version on both", f.version, req.Version, req.Name)
+		return joinRefused, newError(CodeVersion, "pgha is %s here and %s on %s: install the same version on both", f.version, req.Version, req.Name)
 	}
 	if req.Role == RoleData && f.pgMajor != 0 && req.PGMajor != f.pgMajor {
-		return joinRefused, refuse(CodePGMajor, "the cluster runs PostgreSQL %d, %s has PostgreSQL %d: install PostgreSQL %d on it",
+		return joinRefused, newError(CodePGMajor, "the cluster runs PostgreSQL %d, %s has PostgreSQL %d: install PostgreSQL %d on it",
 			f.pgMajor, req.Name, req.PGMajor, f.pgMajor)
 	}
 	for _, m := range f.members {
 		if m.Name == req.Name && m.TokenID == req.TokenID && m.CSRHash == csrHash {
 			if m.Addr != req.Addr || m.Ports != req.Ports || m.Role != req.Role {
-				return joinRefused, refuse(CodeNameTaken, "the join of %s was begun with address %s and other ports or the like: repeat it with the same", m.Name, m.Addr)
+				return joinRefused, newError(CodeNameTaken, "the join of %s was begun with address %s and other ports or the like: repeat it with the same", m.Name, m.Addr)
 			}
-			return joinRepeat, nil
+			return joinRetry, nil
 		}
 	}
 	switch f.token.state(f.now) {
 	case TokenUsed:
-		return joinRefused, refuse(CodeTokenUsed, "the token %s has been used%s: create a new one (pgha token create)", f.token.ID, usedBy(f.token))
+		return joinRefused, newError(CodeTokenUsed, "the token %s has been used%s: create a new one (pgha token create)", f.token.ID, formatTokenUses(f.token))
 	case TokenExpired:
-		return joinRefused, refuse(CodeTokenExpired, "the token %s expired at %s: create a new one (pgha token create)", f.token.ID, clock(f.token.Expires))
+		return joinRefused, newError(CodeTokenExpired, "the token %s expired at %s: create a new one (pgha token create)", f.token.ID, formatTime(f.token.Expires))
 	}
 	action := joinNew
 	for _, m := range f.members {
@@ -228,56 +224,55 @@ func decideJoin(f joinFacts, req JoinRequest, csrHash string) (joinAction, error
 			continue
 		}
 		if m.Name == req.Name {
-			return joinRefused, refuse(CodeNameTaken, "the cluster has a member %s already (%s, %s, since %s): choose another name; or run pgha leave on that node, or pgha member replace %s if it is gone for good",
-				m.Name, m.Addr, string(m.State), clock(m.JoinedAt), m.Name)
+			return joinRefused, newError(CodeNameTaken, "the cluster has a member %s already (%s, %s, since %s): choose another name; or run pgha leave on that node, or pgha member replace %s if it is gone for good",
+				m.Name, m.Addr, string(m.State), formatTime(m.JoinedAt), m.Name)
 		}
 		if m.Addr == req.Addr {
-			return joinRefused, refuse(CodeAddressTaken, "member %s has the address %s already: each node needs its own", m.Name, m.Addr)
+			return joinRefused, newError(CodeAddressTaken, "member %s has the address %s already: each node needs its own", m.Name, m.Addr)
 		}
 	}
 	return action, nil
 }
 
-// decideToken holds the rules of the token that a repeated join must meet too.
+// decideToken checks the token rules that also apply to a retried join.
 func decideToken(f joinFacts, req JoinRequest) error {
 	switch f.token.state(f.now) {
 	case TokenRevoked:
-		return refuse(CodeTokenRevoked, "the token %s was revoked: create a new one (pgha token create)", f.token.ID)
+		return newError(CodeTokenRevoked, "the token %s was revoked: create a new one (pgha token create)", f.token.ID)
 	case TokenLocked:
-		return refuse(CodeTokenLocked, "the token %s is locked after %d wrong secrets: create a new one (pgha token create)", f.token.ID, f.token.Wrong)
+		return newError(CodeTokenLocked, "the token %s is locked after %d wrong secrets: create a new one (pgha token create)", f.token.ID, f.token.Wrong)
 	}
 	if req.Role != f.token.Role {
-		return refuse(CodeTokenRole, "the token %s is for a %s node, %s is to be a %s node: create one for that role", f.token.ID, string(f.token.Role), req.Name, string(req.Role))
+		return newError(CodeTokenRole, "the token %s is for a %s node, %s is to be a %s node: create one for that role", f.token.ID, string(f.token.Role), req.Name, string(req.Role))
 	}
 	if f.token.Name != "" && req.Name != f.token.Name {
-		return refuse(CodeTokenName, "the token %s is for the node %s, not for %s", f.token.ID, f.token.Name, req.Name)
+		return newError(CodeTokenName, "the token %s is for the node %s, not for %s", f.token.ID, f.token.Name, req.Name)
 	}
 	return nil
 }
 
-func usedBy(r tokenRecord) string {
+func formatTokenUses(r tokenRecord) string {
 	var b strings.Builder
 	for i, u := range r.UsedBy {
 		sep := ", "
 		if i == 0 {
 			sep = " by "
 		}
-		fmt.Fprintf(&b, "%s%s at %s", sep, u.Name, clock(u.At))
+		fmt.Fprintf(&b, "%s%s at %s", sep, u.Name, formatTime(u.At))
 	}
 	return b.String()
 }
 
-func clocksApart(skew time.Duration, a string, at time.Time, b string, bt time.Time) error {
+func clockSkewError(skew time.Duration, a string, at time.Time, b string, bt time.Time) error {
 	const layout = "2006-01-02T15:04:05.000Z"
-	return refuse(CodeClocksApart, "the clocks are %s apart: on %s it is %s, on %s it is %s: synchronise both and repeat (at most %s is allowed)",
+	return newError(CodeClockSkew, "the clocks are %s apart: on %s it is %s, on %s it is %s: synchronise both and repeat (at most %s is allowed)",
 		skew.Round(time.Millisecond), a, at.UTC().Format(layout), b, bt.UTC().Format(layout), MaxClockSkew)
 }
 
-func clock(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }
 
-// CompatibleVersions says whether two versions of pgha may be in one cluster:
-// same major version, minor versions next to each other. What is no version
-// (a build from a working tree) is compatible with everything.
+// CompatibleVersions reports whether two pgha versions may run in one cluster: the major versions must be equal and the minor
+// versions at most one apart. An unparsable version (a development build) is compatible with any version.
 func CompatibleVersions(a, b string) bool {
 	aMajor, aMinor, aOK := parseVersion(a)
 	bMajor, bMinor, bOK := parseVersion(b)

@@ -11,9 +11,8 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// csrs makes keys and certificate requests for every role of a node. The
-// requests ask for names that no certificate may carry.
-func csrs(t testing.TB, role NodeRole) map[pki.Role][]byte {
+// newCSRs returns a CSR for every role of a node. The CSRs request names that must not appear in any certificate.
+func newCSRs(t testing.TB, role NodeRole) map[pki.Role][]byte {
 	t.Helper()
 	out := map[pki.Role][]byte{}
 	for _, r := range role.Roles() {
@@ -41,19 +40,19 @@ func TestDecideJoin(t *testing.T) {
 		}
 		return f, r
 	}
-	// begun is a join that has consumed the token already.
-	begun := func(f *joinFacts, r *JoinRequest) {
+	// consumeToken simulates an earlier attempt of the same join.
+	consumeToken := func(f *joinFacts, r *JoinRequest) {
 		f.token.UsedBy = []tokenUse{{Name: "node2", At: now}}
 		m := r.member("hash", now)
 		f.members = append(f.members, m)
 	}
 	revoked := now
 	for _, c := range []struct {
-		name   string
-		change func(*joinFacts, *JoinRequest)
-		want   joinAction
-		err    error
-		says   string
+		name    string
+		change  func(*joinFacts, *JoinRequest)
+		want    joinAction
+		err     error
+		wantMsg string
 	}{
 		{"first join", func(*joinFacts, *JoinRequest) {}, joinNew, nil, ""},
 		{"witness without PostgreSQL", func(f *joinFacts, r *JoinRequest) {
@@ -66,41 +65,41 @@ func TestDecideJoin(t *testing.T) {
 		{"clock within the limit", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(-MaxClockSkew) }, joinNew, nil, ""},
 		{"PostgreSQL not known here", func(f *joinFacts, r *JoinRequest) { f.pgMajor, r.PGMajor = 0, 17 }, joinNew, nil, ""},
 
-		{"repeat", begun, joinRepeat, nil, ""},
+		{"repeat", consumeToken, joinRetry, nil, ""},
 		{"repeat after the expiry", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.token.Expires = now.Add(-time.Minute)
-		}, joinRepeat, nil, ""},
+		}, joinRetry, nil, ""},
 		{"repeat by a full member", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.members[1].State = StateMember
-		}, joinRepeat, nil, ""},
+		}, joinRetry, nil, ""},
 		{"repeat with another address", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			r.Addr = addr("10.0.0.3")
 		}, joinRefused, ErrNameTaken, "10.0.0.2"},
 		{"repeat with other ports", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			r.Ports.EtcdPeer = 999
 		}, joinRefused, ErrNameTaken, "repeat it with the same"},
 		{"repeat with a revoked token", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.token.RevokedAt = &revoked
 		}, joinRefused, ErrTokenRevoked, tid},
 		{"used token, same name, other keys", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.members[1].CSRHash = "other"
 		}, joinRefused, ErrTokenUsed, "by node2"},
 		{"used token, other node", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			r.Name, r.Addr = "node3", addr("10.0.0.3")
 		}, joinRefused, ErrTokenUsed, "by node2 at 2030-03-17"},
 		{"used token, member gone", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.members = f.members[:1]
 		}, joinRefused, ErrTokenUsed, "by node2"},
 		{"same keys and name, other token", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.token.UsedBy = nil
 			f.members[1].TokenID = "fedcba9876543210"
 		}, joinRefused, ErrNameTaken, "node2"},
@@ -111,11 +110,11 @@ func TestDecideJoin(t *testing.T) {
 		}, joinReplace, nil, ""},
 		{"in the place of one that is out already", func(f *joinFacts, _ *JoinRequest) { f.token.Replaces = "gone" }, joinNew, nil, ""},
 		{"in the place of its own name, again", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.token.Replaces = "node2"
-		}, joinRepeat, nil, ""},
+		}, joinRetry, nil, ""},
 		{"in the place of its own name, again with other keys", func(f *joinFacts, r *JoinRequest) {
-			begun(f, r)
+			consumeToken(f, r)
 			f.token.Replaces, f.members[1].CSRHash = "node2", "other"
 		}, joinRefused, ErrTokenUsed, "by node2"},
 		{"in the place of another, with a third one's address", func(f *joinFacts, r *JoinRequest) {
@@ -129,8 +128,8 @@ func TestDecideJoin(t *testing.T) {
 		{"data with a witness's token", func(f *joinFacts, _ *JoinRequest) { f.token.Role = RoleWitness }, joinRefused, ErrTokenRole, "for a witness node"},
 		{"witness with a data token", func(_ *joinFacts, r *JoinRequest) { r.Role = RoleWitness }, joinRefused, ErrTokenRole, "for a data node"},
 		{"other name than the token's", func(f *joinFacts, _ *JoinRequest) { f.token.Name = "node7" }, joinRefused, ErrTokenName, "node7, not for node2"},
-		{"clock behind", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(-MaxClockSkew - time.Millisecond) }, joinRefused, ErrClocksApart, "17:46:34.999Z"},
-		{"clock ahead", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(time.Hour) }, joinRefused, ErrClocksApart, "on node1 it is 2030-03-17T17:46:40.000Z, on node2 it is 2030-03-17T18:46:40.000Z"},
+		{"clock behind", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(-MaxClockSkew - time.Millisecond) }, joinRefused, ErrClockSkew, "17:46:34.999Z"},
+		{"clock ahead", func(_ *joinFacts, r *JoinRequest) { r.Time = now.Add(time.Hour) }, joinRefused, ErrClockSkew, "on node1 it is 2030-03-17T17:46:40.000Z, on node2 it is 2030-03-17T18:46:40.000Z"},
 		{"other PostgreSQL", func(_ *joinFacts, r *JoinRequest) { r.PGMajor = 17 }, joinRefused, ErrPGMajor, "install PostgreSQL 15"},
 		{"no PostgreSQL", func(_ *joinFacts, r *JoinRequest) { r.PGMajor = 0 }, joinRefused, ErrPGMajor, "PostgreSQL 15"},
 		{"other version", func(_ *joinFacts, r *JoinRequest) { r.Version = "1.4.0" }, joinRefused, ErrVersion, "1.2.0 here and 1.4.0"},
@@ -140,23 +139,23 @@ func TestDecideJoin(t *testing.T) {
 		f, r := base()
 		c.change(&f, &r)
 		got, err := decideJoin(f, r, "hash")
-		if got != c.want || (c.err == nil) != (err == nil) || c.err != nil && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), c.says)) {
-			t.Errorf("%s: got %d, %v; want %d, %v %q", c.name, got, err, c.want, c.err, c.says)
+		if got != c.want || (c.err == nil) != (err == nil) || c.err != nil && (!errors.Is(err, c.err) || !strings.Contains(err.Error(), c.wantMsg)) {
+			t.Errorf("%s: got %d, %v; want %d, %v %q", c.name, got, err, c.want, c.err, c.wantMsg)
 		}
 	}
 }
 
-func TestJoinRequestCheck(t *testing.T) {
+func TestJoinRequestValidate(t *testing.T) {
 	good := func() JoinRequest {
 		return JoinRequest{
-			Name: "node2", Role: RoleWitness, Addr: netip.MustParseAddr("10.0.0.2"), Ports: DefaultPorts(), CSRs: csrs(t, RoleWitness),
+			Name: "node2", Role: RoleWitness, Addr: netip.MustParseAddr("10.0.0.2"), Ports: DefaultPorts(), CSRs: newCSRs(t, RoleWitness),
 		}
 	}
 	r := good()
-	if hash, err := r.check(); err != nil || len(hash) != 64 {
+	if hash, err := r.validate(); err != nil || len(hash) != 64 {
 		t.Fatalf("good request: %q, %v", hash, err)
 	}
-	for want, spoil := range map[string]func(*JoinRequest){
+	for want, corrupt := range map[string]func(*JoinRequest){
 		`node name "Node2"`:                      func(r *JoinRequest) { r.Name = "Node2" },
 		`"patroni" is reserved`:                  func(r *JoinRequest) { r.Name = "patroni" },
 		`role "boss"`:                            func(r *JoinRequest) { r.Role = "boss" },
@@ -164,11 +163,11 @@ func TestJoinRequestCheck(t *testing.T) {
 		`0.0.0.0 cannot be`:                      func(r *JoinRequest) { r.Addr = netip.IPv4Unspecified() },
 		`port api: 0 is out of range`:            func(r *JoinRequest) { r.Ports.API = 0 },
 		`"a b" is neither`:                       func(r *JoinRequest) { r.SANs = []string{"a b"} },
-		`a witness node gets no certificate for`: func(r *JoinRequest) { r.CSRs = csrs(t, RoleData) },
+		`a witness node gets no certificate for`: func(r *JoinRequest) { r.CSRs = newCSRs(t, RoleData) },
 		`there are 0`:                            func(r *JoinRequest) { r.CSRs = nil },
 		`a data node gets no certificate for "w`: func(r *JoinRequest) { r.Role = RoleData },
 		`there are 4, a data node has 5`: func(r *JoinRequest) {
-			r.Role, r.CSRs = RoleData, csrs(t, RoleData)
+			r.Role, r.CSRs = RoleData, newCSRs(t, RoleData)
 			delete(r.CSRs, pki.RoleAdmin)
 		},
 		`"witness" is not PEM`:        func(r *JoinRequest) { r.CSRs[pki.RoleWitness] = []byte("x") },
@@ -176,8 +175,8 @@ func TestJoinRequestCheck(t *testing.T) {
 		`version is too long`:         func(r *JoinRequest) { r.Version = strings.Repeat("1", 101) },
 	} {
 		r := good()
-		spoil(&r)
-		_, err := r.check()
+		corrupt(&r)
+		_, err := r.validate()
 		if !errors.Is(err, ErrBadRequest) || !strings.Contains(err.Error(), want) || strings.Contains(err.Error(), "\n") {
 			t.Errorf("got %v, want bad_request with %q in one line", err, want)
 		}
@@ -185,7 +184,7 @@ func TestJoinRequestCheck(t *testing.T) {
 }
 
 func TestCSRHash(t *testing.T) {
-	a := csrs(t, RoleData)
+	a := newCSRs(t, RoleData)
 	h1 := must[string](t)(CSRHash(a))
 	if h2 := must[string](t)(CSRHash(a)); h1 != h2 {
 		t.Error("the hash depends on the order of the map")
@@ -200,7 +199,7 @@ func TestCSRHash(t *testing.T) {
 	}
 }
 
-func TestWireFormsCarryEverything(t *testing.T) {
+func TestWireJSONRoundTrip(t *testing.T) {
 	sec := Secrets{PatroniREST: "a", StatsPage: "b"}
 	resp := JoinResponse{Identity: Identity{ID: "i", Name: "n"}, Secrets: &sec, ClusterKey: []byte{1}, SealedCAKey: []byte{2}, InitialCluster: map[string]string{"a": "b"}}
 	var got JoinResponse

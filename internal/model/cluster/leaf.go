@@ -7,8 +7,7 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// Own returns the role of the certificate by which pgha on a node of this role
-// proves itself to the others.
+// Own returns the role of the certificate with which pgha on such a node authenticates to its peers.
 func (r NodeRole) Own() pki.Role {
 	if r == RoleData {
 		return pki.RoleNode
@@ -16,8 +15,8 @@ func (r NodeRole) Own() pki.Role {
 	return pki.RoleWitness
 }
 
-// Roles returns the certificates that a node of this role holds, in a fixed
-// order, its own first. A witness has no other: it serves no data.
+// Roles returns the roles of the certificates that such a node holds, in a fixed order, starting with [NodeRole.Own]. A witness
+// serves no data and has only that certificate.
 func (r NodeRole) Roles() []pki.Role {
 	if r == RoleData {
 		return []pki.Role{r.Own(), pki.RolePostgres, pki.RoleHAProxy, pki.RolePatroni, pki.RoleAdmin}
@@ -25,7 +24,7 @@ func (r NodeRole) Roles() []pki.Role {
 	return []pki.Role{r.Own()}
 }
 
-// Common names of the roles that are not called like their node.
+// Common names of the certificates that are not named after their node.
 const (
 	HAProxyCN = "haproxy"
 	PatroniCN = "patroni"
@@ -33,18 +32,16 @@ const (
 	PoolerCN  = "pgha-pooler"
 )
 
-// LeafSpecs is the one source of what the certificates of self say, at init,
-// at join and at renewal. members is the roster; self counts whether or not it
-// is in there. The same input always gives the same output.
+// LeafSpecs is the single, deterministic source of the contents of self's certificates at init, join and renewal. members need
+// not include self.
 //
-// Each certificate names its node, its address and localhost. PostgreSQL's
-// names every member and the load balancer besides, because a client that
-// checks the name may reach any of them. The administrator's names nobody: it
-// is a client's only.
+// Each certificate covers its node's name and address, and localhost. PostgreSQL's also covers every member and the load
+// balancer, because a client that verifies the name may connect to any of them. The admin certificate is only for clients and has
+// no host names.
 func LeafSpecs(id Identity, self Member, members []Member, s Settings) map[pki.Role]pki.LeafSpec {
-	own := names{}
+	own := sanSet{}
 	own.add(self.Name, "localhost", "127.0.0.1", "::1", self.Addr.String())
-	all := names{}
+	all := sanSet{}
 	all.add(self.SANs...)
 	all.add(s.SANs...)
 	for _, m := range members {
@@ -73,7 +70,7 @@ func LeafSpecs(id Identity, self Member, members []Member, s Settings) map[pki.R
 			spec.Lifetime = pki.WitnessLifetime
 		case pki.RolePostgres:
 			n, spec.OldClients = all, true
-		case pki.RolePooler: // clients take it for PostgreSQL
+		case pki.RolePooler: // looks like PostgreSQL to clients
 			spec.CommonName, n, spec.OldClients = PoolerCN, all, true
 		case pki.RoleHAProxy:
 			spec.CommonName = HAProxyCN
@@ -81,7 +78,7 @@ func LeafSpecs(id Identity, self Member, members []Member, s Settings) map[pki.R
 			spec.CommonName = PatroniCN
 		case pki.RoleAdmin:
 			spec.CommonName = AdminCN
-			n = names{}
+			n = sanSet{}
 		}
 		spec.DNSNames, spec.IPs = n.sorted()
 		specs[role] = spec
@@ -89,13 +86,13 @@ func LeafSpecs(id Identity, self Member, members []Member, s Settings) map[pki.R
 	return specs
 }
 
-// names collects what a certificate is valid for.
-type names struct {
+// sanSet collects the subject alternative names of a certificate.
+type sanSet struct {
 	dns []string
 	ips []netip.Addr
 }
 
-func (n *names) add(values ...string) {
+func (n *sanSet) add(values ...string) {
 	for _, v := range values {
 		if ip, err := netip.ParseAddr(v); err == nil {
 			n.ips = append(n.ips, ip.Unmap())
@@ -105,7 +102,7 @@ func (n *names) add(values ...string) {
 	}
 }
 
-func (n names) sorted() ([]string, []netip.Addr) {
+func (n sanSet) sorted() ([]string, []netip.Addr) {
 	dns, ips := slices.Clone(n.dns), slices.Clone(n.ips)
 	slices.Sort(dns)
 	slices.SortFunc(ips, netip.Addr.Compare)

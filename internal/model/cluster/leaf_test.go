@@ -9,7 +9,7 @@ import (
 	"pgha/internal/model/pki"
 )
 
-func addrs(ss ...string) []netip.Addr {
+func parseAddrs(ss ...string) []netip.Addr {
 	var out []netip.Addr
 	for _, s := range ss {
 		out = append(out, netip.MustParseAddr(s))
@@ -28,7 +28,7 @@ func TestLeafSpecs(t *testing.T) {
 			Identity: pki.Identity{ClusterID: id.ID, Node: node, Role: role}, CommonName: cn, DNSNames: dns, IPs: ips, Lifetime: pki.LeafLifetime,
 		}
 	}
-	own, ownIPs := []string{"localhost", "node2"}, addrs("10.0.0.2", "127.0.0.1", "::1")
+	own, ownIPs := []string{"localhost", "node2"}, parseAddrs("10.0.0.2", "127.0.0.1", "::1")
 	want := map[pki.Role]pki.LeafSpec{
 		pki.RoleNode:    spec(pki.RoleNode, "node2", "node2", own, ownIPs),
 		pki.RoleHAProxy: spec(pki.RoleHAProxy, "node2", "haproxy", own, ownIPs),
@@ -36,9 +36,9 @@ func TestLeafSpecs(t *testing.T) {
 		pki.RoleAdmin:   spec(pki.RoleAdmin, "node2", "pgha-admin", nil, nil),
 		pki.RolePostgres: spec(pki.RolePostgres, "node2", "node2",
 			[]string{"db.example.com", "localhost", "node1", "node2", "rw.example.com", "w"},
-			addrs("10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.8", "10.0.0.9", "127.0.0.1", "::1")),
+			parseAddrs("10.0.0.1", "10.0.0.2", "10.0.0.3", "10.0.0.8", "10.0.0.9", "127.0.0.1", "::1")),
 	}
-	// Clients look for the node's address, and some of them among the names alone.
+	// Some clients match the node's address only against DNS names.
 	postgres := want[pki.RolePostgres]
 	postgres.OldClients = true
 	want[pki.RolePostgres] = postgres
@@ -55,12 +55,12 @@ func TestLeafSpecs(t *testing.T) {
 		t.Errorf("with a pooler, %d certificates:\n%s", len(got), d)
 	}
 	got = LeafSpecs(id, n2, []Member{n1, n2, w}, set)
-	// Neither the order of the roster nor self's place in it matters.
+	// The result does not depend on the order of members or on whether they include self.
 	if d := cmp.Diff(got, LeafSpecs(id, n2, []Member{w, n1}, set), cmpOpts); d != "" {
 		t.Errorf("other order:\n%s", d)
 	}
 	wantW := map[pki.Role]pki.LeafSpec{
-		pki.RoleWitness: spec(pki.RoleWitness, "w", "w", []string{"localhost", "w"}, addrs("10.0.0.3", "127.0.0.1", "::1")),
+		pki.RoleWitness: spec(pki.RoleWitness, "w", "w", []string{"localhost", "w"}, parseAddrs("10.0.0.3", "127.0.0.1", "::1")),
 	}
 	witness := wantW[pki.RoleWitness]
 	witness.Lifetime = pki.WitnessLifetime

@@ -7,14 +7,14 @@ import (
 	"log/slog"
 )
 
-// errSecretJSON keeps a value with secrets out of JSON logs and plain files:
-// it fails loudly, where a redacted value would be found out at the next read.
+// errSecretJSON keeps secrets out of JSON logs and plaintext files. Encoding fails because a redacted value would go unnoticed
+// until the next read.
 var errSecretJSON = errors.New("a value that holds secrets is not encoded as JSON: seal it")
 
 // Every type that holds a secret has the same three methods, by value: Format
 // (which fmt prefers for every verb, unlike String), LogValue and MarshalJSON.
 
-// Format prints what is not secret, whatever the verb.
+// Format omits the secret for every verb.
 func (t Token) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, t.String()) }
 
 // String describes the token without its secret.
@@ -28,10 +28,10 @@ func (t Token) LogValue() slog.Value { return slog.StringValue(t.String()) }
 // MarshalJSON always fails.
 func (t Token) MarshalJSON() ([]byte, error) { return nil, errSecretJSON }
 
-// Format prints what is not secret, whatever the verb.
+// Format omits the secret for every verb.
 func (s SharedSecret) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, s.String()) }
 
-// String tells a secret from others, and nothing of it.
+// String returns only the secret's ID.
 func (s SharedSecret) String() string { return "shared secret " + s.ID }
 
 // LogValue keeps the secret out of logs.
@@ -40,7 +40,7 @@ func (s SharedSecret) LogValue() slog.Value { return slog.StringValue(s.String()
 // MarshalJSON always fails.
 func (s SharedSecret) MarshalJSON() ([]byte, error) { return nil, errSecretJSON }
 
-// Format prints what is not secret, whatever the verb.
+// Format omits the secret for every verb.
 func (r JoinRequest) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, r.String()) }
 
 // String describes the request without the token's secret.
@@ -54,7 +54,7 @@ func (r JoinRequest) LogValue() slog.Value { return slog.StringValue(r.String())
 // MarshalJSON always fails; [Join] sends the request.
 func (r JoinRequest) MarshalJSON() ([]byte, error) { return nil, errSecretJSON }
 
-// Format prints what is not secret, whatever the verb.
+// Format omits the secrets for every verb.
 func (r JoinResponse) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, r.String()) }
 
 // String describes the response without its secrets.
@@ -68,22 +68,22 @@ func (r JoinResponse) LogValue() slog.Value { return slog.StringValue(r.String()
 // MarshalJSON always fails; [Server.Handler] sends the response.
 func (r JoinResponse) MarshalJSON() ([]byte, error) { return nil, errSecretJSON }
 
-// Format prints no secret, whatever the verb.
+// Format omits the secrets for every verb.
 func (s Secrets) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, s.String()) }
 
-// String says that the value is secret.
+// String returns a placeholder.
 func (s Secrets) String() string { return "secrets (redacted)" }
 
 // LogValue keeps the secrets out of logs.
 func (s Secrets) LogValue() slog.Value { return slog.StringValue(s.String()) }
 
-// MarshalJSON always fails; see [SealSecrets].
+// MarshalJSON always fails; see [EncryptSecrets].
 func (s Secrets) MarshalJSON() ([]byte, error) { return nil, errSecretJSON }
 
-// Format prints no secret, whatever the verb.
+// Format omits the key for every verb.
 func (k SealingKey) Format(f fmt.State, _ rune) { _, _ = io.WriteString(f, k.String()) }
 
-// String says that the value is secret.
+// String returns a placeholder.
 func (k SealingKey) String() string { return "sealing key (redacted)" }
 
 // LogValue keeps the key out of logs.

@@ -15,7 +15,7 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// Users that go with the passwords in [Secrets].
+// User names for the passwords in [Secrets].
 const (
 	PatroniRESTUser = "patroni"
 	StatsPageUser   = "pgha"
@@ -27,19 +27,17 @@ type Secrets struct {
 	PatroniREST string `json:"patroni_rest"` // password of PatroniRESTUser
 	StatsPage   string `json:"stats_page"`   // password of StatsPageUser
 
-	// Former are earlier values of PatroniREST, the newest first, while some node
-	// may not have taken the present one. Patroni accepts one password: callers try
-	// the present one, then these.
-	Former [formerPasswords]string `json:"former,omitzero"`
+	// Former holds earlier values of PatroniREST, newest first, until every node has applied the current value. Patroni accepts a
+	// single password, so callers try the current password and then these.
+	Former [maxFormerPasswords]string `json:"former,omitzero"`
 	// Generation grows with each rotation.
 	Generation int64 `json:"generation,omitempty"`
 }
 
-// formerPasswords is how many rotations may begin before every node has taken
-// the first of them.
-const formerPasswords = 3
+// maxFormerPasswords is how many rotations may begin before every node has applied the first.
+const maxFormerPasswords = 3
 
-// plainSecrets is Secrets with an ordinary JSON form, for sealing and the wire.
+// plainSecrets is Secrets with ordinary JSON encoding, for encryption and the join response.
 type plainSecrets Secrets
 
 // NewSecrets generates every secret: 43 characters of a-z, A-Z and 0-9, which
@@ -75,8 +73,7 @@ func randomBase62(n int) (string, error) {
 	return string(out), nil
 }
 
-// SealingKey seals the secrets and the CA's key. It exists on data nodes only,
-// in a file; etcd never holds it.
+// SealingKey encrypts the secrets and the CA key. It exists only in a file on data nodes, never in etcd.
 type SealingKey [chacha20poly1305.KeySize]byte
 
 // NewSealingKey generates a key.
@@ -88,7 +85,7 @@ func NewSealingKey() (SealingKey, error) {
 	return k, nil
 }
 
-// SealingKeyFrom takes the key out of [JoinResponse].ClusterKey.
+// SealingKeyFrom converts [JoinResponse].ClusterKey to a key.
 func SealingKeyFrom(b []byte) (SealingKey, error) {
 	if len(b) != len(SealingKey{}) {
 		return SealingKey{}, fmt.Errorf("sealing key has %d bytes, not %d", len(b), len(SealingKey{}))
@@ -121,7 +118,7 @@ func LoadSealingKey(path string) (SealingKey, error) {
 	}
 	raw, err := base64.StdEncoding.DecodeString(string(bytes.TrimSpace(data)))
 	if err != nil {
-		// The decoder's error would quote nothing secret, but says nothing either.
+		// The decoder's error reveals no secret, but is not helpful either.
 		return SealingKey{}, fmt.Errorf("load sealing key: %s is damaged", path)
 	}
 	k, err := SealingKeyFrom(raw)
@@ -131,63 +128,61 @@ func LoadSealingKey(path string) (SealingKey, error) {
 	return k, nil
 }
 
-// sealVersion is the first byte of a sealed value.
-const sealVersion = 1
+// ciphertextVersion is the first byte of an encrypted value.
+const ciphertextVersion = 1
 
-// ErrSealed means that a sealed value does not open: another key, another
-// cluster, another name, or the value was altered.
-var ErrSealed = errors.New("sealed value does not open: wrong key, or it belongs elsewhere, or it was altered")
+// ErrDecrypt means that the key, cluster ID or name is wrong, or that the ciphertext was altered.
+var ErrDecrypt = errors.New("sealed value does not open: wrong key, or it belongs elsewhere, or it was altered")
 
-// Seal encrypts plain (XChaCha20-Poly1305, random nonce) and binds it to the
-// cluster and to name: it opens under the same two only.
-func Seal(k SealingKey, clusterID, name string, plain []byte) ([]byte, error) {
+// Encrypt encrypts plain with XChaCha20-Poly1305 and a random nonce. Decryption requires the same clusterID and name.
+func Encrypt(k SealingKey, clusterID, name string, plain []byte) ([]byte, error) {
 	aead, err := k.aead()
 	if err != nil {
 		return nil, fmt.Errorf("seal %s: %w", name, err)
 	}
 	out := make([]byte, 1+aead.NonceSize(), 1+aead.NonceSize()+len(plain)+aead.Overhead())
-	out[0] = sealVersion
+	out[0] = ciphertextVersion
 	if _, err := rand.Read(out[1:]); err != nil {
 		return nil, fmt.Errorf("seal %s: %w", name, err)
 	}
-	return aead.Seal(out, out[1:], plain, sealedTo(clusterID, name)), nil
+	return aead.Seal(out, out[1:], plain, associatedData(clusterID, name)), nil
 }
 
-// Open decrypts what [Seal] made; [ErrSealed] when it does not open.
-func Open(k SealingKey, clusterID, name string, sealed []byte) ([]byte, error) {
+// Decrypt reverses [Encrypt]. It returns [ErrDecrypt] if authentication fails.
+func Decrypt(k SealingKey, clusterID, name string, encrypted []byte) ([]byte, error) {
 	aead, err := k.aead()
 	if err != nil {
 		return nil, fmt.Errorf("open %s: %w", name, err)
 	}
-	head := 1 + aead.NonceSize()
-	if len(sealed) < head || sealed[0] != sealVersion {
-		return nil, fmt.Errorf("open %s: %w", name, ErrSealed)
+	headerLen := 1 + aead.NonceSize()
+	if len(encrypted) < headerLen || encrypted[0] != ciphertextVersion {
+		return nil, fmt.Errorf("open %s: %w", name, ErrDecrypt)
 	}
-	plain, err := aead.Open(nil, sealed[1:head], sealed[head:], sealedTo(clusterID, name))
+	plain, err := aead.Open(nil, encrypted[1:headerLen], encrypted[headerLen:], associatedData(clusterID, name))
 	if err != nil {
-		return nil, fmt.Errorf("open %s: %w", name, ErrSealed)
+		return nil, fmt.Errorf("open %s: %w", name, ErrDecrypt)
 	}
 	return plain, nil
 }
 
 func (k SealingKey) aead() (cipher.AEAD, error) { return chacha20poly1305.NewX(k[:]) }
 
-func sealedTo(clusterID, name string) []byte {
+func associatedData(clusterID, name string) []byte {
 	return []byte("pgha\x00" + clusterID + "\x00" + name)
 }
 
-// SealSecrets seals s for [Store.Create].
-func SealSecrets(k SealingKey, clusterID string, s Secrets) ([]byte, error) {
+// EncryptSecrets encrypts s for [Store.Create].
+func EncryptSecrets(k SealingKey, clusterID string, s Secrets) ([]byte, error) {
 	data, err := json.Marshal(plainSecrets(s))
 	if err != nil {
 		return nil, fmt.Errorf("encode secrets: %w", err)
 	}
-	return Seal(k, clusterID, keySecrets, data)
+	return Encrypt(k, clusterID, keySecrets, data)
 }
 
-// OpenSecrets opens what [SealSecrets] made.
-func OpenSecrets(k SealingKey, clusterID string, sealed []byte) (Secrets, error) {
-	data, err := Open(k, clusterID, keySecrets, sealed)
+// DecryptSecrets reverses [EncryptSecrets].
+func DecryptSecrets(k SealingKey, clusterID string, encrypted []byte) (Secrets, error) {
+	data, err := Decrypt(k, clusterID, keySecrets, encrypted)
 	if err != nil {
 		return Secrets{}, err
 	}
@@ -198,12 +193,12 @@ func OpenSecrets(k SealingKey, clusterID string, sealed []byte) (Secrets, error)
 	return s, nil
 }
 
-// SealCAKey seals the CA's private key for [Store.Create] and for the disk.
-func SealCAKey(k SealingKey, clusterID string, keyPEM []byte) ([]byte, error) {
-	return Seal(k, clusterID, keyCAKey, keyPEM)
+// EncryptCAKey encrypts the CA's private key for [Store.Create] and for storage on disk.
+func EncryptCAKey(k SealingKey, clusterID string, keyPEM []byte) ([]byte, error) {
+	return Encrypt(k, clusterID, keyCAKey, keyPEM)
 }
 
-// OpenCAKey opens what [SealCAKey] made.
-func OpenCAKey(k SealingKey, clusterID string, sealed []byte) ([]byte, error) {
-	return Open(k, clusterID, keyCAKey, sealed)
+// DecryptCAKey reverses [EncryptCAKey].
+func DecryptCAKey(k SealingKey, clusterID string, encrypted []byte) ([]byte, error) {
+	return Decrypt(k, clusterID, keyCAKey, encrypted)
 }

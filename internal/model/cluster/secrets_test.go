@@ -31,52 +31,52 @@ func TestNewSecrets(t *testing.T) {
 	}
 }
 
-func TestSealBindsToKeyClusterAndName(t *testing.T) {
+func TestEncryptBindsKeyClusterAndName(t *testing.T) {
 	k, other := must[SealingKey](t)(NewSealingKey()), must[SealingKey](t)(NewSealingKey())
 	plain := []byte("the plain text of the secret")
-	sealed := must[[]byte](t)(Seal(k, "c1", "secrets", plain))
-	if bytes.Contains(sealed, plain[:8]) {
+	encrypted := must[[]byte](t)(Encrypt(k, "c1", "secrets", plain))
+	if bytes.Contains(encrypted, plain[:8]) {
 		t.Error("the sealed value shows the plain text")
 	}
-	if got := must[[]byte](t)(Open(k, "c1", "secrets", sealed)); !bytes.Equal(got, plain) {
+	if got := must[[]byte](t)(Decrypt(k, "c1", "secrets", encrypted)); !bytes.Equal(got, plain) {
 		t.Errorf("opened as %q", got)
 	}
-	if again := must[[]byte](t)(Seal(k, "c1", "secrets", plain)); bytes.Equal(again, sealed) {
+	if again := must[[]byte](t)(Encrypt(k, "c1", "secrets", plain)); bytes.Equal(again, encrypted) {
 		t.Error("sealing twice gives the same: the nonce is not random")
 	}
-	for name, open := range map[string]func() ([]byte, error){
-		"other key":     func() ([]byte, error) { return Open(other, "c1", "secrets", sealed) },
-		"other cluster": func() ([]byte, error) { return Open(k, "c2", "secrets", sealed) },
-		"other name":    func() ([]byte, error) { return Open(k, "c1", "ca-key", sealed) },
-		"empty":         func() ([]byte, error) { return Open(k, "c1", "secrets", nil) },
-		"cut":           func() ([]byte, error) { return Open(k, "c1", "secrets", sealed[:len(sealed)-1]) },
-		"head alone":    func() ([]byte, error) { return Open(k, "c1", "secrets", sealed[:25]) },
+	for name, decrypt := range map[string]func() ([]byte, error){
+		"other key":     func() ([]byte, error) { return Decrypt(other, "c1", "secrets", encrypted) },
+		"other cluster": func() ([]byte, error) { return Decrypt(k, "c2", "secrets", encrypted) },
+		"other name":    func() ([]byte, error) { return Decrypt(k, "c1", "ca-key", encrypted) },
+		"empty":         func() ([]byte, error) { return Decrypt(k, "c1", "secrets", nil) },
+		"cut":           func() ([]byte, error) { return Decrypt(k, "c1", "secrets", encrypted[:len(encrypted)-1]) },
+		"head alone":    func() ([]byte, error) { return Decrypt(k, "c1", "secrets", encrypted[:25]) },
 	} {
-		if got, err := open(); !errors.Is(err, ErrSealed) {
+		if got, err := decrypt(); !errors.Is(err, ErrDecrypt) {
 			t.Errorf("%s: got %q, %v; want ErrSealed", name, got, err)
 		}
 	}
-	for i := range sealed {
-		bad := bytes.Clone(sealed)
+	for i := range encrypted {
+		bad := bytes.Clone(encrypted)
 		bad[i] ^= 1
-		if _, err := Open(k, "c1", "secrets", bad); !errors.Is(err, ErrSealed) {
+		if _, err := Decrypt(k, "c1", "secrets", bad); !errors.Is(err, ErrDecrypt) {
 			t.Fatalf("byte %d altered: %v", i, err)
 		}
 	}
 }
 
-func TestSealSecretsAndCAKeyAreNotInterchangeable(t *testing.T) {
+func TestSecretsAndCAKeyAreNotInterchangeable(t *testing.T) {
 	k := must[SealingKey](t)(NewSealingKey())
 	want := must[Secrets](t)(NewSecrets())
-	sealed := must[[]byte](t)(SealSecrets(k, "c1", want))
-	if got := must[Secrets](t)(OpenSecrets(k, "c1", sealed)); got != want {
+	encrypted := must[[]byte](t)(EncryptSecrets(k, "c1", want))
+	if got := must[Secrets](t)(DecryptSecrets(k, "c1", encrypted)); got != want {
 		t.Error("the secrets differ after sealing and opening")
 	}
-	if _, err := OpenCAKey(k, "c1", sealed); !errors.Is(err, ErrSealed) {
+	if _, err := DecryptCAKey(k, "c1", encrypted); !errors.Is(err, ErrDecrypt) {
 		t.Errorf("secrets opened as the CA's key: %v", err)
 	}
-	ca := must[[]byte](t)(SealCAKey(k, "c1", []byte("pem")))
-	if got := must[[]byte](t)(OpenCAKey(k, "c1", ca)); string(got) != "pem" {
+	ca := must[[]byte](t)(EncryptCAKey(k, "c1", []byte("pem")))
+	if got := must[[]byte](t)(DecryptCAKey(k, "c1", ca)); string(got) != "pem" {
 		t.Errorf("CA key opened as %q", got)
 	}
 }
@@ -115,8 +115,7 @@ func TestSealingKeyFile(t *testing.T) {
 	}
 }
 
-// Whatever is done with a value that holds secrets, they do not come out.
-func TestNothingSecretIsPrinted(t *testing.T) {
+func TestSecretsAreRedacted(t *testing.T) {
 	tok := sampleToken()
 	key := SealingKey([]byte("SECRETSECRETSECRETSECRETSECRETSE"))
 	sec := Secrets{PatroniREST: "SECRETpatroni", StatsPage: "SECRETstats"}
@@ -127,14 +126,14 @@ func TestNothingSecretIsPrinted(t *testing.T) {
 		struct{ S Secrets }{sec}, struct{ S *Secrets }{&sec}, struct{ R JoinResponse }{resp}, struct{ K SealingKey }{key}, [1]JoinRequest{req},
 	}
 	leaks := []string{"SECRET", tok.Secret, fmt.Sprintf("%x", "SECRET"), fmt.Sprintf("%X", "SECRET"), "83 69 67", "0x53, 0x45", "U0VDUkVU"}
-	check := func(how, out string) {
+	check := func(method, out string) {
 		t.Helper()
 		if out == "" {
-			t.Errorf("%s: nothing was printed: the test proves nothing", how)
+			t.Errorf("%s: nothing was printed: the test proves nothing", method)
 		}
 		for _, l := range leaks {
 			if strings.Contains(out, l) {
-				t.Errorf("%s shows a secret: %s", how, out)
+				t.Errorf("%s shows a secret: %s", method, out)
 			}
 		}
 	}

@@ -14,62 +14,55 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// finishTimeout bounds what follows once a token is consumed; it goes on when
-// the joiner hangs up.
+// finishTimeout limits the steps after a token is consumed, which continue if the client disconnects.
 const finishTimeout = 30 * time.Second
 
-// secretTimeout bounds the look for a shared secret.
-const secretTimeout = 5 * time.Second
+const secretLookupTimeout = 5 * time.Second
 
-// joinAttempts is how often a join is evaluated anew because the roster or the
-// token changed in between.
-const joinAttempts = 10
+// maxJoinAttempts limits how often a join is evaluated when the member list or the token changes concurrently.
+const maxJoinAttempts = 10
 
 // Membership adds etcd members.
 type Membership interface {
-	// AddLearner makes the member with this peer URL a learner and returns the
-	// etcd members' names and peer URLs. A member that is there already, in
-	// whatever role, is no error. A member that has not started has no name
-	// in etcd: any unique key may stand for it.
+	// AddLearner adds peerURL as a learner and returns the names and peer URLs of all etcd members. It succeeds if the member
+	// already exists, in any role. An unstarted member has no name in etcd and may have any unique map key.
 	AddLearner(ctx context.Context, peerURL string) (initialCluster map[string]string, err error)
 }
 
-// Replacement is a member that gives its place to another.
+// Replacement describes the replacement of a member by a joining node.
 type Replacement struct {
-	Old    string // who is taken out
-	By     string // who made the token
-	Token  string // its id
-	New    Member // who joins
-	DryRun bool   // only say whether it would be refused
+	Old    string // name of the member to remove
+	By     string // creator of the token
+	Token  string // token ID
+	New    Member // the joining node
+	DryRun bool   // only check
 }
 
-// Server takes new members in and renews certificates. All fields but those
-// marked optional must be set, and not changed once it serves. It is safe for
-// concurrent use; a Server must not be copied.
+// Server admits new members and renews certificates. Fields are required unless marked optional, and must not change once it
+// serves. It is safe for concurrent use and must not be copied.
 type Server struct {
 	Store      *Store
 	Identity   Identity
-	Node       string                     // name of the member that serves
+	Node       string                     // name of this member
 	Version    string                     // of pgha
 	PGMajor    func() int                 // optional; 0 when not known
 	CA         func() (*pki.CA, error)    // nil on a witness
-	Trust      func() ([]byte, error)     // optional: ca.crt, where it holds more than CA's certificate
+	Trust      func() ([]byte, error)     // optional; ca.crt, which may hold more than CA's certificate
 	Key        func() (SealingKey, error) // nil on a witness
 	Membership Membership
-	// Replace takes a member that is gone for good out of the cluster, in favour
-	// of one that joins. It refuses, with an [*Error], while that one may still be
-	// alive or the others cannot do without it. nil: no token replaces anybody.
+	// Replace removes a permanently lost member in favor of a joining node. It returns an [*Error] if the old member may still be
+	// alive or the cluster still needs it. If nil, replacements are refused.
 	Replace func(context.Context, Replacement) error
-	// Refuse says, with an [*Error], why a new member cannot be taken in for a reason that
-	// the store does not know. replaces is whose place it takes, or "". Optional.
-	Refuse   func(ctx context.Context, m Member, replaces string) error
-	OnMember func(Member) // optional; called before the answer: opens the firewall
-	// Roster are the members as they were last known. Optional.
-	Roster func() []Member
-	Now    func() time.Time // optional
-	Log    *slog.Logger     // optional
+	// CheckAdmission, if set, returns an [*Error] to refuse a new member for a reason unknown to the store. replaces names the
+	// member being replaced, if any.
+	CheckAdmission func(ctx context.Context, m Member, replaces string) error
+	OnMember       func(Member) // optional; opens the firewall before the response is sent
+	// KnownMembers, if set, returns the last known member list.
+	KnownMembers func() []Member
+	Now          func() time.Time // optional
+	Log          *slog.Logger     // optional
 
-	fails limit.Failures
+	authFailures limit.Failures
 }
 
 func (s *Server) now() time.Time {
@@ -86,42 +79,42 @@ func (s *Server) log() *slog.Logger {
 	return s.Log
 }
 
-// Hello says who this member is and what time it has. It needs no etcd.
+// Hello returns this member's identity and current time. It does not need etcd.
 func (s *Server) Hello() Hello {
 	return Hello{
 		ClusterID: s.Identity.ID, ClusterName: s.Identity.Name, Node: s.Node, Version: s.Version,
-		PGMajor: s.pgMajor(), Signs: s.signs(), Time: s.now().UTC(),
+		PGMajor: s.pgMajor(), CanSign: s.canSign(), Time: s.now().UTC(),
 	}
 }
 
-// HelloTo is the answer to somebody at an address who may ask with the id of a shared
-// secret. An id that is not known is no fault: the cluster may not have the token yet.
-func (s *Server) HelloTo(ctx context.Context, remote netip.Addr, id string, nonce []byte) (Hello, error) {
+// HelloFor returns the Hello for the caller at remote, with a signed statement if id identifies a shared secret. An unknown id is
+// not an error, because the cluster may not have the token yet.
+func (s *Server) HelloFor(ctx context.Context, remote netip.Addr, id string, nonce []byte) (Hello, error) {
 	h := s.Hello()
-	if s.Roster != nil {
-		for _, m := range s.Roster() {
+	if s.KnownMembers != nil {
+		for _, m := range s.KnownMembers() {
 			if m.Addr.Unmap() == remote.Unmap() {
-				h.You = m.Name
+				h.CallerName = m.Name
 			}
 		}
 	}
-	if id == "" || !s.signs() {
+	if id == "" || !s.canSign() {
 		return h, nil
 	}
 	if len(nonce) != nonceLen {
-		return h, refuse(CodeBadRequest, "a question with a secret's id needs %d random bytes", nonceLen)
+		return h, newError(CodeBadRequest, "a question with a secret's id needs %d random bytes", nonceLen)
 	}
-	ctx, cancel := context.WithTimeout(ctx, secretTimeout)
+	ctx, cancel := context.WithTimeout(ctx, secretLookupTimeout)
 	defer cancel()
-	v, err := s.Store.joinView(ctx, id)
+	v, err := s.Store.readJoinView(ctx, id)
 	if err != nil || !v.found || len(v.token.Sealed) == 0 {
 		return h, err
 	}
-	sealing, err := s.Key()
+	sealingKey, err := s.Key()
 	if err != nil {
 		return h, fmt.Errorf("load sealing key: %w", err)
 	}
-	key, err := Open(sealing, s.Identity.ID, dirTokens+id, v.token.Sealed)
+	key, err := Decrypt(sealingKey, s.Identity.ID, dirTokens+id, v.token.Sealed)
 	if err != nil {
 		return h, err
 	}
@@ -133,11 +126,11 @@ func (s *Server) HelloTo(ctx context.Context, remote netip.Addr, id string, nonc
 	if err != nil {
 		return h, err
 	}
-	h.Said, err = swear(key, nonce, pin, Statement{Node: s.Node, ClusterID: s.Identity.ID, Role: v.token.Role, Expires: v.token.Expires})
+	h.Statement, err = signStatement(key, nonce, pin, Statement{Node: s.Node, ClusterID: s.Identity.ID, Role: v.token.Role, Expires: v.token.Expires})
 	return h, err
 }
 
-func (s *Server) signs() bool { return s.CA != nil && s.Key != nil }
+func (s *Server) canSign() bool { return s.CA != nil && s.Key != nil }
 
 func (s *Server) pgMajor() int {
 	if s.PGMajor == nil {
@@ -146,20 +139,18 @@ func (s *Server) pgMajor() int {
 	return s.PGMajor()
 }
 
-// Join takes a new member in: it checks token and request, signs, consumes the
-// token and writes the member in one transaction, adds the etcd learner and
-// answers. A refusal (an [*Error]) before the transaction changes nothing, but
-// for the count of wrong secrets; after it, the same request may be repeated
-// until it is answered. Other errors mean that etcd did not answer.
+// Join admits a new member. It checks the token and request, signs the certificates, consumes the token and writes the member in
+// one transaction, and adds the etcd learner. A refusal (an [*Error]) before the transaction changes only the count of wrong
+// secrets. After the transaction, the same request may be retried until it succeeds. Other errors mean that etcd did not respond.
 func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (JoinResponse, error) {
-	// A request is judged by the time at which it came: what the work on it takes, as to take
-	// out the member that it replaces, neither sets clocks apart nor lets its token expire.
-	came := s.now()
-	if !s.fails.Allow(remote, came) {
-		return JoinResponse{}, refuse(CodeTooManyAttempts, "too many failed attempts from %s: wait a minute", remote)
+	// Evaluate the request at its arrival time, so that slow steps, such as removing a replaced member, neither count as clock
+	// skew nor let the token expire.
+	receivedAt := s.now()
+	if !s.authFailures.Allow(remote, receivedAt) {
+		return JoinResponse{}, newError(CodeTooManyAttempts, "too many failed attempts from %s: wait a minute", remote)
 	}
-	if !s.signs() {
-		return JoinResponse{}, refuse(CodeCannotSign, "%s is a witness and cannot take members in: ask a data node", s.Node)
+	if !s.canSign() {
+		return JoinResponse{}, newError(CodeCannotSign, "%s is a witness and cannot take members in: ask a data node", s.Node)
 	}
 	ca, err := s.CA()
 	if err != nil {
@@ -169,30 +160,30 @@ func (s *Server) Join(ctx context.Context, remote netip.Addr, req JoinRequest) (
 	if err != nil {
 		return JoinResponse{}, fmt.Errorf("load sealing key: %w", err)
 	}
-	for range joinAttempts {
-		resp, done, err := s.tryJoin(ctx, remote, req, ca, key, came)
+	for range maxJoinAttempts {
+		resp, done, err := s.tryJoin(ctx, remote, req, ca, key, receivedAt)
 		if done || err != nil {
 			return resp, err
 		}
 	}
-	return JoinResponse{}, refuse(CodeUnavailable, "the node list keeps changing: repeat the join")
+	return JoinResponse{}, newError(CodeUnavailable, "the node list keeps changing: repeat the join")
 }
 
 // tryJoin evaluates the request against one revision of the store. done is
 // false when the store has changed before the result could be written.
 func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest, ca *pki.CA, key SealingKey, now time.Time) (_ JoinResponse, done bool, err error) {
-	v, err := s.Store.joinView(ctx, req.TokenID)
+	v, err := s.Store.readJoinView(ctx, req.TokenID)
 	if err != nil {
 		return JoinResponse{}, false, err
 	}
 	if err := s.authenticate(ctx, remote, v, req); err != nil {
 		return JoinResponse{}, false, err
 	}
-	if !key.vouches(s.Identity.ID, proofOfToken, v.token.proven(), v.token.Proof) {
-		return JoinResponse{}, false, refuse(CodeTokenUnknown, "token %s was not made by a data node of the cluster %s, or was changed since: revoke it (pgha token revoke %s), make another on a data node, and find out who wrote it",
+	if !key.verify(s.Identity.ID, macKindToken, v.token.signedFields(), v.token.Proof) {
+		return JoinResponse{}, false, newError(CodeTokenUnknown, "token %s was not made by a data node of the cluster %s, or was changed since: revoke it (pgha token revoke %s), make another on a data node, and find out who wrote it",
 			v.token.ID, s.Identity.Name, v.token.ID)
 	}
-	hash, err := req.check()
+	hash, err := req.validate()
 	if err != nil {
 		return JoinResponse{}, false, err
 	}
@@ -203,26 +194,26 @@ func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest
 		return JoinResponse{}, false, err
 	}
 	self := req.member(hash, now)
-	if action == joinRepeat {
+	if action == joinRetry {
 		for _, m := range v.members {
 			if m.Name == self.Name {
-				self = resume(self, m)
+				self = memberForRetry(self, m)
 			}
 		}
 	}
-	// Signing comes first: whatever it refuses is refused before a change.
-	resp, err := s.prepare(ca, key, v, self, req.CSRs, now)
+	// Sign first, so that a rejected CSR changes nothing.
+	resp, err := s.prepareResponse(ca, key, v, self, req.CSRs, now)
 	if err != nil {
 		return JoinResponse{}, false, err
 	}
-	if action != joinRepeat && s.Refuse != nil {
-		if err := s.Refuse(ctx, self, v.token.Replaces); err != nil {
+	if action != joinRetry && s.CheckAdmission != nil {
+		if err := s.CheckAdmission(ctx, self, v.token.Replaces); err != nil {
 			return JoinResponse{}, false, err
 		}
 	}
 	if action == joinReplace {
 		if s.Replace == nil {
-			return JoinResponse{}, false, refuse(CodeCannotSign, "%s cannot replace a member: ask another data node", s.Node)
+			return JoinResponse{}, false, newError(CodeCannotSign, "%s cannot replace a member: ask another data node", s.Node)
 		}
 		r := Replacement{Old: v.token.Replaces, By: v.token.CreatedBy, Token: v.token.ID, New: self, DryRun: req.DryRun}
 		if err := s.Replace(ctx, r); err != nil {
@@ -233,18 +224,18 @@ func (s *Server) tryJoin(ctx context.Context, remote netip.Addr, req JoinRequest
 		return JoinResponse{}, true, nil
 	}
 	if action == joinReplace {
-		return JoinResponse{}, false, nil // the roster has changed
+		return JoinResponse{}, false, nil // the member list has changed
 	}
 	written, err := s.Store.admit(ctx, v, self, now)
 	if err != nil || !written {
 		return JoinResponse{}, false, err
 	}
-	resp, err = s.finish(ctx, self, resp)
+	resp, err = s.finishJoin(ctx, self, resp)
 	return resp, true, err
 }
 
-// resume is the entry of a join that is repeated: a finished one stays as it is.
-func resume(self, stored Member) Member {
+// memberForRetry returns the entry to write for a retried join. A finished join keeps its stored entry.
+func memberForRetry(self, stored Member) Member {
 	if stored.State == StateMember {
 		return stored
 	}
@@ -258,43 +249,43 @@ func (s *Server) authenticate(ctx context.Context, remote netip.Addr, v joinView
 	if v.found && v.token.matches(req.Secret) {
 		return nil
 	}
-	s.fails.Record(remote, s.now())
+	s.authFailures.Record(remote, s.now())
 	cause := errors.New("token id is not known")
 	if v.found {
 		cause = fmt.Errorf("wrong secret for token %s (%d before)", v.token.ID, v.token.Wrong)
-		if err := s.Store.countWrongSecret(ctx, v.token.ID); err != nil {
+		if err := s.Store.recordWrongSecret(ctx, v.token.ID); err != nil {
 			cause = fmt.Errorf("%w; %w", cause, err)
 		}
 	}
-	return refuse(CodeTokenUnknown, "the cluster %s does not know this token: it was deleted, or made elsewhere; create a new one (pgha token create)", s.Identity.Name).because(cause)
+	return newError(CodeTokenUnknown, "the cluster %s does not know this token: it was deleted, or made elsewhere; create a new one (pgha token create)", s.Identity.Name).withCause(cause)
 }
 
-// prepare makes everything of the answer that does not depend on etcd's members.
-func (s *Server) prepare(ca *pki.CA, key SealingKey, v joinView, self Member, csrs map[pki.Role][]byte, now time.Time) (JoinResponse, error) {
-	roster := slices.DeleteFunc(append(slices.Clone(v.members), self), func(m Member) bool {
+// prepareResponse fills in the fields that do not depend on etcd's membership.
+func (s *Server) prepareResponse(ca *pki.CA, key SealingKey, v joinView, self Member, csrs map[pki.Role][]byte, now time.Time) (JoinResponse, error) {
+	members := slices.DeleteFunc(append(slices.Clone(v.members), self), func(m Member) bool {
 		return m.Name == v.token.Replaces && m.TokenID != self.TokenID
 	})
-	certs, err := sign(ca, LeafSpecs(s.Identity, self, roster, v.settings), csrs, now)
+	certs, err := signCSRs(ca, LeafSpecs(s.Identity, self, members, v.settings), csrs, now)
 	if err != nil {
 		return JoinResponse{}, err
 	}
-	trust, err := s.trust(ca)
+	trust, err := s.trustPEM(ca)
 	if err != nil {
 		return JoinResponse{}, err
 	}
 	resp := JoinResponse{Identity: s.Identity, CAPEM: trust, Certs: certs, Settings: v.settings}
 	if self.Role == RoleData {
-		secrets, err := OpenSecrets(key, s.Identity.ID, v.sealedSecrets)
+		secrets, err := DecryptSecrets(key, s.Identity.ID, v.encryptedSecrets)
 		if err != nil {
 			return JoinResponse{}, err
 		}
-		resp.Secrets, resp.SealedCAKey, resp.ClusterKey = &secrets, v.sealedCAKey, key[:]
+		resp.Secrets, resp.SealedCAKey, resp.ClusterKey = &secrets, v.encryptedCAKey, key[:]
 	}
 	return resp, nil
 }
 
-// trust returns the CA certificates for a joiner, ca's first.
-func (s *Server) trust(ca *pki.CA) ([]byte, error) {
+// trustPEM returns the CA certificates for a joining node, starting with ca.
+func (s *Server) trustPEM(ca *pki.CA) ([]byte, error) {
 	if s.Trust == nil {
 		return ca.CertPEM(), nil
 	}
@@ -303,30 +294,30 @@ func (s *Server) trust(ca *pki.CA) ([]byte, error) {
 		return nil, fmt.Errorf("load CA certificates: %w", err)
 	}
 	if first, err := pki.Signer(trust); err != nil || !bytes.Equal(first, ca.CertPEM()) {
-		return nil, refuse(CodeUnavailable, "%s is just changing to another CA: repeat the join", s.Node)
+		return nil, newError(CodeUnavailable, "%s is just changing to another CA: repeat the join", s.Node)
 	}
 	return trust, nil
 }
 
-func sign(ca *pki.CA, specs map[pki.Role]pki.LeafSpec, csrs map[pki.Role][]byte, now time.Time) (map[pki.Role][]byte, error) {
+func signCSRs(ca *pki.CA, specs map[pki.Role]pki.LeafSpec, csrs map[pki.Role][]byte, now time.Time) (map[pki.Role][]byte, error) {
 	certs := make(map[pki.Role][]byte, len(csrs))
 	for role, csr := range csrs {
 		spec, ok := specs[role]
 		if !ok {
-			return nil, refuse(CodeBadRequest, "there is no certificate for %q on this node", string(role))
+			return nil, newError(CodeBadRequest, "there is no certificate for %q on this node", string(role))
 		}
 		cert, err := ca.Sign(csr, spec, now)
 		if err != nil {
-			return nil, refuse(CodeBadRequest, "%s", oneLine(err)).because(err)
+			return nil, newError(CodeBadRequest, "%s", oneLine(err)).withCause(err)
 		}
 		certs[role] = cert
 	}
 	return certs, nil
 }
 
-// finish does what follows the transaction; every step can be repeated.
-func (s *Server) finish(ctx context.Context, self Member, resp JoinResponse) (JoinResponse, error) {
-	// The joiner may hang up; a half-made member is for nobody's good.
+// finishJoin runs the steps after the transaction. Each is idempotent.
+func (s *Server) finishJoin(ctx context.Context, self Member, resp JoinResponse) (JoinResponse, error) {
+	// Do not leave a half-added member if the client disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), finishTimeout)
 	defer cancel()
 	if s.OnMember != nil {
@@ -334,7 +325,7 @@ func (s *Server) finish(ctx context.Context, self Member, resp JoinResponse) (Jo
 	}
 	initial, err := s.Membership.AddLearner(ctx, self.PeerURL())
 	if err != nil {
-		return JoinResponse{}, refuse(CodeMembership, "%s is on the node list, but etcd does not take it in yet (%s): repeat the same command", self.Name, oneLine(err)).because(err)
+		return JoinResponse{}, newError(CodeMembership, "%s is on the node list, but etcd does not take it in yet (%s): repeat the same command", self.Name, oneLine(err)).withCause(err)
 	}
 	resp.Members, _, err = s.Store.Members(ctx)
 	if err != nil {
@@ -344,8 +335,7 @@ func (s *Server) finish(ctx context.Context, self Member, resp JoinResponse) (Jo
 	return resp, nil
 }
 
-// initialCluster gives every peer URL the name of its member in the roster:
-// etcd itself does not know the names of members that have not started.
+// initialCluster names every peer URL from the member list, because etcd does not know the names of unstarted members.
 func initialCluster(etcd map[string]string, members []Member, self Member) map[string]string {
 	byURL := map[string]string{self.PeerURL(): self.Name}
 	for _, m := range members {
@@ -361,18 +351,17 @@ func initialCluster(etcd map[string]string, members []Member, self Member) map[s
 	return out
 }
 
-// Renew signs new certificates for peer, which has proved its identity by its
-// current node certificate. It refuses with [ErrNoMember] who is not in the
-// roster any more, and with [ErrOtherCluster] who is of another cluster.
+// Renew signs new certificates for peer, which has authenticated with its current node certificate. It returns [ErrNoMember] if
+// peer is no longer a member, and [ErrOtherCluster] if peer belongs to another cluster.
 func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest) (RenewResponse, error) {
 	if peer.ClusterID != s.Identity.ID {
-		return RenewResponse{}, refuse(CodeOtherCluster, "%s is of cluster %s, this is cluster %s (%s)", peer.Node, peer.ClusterID, s.Identity.ID, s.Identity.Name)
+		return RenewResponse{}, newError(CodeOtherCluster, "%s is of cluster %s, this is cluster %s (%s)", peer.Node, peer.ClusterID, s.Identity.ID, s.Identity.Name)
 	}
 	if !peer.Role.IsNode() {
-		return RenewResponse{}, refuse(CodeBadRequest, "certificates are renewed with the node's own certificate, not with the one for %q", string(peer.Role))
+		return RenewResponse{}, newError(CodeBadRequest, "certificates are renewed with the node's own certificate, not with the one for %q", string(peer.Role))
 	}
-	if !s.signs() {
-		return RenewResponse{}, refuse(CodeCannotSign, "%s is a witness and cannot sign: ask a data node", s.Node)
+	if !s.canSign() {
+		return RenewResponse{}, newError(CodeCannotSign, "%s is a witness and cannot sign: ask a data node", s.Node)
 	}
 	members, _, err := s.Store.Members(ctx)
 	if err != nil {
@@ -380,15 +369,15 @@ func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest)
 	}
 	i := slices.IndexFunc(members, func(m Member) bool { return m.Name == peer.Node })
 	if i < 0 {
-		return RenewResponse{}, noMember(peer.Node)
+		return RenewResponse{}, noMemberError(peer.Node)
 	}
 	self := members[i]
 	if self.Role.Own() != peer.Role {
-		// What a member may become is for a join to say, which needs a token.
-		return RenewResponse{}, refuse(CodeBadRequest, "%s proves itself as a %s, and the node list has it as a %s node: remove it and let it join again", peer.Node, peer.Role, self.Role)
+		// Only a join, which needs a token, may assign a role.
+		return RenewResponse{}, newError(CodeBadRequest, "%s proves itself as a %s, and the node list has it as a %s node: remove it and let it join again", peer.Node, peer.Role, self.Role)
 	}
 	if err := checkRoles(req.CSRs, self.Role, false); err != nil {
-		return RenewResponse{}, refuse(CodeBadRequest, "%s", err)
+		return RenewResponse{}, newError(CodeBadRequest, "%s", err)
 	}
 	set, _, err := s.Store.Settings(ctx)
 	if err != nil {
@@ -398,7 +387,7 @@ func (s *Server) Renew(ctx context.Context, peer pki.Identity, req RenewRequest)
 	if err != nil {
 		return RenewResponse{}, fmt.Errorf("load CA: %w", err)
 	}
-	certs, err := sign(ca, LeafSpecs(s.Identity, self, members, set), req.CSRs, s.now())
+	certs, err := signCSRs(ca, LeafSpecs(s.Identity, self, members, set), req.CSRs, s.now())
 	if err != nil {
 		return RenewResponse{}, err
 	}

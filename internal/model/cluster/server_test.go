@@ -29,26 +29,26 @@ import (
 )
 
 func TestJoinData(t *testing.T) {
-	s := newSite(t)
-	tok := s.token(t, TokenSpec{Role: RoleData})
-	req := request(t, "node2", RoleData, 2)
+	s := newTestServer(t)
+	tok := s.createToken(t, TokenSpec{Role: RoleData})
+	req := newJoinRequest(t, "node2", RoleData, 2)
 	req.SANs = []string{"lb2.example.com"}
 	var hello Hello
 	resp, err := Join(testContext(t), tok, func(h Hello) (JoinRequest, error) {
 		hello = h
 		return req, nil
-	}, oneRound)
+	}, noRetry)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if hello.ClusterID != s.id.ID || hello.ClusterName != "shop" || hello.Version != "1.2.0" || hello.PGMajor != 15 || hello.Node != "node1" || !hello.Signs {
+	if hello.ClusterID != s.id.ID || hello.ClusterName != "shop" || hello.Version != "1.2.0" || hello.PGMajor != 15 || hello.Node != "node1" || !hello.CanSign {
 		t.Errorf("hello %+v", hello)
 	}
 	if resp.Identity != s.id || resp.Secrets == nil || *resp.Secrets != s.secrets {
 		t.Error("identity or secrets differ")
 	}
 	key := must[SealingKey](t)(SealingKeyFrom(resp.ClusterKey))
-	caKey := must[[]byte](t)(OpenCAKey(key, resp.ID, resp.SealedCAKey))
+	caKey := must[[]byte](t)(DecryptCAKey(key, resp.ID, resp.SealedCAKey))
 	if _, err := pki.LoadCA(resp.CAPEM, caKey); err != nil {
 		t.Errorf("the new node cannot sign: %v", err)
 	}
@@ -78,9 +78,9 @@ func TestJoinData(t *testing.T) {
 	for role, certPEM := range resp.Certs {
 		checkCert(t, certPEM, specs[role])
 	}
-	for what, secret := range map[string]string{"token": tok.Secret, "password": s.secrets.PatroniREST} {
+	for name, secret := range map[string]string{"token": tok.Secret, "password": s.secrets.PatroniREST} {
 		if strings.Contains(s.logs.String(), secret) {
-			t.Errorf("the log holds a %s", what)
+			t.Errorf("the log holds a %s", name)
 		}
 	}
 	if !strings.Contains(s.logs.String(), "node2") {
@@ -88,7 +88,7 @@ func TestJoinData(t *testing.T) {
 	}
 }
 
-// checkCert compares a certificate with what it must say, and no more.
+// checkCert checks that a certificate matches spec exactly.
 func checkCert(t *testing.T, certPEM []byte, spec pki.LeafSpec) {
 	t.Helper()
 	b, _ := pem.Decode(certPEM)
@@ -121,9 +121,9 @@ func checkCert(t *testing.T, certPEM []byte, spec pki.LeafSpec) {
 }
 
 func TestJoinWitnessLearnsNoSecret(t *testing.T) {
-	s := newSite(t)
-	tok := s.token(t, TokenSpec{Role: RoleWitness})
-	resp, err := join(t, tok, request(t, "w", RoleWitness, 3))
+	s := newTestServer(t)
+	tok := s.createToken(t, TokenSpec{Role: RoleWitness})
+	resp, err := join(t, tok, newJoinRequest(t, "w", RoleWitness, 3))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -139,15 +139,15 @@ func TestJoinWitnessLearnsNoSecret(t *testing.T) {
 }
 
 func TestJoinRefusedChangesNothing(t *testing.T) {
-	s := newSite(t)
+	s := newTestServer(t)
 	ctx := testContext(t)
 	ok := TokenSpec{Role: RoleData}
 	for _, c := range []struct {
-		name string
-		spec TokenSpec
-		do   func(t *testing.T, tok *Token, req *JoinRequest)
-		want error
-		says string
+		name    string
+		spec    TokenSpec
+		setup   func(t *testing.T, tok *Token, req *JoinRequest)
+		want    error
+		wantMsg string
 	}{
 		{"unknown token", ok, func(_ *testing.T, tok *Token, _ *JoinRequest) { tok.ID = "0000000000000000" }, ErrTokenUnknown, "does not know this token"},
 		{"token id that is a path", ok, func(_ *testing.T, tok *Token, _ *JoinRequest) { tok.ID = "../config" }, ErrTokenUnknown, ""},
@@ -175,16 +175,16 @@ func TestJoinRefusedChangesNothing(t *testing.T) {
 		{"other version", ok, func(_ *testing.T, _ *Token, req *JoinRequest) { req.Version = "3.0.0" }, ErrVersion, "same version"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			s.srv.fails = limit.Failures{}
-			tok, req := s.token(t, c.spec), request(t, "node2", RoleData, 2)
-			c.do(t, &tok, &req)
-			before := dump(t)
+			s.srv.authFailures = limit.Failures{}
+			tok, req := s.createToken(t, c.spec), newJoinRequest(t, "node2", RoleData, 2)
+			c.setup(t, &tok, &req)
+			before := dumpEtcd(t)
 			now := *s.now.Load()
-			_, err := Join(ctx, tok, func(Hello) (JoinRequest, error) { return req, nil }, JoinOptions{RetryFor: -1, Now: now})
-			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
-				t.Errorf("got %v, want %s %q", err, c.want, c.says)
+			_, err := Join(ctx, tok, func(Hello) (JoinRequest, error) { return req, nil }, JoinOptions{RetryTimeout: -1, Now: now})
+			if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.wantMsg) {
+				t.Errorf("got %v, want %s %q", err, c.want, c.wantMsg)
 			}
-			sameDump(t, before)
+			assertEtcdUnchanged(t, before)
 		})
 	}
 	if s.members.adds != 0 || len(s.opened) != 0 {
@@ -192,20 +192,20 @@ func TestJoinRefusedChangesNothing(t *testing.T) {
 	}
 }
 
-func TestJoinClocksApart(t *testing.T) {
-	s := newSite(t)
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
-	before := dump(t)
+func TestJoinClockSkew(t *testing.T) {
+	s := newTestServer(t)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
+	before := dumpEtcd(t)
 	for _, off := range []time.Duration{-time.Hour, time.Hour} {
-		asked := false
+		built := false
 		_, err := Join(testContext(t), tok, func(Hello) (JoinRequest, error) {
-			asked = true
+			built = true
 			return req, nil
-		}, JoinOptions{RetryFor: -1, Now: func() time.Time { return time.Now().Add(off) }})
-		if !errors.Is(err, ErrClocksApart) || !strings.Contains(err.Error(), "on node1 it is") || !strings.Contains(err.Error(), "on this node it is") {
+		}, JoinOptions{RetryTimeout: -1, Now: func() time.Time { return time.Now().Add(off) }})
+		if !errors.Is(err, ErrClockSkew) || !strings.Contains(err.Error(), "on node1 it is") || !strings.Contains(err.Error(), "on this node it is") {
 			t.Errorf("clock off by %s: %v", off, err)
 		}
-		if asked {
+		if built {
 			t.Error("keys were made although the clocks are apart")
 		}
 	}
@@ -214,24 +214,24 @@ func TestJoinClocksApart(t *testing.T) {
 	}
 	// The server checks for itself as well.
 	req.TokenID, req.Secret, req.Time = tok.ID, tok.Secret, time.Now().Add(time.Minute)
-	if _, err := s.srv.Join(testContext(t), netip.Addr{}, req); !errors.Is(err, ErrClocksApart) {
+	if _, err := s.srv.Join(testContext(t), netip.Addr{}, req); !errors.Is(err, ErrClockSkew) {
 		t.Errorf("server: %v", err)
 	}
-	sameDump(t, before)
+	assertEtcdUnchanged(t, before)
 }
 
 func TestJoinManInTheMiddle(t *testing.T) {
-	s := newSite(t)
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
-	before := dump(t)
+	s := newTestServer(t)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
+	before := dumpEtcd(t)
 	evil := *s.fixture
 	built := false
 	build := func(Hello) (JoinRequest, error) {
 		built = true
 		return req, nil
 	}
-	// Another CA for the same cluster; another CA with the true CA's certificate
-	// behind a leaf that it did not sign; a CA of another cluster with its pin.
+	// Three cases: another CA for the same cluster; a forged leaf followed by the real CA certificate; a matching pin with
+	// another cluster ID.
 	evil.ca = must[*pki.CA](t)(pki.NewCA(s.id.ID, s.id.Name, time.Now()))
 	forged := nodeCert(t, &evil, s.self)
 	trueCA, _ := pem.Decode(s.ca.CertPEM())
@@ -246,7 +246,7 @@ func TestJoinManInTheMiddle(t *testing.T) {
 		ts.StartTLS()
 		tok := tok
 		tok.Addrs = []string{ts.Listener.Addr().String()}
-		_, err := Join(testContext(t), tok, build, oneRound)
+		_, err := Join(testContext(t), tok, build, noRetry)
 		if !errors.Is(err, ErrPinMismatch) || !strings.Contains(err.Error(), "someone in the middle") {
 			t.Errorf("%s: %v", name, err)
 		}
@@ -257,23 +257,23 @@ func TestJoinManInTheMiddle(t *testing.T) {
 	}
 	other := tok
 	other.ClusterID = "6f1e7bde-0d3c-4b8e-9d0b-3f7a3d1f1a11"
-	if _, err := Join(testContext(t), other, build, oneRound); !errors.Is(err, ErrOtherCluster) || !strings.Contains(err.Error(), s.id.ID) {
+	if _, err := Join(testContext(t), other, build, noRetry); !errors.Is(err, ErrOtherCluster) || !strings.Contains(err.Error(), s.id.ID) {
 		t.Errorf("token of another cluster: %v", err)
 	}
 	if built || s.posts.Load() != 0 {
 		t.Error("a request was made")
 	}
-	sameDump(t, before)
+	assertEtcdUnchanged(t, before)
 }
 
 func TestJoinTriesEveryAddress(t *testing.T) {
-	s := newSite(t)
+	s := newTestServer(t)
 	dead := fmt.Sprintf("127.0.0.1:%d", freeport.Next(t))
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 
-	alone := tok
-	alone.Addrs = []string{dead, "127.0.0.1:1"}
-	_, err := join(t, alone, req)
+	badAddrsToken := tok
+	badAddrsToken.Addrs = []string{dead, "127.0.0.1:1"}
+	_, err := join(t, badAddrsToken, req)
 	if !errors.Is(err, ErrUnreachable) || !strings.Contains(err.Error(), dead+": ") || !strings.Contains(err.Error(), "127.0.0.1:1: ") || !strings.Contains(err.Error(), "refused") {
 		t.Errorf("unreachable: %v, want each address with its cause", err)
 	}
@@ -281,8 +281,8 @@ func TestJoinTriesEveryAddress(t *testing.T) {
 	witness := &Server{Store: s.store, Identity: s.id, Node: "w", Version: "1.2.0", Membership: s.members}
 	var wPosts atomic.Int32
 	wAddr := serve(t, s.fixture, witness, &wPosts)
-	alone.Addrs = []string{wAddr}
-	if _, err := join(t, alone, req); !errors.Is(err, ErrCannotSign) {
+	badAddrsToken.Addrs = []string{wAddr}
+	if _, err := join(t, badAddrsToken, req); !errors.Is(err, ErrCannotSign) {
 		t.Errorf("witness alone: %v", err)
 	}
 	tok.Addrs = []string{dead, wAddr, s.addr}
@@ -297,29 +297,29 @@ func TestJoinTriesEveryAddress(t *testing.T) {
 	}
 }
 
-func TestJoinErrorOfBuildComesBack(t *testing.T) {
-	s := newSite(t)
-	mine := errors.New("no PostgreSQL here")
-	_, err := Join(testContext(t), s.token(t, TokenSpec{Role: RoleData}), func(Hello) (JoinRequest, error) { return JoinRequest{}, mine }, oneRound)
-	if !errors.Is(err, mine) {
+func TestJoinReturnsBuildError(t *testing.T) {
+	s := newTestServer(t)
+	buildErr := errors.New("no PostgreSQL here")
+	_, err := Join(testContext(t), s.createToken(t, TokenSpec{Role: RoleData}), func(Hello) (JoinRequest, error) { return JoinRequest{}, buildErr }, noRetry)
+	if !errors.Is(err, buildErr) {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestJoinRepeat(t *testing.T) {
-	s := newSite(t)
+func TestJoinRetry(t *testing.T) {
+	s := newTestServer(t)
 	ctx := testContext(t)
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 	s.members.fail = func() error { return errors.New("etcdserver: too many learner members") }
 	_, err := join(t, tok, req)
 	if !errors.Is(err, ErrMembership) || !strings.Contains(err.Error(), "too many learner members") || !strings.Contains(err.Error(), "repeat the same command") {
 		t.Fatalf("etcd refuses: %v", err)
 	}
 	// Another machine cannot take the token over, nor the name.
-	if _, err := join(t, tok, request(t, "node3", RoleData, 3)); !errors.Is(err, ErrTokenUsed) {
+	if _, err := join(t, tok, newJoinRequest(t, "node3", RoleData, 3)); !errors.Is(err, ErrTokenUsed) {
 		t.Errorf("another node with the used token: %v", err)
 	}
-	if _, err := join(t, tok, request(t, "node2", RoleData, 2)); !errors.Is(err, ErrTokenUsed) {
+	if _, err := join(t, tok, newJoinRequest(t, "node2", RoleData, 2)); !errors.Is(err, ErrTokenUsed) {
 		t.Errorf("the same name with other keys: %v", err)
 	}
 	s.members.fail = nil
@@ -338,16 +338,16 @@ func TestJoinRepeat(t *testing.T) {
 	if len(again.Members) != 2 || len(s.members.urls) != 2 {
 		t.Errorf("%d on the node list, %d in etcd; want 2 and 2", len(again.Members), len(s.members.urls))
 	}
-	// A repeat by a finished member changes nothing any more.
+	// A retry by a full member changes nothing.
 	if err := s.store.UpdateMember(ctx, "node2", func(m *Member) error { m.State = StateMember; return nil }); err != nil {
 		t.Fatal(err)
 	}
-	before := dump(t)
+	before := dumpEtcd(t)
 	if _, err := join(t, tok, req); err != nil {
 		t.Errorf("repeat by a member: %v", err)
 	}
-	sameDump(t, before)
-	// A removed member does not come back by its old token.
+	assertEtcdUnchanged(t, before)
+	// A removed member cannot rejoin with its old token.
 	if _, err := s.store.c.Delete(ctx, s.store.memberKey("node2")); err != nil {
 		t.Fatal(err)
 	}
@@ -356,9 +356,9 @@ func TestJoinRepeat(t *testing.T) {
 	}
 }
 
-func TestJoinWaitsWhileEtcdCannotTakeIt(t *testing.T) {
-	s := newSite(t)
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
+func TestJoinRetriesWhenAddLearnerFails(t *testing.T) {
+	s := newTestServer(t)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 	left := 2
 	s.members.fail = func() error {
 		if left--; left >= 0 {
@@ -366,49 +366,48 @@ func TestJoinWaitsWhileEtcdCannotTakeIt(t *testing.T) {
 		}
 		return nil
 	}
-	var told []string
+	var progress []string
 	built := 0
 	_, err := Join(testContext(t), tok, func(Hello) (JoinRequest, error) {
 		built++
 		return req, nil
-	}, JoinOptions{RetryFor: time.Minute, RetryEvery: time.Millisecond, Progress: func(m string) { told = append(told, m) }})
-	if err != nil || built != 1 || len(told) != 2 || !strings.Contains(told[0], "too many learners") {
-		t.Errorf("%v, built %d times, told %q", err, built, told)
+	}, JoinOptions{RetryTimeout: time.Minute, RetryInterval: time.Millisecond, Progress: func(m string) { progress = append(progress, m) }})
+	if err != nil || built != 1 || len(progress) != 2 || !strings.Contains(progress[0], "too many learners") {
+		t.Errorf("%v, built %d times, told %q", err, built, progress)
 	}
 }
 
 func TestAbandonedJoinFreesTheName(t *testing.T) {
-	s := newSite(t)
+	s := newTestServer(t)
 	ctx := testContext(t)
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 	s.members.fail = func() error { return errors.New("down") }
 	if _, err := join(t, tok, req); !errors.Is(err, ErrMembership) {
 		t.Fatal(err)
 	}
-	gone, err := s.store.AbandonedJoins(ctx, time.Now().Add(AbandonAfter+time.Minute))
-	if err != nil || len(gone) != 1 {
-		t.Fatalf("abandoned %v, %v", gone, err)
+	abandoned, err := s.store.AbandonedJoins(ctx, time.Now().Add(AbandonedJoinTimeout+time.Minute))
+	if err != nil || len(abandoned) != 1 {
+		t.Fatalf("abandoned %v, %v", abandoned, err)
 	}
 	s.members.fail = nil
-	if err := s.store.TakeOut(ctx, gone[0], former("node2", 0, time.Now())); err != nil {
+	if err := s.store.RetireMember(ctx, abandoned[0], newFormerMember("node2", 0, time.Now())); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := join(t, tok, req); !errors.Is(err, ErrTokenUsed) {
 		t.Errorf("the swept join went on: %v", err)
 	}
-	if _, err := join(t, s.token(t, TokenSpec{Role: RoleData}), req); err != nil {
+	if _, err := join(t, s.createToken(t, TokenSpec{Role: RoleData}), req); err != nil {
 		t.Errorf("the name is not free: %v", err)
 	}
 }
 
-// race runs n joins at once and returns how many were taken in; the others
-// must have been refused with one of the codes.
-func race(t *testing.T, n int, one func(i int) error, codes ...error) int {
+// raceJoins runs n joins concurrently and returns how many succeeded. The others must fail with one of codes.
+func raceJoins(t *testing.T, n int, joinNode func(i int) error, codes ...error) int {
 	t.Helper()
 	errs := make([]error, n)
 	var wg sync.WaitGroup
 	for i := range n {
-		wg.Go(func() { errs[i] = one(i) })
+		wg.Go(func() { errs[i] = joinNode(i) })
 	}
 	wg.Wait()
 	won := 0
@@ -423,8 +422,8 @@ func race(t *testing.T, n int, one func(i int) error, codes ...error) int {
 }
 
 func TestConcurrentJoins(t *testing.T) {
-	s := newSite(t)
-	roster := func() int {
+	s := newTestServer(t)
+	memberCount := func() int {
 		ms, _, err := s.store.Members(testContext(t))
 		if err != nil {
 			t.Fatal(err)
@@ -432,50 +431,49 @@ func TestConcurrentJoins(t *testing.T) {
 		return len(ms)
 	}
 	t.Run("one token", func(t *testing.T) {
-		tok := s.token(t, TokenSpec{Role: RoleData})
-		reqs := []JoinRequest{request(t, "a1", RoleData, 11), request(t, "a2", RoleData, 12), request(t, "a3", RoleData, 13)}
-		if n := race(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 1 || roster() != 2 {
-			t.Errorf("%d nodes joined, node list of %d", n, roster())
+		tok := s.createToken(t, TokenSpec{Role: RoleData})
+		reqs := []JoinRequest{newJoinRequest(t, "a1", RoleData, 11), newJoinRequest(t, "a2", RoleData, 12), newJoinRequest(t, "a3", RoleData, 13)}
+		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 1 || memberCount() != 2 {
+			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
 	t.Run("one name", func(t *testing.T) {
-		toks := []Token{s.token(t, TokenSpec{Role: RoleData}), s.token(t, TokenSpec{Role: RoleData}), s.token(t, TokenSpec{Role: RoleData})}
-		reqs := []JoinRequest{request(t, "b", RoleData, 21), request(t, "b", RoleData, 22), request(t, "b", RoleData, 23)}
-		if n := race(t, 3, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrNameTaken); n != 1 || roster() != 3 {
-			t.Errorf("%d nodes joined, node list of %d", n, roster())
+		toks := []Token{s.createToken(t, TokenSpec{Role: RoleData}), s.createToken(t, TokenSpec{Role: RoleData}), s.createToken(t, TokenSpec{Role: RoleData})}
+		reqs := []JoinRequest{newJoinRequest(t, "b", RoleData, 21), newJoinRequest(t, "b", RoleData, 22), newJoinRequest(t, "b", RoleData, 23)}
+		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrNameTaken); n != 1 || memberCount() != 3 {
+			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
 	t.Run("one address", func(t *testing.T) {
-		toks := []Token{s.token(t, TokenSpec{Role: RoleData}), s.token(t, TokenSpec{Role: RoleData})}
-		reqs := []JoinRequest{request(t, "c1", RoleData, 31), request(t, "c2", RoleData, 31)}
-		if n := race(t, 2, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrAddressTaken); n != 1 || roster() != 4 {
-			t.Errorf("%d nodes joined, node list of %d", n, roster())
+		toks := []Token{s.createToken(t, TokenSpec{Role: RoleData}), s.createToken(t, TokenSpec{Role: RoleData})}
+		reqs := []JoinRequest{newJoinRequest(t, "c1", RoleData, 31), newJoinRequest(t, "c2", RoleData, 31)}
+		if n := raceJoins(t, 2, func(i int) error { _, err := join(t, toks[i], reqs[i]); return err }, ErrAddressTaken); n != 1 || memberCount() != 4 {
+			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
 	t.Run("token of two uses", func(t *testing.T) {
-		tok := s.token(t, TokenSpec{Role: RoleData, Uses: 2})
-		reqs := []JoinRequest{request(t, "d1", RoleData, 41), request(t, "d2", RoleData, 42), request(t, "d3", RoleData, 43)}
-		if n := race(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 2 || roster() != 6 {
-			t.Errorf("%d nodes joined, node list of %d", n, roster())
+		tok := s.createToken(t, TokenSpec{Role: RoleData, Uses: 2})
+		reqs := []JoinRequest{newJoinRequest(t, "d1", RoleData, 41), newJoinRequest(t, "d2", RoleData, 42), newJoinRequest(t, "d3", RoleData, 43)}
+		if n := raceJoins(t, 3, func(i int) error { _, err := join(t, tok, reqs[i]); return err }, ErrTokenUsed); n != 2 || memberCount() != 6 {
+			t.Errorf("%d nodes joined, node list of %d", n, memberCount())
 		}
 	})
 	t.Run("the same node twice", func(t *testing.T) {
-		tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "e", RoleData, 51)
-		if n := race(t, 3, func(int) error { _, err := join(t, tok, req); return err }); n != 3 || roster() != 7 {
-			t.Errorf("%d requests answered, node list of %d", n, roster())
+		tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "e", RoleData, 51)
+		if n := raceJoins(t, 3, func(int) error { _, err := join(t, tok, req); return err }); n != 3 || memberCount() != 7 {
+			t.Errorf("%d requests answered, node list of %d", n, memberCount())
 		}
 	})
 }
 
-// What two servers have read before either writes: the second must not go
-// through, whatever it is that has changed.
+// If two servers read before either writes, the second write must fail on any change.
 func TestAdmitRefusesAStaleView(t *testing.T) {
-	s := newSite(t)
+	s := newTestServer(t)
 	ctx := testContext(t)
 	now := time.Now()
-	view := func(tok Token) joinView { return must[joinView](t)(s.store.joinView(ctx, tok.ID)) }
+	view := func(tok Token) joinView { return must[joinView](t)(s.store.readJoinView(ctx, tok.ID)) }
 	entry := func(tok Token, name string, last byte) Member {
-		r := request(t, name, RoleWitness, last)
+		r := newJoinRequest(t, name, RoleWitness, last)
 		r.TokenID = tok.ID
 		return r.member("hash", now)
 	}
@@ -495,30 +493,30 @@ func TestAdmitRefusesAStaleView(t *testing.T) {
 			}
 		}},
 		{"address taken by another", func(joinView, Token) {
-			other := s.token(t, TokenSpec{Role: RoleWitness})
+			other := s.createToken(t, TokenSpec{Role: RoleWitness})
 			if !admit(view(other), entry(other, "second", 12)) {
 				t.Fatal("the first was not admitted")
 			}
 		}},
 		{"name taken by another", func(joinView, Token) {
-			other := s.token(t, TokenSpec{Role: RoleWitness})
+			other := s.createToken(t, TokenSpec{Role: RoleWitness})
 			if !admit(view(other), entry(other, "late", 13)) {
 				t.Fatal("the first was not admitted")
 			}
 		}},
 	} {
-		tok := s.token(t, TokenSpec{Role: RoleWitness})
+		tok := s.createToken(t, TokenSpec{Role: RoleWitness})
 		v := view(tok)
 		c.change(v, tok)
-		before := dump(t)
+		before := dumpEtcd(t)
 		if admit(v, entry(tok, "late", 12)) {
 			t.Errorf("%s: admitted nevertheless", c.name)
 		}
-		sameDump(t, before)
+		assertEtcdUnchanged(t, before)
 	}
 
-	// A join that is repeated while its member is removed does not bring it back.
-	tok := s.token(t, TokenSpec{Role: RoleWitness})
+	// A retry that races with the member's removal does not restore the member.
+	tok := s.createToken(t, TokenSpec{Role: RoleWitness})
 	if !admit(view(tok), entry(tok, "gone", 14)) {
 		t.Fatal("not admitted")
 	}
@@ -533,12 +531,12 @@ func TestAdmitRefusesAStaleView(t *testing.T) {
 }
 
 func TestWrongSecretsLockTheToken(t *testing.T) {
-	s := newSite(t)
-	good, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
+	s := newTestServer(t)
+	good, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 	bad := good
 	bad.Secret = strings.Repeat("0", 32)
 	for i := range maxWrongSecrets - 1 {
-		s.srv.fails = limit.Failures{} // the limit by address is another test's
+		s.srv.authFailures = limit.Failures{} // the per-address limit is tested separately
 		if _, err := join(t, bad, req); !errors.Is(err, ErrTokenUnknown) {
 			t.Fatalf("wrong secret %d: %v", i, err)
 		}
@@ -550,7 +548,7 @@ func TestWrongSecretsLockTheToken(t *testing.T) {
 	if !strings.Contains(s.logs.String(), "wrong secret for token "+good.ID) || strings.Contains(s.logs.String(), good.Secret) {
 		t.Error("the log does not say what happened, or too much")
 	}
-	s.srv.fails = limit.Failures{}
+	s.srv.authFailures = limit.Failures{}
 	if _, err := join(t, bad, req); !errors.Is(err, ErrTokenUnknown) {
 		t.Fatal(err)
 	}
@@ -560,10 +558,10 @@ func TestWrongSecretsLockTheToken(t *testing.T) {
 }
 
 func TestFailuresAreLimitedByAddress(t *testing.T) {
-	s := newSite(t)
+	s := newTestServer(t)
 	now := time.Now()
 	s.setNow(func() time.Time { return now })
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 	req.TokenID, req.Secret, req.Time = "0000000000000000", tok.Secret, now
 	attacker, other := netip.MustParseAddr("fd00::1"), netip.MustParseAddr("fd00:0:0:1::1")
 	try := func(from netip.Addr, r JoinRequest) error {
@@ -590,27 +588,27 @@ func TestFailuresAreLimitedByAddress(t *testing.T) {
 	}
 }
 
-func TestHandlerRefusesWhatIsNoRequest(t *testing.T) {
-	s := newSite(t)
+func TestHandlerRejectsMalformedRequests(t *testing.T) {
+	s := newTestServer(t)
 	c, done := newClient(pki.PinnedConfig(s.pin, s.id.ID, nil), nil)
 	defer done()
 	ctx := testContext(t)
-	for name, body := range map[string][]byte{"not JSON": []byte("hello SECRET"), "empty": nil, "too large": bytes.Repeat([]byte(" "), maxBody+1)} {
-		err := call(ctx, c, http.MethodPost, s.addr, PathJoin, body, &struct{}{})
+	for name, body := range map[string][]byte{"not JSON": []byte("hello SECRET"), "empty": nil, "too large": bytes.Repeat([]byte(" "), maxRequestBytes+1)} {
+		err := doRequest(ctx, c, http.MethodPost, s.addr, PathJoin, body, &struct{}{})
 		if !errors.Is(err, ErrBadRequest) || strings.Contains(err.Error(), "SECRET") {
 			t.Errorf("%s: %v", name, err)
 		}
 	}
-	if err := call(ctx, c, http.MethodGet, s.addr, PathJoin, nil, &struct{}{}); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "405") {
+	if err := doRequest(ctx, c, http.MethodGet, s.addr, PathJoin, nil, &struct{}{}); !errors.Is(err, ErrUnavailable) || !strings.Contains(err.Error(), "405") {
 		t.Errorf("GET: %v", err)
 	}
-	if err := call(ctx, c, http.MethodPost, s.addr, PathRenew, []byte("{}"), &struct{}{}); !errors.Is(err, ErrNoMember) {
+	if err := doRequest(ctx, c, http.MethodPost, s.addr, PathRenew, []byte("{}"), &struct{}{}); !errors.Is(err, ErrNoMember) {
 		t.Errorf("renewal without a certificate: %v", err)
 	}
 }
 
 func TestRenew(t *testing.T) {
-	s := newSite(t)
+	s := newTestServer(t)
 	ctx := testContext(t)
 	w := Member{Name: "w", Role: RoleWitness, Addr: netip.MustParseAddr("127.0.0.3"), Ports: DefaultPorts(), State: StateMember}
 	if err := s.store.PutMember(ctx, w); err != nil {
@@ -619,12 +617,12 @@ func TestRenew(t *testing.T) {
 	pool := x509.NewCertPool()
 	pool.AppendCertsFromPEM(s.ca.CertPEM())
 	conf := &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{nodeCert(t, s.fixture, w)}, MinVersion: tls.VersionTLS13}
-	req := RenewRequest{CSRs: csrs(t, RoleWitness)}
+	req := RenewRequest{CSRs: newCSRs(t, RoleWitness)}
 	c, done := newClient(conf, nil)
 	defer done()
 	body := must[[]byte](t)(json.Marshal(req))
 	var resp RenewResponse
-	if err := call(ctx, c, http.MethodPost, s.addr, PathRenew, body, &resp); err != nil {
+	if err := doRequest(ctx, c, http.MethodPost, s.addr, PathRenew, body, &resp); err != nil {
 		t.Fatal(err)
 	}
 	if !bytes.Equal(resp.CAPEM, s.ca.CertPEM()) || len(resp.Certs) != 1 {
@@ -644,7 +642,7 @@ func TestRenew(t *testing.T) {
 		req  RenewRequest
 		want error
 	}{
-		{"a data node's roles", peer, RenewRequest{CSRs: map[pki.Role][]byte{pki.RolePostgres: csrs(t, RoleData)[pki.RolePostgres]}}, ErrBadRequest},
+		{"a data node's roles", peer, RenewRequest{CSRs: map[pki.Role][]byte{pki.RolePostgres: newCSRs(t, RoleData)[pki.RolePostgres]}}, ErrBadRequest},
 		{"no role", peer, RenewRequest{}, ErrBadRequest},
 		{"bad request", peer, RenewRequest{CSRs: map[pki.Role][]byte{pki.RoleWitness: []byte("x")}}, ErrBadRequest},
 		{"as what it is not", with(func(p *pki.Identity) { p.Role = pki.RoleNode }), req, ErrBadRequest},
@@ -659,19 +657,19 @@ func TestRenew(t *testing.T) {
 	if _, err := s.store.c.Delete(ctx, s.store.memberKey("w")); err != nil {
 		t.Fatal(err)
 	}
-	if err := call(ctx, c, http.MethodPost, s.addr, PathRenew, body, &resp); !errors.Is(err, ErrNoMember) {
+	if err := doRequest(ctx, c, http.MethodPost, s.addr, PathRenew, body, &resp); !errors.Is(err, ErrNoMember) {
 		t.Errorf("a removed member: %v", err)
 	}
 }
 
-func TestInitialClusterNamesTheUnstarted(t *testing.T) {
+func TestInitialClusterNamesUnstartedMembers(t *testing.T) {
 	m := func(name string, last byte) Member {
 		return Member{Name: name, Addr: netip.AddrFrom4([4]byte{10, 0, 0, last}), Ports: DefaultPorts()}
 	}
-	roster := []Member{m("node1", 1), m("node2", 2), m("node3", 3)}
+	members := []Member{m("node1", 1), m("node2", 2), m("node3", 3)}
 	got := initialCluster(map[string]string{
 		"node1": "https://10.0.0.1:2380", "unstarted-1": "https://10.0.0.2:2380", "unstarted-2": "https://10.0.0.3:2380", "left": "https://10.0.0.9:2380",
-	}, roster, roster[2])
+	}, members, members[2])
 	want := map[string]string{
 		"node1": "https://10.0.0.1:2380", "node2": "https://10.0.0.2:2380", "node3": "https://10.0.0.3:2380", "left": "https://10.0.0.9:2380",
 	}
@@ -680,9 +678,9 @@ func TestInitialClusterNamesTheUnstarted(t *testing.T) {
 	}
 }
 
-func TestJoinWhileTheStoreIsAway(t *testing.T) {
-	s := newSite(t)
-	tok, req := s.token(t, TokenSpec{Role: RoleData}), request(t, "node2", RoleData, 2)
+func TestJoinWithEtcdUnavailable(t *testing.T) {
+	s := newTestServer(t)
+	tok, req := s.createToken(t, TokenSpec{Role: RoleData}), newJoinRequest(t, "node2", RoleData, 2)
 	closed := must[*clientv3.Client](t)(clientv3.New(clientv3.Config{Endpoints: etcd.Endpoints(), Logger: zap.NewNop()}))
 	if err := closed.Close(); err != nil {
 		t.Fatal(err)

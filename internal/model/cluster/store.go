@@ -12,12 +12,11 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// Root is the prefix of everything that pgha itself keeps in etcd.
+// Root is the prefix of all of pgha's own etcd keys.
 const Root = "/pgha/"
 
-// AbandonAfter is how long a join may stay unfinished before it counts as
-// abandoned.
-const AbandonAfter = 15 * time.Minute
+// AbandonedJoinTimeout is how long a join may stay unfinished before it counts as abandoned.
+const AbandonedJoinTimeout = 15 * time.Minute
 
 const (
 	keyIdentity = "identity"
@@ -28,20 +27,19 @@ const (
 	dirTokens   = "tokens/"
 )
 
-// Store reads and writes the cluster's part of etcd. All reads are
-// linearizable, but for those of a [Store.View]; every method fails with the context or when etcd has no quorum.
-// It is safe for concurrent use.
+// Store reads and writes the cluster's etcd keys. Reads are linearizable, except from a [Store.View]. Every method fails if its
+// context is done or etcd has no quorum. It is safe for concurrent use.
 type Store struct {
 	Reader
 	c *clientv3.Client
 }
 
-// Reader reads the cluster's part of etcd, or what was read of it at once.
+// Reader reads the cluster's keys from etcd or from an in-memory snapshot.
 type Reader struct {
-	r       source
-	id      string
-	prefix  string
-	sealing *SealingKey
+	r          kvGetter
+	id         string
+	prefix     string
+	sealingKey *SealingKey
 }
 
 // NewStore returns the store of the cluster with this id (a UUID).
@@ -49,31 +47,29 @@ func NewStore(c *clientv3.Client, clusterID string) *Store {
 	return &Store{Reader: Reader{r: c, id: clusterID, prefix: Root + clusterID + "/"}, c: c}
 }
 
-// WithKey returns the same store with the data nodes' key: it vouches for the
-// data nodes and tokens that it writes, and believes no others. nil is no key.
+// WithKey returns a copy of the store that uses the sealing key k, which may be nil. With a key, the store signs the data node
+// entries and tokens that it writes, and distrusts unsigned entries.
 func (s *Store) WithKey(k *SealingKey) *Store {
-	with := *s
-	with.sealing = k
-	return &with
+	clone := *s
+	clone.sealingKey = k
+	return &clone
 }
 
-// Prefix is the common prefix of this cluster's keys, with a slash at its end.
+// Prefix returns the prefix of this cluster's keys, with a trailing slash.
 func (s *Reader) Prefix() string { return s.prefix }
 
 func (s *Reader) key(k string) string          { return s.prefix + k }
 func (s *Reader) memberKey(name string) string { return s.prefix + dirMembers + name }
 func (s *Reader) tokenKey(id string) string    { return s.prefix + dirTokens + id }
 
-// Create writes a new cluster in one transaction: identity, settings, the
-// first member and the sealed values. When the same identity is there already
-// it changes nothing and succeeds. [ErrOtherCluster] when etcd holds another
-// cluster; both are named.
-func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settings, sealedSecrets, sealedCAKey []byte) error {
+// Create writes a new cluster's identity, settings, first member and encrypted values in one transaction. It is a no-op if the
+// same identity exists. If etcd holds another cluster, it returns [ErrOtherCluster] and names both.
+func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settings, encryptedSecrets, encryptedCAKey []byte) error {
 	if err := id.Validate(); err != nil {
 		return fmt.Errorf("create cluster: %w", err)
 	}
 	if id.ID != s.id {
-		return refuse(CodeOtherCluster, "create cluster: the identity is of cluster %s, the store of cluster %s", id.ID, s.id)
+		return newError(CodeOtherCluster, "create cluster: the identity is of cluster %s, the store of cluster %s", id.ID, s.id)
 	}
 	if err := self.Validate(); err != nil {
 		return fmt.Errorf("create cluster: %w", err)
@@ -81,10 +77,10 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 	if err := set.Validate(); err != nil {
 		return fmt.Errorf("create cluster: %w", err)
 	}
-	if len(sealedSecrets) == 0 || len(sealedCAKey) == 0 {
+	if len(encryptedSecrets) == 0 || len(encryptedCAKey) == 0 {
 		return fmt.Errorf("create cluster: the sealed secrets or the sealed CA key are missing")
 	}
-	self, err := s.vouched(self)
+	self, err := s.signMember(self)
 	if err != nil {
 		return fmt.Errorf("create cluster: %w", err)
 	}
@@ -92,15 +88,15 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 	if err != nil {
 		return fmt.Errorf("create cluster: %w", err)
 	}
-	// A comparison over the whole range holds only while the range is empty.
+	// This comparison succeeds only if the range is empty.
 	resp, err := s.c.Txn(ctx).
 		If(clientv3.Compare(clientv3.CreateRevision(Root).WithPrefix(), "=", 0)).
 		Then(
 			clientv3.OpPut(s.key(keyIdentity), idJSON),
 			clientv3.OpPut(s.key(keyConfig), setJSON),
 			clientv3.OpPut(s.memberKey(self.Name), selfJSON),
-			clientv3.OpPut(s.key(keySecrets), string(sealedSecrets)),
-			clientv3.OpPut(s.key(keyCAKey), string(sealedCAKey)),
+			clientv3.OpPut(s.key(keySecrets), string(encryptedSecrets)),
+			clientv3.OpPut(s.key(keyCAKey), string(encryptedCAKey)),
 		).
 		Else(clientv3.OpGet(Root, clientv3.WithPrefix())).
 		Commit()
@@ -110,11 +106,11 @@ func (s *Store) Create(ctx context.Context, id Identity, self Member, set Settin
 	if resp.Succeeded {
 		return nil
 	}
-	return sameCluster(id, resp.Responses[0].GetResponseRange().Kvs)
+	return checkSameCluster(id, resp.Responses[0].GetResponseRange().Kvs)
 }
 
-// sameCluster says whether what etcd holds already is the cluster to create.
-func sameCluster(want Identity, kvs []*mvccpb.KeyValue) error {
+// checkSameCluster returns an error unless the existing keys belong to the cluster want.
+func checkSameCluster(want Identity, kvs []*mvccpb.KeyValue) error {
 	for _, kv := range kvs {
 		if !strings.HasSuffix(string(kv.Key), "/"+keyIdentity) {
 			continue
@@ -124,12 +120,12 @@ func sameCluster(want Identity, kvs []*mvccpb.KeyValue) error {
 			return fmt.Errorf("read identity %s: %w", kv.Key, err)
 		}
 		if have.ID != want.ID || have.Name != want.Name {
-			return refuse(CodeOtherCluster, "etcd holds cluster %s (%s), not %s (%s): a node belongs to one cluster for its life; reset it to use it for another",
+			return newError(CodeOtherCluster, "etcd holds cluster %s (%s), not %s (%s): a node belongs to one cluster for its life; reset it to use it for another",
 				have.Name, have.ID, want.Name, want.ID)
 		}
 		return nil
 	}
-	return refuse(CodeOtherCluster, "etcd holds keys under %s but no cluster identity, not cluster %s (%s)", Root, want.Name, want.ID)
+	return newError(CodeOtherCluster, "etcd holds keys under %s but no cluster identity, not cluster %s (%s)", Root, want.Name, want.ID)
 }
 
 func encode3(a, b, c any) (string, string, string, error) {
@@ -166,17 +162,17 @@ func (s *Store) put(ctx context.Context, key string, v any, rev int64) error {
 	if err != nil {
 		return err
 	}
-	_, err = s.swap(ctx, at(key, rev), clientv3.OpPut(key, string(data)))
+	_, err = s.compareAndSwap(ctx, atRevision(key, rev), clientv3.OpPut(key, string(data)))
 	return err
 }
 
-// at holds while a key is at this revision (0: while it does not exist).
-func at(key string, rev int64) []clientv3.Cmp {
+// atRevision returns the condition that key is at revision rev, or does not exist if rev is 0.
+func atRevision(key string, rev int64) []clientv3.Cmp {
 	return []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
 }
 
-func conflict(key string) error {
-	return refuse(CodeConflict, "%s was changed by someone else in between: read it again and repeat", key)
+func conflictError(key string) error {
+	return newError(CodeConflict, "%s was changed by someone else in between: read it again and repeat", key)
 }
 
 // Identity returns the stored identity; [ErrNoCluster] when there is none.
@@ -187,17 +183,16 @@ func (s *Reader) Identity(ctx context.Context) (Identity, error) {
 		return Identity{}, fmt.Errorf("read identity: %w", err)
 	}
 	if !ok {
-		return Identity{}, s.noCluster()
+		return Identity{}, s.noClusterError()
 	}
 	return id, nil
 }
 
-func (s *Reader) noCluster() error {
-	return refuse(CodeNoCluster, "etcd does not hold cluster %s", s.id)
+func (s *Reader) noClusterError() error {
+	return newError(CodeNoCluster, "etcd does not hold cluster %s", s.id)
 }
 
-// Members returns the roster in the order of names, and the etcd revision at
-// which it was read.
+// Members returns the members sorted by name, and the etcd revision of the read.
 func (s *Reader) Members(ctx context.Context) ([]Member, int64, error) {
 	resp, err := s.r.Get(ctx, s.key(dirMembers), clientv3.WithPrefix())
 	if err != nil {
@@ -218,20 +213,19 @@ func (s *Reader) decodeMembers(kvs []*mvccpb.KeyValue) ([]Member, error) {
 			return nil, fmt.Errorf("decode %s: %w", kv.Key, err)
 		}
 		m.Rev = kv.ModRevision
-		out = append(out, s.believed(m))
+		out = append(out, s.verifyMember(m))
 	}
 	slices.SortFunc(out, func(a, b Member) int { return strings.Compare(a.Name, b.Name) })
 	return out, nil
 }
 
-// PutMember writes m when the roster still has its entry as m.Rev says: 0
-// makes a new entry only, another value replaces just that revision.
-// [ErrConflict] otherwise. See [Store.UpdateMember] for read, change, write.
+// PutMember writes m if its entry is still at m.Rev, and returns [ErrConflict] otherwise. Rev 0 only creates an entry. See
+// [Store.UpdateMember] for read-modify-write.
 func (s *Store) PutMember(ctx context.Context, m Member) error {
 	if err := m.Validate(); err != nil {
 		return fmt.Errorf("write member %s: %w", m.Name, err)
 	}
-	m, err := s.vouched(m)
+	m, err := s.signMember(m)
 	if err == nil {
 		err = s.put(ctx, s.memberKey(m.Name), m, m.Rev)
 	}
@@ -241,11 +235,9 @@ func (s *Store) PutMember(ctx context.Context, m Member) error {
 	return nil
 }
 
-// UpdateMember reads the entry of name, lets change alter it and writes it
-// back, again and again while others write in between. A member that is Unproven
-// comes with the role that is stored, and stays as it is unless change says who it
-// is by [Member.Confirm]. Nothing is written when
-// change fails. [ErrNoMember] when the roster has no such name.
+// UpdateMember applies change to the named member's entry and retries on conflicts. An Unproven member is passed with its stored
+// role, and stays unproven unless change calls [Member.Confirm]. Nothing is written if change fails. It returns [ErrNoMember] for
+// an unknown name.
 func (s *Store) UpdateMember(ctx context.Context, name string, change func(*Member) error) error {
 	for {
 		var m Member
@@ -254,12 +246,12 @@ func (s *Store) UpdateMember(ctx context.Context, name string, change func(*Memb
 			return fmt.Errorf("update member %s: %w", name, err)
 		}
 		if !ok {
-			return noMember(name)
+			return noMemberError(name)
 		}
 		m.Rev = rev
 		role := m.Role
-		if m = s.believed(m); m.Unproven {
-			m.Role = role // what is said without a proof is neither made true nor taken back by the way
+		if m = s.verifyMember(m); m.Unproven {
+			m.Role = role // an unrelated update neither signs nor reverts the role
 		}
 		if err := change(&m); err != nil {
 			return fmt.Errorf("update member %s: %w", name, err)
@@ -271,7 +263,7 @@ func (s *Store) UpdateMember(ctx context.Context, name string, change func(*Memb
 			return fmt.Errorf("update member %s: %w", name, err)
 		}
 		if !m.Unproven {
-			if m, err = s.vouched(m); err != nil {
+			if m, err = s.signMember(m); err != nil {
 				return fmt.Errorf("update member %s: %w", name, err)
 			}
 		}
@@ -285,25 +277,23 @@ func (s *Store) UpdateMember(ctx context.Context, name string, change func(*Memb
 	}
 }
 
-func noMember(name string) error {
-	return refuse(CodeNoMember, "the cluster has no member %q", name)
+func noMemberError(name string) error {
+	return newError(CodeNoMember, "the cluster has no member %q", name)
 }
 
-// AbandonedJoins returns the members whose join has stood unfinished for more
-// than [AbandonAfter]. The caller makes sure that the etcd member of each
-// never started, takes it out of etcd and then calls [Store.TakeOut].
+// AbandonedJoins returns the members whose join has been unfinished for more than [AbandonedJoinTimeout]. For each, the caller
+// must verify that the etcd member never started, remove it from etcd, and then call [Store.RetireMember].
 func (s *Store) AbandonedJoins(ctx context.Context, now time.Time) ([]Member, error) {
 	ms, _, err := s.Members(ctx)
 	if err != nil {
 		return nil, fmt.Errorf("list abandoned joins: %w", err)
 	}
 	return slices.DeleteFunc(ms, func(m Member) bool {
-		return m.State != StateJoining || now.Sub(m.JoinedAt) <= AbandonAfter
+		return m.State != StateJoining || now.Sub(m.JoinedAt) <= AbandonedJoinTimeout
 	}), nil
 }
 
-// Settings returns the cluster-wide settings and the revision to pass to
-// [Store.PutSettings]. [ErrNoCluster] when there are none.
+// Settings returns the cluster-wide settings and their revision for [Store.PutSettings], or [ErrNoCluster].
 func (s *Reader) Settings(ctx context.Context) (Settings, int64, error) {
 	var set Settings
 	rev, ok, err := s.get(ctx, s.key(keyConfig), &set)
@@ -311,19 +301,18 @@ func (s *Reader) Settings(ctx context.Context) (Settings, int64, error) {
 		return Settings{}, 0, fmt.Errorf("read settings: %w", err)
 	}
 	if !ok {
-		return Settings{}, 0, s.noCluster()
+		return Settings{}, 0, s.noClusterError()
 	}
 	return set, rev, nil
 }
 
-// PutSettings replaces the settings that [Store.Settings] returned with rev;
-// [ErrConflict] when they have changed since.
+// PutSettings replaces the settings that [Store.Settings] returned with rev. It returns [ErrConflict] if they have changed since.
 func (s *Store) PutSettings(ctx context.Context, set Settings, rev int64) error {
 	if err := set.Validate(); err != nil {
 		return fmt.Errorf("write settings: %w", err)
 	}
 	if rev == 0 {
-		return fmt.Errorf("write settings: %w", s.noCluster())
+		return fmt.Errorf("write settings: %w", s.noClusterError())
 	}
 	if err := s.put(ctx, s.key(keyConfig), set, rev); err != nil {
 		return fmt.Errorf("write settings: %w", err)
@@ -331,23 +320,23 @@ func (s *Store) PutSettings(ctx context.Context, set Settings, rev int64) error 
 	return nil
 }
 
-// SealedSecrets returns the sealed [Secrets]; see [OpenSecrets].
-func (s *Reader) SealedSecrets(ctx context.Context) ([]byte, error) {
-	return s.sealed(ctx, keySecrets)
+// EncryptedSecrets returns the encrypted [Secrets]; see [DecryptSecrets].
+func (s *Reader) EncryptedSecrets(ctx context.Context) ([]byte, error) {
+	return s.getEncrypted(ctx, keySecrets)
 }
 
-// SealedCAKey returns the CA's sealed private key; see [OpenCAKey].
-func (s *Reader) SealedCAKey(ctx context.Context) ([]byte, error) {
-	return s.sealed(ctx, keyCAKey)
+// EncryptedCAKey returns the CA's encrypted private key; see [DecryptCAKey].
+func (s *Reader) EncryptedCAKey(ctx context.Context) ([]byte, error) {
+	return s.getEncrypted(ctx, keyCAKey)
 }
 
-func (s *Reader) sealed(ctx context.Context, k string) ([]byte, error) {
+func (s *Reader) getEncrypted(ctx context.Context, k string) ([]byte, error) {
 	resp, err := s.r.Get(ctx, s.key(k))
 	if err != nil {
 		return nil, fmt.Errorf("read sealed %s: %w", k, err)
 	}
 	if len(resp.Kvs) == 0 {
-		return nil, s.noCluster()
+		return nil, s.noClusterError()
 	}
 	return resp.Kvs[0].Value, nil
 }

@@ -12,14 +12,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestCreateIsIdempotentAndKnowsOtherClusters(t *testing.T) {
+func TestCreateIsIdempotentAndRejectsOtherClusters(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
-	before := dump(t)
+	before := dumpEtcd(t)
 	if err := f.store.Create(ctx, f.id, f.self, Settings{Profile: "wide"}, []byte("x"), []byte("y")); err != nil {
 		t.Errorf("the same identity again: %v", err)
 	}
-	sameDump(t, before)
+	assertEtcdUnchanged(t, before)
 
 	other := must[Identity](t)(NewIdentity("stock", time.Now()))
 	err := NewStore(etcd, other.ID).Create(ctx, other, f.self, Settings{Profile: "fast"}, []byte("x"), []byte("y"))
@@ -31,7 +31,7 @@ func TestCreateIsIdempotentAndKnowsOtherClusters(t *testing.T) {
 	if err := f.store.Create(ctx, renamed, f.self, Settings{Profile: "fast"}, []byte("x"), []byte("y")); !errors.Is(err, ErrOtherCluster) {
 		t.Errorf("the same id with another name: %v", err)
 	}
-	sameDump(t, before)
+	assertEtcdUnchanged(t, before)
 
 	if got := must[Identity](t)(f.store.Identity(ctx)); got != f.id {
 		t.Errorf("identity %+v, want %+v", got, f.id)
@@ -42,7 +42,7 @@ func TestCreateIsIdempotentAndKnowsOtherClusters(t *testing.T) {
 }
 
 func TestConcurrentCreateOfTwoClusters(t *testing.T) {
-	wipe(t)
+	wipeEtcd(t)
 	ctx := testContext(t)
 	self := Member{Name: "node1", Role: RoleData, Addr: netip.MustParseAddr("10.0.0.1"), Ports: DefaultPorts(), State: StateMember}
 	errs := make([]error, 8)
@@ -67,7 +67,7 @@ func TestConcurrentCreateOfTwoClusters(t *testing.T) {
 	}
 }
 
-// What etcd holds is no help to a witness, which can read all of it.
+// A witness can read all of etcd.
 func TestEtcdHoldsNoSecret(t *testing.T) {
 	f := newFixture(t)
 	tok, text, err := f.store.CreateToken(testContext(t), TokenSpec{Role: RoleData}, f.pin, []string{"10.0.0.1:8432"}, "node1", time.Now())
@@ -75,21 +75,21 @@ func TestEtcdHoldsNoSecret(t *testing.T) {
 		t.Fatal(err)
 	}
 	keyPEM := must[[]byte](t)(f.ca.KeyPEM())
-	for k, v := range dump(t) {
-		for what, secret := range map[string]string{
+	for k, v := range dumpEtcd(t) {
+		for name, secret := range map[string]string{
 			"Patroni's password": f.secrets.PatroniREST, "the status page's password": f.secrets.StatsPage, "the CA's key": string(keyPEM[40:80]),
 			"the sealing key": string(f.key[:]), "a token's secret": tok.Secret, "a token": text[20:],
 		} {
 			if strings.Contains(v, secret) {
-				t.Errorf("%s holds %s", k, what)
+				t.Errorf("%s holds %s", k, name)
 			}
 		}
 	}
 	ctx := testContext(t)
-	if got := must[Secrets](t)(OpenSecrets(f.key, f.id.ID, must[[]byte](t)(f.store.SealedSecrets(ctx)))); got != f.secrets {
+	if got := must[Secrets](t)(DecryptSecrets(f.key, f.id.ID, must[[]byte](t)(f.store.EncryptedSecrets(ctx)))); got != f.secrets {
 		t.Error("the stored secrets open as others")
 	}
-	if got := must[[]byte](t)(OpenCAKey(f.key, f.id.ID, must[[]byte](t)(f.store.SealedCAKey(ctx)))); string(got) != string(keyPEM) {
+	if got := must[[]byte](t)(DecryptCAKey(f.key, f.id.ID, must[[]byte](t)(f.store.EncryptedCAKey(ctx)))); string(got) != string(keyPEM) {
 		t.Error("the stored CA key opens as another")
 	}
 }
@@ -99,7 +99,7 @@ func TestMembersCompareAndSwap(t *testing.T) {
 	ctx := testContext(t)
 	b := Member{
 		Name: "b", Role: RoleWitness, Addr: netip.MustParseAddr("fd00::2"), Ports: DefaultPorts(), SANs: []string{"x.example.com"},
-		JoinedAt: stamp(time.Now()), TokenID: "t", CSRHash: "h", State: StateJoining, Version: "1.2.0",
+		JoinedAt: normalizeTime(time.Now()), TokenID: "t", CSRHash: "h", State: StateJoining, Version: "1.2.0",
 	}
 	if err := f.store.PutMember(ctx, b); err != nil {
 		t.Fatal(err)
@@ -142,7 +142,7 @@ func TestMembersCompareAndSwap(t *testing.T) {
 	}
 }
 
-func TestUpdateMemberLosesNothing(t *testing.T) {
+func TestConcurrentUpdateMember(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
 	names := []string{"a.example.com", "b.example.com", "c.example.com", "d.example.com", "e.example.com", "f.example.com"}
@@ -164,14 +164,14 @@ func TestUpdateMemberLosesNothing(t *testing.T) {
 	if err != nil || len(ms[0].SANs) != 1+len(names) {
 		t.Errorf("%v, %v: updates were lost", ms, err)
 	}
-	before := dump(t)
+	before := dumpEtcd(t)
 	if err := f.store.UpdateMember(ctx, "node1", func(m *Member) error { m.Name = "node9"; return nil }); err == nil {
 		t.Error("a member changed its name")
 	}
 	if err := f.store.UpdateMember(ctx, "node1", func(*Member) error { return context.Canceled }); !errors.Is(err, context.Canceled) {
 		t.Errorf("the error of the change: %v", err)
 	}
-	sameDump(t, before)
+	assertEtcdUnchanged(t, before)
 }
 
 func TestSettingsCompareAndSwap(t *testing.T) {
@@ -183,7 +183,7 @@ func TestSettingsCompareAndSwap(t *testing.T) {
 	}
 	want := Settings{
 		Async: true, Profile: "wide", SANs: []string{"db.example.com"},
-		ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, ProbeAddrs: addrs("168.63.129.16"),
+		ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/8")}, ProbeAddrs: parseAddrs("168.63.129.16"),
 	}
 	if err := f.store.PutSettings(ctx, want, rev); err != nil {
 		t.Fatal(err)
@@ -214,9 +214,9 @@ func TestAbandonedJoins(t *testing.T) {
 		name  string
 		age   time.Duration
 		state MemberState
-	}{{"old", AbandonAfter + time.Minute, StateJoining}, {"young", time.Minute, StateJoining}, {"done", 48 * time.Hour, StateMember}} {
+	}{{"old", AbandonedJoinTimeout + time.Minute, StateJoining}, {"young", time.Minute, StateJoining}, {"done", 48 * time.Hour, StateMember}} {
 		if err := f.store.PutMember(ctx, Member{
-			Name: m.name, Role: RoleData, Addr: netip.MustParseAddr("10.0.0.7"), Ports: DefaultPorts(), State: m.state, JoinedAt: stamp(now.Add(-m.age)),
+			Name: m.name, Role: RoleData, Addr: netip.MustParseAddr("10.0.0.7"), Ports: DefaultPorts(), State: m.state, JoinedAt: normalizeTime(now.Add(-m.age)),
 		}); err != nil {
 			t.Fatal(err)
 		}
@@ -225,21 +225,21 @@ func TestAbandonedJoins(t *testing.T) {
 	if err != nil || len(got) != 1 || got[0].Name != "old" {
 		t.Fatalf("abandoned: %v, %v; want old", got, err)
 	}
-	// The joiner comes back between the look and the sweep.
-	if err := f.store.UpdateMember(ctx, "old", func(m *Member) error { m.JoinedAt = stamp(now); return nil }); err != nil {
+	// The node retries its join between the scan and the removal.
+	if err := f.store.UpdateMember(ctx, "old", func(m *Member) error { m.JoinedAt = normalizeTime(now); return nil }); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.store.TakeOut(ctx, got[0], former(got[0].Name, 0, now)); !errors.Is(err, ErrConflict) {
+	if err := f.store.RetireMember(ctx, got[0], newFormerMember(got[0].Name, 0, now)); !errors.Is(err, ErrConflict) {
 		t.Errorf("a join that goes on was swept: %v", err)
 	}
 	if got, err := f.store.AbandonedJoins(ctx, now); err != nil || len(got) != 0 {
 		t.Errorf("abandoned: %v, %v; want none", got, err)
 	}
-	got, err = f.store.AbandonedJoins(ctx, now.Add(AbandonAfter+time.Second))
+	got, err = f.store.AbandonedJoins(ctx, now.Add(AbandonedJoinTimeout+time.Second))
 	if err != nil || len(got) != 2 {
 		t.Fatalf("abandoned: %v, %v; want two", got, err)
 	}
-	if err := f.store.TakeOut(ctx, got[0], former(got[0].Name, 0, now)); err != nil {
+	if err := f.store.RetireMember(ctx, got[0], newFormerMember(got[0].Name, 0, now)); err != nil {
 		t.Error(err)
 	}
 	ms, _, err := f.store.Members(ctx)
@@ -248,7 +248,7 @@ func TestAbandonedJoins(t *testing.T) {
 	}
 }
 
-// A view is what the store was at one moment, read with the same methods.
+// A view is a snapshot of the store with the same read methods.
 func TestView(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
@@ -256,7 +256,7 @@ func TestView(t *testing.T) {
 	if err := f.store.PutMember(ctx, w); err != nil {
 		t.Fatal(err)
 	}
-	if err := f.store.PutTaken(ctx, "w", Taken{Secrets: 3}); err != nil {
+	if err := f.store.PutRotationProgress(ctx, "w", RotationProgress{Secrets: 3}); err != nil {
 		t.Fatal(err)
 	}
 	if _, err := etcd.Put(ctx, f.store.Prefix()+"another", `"x"`); err != nil {
@@ -272,7 +272,7 @@ func TestView(t *testing.T) {
 		Settings Settings
 		SetRev   int64
 		Secrets  []byte
-		Taken    map[string]Taken
+		Taken    map[string]RotationProgress
 		Another  string
 		OK       bool
 	}
@@ -289,9 +289,9 @@ func TestView(t *testing.T) {
 		check(err)
 		a.Settings, a.SetRev, err = s.Settings(ctx)
 		check(err)
-		a.Secrets, err = s.SealedSecrets(ctx)
+		a.Secrets, err = s.EncryptedSecrets(ctx)
 		check(err)
-		a.Taken, err = s.TakenBy(ctx)
+		a.Taken, err = s.RotationProgressByNode(ctx)
 		check(err)
 		_, a.OK, err = s.Value(ctx, "another", &a.Another)
 		check(err)
@@ -305,7 +305,7 @@ func TestView(t *testing.T) {
 	if d := cmp.Diff(before, read(view), cmpOpts); d != "" || len(before.Members) != 2 || !before.OK {
 		t.Errorf("the view differs from the store (%+v):\n%s", before, d)
 	}
-	// What is written afterwards is in etcd, and not in the view.
+	// Later writes do not change the view.
 	if _, err := f.store.c.Delete(ctx, f.store.memberKey("w")); err != nil {
 		t.Fatal(err)
 	}

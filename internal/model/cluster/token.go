@@ -15,7 +15,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// Token is what an operator carries from the cluster to a new node.
+// Token is a join token, which an operator copies from the cluster to a new node.
 type Token struct {
 	ID        string // 16 hexadecimal digits; not secret
 	Secret    string // 128 bits, hexadecimal
@@ -27,12 +27,12 @@ type Token struct {
 }
 
 const (
-	tokenPrefix   = "pgha1_"
-	tokenIDLen    = 8
-	tokenSecret   = 16
-	tokenFixed    = 1 + tokenIDLen + tokenSecret + 32 + 16 + 8 + 1
-	maxTokenAddrs = 16
-	maxTokenText  = 16 << 10
+	tokenPrefix    = "pgha1_"
+	tokenIDLen     = 8
+	tokenSecretLen = 16
+	tokenHeaderLen = 1 + tokenIDLen + tokenSecretLen + 32 + 16 + 8 + 1
+	maxTokenAddrs  = 16
+	maxTokenLen    = 16 << 10
 )
 
 // tokenEncoding has letters and digits only, so that a double click selects
@@ -41,16 +41,15 @@ var tokenEncoding = base32.NewEncoding("abcdefghijklmnopqrstuvwxyz234567").WithP
 
 var tokenRoles = []NodeRole{1: RoleData, 2: RoleWitness}
 
-// encode gives the printed form: the version, then the fields and a CRC-32
-// over both. A CRC finds every single altered character.
+// encode returns the text form: the version, the fields and a CRC-32 over both. The CRC detects any single altered character.
 func (t Token) encode() (string, error) {
 	id, err := hex.DecodeString(t.ID)
 	if err != nil || len(id) != tokenIDLen {
 		return "", fmt.Errorf("encode token: id %q is not %d hexadecimal digits", t.ID, 2*tokenIDLen)
 	}
 	secret, err := hex.DecodeString(t.Secret)
-	if err != nil || len(secret) != tokenSecret {
-		return "", fmt.Errorf("encode token: the secret is not %d hexadecimal digits", 2*tokenSecret)
+	if err != nil || len(secret) != tokenSecretLen {
+		return "", fmt.Errorf("encode token: the secret is not %d hexadecimal digits", 2*tokenSecretLen)
 	}
 	cluster, err := uuid.Parse(t.ClusterID)
 	if err != nil {
@@ -68,7 +67,7 @@ func (t Token) encode() (string, error) {
 	if role == 0 {
 		return "", fmt.Errorf("encode token: %w", t.Role.validate())
 	}
-	b := append(make([]byte, 0, tokenFixed+64), role)
+	b := append(make([]byte, 0, tokenHeaderLen+64), role)
 	b = append(b, id...)
 	b = append(b, secret...)
 	b = append(b, t.Pin[:]...)
@@ -78,55 +77,52 @@ func (t Token) encode() (string, error) {
 	for _, a := range t.Addrs {
 		b = append(append(b, byte(len(a))), a...)
 	}
-	b = binary.BigEndian.AppendUint32(b, tokenSum(b))
+	b = binary.BigEndian.AppendUint32(b, tokenChecksum(b))
 	return tokenPrefix + tokenEncoding.EncodeToString(b), nil
 }
 
-func tokenSum(b []byte) uint32 {
+func tokenChecksum(b []byte) uint32 {
 	return crc32.Update(crc32.ChecksumIEEE([]byte(tokenPrefix)), crc32.IEEETable, b)
 }
 
-// ParseToken reads the printed form; white space around it is ignored.
-// [ErrTokenMalformed] when it is no token, or incomplete or mistyped;
-// [ErrTokenVersion] when another version of pgha made it. Nothing of the input
-// is repeated in the error.
+// ParseToken parses the text form, ignoring surrounding white space. It returns [ErrTokenMalformed] for invalid, incomplete or
+// mistyped input, and [ErrTokenVersion] for a token from another version of pgha. Errors never quote the input.
 func ParseToken(s string) (Token, error) {
 	s = strings.TrimSpace(s)
 	if s == "" {
-		return Token{}, refuse(CodeTokenMalformed, "the token is empty")
+		return Token{}, newError(CodeTokenMalformed, "the token is empty")
 	}
 	version, body, ok := strings.Cut(s, "_")
 	digits, isToken := strings.CutPrefix(version, "pgha")
 	if !ok || !isToken {
-		return Token{}, refuse(CodeTokenMalformed, "this is not a pgha token: one begins with %q (pgha token create prints it)", tokenPrefix)
+		return Token{}, newError(CodeTokenMalformed, "this is not a pgha token: one begins with %q (pgha token create prints it)", tokenPrefix)
 	}
 	if version+"_" != tokenPrefix {
 		if n, err := strconv.ParseUint(digits, 10, 16); err == nil && n > 0 {
-			return Token{}, refuse(CodeTokenVersion, "the token is of version %d, this pgha reads version 1: install the same pgha on both nodes", n)
+			return Token{}, newError(CodeTokenVersion, "the token is of version %d, this pgha reads version 1: install the same pgha on both nodes", n)
 		}
-		return Token{}, mistyped()
+		return Token{}, malformedTokenError()
 	}
-	if len(s) > maxTokenText {
-		return Token{}, mistyped()
+	if len(s) > maxTokenLen {
+		return Token{}, malformedTokenError()
 	}
 	b, err := tokenEncoding.DecodeString(body)
-	// Encoding again rejects what the decoder lets pass: line breaks inside
-	// and unused bits that are not zero.
-	if err != nil || tokenEncoding.EncodeToString(b) != body || len(b) < tokenFixed+4 {
-		return Token{}, mistyped()
+	// Re-encode to reject embedded line breaks and nonzero unused bits, which the decoder accepts.
+	if err != nil || tokenEncoding.EncodeToString(b) != body || len(b) < tokenHeaderLen+4 {
+		return Token{}, malformedTokenError()
 	}
 	b, sum := b[:len(b)-4], b[len(b)-4:]
-	if tokenSum(b) != binary.BigEndian.Uint32(sum) {
-		return Token{}, mistyped()
+	if tokenChecksum(b) != binary.BigEndian.Uint32(sum) {
+		return Token{}, malformedTokenError()
 	}
 	return decodeToken(b)
 }
 
-func mistyped() error {
-	return refuse(CodeTokenMalformed, "the token is incomplete or mistyped: copy it again, whole, as one word")
+func malformedTokenError() error {
+	return newError(CodeTokenMalformed, "the token is incomplete or mistyped: copy it again, whole, as one word")
 }
 
-// decodeToken takes the fields apart; b has tokenFixed bytes or more.
+// decodeToken decodes the fields. b must have at least tokenHeaderLen bytes.
 func decodeToken(b []byte) (Token, error) {
 	next := func(n int) []byte {
 		f := b[:n]
@@ -136,22 +132,22 @@ func decodeToken(b []byte) (Token, error) {
 	var t Token
 	role := int(next(1)[0])
 	if role == 0 || role >= len(tokenRoles) {
-		return Token{}, mistyped()
+		return Token{}, malformedTokenError()
 	}
 	t.Role = tokenRoles[role]
 	t.ID = hex.EncodeToString(next(tokenIDLen))
-	t.Secret = hex.EncodeToString(next(tokenSecret))
+	t.Secret = hex.EncodeToString(next(tokenSecretLen))
 	t.Pin = [32]byte(next(32))
 	t.ClusterID = uuid.UUID(next(16)).String()
 	t.Expires = time.Unix(int64(binary.BigEndian.Uint64(next(8))), 0).UTC()
 	for n := int(next(1)[0]); n > 0; n-- {
 		if len(b) == 0 || len(b) < 1+int(b[0]) {
-			return Token{}, mistyped()
+			return Token{}, malformedTokenError()
 		}
 		t.Addrs = append(t.Addrs, string(next(1 + int(b[0]))[1:]))
 	}
 	if len(b) != 0 || validateTokenAddrs(t.Addrs) != nil {
-		return Token{}, mistyped()
+		return Token{}, malformedTokenError()
 	}
 	return t, nil
 }

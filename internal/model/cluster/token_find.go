@@ -8,23 +8,23 @@ import (
 )
 
 var (
-	tokenRE  = regexp.MustCompile(`pgha[0-9]+_[a-z2-7]*`)
-	foldedRE = regexp.MustCompile(`^["'\\>|\s]*[\r\n]["'\\>|\s]*([a-z2-7]+)`)
+	tokenRE        = regexp.MustCompile(`pgha[0-9]+_[a-z2-7]*`)
+	continuationRE = regexp.MustCompile(`^["'\\>|\s]*[\r\n]["'\\>|\s]*([a-z2-7]+)`)
 )
 
-// FindToken reads the token that stands in a text: what a command has printed around it, JSON,
-// quotes, and the ends of lines that a mail program has put into it do no harm.
+// FindToken extracts the token from text. It tolerates surrounding command output, JSON, quotes, and line breaks inserted by a
+// mail client.
 func FindToken(text string) (Token, error) {
-	if len(text) > 4*maxTokenText {
-		return Token{}, refuse(CodeTokenMalformed, "this is too long for a token: give what pgha token create has printed")
+	if len(text) > 4*maxTokenLen {
+		return Token{}, newError(CodeTokenMalformed, "this is too long for a token: give what pgha token create has printed")
 	}
 	var found []Token
-	var why error
-	for _, at := range tokenRE.FindAllStringIndex(text, -1) {
-		word, rest := text[at[0]:at[1]], text[at[1]:]
+	var lastErr error
+	for _, loc := range tokenRE.FindAllStringIndex(text, -1) {
+		word, rest := text[loc[0]:loc[1]], text[loc[1]:]
 		t, err := ParseToken(word)
-		for errors.Is(err, ErrTokenMalformed) { // its checksum says when it is whole
-			more := foldedRE.FindStringSubmatchIndex(rest)
+		for errors.Is(err, ErrTokenMalformed) { // append lines until the checksum matches
+			more := continuationRE.FindStringSubmatchIndex(rest)
 			if more == nil {
 				break
 			}
@@ -33,7 +33,7 @@ func FindToken(text string) (Token, error) {
 		}
 		switch {
 		case err != nil:
-			why = err
+			lastErr = err
 		case !slices.ContainsFunc(found, func(f Token) bool { return f.ID == t.ID }):
 			found = append(found, t)
 		}
@@ -42,9 +42,9 @@ func FindToken(text string) (Token, error) {
 	case len(found) == 1:
 		return found[0], nil
 	case len(found) > 1:
-		return Token{}, refuse(CodeTokenMalformed, "there are %d tokens in it: give the one that is for this host", len(found))
-	case why != nil:
-		return Token{}, why
+		return Token{}, newError(CodeTokenMalformed, "there are %d tokens in it: give the one that is for this host", len(found))
+	case lastErr != nil:
+		return Token{}, lastErr
 	}
 	return ParseToken(strings.TrimSpace(text))
 }

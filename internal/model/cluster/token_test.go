@@ -20,8 +20,8 @@ func sampleToken() Token {
 	return t
 }
 
-// open is a token as fmt may not show it; cmp must see the fields.
-type open Token
+// plainToken is a Token without redaction, so that cmp can show its fields.
+type plainToken Token
 
 func TestTokenRoundTrip(t *testing.T) {
 	for _, role := range []NodeRole{RoleData, RoleWitness} {
@@ -32,14 +32,14 @@ func TestTokenRoundTrip(t *testing.T) {
 			t.Errorf("%q is not one plain word", text)
 		}
 		got := must[Token](t)(ParseToken(" \t" + text + "\n"))
-		if d := cmp.Diff(open(want), open(got)); d != "" {
+		if d := cmp.Diff(plainToken(want), plainToken(got)); d != "" {
 			t.Errorf("token differs after a round trip:\n%s", d)
 		}
 	}
 }
 
 func TestTokenEncodeRefuses(t *testing.T) {
-	for name, spoil := range map[string]func(*Token){
+	for name, corrupt := range map[string]func(*Token){
 		"id":         func(t *Token) { t.ID = "12" },
 		"secret":     func(t *Token) { t.Secret = "zz" },
 		"cluster":    func(t *Token) { t.ClusterID = "x" },
@@ -52,7 +52,7 @@ func TestTokenEncodeRefuses(t *testing.T) {
 		"too many":   func(t *Token) { t.Addrs = make([]string, 17) },
 	} {
 		tok := sampleToken()
-		spoil(&tok)
+		corrupt(&tok)
 		if s, err := tok.encode(); err == nil {
 			t.Errorf("%s: encoded as %s", name, s)
 		}
@@ -85,12 +85,12 @@ func TestTokenOneCharacterAltered(t *testing.T) {
 	}
 }
 
-func TestParseTokenSaysWhatIsWrong(t *testing.T) {
+func TestParseTokenErrors(t *testing.T) {
 	text := must[string](t)(sampleToken().encode())
 	for _, c := range []struct {
-		in   string
-		want error
-		says string
+		in      string
+		want    error
+		wantMsg string
 	}{
 		{"", ErrTokenMalformed, "empty"},
 		{"hello", ErrTokenMalformed, "not a pgha token"},
@@ -102,8 +102,8 @@ func TestParseTokenSaysWhatIsWrong(t *testing.T) {
 		{tokenPrefix + strings.Repeat("a", 1<<20), ErrTokenMalformed, "incomplete or mistyped"},
 	} {
 		_, err := ParseToken(c.in)
-		if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.says) {
-			t.Errorf("ParseToken(%.20q): got %v, want %s: %q", c.in, err, c.want, c.says)
+		if !errors.Is(err, c.want) || !strings.Contains(err.Error(), c.wantMsg) {
+			t.Errorf("ParseToken(%.20q): got %v, want %s: %q", c.in, err, c.want, c.wantMsg)
 		}
 		if err != nil && strings.Contains(err.Error(), text[30:60]) {
 			t.Errorf("the error repeats the token: %v", err)

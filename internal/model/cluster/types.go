@@ -14,7 +14,7 @@ import (
 	"github.com/google/uuid"
 )
 
-// Identity says which cluster this is. It never changes after init.
+// Identity identifies a cluster. It never changes after init.
 type Identity struct {
 	ID        string    `json:"id"`   // a UUID
 	Name      string    `json:"name"` // also Patroni's scope
@@ -30,10 +30,10 @@ func NewIdentity(name string, now time.Time) (Identity, error) {
 	if err != nil {
 		return Identity{}, fmt.Errorf("make cluster id: %w", err)
 	}
-	return Identity{ID: id.String(), Name: name, CreatedAt: stamp(now)}, nil
+	return Identity{ID: id.String(), Name: name, CreatedAt: normalizeTime(now)}, nil
 }
 
-// Validate reports what is wrong with the identity.
+// Validate checks the cluster ID and name.
 func (i Identity) Validate() error {
 	if u, err := uuid.Parse(i.ID); err != nil || u.String() != i.ID {
 		return fmt.Errorf("cluster id %q is not a UUID in lower case", i.ID)
@@ -41,7 +41,7 @@ func (i Identity) Validate() error {
 	return ValidateName("cluster name", i.Name)
 }
 
-// NodeRole is what a node does in the cluster.
+// NodeRole is a node's function in the cluster.
 type NodeRole string
 
 // A data node runs PostgreSQL; a witness only votes.
@@ -81,7 +81,7 @@ func DefaultPorts() Ports {
 // Port is one of a node's ports.
 type Port struct {
 	Name    string  // its key in the configuration
-	Number  *uint16 // where it stands in Ports
+	Number  *uint16 // points to the field in Ports
 	Owner   string  // the process that listens on it
 	Witness bool    // a witness listens on it too
 }
@@ -95,7 +95,7 @@ func (p *Ports) All() []Port {
 	}
 }
 
-// Of gives the numbers of the ports on which a process listens.
+// Of returns the ports on which the process owner listens.
 func (p *Ports) Of(owner string) []uint16 {
 	var out []uint16
 	for _, port := range p.All() {
@@ -106,8 +106,7 @@ func (p *Ports) Of(owner string) []uint16 {
 	return out
 }
 
-// Check gives the first fault, and the names of the ports that have it: one is
-// zero, or has the number of another.
+// Check returns an error for the first zero or duplicate port, and the names of the ports involved.
 func (p *Ports) Check() (names []string, err error) {
 	taken := map[uint16]string{}
 	for _, port := range p.All() {
@@ -115,7 +114,7 @@ func (p *Ports) Check() (names []string, err error) {
 		if n == 0 {
 			return []string{port.Name}, errors.New("0 is out of range: it must be a number from 1 to 65535")
 		}
-		if other, twice := taken[n]; twice {
+		if other, duplicate := taken[n]; duplicate {
 			return []string{port.Name, other}, fmt.Errorf("%d is the port of both %s and %s", n, other, port.Name)
 		}
 		taken[n] = port.Name
@@ -123,7 +122,7 @@ func (p *Ports) Check() (names []string, err error) {
 	return nil, nil
 }
 
-// MemberState says how far a member's join has come.
+// MemberState is the progress of a member's join.
 type MemberState string
 
 // A member is joining from the moment its token is consumed until its etcd
@@ -133,14 +132,14 @@ const (
 	StateMember  MemberState = "member"
 )
 
-// Member is a node's entry in the roster.
+// Member is a node's entry in the member list.
 type Member struct {
 	Name     string      `json:"name"`
 	Role     NodeRole    `json:"role"`
 	Addr     netip.Addr  `json:"addr"`
 	Ports    Ports       `json:"ports"`
-	SANs     []string    `json:"sans,omitempty"` // extra names and addresses of the load balancer, given on this node
-	JoinedAt time.Time   `json:"joined_at"`      // of a joining member: when its join was last repeated
+	SANs     []string    `json:"sans,omitempty"` // load balancer names and addresses configured on this node
+	JoinedAt time.Time   `json:"joined_at"`      // while joining: time of the latest attempt
 	TokenID  string      `json:"token_id,omitempty"`
 	CSRHash  string      `json:"csr_hash,omitempty"`
 	State    MemberState `json:"state"`
@@ -148,10 +147,10 @@ type Member struct {
 	// Maintenance is set while the node is not to be promoted.
 	Maintenance *Maintenance `json:"maintenance,omitempty"`
 
-	// Proof is what shows that a data node has made this member a data node.
+	// Proof is an HMAC that proves that a data node gave this member the data role.
 	Proof []byte `json:"proof,omitempty"`
-	// Unproven is set where the entry says data node and the proof does not bear it
-	// out: somebody who is no data node has written it. Role is RoleWitness then.
+	// Unproven is set if the entry claims the data role without a valid Proof, which means that no data node wrote it. Role is
+	// then RoleWitness.
 	Unproven bool `json:"-"`
 
 	// Rev is the etcd revision of this entry as it was read; 0 means that it
@@ -159,12 +158,12 @@ type Member struct {
 	Rev int64 `json:"-"`
 }
 
-// Maintenance says who has taken a node out of service for a while, and why.
+// Maintenance records that an operator has temporarily taken a node out of service.
 type Maintenance struct {
 	Since  time.Time `json:"since"`
-	By     string    `json:"by"` // as root@n1
+	By     string    `json:"by"` // such as root@n1
 	Reason string    `json:"reason,omitempty"`
-	// Primary says that it stays the primary, for want of a successor.
+	// Primary means that the node stays primary because it has no successor.
 	Primary bool `json:"primary,omitempty"`
 }
 
@@ -178,7 +177,7 @@ func (m Member) APIAddr() string {
 	return netip.AddrPortFrom(m.Addr, m.Ports.API).String()
 }
 
-// Validate reports everything that is wrong with the entry.
+// Validate returns all errors in the entry.
 func (m Member) Validate() error {
 	errs := []error{ValidateNodeName(m.Name), m.Role.validate(), validateAddr(m.Addr), validateSANs(m.SANs)}
 	if names, err := m.Ports.Check(); err != nil {
@@ -203,38 +202,37 @@ func validateAddr(a netip.Addr) error {
 // Settings are the cluster-wide settings.
 type Settings struct {
 	Async      bool           `json:"async"`                 // replicate asynchronously
-	Profile    string         `json:"profile"`               // of the timers; see Profiles
+	Profile    string         `json:"profile"`               // timer profile; see Profiles
 	SANs       []string       `json:"sans,omitempty"`        // names and addresses of the load balancer
-	ClientNets []netip.Prefix `json:"client_nets,omitempty"` // from where clients may connect
-	ProbeAddrs []netip.Addr   `json:"probe_addrs,omitempty"` // from where the load balancer probes
+	ClientNets []netip.Prefix `json:"client_nets,omitempty"` // networks that clients may connect from
+	ProbeAddrs []netip.Addr   `json:"probe_addrs,omitempty"` // sources of load balancer probes
 	// Strict makes commits wait while no replica is synchronous, instead of acknowledging them on the primary alone.
 	Strict bool `json:"strict,omitempty"`
-	// Drain is how long an open transaction may go on before a planned switchover
-	// ends it, as "5s"; empty for the default.
+	// Drain is how long an open transaction may run before a planned switchover terminates it, such as "5s". Empty means the default.
 	Drain string `json:"drain,omitempty"`
-	// Pooler is PgBouncer's mode, one of Poolers; empty where there is none.
+	// Pooler is PgBouncer's mode, one of PoolerModes. Empty disables PgBouncer.
 	Pooler string `json:"pooler,omitempty"`
 	// DirectPort leads to the primary without the pooler, on every data node; 0 for none.
 	DirectPort uint16 `json:"direct_port,omitempty"`
-	// MD5 lets in roles whose password is stored as MD5, as in an adopted database.
+	// MD5 allows logins by roles whose password is stored as MD5, for example in an adopted database.
 	MD5 bool `json:"md5,omitempty"`
 	// HBA are the operator's own lines of pg_hba.conf.
 	HBA []string `json:"hba,omitempty"`
 	// Slots are physical replication slots that each primary has, for backup tools.
 	Slots []string `json:"slots,omitempty"`
-	// Postgres are parameters of PostgreSQL for all nodes, by name.
+	// Postgres holds the PostgreSQL parameters for all nodes, by name.
 	Postgres map[string]string `json:"postgres,omitempty"`
-	// Firewall says what the nodes' firewalls let in beside the cluster's own traffic.
+	// Firewall configures the traffic that nodes accept in addition to the cluster's own.
 	Firewall Firewall `json:"firewall,omitzero"`
-	// Nodes are what single nodes have otherwise, by the node's name.
+	// Nodes holds per-node overrides, by node name.
 	Nodes map[string]NodeSettings `json:"nodes,omitempty"`
-	// Change is the number of the change that made these settings; 0 since init.
+	// Change is the ID of the change that produced these settings, or 0 if there was none since init.
 	Change int64 `json:"change,omitempty"`
 }
 
 // NodeSettings are the settings of one node.
 type NodeSettings struct {
-	Memory   string            `json:"memory,omitempty"` // what its PostgreSQL is sized to, as "4GB"
+	Memory   string            `json:"memory,omitempty"` // memory that PostgreSQL is tuned for, such as "4GB"
 	Postgres map[string]string `json:"postgres,omitempty"`
 	Firewall Firewall          `json:"firewall,omitzero"`
 }
@@ -242,18 +240,18 @@ type NodeSettings struct {
 // Profiles are the known timer profiles, the default first.
 var Profiles = []string{"fast", "instant", "steady", "wide"}
 
-// Poolers are the modes of a pooler.
-var Poolers = []string{"transaction", "session"}
+// PoolerModes lists the supported PgBouncer pool modes.
+var PoolerModes = []string{"transaction", "session"}
 
 // ValidatePooler checks a value of Settings.Pooler.
 func ValidatePooler(mode string) error {
-	if mode == "" || slices.Contains(Poolers, mode) {
+	if mode == "" || slices.Contains(PoolerModes, mode) {
 		return nil
 	}
-	return fmt.Errorf("pooler is off, %s, not %q", strings.Join(Poolers, " or "), mode)
+	return fmt.Errorf("pooler is off, %s, not %q", strings.Join(PoolerModes, " or "), mode)
 }
 
-// MaxDrain is the most that Settings.Drain can be.
+// MaxDrain is the maximum of Settings.Drain.
 const MaxDrain = time.Minute
 
 // ParseDrain reads a value of Settings.Drain; "" is 0.
@@ -268,7 +266,7 @@ func ParseDrain(text string) (time.Duration, error) {
 	return d, nil
 }
 
-// DrainFor returns Drain, or def where it is not set.
+// DrainFor returns Drain as a duration, or def if it is not set.
 func (s Settings) DrainFor(def time.Duration) time.Duration {
 	if d, err := ParseDrain(s.Drain); err == nil && s.Drain != "" {
 		return d
@@ -276,7 +274,7 @@ func (s Settings) DrainFor(def time.Duration) time.Duration {
 	return def
 }
 
-// Validate reports everything that is wrong with the settings.
+// Validate returns all errors in the settings.
 func (s Settings) Validate() error {
 	errs := []error{validateSANs(s.SANs), ValidatePooler(s.Pooler)}
 	if _, err := ParseDrain(s.Drain); err != nil {
@@ -321,10 +319,10 @@ func ValidateSlot(name string) error {
 	return nil
 }
 
-// maxText bounds a value, in bytes: settings travel in every join.
-const maxText = 4096
+// maxValueLen limits a value, in bytes, because every join transfers the settings.
+const maxValueLen = 4096
 
-// parameterRE also fits parameters of extensions, as auto_explain.log_analyze.
+// parameterRE also matches extension parameters such as auto_explain.log_analyze.
 var parameterRE = regexp.MustCompile(`^[A-Za-z_][A-Za-z0-9_$]*(\.[A-Za-z_][A-Za-z0-9_$]*)*$`)
 
 func validateParameters(p map[string]string) error {
@@ -338,12 +336,12 @@ func validateParameters(p map[string]string) error {
 	return errors.Join(errs...)
 }
 
-func validateText(what, s string) error {
+func validateText(label, s string) error {
 	switch {
-	case len(s) > maxText:
-		return fmt.Errorf("%s is longer than %d bytes", what, maxText)
+	case len(s) > maxValueLen:
+		return fmt.Errorf("%s is longer than %d bytes", label, maxValueLen)
 	case !utf8.ValidString(s) || strings.ContainsFunc(s, unicode.IsControl):
-		return fmt.Errorf("%s holds a line break or another control character", what)
+		return fmt.Errorf("%s holds a line break or another control character", label)
 	}
 	return nil
 }
@@ -353,14 +351,12 @@ var (
 	dnsRE  = regexp.MustCompile(`^(\*\.)?([A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?\.)*[A-Za-z0-9_]([A-Za-z0-9_-]{0,61}[A-Za-z0-9_])?$`)
 )
 
-// reservedNames are common names of other certificates, or mean another host.
-// PostgreSQL tells client certificates apart by common name alone: a node
-// called "patroni" would be let in as Patroni.
+// reservedNames are common names of other certificates, or refer to another host. PostgreSQL identifies client certificates only
+// by common name, so a node called "patroni" would authenticate as Patroni.
 var reservedNames = []string{"admin", "haproxy", "localhost", "patroni", "pgha", "pgha_admin", "postgres", "replicator"}
 
-// ValidateName checks a name that becomes Patroni's, etcd's and a replication
-// slot's name. kind ("cluster name") begins the error, which says what is
-// allowed.
+// ValidateName checks a name for use in Patroni, etcd and replication slots. The error starts with kind, such as "cluster name",
+// and states the allowed form.
 func ValidateName(kind, s string) error {
 	if !nameRE.MatchString(s) {
 		return fmt.Errorf("%s %q is not allowed: use 1 to 31 of a-z, 0-9 and _, beginning with a letter", kind, s)
@@ -387,8 +383,7 @@ func ValidateSAN(s string) error {
 	return nil
 }
 
-// ParseSAN reads an extra name or address as people write it: with capitals, or with the dot
-// that ends a full name.
+// ParseSAN normalizes and validates an extra name or address. It accepts upper case and a trailing dot.
 func ParseSAN(s string) (string, error) {
 	s = strings.ToLower(strings.TrimSuffix(strings.TrimSpace(s), "."))
 	if err := ValidateSAN(s); err != nil {
@@ -409,5 +404,5 @@ func validateSANs(sans []string) error {
 	return errors.Join(errs...)
 }
 
-// stamp is a time as it is stored: it compares equal after a round trip.
-func stamp(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }
+// normalizeTime returns t in a form that compares equal after a round trip through the store.
+func normalizeTime(t time.Time) time.Time { return t.UTC().Truncate(time.Millisecond) }

@@ -26,7 +26,7 @@ func TestValidateName(t *testing.T) {
 
 // A node's name becomes a certificate's common name, by which PostgreSQL maps
 // certificates to users.
-func TestNodeNameIsNoOtherCertificatesName(t *testing.T) {
+func TestReservedNodeNames(t *testing.T) {
 	for _, cn := range []string{HAProxyCN, PatroniCN, AdminCN, "localhost", "postgres", "replicator"} {
 		if err := ValidateNodeName(cn); err == nil {
 			t.Errorf("a node may be called %q", cn)

@@ -13,23 +13,21 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// source is what a Reader reads from: etcd, or what was read from it at once.
-type source interface {
+// kvGetter is the backend of a Reader: etcd or an in-memory view.
+type kvGetter interface {
 	Get(ctx context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error)
 }
 
-// View reads at one revision, in one request, all that a node follows in its
-// rounds: roster, former members, tokens, settings, the CA's state, who has taken
-// what, the credentials of people and scrapers, and the values under also, of which those
-// that begin with a slash are whole keys; a data node the sealed secrets besides. The
-// Reader that it returns answers from memory, and finds nothing else.
-func (s *Store) View(ctx context.Context, also ...string) (*Reader, error) {
-	keys := append([]string{keyConfig, keyCA}, also...)
-	if s.sealing != nil {
+// View reads the state for a reconcile pass in one request, at one revision: members, former members, tokens, settings, CA state,
+// rotation progress, credentials, extraKeys and, on a data node, the encrypted secrets. An extra key that starts with a slash is
+// absolute. The returned Reader serves only these keys, from memory.
+func (s *Store) View(ctx context.Context, extraKeys ...string) (*Reader, error) {
+	keys := append([]string{keyConfig, keyCA}, extraKeys...)
+	if s.sealingKey != nil {
 		keys = append(keys, keySecrets)
 	}
 	var ops []clientv3.Op
-	for _, dir := range []string{dirMembers, dirFormer, dirTokens, dirTaken, dirCredentials} {
+	for _, dir := range []string{dirMembers, dirFormer, dirTokens, dirRotationProgress, dirCredentials} {
 		ops = append(ops, clientv3.OpGet(s.key(dir), clientv3.WithPrefix()))
 	}
 	for _, k := range keys {
@@ -46,28 +44,28 @@ func (s *Store) View(ctx context.Context, also ...string) (*Reader, error) {
 	for _, r := range resp.Responses {
 		v.kvs = append(v.kvs, r.GetResponseRange().Kvs...)
 	}
-	of := s.Reader
-	of.r = v
-	return &of, nil
+	reader := s.Reader
+	reader.r = v
+	return &reader, nil
 }
 
-// view is what View has read.
+// view is an in-memory snapshot of etcd keys.
 type view struct {
 	rev int64
 	kvs []*mvccpb.KeyValue // each range of keys in etcd's order
 }
 
-// Get finds a key, or the keys of a range in the order in which etcd gave them.
+// Get returns a key, or a range of keys in etcd's order.
 func (v *view) Get(_ context.Context, key string, opts ...clientv3.OpOption) (*clientv3.GetResponse, error) {
 	op := clientv3.OpGet(key, opts...)
 	from, end := op.KeyBytes(), op.RangeBytes()
 	out := &clientv3.GetResponse{Header: &etcdserverpb.ResponseHeader{Revision: v.rev}}
 	for _, kv := range v.kvs {
-		in := bytes.Equal(kv.Key, from)
+		match := bytes.Equal(kv.Key, from)
 		if len(end) > 0 {
-			in = bytes.Compare(kv.Key, from) >= 0 && bytes.Compare(kv.Key, end) < 0
+			match = bytes.Compare(kv.Key, from) >= 0 && bytes.Compare(kv.Key, end) < 0
 		}
-		if in {
+		if match {
 			out.Kvs = append(out.Kvs, kv)
 		}
 	}
@@ -75,13 +73,13 @@ func (v *view) Get(_ context.Context, key string, opts ...clientv3.OpOption) (*c
 	return out, nil
 }
 
-// Value reads one key below [Store.Prefix] that another package keeps there, as
-// JSON into v, with its revision; ok is false when it does not exist.
+// Value decodes the JSON that another package stores under k, relative to [Store.Prefix], into v and returns its revision. ok is
+// false if the key does not exist.
 func (s *Reader) Value(ctx context.Context, k string, v any) (rev int64, ok bool, err error) {
 	return s.get(ctx, s.key(k), v)
 }
 
-// Bytes reads what stands under a whole key; nil when it does not exist.
+// Bytes returns the value of an absolute key, or nil if it does not exist.
 func (s *Reader) Bytes(ctx context.Context, key string) ([]byte, error) {
 	resp, err := s.r.Get(ctx, key)
 	if err != nil || len(resp.Kvs) == 0 {
@@ -90,14 +88,13 @@ func (s *Reader) Bytes(ctx context.Context, key string) ([]byte, error) {
 	return resp.Kvs[0].Value, nil
 }
 
-// ReaderOf reads the cluster's part of a keyspace that was read as a whole, as that of a
-// snapshot. sealing is the data nodes' key.
-func ReaderOf(keys map[string][]byte, clusterID string, sealing *SealingKey) *Reader {
+// NewSnapshotReader returns a Reader for the cluster's keys in a full copy of the keyspace, such as an etcd snapshot.
+func NewSnapshotReader(keys map[string][]byte, clusterID string, sealingKey *SealingKey) *Reader {
 	v := &view{}
 	for _, key := range slices.Sorted(maps.Keys(keys)) {
 		v.kvs = append(v.kvs, &mvccpb.KeyValue{Key: []byte(key), Value: keys[key]})
 	}
-	of := NewStore(nil, clusterID).Reader
-	of.r, of.sealing = v, sealing
-	return &of
+	reader := NewStore(nil, clusterID).Reader
+	reader.r, reader.sealingKey = v, sealingKey
+	return &reader
 }

@@ -196,15 +196,15 @@ func (g Gathering) ask(ctx context.Context, n config.PlannedNode) seenHost {
 		return conn, err
 	}
 	h := seenHost{node: n}
-	seen, err := g.SecretFor(n.Role).Ask(ctx, apiAddr(n.Address), cluster.JoinOptions{Dial: dial})
+	seen, err := g.SecretFor(n.Role).Probe(ctx, apiAddr(n.Address), cluster.JoinOptions{Dial: dial})
 	if err != nil {
 		if h.is, h.why = silent, err.Error(); there.Load() {
 			h.is, h.why = unproven, fmt.Sprintf("%s (%s) cannot say yet whether it holds a cluster: %s", n.Name, n.Address, err)
 		}
 		return h
 	}
-	h.cluster, h.clusterID, h.you, h.signs = seen.ClusterName, seen.ClusterID, seen.You, seen.Signs
-	said := seen.Proven
+	h.cluster, h.clusterID, h.you, h.signs = seen.ClusterName, seen.ClusterID, seen.CallerName, seen.CanSign
+	said := seen.Verified
 	switch {
 	case said != nil && said.ClusterID != "":
 		h.is = member
@@ -221,12 +221,12 @@ func (g Gathering) ask(ctx context.Context, n config.PlannedNode) seenHost {
 }
 
 // Answer has this host tell the others that it waits, until the answer is closed.
-func (g Gathering) Answer() (*cluster.Waiting, error) {
+func (g Gathering) Answer() (*cluster.WaitingServer, error) {
 	l, err := net.Listen("tcp", apiAddr(g.Self.Address))
 	if err != nil {
 		return nil, fmt.Errorf("answer the other hosts: %w", err)
 	}
-	w := &cluster.Waiting{Node: g.Self.Name, Plan: g.File.Hosts(), Version: api.Version}
+	w := &cluster.WaitingServer{Node: g.Self.Name, Plan: g.File.Hosts(), Version: api.Version}
 	for _, s := range []*cluster.SharedSecret{g.Joins, g.Votes} {
 		if s != nil {
 			w.Secrets = append(w.Secrets, *s)

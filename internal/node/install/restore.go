@@ -53,7 +53,7 @@ func BeginRestore(p config.Paths, cfg config.File, h Heritage, sans []string) (c
 	if err := errors.Join(h.Identity.Validate(), SelfMember(cfg, s).Validate()); err != nil {
 		return s, err
 	}
-	key, err := cluster.OpenCAKey(h.Sealing, s.ClusterID, h.SealedCAKey)
+	key, err := cluster.DecryptCAKey(h.Sealing, s.ClusterID, h.SealedCAKey)
 	if err != nil {
 		return s, err
 	}

@@ -115,7 +115,7 @@ func writeFounderKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.Sta
 	if err != nil {
 		return err
 	}
-	sealedCA, err := cluster.SealCAKey(key, s.ClusterID, caKey)
+	sealedCA, err := cluster.EncryptCAKey(key, s.ClusterID, caKey)
 	if err != nil {
 		return err
 	}
@@ -123,7 +123,7 @@ func writeFounderKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.Sta
 	if err != nil {
 		return err
 	}
-	sealed, err := cluster.SealSecrets(key, s.ClusterID, secrets)
+	sealed, err := cluster.EncryptSecrets(key, s.ClusterID, secrets)
 	if err != nil {
 		return err
 	}
@@ -304,7 +304,7 @@ func (j *Joining) finishData(resp cluster.JoinResponse) error {
 	if resp.Secrets == nil {
 		return errors.New("the cluster's answer holds no secrets for a data node")
 	}
-	sealed, err := cluster.SealSecrets(key, resp.ID, *resp.Secrets)
+	sealed, err := cluster.EncryptSecrets(key, resp.ID, *resp.Secrets)
 	if err != nil {
 		return err
 	}

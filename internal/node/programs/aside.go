@@ -42,29 +42,29 @@ func decideSetAside(o setAsideObservation) error {
 	need := o.need + o.need/10
 	switch {
 	case o.owner || o.leader == o.self:
-		return cluster.Refusal(cluster.CodeConflict, "%s is the primary: its data stays where it is", o.self)
+		return cluster.Errorf(cluster.CodeConflict, "%s is the primary: its data stays where it is", o.self)
 	case o.leader == "" || o.leader != o.primary:
-		return cluster.Refusal(cluster.CodeConflict, "%s sees no primary %s to copy from: see pgha status", o.self, o.primary)
+		return cluster.Errorf(cluster.CodeConflict, "%s sees no primary %s to copy from: see pgha status", o.self, o.primary)
 	case o.info.State == patroni.DataDirEmpty, o.discard:
 		return nil
 	case o.info.Tablespaces:
-		return cluster.Refusal(cluster.CodeConflict,
+		return cluster.Errorf(cluster.CodeConflict,
 			"the data of %s has tablespaces outside of %s, which cannot be moved aside: repeat with --discard, which "+
 				"deletes them too"+discardRisk,
 			o.self, o.dir)
 	case o.parentReadOnly:
-		return cluster.Refusal(cluster.CodeConflict,
+		return cluster.Errorf(cluster.CodeConflict,
 			"%s cannot move its data aside, as %s is read-only for it: repeat with --discard, which empties %s where "+
 				"it is, or let pgha write there on %s (systemctl edit pgha: ReadWritePaths=%s under [Service], then "+
 				"systemctl stop pgha; systemctl start pgha)"+discardRisk,
 			o.self, filepath.Dir(o.dir), o.dir, o.self, filepath.Dir(o.dir))
 	case o.mountPoint:
-		return cluster.Refusal(cluster.CodeConflict,
+		return cluster.Errorf(cluster.CodeConflict,
 			"%s cannot move its data aside, as %s is where a file system is mounted: repeat with --discard, which "+
 				"empties it"+discardRisk,
 			o.self, o.dir)
 	case o.free < need:
-		return cluster.Refusal(cluster.CodeConflict,
+		return cluster.Errorf(cluster.CodeConflict,
 			"%s has no room for a second copy: it needs %s and has %s in %s: free some, or repeat with --discard, "+
 				"which deletes the old data first"+discardRisk,
 			o.self, config.FormatBytes(need), config.FormatBytes(o.free), filepath.Dir(o.dir))
@@ -138,7 +138,7 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 		return "", nil
 	}
 	if !ps.aside.TryLock() {
-		return "", cluster.Refusal(cluster.CodeConflict, "the data of %s gives way to a new copy already", ps.n.Config.Name)
+		return "", cluster.Errorf(cluster.CodeConflict, "the data of %s gives way to a new copy already", ps.n.Config.Name)
 	}
 	defer ps.n.Wake()
 	defer ps.aside.Unlock()
@@ -161,7 +161,7 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 	case err != nil:
 		return "", err
 	case l.Record.Owner != primary || l.View.Leader != primary:
-		return "", cluster.Refusal(cluster.CodeConflict, "the leadership has moved meanwhile (the gate's owner is %s): its data stays, and PostgreSQL starts again", l.Record.Owner)
+		return "", cluster.Errorf(cluster.CodeConflict, "the leadership has moved meanwhile (the gate's owner is %s): its data stays, and PostgreSQL starts again", l.Record.Owner)
 	}
 	if discard {
 		ps.n.Log.Warn("deleting this node's data, for a new copy", "in", dir)
@@ -221,5 +221,5 @@ func decideMovable(self, dir string, parentReadOnly, mountPoint bool) error {
 	default:
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, which overwrites it; single tables can be had back with --beside", self, why)
+	return cluster.Errorf(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, which overwrites it; single tables can be had back with --beside", self, why)
 }

@@ -23,7 +23,7 @@ var CheckDirectPortTask = node.Task[DirectPortRequest, node.None]{Name: "check-d
 
 func (ps *Programs) checkDirectPort(ctx context.Context, req DirectPortRequest) (none node.None, err error) {
 	refuse := func(why string) error {
-		return cluster.Refusal(cluster.CodeConflict, "HAProxy on %s cannot listen on the direct port %d: %s; "+
+		return cluster.Errorf(cluster.CodeConflict, "HAProxy on %s cannot listen on the direct port %d: %s; "+
 			"choose another with pgha config set direct_port=PORT", ps.n.Config.Name, req.Port, why)
 	}
 	if req.Port == poolerPort || ps.n.Config.Ports.Has(req.Port) {

@@ -319,7 +319,7 @@ func (ps *Programs) runningVersions(ctx context.Context) map[string]string {
 // restarted. It goes on when whoever asked has gone: half an upgrade is worst.
 func (ps *Programs) UpgradePackages(ctx context.Context) (changed []string, err error) {
 	if !ps.packages.upgrading.TryLock() {
-		return changed, cluster.Refusal(cluster.CodeConflict, "the packages of %s are being upgraded already: wait until that has ended", ps.n.Config.Name)
+		return changed, cluster.Errorf(cluster.CodeConflict, "the packages of %s are being upgraded already: wait until that has ended", ps.n.Config.Name)
 	}
 	defer ps.packages.upgrading.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)

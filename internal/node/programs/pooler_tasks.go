@@ -88,7 +88,7 @@ func (ps *Programs) PreparePooler(ctx context.Context) error {
 	for _, ip := range []string{"127.0.0.1", "127.0.0.2"} {
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", fmt.Sprintf("%s:%d", ip, poolerPort))
 		if err != nil {
-			return cluster.Refusal(cluster.CodeConflict, "the pooler needs port %d of %s on %s, which is taken: %s; free it and try again", poolerPort, ip, ps.n.Config.Name, reason(err))
+			return cluster.Errorf(cluster.CodeConflict, "the pooler needs port %d of %s on %s, which is taken: %s; free it and try again", poolerPort, ip, ps.n.Config.Name, reason(err))
 		}
 		_ = l.Close()
 	}
@@ -99,7 +99,7 @@ func (ps *Programs) PreparePooler(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
 	if err := ps.onHost(ctx, hostPooler); err != nil {
-		return cluster.Refusal(cluster.CodeConflict, "PgBouncer cannot be installed on %s: %v; install the package pgbouncer there and try again", ps.n.Config.Name, err)
+		return cluster.Errorf(cluster.CodeConflict, "PgBouncer cannot be installed on %s: %v; install the package pgbouncer there and try again", ps.n.Config.Name, err)
 	}
 	return nil
 }

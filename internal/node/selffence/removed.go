@@ -48,14 +48,14 @@ type answer struct {
 // decideStanding says whether a node was removed. The etcd member tells one life
 // of a node from another: a host of its name may have joined since.
 func decideStanding(roster []cluster.Member, former []cluster.FormerMember, name string, id uint64) (cluster.FormerMember, bool) {
-	f, ok := cluster.FormerOf(former, name, id)
+	f, ok := cluster.FindFormerMember(former, name, id)
 	switch {
 	case id != 0 && ok:
 		return f, true
 	case node.HasMember(roster, name):
 		return cluster.FormerMember{}, false // or it was never told apart from who has its name now
 	case !ok:
-		f, ok = cluster.FormerOf(former, name, 0)
+		f, ok = cluster.FindFormerMember(former, name, 0)
 	}
 	if !ok { // so long ago that it is forgotten
 		f = cluster.FormerMember{Name: name, MemberID: id, Why: "it is not on the node list"}
@@ -90,7 +90,7 @@ func (n *Standing) Of(ctx context.Context, name string, id uint64) (*cluster.For
 	if err != nil {
 		return nil, err
 	}
-	former, err := store.Former(ctx)
+	former, err := store.FormerMembers(ctx)
 	if err != nil {
 		return nil, err
 	}

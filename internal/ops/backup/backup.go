@@ -89,7 +89,7 @@ func (b *Manager) chooseNodeAndKind(ctx context.Context, n *node.Node, req api.B
 	s := o.nodes[name]
 	switch {
 	case s.Problem != "":
-		return "", o, kindNone, cluster.Refusal(cluster.CodeConflict, "%s cannot make a backup: %s", name, s.Problem)
+		return "", o, kindNone, cluster.Errorf(cluster.CodeConflict, "%s cannot make a backup: %s", name, s.Problem)
 	case req.Full || len(s.Backups) == 0:
 		return name, o, kindFull, nil
 	}
@@ -171,7 +171,7 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 func (b *Manager) ListRepository(ctx context.Context) ([]api.Backup, error) {
 	engine, repo := b.host.Engine()
 	if engine == nil {
-		return nil, cluster.Refusal(cluster.CodeConflict, "backups are off: pgha backup on")
+		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off: pgha backup on")
 	}
 	out := []api.Backup{}
 	if v, _ := b.settings.get(); v.On && v.usesLocalRepos() {
@@ -202,7 +202,7 @@ func (b *Manager) ListByNode(ctx context.Context, n *node.Node) (map[string][]ap
 		case a.Err != nil:
 			lastErr = fmt.Errorf("ask %s for its backups: %w", name, a.Err)
 		case a.Value.Problem != "":
-			lastErr = cluster.Refusal(cluster.CodeUnavailable, "%s cannot list backups: %s", name, a.Value.Problem)
+			lastErr = cluster.Errorf(cluster.CodeUnavailable, "%s cannot list backups: %s", name, a.Value.Problem)
 		case a.Value.On:
 			out[name] = a.Value.Backups
 		}

@@ -85,7 +85,7 @@ func (b *Manager) storeBundle(ctx context.Context, engine Engine, repo int) erro
 	if err != nil {
 		return err
 	}
-	data, err := cluster.Seal(cluster.SealingKey(key), b.n.State.ClusterID, bundleLabel, plain)
+	data, err := cluster.Encrypt(cluster.SealingKey(key), b.n.State.ClusterID, bundleLabel, plain)
 	if err != nil {
 		return err
 	}
@@ -96,7 +96,7 @@ func (b *Manager) storeBundle(ctx context.Context, engine Engine, repo int) erro
 	return toRefusal(store.Attach(ctx, name+copySuffix, data))
 }
 
-var errNoBundle = cluster.Refusal(cluster.CodeConflict, "the store has no readable recovery bundle, "+
+var errNoBundle = cluster.Errorf(cluster.CodeConflict, "the store has no readable recovery bundle, "+
 	"and so none of the cluster's settings and keys: if a data node still runs, run pgha backup key there to store a new bundle; "+
 	"if the store has a copy, name it with --store")
 
@@ -154,7 +154,7 @@ func (k RecoveryKey) Bundles(ctx context.Context, store attacher, repo int, back
 
 // isMissingOrDamaged reports whether a read failed permanently, so that a retry would not help.
 func isMissingOrDamaged(err error) bool {
-	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, pgbackrest.ErrDamaged) || errors.Is(err, cluster.ErrSealed)
+	return errors.Is(err, fs.ErrNotExist) || errors.Is(err, pgbackrest.ErrDamaged) || errors.Is(err, cluster.ErrDecrypt)
 }
 
 // decryptBundle decrypts and decodes the result of a read.
@@ -166,7 +166,7 @@ func (k RecoveryKey) decryptBundle(data []byte, readErr error) (out Bundle, err 
 	if err != nil {
 		return out, err
 	}
-	plain, err := cluster.Open(key, k.ClusterID, bundleLabel, data)
+	plain, err := cluster.Decrypt(key, k.ClusterID, bundleLabel, data)
 	if err != nil {
 		return out, err
 	}

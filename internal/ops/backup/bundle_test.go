@@ -108,7 +108,7 @@ func TestBundles(t *testing.T) {
 		}
 	}
 	key.State = b.n.EncryptionKey[:]
-	if _, err := key.decryptBundle(x, nil); !errors.Is(err, cluster.ErrSealed) {
+	if _, err := key.decryptBundle(x, nil); !errors.Is(err, cluster.ErrDecrypt) {
 		t.Errorf("with another key: %v", err)
 	}
 }

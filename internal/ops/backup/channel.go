@@ -70,7 +70,7 @@ func (b *Manager) forwardToPeer(w http.ResponseWriter, r *http.Request) {
 		m, err = b.n.Member(req.Host)
 	}
 	if err == nil && m.Role != cluster.RoleData {
-		err = cluster.Refusal(cluster.CodeBadRequest, "%s is a witness", m.Name)
+		err = cluster.Errorf(cluster.CodeBadRequest, "%s is a witness", m.Name)
 	}
 	var peer io.ReadWriteCloser
 	if err == nil {
@@ -119,7 +119,7 @@ func (b *Manager) startRemote(ctx context.Context, req pgbackrest.Wish) (*remote
 	if v.isLocalRepoRead(b.n.Config.Name, req) {
 		v = storedSettings{Disks: v.Disks}
 	} else if !v.On {
-		return nil, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
+		return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
 	}
 	c, _, err := b.buildConfig(v)
 	if err != nil {
@@ -127,7 +127,7 @@ func (b *Manager) startRemote(ctx context.Context, req pgbackrest.Wish) (*remote
 	}
 	argv, err := c.Serve(req)
 	if err != nil {
-		return nil, cluster.Refusal(cluster.CodeBadRequest, "%s: %s", b.n.Config.Name, err)
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "%s: %s", b.n.Config.Name, err)
 	}
 	ctx, cancel := context.WithCancel(context.WithoutCancel(ctx))
 	cmd := exec.CommandContext(ctx, argv[0], argv[1:]...)
@@ -154,7 +154,7 @@ func (b *Manager) startRemote(ctx context.Context, req pgbackrest.Wish) (*remote
 	s := &remoteProcess{bufio.NewReader(out), in, cmd, cancel}
 	if _, err := s.Reader.(*bufio.Reader).Peek(1); err != nil {
 		_ = s.Close() // stderr has the reason
-		return nil, cluster.Refusal(cluster.CodeUnavailable, "pgBackRest on %s: %s", b.n.Config.Name, strings.TrimSpace(stderr.String()))
+		return nil, cluster.Errorf(cluster.CodeUnavailable, "pgBackRest on %s: %s", b.n.Config.Name, strings.TrimSpace(stderr.String()))
 	}
 	return s, nil
 }

@@ -66,13 +66,13 @@ type archiveSettings struct {
 func decideEnable(leader string, a archiveSettings, conf string) error {
 	switch {
 	case leader == "":
-		return cluster.Refusal(cluster.CodeConflict, "there is no primary now, and backups begin there: see pgha status")
+		return cluster.Errorf(cluster.CodeConflict, "there is no primary now, and backups begin there: see pgha status")
 	case a.Mode != "on":
-		return cluster.Refusal(cluster.CodeConflict, "archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
+		return cluster.Errorf(cluster.CodeConflict, "archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
 	case a.Library != "":
-		return cluster.Refusal(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat", a.Library)
+		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat", a.Library)
 	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.ArchiveNothing:
-		return cluster.Refusal(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat", a.Command, patroni.ArchiveNothing)
+		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat", a.Command, patroni.ArchiveNothing)
 	}
 	return nil
 }
@@ -81,7 +81,7 @@ func decideEnable(leader string, a archiveSettings, conf string) error {
 func (v storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (next storedSettings, unchanged bool, err error) {
 	before := v
 	refuse := func(format string, args ...any) (storedSettings, bool, error) {
-		return next, false, cluster.Refusal(cluster.CodeBadRequest, format, args...)
+		return next, false, cluster.Errorf(cluster.CodeBadRequest, format, args...)
 	}
 	if req.Store == "" && before.On && before.Settings.Store != "" {
 		return refuse("backups are kept in %s: name it to change when they are made. To keep them on the data nodes' own disks instead, end them first: pgha backup off", before.Settings.Store)
@@ -150,7 +150,7 @@ func decideChangeAllowed(r *api.Restoring) error {
 	if r == nil || r.Serves {
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeConflict, "%s is under way, and needs the backups as they are: end it with %s first, then repeat", r.What, r.GoOn)
+	return cluster.Errorf(cluster.CodeConflict, "%s is under way, and needs the backups as they are: end it with %s first, then repeat", r.What, r.GoOn)
 }
 
 func (b *Manager) preflightEnable(ctx context.Context, n *node.Node, req api.BackupOnRequest) (out enablePreflight, err error) {
@@ -227,7 +227,7 @@ func (b *Manager) preflightAndProbe(ctx context.Context, n *node.Node, r *ops.Ru
 	o, err := b.preflightEnable(ctx, n, req)
 	automatic := o.before.On && o.before.Default // the default backups may have started meanwhile
 	if err == nil && (o.before.On != tested.before.On || o.before.Settings != tested.before.Settings) && !automatic {
-		err = cluster.Refusal(cluster.CodeConflict, "the backup settings were changed during the test: check pgha backup, then repeat")
+		err = cluster.Errorf(cluster.CodeConflict, "the backup settings were changed during the test: check pgha backup, then repeat")
 	}
 	return o, err
 }
@@ -387,7 +387,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 	first, err := ConnectTask.RunOn(ctx, n, o.primary, req)
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) { // only the refusal's own message reaches the user
-		return nil, cluster.Refusal(refusal.Code, "%s: %s", o.primary.Name, refusal.Message)
+		return nil, cluster.Errorf(refusal.Code, "%s: %s", o.primary.Name, refusal.Message)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("%s: %w", o.primary.Name, err)
@@ -398,13 +398,13 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 		got, err := ConnectTask.RunOn(ctx, n, m, req)
 		switch {
 		case errors.As(err, &refusal):
-			return nil, cluster.Refusal(refusal.Code, "%s: %s", m.Name, refusal.Message)
+			return nil, cluster.Errorf(refusal.Code, "%s: %s", m.Name, refusal.Message)
 		case err != nil && m.Name == n.Config.Name:
 			return nil, fmt.Errorf("%s: %w", m.Name, err)
 		case err != nil:
 			r.Say("%s does not answer, and follows when it is back", m.Name)
 		case got.Mark != first.Mark:
-			return nil, cluster.Refusal(cluster.CodeConflict, "%s and %s do not reach the same store at %s: mount the same directory on both, then repeat", o.primary.Name, m.Name, o.next.Settings.Store)
+			return nil, cluster.Errorf(cluster.CodeConflict, "%s and %s do not reach the same store at %s: mount the same directory on both, then repeat", o.primary.Name, m.Name, o.next.Settings.Store)
 		default:
 			reachable = append(reachable, m)
 		}
@@ -426,7 +426,7 @@ func awaitSettingsApplied(ctx context.Context, n *node.Node, o enablePreflight) 
 				break // it catches up later
 			}
 			if time.Since(start) > primaryApplyTimeout {
-				return cluster.Refusal(cluster.CodeUnavailable, "%s has not heard within %s that backups are on: see pgha status there", m.Name, primaryApplyTimeout)
+				return cluster.Errorf(cluster.CodeUnavailable, "%s has not heard within %s that backups are on: see pgha status there", m.Name, primaryApplyTimeout)
 			}
 			if !node.Sleep(ctx, applyPollInterval) {
 				return context.Cause(ctx)
@@ -456,7 +456,7 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	if _, err := os.Stat(pgbackrest.Program); errors.Is(err, fs.ErrNotExist) {
 		if err := b.host.Install(ctx); err != nil {
 			b.n.Log.Warn("pgBackRest cannot be installed", "err", err)
-			return out, cluster.Refusal(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there", aptErrorLine(err.Error()))
+			return out, cluster.Errorf(cluster.CodeConflict, "pgBackRest cannot be installed (%s): install the package pgbackrest there", aptErrorLine(err.Error()))
 		}
 	}
 	if req.Settings.Store == "" {
@@ -464,7 +464,7 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	}
 	store, err := pgbackrest.ParseStore(req.Settings.Store)
 	if err != nil {
-		return out, cluster.Refusal(cluster.CodeBadRequest, "%s", err)
+		return out, cluster.Errorf(cluster.CodeBadRequest, "%s", err)
 	}
 	if store.Kind == pgbackrest.Directory {
 		if err := checkDirExists(store.Path); err != nil {
@@ -508,7 +508,7 @@ func (b *Manager) checkLocalSpace(ctx context.Context) error {
 		return err
 	}
 	if _, err = decideFreeSpace(int64(free), size, nil, true); err == nil && isDiskLow(free-uint64(size), total) {
-		err = cluster.Refusal(cluster.CodeConflict, "the disk would be nearly full with a copy of the database (%s are free): make it larger, or keep backups elsewhere, with pgha backup on STORE", config.FormatBytes(free))
+		err = cluster.Errorf(cluster.CodeConflict, "the disk would be nearly full with a copy of the database (%s are free): make it larger, or keep backups elsewhere, with pgha backup on STORE", config.FormatBytes(free))
 	}
 	return err
 }
@@ -527,9 +527,9 @@ func checkDirExists(dir string) error {
 		if exists {
 			return nil
 		}
-		return cluster.Refusal(cluster.CodeConflict, "there is no directory %s: make it, or mount what holds it, and give it to the user postgres", dir)
+		return cluster.Errorf(cluster.CodeConflict, "there is no directory %s: make it, or mount what holds it, and give it to the user postgres", dir)
 	case <-time.After(statTimeout):
-		return cluster.Refusal(cluster.CodeConflict, "the directory %s does not answer: look at the server that it is mounted from", dir)
+		return cluster.Errorf(cluster.CodeConflict, "the directory %s does not answer: look at the server that it is mounted from", dir)
 	}
 }
 
@@ -537,7 +537,7 @@ func checkDirExists(dir string) error {
 func toRefusal(err error) error {
 	var e *pgbackrest.Error
 	if errors.As(err, &e) {
-		return cluster.Refusal(cluster.CodeConflict, "%s", e.Message)
+		return cluster.Errorf(cluster.CodeConflict, "%s", e.Message)
 	}
 	return err
 }

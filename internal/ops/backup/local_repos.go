@@ -545,7 +545,7 @@ func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error
 	}
 	m, err := b.n.Member(leader)
 	if err != nil {
-		return nil, cluster.Refusal(cluster.CodeConflict, "there is no primary now, and a backup begins and ends there: see pgha status")
+		return nil, cluster.Errorf(cluster.CodeConflict, "there is no primary now, and a backup begins and ends there: see pgha status")
 	}
 	c, err := b.n.ConnectPostgres(ctx, m, "postgres")
 	if err != nil {
@@ -594,7 +594,7 @@ func (b *Manager) backUpToLocalRepos(ctx context.Context, n *node.Node, r *ops.R
 		out = backup
 	}
 	if len(errs) == 0 && out.Node == "" {
-		return out, cluster.Refusal(cluster.CodeUnavailable, "no node answers that holds backups on its disk: see pgha status")
+		return out, cluster.Errorf(cluster.CodeUnavailable, "no node answers that holds backups on its disk: see pgha status")
 	}
 	return out, errors.Join(errs...)
 }

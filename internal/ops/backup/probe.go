@@ -70,7 +70,7 @@ func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enablePr
 		case strings.Contains(err.Error(), "does not know the task"):
 			r.Say("%s runs an older pgha and skips this test", m.Name)
 		default:
-			return cluster.Refusal(cluster.CodeConflict, "%s failed the test on %s, so the backup settings are unchanged: %s",
+			return cluster.Errorf(cluster.CodeConflict, "%s failed the test on %s, so the backup settings are unchanged: %s",
 				o.next.Settings.Store, m.Name, err)
 		}
 	}
@@ -91,14 +91,14 @@ func (l probeLevel) steps() string {
 func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.None, err error) {
 	store, err := pgbackrest.ParseStore(req.Settings.Store)
 	if err != nil {
-		return none, cluster.Refusal(cluster.CodeBadRequest, "%s", err)
+		return none, cluster.Errorf(cluster.CodeBadRequest, "%s", err)
 	}
 	_, err = os.Stat(filepath.Join(b.n.Config.Postgres.DataDir, "global", "pg_control"))
 	if errors.Is(err, fs.ErrNotExist) && req.Level == probeAccess {
 		return none, nil // a replica that is still being copied cannot create a stanza
 	}
 	if !b.probeMu.TryLock() {
-		return none, cluster.Refusal(cluster.CodeConflict, "another pgha backup on is testing a repository: wait until it has finished")
+		return none, cluster.Errorf(cluster.CodeConflict, "another pgha backup on is testing a repository: wait until it has finished")
 	}
 	defer b.probeMu.Unlock()
 	file := b.n.Paths.BackupConf() + ".test"
@@ -116,7 +116,7 @@ func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 		err = probe.Backup(ctx, req.Level == probeFullBackup, b.running.setProgress)
 	}
 	if err != nil {
-		return none, cluster.Refusal(cluster.CodeConflict, "%s", err)
+		return none, cluster.Errorf(cluster.CodeConflict, "%s", err)
 	}
 	if store.Kind == pgbackrest.Directory {
 		_ = fsx.RemoveAll(probe.Dir()) // only empty directories remain, and a share may deny root access

@@ -51,7 +51,7 @@ func (k RecoveryKey) String() string {
 // ParseRecoveryKey finds a key in a text that may contain other lines. Errors never quote the text.
 func ParseRecoveryKey(text string) (k RecoveryKey, err error) {
 	refuse := func(text string) (RecoveryKey, error) {
-		return RecoveryKey{}, cluster.Refusal(cluster.CodeBadRequest, "%s", text)
+		return RecoveryKey{}, cluster.Errorf(cluster.CodeBadRequest, "%s", text)
 	}
 	words := strings.Fields(text)
 	i := slices.IndexFunc(words, func(w string) bool { return strings.HasPrefix(w, "pgharecovery") })
@@ -80,11 +80,11 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 	}
 	if store.CA != "" {
 		if _, err := os.Stat(store.CA); err != nil {
-			return pgbackrest.Runner{}, 0, cluster.Refusal(cluster.CodeConflict, "the store's certificate is checked with %s, which is not on this host: put it there, as it was on the lost ones", store.CA)
+			return pgbackrest.Runner{}, 0, cluster.Errorf(cluster.CodeConflict, "the store's certificate is checked with %s, which is not on this host: put it there, as it was on the lost ones", store.CA)
 		}
 	}
 	if st, err := os.Stat(store.Path); store.Kind == pgbackrest.Directory && (err != nil || !st.IsDir()) {
-		return pgbackrest.Runner{}, 0, cluster.Refusal(cluster.CodeConflict,
+		return pgbackrest.Runner{}, 0, cluster.Errorf(cluster.CodeConflict,
 			"there is no directory %s, in which the backups are: mount it here first, or name its new location with --store", store.Path)
 	}
 	locks := filepath.Join(dir, "locks")
@@ -164,10 +164,10 @@ func (b *Manager) exportRecoveryKey(ctx context.Context) (out api.BackupKey, err
 	}
 	v, rev := b.settings.get()
 	if !v.On {
-		return out, cluster.Refusal(cluster.CodeConflict, "backups are off, and there is nothing that a key could bring back: pgha backup on STORE")
+		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, and there is nothing that a key could bring back: pgha backup on STORE")
 	}
 	if v.Settings.Store == "" {
-		return out, cluster.Refusal(cluster.CodeConflict, "the backups are on the disks of the data nodes alone, and are lost with them: keep them elsewhere too, with pgha backup on STORE")
+		return out, cluster.Errorf(cluster.CodeConflict, "the backups are on the disks of the data nodes alone, and are lost with them: keep them elsewhere too, with pgha backup on STORE")
 	}
 	state, err := b.bundleKey()
 	if err != nil {

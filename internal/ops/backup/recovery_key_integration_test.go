@@ -21,7 +21,7 @@ func TestWriteRestoredSettings(t *testing.T) {
 	must(t, err)
 	value, err := json.Marshal(s)
 	must(t, err)
-	keys := cluster.ReaderOf(map[string][]byte{cluster.NewStore(nil, "ID").Prefix() + KeySettings: value}, "ID", &sealing)
+	keys := cluster.NewSnapshotReader(map[string][]byte{cluster.NewStore(nil, "ID").Prefix() + KeySettings: value}, "ID", &sealing)
 	k := RecoveryKey{Store: "s3://other?region=here", ClusterID: "ID", Secrets: Secrets{previous.Secrets.Passphrase, pgbackrest.Key{ID: "new", Secret: "y"}}}
 	must(t, k.WriteRestoredSettings(t.Context(), paths, keys, sealing, -1, true))
 	must(t, fsx.ReadJSON(paths.BackupSettings(), &s))

@@ -115,7 +115,7 @@ func (b *Manager) publishStatus(ctx context.Context, status api.Backups) error {
 			}
 			unchanged = []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(b.etcdKey(KeySettings)), "=", rev)}
 		}
-		_, done, err := cluster.Swap(ctx, b.n.Etcd, cluster.SwapWithin, unchanged, clientv3.OpPut(b.etcdKey(KeyStatus), string(value)))
+		_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(b.etcdKey(KeyStatus), string(value)))
 		if err != nil {
 			return fmt.Errorf("store what is known of backups: %w", err)
 		}

@@ -60,12 +60,12 @@ func (v storedSettings) encrypt(key cluster.SealingKey, clusterID string) (encry
 	if err != nil {
 		return encryptedSettings{}, fmt.Errorf("encode the settings of backups: %w", err)
 	}
-	data, err := cluster.Seal(key, clusterID, KeySettings, plain)
+	data, err := cluster.Encrypt(key, clusterID, KeySettings, plain)
 	return encryptedSettings{data}, err
 }
 
 func (s encryptedSettings) decrypt(key cluster.SealingKey, clusterID string) (v storedSettings, err error) {
-	plain, err := cluster.Open(key, clusterID, KeySettings, s.Sealed)
+	plain, err := cluster.Decrypt(key, clusterID, KeySettings, s.Sealed)
 	if err != nil {
 		return v, fmt.Errorf("read the settings of backups: %w", err)
 	}
@@ -195,12 +195,12 @@ func (b *Manager) putSettings(ctx context.Context, v storedSettings, rev int64) 
 	}
 	key := b.etcdKey(KeySettings)
 	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
-	_, done, err := cluster.Swap(ctx, b.n.Etcd, cluster.SwapWithin, unchanged, clientv3.OpPut(key, string(value)))
+	_, done, err := cluster.CompareAndSwap(ctx, b.n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(key, string(value)))
 	if err != nil {
 		return fmt.Errorf("store the settings of backups: %w", err)
 	}
 	if !done {
-		return cluster.Refusal(cluster.CodeConflict, "somebody else has just changed the backups: look at pgha backup, and repeat")
+		return cluster.Errorf(cluster.CodeConflict, "somebody else has just changed the backups: look at pgha backup, and repeat")
 	}
 	b.n.Wake()
 	return nil

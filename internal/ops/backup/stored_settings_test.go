@@ -37,7 +37,7 @@ func TestSettingsLoadWithoutQuorum(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		data, err := cluster.Seal(key, "ID", KeySettings, plain)
+		data, err := cluster.Encrypt(key, "ID", KeySettings, plain)
 		if err != nil {
 			t.Fatal(err)
 		}

@@ -163,10 +163,10 @@ func toAPIBackup(b pgbackrest.Backup) api.Backup {
 func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, error) {
 	engine, repo := b.host.Engine()
 	if engine == nil {
-		return api.Backup{}, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
+		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", b.n.Config.Name)
 	}
 	if !b.running.exclusive.TryLock() {
-		return api.Backup{}, cluster.Refusal(cluster.CodeConflict, "a backup runs on %s already: wait until it has ended", b.n.Config.Name)
+		return api.Backup{}, cluster.Errorf(cluster.CodeConflict, "a backup runs on %s already: wait until it has ended", b.n.Config.Name)
 	}
 	defer b.running.exclusive.Unlock()
 	b.running.setProgress(0)
@@ -201,7 +201,7 @@ func (b *Manager) takeBackup(ctx context.Context, req Request) (api.Backup, erro
 	found.gaps = nil
 	b.tryPublishStatus(ctx, b.buildStatus(ctx, engine, v, found))
 	if len(after.Backups) == 0 {
-		return api.Backup{}, cluster.Refusal(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
+		return api.Backup{}, cluster.Errorf(cluster.CodeUnavailable, "the backup was made, and is not in the store: somebody has removed it")
 	}
 	last := after.Backups[len(after.Backups)-1]
 	b.n.ProblemContext(ctx, api.CodeBackupState, b.storeBundle(ctx, engine, repo))

@@ -44,7 +44,7 @@ func primary(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
 func refusal(err error) error {
 	var r *sqladmin.Refusal
 	if errors.As(err, &r) {
-		return cluster.Refusal(cluster.CodeConflict, "%s", r.Message)
+		return cluster.Errorf(cluster.CodeConflict, "%s", r.Message)
 	}
 	return err
 }

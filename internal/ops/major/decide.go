@@ -52,10 +52,10 @@ func checkPatroniSupport(version string, major int) error {
 // retains its data.
 func decideReady(o observation, to int) (from int, rollbackNode string, err error) {
 	refuse := func(format string, args ...any) (int, string, error) {
-		return from, rollbackNode, cluster.Refusal(cluster.CodeConflict, format, args...)
+		return from, rollbackNode, cluster.Errorf(cluster.CodeConflict, format, args...)
 	}
 	if err := patroni.SupportedPostgres(to); err != nil || to < 16 {
-		return 0, "", cluster.Refusal(cluster.CodeBadRequest, "pgha upgrades to PostgreSQL 16, 17 or 18, and not to %d", to)
+		return 0, "", cluster.Errorf(cluster.CodeBadRequest, "pgha upgrades to PostgreSQL 16, 17 or 18, and not to %d", to)
 	}
 	for name, err := range o.unreachable {
 		return refuse("%s cannot be asked what it has: %v", name, err)
@@ -138,7 +138,7 @@ const (
 // decideStep chooses the action for a request in the current phase.
 func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 	refuse := func(format string, args ...any) (step, error) {
-		return "", cluster.Refusal(cluster.CodeConflict, format, args...)
+		return "", cluster.Errorf(cluster.CodeConflict, format, args...)
 	}
 	actions := 0
 	for _, set := range []bool{req.To != 0, req.Back, req.Finish} {
@@ -147,10 +147,10 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 		}
 	}
 	if actions != 1 || req.Check && req.To == 0 {
-		return "", cluster.Refusal(cluster.CodeBadRequest, "ask for one of --to VERSION, --back and --finish; --check goes with --to")
+		return "", cluster.Errorf(cluster.CodeBadRequest, "ask for one of --to VERSION, --back and --finish; --check goes with --to")
 	}
 	if req.Discard && !req.Back {
-		return "", cluster.Refusal(cluster.CodeBadRequest, "--discard goes with --back")
+		return "", cluster.Errorf(cluster.CodeBadRequest, "--discard goes with --back")
 	}
 	upgraded := state.Phase == phaseStart || state.Phase == phaseCopy || state.Phase == phaseAwaitFinish || state.Phase == phasePrepareRollback
 	rollingBack := state.Phase == phaseRollbackHalt || state.Phase == phaseRollbackStart || state.Phase == phaseRollbackFollow
@@ -186,7 +186,7 @@ func decideStep(state upgradeState, req api.MajorRequest) (step, error) {
 func decideRollback(state upgradeState, lastPrimary string, facts map[string]Facts, discard bool) error {
 	size := facts[state.RollbackNode].RetainedSize
 	if size == 0 {
-		return cluster.Refusal(cluster.CodeConflict, "%s has no whole data of PostgreSQL %d any more: there is no way back", state.RollbackNode, state.From)
+		return cluster.Errorf(cluster.CodeConflict, "%s has no whole data of PostgreSQL %d any more: there is no way back", state.RollbackNode, state.From)
 	}
 	need := size + size/10
 	for _, name := range slices.Sorted(maps.Keys(facts)) {
@@ -195,10 +195,10 @@ func decideRollback(state upgradeState, lastPrimary string, facts map[string]Fac
 		switch {
 		case f.RetainedSize > 0: // follows with its own old data
 		case retainsNew && f.Free < need:
-			return cluster.Refusal(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d beside what was written to %d: it needs %s and has %s: free some, or repeat with --discard, which deletes what was written since",
+			return cluster.Errorf(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d beside what was written to %d: it needs %s and has %s: free some, or repeat with --discard, which deletes what was written since",
 				name, state.From, state.To, config.FormatBytes(need), config.FormatBytes(f.Free))
 		case !retainsNew && f.Free+f.Size < need: // its new-version copy is deleted first
-			return cluster.Refusal(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d: it needs %s and has %s: free some", name, state.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
+			return cluster.Errorf(cluster.CodeConflict, "%s has no room for the data of PostgreSQL %d: it needs %s and has %s: free some", name, state.From, config.FormatBytes(need), config.FormatBytes(f.Free+f.Size))
 		}
 	}
 	return nil

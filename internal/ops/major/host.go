@@ -234,7 +234,7 @@ func (m *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.Non
 			return none, nil
 		}
 		if c := m.state.Known(); c != nil && !slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
-			return none, cluster.Refusal(cluster.CodeConflict, "no upgrade begins now")
+			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade begins now")
 		}
 		m.n.Wake()
 		if !node.Sleep(ctx, 100*time.Millisecond) {
@@ -259,7 +259,7 @@ func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 	}
 	nodeMode := decideMode(c, m.n.Config.Name)
 	if nodeMode == modeRunning || c.Phase == phasePrepare {
-		return out, cluster.Refusal(cluster.CodeConflict, "no upgrade asks for the end of PostgreSQL on %s", m.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade asks for the end of PostgreSQL on %s", m.n.Config.Name)
 	}
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)
 	defer cancel()

@@ -79,12 +79,12 @@ func decideLogical(l logicalReplication, from int) (losses []string, err error) 
 			return nil, nil
 		}
 		// pg_upgrade checks this only after PostgreSQL has stopped.
-		return nil, cluster.Refusal(cluster.CodeConflict, "pg_upgrade fails on logical slots with unread changes, and these have no reader "+
+		return nil, cluster.Errorf(cluster.CodeConflict, "pg_upgrade fails on logical slots with unread changes, and these have no reader "+
 			"that is up to date (%s): start the readers and let them catch up, or drop a slot: "+
 			"pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", strings.Join(unread, ", "), unread[0])
 	}
 	if len(unread) > 0 {
-		return nil, cluster.Refusal(cluster.CodeConflict, "PostgreSQL %d cannot pass on logical slots, and what their readers have not read would be lost to them (%s): start these readers and let them catch up, or drop a slot on purpose: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
+		return nil, cluster.Errorf(cluster.CodeConflict, "PostgreSQL %d cannot pass on logical slots, and what their readers have not read would be lost to them (%s): start these readers and let them catch up, or drop a slot on purpose: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"",
 			from, strings.Join(unread, ", "), unread[0])
 	}
 	for _, name := range l.subscriptions {

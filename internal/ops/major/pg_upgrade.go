@@ -147,7 +147,7 @@ func (m *Upgrader) preloadLibraries(ctx context.Context, p paths) string {
 // rehearse tries every upgrade step that needs no outage, and leaves an empty data directory of the new version for the upgrade.
 func (m *Upgrader) rehearse(ctx context.Context, req Request) (out RehearsalResult, err error) {
 	if !m.linkMu.TryLock() {
-		return out, cluster.Refusal(cluster.CodeConflict, "%s tries an upgrade already", m.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "%s tries an upgrade already", m.n.Config.Name)
 	}
 	defer m.linkMu.Unlock()
 	p, err := m.paths(req)
@@ -357,7 +357,7 @@ func (m *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 		return out, err
 	}
 	if c.Phase != phaseLink || c.Node != m.n.Config.Name || m.host.DatabaseRuns() {
-		return out, cluster.Refusal(cluster.CodeConflict, "no upgrade asks for the data of %s now", m.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade asks for the data of %s now", m.n.Config.Name)
 	}
 	m.linkMu.Lock()
 	defer m.linkMu.Unlock()
@@ -508,7 +508,7 @@ func (m *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node
 		return none, err
 	}
 	if c.Phase != phaseAwaitFinish || c.From != req.From || m.n.Config.PGMajor() != c.To {
-		return none, cluster.Refusal(cluster.CodeConflict, "%s may still need PostgreSQL %d: see pgha status", m.n.Config.Name, req.From)
+		return none, cluster.Errorf(cluster.CodeConflict, "%s may still need PostgreSQL %d: see pgha status", m.n.Config.Name, req.From)
 	}
 	old, err := dirForVersion(filepath.Clean(m.n.Config.Postgres.DataDir), c.To, c.From)
 	if err != nil {

@@ -70,7 +70,7 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 	}
 	suspect, err := m.host.SuspectCollations(ctx)
 	if err == nil && len(suspect) > 0 {
-		err = cluster.Refusal(cluster.CodeConflict, "indexes may be in an order of text that is no longer valid, which nobody could see afterwards: fix them first: %s", strings.Join(suspect, "; "))
+		err = cluster.Errorf(cluster.CodeConflict, "indexes may be in an order of text that is no longer valid, which nobody could see afterwards: fix them first: %s", strings.Join(suspect, "; "))
 	}
 	return o, err
 }
@@ -78,7 +78,7 @@ func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o pr
 // checkRollback refuses a rollback that could not complete.
 func (m *Upgrader) checkRollback(ctx context.Context, state upgradeState, discard bool) error {
 	if _, err := m.n.Member(state.RollbackNode); err != nil {
-		return cluster.Refusal(cluster.CodeConflict, "%s, which had the data of PostgreSQL %d, is no member any more: there is no way back", state.RollbackNode, state.From)
+		return cluster.Errorf(cluster.CodeConflict, "%s, which had the data of PostgreSQL %d, is no member any more: there is no way back", state.RollbackNode, state.From)
 	}
 	l, err := m.n.Leadership(ctx)
 	if err != nil {
@@ -213,7 +213,7 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		return err
 	}
 	if len(rehearsal.Refusals) > 0 {
-		return cluster.Refusal(cluster.CodeConflict, "PostgreSQL %d cannot take these databases over: %s", versions.To, strings.Join(rehearsal.Refusals, "; "))
+		return cluster.Errorf(cluster.CodeConflict, "PostgreSQL %d cannot take these databases over: %s", versions.To, strings.Join(rehearsal.Refusals, "; "))
 	}
 	out.Remarks, out.Pause = slices.Concat(o.losses, rehearsal.Remarks), rehearsal.SchemaDuration+restartOverhead
 	for _, remark := range out.Remarks {
@@ -237,7 +237,7 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		return err
 	}
 	if l.Serving() != o.leader {
-		return cluster.Refusal(cluster.CodeConflict, "%s is not the primary any more: repeat the command", o.leader)
+		return cluster.Errorf(cluster.CodeConflict, "%s is not the primary any more: repeat the command", o.leader)
 	}
 	state := upgradeState{Phase: phasePrepare, From: versions.From, To: versions.To, Node: o.leader, RollbackNode: o.rollbackNode, OldID: l.View.SystemID, Changed: o.state.Changed, Since: time.Now().UTC().Truncate(time.Second), Actor: run.Actor(), RemovedSettings: rehearsal.RemovedSettings}
 	run.Leaves("PostgreSQL %d goes on by itself with its data as it was: pgha status", versions.From)
@@ -304,7 +304,7 @@ func (m *Upgrader) transition(ctx context.Context, from phase, change func(*upgr
 		return state, err
 	}
 	if state.Phase != from {
-		return state, cluster.Refusal(cluster.CodeConflict, "the upgrade was ended by somebody else: see pgha events")
+		return state, cluster.Errorf(cluster.CodeConflict, "the upgrade was ended by somebody else: see pgha events")
 	}
 	change(&state)
 	return state, m.saveState(ctx, state, rev, nil)
@@ -317,7 +317,7 @@ func (m *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID 
 		return err
 	}
 	if state.Phase != from {
-		return cluster.Refusal(cluster.CodeConflict, "the upgrade was ended by somebody else: see pgha events")
+		return cluster.Errorf(cluster.CodeConflict, "the upgrade was ended by somebody else: see pgha events")
 	}
 	change(&state)
 	state.Changed = time.Now().UTC()

@@ -98,14 +98,14 @@ type removeObservation struct {
 func decideRemove(o removeObservation) error {
 	switch {
 	case o.self:
-		return cluster.Refusal(cluster.CodeBadRequest, "%s is this node: pgha leave takes it out, or run this on another node", o.name)
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is this node: pgha leave takes it out, or run this on another node", o.name)
 	case !slices.Contains(o.known, o.name) && !o.ghost:
 		return node.UnknownNodeError(o.name, o.known)
 	case o.joining:
 		return nil
 	}
 	if ok, why := decideLeave(o.leaveObservation); !ok {
-		return cluster.Refusal(cluster.CodeConflict, "%s cannot be removed: %s", o.name, why)
+		return cluster.Errorf(cluster.CodeConflict, "%s cannot be removed: %s", o.name, why)
 	}
 	return nil
 }
@@ -129,15 +129,15 @@ type replaceObservation struct {
 // holds when the token is made, and again when it is used.
 func decideReplace(o replaceObservation) error {
 	conflict := func(format string, args ...any) error {
-		return cluster.Refusal(cluster.CodeConflict, o.name+" cannot be replaced: "+format, args...)
+		return cluster.Errorf(cluster.CodeConflict, o.name+" cannot be replaced: "+format, args...)
 	}
 	switch {
 	case !slices.Contains(o.known, o.name):
 		return node.UnknownNodeError(o.name, o.known)
 	case o.self:
-		return cluster.Refusal(cluster.CodeBadRequest, "%s is this node: run this on another one", o.name)
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is this node: run this on another one", o.name)
 	case o.as != "" && o.as != o.role:
-		return cluster.Refusal(cluster.CodeBadRequest, "%s is a %s node, and its place is taken by one of the same kind: leave --witness away, or add it", o.name, o.role)
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is a %s node, and its place is taken by one of the same kind: leave --witness away, or add it", o.name, o.role)
 	case o.joining:
 		return conflict("it has not finished joining: pgha member remove %s, then a new token", o.name)
 	case o.answers:

@@ -59,7 +59,7 @@ func (ms *Members) serveJoin(w http.ResponseWriter, r *http.Request) {
 		ms.server = &cluster.Server{
 			Store: store, Identity: s.Identity(), Node: ms.n.Config.Name,
 			Version: api.Version, PGMajor: ms.n.Config.PGMajor,
-			Membership: ms, Replace: ms.replace, Refuse: ms.refuse, OnMember: ms.Admit, Roster: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
+			Membership: ms, Replace: ms.replace, CheckAdmission: ms.refuse, OnMember: ms.Admit, KnownMembers: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
 		}
 		if ms.n.EncryptionKey != nil {
 			ms.server.CA, ms.server.Trust = ms.host.CA, ms.n.PKI.Trust
@@ -101,7 +101,7 @@ func decideGrow(self string, voters int, silent []string) error {
 	if voters <= 1 || voters-len(silent) >= (voters+1)/2+1 {
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeMembership, "etcd takes nobody in while it lacks %s: start %s again; or, if it is gone for good, put a new host in its place: pgha member replace %s, on %s",
+	return cluster.Errorf(cluster.CodeMembership, "etcd takes nobody in while it lacks %s: start %s again; or, if it is gone for good, put a new host in its place: pgha member replace %s, on %s",
 		strings.Join(silent, " and "), silent[0], silent[0], self)
 }
 
@@ -144,7 +144,7 @@ func decideSlot(name, slot string, logical, nodes bool) error {
 	if !logical && nodes {
 		return nil
 	}
-	return cluster.Refusal(cluster.CodeNameTaken, "a client has the replication slot %s, which a node called %s needs for itself: choose another name with --name; or, if nobody reads from that slot any more, drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, name, slot)
+	return cluster.Errorf(cluster.CodeNameTaken, "a client has the replication slot %s, which a node called %s needs for itself: choose another name with --name; or, if nobody reads from that slot any more, drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, name, slot)
 }
 
 // serveRenewal passes on what asks for new certificates, unless its own is of a life

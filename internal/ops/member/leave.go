@@ -51,7 +51,7 @@ func (ms *Members) serveLeave(w http.ResponseWriter, r *http.Request) {
 		err = api.ReadStrictly(w, r, &req)
 	}
 	if err == nil && req.MemberID == 0 {
-		err = cluster.Refusal(cluster.CodeBadRequest, "a node that leaves must name its etcd member")
+		err = cluster.Errorf(cluster.CodeBadRequest, "a node that leaves must name its etcd member")
 	}
 	if err == nil {
 		// A caller that hangs up must not stay half a member.
@@ -84,7 +84,7 @@ func (ms *Members) leave(ctx context.Context, tell ops.Steps, r leaveRequest) er
 	o := observeLeave(ms.n.World(), s, ms.n.Config.Name)
 	o.allowEven = r.allowEven
 	if ok, why := decideLeave(o); !ok {
-		return cluster.Refusal(cluster.CodeConflict, "this node cannot leave: %s", why)
+		return cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", why)
 	}
 	if o.members <= 1 {
 		return nil

@@ -25,7 +25,7 @@ func (ms *Members) list(ctx context.Context) (api.MemberList, error) {
 	etcd := ms.host.Etcd()
 	store, err := ms.n.Store()
 	if r := ms.host.Removed(); r != nil {
-		return api.MemberList{}, cluster.Refusal(cluster.CodeNoMember, "%s: %s", r.Text(ms.n.State.ClusterName), config.RemovalToDo)
+		return api.MemberList{}, cluster.Errorf(cluster.CodeNoMember, "%s: %s", r.Text(ms.n.State.ClusterName), config.RemovalToDo)
 	}
 	if etcd == nil || err != nil {
 		return api.MemberList{}, ms.n.NotReadyError()
@@ -36,7 +36,7 @@ func (ms *Members) list(ctx context.Context) (api.MemberList, error) {
 	if err != nil {
 		return api.MemberList{}, err
 	}
-	former, err := store.Former(read)
+	former, err := store.FormerMembers(read)
 	if err != nil {
 		return api.MemberList{}, err
 	}
@@ -74,7 +74,7 @@ func memberInfo(m cluster.Member, s api.Status, st api.EtcdStatus, now time.Time
 			i.State = "unreachable"
 		}
 	}
-	if m.State == cluster.StateJoining && now.Sub(m.JoinedAt) > cluster.AbandonAfter && !e.Started {
+	if m.State == cluster.StateJoining && now.Sub(m.JoinedAt) > cluster.AbandonedJoinTimeout && !e.Started {
 		i.State = "abandoned"
 	}
 	return i

@@ -17,7 +17,7 @@ func (ms *Members) planLeave(ctx context.Context, n *node.Node, req api.LeaveReq
 	o := observeLeave(n.World(), n.Status(ctx), n.Config.Name)
 	o.allowEven = req.AllowEven
 	if ok, why := decideLeave(o); !ok {
-		return api.Plan{}, cluster.Refusal(cluster.CodeConflict, "this node cannot leave: %s", why)
+		return api.Plan{}, cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", why)
 	}
 	p := api.Plan{Title: fmt.Sprintf("Take %s out of the cluster", n.Config.Name)}
 	if o.leader && o.members > 1 {

@@ -31,7 +31,7 @@ func (ms *Members) leaveAsAsked(ctx context.Context, _ *node.Node, o *ops.Run, r
 }
 
 func (ms *Members) lastNode() error {
-	return cluster.Refusal(cluster.CodeConflict, "%s is the last node, there is no cluster that it could leave: pgha reset ends it", ms.n.Config.Name)
+	return cluster.Errorf(cluster.CodeConflict, "%s is the last node, there is no cluster that it could leave: pgha reset ends it", ms.n.Config.Name)
 }
 
 // RetireRequest has another node leave its cluster.

@@ -43,7 +43,7 @@ func (ms *Members) TakeOut(ctx context.Context, d Departure) error {
 		return ms.n.NotReadyError()
 	}
 	refuse := func(why string) error {
-		return cluster.Refusal(cluster.CodeConflict, "%s does not take %s out of the cluster: %s", ms.n.Config.Name, d.Name, why)
+		return cluster.Errorf(cluster.CodeConflict, "%s does not take %s out of the cluster: %s", ms.n.Config.Name, d.Name, why)
 	}
 	if d.Name == ms.n.Config.Name || ms.host.Leaves() {
 		return refuse("another member has to, one that stays")
@@ -93,17 +93,17 @@ func (ms *Members) forget(ctx context.Context, store *cluster.Store, d Departure
 		entry = roster[i]
 	}
 	if entry.Rev != 0 {
-		if err := store.KeepNames(ctx, entry); err != nil {
+		if err := store.RetainSANs(ctx, entry); err != nil {
 			return err
 		}
 		f := cluster.FormerMember{Name: d.Name, Addr: entry.Addr, Role: entry.Role, MemberID: d.Member, RemovedAt: time.Now(), By: d.By, Why: d.Why}
-		if err := store.TakeOut(ctx, entry, f); err != nil {
+		if err := store.RetireMember(ctx, entry, f); err != nil {
 			return err
 		}
 		ms.n.Event(api.EventMembership, d.Name, cmp.Or(d.By, api.ActorPgha), "%s (%s, %s) is no member any more: %s", d.Name, entry.Role, entry.Addr, d.Why)
 	}
 	ms.n.Wake()
-	if _, err := store.RevokeTokensOf(ctx, d.Name, entry.TokenID, d.Token); err != nil {
+	if _, err := store.RevokeNodeTokens(ctx, d.Name, entry.TokenID, d.Token); err != nil {
 		return err
 	}
 	c, err := ms.n.Etcd()
@@ -120,7 +120,7 @@ func (ms *Members) forget(ctx context.Context, store *cluster.Store, d Departure
 	if err := ms.breakLockOf(ctx, c, d.Name); err != nil {
 		return err
 	}
-	if err := store.ForgetNode(ctx, d.Name, d.Heir == d.Name); err != nil {
+	if err := store.DeleteNodeSettings(ctx, d.Name, d.Heir == d.Name); err != nil {
 		return err
 	}
 	// The primary's Patroni sees the change in its next round, too; a witness may not ask it.

@@ -13,14 +13,14 @@ import (
 
 func (ms *Members) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
 	if req.Replaces != "" {
-		return api.TokenAnswer{}, cluster.Refusal(cluster.CodeBadRequest, "a token that replaces a member is made with pgha member replace")
+		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a token that replaces a member is made with pgha member replace")
 	}
 	return ms.newToken(ctx, req, ms.n.Config.Name)
 }
 
 func (ms *Members) newToken(ctx context.Context, req api.TokenRequest, by string) (api.TokenAnswer, error) {
 	if ms.n.Config.Role != cluster.RoleData {
-		return api.TokenAnswer{}, cluster.Refusal(cluster.CodeBadRequest, "a witness lets nobody in: make the token on %s", api.OrList(ms.n.DataNodes()))
+		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness lets nobody in: make the token on %s", api.OrList(ms.n.DataNodes()))
 	}
 	store, err := ms.n.Store()
 	if err != nil {

@@ -38,7 +38,7 @@ const (
 // recoverQuorum begins the cluster anew from this node's own etcd.
 func (n *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, o *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
 	if req.File != "" || req.Older {
-		return r, cluster.Refusal(cluster.CodeBadRequest, "recover quorum takes no snapshot: pgha snapshot restore FILE")
+		return r, cluster.Errorf(cluster.CodeBadRequest, "recover quorum takes no snapshot: pgha snapshot restore FILE")
 	}
 	return n.beginAnew(ctx, o, req)
 }
@@ -46,7 +46,7 @@ func (n *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, o *ops.Run, 
 // restoreSnapshot begins the cluster anew from a snapshot.
 func (n *Recovery) restoreSnapshot(ctx context.Context, _ *node.Node, o *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
 	if req.File == "" {
-		return r, cluster.Refusal(cluster.CodeBadRequest, "name the snapshot to restore: pgha snapshot list shows those there are")
+		return r, cluster.Errorf(cluster.CodeBadRequest, "name the snapshot to restore: pgha snapshot list shows those there are")
 	}
 	return n.beginAnew(ctx, o, req)
 }
@@ -60,7 +60,7 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 		return r, err
 	}
 	if p.Refusal != "" {
-		return r, cluster.Refusal(cluster.CodeConflict, "%s", p.Refusal)
+		return r, cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}
 	o.Say("%s", p.Holds)
 	barred := n.host.Standing.Barred() != nil
@@ -103,7 +103,7 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 		return r, nil
 	}
 	if r.Leader = n.awaitPrimary(ctx, o); r.Leader == "" {
-		return r, cluster.Refusal(cluster.CodeUnavailable, "there is no primary after %s", primaryTimeout)
+		return r, cluster.Errorf(cluster.CodeUnavailable, "there is no primary after %s", primaryTimeout)
 	}
 	return r, nil
 }
@@ -307,7 +307,7 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 			return err
 		}
 	}
-	if err := store.KeepNames(ctx, lost...); err != nil {
+	if err := store.RetainSANs(ctx, lost...); err != nil {
 		return err
 	}
 	err = store.UpdateMember(ctx, n.Config.Name, func(m *cluster.Member) error {
@@ -319,7 +319,7 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 	if err != nil {
 		return err
 	}
-	recorded, err := store.Former(ctx)
+	recorded, err := store.FormerMembers(ctx)
 	if err != nil {
 		return err
 	}
@@ -329,7 +329,7 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 		}
 		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, MemberID: b.ids[m.PeerURL()], RemovedAt: g.At, By: o.Actor(),
 			Why: fmt.Sprintf("lost when generation %d was begun on %s", g.Number, g.By)}
-		if err := store.PutFormer(ctx, f); err != nil {
+		if err := store.PutFormerMember(ctx, f); err != nil {
 			return err
 		}
 	}

@@ -270,7 +270,7 @@ func TestReplaceEtcd(t *testing.T) {
 	if err != nil || len(roster) != 1 || roster[0].Name != n.Config.Name || roster[0].Addr != n.Config.Address {
 		t.Errorf("the roster is %v (%v)", roster, err)
 	}
-	former, err := store.Former(t.Context())
+	former, err := store.FormerMembers(t.Context())
 	byName := map[string]cluster.FormerMember{}
 	for _, f := range former {
 		byName[f.Name] = f
@@ -323,7 +323,7 @@ func TestReplaceEtcd(t *testing.T) {
 		safety.WrongRestoredData.Errorf(t, "k is %q", v)
 	}
 	// Those of the last generation are on record as what they were.
-	if again, err := n.store(t).Former(t.Context()); err != nil || len(again) != 2 || !strings.Contains(again[0].Why, "generation 2") {
+	if again, err := n.store(t).FormerMembers(t.Context()); err != nil || len(again) != 2 || !strings.Contains(again[0].Why, "generation 2") {
 		t.Errorf("former members are %+v (%v)", again, err)
 	}
 }

@@ -86,17 +86,17 @@ func OpenHeritage(ctx context.Context, data []byte, dir string) (out Left, err e
 		return out, err
 	}
 	out.Info = info
-	r := cluster.ReaderOf(keys, info.ClusterID, &out.Sealing)
+	r := cluster.NewSnapshotReader(keys, info.ClusterID, &out.Sealing)
 	var errs [6]error
 	out.Identity, errs[0] = r.Identity(ctx)
 	out.Settings, _, errs[1] = r.Settings(ctx)
 	out.Members, _, errs[2] = r.Members(ctx)
-	out.SealedCAKey, errs[3] = r.SealedCAKey(ctx)
-	out.Secrets, errs[4] = r.SealedSecrets(ctx)
+	out.SealedCAKey, errs[3] = r.EncryptedCAKey(ctx)
+	out.Secrets, errs[4] = r.EncryptedSecrets(ctx)
 	// During a CA rotation the writer's trust file can be a step behind the snapshot, and would not match the CA's key.
 	var ca *cluster.CAState
 	if ca, _, errs[5] = r.CAState(ctx, &out.Sealing); ca != nil {
-		out.Trust = ca.Trust()
+		out.Trust = ca.TrustPEM()
 	}
 	out.Keys = r
 	return out, errors.Join(errs[:]...)

@@ -128,7 +128,7 @@ func TestHeritageDuringCARotation(t *testing.T) {
 	check(err)
 	key, err := ca.KeyPEM()
 	check(err)
-	sealed, err := cluster.SealCAKey(*n.EncryptionKey, n.State.ClusterID, key)
+	sealed, err := cluster.EncryptCAKey(*n.EncryptionKey, n.State.ClusterID, key)
 	check(err)
 	next := cluster.CAState{Step: 3, Phase: cluster.CADone, Certs: [][]byte{ca.CertPEM()}, Keys: [][]byte{sealed}}
 	check(n.store(t).PutCAState(t.Context(), *n.EncryptionKey, next, 0))
@@ -136,7 +136,7 @@ func TestHeritageDuringCARotation(t *testing.T) {
 	check(err)
 	left, err := OpenHeritage(t.Context(), data, t.TempDir())
 	check(err)
-	if !slices.Equal(left.Trust, next.Trust()) || !slices.Equal(left.SealedCAKey, sealed) {
+	if !slices.Equal(left.Trust, next.TrustPEM()) || !slices.Equal(left.SealedCAKey, sealed) {
 		t.Error("the restored CA certificate does not match the restored key")
 	}
 }

@@ -63,7 +63,7 @@ func (n *Recovery) Endpoints() []node.Endpoint {
 func (n *Recovery) planBegin(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {
 	p, _, err := n.planRecovery(ctx, req)
 	if err == nil && p.Refusal != "" {
-		err = cluster.Refusal(cluster.CodeConflict, "%s", p.Refusal)
+		err = cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}
 	return p.Plan(), err
 }

@@ -226,12 +226,12 @@ func (n *Recovery) takeSnapshot(ctx context.Context, file string) (api.SnapshotI
 	case file == "":
 		file, err = n.saveSnapshot(ctx, reasonManual)
 	case !filepath.IsAbs(file):
-		err = cluster.Refusal(cluster.CodeBadRequest, "%s is not an absolute path", file)
+		err = cluster.Errorf(cluster.CodeBadRequest, "%s is not an absolute path", file)
 	default:
 		err = n.saveSnapshotTo(ctx, file, reasonManual, time.Now().UTC())
 	}
 	if errors.Is(err, fs.ErrExist) {
-		err = cluster.Refusal(cluster.CodeConflict, "%s is there already: choose another name", file)
+		err = cluster.Errorf(cluster.CodeConflict, "%s is there already: choose another name", file)
 	}
 	if err != nil {
 		return info, err

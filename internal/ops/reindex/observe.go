@@ -84,7 +84,7 @@ func databases(ctx context.Context, n *node.Node, primary cluster.Member, only s
 		return nil, fmt.Errorf("ask %s for its databases: %w", primary.Name, err)
 	}
 	if len(names) == 0 {
-		return nil, cluster.Refusal(cluster.CodeBadRequest, "there is no database %q that takes connections: see pgha db list", only)
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "there is no database %q that takes connections: see pgha db list", only)
 	}
 	return names, nil
 }
@@ -146,7 +146,7 @@ func (o observation) list() []api.Collation {
 // or nil: whoever takes over has to sort as the one before.
 func (o observation) unlike() error {
 	for _, name := range slices.Sorted(maps.Keys(o.silent)) {
-		return cluster.Refusal(cluster.CodeConflict, "%s does not answer, and it is not known how it sorts text (%s): bring it back first, or take it out of the cluster with pgha member remove %s",
+		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, and it is not known how it sorts text (%s): bring it back first, or take it out of the cluster with pgha member remove %s",
 			name, o.silent[name], name)
 	}
 	for _, c := range o.list() {
@@ -155,7 +155,7 @@ func (o observation) unlike() error {
 			versions[v] = true
 		}
 		if len(versions) > 1 {
-			return cluster.Refusal(cluster.CodeConflict, "the data nodes do not sort alike (%s %s): bring them to the same release of the system first, and repeat then", c.Library, onNodes(c.Nodes))
+			return cluster.Errorf(cluster.CodeConflict, "the data nodes do not sort alike (%s %s): bring them to the same release of the system first, and repeat then", c.Library, onNodes(c.Nodes))
 		}
 	}
 	return nil

@@ -113,5 +113,5 @@ func few(names []string) string {
 
 // stays refuses what cannot be put on record.
 func stays(database string, left []collation.Order) error {
-	return cluster.Refusal(cluster.CodeConflict, "database %s stays as it is: %s, and %d indexes are in that order: %s", database, why(left[0]), left[0].Indexes, remedy(database))
+	return cluster.Errorf(cluster.CodeConflict, "database %s stays as it is: %s, and %d indexes are in that order: %s", database, why(left[0]), left[0].Indexes, remedy(database))
 }

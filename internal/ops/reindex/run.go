@@ -92,7 +92,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		r.Leaves("%d indexes are made again; repeat the command, and it goes on from there", pace.made)
 		faults, err := remake(ctx, n, o.primary, d, pace)
 		if errors.Is(err, collation.ErrBusy) {
-			err = cluster.Refusal(cluster.CodeConflict, "database %s: %s: wait until that has ended, and repeat", name, err)
+			err = cluster.Errorf(cluster.CodeConflict, "database %s: %s: wait until that has ended, and repeat", name, err)
 		}
 		out.Indexes = pace.made
 		if err != nil {
@@ -118,7 +118,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 	}
 	if len(wrong) > 0 {
 		r.Leaves("all other indexes are made again")
-		return out, cluster.Refusal(cluster.CodeConflict, "%d things have to be fixed by hand, the first in database %s: %s. Delete or change the rows that are wrong, then repeat: %s",
+		return out, cluster.Errorf(cluster.CodeConflict, "%d things have to be fixed by hand, the first in database %s: %s. Delete or change the rows that are wrong, then repeat: %s",
 			len(wrong), first, wrong[0].What, remedy(first))
 	}
 	if len(out.Databases) == 0 {

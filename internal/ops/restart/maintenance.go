@@ -57,7 +57,7 @@ func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 	}
 	for _, other := range o.members {
 		if other.Maintenance != nil && other.Name != o.node {
-			return maintenanceNone, cluster.Refusal(cluster.CodeConflict, "%s is in maintenance already, and the cluster cannot do without two nodes: pgha maintenance leave %s first", other.Name, other.Name)
+			return maintenanceNone, cluster.Errorf(cluster.CodeConflict, "%s is in maintenance already, and the cluster cannot do without two nodes: pgha maintenance leave %s first", other.Name, other.Name)
 		}
 	}
 	switch {
@@ -68,7 +68,7 @@ func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 	case o.force:
 		return maintenanceKeep, nil
 	}
-	return maintenanceNone, cluster.Refusal(cluster.CodeConflict, "%s is the primary, and %v; with --force it stays the primary, and to stop it stops the database", o.node, o.refusal)
+	return maintenanceNone, cluster.Errorf(cluster.CodeConflict, "%s is the primary, and %v; with --force it stays the primary, and to stop it stops the database", o.node, o.refusal)
 }
 
 // observeMaintenance looks at the cluster. To leave, the node list is enough: a primary that
@@ -87,7 +87,7 @@ func observeMaintenance(ctx context.Context, n *node.Node, leave bool) (o switch
 // judgeMaintenance says what a request comes to now, and names its node in it.
 func judgeMaintenance(ctx context.Context, n *node.Node, req *api.MaintenanceRequest) (maintenanceAction, switchover.Observation, error) {
 	if len(req.Reason) > maintenanceReason || strings.ContainsFunc(req.Reason, func(r rune) bool { return r < ' ' }) {
-		return maintenanceNone, switchover.Observation{}, cluster.Refusal(cluster.CodeBadRequest, "the reason must be one line of at most %d bytes", maintenanceReason)
+		return maintenanceNone, switchover.Observation{}, cluster.Errorf(cluster.CodeBadRequest, "the reason must be one line of at most %d bytes", maintenanceReason)
 	}
 	req.Node = cmp.Or(req.Node, n.Config.Name)
 	ho, err := observeMaintenance(ctx, n, req.Leave)

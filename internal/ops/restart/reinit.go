@@ -28,17 +28,17 @@ func decideReinit(o switchover.Observation, name string) error {
 	case !known:
 		return node.UnknownNodeError(name, switchover.Names(o.Members))
 	case m.Role == cluster.RoleWitness:
-		return cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", name)
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", name)
 	case o.Leader == "":
-		return cluster.Refusal(cluster.CodeConflict, "there is no primary to copy from, and what %s has may be the last copy: see pgha status", name)
+		return cluster.Errorf(cluster.CodeConflict, "there is no primary to copy from, and what %s has may be the last copy: see pgha status", name)
 	case name == o.Leader:
-		return cluster.Refusal(cluster.CodeConflict, "%s is the primary, and its data is what the others copy: switch over first with pgha switchover", name)
+		return cluster.Errorf(cluster.CodeConflict, "%s is the primary, and its data is what the others copy: switch over first with pgha switchover", name)
 	case !m.Reachable:
-		return cluster.Refusal(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
+		return cluster.Errorf(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
 	case o.Paused:
-		return cluster.Refusal(cluster.CodeConflict, "automatic failover is paused, and Patroni copies nothing meanwhile: pgha resume first")
+		return cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and Patroni copies nothing meanwhile: pgha resume first")
 	case o.UnderWay != "":
-		return cluster.Refusal(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.UnderWay)
+		return cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.UnderWay)
 	}
 	return nil
 }

@@ -74,17 +74,17 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	named, known := o.Member(req.Node)
 	switch {
 	case req.Node == "" && !req.Rolling:
-		return p, cluster.Refusal(cluster.CodeBadRequest, "which node? Name one of %s, or restart all, one after the other, with --rolling", strings.Join(data, ", "))
+		return p, cluster.Errorf(cluster.CodeBadRequest, "which node? Name one of %s, or restart all, one after the other, with --rolling", strings.Join(data, ", "))
 	case req.Node != "" && !known:
 		return p, node.UnknownNodeError(req.Node, switchover.Names(o.Members))
 	case req.Node != "" && named.Role == cluster.RoleWitness:
-		return p, cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: the data nodes are %s", req.Node, strings.Join(data, ", "))
+		return p, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: the data nodes are %s", req.Node, strings.Join(data, ", "))
 	case o.Leader == "":
-		return p, cluster.Refusal(cluster.CodeConflict, "there is no primary now, and no restart can fix that: see pgha status")
+		return p, cluster.Errorf(cluster.CodeConflict, "there is no primary now, and no restart can fix that: see pgha status")
 	case o.UnderWay != "":
-		return p, cluster.Refusal(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.UnderWay)
+		return p, cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.UnderWay)
 	case req.Rolling && o.Paused:
-		return p, cluster.Refusal(cluster.CodeConflict, "automatic failover is paused, and nobody can take over meanwhile: pgha resume first, or restart the nodes one by one by their names")
+		return p, cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody can take over meanwhile: pgha resume first, or restart the nodes one by one by their names")
 	}
 	if req.Node != "" {
 		data = []string{req.Node}
@@ -92,7 +92,7 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	for _, name := range data {
 		m, _ := o.Member(name)
 		if req.Pending && slices.Contains(o.unsure, name) {
-			return p, cluster.Refusal(cluster.CodeUnavailable, "the Patroni of %s does not answer, and only it knows whether settings wait for a restart: see pgha logs patroni there, and repeat", name)
+			return p, cluster.Errorf(cluster.CodeUnavailable, "the Patroni of %s does not answer, and only it knows whether settings wait for a restart: see pgha logs patroni there, and repeat", name)
 		}
 		if req.Pending && len(o.programs[name]) > 0 {
 			p.renew = append(p.renew, name)
@@ -102,11 +102,11 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 		}
 		switch {
 		case !m.Reachable:
-			return p, cluster.Refusal(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
+			return p, cluster.Errorf(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
 		case name == o.Leader:
 			p.primary, p.handOver = name, req.Rolling
 		case req.Rolling && !m.Streaming:
-			return p, cluster.Refusal(cluster.CodeConflict, "%s does not stream from %s%s: wait until it does, or restart it alone with pgha restart %s", name, o.Leader, api.Paren(m.State), name)
+			return p, cluster.Errorf(cluster.CodeConflict, "%s does not stream from %s%s: wait until it does, or restart it alone with pgha restart %s", name, o.Leader, api.Paren(m.State), name)
 		default:
 			p.replicas = append(p.replicas, name)
 		}
@@ -120,7 +120,7 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	}
 	if p.handOver {
 		if _, err := switchover.Decide(o.Observation, ""); err != nil {
-			return p, cluster.Refusal(cluster.CodeConflict, "%s; pgha restart %s restarts it in place, and clients wait for that long", err, o.Leader)
+			return p, cluster.Errorf(cluster.CodeConflict, "%s; pgha restart %s restarts it in place, and clients wait for that long", err, o.Leader)
 		}
 	}
 	return p, nil
@@ -382,7 +382,7 @@ func restartPrimary(ctx context.Context, n *node.Node, tell ops.Steps, name stri
 		}
 		if l, err := n.Leadership(ctx); err == nil && l.Serving() != "" && l.Serving() != name {
 			tell.Leaves("%s is the primary", l.Serving())
-			return "", false, cluster.Refusal(cluster.CodeUnavailable, "%s was not back in time, and %s has taken over: pgha logs postgres on %s says why", name, l.Serving(), name)
+			return "", false, cluster.Errorf(cluster.CodeUnavailable, "%s was not back in time, and %s has taken over: pgha logs postgres on %s says why", name, l.Serving(), name)
 		}
 		return "", false, nil
 	})
@@ -481,13 +481,13 @@ func reloaded(n *node.Node, req api.ReloadRequest) ([]cluster.Member, error) {
 	for _, m := range n.World().Members {
 		switch {
 		case m.Name == req.Node && m.Role == cluster.RoleWitness:
-			return nil, cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has nothing to reload: the data nodes are %s", m.Name, strings.Join(n.DataNodes(), ", "))
+			return nil, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has nothing to reload: the data nodes are %s", m.Name, strings.Join(n.DataNodes(), ", "))
 		case m.Name == req.Node, req.Node == "" && m.Role == cluster.RoleData:
 			out = append(out, m)
 		}
 	}
 	if len(out) == 0 && req.Node != "" {
-		return nil, cluster.Refusal(cluster.CodeBadRequest, "there is no node %q: the data nodes are %s", req.Node, strings.Join(n.DataNodes(), ", "))
+		return nil, cluster.Errorf(cluster.CodeBadRequest, "there is no node %q: the data nodes are %s", req.Node, strings.Join(n.DataNodes(), ", "))
 	}
 	return out, nil
 }

@@ -199,7 +199,7 @@ func TestDecideUpgradeOrder(t *testing.T) {
 
 func TestDecideMaintenance(t *testing.T) {
 	away := &cluster.Maintenance{By: "root@n1"}
-	nobody := cluster.Refusal(cluster.CodeConflict, "nobody can take over")
+	nobody := cluster.Errorf(cluster.CodeConflict, "nobody can take over")
 	for _, c := range []struct {
 		name string
 		with func(*maintenanceObservation)

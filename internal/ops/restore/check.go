@@ -210,7 +210,7 @@ func decideChecker(c hostSurvey) (string, error) {
 		}
 	}
 	if first == "" {
-		return "", cluster.Refusal(cluster.CodeUnavailable, "no data node answers that could restore: see pgha status")
+		return "", cluster.Errorf(cluster.CodeUnavailable, "no data node answers that could restore: see pgha status")
 	}
 	return first, nil
 }

@@ -13,7 +13,7 @@ import (
 
 func TestDecideHost(t *testing.T) {
 	at := target{at: date(t, "2026-12-21 14:02:59+00")}
-	healthy, off := node.Result[SideStatus]{}, node.Result[SideStatus]{Err: cluster.Refusal(cluster.CodeConflict, "backups are off")}
+	healthy, off := node.Result[SideStatus]{}, node.Result[SideStatus]{Err: cluster.Errorf(cluster.CodeConflict, "backups are off")}
 	unreachable := node.Result[SideStatus]{Err: errors.New("no route")}
 	withSide := func(to target) node.Result[SideStatus] {
 		return node.Result[SideStatus]{Value: SideStatus{Beside: &api.Beside{Node: "n2", To: to.String()}}}
@@ -45,7 +45,7 @@ func TestDecideHost(t *testing.T) {
 }
 
 func TestDecideChecker(t *testing.T) {
-	healthy, full := node.Result[SideStatus]{}, node.Result[SideStatus]{Err: cluster.Refusal(cluster.CodeConflict, "no room")}
+	healthy, full := node.Result[SideStatus]{}, node.Result[SideStatus]{Err: cluster.Errorf(cluster.CodeConflict, "no room")}
 	unreachable := node.Result[SideStatus]{Err: errors.New("no route")}
 	for _, tc := range []struct {
 		name   string

@@ -14,7 +14,7 @@ func TestPlansListLosses(t *testing.T) {
 	inv := externalInventory{[]string{"app.public.carts"}, []string{"warehouse"}, []string{"app.prices"}, true}
 	past := operation{Target: Target{At: time.Unix(1, 0)}}
 	var lost FreshHost
-	lost.UseSavedState(t.Context(), cluster.ReaderOf(map[string][]byte{
+	lost.UseSavedState(t.Context(), cluster.NewSnapshotReader(map[string][]byte{
 		patroni.Prefix("main") + patroni.KeyConfig: []byte(`{"slots": {"n1": {"type": "physical"}, "warehouse": {"type": "logical"}}}`),
 	}, "id", nil), "main")
 	const all = "carts warehouse prices passwords"

@@ -22,7 +22,7 @@ import (
 func searchStart(req api.DropsRequest) (time.Time, error) {
 	t, err := parseTarget(req.Since, time.Now(), time.Local)
 	if err == nil && t.at.IsZero() {
-		err = cluster.Refusal(cluster.CodeBadRequest, `--since needs a time, such as "2 days ago"`)
+		err = cluster.Errorf(cluster.CodeBadRequest, `--since needs a time, such as "2 days ago"`)
 	}
 	return t.at, cmp.Or(err, validName("table", req.Name, maxTableName))
 }

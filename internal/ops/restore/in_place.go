@@ -91,7 +91,7 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 	busy := r.currentJob
 	r.mu.Unlock()
 	if busy != "" {
-		return out, cluster.Refusal(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", busy, r.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", busy, r.n.Config.Name)
 	}
 	if !req.Discard {
 		if err := r.host.Movable(); err != nil {
@@ -111,7 +111,7 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 		return out, nil
 	}
 	if _, err := r.engine(); err != nil {
-		return out, cluster.Refusal(cluster.CodeConflict,
+		return out, cluster.Errorf(cluster.CodeConflict,
 			"backups are off, so the present state could not be restored later: use --beside, or first run pgha backup on")
 	}
 	makePlan := r.planReplacement
@@ -423,7 +423,7 @@ func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 			return err
 		}
 		if step, err := decideStep(recheck); err != nil || step != stepBegin || recheck.leader != o.leader {
-			return cmp.Or[error](err, cluster.Refusal(cluster.CodeConflict, "the primary changed during the copy: repeat the command"))
+			return cmp.Or[error](err, cluster.Errorf(cluster.CodeConflict, "the primary changed during the copy: repeat the command"))
 		}
 		o.restoreState, o.rev = recheck.restoreState, rev
 	}
@@ -445,12 +445,12 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			return out, err
 		}
 		if state.Current == nil {
-			return out, cluster.Refusal(cluster.CodeConflict, "the restore was ended by somebody else: see pgha events")
+			return out, cluster.Errorf(cluster.CodeConflict, "the restore was ended by somebody else: see pgha events")
 		}
 		op := *state.Current
 		m, err := n.Member(op.Node)
 		if err != nil {
-			return out, cluster.Refusal(cluster.CodeConflict, "%s is no member any more, and %s was made there: pgha restore undo", op.Node, op)
+			return out, cluster.Errorf(cluster.CodeConflict, "%s is no member any more, and %s was made there: pgha restore undo", op.Node, op)
 		}
 		run.Leaves("%s has not ended: go on with %s, see pgha status", op, op.resumeCommand())
 		var extraOps []clientv3.Op
@@ -554,9 +554,9 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 	case err != nil:
 		return err
 	case l.Record.Owner != op.Node:
-		return cluster.Refusal(cluster.CodeConflict, "%s is not the primary any more: repeat the command", op.Node)
+		return cluster.Errorf(cluster.CodeConflict, "%s is not the primary any more: repeat the command", op.Node)
 	case l.Serving() == "" && op.Target == Target{}:
-		return cluster.Refusal(cluster.CodeConflict, "the primary %s was lost meanwhile, and what was written last may be on its disk alone: see pgha status", op.Node)
+		return cluster.Errorf(cluster.CodeConflict, "the primary %s was lost meanwhile, and what was written last may be on its disk alone: see pgha status", op.Node)
 	}
 	return nil
 }

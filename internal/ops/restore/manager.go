@@ -138,9 +138,9 @@ func (r *Manager) beginJob(ctx context.Context, job string) (context.Context, fu
 	defer r.mu.Unlock()
 	switch {
 	case r.daemonCtx.Err() != nil:
-		return nil, nil, cluster.Refusal(cluster.CodeUnavailable, "the pgha of %s stops", r.n.Config.Name)
+		return nil, nil, cluster.Errorf(cluster.CodeUnavailable, "the pgha of %s stops", r.n.Config.Name)
 	case r.currentJob != "":
-		return nil, nil, cluster.Refusal(cluster.CodeConflict, "%s has to wait on %s: %s is under way", job, r.n.Config.Name, r.currentJob)
+		return nil, nil, cluster.Errorf(cluster.CodeConflict, "%s has to wait on %s: %s is under way", job, r.n.Config.Name, r.currentJob)
 	}
 	r.currentJob, r.progress = job, Progress{}
 	r.jobs.Add(1)
@@ -174,7 +174,7 @@ func (r *Manager) engine() (Engine, error) {
 	if e := r.host.Engine(); e != nil {
 		return e, nil
 	}
-	return nil, cluster.Refusal(cluster.CodeConflict, "backups are off on %s", r.n.Config.Name)
+	return nil, cluster.Errorf(cluster.CodeConflict, "backups are off on %s", r.n.Config.Name)
 }
 
 func (r *Manager) segmentSize(ctx context.Context) (uint64, error) {

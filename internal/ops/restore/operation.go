@@ -144,7 +144,7 @@ type request struct {
 // decideStep chooses the action for a request. An operation, even if interrupted, must be completed or aborted before the next begins.
 func decideStep(req request) (step, error) {
 	if req.paused {
-		return "", cluster.Refusal(cluster.CodeConflict, "automatic failover is paused, and PostgreSQL would not start again: pgha resume, then repeat")
+		return "", cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and PostgreSQL would not start again: pgha resume, then repeat")
 	}
 	if op := req.Current; op != nil {
 		same := op.Undo == req.undo && (req.undo || op.To == req.to.String())
@@ -160,19 +160,19 @@ func decideStep(req request) (step, error) {
 			if op.Phase != phaseSwap && !op.Undo {
 				undoHint = ", or go back with pgha restore undo"
 			}
-			return "", cluster.Refusal(cluster.CodeConflict, "%s was begun at %s and has not ended: go on with %s%s", *op, formatTime(op.Since), op.resumeCommand(), undoHint)
+			return "", cluster.Errorf(cluster.CodeConflict, "%s was begun at %s and has not ended: go on with %s%s", *op, formatTime(op.Since), op.resumeCommand(), undoHint)
 		}
 	}
 	last := req.lastApplied()
 	switch {
 	case req.undo && last == nil:
-		return "", cluster.Refusal(cluster.CodeConflict, "there is no restore to take back: this database was never put back to another time")
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no restore to take back: this database was never put back to another time")
 	case req.undo && last.Undo:
 		return stepDone, nil
 	case len(req.unreachable) > 0:
-		return "", cluster.Refusal(cluster.CodeUnavailable, "%s does not answer, and its newer data must not come back later: start it, or %s", req.unreachable[0], node.RemoveCommand(req.members, req.unreachable[0]))
+		return "", cluster.Errorf(cluster.CodeUnavailable, "%s does not answer, and its newer data must not come back later: start it, or %s", req.unreachable[0], node.RemoveCommand(req.members, req.unreachable[0]))
 	case req.leader == "" && !req.undo && (req.gateOwner == "" || req.to == target{}):
-		return "", cluster.Refusal(cluster.CodeConflict, "there is no primary now, and what was written last may be on its disk alone: see pgha status, or go back to a time")
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary now, and what was written last may be on its disk alone: see pgha status, or go back to a time")
 	}
 	return stepBegin, nil
 }

@@ -101,7 +101,7 @@ func (r *Manager) catchUp(ctx context.Context, rec *recovery, timeline uint32) e
 }
 
 func errNotArchived(cause error) error {
-	return cluster.Refusal(cluster.CodeUnavailable,
+	return cluster.Errorf(cluster.CodeUnavailable,
 		"the primary cannot archive its newest WAL, and a restore would lose those commits: %s; see pgha status", cause)
 }
 

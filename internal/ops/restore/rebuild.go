@@ -83,7 +83,7 @@ func (r *Manager) assignedOperation(ctx context.Context, matches func(operation)
 		return op, err
 	}
 	if c.Current == nil || !matches(*c.Current) || c.Current.Node != r.n.Config.Name {
-		return op, cluster.Refusal(cluster.CodeConflict, "no restore asks for anything on %s now", r.n.Config.Name)
+		return op, cluster.Errorf(cluster.CodeConflict, "no restore asks for anything on %s now", r.n.Config.Name)
 	}
 	return *c.Current, nil
 }
@@ -129,7 +129,7 @@ func (r *Manager) archiveRemainingWAL(ctx context.Context, op operation) (contro
 		return control, err
 	}
 	if op.Target == (Target{}) && control.State != cleanShutdown {
-		return control, cluster.Refusal(cluster.CodeConflict,
+		return control, cluster.Errorf(cluster.CodeConflict,
 			"PostgreSQL on %s did not shut down cleanly, so its last commits are not archived: repeat the command", op.Node)
 	}
 	e, err := r.engine()
@@ -266,7 +266,7 @@ func (p Workspace) replacementRecovery(live string, plan recoveryPlan, hooks pro
 // since. It changes no committed data and is idempotent.
 func (p Workspace) resume(ctx context.Context, restoreCommand string, hooks progressHooks) (out Result, err error) {
 	if info, err := patroni.InspectDataDir(p.dataDir()); err != nil || info.State != patroni.DataDirValid {
-		return out, errors.Join(err, cluster.Refusal(cluster.CodeConflict, "there is no data any more in %s", p.dataDir()))
+		return out, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "there is no data any more in %s", p.dataDir()))
 	}
 	if err := p.killProcesses(ctx); err != nil {
 		return out, err

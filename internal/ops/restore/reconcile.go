@@ -155,7 +155,7 @@ func (r *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, 
 		return out, err
 	}
 	if decideMayRun(state.Current, r.n.Config.Name) {
-		return out, cluster.Refusal(cluster.CodeConflict, "no restore asks for the end of PostgreSQL on %s", r.n.Config.Name)
+		return out, cluster.Errorf(cluster.CodeConflict, "no restore asks for the end of PostgreSQL on %s", r.n.Config.Name)
 	}
 	// Finish the shutdown even if the caller disconnects.
 	stopCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), ops.HaltTimeout)

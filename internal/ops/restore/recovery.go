@@ -112,7 +112,7 @@ func (c candidate) adviseEarlierTime(err error) error {
 	if last.IsZero() {
 		return err
 	}
-	return cluster.Refusal(cluster.CodeUnavailable,
+	return cluster.Errorf(cluster.CodeUnavailable,
 		"%s: the previous file was archived at %s. To make later times restorable again, run pgha backup now --full", err, formatTime(last))
 }
 

@@ -45,7 +45,7 @@ func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 		}
 	}
 	if engineErr != nil && err != nil {
-		return plan, cluster.Refusal(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", engineErr, t, err)
+		return plan, cluster.Errorf(cluster.CodeConflict, "%v, and the former repository cannot restore %s: %v", engineErr, t, err)
 	}
 	return plan, cmp.Or(err, engineErr)
 }
@@ -70,7 +70,7 @@ func (r *Manager) planWithPendingWAL(ctx context.Context, s selector, e Engine, 
 			continue
 		}
 		if queued {
-			err = cluster.Refusal(cluster.CodeUnavailable,
+			err = cluster.Errorf(cluster.CodeUnavailable,
 				"the WAL file %s is not lost: the primary has yet to archive it. Repeat the command soon; for archiving errors see pgha status", gap.first)
 		}
 		return plan, err

@@ -40,7 +40,7 @@ func socketIn(dir string) string { return filepath.Join(dir, fmt.Sprintf(".s.PGS
 func (r *Manager) serveSession(w http.ResponseWriter, req *http.Request) {
 	b := r.sideInfo()
 	if b == nil || req.Header.Get("Upgrade") != sessionProtocol {
-		api.Reply(w, nil, cluster.Refusal(cluster.CodeBadRequest, "this request needs a restored copy and pgha psql --beside"))
+		api.Reply(w, nil, cluster.Errorf(cluster.CodeBadRequest, "this request needs a restored copy and pgha psql --beside"))
 		return
 	}
 	server, err := new(net.Dialer).DialContext(req.Context(), "unix", socketIn(b.SocketDir))
@@ -83,7 +83,7 @@ func (l *relay) open(ctx context.Context, b api.Beside) (string, error) {
 		return "", err
 	}
 	if !slices.Contains(l.n.DataNodes(), b.Node) {
-		return "", cluster.Refusal(cluster.CodeBadRequest, "%.70q is not a data node", b.Node)
+		return "", cluster.Errorf(cluster.CodeBadRequest, "%.70q is not a data node", b.Node)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()

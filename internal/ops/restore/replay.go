@@ -102,6 +102,6 @@ func (r *recovery) replayThrough(ctx context.Context, timeline uint32, commit ti
 		return s, err
 	}
 	s.kill() // concurrent commits are not always in the order of their times
-	return nil, cluster.Refusal(cluster.CodeConflict, "a database or tablespace was dropped right after that time: repeat with --to %q",
+	return nil, cluster.Errorf(cluster.CodeConflict, "a database or tablespace was dropped right after that time: repeat with --to %q",
 		target{at: commit.Add(-time.Microsecond)})
 }

@@ -53,7 +53,7 @@ func recordPoint(ctx context.Context, n *node.Node, p api.Point) error {
 		return err
 	}
 	if i := slices.IndexFunc(points, func(old api.Point) bool { return old.Name == p.Name }); i >= 0 {
-		return cluster.Refusal(cluster.CodeConflict, "there is a restore point %q already, of %s: choose another name", p.Name, formatTime(points[i].At))
+		return cluster.Errorf(cluster.CodeConflict, "there is a restore point %q already, of %s: choose another name", p.Name, formatTime(points[i].At))
 	}
 	return putPoints(ctx, n, append(points[max(0, len(points)-maxPoints+1):], p), rev)
 }
@@ -74,12 +74,12 @@ func putPoints(ctx context.Context, n *node.Node, points []api.Point, rev int64)
 	}
 	key := cluster.NewStore(nil, n.State.ClusterID).Prefix() + KeyPoints
 	unchanged := []clientv3.Cmp{clientv3.Compare(clientv3.ModRevision(key), "=", rev)}
-	_, done, err := cluster.Swap(ctx, n.Etcd, cluster.SwapWithin, unchanged, clientv3.OpPut(key, string(value)))
+	_, done, err := cluster.CompareAndSwap(ctx, n.Etcd, cluster.SwapTimeout, unchanged, clientv3.OpPut(key, string(value)))
 	if err != nil {
 		return fmt.Errorf("note the restore point: %w", err)
 	}
 	if !done {
-		return cluster.Refusal(cluster.CodeConflict, "somebody else makes a restore point just now: repeat")
+		return cluster.Errorf(cluster.CodeConflict, "somebody else makes a restore point just now: repeat")
 	}
 	return nil
 }
@@ -88,7 +88,7 @@ func putPoints(ctx context.Context, n *node.Node, points []api.Point, rev int64)
 func validatePointName(name string) error {
 	t, err := parseTarget(pointPrefix+name, time.Now(), time.Local)
 	if err == nil && t.point != strings.TrimSpace(name) {
-		err = cluster.Refusal(cluster.CodeBadRequest, "%q is no name of a restore point", name)
+		err = cluster.Errorf(cluster.CodeBadRequest, "%q is no name of a restore point", name)
 	}
 	return err
 }
@@ -114,7 +114,7 @@ func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 	}
 	w := n.World()
 	if w.Backups == nil || !w.Backups.On {
-		return out, cluster.Refusal(cluster.CodeConflict, "backups are off, and nobody could go back to it: pgha backup on STORE")
+		return out, cluster.Errorf(cluster.CodeConflict, "backups are off, and nobody could go back to it: pgha backup on STORE")
 	}
 	m, err := n.Primary(ctx)
 	if err != nil {
@@ -137,7 +137,7 @@ func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 	_, err = conn.Exec(ctx, "SELECT pg_create_restore_point($1)", out.Name)
 	var refusal *pgconn.PgError
 	if errors.As(err, &refusal) {
-		return out, errors.Join(cluster.Refusal(cluster.CodeConflict, "%s", refusal.Message), deletePointRecord(ctx, n, out))
+		return out, errors.Join(cluster.Errorf(cluster.CodeConflict, "%s", refusal.Message), deletePointRecord(ctx, n, out))
 	}
 	if err != nil {
 		return out, fmt.Errorf("it is not known whether the restore point was made, so choose another name: %w", err)

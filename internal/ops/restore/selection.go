@@ -134,7 +134,7 @@ func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error
 		histories = decideHistories(a.Archive, eras, forks, at, s.segmentSize)
 	}
 	if len(histories) == 0 {
-		return cluster.Refusal(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times", formatTime(at))
+		return cluster.Errorf(cluster.CodeConflict, "the repository has no WAL of %s: see pgha status for the restorable times", formatTime(at))
 	}
 	for _, h := range histories {
 		h.abandoned = h.abandoned && !a.copiedLater()
@@ -172,10 +172,10 @@ func (a *archive) coverageOf(timeline uint32, size uint64, advice string) (cover
 	switch {
 	case len(k.backups) > 0:
 	case !known && timeline > a.backups[0].To.Timeline:
-		return k, cluster.Refusal(cluster.CodeConflict,
+		return k, cluster.Errorf(cluster.CodeConflict,
 			"the repository lacks the history file of timeline %d: choose an earlier time, or make a backup with pgha backup now --full", timeline)
 	default:
-		return k, cluster.Refusal(cluster.CodeConflict, "no retained backup leads to that state. %s",
+		return k, cluster.Errorf(cluster.CodeConflict, "no retained backup leads to that state. %s",
 			cmp.Or(advice, "Choose another time; the oldest time is "+formatTime(restorableFrom(a.backups[0]))))
 	}
 	k.gaps = slices.DeleteFunc(path.Gaps(pgbackrest.Gaps(a.Archive, a.backups, size), size), func(g pgbackrest.Gap) bool { return g.History })
@@ -235,7 +235,7 @@ func splitByMajor(all []pgbackrest.Backup, major int) (usable, other []pgbackres
 func decideFormerMajor(former []pgbackrest.Backup, at time.Time, config string) error {
 	for _, b := range slices.Backward(former) {
 		if !at.IsZero() && !at.Before(restorableFrom(b)) {
-			return cluster.Refusal(cluster.CodeConflict, "the cluster ran PostgreSQL %d then, whose data this version cannot read. On a host with postgresql-%d, as postgres, into an empty directory DIR: pgbackrest --config=%s --stanza=%s --repo=%d --set=%s --pg1-path=DIR --archive-mode=off --type=time --target='%s' restore",
+			return cluster.Errorf(cluster.CodeConflict, "the cluster ran PostgreSQL %d then, whose data this version cannot read. On a host with postgresql-%d, as postgres, into an empty directory DIR: pgbackrest --config=%s --stanza=%s --repo=%d --set=%s --pg1-path=DIR --archive-mode=off --type=time --target='%s' restore",
 				majorOf(b), majorOf(b), config, pgbackrest.Stanza, b.Repo, b.Label, at.UTC().Format("2006-01-02 15:04:05+00"))
 		}
 	}

@@ -167,7 +167,7 @@ func (r *Manager) dropSide(ctx context.Context, _ node.None) (SideStatus, error)
 }
 
 func errSideExists(b api.Beside) error {
-	return cluster.Refusal(cluster.CodeConflict, "%s shows the state of %s already: look at it with pgha psql --beside there, or end it with pgha restore drop", b.Node, b.To)
+	return cluster.Errorf(cluster.CodeConflict, "%s shows the state of %s already: look at it with pgha psql --beside there, or end it with pgha restore drop", b.Node, b.To)
 }
 
 // hostSurvey is the input for choosing the node that restores a copy.
@@ -221,7 +221,7 @@ func wrapNodeError(name string, err error) error {
 func asRefusal(err error) error {
 	var e *pgbackrest.Error
 	if errors.As(err, &e) {
-		return cluster.Refusal(cluster.CodeUnavailable, "%s", e.Message)
+		return cluster.Errorf(cluster.CodeUnavailable, "%s", e.Message)
 	}
 	return err
 }
@@ -317,7 +317,7 @@ func listSideInstances(ctx context.Context, n *node.Node) (out []api.Beside, lis
 			listErr = errors.Join(listErr, fmt.Errorf("%s does not say what it shows: %w", name, a.Err))
 		}
 		if a.Value.Busy != "" {
-			listErr = errors.Join(listErr, cluster.Refusal(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", a.Value.Busy, name))
+			listErr = errors.Join(listErr, cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", a.Value.Busy, name))
 		}
 		if a.Value.Beside != nil {
 			out = append(out, *a.Value.Beside)

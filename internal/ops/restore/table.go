@@ -48,7 +48,7 @@ const (
 
 func validName(kind, name string, limit int) error {
 	if len(name) > limit || strings.ContainsRune(name, 0) || !utf8.ValidString(name) {
-		return cluster.Refusal(cluster.CodeBadRequest, "invalid %s name %.70q: use at most %d bytes of UTF-8 text", kind, name, limit)
+		return cluster.Errorf(cluster.CodeBadRequest, "invalid %s name %.70q: use at most %d bytes of UTF-8 text", kind, name, limit)
 	}
 	return nil
 }
@@ -66,7 +66,7 @@ func connectToPrimary(n *node.Node) tablerestore.Connect {
 // checkTable finds bad input before the backup is copied. It returns the schema for the rows of a table that still exists.
 func checkTable(ctx context.Context, n *node.Node, req api.TableRequest) (string, error) {
 	if req.Table == "" {
-		return "", cluster.Refusal(cluster.CodeBadRequest, "--table needs the name of a table, such as orders or sales.orders")
+		return "", cluster.Errorf(cluster.CodeBadRequest, "--table needs the name of a table, such as orders or sales.orders")
 	}
 	t, err := parseTarget(req.To, requestTime(req.Asked), time.Local)
 	if err := cmp.Or(err, validName("table", req.Table, maxTableName), validName("database", req.Database, maxDatabaseName)); err != nil {
@@ -160,7 +160,7 @@ func (r *Manager) loadTable(ctx context.Context, req tableLoad) (result tableres
 	s := r.side
 	r.mu.Unlock()
 	if s == nil || s.info.To != req.To {
-		return result, cluster.Refusal(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", req.To)
+		return result, cluster.Errorf(cluster.CodeConflict, "the restored copy of %s was removed meanwhile: repeat the command", req.To)
 	}
 	databases := []string{req.Database}
 	if req.Database == "" {

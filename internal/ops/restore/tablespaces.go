@@ -64,5 +64,5 @@ func detectLateTablespace(log string) error {
 	if m == nil {
 		return nil
 	}
-	return lateTablespaceError{cluster.Refusal(cluster.CodeConflict, "the table space in %s was created after the backup, and only the living database can have it there: choose a time before that, or after the next backup, which pgha backup now makes", m[1])}
+	return lateTablespaceError{cluster.Errorf(cluster.CodeConflict, "the table space in %s was created after the backup, and only the living database can have it there: choose a time before that, or after the next backup, which pgha backup now makes", m[1])}
 }

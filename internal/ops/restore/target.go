@@ -64,7 +64,7 @@ func requestTime(at time.Time) time.Time {
 // zone may differ from the host's.
 func parseTarget(text string, now time.Time, local *time.Location) (target, error) {
 	refuse := func(format string, args ...any) (target, error) {
-		return target{}, cluster.Refusal(cluster.CodeBadRequest, format, args...)
+		return target{}, cluster.Errorf(cluster.CodeBadRequest, format, args...)
 	}
 	text = strings.TrimSpace(text)
 	if strings.EqualFold(text, latestKeyword) {
@@ -149,7 +149,7 @@ func parseZone(text string, local *time.Location) (zone, error) {
 		hours, _ := strconv.Atoi(digits[:2])
 		minutes, _ := strconv.Atoi(digits[2:4])
 		if hours > 15 || minutes > 59 {
-			return zone{}, cluster.Refusal(cluster.CodeBadRequest, "%s is no zone: these are from -12 to +14", text)
+			return zone{}, cluster.Errorf(cluster.CodeBadRequest, "%s is no zone: these are from -12 to +14", text)
 		}
 		seconds := (hours*60 + minutes) * 60
 		if text[0] == '-' {
@@ -159,7 +159,7 @@ func parseZone(text string, local *time.Location) (zone, error) {
 	case strings.Contains(text, "/"):
 		loc, err := time.LoadLocation(text)
 		if err != nil {
-			return zone{}, cluster.Refusal(cluster.CodeBadRequest, "this host does not know the zone %s: write it in hours, as +01", text)
+			return zone{}, cluster.Errorf(cluster.CodeBadRequest, "this host does not know the zone %s: write it in hours, as +01", text)
 		}
 		return zone{loc: loc}, nil
 	default:
@@ -199,7 +199,7 @@ func (cov coverage) until(at time.Time) coverage {
 }
 
 func errNoBackup() error {
-	return cluster.Refusal(cluster.CodeConflict, "there is no backup yet: make one with pgha backup now")
+	return cluster.Errorf(cluster.CodeConflict, "there is no backup yet: make one with pgha backup now")
 }
 
 // missingWALError is the refusal of a target beyond a gap in the archive.
@@ -221,7 +221,7 @@ func decideBaseBackups(t target, cov coverage) ([]pgbackrest.Backup, error) {
 	if !t.at.IsZero() {
 		usable = slices.DeleteFunc(usable, func(b pgbackrest.Backup) bool { return t.at.Before(restorableFrom(b)) })
 		if len(usable) == 0 {
-			return nil, cluster.Refusal(cluster.CodeBadRequest, "the oldest time is %s: before it there is no backup", formatTime(restorableFrom(cov.backups[0])))
+			return nil, cluster.Errorf(cluster.CodeBadRequest, "the oldest time is %s: before it there is no backup", formatTime(restorableFrom(cov.backups[0])))
 		}
 	}
 	if t.point != "" {
@@ -273,25 +273,25 @@ func gapRefusal(g pgbackrest.Gap, backups []pgbackrest.Backup) error {
 	default:
 		text += ": choose a time before it"
 	}
-	return cluster.Refusal(cluster.CodeConflict, "%s", text)
+	return cluster.Errorf(cluster.CodeConflict, "%s", text)
 }
 
 // refuseNotReached suggests a reachable target when the WAL ends before t.
 func refuseNotReached(t target, e notReachedError) error {
 	switch {
 	case t.point != "":
-		return cluster.Refusal(cluster.CodeBadRequest, "there is no restore point %q in what is kept: see pgha backup list for how far that goes back", t.point)
+		return cluster.Errorf(cluster.CodeBadRequest, "there is no restore point %q in what is kept: see pgha backup list for how far that goes back", t.point)
 	case e.lastCommit.IsZero():
-		return cluster.Refusal(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)
+		return cluster.Errorf(cluster.CodeBadRequest, "nothing was committed between the backup and %s: for the newest state: --to latest", t)
 	}
 	// PostgreSQL stops at a time when it sees a commit after it.
-	return cluster.Refusal(cluster.CodeBadRequest, "the newest time is %s; for the newest state: --to latest", formatTime(e.lastCommit.Add(-time.Microsecond)))
+	return cluster.Errorf(cluster.CodeBadRequest, "the newest time is %s; for the newest state: --to latest", formatTime(e.lastCommit.Add(-time.Microsecond)))
 }
 
 // decideFreeSpace requires space for a copy plus 15%, because the live database shares the disk.
 func decideFreeSpace(free, size int64) error {
 	if need := size + size/100*15; free < need {
-		return cluster.Refusal(cluster.CodeConflict, "the copy takes %s with what has to stay free, and there are %s: make room on the disk of the database", formatBytes(need), formatBytes(free))
+		return cluster.Errorf(cluster.CodeConflict, "the copy takes %s with what has to stay free, and there are %s: make room on the disk of the database", formatBytes(need), formatBytes(free))
 	}
 	return nil
 }

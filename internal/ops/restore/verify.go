@@ -46,7 +46,7 @@ func (s *scratchServer) verify(ctx context.Context, plan recoveryPlan, c candida
 }
 
 func errUnreadable(problem string) error {
-	return cluster.Refusal(cluster.CodeConflict, "the restored data is not used, because %s. With --beside you can read the rest", problem)
+	return cluster.Errorf(cluster.CodeConflict, "the restored data is not used, because %s. With --beside you can read the rest", problem)
 }
 
 var pointReachedRE = regexp.MustCompile(`recovery stopping at restore point .*, time (\S+ \S+)`)
@@ -64,12 +64,12 @@ func decideReached(plan recoveryPlan, c candidate, end recoveryEnd) (warning str
 	switch to := plan.to; {
 	case to.point != "":
 		if !end.point.IsZero() && end.point.Before(plan.pointTime.Add(-time.Second)) {
-			return "", cluster.Refusal(cluster.CodeConflict, "another restore point %q was created at %s: repeat with --to %q",
+			return "", cluster.Errorf(cluster.CodeConflict, "another restore point %q was created at %s: repeat with --to %q",
 				to.point, formatTime(end.point), target{at: plan.pointTime})
 		}
 	case to.at.IsZero():
 		if end.position < c.walEnd {
-			return "", cluster.Refusal(cluster.CodeConflict,
+			return "", cluster.Errorf(cluster.CodeConflict,
 				"the replay ended before the end of the WAL%s: later WAL is damaged or missing. Choose an earlier time", formatLastCommit(end.lastCommit))
 		}
 	case !end.lastCommit.IsZero() && to.at.Sub(end.lastCommit) > maxHeartbeatAge:

@@ -91,7 +91,7 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 	}
 	switch {
 	case i < 0 && slices.ContainsFunc(o.members, func(m api.MemberStatus) bool { return m.Name == req.Target }):
-		return api.Candidate{}, cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", req.Target)
+		return api.Candidate{}, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", req.Target)
 	case i < 0:
 		var known []string
 		for _, m := range o.members {
@@ -99,28 +99,28 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 		}
 		return api.Candidate{}, node.UnknownNodeError(req.Target, known)
 	case o.serving != "":
-		return api.Candidate{}, cluster.Refusal(cluster.CodeConflict, "%s is the primary and serves: to move the primary use pgha switchover", o.serving)
+		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "%s is the primary and serves: to move the primary use pgha switchover", o.serving)
 	case o.paused:
-		return api.Candidate{}, cluster.Refusal(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume; a replica that has everything then takes over by itself")
+		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume; a replica that has everything then takes over by itself")
 	case len(all) == 0:
-		return api.Candidate{}, cluster.Refusal(cluster.CodeConflict, "there is no data node")
+		return api.Candidate{}, cluster.Errorf(cluster.CodeConflict, "there is no data node")
 	}
 	c := all[i]
 	switch {
 	case c.Unfit != "" && req.Target != "":
-		return c, cluster.Refusal(cluster.CodeConflict, "%s cannot be promoted: %s", c.Name, c.Unfit)
+		return c, cluster.Errorf(cluster.CodeConflict, "%s cannot be promoted: %s", c.Name, c.Unfit)
 	case c.Unfit != "":
 		var why []string
 		for _, c := range all {
 			why = append(why, c.Name+": "+c.Unfit)
 		}
-		return c, cluster.Refusal(cluster.CodeConflict, "nobody can be promoted: %s", strings.Join(why, "; "))
+		return c, cluster.Errorf(cluster.CodeConflict, "nobody can be promoted: %s", strings.Join(why, "; "))
 	case c.Loss != "" && !req.AllowDataLoss:
 		source := cmp.Or(o.last, "the last primary")
 		if source == c.Name {
 			source = "a node with these commits"
 		}
-		return c, cluster.Refusal(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss", c.Name, c.Loss, source)
+		return c, cluster.Errorf(cluster.CodeConflict, "promoting %s %s: bring %s back if you can; if not, repeat with --allow-data-loss", c.Name, c.Loss, source)
 	}
 	return c, nil
 }
@@ -175,7 +175,7 @@ func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (a
 }
 
 func noPrimaryEver() error {
-	return cluster.Refusal(cluster.CodeConflict, "this cluster has never had a primary: see pgha status")
+	return cluster.Errorf(cluster.CodeConflict, "this cluster has never had a primary: see pgha status")
 }
 
 // failover promotes a replica where there is no primary and none comes by itself.
@@ -285,7 +285,7 @@ func appoint(ctx context.Context, n *node.Node, l node.Leadership, candidate api
 	}
 	m, ok := l.View.Member(name)
 	if !ok || m.LeaseID == 0 {
-		return cluster.Refusal(cluster.CodeConflict, "the Patroni of %s has no session in etcd: pgha logs patroni on %s", name, name)
+		return cluster.Errorf(cluster.CodeConflict, "the Patroni of %s has no session in etcd: pgha logs patroni on %s", name, name)
 	}
 	prefix := patroni.Prefix(n.Config.Cluster)
 	leader := prefix + patroni.KeyLeader
@@ -324,7 +324,7 @@ func appoint(ctx context.Context, n *node.Node, l node.Leadership, candidate api
 	case err != nil:
 		return fmt.Errorf("appoint %s: %w", name, err)
 	case !r.Succeeded:
-		return cluster.Refusal(cluster.CodeConflict, "the leadership has changed just now: see pgha status, and repeat if there is still no primary")
+		return cluster.Errorf(cluster.CodeConflict, "the leadership has changed just now: see pgha status, and repeat if there is still no primary")
 	}
 	return nil
 }

@@ -73,18 +73,18 @@ func Decide(o Observation, target string) (string, error) {
 	case target != "" && !known:
 		return "", node.UnknownNodeError(target, Names(o.Members))
 	case target != "" && m.Role == cluster.RoleWitness:
-		return "", cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", target)
+		return "", cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", target)
 	case o.Leader == "":
-		return "", cluster.Refusal(cluster.CodeConflict, "there is no primary that could switch over: see pgha status; if no replica takes over by itself: pgha failover")
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary that could switch over: see pgha status; if no replica takes over by itself: pgha failover")
 	case target == o.Leader:
-		return "", cluster.Refusal(cluster.CodeConflict, "%s is the primary already", target)
+		return "", cluster.Errorf(cluster.CodeConflict, "%s is the primary already", target)
 	case o.Paused:
-		return "", cluster.Refusal(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume, then repeat")
+		return "", cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume, then repeat")
 	case o.UnderWay != "":
-		return "", cluster.Refusal(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over, or take it back: pgha switchover --cancel", o.UnderWay)
+		return "", cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over, or take it back: pgha switchover --cancel", o.UnderWay)
 	case target != "":
 		if why := o.unfit(m); why != "" {
-			return "", cluster.Refusal(cluster.CodeConflict, "%s cannot take over: %s", target, why)
+			return "", cluster.Errorf(cluster.CodeConflict, "%s cannot take over: %s", target, why)
 		}
 		return target, nil
 	}
@@ -104,7 +104,7 @@ func Decide(o Observation, target string) (string, error) {
 		if len(reasons) == 0 {
 			reasons = []string{"there is no replica"}
 		}
-		return "", cluster.Refusal(cluster.CodeConflict, "nobody can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
+		return "", cluster.Errorf(cluster.CodeConflict, "nobody can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
 	}
 	best := slices.MinFunc(fit, func(a, b Member) int {
 		return cmp.Or(-compareBool(a.Sync, b.Sync), cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
@@ -178,7 +178,7 @@ func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, e
 		}
 		st, err := n.PatroniStatus(ctx, m)
 		if err != nil {
-			return o, l, cluster.Refusal(cluster.CodeUnavailable, "the primary %s does not answer (%v): if it is lost and no replica takes over by itself: pgha failover", o.Leader, err)
+			return o, l, cluster.Errorf(cluster.CodeUnavailable, "the primary %s does not answer (%v): if it is lost and no replica takes over by itself: pgha failover", o.Leader, err)
 		}
 		for _, r := range st.Replication {
 			streaming[r.ApplicationName] = streaming[r.ApplicationName] || r.State == "streaming"
@@ -367,9 +367,9 @@ func (h *handing) look(l node.Leadership, to string) (done bool, err error) {
 func notSwitched(err error, from, to string) error {
 	var status *patroni.StatusError
 	if errors.As(err, &status) {
-		return cluster.Refusal(cluster.CodeConflict, "Patroni does not switch over from %s to %s: %s", from, to, status.Message)
+		return cluster.Errorf(cluster.CodeConflict, "Patroni does not switch over from %s to %s: %s", from, to, status.Message)
 	}
-	return cluster.Refusal(cluster.CodeUnavailable, "the Patroni of %s could not be asked to switch over: %v", from, err)
+	return cluster.Errorf(cluster.CodeUnavailable, "the Patroni of %s could not be asked to switch over: %v", from, err)
 }
 
 // waitWritable waits until the new primary's kernel passes clients to a

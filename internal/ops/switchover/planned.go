@@ -43,19 +43,19 @@ func decidePlan(o planObservation) error {
 	i := slices.IndexFunc(o.members, func(m Member) bool { return m.Name == o.target })
 	switch {
 	case o.planned != nil:
-		return cluster.Refusal(cluster.CodeConflict, "there is a %s already: pgha switchover --cancel first", o.planned)
+		return cluster.Errorf(cluster.CodeConflict, "there is a %s already: pgha switchover --cancel first", o.planned)
 	case !o.at.After(o.now):
-		return cluster.Refusal(cluster.CodeBadRequest, "%s is not in the future: it is %s now", o.at.UTC().Format(time.RFC3339), o.now.UTC().Format(time.RFC3339))
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is not in the future: it is %s now", o.at.UTC().Format(time.RFC3339), o.now.UTC().Format(time.RFC3339))
 	case o.target == "":
 		return nil
 	case i < 0:
 		return node.UnknownNodeError(o.target, Names(o.members))
 	case o.members[i].Role == cluster.RoleWitness:
-		return cluster.Refusal(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", o.target)
+		return cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", o.target)
 	case o.members[i].Maintenance != nil:
-		return cluster.Refusal(cluster.CodeConflict, "%s is in maintenance (pgha maintenance leave %s)", o.target, o.target)
+		return cluster.Errorf(cluster.CodeConflict, "%s is in maintenance (pgha maintenance leave %s)", o.target, o.target)
 	case o.target == o.leader:
-		return cluster.Refusal(cluster.CodeConflict, "%s is the primary already", o.target)
+		return cluster.Errorf(cluster.CodeConflict, "%s is the primary already", o.target)
 	}
 	return nil
 }
@@ -106,7 +106,7 @@ func cancelSwitchover(ctx context.Context, n *node.Node, o *ops.Run) (any, error
 	}
 	for _, p := range plans {
 		if ok, err := takePlan(ctx, n, *p); err != nil || !ok {
-			return nil, errors.Join(err, cluster.Refusal(cluster.CodeConflict, "the %s has just been carried out", p))
+			return nil, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "the %s has just been carried out", p))
 		}
 		o.Say("cancelled: %s", p)
 	}
@@ -136,7 +136,7 @@ func cancellable(ctx context.Context, n *node.Node) (plans []*node.ScheduledSwit
 		plans = append(plans, p)
 	}
 	if len(plans) == 0 {
-		return nil, cluster.Refusal(cluster.CodeConflict, "no switchover is planned")
+		return nil, cluster.Errorf(cluster.CodeConflict, "no switchover is planned")
 	}
 	return plans, nil
 }

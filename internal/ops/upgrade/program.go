@@ -208,10 +208,10 @@ func (c *checked) Read(p []byte) (int, error) {
 	k, err := c.r.Read(p)
 	_, _ = c.h.Write(p[:k]) // never fails
 	if c.n += int64(k); c.n > programMax {
-		return k, cluster.Refusal(cluster.CodeBadRequest, "the program is longer than %s", config.FormatBytes(programMax))
+		return k, cluster.Errorf(cluster.CodeBadRequest, "the program is longer than %s", config.FormatBytes(programMax))
 	}
 	if errors.Is(err, io.EOF) && hex.EncodeToString(c.h.Sum(nil)) != c.sum {
-		return k, cluster.Refusal(cluster.CodeBadRequest, "what came is not the program that was announced: its checksum differs")
+		return k, cluster.Errorf(cluster.CodeBadRequest, "what came is not the program that was announced: its checksum differs")
 	}
 	return k, err
 }

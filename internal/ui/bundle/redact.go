@@ -114,7 +114,7 @@ func passwordsOf(p config.Paths) (map[string]string, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read secrets: %w", err)
 	}
-	s, err := cluster.OpenSecrets(key, state.ClusterID, sealed)
+	s, err := cluster.DecryptSecrets(key, state.ClusterID, sealed)
 	if err != nil {
 		return nil, fmt.Errorf("open secrets: %w", err)
 	}

@@ -15,45 +15,43 @@ import (
 )
 
 const (
-	keyCA    = "ca"
-	dirTaken = "taken/"
+	keyCA               = "ca"
+	dirRotationProgress = "taken/"
 )
 
-// CAPhase says how far the replacement of the CA has come.
+// CAPhase is the phase of a CA rotation.
 type CAPhase string
 
-// The phases (docs/design.md).
+// Phases of a CA rotation (see docs/design.md).
 const (
-	CATrust CAPhase = "trust" // both are trusted, the former signs
-	CASign  CAPhase = "sign"  // both are trusted, the next signs
-	CADone  CAPhase = "done"  // one CA, as ever
+	CATrust CAPhase = "trust" // both CAs are trusted, the old CA signs
+	CASign  CAPhase = "sign"  // both CAs are trusted, the new CA signs
+	CADone  CAPhase = "done"  // a single CA, no rotation in progress
 )
 
-// CAState says which CAs every member shall trust and which one signs. It is in
-// etcd from the first replacement of the CA on; each node follows it by itself.
+// CAState lists the CAs that every member must trust, and selects the signing CA. It exists in etcd from the first CA rotation
+// on, and each node applies it independently.
 //
-// A witness holds all of etcd's keys and must not be able to make the others
-// trust a CA of its own. What data nodes go by is therefore sealed; a witness
-// reads the same in the clear.
+// A witness has access to all etcd keys and must not be able to make other nodes trust its own CA. Data nodes therefore use an
+// encrypted copy of the state; a witness reads a plaintext copy.
 type CAState struct {
-	// Step grows by one with every change. A node never follows one that is
-	// below what it has followed: old sealed values open for ever.
+	// Step increases by one with every change. A node never goes back to a lower step, because old ciphertexts stay valid forever
+	// and could be replayed.
 	Step  int64   `json:"step"`
 	Phase CAPhase `json:"phase"`
-	// Signed says that the next CA has signed, whether or not it does now: nodes
-	// may have certificates of it.
+	// Signed is set once the new CA has been the signer, even if it no longer is: nodes may hold its certificates.
 	Signed bool      `json:"signed,omitempty"`
 	Certs  [][]byte  `json:"certs"` // PEM; the first signs
-	Keys   [][]byte  `json:"keys"`  // sealed, in the order of Certs
-	By     string    `json:"by"`    // as root@n1
+	Keys   [][]byte  `json:"keys"`  // encrypted, in the order of Certs
+	By     string    `json:"by"`    // such as root@n1
 	At     time.Time `json:"at"`    // when this phase began
 }
 
-// Trust is what ca.crt holds in this state.
-func (s CAState) Trust() []byte { return pki.TrustFile(s.Certs...) }
+// TrustPEM returns the contents of ca.crt for this state.
+func (s CAState) TrustPEM() []byte { return pki.TrustFile(s.Certs...) }
 
-// Start makes next, certificate and sealed key, trusted beside the CA that signs.
-func (s CAState) Start(next, nextKey []byte) (CAState, error) {
+// StartRotation adds a trusted CA, given its certificate and encrypted key. The current CA keeps signing.
+func (s CAState) StartRotation(next, nextKey []byte) (CAState, error) {
 	if s.Phase != CADone || len(s.Certs) != 1 || len(s.Keys) != 1 {
 		return s, fmt.Errorf("start in phase %s: another CA is being introduced already", s.Phase)
 	}
@@ -62,13 +60,13 @@ func (s CAState) Start(next, nextKey []byte) (CAState, error) {
 	return s, nil
 }
 
-// Sign makes the next CA sign, and the former one only trusted.
-func (s CAState) Sign() (CAState, error) { return s.swap(CATrust, CASign) }
+// SignWithNew makes the new CA the signer. The old CA stays trusted.
+func (s CAState) SignWithNew() (CAState, error) { return s.swapSigner(CATrust, CASign) }
 
-// Back makes the former CA sign again.
-func (s CAState) Back() (CAState, error) { return s.swap(CASign, CATrust) }
+// SignWithOld makes the old CA the signer again.
+func (s CAState) SignWithOld() (CAState, error) { return s.swapSigner(CASign, CATrust) }
 
-func (s CAState) swap(from, to CAPhase) (CAState, error) {
+func (s CAState) swapSigner(from, to CAPhase) (CAState, error) {
 	if s.Phase != from || len(s.Certs) != 2 || len(s.Keys) != 2 {
 		return s, fmt.Errorf("go to phase %s from phase %s: that is not the order", to, s.Phase)
 	}
@@ -77,9 +75,8 @@ func (s CAState) swap(from, to CAPhase) (CAState, error) {
 	return s, nil
 }
 
-// Drop leaves the CA that signs, alone: at the end of a replacement, and of one
-// that is given up.
-func (s CAState) Drop() (CAState, error) {
+// DropInactive keeps only the signing CA, to finish or abort a rotation.
+func (s CAState) DropInactive() (CAState, error) {
 	if s.Phase == CADone || len(s.Certs) != 2 || len(s.Keys) != 2 {
 		return s, errors.New("drop a CA: there is only one")
 	}
@@ -88,30 +85,29 @@ func (s CAState) Drop() (CAState, error) {
 	return s, nil
 }
 
-// validate checks what a node could not work with.
+// validate rejects a state that a node could not apply.
 func (s CAState) validate(clusterID string) error {
 	want := map[CAPhase]int{CATrust: 2, CASign: 2, CADone: 1}[s.Phase]
 	if want == 0 || len(s.Certs) != want || len(s.Keys) != want {
 		return fmt.Errorf("phase %q with %d certificates and %d keys", s.Phase, len(s.Certs), len(s.Keys))
 	}
-	if _, err := pki.Trusted(s.Trust()); err != nil {
+	if _, err := pki.Trusted(s.TrustPEM()); err != nil {
 		return err
 	}
-	if id, err := pki.ClusterOf(s.Trust()); err != nil || id != clusterID {
+	if id, err := pki.ClusterOf(s.TrustPEM()); err != nil || id != clusterID {
 		return fmt.Errorf("%w: CA of cluster %s, want %s", pki.ErrOtherCluster, id, clusterID)
 	}
 	return nil
 }
 
-// storedCA is a CAState as etcd holds it.
+// storedCA is the representation of a CAState in etcd.
 type storedCA struct {
 	State  json.RawMessage `json:"state"`
-	Sealed []byte          `json:"sealed"` // State, for those who have the key
+	Sealed []byte          `json:"sealed"` // State, encrypted for data nodes
 }
 
-// CAState returns the state of the CA and the revision for [Store.PutCAState];
-// nil when the CA was never replaced. With a key, on a data node, only what was
-// sealed with it counts; without, on a witness, what stands there.
+// CAState returns the CA state and its revision for [Store.PutCAState], or nil if the CA was never rotated. With a key (on a data
+// node) it reads only the encrypted copy; without a key (on a witness) it reads the plaintext copy.
 func (s *Reader) CAState(ctx context.Context, key *SealingKey) (*CAState, int64, error) {
 	var stored storedCA
 	rev, ok, err := s.get(ctx, s.key(keyCA), &stored)
@@ -123,7 +119,7 @@ func (s *Reader) CAState(ctx context.Context, key *SealingKey) (*CAState, int64,
 	}
 	data := []byte(stored.State)
 	if key != nil {
-		if data, err = Open(*key, s.id, keyCA, stored.Sealed); err != nil {
+		if data, err = Decrypt(*key, s.id, keyCA, stored.Sealed); err != nil {
 			return nil, 0, fmt.Errorf("read state of the CA: %w", err)
 		}
 	}
@@ -137,10 +133,10 @@ func (s *Reader) CAState(ctx context.Context, key *SealingKey) (*CAState, int64,
 	return &state, rev, nil
 }
 
-// PutCAState writes the state, and the key that signs where joins look for it,
-// when the state is still at rev (0: when there is none). [ErrConflict] otherwise.
+// PutCAState writes the state and updates the signing key that joins read. It returns [ErrConflict] unless the stored state is
+// still at rev (0 if there is none).
 func (s *Store) PutCAState(ctx context.Context, key SealingKey, state CAState, rev int64) error {
-	state.At = stamp(state.At)
+	state.At = normalizeTime(state.At)
 	if err := state.validate(s.id); err != nil {
 		return fmt.Errorf("write state of the CA: %w", err)
 	}
@@ -148,50 +144,49 @@ func (s *Store) PutCAState(ctx context.Context, key SealingKey, state CAState, r
 	if err != nil {
 		return fmt.Errorf("encode state of the CA: %w", err)
 	}
-	sealed, err := Seal(key, s.id, keyCA, data)
+	encrypted, err := Encrypt(key, s.id, keyCA, data)
 	if err != nil {
 		return err
 	}
-	value, err := json.Marshal(storedCA{State: data, Sealed: sealed})
+	value, err := json.Marshal(storedCA{State: data, Sealed: encrypted})
 	if err != nil {
 		return fmt.Errorf("encode state of the CA: %w", err)
 	}
-	if _, err := s.swap(ctx, at(s.key(keyCA), rev), clientv3.OpPut(s.key(keyCA), string(value)), clientv3.OpPut(s.key(keyCAKey), string(state.Keys[0]))); err != nil {
+	if _, err := s.compareAndSwap(ctx, atRevision(s.key(keyCA), rev), clientv3.OpPut(s.key(keyCA), string(value)), clientv3.OpPut(s.key(keyCAKey), string(state.Keys[0]))); err != nil {
 		return fmt.Errorf("write state of the CA: %w", err)
 	}
 	return nil
 }
 
-// Taken is how far a node has followed changes of secrets and of the CA. Each
-// writes its own, once every part of it uses what it says.
-type Taken struct {
+// RotationProgress records which CA and secret rotations a node has applied. Each node writes its own record, once all its
+// components use the new values.
+type RotationProgress struct {
 	CA      int64 `json:"ca"`      // CAState.Step
 	Secrets int64 `json:"secrets"` // Secrets.Generation
 }
 
-// PutTaken writes what a node has taken.
-func (s *Store) PutTaken(ctx context.Context, node string, t Taken) error {
+// PutRotationProgress records a node's rotation progress.
+func (s *Store) PutRotationProgress(ctx context.Context, node string, t RotationProgress) error {
 	data, err := json.Marshal(t)
 	if err != nil {
 		return fmt.Errorf("encode what %s has taken: %w", node, err)
 	}
-	if _, err := s.c.Put(ctx, s.key(dirTaken+node), string(data)); err != nil {
+	if _, err := s.c.Put(ctx, s.key(dirRotationProgress+node), string(data)); err != nil {
 		return fmt.Errorf("write what %s has taken: %w", node, err)
 	}
 	return nil
 }
 
-// TakenBy returns what the nodes have taken, by name. Nodes that are no members
-// any more may be among them.
-func (s *Reader) TakenBy(ctx context.Context) (map[string]Taken, error) {
-	dir := s.key(dirTaken)
+// RotationProgressByNode returns the rotation progress by node name. The result may include former members.
+func (s *Reader) RotationProgressByNode(ctx context.Context) (map[string]RotationProgress, error) {
+	dir := s.key(dirRotationProgress)
 	resp, err := s.r.Get(ctx, dir, clientv3.WithPrefix())
 	if err != nil {
 		return nil, fmt.Errorf("read what the nodes have taken: %w", err)
 	}
-	out := map[string]Taken{}
+	out := map[string]RotationProgress{}
 	for _, kv := range resp.Kvs {
-		var t Taken
+		var t RotationProgress
 		if err := json.Unmarshal(kv.Value, &t); err != nil {
 			return nil, fmt.Errorf("decode %s: %w", kv.Key, err)
 		}
@@ -200,8 +195,8 @@ func (s *Reader) TakenBy(ctx context.Context) (map[string]Taken, error) {
 	return out, nil
 }
 
-// Rotate returns secrets with new passwords. The former ones stay known, the
-// newest first, until [Secrets.Forget]: some node may still want them.
+// Rotate returns secrets with new passwords. Former passwords are retained, newest first, until [Secrets.WithoutFormer], because
+// a node may still require them.
 func (s Secrets) Rotate() (Secrets, error) {
 	next, err := NewSecrets()
 	if err != nil {
@@ -213,9 +208,9 @@ func (s Secrets) Rotate() (Secrets, error) {
 	return next, nil
 }
 
-// Forget returns the secrets without former passwords.
-func (s Secrets) Forget() Secrets {
-	s.Former = [formerPasswords]string{}
+// WithoutFormer returns the secrets without former passwords.
+func (s Secrets) WithoutFormer() Secrets {
+	s.Former = [maxFormerPasswords]string{}
 	return s
 }
 
@@ -225,14 +220,13 @@ func (s Secrets) FormerPasswords() []string {
 	return slices.DeleteFunc(slices.Clone(s.Former[:]), func(p string) bool { return p == "" })
 }
 
-// ReplaceSecrets replaces sealed secrets by others; [ErrConflict] when they are
-// not old any more.
-func (s *Store) ReplaceSecrets(ctx context.Context, old, sealed []byte) error {
-	if bytes.Equal(old, sealed) {
+// ReplaceSecrets replaces the encrypted secrets. It returns [ErrConflict] if the stored value no longer equals old.
+func (s *Store) ReplaceSecrets(ctx context.Context, old, encrypted []byte) error {
+	if bytes.Equal(old, encrypted) {
 		return nil
 	}
 	key := s.key(keySecrets)
-	if _, err := s.swap(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.Value(key), "=", string(old))}, clientv3.OpPut(key, string(sealed))); err != nil {
+	if _, err := s.compareAndSwap(ctx, []clientv3.Cmp{clientv3.Compare(clientv3.Value(key), "=", string(old))}, clientv3.OpPut(key, string(encrypted))); err != nil {
 		return fmt.Errorf("write secrets: %w", err)
 	}
 	return nil

@@ -33,16 +33,15 @@ func breakSignature(t testing.TB, csrPEM []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: b.Type, Bytes: der})
 }
 
-// members stands in for etcd's membership; like etcd it does not know the
-// names of those that have not started.
-type members struct {
+// fakeMembership implements Membership. Like etcd, it does not know the names of unstarted members.
+type fakeMembership struct {
 	mu   sync.Mutex
 	urls map[string]string
 	fail func() error
 	adds int
 }
 
-func (m *members) AddLearner(_ context.Context, url string) (map[string]string, error) {
+func (m *fakeMembership) AddLearner(_ context.Context, url string) (map[string]string, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.adds++
@@ -60,14 +59,14 @@ func (m *members) AddLearner(_ context.Context, url string) (map[string]string, 
 	return maps.Clone(m.urls), nil
 }
 
-// site is a member that serves the join API over real TLS.
-type site struct {
+// testServer is a member that serves the join API over real TLS.
+type testServer struct {
 	*fixture
 	srv     *Server
-	members *members
+	members *fakeMembership
 	addr    string
 	posts   atomic.Int32
-	opened  []string // names that OnMember was told
+	opened  []string // names passed to OnMember
 	mu      sync.Mutex
 	logs    *lockedBuffer
 	now     atomic.Pointer[func() time.Time]
@@ -90,11 +89,11 @@ func (l *lockedBuffer) String() string {
 	return l.b.String()
 }
 
-func newSite(t *testing.T) *site {
+func newTestServer(t *testing.T) *testServer {
 	t.Helper()
 	wait.NoLeaks(t)
 	f := newFixture(t)
-	s := &site{fixture: f, members: &members{urls: map[string]string{"node1": f.self.PeerURL()}}, logs: &lockedBuffer{}}
+	s := &testServer{fixture: f, members: &fakeMembership{urls: map[string]string{"node1": f.self.PeerURL()}}, logs: &lockedBuffer{}}
 	s.setNow(time.Now)
 	s.srv = &Server{
 		Store: f.store, Identity: f.id, Node: "node1", Version: "1.2.0", PGMajor: func() int { return 15 },
@@ -113,7 +112,7 @@ func newSite(t *testing.T) *site {
 	return s
 }
 
-func (s *site) setNow(now func() time.Time) { s.now.Store(&now) }
+func (s *testServer) setNow(now func() time.Time) { s.now.Store(&now) }
 
 // serve starts the API of srv with node1's certificate and returns its address.
 func serve(t *testing.T, f *fixture, srv *Server, posts *atomic.Int32) string {
@@ -147,7 +146,7 @@ func nodeCert(t *testing.T, f *fixture, m Member) tls.Certificate {
 	return must[tls.Certificate](t)(tls.X509KeyPair(append(cert, f.ca.CertPEM()...), key))
 }
 
-func (s *site) token(t *testing.T, spec TokenSpec) Token {
+func (s *testServer) createToken(t *testing.T, spec TokenSpec) Token {
 	t.Helper()
 	tok, text, err := s.store.CreateToken(testContext(t), spec, s.pin, []string{s.addr}, "node1", (*s.now.Load())())
 	if err != nil {
@@ -159,11 +158,11 @@ func (s *site) token(t *testing.T, spec TokenSpec) Token {
 	return tok
 }
 
-// request is a good request of the node with this name and last address byte.
-func request(t testing.TB, name string, role NodeRole, last byte) JoinRequest {
+// newJoinRequest returns a valid request from 10.0.0.lastOctet.
+func newJoinRequest(t testing.TB, name string, role NodeRole, lastOctet byte) JoinRequest {
 	t.Helper()
 	r := JoinRequest{
-		Name: name, Role: role, Addr: netip.AddrFrom4([4]byte{10, 0, 0, last}), Ports: DefaultPorts(), CSRs: csrs(t, role), Version: "1.2.0",
+		Name: name, Role: role, Addr: netip.AddrFrom4([4]byte{10, 0, 0, lastOctet}), Ports: DefaultPorts(), CSRs: newCSRs(t, role), Version: "1.2.0",
 	}
 	if role == RoleData {
 		r.PGMajor = 15
@@ -171,10 +170,9 @@ func request(t testing.TB, name string, role NodeRole, last byte) JoinRequest {
 	return r
 }
 
-// oneRound makes tests of refusals end at once.
-var oneRound = JoinOptions{RetryFor: -1}
+var noRetry = JoinOptions{RetryTimeout: -1}
 
 func join(t testing.TB, tok Token, req JoinRequest) (JoinResponse, error) {
 	t.Helper()
-	return Join(testContext(t), tok, func(Hello) (JoinRequest, error) { return req, nil }, oneRound)
+	return Join(testContext(t), tok, func(Hello) (JoinRequest, error) { return req, nil }, noRetry)
 }

@@ -7,17 +7,17 @@ import (
 )
 
 func TestCheckJoinChangesNothing(t *testing.T) {
-	s := newSite(t)
-	tok := s.token(t, TokenSpec{Role: RoleData})
-	req := request(t, "node2", RoleData, 2)
+	s := newTestServer(t)
+	tok := s.createToken(t, TokenSpec{Role: RoleData})
+	req := newJoinRequest(t, "node2", RoleData, 2)
 	build := func(Hello) (JoinRequest, error) { return req, nil }
-	before := dump(t)
+	before := dumpEtcd(t)
 	if err := CheckJoin(testContext(t), tok, build, JoinOptions{}); err != nil {
 		t.Errorf("good token: %v", err)
 	}
-	sameDump(t, before)
+	assertEtcdUnchanged(t, before)
 	ahead := JoinOptions{Now: func() time.Time { return time.Now().Add(time.Minute) }}
-	if err := CheckJoin(testContext(t), tok, build, ahead); !errors.Is(err, ErrClocksApart) {
+	if err := CheckJoin(testContext(t), tok, build, ahead); !errors.Is(err, ErrClockSkew) {
 		t.Errorf("clocks apart: %v", err)
 	}
 	req.Name = "node1"
@@ -28,5 +28,5 @@ func TestCheckJoinChangesNothing(t *testing.T) {
 	if err := CheckJoin(testContext(t), tok, build, JoinOptions{}); !errors.Is(err, ErrPinMismatch) {
 		t.Errorf("wrong pin: %v", err)
 	}
-	sameDump(t, before)
+	assertEtcdUnchanged(t, before)
 }

@@ -1,11 +1,10 @@
 package cluster
 
-// HTTPStatus is the status with which an API answers a refusal.
+// HTTPStatus returns the HTTP status for the code.
 func (c Code) HTTPStatus() int { return c.status() }
 
-// Repeatable tells whether the same join may be tried again with the same
-// files: the refusal says nothing against this node, or the member may have
-// been written already.
+// Repeatable reports whether the join may be retried with the same files: either this node did not cause the error, or the member
+// may already have been written.
 func (e *Error) Repeatable() bool {
 	switch e.Code {
 	case CodeMembership, CodeUnavailable, CodeUnreachable, CodeCannotSign, CodeTooManyAttempts:

@@ -16,11 +16,11 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// Waiting answers [PathHello] on a host that is no member yet, so that the others know that
-// it holds no cluster. Only who knows one of the secrets can tell that it is true.
-type Waiting struct {
+// WaitingServer serves [PathHello] on a host that is not a member yet, to show other hosts that it holds no cluster. Only callers
+// that know one of the secrets can verify the response.
+type WaitingServer struct {
 	Node    string
-	Plan    string // which cluster it waits for
+	Plan    string // identifies the expected cluster
 	Version string // of pgha
 	Secrets []SharedSecret
 
@@ -28,31 +28,30 @@ type Waiting struct {
 	srv *http.Server
 }
 
-// waitingRequest bounds a question and its answer.
-const waitingRequest = 10 * time.Second
+const waitingRequestTimeout = 10 * time.Second
 
-// Start serves on l until Close, with a CA that ends with it.
-func (w *Waiting) Start(l net.Listener) error {
-	cert, err := w.certificate()
+// Start serves on l until Close, using an ephemeral CA.
+func (w *WaitingServer) Start(l net.Listener) error {
+	cert, err := w.newCertificate()
 	if err != nil {
 		return fmt.Errorf("answer the other hosts: %w", err)
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("GET "+PathHello, w.hello)
+	mux.HandleFunc("GET "+PathHello, w.handleHello)
 	w.srv = &http.Server{
-		Handler: mux, ReadTimeout: waitingRequest, WriteTimeout: waitingRequest, MaxHeaderBytes: 16 << 10,
-		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError), // who hangs up asks again
+		Handler: mux, ReadTimeout: waitingRequestTimeout, WriteTimeout: waitingRequestTimeout, MaxHeaderBytes: 16 << 10,
+		ErrorLog: slog.NewLogLogger(slog.DiscardHandler, slog.LevelError), // disconnected clients retry
 	}
 	w.srv.SetKeepAlivesEnabled(false)
 	conf := &tls.Config{MinVersion: tls.VersionTLS13, Certificates: []tls.Certificate{cert}}
-	go func() { _ = w.srv.Serve(tls.NewListener(l, conf)) }() // ends with Close
+	go func() { _ = w.srv.Serve(tls.NewListener(l, conf)) }() // returns on Close
 	return nil
 }
 
-// Close ends it, and frees the port.
-func (w *Waiting) Close() error { return w.srv.Close() }
+// Close stops the server and frees the port.
+func (w *WaitingServer) Close() error { return w.srv.Close() }
 
-func (w *Waiting) certificate() (tls.Certificate, error) {
+func (w *WaitingServer) newCertificate() (tls.Certificate, error) {
 	id, err := uuid.NewRandom()
 	if err != nil {
 		return tls.Certificate{}, err
@@ -82,12 +81,12 @@ func (w *Waiting) certificate() (tls.Certificate, error) {
 	return cert, nil
 }
 
-func (w *Waiting) hello(rw http.ResponseWriter, r *http.Request) {
+func (w *WaitingServer) handleHello(rw http.ResponseWriter, r *http.Request) {
 	h := Hello{Node: w.Node, Version: w.Version, Waiting: true, Time: time.Now().UTC()}
-	id, nonce := question(r)
+	id, nonce := parseChallenge(r)
 	var err error
 	if i := slices.IndexFunc(w.Secrets, func(s SharedSecret) bool { return s.ID == id }); i >= 0 && len(nonce) == nonceLen {
-		h.Said, err = swear(w.Secrets[i].key, nonce, w.pin, Statement{Node: w.Node, Plan: w.Plan})
+		h.Statement, err = signStatement(w.Secrets[i].key, nonce, w.pin, Statement{Node: w.Node, Plan: w.Plan})
 	}
 	body, merr := json.Marshal(h)
 	if err != nil || merr != nil {

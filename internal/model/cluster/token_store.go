@@ -23,22 +23,21 @@ const (
 
 	// maxWrongSecrets is how many wrong secrets lock a token.
 	maxWrongSecrets = 10
-	// keepTokens is how long a token stays listed after its end.
-	keepTokens = 24 * time.Hour
+	// tokenRetention is how long a token stays listed after it is used up, expires or is revoked.
+	tokenRetention = 24 * time.Hour
 )
 
-// TokenSpec is what an operator asks of a token.
+// TokenSpec describes a token to create.
 type TokenSpec struct {
 	Role NodeRole
 	Name string        // when set, only a node of this name may use it
 	TTL  time.Duration // 0: DefaultTokenTTL
-	Uses int           // 0: one
-	// Replaces names a member that is gone for good: who joins with the token
-	// takes its place, which is taken from it in the same moment.
+	Uses int           // 0 means 1
+	// Replaces names a permanently lost member, which is removed when a node joins with the token to take its place.
 	Replaces string
 }
 
-func (s *TokenSpec) complete() error {
+func (s *TokenSpec) normalize() error {
 	if err := s.Role.validate(); err != nil {
 		return err
 	}
@@ -93,17 +92,16 @@ type TokenInfo struct {
 	UsesLeft     int        `json:"uses_left"`
 	UsedBy       []string   `json:"used_by,omitempty"`
 	WrongSecrets int        `json:"wrong_secrets,omitempty"`
-	// Shared says that it stands for a secret that hosts were given beforehand.
+	// Shared means that the token is derived from a [SharedSecret].
 	Shared bool `json:"shared,omitempty"`
 }
 
-// tokenUse is one use of a token.
 type tokenUse struct {
 	Name string    `json:"name"`
 	At   time.Time `json:"at"`
 }
 
-// tokenRecord is what etcd holds of a token.
+// tokenRecord is the representation of a token in etcd.
 type tokenRecord struct {
 	ID        string     `json:"id"`
 	Hash      []byte     `json:"hash"` // SHA-256 of the secret's text
@@ -117,9 +115,9 @@ type tokenRecord struct {
 	UsedBy    []tokenUse `json:"used_by,omitempty"`
 	Wrong     int        `json:"wrong,omitempty"`
 	RevokedAt *time.Time `json:"revoked_at,omitempty"`
-	// Sealed is the key for proofs of a [SharedSecret]; other tokens have none.
+	// Sealed is the encrypted HMAC key of a [SharedSecret]. Other tokens have none.
 	Sealed []byte `json:"sealed,omitempty"`
-	// Proof shows that a data node has made the token.
+	// Proof is an HMAC that proves that a data node created the token.
 	Proof []byte `json:"proof,omitempty"`
 
 	rev int64
@@ -145,17 +143,16 @@ func (r tokenRecord) state(now time.Time) TokenState {
 	}
 }
 
-// purgeable says whether the token has been over for so long that nobody asks
-// for it any more. A token in use may still serve a join to be repeated.
-func (r tokenRecord) purgeable(now time.Time) bool {
-	over := r.Expires
+// isPurgeable reports whether tokenRetention has elapsed. Until then, a used token may be needed to retry a join.
+func (r tokenRecord) isPurgeable(now time.Time) bool {
+	invalidSince := r.Expires
 	if n := len(r.UsedBy); n > 0 && n >= r.Uses {
-		over = r.UsedBy[n-1].At
+		invalidSince = r.UsedBy[n-1].At
 	}
 	if r.RevokedAt != nil {
-		over = *r.RevokedAt
+		invalidSince = *r.RevokedAt
 	}
-	return now.Sub(over) > keepTokens
+	return now.Sub(invalidSince) > tokenRetention
 }
 
 func (r tokenRecord) info(now time.Time) TokenInfo {
@@ -169,21 +166,19 @@ func (r tokenRecord) info(now time.Time) TokenInfo {
 	return i
 }
 
-// CreateToken makes a token for nodes that have the members at addrs
-// (host:port of the API; those that can sign, hence data nodes) and the pin of
-// the cluster's CA to go by. It returns the token and its printed form, the
-// only time that the secret is seen: the store keeps a hash.
+// CreateToken creates a token that holds the CA's pin and addrs, the API addresses (host:port) of members that can sign, that is,
+// data nodes. It returns the token and its text form. The secret cannot be retrieved later, because only its hash is stored.
 func (s *Store) CreateToken(ctx context.Context, spec TokenSpec, pin [32]byte, addrs []string, createdBy string, now time.Time) (Token, string, error) {
-	if err := spec.complete(); err != nil {
+	if err := spec.normalize(); err != nil {
 		return Token{}, "", fmt.Errorf("create token: %w", err)
 	}
-	if s.sealing == nil {
-		return Token{}, "", refuse(CodeCannotSign, "a witness makes no tokens: run this on a data node")
+	if s.sealingKey == nil {
+		return Token{}, "", newError(CodeCannotSign, "a witness makes no tokens: run this on a data node")
 	}
 	if err := s.PurgeTokens(ctx, now); err != nil {
 		return Token{}, "", fmt.Errorf("create token: %w", err)
 	}
-	raw := make([]byte, tokenIDLen+tokenSecret)
+	raw := make([]byte, tokenIDLen+tokenSecretLen)
 	if _, err := rand.Read(raw); err != nil {
 		return Token{}, "", fmt.Errorf("create token: %w", err)
 	}
@@ -197,10 +192,10 @@ func (s *Store) CreateToken(ctx context.Context, spec TokenSpec, pin [32]byte, a
 	}
 	hash := sha256.Sum256([]byte(t.Secret))
 	rec := tokenRecord{
-		ID: t.ID, Hash: hash[:], Role: spec.Role, Name: spec.Name, Replaces: spec.Replaces, CreatedAt: stamp(now), CreatedBy: createdBy,
+		ID: t.ID, Hash: hash[:], Role: spec.Role, Name: spec.Name, Replaces: spec.Replaces, CreatedAt: normalizeTime(now), CreatedBy: createdBy,
 		Expires: t.Expires, Uses: spec.Uses,
 	}
-	if rec.Proof, err = s.sealing.vouch(s.id, proofOfToken, rec.proven()); err != nil {
+	if rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields()); err != nil {
 		return Token{}, "", fmt.Errorf("create token: %w", err)
 	}
 	if err := s.put(ctx, s.tokenKey(t.ID), rec, 0); err != nil {
@@ -209,16 +204,16 @@ func (s *Store) CreateToken(ctx context.Context, spec TokenSpec, pin [32]byte, a
 	return t, text, nil
 }
 
-// PutSharedToken makes a token that a [SharedSecret] stands for. One that is there stays as it is.
+// PutSharedToken stores the token of a [SharedSecret], unless it already exists.
 func (s *Store) PutSharedToken(ctx context.Context, t SharedToken, createdBy string, now time.Time) error {
-	if s.sealing == nil {
-		return refuse(CodeCannotSign, "a witness makes no tokens")
+	if s.sealingKey == nil {
+		return newError(CodeCannotSign, "a witness makes no tokens")
 	}
 	rec := tokenRecord{
-		ID: t.ID, Hash: t.Hash, Sealed: t.Sealed, Role: t.Role, CreatedAt: stamp(now), CreatedBy: createdBy, Expires: t.Expires, Uses: t.Uses,
+		ID: t.ID, Hash: t.Hash, Sealed: t.Sealed, Role: t.Role, CreatedAt: normalizeTime(now), CreatedBy: createdBy, Expires: t.Expires, Uses: t.Uses,
 	}
 	var err error
-	if rec.Proof, err = s.sealing.vouch(s.id, proofOfToken, rec.proven()); err == nil {
+	if rec.Proof, err = s.sealingKey.sign(s.id, macKindToken, rec.signedFields()); err == nil {
 		err = s.put(ctx, s.tokenKey(t.ID), rec, 0)
 	}
 	if err != nil && !isCode(err, CodeConflict) {
@@ -244,8 +239,7 @@ func (s *Reader) tokenRecords(ctx context.Context) ([]tokenRecord, error) {
 	return out, nil
 }
 
-// Tokens lists the tokens in the order of their making, those included that
-// ended within the last day.
+// Tokens lists the tokens in creation order, including tokens that became invalid within the last day.
 func (s *Reader) Tokens(ctx context.Context) ([]TokenInfo, error) {
 	recs, err := s.tokenRecords(ctx)
 	if err != nil {
@@ -259,44 +253,41 @@ func (s *Reader) Tokens(ctx context.Context) ([]TokenInfo, error) {
 	return out, nil
 }
 
-// RevokeToken ends a token; revoking it again is no error. [ErrNoToken] when
-// there is no such id. A node that has joined with it stays a member.
+// RevokeToken revokes a token, or returns [ErrNoToken] for an unknown id. It is idempotent. Nodes that joined with the token stay members.
 func (s *Store) RevokeToken(ctx context.Context, id string) error {
 	return s.updateToken(ctx, id, func(r *tokenRecord) bool {
 		if r.RevokedAt != nil {
 			return false
 		}
-		at := stamp(time.Now())
+		at := normalizeTime(time.Now())
 		r.RevokedAt = &at
 		return true
 	})
 }
 
-// RevokeTokensOf ends the tokens that would let a node in again, or another in
-// its place: those made for it by name, those that replace it, and the one that
-// it joined with. spare is one to keep, "" for none. It returns how many it has
-// ended.
-func (s *Store) RevokeTokensOf(ctx context.Context, name, joinedWith, spare string) (int, error) {
+// RevokeNodeTokens revokes the tokens that could readmit or replace a node: tokens bound to its name, tokens that replace it, and
+// the token that it joined with. It skips exceptID, if set, and returns the number revoked.
+func (s *Store) RevokeNodeTokens(ctx context.Context, name, joinTokenID, exceptID string) (int, error) {
 	recs, err := s.tokenRecords(ctx)
 	if err != nil {
 		return 0, fmt.Errorf("revoke tokens of %s: %w", name, err)
 	}
-	now, ended := time.Now(), 0
+	now, revoked := time.Now(), 0
 	for _, r := range recs {
-		its := r.Name == name || r.Replaces == name || r.ID == joinedWith
-		if !its || r.ID == spare || r.state(now) != TokenValid {
+		related := r.Name == name || r.Replaces == name || r.ID == joinTokenID
+		if !related || r.ID == exceptID || r.state(now) != TokenValid {
 			continue
 		}
 		if err := s.RevokeToken(ctx, r.ID); err != nil {
-			return ended, fmt.Errorf("revoke tokens of %s: %w", name, err)
+			return revoked, fmt.Errorf("revoke tokens of %s: %w", name, err)
 		}
-		ended++
+		revoked++
 	}
-	return ended, nil
+	return revoked, nil
 }
 
-// countWrongSecret notes a wrong secret; the tenth locks the token.
-func (s *Store) countWrongSecret(ctx context.Context, id string) error {
+// recordWrongSecret counts a wrong secret. The tenth locks the token.
+func (s *Store) recordWrongSecret(ctx context.Context, id string) error {
 	return s.updateToken(ctx, id, func(r *tokenRecord) bool {
 		if r.Wrong >= maxWrongSecrets {
 			return false
@@ -306,8 +297,7 @@ func (s *Store) countWrongSecret(ctx context.Context, id string) error {
 	})
 }
 
-// updateToken is read, change, compare and write, until it goes through.
-// Nothing is written when change returns false.
+// updateToken applies change to a token and retries on conflicts. Nothing is written if change returns false.
 func (s *Store) updateToken(ctx context.Context, id string, change func(*tokenRecord) bool) error {
 	for {
 		var r tokenRecord
@@ -316,7 +306,7 @@ func (s *Store) updateToken(ctx context.Context, id string, change func(*tokenRe
 			return fmt.Errorf("update token %s: %w", id, err)
 		}
 		if !ok {
-			return refuse(CodeNoToken, "there is no token %q: pgha token list shows those there are", id)
+			return newError(CodeNoToken, "there is no token %q: pgha token list shows those there are", id)
 		}
 		if !change(&r) {
 			return nil
@@ -331,15 +321,14 @@ func (s *Store) updateToken(ctx context.Context, id string, change func(*tokenRe
 	}
 }
 
-// PurgeTokens deletes the tokens that ended more than a day ago. CreateToken
-// calls it; call it now and then besides.
+// PurgeTokens deletes the tokens that became invalid more than a day ago. CreateToken calls it, but it should also run periodically.
 func (s *Store) PurgeTokens(ctx context.Context, now time.Time) error {
 	recs, err := s.tokenRecords(ctx)
 	if err != nil {
 		return fmt.Errorf("purge tokens: %w", err)
 	}
 	for _, r := range recs {
-		if !r.purgeable(now) {
+		if !r.isPurgeable(now) {
 			continue
 		}
 		key := s.tokenKey(r.ID)

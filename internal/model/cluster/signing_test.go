@@ -12,8 +12,7 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// overwrite alters what etcd holds under key, as whoever is root on a witness
-// could.
+// overwrite modifies an etcd value directly, as root on a witness could.
 func overwrite(t *testing.T, key string, change func(map[string]any)) {
 	t.Helper()
 	resp := must[*clientv3.GetResponse](t)(etcd.Get(testContext(t), key))
@@ -30,7 +29,7 @@ func overwrite(t *testing.T, key string, change func(map[string]any)) {
 	}
 }
 
-// Nobody but a data node makes a data node.
+// Only a data node can grant the data role.
 func TestForgedMember(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
@@ -63,7 +62,7 @@ func TestForgedMember(t *testing.T) {
 			t.Errorf("%s: %s is taken for a %s node (unproven: %t)", name, m.Name, m.Role, m.Unproven)
 		}
 	}
-	// Writing anything else of the member does not make the lie true.
+	// An unrelated update does not sign the forged role.
 	if err := f.store.UpdateMember(ctx, "w", func(m *Member) error { m.Version = "2"; return nil }); err != nil {
 		t.Fatal(err)
 	}
@@ -76,8 +75,7 @@ func TestForgedMember(t *testing.T) {
 	if m := member("w"); m.Role != RoleWitness || m.Unproven || m.Proof != nil {
 		t.Errorf("after the truth was told: %+v", m)
 	}
-	// A data node whose proof was lost stays one by its own word, and by no update of
-	// anything else.
+	// A data node whose HMAC was lost regains it through Confirm, not through an unrelated update.
 	overwrite(t, f.store.memberKey("node1"), func(v map[string]any) { delete(v, "proof") })
 	if err := f.store.UpdateMember(ctx, "node1", func(m *Member) error { m.Version = "2"; return nil }); err != nil {
 		t.Fatal(err)
@@ -91,14 +89,14 @@ func TestForgedMember(t *testing.T) {
 	if m := member("node1"); m.Role != RoleData || m.Unproven {
 		t.Errorf("a data node that has vouched for itself: %+v", m)
 	}
-	// The proof is the node's for good: it can change its address and version.
+	// The HMAC stays valid when the address or version changes.
 	if err := f.store.UpdateMember(ctx, "node1", func(m *Member) error { m.Version = "3"; return nil }); err != nil {
 		t.Fatal(err)
 	}
 	if m := member("node1"); m.Role != RoleData || m.Unproven {
 		t.Errorf("a data node after an update: %+v", m)
 	}
-	// A witness cannot check, and passes on what it has read.
+	// A witness cannot verify the HMAC, but preserves it.
 	witness := NewStore(etcd, f.id.ID)
 	if err := witness.UpdateMember(ctx, "node1", func(m *Member) error { m.Version = "4"; return nil }); err != nil {
 		t.Fatal(err)
@@ -113,9 +111,9 @@ func TestForgedMember(t *testing.T) {
 	}
 }
 
-// What a token allows is what the data node that made it has said.
+// A token is rejected if it was altered after a data node signed it.
 func TestForgedToken(t *testing.T) {
-	s := newSite(t)
+	s := newTestServer(t)
 	for name, forge := range map[string]func(map[string]any){
 		"another role":      func(v map[string]any) { v["role"] = RoleData },
 		"another name":      func(v map[string]any) { v["name"] = "node2" },
@@ -124,14 +122,14 @@ func TestForgedToken(t *testing.T) {
 		"a longer life":     func(v map[string]any) { v["expires"] = "2099-01-01T00:00:00Z" },
 		"no proof":          func(v map[string]any) { delete(v, "proof") },
 	} {
-		tok := s.token(t, TokenSpec{Role: RoleWitness})
+		tok := s.createToken(t, TokenSpec{Role: RoleWitness})
 		overwrite(t, s.store.tokenKey(tok.ID), forge)
-		before := dump(t)
-		_, err := join(t, tok, request(t, "node2", RoleWitness, 2))
+		before := dumpEtcd(t)
+		_, err := join(t, tok, newJoinRequest(t, "node2", RoleWitness, 2))
 		if !errors.Is(err, ErrTokenUnknown) || !strings.Contains(err.Error(), "was not made by a data node") {
 			t.Errorf("%s: %v", name, err)
 		}
-		sameDump(t, before)
+		assertEtcdUnchanged(t, before)
 	}
 	if _, _, err := NewStore(etcd, s.id.ID).CreateToken(testContext(t), TokenSpec{Role: RoleData}, s.pin, []string{s.addr}, "w", s.srv.now()); !errors.Is(err, ErrCannotSign) {
 		t.Errorf("a token without the key: %v", err)

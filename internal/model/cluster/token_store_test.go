@@ -11,7 +11,7 @@ import (
 
 func TestTokenSpecDefaultsAndLimits(t *testing.T) {
 	s := TokenSpec{Role: RoleWitness}
-	if err := s.complete(); err != nil || s.Uses != 1 || s.TTL != DefaultTokenTTL {
+	if err := s.normalize(); err != nil || s.Uses != 1 || s.TTL != DefaultTokenTTL {
 		t.Errorf("completed to %+v, %v", s, err)
 	}
 	for name, s := range map[string]TokenSpec{
@@ -26,7 +26,7 @@ func TestTokenSpecDefaultsAndLimits(t *testing.T) {
 		"negative uses":  {Role: RoleData, Uses: -1},
 		"name with uses": {Role: RoleData, Name: "node2", Uses: 2},
 	} {
-		if err := s.complete(); err == nil {
+		if err := s.normalize(); err == nil {
 			t.Errorf("%s: accepted", name)
 		}
 	}
@@ -40,7 +40,7 @@ func TestCreateListRevoke(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if parsed := must[Token](t)(ParseToken(text)); !cmp.Equal(open(parsed), open(tok)) {
+	if parsed := must[Token](t)(ParseToken(text)); !cmp.Equal(plainToken(parsed), plainToken(tok)) {
 		t.Error("the printed token is not the one created")
 	}
 	second, _, err := f.store.CreateToken(ctx, TokenSpec{Role: RoleWitness, Uses: 3}, f.pin, []string{"10.0.0.1:8432"}, "node1", now.Add(time.Second))
@@ -51,8 +51,8 @@ func TestCreateListRevoke(t *testing.T) {
 		t.Error("two tokens are alike")
 	}
 	want := []TokenInfo{
-		{ID: tok.ID, Role: RoleData, Name: "node2", State: TokenValid, CreatedAt: stamp(now), CreatedBy: "node1", Expires: tok.Expires, UsesLeft: 1},
-		{ID: second.ID, Role: RoleWitness, State: TokenValid, CreatedAt: stamp(now.Add(time.Second)), CreatedBy: "node1", Expires: second.Expires, UsesLeft: 3},
+		{ID: tok.ID, Role: RoleData, Name: "node2", State: TokenValid, CreatedAt: normalizeTime(now), CreatedBy: "node1", Expires: tok.Expires, UsesLeft: 1},
+		{ID: second.ID, Role: RoleWitness, State: TokenValid, CreatedAt: normalizeTime(now.Add(time.Second)), CreatedBy: "node1", Expires: second.Expires, UsesLeft: 3},
 	}
 	got, err := f.store.Tokens(ctx)
 	if err != nil || !cmp.Equal(want, got, cmpOpts) {
@@ -96,7 +96,7 @@ func TestTokenStates(t *testing.T) {
 func TestPurgeTokens(t *testing.T) {
 	now := time.Now()
 	ago := func(d time.Duration) time.Time { return now.Add(-d) }
-	long, short := keepTokens+time.Hour, keepTokens-time.Hour
+	long, short := tokenRetention+time.Hour, tokenRetention-time.Hour
 	revoked := ago(long)
 	for _, c := range []struct {
 		name string
@@ -112,7 +112,7 @@ func TestPurgeTokens(t *testing.T) {
 		{"used once of twice", tokenRecord{Uses: 2, Expires: now.Add(time.Hour), UsedBy: []tokenUse{{At: ago(long)}}}, false},
 		{"revoked long ago", tokenRecord{Uses: 1, Expires: now.Add(time.Hour), RevokedAt: &revoked}, true},
 	} {
-		if got := c.r.purgeable(now); got != c.want {
+		if got := c.r.isPurgeable(now); got != c.want {
 			t.Errorf("%s: purgeable %v", c.name, got)
 		}
 	}
@@ -125,7 +125,7 @@ func TestPurgeTokens(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	create(ago(keepTokens + 4*time.Hour))
+	create(ago(tokenRetention + 4*time.Hour))
 	create(ago(2 * time.Hour)) // purges the first
 	if got, err := f.store.Tokens(ctx); err != nil || len(got) != 1 || got[0].State != TokenExpired {
 		t.Errorf("tokens %v, %v; want the expired one", got, err)

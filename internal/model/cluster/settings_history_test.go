@@ -14,25 +14,25 @@ func TestSettingsHistory(t *testing.T) {
 	if h, err := f.store.SettingsHistory(ctx); err != nil || len(h) != 0 {
 		t.Fatalf("a new cluster has a history: %v, %v", h, err)
 	}
-	now, rev, err := f.store.Settings(ctx)
+	current, rev, err := f.store.Settings(ctx)
 	if err != nil {
 		t.Fatal(err)
 	}
-	first := now
-	next := now
+	first := current
+	next := current
 	next.Postgres = map[string]string{"work_mem": "8MB"}
-	c, newRev, err := f.store.ChangeSettings(ctx, now, next, rev, SettingsChange{Actor: "root@n1", What: []string{"work_mem"}})
+	c, newRev, err := f.store.ChangeSettings(ctx, current, next, rev, SettingsChange{Actor: "root@n1", What: []string{"work_mem"}})
 	if err != nil || c.ID != 1 || c.Actor != "root@n1" || c.At.IsZero() || newRev <= rev {
 		t.Fatalf("%+v at %d, %v", c, newRev, err)
 	}
 	// The loser of a race changes nothing, and leaves no trace.
-	if _, _, err := f.store.ChangeSettings(ctx, now, Settings{Profile: "wide"}, rev, SettingsChange{}); !errors.Is(err, ErrConflict) {
+	if _, _, err := f.store.ChangeSettings(ctx, current, Settings{Profile: "wide"}, rev, SettingsChange{}); !errors.Is(err, ErrConflict) {
 		t.Errorf("a change of what has changed: %v", err)
 	}
-	if _, _, err := f.store.ChangeSettings(ctx, now, Settings{Profile: "none"}, newRev, SettingsChange{}); err == nil {
+	if _, _, err := f.store.ChangeSettings(ctx, current, Settings{Profile: "none"}, newRev, SettingsChange{}); err == nil {
 		t.Error("settings that make no sense were stored")
 	}
-	if _, _, err := f.store.ChangeSettings(ctx, now, next, 0, SettingsChange{}); err == nil {
+	if _, _, err := f.store.ChangeSettings(ctx, current, next, 0, SettingsChange{}); err == nil {
 		t.Error("settings that were not read were changed")
 	}
 	got, rev, err := f.store.Settings(ctx)
@@ -40,14 +40,14 @@ func TestSettingsHistory(t *testing.T) {
 	if err != nil || rev != newRev || !cmp.Equal(next, got, cmpOpts) {
 		t.Errorf("at %d, want %d (%v):\n%s", rev, newRev, err, cmp.Diff(next, got, cmpOpts))
 	}
-	for i := 2; i <= HistoryKept+5; i++ {
-		now, rev, err := f.store.Settings(ctx)
+	for i := 2; i <= MaxHistoryEntries+5; i++ {
+		current, rev, err := f.store.Settings(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := now
+		next := current
 		next.Postgres = map[string]string{"work_mem": fmt.Sprint(i)}
-		if _, _, err := f.store.ChangeSettings(ctx, now, next, rev, SettingsChange{}); err != nil {
+		if _, _, err := f.store.ChangeSettings(ctx, current, next, rev, SettingsChange{}); err != nil {
 			t.Fatal(err)
 		}
 		if i == 2 {
@@ -58,17 +58,17 @@ func TestSettingsHistory(t *testing.T) {
 		}
 	}
 	h, err := f.store.SettingsHistory(ctx)
-	if err != nil || len(h) != HistoryKept || h[0].ID != 6 || h[len(h)-1].ID != HistoryKept+5 {
+	if err != nil || len(h) != MaxHistoryEntries || h[0].ID != 6 || h[len(h)-1].ID != MaxHistoryEntries+5 {
 		t.Errorf("%d changes are kept, from %+v on (%v)", len(h), h[0], err)
 	}
 }
 
-// TestKeepNames: certificates name the load balancer also without the node it was given on.
-func TestKeepNames(t *testing.T) {
+// Load balancer names outlive the node on which they were configured.
+func TestRetainSANs(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
-	for range 2 { // repeatable
-		if err := f.store.KeepNames(ctx, Member{SANs: []string{"db.example.com"}}, Member{SANs: []string{"db.example.com", "10.0.0.9"}}, Member{}); err != nil {
+	for range 2 { // idempotent
+		if err := f.store.RetainSANs(ctx, Member{SANs: []string{"db.example.com"}}, Member{SANs: []string{"db.example.com", "10.0.0.9"}}, Member{}); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -78,40 +78,40 @@ func TestKeepNames(t *testing.T) {
 	}
 }
 
-// A node's own settings end with it, and stand in nobody's way back.
-func TestForgetNode(t *testing.T) {
+// A removed node's overrides are deleted and do not block a settings rollback.
+func TestDeleteNodeSettings(t *testing.T) {
 	f := newFixture(t)
 	ctx := testContext(t)
-	own := func(memory string) NodeSettings {
+	overrides := func(memory string) NodeSettings {
 		return NodeSettings{Memory: memory, Postgres: map[string]string{"work_mem": "1MB"}}
 	}
-	for _, nodes := range []map[string]NodeSettings{{"n2": own("4GB"), "n3": own("4GB"), "n4": {Memory: "4GB"}}, {"n2": own("8GB"), "n3": own("8GB"), "n4": {Memory: "8GB"}}} {
-		now, rev, err := f.store.Settings(ctx)
+	for _, nodes := range []map[string]NodeSettings{{"n2": overrides("4GB"), "n3": overrides("4GB"), "n4": {Memory: "4GB"}}, {"n2": overrides("8GB"), "n3": overrides("8GB"), "n4": {Memory: "8GB"}}} {
+		current, rev, err := f.store.Settings(ctx)
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := now
+		next := current
 		next.Nodes = nodes
-		if _, _, err := f.store.ChangeSettings(ctx, now, next, rev, SettingsChange{}); err != nil {
+		if _, _, err := f.store.ChangeSettings(ctx, current, next, rev, SettingsChange{}); err != nil {
 			t.Fatal(err)
 		}
 	}
-	for range 2 { // repeatable
+	for range 2 { // idempotent
 		for name, replaced := range map[string]bool{"n2": false, "n3": true, "n4": true} {
-			if err := f.store.ForgetNode(ctx, name, replaced); err != nil {
+			if err := f.store.DeleteNodeSettings(ctx, name, replaced); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
-	now, _, err := f.store.Settings(ctx)
-	if d := cmp.Diff(map[string]NodeSettings{"n3": own("")}, now.Nodes); err != nil || d != "" {
+	current, _, err := f.store.Settings(ctx)
+	if d := cmp.Diff(map[string]NodeSettings{"n3": overrides("")}, current.Nodes); err != nil || d != "" {
 		t.Errorf("%v (-want +got):\n%s", err, d)
 	}
 	h, err := f.store.SettingsHistory(ctx)
 	if err != nil || len(h) != 2 {
 		t.Fatalf("%+v, %v", h, err)
 	}
-	if d := cmp.Diff(map[string]NodeSettings{"n3": own("4GB"), "n4": {Memory: "4GB"}}, h[1].Before.Nodes); d != "" {
+	if d := cmp.Diff(map[string]NodeSettings{"n3": overrides("4GB"), "n4": {Memory: "4GB"}}, h[1].Before.Nodes); d != "" {
 		t.Errorf("before the last change (-want +got):\n%s", d)
 	}
 }

@@ -10,34 +10,33 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// HistoryKept is how many changes of the settings are remembered, the newest.
-const HistoryKept = 100
+// MaxHistoryEntries is the number of most recent settings changes that are retained.
+const MaxHistoryEntries = 100
 
 const dirHistory = "config-history/"
 
-// SettingsChange is a change of the settings that was made.
+// SettingsChange is an entry in the settings history.
 type SettingsChange struct {
 	ID     int64     `json:"id"` // counts from 1
 	At     time.Time `json:"at"`
 	Actor  string    `json:"actor"`
-	What   []string  `json:"what"` // a line a setting, for people
+	What   []string  `json:"what"` // one human-readable line per setting
 	Before Settings  `json:"before"`
 }
 
 func (s *Store) historyKey(id int64) string { return s.key(fmt.Sprintf("%s%012d", dirHistory, id)) }
 
-// ChangeSettings replaces the settings that [Store.Settings] returned with rev,
-// and keeps the change in the history, in one transaction. Of c it takes Actor and
-// What; it returns the change as it is kept and the new revision. [ErrConflict]
-// when the settings have changed since rev.
+// ChangeSettings replaces the settings that [Store.Settings] returned with rev and records the change, in one transaction. The
+// caller supplies only the actor and description in c. It returns the stored change and the new revision, or [ErrConflict] if the
+// settings have changed since rev.
 func (s *Store) ChangeSettings(ctx context.Context, before, set Settings, rev int64, c SettingsChange) (SettingsChange, int64, error) {
-	c.ID, c.At, c.Before = before.Change+1, stamp(time.Now()), before
+	c.ID, c.At, c.Before = before.Change+1, normalizeTime(time.Now()), before
 	set.Change = c.ID
 	if err := set.Validate(); err != nil {
 		return c, 0, fmt.Errorf("change settings: %w", err)
 	}
 	if rev == 0 {
-		return c, 0, fmt.Errorf("change settings: %w", s.noCluster())
+		return c, 0, fmt.Errorf("change settings: %w", s.noClusterError())
 	}
 	setJSON, err := json.Marshal(set)
 	if err != nil {
@@ -49,17 +48,17 @@ func (s *Store) ChangeSettings(ctx context.Context, before, set Settings, rev in
 	}
 	key := s.key(keyConfig)
 	ops := []clientv3.Op{clientv3.OpPut(key, string(setJSON)), clientv3.OpPut(s.historyKey(c.ID), string(changeJSON))}
-	if oldest := c.ID - HistoryKept + 1; oldest > 1 {
+	if oldest := c.ID - MaxHistoryEntries + 1; oldest > 1 {
 		ops = append(ops, clientv3.OpDelete(s.key(dirHistory), clientv3.WithRange(s.historyKey(oldest))))
 	}
-	changed, err := s.swap(ctx, at(key, rev), ops...)
+	newRev, err := s.compareAndSwap(ctx, atRevision(key, rev), ops...)
 	if err != nil {
 		return c, 0, fmt.Errorf("change settings: %w", err)
 	}
-	return c, changed, nil
+	return c, newRev, nil
 }
 
-// SettingsHistory returns the changes that are kept, the oldest first.
+// SettingsHistory returns the retained changes, oldest first.
 func (s *Store) SettingsHistory(ctx context.Context) ([]SettingsChange, error) {
 	r, err := s.c.Get(ctx, s.key(dirHistory), clientv3.WithPrefix())
 	if err != nil {
@@ -76,8 +75,7 @@ func (s *Store) SettingsHistory(ctx context.Context) ([]SettingsChange, error) {
 	return out, nil
 }
 
-// amendSettings writes the settings with a change that is nobody's wish, and so not in the
-// history, unless change returns false.
+// amendSettings makes an automatic change, which is not recorded in the history. Nothing is written if change returns false.
 func (s *Store) amendSettings(ctx context.Context, change func(*Settings) bool) error {
 	for {
 		set, rev, err := s.Settings(ctx)
@@ -90,19 +88,19 @@ func (s *Store) amendSettings(ctx context.Context, change func(*Settings) bool) 
 	}
 }
 
-// KeepNames has names of the load balancer that were given on nodes outlive these: clients
-// look for them in the certificates of the others.
-func (s *Store) KeepNames(ctx context.Context, gone ...Member) error {
+// RetainSANs copies the load balancer names of removed members into the settings, because clients still expect these names in the
+// other nodes' certificates.
+func (s *Store) RetainSANs(ctx context.Context, removed ...Member) error {
 	err := s.amendSettings(ctx, func(set *Settings) bool {
-		had := len(set.SANs)
-		for _, m := range gone {
+		oldLen := len(set.SANs)
+		for _, m := range removed {
 			for _, name := range m.SANs {
 				if !slices.Contains(set.SANs, name) {
 					set.SANs = append(set.SANs, name)
 				}
 			}
 		}
-		return len(set.SANs) > had
+		return len(set.SANs) > oldLen
 	})
 	if err != nil {
 		return fmt.Errorf("keep the load balancer's names: %w", err)
@@ -110,14 +108,14 @@ func (s *Store) KeepNames(ctx context.Context, gone ...Member) error {
 	return nil
 }
 
-// ForgetNode takes what a single node had otherwise out of the settings, and out of the
-// history, as nobody could go back to a change that has settings for a node that there is not. If
-// another host has taken its place and name, that goes on with them; only the memory is its own.
-func (s *Store) ForgetNode(ctx context.Context, name string, replaced bool) error {
+// DeleteNodeSettings deletes a node's overrides from the settings and from the history, because a history entry that names an
+// unknown node could not be restored. If a host with the same name has replaced the node, it inherits all overrides except the
+// memory size.
+func (s *Store) DeleteNodeSettings(ctx context.Context, name string, replaced bool) error {
 	err := s.amendSettings(ctx, func(set *Settings) bool {
-		own, has := set.Nodes[name]
-		if own.Memory = ""; replaced && (len(own.Postgres) > 0 || !own.Firewall.IsZero()) {
-			set.Nodes[name] = own
+		overrides, has := set.Nodes[name]
+		if overrides.Memory = ""; replaced && (len(overrides.Postgres) > 0 || !overrides.Firewall.IsZero()) {
+			set.Nodes[name] = overrides
 		} else {
 			delete(set.Nodes, name)
 		}
@@ -143,9 +141,9 @@ func (s *Store) ForgetNode(ctx context.Context, name string, replaced bool) erro
 		if err != nil {
 			return fmt.Errorf("forget settings of %s in change %d: %w", name, c.ID, err)
 		}
-		key := s.historyKey(c.ID) // the oldest may have gone meanwhile
-		there := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), ">", 0)}
-		puts = append(puts, clientv3.OpTxn(there, []clientv3.Op{clientv3.OpPut(key, string(data))}, nil))
+		key := s.historyKey(c.ID) // may have been pruned meanwhile
+		exists := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), ">", 0)}
+		puts = append(puts, clientv3.OpTxn(exists, []clientv3.Op{clientv3.OpPut(key, string(data))}, nil))
 	}
 	if _, err := s.c.Txn(ctx).Then(puts...).Commit(); err != nil {
 		return fmt.Errorf("forget settings of %s in their history: %w", name, err)
