@@ -41,7 +41,7 @@ type FirewallPlan struct {
 
 // Plan returns the human-readable form of p.
 func (p FirewallPlan) Plan() Plan {
-	out := Plan{Title: "Change the firewall", Steps: config.Lines(p.Diff)}
+	out := Plan{Title: "Change the firewall", Steps: config.FormatDiffs(p.Diff)}
 	for _, v := range p.Nodes {
 		for _, note := range v.Notes {
 			out.Steps = append(out.Steps, v.Node+": note: "+note)

@@ -35,7 +35,7 @@ func OpenMembers(p config.Paths) (*Members, error) {
 	if err != nil {
 		return nil, err
 	}
-	members, err := config.LastMembers(p)
+	members, err := config.CachedMembers(p)
 	if err != nil {
 		return nil, fmt.Errorf("read who is a member: %w", err)
 	}

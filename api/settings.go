@@ -57,7 +57,7 @@ type SettingsPlan struct {
 
 // Plan returns the human-readable form of p.
 func (p SettingsPlan) Plan() Plan {
-	out := Plan{Title: "Change the settings", Steps: config.Lines(p.Diff)}
+	out := Plan{Title: "Change the settings", Steps: config.FormatDiffs(p.Diff)}
 	for _, w := range p.Warnings {
 		out.Steps = append(out.Steps, "note: "+w)
 	}

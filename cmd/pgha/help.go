@@ -159,7 +159,7 @@ func suggestName(input string, names []string) string {
 	if i := slices.IndexFunc(names, hasPrefix); i >= 0 {
 		return names[i]
 	}
-	suggestion := config.Nearest(input, names)
+	suggestion := config.ClosestMatch(input, names)
 	if suggestion == "" || suggestion[0] != input[0] { // the first letter is rarely mistyped
 		return ""
 	}

@@ -103,7 +103,7 @@ func diagnoseDaemonDown(ctx context.Context, paths config.Paths, cause error) (r
 	case err != nil:
 		return err.Error(), todo
 	case state.Removed != nil:
-		return state.Removed.Text(state.ClusterName), []string{config.RemovalToDo}
+		return state.Removed.Text(state.ClusterName), []string{config.RemovalRemedy}
 	case errors.Is(cause, context.DeadlineExceeded):
 		reason = fmt.Sprintf("pgha runs on this host and has not answered within %s", statusTimeout)
 		return reason, append(todo, "see what it does: pgha logs", "ask another node: the rest of the cluster may well be up")

@@ -231,7 +231,7 @@ func TestMarkBootstrapped(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	if s, err := config.LoadState(n.Paths); err != nil || !s.Founded {
+	if s, err := config.LoadState(n.Paths); err != nil || !s.Bootstrapped {
 		t.Errorf("state is %+v, %v", s, err)
 	}
 	n.SetWorld(node.World{Members: testMembers()})

@@ -60,7 +60,7 @@ func (n *Daemon) markBootstrapped() error {
 	if n.bootstrapped.Load() {
 		return nil
 	}
-	if err := n.UpdateState(func(s *config.State) { s.Founded = true }); err != nil {
+	if err := n.UpdateState(func(s *config.State) { s.Bootstrapped = true }); err != nil {
 		return fmt.Errorf("note that the cluster is founded: %w", err)
 	}
 	n.bootstrapped.Store(true)

@@ -190,7 +190,7 @@ func Open(opts Options) (*Daemon, error) {
 	if err := n.selfFence.Load(); err != nil {
 		return nil, err
 	}
-	n.bootstrapped.Store(state.Founded)
+	n.bootstrapped.Store(state.Bootstrapped)
 	if n.owners, err = install.LookupOwners(cfg.Role); err != nil {
 		return nil, err
 	}

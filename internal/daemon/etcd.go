@@ -172,7 +172,7 @@ func (n *Daemon) waitEtcdReady(ctx context.Context, srv *embedded.Server) error 
 		n.ReportQuorumWait()
 	}
 	n.Problem(api.CodeQuorumWait, nil)
-	for n.State.Founder {
+	for n.State.IsBootstrapNode {
 		err := n.bootstrapCluster(ctx)
 		if ctx.Err() != nil {
 			return nil
@@ -203,7 +203,7 @@ func (n *Daemon) etcdConfig(fatal chan<- error) embedded.Config {
 		PeerURL:  peerURL(n.Config.Address, n.Config.Ports),
 		CertFile: bundle, KeyFile: bundle, CAFile: n.PKI.CAPath(),
 		Token: n.State.ClusterID, InitialCluster: maps.Clone(n.State.InitialCluster),
-		Bootstrap: n.State.Founder && !n.bootstrapped.Load(), Profile: embedded.Profile{Heartbeat: config.EtcdHeartbeat, Election: config.EtcdElection},
+		Bootstrap: n.State.IsBootstrapNode && !n.bootstrapped.Load(), Profile: embedded.Profile{Heartbeat: config.EtcdHeartbeatInterval, Election: config.EtcdElectionTimeout},
 		FatalFile: n.Paths.EtcdFatal(),
 		OnFatal: func(err error) {
 			select {

@@ -40,7 +40,7 @@ func tryOpen(p config.Paths) error {
 
 func TestPrepareInit(t *testing.T) {
 	p, s := initNodeFiles(t)
-	if s.Phase != config.PhaseReady || !s.Founder || s.Founded || s.Node != "n1" || s.ClusterName != "shop" {
+	if s.Phase != config.PhaseReady || !s.IsBootstrapNode || s.Bootstrapped || s.Node != "n1" || s.ClusterName != "shop" {
 		t.Errorf("state is %+v", s)
 	}
 	read, err := config.LoadState(p)
@@ -285,7 +285,7 @@ func TestJoining(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if s, err := config.LoadState(p); err != nil || s.Phase != config.PhasePreparing || s.Founder {
+			if s, err := config.LoadState(p); err != nil || s.Phase != config.PhasePreparing || s.IsBootstrapNode {
 				t.Errorf("state is %+v, %v", s, err)
 			}
 			// The response is lost; the retry is recognized by its keys.

@@ -24,7 +24,7 @@ func (n *Node) UpdateState(change func(*config.State)) error {
 
 // LoadMemberCache restores the members, settings and credentials that the previous daemon last saw.
 func (n *Node) LoadMemberCache() {
-	var c config.Roster
+	var c config.ClusterCache
 	if err := fsx.ReadJSON(n.Paths.Roster(), &c); err != nil {
 		if !errors.Is(err, fs.ErrNotExist) {
 			n.Problem(api.CodeMemberCache, err)
@@ -36,8 +36,8 @@ func (n *Node) LoadMemberCache() {
 
 // SaveMemberCache persists the state that the next daemon needs before it can query etcd.
 func (n *Node) SaveMemberCache(w World) error {
-	var old config.Roster
-	next := config.Roster{Members: w.Members, Settings: w.Settings, Credentials: w.Credentials}
+	var old config.ClusterCache
+	next := config.ClusterCache{Members: w.Members, Settings: w.Settings, Credentials: w.Credentials}
 	err := fsx.ReadJSON(n.Paths.Roster(), &old)
 	if err != nil || !fsx.SameJSON(old, next) {
 		err = fsx.WriteJSON(n.Paths.Roster(), next, 0o600)

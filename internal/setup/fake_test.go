@@ -92,7 +92,7 @@ func (h *fakeHost) fakeSystem() system {
 func (h *fakeHost) prepareInit(_ context.Context, paths config.Paths, cfg config.File, settings cluster.Settings, _ []string,
 	_ *install.Adoption, hooks ...func(*config.State) error,
 ) (config.State, error) {
-	state := h.saveState(config.State{Phase: config.PhasePreparing, Founder: true, Settings: &settings})
+	state := h.saveState(config.State{Phase: config.PhasePreparing, IsBootstrapNode: true, Settings: &settings})
 	key, err := cluster.NewSealingKey()
 	must(h.t, errors.Join(err, cfg.Save(paths.Config()), os.MkdirAll(paths.PKI(), 0o700), key.Save(paths.SealingKey())))
 	if err := h.call("prepare"); err != nil {

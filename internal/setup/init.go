@@ -57,7 +57,7 @@ func (s *Setup) createCluster(ctx context.Context, o InitOptions, secrets []join
 		return err
 	}
 	if interrupted != nil && interrupted.Restored {
-		return fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.InitOrJoin(*interrupted))
+		return fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.SetupCommand(*interrupted))
 	}
 	cfg, settings, err := s.clusterConfig(o)
 	if err != nil {
@@ -148,7 +148,7 @@ func (s *Setup) clusterConfig(o InitOptions) (config.File, cluster.Settings, err
 	}
 	changed, err := config.Apply(settings, "", o.settings)
 	if err == nil {
-		err = config.NeedsTrial(settings, changed, []string{cfg.Name})
+		err = config.CheckLockoutRisk(settings, changed, []string{cfg.Name})
 	}
 	return cfg, changed, err
 }

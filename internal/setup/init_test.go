@@ -32,7 +32,7 @@ func TestInit(t *testing.T) {
 	}
 	state, err := config.LoadState(h.Paths)
 	must(t, err)
-	if !state.Backups || len(state.Offers) != 1 || joinPrefixes(state.Settings.ClientNets) != "10.1.0.0/16" {
+	if !state.Backups || len(state.SharedTokens) != 1 || joinPrefixes(state.Settings.ClientNets) != "10.1.0.0/16" {
 		t.Errorf("state: %+v", state)
 	}
 	if h.unlock != nil {
@@ -81,7 +81,7 @@ func TestInitRefusesOtherNodes(t *testing.T) {
 		`already node "n2"`:         {Node: "n2"},
 		"pgha reset first":          {Removed: &config.Removal{}},
 		"pgha join was interrupted": {Phase: config.PhasePreparing},
-		"--restore was interrupted": {Phase: config.PhasePreparing, Founder: true, Restored: true},
+		"--restore was interrupted": {Phase: config.PhasePreparing, IsBootstrapNode: true, Restored: true},
 	} {
 		h := newFakeHost(t)
 		h.saveState(state)
@@ -182,13 +182,13 @@ func TestExistingNodeKeepsItsSecret(t *testing.T) {
 		accepted bool
 	}{
 		{config.State{}, false},
-		{config.State{Phase: config.PhasePreparing, Founder: true}, false},
+		{config.State{Phase: config.PhasePreparing, IsBootstrapNode: true}, false},
 		{config.State{Phase: config.PhasePreparing}, true},
-		{config.State{Phase: config.PhaseReady, Founder: true}, true},
+		{config.State{Phase: config.PhaseReady, IsBootstrapNode: true}, true},
 		{config.State{Phase: config.PhaseReady}, true},
 	} {
 		if _, err := parseSecret("# data nodes\n0123456789abcdefghijklmnopqrstuvwxyz\n", tc.state); (err == nil) != tc.accepted {
-			t.Errorf("phase %q, founder %t: got %v", tc.state.Phase, tc.state.Founder, err)
+			t.Errorf("phase %q, founder %t: got %v", tc.state.Phase, tc.state.IsBootstrapNode, err)
 		}
 	}
 }

@@ -76,7 +76,7 @@ func (s *Setup) Leave(ctx context.Context, o ResetOptions) (r ResetResult, err e
 	case state.Phase != config.PhaseReady:
 		return r, errors.New("this host has not finished becoming a node: pgha reset cleans up")
 	case state.Removed != nil:
-		return r, fmt.Errorf("%s: %s", state.Removed.Text(state.ClusterName), config.RemovalToDo)
+		return r, fmt.Errorf("%s: %s", state.Removed.Text(state.ClusterName), config.RemovalRemedy)
 	}
 	aside := s.Paths.Aside(time.Now())
 	if err := s.Confirm(describeReset(s.Paths, state, aside) + "Go on?"); err != nil {
@@ -124,7 +124,7 @@ func adoptedDataIsStale(paths config.Paths, state config.State) bool {
 	if state.Adopted == "" || state.Restored {
 		return false
 	}
-	members, err := config.LastMembers(paths)
+	members, err := config.CachedMembers(paths)
 	return err != nil || state.Removed != nil ||
 		slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Role == cluster.RoleData && m.Name != state.Node })
 }

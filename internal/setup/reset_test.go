@@ -28,7 +28,7 @@ func TestResetAndLeave(t *testing.T) {
 		"leave":            {leave: true, calls: "confirm remove stop move"},
 		"leave dry run":    {leave: true, dryRun: true, calls: "confirm remove"},
 		"leave refused":    {leave: true, force: true, fail: "remove", err: "injected", calls: "confirm remove"},
-		"leave removed":    {leave: true, state: removed, err: config.RemovalToDo},
+		"leave removed":    {leave: true, state: removed, err: config.RemovalRemedy},
 		"leave unfinished": {leave: true, state: unfinished, err: "has not finished"},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -73,7 +73,7 @@ func TestAdoptedDataIsStale(t *testing.T) {
 	} {
 		paths := config.DefaultPaths()
 		paths.Lib = t.TempDir()
-		if err := fsx.WriteJSON(paths.Roster(), config.Roster{Members: tt.members}, 0o600); err != nil {
+		if err := fsx.WriteJSON(paths.Roster(), config.ClusterCache{Members: tt.members}, 0o600); err != nil {
 			t.Fatal(err)
 		}
 		tt.state.Node = "n1"

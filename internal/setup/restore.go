@@ -54,7 +54,7 @@ func (s *Setup) Restore(ctx context.Context, o RestoreOptions) error {
 		}
 	}
 	if interrupted != nil && !o.canResume(*interrupted) {
-		return fmt.Errorf("%s was interrupted on this host, for another cluster: clean up with pgha reset first", config.InitOrJoin(*interrupted))
+		return fmt.Errorf("%s was interrupted on this host, for another cluster: clean up with pgha reset first", config.SetupCommand(*interrupted))
 	}
 	cfg, err := s.nodeConfig(o.NodeOptions, cluster.RoleData)
 	if err != nil {

@@ -154,7 +154,7 @@ func (r *restoreRun) allowSSHClient(cfg config.File, session string) (note strin
 	if r.Clone {
 		s.Nodes = nil // a clone does not inherit per-node settings
 	}
-	firewall := config.FirewallsOf(s).Of(cfg.Name, cfg.Firewall.Mode)
+	firewall := config.FirewallsOf(s).ForNode(cfg.Name, cfg.Firewall.Mode)
 	if firewall.Mode != config.FirewallHost || len(firewall.Managers) == 0 {
 		return "", nil
 	}

@@ -28,7 +28,7 @@ func TestRestoreResumesOnlyTheSameCluster(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			h := newFakeHost(t)
 			h.fail["userdata"] = errInjected // the last check before pgBackRest is needed
-			tc.interrupted.Phase, tc.interrupted.Founder = config.PhasePreparing, true
+			tc.interrupted.Phase, tc.interrupted.IsBootstrapNode = config.PhasePreparing, true
 			h.saveState(tc.interrupted)
 			o := RestoreOptions{NodeOptions: localNode, Key: backup.RecoveryKey{ClusterID: "id"}, Clone: tc.clone != "", CloneName: tc.clone}
 			h.expect(h.Restore(t.Context(), o), tc.err, "")
@@ -83,7 +83,7 @@ func TestAllowSSHClient(t *testing.T) {
 			if tc.clone != "" {
 				r.saved.Settings.Nodes = nil
 			}
-			if got := joinPrefixes(config.FirewallsOf(r.saved.Settings).Of("n1", "").Managers); got != tc.managers {
+			if got := joinPrefixes(config.FirewallsOf(r.saved.Settings).ForNode("n1", "").Managers); got != tc.managers {
 				t.Errorf("SSH is allowed from %q, want %q", got, tc.managers)
 			}
 		})

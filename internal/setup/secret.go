@@ -39,7 +39,7 @@ func (s *Setup) readSecret(path string) (cluster.SharedSecret, error) {
 // parseSecret accepts the secret of an existing node or an unfinished join as earlier versions did. Automation repeats init and join
 // after an upgrade, and with --no-service these commands start the node.
 func parseSecret(text string, s config.State) (cluster.SharedSecret, error) {
-	if s.Phase == config.PhaseReady || s.Phase == config.PhasePreparing && !s.Founder {
+	if s.Phase == config.PhaseReady || s.Phase == config.PhasePreparing && !s.IsBootstrapNode {
 		return cluster.ParseUsedSharedSecret(text)
 	}
 	return cluster.ParseSharedSecret(text)
@@ -88,7 +88,7 @@ func recordBootstrap(paths config.Paths, secrets []joinSecret, backups bool) fun
 			if err != nil {
 				return err
 			}
-			s.Offers = append(s.Offers, t)
+			s.SharedTokens = append(s.SharedTokens, t)
 		}
 		return nil
 	}

@@ -50,16 +50,16 @@ func (s *Setup) Up(ctx context.Context, o UpOptions) error {
 	case err != nil:
 		return err
 	case state.Removed != nil:
-		return cluster.Errorf(cluster.CodeOtherCluster, "%s: %s", state.Removed.Text(state.ClusterName), config.RemovalToDo)
+		return cluster.Errorf(cluster.CodeOtherCluster, "%s: %s", state.Removed.Text(state.ClusterName), config.RemovalRemedy)
 	case state.ClusterName != u.hosts.File.Cluster || state.Node != u.hosts.Self.Name || state.Role != u.hosts.Self.Role:
 		return cluster.Errorf(cluster.CodeOtherCluster, "this host is the %s node %s of cluster %s, and %s has it as the %s node %s of cluster %s: put the file right, or pgha reset first",
 			state.Role, state.Node, state.ClusterName, u.Path, u.hosts.Self.Role, u.hosts.Self.Name, u.hosts.File.Cluster)
 	case state.Phase == config.PhaseReady:
 		return u.reconcile(ctx, state)
 	default:
-		u.hosts.Unfinished = !state.Founder
+		u.hosts.Unfinished = !state.IsBootstrapNode
 	}
-	if _, err := install.CheckFresh(u.Paths, err != nil || state.Founder); err != nil {
+	if _, err := install.CheckFresh(u.Paths, err != nil || state.IsBootstrapNode); err != nil {
 		return err
 	}
 	if err := u.readSecrets(); err != nil {
@@ -81,7 +81,7 @@ func (u *upRun) readClusterFile() error {
 		u.hosts.File, err = config.ParseClusterFile(u.Path, []byte(text))
 	}
 	if err != nil {
-		return config.Refusal(err)
+		return config.BadRequest(err)
 	}
 	var here, all []string
 	for _, n := range u.hosts.File.Nodes {
@@ -119,7 +119,7 @@ func (u *upRun) readSecrets() error {
 			err = fmt.Errorf("%s is missing: write the same secret there on all hosts that are to have it (pgha token generate; the witness has witness.secret alone)", path)
 		}
 		if err != nil {
-			return config.Refusal(err)
+			return config.BadRequest(err)
 		}
 		*secret = &s
 	}
@@ -242,7 +242,7 @@ func (u *upRun) reconcile(ctx context.Context, state config.State) error {
 			return err
 		}
 		plan := unchangedPlan(state)
-		plan.Steps = config.Lines(changes.Diff)
+		plan.Steps = config.FormatDiffs(changes.Diff)
 		if len(changes.Diff) > 0 {
 			plan.Title = "Change settings to those of " + u.Path
 		}

@@ -67,10 +67,10 @@ func TestUpRefusesBeforeWaiting(t *testing.T) {
 		prepare func(*fakeHost)
 		code    cluster.Code
 	}{
-		"of cluster shop":  {func(h *fakeHost) { h.saveState(config.State{ClusterName: "shop"}) }, cluster.CodeOtherCluster},
-		config.RemovalToDo: {func(h *fakeHost) { h.saveState(config.State{Removed: &config.Removal{}}) }, cluster.CodeOtherCluster},
-		"no terminal":      {func(h *fakeHost) { h.fail["terminal"] = errors.New("no terminal") }, ""},
-		"user data":        {func(h *fakeHost) { h.fail["userdata"] = errors.New("user data") }, ""},
+		"of cluster shop":    {func(h *fakeHost) { h.saveState(config.State{ClusterName: "shop"}) }, cluster.CodeOtherCluster},
+		config.RemovalRemedy: {func(h *fakeHost) { h.saveState(config.State{Removed: &config.Removal{}}) }, cluster.CodeOtherCluster},
+		"no terminal":        {func(h *fakeHost) { h.fail["terminal"] = errors.New("no terminal") }, ""},
+		"user data":          {func(h *fakeHost) { h.fail["userdata"] = errors.New("user data") }, ""},
 		"none of the addresses": {
 			func(h *fakeHost) { h.writeFile("cluster.yml", strings.Replace(clusterFile, ".1}", ".4}", 1)) }, cluster.CodeBadRequest,
 		},
@@ -94,7 +94,7 @@ func TestUpCreatesCluster(t *testing.T) {
 	h.expect(u.create(t.Context()), "", "confirm install disable prepare start ready")
 	state, err := config.LoadState(h.Paths)
 	must(t, err)
-	if s := state.Settings; len(state.Offers) != 2 || !state.Backups ||
+	if s := state.Settings; len(state.SharedTokens) != 2 || !state.Backups ||
 		joinPrefixes(s.ClientNets) != "10.0.0.0/16" || s.Profile != DefaultProfile || len(s.ProbeAddrs) != 1 {
 		t.Errorf("state %+v, settings %+v", state, s)
 	}

@@ -161,13 +161,13 @@ func (f *Firewall) buildPlan(ctx context.Context, req api.FirewallRequest) (*cha
 	}
 	changes, err := settingsChanges(req, current)
 	if err != nil {
-		return nil, config.Refusal(err)
+		return nil, config.BadRequest(err)
 	}
 	if p.next, err = config.Apply(p.before, req.Node, changes); err != nil {
 		return nil, err
 	}
 	if err := p.next.Validate(); err != nil {
-		return nil, config.Refusal(err)
+		return nil, config.BadRequest(err)
 	}
 	p.Diff = config.Compare(p.before, p.next)
 	return p, f.collectVerdicts(ctx, p, req)
@@ -216,8 +216,8 @@ func (f *Firewall) evaluateChange(ctx context.Context, c checkRequest) (api.Fire
 		session:   c.Session, trial: f.trial, at: bootTimeNow(), sshFound: f.sshFound, force: c.Force,
 	}
 	f.mu.Unlock()
-	o.old = config.FirewallsOf(w.Settings).Of(f.n.Config.Name, f.n.Config.Firewall.Mode)
-	o.next = c.Next.Of(f.n.Config.Name, f.n.Config.Firewall.Mode)
+	o.old = config.FirewallsOf(w.Settings).ForNode(f.n.Config.Name, f.n.Config.Firewall.Mode)
+	o.next = c.Next.ForNode(f.n.Config.Name, f.n.Config.Firewall.Mode)
 	in.settings = o.old
 	o.oldPolicy, _ = buildPolicy(in) // errors were reported when it was set
 	in.settings = o.next
@@ -273,7 +273,7 @@ func printNotes(o *ops.Run, nodes []api.FirewallVerdict) {
 
 // commitSettings stores the new settings and waits until the nodes apply them.
 func (f *Firewall) commitSettings(ctx context.Context, o *ops.Run, before, next cluster.Settings, rev int64) (int64, error) {
-	summary := config.Lines(config.Compare(before, next))
+	summary := config.FormatDiffs(config.Compare(before, next))
 	store, err := f.n.Store()
 	if err != nil {
 		return 0, err
@@ -304,7 +304,7 @@ func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config
 		for _, s := range v.Nodes {
 			name := s.Node
 			switch {
-			case !fsx.SameJSON(s.Settings, want.Of(name, s.File)):
+			case !fsx.SameJSON(s.Settings, want.ForNode(name, s.File)):
 				pending = append(pending, name)
 			case s.Trial != nil:
 				pending = append(pending, name+" (it is still on trial there)")

@@ -29,7 +29,7 @@ func (f *Firewall) startTrial(ctx context.Context, o *ops.Run, req api.FirewallR
 	}
 	t := trial{
 		ID: id.String(), Actor: o.Actor(), By: f.n.Config.Name, SSH: req.Session, Began: time.Now().UTC(), Within: req.Within,
-		Before: config.FirewallsOf(p.before), Next: config.FirewallsOf(p.next), What: config.Lines(r.Diff),
+		Before: config.FirewallsOf(p.before), Next: config.FirewallsOf(p.next), What: config.FormatDiffs(r.Diff),
 	}
 	for _, v := range r.Nodes {
 		if v.Action != api.FirewallNone {
@@ -91,7 +91,7 @@ func (f *Firewall) prepareConfirm(ctx context.Context, req api.FirewallEnd) (p c
 	f.mu.Unlock()
 	if c.trial != nil {
 		c.settingsUnchanged = fsx.SameJSON(config.FirewallsOf(p.before), c.trial.Before)
-		p.next = c.trial.Next.Into(p.before)
+		p.next = c.trial.Next.ApplyTo(p.before)
 		states := f.fetchStates(ctx)
 		p.Diff, p.Nodes = config.Compare(p.before, p.next), unverifiedSSHNodes(c.trial, states)
 		for name, s := range states {

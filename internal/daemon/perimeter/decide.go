@@ -77,7 +77,7 @@ func decideChange(o observation) (action api.FirewallAction, notes []string, err
 	if o.newPolicy.Mode == config.FirewallHost {
 		notes = append(o.sshNotes(), o.blockedPortNotes()...)
 	}
-	if config.OnlyOpens(o.old, o.next) {
+	if config.IsLockoutSafe(o.old, o.next) {
 		return api.FirewallApply, notes, nil
 	}
 	return api.FirewallTry, notes, nil
@@ -191,7 +191,7 @@ func allowsTCP(p firewall.Policy, from netip.Addr, port uint16) (bool, string) {
 		if len(p.Managers) == 0 || containsAddr(p.Managers, from) {
 			return true, ""
 		}
-		return false, "it is in none of the managers' networks " + strings.Join(config.Texts(p.Managers), ", ")
+		return false, "it is in none of the managers' networks " + strings.Join(config.Strings(p.Managers), ", ")
 	}
 	return false, "nothing lets it in"
 }
@@ -246,7 +246,7 @@ func unverifiedSSHNodes(t *trial, states map[string]api.FirewallState) []api.Fir
 	out := []api.FirewallVerdict{}
 	for _, name := range t.Nodes {
 		s := states[name]
-		if !restrictsSSH(t.Before.Of(name, s.File), t.Next.Of(name, s.File), s.SSH) || s.Trial != nil && s.Trial.LoggedIn {
+		if !restrictsSSH(t.Before.ForNode(name, s.File), t.Next.ForNode(name, s.File), s.SSH) || s.Trial != nil && s.Trial.LoggedIn {
 			continue
 		}
 		out = append(out, api.FirewallVerdict{Node: name, Notes: []string{
@@ -268,7 +268,7 @@ func restrictsSSH(old, next cluster.Firewall, ports []uint16) bool {
 				!slices.ContainsFunc(ports, func(p uint16) bool { return e.Ports.First <= p && p <= e.Ports.Last })
 		})
 	}
-	return !config.OnlyOpens(old, next)
+	return !config.IsLockoutSafe(old, next)
 }
 
 // formatPorts formats ports as "22" or "22, 2222".

@@ -51,7 +51,7 @@ func TestParseSockets(t *testing.T) {
 	}
 	// Only established connections from other hosts count, in either address family.
 	for port, want := range map[uint16][]string{22: {"10.9.0.7", "10.9.0.9", "2001:db8::7"}, 2380: {"10.0.0.2"}, 80: nil} {
-		got := config.Texts(remoteAddrs(sockets, []uint16{port}))
+		got := config.Strings(remoteAddrs(sockets, []uint16{port}))
 		if diff := cmp.Diff(want, got); diff != "" {
 			t.Errorf("peers on port %d: %s", port, diff)
 		}

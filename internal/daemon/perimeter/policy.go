@@ -35,7 +35,7 @@ func (f *Firewall) collectInput(w node.World) policyInput {
 	in := policyInput{
 		role: f.n.Config.Role, address: f.n.Config.Address, ports: f.n.Config.Ports, world: w,
 		initialCluster: f.n.State.InitialCluster, former: formerAddrs(w, f.former()),
-		settings: settings.Of(f.n.Config.Name, f.n.Config.Firewall.Mode), sshPorts: f.sshPorts,
+		settings: settings.ForNode(f.n.Config.Name, f.n.Config.Firewall.Mode), sshPorts: f.sshPorts,
 	}
 	if time.Now().Before(f.graceUntil) {
 		in.graceAddrs = f.graceAddrs

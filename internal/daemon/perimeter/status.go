@@ -123,20 +123,20 @@ func describeRules(p firewall.Policy) []string {
 			out = append(out, fmt.Sprintf("%s: %s to %s", label, sources, formatPorts(ports)))
 		}
 	}
-	add(p.Ports.Numbers(), strings.Join(config.Texts(p.Members), ", "), "members")
-	add(p.Ports.Client(), strings.Join(config.Texts(p.Clients), ", "), "clients")
-	add(p.Ports.Probe(), strings.Join(config.Texts(p.Probes), ", "), "load balancer's probes")
-	add([]uint16{p.Ports.API}, strings.Join(config.Texts(p.Former), ", "), "former members")
+	add(p.Ports.Numbers(), strings.Join(config.Strings(p.Members), ", "), "members")
+	add(p.Ports.Client(), strings.Join(config.Strings(p.Clients), ", "), "clients")
+	add(p.Ports.Probe(), strings.Join(config.Strings(p.Probes), ", "), "load balancer's probes")
+	add([]uint16{p.Ports.API}, strings.Join(config.Strings(p.Former), ", "), "former members")
 	if p.JoinOpen {
 		add([]uint16{p.Ports.API}, "everybody, at a limited rate", "joining, while a token is valid")
 	}
 	if p.Mode == config.FirewallHost {
 		sources := "everybody"
 		if len(p.Managers) > 0 {
-			sources = strings.Join(config.Texts(p.Managers), ", ")
+			sources = strings.Join(config.Strings(p.Managers), ", ")
 		}
 		add(p.SSH, sources, "SSH")
-		add(p.SSH, strings.Join(config.Texts(p.Live), ", "), fmt.Sprintf("SSH, for %s since the change, because they were logged in", p.LiveFor))
+		add(p.SSH, strings.Join(config.Strings(p.Live), ", "), fmt.Sprintf("SSH, for %s since the change, because they were logged in", p.LiveFor))
 	}
 	for _, e := range p.Extra {
 		out = append(out, "your rule: "+e.String())

@@ -25,7 +25,7 @@ func ParseBytes(s string) (uint64, error) {
 	return n, nil
 }
 
-// FormatBytes writes a size with a binary unit, as 0 B, 12.5 MB or 1.0 GB.
+// FormatBytes formats a size with a binary unit, such as 0 B, 12.5 MB or 1.0 GB.
 func FormatBytes(n uint64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)

@@ -7,7 +7,7 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// CheckKey fails on a key that no setting has.
+// CheckKey returns an error if key is not a known setting.
 func CheckKey(key string) error {
 	if strings.HasPrefix(key, ParameterPrefix) || strings.HasPrefix(key, FirewallPrefix) || key == KeyMemory ||
 		slices.ContainsFunc(settings, func(x setting) bool { return x.key == key }) {
@@ -16,8 +16,7 @@ func CheckKey(key string) error {
 	return unknownKey(key)
 }
 
-// CheckChange fails on a change that every cluster refuses; node "" means the
-// cluster's settings.
+// CheckChange returns an error if c is invalid for any cluster. An empty node means the cluster-wide settings.
 func CheckChange(node string, c Change) error {
 	_, err := Apply(cluster.Settings{}, node, []Change{c})
 	return err

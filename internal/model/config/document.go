@@ -17,20 +17,20 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-const documentHead = `# All settings of the cluster. Save and leave the editor: what differs is shown and
+const documentHeader = `# All settings of the cluster. Save and leave the editor: what differs is shown and
 # checked, and you are asked before anything is changed. An unchanged file changes
 # nothing. What you take away goes back to its default.
 `
 
-// FormatDocument writes the settings as YAML for an editor. values are the settings
-// as they are now; those that can be set and are not stand in comments.
+// FormatDocument formats the settings as YAML for an editor. values are the effective settings; automatically sized parameters
+// among them appear as comments.
 func FormatDocument(s cluster.Settings, values []Value) string {
 	var b strings.Builder
-	b.WriteString(documentHead)
+	b.WriteString(documentHeader)
 	for _, x := range settings {
 		fmt.Fprintf(&b, "\n# %s\n", x.help)
 		if !x.list {
-			fmt.Fprintf(&b, "%s: %s\n", x.key, strconv.Quote(joined(x, x.get(s))))
+			fmt.Fprintf(&b, "%s: %s\n", x.key, strconv.Quote(joinValues(x, x.get(s))))
 			continue
 		}
 		items := x.get(s)
@@ -50,7 +50,7 @@ func FormatDocument(s cluster.Settings, values []Value) string {
 			fmt.Fprintf(&b, "  # %s: %s  (%s)\n", name, strconv.Quote(v.Value), v.Where)
 		}
 	}
-	fmt.Fprintf(&b, "\n# Single nodes: memory (what PostgreSQL is sized to; %s), firewall.NAME and postgresql.\n", hostMemory())
+	fmt.Fprintf(&b, "\n# Single nodes: memory (what PostgreSQL is sized to; %s), firewall.NAME and postgresql.\n", describeHostMemory())
 	b.WriteString("nodes:\n")
 	if len(s.Nodes) == 0 {
 		b.WriteString("  # n1:\n  #   memory: \"4GB\"\n  #   postgresql:\n  #     work_mem: \"8MB\"\n")
@@ -87,7 +87,7 @@ func writeParameters(b *strings.Builder, indent string, p map[string]string) {
 	}
 }
 
-// document is what the editor's YAML holds; what is missing has its default.
+// document is the YAML form of the settings. A missing key means the default.
 type document struct {
 	Profile    text                    `yaml:"profile"`
 	Async      text                    `yaml:"async"`
@@ -118,25 +118,24 @@ type nodeDocument struct {
 	PostgreSQL map[string]text `yaml:"postgresql"`
 }
 
-// ParseDocument returns the settings that a document asks for; now are those that
-// it was made of.
-func ParseDocument(now cluster.Settings, doc string) (cluster.Settings, error) {
+// ParseDocument returns the settings in doc, which was generated from current and then edited.
+func ParseDocument(current cluster.Settings, doc string) (cluster.Settings, error) {
 	plain, err := textfile.Decode([]byte(doc))
 	if err != nil {
-		return now, Refusal(fmt.Errorf("the file %w", err))
+		return current, BadRequest(fmt.Errorf("the file %w", err))
 	}
 	var d document
 	dec := yaml.NewDecoder(strings.NewReader(plain), yaml.Strict())
 	if err := decodeYAML(dec, &d); err != nil && !errors.Is(err, io.EOF) {
-		return now, Refusal(documentError(err))
+		return current, BadRequest(documentError(err))
 	}
 	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
-		return now, Refusal(errors.New("there is more than one YAML document in the settings, and only the first would count: take out the line ---"))
+		return current, BadRequest(errors.New("there is more than one YAML document in the settings, and only the first would count: take out the line ---"))
 	}
-	s := cluster.Settings{Change: now.Change}
+	s := cluster.Settings{Change: current.Change}
 	for _, x := range settings {
-		if err := x.set(&s, given(d, x.key)); err != nil {
-			return now, Refusal(err)
+		if err := x.set(&s, documentValues(d, x.key)); err != nil {
+			return current, BadRequest(err)
 		}
 	}
 	var changes []Change
@@ -153,7 +152,7 @@ func ParseDocument(now cluster.Settings, doc string) (cluster.Settings, error) {
 			changes = append(changes, Change{Key: KeyMemory, Value: string(nd.Memory)})
 		}
 		for _, x := range firewallSettings {
-			for _, v := range given(nd, x.key) {
+			for _, v := range documentValues(nd, x.key) {
 				op := ChangeSet
 				if x.list {
 					op = ChangeAdd
@@ -169,8 +168,8 @@ func ParseDocument(now cluster.Settings, doc string) (cluster.Settings, error) {
 	return s, err
 }
 
-// given returns what a document, or a node's part of it, has for a setting.
-func given(doc any, key string) (values []string) {
+// documentValues returns the values of key in a document or nodeDocument.
+func documentValues(doc any, key string) (values []string) {
 	fields := reflect.ValueOf(doc)
 	for i := range fields.NumField() {
 		if fields.Type().Field(i).Tag.Get("yaml") != key {
@@ -190,7 +189,7 @@ func given(doc any, key string) (values []string) {
 	return values
 }
 
-// documentError names the line of a mistake.
+// documentError formats a YAML error with its line number.
 func documentError(err error) error {
 	var ye yaml.Error
 	if !errors.As(err, &ye) || ye.GetToken() == nil {

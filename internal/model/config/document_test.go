@@ -8,8 +8,8 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// What the editor shows is what is stored, whatever the values look like.
-func TestDocument(t *testing.T) {
+// Values must survive formatting and parsing, even if they look like YAML syntax.
+func TestDocumentRoundTrip(t *testing.T) {
 	s := sampleSettings()
 	s.Postgres["a.b"], s.Postgres["quoted"], s.Postgres["number"] = "on", `x: "y" # 'z'`, "0.90"
 	doc := FormatDocument(s, []Value{{Key: "postgresql.shared_buffers", Value: "1GB", Where: "sized"}})

@@ -47,40 +47,38 @@ type File struct {
 	Sandbox  Sandbox          `yaml:"sandbox,omitempty"`
 }
 
-// Postgres says where PostgreSQL's programs and data are on this node.
+// Postgres holds this node's PostgreSQL paths and resource settings.
 type Postgres struct {
 	DataDir string `yaml:"data_dir,omitempty"`
 	BinDir  string `yaml:"bin_dir,omitempty"`
-	// Memory is what PostgreSQL's settings are sized to, as "4GB" or "512MB";
-	// empty means all of the host's memory.
+	// Memory is the amount that PostgreSQL is tuned for, such as "4GB" or "512MB". Empty means all of the host's memory.
 	Memory string `yaml:"memory,omitempty"`
 	// LogSize limits the total size of PostgreSQL's log files; empty means a share of their disk.
 	LogSize string `yaml:"log_size,omitempty"`
-	// Environment are variables for PostgreSQL, and for the libraries and programs in it.
+	// Environment holds environment variables for PostgreSQL and the libraries and programs that it runs.
 	Environment map[string]string `yaml:"environment,omitempty"`
 }
 
-// Firewall says how this host's firewall differs from the cluster's settings.
+// Firewall overrides the cluster's firewall settings on this host.
 type Firewall struct {
-	// Mode is "", for the cluster's, or FirewallOff: no table, whatever the cluster
-	// says. FirewallPorts, which earlier versions wrote everywhere, is the cluster's.
+	// Mode is empty to use the cluster's mode, or FirewallOff to install no nftables table regardless of it. FirewallPorts, which
+	// earlier versions always wrote, is the same as empty.
 	Mode string `yaml:"mode,omitempty"`
 }
 
-// Sandbox says how what the node starts is confined.
+// Sandbox configures the confinement of managed processes.
 type Sandbox struct {
-	// Children is on, or off: then Patroni, PostgreSQL and HAProxy have nothing but
-	// their own users and the unit's sandbox.
+	// Children is on or off. If off, Patroni, PostgreSQL and HAProxy are confined only by their user accounts and the systemd
+	// unit's sandbox.
 	Children string `yaml:"children,omitempty"`
-	// Writable are directories that the unit may write to beside those that it knows
-	// of: for table spaces, WAL and archives.
+	// Writable lists extra directories that the unit may write to, for tablespaces, WAL and archives.
 	Writable []string `yaml:"writable,omitempty"`
 }
 
-// Values of SandboxConfig.Children.
+// Values of Sandbox.Children.
 const (
-	ChildrenConfined = "on"
-	ChildrenFree     = "off"
+	ChildrenConfined   = "on"
+	ChildrenUnconfined = "off"
 )
 
 // Log sets how much the daemon logs.
@@ -111,7 +109,7 @@ func Load(path string) (File, error) {
 	return Parse(path, data)
 }
 
-// Parse reads and checks what stands in the file at path.
+// Parse parses and validates file, the contents of the file at path.
 func Parse(path string, file []byte) (File, error) {
 	plain, err := textfile.Decode(file)
 	if err != nil {
@@ -123,7 +121,7 @@ func Parse(path string, file []byte) (File, error) {
 	case errors.Is(err, errYAML):
 		return File{}, fmt.Errorf("%s: %w", path, err)
 	case errors.Is(err, io.EOF):
-		c = Default() // an empty file lacks keys, as any other may
+		c = Default() // report an empty file as missing keys
 	case err != nil:
 		return File{}, decodeError(path, data, err)
 	}
@@ -144,11 +142,11 @@ func Parse(path string, file []byte) (File, error) {
 	return c, nil
 }
 
-// decodeError names the place of a value that does not fit, and what would.
+// decodeError describes a decoding error with its location and the expected type.
 func decodeError(path string, data []byte, err error) error {
 	var ye yaml.Error
 	if !errors.As(err, &ye) || ye.GetToken() == nil {
-		// Only an address decodes itself; its errors have no place.
+		// Only the address has a custom decoder, whose errors have no position.
 		return fmt.Errorf("%s:%d: key %q: this is not an IP address: write it as 10.0.0.5", path, max(1, lineOf(data, "address")), "address")
 	}
 	line := ye.GetToken().Position.Line
@@ -158,9 +156,9 @@ func decodeError(path string, data []byte, err error) error {
 	var unknown *yaml.UnknownFieldError
 	switch {
 	case errors.As(err, &overflow):
-		message = fmt.Sprintf("%s is out of range: it must be %s", overflow.SrcNum, kindOf(overflow.DstType))
+		message = fmt.Sprintf("%s is out of range: it must be %s", overflow.SrcNum, describeType(overflow.DstType))
 	case errors.As(err, &typ):
-		message = fmt.Sprintf("a %s stands here: it must be %s", typ.SrcType, kindOf(typ.DstType))
+		message = fmt.Sprintf("a %s stands here: it must be %s", typ.SrcType, describeType(typ.DstType))
 	case errors.As(err, &unknown):
 		message = "there is no such key"
 		if name := "." + ye.GetToken().Value; !strings.HasSuffix("."+key, name) { // in braces, or first in a list item
@@ -170,23 +168,20 @@ func decodeError(path string, data []byte, err error) error {
 	return fmt.Errorf("%s:%d: key %q: %s", path, line, key, message)
 }
 
-// kindOf says in words what a key takes.
-func kindOf(t reflect.Type) string {
+func describeType(t reflect.Type) string {
 	if t != nil && t.Kind() == reflect.Uint16 {
 		return "a number from 1 to 65535"
 	}
 	return "text"
 }
 
-// configError is a value that makes no sense. keys are dotted; where two values
-// contradict each other there are two.
+// configError reports an invalid value. keys holds its dotted key, or two keys if two values conflict.
 type configError struct {
 	keys []string
 	err  error
 }
 
-// Validate returns an error that names the key of the first value that makes no
-// sense.
+// Validate returns an error that names the key of the first invalid value.
 func (c File) Validate() error {
 	if err := c.check(); err != nil {
 		return fmt.Errorf("%s: %w", err.keys[0], err.err)
@@ -195,18 +190,18 @@ func (c File) Validate() error {
 }
 
 func (c File) check() *configError {
-	wrong := func(key string, err error) *configError { return &configError{keys: []string{key}, err: err} }
+	keyError := func(key string, err error) *configError { return &configError{keys: []string{key}, err: err} }
 	if err := cluster.ValidateName("cluster name", c.Cluster); err != nil {
-		return wrong("cluster", err)
+		return keyError("cluster", err)
 	}
 	if err := cluster.ValidateNodeName(c.Name); err != nil {
-		return wrong("name", err)
+		return keyError("name", err)
 	}
 	if c.Role != cluster.RoleData && c.Role != cluster.RoleWitness {
-		return wrong("role", fmt.Errorf("%q is no role: use %s or %s", c.Role, cluster.RoleData, cluster.RoleWitness))
+		return keyError("role", fmt.Errorf("%q is no role: use %s or %s", c.Role, cluster.RoleData, cluster.RoleWitness))
 	}
 	if err := checkAddress(c.Address); err != nil {
-		return wrong("address", err)
+		return keyError("address", err)
 	}
 	if names, err := c.Ports.Check(); err != nil {
 		for i, name := range names {
@@ -217,45 +212,45 @@ func (c File) check() *configError {
 	switch c.Firewall.Mode {
 	case "", FirewallPorts, FirewallOff:
 	case FirewallHost:
-		return wrong("firewall.mode", fmt.Errorf("it is tried before it holds: leave the key out and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
+		return keyError("firewall.mode", fmt.Errorf("it is tried before it holds: leave the key out and use pgha firewall apply --mode %s --node %s", FirewallHost, c.Name))
 	default:
-		return wrong("firewall.mode", fmt.Errorf("%q is no mode of this file: use %s, or leave it out for the cluster's (pgha firewall show)", c.Firewall.Mode, FirewallOff))
+		return keyError("firewall.mode", fmt.Errorf("%q is no mode of this file: use %s, or leave it out for the cluster's (pgha firewall show)", c.Firewall.Mode, FirewallOff))
 	}
-	if s := c.Sandbox.Children; s != "" && s != ChildrenConfined && s != ChildrenFree {
-		return wrong("sandbox.children", fmt.Errorf("%q is neither %s nor %s", s, ChildrenConfined, ChildrenFree))
+	if s := c.Sandbox.Children; s != "" && s != ChildrenConfined && s != ChildrenUnconfined {
+		return keyError("sandbox.children", fmt.Errorf("%q is neither %s nor %s", s, ChildrenConfined, ChildrenUnconfined))
 	}
 	for _, dir := range c.Sandbox.Writable {
 		if !filepath.IsAbs(dir) || filepath.Clean(dir) == "/" || strings.ContainsFunc(dir, unicode.IsControl) {
-			return wrong("sandbox.writable", fmt.Errorf("%q is no absolute path of a directory: write it as [/data/fast, /data/archive]", dir))
+			return keyError("sandbox.writable", fmt.Errorf("%q is no absolute path of a directory: write it as [/data/fast, /data/archive]", dir))
 		}
 	}
 	if _, err := parseLevel(c.Log.Level); err != nil {
-		return wrong("log.level", err)
+		return keyError("log.level", err)
 	}
 	if c.Postgres.Memory != "" {
 		if err := checkMemory(c.Postgres.Memory); err != nil {
-			return wrong("postgres.memory", err)
+			return keyError("postgres.memory", err)
 		}
 	}
 	if err := checkLogSize(c.Postgres.LogSize); err != nil {
-		return wrong("postgres.log_size", err)
+		return keyError("postgres.log_size", err)
 	}
 	for _, name := range slices.Sorted(maps.Keys(c.Postgres.Environment)) {
-		if err := CheckVariable(name, c.Postgres.Environment[name]); err != nil {
-			return wrong("postgres.environment", err)
+		if err := CheckEnvVar(name, c.Postgres.Environment[name]); err != nil {
+			return keyError("postgres.environment", err)
 		}
 	}
 	if dir := c.Postgres.DataDir; dir != "" && !filepath.IsAbs(dir) {
-		return wrong("postgres.data_dir", fmt.Errorf("%q is not an absolute path", dir))
+		return keyError("postgres.data_dir", fmt.Errorf("%q is not an absolute path", dir))
 	}
 	if dir := c.Postgres.BinDir; dir != "" && !filepath.IsAbs(dir) {
-		return wrong("postgres.bin_dir", fmt.Errorf("%q is not an absolute path", dir))
+		return keyError("postgres.bin_dir", fmt.Errorf("%q is not an absolute path", dir))
 	}
 	return nil
 }
 
-// CheckVariable says why PostgreSQL cannot have a variable in its environment.
-func CheckVariable(name, value string) error {
+// CheckEnvVar returns an error if the variable is not allowed in PostgreSQL's environment.
+func CheckEnvVar(name, value string) error {
 	switch {
 	case name == "" || strings.ContainsAny(name, "=\x00") || strings.Contains(value, "\x00"):
 		return fmt.Errorf("%q cannot stand in an environment: write it as NAME: value", name)
@@ -265,8 +260,7 @@ func CheckVariable(name, value string) error {
 	return nil
 }
 
-// checkAddress refuses what cannot stand in the roster and in certificates as
-// the way to this node.
+// checkAddress rejects an address that cannot identify this node in the member list and in certificates.
 func checkAddress(a netip.Addr) error {
 	switch {
 	case !a.IsValid():
@@ -277,7 +271,7 @@ func checkAddress(a netip.Addr) error {
 	return nil
 }
 
-// Save writes the configuration, with a line that says who reads it.
+// Save writes the configuration with an explanatory header comment.
 func (c File) Save(path string) error {
 	body, err := yaml.Marshal(c)
 	if err != nil {
@@ -299,7 +293,6 @@ func checkLogSize(s string) error {
 	return err
 }
 
-// checkMemory checks what PostgreSQL is to be sized to.
 func checkMemory(s string) error {
 	n, err := ParseBytes(s)
 	if err == nil && n < 128<<20 {
@@ -308,7 +301,7 @@ func checkMemory(s string) error {
 	return err
 }
 
-// lineOf finds the line of a dotted key, or 0 where it is not written.
+// lineOf returns the line number of a dotted key, or 0 if it is absent.
 func lineOf(data []byte, key string) int {
 	p, err := yaml.PathString("$." + key)
 	if err != nil {
@@ -322,8 +315,7 @@ func lineOf(data []byte, key string) int {
 	return n.GetToken().Position.Line
 }
 
-// keyAt returns the dotted key that stands on a line: its own, behind those of
-// the lines above it that are indented less.
+// keyAt returns the full dotted key at a line. It finds the parent keys by indentation.
 func keyAt(data []byte, line int) string {
 	lines := strings.Split(string(data), "\n")
 	path, limit := "", math.MaxInt
@@ -347,8 +339,7 @@ func keyAt(data []byte, line int) string {
 	return path
 }
 
-// SetPort sets a port as the command line gives it, as "patroni=8009". Whether
-// the ports go together is for Validate to say, once all are set.
+// SetPort sets a port from a command-line argument such as "patroni=8009". Call Validate after setting all ports to detect conflicts.
 func (c *File) SetPort(s string) error {
 	name, num, ok := strings.Cut(s, "=")
 	n, err := strconv.ParseUint(num, 10, 16)
@@ -381,17 +372,16 @@ func parseLevel(s string) (slog.Level, error) {
 	return l, nil
 }
 
-// PGMajor is the major version of the cluster's PostgreSQL, 0 where none runs.
+// PGMajor returns PostgreSQL's major version, or 0 on a node that does not run it.
 func (c File) PGMajor() int {
 	if c.Role != cluster.RoleData {
 		return 0
 	}
-	return MajorOf(c.Postgres.BinDir)
+	return MajorFromBinDir(c.Postgres.BinDir)
 }
 
-// MajorOf reads PostgreSQL's major version from the path of its programs,
-// /usr/lib/postgresql/15/bin; 0 where the path does not say.
-func MajorOf(binDir string) int {
+// MajorFromBinDir returns PostgreSQL's major version from a path such as /usr/lib/postgresql/15/bin, or 0 if the path has none.
+func MajorFromBinDir(binDir string) int {
 	n, err := strconv.Atoi(filepath.Base(filepath.Dir(binDir)))
 	if err != nil {
 		return 0

@@ -13,7 +13,7 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// validConfig is a file that lacks nothing; cases append to it.
+// validConfig is a complete file that test cases append to.
 const validConfig = "cluster: shop\nname: n1\nrole: data\naddress: 10.0.0.1\n"
 
 func TestConfigValid(t *testing.T) {
@@ -53,9 +53,9 @@ func TestConfigValid(t *testing.T) {
 func TestConfigErrors(t *testing.T) {
 	const path = "/etc/pgha/pgha.yml"
 	for _, tc := range []struct {
-		name, text string
-		line       int // 0: the message names no line
-		key, why   string
+		name, text   string
+		line         int // 0: the message names no line
+		key, wantMsg string
 	}{
 		{"empty file", "", 1, "name", `node name "" is not allowed`},
 		{"only a comment", "# nothing\n", 1, "name", "not allowed"},
@@ -115,8 +115,8 @@ func TestConfigErrors(t *testing.T) {
 			if !strings.HasPrefix(err.Error(), want) {
 				t.Errorf("error %q does not begin with %q", err, want)
 			}
-			if !strings.Contains(err.Error(), tc.why) {
-				t.Errorf("error %q does not say %q", err, tc.why)
+			if !strings.Contains(err.Error(), tc.wantMsg) {
+				t.Errorf("error %q does not say %q", err, tc.wantMsg)
 			}
 			if strings.Contains(err.Error(), "\n") {
 				t.Errorf("the error has several lines: %q", err)
@@ -159,7 +159,7 @@ func TestLoadConfigMissing(t *testing.T) {
 func TestSetPort(t *testing.T) {
 	for _, tc := range []struct {
 		in   []string
-		want string // part of the error, of SetPort or of Validate; "" = none
+		want string // substring of the SetPort or Validate error; "" for none
 	}{
 		{[]string{"postgres=6000"}, ""},
 		{[]string{"read_write=5433", "read_only=5432"}, ""},
@@ -192,9 +192,9 @@ func TestSetPort(t *testing.T) {
 	}
 }
 
-func TestMajorOf(t *testing.T) {
+func TestMajorFromBinDir(t *testing.T) {
 	for in, want := range map[string]int{"/usr/lib/postgresql/15/bin": 15, "/opt/pg/bin": 0, "": 0} {
-		if got := MajorOf(in); got != want {
+		if got := MajorFromBinDir(in); got != want {
 			t.Errorf("majorOf(%q) = %d, want %d", in, got, want)
 		}
 	}

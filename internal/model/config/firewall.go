@@ -18,25 +18,24 @@ const (
 	KeyFirewallLog      = "firewall.log"
 )
 
-// FirewallPrefix begins the key of a setting of the firewall, which a single node
-// may have otherwise, the witness too.
+// FirewallPrefix is the key prefix of the firewall settings, which any node, including a witness, may override.
 const FirewallPrefix = "firewall."
 
-// firewallSetting is a setting of the firewall, the cluster's or one node's.
+// firewallSetting defines a firewall setting, cluster-wide or per node.
 type firewallSetting struct {
-	key, help string
-	list      bool
-	separator string
-	usual     string // of the cluster where it is not set
-	get       func(cluster.Firewall) []string
-	set       func(*cluster.Firewall, []string) error
+	key, help    string
+	list         bool
+	separator    string
+	defaultValue string // cluster-wide default
+	get          func(cluster.Firewall) []string
+	set          func(*cluster.Firewall, []string) error
 }
 
 var firewallSettings = []firewallSetting{
 	{
-		key: KeyFirewallMode, usual: cluster.FirewallModes[0],
+		key: KeyFirewallMode, defaultValue: cluster.FirewallModes[0],
 		help: "ports: guard pgha's ports; host: refuse everything else too (pgha firewall apply); off",
-		get:  func(f cluster.Firewall) []string { return some(f.Mode) },
+		get:  func(f cluster.Firewall) []string { return sliceOrNil(f.Mode) },
 		set: func(f *cluster.Firewall, v []string) error {
 			f.Mode = strings.Join(v, " ")
 			if f.Mode != "" && !slices.Contains(cluster.FirewallModes, f.Mode) {
@@ -48,9 +47,9 @@ var firewallSettings = []firewallSetting{
 	{
 		key: KeyFirewallManagers, list: true, separator: ",",
 		help: "networks from where SSH is let in, in the mode host; none is everywhere",
-		get:  func(f cluster.Firewall) []string { return Texts(f.Managers) },
+		get:  func(f cluster.Firewall) []string { return Strings(f.Managers) },
 		set: func(f *cluster.Firewall, v []string) (err error) {
-			f.Managers, err = each(v, func(t string) (netip.Prefix, error) {
+			f.Managers, err = parseAll(v, func(t string) (netip.Prefix, error) {
 				p, err := netip.ParsePrefix(t)
 				if a, errAddr := netip.ParseAddr(t); errAddr == nil && a.Zone() == "" && !a.Is4In6() {
 					return netip.PrefixFrom(a, a.BitLen()), nil
@@ -71,13 +70,13 @@ var firewallSettings = []firewallSetting{
 		help: "your rules: allow|deny tcp|udp/PORT[-PORT] [from NETWORK, ...] [# comment]",
 		get:  func(f cluster.Firewall) []string { return f.Rules },
 		set: func(f *cluster.Firewall, v []string) (err error) {
-			f.Rules, err = each(v, CanonicalRule)
+			f.Rules, err = parseAll(v, CanonicalRule)
 			return err
 		},
 	},
 	{
-		key: KeyFirewallLog, usual: "on", help: "off: dropped packets are counted and not logged",
-		get: func(f cluster.Firewall) []string { return some(f.Log) },
+		key: KeyFirewallLog, defaultValue: "on", help: "off: dropped packets are counted and not logged",
+		get: func(f cluster.Firewall) []string { return sliceOrNil(f.Log) },
 		set: func(f *cluster.Firewall, v []string) error {
 			switch f.Log = strings.Join(v, " "); f.Log {
 			case "on", "off", "":
@@ -88,14 +87,14 @@ var firewallSettings = []firewallSetting{
 	},
 }
 
-func some(s string) []string {
+func sliceOrNil(s string) []string {
 	if s == "" {
 		return nil
 	}
 	return []string{s}
 }
 
-// CanonicalRule writes a rule as the firewall would.
+// CanonicalRule returns a firewall rule in canonical form.
 func CanonicalRule(s string) (string, error) {
 	e, err := firewall.ParseCustomRule(s)
 	if err != nil {
@@ -104,7 +103,7 @@ func CanonicalRule(s string) (string, error) {
 	return e.String(), nil
 }
 
-// asSetting is the setting of the cluster.
+// asSetting returns x as a cluster-wide setting.
 func (x firewallSetting) asSetting() setting {
 	return setting{
 		key: x.key, help: x.help, list: x.list, separator: x.separator,
@@ -112,10 +111,10 @@ func (x firewallSetting) asSetting() setting {
 			if v := x.get(s.Firewall); len(v) > 0 {
 				return v
 			}
-			return some(x.usual)
+			return sliceOrNil(x.defaultValue)
 		},
 		set: func(s *cluster.Settings, v []string) error {
-			if len(v) == 1 && v[0] == x.usual { // so that the default is one value
+			if len(v) == 1 && v[0] == x.defaultValue { // always store the default as unset
 				v = nil
 			}
 			return x.set(&s.Firewall, v)
@@ -123,8 +122,8 @@ func (x firewallSetting) asSetting() setting {
 	}
 }
 
-// text is what a node has of its own, "" for nothing.
-func (x firewallSetting) text(f cluster.Firewall) string {
+// format returns the setting's value in f, or "" if it is unset.
+func (x firewallSetting) format(f cluster.Firewall) string {
 	return strings.Join(x.get(f), x.separator+" ")
 }
 
@@ -134,14 +133,14 @@ func init() {
 	}
 }
 
-// changeNodeFirewall changes what a node's firewall has otherwise.
+// changeNodeFirewall changes a node's firewall overrides.
 func changeNodeFirewall(s *cluster.Settings, node string, c Change) error {
 	i := slices.IndexFunc(firewallSettings, func(x firewallSetting) bool { return x.key == c.Key })
 	if i < 0 {
 		return unknownKey(c.Key)
 	}
 	x, n := firewallSettings[i], s.Nodes[node]
-	next, err := x.asSetting().changed(x.get(n.Firewall), normalRules(c))
+	next, err := x.asSetting().applyChange(x.get(n.Firewall), normalizeRules(c))
 	if err != nil {
 		return err
 	}
@@ -153,9 +152,8 @@ func changeNodeFirewall(s *cluster.Settings, node string, c Change) error {
 	return nil
 }
 
-// normalRules writes rules of a change as they are stored, so that one is found
-// however it is typed.
-func normalRules(c Change) Change {
+// normalizeRules canonicalizes the rules in c, so that they match stored rules however they were typed.
+func normalizeRules(c Change) Change {
 	if c.Key != KeyFirewallRules {
 		return c
 	}
@@ -170,14 +168,13 @@ func normalRules(c Change) Change {
 	return c
 }
 
-// Firewalls are all that settings say of firewalls: the cluster's, and the
-// nodes' own by name.
+// Firewalls holds the cluster-wide firewall settings and the overrides by node name.
 type Firewalls struct {
 	All   cluster.Firewall            `json:"all,omitzero"`
 	Nodes map[string]cluster.Firewall `json:"nodes,omitempty"`
 }
 
-// FirewallsOf returns what settings say of firewalls.
+// FirewallsOf extracts the firewall settings from s.
 func FirewallsOf(s cluster.Settings) Firewalls {
 	p := Firewalls{All: s.Firewall}
 	for name, n := range s.Nodes {
@@ -191,8 +188,8 @@ func FirewallsOf(s cluster.Settings) Firewalls {
 	return p
 }
 
-// Into returns settings whose firewalls are p.
-func (p Firewalls) Into(s cluster.Settings) cluster.Settings {
+// ApplyTo returns s with its firewall settings replaced by p.
+func (p Firewalls) ApplyTo(s cluster.Settings) cluster.Settings {
 	s = cloneSettings(s)
 	s.Firewall = p.All
 	for name, n := range s.Nodes {
@@ -207,9 +204,8 @@ func (p Firewalls) Into(s cluster.Settings) cluster.Settings {
 	return s
 }
 
-// Of is what holds on a node. fileMode is what its own pgha.yml says, which goes
-// first where it says anything.
-func (p Firewalls) Of(name, fileMode string) cluster.Firewall {
+// ForNode returns a node's effective settings. fileMode is the mode in its pgha.yml, where FirewallOff takes precedence.
+func (p Firewalls) ForNode(name, fileMode string) cluster.Firewall {
 	f := p.Nodes[name].Over(p.All)
 	if fileMode == FirewallOff {
 		f.Mode = FirewallOff
@@ -220,12 +216,11 @@ func (p Firewalls) Of(name, fileMode string) cluster.Firewall {
 	return f
 }
 
-// NeedsTrial refuses, where settings are changed without a trial, what could shut
-// an operator out of a host.
-func NeedsTrial(before, next cluster.Settings, nodes []string) error {
+// CheckLockoutRisk returns an error if the change could lock an operator out of a host and therefore needs a firewall trial.
+func CheckLockoutRisk(before, next cluster.Settings, nodes []string) error {
 	old, new := FirewallsOf(before), FirewallsOf(next)
 	for _, name := range nodes {
-		if OnlyOpens(old.Of(name, ""), new.Of(name, "")) {
+		if IsLockoutSafe(old.ForNode(name, ""), new.ForNode(name, "")) {
 			continue
 		}
 		return fmt.Errorf("this changes the firewall of %s so that it could shut you out, and has to be tried first: pgha firewall plan, then pgha firewall apply", name)
@@ -233,26 +228,24 @@ func NeedsTrial(before, next cluster.Settings, nodes []string) error {
 	return nil
 }
 
-// OnlyOpens says that a change of the firewall's settings takes nothing away that
-// somebody could need to reach a host. Without the mode host only pgha's own ports
-// are guarded, and what the operator denies: an allow counts then for what it
-// keeps from a deny.
-func OnlyOpens(old, next cluster.Firewall) bool {
+// IsLockoutSafe reports whether a firewall change preserves all access that may be needed to reach a host. Outside host mode,
+// only pgha's ports and the operator's deny rules are filtered, so an allow rule matters only as an exception to a deny rule.
+func IsLockoutSafe(old, next cluster.Firewall) bool {
 	if next.Mode == FirewallOff {
 		return true
 	}
 	isDeny := func(r string) bool { return strings.HasPrefix(r, firewall.ActionDeny) }
-	denies := slices.ContainsFunc(next.Rules, isDeny)
-	if next.Mode != FirewallHost && !denies {
+	hasDeny := slices.ContainsFunc(next.Rules, isDeny)
+	if next.Mode != FirewallHost && !hasDeny {
 		return true
 	}
-	kept, gone := split(old.Rules, next.Rules)
-	still, added := split(next.Rules, old.Rules)
-	if slices.ContainsFunc(gone, func(r string) bool { return !isDeny(r) }) {
-		return false // an allow that is there no more
+	commonOld, removed := partitionRules(old.Rules, next.Rules)
+	commonNext, added := partitionRules(next.Rules, old.Rules)
+	if slices.ContainsFunc(removed, func(r string) bool { return !isDeny(r) }) {
+		return false // an allow rule was removed
 	}
-	// The first rule that matches decides: a deny that has come before an allow shuts.
-	if denies && (old.Mode == FirewallOff || slices.ContainsFunc(added, isDeny) || !slices.Equal(kept, still)) {
+	// The first matching rule wins, so a deny that is placed before an allow blocks traffic.
+	if hasDeny && (old.Mode == FirewallOff || slices.ContainsFunc(added, isDeny) || !slices.Equal(commonOld, commonNext)) {
 		return false
 	}
 	if next.Mode != FirewallHost {
@@ -261,8 +254,8 @@ func OnlyOpens(old, next cluster.Firewall) bool {
 	return old.Mode == FirewallHost && (len(next.Managers) == 0 || covers(next.Managers, old.Managers))
 }
 
-// split parts the rules into those that are among others too, and those that are not.
-func split(rules, others []string) (in, out []string) {
+// partitionRules splits rules by whether others contains them.
+func partitionRules(rules, others []string) (in, out []string) {
 	for _, r := range rules {
 		if slices.Contains(others, r) {
 			in = append(in, r)
@@ -273,7 +266,7 @@ func split(rules, others []string) (in, out []string) {
 	return in, out
 }
 
-// covers says whether every network of b, which is not empty, lies in one of a.
+// covers reports whether b is not empty and each of its networks lies within a network of a.
 func covers(a, b []netip.Prefix) bool {
 	for _, p := range b {
 		if !slices.ContainsFunc(a, func(q netip.Prefix) bool { return q.Bits() <= p.Bits() && q.Contains(p.Addr()) }) {

@@ -8,8 +8,7 @@ import (
 	"testing"
 )
 
-// FuzzDocument: the settings as an operator has edited them. What is accepted and
-// written again says the same.
+// FuzzDocument checks that every accepted settings document survives a round trip.
 func FuzzDocument(f *testing.F) {
 	f.Add(FormatDocument(testSettings, nil))
 	for _, s := range []string{
@@ -25,7 +24,7 @@ func FuzzDocument(f *testing.F) {
 			return
 		}
 		if s.Validate() != nil {
-			return // refused a step later
+			return // rejected later, by validation
 		}
 		again, err := ParseDocument(testSettings, FormatDocument(s, nil))
 		if err != nil || !sameJSON(s, again) {
@@ -34,7 +33,7 @@ func FuzzDocument(f *testing.F) {
 	})
 }
 
-// FuzzConfig: the node's own file, which its administrator edits by hand.
+// FuzzConfig fuzzes the hand-edited node configuration file.
 func FuzzConfig(f *testing.F) {
 	c := Default()
 	c.Name, c.Address = "n1", netip.MustParseAddr("10.0.0.1")

@@ -14,22 +14,21 @@ import (
 
 var cmpAddrs = cmpopts.EquateComparable(netip.Addr{}, netip.Prefix{})
 
-// sameJSON tells whether two values have the same JSON form, which is what
-// would be written of them.
+// sameJSON reports whether two values have the same JSON encoding, which is their stored form.
 func sameJSON(a, b any) bool {
 	x, errX := json.Marshal(a)
 	y, errY := json.Marshal(b)
 	return errX == nil && errY == nil && bytes.Equal(x, y)
 }
 
-func someNets(list ...string) (out []netip.Prefix) {
+func parsePrefixes(list ...string) (out []netip.Prefix) {
 	for _, s := range list {
 		out = append(out, netip.MustParsePrefix(s))
 	}
 	return out
 }
 
-// tempPaths are a node's paths in a directory of the test's own.
+// tempPaths returns node paths in a temporary directory.
 func tempPaths(t testing.TB) Paths {
 	t.Helper()
 	dir := t.TempDir()

@@ -12,51 +12,48 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// lockWait is how often a lock is tried again, every 50 ms: a daemon that was
-// killed while it forked has its lock held by the fork for a moment.
-const lockWait = 20
+// maxLockRetries is the number of retries, 50 ms apart. If a daemon was killed while forking, its child briefly holds the lock.
+const maxLockRetries = 20
 
-// LockDaemon makes sure that no other daemon runs with these paths: a second
-// one would take the socket and the children away from the first. The lock ends
-// with the process.
+// LockDaemon ensures that no other daemon runs with these paths: a second daemon would take over the socket and the managed
+// processes. The lock is released when the process exits.
 func LockDaemon(p Paths) (unlock func(), err error) {
 	f, err := os.OpenFile(p.Lock(), os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
 	for try := 0; ; try++ {
-		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil || !errors.Is(err, unix.EWOULDBLOCK) || try == lockWait {
+		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil || !errors.Is(err, unix.EWOULDBLOCK) || try == maxLockRetries {
 			break
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
 	if errors.Is(err, unix.EWOULDBLOCK) {
-		pid, _ := io.ReadAll(io.LimitReader(f, 20)) // for the message alone
+		pid, _ := io.ReadAll(io.LimitReader(f, 20)) // only for the message
 		err = fmt.Errorf("pgha runs on this host already (pid %s): see pgha status", bytes.TrimSpace(pid))
 	}
 	if err == nil {
-		err = errors.Join(f.Truncate(0), writeAt0(f, fmt.Sprintln(os.Getpid())))
+		err = errors.Join(f.Truncate(0), writeAtStart(f, fmt.Sprintln(os.Getpid())))
 	}
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	return func() { _ = f.Close() }, nil // which gives the lock back
+	return func() { _ = f.Close() }, nil // closing releases the lock
 }
 
-// LockSetup has one command at a time make this host a node: automation repeats one that
-// it has given up, while that goes on. It waits for the other until ctx ends; waiting is
-// called once, if it does. The lock ends with the process.
-func LockSetup(ctx context.Context, p Paths, waiting func()) (unlock func(), err error) {
+// LockSetup serializes init and join on this host, because automation may retry a command that is still running. It waits until
+// ctx is done and calls onWait once if it has to wait. The lock is released when the process exits.
+func LockSetup(ctx context.Context, p Paths, onWait func()) (unlock func(), err error) {
 	f, err := os.OpenFile(p.Run+".setup", os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
 		return nil, fmt.Errorf("open lock file: %w", err)
 	}
-	for told := false; ; told = true {
+	for notified := false; ; notified = true {
 		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); !errors.Is(err, unix.EWOULDBLOCK) {
 			break
 		}
-		if !told {
-			waiting()
+		if !notified {
+			onWait()
 		}
 		select {
 		case <-time.After(200 * time.Millisecond):
@@ -72,7 +69,7 @@ func LockSetup(ctx context.Context, p Paths, waiting func()) (unlock func(), err
 	return func() { _ = f.Close() }, nil
 }
 
-func writeAt0(f *os.File, text string) error {
+func writeAtStart(f *os.File, text string) error {
 	_, err := f.WriteAt([]byte(text), 0)
 	return err
 }

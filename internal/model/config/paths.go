@@ -10,12 +10,11 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// Paths are the directories a node uses. Nothing else on the host is written,
-// but for the systemd unit and an adopted PostgreSQL data directory.
+// Paths holds a node's directories. Outside them, pgha writes only the systemd unit and an adopted PostgreSQL data directory.
 type Paths struct {
 	Etc string // the node's configuration
 	Lib string // state that must survive a reboot
-	Run string // sockets and pid files, gone after a reboot
+	Run string // sockets and PID files, cleared by a reboot
 	Log string // logs of pgha and its children
 }
 
@@ -27,8 +26,7 @@ func DefaultPaths() Paths {
 // Config returns the path of the node's configuration file.
 func (p Paths) Config() string { return filepath.Join(p.Etc, "pgha.yml") }
 
-// State returns the path of the file that says which node of which cluster
-// this host is.
+// State returns the path of the file that identifies this node and its cluster.
 func (p Paths) State() string { return filepath.Join(p.Lib, "state.json") }
 
 // Socket returns the path of the local API's unix socket.
@@ -37,7 +35,7 @@ func (p Paths) Socket() string { return filepath.Join(p.Run, "pgha.sock") }
 // PKI returns the directory of certificates and keys.
 func (p Paths) PKI() string { return filepath.Join(p.Lib, "pki") }
 
-// DaemonLog returns the path of the daemon's log: one JSON record a line.
+// DaemonLog returns the path of the daemon's log, which has one JSON record per line.
 func (p Paths) DaemonLog() string { return filepath.Join(p.Log, "pgha.log") }
 
 // Lock returns the path of the file that a running daemon has locked.
@@ -46,42 +44,38 @@ func (p Paths) Lock() string { return filepath.Join(p.Run, "pgha.lock") }
 // Etcd returns the directory of the node's etcd member.
 func (p Paths) Etcd() string { return filepath.Join(p.Lib, "etcd") }
 
-// EtcdFatal returns the path of the file that says why etcd cannot go on with its data.
+// EtcdFatal returns the path of the file that records why etcd cannot run with its data.
 func (p Paths) EtcdFatal() string { return filepath.Join(p.Lib, "etcd-fatal.json") }
 
-// EtcdDiffers says why the node does not heed its etcd member; there is none while it
-// does.
+// EtcdDiffers returns the path of the file that records why the node distrusts its etcd member. It is absent while the member is trusted.
 func (p Paths) EtcdDiffers() string { return filepath.Join(p.Lib, "etcd-differs") }
 
-// EtcdCompared is there once the member was compared with the others since the host's
-// boot, and holds why nothing may be promoted on this node, or nothing. Patroni reads it.
+// EtcdCompared returns the path of a file that exists once the etcd member has been compared with its peers since boot. The file
+// is empty or holds the reason why this node must not be promoted. Patroni reads it.
 func (p Paths) EtcdCompared() string { return filepath.Join(p.Run, "etcd-compared") }
 
-// Roster returns the path of the copy of the roster and the settings, for a start
-// without a quorum.
+// Roster returns the path of the cached member list and settings, used to start without a quorum.
 func (p Paths) Roster() string { return filepath.Join(p.Lib, "roster.json") }
 
 // Events returns the path of the events that etcd does not have yet.
 func (p Paths) Events() string { return filepath.Join(p.Lib, "events.json") }
 
-// FirewallTrial returns the path of a change of the firewall that is on trial.
+// FirewallTrial returns the path of the firewall change that is on trial.
 func (p Paths) FirewallTrial() string { return filepath.Join(p.Lib, "firewall-trial.json") }
 
-// FirewallBoot returns the path of the policy by which the host is shut from its
-// boot until the daemon is up; there is none where the firewall is off.
+// FirewallBoot returns the path of the firewall policy that applies from boot until the daemon is up. It is absent if the firewall is off.
 func (p Paths) FirewallBoot() string { return filepath.Join(p.Lib, "firewall-boot.json") }
 
-// Trial returns the path of what is known of a new version of pgha on trial.
+// Trial returns the path of the state of a new pgha version that is on trial.
 func (p Paths) Trial() string { return filepath.Join(p.Lib, "trial.json") }
 
-// SealingKey returns the path of the key with which secrets are sealed; a witness has
-// none.
+// SealingKey returns the path of the key that encrypts secrets. A witness has none.
 func (p Paths) SealingKey() string { return filepath.Join(p.PKI(), "sealing.key") }
 
-// SealedCAKey returns the path of the CA's key, sealed.
+// SealedCAKey returns the path of the encrypted CA key.
 func (p Paths) SealedCAKey() string { return filepath.Join(p.PKI(), "ca.key.sealed") }
 
-// Secrets returns the path of the copy of the cluster's passwords, sealed.
+// Secrets returns the path of the encrypted copy of the cluster's passwords.
 func (p Paths) Secrets() string { return filepath.Join(p.Lib, "secrets.sealed") }
 
 // PatroniDir returns the directory of Patroni's configuration.
@@ -97,16 +91,16 @@ func (p Paths) Backup() string { return filepath.Join(p.Lib, "backup") }
 // BackupConf returns the path of pgBackRest's configuration.
 func (p Paths) BackupConf() string { return filepath.Join(p.Backup(), "pgbackrest.conf") }
 
-// BackupSettings returns the path of the sealed settings of backups, as the cluster has them.
+// BackupSettings returns the path of the encrypted copy of the cluster's backup settings.
 func (p Paths) BackupSettings() string { return filepath.Join(p.Backup(), "settings.json") }
 
 // BackupRun returns the directory of pgBackRest's locks.
 func (p Paths) BackupRun() string { return filepath.Join(p.Run, "backup") }
 
-// BackupConnect returns the program that connects pgBackRest with the one on another host.
+// BackupConnect returns the path of the program that connects pgBackRest to its peer on another host.
 func (p Paths) BackupConnect() string { return filepath.Join(p.Backup(), "connect") }
 
-// BackupSocket returns the path of the socket that it speaks to.
+// BackupSocket returns the path of the socket that the BackupConnect program uses.
 func (p Paths) BackupSocket() string { return filepath.Join(p.Run, "backup.sock") }
 
 // PostgresSocket returns the directory of PostgreSQL's unix socket on a data node.
@@ -124,35 +118,33 @@ func (p Paths) HAProxyCfg() string { return filepath.Join(p.HAProxyDir(), "hapro
 // HAProxyRun returns the directory of HAProxy's sockets.
 func (p Paths) HAProxyRun() string { return filepath.Join(p.Run, "haproxy") }
 
-// Contact returns the path of what a data node has measured of its contact with others.
+// Contact returns the path of a data node's heartbeat measurements.
 func (p Paths) Contact() string { return filepath.Join(p.Lib, "contact.json") }
 
-// Generation returns the path of what the node knows of the cluster's generation.
+// Generation returns the path of the node's record of the cluster generation.
 func (p Paths) Generation() string { return filepath.Join(p.Lib, "generation.json") }
 
-// Known returns the path of what was last seen of the members.
+// Known returns the path of the members' last known state.
 func (p Paths) Known() string { return filepath.Join(p.Lib, "last-known.json") }
 
-// LogFiles are this host's logs.
+// LogFiles returns the locations of this host's logs.
 func (p Paths) LogFiles() logs.Files {
 	return logs.Files{Daemon: p.DaemonLog(), Postgres: filepath.Join(p.Log, "postgres")}
 }
 
-// CAPath is where clients on this host find the CA certificate.
+// CAPath returns the path of the CA certificate for clients on this host.
 func CAPath(p Paths) string { return pki.Dir{Path: p.PKI()}.CAPath() }
 
-// AdminBundlePath is the operator's certificate, key included.
+// AdminBundlePath returns the path of the operator's certificate and key.
 func AdminBundlePath(p Paths) string { return pki.Dir{Path: p.PKI()}.BundlePath(pki.RoleAdmin) }
 
-// StatsPassword is the file with the password of HAProxy's status page, whose
-// user is "pgha". Only root can read it.
+// StatsPassword returns the path of the password of HAProxy's status page, whose user is "pgha". Only root can read it.
 func (p Paths) StatsPassword() string { return filepath.Join(p.Lib, "stats-password") }
 
-// Units is the file that remembers the states of the distribution's services
-// from before pgha.
+// Units returns the path of the file that records the states of the distribution's services before pgha changed them.
 func (p Paths) Units() string { return filepath.Join(p.Lib, "units.json") }
 
-// Marks returns the path of the marks by which nodes notice a disk that was put back.
+// Marks returns the path of the markers with which nodes detect a rolled-back disk.
 func (p Paths) Marks() string { return filepath.Join(p.Lib, "marks.json") }
 
 // PoolerDir returns the directory of PgBouncer's configuration.
@@ -161,25 +153,21 @@ func (p Paths) PoolerDir() string { return filepath.Join(p.Lib, "pooler") }
 // PoolerRun returns the directory of PgBouncer's socket.
 func (p Paths) PoolerRun() string { return filepath.Join(p.Run, "pooler") }
 
-// AsidePrefix begins the names of the directories that hold what a reset has moved
-// aside.
-const AsidePrefix = "reset-"
+// ResetDirPrefix is the name prefix of the directories to which a reset moves the node's files.
+const ResetDirPrefix = "reset-"
 
-// Aside is the directory that a reset at the time t moves the node's files
-// to. It is on the same file system as they are, so that nothing is copied.
+// Aside returns the directory to which a reset at time t moves the node's files. It is on the same file system, so nothing is copied.
 func (p Paths) Aside(t time.Time) string {
-	return filepath.Join(p.Lib, AsidePrefix+t.UTC().Format("20060102T150405"))
+	return filepath.Join(p.Lib, ResetDirPrefix+t.UTC().Format("20060102T150405"))
 }
 
 // Snapshots returns the directory of the snapshots of the cluster's state.
 func (p Paths) Snapshots() string { return filepath.Join(p.Lib, "snapshots") }
 
-// Restored returns the path of the snapshot from which a lost cluster is begun anew; there is
-// none once that is done.
+// Restored returns the path of the snapshot from which a lost cluster is recreated. The file is deleted afterwards.
 func (p Paths) Restored() string { return filepath.Join(p.Lib, "restored.snap") }
 
-// MakeDirs creates the node's directories with the modes that let each
-// child reach its own files and nobody else anything.
+// MakeDirs creates the node's directories. Their modes let each managed process reach only its own files.
 func MakeDirs(p Paths) error {
 	for _, d := range []struct {
 		path string

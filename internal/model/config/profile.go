@@ -12,17 +12,15 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// etcd's timers, which it cannot change while it runs, and which must be the same on
-// every member: they are the same in every profile. A stall that outlasts them costs
-// an election, which every profile's promise outlasts.
+// etcd's timers are the same in every profile, because they cannot change at run time and must match on all members. A longer
+// stall causes an election, which the write lease of every profile outlasts.
 const (
-	EtcdHeartbeat = 100 * time.Millisecond
-	EtcdElection  = time.Second
+	EtcdHeartbeatInterval = 100 * time.Millisecond
+	EtcdElectionTimeout   = time.Second
 )
 
-// profileOK says what is wrong with how the timers of a profile stand to each
-// other. Nothing may be set to a profile that it refuses.
-func profileOK(name string) error {
+// validateProfile checks that a profile exists and that its timers are consistent. A rejected profile must not be applied.
+func validateProfile(name string) error {
 	if !slices.Contains(cluster.Profiles, name) {
 		return fmt.Errorf("profile %q is not known: use one of %s", name, strings.Join(cluster.Profiles, ", "))
 	}
@@ -31,15 +29,15 @@ func profileOK(name string) error {
 		n, _ := dynamic[key].(int)
 		return time.Duration(n) * time.Second
 	}
-	err := timersOK(gate.TimersFor(name), EtcdElection, seconds("ttl"), seconds("loop_wait"), seconds("retry_timeout"))
+	err := validateTimers(gate.TimersFor(name), EtcdElectionTimeout, seconds("ttl"), seconds("loop_wait"), seconds("retry_timeout"))
 	if err != nil {
 		return fmt.Errorf("profile %s: %w", name, err)
 	}
 	return nil
 }
 
-// timersOK checks the gate's timers, etcd's election and Patroni's timers against each other.
-func timersOK(g gate.Timers, election, ttl, loop, retry time.Duration) error {
+// validateTimers checks the gate's timers, etcd's election timeout and Patroni's timers against each other.
+func validateTimers(g gate.Timers, election, ttl, loop, retry time.Duration) error {
 	errs := []error{g.Validate()}
 	must := func(ok bool, format string, args ...any) {
 		if !ok {

@@ -12,7 +12,7 @@ import (
 func TestProfiles(t *testing.T) {
 	var last time.Duration
 	for _, name := range cluster.Profiles {
-		if err := profileOK(name); err != nil {
+		if err := validateProfile(name); err != nil {
 			t.Error(err)
 		}
 		if p := gate.TimersFor(name).Promise; p < last {
@@ -21,12 +21,12 @@ func TestProfiles(t *testing.T) {
 			last = p
 		}
 	}
-	if err := profileOK("slow"); err == nil || !strings.Contains(err.Error(), "use one of fast, instant, steady, wide") {
+	if err := validateProfile("slow"); err == nil || !strings.Contains(err.Error(), "use one of fast, instant, steady, wide") {
 		t.Errorf("an unknown profile: %v", err)
 	}
 }
 
-func TestTimersOK(t *testing.T) {
+func TestValidateTimers(t *testing.T) {
 	type timers struct {
 		gate                       gate.Timers
 		election, ttl, loop, retry time.Duration
@@ -44,9 +44,9 @@ func TestTimersOK(t *testing.T) {
 		{"no loop_wait", func(x *timers) { x.loop = 0 }, "loop_wait"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			x := timers{gate.TimersFor("fast"), EtcdElection, 60 * time.Second, 5 * time.Second, 20 * time.Second}
+			x := timers{gate.TimersFor("fast"), EtcdElectionTimeout, 60 * time.Second, 5 * time.Second, 20 * time.Second}
 			tc.change(&x)
-			err := timersOK(x.gate, x.election, x.ttl, x.loop, x.retry)
+			err := validateTimers(x.gate, x.election, x.ttl, x.loop, x.retry)
 			if tc.want == "" && err != nil || tc.want != "" && (err == nil || !strings.Contains(err.Error(), tc.want)) {
 				t.Errorf("%v, want %q", err, tc.want)
 			}

@@ -15,13 +15,13 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// ParameterPrefix begins the key of a setting that is a parameter of PostgreSQL.
+// ParameterPrefix is the key prefix of PostgreSQL parameters.
 const ParameterPrefix = "postgresql."
 
-// KeyMemory is the one setting of a single node that is no parameter.
+// KeyMemory is the key of a node's memory size, which is not a PostgreSQL parameter.
 const KeyMemory = "memory"
 
-// What a Change does with its value.
+// Values of Change.Op.
 const (
 	ChangeSet    = ""
 	ChangeUnset  = "unset"
@@ -29,38 +29,38 @@ const (
 	ChangeRemove = "remove" // from a list
 )
 
-// Change asks for a change of one setting.
+// Change is a request to change one setting.
 type Change struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
 	Op    string `json:"op,omitempty"`
 }
 
-// Diff is what differs in one setting.
+// Diff holds the old and new values of one setting.
 type Diff struct {
-	Node string `json:"node,omitempty"` // "" = of the cluster
+	Node string `json:"node,omitempty"` // empty if cluster-wide
 	Key  string `json:"key"`
 	Old  string `json:"old"` // "" = not set
 	New  string `json:"new"`
 }
 
-// String tells the difference in a line.
+// String formats the difference on one line.
 func (d Diff) String() string {
 	key := d.Key
 	if d.Node != "" {
 		key += " on " + d.Node
 	}
-	or := func(s string) string {
+	orUnset := func(s string) string {
 		if s == "" {
 			return "(not set)"
 		}
 		return s
 	}
-	return fmt.Sprintf("%s: %s -> %s", key, or(d.Old), or(d.New))
+	return fmt.Sprintf("%s: %s -> %s", key, orUnset(d.Old), orUnset(d.New))
 }
 
-// Lines tells differences, each as [Diff.String] does.
-func Lines(diff []Diff) []string {
+// FormatDiffs formats each difference with [Diff.String].
+func FormatDiffs(diff []Diff) []string {
 	var out []string
 	for _, d := range diff {
 		out = append(out, d.String())
@@ -68,12 +68,11 @@ func Lines(diff []Diff) []string {
 	return out
 }
 
-// setting is one of the cluster that is no parameter of PostgreSQL. values are
-// what it holds as text; a list has any number.
+// setting defines a cluster-wide setting other than a PostgreSQL parameter. get and set use string values, of which a list has any number.
 type setting struct {
 	key, help string
 	list      bool
-	separator string // of a list's values on the command line
+	separator string // between list items on the command line
 	get       func(cluster.Settings) []string
 	set       func(*cluster.Settings, []string) error
 }
@@ -87,7 +86,7 @@ var settings = []setting{
 			if len(v) > 0 {
 				s.Profile = v[0]
 			}
-			return profileOK(s.Profile)
+			return validateProfile(s.Profile)
 		},
 	},
 	{
@@ -117,12 +116,12 @@ var settings = []setting{
 	},
 	{
 		key: "clients", help: "networks from where applications connect; the firewall lets nobody else in", list: true, separator: ",",
-		get: func(s cluster.Settings) []string { return Texts(s.ClientNets) },
+		get: func(s cluster.Settings) []string { return Strings(s.ClientNets) },
 		set: func(s *cluster.Settings, v []string) (err error) {
 			if len(v) == 0 {
 				return fmt.Errorf("clients cannot be empty: nobody could connect any more (0.0.0.0/0 is everybody)")
 			}
-			s.ClientNets, err = each(v, func(t string) (netip.Prefix, error) {
+			s.ClientNets, err = parseAll(v, func(t string) (netip.Prefix, error) {
 				p, err := netip.ParsePrefix(t)
 				if err != nil || p.Addr().Is4In6() {
 					return p, fmt.Errorf("clients: %q is not a network: write it as 10.0.0.0/16, or 10.0.0.7/32 for one host", t)
@@ -134,9 +133,9 @@ var settings = []setting{
 	},
 	{
 		key: "probes", help: "addresses from where a load balancer probes", list: true, separator: ",",
-		get: func(s cluster.Settings) []string { return Texts(s.ProbeAddrs) },
+		get: func(s cluster.Settings) []string { return Strings(s.ProbeAddrs) },
 		set: func(s *cluster.Settings, v []string) (err error) {
-			s.ProbeAddrs, err = each(v, func(t string) (netip.Addr, error) {
+			s.ProbeAddrs, err = parseAll(v, func(t string) (netip.Addr, error) {
 				a, err := netip.ParseAddr(t)
 				if err != nil || a.Zone() != "" {
 					return a, fmt.Errorf("probes: %q is not an IP address", t)
@@ -150,7 +149,7 @@ var settings = []setting{
 		key: "san", help: "further names and addresses in the certificates, as the load balancer's", list: true, separator: ",",
 		get: func(s cluster.Settings) []string { return s.SANs },
 		set: func(s *cluster.Settings, v []string) (err error) {
-			s.SANs, err = each(v, cluster.ParseSAN)
+			s.SANs, err = parseAll(v, cluster.ParseSAN)
 			return err
 		},
 	},
@@ -194,7 +193,7 @@ var settings = []setting{
 		key: "hba", help: "your rules of pg_hba.conf, before pgha's for everyone: hostssl DATABASE USER ADDRESS METHOD", list: true, separator: ";",
 		get: func(s cluster.Settings) []string { return s.HBA },
 		set: func(s *cluster.Settings, v []string) (err error) {
-			s.HBA, err = each(v, patroni.ParseHBARule)
+			s.HBA, err = parseAll(v, patroni.ParseHBARule)
 			return err
 		},
 	},
@@ -202,18 +201,18 @@ var settings = []setting{
 		key: "slots", help: "physical replication slots that each primary has, for backup tools; logical ones need no setting", list: true, separator: ",",
 		get: func(s cluster.Settings) []string { return s.Slots },
 		set: func(s *cluster.Settings, v []string) (err error) {
-			s.Slots, err = each(v, func(t string) (string, error) { return t, cluster.ValidateSlot(t) })
+			s.Slots, err = parseAll(v, func(t string) (string, error) { return t, cluster.ValidateSlot(t) })
 			return err
 		},
 	},
 }
 
-func setSwitch(to *bool, key string, v []string) error {
+func setSwitch(dst *bool, key string, v []string) error {
 	switch strings.Join(v, " ") {
 	case "on", "true", "yes":
-		*to = true
+		*dst = true
 	case "off", "false", "no", "":
-		*to = false
+		*dst = false
 	default:
 		return fmt.Errorf("%s is on or off, not %q", key, v[0])
 	}
@@ -227,8 +226,8 @@ func onOff(on bool) []string {
 	return []string{"off"}
 }
 
-// Texts writes each value as text.
-func Texts[T fmt.Stringer](v []T) []string {
+// Strings converts each value to a string.
+func Strings[T fmt.Stringer](v []T) []string {
 	var out []string
 	for _, x := range v {
 		out = append(out, x.String())
@@ -236,7 +235,7 @@ func Texts[T fmt.Stringer](v []T) []string {
 	return out
 }
 
-func each[T any](v []string, parse func(string) (T, error)) ([]T, error) {
+func parseAll[T any](v []string, parse func(string) (T, error)) ([]T, error) {
 	var out []T
 	for _, t := range v {
 		x, err := parse(t)
@@ -248,19 +247,18 @@ func each[T any](v []string, parse func(string) (T, error)) ([]T, error) {
 	return out, nil
 }
 
-// Refusal is an error as the API gives it to whoever has asked for settings that make
-// no sense.
-func Refusal(err error) error {
+// BadRequest converts a validation error to an API error.
+func BadRequest(err error) error {
 	return &cluster.Error{Code: cluster.CodeBadRequest, Message: err.Error()}
 }
 
-// Apply returns s with all changes made; node "" means the cluster's.
-// It checks what needs no PostgreSQL to be asked.
+// Apply returns s with all changes applied. An empty node means the cluster-wide settings. It runs only the checks that do not
+// need PostgreSQL.
 func Apply(s cluster.Settings, node string, changes []Change) (cluster.Settings, error) {
 	s = cloneSettings(s)
 	for _, c := range changes {
 		if err := changeSetting(&s, node, c); err != nil {
-			return s, Refusal(err)
+			return s, BadRequest(err)
 		}
 	}
 	return s, nil
@@ -286,15 +284,15 @@ func changeSetting(s *cluster.Settings, node string, c Change) error {
 		return fmt.Errorf("%s is a setting of the whole cluster: leave --node out; a node has memory, %sNAME and %sNAME of its own", c.Key, ParameterPrefix, FirewallPrefix)
 	}
 	x := settings[i]
-	next, err := x.changed(x.get(*s), normalRules(c))
+	next, err := x.applyChange(x.get(*s), normalizeRules(c))
 	if err != nil {
 		return err
 	}
 	return x.set(s, next)
 }
 
-// changed returns the values of a setting after a change.
-func (x setting) changed(have []string, c Change) ([]string, error) {
+// applyChange returns the setting's values after c.
+func (x setting) applyChange(current []string, c Change) ([]string, error) {
 	if !x.list {
 		switch c.Op {
 		case ChangeUnset:
@@ -304,36 +302,36 @@ func (x setting) changed(have []string, c Change) ([]string, error) {
 		}
 		return nil, fmt.Errorf("%s is one value, no list: write %s=VALUE", x.key, x.key)
 	}
-	var given []string
+	var items []string
 	for v := range strings.SplitSeq(c.Value, x.separator) {
 		if v = strings.Join(strings.Fields(v), " "); v != "" {
-			given = append(given, v)
+			items = append(items, v)
 		}
 	}
 	switch c.Op {
 	case ChangeUnset:
 		return nil, nil
 	case ChangeSet:
-		return given, nil
+		return items, nil
 	case ChangeAdd:
-		for _, v := range given {
-			if !slices.Contains(have, v) {
-				have = append(slices.Clone(have), v)
+		for _, v := range items {
+			if !slices.Contains(current, v) {
+				current = append(slices.Clone(current), v)
 			}
 		}
-		return have, nil
+		return current, nil
 	case ChangeRemove:
-		for _, v := range given {
-			if !slices.Contains(have, v) {
-				return nil, fmt.Errorf("%s does not hold %q: it is %s", x.key, v, joined(x, have))
+		for _, v := range items {
+			if !slices.Contains(current, v) {
+				return nil, fmt.Errorf("%s does not hold %q: it is %s", x.key, v, joinValues(x, current))
 			}
 		}
-		return slices.DeleteFunc(slices.Clone(have), func(v string) bool { return slices.Contains(given, v) }), nil
+		return slices.DeleteFunc(slices.Clone(current), func(v string) bool { return slices.Contains(items, v) }), nil
 	}
 	return nil, fmt.Errorf("there is no change %q", c.Op)
 }
 
-func joined(x setting, values []string) string {
+func joinValues(x setting, values []string) string {
 	return strings.Join(values, x.separator+" ")
 }
 
@@ -341,15 +339,15 @@ func changeParameter(s *cluster.Settings, node, name string, c Change) error {
 	if c.Op != ChangeSet && c.Op != ChangeUnset {
 		return fmt.Errorf("%s is one value, no list: write %s=VALUE", c.Key, c.Key)
 	}
-	to := &s.Postgres
+	dst := &s.Postgres
 	n := s.Nodes[node]
 	if node != "" {
-		to = &n.Postgres
+		dst = &n.Postgres
 	}
-	// A name is the same in any case.
-	for have := range *to {
-		if strings.EqualFold(have, name) {
-			delete(*to, have)
+	// Parameter names are case-insensitive.
+	for existing := range *dst {
+		if strings.EqualFold(existing, name) {
+			delete(*dst, existing)
 		}
 	}
 	if c.Op == ChangeSet {
@@ -359,10 +357,10 @@ func changeParameter(s *cluster.Settings, node, name string, c Change) error {
 		if node != "" && patroni.IsShared(name) {
 			return fmt.Errorf("%s must be the same on all nodes: leave --node out", name)
 		}
-		if *to == nil {
-			*to = map[string]string{}
+		if *dst == nil {
+			*dst = map[string]string{}
 		}
-		(*to)[name] = c.Value
+		(*dst)[name] = c.Value
 	}
 	if node != "" {
 		putNode(s, node, n)
@@ -409,13 +407,13 @@ func unknownKey(key string) error {
 		hint = fmt.Sprintf(" (did you mean %swal_level=logical)", ParameterPrefix)
 	} else if _, owned := patroni.Owned(key); owned || patroni.Adjustable(key) {
 		hint = fmt.Sprintf(" (did you mean %s%s)", ParameterPrefix, strings.ToLower(key))
-	} else if near := Nearest(key, keys); near != "" {
+	} else if near := ClosestMatch(key, keys); near != "" {
 		hint = fmt.Sprintf(" (did you mean %s)", near)
 	}
 	return fmt.Errorf("there is no setting %q%s: use one of %s, %sNAME for a parameter of PostgreSQL, or memory with --node NAME", key, hint, strings.Join(keys, ", "), ParameterPrefix)
 }
 
-// cloneSettings copies what a change would otherwise share.
+// cloneSettings copies the maps that a change may modify.
 func cloneSettings(s cluster.Settings) cluster.Settings {
 	s.Postgres = maps.Clone(s.Postgres)
 	s.Nodes = maps.Clone(s.Nodes)
@@ -426,8 +424,7 @@ func cloneSettings(s cluster.Settings) cluster.Settings {
 	return s
 }
 
-// Compare returns what differs from a to b: the cluster's settings first,
-// then the nodes'.
+// Compare returns the differences from a to b: first cluster-wide, then per node.
 func Compare(a, b cluster.Settings) []Diff {
 	out := []Diff{}
 	add := func(node, key, old, next string) {
@@ -436,7 +433,7 @@ func Compare(a, b cluster.Settings) []Diff {
 		}
 	}
 	for _, x := range settings {
-		add("", x.key, joined(x, x.get(a)), joined(x, x.get(b)))
+		add("", x.key, joinValues(x, x.get(a)), joinValues(x, x.get(b)))
 	}
 	parameters := func(node string, old, next map[string]string) {
 		for _, name := range sortedKeys(old, next) {
@@ -447,7 +444,7 @@ func Compare(a, b cluster.Settings) []Diff {
 	for _, node := range sortedKeys(a.Nodes, b.Nodes) {
 		add(node, KeyMemory, a.Nodes[node].Memory, b.Nodes[node].Memory)
 		for _, x := range firewallSettings {
-			add(node, x.key, x.text(a.Nodes[node].Firewall), x.text(b.Nodes[node].Firewall))
+			add(node, x.key, x.format(a.Nodes[node].Firewall), x.format(b.Nodes[node].Firewall))
 		}
 		parameters(node, a.Nodes[node].Postgres, b.Nodes[node].Postgres)
 	}
@@ -464,32 +461,31 @@ func sortedKeys[V any](a, b map[string]V) []string {
 	return slices.Sorted(maps.Keys(all))
 }
 
-// Nearest returns the name that was probably meant, or "".
-func Nearest(name string, names []string) string {
-	best, least := "", 2+len(name)/4
+// ClosestMatch returns the entry of names that name is probably a misspelling of, or "".
+func ClosestMatch(name string, names []string) string {
+	best, minDistance := "", 2+len(name)/4
 	for _, n := range names {
-		if d := smetrics.WagnerFischer(strings.ToLower(name), strings.ToLower(n), 1, 1, 1); d < least {
-			best, least = n, d
+		if d := smetrics.WagnerFischer(strings.ToLower(name), strings.ToLower(n), 1, 1, 1); d < minDistance {
+			best, minDistance = n, d
 		}
 	}
 	return best
 }
 
-// DefaultDrain is how long an open transaction may go on.
+// DefaultDrain is how long an open transaction may run during a switchover by default.
 const DefaultDrain = 5 * time.Second
 
-// Value is a setting as it is now.
+// Value is the effective value of a setting.
 type Value struct {
 	Key   string `json:"key"`
 	Value string `json:"value"`
-	// Node has this value; "" when all nodes have it.
+	// Node is the node that has this value, or empty if all nodes do.
 	Node string `json:"node,omitempty"`
-	// Where the value comes from: "default", "sized", "cluster", "node n1", or who
-	// else set it ("not by pgha: ...").
+	// Where is the value's source: "default", "sized", "cluster", "node n1", or an external source ("not by pgha: ...").
 	Where string `json:"where"`
-	// Restart names the nodes whose PostgreSQL takes it at its next restart.
+	// Restart lists the nodes on which the value takes effect at PostgreSQL's next restart.
 	Restart []string `json:"restart,omitempty"`
 	Help    string   `json:"help,omitempty"`
-	// Quiet is one that nobody has set: shown when everything is asked for.
+	// Quiet marks a value that was not set explicitly. It is shown only in a full listing.
 	Quiet bool `json:"quiet,omitempty"`
 }

@@ -27,7 +27,7 @@ func TestChangeSettings(t *testing.T) {
 		name, node string
 		changes    []Change
 		want       []string // lines of the difference
-		refused    string
+		wantErr    string
 	}{
 		{"the profile", "", []Change{{Key: "profile", Value: "wide"}}, []string{"profile: fast -> wide"}, ""},
 		{"its default", "", []Change{{Key: "profile", Op: ChangeUnset}}, nil, ""},
@@ -66,14 +66,14 @@ func TestChangeSettings(t *testing.T) {
 		{"little memory", "n1", []Change{{Key: "memory", Value: "2MB"}}, nil, "at least 128MB"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			was := sampleSettings()
-			got, err := Apply(was, c.node, c.changes)
-			if diff := cmp.Diff(sampleSettings(), was, cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
+			before := sampleSettings()
+			got, err := Apply(before, c.node, c.changes)
+			if diff := cmp.Diff(sampleSettings(), before, cmp.Comparer(func(a, b netip.Prefix) bool { return a == b }), cmp.Comparer(func(a, b netip.Addr) bool { return a == b })); diff != "" {
 				t.Errorf("the old settings were changed: %s", diff)
 			}
-			if c.refused != "" {
-				if err == nil || !strings.Contains(err.Error(), c.refused) {
-					t.Fatalf("%v, want %q", err, c.refused)
+			if c.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
+					t.Fatalf("%v, want %q", err, c.wantErr)
 				}
 				return
 			}
@@ -81,7 +81,7 @@ func TestChangeSettings(t *testing.T) {
 				t.Fatal(err)
 			}
 			var lines []string
-			for _, d := range Compare(was, got) {
+			for _, d := range Compare(before, got) {
 				lines = append(lines, d.String())
 			}
 			if !slices.Equal(lines, c.want) {
@@ -91,10 +91,10 @@ func TestChangeSettings(t *testing.T) {
 	}
 }
 
-func TestNearest(t *testing.T) {
+func TestClosestMatch(t *testing.T) {
 	names := []string{"work_mem", "max_connections", "DateStyle", "jit"}
 	for in, want := range map[string]string{"work_men": "work_mem", "maxconnections": "max_connections", "datestile": "DateStyle", "something_else": "", "git": "jit"} {
-		if got := Nearest(in, names); got != want {
+		if got := ClosestMatch(in, names); got != want {
 			t.Errorf("%s: %q, want %q", in, got, want)
 		}
 	}

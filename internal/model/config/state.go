@@ -10,17 +10,16 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// Phase says how far a host has come in becoming a node.
+// Phase is the progress of a host's setup as a node.
 type Phase string
 
 // Phases of a host, in order.
 const (
-	PhasePreparing Phase = "preparing" // init or join has begun to write; neither has finished
+	PhasePreparing Phase = "preparing" // init or join has started writing, but not finished
 	PhaseReady     Phase = "ready"     // everything that the daemon needs is on disk
 )
 
-// State says which node of which cluster this host is. It is written by init
-// and join, and read by everything else.
+// State identifies this node and its cluster. Init and join write it; all other code reads it.
 type State struct {
 	ClusterID   string           `json:"cluster_id"`
 	ClusterName string           `json:"cluster_name"`
@@ -28,43 +27,38 @@ type State struct {
 	Role        cluster.NodeRole `json:"role"`
 	Phase       Phase            `json:"phase"`
 	CreatedAt   time.Time        `json:"created_at"`
-	// Founder is true on the node that ran init: it starts etcd as a cluster of
-	// one and bootstraps PostgreSQL.
-	Founder bool `json:"founder"`
-	// Founded is true once the founder's etcd holds the cluster's record: from
-	// then on an empty etcd directory is a lost one, never a new cluster.
-	Founded bool `json:"founded,omitempty"`
+	// IsBootstrapNode is true on the node that ran init, which starts a single-member etcd and bootstraps PostgreSQL.
+	IsBootstrapNode bool `json:"founder"`
+	// Bootstrapped is true once the bootstrap node's etcd holds the cluster's record. From then on, an empty etcd directory means
+	// lost data, never a new cluster.
+	Bootstrapped bool `json:"founded,omitempty"`
 	// Adopted is the PostgreSQL data directory that init took over, if any.
 	Adopted string `json:"adopted,omitempty"`
 	// SystemID is the system identifier of an adopted data directory.
 	SystemID string `json:"system_id,omitempty"`
-	// TokenID is the join token this node came in with.
+	// TokenID identifies the token with which this node joined.
 	TokenID string `json:"token_id,omitempty"`
 	// InitialCluster maps member names to etcd peer URLs for the first start.
 	InitialCluster map[string]string `json:"initial_cluster,omitempty"`
-	// Settings is what init was asked for; it is written to etcd by the first
-	// start of the founder and not read after that.
+	// Settings holds the settings passed to init. The bootstrap node writes them to etcd at its first start and does not read them again.
 	Settings *cluster.Settings `json:"settings,omitempty"`
-	// Restored is true on a node that has its database from another cluster's backups. Its
-	// first start makes an etcd of the state that they had ([Paths.Restored]), unless it has
-	// adopted the database for a cluster of its own.
+	// Restored is true if the node's database came from another cluster's backups. The first start rebuilds etcd from the state
+	// in these backups ([Paths.Restored]), unless the node adopted the database for a new cluster.
 	Restored bool `json:"restored,omitempty"`
-	// Backups has the founder switch backups on by itself, as soon as a second data node can
-	// hold a copy.
+	// Backups makes the bootstrap node enable backups as soon as a second data node can hold a copy.
 	Backups bool `json:"backups,omitempty"`
-	// Offers are the tokens that the founder makes by itself as soon as others can join: those
-	// of the shared secrets that init was given.
-	Offers []cluster.SharedToken `json:"offers,omitempty"`
-	// SANs are names of the load balancer given on this node.
+	// SharedTokens are the tokens of the shared secrets passed to init. The bootstrap node creates them as soon as other nodes can join.
+	SharedTokens []cluster.SharedToken `json:"offers,omitempty"`
+	// SANs are the load balancer names configured on this node.
 	SANs []string `json:"sans,omitempty"`
-	// Removed is set once this node knows that it is no member any more.
+	// Removed is set once this node learns that it is no longer a member.
 	Removed *Removal `json:"removed,omitempty"`
 }
 
 // ErrNoNode says that this host is not a node of any cluster.
 var ErrNoNode = errors.New("this host is not a node of a cluster: run pgha init for a new cluster, or pgha join TOKEN")
 
-// LoadState reads the state. A host without one gives ErrNoNode.
+// LoadState reads the state. It returns ErrNoNode if the host has none.
 func LoadState(p Paths) (State, error) {
 	var s State
 	err := fsx.ReadJSON(p.State(), &s)
@@ -83,9 +77,8 @@ func LoadState(p Paths) (State, error) {
 // Save writes the state durably.
 func (s State) Save(p Paths) error { return fsx.WriteJSON(p.State(), s, 0o600) }
 
-// LastMembers returns the roster as the daemon has last written it to disk. There
-// is none on a node that has never seen its cluster.
-func LastMembers(p Paths) ([]cluster.Member, error) {
+// CachedMembers returns the member list that the daemon last wrote to disk. It is empty on a node that has never reached its cluster.
+func CachedMembers(p Paths) ([]cluster.Member, error) {
 	var c struct {
 		Members []cluster.Member `json:"members"`
 	}
@@ -95,14 +88,14 @@ func LastMembers(p Paths) ([]cluster.Member, error) {
 	return c.Members, nil
 }
 
-// LoadNode reads which node of which cluster this host is.
+// LoadNode reads the state and the configuration, and checks that they describe the same node.
 func LoadNode(p Paths) (State, File, error) {
 	state, err := LoadState(p)
 	if err != nil {
 		return state, File{}, err
 	}
 	if state.Phase != PhaseReady {
-		return state, File{}, fmt.Errorf("%s was interrupted on this host: run the same command again, or pgha reset", InitOrJoin(state))
+		return state, File{}, fmt.Errorf("%s was interrupted on this host: run the same command again, or pgha reset", SetupCommand(state))
 	}
 	cfg, err := Load(p.Config())
 	if err != nil {
@@ -115,25 +108,25 @@ func LoadNode(p Paths) (State, File, error) {
 	return state, cfg, nil
 }
 
-// InitOrJoin names the command by which this host has become a node, or has begun to.
-func InitOrJoin(s State) string {
+// SetupCommand returns the command that set up this node, or began to.
+func SetupCommand(s State) string {
 	if s.Restored {
 		return "pgha init --restore"
 	}
-	if s.Founder {
+	if s.IsBootstrapNode {
 		return "pgha init"
 	}
 	return "pgha join"
 }
 
-// Removal says since when and by whom a node is no member any more.
+// Removal records the time, actor and reason of a node's removal.
 type Removal struct {
-	At  time.Time `json:"at,omitzero"` // zero: not known any more
+	At  time.Time `json:"at,omitzero"` // zero if unknown
 	By  string    `json:"by,omitempty"`
 	Why string    `json:"why"`
 }
 
-// Text says in words that a node was removed from a cluster.
+// Text describes the removal for the operator.
 func (r Removal) Text(clusterName string) string {
 	text := fmt.Sprintf("this node was removed from cluster %q", clusterName)
 	if r.By != "" {
@@ -148,19 +141,18 @@ func (r Removal) Text(clusterName string) string {
 	return text
 }
 
-// RemovalToDo is the way out of it.
-const RemovalToDo = "take it in again, or use the host for something else: pgha reset, then pgha join TOKEN"
+// RemovalRemedy tells the operator how to reuse a removed node.
+const RemovalRemedy = "take it in again, or use the host for something else: pgha reset, then pgha join TOKEN"
 
-// Roster is what a node must know at start, before it can ask anybody: whom
-// the firewall has to let in so that a quorum can form at all, and whom the API,
-// for it is then that people come to look.
-type Roster struct {
+// ClusterCache is the state that a node needs before etcd is available. The firewall must admit the members so that a quorum can
+// form, and the API needs the credentials because operators log in during outages.
+type ClusterCache struct {
 	Members     []cluster.Member                              `json:"members"`
 	Settings    cluster.Settings                              `json:"settings"`
 	Credentials map[cluster.CredentialKind]cluster.Credential `json:"credentials,omitempty"`
 }
 
-// Identity is that of the node's cluster.
+// Identity returns the identity of the node's cluster.
 func (s State) Identity() cluster.Identity {
 	return cluster.Identity{ID: s.ClusterID, Name: s.ClusterName, CreatedAt: s.CreatedAt}
 }

@@ -17,7 +17,7 @@ func TestStateRoundTrip(t *testing.T) {
 	}
 	want := State{
 		ClusterID: "c", ClusterName: "shop", Node: "n1", Role: cluster.RoleData, Phase: PhaseReady, CreatedAt: time.Now().UTC().Truncate(time.Second),
-		Founder: true, Founded: true, Adopted: "/data", SystemID: "7", TokenID: "t", InitialCluster: map[string]string{"n1": "https://10.0.0.1:2380"},
+		IsBootstrapNode: true, Bootstrapped: true, Adopted: "/data", SystemID: "7", TokenID: "t", InitialCluster: map[string]string{"n1": "https://10.0.0.1:2380"},
 		Settings: &testSettings, SANs: []string{"db"},
 	}
 	if err := want.Save(p); err != nil {

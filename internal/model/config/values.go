@@ -10,13 +10,13 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// ClusterValues are the settings of the whole cluster that are no parameters.
+// ClusterValues returns the cluster-wide settings other than PostgreSQL parameters.
 func ClusterValues(s cluster.Settings) []Value {
 	var out []Value
-	usual := cluster.Settings{Profile: cluster.Profiles[0]}
+	defaults := cluster.Settings{Profile: cluster.Profiles[0]}
 	for _, x := range settings {
-		c := Value{Key: x.key, Value: joined(x, x.get(s)), Where: string(patroni.OriginCluster), Help: x.help}
-		if c.Value == joined(x, x.get(usual)) {
+		c := Value{Key: x.key, Value: joinValues(x, x.get(s)), Where: string(patroni.OriginCluster), Help: x.help}
+		if c.Value == joinValues(x, x.get(defaults)) {
 			c.Where = string(patroni.OriginDefault)
 		}
 		out = append(out, c)
@@ -24,12 +24,12 @@ func ClusterValues(s cluster.Settings) []Value {
 	return out
 }
 
-// FirewallValues are what single nodes' firewalls have otherwise.
+// FirewallValues returns the per-node firewall overrides.
 func FirewallValues(s cluster.Settings) []Value {
 	var out []Value
 	for _, name := range slices.Sorted(maps.Keys(s.Nodes)) {
 		for _, x := range firewallSettings {
-			if text := x.text(s.Nodes[name].Firewall); text != "" {
+			if text := x.format(s.Nodes[name].Firewall); text != "" {
 				out = append(out, Value{Key: x.key, Node: name, Value: text, Where: "node " + name})
 			}
 		}
@@ -37,7 +37,7 @@ func FirewallValues(s cluster.Settings) []Value {
 	return out
 }
 
-// StoredValues are the parameters that the operator has set.
+// StoredValues returns the parameters that the operator has set.
 func StoredValues(s cluster.Settings) []Value {
 	var out []Value
 	for _, d := range Compare(cluster.Settings{}, cluster.Settings{Postgres: s.Postgres, Nodes: s.Nodes}) {
@@ -50,5 +50,4 @@ func StoredValues(s cluster.Settings) []Value {
 	return out
 }
 
-// hostMemory is the host's memory in words, for the document.
-func hostMemory() string { return fmt.Sprintf("%s on this host", FormatBytes(host.Memory())) }
+func describeHostMemory() string { return fmt.Sprintf("%s on this host", FormatBytes(host.Memory())) }

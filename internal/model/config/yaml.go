@@ -12,10 +12,10 @@ import (
 	"github.com/goccy/go-yaml/ast"
 )
 
-// errYAML is about YAML that its decoder cannot even find the fault of.
+// errYAML reports a document that made the decoder panic, so the fault has no location.
 var errYAML = errors.New("this is no YAML that can be read: take out tags (!), anchors (&) and aliases (*)")
 
-// text is a YAML scalar as it is written, whatever type it looks like. A []text also accepts a single scalar.
+// text is a YAML scalar as written, regardless of its apparent type. A []text also accepts a single scalar.
 type text string
 
 var textType = reflect.TypeFor[text]()
@@ -92,7 +92,7 @@ func normalizeMapping(m *ast.MappingNode, t reflect.Type) (err error) {
 		case t == reflect.TypeFor[map[string]string](): // environment variables
 			entry.Value = asWritten(entry.Value)
 		case t.Kind() == reflect.Map:
-			if first, twice := seen[strings.ToLower(key)]; twice {
+			if first, duplicate := seen[strings.ToLower(key)]; duplicate {
 				return errorAt(entry.Key, "%q is already set as %q, and only one value can apply: remove one of the two", key, first)
 			}
 			seen[strings.ToLower(key)], valueType = key, t.Elem()

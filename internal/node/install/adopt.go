@@ -198,7 +198,7 @@ func Environment(dir string) map[string]string {
 	for line := range strings.Lines(string(text)) {
 		if v := variableRE.FindStringSubmatch(strings.TrimRight(line, "\r\n")); v != nil {
 			value := strings.ReplaceAll(escapedRE.ReplaceAllString(v[2], "$1"), "''", "'") + v[3]
-			if config.CheckVariable(v[1], value) == nil {
+			if config.CheckEnvVar(v[1], value) == nil {
 				env[v[1]] = value
 			}
 		}

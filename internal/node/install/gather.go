@@ -136,7 +136,7 @@ const lookTimeout = 15 * time.Second
 func (g Gathering) Look(ctx context.Context) (next Next, why string, members []string) {
 	ctx, cancel := context.WithTimeout(ctx, lookTimeout)
 	defer cancel()
-	o := observation{cluster: g.File.Cluster, founder: g.File.Founder() == g.Self, unfinished: g.Unfinished}
+	o := observation{cluster: g.File.Cluster, founder: g.File.BootstrapNode() == g.Self, unfinished: g.Unfinished}
 	for _, n := range g.File.Nodes {
 		if n != g.Self {
 			o.others = append(o.others, seenHost{node: n})
@@ -208,7 +208,7 @@ func (g Gathering) ask(ctx context.Context, n config.PlannedNode) seenHost {
 	switch {
 	case said != nil && said.ClusterID != "":
 		h.is = member
-	case said != nil && said.Node == n.Name && said.Plan == g.File.Hosts():
+	case said != nil && said.Node == n.Name && said.Plan == g.File.Topology():
 		h.is = waiting
 	case said != nil:
 		h.is, h.why = elsewhere, fmt.Sprintf("%s has another list of hosts: give all of them the same file", n.Name)
@@ -226,7 +226,7 @@ func (g Gathering) Answer() (*cluster.WaitingServer, error) {
 	if err != nil {
 		return nil, fmt.Errorf("answer the other hosts: %w", err)
 	}
-	w := &cluster.WaitingServer{Node: g.Self.Name, Plan: g.File.Hosts(), Version: api.Version}
+	w := &cluster.WaitingServer{Node: g.Self.Name, Plan: g.File.Topology(), Version: api.Version}
 	for _, s := range []*cluster.SharedSecret{g.Joins, g.Votes} {
 		if s != nil {
 			w.Secrets = append(w.Secrets, *s)

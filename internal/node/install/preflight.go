@@ -33,10 +33,10 @@ func CheckFresh(p config.Paths, founder bool) (again *config.State, err error) {
 	case errors.Is(err, config.ErrNoNode):
 	case err != nil:
 		return nil, err
-	case s.Phase == config.PhasePreparing && s.Founder == founder:
+	case s.Phase == config.PhasePreparing && s.IsBootstrapNode == founder:
 		return &s, nil
 	case s.Phase == config.PhasePreparing:
-		return nil, fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.InitOrJoin(s))
+		return nil, fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.SetupCommand(s))
 	default:
 		return nil, fmt.Errorf("this host is already node %q of cluster %q (%s): see pgha status; to use it for another cluster, pgha reset first", s.Node, s.ClusterName, s.ClusterID)
 	}

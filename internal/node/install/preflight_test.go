@@ -19,7 +19,7 @@ import (
 func TestCheckFresh(t *testing.T) {
 	state := func(phase config.Phase, founder bool) func(*testing.T, config.Paths) {
 		return func(t *testing.T, p config.Paths) {
-			s := config.State{ClusterID: "c0ffee", ClusterName: "shop", Node: "n1", Phase: phase, Founder: founder}
+			s := config.State{ClusterID: "c0ffee", ClusterName: "shop", Node: "n1", Phase: phase, IsBootstrapNode: founder}
 			if err := s.Save(p); err != nil {
 				t.Fatal(err)
 			}

@@ -143,7 +143,7 @@ func moveAside(p config.Paths, aside string) error {
 	move(p.Config())
 	for _, e := range entries {
 		// What pgha harden has kept belongs to the host, not to the node.
-		if path := filepath.Join(p.Lib, e.Name()); path != p.State() && e.Name() != filepath.Base(harden.DefaultDir) && !strings.HasPrefix(e.Name(), config.AsidePrefix) {
+		if path := filepath.Join(p.Lib, e.Name()); path != p.State() && e.Name() != filepath.Base(harden.DefaultDir) && !strings.HasPrefix(e.Name(), config.ResetDirPrefix) {
 			move(path)
 		}
 	}
@@ -164,7 +164,7 @@ func moveWithin(disk, aside string) error {
 	entries, err := os.ReadDir(disk)
 	errs := []error{err}
 	for _, e := range entries {
-		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), config.AsidePrefix) {
+		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), config.ResetDirPrefix) {
 			errs = append(errs, os.Rename(filepath.Join(disk, e.Name()), filepath.Join(to, e.Name())))
 		}
 	}

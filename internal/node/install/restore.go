@@ -47,7 +47,7 @@ func BeginRestore(p config.Paths, cfg config.File, h Heritage, sans []string) (c
 	slices.Sort(sans)
 	s := config.State{
 		ClusterID: h.Identity.ID, ClusterName: h.Identity.Name, Node: cfg.Name, Role: cluster.RoleData, Phase: config.PhasePreparing,
-		CreatedAt: now, Founder: true, Restored: true, Settings: &h.Settings, SANs: slices.Compact(sans),
+		CreatedAt: now, IsBootstrapNode: true, Restored: true, Settings: &h.Settings, SANs: slices.Compact(sans),
 		InitialCluster: map[string]string{cfg.Name: cluster.Member{Addr: cfg.Address, Ports: cfg.Ports}.PeerURL()},
 	}
 	if err := errors.Join(h.Identity.Validate(), SelfMember(cfg, s).Validate()); err != nil {
@@ -75,7 +75,7 @@ func BeginRestore(p config.Paths, cfg config.File, h Heritage, sans []string) (c
 	if err := writeKeys(p, PKIDir(p, own), cfg, s, clusterKeys{ca, h.Trust, h.Sealing, h.SealedCAKey, h.Secrets}, h.Settings, now); err != nil {
 		return s, err
 	}
-	roster := config.Roster{Members: []cluster.Member{SelfMember(cfg, s)}, Settings: h.Settings}
+	roster := config.ClusterCache{Members: []cluster.Member{SelfMember(cfg, s)}, Settings: h.Settings}
 	return s, errors.Join(fsx.WriteJSON(p.Roster(), roster, 0o600), fsx.WriteFile(p.Restored(), h.Snapshot, 0o600, fsx.KeepOwner, fsx.KeepOwner))
 }
 
@@ -95,7 +95,7 @@ func BeginClone(p config.Paths, cfg config.File, h Heritage, sans []string) (con
 	settings.Postgres = readyForBackups(settings.Postgres, nil)
 	s := config.State{
 		ClusterID: id.ID, ClusterName: id.Name, Node: cfg.Name, Role: cluster.RoleData, Phase: config.PhasePreparing,
-		CreatedAt: id.CreatedAt, Founder: true, Restored: true, Adopted: cfg.Postgres.DataDir, Settings: &settings, SANs: sans,
+		CreatedAt: id.CreatedAt, IsBootstrapNode: true, Restored: true, Adopted: cfg.Postgres.DataDir, Settings: &settings, SANs: sans,
 		InitialCluster: map[string]string{cfg.Name: cluster.Member{Addr: cfg.Address, Ports: cfg.Ports}.PeerURL()},
 	}
 	if err := errors.Join(settings.Validate(), SelfMember(cfg, s).Validate()); err != nil {

@@ -33,7 +33,7 @@ func PrepareInit(ctx context.Context, p config.Paths, cfg config.File, settings 
 	}
 	s := config.State{
 		ClusterID: id.ID, ClusterName: id.Name, Node: cfg.Name, Role: cluster.RoleData, Phase: config.PhasePreparing,
-		CreatedAt: id.CreatedAt, Founder: true, Settings: &settings, SANs: sans,
+		CreatedAt: id.CreatedAt, IsBootstrapNode: true, Settings: &settings, SANs: sans,
 		InitialCluster: map[string]string{cfg.Name: cluster.Member{Addr: cfg.Address, Ports: cfg.Ports}.PeerURL()},
 	}
 	if err := settings.Validate(); err != nil {
@@ -228,7 +228,7 @@ func (j *Joining) request() cluster.JoinRequest {
 		CSRs: map[pki.Role][]byte{}, Version: api.Version,
 	}
 	if j.cfg.Role == cluster.RoleData {
-		req.PGMajor = config.MajorOf(j.cfg.Postgres.BinDir)
+		req.PGMajor = config.MajorFromBinDir(j.cfg.Postgres.BinDir)
 	}
 	return req
 }
@@ -278,7 +278,7 @@ func (j *Joining) Finish(resp cluster.JoinResponse) (config.State, error) {
 	for role, key := range j.keys {
 		errs = append(errs, dir.WriteBundle(role, pki.Bundle{KeyPEM: key, CertPEM: resp.Certs[role], CAPEM: ca}))
 	}
-	errs = append(errs, fsx.WriteJSON(j.paths.Roster(), config.Roster{Members: resp.Members, Settings: resp.Settings}, 0o600))
+	errs = append(errs, fsx.WriteJSON(j.paths.Roster(), config.ClusterCache{Members: resp.Members, Settings: resp.Settings}, 0o600))
 	if err := errors.Join(errs...); err != nil {
 		return s, err
 	}

@@ -29,7 +29,7 @@ func (ps *Programs) pendingFile() string { return filepath.Join(ps.n.Paths.Lib, 
 // beforePatroni runs before each start of Patroni, restarts included.
 func (ps *Programs) beforePatroni(ctx context.Context) error {
 	ps.n.ProblemContext(ctx, api.CodeAlterSystem, ps.cleanAutoConf()) // a disk that is full must not keep it from starting
-	if !ps.n.State.Founder || ps.n.State.Adopted != "" {
+	if !ps.n.State.IsBootstrapNode || ps.n.State.Adopted != "" {
 		return nil
 	}
 	w, err := ps.host.Observe(ctx)

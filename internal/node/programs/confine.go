@@ -18,7 +18,7 @@ const ioUringMajor = 18
 // confineDatabase is what Patroni, and so PostgreSQL, is started without; nil where
 // that is turned off.
 func (ps *Programs) confineDatabase() *confine.Policy {
-	if ps.n.Config.Sandbox.Children == config.ChildrenFree {
+	if ps.n.Config.Sandbox.Children == config.ChildrenUnconfined {
 		return nil
 	}
 	return &confine.Policy{Profile: confine.Database, IOUring: ps.n.Config.PGMajor() >= ioUringMajor}
@@ -26,7 +26,7 @@ func (ps *Programs) confineDatabase() *confine.Policy {
 
 // confineProxy is what HAProxy is started without.
 func (ps *Programs) confineProxy() *confine.Policy {
-	if ps.n.Config.Sandbox.Children == config.ChildrenFree {
+	if ps.n.Config.Sandbox.Children == config.ChildrenUnconfined {
 		return nil
 	}
 	return &confine.Policy{
@@ -38,7 +38,7 @@ func (ps *Programs) confineProxy() *confine.Policy {
 
 // confinePooler is what PgBouncer is started without: it does what HAProxy does.
 func (ps *Programs) confinePooler() *confine.Policy {
-	if ps.n.Config.Sandbox.Children == config.ChildrenFree {
+	if ps.n.Config.Sandbox.Children == config.ChildrenUnconfined {
 		return nil
 	}
 	return &confine.Policy{Profile: confine.Proxy, Read: []string{ps.n.Paths.PoolerDir()}, Write: []string{ps.n.Paths.PoolerRun()}}

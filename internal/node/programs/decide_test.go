@@ -31,7 +31,7 @@ func TestMustWait(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			ps := bare(t)
-			ps.n.State.Founder = tc.founder
+			ps.n.State.IsBootstrapNode = tc.founder
 			wait, why := ps.mustWait(tc.w)
 			if wait != tc.wait || !strings.Contains(why, tc.why) {
 				t.Errorf("mustWait = %v, %q, want %v, %q", wait, why, tc.wait, tc.why)
@@ -92,7 +92,7 @@ func TestExcused(t *testing.T) {
 // Whoever may initialise the database must know whether that was done.
 func TestFounderKnowsTheCluster(t *testing.T) {
 	ps := bare(t)
-	ps.n.State.Founder = true
+	ps.n.State.IsBootstrapNode = true
 	ps.host.Observe = func(context.Context) (node.World, error) { return node.World{}, nil }
 	if err := ps.beforePatroni(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot be read yet") {
 		t.Errorf("before Patroni: %v", err)

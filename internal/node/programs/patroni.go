@@ -217,7 +217,7 @@ func (ps *Programs) mustWait(w node.World) (bool, string) {
 	switch {
 	case !w.ViewFresh:
 		return true, "waiting for etcd: " + ps.host.Voters()
-	case !w.View.Initialized && !ps.n.State.Founder:
+	case !w.View.Initialized && !ps.n.State.IsBootstrapNode:
 		return true, "waiting for the first node to initialise PostgreSQL"
 	}
 	why := ps.host.Holds.Why()

@@ -182,10 +182,10 @@ func (n *Standing) Remove(r config.Removal) {
 func (n *Standing) obeyRemoval(ctx context.Context, r config.Removal) {
 	n.host.Holds.End()
 	text := r.Text(n.State.ClusterName)
-	n.Log.Error("this node is no member any more", "cluster", n.State.ClusterName, "removed_by", r.By, "removed_at", r.At, "why", r.Why, "to_do", config.RemovalToDo)
+	n.Log.Error("this node is no member any more", "cluster", n.State.ClusterName, "removed_by", r.By, "removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)
 	n.SetEtcdState(text)
 	n.Problem(api.CodeRemoved, errors.New(text))
-	if err := systemd.NotifyStatus(text + ": " + config.RemovalToDo); err != nil {
+	if err := systemd.NotifyStatus(text + ": " + config.RemovalRemedy); err != nil {
 		n.Log.Warn("cannot tell systemd", "err", err)
 	}
 	n.host.StopEtcd()
@@ -202,7 +202,7 @@ func (n *Standing) EtcdRemoved(ctx context.Context) {
 
 // removedStatus is all that a former member can say.
 func (n *Standing) removedStatus(r config.Removal) api.Status {
-	return n.outOfServiceStatus(api.CodeRemoved, r.Text(n.State.ClusterName), config.RemovalToDo)
+	return n.outOfServiceStatus(api.CodeRemoved, r.Text(n.State.ClusterName), config.RemovalRemedy)
 }
 
 // stopProcesses stops the managed processes and records a failure, including a timeout, under code.

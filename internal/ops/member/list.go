@@ -25,7 +25,7 @@ func (ms *Members) list(ctx context.Context) (api.MemberList, error) {
 	etcd := ms.host.Etcd()
 	store, err := ms.n.Store()
 	if r := ms.host.Removed(); r != nil {
-		return api.MemberList{}, cluster.Errorf(cluster.CodeNoMember, "%s: %s", r.Text(ms.n.State.ClusterName), config.RemovalToDo)
+		return api.MemberList{}, cluster.Errorf(cluster.CodeNoMember, "%s: %s", r.Text(ms.n.State.ClusterName), config.RemovalRemedy)
 	}
 	if etcd == nil || err != nil {
 		return api.MemberList{}, ms.n.NotReadyError()

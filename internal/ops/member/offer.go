@@ -11,7 +11,7 @@ import (
 // Offer makes the tokens of the secrets that init was given, once: as soon as this node is
 // the primary, for who joins copies it. Who revokes them is not overruled.
 func (ms *Members) Offer(ctx context.Context, w node.World) error {
-	if ms.offered || len(ms.n.State.Offers) == 0 || !w.ViewFresh || w.View.Leader != ms.n.Config.Name {
+	if ms.offered || len(ms.n.State.SharedTokens) == 0 || !w.ViewFresh || w.View.Leader != ms.n.Config.Name {
 		return nil
 	}
 	store, err := ms.n.Store()
@@ -20,12 +20,12 @@ func (ms *Members) Offer(ctx context.Context, w node.World) error {
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	for _, t := range ms.n.State.Offers {
+	for _, t := range ms.n.State.SharedTokens {
 		if err := store.PutSharedToken(ctx, t, ms.n.Config.Name, time.Now()); err != nil {
 			return err
 		}
 	}
-	if err := ms.n.UpdateState(func(s *config.State) { s.Offers = nil }); err != nil {
+	if err := ms.n.UpdateState(func(s *config.State) { s.SharedTokens = nil }); err != nil {
 		return err
 	}
 	ms.offered = true

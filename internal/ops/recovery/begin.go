@@ -342,8 +342,8 @@ func (n *Recovery) keepOpen(ctx context.Context, store *cluster.Store, o *ops.Ru
 	if err != nil || n.State.Settings == nil {
 		return err
 	}
-	next := config.FirewallsOf(*n.State.Settings).Into(before)
-	what := config.Lines(config.Compare(before, next))
+	next := config.FirewallsOf(*n.State.Settings).ApplyTo(before)
+	what := config.FormatDiffs(config.Compare(before, next))
 	if len(what) == 0 {
 		return nil
 	}

@@ -112,7 +112,7 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 		o.outOfService = b.Text + ": " + strings.Join(b.ToDo, "; ")
 	}
 	if r := n.host.Standing.Removal(); r != nil {
-		o.outOfService = r.Text(n.State.ClusterName) + ": " + config.RemovalToDo
+		o.outOfService = r.Text(n.State.ClusterName) + ": " + config.RemovalRemedy
 	}
 	b := basis{roster: n.World().Members, known: n.LastKnown(), ids: map[string]uint64{}}
 	if o.outOfService == "" {

@@ -88,7 +88,7 @@ func (n *Settings) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRe
 		if err := n.preparePoolers(ctx, o, p); err != nil {
 			return nil, cluster.SettingsChange{}, 0, err
 		}
-		what := config.Lines(p.Diff)
+		what := config.FormatDiffs(p.Diff)
 		if r.Rollback != 0 {
 			what = append(what, fmt.Sprintf("(back to before change %d)", r.Rollback))
 		}

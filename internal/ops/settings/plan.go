@@ -62,33 +62,33 @@ func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*pl
 	}
 	p.next.Change = before.Change
 	if err := p.next.Validate(); err != nil {
-		return nil, config.Refusal(err)
+		return nil, config.BadRequest(err)
 	}
 	if err := cmp.Or(newProfile(before.Profile, p.next.Profile, w.Members), checkStrict(before, p.next, w)); err != nil {
-		return nil, config.Refusal(err)
+		return nil, config.BadRequest(err)
 	}
 	if req.Rollback == 0 {
 		added := slices.DeleteFunc(slices.Clone(p.next.HBA), func(r string) bool { return slices.Contains(before.HBA, r) })
 		if err := cmp.Or(patroni.NeverFits(added, n.World().DataAddrs()), patroni.NeverDecides(p.next.HBA, added)); err != nil {
-			return nil, config.Refusal(err)
+			return nil, config.BadRequest(err)
 		}
 	}
 	p.Diff = config.Compare(before, p.next)
 	if err := n.checkNodes(p); err != nil {
-		return nil, config.Refusal(err)
+		return nil, config.BadRequest(err)
 	}
-	if err := config.NeedsTrial(before, p.next, node.MemberNames(n.World().Members)); err != nil {
-		return nil, config.Refusal(err)
+	if err := config.CheckLockoutRisk(before, p.next, node.MemberNames(n.World().Members)); err != nil {
+		return nil, config.BadRequest(err)
 	}
 	if len(p.Diff) == 0 {
 		return p, nil
 	}
 	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
 	if err := ofBackups(p.changedParameters(), archives); err != nil {
-		return nil, config.Refusal(err)
+		return nil, config.BadRequest(err)
 	}
 	if err := n.checkSlots(p); err != nil {
-		return p, config.Refusal(err)
+		return p, config.BadRequest(err)
 	}
 	if err := n.checkDirectPort(ctx, p); err != nil {
 		return nil, err
@@ -138,7 +138,7 @@ func (n *Settings) requested(ctx context.Context, store *cluster.Store, now clus
 		c, err := findChange(history, req.Rollback)
 		return c.Before, err
 	case len(req.Changes) == 0:
-		return now, config.Refusal(errors.New("the request names no setting"))
+		return now, config.BadRequest(errors.New("the request names no setting"))
 	}
 	return config.Apply(now, req.Node, req.Changes)
 }
@@ -154,7 +154,7 @@ func findChange(history []cluster.SettingsChange, id int64) (cluster.SettingsCha
 	if len(history) > 0 {
 		kept = fmt.Sprintf("changes %d to %d are kept", history[0].ID, history[len(history)-1].ID)
 	}
-	return cluster.SettingsChange{}, config.Refusal(fmt.Errorf("there is no change %d: %s", id, kept))
+	return cluster.SettingsChange{}, config.BadRequest(fmt.Errorf("there is no change %d: %s", id, kept))
 }
 
 // checkNodes refuses settings for a node that the cluster has not.
@@ -195,7 +195,7 @@ func (n *Settings) checkParameters(ctx context.Context, p *plan) error {
 	}
 	names := p.changedParameters()
 	if err := p.useCatalogue(names, states); err != nil {
-		return config.Refusal(err)
+		return config.BadRequest(err)
 	}
 	names = p.changedParameters() // by PostgreSQL's own spelling now
 	trial := programs.SettingsTrial{Settings: p.next, Names: names}
@@ -212,18 +212,18 @@ func (n *Settings) checkParameters(ctx context.Context, p *plan) error {
 			continue
 		}
 		if a.Value.Refusal != "" {
-			return config.Refusal(fmt.Errorf("%s refuses: %s", name, p.hint(a.Value.Refusal, states)))
+			return config.BadRequest(fmt.Errorf("%s refuses: %s", name, p.hint(a.Value.Refusal, states)))
 		}
 		logical := states[name].LogicalSlots
 		if err := cmp.Or(levelForSlots(name, a.Value.Values["wal_level"], logical), notLogical(name, p.before.Slots, p.next.Slots, logical), roomForKept(name, a.Value.Values, states[name])); err != nil {
-			return config.Refusal(err)
+			return config.BadRequest(err)
 		}
 		p.wanted[name] = a.Value.Values
 		for _, parameter := range names {
 			value, isSet := p.next.Postgres[parameter]
 			if isSet {
 				if err := patroni.CheckShared(parameter, value, a.Value.Values[parameter]); err != nil {
-					return config.Refusal(err)
+					return config.BadRequest(err)
 				}
 			}
 		}
@@ -306,7 +306,7 @@ func unknownParameter(name string, states map[string]api.SettingsState) error {
 		}
 	}
 	slices.Sort(names)
-	if near := config.Nearest(name, names); near != "" {
+	if near := config.ClosestMatch(name, names); near != "" {
 		return fmt.Errorf("PostgreSQL has no parameter %q: did you mean %s%s", name, config.ParameterPrefix, near)
 	}
 	return fmt.Errorf("PostgreSQL has no parameter %q: SELECT name FROM pg_settings lists them", name)

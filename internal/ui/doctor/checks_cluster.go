@@ -170,7 +170,7 @@ func decideDaemon(d *DaemonFailure) verdict {
 	case d == nil:
 		return verdict{}
 	case d.Removed != "":
-		return critical(d.Removed, config.RemovalToDo)
+		return critical(d.Removed, config.RemovalRemedy)
 	case d.Hangs:
 		return critical("pgha runs on this host and does not answer; only this host was looked at", "see what it does: pgha logs; systemd restarts it by itself if it hangs")
 	case d.Config != "":

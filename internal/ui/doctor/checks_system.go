@@ -279,7 +279,7 @@ func executableRemedy(s systemd.UnitState) string {
 }
 
 func decideConfinement(_ *Observation, f *Facts) verdict {
-	if f.Pgha.Config.Sandbox.Children == config.ChildrenFree {
+	if f.Pgha.Config.Sandbox.Children == config.ChildrenUnconfined {
 		return note("confinement is turned off in pgha.yml", "pgha help sandbox")
 	}
 	unconfined, missing := []string{}, []string{}

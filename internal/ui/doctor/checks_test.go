@@ -389,7 +389,7 @@ var systemCases = []checkCase{
 	{"confinement", "in part", func(_ *Observation, n1, _ *Facts) {
 		n1.Pgha.Report.Children[0].Confinement = &confine.State{Level: confine.Partial, Missing: []string{"landlock: not in this kernel"}}
 	}, Note, "landlock", "pgha help sandbox"},
-	{"confinement", "off by choice", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Config.Sandbox.Children = config.ChildrenFree }, Note, "turned off", ""},
+	{"confinement", "off by choice", func(_ *Observation, n1, _ *Facts) { n1.Pgha.Config.Sandbox.Children = config.ChildrenUnconfined }, Note, "turned off", ""},
 	{"config-file", "changed", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigChanged = true }, Warning, "was changed", "systemctl restart pgha"},
 	{"config-file", "wrong", func(_ *Observation, n1, _ *Facts) { n1.Files.ConfigError = "pgha.yml:3: x" }, Critical, "pgha.yml:3", "put the file right"},
 	{"hardening", "drift", func(_ *Observation, n1, _ *Facts) { n1.Drift = []string{"/etc/ssh/x has changed"} }, Warning, "/etc/ssh/x", "pgha harden check"},

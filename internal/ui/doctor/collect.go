@@ -85,7 +85,7 @@ func loadLocalNode(p config.Paths, daemon DaemonState) (*localNode, error) {
 	if s.cfg, s.cfgErr = config.Load(p.Config()); s.cfgErr != nil {
 		s.cfg = config.Default()
 	}
-	if s.members, err = config.LastMembers(p); err != nil {
+	if s.members, err = config.CachedMembers(p); err != nil {
 		return nil, err
 	}
 	return s, nil

@@ -26,18 +26,18 @@ func TestClusterFile(t *testing.T) {
 	if diff := cmp.Diff(want, plain, cmpAddrs); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
 	}
-	if plain.Founder().Name != "n1" {
-		t.Errorf("%s begins", plain.Founder().Name)
+	if plain.BootstrapNode().Name != "n1" {
+		t.Errorf("%s begins", plain.BootstrapNode().Name)
 	}
-	// As editors and people write it, it is the same cluster.
-	typed := "\ufeff" + strings.ReplaceAll(strings.NewReplacer("n1", "N1.Example.COM", "n2", `"n2"`, "witness", "Witness", "10.0.0.12", "::ffff:10.0.0.12").Replace(clusterFile), "\n", "\r\n")
-	if got, err := ParseClusterFile("cluster.yml", []byte(typed)); err != nil || got.Hosts() != plain.Hosts() {
-		t.Errorf("%s, want %s: %v", got.Hosts(), plain.Hosts(), err)
+	// A byte order mark, CRLF and alternative spellings do not change the result.
+	handEdited := "\ufeff" + strings.ReplaceAll(strings.NewReplacer("n1", "N1.Example.COM", "n2", `"n2"`, "witness", "Witness", "10.0.0.12", "::ffff:10.0.0.12").Replace(clusterFile), "\n", "\r\n")
+	if got, err := ParseClusterFile("cluster.yml", []byte(handEdited)); err != nil || got.Topology() != plain.Topology() {
+		t.Errorf("%s, want %s: %v", got.Topology(), plain.Topology(), err)
 	}
 }
 
 func TestClusterFileErrors(t *testing.T) {
-	for name, tc := range map[string]struct{ text, says string }{
+	for name, tc := range map[string]struct{ text, wantMsg string }{
 		"empty":                  {"# later\n", "is empty"},
 		"two documents":          {clusterFile + "---\n" + clusterFile, "each cluster a file of its own"},
 		"two clusters":           {clusterFile + "cluster: other\n", `cluster.yml:6: key "cluster"`},
@@ -59,8 +59,8 @@ func TestClusterFileErrors(t *testing.T) {
 		"a reserved name":        {strings.Replace(clusterFile, "n2", "postgres", 1), "reserved"},
 	} {
 		_, err := ParseClusterFile("cluster.yml", []byte(tc.text))
-		if err == nil || !strings.Contains(err.Error(), tc.says) || strings.Contains(err.Error(), "\n") || !strings.HasPrefix(err.Error(), "cluster.yml") {
-			t.Errorf("%s: %v, want one line with %q", name, err, tc.says)
+		if err == nil || !strings.Contains(err.Error(), tc.wantMsg) || strings.Contains(err.Error(), "\n") || !strings.HasPrefix(err.Error(), "cluster.yml") {
+			t.Errorf("%s: %v, want one line with %q", name, err, tc.wantMsg)
 		}
 	}
 }

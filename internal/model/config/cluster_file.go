@@ -16,15 +16,15 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// ClusterFile is a whole cluster in one file, which is the same on all of its hosts.
+// ClusterFile describes an entire cluster. The file is identical on all hosts.
 type ClusterFile struct {
 	Cluster string
 	Nodes   []PlannedNode
-	// Settings are what the file says of them; all others are not its matter.
+	// Settings holds only the settings that the file specifies.
 	Settings []Change
 }
 
-// PlannedNode is a node as a [ClusterFile] has it.
+// PlannedNode is a node listed in a [ClusterFile].
 type PlannedNode struct {
 	Name    string
 	Address netip.Addr
@@ -42,7 +42,7 @@ type clusterDocument struct {
 	Settings document `yaml:"settings"`
 }
 
-// ParseClusterFile reads and checks what stands in the file at path.
+// ParseClusterFile parses and validates data, the contents of the file at path.
 func ParseClusterFile(path string, data []byte) (ClusterFile, error) {
 	plain, err := textfile.Decode(data)
 	if err != nil {
@@ -61,15 +61,15 @@ func ParseClusterFile(path string, data []byte) (ClusterFile, error) {
 	if err := decodeYAML(dec, new(any)); !errors.Is(err, io.EOF) {
 		return ClusterFile{}, fmt.Errorf("%s: there is more than one YAML document in it: give each cluster a file of its own", path)
 	}
-	f, err := d.check()
+	f, err := d.toClusterFile()
 	if err != nil {
 		return f, fmt.Errorf("%s: %w", path, err)
 	}
 	return f, nil
 }
 
-// check takes the values as people write them.
-func (d clusterDocument) check() (ClusterFile, error) {
+// toClusterFile normalizes and validates the document.
+func (d clusterDocument) toClusterFile() (ClusterFile, error) {
 	f := ClusterFile{Cluster: cmp.Or(string(d.Cluster), Default().Cluster), Settings: d.Settings.changes()}
 	if err := cluster.ValidateName("cluster name", f.Cluster); err != nil {
 		return f, err
@@ -120,11 +120,11 @@ func (d clusterDocument) check() (ClusterFile, error) {
 	return f, err
 }
 
-// changes are the settings that a document has a value for.
+// changes returns a Change for each setting that the document specifies.
 func (d document) changes() []Change {
 	var out []Change
 	for _, x := range settings {
-		if v := given(d, x.key); len(v) > 0 {
+		if v := documentValues(d, x.key); len(v) > 0 {
 			out = append(out, Change{Key: x.key, Value: strings.Join(v, x.separator)})
 		}
 	}
@@ -134,15 +134,14 @@ func (d document) changes() []Change {
 	return out
 }
 
-// NodeName makes a node's name of a host's.
+// NodeName derives a node name from a host name.
 func NodeName(host string) string {
 	name, _, _ := strings.Cut(strings.ToLower(strings.TrimSpace(host)), ".")
 	return strings.ReplaceAll(name, "-", "_")
 }
 
-// Hosts writes in one line which hosts are to be which cluster: two files that do not agree
-// in it are of two clusters.
-func (f ClusterFile) Hosts() string {
+// Topology returns the cluster's name and nodes on one line. Files with different topologies describe different clusters.
+func (f ClusterFile) Topology() string {
 	var b strings.Builder
 	b.WriteString(f.Cluster)
 	for _, n := range f.Nodes {
@@ -151,7 +150,7 @@ func (f ClusterFile) Hosts() string {
 	return b.String()
 }
 
-// Founder is the node that begins the cluster: the first data node.
-func (f ClusterFile) Founder() PlannedNode {
+// BootstrapNode returns the first data node, which bootstraps the cluster.
+func (f ClusterFile) BootstrapNode() PlannedNode {
 	return f.Nodes[slices.IndexFunc(f.Nodes, func(n PlannedNode) bool { return n.Role == cluster.RoleData })]
 }
