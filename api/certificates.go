@@ -61,7 +61,7 @@ func (l *Local) Certificates(ctx context.Context) ([]CertsReport, error) {
 
 // AllCACerts returns the PEM certificates of the CAs that this host trusts and, during a CA rotation, a note for the operator.
 func AllCACerts(p config.Paths) (pem []byte, note string, err error) {
-	trust, err := pki.Dir{Path: p.PKI()}.Trust()
+	trust, err := pki.Dir{Path: p.PKI()}.TrustPEM()
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil, "", fmt.Errorf("%w: is this host a node?", err)
 	}
@@ -89,7 +89,7 @@ func CertificatesOf(p config.Paths, role cluster.NodeRole) (certs []CertReport, 
 		}
 		certs = append(certs, NewCertReport(r, b))
 	}
-	trust, err := dir.Trust()
+	trust, err := dir.TrustPEM()
 	if err != nil {
 		return nil, nil, err
 	}

@@ -21,7 +21,7 @@ func TestAlertsUseTheThresholdsOfStatus(t *testing.T) {
 		fmt.Sprintf("(pgha_postgres_connections) > %g ", api.ConnectionsWarning/100.0),
 		fmt.Sprintf("pgha_disk_size_bytes < %g\n", api.DiskCritical/100.0),
 		fmt.Sprintf(`{certificate!="ca"} - time()) < %g * 86400`, api.CertificateWarning.Hours()/24),
-		fmt.Sprintf(`{certificate="ca"} - time()) < %g * 86400`, pki.CALate.Hours()/24),
+		fmt.Sprintf(`{certificate="ca"} - time()) < %g * 86400`, pki.CARotationWindow.Hours()/24),
 		fmt.Sprintf("(pgha_backup_wal_waiting_seconds) > %g\n", api.ArchiveMaxDelay.Seconds()),
 		fmt.Sprintf("(pgha_backup_last_success_timestamp_seconds) > %g * 3600", api.BackupMaxAge.Hours()),
 		fmt.Sprintf("(pgha_backup_check_last_success_timestamp_seconds) > %g * 86400", api.RestoreCheckMaxAge.Hours()/24),

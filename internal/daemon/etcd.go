@@ -43,7 +43,7 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 			<-ctx.Done()
 			return nil
 		}
-		trust, err := n.PKI.Trust()
+		trust, err := n.PKI.TrustPEM()
 		if err != nil {
 			return err
 		}

@@ -26,7 +26,7 @@ const (
 // etcdTrustMismatch returns why etcd does not yet trust the CAs in ca.crt, or "". etcd reads them only at startup.
 func (n *Daemon) etcdTrustMismatch() string {
 	loaded := n.etcdTrust.Load()
-	trust, err := n.PKI.Trust()
+	trust, err := n.PKI.TrustPEM()
 	switch {
 	case loaded == nil || err != nil:
 		return "its etcd is starting"

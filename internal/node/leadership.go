@@ -155,7 +155,7 @@ func (n *Node) PatroniAt(w World, addr netip.Addr, port uint16) *patroni.Client 
 	}
 	url := "https://" + netip.AddrPortFrom(addr, port).String()
 	// Changed passwords or CAs need a new client.
-	key := [3]string{url, user, strings.Join(append(former, password), " ") + string(n.Certs.Trust())}
+	key := [3]string{url, user, strings.Join(append(former, password), " ") + string(n.Certs.TrustPEM())}
 	n.mu.Lock()
 	defer n.mu.Unlock()
 	c, ok := n.patroniClients[key]

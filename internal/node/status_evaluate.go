@@ -261,7 +261,7 @@ func caExpiry(trusted []api.CAReport, now time.Time, from, to time.Duration) api
 // caNotes reports a CA rotation that is due or unfinished.
 func caNotes(w World, trusted []api.CAReport, now time.Time) api.Conditions {
 	if w.CA == nil || w.CA.Phase == cluster.CADone {
-		if due := caExpiry(trusted, now, caUrgentWindow, pki.CALate); due != nil {
+		if due := caExpiry(trusted, now, caUrgentWindow, pki.CARotationWindow); due != nil {
 			due[0].Severity = api.SeverityNote
 			return due
 		}

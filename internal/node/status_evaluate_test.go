@@ -290,10 +290,10 @@ func TestCAToDo(t *testing.T) {
 		ca        *cluster.CAState
 		want      string // "" = nothing
 	}{
-		{"a young one", 2 * pki.CALate, nil, ""},
-		{"one that ends within a year", pki.CALate - time.Hour, nil, "pgha rotate ca"},
+		{"a young one", 2 * pki.CARotationWindow, nil, ""},
+		{"one that ends within a year", pki.CARotationWindow - time.Hour, nil, "pgha rotate ca"},
 		{"one of which status tells first", caUrgentWindow - time.Hour, nil, ""},
-		{"the second one does", pki.CALate - time.Hour, &cluster.CAState{Phase: cluster.CADone}, "pgha rotate ca"},
+		{"the second one does", pki.CARotationWindow - time.Hour, &cluster.CAState{Phase: cluster.CADone}, "pgha rotate ca"},
 	} {
 		got := strings.Join(caNotes(World{CA: tt.ca}, []api.CAReport{{NotAfter: now.Add(tt.expiresIn)}}, now).Lines(), "\n")
 		if !strings.Contains(got, tt.want) || (got == "") != (tt.want == "") {

@@ -49,11 +49,11 @@ func sealingOf(t *testing.T, b *testbed.Bed, host string) sealed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	ca, err := PKI(b, host).Trust()
+	ca, err := PKI(b, host).TrustPEM()
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, err := pki.ClusterOf(ca)
+	id, err := pki.ClusterIDOf(ca)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -366,7 +366,7 @@ func (r *rig) caFile(t *testing.T, host string, want int) [][]byte {
 
 func pem2(t *testing.T, parts [][]byte) [][]byte {
 	t.Helper()
-	out, err := pki.Trusted(bytes.Join(parts, []byte("\n")))
+	out, err := pki.SplitTrustFile(bytes.Join(parts, []byte("\n")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -462,7 +462,7 @@ func (r *rig) secrets(t *testing.T, host string) cluster.Secrets {
 	if err != nil {
 		t.Fatal(err)
 	}
-	id, err := pki.ClusterOf(read("/var/lib/pgha/pki/ca.crt"))
+	id, err := pki.ClusterIDOf(read("/var/lib/pgha/pki/ca.crt"))
 	if err != nil {
 		t.Fatal(err)
 	}

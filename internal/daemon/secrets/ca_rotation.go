@@ -250,11 +250,11 @@ func (n *Manager) revokeJoinTokens(ctx context.Context, o *ops.Run, store *clust
 
 // localCAState builds the CA state from this node's files, for a cluster that still has its initial CA or whose state in etcd was lost.
 func (n *Manager) localCAState(step int64) (*cluster.CAState, error) {
-	trust, err := n.PKI.Trust()
+	trust, err := n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
-	certs, err := pki.Trusted(trust)
+	certs, err := pki.SplitTrustFile(trust)
 	if err != nil {
 		return nil, err
 	}

@@ -18,7 +18,7 @@ import (
 
 // TrustedCAs describes the CAs that this node trusts.
 func (n *Manager) TrustedCAs() []api.CAReport {
-	trust, err := n.PKI.Trust()
+	trust, err := n.PKI.TrustPEM()
 	if err != nil {
 		return nil // the file's users report the error
 	}

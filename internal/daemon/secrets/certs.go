@@ -32,7 +32,7 @@ func (n *Manager) Renew(ctx context.Context, w node.World) error {
 // behind, which peers could mistake for that of a replaced host.
 func (n *Manager) dueCertificates(w node.World, now time.Time) (map[pki.Role]string, error) {
 	specs := n.leafSpecs(w)
-	trust, err := n.PKI.Trust()
+	trust, err := n.PKI.TrustPEM()
 	if err != nil {
 		return nil, err
 	}

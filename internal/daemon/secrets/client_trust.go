@@ -14,7 +14,7 @@ func (n *Manager) writePostgresTrust(state *cluster.CAState) error {
 	if n.EncryptionKey == nil {
 		return nil
 	}
-	trust, err := n.PKI.Trust()
+	trust, err := n.PKI.TrustPEM()
 	if err != nil {
 		return err
 	}
@@ -26,7 +26,7 @@ func (n *Manager) writePostgresTrust(state *cluster.CAState) error {
 			n.Log.Debug("cannot derive the client CA", "err", err) // replication must work without the CA's key
 		}
 		text = append(head, pki.TrustFile(clients...)...)
-		if cas, _ := pki.Trusted(trust); len(clients) == len(cas) {
+		if cas, _ := pki.SplitTrustFile(trust); len(clients) == len(cas) {
 			n.postgresTrust = text
 		} else if old, _ := os.ReadFile(path); bytes.HasPrefix(old, head) {
 			return nil // written when more keys were available

@@ -39,7 +39,7 @@ func TestApplyCA(t *testing.T) {
 		if err := apply(next); err != nil {
 			t.Fatal(err)
 		}
-		if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(next.TrustPEM()) {
+		if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(next.TrustPEM()) {
 			t.Errorf("phase %s: ca.crt holds %s (%v)", next.Phase, trust, err)
 		}
 		if _, err := n.CA(); err != nil {
@@ -71,7 +71,7 @@ func TestApplyCA(t *testing.T) {
 	if err := apply(trusted); err == nil || !strings.Contains(err.Error(), "step 1") {
 		t.Errorf("an older state is followed: %v", err)
 	}
-	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(last.TrustPEM()) || strings.Contains(string(trust), string(old)) {
+	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(last.TrustPEM()) || strings.Contains(string(trust), string(old)) {
 		t.Errorf("an older state has brought the former CA back: %v", err)
 	}
 	// The node's files still have the state that etcd lost.
@@ -112,7 +112,7 @@ func TestApplyCAOnWitness(t *testing.T) {
 	if err := n.ApplyCA(w); err == nil || !strings.Contains(err.Error(), "pgha member replace "+n.Config.Name) {
 		t.Errorf("it trusts its own certificates no more, and says %v", err)
 	}
-	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(signing.TrustPEM()) {
+	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(signing.TrustPEM()) {
 		t.Errorf("ca.crt holds %s (%v)", trust, err)
 	}
 	if step, err := n.appliedCAStep(); err != nil || step != signing.Step {

@@ -69,9 +69,9 @@ func LeafSpecs(id Identity, self Member, members []Member, s Settings) map[pki.R
 		case pki.RoleWitness:
 			spec.Lifetime = pki.WitnessLifetime
 		case pki.RolePostgres:
-			n, spec.OldClients = all, true
+			n, spec.IPsAsDNSNames = all, true
 		case pki.RolePooler: // looks like PostgreSQL to clients
-			spec.CommonName, n, spec.OldClients = PoolerCN, all, true
+			spec.CommonName, n, spec.IPsAsDNSNames = PoolerCN, all, true
 		case pki.RoleHAProxy:
 			spec.CommonName = HAProxyCN
 		case pki.RolePatroni:

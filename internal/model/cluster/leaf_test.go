@@ -40,7 +40,7 @@ func TestLeafSpecs(t *testing.T) {
 	}
 	// Some clients match the node's address only against DNS names.
 	postgres := want[pki.RolePostgres]
-	postgres.OldClients = true
+	postgres.IPsAsDNSNames = true
 	want[pki.RolePostgres] = postgres
 	got := LeafSpecs(id, n2, []Member{n1, n2, w}, set)
 	if d := cmp.Diff(want, got, cmpOpts); d != "" {

@@ -91,10 +91,10 @@ func (s CAState) validate(clusterID string) error {
 	if want == 0 || len(s.Certs) != want || len(s.Keys) != want {
 		return fmt.Errorf("phase %q with %d certificates and %d keys", s.Phase, len(s.Certs), len(s.Keys))
 	}
-	if _, err := pki.Trusted(s.TrustPEM()); err != nil {
+	if _, err := pki.SplitTrustFile(s.TrustPEM()); err != nil {
 		return err
 	}
-	if id, err := pki.ClusterOf(s.TrustPEM()); err != nil || id != clusterID {
+	if id, err := pki.ClusterIDOf(s.TrustPEM()); err != nil || id != clusterID {
 		return fmt.Errorf("%w: CA of cluster %s, want %s", pki.ErrOtherCluster, id, clusterID)
 	}
 	return nil

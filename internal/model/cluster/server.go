@@ -293,7 +293,7 @@ func (s *Server) trustPEM(ca *pki.CA) ([]byte, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load CA certificates: %w", err)
 	}
-	if first, err := pki.Signer(trust); err != nil || !bytes.Equal(first, ca.CertPEM()) {
+	if first, err := pki.SigningCert(trust); err != nil || !bytes.Equal(first, ca.CertPEM()) {
 		return nil, newError(CodeUnavailable, "%s is just changing to another CA: repeat the join", s.Node)
 	}
 	return trust, nil

@@ -111,7 +111,7 @@ func checkCert(t *testing.T, certPEM []byte, spec pki.LeafSpec) {
 	slices.Sort(ips)
 	slices.Sort(want)
 	dns := slices.Clone(spec.DNSNames)
-	if spec.OldClients {
+	if spec.IPsAsDNSNames {
 		dns = append(dns, want...)
 		slices.Sort(dns)
 	}

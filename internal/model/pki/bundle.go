@@ -12,19 +12,16 @@ import (
 	"pgha/internal/base/memo"
 )
 
-// Bundle is what the holder of a role needs: private key, leaf certificate and
-// the CA certificate that signed it. It is one file on disk, in this order,
-// that etcd, PostgreSQL, libpq, Python and HAProxy take as certificate and as
-// key alike; being one file, it is replaced at once.
+// Bundle holds a role's private key, leaf certificate and issuing CA certificate. They are stored in this order in one file,
+// which can be replaced atomically. etcd, PostgreSQL, libpq, Python and HAProxy accept it as both certificate and key file.
 type Bundle struct {
 	KeyPEM, CertPEM, CAPEM []byte
 	// Leaf is the parsed CertPEM. ParseBundle sets it; Encode does not read it.
 	Leaf *x509.Certificate
 }
 
-// bundles are the leaves of those that were found right: a node reads its own ones many
-// times a minute. The keys are not kept.
-var bundles memo.Cache[[sha256.Size]byte, *x509.Certificate]
+// bundleCache holds the leaves, but not the keys, of verified bundles. A node reads its bundles many times a minute.
+var bundleCache memo.Cache[[sha256.Size]byte, *x509.Certificate]
 
 // ParseBundle reads a file of one PKCS8 key, the leaf and its CA. It refuses
 // anything else, a key that does not belong to the leaf, and a leaf that this
@@ -32,7 +29,7 @@ var bundles memo.Cache[[sha256.Size]byte, *x509.Certificate]
 func ParseBundle(data []byte) (Bundle, error) {
 	b, err := splitBundle(data)
 	if err == nil {
-		b.Leaf, err = bundles.Get(sha256.Sum256(data), b.check)
+		b.Leaf, err = bundleCache.Get(sha256.Sum256(data), b.verify)
 	}
 	if err != nil {
 		return Bundle{}, fmt.Errorf("parse bundle: %w", err)
@@ -40,8 +37,8 @@ func ParseBundle(data []byte) (Bundle, error) {
 	return b, nil
 }
 
-// check returns the leaf of a bundle whose parts belong together.
-func (b Bundle) check() (*x509.Certificate, error) {
+// verify checks that the key, leaf and CA match, and returns the leaf.
+func (b Bundle) verify() (*x509.Certificate, error) {
 	leaf, err := parseCert(b.CertPEM)
 	if err != nil {
 		return nil, err
@@ -50,14 +47,14 @@ func (b Bundle) check() (*x509.Certificate, error) {
 	if err != nil {
 		return nil, err
 	}
-	if err := keyFits(key, leaf); err != nil {
+	if err := checkKeyMatch(key, leaf); err != nil {
 		return nil, err
 	}
 	ca, _, err := parseCA(b.CAPEM)
 	if err != nil {
 		return nil, fmt.Errorf("CA: %w", err)
 	}
-	if err := issuedBy(leaf, ca); err != nil {
+	if err := checkIssuer(leaf, ca); err != nil {
 		return nil, fmt.Errorf("leaf: %w", err)
 	}
 	return leaf, nil
@@ -93,7 +90,7 @@ func splitBundle(data []byte) (Bundle, error) {
 	return b, nil
 }
 
-// Encode returns the bundle as it stands on disk.
+// Encode returns the bundle in its on-disk format.
 func (b Bundle) Encode() []byte {
 	var out []byte
 	for _, part := range [][]byte{b.KeyPEM, b.CertPEM, b.CAPEM} {

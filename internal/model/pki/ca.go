@@ -25,12 +25,12 @@ import (
 const (
 	LeafLifetime = 90 * 24 * time.Hour
 	CALifetime   = 10 * 365 * 24 * time.Hour
-	// WitnessLifetime lets a witness return that was off for months. A data node whose
-	// certificate has ended signs itself another one; a witness has to be let in for that.
+	// WitnessLifetime lets a witness return after months offline. A data node can renew its own expired certificate, but a
+	// witness must authenticate to a data node to renew.
 	WitnessLifetime = 2 * 365 * 24 * time.Hour
-	// CALate is how long before its end a CA should be replaced: what it signs ends with it,
-	// and so does every connection among the nodes.
-	CALate = 365 * 24 * time.Hour
+	// CARotationWindow is how long before its expiry a CA should be rotated. All its certificates expire with it, which breaks
+	// every connection between nodes.
+	CARotationWindow = 365 * 24 * time.Hour
 )
 
 const (
@@ -46,26 +46,24 @@ const (
 	caNamePrefix  = "pgha CA "
 )
 
-// dnsRE is wider than host names by the underscore, which node names may hold
-// and verifiers accept, and by a leading wildcard label for load balancers.
+// dnsRE matches host names. It also allows underscores, which node names may contain and verifiers accept, and a leading wildcard
+// label for load balancers.
 var dnsRE = regexp.MustCompile(`^(\*\.)?[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?(\.[a-z0-9_]([a-z0-9_-]*[a-z0-9_])?)*$`)
 
-// CA is a cluster's certificate authority with its private key. Its methods
-// may be called from several goroutines.
+// CA is a cluster's CA certificate with its private key. It is safe for concurrent use.
 type CA struct {
 	cert      *x509.Certificate
 	key       *ecdsa.PrivateKey
 	clusterID string
 }
 
-// NewCA makes the authority of a new cluster: ECDSA P-256, path length 0, valid
-// for CALifetime from now. clusterID is a lower-case UUID, clusterName one to
-// 56 printable ASCII characters for people to read.
+// NewCA creates a cluster's CA: ECDSA P-256, path length 0, valid for CALifetime from now. clusterID is a lower-case UUID.
+// clusterName is a display name of 1 to 56 printable ASCII characters.
 func NewCA(clusterID, clusterName string, now time.Time) (*CA, error) {
-	if err := validClusterID(clusterID); err != nil {
+	if err := validateClusterID(clusterID); err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
-	if err := validText("cluster name", clusterName, maxCommonName-len(caNamePrefix)); err != nil {
+	if err := validateText("cluster name", clusterName, maxCommonName-len(caNamePrefix)); err != nil {
 		return nil, fmt.Errorf("create CA: %w", err)
 	}
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -82,8 +80,7 @@ func NewCA(clusterID, clusterName string, now time.Time) (*CA, error) {
 	}
 	tmpl := &x509.Certificate{
 		SerialNumber: serial,
-		// The UUID in the subject makes the issuer's name unique, so that two
-		// clusters of one name are told apart by every verifier and in every log.
+		// The UUID makes the issuer name unique, so that verifiers and logs distinguish clusters with the same name.
 		Subject:               pkix.Name{CommonName: caNamePrefix + clusterName, SerialNumber: clusterID},
 		NotBefore:             now.Add(-backdate),
 		NotAfter:              now.Add(CALifetime),
@@ -107,9 +104,8 @@ func NewCA(clusterID, clusterName string, now time.Time) (*CA, error) {
 	return &CA{cert: cert, key: key, clusterID: clusterID}, nil
 }
 
-// LoadCA returns the authority made of a CA certificate and its PKCS8 key, both
-// PEM. It refuses a certificate that is no cluster's CA and a key that does not
-// belong to it; it does not look at the validity times (Sign does).
+// LoadCA loads a CA from its PEM certificate and PEM PKCS8 key. It rejects a certificate that is not a cluster CA and a key that
+// does not match. The validity period is checked only by Sign.
 func LoadCA(certPEM, keyPEM []byte) (*CA, error) {
 	cert, clusterID, err := parseCA(certPEM)
 	if err != nil {
@@ -119,7 +115,7 @@ func LoadCA(certPEM, keyPEM []byte) (*CA, error) {
 	if err != nil {
 		return nil, fmt.Errorf("load CA key: %w", err)
 	}
-	if err := keyFits(key, cert); err != nil {
+	if err := checkKeyMatch(key, cert); err != nil {
 		return nil, fmt.Errorf("load CA: %w", err)
 	}
 	return &CA{cert: cert, key: key, clusterID: clusterID}, nil
@@ -128,8 +124,7 @@ func LoadCA(certPEM, keyPEM []byte) (*CA, error) {
 // CertPEM returns the CA's certificate.
 func (ca *CA) CertPEM() []byte { return certPEM(ca.cert) }
 
-// KeyPEM returns the CA's private key as PKCS8, in the clear: the caller seals
-// it before it is stored or sent.
+// KeyPEM returns the CA's private key as plaintext PKCS8. The caller must encrypt it before storing or sending it.
 func (ca *CA) KeyPEM() ([]byte, error) { return encodeKey(ca.key) }
 
 // ClusterID returns the UUID of the cluster that the CA signs for.
@@ -145,17 +140,15 @@ func PinOf(trustPEM []byte) ([32]byte, error) {
 	return spkiHash(cas[0]), nil
 }
 
-// LeafSpec is what a leaf certificate shall say. The server decides it; the
-// request contributes the public key alone.
+// LeafSpec specifies the contents of a leaf certificate. The server chooses them; the CSR contributes only the public key.
 type LeafSpec struct {
 	Identity   Identity
 	CommonName string // PostgreSQL maps it to a database user; at most 64 printable ASCII characters
 	DNSNames   []string
 	IPs        []netip.Addr
-	// OldClients has the addresses stand among the names as well: libpq before 15 looks
-	// for them there alone.
-	OldClients bool
-	Lifetime   time.Duration // 0 means LeafLifetime
+	// IPsAsDNSNames also lists the IPs as DNS names, the only place where libpq before version 15 matches them.
+	IPsAsDNSNames bool
+	Lifetime      time.Duration // 0 means LeafLifetime
 }
 
 // Sign issues the certificate that spec describes for the key in a PEM
@@ -165,7 +158,7 @@ type LeafSpec struct {
 // 256 bits, a malformed spec, an identity of another cluster (ErrOtherCluster)
 // and a now outside the CA's own validity.
 func (ca *CA) Sign(csrPEM []byte, spec LeafSpec, now time.Time) ([]byte, error) {
-	pub, err := requestKey(csrPEM)
+	pub, err := csrPublicKey(csrPEM)
 	if err != nil {
 		return nil, fmt.Errorf("sign certificate for %s: %w", spec.Identity, err)
 	}
@@ -183,7 +176,7 @@ func (ca *CA) Sign(csrPEM []byte, spec LeafSpec, now time.Time) ([]byte, error) 
 	return pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: der}), nil
 }
 
-// leafTemplate turns spec into a template, or says what is wrong with it.
+// leafTemplate validates spec and converts it to a certificate template.
 func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, error) {
 	if err := spec.validate(); err != nil {
 		return nil, err
@@ -193,13 +186,13 @@ func (ca *CA) leafTemplate(spec LeafSpec, now time.Time) (*x509.Certificate, err
 	}
 	if now.Before(ca.cert.NotBefore) || now.After(ca.cert.NotAfter) {
 		return nil, fmt.Errorf("the CA is valid from %s to %s and the clock says %s: check the clock",
-			stamp(ca.cert.NotBefore), stamp(ca.cert.NotAfter), stamp(now))
+			formatTime(ca.cert.NotBefore), formatTime(ca.cert.NotAfter), formatTime(now))
 	}
-	life := spec.Lifetime
-	if life == 0 {
-		life = LeafLifetime
+	lifetime := spec.Lifetime
+	if lifetime == 0 {
+		lifetime = LeafLifetime
 	}
-	notAfter := now.Add(life)
+	notAfter := now.Add(lifetime)
 	if notAfter.After(ca.cert.NotAfter) {
 		notAfter = ca.cert.NotAfter
 	}
@@ -230,7 +223,7 @@ func (s LeafSpec) validate() error {
 	if err := s.Identity.Validate(); err != nil {
 		return err
 	}
-	if err := validText("common name", s.CommonName, maxCommonName); err != nil {
+	if err := validateText("common name", s.CommonName, maxCommonName); err != nil {
 		return err
 	}
 	if s.Lifetime < 0 {
@@ -265,8 +258,7 @@ func NewKeyAndCSR(commonName string) (keyPEM, csrPEM []byte, err error) {
 	return keyPEM, csrPEM, err
 }
 
-// CSRFor makes a certificate request for a key that exists already, so that a
-// repeated join is known by the same keys. keyPEM is as NewKeyAndCSR returns it.
+// CSRFor creates a CSR for an existing key from NewKeyAndCSR, so that a retried join is recognized by its keys.
 func CSRFor(keyPEM []byte, commonName string) (csrPEM []byte, err error) {
 	key, err := parseKey(keyPEM)
 	if err != nil {
@@ -280,9 +272,9 @@ func CSRFor(keyPEM []byte, commonName string) (csrPEM []byte, err error) {
 	return pem.EncodeToMemory(&pem.Block{Type: pemRequest, Bytes: der}), nil
 }
 
-// requestKey returns the public key of a request that proves possession of it.
-func requestKey(csrPEM []byte) (*ecdsa.PublicKey, error) {
-	der, err := onlyBlock(csrPEM, pemRequest)
+// csrPublicKey returns a CSR's public key after verifying proof of possession.
+func csrPublicKey(csrPEM []byte) (*ecdsa.PublicKey, error) {
+	der, err := decodeSingleBlock(csrPEM, pemRequest)
 	if err != nil {
 		return nil, err
 	}
@@ -303,17 +295,16 @@ func requestKey(csrPEM []byte) (*ecdsa.PublicKey, error) {
 	return pub, nil
 }
 
-// checkCA returns the cluster that cert is the CA of. The self-signature is
-// checked because a pin covers the key alone: without it, a node's neighbour
-// could hand out the CA's key in a certificate of its own wording.
+// checkCA verifies that cert is a cluster CA and returns the cluster ID. It checks the self-signature because a pin covers only
+// the key: otherwise another host could present the CA's public key in a forged certificate.
 func checkCA(cert *x509.Certificate) (clusterID string, err error) {
 	if !cert.BasicConstraintsValid || !cert.IsCA {
 		return "", fmt.Errorf("certificate %q is no CA", cert.Subject)
 	}
-	if err := issuedBy(cert, cert); err != nil {
+	if err := checkIssuer(cert, cert); err != nil {
 		return "", fmt.Errorf("certificate %q is not self-signed: %w", cert.Subject, err)
 	}
-	if err := validClusterID(cert.Subject.SerialNumber); err != nil {
+	if err := validateClusterID(cert.Subject.SerialNumber); err != nil {
 		return "", fmt.Errorf("certificate %q is no pgha CA: %w", cert.Subject, err)
 	}
 	return cert.Subject.SerialNumber, nil
@@ -331,17 +322,16 @@ func parseCA(data []byte) (*x509.Certificate, string, error) {
 	return cert, clusterID, nil
 }
 
-// signed are the pairs of a certificate and its CA whose signature was checked: a node
-// reads its own ones many times a minute.
-var signed memo.Cache[[2][sha256.Size]byte, struct{}]
+// signatureCache holds the verified pairs of certificate and CA. A node reads its certificates many times a minute.
+var signatureCache memo.Cache[[2][sha256.Size]byte, struct{}]
 
-// issuedBy checks issuer name and signature; validity times are left alone.
-func issuedBy(leaf, ca *x509.Certificate) error {
+// checkIssuer checks the issuer name and signature, but not the validity period.
+func checkIssuer(leaf, ca *x509.Certificate) error {
 	if !bytes.Equal(leaf.RawIssuer, ca.RawSubject) {
 		return fmt.Errorf("issued by %q, want %q", leaf.Issuer, ca.Subject)
 	}
 	pair := [2][sha256.Size]byte{sha256.Sum256(leaf.Raw), sha256.Sum256(ca.Raw)}
-	_, err := signed.Get(pair, func() (struct{}, error) { return struct{}{}, leaf.CheckSignatureFrom(ca) })
+	_, err := signatureCache.Get(pair, func() (struct{}, error) { return struct{}{}, leaf.CheckSignatureFrom(ca) })
 	if err != nil {
 		return fmt.Errorf("issued by a CA with key %x, want %x: %w", leaf.AuthorityKeyId, ca.SubjectKeyId, err)
 	}
@@ -370,16 +360,16 @@ func spkiHash(cert *x509.Certificate) [32]byte {
 	return sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 }
 
-func validText(what, s string, maxLen int) error {
+func validateText(label, s string, maxLen int) error {
 	if s == "" || len(s) > maxLen {
-		return fmt.Errorf("%s %q: use 1 to %d characters", what, s, maxLen)
+		return fmt.Errorf("%s %q: use 1 to %d characters", label, s, maxLen)
 	}
 	for _, c := range []byte(s) {
 		if c < ' ' || c > '~' {
-			return fmt.Errorf("%s %q: use printable ASCII characters only", what, s)
+			return fmt.Errorf("%s %q: use printable ASCII characters only", label, s)
 		}
 	}
 	return nil
 }
 
-func stamp(t time.Time) string { return t.UTC().Format(time.RFC3339) }
+func formatTime(t time.Time) string { return t.UTC().Format(time.RFC3339) }

@@ -83,7 +83,7 @@ func TestLoadCA(t *testing.T) {
 		{"swapped", key, ca.CertPEM(), "want CERTIFICATE"},
 		{"empty certificate", nil, key, "no PEM block"},
 		{"empty key", ca.CertPEM(), nil, "no PEM block"},
-		{"altered", reissued(t, ca, otherKey), key, "not self-signed"},
+		{"altered", reissueCA(t, ca, otherKey), key, "not self-signed"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			got, err := LoadCA(tc.cert, tc.key)
@@ -99,18 +99,18 @@ func TestLoadCA(t *testing.T) {
 			if got.ClusterID() != clusterA || !bytes.Equal(got.CertPEM(), ca.CertPEM()) {
 				t.Fatal("loaded CA differs from the saved one")
 			}
-			// What the loaded one signs must verify against the first one.
+			// Certificates from the loaded CA must verify against the original.
 			b := issue(t, got, specFor(clusterA, "n2", RoleNode), now)
-			if err := issuedBy(b.Leaf, ca.cert); err != nil {
+			if err := checkIssuer(b.Leaf, ca.cert); err != nil {
 				t.Fatal(err)
 			}
 		})
 	}
 }
 
-// reissued is ca's certificate with ca's public key, but another validity,
-// signed with a key that is not ca's: what a pin alone cannot tell apart.
-func reissued(t *testing.T, ca *CA, signerKey []byte) []byte {
+// reissueCA returns ca's certificate with the same public key but another validity period, signed with signerKey. A pin alone
+// cannot distinguish it from the original.
+func reissueCA(t *testing.T, ca *CA, signerKey []byte) []byte {
 	t.Helper()
 	signer, err := parseKey(signerKey)
 	if err != nil {
@@ -119,7 +119,7 @@ func reissued(t *testing.T, ca *CA, signerKey []byte) []byte {
 	tmpl := *ca.cert
 	tmpl.NotAfter = tmpl.NotAfter.Add(time.Hour)
 	parent := tmpl
-	parent.PublicKey = &signer.PublicKey // CreateCertificate checks that it fits the signer
+	parent.PublicKey = &signer.PublicKey // CreateCertificate checks that it matches the signer
 	der, err := x509.CreateCertificate(rand.Reader, &tmpl, &parent, &ca.key.PublicKey, signer)
 	if err != nil {
 		t.Fatal(err)
@@ -127,10 +127,10 @@ func reissued(t *testing.T, ca *CA, signerKey []byte) []byte {
 	return pem.EncodeToMemory(&pem.Block{Type: pemCertificate, Bytes: der})
 }
 
-// misled is ca in the hands of somebody who makes it sign for clusterB.
-func misled(ca *CA) *CA { return &CA{cert: ca.cert, key: ca.key, clusterID: clusterB} }
+// withWrongClusterID returns a copy of ca that signs for clusterB.
+func withWrongClusterID(ca *CA) *CA { return &CA{cert: ca.cert, key: ca.key, clusterID: clusterB} }
 
-func csrWith(t *testing.T, key crypto.Signer, tmpl x509.CertificateRequest) []byte {
+func newCSR(t *testing.T, key crypto.Signer, tmpl x509.CertificateRequest) []byte {
 	t.Helper()
 	der, err := x509.CreateCertificateRequest(rand.Reader, &tmpl, key)
 	if err != nil {
@@ -147,7 +147,7 @@ func TestSignIgnoresTheRequest(t *testing.T) {
 		t.Fatal(err)
 	}
 	// BasicConstraints CA:TRUE, and names that the joiner has no right to.
-	csr := csrWith(t, key, x509.CertificateRequest{
+	csr := newCSR(t, key, x509.CertificateRequest{
 		Subject:         pkix.Name{CommonName: "postgres", Organization: []string{"evil"}},
 		DNSNames:        []string{"other.example.test"},
 		IPAddresses:     []net.IP{net.IPv4(192, 0, 2, 1)},
@@ -230,12 +230,12 @@ func TestSignRules(t *testing.T) {
 		want string // "" = signed
 	}{
 		{name: "plain"},
-		{name: "P-384", csr: csrWith(t, big, x509.CertificateRequest{})},
+		{name: "P-384", csr: newCSR(t, big, x509.CertificateRequest{})},
 		{name: "no names, as for a client", edit: func(s *LeafSpec) { s.DNSNames, s.IPs = nil, nil }},
 		{name: "wildcard of the load balancer", edit: func(s *LeafSpec) { s.DNSNames = []string{"*.db.example.test"} }},
 		{name: "node name with an underscore", edit: func(s *LeafSpec) { s.DNSNames = []string{"n_1"} }},
-		{name: "RSA", csr: csrWith(t, rsaKey, x509.CertificateRequest{}), want: "want ECDSA"},
-		{name: "P-224", csr: csrWith(t, small, x509.CertificateRequest{}), want: "want 256"},
+		{name: "RSA", csr: newCSR(t, rsaKey, x509.CertificateRequest{}), want: "want ECDSA"},
+		{name: "P-224", csr: newCSR(t, small, x509.CertificateRequest{}), want: "want 256"},
 		{name: "forged signature", csr: pem.EncodeToMemory(&pem.Block{Type: pemRequest, Bytes: forged}), want: "check signature"},
 		{name: "no PEM", csr: []byte("x"), want: "no PEM block"},
 		{name: "a certificate", csr: ca.CertPEM(), want: "want CERTIFICATE REQUEST"},
@@ -277,7 +277,7 @@ func TestSignRules(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if c, err := parseCert(out); err != nil || issuedBy(c, ca.cert) != nil {
+			if c, err := parseCert(out); err != nil || checkIssuer(c, ca.cert) != nil {
 				t.Fatalf("certificate does not verify: %v", err)
 			}
 		})

@@ -21,12 +21,10 @@ import (
 	"time"
 )
 
-// The tests here hand the one bundle file, as certificate and as key, to the
-// programs that use it in production.
+// These tests pass a bundle, as both certificate and key file, to the programs that use it in production.
 
-// bareLeaf is signed by ca but lacks the key identifiers: what a strict
-// verifier refuses. It proves that the strict checks below can fail.
-func bareLeaf(t *testing.T, ca *CA) Bundle {
+// leafWithoutKeyIDs returns a leaf signed by ca that strict verifiers reject. It proves that the strict checks below can fail.
+func leafWithoutKeyIDs(t *testing.T, ca *CA) Bundle {
 	t.Helper()
 	b := issue(t, ca, specFor(ca.ClusterID(), "n1", RoleNode), time.Now())
 	tmpl := *b.Leaf
@@ -66,7 +64,7 @@ func TestOpenSSLVerifiesStrictly(t *testing.T) {
 		}
 	}
 	bare := filepath.Join(t.TempDir(), "bare.pem")
-	if err := os.WriteFile(bare, bareLeaf(t, ca).CertPEM, 0o600); err != nil {
+	if err := os.WriteFile(bare, leafWithoutKeyIDs(t, ca).CertPEM, 0o600); err != nil {
 		t.Fatal(err)
 	}
 	if out, err := verify(bare, "sslserver"); err == nil {
@@ -74,19 +72,19 @@ func TestOpenSSLVerifiesStrictly(t *testing.T) {
 	}
 }
 
-func TestOpenSSLTakesTheBundle(t *testing.T) {
+func TestOpenSSLAcceptsBundle(t *testing.T) {
 	d := newDir(t, newCA(t, clusterA, time.Now()), nil, RoleNode, RolePatroni)
 	node, client := d.BundlePath(RoleNode), d.BundlePath(RolePatroni)
 	// As a server, asking for a client certificate. -www answers an HTTP request.
-	out := start(t, exec.Command("openssl", "s_server", "-accept", "127.0.0.1:0", "-www", "-cert", node, "-key", node,
+	out := startProcess(t, exec.Command("openssl", "s_server", "-accept", "127.0.0.1:0", "-www", "-cert", node, "-key", node,
 		"-CAfile", d.CAPath(), "-Verify", "1", "-verify_return_error", "-x509_strict"))
-	addr := listening(t, out, regexp.MustCompile(`(?m)^ACCEPT (127\.0\.0\.1:\d+)`))
+	addr := waitForListenAddr(t, out, regexp.MustCompile(`(?m)^ACCEPT (127\.0\.0\.1:\d+)`))
 	conn, err := tls.Dial("tcp", addr, newReloader(t, d, RolePatroni).ClientConfig(nil))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(testTimeout))
 	fmt.Fprint(conn, "GET / HTTP/1.0\r\n\r\n")
 	buf := make([]byte, 15)
 	if n, err := conn.Read(buf); err != nil || !strings.HasPrefix(string(buf[:n]), "HTTP/1.0 200") {
@@ -104,14 +102,14 @@ func TestOpenSSLTakesTheBundle(t *testing.T) {
 	}
 }
 
-// listening waits for a process to say where it listens.
-func listening(t *testing.T, out *output, re *regexp.Regexp) (addr string) {
+// waitForListenAddr waits for a process to print its listen address.
+func waitForListenAddr(t *testing.T, out *processOutput, re *regexp.Regexp) (addr string) {
 	t.Helper()
 	eventually(t, "the listening address", func() bool {
 		if m := re.FindStringSubmatch(out.String()); m != nil {
 			addr = m[1]
 		}
-		return addr != "" || exited(out)
+		return addr != "" || hasExited(out)
 	})
 	if addr == "" {
 		t.Fatalf("process ended:\n%s", out)
@@ -119,7 +117,7 @@ func listening(t *testing.T, out *output, re *regexp.Regexp) (addr string) {
 	return addr
 }
 
-func exited(out *output) bool {
+func hasExited(out *processOutput) bool {
 	select {
 	case <-out.exited:
 		return true
@@ -128,8 +126,7 @@ func exited(out *output) bool {
 	}
 }
 
-// The distribution's interpreter is the one that runs Patroni. From 3.13 on
-// Python sets VERIFY_X509_STRICT by itself; here it is set on any version.
+// The distribution's interpreter also runs Patroni. Python 3.13 and later set VERIFY_X509_STRICT by default; these scripts always set it.
 const (
 	python = "/usr/bin/python3"
 
@@ -161,13 +158,13 @@ with socket.create_server(("127.0.0.1", 0)) as l:
 `
 )
 
-func TestPythonTakesTheBundleStrictly(t *testing.T) {
+func TestPythonAcceptsBundleInStrictMode(t *testing.T) {
 	ca := newCA(t, clusterA, time.Now())
 	d := newDir(t, ca, nil, RoleNode, RolePatroni)
 	bundle := d.BundlePath(RolePatroni)
 
 	addr := serve(t, newReloader(t, d, RoleNode).ServerConfig(tls.RequireAndVerifyClientCert), nil)
-	ask := func(addr, name string) (string, error) {
+	connect := func(addr, name string) (string, error) {
 		host, port, err := net.SplitHostPort(addr)
 		if err != nil {
 			t.Fatal(err)
@@ -175,26 +172,26 @@ func TestPythonTakesTheBundleStrictly(t *testing.T) {
 		return run(t, python, "-c", pythonClient, host, port, name, d.CAPath(), bundle)
 	}
 	for _, name := range []string{serverName, "127.0.0.1"} {
-		out, err := ask(addr, name)
+		out, err := connect(addr, name)
 		if id := (Identity{clusterA, "n1", RoleNode}).String(); err != nil || !strings.HasPrefix(out, "ok") || !strings.Contains(out, id) {
 			t.Errorf("client for %s: %v\n%s", name, err, out)
 		}
 	}
-	if out, err := ask(addr, "other.example.test"); err == nil || !strings.Contains(out, "Hostname mismatch") {
+	if out, err := connect(addr, "other.example.test"); err == nil || !strings.Contains(out, "Hostname mismatch") {
 		t.Errorf("client for a wrong name: %v\n%s", err, out)
 	}
-	bare := serve(t, &tls.Config{Certificates: []tls.Certificate{pair(t, bareLeaf(t, ca))}}, nil)
-	if out, err := ask(bare, serverName); err == nil || !strings.Contains(out, "Missing Authority Key Identifier") {
+	bare := serve(t, &tls.Config{Certificates: []tls.Certificate{keyPair(t, leafWithoutKeyIDs(t, ca))}}, nil)
+	if out, err := connect(bare, serverName); err == nil || !strings.Contains(out, "Missing Authority Key Identifier") {
 		t.Errorf("a leaf without key identifiers passed: the check is not strict: %v\n%s", err, out)
 	}
 
-	out := start(t, exec.Command(python, "-c", pythonServer, d.CAPath(), bundle))
-	addr = listening(t, out, regexp.MustCompile(`(?m)^listening (\S+)`))
-	if _, err := shake(addr, newReloader(t, d, RoleNode).ClientConfig(nil)); err != nil {
+	out := startProcess(t, exec.Command(python, "-c", pythonServer, d.CAPath(), bundle))
+	addr = waitForListenAddr(t, out, regexp.MustCompile(`(?m)^listening (\S+)`))
+	if _, err := handshake(addr, newReloader(t, d, RoleNode).ClientConfig(nil)); err != nil {
 		t.Errorf("python as server: %v", err)
 	}
-	stranger := pair(t, issue(t, newCA(t, clusterB, time.Now()), specFor(clusterB, "n1", RoleNode), time.Now()))
-	if _, err := shake(addr, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{stranger}}); err == nil {
+	foreignCert := keyPair(t, issue(t, newCA(t, clusterB, time.Now()), specFor(clusterB, "n1", RoleNode), time.Now()))
+	if _, err := handshake(addr, &tls.Config{InsecureSkipVerify: true, Certificates: []tls.Certificate{foreignCert}}); err == nil {
 		t.Error("python as server let another cluster's certificate in")
 	}
 }
@@ -216,11 +213,11 @@ backend b
     server s 127.0.0.1:1 ssl verify required ca-file %[3]s crt %[2]s verifyhost n1
 `
 
-func TestHAProxyTakesTheBundle(t *testing.T) {
+func TestHAProxyAcceptsBundle(t *testing.T) {
 	ca := newCA(t, clusterA, time.Now())
-	uid, gid := ids(t, "haproxy")
+	uid, gid := lookupUserIDs(t, "haproxy")
 	d := newDir(t, ca, map[Role]Owner{RoleHAProxy: {uid, gid}}, RoleHAProxy, RoleAdmin)
-	dir := openTempDir(t)
+	dir := traversableTempDir(t)
 	cfg := filepath.Join(dir, "haproxy.cfg")
 	text := fmt.Sprintf(haproxyConfig, dir, d.BundlePath(RoleHAProxy), d.CAPath())
 	if err := os.WriteFile(cfg, []byte(text), 0o644); err != nil {
@@ -230,20 +227,20 @@ func TestHAProxyTakesTheBundle(t *testing.T) {
 		t.Errorf("haproxy -c:\n%s", out)
 	}
 
-	out := start(t, exec.Command("haproxy", "-db", "-f", cfg))
+	out := startProcess(t, exec.Command("haproxy", "-db", "-f", cfg))
 	sock := filepath.Join(dir, "f.sock")
 	var conn net.Conn
 	eventually(t, "haproxy's socket", func() bool {
 		var err error
 		conn, err = net.Dial("unix", sock)
-		return err == nil || exited(out)
+		return err == nil || hasExited(out)
 	})
 	if conn == nil {
 		t.Fatalf("haproxy ended:\n%s", out)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
-	c := tls.Client(conn, named(newReloader(t, d, RoleAdmin).ClientConfig(nil), serverName))
+	conn.SetDeadline(time.Now().Add(testTimeout))
+	c := tls.Client(conn, withServerName(newReloader(t, d, RoleAdmin).ClientConfig(nil), serverName))
 	fmt.Fprint(c, "GET / HTTP/1.0\r\n\r\n")
 	buf := make([]byte, 4096)
 	n, err := c.Read(buf)
@@ -255,7 +252,7 @@ func TestHAProxyTakesTheBundle(t *testing.T) {
 // run returns the combined output of a command.
 func run(t *testing.T, name string, args ...string) (string, error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, name, args...)
 	cmd.Env = append(os.Environ(), "LC_ALL=C") // messages are compared
@@ -272,10 +269,10 @@ func mustRun(t *testing.T, name string, args ...string) string {
 	return out
 }
 
-// start runs a command until the test ends and returns what it writes.
-func start(t *testing.T, cmd *exec.Cmd) *output {
+// startProcess runs cmd until the test finishes and collects its output.
+func startProcess(t *testing.T, cmd *exec.Cmd) *processOutput {
 	t.Helper()
-	out := &output{exited: make(chan struct{})}
+	out := &processOutput{exited: make(chan struct{})}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
@@ -285,7 +282,7 @@ func start(t *testing.T, cmd *exec.Cmd) *output {
 		_ = cmd.Wait() // most are killed
 	}()
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // an error means that it has ended already
+		_ = cmd.Process.Kill() // fails if it has already exited
 		<-out.exited
 		if t.Failed() {
 			t.Logf("%s:\n%s", cmd.Path, out)
@@ -294,20 +291,19 @@ func start(t *testing.T, cmd *exec.Cmd) *output {
 	return out
 }
 
-// output collects what a process writes.
-type output struct {
+type processOutput struct {
 	mu     sync.Mutex
 	buf    bytes.Buffer
 	exited chan struct{}
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *processOutput) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.Write(p)
 }
 
-func (o *output) String() string {
+func (o *processOutput) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.String()

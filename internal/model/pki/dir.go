@@ -21,13 +21,12 @@ const (
 // Owner is the user and group that a bundle belongs to.
 type Owner struct{ UID, GID int }
 
-// Dir is a node's certificate directory: ca.crt (0644) and one ROLE.pem (0600)
-// a role. The directory's mode is 0711, so that PostgreSQL's and HAProxy's
-// users reach the file of their role and cannot list the others; the parents
-// must let them pass too.
+// Dir is a node's certificate directory, with ca.crt (0644) and one ROLE.pem (0600) per role. Its mode is 0711, so that the
+// PostgreSQL and HAProxy users can open their own file but not list the others. They must also be able to traverse the parent
+// directories.
 type Dir struct {
 	Path   string
-	Owners map[Role]Owner // a missing role belongs to this process
+	Owners map[Role]Owner // defaults to this process's user
 }
 
 // BundlePath returns the path of a role's bundle, whether or not it exists.
@@ -36,9 +35,7 @@ func (d Dir) BundlePath(r Role) string { return filepath.Join(d.Path, string(r)+
 // CAPath returns the path of the CA certificate, whether or not it exists.
 func (d Dir) CAPath() string { return filepath.Join(d.Path, caFile) }
 
-// Bundle reads the bundle of a role. The error satisfies
-// errors.Is(err, fs.ErrNotExist) when there is none, and otherwise names the
-// file and what is wrong with it.
+// Bundle reads the bundle of a role. The error wraps fs.ErrNotExist if there is none, and otherwise names the file and the problem.
 func (d Dir) Bundle(r Role) (Bundle, error) {
 	data, err := os.ReadFile(d.BundlePath(r))
 	if err != nil {
@@ -67,7 +64,7 @@ func (d Dir) WriteBundle(r Role, b Bundle) error {
 	if id.Role != r {
 		return fmt.Errorf("write %s bundle: certificate is of role %q", r, id.Role)
 	}
-	if err := d.make(); err != nil {
+	if err := d.ensureDir(); err != nil {
 		return err
 	}
 	uid, gid := fsx.KeepOwner, fsx.KeepOwner
@@ -77,10 +74,9 @@ func (d Dir) WriteBundle(r Role, b Bundle) error {
 	return fsx.WriteFile(d.BundlePath(r), data, bundleMode, uid, gid)
 }
 
-// Trust returns ca.crt: the certificates of the CAs that are believed, PEM, the
-// one that signs first. The error satisfies errors.Is(err, fs.ErrNotExist) when
-// there is none; a file that holds anything else is an error.
-func (d Dir) Trust() ([]byte, error) {
+// TrustPEM returns the contents of ca.crt: the trusted CA certificates, signing CA first. Any other content is an error. The
+// error wraps fs.ErrNotExist if the file is missing.
+func (d Dir) TrustPEM() ([]byte, error) {
 	data, err := os.ReadFile(d.CAPath())
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificate: %w", err)
@@ -91,30 +87,28 @@ func (d Dir) Trust() ([]byte, error) {
 	return data, nil
 }
 
-// CACert returns the certificate of the CA that signs, PEM, with the errors of
-// [Dir.Trust].
+// CACert returns the signing CA's PEM certificate. It fails like [Dir.TrustPEM].
 func (d Dir) CACert() ([]byte, error) {
-	trust, err := d.Trust()
+	trust, err := d.TrustPEM()
 	if err != nil {
 		return nil, err
 	}
-	return Signer(trust)
+	return SigningCert(trust)
 }
 
-// WriteCA replaces ca.crt atomically, mode 0644; it makes the directory when it
-// is missing. It refuses what is not one cluster's CA certificates.
+// WriteCA atomically replaces ca.crt (mode 0644), creating the directory if needed. It accepts only CA certificates of a single cluster.
 func (d Dir) WriteCA(trustPEM []byte) error {
 	if _, _, err := parseTrust(trustPEM); err != nil {
 		return fmt.Errorf("write CA certificate: %w", err)
 	}
-	if err := d.make(); err != nil {
+	if err := d.ensureDir(); err != nil {
 		return err
 	}
 	return fsx.WriteFile(d.CAPath(), trustPEM, caMode, fsx.KeepOwner, fsx.KeepOwner)
 }
 
-// make creates the directory; the chmod undoes a umask and an older mode.
-func (d Dir) make() error {
+// ensureDir creates the directory. The chmod overrides the umask and any existing mode.
+func (d Dir) ensureDir() error {
 	if err := os.MkdirAll(d.Path, dirMode); err != nil {
 		return fmt.Errorf("create certificate directory: %w", err)
 	}
@@ -124,13 +118,11 @@ func (d Dir) make() error {
 	return fsx.SyncDir(filepath.Dir(d.Path))
 }
 
-// Verify checks that CA and bundle on disk belong together and to this
-// cluster, node and role, and that nobody but the owner reads the key. The
-// error shows the value found and the value wanted; it wraps ErrOtherCluster,
-// or fs.ErrNotExist when a file is missing. An expired certificate passes:
-// that is for NeedsRenewal to say.
+// Verify checks that the CA and bundle on disk match each other and the given cluster, node and role, and that only the owner can
+// read the key. The error shows the actual and expected values, and may wrap ErrOtherCluster or fs.ErrNotExist. Expiry is left to
+// NeedsRenewal.
 func (d Dir) Verify(clusterID, node string, r Role) error {
-	trust, err := d.Trust()
+	trust, err := d.TrustPEM()
 	if err != nil {
 		return err
 	}
@@ -160,17 +152,17 @@ func (d Dir) Verify(clusterID, node string, r Role) error {
 	if id != want {
 		return fmt.Errorf("%s: certificate is of %s, want %s", path, id, want)
 	}
-	ca, err := issuedByOne(b.Leaf, cas)
+	ca, err := findIssuer(b.Leaf, cas)
 	if err != nil {
 		return fmt.Errorf("%s does not chain to %s: %w", path, d.CAPath(), err)
 	}
-	if inside, err := parseCert(b.CAPEM); err != nil || !bytes.Equal(inside.Raw, ca.Raw) {
+	if bundledCA, err := parseCert(b.CAPEM); err != nil || !bytes.Equal(bundledCA.Raw, ca.Raw) {
 		return fmt.Errorf("%s carries another CA certificate than %s", path, d.CAPath())
 	}
 	return nil
 }
 
-// checkAccess compares mode and owner of a bundle with what WriteBundle sets.
+// checkAccess checks that a bundle has the mode and owner that WriteBundle sets.
 func (d Dir) checkAccess(r Role) error {
 	path := d.BundlePath(r)
 	st, err := os.Stat(path)

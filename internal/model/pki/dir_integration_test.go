@@ -15,7 +15,7 @@ import (
 func TestDirModesAndOwners(t *testing.T) {
 	owner := Owner{UID: 12345, GID: 23456}
 	ca := newCA(t, clusterA, time.Now())
-	// A umask must not narrow what another user is to reach.
+	// The umask must not restrict access by other users.
 	old := syscall.Umask(0o077)
 	defer syscall.Umask(old)
 	d := newDir(t, ca, map[Role]Owner{RolePostgres: owner}, RoleNode, RolePostgres)
@@ -55,12 +55,12 @@ func TestVerify(t *testing.T) {
 		}
 	}
 	for _, tc := range []struct {
-		name   string
-		damage func(t *testing.T, d Dir)
-		node   string
-		role   Role
-		want   []string // parts of the message; none = accepted
-		is     error
+		name    string
+		damage  func(t *testing.T, d Dir)
+		node    string
+		role    Role
+		want    []string // parts of the message; none = accepted
+		wantErr error
 	}{
 		{name: "good"},
 		{name: "expired is not Verify's business", damage: func(t *testing.T, d Dir) {
@@ -69,24 +69,24 @@ func TestVerify(t *testing.T) {
 			must(t, d.WriteBundle(RoleNode, issue(t, ca, spec, now)))
 		}},
 		{name: "other node", node: "n2", want: []string{":n1:", ":n2:"}},
-		{name: "no bundle of the role", role: RoleAdmin, is: fs.ErrNotExist},
+		{name: "no bundle of the role", role: RoleAdmin, wantErr: fs.ErrNotExist},
 		{name: "bundle of another role", role: RoleAdmin, damage: func(t *testing.T, d Dir) {
 			must(t, os.Rename(d.BundlePath(RoleNode), d.BundlePath(RoleAdmin)))
 		}, want: []string{":n1:node", ":n1:admin"}},
 		{name: "CA of another cluster", damage: func(t *testing.T, d Dir) {
 			must(t, d.WriteCA(foreign.CertPEM()))
-		}, want: []string{clusterA, clusterB}, is: ErrOtherCluster},
+		}, want: []string{clusterA, clusterB}, wantErr: ErrOtherCluster},
 		{name: "bundle of another cluster", damage: func(t *testing.T, d Dir) {
 			must(t, d.WriteBundle(RoleNode, issue(t, foreign, specFor(clusterB, "n1", RoleNode), now)))
-		}, want: []string{clusterA, clusterB}, is: ErrOtherCluster},
+		}, want: []string{clusterA, clusterB}, wantErr: ErrOtherCluster},
 		{name: "bundle of another cluster by this CA", damage: func(t *testing.T, d Dir) {
-			must(t, d.WriteBundle(RoleNode, issue(t, misled(ca), specFor(clusterB, "n1", RoleNode), now)))
-		}, want: []string{clusterA, clusterB}, is: ErrOtherCluster},
+			must(t, d.WriteBundle(RoleNode, issue(t, withWrongClusterID(ca), specFor(clusterB, "n1", RoleNode), now)))
+		}, want: []string{clusterA, clusterB}, wantErr: ErrOtherCluster},
 		{name: "another CA of this cluster", damage: func(t *testing.T, d Dir) {
 			must(t, d.WriteCA(twin.CertPEM()))
 		}, want: []string{"does not chain"}},
 		{name: "CA renewed with its key", damage: func(t *testing.T, d Dir) {
-			must(t, d.WriteCA(selfRenewed(t, ca)))
+			must(t, d.WriteCA(renewCAWithSameKey(t, ca)))
 		}, want: []string{"another CA certificate"}},
 		{name: "mode", damage: func(t *testing.T, d Dir) {
 			must(t, os.Chmod(d.BundlePath(RoleNode), 0o640))
@@ -114,15 +114,15 @@ func TestVerify(t *testing.T) {
 				role = tc.role
 			}
 			err := d.Verify(clusterA, node, role)
-			if tc.want == nil && tc.is == nil {
+			if tc.want == nil && tc.wantErr == nil {
 				must(t, err)
 				return
 			}
 			if err == nil {
 				t.Fatal("accepted")
 			}
-			if tc.is != nil && !errors.Is(err, tc.is) {
-				t.Errorf("%v does not wrap %v", err, tc.is)
+			if tc.wantErr != nil && !errors.Is(err, tc.wantErr) {
+				t.Errorf("%v does not wrap %v", err, tc.wantErr)
 			}
 			for _, part := range tc.want {
 				if !strings.Contains(err.Error(), part) {

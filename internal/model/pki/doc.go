@@ -1,19 +1,12 @@
-// Package pki is the cluster's certificate authority and everything that a
-// node does with certificates: it signs leaf certificates by role, keeps them
-// on disk, decides when they are renewed and serves them from a tls.Config
-// that follows the files.
+// Package pki implements the cluster's CA and a node's certificate handling. It signs leaf certificates by role, stores them on
+// disk, decides when to renew them, and serves them from a tls.Config that reloads the files.
 //
 // Invariants:
-//
-//   - One CA a cluster, made by NewCA alone; its subject carries the cluster's
-//     UUID, and it signs for no other cluster.
+//   - Each cluster has one CA, created only by NewCA. Its subject carries the cluster's UUID, and it signs for no other cluster.
 //   - Certificates of database users chain to a separate root (see ClientCA).
-//   - A leaf says who holds it in one URI SAN (see Identity). Nothing that a
-//     certificate request asks for, but its public key, reaches a certificate.
-//   - Key, leaf and CA of a role live in one file that is replaced by rename:
-//     whoever opens it finds a matching pair.
-//   - A Bundle that ParseBundle returned is whole: the key fits the leaf and
-//     the leaf is signed by the CA beside it.
-//   - A serial number is never used twice: Patroni reloads on a new serial only.
-//   - A file that turns bad never takes a working certificate out of service.
+//   - A leaf identifies its holder in one URI SAN (see Identity). Only the public key of a CSR reaches the certificate.
+//   - A role's key, leaf and CA share one file that is replaced by rename, so readers always see a matching pair.
+//   - A Bundle returned by ParseBundle is consistent: the key matches the leaf, and the bundled CA signed the leaf.
+//   - Serial numbers are never reused, because Patroni reloads only when the serial changes.
+//   - A corrupt file never takes a working certificate out of service.
 package pki

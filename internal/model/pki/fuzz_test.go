@@ -9,8 +9,7 @@ import (
 	"time"
 )
 
-// What these decoders read comes from other hosts: it may be refused, and must
-// not do anything else.
+// These decoders read input from other hosts. Bad input must only cause an error.
 
 func FuzzParseIdentity(f *testing.F) {
 	for _, s := range []string{
@@ -30,7 +29,7 @@ func FuzzParseIdentity(f *testing.F) {
 	})
 }
 
-// FuzzSign: whatever a request says, the certificate says what the CA was told.
+// FuzzSign checks that the certificate matches the spec for any CSR.
 func FuzzSign(f *testing.F) {
 	now := time.Now()
 	ca, err := NewCA(clusterA, "main", now)
@@ -50,13 +49,13 @@ func FuzzSign(f *testing.F) {
 	f.Add(bytes.Replace(csr, []byte("CERTIFICATE REQUEST"), []byte("CERTIFICATE"), 2))
 	spec := specFor(clusterA, "n1", RolePatroni)
 	f.Fuzz(func(t *testing.T, data []byte) {
-		// The bytes as they are, and as the content of a request.
+		// Try the input both raw and as the content of a PEM CSR.
 		for _, in := range [][]byte{data, pem.EncodeToMemory(&pem.Block{Type: pemRequest, Bytes: data})} {
 			out, err := ca.Sign(in, spec, now)
 			if err != nil {
 				continue
 			}
-			der, err := onlyBlock(out, pemCertificate)
+			der, err := decodeSingleBlock(out, pemCertificate)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -64,10 +63,10 @@ func FuzzSign(f *testing.F) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if why := specDiffers(leaf, spec); why != "" || leaf.IsCA || len(leaf.EmailAddresses) > 0 || len(leaf.URIs) != 1 || len(leaf.ExtKeyUsage) != 2 || len(leaf.UnknownExtKeyUsage) > 0 {
-				t.Errorf("signed something else than was asked for: %s", why)
+			if reason := specMismatch(leaf, spec); reason != "" || leaf.IsCA || len(leaf.EmailAddresses) > 0 || len(leaf.URIs) != 1 || len(leaf.ExtKeyUsage) != 2 || len(leaf.UnknownExtKeyUsage) > 0 {
+				t.Errorf("signed something else than was asked for: %s", reason)
 			}
-			if err := issuedBy(leaf, ca.cert); err != nil {
+			if err := checkIssuer(leaf, ca.cert); err != nil {
 				t.Error(err)
 			}
 		}
@@ -102,8 +101,8 @@ func FuzzParseBundle(f *testing.F) {
 			}
 		}
 		// The same bytes as a file of CA certificates, which peers send as well.
-		if cas, err := Trusted(data); err == nil {
-			if again, err := Trusted(TrustFile(cas...)); err != nil || len(again) != len(cas) {
+		if cas, err := SplitTrustFile(data); err == nil {
+			if again, err := SplitTrustFile(TrustFile(cas...)); err != nil || len(again) != len(cas) {
 				t.Errorf("a trust file does not survive being written: %v", err)
 			}
 		}

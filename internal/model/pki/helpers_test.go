@@ -16,9 +16,9 @@ import (
 const (
 	clusterA = "0b8f9b5e-4a3e-4c0e-9a53-0d6c1f6f2a11"
 	clusterB = "7d1f3c22-91c4-4b7b-8f0e-55a4b1c2d3e4"
-	// serverName stands in every certificate made by specFor.
-	serverName = "db.example.test"
-	patience   = time.Minute
+	// serverName is in every spec from specFor.
+	serverName  = "db.example.test"
+	testTimeout = time.Minute
 )
 
 func newCA(t *testing.T, clusterID string, now time.Time) *CA {
@@ -56,8 +56,8 @@ func issue(t *testing.T, ca *CA, spec LeafSpec, now time.Time) Bundle {
 	return b
 }
 
-// openTempDir is a directory that other users may pass through.
-func openTempDir(t *testing.T) string {
+// traversableTempDir returns a temporary directory that other users can traverse.
+func traversableTempDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgha-pki-")
 	if err != nil {
@@ -74,10 +74,10 @@ func openTempDir(t *testing.T) string {
 	return dir
 }
 
-// newDir holds the CA and a fresh bundle for each role.
+// newDir returns a Dir with the CA and a new bundle for each role.
 func newDir(t *testing.T, ca *CA, owners map[Role]Owner, roles ...Role) Dir {
 	t.Helper()
-	d := Dir{Path: openTempDir(t) + "/pki", Owners: owners}
+	d := Dir{Path: traversableTempDir(t) + "/pki", Owners: owners}
 	if err := d.WriteCA(ca.CertPEM()); err != nil {
 		t.Fatal(err)
 	}
@@ -98,9 +98,8 @@ func newReloader(t *testing.T, d Dir, r Role) *Reloader {
 	return rl
 }
 
-// serve answers every connection whose handshake succeeds with "ok\n". The
-// error of each handshake, nil or not, goes to onShake unless that is nil.
-func serve(t *testing.T, cfg *tls.Config, onShake func(error)) string {
+// serve writes the line "ok" after each successful handshake. onHandshake, if not nil, receives the result of every handshake.
+func serve(t *testing.T, cfg *tls.Config, onHandshake func(error)) string {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -115,14 +114,14 @@ func serve(t *testing.T, cfg *tls.Config, onShake func(error)) string {
 			}
 			wg.Go(func() {
 				defer conn.Close()
-				conn.SetDeadline(time.Now().Add(patience))
+				conn.SetDeadline(time.Now().Add(testTimeout))
 				c := tls.Server(conn, cfg)
 				err := c.Handshake()
-				if onShake != nil {
-					onShake(err)
+				if onHandshake != nil {
+					onHandshake(err)
 				}
 				if err == nil {
-					_, _ = io.WriteString(c, "ok\n") // the client tells of its failure
+					_, _ = io.WriteString(c, "ok\n") // the client reports any failure
 					c.Close()
 				}
 			})
@@ -132,16 +131,15 @@ func serve(t *testing.T, cfg *tls.Config, onShake func(error)) string {
 	return ln.Addr().String()
 }
 
-// shake dials addr as net/http would, with the host of addr as server name
-// unless cfg has one, and reads the answer of serve: in TLS 1.3 that is when a
-// client learns that it was refused.
-func shake(addr string, cfg *tls.Config) (tls.ConnectionState, error) {
-	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: patience}, "tcp", addr, cfg)
+// handshake dials addr like net/http, with its host as the default server name. It then reads serve's reply, because only a read
+// tells a TLS 1.3 client that it was rejected.
+func handshake(addr string, cfg *tls.Config) (tls.ConnectionState, error) {
+	conn, err := tls.DialWithDialer(&net.Dialer{Timeout: testTimeout}, "tcp", addr, cfg)
 	if err != nil {
 		return tls.ConnectionState{}, err
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(testTimeout))
 	buf := make([]byte, 3)
 	if _, err := io.ReadFull(conn, buf); err != nil {
 		return tls.ConnectionState{}, err
@@ -152,18 +150,18 @@ func shake(addr string, cfg *tls.Config) (tls.ConnectionState, error) {
 	return conn.ConnectionState(), nil
 }
 
-func named(cfg *tls.Config, name string) *tls.Config {
+func withServerName(cfg *tls.Config, name string) *tls.Config {
 	c := cfg.Clone()
 	c.ServerName = name
 	return c
 }
 
 // eventually polls until ok, and fails the test when that takes too long.
-func eventually(t *testing.T, what string, ok func() bool) {
+func eventually(t *testing.T, description string, ok func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !ok(); time.Sleep(20 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %s in vain for %s", patience, what)
+			t.Fatalf("waited %s in vain for %s", testTimeout, description)
 		}
 	}
 }

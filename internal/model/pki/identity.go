@@ -10,11 +10,10 @@ import (
 	"strings"
 )
 
-// Role is what a leaf certificate is for.
+// Role is the purpose of a leaf certificate.
 type Role string
 
-// The roles. A witness holds RoleWitness alone: its certificate says itself that
-// it opens no data, whatever the roster says of it.
+// Certificate roles. A witness holds only RoleWitness, so its certificate grants no access to data, regardless of the member list.
 const (
 	RoleNode     Role = "node"     // pgha itself on a data node: its API and its etcd member
 	RoleWitness  Role = "witness"  // the same on a witness
@@ -22,7 +21,7 @@ const (
 	RoleHAProxy  Role = "haproxy"  // HAProxy's health checks and status page
 	RolePatroni  Role = "patroni"  // Patroni: REST API, etcd client, replication
 	RoleAdmin    Role = "admin"    // the administrator's database sessions
-	RolePooler   Role = "pooler"   // PgBouncer, where it is switched on
+	RolePooler   Role = "pooler"   // PgBouncer, if enabled
 )
 
 // Valid reports whether r is one of the roles above.
@@ -37,16 +36,14 @@ func (r Role) Valid() bool {
 // IsNode reports whether r is pgha's own role on a node of either kind.
 func (r Role) IsNode() bool { return r == RoleNode || r == RoleWitness }
 
-// Errors that callers tell apart with errors.Is; the messages that wrap them
-// show both values.
+// Sentinel errors for errors.Is. The wrapping errors show the actual and expected values.
 var (
-	// ErrOtherCluster: a certificate belongs to another cluster than expected.
+	// ErrOtherCluster means that a certificate belongs to a different cluster.
 	ErrOtherCluster = errors.New("certificate belongs to another cluster")
-	// ErrPinMismatch: the server does not prove that it is backed by the CA
-	// that the pin names. Wrong address, or someone in the middle.
+	// ErrPinMismatch means that the server's certificate does not chain to the pinned CA: the address is wrong, or there is a man
+	// in the middle.
 	ErrPinMismatch = errors.New("server is not backed by the pinned CA")
-	// ErrNoIdentity: a certificate carries no pgha identity, or the peer of a
-	// connection presented no verified certificate.
+	// ErrNoIdentity means that a certificate has no pgha identity, or that the peer presented no verified certificate.
 	ErrNoIdentity = errors.New("no pgha identity")
 )
 
@@ -57,22 +54,22 @@ var (
 	nodeRE      = regexp.MustCompile(`^[a-z][a-z0-9_]{0,62}$`)
 )
 
-// Identity is what a leaf certificate says of its holder. It is carried as the
-// URI SAN urn:pgha:CLUSTER-UUID:NODE:ROLE; no part can contain a colon.
+// Identity identifies the holder of a leaf certificate. It is encoded as the URI SAN urn:pgha:CLUSTER-UUID:NODE:ROLE; no field
+// can contain a colon.
 type Identity struct {
 	ClusterID string // UUID in its usual lower-case form
 	Node      string // [a-z][a-z0-9_]{0,62}
 	Role      Role
 }
 
-// String returns the identity as it stands in the certificate.
+// String returns the identity as a URI.
 func (id Identity) String() string {
 	return urnPrefix + id.ClusterID + ":" + id.Node + ":" + string(id.Role)
 }
 
 // Validate returns an error that names the first part that is malformed.
 func (id Identity) Validate() error {
-	if err := validClusterID(id.ClusterID); err != nil {
+	if err := validateClusterID(id.ClusterID); err != nil {
 		return err
 	}
 	if !nodeRE.MatchString(id.Node) {
@@ -84,14 +81,14 @@ func (id Identity) Validate() error {
 	return nil
 }
 
-func validClusterID(s string) error {
+func validateClusterID(s string) error {
 	if !clusterIDRE.MatchString(s) {
 		return fmt.Errorf("cluster ID %q is not a lower-case UUID", s)
 	}
 	return nil
 }
 
-// ParseIdentity reads what Identity.String wrote.
+// ParseIdentity parses the output of Identity.String.
 func ParseIdentity(s string) (Identity, error) {
 	rest, ok := strings.CutPrefix(s, urnPrefix)
 	parts := strings.Split(rest, ":")
@@ -105,9 +102,8 @@ func ParseIdentity(s string) (Identity, error) {
 	return id, nil
 }
 
-// IdentityOf returns the identity in cert. It says nothing about who signed
-// cert: see PeerIdentity for connections. The error wraps ErrNoIdentity when
-// there is none; two identities in one certificate are an error as well.
+// IdentityOf returns the identity in cert without verifying the issuer; use PeerIdentity for connections. The error wraps
+// ErrNoIdentity if there is none. Multiple identities are also an error.
 func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	var found []string
 	for _, u := range cert.URIs {
@@ -124,9 +120,8 @@ func IdentityOf(cert *x509.Certificate) (Identity, error) {
 	return Identity{}, fmt.Errorf("certificate %q carries %d identities, want one", cert.Subject, len(found))
 }
 
-// PeerIdentity returns the identity that the other side of a connection has
-// proved. A certificate that the TLS configuration did not verify does not
-// count; the error wraps ErrNoIdentity when there is no verified one.
+// PeerIdentity returns the identity in the peer's verified certificate. The error wraps ErrNoIdentity if the TLS configuration
+// verified no certificate.
 func PeerIdentity(cs tls.ConnectionState) (Identity, error) {
 	if len(cs.VerifiedChains) == 0 {
 		return Identity{}, fmt.Errorf("peer presented no verified certificate: %w", ErrNoIdentity)

@@ -5,6 +5,5 @@ import (
 	"time"
 )
 
-// IssuedAt returns when a certificate that a cluster's CA signed was made: it is
-// valid from a little earlier, for the sake of clocks that are behind.
+// IssuedAt returns the time at which a cluster CA issued c. NotBefore is earlier, to allow for clock skew.
 func IssuedAt(c *x509.Certificate) time.Time { return c.NotBefore.Add(backdate) }

@@ -12,8 +12,8 @@ import (
 	"pgha/internal/base/memo"
 )
 
-// onlyBlock returns the content of the single PEM block in data.
-func onlyBlock(data []byte, typ string) ([]byte, error) {
+// decodeSingleBlock returns the content of the only PEM block in data.
+func decodeSingleBlock(data []byte, typ string) ([]byte, error) {
 	block, rest := pem.Decode(data)
 	switch {
 	case block == nil:
@@ -26,15 +26,15 @@ func onlyBlock(data []byte, typ string) ([]byte, error) {
 	return block.Bytes, nil
 }
 
-// certificates are those that were parsed. Nobody changes one.
-var certificates memo.Cache[[sha256.Size]byte, *x509.Certificate]
+// certCache holds parsed certificates, which callers must not modify.
+var certCache memo.Cache[[sha256.Size]byte, *x509.Certificate]
 
 func parseCert(data []byte) (*x509.Certificate, error) {
-	der, err := onlyBlock(data, pemCertificate)
+	der, err := decodeSingleBlock(data, pemCertificate)
 	if err != nil {
 		return nil, err
 	}
-	cert, err := certificates.Get(sha256.Sum256(der), func() (*x509.Certificate, error) { return x509.ParseCertificate(der) })
+	cert, err := certCache.Get(sha256.Sum256(der), func() (*x509.Certificate, error) { return x509.ParseCertificate(der) })
 	if err != nil {
 		return nil, fmt.Errorf("parse certificate: %w", err)
 	}
@@ -46,7 +46,7 @@ func certPEM(cert *x509.Certificate) []byte {
 }
 
 func parseKey(data []byte) (*ecdsa.PrivateKey, error) {
-	der, err := onlyBlock(data, pemKey)
+	der, err := decodeSingleBlock(data, pemKey)
 	if err != nil {
 		return nil, err
 	}
@@ -69,8 +69,8 @@ func encodeKey(key *ecdsa.PrivateKey) ([]byte, error) {
 	return pem.EncodeToMemory(&pem.Block{Type: pemKey, Bytes: der}), nil
 }
 
-// keyFits reports the two key identifiers when key is not that of cert.
-func keyFits(key *ecdsa.PrivateKey, cert *x509.Certificate) error {
+// checkKeyMatch returns an error with both key identifiers if key does not match cert.
+func checkKeyMatch(key *ecdsa.PrivateKey, cert *x509.Certificate) error {
 	if key.PublicKey.Equal(cert.PublicKey) {
 		return nil
 	}

@@ -9,16 +9,13 @@ import (
 	"time"
 )
 
-// PinnedConfig returns the configuration of a joiner, which holds no CA and no
-// certificate yet and knows the CA's pin (see PinOf) and the cluster from its
-// token. The handshake succeeds only if the server's chain ends in the CA with
-// that pin, of that cluster, and its leaf is a node's, signed by that CA and
-// valid now. onCA, unless nil, is then given the CA certificate; nothing has
-// been sent to the server before that. Names are not compared: the joiner dials
-// whatever address reaches a member, and the pin is the stronger proof.
+// PinnedConfig returns the TLS configuration for a joining node, which has no CA or certificate yet, only the CA pin (see PinOf)
+// and cluster ID from its token. The handshake succeeds only if the server's chain ends in that cluster's pinned CA, and the leaf
+// is a currently valid node certificate signed by it. onCA, if not nil, then receives the CA certificate, before any data is
+// sent. Host names are not checked: the node may dial any address of a member, and the pin is the stronger proof.
 //
-// Errors wrap ErrPinMismatch (also for a leaf that the pinned CA did not sign)
-// or ErrOtherCluster; others are an expired certificate or a wrong role.
+// Errors wrap ErrPinMismatch (also for a leaf that the pinned CA did not sign) or ErrOtherCluster. Other errors mean an expired
+// certificate or a wrong role.
 func PinnedConfig(pin [32]byte, clusterID string, onCA func(caPEM []byte)) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
@@ -38,11 +35,10 @@ func PinnedConfig(pin [32]byte, clusterID string, onCA func(caPEM []byte)) *tls.
 	}
 }
 
-// UnpinnedConfig returns the configuration of who does not know the CA yet, and is told
-// over the connection, by other means, that it is the right one. The server's chain must
-// hold as it must for PinnedConfig; shown is then given its CA's pin and cluster. Nothing
-// secret may be sent over it.
-func UnpinnedConfig(shown func(pin [32]byte, clusterID string)) *tls.Config {
+// UnpinnedConfig returns the TLS configuration for a client that does not know the CA yet and authenticates it by other means
+// over the connection. The chain must pass the other checks of PinnedConfig; onCA then receives the CA's pin and cluster ID. No
+// secret may be sent over the connection.
+func UnpinnedConfig(onCA func(pin [32]byte, clusterID string)) *tls.Config {
 	return &tls.Config{
 		MinVersion:         tls.VersionTLS13,
 		InsecureSkipVerify: true, // as in PinnedConfig
@@ -59,13 +55,13 @@ func UnpinnedConfig(shown func(pin [32]byte, clusterID string)) *tls.Config {
 			if err != nil {
 				return fmt.Errorf("verify server: %w", err)
 			}
-			shown(pin, clusterID)
+			onCA(pin, clusterID)
 			return nil
 		},
 	}
 }
 
-// verifyPinned returns the CA that chain ends in once everything holds.
+// verifyPinned verifies chain and returns its root CA.
 func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now time.Time) (*x509.Certificate, error) {
 	if len(chain) == 0 {
 		return nil, errors.New("no certificate presented")
@@ -81,7 +77,7 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	if caCluster != clusterID {
 		return nil, fmt.Errorf("%w: CA of %s, want %s", ErrOtherCluster, caCluster, clusterID)
 	}
-	if err := issuedBy(leaf, ca); err != nil {
+	if err := checkIssuer(leaf, ca); err != nil {
 		return nil, fmt.Errorf("%w: certificate of %q: %w", ErrPinMismatch, leaf.Subject, err)
 	}
 	roots := x509.NewCertPool()
@@ -89,7 +85,7 @@ func verifyPinned(chain []*x509.Certificate, pin [32]byte, clusterID string, now
 	if _, err := leaf.Verify(x509.VerifyOptions{
 		Roots: roots, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth},
 	}); err != nil {
-		return nil, fmt.Errorf("certificate valid from %s to %s, clock says %s: %w", stamp(leaf.NotBefore), stamp(leaf.NotAfter), stamp(now), err)
+		return nil, fmt.Errorf("certificate valid from %s to %s, clock says %s: %w", formatTime(leaf.NotBefore), formatTime(leaf.NotAfter), formatTime(now), err)
 	}
 	id, err := IdentityOf(leaf)
 	if err != nil {

@@ -23,21 +23,21 @@ func TestPinnedConfig(t *testing.T) {
 		return pin
 	}
 	node := specFor(clusterA, "n1", RoleNode)
-	good := pair(t, issue(t, ca, node, now))
+	good := keyPair(t, issue(t, ca, node, now))
 	short := node
 	short.Lifetime = time.Nanosecond
 	evilKey, err := evil.KeyPEM()
 	if err != nil {
 		t.Fatal(err)
 	}
-	altered, err := parseCert(reissued(t, ca, evilKey))
+	altered, err := parseCert(reissueCA(t, ca, evilKey))
 	if err != nil {
 		t.Fatal(err)
 	}
 	with := func(c tls.Certificate, chain ...[]byte) tls.Certificate {
 		return tls.Certificate{Certificate: chain, PrivateKey: c.PrivateKey}
 	}
-	evilLeaf := pair(t, issue(t, evil, node, now))
+	evilLeaf := keyPair(t, issue(t, evil, node, now))
 	untyped := func(err error) bool {
 		return err != nil && !errors.Is(err, ErrPinMismatch) && !errors.Is(err, ErrOtherCluster)
 	}
@@ -59,18 +59,18 @@ func TestPinnedConfig(t *testing.T) {
 		{"no CA in the chain", with(good, good.Certificate[0]), pinOf(ca), clusterA, is(ErrPinMismatch)},
 		{"pin of the leaf", with(good, good.Certificate[0]), spkiHash(good.Leaf), clusterA, is(ErrPinMismatch)},
 		{"other cluster than the token says", good, pinOf(ca), clusterB, is(ErrOtherCluster)},
-		{"server of another cluster", pair(t, issue(t, foreign, specFor(clusterB, "n1", RoleNode), now)), pinOf(foreign), clusterA, is(ErrOtherCluster)},
-		{"CA of another cluster with a leaf that fits the token", pair(t, issue(t, misled(ca), specFor(clusterB, "n1", RoleNode), now)), pinOf(ca), clusterB, is(ErrOtherCluster)},
-		{"leaf of another cluster by this CA", pair(t, issue(t, misled(ca), specFor(clusterB, "n1", RoleNode), now)), pinOf(ca), clusterA, is(ErrOtherCluster)},
-		{"expired", pair(t, issue(t, ca, short, now)), pinOf(ca), clusterA, func(err error) bool {
+		{"server of another cluster", keyPair(t, issue(t, foreign, specFor(clusterB, "n1", RoleNode), now)), pinOf(foreign), clusterA, is(ErrOtherCluster)},
+		{"CA of another cluster with a leaf that fits the token", keyPair(t, issue(t, withWrongClusterID(ca), specFor(clusterB, "n1", RoleNode), now)), pinOf(ca), clusterB, is(ErrOtherCluster)},
+		{"leaf of another cluster by this CA", keyPair(t, issue(t, withWrongClusterID(ca), specFor(clusterB, "n1", RoleNode), now)), pinOf(ca), clusterA, is(ErrOtherCluster)},
+		{"expired", keyPair(t, issue(t, ca, short, now)), pinOf(ca), clusterA, func(err error) bool {
 			return untyped(err) && isA[x509.CertificateInvalidError](err)
 		}},
-		{"another role's certificate", pair(t, issue(t, ca, specFor(clusterA, "n1", RoleAdmin), now)), pinOf(ca), clusterA, untyped},
+		{"another role's certificate", keyPair(t, issue(t, ca, specFor(clusterA, "n1", RoleAdmin), now)), pinOf(ca), clusterA, untyped},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var got []byte
 			addr := serve(t, &tls.Config{Certificates: []tls.Certificate{tc.server}}, nil)
-			_, err := shake(addr, PinnedConfig(tc.pin, tc.cluster, func(caPEM []byte) { got = caPEM }))
+			_, err := handshake(addr, PinnedConfig(tc.pin, tc.cluster, func(caPEM []byte) { got = caPEM }))
 			if !tc.want(err) {
 				t.Fatalf("got %v", err)
 			}
@@ -84,9 +84,8 @@ func TestPinnedConfig(t *testing.T) {
 	}
 }
 
-// TestJoinerMeetsReloader is the joiner's first contact: no certificate, the
-// server asks for one and does without.
-func TestJoinerMeetsReloader(t *testing.T) {
+// A joining node has no certificate. The server requests a certificate but does not require it.
+func TestPinnedClientConnectsToReloader(t *testing.T) {
 	ca := newCA(t, clusterA, time.Now())
 	d := newDir(t, ca, nil, RoleNode)
 	addr := serve(t, newReloader(t, d, RoleNode).ServerConfig(tls.VerifyClientCertIfGiven), nil)
@@ -94,8 +93,8 @@ func TestJoinerMeetsReloader(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	joiner := Dir{Path: openTempDir(t) + "/pki"}
-	if _, err := shake(addr, PinnedConfig(pin, clusterA, func(caPEM []byte) {
+	joiner := Dir{Path: traversableTempDir(t) + "/pki"}
+	if _, err := handshake(addr, PinnedConfig(pin, clusterA, func(caPEM []byte) {
 		if err := joiner.WriteCA(caPEM); err != nil {
 			t.Error(err)
 		}
@@ -107,27 +106,26 @@ func TestJoinerMeetsReloader(t *testing.T) {
 	}
 }
 
-// TestPinnedSendsNothingToAStranger shows that a refused server never sees a
-// byte of what the joiner wants to say.
-func TestPinnedSendsNothingToAStranger(t *testing.T) {
+// A rejected server receives no application data.
+func TestPinnedClientSendsNothingOnMismatch(t *testing.T) {
 	now := time.Now()
-	evil := pair(t, issue(t, newCA(t, clusterA, now), specFor(clusterA, "n1", RoleNode), now))
+	evil := keyPair(t, issue(t, newCA(t, clusterA, now), specFor(clusterA, "n1", RoleNode), now))
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer ln.Close()
-	heard := make(chan int, 1)
+	bytesRead := make(chan int, 1)
 	go func() {
 		conn, err := ln.Accept()
 		if err != nil {
-			heard <- -1
+			bytesRead <- -1
 			return
 		}
 		defer conn.Close()
-		conn.SetDeadline(time.Now().Add(patience))
+		conn.SetDeadline(time.Now().Add(testTimeout))
 		n, _ := tls.Server(conn, &tls.Config{Certificates: []tls.Certificate{evil}}).Read(make([]byte, 16))
-		heard <- n
+		bytesRead <- n
 	}()
 	conn, err := net.Dial("tcp", ln.Addr().String())
 	if err != nil {
@@ -139,7 +137,7 @@ func TestPinnedSendsNothingToAStranger(t *testing.T) {
 		t.Errorf("got %v, want ErrPinMismatch", err)
 	}
 	conn.Close()
-	if n := <-heard; n != 0 {
+	if n := <-bytesRead; n != 0 {
 		t.Errorf("the stranger read %d bytes", n)
 	}
 }

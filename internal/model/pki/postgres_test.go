@@ -18,7 +18,7 @@ import (
 	"pgha/tests/pgserver"
 )
 
-func ids(t *testing.T, name string) (uid, gid int) {
+func lookupUserIDs(t *testing.T, name string) (uid, gid int) {
 	t.Helper()
 	u, err := user.Lookup(name)
 	if err != nil {
@@ -33,8 +33,7 @@ func ids(t *testing.T, name string) (uid, gid int) {
 	return uid, gid
 }
 
-// postgres is a real server that takes the bundle as certificate and as key and
-// lets in nobody without a certificate of the cluster's CA.
+// postgres is a real server that uses the bundle as certificate and key, and requires a client certificate from the cluster's CA.
 type postgres struct {
 	addr, port string
 	dir        Dir
@@ -58,12 +57,12 @@ func (p *postgres) psql(t *testing.T, query string, settings ...string) (string,
 	conn := append([]string{
 		"host=" + serverName, "hostaddr=" + p.addr, "port=" + p.port, "user=postgres", "dbname=postgres",
 		"sslmode=verify-full", "sslrootcert=" + p.dir.CAPath(), "sslcert=" + admin, "sslkey=" + admin, "connect_timeout=30",
-	}, settings...) // libpq takes the last of two
+	}, settings...) // in libpq, the last value wins
 	out, err := run(t, filepath.Join(p.server.BinDir, "psql"), "-XAtq", "-d", strings.Join(conn, " "), "-c", query)
 	return strings.TrimSpace(out), err
 }
 
-// serial is that of the certificate which the server presents now.
+// serial returns the serial number of the server's current certificate.
 func (p *postgres) serial(t *testing.T, cfg *tls.Config) string {
 	t.Helper()
 	conn, err := net.Dial("tcp", net.JoinHostPort(p.addr, p.port))
@@ -71,7 +70,7 @@ func (p *postgres) serial(t *testing.T, cfg *tls.Config) string {
 		t.Fatal(err)
 	}
 	defer conn.Close()
-	conn.SetDeadline(time.Now().Add(patience))
+	conn.SetDeadline(time.Now().Add(testTimeout))
 	const sslRequest = 80877103 // PostgreSQL protocol, "SSLRequest"
 	req := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, 8), sslRequest)
 	if _, err := conn.Write(req); err != nil {
@@ -81,19 +80,19 @@ func (p *postgres) serial(t *testing.T, cfg *tls.Config) string {
 	if _, err := io.ReadFull(conn, answer); err != nil || answer[0] != 'S' {
 		t.Fatalf("answer to SSLRequest: %q, %v", answer, err)
 	}
-	c := tls.Client(conn, named(cfg, serverName))
+	c := tls.Client(conn, withServerName(cfg, serverName))
 	if err := c.Handshake(); err != nil {
 		t.Fatal(err)
 	}
 	return c.ConnectionState().PeerCertificates[0].SerialNumber.String()
 }
 
-func TestPostgreSQLTakesTheBundle(t *testing.T) {
+func TestPostgreSQLAcceptsBundle(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t, clusterA, now)
-	uid, gid := ids(t, "postgres")
+	uid, gid := lookupUserIDs(t, "postgres")
 	d := newDir(t, ca, map[Role]Owner{RolePostgres: {uid, gid}}, RolePostgres)
-	// Method "cert" takes the common name for the database user.
+	// The "cert" method uses the common name as the database user.
 	write := func(d Dir, ca *CA) {
 		t.Helper()
 		spec := specFor(ca.ClusterID(), "n1", RoleAdmin)
@@ -103,7 +102,7 @@ func TestPostgreSQLTakesTheBundle(t *testing.T) {
 		}
 	}
 	write(d, ca)
-	other := Dir{Path: openTempDir(t) + "/pki"}
+	other := Dir{Path: traversableTempDir(t) + "/pki"}
 	write(other, newCA(t, clusterB, now))
 	p := startPostgres(t, d)
 
@@ -119,7 +118,7 @@ func TestPostgreSQLTakesTheBundle(t *testing.T) {
 		{"wrong name", "does not match host name", []string{"host=other.example.test"}},
 		{"wrong address", "does not match host name", []string{"host=192.0.2.1"}},
 		{"another user than the certificate's", "certificate authentication failed", []string{"user=replicator"}},
-		// The alert can be lost to a reset, so only that TLS failed is asked for.
+		// A connection reset can hide the alert, so accept any TLS error.
 		{"certificate of another cluster", "SSL", []string{"sslcert=" + other.BundlePath(RoleAdmin), "sslkey=" + other.BundlePath(RoleAdmin)}},
 		{"server of another cluster", "certificate verify failed", []string{"sslrootcert=" + writeCA(t, newCA(t, clusterA, now))}},
 		{"no certificate", "requires a valid client certificate", []string{"sslcert=/nonexistent", "sslkey=/nonexistent"}},
@@ -132,7 +131,7 @@ func TestPostgreSQLTakesTheBundle(t *testing.T) {
 		t.Errorf("by address: %v: %s", err, out)
 	}
 
-	// Renewal: the file is replaced, a reload makes the new leaf the one served.
+	// After the file is replaced, a reload serves the new leaf.
 	client := newReloader(t, d, RoleAdmin).ClientConfig(nil)
 	before := p.serial(t, client)
 	next := issue(t, ca, specFor(clusterA, "n1", RolePostgres), now)
@@ -149,7 +148,7 @@ func TestPostgreSQLTakesTheBundle(t *testing.T) {
 
 func writeCA(t *testing.T, ca *CA) string {
 	t.Helper()
-	d := Dir{Path: openTempDir(t)}
+	d := Dir{Path: traversableTempDir(t)}
 	if err := d.WriteCA(ca.CertPEM()); err != nil {
 		t.Fatal(err)
 	}

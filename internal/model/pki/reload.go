@@ -13,26 +13,24 @@ import (
 	"time"
 )
 
-// material is one consistent reading of a bundle and ca.crt.
-type material struct {
+// tlsMaterial is a consistent snapshot of a bundle and ca.crt.
+type tlsMaterial struct {
 	bundleRaw, caRaw []byte
 	cert             *tls.Certificate // leaf and CA, so that a joiner can check its pin
 	pool             *x509.CertPool
 	clusterID        string
 }
 
-// Reloader serves a role's certificate and trusts the CA as they stand on disk
-// at each handshake. Two files of a kilobyte are read and compared: that is
-// cheaper than the handshake's signature and, unlike time stamps, cannot miss a
-// change. When the files cannot be used the last good ones stay in service and
-// the reason is logged once. It starts no goroutine and holds no descriptor.
+// Reloader reloads a role's certificate and the trusted CAs from disk at each handshake. Reading and comparing two 1 KB files is
+// cheaper than the handshake's signature and, unlike timestamps, cannot miss a change. If the files are invalid, it keeps the
+// last valid contents and logs the reason once. It starts no goroutine and holds no file descriptor.
 type Reloader struct {
 	dir  Dir
 	role Role
 	log  *slog.Logger
 
 	mu      sync.Mutex
-	cur     *material
+	cur     *tlsMaterial
 	lastErr string
 }
 
@@ -47,7 +45,7 @@ func NewReloader(d Dir, r Role, log *slog.Logger) (*Reloader, error) {
 }
 
 // loadMaterial returns old itself when the files have not changed since.
-func loadMaterial(d Dir, r Role, old *material) (*material, error) {
+func loadMaterial(d Dir, r Role, old *tlsMaterial) (*tlsMaterial, error) {
 	bundleRaw, err := os.ReadFile(d.BundlePath(r))
 	if err != nil {
 		return nil, err
@@ -67,20 +65,19 @@ func loadMaterial(d Dir, r Role, old *material) (*material, error) {
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", d.CAPath(), err)
 	}
-	// Between the writing of a new CA and of a new bundle the two do not match:
-	// both old ones stay until both new ones are there.
-	if _, err := issuedByOne(b.Leaf, cas); err != nil {
+	// A new CA and its bundle are written separately. Keep the old pair until the new files match.
+	if _, err := findIssuer(b.Leaf, cas); err != nil {
 		return nil, fmt.Errorf("%s does not chain to %s: %w", d.BundlePath(r), d.CAPath(), err)
 	}
 	cert, err := tls.X509KeyPair(append(bytes.Clone(b.CertPEM), b.CAPEM...), b.KeyPEM)
 	if err != nil {
 		return nil, fmt.Errorf("use %s: %w", d.BundlePath(r), err)
 	}
-	return &material{bundleRaw: bundleRaw, caRaw: caRaw, cert: &cert, pool: poolOf(cas), clusterID: clusterID}, nil
+	return &tlsMaterial{bundleRaw: bundleRaw, caRaw: caRaw, cert: &cert, pool: newCertPool(cas), clusterID: clusterID}, nil
 }
 
-// current returns what to use for a handshake that begins now.
-func (r *Reloader) current() *material {
+// current returns the material for a new handshake.
+func (r *Reloader) current() *tlsMaterial {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	m, err := loadMaterial(r.dir, r.role, r.cur)
@@ -94,18 +91,16 @@ func (r *Reloader) current() *material {
 	r.lastErr = ""
 	if m != r.cur {
 		r.cur = m
-		r.log.Info("certificate reloaded", "role", r.role, "serial", m.cert.Leaf.SerialNumber.Text(16), "expires", stamp(m.cert.Leaf.NotAfter))
+		r.log.Info("certificate reloaded", "role", r.role, "serial", m.cert.Leaf.SerialNumber.Text(16), "expires", formatTime(m.cert.Leaf.NotAfter))
 	}
 	return m
 }
 
-// ServerConfig returns the configuration of a TLS server: TLS 1.3, for whoever
-// speaks to it is of the cluster or about to join it, this role's leaf with the CA
-// behind it, client certificates treated as clientAuth says and verified against
-// ca.crt. Certificate and CA are those on disk at each handshake. Use PeerIdentity
-// to learn who called. Sessions are not resumed: a resumed one would outlive the
-// certificates that it was made with. HTTP/2 is not offered: no member asks for
-// it, and its server is much code for strangers to try.
+// ServerConfig returns a TLS server configuration that presents this role's leaf and CA, and verifies client certificates against
+// ca.crt according to clientAuth. Both files are reloaded at each handshake. Use PeerIdentity to identify the client.
+//
+// It requires TLS 1.3, because all clients are members or joining nodes. Resumption is disabled, because a resumed session would
+// outlive its certificates. HTTP/2 is disabled, because no member uses it and it adds attack surface.
 func (r *Reloader) ServerConfig(clientAuth tls.ClientAuthType) *tls.Config {
 	base := &tls.Config{
 		MinVersion:             tls.VersionTLS13,
@@ -124,13 +119,10 @@ func (r *Reloader) ServerConfig(clientAuth tls.ClientAuthType) *tls.Config {
 	return base
 }
 
-// ClientConfig returns the configuration of a TLS client: TLS 1.3,
-// this role's leaf as it stands on disk at each handshake, the server's chain
-// verified against ca.crt and its names against ServerName, which tls.Dial,
-// net/http and grpc set to the host, name or address, that they dial (without
-// one the handshake fails). Then the server's identity must be of this cluster
-// (ErrOtherCluster), and verify, unless nil, must accept it. The CAs are those
-// on disk when ClientConfig is called: see DialTLS for a client that lives on.
+// ClientConfig returns a TLS 1.3 client configuration that reloads this role's leaf at each handshake. It verifies the server's
+// chain against ca.crt and its names against ServerName, which is required; tls.Dial, net/http and grpc set it to the dialed name
+// or address. The server must belong to this cluster (ErrOtherCluster) and pass verify, if not nil. The CAs are read only once,
+// so long-lived clients should use DialTLS.
 func (r *Reloader) ClientConfig(verify func(Identity) error) *tls.Config {
 	m := r.current()
 	return &tls.Config{
@@ -158,9 +150,8 @@ func (r *Reloader) ClientConfig(verify func(Identity) error) *tls.Config {
 	}
 }
 
-// DialTLS returns a dialer for [net/http.Transport] that connects with a new
-// ClientConfig each time, so that a client that lives long follows ca.crt too.
-// timeout bounds connection and handshake together.
+// DialTLS returns a dialer for [net/http.Transport] that calls ClientConfig for each connection, so that a long-lived client
+// picks up changes to ca.crt. timeout covers both the connection and the handshake.
 func (r *Reloader) DialTLS(timeout time.Duration, verify func(Identity) error) func(ctx context.Context, network, addr string) (net.Conn, error) {
 	return func(ctx context.Context, network, addr string) (net.Conn, error) {
 		ctx, cancel := context.WithTimeout(ctx, timeout)
@@ -170,5 +161,5 @@ func (r *Reloader) DialTLS(timeout time.Duration, verify func(Identity) error) f
 	}
 }
 
-// Trust returns the CA certificates that are in use now, as ca.crt holds them.
-func (r *Reloader) Trust() []byte { return bytes.Clone(r.current().caRaw) }
+// TrustPEM returns the contents of the ca.crt that is in use.
+func (r *Reloader) TrustPEM() []byte { return bytes.Clone(r.current().caRaw) }

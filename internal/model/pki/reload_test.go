@@ -29,7 +29,7 @@ func TestMutualTLS(t *testing.T) {
 	}
 	addr := serve(t, cfg, nil)
 	var seen Identity
-	cs, err := shake(addr, newReloader(t, d, RoleAdmin).ClientConfig(func(id Identity) error { seen = id; return nil }))
+	cs, err := handshake(addr, newReloader(t, d, RoleAdmin).ClientConfig(func(id Identity) error { seen = id; return nil }))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -47,22 +47,22 @@ func TestMutualTLS(t *testing.T) {
 	}
 }
 
-func TestProtocolFloor(t *testing.T) {
+func TestMinTLSVersion(t *testing.T) {
 	d := newDir(t, newCA(t, clusterA, time.Now()), nil, RoleNode)
 	r := newReloader(t, d, RoleNode)
 	addr := serve(t, r.ServerConfig(tls.NoClientCert), nil)
 	for _, tc := range []struct {
-		name  string
-		edit  func(*tls.Config)
-		works bool
+		name   string
+		edit   func(*tls.Config)
+		wantOK bool
 	}{
 		{"TLS 1.2", func(c *tls.Config) { c.MinVersion, c.MaxVersion = tls.VersionTLS10, tls.VersionTLS12 }, false},
 		{"TLS 1.3", func(c *tls.Config) { c.MinVersion = tls.VersionTLS13 }, true},
 	} {
 		cfg := r.ClientConfig(nil)
 		tc.edit(cfg)
-		if _, err := shake(addr, cfg); (err == nil) != tc.works {
-			t.Errorf("%s: %v, want works=%v", tc.name, err, tc.works)
+		if _, err := handshake(addr, cfg); (err == nil) != tc.wantOK {
+			t.Errorf("%s: %v, want works=%v", tc.name, err, tc.wantOK)
 		}
 	}
 }
@@ -74,7 +74,7 @@ func TestNoSessionIsResumed(t *testing.T) {
 	cfg := r.ClientConfig(nil)
 	cfg.ClientSessionCache = tls.NewLRUClientSessionCache(4)
 	for range 2 {
-		if cs, err := shake(addr, cfg); err != nil || cs.DidResume {
+		if cs, err := handshake(addr, cfg); err != nil || cs.DidResume {
 			t.Errorf("resumed %v, %v", cs.DidResume, err)
 		}
 	}
@@ -103,7 +103,7 @@ func TestClientRefusesServer(t *testing.T) {
 		{name: "refused by the caller", verify: func(Identity) error { return refusal }, want: func(err error) bool { return errors.Is(err, refusal) }},
 		{name: "man in the middle with a CA of the same name", ca: newCA(t, clusterA, now), want: isA[x509.UnknownAuthorityError]},
 		{name: "other cluster", ca: newCA(t, clusterB, now), spec: specFor(clusterB, "n1", RoleNode), want: isA[x509.UnknownAuthorityError]},
-		{name: "leaf of another cluster by this CA", ca: misled(ca), spec: specFor(clusterB, "n1", RoleNode), want: func(err error) bool { return errors.Is(err, ErrOtherCluster) }},
+		{name: "leaf of another cluster by this CA", ca: withWrongClusterID(ca), spec: specFor(clusterB, "n1", RoleNode), want: func(err error) bool { return errors.Is(err, ErrOtherCluster) }},
 		{name: "expired", spec: expired, want: func(err error) bool {
 			var e x509.CertificateInvalidError
 			return errors.As(err, &e) && e.Reason == x509.Expired
@@ -120,8 +120,8 @@ func TestClientRefusesServer(t *testing.T) {
 			if tc.host != "" {
 				host = tc.host
 			}
-			addr := serve(t, &tls.Config{Certificates: []tls.Certificate{pair(t, issue(t, signer, spec, now))}}, nil)
-			if _, err := shake(addr, named(client.ClientConfig(tc.verify), host)); !tc.want(err) {
+			addr := serve(t, &tls.Config{Certificates: []tls.Certificate{keyPair(t, issue(t, signer, spec, now))}}, nil)
+			if _, err := handshake(addr, withServerName(client.ClientConfig(tc.verify), host)); !tc.want(err) {
 				t.Fatalf("got %v", err)
 			}
 		})
@@ -133,8 +133,8 @@ func isA[T error](err error) bool {
 	return errors.As(err, &e)
 }
 
-// pair is a bundle as a server without any of this package's checks has it.
-func pair(t *testing.T, b Bundle) tls.Certificate {
+// keyPair converts a bundle to a tls.Certificate without this package's checks.
+func keyPair(t *testing.T, b Bundle) tls.Certificate {
 	t.Helper()
 	c, err := tls.X509KeyPair(append(bytes.Clone(b.CertPEM), b.CAPEM...), b.KeyPEM)
 	if err != nil {
@@ -147,29 +147,29 @@ func TestServerRefusesClient(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t, clusterA, now)
 	d := newDir(t, ca, nil, RoleNode)
-	shakes := make(chan error, 1)
-	addr := serve(t, newReloader(t, d, RoleNode).ServerConfig(tls.RequireAndVerifyClientCert), func(err error) { shakes <- err })
+	handshakeErrs := make(chan error, 1)
+	addr := serve(t, newReloader(t, d, RoleNode).ServerConfig(tls.RequireAndVerifyClientCert), func(err error) { handshakeErrs <- err })
 	expired := specFor(clusterA, "n1", RoleAdmin)
 	expired.Lifetime = time.Nanosecond
-	good := pair(t, issue(t, ca, specFor(clusterA, "n1", RoleAdmin), now))
+	good := keyPair(t, issue(t, ca, specFor(clusterA, "n1", RoleAdmin), now))
 	for _, tc := range []struct {
-		name  string
-		cert  *tls.Certificate
-		works bool
+		name   string
+		cert   *tls.Certificate
+		wantOK bool
 	}{
 		{"good", &good, true},
 		{"none", &tls.Certificate{}, false},
-		{"expired", ptr(pair(t, issue(t, ca, expired, now))), false},
-		{"other CA of the same name", ptr(pair(t, issue(t, newCA(t, clusterA, now), specFor(clusterA, "n1", RoleAdmin), now))), false},
-		{"other cluster", ptr(pair(t, issue(t, newCA(t, clusterB, now), specFor(clusterB, "n1", RoleAdmin), now))), false},
+		{"expired", ptr(keyPair(t, issue(t, ca, expired, now))), false},
+		{"other CA of the same name", ptr(keyPair(t, issue(t, newCA(t, clusterA, now), specFor(clusterA, "n1", RoleAdmin), now))), false},
+		{"other cluster", ptr(keyPair(t, issue(t, newCA(t, clusterB, now), specFor(clusterB, "n1", RoleAdmin), now))), false},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			_, err := shake(addr, &tls.Config{
+			_, err := handshake(addr, &tls.Config{
 				InsecureSkipVerify:   true,
 				GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return tc.cert, nil },
 			})
-			if server := <-shakes; (server == nil) != tc.works || (err == nil) != tc.works {
-				t.Fatalf("server %v, client %v; want works=%v", server, err, tc.works)
+			if server := <-handshakeErrs; (server == nil) != tc.wantOK || (err == nil) != tc.wantOK {
+				t.Fatalf("server %v, client %v; want works=%v", server, err, tc.wantOK)
 			}
 		})
 	}
@@ -195,7 +195,7 @@ func TestServesNoHTTP2(t *testing.T) {
 	defer func() { srv.Close(); <-done }()
 	tr := &http.Transport{TLSClientConfig: r.ClientConfig(nil), ForceAttemptHTTP2: true}
 	defer tr.CloseIdleConnections()
-	resp, err := (&http.Client{Transport: tr, Timeout: patience}).Get("https://" + ln.Addr().String())
+	resp, err := (&http.Client{Transport: tr, Timeout: testTimeout}).Get("https://" + ln.Addr().String())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -223,9 +223,8 @@ func TestNewReloaderRefuses(t *testing.T) {
 	}
 }
 
-// TestReloaderKeepsTheLastGood walks one server through good and bad files and
-// asks which certificate it serves after each step.
-func TestReloaderKeepsTheLastGood(t *testing.T) {
+// The test writes valid and invalid files, and checks the served certificate after each step.
+func TestReloaderKeepsLastValidCertificate(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t, clusterA, now)
 	d := newDir(t, ca, nil, RoleNode)
@@ -235,9 +234,9 @@ func TestReloaderKeepsTheLastGood(t *testing.T) {
 		t.Fatal(err)
 	}
 	addr := serve(t, r.ServerConfig(tls.RequireAndVerifyClientCert), nil)
-	served := func() string {
+	servedSerial := func() string {
 		t.Helper()
-		cs, err := shake(addr, r.ClientConfig(nil))
+		cs, err := handshake(addr, r.ClientConfig(nil))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -251,12 +250,12 @@ func TestReloaderKeepsTheLastGood(t *testing.T) {
 	}
 	fresh := func(ca *CA) Bundle { return issue(t, ca, specFor(clusterA, "n1", RoleNode), now) }
 
-	first, second := served(), fresh(ca)
+	first, second := servedSerial(), fresh(ca)
 	if err := d.WriteBundle(RoleNode, second); err != nil {
 		t.Fatal(err)
 	}
 	want := second.Leaf.SerialNumber.String()
-	if got := served(); got != want || got == first {
+	if got := servedSerial(); got != want || got == first {
 		t.Fatalf("serves %s after replacement, want %s", got, want)
 	}
 	for _, bad := range []struct{ name, path, content string }{
@@ -265,7 +264,7 @@ func TestReloaderKeepsTheLastGood(t *testing.T) {
 		{"bundle of another CA", d.BundlePath(RoleNode), string(fresh(newCA(t, clusterA, now)).Encode())},
 	} {
 		write(bad.path, bad.content)
-		if got := served(); got != want {
+		if got := servedSerial(); got != want {
 			t.Fatalf("%s: serves %s, want the last good %s", bad.name, got, want)
 		}
 	}
@@ -273,7 +272,7 @@ func TestReloaderKeepsTheLastGood(t *testing.T) {
 		t.Fatal(err)
 	}
 	for range 3 {
-		if got := served(); got != want {
+		if got := servedSerial(); got != want {
 			t.Fatalf("removed: serves %s, want the last good %s", got, want)
 		}
 	}
@@ -284,28 +283,28 @@ func TestReloaderKeepsTheLastGood(t *testing.T) {
 		t.Fatal(err)
 	}
 
-	// A new CA: between the two writes the old pair serves, afterwards the new.
+	// With a new CA, the old pair is served until both files are written.
 	next := newCA(t, clusterA, now)
 	if err := d.WriteCA(next.CertPEM()); err != nil {
 		t.Fatal(err)
 	}
-	if got := served(); got != want {
+	if got := servedSerial(); got != want {
 		t.Fatalf("CA replaced first: serves %s, want the last good %s", got, want)
 	}
 	third := fresh(next)
 	if err := d.WriteBundle(RoleNode, third); err != nil {
 		t.Fatal(err)
 	}
-	if got := served(); got != third.Leaf.SerialNumber.String() {
+	if got := servedSerial(); got != third.Leaf.SerialNumber.String() {
 		t.Fatalf("serves %s, want the new CA's %s", got, third.Leaf.SerialNumber)
 	}
 
-	// The CA alone, made anew with its key: the bundle still belongs to it.
-	renewed := selfRenewed(t, next)
+	// The bundle stays valid if the CA is reissued with the same key.
+	renewed := renewCAWithSameKey(t, next)
 	if err := d.WriteCA(renewed); err != nil {
 		t.Fatal(err)
 	}
-	if served(); !bytes.Equal(r.current().caRaw, renewed) {
+	if servedSerial(); !bytes.Equal(r.current().caRaw, renewed) {
 		t.Error("the renewed CA is not in use")
 	}
 	if strings.Contains(logged.String(), "PRIVATE") {
@@ -325,21 +324,21 @@ func TestNoFailedHandshakeWhileBundlesAreReplaced(t *testing.T) {
 		}
 	})
 	var (
-		wg       sync.WaitGroup
-		replaced = make(chan struct{})
-		shaken   atomic.Int64
-		mu       sync.Mutex
-		serials  = map[string]bool{}
+		wg         sync.WaitGroup
+		replaced   = make(chan struct{})
+		handshakes atomic.Int64
+		mu         sync.Mutex
+		serials    = map[string]bool{}
 	)
 	for range 4 {
 		wg.Go(func() {
 			for {
-				cs, err := shake(addr, r.ClientConfig(nil))
+				cs, err := handshake(addr, r.ClientConfig(nil))
 				if err != nil {
-					t.Errorf("handshake %d: %v", shaken.Load(), err)
+					t.Errorf("handshake %d: %v", handshakes.Load(), err)
 					return
 				}
-				shaken.Add(1)
+				handshakes.Add(1)
 				mu.Lock()
 				serials[cs.PeerCertificates[0].SerialNumber.String()] = true
 				mu.Unlock()
@@ -354,17 +353,17 @@ func TestNoFailedHandshakeWhileBundlesAreReplaced(t *testing.T) {
 	var last Bundle
 	for range 100 {
 		last = issue(t, ca, specFor(clusterA, "n1", RoleNode), now)
-		before := shaken.Load()
+		before := handshakes.Load()
 		if err := d.WriteBundle(RoleNode, last); err != nil {
 			t.Error(err)
 			break
 		}
 		// Handshakes and replacements interleave however fast the disk is.
-		eventually(t, "a handshake", func() bool { return shaken.Load() > before || t.Failed() })
+		eventually(t, "a handshake", func() bool { return handshakes.Load() > before || t.Failed() })
 	}
 	close(replaced)
 	wg.Wait()
-	cs, err := shake(addr, r.ClientConfig(nil))
+	cs, err := handshake(addr, r.ClientConfig(nil))
 	if err != nil || cs.PeerCertificates[0].SerialNumber.Cmp(last.Leaf.SerialNumber) != 0 {
 		t.Errorf("the last bundle is not the one served: %v", err)
 	}
@@ -372,7 +371,7 @@ func TestNoFailedHandshakeWhileBundlesAreReplaced(t *testing.T) {
 		t.Errorf("%d handshakes failed", n)
 	}
 	if len(serials) < 10 {
-		t.Errorf("%d different certificates served in %d handshakes over 100 replacements", len(serials), shaken.Load())
+		t.Errorf("%d different certificates served in %d handshakes over 100 replacements", len(serials), handshakes.Load())
 	}
-	t.Logf("%d handshakes, %d different certificates", shaken.Load(), len(serials))
+	t.Logf("%d handshakes, %d different certificates", handshakes.Load(), len(serials))
 }

@@ -12,66 +12,63 @@ import (
 	"time"
 )
 
-// NeedsRenewal decides whether a role's certificate is to be replaced now, and
-// says why. It is true when there is no certificate, when it was not signed by
-// the first CA in trustPEM, when it says anything else than spec, when it is not valid yet, and
-// when two thirds of its life have passed. That moment comes up to 2% of the life earlier, by an amount
-// that its serial number fixes, so that the certificates of a cluster made in
-// one minute are not all renewed in one minute.
+// NeedsRenewal reports whether a certificate must be replaced, and why. That is the case if it is missing, not signed by the
+// first CA in trustPEM, different from spec, not yet valid, or past two thirds of its lifetime. Jitter derived from the serial
+// number advances renewal by up to 2% of the lifetime, so that certificates issued together are not renewed together.
 func NeedsRenewal(b Bundle, spec LeafSpec, trustPEM []byte, now time.Time) (bool, string) {
 	if b.Leaf == nil {
 		return true, "there is no certificate"
 	}
-	if reason := chainDiffers(b, trustPEM); reason != "" {
+	if reason := chainMismatch(b, trustPEM); reason != "" {
 		return true, reason
 	}
-	if reason := specDiffers(b.Leaf, spec); reason != "" {
+	if reason := specMismatch(b.Leaf, spec); reason != "" {
 		return true, reason
 	}
 	if !now.Before(b.Leaf.NotAfter) {
-		return true, "it expired at " + stamp(b.Leaf.NotAfter)
+		return true, "it expired at " + formatTime(b.Leaf.NotAfter)
 	}
-	if now.Before(b.Leaf.NotBefore) { // the others refuse it
-		return true, "it is valid from " + stamp(b.Leaf.NotBefore) + " on alone: the clock was ahead when it was made"
+	if now.Before(b.Leaf.NotBefore) { // peers reject it
+		return true, "it is valid from " + formatTime(b.Leaf.NotBefore) + " on alone: the clock was ahead when it was made"
 	}
 	if due := renewAt(b.Leaf); !now.Before(due) {
-		return true, fmt.Sprintf("two thirds of its life have passed: due %s, expires %s", stamp(due), stamp(b.Leaf.NotAfter))
+		return true, fmt.Sprintf("two thirds of its life have passed: due %s, expires %s", formatTime(due), formatTime(b.Leaf.NotAfter))
 	}
 	return false, ""
 }
 
-// RenewAt returns the moment from which a certificate is renewed by itself.
+// RenewAt returns the time at which a certificate is due for automatic renewal.
 func RenewAt(leaf *x509.Certificate) time.Time { return renewAt(leaf) }
 
 func renewAt(leaf *x509.Certificate) time.Time {
-	life := leaf.NotAfter.Sub(leaf.NotBefore)
+	lifetime := leaf.NotAfter.Sub(leaf.NotBefore)
 	sum := sha256.Sum256(leaf.SerialNumber.Bytes())
-	// Divided first: life times a 16 bit number would not fit.
-	jitter := life / 50 / (1 << 16) * time.Duration(binary.BigEndian.Uint16(sum[:]))
-	return leaf.NotBefore.Add(life*2/3 - jitter)
+	// Divide first: lifetime times a 16-bit number would overflow.
+	jitter := lifetime / 50 / (1 << 16) * time.Duration(binary.BigEndian.Uint16(sum[:]))
+	return leaf.NotBefore.Add(lifetime*2/3 - jitter)
 }
 
-func chainDiffers(b Bundle, trustPEM []byte) string {
+func chainMismatch(b Bundle, trustPEM []byte) string {
 	cas, _, err := parseTrust(trustPEM)
 	if err != nil {
 		return fmt.Sprintf("the CA certificate cannot be used: %v", err)
 	}
 	ca := cas[0]
-	if err := issuedBy(b.Leaf, ca); err != nil {
-		if _, former := issuedByOne(b.Leaf, cas[1:]); len(cas) > 1 && former == nil {
+	if err := checkIssuer(b.Leaf, ca); err != nil {
+		if _, formerErr := findIssuer(b.Leaf, cas[1:]); len(cas) > 1 && formerErr == nil {
 			return "it was signed by a CA that signs no more"
 		}
 		return fmt.Sprintf("it does not chain to the cluster's CA: %v", err)
 	}
 	// A CA renewed with its old key: the leaf verifies, yet the chain that is
 	// served still ends in the old certificate.
-	if inside, err := parseCert(b.CAPEM); err != nil || !bytes.Equal(inside.Raw, ca.Raw) {
+	if bundledCA, err := parseCert(b.CAPEM); err != nil || !bytes.Equal(bundledCA.Raw, ca.Raw) {
 		return "the CA certificate beside it is not the cluster's"
 	}
 	return ""
 }
 
-func specDiffers(leaf *x509.Certificate, spec LeafSpec) string {
+func specMismatch(leaf *x509.Certificate, spec LeafSpec) string {
 	id, err := IdentityOf(leaf)
 	if err != nil {
 		return err.Error()
@@ -96,8 +93,7 @@ func specDiffers(leaf *x509.Certificate, spec LeafSpec) string {
 	return ""
 }
 
-// dnsNames and ips return the names and addresses in the one form in which they
-// are signed and compared: lower case, unmapped, sorted, each once.
+// dnsNames returns the names in the canonical form for signing and comparison: lower case, sorted and deduplicated.
 func (s LeafSpec) dnsNames() []string {
 	out := make([]string, 0, len(s.DNSNames))
 	for _, n := range s.DNSNames {
@@ -107,10 +103,10 @@ func (s LeafSpec) dnsNames() []string {
 	return slices.Compact(out)
 }
 
-// signedNames are the DNS names that stand in the certificate.
+// signedNames returns the DNS names to put in the certificate.
 func (s LeafSpec) signedNames() []string {
 	names := s.dnsNames()
-	if s.OldClients {
+	if s.IPsAsDNSNames {
 		for _, a := range s.ips() {
 			names = append(names, a.String())
 		}
@@ -119,6 +115,7 @@ func (s LeafSpec) signedNames() []string {
 	return names
 }
 
+// ips returns the addresses in canonical form: unmapped, sorted and deduplicated.
 func (s LeafSpec) ips() []netip.Addr {
 	out := make([]netip.Addr, 0, len(s.IPs))
 	for _, a := range s.IPs {

@@ -13,8 +13,8 @@ func TestNeedsRenewal(t *testing.T) {
 	ca, twin := newCA(t, clusterA, now), newCA(t, clusterA, now)
 	base := specFor(clusterA, "n1", RolePostgres)
 	b := issue(t, ca, base, now)
-	life := b.Leaf.NotAfter.Sub(b.Leaf.NotBefore)
-	at := func(share float64) time.Time { return b.Leaf.NotBefore.Add(time.Duration(share * float64(life))) }
+	lifetime := b.Leaf.NotAfter.Sub(b.Leaf.NotBefore)
+	at := func(share float64) time.Time { return b.Leaf.NotBefore.Add(time.Duration(share * float64(lifetime))) }
 	addr := netip.MustParseAddr
 	cert := *ca.cert
 	cert.RawSubject, cert.Subject.CommonName = nil, "pgha CA other"
@@ -41,15 +41,15 @@ func TestNeedsRenewal(t *testing.T) {
 		{name: "name removed", edit: func(s *LeafSpec) { s.DNSNames = s.DNSNames[:1] }, want: "its names"},
 		{name: "address added", edit: func(s *LeafSpec) { s.IPs = append(s.IPs, addr("192.0.2.7")) }, want: "192.0.2.7"},
 		{name: "address removed", edit: func(s *LeafSpec) { s.IPs = nil }, want: "its addresses"},
-		{name: "addresses for old clients, too", edit: func(s *LeafSpec) { s.OldClients = true }, want: "its names"},
+		{name: "addresses for old clients, too", edit: func(s *LeafSpec) { s.IPsAsDNSNames = true }, want: "its names"},
 		{name: "common name", edit: func(s *LeafSpec) { s.CommonName = "x" }, want: "common name"},
 		{name: "node", edit: func(s *LeafSpec) { s.Identity.Node = "n2" }, want: ":n2:"},
 		{name: "role", edit: func(s *LeafSpec) { s.Identity.Role = RoleAdmin }, want: ":admin"},
 		{name: "cluster", edit: func(s *LeafSpec) { s.Identity.ClusterID = clusterB }, want: clusterB},
 		{name: "other CA", ca: twin.CertPEM(), want: "does not chain"},
 		{name: "CA of another cluster", ca: newCA(t, clusterB, now).CertPEM(), want: "does not chain"},
-		{name: "CA renewed with its key", ca: selfRenewed(t, ca), want: "beside it"},
-		{name: "CA renamed with its key", ca: selfRenewed(t, &renamed), want: "issued by"},
+		{name: "CA renewed with its key", ca: renewCAWithSameKey(t, ca), want: "beside it"},
+		{name: "CA renamed with its key", ca: renewCAWithSameKey(t, &renamed), want: "issued by"},
 		{name: "broken CA", ca: []byte("x"), want: "cannot be used"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
@@ -75,27 +75,27 @@ func TestNeedsRenewal(t *testing.T) {
 	}
 }
 
-// selfRenewed is ca's certificate made anew with the same key, self-signed as it should be.
-func selfRenewed(t *testing.T, ca *CA) []byte {
+// renewCAWithSameKey returns a new, properly self-signed certificate for ca's key.
+func renewCAWithSameKey(t *testing.T, ca *CA) []byte {
 	t.Helper()
 	key, err := ca.KeyPEM()
 	if err != nil {
 		t.Fatal(err)
 	}
-	return reissued(t, ca, key)
+	return reissueCA(t, ca, key)
 }
 
 func TestRenewalJitter(t *testing.T) {
 	now := time.Now().Truncate(time.Second)
 	ca := newCA(t, clusterA, now)
 	spec := specFor(clusterA, "n1", RoleNode)
-	moments := map[time.Time]bool{}
+	dueTimes := map[time.Time]bool{}
 	for range 200 {
 		b := issue(t, ca, spec, now)
 		due := renewAt(b.Leaf)
-		life := b.Leaf.NotAfter.Sub(b.Leaf.NotBefore)
-		latest := b.Leaf.NotBefore.Add(life * 2 / 3)
-		if due.After(latest) || due.Before(latest.Add(-life/50)) {
+		lifetime := b.Leaf.NotAfter.Sub(b.Leaf.NotBefore)
+		latest := b.Leaf.NotBefore.Add(lifetime * 2 / 3)
+		if due.After(latest) || due.Before(latest.Add(-lifetime/50)) {
 			t.Fatalf("due %s, want within 2%% of the life before %s", due, latest)
 		}
 		if again, err := ParseBundle(b.Encode()); err != nil || !renewAt(again.Leaf).Equal(due) {
@@ -107,21 +107,20 @@ func TestRenewalJitter(t *testing.T) {
 		if at, _ := NeedsRenewal(b, spec, ca.CertPEM(), due); !at {
 			t.Fatal("not renewed when due")
 		}
-		moments[due] = true
+		dueTimes[due] = true
 	}
-	if len(moments) < 190 {
-		t.Fatalf("200 certificates are due at %d different moments", len(moments))
+	if len(dueTimes) < 190 {
+		t.Fatalf("200 certificates are due at %d different moments", len(dueTimes))
 	}
 }
 
-// TestOldClients has the addresses where libpq before 15 looks for them. A certificate
-// from before is renewed once.
-func TestOldClients(t *testing.T) {
+// libpq before version 15 matches addresses only against DNS names. An older certificate without them is renewed once.
+func TestIPsAsDNSNames(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t, clusterA, now)
 	before := specFor(clusterA, "n1", RolePostgres)
 	spec := before
-	spec.OldClients = true
+	spec.IPsAsDNSNames = true
 	b := issue(t, ca, spec, now)
 	for _, ip := range spec.IPs {
 		if !slices.Contains(b.Leaf.DNSNames, ip.String()) {
@@ -131,10 +130,10 @@ func TestOldClients(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if again, why := NeedsRenewal(b, spec, ca.CertPEM(), now); again {
-		t.Errorf("a new certificate is renewed: %s", why)
+	if due, reason := NeedsRenewal(b, spec, ca.CertPEM(), now); due {
+		t.Errorf("a new certificate is renewed: %s", reason)
 	}
-	if again, _ := NeedsRenewal(issue(t, ca, before, now), spec, ca.CertPEM(), now); !again {
+	if due, _ := NeedsRenewal(issue(t, ca, before, now), spec, ca.CertPEM(), now); !due {
 		t.Error("one from before is not renewed")
 	}
 }

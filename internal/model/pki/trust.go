@@ -12,18 +12,15 @@ import (
 	"time"
 )
 
-// A trust file (ca.crt) holds the certificates of all CAs that a cluster's
-// members believe, one after the other. The first is the one that signs; there
-// is a second while the CA is being replaced.
+// A trust file (ca.crt) is the concatenation of the CA certificates that a cluster's members trust. The first CA signs; a second
+// is present during CA rotation.
 
-// maxTrusted is how many CAs a trust file may hold. There is never a reason for
-// more than the former and the next.
-const maxTrusted = 2
+// maxTrustedCAs allows for the old and the new CA of a rotation.
+const maxTrustedCAs = 2
 
-// Trusted returns the certificates of a trust file, PEM, the one that signs
-// first. It refuses anything that is no cluster's CA, CAs of different clusters,
-// one that is there twice, and more than two.
-func Trusted(trustPEM []byte) ([][]byte, error) {
+// SplitTrustFile returns the PEM certificates in a trust file, signing CA first. It rejects content other than cluster CAs, CAs
+// of different clusters, duplicates, and more than two CAs.
+func SplitTrustFile(trustPEM []byte) ([][]byte, error) {
 	cas, _, err := parseTrust(trustPEM)
 	if err != nil {
 		return nil, fmt.Errorf("read CA certificates: %w", err)
@@ -41,7 +38,7 @@ type TrustedCA struct {
 	NotAfter    time.Time
 }
 
-// TrustedCAs describes the CAs of a trust file, the one that signs first.
+// TrustedCAs describes the CAs in a trust file, signing CA first.
 func TrustedCAs(trustPEM []byte) ([]TrustedCA, error) {
 	cas, _, err := parseTrust(trustPEM)
 	if err != nil {
@@ -54,22 +51,22 @@ func TrustedCAs(trustPEM []byte) ([]TrustedCA, error) {
 	return out, nil
 }
 
-// Signer returns the first certificate of a trust file, PEM: the CA that signs.
-func Signer(trustPEM []byte) ([]byte, error) {
-	all, err := Trusted(trustPEM)
+// SigningCert returns the PEM certificate of the signing CA, the first in a trust file.
+func SigningCert(trustPEM []byte) ([]byte, error) {
+	all, err := SplitTrustFile(trustPEM)
 	if err != nil {
 		return nil, err
 	}
 	return all[0], nil
 }
 
-// ClusterOf returns the UUID of the cluster that a trust file is of.
-func ClusterOf(trustPEM []byte) (string, error) {
+// ClusterIDOf returns the UUID of the cluster that a trust file belongs to.
+func ClusterIDOf(trustPEM []byte) (string, error) {
 	_, id, err := parseTrust(trustPEM)
 	return id, err
 }
 
-// TrustFile makes a trust file of CA certificates, PEM, the one that signs first.
+// TrustFile joins PEM CA certificates into a trust file. The signing CA must come first.
 func TrustFile(certs ...[]byte) []byte {
 	var out []byte
 	for _, c := range certs {
@@ -78,7 +75,7 @@ func TrustFile(certs ...[]byte) []byte {
 	return out
 }
 
-// SameTrust says whether two trust files believe the same CAs, in whatever order.
+// SameTrust reports whether two trust files hold the same CAs, in any order.
 func SameTrust(a, b []byte) bool {
 	as, _, aErr := parseTrust(a)
 	bs, _, bErr := parseTrust(b)
@@ -93,9 +90,8 @@ func SameTrust(a, b []byte) bool {
 	return true
 }
 
-// Fingerprint returns the first 16 digits of the SHA-256 of a certificate, as
-// openssl x509 -fingerprint -sha256 begins; of a trust file, that of the CA that
-// signs.
+// Fingerprint returns the first 16 hex digits of a certificate's SHA-256, matching openssl x509 -fingerprint -sha256. For a trust
+// file, it uses the signing CA.
 func Fingerprint(certPEM []byte) (string, error) {
 	block, _ := pem.Decode(certPEM)
 	if block == nil || block.Type != pemCertificate {
@@ -109,7 +105,7 @@ func fingerprint(der []byte) string {
 	return hex.EncodeToString(sum[:8])
 }
 
-// parseTrust returns the CAs of a trust file and the cluster that they are of.
+// parseTrust returns the CAs in a trust file and their cluster ID.
 func parseTrust(data []byte) ([]*x509.Certificate, string, error) {
 	var cas []*x509.Certificate
 	cluster, rest := "", data
@@ -117,7 +113,7 @@ func parseTrust(data []byte) ([]*x509.Certificate, string, error) {
 		block, next := pem.Decode(rest)
 		if block == nil {
 			if cas == nil {
-				break // the message for what is no PEM at all
+				break // not PEM; reported below
 			}
 			return nil, "", errors.New("data after the last PEM block: file cut off or damaged")
 		}
@@ -129,8 +125,8 @@ func parseTrust(data []byte) ([]*x509.Certificate, string, error) {
 			return nil, "", fmt.Errorf("%w: CAs of %s and of %s in one file", ErrOtherCluster, cluster, id)
 		case slices.ContainsFunc(cas, ca.Equal):
 			return nil, "", fmt.Errorf("the CA certificate %s is there twice", fingerprint(ca.Raw))
-		case len(cas) == maxTrusted:
-			return nil, "", fmt.Errorf("there are more than %d CA certificates", maxTrusted)
+		case len(cas) == maxTrustedCAs:
+			return nil, "", fmt.Errorf("there are more than %d CA certificates", maxTrustedCAs)
 		}
 		cas, cluster, rest = append(cas, ca), id, next
 	}
@@ -141,23 +137,22 @@ func parseTrust(data []byte) ([]*x509.Certificate, string, error) {
 	return cas, cluster, nil
 }
 
-// issuedByOne returns the CA of cas that has signed leaf. The error is about the
-// first, when none has.
-func issuedByOne(leaf *x509.Certificate, cas []*x509.Certificate) (*x509.Certificate, error) {
-	var first error
+// findIssuer returns the CA that signed leaf. If none did, it returns the error for the first CA.
+func findIssuer(leaf *x509.Certificate, cas []*x509.Certificate) (*x509.Certificate, error) {
+	var firstErr error
 	for _, ca := range cas {
-		err := issuedBy(leaf, ca)
+		err := checkIssuer(leaf, ca)
 		if err == nil {
 			return ca, nil
 		}
-		if first == nil {
-			first = err
+		if firstErr == nil {
+			firstErr = err
 		}
 	}
-	return nil, first
+	return nil, firstErr
 }
 
-func poolOf(cas []*x509.Certificate) *x509.CertPool {
+func newCertPool(cas []*x509.Certificate) *x509.CertPool {
 	pool := x509.NewCertPool()
 	for _, ca := range cas {
 		pool.AddCert(ca)

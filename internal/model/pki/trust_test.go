@@ -32,24 +32,23 @@ func TestTrustFile(t *testing.T) {
 		{"twice the same", TrustFile(old.CertPEM(), old.CertPEM()), 0, "twice"},
 		{"three", TrustFile(old.CertPEM(), next.CertPEM(), third.CertPEM()), 0, "more than 2"},
 	} {
-		got, err := Trusted(tc.file)
+		got, err := SplitTrustFile(tc.file)
 		if len(got) != tc.want || (tc.err == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), tc.err) {
 			t.Errorf("%s: %d CAs, %v; want %d, %q", tc.name, len(got), err, tc.want, tc.err)
 		}
 	}
-	if first, err := Signer(TrustFile(next.CertPEM(), old.CertPEM())); err != nil || !bytes.Equal(first, next.CertPEM()) {
+	if first, err := SigningCert(TrustFile(next.CertPEM(), old.CertPEM())); err != nil || !bytes.Equal(first, next.CertPEM()) {
 		t.Errorf("the first CA is not the one that signs: %v", err)
 	}
-	both, turned := TrustFile(old.CertPEM(), next.CertPEM()), TrustFile(next.CertPEM(), old.CertPEM())
-	if !SameTrust(both, turned) || SameTrust(both, old.CertPEM()) || SameTrust(old.CertPEM(), next.CertPEM()) || SameTrust(nil, nil) {
+	both, reversed := TrustFile(old.CertPEM(), next.CertPEM()), TrustFile(next.CertPEM(), old.CertPEM())
+	if !SameTrust(both, reversed) || SameTrust(both, old.CertPEM()) || SameTrust(old.CertPEM(), next.CertPEM()) || SameTrust(nil, nil) {
 		t.Error("SameTrust does not tell files that believe the same CAs")
 	}
 }
 
-// TestReplacementOfTheCA walks a server and a client that lives on through a
-// replacement of the CA, each changing its files at another time, and shakes
-// hands at every step.
-func TestReplacementOfTheCA(t *testing.T) {
+// TestCARotation rotates the CA of a server and a long-lived client, which update their files at different times. A handshake
+// must succeed at every step.
+func TestCARotation(t *testing.T) {
 	now := time.Now()
 	old, next := newCA(t, clusterA, now), newCA(t, clusterA, now)
 	server, client := newDir(t, old, nil, RoleNode), newDir(t, old, nil, RoleNode)
@@ -72,56 +71,56 @@ func TestReplacementOfTheCA(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	shakes := func(when string) {
+	checkHandshake := func(step string) {
 		t.Helper()
 		conn, err := dial(t.Context(), "tcp", addr)
 		if err != nil {
-			t.Errorf("%s: %v", when, err)
+			t.Errorf("%s: %v", step, err)
 			return
 		}
-		// In TLS 1.3 the server judges the client after the client's handshake.
-		one := make([]byte, 1)
-		if _, err := conn.Write(one); err == nil {
-			_, err = conn.Read(one)
+		// In TLS 1.3 the server verifies the client after the client's handshake completes.
+		buf := make([]byte, 1)
+		if _, err := conn.Write(buf); err == nil {
+			_, err = conn.Read(buf)
 			if err != nil {
-				t.Errorf("%s: the server refuses the client: %v", when, err)
+				t.Errorf("%s: the server refuses the client: %v", step, err)
 			}
 		}
 		_ = conn.Close()
 	}
-	verified := func(when string, d Dir) {
+	checkDir := func(step string, d Dir) {
 		t.Helper()
 		if err := d.Verify(clusterA, "n1", RoleNode); err != nil {
-			t.Errorf("%s: %v", when, err)
+			t.Errorf("%s: %v", step, err)
 		}
 	}
-	shakes("before")
+	checkHandshake("before")
 	trust(server, old, next)
-	shakes("the server trusts both")
+	checkHandshake("the server trusts both")
 	trust(client, old, next)
-	shakes("both trust both")
+	checkHandshake("both trust both")
 	trust(server, next, old)
-	verified("the next signs, the leaf is of the former", server)
+	checkDir("the next signs, the leaf is of the former", server)
 	reissue(server, next)
-	verified("reissued", server)
-	shakes("the server has a new certificate")
+	checkDir("reissued", server)
+	checkHandshake("the server has a new certificate")
 	trust(client, next, old)
 	reissue(client, next)
-	shakes("both have new certificates")
+	checkHandshake("both have new certificates")
 	trust(server, next)
-	verified("the former is dropped", server)
-	shakes("the server trusts the next alone")
+	checkDir("the former is dropped", server)
+	checkHandshake("the server trusts the next alone")
 	trust(client, next)
-	shakes("after")
+	checkHandshake("after")
 
-	// Whoever stayed behind is shut out, and shuts out.
-	behind := newDir(t, old, nil, RoleNode)
-	if conn, err := newReloader(t, behind, RoleNode).DialTLS(10*time.Second, nil)(t.Context(), "tcp", addr); err == nil {
+	// A node that missed the rotation rejects the server and is rejected by it.
+	stale := newDir(t, old, nil, RoleNode)
+	if conn, err := newReloader(t, stale, RoleNode).DialTLS(10*time.Second, nil)(t.Context(), "tcp", addr); err == nil {
 		t.Error("a client that trusts the former CA alone accepts the server")
 		_ = conn.Close()
 	}
-	trust(behind, old, next)
-	conn, err := newReloader(t, behind, RoleNode).DialTLS(10*time.Second, nil)(t.Context(), "tcp", addr)
+	trust(stale, old, next)
+	conn, err := newReloader(t, stale, RoleNode).DialTLS(10*time.Second, nil)(t.Context(), "tcp", addr)
 	if err == nil {
 		_, err = conn.Write([]byte{1})
 		if err == nil {
@@ -134,16 +133,16 @@ func TestReplacementOfTheCA(t *testing.T) {
 	}
 }
 
-func TestNeedsRenewalByTheNextCA(t *testing.T) {
+func TestNeedsRenewalWhenSignerChanges(t *testing.T) {
 	now := time.Now()
 	old, next := newCA(t, clusterA, now), newCA(t, clusterA, now)
 	spec := specFor(clusterA, "n1", RolePostgres)
 	b := issue(t, old, spec, now)
-	if due, why := NeedsRenewal(b, spec, TrustFile(old.CertPEM(), next.CertPEM()), now); due {
-		t.Errorf("the CA that has signed still signs: %s", why)
+	if due, reason := NeedsRenewal(b, spec, TrustFile(old.CertPEM(), next.CertPEM()), now); due {
+		t.Errorf("the CA that has signed still signs: %s", reason)
 	}
-	if due, why := NeedsRenewal(b, spec, TrustFile(next.CertPEM(), old.CertPEM()), now); !due || !strings.Contains(why, "signs no more") {
-		t.Errorf("another CA signs now: %v %q", due, why)
+	if due, reason := NeedsRenewal(b, spec, TrustFile(next.CertPEM(), old.CertPEM()), now); !due || !strings.Contains(reason, "signs no more") {
+		t.Errorf("another CA signs now: %v %q", due, reason)
 	}
 }
 

@@ -57,7 +57,7 @@ func BeginRestore(p config.Paths, cfg config.File, h Heritage, sans []string) (c
 	if err != nil {
 		return s, err
 	}
-	signer, err := pki.Signer(h.Trust)
+	signer, err := pki.SigningCert(h.Trust)
 	if err != nil {
 		return s, err
 	}

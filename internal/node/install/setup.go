@@ -270,7 +270,7 @@ func (j *Joining) Finish(resp cluster.JoinResponse) (config.State, error) {
 		return s, err
 	}
 	dir := PKIDir(j.paths, own)
-	ca, err := pki.Signer(resp.CAPEM)
+	ca, err := pki.SigningCert(resp.CAPEM)
 	if err != nil {
 		return s, err
 	}

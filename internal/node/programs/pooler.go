@@ -211,7 +211,7 @@ func (ps *Programs) writePooler(ctx context.Context, w node.World, user *supervi
 	if err != nil {
 		return false, fmt.Errorf("read the pooler's certificate: %w", err)
 	}
-	trust, err := ps.n.PKI.Trust()
+	trust, err := ps.n.PKI.TrustPEM()
 	if err != nil {
 		return false, err
 	}
@@ -256,7 +256,7 @@ func (ps *Programs) tryPooler(ctx context.Context) error {
 	if err != nil {
 		return fmt.Errorf("read the pooler's certificate: %w", err)
 	}
-	trust, err := ps.n.PKI.Trust()
+	trust, err := ps.n.PKI.TrustPEM()
 	if err != nil {
 		return err
 	}

@@ -62,7 +62,7 @@ func (ms *Members) serveJoin(w http.ResponseWriter, r *http.Request) {
 			Membership: ms, Replace: ms.replace, CheckAdmission: ms.refuse, OnMember: ms.Admit, KnownMembers: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
 		}
 		if ms.n.EncryptionKey != nil {
-			ms.server.CA, ms.server.Trust = ms.host.CA, ms.n.PKI.Trust
+			ms.server.CA, ms.server.Trust = ms.host.CA, ms.n.PKI.TrustPEM
 			ms.server.Key = func() (cluster.SealingKey, error) { return *ms.n.EncryptionKey, nil }
 		}
 	}

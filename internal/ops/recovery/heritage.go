@@ -52,7 +52,7 @@ func (n *Recovery) Heritage(ctx context.Context) (_ []byte, err error) {
 	if h.Snapshot, err = os.ReadFile(file); err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}
-	if h.Trust, err = n.PKI.Trust(); err != nil {
+	if h.Trust, err = n.PKI.TrustPEM(); err != nil {
 		return nil, err
 	}
 	return json.Marshal(h)

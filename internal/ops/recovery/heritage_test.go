@@ -104,11 +104,11 @@ func TestHeritage(t *testing.T) {
 	if g := n.host.Standing.Generation(); g.Number != 2 || !node.HasMember(g.Former, "n1") {
 		t.Errorf("the generation is %+v", g)
 	}
-	old, err := lost.PKI.Trust()
+	old, err := lost.PKI.TrustPEM()
 	if err != nil {
 		t.Fatal(err)
 	}
-	if trust, err := n.PKI.Trust(); err != nil || string(trust) != string(old) {
+	if trust, err := n.PKI.TrustPEM(); err != nil || string(trust) != string(old) {
 		t.Errorf("it has another CA (%v)", err)
 	}
 }

@@ -80,7 +80,7 @@ func (ca *ClientCA) CertPEM() []byte { return certPEM(ca.cert) }
 // The caller must refuse the common names that pg_ident.conf maps to pgha's own roles.
 func (ca *ClientCA) Sign(user string, key *rsa.PublicKey, now time.Time, lifetime time.Duration) ([]byte, time.Time, error) {
 	if now.Before(ca.cert.NotBefore) || now.After(ca.cert.NotAfter) {
-		return nil, time.Time{}, fmt.Errorf("the CA is not valid at %s: check the clock and pgha cert list", stamp(now))
+		return nil, time.Time{}, fmt.Errorf("the CA is not valid at %s: check the clock and pgha cert list", formatTime(now))
 	}
 	template := &x509.Certificate{
 		Subject:   pkix.Name{CommonName: user},

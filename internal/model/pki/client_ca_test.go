@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestClientCertificateIsNoClusterIdentity(t *testing.T) {
+func TestClientCertificateDoesNotChainToClusterCA(t *testing.T) {
 	now := time.Now()
 	ca := newCA(t, "11111111-2222-3333-4444-555555555555", now)
 	signer, err1 := ca.ClientCA()
@@ -36,7 +36,7 @@ func TestClientCertificateIsNoClusterIdentity(t *testing.T) {
 	}
 	valid := func(root *x509.Certificate, usage x509.ExtKeyUsage) bool {
 		_, err := cert.Verify(x509.VerifyOptions{
-			Roots: poolOf([]*x509.Certificate{root}), Intermediates: poolOf([]*x509.Certificate{signer.cert}), KeyUsages: []x509.ExtKeyUsage{usage},
+			Roots: newCertPool([]*x509.Certificate{root}), Intermediates: newCertPool([]*x509.Certificate{signer.cert}), KeyUsages: []x509.ExtKeyUsage{usage},
 		})
 		return err == nil
 	}
