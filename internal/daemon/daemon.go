@@ -200,7 +200,7 @@ func Open(opts Options) (*Daemon, error) {
 	}
 	for _, r := range cfg.Role.Roles() {
 		if err := n.PKI.Verify(state.ClusterID, state.Node, r); err != nil {
-			return nil, install.WrongCertificates(err)
+			return nil, install.CertificateError(err)
 		}
 	}
 	if err := config.MakeDirs(n.Paths); err != nil {

@@ -91,7 +91,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 			Name: st.Name, State: st.State.String(), Reason: st.Reason, PID: st.PID, Since: st.Since, Restarts: st.Restarts, Adopted: st.Adopted, Confinement: st.Confinement,
 		})
 		if st.State == supervisor.Failed || st.State == supervisor.BackingOff {
-			taken := install.TakenPorts(n.Config, st.Name)
+			taken := install.PortConflicts(n.Config, st.Name)
 			if len(taken) == 0 {
 				c := api.CodeProcessFailing.New(st.Name+" does not stay up: "+st.Reason, "pgha logs "+st.Name).About(st.Name)
 				r.Conditions = append(r.Conditions, c.ShownAs(c.Message))
@@ -110,7 +110,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 		}
 	}
 	if r.Postgres.State == patroni.StartFailed {
-		r.TakenPorts = append(r.TakenPorts, install.TakenPorts(n.Config, "postgres")...)
+		r.TakenPorts = append(r.TakenPorts, install.PortConflicts(n.Config, "postgres")...)
 	}
 	for _, taken := range r.TakenPorts {
 		r.Conditions = append(r.Conditions, api.CodePortTaken.New(taken, "stop that program"))

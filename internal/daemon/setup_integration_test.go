@@ -267,8 +267,8 @@ func TestJoining(t *testing.T) {
 
 			requested := cfg
 			requested.Postgres.BinDir = ""
-			j := install.NewJoining(p, requested, tok, []string{"db.example.com"})
-			check, err := j.Check(cluster.Hello{PGMajor: 15})
+			j := install.NewJoiner(p, requested, tok, []string{"db.example.com"})
+			check, err := j.PreflightRequest(cluster.Hello{PGMajor: 15})
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -289,7 +289,7 @@ func TestJoining(t *testing.T) {
 				t.Errorf("state is %+v, %v", s, err)
 			}
 			// The response is lost; the retry is recognized by its keys.
-			j = install.NewJoining(p, cfg, tok, []string{"db.example.com"})
+			j = install.NewJoiner(p, cfg, tok, []string{"db.example.com"})
 			retry, err := j.Request()
 			if err != nil {
 				t.Fatal(err)
@@ -335,7 +335,7 @@ func TestJoining(t *testing.T) {
 // A data node cannot run without the secrets: the response is rejected, and the join can be retried.
 func TestJoiningWithoutSecrets(t *testing.T) {
 	f, p := newJoinFixture(t), tempPaths(t)
-	j := install.NewJoining(p, testConfig("n2", cluster.RoleData), cluster.Token{ClusterID: f.id.ID}, nil)
+	j := install.NewJoiner(p, testConfig("n2", cluster.RoleData), cluster.Token{ClusterID: f.id.ID}, nil)
 	req, err := j.Request()
 	if err != nil {
 		t.Fatal(err)

@@ -71,7 +71,7 @@ func TestPrepareInitRefuses(t *testing.T) {
 
 func TestJoiningUndo(t *testing.T) {
 	p := tempPaths(t)
-	j := install.NewJoining(p, testConfig("n2", cluster.RoleWitness), cluster.Token{ClusterID: "c"}, nil)
+	j := install.NewJoiner(p, testConfig("n2", cluster.RoleWitness), cluster.Token{ClusterID: "c"}, nil)
 	if _, err := j.Request(); err != nil {
 		t.Fatal(err)
 	}

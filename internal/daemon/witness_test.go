@@ -24,7 +24,7 @@ func TestWitnessRunsWithoutPostgres(t *testing.T) {
 	f := newJoinFixture(t)
 	p, cfg := tempPaths(t), testConfig("n2", cluster.RoleWitness)
 	cfg.Address = netip.MustParseAddr("10.0.0.2")
-	j := install.NewJoining(p, cfg, cluster.Token{ID: "t1", ClusterID: f.id.ID, Role: cluster.RoleWitness}, nil)
+	j := install.NewJoiner(p, cfg, cluster.Token{ID: "t1", ClusterID: f.id.ID, Role: cluster.RoleWitness}, nil)
 	req, err := j.Request()
 	if err != nil {
 		t.Fatal(err)

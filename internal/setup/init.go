@@ -159,7 +159,7 @@ func (s *Setup) inspectIfStopped(ctx context.Context, clients []netip.Prefix, di
 	if dir == "" {
 		return nil, nil
 	}
-	info, err := install.LookAdoptable(dir)
+	info, err := install.PrecheckAdoptable(dir)
 	if err != nil {
 		return nil, err
 	}
@@ -179,7 +179,7 @@ func (s *Setup) inspectAdopted(ctx context.Context, binDir string, clients []net
 		return nil, nil
 	}
 	s.Progress("looking at the database of %s", dir)
-	a, err := install.Survey(ctx, binDir, dir)
+	a, err := install.PlanAdoption(ctx, binDir, dir)
 	if err != nil {
 		return nil, err
 	}

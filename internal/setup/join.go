@@ -101,10 +101,10 @@ func (s *Setup) joinCluster(ctx context.Context, o JoinOptions, tok cluster.Toke
 	if err != nil {
 		return err
 	}
-	j := install.NewJoining(s.Paths, cfg, tok, sans)
+	j := install.NewJoiner(s.Paths, cfg, tok, sans)
 	retry := s.retryOptions(o)
 	// The cluster validates the request before any package is installed.
-	if err := s.sys.checkJoin(ctx, tok, j.Check, retry); err != nil {
+	if err := s.sys.checkJoin(ctx, tok, j.PreflightRequest, retry); err != nil {
 		return err
 	}
 	if err := s.prepareHost(ctx, &cfg, dataSource{major: j.PGMajor(), resume: interrupted != nil}); err != nil {

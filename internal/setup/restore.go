@@ -122,12 +122,12 @@ func (r *restoreRun) restoreData(ctx context.Context, cfg config.File) error {
 	if err != nil {
 		return err
 	}
-	state, err := begin(r.Paths, cfg, r.saved.Heritage, sans)
+	state, err := begin(r.Paths, cfg, r.saved.RecoveryBundle, sans)
 	if err != nil {
 		return err
 	}
 	if !r.Clone {
-		if err := r.Key.WriteRestoredSettings(ctx, r.Paths, r.saved.Keys, r.saved.Sealing, r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
+		if err := r.Key.WriteRestoredSettings(ctx, r.Paths, r.saved.Keys, r.saved.EncryptionKey, r.gid, r.NewStoreKey || r.StoreMoved); err != nil {
 			return err
 		}
 	}

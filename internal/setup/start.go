@@ -54,7 +54,7 @@ func startUnit(ctx context.Context, paths config.Paths, bin string) error {
 	if err != nil {
 		return err
 	}
-	if err := systemd.Install(ctx, install.UnitOf(paths, cfg, bin)); err != nil {
+	if err := systemd.Install(ctx, install.BuildUnit(paths, cfg, bin)); err != nil {
 		return err
 	}
 	if err := systemd.InstallFirewall(ctx, bin, paths.FirewallBoot()); err != nil {

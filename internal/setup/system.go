@@ -32,7 +32,7 @@ type system struct {
 	unitState       func(context.Context) (systemd.UnitState, error)
 	startUnit       func(ctx context.Context, paths config.Paths, bin string) error
 	resetSteps      func(paths config.Paths, aside string, keepPostgresOff bool) []install.Step
-	probeHosts      func(install.Gathering, context.Context) (next install.Next, reason string, members []string)
+	probeHosts      func(install.Discovery, context.Context) (next install.Action, reason string, members []string)
 	prepareInit     func(context.Context, config.Paths, config.File, cluster.Settings, []string, *install.Adoption,
 		...func(*config.State) error) (config.State, error)
 	checkJoin func(context.Context, cluster.Token, joinRequestFunc, cluster.JoinOptions) error
@@ -45,8 +45,8 @@ var localSystem = system{
 	checkRoot: host.CheckRoot, hasSystemd: systemd.Available,
 	hasAddress: host.HasAddress, networkOf: host.NetworkOf, checkAddress: install.CheckAddress,
 	checkDisk: install.CheckDisk, checkPorts: install.CheckPorts, checkNoUserData: install.CheckNoUserData,
-	missingPackages: install.MissingPackages, installPackages: host.InstallPackages, installBinary: install.Settle,
+	missingPackages: install.MissingPackages, installPackages: host.InstallPackages, installBinary: install.EnsureBinary,
 	choosePostgres: install.ChoosePostgres, checkPatroni: install.CheckPatroni,
 	disableUnits: systemd.Quiesce, restoreUnits: systemd.Restore, unitState: systemd.State, startUnit: startUnit, resetSteps: resetSteps,
-	probeHosts: install.Gathering.Look, prepareInit: install.PrepareInit, checkJoin: cluster.CheckJoin, join: cluster.Join,
+	probeHosts: install.Discovery.Probe, prepareInit: install.PrepareInit, checkJoin: cluster.CheckJoin, join: cluster.Join,
 }

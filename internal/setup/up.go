@@ -30,7 +30,7 @@ type UpOptions struct {
 type upRun struct {
 	*Setup
 	UpOptions
-	hosts   install.Gathering
+	hosts   install.Discovery
 	started time.Time
 }
 
@@ -57,7 +57,7 @@ func (s *Setup) Up(ctx context.Context, o UpOptions) error {
 	case state.Phase == config.PhaseReady:
 		return u.reconcile(ctx, state)
 	default:
-		u.hosts.Unfinished = !state.IsBootstrapNode
+		u.hosts.JoinInterrupted = !state.IsBootstrapNode
 	}
 	if _, err := install.CheckFresh(u.Paths, err != nil || state.IsBootstrapNode); err != nil {
 		return err
@@ -107,9 +107,9 @@ func (u *upRun) readClusterFile() error {
 func (u *upRun) readSecrets() error {
 	dataFile, witnessFile := install.SecretFiles(u.Path)
 	for _, n := range u.hosts.File.Nodes {
-		secret, path := &u.hosts.Joins, dataFile
+		secret, path := &u.hosts.DataSecret, dataFile
 		if u.hosts.Self.Role == cluster.RoleWitness || n.Role == cluster.RoleWitness {
-			secret, path = &u.hosts.Votes, witnessFile
+			secret, path = &u.hosts.WitnessSecret, witnessFile
 		}
 		if n == u.hosts.Self || *secret != nil {
 			continue
@@ -123,7 +123,7 @@ func (u *upRun) readSecrets() error {
 		}
 		*secret = &s
 	}
-	if u.hosts.Joins != nil && u.hosts.Votes != nil && u.hosts.Joins.ID == u.hosts.Votes.ID {
+	if u.hosts.DataSecret != nil && u.hosts.WitnessSecret != nil && u.hosts.DataSecret.ID == u.hosts.WitnessSecret.ID {
 		return errSameSecret
 	}
 	return nil
@@ -133,15 +133,15 @@ func (u *upRun) readSecrets() error {
 func (u *upRun) createOrJoin(ctx context.Context) error {
 	if u.DryRun {
 		next, reason, _ := u.sys.probeHosts(u.hosts, ctx)
-		title := map[install.Next]string{
-			install.Wait: "Wait for the other hosts", install.Begin: "Begin the cluster on this host", install.Enter: "Join the cluster",
+		title := map[install.Action]string{
+			install.ActionWait: "Wait for the other hosts", install.ActionBootstrap: "Begin the cluster on this host", install.ActionJoin: "Join the cluster",
 		}[next]
 		if err := permanentError(next, reason); err != nil {
 			return err
 		}
 		return DryRunError{api.Plan{Title: title, Steps: []string{reason}}}
 	}
-	responder, err := u.hosts.Answer()
+	responder, err := u.hosts.Announce()
 	if err != nil {
 		return err
 	}
@@ -149,7 +149,7 @@ func (u *upRun) createOrJoin(ctx context.Context) error {
 	if err := errors.Join(err, responder.Close()); err != nil { // the daemon needs the responder's port
 		return err
 	}
-	if next == install.Begin {
+	if next == install.ActionBootstrap {
 		return u.create(ctx)
 	}
 	o := JoinOptions{NodeOptions: u.nodeOptions(), Role: u.hosts.Self.Role, Wait: u.Wait, started: u.started}
@@ -165,25 +165,25 @@ func (u *upRun) nodeOptions() NodeOptions {
 }
 
 // permanentError returns an error for the decisions that waiting cannot change.
-func permanentError(next install.Next, reason string) error {
+func permanentError(next install.Action, reason string) error {
 	switch next {
-	case install.Refuse:
+	case install.ActionRefuse:
 		return cluster.Errorf(cluster.CodeNameTaken, "%s", reason)
-	case install.Foreign:
+	case install.ActionRefuseForeign:
 		return cluster.Errorf(cluster.CodeOtherCluster, "%s", reason)
 	}
 	return nil
 }
 
 // waitForHosts probes the other hosts until this host can create or join the cluster. It also returns the addresses of the members.
-func (u *upRun) waitForHosts(ctx context.Context) (install.Next, []string, error) {
+func (u *upRun) waitForHosts(ctx context.Context) (install.Action, []string, error) {
 	deadline := time.Now().Add(u.Wait)
 	for {
 		next, reason, members := u.sys.probeHosts(u.hosts, ctx)
 		if err := permanentError(next, reason); err != nil {
 			return next, nil, err
 		}
-		if next != install.Wait {
+		if next != install.ActionWait {
 			u.Progress("%s", reason)
 			return next, members, nil
 		}
@@ -205,7 +205,7 @@ func (u *upRun) create(ctx context.Context) error {
 	for _, group := range []struct {
 		role   cluster.NodeRole
 		secret *cluster.SharedSecret
-	}{{cluster.RoleData, u.hosts.Joins}, {cluster.RoleWitness, u.hosts.Votes}} {
+	}{{cluster.RoleData, u.hosts.DataSecret}, {cluster.RoleWitness, u.hosts.WitnessSecret}} {
 		uses := 0
 		for _, n := range u.hosts.File.Nodes {
 			if n.Role == group.role && n != u.hosts.Self {

@@ -25,10 +25,10 @@ settings: {clients: [10.0.0.0/16]}
 `
 
 // prepareUp writes the cluster file and its secrets, and makes every probe of the other hosts return next.
-func (h *fakeHost) prepareUp(next install.Next) UpOptions {
+func (h *fakeHost) prepareUp(next install.Action) UpOptions {
 	h.writeFile("join.secret", dataSecret)
 	h.writeFile("witness.secret", witnessSecret)
-	h.sys.probeHosts = func(install.Gathering, context.Context) (install.Next, string, []string) {
+	h.sys.probeHosts = func(install.Discovery, context.Context) (install.Action, string, []string) {
 		return next, "the reason", nil
 	}
 	return UpOptions{Path: h.writeFile("cluster.yml", clusterFile)}
@@ -42,15 +42,15 @@ func errorCode(err error) cluster.Code {
 }
 
 func TestUpDecisions(t *testing.T) {
-	for next, tc := range map[install.Next]struct {
+	for next, tc := range map[install.Action]struct {
 		dryRun string
 		code   cluster.Code
 	}{
-		install.Begin:   {"dry run: Begin the cluster", ""},
-		install.Enter:   {"dry run: Join the cluster", ""},
-		install.Wait:    {"dry run: Wait for the other hosts", cluster.CodeUnreachable},
-		install.Refuse:  {"the reason", cluster.CodeNameTaken},
-		install.Foreign: {"the reason", cluster.CodeOtherCluster},
+		install.ActionBootstrap:     {"dry run: Begin the cluster", ""},
+		install.ActionJoin:          {"dry run: Join the cluster", ""},
+		install.ActionWait:          {"dry run: Wait for the other hosts", cluster.CodeUnreachable},
+		install.ActionRefuse:        {"the reason", cluster.CodeNameTaken},
+		install.ActionRefuseForeign: {"the reason", cluster.CodeOtherCluster},
 	} {
 		h := newFakeHost(t)
 		u := upRun{Setup: h.Setup, UpOptions: h.prepareUp(next)}
@@ -76,7 +76,7 @@ func TestUpRefusesBeforeWaiting(t *testing.T) {
 		},
 	} {
 		h := newFakeHost(t)
-		o := h.prepareUp(install.Begin)
+		o := h.prepareUp(install.ActionBootstrap)
 		tc.prepare(h)
 		err := h.Up(t.Context(), o)
 		h.expect(err, want, "")
@@ -89,7 +89,7 @@ func TestUpRefusesBeforeWaiting(t *testing.T) {
 func TestUpCreatesCluster(t *testing.T) {
 	h := newFakeHost(t)
 	h.serveDaemon()
-	u := upRun{Setup: h.Setup, UpOptions: h.prepareUp(install.Begin)}
+	u := upRun{Setup: h.Setup, UpOptions: h.prepareUp(install.ActionBootstrap)}
 	must(t, errors.Join(u.readClusterFile(), u.readSecrets()))
 	h.expect(u.create(t.Context()), "", "confirm install disable prepare start ready")
 	state, err := config.LoadState(h.Paths)
@@ -123,7 +123,7 @@ func TestUpAppliesSettings(t *testing.T) {
 			h.serveDaemon(tc.diff...)
 			h.saveState(config.State{})
 			h.fail[tc.fail], h.DryRun = errInjected, tc.dryRun
-			o := h.prepareUp(install.Wait)
+			o := h.prepareUp(install.ActionWait)
 			o.ApplySettings = func(context.Context, api.SettingsPlan, api.SettingsRequest) (api.SettingsResult, error) {
 				return tc.applied, h.call("apply")
 			}
@@ -158,7 +158,7 @@ func TestUpSecrets(t *testing.T) {
 		{"none of the witness", 1, 3, good, "", "witness.secret is missing", false, false},
 		{"a short one", 0, 3, "secret", good, "join.secret: the secret is too short", false, false},
 	} {
-		u := upRun{Setup: newFakeHost(t).Setup, hosts: install.Gathering{Self: nodes[tc.self]}}
+		u := upRun{Setup: newFakeHost(t).Setup, hosts: install.Discovery{Self: nodes[tc.self]}}
 		u.Path, u.hosts.File.Nodes = filepath.Join(t.TempDir(), "cluster.yml"), nodes[:tc.nodes]
 		data, witness := install.SecretFiles(u.Path)
 		for path, text := range map[string]string{data: tc.data, witness: tc.witness} {
@@ -171,8 +171,8 @@ func TestUpSecrets(t *testing.T) {
 		}
 		err := u.readSecrets()
 		if tc.err == "" {
-			if err != nil || (u.hosts.Joins != nil) != tc.hasData || (u.hosts.Votes != nil) != tc.hasWitness {
-				t.Errorf("%s: %v, %v, %v", tc.name, u.hosts.Joins, u.hosts.Votes, err)
+			if err != nil || (u.hosts.DataSecret != nil) != tc.hasData || (u.hosts.WitnessSecret != nil) != tc.hasWitness {
+				t.Errorf("%s: %v, %v, %v", tc.name, u.hosts.DataSecret, u.hosts.WitnessSecret, err)
 			}
 			continue
 		}

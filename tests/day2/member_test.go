@@ -163,9 +163,9 @@ func (r *rig) noneJoins(t *testing.T, token string, words ...string) {
 	}
 	cfg := config.Default()
 	cfg.Name, cfg.Address = "n3", r.Host("spare").Addr()
-	j := install.NewJoining(config.Paths{Lib: t.TempDir()}, cfg, tok, nil)
+	j := install.NewJoiner(config.Paths{Lib: t.TempDir()}, cfg, tok, nil)
 	err = testbed.Until(within(t, wait), "a join to be refused", func() error {
-		err := cluster.CheckJoin(within(t, wait), tok, j.Check, cluster.JoinOptions{Dial: r.Lab.Dial})
+		err := cluster.CheckJoin(within(t, wait), tok, j.PreflightRequest, cluster.JoinOptions{Dial: r.Lab.Dial})
 		for _, word := range words {
 			if err == nil || !strings.Contains(err.Error(), word) {
 				return fmt.Errorf("the answer is %w, without %q", err, word)

@@ -22,29 +22,27 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// surveyTimeout bounds the look at a PostgreSQL that is to be taken over.
-const surveyTimeout = 5 * time.Minute
+// adoptTimeout bounds each step of an adoption.
+const adoptTimeout = 5 * time.Minute
 
-// adoptedHeader begins the postgresql.conf that a PostgreSQL gets when it is taken
-// over.
+// adoptedHeader starts the postgresql.conf that an adoption writes.
 const adoptedHeader = "# Taken over by pgha from "
 
-// beforeSuffix is on the copies of what an adoption replaces.
-const beforeSuffix = ".before-pgha"
+// backupSuffix marks the copies of files that an adoption replaces.
+const backupSuffix = ".before-pgha"
 
-// Adoption is what was found out about a PostgreSQL that a new cluster takes over.
+// Adoption is the plan for taking over an existing PostgreSQL in a new cluster.
 type Adoption struct {
 	Dir, SystemID string
 
 	server   singleUser
-	settings settled
+	settings adoptedSettings
 	notes    []string
-	networks []netip.Prefix // from where its pg_hba.conf let clients in
+	networks []netip.Prefix // client networks in the old pg_hba.conf
 	md5      bool           // there are roles whose password is stored as MD5
 }
 
-// Notes say what is not as before, a line a matter. clients are the networks that the
-// new cluster lets in.
+// Notes returns one line per change in behavior. clients lists the networks that the new cluster admits.
 func (a *Adoption) Notes(clients []netip.Prefix) []string {
 	var out []string
 	for _, n := range a.networks {
@@ -58,9 +56,8 @@ func (a *Adoption) Notes(clients []netip.Prefix) []string {
 	return append(slices.Clone(a.notes), fmt.Sprintf("pg_hba.conf has let clients in from %[1]s, which this cluster does not: if they still come from there, pgha config set clients+=%[1]s", strings.Join(out, ",")))
 }
 
-// networksOf reads addresses and masks of pg_hba.conf. A host's own addresses are no
-// clients'.
-func networksOf(rows [][]string) []netip.Prefix {
+// parseHBANetworks parses address and mask pairs from pg_hba.conf, skipping loopback addresses.
+func parseHBANetworks(rows [][]string) []netip.Prefix {
 	var out []netip.Prefix
 	for _, r := range rows {
 		addr, err := netip.ParseAddr(r[0])
@@ -79,9 +76,8 @@ func networksOf(rows [][]string) []netip.Prefix {
 	return slices.Compact(out)
 }
 
-// LookAdoptable refuses a directory that can never be taken over as it is. It reads
-// files alone, and may be asked while PostgreSQL runs there.
-func LookAdoptable(dir string) (patroni.DataDirInfo, error) {
+// PrecheckAdoptable rejects a directory that cannot be adopted as it is. It only reads files, so PostgreSQL may be running.
+func PrecheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 	info, err := patroni.InspectDataDir(dir)
 	if err != nil {
 		return info, err
@@ -97,36 +93,34 @@ func LookAdoptable(dir string) (patroni.DataDirInfo, error) {
 	if err := patroni.SupportedPostgres(info.Major); err != nil {
 		return info, fmt.Errorf("%s is of PostgreSQL %d: bring it to a version that pgha runs with pg_upgrade first: %w", dir, info.Major, err)
 	}
-	own, err := postgresUser()
-	if err == nil && info.UID != int(own.UID) {
-		return info, fmt.Errorf("%s belongs to uid %d, PostgreSQL runs as uid %d: chown -R %s %s first", dir, info.UID, own.UID, patroni.OSUser, dir)
+	owner, err := postgresUser()
+	if err == nil && info.UID != int(owner.UID) {
+		return info, fmt.Errorf("%s belongs to uid %d, PostgreSQL runs as uid %d: chown -R %s %s first", dir, info.UID, owner.UID, patroni.OSUser, dir)
 	}
-	return info, checkPlaces(dir)
+	return info, checkLinkedDirs(dir)
 }
 
-// checkPlaces looks for the places outside of its directory that a database uses: a
-// disk may not be mounted.
-func checkPlaces(dir string) error {
+// checkLinkedDirs checks that the tablespace and WAL locations exist: a disk may not be mounted.
+func checkLinkedDirs(dir string) error {
 	links, err := filepath.Glob(filepath.Join(dir, "pg_tblspc", "*"))
 	if err != nil {
 		return fmt.Errorf("look for table spaces: %w", err)
 	}
 	for _, link := range append(links, filepath.Join(dir, "pg_wal")) {
 		if _, err := os.Stat(link); err != nil {
-			to, rerr := os.Readlink(link)
+			target, rerr := os.Readlink(link)
 			if rerr != nil {
-				to = link
+				target = link
 			}
-			return fmt.Errorf("%s of this database is not there (%s leads to it): mount its disk first", to, link)
+			return fmt.Errorf("%s of this database is not there (%s leads to it): mount its disk first", target, link)
 		}
 	}
 	return nil
 }
 
-// CheckAdoptable refuses a directory that is not the data of a PostgreSQL that
-// was shut down in order. It returns what it found.
+// CheckAdoptable inspects dir and rejects it unless it is the data directory of a cleanly shut down PostgreSQL.
 func CheckAdoptable(dir string) (patroni.DataDirInfo, error) {
-	info, err := LookAdoptable(dir)
+	info, err := PrecheckAdoptable(dir)
 	switch {
 	case err != nil:
 		return info, err
@@ -135,19 +129,19 @@ func CheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 	case info.CleanShutdown && !info.Backup:
 		return info, nil
 	}
-	why := "the PostgreSQL of " + dir + " was not shut down in order"
+	reason := "the PostgreSQL of " + dir + " was not shut down in order"
 	if info.Backup {
-		why = dir + " is a backup that was restored and has not been recovered"
+		reason = dir + " is a backup that was restored and has not been recovered"
 	}
 	pg, err := ChoosePostgres(info.Major)
 	if err != nil {
-		return info, fmt.Errorf("%s: %w", why, err)
+		return info, fmt.Errorf("%s: %w", reason, err)
 	}
 	server := singleUser{binDir: pg.BinDir, dir: dir}
 	if server.conf, err = server.findConf(info); err != nil {
 		return info, err
 	}
-	return info, fmt.Errorf("%s: start it and stop it, or have it recover with\n  %s\nand try again", why, server.recoverCommand())
+	return info, fmt.Errorf("%s: start it and stop it, or have it recover with\n  %s\nand try again", reason, server.recoverCommand())
 }
 
 var configFileRE = regexp.MustCompile(`"(?:--)?config[-_]file=([^"]+)"`)
@@ -159,7 +153,7 @@ func (s singleUser) findConf(info patroni.DataDirInfo) (string, error) {
 	if text, err := fsx.ReadFile(inside); err == nil && strings.HasPrefix(string(text), adoptedHeader) {
 		return inside, nil // an adoption that was interrupted
 	}
-	// What it was started with last. Another server's own directory is not meant.
+	// Use the file from the last start, unless it lies in a data directory, which may be another server's.
 	if text, err := postgres.ReadDataFile(s.dir, "postmaster.opts"); err == nil {
 		if m := configFileRE.FindStringSubmatch(string(text)); m != nil && isFile(m[1]) && !isFile(filepath.Join(filepath.Dir(m[1]), "PG_VERSION")) {
 			return m[1], nil
@@ -179,11 +173,10 @@ func (s singleUser) findConf(info patroni.DataDirInfo) (string, error) {
 	return os.DevNull, nil
 }
 
-// variableRE is a line of Debian's file environment, whose values may be quoted.
+// variableRE matches a line of Debian's "environment" file. Values may be quoted.
 var variableRE = regexp.MustCompile(`^\s*([a-zA-Z0-9_.-]+)\s*[=\s]\s*(?:'((?:[^'\\]|''|\\.)*)'|([^\s'#]+))\s*(?:#.*)?$`)
 
-// Environment returns the variables that Debian has given to the server of a data
-// directory: they stand beside its postgresql.conf.
+// Environment returns the server's variables from Debian's "environment" file, next to postgresql.conf.
 func Environment(dir string) map[string]string {
 	text, err := postgres.ReadDataFile(dir, "postmaster.opts")
 	m := configFileRE.FindStringSubmatch(string(text))
@@ -214,48 +207,47 @@ func isFile(path string) bool {
 }
 
 const (
-	askSettings = `SELECT ARRAY[f.name, f.setting, s.setting, f.sourcefile] FROM pg_file_settings f
+	settingsQuery = `SELECT ARRAY[f.name, f.setting, s.setting, f.sourcefile] FROM pg_file_settings f
 LEFT JOIN pg_settings s ON lower(s.name) = lower(f.name) ORDER BY f.seqno`
-	askSlots      = `SELECT ARRAY[slot_name::text, slot_type, plugin::text, database::text] FROM pg_replication_slots ORDER BY slot_name`
-	askMD5        = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%' ORDER BY rolname`
-	askSuperuser  = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname = '` + patroni.Superuser + `' AND rolsuper AND rolcanlogin`
-	askTaken      = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname IN ('` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `', '` + patroni.MonitorUser + `') AND rolpassword IS NOT NULL ORDER BY rolname`
-	askTablespace = `SELECT ARRAY[pg_tablespace_location(oid)] FROM pg_tablespace WHERE pg_tablespace_location(oid) <> '' ORDER BY 1`
-	askNetworks   = `SELECT DISTINCT ARRAY[address, netmask] FROM pg_hba_file_rules WHERE type LIKE 'host%' AND auth_method <> 'reject' AND database <> '{replication}' AND netmask IS NOT NULL`
-	// By these somebody came in who may have no password.
-	askMethods    = `SELECT DISTINCT ARRAY[auth_method] FROM pg_hba_file_rules WHERE auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'reject') AND database <> '{replication}' AND user_name <> '{` + patroni.Superuser + `}' ORDER BY 1`
-	askNoPassword = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword IS NULL AND rolname NOT IN ('` + patroni.Superuser + `', '` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `') AND rolname !~ '^pgha' ORDER BY rolname`
-	askLocales    = `SELECT DISTINCT ARRAY[l::text, datname::text] FROM pg_database, unnest(ARRAY[datcollate, datctype]) AS l`
+	slotsQuery         = `SELECT ARRAY[slot_name::text, slot_type, plugin::text, database::text] FROM pg_replication_slots ORDER BY slot_name`
+	md5RolesQuery      = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword LIKE 'md5%' ORDER BY rolname`
+	superuserQuery     = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname = '` + patroni.Superuser + `' AND rolsuper AND rolcanlogin`
+	reservedRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolname IN ('` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `', '` + patroni.MonitorUser + `') AND rolpassword IS NOT NULL ORDER BY rolname`
+	tablespacesQuery   = `SELECT ARRAY[pg_tablespace_location(oid)] FROM pg_tablespace WHERE pg_tablespace_location(oid) <> '' ORDER BY 1`
+	networksQuery      = `SELECT DISTINCT ARRAY[address, netmask] FROM pg_hba_file_rules WHERE type LIKE 'host%' AND auth_method <> 'reject' AND database <> '{replication}' AND netmask IS NOT NULL`
+	// These methods admit roles that may have no password.
+	authMethodsQuery       = `SELECT DISTINCT ARRAY[auth_method] FROM pg_hba_file_rules WHERE auth_method NOT IN ('scram-sha-256', 'md5', 'password', 'reject') AND database <> '{replication}' AND user_name <> '{` + patroni.Superuser + `}' ORDER BY 1`
+	passwordlessRolesQuery = `SELECT ARRAY[rolname::text] FROM pg_authid WHERE rolcanlogin AND rolpassword IS NULL AND rolname NOT IN ('` + patroni.Superuser + `', '` + patroni.ReplicationUser + `', '` + patroni.RewindUser + `') AND rolname !~ '^pgha' ORDER BY rolname`
+	localesQuery           = `SELECT DISTINCT ARRAY[l::text, datname::text] FROM pg_database, unnest(ARRAY[datcollate, datctype]) AS l`
 )
 
-// Survey looks at a PostgreSQL that is to be taken over, with the programs that will
-// run it. Nothing is changed. It refuses, with PostgreSQL's own words, what would not
-// start, and names what would be lost.
-func Survey(ctx context.Context, binDir, dir string) (*Adoption, error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, surveyTimeout, fmt.Errorf("PostgreSQL has not answered within %s", surveyTimeout))
+// PlanAdoption inspects an existing PostgreSQL, without changing it, using the binaries that will run it. It returns PostgreSQL's
+// own error if the server would not start, and adds notes on everything that would be lost.
+func PlanAdoption(ctx context.Context, binDir, dir string) (*Adoption, error) {
+	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, fmt.Errorf("PostgreSQL has not answered within %s", adoptTimeout))
 	defer cancel()
 	info, err := CheckAdoptable(dir)
 	if err != nil {
 		return nil, err
 	}
-	own, err := postgresUser()
+	owner, err := postgresUser()
 	if err != nil {
 		return nil, err
 	}
-	a := &Adoption{Dir: dir, SystemID: info.SystemID, server: singleUser{binDir: binDir, dir: dir, owner: own}}
+	a := &Adoption{Dir: dir, SystemID: info.SystemID, server: singleUser{binDir: binDir, dir: dir, owner: owner}}
 	if a.server.conf, err = a.server.findConf(info); err != nil {
 		return nil, err
 	}
-	// Without one nothing was let in, and nothing is lost: Debian has it in /etc, which
-	// a backup may not have brought along, and an interrupted adoption does not name.
-	if hba, err := a.server.value(ctx, "hba_file"); err == nil && !isFile(hba) {
-		a.server.more = []string{"hba_file=" + os.DevNull}
+	// A missing pg_hba.conf admits no client, so ignoring it loses nothing. Debian stores the file in /etc, which a backup may
+	// omit and an interrupted adoption no longer references.
+	if hba, err := a.server.showParameter(ctx, "hba_file"); err == nil && !isFile(hba) {
+		a.server.extraOptions = []string{"hba_file=" + os.DevNull}
 	}
-	answers, err := a.server.run(ctx, nil, askSettings, askSlots, askMD5, askSuperuser, askTaken, askTablespace, askLocales, askNetworks, askMethods, askNoPassword)
+	results, err := a.server.run(ctx, nil, settingsQuery, slotsQuery, md5RolesQuery, superuserQuery, reservedRolesQuery, tablespacesQuery, localesQuery, networksQuery, authMethodsQuery, passwordlessRolesQuery)
 	if err != nil {
-		return nil, a.refuse(err)
+		return nil, a.startupError(err)
 	}
-	settings, slots, md5, superuser, taken, spaces, locales := answers[0], answers[1], answers[2], answers[3], answers[4], answers[5], answers[6]
+	settings, slots, md5, superuser, reserved, tablespaces, locales := results[0], results[1], results[2], results[3], results[4], results[5], results[6]
 	if len(superuser) == 0 {
 		return nil, fmt.Errorf("pgha works as the superuser %[1]s, and this database has none that may log in: start the old server, run CREATE ROLE %[1]s SUPERUSER LOGIN (or ALTER ROLE), stop it, and try again", patroni.Superuser)
 	}
@@ -266,11 +258,11 @@ func Survey(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	for _, r := range settings {
 		list = append(list, fileSetting{r[0], r[1], r[2], r[3]})
 	}
-	a.settings = settle(list)
-	a.settings.keepSlots(slots)
-	a.networks = networksOf(answers[7])
-	a.note(slots, md5, taken, spaces)
-	a.noteLogins(answers[8], answers[9])
+	a.settings = classifySettings(list)
+	a.settings.reserveSlots(slots)
+	a.networks = parseHBANetworks(results[7])
+	a.addNotes(slots, md5, reserved, tablespaces)
+	a.addLoginNotes(results[8], results[9])
 	if env := Environment(dir); len(env) > 0 {
 		a.notes = append(a.notes, fmt.Sprintf("the server's environment stays (%s): give it to the second data node too, as postgres.environment in its %s",
 			strings.Join(slices.Sorted(maps.Keys(env)), ", "), config.DefaultPaths().Config()))
@@ -278,36 +270,35 @@ func Survey(ctx context.Context, binDir, dir string) (*Adoption, error) {
 	return a, nil
 }
 
-// refuse says what to do about a PostgreSQL that does not start.
-func (a *Adoption) refuse(err error) error {
-	do := "fix that, see that the old server starts, stop it, and try again"
+// startupError adds a remedy to PostgreSQL's startup error.
+func (a *Adoption) startupError(err error) error {
+	remedy := "fix that, see that the old server starts, stop it, and try again"
 	text := err.Error()
-	marked := markedFile(text)
+	bomFile := findFileWithBOM(text)
 	switch {
-	case marked != "":
-		do = marked + " was saved as UTF-16, or with a byte-order mark: save it as plain UTF-8, and try again"
+	case bomFile != "":
+		remedy = bomFile + " was saved as UTF-16, or with a byte-order mark: save it as plain UTF-8, and try again"
 	case strings.Contains(text, "could not access file"), strings.Contains(text, "could not load library"):
-		do = "install the package that has this library, and try again"
+		remedy = "install the package that has this library, and try again"
 	case strings.Contains(text, "setlocale"), strings.Contains(text, `parameter "lc_`):
-		do = "make this locale (dpkg-reconfigure locales), and try again"
+		remedy = "make this locale (dpkg-reconfigure locales), and try again"
 	case strings.Contains(text, `database "postgres" does not exist`):
-		do = "start the old server, run CREATE DATABASE postgres, stop it, and try again"
+		remedy = "start the old server, run CREATE DATABASE postgres, stop it, and try again"
 	}
-	return fmt.Errorf("the database of %s does not start with the settings of %s: %w: %s", a.Dir, a.server.conf, err, do)
+	return fmt.Errorf("the database of %s does not start with the settings of %s: %w: %s", a.Dir, a.server.conf, err, remedy)
 }
 
 var fileRE = regexp.MustCompile(`file "([^"]+)"`)
 
-// markedFile finds, among the files that PostgreSQL complains of, one that begins with
-// a byte-order mark: nobody sees it.
-func markedFile(complaint string) string {
-	for _, m := range fileRE.FindAllStringSubmatch(complaint, -1) {
+// findFileWithBOM returns a file named in message that starts with an invisible byte-order mark, or "".
+func findFileWithBOM(message string) string {
+	for _, m := range fileRE.FindAllStringSubmatch(message, -1) {
 		text, err := fsx.ReadFile(m[1])
 		if err != nil {
 			continue
 		}
-		for _, mark := range []string{"\ufeff", "\xff\xfe", "\xfe\xff"} {
-			if strings.HasPrefix(string(text), mark) {
+		for _, bom := range []string{"\ufeff", "\xff\xfe", "\xfe\xff"} {
+			if strings.HasPrefix(string(text), bom) {
 				return m[1]
 			}
 		}
@@ -315,7 +306,7 @@ func markedFile(complaint string) string {
 	return ""
 }
 
-// checkLocales asks whether this host has the locale of every database.
+// checkLocales checks that this host has the locale of every database.
 func (a *Adoption) checkLocales(ctx context.Context, rows [][]string) error {
 	known := map[string]bool{}
 	for _, r := range rows {
@@ -323,110 +314,107 @@ func (a *Adoption) checkLocales(ctx context.Context, rows [][]string) error {
 			continue
 		}
 		known[r[0]] = true
-		if _, err := a.server.value(ctx, "lc_monetary", "lc_monetary="+r[0]); err != nil {
+		if _, err := a.server.showParameter(ctx, "lc_monetary", "lc_monetary="+r[0]); err != nil {
 			return fmt.Errorf("the database %q needs the locale %q, which this host lacks: make it (dpkg-reconfigure locales), and try again", r[1], r[0])
 		}
 	}
 	return nil
 }
 
-// slotsToSpare is how many more replication slots there may be than an adopted
-// PostgreSQL had: each member has one.
-const slotsToSpare = 10
+// spareSlots is the headroom above an adopted server's replication slots: each member needs a slot.
+const spareSlots = 10
 
-// keepSlots sees to it that the members' slots fit beside those that are there.
-func (s settled) keepSlots(slots [][]string) {
-	most, _ := strconv.Atoi(s.Carried["max_replication_slots"]) // 0 is pgha's own
-	if need := len(slots) + slotsToSpare; len(slots) > 0 && most < need {
-		s.Carried["max_replication_slots"] = strconv.Itoa(need)
+// reserveSlots raises max_replication_slots to fit both the existing slots and the members' slots.
+func (s adoptedSettings) reserveSlots(slots [][]string) {
+	limit, _ := strconv.Atoi(s.ClusterWide["max_replication_slots"]) // 0 means pgha's default
+	if need := len(slots) + spareSlots; len(slots) > 0 && limit < need {
+		s.ClusterWide["max_replication_slots"] = strconv.Itoa(need)
 	}
 }
 
-func (a *Adoption) note(slots, md5, taken, spaces [][]string) {
-	say := func(format string, args ...any) { a.notes = append(a.notes, fmt.Sprintf(format, args...)) }
+func (a *Adoption) addNotes(slots, md5, reserved, tablespaces [][]string) {
+	add := func(format string, args ...any) { a.notes = append(a.notes, fmt.Sprintf(format, args...)) }
 	a.notes = append(a.notes, a.settings.notes()...)
 	if len(md5) > 0 {
 		a.md5 = true
-		say("these roles have a password stored as MD5, and are let in with it: %s; set it again (pgha user passwd NAME), and then pgha config set md5=off", column(md5))
+		add("these roles have a password stored as MD5, and are let in with it: %s; set it again (pgha user passwd NAME), and then pgha config set md5=off", joinFirstColumn(md5))
 	}
-	if len(taken) > 0 {
-		say("these roles are pgha's, which log in by certificate alone; their passwords are taken away: %s", column(taken))
+	if len(reserved) > 0 {
+		add("these roles are pgha's, which log in by certificate alone; their passwords are taken away: %s", joinFirstColumn(reserved))
 	}
 	if physical := slices.DeleteFunc(slots, func(s []string) bool { return s[1] == "logical" }); len(physical) > 0 {
-		say("these physical replication slots stay on this server, and keep WAL there: %s; have a backup tool's go with the primary (pgha config set slots+=NAME), and drop those of old standbys (SELECT pg_drop_replication_slot('NAME'))", column(physical))
+		add("these physical replication slots stay on this server, and keep WAL there: %s; have a backup tool's go with the primary (pgha config set slots+=NAME), and drop those of old standbys (SELECT pg_drop_replication_slot('NAME'))", joinFirstColumn(physical))
 	}
-	if len(spaces) > 0 {
-		say("before pgha join, make the places of the table spaces on the second host too, empty and owned by %s: %s", patroni.OSUser, column(spaces))
+	if len(tablespaces) > 0 {
+		add("before pgha join, make the places of the table spaces on the second host too, empty and owned by %s: %s", patroni.OSUser, joinFirstColumn(tablespaces))
 	}
 }
 
-// noteLogins names the ways to log in that end, and who has no other. Debian lets every
-// user of the host in by peer: that alone tells nothing.
-func (a *Adoption) noteLogins(methods, without [][]string) {
-	ended := column(methods)
-	if ended == "" || ended == "peer" && len(without) == 0 {
+// addLoginNotes lists the authentication methods that stop working and the roles without a password. Peer authentication alone is
+// not reported, because it is Debian's default.
+func (a *Adoption) addLoginNotes(methods, passwordless [][]string) {
+	dropped := joinFirstColumn(methods)
+	if dropped == "" || dropped == "peer" && len(passwordless) == 0 {
 		return
 	}
-	text := "nobody logs in by " + ended + " any more, or over the socket in /var/run/postgresql: clients need a password"
-	if len(without) > 0 {
-		text += "; these roles have none, and are locked out until you give them one (pgha user passwd NAME): " + column(without)
+	text := "nobody logs in by " + dropped + " any more, or over the socket in /var/run/postgresql: clients need a password"
+	if len(passwordless) > 0 {
+		text += "; these roles have none, and are locked out until you give them one (pgha user passwd NAME): " + joinFirstColumn(passwordless)
 	}
 	a.notes = append(a.notes, text)
 }
 
-// column lists the first texts of rows, as they can be typed.
-func column(rows [][]string) string {
+// joinFirstColumn returns the first value of each row, shell-quoted and comma-separated.
+func joinFirstColumn(rows [][]string) string {
 	var out []string
 	for _, r := range rows {
-		out = append(out, shellWord(r[0]))
+		out = append(out, shellQuote(r[0]))
 	}
 	return strings.Join(out, ", ")
 }
 
-// take makes the data directory fit for Patroni: pgha's roles are there, and its
-// settings stand inside. What is replaced stays beside.
-func (a *Adoption) take(ctx context.Context) error {
-	ctx, cancel := context.WithTimeoutCause(ctx, surveyTimeout, fmt.Errorf("PostgreSQL has not answered within %s", surveyTimeout))
+// apply prepares the data directory for Patroni: it creates pgha's roles and moves the settings into the directory. Replaced
+// files are backed up.
+func (a *Adoption) apply(ctx context.Context) error {
+	ctx, cancel := context.WithTimeoutCause(ctx, adoptTimeout, fmt.Errorf("PostgreSQL has not answered within %s", adoptTimeout))
 	defer cancel()
-	answers, err := a.server.run(ctx, patroni.RoleSQL(), "SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)")
+	results, err := a.server.run(ctx, patroni.RoleSQL(), "SELECT ARRAY[d] FROM ("+patroni.RoleDriftSQL()+") AS q (d)")
 	if err != nil {
 		return fmt.Errorf("create database roles: %w", err)
 	}
-	if len(answers[0]) > 0 {
-		return fmt.Errorf("create database roles: %s", column(answers[0]))
+	if len(results[0]) > 0 {
+		return fmt.Errorf("create database roles: %s", joinFirstColumn(results[0]))
 	}
-	// In this order an interruption leaves all settings in force: what PostgreSQL
-	// has read of postgresql.auto.conf stands in the new file.
+	// This order preserves all settings after an interruption: the new postgresql.conf includes the values from postgresql.auto.conf.
 	for _, f := range []struct {
 		name string
 		text []byte
 	}{
-		{"postgresql.conf", a.settings.conf(a.server.conf)},
+		{"postgresql.conf", a.settings.renderConf(a.server.conf)},
 		{"postgresql.auto.conf", []byte("# Do not edit this file manually!\n# It will be overwritten by the ALTER SYSTEM command.\n")},
 	} {
-		if err := a.replace(f.name, f.text); err != nil {
+		if err := a.replaceFile(f.name, f.text); err != nil {
 			return err
 		}
 	}
-	// Patroni would take it for the operator's file.
+	// Patroni would treat this file as the operator's configuration.
 	base := filepath.Join(a.Dir, "postgresql.base.conf")
-	if err := fsx.Rename(base, base+beforeSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	if err := fsx.Rename(base, base+backupSuffix); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("move old settings aside: %w", err)
 	}
 	return fsx.SyncDir(a.Dir)
 }
 
-// replace writes one of PostgreSQL's files. The first one that stood there stays
-// beside, with the suffix beforeSuffix.
-func (a *Adoption) replace(name string, text []byte) error {
+// replaceFile writes a file in the data directory and preserves the first original under backupSuffix.
+func (a *Adoption) replaceFile(name string, text []byte) error {
 	path := filepath.Join(a.Dir, name)
 	uid, gid := int(a.server.owner.UID), int(a.server.owner.GID)
 	old, err := fsx.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read old settings: %w", err)
 	}
-	if _, there := os.Lstat(path + beforeSuffix); err == nil && errors.Is(there, fs.ErrNotExist) {
-		if err := fsx.WriteFile(path+beforeSuffix, old, 0o600, uid, gid); err != nil {
+	if _, statErr := os.Lstat(path + backupSuffix); err == nil && errors.Is(statErr, fs.ErrNotExist) {
+		if err := fsx.WriteFile(path+backupSuffix, old, 0o600, uid, gid); err != nil {
 			return fmt.Errorf("keep old settings: %w", err)
 		}
 	}

@@ -19,7 +19,7 @@ import (
 	"pgha/supervisor"
 )
 
-// oldServer is a PostgreSQL that was there before pgha.
+// oldServer is a PostgreSQL that predates pgha.
 type oldServer struct{ singleUser }
 
 func newOldServer(t *testing.T) oldServer {
@@ -28,11 +28,11 @@ func newOldServer(t *testing.T) oldServer {
 	if err != nil {
 		t.Fatal(err)
 	}
-	own, err := LookupOwners(cluster.RoleData)
+	owners, err := LookupOwners(cluster.RoleData)
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Not t.TempDir: PostgreSQL's user has to get there.
+	// Not t.TempDir: the PostgreSQL user needs access.
 	parent, err := os.MkdirTemp("", "pgha-old-")
 	if err != nil {
 		t.Fatal(err)
@@ -42,16 +42,16 @@ func newOldServer(t *testing.T) oldServer {
 			t.Error(err)
 		}
 	})
-	if err := os.Chown(parent, int(own.Postgres.UID), int(own.Postgres.GID)); err != nil {
+	if err := os.Chown(parent, int(owners.Postgres.UID), int(owners.Postgres.GID)); err != nil {
 		t.Fatal(err)
 	}
-	s := oldServer{singleUser{binDir: pg.BinDir, dir: filepath.Join(parent, "my data"), owner: own.Postgres}}
+	s := oldServer{singleUser{binDir: pg.BinDir, dir: filepath.Join(parent, "my data"), owner: owners.Postgres}}
 	s.conf = filepath.Join(s.dir, "postgresql.conf")
-	s.tool(t, "initdb", "-D", s.dir, "--no-sync", "--auth=peer")
+	s.runTool(t, "initdb", "-D", s.dir, "--no-sync", "--auth=peer")
 	return s
 }
 
-func (s oldServer) tool(t *testing.T, name string, args ...string) {
+func (s oldServer) runTool(t *testing.T, name string, args ...string) {
 	t.Helper()
 	cmd := exec.CommandContext(t.Context(), filepath.Join(s.binDir, name), args...)
 	cmd.Env, cmd.Dir = supervisor.PlainEnv, "/"
@@ -61,15 +61,15 @@ func (s oldServer) tool(t *testing.T, name string, args ...string) {
 	}
 }
 
-func (s oldServer) sql(t *testing.T, statements ...string) {
+func (s oldServer) execSQL(t *testing.T, statements ...string) {
 	t.Helper()
 	if _, err := s.run(t.Context(), statements); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// append adds to one of the server's files and returns what takes it back.
-func (s oldServer) append(t *testing.T, name, text string) func() {
+// appendFile appends text to one of the server's files and returns an undo function.
+func (s oldServer) appendFile(t *testing.T, name, text string) func() {
 	t.Helper()
 	path := filepath.Join(s.dir, name)
 	old, err := os.ReadFile(path)
@@ -95,34 +95,33 @@ func (s oldServer) append(t *testing.T, name, text string) func() {
 	}
 }
 
-// One server for all of it: initdb takes its time.
+// The subtests share one server because initdb is slow.
 func TestAdopt(t *testing.T) {
 	s := newOldServer(t)
-	t.Run("refusals", func(t *testing.T) { testSurveyRefuses(t, s) })
-	t.Run("crashed", func(t *testing.T) { testCrashed(t, s) })
+	t.Run("refusals", func(t *testing.T) { testAdoptionRefusals(t, s) })
+	t.Run("crashed", func(t *testing.T) { testAdoptAfterCrash(t, s) })
 	t.Run("no pg_hba.conf", func(t *testing.T) { testNoHBA(t, s) })
 	t.Run("after Patroni", func(t *testing.T) { testFormerPatroni(t, s) })
-	t.Run("any value", func(t *testing.T) { testAnyValue(t, s) })
+	t.Run("any value", func(t *testing.T) { testConfValuesRoundTrip(t, s) })
 	t.Run("settings", func(t *testing.T) { testAdoptSettings(t, s) })
 }
 
-// What cannot be taken over is refused, with the reason and the remedy, and stays
-// as it was.
-func testSurveyRefuses(t *testing.T, s oldServer) {
-	at := func(name string) string { return filepath.Join(s.dir, name) }
+// A refusal gives the reason and the remedy, and changes no files.
+func testAdoptionRefusals(t *testing.T, s oldServer) {
+	inDataDir := func(name string) string { return filepath.Join(s.dir, name) }
 	conf := func(text string) func(*testing.T) func() {
-		return func(t *testing.T) func() { return s.append(t, "postgresql.conf", text) }
+		return func(t *testing.T) func() { return s.appendFile(t, "postgresql.conf", text) }
 	}
 	file := func(name string) func(*testing.T) func() {
-		return func(t *testing.T) func() { return s.append(t, name, "") }
+		return func(t *testing.T) func() { return s.appendFile(t, name, "") }
 	}
 	moved := func(name string) func(*testing.T) func() {
 		return func(t *testing.T) func() {
-			if err := os.Rename(at(name), at(name)+".away"); err != nil {
+			if err := os.Rename(inDataDir(name), inDataDir(name)+".away"); err != nil {
 				t.Fatal(err)
 			}
 			return func() {
-				if err := os.Rename(at(name)+".away", at(name)); err != nil {
+				if err := os.Rename(inDataDir(name)+".away", inDataDir(name)); err != nil {
 					t.Fatal(err)
 				}
 			}
@@ -130,24 +129,24 @@ func testSurveyRefuses(t *testing.T, s oldServer) {
 	}
 	sql := func(do, undo string) func(*testing.T) func() {
 		return func(t *testing.T) func() {
-			s.sql(t, do)
-			return func() { s.sql(t, undo) }
+			s.execSQL(t, do)
+			return func() { s.execSQL(t, undo) }
 		}
 	}
 	for _, tc := range []struct {
-		name string
-		make func(*testing.T) func()
-		want []string
+		name  string
+		setup func(*testing.T) func()
+		want  []string
 	}{
 		{"a standby", file("standby.signal"), []string{"belongs to a standby", "adopt the primary's"}},
 		{"a recovery to come", file("recovery.signal"), []string{"restored backup", "wait until it is promoted"}},
 		{"a backup", file("backup_label"), []string{"restored and has not been recovered", "runuser -u postgres", "--single"}},
 		{"WAL's disk away", moved("pg_wal"), []string{"pg_wal of this database is not there", "mount its disk"}},
 		{"table space's disk away", func(t *testing.T) func() {
-			if err := os.Symlink("/nowhere/fast", at("pg_tblspc/16384")); err != nil {
+			if err := os.Symlink("/nowhere/fast", inDataDir("pg_tblspc/16384")); err != nil {
 				t.Fatal(err)
 			}
-			return func() { _ = os.Remove(at("pg_tblspc/16384")) }
+			return func() { _ = os.Remove(inDataDir("pg_tblspc/16384")) }
 		}, []string{"/nowhere/fast of this database is not there", "mount its disk"}},
 		{"another owner", func(t *testing.T) func() {
 			if err := os.Chown(s.dir, 0, 0); err != nil {
@@ -159,18 +158,18 @@ func testSurveyRefuses(t *testing.T, s oldServer) {
 		{"a library that is not here", conf("shared_preload_libraries = 'pg_klingon'\n"), []string{`could not access file "pg_klingon"`, "install the package"}},
 		{"a mistake", conf("work_mem = many\n"), []string{`invalid value for parameter "work_mem": "many"`, "see that the old server starts"}},
 		{"a byte-order mark", func(t *testing.T) func() {
-			undo := s.append(t, "postgresql.conf", "include 'windows.conf'\n")
-			more := s.append(t, "windows.conf", "\ufeff# by Notepad\nwork_mem = 8MB\n")
+			undo := s.appendFile(t, "postgresql.conf", "include 'windows.conf'\n")
+			more := s.appendFile(t, "windows.conf", "\ufeff# by Notepad\nwork_mem = 8MB\n")
 			return func() { undo(); more() }
 		}, []string{"byte-order mark", "windows.conf was saved"}},
 		{"an include that is gone", conf("include '/nowhere/more.conf'\n"), []string{"/nowhere/more.conf"}},
 		{"a superuser that may not log in", sql("ALTER ROLE postgres NOLOGIN", "ALTER ROLE postgres LOGIN"), []string{"CREATE ROLE postgres SUPERUSER LOGIN"}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			undo := tc.make(t)
+			undo := tc.setup(t)
 			defer undo()
-			before := s.files(t)
-			_, err := Survey(t.Context(), s.binDir, s.dir)
+			before := s.configFiles(t)
+			_, err := PlanAdoption(t.Context(), s.binDir, s.dir)
 			if err == nil {
 				t.Fatal("it was not refused")
 			}
@@ -179,19 +178,19 @@ func testSurveyRefuses(t *testing.T, s oldServer) {
 					t.Errorf("it does not say %q: %v", want, err)
 				}
 			}
-			if diff := cmp.Diff(before, s.files(t)); diff != "" {
+			if diff := cmp.Diff(before, s.configFiles(t)); diff != "" {
 				t.Errorf("files were changed (-before +after):\n%s", diff)
 			}
 		})
 	}
 }
 
-// The command that is named for a server that has crashed makes it fit.
-func testCrashed(t *testing.T, s oldServer) {
+// The suggested command makes a crashed server adoptable.
+func testAdoptAfterCrash(t *testing.T, s oldServer) {
 	if _, err := s.run(t.Context(), []string{"COPY (SELECT 1) TO PROGRAM 'kill -9 $PPID'"}); err == nil {
 		t.Fatal("PostgreSQL has survived")
 	}
-	_, err := Survey(t.Context(), s.binDir, s.dir)
+	_, err := PlanAdoption(t.Context(), s.binDir, s.dir)
 	if err == nil || !strings.Contains(err.Error(), "was not shut down in order") {
 		t.Fatalf("after a crash: %v", err)
 	}
@@ -199,7 +198,7 @@ func testCrashed(t *testing.T, s oldServer) {
 	if out, err := exec.CommandContext(t.Context(), "/bin/sh", "-c", lines[1]).CombinedOutput(); err != nil {
 		t.Fatalf("%s: %v: %s", lines[1], err, out)
 	}
-	if _, err := Survey(t.Context(), s.binDir, s.dir); err != nil {
+	if _, err := PlanAdoption(t.Context(), s.binDir, s.dir); err != nil {
 		t.Error(err)
 	}
 }
@@ -210,7 +209,7 @@ func testNoHBA(t *testing.T, s oldServer) {
 	if err := os.Rename(path, path+".away"); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := Survey(t.Context(), s.binDir, s.dir); err != nil {
+	if _, err := PlanAdoption(t.Context(), s.binDir, s.dir); err != nil {
 		t.Error(err)
 	}
 	if err := os.Rename(path+".away", path); err != nil {
@@ -220,19 +219,19 @@ func testNoHBA(t *testing.T, s oldServer) {
 
 // Patroni has left a postgresql.conf of its own, which includes the operator's.
 func testFormerPatroni(t *testing.T, s oldServer) {
-	defer s.append(t, "postgresql.base.conf", "work_mem = 5MB\n")()
-	defer s.append(t, "postgresql.conf", "include 'postgresql.base.conf'\ncluster_name = 'old'\nmax_connections = '77'\nwal_log_hints = 'on'\n")()
-	a, err := Survey(t.Context(), s.binDir, s.dir)
+	defer s.appendFile(t, "postgresql.base.conf", "work_mem = 5MB\n")()
+	defer s.appendFile(t, "postgresql.conf", "include 'postgresql.base.conf'\ncluster_name = 'old'\nmax_connections = '77'\nwal_log_hints = 'on'\n")()
+	a, err := PlanAdoption(t.Context(), s.binDir, s.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if work, most := a.settings.Kept["work_mem"], a.settings.Carried["max_connections"]; work != "5MB" || most != "77" {
-		t.Errorf("work_mem is %q and max_connections %q, want 5MB and 77", work, most)
+	if work, maxConns := a.settings.Retained["work_mem"], a.settings.ClusterWide["max_connections"]; work != "5MB" || maxConns != "77" {
+		t.Errorf("work_mem is %q and max_connections %q, want 5MB and 77", work, maxConns)
 	}
 }
 
-// files are the server's own files that an adoption replaces.
-func (s oldServer) files(t *testing.T) map[string]string {
+// configFiles returns the contents of the files that an adoption replaces.
+func (s oldServer) configFiles(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	names, err := filepath.Glob(filepath.Join(s.dir, "postgresql*"))
@@ -249,12 +248,11 @@ func (s oldServer) files(t *testing.T) map[string]string {
 	return out
 }
 
-// A server that has lived is taken over with what somebody has chosen, and an
-// interrupted adoption finds the same again.
+// Adoption preserves the operator's settings, and a retry after an interruption finds the same settings.
 func testAdoptSettings(t *testing.T, s oldServer) {
 	more := filepath.Join(filepath.Dir(s.dir), "more.conf")
-	s.append(t, "../more.conf", "deadlock_timeout = 7s\nmy.setting = 'it''s # \xfc \\\\ \\n'\n")
-	s.append(t, "postgresql.conf", strings.ReplaceAll(`
+	s.appendFile(t, "../more.conf", "deadlock_timeout = 7s\nmy.setting = 'it''s # \xfc \\\\ \\n'\n")
+	s.appendFile(t, "postgresql.conf", strings.ReplaceAll(`
 synchronous_standby_names = 'ANY 1 (n2)'   # a restored cluster's
 Work_Mem 16MB
 shared_buffers = '64MB' # chosen
@@ -270,26 +268,26 @@ maintenance_work_mem = 1GB
 maintenance_work_mem = 65MB
 include '`+more+`'
 `, "\n", "\r\n"))
-	s.append(t, "postgresql.auto.conf", "full_page_writes = 'off'\nlog_min_duration_statement = '1s'\nprimary_conninfo = 'host=gone'\n")
-	s.sql(t, "CREATE ROLE replicator LOGIN PASSWORD 'x'", "SET password_encryption = md5", `CREATE ROLE "Old App" LOGIN PASSWORD 'x'`,
+	s.appendFile(t, "postgresql.auto.conf", "full_page_writes = 'off'\nlog_min_duration_statement = '1s'\nprimary_conninfo = 'host=gone'\n")
+	s.execSQL(t, "CREATE ROLE replicator LOGIN PASSWORD 'x'", "SET password_encryption = md5", `CREATE ROLE "Old App" LOGIN PASSWORD 'x'`,
 		"SELECT pg_create_physical_replication_slot('barman')", "SELECT pg_create_logical_replication_slot('debezium', 'test_decoding')",
 		"ALTER ROLE postgres SET default_transaction_read_only = on", "ALTER DATABASE postgres SET search_path = nowhere")
 
-	s.sql(t, `CREATE ROLE "by LDAP" LOGIN`, "CREATE ROLE nobody")
-	s.append(t, "pg_hba.conf", "host all all 10.1.0.0/16 ldap ldapserver=ldap.example ldapprefix=uid=\nhost all all 10.1.0.0/16 md5\nhost all all 172.16.0.0 255.240.0.0 md5\nhost all all fd00::/8 md5\nhost all all 192.168.0.0/16 reject\n")
-	a, err := Survey(t.Context(), s.binDir, s.dir)
+	s.execSQL(t, `CREATE ROLE "by LDAP" LOGIN`, "CREATE ROLE nobody")
+	s.appendFile(t, "pg_hba.conf", "host all all 10.1.0.0/16 ldap ldapserver=ldap.example ldapprefix=uid=\nhost all all 10.1.0.0/16 md5\nhost all all 172.16.0.0 255.240.0.0 md5\nhost all all fd00::/8 md5\nhost all all 192.168.0.0/16 reject\n")
+	a, err := PlanAdoption(t.Context(), s.binDir, s.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	if notes := strings.Join(a.settings.notes(), "\n"); !strings.Contains(notes, `log_line_prefix="\xe9 " (the settings of a cluster are UTF-8`) {
 		t.Errorf("a value in another encoding: %s", notes)
 	}
-	carried := map[string]string{"work_mem": "16MB", "shared_buffers": "64MB", "max_connections": "128", "wal_keep_size": "1GB", "maintenance_work_mem": "65MB", "wal_level": "logical", "max_replication_slots": "12"}
-	if diff := cmp.Diff(carried, a.settings.Carried); diff != "" {
+	wantClusterWide := map[string]string{"work_mem": "16MB", "shared_buffers": "64MB", "max_connections": "128", "wal_keep_size": "1GB", "maintenance_work_mem": "65MB", "wal_level": "logical", "max_replication_slots": "12"}
+	if diff := cmp.Diff(wantClusterWide, a.settings.ClusterWide); diff != "" {
 		t.Errorf("carried (-want +got):\n%s", diff)
 	}
 	for name, want := range map[string]string{"deadlock_timeout": "7s", "my.setting": "it's # \xfc \\ \n", "log_min_duration_statement": "1s", "work_mem": "16MB"} {
-		if got := a.settings.Kept[name]; got != want {
+		if got := a.settings.Retained[name]; got != want {
 			t.Errorf("%s is kept as %q, want %q", name, got, want)
 		}
 	}
@@ -305,31 +303,31 @@ include '`+more+`'
 		}
 	}
 
-	before := s.files(t)
-	if err := a.take(t.Context()); err != nil {
+	before := s.configFiles(t)
+	if err := a.apply(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	after := s.files(t)
+	after := s.configFiles(t)
 	for name, text := range before {
-		if after[name+beforeSuffix] != text {
+		if after[name+backupSuffix] != text {
 			t.Errorf("%s was not kept beside", name)
 		}
 	}
-	again, err := Survey(t.Context(), s.binDir, s.dir)
+	retry, err := PlanAdoption(t.Context(), s.binDir, s.dir)
 	if err != nil {
 		t.Fatal(err)
 	}
-	a.settings.Dropped = nil // they are gone
-	if diff := cmp.Diff(a.settings, again.settings); diff != "" {
+	a.settings.Dropped = nil // no longer in the file
+	if diff := cmp.Diff(a.settings, retry.settings); diff != "" {
 		t.Errorf("settings after an interrupted adoption (-want +got):\n%s", diff)
 	}
-	if err := again.take(t.Context()); err != nil {
+	if err := retry.apply(t.Context()); err != nil {
 		t.Error(err)
 	}
 }
 
-// Whatever stands in a value, PostgreSQL reads it back from the new file.
-func testAnyValue(t *testing.T, s oldServer) {
+// PostgreSQL reads any value back unchanged from the generated file.
+func testConfValuesRoundTrip(t *testing.T, s oldServer) {
 	const seed = 16
 	r := rand.New(rand.NewPCG(seed, seed))
 	want := map[string]string{}
@@ -342,7 +340,7 @@ func testAnyValue(t *testing.T, s oldServer) {
 		}
 		want[fmt.Sprintf("x.p%03d", i)] = string(value)
 	}
-	defer s.append(t, "postgresql.conf", string(settled{Kept: want}.conf("a\nfile")))()
+	defer s.appendFile(t, "postgresql.conf", string(adoptedSettings{Retained: want}.renderConf("a\nfile")))()
 	rows, err := s.run(t.Context(), nil, "SELECT ARRAY[name, setting] FROM pg_file_settings WHERE name LIKE 'x.%' ORDER BY seqno")
 	if err != nil {
 		t.Fatal(err)

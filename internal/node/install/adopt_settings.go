@@ -11,82 +11,76 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// fileSetting is a line of an adopted PostgreSQL's configuration, as PostgreSQL
-// itself has read it.
+// fileSetting is a configuration line as PostgreSQL parsed it.
 type fileSetting struct {
 	Name, Value string
-	Base        string // the value in force, in the parameter's own unit
+	Base        string // the effective value, in the parameter's base unit
 	File        string
 }
 
-// droppedSetting is one that does not count any more.
-type droppedSetting struct{ Name, Value, Why string }
+type droppedSetting struct{ Name, Value, Reason string }
 
-// settled says what becomes of an adopted PostgreSQL's settings.
-type settled struct {
-	// Kept stand in its postgresql.conf: all that pgha does not forbid.
-	Kept map[string]string
-	// Carried are those of Kept that pgha would otherwise choose itself. As settings
-	// of the cluster they stay, and can be changed.
-	Carried map[string]string
-	// Dropped are those that somebody has chosen and that cannot stay.
+// adoptedSettings classifies the settings of an adopted PostgreSQL.
+type adoptedSettings struct {
+	// Retained holds all settings that pgha allows. They go into postgresql.conf.
+	Retained map[string]string
+	// ClusterWide is the subset of Retained that pgha would otherwise choose itself. As cluster settings they persist and can be changed.
+	ClusterWide map[string]string
+	// Dropped lists explicitly configured settings that cannot be retained.
 	Dropped []droppedSetting
 }
 
-// stockSettings are what initdb and Debian write into every postgresql.conf: nobody
-// has chosen them.
+// stockSettings are the defaults that initdb and Debian write into every postgresql.conf.
 var stockSettings = map[string]string{
 	"shared_buffers": "128MB", "max_connections": "100", "max_wal_size": "1GB", "min_wal_size": "80MB",
 	"log_line_prefix": "%m [%p] %q%u@%d ", "port": "5432", "ssl": "on", "wal_level": "replica",
 	"ssl_cert_file": "/etc/ssl/certs/ssl-cert-snakeoil.pem", "ssl_key_file": "/etc/ssl/private/ssl-cert-snakeoil.key",
 }
 
-// placeSettings say where a server of its own has its files: with pgha they are
-// elsewhere, and nobody misses them.
-var placeSettings = map[string]bool{
+// locationSettings locate a standalone server's files. pgha uses other locations and drops them silently.
+var locationSettings = map[string]bool{
 	"data_directory": true, "hba_file": true, "ident_file": true, "external_pid_file": true, "stats_temp_directory": true,
 	"unix_socket_directories": true, "cluster_name": true, "log_timezone": true, "cron.host": true,
 }
 
-// ownSettings is the part of ours that a former cluster of pgha's had chosen for
-// its nodes alike, or by its profile: those follow this version and this cluster.
-func ownSettings() map[string]bool {
-	own, wide := map[string]bool{}, map[string]string{}
+// generatedSettings returns the parameters that a former pgha cluster set by default or by profile. They take the values of this
+// version and cluster.
+func generatedSettings() map[string]bool {
+	generated, wide := map[string]bool{}, map[string]string{}
 	for _, p := range (patroni.Config{Profile: patroni.ProfileWide}).Parameters() {
 		wide[p.Name] = p.Value
 	}
 	for _, p := range (patroni.Config{Profile: patroni.ProfileFast}).Parameters() {
-		own[p.Name] = p.Origin == patroni.OriginDefault || p.Value != wide[p.Name]
+		generated[p.Name] = p.Origin == patroni.OriginDefault || p.Value != wide[p.Name]
 	}
-	return own
+	return generated
 }
 
-// settle decides what becomes of the settings of an adopted PostgreSQL. list has
-// them in the order in which PostgreSQL reads them.
-func settle(list []fileSetting) settled {
+// classifySettings decides which settings to retain. list must be in the order in which PostgreSQL reads it.
+func classifySettings(list []fileSetting) adoptedSettings {
 	last := map[string]fileSetting{}
 	for _, s := range list {
 		s.Name = strings.ToLower(s.Name)
 		if patroni.IsShared(s.Name) && s.Name != "wal_keep_size" {
-			s.Value = s.Base // Patroni reads it too, and takes no 0x80 and no yes
+			s.Value = s.Base // Patroni cannot parse forms such as 0x80 or yes
 		}
 		last[s.Name] = s
 	}
-	var own map[string]bool // the file is that of a former cluster of pgha's
+	var generated map[string]bool // non-nil for a former pgha cluster
 	if last["unix_socket_directories"].Value == config.DefaultPaths().PostgresSocket() {
-		own = ownSettings()
+		generated = generatedSettings()
 		if command := last["archive_command"].Value; command == patroni.ArchiveNothing || strings.Contains(command, config.DefaultPaths().BackupConf()) {
-			// Its backups are not this cluster's.
-			own["archive_mode"], own["archive_command"], own["archive_timeout"] = true, true, true
+			// Do not inherit the former cluster's backups.
+			generated["archive_mode"], generated["archive_command"], generated["archive_timeout"] = true, true, true
 		}
 	}
-	out := settled{Kept: map[string]string{}, Carried: map[string]string{}}
+	out := adoptedSettings{Retained: map[string]string{}, ClusterWide: map[string]string{}}
 	for _, name := range slices.Sorted(maps.Keys(last)) {
 		s := last[name]
-		if placeSettings[name] || own[name] {
+		if locationSettings[name] || generated[name] {
 			continue
 		}
-		if stock, is := stockSettings[name]; is && s.Value == stock {
+		if stock, ok := stockSettings[name]; ok && s.Value == stock {
 			continue
 		}
 		reason, owned := patroni.Owned(name)
@@ -95,7 +89,7 @@ func settle(list []fileSetting) settled {
 			err = patroni.CheckShared(name, s.Value, s.Base)
 		}
 		switch {
-		case owned && own != nil: // pgha had set it
+		case owned && generated != nil: // pgha had set it
 		case owned:
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, reason})
 		case patroni.Adjustable(name) && !utf8.ValidString(s.Value):
@@ -103,37 +97,37 @@ func settle(list []fileSetting) settled {
 		case err != nil:
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, err.Error()})
 		default:
-			out.Kept[name] = s.Value
+			out.Retained[name] = s.Value
 			if patroni.Adjustable(name) {
-				out.Carried[name] = s.Value
+				out.ClusterWide[name] = s.Value
 			}
 		}
 	}
-	if patroni.WantsCronWorkers(out.Kept) {
-		out.Kept[patroni.CronWorkers] = "on"
+	if patroni.WantsCronWorkers(out.Retained) {
+		out.Retained[patroni.CronWorkers] = "on"
 	}
 	return out
 }
 
-// conf is the postgresql.conf that holds what is kept. from is where it comes from.
-func (s settled) conf(from string) []byte {
+// renderConf returns a postgresql.conf with the retained settings and a header that names source.
+func (s adoptedSettings) renderConf(source string) []byte {
 	var b strings.Builder
-	fmt.Fprintf(&b, "%s%s\n", adoptedHeader, strings.ReplaceAll(from, "\n", " "))
-	for _, name := range slices.Sorted(maps.Keys(s.Kept)) {
-		b.WriteString(patroni.ConfLine(patroni.Parameter{Name: name, Value: s.Kept[name]}))
+	fmt.Fprintf(&b, "%s%s\n", adoptedHeader, strings.ReplaceAll(source, "\n", " "))
+	for _, name := range slices.Sorted(maps.Keys(s.Retained)) {
+		b.WriteString(patroni.ConfLine(patroni.Parameter{Name: name, Value: s.Retained[name]}))
 	}
 	return []byte(b.String())
 }
 
-// notes name what does not count any more, a line a reason.
-func (s settled) notes() []string {
-	by := map[string][]string{}
+// notes lists the dropped settings, one line per reason.
+func (s adoptedSettings) notes() []string {
+	byReason := map[string][]string{}
 	for _, d := range s.Dropped {
-		by[d.Why] = append(by[d.Why], d.Name+"="+d.Value)
+		byReason[d.Reason] = append(byReason[d.Reason], d.Name+"="+d.Value)
 	}
 	var out []string
-	for _, why := range slices.Sorted(maps.Keys(by)) {
-		out = append(out, fmt.Sprintf("not taken over: %s (%s)", strings.Join(by[why], ", "), why))
+	for _, reason := range slices.Sorted(maps.Keys(byReason)) {
+		out = append(out, fmt.Sprintf("not taken over: %s (%s)", strings.Join(byReason[reason], ", "), reason))
 	}
 	return out
 }

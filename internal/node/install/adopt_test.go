@@ -36,17 +36,16 @@ PROJ_NETWORK ON
 	}
 }
 
-// The jobs of an adopted pg_cron go on: where it has logged in for them, nobody listens.
-func TestSettleCron(t *testing.T) {
-	got := settle([]fileSetting{{Name: "shared_preload_libraries", Value: "pg_cron"}, {Name: "cron.host", Value: "/var/run/postgresql"}})
-	if d := cmp.Diff(map[string]string{"shared_preload_libraries": "pg_cron", patroni.CronWorkers: "on"}, got.Kept); d != "" || len(got.Dropped) > 0 {
+// pg_cron jobs must keep running although the socket that they used no longer exists.
+func TestClassifySettingsEnablesCronWorkers(t *testing.T) {
+	got := classifySettings([]fileSetting{{Name: "shared_preload_libraries", Value: "pg_cron"}, {Name: "cron.host", Value: "/var/run/postgresql"}})
+	if d := cmp.Diff(map[string]string{"shared_preload_libraries": "pg_cron", patroni.CronWorkers: "on"}, got.Retained); d != "" || len(got.Dropped) > 0 {
 		t.Errorf("dropped %v (-want +got):\n%s", got.Dropped, d)
 	}
 }
 
-// The settings of a former cluster of pgha's that it had made itself follow this
-// version; what was sized or chosen there stays.
-func TestSettleFormerCluster(t *testing.T) {
+// A former pgha cluster's generated defaults are dropped; its sized and configured settings are retained.
+func TestClassifySettingsOfFormerCluster(t *testing.T) {
 	var list []fileSetting
 	former := patroni.Config{Profile: patroni.ProfileWide, SocketDir: config.DefaultPaths().PostgresSocket(), Postgres: map[string]string{
 		"work_mem": "9MB", "deadlock_timeout": "3s", "archive_mode": "on", "archive_command": "/usr/bin/pgbackrest --config=/var/lib/pgha/backup/pgbackrest.conf archive-push %p",
@@ -55,15 +54,15 @@ func TestSettleFormerCluster(t *testing.T) {
 		list = append(list, fileSetting{Name: p.Name, Value: p.Value, Base: p.Value})
 	}
 	list = append(list, fileSetting{Name: "synchronous_standby_names", Value: "n2"}, fileSetting{Name: "max_connections", Value: "77", Base: "77"})
-	got := settle(list)
+	got := classifySettings(list)
 	if len(got.Dropped) > 0 {
 		t.Errorf("dropped with a word: %v", got.Dropped)
 	}
-	if got.Carried["work_mem"] != "9MB" || got.Carried["max_connections"] != "77" || got.Kept["deadlock_timeout"] != "3s" {
+	if got.ClusterWide["work_mem"] != "9MB" || got.ClusterWide["max_connections"] != "77" || got.Retained["deadlock_timeout"] != "3s" {
 		t.Errorf("what was chosen is gone: %v", got)
 	}
 	for _, name := range []string{"tcp_user_timeout", "tcp_keepalives_idle", "random_page_cost", "ssl_cert_file", "archive_mode", "archive_command"} {
-		if v, ok := got.Kept[name]; ok {
+		if v, ok := got.Retained[name]; ok {
 			t.Errorf("%s=%s was not chosen", name, v)
 		}
 	}

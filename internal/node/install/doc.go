@@ -1,9 +1,6 @@
-// Package install makes a host a node, and none again: it looks whether the host can be
-// one, writes what init and join have agreed on, takes a PostgreSQL over that is there
-// already, says what the unit may do, and undoes all of it at a reset. Before a daemon uses
-// what is on disk, it looks who else could have read or written it.
+// Package install sets up a host as a node and resets it. It runs preflight checks, writes the files for init and join, adopts an
+// existing PostgreSQL and defines the systemd unit's sandbox. It also checks file permissions before the daemon uses the files.
 //
-// It works without a daemon, and leaves everything that needs a cluster to one. Until
-// all is written the host's state says that it is being prepared ([config.PhasePreparing]):
-// whatever was interrupted can be run again, or undone.
+// The package works without a daemon and leaves all steps that need a cluster to the daemon. The host stays in
+// [config.PhasePreparing] until all files are written, so an interrupted setup can be retried or undone.
 package install

@@ -13,8 +13,8 @@ import (
 	"pgha/internal/model/config"
 )
 
-// files are the names and contents of all files below the paths.
-func files(t *testing.T, p config.Paths) map[string]string {
+// hashFiles returns the hash of every file below the node's paths.
+func hashFiles(t *testing.T, p config.Paths) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for _, root := range []string{p.Etc, p.Lib, p.Run, p.Log} {
@@ -33,7 +33,7 @@ func files(t *testing.T, p config.Paths) map[string]string {
 	return out
 }
 
-// tempPaths are a node's paths in a directory of the test's own.
+// tempPaths returns a node's paths in a temporary directory.
 func tempPaths(t testing.TB) config.Paths {
 	t.Helper()
 	dir := t.TempDir()
@@ -55,7 +55,7 @@ func testConfig(name string, role cluster.NodeRole) config.File {
 	return c
 }
 
-func write(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 		t.Fatal(err)

@@ -12,12 +12,12 @@ import (
 	"pgha/supervisor"
 )
 
-// Owners are the operating system's users of the children.
+// Owners are the operating system users of the managed processes.
 type Owners struct {
 	Postgres, HAProxy *supervisor.User
 }
 
-// LookupOwners finds the users that a node's packages have made; a witness needs none.
+// LookupOwners finds the users that a node's packages created. A witness needs none.
 func LookupOwners(role cluster.NodeRole) (Owners, error) {
 	var o Owners
 	if role != cluster.RoleData {
@@ -25,13 +25,13 @@ func LookupOwners(role cluster.NodeRole) (Owners, error) {
 	}
 	var errs [2]error
 	o.Postgres, errs[0] = postgresUser()
-	o.HAProxy, errs[1] = userOf("haproxy", host.LookupLocalUser)
+	o.HAProxy, errs[1] = lookupUser("haproxy", host.LookupLocalUser)
 	return o, errors.Join(errs[:]...)
 }
 
-func postgresUser() (*supervisor.User, error) { return userOf(patroni.OSUser, host.LookupUser) }
+func postgresUser() (*supervisor.User, error) { return lookupUser(patroni.OSUser, host.LookupUser) }
 
-func userOf(name string, lookup func(string) (uid, gid uint32, groups []uint32, err error)) (*supervisor.User, error) {
+func lookupUser(name string, lookup func(string) (uid, gid uint32, groups []uint32, err error)) (*supervisor.User, error) {
 	uid, gid, groups, err := lookup(name)
 	if err != nil {
 		return nil, fmt.Errorf("look up user %s (its package creates it): %w", name, err)
@@ -39,7 +39,7 @@ func userOf(name string, lookup func(string) (uid, gid uint32, groups []uint32, 
 	return &supervisor.User{UID: uid, GID: gid, Groups: groups}, nil
 }
 
-// PKIDir is the directory of certificates and keys, with who may read which.
+// PKIDir returns the directory of certificates and keys, with the owner for each role.
 func PKIDir(p config.Paths, o Owners) pki.Dir {
 	d := pki.Dir{Path: p.PKI(), Owners: map[pki.Role]pki.Owner{}}
 	if o.Postgres != nil {

@@ -18,35 +18,34 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// Free space below which a node is not made, in bytes.
+// Minimum free space for a new node, in bytes.
 const (
 	minFreeData    = 1 << 30
 	minFreeWitness = 200 << 20
 )
 
-// CheckFresh refuses a host that is a node already, or that holds another
-// node's files. again is the state of an interrupted init or join that may be
-// run again.
-func CheckFresh(p config.Paths, founder bool) (again *config.State, err error) {
+// CheckFresh rejects a host that is already a node or holds another node's files. It returns the state of an interrupted init or
+// join that may be retried.
+func CheckFresh(p config.Paths, bootstrap bool) (interrupted *config.State, err error) {
 	s, err := config.LoadState(p)
 	switch {
 	case errors.Is(err, config.ErrNoNode):
 	case err != nil:
 		return nil, err
-	case s.Phase == config.PhasePreparing && s.IsBootstrapNode == founder:
+	case s.Phase == config.PhasePreparing && s.IsBootstrapNode == bootstrap:
 		return &s, nil
 	case s.Phase == config.PhasePreparing:
 		return nil, fmt.Errorf("%s was interrupted on this host: finish it by running it again, or clean up with pgha reset", config.SetupCommand(s))
 	default:
 		return nil, fmt.Errorf("this host is already node %q of cluster %q (%s): see pgha status; to use it for another cluster, pgha reset first", s.Node, s.ClusterName, s.ClusterID)
 	}
-	for dir, what := range map[string]string{p.Etcd(): "etcd data", p.PKI(): "certificates"} {
+	for dir, contents := range map[string]string{p.Etcd(): "etcd data", p.PKI(): "certificates"} {
 		empty, err := host.DirEmpty(dir)
 		if err != nil {
 			return nil, err
 		}
 		if !empty {
-			return nil, fmt.Errorf("%s holds the %s of a node, but %s is missing: restore that file if this is still a node, or move %s away", dir, what, p.State(), p.Lib)
+			return nil, fmt.Errorf("%s holds the %s of a node, but %s is missing: restore that file if this is still a node, or move %s away", dir, contents, p.State(), p.Lib)
 		}
 	}
 	if _, err := os.Stat(p.Config()); err == nil {
@@ -71,27 +70,27 @@ func CheckAddress(c config.File) error {
 
 // CheckPorts refuses when another program listens on a port of the node.
 func CheckPorts(c config.File) error {
-	var taken []string
+	var conflicts []string
 	for _, p := range c.Ports.All() {
 		if c.Role == cluster.RoleWitness && !p.Witness {
 			continue
 		}
-		who, err := listener(*p.Number)
+		process, err := portListener(*p.Number)
 		if err != nil {
 			return err
 		}
-		if who != "" {
-			taken = append(taken, fmt.Sprintf("port %d (%s) is taken by %s", *p.Number, p.Name, who))
+		if process != "" {
+			conflicts = append(conflicts, fmt.Sprintf("port %d (%s) is taken by %s", *p.Number, p.Name, process))
 		}
 	}
-	if len(taken) > 0 {
-		return fmt.Errorf("%s: stop what listens there, or choose another port (--port NAME=N)", strings.Join(taken, ", "))
+	if len(conflicts) > 0 {
+		return fmt.Errorf("%s: stop what listens there, or choose another port (--port NAME=N)", strings.Join(conflicts, ", "))
 	}
 	return nil
 }
 
-// listener is who listens on a port; "" is nobody.
-func listener(port uint16) (string, error) {
+// portListener describes the process that listens on port, or returns "".
+func portListener(port uint16) (string, error) {
 	proc, pid, found, err := host.PortOwner(port)
 	if !found || err != nil {
 		return "", err
@@ -102,14 +101,14 @@ func listener(port uint16) (string, error) {
 	return proc, nil
 }
 
-// TakenPorts says who listens on the ports of a process that does not run.
-func TakenPorts(c config.File, owner string) (taken []string) {
+// PortConflicts describes the listeners on the ports of the stopped process owner.
+func PortConflicts(c config.File, owner string) (conflicts []string) {
 	for _, port := range c.Ports.Of(owner) {
-		if who, err := listener(port); err == nil && who != "" {
-			taken = append(taken, fmt.Sprintf("port %d is taken by %s, and %s cannot start without it", port, who, owner))
+		if process, err := portListener(port); err == nil && process != "" {
+			conflicts = append(conflicts, fmt.Sprintf("port %d is taken by %s, and %s cannot start without it", port, process, owner))
 		}
 	}
-	return taken
+	return conflicts
 }
 
 // CheckDisk refuses a host whose disk is nearly full.
@@ -117,7 +116,7 @@ func CheckDisk(p config.Paths, c config.File) error {
 	need, dirs := uint64(minFreeWitness), []string{p.Lib}
 	if c.Role == cluster.RoleData {
 		need = minFreeData
-		if c.Postgres.DataDir != "" { // not chosen yet: it is going to be below Lib, or adopted
+		if c.Postgres.DataDir != "" { // if unset, it will be below Lib or adopted
 			dirs = append(dirs, c.Postgres.DataDir, filepath.Join(c.Postgres.DataDir, "pg_wal"))
 		}
 	}
@@ -164,8 +163,7 @@ func MissingPackages(role cluster.NodeRole, major int) []host.Package {
 	return missing
 }
 
-// CheckPatroni refuses a Patroni that pgha cannot run, or that is too old for the
-// PostgreSQL of a new cluster; major is 0 for a cluster that is there.
+// CheckPatroni rejects a Patroni that is unsupported or too old for a new cluster's PostgreSQL. major is 0 for an existing cluster.
 func CheckPatroni(ctx context.Context, major int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -176,8 +174,7 @@ func CheckPatroni(ctx context.Context, major int) error {
 	return cmp.Or(v.Supported(), v.Runs(major))
 }
 
-// ChoosePostgres returns the directory of PostgreSQL's programs: of the given
-// major version, or the newest one that pgha can run when major is 0.
+// ChoosePostgres returns the PostgreSQL installation of the given major version, or the newest supported version if major is 0.
 func ChoosePostgres(major int) (host.PG, error) {
 	found, err := host.PostgresBinDirs()
 	if err != nil {
@@ -186,9 +183,9 @@ func ChoosePostgres(major int) (host.PG, error) {
 	return choosePostgres(found, major)
 }
 
-// choosePostgres chooses among the installed ones, which stand newest first.
+// choosePostgres expects found to be sorted newest first.
 func choosePostgres(found []host.PG, major int) (host.PG, error) {
-	var unfit error
+	var unsupported error
 	for _, pg := range found {
 		if major != 0 && pg.Major != major {
 			continue
@@ -197,18 +194,18 @@ func choosePostgres(found []host.PG, major int) (host.PG, error) {
 		if err == nil {
 			return pg, nil
 		}
-		unfit = err
+		unsupported = err
 	}
 	switch {
-	case unfit != nil:
-		return host.PG{}, unfit
+	case unsupported != nil:
+		return host.PG{}, unsupported
 	case major == 0:
 		return host.PG{}, errors.New("no PostgreSQL is installed: install postgresql")
 	}
 	return host.PG{}, fmt.Errorf("PostgreSQL %d is needed and not installed here: install postgresql-%d", major, major)
 }
 
-// DefaultDataDir is where a node keeps PostgreSQL's data.
+// DefaultDataDir returns the default PostgreSQL data directory.
 func DefaultDataDir(p config.Paths, major int) string {
 	return filepath.Join(p.Lib, "postgres", fmt.Sprint(major), "data")
 }

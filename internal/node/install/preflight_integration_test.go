@@ -39,7 +39,7 @@ func TestCheckDisk(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	full := config.Paths{Lib: small + "/lib/pgha"} // not there yet: the file system counts
+	full := config.Paths{Lib: small + "/lib/pgha"} // does not exist yet; its file system is checked
 	data := testConfig("n1", cluster.RoleData)
 	data.Postgres.DataDir = small + "/data"
 	for name, f := range map[string]func() error{

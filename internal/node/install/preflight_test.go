@@ -17,23 +17,23 @@ import (
 )
 
 func TestCheckFresh(t *testing.T) {
-	state := func(phase config.Phase, founder bool) func(*testing.T, config.Paths) {
+	state := func(phase config.Phase, bootstrap bool) func(*testing.T, config.Paths) {
 		return func(t *testing.T, p config.Paths) {
-			s := config.State{ClusterID: "c0ffee", ClusterName: "shop", Node: "n1", Phase: phase, IsBootstrapNode: founder}
+			s := config.State{ClusterID: "c0ffee", ClusterName: "shop", Node: "n1", Phase: phase, IsBootstrapNode: bootstrap}
 			if err := s.Save(p); err != nil {
 				t.Fatal(err)
 			}
 		}
 	}
 	file := func(path func(config.Paths) string) func(*testing.T, config.Paths) {
-		return func(t *testing.T, p config.Paths) { write(t, path(p), "x") }
+		return func(t *testing.T, p config.Paths) { writeFile(t, path(p), "x") }
 	}
 	for _, tc := range []struct {
-		name   string
-		there  func(*testing.T, config.Paths)
-		init   bool // what is asked for
-		again  bool
-		refuse string // part of the error; "" = none
+		name        string
+		setup       func(*testing.T, config.Paths)
+		init        bool // init rather than join
+		interrupted bool
+		wantErr     string // substring; "" for no error
 	}{
 		{"a fresh host", func(*testing.T, config.Paths) {}, true, false, ""},
 		{"a node", state(config.PhaseReady, true), true, false, `already node "n1" of cluster "shop" (c0ffee): see pgha status`},
@@ -50,16 +50,16 @@ func TestCheckFresh(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			p := tempPaths(t)
-			tc.there(t, p)
-			before := files(t, p)
-			again, err := CheckFresh(p, tc.init)
-			if (again != nil) != tc.again {
-				t.Errorf("again is %v", again)
+			tc.setup(t, p)
+			before := hashFiles(t, p)
+			interrupted, err := CheckFresh(p, tc.init)
+			if (interrupted != nil) != tc.interrupted {
+				t.Errorf("again is %v", interrupted)
 			}
-			if (tc.refuse == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), tc.refuse) {
-				t.Errorf("error %v, want %q", err, tc.refuse)
+			if (tc.wantErr == "") != (err == nil) || err != nil && !strings.Contains(err.Error(), tc.wantErr) {
+				t.Errorf("error %v, want %q", err, tc.wantErr)
 			}
-			if diff := cmp.Diff(before, files(t, p)); diff != "" {
+			if diff := cmp.Diff(before, hashFiles(t, p)); diff != "" {
 				t.Errorf("files were changed:\n%s", diff)
 			}
 		})
@@ -98,7 +98,7 @@ func TestCheckPorts(t *testing.T) {
 	}
 }
 
-func TestTakenPorts(t *testing.T) {
+func TestPortConflicts(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -107,10 +107,10 @@ func TestTakenPorts(t *testing.T) {
 	c := testConfig("n1", cluster.RoleData)
 	c.Ports = cluster.Ports{ReadOnly: netip.MustParseAddrPort(l.Addr().String()).Port()}
 	want := fmt.Sprintf("port %d is taken by install.test (pid %d), and haproxy cannot start without it", c.Ports.ReadOnly, os.Getpid())
-	if diff := cmp.Diff([]string{want}, TakenPorts(c, "haproxy")); diff != "" {
+	if diff := cmp.Diff([]string{want}, PortConflicts(c, "haproxy")); diff != "" {
 		t.Error(diff)
 	}
-	if got := TakenPorts(c, "patroni"); got != nil {
+	if got := PortConflicts(c, "patroni"); got != nil {
 		t.Errorf("Patroni's port is free, and %q", got)
 	}
 }
@@ -122,7 +122,7 @@ func TestCheckDataDir(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	write(t, dir+"/PG_VERSION", "15\n")
+	writeFile(t, dir+"/PG_VERSION", "15\n")
 	err := CheckDataDir(dir)
 	if err == nil || !strings.Contains(err.Error(), "is not empty") || !strings.Contains(err.Error(), "--adopt "+dir) {
 		t.Errorf("a directory with files: %v", err)
@@ -134,7 +134,7 @@ func TestCheckDataDir(t *testing.T) {
 
 func TestCheckAdoptable(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir+"/file", "")
+	writeFile(t, dir+"/file", "")
 	for _, path := range []string{dir, dir + "/none"} {
 		if _, err := CheckAdoptable(path); err == nil || !strings.Contains(err.Error(), "not a PostgreSQL data directory") {
 			t.Errorf("%s: %v", path, err)
@@ -145,7 +145,7 @@ func TestCheckAdoptable(t *testing.T) {
 	}
 }
 
-func TestChooseAmongPostgres(t *testing.T) {
+func TestChoosePostgresVersion(t *testing.T) {
 	found := func(majors ...int) (pgs []host.PG) {
 		for _, m := range majors {
 			pgs = append(pgs, host.PG{Major: m})
@@ -153,11 +153,11 @@ func TestChooseAmongPostgres(t *testing.T) {
 		return pgs
 	}
 	for _, tc := range []struct {
-		name  string
-		found []host.PG
-		major int // asked for
-		want  int
-		fails string
+		name    string
+		found   []host.PG
+		major   int // requested version
+		want    int
+		wantErr string
 	}{
 		{"the newest", found(17, 15), 0, 17, ""},
 		{"the cluster's", found(17, 15), 15, 15, ""},
@@ -169,7 +169,7 @@ func TestChooseAmongPostgres(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			pg, err := choosePostgres(tc.found, tc.major)
-			if pg.Major != tc.want || (err == nil) != (tc.fails == "") || err != nil && !strings.Contains(err.Error(), tc.fails) {
+			if pg.Major != tc.want || (err == nil) != (tc.wantErr == "") || err != nil && !strings.Contains(err.Error(), tc.wantErr) {
 				t.Errorf("PostgreSQL %d, %v", pg.Major, err)
 			}
 		})

@@ -23,24 +23,23 @@ import (
 	"pgha/supervisor"
 )
 
-// Step is one part of a reset. Each can be repeated.
+// Step is an idempotent step of a reset.
 type Step struct {
 	Name string
 	Run  func(context.Context) error
 }
 
-// ResetSteps returns what makes this host no node any more, once its unit is
-// gone: what still runs is stopped, the firewall opened, and the data moved
-// to aside.
-func ResetSteps(p config.Paths, aside string) []Step {
+// ResetSteps returns the steps that reset this host after its unit is removed: stop the remaining processes, remove the firewall
+// and move the data to asideDir.
+func ResetSteps(p config.Paths, asideDir string) []Step {
 	return []Step{
 		{"stop the daemon, Patroni, PostgreSQL and HAProxy", func(ctx context.Context) error { return stopLeftovers(ctx, p) }},
 		{"remove the firewall's tables", removeTables},
-		{"move the data aside", func(context.Context) error { return moveAside(p, aside) }},
+		{"move the data aside", func(context.Context) error { return moveAside(p, asideDir) }},
 	}
 }
 
-// stopLeftovers ends what runs of this node without its daemon.
+// stopLeftovers stops this node's remaining processes.
 func stopLeftovers(ctx context.Context, p config.Paths) error {
 	cfg, errConfig := config.Load(p.Config())
 	var errs []error
@@ -63,7 +62,7 @@ func stopLeftovers(ctx context.Context, p config.Paths) error {
 	return errors.Join(errs...)
 }
 
-// StopLeftover ends a process that an earlier daemon has left running, by its name.
+// StopLeftover terminates the named process if an earlier daemon left it running.
 func StopLeftover(ctx context.Context, p config.Paths, name string) error {
 	pid, err := supervisor.Lookup(p.Run, name)
 	if err != nil || pid == 0 {
@@ -72,11 +71,11 @@ func StopLeftover(ctx context.Context, p config.Paths, name string) error {
 	return supervisor.Terminate(ctx, pid, syscall.SIGTERM, 90*time.Second)
 }
 
-// stopDaemon ends a daemon that runs without a unit.
+// stopDaemon terminates a daemon that runs without a unit.
 func stopDaemon(ctx context.Context, p config.Paths) error {
 	r, err := api.NewLocal(p).Report(ctx)
 	if errors.Is(err, api.ErrNotRunning) {
-		return stopSilent(ctx, p)
+		return stopDaemonByLock(ctx, p)
 	}
 	if err != nil {
 		return fmt.Errorf("find the daemon: %w", err)
@@ -84,9 +83,8 @@ func stopDaemon(ctx context.Context, p config.Paths) error {
 	return supervisor.Terminate(ctx, r.PID, syscall.SIGTERM, 3*time.Minute)
 }
 
-// stopSilent ends a daemon that does not answer yet, or any more: it is known by
-// its lock.
-func stopSilent(ctx context.Context, p config.Paths) error {
+// stopDaemonByLock terminates an unresponsive daemon, identified by its lock file.
+func stopDaemonByLock(ctx context.Context, p config.Paths) error {
 	unlock, err := config.LockDaemon(p)
 	if err == nil {
 		unlock()
@@ -103,12 +101,12 @@ func stopSilent(ctx context.Context, p config.Paths) error {
 	return supervisor.Terminate(ctx, pid, syscall.SIGTERM, 3*time.Minute)
 }
 
-// removeTables takes pgha's tables out of the kernel; PostgreSQL is gone.
+// removeTables deletes pgha's nftables tables. PostgreSQL must be stopped.
 func removeTables(ctx context.Context) error {
 	return errors.Join(RemoveFirewall(ctx), removeGate(ctx))
 }
 
-// RemoveFirewall takes the firewall's table out of the kernel.
+// RemoveFirewall deletes the firewall's nftables table.
 func RemoveFirewall(ctx context.Context) error {
 	fw, err := firewall.New(slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -117,11 +115,11 @@ func RemoveFirewall(ctx context.Context) error {
 	return fw.Remove(ctx)
 }
 
-// moveAside renames the state directory and takes the configuration along. The
-// state file goes last: until then the host is known to be half reset.
-func moveAside(p config.Paths, aside string) error {
-	if err := os.Mkdir(aside, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
-		return fmt.Errorf("make %s: %w", aside, err)
+// moveAside moves the configuration and the state directory's contents to asideDir. The state file moves last, so that an
+// incomplete reset is recognizable.
+func moveAside(p config.Paths, asideDir string) error {
+	if err := os.Mkdir(asideDir, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
+		return fmt.Errorf("make %s: %w", asideDir, err)
 	}
 	entries, err := os.ReadDir(p.Lib)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -129,12 +127,12 @@ func moveAside(p config.Paths, aside string) error {
 	}
 	var errs []error
 	move := func(from string) {
-		err := os.Rename(from, filepath.Join(aside, filepath.Base(from)))
+		err := os.Rename(from, filepath.Join(asideDir, filepath.Base(from)))
 		if errors.Is(err, syscall.EXDEV) { // the configuration, on another file system
-			err = copyAway(from, filepath.Join(aside, filepath.Base(from)))
+			err = copyAndRemove(from, filepath.Join(asideDir, filepath.Base(from)))
 		}
-		if errors.Is(err, syscall.EBUSY) { // a disk is mounted there, and keeps what is on it
-			err = moveWithin(from, aside)
+		if errors.Is(err, syscall.EBUSY) { // a mount point; the data stays on its disk
+			err = moveAsideOnMount(from, asideDir)
 		}
 		if err != nil && !errors.Is(err, fs.ErrNotExist) {
 			errs = append(errs, fmt.Errorf("move %s aside: %w", from, err))
@@ -142,7 +140,7 @@ func moveAside(p config.Paths, aside string) error {
 	}
 	move(p.Config())
 	for _, e := range entries {
-		// What pgha harden has kept belongs to the host, not to the node.
+		// The records of pgha harden belong to the host, not to the node.
 		if path := filepath.Join(p.Lib, e.Name()); path != p.State() && e.Name() != filepath.Base(harden.DefaultDir) && !strings.HasPrefix(e.Name(), config.ResetDirPrefix) {
 			move(path)
 		}
@@ -155,39 +153,38 @@ func moveAside(p config.Paths, aside string) error {
 	return errors.Join(errs...)
 }
 
-// moveWithin moves what is on a disk aside on that disk, with a link to it in aside.
-func moveWithin(disk, aside string) error {
-	to := filepath.Join(disk, filepath.Base(aside))
+// moveAsideOnMount moves a mount point's contents into a subdirectory and links to it from asideDir.
+func moveAsideOnMount(mountPoint, asideDir string) error {
+	to := filepath.Join(mountPoint, filepath.Base(asideDir))
 	if err := os.Mkdir(to, 0o711); err != nil && !errors.Is(err, fs.ErrExist) {
 		return err
 	}
-	entries, err := os.ReadDir(disk)
+	entries, err := os.ReadDir(mountPoint)
 	errs := []error{err}
 	for _, e := range entries {
 		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), config.ResetDirPrefix) {
-			errs = append(errs, os.Rename(filepath.Join(disk, e.Name()), filepath.Join(to, e.Name())))
+			errs = append(errs, os.Rename(filepath.Join(mountPoint, e.Name()), filepath.Join(to, e.Name())))
 		}
 	}
-	if err := os.Symlink(to, filepath.Join(aside, filepath.Base(disk))); !errors.Is(err, fs.ErrExist) {
+	if err := os.Symlink(to, filepath.Join(asideDir, filepath.Base(mountPoint))); !errors.Is(err, fs.ErrExist) {
 		errs = append(errs, err)
 	}
 	return errors.Join(errs...)
 }
 
-// MovedTo lists where a reset has put the data: aside, and a directory on each disk that
-// was mounted for it.
-func MovedTo(aside string) []string {
-	dirs := []string{aside}
-	links, _ := filepath.Glob(filepath.Join(aside, "*"))
+// SetAsideDirs returns the directories that hold the data after a reset: asideDir and a directory on each mounted disk.
+func SetAsideDirs(asideDir string) []string {
+	dirs := []string{asideDir}
+	links, _ := filepath.Glob(filepath.Join(asideDir, "*"))
 	for _, l := range links {
-		if to, err := os.Readlink(l); err == nil && filepath.Base(to) == filepath.Base(aside) {
+		if to, err := os.Readlink(l); err == nil && filepath.Base(to) == filepath.Base(asideDir) {
 			dirs = append(dirs, to)
 		}
 	}
 	return dirs
 }
 
-func copyAway(from, to string) error {
+func copyAndRemove(from, to string) error {
 	data, err := os.ReadFile(from)
 	if err != nil {
 		return err
@@ -198,7 +195,7 @@ func copyAway(from, to string) error {
 	return os.Remove(from)
 }
 
-// removeGate takes the gate out of the kernel; PostgreSQL must be gone.
+// removeGate removes the gate from the kernel. PostgreSQL must be stopped.
 func removeGate(ctx context.Context) error {
 	k, err := kernel.New(slog.New(slog.DiscardHandler), 1) // the port does not matter
 	if err != nil {

@@ -14,9 +14,9 @@ import (
 )
 
 func TestMoveAside(t *testing.T) {
-	p, s := founder(t)
-	write(t, p.Lib+"/reset-20200101T000000/old", "x")
-	write(t, p.Lib+"/harden/record.json", "x") // the host's, whatever becomes of the node
+	p, s := initTestNode(t)
+	writeFile(t, p.Lib+"/reset-20200101T000000/old", "x")
+	writeFile(t, p.Lib+"/harden/record.json", "x") // belongs to the host and must survive
 	aside := p.Aside(time.Date(2026, 1, 2, 3, 4, 5, 0, time.UTC))
 	if aside != p.Lib+"/reset-20260102T030405" {
 		t.Errorf("aside is %s", aside)
@@ -43,7 +43,7 @@ func TestMoveAside(t *testing.T) {
 	if _, err := os.Stat(p.Run); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the run directory is left: %v", err)
 	}
-	// A second try after half a reset finds what is left.
+	// A retry after a partial reset moves the remaining files.
 	if err := os.MkdirAll(p.Lib, 0o755); err != nil {
 		t.Fatal(err)
 	}

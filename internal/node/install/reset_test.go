@@ -10,14 +10,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestMoveWithin: a disk that is mounted cannot be moved, but what is on it.
-func TestMoveWithin(t *testing.T) {
+// A mount point cannot be renamed, but its contents can.
+func TestMoveAsideOnMount(t *testing.T) {
 	aside, disk := t.TempDir()+"/reset-2", t.TempDir()
 	for _, name := range []string{aside + "/state.json", disk + "/15/data/PG_VERSION", disk + "/lost+found/x", disk + "/reset-1/x"} {
-		write(t, name, "x")
+		writeFile(t, name, "x")
 	}
-	for range 2 { // also after half of it
-		if err := moveWithin(disk, aside); err != nil {
+	for range 2 { // idempotent
+		if err := moveAsideOnMount(disk, aside); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -26,15 +26,15 @@ func TestMoveWithin(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	if d := cmp.Diff([]string{aside, disk + "/reset-2"}, MovedTo(aside)); d != "" {
+	if d := cmp.Diff([]string{aside, disk + "/reset-2"}, SetAsideDirs(aside)); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }
 
-func TestCopyAway(t *testing.T) {
+func TestCopyAndRemove(t *testing.T) {
 	dir := t.TempDir()
-	write(t, dir+"/from", "text")
-	if err := copyAway(dir+"/from", dir+"/to"); err != nil {
+	writeFile(t, dir+"/from", "text")
+	if err := copyAndRemove(dir+"/from", dir+"/to"); err != nil {
 		t.Fatal(err)
 	}
 	if data, err := os.ReadFile(dir + "/to"); err != nil || string(data) != "text" {
@@ -43,7 +43,7 @@ func TestCopyAway(t *testing.T) {
 	if _, err := os.Stat(dir + "/from"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("the original is left: %v", err)
 	}
-	if err := copyAway(dir+"/from", dir+"/to"); !errors.Is(err, fs.ErrNotExist) {
+	if err := copyAndRemove(dir+"/from", dir+"/to"); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("a missing file: %v", err)
 	}
 }

@@ -19,13 +19,12 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// PrepareInit writes everything that the founder of a new cluster needs to
-// start. It may be repeated after an interruption: nothing of an unfinished
-// init is of any use, so it is made anew.
+// PrepareInit writes all files that the bootstrap node of a new cluster needs. It can be retried after an interruption, and then
+// regenerates everything.
 //
-// adopt is the PostgreSQL that the cluster takes over; nil for a new one. more adds to the
-// state what the founder has to know from its first start on; the keys are there then.
-func PrepareInit(ctx context.Context, p config.Paths, cfg config.File, settings cluster.Settings, sans []string, adopt *Adoption, more ...func(*config.State) error) (config.State, error) {
+// adopt is the PostgreSQL to take over, or nil for a new database. hooks run after the keys are written and add state that the
+// first start needs.
+func PrepareInit(ctx context.Context, p config.Paths, cfg config.File, settings cluster.Settings, sans []string, adopt *Adoption, hooks ...func(*config.State) error) (config.State, error) {
 	now := time.Now().UTC()
 	id, err := cluster.NewIdentity(cfg.Cluster, now)
 	if err != nil {
@@ -44,28 +43,28 @@ func PrepareInit(ctx context.Context, p config.Paths, cfg config.File, settings 
 	}
 	if adopt != nil {
 		s.Adopted, s.SystemID = adopt.Dir, adopt.SystemID
-		settings.Postgres, settings.MD5 = adopt.settings.Carried, adopt.md5
-		settings.Postgres = readyForBackups(settings.Postgres, adopt.settings.Kept)
+		settings.Postgres, settings.MD5 = adopt.settings.ClusterWide, adopt.md5
+		settings.Postgres = withArchivingEnabled(settings.Postgres, adopt.settings.Retained)
 	} else {
-		settings.Postgres = readyForBackups(settings.Postgres, settings.Postgres)
+		settings.Postgres = withArchivingEnabled(settings.Postgres, settings.Postgres)
 	}
-	own, err := LookupOwners(cluster.RoleData)
+	owners, err := LookupOwners(cluster.RoleData)
 	if err != nil {
 		return s, err
 	}
 	if err := startPreparing(p, s, cfg); err != nil {
 		return s, err
 	}
-	if err := writeFounderKeys(p, PKIDir(p, own), cfg, s, settings, now); err != nil {
+	if err := writeBootstrapKeys(p, PKIDir(p, owners), cfg, s, settings, now); err != nil {
 		return s, err
 	}
 	if adopt != nil {
-		if err := adopt.take(ctx); err != nil {
+		if err := adopt.apply(ctx); err != nil {
 			return s, err
 		}
 	}
-	for _, add := range more {
-		if err := add(&s); err != nil {
+	for _, hook := range hooks {
+		if err := hook(&s); err != nil {
 			return s, err
 		}
 	}
@@ -73,10 +72,10 @@ func PrepareInit(ctx context.Context, p config.Paths, cfg config.File, settings 
 	return s, s.Save(p)
 }
 
-// readyForBackups adds to a new cluster's parameters what lets backups begin without a
-// restart, unless chosen has something about archiving already. A timeout alone archives nothing.
-func readyForBackups(parameters, chosen map[string]string) map[string]string {
-	for name := range chosen {
+// withArchivingEnabled adds the parameters that allow backups to start without a restart, unless configured already has archive
+// settings. archive_timeout alone does not count.
+func withArchivingEnabled(parameters, configured map[string]string) map[string]string {
+	for name := range configured {
 		if name = strings.ToLower(name); strings.HasPrefix(name, "archive_") && name != "archive_timeout" {
 			return parameters
 		}
@@ -90,8 +89,7 @@ func readyForBackups(parameters, chosen map[string]string) map[string]string {
 	return out
 }
 
-// startPreparing writes the state first: whatever is found of this node later
-// is then known to belong to an unfinished attempt.
+// startPreparing writes the state file first, so that all later files are known to belong to an unfinished attempt.
 func startPreparing(p config.Paths, s config.State, cfg config.File) error {
 	if err := config.MakeDirs(p); err != nil {
 		return err
@@ -102,7 +100,7 @@ func startPreparing(p config.Paths, s config.State, cfg config.File) error {
 	return cfg.Save(p.Config())
 }
 
-func writeFounderKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.State, settings cluster.Settings, now time.Time) error {
+func writeBootstrapKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.State, settings cluster.Settings, now time.Time) error {
 	key, err := cluster.NewSealingKey()
 	if err != nil {
 		return err
@@ -115,7 +113,7 @@ func writeFounderKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.Sta
 	if err != nil {
 		return err
 	}
-	sealedCA, err := cluster.EncryptCAKey(key, s.ClusterID, caKey)
+	encryptedCA, err := cluster.EncryptCAKey(key, s.ClusterID, caKey)
 	if err != nil {
 		return err
 	}
@@ -123,24 +121,24 @@ func writeFounderKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.Sta
 	if err != nil {
 		return err
 	}
-	sealed, err := cluster.EncryptSecrets(key, s.ClusterID, secrets)
+	encrypted, err := cluster.EncryptSecrets(key, s.ClusterID, secrets)
 	if err != nil {
 		return err
 	}
-	return writeKeys(p, dir, cfg, s, clusterKeys{ca, ca.CertPEM(), key, sealedCA, sealed}, settings, now)
+	return writeKeys(p, dir, cfg, s, clusterKeys{ca, ca.CertPEM(), key, encryptedCA, encrypted}, settings, now)
 }
 
-// clusterKeys are what the data nodes of a cluster share.
+// clusterKeys is the key material that all data nodes share.
 type clusterKeys struct {
-	ca                     *pki.CA
-	trust                  []byte // ca.crt
-	sealing                cluster.SealingKey
-	sealedCAKey, sealedAll []byte // the CA's key, and the passwords
+	ca                               *pki.CA
+	trust                            []byte // ca.crt
+	encryptionKey                    cluster.SealingKey
+	encryptedCAKey, encryptedSecrets []byte
 }
 
 // writeKeys writes the cluster's keys, and certificates of its first node.
 func writeKeys(p config.Paths, dir pki.Dir, cfg config.File, s config.State, keys clusterKeys, settings cluster.Settings, now time.Time) error {
-	err := errors.Join(keys.sealing.Save(p.SealingKey()), dir.WriteCA(keys.trust), writeSecret(p.SealedCAKey(), keys.sealedCAKey), writeSecret(p.Secrets(), keys.sealedAll))
+	err := errors.Join(keys.encryptionKey.Save(p.SealingKey()), dir.WriteCA(keys.trust), writeSecret(p.SealedCAKey(), keys.encryptedCAKey), writeSecret(p.Secrets(), keys.encryptedSecrets))
 	if err != nil {
 		return err
 	}
@@ -166,36 +164,33 @@ func writeSecret(path string, data []byte) error {
 }
 
 // SetConfig replaces the configuration, once the host is prepared.
-func (j *Joining) SetConfig(cfg config.File) { j.cfg = cfg }
+func (j *Joiner) SetConfig(cfg config.File) { j.cfg = cfg }
 
-// Joining is a join on its way: what build has prepared, so that the answer
-// can be written.
-type Joining struct {
+// Joiner holds the state of a join in progress, from the request to the response.
+type Joiner struct {
 	paths config.Paths
 	cfg   config.File
 	state config.State
 	keys  map[pki.Role][]byte
-	major int // of the cluster's PostgreSQL, once Check has been told; 0 = not known
+	major int // the cluster's PostgreSQL version; 0 if unknown
 }
 
-// PGMajor returns the major version of the cluster's PostgreSQL, which Check
-// has learned; 0 if it is not known.
-func (j *Joining) PGMajor() int { return j.major }
+// PGMajor returns the cluster's PostgreSQL major version as recorded by PreflightRequest, or 0 if unknown.
+func (j *Joiner) PGMajor() int { return j.major }
 
-// NewJoining prepares a join. The keys are written before the request is sent
-// and read again by a repetition: the cluster knows an interrupted join by them.
-func NewJoining(p config.Paths, cfg config.File, tok cluster.Token, sans []string) *Joining {
-	return &Joining{paths: p, cfg: cfg, keys: map[pki.Role][]byte{}, state: config.State{
+// NewJoiner prepares a join. The keys are written before the request is sent and reused on a retry, because the cluster
+// recognizes an interrupted join by them.
+func NewJoiner(p config.Paths, cfg config.File, tok cluster.Token, sans []string) *Joiner {
+	return &Joiner{paths: p, cfg: cfg, keys: map[pki.Role][]byte{}, state: config.State{
 		ClusterID: tok.ClusterID, ClusterName: cfg.Cluster, Node: cfg.Name, Role: cfg.Role, Phase: config.PhasePreparing,
 		CreatedAt: time.Now().UTC(), TokenID: tok.ID, SANs: sans,
 	}}
 }
 
-// Check returns the request that asks whether the cluster would take this node
-// in. It writes nothing. The cluster's PostgreSQL is taken for this node's
-// where none is installed yet.
-func (j *Joining) Check(h cluster.Hello) (cluster.JoinRequest, error) {
-	req := j.request()
+// PreflightRequest returns a request that checks whether the cluster would admit this node. It writes no files. If PostgreSQL is
+// not installed yet, the cluster's version is assumed.
+func (j *Joiner) PreflightRequest(h cluster.Hello) (cluster.JoinRequest, error) {
+	req := j.baseRequest()
 	if j.cfg.Role == cluster.RoleData {
 		j.major = h.PGMajor
 		if req.PGMajor == 0 {
@@ -206,8 +201,8 @@ func (j *Joining) Check(h cluster.Hello) (cluster.JoinRequest, error) {
 }
 
 // Request writes the node's keys and returns the request to send.
-func (j *Joining) Request() (cluster.JoinRequest, error) {
-	req := j.request()
+func (j *Joiner) Request() (cluster.JoinRequest, error) {
+	req := j.baseRequest()
 	if err := startPreparing(j.paths, j.state, j.cfg); err != nil {
 		return req, err
 	}
@@ -222,7 +217,7 @@ func (j *Joining) Request() (cluster.JoinRequest, error) {
 	return req, nil
 }
 
-func (j *Joining) request() cluster.JoinRequest {
+func (j *Joiner) baseRequest() cluster.JoinRequest {
 	req := cluster.JoinRequest{
 		Name: j.cfg.Name, Role: j.cfg.Role, Addr: j.cfg.Address, Ports: j.cfg.Ports, SANs: j.state.SANs,
 		CSRs: map[pki.Role][]byte{}, Version: api.Version,
@@ -233,9 +228,8 @@ func (j *Joining) request() cluster.JoinRequest {
 	return req
 }
 
-// loadKeys fills the request's CSRs: with the keys of an earlier attempt where
-// there are any, with new ones otherwise.
-func (j *Joining) loadKeys(req *cluster.JoinRequest) error {
+// loadKeys fills in the request's CSRs, reusing the keys of an earlier attempt if they exist.
+func (j *Joiner) loadKeys(req *cluster.JoinRequest) error {
 	for _, role := range j.cfg.Role.Roles() {
 		if j.keys[role] == nil {
 			key, err := os.ReadFile(j.keyPath(role))
@@ -256,20 +250,20 @@ func (j *Joining) loadKeys(req *cluster.JoinRequest) error {
 	return nil
 }
 
-func (j *Joining) keyPath(r pki.Role) string {
+func (j *Joiner) keyPath(r pki.Role) string {
 	return filepath.Join(j.paths.PKI(), "joining-"+string(r)+".key")
 }
 
-// Finish writes the cluster's answer; from then on this host is a node.
-func (j *Joining) Finish(resp cluster.JoinResponse) (config.State, error) {
+// Finish persists the cluster's response, which makes this host a node.
+func (j *Joiner) Finish(resp cluster.JoinResponse) (config.State, error) {
 	s := j.state
 	s.ClusterName, s.CreatedAt, s.InitialCluster = resp.Name, time.Now().UTC(), resp.InitialCluster
 	j.cfg.Cluster = resp.Name
-	own, err := LookupOwners(j.cfg.Role)
+	owners, err := LookupOwners(j.cfg.Role)
 	if err != nil {
 		return s, err
 	}
-	dir := PKIDir(j.paths, own)
+	dir := PKIDir(j.paths, owners)
 	ca, err := pki.SigningCert(resp.CAPEM)
 	if err != nil {
 		return s, err
@@ -283,7 +277,7 @@ func (j *Joining) Finish(resp cluster.JoinResponse) (config.State, error) {
 		return s, err
 	}
 	if j.cfg.Role == cluster.RoleData {
-		if err := j.finishData(resp); err != nil {
+		if err := j.writeDataNodeSecrets(resp); err != nil {
 			return s, err
 		}
 	}
@@ -296,7 +290,7 @@ func (j *Joining) Finish(resp cluster.JoinResponse) (config.State, error) {
 	return s, s.Save(j.paths)
 }
 
-func (j *Joining) finishData(resp cluster.JoinResponse) error {
+func (j *Joiner) writeDataNodeSecrets(resp cluster.JoinResponse) error {
 	key, err := cluster.SealingKeyFrom(resp.ClusterKey)
 	if err != nil {
 		return err
@@ -304,16 +298,15 @@ func (j *Joining) finishData(resp cluster.JoinResponse) error {
 	if resp.Secrets == nil {
 		return errors.New("the cluster's answer holds no secrets for a data node")
 	}
-	sealed, err := cluster.EncryptSecrets(key, resp.ID, *resp.Secrets)
+	encrypted, err := cluster.EncryptSecrets(key, resp.ID, *resp.Secrets)
 	if err != nil {
 		return err
 	}
-	return errors.Join(key.Save(j.paths.SealingKey()), writeSecret(j.paths.SealedCAKey(), resp.SealedCAKey), writeSecret(j.paths.Secrets(), sealed))
+	return errors.Join(key.Save(j.paths.SealingKey()), writeSecret(j.paths.SealedCAKey(), resp.SealedCAKey), writeSecret(j.paths.Secrets(), encrypted))
 }
 
-// Undo removes what Request has written after the cluster refused the join:
-// the host is as it was.
-func (j *Joining) Undo() error {
+// Undo removes the files that Request wrote, after the cluster refused the join.
+func (j *Joiner) Undo() error {
 	return RemovePrepared(j.paths)
 }
 
@@ -336,7 +329,7 @@ func RemovePrepared(p config.Paths) error {
 	return errors.Join(errs...)
 }
 
-// SelfMember is this node as it stands in the roster.
+// SelfMember returns this node's entry in the member list.
 func SelfMember(cfg config.File, s config.State) cluster.Member {
 	return cluster.Member{
 		Name: cfg.Name, Role: cfg.Role, Addr: cfg.Address, Ports: cfg.Ports, SANs: s.SANs,
@@ -344,9 +337,9 @@ func SelfMember(cfg config.File, s config.State) cluster.Member {
 	}
 }
 
-// WrongCertificates says what to do about certificates that are missing or not
-// this node's. They are never made anew: a second CA would be a second cluster.
-func WrongCertificates(err error) error {
+// CertificateError adds a remedy to an error about missing or foreign certificates. They are never regenerated: a second CA would
+// be a second cluster.
+func CertificateError(err error) error {
 	switch {
 	case errors.Is(err, fs.ErrNotExist):
 		return fmt.Errorf("check certificates: %w: restore it from a backup, ca.crt also from another node; or take this host out with pgha reset --force and join again", err)

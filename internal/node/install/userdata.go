@@ -40,7 +40,7 @@ func checkNoUserData(ctx context.Context, proc, adopt string) error {
 		return fmt.Errorf("cannot check a running PostgreSQL for user data: %w. Stop that server and repeat the command", err)
 	}
 	for _, s := range servers {
-		if adopt != "" && resolve(adopt) == resolve(s.dir) {
+		if adopt != "" && resolveSymlinks(adopt) == resolveSymlinks(s.dir) {
 			continue
 		}
 		finding := "holds user data"
@@ -56,7 +56,7 @@ func checkNoUserData(ctx context.Context, proc, adopt string) error {
 		}
 		return fmt.Errorf("the running PostgreSQL in %s %s, and a data node on this host would take that server offline. "+
 			"To keep serving the data, create the cluster with pgha init --adopt %s. Otherwise stop the server (%s) and repeat the command",
-			s.dir, finding, shellWord(s.dir), s.stop)
+			s.dir, finding, shellQuote(s.dir), s.stop)
 	}
 	return nil
 }
@@ -111,7 +111,7 @@ func affectedServers(proc string) ([]runningServer, error) {
 func decideStopCommand(cgroup, cmdline string) string {
 	for _, unit := range strings.FieldsFunc(cgroup, func(r rune) bool { return r == '/' || r == '\n' }) {
 		if systemd.IsPostgresUnit(unit) {
-			return "systemctl stop " + shellWord(unit)
+			return "systemctl stop " + shellQuote(unit)
 		}
 	}
 	// pg_ctlcluster and Patroni pass these options. Their units also control a server that was started from a shell.

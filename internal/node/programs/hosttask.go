@@ -48,7 +48,7 @@ func HostTask(ctx context.Context, p config.Paths, task string, args []string, o
 		if err != nil {
 			return err
 		}
-		u := install.UnitOf(p, cfg, args[0])
+		u := install.BuildUnit(p, cfg, args[0])
 		if err := keepWritable(&u, systemd.UnitPath); err != nil {
 			return err
 		}
@@ -118,7 +118,7 @@ func RenewUnit(ctx context.Context, n *node.Node, installed string) error {
 	if err != nil {
 		return fmt.Errorf("read unit file: %w", err)
 	}
-	u := install.UnitOf(n.Paths, n.Config, installed)
+	u := install.BuildUnit(n.Paths, n.Config, installed)
 	if err := keepWritable(&u, systemd.UnitPath); err != nil {
 		return err
 	}

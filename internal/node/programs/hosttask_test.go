@@ -49,12 +49,12 @@ func TestDatabaseDirs(t *testing.T) {
 func TestUnitOf(t *testing.T) {
 	cfg := config.Default()
 	cfg.Postgres.DataDir = "/pgdata/main"
-	u := install.UnitOf(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
+	u := install.BuildUnit(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
 	if u.Witness || u.LowPorts || !slices.Contains(u.Writable, "/pgdata") {
 		t.Errorf("unit of a data node: %+v", u)
 	}
 	cfg.Role, cfg.Ports.API = cluster.RoleWitness, 443
-	u = install.UnitOf(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
+	u = install.BuildUnit(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
 	if !u.Witness || !u.LowPorts || slices.Contains(u.Writable, "/pgdata") {
 		t.Errorf("unit of a witness: %+v", u)
 	}
@@ -79,7 +79,7 @@ func TestUnitOfLinks(t *testing.T) {
 	cfg := config.Default()
 	cfg.Postgres.DataDir = install.DefaultDataDir(p, 15) // which is not there yet
 	cfg.Sandbox.Writable = []string{at("space"), "/data/fast"}
-	got := install.UnitOf(p, cfg, "/usr/local/bin/pgha").Writable
+	got := install.BuildUnit(p, cfg, "/usr/local/bin/pgha").Writable
 	slices.Sort(got)
 	want := []string{"/data/fast", at("big/etcd"), at("big/log"), at("big/log/postgres"), at("big/postgres"), at("big/postgres/15"), at("big/space"), p.Etc, p.Lib, at("lib/postgres/15"), p.Log, p.Run, at("space")}
 	slices.Sort(want)
@@ -101,7 +101,7 @@ func TestUnitWaitsForDisks(t *testing.T) {
 	}
 	cfg := config.Default()
 	cfg.Postgres.DataDir = data
-	got := install.UnitOf(config.DefaultPaths(), cfg, "/usr/local/bin/pgha").Data
+	got := install.BuildUnit(config.DefaultPaths(), cfg, "/usr/local/bin/pgha").Data
 	if d := cmp.Diff([]string{config.DefaultPaths().Etcd(), data, "/data2/fast", wal}, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
@@ -117,7 +117,7 @@ func TestUnitKeepsPaths(t *testing.T) {
 	cfg := config.Default()
 	cfg.Postgres.DataDir = data
 	renew := func() string {
-		u := install.UnitOf(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
+		u := install.BuildUnit(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
 		if err := keepWritable(&u, unit); err != nil {
 			t.Fatal(err)
 		}

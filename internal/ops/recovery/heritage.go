@@ -60,7 +60,7 @@ func (n *Recovery) Heritage(ctx context.Context) (_ []byte, err error) {
 
 // Left is what a lost cluster has left of its state.
 type Left struct {
-	install.Heritage
+	install.RecoveryBundle
 	Info api.SnapshotInfo
 	// Keys are all that it had in etcd.
 	Keys *cluster.Reader
@@ -72,7 +72,7 @@ func OpenHeritage(ctx context.Context, data []byte, dir string) (out Left, err e
 	if err := json.Unmarshal(data, &h); err != nil {
 		return out, fmt.Errorf("read the cluster's state: %w", err)
 	}
-	if out.Sealing, err = cluster.SealingKeyFrom(h.Sealing); err != nil {
+	if out.EncryptionKey, err = cluster.SealingKeyFrom(h.Sealing); err != nil {
 		return out, err
 	}
 	out.Trust, out.Snapshot = h.Trust, h.Snapshot
@@ -86,16 +86,16 @@ func OpenHeritage(ctx context.Context, data []byte, dir string) (out Left, err e
 		return out, err
 	}
 	out.Info = info
-	r := cluster.NewSnapshotReader(keys, info.ClusterID, &out.Sealing)
+	r := cluster.NewSnapshotReader(keys, info.ClusterID, &out.EncryptionKey)
 	var errs [6]error
 	out.Identity, errs[0] = r.Identity(ctx)
 	out.Settings, _, errs[1] = r.Settings(ctx)
 	out.Members, _, errs[2] = r.Members(ctx)
-	out.SealedCAKey, errs[3] = r.EncryptedCAKey(ctx)
+	out.EncryptedCAKey, errs[3] = r.EncryptedCAKey(ctx)
 	out.Secrets, errs[4] = r.EncryptedSecrets(ctx)
 	// During a CA rotation the writer's trust file can be a step behind the snapshot, and would not match the CA's key.
 	var ca *cluster.CAState
-	if ca, _, errs[5] = r.CAState(ctx, &out.Sealing); ca != nil {
+	if ca, _, errs[5] = r.CAState(ctx, &out.EncryptionKey); ca != nil {
 		out.Trust = ca.TrustPEM()
 	}
 	out.Keys = r

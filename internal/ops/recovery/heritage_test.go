@@ -55,7 +55,7 @@ func TestHeritage(t *testing.T) {
 	paths := config.Paths{Etc: filepath.Join(dir, "etc"), Lib: filepath.Join(dir, "lib"), Run: filepath.Join(dir, "run"), Log: filepath.Join(dir, "log")}
 	cfg := lost.Config
 	cfg.Name, cfg.Address = "m1", netip.MustParseAddr("10.0.0.7")
-	state, err := install.BeginRestore(paths, cfg, left.Heritage, []string{"db.example.com"})
+	state, err := install.BeginRestore(paths, cfg, left.RecoveryBundle, []string{"db.example.com"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -136,7 +136,7 @@ func TestHeritageDuringCARotation(t *testing.T) {
 	check(err)
 	left, err := OpenHeritage(t.Context(), data, t.TempDir())
 	check(err)
-	if !slices.Equal(left.Trust, next.TrustPEM()) || !slices.Equal(left.SealedCAKey, sealed) {
+	if !slices.Equal(left.Trust, next.TrustPEM()) || !slices.Equal(left.EncryptedCAKey, sealed) {
 		t.Error("the restored CA certificate does not match the restored key")
 	}
 }

@@ -60,7 +60,7 @@ func Check(p config.Paths) error {
 	dir := install.PKIDir(p, own)
 	for _, r := range cfg.Role.Roles() {
 		if err := dir.Verify(state.ClusterID, state.Node, r); err != nil {
-			return install.WrongCertificates(err)
+			return install.CertificateError(err)
 		}
 	}
 	if cfg.Role != cluster.RoleData {

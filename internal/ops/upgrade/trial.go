@@ -232,7 +232,7 @@ func (n *Upgrades) lookUnit(ctx context.Context, last systemd.Unit, renew func(c
 			return last // it is copied anew: nobody knows yet where its table spaces are
 		}
 	}
-	unit := install.UnitOf(n.Paths, n.Config, installed)
+	unit := install.BuildUnit(n.Paths, n.Config, installed)
 	// After a failure it may be half of another one, also if this one is wanted again.
 	if reflect.DeepEqual(unit, last) && len(n.ProblemsOf(api.CodeUnit)) == 0 {
 		return last

@@ -12,9 +12,8 @@ import (
 	"pgha/tests/wait"
 )
 
-// TestStopSilentDaemon: a daemon that does not serve its socket yet is stopped
-// too; its data must not be moved away under it.
-func TestStopSilentDaemon(t *testing.T) {
+// A daemon that does not serve its socket yet must also be stopped before its data is moved.
+func TestStopUnresponsiveDaemon(t *testing.T) {
 	p := config.Paths{Run: t.TempDir()}
 	if err := stopDaemon(t.Context(), p); err != nil {
 		t.Errorf("without a daemon: %v", err)
@@ -23,8 +22,8 @@ func TestStopSilentDaemon(t *testing.T) {
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan error, 1)
-	go func() { ended <- cmd.Wait() }()
+	exited := make(chan error, 1)
+	go func() { exited <- cmd.Wait() }()
 	t.Cleanup(func() { _ = cmd.Process.Kill() })
 	wait.Until(t, "the lock is held", func() bool {
 		unlock, err := config.LockDaemon(p)
@@ -39,7 +38,7 @@ func TestStopSilentDaemon(t *testing.T) {
 	if err := stopDaemon(t.Context(), p); err != nil {
 		t.Error(err)
 	}
-	if err := <-ended; err == nil {
+	if err := <-exited; err == nil {
 		t.Error("it was not ended by a signal")
 	}
 }

@@ -19,27 +19,26 @@ import (
 	"pgha/supervisor"
 )
 
-// singleUser asks a PostgreSQL that does not run, in single-user mode: nobody else
-// gets in meanwhile, and no worker of an extension or of a subscription starts.
+// singleUser queries a stopped PostgreSQL in single-user mode, in which no client can connect and no extension or subscription
+// worker starts.
 type singleUser struct {
-	binDir, dir string
-	conf        string // the postgresql.conf that it runs with
-	owner       *supervisor.User
-	more        []string // options beside [singleOptions]
+	binDir, dir  string
+	conf         string // path of postgresql.conf
+	owner        *supervisor.User
+	extraOptions []string // in addition to singleUserOptions
 }
 
-// singleOptions go before what stands in the server's files. A standby that those
-// name would be waited for at each commit; messages are read, so they have to be
-// there, and in English.
-var singleOptions = []string{
+// singleUserOptions override the server's configuration. A synchronous standby would block every commit, and messages are parsed,
+// so they must be on stderr and in English.
+var singleUserOptions = []string{
 	"synchronous_standby_names=", "fsync=on", "full_page_writes=on",
 	"lc_messages=C", "log_destination=stderr", "log_min_messages=warning", "log_min_error_statement=panic", "log_error_verbosity=default",
 }
 
-// singleStart undoes what the role or the database may have as its own settings.
-var singleStart = []string{pgsession.Script() + "SET synchronous_commit = local", "SET client_encoding = 'SQL_ASCII'"}
+// singleUserPreamble overrides role and database settings.
+var singleUserPreamble = []string{pgsession.Script() + "SET synchronous_commit = local", "SET client_encoding = 'SQL_ASCII'"}
 
-// args are the arguments of a postgres that reads the server's own configuration.
+// args returns the postgres arguments that select the server's own configuration.
 func (s singleUser) args(mode ...string) []string {
 	return append(mode, "-D", s.dir, "-c", "data_directory="+s.dir, "-c", "config_file="+s.conf)
 }
@@ -51,60 +50,57 @@ func (s singleUser) command(ctx context.Context, args ...string) *exec.Cmd {
 	return cmd
 }
 
-// recoverCommand is what an operator types to have PostgreSQL recover and stop in
-// order.
+// recoverCommand returns a shell command that runs crash recovery and shuts down cleanly.
 func (s singleUser) recoverCommand() string {
 	words := []string{"runuser", "-u", patroni.OSUser, "--", filepath.Join(s.binDir, "postgres")}
 	words = append(append(words, s.args("--single")...), "-c", "synchronous_standby_names=", patroni.Superuser)
 	for i, w := range words {
-		words[i] = shellWord(w)
+		words[i] = shellQuote(w)
 	}
 	return strings.Join(words, " ") + " </dev/null"
 }
 
-// shellWord writes a text as a shell takes it for one word.
-func shellWord(s string) string {
+func shellQuote(s string) string {
 	if s != "" && strings.Trim(s, "abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ0123456789-_=./") == "" {
 		return s
 	}
 	return "'" + strings.ReplaceAll(s, "'", `'\''`) + "'"
 }
 
-var answerRE = regexp.MustCompile(`pgha:(\d+):([0-9a-f,]*)$`)
+var resultRowRE = regexp.MustCompile(`pgha:(\d+):([0-9a-f,]*)$`)
 
-// run has statements executed, and returns the rows of each query: a query gives one
-// array of texts a row. It fails if any of them does.
+// run executes statements, then returns the rows of each query. A query must yield one text array per row. Any SQL error fails the call.
 func (s singleUser) run(ctx context.Context, statements []string, queries ...string) ([][][]string, error) {
-	all := slices.Concat(singleStart, statements)
+	all := slices.Concat(singleUserPreamble, statements)
 	for i, q := range queries {
-		// In hexadecimal a name may hold what it likes, and be in any encoding.
+		// Hex encoding allows any characters in any encoding.
 		all = append(all, fmt.Sprintf(`COPY (SELECT 'pgha:%d:' || (SELECT string_agg(encode(textsend(coalesce(v, '')), 'hex'), ',' ORDER BY n)
 FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q))
 	}
 	// With -j a statement ends at a semicolon and an empty line.
 	args := s.args("--single", "-j")
-	for _, o := range slices.Concat(singleOptions, s.more) {
+	for _, o := range slices.Concat(singleUserOptions, s.extraOptions) {
 		args = append(args, "-c", o)
 	}
 	cmd := s.command(ctx, append(args, patroni.Superuser)...)
 	cmd.Stdin = strings.NewReader(strings.Join(all, ";\n\n") + ";\n\n")
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaint
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	err := cmd.Run()
-	// It exits with success whatever becomes of the statements.
-	if text := postgres.SingleComplaint(complaint.String()); text != "" {
+	// postgres exits with status 0 even if statements fail.
+	if text := postgres.SingleComplaint(stderr.String()); text != "" {
 		return nil, fmt.Errorf("PostgreSQL says: %s", text)
 	}
 	if err != nil {
 		return nil, fmt.Errorf("run PostgreSQL in single-user mode: %w", err)
 	}
-	return readAnswers(out.String(), len(queries))
+	return parseResults(out.String(), len(queries))
 }
 
-func readAnswers(out string, queries int) ([][][]string, error) {
-	answers := make([][][]string, queries)
+func parseResults(out string, queries int) ([][][]string, error) {
+	results := make([][][]string, queries)
 	for line := range strings.Lines(out) {
-		m := answerRE.FindStringSubmatch(strings.TrimRight(line, "\n"))
+		m := resultRowRE.FindStringSubmatch(strings.TrimRight(line, "\n"))
 		if m == nil {
 			continue // a prompt
 		}
@@ -120,23 +116,22 @@ func readAnswers(out string, queries int) ([][][]string, error) {
 			}
 			row = append(row, string(text))
 		}
-		answers[i] = append(answers[i], row)
+		results[i] = append(results[i], row)
 	}
-	return answers, nil
+	return results, nil
 }
 
-// value has PostgreSQL read its configuration, with more options, and print one
-// parameter.
-func (s singleUser) value(ctx context.Context, name string, options ...string) (string, error) {
+// showParameter returns a parameter's value from postgres -C, with additional options applied.
+func (s singleUser) showParameter(ctx context.Context, name string, options ...string) (string, error) {
 	args := s.args()
 	for _, o := range options {
 		args = append(args, "-c", o)
 	}
 	cmd := s.command(ctx, append(args, "-C", name)...)
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaint
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		if text := postgres.Complaint(complaint.String()); text != "" {
+		if text := postgres.Complaint(stderr.String()); text != "" {
 			return "", fmt.Errorf("PostgreSQL says: %s", text)
 		}
 		return "", fmt.Errorf("ask PostgreSQL for %s: %w", name, err)

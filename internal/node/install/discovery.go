@@ -1,0 +1,239 @@
+package install
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"slices"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+)
+
+// Discovery forms one cluster from the hosts listed in a shared cluster file.
+type Discovery struct {
+	File config.ClusterFile
+	Self config.PlannedNode
+	// DataSecret and WitnessSecret are the shared join secrets. A host has only the secrets that its role needs.
+	DataSecret, WitnessSecret *cluster.SharedSecret
+	// JoinInterrupted means that this host may already be in the member list from an unfinished join.
+	JoinInterrupted bool
+}
+
+// Action is a host's next step in discovery.
+type Action int
+
+// Discovery actions.
+const (
+	ActionWait          Action = iota // probe again
+	ActionBootstrap                   // make this host the first node
+	ActionJoin                        // join the existing cluster
+	ActionRefuse                      // this host is a member but has lost its state
+	ActionRefuseForeign               // listed hosts belong to another cluster
+)
+
+// hostState is the state of another host in the cluster file.
+type hostState int
+
+const (
+	hostUnreachable hostState = iota
+	hostWaiting               // not a member yet, like this host
+	hostOtherPlan             // waiting, with a different host list
+	hostOtherSecret           // waiting, with a different secret
+	hostMember                // in a cluster that knows the secret
+	hostUnverified            // in an unverified cluster, or an unknown service
+)
+
+type probeResult struct {
+	node  config.PlannedNode
+	state hostState
+	// clusterID and cluster are set for a member. registeredAs is the node with this host's address in that cluster.
+	clusterID, cluster, registeredAs string
+	canSign                          bool
+	reason                           string // human-readable
+}
+
+// observation is the complete input of decideAction.
+type observation struct {
+	cluster         string // cluster name in the file
+	isBootstrapNode bool   // this host is the first data node of the file
+	joinInterrupted bool
+	others          []probeResult
+}
+
+// decideAction is the complete discovery policy. A second cluster would take the clients of a live cluster, so a host bootstraps
+// only if all other data nodes confirm that they have none and no responding host can be a member. An unreachable data node may
+// hold a cluster alone, because it blocks removed hosts.
+func decideAction(o observation) (Action, string) {
+	names := map[hostState][]string{}
+	clusters := map[string]string{} // cluster ID to one of its hosts
+	for _, h := range o.others {
+		names[h.state] = append(names[h.state], h.node.Name)
+		if h.clusterID == "" {
+			continue
+		}
+		if clusters[h.clusterID] = h.node.Name; h.cluster != o.cluster {
+			return ActionRefuseForeign, fmt.Sprintf("%s is a node of cluster %s, and the file is of cluster %s: take it out of the file, or pgha reset there", h.node.Name, h.cluster, o.cluster)
+		}
+	}
+	if len(clusters) > 1 {
+		var hosts []string
+		for _, host := range clusters {
+			hosts = append(hosts, host)
+		}
+		slices.Sort(hosts)
+		return ActionRefuseForeign, fmt.Sprintf("%s are of different clusters: take the hosts of the other cluster out of the file, or pgha reset there", strings.Join(hosts, " and "))
+	}
+	for _, h := range o.others {
+		if h.registeredAs != "" && !o.joinInterrupted {
+			signer := h.node.Name
+			for _, d := range o.others {
+				if d.canSign {
+					signer = d.node.Name
+					break
+				}
+			}
+			return ActionRefuse, fmt.Sprintf("cluster %s has this host as its node %s already, and nothing of it is here: the machine was made again. On %s: pgha member replace %s, then here pgha join with the token that it prints", h.cluster, h.registeredAs, signer, h.registeredAs)
+		}
+	}
+	if len(names[hostMember]) > 0 {
+		return ActionJoin, "there is a cluster: " + strings.Join(names[hostMember], " and ") + " is a member"
+	}
+	for _, h := range o.others {
+		if h.state == hostUnverified || h.state == hostOtherPlan || h.state == hostOtherSecret {
+			return ActionWait, h.reason
+		}
+	}
+	switch {
+	case !o.isBootstrapNode:
+		return ActionWait, "the first data node begins the cluster"
+	case o.joinInterrupted:
+		return ActionWait, "a join of this host was interrupted, and its cluster does not answer"
+	case len(names[hostWaiting]) == 0:
+		return ActionWait, "no other host waits yet"
+	case slices.ContainsFunc(o.others, func(h probeResult) bool { return h.state == hostUnreachable && h.node.Role == cluster.RoleData }):
+		return ActionWait, "a data node that does not answer may hold the cluster"
+	}
+	return ActionBootstrap, "no host holds a cluster; waiting for one too: " + strings.Join(names[hostWaiting], " and ")
+}
+
+const probeTimeout = 15 * time.Second
+
+// Probe queries all other hosts in the file and returns this host's next action. For [ActionJoin], members holds the addresses to
+// join through.
+func (g Discovery) Probe(ctx context.Context) (action Action, reason string, members []string) {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
+	defer cancel()
+	o := observation{cluster: g.File.Cluster, isBootstrapNode: g.File.BootstrapNode() == g.Self, joinInterrupted: g.JoinInterrupted}
+	for _, n := range g.File.Nodes {
+		if n != g.Self {
+			o.others = append(o.others, probeResult{node: n})
+		}
+	}
+	var wg sync.WaitGroup
+	for i := range o.others {
+		wg.Go(func() { o.others[i] = g.probeHost(ctx, o.others[i].node) })
+	}
+	wg.Wait()
+	for _, h := range o.others {
+		if h.state == hostMember {
+			members = append(members, apiAddr(h.node.Address))
+		}
+	}
+	action, reason = decideAction(o)
+	if action == ActionWait {
+		reason += g.describeUnreachable(o)
+	}
+	return action, reason, members
+}
+
+func (g Discovery) describeUnreachable(o observation) string {
+	var names []string
+	for _, h := range o.others {
+		if h.state == hostUnreachable {
+			names = append(names, fmt.Sprintf("%s (%s)", h.node.Name, h.node.Address))
+		}
+	}
+	if len(names) == 0 {
+		return ""
+	}
+	return "; no answer from " + strings.Join(names, " and ")
+}
+
+func apiAddr(a netip.Addr) string {
+	return netip.AddrPortFrom(a, cluster.DefaultPorts().API).String()
+}
+
+// SecretFor returns the secret that this host shares with nodes of the given role.
+func (g Discovery) SecretFor(role cluster.NodeRole) *cluster.SharedSecret {
+	if g.Self.Role == cluster.RoleWitness || role == cluster.RoleWitness {
+		return g.WitnessSecret
+	}
+	return g.DataSecret
+}
+
+func (g Discovery) probeHost(ctx context.Context, n config.PlannedNode) probeResult {
+	var connected atomic.Bool
+	dial := func(ctx context.Context, network, addr string) (net.Conn, error) {
+		conn, err := (&net.Dialer{Timeout: 5 * time.Second}).DialContext(ctx, network, addr)
+		if err == nil {
+			connected.Store(true)
+		}
+		return conn, err
+	}
+	h := probeResult{node: n}
+	resp, err := g.SecretFor(n.Role).Probe(ctx, apiAddr(n.Address), cluster.JoinOptions{Dial: dial})
+	if err != nil {
+		if h.state, h.reason = hostUnreachable, err.Error(); connected.Load() {
+			h.state, h.reason = hostUnverified, fmt.Sprintf("%s (%s) cannot say yet whether it holds a cluster: %s", n.Name, n.Address, err)
+		}
+		return h
+	}
+	h.cluster, h.clusterID, h.registeredAs, h.canSign = resp.ClusterName, resp.ClusterID, resp.CallerName, resp.CanSign
+	verified := resp.Verified
+	switch {
+	case verified != nil && verified.ClusterID != "":
+		h.state = hostMember
+	case verified != nil && verified.Node == n.Name && verified.Plan == g.File.Topology():
+		h.state = hostWaiting
+	case verified != nil:
+		h.state, h.reason = hostOtherPlan, fmt.Sprintf("%s has another list of hosts: give all of them the same file", n.Name)
+	case resp.Waiting:
+		h.state, h.reason = hostOtherSecret, fmt.Sprintf("%s waits too, and has another secret: give all hosts the same", n.Name)
+	default:
+		h.state, h.reason = hostUnverified, fmt.Sprintf("%s is a member of cluster %s, which does not know the secret yet, or not any more; where it runs for long already: pgha token create there", n.Name, resp.ClusterName)
+	}
+	return h
+}
+
+// Announce answers other hosts' probes with "waiting" until the returned server is closed.
+func (g Discovery) Announce() (*cluster.WaitingServer, error) {
+	l, err := net.Listen("tcp", apiAddr(g.Self.Address))
+	if err != nil {
+		return nil, fmt.Errorf("answer the other hosts: %w", err)
+	}
+	w := &cluster.WaitingServer{Node: g.Self.Name, Plan: g.File.Topology(), Version: api.Version}
+	for _, s := range []*cluster.SharedSecret{g.DataSecret, g.WitnessSecret} {
+		if s != nil {
+			w.Secrets = append(w.Secrets, *s)
+		}
+	}
+	if err := w.Start(l); err != nil {
+		return nil, errors.Join(err, l.Close())
+	}
+	return w, nil
+}
+
+// SecretFiles returns the paths of the secrets, which are next to the cluster file.
+func SecretFiles(file string) (data, witness string) {
+	dir := filepath.Dir(file)
+	return filepath.Join(dir, "join.secret"), filepath.Join(dir, "witness.secret")
+}
