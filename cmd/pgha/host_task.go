@@ -23,7 +23,7 @@ func hostTaskCommand() *cli.Command {
 			if !c.Args().Present() {
 				return errors.New("host-task is for the daemon alone: it needs a task")
 			}
-			return programs.HostTask(c.Context, config.DefaultPaths(), c.Args().First(), c.Args().Tail(), os.Stdout)
+			return programs.RunHostTask(c.Context, config.DefaultPaths(), c.Args().First(), c.Args().Tail(), os.Stdout)
 		},
 	}
 }

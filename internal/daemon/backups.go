@@ -19,7 +19,7 @@ func (n *Daemon) backupHost() backup.Host {
 		},
 		State: n.recovery.Heritage, Generation: n.selfFence.Generation, ObserveGeneration: n.selfFence.Heard,
 		Executable: n.image.Installed, CanBackUpReplica: true,
-		Install: n.programs.InstallBackups,
+		Install: n.programs.InstallPgBackRest,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {
 			self, err := n.Member(n.Config.Name)
 			if err != nil {

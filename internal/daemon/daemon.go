@@ -94,7 +94,7 @@ type Daemon struct {
 	keeper    *gatekeeper.Keeper // nil until Run
 	watcher   *postgres.Watcher
 	databases *databases.Manager
-	programs  *programs.Programs
+	programs  *programs.Manager
 	holds     programs.Holds // on the managed processes
 
 	// The etcd member.
@@ -254,8 +254,8 @@ func (n *Daemon) openDataNode() error {
 		Sessions: func(ctx context.Context, port uint16) (int, error) {
 			return n.keeper.Kernel.CountSessions(ctx, kernel.PortFilter{Local: port})
 		},
-		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe, Voters: n.describeQuorumWait, Archive: n.backups.ArchiveCommand,
-		Lost: n.selfFence.LeftBehind, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, Installed: n.image.Installed,
+		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe, Voters: n.describeQuorumWait, ArchiveCommand: n.backups.ArchiveCommand,
+		LostMembers: n.selfFence.LeftBehind, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, BinaryPath: n.image.Installed,
 		SettingsParts: n.settingsParts(),
 	})
 	if err != nil {
@@ -305,7 +305,7 @@ func (n *Daemon) components() []component {
 			component{"route", n.keeper.RunRouter},
 			component{"end lost sessions", n.keeper.RunSessionReaper},
 			component{"release rows", n.databases.RunXminRelease},
-			component{"keep packages", n.programs.KeepPackages},
+			component{"keep packages", n.programs.MarkPackagesManual},
 			component{"watch the data directory", func(ctx context.Context) error {
 				u := n.owners.Postgres
 				return n.databases.WatchDataDir(ctx, pgdata.Reader{UID: u.UID, Groups: append([]uint32{u.GID}, u.Groups...)})
@@ -462,7 +462,7 @@ func (n *Daemon) stop(requested bool, reason systemd.StopReason) error {
 			n.Log.Warn("cannot tell systemd", "err", err)
 		}
 		n.Event(api.EventRestart, n.Config.Name, api.ActorPgha, "the node stops, PostgreSQL with it: %s", reason)
-		n.holds.End()
+		n.holds.BlockStarts()
 		ctx, cancel := context.WithTimeout(context.Background(), stopProcessesTimeout)
 		defer cancel()
 		err = errors.Join(n.programs.Stop(ctx), n.heartbeat.Stop(ctx))

@@ -127,7 +127,7 @@ func FuzzRemoteAPI(f *testing.F) {
 			t.Errorf("%s answers caller %d with %d: %s", e.Pattern, caller, w.Code, w.Body)
 		}
 		// Reset the state, so that one input does not affect the next.
-		n.holds.Resume()
+		n.holds.UnblockStarts()
 		if n.selfFence.Removal() != nil { // n.State still describes a member
 			if err := n.State.Save(n.Paths); err != nil {
 				t.Fatal(err)
@@ -180,7 +180,7 @@ func FuzzLocalAPI(f *testing.F) {
 		w := httptest.NewRecorder()
 		mux.ServeHTTP(w, r)
 		checkResponse(t, e.Pattern, w)
-		n.holds.Resume()
+		n.holds.UnblockStarts()
 	})
 }
 
@@ -262,7 +262,7 @@ func FuzzOperation(f *testing.F) {
 		if _, err := spec.Run(t.Context(), n.Node, o, req); err == nil {
 			t.Errorf("%s is done without etcd", kind)
 		}
-		n.holds.Resume()
+		n.holds.UnblockStarts()
 	})
 }
 

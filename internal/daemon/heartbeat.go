@@ -9,7 +9,7 @@ import (
 
 // openHeartbeat prepares the heartbeat process, which every node has.
 func (n *Daemon) openHeartbeat() (err error) {
-	host := contact.Host{Log: n.opts.Log, Binary: n.image.Installed, OOMScoreAdj: programs.HeartScore()}
+	host := contact.Host{Log: n.opts.Log, Binary: n.image.Installed, OOMScoreAdj: programs.HeartbeatOOMScore()}
 	if n.Config.Role == cluster.RoleData {
 		host.OnStatus = func(status gate.HeartbeatStatus) {
 			if n.keeper != nil { // nil until Run

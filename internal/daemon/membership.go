@@ -25,7 +25,7 @@ func (n *Daemon) memberHost() member.Host {
 			return nil
 		},
 		Admit: func() { n.firewall.Reconcile(context.Background()) },
-		Leave: n.holds.End, Stay: n.holds.Resume, Leaves: n.holds.Ended,
+		Leave: n.holds.BlockStarts, Stay: n.holds.UnblockStarts, Leaves: n.holds.StartsBlocked,
 		StopPostgres: func(ctx context.Context) error {
 			if err := n.programs.Patroni.Stop(ctx); err != nil {
 				return fmt.Errorf("stop PostgreSQL: %w", err)
@@ -33,7 +33,7 @@ func (n *Daemon) memberHost() member.Host {
 			if err := n.programs.StopPostgres(ctx); err != nil {
 				return err
 			}
-			n.programs.WaitShut(ctx)
+			n.programs.WaitGateClosed(ctx)
 			return nil
 		},
 		Removed: n.selfFence.Removal, Remove: n.selfFence.Remove,

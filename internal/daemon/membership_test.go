@@ -161,9 +161,9 @@ func TestRemoveMember(t *testing.T) {
 	f.setReachable("n2", "n3")
 	expectRefusal("n1", 0, "another member has to")
 	expectRefusal("n2", f.memberID("n3"), "it has joined again")
-	f.n.holds.End()
+	f.n.holds.BlockStarts()
 	expectRefusal("n2", 0, "another member has to")
-	f.n.holds.Resume()
+	f.n.holds.UnblockStarts()
 	f.setReachable("n2") // n3 is unreachable
 	expectRefusal("n2", f.memberID("n2"), "only 2 of 3 voters answer")
 	f.setReachable()

@@ -36,7 +36,7 @@ func (n *Daemon) newMetrics() (*metrics.Registry, error) {
 	if n.keeper != nil {
 		m := &postgresCollector{n: n}
 		collectors = append(collectors, metrics.Component{Name: "gate", Read: n.keeper.CollectMetrics}, metrics.Component{Name: "postgres", Read: m.collect},
-			metrics.Component{Name: "proxy", Read: n.programs.MeasureProxy}, metrics.Component{Name: "children", Read: n.programs.MeasureChildren})
+			metrics.Component{Name: "proxy", Read: n.programs.CollectProxyMetrics}, metrics.Component{Name: "children", Read: n.programs.CollectProcessMetrics})
 		renewals = n.keeper.Renewals
 	}
 	if n.heartbeat != nil && n.keeper != nil {

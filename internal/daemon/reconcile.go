@@ -82,7 +82,7 @@ func (n *Daemon) reconcile(ctx context.Context) {
 	}
 	failed := n.runSteps(ctx, n.dataSteps(ctx, w))
 	n.recorder.recordChildRestarts(n)
-	n.programs.Followed(w)
+	n.programs.MarkSettingsApplied(w)
 	if !slices.Contains(failed, api.CodeHAProxyConfiguration) {
 		n.majorUpgrades.MarkReconciled(w)
 	}

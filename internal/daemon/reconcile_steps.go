@@ -35,13 +35,13 @@ func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 	return []reconcileStep{
 		{part: api.CodeHBA, run: func() error { return hbaLockoutError(w) }},
 		{part: api.CodePooler, appliesSettings: true, run: func() error { return n.programs.ReconcilePooler(ctx, w) }},
-		{part: api.CodePoolerQueue, run: func() error { return n.programs.PoolerQueues(ctx) }},
+		{part: api.CodePoolerQueue, run: func() error { return n.programs.CheckPoolerQueues(ctx) }},
 		{part: api.CodeBackups, run: func() error { return n.backups.Reconcile(ctx) }},  // before PostgreSQL gets its archive_command
 		{part: api.CodeRestore, run: func() error { return n.restores.Reconcile(ctx) }}, // before Patroni starts
 		{part: api.CodeMajorUpgradeNode, run: func() error { return n.majorUpgrades.Reconcile(ctx) }},
 		{part: api.CodePatroniConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcilePatroni(ctx, w) }},
 		{part: api.CodeHAProxyConfiguration, appliesSettings: true, run: func() error { return n.programs.ReconcileHAProxy(ctx, w) }},
-		{part: api.CodePoolerStop, run: func() error { return n.programs.EndPooler(ctx, w) }},
+		{part: api.CodePoolerStop, run: func() error { return n.programs.RemoveDisabledPooler(ctx, w) }},
 		{
 			part: api.CodeRotation, requires: []api.Code{api.CodePatroniConfiguration, api.CodeHAProxyConfiguration},
 			run: func() error { return n.secrets.ConfirmRotation(ctx, w) },

@@ -39,7 +39,7 @@ func TestRemovalSurvivesRestart(t *testing.T) {
 	if got := restarted.Status(t.Context()).Verdict; got != text {
 		t.Errorf("after a restart: %s", got)
 	}
-	if !n.holds.Ended() {
+	if !n.holds.StartsBlocked() {
 		t.Error("Patroni would be started again")
 	}
 }

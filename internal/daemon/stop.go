@@ -46,7 +46,7 @@ func (n *Daemon) stopReason() systemd.StopReason {
 // switchOverBeforeStop switches over while all components still run, if PostgreSQL is going to stop with the node. It is best
 // effort: a failure is reported, and the node stops anyway.
 func (n *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopReason) {
-	if n.keeper == nil || reason == systemd.RestartUnit || n.holds.Ended() || !n.keeper.Status().Self {
+	if n.keeper == nil || reason == systemd.RestartUnit || n.holds.StartsBlocked() || !n.keeper.Status().Self {
 		return
 	}
 	err := stepDown(ctx, n.databases.Checkpoint, func(ctx context.Context) error {

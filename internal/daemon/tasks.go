@@ -19,11 +19,11 @@ func (n *Daemon) registerTasks() {
 	})
 	restart.RestartTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {
 		// Notify the gate first: a primary that stops unexpectedly causes an immediate failover.
-		defer n.holds.Restart()()
+		defer n.holds.BeginRestart()()
 		return none, n.databases.Restart(ctx)
 	})
 	restart.RenewProgramsTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.Renewed, err error) {
-		out.Parts, err = n.programs.Renew(ctx)
+		out.Parts, err = n.programs.RestartOutdated(ctx)
 		return out, err
 	})
 	restart.PackagesTask.Register(n.Node, func(ctx context.Context, _ node.None) (api.PackagesReport, error) { return n.programs.Packages(ctx) })
@@ -54,7 +54,7 @@ func (n *Daemon) registerTasks() {
 	})
 	examineTask.Register(n.Node, n.examine)
 	n.firewall.RegisterTasks()
-	n.programs.Serve(n.Node)
+	n.programs.RegisterTasks(n.Node)
 	n.backups.RegisterTasks()
 	n.restores.Serve()
 	n.restores.ServeTables()

@@ -15,10 +15,10 @@ import (
 type LocalPostgres interface {
 	DatabaseUser() supervisor.User
 	DatabaseCommand(ctx context.Context, path string, args ...string) *exec.Cmd
-	DatabaseRuns() bool
+	IsDatabaseRunning() bool
 	StopDatabase(context.Context) error
 	StopPatroni(context.Context) error
-	Movable() error
+	CheckMovable() error
 	PatroniVersion() string
 	InstallPackages(ctx context.Context, names ...string) error
 	RemovePackages(ctx context.Context, names ...string) error
@@ -46,7 +46,7 @@ func (d *Downtime) Hold(down bool) {
 		return
 	}
 	previous := d.release
-	d.release, d.down = d.Holds.Patroni(down, d.Reason), down
+	d.release, d.down = d.Holds.HoldPatroni(down, d.Reason), down
 	if previous != nil {
 		previous() // only now, so that Patroni cannot start between the two holds
 	}
@@ -88,7 +88,7 @@ func (d *Downtime) StopLocked(ctx context.Context, nodeName string) error {
 	if err := d.Postgres.StopDatabase(ctx); err != nil {
 		return fmt.Errorf("stop PostgreSQL on %s: %w", nodeName, err)
 	}
-	if d.Postgres.DatabaseRuns() {
+	if d.Postgres.IsDatabaseRunning() {
 		return errors.New("PostgreSQL still runs on " + nodeName)
 	}
 	return nil

@@ -11,11 +11,11 @@ import (
 func TestDowntimeHold(t *testing.T) {
 	d := Downtime{Holds: &programs.Holds{}, Reason: func() string { return "upgrade" }}
 	for _, down := range []bool{false, true, true, false} {
-		if d.Hold(down); !d.Held() || d.Holds.Why() != "upgrade" || d.Holds.Down() != down {
-			t.Errorf("Hold(%v): held %v, reason %q, down %v", down, d.Held(), d.Holds.Why(), d.Holds.Down())
+		if d.Hold(down); !d.Held() || d.Holds.Reason() != "upgrade" || d.Holds.IsDownExpected() != down {
+			t.Errorf("Hold(%v): held %v, reason %q, down %v", down, d.Held(), d.Holds.Reason(), d.Holds.IsDownExpected())
 		}
 	}
-	if d.Release(); d.Held() || d.Holds.Why() != "" {
+	if d.Release(); d.Held() || d.Holds.Reason() != "" {
 		t.Error("Patroni is still held after Release")
 	}
 }
@@ -24,7 +24,7 @@ func TestDowntimeHold(t *testing.T) {
 type stuckPostgres struct{ LocalPostgres }
 
 func (stuckPostgres) StopDatabase(context.Context) error { return nil }
-func (stuckPostgres) DatabaseRuns() bool                 { return true }
+func (stuckPostgres) IsDatabaseRunning() bool            { return true }
 
 func TestDowntimeStop(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {

@@ -115,7 +115,7 @@ func (s *Setup) ensurePgBackRest(ctx context.Context) error {
 	if err := os.MkdirAll(s.Paths.Lib, 0o711); err != nil { // for the record of the package's disabled service
 		return fmt.Errorf("make state directory: %w", err)
 	}
-	return programs.InstallBackupsHere(ctx, s.Paths, os.Stderr)
+	return programs.EnsurePgBackRest(ctx, s.Paths, os.Stderr)
 }
 
 // describeBackup describes the cluster and the recovery target, as lines of progress output.

@@ -174,11 +174,11 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	}
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.
-	g.host.Programs.EmptyPoolers(ctx)
+	g.host.Programs.DrainPoolers(ctx)
 	if err := g.Kernel.HoldConnections(ctx, maxHold+switchover.HeldFor); err != nil {
 		return err
 	}
-	g.host.Programs.EmptyPoolers(ctx)
+	g.host.Programs.DrainPoolers(ctx)
 	r, err := g.drain(ctx, c, p, true)
 	if err != nil {
 		return errors.Join(err, g.releaseConnections(ctx))
@@ -250,7 +250,7 @@ func (g *Keeper) ReleaseHold(ctx context.Context) (switchover.HoldResult, error)
 	}
 	err := g.releaseConnections(ctx)
 	if g.Gate.Status().Self { // asynchronous: the caller must not wait for an unreachable node
-		go g.host.Programs.FillPoolers(context.WithoutCancel(ctx))
+		go g.host.Programs.ResumePoolers(context.WithoutCancel(ctx))
 	}
 	return r, err
 }

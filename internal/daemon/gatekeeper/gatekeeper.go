@@ -58,7 +58,7 @@ type Host struct {
 	Log      *slog.Logger
 	Owners   install.Owners
 	Watcher  *postgres.Watcher
-	Programs *programs.Programs
+	Programs *programs.Manager
 	Holds    *programs.Holds
 	// WasReplica is set if an earlier daemon last opened the gate in replica mode.
 	WasReplica bool
@@ -225,7 +225,7 @@ func (g *Keeper) forwardProbes(ctx context.Context) {
 		l := gate.LocalState{
 			At: instantAt(p.At), SystemID: systemID, Timeline: p.Timeline, Received: p.ReceivedLSN, Replayed: p.ReplayedLSN, StreamedAt: p.StreamedAt,
 			PatroniUp: g.isPatroniUp(),
-			Stopping:  g.host.Holds.Down(),
+			Stopping:  g.host.Holds.IsDownExpected(),
 		}
 		l.WAL, l.Acked = g.endOfWAL(p), acknowledgedLSN(p)
 		l.Process, l.WasPrimary = processState(p, lastPrimary)
@@ -237,7 +237,7 @@ func (g *Keeper) forwardProbes(ctx context.Context) {
 		switch {
 		case p.Kind == postgres.Gone && !gone: // just exited: check for a planned restart
 			exitedAt = time.Now()
-			restarting = g.host.Holds.Restarting() || g.isRestartingPostgres(ctx)
+			restarting = g.host.Holds.IsRestarting() || g.isRestartingPostgres(ctx)
 		case p.Kind == postgres.Primary || p.Kind == postgres.Recovery:
 			restarting = false
 		}
@@ -349,7 +349,7 @@ func (g *Keeper) onRenewal(took time.Duration, committed bool, err error) {
 
 // RestartPatroni implements gate.Remediator.
 func (g *Keeper) RestartPatroni(reason string) {
-	if err := g.host.Programs.EndPatroni(reason); err != nil {
+	if err := g.host.Programs.KillPatroni(reason); err != nil {
 		g.n.Log.Error("Patroni cannot be ended", "why", reason, "err", err) // retried if still necessary
 	}
 }
@@ -359,7 +359,7 @@ func (g *Keeper) StopPostgres(reason string) {
 	go func() {
 		ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 		defer cancel()
-		err := g.host.Programs.EndPatroni(reason)
+		err := g.host.Programs.KillPatroni(reason)
 		if k := g.host.Watcher.Latest().Kind; k != postgres.Gone && !g.Gate.Status().Self {
 			g.n.Log.Warn("killing PostgreSQL", "why", reason)
 			err = errors.Join(err, postgres.Kill(ctx, g.n.Config.Postgres.DataDir))

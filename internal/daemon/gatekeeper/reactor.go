@@ -266,7 +266,7 @@ func (r *reactor) newPostgresCheck(ctx context.Context) func() {
 			kind: p.Kind, self: r.g.n.Config.Name, owner: s.Owner, leader: s.Leader, downFor: now - lastUp,
 			streaming: p.Kind == postgres.Recovery && p.Streaming, reportedRunning: patroni.Running(m.State),
 			// Do not wake Patroni while it is blocked from starting or promoting PostgreSQL.
-			stopping:  r.g.host.Holds.Ended() || r.g.host.Holds.Why() != "" || !r.g.host.EtcdVerified(),
+			stopping:  r.g.host.Holds.StartsBlocked() || r.g.host.Holds.Reason() != "" || !r.g.host.EtcdVerified(),
 			sinceWake: now - wokenAt,
 		}
 		if wake, reason := decideServer(o); wake {
@@ -295,7 +295,7 @@ func (r *reactor) newQuorumCheck(ctx context.Context) func() {
 			renewedAt = now
 			renewPatroniLease(ctx, r.g.n)
 		}
-		if hold == o.held || ctx.Err() != nil || r.g.host.Holds.Ended() {
+		if hold == o.held || ctx.Err() != nil || r.g.host.Holds.StartsBlocked() {
 			return
 		}
 		var err error
@@ -303,7 +303,7 @@ func (r *reactor) newQuorumCheck(ctx context.Context) func() {
 			release()
 			release = nil
 		} else {
-			release = r.g.host.Holds.Patroni(false, quorumHoldReason)
+			release = r.g.host.Holds.HoldPatroni(false, quorumHoldReason)
 			stop, cancel := context.WithTimeout(ctx, 10*time.Second)
 			defer cancel()
 			err = errors.Join(errors.New(quorumHoldReason()), r.g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
@@ -405,7 +405,7 @@ func ineligibleReason(name string, r api.PostgresReport, w node.World, p postgre
 // returns the hold's release function, which is nil if Patroni is not held.
 func (r *reactor) applyDiskHold(ctx context.Context, release func(), o diskHoldObservation) func() {
 	hold, reason := decideDiskHold(o)
-	if hold == o.held || ctx.Err() != nil || r.g.host.Holds.Ended() {
+	if hold == o.held || ctx.Err() != nil || r.g.host.Holds.StartsBlocked() {
 		return release
 	}
 	var err error
@@ -413,7 +413,7 @@ func (r *reactor) applyDiskHold(ctx context.Context, release func(), o diskHoldO
 		release()
 		release = nil
 	} else {
-		release = r.g.host.Holds.Patroni(false, r.diskHoldReason)
+		release = r.g.host.Holds.HoldPatroni(false, r.diskHoldReason)
 		err = errors.New(reason)
 		stop, cancel := context.WithTimeout(ctx, 2*time.Minute)
 		defer cancel()

@@ -18,7 +18,7 @@ func (g *Keeper) reportRoleChanges(ctx context.Context) {
 			if p.Kind == postgres.Gone || p.Kind == postgres.Hung {
 				kind = api.EventFault
 			}
-			if g.host.Holds.Ended() {
+			if g.host.Holds.StartsBlocked() {
 				text += ", as it was asked to"
 			}
 			g.n.Event(kind, g.n.Config.Name, api.ActorPgha, "%s", text)

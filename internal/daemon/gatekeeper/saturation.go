@@ -81,8 +81,8 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 		}
 		g.n.ProblemContext(ctx, api.CodeCPU, problem)
 		switch {
-		case action == overloadHold && !o.held && !g.host.Holds.Ended():
-			release = g.host.Holds.Patroni(false, func() string { return reason })
+		case action == overloadHold && !o.held && !g.host.Holds.StartsBlocked():
+			release = g.host.Holds.HoldPatroni(false, func() string { return reason })
 			stop, cancel := context.WithTimeout(ctx, 10*time.Second)
 			g.n.Log.Warn("stopping Patroni", "why", reason, "err", g.host.Programs.Patroni.StopBy(stop, syscall.SIGKILL))
 			cancel()

@@ -259,7 +259,7 @@ func (n *Manager) checkPatroniPassword(ctx context.Context, w node.World) (strin
 		return "", nil
 	case errors.As(err, &status) && status.Code == http.StatusUnauthorized:
 		// The last reload may have come too early, so repeat it.
-		return "its Patroni has not taken the new password yet", programs.SignalRunning(n.host.Programs.Patroni, syscall.SIGHUP)
+		return "its Patroni has not taken the new password yet", programs.SignalIfRunning(n.host.Programs.Patroni, syscall.SIGHUP)
 	}
 	return "its Patroni does not answer", nil
 }

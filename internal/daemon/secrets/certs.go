@@ -107,7 +107,7 @@ func (n *Manager) reloadCerts(ctx context.Context) error {
 	defer n.renewMu.Unlock()
 	var errs []error
 	for _, role := range slices.Sorted(maps.Keys(n.pendingReload)) {
-		if err := n.host.Programs.LoadCert(ctx, role); err != nil {
+		if err := n.host.Programs.ReloadCert(ctx, role); err != nil {
 			errs = append(errs, fmt.Errorf("load new certificate %s: %w", role, err))
 			continue
 		}

@@ -23,7 +23,7 @@ import (
 // Host holds the dependencies that the daemon provides.
 type Host struct {
 	// Programs returns the managed processes, or nil on a witness.
-	Programs *programs.Programs
+	Programs *programs.Manager
 	// EtcdTrustMismatch returns why the local etcd does not trust the current CAs, or "".
 	EtcdTrustMismatch func() string
 	// FormerMembers reads, with a quorum, the nodes that a recovery left behind.

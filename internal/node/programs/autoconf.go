@@ -12,9 +12,8 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// cleanAutoConf takes out of a stopped PostgreSQL's postgresql.auto.conf what would
-// keep Patroni or clients from it once it runs.
-func (ps *Programs) cleanAutoConf() error {
+// cleanAutoConf removes settings that would lock out Patroni or clients from a stopped server's postgresql.auto.conf.
+func (ps *Manager) cleanAutoConf() error {
 	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
 	if err != nil || info.Running {
 		return err
@@ -27,12 +26,12 @@ func (ps *Programs) cleanAutoConf() error {
 	if err != nil {
 		return fmt.Errorf("read what ALTER SYSTEM has set: %w", err)
 	}
-	kept, names := patroni.WithoutTakenBack(string(old))
+	cleaned, names := patroni.WithoutTakenBack(string(old))
 	if len(names) == 0 {
 		return nil
 	}
 	owner := ps.host.Owners.Postgres
-	if err := fsx.WriteFile(path, []byte(kept), 0o600, int(owner.UID), int(owner.GID)); err != nil {
+	if err := fsx.WriteFile(path, []byte(cleaned), 0o600, int(owner.UID), int(owner.GID)); err != nil {
 		return fmt.Errorf("take back what ALTER SYSTEM has set: %w", err)
 	}
 	ps.n.Event(api.EventConfig, ps.n.Config.Name, api.ActorPgha, "ALTER SYSTEM had set %s, and pgha has taken it back before PostgreSQL starts: failover, replication and logins rest on it",

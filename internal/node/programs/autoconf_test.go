@@ -13,10 +13,9 @@ import (
 	"pgha/supervisor"
 )
 
-// What would lock Patroni out is gone before it starts PostgreSQL; what the operator
-// has set of his own stays.
+// Settings that would lock Patroni out are removed; the operator's other settings remain.
 func TestCleanAutoConf(t *testing.T) {
-	ps, dir := bare(t), t.TempDir()
+	ps, dir := newTestManager(t), t.TempDir()
 	ps.n.Config.Postgres.DataDir, ps.host.Owners.Postgres = dir, &supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 	if err := ps.cleanAutoConf(); err != nil {
 		t.Errorf("without a database: %v", err)
@@ -34,11 +33,11 @@ func TestCleanAutoConf(t *testing.T) {
 	if err != nil || string(got) != "work_mem = '5MB'\n" {
 		t.Errorf("left is %q, %v", got, err)
 	}
-	var told []api.Event
-	if err := errors.Join(ps.n.FlushEvents(), fsx.ReadJSON(ps.n.Paths.Events(), &told)); err != nil {
+	var events []api.Event
+	if err := errors.Join(ps.n.FlushEvents(), fsx.ReadJSON(ps.n.Paths.Events(), &events)); err != nil {
 		t.Fatal(err)
 	}
-	if len(told) != 1 || !strings.Contains(told[0].Text, "ALTER SYSTEM had set unix_socket_directories") {
-		t.Errorf("events: %+v", told)
+	if len(events) != 1 || !strings.Contains(events[0].Text, "ALTER SYSTEM had set unix_socket_directories") {
+		t.Errorf("events: %+v", events)
 	}
 }

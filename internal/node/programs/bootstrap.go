@@ -22,13 +22,15 @@ import (
 	"pgha/supervisor"
 )
 
-// pendingFile marks a bootstrap that has begun: only with it may a data
-// directory that looks like a database be taken for a half-made one.
-func (ps *Programs) pendingFile() string { return filepath.Join(ps.n.Paths.Lib, "bootstrap-pending") }
+// bootstrapMarkerPath returns the file that marks a bootstrap in progress. Without it, a valid-looking data directory is never
+// treated as partially initialized.
+func (ps *Manager) bootstrapMarkerPath() string {
+	return filepath.Join(ps.n.Paths.Lib, "bootstrap-pending")
+}
 
-// beforePatroni runs before each start of Patroni, restarts included.
-func (ps *Programs) beforePatroni(ctx context.Context) error {
-	ps.n.ProblemContext(ctx, api.CodeAlterSystem, ps.cleanAutoConf()) // a disk that is full must not keep it from starting
+// beforePatroniStart runs before each start of Patroni, including restarts.
+func (ps *Manager) beforePatroniStart(ctx context.Context) error {
+	ps.n.ProblemContext(ctx, api.CodeAlterSystem, ps.cleanAutoConf()) // a full disk must not prevent the start
 	if !ps.n.State.IsBootstrapNode || ps.n.State.Adopted != "" {
 		return nil
 	}
@@ -42,25 +44,24 @@ func (ps *Programs) beforePatroni(ctx context.Context) error {
 	return ps.repairBootstrap(ctx, w)
 }
 
-// repairBootstrap undoes a bootstrap that was cut off, for instance because
-// the host lost power during initdb. Patroni's own marker has no lease, so
-// every node would wait for it for ever.
-func (ps *Programs) repairBootstrap(ctx context.Context, w node.World) error {
+// repairBootstrap undoes an interrupted bootstrap, for example after a power loss during initdb. Patroni's initialize key has no
+// lease, so every node would otherwise wait forever.
+func (ps *Manager) repairBootstrap(ctx context.Context, w node.World) error {
 	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
 	if err != nil {
 		return err
 	}
-	_, err = os.Stat(ps.pendingFile())
+	_, err = os.Stat(ps.bootstrapMarkerPath())
 	pending := err == nil
-	act, why := patroni.DecideBootstrapRepair(patroni.BootstrapObservation{
+	action, reason := patroni.DecideBootstrapRepair(patroni.BootstrapObservation{
 		Initialized: w.View.Initialized, SystemID: w.View.SystemID, Leader: w.View.Leader,
 		BootstrapNode: true, Pending: pending, DataDir: info.State, PostgresRunning: info.Running,
 	})
-	switch act {
+	switch action {
 	case patroni.BootstrapRefuse, patroni.BootstrapWait:
-		return fmt.Errorf("start Patroni: %s", why)
+		return fmt.Errorf("start Patroni: %s", reason)
 	case patroni.BootstrapStopPostgres:
-		ps.n.Log.Warn("stopping the PostgreSQL of a half-made bootstrap", "why", why)
+		ps.n.Log.Warn("stopping the PostgreSQL of a half-made bootstrap", "why", reason)
 		if err := ps.StopPostgres(ctx); err != nil {
 			return err
 		}
@@ -69,45 +70,41 @@ func (ps *Programs) repairBootstrap(ctx context.Context, w node.World) error {
 		if err := ps.undoBootstrap(ctx, w, info.State); err != nil {
 			return err
 		}
-		ps.n.Log.Warn("a half-made bootstrap was undone", "why", why)
+		ps.n.Log.Warn("a half-made bootstrap was undone", "why", reason)
 	}
 	if w.View.SystemID == "" && !pending {
-		return fsx.WriteFile(ps.pendingFile(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
+		return fsx.WriteFile(ps.bootstrapMarkerPath(), []byte(time.Now().UTC().Format(time.RFC3339)+"\n"), 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if w.View.SystemID != "" {
-		return ps.bootstrapDone()
+		return ps.clearBootstrapMarker()
 	}
 	return nil
 }
 
-// endUnfinishedBootstrap ends a Patroni that a dead daemon has left in the
-// middle of a bootstrap. It has lost etcd on the way and would neither finish
-// nor give up; the next start of Patroni undoes what it has begun. SIGKILL,
-// because there is nothing worth a shutdown.
-func (ps *Programs) endUnfinishedBootstrap(ctx context.Context) error {
-	if _, err := os.Stat(ps.pendingFile()); err != nil {
-		return nil // none was begun
+// killUnfinishedBootstrap kills a Patroni whose daemon died during the bootstrap. Having lost etcd, it would neither finish nor
+// abort. The next start undoes its work, so a clean shutdown is unnecessary.
+func (ps *Manager) killUnfinishedBootstrap(ctx context.Context) error {
+	if _, err := os.Stat(ps.bootstrapMarkerPath()); err != nil {
+		return nil // no bootstrap in progress
 	}
 	pid, err := supervisor.Lookup(ps.n.Paths.Run, "patroni")
 	if err != nil || pid == 0 {
 		return err
 	}
 	ps.n.Log.Warn("ending the Patroni of an unfinished bootstrap", "pid", pid)
-	// With its process group: an initdb that lives on would remove the directory
-	// that the next one makes. PostgreSQL is in none of Patroni's groups.
+	// Kill the process group: a surviving initdb would delete the directory of the next attempt. PostgreSQL is not in Patroni's group.
 	return supervisor.Terminate(ctx, -pid, syscall.SIGKILL, 10*time.Second)
 }
 
-// bootstrapDone forgets that a bootstrap was under way.
-func (ps *Programs) bootstrapDone() error {
-	if err := os.Remove(ps.pendingFile()); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func (ps *Manager) clearBootstrapMarker() error {
+	if err := os.Remove(ps.bootstrapMarkerPath()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove bootstrap marker: %w", err)
 	}
 	ps.n.Problem(api.CodeBootstrap, nil)
 	return nil
 }
 
-func (ps *Programs) undoBootstrap(ctx context.Context, w node.World, dir patroni.DataDirState) error {
+func (ps *Manager) undoBootstrap(ctx context.Context, w node.World, dir patroni.DataDirState) error {
 	if dir != patroni.DataDirEmpty {
 		to, err := patroni.MoveAside(ps.n.Config.Postgres.DataDir)
 		if err != nil {
@@ -134,9 +131,8 @@ func (ps *Programs) undoBootstrap(ctx context.Context, w node.World, dir patroni
 	return nil
 }
 
-// prepareAdopted gives Patroni what it otherwise learns from its own
-// bootstrap: the dynamic configuration of a cluster that it did not make.
-func (ps *Programs) prepareAdopted(ctx context.Context, w node.World, cfg patroni.Config) error {
+// seedAdoptedConfig writes the dynamic configuration for an adopted database. Patroni normally creates it during its own bootstrap.
+func (ps *Manager) seedAdoptedConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
 	if ps.n.State.Adopted == "" || w.View.Config != nil {
 		return nil
 	}
@@ -160,57 +156,55 @@ func (ps *Programs) prepareAdopted(ctx context.Context, w node.World, cfg patron
 	return nil
 }
 
-// dynamicConfig keeps what must be the same on all nodes, such as the slots of
-// the members, as the roster asks for.
-func (ps *Programs) dynamicConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
+// reconcileDynamicConfig updates Patroni's cluster-wide configuration, such as the members' slots.
+func (ps *Manager) reconcileDynamicConfig(ctx context.Context, w node.World, cfg patroni.Config) error {
 	if !w.ViewFresh {
 		return nil
 	}
 	if w.View.SystemID != "" && w.View.Leader == ps.n.Config.Name {
-		if err := ps.bootstrapDone(); err != nil {
+		if err := ps.clearBootstrapMarker(); err != nil {
 			return err
 		}
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
-	patch := dynamicPatch(w, ps.n.Config.Name, cfg, ps.host.Lost())
+	patch := dynamicPatch(w, ps.n.Config.Name, cfg, ps.host.LostMembers())
 	if len(patch) == 0 {
 		return nil
 	}
 	err := ps.n.PatroniAt(w, ps.n.Config.Address, ps.n.Config.Ports.Patroni).PatchConfig(ctx, patch)
-	if err != nil && !errors.Is(err, patroni.ErrConflict) { // another node was first: the next round looks again
+	if err != nil && !errors.Is(err, patroni.ErrConflict) { // after a conflict, the next pass retries
 		return fmt.Errorf("change dynamic configuration: %w", err)
 	}
 	return nil
 }
 
-// dynamicPatch is what a node has to change in Patroni's configuration. The leader's does
-// it. While there is none, each sees to PostgreSQL's parameters, and to nothing that says
-// who may lead: with one of them PostgreSQL may not start anywhere.
+// dynamicPatch returns this node's changes to Patroni's dynamic configuration. Normally only the leader makes any. Without a
+// leader, every node patches PostgreSQL's parameters, since a bad value may prevent startup everywhere, but no setting that
+// affects the election.
 func dynamicPatch(w node.World, self string, cfg patroni.Config, lost []cluster.Member) map[string]any {
 	switch {
-	case w.View.Config == nil: // not made yet
+	case w.View.Config == nil: // not created yet
 	case w.View.Leader == self:
-		return w.View.KeepAsyncTimelines(patroni.DynamicPatch(w.View.Config, cfg, goneSlots(w, lost)...))
+		return w.View.KeepAsyncTimelines(patroni.DynamicPatch(w.View.Config, cfg, obsoleteSlots(w, lost)...))
 	case w.View.Leader == "":
 		return patroni.SharedPatch(w.View.Config, cfg.Postgres)
 	}
 	return nil
 }
 
-// goneSlots names the slots of former members that still hold WAL back; lost are
-// those that a recovery of the quorum left behind. Any other slot that no member has
-// is the operator's.
-func goneSlots(w node.World, lost []cluster.Member) []string {
+// obsoleteSlots returns the slots of former members, which still retain WAL. lost lists the members that a quorum recovery
+// dropped. All other non-member slots belong to the operator.
+func obsoleteSlots(w node.World, lost []cluster.Member) []string {
 	slots, _ := w.View.Config["slots"].(map[string]any)
 	former := w.FormerSlots(lost)
-	var gone []string
+	var obsolete []string
 	for name, v := range slots {
-		// Only slots as pgha makes them; an operator's own may carry more.
+		// Match only the form that pgha writes; an operator's slot may have more keys.
 		if slot, ok := v.(map[string]any); ok && len(slot) == 1 && slot["type"] == "physical" && former[name] {
-			gone = append(gone, name)
+			obsolete = append(obsolete, name)
 		}
 	}
-	slices.Sort(gone)
-	return gone
+	slices.Sort(obsolete)
+	return obsolete
 }

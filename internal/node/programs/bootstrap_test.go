@@ -11,7 +11,7 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// Without a leader every node sees to PostgreSQL's parameters, and to nothing else.
+// Without a leader, every node patches only PostgreSQL's parameters.
 func TestDynamicPatch(t *testing.T) {
 	w := node.World{View: patroni.ClusterView{Config: patroni.BootstrapDynamic(patroni.Config{})}}
 	next := patroni.Config{Async: true, Postgres: map[string]string{"max_connections": "200"}}
@@ -23,12 +23,11 @@ func TestDynamicPatch(t *testing.T) {
 	}
 }
 
-// A bootstrap that was cut off, and could not be ended, is no problem any more once there is a database.
-func TestBootstrapDone(t *testing.T) {
-	ps := bare(t)
-	write(t, ps.pendingFile(), "")
+func TestFinishedBootstrapClearsProblem(t *testing.T) {
+	ps := newTestManager(t)
+	writeFile(t, ps.bootstrapMarkerPath(), "")
 	ps.n.Problem(api.CodeBootstrap, errors.New("it does not end"))
-	if err := ps.bootstrapDone(); err != nil || len(ps.n.Problems()) > 0 {
+	if err := ps.clearBootstrapMarker(); err != nil || len(ps.n.Problems()) > 0 {
 		t.Errorf("%v, %v", err, ps.n.Problems())
 	}
 }

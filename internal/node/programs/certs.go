@@ -10,9 +10,8 @@ import (
 	"pgha/supervisor"
 )
 
-// LoadCert has the part that uses a role's certificate read it again. etcd and
-// the API read theirs at each handshake.
-func (ps *Programs) LoadCert(ctx context.Context, role pki.Role) error {
+// ReloadCert makes the process that uses role's certificate reload it. etcd and the API read their certificates at each handshake.
+func (ps *Manager) ReloadCert(ctx context.Context, role pki.Role) error {
 	if ps == nil {
 		return nil
 	}
@@ -20,7 +19,7 @@ func (ps *Programs) LoadCert(ctx context.Context, role pki.Role) error {
 	case pki.RolePostgres:
 		return ps.ReloadPostgres(ctx)
 	case pki.RolePatroni:
-		return SignalRunning(ps.Patroni, syscall.SIGHUP)
+		return SignalIfRunning(ps.Patroni, syscall.SIGHUP)
 	case pki.RoleHAProxy:
 		if ps.HAProxy.Status().State != supervisor.Running {
 			return nil // it reads the file when it starts
@@ -34,9 +33,8 @@ func (ps *Programs) LoadCert(ctx context.Context, role pki.Role) error {
 	return nil
 }
 
-// SignalRunning sends sig to a child; one that does not run has nothing to
-// reload.
-func SignalRunning(p *supervisor.Process, sig syscall.Signal) error {
+// SignalIfRunning sends sig to p if p is running. A stopped process has nothing to reload.
+func SignalIfRunning(p *supervisor.Process, sig syscall.Signal) error {
 	if p.Status().State != supervisor.Running {
 		return nil
 	}

@@ -14,16 +14,15 @@ import (
 	"pgha/internal/pg/pgbouncer"
 )
 
-// PatroniConfig is what this node's Patroni is to go by.
-func (ps *Programs) PatroniConfig(w node.World) patroni.Config {
-	own := w.Settings.Nodes[ps.n.Config.Name]
+// PatroniConfig returns the desired configuration of the local Patroni.
+func (ps *Manager) PatroniConfig(w node.World) patroni.Config {
+	nodeSettings := w.Settings.Nodes[ps.n.Config.Name]
 	memory := host.Memory()
-	if size := cmp.Or(own.Memory, ps.n.Config.Postgres.Memory); size != "" {
+	if size := cmp.Or(nodeSettings.Memory, ps.n.Config.Postgres.Memory); size != "" {
 		// Checked when it was set.
 		memory, _ = config.ParseBytes(size)
 	}
-	// What is sized to it is WAL, which may have a disk of its own. 0 leaves the limit
-	// at its floor.
+	// The disk size determines the WAL limit, and WAL may be on a separate disk. 0 selects the minimum.
 	_, disk, _ := host.DiskFree(filepath.Join(ps.n.Config.Postgres.DataDir, "pg_wal"))
 	c := patroni.Config{
 		Version: ps.version, Scope: ps.n.Config.Cluster, Name: ps.n.Config.Name, Addr: ps.n.Config.Address,
@@ -34,19 +33,19 @@ func (ps *Programs) PatroniConfig(w node.World) patroni.Config {
 		EtcdAddr: ps.host.EtcdAddr, RESTUser: cluster.PatroniRESTUser,
 		ClientNets: w.Settings.ClientNets, Async: w.Settings.Async, Strict: w.Settings.Strict, Profile: w.Settings.Profile,
 		MemoryBytes: memory, CPUs: host.CPUs(), DiskBytes: disk, PrePromote: ps.hooks.PrePromote, BeforeStop: ps.hooks.BeforeStop,
-		Postgres: w.Settings.Postgres, NodePostgres: own.Postgres, HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots,
+		Postgres: w.Settings.Postgres, NodePostgres: nodeSettings.Postgres, HBA: w.Settings.HBA, MD5: w.Settings.MD5, Slots: w.Settings.Slots,
 	}
 	_, c.DataDiskBytes, _ = host.DiskFree(c.DataDir)
 	if _, err := os.Stat(ps.n.PKI.PostgresTrustPath()); err == nil { // PostgreSQL would not start with a missing file
 		c.PostgresCAFile = ps.n.PKI.PostgresTrustPath()
 	}
-	if ps.host.Archive != nil {
-		c.Archive = ps.host.Archive(w.Settings.Postgres)
+	if ps.host.ArchiveCommand != nil {
+		c.Archive = ps.host.ArchiveCommand(w.Settings.Postgres)
 	}
 	if w.Settings.Pooler != "" {
 		c.PoolerUser, c.PoolerCN = pgbouncer.AuthUser, cluster.PoolerCN
 	}
-	if w.Secrets != nil { // a node that has just started is asked for its parameters too
+	if w.Secrets != nil { // parameters can be requested before the secrets are loaded
 		c.RESTPassword = w.Secrets.PatroniREST
 	}
 	for _, m := range w.Members {

@@ -15,41 +15,39 @@ import (
 // ioUringMajor is the first PostgreSQL that can use io_uring.
 const ioUringMajor = 18
 
-// confineDatabase is what Patroni, and so PostgreSQL, is started without; nil where
-// that is turned off.
-func (ps *Programs) confineDatabase() *confine.Policy {
+// databasePolicy returns the confinement policy of Patroni and thus PostgreSQL, or nil if confinement is off.
+func (ps *Manager) databasePolicy() *confine.Policy {
 	if ps.n.Config.Sandbox.Children == config.ChildrenUnconfined {
 		return nil
 	}
 	return &confine.Policy{Profile: confine.Database, IOUring: ps.n.Config.PGMajor() >= ioUringMajor}
 }
 
-// confineProxy is what HAProxy is started without.
-func (ps *Programs) confineProxy() *confine.Policy {
+// proxyPolicy returns HAProxy's confinement policy.
+func (ps *Manager) proxyPolicy() *confine.Policy {
 	if ps.n.Config.Sandbox.Children == config.ChildrenUnconfined {
 		return nil
 	}
 	return &confine.Policy{
 		Profile: confine.Proxy,
-		// Whole directories, for files in them are replaced.
+		// Allow entire directories, because their files get replaced.
 		Read: []string{ps.n.Paths.HAProxyDir(), ps.n.Paths.PKI()}, Write: []string{ps.n.Paths.HAProxyRun()},
 	}
 }
 
-// confinePooler is what PgBouncer is started without: it does what HAProxy does.
-func (ps *Programs) confinePooler() *confine.Policy {
+// poolerPolicy returns PgBouncer's confinement policy, which uses the same profile as HAProxy.
+func (ps *Manager) poolerPolicy() *confine.Policy {
 	if ps.n.Config.Sandbox.Children == config.ChildrenUnconfined {
 		return nil
 	}
 	return &confine.Policy{Profile: confine.Proxy, Read: []string{ps.n.Paths.PoolerDir()}, Write: []string{ps.n.Paths.PoolerRun()}}
 }
 
-// DatabaseCommand is a program that runs for a moment as PostgreSQL's user, as
-// confined as PostgreSQL.
-func (ps *Programs) DatabaseCommand(ctx context.Context, path string, args ...string) *exec.Cmd {
+// DatabaseCommand returns a short-lived command that runs with PostgreSQL's user and confinement.
+func (ps *Manager) DatabaseCommand(ctx context.Context, path string, args ...string) *exec.Cmd {
 	u := ps.host.Owners.Postgres
 	var cmd *exec.Cmd
-	if p := ps.confineDatabase(); p != nil {
+	if p := ps.databasePolicy(); p != nil {
 		p.User = &confine.User{UID: u.UID, GID: u.GID, Groups: u.Groups}
 		cmd = p.Command(ctx, path, args...)
 	} else {
@@ -62,9 +60,8 @@ func (ps *Programs) DatabaseCommand(ctx context.Context, path string, args ...st
 	return cmd
 }
 
-// PostgresConfinement tells how the postmaster is confined, which has from its
-// Patroni what it has at all.
-func (ps *Programs) PostgresConfinement(pid int) *confine.State {
+// PostgresConfinement returns the postmaster's confinement, all of which is inherited from Patroni.
+func (ps *Manager) PostgresConfinement(pid int) *confine.State {
 	if pid == 0 {
 		return nil
 	}
@@ -74,7 +71,7 @@ func (ps *Programs) PostgresConfinement(pid int) *confine.State {
 		s, err = confine.Observe(pid, patroni)
 	}
 	if err != nil {
-		return nil // it has ended
+		return nil // the process has exited
 	}
 	return &s
 }

@@ -1,11 +1,10 @@
-// Package programs runs Patroni with its PostgreSQL, HAProxy and PgBouncer on this host:
-// their configuration, their start and end, and what packages have replaced of them.
+// Package programs manages Patroni (with PostgreSQL), HAProxy and PgBouncer on this host. It configures, starts and stops them,
+// and detects package upgrades.
 //
 // Invariants:
 //
-//   - The programs outlive the daemon. The next one adopts them, and stops them only when
-//     it was asked to stop.
-//   - Nothing is started on a node that has ended for good: see [Holds].
-//   - A configuration is checked by its own program before it takes the old one's place.
-//   - Only the founder of a cluster may initialise a database.
+//   - Managed processes outlive the daemon. The next daemon adopts them, and stops them only on a stop request.
+//   - No process starts on a node that is shutting down or leaving: see [Holds].
+//   - A new configuration is validated by its own program before it replaces the old file.
+//   - Only the bootstrap node may initialize a database.
 package programs

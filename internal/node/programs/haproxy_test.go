@@ -15,10 +15,9 @@ import (
 	"pgha/supervisor"
 )
 
-// As many clients get to PostgreSQL as it takes, and their limits of files follow.
-func TestClients(t *testing.T) {
+func TestClientLimitsFollowMaxConnections(t *testing.T) {
 	const id = "0b7f2a52-6a0e-4b5e-9d0c-0d5b1c1f7a11"
-	ps := trying(t, "")
+	ps := newScriptedManager(t, "")
 	ca, err := pki.NewCA(id, "shop", time.Now())
 	if err != nil {
 		t.Fatal(err)
@@ -45,7 +44,7 @@ func TestClients(t *testing.T) {
 	if ps.HAProxy, err = supervisor.New(ps.haproxySpec(), slog.New(slog.DiscardHandler)); err != nil {
 		t.Fatal(err)
 	}
-	ps.host.Holds.End() // nothing starts
+	ps.host.Holds.BlockStarts() // nothing starts
 
 	w := ps.n.World()
 	w.Secrets.StatsPage = "x"
@@ -56,7 +55,7 @@ func TestClients(t *testing.T) {
 		if err := ps.ReconcileHAProxy(t.Context(), w); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := ps.writePooler(t.Context(), w, ps.host.Owners.HAProxy); err != nil {
+		if _, err := ps.writePoolerFiles(t.Context(), w, ps.host.Owners.HAProxy); err != nil {
 			t.Fatal(err)
 		}
 		for path, lines := range map[string][]string{

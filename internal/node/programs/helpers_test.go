@@ -13,13 +13,13 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// roster is that of two data nodes and a witness.
-func roster() []cluster.Member {
+// testMembers returns two data nodes and a witness.
+func testMembers() []cluster.Member {
 	return []cluster.Member{{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData}, {Name: "w", Role: cluster.RoleWitness}}
 }
 
-// bare are the programs of a data node with directories of its own, of which none runs.
-func bare(t *testing.T) *Programs {
+// newTestManager returns a Manager with temporary directories and no running processes.
+func newTestManager(t *testing.T) *Manager {
 	t.Helper()
 	dir := t.TempDir()
 	p := config.Paths{Etc: dir + "/etc", Lib: dir + "/lib", Run: dir + "/run", Log: dir + "/log"}
@@ -31,12 +31,12 @@ func bare(t *testing.T) *Programs {
 	c := config.Default()
 	c.Cluster, c.Name, c.Address = "shop", "n1", netip.MustParseAddr("10.0.0.1")
 	c.Postgres.BinDir = "/usr/lib/postgresql/15/bin"
-	return &Programs{n: node.New(p, c, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), host: Host{
+	return &Manager{n: node.New(p, c, config.State{}, slog.New(slog.DiscardHandler), node.Host{}), host: Host{
 		Holds: &Holds{}, Watcher: postgres.New(postgres.Config{}), Gate: func() gate.Status { return gate.Status{} }, Voters: func() string { return "n1, n2" },
 	}}
 }
 
-func write(t *testing.T, path, text string) {
+func writeFile(t *testing.T, path, text string) {
 	t.Helper()
 	if err := os.WriteFile(path, []byte(text), 0o600); err != nil {
 		t.Fatal(err)

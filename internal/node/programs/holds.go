@@ -9,94 +9,92 @@ import (
 	"pgha/supervisor"
 )
 
-// Holds say why this node's programs are down, or do not start, where that is on purpose.
-// The zero value says that they run.
+// Holds records why managed processes are deliberately stopped or prevented from starting. The zero value lets them run.
 type Holds struct {
-	starts   sync.Mutex // held while a program is started
+	startMu  sync.Mutex // held while a process starts
 	restarts atomic.Int32
 
-	mu    sync.Mutex
-	ended int     // how often End was called, and not taken back
-	holds []*hold // the latest is the last
+	mu      sync.Mutex
+	blocked int     // outstanding BlockStarts calls
+	holds   []*hold // oldest first
 }
 
-// hold is a reason for which Patroni has to wait.
+// hold is one reason to delay Patroni's start.
 type hold struct {
-	why  func() string
-	down bool // PostgreSQL is stopped for it
+	reason func() string
+	down   bool // PostgreSQL is deliberately stopped
 }
 
-// End has no program start from now on: this node stops, or leaves the cluster. What is
-// stopped next stays so.
-func (h *Holds) End() {
-	h.starts.Lock()
-	defer h.starts.Unlock()
+// BlockStarts prevents all further starts because this node is shutting down or leaving the cluster. A process stopped afterwards
+// stays stopped.
+func (h *Holds) BlockStarts() {
+	h.startMu.Lock()
+	defer h.startMu.Unlock()
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ended++
+	h.blocked++
 }
 
-// Resume takes one End back, for a node that stays in the cluster after all. It may have
-// been told to stop meanwhile.
-func (h *Holds) Resume() {
+// UnblockStarts undoes one BlockStarts call, for a node that stays in the cluster after all. A shutdown requested meanwhile
+// remains in effect.
+func (h *Holds) UnblockStarts() {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.ended = max(0, h.ended-1)
+	h.blocked = max(0, h.blocked-1)
 }
 
-// Ended says whether End was called.
-func (h *Holds) Ended() bool {
+// StartsBlocked reports whether a BlockStarts call is in effect.
+func (h *Holds) StartsBlocked() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.ended > 0
+	return h.blocked > 0
 }
 
-// Patroni keeps Patroni from starting until release is called. why says for what it waits.
-// With down, PostgreSQL is stopped for it, and has not crashed.
-func (h *Holds) Patroni(down bool, why func() string) (release func()) {
-	own := &hold{why, down}
+// HoldPatroni prevents Patroni from starting until release is called. down means that PostgreSQL is deliberately stopped and has
+// not crashed.
+func (h *Holds) HoldPatroni(down bool, reason func() string) (release func()) {
+	entry := &hold{reason, down}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	h.holds = append(h.holds, own)
+	h.holds = append(h.holds, entry)
 	return func() {
 		h.mu.Lock()
 		defer h.mu.Unlock()
-		h.holds = slices.DeleteFunc(h.holds, func(other *hold) bool { return other == own })
+		h.holds = slices.DeleteFunc(h.holds, func(other *hold) bool { return other == entry })
 	}
 }
 
-// Why says for what Patroni has to wait, or "".
-func (h *Holds) Why() string {
+// Reason returns the reason of the most recent hold, or "".
+func (h *Holds) Reason() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if len(h.holds) == 0 {
 		return ""
 	}
-	return h.holds[len(h.holds)-1].why()
+	return h.holds[len(h.holds)-1].reason()
 }
 
-// Down says whether PostgreSQL is stopped on purpose.
-func (h *Holds) Down() bool {
+// IsDownExpected reports whether PostgreSQL is deliberately stopped.
+func (h *Holds) IsDownExpected() bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	return h.ended > 0 || slices.ContainsFunc(h.holds, func(own *hold) bool { return own.down })
+	return h.blocked > 0 || slices.ContainsFunc(h.holds, func(entry *hold) bool { return entry.down })
 }
 
-// Restart notes that Patroni was asked to restart PostgreSQL, until done is called.
-func (h *Holds) Restart() (done func()) {
+// BeginRestart marks a restart of PostgreSQL through Patroni as in progress until done is called.
+func (h *Holds) BeginRestart() (done func()) {
 	h.restarts.Add(1)
 	return func() { h.restarts.Add(-1) }
 }
 
-// Restarting says whether Patroni was asked to restart PostgreSQL.
-func (h *Holds) Restarting() bool { return h.restarts.Load() > 0 }
+// IsRestarting reports whether a requested restart of PostgreSQL is in progress.
+func (h *Holds) IsRestarting() bool { return h.restarts.Load() > 0 }
 
-// start starts a process, unless this node has ended: a round of the reconciler that
-// began before may end long after all was stopped.
+// start starts p unless starts are blocked. A reconcile pass in flight can finish long after all processes were stopped.
 func (h *Holds) start(ctx context.Context, p *supervisor.Process) error {
-	h.starts.Lock()
-	defer h.starts.Unlock()
-	if h.Ended() {
+	h.startMu.Lock()
+	defer h.startMu.Unlock()
+	if h.StartsBlocked() {
 		return nil
 	}
 	return p.Start(ctx)

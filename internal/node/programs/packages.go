@@ -26,105 +26,98 @@ import (
 	"pgha/supervisor"
 )
 
-// What packages have replaced on disk while it runs. Nothing is restarted for
-// it: it is shown, and an operator restarts it when it suits.
+// This file detects running processes whose files a package upgrade has replaced. They are only reported; the operator chooses
+// when to restart them.
 
 const (
-	// packagesLooked is how often it is looked whether a package has replaced what
-	// runs.
-	packagesLooked = 5 * time.Second
-	// renewTimeout bounds the restart of Patroni, and the reload of HAProxy.
-	renewTimeout = time.Minute
+	packageScanInterval = 5 * time.Second
+	// restartTimeout bounds a restart of Patroni and a reload of HAProxy.
+	restartTimeout = time.Minute
 	// PackagesTimeout bounds an upgrade of packages.
 	PackagesTimeout = 30 * time.Minute
 )
 
-// packages is what a node knows of its packages.
-type packages struct {
-	upgrading sync.Mutex // one upgrade at a time
-	renewing  sync.Mutex // one restart of programs at a time
-	reloading sync.Mutex // one reload of HAProxy at a time
+type packageState struct {
+	upgradeMu sync.Mutex // one upgrade at a time
+	restartMu sync.Mutex // one RestartOutdated at a time
+	reloadMu  sync.Mutex // one reload of HAProxy at a time
 
-	mu      sync.Mutex
-	looked  time.Time
-	pids    string // of what was looked at
-	pending []api.PendingRestart
+	mu        sync.Mutex
+	scannedAt time.Time
+	pids      string // identifies the scanned processes
+	pending   []api.PendingRestart
 }
 
-// running is a process of a part.
-type running struct {
-	part string
-	pid  int
-	// program is the file that a start would execute; "" for what the process
-	// itself names.
-	program string
-	// script is what an interpreter has read, and started when.
-	script  []string
+type runningProcess struct {
+	component string
+	pid       int
+	// binary is the file that a restart would execute; "" means the target of /proc/PID/exe.
+	binary string
+	// scripts are the files that an interpreter read at the time started.
+	scripts []string
 	started time.Time
 }
 
-// PendingRestarts says which parts wait for a restart. It looks every few
-// seconds at most, and when there is a new process.
-func (ps *Programs) PendingRestarts(ctx context.Context) []api.PendingRestart {
-	programs := ps.runningPrograms(ctx)
-	pids := fmt.Sprint(programs)
+// PendingRestarts returns the components that need a restart. The result is cached for packageScanInterval, or until a process changes.
+func (ps *Manager) PendingRestarts(ctx context.Context) []api.PendingRestart {
+	processes := ps.runningProcesses(ctx)
+	pids := fmt.Sprint(processes)
 	ps.packages.mu.Lock()
 	defer ps.packages.mu.Unlock()
-	if time.Since(ps.packages.looked) < packagesLooked && pids == ps.packages.pids {
+	if time.Since(ps.packages.scannedAt) < packageScanInterval && pids == ps.packages.pids {
 		return ps.packages.pending
 	}
-	ps.packages.pending, ps.packages.looked, ps.packages.pids = lookPending(programs), time.Now(), pids
+	ps.packages.pending, ps.packages.scannedAt, ps.packages.pids = scanPendingRestarts(processes), time.Now(), pids
 	return ps.packages.pending
 }
 
-// pendingNow is pendingRestarts for those who have just changed something.
-func (ps *Programs) pendingNow(ctx context.Context) []api.PendingRestart {
+// refreshPendingRestarts is like PendingRestarts but bypasses the cache.
+func (ps *Manager) refreshPendingRestarts(ctx context.Context) []api.PendingRestart {
 	ps.packages.mu.Lock()
-	ps.packages.looked = time.Time{}
+	ps.packages.scannedAt = time.Time{}
 	ps.packages.mu.Unlock()
 	return ps.PendingRestarts(ctx)
 }
 
-func lookPending(programs []running) []api.PendingRestart {
+func scanPendingRestarts(processes []runningProcess) []api.PendingRestart {
 	var out []api.PendingRestart
-	for _, r := range programs {
-		if slices.ContainsFunc(out, func(p api.PendingRestart) bool { return p.Part == r.part }) {
+	for _, r := range processes {
+		if slices.ContainsFunc(out, func(p api.PendingRestart) bool { return p.Part == r.component }) {
 			continue
 		}
-		why := ""
-		err := procstat.Inspect(r.pid, func() (err error) { why, err = replacedOnDisk("/proc", r); return err })
+		cause := ""
+		err := procstat.Inspect(r.pid, func() (err error) { cause, err = replacedOnDisk("/proc", r); return err })
 		if err != nil {
-			continue // it has just ended, or is being started
+			continue // the process has just exited or is starting
 		}
-		if why != "" {
-			out = append(out, api.PendingRestart{Part: r.part, Reason: why})
+		if cause != "" {
+			out = append(out, api.PendingRestart{Part: r.component, Reason: cause})
 		}
 	}
 	return out
 }
 
-// runningPrograms lists the processes of the parts that run.
-func (ps *Programs) runningPrograms(ctx context.Context) []running {
-	var out []running
+func (ps *Manager) runningProcesses(ctx context.Context) []runningProcess {
+	var out []runningProcess
 	if p := ps.host.Watcher.Latest(); p.PID != 0 {
-		out = append(out, running{part: api.PartPostgres, pid: p.PID, program: filepath.Join(ps.n.Config.Postgres.BinDir, "postgres")})
+		out = append(out, runningProcess{component: api.PartPostgres, pid: p.PID, binary: filepath.Join(ps.n.Config.Postgres.BinDir, "postgres")})
 	}
 	if st := ps.Patroni.Status(); st.State == supervisor.Running {
-		out = append(out, running{part: api.PartPatroni, pid: st.PID, script: patroniFiles, started: st.StartedAt})
+		out = append(out, runningProcess{component: api.PartPatroni, pid: st.PID, scripts: patroniFiles, started: st.StartedAt})
 	}
 	if st := ps.HAProxy.Status(); st.State == supervisor.Running {
-		out = append(out, running{part: api.PartHAProxy, pid: st.PID, program: haproxyBin})
+		out = append(out, runningProcess{component: api.PartHAProxy, pid: st.PID, binary: haproxyBin})
 		ctx, cancel := context.WithTimeout(ctx, time.Second)
 		defer cancel()
 		if info, err := ps.Runtime.Info(ctx); err == nil {
 			if pid, err := strconv.Atoi(info["Pid"]); err == nil {
-				out = append(out, running{part: api.PartHAProxy, pid: pid, program: haproxyBin})
+				out = append(out, runningProcess{component: api.PartHAProxy, pid: pid, binary: haproxyBin})
 			}
 		}
 	}
 	if p := ps.pooler.process.Load(); p != nil {
 		if st := p.Status(); st.State == supervisor.Running {
-			out = append(out, running{part: api.PartPooler, pid: st.PID, program: poolerBin})
+			out = append(out, runningProcess{component: api.PartPooler, pid: st.PID, binary: poolerBin})
 		}
 	}
 	return out
@@ -134,34 +127,33 @@ func (ps *Programs) runningPrograms(ctx context.Context) []running {
 // dpkg's list of the package's files.
 var patroniFiles = []string{patroni.Program, "/var/lib/dpkg/info/patroni.list"}
 
-// replacedOnDisk says what of the files that a process was started from has been
-// replaced since, "" for nothing. It fails when the process has gone.
-func replacedOnDisk(proc string, r running) (string, error) {
+// replacedOnDisk describes which of a process's files was replaced since it started, or returns "". It fails if the process has exited.
+func replacedOnDisk(proc string, r runningProcess) (string, error) {
 	dir := filepath.Join(proc, strconv.Itoa(r.pid))
 	link, err := os.Readlink(filepath.Join(dir, "exe"))
 	if err != nil {
 		return "", fmt.Errorf("look at process %d: %w", r.pid, err)
 	}
-	path, gone := strings.CutSuffix(link, " (deleted)")
-	if r.program != "" {
-		path = r.program
+	path, deleted := strings.CutSuffix(link, " (deleted)")
+	if r.binary != "" {
+		path = r.binary
 	}
-	mine, err := os.Stat(filepath.Join(dir, "exe"))
+	loaded, err := os.Stat(filepath.Join(dir, "exe"))
 	if err != nil {
 		return "", fmt.Errorf("look at process %d: %w", r.pid, err)
 	}
-	now, err := os.Stat(path)
+	onDisk, err := os.Stat(path)
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && gone:
+	case errors.Is(err, fs.ErrNotExist) && deleted:
 		return "", nil // removed, not replaced: there is nothing to start
 	case err != nil:
 		return "", fmt.Errorf("look at %s: %w", path, err)
-	case !os.SameFile(mine, now):
+	case !os.SameFile(loaded, onDisk):
 		return path + " was replaced", nil
 	}
-	for _, file := range r.script {
+	for _, file := range r.scripts {
 		var st syscall.Stat_t
-		// Not the time of its content, which is of the package's making.
+		// Use ctime: mtime is the package's build time.
 		if err := syscall.Stat(file, &st); err == nil && time.Unix(st.Ctim.Unix()).After(r.started) {
 			return "its package was installed after it started", nil
 		}
@@ -192,58 +184,57 @@ func replacedLibrary(mapped []byte) string {
 	return ""
 }
 
-// Renew starts the Patroni, HAProxy and PgBouncer on disk in the place
-// of those that run, where they are not the same. PostgreSQL goes on, and so do
-// sessions, but for PgBouncer's: those end after their transactions.
-func (ps *Programs) Renew(ctx context.Context) (parts []string, err error) {
-	ps.packages.renewing.Lock()
-	defer ps.packages.renewing.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+// RestartOutdated restarts Patroni, HAProxy and PgBouncer if their files were replaced. PostgreSQL and its sessions continue,
+// except that PgBouncer's sessions close after their transactions.
+func (ps *Manager) RestartOutdated(ctx context.Context) (restarted []string, err error) {
+	ps.packages.restartMu.Lock()
+	defer ps.packages.restartMu.Unlock()
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
-	parts = []string{}
-	for _, p := range ps.pendingNow(ctx) {
+	restarted = []string{}
+	for _, p := range ps.refreshPendingRestarts(ctx) {
 		var err error
 		switch p.Part {
 		case api.PartPatroni:
-			err = ps.renewPatroni(ctx, p.Reason)
+			err = ps.restartPatroni(ctx, p.Reason)
 		case api.PartHAProxy:
 			err = ps.ReloadHAProxy(ctx)
 		case api.PartPooler:
-			if pooler := ps.pooler.process.Load(); pooler != nil { // it may have been switched off
+			if pooler := ps.pooler.process.Load(); pooler != nil { // the pooler may have been disabled
 				err = pooler.Restart(ctx, p.Reason)
 			}
 		default:
 			continue
 		}
 		if err != nil {
-			return parts, fmt.Errorf("start the new %s: %w", p.Part, err)
+			return restarted, fmt.Errorf("start the new %s: %w", p.Part, err)
 		}
 		ps.n.Event(api.EventRestart, ps.n.Config.Name, api.ActorPgha, "%s was started again: %s", p.Part, p.Reason)
-		parts = append(parts, p.Part)
+		restarted = append(restarted, p.Part)
 	}
-	ps.pendingNow(ctx)
-	return parts, nil
+	ps.refreshPendingRestarts(ctx)
+	return restarted, nil
 }
 
-// EndPatroni kills Patroni, which is started again at once and takes over the PostgreSQL that
-// runs. One that has just ended by itself is, too.
-func (ps *Programs) EndPatroni(why string) error {
-	if err := ps.Patroni.Kill(why); !errors.Is(err, supervisor.ErrNotRunning) {
+// KillPatroni kills Patroni, which restarts immediately and takes over the running PostgreSQL. A Patroni that has just exited
+// restarts too, so that is not an error.
+func (ps *Manager) KillPatroni(cause string) error {
+	if err := ps.Patroni.Kill(cause); !errors.Is(err, supervisor.ErrNotRunning) {
 		return err
 	}
 	return nil
 }
 
-// renewPatroni has Patroni start anew, and waits until it answers.
-func (ps *Programs) renewPatroni(ctx context.Context, why string) error {
+// restartPatroni restarts Patroni and waits until it responds.
+func (ps *Manager) restartPatroni(ctx context.Context, cause string) error {
 	old := ps.Patroni.Status().PID
-	if err := ps.EndPatroni(why); err != nil {
+	if err := ps.KillPatroni(cause); err != nil {
 		return err
 	}
 	for {
 		err := errors.New("it has not started yet")
 		if st := ps.Patroni.Status(); st.State == supervisor.Running && st.PID != old {
-			if err = ps.patroniAlive(ctx); err == nil {
+			if err = ps.probePatroni(ctx); err == nil {
 				return nil
 			}
 		}
@@ -253,8 +244,8 @@ func (ps *Programs) renewPatroni(ctx context.Context, why string) error {
 	}
 }
 
-// packageNames are the packages that hold the parts of a node.
-func (ps *Programs) packageNames() map[string]string {
+// packageNames maps each component to its package.
+func (ps *Manager) packageNames() map[string]string {
 	names := map[string]string{api.PartPatroni: "patroni", api.PartHAProxy: "haproxy"}
 	if strings.HasPrefix(ps.n.Config.Postgres.BinDir, "/usr/lib/postgresql/") {
 		names[api.PartPostgres] = fmt.Sprintf("postgresql-%d", ps.n.Config.PGMajor())
@@ -265,26 +256,26 @@ func (ps *Programs) packageNames() map[string]string {
 	return names
 }
 
-// Packages tells which versions this node runs, has and could have.
-func (ps *Programs) Packages(ctx context.Context) (api.PackagesReport, error) {
+// Packages returns this node's running, installed and available versions.
+func (ps *Manager) Packages(ctx context.Context) (api.PackagesReport, error) {
 	out := api.PackagesReport{Node: ps.n.Config.Name, Major: ps.n.Config.PGMajor()}
 	names := ps.packageNames()
-	known, err := host.Candidates(ctx, slices.Sorted(maps.Values(names))...)
+	candidates, err := host.Candidates(ctx, slices.Sorted(maps.Values(names))...)
 	if err != nil {
 		return out, err
 	}
-	runs := ps.runningVersions(ctx)
-	pending := ps.pendingNow(ctx)
-	for _, part := range []string{api.PartPostgres, api.PartPatroni, api.PartHAProxy, api.PartPooler} {
-		if part == api.PartPooler && names[part] == "" {
+	versions := ps.runningVersions(ctx)
+	pending := ps.refreshPendingRestarts(ctx)
+	for _, component := range []string{api.PartPostgres, api.PartPatroni, api.PartHAProxy, api.PartPooler} {
+		if component == api.PartPooler && names[component] == "" {
 			continue
 		}
-		p := api.PackageVersion{Part: part, Running: runs[part]}
-		if c, ok := known[names[part]]; ok && c.Installed != "" {
-			p.Package, p.Installed, p.Available = names[part], c.Installed, c.Available
+		p := api.PackageVersion{Part: component, Running: versions[component]}
+		if c, ok := candidates[names[component]]; ok && c.Installed != "" {
+			p.Package, p.Installed, p.Available = names[component], c.Installed, c.Available
 		}
 		for _, r := range pending {
-			if r.Part == part {
+			if r.Part == component {
 				p.Pending = r.Reason
 			}
 		}
@@ -293,8 +284,8 @@ func (ps *Programs) Packages(ctx context.Context) (api.PackagesReport, error) {
 	return out, nil
 }
 
-// runningVersions asks what runs for its version, in its own words.
-func (ps *Programs) runningVersions(ctx context.Context) map[string]string {
+// runningVersions returns the version that each running process reports.
+func (ps *Manager) runningVersions(ctx context.Context) map[string]string {
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
 	out := map[string]string{}
@@ -315,16 +306,15 @@ func (ps *Programs) runningVersions(ctx context.Context) map[string]string {
 	return out
 }
 
-// UpgradePackages upgrades this node's packages on disk; nothing is
-// restarted. It goes on when whoever asked has gone: half an upgrade is worst.
-func (ps *Programs) UpgradePackages(ctx context.Context) (changed []string, err error) {
-	if !ps.packages.upgrading.TryLock() {
+// UpgradePackages upgrades this node's packages without restarting any process. It ignores cancellation to avoid a partial upgrade.
+func (ps *Manager) UpgradePackages(ctx context.Context) (changed []string, err error) {
+	if !ps.packages.upgradeMu.TryLock() {
 		return changed, cluster.Errorf(cluster.CodeConflict, "the packages of %s are being upgraded already: wait until that has ended", ps.n.Config.Name)
 	}
-	defer ps.packages.upgrading.Unlock()
+	defer ps.packages.upgradeMu.Unlock()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
-	// Whatever updates of the host leave to pgha, for nobody else upgrades it.
+	// Include the packages held back from host updates: only pgha upgrades them.
 	names, err := host.InstalledHeld(ctx, ps.n.Config.PGMajor())
 	if err != nil {
 		return changed, err
@@ -337,7 +327,7 @@ func (ps *Programs) UpgradePackages(ctx context.Context) (changed []string, err 
 	}
 	names = minorUpgrades(before)
 	ps.n.Log.Info("upgrading packages", "packages", names)
-	if err := ps.onHost(ctx, hostPackages, names...); err != nil {
+	if err := ps.runOnHost(ctx, hostUpgrade, names...); err != nil {
 		return changed, err
 	}
 	after, err := host.Candidates(ctx, names...)
@@ -350,19 +340,18 @@ func (ps *Programs) UpgradePackages(ctx context.Context) (changed []string, err 
 			changed = append(changed, fmt.Sprintf("%s %s -> %s", name, a, b))
 		}
 	}
-	ps.pendingNow(ctx)
+	ps.refreshPendingRestarts(ctx)
 	return changed, nil
 }
 
-// minorUpgrades lists the installed packages that may be upgraded: Patroni and HAProxy
-// of another major version are no matter of this, nor are packages that would bring
-// another PostgreSQL.
-func minorUpgrades(known map[string]host.Candidate) []string {
+// minorUpgrades returns the installed packages that may be upgraded. It excludes packages that would bring another major version
+// of Patroni, HAProxy or PostgreSQL.
+func minorUpgrades(candidates map[string]host.Candidate) []string {
 	var out []string
-	for name, c := range known {
-		// These count otherwise, and serve every major version.
-		serves := strings.HasSuffix(name, "-common") || name == "libpq5"
-		if c.Installed != "" && (serves || host.MajorVersion(c.Installed) == host.MajorVersion(c.Available)) {
+	for name, c := range candidates {
+		// These packages are versioned separately and work with every major version.
+		shared := strings.HasSuffix(name, "-common") || name == "libpq5"
+		if c.Installed != "" && (shared || host.MajorVersion(c.Installed) == host.MajorVersion(c.Available)) {
 			out = append(out, name)
 		}
 	}

@@ -39,12 +39,12 @@ func TestReplacedOnDisk(t *testing.T) {
 	if err := os.WriteFile(script, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	r := running{part: "a part", pid: cmd.Process.Pid, program: program, script: []string{script, filepath.Join(dir, "none")}, started: time.Now().Add(time.Minute)}
-	check := func(what string, r running, want string) {
+	r := runningProcess{component: "a part", pid: cmd.Process.Pid, binary: program, scripts: []string{script, filepath.Join(dir, "none")}, started: time.Now().Add(time.Minute)}
+	check := func(name string, r runningProcess, want string) {
 		t.Helper()
 		got, err := replacedOnDisk("/proc", r)
 		if err != nil || got != want {
-			t.Errorf("%s: %q, %v, want %q", what, got, err, want)
+			t.Errorf("%s: %q, %v, want %q", name, got, err, want)
 		}
 	}
 	check("nothing was replaced", r, "")
@@ -54,7 +54,7 @@ func TestReplacedOnDisk(t *testing.T) {
 	install(program)
 	check("the program", r, program+" was replaced")
 	unnamed := r
-	unnamed.program = ""
+	unnamed.binary = ""
 	check("the program, by the process's own name for it", unnamed, program+" was replaced")
 	if err := os.Remove(program); err != nil {
 		t.Fatal(err)
@@ -64,8 +64,8 @@ func TestReplacedOnDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	_ = cmd.Wait() // it was killed
-	if why, err := replacedOnDisk("/proc", r); err == nil {
-		t.Errorf("a process that has ended: %q, and no error", why)
+	if cause, err := replacedOnDisk("/proc", r); err == nil {
+		t.Errorf("a process that has ended: %q, and no error", cause)
 	}
 }
 
@@ -74,7 +74,7 @@ func TestReplacedLibrary(t *testing.T) {
 		"7f01-7f02 r-xp 00000000 08:01 11 /usr/lib/x86_64-linux-gnu/libssl.so.3":              "",
 		"7f01-7f02 r-xp 00000000 08:01 11 /usr/lib/x86_64-linux-gnu/libssl.so.3 (deleted)":    "/usr/lib/x86_64-linux-gnu/libssl.so.3",
 		"7f01-7f02 r-xp 00000000 08:01 11 /lib/x86_64-linux-gnu/libc.so.6 (deleted)":          "/lib/x86_64-linux-gnu/libc.so.6",
-		"7f01-7f02 r--p 00000000 08:01 11 /usr/lib/locale/C.utf8/LC_CTYPE (deleted)":          "", // data is no program
+		"7f01-7f02 r--p 00000000 08:01 11 /usr/lib/locale/C.utf8/LC_CTYPE (deleted)":          "", // not executable
 		"7f01-7f02 rw-s 00000000 00:01 11 /dev/zero (deleted)\n7f01-7f02 r-xp 0 00:01 11 x":   "",
 		"7f01-7f02 rwxs 00000000 00:01 11 /dev/shm/PostgreSQL.1 (deleted)\n0-1 r-xp 0 0:0 0 ": "",
 	} {

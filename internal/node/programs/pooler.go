@@ -28,64 +28,59 @@ import (
 	"pgha/supervisor"
 )
 
-// The pooler is there only where the settings ask for it. It stands between the
-// HAProxy that clients reach and the way to the primary, on each data node. See
-// docs/design.md.
+// The pooler is optional. On each data node it sits between HAProxy's client frontend and the route to the primary. See docs/design.md.
 
 const (
 	poolerName = "pgbouncer"
 	poolerBin  = "/usr/sbin/pgbouncer"
-	// poolerPort is PgBouncer's on 127.0.0.2, and HAProxy's for it on 127.0.0.1.
+	// poolerPort is used by PgBouncer on 127.0.0.2 and by its upstream HAProxy listener on 127.0.0.1.
 	poolerPort = 5443
-	// poolSize is how many connections to PostgreSQL a user has in a database, from
-	// each node, where clients share them.
+	// poolSize is the number of shared server connections per user, database and node.
 	poolSize = 20
-	// poolerFiles is enough for mostPooled clients and their connections to PostgreSQL.
-	// PgBouncer does not raise its limit by itself, and one with another is replaced.
-	poolerFiles = 16384
-	mostPooled  = 8000
+	// poolerFileLimit suffices for maxPoolerClients and their server connections. PgBouncer does not raise its own limit, and a
+	// process with a different limit is replaced.
+	poolerFileLimit  = 16384
+	maxPoolerClients = 8000
 
-	// poolerLate is after how long it is told that clients are still not led to it.
-	poolerLate = 30 * time.Second
-	// poolerQueue is after how long it is told that clients wait for a connection.
-	poolerQueue = 15 * time.Second
-	// poolerTry bounds an attempt to log in as it does.
-	poolerTry = 2 * time.Second
+	// poolerReadyTimeout is how long clients may bypass an enabled pooler before that is reported.
+	poolerReadyTimeout = 30 * time.Second
+	// poolerQueueWarnDelay is how long clients may wait for a connection before that is reported.
+	poolerQueueWarnDelay = 15 * time.Second
+	poolerProbeTimeout   = 2 * time.Second
 )
 
-// pooler is what a node remembers of its PgBouncer.
-type pooler struct {
+type poolerState struct {
 	process atomic.Pointer[supervisor.Process] // nil while there is none
 
-	// Used by the reconciler alone.
-	looked bool         // for one that an earlier daemon has left, with the pooler off
-	stale  bool         // it has not read its files
-	ready  bool         // clients are led to it
-	since  time.Time    // it was asked for
-	relay  net.Listener // for cancel requests
+	// Used only by the reconciler.
+	cleanedUp bool // the pooler is off and its leftovers are removed
+	stale     bool // needs a reload
+	ready     bool // clients are routed through the pooler
+	enabledAt time.Time
+	relay     net.Listener // for cancel requests
 
 	peerID     atomic.Uint32 // 0 without peering
 	installing atomic.Bool
-	emptied    atomic.Int64 // how often
+	drainCount atomic.Int64
 }
 
-func (ps *Programs) poolerINI() string { return filepath.Join(ps.n.Paths.PoolerDir(), "pgbouncer.ini") }
+func (ps *Manager) poolerINI() string { return filepath.Join(ps.n.Paths.PoolerDir(), "pgbouncer.ini") }
 
-// poolerProven is the file that says that a login through PgBouncer has worked.
-func (ps *Programs) poolerProven() string { return filepath.Join(ps.n.Paths.PoolerDir(), "proven") }
+// poolerReadyMarker returns the file that records a successful pooler login.
+func (ps *Manager) poolerReadyMarker() string { return filepath.Join(ps.n.Paths.PoolerDir(), "proven") }
 
-func (ps *Programs) poolerConsole() pgbouncer.Console {
+func (ps *Manager) poolerConsole() pgbouncer.Console {
 	return pgbouncer.Console{SocketDir: ps.n.Paths.PoolerRun(), Port: poolerPort}
 }
 
-func (ps *Programs) poolerSpec(user *supervisor.User) supervisor.Spec {
+func (ps *Manager) poolerSpec(user *supervisor.User) supervisor.Spec {
 	return supervisor.Spec{
 		Name: poolerName, Path: poolerBin, Args: []string{ps.poolerINI()},
-		Env: supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.confinePooler(), User: user, Marker: ps.n.State.ClusterID + "/" + poolerName,
+		Env: supervisor.PlainEnv, Dir: "/", OOMScoreAdj: oomScore(haproxyOOM), Confine: ps.poolerPolicy(), User: user, Marker: ps.n.State.ClusterID + "/" + poolerName,
 		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "pgbouncer.log"), LogMax: logMax, LogKeep: logKeep,
 		ParseLine:  pgbouncer.ParseLogLine,
 		StopSignal: pgbouncer.StopSignal, Grace: 5 * time.Second,
-		Limits:  supervisor.Limits{NoFile: fileLimit(poolerFiles)},
+		Limits:  supervisor.Limits{NoFile: fileLimit(poolerFileLimit)},
 		Restart: supervisor.RestartPolicy{MinBackoff: 100 * time.Millisecond, MaxBackoff: 5 * time.Second, Budget: supervisor.Budget{Failures: 10, HalfLife: 30 * time.Second}},
 		Health: func(ctx context.Context) error {
 			_, err := ps.poolerConsole().Pools(ctx)
@@ -95,28 +90,27 @@ func (ps *Programs) poolerSpec(user *supervisor.User) supervisor.Spec {
 	}
 }
 
-// ReconcilePooler has PgBouncer run as the settings want it. Clients are led to it
-// once a login as its own has come through.
-func (ps *Programs) ReconcilePooler(ctx context.Context, w node.World) error {
+// ReconcilePooler configures and starts PgBouncer according to the settings. Clients are routed through it once a login with its
+// credentials has succeeded.
+func (ps *Manager) ReconcilePooler(ctx context.Context, w node.World) error {
 	if w.Settings.Pooler == "" {
-		ps.pooler.ready, ps.pooler.since = false, time.Time{}
+		ps.pooler.ready, ps.pooler.enabledAt = false, time.Time{}
 		ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil)
-		return nil // [Programs.EndPooler] follows, after HAProxy
+		return nil // RemoveDisabledPooler runs after HAProxy is updated
 	}
-	if ps.pooler.since.IsZero() {
-		// Clients are led to it from the start where they were before: so many could
-		// come directly that PostgreSQL has no time left for a login as the pooler.
-		_, err := os.Stat(ps.poolerProven())
-		ps.pooler.since, ps.pooler.ready = time.Now(), err == nil
+	if ps.pooler.enabledAt.IsZero() {
+		// Resume routing through the pooler immediately: direct clients could overload PostgreSQL so that the login probe never succeeds.
+		_, err := os.Stat(ps.poolerReadyMarker())
+		ps.pooler.enabledAt, ps.pooler.ready = time.Now(), err == nil
 	}
-	user, err := poolerInstalled()
+	user, err := lookupPoolerUser()
 	if err != nil {
-		ps.installPoolerLater(ctx)
+		ps.installPoolerAsync(ctx)
 		return err
 	}
-	ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil) // somebody may have installed it by hand
+	ps.n.ProblemContext(ctx, api.CodePoolerInstall, nil) // it may have been installed manually
 	ps.detectPeering(ctx)
-	changed, err := ps.writePooler(ctx, w, user)
+	changed, err := ps.writePoolerFiles(ctx, w, user)
 	if err != nil {
 		return err
 	}
@@ -127,7 +121,7 @@ func (ps *Programs) ReconcilePooler(ctx context.Context, w node.World) error {
 			return fmt.Errorf("prepare PgBouncer: %w", err)
 		}
 		ps.pooler.process.Store(p)
-		// One that an earlier daemon has left may still be told to keep no connection.
+		// A PgBouncer left by the previous daemon may still be draining.
 		changed = true
 	}
 	ps.pooler.stale = ps.pooler.stale || changed
@@ -147,38 +141,37 @@ func (ps *Programs) ReconcilePooler(ctx context.Context, w node.World) error {
 	if ps.pooler.ready {
 		return nil
 	}
-	err = ps.tryPooler(ctx)
+	err = ps.probePoolerLogin(ctx)
 	if ps.pooler.ready = err == nil; ps.pooler.ready {
-		return fsx.WriteFile(ps.poolerProven(), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
+		return fsx.WriteFile(ps.poolerReadyMarker(), nil, 0o600, fsx.KeepOwner, fsx.KeepOwner)
 	}
-	if time.Since(ps.pooler.since) > poolerLate {
+	if time.Since(ps.pooler.enabledAt) > poolerReadyTimeout {
 		return fmt.Errorf("clients reach PostgreSQL without it: %w", err)
 	}
 	return nil
 }
 
-// PoolerQueues tells of clients that wait because others keep all connections to
-// PostgreSQL, and of tools that must not use the pooler.
-func (ps *Programs) PoolerQueues(ctx context.Context) error {
+// CheckPoolerQueues returns an error if clients are waiting on an exhausted pool, or if a tool that must bypass the pooler uses it.
+func (ps *Manager) CheckPoolerQueues(ctx context.Context) error {
 	p := ps.pooler.process.Load()
 	if p == nil || p.Status().State != supervisor.Running {
 		return nil
 	}
 	if pools, err := ps.poolerConsole().Pools(ctx); err == nil {
 		settings := ps.n.World().Settings
-		if pooled(settings) && pools.Servers > 0 {
+		if isTransactionPooling(settings) && pools.Servers > 0 {
 			err = ps.poolerConsole().CheckTools(ctx)
 		}
-		return errors.Join(crowded(pgbouncer.Mode(settings.Pooler), pools.Queues), err)
+		return errors.Join(checkPoolExhaustion(pgbouncer.Mode(settings.Pooler), pools.Queues), err)
 	}
-	return nil // whoever looks after its health acts on that
+	return nil // the health check handles this failure
 }
 
-func crowded(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
+func checkPoolExhaustion(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
 	var errs []error
 	for _, q := range queues {
-		// Whoever waits for the primary is another matter: then nobody is connected.
-		if q.Busy == 0 || mode != pgbouncer.Session && q.Busy < poolSize || q.Longest < poolerQueue {
+		// Skip clients that wait for a primary: no server connection is busy then.
+		if q.Busy == 0 || mode != pgbouncer.Session && q.Busy < poolSize || q.Longest < poolerQueueWarnDelay {
 			continue
 		}
 		wait := fmt.Sprintf("clients of %s wait for a connection to database %s, and get an error after a minute", q.User, q.Database)
@@ -187,26 +180,26 @@ func crowded(mode pgbouncer.Mode, queues []pgbouncer.Queue) error {
 			continue
 		}
 		literal := func(s string) string { return "'" + strings.ReplaceAll(s, "'", "''") + "'" }
-		end := fmt.Sprintf("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%%' AND usename = %s AND datname = %s", literal(q.User), literal(q.Database))
-		if strings.ContainsAny(end, "\"$`\\") {
-			end = sqladmin.QuoteShell(end)
+		terminateSQL := fmt.Sprintf("SELECT pg_terminate_backend(pid) FROM pg_stat_activity WHERE state LIKE 'idle in transaction%%' AND usename = %s AND datname = %s", literal(q.User), literal(q.Database))
+		if strings.ContainsAny(terminateSQL, "\"$`\\") {
+			terminateSQL = sqladmin.QuoteShell(terminateSQL)
 		} else {
-			end = `"` + end + `"`
+			terminateSQL = `"` + terminateSQL + `"`
 		}
-		errs = append(errs, fmt.Errorf("%s: transactions keep all %d. Those in which nothing happens are ended by: pgha psql -c %s", wait, poolSize, end))
+		errs = append(errs, fmt.Errorf("%s: transactions keep all %d. Those in which nothing happens are ended by: pgha psql -c %s", wait, poolSize, terminateSQL))
 	}
 	return errors.Join(errs...)
 }
 
-// writePooler writes PgBouncer's files, and says whether one has changed.
-func (ps *Programs) writePooler(ctx context.Context, w node.World, user *supervisor.User) (bool, error) {
+// writePoolerFiles writes PgBouncer's files and reports whether any changed.
+func (ps *Manager) writePoolerFiles(ctx context.Context, w node.World, user *supervisor.User) (bool, error) {
 	dir := ps.n.Paths.PoolerDir()
 	file := func(name string) string { return filepath.Join(dir, name) }
 	uid, gid := int(user.UID), int(user.GID)
 	if err := errors.Join(fsx.MakeDir(dir, 0o750, 0, gid), fsx.MakeDir(ps.n.Paths.PoolerRun(), 0o700, uid, gid)); err != nil {
 		return false, err
 	}
-	// Copies, for nobody but root may look into the directory of keys.
+	// Copy the certificates, because only root can read the key directory.
 	bundle, err := os.ReadFile(ps.n.PKI.BundlePath(pki.RolePooler))
 	if err != nil {
 		return false, fmt.Errorf("read the pooler's certificate: %w", err)
@@ -216,7 +209,7 @@ func (ps *Programs) writePooler(ctx context.Context, w node.World, user *supervi
 		return false, err
 	}
 	c := pgbouncer.Config{
-		Self: ps.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort, PoolSize: poolSize, Clients: min(mostPooled, ps.clients(w)),
+		Self: ps.n.Config.Name, Mode: pgbouncer.Mode(w.Settings.Pooler), Port: poolerPort, PoolSize: poolSize, Clients: min(maxPoolerClients, ps.clientLimit(w)),
 		Bundle: file("pooler.pem"), CAFile: file("ca.pem"), SocketDir: ps.n.Paths.PoolerRun(), HBAFile: file("hba.conf"), UsersFile: file("users.txt"),
 		Peers: ps.poolerPeers(w), RelayDir: ps.cancelDir(),
 	}
@@ -241,9 +234,8 @@ func (ps *Programs) writePooler(ctx context.Context, w node.World, user *supervi
 	return changed, nil
 }
 
-// tryPooler logs in to the primary the way PgBouncer does, and does what it does
-// for each client that logs in.
-func (ps *Programs) tryPooler(ctx context.Context) error {
+// probePoolerLogin logs in to the primary as PgBouncer does and runs its user lookup.
+func (ps *Manager) probePoolerLogin(ctx context.Context) error {
 	p := ps.pooler.process.Load()
 	if p == nil || p.Status().State != supervisor.Running {
 		return errors.New("PgBouncer does not run yet")
@@ -268,7 +260,7 @@ func (ps *Programs) tryPooler(ctx context.Context) error {
 	}
 	c.Host, c.Port, c.User, c.Database, c.Fallbacks = "127.0.0.1", poolerPort, pgbouncer.AuthUser, "postgres", nil
 	c.TLSConfig = &tls.Config{Certificates: []tls.Certificate{pair}, RootCAs: roots, ServerName: c.Host, MinVersion: tls.VersionTLS12}
-	ctx, cancel := context.WithTimeout(ctx, poolerTry)
+	ctx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
 	conn, err := pgx.ConnectConfig(ctx, pgsession.Apply(c))
 	if err != nil {
@@ -281,15 +273,14 @@ func (ps *Programs) tryPooler(ctx context.Context) error {
 	return nil
 }
 
-// EndPooler stops a PgBouncer that the settings do not ask for, and takes its key
-// away. New connections pass it by already.
-func (ps *Programs) EndPooler(ctx context.Context, w node.World) error {
+// RemoveDisabledPooler stops PgBouncer and deletes its key and files if the pooler is off. New connections already bypass it.
+func (ps *Manager) RemoveDisabledPooler(ctx context.Context, w node.World) error {
 	if w.Settings.Pooler != "" {
-		ps.pooler.looked = false
+		ps.pooler.cleanedUp = false
 		return nil
 	}
 	p := ps.pooler.process.Load()
-	if p == nil && ps.pooler.looked {
+	if p == nil && ps.pooler.cleanedUp {
 		return nil
 	}
 	ps.stopCancelRelay(ctx)
@@ -306,18 +297,15 @@ func (ps *Programs) EndPooler(ctx context.Context, w node.World) error {
 			return fmt.Errorf("remove the pooler's files: %w", err)
 		}
 	}
-	ps.pooler.looked = true
+	ps.pooler.cleanedUp = true
 	return fsx.SyncDir(ps.n.Paths.PKI())
 }
 
-// stopPooler stops PgBouncer with the node.
-func (ps *Programs) stopPooler(ctx context.Context) error {
+func (ps *Manager) stopPooler(ctx context.Context) error {
 	if p := ps.pooler.process.Load(); p != nil {
 		return p.Stop(ctx)
 	}
 	return nil
 }
 
-// pooled says whether the settings lead clients through PgBouncer for a
-// transaction at a time.
-func pooled(s cluster.Settings) bool { return s.Pooler == string(pgbouncer.Transaction) }
+func isTransactionPooling(s cluster.Settings) bool { return s.Pooler == string(pgbouncer.Transaction) }

@@ -33,15 +33,15 @@ type cancelRequest struct {
 // The limit is short because the client waits for all nodes, including one that is down.
 var cancelTask = node.Task[cancelRequest, node.None]{Name: "cancel-statement", Timeout: 2 * time.Second}
 
-func (ps *Programs) cancelDir() string { return filepath.Join(ps.n.Paths.Run, "cancel") }
+func (ps *Manager) cancelDir() string { return filepath.Join(ps.n.Paths.Run, "cancel") }
 
 // cancelSocket has the name under which PgBouncer looks for a peer.
-func (ps *Programs) cancelSocket() string {
+func (ps *Manager) cancelSocket() string {
 	return filepath.Join(ps.cancelDir(), fmt.Sprintf(".s.PGSQL.%d", poolerPort))
 }
 
-// startCancelRelay listens on a socket that only HAProxy and PgBouncer can use. It can be repeated.
-func (ps *Programs) startCancelRelay(ctx context.Context, pooler *supervisor.User) error {
+// startCancelRelay listens on a socket that only HAProxy and PgBouncer can use. It is idempotent.
+func (ps *Manager) startCancelRelay(ctx context.Context, pooler *supervisor.User) error {
 	if ps.pooler.relay != nil {
 		return nil
 	}
@@ -67,7 +67,7 @@ func (ps *Programs) startCancelRelay(ctx context.Context, pooler *supervisor.Use
 	return nil
 }
 
-func (ps *Programs) stopCancelRelay(ctx context.Context) {
+func (ps *Manager) stopCancelRelay(ctx context.Context) {
 	if ps.pooler.relay != nil {
 		_ = ps.pooler.relay.Close()
 		ps.pooler.relay = nil
@@ -75,8 +75,8 @@ func (ps *Programs) stopCancelRelay(ctx context.Context) {
 	ps.n.ProblemContext(ctx, api.CodePoolerCancel, nil)
 }
 
-// cancelHere delivers a cancel request to this node's PgBouncer.
-func (ps *Programs) cancelHere(ctx context.Context, req cancelRequest) (none node.None, err error) {
+// cancelLocal delivers a cancel request to this node's PgBouncer.
+func (ps *Manager) cancelLocal(ctx context.Context, req cancelRequest) (none node.None, err error) {
 	// PgBouncer drops a request whose sender disconnects, and 1.18 can crash, so the delivery outlives the caller.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cancelTimeout)
 	defer cancel()
@@ -92,7 +92,7 @@ func (ps *Programs) cancelHere(ctx context.Context, req cancelRequest) (none nod
 }
 
 // detectPeering sets this node's peer ID if PgBouncer has peering. Older versions refuse a configuration with peers.
-func (ps *Programs) detectPeering(ctx context.Context) {
+func (ps *Manager) detectPeering(ctx context.Context) {
 	if version, err := ps.poolerVersion(ctx); err == nil {
 		var id uint16
 		if pgbouncer.HasPeering(version) {
@@ -102,9 +102,9 @@ func (ps *Programs) detectPeering(ctx context.Context) {
 	}
 }
 
-func (ps *Programs) poolerPeers(w node.World) (names []string) {
+func (ps *Manager) poolerPeers(w node.World) (names []string) {
 	if ps.pooler.peerID.Load() != 0 {
-		for _, s := range proxied(w) {
+		for _, s := range backendServers(w) {
 			names = append(names, s.Name)
 		}
 	}
@@ -112,10 +112,10 @@ func (ps *Programs) poolerPeers(w node.World) (names []string) {
 }
 
 // poolerVersion prefers the running PgBouncer to the installed one, which can be newer.
-func (ps *Programs) poolerVersion(ctx context.Context) (string, error) {
-	short, cancel := context.WithTimeout(ctx, poolerTry)
+func (ps *Manager) poolerVersion(ctx context.Context) (string, error) {
+	probeCtx, cancel := context.WithTimeout(ctx, poolerProbeTimeout)
 	defer cancel()
-	if version, err := ps.poolerConsole().Version(short); err == nil {
+	if version, err := ps.poolerConsole().Version(probeCtx); err == nil {
 		return version, nil
 	}
 	out, err := exec.CommandContext(ctx, poolerBin, "--version").Output()

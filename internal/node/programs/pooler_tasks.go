@@ -21,23 +21,20 @@ import (
 )
 
 const (
-	// poolerUser is whom PgBouncer runs as.
-	poolerUser = "pgha-pooler"
-	// poolerAgain is the pause after an installation that has failed.
-	poolerAgain = time.Minute
-	// emptyFor bounds the wait for PgBouncer's idle connections to be closed, which it
-	// does three times a second. Clients wait meanwhile, also for a node that is away.
-	emptyFor = 700 * time.Millisecond
-	// fillFor bounds telling it to keep them again.
-	fillFor = 2 * time.Second
-	// emptiedFor bounds for how long PgBouncer makes a connection for each
-	// transaction, should nobody take over.
-	emptiedFor = 30 * time.Second
+	// poolerUser is PgBouncer's operating system user.
+	poolerUser              = "pgha-pooler"
+	poolerInstallRetryDelay = time.Minute
+	// drainTimeout bounds the wait for PgBouncer to close idle connections, which it does three times a second. Clients wait
+	// meanwhile, even for an unreachable node.
+	drainTimeout = 700 * time.Millisecond
+	// resumeTimeout bounds the request to resume pooling.
+	resumeTimeout = 2 * time.Second
+	// maxDrainDuration limits how long PgBouncer opens a connection per transaction if no node takes over.
+	maxDrainDuration = 30 * time.Second
 )
 
-// poolerInstalled returns PgBouncer's user; it fails where the package or the user
-// is missing.
-func poolerInstalled() (*supervisor.User, error) {
+// lookupPoolerUser returns PgBouncer's user. It fails if the package or the user is missing.
+func lookupPoolerUser() (*supervisor.User, error) {
 	if _, err := os.Stat(poolerBin); err != nil {
 		return nil, fmt.Errorf("PgBouncer is not installed here yet: %w", err)
 	}
@@ -48,9 +45,8 @@ func poolerInstalled() (*supervisor.User, error) {
 	return &supervisor.User{UID: uid, GID: gid, Groups: groups}, nil
 }
 
-// installPooler installs PgBouncer where it is missing, and makes its user. A
-// service that the package brings is kept from running; one that was there before
-// is the host's own.
+// installPooler installs PgBouncer if it is missing and creates its user. The service of a newly installed package is disabled;
+// an existing service is left alone.
 func installPooler(ctx context.Context, p config.Paths, out io.Writer) error {
 	if _, err := os.Stat(poolerBin); errors.Is(err, fs.ErrNotExist) {
 		if err := host.InstallPackages(ctx, []host.Package{{Name: "pgbouncer", Purpose: "keeps clients' connections"}}, out); err != nil {
@@ -63,117 +59,112 @@ func installPooler(ctx context.Context, p config.Paths, out io.Writer) error {
 	return host.EnsureUser(ctx, poolerUser)
 }
 
-// installPoolerLater installs PgBouncer beside the reconciler, for a node that was
-// away when it was switched on, or has joined since.
-func (ps *Programs) installPoolerLater(ctx context.Context) {
+// installPoolerAsync installs PgBouncer in the background, on a node that was down when the pooler was enabled or joined later.
+func (ps *Manager) installPoolerAsync(ctx context.Context) {
 	if !ps.pooler.installing.CompareAndSwap(false, true) {
 		return
 	}
 	go func() {
 		defer ps.pooler.installing.Store(false)
-		err := ps.onHost(ctx, hostPooler)
+		err := ps.runOnHost(ctx, hostInstallPooler)
 		ps.n.ProblemContext(ctx, api.CodePoolerInstall, err)
 		if err != nil {
-			node.Sleep(ctx, poolerAgain)
+			node.Sleep(ctx, poolerInstallRetryDelay)
 		}
 		ps.n.Wake()
 	}()
 }
 
 // PreparePooler makes sure that PgBouncer can run on this node.
-func (ps *Programs) PreparePooler(ctx context.Context) error {
+func (ps *Manager) PreparePooler(ctx context.Context) error {
 	if ps.pooler.process.Load() != nil {
-		return nil // it does
+		return nil // already running
 	}
 	for _, ip := range []string{"127.0.0.1", "127.0.0.2"} {
 		l, err := (&net.ListenConfig{}).Listen(ctx, "tcp4", fmt.Sprintf("%s:%d", ip, poolerPort))
 		if err != nil {
-			return cluster.Errorf(cluster.CodeConflict, "the pooler needs port %d of %s on %s, which is taken: %s; free it and try again", poolerPort, ip, ps.n.Config.Name, reason(err))
+			return cluster.Errorf(cluster.CodeConflict, "the pooler needs port %d of %s on %s, which is taken: %s; free it and try again", poolerPort, ip, ps.n.Config.Name, rootCause(err))
 		}
 		_ = l.Close()
 	}
-	if _, err := poolerInstalled(); err == nil {
+	if _, err := lookupPoolerUser(); err == nil {
 		return nil
 	}
-	// Half an installation is worst.
+	// Ignore cancellation to avoid a partial installation.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
-	if err := ps.onHost(ctx, hostPooler); err != nil {
+	if err := ps.runOnHost(ctx, hostInstallPooler); err != nil {
 		return cluster.Errorf(cluster.CodeConflict, "PgBouncer cannot be installed on %s: %v; install the package pgbouncer there and try again", ps.n.Config.Name, err)
 	}
 	return nil
 }
 
-// reason is the last of an error's causes.
-func reason(err error) string {
+// rootCause returns the message of the innermost wrapped error.
+func rootCause(err error) string {
 	for next := errors.Unwrap(err); next != nil; next = errors.Unwrap(err) {
 		err = next
 	}
 	return err.Error()
 }
 
-// EmptyPoolers has no PgBouncer keep a connection to this node's PostgreSQL, which is
-// about to stop and takes no new ones any more: its clients stay connected, and wait as
-// all do. Without it they would see errors.
-func (ps *Programs) EmptyPoolers(ctx context.Context) {
-	ps.tellPoolers(ctx, emptyPooler, "a PgBouncer may lose connections")
+// DrainPoolers makes every PgBouncer release its connections to this node's PostgreSQL, which is about to stop and accepts no new
+// connections. Pooled clients then stay connected and wait instead of seeing errors.
+func (ps *Manager) DrainPoolers(ctx context.Context) {
+	ps.runOnPoolers(ctx, drainPoolerTask, "a PgBouncer may lose connections")
 }
 
-// FillPoolers ends what emptyPoolers has begun, where the primary stays who it is.
-func (ps *Programs) FillPoolers(ctx context.Context) {
-	ps.tellPoolers(ctx, fillPooler, notFilled)
+// ResumePoolers undoes DrainPoolers when the primary does not change.
+func (ps *Manager) ResumePoolers(ctx context.Context) {
+	ps.runOnPoolers(ctx, resumePoolerTask, resumeFailedMessage)
 }
 
-// notFilled is what a PgBouncer does that fillPoolerHere has not reached.
-const notFilled = "a PgBouncer goes on with a connection for each transaction"
+const resumeFailedMessage = "a PgBouncer goes on with a connection for each transaction"
 
-// tellPoolers has all data nodes do a task with their PgBouncer, if there is one. It
-// logs otherwise for each that does not.
-func (ps *Programs) tellPoolers(ctx context.Context, task node.Task[node.None, node.None], otherwise string) {
-	if !pooled(ps.n.World().Settings) {
+// runOnPoolers runs task on all data nodes if transaction pooling is on, and logs warning for each failure.
+func (ps *Manager) runOnPoolers(ctx context.Context, task node.Task[node.None, node.None], warning string) {
+	if !isTransactionPooling(ps.n.World().Settings) {
 		return
 	}
 	for name, a := range task.RunOnAll(ctx, ps.n, node.None{}) {
 		if a.Err != nil && ctx.Err() == nil {
-			ps.n.Log.Warn(otherwise, "node", name, "err", a.Err)
+			ps.n.Log.Warn(warning, "node", name, "err", a.Err)
 		}
 	}
 }
 
-func (ps *Programs) emptyPoolerHere(ctx context.Context, _ node.None) (none node.None, err error) {
+func (ps *Manager) drainLocalPooler(ctx context.Context, _ node.None) (none node.None, err error) {
 	if ps.pooler.process.Load() == nil {
 		return none, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, emptyFor)
+	ctx, cancel := context.WithTimeout(ctx, drainTimeout)
 	defer cancel()
-	turn := ps.pooler.emptied.Add(1)
-	go ps.fillPoolerWhenMoved(turn, ps.host.Gate().Owner)
+	drainID := ps.pooler.drainCount.Add(1)
+	go ps.resumePoolerAfterSwitchover(drainID, ps.host.Gate().Owner)
 	return none, ps.poolerConsole().Empty(ctx)
 }
 
-// fillPoolerWhenMoved lets PgBouncer keep its connections again as soon as another
-// node is the primary. Should this daemon end before, the next one sees to it.
-func (ps *Programs) fillPoolerWhenMoved(turn int64, from string) {
-	ctx, cancel := context.WithTimeout(context.Background(), emptiedFor)
+// resumePoolerAfterSwitchover resumes pooling as soon as another node is the primary. If this daemon exits first, the next daemon does so.
+func (ps *Manager) resumePoolerAfterSwitchover(drainID int64, oldOwner string) {
+	ctx, cancel := context.WithTimeout(context.Background(), maxDrainDuration)
 	defer cancel()
 	for node.Sleep(ctx, 50*time.Millisecond) {
-		if st := ps.host.Gate(); st.Owner != from && st.State == gate.Open {
+		if st := ps.host.Gate(); st.Owner != oldOwner && st.State == gate.Open {
 			break
 		}
 	}
-	if ps.pooler.emptied.Load() != turn {
-		return // it was emptied again
+	if ps.pooler.drainCount.Load() != drainID {
+		return // superseded by a later drain
 	}
-	if _, err := ps.fillPoolerHere(context.Background(), node.None{}); err != nil {
-		ps.n.Log.Warn(notFilled, "node", ps.n.Config.Name, "err", err)
+	if _, err := ps.resumeLocalPooler(context.Background(), node.None{}); err != nil {
+		ps.n.Log.Warn(resumeFailedMessage, "node", ps.n.Config.Name, "err", err)
 	}
 }
 
-func (ps *Programs) fillPoolerHere(ctx context.Context, _ node.None) (none node.None, err error) {
+func (ps *Manager) resumeLocalPooler(ctx context.Context, _ node.None) (none node.None, err error) {
 	if ps.pooler.process.Load() == nil {
 		return none, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, fillFor)
+	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
 	return none, ps.poolerConsole().Fill(ctx)
 }

@@ -10,19 +10,18 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// StopPostgres stops a PostgreSQL that Patroni has left running, as it does
-// when it is paused or had to be killed.
-func (ps *Programs) StopPostgres(ctx context.Context) error {
+// StopPostgres stops a PostgreSQL that a paused or killed Patroni left running.
+func (ps *Manager) StopPostgres(ctx context.Context) error {
 	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
 	if err != nil || !info.Running {
-		return nil // no data directory, or nothing that runs on it
+		return nil // no data directory, or no server running
 	}
 	ps.n.Log.Warn("PostgreSQL still runs after Patroni has stopped; stopping it", "pid", info.PID)
-	return ps.asPostgres(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "pg_ctl"), "stop", "-D", ps.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
+	return ps.runAsPostgres(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "pg_ctl"), "stop", "-D", ps.n.Config.Postgres.DataDir, "-m", "fast", "-t", "60", "-s")
 }
 
-// asPostgres runs a program as PostgreSQL's operating system user.
-func (ps *Programs) asPostgres(ctx context.Context, path string, args ...string) error {
+// runAsPostgres runs a program as PostgreSQL's operating system user.
+func (ps *Manager) runAsPostgres(ctx context.Context, path string, args ...string) error {
 	cmd := ps.DatabaseCommand(ctx, path, args...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return fmt.Errorf("run %s: %w: %s", filepath.Base(path), err, strings.TrimSpace(string(out)))
@@ -30,9 +29,8 @@ func (ps *Programs) asPostgres(ctx context.Context, path string, args ...string)
 	return nil
 }
 
-// ReloadPostgres has a running PostgreSQL read its configuration and
-// certificates again.
-func (ps *Programs) ReloadPostgres(ctx context.Context) error {
+// ReloadPostgres makes a running PostgreSQL reload its configuration and certificates.
+func (ps *Manager) ReloadPostgres(ctx context.Context) error {
 	info, err := patroni.InspectDataDir(ps.n.Config.Postgres.DataDir)
 	if err != nil || !info.Running {
 		return nil // it reads the files when it starts

@@ -23,55 +23,53 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// settingsTimeout bounds the look at PostgreSQL's settings.
-const settingsTimeout = 5 * time.Second
+const settingsQueryTimeout = 5 * time.Second
 
-// Followed notes, after a round without a problem, whose settings were taken.
-func (ps *Programs) Followed(w node.World) {
+// MarkSettingsApplied records w's settings revision as applied if the reconcile pass had no problems.
+func (ps *Manager) MarkSettingsApplied(w node.World) {
 	if len(ps.n.ProblemsOf(ps.host.SettingsParts...)) > 0 {
 		return
 	}
 	ps.mu.Lock()
 	defer ps.mu.Unlock()
 	if w.Secrets != nil && (w.Settings.Pooler == "" || ps.pooler.ready) {
-		ps.taken = w.SettingsRev
+		ps.appliedRev = w.SettingsRev
 	}
 }
 
-// SettingsState says how far this node has followed the settings. A PostgreSQL
-// that does not answer has no catalogue.
-func (ps *Programs) SettingsState(ctx context.Context) api.SettingsState {
+// SettingsState returns this node's progress in applying the settings. Catalog data is omitted if PostgreSQL does not respond.
+func (ps *Manager) SettingsState(ctx context.Context) api.SettingsState {
 	w := ps.n.World()
 	cfg := ps.PatroniConfig(w)
 	s := api.SettingsState{Parameters: cfg.Parameters(), Memory: cfg.MemoryBytes}
 	ps.mu.Lock()
-	s.Rev = ps.taken
+	s.Rev = ps.appliedRev
 	ps.mu.Unlock()
 	s.Problems = ps.n.ProblemsOf(ps.host.SettingsParts...)
-	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, settingsQueryTimeout)
 	defer cancel()
-	if err := ps.readCatalogue(ctx, &s, cfg); err != nil {
-		s.Settings, s.Shut = nil, shut(err)
+	if err := ps.readCatalog(ctx, &s, cfg); err != nil {
+		s.Settings, s.Shut = nil, persistentLoginError(err)
 		s.Problems = append(s.Problems, "postgresql: "+err.Error())
 		return s
 	}
-	addShared(&s, w.View.Config, cfg)
+	addSharedParameters(&s, w.View.Config, cfg)
 	return s
 }
 
-// shut is what PostgreSQL says to whoever connects, unless that is of the moment: it is
-// full, starts or stops.
-func shut(err error) string {
-	var refused *pgconn.ConnectError
-	var said *pgconn.PgError
-	if !errors.As(err, &refused) || !errors.As(err, &said) ||
-		slices.ContainsFunc([]string{"40", "53", "57"}, func(class string) bool { return strings.HasPrefix(said.Code, class) }) {
+// persistentLoginError returns the message with which PostgreSQL rejects connections. It returns "" for transient causes: the
+// server is full, starting or stopping.
+func persistentLoginError(err error) string {
+	var connErr *pgconn.ConnectError
+	var pgErr *pgconn.PgError
+	if !errors.As(err, &connErr) || !errors.As(err, &pgErr) ||
+		slices.ContainsFunc([]string{"40", "53", "57"}, func(class string) bool { return strings.HasPrefix(pgErr.Code, class) }) {
 		return ""
 	}
-	return said.Message
+	return pgErr.Message
 }
 
-func (ps *Programs) readCatalogue(ctx context.Context, s *api.SettingsState, cfg patroni.Config) error {
+func (ps *Manager) readCatalog(ctx context.Context, s *api.SettingsState, cfg patroni.Config) error {
 	login, err := postgres.AsSuperuser(ps.n.Paths.PostgresSocket(), ps.n.Config.Ports.Postgres)
 	if err != nil {
 		return err
@@ -111,12 +109,12 @@ func (ps *Programs) readCatalogue(ctx context.Context, s *api.SettingsState, cfg
 	if err != nil {
 		return fmt.Errorf("ask PostgreSQL for its role and what it keeps: %w", err)
 	}
-	s.HBALoaded, err = hbaLoaded(filepath.Join(cfg.DataDir, "pg_hba.conf"), patroni.PGHBA(cfg), loaded)
+	s.HBALoaded, err = isHBALoaded(filepath.Join(cfg.DataDir, "pg_hba.conf"), patroni.PGHBA(cfg), loaded)
 	return err
 }
 
-// hbaLoaded says whether the file at path holds the lines, and was loaded since.
-func hbaLoaded(path string, lines []string, loaded time.Time) (bool, error) {
+// isHBALoaded reports whether the file at path contains lines and was loaded after its last change.
+func isHBALoaded(path string, lines []string, loaded time.Time) (bool, error) {
 	st, err := os.Stat(path)
 	if err != nil {
 		return false, fmt.Errorf("look at pg_hba.conf: %w", err)
@@ -128,29 +126,29 @@ func hbaLoaded(path string, lines []string, loaded time.Time) (bool, error) {
 	return bytes.Contains(data, []byte(strings.Join(lines, "\n")+"\n")) && !loaded.Before(st.ModTime().Truncate(time.Microsecond)), nil
 }
 
-// addShared adds what Patroni's config key sets, and tells what is not pgha's.
-func addShared(s *api.SettingsState, config map[string]any, cfg patroni.Config) {
-	ours := map[string]bool{}
+// addSharedParameters adds the parameters from Patroni's config key to s and lists the parameters set outside pgha.
+func addSharedParameters(s *api.SettingsState, config map[string]any, cfg patroni.Config) {
+	seen := map[string]bool{}
 	for _, p := range s.Parameters {
-		ours[strings.ToLower(p.Name)] = true
+		seen[strings.ToLower(p.Name)] = true
 	}
 	values, foreign := patroni.SharedParameters(config, cfg)
 	for _, name := range slices.Sorted(maps.Keys(values)) {
 		if foreign[name] {
 			s.Foreign = append(s.Foreign, api.ForeignParameter{Name: name, Value: values[name], Where: "Patroni's configuration"})
-			ours[strings.ToLower(name)] = true
+			seen[strings.ToLower(name)] = true
 			continue
 		}
-		if !ours[strings.ToLower(name)] {
+		if !seen[strings.ToLower(name)] {
 			_, owned := patroni.Owned(name)
 			s.Parameters = append(s.Parameters, patroni.Parameter{Name: name, Value: values[name], Origin: patroni.OriginSized, Owned: owned})
-			ours[strings.ToLower(name)] = true
+			seen[strings.ToLower(name)] = true
 		}
 	}
 	for _, p := range s.Settings {
 		if strings.HasSuffix(p.File, "/postgresql.auto.conf") {
 			s.Foreign = append(s.Foreign, api.ForeignParameter{Name: p.Name, Value: p.Shown, Where: "ALTER SYSTEM"})
-		} else if strings.HasSuffix(p.File, "/postgresql.base.conf") && !ours[strings.ToLower(p.Name)] {
+		} else if strings.HasSuffix(p.File, "/postgresql.base.conf") && !seen[strings.ToLower(p.Name)] {
 			s.Foreign = append(s.Foreign, api.ForeignParameter{Name: p.Name, Value: p.Shown, Where: api.WhereInitdb})
 		}
 	}

@@ -12,10 +12,9 @@ import (
 	"time"
 )
 
-// TestSettingsState reads the settings of a real PostgreSQL as it is used by others, and
-// notices when that lets nobody in.
+// TestSettingsState reads a real PostgreSQL's settings as clients see them, and detects a server that rejects all logins.
 func TestSettingsState(t *testing.T) {
-	ps := trialNode(t)
+	ps := newTrialManager(t)
 	data, socket := filepath.Join(ps.n.Paths.Lib, "real"), ps.n.Paths.PostgresSocket()
 	for _, dir := range []string{data, socket} {
 		if err := os.Mkdir(dir, 0o700); err != nil {
@@ -28,13 +27,13 @@ func TestSettingsState(t *testing.T) {
 	ps.n.Config.Postgres.DataDir = data
 	run := func(program string, args ...string) {
 		t.Helper()
-		if err := ps.asPostgres(context.Background(), filepath.Join(ps.n.Config.Postgres.BinDir, program), append(args, "-D", data)...); err != nil {
+		if err := ps.runAsPostgres(context.Background(), filepath.Join(ps.n.Config.Postgres.BinDir, program), append(args, "-D", data)...); err != nil {
 			t.Fatal(err)
 		}
 	}
 	set := func(lines ...string) {
 		t.Helper()
-		write(t, filepath.Join(data, "postgresql.auto.conf"), strings.Join(lines, "\n"))
+		writeFile(t, filepath.Join(data, "postgresql.auto.conf"), strings.Join(lines, "\n"))
 	}
 	run("initdb", "--no-sync", "-U", "postgres", "--auth=trust")
 	set(`search_path = '"$user", public, app'`, "tcp_keepalives_idle = 60", "tcp_user_timeout = 30s", "timezone = 'utc'", "archive_command = 'cp %p /x'",

@@ -10,43 +10,43 @@ import (
 )
 
 const (
-	// trialTimeout bounds a trial of PostgreSQL's configuration, and grows by trialOfOne with
-	// each parameter: a busy host takes its time to start a program many times.
-	trialTimeout = 20 * time.Second
-	trialOfOne   = 200 * time.Millisecond
-	// trialsAtOnce leaves processors to PostgreSQL.
-	trialsAtOnce = 4
+	// trialTimeout bounds a settings trial. Each parameter adds perParameterTimeout, because starting many processes is slow on a
+	// busy host.
+	trialTimeout        = 20 * time.Second
+	perParameterTimeout = 200 * time.Millisecond
+	// maxConcurrentTrials leaves CPUs free for PostgreSQL.
+	maxConcurrentTrials = 4
 )
 
 var (
-	// SettingsStateTask tells how far a data node has followed the settings.
+	// SettingsStateTask returns a data node's progress in applying the settings.
 	SettingsStateTask = node.Task[node.None, api.SettingsState]{Name: "settings-state", Method: http.MethodGet, Path: "/v1/settings/state", Timeout: trialTimeout + 2*time.Second}
-	// TrySettingsTask has its PostgreSQL try some.
-	TrySettingsTask = node.Task[SettingsTrial, SettingsVerdict]{Name: "try-settings", Path: "/v1/settings/try", Timeout: trialTimeout + 2*time.Second}
+	// TrySettingsTask dry-runs settings with a data node's PostgreSQL.
+	TrySettingsTask = node.Task[SettingsTrial, SettingsTrialResult]{Name: "try-settings", Path: "/v1/settings/try", Timeout: trialTimeout + 2*time.Second}
 
-	emptyPooler = node.Task[node.None, node.None]{Name: "empty-pooler", Timeout: emptyFor}
-	fillPooler  = node.Task[node.None, node.None]{Name: "fill-pooler", Timeout: fillFor}
+	drainPoolerTask  = node.Task[node.None, node.None]{Name: "empty-pooler", Timeout: drainTimeout}
+	resumePoolerTask = node.Task[node.None, node.None]{Name: "fill-pooler", Timeout: resumeTimeout}
 )
 
-func (t SettingsTrial) limit() time.Duration {
-	return trialTimeout + time.Duration(len(t.Names))*trialOfOne
+func (t SettingsTrial) timeout() time.Duration {
+	return trialTimeout + time.Duration(len(t.Names))*perParameterTimeout
 }
 
-// TrySettings has all data nodes try some, for as long as so many may take.
-func TrySettings(ctx context.Context, n *node.Node, t SettingsTrial) map[string]node.Result[SettingsVerdict] {
+// TrySettings runs t on all data nodes, with a timeout that scales with the number of parameters.
+func TrySettings(ctx context.Context, n *node.Node, t SettingsTrial) map[string]node.Result[SettingsTrialResult] {
 	task := TrySettingsTask
-	task.Timeout = t.limit() + 2*time.Second
+	task.Timeout = t.timeout() + 2*time.Second
 	return task.RunOnAll(ctx, n, t)
 }
 
-// Serve has a node do what others ask of its programs. A witness is not asked.
-func (ps *Programs) Serve(n *node.Node) {
+// RegisterTasks registers this package's task handlers on n. None runs on a witness.
+func (ps *Manager) RegisterTasks(n *node.Node) {
 	SettingsStateTask.Register(n, func(ctx context.Context, _ node.None) (api.SettingsState, error) { return ps.SettingsState(ctx), nil })
-	TrySettingsTask.Register(n, func(ctx context.Context, t SettingsTrial) (SettingsVerdict, error) {
+	TrySettingsTask.Register(n, func(ctx context.Context, t SettingsTrial) (SettingsTrialResult, error) {
 		return ps.trySettings(ctx, t), nil
 	})
-	emptyPooler.Register(n, ps.emptyPoolerHere)
-	fillPooler.Register(n, ps.fillPoolerHere)
-	cancelTask.Register(n, ps.cancelHere)
+	drainPoolerTask.Register(n, ps.drainLocalPooler)
+	resumePoolerTask.Register(n, ps.resumeLocalPooler)
+	cancelTask.Register(n, ps.cancelLocal)
 	CheckDirectPortTask.Register(n, ps.checkDirectPort)
 }

@@ -139,7 +139,7 @@ func (n *Standing) EndService(ctx context.Context) error {
 	if b == nil {
 		return nil
 	}
-	n.host.Holds.End()
+	n.host.Holds.BlockStarts()
 	n.SetEtcdState("out of service")
 	n.SetWaitReason("out of service: " + b.Text)
 	n.Problem(api.CodeFenced, errors.New(b.Text))

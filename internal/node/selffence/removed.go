@@ -180,7 +180,7 @@ func (n *Standing) Remove(r config.Removal) {
 // obeyRemoval stops what a former member must not serve: its PostgreSQL is of no
 // timeline that is known to be right, and its HAProxy knows the cluster as it was.
 func (n *Standing) obeyRemoval(ctx context.Context, r config.Removal) {
-	n.host.Holds.End()
+	n.host.Holds.BlockStarts()
 	text := r.Text(n.State.ClusterName)
 	n.Log.Error("this node is no member any more", "cluster", n.State.ClusterName, "removed_by", r.By, "removed_at", r.At, "why", r.Why, "to_do", config.RemovalRemedy)
 	n.SetEtcdState(text)
@@ -195,7 +195,7 @@ func (n *Standing) obeyRemoval(ctx context.Context, r config.Removal) {
 // EtcdRemoved is what follows when etcd says that this member was removed. The
 // peers know by whom; whatever they say, there is nothing to serve any more.
 func (n *Standing) EtcdRemoved(ctx context.Context) {
-	n.host.Holds.End()
+	n.host.Holds.BlockStarts()
 	n.doubtful(forEver)
 	n.stopProcesses(ctx, api.CodeRemovedStop)
 }

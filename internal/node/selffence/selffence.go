@@ -18,7 +18,7 @@ import (
 type Host struct {
 	Holds *programs.Holds
 	// Programs are nil on a witness.
-	Programs *programs.Programs
+	Programs *programs.Manager
 	// Ban shuts the gate for good, and StopEtcd ends this node's member.
 	Ban      func(why string)
 	StopEtcd func()

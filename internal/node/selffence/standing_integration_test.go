@@ -30,7 +30,7 @@ func TestBarOutlivesRestart(t *testing.T) {
 		t.Fatal("barred by its equal")
 	}
 	n.met("n2", meeting{Generation: Generation{Number: 2, ID: "x", By: "n2", At: time.Unix(0, 0)}})
-	wait.Until(t, "the node is barred", func() bool { return n.Barred() != nil && n.host.Holds.Ended() })
+	wait.Until(t, "the node is barred", func() bool { return n.Barred() != nil && n.host.Holds.StartsBlocked() })
 	again := loaded(t, n.Paths, n.Config, n.State)
 	b := again.Barred()
 	if b == nil || !strings.Contains(b.Text, "generation 1 of cluster") || !strings.Contains(b.Text, "n2 has replaced by generation 2 at 1970-01-01 00:00:00Z") {

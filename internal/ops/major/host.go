@@ -269,7 +269,7 @@ func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err e
 	}
 	m.downtime.Stopping.Lock()
 	defer m.downtime.Stopping.Unlock()
-	if m.host.DatabaseRuns() {
+	if m.host.IsDatabaseRunning() {
 		if err := m.downtime.StopLocked(ctx, m.n.Config.Name); err != nil {
 			return out, err
 		}

@@ -356,7 +356,7 @@ func (m *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err e
 	if err != nil {
 		return out, err
 	}
-	if c.Phase != phaseLink || c.Node != m.n.Config.Name || m.host.DatabaseRuns() {
+	if c.Phase != phaseLink || c.Node != m.n.Config.Name || m.host.IsDatabaseRunning() {
 		return out, cluster.Errorf(cluster.CodeConflict, "no upgrade asks for the data of %s now", m.n.Config.Name)
 	}
 	m.linkMu.Lock()

@@ -92,7 +92,7 @@ func (m *Upgrader) Reconcile(ctx context.Context) error {
 		return nil // a running server belongs to pg_upgrade
 	}
 	m.linkMu.Unlock()
-	if m.host.DatabaseRuns() {
+	if m.host.IsDatabaseRunning() {
 		// The cached state may be stale, and must not stop a serving PostgreSQL.
 		current, _, err := m.state.Fresh(ctx)
 		if err != nil {
@@ -216,7 +216,7 @@ func isDisabledByUpgrade(dir string) bool {
 // repairOldData re-enables the old data after an aborted pg_upgrade. This is safe because the new version never served:
 // [phaseAborted] never follows [phaseStart].
 func (m *Upgrader) repairOldData(ctx context.Context, state upgradeState) error {
-	if m.host.DatabaseRuns() {
+	if m.host.IsDatabaseRunning() {
 		return nil // the data is intact
 	}
 	data := filepath.Clean(m.n.Config.Postgres.DataDir)

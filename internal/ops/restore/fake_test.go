@@ -16,8 +16,8 @@ type fakePostgres struct {
 }
 
 func (*fakePostgres) DatabaseUser() supervisor.User { return supervisor.User{} }
-func (*fakePostgres) Movable() error                { return nil }
-func (f *fakePostgres) DatabaseRuns() bool          { return f.running.Load() }
+func (*fakePostgres) CheckMovable() error           { return nil }
+func (f *fakePostgres) IsDatabaseRunning() bool     { return f.running.Load() }
 
 func (f *fakePostgres) StopDatabase(context.Context) error {
 	f.running.Store(false)

@@ -94,7 +94,7 @@ func (r *Manager) handlePreflight(ctx context.Context, req PreflightRequest) (ou
 		return out, cluster.Errorf(cluster.CodeConflict, "%s is under way on %s: end it where it was asked for, or wait", busy, r.n.Config.Name)
 	}
 	if !req.Discard {
-		if err := r.host.Movable(); err != nil {
+		if err := r.host.CheckMovable(); err != nil {
 			return out, err
 		}
 	}

@@ -102,7 +102,7 @@ func (r *Manager) rebuild(ctx context.Context, _ node.None) (out Result, err err
 	if op.isOverwriting() {
 		return r.overwrite(ctx, op)
 	}
-	if r.host.DatabaseRuns() {
+	if r.host.IsDatabaseRunning() {
 		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
 	}
 	if op.Undo && !op.FromRepo {

@@ -54,7 +54,7 @@ func (r *Manager) Reconcile(ctx context.Context) error {
 	}
 	held := r.downtime.Held()
 	mayRun := decideMayRun(state.Current, r.n.Config.Name)
-	if mayRun != held && (mayRun || !r.host.DatabaseRuns()) {
+	if mayRun != held && (mayRun || !r.host.IsDatabaseRunning()) {
 		if state.Current == nil {
 			r.cleanUpAborted()
 		}
@@ -63,7 +63,7 @@ func (r *Manager) Reconcile(ctx context.Context) error {
 	// The cached state may be stale, and must not stop a serving PostgreSQL.
 	latest, _, err := r.state.Fresh(ctx)
 	if err != nil {
-		if !mayRun && !r.host.DatabaseRuns() {
+		if !mayRun && !r.host.IsDatabaseRunning() {
 			r.holdPatroni()
 		}
 		return fmt.Errorf("it is not known how far the restore of the cluster is: %w", err)
@@ -73,7 +73,7 @@ func (r *Manager) Reconcile(ctx context.Context) error {
 		return nil
 	}
 	r.holdPatroni()
-	if r.host.DatabaseRuns() { // this node missed the halt request
+	if r.host.IsDatabaseRunning() { // this node missed the halt request
 		r.downtime.StopInBackground(r.daemonCtx, func(err error) {
 			if err != nil {
 				r.n.Log.Warn("PostgreSQL has to stop for a restore of the cluster", "err", err)

@@ -30,7 +30,7 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	reconcile := func(when string, want bool) {
 		t.Helper()
 		must(t, r.Reconcile(ctx))
-		if holds.Down() != want {
+		if holds.IsDownExpected() != want {
 			t.Errorf("%s: Patroni is held: %v", when, !want)
 		}
 	}

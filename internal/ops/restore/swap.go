@@ -18,7 +18,7 @@ func (r *Manager) swap(ctx context.Context, _ node.None) (out Result, err error)
 	if err != nil {
 		return out, err
 	}
-	if r.host.DatabaseRuns() {
+	if r.host.IsDatabaseRunning() {
 		return out, fmt.Errorf("PostgreSQL still runs on %s", r.n.Config.Name)
 	}
 	data, aside := filepath.Clean(r.n.Config.Postgres.DataDir), r.asidePath(op)

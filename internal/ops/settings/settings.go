@@ -14,11 +14,11 @@ import (
 // Settings are those of the cluster, as a data node can change them.
 type Settings struct {
 	*node.Node
-	programs *programs.Programs
+	programs *programs.Manager
 }
 
 // New returns the component that changes settings. programs is nil on a witness.
-func New(n *node.Node, programs *programs.Programs) *Settings {
+func New(n *node.Node, programs *programs.Manager) *Settings {
 	return &Settings{Node: n, programs: programs}
 }
 

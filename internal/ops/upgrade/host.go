@@ -20,7 +20,7 @@ type Host struct {
 	Foreground bool
 	Holds      *programs.Holds
 	// Programs and Watcher are nil on a witness, and Gate returns nil there.
-	Programs *programs.Programs
+	Programs *programs.Manager
 	Watcher  func() *postgres.Watcher
 	Gate     func(context.Context) *api.GateReport
 	// LastRound is when the reconciler last finished a round.

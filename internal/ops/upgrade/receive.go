@@ -59,7 +59,7 @@ func (n *Upgrades) prepareTrial(ctx context.Context, sum, actor string) (_ *tria
 	if t := n.image.onTrial(); t != nil {
 		return conflict("%s has %s on trial: wait until that is over", n.Config.Name, t.Version)
 	}
-	if n.host.Holds.Ended() {
+	if n.host.Holds.StartsBlocked() {
 		return conflict("%s is being stopped", n.Config.Name)
 	}
 	st := n.checkProgram(ctx, sum)

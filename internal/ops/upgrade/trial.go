@@ -252,5 +252,5 @@ func (n *Upgrades) renewUnit(ctx context.Context, installed string) error {
 	}
 	n.renewing.Lock() // a trial may end just now
 	defer n.renewing.Unlock()
-	return programs.RenewUnit(ctx, n.Node, installed)
+	return programs.UpdateUnit(ctx, n.Node, installed)
 }

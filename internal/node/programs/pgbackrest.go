@@ -14,9 +14,9 @@ import (
 	"pgha/systemd"
 )
 
-// InstallBackupsHere installs pgBackRest where it is missing, also on a host that is no node
-// yet. The service that its package brings is for hosts that reach each other by it.
-func InstallBackupsHere(ctx context.Context, p config.Paths, out io.Writer) error {
+// EnsurePgBackRest installs pgBackRest if it is missing, even on a host that is not a node yet. It disables the packaged service,
+// which only serves connections between hosts.
+func EnsurePgBackRest(ctx context.Context, p config.Paths, out io.Writer) error {
 	if _, err := os.Stat(pgbackrest.Program); !errors.Is(err, fs.ErrNotExist) {
 		return err
 	}
@@ -27,12 +27,11 @@ func InstallBackupsHere(ctx context.Context, p config.Paths, out io.Writer) erro
 	return err
 }
 
-// InstallBackups installs pgBackRest on this host. It goes on when whoever asked has gone:
-// half an installation is worst.
-func (ps *Programs) InstallBackups(ctx context.Context) error {
+// InstallPgBackRest installs pgBackRest from the daemon. It ignores cancellation to avoid a partial installation.
+func (ps *Manager) InstallPgBackRest(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), PackagesTimeout)
 	defer cancel()
-	if err := ps.onHost(ctx, hostBackups); err != nil {
+	if err := ps.runOnHost(ctx, hostInstallPgBackRest); err != nil {
 		return fmt.Errorf("install pgBackRest: %w", err)
 	}
 	return nil

@@ -30,44 +30,41 @@ import (
 const (
 	haproxyBin = "/usr/sbin/haproxy"
 
-	// checkTimeout bounds the check of a configuration by its own program, so that
-	// one that hangs does not hold up the reconciler for ever.
-	checkTimeout = time.Minute
+	// configCheckTimeout bounds a configuration check, so that a hung check cannot block the reconciler forever.
+	configCheckTimeout = time.Minute
 
-	// Children log to files of their own: a pipe would end with the daemon.
+	// Children log to their own files, because a pipe would close when the daemon exits.
 	logMax  = 20 << 20
 	logKeep = 3
 
-	// haproxyFiles is what HAProxy needs for its usual number of sessions, two files
-	// each, with room to spare. For more it raises the limit by itself.
-	haproxyFiles = 16384
+	// haproxyFileLimit covers the default number of sessions at two descriptors each, with headroom. HAProxy raises the limit
+	// itself if it needs more.
+	haproxyFileLimit = 16384
 )
 
-// Scores for the OOM killer, next to the daemon's own -900: etcd and Patroni
-// are what the cluster stands on, and small.
-const patroniOOM, haproxyOOM, heartOOM = -800, -500, -900
+// OOM score adjustments; the daemon's is -900. etcd and Patroni are small, and the cluster depends on them.
+const patroniOOM, haproxyOOM, heartbeatOOM = -800, -500, -900
 
-// HeartScore is that of the process which stays in contact with the other members.
-func HeartScore() *int { return oomScore(heartOOM) }
+// HeartbeatOOMScore returns the OOM score adjustment of the heartbeat process.
+func HeartbeatOOMScore() *int { return oomScore(heartbeatOOM) }
 
-// oomScore is want, or nil where this process may not set it: without
-// CAP_SYS_RESOURCE a score can only be raised.
+// oomScore returns want, or nil if this process may not set it: without CAP_SYS_RESOURCE a score can only be raised.
 func oomScore(want int) *int {
-	own, err := os.ReadFile("/proc/self/oom_score_adj")
+	raw, err := os.ReadFile("/proc/self/oom_score_adj")
 	if err != nil {
 		return nil
 	}
-	if now, err := strconv.Atoi(strings.TrimSpace(string(own))); err != nil || now > want {
+	if current, err := strconv.Atoi(strings.TrimSpace(string(raw))); err != nil || current > want {
 		return nil
 	}
 	return &want
 }
 
-// Programs are Patroni with its PostgreSQL, HAProxy and PgBouncer on this host. That of a
-// witness is nil: it has none to take over or to stop.
-type Programs struct {
+// Manager manages Patroni (with PostgreSQL), HAProxy and PgBouncer on this host. It is nil on a witness, which has no processes
+// to adopt or stop.
+type Manager struct {
 	Patroni, HAProxy *supervisor.Process
-	// Runtime speaks with the HAProxy that runs.
+	// Runtime is the client for HAProxy's runtime API.
 	Runtime *haproxy.Runtime
 
 	n       *node.Node
@@ -75,46 +72,45 @@ type Programs struct {
 	version patroni.Version
 	hooks   Hooks
 
-	patient      time.Time // used by the reconciler: until when new sessions wait for long
-	haproxyStale bool      // used by the reconciler: HAProxy has not loaded its configuration
-	packages     packages
-	pooler       pooler
-	spent        map[string]spent // by process; used by MeasureChildren alone
-	aside        sync.Mutex       // held while the data directory is moved aside
+	longWaitUntil time.Time // reconciler only: end of the extended wait for new sessions
+	haproxyStale  bool      // reconciler only: HAProxy needs a reload
+	packages      packageState
+	pooler        poolerState
+	cpuCounters   map[string]cpuCounter // by process; CollectProcessMetrics only
+	setAsideMu    sync.Mutex            // held while the data directory is moved aside
 
-	mu    sync.Mutex
-	taken int64 // revision of the settings that this node follows
+	mu         sync.Mutex
+	appliedRev int64 // revision of the applied settings
 }
 
-// Host is what the package is given of this node.
+// Host holds the dependencies that the daemon provides.
 type Host struct {
 	Log     *slog.Logger
 	Owners  install.Owners
 	Holds   *Holds
 	Watcher *postgres.Watcher
-	// Gate is what the gate says; the zero value before there is one.
+	// Gate returns the gate's status, or the zero value before the gate exists.
 	Gate func() gate.Status
-	// Hooks prepares what Patroni runs.
+	// Hooks prepares Patroni's hook commands.
 	Hooks func() (Hooks, error)
 	// Sessions counts the connections to a port of this host.
 	Sessions func(ctx context.Context, port uint16) (int, error)
-	// Archive is the archive_command of the cluster's backups, "" while they are off, where
-	// these parameters are in the settings.
-	Archive func(parameters map[string]string) string
+	// ArchiveCommand returns the archive_command for the given PostgreSQL parameters, or "" if backups are off.
+	ArchiveCommand func(parameters map[string]string) string
 	// Observe reads the cluster's state now.
 	Observe func(context.Context) (node.World, error)
 	// Voters names the members that etcd may be waiting for.
 	Voters func() string
-	// Lost are the members that a recovery of the quorum left behind.
-	Lost func() []cluster.Member
+	// LostMembers returns the members that a quorum recovery dropped.
+	LostMembers func() []cluster.Member
 	// SettingsParts names the reconcile steps that apply the settings.
 	SettingsParts []api.Code
 	// EtcdAddr is where Patroni finds etcd.
 	EtcdAddr string
-	// Foreground is true when no service manager keeps the daemon.
+	// Foreground is true if no service manager supervises the daemon.
 	Foreground bool
-	// Installed is the path of the daemon's program.
-	Installed string
+	// BinaryPath is the path of the installed pgha binary.
+	BinaryPath string
 }
 
 // Hooks are the commands that Patroni runs.
@@ -125,12 +121,12 @@ type Hooks struct {
 
 // New returns the programs of a data node without any I/O, so that the daemon can pass them to its other components.
 // Call [Programs.Prepare] before any other method.
-func New(n *node.Node) *Programs {
-	return &Programs{n: n, spent: map[string]spent{}, Runtime: &haproxy.Runtime{Socket: n.Paths.ProxySocket()}}
+func New(n *node.Node) *Manager {
+	return &Manager{n: n, cpuCounters: map[string]cpuCounter{}, Runtime: &haproxy.Runtime{Socket: n.Paths.ProxySocket()}}
 }
 
 // Prepare creates the directories and the supervisors. It starts no program.
-func (ps *Programs) Prepare(host Host) error {
+func (ps *Manager) Prepare(host Host) error {
 	ps.host = host
 	if err := ps.makeDataDirs(); err != nil {
 		return err
@@ -156,10 +152,10 @@ func (ps *Programs) Prepare(host Host) error {
 }
 
 // DatabaseUser returns PostgreSQL's operating system user.
-func (ps *Programs) DatabaseUser() supervisor.User { return *ps.host.Owners.Postgres }
+func (ps *Manager) DatabaseUser() supervisor.User { return *ps.host.Owners.Postgres }
 
-// Children are the processes that this data node supervises.
-func (ps *Programs) Children() []*supervisor.Process {
+// Children returns the processes that this data node supervises.
+func (ps *Manager) Children() []*supervisor.Process {
 	all := []*supervisor.Process{ps.Patroni, ps.HAProxy}
 	if p := ps.pooler.process.Load(); p != nil {
 		all = append(all, p)
@@ -167,12 +163,12 @@ func (ps *Programs) Children() []*supervisor.Process {
 	return all
 }
 
-// Adopt takes over what an earlier daemon has left running.
-func (ps *Programs) Adopt(ctx context.Context) {
+// Adopt takes over the processes that the previous daemon left running.
+func (ps *Manager) Adopt(ctx context.Context) {
 	if ps == nil {
 		return
 	}
-	ps.n.Problem(api.CodeBootstrap, ps.endUnfinishedBootstrap(ctx))
+	ps.n.Problem(api.CodeBootstrap, ps.killUnfinishedBootstrap(ctx))
 	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
 		adopted, err := p.Adopt(ctx)
 		name := p.Status().Name
@@ -183,8 +179,8 @@ func (ps *Programs) Adopt(ctx context.Context) {
 	}
 }
 
-// start starts a program that Adopt may not have been able to take over.
-func (ps *Programs) start(ctx context.Context, p *supervisor.Process) error {
+// start starts p and clears any problem from a failed adoption.
+func (ps *Manager) start(ctx context.Context, p *supervisor.Process) error {
 	if err := ps.host.Holds.start(ctx, p); err != nil {
 		return err
 	}
@@ -195,7 +191,7 @@ func (ps *Programs) start(ctx context.Context, p *supervisor.Process) error {
 }
 
 // Detach leaves everything running for the next daemon.
-func (ps *Programs) Detach() error {
+func (ps *Manager) Detach() error {
 	if ps == nil {
 		return nil
 	}
@@ -206,21 +202,20 @@ func (ps *Programs) Detach() error {
 	return errors.Join(errs...)
 }
 
-// Stop stops PostgreSQL through Patroni, which hands the leadership to a replica that has
-// everything, then HAProxy and PgBouncer. Before those, it waits until the others know
-// that this node's gate is shut.
-func (ps *Programs) Stop(ctx context.Context) error {
+// Stop stops PostgreSQL through Patroni, which passes the leadership to a caught-up replica. It then waits until the closed gate
+// is published, and stops HAProxy and PgBouncer.
+func (ps *Manager) Stop(ctx context.Context) error {
 	if ps == nil {
 		return nil
 	}
 	err := errors.Join(stopChild(ctx, ps.Patroni), ps.StopPostgres(ctx))
-	ps.WaitShut(ctx)
+	ps.WaitGateClosed(ctx)
 	return errors.Join(err, ps.HAProxy.Stop(ctx), ps.stopPooler(ctx))
 }
 
-// WaitShut waits, after PostgreSQL has been stopped, until the others know that
-// this node's gate is shut; without a quorum they learn it by waiting.
-func (ps *Programs) WaitShut(ctx context.Context) {
+// WaitGateClosed waits, after PostgreSQL has stopped, until this node's gate is published as closed. Without a quorum, peers must
+// wait for the lease to expire.
+func (ps *Manager) WaitGateClosed(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 3*time.Second)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -232,7 +227,7 @@ func (ps *Programs) WaitShut(ctx context.Context) {
 }
 
 // makeDataDirs creates the directories that the children write to.
-func (ps *Programs) makeDataDirs() error {
+func (ps *Manager) makeDataDirs() error {
 	pg, ha := ps.host.Owners.Postgres, ps.host.Owners.HAProxy
 	for _, d := range []struct {
 		path     string
@@ -256,17 +251,16 @@ func (ps *Programs) makeDataDirs() error {
 	return fsx.MakeDir(filepath.Dir(ps.n.Config.Postgres.DataDir), 0o750, int(pg.UID), int(pg.GID))
 }
 
-// fileLimit is want, or the most that this process may set.
+// fileLimit returns want, capped at this process's hard limit.
 func fileLimit(want uint64) uint64 {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(syscall.RLIMIT_NOFILE, &l); err != nil {
-		return 0 // leave it as it is
+		return 0 // keep the inherited limit
 	}
 	return min(want, l.Max)
 }
 
-// stopChild stops a process, also one that an earlier version has left running and this
-// one has not replaced yet.
+// stopChild stops p, including a process from an older version that has not been replaced yet.
 func stopChild(ctx context.Context, p *supervisor.Process) error {
 	if err := p.Stop(ctx); err != nil {
 		return err
@@ -274,9 +268,8 @@ func stopChild(ctx context.Context, p *supervisor.Process) error {
 	return p.StopLeftover(ctx)
 }
 
-// replaceFile writes text to path if it differs and check accepts it; the
-// group of user may read it. It says whether the file has changed.
-func (ps *Programs) replaceFile(ctx context.Context, path string, text []byte, user *supervisor.User, check func(context.Context, string) error) (bool, error) {
+// replaceFile writes text to path, readable by user's group, if text differs and passes check. It reports whether the file changed.
+func (ps *Manager) replaceFile(ctx context.Context, path string, text []byte, user *supervisor.User, check func(context.Context, string) error) (bool, error) {
 	old, err := os.ReadFile(path)
 	if err == nil && bytes.Equal(old, text) {
 		return false, nil
@@ -285,7 +278,7 @@ func (ps *Programs) replaceFile(ctx context.Context, path string, text []byte, u
 	if err := fsx.WriteFile(draft, text, 0o640, 0, int(user.GID)); err != nil {
 		return false, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
+	ctx, cancel := context.WithTimeout(ctx, configCheckTimeout)
 	defer cancel()
 	if err := check(ctx, draft); err != nil {
 		return false, fmt.Errorf("check %s: %w", draft, err)
@@ -296,9 +289,9 @@ func (ps *Programs) replaceFile(ctx context.Context, path string, text []byte, u
 	return true, fsx.SyncDir(filepath.Dir(path))
 }
 
-// Reload has Patroni, PostgreSQL and HAProxy read their configuration again.
-func (ps *Programs) Reload(ctx context.Context) error {
-	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
+// Reload makes Patroni, PostgreSQL and HAProxy reload their configuration.
+func (ps *Manager) Reload(ctx context.Context) error {
+	ctx, cancel := context.WithTimeout(ctx, restartTimeout)
 	defer cancel()
 	err := ps.n.PatroniAt(ps.n.World(), ps.n.Config.Address, ps.n.Config.Ports.Patroni).Reload(ctx)
 	err = errors.Join(err, ps.ReloadPostgres(ctx))

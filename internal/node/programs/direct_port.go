@@ -21,10 +21,10 @@ type DirectPortRequest struct {
 // CheckDirectPortTask refuses a port on which a data node's HAProxy could not listen.
 var CheckDirectPortTask = node.Task[DirectPortRequest, node.None]{Name: "check-direct-port", Timeout: 10 * time.Second}
 
-func (ps *Programs) checkDirectPort(ctx context.Context, req DirectPortRequest) (none node.None, err error) {
-	refuse := func(why string) error {
+func (ps *Manager) checkDirectPort(ctx context.Context, req DirectPortRequest) (none node.None, err error) {
+	refuse := func(cause string) error {
 		return cluster.Errorf(cluster.CodeConflict, "HAProxy on %s cannot listen on the direct port %d: %s; "+
-			"choose another with pgha config set direct_port=PORT", ps.n.Config.Name, req.Port, why)
+			"choose another with pgha config set direct_port=PORT", ps.n.Config.Name, req.Port, cause)
 	}
 	if req.Port == poolerPort || ps.n.Config.Ports.Has(req.Port) {
 		return none, refuse("pgha reserves this port")
@@ -36,13 +36,13 @@ func (ps *Programs) checkDirectPort(ctx context.Context, req DirectPortRequest) 
 	}
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", fmt.Sprintf(":%d", req.Port))
 	if err != nil {
-		return none, refuse(reason(err))
+		return none, refuse(rootCause(err))
 	}
 	return none, l.Close()
 }
 
 // directPort returns the direct port, or 0 if it is off or taken. With a port that is taken, HAProxy would not start at all.
-func (ps *Programs) directPort(ctx context.Context, w node.World) uint16 {
+func (ps *Manager) directPort(ctx context.Context, w node.World) uint16 {
 	var err error
 	if w.Settings.DirectPort != 0 {
 		_, err = ps.checkDirectPort(ctx, DirectPortRequest{w.Settings.DirectPort})

@@ -16,9 +16,8 @@ import (
 	"pgha/supervisor"
 )
 
-// TestStoppedStaysSo: a round of the reconciler that began before the node was
-// removed starts nothing when it ends.
-func TestStoppedStaysSo(t *testing.T) {
+// A reconcile pass that began before the node was removed must not start a process afterwards.
+func TestBlockStartsKeepsProcessStopped(t *testing.T) {
 	dir := t.TempDir()
 	p, err := supervisor.New(supervisor.Spec{
 		Name: "sleeper", Path: "/bin/sleep", Args: []string{"60"}, Marker: t.Name(), RunDir: dir, LogFile: filepath.Join(dir, "log"),
@@ -32,8 +31,8 @@ func TestStoppedStaysSo(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	ps := bare(t)
-	ps.n.Problem("sleeper", errors.New("nobody can tell whose it is")) // of an earlier daemon
+	ps := newTestManager(t)
+	ps.n.Problem("sleeper", errors.New("nobody can tell whose it is")) // a failed adoption
 	h := ps.host.Holds
 	if err := ps.start(t.Context(), p); err != nil || len(ps.n.Problems()) > 0 {
 		t.Fatalf("%v, %v", err, ps.n.Problems())
@@ -41,7 +40,7 @@ func TestStoppedStaysSo(t *testing.T) {
 	if st := p.Status().State; st == supervisor.Stopped {
 		t.Fatalf("it is %s after a start", st)
 	}
-	h.End()
+	h.BlockStarts()
 	if err := p.Stop(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -53,18 +52,17 @@ func TestStoppedStaysSo(t *testing.T) {
 	}
 }
 
-// A Patroni that another launcher has started is replaced: the supervisor compares the
-// environment. Otherwise an upgrade would mend nothing until Patroni's next start.
-func TestPatroniIsOfItsLauncher(t *testing.T) {
+// The supervisor compares environments, so it replaces a Patroni from another launcher. Otherwise an upgrade's fixes would wait
+// for Patroni's next start.
+func TestPatroniEnvHasLauncherDigest(t *testing.T) {
 	want := fmt.Sprintf("PGHA_LAUNCHER=%x", patroni.LauncherDigest())
-	if env := bare(t).patroniSpec("/usr/bin/python3", nil).Env; !slices.Contains(env, want) {
+	if env := newTestManager(t).patroniSpec("/usr/bin/python3", nil).Env; !slices.Contains(env, want) {
 		t.Errorf("no %s in %q", want, env)
 	}
 }
 
-// Between an upgrade and the first look at the cluster an earlier version's child runs
-// on, and has to end with the node all the same.
-func TestLeftoverStops(t *testing.T) {
+// After an upgrade, the old version's child runs until the first reconcile pass. It must still stop with the node.
+func TestStopChildStopsLeftover(t *testing.T) {
 	dir := t.TempDir()
 	sleeper := func(version string) *supervisor.Process {
 		p, err := supervisor.New(supervisor.Spec{
@@ -76,7 +74,7 @@ func TestLeftoverStops(t *testing.T) {
 		}
 		return p
 	}
-	old, present := sleeper("1"), sleeper("2")
+	old, current := sleeper("1"), sleeper("2")
 	if err := old.Start(t.Context()); err != nil {
 		t.Fatal(err)
 	}
@@ -89,11 +87,11 @@ func TestLeftoverStops(t *testing.T) {
 	if err := old.Detach(); err != nil {
 		t.Fatal(err)
 	}
-	if adopted, err := present.Adopt(t.Context()); adopted || err != nil {
+	if adopted, err := current.Adopt(t.Context()); adopted || err != nil {
 		t.Fatalf("adopted: %v, %v", adopted, err)
 	}
-	for range 2 { // the second time there is none
-		if err := stopChild(t.Context(), present); err != nil {
+	for range 2 { // idempotent
+		if err := stopChild(t.Context(), current); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -102,48 +100,48 @@ func TestLeftoverStops(t *testing.T) {
 	}
 }
 
-// What keeps Patroni from starting is told, the latest first, until it is released.
+// The most recent hold is reported until it is released.
 func TestHolds(t *testing.T) {
 	var h Holds
-	says := func(what, why string, down bool) {
+	check := func(name, wantReason string, down bool) {
 		t.Helper()
-		if got := h.Why(); got != why || h.Down() != down {
-			t.Errorf("%s: Patroni waits for %q, want %q; PostgreSQL is down on purpose: %v, want %v", what, got, why, h.Down(), down)
+		if got := h.Reason(); got != wantReason || h.IsDownExpected() != down {
+			t.Errorf("%s: Patroni waits for %q, want %q; PostgreSQL is down on purpose: %v, want %v", name, got, wantReason, h.IsDownExpected(), down)
 		}
 	}
-	says("nothing", "", false)
-	disk := h.Patroni(false, func() string { return "room" })
-	says("no room", "room", false)
-	aside := h.Patroni(true, func() string { return "the data" })
-	says("its data is moved as well", "the data", true)
-	aside()
-	says("its data was moved", "room", false)
-	disk()
-	says("there is room", "", false)
-	h.End()
-	says("the node stops", "", true)
-	h.Resume()
-	says("it goes on after all", "", false)
-	done := h.Restart()
-	if !h.Restarting() {
+	check("nothing", "", false)
+	releaseDisk := h.HoldPatroni(false, func() string { return "room" })
+	check("no room", "room", false)
+	releaseData := h.HoldPatroni(true, func() string { return "the data" })
+	check("its data is moved as well", "the data", true)
+	releaseData()
+	check("its data was moved", "room", false)
+	releaseDisk()
+	check("there is room", "", false)
+	h.BlockStarts()
+	check("the node stops", "", true)
+	h.UnblockStarts()
+	check("it goes on after all", "", false)
+	done := h.BeginRestart()
+	if !h.IsRestarting() {
 		t.Error("a restart is not known")
 	}
-	if done(); h.Restarting() {
+	if done(); h.IsRestarting() {
 		t.Error("the restart does not end")
 	}
 }
 
-// Another value needs no check by Patroni, another key does.
-func TestKeysOf(t *testing.T) {
-	one := keysOf([]byte("name: n1\ntags:\n  nosync: true\npg_hba:\n  - \"hostssl all all ::/0 x\"\n"))
+// Changed keys need validation by Patroni; changed values do not.
+func TestConfigKeys(t *testing.T) {
+	base := configKeys([]byte("name: n1\ntags:\n  nosync: true\npg_hba:\n  - \"hostssl all all ::/0 x\"\n"))
 	for text, same := range map[string]bool{
 		"name: n2\ntags:\n  nosync: false\npg_hba:\n  - a\n  - b\n": true,
 		"name: n1\ntags:\n  nosync:\n    work_mem: 1\npg_hba:\n":    true,
 		"name: n1\ntags:\nnosync: true\npg_hba:\n":                  false,
 		"name: n1\ntags:\n  nofailover: true\npg_hba:\n":            false,
 	} {
-		if got := keysOf([]byte(text)); (got == one) != same {
-			t.Errorf("%q has the keys %q, the first %q", text, got, one)
+		if got := configKeys([]byte(text)); (got == base) != same {
+			t.Errorf("%q has the keys %q, the first %q", text, got, base)
 		}
 	}
 }

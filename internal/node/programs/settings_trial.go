@@ -26,50 +26,49 @@ import (
 // SettingsTrial asks a data node whether its PostgreSQL would start with settings.
 type SettingsTrial struct {
 	Settings cluster.Settings `json:"settings"`
-	Names    []string         `json:"names"` // of the parameters that change
+	Names    []string         `json:"names"` // the parameters that change
 }
 
-// SettingsVerdict is a data node's answer.
-type SettingsVerdict struct {
-	Refusal string `json:"refusal,omitempty"` // why PostgreSQL would not start, or pgha not render
-	Untried string `json:"untried,omitempty"` // why the node cannot try them yet
-	// Values are what the named parameters would be, as pg_settings shows them.
+// SettingsTrialResult is a data node's response to a [SettingsTrial].
+type SettingsTrialResult struct {
+	Refusal string `json:"refusal,omitempty"` // why startup or rendering would fail
+	Untried string `json:"untried,omitempty"` // why the node cannot run the trial yet
+	// Values holds the resulting values of the named parameters, in pg_settings format.
 	Values map[string]string `json:"values,omitempty"`
 }
 
-// trySettings has the installed PostgreSQL read the whole configuration that this
-// node would have, with its libraries, in a directory of its own and up to where
-// it would begin to use memory and to listen.
-func (ps *Programs) trySettings(ctx context.Context, t SettingsTrial) SettingsVerdict {
-	ctx, cancel := context.WithTimeout(ctx, t.limit())
+// trySettings dry-runs the proposed configuration, including libraries, with the installed PostgreSQL in a temporary directory.
+// The server stops before it allocates memory or listens.
+func (ps *Manager) trySettings(ctx context.Context, t SettingsTrial) SettingsTrialResult {
+	ctx, cancel := context.WithTimeout(ctx, t.timeout())
 	defer cancel()
-	v := SettingsVerdict{Values: map[string]string{}}
-	err := ps.tryPostgres(ctx, t, v.Values)
-	var not untried
-	if errors.As(err, &not) {
-		v.Untried = string(not)
+	v := SettingsTrialResult{Values: map[string]string{}}
+	err := ps.runTrial(ctx, t, v.Values)
+	var notReady notReadyError
+	if errors.As(err, &notReady) {
+		v.Untried = string(notReady)
 	} else if err != nil {
 		v.Refusal = err.Error()
 	}
 	return v
 }
 
-// untried is what a node still lacks for a trial. It says nothing against the settings.
-type untried string
+// notReadyError means that the node cannot run a trial yet. The settings may still be valid.
+type notReadyError string
 
-func (u untried) Error() string { return string(u) }
+func (u notReadyError) Error() string { return string(u) }
 
-func (ps *Programs) tryPostgres(ctx context.Context, t SettingsTrial, values map[string]string) (err error) {
+func (ps *Manager) runTrial(ctx context.Context, t SettingsTrial, values map[string]string) (err error) {
 	w := ps.n.World()
 	w.Settings = t.Settings
 	cfg := ps.PatroniConfig(w)
 	if w.Secrets == nil {
-		return untried("cannot read the cluster's secrets yet")
+		return notReadyError("cannot read the cluster's secrets yet")
 	}
 	if _, err := patroni.Render(cfg); err != nil {
 		return err
 	}
-	dir, err := ps.trialDir()
+	dir, err := ps.createTrialDir()
 	if err != nil {
 		return err
 	}
@@ -81,51 +80,51 @@ func (ps *Programs) tryPostgres(ctx context.Context, t SettingsTrial, values map
 	for _, p := range params {
 		conf.WriteString(patroni.ConfLine(p))
 	}
-	if err := ps.trialFile(trialConf(dir), []byte(conf.String())); err != nil {
+	if err := ps.writeTrialFile(trialConfPath(dir), []byte(conf.String())); err != nil {
 		return err
 	}
-	if _, err := ps.trial(ctx, dir, "config_file"); err != nil {
-		return ps.tryAlone(ctx, dir, t.Names, params, err)
+	if _, err := ps.showTrialParameter(ctx, dir, "config_file"); err != nil {
+		return ps.isolateInvalidParameter(ctx, dir, t.Names, params, err)
 	}
-	if err := ps.tryValues(ctx, dir, t.Names, values); err != nil {
+	if err := ps.readTrialValues(ctx, dir, t.Names, values); err != nil {
 		return err
 	}
 	if slices.ContainsFunc(t.Names, func(name string) bool { return strings.Contains(strings.ToLower(name), "_librar") }) {
-		if err := ps.tryLibraries(ctx, dir, cfg.PGMajor); err != nil {
+		if err := ps.checkPreloadLibraries(ctx, dir, cfg.PGMajor); err != nil {
 			return err
 		}
 	}
-	return ps.tryStart(ctx, dir, cfg.PGMajor)
+	return ps.checkStartup(ctx, dir, cfg.PGMajor)
 }
 
-// tryAlone has each of the named parameters that a complaint about all of them quotes tried
-// alone: what PostgreSQL says about a single value is easier to read.
-func (ps *Programs) tryAlone(ctx context.Context, dir string, names []string, params []patroni.Parameter, complaint error) error {
+// isolateInvalidParameter retries separately each named parameter that combinedErr quotes, because the error for a single value
+// is easier to read.
+func (ps *Manager) isolateInvalidParameter(ctx context.Context, dir string, names []string, params []patroni.Parameter, combinedErr error) error {
 	for _, p := range params {
 		same := func(name string) bool { return strings.EqualFold(name, p.Name) }
-		if !slices.ContainsFunc(names, same) || !strings.Contains(strings.ToLower(complaint.Error()), strconv.Quote(strings.ToLower(p.Name))) {
+		if !slices.ContainsFunc(names, same) || !strings.Contains(strings.ToLower(combinedErr.Error()), strconv.Quote(strings.ToLower(p.Name))) {
 			continue
 		}
-		if err := ps.trialFile(trialConf(dir), []byte(patroni.ConfLine(p))); err != nil {
+		if err := ps.writeTrialFile(trialConfPath(dir), []byte(patroni.ConfLine(p))); err != nil {
 			return err
 		}
-		if _, err := ps.trial(ctx, dir, p.Name); err != nil {
+		if _, err := ps.showTrialParameter(ctx, dir, p.Name); err != nil {
 			return err
 		}
 	}
-	return complaint
+	return combinedErr
 }
 
-// tryValues notes what the named parameters would be. PostgreSQL tells one at a time.
-func (ps *Programs) tryValues(ctx context.Context, dir string, names []string, values map[string]string) error {
+// readTrialValues stores the resulting value of each named parameter in values. PostgreSQL prints only one per run.
+func (ps *Manager) readTrialValues(ctx context.Context, dir string, names []string, values map[string]string) error {
 	var mu sync.Mutex
-	all, ctx := errgroup.WithContext(ctx)
-	all.SetLimit(trialsAtOnce)
+	group, ctx := errgroup.WithContext(ctx)
+	group.SetLimit(maxConcurrentTrials)
 	for _, name := range names {
-		all.Go(func() error {
-			value, err := ps.trial(ctx, dir, name)
+		group.Go(func() error {
+			value, err := ps.showTrialParameter(ctx, dir, name)
 			if err != nil && strings.Contains(err.Error(), "unrecognized configuration parameter") {
-				return nil // one of an extension that is taken away again
+				return nil // a removed extension parameter
 			}
 			if err != nil {
 				return err
@@ -136,13 +135,12 @@ func (ps *Programs) tryValues(ctx context.Context, dir string, names []string, v
 			return nil
 		})
 	}
-	return all.Wait()
+	return group.Wait()
 }
 
-// tryLibraries looks for the libraries that a trial does not load, and without which no
-// session begins.
-func (ps *Programs) tryLibraries(ctx context.Context, dir string, major int) error {
-	path, err := ps.trial(ctx, dir, "dynamic_library_path")
+// checkPreloadLibraries checks for the libraries that every session needs but a trial does not load.
+func (ps *Manager) checkPreloadLibraries(ctx context.Context, dir string, major int) error {
+	path, err := ps.showTrialParameter(ctx, dir, "dynamic_library_path")
 	if err != nil {
 		return err
 	}
@@ -151,7 +149,7 @@ func (ps *Programs) tryLibraries(ctx context.Context, dir string, major int) err
 		names = append(names, "shared_preload_libraries")
 	}
 	for _, name := range names {
-		value, err := ps.trial(ctx, dir, name)
+		value, err := ps.showTrialParameter(ctx, dir, name)
 		if err == nil {
 			err = postgres.CheckPreload(name, value, filepath.Join(ps.n.Config.Postgres.BinDir, "../lib"), path, major)
 		}
@@ -162,14 +160,13 @@ func (ps *Programs) tryLibraries(ctx context.Context, dir string, major int) err
 	return nil
 }
 
-// tryStart goes as far into PostgreSQL's start as its need of memory is known:
-// libraries are loaded by then.
-func (ps *Programs) tryStart(ctx context.Context, dir string, major int) error {
-	if major < 15 { // it cannot tell
-		_, err := ps.trial(ctx, dir, "shared_buffers")
+// checkStartup runs PostgreSQL's startup until the memory requirement is known. Libraries are loaded by then.
+func (ps *Manager) checkStartup(ctx context.Context, dir string, major int) error {
+	if major < 15 { // no shared_memory_size
+		_, err := ps.showTrialParameter(ctx, dir, "shared_buffers")
 		return err
 	}
-	text, err := ps.trial(ctx, dir, "shared_memory_size")
+	text, err := ps.showTrialParameter(ctx, dir, "shared_memory_size")
 	if err != nil {
 		return err
 	}
@@ -180,11 +177,11 @@ func (ps *Programs) tryStart(ctx context.Context, dir string, major int) error {
 	if have := host.Memory(); have > 0 && mb<<20 > have/10*8 {
 		return fmt.Errorf("PostgreSQL would need %s of shared memory, and this host has %s: leave a fifth of it at least (shared_buffers takes the most)", config.FormatBytes(mb<<20), config.FormatBytes(have))
 	}
-	huge, err := ps.trial(ctx, dir, "huge_pages")
+	huge, err := ps.showTrialParameter(ctx, dir, "huge_pages")
 	if err != nil || huge != "on" {
 		return err
 	}
-	pages, err := ps.trial(ctx, dir, "shared_memory_size_in_huge_pages")
+	pages, err := ps.showTrialParameter(ctx, dir, "shared_memory_size_in_huge_pages")
 	if err != nil {
 		return err
 	}
@@ -192,7 +189,7 @@ func (ps *Programs) tryStart(ctx context.Context, dir string, major int) error {
 	if err != nil {
 		return fmt.Errorf("read PostgreSQL's need of huge pages: %w", err)
 	}
-	size, err := ps.trial(ctx, dir, "huge_page_size")
+	size, err := ps.showTrialParameter(ctx, dir, "huge_page_size")
 	if err != nil {
 		return err
 	}
@@ -206,10 +203,10 @@ func (ps *Programs) tryStart(ctx context.Context, dir string, major int) error {
 	return nil
 }
 
-// trialParameters are all parameters that this node's PostgreSQL would get.
+// trialParameters returns all parameters that this node's PostgreSQL would get.
 func trialParameters(cfg patroni.Config, config map[string]any) []patroni.Parameter {
 	params := cfg.Parameters()
-	have := map[string]bool{} // of two that differ in case PostgreSQL would look at the last alone
+	have := map[string]bool{} // of names that differ only in case, PostgreSQL uses the last
 	for _, p := range params {
 		have[strings.ToLower(p.Name)] = true
 	}
@@ -222,11 +219,9 @@ func trialParameters(cfg patroni.Config, config map[string]any) []patroni.Parame
 	return params
 }
 
-// trialDir makes a directory for a trial: the configuration, and what PostgreSQL
-// takes for its data as far as a trial goes, for it looks for its version and the
-// control file. It stays root's: PostgreSQL's user gets the data when it is
-// complete, and so cannot lead root astray with a link.
-func (ps *Programs) trialDir() (string, error) {
+// createTrialDir creates a directory for the trial's configuration and a stub data directory with the version and control files.
+// It stays owned by root. The PostgreSQL user gets the stub only once it is complete, which prevents symlink attacks on root.
+func (ps *Manager) createTrialDir() (string, error) {
 	dir, err := os.MkdirTemp(ps.n.Paths.PatroniDir(), "trial-")
 	if err != nil {
 		return "", fmt.Errorf("make directory for the trial: %w", err)
@@ -235,19 +230,19 @@ func (ps *Programs) trialDir() (string, error) {
 		if err := os.Chmod(dir, 0o711); err != nil {
 			return fmt.Errorf("prepare the trial: %w", err)
 		}
-		data := trialData(dir)
+		data := trialDataDir(dir)
 		if err := os.MkdirAll(filepath.Join(data, "global"), 0o700); err != nil {
 			return fmt.Errorf("prepare the trial: %w", err)
 		}
 		for _, name := range []string{"PG_VERSION", "global/pg_control"} {
 			content, err := postgres.ReadDataFile(ps.n.Config.Postgres.DataDir, name)
 			if errors.Is(err, fs.ErrNotExist) {
-				return untried("has no database yet")
+				return notReadyError("has no database yet")
 			}
 			if err != nil {
 				return fmt.Errorf("prepare the trial: %w", err)
 			}
-			if err := ps.trialFile(filepath.Join(data, name), content); err != nil {
+			if err := ps.writeTrialFile(filepath.Join(data, name), content); err != nil {
 				return err
 			}
 		}
@@ -265,29 +260,29 @@ func (ps *Programs) trialDir() (string, error) {
 	return dir, nil
 }
 
-func trialConf(dir string) string { return filepath.Join(dir, "postgresql.conf") }
+func trialConfPath(dir string) string { return filepath.Join(dir, "postgresql.conf") }
 
-func trialData(dir string) string { return filepath.Join(dir, "data") }
+func trialDataDir(dir string) string { return filepath.Join(dir, "data") }
 
-func (ps *Programs) trialFile(path string, data []byte) error {
+func (ps *Manager) writeTrialFile(path string, data []byte) error {
 	u := ps.host.Owners.Postgres
 	return fsx.WriteFile(path, data, 0o600, int(u.UID), int(u.GID))
 }
 
-// trial has PostgreSQL print one parameter and returns it, or its complaint.
-func (ps *Programs) trial(ctx context.Context, dir, name string) (string, error) {
-	args := []string{"-D", trialData(dir), "-c", "config_file=" + trialConf(dir), "-C", name}
+// showTrialParameter runs postgres -C and returns the value or PostgreSQL's error.
+func (ps *Manager) showTrialParameter(ctx context.Context, dir, name string) (string, error) {
+	args := []string{"-D", trialDataDir(dir), "-c", "config_file=" + trialConfPath(dir), "-C", name}
 	if !strings.EqualFold(name, "lc_messages") {
-		args = append(args, "-c", "lc_messages=C") // the complaint is read here
+		args = append(args, "-c", "lc_messages=C") // error messages are parsed
 	}
 	cmd := ps.DatabaseCommand(ctx, filepath.Join(ps.n.Config.Postgres.BinDir, "postgres"), args...)
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr = &out, &complaint
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
 		if ctx.Err() != nil {
 			return "", errors.New("PostgreSQL has not read its configuration in time: this host is overloaded, try again later")
 		}
-		if text := postgres.Complaint(complaint.String()); text != "" {
+		if text := postgres.Complaint(stderr.String()); text != "" {
 			return "", errors.New(text)
 		}
 		return "", fmt.Errorf("try PostgreSQL's configuration: %w", err)
@@ -295,15 +290,14 @@ func (ps *Programs) trial(ctx context.Context, dir, name string) (string, error)
 	return strings.TrimSuffix(out.String(), "\n"), nil
 }
 
-// hugePages is how many huge pages of a size the host has; 0 kB is the usual size, and
-// the only one that /proc/meminfo counts.
+// hugePages returns the host's number of huge pages of size kb. 0 means the default size, the only size that /proc/meminfo counts.
 func hugePages(root string, kb int) int {
 	if kb > 0 {
 		data, err := os.ReadFile(filepath.Join(root, fmt.Sprintf("sys/kernel/mm/hugepages/hugepages-%dkB/nr_hugepages", kb)))
 		if err != nil {
 			return 0
 		}
-		n, _ := strconv.Atoi(strings.TrimSpace(string(data))) // 0 is none
+		n, _ := strconv.Atoi(strings.TrimSpace(string(data))) // 0 on error
 		return n
 	}
 	data, err := os.ReadFile(filepath.Join(root, "proc/meminfo"))
@@ -312,14 +306,14 @@ func hugePages(root string, kb int) int {
 	}
 	for line := range strings.Lines(string(data)) {
 		if rest, ok := strings.CutPrefix(line, "HugePages_Total:"); ok {
-			n, _ := strconv.Atoi(strings.TrimSpace(rest)) // 0 is none
+			n, _ := strconv.Atoi(strings.TrimSpace(rest)) // 0 on error
 			return n
 		}
 	}
 	return 0
 }
 
-// hugePageHint says where huge pages of a size are reserved.
+// hugePageHint names the kernel setting that reserves huge pages of size kb.
 func hugePageHint(kb int) string {
 	if kb == 0 {
 		return " (vm.nr_hugepages)"

@@ -14,44 +14,43 @@ import (
 
 func TestDecideSetAside(t *testing.T) {
 	good := setAsideObservation{self: "n2", primary: "n1", leader: "n1", dir: "/data/pg", info: patroni.DataDirInfo{State: patroni.DataDirValid}, need: 100 << 20, free: 110 << 20}
-	for what, tc := range map[string]struct {
-		change func(*setAsideObservation)
-		why    string
+	for name, tc := range map[string]struct {
+		change  func(*setAsideObservation)
+		wantErr string
 	}{
 		"a replica":                {},
 		"no data":                  {change: func(o *setAsideObservation) { o.info.State, o.free = patroni.DataDirEmpty, 0 }},
 		"half a copy":              {change: func(o *setAsideObservation) { o.info.State = patroni.DataDirPartial }},
-		"the gate's owner":         {change: func(o *setAsideObservation) { o.owner = true }, why: "is the primary"},
-		"the leader key's holder":  {change: func(o *setAsideObservation) { o.leader = "n2" }, why: "is the primary"},
-		"another primary than his": {change: func(o *setAsideObservation) { o.leader = "n3" }, why: "no primary n1"},
-		"no primary":               {change: func(o *setAsideObservation) { o.leader = "" }, why: "no primary n1"},
-		"tablespaces":              {change: func(o *setAsideObservation) { o.info.Tablespaces = true }, why: "--discard"},
-		"a read-only parent":       {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true }, why: "ReadWritePaths=/data under"},
-		"a mount point":            {change: func(o *setAsideObservation) { o.mountPoint = true }, why: "/data/pg is where a file system is mounted: repeat with --discard"},
+		"the gate's owner":         {change: func(o *setAsideObservation) { o.owner = true }, wantErr: "is the primary"},
+		"the leader key's holder":  {change: func(o *setAsideObservation) { o.leader = "n2" }, wantErr: "is the primary"},
+		"another primary than his": {change: func(o *setAsideObservation) { o.leader = "n3" }, wantErr: "no primary n1"},
+		"no primary":               {change: func(o *setAsideObservation) { o.leader = "" }, wantErr: "no primary n1"},
+		"tablespaces":              {change: func(o *setAsideObservation) { o.info.Tablespaces = true }, wantErr: "--discard"},
+		"a read-only parent":       {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true }, wantErr: "ReadWritePaths=/data under"},
+		"a mount point":            {change: func(o *setAsideObservation) { o.mountPoint = true }, wantErr: "/data/pg is where a file system is mounted: repeat with --discard"},
 		"nothing to move":          {change: func(o *setAsideObservation) { o.info.State, o.parentReadOnly = patroni.DataDirEmpty, true }},
 		"discarded where it is": {change: func(o *setAsideObservation) {
 			o.discard, o.info.Tablespaces, o.parentReadOnly, o.mountPoint, o.free = true, true, true, true, 0
 		}},
-		"the gate's owner's, discarded": {change: func(o *setAsideObservation) { o.discard, o.owner = true, true }, why: "is the primary"},
-		"without a primary, discarded":  {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" }, why: "no primary n1"},
-		"no room":                       {change: func(o *setAsideObservation) { o.free-- }, why: "it needs 110.0 MB and has 110.0 MB in /data"},
+		"the gate's owner's, discarded": {change: func(o *setAsideObservation) { o.discard, o.owner = true, true }, wantErr: "is the primary"},
+		"without a primary, discarded":  {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" }, wantErr: "no primary n1"},
+		"no room":                       {change: func(o *setAsideObservation) { o.free-- }, wantErr: "it needs 110.0 MB and has 110.0 MB in /data"},
 	} {
 		o := good
 		if tc.change != nil {
 			tc.change(&o)
 		}
-		t.Run(what, func(t *testing.T) {
-			if err := decideSetAside(o); (err == nil) != (tc.why == "") || err != nil && !strings.Contains(err.Error(), tc.why) {
-				t.Errorf("error %v, want a refusal with %q", err, tc.why)
+		t.Run(name, func(t *testing.T) {
+			if err := decideSetAside(o); (err == nil) != (tc.wantErr == "") || err != nil && !strings.Contains(err.Error(), tc.wantErr) {
+				t.Errorf("error %v, want a refusal with %q", err, tc.wantErr)
 			}
 		})
 	}
 }
 
-// TestSetAsideStartsAnew: Patroni may have ended for good because of data that somebody has
-// moved away since.
-func TestSetAsideStartsAnew(t *testing.T) {
-	ps := bare(t)
+// Patroni may have failed permanently because of data that has since been moved away.
+func TestSetAsideResetsFailedPatroni(t *testing.T) {
+	ps := newTestManager(t)
 	dir := t.TempDir()
 	ps.n.Config.Postgres.DataDir = filepath.Join(dir, "data")
 	ps.n.SetWorld(node.World{View: patroni.ClusterView{Leader: "n2"}})

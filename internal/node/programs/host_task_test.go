@@ -20,13 +20,13 @@ import (
 func TestDatabaseDirs(t *testing.T) {
 	root := t.TempDir()
 	data := filepath.Join(root, "cluster", "main")
-	wal, space := filepath.Join(root, "wal", "main"), filepath.Join(root, "fast", "space")
+	wal, tablespace := filepath.Join(root, "wal", "main"), filepath.Join(root, "fast", "space")
 	var errs []error
-	for _, d := range []string{filepath.Join(data, "pg_tblspc"), wal, space} {
+	for _, d := range []string{filepath.Join(data, "pg_tblspc"), wal, tablespace} {
 		errs = append(errs, os.MkdirAll(d, 0o700))
 	}
 	link := filepath.Join(root, "link")
-	errs = append(errs, os.Symlink(wal, filepath.Join(data, "pg_wal")), os.Symlink(space, filepath.Join(data, "pg_tblspc", "16384")), os.Symlink(data, link))
+	errs = append(errs, os.Symlink(wal, filepath.Join(data, "pg_wal")), os.Symlink(tablespace, filepath.Join(data, "pg_tblspc", "16384")), os.Symlink(data, link))
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
@@ -46,7 +46,7 @@ func TestDatabaseDirs(t *testing.T) {
 	}
 }
 
-func TestUnitOf(t *testing.T) {
+func TestBuildUnit(t *testing.T) {
 	cfg := config.Default()
 	cfg.Postgres.DataDir = "/pgdata/main"
 	u := install.BuildUnit(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
@@ -63,33 +63,31 @@ func TestUnitOf(t *testing.T) {
 	}
 }
 
-// TestUnitOfLinks: what lies on another disk can be written to there.
-func TestUnitOfLinks(t *testing.T) {
+func TestUnitMakesSymlinkTargetsWritable(t *testing.T) {
 	root := t.TempDir()
-	at := func(name string) string { return filepath.Join(root, name) }
-	p := config.Paths{Etc: at("etc"), Lib: at("lib"), Run: at("run"), Log: at("log")}
+	inRoot := func(name string) string { return filepath.Join(root, name) }
+	p := config.Paths{Etc: inRoot("etc"), Lib: inRoot("lib"), Run: inRoot("run"), Log: inRoot("log")}
 	var errs []error
 	for _, d := range []string{"lib", "big/log", "big/etcd", "big/postgres", "big/space"} {
-		errs = append(errs, os.MkdirAll(at(d), 0o700))
+		errs = append(errs, os.MkdirAll(inRoot(d), 0o700))
 	}
-	errs = append(errs, os.Symlink(at("big/log"), p.Log), os.Symlink("../big/etcd", p.Etcd()), os.Symlink(at("big/postgres"), at("lib/postgres")), os.Symlink(at("big/space"), at("space")))
+	errs = append(errs, os.Symlink(inRoot("big/log"), p.Log), os.Symlink("../big/etcd", p.Etcd()), os.Symlink(inRoot("big/postgres"), inRoot("lib/postgres")), os.Symlink(inRoot("big/space"), inRoot("space")))
 	if err := errors.Join(errs...); err != nil {
 		t.Fatal(err)
 	}
 	cfg := config.Default()
-	cfg.Postgres.DataDir = install.DefaultDataDir(p, 15) // which is not there yet
-	cfg.Sandbox.Writable = []string{at("space"), "/data/fast"}
+	cfg.Postgres.DataDir = install.DefaultDataDir(p, 15) // does not exist yet
+	cfg.Sandbox.Writable = []string{inRoot("space"), "/data/fast"}
 	got := install.BuildUnit(p, cfg, "/usr/local/bin/pgha").Writable
 	slices.Sort(got)
-	want := []string{"/data/fast", at("big/etcd"), at("big/log"), at("big/log/postgres"), at("big/postgres"), at("big/postgres/15"), at("big/space"), p.Etc, p.Lib, at("lib/postgres/15"), p.Log, p.Run, at("space")}
+	want := []string{"/data/fast", inRoot("big/etcd"), inRoot("big/log"), inRoot("big/log/postgres"), inRoot("big/postgres"), inRoot("big/postgres/15"), inRoot("big/space"), p.Etc, p.Lib, inRoot("lib/postgres/15"), p.Log, p.Run, inRoot("space")}
 	slices.Sort(want)
 	if d := cmp.Diff(want, got); d != "" {
 		t.Errorf("(-want +got):\n%s", d)
 	}
 }
 
-// TestUnitWaitsForDisks: PostgreSQL would begin WAL and table spaces anew below a mount
-// point whose disk comes later.
+// If a disk were mounted late, PostgreSQL would recreate WAL and tablespaces below the empty mount point.
 func TestUnitWaitsForDisks(t *testing.T) {
 	root := t.TempDir()
 	data, wal := filepath.Join(root, "main"), filepath.Join(root, "wal")
@@ -107,8 +105,8 @@ func TestUnitWaitsForDisks(t *testing.T) {
 	}
 }
 
-// TestUnitKeepsPaths: the places of table spaces outlive the links to them.
-func TestUnitKeepsPaths(t *testing.T) {
+// Tablespace locations stay writable after their links are deleted.
+func TestUnitPreservesWritablePaths(t *testing.T) {
 	data, unit := filepath.Join(t.TempDir(), "cluster", "main"), filepath.Join(t.TempDir(), systemd.UnitName)
 	link := filepath.Join(data, "pg_tblspc", "16384")
 	if err := errors.Join(os.MkdirAll(filepath.Dir(link), 0o700), os.Symlink("/data/fast/space", link)); err != nil {
@@ -116,9 +114,9 @@ func TestUnitKeepsPaths(t *testing.T) {
 	}
 	cfg := config.Default()
 	cfg.Postgres.DataDir = data
-	renew := func() string {
+	rewrite := func() string {
 		u := install.BuildUnit(config.DefaultPaths(), cfg, "/usr/local/bin/pgha")
-		if err := keepWritable(&u, unit); err != nil {
+		if err := preserveWritablePaths(&u, unit); err != nil {
 			t.Fatal(err)
 		}
 		text, err := systemd.UnitText(u)
@@ -130,33 +128,33 @@ func TestUnitKeepsPaths(t *testing.T) {
 		}
 		return string(text)
 	}
-	first := renew()
+	first := rewrite()
 	if !strings.Contains(first, "ReadWritePaths=-/data/fast\n") {
 		t.Errorf("no place of the table space in\n%s", first)
 	}
 	if err := os.RemoveAll(data); err != nil {
 		t.Fatal(err)
 	}
-	// Nothing waits for a disk that no database names: it may have been taken out.
-	if d := cmp.Diff(strings.Replace(first, "RequiresMountsFor=/data/fast/space\n", "", 1), renew()); d != "" {
+	// The unit does not wait for an unreferenced disk, which may have been removed.
+	if d := cmp.Diff(strings.Replace(first, "RequiresMountsFor=/data/fast/space\n", "", 1), rewrite()); d != "" {
 		t.Errorf("after the data is gone (-before +after):\n%s", d)
 	}
 	cfg.Sandbox.Writable = []string{"/data/more"}
-	if next := renew(); !strings.Contains(next, "ReadWritePaths=-/data/more\n") || !strings.Contains(next, "ReadWritePaths=-/data/fast\n") {
+	if next := rewrite(); !strings.Contains(next, "ReadWritePaths=-/data/more\n") || !strings.Contains(next, "ReadWritePaths=-/data/fast\n") {
 		t.Errorf("a path more:\n%s", next)
 	}
 }
 
-func TestHostTaskRefuses(t *testing.T) {
+func TestRunHostTaskRejectsInvalidArgs(t *testing.T) {
 	for _, args := range [][]string{{""}, {"unit"}, {"packages"}, {"reboot", "now"}} {
-		err := HostTask(t.Context(), config.DefaultPaths(), args[0], args[1:], io.Discard)
+		err := RunHostTask(t.Context(), config.DefaultPaths(), args[0], args[1:], io.Discard)
 		if err == nil || !strings.Contains(err.Error(), "there is no task") {
 			t.Errorf("%q: %v", args, err)
 		}
 	}
 }
 
-func TestConfigOfTheSandbox(t *testing.T) {
+func TestSandboxConfigValidation(t *testing.T) {
 	head := "cluster: main\nname: n1\nrole: data\naddress: 10.0.0.1\n"
 	for text, want := range map[string]string{
 		"": "", "sandbox:\n  children: on\n": "", "sandbox:\n  children: off\n": "",

@@ -11,11 +11,11 @@ import (
 	"pgha/supervisor"
 )
 
-// processesSeen bounds how many processes of PostgreSQL are looked at.
-const processesSeen = 1000
+// maxScannedProcesses limits how many PostgreSQL processes are inspected.
+const maxScannedProcesses = 1000
 
-// MeasureProxy tells how HAProxy is, in numbers.
-func (ps *Programs) MeasureProxy(ctx context.Context, a *metrics.Recorder) error {
+// CollectProxyMetrics adds HAProxy's metrics to a.
+func (ps *Manager) CollectProxyMetrics(ctx context.Context, a *metrics.Recorder) error {
 	s, err := ps.Runtime.Stat(ctx)
 	a.SetBool("pgha_proxy_up", err == nil)
 	if err != nil {
@@ -36,7 +36,7 @@ func (ps *Programs) MeasureProxy(ctx context.Context, a *metrics.Recorder) error
 		case !p.Frontend:
 			a.Set("pgha_proxy_queue", float64(p.Queue), name)
 		default:
-			a.Set("pgha_proxy_sessions", float64(ps.sessions(ctx, p)), name)
+			a.Set("pgha_proxy_sessions", float64(ps.countSessions(ctx, p)), name)
 			a.Set("pgha_proxy_sessions_max", float64(p.SessionsMax), name)
 			a.Set("pgha_proxy_sessions_total", float64(p.SessionsTotal), name)
 			a.Set("pgha_proxy_bytes_total", float64(p.BytesIn), name, "in")
@@ -46,9 +46,8 @@ func (ps *Programs) MeasureProxy(ctx context.Context, a *metrics.Recorder) error
 	return nil
 }
 
-// sessions counts those of a frontend. HAProxy answers for its newest process alone;
-// older ones, from before a reload, have sessions too.
-func (ps *Programs) sessions(ctx context.Context, p haproxy.ProxyStat) int {
+// countSessions counts a frontend's sessions. HAProxy reports only its newest worker, but workers from before a reload have sessions too.
+func (ps *Manager) countSessions(ctx context.Context, p haproxy.ProxyStat) int {
 	port := ps.n.Config.Ports.ReadWrite
 	if p.Name == haproxy.FrontendReadOnly {
 		port = ps.n.Config.Ports.ReadOnly
@@ -59,8 +58,8 @@ func (ps *Programs) sessions(ctx context.Context, p haproxy.ProxyStat) int {
 	return p.Sessions
 }
 
-// MeasureChildren tells what the processes of this node use, PostgreSQL among them.
-func (ps *Programs) MeasureChildren(_ context.Context, a *metrics.Recorder) error {
+// CollectProcessMetrics adds the resource usage of the managed processes, including PostgreSQL, to a.
+func (ps *Manager) CollectProcessMetrics(_ context.Context, a *metrics.Recorder) error {
 	pids := map[string]int{"postgres": ps.host.Watcher.Latest().PID}
 	for _, p := range ps.Children() {
 		st := p.Status()
@@ -73,30 +72,29 @@ func (ps *Programs) MeasureChildren(_ context.Context, a *metrics.Recorder) erro
 		if pid == 0 {
 			continue
 		}
-		u, err := procstat.ReadUsage(pid, processesSeen)
+		u, err := procstat.ReadUsage(pid, maxScannedProcesses)
 		if err != nil {
-			errs = append(errs, err) // it may just have ended
+			errs = append(errs, err) // the process may have just exited
 			continue
 		}
 		a.Set("pgha_child_memory_bytes", float64(u.Memory), name)
-		ps.spent[name] = ps.spent[name].with(pid, u)
-		a.Set("pgha_child_cpu_seconds_total", ps.spent[name].cpu.Seconds(), name)
+		ps.cpuCounters[name] = ps.cpuCounters[name].update(pid, u)
+		a.Set("pgha_child_cpu_seconds_total", ps.cpuCounters[name].cpu.Seconds(), name)
 	}
 	return errors.Join(errs...)
 }
 
-// spent is the processor time of a child that was told last.
-type spent struct {
+// cpuCounter is the CPU time last reported for a process.
+type cpuCounter struct {
 	pid     int
 	started uint64
 	cpu     time.Duration
 }
 
-// with adds a new look. The counter of one process never goes back: that would count
-// as a new one that has used all of it at once.
-func (s spent) with(pid int, u procstat.Usage) spent {
+// update applies a new sample. The counter of a process never decreases: that would look like a counter reset followed by a spike.
+func (s cpuCounter) update(pid int, u procstat.Usage) cpuCounter {
 	if s.pid == pid && s.started == u.Started {
 		u.CPU = max(u.CPU, s.cpu)
 	}
-	return spent{pid, u.Started, u.CPU}
+	return cpuCounter{pid, u.Started, u.CPU}
 }

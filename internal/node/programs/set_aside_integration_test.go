@@ -10,27 +10,27 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// TestIsMountPoint takes what is mounted on the host from itself, as systemd does.
+// TestIsMountPoint bind-mounts a directory onto itself, as systemd does.
 func TestIsMountPoint(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "data")
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		t.Fatal(err)
 	}
-	is := func(want bool) {
+	check := func(want bool) {
 		t.Helper()
 		if got, err := isMountPoint(dir); got != want || err != nil {
 			t.Errorf("is a mount point: %t, %v, want %t", got, err, want)
 		}
 	}
-	is(false)
+	check(false)
 	if err := unix.Mount(dir, dir, "", unix.MS_BIND, ""); err != nil {
 		t.Fatal(err)
 	}
-	is(true)
+	check(true)
 	if err := unix.Unmount(dir, 0); err != nil {
 		t.Fatal(err)
 	}
-	is(false)
+	check(false)
 	if _, err := isMountPoint(dir + "-absent"); err == nil {
 		t.Error("what is not there is no error")
 	}

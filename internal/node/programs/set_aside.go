@@ -24,21 +24,20 @@ const setAsideTimeout = 3 * time.Minute
 const discardRisk = ". After an asynchronous or forced failover, save the data elsewhere before --discard: " +
 	"it may have the only copy of acknowledged commits"
 
-// setAsideObservation is what decideSetAside looks at.
 type setAsideObservation struct {
-	self, primary, leader string // primary by who asks, leader by Patroni's key as this node sees it
+	self, primary, leader string // according to the caller, and to the local view of Patroni's key
 	owner                 bool   // this node owns the gate
 	dir                   string
 	info                  patroni.DataDirInfo
 	need, free            uint64
 	parentReadOnly        bool // for this daemon
-	mountPoint            bool // dir is one, as this daemon sees it
-	discard               bool // it is to be deleted where it is
+	mountPoint            bool // dir is a mount point for this daemon
+	discard               bool // delete the data in place
 }
 
-// decideSetAside says why this node's data may not be moved aside, or deleted, or nil.
+// decideSetAside returns an error if this node's data may not be moved aside or deleted.
 func decideSetAside(o setAsideObservation) error {
-	// Not all of the copy: its WAL goes on growing meanwhile.
+	// Add a margin for the WAL that accumulates during the copy.
 	need := o.need + o.need/10
 	switch {
 	case o.owner || o.leader == o.self:
@@ -72,39 +71,35 @@ func decideSetAside(o setAsideObservation) error {
 	return nil
 }
 
-// isMountPoint reports whether a directory is one in this process's view: what a
-// unit may write to below what is read-only is mounted there too, from the same
-// device.
+// isMountPoint reports whether dir is a mount point in this process's namespace. That includes the same-device bind mounts that
+// systemd creates for writable paths below read-only directories.
 func isMountPoint(dir string) (bool, error) {
-	var own, above unix.Statx_t
-	err := errors.Join(unix.Statx(unix.AT_FDCWD, dir, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_MNT_ID, &own),
-		unix.Statx(unix.AT_FDCWD, filepath.Dir(dir), 0, unix.STATX_MNT_ID, &above))
+	var self, parent unix.Statx_t
+	err := errors.Join(unix.Statx(unix.AT_FDCWD, dir, unix.AT_SYMLINK_NOFOLLOW, unix.STATX_MNT_ID, &self),
+		unix.Statx(unix.AT_FDCWD, filepath.Dir(dir), 0, unix.STATX_MNT_ID, &parent))
 	if err != nil {
 		return false, fmt.Errorf("look for a mount at %s: %w", dir, err)
 	}
-	if own.Mask&above.Mask&unix.STATX_MNT_ID != 0 { // Linux 5.8
-		return own.Mnt_id != above.Mnt_id, nil
+	if self.Mask&parent.Mask&unix.STATX_MNT_ID != 0 { // since Linux 5.8
+		return self.Mnt_id != parent.Mnt_id, nil
 	}
-	return own.Dev_major != above.Dev_major || own.Dev_minor != above.Dev_minor, nil
+	return self.Dev_major != parent.Dev_major || self.Dev_minor != parent.Dev_minor, nil
 }
 
-// SetAside stops this node's PostgreSQL, moves its data aside and lets
-// Patroni start, which copies so many bytes of the primary's, as whoever asks knows it.
-// It returns where the old data is, "" if there was none. If it fails, or the daemon ends,
-// Patroni starts with what is there.
-func (ps *Programs) SetAside(ctx context.Context, bytes uint64, primary string) (path string, err error) {
-	return ps.giveWay(ctx, bytes, primary, false)
+// SetAside stops PostgreSQL, moves its data aside and lets Patroni clone the primary. primary and size (in bytes) are the
+// caller's view. It returns the path of the old data, or "" if there was none. After an error or a daemon exit, Patroni starts
+// with the directory as it is.
+func (ps *Manager) SetAside(ctx context.Context, size uint64, primary string) (path string, err error) {
+	return ps.clearDataDir(ctx, size, primary, false)
 }
 
-// Discard is [Programs.SetAside] for data that is deleted. Patroni does the same by itself, where
-// it runs.
-func (ps *Programs) Discard(ctx context.Context, primary string) error {
-	_, err := ps.giveWay(ctx, 0, primary, true)
+// Discard is like [Manager.SetAside] but deletes the data. A running Patroni can do the same itself.
+func (ps *Manager) Discard(ctx context.Context, primary string) error {
+	_, err := ps.clearDataDir(ctx, 0, primary, true)
 	return err
 }
 
-// giveWay makes room for a copy of the primary's data.
-func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, discard bool) (path string, err error) {
+func (ps *Manager) clearDataDir(ctx context.Context, size uint64, primary string, discard bool) (path string, err error) {
 	dir := filepath.Clean(ps.n.Config.Postgres.DataDir)
 	info, err := patroni.InspectDataDir(dir)
 	if err != nil {
@@ -116,9 +111,9 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 	}
 	o := setAsideObservation{
 		self: ps.n.Config.Name, primary: primary, leader: ps.n.World().View.Leader, owner: ps.host.Gate().Self,
-		dir: dir, info: info, need: bytes, free: free, parentReadOnly: unix.Access(filepath.Dir(dir), unix.W_OK) != nil, discard: discard,
+		dir: dir, info: info, need: size, free: free, parentReadOnly: unix.Access(filepath.Dir(dir), unix.W_OK) != nil, discard: discard,
 	}
-	if info.State != patroni.DataDirEmpty { // else it may not be there
+	if info.State != patroni.DataDirEmpty { // otherwise dir may not exist
 		if o.mountPoint, err = isMountPoint(dir); err != nil {
 			return "", err
 		}
@@ -127,8 +122,7 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 		return "", err
 	}
 	if info.State == patroni.DataDirEmpty {
-		// Somebody has moved data away with which Patroni could not start, and the reconciler
-		// starts none that has failed.
+		// The data that made Patroni fail was moved away. Reset the state, because the reconciler does not start a failed process.
 		if ps.Patroni.Status().State == supervisor.Failed {
 			if err := ps.Patroni.Stop(ctx); err != nil {
 				return "", err
@@ -137,13 +131,13 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 		ps.n.Wake()
 		return "", nil
 	}
-	if !ps.aside.TryLock() {
+	if !ps.setAsideMu.TryLock() {
 		return "", cluster.Errorf(cluster.CodeConflict, "the data of %s gives way to a new copy already", ps.n.Config.Name)
 	}
 	defer ps.n.Wake()
-	defer ps.aside.Unlock()
-	defer ps.host.Holds.Patroni(true, func() string { return "waiting for the old data to give way" })()
-	// Whoever asked may go away: this ends in one state or the other.
+	defer ps.setAsideMu.Unlock()
+	defer ps.host.Holds.HoldPatroni(true, func() string { return "waiting for the old data to give way" })()
+	// Run to completion even if the caller disconnects.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), setAsideTimeout)
 	defer cancel()
 	if err := ps.Patroni.Stop(ctx); err != nil {
@@ -152,11 +146,10 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 	if err := ps.StopPostgres(ctx); err != nil {
 		return "", err
 	}
-	if now, err := patroni.InspectDataDir(dir); err != nil || now.Running {
+	if current, err := patroni.InspectDataDir(dir); err != nil || current.Running {
 		return "", errors.Join(err, fmt.Errorf("PostgreSQL still runs in %s", dir))
 	}
-	// It may have become the primary while it was being stopped, and have what
-	// nobody else has.
+	// This node may have been promoted while stopping, and hold the only copy of some commits.
 	switch l, err := ps.n.Leadership(ctx); {
 	case err != nil:
 		return "", err
@@ -172,7 +165,7 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 		return "", err
 	}
 	ps.n.Log.Warn("this node's data was moved aside, for a new copy", "to", path)
-	// Its parent may be a directory in which PostgreSQL's user cannot make it.
+	// The PostgreSQL user may lack write permission on the parent.
 	if err := fsx.NewDir(dir, 0o700, info.UID, info.GID); err != nil {
 		return "", fmt.Errorf("make the directory of the new copy: %w; the old data is in %s", err, path)
 	}
@@ -180,15 +173,15 @@ func (ps *Programs) giveWay(ctx context.Context, bytes uint64, primary string, d
 }
 
 // StopDatabase stops Patroni and PostgreSQL.
-func (ps *Programs) StopDatabase(ctx context.Context) error {
+func (ps *Manager) StopDatabase(ctx context.Context) error {
 	if err := ps.Patroni.Stop(ctx); err != nil {
 		return fmt.Errorf("stop Patroni: %w", err)
 	}
 	return ps.StopPostgres(ctx)
 }
 
-// DatabaseRuns says whether Patroni or PostgreSQL runs on this node.
-func (ps *Programs) DatabaseRuns() bool {
+// IsDatabaseRunning reports whether Patroni or PostgreSQL is running on this node.
+func (ps *Manager) IsDatabaseRunning() bool {
 	if ps.Patroni.Status().PID != 0 {
 		return true
 	}
@@ -196,8 +189,8 @@ func (ps *Programs) DatabaseRuns() bool {
 	return err != nil || info.Running
 }
 
-// Movable says why this node's data cannot be moved aside for another state of it, or nil.
-func (ps *Programs) Movable() error {
+// CheckMovable returns an error if this node's data cannot be moved aside for a restore.
+func (ps *Manager) CheckMovable() error {
 	dir := filepath.Clean(ps.n.Config.Postgres.DataDir)
 	info, err := patroni.InspectDataDir(dir)
 	if err != nil || info.State == patroni.DataDirEmpty {
@@ -210,16 +203,15 @@ func (ps *Programs) Movable() error {
 	return decideMovable(ps.n.Config.Name, dir, unix.Access(filepath.Dir(dir), unix.W_OK) != nil, mounted)
 }
 
-// decideMovable is [Programs.Movable] for what was found.
 func decideMovable(self, dir string, parentReadOnly, mountPoint bool) error {
-	var why string
+	var reason string
 	switch {
 	case parentReadOnly:
-		why = fmt.Sprintf("%s is read-only for pgha there: let it write there (systemctl edit pgha: ReadWritePaths=%s under [Service], then systemctl stop pgha; systemctl start pgha)", filepath.Dir(dir), filepath.Dir(dir))
+		reason = fmt.Sprintf("%s is read-only for pgha there: let it write there (systemctl edit pgha: ReadWritePaths=%s under [Service], then systemctl stop pgha; systemctl start pgha)", filepath.Dir(dir), filepath.Dir(dir))
 	case mountPoint:
-		why = dir + " is where a file system is mounted"
+		reason = dir + " is where a file system is mounted"
 	default:
 		return nil
 	}
-	return cluster.Errorf(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, which overwrites it; single tables can be had back with --beside", self, why)
+	return cluster.Errorf(cluster.CodeConflict, "the data of %s cannot be moved aside: %s; or repeat with --discard, which overwrites it; single tables can be had back with --beside", self, reason)
 }

@@ -35,17 +35,17 @@ func installedPostgres(t *testing.T) host.PG {
 	return versions[0]
 }
 
-// trialNode is a data node with the two files of a database that a trial reads.
-func trialNode(t *testing.T) *Programs {
+// newTrialManager returns a Manager with the two database files that a trial reads.
+func newTrialManager(t *testing.T) *Manager {
 	t.Helper()
 	o, err := install.LookupOwners(cluster.RoleData)
 	if err != nil {
 		t.Fatal(err)
 	}
-	ps, pg := bare(t), installedPostgres(t)
+	ps, pg := newTestManager(t), installedPostgres(t)
 	ps.n.Config.Postgres.BinDir = pg.BinDir
 	p := ps.n.Paths
-	// PostgreSQL's user has to get there.
+	// The PostgreSQL user needs access.
 	if err := os.Chmod(filepath.Dir(filepath.Dir(p.Lib)), 0o711); err != nil {
 		t.Fatal(err)
 	}
@@ -55,14 +55,14 @@ func trialNode(t *testing.T) *Programs {
 			t.Fatal(err)
 		}
 	}
-	write(t, filepath.Join(ps.n.Config.Postgres.DataDir, "PG_VERSION"), fmt.Sprintln(pg.Major))
-	write(t, filepath.Join(ps.n.Config.Postgres.DataDir, "global/pg_control"), "x")
+	writeFile(t, filepath.Join(ps.n.Config.Postgres.DataDir, "PG_VERSION"), fmt.Sprintln(pg.Major))
+	writeFile(t, filepath.Join(ps.n.Config.Postgres.DataDir, "global/pg_control"), "x")
 	return ps
 }
 
 func TestTrialDir(t *testing.T) {
-	ps := trialNode(t)
-	dir, err := ps.trialDir()
+	ps := newTrialManager(t)
+	dir, err := ps.createTrialDir()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -77,17 +77,17 @@ func TestTrialDir(t *testing.T) {
 		t.Errorf("the directory of the trial belongs to %d: root writes there again", got)
 	}
 	for _, name := range []string{"", "global", "PG_VERSION", "global/pg_control"} {
-		if got := owner(filepath.Join(trialData(dir), name)); got != ps.host.Owners.Postgres.UID {
+		if got := owner(filepath.Join(trialDataDir(dir), name)); got != ps.host.Owners.Postgres.UID {
 			t.Errorf("data/%s belongs to %d", name, got)
 		}
 	}
 
-	// PostgreSQL reads a value there, and tells all of its complaint.
+	// PostgreSQL can read a value there, and its errors are returned in full.
 	try := func(value string) (string, error) {
-		if err := ps.trialFile(trialConf(dir), []byte(patroni.ConfLine(patroni.Parameter{Name: "work_mem", Value: value}))); err != nil {
+		if err := ps.writeTrialFile(trialConfPath(dir), []byte(patroni.ConfLine(patroni.Parameter{Name: "work_mem", Value: value}))); err != nil {
 			t.Fatal(err)
 		}
-		return ps.trial(context.Background(), dir, "work_mem")
+		return ps.showTrialParameter(context.Background(), dir, "work_mem")
 	}
 	if got, err := try("9MB"); got != "9216" && got != "9MB" || err != nil {
 		t.Errorf("work_mem is %q, %v", got, err)
@@ -96,33 +96,33 @@ func TestTrialDir(t *testing.T) {
 		t.Errorf("a wrong unit: %v", err)
 	}
 
-	// While the database is being copied, this file lacks to the end.
+	// This file is missing until a clone completes.
 	if err := os.Remove(filepath.Join(ps.n.Config.Postgres.DataDir, "global/pg_control")); err != nil {
 		t.Fatal(err)
 	}
-	var not untried
-	if _, err := ps.trialDir(); !errors.As(err, &not) {
+	var notReady notReadyError
+	if _, err := ps.createTrialDir(); !errors.As(err, &notReady) {
 		t.Errorf("a database that is not whole yet: %v", err)
 	}
 	if v := ps.trySettings(t.Context(), SettingsTrial{}); v.Untried == "" || v.Refusal != "" {
 		t.Errorf("a node that has just started: %+v", v)
 	}
 
-	// Libraries that only sessions load are looked for.
+	// Libraries that only sessions load are checked too.
 	for major, line := range map[int]string{15: "session_preload_libraries = 'plpgsql, nosuch'", 14: "shared_preload_libraries = 'nosuch'"} {
-		if err := ps.trialFile(trialConf(dir), []byte(line)); err != nil {
+		if err := ps.writeTrialFile(trialConfPath(dir), []byte(line)); err != nil {
 			t.Fatal(err)
 		}
-		if err := ps.tryLibraries(context.Background(), dir, major); err == nil || !strings.Contains(err.Error(), `could not access file "nosuch"`) {
+		if err := ps.checkPreloadLibraries(context.Background(), dir, major); err == nil || !strings.Contains(err.Error(), `could not access file "nosuch"`) {
 			t.Errorf("%s: %v", line, err)
 		}
 	}
 }
 
-// What PostgreSQL says is read, and so is English, whatever its configuration wants.
-func TestTrialInEnglish(t *testing.T) {
-	ps := trialNode(t)
-	dir, err := ps.trialDir()
+// Errors are parsed, so lc_messages must not affect them.
+func TestTrialErrorsAreInEnglish(t *testing.T) {
+	ps := newTrialManager(t)
+	dir, err := ps.createTrialDir()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -135,21 +135,21 @@ func TestTrialInEnglish(t *testing.T) {
 	}
 	defer func(env []string) { supervisor.PlainEnv = env }(supervisor.PlainEnv)
 	supervisor.PlainEnv = append(slices.Clone(supervisor.PlainEnv), "LOCPATH="+locales)
-	if err := ps.trialFile(trialConf(dir), []byte("lc_messages = 'de_DE.utf8'\n")); err != nil {
+	if err := ps.writeTrialFile(trialConfPath(dir), []byte("lc_messages = 'de_DE.utf8'\n")); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := ps.trial(t.Context(), dir, "extension.gone"); err == nil || !strings.Contains(err.Error(), "unrecognized configuration parameter") {
+	if _, err := ps.showTrialParameter(t.Context(), dir, "extension.gone"); err == nil || !strings.Contains(err.Error(), "unrecognized configuration parameter") {
 		t.Errorf("a parameter that is not known: %v", err)
 	}
-	if got, err := ps.trial(t.Context(), dir, "lc_messages"); got != "de_DE.utf8" || err != nil {
+	if got, err := ps.showTrialParameter(t.Context(), dir, "lc_messages"); got != "de_DE.utf8" || err != nil {
 		t.Errorf("lc_messages is %q, %v", got, err)
 	}
 }
 
-// trying is a trialNode that can try settings, with a shell script for its PostgreSQL.
-func trying(t *testing.T, script string) *Programs {
+// newScriptedManager is like newTrialManager but can run full trials, with script as the postgres binary.
+func newScriptedManager(t *testing.T, script string) *Manager {
 	t.Helper()
-	ps := trialNode(t)
+	ps := newTrialManager(t)
 	self := cluster.Member{Name: "n1", Role: cluster.RoleData, Addr: ps.n.Config.Address, Ports: ps.n.Config.Ports}
 	ps.n.SetWorld(node.World{Members: []cluster.Member{self}, Secrets: &cluster.Secrets{PatroniREST: "x"}})
 	ps.host.EtcdAddr, ps.version, ps.n.PKI = "127.0.0.1:2379", patroni.Version{Major: 4}, install.PKIDir(ps.n.Paths, ps.host.Owners)
@@ -161,12 +161,11 @@ func trying(t *testing.T, script string) *Programs {
 	return ps
 }
 
-// However many parameters change, they are tried all at once and each for its value, and
-// the time that they may take grows with them.
-func TestTryMany(t *testing.T) {
-	ps := trying(t, `echo >>"${0%/*}/runs"; echo 8`)
+// Parameters are validated together, then read with one run each. The timeout grows with their number.
+func TestTrialScalesToManyParameters(t *testing.T) {
+	ps := newScriptedManager(t, `echo >>"${0%/*}/runs"; echo 8`)
 	runs := filepath.Join(ps.n.Config.Postgres.BinDir, "runs")
-	write(t, runs, "")
+	writeFile(t, runs, "")
 	if err := os.Chown(runs, int(ps.host.Owners.Postgres.UID), -1); err != nil {
 		t.Fatal(err)
 	}
@@ -175,11 +174,11 @@ func TestTryMany(t *testing.T) {
 		name := fmt.Sprintf("app.p%d", i)
 		trial.Settings.Postgres[name], trial.Names = "8", append(trial.Names, name)
 	}
-	if more := trial.limit() - (SettingsTrial{}).limit(); more < time.Minute {
-		t.Errorf("300 parameters may take %s longer than none", more)
+	if extra := trial.timeout() - (SettingsTrial{}).timeout(); extra < time.Minute {
+		t.Errorf("300 parameters may take %s longer than none", extra)
 	}
 	values := map[string]string{}
-	if err := ps.tryPostgres(t.Context(), trial, values); err != nil || len(values) != len(trial.Names) {
+	if err := ps.runTrial(t.Context(), trial, values); err != nil || len(values) != len(trial.Names) {
 		t.Errorf("%d values, %v", len(values), err)
 	}
 	if lines, err := os.ReadFile(runs); err != nil || len(lines) > 310 {
@@ -187,11 +186,10 @@ func TestTryMany(t *testing.T) {
 	}
 }
 
-// Of all that is wrong the first is told, as PostgreSQL says it of that alone; and what
-// somebody has put into Patroni's configuration in another case hides nothing.
-func TestTryWrong(t *testing.T) {
-	// There is no database whose need of memory it could tell.
-	ps := trying(t, `case "$*" in *"-C shared_memory_size"*) echo 8;; *) exec `+installedPostgres(t).BinDir+`/postgres "$@";; esac`)
+// The error concerns a single value, and a differently cased name in Patroni's configuration does not mask it.
+func TestTrialReportsFirstInvalidValue(t *testing.T) {
+	// Without a real database, PostgreSQL cannot compute its memory requirement.
+	ps := newScriptedManager(t, `case "$*" in *"-C shared_memory_size"*) echo 8;; *) exec `+installedPostgres(t).BinDir+`/postgres "$@";; esac`)
 	w := ps.n.World()
 	w.View.Config = map[string]any{"postgresql": map[string]any{"parameters": map[string]any{"Work_Mem": "8MB"}}}
 	ps.n.SetWorld(w)
@@ -206,7 +204,7 @@ func TestTryWrong(t *testing.T) {
 		{"an unknown one", map[string]string{"nosuch": "1", "work_mem": "9MB"}, `unrecognized configuration parameter "nosuch" in file`},
 	} {
 		values, refusal := map[string]string{}, ""
-		if err := ps.tryPostgres(t.Context(), SettingsTrial{Settings: cluster.Settings{Postgres: c.set}, Names: slices.Sorted(maps.Keys(c.set))}, values); err != nil {
+		if err := ps.runTrial(t.Context(), SettingsTrial{Settings: cluster.Settings{Postgres: c.set}, Names: slices.Sorted(maps.Keys(c.set))}, values); err != nil {
 			refusal = err.Error()
 		}
 		if (refusal == "") != (c.want == "") || !strings.HasPrefix(refusal, c.want) || strings.Contains(refusal, "; ") {
@@ -218,10 +216,9 @@ func TestTryWrong(t *testing.T) {
 	}
 }
 
-// The data belongs to PostgreSQL's user, who must not get by the trial what root
-// alone may read.
+// The PostgreSQL user owns the data and must not obtain root-only files through a trial.
 func TestTrialDirFollowsNoLink(t *testing.T) {
-	for name, lay := range map[string]func(secret, file string) error{
+	for name, create := range map[string]func(secret, file string) error{
 		"a link": os.Symlink,
 		"a relative link": func(secret, file string) error {
 			to, err := filepath.Rel(filepath.Dir(file), secret)
@@ -236,17 +233,17 @@ func TestTrialDirFollowsNoLink(t *testing.T) {
 	} {
 		for _, file := range []string{"PG_VERSION", "global/pg_control"} {
 			t.Run(name+" for "+file, func(t *testing.T) {
-				ps := trialNode(t)
+				ps := newTrialManager(t)
 				secret := filepath.Join(ps.n.Paths.Etc, "secret")
-				write(t, secret, "only root's")
+				writeFile(t, secret, "only root's")
 				path := filepath.Join(ps.n.Config.Postgres.DataDir, file)
 				if err := os.Remove(path); err != nil {
 					t.Fatal(err)
 				}
-				if err := lay(secret, path); err != nil {
+				if err := create(secret, path); err != nil {
 					t.Fatal(err)
 				}
-				if dir, err := ps.trialDir(); err == nil {
+				if dir, err := ps.createTrialDir(); err == nil {
 					t.Errorf("it was taken, to %s", dir)
 				}
 				left, err := os.ReadDir(ps.n.Paths.PatroniDir())

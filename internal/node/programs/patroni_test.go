@@ -17,11 +17,11 @@ import (
 func TestMustWait(t *testing.T) {
 	up := patroni.ClusterView{Initialized: true}
 	for _, tc := range []struct {
-		name    string
-		founder bool
-		w       node.World
-		wait    bool
-		why     string
+		name       string
+		bootstrap  bool
+		w          node.World
+		wait       bool
+		waitReason string
 	}{
 		{"nothing is known", true, node.World{}, true, "waiting for etcd: n1, n2"},
 		{"the founder initialises", true, node.World{ViewFresh: true}, false, ""},
@@ -30,17 +30,17 @@ func TestMustWait(t *testing.T) {
 		{"what was known does not count", false, node.World{View: up}, true, "waiting for etcd"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			ps := bare(t)
-			ps.n.State.IsBootstrapNode = tc.founder
-			wait, why := ps.mustWait(tc.w)
-			if wait != tc.wait || !strings.Contains(why, tc.why) {
-				t.Errorf("mustWait = %v, %q, want %v, %q", wait, why, tc.wait, tc.why)
+			ps := newTestManager(t)
+			ps.n.State.IsBootstrapNode = tc.bootstrap
+			wait, waitReason := ps.mustWait(tc.w)
+			if wait != tc.wait || !strings.Contains(waitReason, tc.waitReason) {
+				t.Errorf("mustWait = %v, %q, want %v, %q", wait, waitReason, tc.wait, tc.waitReason)
 			}
 		})
 	}
 }
 
-func TestGoneSlots(t *testing.T) {
+func TestObsoleteSlots(t *testing.T) {
 	physical := map[string]any{"type": "physical"}
 	for _, tc := range []struct {
 		name   string
@@ -59,7 +59,7 @@ func TestGoneSlots(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			former := []cluster.FormerMember{{Name: "n2"}, {Name: "n3"}} // n2 has joined again
-			got := goneSlots(node.World{Members: roster(), Former: former, View: patroni.ClusterView{Config: tc.config}}, []cluster.Member{{Name: "lost-1"}})
+			got := obsoleteSlots(node.World{Members: testMembers(), Former: former, View: patroni.ClusterView{Config: tc.config}}, []cluster.Member{{Name: "lost-1"}})
 			if diff := cmp.Diff(tc.want, got); diff != "" {
 				t.Errorf("slots (-want +got):\n%s", diff)
 			}
@@ -79,22 +79,22 @@ func TestClassifyPatroniExit(t *testing.T) {
 	}
 }
 
-func TestExcused(t *testing.T) {
+func TestIsProbeFailureExpected(t *testing.T) {
 	for k, want := range map[postgres.Kind]bool{
 		postgres.Hung: true, postgres.Primary: false, postgres.Recovery: false, postgres.Starting: false, postgres.Gone: false, postgres.Unknown: false,
 	} {
-		if got := excused(k); got != want {
+		if got := isProbeFailureExpected(k); got != want {
 			t.Errorf("a silent Patroni beside a PostgreSQL that is %s is excused: %v, want %v", k, got, want)
 		}
 	}
 }
 
-// Whoever may initialise the database must know whether that was done.
-func TestFounderKnowsTheCluster(t *testing.T) {
-	ps := bare(t)
+// The node that may initialize the database must know whether that has already happened.
+func TestBootstrapNodeNeedsClusterState(t *testing.T) {
+	ps := newTestManager(t)
 	ps.n.State.IsBootstrapNode = true
 	ps.host.Observe = func(context.Context) (node.World, error) { return node.World{}, nil }
-	if err := ps.beforePatroni(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot be read yet") {
+	if err := ps.beforePatroniStart(t.Context()); err == nil || !strings.Contains(err.Error(), "cannot be read yet") {
 		t.Errorf("before Patroni: %v", err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func TestReplaceFile(t *testing.T) {
-	ps := bare(t)
+	ps := newTestManager(t)
 	user := &supervisor.User{UID: uint32(os.Getuid()), GID: uint32(os.Getgid())}
 	path := ps.n.Paths.Lib + "/conf"
 	var checked []string

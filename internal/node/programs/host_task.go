@@ -1,0 +1,129 @@
+package programs
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"os"
+	"path/filepath"
+	"slices"
+	"time"
+
+	"pgha/internal/base/host"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/node/install"
+	"pgha/systemd"
+)
+
+// The systemd sandbox confines the daemon to its own directories. For other changes to the host, the daemon runs its own binary
+// outside the sandbox.
+
+// Task names for RunHostTask.
+const (
+	// hostWriteUnit writes this version's unit files and related files.
+	hostWriteUnit = "unit"
+	// hostUpgrade upgrades the named packages.
+	hostUpgrade = "packages"
+	// hostInstall and hostRemove install and remove the named packages.
+	hostInstall, hostRemove = "install", "remove"
+	// hostInstallPooler installs PgBouncer and creates its user.
+	hostInstallPooler     = "pooler"
+	hostInstallPgBackRest = "backups"
+	// hostMarkManual protects the named packages from apt autoremove.
+	hostMarkManual = "wanted"
+)
+
+const hostUnitTimeout = time.Minute
+
+// RunHostTask runs a task that the daemon's sandbox forbids and copies command output to out. It is meant only for the daemon.
+func RunHostTask(ctx context.Context, p config.Paths, task string, args []string, out io.Writer) error {
+	switch {
+	case task == hostWriteUnit && len(args) == 1:
+		cfg, err := config.Load(p.Config())
+		if err != nil {
+			return err
+		}
+		u := install.BuildUnit(p, cfg, args[0])
+		if err := preserveWritablePaths(&u, systemd.UnitPath); err != nil {
+			return err
+		}
+		if err := systemd.Install(ctx, u); err != nil {
+			return err
+		}
+		return systemd.InstallFirewall(ctx, args[0], p.FirewallBoot())
+	case task == hostUpgrade && len(args) > 0:
+		return host.UpgradePackages(ctx, args, out)
+	case task == hostInstall && len(args) > 0:
+		var packages []host.Package
+		for _, name := range args {
+			packages = append(packages, host.Package{Name: name})
+		}
+		return host.InstallPackages(ctx, packages, out)
+	case task == hostRemove && len(args) > 0:
+		return host.RemovePackages(ctx, args, out)
+	case task == hostMarkManual && len(args) > 0:
+		return host.MarkManual(ctx, args, out)
+	case task == hostInstallPooler && len(args) == 0:
+		return installPooler(ctx, p, out)
+	case task == hostInstallPgBackRest && len(args) == 0:
+		return EnsurePgBackRest(ctx, p, out)
+	}
+	return fmt.Errorf("there is no task %q with %d arguments", task, len(args))
+}
+
+// runOnHost runs a host task outside the sandbox, or in this process if there is no sandbox.
+func (ps *Manager) runOnHost(ctx context.Context, task string, args ...string) error {
+	if ps.host.Foreground {
+		return RunHostTask(ctx, ps.n.Paths, task, args, io.Discard)
+	}
+	return runOutsideSandbox(ctx, ps.n.Paths, ps.host.BinaryPath, task, args...)
+}
+
+func runOutsideSandbox(ctx context.Context, p config.Paths, binary, task string, args ...string) error {
+	name := "pgha-host-" + task
+	argv := append([]string{binary, "host-task", task}, args...)
+	return systemd.RunOutside(ctx, name+".service", "pgha at work on this host: "+task, filepath.Join(p.Run, name+".out"), argv...)
+}
+
+// preserveWritablePaths adds the writable paths of the unit file at path to u. Paths are never dropped: tablespace links are
+// missing while a replica is recloned, but the clone needs the same locations. A reset removes the paths with the unit file.
+func preserveWritablePaths(u *systemd.Unit, path string) error {
+	dirs, err := systemd.Writable(path)
+	if err != nil {
+		return err
+	}
+	for _, d := range dirs {
+		if !slices.Contains(u.Writable, d) {
+			u.Writable = append(u.Writable, d)
+		}
+	}
+	return nil
+}
+
+// UpdateUnit rewrites the unit files if they differ from this version's, also on a witness. They take effect at the unit's next start.
+func UpdateUnit(ctx context.Context, n *node.Node, binary string) error {
+	old, err := os.ReadFile(systemd.UnitPath)
+	if errors.Is(err, fs.ErrNotExist) {
+		return nil // the unit is maintained elsewhere
+	}
+	if err != nil {
+		return fmt.Errorf("read unit file: %w", err)
+	}
+	u := install.BuildUnit(n.Paths, n.Config, binary)
+	if err := preserveWritablePaths(&u, systemd.UnitPath); err != nil {
+		return err
+	}
+	text, err := systemd.UnitText(u)
+	if err != nil || string(text) == string(old) && systemd.NeedrestartKept() {
+		return err
+	}
+	ctx, cancel := context.WithTimeout(ctx, hostUnitTimeout)
+	defer cancel()
+	if err := runOutsideSandbox(ctx, n.Paths, binary, hostWriteUnit, binary); err != nil {
+		return fmt.Errorf("renew %s: %w", systemd.UnitName, err)
+	}
+	return nil
+}
