@@ -77,7 +77,7 @@ type Daemon struct {
 	permissionRepairs []string // file modes and owners that Open fixed
 
 	// Components of every node.
-	selfFence     *selffence.Standing
+	selfFence     *selffence.Monitor
 	recovery      *recovery.Recovery
 	firewall      *perimeter.Firewall
 	members       *member.Members
@@ -131,7 +131,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.Node = node.New(opts.Paths, cfg, state, opts.Log, node.Host{
 		Report: n.report, OutOfService: func() *api.Status { return n.selfFence.OutOfService() }, Etcd: n.localEtcdStatus,
 		Generation:  func() uint64 { return n.selfFence.Generation().Number },
-		OnNotMember: func() { n.selfFence.Doubt() },
+		OnNotMember: func() { n.selfFence.RecheckMembership() },
 	})
 	n.Pacer.OnIdleChange = tuneRuntime
 	n.Server = server.New(n.Node, opts.Log, opts.Bundle)
@@ -149,7 +149,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	})
 	n.firewall = perimeter.New(n.Node, opts.Log, n.selfFence.FormerAddrs)
 	n.secrets = secrets.New(n.Node, secrets.Host{
-		Programs: n.programs, EtcdTrustMismatch: n.etcdTrustMismatch, FormerMembers: n.selfFence.ReadLeftBehind,
+		Programs: n.programs, EtcdTrustMismatch: n.etcdTrustMismatch, FormerMembers: n.selfFence.ReadLostMembers,
 	})
 	n.members = member.New(n.Node, n.memberHost())
 	n.settings = settings.New(n.Node, n.programs)
@@ -255,7 +255,7 @@ func (n *Daemon) openDataNode() error {
 			return n.keeper.Kernel.CountSessions(ctx, kernel.PortFilter{Local: port})
 		},
 		Hooks: func() (programs.Hooks, error) { return gatekeeper.InstallHooks(n.Paths) }, Observe: n.observe, Voters: n.describeQuorumWait, ArchiveCommand: n.backups.ArchiveCommand,
-		LostMembers: n.selfFence.LeftBehind, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, BinaryPath: n.image.Installed,
+		LostMembers: n.selfFence.LostMembers, EtcdAddr: n.etcdClientAddr(), Foreground: n.opts.Foreground, BinaryPath: n.image.Installed,
 		SettingsParts: n.settingsParts(),
 	})
 	if err != nil {
@@ -263,7 +263,7 @@ func (n *Daemon) openDataNode() error {
 	}
 	n.databases = databases.New(n.Node, databases.Host{
 		Watcher: n.watcher, OwnsGate: func() bool { return n.keeper.Status().Self }, PatroniConfig: n.programs.PatroniConfig,
-		LostMembers: n.selfFence.LeftBehind,
+		LostMembers: n.selfFence.LostMembers,
 	})
 	return nil
 }
@@ -284,10 +284,10 @@ func (n *Daemon) components() []component {
 		{"lead", n.etcdLeaderLoop},
 		{"compare etcd's members", n.etcdHashCheckLoop},
 		{"watch peers", n.Peers.Run},
-		{"meet the others", n.selfFence.Meet},
-		{"stay out of service", n.selfFence.EndService},
+		{"meet the others", n.selfFence.RunExchange},
+		{"stay out of service", n.selfFence.StopIfFenced},
 		{"save snapshots", n.recovery.KeepSnapshots},
-		{"watch own membership", n.selfFence.Watch},
+		{"watch own membership", n.selfFence.WatchMembership},
 		{"watch firewall", n.firewall.Watch},
 		{"look after the firewall", n.firewall.Run},
 		{"keep events", n.RunEventWriter},

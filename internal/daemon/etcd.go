@@ -29,13 +29,13 @@ const maxLockedAttempts = 3
 // error inside etcd stops the daemon, because etcd's state is then undefined.
 func (n *Daemon) runEtcd(ctx context.Context) error {
 	fatal := make(chan error, 1)
-	if !n.selfFence.MayStartEtcd(ctx) {
+	if !n.selfFence.CanStartEtcd(ctx) {
 		n.serveEtcdJobs(ctx)
 		return nil
 	}
 	startFailed, lockedAttempts := false, 0 // attempts count from the last failed start
 	for ctx.Err() == nil {
-		if n.selfFence.Barred() != nil {
+		if n.selfFence.Fenced() != nil {
 			n.serveEtcdJobs(ctx)
 			return nil
 		}
@@ -65,7 +65,7 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 			n.SetEtcdState(err.Error())
 			n.Problem(api.CodeEtcd, err)
 			if errors.Is(err, embedded.ErrRemoved) {
-				n.selfFence.EtcdRemoved(ctx)
+				n.selfFence.OnEtcdRemoved(ctx)
 			}
 			if !n.waitBeforeEtcdRetry(ctx, etcdRetryDelay) {
 				return nil
@@ -89,14 +89,14 @@ func (n *Daemon) runEtcd(ctx context.Context) error {
 			job.done <- job.run(ctx)
 			continue
 		}
-		if !n.selfFence.MayServe() {
+		if !n.selfFence.CanServe() {
 			continue // stopped deliberately
 		}
 		n.SetEtcdState(err.Error())
 		n.Problem(api.CodeEtcd, err)
 		if errors.Is(err, embedded.ErrRemoved) {
 			// Retrying cannot help: stay up and report the removal in status.
-			n.selfFence.EtcdRemoved(ctx)
+			n.selfFence.OnEtcdRemoved(ctx)
 			<-ctx.Done()
 			return nil
 		}
@@ -138,7 +138,7 @@ func (n *Daemon) superviseEtcd(ctx context.Context, srv *embedded.Server, fatal 
 			return fmt.Errorf("%w: %w", errEtcdFatal, err)
 		case job := <-n.etcdJobs:
 			return errEtcdJob{job}
-		case <-n.selfFence.Bar():
+		case <-n.selfFence.FencedNotify():
 			return errors.New("this node is out of service")
 		case <-srv.Done():
 			if err := srv.Err(); err != nil {

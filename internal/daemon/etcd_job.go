@@ -39,7 +39,7 @@ func (n *Daemon) waitBeforeEtcdRetry(ctx context.Context, d time.Duration) bool 
 		return false
 	case job := <-n.etcdJobs:
 		job.done <- job.run(ctx)
-	case <-n.selfFence.Bar():
+	case <-n.selfFence.FencedNotify():
 	case <-t.C:
 	}
 	return ctx.Err() == nil

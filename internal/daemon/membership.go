@@ -36,7 +36,7 @@ func (n *Daemon) memberHost() member.Host {
 			n.programs.WaitGateClosed(ctx)
 			return nil
 		},
-		Removed: n.selfFence.Removal, Remove: n.selfFence.Remove,
+		Removed: n.selfFence.Removal, Remove: n.selfFence.MarkRemoved,
 	}
 }
 

@@ -229,7 +229,7 @@ func TestRemoveMember(t *testing.T) {
 		id      uint64
 		removed bool
 	}{{"n2", id, true}, {"n2", 0, true}, {"n3", f.memberID("n3"), false}, {"n3", 0, false}, {"gone", 7, true}} {
-		removal, err := f.n.selfFence.Of(f.newContext(), tc.name, tc.id)
+		removal, err := f.n.selfFence.LookupRemoval(f.newContext(), tc.name, tc.id)
 		f.must(err)
 		if removed := removal != nil; removed != tc.removed {
 			t.Errorf("%s with member %x was removed: %t, want %t", tc.name, tc.id, removed, tc.removed)

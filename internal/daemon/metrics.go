@@ -80,7 +80,7 @@ func (n *Daemon) collectClusterMetrics(ctx context.Context, a *metrics.Recorder)
 	}
 	w, reports := n.World(), n.Peers.RecentReports()
 	s := api.Status{Health: api.Unknown, Conditions: self.Conditions}
-	if n.selfFence.MayServe() {
+	if n.selfFence.CanServe() {
 		reports[n.Config.Name] = self
 		s = n.EvaluateStatus(ctx, w, reports)
 	}

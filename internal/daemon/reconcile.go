@@ -63,7 +63,7 @@ func (n *Daemon) beginLongStep() (end func()) {
 
 // reconcile runs one pass. A failed step is reported in status and retried in the next pass; it never blocks the other steps.
 func (n *Daemon) reconcile(ctx context.Context) {
-	if !n.selfFence.MayServe() {
+	if !n.selfFence.CanServe() {
 		n.firewall.Reconcile(ctx)
 		return // this node is out of service
 	}

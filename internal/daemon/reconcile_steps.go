@@ -24,7 +24,7 @@ func (n *Daemon) commonSteps(ctx context.Context, w node.World) []reconcileStep 
 		{part: api.CodeFirewall, appliesSettings: true, run: func() error { return n.firewall.Enforce(ctx) }},
 		{part: api.CodeMemberRoles, run: func() error { return unverifiedMembersError(w.Members) }},
 		{part: api.CodeCredentials, run: func() error { return server.ForgedCredentialsError(w.Forged) }},
-		{part: api.CodeGeneration, run: func() error { return n.selfFence.Follow(w) }},
+		{part: api.CodeGeneration, run: func() error { return n.selfFence.Reconcile(w) }},
 		{part: api.CodeCA, run: func() error { return n.secrets.ApplyCA(w) }},
 		{part: api.CodeCertificates, appliesSettings: true, run: func() error { return n.secrets.Renew(ctx, w) }},
 	}

@@ -8,7 +8,7 @@ import (
 func (n *Daemon) selfFenceHost() selffence.Host {
 	return selffence.Host{
 		Holds: &n.holds, Programs: n.programs, Position: n.walPosition,
-		Ban: func(reason string) {
+		FenceGate: func(reason string) {
 			if n.keeper != nil {
 				n.keeper.Gate.Fence(reason)
 			}

@@ -17,8 +17,8 @@ import (
 func TestRemovalSurvivesRestart(t *testing.T) {
 	n := openTestDaemon(t)
 	r := config.Removal{At: time.Unix(1900000000, 0).UTC(), By: "root@n2", Why: "it was removed"}
-	n.selfFence.Remove(r)
-	n.selfFence.Remove(config.Removal{Why: "again"}) // the first removal wins
+	n.selfFence.MarkRemoved(r)
+	n.selfFence.MarkRemoved(config.Removal{Why: "again"}) // the first removal wins
 	const text = `this node was removed from cluster "shop" by root@n2 at 2030-03-17T17:46:40Z (it was removed)`
 	s := n.Status(t.Context())
 	if s.Health != api.Unknown || s.Verdict != text || len(s.ToDo) != 1 || !strings.Contains(s.ToDo[0], "pgha reset, then pgha join TOKEN") {

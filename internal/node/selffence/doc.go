@@ -1,13 +1,10 @@
-// Package selffence says whether this node may serve: whether it is still a member, whether the
-// cluster was begun anew without it, and whether its disk was put back to an older state. The
-// nodes tell each other, also those that are members no more, and who must not serve stops.
+// Package selffence takes this node out of service if it was removed, if the cluster started a new generation without it, or if
+// its disk was rolled back. Nodes exchange this information with each other and with former members.
 //
 // Invariants:
 //
-//   - Who must not serve stays out of service, also after a restart, until it is reset or
-//     begins the cluster anew itself.
-//   - The gate is shut first. Whether that can be noted, and what else is to stop, comes after.
-//   - A node that nobody answers goes on: alone it has no quorum, and can do no harm.
-//   - A mark is on disk before anybody hears of it. So who has seen more than this node knows
-//     of itself has met a newer disk.
+//   - A fenced node stays out of service across restarts, until it is reset or starts a new generation itself.
+//   - The gate closes first, before the state is persisted or any process is stopped.
+//   - A node that reaches no peer continues: alone it has no quorum and can do no harm.
+//   - A mark is on disk before any peer sees it. A peer that has seen a mark this node lacks has therefore seen a newer disk.
 package selffence

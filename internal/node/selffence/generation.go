@@ -23,38 +23,35 @@ import (
 	"pgha/internal/node"
 )
 
-// A cluster has a generation, which counts how often it was begun anew from one
-// of its nodes after the others were lost, or from a snapshot. Nodes of an older
-// generation can still have a quorum among themselves. They must not serve
-// anybody once they hear that they were replaced (docs/design.md).
+// A cluster starts a new generation whenever it is recovered from one surviving node or from a snapshot. Nodes of an older
+// generation can still have a quorum among themselves. They must stop serving once they learn that they were replaced
+// (docs/design.md).
 
 const (
-	// formerEvery is the pause between two meetings with a node that was lost: it may never
-	// come back.
-	formerEvery = 9 * time.Second
+	// formerMemberInterval paces attempts to contact a lost node, which may never return.
+	formerMemberInterval = 9 * time.Second
 
-	// KeyGeneration is where the generation stands, below the prefix of pgha's own keys.
+	// KeyGeneration is the etcd key of the generation, relative to pgha's prefix.
 	KeyGeneration = "generation"
-	pathMeet      = "/v1/meet"
+	pathExchange  = "/v1/meet"
 )
 
-// Generation is what a cluster has been since it was last begun anew.
+// Generation identifies an incarnation of the cluster, started by init or by a recovery.
 type Generation struct {
-	Number uint64    `json:"number"`       // 1 since init; 0 = not known
-	ID     string    `json:"id,omitempty"` // random: two nodes may begin anew without knowing of each other
+	Number uint64    `json:"number"`       // 1 after init; 0 if unknown
+	ID     string    `json:"id,omitempty"` // random: two nodes may recover independently
 	At     time.Time `json:"at,omitzero"`
-	By     string    `json:"by,omitempty"` // the node that it was begun on
-	// Former are the members of the generations before, as they were. They are told.
+	By     string    `json:"by,omitempty"` // the node that started the generation
+	// Former lists the members of earlier generations, which must be notified.
 	Former []cluster.Member `json:"former,omitempty"`
 }
 
-// replaces says whether g stands in the place of old. Of two that were begun
-// without knowing of each other the later one does; any order would do, as long
-// as all nodes see the same.
-func (g Generation) replaces(old Generation) bool {
+// supersedes reports whether g replaces old. Of two independently started generations the later wins; any order would do if all
+// nodes agree on it.
+func (g Generation) supersedes(old Generation) bool {
 	switch {
 	case old.Number == 0 || g.Number == 0:
-		return false // who does not know yet to which one it belongs cannot tell
+		return false // an unknown generation cannot be compared
 	case g.Number != old.Number:
 		return g.Number > old.Number
 	case g.ID == old.ID:
@@ -65,99 +62,95 @@ func (g Generation) replaces(old Generation) bool {
 	return g.ID > old.ID
 }
 
-// Reasons for which a node may not serve.
+// Values of Fence.Kind.
 const (
-	Replaced = "replaced" // another generation stands in the place of this node's
-	Older    = "older"    // this disk is older than what others have seen of it
+	KindReplaced       = "replaced" // this node's generation was superseded
+	KindDiskRolledBack = "older"    // peers have seen a newer state of this disk
 )
 
-// Barred says why a node must do nothing any more. It outlives a restart.
-type Barred struct {
+// Fence records why a node is permanently out of service. It survives restarts.
+type Fence struct {
 	Kind string    `json:"kind"`
 	At   time.Time `json:"at"`
 	Text string    `json:"text"`
 	ToDo []string  `json:"to_do"`
 }
 
-// generationFile is what a node keeps of this on disk.
+// generationFile is the persisted generation and fence.
 type generationFile struct {
-	// Own is with Former: a recovery begins where no quorum can be asked for it.
-	Own    Generation `json:"own"`
-	Barred *Barred    `json:"barred,omitempty"`
+	// Own includes Former, because a recovery has no quorum to read it from.
+	Own   Generation `json:"own"`
+	Fence *Fence     `json:"barred,omitempty"`
 }
 
-// Generation is the one that this node belongs to.
-func (n *Standing) Generation() Generation {
+// Generation returns this node's generation.
+func (n *Monitor) Generation() Generation {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.own
+	return n.generation
 }
 
-// SetGeneration makes g this node's own, durably. A node that begins a new one is
-// barred no more from its next start on.
-func (n *Standing) SetGeneration(g Generation) error {
+// SetGeneration durably sets this node's generation. If this node started g, its fence is lifted from the next daemon start.
+func (n *Monitor) SetGeneration(g Generation) error {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	bar := n.barred
-	if g.By == n.Config.Name && g.Number > n.own.Number {
-		bar = nil
+	fence := n.fence
+	if g.By == n.Config.Name && g.Number > n.generation.Number {
+		fence = nil
 	}
-	if err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: g, Barred: bar}, 0o600); err != nil {
+	if err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: g, Fence: fence}, 0o600); err != nil {
 		return fmt.Errorf("note generation: %w", err)
 	}
-	n.own = g
+	n.generation = g
 	return nil
 }
 
-// barNode takes this node out of service for good: its gate shuts at once, then
-// etcd, PostgreSQL and HAProxy are stopped.
-func (n *Standing) barNode(b Barred) {
+// fenceNode takes this node out of service permanently. It closes the gate immediately, then stops etcd, PostgreSQL and HAProxy.
+func (n *Monitor) fenceNode(f Fence) {
 	n.mu.Lock()
-	if n.barred != nil {
+	if n.fence != nil {
 		n.mu.Unlock()
 		return
 	}
-	b.At = time.Now().UTC()
-	n.barred = &b
-	// The gate first; whether it can be noted comes after.
-	n.host.Ban(b.Text)
-	close(n.bar)
-	err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: n.own, Barred: &b}, 0o600)
+	f.At = time.Now().UTC()
+	n.fence = &f
+	// Close the gate before the write, which may fail.
+	n.host.FenceGate(f.Text)
+	close(n.fencedCh)
+	err := fsx.WriteJSON(n.Paths.Generation(), generationFile{Own: n.generation, Fence: &f}, 0o600)
 	n.mu.Unlock()
-	if b.Kind == Replaced { // it is no member any more, and can be reset as any other that is none
-		err = errors.Join(err, n.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: b.At.Truncate(time.Second), Why: b.Text} }))
+	if f.Kind == KindReplaced { // allow a reset, as for any removed node
+		err = errors.Join(err, n.UpdateState(func(s *config.State) { s.Removed = &config.Removal{At: f.At.Truncate(time.Second), Why: f.Text} }))
 	}
-	n.Log.Error("this node is out of service", "kind", b.Kind, "why", b.Text)
+	n.Log.Error("this node is out of service", "kind", f.Kind, "why", f.Text)
 	n.Problem(api.CodeFencedFile, err)
-	go func() { _ = n.EndService(context.Background()) }() // its troubles are problems
+	go func() { _ = n.StopIfFenced(context.Background()) }() // failures are recorded as problems
 }
 
-// EndService stops what serves, and keeps it stopped. The reconciler starts
-// nothing on a barred node.
-func (n *Standing) EndService(ctx context.Context) error {
-	b := n.Barred()
-	if b == nil {
+// StopIfFenced stops the managed processes of a fenced node and prevents the reconciler from restarting them.
+func (n *Monitor) StopIfFenced(ctx context.Context) error {
+	f := n.Fenced()
+	if f == nil {
 		return nil
 	}
 	n.host.Holds.BlockStarts()
 	n.SetEtcdState("out of service")
-	n.SetWaitReason("out of service: " + b.Text)
-	n.Problem(api.CodeFenced, errors.New(b.Text))
-	n.host.Ban(b.Text)
+	n.SetWaitReason("out of service: " + f.Text)
+	n.Problem(api.CodeFenced, errors.New(f.Text))
+	n.host.FenceGate(f.Text)
 	n.stopProcesses(ctx, api.CodeFencedStop)
 	return nil
 }
 
-// barredStatus is the status of a node that is out of service.
-func (n *Standing) barredStatus(b Barred) api.Status {
-	if b.Kind == Older {
-		return n.outOfServiceStatus(api.CodeDiskRolledBack, b.Text, b.ToDo...)
+func (n *Monitor) fencedStatus(f Fence) api.Status {
+	if f.Kind == KindDiskRolledBack {
+		return n.outOfServiceStatus(api.CodeDiskRolledBack, f.Text, f.ToDo...)
 	}
-	return n.outOfServiceStatus(api.CodeGenerationReplaced, b.Text, b.ToDo...)
+	return n.outOfServiceStatus(api.CodeGenerationReplaced, f.Text, f.ToDo...)
 }
 
 // outOfServiceStatus returns a status that has one condition and no view of the cluster.
-func (n *Standing) outOfServiceStatus(code api.Code, message string, remedies ...string) api.Status {
+func (n *Monitor) outOfServiceStatus(code api.Code, message string, remedies ...string) api.Status {
 	return api.Status{
 		Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, SeenBy: n.Config.Name, At: time.Now(), Health: api.Unknown,
 		Members: []api.MemberStatus{}, Verdict: message, ToDo: remedies, Problems: []string{message},
@@ -165,22 +158,20 @@ func (n *Standing) outOfServiceStatus(code api.Code, message string, remedies ..
 	}
 }
 
-// replacedBy is what a node says that belongs to a generation of the past.
-func replacedBy(clusterName string, own, by Generation) Barred {
-	return Barred{
-		Kind: Replaced,
+func replacedFence(clusterName string, own, newer Generation) Fence {
+	return Fence{
+		Kind: KindReplaced,
 		Text: fmt.Sprintf("this node belongs to generation %d of cluster %s, which %s has replaced by generation %d at %s",
-			own.Number, clusterName, by.By, by.Number, by.At.UTC().Format("2006-01-02 15:04:05Z")),
-		ToDo: []string{"pgha reset here (its data is moved aside, not deleted), then join again with a token of " + by.By + " (pgha token create)"},
+			own.Number, clusterName, newer.By, newer.Number, newer.At.UTC().Format("2006-01-02 15:04:05Z")),
+		ToDo: []string{"pgha reset here (its data is moved aside, not deleted), then join again with a token of " + newer.By + " (pgha token create)"},
 	}
 }
 
-// olderThan is what a node says whose disk was put back.
-func olderThan(name, witness string, seen, has mark) Barred {
-	return Barred{
-		Kind: Older,
+func rollbackFence(name, peer string, seen, local mark) Fence {
+	return Fence{
+		Kind: KindDiskRolledBack,
 		Text: fmt.Sprintf("this node's disk is older than what %s has seen of it (start %d beat %d there, start %d beat %d here): it was put back from a snapshot or a copy, and must not vote or serve as what it was then",
-			witness, seen.Start, seen.Beat, has.Start, has.Beat),
+			peer, seen.Start, seen.Beat, local.Start, local.Beat),
 		ToDo: []string{
 			fmt.Sprintf("if the others have a majority: pgha reset --force here, pgha member replace %s on another node, then pgha join here with the token that it prints; the data is copied again", name),
 			"if no other node can go on: pgha recover quorum on the data node that was never put back, or least far",
@@ -188,57 +179,55 @@ func olderThan(name, witness string, seen, has mark) Barred {
 	}
 }
 
-// meeting is what two nodes tell each other.
-type meeting struct {
+// exchangeMessage is both the request and the response in an exchange of generations and marks.
+type exchangeMessage struct {
 	Generation Generation `json:"generation"`
-	Mark       mark       `json:"mark"`          // of the one who speaks
-	Seen       mark       `json:"seen"`          // the newest that it has had from the one spoken to
-	Ack        string     `json:"ack,omitempty"` // the run that the one spoken to had seen of the one who speaks, and that this one knows
+	Mark       mark       `json:"mark"`          // the sender's mark
+	Seen       mark       `json:"seen"`          // the newest mark received from the recipient
+	Ack        string     `json:"ack,omitempty"` // confirms the sender's run that the recipient last saw
 }
 
-func (n *Standing) tell(name string) meeting {
+func (n *Monitor) messageFor(name string) exchangeMessage {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	g := n.own
+	g := n.generation
 	g.Former = nil
-	return meeting{Generation: g, Mark: n.marks.now(), Seen: n.marks.seenOf(name), Ack: n.acks[name]}
+	return exchangeMessage{Generation: g, Mark: n.marks.latest(), Seen: n.marks.lastSeen(name), Ack: n.acks[name]}
 }
 
-// met takes what another node says, which has proved to be the node name of this
-// cluster.
-func (n *Standing) met(name string, m meeting) {
+// processMessage handles a message from the authenticated node name, and fences this node if necessary.
+func (n *Monitor) processMessage(name string, m exchangeMessage) {
 	n.mu.Lock()
-	own, has := n.own, n.marks.now()
-	lacks := n.marks.lacks(m.Seen)
-	if !lacks {
+	own, local := n.generation, n.marks.latest()
+	rolledBack := n.marks.isMissing(m.Seen)
+	if !rolledBack {
 		n.acks[name] = m.Seen.Run
 	}
-	n.marks.saw(name, m.Mark, m.Ack)
+	n.marks.recordPeer(name, m.Mark, m.Ack)
 	n.mu.Unlock()
 	switch {
-	case m.Generation.replaces(own):
-		n.barNode(replacedBy(n.State.ClusterName, own, m.Generation))
-	case own.replaces(m.Generation):
-		// It hears of it with the answer, or has spoken of the past.
-	case lacks:
-		n.barNode(olderThan(n.Config.Name, name, m.Seen, has))
+	case m.Generation.supersedes(own):
+		n.fenceNode(replacedFence(n.State.ClusterName, own, m.Generation))
+	case own.supersedes(m.Generation):
+		// The peer learns this from the exchange, or its message is stale.
+	case rolledBack:
+		n.fenceNode(rollbackFence(n.Config.Name, name, m.Seen, local))
 	}
 }
 
-// Heard takes what is proved of a generation of this cluster elsewhere than by a meeting. Who
-// was replaced ends its service. past says that g itself was.
-func (n *Standing) Heard(g Generation) (past bool) {
+// ObserveGeneration handles a generation that was verified outside an exchange, and fences this node if g supersedes its own. It
+// reports whether g itself is superseded.
+func (n *Monitor) ObserveGeneration(g Generation) (stale bool) {
 	own := n.Generation()
-	if g.replaces(own) {
-		n.barNode(replacedBy(n.State.ClusterName, own, g))
+	if g.supersedes(own) {
+		n.fenceNode(replacedFence(n.State.ClusterName, own, g))
 	}
-	return own.replaces(g)
+	return own.supersedes(g)
 }
 
-// meetHandler serves a node that introduces itself. It may be on the roster no
-// more: who was replaced has to hear of it.
-func (n *Standing) meetHandler(w http.ResponseWriter, r *http.Request) {
-	var in meeting
+// handleExchange also serves former members, which must learn that they were replaced.
+func (n *Monitor) handleExchange(w http.ResponseWriter, r *http.Request) {
+	var in exchangeMessage
 	id, err := n.Caller(r)
 	if err == nil {
 		err = api.Read(w, r, &in)
@@ -247,133 +236,129 @@ func (n *Standing) meetHandler(w http.ResponseWriter, r *http.Request) {
 		api.Reply(w, nil, err)
 		return
 	}
-	out := n.tell(id.Node) // before what it says of itself is noted
+	out := n.messageFor(id.Node) // before the caller's mark is recorded
 	if !node.HasMember(n.World().Members, id.Node) || n.CheckNotReplaced(r, id.Node) != nil {
-		// It is told what it is not any more. What it says must not stop this node,
-		// and what this node knows of its successor is not for it.
-		api.Reply(w, meeting{Generation: out.Generation}, nil)
+		// A former member gets only the generation. Its message must not fence this node, and it must not see its successor's marks.
+		api.Reply(w, exchangeMessage{Generation: out.Generation}, nil)
 		return
 	}
-	n.met(id.Node, in)
+	n.processMessage(id.Node, in)
 	api.Reply(w, out, nil)
 }
 
-// meet introduces this node to another one, and says whether that one answered.
-func (n *Standing) meet(ctx context.Context, m cluster.Member) bool {
+// exchangeWith exchanges messages with m and reports whether m responded.
+func (n *Monitor) exchangeWith(ctx context.Context, m cluster.Member) bool {
 	ctx, cancel := context.WithTimeout(ctx, node.PeerTimeout)
 	defer cancel()
-	var out meeting
-	err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathMeet, n.tell(m.Name), &out)
+	var out exchangeMessage
+	err := n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathExchange, n.messageFor(m.Name), &out)
 	if err == nil {
-		n.met(m.Name, out)
+		n.processMessage(m.Name, out)
 		return true
 	}
-	return answered(err) // an older pgha knows nothing of this
+	return isPeerResponse(err) // an older pgha lacks this endpoint
 }
 
-// answered says whether an error came from a pgha that is there.
-func answered(err error) bool {
+// isPeerResponse reports whether err is a response from a running pgha.
+func isPeerResponse(err error) bool {
 	var refusal *cluster.Error
 	return errors.As(err, &refusal) || errors.Is(err, api.ErrAnswered)
 }
 
-// meetAll meets the nodes at the same time and says whether any of them answered.
-func (n *Standing) meetAll(ctx context.Context, whom []cluster.Member) bool {
-	var all errgroup.Group
-	got := make([]bool, len(whom))
-	for i, m := range whom {
-		all.Go(func() error {
-			got[i] = n.meet(ctx, m)
+// exchangeWithAll contacts peers concurrently and reports whether any responded.
+func (n *Monitor) exchangeWithAll(ctx context.Context, peers []cluster.Member) bool {
+	var group errgroup.Group
+	got := make([]bool, len(peers))
+	for i, m := range peers {
+		group.Go(func() error {
+			got[i] = n.exchangeWith(ctx, m)
 			return nil
 		})
 	}
-	_ = all.Wait() // nothing fails
+	_ = group.Wait() // always nil
 	return slices.Contains(got, true)
 }
 
-// former are the members of past generations that have not joined again.
-func (n *Standing) former() []cluster.Member {
-	roster := n.World().Members
+// formerMembers returns the members of earlier generations that have not rejoined.
+func (n *Monitor) formerMembers() []cluster.Member {
+	members := n.World().Members
 	return slices.DeleteFunc(slices.Clone(n.Generation().Former), func(f cluster.Member) bool {
-		return slices.ContainsFunc(roster, func(m cluster.Member) bool { return m.Name == f.Name || m.Addr == f.Addr })
+		return slices.ContainsFunc(members, func(m cluster.Member) bool { return m.Name == f.Name || m.Addr == f.Addr })
 	})
 }
 
-// FormerAddrs may reach the API, to hear what they are not any more.
-func (n *Standing) FormerAddrs() []netip.Addr {
+// FormerAddrs returns the addresses of former members, which need API access to learn that they were replaced.
+func (n *Monitor) FormerAddrs() []netip.Addr {
 	var out []netip.Addr
-	for _, m := range n.former() {
+	for _, m := range n.formerMembers() {
 		out = append(out, m.Addr)
 	}
 	return out
 }
 
-// MayStartEtcd meets the other members before this node takes part in anything,
-// and returns false when it must not. Who is alone cannot do harm: without an
-// answer of anybody it goes on after a moment, and hears later.
-func (n *Standing) MayStartEtcd(ctx context.Context) bool {
+// CanStartEtcd contacts the other members before this node participates, and returns false if the node is fenced. If no peer
+// responds, startup proceeds: an isolated node can do no harm and finds out later.
+func (n *Monitor) CanStartEtcd(ctx context.Context) bool {
 	for range 2 {
 		others := n.OtherMembers()
-		if len(others) == 0 || ctx.Err() != nil || n.meetAll(ctx, others) {
+		if len(others) == 0 || ctx.Err() != nil || n.exchangeWithAll(ctx, others) {
 			break
 		}
 	}
-	if n.Barred() != nil {
+	if n.Fenced() != nil {
 		return false
 	}
-	n.Problem(api.CodeStartMark, n.mark())
+	n.Problem(api.CodeStartMark, n.advanceMark())
 	return true
 }
 
-// mark notes that this node has started, and later that it goes on. A host without the
-// node's address does not speak for it: it may be a copy, and what others had seen of that
-// would be missing on the node itself.
-func (n *Standing) mark() error {
-	if has, err := host.HasAddress(n.Config.Address); err == nil && !has {
+// advanceMark writes the first mark of this run, or increments it. It does nothing on a host without the node's address. That
+// host may be a clone, and its marks would make the real node appear rolled back.
+func (n *Monitor) advanceMark() error {
+	if local, err := host.HasAddress(n.Config.Address); err == nil && !local {
 		return nil
 	}
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	if n.begun {
-		return n.marks.beat(n.Paths.Marks())
+	if n.runStarted {
+		return n.marks.increment(n.Paths.Marks())
 	}
-	err := n.marks.begin(n.Paths.Marks())
-	n.begun = err == nil
+	err := n.marks.beginRun(n.Paths.Marks())
+	n.runStarted = err == nil
 	return err
 }
 
-// Meet keeps the nodes acquainted until ctx ends or this node is barred.
-func (n *Standing) Meet(ctx context.Context) error {
+// RunExchange periodically exchanges generations and marks with peers until ctx is done or this node is fenced.
+func (n *Monitor) RunExchange(ctx context.Context) error {
 	t := time.NewTicker(node.MarkExchangeInterval.Active())
 	defer t.Stop()
 	var last, lastFormer time.Time
-	var marked uint64 // how much WAL there was at the last mark
+	var markedPosition uint64 // WAL position at the last mark
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.bar:
+		case <-n.fencedCh:
 			<-ctx.Done()
 			return nil
 		case <-t.C:
 		}
-		var whom []cluster.Member
-		if position := n.host.Position(); position != marked || n.Pacer.IsDue(node.MarkExchangeInterval, last) {
-			last, marked = time.Now(), position
-			n.ProblemContext(ctx, api.CodeStartMark, n.mark())
-			whom = n.OtherMembers()
+		var peers []cluster.Member
+		if position := n.host.Position(); position != markedPosition || n.Pacer.IsDue(node.MarkExchangeInterval, last) {
+			last, markedPosition = time.Now(), position
+			n.ProblemContext(ctx, api.CodeStartMark, n.advanceMark())
+			peers = n.OtherMembers()
 		}
-		if time.Since(lastFormer) >= formerEvery {
+		if time.Since(lastFormer) >= formerMemberInterval {
 			lastFormer = time.Now()
-			whom = append(whom, n.former()...)
+			peers = append(peers, n.formerMembers()...)
 		}
-		n.meetAll(ctx, whom)
+		n.exchangeWithAll(ctx, peers)
 	}
 }
 
-// GenerationIn is the generation that a cluster's keys say they are of; the zero value for
-// none.
-func GenerationIn(keys map[string][]byte, clusterID string) (g Generation, err error) {
+// GenerationFromKeys returns the generation stored in a cluster's etcd keys, or the zero value.
+func GenerationFromKeys(keys map[string][]byte, clusterID string) (g Generation, err error) {
 	return decodeGeneration(keys[cluster.Root+clusterID+"/"+KeyGeneration])
 }
 
@@ -387,13 +372,13 @@ func decodeGeneration(value []byte) (g Generation, err error) {
 	return g, nil
 }
 
-// ReadGeneration is the generation that etcd says the cluster is of; the zero value for none.
+// ReadGeneration returns the generation stored in etcd, or the zero value.
 func ReadGeneration(ctx context.Context, c *clientv3.Client, clusterID string) (Generation, error) {
 	r, err := c.Get(ctx, cluster.Root+clusterID+"/"+KeyGeneration)
 	if err != nil {
 		return Generation{}, fmt.Errorf("read generation: %w", err)
 	}
-	return GenerationIn(byKey(r.Kvs), clusterID)
+	return GenerationFromKeys(byKey(r.Kvs), clusterID)
 }
 
 func byKey(kvs []*mvccpb.KeyValue) map[string][]byte {
@@ -404,22 +389,21 @@ func byKey(kvs []*mvccpb.KeyValue) map[string][]byte {
 	return keys
 }
 
-// Follow takes over the generation that this node's etcd says it belongs to, and
-// keeps in mind what the cluster looked like. Both were read with a quorum: what a
-// member that lags behind has of it may be of the past.
-func (n *Standing) Follow(w node.World) error {
+// Reconcile adopts the generation from etcd and records the last known cluster state. Both must come from a quorum read, because
+// a lagging member's data may be stale.
+func (n *Monitor) Reconcile(w node.World) error {
 	if !w.ViewFresh {
-		return nil // without a quorum there is nothing to follow
+		return nil // no quorum
 	}
 	g, err := decodeGeneration(w.Generation)
 	if err != nil {
 		return err
 	}
-	if g.Number == 0 { // it was never begun anew
+	if g.Number == 0 { // never recovered
 		g.Number = 1
 	}
 	own := n.Generation()
-	if own.Number == 0 || g.replaces(own) || (g.ID == own.ID && !fsx.SameJSON(g.Former, own.Former)) {
+	if own.Number == 0 || g.supersedes(own) || (g.ID == own.ID && !fsx.SameJSON(g.Former, own.Former)) {
 		if err := n.SetGeneration(g); err != nil {
 			return err
 		}
@@ -427,12 +411,11 @@ func (n *Standing) Follow(w node.World) error {
 	return n.RecordKnownState(w, w.Record, w.Revision, n.host.Position())
 }
 
-// LeftBehind are the members that a recovery of the quorum left behind.
-func (n *Standing) LeftBehind() []cluster.Member { return n.Generation().Former }
+// LostMembers returns the members that a quorum recovery dropped.
+func (n *Monitor) LostMembers() []cluster.Member { return n.Generation().Former }
 
-// ReadLeftBehind reads them with a quorum: after a start this node does not have them from
-// its disk.
-func (n *Standing) ReadLeftBehind(ctx context.Context) ([]cluster.Member, error) {
+// ReadLostMembers is like LostMembers but uses a quorum read, because the local copy may be missing after a start.
+func (n *Monitor) ReadLostMembers(ctx context.Context) ([]cluster.Member, error) {
 	c, err := n.Etcd()
 	if err != nil {
 		return nil, err

@@ -15,44 +15,44 @@ import (
 	"pgha/tests/wait"
 )
 
-// standIn is a node of which only the acquaintance with the others runs.
-type standIn struct {
-	*Standing
+// testHost is a node that runs only the Monitor.
+type testHost struct {
+	*Monitor
 	t *testing.T
 }
 
-func newHost(t *testing.T, name, lib string) standIn {
+func newHost(t *testing.T, name, lib string) testHost {
 	t.Helper()
-	return standIn{loaded(t, config.Paths{Lib: lib}, config.File{Name: name, Role: cluster.RoleWitness}, config.State{ClusterName: "main", Node: name}), t}
+	return testHost{loadMonitor(t, config.Paths{Lib: lib}, config.File{Name: name, Role: cluster.RoleWitness}, config.State{ClusterName: "main", Node: name}), t}
 }
 
-// started is the host's next start with the disk that it has.
-func (h standIn) started() standIn {
+// restart returns the host after a restart with its current disk.
+func (h testHost) restart() testHost {
 	h.t.Helper()
 	return newHost(h.t, h.Config.Name, h.Paths.Lib)
 }
 
-// meet is one meeting, as one of two nodes asks for it.
-func meet(a, b standIn) {
-	in, out := a.tell(b.Config.Name), b.tell(a.Config.Name)
-	b.met(a.Config.Name, in)
-	a.met(b.Config.Name, out)
+// exchange simulates one exchange initiated by a.
+func exchange(a, b testHost) {
+	in, out := a.messageFor(b.Config.Name), b.messageFor(a.Config.Name)
+	b.processMessage(a.Config.Name, in)
+	a.processMessage(b.Config.Name, out)
 }
 
-// live has nodes start, unless they must not, and beat and meet for a while.
-func live(t *testing.T, beats int, all ...standIn) {
+// runHosts starts the unfenced hosts, then advances and exchanges their marks steps times.
+func runHosts(t *testing.T, steps int, all ...testHost) {
 	t.Helper()
-	each := func(f func(standIn)) {
+	forEachUnfenced := func(f func(testHost)) {
 		for _, h := range all {
-			if h.Barred() == nil {
+			if h.Fenced() == nil {
 				f(h)
 			}
 		}
 	}
-	mingle := func() {
+	exchangeAll := func() {
 		for i, a := range all {
 			for _, b := range all[i+1:] {
-				meet(a, b) // one that is out of service answers all the same
+				exchange(a, b) // a fenced node still responds
 			}
 		}
 	}
@@ -62,16 +62,15 @@ func live(t *testing.T, beats int, all ...standIn) {
 			t.Fatal(err)
 		}
 	}
-	mingle()
-	each(func(h standIn) { must(h.marks.begin(h.Paths.Marks())) })
-	for range beats {
-		each(func(h standIn) { must(h.marks.beat(h.Paths.Marks())) })
-		mingle()
+	exchangeAll()
+	forEachUnfenced(func(h testHost) { must(h.marks.beginRun(h.Paths.Marks())) })
+	for range steps {
+		forEachUnfenced(func(h testHost) { must(h.marks.increment(h.Paths.Marks())) })
+		exchangeAll()
 	}
 }
 
-// copyOf is a copy of a host's disk.
-func copyOf(t *testing.T, h standIn) string {
+func copyDisk(t *testing.T, h testHost) string {
 	t.Helper()
 	to := t.TempDir()
 	if out, err := exec.Command("cp", "-a", h.Paths.Lib+"/.", to).CombinedOutput(); err != nil {
@@ -80,13 +79,12 @@ func copyOf(t *testing.T, h standIn) string {
 	return to
 }
 
-// TestDisksPutBack: of three nodes some are put back to different moments, and
-// then all start.
-func TestDisksPutBack(t *testing.T) {
+// Some of three nodes are rolled back to various snapshots, and then all start.
+func TestRolledBackDisksAreFenced(t *testing.T) {
 	for _, tc := range []struct {
-		name string
-		back map[string]int // to which of the copies, the oldest first; absent = not put back
-		want string         // who is refused
+		name     string
+		rollback map[string]int // snapshot index, oldest first; absent if not rolled back
+		want     string         // the fenced nodes
 	}{
 		{"none", nil, ""},
 		{"one", map[string]int{"n2": 1}, "n2"},
@@ -97,104 +95,101 @@ func TestDisksPutBack(t *testing.T) {
 		{"all, to the same moment", map[string]int{"n1": 1, "n2": 1, "n3": 1}, ""},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			var all []standIn
+			var all []testHost
 			for _, name := range []string{"n1", "n2", "n3"} {
 				all = append(all, newHost(t, name, t.TempDir()))
 			}
 			copies := map[string][]string{}
 			for range 3 {
-				live(t, 3, all...)
-				// A copy holds what all had agreed on when they were stopped for it.
+				runHosts(t, 3, all...)
+				// The snapshots are consistent: all nodes are stopped for them.
 				for i, h := range all {
-					if err := h.marks.beat(h.Paths.Marks()); err != nil {
+					if err := h.marks.increment(h.Paths.Marks()); err != nil {
 						t.Fatal(err)
 					}
-					copies[h.Config.Name] = append(copies[h.Config.Name], copyOf(t, h))
-					all[i] = h.started()
+					copies[h.Config.Name] = append(copies[h.Config.Name], copyDisk(t, h))
+					all[i] = h.restart()
 				}
 			}
-			live(t, 3, all...)
+			runHosts(t, 3, all...)
 			for i, h := range all {
-				if c, ok := tc.back[h.Config.Name]; ok {
+				if c, ok := tc.rollback[h.Config.Name]; ok {
 					h.Paths.Lib = copies[h.Config.Name][c]
 				}
-				all[i] = h.started()
+				all[i] = h.restart()
 			}
-			live(t, 4, all...)
-			var refused []string
+			runHosts(t, 4, all...)
+			var fenced []string
 			for _, h := range all {
-				if b := h.Barred(); b != nil {
-					refused = append(refused, h.Config.Name)
-					if b.Kind != Older || !strings.Contains(strings.Join(b.ToDo, " "), "pgha member replace "+h.Config.Name) {
+				if b := h.Fenced(); b != nil {
+					fenced = append(fenced, h.Config.Name)
+					if b.Kind != KindDiskRolledBack || !strings.Contains(strings.Join(b.ToDo, " "), "pgha member replace "+h.Config.Name) {
 						t.Errorf("%s says %+v", h.Config.Name, b)
 					}
 				}
 			}
-			if got := strings.Join(refused, " "); got != tc.want {
+			if got := strings.Join(fenced, " "); got != tc.want {
 				t.Errorf("refused are %q, want %q", got, tc.want)
 			}
 		})
 	}
 }
 
-// TestCopyElsewhere: a node is shut down and copied, and the copy starts first, on a host with
-// another address. The node itself is none the worse for it.
-func TestCopyElsewhere(t *testing.T) {
+// A stopped node is cloned, and the clone starts first on a host with another address.
+func TestCloneDoesNotFenceOriginal(t *testing.T) {
 	peer, n := newHost(t, "n1", t.TempDir()), newHost(t, "n2", t.TempDir())
-	lives := func(h standIn, addr string) {
+	runAt := func(h testHost, addr string) {
 		t.Helper()
 		h.Config.Address = netip.MustParseAddr(addr)
-		meet(h, peer)
+		exchange(h, peer)
 		for range 3 {
-			if err := h.mark(); err != nil {
+			if err := h.advanceMark(); err != nil {
 				t.Fatal(err)
 			}
-			meet(h, peer)
+			exchange(h, peer)
 		}
 	}
-	lives(n, "127.0.0.1")
-	other := newHost(t, "n2", copyOf(t, n))
-	lives(other, "192.0.2.7")
-	n = n.started()
-	lives(n, "127.0.0.1")
-	if b := n.Barred(); b != nil {
+	runAt(n, "127.0.0.1")
+	clone := newHost(t, "n2", copyDisk(t, n))
+	runAt(clone, "192.0.2.7")
+	n = n.restart()
+	runAt(n, "127.0.0.1")
+	if b := n.Fenced(); b != nil {
 		t.Errorf("the node is out of service: %s", b.Text)
 	}
-	if meet(other, peer); other.Barred() == nil {
+	if exchange(clone, peer); clone.Fenced() == nil {
 		t.Error("the copy is not told that the node has gone on")
 	}
 }
 
-// TestMarksKeepPace: marks are few only while nothing happens and PostgreSQL writes nothing.
-func TestMarksKeepPace(t *testing.T) {
+func TestMarksSlowDownWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := newHost(t, "n1", t.TempDir())
 		h.Config.Address = netip.MustParseAddr("127.0.0.1")
 		var position atomic.Uint64
 		h.host.Position = position.Load
-		wait.Run(t, h.Meet)
-		time.Sleep(time.Minute + time.Second) // all is quiet then
+		wait.Run(t, h.RunExchange)
+		time.Sleep(time.Minute + time.Second) // long enough to become idle
 		for _, c := range []struct {
-			while string
-			each  func()
+			name  string
+			step  func()
 			marks uint64
 		}{{"all is quiet", func() {}, 4}, {"PostgreSQL writes", func() { position.Add(1) }, 20}, {"something happens", h.Pacer.MarkActive, 20}} {
-			before := h.tell("n2").Mark.Beat
+			before := h.messageFor("n2").Mark.Beat
 			for range 20 {
-				c.each()
+				c.step()
 				time.Sleep(3 * time.Second)
 			}
-			if got := h.tell("n2").Mark.Beat - before; got != c.marks {
-				t.Errorf("%d marks a minute while %s, want %d", got, c.while, c.marks)
+			if got := h.messageFor("n2").Mark.Beat - before; got != c.marks {
+				t.Errorf("%d marks a minute while %s, want %d", got, c.name, c.marks)
 			}
 		}
 	})
 }
 
-// TestReplacedNodesHear: two nodes of the past hear of the new generation from
-// the one that has begun it, and a late one from any node that belongs to it.
-func TestReplacedNodesHear(t *testing.T) {
-	var all []standIn
+// Replaced nodes learn of the new generation from the node that started it, or later from any of its members.
+func TestReplacedNodesAreFenced(t *testing.T) {
+	var all []testHost
 	for _, name := range []string{"n1", "n2", "n3", "n4"} {
 		h := newHost(t, name, t.TempDir())
 		if err := os.WriteFile(h.Paths.State(), []byte(`{"cluster_id":"c","node":"`+name+`"}`), 0o600); err != nil {
@@ -209,30 +204,30 @@ func TestReplacedNodesHear(t *testing.T) {
 	if err := survivor.SetGeneration(Generation{Number: 2, ID: "x", By: "n1", At: time.Now()}); err != nil {
 		t.Fatal(err)
 	}
-	meet(lost, late)
-	if lost.Barred() != nil || late.Barred() != nil {
+	exchange(lost, late)
+	if lost.Fenced() != nil || late.Fenced() != nil {
 		t.Error("those that have not heard of it are out of service")
 	}
-	meet(lost, survivor)
-	if survivor.Barred() != nil || lost.Barred() == nil || lost.Barred().Kind != Replaced {
-		t.Errorf("the survivor is %+v, the lost one %+v", survivor.Barred(), lost.Barred())
+	exchange(lost, survivor)
+	if survivor.Fenced() != nil || lost.Fenced() == nil || lost.Fenced().Kind != KindReplaced {
+		t.Errorf("the survivor is %+v, the lost one %+v", survivor.Fenced(), lost.Fenced())
 	}
 	joined := newHost(t, "n5", t.TempDir()) // it does not know its generation yet
-	meet(joined, survivor)
-	meet(joined, late)
-	if joined.Barred() != nil || late.Barred() != nil {
+	exchange(joined, survivor)
+	exchange(joined, late)
+	if joined.Fenced() != nil || late.Fenced() != nil {
 		t.Error("a node that has just joined was taken for one of the past, or believed")
 	}
 	if err := joined.SetGeneration(survivor.Generation()); err != nil {
 		t.Fatal(err)
 	}
-	meet(late, joined)
-	if joined.Barred() != nil || late.Barred() == nil {
+	exchange(late, joined)
+	if joined.Fenced() != nil || late.Fenced() == nil {
 		t.Error("a node of the past did not hear of it from a new one")
 	}
 }
 
-func TestGenerationReplaces(t *testing.T) {
+func TestGenerationSupersedes(t *testing.T) {
 	early, late := time.Unix(100, 0), time.Unix(200, 0)
 	for _, tc := range []struct {
 		name   string
@@ -249,10 +244,10 @@ func TestGenerationReplaces(t *testing.T) {
 		{"a twin of the same moment", Generation{Number: 2, ID: "b", At: late}, Generation{Number: 2, ID: "a", At: late}, true},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			if got := tc.g.replaces(tc.old); got != tc.want {
+			if got := tc.g.supersedes(tc.old); got != tc.want {
 				t.Errorf("got %t", got)
 			}
-			if tc.want && tc.old.replaces(tc.g) {
+			if tc.want && tc.old.supersedes(tc.g) {
 				t.Error("each replaces the other")
 			}
 		})

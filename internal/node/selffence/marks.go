@@ -11,28 +11,26 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// runsKept is how many of its starts a node remembers.
-const runsKept = 64
+// maxRuns is the number of daemon starts that a node remembers.
+const maxRuns = 64
 
-// mark is a point in the life of a node's disk. A node writes it to disk before
-// it tells anybody; so nobody can have seen more than the disk holds, unless the
-// disk was put back.
+// mark is a point in the history of a node's disk. It is persisted before it is sent, so a peer can have seen a mark that the
+// disk lacks only after a rollback.
 type mark struct {
-	Join  string `json:"join,omitempty"` // the token that the node came in with: a node that joins anew begins anew
+	Join  string `json:"join,omitempty"` // join token ID; a rejoin starts a new history
 	Start uint64 `json:"start"`          // counts the starts of the daemon
-	Run   string `json:"run,omitempty"`  // random, for each start; "" = no mark
-	Beat  uint64 `json:"beat"`           // counts while the daemon runs
+	Run   string `json:"run,omitempty"`  // random per start; "" means no mark
+	Beat  uint64 `json:"beat"`           // increments while the daemon runs
 }
 
-// marks are a node's own, and the newest that it has had from others. Not safe
-// for concurrent use.
-type marks struct {
-	Runs []mark          `json:"runs"` // the last of each start, the oldest first
+// markLog holds a node's own marks and the newest mark of each peer. It is not safe for concurrent use.
+type markLog struct {
+	Runs []mark          `json:"runs"` // the last mark of each run, oldest first
 	Seen map[string]mark `json:"seen"` // by name
 	join string
 }
 
-func (m *marks) load(path, join string) error {
+func (m *markLog) load(path, join string) error {
 	m.join = join
 	if err := fsx.ReadJSON(path, m); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read start marks: %w", err)
@@ -43,17 +41,16 @@ func (m *marks) load(path, join string) error {
 	return nil
 }
 
-// now is the newest mark that is on disk; the zero value before the first.
-func (m *marks) now() mark {
+// latest returns the newest persisted mark, or an empty mark before the first run.
+func (m *markLog) latest() mark {
 	if len(m.Runs) == 0 {
 		return mark{Join: m.join}
 	}
 	return m.Runs[len(m.Runs)-1]
 }
 
-// lacks says whether seen, which another node has had from this one, is missing
-// here.
-func (m *marks) lacks(seen mark) bool {
+// isMissing reports whether this disk lacks seen, a mark that a peer received from this node.
+func (m *markLog) isMissing(seen mark) bool {
 	if seen.Run == "" || seen.Join != m.join {
 		return false
 	}
@@ -61,46 +58,44 @@ func (m *marks) lacks(seen mark) bool {
 	if i >= 0 {
 		return m.Runs[i].Beat < seen.Beat
 	}
-	forgotten := len(m.Runs) >= runsKept && seen.Start < m.Runs[0].Start
-	return !forgotten
+	pruned := len(m.Runs) >= maxRuns && seen.Start < m.Runs[0].Start
+	return !pruned
 }
 
-func (m *marks) seenOf(name string) mark { return m.Seen[name] }
+func (m *markLog) lastSeen(name string) mark { return m.Seen[name] }
 
-// saw notes what a node says of itself. A new start of it counts once the node
-// has shown, by ack, that it knows of the run that was seen before: one that was
-// put back does not, and must be told so again until it has heard it.
-func (m *marks) saw(name string, got mark, ack string) {
+// recordPeer records a peer's mark. A new run is accepted only once ack shows that the peer knows the previously seen run. A
+// rolled-back peer does not, and keeps receiving the old mark until it notices.
+func (m *markLog) recordPeer(name string, got mark, ack string) {
 	old := m.Seen[name]
 	if got.Run != "" && (got.Run == old.Run && got.Beat > old.Beat || got.Run != old.Run && old.Run == ack) {
 		m.Seen[name] = got
 	}
 }
 
-// begin makes the mark of a new start, durably.
-func (m *marks) begin(path string) error {
+// beginRun durably writes the first mark of a new run.
+func (m *markLog) beginRun(path string) error {
 	raw := make([]byte, 8)
 	if _, err := rand.Read(raw); err != nil {
 		return fmt.Errorf("make start mark: %w", err)
 	}
-	next := mark{Join: m.join, Start: m.now().Start + 1, Run: hex.EncodeToString(raw)}
+	next := mark{Join: m.join, Start: m.latest().Start + 1, Run: hex.EncodeToString(raw)}
 	runs := append(slices.Clone(m.Runs), next)
-	return m.save(path, runs[max(0, len(runs)-runsKept):])
+	return m.save(path, runs[max(0, len(runs)-maxRuns):])
 }
 
-// beat raises the newest mark, durably. Without a disk to write to it stays as
-// it is, and nobody hears of more than the disk has.
-func (m *marks) beat(path string) error {
+// increment durably advances the newest mark. If the write fails, the mark is unchanged, so peers never see more than the disk holds.
+func (m *markLog) increment(path string) error {
 	if len(m.Runs) == 0 {
-		return nil // not begun
+		return nil // no run yet
 	}
 	runs := slices.Clone(m.Runs)
 	runs[len(runs)-1].Beat++
 	return m.save(path, runs)
 }
 
-func (m *marks) save(path string, runs []mark) error {
-	if err := fsx.UpdateJSON(path, marks{Runs: runs, Seen: m.Seen}, 0o600); err != nil {
+func (m *markLog) save(path string, runs []mark) error {
+	if err := fsx.UpdateJSON(path, markLog{Runs: runs, Seen: m.Seen}, 0o600); err != nil {
 		return fmt.Errorf("write start mark: %w", err)
 	}
 	m.Runs = runs

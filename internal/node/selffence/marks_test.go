@@ -5,123 +5,120 @@ import (
 	"testing"
 )
 
-// diskOf is a node's marks with the file that they are in.
-type diskOf struct {
+// testDisk is a markLog with its file.
+type testDisk struct {
 	t    *testing.T
 	path string
-	marks
+	markLog
 }
 
-func newDisk(t *testing.T, path, join string) *diskOf {
+func newDisk(t *testing.T, path, join string) *testDisk {
 	t.Helper()
-	d := &diskOf{t: t, path: path}
+	d := &testDisk{t: t, path: path}
 	if err := d.load(path, join); err != nil {
 		t.Fatal(err)
 	}
 	return d
 }
 
-// run starts the node and lets it beat.
-func (d *diskOf) run(beats int) *diskOf {
+// run begins a run and increments its mark steps times.
+func (d *testDisk) run(steps int) *testDisk {
 	d.t.Helper()
-	if err := d.begin(d.path); err != nil {
+	if err := d.beginRun(d.path); err != nil {
 		d.t.Fatal(err)
 	}
-	for range beats {
-		if err := d.beat(d.path); err != nil {
+	for range steps {
+		if err := d.increment(d.path); err != nil {
 			d.t.Fatal(err)
 		}
 	}
 	return d
 }
 
-// meets exchanges marks as two nodes do that meet twice, and says whether the
-// first one has found that it lacks something.
-func (d *diskOf) meets(other *diskOf) bool {
+// detectsRollback exchanges marks with other twice and reports whether d finds a mark missing.
+func (d *testDisk) detectsRollback(other *testDisk) bool {
 	for range 2 {
-		seen := other.seenOf("d")
-		if d.lacks(seen) {
+		seen := other.lastSeen("d")
+		if d.isMissing(seen) {
 			return true
 		}
-		other.saw("d", d.now(), seen.Run)
+		other.recordPeer("d", d.latest(), seen.Run)
 	}
 	return false
 }
 
-// TestMarksTellAnOlderDisk: a disk that was put back is recognised by whoever has
-// met the node after the copy was made, however often it was started since, and
-// by nobody else.
-func TestMarksTellAnOlderDisk(t *testing.T) {
+// A rollback is detected by exactly the peers that saw the node after the snapshot, however often it has restarted since.
+func TestMarksDetectRollback(t *testing.T) {
 	dir := t.TempDir()
 	peer := newDisk(t, filepath.Join(dir, "peer"), "")
 	path := filepath.Join(dir, "d")
 	d := newDisk(t, path, "t1").run(3)
-	if d.meets(peer) {
+	if d.detectsRollback(peer) {
 		t.Fatal("a first meeting")
 	}
-	copied := *newDisk(t, path, "t1") // the disk as it is now
+	copied := *newDisk(t, path, "t1") // a snapshot
 	copied.path = filepath.Join(dir, "copy")
 	copied.Runs = append([]mark(nil), copied.Runs...)
-	if (&copied).lacks(peer.seenOf("d")) {
+	if (&copied).isMissing(peer.lastSeen("d")) {
 		t.Error("a copy that lacks nothing")
 	}
-	// A reboot of the true disk.
+	// Reboot with the real disk.
 	d = newDisk(t, path, "t1").run(5)
-	if d.meets(peer) {
+	if d.detectsRollback(peer) {
 		t.Error("a reboot")
 	}
-	// The copy, put back, once and again.
-	if !(&copied).meets(peer) {
+	// Roll back to the snapshot and start repeatedly.
+	if !(&copied).detectsRollback(peer) {
 		t.Error("an older disk was not recognised")
 	}
 	copied.run(100)
-	if !(&copied).meets(peer) {
+	if !(&copied).detectsRollback(peer) {
 		t.Error("an older disk was not recognised after it had run")
 	}
 	copied.run(1)
 	copied.run(1)
-	if !(&copied).meets(peer) {
+	if !(&copied).detectsRollback(peer) {
 		t.Error("an older disk was not recognised after more starts than the true one had")
 	}
 	// A peer that has restarted remembers.
 	if err := peer.save(peer.path, peer.Runs); err != nil {
 		t.Fatal(err)
 	}
-	if !(&copied).meets(newDisk(t, peer.path, "")) {
+	if !(&copied).detectsRollback(newDisk(t, peer.path, "")) {
 		t.Error("a peer has forgotten with its restart")
 	}
-	// The true one is what it was.
-	if d.meets(peer) {
+	// The real disk is still accepted.
+	if d.detectsRollback(peer) {
 		t.Error("the true disk was refused")
 	}
-	// Memory put back: the same run with fewer beats.
+	// A restored memory snapshot has the same run with a lower counter.
 	older := newDisk(t, path, "t1")
 	older.Runs[len(older.Runs)-1].Beat--
-	if !older.meets(peer) {
+	if !older.detectsRollback(peer) {
 		t.Error("the same run with fewer beats was not recognised")
 	}
-	// A node that has joined anew under the name begins anew.
-	anew := newDisk(t, filepath.Join(dir, "anew"), "t2").run(0)
-	if anew.meets(peer) {
+	// A node that rejoins under the same name starts a new history.
+	rejoined := newDisk(t, filepath.Join(dir, "anew"), "t2").run(0)
+	if rejoined.detectsRollback(peer) {
 		t.Error("a node that has joined anew was refused")
 	}
-	if anew.run(0).meets(peer) {
+	if rejoined.run(0).detectsRollback(peer) {
 		t.Error("its restart was refused")
 	}
 }
 
-func TestMarksForgetOldStarts(t *testing.T) {
+func TestMarksPruneOldRuns(t *testing.T) {
 	dir := t.TempDir()
 	d, peer := newDisk(t, filepath.Join(dir, "d"), ""), newDisk(t, filepath.Join(dir, "p"), "")
 	d.run(1)
-	d.meets(peer)
-	for range runsKept + 3 {
+	d.detectsRollback(peer)
+	for range maxRuns + 3 {
 		d.run(0)
 	}
-	if len(d.Runs) != runsKept {
+	if len(d.Runs) != maxRuns {
 		t.Errorf("%d starts are kept", len(d.Runs))
 	}
-	if d.meets(peer) {
+	if d.detectsRollback(peer) {
 		t.Error("a peer that was away for long has made it doubt itself")
 	}
 }

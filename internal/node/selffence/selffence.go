@@ -14,82 +14,82 @@ import (
 	"pgha/internal/node/programs"
 )
 
-// Host is what only the daemon of this node can say or do.
+// Host holds the dependencies that the daemon provides.
 type Host struct {
 	Holds *programs.Holds
-	// Programs are nil on a witness.
+	// Programs returns nil on a witness.
 	Programs *programs.Manager
-	// Ban shuts the gate for good, and StopEtcd ends this node's member.
-	Ban      func(why string)
-	StopEtcd func()
-	// Position is how much WAL this node has; 0 while that is not known.
+	// FenceGate closes the gate permanently. StopEtcd stops the local etcd member.
+	FenceGate func(reason string)
+	StopEtcd  func()
+	// Position returns the local WAL position, or 0 if unknown.
 	Position func() uint64
 }
 
-// Standing is this node's in its cluster.
-type Standing struct {
+// Monitor tracks whether this node may serve, and takes it out of service otherwise.
+type Monitor struct {
 	*node.Node
 	host Host
 
-	removal atomic.Pointer[config.Removal] // this node is no member any more
-	doubt   atomic.Int64                   // until when, by Unix nanoseconds, it is in doubt whether it is one
+	removal      atomic.Pointer[config.Removal] // set once this node is removed
+	recheckUntil atomic.Int64                   // end of membership checks, in Unix nanoseconds
 
-	mu     sync.Mutex
-	own    Generation
-	barred *Barred
-	marks  marks
-	begun  bool              // the mark of this start is made
-	acks   map[string]string // by name: the run of this node that it has spoken of, and that is known here
-	bar    chan struct{}     // closed when barred
+	mu         sync.Mutex
+	generation Generation
+	fence      *Fence
+	marks      markLog
+	runStarted bool              // this run's first mark is written
+	acks       map[string]string // by peer: the local run that it reported and this disk has
+	fencedCh   chan struct{}     // closed when fenced
 }
 
-// New makes the part of a node that knows whether it may serve. It knows nothing before Load.
-func New(n *node.Node, host Host) *Standing {
-	return &Standing{Node: n, host: host, acks: map[string]string{}, bar: make(chan struct{})}
+// New returns a Monitor for n. Call Load before using it.
+func New(n *node.Node, host Host) *Monitor {
+	return &Monitor{Node: n, host: host, acks: map[string]string{}, fencedCh: make(chan struct{})}
 }
 
-// Load reads what this node knows from before.
-func (n *Standing) Load() error {
+// Load reads the persisted removal, generation, fence and marks.
+func (n *Monitor) Load() error {
 	n.removal.Store(n.State.Removed)
 	var f generationFile
 	if err := fsx.ReadJSON(n.Paths.Generation(), &f); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("read generation: %w", err)
 	}
-	n.own, n.barred = f.Own, f.Barred
-	if n.barred != nil {
-		close(n.bar)
+	n.generation, n.fence = f.Own, f.Fence
+	if n.fence != nil {
+		close(n.fencedCh)
 	}
 	return n.marks.load(n.Paths.Marks(), n.State.TokenID)
 }
 
-// Endpoints are what nodes ask of each other, former members too.
-func (n *Standing) Endpoints() []node.Endpoint {
+// Endpoints returns the API endpoints for peers, including former members.
+func (n *Monitor) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
-		node.Nodes.Allow("POST "+pathStanding, n.standingHandler),
-		node.Nodes.Allow("POST "+pathMeet, n.meetHandler),
+		node.Nodes.Allow("POST "+pathMembership, n.handleMembership),
+		node.Nodes.Allow("POST "+pathExchange, n.handleExchange),
 	}
 }
 
-// MayServe says whether this node is a member in service.
-func (n *Standing) MayServe() bool { return n.Barred() == nil && n.Removal() == nil }
+// CanServe reports whether this node is neither fenced nor removed.
+func (n *Monitor) CanServe() bool { return n.Fenced() == nil && n.Removal() == nil }
 
-// Removal is why this node is no member any more; nil: it is one.
-func (n *Standing) Removal() *config.Removal { return n.removal.Load() }
+// Removal returns this node's removal record, or nil for a member.
+func (n *Monitor) Removal() *config.Removal { return n.removal.Load() }
 
-// Barred is why this node must do nothing any more, or nil.
-func (n *Standing) Barred() *Barred {
+// Fenced returns the reason this node is fenced, or nil.
+func (n *Monitor) Fenced() *Fence {
 	n.mu.Lock()
 	defer n.mu.Unlock()
-	return n.barred
+	return n.fence
 }
 
-// Bar is closed once this node is barred.
-func (n *Standing) Bar() <-chan struct{} { return n.bar }
+// FencedNotify returns a channel that is closed when this node is fenced.
+func (n *Monitor) FencedNotify() <-chan struct{} { return n.fencedCh }
 
-// OutOfService is the status of a node that must not serve any more, or nil.
-func (n *Standing) OutOfService() *api.Status {
-	if b := n.Barred(); b != nil {
-		s := n.barredStatus(*b)
+// OutOfService returns the status of a fenced or removed node, or nil.
+func (n *Monitor) OutOfService() *api.Status {
+	if f := n.Fenced(); f != nil {
+		s := n.fencedStatus(*f)
 		return &s
 	}
 	if r := n.Removal(); r != nil {

@@ -14,14 +14,13 @@ import (
 	"pgha/internal/node/programs"
 )
 
-// loaded is what a node with these files knows of its standing.
-func loaded(t *testing.T, p config.Paths, cfg config.File, state config.State) *Standing {
+func loadMonitor(t *testing.T, p config.Paths, cfg config.File, state config.State) *Monitor {
 	t.Helper()
-	var s *Standing
-	return of(t, &s, node.New(p, cfg, state, slog.New(slog.DiscardHandler), hostOf(&s)))
+	var s *Monitor
+	return attachMonitor(t, &s, node.New(p, cfg, state, slog.New(slog.DiscardHandler), fakeNodeHost(&s)))
 }
 
-func hostOf(s **Standing) node.Host {
+func fakeNodeHost(s **Monitor) node.Host {
 	return node.Host{
 		OutOfService: func() *api.Status { return (*s).OutOfService() },
 		Etcd: func(context.Context) (api.EtcdStatus, error) {
@@ -30,11 +29,11 @@ func hostOf(s **Standing) node.Host {
 	}
 }
 
-func of(t *testing.T, s **Standing, n *node.Node) *Standing {
+func attachMonitor(t *testing.T, s **Monitor, n *node.Node) *Monitor {
 	t.Helper()
 	*s = New(n, Host{
-		Holds: &programs.Holds{},
-		Ban:   func(string) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
+		Holds:     &programs.Holds{},
+		FenceGate: func(string) {}, StopEtcd: func() {}, Position: func() uint64 { return 0 },
 	})
 	if err := (*s).Load(); err != nil {
 		t.Fatal(err)
@@ -42,15 +41,15 @@ func of(t *testing.T, s **Standing, n *node.Node) *Standing {
 	return *s
 }
 
-func TestDecideStanding(t *testing.T) {
+func TestDecideRemoved(t *testing.T) {
 	at := time.Unix(1900000000, 0)
-	roster := []cluster.Member{{Name: "n1"}, {Name: "n2"}}
+	members := []cluster.Member{{Name: "n1"}, {Name: "n2"}}
 	former := []cluster.FormerMember{ // the latest first
 		{Name: "n2", MemberID: 22, RemovedAt: at, By: "root@n1"}, {Name: "w", MemberID: 33, RemovedAt: at.Add(-time.Hour)}, {Name: "w", MemberID: 32},
 	}
 	for _, tc := range []struct {
 		name    string
-		who     string
+		caller  string
 		id      uint64
 		removed bool
 		by      string
@@ -67,8 +66,8 @@ func TestDecideStanding(t *testing.T) {
 		{"forgotten", "x", 44, true, "", time.Time{}},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			f, removed := decideStanding(roster, former, tc.who, tc.id)
-			if removed != tc.removed || f.By != tc.by || !f.RemovedAt.Equal(tc.at) || removed && f.Name != tc.who {
+			f, removed := decideRemoved(members, former, tc.caller, tc.id)
+			if removed != tc.removed || f.By != tc.by || !f.RemovedAt.Equal(tc.at) || removed && f.Name != tc.caller {
 				t.Errorf("removed %t: %+v", removed, f)
 			}
 		})

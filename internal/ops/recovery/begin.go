@@ -63,7 +63,7 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 		return r, cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}
 	o.Say("%s", p.Holds)
-	barred := n.host.Standing.Barred() != nil
+	barred := n.host.Standing.Fenced() != nil
 	if n.host.Etcd() != nil {
 		if r.Snapshot, err = n.addSnapshot(ctx, reasonBefore+"-"+o.Kind()); err != nil {
 			return r, fmt.Errorf("save the present state first: %w", err)
@@ -79,7 +79,7 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 		return r, fmt.Errorf("make generation: %w", err)
 	}
 	old := n.host.Standing.Generation()
-	held, err := selffence.GenerationIn(b.keys, n.State.ClusterID)
+	held, err := selffence.GenerationFromKeys(b.keys, n.State.ClusterID)
 	if err != nil { // a snapshot may be restored just for that
 		n.Log.Warn("cannot read which members this node's etcd knows to be lost", "err", err)
 	}

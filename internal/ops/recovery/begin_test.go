@@ -57,7 +57,7 @@ func aloneAs(t *testing.T, n *node.Node) *alone {
 	return a
 }
 
-func loaded(t *testing.T, n *node.Node) *selffence.Standing {
+func loaded(t *testing.T, n *node.Node) *selffence.Monitor {
 	t.Helper()
 	s := selffence.New(n, selffence.Host{})
 	if err := s.Load(); err != nil {
@@ -315,8 +315,8 @@ func TestReplaceEtcd(t *testing.T) {
 	if _, err := os.Stat(filepath.Join(aside+"-2-before", "member", "snap", "db")); err != nil {
 		t.Errorf("the etcd that a cut off attempt had replaced was not kept: %v", err)
 	}
-	if again.Barred() != nil || again.Generation().Number != 3 {
-		t.Errorf("after a restart it is of generation %d, barred %+v", again.Generation().Number, again.Barred())
+	if again.Fenced() != nil || again.Generation().Number != 3 {
+		t.Errorf("after a restart it is of generation %d, barred %+v", again.Generation().Number, again.Fenced())
 	}
 	c = n.start(t)
 	if v := get("k"); v != "v" {

@@ -107,8 +107,8 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 	o := recoverObservation{
 		self: n.Config.Name, clusterID: n.State.ClusterID, witness: n.Config.Role != cluster.RoleData, dataNodes: n.DataNodes(), req: req,
 	}
-	if b := n.host.Standing.Barred(); b != nil {
-		o.older = b.Kind == selffence.Older
+	if b := n.host.Standing.Fenced(); b != nil {
+		o.older = b.Kind == selffence.KindDiskRolledBack
 		o.outOfService = b.Text + ": " + strings.Join(b.ToDo, "; ")
 	}
 	if r := n.host.Standing.Removal(); r != nil {

@@ -14,7 +14,7 @@ import (
 
 // Host is what only the daemon of this node can say or do.
 type Host struct {
-	Standing *selffence.Standing
+	Standing *selffence.Monitor
 	// Etcd is this node's member; nil while it does not run.
 	Etcd func() *embedded.Server
 	// EtcdConfig is what that member is started with.

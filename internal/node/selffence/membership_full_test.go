@@ -19,37 +19,36 @@ import (
 	"pgha/tests/wait"
 )
 
-// A node in doubt asks until somebody can tell, and believes it.
-func TestWatchStanding(t *testing.T) {
-	n := opened(t)
-	var asked atomic.Int32
+func TestWatchMembershipRetriesUntilRemoved(t *testing.T) {
+	n := newInstalledMonitor(t)
+	var requests atomic.Int32
 	sock, err := tls.Listen("tcp", "127.0.0.1:0", n.Certs.ServerConfig(tls.RequireAndVerifyClientCert))
 	if err != nil {
 		t.Fatal(err)
 	}
 	mux := http.NewServeMux()
-	mux.HandleFunc("POST "+pathStanding, func(w http.ResponseWriter, r *http.Request) {
-		var req question
+	mux.HandleFunc("POST "+pathMembership, func(w http.ResponseWriter, r *http.Request) {
+		var req membershipRequest
 		err := api.Read(w, r, &req)
-		switch asked.Add(1) {
+		switch requests.Add(1) {
 		case 1:
 			err = errors.New("no majority")
 		case 2:
-			api.Reply(w, answer{}, err) // a member
+			api.Reply(w, membershipResponse{}, err) // a member
 			return
 		}
-		api.Reply(w, answer{Removed: &cluster.FormerMember{Name: "n1", By: "root@n2", Why: "it was removed"}}, err)
+		api.Reply(w, membershipResponse{Removed: &cluster.FormerMember{Name: "n1", By: "root@n2", Why: "it was removed"}}, err)
 	})
 	wait.Run(t, func(ctx context.Context) error { return api.Serve(ctx, sock, mux, slog.New(slog.DiscardHandler)) })
-	at := netip.MustParseAddrPort(sock.Addr().String())
-	peer := cluster.Member{Name: "n2", Addr: at.Addr()}
-	peer.Ports.API = at.Port()
+	addr := netip.MustParseAddrPort(sock.Addr().String())
+	peer := cluster.Member{Name: "n2", Addr: addr.Addr()}
+	peer.Ports.API = addr.Port()
 	n.SetWorld(node.World{Members: []cluster.Member{install.SelfMember(n.Config, n.State), peer}})
-	n.doubtful(forEver)
-	wait.Run(t, n.Watch)
+	n.recheckFor(forever)
+	wait.Run(t, n.WatchMembership)
 	wait.Until(t, "the node believes it", func() bool { return n.Removal() != nil })
-	if r := n.Removal(); asked.Load() != 3 || r.By != "root@n2" || r.Why != "it was removed" {
-		t.Errorf("after %d questions: %+v", asked.Load(), r)
+	if r := n.Removal(); requests.Load() != 3 || r.By != "root@n2" || r.Why != "it was removed" {
+		t.Errorf("after %d questions: %+v", requests.Load(), r)
 	}
 	n.Peers.Client.CloseIdleConnections()
 }

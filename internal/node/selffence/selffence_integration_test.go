@@ -1,0 +1,44 @@
+//go:build integration || full
+
+package selffence
+
+import (
+	"strings"
+	"testing"
+	"time"
+
+	"pgha/api"
+	"pgha/tests/founder"
+	"pgha/tests/wait"
+)
+
+// newInstalledMonitor returns the Monitor of a node that has its files but is not running.
+func newInstalledMonitor(t *testing.T) *Monitor {
+	t.Helper()
+	var s *Monitor
+	return attachMonitor(t, &s, founder.New(t, fakeNodeHost(&s)))
+}
+
+func TestFenceSurvivesRestart(t *testing.T) {
+	n := newInstalledMonitor(t)
+	if err := n.SetGeneration(Generation{Number: 1}); err != nil {
+		t.Fatal(err)
+	}
+	n.processMessage("n2", exchangeMessage{Generation: Generation{Number: 1}})
+	if n.Fenced() != nil {
+		t.Fatal("barred by its equal")
+	}
+	n.processMessage("n2", exchangeMessage{Generation: Generation{Number: 2, ID: "x", By: "n2", At: time.Unix(0, 0)}})
+	wait.Until(t, "the node is barred", func() bool { return n.Fenced() != nil && n.host.Holds.StartsBlocked() })
+	restarted := loadMonitor(t, n.Paths, n.Config, n.State)
+	b := restarted.Fenced()
+	if b == nil || !strings.Contains(b.Text, "generation 1 of cluster") || !strings.Contains(b.Text, "n2 has replaced by generation 2 at 1970-01-01 00:00:00Z") {
+		t.Errorf("after a restart it says %+v", b)
+	}
+	if restarted.CanStartEtcd(t.Context()) {
+		t.Error("its etcd may start")
+	}
+	if s := restarted.Status(t.Context()); s.Health != api.Unknown || s.Verdict != b.Text || len(s.ToDo) == 0 {
+		t.Errorf("status is %s: %s %v", s.Health, s.Verdict, s.ToDo)
+	}
+}
