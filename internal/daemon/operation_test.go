@@ -51,7 +51,7 @@ func TestOperation(t *testing.T) {
 			if err := node.Decode(req, &v); err != nil {
 				return nil, err
 			}
-			o.Say("adding %d and %d for %s", v.A, v.B, o.Actor())
+			o.Report("adding %d and %d for %s", v.A, v.B, o.Actor())
 			return v.A + v.B, nil
 		}},
 		blockingOperation(func() {}),
@@ -79,7 +79,7 @@ func TestOperation(t *testing.T) {
 	// A follow-up action, which may stop the daemon, runs only after the response is sent.
 	answered, followUp := make(chan struct{}), make(chan error, 1)
 	setOperations(n, ops.Spec{Name: "leave", Run: func(_ context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
-		o.Then(func() {
+		o.AfterReply(func() {
 			select {
 			case <-answered:
 				followUp <- nil
@@ -132,7 +132,7 @@ func TestOperation(t *testing.T) {
 // blockingOperation calls onStart and then blocks until its context ends.
 func blockingOperation(onStart func()) ops.Spec {
 	return ops.Spec{Name: "wait", Run: func(ctx context.Context, _ *node.Node, o *ops.Run, _ json.RawMessage) (any, error) {
-		o.Leaves("half is done")
+		o.IfAborted("half is done")
 		onStart()
 		<-ctx.Done()
 		return nil, ctx.Err()

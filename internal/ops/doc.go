@@ -1,11 +1,9 @@
-// Package ops says what an operation is: something that an operator asks a node for, which
-// decides about the cluster and tells its steps. Each has a package of its own below this
-// one, and the daemon has them in one table, by name.
+// Package ops defines and runs operations: operator requests that act on the cluster and report their steps. Each operation is
+// implemented in a subpackage, and the daemon registers them by name.
 //
 // Invariants:
 //
-//   - An operation has the handle of the node that it runs on, and nothing of that node's
-//     daemon. What is to be done on a host, it has that host do.
-//   - It can be repeated, and ends with the command line that asked for it.
-//   - What it leaves behind if it is cut off, it says before it gets there ([Run.Leaves]).
+//   - An operation uses only the handle of its node, never the daemon. Work on a host is delegated to that host.
+//   - An operation is idempotent, and stops with the command that requested it.
+//   - Before a step, an operation declares the state that an interruption would leave ([Run.IfAborted]).
 package ops

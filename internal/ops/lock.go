@@ -16,55 +16,52 @@ import (
 )
 
 const (
-	// lockTTL is for how many seconds the lock of an operation outlives a daemon
-	// that died with it.
+	// lockTTL is how many seconds the operation lock outlives a crashed daemon.
 	lockTTL = 15
-	// lockTimeout bounds the taking and the giving back of the lock.
+	// lockTimeout bounds acquiring and releasing the lock.
 	lockTimeout = 5 * time.Second
-	// lockTries is how often its lease is asked for: what was on its way when
-	// etcd's leader was lost is answered by nobody.
-	lockTries = 3
+	// maxGrantAttempts limits lease requests. A request in flight when etcd loses its leader gets no response.
+	maxGrantAttempts = 3
 
 	operationPrefix = "/pgha-operation/"
 )
 
-// LockInfo tells of the operation that holds the cluster's lock.
+// LockInfo describes the operation that holds the cluster lock.
 type LockInfo struct {
 	Kind  string    `json:"kind"`
-	Node  string    `json:"node"` // whose daemon runs it
+	Node  string    `json:"node"` // runs the operation
 	Actor string    `json:"actor"`
 	Since time.Time `json:"since"`
 }
 
-// LockKey is where the lock stands in etcd.
+// LockKey returns the etcd key of the cluster lock.
 func LockKey(n *node.Node) string { return operationPrefix + n.State.ClusterID }
 
-// lock takes the cluster's lock, of which there is one, and keeps it
-// until the returned function is called. An operation that loses it ends.
-func lock(ctx context.Context, n *node.Node, lost context.CancelCauseFunc, o *Run) (unlock func(), err error) {
+// acquireLock takes the cluster-wide lock and holds it until unlock is called. Losing the lock cancels the operation.
+func acquireLock(ctx context.Context, n *node.Node, onLost context.CancelCauseFunc, run *Run) (unlock func(), err error) {
 	c, err := n.Etcd()
 	if err != nil {
 		return nil, err
 	}
-	value, err := json.Marshal(LockInfo{Kind: o.Kind(), Node: n.Config.Name, Actor: o.Actor(), Since: time.Now().UTC()})
+	value, err := json.Marshal(LockInfo{Kind: run.Kind(), Node: n.Config.Name, Actor: run.Actor(), Since: time.Now().UTC()})
 	if err != nil {
 		return nil, fmt.Errorf("encode lock: %w", err)
 	}
 	lease, err := grantLease(ctx, c)
 	if err != nil {
-		return nil, noLock(err)
+		return nil, errLockUnavailable(err)
 	}
-	try, cancel := context.WithTimeout(ctx, lockTimeout)
+	attemptCtx, cancel := context.WithTimeout(ctx, lockTimeout)
 	defer cancel()
 	release := func() {
 		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), lockTimeout)
 		defer cancel()
 		for {
-			c, err := n.Etcd() // the member may have been started again meanwhile
+			c, err := n.Etcd() // the member may have restarted
 			if err == nil {
-				// A change of etcd's leader swallows what was asked just before it.
-				try, stop := context.WithTimeout(end, time.Second)
-				_, err = c.Revoke(try, lease.ID)
+				// An etcd leader change drops requests in flight.
+				attemptCtx, stop := context.WithTimeout(end, time.Second)
+				_, err = c.Revoke(attemptCtx, lease.ID)
 				stop()
 			}
 			if err == nil || errors.Is(err, rpctypes.ErrLeaseNotFound) {
@@ -77,10 +74,10 @@ func lock(ctx context.Context, n *node.Node, lost context.CancelCauseFunc, o *Ru
 		}
 	}
 	key := LockKey(n)
-	free := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)}
-	now, done, err := cluster.CompareAndSwap(try, n.Etcd, lockTimeout, free, clientv3.OpPut(key, string(value), clientv3.WithLease(lease.ID)))
+	unlocked := []clientv3.Cmp{clientv3.Compare(clientv3.CreateRevision(key), "=", 0)}
+	current, done, err := cluster.CompareAndSwap(attemptCtx, n.Etcd, lockTimeout, unlocked, clientv3.OpPut(key, string(value), clientv3.WithLease(lease.ID)))
 	if err == nil && !done {
-		err = busy(now.Value)
+		err = errLockHeld(current.Value)
 	}
 	if err != nil {
 		release()
@@ -88,55 +85,54 @@ func lock(ctx context.Context, n *node.Node, lost context.CancelCauseFunc, o *Ru
 		if errors.As(err, &refusal) {
 			return nil, err
 		}
-		return nil, noLock(err)
+		return nil, errLockUnavailable(err)
 	}
-	keep, end := context.WithCancel(context.WithoutCancel(ctx))
-	beats, err := c.KeepAlive(keep, lease.ID)
+	renewCtx, end := context.WithCancel(context.WithoutCancel(ctx))
+	renewals, err := c.KeepAlive(renewCtx, lease.ID)
 	if err != nil {
 		end()
 		release()
-		return nil, noLock(err)
+		return nil, errLockUnavailable(err)
 	}
 	go func() {
-		keepLock(keep, n, lease.ID, beats)
-		if keep.Err() == nil {
-			lost(errors.New("the operation has lost the cluster's lock, as without a majority"))
+		renewLock(renewCtx, n, lease.ID, renewals)
+		if renewCtx.Err() == nil {
+			onLost(errors.New("the operation has lost the cluster's lock, as without a majority"))
 		}
 	}()
 	return func() { end(); release() }, nil
 }
 
-// keepLock returns when the lock is given back, which ends ctx, or lost.
-func keepLock(ctx context.Context, n *node.Node, lease clientv3.LeaseID, beats <-chan *clientv3.LeaseKeepAliveResponse) {
-	for held := time.Now(); ; {
-		for range beats {
-			held = time.Now()
+// renewLock keeps the lease alive until the lock is lost or released, which cancels ctx.
+func renewLock(ctx context.Context, n *node.Node, lease clientv3.LeaseID, renewals <-chan *clientv3.LeaseKeepAliveResponse) {
+	for lastRenewal := time.Now(); ; {
+		for range renewals {
+			lastRenewal = time.Now()
 		}
-		// This node's etcd member may be starting again, in this process: the lock
-		// does not end with it.
-		if time.Since(held) > lockTTL*time.Second || !node.Sleep(ctx, 200*time.Millisecond) {
+		// The lock must survive an in-process restart of this node's etcd member.
+		if time.Since(lastRenewal) > lockTTL*time.Second || !node.Sleep(ctx, 200*time.Millisecond) {
 			return
 		}
-		beats = nil
+		renewals = nil
 		if c, err := n.Etcd(); err == nil {
-			beats, _ = c.KeepAlive(ctx, lease) // else again in a moment
+			renewals, _ = c.KeepAlive(ctx, lease) // retried on failure
 		}
-		if beats == nil {
+		if renewals == nil {
 			closed := make(chan *clientv3.LeaseKeepAliveResponse)
 			close(closed)
-			beats = closed
+			renewals = closed
 		}
 	}
 }
 
-// grantLease asks for the lock's lease. One that was granted and not heard of
-// ends by itself. While etcd's leadership moves, it is refused at once.
+// grantLease requests the lock's lease, with retries: etcd refuses at once during a leadership transfer. A lease whose response
+// was lost expires.
 func grantLease(ctx context.Context, c *clientv3.Client) (lease *clientv3.LeaseGrantResponse, err error) {
-	ctx, cancel := context.WithTimeout(ctx, lockTries*lockTimeout)
+	ctx, cancel := context.WithTimeout(ctx, maxGrantAttempts*lockTimeout)
 	defer cancel()
 	for {
-		try, cancel := context.WithTimeout(ctx, lockTimeout)
-		lease, err = c.Grant(try, lockTTL)
+		attemptCtx, cancel := context.WithTimeout(ctx, lockTimeout)
+		lease, err = c.Grant(attemptCtx, lockTTL)
 		cancel()
 		if err == nil || !node.Sleep(ctx, 100*time.Millisecond) {
 			return lease, err
@@ -144,15 +140,15 @@ func grantLease(ctx context.Context, c *clientv3.Client) (lease *clientv3.LeaseG
 	}
 }
 
-func noLock(err error) error {
+func errLockUnavailable(err error) error {
 	return &cluster.Error{Code: cluster.CodeUnavailable, Message: "the cluster's lock cannot be had, so nothing was begun (is there a majority? pgha status): " + err.Error()}
 }
 
-func busy(value []byte) error {
-	var o LockInfo
-	if err := json.Unmarshal(value, &o); err != nil {
+func errLockHeld(value []byte) error {
+	var holder LockInfo
+	if err := json.Unmarshal(value, &holder); err != nil {
 		return fmt.Errorf("decode lock: %w", err)
 	}
 	return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("another operation is under way: %s by %s, running on %s since %s: wait until it has ended",
-		o.Kind, o.Actor, o.Node, o.Since.Format(time.DateTime))}
+		holder.Kind, holder.Actor, holder.Node, holder.Since.Format(time.DateTime))}
 }

@@ -8,15 +8,15 @@ import (
 	"pgha/internal/node"
 )
 
-// Needs is what has to hold before an operation begins.
+// Needs is the set of an operation's preconditions.
 type Needs int
 
 const (
-	// Lock keeps every other operation with a lock out of the cluster meanwhile.
+	// Lock holds the cluster lock, which excludes other locking operations.
 	Lock Needs = 1 << iota
-	// DataNode keeps it off witnesses.
+	// DataNode refuses the operation on a witness.
 	DataNode
-	// Snapshot saves the cluster's state before.
+	// Snapshot saves the cluster state first.
 	Snapshot
 	// Commit marks an operation that changes the database for the operator. It is refused while strict mode makes writes wait.
 	Commit
@@ -24,7 +24,7 @@ const (
 	ReplicaOutage
 )
 
-// Spec is an operation among others: it reads its request itself.
+// Spec is a type-erased [Operation] that decodes its own request.
 type Spec struct {
 	Name  string
 	Needs Needs
@@ -54,7 +54,7 @@ func Implement[In, Out any](op api.Op[In, Out], needs Needs,
 			if err != nil {
 				return p, err
 			}
-			return warnOfStrict(p, needs, n.World()), nil
+			return addStrictWarning(p, needs, n.World()), nil
 		}
 	}
 	return spec

@@ -11,7 +11,7 @@ import (
 	"pgha/supervisor"
 )
 
-// LocalPostgres controls this node's Patroni and PostgreSQL. [programs.Programs] implements it and documents the methods.
+// LocalPostgres controls this node's Patroni and PostgreSQL. [programs.Manager] implements it and documents the methods.
 type LocalPostgres interface {
 	DatabaseUser() supervisor.User
 	DatabaseCommand(ctx context.Context, path string, args ...string) *exec.Cmd

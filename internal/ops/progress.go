@@ -7,8 +7,8 @@ import (
 	"pgha/internal/node"
 )
 
-// ProgressEvery is the interval between two progress lines.
-const ProgressEvery = 10 * time.Second
+// ProgressInterval is the time between two progress lines.
+const ProgressInterval = 10 * time.Second
 
 // WithProgress runs do and reports its progress on the named node until it returns.
 // poll returns the copied fraction from 0 to 1, or a text to print instead. Zero values print nothing.
@@ -18,7 +18,7 @@ func WithProgress[T any](steps Steps, name string, poll func() (copied float64, 
 		v, err := do()
 		answer <- node.Result[T]{Value: v, Err: err}
 	}()
-	meter, tick := NewCopyMeter(time.Now()), time.NewTicker(ProgressEvery)
+	meter, tick := NewCopyMeter(time.Now()), time.NewTicker(ProgressInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -31,7 +31,7 @@ func WithProgress[T any](steps Steps, name string, poll func() (copied float64, 
 			text = meter.Describe(copied, time.Now())
 		}
 		if text != "" {
-			steps.Say("%s: %s", name, text)
+			steps.Report("%s: %s", name, text)
 		}
 	}
 }
@@ -58,5 +58,5 @@ func (m *CopyMeter) Describe(copied float64, now time.Time) string {
 		return fmt.Sprintf("%.0f %% are copied, unchanged for %s", 100*copied, now.Sub(m.advanced).Round(time.Second))
 	}
 	m.copied, m.advanced = copied, now
-	return Copied(copied, now.Sub(m.started))
+	return FormatCopyProgress(copied, now.Sub(m.started))
 }

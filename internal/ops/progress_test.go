@@ -18,7 +18,7 @@ func TestCopyMeter(t *testing.T) {
 		{0.8, "80 % are copied, about 10s are left"},
 		{0.25, "25 % are copied, about 30s are left"}, // a second attempt
 	} {
-		now = now.Add(ProgressEvery)
+		now = now.Add(ProgressInterval)
 		if got := m.Describe(step.copied, now); got != step.want {
 			t.Errorf("got %q, want %q", got, step.want)
 		}

@@ -8,51 +8,48 @@ import (
 	"pgha/api"
 )
 
-// Run is an operation that runs.
+// Run is a running operation.
 type Run struct {
 	kind, actor string
 	log         *slog.Logger
 	out         func(api.OperationLine)
 
-	mu   sync.Mutex
-	left string
-	then func()
+	mu         sync.Mutex
+	abortState string
+	afterReply func()
 }
 
-// NewRun begins to tell of an operation of this kind, in the log and to the operator
-// through out.
+// NewRun returns a Run that reports its steps to log and, through out, to the operator.
 func NewRun(kind, actor string, log *slog.Logger, out func(api.OperationLine)) *Run {
 	return &Run{kind: kind, actor: actor, log: log, out: out}
 }
 
-// Say tells the operator of a step as it happens.
-func (r *Run) Say(format string, args ...any) {
+// Report sends a step to the operator and the log.
+func (r *Run) Report(format string, args ...any) {
 	text := fmt.Sprintf(format, args...)
 	r.log.Info(r.kind+": "+text, "operation", r.kind)
 	r.out(api.OperationLine{Step: text})
 }
 
-// Leaves says what state the cluster is left in if the operation ends from here
-// on without success.
-func (r *Run) Leaves(format string, args ...any) {
+// IfAborted describes the state that the cluster is left in if the operation fails from here on.
+func (r *Run) IfAborted(format string, args ...any) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.left = fmt.Sprintf(format, args...)
+	r.abortState = fmt.Sprintf(format, args...)
 }
 
-// Left is what Leaves has said last; "" while nothing has begun.
-func (r *Run) Left() string {
+// AbortState returns the last text given to [Run.IfAborted], or "" if no change has begun.
+func (r *Run) AbortState() string {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.left
+	return r.abortState
 }
 
-// Then has f run once the operator knows how the operation has ended and the lock is
-// given back: what ends this daemon would take the answer with it.
-func (r *Run) Then(f func()) { r.then = f }
+// AfterReply schedules f to run after the lock is released and the result is sent. Stopping the daemon earlier would lose the reply.
+func (r *Run) AfterReply(f func()) { r.afterReply = f }
 
-// Kind is the operation's name.
+// Kind returns the operation's name.
 func (r *Run) Kind() string { return r.kind }
 
-// Actor is who asked, for events and the history, as "root@n1".
+// Actor returns the requester for events and the history, such as "root@n1".
 func (r *Run) Actor() string { return r.actor }

@@ -16,32 +16,32 @@ import (
 	"pgha/internal/node"
 )
 
-// operationTimeout bounds an operation whose operator gave no limit.
+// operationTimeout applies if the request has no timeout.
 const operationTimeout = time.Hour
 
-// Runner runs operations on this node. Each ends with the command line that asked for it.
+// Runner runs operations on this node. Each stops with the command that requested it.
 type Runner struct {
-	n     *node.Node
-	save  func(context.Context, *Run) error
-	specs map[string]Spec
+	n            *node.Node
+	saveSnapshot func(context.Context, *Run) error
+	specs        map[string]Spec
 
 	mu     sync.Mutex
-	cancel map[string]context.CancelCauseFunc // by id: those that run
+	cancel map[string]context.CancelCauseFunc // running operations by ID
 }
 
-// NewRunner knows these operations. save saves the cluster's state.
+// NewRunner returns a Runner for specs. save takes a snapshot of the cluster state.
 func NewRunner(n *node.Node, save func(context.Context, *Run) error, specs ...Spec) *Runner {
-	r := &Runner{n: n, save: save, specs: map[string]Spec{}, cancel: map[string]context.CancelCauseFunc{}}
+	r := &Runner{n: n, saveSnapshot: save, specs: map[string]Spec{}, cancel: map[string]context.CancelCauseFunc{}}
 	for _, s := range specs {
 		r.specs[s.Name] = s
 	}
 	return r
 }
 
-// Names are those of all operations, sorted.
+// Names returns the sorted names of all operations.
 func (r *Runner) Names() []string { return slices.Sorted(maps.Keys(r.specs)) }
 
-// Find returns an operation that can be done on this node.
+// Find returns the named operation, or an error if this node cannot run it.
 func (r *Runner) Find(name string) (Spec, error) {
 	spec, known := r.specs[name]
 	if !known {
@@ -56,10 +56,10 @@ func (r *Runner) Find(name string) (Spec, error) {
 	return spec, nil
 }
 
-// ErrInterrupted says that the operator has ended an operation.
+// ErrInterrupted means that the operator canceled the operation.
 var ErrInterrupted = errors.New("interrupted")
 
-// Interrupt ends an operation that runs here, at the operator's wish.
+// Interrupt cancels an operation on this node at the operator's request.
 func (r *Runner) Interrupt(id string) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
@@ -71,7 +71,7 @@ func (r *Runner) Interrupt(id string) error {
 	return nil
 }
 
-func (r *Runner) begin(id string, cancel context.CancelCauseFunc) (end func()) {
+func (r *Runner) register(id string, cancel context.CancelCauseFunc) (unregister func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	r.cancel[id] = cancel
@@ -82,20 +82,20 @@ func (r *Runner) begin(id string, cancel context.CancelCauseFunc) (end func()) {
 	}
 }
 
-// Do runs an operation to its end. Its steps go to out, and that end as well.
+// Do runs an operation to completion and sends its steps and result to out.
 func (r *Runner) Do(ctx context.Context, spec Spec, req api.OperationRequest, out func(api.OperationLine)) api.OperationLine {
-	o := NewRun(spec.Name, req.Actor+"@"+r.n.Config.Name, r.n.Log, out)
+	run := NewRun(spec.Name, req.Actor+"@"+r.n.Config.Name, r.n.Log, out)
 	defer func() { // after a panic too: a restart may be waiting for it
-		if o.then != nil {
-			o.then()
+		if run.afterReply != nil {
+			run.afterReply()
 		}
 	}()
-	end := r.do(ctx, spec, req, o)
-	out(end)
-	return end
+	result := r.do(ctx, spec, req, run)
+	out(result)
+	return result
 }
 
-func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, o *Run) api.OperationLine {
+func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, run *Run) api.OperationLine {
 	if req.Timeout <= 0 {
 		req.Timeout = operationTimeout
 	}
@@ -103,14 +103,14 @@ func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, o 
 	defer stop()
 	ctx, cancel := context.WithCancelCause(ctx)
 	defer cancel(nil)
-	defer r.begin(req.ID, cancel)()
+	defer r.register(req.ID, cancel)()
 
 	var result any
 	var err error
 	if req.DryRun {
 		result, err = plan(ctx, r.n, spec, req.Request)
 	} else {
-		result, err = r.lockAndRun(ctx, cancel, spec, o, req.Request)
+		result, err = r.lockAndRun(ctx, cancel, spec, run, req.Request)
 	}
 	if err == nil {
 		data, err := json.Marshal(result)
@@ -118,12 +118,12 @@ func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, o 
 			return api.OperationLine{Done: true, Result: data}
 		}
 		if err == nil {
-			r.n.Event(api.EventOperation, "", o.Actor(), "%s is done", spec.Name)
+			r.n.Event(api.EventOperation, "", run.Actor(), "%s is done", spec.Name)
 			return api.OperationLine{Done: true, Result: data}
 		}
 		return api.OperationLine{Done: true, Error: &cluster.Error{Code: cluster.CodeUnavailable, Message: "encode result: " + err.Error()}}
 	}
-	// Why it was cut short says more than where.
+	// The cause of a cancellation is more useful than the call that it interrupted.
 	var refusal *cluster.Error
 	if !errors.As(err, &refusal) {
 		if cause := context.Cause(ctx); errors.Is(cause, ErrInterrupted) {
@@ -133,15 +133,14 @@ func (r *Runner) do(ctx context.Context, spec Spec, req api.OperationRequest, o 
 		}
 		refusal = &cluster.Error{Code: cluster.CodeUnavailable, Message: err.Error()}
 	}
-	left := o.Left()
-	r.n.Log.Warn("operation failed", "kind", spec.Name, "actor", o.Actor(), "err", err, "left", left)
-	if left != "" { // it had begun
-		r.n.Event(api.EventOperation, "", o.Actor(), "%s has failed: %s; %s", spec.Name, err, left)
+	abortState := run.AbortState()
+	r.n.Log.Warn("operation failed", "kind", spec.Name, "actor", run.Actor(), "err", err, "left", abortState)
+	if abortState != "" { // changes had begun
+		r.n.Event(api.EventOperation, "", run.Actor(), "%s has failed: %s; %s", spec.Name, err, abortState)
 	}
-	return api.OperationLine{Done: true, Error: refusal, Left: left}
+	return api.OperationLine{Done: true, Error: refusal, Left: abortState}
 }
 
-// plan says what an operation would do.
 func plan(ctx context.Context, n *node.Node, spec Spec, req json.RawMessage) (api.Plan, error) {
 	if spec.Plan == nil {
 		return api.Plan{}, cluster.Errorf(cluster.CodeBadRequest, "%s cannot tell beforehand what it would do", spec.Name)
@@ -149,21 +148,21 @@ func plan(ctx context.Context, n *node.Node, spec Spec, req json.RawMessage) (ap
 	return spec.Plan(ctx, n, req)
 }
 
-func (r *Runner) lockAndRun(ctx context.Context, cancel context.CancelCauseFunc, spec Spec, o *Run, req json.RawMessage) (any, error) {
+func (r *Runner) lockAndRun(ctx context.Context, cancel context.CancelCauseFunc, spec Spec, run *Run, req json.RawMessage) (any, error) {
 	if spec.Needs&Lock != 0 {
-		unlock, err := lock(ctx, r.n, cancel, o)
+		unlock, err := acquireLock(ctx, r.n, cancel, run)
 		if err != nil {
 			return nil, err
 		}
 		defer unlock()
 	}
 	if spec.Needs&Snapshot != 0 {
-		if err := r.save(ctx, o); err != nil {
+		if err := r.saveSnapshot(ctx, run); err != nil {
 			return nil, err
 		}
 	}
 	if mayStopWrites(spec.Needs, r.n.World()) { // --yes skips the plan
-		o.Say("note: %s", strictWarning)
+		run.Report("note: %s", strictWarning)
 	}
-	return spec.Run(ctx, r.n, o, req)
+	return spec.Run(ctx, r.n, run, req)
 }

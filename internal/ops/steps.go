@@ -6,35 +6,34 @@ import (
 	"time"
 )
 
-// Steps hears what is done to the cluster, as it happens. A [Run] is one.
+// Steps receives the progress of an operation. [Run] implements it.
 type Steps interface {
-	Say(format string, args ...any)
-	Leaves(format string, args ...any)
+	Report(format string, args ...any)
+	IfAborted(format string, args ...any)
 }
 
-// Teller is a Steps for those who only want the steps. Left is what would be left.
-type Teller struct {
-	Tell func(format string, args ...any)
-	Left string
+// Reporter implements [Steps] with a callback.
+type Reporter struct {
+	Printf     func(format string, args ...any)
+	AbortState string
 }
 
-// Say tells of a step.
-func (t *Teller) Say(format string, args ...any) { t.Tell(format, args...) }
+// Report passes a step to Printf.
+func (t *Reporter) Report(format string, args ...any) { t.Printf(format, args...) }
 
-// Leaves remembers what state the cluster would be left in.
-func (t *Teller) Leaves(format string, args ...any) { t.Left = fmt.Sprintf(format, args...) }
+// IfAborted records in AbortState the state that a failure would leave.
+func (t *Reporter) IfAborted(format string, args ...any) { t.AbortState = fmt.Sprintf(format, args...) }
 
-// Copied tells how much of a copy is done, from 0 to 1, and how long the rest takes at the same
-// pace, which the first files do not tell.
-func Copied(done float64, since time.Duration) string {
+// FormatCopyProgress describes the copied fraction (0 to 1) and the remaining time at the same rate. The first files allow no estimate.
+func FormatCopyProgress(done float64, elapsed time.Duration) string {
 	if done < 0.01 {
 		return "less than 1 % is copied"
 	}
-	left := time.Duration(float64(since) * (1 - done) / done)
-	return fmt.Sprintf("%.0f %% are copied, about %s are left", 100*done, max(left, time.Second).Round(time.Second))
+	remaining := time.Duration(float64(elapsed) * (1 - done) / done)
+	return fmt.Sprintf("%.0f %% are copied, about %s are left", 100*done, max(remaining, time.Second).Round(time.Second))
 }
 
-// Logged is for what nobody watches.
-func Logged(log *slog.Logger, what string) *Teller {
-	return &Teller{Tell: func(format string, args ...any) { log.Info(what, "step", fmt.Sprintf(format, args...)) }}
+// NewLogReporter returns a Reporter that logs the steps of unattended work.
+func NewLogReporter(log *slog.Logger, msg string) *Reporter {
+	return &Reporter{Printf: func(format string, args ...any) { log.Info(msg, "step", fmt.Sprintf(format, args...)) }}
 }

@@ -23,8 +23,8 @@ func mayStopWrites(needs Needs, w node.World) bool {
 	return needs&ReplicaOutage != 0 && w.Settings.Strict && len(w.DataAddrs()) <= 2
 }
 
-// warnOfStrict adds the write outage of strict mode to the plan of an operation that may stop the only replica.
-func warnOfStrict(p api.Plan, needs Needs, w node.World) api.Plan {
+// addStrictWarning adds the write outage of strict mode to the plan of an operation that may stop the only replica.
+func addStrictWarning(p api.Plan, needs Needs, w node.World) api.Plan {
 	if !mayStopWrites(needs, w) || len(p.Steps) == 0 {
 		return p
 	}

@@ -369,10 +369,10 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 			r.g.n.Event(api.EventRole, r.g.n.Config.Name, api.ActorPgha, "handing the primary over to %s: %s", candidate, reason)
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
-			run := ops.Logged(r.g.n.Log, api.CodeDiskSwitchover.Label())
+			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Label())
 			_, err := switchover.Move(ctx, r.g.n, run, candidate, false)
 			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, err)
-			if err != nil && run.Left == "" { // never started (for example, no replica is in sync), and the disk keeps filling
+			if err != nil && run.AbortState == "" { // never started (for example, no replica is in sync), and the disk keeps filling
 				switchedAt = now - minSwitchoverInterval + switchoverRetryDelay
 			}
 		}

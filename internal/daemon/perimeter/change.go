@@ -245,16 +245,16 @@ func (f *Firewall) runChange(ctx context.Context, _ *node.Node, o *ops.Run, req 
 	}
 	r = api.FirewallResult{FirewallPlan: p.FirewallPlan}
 	if len(p.Diff) == 0 {
-		o.Say("the firewall's settings are so already")
+		o.Report("the firewall's settings are so already")
 		return r, nil
 	}
 	for _, d := range p.Diff {
-		o.Say("%s", d)
+		o.Report("%s", d)
 	}
 	printNotes(o, p.Nodes)
 	if p.Try {
 		if len(p.Silent) > 0 {
-			o.Say("%s does not answer, and follows when it is back", strings.Join(p.Silent, " and "))
+			o.Report("%s does not answer, and follows when it is back", strings.Join(p.Silent, " and "))
 		}
 		err = f.startTrial(ctx, o, req, p, &r)
 	} else {
@@ -266,7 +266,7 @@ func (f *Firewall) runChange(ctx context.Context, _ *node.Node, o *ops.Run, req 
 func printNotes(o *ops.Run, nodes []api.FirewallVerdict) {
 	for _, v := range nodes {
 		for _, note := range v.Notes {
-			o.Say("%s: note: %s", v.Node, note)
+			o.Report("%s: note: %s", v.Node, note)
 		}
 	}
 }
@@ -282,7 +282,7 @@ func (f *Firewall) commitSettings(ctx context.Context, o *ops.Run, before, next 
 	if err != nil {
 		return 0, err
 	}
-	o.Leaves("change %d of the settings is stored, and the nodes follow it by themselves", change.ID)
+	o.IfAborted("change %d of the settings is stored, and the nodes follow it by themselves", change.ID)
 	f.n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(summary, "; "))
 	f.n.Wake()
 	return change.ID, f.waitUntilApplied(ctx, o, config.FirewallsOf(next))
@@ -291,7 +291,7 @@ func (f *Firewall) commitSettings(ctx context.Context, o *ops.Run, before, next 
 // waitUntilApplied waits until every reachable node enforces want.
 func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config.Firewalls) error {
 	deadline := time.Now().Add(applyTimeout)
-	return ops.Until(ctx, o, 200*time.Millisecond, "wait until the firewalls follow", func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, o, 200*time.Millisecond, "wait until the firewalls follow", func(ctx context.Context) (string, bool, error) {
 		var pending, done, unreachable []string
 		v, recent := f.clusterView(ctx), f.n.Peers.RecentReports()
 		for _, name := range v.Silent {
@@ -315,11 +315,11 @@ func (f *Firewall) waitUntilApplied(ctx context.Context, o *ops.Run, want config
 			}
 		}
 		if len(pending) == 0 {
-			o.Say("in force on %s", strings.Join(done, ", "))
+			o.Report("in force on %s", strings.Join(done, ", "))
 			if len(unreachable) > 0 {
-				o.Say("no answer from %s: it follows when it is back", strings.Join(unreachable, ", "))
+				o.Report("no answer from %s: it follows when it is back", strings.Join(unreachable, ", "))
 			}
-			o.Leaves("")
+			o.IfAborted("")
 			return "", true, nil
 		}
 		text := strings.Join(pending, ", ")

@@ -366,7 +366,7 @@ func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg 
 				for _, m := range nodes {
 					if isCurrent(confirmed[m.Name]) && !done[m.Name] {
 						done[m.Name] = true
-						o.Say("%s: %s", m.Name, doneMsg)
+						o.Report("%s: %s", m.Name, doneMsg)
 					}
 				}
 				unreachable, waiting = n.unconfirmedMembers(nodes, confirmed, isCurrent)
@@ -380,7 +380,7 @@ func (n *Manager) waitForConfirmations(ctx context.Context, o *ops.Run, doneMsg 
 		}
 		if blockers != printed && time.Since(since) > 2*time.Second { // skip transient states
 			printed = blockers
-			o.Say("%s", printed)
+			o.Report("%s", printed)
 		}
 		if !node.Sleep(ctx, 300*time.Millisecond) {
 			return unreachable, &unconfirmedError{reason: blockers}

@@ -119,7 +119,7 @@ func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	if req.Step == api.RotateCABack { // resuming must not roll back a further step
 		resumeCommand = "pgha rotate ca" + node.CAFlag(state.Phase)
 	}
-	o.Leaves("%s; every node follows by itself as soon as it can, and %s goes on waiting for that", node.DescribeCA(state), resumeCommand)
+	o.IfAborted("%s; every node follows by itself as soon as it can, and %s goes on waiting for that", node.DescribeCA(state), resumeCommand)
 	n.Wake()
 	doneMsg := map[cluster.CAPhase]string{
 		cluster.CATrust: "it trusts both CAs, in every part",
@@ -143,9 +143,9 @@ func (n *Manager) rotateCA(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	for _, ca := range cas {
 		r.Trusted = append(r.Trusted, api.CAReport{Fingerprint: ca.Fingerprint, NotAfter: ca.NotAfter})
 	}
-	o.Say("every member has confirmed: %s", node.DescribeCA(state))
+	o.Report("every member has confirmed: %s", node.DescribeCA(state))
 	if r.Next != "" {
-		o.Say("next: %s", r.Next)
+		o.Report("next: %s", r.Next)
 	}
 	return r, nil
 }
@@ -173,7 +173,7 @@ func (n *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.Rotat
 		return nil, err
 	}
 	if action == caAwait {
-		o.Say("goes on: %s", node.DescribeCA(state))
+		o.Report("goes on: %s", node.DescribeCA(state))
 		return state, nil
 	}
 	next, err := n.nextCAState(*state, action)
@@ -184,7 +184,7 @@ func (n *Manager) AdvanceRotation(ctx context.Context, o *ops.Run, req api.Rotat
 	if err := store.PutCAState(ctx, *n.EncryptionKey, next, rev); err != nil {
 		return nil, err
 	}
-	o.Say("%s", node.DescribeCA(&next))
+	o.Report("%s", node.DescribeCA(&next))
 	n.Event(api.EventSecrets, "", o.Actor(), "the CA: %s", node.DescribeCA(&next))
 	if action == caSign || action == caRollBack {
 		return &next, n.revokeJoinTokens(ctx, o, store)
@@ -243,7 +243,7 @@ func (n *Manager) evaluateRotation(ctx context.Context, store *cluster.Store, re
 func (n *Manager) revokeJoinTokens(ctx context.Context, o *ops.Run, store *cluster.Store) error {
 	ids, err := store.RevokeTokens(ctx)
 	if len(ids) > 0 {
-		o.Say("join tokens %s are revoked: they name the other CA; make new ones when every member has confirmed", strings.Join(ids, ", "))
+		o.Report("join tokens %s are revoked: they name the other CA; make new ones when every member has confirmed", strings.Join(ids, ", "))
 	}
 	return err
 }

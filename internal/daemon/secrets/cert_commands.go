@@ -75,7 +75,7 @@ func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 	}
 	var unreachable []string
 	for _, m := range targets {
-		o.Leaves("the certificates of the nodes named above are renewed, the others' are as they were; both are good")
+		o.IfAborted("the certificates of the nodes named above are renewed, the others' are as they were; both are good")
 		callCtx, cancel := context.WithTimeout(ctx, time.Minute)
 		var err error
 		if m.Name == n.Config.Name {
@@ -87,12 +87,12 @@ func (n *Manager) renewMemberCerts(ctx context.Context, _ *node.Node, o *ops.Run
 		var refusal *cluster.Error
 		switch {
 		case err == nil:
-			o.Say("%s: its certificates are renewed; open sessions go on", m.Name)
+			o.Report("%s: its certificates are renewed; open sessions go on", m.Name)
 			n.Event(api.EventSecrets, m.Name, o.Actor(), "the certificates of %s are renewed", m.Name)
 		case errors.As(err, &refusal):
 			return nil, &cluster.Error{Code: refusal.Code, Message: fmt.Sprintf("renew the certificates of %s: %s", m.Name, refusal.Message)}
 		default:
-			o.Say("%s: it does not answer: %v", m.Name, err)
+			o.Report("%s: it does not answer: %v", m.Name, err)
 			unreachable = append(unreachable, m.Name)
 		}
 	}

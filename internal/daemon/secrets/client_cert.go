@@ -104,10 +104,10 @@ func (n *Manager) issueClientCert(ctx context.Context, _ *node.Node, o *ops.Run,
 	n.Event(api.EventSecrets, "", o.Actor(), "user %q got a client certificate that expires on %s", req.User, expiry.Format(time.DateOnly))
 	w := n.World()
 	if w.Settings.Pooler != "" {
-		o.Say("the pooler is on and accepts no client certificates: connect to direct_port, see pgha help pooler")
+		o.Report("the pooler is on and accepts no client certificates: connect to direct_port, see pgha help pooler")
 	}
 	if w.CA != nil && w.CA.Phase == cluster.CATrust {
-		o.Say("the CA is being replaced, and this certificate ends with the old CA: issue another after pgha rotate ca --sign")
+		o.Report("the CA is being replaced, and this certificate ends with the old CA: issue another after pgha rotate ca --sign")
 	}
 	return api.ClientCert{Certificate: string(cert), NotAfter: expiry}, nil
 }

@@ -47,8 +47,8 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 	if err != nil {
 		return api.RotatePasswordsResult{}, err
 	}
-	o.Leaves("the new passwords are in force; nodes that have not taken them do so by themselves, and until then the former ones are tried too")
-	o.Say("new passwords for Patroni's API and the status page are sealed in the cluster")
+	o.IfAborted("the new passwords are in force; nodes that have not taken them do so by themselves, and until then the former ones are tried too")
+	o.Report("new passwords for Patroni's API and the status page are sealed in the cluster")
 	n.Event(api.EventSecrets, "", o.Actor(), "new passwords for Patroni's API and the status page (generation %d)", next.Generation)
 	n.Wake()
 	unreachable, err := n.waitForConfirmations(ctx, o, "Patroni and HAProxy use the new passwords",
@@ -62,9 +62,9 @@ func (n *Manager) rotatePasswords(ctx context.Context, _ *node.Node, o *ops.Run,
 		return api.RotatePasswordsResult{}, err
 	}
 	if len(unreachable) > 0 {
-		o.Say("%s did not answer: it takes the new passwords when it returns; until then the former ones stay known", strings.Join(unreachable, " and "))
+		o.Report("%s did not answer: it takes the new passwords when it returns; until then the former ones stay known", strings.Join(unreachable, " and "))
 		return api.RotatePasswordsResult{Generation: next.Generation, Silent: unreachable}, nil
 	}
-	o.Say("the former passwords are forgotten")
+	o.Report("the former passwords are forgotten")
 	return api.RotatePasswordsResult{Generation: next.Generation}, nil
 }

@@ -143,8 +143,8 @@ func (b *Manager) backUpToExternalRepo(ctx context.Context, n *node.Node, r *ops
 // backUpOnNode takes a backup on m and reports its progress.
 func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Member, kind backupKind) (out api.BackupResult, err error) {
 	name := m.Name
-	r.Say("%s: making the backup (%s)", name, kind)
-	r.Leaves("the backup on %s is not whole; those before it are as they were, and the next one goes on from its large files", name)
+	r.Report("%s: making the backup (%s)", name, kind)
+	r.IfAborted("the backup on %s is not whole; those before it are as they were, and the next one goes on from its large files", name)
 	start := time.Now()
 	backup, err := ops.WithProgress(r, name, func() (float64, string) {
 		p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // BackupTask reports node failures
@@ -152,16 +152,16 @@ func backUpOnNode(ctx context.Context, n *node.Node, r *ops.Run, m cluster.Membe
 	}, func() (api.Backup, error) { return BackupTask.RunOn(ctx, n, m, Request{Full: kind == kindFull}) })
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) && refusal.Code == cluster.CodeConflict {
-		r.Leaves("") // the backup never started
+		r.IfAborted("") // the backup never started
 	}
 	if err != nil {
 		return out, err
 	}
 	size, elapsed := config.FormatBytes(uint64(backup.Stored)), time.Since(start).Round(time.Second)
 	if backup.Damaged {
-		r.Say("%s: WARNING: %s (%s in %s)", name, backup.DamageText(), size, elapsed)
+		r.Report("%s: WARNING: %s (%s in %s)", name, backup.DamageText(), size, elapsed)
 	} else {
-		r.Say("%s: the backup %s is whole: %s in %s", name, backup.Label, size, elapsed)
+		r.Report("%s: the backup %s is whole: %s in %s", name, backup.Label, size, elapsed)
 	}
 	n.Event(api.EventOperation, name, r.Actor(), "the backup %s was made (%s)", backup.Label, kind)
 	return api.BackupResult{Node: name, Backup: backup}, nil

@@ -95,8 +95,8 @@ func TestBackupRefusedBeforeStart(t *testing.T) {
 			_, planErr := op.Plan(t.Context(), n, json.RawMessage(tc.req))
 			for _, err := range []error{err, planErr} {
 				var refusal *cluster.Error
-				if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.Left() != "" {
-					t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.Left())
+				if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.AbortState() != "" {
+					t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.AbortState())
 				}
 			}
 		}
@@ -151,8 +151,8 @@ func TestBackupFailures(t *testing.T) {
 		r := ops.NewRun("backup-now", "root@n1", n.Log, func(api.OperationLine) {})
 		_, err := backUpOnNode(t.Context(), n, r, n.World().Members[0], kindFull)
 		checkError(t, tc.name, err, tc.want)
-		if strings.Contains(r.Left(), "those before it are as they were") != tc.started {
-			t.Errorf("%s: %q is left", tc.name, r.Left())
+		if strings.Contains(r.AbortState(), "those before it are as they were") != tc.started {
+			t.Errorf("%s: %q is left", tc.name, r.AbortState())
 		}
 	}
 }

@@ -309,7 +309,7 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 			return out, err
 		}
 		n.Event(api.EventSecrets, "", r.Actor(), "the backups' store is opened with another key")
-		r.Say("the store is opened with the new key from now on. The recovery key is another one too: pgha backup key")
+		r.Report("the store is opened with the new key from now on. The recovery key is another one too: pgha backup key")
 		out.Node = n.Config.Name
 		if w := n.World().Backups; w != nil && w.Last != nil {
 			out.Backup = *w.Last
@@ -323,10 +323,10 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		}
 		n.Event(api.EventConfig, "", r.Actor(), "backups are on, %s", o.next.describeLocation())
 		if before.usesLocalRepos() && !o.next.usesLocalRepos() {
-			r.Say("the copies on the disks of %s stay: once the new ones go back far enough, remove %s there", strings.Join(before.repoNodes(), " and "), localRepoDir(n))
+			r.Report("the copies on the disks of %s stay: once the new ones go back far enough, remove %s there", strings.Join(before.repoNodes(), " and "), localRepoDir(n))
 		}
 	}
-	r.Leaves("backups are on, and WAL that cannot be stored is kept on the disk: repeat the command, or take it back with pgha backup off")
+	r.IfAborted("backups are on, and WAL that cannot be stored is kept on the disk: repeat the command, or take it back with pgha backup off")
 	if err := awaitSettingsApplied(ctx, n, o); err != nil {
 		return out, err
 	}
@@ -334,7 +334,7 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 	if err := awaitArchiveCommand(ctx, n, o.primary, isPushCommand); err != nil {
 		return out, err
 	}
-	r.Say("%s: bringing a first WAL file there", o.primary.Name)
+	r.Report("%s: bringing a first WAL file there", o.primary.Name)
 	if _, err := CheckArchivingTask.RunOn(ctx, n, o.primary, node.None{}); err != nil {
 		return out, err
 	}
@@ -349,7 +349,7 @@ func (b *Manager) enable(ctx context.Context, n *node.Node, r *ops.Run, req api.
 		}
 		backup, err := b.ensureFullBackup(ctx, n, r, o.next, m, func() (api.BackupResult, error) { return backUpOnNode(ctx, n, r, m, kindFull) })
 		if err != nil && m.Name != o.primary.Name {
-			r.Say("%s has no copy yet, and makes one as soon as it can: %v", m.Name, err)
+			r.Report("%s has no copy yet, and makes one as soon as it can: %v", m.Name, err)
 			continue
 		}
 		if err != nil {
@@ -368,7 +368,7 @@ func (b *Manager) ensureFullBackup(ctx context.Context, n *node.Node, r *ops.Run
 	}
 	for _, backup := range slices.Backward(s.Backups) {
 		if backup.Full && !backup.Started.Before(v.Since) {
-			r.Say("there is a full backup of %s already", backup.Ended.Local().Format(time.DateTime))
+			r.Report("there is a full backup of %s already", backup.Ended.Local().Format(time.DateTime))
 			return api.BackupResult{Node: m.Name, Backup: backup}, nil
 		}
 	}
@@ -380,9 +380,9 @@ func (b *Manager) ensureFullBackup(ctx context.Context, n *node.Node, r *ops.Run
 func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enablePreflight) (reachable []cluster.Member, err error) {
 	req := ConnectRequest{Settings: o.next.Settings, Secrets: o.next.Secrets, Create: !o.keyOnly}
 	if o.keyOnly {
-		r.Say("%s: trying the key", o.primary.Name)
+		r.Report("%s: trying the key", o.primary.Name)
 	} else {
-		r.Say("%s: preparing to keep backups %s", o.primary.Name, o.next.describeLocation())
+		r.Report("%s: preparing to keep backups %s", o.primary.Name, o.next.describeLocation())
 	}
 	first, err := ConnectTask.RunOn(ctx, n, o.primary, req)
 	var refusal *cluster.Error
@@ -394,7 +394,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 	}
 	req.Create = false
 	for _, m := range o.others {
-		r.Say("%s: trying the same", m.Name)
+		r.Report("%s: trying the same", m.Name)
 		got, err := ConnectTask.RunOn(ctx, n, m, req)
 		switch {
 		case errors.As(err, &refusal):
@@ -402,7 +402,7 @@ func connectFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enable
 		case err != nil && m.Name == n.Config.Name:
 			return nil, fmt.Errorf("%s: %w", m.Name, err)
 		case err != nil:
-			r.Say("%s does not answer, and follows when it is back", m.Name)
+			r.Report("%s does not answer, and follows when it is back", m.Name)
 		case got.Mark != first.Mark:
 			return nil, cluster.Errorf(cluster.CodeConflict, "%s and %s do not reach the same store at %s: mount the same directory on both, then repeat", o.primary.Name, m.Name, o.next.Settings.Store)
 		default:
@@ -578,7 +578,7 @@ func (b *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.
 		return none, err
 	}
 	if !v.On && !b.isAutoEnablePending() {
-		r.Say("backups are off already")
+		r.Report("backups are off already")
 		return none, nil
 	}
 	if !v.On {
@@ -586,7 +586,7 @@ func (b *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.
 			return none, err
 		}
 		n.Event(api.EventConfig, "", r.Actor(), "no backups begin by themselves")
-		r.Say("no backups begin by themselves any more: pgha backup on begins them")
+		r.Report("no backups begin by themselves any more: pgha backup on begins them")
 		return none, b.publishStatus(ctx, api.Backups{})
 	}
 	if err := decideChangeAllowed(n.World().Restoring); err != nil {
@@ -597,6 +597,6 @@ func (b *Manager) disable(ctx context.Context, n *node.Node, r *ops.Run, _ node.
 		return none, err
 	}
 	n.Event(api.EventConfig, "", r.Actor(), "backups are off; those %s stay", v.describeLocation())
-	r.Say("no more backups are made; those %s stay", v.describeLocation())
+	r.Report("no more backups are made; those %s stay", v.describeLocation())
 	return none, b.publishStatus(ctx, api.Backups{Store: v.Settings.Store, Disks: v.repoNodes()})
 }

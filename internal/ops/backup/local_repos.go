@@ -575,7 +575,7 @@ func (b *Manager) backUpToLocalRepos(ctx context.Context, n *node.Node, r *ops.R
 			continue
 		}
 		if s.Err != nil {
-			r.Say("%s does not answer, and makes a backup when it is back", name)
+			r.Report("%s does not answer, and makes a backup when it is back", name)
 			continue
 		}
 		m, err := n.Member(name)

@@ -58,7 +58,7 @@ func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enablePr
 		if m.Name == o.primary.Name {
 			req.Level = o.probe
 		}
-		r.Say("%s: testing the repository: %s", m.Name, req.Level.steps())
+		r.Report("%s: testing the repository: %s", m.Name, req.Level.steps())
 		_, err := ops.WithProgress(r, m.Name, func() (float64, string) {
 			p, _ := ProgressTask.RunOn(ctx, n, m, node.None{}) // ProbeTask reports node failures
 			return p.Done, ""
@@ -68,7 +68,7 @@ func probeFromAllNodes(ctx context.Context, n *node.Node, r *ops.Run, o enablePr
 		case ctx.Err() != nil:
 			return err
 		case strings.Contains(err.Error(), "does not know the task"):
-			r.Say("%s runs an older pgha and skips this test", m.Name)
+			r.Report("%s runs an older pgha and skips this test", m.Name)
 		default:
 			return cluster.Errorf(cluster.CodeConflict, "%s failed the test on %s, so the backup settings are unchanged: %s",
 				o.next.Settings.Store, m.Name, err)

@@ -58,7 +58,7 @@ func createDatabase(ctx context.Context, n *node.Node, r *ops.Run, in api.Databa
 		return in, refusal(err)
 	}
 	owner := cmp.Or(in.Owner, "postgres")
-	r.Say("database %s belongs to %s; nobody else may connect to it", in.Name, owner)
+	r.Report("database %s belongs to %s; nobody else may connect to it", in.Name, owner)
 	n.Event(api.EventConfig, "", r.Actor(), "database %s was made, for %s", in.Name, owner)
 	return in, nil
 }
@@ -82,7 +82,7 @@ func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReques
 	case in.Database != "":
 		text += ", and may read and write in database " + in.Database
 	}
-	r.Say("%s", text)
+	r.Report("%s", text)
 	n.Event(api.EventSecrets, "", r.Actor(), "%s", text)
 	return none, nil
 }
@@ -95,7 +95,7 @@ func setPassword(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReque
 	if err := sqladmin.SetPassword(ctx, dial, in.Name, in.Verifier); err != nil {
 		return none, refusal(err)
 	}
-	r.Say("user %s has a new password. %s", in.Name, openSessions(n.World().Settings.Pooler))
+	r.Report("user %s has a new password. %s", in.Name, openSessions(n.World().Settings.Pooler))
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s was given a new password", in.Name)
 	return none, nil
 }
@@ -114,15 +114,15 @@ func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest)
 	if err != nil {
 		return none, err
 	}
-	r.Leaves("user %s may not be able to log in: repeat the command, or let it in again with pgha psql -c 'ALTER ROLE \"%s\" LOGIN'", in.Name, in.Name)
+	r.IfAborted("user %s may not be able to log in: repeat the command, or let it in again with pgha psql -c 'ALTER ROLE \"%s\" LOGIN'", in.Name, in.Name)
 	if err := sqladmin.DropUser(ctx, dial, in.Name); err != nil {
 		var refused *sqladmin.Refusal
 		if errors.As(err, &refused) {
-			r.Leaves("")
+			r.IfAborted("")
 		}
 		return none, refusal(err)
 	}
-	r.Say("user %s was dropped, and its sessions were ended", in.Name)
+	r.Report("user %s was dropped, and its sessions were ended", in.Name)
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s was dropped", in.Name)
 	return none, nil
 }

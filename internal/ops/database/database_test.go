@@ -34,8 +34,8 @@ func TestRefusals(t *testing.T) {
 			r := ops.NewRun(op.Name, "root@n", log, func(l api.OperationLine) { t.Errorf("%s, %s: %+v", op.Name, tc.name, l) })
 			_, err := op.Run(t.Context(), n, r, json.RawMessage(tc.req))
 			var refusal *cluster.Error
-			if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.Left() != "" {
-				t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.Left())
+			if !errors.As(err, &refusal) || refusal.Code != tc.code || !strings.Contains(err.Error(), tc.want) || r.AbortState() != "" {
+				t.Errorf("%s, %s: %v, and %q is left", op.Name, tc.name, err, r.AbortState())
 			}
 		}
 	}

@@ -233,7 +233,7 @@ func (m *Upgrader) waitPrepared(ctx context.Context, _ node.None) (none node.Non
 		if reconciled == phasePrepare || reconciled == phasePrepareRollback {
 			return none, nil
 		}
-		if c := m.state.Known(); c != nil && !slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
+		if c := m.state.Cached(); c != nil && !slices.Contains([]phase{phasePrepare, phasePrepareRollback, "", phaseAborted, phaseAwaitFinish, phaseCopy}, c.Phase) {
 			return none, cluster.Errorf(cluster.CodeConflict, "no upgrade begins now")
 		}
 		m.n.Wake()
@@ -253,7 +253,7 @@ type HaltResult struct {
 
 // halt stops this node's PostgreSQL if the stored phase requires it. A replica first replays all received WAL.
 func (m *Upgrader) halt(ctx context.Context, _ node.None) (out HaltResult, err error) {
-	c, _, err := m.state.Await(ctx)
+	c, _, err := m.state.FetchWithRetry(ctx)
 	if err != nil {
 		return out, err
 	}

@@ -352,7 +352,7 @@ type LinkResult struct {
 
 // link runs pg_upgrade --link on this node while PostgreSQL is stopped everywhere.
 func (m *Upgrader) link(ctx context.Context, _ node.None) (out LinkResult, err error) {
-	c, _, err := m.state.Await(ctx)
+	c, _, err := m.state.FetchWithRetry(ctx)
 	if err != nil {
 		return out, err
 	}
@@ -503,7 +503,7 @@ func fileExists(path string) bool {
 
 // removeOldVersion deletes the old version's data and packages.
 func (m *Upgrader) removeOldVersion(ctx context.Context, req Request) (none node.None, err error) {
-	c, _, err := m.state.Fresh(ctx)
+	c, _, err := m.state.Fetch(ctx)
 	if err != nil {
 		return none, err
 	}

@@ -58,13 +58,13 @@ func (m *Upgrader) saveState(ctx context.Context, state upgradeState, rev int64,
 
 // Reconcile applies the current phase to this node. Each reconcile pass calls it before starting Patroni.
 func (m *Upgrader) Reconcile(ctx context.Context) error {
-	state := m.state.Known()
+	state := m.state.Cached()
 	if state == nil || state.Phase == "" && !m.downtime.Held() {
 		return nil // Patroni waits for etcd too
 	}
 	self := m.n.Config.Name
 	if (state.canAbort() || state.Phase == phasePrepareRollback) && !m.hasActiveOperation(ctx) {
-		ctx, cancel := context.WithTimeout(ctx, 2*ops.FreshTimeout) // do not stall the pass
+		ctx, cancel := context.WithTimeout(ctx, 2*ops.QuorumTimeout) // do not stall the pass
 		defer cancel()
 		if state.canAbort() {
 			return m.abort(ctx, "the command was cut off")
@@ -94,7 +94,7 @@ func (m *Upgrader) Reconcile(ctx context.Context) error {
 	m.linkMu.Unlock()
 	if m.host.IsDatabaseRunning() {
 		// The cached state may be stale, and must not stop a serving PostgreSQL.
-		current, _, err := m.state.Fresh(ctx)
+		current, _, err := m.state.Fetch(ctx)
 		if err != nil {
 			return fmt.Errorf("it is not known how far the upgrade of PostgreSQL is: %w", err)
 		}
@@ -121,7 +121,7 @@ func (m *Upgrader) hasActiveOperation(ctx context.Context) bool {
 	if err != nil {
 		return true
 	}
-	ctx, cancel := context.WithTimeout(ctx, ops.FreshTimeout)
+	ctx, cancel := context.WithTimeout(ctx, ops.QuorumTimeout)
 	defer cancel()
 	r, err := client.Get(ctx, ops.LockKey(m.n))
 	return err != nil || len(r.Kvs) > 0
@@ -129,7 +129,7 @@ func (m *Upgrader) hasActiveOperation(ctx context.Context) bool {
 
 // abort returns all nodes to the old version, without data loss.
 func (m *Upgrader) abort(ctx context.Context, reason string) error {
-	state, rev, err := m.state.Await(ctx)
+	state, rev, err := m.state.FetchWithRetry(ctx)
 	if err != nil || !state.canAbort() {
 		return err
 	}
@@ -240,7 +240,7 @@ func (m *Upgrader) repairOldData(ctx context.Context, state upgradeState) error 
 }
 
 func (m *Upgrader) holdReason() string {
-	if state := m.state.Known(); state != nil {
+	if state := m.state.Cached(); state != nil {
 		if u := state.status(); u != nil {
 			return "waiting for " + u.String()
 		}

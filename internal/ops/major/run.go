@@ -37,7 +37,7 @@ type preflight struct {
 }
 
 func (m *Upgrader) runPreflight(ctx context.Context, req api.MajorRequest) (o preflight, err error) {
-	if o.state, o.rev, err = m.state.Fresh(ctx); err != nil {
+	if o.state, o.rev, err = m.state.Fetch(ctx); err != nil {
 		return o, err
 	}
 	o.step, err = decideStep(o.state, req)
@@ -159,16 +159,16 @@ func (o preflight) describe(req api.MajorRequest) api.Plan {
 // [Upgrader.Reconcile] and [Upgrader.RunPhaseLoop].
 func (m *Upgrader) run(ctx context.Context, n *node.Node, run *ops.Run, req api.MajorRequest) (out api.MajorResult, err error) {
 	m.pendingReplies.Add(1)
-	run.Then(func() {
+	run.AfterReply(func() {
 		m.pendingReplies.Add(-1)
 		n.Wake()
 	})
-	state, _, err := m.state.Fresh(ctx)
+	state, _, err := m.state.Fetch(ctx)
 	if err != nil {
 		return out, err
 	}
 	if state.canAbort() { // this run holds the lock, so the earlier run has ended
-		run.Say("what was begun before was cut off: PostgreSQL %d goes on first", state.From)
+		run.Report("what was begun before was cut off: PostgreSQL %d goes on first", state.From)
 		if err := m.abortAndWait(ctx, run, errors.New("the command was cut off")); err != nil {
 			return out, err
 		}
@@ -180,7 +180,7 @@ func (m *Upgrader) run(ctx context.Context, n *node.Node, run *ops.Run, req api.
 	out.From, out.To = o.state.From, o.state.To
 	switch o.step {
 	case stepDone:
-		run.Say("there is nothing to do")
+		run.Report("there is nothing to do")
 		return out, nil
 	case stepFinish:
 		return out, m.finish(ctx, run, o)
@@ -201,13 +201,13 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 	if err != nil {
 		return err
 	}
-	run.Say("installing PostgreSQL %d beside %d", versions.To, versions.From)
+	run.Report("installing PostgreSQL %d beside %d", versions.To, versions.From)
 	for name, a := range InstallTask.RunOnAll(ctx, n, versions) {
 		if a.Err != nil {
 			return fmt.Errorf("install PostgreSQL %d on %s: %w", versions.To, name, a.Err)
 		}
 	}
-	run.Say("%s: trying all of it while clients work", primary.Name)
+	run.Report("%s: trying all of it while clients work", primary.Name)
 	rehearsal, err := RehearseTask.RunOn(ctx, n, primary, Request{From: versions.From, To: versions.To, CheckOnly: req.Check})
 	if err != nil {
 		return err
@@ -217,11 +217,11 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 	}
 	out.Remarks, out.Pause = slices.Concat(o.losses, rehearsal.Remarks), rehearsal.SchemaDuration+restartOverhead
 	for _, remark := range out.Remarks {
-		run.Say("%s", remark)
+		run.Report("%s", remark)
 	}
-	run.Say("nobody will be able to write for about %s", out.Pause.Round(time.Second))
+	run.Report("nobody will be able to write for about %s", out.Pause.Round(time.Second))
 	if req.Check {
-		run.Say("it can be done: pgha upgrade postgres --to %d", versions.To)
+		run.Report("it can be done: pgha upgrade postgres --to %d", versions.To)
 		return nil
 	}
 	out.Pause = 0
@@ -240,7 +240,7 @@ func (m *Upgrader) upgrade(ctx context.Context, n *node.Node, run *ops.Run, o pr
 		return cluster.Errorf(cluster.CodeConflict, "%s is not the primary any more: repeat the command", o.leader)
 	}
 	state := upgradeState{Phase: phasePrepare, From: versions.From, To: versions.To, Node: o.leader, RollbackNode: o.rollbackNode, OldID: l.View.SystemID, Changed: o.state.Changed, Since: time.Now().UTC().Truncate(time.Second), Actor: run.Actor(), RemovedSettings: rehearsal.RemovedSettings}
-	run.Leaves("PostgreSQL %d goes on by itself with its data as it was: pgha status", versions.From)
+	run.IfAborted("PostgreSQL %d goes on by itself with its data as it was: pgha status", versions.From)
 	if err := m.saveState(ctx, state, o.rev, nil); err != nil {
 		return err
 	}
@@ -264,7 +264,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 	if err != nil {
 		return err
 	}
-	run.Say("%s: stopping PostgreSQL %d", state.Node, state.From)
+	run.Report("%s: stopping PostgreSQL %d", state.Node, state.From)
 	stopped, err := HaltTask.RunOn(ctx, n, primary, node.None{})
 	if err != nil {
 		return err
@@ -283,7 +283,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 	if _, err := m.transition(ctx, phaseHalt, func(state *upgradeState) { state.Phase, state.Checkpoint = phaseLink, stopped.Checkpoint }); err != nil {
 		return err
 	}
-	run.Say("%s has all that was written; PostgreSQL %d takes over the data of %s", state.RollbackNode, state.To, state.Node)
+	run.Report("%s has all that was written; PostgreSQL %d takes over the data of %s", state.RollbackNode, state.To, state.Node)
 	linked, err := LinkTask.RunOn(ctx, n, primary, node.None{})
 	if err != nil {
 		return err
@@ -292,14 +292,14 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 	if err := m.switchSystemID(ctx, phaseLink, state.OldID, linked.SystemID, func(state *upgradeState) { state.Phase, state.NewID = phaseStart, linked.SystemID }); err != nil {
 		return err
 	}
-	run.Leaves("PostgreSQL %d starts by itself: pgha status, and repeat the command", state.To)
-	run.Say("%s: starting PostgreSQL %d", state.Node, state.To)
+	run.IfAborted("PostgreSQL %d starts by itself: pgha status, and repeat the command", state.To)
+	run.Report("%s: starting PostgreSQL %d", state.Node, state.To)
 	return nil
 }
 
 // transition applies change to the stored state if the phase is still from.
 func (m *Upgrader) transition(ctx context.Context, from phase, change func(*upgradeState)) (upgradeState, error) {
-	state, rev, err := m.state.Await(ctx)
+	state, rev, err := m.state.FetchWithRetry(ctx)
 	if err != nil {
 		return state, err
 	}
@@ -312,7 +312,7 @@ func (m *Upgrader) transition(ctx context.Context, from phase, change func(*upgr
 
 // switchSystemID is a transition that atomically replaces the cluster's system identifier.
 func (m *Upgrader) switchSystemID(ctx context.Context, from phase, oldID, newID string, change func(*upgradeState)) error {
-	state, rev, err := m.state.Await(ctx)
+	state, rev, err := m.state.FetchWithRetry(ctx)
 	if err != nil {
 		return err
 	}
@@ -337,17 +337,17 @@ func (m *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 	if err := m.abort(ctx, api.OneLine(cause.Error())); err != nil {
 		return err
 	}
-	state, _, err := m.state.Await(ctx)
+	state, _, err := m.state.FetchWithRetry(ctx)
 	if err != nil || state.Phase != phaseAborted {
 		return err
 	}
-	run.Say("going back: PostgreSQL %d goes on with its data as it was", state.From)
-	err = ops.Until(ctx, run, outagePollInterval, "wait for the primary", func(ctx context.Context) (string, bool, error) {
+	run.Report("going back: PostgreSQL %d goes on with its data as it was", state.From)
+	err = ops.PollUntil(ctx, run, outagePollInterval, "wait for the primary", func(ctx context.Context) (string, bool, error) {
 		l, err := m.n.Leadership(ctx)
 		return "", err == nil && l.Serving() != "", nil
 	})
 	if err == nil {
-		run.Leaves("PostgreSQL %d serves, and nothing is lost", state.From)
+		run.IfAborted("PostgreSQL %d serves, and nothing is lost", state.From)
 	}
 	return err
 }
@@ -356,8 +356,8 @@ func (m *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
 	wake := switchover.Waker(m.n)
 	served := false
-	return ops.Until(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL", func(ctx context.Context) (string, bool, error) {
-		state, _, err := m.state.Fresh(ctx)
+	return ops.PollUntil(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL", func(ctx context.Context) (string, bool, error) {
+		state, _, err := m.state.Fetch(ctx)
 		if err != nil {
 			return "", false, nil // etcd may be restarting
 		}
@@ -370,8 +370,8 @@ func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api
 		}
 		if !state.Served.IsZero() && !served && state.Phase != phaseRollbackFollow {
 			served, out.Pause = true, state.Served.Sub(state.Cutover)
-			run.Say("PostgreSQL %d serves; nobody could write for %s", state.To, out.Pause.Round(100*time.Millisecond))
-			run.Leaves("PostgreSQL %d serves, and goes on by itself: pgha status", state.To)
+			run.Report("PostgreSQL %d serves; nobody could write for %s", state.To, out.Pause.Round(100*time.Millisecond))
+			run.IfAborted("PostgreSQL %d serves, and goes on by itself: pgha status", state.To)
 		}
 		switch state.Phase {
 		case phaseStart:
@@ -385,7 +385,7 @@ func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api
 		case phaseRollbackFollow:
 			return "until the others follow " + state.RollbackNode, false, nil
 		case phaseAwaitFinish:
-			run.Say("PostgreSQL %d's data is kept on %s: pgha upgrade postgres --back goes back to it, and --finish removes it", state.From, state.RollbackNode)
+			run.Report("PostgreSQL %d's data is kept on %s: pgha upgrade postgres --back goes back to it, and --finish removes it", state.From, state.RollbackNode)
 		}
 		return "", true, nil
 	})
@@ -404,7 +404,7 @@ func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 	}
 	for name, a := range WaitPreparedTask.RunOnAll(ctx, m.n, node.None{}) {
 		if a.Err != nil {
-			run.Say("%s: clients may see errors: %v", name, a.Err)
+			run.Report("%s: clients may see errors: %v", name, a.Err)
 		}
 	}
 	if l.Serving() != "" {
@@ -421,39 +421,39 @@ func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 
 // switchToOldVersion stops the new version everywhere and starts the old version on the rollback node.
 func (m *Upgrader) switchToOldVersion(ctx context.Context, run *ops.Run, state upgradeState, out *api.MajorResult) error {
-	run.Leaves("PostgreSQL %d stops: go on with pgha upgrade postgres --back", state.To)
-	run.Say("stopping PostgreSQL %d", state.To)
+	run.IfAborted("PostgreSQL %d stops: go on with pgha upgrade postgres --back", state.To)
+	run.Report("stopping PostgreSQL %d", state.To)
 	for name, a := range HaltTask.RunOnAll(ctx, m.n, node.None{}) {
 		// An unreachable node learns from the stored phase that it must not start.
 		if a.Err != nil && name == state.RollbackNode {
 			return fmt.Errorf("stop %s: %w", name, a.Err)
 		}
 		if a.Err != nil {
-			run.Say("%s: %v", name, a.Err) // its gate closes before another opens
+			run.Report("%s: %v", name, a.Err) // its gate closes before another opens
 		}
 	}
 	if err := m.switchSystemID(ctx, phaseRollbackHalt, state.NewID, state.OldID, func(state *upgradeState) { state.Phase, state.Served = phaseRollbackStart, time.Time{} }); err != nil {
 		return err
 	}
-	run.Leaves("PostgreSQL %d starts by itself on %s: pgha status", state.From, state.RollbackNode)
-	run.Say("%s: starting PostgreSQL %d with the data that was kept", state.RollbackNode, state.From)
+	run.IfAborted("PostgreSQL %d starts by itself on %s: pgha status", state.From, state.RollbackNode)
+	run.Report("%s: starting PostgreSQL %d with the data that was kept", state.RollbackNode, state.From)
 	return m.waitForCompletion(ctx, run, out)
 }
 
 // finish removes the old version from all nodes.
 func (m *Upgrader) finish(ctx context.Context, run *ops.Run, o preflight) error {
 	state := o.state
-	run.Leaves("PostgreSQL %d may be removed from some nodes: repeat the command", state.From)
+	run.IfAborted("PostgreSQL %d may be removed from some nodes: repeat the command", state.From)
 	for name, a := range RemoveOldTask.RunOnAll(ctx, m.n, Request{From: state.From, To: state.To}) {
 		if a.Err != nil {
 			return fmt.Errorf("remove PostgreSQL %d from %s: %w", state.From, name, a.Err)
 		}
-		run.Say("%s: PostgreSQL %d was removed", name, state.From)
+		run.Report("%s: PostgreSQL %d was removed", name, state.From)
 	}
 	if _, err := m.transition(ctx, phaseAwaitFinish, func(state *upgradeState) { *state = upgradeState{Changed: state.Changed} }); err != nil {
 		return err
 	}
-	run.Leaves("")
+	run.IfAborted("")
 	m.n.Event(api.EventUpgrade, "", run.Actor(), "PostgreSQL %d was removed; there is no way back to it", state.From)
 	return nil
 }

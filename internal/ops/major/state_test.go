@@ -141,7 +141,7 @@ func TestFormerPrimaryClearsProblems(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 		m := New(n, Host{OwnsGate: func() bool { return false }})
-		m.state.Knows(upgradeState{Phase: phaseCopy})
+		m.state.SetCached(upgradeState{Phase: phaseCopy})
 		for _, component := range []api.Code{api.CodeMajorUpgradeStep, api.CodeMajorUpgradeAnalyze} {
 			n.Problem(component, errors.New("the store does not answer"))
 		}

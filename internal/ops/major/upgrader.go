@@ -39,7 +39,7 @@ type Upgrader struct {
 
 	n     *node.Node
 	host  Host
-	state *ops.Course[upgradeState]
+	state *ops.StoredState[upgradeState]
 
 	// pendingReplies counts local operations that have not sent their result. The daemon must not restart until it is zero.
 	pendingReplies atomic.Int32
@@ -55,7 +55,7 @@ type Upgrader struct {
 
 // New returns a node's Upgrader.
 func New(n *node.Node, host Host) *Upgrader {
-	m := &Upgrader{n: n, host: host, state: ops.NewCourse[upgradeState](n, ops.KeyMajor, "the upgrade")}
+	m := &Upgrader{n: n, host: host, state: ops.NewStoredState[upgradeState](n, ops.KeyMajor, "the upgrade")}
 	m.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: m.holdReason}
 	return m
 }
@@ -107,7 +107,7 @@ func (m *Upgrader) Serve() {
 // RunPhaseLoop advances the phases that need no operator, while this node owns the gate.
 func (m *Upgrader) RunPhaseLoop(ctx context.Context) error {
 	for node.WaitTick(ctx, time.Second) {
-		state := m.state.Known()
+		state := m.state.Cached()
 		if state == nil || state.Phase == "" || state.Phase == phaseAborted || state.canAbort() || !m.host.OwnsGate() {
 			m.n.ProblemContext(ctx, api.CodeMajorUpgradeStep, nil) // finished, or handled by another node
 			m.n.ProblemContext(ctx, api.CodeMajorUpgradeAnalyze, nil)
@@ -129,7 +129,7 @@ func (m *Upgrader) RunPhaseLoop(ctx context.Context) error {
 }
 
 func (m *Upgrader) advancePhase(ctx context.Context) error {
-	state, rev, err := m.state.Fresh(ctx)
+	state, rev, err := m.state.Fetch(ctx)
 	if err != nil {
 		return nil // retried later
 	}

@@ -90,7 +90,7 @@ func (ms *Members) leave(ctx context.Context, tell ops.Steps, r leaveRequest) er
 		return nil
 	}
 	if o.leader {
-		if err := switchover.HandOver(ctx, ms.n, tell.Say, ""); err != nil {
+		if err := switchover.HandOver(ctx, ms.n, tell.Report, ""); err != nil {
 			return err
 		}
 	}
@@ -107,7 +107,7 @@ func (ms *Members) settled(ctx context.Context) api.Status {
 	l, err := ms.n.StableLeadership(ctx)
 	for began := time.Now(); ; ms.n.Wake() {
 		s := ms.n.Status(ctx)
-		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(began) > ops.FreshTimeout || !node.Sleep(ctx, 100*time.Millisecond) {
+		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(began) > ops.QuorumTimeout || !node.Sleep(ctx, 100*time.Millisecond) {
 			return s
 		}
 	}
@@ -124,13 +124,13 @@ func (ms *Members) depart(ctx context.Context, tell ops.Steps, r leaveRequest, w
 		}
 	}()
 	if ms.n.Config.Role == cluster.RoleData {
-		tell.Leaves("%s is still a member, and its PostgreSQL is started again", ms.n.Config.Name)
-		tell.Say("stopping PostgreSQL on %s", ms.n.Config.Name)
+		tell.IfAborted("%s is still a member, and its PostgreSQL is started again", ms.n.Config.Name)
+		tell.Report("stopping PostgreSQL on %s", ms.n.Config.Name)
 		if err := ms.host.StopPostgres(ctx); err != nil {
 			return err
 		}
 	}
-	tell.Say("having %s taken out of the cluster", ms.n.Config.Name)
+	tell.Report("having %s taken out of the cluster", ms.n.Config.Name)
 	if err := ms.askOut(ctx, whom, Leaving{MemberID: id, By: r.by, Why: r.why}, etcd.Removed); err != nil {
 		return err
 	}

@@ -48,7 +48,7 @@ func (ms *Members) serveRetire(w http.ResponseWriter, r *http.Request) {
 		_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // it takes longer than a request may to arrive
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), leaveTimeout)
 		defer cancel()
-		err = ms.leave(ctx, ops.Logged(ms.n.Log, "leaving"), leaveRequest{by: api.Clip(req.By), why: "it was removed", allowEven: req.AllowEven})
+		err = ms.leave(ctx, ops.NewLogReporter(ms.n.Log, "leaving"), leaveRequest{by: api.Clip(req.By), why: "it was removed", allowEven: req.AllowEven})
 	}
 	api.Reply(w, struct{}{}, err)
 }
@@ -65,17 +65,17 @@ func (ms *Members) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api
 	}
 	r = api.MemberRemoveResult{Name: req.Name, Role: m.Role}
 	d := Departure{Name: req.Name, Member: seen.etcd, By: o.Actor(), Why: "it was removed"}
-	o.Leaves("%s may be a member still: see pgha member list, and repeat the same command", req.Name)
+	o.IfAborted("%s may be a member still: see pgha member list, and repeat the same command", req.Name)
 	switch {
 	case seen.ghost:
-		o.Say("taking out what is left of %s", req.Name)
+		o.Report("taking out what is left of %s", req.Name)
 	case seen.joining:
-		o.Say("dropping the join of %s that was begun at %s", req.Name, m.JoinedAt.Local().Format(time.DateTime))
+		o.Report("dropping the join of %s that was begun at %s", req.Name, m.JoinedAt.Local().Format(time.DateTime))
 		d.Why = "its join was dropped"
 	case seen.silent:
-		o.Say("%s does not answer: taking it out; it will be told when it comes back", req.Name)
+		o.Report("%s does not answer: taking it out; it will be told when it comes back", req.Name)
 	case seen.etcd == 0: // it cannot leave by itself
-		o.Say("%s has no etcd member any more: taking it out; it hears of it within seconds", req.Name)
+		o.Report("%s has no etcd member any more: taking it out; it hears of it within seconds", req.Name)
 	default:
 		if r.Told, err = ms.retire(ctx, o, m, seen, req.AllowEven); err != nil || r.Told {
 			return r, err
@@ -88,12 +88,12 @@ func (ms *Members) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api
 // answer any more and is a member still.
 func (ms *Members) retire(ctx context.Context, o *ops.Run, m cluster.Member, seen removeObservation, allowEven bool) (told bool, err error) {
 	if seen.leader {
-		o.Say("%s is the primary: switching over first", m.Name)
-		if err := switchover.HandOver(ctx, ms.n, o.Say, ""); err != nil {
+		o.Report("%s is the primary: switching over first", m.Name)
+		if err := switchover.HandOver(ctx, ms.n, o.Report, ""); err != nil {
 			return false, err
 		}
 	}
-	o.Say("having %s stop its PostgreSQL and leave", m.Name)
+	o.Report("having %s stop its PostgreSQL and leave", m.Name)
 	ctx, cancel := context.WithTimeout(ctx, retireTimeout)
 	defer cancel()
 	err = ms.n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathRetire, RetireRequest{AllowEven: allowEven, By: o.Actor()}, nil)
@@ -119,7 +119,7 @@ func (ms *Members) retire(ctx context.Context, o *ops.Run, m cluster.Member, see
 	if _, err2 := ms.n.FetchReport(ctx, m); err2 == nil {
 		return false, fmt.Errorf("have %s leave: %w", m.Name, err)
 	}
-	o.Say("%s does not answer any more: taking it out; it will be told when it comes back", m.Name)
+	o.Report("%s does not answer any more: taking it out; it will be told when it comes back", m.Name)
 	return false, nil
 }
 

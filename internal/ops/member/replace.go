@@ -20,7 +20,7 @@ func (ms *Members) offerPlace(ctx context.Context, _ *node.Node, o *ops.Run, req
 	if err := decideReplace(seen); err != nil {
 		return api.TokenAnswer{}, err
 	}
-	o.Say("%s does not answer: whoever joins with this token takes its place", req.Name)
+	o.Report("%s does not answer: whoever joins with this token takes its place", req.Name)
 	return ms.newToken(ctx, api.TokenRequest{Role: seen.role, TTL: req.TTL, Replaces: req.Name}, o.Actor())
 }
 

@@ -54,7 +54,7 @@ func (n *Recovery) restoreSnapshot(ctx context.Context, _ *node.Node, o *ops.Run
 // beginAnew makes this node the only one of a new generation.
 func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverRequest) (api.RecoverResult, error) {
 	var r api.RecoverResult
-	o.Say("looking whether any other member answers")
+	o.Report("looking whether any other member answers")
 	p, b, err := n.planRecovery(ctx, req)
 	if err != nil {
 		return r, err
@@ -62,13 +62,13 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 	if p.Refusal != "" {
 		return r, cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}
-	o.Say("%s", p.Holds)
+	o.Report("%s", p.Holds)
 	barred := n.host.Standing.Fenced() != nil
 	if n.host.Etcd() != nil {
 		if r.Snapshot, err = n.addSnapshot(ctx, reasonBefore+"-"+o.Kind()); err != nil {
 			return r, fmt.Errorf("save the present state first: %w", err)
 		}
-		o.Say("the present state is saved in %s", r.Snapshot)
+		o.Report("the present state is saved in %s", r.Snapshot)
 	}
 	source := r.Snapshot
 	if req.File != "" {
@@ -87,19 +87,19 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 	g := selffence.Generation{Number: p.Generation, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name,
 		Former: mergeFormer(n.Config.Name, old.Former, held.Former)}
 	r.Generation, r.Lost, r.OldEtcd = g.Number, p.Lost, fmt.Sprintf("%s-generation%d-%s", n.Paths.Etcd(), max(old.Number, 1), g.At.Format("20060102T150405"))
-	o.Leaves("nothing has changed but that a snapshot was saved: run the command again")
+	o.IfAborted("nothing has changed but that a snapshot was saved: run the command again")
 	// From here on it goes to its end, whoever hangs up.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), beginTimeout+primaryTimeout)
 	defer cancel()
-	o.Say("stopping this node's etcd")
+	o.Report("stopping this node's etcd")
 	if err := n.host.WithoutEtcd(ctx, func(ctx context.Context) error { return n.replaceEtcd(ctx, o, source, g, b, r.OldEtcd) }); err != nil {
 		return r, err
 	}
-	o.Leaves("generation %d has begun on this node; pgha status says how far it has come", g.Number)
+	o.IfAborted("generation %d has begun on this node; pgha status says how far it has come", g.Number)
 	n.Event(api.EventRecovery, n.Config.Name, o.Actor(), "generation %d was begun on %s without %s. %s", g.Number, n.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
-	o.Say("generation %d has begun; the old etcd directory is %s", g.Number, r.OldEtcd)
+	o.Report("generation %d has begun; the old etcd directory is %s", g.Number, r.OldEtcd)
 	if barred { // what it has stopped stays so in this daemon
-		o.Say("restart pgha on this node now: systemctl restart pgha")
+		o.Report("restart pgha on this node now: systemctl restart pgha")
 		return r, nil
 	}
 	if r.Leader = n.awaitPrimary(ctx, o); r.Leader == "" {
@@ -136,10 +136,10 @@ func (n *Recovery) awaitEtcd(ctx context.Context) {
 func (n *Recovery) awaitPrimary(ctx context.Context, o *ops.Run) string {
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	o.Say("waiting until PostgreSQL here is the primary")
+	o.Report("waiting until PostgreSQL here is the primary")
 	for {
 		if s := n.host.Gate(); s.Self && s.State == gate.Open && n.host.Etcd() != nil {
-			o.Say("%s is the primary", n.Config.Name)
+			o.Report("%s is the primary", n.Config.Name)
 			return n.Config.Name
 		}
 		if !node.Sleep(ctx, 100*time.Millisecond) {
@@ -161,7 +161,7 @@ func (n *Recovery) replaceEtcd(ctx context.Context, o *ops.Run, source string, g
 	if embedded.HoldsMember(cfg) {
 		// An attempt was cut off, maybe right after the exchange: then this is the
 		// old etcd, and nothing else has what it holds.
-		o.Say("an attempt was cut off; what it left is kept as %s", aside+"-before")
+		o.Report("an attempt was cut off; what it left is kept as %s", aside+"-before")
 		if err := os.Rename(fresh, aside+"-before"); err != nil {
 			return fmt.Errorf("keep what an attempt left: %w", err)
 		}
@@ -183,11 +183,11 @@ func (n *Recovery) replaceEtcd(ctx context.Context, o *ops.Run, source string, g
 	segment := int64(16 << 20)
 	cfg.ClientURL, cfg.WALSegmentBytes, cfg.Bootstrap = "", segment, false
 	cfg.FatalFile = filepath.Join(fresh, "fatal.json")
-	o.Say("making a new etcd of one member from %s", source)
+	o.Report("making a new etcd of one member from %s", source)
 	if g, err = n.prepareEtcd(ctx, db, cfg, o, g, b); err != nil {
 		return errors.Join(fmt.Errorf("prepare the new etcd: %w", err), os.RemoveAll(fresh))
 	}
-	o.Leaves("generation %d may have begun on this node: restart pgha here and see what pgha status says before anything is repeated. The old etcd is kept as %s or %s",
+	o.IfAborted("generation %d may have begun on this node: restart pgha here and see what pgha status says before anything is repeated. The old etcd is kept as %s or %s",
 		g.Number, aside, fresh)
 	if err := embedded.Exchange(fresh, n.Paths.Etcd(), aside); err != nil {
 		return err
@@ -287,7 +287,7 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 	}
 	put := []clientv3.Op{clientv3.OpPut(store.Prefix()+selffence.KeyGeneration, string(generation))}
 	if r, ok := n.nextRecord(b); ok {
-		o.Say("the gate's record begins at epoch %d", r.Epoch)
+		o.Report("the gate's record begins at epoch %d", r.Epoch)
 		put = append(put, clientv3.OpPut(n.GateKey(), r.Encode()))
 	}
 	put = append(put, n.keptSecrets(store.Prefix(), b)...)

@@ -281,8 +281,8 @@ func TestReplaceEtcd(t *testing.T) {
 	if _, err := os.Stat(aside); err != nil {
 		t.Errorf("the old etcd was not kept: %v", err)
 	}
-	if !strings.HasPrefix(o.Left(), "generation 2 may have begun") {
-		t.Errorf("an error after the exchange would say that %s", o.Left())
+	if !strings.HasPrefix(o.AbortState(), "generation 2 may have begun") {
+		t.Errorf("an error after the exchange would say that %s", o.AbortState())
 	}
 	for _, left := range []string{n.Paths.Etcd() + ".new", filepath.Join(n.Paths.Lib, "recover.db")} {
 		if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) {

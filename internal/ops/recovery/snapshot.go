@@ -180,7 +180,7 @@ func (n *Recovery) SaveBefore(ctx context.Context, o *ops.Run) error {
 	if err != nil {
 		return fmt.Errorf("save the cluster's state first: %w", err)
 	}
-	o.Say("the cluster's state is saved in %s", file)
+	o.Report("the cluster's state is saved in %s", file)
 	return nil
 }
 

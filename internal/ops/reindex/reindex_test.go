@@ -66,7 +66,7 @@ func TestReindexPlan(t *testing.T) {
 }
 
 func TestPace(t *testing.T) {
-	p := newPace(&ops.Teller{Tell: func(string, ...any) {}}, riga(collation.Changed, "2.41", "2.41"))
+	p := newPace(&ops.Reporter{Printf: func(string, ...any) {}}, riga(collation.Changed, "2.41", "2.41"))
 	index := collation.Index{Name: "i", Bytes: 1 << 20}
 	if got, want := p.text(index, 0, time.Minute), "0 of 1 indexes, 0 % of 1.0 MB: now i"; got != want {
 		t.Errorf("%s, want %s", got, want)

@@ -63,11 +63,11 @@ func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		}
 		if refreshed > 0 {
 			out.Databases = append(out.Databases, name)
-			r.Say("database %s: the hosts' versions are on record", name)
+			r.Report("database %s: the hosts' versions are on record", name)
 		}
 	}
 	if len(out.Databases) == 0 && refused == nil {
-		r.Say("there is nothing to do")
+		r.Report("there is nothing to do")
 	}
 	return out, refused
 }
@@ -89,7 +89,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		if len(d.Orders) == 0 {
 			continue
 		}
-		r.Leaves("%d indexes are made again; repeat the command, and it goes on from there", pace.made)
+		r.IfAborted("%d indexes are made again; repeat the command, and it goes on from there", pace.made)
 		faults, err := remake(ctx, n, o.primary, d, pace)
 		if errors.Is(err, collation.ErrBusy) {
 			err = cluster.Errorf(cluster.CodeConflict, "database %s: %s: wait until that has ended, and repeat", name, err)
@@ -99,7 +99,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 			return out, err
 		}
 		for _, f := range faults {
-			r.Say("database %s: %s. See them: pgha psql -d %s -c %s", name, f.What, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.Mend))
+			r.Report("database %s: %s. See them: pgha psql -d %s -c %s", name, f.What, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.Mend))
 		}
 		if len(faults) > 0 && first == "" {
 			first = name
@@ -112,17 +112,17 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		if refreshed > 0 && len(faults) == 0 {
 			out.Databases = append(out.Databases, name)
 			n.Event(api.EventConfig, "", r.Actor(), "database %s is sorted as the hosts do it: %d indexes were made again", name, len(d.Indexes))
-			r.Say("database %s is sorted as the hosts do it", name)
+			r.Report("database %s is sorted as the hosts do it", name)
 			forget(ctx, n, d)
 		}
 	}
 	if len(wrong) > 0 {
-		r.Leaves("all other indexes are made again")
+		r.IfAborted("all other indexes are made again")
 		return out, cluster.Errorf(cluster.CodeConflict, "%d things have to be fixed by hand, the first in database %s: %s. Delete or change the rows that are wrong, then repeat: %s",
 			len(wrong), first, wrong[0].What, remedy(first))
 	}
 	if len(out.Databases) == 0 {
-		r.Say("there is nothing to do")
+		r.Report("there is nothing to do")
 	}
 	return out, nil
 }
@@ -130,7 +130,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 // remake makes the indexes of a database anew, but for those that an earlier run has made.
 func remake(ctx context.Context, n *node.Node, primary string, d collation.Database, p *pace) ([]collation.Fault, error) {
 	if len(d.Indexes) > 0 {
-		p.steps.Say("database %s: making %d indexes again", d.Name, len(d.Indexes))
+		p.steps.Report("database %s: making %d indexes again", d.Name, len(d.Indexes))
 	}
 	kept, err := recall(ctx, n, d)
 	if err != nil {
@@ -179,17 +179,17 @@ func newPace(steps ops.Steps, o observation) *pace {
 func (p *pace) finished(i collation.Index) {
 	p.made++
 	p.done += i.Bytes
-	p.steps.Leaves("%d of %d indexes are made again; repeat the command, and it goes on from there", p.made, p.count)
+	p.steps.IfAborted("%d of %d indexes are made again; repeat the command, and it goes on from there", p.made, p.count)
 }
 
 func (p *pace) doing(i collation.Index, share float64, waits string) {
 	if waits != "" && waits != p.waits {
-		p.steps.Say("%s waits for the end of a transaction: %s", i.Name, waits)
+		p.steps.Report("%s waits for the end of a transaction: %s", i.Name, waits)
 	}
 	p.waits = waits
 	if now := time.Now(); now.Sub(p.told) >= paceEvery {
 		p.told = now
-		p.steps.Say("%s", p.text(i, share, now.Sub(p.start)))
+		p.steps.Report("%s", p.text(i, share, now.Sub(p.start)))
 	}
 }
 

@@ -113,14 +113,14 @@ func maintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Maintena
 		if _, err := switchover.Move(ctx, n, o, "", true); err != nil {
 			return nil, err
 		}
-		o.Leaves("the primary has switched over; %s is not in maintenance yet: repeat the command", req.Node)
+		o.IfAborted("the primary has switched over; %s is not in maintenance yet: repeat the command", req.Node)
 	case maintenanceKeep:
-		o.Say("nobody can take over: %s stays the primary", req.Node)
+		o.Report("nobody can take over: %s stays the primary", req.Node)
 	case maintenanceNone:
 		if req.Leave {
-			o.Say("%s is not in maintenance", req.Node)
+			o.Report("%s is not in maintenance", req.Node)
 		} else {
-			o.Say("%s is in maintenance already", req.Node)
+			o.Report("%s is in maintenance already", req.Node)
 		}
 	}
 	if what != maintenanceNone {
@@ -152,11 +152,11 @@ func mark(ctx context.Context, n *node.Node, o *ops.Run, req api.MaintenanceRequ
 	}
 	n.Wake()
 	if req.Leave {
-		o.Leaves("%s is out of maintenance; it takes its part again by itself", req.Node)
+		o.IfAborted("%s is out of maintenance; it takes its part again by itself", req.Node)
 		n.Event(api.EventOperation, req.Node, o.Actor(), "%s is out of maintenance", req.Node)
 		return nil
 	}
-	o.Leaves("%s is in maintenance, and may not have taken notice yet", req.Node)
+	o.IfAborted("%s is in maintenance, and may not have taken notice yet", req.Node)
 	n.Event(api.EventOperation, req.Node, o.Actor(), "%s is in maintenance%s", req.Node, api.Because(req.Reason))
 	return nil
 }
@@ -173,7 +173,7 @@ func patroniSees(v patroni.ClusterView, m cluster.Member) (shown, runs bool) {
 // no commit waits for it.
 func waitTagged(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.Waker(n)
-	return ops.Until(ctx, o, 100*time.Millisecond, "wait until "+name+" has taken notice", func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has taken notice", func(ctx context.Context) (string, bool, error) {
 		m, l, err := freshMember(ctx, n, name)
 		shown, runs := patroniSees(l.View, m)
 		switch {
@@ -182,9 +182,9 @@ func waitTagged(ctx context.Context, n *node.Node, o *ops.Run, name string) erro
 		case m.Maintenance == nil:
 			return "", false, fmt.Errorf("%s has been taken out of maintenance meanwhile", name)
 		case m.Role != cluster.RoleData:
-			o.Say("%s is in maintenance", name)
+			o.Report("%s is in maintenance", name)
 		case !runs:
-			o.Say("%s is in maintenance; its Patroni does not run and takes notice when it starts", name)
+			o.Report("%s is in maintenance; its Patroni does not run and takes notice when it starts", name)
 		case !shown:
 			wake(ctx, name)
 			return "for the Patroni of " + name + " to take notice", false, nil
@@ -192,9 +192,9 @@ func waitTagged(ctx context.Context, n *node.Node, o *ops.Run, name string) erro
 			wake(ctx, l.View.Leader)
 			return "", false, nil
 		case m.Maintenance.Primary:
-			o.Say("%s is in maintenance and stays the primary: to stop it stops the database", name)
+			o.Report("%s is in maintenance and stays the primary: to stop it stops the database", name)
 		default:
-			o.Say("%s is in maintenance: it is not promoted, and no commit waits for it", name)
+			o.Report("%s is in maintenance: it is not promoted, and no commit waits for it", name)
 		}
 		return "", true, nil
 	})
@@ -203,7 +203,7 @@ func waitTagged(ctx context.Context, n *node.Node, o *ops.Run, name string) erro
 // waitBack waits until a node takes its part again.
 func waitBack(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.Waker(n)
-	return ops.Until(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again", func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again", func(ctx context.Context) (string, bool, error) {
 		m, l, err := freshMember(ctx, n, name)
 		shown, runs := patroniSees(l.View, m)
 		_, answers := n.Peers.RecentReports()[l.View.Leader]
@@ -212,14 +212,14 @@ func waitBack(ctx context.Context, n *node.Node, o *ops.Run, name string) error 
 		case err != nil:
 			return "", false, nil
 		case m.Role != cluster.RoleData:
-			o.Say("%s is out of maintenance", name)
+			o.Report("%s is out of maintenance", name)
 		case !runs:
-			o.Say("%s is out of maintenance, but its Patroni does not run: start it (systemctl start pgha)", name)
+			o.Report("%s is out of maintenance, but its Patroni does not run: start it (systemctl start pgha)", name)
 		case !shown:
 			wake(ctx, name)
 			return "", false, nil
 		case back != "":
-			o.Say("%s is out of maintenance%s", name, back)
+			o.Report("%s is out of maintenance%s", name, back)
 		default:
 			wake(ctx, l.View.Leader)
 			return "until " + name + " is in sync again", false, nil

@@ -88,30 +88,30 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 	before, silent := n.PatroniStatus(ctx, m) // its Patroni may be what is broken
 	switch {
 	case req.Discard && silent != nil: // as where pgha holds it, for want of disk
-		op.Say("%s: its Patroni does not answer; stopping PostgreSQL and deleting its data", req.Node)
-		op.Leaves("the data of %s may be deleted in part: repeat the same command", req.Node)
+		op.Report("%s: its Patroni does not answer; stopping PostgreSQL and deleting its data", req.Node)
+		op.IfAborted("the data of %s may be deleted in part: repeat the same command", req.Node)
 		if _, err := DiscardTask.RunOn(ctx, n, m, DiscardRequest{Primary: from.Leader}); err != nil {
 			return api.ReinitResult{}, err
 		}
 	case req.Discard:
-		op.Say("%s: deleting its data", req.Node)
-		op.Leaves("Patroni on %s was asked to delete its data and to copy that of %s, and goes on by itself: pgha status", req.Node, from.Leader)
+		op.Report("%s: deleting its data", req.Node)
+		op.IfAborted("Patroni on %s was asked to delete its data and to copy that of %s, and goes on by itself: pgha status", req.Node, from.Leader)
 		if err := n.Patroni(m).Reinitialize(ctx, true); err != nil {
 			return api.ReinitResult{}, fmt.Errorf("have %s copy again: %w", req.Node, err)
 		}
 	default:
-		op.Say("%s: stopping PostgreSQL and moving its data aside", req.Node)
-		op.Leaves("%s may have stopped; it starts again by itself, with its old data or a new copy: pgha status", req.Node)
+		op.Report("%s: stopping PostgreSQL and moving its data aside", req.Node)
+		op.IfAborted("%s may have stopped; it starts again by itself, with its old data or a new copy: pgha status", req.Node)
 		a, err := SetAsideTask.RunOn(ctx, n, m, SetAsideRequest{Bytes: uint64(r.Bytes), Primary: from.Leader})
 		if err != nil {
 			return api.ReinitResult{}, err
 		}
 		if r.Aside = a.Path; r.Aside != "" {
-			op.Say("%s: the old data is in %s", req.Node, r.Aside)
+			op.Report("%s: the old data is in %s", req.Node, r.Aside)
 		}
 	}
 	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s", from.Leader, config.FormatBytes(uint64(r.Bytes)), asideText(r.Aside))
-	op.Leaves("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, kept(r.Aside))
+	op.IfAborted("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, kept(r.Aside))
 	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
 		return api.ReinitResult{}, err
 	}
@@ -119,7 +119,7 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 		return api.ReinitResult{}, err
 	}
 	if r.Aside != "" {
-		op.Say("remove the old data when you are sure: rm -r %s on %s", r.Aside, req.Node)
+		op.Report("remove the old data when you are sure: rm -r %s on %s", r.Aside, req.Node)
 	}
 	return r, nil
 }
@@ -155,25 +155,25 @@ func (c *copyWatch) due(now time.Time, done, total int64) bool {
 
 // watchCopy tells how far the copy is until PostgreSQL has started from it.
 func watchCopy(ctx context.Context, n *node.Node, tell ops.Steps, from source, m cluster.Member, before string) error {
-	tell.Say("%s: copying the data of %s", m.Name, from.Leader)
+	tell.Report("%s: copying the data of %s", m.Name, from.Leader)
 	watch, state := copyWatch{at: time.Now()}, ""
 	for {
 		st, err := n.PatroniStatus(ctx, m)
 		switch {
 		case err != nil: // Patroni is only starting
 		case st.PostmasterStart != "" && st.PostmasterStart != before:
-			tell.Say("%s: PostgreSQL has started from the copy", m.Name)
+			tell.Report("%s: PostgreSQL has started from the copy", m.Name)
 			return nil
 		case st.State != state:
 			state = st.State
-			tell.Say("%s: %s", m.Name, state)
+			tell.Report("%s: %s", m.Name, state)
 		}
 		// Its old slot may have been given up, and would be of no use to the copy.
 		if _, err := postgres.DropSpent(ctx, from.conn, []string{patroni.SlotName(m.Name)}); err != nil {
 			n.Log.Debug("cannot look at the slot of a new copy", "node", m.Name, "err", err)
 		}
 		if done, total, err := copied(ctx, from.conn, m); err == nil && watch.due(time.Now(), done, total) {
-			tell.Say("%s: copied %s of %s", m.Name, config.FormatBytes(uint64(done)), config.FormatBytes(uint64(max(done, total))))
+			tell.Report("%s: copied %s of %s", m.Name, config.FormatBytes(uint64(done)), config.FormatBytes(uint64(max(done, total))))
 		}
 		l, err := n.Leadership(ctx)
 		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {

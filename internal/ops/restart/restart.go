@@ -222,7 +222,7 @@ func restart(ctx context.Context, n *node.Node, op *ops.Run, req api.RestartRequ
 		return api.RestartResult{}, err
 	}
 	if p.empty() {
-		op.Say("nothing waits for a restart")
+		op.Report("nothing waits for a restart")
 		return api.RestartResult{Restarted: []string{}}, nil
 	}
 	return restartAll(ctx, n, op, o, p)
@@ -301,7 +301,7 @@ func stillPending(ctx context.Context, n *node.Node, tell *ops.Run, before resta
 		}
 	}
 	if len(r.StillPending) > 0 {
-		tell.Say("settings of %s are still not in force: a value became smaller that the primary has to take first: pgha restart --rolling --pending",
+		tell.Report("settings of %s are still not in force: a value became smaller that the primary has to take first: pgha restart --rolling --pending",
 			strings.Join(r.StillPending, ", "))
 	}
 	return nil
@@ -310,18 +310,18 @@ func stillPending(ctx context.Context, n *node.Node, tell *ops.Run, before resta
 // askRestart has the Patroni of a member restart its PostgreSQL, and meanwhile
 // keeps the primary's awake, which has to let go of a synchronous standby first.
 func askRestart(ctx context.Context, n *node.Node, tell ops.Steps, leader string, m cluster.Member) error {
-	tell.Say("%s: writing a checkpoint, so that it stops quickly", m.Name)
+	tell.Report("%s: writing a checkpoint, so that it stops quickly", m.Name)
 	if _, err := switchover.CheckpointTask.RunOn(ctx, n, m, node.None{}); err != nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("write a checkpoint on %s: %w", m.Name, context.Cause(ctx))
 		}
-		tell.Say("%s: without it: %v", m.Name, err)
+		tell.Report("%s: without it: %v", m.Name, err)
 	}
 	if m.Name == leader {
 		defer switchover.Hold(ctx, n, tell, m)()
 	}
-	tell.Say("%s: restarting PostgreSQL", m.Name)
-	tell.Leaves("PostgreSQL on %s was asked to restart, and does it by itself: pgha status", m.Name)
+	tell.Report("%s: restarting PostgreSQL", m.Name)
+	tell.IfAborted("PostgreSQL on %s was asked to restart, and does it by itself: pgha status", m.Name)
 	primary, err := n.Member(leader)
 	if err != nil {
 		return err
@@ -374,14 +374,14 @@ func restartPrimary(ctx context.Context, n *node.Node, tell ops.Steps, name stri
 	if err := askRestart(ctx, n, tell, name, m); err != nil {
 		return err
 	}
-	return ops.Until(ctx, tell, 200*time.Millisecond, "wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, tell, 200*time.Millisecond, "wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
 		if r, err := n.FetchReport(ctx, m); err == nil && switchover.TakesWrites(r) {
-			tell.Say("%s takes writes again; the restart took %s", name, time.Since(began).Round(100*time.Millisecond))
-			tell.Leaves("PostgreSQL on %s has restarted", name)
+			tell.Report("%s takes writes again; the restart took %s", name, time.Since(began).Round(100*time.Millisecond))
+			tell.IfAborted("PostgreSQL on %s has restarted", name)
 			return "", true, nil
 		}
 		if l, err := n.Leadership(ctx); err == nil && l.Serving() != "" && l.Serving() != name {
-			tell.Leaves("%s is the primary", l.Serving())
+			tell.IfAborted("%s is the primary", l.Serving())
 			return "", false, cluster.Errorf(cluster.CodeUnavailable, "%s was not back in time, and %s has taken over: pgha logs postgres on %s says why", name, l.Serving(), name)
 		}
 		return "", false, nil
@@ -401,7 +401,7 @@ func waitReplayed(ctx context.Context, n *node.Node, tell ops.Steps, replica, pr
 	}
 	var end uint64
 	what := fmt.Sprintf("wait until %s has replayed the restart of %s", replica, primary)
-	return ops.Until(ctx, tell, 200*time.Millisecond, what, func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, tell, 200*time.Millisecond, what, func(ctx context.Context) (string, bool, error) {
 		if end == 0 {
 			if st, err := n.PatroniStatus(ctx, lead); err == nil {
 				end = st.Location
@@ -416,7 +416,7 @@ func waitReplayed(ctx context.Context, n *node.Node, tell ops.Steps, replica, pr
 // Patroni or PostgreSQL has just started is left out for a moment.
 func waitSuccessor(ctx context.Context, n *node.Node, tell ops.Steps) error {
 	end := time.Now().Add(successorTimeout)
-	return ops.Until(ctx, tell, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, tell, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
 		o, l, err := switchover.Observe(ctx, n)
 		if err == nil {
 			_, err = switchover.Decide(o, "")
@@ -453,7 +453,7 @@ func restartByHandOver(ctx context.Context, n *node.Node, tell ops.Steps, async 
 		return r.To, fmt.Errorf("ask Patroni of %s: %w", name, err)
 	}
 	if after.PostmasterStart != before.PostmasterStart {
-		tell.Say("%s: PostgreSQL has started again for its new role", name)
+		tell.Report("%s: PostgreSQL has started again for its new role", name)
 		return r.To, nil
 	}
 	return r.To, restartReplica(ctx, n, tell, async, r.To, name)
@@ -470,7 +470,7 @@ func renewPrograms(ctx context.Context, n *node.Node, tell ops.Steps, name strin
 		return nil, fmt.Errorf("start the new programs of %s: %w", name, err)
 	}
 	if len(r.Parts) > 0 {
-		tell.Say("%s: %s started again; PostgreSQL and sessions go on", name, strings.Join(r.Parts, " and "))
+		tell.Report("%s: %s started again; PostgreSQL and sessions go on", name, strings.Join(r.Parts, " and "))
 	}
 	return r.Parts, nil
 }
@@ -503,11 +503,11 @@ func reload(ctx context.Context, n *node.Node, op *ops.Run, req api.ReloadReques
 	for _, m := range members {
 		// One that is down reads its configuration when it starts; the others need not wait for it.
 		if _, err := ReloadTask.RunOn(ctx, n, m, node.None{}); err != nil {
-			op.Leaves("reloaded: %s", strings.Join(append(out.Reloaded, "and no other"), ", "))
+			op.IfAborted("reloaded: %s", strings.Join(append(out.Reloaded, "and no other"), ", "))
 			errs = append(errs, fmt.Errorf("reload %s: %w", m.Name, err))
 			continue
 		}
-		op.Say("%s: Patroni, PostgreSQL and HAProxy have read their configuration again", m.Name)
+		op.Report("%s: Patroni, PostgreSQL and HAProxy have read their configuration again", m.Name)
 		out.Reloaded = append(out.Reloaded, m.Name)
 	}
 	return out, errors.Join(errs...)

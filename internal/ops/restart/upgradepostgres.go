@@ -88,7 +88,7 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 		}
 	}
 	if len(out.Restarted)+len(out.Renewed) == 0 {
-		op.Say("everything runs as it is on disk: nothing was restarted")
+		op.Report("everything runs as it is on disk: nothing was restarted")
 	}
 	return out, nil
 }
@@ -119,8 +119,8 @@ func upgradePackagesOf(ctx context.Context, n *node.Node, op *ops.Run, name stri
 	if err != nil {
 		return err
 	}
-	op.Say("%s: upgrading the packages on disk", name)
-	op.Leaves("packages may be upgraded on %s, and what waits for a restart is in pgha status: repeat the command", name)
+	op.Report("%s: upgrading the packages on disk", name)
+	op.IfAborted("packages may be upgraded on %s, and what waits for a restart is in pgha status: repeat the command", name)
 	u, err := UpgradePackagesTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return fmt.Errorf("upgrade the packages of %s: %w", name, err)
@@ -131,7 +131,7 @@ func upgradePackagesOf(ctx context.Context, n *node.Node, op *ops.Run, name stri
 		text = strings.Join(u.Changed, ", ")
 		n.Event(api.EventUpgrade, name, op.Actor(), "packages upgraded: %s", text)
 	}
-	op.Say("%s: %s", name, text)
+	op.Report("%s: %s", name, text)
 	return nil
 }
 

@@ -28,7 +28,7 @@ func archiveCurrentWAL(ctx context.Context, n *node.Node, leader string, run *op
 		err = archiveWALOn(ctx, n, leader)
 	}
 	if err != nil && ctx.Err() == nil {
-		run.Say("the newest WAL is not in the store (%v): the last minutes may be missing", err)
+		run.Report("the newest WAL is not in the store (%v): the last minutes may be missing", err)
 	}
 }
 

@@ -242,8 +242,8 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 		return api.RestoreCheck{}, err
 	}
 	archiveCurrentWAL(ctx, n, c.leader, run)
-	run.Leaves("%s removes what it has copied, and the last check is the one before", name)
-	run.Say("%s: restoring the newest state", name)
+	run.IfAborted("%s removes what it has copied, and the last check is the one before", name)
+	run.Report("%s: restoring the newest state", name)
 	out, err := withNodeProgress(ctx, n, run, m, func() (api.RestoreCheck, error) { return CheckTask.RunOn(ctx, n, m, node.None{}) })
 	if err != nil {
 		return out, wrapNodeError(name, err)
@@ -258,8 +258,8 @@ func runCheck(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) (api
 	if err := saveCheck(ctx, n, out); err != nil {
 		return out, err
 	}
-	run.Leaves("")
-	run.Say("%s", out.Words())
+	run.IfAborted("")
+	run.Report("%s", out.Words())
 	n.Event(api.EventOperation, name, run.Actor(), "restore check: %s", out.Words())
 	return out, nil
 }
@@ -270,7 +270,7 @@ func saveCheck(ctx context.Context, n *node.Node, c api.RestoreCheck) error {
 	if err != nil {
 		return fmt.Errorf("encode restore check: %w", err)
 	}
-	err = ops.Patient(ctx, func(ctx context.Context) error { // the check may have taken hours
+	err = ops.RetryEtcd(ctx, func(ctx context.Context) error { // the check may have taken hours
 		client, err := n.Etcd()
 		if err != nil {
 			return err

@@ -138,7 +138,7 @@ func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time
 		}
 	}
 	if err != nil && len(files) > 0 {
-		s.run.Say("a repository cannot be read, so the list may be incomplete: %s", err)
+		s.run.Report("a repository cannot be read, so the list may be incomplete: %s", err)
 	}
 	if len(files) == 0 {
 		return nil, cmp.Or(err, errors.New("no WAL was archived in that period: see pgha backup"))
@@ -159,18 +159,18 @@ func (s *dropSearch) scan(ctx context.Context, p Workspace, files archivedFiles)
 	var unreadable int
 	for i, position := range positions {
 		f := files[position]
-		if time.Since(reported) > ops.ProgressEvery {
-			s.run.Say("reading WAL file %d of %d", i+1, len(files))
+		if time.Since(reported) > ops.ProgressInterval {
+			s.run.Report("reading WAL file %d of %d", i+1, len(files))
 			reported = time.Now()
 		}
 		if i > 0 && position != positions[i-1]+1 {
-			s.run.Say("WAL is missing before %s: the list may be incomplete", f)
+			s.run.Report("WAL is missing before %s: the list may be incomplete", f)
 		}
 		if err := f.engine.Get(ctx, f.repo, f.String(), path); err != nil {
 			if unreadable++; unreadable > maxUnreadableWAL || ctx.Err() != nil {
 				return err
 			}
-			s.run.Say("the WAL file %s cannot be read, so the list may be incomplete: %s", f, err)
+			s.run.Report("the WAL file %s cannot be read, so the list may be incomplete: %s", f, err)
 			continue
 		}
 		file, err := fsx.Open(path)

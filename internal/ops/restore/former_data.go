@@ -79,7 +79,7 @@ func (state restoreState) undoStatus() *api.Undo {
 // RunFormerDataCleanup deletes this node's former data when it expires.
 func (r *Manager) RunFormerDataCleanup(ctx context.Context) error {
 	for node.WaitTick(ctx, schedulerInterval) {
-		if state := r.state.Known(); state != nil && len(state.formerDataOn(r.n.Config.Name)) > 0 {
+		if state := r.state.Cached(); state != nil && len(state.formerDataOn(r.n.Config.Name)) > 0 {
 			r.n.ProblemContext(ctx, api.CodeFormerData, r.expireFormerData(ctx))
 		} else {
 			r.n.ProblemContext(ctx, api.CodeFormerData, nil) // no former data remains
@@ -98,7 +98,7 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 		live, err := patroni.InspectDataDir(r.n.Config.Postgres.DataDir)
 		return decideFormerExpiry(state.Current, state.formerDataOn(r.n.Config.Name), err == nil && live.State == patroni.DataDirValid, free, total, time.Now())
 	}
-	if name, _ := due(*r.state.Known()); name == "" {
+	if name, _ := due(*r.state.Cached()); name == "" {
 		return nil
 	}
 	ctx, release, err := r.beginJob(ctx, "the removal of what a restore has moved aside")
@@ -106,7 +106,7 @@ func (r *Manager) expireFormerData(ctx context.Context) error {
 		return nil // retried later
 	}
 	defer release()
-	state, rev, err := r.state.Fresh(ctx)
+	state, rev, err := r.state.Fetch(ctx)
 	if err != nil {
 		return nil // without a quorum, a running restore cannot be ruled out
 	}

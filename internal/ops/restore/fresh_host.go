@@ -215,7 +215,7 @@ func (h FreshHost) newRecovery(report func(format string, args ...any)) *recover
 	r.external.rewound, r.external.staging = true, h.Clone // even the latest state lacks the WAL that was not archived
 	meter, last := ops.NewCopyMeter(time.Now()), time.Now()
 	reportThrottled := func(text string) {
-		if time.Since(last) >= ops.ProgressEvery {
+		if time.Since(last) >= ops.ProgressInterval {
 			last = time.Now()
 			report("%s", text)
 		}

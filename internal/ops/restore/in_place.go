@@ -182,7 +182,7 @@ func (o preflight) copiesFirst() bool { return o.nodeResult.CopiesFirst && o.lea
 // observe fills in the state of the cluster, and returns the etcd revision of its restores.
 func (r *Manager) observe(ctx context.Context, n *node.Node, req *request) (rev int64, err error) {
 	*req = request{undo: req.undo, to: req.to}
-	if req.restoreState, rev, err = r.state.Fresh(ctx); err != nil {
+	if req.restoreState, rev, err = r.state.Fetch(ctx); err != nil {
 		return 0, err
 	}
 	// A switchover may be in progress.
@@ -375,7 +375,7 @@ func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 	}
 	switch o.step {
 	case stepDone:
-		run.Say("the last restore is taken back already")
+		run.Report("the last restore is taken back already")
 		return api.Restored{Node: o.Last.Node}, nil
 	case stepAbort:
 		return out, r.abort(ctx, n, run, o.nodeRemoved)
@@ -388,7 +388,7 @@ func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 				return out, err
 			}
 		}
-		run.Say("going on with %s, begun at %s", *o.Current, formatTime(o.Current.Since))
+		run.Report("going on with %s, begun at %s", *o.Current, formatTime(o.Current.Since))
 	case stepBegin:
 		if err := r.start(ctx, n, run, o); err != nil {
 			return out, err
@@ -401,12 +401,12 @@ func (r *Manager) restoreInPlace(ctx context.Context, n *node.Node, run *ops.Run
 func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o preflight) error {
 	if o.leader != "" {
 		// The present state must stay restorable.
-		run.Say("%s: archiving the newest WAL", o.leader)
+		run.Report("%s: archiving the newest WAL", o.leader)
 		err := archiveWALOn(ctx, n, o.leader)
 		switch unreachable := errors.As(err, new(*pgconn.ConnectError)); {
 		case err == nil:
 		case o.undo, unreachable && o.to != target{}: // a broken database does not answer
-			run.Say("the last commits may not be archived: %v", err)
+			run.Report("the last commits may not be archived: %v", err)
 			o.nodeResult.CopiesFirst = false
 		default:
 			return errNotArchived(err)
@@ -440,7 +440,7 @@ func (r *Manager) start(ctx context.Context, n *node.Node, run *ops.Run, o prefl
 // runPhases runs the remaining phases of the stored operation.
 func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (out api.Restored, err error) {
 	for {
-		state, rev, err := r.state.Await(ctx)
+		state, rev, err := r.state.FetchWithRetry(ctx)
 		if err != nil {
 			return out, err
 		}
@@ -452,7 +452,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 		if err != nil {
 			return out, cluster.Errorf(cluster.CodeConflict, "%s is no member any more, and %s was made there: pgha restore undo", op.Node, op)
 		}
-		run.Leaves("%s has not ended: go on with %s, see pgha status", op, op.resumeCommand())
+		run.IfAborted("%s has not ended: go on with %s, see pgha status", op, op.resumeCommand())
 		var extraOps []clientv3.Op
 		switch op.Phase {
 		case phaseStopReplicas:
@@ -466,12 +466,12 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				return out, errors.Join(wrapNodeError(op.Node, err), r.abort(ctx, n, run, false))
 			}
 			if op.Phase = phaseSwap; !op.Discard {
-				run.Say("%s: the restored data is verified: %d databases, %s%s", op.Node, result.Databases, formatBytes(result.Size), formatLastCommit(result.Newest))
+				run.Report("%s: the restored data is verified: %d databases, %s%s", op.Node, result.Databases, formatBytes(result.Size), formatLastCommit(result.Newest))
 				op.Newest = result.Newest
 			}
 		case phaseSwap:
 			if op.Discard {
-				run.Say("%s: making the present data into the state of %s", m.Name, cmp.Or(op.To, "before the last restore"))
+				run.Report("%s: making the present data into the state of %s", m.Name, cmp.Or(op.To, "before the last restore"))
 				_, err = withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
 			}
 			var result Result
@@ -479,15 +479,15 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 				result, err = SwapTask.RunOn(ctx, n, m, node.None{})
 			}
 			if err != nil {
-				run.Leaves("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
+				run.IfAborted("%s", op.recoveryAdvice(node.RemoveCommand(n.Status(ctx).Members, op.Node)))
 				return out, wrapNodeError(op.Node, err)
 			}
 			t, former := timelineFork{At: op.Stopped, From: op.From, To: result.Timeline, Description: op.String(), Node: op.Node, Aside: op.Aside}, "the former data is in "+op.Aside
 			if op.Newest = result.Newest; op.Discard {
 				t.Aside, former = "", "the former data was overwritten"
 			}
-			run.Say("%s: it is in place; %s", op.Node, former)
-			result.report(func(format string, args ...any) { run.Say("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
+			run.Report("%s: it is in place; %s", op.Node, former)
+			result.report(func(format string, args ...any) { run.Report("%s: %s", op.Node, fmt.Sprintf(format, args...)) })
 			state.Forks = append(state.Forks, t)
 			extraOps = deletePatroniKeys(n, patroni.KeyStatus, patroni.KeySync, patroni.KeyFailover)
 			n.Event(api.EventRecovery, op.Node, run.Actor(), "%s: the database has another state now%s; %s", op, formatLastCommit(result.Newest), former)
@@ -496,7 +496,7 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			if err := awaitPrimary(ctx, n, run, op.Node); err != nil {
 				return out, err
 			}
-			run.Say("%s: clients are served", op.Node)
+			run.Report("%s: clients are served", op.Node)
 			op.Phase = phaseFollow
 		case phaseFollow:
 			if out, err = r.finish(ctx, n, run, m, op); err != nil {
@@ -506,9 +506,9 @@ func (r *Manager) runPhases(ctx context.Context, n *node.Node, run *ops.Run) (ou
 			if err := r.saveState(ctx, state, rev); err != nil {
 				return out, err
 			}
-			run.Leaves("")
+			run.IfAborted("")
 			// Wait until the status reflects the completed restore.
-			for start := time.Now(); n.World().Restoring != nil && time.Since(start) < ops.FreshTimeout && node.Sleep(ctx, 50*time.Millisecond); {
+			for start := time.Now(); n.World().Restoring != nil && time.Since(start) < ops.QuorumTimeout && node.Sleep(ctx, 50*time.Millisecond); {
 				n.Wake()
 			}
 			return out, nil
@@ -541,7 +541,7 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 		if m.Role != cluster.RoleData || m.Name == op.Node {
 			continue
 		}
-		run.Say("%s: stopping PostgreSQL", m.Name)
+		run.Report("%s: stopping PostgreSQL", m.Name)
 		if _, err := HaltTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			return wrapNodeError(m.Name, err)
 		}
@@ -563,7 +563,7 @@ func haltReplicas(ctx context.Context, n *node.Node, run *ops.Run, op operation)
 
 // rebuildOn stops the primary and builds the restored data next to its data.
 func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op *operation) (out Result, err error) {
-	run.Say("%s: stopping PostgreSQL; the outage begins", m.Name)
+	run.Report("%s: stopping PostgreSQL; the outage begins", m.Name)
 	halted, err := HaltTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return out, err
@@ -571,13 +571,13 @@ func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m c
 	op.Stopped, op.From, op.SegmentSize, op.Clean = halted.At, halted.Timeline, halted.SegmentSize, halted.Clean
 	switch {
 	case op.Discard:
-		run.Say("%s: bringing all WAL to the store", m.Name)
+		run.Report("%s: bringing all WAL to the store", m.Name)
 	case op.FromRepo:
-		run.Say("%s: making the state before the last restore from the store, as what was moved aside is gone or cannot go on", m.Name)
+		run.Report("%s: making the state before the last restore from the store, as what was moved aside is gone or cannot go on", m.Name)
 	case op.Undo:
-		run.Say("%s: having the former data go on, with a history of its own", m.Name)
+		run.Report("%s: having the former data go on, with a history of its own", m.Name)
 	default:
-		run.Say("%s: archiving the last WAL and completing the state of %s", m.Name, op.To)
+		run.Report("%s: archiving the last WAL and completing the state of %s", m.Name, op.To)
 	}
 	return withNodeProgress(ctx, n, run, m, func() (Result, error) { return RebuildTask.RunOn(ctx, n, m, node.None{}) })
 }
@@ -587,7 +587,7 @@ func (r *Manager) rebuildOn(ctx context.Context, n *node.Node, run *ops.Run, m c
 func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRemoved bool) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), abortTimeout)
 	defer cancel()
-	state, rev, err := r.state.Await(ctx)
+	state, rev, err := r.state.FetchWithRetry(ctx)
 	if err != nil {
 		return err
 	}
@@ -606,15 +606,15 @@ func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 	if err := r.saveState(ctx, state, rev, extraOps...); err != nil {
 		return err
 	}
-	run.Say("going back: PostgreSQL starts again with its data as it was")
+	run.Report("going back: PostgreSQL starts again with its data as it was")
 	n.Event(api.EventRecovery, "", run.Actor(), "%s has ended: PostgreSQL goes on with its data as it was", op)
-	run.Leaves("PostgreSQL starts again with its data as it was: pgha status")
-	err = ops.Until(ctx, run, time.Second, "wait for the primary", func(ctx context.Context) (string, bool, error) {
+	run.IfAborted("PostgreSQL starts again with its data as it was: pgha status")
+	err = ops.PollUntil(ctx, run, time.Second, "wait for the primary", func(ctx context.Context) (string, bool, error) {
 		l, err := n.Leadership(ctx)
 		return "", err == nil && l.Serving() != "", nil
 	})
 	if err == nil {
-		run.Leaves("the database is as it was")
+		run.IfAborted("the database is as it was")
 	}
 	return err
 }
@@ -622,7 +622,7 @@ func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 // awaitPrimary waits until the named node serves clients.
 func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) error {
 	wake, since := switchover.Waker(n), time.Now()
-	return ops.Until(ctx, run, 200*time.Millisecond, "wait for PostgreSQL on "+name, func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, run, 200*time.Millisecond, "wait for PostgreSQL on "+name, func(ctx context.Context) (string, bool, error) {
 		if l, err := n.Leadership(ctx); err == nil && l.Serving() == name {
 			return "", true, nil
 		}
@@ -637,8 +637,8 @@ func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) 
 // finish archives the new timeline and waits for the replicas to follow it.
 func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m cluster.Member, op operation) (out api.Restored, err error) {
 	out = api.Restored{Node: op.Node, To: op.To, Newest: op.Newest, Aside: filepath.Join(filepath.Dir(filepath.Clean(n.Config.Postgres.DataDir)), op.Aside), Until: op.Stopped.Add(formerDataTTL)}
-	run.Leaves("the database serves, but its new history is not in the store yet: repeat %s", op.resumeCommand())
-	run.Say("%s: bringing the new history to the store", op.Node)
+	run.IfAborted("the database serves, but its new history is not in the store yet: repeat %s", op.resumeCommand())
+	run.Report("%s: bringing the new history to the store", op.Node)
 	if err := archiveWALOn(ctx, n, op.Node); err != nil && !errors.Is(err, errWALDiscarded) { // backups may be off by now
 		return out, fmt.Errorf("bring the new history to the store: %w", err)
 	}
@@ -649,7 +649,7 @@ func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m clus
 	if out.Timeline = s.Timeline; !s.Archived {
 		return out, fmt.Errorf("the history of timeline %d has not got to the store: see pgha logs postgres on %s", s.Timeline, op.Node)
 	}
-	run.Leaves("the database serves, and the replicas do not follow yet: pgha status")
+	run.IfAborted("the database serves, and the replicas do not follow yet: pgha status")
 	for _, other := range n.World().Members {
 		if other.Role != cluster.RoleData || other.Name == op.Node {
 			continue
@@ -661,19 +661,19 @@ func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m clus
 			return out, err
 		}
 		if err != nil {
-			run.Say("%s does not follow yet. If it is copied again, it goes on by itself; else pgha reinit %s: see pgha status", other.Name, other.Name)
+			run.Report("%s does not follow yet. If it is copied again, it goes on by itself; else pgha reinit %s: see pgha status", other.Name, other.Name)
 		}
 	}
 	if backupsEnabled(n) {
-		run.Say("a full backup follows by itself")
+		run.Report("a full backup follows by itself")
 	}
 	if op.Discard {
 		out.Aside, out.Until = "", time.Time{}
 		return out, nil
 	}
-	run.Say("the former data is in %s on %s until %s, or until the disk needs the room", out.Aside, op.Node, formatTime(out.Until))
+	run.Report("the former data is in %s on %s until %s, or until the disk needs the room", out.Aside, op.Node, formatTime(out.Until))
 	if !op.Undo {
-		run.Say("until then pgha restore undo goes back to it")
+		run.Report("until then pgha restore undo goes back to it")
 	}
 	return out, nil
 }

@@ -46,7 +46,7 @@ type Manager struct {
 
 	// State of an in-place restore.
 	downtime  ops.Downtime
-	state     *ops.Course[restoreState]
+	state     *ops.StoredState[restoreState]
 	cleanedUp bool // an aborted restore has no leftovers
 	// sawRestore is set when this daemon has held Patroni for a restore.
 	sawRestore bool
@@ -67,7 +67,7 @@ type Progress struct {
 
 // New returns a node's Manager. It refuses jobs until [Manager.Run] has cleaned up after the previous daemon.
 func New(n *node.Node, host Host) *Manager {
-	r := &Manager{n: n, host: host, state: ops.NewCourse[restoreState](n, KeyState, "the restore"), currentJob: "the removal of what an earlier pgha has left"}
+	r := &Manager{n: n, host: host, state: ops.NewStoredState[restoreState](n, KeyState, "the restore"), currentJob: "the removal of what an earlier pgha has left"}
 	r.downtime = ops.Downtime{Postgres: host.LocalPostgres, Holds: host.Holds, Reason: r.holdReason}
 	r.daemonCtx, r.cancel = context.WithCancel(context.Background())
 	return r
@@ -178,7 +178,7 @@ func (r *Manager) engine() (Engine, error) {
 }
 
 func (r *Manager) segmentSize(ctx context.Context) (uint64, error) {
-	if c := r.state.Known(); c != nil && c.Current != nil && c.Current.SegmentSize > 0 {
+	if c := r.state.Cached(); c != nil && c.Current != nil && c.Current.SegmentSize > 0 {
 		return c.Current.SegmentSize, nil // an overwrite may be in progress
 	}
 	control, err := r.readControl(ctx)

@@ -72,7 +72,7 @@ func TestPlanRecoveryAfterUpgradeRollback(t *testing.T) {
 		n := node.New(config.Paths{}, file, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 		n.SetWorld(node.World{MajorChangedAt: at("12:00")})
 		r := New(n, Host{Engine: func() Engine { return tc.repo }})
-		r.state.Knows(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
+		r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
 		plan, err := r.planRecovery(t.Context(), tc.to)
 		switch {
 		case tc.err != "" && (err == nil || !strings.Contains(err.Error(), tc.err)):
@@ -91,7 +91,7 @@ func TestTasksAllowSlowListing(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n1", Role: cluster.RoleData}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	r := New(n, Host{Engine: func() Engine { return repo }, LocalPostgres: &fakePostgres{}})
 	r.currentJob = ""
-	r.state.Knows(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
+	r.state.SetCached(restoreState{Current: &operation{SegmentSize: pgbackrest.DefaultSegmentSize}})
 	r.Serve()
 	m := cluster.Member{Name: "n1"}
 	for name, call := range map[string]func() error{

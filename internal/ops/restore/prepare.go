@@ -122,8 +122,8 @@ func prepareOn(ctx context.Context, n *node.Node, run *ops.Run, op operation) er
 	if err != nil {
 		return err
 	}
-	run.Leaves("the database is unchanged, and %s deletes its copy", op.Node)
-	run.Say("%s: restoring into a new directory; the cluster keeps serving clients", op.Node)
+	run.IfAborted("the database is unchanged, and %s deletes its copy", op.Node)
+	run.Report("%s: restoring into a new directory; the cluster keeps serving clients", op.Node)
 	_, err = withNodeProgress(ctx, n, run, m, func() (node.None, error) { return PrepareTask.RunOn(ctx, n, m, PrepareRequest{op.ID, op.Target}) })
 	if err != nil {
 		return wrapNodeError(op.Node, err)

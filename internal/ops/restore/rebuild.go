@@ -78,7 +78,7 @@ func (r *Manager) asidePath(op operation) string {
 
 // assignedOperation returns the current operation, or fails unless it matches and is assigned to this node.
 func (r *Manager) assignedOperation(ctx context.Context, matches func(operation) bool) (op operation, err error) {
-	c, _, err := r.state.Await(ctx)
+	c, _, err := r.state.FetchWithRetry(ctx)
 	if err != nil {
 		return op, err
 	}

@@ -39,7 +39,7 @@ func (r *Manager) saveState(ctx context.Context, state restoreState, rev int64, 
 	state.Forks = state.Forks[max(0, len(state.Forks)-maxForks):]
 	err := r.state.Put(ctx, state, rev, nil, extraOps...)
 	if err == nil {
-		r.state.Knows(state)
+		r.state.SetCached(state)
 		r.n.Wake()
 	}
 	return err
@@ -48,7 +48,7 @@ func (r *Manager) saveState(ctx context.Context, state restoreState, rev int64, 
 // Reconcile keeps this node's PostgreSQL stopped while an in-place restore requires it. Each reconcile pass calls it before
 // starting Patroni.
 func (r *Manager) Reconcile(ctx context.Context) error {
-	state := r.state.Known()
+	state := r.state.Cached()
 	if state == nil {
 		return nil // Patroni waits for etcd too
 	}
@@ -61,7 +61,7 @@ func (r *Manager) Reconcile(ctx context.Context) error {
 		return nil
 	}
 	// The cached state may be stale, and must not stop a serving PostgreSQL.
-	latest, _, err := r.state.Fresh(ctx)
+	latest, _, err := r.state.Fetch(ctx)
 	if err != nil {
 		if !mayRun && !r.host.IsDatabaseRunning() {
 			r.holdPatroni()
@@ -97,7 +97,7 @@ func (r *Manager) cleanUpAborted() {
 	}
 	go func() {
 		defer release()
-		state, _, err := r.state.Fresh(ctx)
+		state, _, err := r.state.Fetch(ctx)
 		if err != nil || state.Current != nil {
 			return
 		}
@@ -125,7 +125,7 @@ func (r *Manager) holdPatroni() {
 }
 
 func (r *Manager) holdReason() string {
-	state := r.state.Known()
+	state := r.state.Cached()
 	if state == nil || state.Current == nil {
 		return "waiting for the end of a restore"
 	}
@@ -150,7 +150,7 @@ type HaltResult struct {
 
 // handleHalt stops this node's PostgreSQL if the stored phase requires it. A delayed request must not stop a serving PostgreSQL.
 func (r *Manager) handleHalt(ctx context.Context, _ node.None) (out HaltResult, err error) {
-	state, _, err := r.state.Await(ctx)
+	state, _, err := r.state.FetchWithRetry(ctx)
 	if err != nil {
 		return out, err
 	}

@@ -39,7 +39,7 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	}
 	store := func(c restoreState) {
 		t.Helper()
-		_, rev, err := r.state.Fresh(ctx)
+		_, rev, err := r.state.Fetch(ctx)
 		must(t, err)
 		must(t, r.saveState(ctx, c, rev))
 		if err := r.saveState(ctx, c, rev); !errors.As(err, new(*cluster.Error)) {
@@ -54,7 +54,7 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	if _, err := r.handleHalt(ctx, node.None{}); !errors.As(err, new(*cluster.Error)) || !pg.running.Load() {
 		t.Errorf("a question that comes late is told: %v", err)
 	}
-	r.state.Knows(inPhase(phaseRestore))
+	r.state.SetCached(inPhase(phaseRestore))
 	reconcile("what was read is from before the end", false)
 	if !pg.running.Load() {
 		t.Fatal("what serves was stopped for a restore that has ended")
@@ -66,7 +66,7 @@ func TestReconcileHoldsReplicaDuringRestore(t *testing.T) {
 	reconcile("it has stopped", true)
 	store(inPhase(phaseStart))
 	reconcile("the primary starts", true)
-	r.state.Knows(restoreState{})
+	r.state.SetCached(restoreState{})
 	reconcile("what was read is from before the beginning", true)
 	store(inPhase(phaseFollow))
 	reconcile("the primary serves", false)

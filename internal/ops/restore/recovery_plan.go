@@ -23,7 +23,7 @@ func (r *Manager) planRecovery(ctx context.Context, t target) (plan recoveryPlan
 	if t.point != "" {
 		s.pointTime = r.pointTime(ctx, t.point)
 	}
-	if c := r.state.Known(); c != nil {
+	if c := r.state.Cached(); c != nil {
 		s.forks = c.Forks
 	}
 	e, engineErr := r.engine()

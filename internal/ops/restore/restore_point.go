@@ -142,14 +142,14 @@ func createPoint(ctx context.Context, n *node.Node, run *ops.Run, req api.PointR
 	if err != nil {
 		return out, fmt.Errorf("it is not known whether the restore point was made, so choose another name: %w", err)
 	}
-	run.Leaves("the restore point is made, and reaches the store when WAL does: see pgha status")
+	run.IfAborted("the restore point is made, and reaches the store when WAL does: see pgha status")
 	archiveCtx, cancel := context.WithTimeoutCause(ctx, archiveTimeout, fmt.Errorf("not archived within %s", archiveTimeout))
 	defer cancel()
 	if err := switchAndArchiveWAL(archiveCtx, conn); err != nil {
 		return out, fmt.Errorf("bring the restore point to the store: %w", err)
 	}
-	run.Leaves("")
-	run.Say("the restore point %q is in the store: pgha restore --to %q goes back to it", out.Name, pointPrefix+out.Name)
+	run.IfAborted("")
+	run.Report("the restore point %q is in the store: pgha restore --to %q goes back to it", out.Name, pointPrefix+out.Name)
 	n.Event(api.EventOperation, m.Name, run.Actor(), "restore point %q", out.Name)
 	return out, nil
 }

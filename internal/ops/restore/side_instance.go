@@ -270,7 +270,7 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 		return api.Beside{}, err
 	}
 	if existing != nil {
-		run.Say("%s shows the state of %s since %s", name, existing.To, formatTime(existing.Since))
+		run.Report("%s shows the state of %s since %s", name, existing.To, formatTime(existing.Since))
 		return *existing, nil
 	}
 	m, err := n.Member(name)
@@ -278,19 +278,19 @@ func (r *Manager) runBeside(ctx context.Context, n *node.Node, run *ops.Run, req
 		return api.Beside{}, err
 	}
 	archiveCurrentWAL(ctx, n, c.leader, run)
-	run.Leaves("%s removes what it has copied", name)
-	run.Say("%s: copying the backup of %s (%s)", name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
+	run.IfAborted("%s removes what it has copied", name)
+	run.Report("%s: copying the backup of %s (%s)", name, formatTime(c.statuses[name].Value.BackupEnd), formatBytes(c.statuses[name].Value.Size))
 	b, err := withNodeProgress(ctx, n, run, m, func() (api.Beside, error) { return StartSideTask.RunOn(ctx, n, m, c.to.wire()) })
 	if err != nil {
 		return b, wrapNodeError(name, err)
 	}
-	run.Leaves("")
+	run.IfAborted("")
 	if b.Newest.IsZero() {
-		run.Say("%s: the state of %s is there", name, b.To)
+		run.Report("%s: the state of %s is there", name, b.To)
 	} else {
-		run.Say("%s: the state of %s is there; its last commit is of %s", name, b.To, formatTime(b.Newest))
+		run.Report("%s: the state of %s is there; its last commit is of %s", name, b.To, formatTime(b.Newest))
 	}
-	reportWarning(run.Say, b.Warning)
+	reportWarning(run.Report, b.Warning)
 	n.Event(api.EventOperation, name, run.Actor(), "the state of %s is shown beside the database", b.To)
 	return b, nil
 }
@@ -345,15 +345,15 @@ func runDrop(ctx context.Context, n *node.Node, run *ops.Run, _ node.None) ([]ap
 		if err != nil {
 			return nil, err
 		}
-		run.Leaves("%s may still have the state of %s: repeat pgha restore drop", b.Node, b.To)
+		run.IfAborted("%s may still have the state of %s: repeat pgha restore drop", b.Node, b.To)
 		if _, err := DropSideTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			return nil, wrapNodeError(b.Node, err)
 		}
-		run.Say("%s: the state of %s has ended, and its data is removed", b.Node, b.To)
+		run.Report("%s: the state of %s has ended, and its data is removed", b.Node, b.To)
 	}
-	run.Leaves("")
+	run.IfAborted("")
 	if len(all) == 0 && listErr == nil {
-		run.Say("there is nothing beside the living database")
+		run.Report("there is nothing beside the living database")
 	}
 	return all, listErr
 }

@@ -122,11 +122,11 @@ func (r *Manager) restoreTable(ctx context.Context, n *node.Node, run *ops.Run, 
 	if !slices.ContainsFunc(existing, func(e api.Beside) bool { return e.Node == b.Node }) {
 		defer removeTemporaryCopy(ctx, n, run, m)
 	}
-	run.Say("%s: loading table %s into the primary", m.Name, api.Printable(req.Table))
+	run.Report("%s: loading table %s into the primary", m.Name, api.Printable(req.Table))
 	out.To = b.To
 	if out.Result, err = tableTask.RunOn(ctx, n, m, tableLoad{b.To, req.Table, req.Database, schema}); err != nil {
 		if ctx.Err() != nil || errors.Is(err, node.ErrUnresponsive) {
-			run.Leaves("the table was restored either completely or not at all")
+			run.IfAborted("the table was restored either completely or not at all")
 		}
 		return out, err
 	}
@@ -140,11 +140,11 @@ func removeTemporaryCopy(ctx context.Context, n *node.Node, run *ops.Run, m clus
 	for start := time.Now(); ; node.Sleep(ctx, time.Second) {
 		_, err := DropSideTask.RunOn(ctx, n, m, node.None{})
 		if err == nil {
-			run.Say("%s: the temporary copy is removed", m.Name)
+			run.Report("%s: the temporary copy is removed", m.Name)
 			return
 		}
 		if time.Since(start) > 10*time.Second {
-			run.Say("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
+			run.Report("%s: the temporary copy was not removed (%v): run pgha restore drop", m.Name, err)
 			return
 		}
 	}

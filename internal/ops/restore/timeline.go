@@ -28,7 +28,7 @@ func (r *Manager) highestTimeline(ctx context.Context) (highest uint32) {
 	for _, e := range w.View.History { // each entry ends a timeline
 		highest = max(highest, uint32(max(e.Timeline, 0))+1)
 	}
-	if c := r.state.Known(); c != nil {
+	if c := r.state.Cached(); c != nil {
 		for _, t := range c.Forks {
 			highest = max(highest, t.From, t.To)
 		}

@@ -39,10 +39,10 @@ func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.S
 		return api.SettingsResult{}, err
 	}
 	if len(p.Diff) == 0 {
-		o.Say("the settings are so already")
+		o.Report("the settings are so already")
 		return result, nil
 	}
-	o.Leaves("change %d is stored, and the nodes follow it by themselves; pgha config rollback %d takes it back", change.ID, change.ID)
+	o.IfAborted("change %d is stored, and the nodes follow it by themselves; pgha config rollback %d takes it back", change.ID, change.ID)
 	refused, err := n.awaitConfig(ctx, o, p, &result, rev)
 	if err != nil {
 		return api.SettingsResult{}, err
@@ -53,7 +53,7 @@ func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.S
 	if refused != "" {
 		return api.SettingsResult{}, n.takeBack(ctx, o, p, change, rev, refused)
 	}
-	o.Leaves("")
+	o.IfAborted("")
 	return result, nil
 }
 
@@ -67,7 +67,7 @@ func (n *Settings) reassert(ctx context.Context, o *ops.Run, r api.SettingsReque
 	for _, c := range r.Changes {
 		name := strings.ToLower(strings.TrimPrefix(c.Key, config.ParameterPrefix))
 		if c.Op == config.ChangeSet && foreign[name] && cfg.Postgres[name] == c.Value {
-			o.Say("%s was changed to %s in Patroni's configuration: putting it back to %s", name, values[name], c.Value)
+			o.Report("%s was changed to %s in Patroni's configuration: putting it back to %s", name, values[name], c.Value)
 			parameters[name] = c.Value
 		}
 	}
@@ -104,10 +104,10 @@ func (n *Settings) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRe
 			return nil, change, 0, err
 		}
 		for _, line := range what {
-			o.Say("%s", line)
+			o.Report("%s", line)
 		}
 		for _, w := range p.Warnings {
-			o.Say("note: %s", w)
+			o.Report("note: %s", w)
 		}
 		n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(what, "; "))
 		n.Wake()
@@ -119,7 +119,7 @@ func (n *Settings) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRe
 // why a PostgreSQL cannot live with them.
 func (n *Settings) awaitConfig(ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64) (refused string, err error) {
 	end := time.Now().Add(settingsWait)
-	err = ops.Until(ctx, o, 300*time.Millisecond, "wait until the settings are taken", func(ctx context.Context) (string, bool, error) {
+	err = ops.PollUntil(ctx, o, 300*time.Millisecond, "wait until the settings are taken", func(ctx context.Context) (string, bool, error) {
 		states := n.states(ctx)
 		missing, late := n.notFollowed(states, p, result, rev), time.Now().After(end)
 		refused = p.ended(states, rev, late)
@@ -127,7 +127,7 @@ func (n *Settings) awaitConfig(ctx context.Context, o *ops.Run, p *plan, result 
 		case refused != "":
 			return "", true, nil
 		case missing == "":
-			o.Say("taken by %s", strings.Join(result.Taken, " and "))
+			o.Report("taken by %s", strings.Join(result.Taken, " and "))
 			return "", true, nil
 		case late:
 			return "", false, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("not within %s: %s", settingsWait, missing)}
@@ -293,7 +293,7 @@ func (n *Settings) takeBack(ctx context.Context, o *ops.Run, p *plan, c cluster.
 	}
 	n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings takes change %d back: %s", undo.ID, c.ID, why)
 	n.Wake()
-	o.Leaves("the settings are as before (change %d took change %d back)", undo.ID, c.ID)
+	o.IfAborted("the settings are as before (change %d took change %d back)", undo.ID, c.ID)
 	return &cluster.Error{Code: cluster.CodeBadRequest, Message: why}
 }
 
@@ -344,14 +344,14 @@ func (n *Settings) preparePoolers(ctx context.Context, o *ops.Run, p *plan) erro
 	if p.next.Pooler == "" || p.before.Pooler != "" {
 		return nil
 	}
-	o.Say("preparing PgBouncer on the data nodes")
+	o.Report("preparing PgBouncer on the data nodes")
 	for name, a := range PreparePoolerTask.RunOnAll(ctx, n.Node, node.None{}) {
 		var no *cluster.Error
 		if errors.As(a.Err, &no) {
 			return no
 		}
 		if a.Err != nil {
-			o.Say("%s does not answer, and follows when it is back", name)
+			o.Report("%s does not answer, and follows when it is back", name)
 		}
 	}
 	return nil

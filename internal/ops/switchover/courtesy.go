@@ -69,9 +69,9 @@ func spare(ctx context.Context, most time.Duration) time.Duration {
 // is for when PostgreSQL has been stopped, or is not stopped after all.
 func Hold(ctx context.Context, n *node.Node, tell ops.Steps, m cluster.Member) (letGo func()) {
 	drain := spare(ctx, n.World().Settings.DrainFor(config.DefaultDrain)).Round(time.Second)
-	tell.Say("open transactions on %s have %s to finish; then new connections wait", m.Name, drain)
+	tell.Report("open transactions on %s have %s to finish; then new connections wait", m.Name, drain)
 	if _, err := HoldTask.RunOn(ctx, n, m, HoldRequest{Drain: drain}); err != nil && ctx.Err() == nil {
-		tell.Say("without it: %v", err)
+		tell.Report("without it: %v", err)
 	}
 	return func() {
 		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 2*time.Second)
@@ -80,7 +80,7 @@ func Hold(ctx context.Context, n *node.Node, tell ops.Steps, m cluster.Member) (
 		if err != nil {
 			n.Log.Warn("new connections may be held until the kernel lets go by itself", "node", m.Name, "for", HeldFor, "err", err)
 		} else if r != (HoldResult{}) {
-			tell.Say("%s", r)
+			tell.Report("%s", r)
 		}
 	}
 }

@@ -187,7 +187,7 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 	fo := observeFailover(ctx, n, l, serving)
 	if serving == "" {
 		for _, c := range fo.candidates() {
-			o.Say("%s", c)
+			o.Report("%s", c)
 		}
 	}
 	c, err := decideFailover(fo, req)
@@ -197,10 +197,10 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 	if err := appoint(ctx, n, l, c, req.AllowDataLoss); err != nil {
 		return api.HandOverResult{}, err
 	}
-	o.Say("%s is appointed", c.Name)
-	o.Leaves("%s was appointed and is promoted by itself if it can be: pgha status", c.Name)
+	o.Report("%s is appointed", c.Name)
+	o.IfAborted("%s was appointed and is promoted by itself if it can be: pgha status", c.Name)
 	h := &handing{n: n, tell: o, r: api.HandOverResult{From: l.Record.Owner, To: c.Name}}
-	err = ops.Until(ctx, o, handOverPoll, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
+	err = ops.PollUntil(ctx, o, handOverPoll, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
 		now, err := n.Leadership(ctx)
 		h.r.Epoch = now.Record.Epoch
 		return "", err == nil && now.Serving() == c.Name, nil
@@ -234,7 +234,7 @@ func waitSilent(ctx context.Context, n *node.Node, tell ops.Steps) (l node.Leade
 			return l, "", nil
 		}
 		if !told {
-			tell.Say("waiting until the gate of %s is surely shut (%s)", l.Record.Owner, need.Round(100*time.Millisecond))
+			tell.Report("waiting until the gate of %s is surely shut (%s)", l.Record.Owner, need.Round(100*time.Millisecond))
 		}
 		if !node.Sleep(ctx, 2*handOverPoll) {
 			return l, "", context.Cause(ctx)

@@ -32,10 +32,10 @@ const (
 // replica, in sync where commits wait for it. A refusal is a [cluster.Error], and
 // nothing has been changed; any other error says what state is left.
 func HandOver(ctx context.Context, n *node.Node, say func(string, ...any), target string) error {
-	s := &ops.Teller{Tell: say}
+	s := &ops.Reporter{Printf: say}
 	_, err := Move(ctx, n, s, target, true)
-	if err != nil && s.Left != "" {
-		err = fmt.Errorf("%w; %s", err, s.Left)
+	if err != nil && s.AbortState != "" {
+		err = fmt.Errorf("%w; %s", err, s.AbortState)
 	}
 	return err
 }
@@ -254,12 +254,12 @@ func Move(ctx context.Context, n *node.Node, tell ops.Steps, target string, foll
 	}
 	h := &handing{n: n, tell: tell, async: o.Async, asked: make(chan error, 1), r: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
 	m, _ := o.Member(to)
-	tell.Say("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.LagBytes))
+	tell.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.LagBytes))
 	old, err := n.Member(o.Leader)
 	if err != nil {
 		return h.r, err
 	}
-	tell.Say("checkpoint on %s, so that it stops quickly", o.Leader)
+	tell.Report("checkpoint on %s, so that it stops quickly", o.Leader)
 	disk, cancel := context.WithTimeout(ctx, spare(ctx, CheckpointTimeout))
 	_, err = CheckpointTask.RunOn(disk, n, old, node.None{})
 	cancel()
@@ -267,15 +267,15 @@ func Move(ctx context.Context, n *node.Node, tell ops.Steps, target string, foll
 		if ctx.Err() != nil {
 			return h.r, err
 		}
-		tell.Say("without it: %v", err)
+		tell.Report("without it: %v", err)
 	}
 	letGo := Hold(ctx, n, tell, old)
 	if ctx.Err() != nil {
 		letGo()
 		return h.r, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
 	}
-	tell.Say("asking Patroni")
-	tell.Leaves("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows who is the primary", o.Leader, to)
+	tell.Report("asking Patroni")
+	tell.IfAborted("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows who is the primary", o.Leader, to)
 	asks, end := context.WithCancel(ctx)
 	defer end()
 	h.ask = func() { h.asked <- n.Patroni(old).Switchover(asks, o.Leader, to) }
@@ -326,7 +326,7 @@ func (h *handing) look(l node.Leadership, to string) (done bool, err error) {
 	}
 	switch {
 	case rec.Owner == from && rec.State != gate.Closed && h.shut:
-		h.tell.Leaves("%s is the primary again, and no acknowledged write is lost", from)
+		h.tell.IfAborted("%s is the primary again, and no acknowledged write is lost", from)
 		return false, fmt.Errorf("%s did not take over from %s: pgha logs patroni on %s says why", to, from, to)
 	case rec.Owner == from && rec.State != gate.Closed:
 		h.seen = time.Now()
@@ -337,23 +337,23 @@ func (h *handing) look(l node.Leadership, to string) (done bool, err error) {
 			h.tries++
 			time.AfterFunc(time.Second, h.ask)
 		default:
-			h.tell.Leaves("") // it has not begun
+			h.tell.IfAborted("") // it has not begun
 			return false, notSwitched(h.answer, from, to)
 		}
 	case rec.Owner == from && !h.shut:
 		h.shut = true
-		h.tell.Say("%s has stopped and shut its gate", from)
-		h.tell.Leaves("%s has stopped for %s to take over, which goes on by itself: pgha status shows who is the primary", from, to)
+		h.tell.Report("%s has stopped and shut its gate", from)
+		h.tell.IfAborted("%s has stopped for %s to take over, which goes on by itself: pgha status shows who is the primary", from, to)
 	case rec.Owner == from: // still nobody
 	case rec.Owner != to:
-		h.tell.Leaves("%s is the primary, or about to be: see pgha status", rec.Owner)
+		h.tell.IfAborted("%s is the primary, or about to be: see pgha status", rec.Owner)
 		return false, fmt.Errorf("%s has taken over instead of %s", rec.Owner, to)
 	default:
 		if !h.owned {
 			h.owned, h.shut = true, true
 			h.r.Epoch = rec.Epoch
-			h.tell.Say("%s owns the gate (epoch %d) and is promoted", to, rec.Epoch)
-			h.tell.Leaves("%s is being promoted and goes on by itself: pgha status", to)
+			h.tell.Report("%s owns the gate (epoch %d) and is promoted", to, rec.Epoch)
+			h.tell.IfAborted("%s is being promoted and goes on by itself: pgha status", to)
 		}
 		if rec.State == gate.Open {
 			h.r.Paused = time.Since(h.seen).Round(10 * time.Millisecond)
@@ -379,24 +379,24 @@ func (h *handing) waitWritable(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	return ops.Until(ctx, h.tell, handOverPoll, "wait until "+h.r.To+" takes writes", func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, h.tell, handOverPoll, "wait until "+h.r.To+" takes writes", func(ctx context.Context) (string, bool, error) {
 		r, err := h.n.FetchReport(ctx, m)
 		if err != nil || !TakesWrites(r) {
 			return "", false, nil
 		}
 		if h.n.World().Settings.Strict {
-			h.tell.Say("%s is the primary after about %s; in strict mode its commits wait until a replica is in sync", h.r.To, h.r.Paused)
+			h.tell.Report("%s is the primary after about %s; in strict mode its commits wait until a replica is in sync", h.r.To, h.r.Paused)
 		} else {
-			h.tell.Say("%s takes writes; for about %s nobody did", h.r.To, h.r.Paused)
+			h.tell.Report("%s takes writes; for about %s nobody did", h.r.To, h.r.Paused)
 		}
-		h.tell.Leaves("%s is the primary; %s is still coming back as its replica, by itself", h.r.To, h.r.From)
+		h.tell.IfAborted("%s is the primary; %s is still coming back as its replica, by itself", h.r.To, h.r.From)
 		return "", true, nil
 	})
 }
 
 // waitFollows waits until the old primary follows the new one.
 func (h *handing) waitFollows(ctx context.Context) error {
-	h.tell.Say("waiting for %s to follow as a replica", h.r.From)
+	h.tell.Report("waiting for %s to follow as a replica", h.r.From)
 	m, err := h.n.Member(h.r.To)
 	if err != nil {
 		return err
@@ -414,7 +414,7 @@ func (h *handing) waitFollows(ctx context.Context) error {
 		case err != nil || lerr != nil:
 			last = errors.Join(err, lerr).Error()
 		case l.Record.Owner != h.r.To:
-			h.tell.Leaves("%s is the primary, or about to be: see pgha status", l.Record.Owner)
+			h.tell.IfAborted("%s is the primary, or about to be: see pgha status", l.Record.Owner)
 			return fmt.Errorf("%s has lost the leadership again, to %s", h.r.To, l.Record.Owner)
 		case i < 0:
 			streamed = 0
@@ -429,8 +429,8 @@ func (h *handing) waitFollows(ctx context.Context) error {
 		case old.Tags["nosync"] != true && !h.shows(ctx):
 			last = "the status of " + h.n.Config.Name + " does not show it yet"
 		default:
-			h.tell.Say("%s follows as a replica", h.r.From)
-			h.tell.Leaves("%s is the primary, and %s its replica", h.r.To, h.r.From)
+			h.tell.Report("%s follows as a replica", h.r.From)
+			h.tell.IfAborted("%s is the primary, and %s its replica", h.r.To, h.r.From)
 			return nil
 		}
 		// It makes the old primary's slot, and waits for the one in sync, in its next

@@ -211,8 +211,8 @@ func TestDecideFailover(t *testing.T) {
 // told takes the steps of a hand-over.
 type told struct{ said, left string }
 
-func (s *told) Say(format string, args ...any)    { s.said = fmt.Sprintf(format, args...) }
-func (s *told) Leaves(format string, args ...any) { s.left = fmt.Sprintf(format, args...) }
+func (s *told) Report(format string, args ...any)    { s.said = fmt.Sprintf(format, args...) }
+func (s *told) IfAborted(format string, args ...any) { s.left = fmt.Sprintf(format, args...) }
 
 // What Patroni refuses because the other node was busy for a moment is asked again.
 func TestHandOverAskedAgain(t *testing.T) {

@@ -95,7 +95,7 @@ func schedule(ctx context.Context, n *node.Node, o *ops.Run, req api.SwitchoverR
 		return nil, fmt.Errorf("store planned switchover: %w", err)
 	}
 	n.Wake()
-	o.Say("planned: %s", p)
+	o.Report("planned: %s", p)
 	return p, nil
 }
 
@@ -108,7 +108,7 @@ func cancelSwitchover(ctx context.Context, n *node.Node, o *ops.Run) (any, error
 		if ok, err := takePlan(ctx, n, *p); err != nil || !ok {
 			return nil, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "the %s has just been carried out", p))
 		}
-		o.Say("cancelled: %s", p)
+		o.Report("cancelled: %s", p)
 	}
 	return plans[0], nil
 }

@@ -47,18 +47,18 @@ func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) 
 		return nil, err
 	}
 	if l.View.Paused == req.Pause {
-		o.Say("automatic failover is %s already", word)
+		o.Report("automatic failover is %s already", word)
 	} else {
 		self, err := n.Member(n.Config.Name)
 		if err != nil {
 			return nil, err
 		}
-		o.Say("telling Patroni")
-		o.Leaves("whether automatic failover is %s is not known: see pgha status", word)
+		o.Report("telling Patroni")
+		o.IfAborted("whether automatic failover is %s is not known: see pgha status", word)
 		if err := n.Patroni(self).PatchConfig(ctx, map[string]any{"pause": value}); err != nil {
 			return nil, err
 		}
-		o.Leaves("automatic failover is %s, but not every node has taken notice yet", word)
+		o.IfAborted("automatic failover is %s, but not every node has taken notice yet", word)
 	}
 	waits := ""
 	for {
@@ -73,16 +73,16 @@ func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) 
 			if len(deaf) == 0 && l.View.Paused == req.Pause {
 				for _, name := range n.DataNodes() {
 					if _, ok := l.View.Member(name); !ok {
-						o.Say("the Patroni of %s does not run; it takes notice when it starts", name)
+						o.Report("the Patroni of %s does not run; it takes notice when it starts", name)
 					}
 				}
-				o.Say("automatic failover is %s", word)
+				o.Report("automatic failover is %s", word)
 				n.Wake()
 				return map[string]bool{"paused": req.Pause}, nil
 			}
 			if text := strings.Join(deaf, ", "); text != waits && text != "" {
 				waits = text
-				o.Say("waiting for %s to take notice", waits)
+				o.Report("waiting for %s to take notice", waits)
 			}
 		}
 		if !node.Sleep(ctx, 2*handOverPoll) {

@@ -112,8 +112,8 @@ func (n *Upgrades) runAnew(_ context.Context, _ *node.Node, o *ops.Run, _ node.N
 		n.changing.Unlock()
 		return node.None{}, err
 	}
-	o.Say("%s: pgha alone starts again", n.Config.Name)
-	o.Then(n.StartAnew)
+	o.Report("%s: pgha alone starts again", n.Config.Name)
+	o.AfterReply(n.StartAnew)
 	return struct{}{}, nil
 }
 

@@ -132,7 +132,7 @@ func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	}
 	result := api.UpgradeResult{Version: req.Version, Upgraded: []string{}}
 	if len(plan) == 0 {
-		o.Say("%s runs already", req.Version)
+		o.Report("%s runs already", req.Version)
 		return result, nil
 	}
 	if req.Node == "" {
@@ -152,7 +152,7 @@ func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 			return api.UpgradeResult{}, err
 		}
 	}
-	o.Leaves("some nodes may run %s, the others what they ran before, which work together; repeat the command to go on", req.Version)
+	o.IfAborted("some nodes may run %s, the others what they ran before, which work together; repeat the command to go on", req.Version)
 	for _, m := range plan {
 		if req.Node == "" {
 			if err := n.awaitReady(ctx, o, readyWithin); err != nil {
@@ -203,7 +203,7 @@ func (n *Upgrades) awaitReady(ctx context.Context, o *ops.Run, limit time.Durati
 		why := whyWait(n.Status(wait))
 		if why != "" && why != last {
 			last = why
-			o.Say("waiting: %s", why)
+			o.Report("waiting: %s", why)
 		}
 		switch {
 		case why == "":
@@ -246,7 +246,7 @@ func (n *Upgrades) bringProgram(ctx context.Context, o *ops.Run, name string, re
 	}
 	st, err := check()
 	if err == nil && !st.There {
-		o.Say("bringing %s to %s", req.Version, name)
+		o.Report("bringing %s to %s", req.Version, name)
 		if err = n.sendProgram(ctx, m, req); err == nil {
 			st, err = check()
 		}
@@ -295,12 +295,12 @@ func (n *Upgrades) changeProgram(ctx context.Context, o *ops.Run, u upgradeNode,
 		if u.trial {
 			return n.image.Report(), nil
 		}
-		o.Say("%s: from %s to %s; pgha alone starts again", u.name, u.version, req.Version)
+		o.Report("%s: from %s to %s; pgha alone starts again", u.name, u.version, req.Version)
 		t, err := n.prepareTrial(ctx, req.SHA256, o.Actor())
 		if err != nil {
 			return nil, err
 		}
-		o.Then(func() { n.try(t) })
+		o.AfterReply(func() { n.try(t) })
 		return t.Report(), nil
 	}
 	m, err := n.Member(u.name)
@@ -309,7 +309,7 @@ func (n *Upgrades) changeProgram(ctx context.Context, o *ops.Run, u upgradeNode,
 	}
 	t := before.Upgrade
 	if !u.trial {
-		o.Say("%s: from %s to %s", u.name, u.version, req.Version)
+		o.Report("%s: from %s to %s", u.name, u.version, req.Version)
 		start, cancel := context.WithTimeout(ctx, 3*askTimeout)
 		defer cancel()
 		t = &api.UpgradeReport{}
@@ -324,7 +324,7 @@ func (n *Upgrades) changeProgram(ctx context.Context, o *ops.Run, u upgradeNode,
 	if a, b := before.Postgres.Postmaster, after.Postgres.Postmaster; a != 0 && a != b {
 		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("PostgreSQL on %s was started again during the upgrade (process %d, then %d), which must not be: see pgha logs patroni there before you go on", u.name, a, b)}
 	}
-	o.Say("%s: runs %s; %s", u.name, req.Version, went(healthOf(before), healthOf(after)))
+	o.Report("%s: runs %s; %s", u.name, req.Version, went(healthOf(before), healthOf(after)))
 	return nil, nil
 }
 

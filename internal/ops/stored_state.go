@@ -1,0 +1,122 @@
+package ops
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+
+	clientv3 "go.etcd.io/etcd/client/v3"
+
+	"pgha/internal/model/cluster"
+	"pgha/internal/node"
+)
+
+// QuorumTimeout bounds an etcd request that needs a quorum, which may be unavailable.
+const QuorumTimeout = 5 * time.Second
+
+// HaltTimeout bounds a PostgreSQL shutdown during an operation, including its checkpoint and WAL archiving.
+const HaltTimeout = 5 * time.Minute
+
+// KeyMajor is the etcd key of the major upgrade's state, relative to the cluster prefix.
+const KeyMajor = "major"
+
+// StoredState is the state of a multi-phase operation in etcd. The operation advances the state, and every node acts on it in
+// each reconcile pass. It is safe for concurrent use.
+type StoredState[T any] struct {
+	n       *node.Node
+	key     string // relative to the cluster prefix
+	subject string // for error messages
+
+	mu     sync.Mutex
+	cached *T
+}
+
+// NewStoredState returns a node's view of the state at key. subject names the operation in errors, such as "the restore".
+func NewStoredState[T any](n *node.Node, key, subject string) *StoredState[T] {
+	return &StoredState[T]{n: n, key: key, subject: subject}
+}
+
+// Read loads and caches the state. Each reconcile pass calls it.
+func (c *StoredState[T]) Read(ctx context.Context, store *cluster.Reader) (value T, err error) {
+	value, _, err = c.read(ctx, store)
+	return value, err
+}
+
+func (c *StoredState[T]) read(ctx context.Context, store *cluster.Reader) (value T, rev int64, err error) {
+	if rev, _, err = store.Value(ctx, c.key, &value); err == nil {
+		c.SetCached(value)
+	}
+	return value, rev, err
+}
+
+// SetCached replaces the cached value.
+func (c *StoredState[T]) SetCached(value T) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	c.cached = &value
+}
+
+// Cached returns the value that this node read last, or nil before the first read.
+func (c *StoredState[T]) Cached() *T {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	return c.cached
+}
+
+// Fetch does a quorum read of the state, and also returns the revision for [StoredState.Put].
+func (c *StoredState[T]) Fetch(ctx context.Context) (value T, rev int64, err error) {
+	store, err := c.n.Store()
+	if err != nil {
+		return value, 0, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, QuorumTimeout)
+	defer cancel()
+	return c.read(ctx, &store.Reader)
+}
+
+// retryTimeout is how long a running operation waits for a quorum. An election takes seconds, and a voter's restart half a minute.
+const retryTimeout = time.Minute
+
+// RetryEtcd retries a request for a minute on any error except a conflict.
+func RetryEtcd(ctx context.Context, request func(context.Context) error) error {
+	for start := time.Now(); ; {
+		attemptCtx, cancel := context.WithTimeout(ctx, QuorumTimeout)
+		err := request(attemptCtx)
+		cancel()
+		if err == nil || errors.Is(err, cluster.ErrConflict) || time.Since(start) > retryTimeout || !node.Sleep(ctx, 200*time.Millisecond) {
+			return err
+		}
+	}
+}
+
+// FetchWithRetry is [StoredState.Fetch] for a running operation, which must survive an etcd leader election.
+func (c *StoredState[T]) FetchWithRetry(ctx context.Context) (value T, rev int64, err error) {
+	err = RetryEtcd(ctx, func(ctx context.Context) error {
+		value, rev, err = c.Fetch(ctx)
+		return err
+	})
+	return value, rev, err
+}
+
+// Put stores value and applies extraOps in one transaction, if the key is still at rev and the conditions hold. Like
+// [cluster.CompareAndSwap], it retries when a response is lost.
+func (c *StoredState[T]) Put(ctx context.Context, value T, rev int64, conditions []clientv3.Cmp, extraOps ...clientv3.Op) error {
+	data, err := json.Marshal(value)
+	if err != nil {
+		return fmt.Errorf("encode how far %s is: %w", c.subject, err)
+	}
+	key := cluster.NewStore(nil, c.n.State.ClusterID).Prefix() + c.key
+	conditions = append(slices.Clone(conditions), clientv3.Compare(clientv3.ModRevision(key), "=", rev))
+	_, done, err := cluster.CompareAndSwap(ctx, c.n.Etcd, retryTimeout, conditions, append([]clientv3.Op{clientv3.OpPut(key, string(data))}, extraOps...)...)
+	switch {
+	case err != nil:
+		return fmt.Errorf("store how far %s is: %w", c.subject, err)
+	case !done:
+		return cluster.Errorf(cluster.CodeConflict, "somebody else has just changed how far %s is: look at pgha status, and repeat", c.subject)
+	}
+	return nil
+}
