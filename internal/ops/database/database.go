@@ -1,4 +1,4 @@
-// Package database makes databases and login roles for applications, on the primary.
+// Package database creates databases and login roles for applications on the primary.
 package database
 
 import (
@@ -16,18 +16,17 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-const needs = ops.DataNode | ops.Commit
+const requirements = ops.DataNode | ops.Commit
 
-// Operations are all that can be asked for.
+// Operations lists the database and user operations.
 var Operations = []ops.Spec{
-	ops.Implement(api.OpDatabaseCreate, needs, planDatabase, createDatabase),
-	ops.Implement(api.OpUserCreate, needs, planUser, createUser),
-	ops.Implement(api.OpUserPasswd, needs, planPassword, setPassword),
-	ops.Implement(api.OpUserDrop, needs, planDrop, dropUser),
+	ops.Implement(api.OpDatabaseCreate, requirements, planDatabase, createDatabase),
+	ops.Implement(api.OpUserCreate, requirements, planUser, createUser),
+	ops.Implement(api.OpUserPasswd, requirements, planPassword, setPassword),
+	ops.Implement(api.OpUserDrop, requirements, planDrop, dropUser),
 }
 
-// primary connects to databases of the primary.
-func primary(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
+func primaryDialer(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
 	if err := n.RequireDataNode("has no key to the data"); err != nil {
 		return nil, err
 	}
@@ -40,8 +39,8 @@ func primary(ctx context.Context, n *node.Node) (sqladmin.Dial, error) {
 	}, nil
 }
 
-// refusal makes a refusal of sqladmin one of an operation.
-func refusal(err error) error {
+// convertRefusal turns a sqladmin refusal into a conflict error.
+func convertRefusal(err error) error {
 	var r *sqladmin.Refusal
 	if errors.As(err, &r) {
 		return cluster.Errorf(cluster.CodeConflict, "%s", r.Message)
@@ -50,12 +49,12 @@ func refusal(err error) error {
 }
 
 func createDatabase(ctx context.Context, n *node.Node, r *ops.Run, in api.DatabaseRequest) (api.DatabaseRequest, error) {
-	dial, err := primary(ctx, n)
+	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return in, err
 	}
 	if err := sqladmin.CreateDatabase(ctx, dial, in.Name, in.Owner); err != nil {
-		return in, refusal(err)
+		return in, convertRefusal(err)
 	}
 	owner := cmp.Or(in.Owner, "postgres")
 	r.Report("database %s belongs to %s; nobody else may connect to it", in.Name, owner)
@@ -68,12 +67,12 @@ func newUser(in api.UserRequest) sqladmin.NewUser {
 }
 
 func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
-	dial, err := primary(ctx, n)
+	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return none, err
 	}
 	if err := sqladmin.CreateUser(ctx, dial, newUser(in)); err != nil {
-		return none, refusal(err)
+		return none, convertRefusal(err)
 	}
 	text := "user " + in.Name + " was made"
 	switch {
@@ -88,21 +87,21 @@ func createUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserReques
 }
 
 func setPassword(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
-	dial, err := primary(ctx, n)
+	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return none, err
 	}
 	if err := sqladmin.SetPassword(ctx, dial, in.Name, in.Verifier); err != nil {
-		return none, refusal(err)
+		return none, convertRefusal(err)
 	}
-	r.Report("user %s has a new password. %s", in.Name, openSessions(n.World().Settings.Pooler))
+	r.Report("user %s has a new password. %s", in.Name, passwordChangeNotice(n.World().Settings.Pooler))
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s was given a new password", in.Name)
 	return none, nil
 }
 
-// openSessions says what a user's new password means for those that are open. PgBouncer logs
-// in to PostgreSQL again and again for them, with what it knows from the last login of a client.
-func openSessions(pooler string) string {
+// passwordChangeNotice describes how a password change affects open sessions. PgBouncer keeps opening server connections for them
+// with the credentials of the last client login.
+func passwordChangeNotice(pooler string) string {
 	if pooler == string(pgbouncer.Transaction) {
 		return "Applications need it now: with the pooler, sessions that are open soon fail too. To change without errors, give them a second user instead."
 	}
@@ -110,7 +109,7 @@ func openSessions(pooler string) string {
 }
 
 func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest) (none struct{}, err error) {
-	dial, err := primary(ctx, n)
+	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return none, err
 	}
@@ -120,16 +119,16 @@ func dropUser(ctx context.Context, n *node.Node, r *ops.Run, in api.UserRequest)
 		if errors.As(err, &refused) {
 			r.IfAborted("")
 		}
-		return none, refusal(err)
+		return none, convertRefusal(err)
 	}
 	r.Report("user %s was dropped, and its sessions were ended", in.Name)
 	n.Event(api.EventSecrets, "", r.Actor(), "user %s was dropped", in.Name)
 	return none, nil
 }
 
-// Databases lists those of applications.
+// Databases lists the application databases.
 func Databases(ctx context.Context, n *node.Node) ([]sqladmin.Database, error) {
-	dial, err := primary(ctx, n)
+	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return nil, err
 	}
@@ -138,7 +137,7 @@ func Databases(ctx context.Context, n *node.Node) ([]sqladmin.Database, error) {
 
 // Users lists the login roles.
 func Users(ctx context.Context, n *node.Node) ([]sqladmin.User, error) {
-	dial, err := primary(ctx, n)
+	dial, err := primaryDialer(ctx, n)
 	if err != nil {
 		return nil, err
 	}

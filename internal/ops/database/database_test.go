@@ -14,8 +14,7 @@ import (
 	"pgha/internal/ops"
 )
 
-// What cannot be done says why, before anything is asked of PostgreSQL.
-func TestRefusals(t *testing.T) {
+func TestRefusedBeforeQueryingPostgres(t *testing.T) {
 	log := slog.New(slog.DiscardHandler)
 	for _, tc := range []struct {
 		name string
@@ -41,10 +40,10 @@ func TestRefusals(t *testing.T) {
 	}
 }
 
-// A new password reaches open sessions through the pooler that shares connections alone.
-func TestOpenSessions(t *testing.T) {
+// A password change affects open sessions only with transaction pooling.
+func TestPasswordChangeNotice(t *testing.T) {
 	for pooler, want := range map[string]string{"": "go on", "session": "go on", "transaction": "soon fail too"} {
-		if got := openSessions(pooler); !strings.Contains(got, want) {
+		if got := passwordChangeNotice(pooler); !strings.Contains(got, want) {
 			t.Errorf("with the pooler %q: %q, want %q", pooler, got, want)
 		}
 	}

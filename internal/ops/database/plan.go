@@ -10,11 +10,11 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// foretold is a plan if what it is about can be done.
-func foretold(ctx context.Context, n *node.Node, p api.Plan, can func(sqladmin.Dial) error) (api.Plan, error) {
-	dial, err := primary(ctx, n)
+// checkedPlan returns p if check succeeds on the primary.
+func checkedPlan(ctx context.Context, n *node.Node, p api.Plan, check func(sqladmin.Dial) error) (api.Plan, error) {
+	dial, err := primaryDialer(ctx, n)
 	if err == nil {
-		err = refusal(can(dial))
+		err = convertRefusal(check(dial))
 	}
 	if err != nil {
 		return api.Plan{}, err
@@ -23,7 +23,7 @@ func foretold(ctx context.Context, n *node.Node, p api.Plan, can func(sqladmin.D
 }
 
 func planDatabase(ctx context.Context, n *node.Node, in api.DatabaseRequest) (api.Plan, error) {
-	return foretold(ctx, n, api.Plan{
+	return checkedPlan(ctx, n, api.Plan{
 		Title: "Make the database " + in.Name,
 		Steps: []string{fmt.Sprintf("It belongs to %s, and nobody else may connect to it.", cmp.Or(in.Owner, "postgres"))},
 	}, func(dial sqladmin.Dial) error { return sqladmin.CanCreateDatabase(ctx, dial, in.Name, in.Owner) })
@@ -37,20 +37,20 @@ func planUser(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, 
 	case in.Database != "":
 		step = fmt.Sprintf("It can log in, and may read and write in the database %s.", in.Database)
 	}
-	return foretold(ctx, n, api.Plan{Title: "Make the user " + in.Name, Steps: []string{step}}, func(dial sqladmin.Dial) error {
+	return checkedPlan(ctx, n, api.Plan{Title: "Make the user " + in.Name, Steps: []string{step}}, func(dial sqladmin.Dial) error {
 		return sqladmin.CanCreateUser(ctx, dial, newUser(in))
 	})
 }
 
 func planPassword(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	return foretold(ctx, n, api.Plan{
+	return checkedPlan(ctx, n, api.Plan{
 		Title: fmt.Sprintf("Give the user %s a new password", in.Name), Steps: []string{"The former one is good no more."},
-		Clients: openSessions(n.World().Settings.Pooler),
+		Clients: passwordChangeNotice(n.World().Settings.Pooler),
 	}, func(dial sqladmin.Dial) error { return sqladmin.CanLogIn(ctx, dial, in.Name) })
 }
 
 func planDrop(ctx context.Context, n *node.Node, in api.UserRequest) (api.Plan, error) {
-	return foretold(ctx, n, api.Plan{
+	return checkedPlan(ctx, n, api.Plan{
 		Title: "Drop the user " + in.Name, Steps: []string{"Its sessions end, and it is dropped with its privileges."},
 	}, func(dial sqladmin.Dial) error { return sqladmin.CanDropUser(ctx, dial, in.Name) })
 }
