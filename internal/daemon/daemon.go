@@ -80,7 +80,7 @@ type Daemon struct {
 	selfFence     *selffence.Monitor
 	recovery      *recovery.Recovery
 	firewall      *perimeter.Firewall
-	members       *member.Members
+	members       *member.Manager
 	secrets       *secrets.Manager
 	settings      *settings.Settings
 	upgrades      *upgrade.Upgrades

@@ -270,7 +270,7 @@ func (d *leaderDuties) placeLeader(ctx context.Context, srv *embedded.Server, st
 	if target == 0 || !d.isFollowing(ctx, st, target) {
 		return nil
 	}
-	return d.n.members.UnlessTakingOut(func() error {
+	return d.n.members.UnlessEvicting(func() error {
 		d.lastMove = time.Now()
 		d.n.Log.Info("moving etcd's leadership", "to", fmt.Sprintf("%x", target), "why", reason)
 		return srv.MoveLeader(ctx, target)

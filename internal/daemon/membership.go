@@ -17,15 +17,15 @@ import (
 // memberHost returns the dependencies of joins and removals.
 func (n *Daemon) memberHost() member.Host {
 	return member.Host{
-		Log: n.opts.Log, CA: n.secrets.CA, Traces: n.collectMemberTraces,
+		Log: n.opts.Log, CA: n.secrets.CA, References: n.collectMemberTraces,
 		Etcd: func() member.Etcd {
 			if srv := n.etcd.Load(); srv != nil {
 				return etcdMember{srv}
 			}
 			return nil
 		},
-		Admit: func() { n.firewall.Reconcile(context.Background()) },
-		Leave: n.holds.BlockStarts, Stay: n.holds.UnblockStarts, Leaves: n.holds.StartsBlocked,
+		Admit:      func() { n.firewall.Reconcile(context.Background()) },
+		BeginLeave: n.holds.BlockStarts, AbortLeave: n.holds.UnblockStarts, IsLeaving: n.holds.StartsBlocked,
 		StopPostgres: func(ctx context.Context) error {
 			if err := n.programs.Patroni.Stop(ctx); err != nil {
 				return fmt.Errorf("stop PostgreSQL: %w", err)
@@ -36,7 +36,7 @@ func (n *Daemon) memberHost() member.Host {
 			n.programs.WaitGateClosed(ctx)
 			return nil
 		},
-		Removed: n.selfFence.Removal, Remove: n.selfFence.MarkRemoved,
+		Removal: n.selfFence.Removal, MarkRemoved: n.selfFence.MarkRemoved,
 	}
 }
 
@@ -62,8 +62,8 @@ func (e etcdMember) AddLearner(ctx context.Context, peerURL string) (all []api.E
 func (e etcdMember) Removed() bool { return errors.Is(e.Err(), embedded.ErrRemoved) }
 
 // collectMemberTraces lists this node's physical replication slots and HAProxy servers. Unreadable sources are skipped.
-func (n *Daemon) collectMemberTraces(ctx context.Context) member.Traces {
-	t := member.Traces{Slots: []string{}, Servers: []string{}}
+func (n *Daemon) collectMemberTraces(ctx context.Context) member.References {
+	t := member.References{Slots: []string{}, Servers: []string{}}
 	if n.Config.Role != cluster.RoleData {
 		return t
 	}

@@ -150,7 +150,7 @@ func TestRemoveMember(t *testing.T) {
 	const all = "n1 n2 n3 n4, etcd n1 n2 n3 n4?"
 	expectRefusal := func(name string, id uint64, want string) {
 		t.Helper()
-		err := f.n.members.TakeOut(f.newContext(), member.Departure{Name: name, Member: id})
+		err := f.n.members.Evict(f.newContext(), member.Eviction{Name: name, EtcdID: id})
 		if !errors.Is(err, cluster.ErrConflict) || !strings.Contains(err.Error(), want) {
 			t.Errorf("take out %s: %v, want %q", name, err, want)
 		}
@@ -176,7 +176,7 @@ func TestRemoveMember(t *testing.T) {
 	settings.Nodes = map[string]cluster.NodeSettings{"n4": {Memory: "4GB"}}
 	f.must(store.PutSettings(f.newContext(), settings, rev))
 	for range 2 { // idempotent
-		f.must(f.n.members.TakeOut(f.newContext(), member.Departure{Name: "n4"}))
+		f.must(f.n.members.Evict(f.newContext(), member.Eviction{Name: "n4"}))
 	}
 	if settings, _, err = store.Settings(f.newContext()); err != nil || len(settings.Nodes) != 0 {
 		t.Errorf("the next n4 would have the settings %+v, %v", settings.Nodes, err)
@@ -201,7 +201,7 @@ func TestRemoveMember(t *testing.T) {
 	f.must(f.servers["n1"].MoveLeader(f.newContext(), id))
 	f.setReachable("n3")
 	for range 2 {
-		f.must(f.n.members.TakeOut(f.newContext(), member.Departure{Name: "n2", Member: id, By: "root@n1", Why: "a test"}))
+		f.must(f.n.members.Evict(f.newContext(), member.Eviction{Name: "n2", EtcdID: id, Actor: "root@n1", Reason: "a test"}))
 	}
 	if got, want := f.describeMembers(), "n1 n3, etcd n1 n3"; got != want {
 		t.Errorf("without n2: %q, want %q", got, want)
@@ -239,7 +239,7 @@ func TestRemoveMember(t *testing.T) {
 	// Resume a removal that a crashed member left half done.
 	id = f.memberID("n3")
 	f.must(f.servers["n1"].Remove(f.newContext(), id))
-	f.must(f.n.members.TakeOut(f.newContext(), member.Departure{Name: "n3", Member: id, By: "root@n1", Why: "a test"}))
+	f.must(f.n.members.Evict(f.newContext(), member.Eviction{Name: "n3", EtcdID: id, Actor: "root@n1", Reason: "a test"}))
 	if got, want := f.describeMembers(), "n1, etcd n1"; got != want {
 		t.Errorf("without n3: %q, want %q", got, want)
 	}
@@ -286,7 +286,7 @@ func TestRemoveMemberDuringLeaderPlacement(t *testing.T) {
 		}
 		return placed.Load()
 	})
-	f.must(f.n.members.TakeOut(f.newContext(), member.Departure{Name: "n2", Member: id}))
+	f.must(f.n.members.Evict(f.newContext(), member.Eviction{Name: "n2", EtcdID: id}))
 	if got, want := f.describeMembers(), "n1 n3 n4, etcd n1 n3 n4?"; got != want {
 		t.Errorf("without n2: %q, want %q", got, want)
 	}
@@ -346,7 +346,7 @@ func TestMemberLeaveAPI(t *testing.T) {
 	leave := func(c *http.Client, in any) error {
 		return api.Call(f.newContext(), c, http.MethodPost, "https://"+addr+member.PathLeave, in, nil)
 	}
-	n2 := member.Leaving{MemberID: f.memberID("n2")}
+	n2 := member.EvictRequest{MemberID: f.memberID("n2")}
 	for _, tc := range []struct {
 		name     string
 		c        *http.Client
@@ -354,7 +354,7 @@ func TestMemberLeaveAPI(t *testing.T) {
 		want     error
 		wantText string
 	}{
-		{"no etcd member", clientFor("n2", pki.RoleNode), member.Leaving{}, cluster.ErrBadRequest, "must name its etcd member"},
+		{"no etcd member", clientFor("n2", pki.RoleNode), member.EvictRequest{}, cluster.ErrBadRequest, "must name its etcd member"},
 		{"no certificate", anonymous, n2, cluster.ErrNoMember, "needs the certificate of a node"},
 		{"the operator's certificate", clientFor("n2", pki.RoleAdmin), n2, cluster.ErrNoMember, "not of a node"},
 		{"another node's member", clientFor("n3", pki.RoleNode), n2, cluster.ErrConflict, "joined again"},

@@ -46,7 +46,7 @@ func (n *Daemon) dataSteps(ctx context.Context, w node.World) []reconcileStep {
 			part: api.CodeRotation, requires: []api.Code{api.CodePatroniConfiguration, api.CodeHAProxyConfiguration},
 			run: func() error { return n.secrets.ConfirmRotation(ctx, w) },
 		},
-		{part: api.CodeSharedSecrets, run: func() error { return n.members.Offer(ctx, w) }},
+		{part: api.CodeSharedSecrets, run: func() error { return n.members.PublishInitTokens(ctx, w) }},
 		{part: api.CodeGate, appliesSettings: true, run: func() error { return n.keeper.Reconcile(ctx, w) }},
 	}
 }

@@ -1,10 +1,8 @@
-// Package member decides who belongs to a cluster: it lets nodes in that have a token, and
-// takes them out, alive or dead, for good or in favour of another.
+// Package member manages cluster membership: it admits nodes that have a join token, and removes or replaces live and dead nodes.
 //
 // Invariants:
 //
-//   - A node that answers leaves by itself: it stops its PostgreSQL first, and has a member
-//     that stays take it out.
-//   - Nobody is taken out whom etcd's quorum, or the cluster's data, cannot do without.
-//   - Each step can be repeated, by any member, after any failure.
+//   - A reachable node leaves on its own: it stops PostgreSQL first, then asks a remaining member to remove it.
+//   - A node is never removed if etcd's quorum or the cluster's data depends on it.
+//   - Every step is idempotent: any member can retry it after any failure.
 package member

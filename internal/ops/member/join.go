@@ -12,12 +12,10 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// slotTimeout bounds the look at the primary's replication slots.
-const slotTimeout = 5 * time.Second
+const slotQueryTimeout = 5 * time.Second
 
-// AddLearner adds the etcd member of a joining node, as cluster.Membership
-// asks for. It returns the names and peer URLs of all members.
-func (ms *Members) AddLearner(ctx context.Context, peerURL string) (map[string]string, error) {
+// AddLearner implements cluster.Membership. It adds the etcd member of a joining node and returns the peer URLs of all members by name.
+func (ms *Manager) AddLearner(ctx context.Context, peerURL string) (map[string]string, error) {
 	etcd := ms.host.Etcd()
 	if etcd == nil {
 		return nil, ms.n.NotReadyError()
@@ -29,7 +27,7 @@ func (ms *Members) AddLearner(ctx context.Context, peerURL string) (map[string]s
 	out := map[string]string{}
 	for _, m := range members {
 		name := m.Name
-		if name == "" { // it has not started yet; the roster will name it
+		if name == "" { // not started yet; the member list will name it
 			name = m.PeerURL
 		}
 		out[name] = m.PeerURL
@@ -37,17 +35,16 @@ func (ms *Members) AddLearner(ctx context.Context, peerURL string) (map[string]s
 	return out, nil
 }
 
-// Admit opens this node's firewall to a member before it is told that it may
-// come. The other nodes read it from the roster within their next round.
-func (ms *Members) Admit(m cluster.Member) {
+// Admit opens this node's firewall to a member before its join is acknowledged. The other nodes read the member list in their
+// next reconcile pass.
+func (ms *Manager) Admit(m cluster.Member) {
 	ms.n.Admit(m)
 	ms.host.Admit()
 	ms.n.Wake()
 }
 
-// serveJoin serves joins and renewals with the store of the running etcd
-// member, of which there may be several in the daemon's life.
-func (ms *Members) serveJoin(w http.ResponseWriter, r *http.Request) {
+// serveJoin serves joins and certificate renewals. It uses the current store, because etcd may restart during the daemon's lifetime.
+func (ms *Manager) serveJoin(w http.ResponseWriter, r *http.Request) {
 	store, err := ms.n.Store()
 	if err != nil {
 		api.Reply(w, nil, err)
@@ -59,7 +56,7 @@ func (ms *Members) serveJoin(w http.ResponseWriter, r *http.Request) {
 		ms.server = &cluster.Server{
 			Store: store, Identity: s.Identity(), Node: ms.n.Config.Name,
 			Version: api.Version, PGMajor: ms.n.Config.PGMajor,
-			Membership: ms, Replace: ms.replace, CheckAdmission: ms.refuse, OnMember: ms.Admit, KnownMembers: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
+			Membership: ms, Replace: ms.replace, CheckAdmission: ms.checkJoin, OnMember: ms.Admit, KnownMembers: func() []cluster.Member { return ms.n.World().Members }, Log: ms.host.Log.With("component", "join"),
 		}
 		if ms.n.EncryptionKey != nil {
 			ms.server.CA, ms.server.Trust = ms.host.CA, ms.n.PKI.TrustPEM
@@ -71,9 +68,9 @@ func (ms *Members) serveJoin(w http.ResponseWriter, r *http.Request) {
 	h.ServeHTTP(w, r)
 }
 
-// refuse says why a new member cannot come, before anything has changed.
-func (ms *Members) refuse(ctx context.Context, m cluster.Member, replaces string) error {
-	if err := ms.slotTaken(ctx, m); err != nil || replaces != "" { // who is replaced goes first
+// checkJoin returns an error if a new member cannot join. It runs before any change.
+func (ms *Manager) checkJoin(ctx context.Context, m cluster.Member, replaces string) error {
+	if err := ms.checkSlotName(ctx, m); err != nil || replaces != "" { // the replaced member is removed first
 		return err
 	}
 	etcd := ms.host.Etcd()
@@ -84,35 +81,35 @@ func (ms *Members) refuse(ctx context.Context, m cluster.Member, replaces string
 	if err != nil {
 		return err
 	}
-	voters, silent, answers := 0, []string{}, ms.answering(st)
+	voters, unreachable, reachable := 0, []string{}, ms.reachableEtcdIDs(st)
 	for _, e := range st.Members {
 		if !e.Learner {
-			if voters++; !answers[e.ID] {
-				silent = append(silent, e.Name)
+			if voters++; !reachable[e.ID] {
+				unreachable = append(unreachable, e.Name)
 			}
 		}
 	}
-	return decideGrow(ms.n.Config.Name, voters, silent)
+	return decideAddMember(ms.n.Config.Name, voters, unreachable)
 }
 
-// decideGrow says why etcd would take nobody in, or nil: it wants a majority as if the new
-// member were a voter that is down. With a single voter it asks for nothing.
-func decideGrow(self string, voters int, silent []string) error {
-	if voters <= 1 || voters-len(silent) >= (voters+1)/2+1 {
+// decideAddMember returns an error if etcd would reject a new member. Unless it has a single voter, etcd requires a quorum with
+// the new member counted as a voter that is down.
+func decideAddMember(self string, voters int, unreachable []string) error {
+	if voters <= 1 || voters-len(unreachable) >= (voters+1)/2+1 {
 		return nil
 	}
 	return cluster.Errorf(cluster.CodeMembership, "etcd takes nobody in while it lacks %s: start %s again; or, if it is gone for good, put a new host in its place: pgha member replace %s, on %s",
-		strings.Join(silent, " and "), silent[0], silent[0], self)
+		strings.Join(unreachable, " and "), unreachable[0], unreachable[0], self)
 }
 
-// slotTaken refuses a data node whose replication slot would have the name of one that a
-// client made: the node could not follow, or the client's changes would be gone.
-func (ms *Members) slotTaken(ctx context.Context, m cluster.Member) error {
+// checkSlotName refuses a data node whose replication slot name collides with a client's slot. Either the node could not
+// replicate or the client's changes would be lost.
+func (ms *Manager) checkSlotName(ctx context.Context, m cluster.Member) error {
 	if m.Role != cluster.RoleData {
 		return nil
 	}
 	slot := patroni.SlotName(m.Name)
-	found, logical := ms.slotOnPrimary(ctx, slot)
+	found, logical := ms.findSlotOnPrimary(ctx, slot)
 	if !found {
 		return nil
 	}
@@ -120,10 +117,10 @@ func (ms *Members) slotTaken(ctx context.Context, m cluster.Member) error {
 	return decideSlot(m.Name, slot, logical, w.FormerSlots(nil)[slot] || slices.ContainsFunc(w.Members, func(o cluster.Member) bool { return patroni.SlotName(o.Name) == slot }))
 }
 
-// slotOnPrimary looks for a replication slot. Without a primary there is nobody to ask,
-// nor to copy from, and status says so.
-func (ms *Members) slotOnPrimary(ctx context.Context, slot string) (found, logical bool) {
-	ctx, cancel := context.WithTimeout(ctx, slotTimeout)
+// findSlotOnPrimary looks up a replication slot. A missing primary is not an error here: the new node then has no source to copy
+// from, which status reports.
+func (ms *Manager) findSlotOnPrimary(ctx context.Context, slot string) (found, logical bool) {
+	ctx, cancel := context.WithTimeout(ctx, slotQueryTimeout)
 	defer cancel()
 	primary, err := ms.n.Primary(ctx)
 	if err != nil {
@@ -138,18 +135,17 @@ func (ms *Members) slotOnPrimary(ctx context.Context, slot string) (found, logic
 	return err == nil, logical
 }
 
-// decideSlot is about a slot that there is already; nodes says that a node has or had
-// one of that name.
-func decideSlot(name, slot string, logical, nodes bool) error {
-	if !logical && nodes {
+// decideSlot refuses an existing slot unless it is the physical slot of a current or former node.
+func decideSlot(name, slot string, logical, ownedByNode bool) error {
+	if !logical && ownedByNode {
 		return nil
 	}
 	return cluster.Errorf(cluster.CodeNameTaken, "a client has the replication slot %s, which a node called %s needs for itself: choose another name with --name; or, if nobody reads from that slot any more, drop it: pgha psql -c \"SELECT pg_drop_replication_slot('%s')\"", slot, name, slot)
 }
 
-// serveRenewal passes on what asks for new certificates, unless its own is of a life
-// before. That it is on the roster is seen with a quorum.
-func (ms *Members) serveRenewal(w http.ResponseWriter, r *http.Request) {
+// serveRenewal serves a certificate renewal, unless the caller's certificate belongs to an earlier incarnation of the node.
+// Membership is checked with a quorum read.
+func (ms *Manager) serveRenewal(w http.ResponseWriter, r *http.Request) {
 	id, err := ms.n.Caller(r)
 	if err == nil {
 		err = ms.n.CheckNotReplaced(r, id.Node)

@@ -6,23 +6,23 @@ import (
 )
 
 func TestDecideSlot(t *testing.T) {
-	for what, c := range map[string]struct{ logical, nodes, refused bool }{
-		"what a node of that name left":          {nodes: true},
+	for name, c := range map[string]struct{ logical, ownedByNode, refused bool }{
+		"what a node of that name left":          {ownedByNode: true},
 		"a backup tool's":                        {refused: true},
 		"a reader's":                             {logical: true, refused: true},
-		"a reader's, once there was such a node": {logical: true, nodes: true, refused: true},
+		"a reader's, once there was such a node": {logical: true, ownedByNode: true, refused: true},
 	} {
-		if err := decideSlot("n-3", "n_3", c.logical, c.nodes); (err != nil) != c.refused {
-			t.Errorf("%s: %v", what, err)
+		if err := decideSlot("n-3", "n_3", c.logical, c.ownedByNode); (err != nil) != c.refused {
+			t.Errorf("%s: %v", name, err)
 		}
 	}
 }
 
-func TestDecideGrow(t *testing.T) {
+func TestDecideAddMember(t *testing.T) {
 	for _, c := range []struct {
-		voters int
-		silent []string
-		says   string // "" = it may
+		voters      int
+		unreachable []string
+		wantErr     string
 	}{
 		{1, nil, ""},
 		{2, nil, ""},
@@ -32,9 +32,9 @@ func TestDecideGrow(t *testing.T) {
 		{5, []string{"n2"}, ""},
 		{5, []string{"n2", "w"}, "lacks n2 and w: start n2 again"},
 	} {
-		err := decideGrow("n1", c.voters, c.silent)
-		if (err != nil) != (c.says != "") || err != nil && !strings.Contains(err.Error(), c.says) {
-			t.Errorf("%d voters without %v: %v, want %q", c.voters, c.silent, err, c.says)
+		err := decideAddMember("n1", c.voters, c.unreachable)
+		if (err != nil) != (c.wantErr != "") || err != nil && !strings.Contains(err.Error(), c.wantErr) {
+			t.Errorf("%d voters without %v: %v, want %q", c.voters, c.unreachable, err, c.wantErr)
 		}
 	}
 }

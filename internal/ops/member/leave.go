@@ -18,31 +18,26 @@ import (
 )
 
 const (
-	// leaveTimeout bounds the whole of a node's leaving.
 	leaveTimeout = 2 * time.Minute
-	// takeOutTimeout bounds what a remaining member does for one that leaves;
-	// askOutTimeout leaves its answer the time to arrive.
-	takeOutTimeout = 15 * time.Second
-	askOutTimeout  = takeOutTimeout + 5*time.Second
+	// evictTimeout bounds an eviction on behalf of a leaving node. evictRequestTimeout adds time for the response.
+	evictTimeout        = 15 * time.Second
+	evictRequestTimeout = evictTimeout + 5*time.Second
 )
 
-// PathLeave is where a node asks a peer to take it out of the cluster.
+// PathLeave is the endpoint at which a node asks a peer to evict it.
 const PathLeave = "/v1/members/leave"
 
-// Leaving asks a remaining member to take the caller out. Who that is its
-// certificate says.
-type Leaving struct {
-	// MemberID is the caller's etcd member. A question that is answered late must
-	// not take out a node that has joined anew under the old name.
+// EvictRequest asks a remaining member to evict the caller, which is identified by its certificate.
+type EvictRequest struct {
+	// MemberID is the caller's etcd member. A delayed request must not evict a node that has rejoined under the same name.
 	MemberID uint64 `json:"member_id,string"`
-	By       string `json:"by"`  // who wanted it, as root@n1
-	Why      string `json:"why"` // in words
+	By       string `json:"by"`  // the actor, such as root@n1
+	Why      string `json:"why"` // human-readable reason
 }
 
-// serveLeave serves a node that leaves. It need not be on the roster any
-// more: one that did not hear the answer asks again.
-func (ms *Members) serveLeave(w http.ResponseWriter, r *http.Request) {
-	var req Leaving
+// serveLeave evicts the caller. The caller need not be in the member list, because it retries after a lost response.
+func (ms *Manager) serveLeave(w http.ResponseWriter, r *http.Request) {
+	var req EvictRequest
 	id, err := ms.n.Caller(r)
 	if err == nil {
 		err = ms.n.CheckNotReplaced(r, id.Node)
@@ -54,24 +49,22 @@ func (ms *Members) serveLeave(w http.ResponseWriter, r *http.Request) {
 		err = cluster.Errorf(cluster.CodeBadRequest, "a node that leaves must name its etcd member")
 	}
 	if err == nil {
-		// A caller that hangs up must not stay half a member.
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), takeOutTimeout)
+		// A disconnect must not leave the caller partly removed.
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(r.Context()), evictTimeout)
 		defer cancel()
-		err = ms.TakeOut(ctx, Departure{Name: id.Node, Member: req.MemberID, By: api.Clip(req.By), Why: api.Clip(req.Why)})
+		err = ms.Evict(ctx, Eviction{Name: id.Node, EtcdID: req.MemberID, Actor: api.Clip(req.By), Reason: api.Clip(req.Why)})
 	}
 	api.Reply(w, struct{}{}, err)
 }
 
-// leaveRequest says how a node leaves.
-type leaveRequest struct {
-	by, why   string // who wants it, as root@n1, and what is done, in words
-	allowEven bool   // even if an even number of voters remains
+type leaveOptions struct {
+	actor, reason string // such as root@n1 and "it has left"
+	allowEven     bool   // accept an even number of remaining voters
 }
 
-// leave takes this node out of the cluster: PostgreSQL's leadership goes to
-// another node first, then a remaining member takes the node out. The last node
-// of a cluster has nobody to tell: nothing is done.
-func (ms *Members) leave(ctx context.Context, tell ops.Steps, r leaveRequest) error {
+// leave removes this node from the cluster: a primary switches over first, then a remaining member evicts the node. On the last
+// node it does nothing.
+func (ms *Manager) leave(ctx context.Context, steps ops.Steps, r leaveOptions) error {
 	etcd := ms.host.Etcd()
 	if etcd == nil {
 		return ms.n.NotReadyError()
@@ -80,91 +73,88 @@ func (ms *Members) leave(ctx context.Context, tell ops.Steps, r leaveRequest) er
 	if err != nil {
 		return err
 	}
-	s := ms.settled(ctx)
+	s := ms.settledStatus(ctx)
 	o := observeLeave(ms.n.World(), s, ms.n.Config.Name)
 	o.allowEven = r.allowEven
-	if ok, why := decideLeave(o); !ok {
-		return cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", why)
+	if ok, reason := decideLeave(o); !ok {
+		return cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", reason)
 	}
 	if o.members <= 1 {
 		return nil
 	}
 	if o.leader {
-		if err := switchover.HandOver(ctx, ms.n, tell.Report, ""); err != nil {
+		if err := switchover.HandOver(ctx, ms.n, steps.Report, ""); err != nil {
 			return err
 		}
 	}
-	// With what follows this node's etcd ends, and the operation's lock with it:
-	// that must not cut the rest short.
+	// The next steps stop this node's etcd and so lose the operation lock, which must not cancel them.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), leaveTimeout)
 	defer cancel()
-	return ms.depart(ctx, tell, r, whomToAsk(ms.n.Config.Name, ms.n.World().Members, s.Members), st.MemberID, etcd)
+	return ms.depart(ctx, steps, r, rankPeers(ms.n.Config.Name, ms.n.World().Members, s.Members), st.MemberID, etcd)
 }
 
-// settled is the status once it names the primary that there is. After a hand-over this node may
-// not have heard of it yet.
-func (ms *Members) settled(ctx context.Context) api.Status {
+// settledStatus returns the status once it shows the current primary. This node's view may lag after a switchover.
+func (ms *Manager) settledStatus(ctx context.Context) api.Status {
 	l, err := ms.n.StableLeadership(ctx)
-	for began := time.Now(); ; ms.n.Wake() {
+	for start := time.Now(); ; ms.n.Wake() {
 		s := ms.n.Status(ctx)
-		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(began) > ops.QuorumTimeout || !node.Sleep(ctx, 100*time.Millisecond) {
+		if err != nil || s.Leader != "" || l.Serving() == "" || time.Since(start) > ops.QuorumTimeout || !node.Sleep(ctx, 100*time.Millisecond) {
 			return s
 		}
 	}
 }
 
-// depart is the part of leave that changes something.
-func (ms *Members) depart(ctx context.Context, tell ops.Steps, r leaveRequest, whom []cluster.Member, id uint64, etcd Etcd) (err error) {
-	ms.n.Log.Warn("leaving the cluster", "by", r.by, "why", r.why)
+// depart stops PostgreSQL, has a peer evict this node and records the removal.
+func (ms *Manager) depart(ctx context.Context, steps ops.Steps, r leaveOptions, peers []cluster.Member, id uint64, etcd Etcd) (err error) {
+	ms.n.Log.Warn("leaving the cluster", "by", r.actor, "why", r.reason)
 	// If this fails half way, the reconciler starts Patroni again.
-	ms.host.Leave()
+	ms.host.BeginLeave()
 	defer func() {
 		if err != nil {
-			ms.host.Stay()
+			ms.host.AbortLeave()
 		}
 	}()
 	if ms.n.Config.Role == cluster.RoleData {
-		tell.IfAborted("%s is still a member, and its PostgreSQL is started again", ms.n.Config.Name)
-		tell.Report("stopping PostgreSQL on %s", ms.n.Config.Name)
+		steps.IfAborted("%s is still a member, and its PostgreSQL is started again", ms.n.Config.Name)
+		steps.Report("stopping PostgreSQL on %s", ms.n.Config.Name)
 		if err := ms.host.StopPostgres(ctx); err != nil {
 			return err
 		}
 	}
-	tell.Report("having %s taken out of the cluster", ms.n.Config.Name)
-	if err := ms.askOut(ctx, whom, Leaving{MemberID: id, By: r.by, Why: r.why}, etcd.Removed); err != nil {
+	steps.Report("having %s taken out of the cluster", ms.n.Config.Name)
+	if err := ms.requestEviction(ctx, peers, EvictRequest{MemberID: id, By: r.actor, Why: r.reason}, etcd.Removed); err != nil {
 		return err
 	}
-	ms.host.Remove(config.Removal{At: time.Now().UTC().Truncate(time.Second), By: r.by, Why: r.why})
+	ms.host.MarkRemoved(config.Removal{At: time.Now().UTC().Truncate(time.Second), By: r.actor, Why: r.reason})
 	return nil
 }
 
-// whomToAsk lists the remaining members, those first that can take a node out
-// best: that answer, that lead etcd, that vote.
-func whomToAsk(self string, roster []cluster.Member, seen []api.MemberStatus) []cluster.Member {
+// rankPeers returns the other members, best suited to evict a node first: by reachability, then etcd leadership, then voter status.
+func rankPeers(self string, members []cluster.Member, statuses []api.MemberStatus) []cluster.Member {
 	rank := map[string]int{}
-	for _, m := range seen {
+	for _, m := range statuses {
 		for i, good := range []bool{m.Voter(), m.EtcdLeader, m.Reachable} {
 			if good {
 				rank[m.Name] += 1 << i
 			}
 		}
 	}
-	out := slices.DeleteFunc(slices.Clone(roster), func(m cluster.Member) bool { return m.Name == self })
+	out := slices.DeleteFunc(slices.Clone(members), func(m cluster.Member) bool { return m.Name == self })
 	slices.SortStableFunc(out, func(a, b cluster.Member) int { return cmp.Compare(rank[b.Name], rank[a.Name]) })
 	return out
 }
 
-// askOut has a remaining member take this node out. A node must not do that
-// itself: with its entry in the roster the others shut their firewalls to it,
-// and it never hears what became of its etcd member. removed tells whether this
-// node's etcd has heard that its member is out. Then a pass in which nobody
-// answers at all means that the roster's entry is gone too, and an answer lost.
-func (ms *Members) askOut(ctx context.Context, whom []cluster.Member, req Leaving, removed func() bool) error {
+// requestEviction asks the remaining members to evict this node. A node must not evict itself: once its member list entry is
+// deleted, the others' firewalls block it and it never learns whether its etcd member was removed.
+//
+// removed reports whether the local etcd has learned of its removal. After that, a pass in which no peer responds means that the
+// entry is deleted too and a response was lost.
+func (ms *Manager) requestEviction(ctx context.Context, peers []cluster.Member, req EvictRequest, removed func() bool) error {
 	for {
 		answered, reasons := false, []string{}
-		for _, m := range whom {
-			try, cancel := context.WithTimeout(ctx, askOutTimeout)
-			err := ms.n.Peers.Call(try, http.MethodPost, m.APIAddr(), PathLeave, req, nil)
+		for _, m := range peers {
+			callCtx, cancel := context.WithTimeout(ctx, evictRequestTimeout)
+			err := ms.n.Peers.Call(callCtx, http.MethodPost, m.APIAddr(), PathLeave, req, nil)
 			cancel()
 			if err == nil {
 				ms.n.Log.Warn("this node is no member any more", "asked", m.Name)

@@ -20,16 +20,16 @@ import (
 	"pgha/internal/node"
 )
 
-// helper is a remaining member that answers the questions of askOut.
-func helper(t *testing.T, name string, answer func(Leaving) error) cluster.Member {
+// fakePeer starts a member that serves eviction requests.
+func fakePeer(t *testing.T, name string, respond func(EvictRequest) error) cluster.Member {
 	t.Helper()
 	mux := http.NewServeMux()
 	mux.HandleFunc("POST "+PathLeave, func(w http.ResponseWriter, r *http.Request) {
-		var req Leaving
+		var req EvictRequest
 		if err := api.Read(w, r, &req); err != nil {
 			t.Error(err)
 		}
-		api.Reply(w, struct{}{}, answer(req))
+		api.Reply(w, struct{}{}, respond(req))
 	})
 	srv := httptest.NewTLSServer(mux)
 	t.Cleanup(srv.Close)
@@ -39,66 +39,66 @@ func helper(t *testing.T, name string, answer func(Leaving) error) cluster.Membe
 	return m
 }
 
-func TestAskOut(t *testing.T) {
+func TestRequestEviction(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n1"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	trusted := httptest.NewTLSServer(nil) // its client trusts all such servers
 	defer trusted.Close()
 	n.Peers.Client = trusted.Client()
 	ms := New(n, Host{})
-	var asked, fail atomic.Int32 // questions so far; which of them fail
-	answer := func(req Leaving) error {
+	var requests, fail atomic.Int32 // the first fail requests return an error
+	respond := func(req EvictRequest) error {
 		if req.MemberID != 7 || req.By != "root@n1" || req.Why != "it has left" {
 			t.Errorf("%+v leaves", req)
 		}
-		if asked.Add(1) <= fail.Load() {
+		if requests.Add(1) <= fail.Load() {
 			return fmt.Errorf("not now")
 		}
 		return nil
 	}
 	dead := cluster.Member{Name: "dead", Addr: netip.MustParseAddr("127.0.0.1")}
-	dead.Ports.API = 1 // nobody listens there
-	whom := []cluster.Member{dead, helper(t, "a", answer), helper(t, "b", answer)}
-	never, ever := func() bool { return false }, func() bool { return true }
-	ended, cancel := context.WithCancel(t.Context())
+	dead.Ports.API = 1 // a closed port
+	peers := []cluster.Member{dead, fakePeer(t, "a", respond), fakePeer(t, "b", respond)}
+	never, always := func() bool { return false }, func() bool { return true }
+	canceled, cancel := context.WithCancel(t.Context())
 	cancel()
 	for _, tc := range []struct {
-		name    string
-		ctx     context.Context
-		whom    []cluster.Member
-		fail    int32
-		removed func() bool
-		asked   int32
-		want    string // "" = it has left
+		name     string
+		ctx      context.Context
+		peers    []cluster.Member
+		fail     int32
+		removed  func() bool
+		requests int32
+		want     string // "" means success
 	}{
-		{"the first that answers", t.Context(), whom, 0, never, 1, ""},
-		{"the next one", t.Context(), whom, 1, never, 2, ""},
-		{"again", t.Context(), whom, 3, never, 4, ""},
-		{"removed, but its entry may be there", t.Context(), whom, 3, ever, 4, ""},
-		{"removed, and nobody answers", t.Context(), whom[:1], 0, ever, 0, ""},
-		{"removed, and no time left", ended, whom, 0, ever, 0, ""},
-		{"no time left", ended, whom, 0, never, 0, "no other member has taken this node out: dead: "},
+		{"the first that answers", t.Context(), peers, 0, never, 1, ""},
+		{"the next one", t.Context(), peers, 1, never, 2, ""},
+		{"again", t.Context(), peers, 3, never, 4, ""},
+		{"removed, but its entry may be there", t.Context(), peers, 3, always, 4, ""},
+		{"removed, and nobody answers", t.Context(), peers[:1], 0, always, 0, ""},
+		{"removed, and no time left", canceled, peers, 0, always, 0, ""},
+		{"no time left", canceled, peers, 0, never, 0, "no other member has taken this node out: dead: "},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			asked.Store(0)
+			requests.Store(0)
 			fail.Store(tc.fail)
-			err := ms.askOut(tc.ctx, tc.whom, Leaving{MemberID: 7, By: "root@n1", Why: "it has left"}, tc.removed)
+			err := ms.requestEviction(tc.ctx, tc.peers, EvictRequest{MemberID: 7, By: "root@n1", Why: "it has left"}, tc.removed)
 			if tc.want == "" && err != nil || tc.want != "" && (!errors.Is(err, cluster.ErrUnavailable) || !strings.Contains(err.Error(), tc.want)) {
 				t.Errorf("error %v, want %q", err, tc.want)
 			}
-			if got := asked.Load(); got != tc.asked {
-				t.Errorf("%d questions, want %d", got, tc.asked)
+			if got := requests.Load(); got != tc.requests {
+				t.Errorf("%d questions, want %d", got, tc.requests)
 			}
 		})
 	}
 	n.Peers.Client.CloseIdleConnections()
 }
-func TestWhomToAsk(t *testing.T) {
+func TestRankPeers(t *testing.T) {
 	var members []cluster.Member
 	for _, name := range []string{"dead", "learner", "self", "voter", "leader", "joining"} {
 		members = append(members, cluster.Member{Name: name})
 	}
 	var got []string
-	for _, m := range whomToAsk("self", members, []api.MemberStatus{
+	for _, m := range rankPeers("self", members, []api.MemberStatus{
 		{Name: "self", Etcd: api.EtcdVoter, Reachable: true},
 		{Name: "dead", Etcd: api.EtcdVoter, EtcdLeader: true},
 		{Name: "learner", Etcd: api.EtcdLearner, Reachable: true},

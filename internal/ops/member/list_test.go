@@ -11,22 +11,22 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-func TestFindGhosts(t *testing.T) {
+func TestFindOrphans(t *testing.T) {
 	m := func(name, addr string) cluster.Member {
 		return cluster.Member{Name: name, Addr: netip.MustParseAddr(addr), Ports: cluster.DefaultPorts()}
 	}
-	roster := []cluster.Member{m("n1", "10.0.0.1"), m("n2", "10.0.0.2"), m("lost", "10.0.0.4")}
+	members := []cluster.Member{m("n1", "10.0.0.1"), m("n2", "10.0.0.2"), m("lost", "10.0.0.4")}
 	etcd := []api.EtcdMember{
 		{ID: 1, Name: "n1", PeerURL: "https://10.0.0.1:2380"}, {ID: 2, PeerURL: "https://10.0.0.2:2380", Learner: true},
 		{ID: 0xab, Name: "old", PeerURL: "https://10.0.0.9:2380"},
 	}
 	v := patroni.ClusterView{Members: []patroni.MemberKey{{Name: "n1"}, {Name: "gone"}}, Config: map[string]any{"slots": map[string]any{"backup": nil}}}
-	seen := map[string]Traces{
+	refs := map[string]References{
 		"n1": {Primary: true, Slots: []string{"n2", "gone", "backup"}, Servers: []string{"n1", "n2", "lost"}},
 		"n2": {Slots: []string{"stale"}, Servers: []string{"n1", "gone"}},
 	}
 	var got []string
-	for _, g := range findGhosts(roster, etcd, v, seen) {
+	for _, g := range findOrphans(members, etcd, v, refs) {
 		got = append(got, g.What+" -> "+g.Mend)
 	}
 	want := []string{

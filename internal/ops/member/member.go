@@ -13,77 +13,77 @@ import (
 	"pgha/internal/ops"
 )
 
-// Etcd is a member of etcd that runs on this node.
+// Etcd is the local etcd member.
 type Etcd interface {
 	Status(ctx context.Context) (api.EtcdStatus, error)
 	// AddLearner returns all members, the new one included.
 	AddLearner(ctx context.Context, peerURL string) ([]api.EtcdMember, error)
-	// MoveLeader and Remove are about another member.
+	// MoveLeader transfers etcd leadership. Remove removes another member.
 	MoveLeader(ctx context.Context, to uint64) error
 	Remove(ctx context.Context, id uint64) error
-	// Removed says whether this one has ended because it was removed.
+	// Removed reports whether this member stopped because it was removed.
 	Removed() bool
 }
 
-// Host is what only the daemon of this node can do.
+// Host holds the daemon functions that this package depends on.
 type Host struct {
-	// Log is for those who name themselves in it.
+	// Log is the base logger, without a "component" attribute.
 	Log *slog.Logger
-	// Etcd is this node's member; nil while it does not run.
+	// Etcd returns the local member, or nil if it is not running.
 	Etcd func() Etcd
-	// CA opens the key that signs certificates. A witness has none.
+	// CA loads the certificate signing key. A witness has none.
 	CA func() (*pki.CA, error)
-	// Admit opens the firewall to members that the node has let in.
+	// Admit opens the firewall to newly admitted members.
 	Admit func()
 
-	// Leave keeps what is stopped from now on from being started again, and Stay ends that.
-	Leave, Stay func()
-	// Leaves says whether this node leaves, or has left.
-	Leaves func() bool
+	// BeginLeave prevents stopped processes from being restarted until AbortLeave is called.
+	BeginLeave, AbortLeave func()
+	// IsLeaving reports whether this node is leaving or has left.
+	IsLeaving func() bool
 	// StopPostgres stops PostgreSQL and waits until the others know it.
 	StopPostgres func(context.Context) error
-	// Removed is why this node is no member any more; nil: it is one.
-	Removed func() *config.Removal
-	// Remove notes for good that it is none, and ends what it serves.
-	Remove func(config.Removal)
+	// Removal describes this node's removal, or returns nil if it is a member.
+	Removal func() *config.Removal
+	// MarkRemoved persists this node's removal and stops its services.
+	MarkRemoved func(config.Removal)
 
-	// Traces are what this node has of the members, beyond etcd.
-	Traces func(context.Context) Traces
+	// References returns this node's references to members outside etcd.
+	References func(context.Context) References
 }
 
-// Members lets nodes into the cluster and takes them out.
-type Members struct {
-	n    *node.Node
-	host Host
-	turn sync.Mutex // one member is taken out at a time: each decision stands on the one before
+// Manager adds nodes to the cluster and removes them.
+type Manager struct {
+	n       *node.Node
+	host    Host
+	evictMu sync.Mutex // serializes evictions: each decision depends on the previous result
 
-	offered bool // the tokens of init's secrets are made
+	initTokensPublished bool
 
 	mu     sync.Mutex
-	server *cluster.Server // of the etcd member that runs
+	server *cluster.Server // bound to the running etcd member
 }
 
-// New makes the part of a node that decides about members.
-func New(n *node.Node, host Host) *Members { return &Members{n: n, host: host} }
+// New returns the membership manager of a node.
+func New(n *node.Node, host Host) *Manager { return &Manager{n: n, host: host} }
 
-// Operations are all that can be asked for.
-func (ms *Members) Operations() []ops.Spec {
-	const other = ops.Lock | ops.DataNode | ops.Snapshot | ops.ReplicaOutage
+// Operations lists the membership operations.
+func (ms *Manager) Operations() []ops.Spec {
+	const peerNeeds = ops.Lock | ops.DataNode | ops.Snapshot | ops.ReplicaOutage
 	return []ops.Spec{
-		ops.Implement(api.OpLeave, ops.Lock|ops.ReplicaOutage, ms.planLeave, ms.leaveAsAsked),
-		ops.Implement(api.OpMemberRemove, other, ms.planRemove, ms.remove),
-		ops.Implement(api.OpMemberReplace, other, ms.planReplace, ms.offerPlace),
+		ops.Implement(api.OpLeave, ops.Lock|ops.ReplicaOutage, ms.planLeave, ms.runLeave),
+		ops.Implement(api.OpMemberRemove, peerNeeds, ms.planRemove, ms.remove),
+		ops.Implement(api.OpMemberReplace, peerNeeds, ms.planReplace, ms.createReplaceToken),
 	}
 }
 
-// Endpoints are what nodes ask of each other, and the command line of all.
-func (ms *Members) Endpoints() []node.Endpoint {
+// Endpoints lists the membership endpoints for peers and the CLI.
+func (ms *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Anyone.Allow("POST "+cluster.PathJoin, ms.serveJoin),
 		node.Anyone.Allow("GET "+cluster.PathHello, ms.serveJoin),
 		node.Nodes.Allow("POST "+cluster.PathRenew, ms.serveRenewal),
 		node.Nodes.Allow("POST "+PathLeave, ms.serveLeave),
-		node.Members.Allow("GET "+pathTraces, ms.serveTraces),
+		node.Members.Allow("GET "+pathReferences, ms.serveReferences),
 		node.DataMembers.Allow("POST "+pathRetire, ms.serveRetire),
 		node.Operator.Allow("GET /v1/tokens", ms.serveTokens),
 		node.Operator.Allow("POST /v1/tokens", api.Answers(ms.createToken)),

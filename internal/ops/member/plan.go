@@ -10,14 +10,14 @@ import (
 	"pgha/internal/node"
 )
 
-func (ms *Members) planLeave(ctx context.Context, n *node.Node, req api.LeaveRequest) (api.Plan, error) {
+func (ms *Manager) planLeave(ctx context.Context, n *node.Node, req api.LeaveRequest) (api.Plan, error) {
 	if !req.Last && len(n.World().Members) <= 1 {
-		return api.Plan{}, ms.lastNode()
+		return api.Plan{}, ms.lastNodeError()
 	}
 	o := observeLeave(n.World(), n.Status(ctx), n.Config.Name)
 	o.allowEven = req.AllowEven
-	if ok, why := decideLeave(o); !ok {
-		return api.Plan{}, cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", why)
+	if ok, reason := decideLeave(o); !ok {
+		return api.Plan{}, cluster.Errorf(cluster.CodeConflict, "this node cannot leave: %s", reason)
 	}
 	p := api.Plan{Title: fmt.Sprintf("Take %s out of the cluster", n.Config.Name)}
 	if o.leader && o.members > 1 {
@@ -31,24 +31,24 @@ func (ms *Members) planLeave(ctx context.Context, n *node.Node, req api.LeaveReq
 	return p, nil
 }
 
-func (ms *Members) planRemove(ctx context.Context, _ *node.Node, req api.MemberRemoveRequest) (api.Plan, error) {
-	seen, _, err := ms.observeRemove(ctx, req.Name)
+func (ms *Manager) planRemove(ctx context.Context, _ *node.Node, req api.MemberRemoveRequest) (api.Plan, error) {
+	obs, _, err := ms.observeRemove(ctx, req.Name)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	seen.allowEven = req.AllowEven
-	if err := decideRemove(seen); err != nil {
+	obs.allowEven = req.AllowEven
+	if err := decideRemove(obs); err != nil {
 		return api.Plan{}, err
 	}
 	p := api.Plan{Title: fmt.Sprintf("Take %s out of the cluster for good", req.Name)}
 	switch {
-	case seen.ghost:
+	case obs.orphan:
 		p.Steps = []string{"What is left of it is taken out."}
-	case seen.joining:
+	case obs.joining:
 		p.Steps = []string{"Its join, which was begun and not ended, is dropped."}
-	case seen.silent:
+	case obs.unreachable:
 		p.Steps = []string{"It does not answer: it is told when it comes back, and stops then."}
-	case seen.etcd == 0:
+	case obs.etcdID == 0:
 		p.Steps = []string{"It has no etcd member any more: it is told, and stops what it still runs."}
 	default:
 		p.Steps = []string{"Its PostgreSQL stops; if it is the primary, it switches over first.", "Its data stays where it is."}
@@ -56,13 +56,13 @@ func (ms *Members) planRemove(ctx context.Context, _ *node.Node, req api.MemberR
 	return p, nil
 }
 
-func (ms *Members) planReplace(ctx context.Context, _ *node.Node, req api.MemberReplaceRequest) (api.Plan, error) {
-	seen, err := ms.observeReplace(ctx, req.Name)
+func (ms *Manager) planReplace(ctx context.Context, _ *node.Node, req api.MemberReplaceRequest) (api.Plan, error) {
+	obs, err := ms.observeReplace(ctx, req.Name)
 	if err != nil {
 		return api.Plan{}, err
 	}
-	seen.as = req.Role
-	if err := decideReplace(seen); err != nil {
+	obs.newRole = req.Role
+	if err := decideReplace(obs); err != nil {
 		return api.Plan{}, err
 	}
 	return api.Plan{Title: fmt.Sprintf("Let a new host take the place of %s", req.Name), Steps: []string{

@@ -11,14 +11,14 @@ import (
 	"pgha/internal/model/pki"
 )
 
-func (ms *Members) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
+func (ms *Manager) createToken(ctx context.Context, req api.TokenRequest) (api.TokenAnswer, error) {
 	if req.Replaces != "" {
 		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a token that replaces a member is made with pgha member replace")
 	}
 	return ms.newToken(ctx, req, ms.n.Config.Name)
 }
 
-func (ms *Members) newToken(ctx context.Context, req api.TokenRequest, by string) (api.TokenAnswer, error) {
+func (ms *Manager) newToken(ctx context.Context, req api.TokenRequest, actor string) (api.TokenAnswer, error) {
 	if ms.n.Config.Role != cluster.RoleData {
 		return api.TokenAnswer{}, cluster.Errorf(cluster.CodeBadRequest, "a witness lets nobody in: make the token on %s", api.OrList(ms.n.DataNodes()))
 	}
@@ -40,7 +40,7 @@ func (ms *Members) newToken(ctx context.Context, req api.TokenRequest, by string
 	if err != nil {
 		return api.TokenAnswer{}, err
 	}
-	// Only data nodes can sign; the node that was asked comes first.
+	// Only data nodes can sign certificates. This node comes first.
 	addrs := []string{}
 	for _, m := range members {
 		switch {
@@ -55,7 +55,7 @@ func (ms *Members) newToken(ctx context.Context, req api.TokenRequest, by string
 		return api.TokenAnswer{}, errors.New("create token: no data node is a full member yet: wait a moment and repeat")
 	}
 	spec := cluster.TokenSpec{Role: req.Role, Name: req.Name, TTL: req.TTL, Uses: req.Uses, Replaces: req.Replaces}
-	t, text, err := store.CreateToken(ctx, spec, pin, addrs, by, time.Now())
+	t, text, err := store.CreateToken(ctx, spec, pin, addrs, actor, time.Now())
 	if err != nil {
 		return api.TokenAnswer{}, err
 	}
@@ -63,7 +63,7 @@ func (ms *Members) newToken(ctx context.Context, req api.TokenRequest, by string
 	return api.TokenAnswer{Token: text, ID: t.ID, Role: t.Role, Expires: t.Expires}, nil
 }
 
-func (ms *Members) serveTokens(w http.ResponseWriter, r *http.Request) {
+func (ms *Manager) serveTokens(w http.ResponseWriter, r *http.Request) {
 	store, err := ms.n.Store()
 	if err != nil {
 		api.Reply(w, nil, err)
@@ -78,7 +78,7 @@ func (ms *Members) serveTokens(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, tokens, err)
 }
 
-func (ms *Members) serveRevoke(w http.ResponseWriter, r *http.Request) {
+func (ms *Manager) serveRevoke(w http.ResponseWriter, r *http.Request) {
 	store, err := ms.n.Store()
 	if err != nil {
 		api.Reply(w, nil, err)

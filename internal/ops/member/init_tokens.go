@@ -8,10 +8,10 @@ import (
 	"pgha/internal/node"
 )
 
-// Offer makes the tokens of the secrets that init was given, once: as soon as this node is
-// the primary, for who joins copies it. Who revokes them is not overruled.
-func (ms *Members) Offer(ctx context.Context, w node.World) error {
-	if ms.offered || len(ms.n.State.SharedTokens) == 0 || !w.ViewFresh || w.View.Leader != ms.n.Config.Name {
+// PublishInitTokens stores join tokens for the secrets given to init, as soon as this node is the primary that joining nodes can
+// copy. It does so only once, so a revoked token stays revoked.
+func (ms *Manager) PublishInitTokens(ctx context.Context, w node.World) error {
+	if ms.initTokensPublished || len(ms.n.State.SharedTokens) == 0 || !w.ViewFresh || w.View.Leader != ms.n.Config.Name {
 		return nil
 	}
 	store, err := ms.n.Store()
@@ -28,7 +28,7 @@ func (ms *Members) Offer(ctx context.Context, w node.World) error {
 	if err := ms.n.UpdateState(func(s *config.State) { s.SharedTokens = nil }); err != nil {
 		return err
 	}
-	ms.offered = true
+	ms.initTokensPublished = true
 	ms.n.Wake() // the firewall opens the API's port to joining nodes
 	return nil
 }
