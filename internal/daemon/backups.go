@@ -17,7 +17,7 @@ func (n *Daemon) backupHost() backup.Host {
 			u := n.owners.Postgres
 			return &syscall.Credential{Uid: u.UID, Gid: u.GID, Groups: u.Groups}
 		},
-		State: n.recovery.Heritage, Generation: n.selfFence.Generation, ObserveGeneration: n.selfFence.ObserveGeneration,
+		State: n.recovery.ExportBundle, Generation: n.selfFence.Generation, ObserveGeneration: n.selfFence.ObserveGeneration,
 		Executable: n.image.Installed, CanBackUpReplica: true,
 		Install: n.programs.InstallPgBackRest,
 		DatabaseSize: func(ctx context.Context) (size int64, err error) {

@@ -46,7 +46,7 @@ func (n *Daemon) bootstrapFromRestore(ctx context.Context) error {
 	if !n.State.Restored || n.State.Adopted != "" || n.bootstrapped.Load() {
 		return nil
 	}
-	if err := n.recovery.FoundAnew(ctx); err != nil {
+	if err := n.recovery.BootstrapFromBundle(ctx); err != nil {
 		return fmt.Errorf("begin the restored cluster: %w", err)
 	}
 	if err := n.markBootstrapped(); err != nil {

@@ -140,10 +140,10 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	}
 	n.selfFence = selffence.New(n.Node, n.selfFenceHost())
 	n.recovery = recovery.New(n.Node, recovery.Host{
-		Standing: n.selfFence, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) }, WithoutEtcd: n.withEtcdStopped,
-		Gate: func() gate.Status { return n.keeper.Status() }, Position: n.walPosition,
+		SelfFence: n.selfFence, Etcd: n.etcd.Load, EtcdConfig: func() embedded.Config { return n.etcdConfig(nil) }, WithoutEtcd: n.withEtcdStopped,
+		Gate: func() gate.Status { return n.keeper.Status() }, WALPosition: n.walPosition,
 		StartFailure: func() string { return n.databases.NotRunningReason(api.PostgresReport{}) },
-		Database: func(stored []byte, id string, chosen bool) ([]byte, error) {
+		ResolveUpgradeState: func(stored []byte, id string, chosen bool) ([]byte, error) {
 			return n.majorUpgrades.Resume(stored, id, chosen)
 		},
 	})
@@ -157,7 +157,7 @@ func newDaemon(opts Options, cfg config.File, state config.State) *Daemon {
 	n.backups = backup.New(n.Node, n.backupHost())
 	n.restores = restore.New(n.Node, n.restoreHost())
 	n.majorUpgrades = major.New(n.Node, n.majorHost())
-	n.runner = ops.NewRunner(n.Node, n.recovery.SaveBefore, n.operations()...)
+	n.runner = ops.NewRunner(n.Node, n.recovery.SnapshotBefore, n.operations()...)
 	return n
 }
 
@@ -286,7 +286,7 @@ func (n *Daemon) components() []component {
 		{"watch peers", n.Peers.Run},
 		{"meet the others", n.selfFence.RunExchange},
 		{"stay out of service", n.selfFence.StopIfFenced},
-		{"save snapshots", n.recovery.KeepSnapshots},
+		{"save snapshots", n.recovery.RunDailySnapshots},
 		{"watch own membership", n.selfFence.WatchMembership},
 		{"watch firewall", n.firewall.Watch},
 		{"look after the firewall", n.firewall.Run},

@@ -33,7 +33,7 @@ type restoreRun struct {
 	dir      string // for temporary files, including the repository's access key
 	gid      int    // of PostgreSQL's user
 	restorer restore.FreshHost
-	saved    recovery.Left // the cluster's state from the recovery bundle
+	saved    recovery.BundleContents // the cluster's state from the recovery bundle
 	target   restore.Source
 }
 

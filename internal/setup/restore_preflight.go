@@ -214,7 +214,7 @@ func joinPrefixes(all []netip.Prefix) string {
 // openedBundle is a recovery bundle with its unpacked state.
 type openedBundle struct {
 	backup.Bundle
-	saved recovery.Left
+	saved recovery.BundleContents
 }
 
 // newestBundle reads the repository's recovery bundles and returns the newest. It unpacks them below r.dir.
@@ -233,7 +233,7 @@ func (r *restoreRun) newestBundle(ctx context.Context, engine pgbackrest.Runner,
 	}
 	var all []openedBundle
 	for _, b := range bundles {
-		saved, err := recovery.OpenHeritage(ctx, b.State, r.dir)
+		saved, err := recovery.OpenBundle(ctx, b.State, r.dir)
 		if err != nil {
 			return openedBundle{}, err
 		}

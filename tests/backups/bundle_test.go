@@ -53,7 +53,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	clustertest.Must(t, testbed.Until(within(t, wait), "a bundle with the new setting", func() error {
 		bundles, _, err := key.Bundles(t.Context(), engine, repo, nil)
 		for _, b := range bundles {
-			left, err := recovery.OpenHeritage(t.Context(), b.State, t.TempDir())
+			left, err := recovery.OpenBundle(t.Context(), b.State, t.TempDir())
 			if err != nil || left.Settings.Postgres["work_mem"] == "7MB" {
 				return err
 			}

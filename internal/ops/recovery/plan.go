@@ -26,38 +26,37 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// probeTimeout bounds the look whether a port of another member answers.
+// probeTimeout limits a connection attempt to another member.
 const probeTimeout = 1500 * time.Millisecond
 
-// recoverObservation is all that decideRecover looks at.
+// recoverObservation is the input of decideRecover.
 type recoverObservation struct {
 	self, clusterID string
 	witness         bool
-	dataNodes       []string // of the roster
-	outOfService    string   // why, or ""
-	older           bool     // it is out of service because its disk was put back
+	dataNodes       []string // from the member list
+	outOfService    string   // the reason, or ""
+	diskRolledBack  bool     // is the cause of outOfService
 	quorum          bool
-	answering       []string // other members whose ports answer, with the port
-	etcd            string   // why this node's own etcd cannot be read, or ""
-	database        string   // why there is no PostgreSQL here to go on with, or ""
-	holds           node.CommitCoverage
-	restore         *api.SnapshotInfo // nil: recover from this node's own etcd
-	inSnapshot      bool              // this node is on the snapshot's roster
-	newer           *api.SnapshotInfo // the newest at hand, if newer than that
+	reachable       []string // other members whose ports answer, with the port
+	etcdProblem     string   // why the local etcd is unreadable, or ""
+	databaseProblem string   // why the local database is unusable, or ""
+	commits         node.CommitCoverage
+	snapshot        *api.SnapshotInfo // nil: recover from this node's own etcd
+	inSnapshot      bool              // the snapshot lists this node as a member
+	newer           *api.SnapshotInfo // the newest local snapshot, if newer
 	req             api.RecoverRequest
 }
 
-// decideRecover says why the cluster must not be begun anew from this node, or
-// "". It never guesses that a member is lost because it is silent: the operator
-// says so.
+// decideRecover returns the reason to refuse a recovery on this node, or "". It never infers from silence that a member is lost;
+// the operator declares that.
 func decideRecover(o recoverObservation) string {
-	r := o.restore
+	r := o.snapshot
 	switch {
 	case o.witness:
 		return fmt.Sprintf("this is a witness: it has no data and cannot open the cluster's secrets, so there is nothing to begin from. Run it on a data node (%s). If no data node is left, bring the cluster back from its backups on a new host: pgha init --restore KEY",
 			strings.Join(o.dataNodes, ", "))
-	case o.outOfService != "" && !(o.older && o.req.AllowDataLoss):
-		// Where every disk was put back, one of them is all there is.
+	case o.outOfService != "" && !(o.diskRolledBack && o.req.AllowDataLoss):
+		// The exception is for a cluster in which every disk was rolled back.
 		return o.outOfService
 	case r != nil && r.ClusterID != o.clusterID:
 		return fmt.Sprintf("the snapshot is of cluster %s (%s), this node belongs to cluster %s", r.Cluster, r.ClusterID, o.clusterID)
@@ -65,21 +64,21 @@ func decideRecover(o recoverObservation) string {
 		return fmt.Sprintf("%s is not on the node list of the snapshot: restore a later one, or run it on a node that is", o.self)
 	case r == nil && o.quorum:
 		return "the cluster has a majority: there is nothing to recover (pgha status)"
-	case len(o.answering) > 0:
-		return fmt.Sprintf("%s: the members that are left must be used, or be powered off, before this one begins without them", strings.Join(o.answering, "; "))
-	case r == nil && o.etcd != "":
-		return fmt.Sprintf("this node's etcd cannot be read (%s): restore a snapshot (pgha snapshot list, pgha snapshot restore FILE)", o.etcd)
-	case o.database != "":
-		return o.database
+	case len(o.reachable) > 0:
+		return fmt.Sprintf("%s: the members that are left must be used, or be powered off, before this one begins without them", strings.Join(o.reachable, "; "))
+	case r == nil && o.etcdProblem != "":
+		return fmt.Sprintf("this node's etcd cannot be read (%s): restore a snapshot (pgha snapshot list, pgha snapshot restore FILE)", o.etcdProblem)
+	case o.databaseProblem != "":
+		return o.databaseProblem
 	case r != nil && o.newer != nil && !o.req.Older:
 		return fmt.Sprintf("there is a newer snapshot, %s of %s: restore that, or add --older", o.newer.File, o.newer.At.Local().Format(time.DateTime))
-	case !o.holds.Complete && !o.req.AllowDataLoss:
-		return o.holds.Text + ". To go on all the same, and lose them: --allow-data-loss"
+	case !o.commits.Complete && !o.req.AllowDataLoss:
+		return o.commits.Text + ". To go on all the same, and lose them: --allow-data-loss"
 	}
 	return ""
 }
 
-// planHandler says what a recovery would do.
+// planHandler serves the recovery plan.
 func (n *Recovery) planHandler(w http.ResponseWriter, r *http.Request) {
 	var req api.RecoverRequest
 	if err := api.Read(w, r, &req); err != nil {
@@ -90,46 +89,46 @@ func (n *Recovery) planHandler(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, p, err)
 }
 
-// basis is what a recovery begins from.
-type basis struct {
-	keys     map[string][]byte // of this node's etcd; nil = cannot be read
-	snapshot map[string][]byte // of the snapshot to restore
-	known    node.KnownState   // the newest that is known of the cluster
-	roster   []cluster.Member  // the one that the new generation begins with
-	ids      map[string]uint64 // etcd members, by peer URL
-	// newcomer is this node where it was never a member of the cluster before; else nil.
-	newcomer *cluster.Member
+// sourceState is the state from which a recovery starts.
+type sourceState struct {
+	keys      map[string][]byte // of this node's etcd; nil if unreadable
+	snapshot  map[string][]byte // of the snapshot to restore
+	lastKnown node.KnownState
+	members   []cluster.Member  // of the source keyspace
+	memberIDs map[string]uint64 // etcd members, by peer URL
+	// newMember is this node if it was never a member of the cluster, otherwise nil.
+	newMember *cluster.Member
 }
 
-// planRecovery looks at everything and changes nothing.
-func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (api.RecoverPlan, basis, error) {
+// planRecovery runs all preflight checks and changes nothing.
+func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (api.RecoverPlan, sourceState, error) {
 	p := api.RecoverPlan{Node: n.Config.Name, Cluster: n.State.ClusterName, Lost: []string{}}
 	o := recoverObservation{
 		self: n.Config.Name, clusterID: n.State.ClusterID, witness: n.Config.Role != cluster.RoleData, dataNodes: n.DataNodes(), req: req,
 	}
-	if b := n.host.Standing.Fenced(); b != nil {
-		o.older = b.Kind == selffence.KindDiskRolledBack
+	if b := n.host.SelfFence.Fenced(); b != nil {
+		o.diskRolledBack = b.Kind == selffence.KindDiskRolledBack
 		o.outOfService = b.Text + ": " + strings.Join(b.ToDo, "; ")
 	}
-	if r := n.host.Standing.Removal(); r != nil {
+	if r := n.host.SelfFence.Removal(); r != nil {
 		o.outOfService = r.Text(n.State.ClusterName) + ": " + config.RemovalRemedy
 	}
-	b := basis{roster: n.World().Members, known: n.LastKnown(), ids: map[string]uint64{}}
+	b := sourceState{members: n.World().Members, lastKnown: n.LastKnown(), memberIDs: map[string]uint64{}}
 	if o.outOfService == "" {
 		n.awaitEtcd(ctx)
 	}
-	o.quorum = n.hasQuorum(ctx) && !n.moved()
+	o.quorum = n.hasQuorum(ctx) && !n.hasAddressChanged()
 	keys, revision, err := n.currentKeys(ctx)
 	if err != nil {
-		o.etcd = err.Error()
+		o.etcdProblem = err.Error()
 	} else {
 		b.keys = keys
-		b.known = n.knownFrom(keys, revision, b.known)
+		b.lastKnown = n.updateLastKnown(keys, revision, b.lastKnown)
 	}
 	if srv := n.host.Etcd(); srv != nil {
 		if st, err := srv.Status(ctx); err == nil {
 			for _, m := range st.Members {
-				b.ids[m.PeerURL] = m.ID
+				b.memberIDs[m.PeerURL] = m.ID
 			}
 		}
 	}
@@ -137,45 +136,45 @@ func (n *Recovery) planRecovery(ctx context.Context, req api.RecoverRequest) (ap
 		if err := n.planRestore(req.File, &o, &b); err != nil {
 			return p, b, err
 		}
-		p.Snapshot = o.restore
+		p.Snapshot = o.snapshot
 	}
-	o.holds = n.checkWatermark(node.EvaluateCoverage(n.Config.Name, b.known), b.keys)
-	if b.keys == nil && b.known.Record == nil {
-		o.holds = node.CommitCoverage{Text: "nothing is known of this cluster but what the snapshot says, so nobody can say whether this node has every acknowledged commit"}
+	o.commits = n.checkWatermark(node.EvaluateCoverage(n.Config.Name, b.lastKnown), b.keys)
+	if b.keys == nil && b.lastKnown.Record == nil {
+		o.commits = node.CommitCoverage{Text: "nothing is known of this cluster but what the snapshot says, so nobody can say whether this node has every acknowledged commit"}
 	}
-	if o.older {
-		o.holds = node.CommitCoverage{Text: "this node's disk was put back to an older state: it lacks whatever was acknowledged since"}
+	if o.diskRolledBack {
+		o.commits = node.CommitCoverage{Text: "this node's disk was put back to an older state: it lacks whatever was acknowledged since"}
 	}
-	o.database = n.noDatabase()
-	others := slices.DeleteFunc(slices.Clone(b.roster), func(m cluster.Member) bool { return m.Name == n.Config.Name })
-	// Those that the node itself knows count too: a snapshot may be from before.
+	o.databaseProblem = n.databaseProblem()
+	others := slices.DeleteFunc(slices.Clone(b.members), func(m cluster.Member) bool { return m.Name == n.Config.Name })
+	// Add the members that this node knows, which may have joined after the snapshot.
 	for _, m := range n.OtherMembers() {
 		if !node.HasMember(others, m.Name) {
 			others = append(others, m)
 		}
 	}
-	o.answering, p.Warnings = probeMembers(ctx, slices.DeleteFunc(slices.Clone(others), func(m cluster.Member) bool {
-		return m.Addr == n.Config.Address // it was another's before all got new ones
+	o.reachable, p.Warnings = probeMembers(ctx, slices.DeleteFunc(slices.Clone(others), func(m cluster.Member) bool {
+		return m.Addr == n.Config.Address // this node has taken over that member's address
 	}))
 	for _, m := range others {
 		p.Lost = append(p.Lost, m.Name)
 	}
-	p.Generation, p.Complete, p.Holds = n.nextGeneration(o.restore), o.holds.Complete, o.holds.Text
+	p.Generation, p.Complete, p.Holds = n.nextGeneration(o.snapshot), o.commits.Complete, o.commits.Text
 	p.Refusal = decideRecover(o)
 	return p, b, nil
 }
 
-// planRestore adds what the snapshot says.
-func (n *Recovery) planRestore(file string, o *recoverObservation, b *basis) error {
+// planRestore adds the snapshot's contents to o and b.
+func (n *Recovery) planRestore(file string, o *recoverObservation, b *sourceState) error {
 	info, keys, err := openSnapshot(n.Paths.Lib, file)
 	if err != nil {
 		return &cluster.Error{Code: cluster.CodeBadRequest, Message: err.Error()}
 	}
-	o.restore, b.snapshot = &info, keys
+	o.snapshot, b.snapshot = &info, keys
 	if info.ClusterID != n.State.ClusterID {
 		return nil
 	}
-	b.roster = nil
+	b.members = nil
 	for key, value := range keys {
 		if !strings.HasPrefix(key, cluster.Root+n.State.ClusterID+"/members/") {
 			continue
@@ -184,22 +183,22 @@ func (n *Recovery) planRestore(file string, o *recoverObservation, b *basis) err
 		if err := json.Unmarshal(value, &m); err != nil {
 			return fmt.Errorf("read snapshot: decode %s: %w", key, err)
 		}
-		b.roster = append(b.roster, m)
+		b.members = append(b.members, m)
 	}
-	o.inSnapshot = node.HasMember(b.roster, n.Config.Name)
+	o.inSnapshot = node.HasMember(b.members, n.Config.Name)
 	all, err := api.ListSnapshots(n.Paths)
 	if err != nil {
 		return err
 	}
-	o.newer = newerThan(info, all)
+	o.newer = newerSnapshot(info, all)
 	return nil
 }
 
-// newerThan is the newest snapshot of the same cluster; nil: it is this one. The state that an
-// earlier attempt has given up is none to go back to.
-func newerThan(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotInfo {
+// newerSnapshot returns the cluster's newest snapshot if it is newer than info, or nil. It ignores states that an earlier restore
+// replaced.
+func newerSnapshot(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotInfo {
 	for _, s := range all { // the newest first
-		if s.Damaged == "" && s.ClusterID == info.ClusterID && s.Reason != reasonGivenUp {
+		if s.Damaged == "" && s.ClusterID == info.ClusterID && s.Reason != reasonBeforeRestore {
 			if s.At.After(info.At) {
 				return &s
 			}
@@ -210,20 +209,20 @@ func newerThan(info api.SnapshotInfo, all []api.SnapshotInfo) *api.SnapshotInfo 
 }
 
 func (n *Recovery) nextGeneration(s *api.SnapshotInfo) uint64 {
-	last := max(n.host.Standing.Generation().Number, 1)
+	last := max(n.host.SelfFence.Generation().Number, 1)
 	if s != nil {
 		last = max(last, s.Generation)
 	}
 	return last + 1
 }
 
-// moved says whether the cluster knows this node by another address than it has: then nobody
-// finds it, also where it is the only voter and has a quorum by itself.
-func (n *Recovery) moved() bool {
+// hasAddressChanged reports whether the member list has a stale address for this node. The node is then unreachable, even if it
+// has a quorum as the only voter.
+func (n *Recovery) hasAddressChanged() bool {
 	return slices.ContainsFunc(n.World().Members, func(m cluster.Member) bool { return m.Name == n.Config.Name && m.Addr != n.Config.Address })
 }
 
-// hasQuorum says whether etcd answers what only a majority can.
+// hasQuorum reports whether etcd serves a linearizable read.
 func (n *Recovery) hasQuorum(ctx context.Context) bool {
 	store, err := n.Store()
 	if err != nil {
@@ -235,9 +234,8 @@ func (n *Recovery) hasQuorum(ctx context.Context) bool {
 	return err == nil
 }
 
-// currentKeys reads what this node's etcd holds, with or without a quorum, and at
-// which revision. While it does not run that is its database, which is some
-// seconds behind its log.
+// currentKeys returns the local etcd's keys and revision, with or without a quorum. If etcd is stopped, it reads the database
+// file, which lags the log by a few seconds.
 func (n *Recovery) currentKeys(ctx context.Context) (map[string][]byte, int64, error) {
 	srv := n.host.Etcd()
 	if srv == nil {
@@ -256,10 +254,9 @@ func (n *Recovery) currentKeys(ctx context.Context) (map[string][]byte, int64, e
 	return keys, r.Header.Revision, nil
 }
 
-// knownFrom brings what was last known up to what the keys say. They may be of
-// before that: a member without a quorum cannot tell which of the last entries in
-// its log were agreed on.
-func (n *Recovery) knownFrom(keys map[string][]byte, revision int64, k node.KnownState) node.KnownState {
+// updateLastKnown updates k from keys, unless they are older. That can happen because a member without a quorum cannot tell which
+// of its last log entries were committed.
+func (n *Recovery) updateLastKnown(keys map[string][]byte, revision int64, k node.KnownState) node.KnownState {
 	if revision < k.Revision {
 		return k
 	}
@@ -267,7 +264,7 @@ func (n *Recovery) knownFrom(keys map[string][]byte, revision int64, k node.Know
 	for key, value := range keys {
 		kvs = append(kvs, patroni.KV{Key: key, Value: value})
 	}
-	v, _ := patroni.ParseView(n.Config.Cluster, kvs) // what makes no sense is at its zero
+	v, _ := patroni.ParseView(n.Config.Cluster, kvs) // invalid keys yield zero values
 	k.Leader, k.Sync, k.Optime = v.Leader, v.Sync, v.Status.Optime
 	k.Async = !v.Synchronous()
 	if r, err := gate.ParseRecord(keys[n.GateKey()]); err == nil {
@@ -275,12 +272,12 @@ func (n *Recovery) knownFrom(keys map[string][]byte, revision int64, k node.Know
 	} else {
 		k.Record = nil
 	}
-	k.Position = max(k.Position, n.host.Position())
+	k.Position = max(k.Position, n.host.WALPosition())
 	return k
 }
 
-// noDatabase says why there is nothing to go on with, or "".
-func (n *Recovery) noDatabase() string {
+// databaseProblem returns the reason why the local database is unusable, or "".
+func (n *Recovery) databaseProblem() string {
 	if n.Config.Role != cluster.RoleData {
 		return ""
 	}
@@ -290,7 +287,7 @@ func (n *Recovery) noDatabase() string {
 		return "this node's database cannot be read: " + err.Error()
 	case info.SystemID == "":
 		return fmt.Sprintf("this node has no database in %s: it never had, or has lost, its copy of the data", n.Config.Postgres.DataDir)
-	case info.Running && n.host.Position() != 0: // PostgreSQL answers queries
+	case info.Running && n.host.WALPosition() != 0: // PostgreSQL answers queries
 		return ""
 	}
 	const cannotStart = "PostgreSQL cannot start on this node, so the recovered cluster would have no primary"
@@ -305,9 +302,9 @@ func (n *Recovery) noDatabase() string {
 	return ""
 }
 
-// probeMembers looks who answers. A host that refuses a connection is up, and is
-// worth a warning: what runs on it without pgha nobody can say.
-func probeMembers(ctx context.Context, members []cluster.Member) (answering, warnings []string) {
+// probeMembers reports the members that accept connections. It warns about a host that refuses them: the host is up, and may run
+// processes outside pgha's control.
+func probeMembers(ctx context.Context, members []cluster.Member) (reachable, warnings []string) {
 	type port struct {
 		name string
 		port uint16
@@ -326,7 +323,7 @@ func probeMembers(ctx context.Context, members []cluster.Member) (answering, war
 				d := net.Dialer{Timeout: probeTimeout}
 				var c net.Conn
 				if c, p.err = d.DialContext(ctx, "tcp", netip.AddrPortFrom(m.Addr, p.port).String()); p.err == nil {
-					_ = c.Close() // it was a look
+					_ = c.Close() // only a probe
 				}
 			})
 		}
@@ -335,12 +332,12 @@ func probeMembers(ctx context.Context, members []cluster.Member) (answering, war
 	for i, m := range members {
 		if j := slices.IndexFunc(probed[i], func(p port) bool { return p.err == nil }); j >= 0 {
 			p := probed[i][j]
-			answering = append(answering, fmt.Sprintf("%s answers on %s (%s)", m.Name, netip.AddrPortFrom(m.Addr, p.port).String(), p.name))
+			reachable = append(reachable, fmt.Sprintf("%s answers on %s (%s)", m.Name, netip.AddrPortFrom(m.Addr, p.port).String(), p.name))
 		} else if slices.ContainsFunc(probed[i], func(p port) bool { return errors.Is(p.err, syscall.ECONNREFUSED) }) {
 			warnings = append(warnings, fmt.Sprintf("the host of %s (%s) is up, though nothing of pgha answers on it: if it is still that node, start pgha there instead", m.Name, m.Addr))
 		}
 	}
-	slices.Sort(answering)
+	slices.Sort(reachable)
 	slices.Sort(warnings)
-	return answering, warnings
+	return reachable, warnings
 }

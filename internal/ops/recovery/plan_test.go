@@ -10,10 +10,10 @@ import (
 )
 
 func TestDecideRecover(t *testing.T) {
-	fit := recoverObservation{
-		self: "n2", clusterID: "c1", dataNodes: []string{"n1", "n2"}, holds: node.CommitCoverage{Complete: true, Text: "it has all"}, inSnapshot: true,
+	eligible := recoverObservation{
+		self: "n2", clusterID: "c1", dataNodes: []string{"n1", "n2"}, commits: node.CommitCoverage{Complete: true, Text: "it has all"}, inSnapshot: true,
 	}
-	mine, foreign := &api.SnapshotInfo{ClusterID: "c1", Cluster: "main"}, &api.SnapshotInfo{ClusterID: "c2", Cluster: "other"}
+	local, foreign := &api.SnapshotInfo{ClusterID: "c1", Cluster: "main"}, &api.SnapshotInfo{ClusterID: "c2", Cluster: "other"}
 	newer := &api.SnapshotInfo{File: "new.snap", ClusterID: "c1", At: time.Unix(10, 0)}
 	for _, tc := range []struct {
 		name   string
@@ -24,40 +24,40 @@ func TestDecideRecover(t *testing.T) {
 		{"a witness", func(o *recoverObservation) { o.witness = true }, "n1, n2"},
 		{"a node that was replaced", func(o *recoverObservation) { o.outOfService = "of the past" }, "of the past"},
 		{"its disk was put back", func(o *recoverObservation) {
-			o.outOfService, o.older, o.holds = "put back", true, node.CommitCoverage{Text: "it lacks some"}
+			o.outOfService, o.diskRolledBack, o.commits = "put back", true, node.CommitCoverage{Text: "it lacks some"}
 		}, "put back"},
 		{"every disk was put back, and that is accepted", func(o *recoverObservation) {
-			o.outOfService, o.older, o.holds, o.req.AllowDataLoss = "put back", true, node.CommitCoverage{Text: "it lacks some"}, true
+			o.outOfService, o.diskRolledBack, o.commits, o.req.AllowDataLoss = "put back", true, node.CommitCoverage{Text: "it lacks some"}, true
 		}, ""},
 		{"a node that was replaced, whatever is accepted", func(o *recoverObservation) {
 			o.outOfService, o.req.AllowDataLoss = "of the past", true
 		}, "of the past"},
 		{"a majority", func(o *recoverObservation) { o.quorum = true }, "nothing to recover"},
-		{"another member answers", func(o *recoverObservation) { o.answering = []string{"n1 answers on 10.0.0.1:2380 (etcd)"} }, "n1 answers on 10.0.0.1:2380"},
-		{"its etcd is damaged", func(o *recoverObservation) { o.etcd = "damaged" }, "restore a snapshot"},
-		{"it has no copy of the data", func(o *recoverObservation) { o.database = "no database here" }, "no database here"},
-		{"it may lack commits", func(o *recoverObservation) { o.holds = node.CommitCoverage{Text: "it may lack some"} }, "it may lack some. To go on all the same, and lose them: --allow-data-loss"},
+		{"another member answers", func(o *recoverObservation) { o.reachable = []string{"n1 answers on 10.0.0.1:2380 (etcd)"} }, "n1 answers on 10.0.0.1:2380"},
+		{"its etcd is damaged", func(o *recoverObservation) { o.etcdProblem = "damaged" }, "restore a snapshot"},
+		{"it has no copy of the data", func(o *recoverObservation) { o.databaseProblem = "no database here" }, "no database here"},
+		{"it may lack commits", func(o *recoverObservation) { o.commits = node.CommitCoverage{Text: "it may lack some"} }, "it may lack some. To go on all the same, and lose them: --allow-data-loss"},
 		{"it may lack commits, and that is accepted", func(o *recoverObservation) {
-			o.holds, o.req.AllowDataLoss = node.CommitCoverage{Text: "it may lack some"}, true
+			o.commits, o.req.AllowDataLoss = node.CommitCoverage{Text: "it may lack some"}, true
 		}, ""},
 		{"acceptance of loss does not pass by another member", func(o *recoverObservation) {
-			o.answering, o.req.AllowDataLoss = []string{"n1 answers"}, true
+			o.reachable, o.req.AllowDataLoss = []string{"n1 answers"}, true
 		}, "n1 answers"},
 		{"acceptance of loss does not pass by a majority", func(o *recoverObservation) { o.quorum, o.req.AllowDataLoss = true, true }, "nothing to recover"},
-		{"a snapshot", func(o *recoverObservation) { o.restore = mine }, ""},
-		{"a snapshot, over a node that is alone with its majority", func(o *recoverObservation) { o.restore, o.quorum = mine, true }, ""},
-		{"a snapshot, in place of a damaged etcd", func(o *recoverObservation) { o.restore, o.etcd = mine, "damaged" }, ""},
-		{"a snapshot, and another member answers", func(o *recoverObservation) { o.restore, o.answering = mine, []string{"n1 answers"} }, "n1 answers"},
-		{"a snapshot of another cluster", func(o *recoverObservation) { o.restore = foreign }, "of cluster other (c2)"},
-		{"a snapshot from before this node joined", func(o *recoverObservation) { o.restore, o.inSnapshot = mine, false }, "n2 is not on the node list"},
-		{"an older snapshot", func(o *recoverObservation) { o.restore, o.newer = mine, newer }, "new.snap"},
-		{"an older snapshot, as asked for", func(o *recoverObservation) { o.restore, o.newer, o.req.Older = mine, newer, true }, ""},
+		{"a snapshot", func(o *recoverObservation) { o.snapshot = local }, ""},
+		{"a snapshot, over a node that is alone with its majority", func(o *recoverObservation) { o.snapshot, o.quorum = local, true }, ""},
+		{"a snapshot, in place of a damaged etcd", func(o *recoverObservation) { o.snapshot, o.etcdProblem = local, "damaged" }, ""},
+		{"a snapshot, and another member answers", func(o *recoverObservation) { o.snapshot, o.reachable = local, []string{"n1 answers"} }, "n1 answers"},
+		{"a snapshot of another cluster", func(o *recoverObservation) { o.snapshot = foreign }, "of cluster other (c2)"},
+		{"a snapshot from before this node joined", func(o *recoverObservation) { o.snapshot, o.inSnapshot = local, false }, "n2 is not on the node list"},
+		{"an older snapshot", func(o *recoverObservation) { o.snapshot, o.newer = local, newer }, "new.snap"},
+		{"an older snapshot, as asked for", func(o *recoverObservation) { o.snapshot, o.newer, o.req.Older = local, newer, true }, ""},
 		{"a snapshot on a node that may lack commits", func(o *recoverObservation) {
-			o.restore, o.holds = mine, node.CommitCoverage{Text: "it may lack some"}
+			o.snapshot, o.commits = local, node.CommitCoverage{Text: "it may lack some"}
 		}, "--allow-data-loss"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			o := fit
+			o := eligible
 			tc.change(&o)
 			got := decideRecover(o)
 			if (tc.want == "") != (got == "") || !strings.Contains(got, tc.want) {
@@ -85,21 +85,21 @@ func TestPrunable(t *testing.T) {
 	}
 }
 
-// TestNewerThan: when a restore is repeated, the state that it has given up is not the better one.
-func TestNewerThan(t *testing.T) {
+// A repeated restore must not prefer the state that the first attempt replaced.
+func TestNewerSnapshot(t *testing.T) {
 	at := func(second int64, reason string) api.SnapshotInfo {
 		return api.SnapshotInfo{File: reason, ClusterID: "ID", At: time.Unix(second, 0), Reason: reason}
 	}
-	chosen, givenUp := at(1, reasonDaily), at(3, reasonBefore+"-snapshot-restore")
-	if got := newerThan(chosen, []api.SnapshotInfo{givenUp, chosen}); got != nil {
+	chosen, replaced := at(1, reasonDaily), at(3, reasonBefore+"-snapshot-restore")
+	if got := newerSnapshot(chosen, []api.SnapshotInfo{replaced, chosen}); got != nil {
 		t.Errorf("the state that was given up is taken for newer: %+v", got)
 	}
-	if got := newerThan(chosen, []api.SnapshotInfo{givenUp, at(2, reasonManual), chosen}); got == nil || got.File != reasonManual {
+	if got := newerSnapshot(chosen, []api.SnapshotInfo{replaced, at(2, reasonManual), chosen}); got == nil || got.File != reasonManual {
 		t.Errorf("the newer one is %+v", got)
 	}
 }
 
-func TestDailyDue(t *testing.T) {
+func TestIsDailyDue(t *testing.T) {
 	now := time.Unix(1_000_000, 0)
 	for name, tc := range map[string]struct {
 		all  []api.SnapshotInfo
@@ -114,7 +114,7 @@ func TestDailyDue(t *testing.T) {
 		"the newest is enough": {[]api.SnapshotInfo{{Reason: "daily", At: now.Add(-time.Hour)}, {Reason: "daily", At: now.Add(-30 * time.Hour)}}, false},
 	} {
 		t.Run(name, func(t *testing.T) {
-			if got := dailyDue(tc.all, now); got != tc.want {
+			if got := isDailyDue(tc.all, now); got != tc.want {
 				t.Errorf("got %t", got)
 			}
 		})

@@ -12,46 +12,45 @@ import (
 	"pgha/internal/ops"
 )
 
-// Host is what only the daemon of this node can say or do.
+// Host holds the dependencies that the daemon provides.
 type Host struct {
-	Standing *selffence.Monitor
-	// Etcd is this node's member; nil while it does not run.
+	SelfFence *selffence.Monitor
+	// Etcd returns the local member, or nil if it is not running.
 	Etcd func() *embedded.Server
-	// EtcdConfig is what that member is started with.
+	// EtcdConfig returns that member's configuration.
 	EtcdConfig func() embedded.Config
-	// WithoutEtcd stops the member, runs f, and has it started again.
+	// WithoutEtcd stops the member, runs f, and restarts the member.
 	WithoutEtcd func(ctx context.Context, f func(context.Context) error) error
-	// Gate is what the gate says; the zero value before there is one.
+	// Gate returns the gate's status, or the zero value before the gate exists.
 	Gate func() gate.Status
-	// Position is how much WAL this node has; 0 while that is not known.
-	Position func() uint64
+	// WALPosition returns this node's LSN, or 0 if unknown.
+	WALPosition func() uint64
 	// StartFailure, if set, returns the reason why the last start of PostgreSQL failed, or "".
 	StartFailure func() string
-	// Database gives how a cluster goes on with a database that was before an upgrade of
-	// PostgreSQL to another major version, or came with one, by how far the keyspace says that
-	// the upgrade is; nil: it must not. chosen says that an operator has asked for that one.
-	Database func(course []byte, id string, chosen bool) ([]byte, error)
+	// ResolveUpgradeState returns the major upgrade state with which the cluster continues on the database with system identifier
+	// id, from before or after the upgrade. state is the stored upgrade state. A nil result forbids that database. chosen is true
+	// if the operator asked for it.
+	ResolveUpgradeState func(state []byte, id string, chosen bool) ([]byte, error)
 }
 
-// Recovery is this node's part in saving the cluster's state, and in beginning from it.
+// Recovery takes snapshots of the cluster's state and recovers the cluster on this node.
 type Recovery struct {
 	*node.Node
 	host Host
 }
 
-// New makes the part of a node that recovers its cluster.
+// New returns the Recovery of a node.
 func New(n *node.Node, host Host) *Recovery { return &Recovery{n, host} }
 
-// Operations are all that can be asked for. They take no lock: there may be no quorum that
-// could give one.
+// Operations returns the recovery operations. They take no lock, because there may be no quorum to grant it.
 func (n *Recovery) Operations() []ops.Spec {
 	return []ops.Spec{
-		ops.Implement(api.OpRecoverQuorum, 0, n.planBegin, n.recoverQuorum),
-		ops.Implement(api.OpSnapshotRestore, 0, n.planBegin, n.restoreSnapshot),
+		ops.Implement(api.OpRecoverQuorum, 0, n.planOperation, n.recoverQuorum),
+		ops.Implement(api.OpSnapshotRestore, 0, n.planOperation, n.restoreSnapshot),
 	}
 }
 
-// Endpoints are what the command line asks for.
+// Endpoints returns the HTTP endpoints for the CLI.
 func (n *Recovery) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Operator.Allow("POST /v1/recovery", n.planHandler),
@@ -59,8 +58,8 @@ func (n *Recovery) Endpoints() []node.Endpoint {
 	}
 }
 
-// planBegin says what recover quorum and snapshot restore would do.
-func (n *Recovery) planBegin(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {
+// planOperation returns the plan for recover quorum and snapshot restore.
+func (n *Recovery) planOperation(ctx context.Context, _ *node.Node, req api.RecoverRequest) (api.Plan, error) {
 	p, _, err := n.planRecovery(ctx, req)
 	if err == nil && p.Refusal != "" {
 		err = cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)

@@ -20,20 +20,18 @@ import (
 )
 
 const (
-	// snapshotsKept is how many snapshots of a kind stay on disk, the newest.
-	snapshotsKept = 7
-	snapshotAge   = 24 * time.Hour // after which the next daily one is due
-	snapshotLook  = time.Minute
+	maxSnapshotsPerKind  = 7
+	snapshotInterval     = 24 * time.Hour
+	snapshotPollInterval = time.Minute
 
 	reasonDaily  = "daily"
 	reasonManual = "manual"
 	reasonBefore = "before" // followed by a dash and the operation
-	// reasonGivenUp is that of a state which gave way to a snapshot.
-	reasonGivenUp = reasonBefore + "-snapshot-restore"
+	// reasonBeforeRestore marks the state that a snapshot restore replaced.
+	reasonBeforeRestore = reasonBefore + "-snapshot-restore"
 )
 
-// saveSnapshot saves the cluster's state, as this node has it, among the node's
-// snapshots, and returns the file's path. Those that are too many are removed.
+// saveSnapshot saves the local etcd state in the snapshot directory, prunes old snapshots and returns the path.
 func (n *Recovery) saveSnapshot(ctx context.Context, reason string) (string, error) {
 	path, err := n.addSnapshot(ctx, reason)
 	if err != nil {
@@ -42,21 +40,21 @@ func (n *Recovery) saveSnapshot(ctx context.Context, reason string) (string, err
 	return path, n.pruneSnapshots()
 }
 
-// addSnapshot is [Recovery.saveSnapshot] where one of the others is still needed.
+// addSnapshot is [Recovery.saveSnapshot] without pruning, for when an older snapshot is still needed.
 func (n *Recovery) addSnapshot(ctx context.Context, reason string) (string, error) {
 	dir := n.Paths.Snapshots()
 	if err := fsx.MakeDir(dir, 0o700, -1, -1); err != nil {
 		return "", err
 	}
 	at := time.Now().UTC()
-	for try := 0; ; try++ {
+	for attempt := 0; ; attempt++ {
 		name := at.Format("20060102T150405") + "-" + reason
-		if try > 0 {
-			name += fmt.Sprintf("-%d", try)
+		if attempt > 0 {
+			name += fmt.Sprintf("-%d", attempt)
 		}
 		path := filepath.Join(dir, name+api.SnapshotSuffix)
 		err := n.saveSnapshotTo(ctx, path, reason, at)
-		if errors.Is(err, fs.ErrExist) && try < 100 {
+		if errors.Is(err, fs.ErrExist) && attempt < 100 {
 			continue
 		}
 		if err != nil {
@@ -77,21 +75,20 @@ func (n *Recovery) saveSnapshotTo(ctx context.Context, path, reason string, at t
 	}
 	return srv.SaveSnapshot(ctx, path, api.SnapshotInfo{
 		Cluster: n.State.ClusterName, ClusterID: n.State.ClusterID, Node: n.Config.Name, At: at.Truncate(time.Second), Revision: rev,
-		Generation: max(n.host.Standing.Generation().Number, 1), Reason: reason, Version: api.Version,
+		Generation: max(n.host.SelfFence.Generation().Number, 1), Reason: reason, Version: api.Version,
 	})
 }
 
-// prunable are the snapshots beyond what is kept of each kind. What an operator
-// has saved is never taken away, and neither is what cannot be read.
+// prunable returns the files that exceed maxSnapshotsPerKind. Manual and unreadable snapshots are never pruned.
 func prunable(all []api.SnapshotInfo) []string {
 	var out []string
-	kept := map[string]int{}
+	counts := map[string]int{}
 	for _, s := range all { // the newest first
 		kind, _, _ := strings.Cut(s.Reason, "-")
 		if s.Damaged != "" || kind == reasonManual {
 			continue
 		}
-		if kept[kind]++; kept[kind] > snapshotsKept {
+		if counts[kind]++; counts[kind] > maxSnapshotsPerKind {
 			out = append(out, s.File)
 		}
 	}
@@ -110,24 +107,23 @@ func (n *Recovery) pruneSnapshots() error {
 	return errors.Join(errs...)
 }
 
-// dailyDue says whether the next daily snapshot is due.
-func dailyDue(all []api.SnapshotInfo, now time.Time) bool {
+func isDailyDue(all []api.SnapshotInfo, now time.Time) bool {
 	for _, s := range all {
-		if s.Reason == reasonDaily && s.Damaged == "" && now.Sub(s.At) < snapshotAge && !s.At.After(now) {
+		if s.Reason == reasonDaily && s.Damaged == "" && now.Sub(s.At) < snapshotInterval && !s.At.After(now) {
 			return false
 		}
 	}
 	return true
 }
 
-// KeepSnapshots saves the state once a day.
-func (n *Recovery) KeepSnapshots(ctx context.Context) error {
-	t := time.NewTicker(snapshotLook)
+// RunDailySnapshots takes a snapshot once a day.
+func (n *Recovery) RunDailySnapshots(ctx context.Context) error {
+	t := time.NewTicker(snapshotPollInterval)
 	defer t.Stop()
-	var last time.Time // when the list was last found to need no other
+	var last time.Time // when a current snapshot was last confirmed
 	for {
-		if time.Since(last) >= snapshotAge/24 {
-			done, err := n.dailySnapshot(ctx)
+		if time.Since(last) >= snapshotInterval/24 {
+			done, err := n.ensureDailySnapshot(ctx)
 			n.ProblemContext(ctx, api.CodeDailySnapshot, err)
 			if done {
 				last = time.Now()
@@ -136,34 +132,34 @@ func (n *Recovery) KeepSnapshots(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-n.woken(t.C):
+		case <-n.nextTick(t.C):
 		}
 	}
 }
 
-// woken is c, or a shorter wait while nothing could be saved yet.
-func (n *Recovery) woken(c <-chan time.Time) <-chan time.Time {
-	if n.host.Standing.Generation().Number == 0 {
+// nextTick returns c, or a shorter timer until the first snapshot is possible.
+func (n *Recovery) nextTick(c <-chan time.Time) <-chan time.Time {
+	if n.host.SelfFence.Generation().Number == 0 {
 		return time.After(time.Second)
 	}
 	return c
 }
 
-// dailySnapshot saves one if it is due, and says whether there is one now.
-func (n *Recovery) dailySnapshot(ctx context.Context) (bool, error) {
+// ensureDailySnapshot takes a snapshot if it is due, and reports whether a current snapshot exists.
+func (n *Recovery) ensureDailySnapshot(ctx context.Context) (bool, error) {
 	srv := n.host.Etcd()
-	if srv == nil || n.host.Standing.Generation().Number == 0 { // not before the cluster has been seen whole
+	if srv == nil || n.host.SelfFence.Generation().Number == 0 { // the cluster's state has not been read yet
 		return false, nil
 	}
 	st, err := srv.Status(ctx)
 	if err != nil || !st.HasLeader {
-		return false, nil // what a node has without the others may be old
+		return false, nil // without a quorum, the local state may be stale
 	}
 	all, err := api.ListSnapshots(n.Paths)
 	if err != nil {
 		return false, err
 	}
-	if !dailyDue(all, time.Now()) {
+	if !isDailyDue(all, time.Now()) {
 		return true, nil
 	}
 	file, err := n.saveSnapshot(ctx, reasonDaily)
@@ -174,18 +170,17 @@ func (n *Recovery) dailySnapshot(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// SaveBefore saves the state before something dangerous is done.
-func (n *Recovery) SaveBefore(ctx context.Context, o *ops.Run) error {
-	file, err := n.saveSnapshot(ctx, reasonBefore+"-"+o.Kind())
+// SnapshotBefore takes a snapshot before a risky operation.
+func (n *Recovery) SnapshotBefore(ctx context.Context, run *ops.Run) error {
+	file, err := n.saveSnapshot(ctx, reasonBefore+"-"+run.Kind())
 	if err != nil {
 		return fmt.Errorf("save the cluster's state first: %w", err)
 	}
-	o.Report("the cluster's state is saved in %s", file)
+	run.Report("the cluster's state is saved in %s", file)
 	return nil
 }
 
-// openSnapshot verifies a snapshot and reads the keyspace that it holds, which for that is
-// unpacked below dir.
+// openSnapshot verifies a snapshot and returns its keyspace, using dir for temporary files.
 func openSnapshot(dir, file string) (api.SnapshotInfo, map[string][]byte, error) {
 	var info api.SnapshotInfo
 	dir, err := os.MkdirTemp(dir, ".snapshot-")
@@ -202,7 +197,7 @@ func openSnapshot(dir, file string) (api.SnapshotInfo, map[string][]byte, error)
 		return info, nil, err
 	}
 	info.File = file
-	// What it says of itself must be what it holds.
+	// The metadata must match the contents.
 	if _, ok := keys[cluster.Root+info.ClusterID+"/identity"]; !ok {
 		return info, nil, fmt.Errorf("%w: %s: it says that it is of cluster %s and does not hold that", snapfile.ErrCorrupt, file, info.ClusterID)
 	}

@@ -35,29 +35,29 @@ import (
 	"pgha/tests/wait"
 )
 
-// alone is the founder of a cluster, of whom nothing runs but etcd.
-type alone struct {
+// testNode is a bootstrap node that runs only etcd.
+type testNode struct {
 	*Recovery
 	srv *embedded.Server
 }
 
-func newAlone(t *testing.T) *alone {
+func newTestNode(t *testing.T) *testNode {
 	t.Helper()
-	return aloneAs(t, founder.New(t, node.Host{}))
+	return wrapNode(t, founder.New(t, node.Host{}))
 }
 
-func aloneAs(t *testing.T, n *node.Node) *alone {
+func wrapNode(t *testing.T, n *node.Node) *testNode {
 	t.Helper()
-	a := &alone{}
+	a := &testNode{}
 	n.Config.Address, n.Config.Ports.EtcdPeer = netip.MustParseAddr("127.0.0.1"), freeport.Next(t)
 	a.Recovery = New(n, Host{
-		Standing: loaded(t, n), Etcd: func() *embedded.Server { return a.srv }, EtcdConfig: a.config,
-		Gate: func() gate.Status { return gate.Status{} }, Position: func() uint64 { return 0 },
+		SelfFence: loadSelfFence(t, n), Etcd: func() *embedded.Server { return a.srv }, EtcdConfig: a.config,
+		Gate: func() gate.Status { return gate.Status{} }, WALPosition: func() uint64 { return 0 },
 	})
 	return a
 }
 
-func loaded(t *testing.T, n *node.Node) *selffence.Monitor {
+func loadSelfFence(t *testing.T, n *node.Node) *selffence.Monitor {
 	t.Helper()
 	s := selffence.New(n, selffence.Host{})
 	if err := s.Load(); err != nil {
@@ -66,7 +66,7 @@ func loaded(t *testing.T, n *node.Node) *selffence.Monitor {
 	return s
 }
 
-func (a *alone) config() embedded.Config {
+func (a *testNode) config() embedded.Config {
 	bundle, self := a.PKI.BundlePath(pki.RoleNode), a.self()
 	return embedded.Config{
 		Name: self.Name, DataDir: a.Paths.Etcd(), PeerURL: self.PeerURL(), CertFile: bundle, KeyFile: bundle, CAFile: a.PKI.CAPath(),
@@ -74,10 +74,9 @@ func (a *alone) config() embedded.Config {
 	}
 }
 
-func (a *alone) self() cluster.Member { return install.SelfMember(a.Config, a.State) }
+func (a *testNode) self() cluster.Member { return install.SelfMember(a.Config, a.State) }
 
-// start starts its etcd.
-func (a *alone) start(t *testing.T) *clientv3.Client {
+func (a *testNode) startEtcd(t *testing.T) *clientv3.Client {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
 	defer cancel()
@@ -94,17 +93,17 @@ func (a *alone) start(t *testing.T) *clientv3.Client {
 	return srv.Client()
 }
 
-func (a *alone) stop() {
+func (a *testNode) stopEtcd() {
 	a.srv.Stop()
 	a.srv = nil
 	a.SetEtcd(nil, nil)
 }
 
-// found starts its etcd and writes the cluster's record.
-func (a *alone) found(t *testing.T) *clientv3.Client {
+// bootstrap starts etcd and writes the cluster's initial keys.
+func (a *testNode) bootstrap(t *testing.T) *clientv3.Client {
 	t.Helper()
 	wait.NoLeaks(t)
-	c := a.start(t)
+	c := a.startEtcd(t)
 	secrets, err := os.ReadFile(a.Paths.Secrets())
 	if err != nil {
 		t.Fatal(err)
@@ -119,7 +118,7 @@ func (a *alone) found(t *testing.T) *clientv3.Client {
 	return c
 }
 
-func (a *alone) store(t *testing.T) *cluster.Store {
+func (a *testNode) store(t *testing.T) *cluster.Store {
 	t.Helper()
 	s, err := a.Store()
 	if err != nil {
@@ -130,8 +129,8 @@ func (a *alone) store(t *testing.T) *cluster.Store {
 
 func discardLog() *slog.Logger { return slog.New(slog.DiscardHandler) }
 
-// hasDatabase gives a node the first files of a database.
-func (a *alone) hasDatabase(t *testing.T, major string, systemID uint64) {
+// createFakeDatabase writes PG_VERSION and a minimal pg_control.
+func (a *testNode) createFakeDatabase(t *testing.T, major string, systemID uint64) {
 	t.Helper()
 	dir := t.TempDir()
 	a.Config.Postgres.DataDir = dir
@@ -146,26 +145,25 @@ func (a *alone) hasDatabase(t *testing.T, major string, systemID uint64) {
 	}
 }
 
-// TestReplaceEtcd: a new generation has the cluster's state, none of what must
-// not come back from the past, and a gate's record that nobody owns by default.
+// A new generation keeps the cluster's state, drops stale keys, and does not grant the gate to any node by default.
 func TestReplaceEtcd(t *testing.T) {
-	n := newAlone(t)
-	c := n.found(t)
+	n := newTestNode(t)
+	c := n.bootstrap(t)
 	store := n.store(t)
 	lost := n.self()
 	lost.Name, lost.Addr = "n2", netip.MustParseAddr("127.0.0.9")
 	if err := store.PutMember(t.Context(), lost); err != nil {
 		t.Fatal(err)
 	}
-	// The keyspace's roster may be ahead of what this node has read of it.
+	// The member list in etcd may be ahead of this node's copy.
 	unread := lost
 	unread.Name, unread.Addr = "n3", netip.MustParseAddr("127.0.0.8")
 	if err := store.PutMember(t.Context(), unread); err != nil {
 		t.Fatal(err)
 	}
 	p := patroni.Prefix(n.Config.Cluster)
-	kept := map[string]string{p + "config": `{"ttl":60}`, p + "initialize": "7000000000000000001", p + "history": "[]"}
-	past := []string{p + "leader", p + "members/n1", p + "members/n2", p + "failover", p + "sync", p + "status", p + "optime/leader",
+	preserved := map[string]string{p + "config": `{"ttl":60}`, p + "initialize": "7000000000000000001", p + "history": "[]"}
+	stale := []string{p + "leader", p + "members/n1", p + "members/n2", p + "failover", p + "sync", p + "status", p + "optime/leader",
 		store.Prefix() + "tokens/00", ops.LockKey(n.Node)}
 	put := func(key, value string) {
 		t.Helper()
@@ -173,10 +171,10 @@ func TestReplaceEtcd(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	for _, key := range past {
+	for _, key := range stale {
 		put(key, "{}")
 	}
-	for key, value := range kept {
+	for key, value := range preserved {
 		put(key, value)
 	}
 	record := gate.Record{Owner: "n2", Epoch: 7, Seq: 100, PromiseMS: 2500, State: gate.Open, LastOpened: "n2"}
@@ -197,34 +195,34 @@ func TestReplaceEtcd(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	n.stop()
+	n.stopEtcd()
 	n.SetWorld(node.World{Members: []cluster.Member{n.self(), lost}})
-	if n.moved() {
+	if n.hasAddressChanged() {
 		t.Error("the node has moved, it says")
 	}
-	n.Config.Address = netip.MustParseAddr("127.0.0.2") // all hosts have new ones
-	if !n.moved() {
+	n.Config.Address = netip.MustParseAddr("127.0.0.2") // all hosts have new addresses
+	if !n.hasAddressChanged() {
 		t.Error("the node has not moved, it says")
 	}
 	g := selffence.Generation{Number: 2, ID: "x", At: time.Now().UTC().Truncate(time.Second), By: "n1", Former: []cluster.Member{lost}}
 	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
-	aside := n.Paths.Etcd() + "-old"
-	// What a cut off attempt has left is in nobody's way.
+	oldDir := n.Paths.Etcd() + "-old"
+	// Leftovers of an interrupted attempt must not interfere.
 	if err := os.MkdirAll(filepath.Join(n.Paths.Etcd()+".new", "member"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	b := basis{keys: keys, snapshot: snapshot, roster: []cluster.Member{n.self(), lost}, ids: map[string]uint64{lost.PeerURL(): 42}}
-	if err := n.replaceEtcd(t.Context(), o, file, g, b, aside); err != nil {
+	b := sourceState{keys: keys, snapshot: snapshot, members: []cluster.Member{n.self(), lost}, memberIDs: map[string]uint64{lost.PeerURL(): 42}}
+	if err := n.replaceEtcd(t.Context(), o, file, g, b, oldDir); err != nil {
 		t.Fatal(err)
 	}
 	if m := n.World().Members; len(m) != 1 || m[0].Name != n.Config.Name {
 		t.Errorf("the node goes on with the node list %v", m)
 	}
-	if n.host.Standing.Generation().Number != 2 {
-		t.Errorf("the node is of generation %d", n.host.Standing.Generation().Number)
+	if n.host.SelfFence.Generation().Number != 2 {
+		t.Errorf("the node is of generation %d", n.host.SelfFence.Generation().Number)
 	}
 
-	c = n.start(t)
+	c = n.startEtcd(t)
 	store = n.store(t)
 	get := func(key string) string {
 		t.Helper()
@@ -237,14 +235,14 @@ func TestReplaceEtcd(t *testing.T) {
 		}
 		return string(r.Kvs[0].Value)
 	}
-	for _, key := range past {
+	for _, key := range stale {
 		if v := get(key); v != "" {
 			safety.WrongRestoredData.Errorf(t, "%s came back from the past: %s", key, v)
 		}
 	}
 	// The configuration gains the rule that keeps the new generation off the lost members' timelines.
-	kept[p+"config"] = `{"pgha_timelines":{"system":"7000000000000000001","next":101,"keep_below":0},"ttl":60}`
-	for key, want := range kept {
+	preserved[p+"config"] = `{"pgha_timelines":{"system":"7000000000000000001","next":101,"keep_below":0},"ttl":60}`
+	for key, want := range preserved {
 		if v := get(key); v != want {
 			safety.WrongRestoredData.Errorf(t, "%s is %q", key, v)
 		}
@@ -266,9 +264,9 @@ func TestReplaceEtcd(t *testing.T) {
 	if stored.Number != 2 || !node.HasMember(stored.Former, "n2") || !node.HasMember(stored.Former, "n3") || len(stored.Former) != 2 {
 		t.Errorf("the generation in etcd is %+v", stored)
 	}
-	roster, _, err := store.Members(t.Context())
-	if err != nil || len(roster) != 1 || roster[0].Name != n.Config.Name || roster[0].Addr != n.Config.Address {
-		t.Errorf("the roster is %v (%v)", roster, err)
+	members, _, err := store.Members(t.Context())
+	if err != nil || len(members) != 1 || members[0].Name != n.Config.Name || members[0].Addr != n.Config.Address {
+		t.Errorf("the roster is %v (%v)", members, err)
 	}
 	former, err := store.FormerMembers(t.Context())
 	byName := map[string]cluster.FormerMember{}
@@ -278,60 +276,60 @@ func TestReplaceEtcd(t *testing.T) {
 	if err != nil || len(former) != 2 || byName["n2"].MemberID != 42 || !strings.Contains(byName["n3"].Why, "generation 2") {
 		t.Errorf("former members are %+v (%v)", former, err)
 	}
-	if _, err := os.Stat(aside); err != nil {
+	if _, err := os.Stat(oldDir); err != nil {
 		t.Errorf("the old etcd was not kept: %v", err)
 	}
 	if !strings.HasPrefix(o.AbortState(), "generation 2 may have begun") {
 		t.Errorf("an error after the exchange would say that %s", o.AbortState())
 	}
-	for _, left := range []string{n.Paths.Etcd() + ".new", filepath.Join(n.Paths.Lib, "recover.db")} {
-		if _, err := os.Stat(left); !errors.Is(err, fs.ErrNotExist) {
-			t.Errorf("%s was left: %v", left, err)
+	for _, leftover := range []string{n.Paths.Etcd() + ".new", filepath.Join(n.Paths.Lib, "recover.db")} {
+		if _, err := os.Stat(leftover); !errors.Is(err, fs.ErrNotExist) {
+			t.Errorf("%s was left: %v", leftover, err)
 		}
 	}
 	if _, err := c.Put(t.Context(), "k", "v"); err != nil {
 		t.Error(err)
 	}
 
-	// A node that may not run its etcd begins from the directory as it is.
-	n.stop()
-	// An attempt was cut off between the exchange and the move of the old etcd, and
-	// of whom the last generation has lost only the keyspace knows.
-	if err := os.CopyFS(n.Paths.Etcd()+".new", os.DirFS(aside)); err != nil {
+	// A node that may not run etcd recovers directly from its data directory.
+	n.stopEtcd()
+	// An attempt was interrupted between the swap and the move of the old etcd. Only the keyspace lists the members that the last
+	// generation lost.
+	if err := os.CopyFS(n.Paths.Etcd()+".new", os.DirFS(oldDir)); err != nil {
 		t.Fatal(err)
 	}
 	if err := os.WriteFile(n.Paths.Generation(), []byte(`{"own":{"number":2,"id":"x"},"barred":{"kind":"older"}}`), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	n.host.Standing = loaded(t, n.Node)
+	n.host.SelfFence = loadSelfFence(t, n.Node)
 	g = selffence.Generation{Number: 3, ID: "y", At: g.At, By: n.Config.Name}
-	if err := n.replaceEtcd(t.Context(), o, "", g, basis{roster: roster}, aside+"-2"); err != nil {
+	if err := n.replaceEtcd(t.Context(), o, "", g, sourceState{members: members}, oldDir+"-2"); err != nil {
 		t.Fatal(err)
 	}
-	again := loaded(t, n.Node)
-	if f := again.Generation().Former; len(f) != 2 || !node.HasMember(f, "n2") || !node.HasMember(f, "n3") {
+	reloaded := loadSelfFence(t, n.Node)
+	if f := reloaded.Generation().Former; len(f) != 2 || !node.HasMember(f, "n2") || !node.HasMember(f, "n3") {
 		t.Errorf("after a restart, without a majority, it knows the former members %v", f)
 	}
-	if _, err := os.Stat(filepath.Join(aside+"-2-before", "member", "snap", "db")); err != nil {
+	if _, err := os.Stat(filepath.Join(oldDir+"-2-before", "member", "snap", "db")); err != nil {
 		t.Errorf("the etcd that a cut off attempt had replaced was not kept: %v", err)
 	}
-	if again.Fenced() != nil || again.Generation().Number != 3 {
-		t.Errorf("after a restart it is of generation %d, barred %+v", again.Generation().Number, again.Fenced())
+	if reloaded.Fenced() != nil || reloaded.Generation().Number != 3 {
+		t.Errorf("after a restart it is of generation %d, barred %+v", reloaded.Generation().Number, reloaded.Fenced())
 	}
-	c = n.start(t)
+	c = n.startEtcd(t)
 	if v := get("k"); v != "v" {
 		safety.WrongRestoredData.Errorf(t, "k is %q", v)
 	}
-	// Those of the last generation are on record as what they were.
-	if again, err := n.store(t).FormerMembers(t.Context()); err != nil || len(again) != 2 || !strings.Contains(again[0].Why, "generation 2") {
-		t.Errorf("former members are %+v (%v)", again, err)
+	// The records of the members lost earlier are unchanged.
+	if reloaded, err := n.store(t).FormerMembers(t.Context()); err != nil || len(reloaded) != 2 || !strings.Contains(reloaded[0].Why, "generation 2") {
+		t.Errorf("former members are %+v (%v)", reloaded, err)
 	}
 }
 
-// TestReplaceEtcdRefusesOtherData: a snapshot of another cluster changes nothing.
-func TestReplaceEtcdRefusesOtherData(t *testing.T) {
-	n := newAlone(t)
-	c := n.found(t)
+// A snapshot of another cluster must change nothing.
+func TestReplaceEtcdRefusesOtherCluster(t *testing.T) {
+	n := newTestNode(t)
+	c := n.bootstrap(t)
 	other := cluster.Root + "11111111-1111-4111-8111-111111111111/identity"
 	if _, err := c.Delete(t.Context(), cluster.Root, clientv3.WithPrefix()); err != nil {
 		t.Fatal(err)
@@ -346,9 +344,9 @@ func TestReplaceEtcdRefusesOtherData(t *testing.T) {
 	if _, _, err := openSnapshot(n.Paths.Lib, file); !errors.Is(err, snapfile.ErrCorrupt) {
 		t.Errorf("a snapshot that holds another cluster than it says: %v", err)
 	}
-	n.stop()
+	n.stopEtcd()
 	o := ops.NewRun("snapshot-restore", "root@n1", discardLog(), func(api.OperationLine) {})
-	if err := n.replaceEtcd(t.Context(), o, file, selffence.Generation{Number: 2}, basis{}, n.Paths.Etcd()+"-old"); err == nil {
+	if err := n.replaceEtcd(t.Context(), o, file, selffence.Generation{Number: 2}, sourceState{}, n.Paths.Etcd()+"-old"); err == nil {
 		t.Error("another cluster's keyspace was put in place")
 	}
 	if _, err := os.Stat(n.Paths.Etcd() + "-old"); !errors.Is(err, fs.ErrNotExist) {

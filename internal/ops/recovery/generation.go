@@ -29,32 +29,31 @@ import (
 )
 
 const (
-	// beginTimeout bounds the start of the new etcd, which is alone.
-	beginTimeout = 2 * time.Minute
-	// primaryTimeout is for how long a recovery waits for the primary.
-	primaryTimeout = 5 * time.Minute
+	// etcdStartTimeout limits the start of the new single-member etcd.
+	etcdStartTimeout = 2 * time.Minute
+	primaryTimeout   = 5 * time.Minute
 )
 
-// recoverQuorum begins the cluster anew from this node's own etcd.
-func (n *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, o *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
+// recoverQuorum starts a new generation from this node's etcd.
+func (n *Recovery) recoverQuorum(ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
 	if req.File != "" || req.Older {
 		return r, cluster.Errorf(cluster.CodeBadRequest, "recover quorum takes no snapshot: pgha snapshot restore FILE")
 	}
-	return n.beginAnew(ctx, o, req)
+	return n.startGeneration(ctx, run, req)
 }
 
-// restoreSnapshot begins the cluster anew from a snapshot.
-func (n *Recovery) restoreSnapshot(ctx context.Context, _ *node.Node, o *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
+// restoreSnapshot starts a new generation from a snapshot.
+func (n *Recovery) restoreSnapshot(ctx context.Context, _ *node.Node, run *ops.Run, req api.RecoverRequest) (r api.RecoverResult, err error) {
 	if req.File == "" {
 		return r, cluster.Errorf(cluster.CodeBadRequest, "name the snapshot to restore: pgha snapshot list shows those there are")
 	}
-	return n.beginAnew(ctx, o, req)
+	return n.startGeneration(ctx, run, req)
 }
 
-// beginAnew makes this node the only one of a new generation.
-func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverRequest) (api.RecoverResult, error) {
+// startGeneration makes this node the only member of a new generation.
+func (n *Recovery) startGeneration(ctx context.Context, run *ops.Run, req api.RecoverRequest) (api.RecoverResult, error) {
 	var r api.RecoverResult
-	o.Report("looking whether any other member answers")
+	run.Report("looking whether any other member answers")
 	p, b, err := n.planRecovery(ctx, req)
 	if err != nil {
 		return r, err
@@ -62,13 +61,13 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 	if p.Refusal != "" {
 		return r, cluster.Errorf(cluster.CodeConflict, "%s", p.Refusal)
 	}
-	o.Report("%s", p.Holds)
-	barred := n.host.Standing.Fenced() != nil
+	run.Report("%s", p.Holds)
+	fenced := n.host.SelfFence.Fenced() != nil
 	if n.host.Etcd() != nil {
-		if r.Snapshot, err = n.addSnapshot(ctx, reasonBefore+"-"+o.Kind()); err != nil {
+		if r.Snapshot, err = n.addSnapshot(ctx, reasonBefore+"-"+run.Kind()); err != nil {
 			return r, fmt.Errorf("save the present state first: %w", err)
 		}
-		o.Report("the present state is saved in %s", r.Snapshot)
+		run.Report("the present state is saved in %s", r.Snapshot)
 	}
 	source := r.Snapshot
 	if req.File != "" {
@@ -78,38 +77,37 @@ func (n *Recovery) beginAnew(ctx context.Context, o *ops.Run, req api.RecoverReq
 	if _, err := rand.Read(raw); err != nil {
 		return r, fmt.Errorf("make generation: %w", err)
 	}
-	old := n.host.Standing.Generation()
-	held, err := selffence.GenerationFromKeys(b.keys, n.State.ClusterID)
-	if err != nil { // a snapshot may be restored just for that
+	old := n.host.SelfFence.Generation()
+	stored, err := selffence.GenerationFromKeys(b.keys, n.State.ClusterID)
+	if err != nil { // this may be the reason for the restore
 		n.Log.Warn("cannot read which members this node's etcd knows to be lost", "err", err)
 	}
-	// lostMembers adds those of the keyspace that it begins with.
+	// lostMembers later adds the members from the source keyspace.
 	g := selffence.Generation{Number: p.Generation, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name,
-		Former: mergeFormer(n.Config.Name, old.Former, held.Former)}
+		Former: mergeFormer(n.Config.Name, old.Former, stored.Former)}
 	r.Generation, r.Lost, r.OldEtcd = g.Number, p.Lost, fmt.Sprintf("%s-generation%d-%s", n.Paths.Etcd(), max(old.Number, 1), g.At.Format("20060102T150405"))
-	o.IfAborted("nothing has changed but that a snapshot was saved: run the command again")
-	// From here on it goes to its end, whoever hangs up.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), beginTimeout+primaryTimeout)
+	run.IfAborted("nothing has changed but that a snapshot was saved: run the command again")
+	// From here on, run to completion even if the client disconnects.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), etcdStartTimeout+primaryTimeout)
 	defer cancel()
-	o.Report("stopping this node's etcd")
-	if err := n.host.WithoutEtcd(ctx, func(ctx context.Context) error { return n.replaceEtcd(ctx, o, source, g, b, r.OldEtcd) }); err != nil {
+	run.Report("stopping this node's etcd")
+	if err := n.host.WithoutEtcd(ctx, func(ctx context.Context) error { return n.replaceEtcd(ctx, run, source, g, b, r.OldEtcd) }); err != nil {
 		return r, err
 	}
-	o.IfAborted("generation %d has begun on this node; pgha status says how far it has come", g.Number)
-	n.Event(api.EventRecovery, n.Config.Name, o.Actor(), "generation %d was begun on %s without %s. %s", g.Number, n.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
-	o.Report("generation %d has begun; the old etcd directory is %s", g.Number, r.OldEtcd)
-	if barred { // what it has stopped stays so in this daemon
-		o.Report("restart pgha on this node now: systemctl restart pgha")
+	run.IfAborted("generation %d has begun on this node; pgha status says how far it has come", g.Number)
+	n.Event(api.EventRecovery, n.Config.Name, run.Actor(), "generation %d was begun on %s without %s. %s", g.Number, n.Config.Name, strings.Join(p.Lost, ", "), p.Holds)
+	run.Report("generation %d has begun; the old etcd directory is %s", g.Number, r.OldEtcd)
+	if fenced { // fencing lasts until the daemon restarts
+		run.Report("restart pgha on this node now: systemctl restart pgha")
 		return r, nil
 	}
-	if r.Leader = n.awaitPrimary(ctx, o); r.Leader == "" {
+	if r.Leader = n.awaitPrimary(ctx, run); r.Leader == "" {
 		return r, cluster.Errorf(cluster.CodeUnavailable, "there is no primary after %s", primaryTimeout)
 	}
 	return r, nil
 }
 
-// mergeFormer is all members of the lists but self. Of one that is in several of
-// them the last list says what it was.
+// mergeFormer returns the union of the lists without self. For duplicates, the last entry wins.
 func mergeFormer(self string, lists ...[]cluster.Member) []cluster.Member {
 	var out []cluster.Member
 	for _, m := range slices.Concat(lists...) {
@@ -122,8 +120,7 @@ func mergeFormer(self string, lists ...[]cluster.Member) []cluster.Member {
 	return out
 }
 
-// awaitEtcd waits until this node's etcd member runs, which right after a start
-// it does not yet, or has failed to.
+// awaitEtcd waits until the local etcd member has started or failed, in case the daemon has just started.
 func (n *Recovery) awaitEtcd(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, 30*time.Second)
 	defer cancel()
@@ -131,15 +128,14 @@ func (n *Recovery) awaitEtcd(ctx context.Context) {
 	}
 }
 
-// awaitPrimary waits until this node's PostgreSQL takes writes, by the way that
-// every promotion goes.
-func (n *Recovery) awaitPrimary(ctx context.Context, o *ops.Run) string {
+// awaitPrimary waits until the normal promotion path has made the local PostgreSQL writable.
+func (n *Recovery) awaitPrimary(ctx context.Context, run *ops.Run) string {
 	ctx, cancel := context.WithTimeout(ctx, primaryTimeout)
 	defer cancel()
-	o.Report("waiting until PostgreSQL here is the primary")
+	run.Report("waiting until PostgreSQL here is the primary")
 	for {
 		if s := n.host.Gate(); s.Self && s.State == gate.Open && n.host.Etcd() != nil {
-			o.Report("%s is the primary", n.Config.Name)
+			run.Report("%s is the primary", n.Config.Name)
 			return n.Config.Name
 		}
 		if !node.Sleep(ctx, 100*time.Millisecond) {
@@ -148,55 +144,53 @@ func (n *Recovery) awaitPrimary(ctx context.Context, o *ops.Run) string {
 	}
 }
 
-// replaceEtcd puts a new etcd with the source's keyspace in the place of this
-// node's. The new one is made and put right beside the old one, so that until the
-// exchange nothing has changed.
-func (n *Recovery) replaceEtcd(ctx context.Context, o *ops.Run, source string, g selffence.Generation, b basis, aside string) (err error) {
-	ctx, cancel := context.WithTimeout(ctx, beginTimeout)
+// replaceEtcd replaces this node's etcd data with the source's keyspace. The new directory is prepared separately, so nothing
+// changes until the swap.
+func (n *Recovery) replaceEtcd(ctx context.Context, run *ops.Run, source string, g selffence.Generation, b sourceState, oldDir string) (err error) {
+	ctx, cancel := context.WithTimeout(ctx, etcdStartTimeout)
 	defer cancel()
-	fresh, db := n.Paths.Etcd()+".new", filepath.Join(n.Paths.Lib, "recover.db")
+	newDir, db := n.Paths.Etcd()+".new", filepath.Join(n.Paths.Lib, "recover.db")
 	cfg := n.host.EtcdConfig()
 	old := cfg
-	cfg.DataDir = fresh
+	cfg.DataDir = newDir
 	if embedded.HoldsMember(cfg) {
-		// An attempt was cut off, maybe right after the exchange: then this is the
-		// old etcd, and nothing else has what it holds.
-		o.Report("an attempt was cut off; what it left is kept as %s", aside+"-before")
-		if err := os.Rename(fresh, aside+"-before"); err != nil {
+		// An earlier attempt may have been interrupted right after the swap. This is then the only copy of the old etcd.
+		run.Report("an attempt was cut off; what it left is kept as %s", oldDir+"-before")
+		if err := os.Rename(newDir, oldDir+"-before"); err != nil {
 			return fmt.Errorf("keep what an attempt left: %w", err)
 		}
 	}
-	for _, left := range []string{fresh, db} { // of an attempt that was cut off
-		if err := os.RemoveAll(left); err != nil {
+	for _, leftover := range []string{newDir, db} { // of an interrupted attempt
+		if err := os.RemoveAll(leftover); err != nil {
 			return fmt.Errorf("clean up: %w", err)
 		}
 	}
 	unpacked := db
 	defer func() { err = errors.Join(err, os.RemoveAll(unpacked)) }()
 	var info api.SnapshotInfo
-	if source == "" { // no member has run that could have saved it
+	if source == "" { // etcd was not running, so there is no snapshot
 		source, db = old.Database(), old.Database()
 	} else if err := snapfile.Unpack(source, db, &info); err != nil {
 		return err
 	}
-	// Nobody may see it before it is right: Patroni waits on the client's port.
+	// Accept no clients until the keyspace is rewritten: Patroni is waiting on the client port.
 	segment := int64(16 << 20)
 	cfg.ClientURL, cfg.WALSegmentBytes, cfg.Bootstrap = "", segment, false
-	cfg.FatalFile = filepath.Join(fresh, "fatal.json")
-	o.Report("making a new etcd of one member from %s", source)
-	if g, err = n.prepareEtcd(ctx, db, cfg, o, g, b); err != nil {
-		return errors.Join(fmt.Errorf("prepare the new etcd: %w", err), os.RemoveAll(fresh))
+	cfg.FatalFile = filepath.Join(newDir, "fatal.json")
+	run.Report("making a new etcd of one member from %s", source)
+	if g, err = n.prepareEtcd(ctx, db, cfg, run, g, b); err != nil {
+		return errors.Join(fmt.Errorf("prepare the new etcd: %w", err), os.RemoveAll(newDir))
 	}
-	o.IfAborted("generation %d may have begun on this node: restart pgha here and see what pgha status says before anything is repeated. The old etcd is kept as %s or %s",
-		g.Number, aside, fresh)
-	if err := embedded.Exchange(fresh, n.Paths.Etcd(), aside); err != nil {
+	run.IfAborted("generation %d may have begun on this node: restart pgha here and see what pgha status says before anything is repeated. The old etcd is kept as %s or %s",
+		g.Number, oldDir, newDir)
+	if err := embedded.Exchange(newDir, n.Paths.Etcd(), oldDir); err != nil {
 		return err
 	}
-	// A record of the old member's end says nothing of the new one.
+	// The old member's failure record does not apply to the new member.
 	if err := os.Remove(n.Paths.EtcdFatal()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		n.Log.Warn("cannot remove the record of etcd's last failure", "err", err)
 	}
-	if err := n.host.Standing.SetGeneration(g); err != nil {
+	if err := n.host.SelfFence.SetGeneration(g); err != nil {
 		return err
 	}
 	w := n.World()
@@ -205,9 +199,8 @@ func (n *Recovery) replaceEtcd(ctx context.Context, o *ops.Run, source string, g
 	return n.SaveMemberCache(w)
 }
 
-// prepareEtcd makes the member of cfg from the database db, and puts its keyspace
-// right. It returns the generation as it is written there.
-func (n *Recovery) prepareEtcd(ctx context.Context, db string, cfg embedded.Config, o *ops.Run, g selffence.Generation, b basis) (selffence.Generation, error) {
+// prepareEtcd restores db into cfg's data directory and rewrites the keyspace. It returns the generation as stored.
+func (n *Recovery) prepareEtcd(ctx context.Context, db string, cfg embedded.Config, run *ops.Run, g selffence.Generation, b sourceState) (selffence.Generation, error) {
 	if err := embedded.Restore(db, cfg); err != nil {
 		return g, err
 	}
@@ -223,36 +216,34 @@ func (n *Recovery) prepareEtcd(ctx context.Context, db string, cfg embedded.Conf
 	if err != nil {
 		return g, err
 	}
-	if err := n.amend(ctx, srv.Client(), o, g, b, lost); err != nil {
+	if err := n.rewriteKeyspace(ctx, srv.Client(), run, g, b, lost); err != nil {
 		return g, err
 	}
-	if b.newcomer != nil { // the restore has chosen a timeline that is free in the repository
+	if b.newMember != nil { // the restore has chosen a timeline that is free in the repository
 		return g, nil
 	}
 	return g, n.skipTimelines(ctx, srv.Client(), lost)
 }
 
-// lostMembers are those that are lost with this recovery: of the keyspace's
-// roster and of those that the node knows. They and whom the keyspace knows from
-// earlier recoveries are added to the former members of g.
-func (n *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selffence.Generation, b basis) ([]cluster.Member, error) {
+// lostMembers returns the members that this recovery drops: all others in the keyspace or known to this node. It adds them, and
+// the members lost in earlier recoveries, to g.Former.
+func (n *Recovery) lostMembers(ctx context.Context, c *clientv3.Client, g *selffence.Generation, b sourceState) ([]cluster.Member, error) {
 	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey)
-	roster, _, err := store.Members(ctx)
+	members, _, err := store.Members(ctx)
 	if err != nil {
 		return nil, err
 	}
-	past, err := selffence.ReadGeneration(ctx, c, n.State.ClusterID)
+	previous, err := selffence.ReadGeneration(ctx, c, n.State.ClusterID)
 	if err != nil {
 		return nil, err
 	}
-	lost := mergeFormer(n.Config.Name, roster, b.roster, n.OtherMembers())
-	g.Former = mergeFormer(n.Config.Name, past.Former, g.Former, lost)
+	lost := mergeFormer(n.Config.Name, members, b.members, n.OtherMembers())
+	g.Former = mergeFormer(n.Config.Name, previous.Former, g.Former, lost)
 	return lost, nil
 }
 
-// amend takes out of a keyspace what must not come back from the past, and
-// writes what the new generation begins with.
-func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g selffence.Generation, b basis, lost []cluster.Member) error {
+// rewriteKeyspace deletes stale keys and writes the new generation's initial state.
+func (n *Recovery) rewriteKeyspace(ctx context.Context, c *clientv3.Client, run *ops.Run, g selffence.Generation, b sourceState, lost []cluster.Member) error {
 	store := cluster.NewStore(c, n.State.ClusterID).WithKey(n.EncryptionKey)
 	id, err := store.Identity(ctx)
 	if err != nil {
@@ -264,18 +255,17 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 	p := patroni.Prefix(n.Config.Cluster)
 	members := store.Prefix() + "members/"
 	drop := []clientv3.Op{
-		// Who leads is decided anew. With the sync key gone Patroni lets this node
-		// alone be promoted, which is what was decided on.
+		// Force a new election. Without the sync key, Patroni lets this node be promoted on its own, as the operator decided.
 		clientv3.OpDelete(p + patroni.KeyLeader), clientv3.OpDelete(p+patroni.KeyMembers, clientv3.WithPrefix()),
 		clientv3.OpDelete(p + patroni.KeyFailover), clientv3.OpDelete(p + patroni.KeySync), clientv3.OpDelete(p + patroni.KeyStatus),
 		clientv3.OpDelete(p+"optime/", clientv3.WithPrefix()),
 		clientv3.OpDelete(store.Prefix()+"tokens/", clientv3.WithPrefix()),
 		clientv3.OpDelete(ops.LockKey(n.Node)),
-		// The whole roster but this node, whatever was known of it here.
+		// Delete all other members, even if they are unknown to this node.
 		clientv3.OpDelete(members, clientv3.WithRange(members+n.Config.Name)),
 		clientv3.OpDelete(members+n.Config.Name+"\x00", clientv3.WithRange(clientv3.GetPrefixRangeEnd(members))),
 	}
-	if b.newcomer != nil { // a lost node may have had its name
+	if b.newMember != nil { // a lost node may have had its name
 		drop = append(drop, clientv3.OpDelete(members+n.Config.Name))
 	}
 	if _, err := c.Txn(ctx).Then(drop...).Commit(); err != nil {
@@ -286,24 +276,24 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 		return fmt.Errorf("encode generation: %w", err)
 	}
 	put := []clientv3.Op{clientv3.OpPut(store.Prefix()+selffence.KeyGeneration, string(generation))}
-	if r, ok := n.nextRecord(b); ok {
-		o.Report("the gate's record begins at epoch %d", r.Epoch)
+	if r, ok := n.nextGateRecord(b); ok {
+		run.Report("the gate's record begins at epoch %d", r.Epoch)
 		put = append(put, clientv3.OpPut(n.GateKey(), r.Encode()))
 	}
-	put = append(put, n.keptSecrets(store.Prefix(), b)...)
-	other, err := n.otherDatabase(b)
+	put = append(put, n.currentSecretOps(store.Prefix(), b)...)
+	systemIDOps, err := n.systemIDUpdates(b)
 	if err != nil {
 		return err
 	}
-	put = append(put, other...)
+	put = append(put, systemIDOps...)
 	if _, err := c.Txn(ctx).Then(put...).Commit(); err != nil {
 		return fmt.Errorf("write the new generation: %w", err)
 	}
-	if b.newcomer != nil {
-		if err := store.PutMember(ctx, *b.newcomer); err != nil {
+	if b.newMember != nil {
+		if err := store.PutMember(ctx, *b.newMember); err != nil {
 			return err
 		}
-		if err := n.keepOpen(ctx, store, o); err != nil {
+		if err := n.applyInitFirewall(ctx, store, run); err != nil {
 			return err
 		}
 	}
@@ -312,7 +302,7 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 	}
 	err = store.UpdateMember(ctx, n.Config.Name, func(m *cluster.Member) error {
 		m.State, m.Maintenance = cluster.StateMember, nil  // it is the only one left
-		m.Addr, m.Ports = n.Config.Address, n.Config.Ports // all hosts may have got new ones
+		m.Addr, m.Ports = n.Config.Address, n.Config.Ports // all hosts may have new addresses
 		m.Confirm(n.Config.Role)
 		return nil
 	})
@@ -325,9 +315,9 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 	}
 	for _, m := range g.Former {
 		if !node.HasMember(lost, m.Name) && slices.ContainsFunc(recorded, func(f cluster.FormerMember) bool { return f.Name == m.Name }) {
-			continue // it was lost earlier, as is written there
+			continue // keep the record of its earlier loss
 		}
-		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, MemberID: b.ids[m.PeerURL()], RemovedAt: g.At, By: o.Actor(),
+		f := cluster.FormerMember{Name: m.Name, Addr: m.Addr, Role: m.Role, MemberID: b.memberIDs[m.PeerURL()], RemovedAt: g.At, By: run.Actor(),
 			Why: fmt.Sprintf("lost when generation %d was begun on %s", g.Number, g.By)}
 		if err := store.PutFormerMember(ctx, f); err != nil {
 			return err
@@ -336,43 +326,41 @@ func (n *Recovery) amend(ctx context.Context, c *clientv3.Client, o *ops.Run, g 
 	return nil
 }
 
-// keepOpen has the firewall's settings be those that init has left, which lets in who ran it.
-func (n *Recovery) keepOpen(ctx context.Context, store *cluster.Store, o *ops.Run) error {
+// applyInitFirewall stores the firewall settings from init, which admit the operator's address.
+func (n *Recovery) applyInitFirewall(ctx context.Context, store *cluster.Store, run *ops.Run) error {
 	before, rev, err := store.Settings(ctx)
 	if err != nil || n.State.Settings == nil {
 		return err
 	}
 	next := config.FirewallsOf(*n.State.Settings).ApplyTo(before)
-	what := config.FormatDiffs(config.Compare(before, next))
-	if len(what) == 0 {
+	changes := config.FormatDiffs(config.Compare(before, next))
+	if len(changes) == 0 {
 		return nil
 	}
-	_, _, err = store.ChangeSettings(ctx, before, next, rev, cluster.SettingsChange{Actor: o.Actor(), What: what})
+	_, _, err = store.ChangeSettings(ctx, before, next, rev, cluster.SettingsChange{Actor: run.Actor(), What: changes})
 	return err
 }
 
-// otherDatabase is for a snapshot of before an upgrade to another major version, or a database
-// that came back as it was before one: Patroni would never start what has another system
-// identifier than the keyspace says.
-func (n *Recovery) otherDatabase(b basis) ([]clientv3.Op, error) {
+// systemIDUpdates returns the writes needed if a major upgrade lies between the snapshot and the database. Patroni never starts a
+// database whose system identifier differs from the keyspace's.
+func (n *Recovery) systemIDUpdates(b sourceState) ([]clientv3.Op, error) {
 	id, p, major := patroni.SystemID(n.Config.Postgres.DataDir), patroni.Prefix(n.Config.Cluster), cluster.NewStore(nil, n.State.ClusterID).Prefix()+ops.KeyMajor
 	if b.snapshot == nil || id == "" {
 		return nil, nil
 	}
-	if was := string(b.snapshot[p+patroni.KeyInitialize]); was == "" || was == id {
+	if previous := string(b.snapshot[p+patroni.KeyInitialize]); previous == "" || previous == id {
 		return nil, nil
 	}
-	next, err := n.host.Database(b.snapshot[major], id, b.newcomer != nil)
+	next, err := n.host.ResolveUpgradeState(b.snapshot[major], id, b.newMember != nil)
 	if err != nil || next == nil {
 		return nil, err
 	}
 	return []clientv3.Op{clientv3.OpPut(p+patroni.KeyInitialize, id), clientv3.OpDelete(p + patroni.KeyHistory), clientv3.OpPut(major, string(next))}, nil
 }
 
-// nextRecord is the gate's record for the new generation: the newest that is
-// known anywhere, an epoch on. It presumes nothing of its owner's gate: whoever
-// comes next waits until every promise in it is over, as for any other.
-func (n *Recovery) nextRecord(b basis) (gate.Record, bool) {
+// nextGateRecord returns the newest known gate record, advanced by one epoch. It assumes nothing about the owner's gate: as
+// usual, the next owner waits until every write lease in the record has expired.
+func (n *Recovery) nextGateRecord(b sourceState) (gate.Record, bool) {
 	var newest *gate.Record
 	consider := func(r *gate.Record) {
 		if r != nil && (newest == nil || r.Epoch > newest.Epoch || r.Epoch == newest.Epoch && r.Seq > newest.Seq) {
@@ -393,9 +381,9 @@ func (n *Recovery) nextRecord(b basis) (gate.Record, bool) {
 	return r, true
 }
 
-// keptSecrets are what a snapshot must not bring back: passwords and CAs that have
-// been replaced since it was taken, and what opened the backups' store before.
-func (n *Recovery) keptSecrets(prefix string, b basis) []clientv3.Op {
+// currentSecretOps returns writes that preserve the current passwords, CAs and repository credentials, so that a snapshot cannot
+// restore replaced secrets.
+func (n *Recovery) currentSecretOps(prefix string, b sourceState) []clientv3.Op {
 	if b.snapshot == nil {
 		return nil
 	}

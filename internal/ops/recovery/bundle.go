@@ -22,20 +22,19 @@ import (
 	"pgha/internal/ops"
 )
 
-// reasonHeritage is that of a snapshot for those who come after the last node.
-const reasonHeritage = "backup"
+// reasonBundle marks the snapshot in a recovery bundle.
+const reasonBundle = "backup"
 
-// heritage is the state of a cluster with all that opens it: with a copy of the database
-// it is enough to begin the cluster anew where no node of it is left.
-type heritage struct {
+// bundle is the payload of a recovery bundle: the cluster's state and keys. Together with a database backup, it restores a
+// cluster that has lost all nodes.
+type bundle struct {
 	Sealing  []byte `json:"sealing_key"`
 	Trust    []byte `json:"trusted_cas"`
-	Snapshot []byte `json:"snapshot"` // a file, as pgha snapshot saves it
+	Snapshot []byte `json:"snapshot"` // in the file format of pgha snapshot
 }
 
-// Heritage gives the cluster's state with all that opens it. It is not encrypted: the
-// caller does that before it leaves the host.
-func (n *Recovery) Heritage(ctx context.Context) (_ []byte, err error) {
+// ExportBundle returns the cluster's state and keys in plaintext. The caller must encrypt them before they leave the host.
+func (n *Recovery) ExportBundle(ctx context.Context) (_ []byte, err error) {
 	if n.EncryptionKey == nil {
 		return nil, errors.New("a witness cannot open the cluster's secrets")
 	}
@@ -45,39 +44,39 @@ func (n *Recovery) Heritage(ctx context.Context) (_ []byte, err error) {
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
 	file := filepath.Join(dir, "state")
-	if err := n.saveSnapshotTo(ctx, file, reasonHeritage, time.Now().UTC()); err != nil {
+	if err := n.saveSnapshotTo(ctx, file, reasonBundle, time.Now().UTC()); err != nil {
 		return nil, err
 	}
-	h := heritage{Sealing: n.EncryptionKey[:]}
-	if h.Snapshot, err = os.ReadFile(file); err != nil {
+	b := bundle{Sealing: n.EncryptionKey[:]}
+	if b.Snapshot, err = os.ReadFile(file); err != nil {
 		return nil, fmt.Errorf("save the cluster's state: %w", err)
 	}
-	if h.Trust, err = n.PKI.TrustPEM(); err != nil {
+	if b.Trust, err = n.PKI.TrustPEM(); err != nil {
 		return nil, err
 	}
-	return json.Marshal(h)
+	return json.Marshal(b)
 }
 
-// Left is what a lost cluster has left of its state.
-type Left struct {
+// BundleContents is a lost cluster's state, decoded from its recovery bundle.
+type BundleContents struct {
 	install.RecoveryBundle
 	Info api.SnapshotInfo
-	// Keys are all that it had in etcd.
+	// Keys reads the cluster's etcd keyspace.
 	Keys *cluster.Reader
 }
 
-// OpenHeritage reads what [Recovery.Heritage] gave. For that it is unpacked below dir.
-func OpenHeritage(ctx context.Context, data []byte, dir string) (out Left, err error) {
-	var h heritage
-	if err := json.Unmarshal(data, &h); err != nil {
+// OpenBundle decodes the result of [Recovery.ExportBundle], using dir for temporary files.
+func OpenBundle(ctx context.Context, data []byte, dir string) (out BundleContents, err error) {
+	var b bundle
+	if err := json.Unmarshal(data, &b); err != nil {
 		return out, fmt.Errorf("read the cluster's state: %w", err)
 	}
-	if out.EncryptionKey, err = cluster.SealingKeyFrom(h.Sealing); err != nil {
+	if out.EncryptionKey, err = cluster.SealingKeyFrom(b.Sealing); err != nil {
 		return out, err
 	}
-	out.Trust, out.Snapshot = h.Trust, h.Snapshot
+	out.Trust, out.Snapshot = b.Trust, b.Snapshot
 	file := filepath.Join(dir, "state")
-	if err := fsx.WriteFile(file, h.Snapshot, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
+	if err := fsx.WriteFile(file, b.Snapshot, 0o600, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return out, err
 	}
 	defer func() { err = errors.Join(err, os.Remove(file)) }()
@@ -102,11 +101,10 @@ func OpenHeritage(ctx context.Context, data []byte, dir string) (out Left, err e
 	return out, errors.Join(errs[:]...)
 }
 
-// FoundAnew begins a lost cluster on this node, which was never a member of it, from the
-// state that was beside its backup. It can be repeated until it has succeeded.
-func (n *Recovery) FoundAnew(ctx context.Context) error {
+// BootstrapFromBundle starts a lost cluster from its recovery bundle on this node, which was never a member. It is idempotent.
+func (n *Recovery) BootstrapFromBundle(ctx context.Context) error {
 	if embedded.HoldsMember(n.host.EtcdConfig()) {
-		return nil // it was cut off behind its last step
+		return nil // interrupted after the last step
 	}
 	info, keys, err := openSnapshot(n.Paths.Lib, n.Paths.Restored())
 	if err != nil {
@@ -118,14 +116,14 @@ func (n *Recovery) FoundAnew(ctx context.Context) error {
 	}
 	self := install.SelfMember(n.Config, n.State)
 	g := selffence.Generation{Number: max(info.Generation, 1) + 1, ID: hex.EncodeToString(raw), At: time.Now().UTC().Truncate(time.Second), By: n.Config.Name}
-	o := ops.NewRun("restore", api.ActorPgha, n.Log, func(api.OperationLine) {})
-	aside := n.Paths.Etcd() + ".empty"
-	if err := n.replaceEtcd(ctx, o, n.Paths.Restored(), g, basis{snapshot: keys, newcomer: &self}, aside); err != nil {
+	run := ops.NewRun("restore", api.ActorPgha, n.Log, func(api.OperationLine) {})
+	oldDir := n.Paths.Etcd() + ".empty"
+	if err := n.replaceEtcd(ctx, run, n.Paths.Restored(), g, sourceState{snapshot: keys, newMember: &self}, oldDir); err != nil {
 		return err
 	}
 	n.Event(api.EventRecovery, n.Config.Name, api.ActorPgha, "cluster %s was begun again on %s, from its backup: generation %d", n.State.ClusterName, n.Config.Name, g.Number)
-	// It has been made for the first start, and is empty.
-	if err := os.Remove(aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	// The directory was created for the first start and is empty.
+	if err := os.Remove(oldDir); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove an empty directory: %w", err)
 	}
 	return nil
@@ -141,14 +139,14 @@ func CheckLost(ctx context.Context, members []cluster.Member) (warnings []string
 			witnesses = append(witnesses, m)
 		}
 	}
-	answering, warnings := probeMembers(ctx, data)
-	if len(answering) > 0 {
+	reachable, warnings := probeMembers(ctx, data)
+	if len(reachable) > 0 {
 		return nil, fmt.Errorf("%s: the cluster is not lost. Use the nodes that are left (pgha status there), "+
-			"or power their hosts off and repeat", strings.Join(answering, "; "))
+			"or power their hosts off and repeat", strings.Join(reachable, "; "))
 	}
-	if answering, _ = probeMembers(ctx, witnesses); len(answering) > 0 {
+	if reachable, _ = probeMembers(ctx, witnesses); len(reachable) > 0 {
 		return nil, fmt.Errorf("%s: a witness has no data, but its vote would let a returning data node become a second primary. "+
-			"Stop pgha on the witness (systemctl disable --now pgha), then repeat this command", strings.Join(answering, "; "))
+			"Stop pgha on the witness (systemctl disable --now pgha), then repeat this command", strings.Join(reachable, "; "))
 	}
 	return warnings, nil
 }
