@@ -12,6 +12,6 @@ func (n *Daemon) majorHost() major.Host {
 	return major.Host{
 		LocalPostgres: n.programs, Holds: &n.holds, OwnsGate: func() bool { return n.keeper.IsPrimary() },
 		UpgradeRepo: n.backups.UpgradeStanza, AllowLongPass: n.beginLongStep, Restart: n.upgrades.StartAnew,
-		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.Doubtful(ctx, n.Node) },
+		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.SuspectCollations(ctx, n.Node) },
 	}
 }

@@ -1,5 +1,4 @@
-// Package reindex makes indexes anew whose order of text is no longer the hosts', and puts
-// on record by which versions of the libraries the databases are sorted.
+// Package reindex rebuilds indexes after a collation version change and records the new versions in the databases.
 package reindex
 
 import (
@@ -17,17 +16,17 @@ import (
 	"pgha/internal/pg/collation"
 )
 
-// observation is how text is sorted, as each data node sees it.
+// observation is each data node's view of the collations.
 type observation struct {
-	primary   string
-	databases []string                                 // that can be opened
-	nodes     map[string]map[string]collation.Database // by node and database
-	silent    map[string]error
+	primary     string
+	databases   []string                                 // that allow connections
+	nodes       map[string]map[string]collation.Database // by node and database
+	unreachable map[string]error
 }
 
-// observe asks all data nodes; "" is about all databases.
+// observe queries all data nodes about a database, or about all databases for "".
 func observe(ctx context.Context, n *node.Node, database string) (observation, error) {
-	o := observation{nodes: map[string]map[string]collation.Database{}, silent: map[string]error{}}
+	o := observation{nodes: map[string]map[string]collation.Database{}, unreachable: map[string]error{}}
 	if err := n.RequireDataNode("has no key to the data"); err != nil {
 		return o, err
 	}
@@ -36,7 +35,7 @@ func observe(ctx context.Context, n *node.Node, database string) (observation, e
 		return o, err
 	}
 	o.primary = primary.Name
-	if o.databases, err = databases(ctx, n, primary, database); err != nil {
+	if o.databases, err = listDatabases(ctx, n, primary, database); err != nil {
 		return o, err
 	}
 	type answer struct {
@@ -44,32 +43,32 @@ func observe(ctx context.Context, n *node.Node, database string) (observation, e
 		found map[string]collation.Database
 		err   error
 	}
-	answers, asked := make(chan answer), 0
+	results, pending := make(chan answer), 0
 	for _, m := range n.World().Members {
 		if m.Role != cluster.RoleData {
 			continue
 		}
-		asked++
+		pending++
 		go func() {
-			found, err := lookAll(ctx, n, m, o.databases)
-			answers <- answer{m.Name, found, err}
+			found, err := inspectDatabases(ctx, n, m, o.databases)
+			results <- answer{m.Name, found, err}
 		}()
 	}
-	for range asked {
-		if a := <-answers; a.err != nil {
-			o.silent[a.node] = a.err
+	for range pending {
+		if a := <-results; a.err != nil {
+			o.unreachable[a.node] = a.err
 		} else {
 			o.nodes[a.node] = a.found
 		}
 	}
-	if err := o.silent[o.primary]; err != nil {
+	if err := o.unreachable[o.primary]; err != nil {
 		return o, err
 	}
 	return o, nil
 }
 
-// databases lists those that can be opened, or refuses the one that cannot.
-func databases(ctx context.Context, n *node.Node, primary cluster.Member, only string) ([]string, error) {
+// listDatabases returns the databases that allow connections, filtered by only if set. It refuses if none matches.
+func listDatabases(ctx context.Context, n *node.Node, primary cluster.Member, only string) ([]string, error) {
 	conn, err := n.ConnectPostgres(ctx, primary, "postgres")
 	if err != nil {
 		return nil, fmt.Errorf("ask %s for its databases: %w", primary.Name, err)
@@ -89,8 +88,7 @@ func databases(ctx context.Context, n *node.Node, primary cluster.Member, only s
 	return names, nil
 }
 
-// lookAll looks into databases as a node sees them.
-func lookAll(ctx context.Context, n *node.Node, m cluster.Member, names []string) (map[string]collation.Database, error) {
+func inspectDatabases(ctx context.Context, n *node.Node, m cluster.Member, names []string) (map[string]collation.Database, error) {
 	out := map[string]collation.Database{}
 	for _, name := range names {
 		conn, err := n.ConnectPostgres(ctx, m, name)
@@ -109,32 +107,30 @@ func lookAll(ctx context.Context, n *node.Node, m cluster.Member, names []string
 	return out, nil
 }
 
-// versions are those of a node for an order in a database. One that is not listed is the one
-// on record.
-func (o observation) versions(database string, order collation.Order) map[string]string {
+// versions returns a collation's version by node. A node that does not list the collation has the recorded version.
+func (o observation) versions(database string, coll collation.Order) map[string]string {
 	out := map[string]string{}
 	for name, found := range o.nodes {
-		out[name] = order.Recorded
-		for _, same := range found[database].Orders {
-			if same.Name == order.Name {
-				out[name] = same.Version
+		out[name] = coll.Recorded
+		for _, other := range found[database].Orders {
+			if other.Name == coll.Name {
+				out[name] = other.Version
 			}
 		}
 	}
 	return out
 }
 
-// list has all orders in which there is something and of which a node has another version,
-// as the primary sees them if it does.
+// list returns the collations in use whose version on any node differs from the recorded version. It prefers the primary's view.
 func (o observation) list() []api.Collation {
 	out := []api.Collation{}
 	for _, database := range o.databases {
 		seen := map[string]bool{}
 		for _, name := range append([]string{o.primary}, slices.Sorted(maps.Keys(o.nodes))...) {
-			for _, order := range o.nodes[name][database].Used() {
-				if !seen[order.Name] {
-					seen[order.Name] = true
-					out = append(out, api.Collation{Database: database, Order: order, Nodes: o.versions(database, order)})
+			for _, coll := range o.nodes[name][database].Used() {
+				if !seen[coll.Name] {
+					seen[coll.Name] = true
+					out = append(out, api.Collation{Database: database, Order: coll, Nodes: o.versions(database, coll)})
 				}
 			}
 		}
@@ -142,12 +138,12 @@ func (o observation) list() []api.Collation {
 	return out
 }
 
-// unlike says why indexes that are right on the primary could be wrong on another data node,
-// or nil: whoever takes over has to sort as the one before.
-func (o observation) unlike() error {
-	for _, name := range slices.Sorted(maps.Keys(o.silent)) {
+// checkNodesAgree returns an error if indexes that are valid on the primary could be invalid on another data node. A promoted
+// replica must sort like its predecessor.
+func (o observation) checkNodesAgree() error {
+	for _, name := range slices.Sorted(maps.Keys(o.unreachable)) {
 		return cluster.Errorf(cluster.CodeConflict, "%s does not answer, and it is not known how it sorts text (%s): bring it back first, or take it out of the cluster with pgha member remove %s",
-			name, o.silent[name], name)
+			name, o.unreachable[name], name)
 	}
 	for _, c := range o.list() {
 		versions := map[string]bool{}
@@ -155,14 +151,13 @@ func (o observation) unlike() error {
 			versions[v] = true
 		}
 		if len(versions) > 1 {
-			return cluster.Errorf(cluster.CodeConflict, "the data nodes do not sort alike (%s %s): bring them to the same release of the system first, and repeat then", c.Library, onNodes(c.Nodes))
+			return cluster.Errorf(cluster.CodeConflict, "the data nodes do not sort alike (%s %s): bring them to the same release of the system first, and repeat then", c.Library, formatVersions(c.Nodes))
 		}
 	}
 	return nil
 }
 
-// onNodes tells the version of each node.
-func onNodes(versions map[string]string) string {
+func formatVersions(versions map[string]string) string {
 	var out []string
 	for _, name := range slices.Sorted(maps.Keys(versions)) {
 		out = append(out, versions[name]+" on "+name)
@@ -170,14 +165,14 @@ func onNodes(versions map[string]string) string {
 	return strings.Join(out, ", ")
 }
 
-// List says how text is sorted, and what to do about it.
+// List returns the collation version mismatches and their remedies.
 func List(ctx context.Context, n *node.Node) (out api.Collations, err error) {
 	o, err := observe(ctx, n, "")
 	if err != nil {
 		return out, err
 	}
-	out.Collations, out.ToDo = o.list(), o.toDo()
-	for name, err := range o.silent {
+	out.Collations, out.ToDo = o.list(), o.nextSteps()
+	for name, err := range o.unreachable {
 		if out.Silent == nil {
 			out.Silent = map[string]string{}
 		}
@@ -186,13 +181,13 @@ func List(ctx context.Context, n *node.Node) (out api.Collations, err error) {
 	return out, nil
 }
 
-// toDo has the next commands.
-func (o observation) toDo() (out []string) {
+// nextSteps returns the commands for the operator to run.
+func (o observation) nextSteps() (out []string) {
 	list := o.list()
 	if len(list) == 0 {
 		return nil
 	}
-	if err := o.unlike(); err != nil {
+	if err := o.checkNodesAgree(); err != nil {
 		return []string{err.Error()}
 	}
 	refresh := false
@@ -200,7 +195,7 @@ func (o observation) toDo() (out []string) {
 		if !c.Doubtful() {
 			refresh = true
 		} else if i == 0 || list[i-1].Database != c.Database || !list[i-1].Doubtful() {
-			out = append(out, remedy(c.Database))
+			out = append(out, reindexCommand(c.Database))
 		}
 	}
 	if refresh {
@@ -209,19 +204,19 @@ func (o observation) toDo() (out []string) {
 	return out
 }
 
-// Doubtful names the orders of text in which indexes may be wrong, each with the command that
-// mends it. A major upgrade of PostgreSQL forgets by which versions columns were sorted.
-func Doubtful(ctx context.Context, n *node.Node) (out []string, err error) {
+// SuspectCollations describes the collations whose indexes may be corrupt, each with its repair command. A major PostgreSQL
+// upgrade discards the recorded collation versions.
+func SuspectCollations(ctx context.Context, n *node.Node) (out []string, err error) {
 	o, err := observe(ctx, n, "")
 	if err == nil {
-		err = o.unlike()
+		err = o.checkNodesAgree()
 	}
 	if err != nil {
 		return nil, err
 	}
 	for _, c := range o.list() {
 		if c.Doubtful() {
-			out = append(out, fmt.Sprintf("%s: %s: %s", c.Database, why(c.Order), remedy(c.Database)))
+			out = append(out, fmt.Sprintf("%s: %s: %s", c.Database, describeMismatch(c.Order), reindexCommand(c.Database)))
 		}
 	}
 	return out, nil

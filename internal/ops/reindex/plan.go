@@ -13,11 +13,11 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// remedy makes the indexes of a database anew.
-func remedy(database string) string { return "pgha collation reindex " + sqladmin.QuoteShell(database) }
+func reindexCommand(database string) string {
+	return "pgha collation reindex " + sqladmin.QuoteShell(database)
+}
 
-// why says what is the matter with an order.
-func why(o collation.Order) string {
+func describeMismatch(o collation.Order) string {
 	text := fmt.Sprintf("%s was sorted by %s %s, and the hosts have %s", o.Locale, o.Library, o.Recorded, o.Version)
 	switch o.Change {
 	case collation.Same:
@@ -31,24 +31,24 @@ func why(o collation.Order) string {
 func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (api.Plan, error) {
 	o, err := observe(ctx, n, req.Database)
 	if err == nil {
-		err = o.unlike()
+		err = o.checkNodesAgree()
 	}
 	if err != nil {
 		return api.Plan{}, err
 	}
 	p := api.Plan{Title: "Put on record by which versions text is sorted"}
-	var left []string
+	var skipped []string
 	for _, name := range o.databases {
-		for _, order := range o.nodes[o.primary][name].Used() {
-			if order.Doubtful() {
-				left = append(left, fmt.Sprintf("%s: %s.", name, why(order)))
+		for _, coll := range o.nodes[o.primary][name].Used() {
+			if coll.Doubtful() {
+				skipped = append(skipped, fmt.Sprintf("%s: %s.", name, describeMismatch(coll)))
 			} else {
-				p.Steps = append(p.Steps, fmt.Sprintf("%s: %s.", name, why(order)))
+				p.Steps = append(p.Steps, fmt.Sprintf("%s: %s.", name, describeMismatch(coll)))
 			}
 		}
 	}
-	if len(left) > 0 {
-		p.Warning = "This stays as it is until its indexes are made again (pgha collation reindex): " + strings.Join(left, " ")
+	if len(skipped) > 0 {
+		p.Warning = "This stays as it is until its indexes are made again (pgha collation reindex): " + strings.Join(skipped, " ")
 	}
 	return p, nil
 }
@@ -56,7 +56,7 @@ func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (a
 func planReindex(ctx context.Context, n *node.Node, req api.CollationRequest) (api.Plan, error) {
 	o, err := observe(ctx, n, req.Database)
 	if err == nil {
-		err = o.unlike()
+		err = o.checkNodesAgree()
 	}
 	if err != nil {
 		return api.Plan{}, err
@@ -70,14 +70,14 @@ func (o observation) reindexPlan() api.Plan {
 	var locks, rules []string
 	for _, name := range o.databases {
 		d := o.nodes[o.primary][name]
-		for _, order := range d.Used() {
-			step := fmt.Sprintf("%s: %s.", name, why(order))
-			if order.Doubtful() {
-				step += fmt.Sprintf(" %d indexes (%s) are made again, one after the other.", order.Indexes, config.FormatBytes(uint64(order.Bytes)))
+		for _, coll := range d.Used() {
+			step := fmt.Sprintf("%s: %s.", name, describeMismatch(coll))
+			if coll.Doubtful() {
+				step += fmt.Sprintf(" %d indexes (%s) are made again, one after the other.", coll.Indexes, config.FormatBytes(uint64(coll.Bytes)))
 			}
 			p.Steps = append(p.Steps, step)
-			if order.Change != collation.Same {
-				rules = append(rules, order.Rules...)
+			if coll.Change != collation.Same {
+				rules = append(rules, coll.Rules...)
 			}
 		}
 		for _, i := range d.Indexes {
@@ -94,24 +94,23 @@ func (o observation) reindexPlan() api.Plan {
 		p.Clients = fmt.Sprintf("They go on reading and writing. The disk needs room for %s more meanwhile, on each data node.", config.FormatBytes(uint64(largest)))
 	}
 	if len(locks) > 0 {
-		p.Clients += fmt.Sprintf(" Nobody can write to %s while an exclusion constraint's index is made.", few(locks))
+		p.Clients += fmt.Sprintf(" Nobody can write to %s while an exclusion constraint's index is made.", abbreviateList(locks))
 	}
 	if len(rules) > 0 {
-		p.Warning = fmt.Sprintf("An index does not fix rows that are in the wrong place in this order. They are looked for afterwards: %s.", few(rules))
+		p.Warning = fmt.Sprintf("An index does not fix rows that are in the wrong place in this order. They are looked for afterwards: %s.", abbreviateList(rules))
 	}
 	return p
 }
 
-// few names some of many.
-func few(names []string) string {
-	const told = 5
-	if len(names) > told {
-		return fmt.Sprintf("%s and %d more", strings.Join(names[:told], ", "), len(names)-told)
+func abbreviateList(names []string) string {
+	const maxNames = 5
+	if len(names) > maxNames {
+		return fmt.Sprintf("%s and %d more", strings.Join(names[:maxNames], ", "), len(names)-maxNames)
 	}
 	return strings.Join(names, ", ")
 }
 
-// stays refuses what cannot be put on record.
-func stays(database string, left []collation.Order) error {
-	return cluster.Errorf(cluster.CodeConflict, "database %s stays as it is: %s, and %d indexes are in that order: %s", database, why(left[0]), left[0].Indexes, remedy(database))
+// needsReindexError refuses to record new versions before the indexes are rebuilt.
+func needsReindexError(database string, skipped []collation.Order) error {
+	return cluster.Errorf(cluster.CodeConflict, "database %s stays as it is: %s, and %d indexes are in that order: %s", database, describeMismatch(skipped[0]), skipped[0].Indexes, reindexCommand(database))
 }

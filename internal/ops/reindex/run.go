@@ -17,15 +17,14 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// Operations are all that can be asked for. None has the cluster's lock: indexes may take
-// hours, in which a primary can be handed over. That ends the work, which can be repeated.
+// Operations lists the collation operations. They do not take the cluster lock, because a rebuild may take hours and must not
+// block a switchover. A switchover aborts the work, which is safe to retry.
 var Operations = []ops.Spec{
 	ops.Implement(api.OpCollationRefresh, ops.DataNode, planRefresh, refresh),
 	ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex),
 }
 
-// session connects to a database of the primary.
-func session(n *node.Node, primary, database string) collation.Session {
+func primaryDialer(n *node.Node, primary, database string) collation.Session {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		m, err := n.Member(primary)
 		if err != nil {
@@ -42,7 +41,7 @@ func session(n *node.Node, primary, database string) collation.Session {
 func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationRequest) (out api.CollationResult, err error) {
 	o, err := observe(ctx, n, req.Database)
 	if err == nil {
-		err = o.unlike()
+		err = o.checkNodesAgree()
 	}
 	if err != nil {
 		return out, err
@@ -54,12 +53,12 @@ func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 		if len(d.Orders) == 0 {
 			continue
 		}
-		refreshed, left, err := collation.Refresh(ctx, session(n, o.primary, name), d, false, nil)
+		refreshed, remaining, err := collation.Refresh(ctx, primaryDialer(n, o.primary, name), d, false, nil)
 		if err != nil {
 			return out, err
 		}
-		if len(left) > 0 {
-			refused = errors.Join(refused, stays(name, left))
+		if len(remaining) > 0 {
+			refused = errors.Join(refused, needsReindexError(name, remaining))
 		}
 		if refreshed > 0 {
 			out.Databases = append(out.Databases, name)
@@ -75,37 +74,37 @@ func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationRequest) (out api.CollationResult, err error) {
 	o, err := observe(ctx, n, req.Database)
 	if err == nil {
-		err = o.unlike()
+		err = o.checkNodesAgree()
 	}
 	if err != nil {
 		return out, err
 	}
 	out.Databases = []string{}
-	pace := newPace(r, o)
-	var wrong []collation.Fault
-	var first string // database with something wrong
+	prog := newProgress(r, o)
+	var allFaults []collation.Fault
+	var firstFaultyDB string
 	for _, name := range o.databases {
 		d := o.nodes[o.primary][name]
 		if len(d.Orders) == 0 {
 			continue
 		}
-		r.IfAborted("%d indexes are made again; repeat the command, and it goes on from there", pace.made)
-		faults, err := remake(ctx, n, o.primary, d, pace)
+		r.IfAborted("%d indexes are made again; repeat the command, and it goes on from there", prog.rebuilt)
+		faults, err := rebuildIndexes(ctx, n, o.primary, d, prog)
 		if errors.Is(err, collation.ErrBusy) {
 			err = cluster.Errorf(cluster.CodeConflict, "database %s: %s: wait until that has ended, and repeat", name, err)
 		}
-		out.Indexes = pace.made
+		out.Indexes = prog.rebuilt
 		if err != nil {
 			return out, err
 		}
 		for _, f := range faults {
 			r.Report("database %s: %s. See them: pgha psql -d %s -c %s", name, f.What, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.Mend))
 		}
-		if len(faults) > 0 && first == "" {
-			first = name
+		if len(faults) > 0 && firstFaultyDB == "" {
+			firstFaultyDB = name
 		}
-		wrong = append(wrong, faults...)
-		refreshed, _, err := collation.Refresh(ctx, session(n, o.primary, name), d, true, faults)
+		allFaults = append(allFaults, faults...)
+		refreshed, _, err := collation.Refresh(ctx, primaryDialer(n, o.primary, name), d, true, faults)
 		if err != nil {
 			return out, err
 		}
@@ -113,13 +112,13 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 			out.Databases = append(out.Databases, name)
 			n.Event(api.EventConfig, "", r.Actor(), "database %s is sorted as the hosts do it: %d indexes were made again", name, len(d.Indexes))
 			r.Report("database %s is sorted as the hosts do it", name)
-			forget(ctx, n, d)
+			deleteResumeState(ctx, n, d)
 		}
 	}
-	if len(wrong) > 0 {
+	if len(allFaults) > 0 {
 		r.IfAborted("all other indexes are made again")
 		return out, cluster.Errorf(cluster.CodeConflict, "%d things have to be fixed by hand, the first in database %s: %s. Delete or change the rows that are wrong, then repeat: %s",
-			len(wrong), first, wrong[0].What, remedy(first))
+			len(allFaults), firstFaultyDB, allFaults[0].What, reindexCommand(firstFaultyDB))
 	}
 	if len(out.Databases) == 0 {
 		r.Report("there is nothing to do")
@@ -127,46 +126,45 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 	return out, nil
 }
 
-// remake makes the indexes of a database anew, but for those that an earlier run has made.
-func remake(ctx context.Context, n *node.Node, primary string, d collation.Database, p *pace) ([]collation.Fault, error) {
+// rebuildIndexes rebuilds a database's indexes, skipping any that an earlier run completed.
+func rebuildIndexes(ctx context.Context, n *node.Node, primary string, d collation.Database, p *progress) ([]collation.Fault, error) {
 	if len(d.Indexes) > 0 {
 		p.steps.Report("database %s: making %d indexes again", d.Name, len(d.Indexes))
 	}
-	kept, err := recall(ctx, n, d)
+	state, err := loadResumeState(ctx, n, d)
 	if err != nil {
 		return nil, err
 	}
 	m := collation.Remaking{
-		Dial: session(n, primary, d.Name),
-		Skip: func(i collation.Index) bool { return kept.has(i) },
+		Dial: primaryDialer(n, primary, d.Name),
+		Skip: func(i collation.Index) bool { return state.has(i) },
 		Made: func(i collation.Index) {
-			p.finished(i)
-			if kept.add(i) {
-				kept.save(ctx, n)
+			p.indexDone(i)
+			if state.add(i) {
+				state.save(ctx, n)
 			}
 		},
-		Doing: p.doing,
+		Doing: p.update,
 	}
-	defer func() { kept.save(context.WithoutCancel(ctx), n) }()
+	defer func() { state.save(context.WithoutCancel(ctx), n) }()
 	return m.Run(ctx, d)
 }
 
 const (
-	// paceEvery is the least time between two words about indexes that are made.
-	paceEvery = 15 * time.Second
+	progressInterval = 15 * time.Second
 )
 
-// pace tells how far the indexes are, and how long the rest will take.
-type pace struct {
-	steps       ops.Steps
-	start, told time.Time
-	made, count int
-	done, total int64 // bytes
-	waits       string
+// progress reports rebuild progress and estimates the remaining time.
+type progress struct {
+	steps             ops.Steps
+	start, lastReport time.Time
+	rebuilt, count    int
+	done, total       int64 // bytes
+	blockedBy         string
 }
 
-func newPace(steps ops.Steps, o observation) *pace {
-	p := &pace{steps: steps, start: time.Now(), told: time.Now()}
+func newProgress(steps ops.Steps, o observation) *progress {
+	p := &progress{steps: steps, start: time.Now(), lastReport: time.Now()}
 	for _, name := range o.databases {
 		for _, i := range o.nodes[o.primary][name].Indexes {
 			p.count++
@@ -176,30 +174,30 @@ func newPace(steps ops.Steps, o observation) *pace {
 	return p
 }
 
-func (p *pace) finished(i collation.Index) {
-	p.made++
+func (p *progress) indexDone(i collation.Index) {
+	p.rebuilt++
 	p.done += i.Bytes
-	p.steps.IfAborted("%d of %d indexes are made again; repeat the command, and it goes on from there", p.made, p.count)
+	p.steps.IfAborted("%d of %d indexes are made again; repeat the command, and it goes on from there", p.rebuilt, p.count)
 }
 
-func (p *pace) doing(i collation.Index, share float64, waits string) {
-	if waits != "" && waits != p.waits {
-		p.steps.Report("%s waits for the end of a transaction: %s", i.Name, waits)
+func (p *progress) update(i collation.Index, fraction float64, blockedBy string) {
+	if blockedBy != "" && blockedBy != p.blockedBy {
+		p.steps.Report("%s waits for the end of a transaction: %s", i.Name, blockedBy)
 	}
-	p.waits = waits
-	if now := time.Now(); now.Sub(p.told) >= paceEvery {
-		p.told = now
-		p.steps.Report("%s", p.text(i, share, now.Sub(p.start)))
+	p.blockedBy = blockedBy
+	if now := time.Now(); now.Sub(p.lastReport) >= progressInterval {
+		p.lastReport = now
+		p.steps.Report("%s", p.format(i, fraction, now.Sub(p.start)))
 	}
 }
 
-// text says how far all of it is, with share of an index done, after some time.
-func (p *pace) text(i collation.Index, share float64, took time.Duration) string {
-	done := float64(p.done) + share*float64(i.Bytes)
-	out := fmt.Sprintf("%d of %d indexes, %d %% of %s: now %s", p.made, p.count, int(100*done/float64(max(p.total, 1))), config.FormatBytes(uint64(p.total)), i.Name)
+// format describes the overall progress, given the completed fraction of the current index.
+func (p *progress) format(i collation.Index, fraction float64, elapsed time.Duration) string {
+	done := float64(p.done) + fraction*float64(i.Bytes)
+	out := fmt.Sprintf("%d of %d indexes, %d %% of %s: now %s", p.rebuilt, p.count, int(100*done/float64(max(p.total, 1))), config.FormatBytes(uint64(p.total)), i.Name)
 	if done > 0 {
-		left := time.Duration(float64(took) * (float64(p.total) - done) / done)
-		out += fmt.Sprintf("; about %s more", left.Round(max(time.Second, left.Round(time.Minute)/10)))
+		remaining := time.Duration(float64(elapsed) * (float64(p.total) - done) / done)
+		out += fmt.Sprintf("; about %s more", remaining.Round(max(time.Second, remaining.Round(time.Minute)/10)))
 	}
 	return out
 }
