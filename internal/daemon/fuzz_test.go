@@ -33,7 +33,7 @@ import (
 
 // unsafeToFuzz lists the tasks and operations that change the host regardless of their input, or stop the daemon. The fuzz tests
 // do not run them.
-var unsafeToFuzz = []string{restart.RenewProgramsTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
+var unsafeToFuzz = []string{restart.RestartProcessesTask.Name, restart.PackagesTask.Name, restart.UpgradePackagesTask.Name,
 	backup.ConnectTask.Name, backup.CheckArchivingTask.Name, backup.ProbeTask.Name,
 	"run-anew", "upgrade", "upgrade-postgres", "leave", "recover-quorum", "snapshot-restore"}
 

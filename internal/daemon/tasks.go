@@ -22,7 +22,7 @@ func (n *Daemon) registerTasks() {
 		defer n.holds.BeginRestart()()
 		return none, n.databases.Restart(ctx)
 	})
-	restart.RenewProgramsTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.Renewed, err error) {
+	restart.RestartProcessesTask.Register(n.Node, func(ctx context.Context, _ node.None) (out restart.RestartedProcesses, err error) {
 		out.Parts, err = n.programs.RestartOutdated(ctx)
 		return out, err
 	})
@@ -31,7 +31,7 @@ func (n *Daemon) registerTasks() {
 		out.Changed, err = n.programs.UpgradePackages(ctx)
 		return out, err
 	})
-	restart.SetAsideTask.Register(n.Node, func(ctx context.Context, in restart.SetAsideRequest) (out restart.SetAsideAnswer, err error) {
+	restart.SetAsideTask.Register(n.Node, func(ctx context.Context, in restart.SetAsideRequest) (out restart.SetAsideResult, err error) {
 		out.Path, err = n.programs.SetAside(ctx, in.Bytes, in.Primary)
 		return out, err
 	})

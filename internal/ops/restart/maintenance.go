@@ -16,31 +16,29 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// maintenanceReason is how long a reason may be, in bytes.
-const maintenanceReason = 200
+const maxReasonBytes = 200
 
-// maintenanceObservation is what decideMaintenance looks at.
+// maintenanceObservation is the input to decideMaintenance.
 type maintenanceObservation struct {
-	node    string
-	leave   bool
-	force   bool
-	leader  string
-	refusal error // why nobody can take over from the leader; nil = somebody can
-	members []switchover.Member
+	node          string
+	leave         bool
+	force         bool
+	leader        string
+	switchoverErr error // nil if a replica can take over
+	members       []switchover.Member
 }
 
 type maintenanceAction string
 
 const (
-	maintenanceNone     maintenanceAction = ""
-	maintenanceHandOver maintenanceAction = "switch over, then mark"
-	maintenanceMark     maintenanceAction = "mark"
-	maintenanceKeep     maintenanceAction = "mark the primary as it is"
-	maintenanceUnmark   maintenanceAction = "unmark"
+	maintenanceNone        maintenanceAction = ""
+	maintenanceSwitchover  maintenanceAction = "switch over, then mark"
+	maintenanceMark        maintenanceAction = "mark"
+	maintenanceKeepPrimary maintenanceAction = "mark the primary as it is"
+	maintenanceUnmark      maintenanceAction = "unmark"
 )
 
-// decideMaintenance says what is to be done so that a node is in maintenance, or
-// is not any more.
+// decideMaintenance returns the action that puts a node into maintenance or takes it out.
 func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 	i := slices.IndexFunc(o.members, func(m switchover.Member) bool { return m.Name == o.node })
 	if i < 0 {
@@ -63,16 +61,16 @@ func decideMaintenance(o maintenanceObservation) (maintenanceAction, error) {
 	switch {
 	case m.Name != o.leader:
 		return maintenanceMark, nil
-	case o.refusal == nil:
-		return maintenanceHandOver, nil
+	case o.switchoverErr == nil:
+		return maintenanceSwitchover, nil
 	case o.force:
-		return maintenanceKeep, nil
+		return maintenanceKeepPrimary, nil
 	}
-	return maintenanceNone, cluster.Errorf(cluster.CodeConflict, "%s is the primary, and %v; with --force it stays the primary, and to stop it stops the database", o.node, o.refusal)
+	return maintenanceNone, cluster.Errorf(cluster.CodeConflict, "%s is the primary, and %v; with --force it stays the primary, and to stop it stops the database", o.node, o.switchoverErr)
 }
 
-// observeMaintenance looks at the cluster. To leave, the node list is enough: a primary that
-// is lost must not keep its successor in maintenance.
+// observeMaintenance observes the cluster. Leaving maintenance needs only the member list: a lost primary must not keep its
+// successor in maintenance.
 func observeMaintenance(ctx context.Context, n *node.Node, leave bool) (o switchover.Observation, err error) {
 	if !leave {
 		o, _, err = switchover.Observe(ctx, n)
@@ -84,37 +82,37 @@ func observeMaintenance(ctx context.Context, n *node.Node, leave bool) (o switch
 	return o, nil
 }
 
-// judgeMaintenance says what a request comes to now, and names its node in it.
-func judgeMaintenance(ctx context.Context, n *node.Node, req *api.MaintenanceRequest) (maintenanceAction, switchover.Observation, error) {
-	if len(req.Reason) > maintenanceReason || strings.ContainsFunc(req.Reason, func(r rune) bool { return r < ' ' }) {
-		return maintenanceNone, switchover.Observation{}, cluster.Errorf(cluster.CodeBadRequest, "the reason must be one line of at most %d bytes", maintenanceReason)
+// evaluateMaintenance validates req, defaults req.Node to this node and returns the action to take.
+func evaluateMaintenance(ctx context.Context, n *node.Node, req *api.MaintenanceRequest) (maintenanceAction, switchover.Observation, error) {
+	if len(req.Reason) > maxReasonBytes || strings.ContainsFunc(req.Reason, func(r rune) bool { return r < ' ' }) {
+		return maintenanceNone, switchover.Observation{}, cluster.Errorf(cluster.CodeBadRequest, "the reason must be one line of at most %d bytes", maxReasonBytes)
 	}
 	req.Node = cmp.Or(req.Node, n.Config.Name)
-	ho, err := observeMaintenance(ctx, n, req.Leave)
+	obs, err := observeMaintenance(ctx, n, req.Leave)
 	if err != nil {
-		return maintenanceNone, ho, err
+		return maintenanceNone, obs, err
 	}
-	o := maintenanceObservation{node: req.Node, leave: req.Leave, force: req.Force, members: ho.Members, leader: ho.Leader}
+	o := maintenanceObservation{node: req.Node, leave: req.Leave, force: req.Force, members: obs.Members, leader: obs.Leader}
 	if o.leader != "" {
-		_, o.refusal = switchover.Decide(ho, "")
+		_, o.switchoverErr = switchover.Decide(obs, "")
 	}
-	what, err := decideMaintenance(o)
-	return what, ho, err
+	action, err := decideMaintenance(o)
+	return action, obs, err
 }
 
-// maintenance enters and leaves it.
-func maintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.MaintenanceRequest) (any, error) {
-	what, _, err := judgeMaintenance(ctx, n, &req)
+// runMaintenance enters or leaves maintenance.
+func runMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.MaintenanceRequest) (any, error) {
+	action, _, err := evaluateMaintenance(ctx, n, &req)
 	if err != nil {
 		return nil, err
 	}
-	switch what {
-	case maintenanceHandOver:
+	switch action {
+	case maintenanceSwitchover:
 		if _, err := switchover.Move(ctx, n, o, "", true); err != nil {
 			return nil, err
 		}
 		o.IfAborted("the primary has switched over; %s is not in maintenance yet: repeat the command", req.Node)
-	case maintenanceKeep:
+	case maintenanceKeepPrimary:
 		o.Report("nobody can take over: %s stays the primary", req.Node)
 	case maintenanceNone:
 		if req.Leave {
@@ -123,19 +121,19 @@ func maintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Maintena
 			o.Report("%s is in maintenance already", req.Node)
 		}
 	}
-	if what != maintenanceNone {
-		if err := mark(ctx, n, o, req, what == maintenanceKeep); err != nil {
+	if action != maintenanceNone {
+		if err := storeMaintenance(ctx, n, o, req, action == maintenanceKeepPrimary); err != nil {
 			return nil, err
 		}
 	}
 	if req.Leave {
-		return nil, waitBack(ctx, n, o, req.Node)
+		return nil, waitInService(ctx, n, o, req.Node)
 	}
-	return nil, waitTagged(ctx, n, o, req.Node)
+	return nil, waitInMaintenance(ctx, n, o, req.Node)
 }
 
-// mark writes into the roster that a node is in maintenance, or is not.
-func mark(ctx context.Context, n *node.Node, o *ops.Run, req api.MaintenanceRequest, primary bool) error {
+// storeMaintenance sets or clears a node's maintenance flag in the member list.
+func storeMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.MaintenanceRequest, primary bool) error {
 	store, err := n.Store()
 	if err != nil {
 		return err
@@ -161,31 +159,29 @@ func mark(ctx context.Context, n *node.Node, o *ops.Run, req api.MaintenanceRequ
 	return nil
 }
 
-// patroniSees says whether a node's Patroni shows the tags that it should, and
-// whether it runs at all.
-func patroniSees(v patroni.ClusterView, m cluster.Member) (shown, runs bool) {
+// checkPatroniTags reports whether a node's Patroni publishes the expected tags, and whether it is running.
+func checkPatroniTags(v patroni.ClusterView, m cluster.Member) (applied, running bool) {
 	k, ok := v.Member(m.Name)
 	want := node.MaintenanceTags(m)
 	return ok && (k.Tags["nofailover"] == true) == want.NoFailover && (k.Tags["nosync"] == true) == want.NoSync, ok
 }
 
-// waitTagged waits until a node's Patroni has taken notice of its maintenance, and
-// no commit waits for it.
-func waitTagged(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
+// waitInMaintenance waits until Patroni has applied a node's maintenance tags and no commit waits for the node.
+func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.Waker(n)
 	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has taken notice", func(ctx context.Context) (string, bool, error) {
-		m, l, err := freshMember(ctx, n, name)
-		shown, runs := patroniSees(l.View, m)
+		m, l, err := readMember(ctx, n, name)
+		applied, running := checkPatroniTags(l.View, m)
 		switch {
-		case err != nil: // etcd may elect a leader of its own just now
+		case err != nil: // an etcd election may be in progress
 			return "", false, nil
 		case m.Maintenance == nil:
 			return "", false, fmt.Errorf("%s has been taken out of maintenance meanwhile", name)
 		case m.Role != cluster.RoleData:
 			o.Report("%s is in maintenance", name)
-		case !runs:
+		case !running:
 			o.Report("%s is in maintenance; its Patroni does not run and takes notice when it starts", name)
-		case !shown:
+		case !applied:
 			wake(ctx, name)
 			return "for the Patroni of " + name + " to take notice", false, nil
 		case slices.Contains(l.View.Sync.Standbys, name) && !m.Maintenance.Primary:
@@ -200,26 +196,26 @@ func waitTagged(ctx context.Context, n *node.Node, o *ops.Run, name string) erro
 	})
 }
 
-// waitBack waits until a node takes its part again.
-func waitBack(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
+// waitInService waits until a node has resumed its role after maintenance.
+func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
 	wake := switchover.Waker(n)
 	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again", func(ctx context.Context) (string, bool, error) {
-		m, l, err := freshMember(ctx, n, name)
-		shown, runs := patroniSees(l.View, m)
-		_, answers := n.Peers.RecentReports()[l.View.Leader]
-		back := backText(name, l.View, answers || l.View.Leader == n.Config.Name)
+		m, l, err := readMember(ctx, n, name)
+		applied, running := checkPatroniTags(l.View, m)
+		_, primaryReachable := n.Peers.RecentReports()[l.View.Leader]
+		suffix := inServiceText(name, l.View, primaryReachable || l.View.Leader == n.Config.Name)
 		switch {
 		case err != nil:
 			return "", false, nil
 		case m.Role != cluster.RoleData:
 			o.Report("%s is out of maintenance", name)
-		case !runs:
+		case !running:
 			o.Report("%s is out of maintenance, but its Patroni does not run: start it (systemctl start pgha)", name)
-		case !shown:
+		case !applied:
 			wake(ctx, name)
 			return "", false, nil
-		case back != "":
-			o.Report("%s is out of maintenance%s", name, back)
+		case suffix != "":
+			o.Report("%s is out of maintenance%s", name, suffix)
 		default:
 			wake(ctx, l.View.Leader)
 			return "until " + name + " is in sync again", false, nil
@@ -228,20 +224,19 @@ func waitBack(ctx context.Context, n *node.Node, o *ops.Run, name string) error 
 	})
 }
 
-// backText says what has become of a node that is out of maintenance, or "" while it is not
-// in sync yet. answers says whether the primary does.
-func backText(name string, v patroni.ClusterView, answers bool) string {
+// inServiceText describes a node that has left maintenance, or returns "" until it is in sync.
+func inServiceText(name string, v patroni.ClusterView, primaryReachable bool) string {
 	switch {
 	case v.Leader == "" || v.Leader == name || !v.Synchronous() || slices.Contains(v.Sync.Standbys, name):
 		return " and takes its part again"
-	case !answers:
+	case !primaryReachable:
 		return ", and the primary " + v.Leader + " does not answer: pgha status"
 	}
 	return ""
 }
 
-// freshMember reads a member of the roster, and who leads.
-func freshMember(ctx context.Context, n *node.Node, name string) (cluster.Member, node.Leadership, error) {
+// readMember reads a member and the leadership state from etcd.
+func readMember(ctx context.Context, n *node.Node, name string) (cluster.Member, node.Leadership, error) {
 	store, err := n.Store()
 	if err != nil {
 		return cluster.Member{}, node.Leadership{}, err

@@ -18,11 +18,10 @@ func planRestart(ctx context.Context, n *node.Node, req api.RestartRequest) (api
 		return api.Plan{}, err
 	}
 	p, err := decideRestart(o, req)
-	return p.words(o), err
+	return p.describe(o), err
 }
 
-// words tells the plan.
-func (p restartPlan) words(o restartObservation) api.Plan {
+func (p restartPlan) describe(o restartObservation) api.Plan {
 	out := api.Plan{Title: "Restart PostgreSQL"}
 	step := func(format string, args ...any) { out.Steps = append(out.Steps, fmt.Sprintf(format, args...)) }
 	for _, name := range p.replicas {
@@ -30,8 +29,8 @@ func (p restartPlan) words(o restartObservation) api.Plan {
 	}
 	switch {
 	case p.primary == "":
-	case p.handOver:
-		to, _ := switchover.Decide(o.Observation, "") // decideRestart has found one
+	case p.switchOver:
+		to, _ := switchover.Decide(o.Observation, "") // already checked by decideRestart
 		move := api.SwitchoverPlan(p.primary, to)
 		step("%s hands the primary over to %s, and restarts.", p.primary, to)
 		out.Clients = move.Clients
@@ -39,28 +38,28 @@ func (p restartPlan) words(o restartObservation) api.Plan {
 		step("%s, the primary, restarts in its place.", p.primary)
 		out.Clients = "They lose their sessions, and nobody can write until PostgreSQL is back: for seconds or, after much writing, minutes."
 		out.Warning = fmt.Sprintf("pgha restart --rolling %s switches over first.", p.primary)
-		if len(p.smaller) > 0 {
-			out.Warning = fmt.Sprintf("%s cannot switch over: replicas can have a smaller %s only after it.", p.primary, strings.Join(p.smaller, ", "))
+		if len(p.decreased) > 0 {
+			out.Warning = fmt.Sprintf("%s cannot switch over: replicas can have a smaller %s only after it.", p.primary, strings.Join(p.decreased, ", "))
 		}
 	}
-	for _, name := range p.after {
+	for _, name := range p.replicasAfter {
 		step("%s restarts, and is waited for until it streams again.", name)
 	}
-	for _, name := range p.renew {
-		step("%s starts the new %s in the place of what runs; PostgreSQL goes on.", name, strings.Join(o.programs[name], " and "))
+	for _, name := range p.processNodes {
+		step("%s starts the new %s in the place of what runs; PostgreSQL goes on.", name, strings.Join(o.pendingProcesses[name], " and "))
 	}
 	return out
 }
 
 func planReload(_ context.Context, n *node.Node, req api.ReloadRequest) (api.Plan, error) {
-	if _, err := reloaded(n, req); err != nil {
+	if _, err := reloadTargets(n, req); err != nil {
 		return api.Plan{}, err
 	}
 	return api.ReloadPlan(req.Node), nil
 }
 
 func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.Plan, error) {
-	from, err := sourceFor(ctx, n, req.Node)
+	from, err := openCopySource(ctx, n, req.Node)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -80,29 +79,29 @@ func planReinit(ctx context.Context, n *node.Node, req api.ReinitRequest) (api.P
 }
 
 func planMaintenance(ctx context.Context, n *node.Node, req api.MaintenanceRequest) (api.Plan, error) {
-	what, o, err := judgeMaintenance(ctx, n, &req)
+	action, o, err := evaluateMaintenance(ctx, n, &req)
 	if err != nil {
 		return api.Plan{}, err
 	}
 	m, _ := o.Member(req.Node)
 	to := ""
-	if what == maintenanceHandOver {
+	if action == maintenanceSwitchover {
 		if to, err = switchover.Decide(o, ""); err != nil {
 			return api.Plan{}, err
 		}
 	}
-	p := api.MaintenancePlan(req.Node, to, what == maintenanceKeep, m.Role == cluster.RoleWitness)
+	p := api.MaintenancePlan(req.Node, to, action == maintenanceKeepPrimary, m.Role == cluster.RoleWitness)
 	if req.Leave {
 		p = api.MaintenanceEndPlan(req.Node)
 	}
-	if what == maintenanceNone {
+	if action == maintenanceNone {
 		p.Steps, p.Warning = nil, ""
 	}
 	return p, nil
 }
 
 func planUpgradePostgres(ctx context.Context, n *node.Node, req api.UpgradePostgresRequest) (api.Plan, error) {
-	known, order, err := judgeUpgrade(ctx, n, req)
+	packages, order, err := evaluateUpgrade(ctx, n, req)
 	if err != nil {
 		return api.Plan{}, err
 	}
@@ -111,22 +110,22 @@ func planUpgradePostgres(ctx context.Context, n *node.Node, req api.UpgradePostg
 		p.Title = "Restart what packages have replaced"
 	}
 	for _, name := range order {
-		var waits []string
-		for _, report := range known.Nodes {
+		var pending []string
+		for _, report := range packages.Nodes {
 			if report.Node != name {
 				continue
 			}
 			for _, v := range report.Packages {
 				switch {
 				case !req.NoDownload && v.Available != "" && v.Available != v.Installed:
-					waits = append(waits, fmt.Sprintf("%s %s -> %s", v.Package, v.Installed, v.Available))
+					pending = append(pending, fmt.Sprintf("%s %s -> %s", v.Package, v.Installed, v.Available))
 				case v.Pending != "":
-					waits = append(waits, v.Part+" ("+v.Pending+")")
+					pending = append(pending, v.Part+" ("+v.Pending+")")
 				}
 			}
 		}
-		if len(waits) > 0 {
-			p.Steps = append(p.Steps, fmt.Sprintf("%s: %s.", name, strings.Join(waits, ", ")))
+		if len(pending) > 0 {
+			p.Steps = append(p.Steps, fmt.Sprintf("%s: %s.", name, strings.Join(pending, ", ")))
 		}
 	}
 	if len(p.Steps) > 0 {

@@ -18,10 +18,10 @@ import (
 	"pgha/internal/pg/sqladmin"
 )
 
-// copyProgress is the least time between two words about a copy that runs.
-const copyProgress = 3 * time.Second
+// copyProgressInterval is the minimum time between progress messages.
+const copyProgressInterval = 3 * time.Second
 
-// decideReinit says why a node's data cannot be replaced, or nil.
+// decideReinit returns an error if a node's data cannot be replaced.
 func decideReinit(o switchover.Observation, name string) error {
 	m, known := o.Member(name)
 	switch {
@@ -43,16 +43,16 @@ func decideReinit(o switchover.Observation, name string) error {
 	return nil
 }
 
-// source is what a node's data can be replaced by.
-type source struct {
+// copySource is the primary from which a replica is reinitialized.
+type copySource struct {
 	switchover.Observation
 	primary cluster.Member
-	conn    *pgx.Conn // to its PostgreSQL
-	bytes   int64     // of its databases
+	conn    *pgx.Conn
+	bytes   int64 // total database size
 }
 
-// sourceFor refuses a node whose data cannot be replaced. The connection is to be closed.
-func sourceFor(ctx context.Context, n *node.Node, name string) (s source, err error) {
+// openCopySource checks that a node can be reinitialized and connects to the primary. The caller must close the result.
+func openCopySource(ctx context.Context, n *node.Node, name string) (s copySource, err error) {
 	if s.Observation, _, err = switchover.Observe(ctx, n); err != nil {
 		return s, err
 	}
@@ -71,11 +71,11 @@ func sourceFor(ctx context.Context, n *node.Node, name string) (s source, err er
 	return s, err
 }
 
-func (s source) close(ctx context.Context) { _ = s.conn.Close(context.WithoutCancel(ctx)) }
+func (s copySource) close(ctx context.Context) { _ = s.conn.Close(context.WithoutCancel(ctx)) }
 
 // reinit replaces a replica's data by a copy of the primary's.
 func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitRequest) (api.ReinitResult, error) {
-	from, err := sourceFor(ctx, n, req.Node)
+	from, err := openCopySource(ctx, n, req.Node)
 	if err != nil {
 		return api.ReinitResult{}, err
 	}
@@ -85,9 +85,9 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 		return api.ReinitResult{}, err
 	}
 	r := api.ReinitResult{Node: req.Node, From: from.Leader, Bytes: from.bytes}
-	before, silent := n.PatroniStatus(ctx, m) // its Patroni may be what is broken
+	before, patroniErr := n.PatroniStatus(ctx, m) // Patroni itself may be broken
 	switch {
-	case req.Discard && silent != nil: // as where pgha holds it, for want of disk
+	case req.Discard && patroniErr != nil: // for example, kept stopped because the disk is full
 		op.Report("%s: its Patroni does not answer; stopping PostgreSQL and deleting its data", req.Node)
 		op.IfAborted("the data of %s may be deleted in part: repeat the same command", req.Node)
 		if _, err := DiscardTask.RunOn(ctx, n, m, DiscardRequest{Primary: from.Leader}); err != nil {
@@ -110,8 +110,8 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 			op.Report("%s: the old data is in %s", req.Node, r.Aside)
 		}
 	}
-	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s", from.Leader, config.FormatBytes(uint64(r.Bytes)), asideText(r.Aside))
-	op.IfAborted("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, kept(r.Aside))
+	n.Event(api.EventRecovery, req.Node, op.Actor(), "its data is replaced by a copy of %s's (%s)%s", from.Leader, config.FormatBytes(uint64(r.Bytes)), oldDataSuffix(r.Aside))
+	op.IfAborted("%s copies the data of %s and goes on by itself: pgha status; %s", req.Node, from.Leader, describeOldData(r.Aside))
 	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
 		return api.ReinitResult{}, err
 	}
@@ -124,56 +124,56 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 	return r, nil
 }
 
-func asideText(path string) string {
+func oldDataSuffix(path string) string {
 	if path == "" {
 		return ""
 	}
 	return "; the old data is in " + path
 }
 
-func kept(path string) string {
+func describeOldData(path string) string {
 	if path == "" {
 		return "its old data is gone"
 	}
 	return "its old data is in " + path
 }
 
-// copyWatch says when it is time for another word about a copy.
-type copyWatch struct {
+// progressThrottle limits the progress messages of a copy.
+type progressThrottle struct {
 	at   time.Time
 	done int64
 }
 
-// due holds back all but what is new after a while: more as the copy is larger.
-func (c *copyWatch) due(now time.Time, done, total int64) bool {
-	if done <= c.done || now.Sub(c.at) < copyProgress || done-c.done < total/50 && now.Sub(c.at) < 10*copyProgress {
+// allow reports whether to print progress: after one interval for a gain of 2%, or after ten for any gain.
+func (c *progressThrottle) allow(now time.Time, done, total int64) bool {
+	if done <= c.done || now.Sub(c.at) < copyProgressInterval || done-c.done < total/50 && now.Sub(c.at) < 10*copyProgressInterval {
 		return false
 	}
 	c.at, c.done = now, done
 	return true
 }
 
-// watchCopy tells how far the copy is until PostgreSQL has started from it.
-func watchCopy(ctx context.Context, n *node.Node, tell ops.Steps, from source, m cluster.Member, before string) error {
-	tell.Report("%s: copying the data of %s", m.Name, from.Leader)
-	watch, state := copyWatch{at: time.Now()}, ""
+// watchCopy reports progress until PostgreSQL has started from the copy.
+func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySource, m cluster.Member, previousStart string) error {
+	steps.Report("%s: copying the data of %s", m.Name, from.Leader)
+	throttle, state := progressThrottle{at: time.Now()}, ""
 	for {
 		st, err := n.PatroniStatus(ctx, m)
 		switch {
-		case err != nil: // Patroni is only starting
-		case st.PostmasterStart != "" && st.PostmasterStart != before:
-			tell.Report("%s: PostgreSQL has started from the copy", m.Name)
+		case err != nil: // Patroni is still starting
+		case st.PostmasterStart != "" && st.PostmasterStart != previousStart:
+			steps.Report("%s: PostgreSQL has started from the copy", m.Name)
 			return nil
 		case st.State != state:
 			state = st.State
-			tell.Report("%s: %s", m.Name, state)
+			steps.Report("%s: %s", m.Name, state)
 		}
-		// Its old slot may have been given up, and would be of no use to the copy.
+		// The old slot may have been invalidated, which makes it useless to the copy.
 		if _, err := postgres.DropSpent(ctx, from.conn, []string{patroni.SlotName(m.Name)}); err != nil {
 			n.Log.Debug("cannot look at the slot of a new copy", "node", m.Name, "err", err)
 		}
-		if done, total, err := copied(ctx, from.conn, m); err == nil && watch.due(time.Now(), done, total) {
-			tell.Report("%s: copied %s of %s", m.Name, config.FormatBytes(uint64(done)), config.FormatBytes(uint64(max(done, total))))
+		if done, total, err := queryCopyProgress(ctx, from.conn, m); err == nil && throttle.allow(time.Now(), done, total) {
+			steps.Report("%s: copied %s of %s", m.Name, config.FormatBytes(uint64(done)), config.FormatBytes(uint64(max(done, total))))
 		}
 		l, err := n.Leadership(ctx)
 		if err == nil && l.Serving() != "" && l.Serving() != from.Leader {
@@ -185,8 +185,8 @@ func watchCopy(ctx context.Context, n *node.Node, tell ops.Steps, from source, m
 	}
 }
 
-// copied asks the primary how far the copy of a member is, in bytes.
-func copied(ctx context.Context, conn *pgx.Conn, m cluster.Member) (done, total int64, err error) {
+// queryCopyProgress returns the progress of a member's base backup in bytes.
+func queryCopyProgress(ctx context.Context, conn *pgx.Conn, m cluster.Member) (done, total int64, err error) {
 	err = conn.QueryRow(ctx, `
 SELECT coalesce(sum(b.backup_streamed), 0)::bigint, coalesce(sum(b.backup_total), 0)::bigint
 FROM pg_stat_progress_basebackup b JOIN pg_stat_activity a USING (pid) WHERE a.client_addr = $1::inet`, m.Addr.String()).Scan(&done, &total)

@@ -1,5 +1,5 @@
-// Package restart has everything that takes a node's PostgreSQL out of service for a while,
-// one node after the other: restarts, new packages, a new copy of the data, maintenance.
+// Package restart implements the operations that take PostgreSQL out of service one node at a time: restart, package upgrade,
+// reinitialization and maintenance.
 package restart
 
 import (
@@ -20,49 +20,46 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// successorTimeout is for how long it is waited that a replica that was restarted can
-// take over again.
+// successorTimeout bounds the wait for a restarted replica to become eligible for promotion.
 const successorTimeout = time.Minute
 
-// settingsTimeout bounds the question to the primary which settings wait for a restart.
-const settingsTimeout = 5 * time.Second
+const pendingQueryTimeout = 5 * time.Second
 
 const stopsPostgres = ops.Lock | ops.DataNode | ops.ReplicaOutage
 
-// Operations are all that can be asked for.
+// Operations lists the operations of this package.
 var Operations = []ops.Spec{
 	ops.Implement(api.OpRestart, stopsPostgres, planRestart, restart),
 	ops.Implement(api.OpReload, ops.DataNode, planReload, reload),
 	ops.Implement(api.OpReinit, stopsPostgres, planReinit, reinit),
-	ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, maintenance),
+	ops.Implement(api.OpMaintenance, stopsPostgres, planMaintenance, runMaintenance),
 	ops.Implement(api.OpUpgradePostgres, stopsPostgres, planUpgradePostgres, upgradePostgres),
 }
 
-// restartObservation is what decideRestart looks at.
+// restartObservation is the input to decideRestart.
 type restartObservation struct {
 	switchover.Observation
-	// pending says by name why a PostgreSQL waits for a restart.
+	// pending maps a node to the reason why its PostgreSQL needs a restart.
 	pending map[string]string
-	// unsure are nodes whose Patroni does not say whether settings wait.
-	unsure []string
-	// programs are those beside PostgreSQL that wait for one, by node.
-	programs map[string][]string
-	// smaller and larger are the parameters that wait for a restart of the primary and
-	// of which no replica may have less than it.
-	smaller, larger []string
+	// pendingUnknown lists the nodes whose Patroni did not report its pending-restart state.
+	pendingUnknown []string
+	// pendingProcesses lists the other processes that need a restart, by node.
+	pendingProcesses map[string][]string
+	// decreased and increased are the parameters pending on the primary that must not be lower on a replica.
+	decreased, increased []string
 }
 
-// restartPlan is whom to restart, in order.
+// restartPlan lists the nodes to restart, in order.
 type restartPlan struct {
-	replicas []string // each in place
-	primary  string   // "" = it stays
-	handOver bool     // before the primary's turn
-	smaller  []string // what the primary takes before these can
-	after    []string // replicas, once the primary has restarted
-	renew    []string // nodes with other programs to start anew
+	replicas      []string // restarted in place
+	primary       string   // "" if it is not restarted
+	switchOver    bool     // before restarting the primary
+	decreased     []string // parameters that the primary must apply first
+	replicasAfter []string // restarted after the primary
+	processNodes  []string // nodes with other processes to restart
 }
 
-// decideRestart makes the plan. An empty plan says that there is nothing to do.
+// decideRestart returns the restart plan, which is empty if there is nothing to do.
 func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, error) {
 	var p restartPlan
 	var data []string
@@ -91,11 +88,11 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 	}
 	for _, name := range data {
 		m, _ := o.Member(name)
-		if req.Pending && slices.Contains(o.unsure, name) {
+		if req.Pending && slices.Contains(o.pendingUnknown, name) {
 			return p, cluster.Errorf(cluster.CodeUnavailable, "the Patroni of %s does not answer, and only it knows whether settings wait for a restart: see pgha logs patroni there, and repeat", name)
 		}
-		if req.Pending && len(o.programs[name]) > 0 {
-			p.renew = append(p.renew, name)
+		if req.Pending && len(o.pendingProcesses[name]) > 0 {
+			p.processNodes = append(p.processNodes, name)
 		}
 		if req.Pending && o.pending[name] == "" {
 			continue
@@ -104,21 +101,21 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 		case !m.Reachable:
 			return p, cluster.Errorf(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
 		case name == o.Leader:
-			p.primary, p.handOver = name, req.Rolling
+			p.primary, p.switchOver = name, req.Rolling
 		case req.Rolling && !m.Streaming:
 			return p, cluster.Errorf(cluster.CodeConflict, "%s does not stream from %s%s: wait until it does, or restart it alone with pgha restart %s", name, o.Leader, api.Paren(m.State), name)
 		default:
 			p.replicas = append(p.replicas, name)
 		}
 	}
-	if req.Node == "" && req.Pending && p.primary != "" && len(o.smaller) > 0 {
-		// Whoever took over would go on with the larger value.
-		p.handOver, p.smaller, p.after = false, o.smaller, p.replicas
-		if len(o.larger) == 0 {
+	if req.Node == "" && req.Pending && p.primary != "" && len(o.decreased) > 0 {
+		// A promoted replica would keep the larger value.
+		p.switchOver, p.decreased, p.replicasAfter = false, o.decreased, p.replicas
+		if len(o.increased) == 0 {
 			p.replicas = nil
 		}
 	}
-	if p.handOver {
+	if p.switchOver {
 		if _, err := switchover.Decide(o.Observation, ""); err != nil {
 			return p, cluster.Errorf(cluster.CodeConflict, "%s; pgha restart %s restarts it in place, and clients wait for that long", err, o.Leader)
 		}
@@ -127,22 +124,21 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 }
 
 func (p restartPlan) empty() bool {
-	return len(p.replicas) == 0 && p.primary == "" && len(p.renew) == 0
+	return len(p.replicas) == 0 && p.primary == "" && len(p.processNodes) == 0
 }
 
-// observeRestart looks at everything that restarts depend on.
 func observeRestart(ctx context.Context, n *node.Node) (restartObservation, error) {
 	h, _, err := switchover.Observe(ctx, n)
-	o := restartObservation{Observation: h, pending: map[string]string{}, programs: map[string][]string{}}
+	o := restartObservation{Observation: h, pending: map[string]string{}, pendingProcesses: map[string][]string{}}
 	if err != nil {
 		return o, err
 	}
 	for i := range h.Members {
 		m := &h.Members[i]
-		if m.Reachable && m.State == node.StatePatroniUnreachable && m.Postgres != "" { // it was asked for a moment only
-			waits, err := settingsWait(ctx, n, m.Name)
-			if m.SettingsPending = waits; err != nil {
-				o.unsure = append(o.unsure, m.Name)
+		if m.Reachable && m.State == node.StatePatroniUnreachable && m.Postgres != "" { // the status probe has a short timeout
+			pending, err := hasPendingRestart(ctx, n, m.Name)
+			if m.SettingsPending = pending; err != nil {
+				o.pendingUnknown = append(o.pendingUnknown, m.Name)
 			}
 		}
 		if !m.SettingsPending && m.Reachable && m.Postgres != "" { // Patroni 4 reports a change a second later than PostgreSQL
@@ -155,17 +151,17 @@ func observeRestart(ctx context.Context, n *node.Node) (restartObservation, erro
 			if p.Part == api.PartPostgres {
 				o.pending[m.Name] = p.Reason
 			} else {
-				o.programs[m.Name] = append(o.programs[m.Name], p.Part)
+				o.pendingProcesses[m.Name] = append(o.pendingProcesses[m.Name], p.Part)
 			}
 		}
 	}
 	if primary, ok := o.Member(o.Leader); ok && primary.SettingsPending {
-		o.smaller, o.larger = sortShrinking(pendingParameters(ctx, n, o.Leader))
+		o.decreased, o.increased = classifyLimitChanges(pendingParameters(ctx, n, o.Leader))
 	}
 	return o, nil
 }
 
-func settingsWait(ctx context.Context, n *node.Node, name string) (bool, error) {
+func hasPendingRestart(ctx context.Context, n *node.Node, name string) (bool, error) {
 	m, err := n.Member(name)
 	if err != nil {
 		return false, err
@@ -177,7 +173,7 @@ func settingsWait(ctx context.Context, n *node.Node, name string) (bool, error) 
 // pendingParameters returns the parameters that wait for a restart on a node. A node that does not answer has none, and
 // can still be restarted.
 func pendingParameters(ctx context.Context, n *node.Node, name string) []postgres.Pending {
-	ctx, cancel := context.WithTimeout(ctx, settingsTimeout)
+	ctx, cancel := context.WithTimeout(ctx, pendingQueryTimeout)
 	defer cancel()
 	m, err := n.Member(name)
 	if err != nil {
@@ -195,23 +191,22 @@ func pendingParameters(ctx context.Context, n *node.Node, name string) []postgre
 	return waiting
 }
 
-// sortShrinking selects the parameters that must not be lower on a replica than on the primary, by the direction of their change.
-func sortShrinking(waiting []postgres.Pending) (smaller, larger []string) {
+// classifyLimitChanges selects the parameters that must not be lower on a replica than on the primary, by the direction of their change.
+func classifyLimitChanges(waiting []postgres.Pending) (decreased, increased []string) {
 	for _, p := range waiting {
 		now, err := strconv.Atoi(p.Value)
 		next, err2 := strconv.Atoi(p.Next)
 		switch {
 		case err != nil || err2 != nil || !patroni.MustNotShrink(p.Name):
 		case next < now:
-			smaller = append(smaller, p.Name)
+			decreased = append(decreased, p.Name)
 		case next > now:
-			larger = append(larger, p.Name)
+			increased = append(increased, p.Name)
 		}
 	}
-	return smaller, larger
+	return decreased, increased
 }
 
-// restart restarts PostgreSQL as the request asks for.
 func restart(ctx context.Context, n *node.Node, op *ops.Run, req api.RestartRequest) (api.RestartResult, error) {
 	o, err := observeRestart(ctx, n)
 	if err != nil {
@@ -225,22 +220,21 @@ func restart(ctx context.Context, n *node.Node, op *ops.Run, req api.RestartRequ
 		op.Report("nothing waits for a restart")
 		return api.RestartResult{Restarted: []string{}}, nil
 	}
-	return restartAll(ctx, n, op, o, p)
+	return executePlan(ctx, n, op, o, p)
 }
 
-// restartAll restarts whom the plan names.
-func restartAll(ctx context.Context, n *node.Node, tell *ops.Run, o restartObservation, p restartPlan) (api.RestartResult, error) {
+func executePlan(ctx context.Context, n *node.Node, steps *ops.Run, o restartObservation, p restartPlan) (api.RestartResult, error) {
 	r := api.RestartResult{Restarted: []string{}, Renewed: map[string][]string{}}
 	done := func(name string) {
 		if !slices.Contains(r.Restarted, name) {
 			r.Restarted = append(r.Restarted, name)
 		}
-		n.Event(api.EventRestart, name, tell.Actor(), "PostgreSQL was restarted")
+		n.Event(api.EventRestart, name, steps.Actor(), "PostgreSQL was restarted")
 	}
 	leader := o.Leader
 	replicas := func(names []string) error {
 		for _, name := range names {
-			if err := restartReplica(ctx, n, tell, o.Async, leader, name); err != nil {
+			if err := restartReplica(ctx, n, steps, o.Async, leader, name); err != nil {
 				return err
 			}
 			done(name)
@@ -252,8 +246,8 @@ func restartAll(ctx context.Context, n *node.Node, tell *ops.Run, o restartObser
 	}
 	switch {
 	case p.primary == "":
-	case p.handOver:
-		to, err := restartByHandOver(ctx, n, tell, o.Async, p.primary)
+	case p.switchOver:
+		to, err := restartBySwitchover(ctx, n, steps, o.Async, p.primary)
 		if to != "" {
 			r.HandedOver, leader = to, to
 		}
@@ -262,177 +256,174 @@ func restartAll(ctx context.Context, n *node.Node, tell *ops.Run, o restartObser
 		}
 		done(p.primary)
 	default:
-		if err := restartPrimary(ctx, n, tell, p.primary); err != nil {
+		if err := restartPrimary(ctx, n, steps, p.primary); err != nil {
 			return r, err
 		}
 		done(p.primary)
 	}
-	for _, name := range p.after {
-		if err := waitReplayed(ctx, n, tell, name, p.primary); err != nil {
+	for _, name := range p.replicasAfter {
+		if err := waitReplayed(ctx, n, steps, name, p.primary); err != nil {
 			return r, err
 		}
 	}
-	if err := replicas(p.after); err != nil {
+	if err := replicas(p.replicasAfter); err != nil {
 		return r, err
 	}
-	for _, name := range p.renew {
-		parts, err := renewPrograms(ctx, n, tell, name)
+	for _, name := range p.processNodes {
+		components, err := restartProcesses(ctx, n, steps, name)
 		if err != nil {
 			return r, err
 		}
-		r.Renewed[name] = parts
+		r.Renewed[name] = components
 	}
-	return r, stillPending(ctx, n, tell, o, &r)
+	return r, reportStillPending(ctx, n, steps, o, &r)
 }
 
-// stillPending tells of settings that are not in force after all: a replica that was
-// restarted by its name does not take a smaller max_connections before the primary has.
-func stillPending(ctx context.Context, n *node.Node, tell *ops.Run, before restartObservation, r *api.RestartResult) error {
+// reportStillPending reports settings that the restart did not apply. For example, a replica restarted by name cannot lower
+// max_connections before the primary does.
+func reportStillPending(ctx context.Context, n *node.Node, steps *ops.Run, before restartObservation, r *api.RestartResult) error {
 	for _, name := range r.Restarted {
 		if before.pending[name] == "" {
 			continue
 		}
-		waits, err := settingsWait(ctx, n, name)
+		pending, err := hasPendingRestart(ctx, n, name)
 		if err != nil {
 			return fmt.Errorf("ask Patroni of %s whether something still waits for a restart: %w", name, err)
 		}
-		if waits {
+		if pending {
 			r.StillPending = append(r.StillPending, name)
 		}
 	}
 	if len(r.StillPending) > 0 {
-		tell.Report("settings of %s are still not in force: a value became smaller that the primary has to take first: pgha restart --rolling --pending",
+		steps.Report("settings of %s are still not in force: a value became smaller that the primary has to take first: pgha restart --rolling --pending",
 			strings.Join(r.StillPending, ", "))
 	}
 	return nil
 }
 
-// askRestart has the Patroni of a member restart its PostgreSQL, and meanwhile
-// keeps the primary's awake, which has to let go of a synchronous standby first.
-func askRestart(ctx context.Context, n *node.Node, tell ops.Steps, leader string, m cluster.Member) error {
-	tell.Report("%s: writing a checkpoint, so that it stops quickly", m.Name)
+// requestRestart asks a member's Patroni to restart PostgreSQL. Meanwhile it keeps waking the primary's Patroni, which must first
+// release a synchronous standby.
+func requestRestart(ctx context.Context, n *node.Node, steps ops.Steps, leader string, m cluster.Member) error {
+	steps.Report("%s: writing a checkpoint, so that it stops quickly", m.Name)
 	if _, err := switchover.CheckpointTask.RunOn(ctx, n, m, node.None{}); err != nil {
 		if ctx.Err() != nil {
 			return fmt.Errorf("write a checkpoint on %s: %w", m.Name, context.Cause(ctx))
 		}
-		tell.Report("%s: without it: %v", m.Name, err)
+		steps.Report("%s: without it: %v", m.Name, err)
 	}
 	if m.Name == leader {
-		defer switchover.Hold(ctx, n, tell, m)()
+		defer switchover.Hold(ctx, n, steps, m)()
 	}
-	tell.Report("%s: restarting PostgreSQL", m.Name)
-	tell.IfAborted("PostgreSQL on %s was asked to restart, and does it by itself: pgha status", m.Name)
+	steps.Report("%s: restarting PostgreSQL", m.Name)
+	steps.IfAborted("PostgreSQL on %s was asked to restart, and does it by itself: pgha status", m.Name)
 	primary, err := n.Member(leader)
 	if err != nil {
 		return err
 	}
-	asked := make(chan error, 1)
+	errCh := make(chan error, 1)
 	go func() {
 		_, err := RestartTask.RunOn(ctx, n, m, node.None{})
-		asked <- err
+		errCh <- err
 	}()
 	t := time.NewTicker(time.Second)
 	defer t.Stop()
 	for {
 		select {
-		case err := <-asked:
+		case err := <-errCh:
 			if err != nil {
 				return fmt.Errorf("restart PostgreSQL on %s: %w", m.Name, err)
 			}
 			return nil
-		case <-ctx.Done(): // it goes on by itself
+		case <-ctx.Done(): // the restart continues
 			return fmt.Errorf("restart PostgreSQL on %s: %w", m.Name, context.Cause(ctx))
 		case <-t.C:
 			if m.Name != leader {
-				_ = n.Patroni(primary).Wake(ctx) // it looks in its next round otherwise
+				_ = n.Patroni(primary).Wake(ctx) // otherwise it acts in its next cycle
 			}
 		}
 	}
 }
 
-// restartReplica restarts a replica and waits until it streams again and commits
-// are confirmed by a standby.
-func restartReplica(ctx context.Context, n *node.Node, tell ops.Steps, async bool, leader, name string) error {
+// restartReplica restarts a replica and waits until it streams again and a standby acknowledges commits.
+func restartReplica(ctx context.Context, n *node.Node, steps ops.Steps, async bool, leader, name string) error {
 	m, err := n.Member(name)
 	if err != nil {
 		return err
 	}
-	if err := askRestart(ctx, n, tell, leader, m); err != nil {
+	if err := requestRestart(ctx, n, steps, leader, m); err != nil {
 		return err
 	}
-	return switchover.WaitFollows(ctx, n, tell, async, name, leader)
+	return switchover.WaitFollows(ctx, n, steps, async, name, leader)
 }
 
-// restartPrimary restarts the primary in its place and waits until it takes
-// writes again.
-func restartPrimary(ctx context.Context, n *node.Node, tell ops.Steps, name string) error {
+// restartPrimary restarts the primary in place and waits until it accepts writes.
+func restartPrimary(ctx context.Context, n *node.Node, steps ops.Steps, name string) error {
 	m, err := n.Member(name)
 	if err != nil {
 		return err
 	}
-	began := time.Now()
-	if err := askRestart(ctx, n, tell, name, m); err != nil {
+	start := time.Now()
+	if err := requestRestart(ctx, n, steps, name, m); err != nil {
 		return err
 	}
-	return ops.PollUntil(ctx, tell, 200*time.Millisecond, "wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
+	return ops.PollUntil(ctx, steps, 200*time.Millisecond, "wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
 		if r, err := n.FetchReport(ctx, m); err == nil && switchover.TakesWrites(r) {
-			tell.Report("%s takes writes again; the restart took %s", name, time.Since(began).Round(100*time.Millisecond))
-			tell.IfAborted("PostgreSQL on %s has restarted", name)
+			steps.Report("%s takes writes again; the restart took %s", name, time.Since(start).Round(100*time.Millisecond))
+			steps.IfAborted("PostgreSQL on %s has restarted", name)
 			return "", true, nil
 		}
 		if l, err := n.Leadership(ctx); err == nil && l.Serving() != "" && l.Serving() != name {
-			tell.IfAborted("%s is the primary", l.Serving())
+			steps.IfAborted("%s is the primary", l.Serving())
 			return "", false, cluster.Errorf(cluster.CodeUnavailable, "%s was not back in time, and %s has taken over: pgha logs postgres on %s says why", name, l.Serving(), name)
 		}
 		return "", false, nil
 	})
 }
 
-// waitReplayed waits until a replica has replayed what its primary has written by now. A
-// replica learns from there with what its primary runs, and can have no less.
-func waitReplayed(ctx context.Context, n *node.Node, tell ops.Steps, replica, primary string) error {
-	lead, err := n.Member(primary)
+// waitReplayed waits until a replica has replayed the primary's current WAL. The replica learns the primary's parameter values
+// from WAL and cannot use lower values.
+func waitReplayed(ctx context.Context, n *node.Node, steps ops.Steps, replica, primary string) error {
+	source, err := n.Member(primary)
 	if err != nil {
 		return err
 	}
-	follow, err := n.Member(replica)
+	standby, err := n.Member(replica)
 	if err != nil {
 		return err
 	}
-	var end uint64
-	what := fmt.Sprintf("wait until %s has replayed the restart of %s", replica, primary)
-	return ops.PollUntil(ctx, tell, 200*time.Millisecond, what, func(ctx context.Context) (string, bool, error) {
-		if end == 0 {
-			if st, err := n.PatroniStatus(ctx, lead); err == nil {
-				end = st.Location
+	var targetLSN uint64
+	action := fmt.Sprintf("wait until %s has replayed the restart of %s", replica, primary)
+	return ops.PollUntil(ctx, steps, 200*time.Millisecond, action, func(ctx context.Context) (string, bool, error) {
+		if targetLSN == 0 {
+			if st, err := n.PatroniStatus(ctx, source); err == nil {
+				targetLSN = st.Location
 			}
 		}
-		st, err := n.PatroniStatus(ctx, follow)
-		return "until " + replica + " has learned of it", err == nil && end > 0 && st.ReplayedLocation >= end, nil
+		st, err := n.PatroniStatus(ctx, standby)
+		return "until " + replica + " has learned of it", err == nil && targetLSN > 0 && st.ReplayedLocation >= targetLSN, nil
 	})
 }
 
-// waitSuccessor waits until a replica can take over from the primary. One whose
-// Patroni or PostgreSQL has just started is left out for a moment.
-func waitSuccessor(ctx context.Context, n *node.Node, tell ops.Steps) error {
-	end := time.Now().Add(successorTimeout)
-	return ops.PollUntil(ctx, tell, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
+// waitSuccessor waits until a replica can take over. A replica is briefly ineligible after its Patroni or PostgreSQL starts.
+func waitSuccessor(ctx context.Context, n *node.Node, steps ops.Steps) error {
+	deadline := time.Now().Add(successorTimeout)
+	return ops.PollUntil(ctx, steps, time.Second, "wait until a replica can take over", func(ctx context.Context) (string, bool, error) {
 		o, l, err := switchover.Observe(ctx, n)
 		if err == nil {
 			_, err = switchover.Decide(o, "")
 		}
-		if err == nil || o.Paused || time.Now().After(end) {
+		if err == nil || o.Paused || time.Now().After(deadline) {
 			return "", true, err
 		}
 		if primary, err := n.Member(l.Serving()); err == nil {
-			_ = n.Patroni(primary).Wake(ctx) // it looks in its next round otherwise
+			_ = n.Patroni(primary).Wake(ctx) // otherwise it acts in its next cycle
 		}
 		return "until a replica can take over: " + err.Error(), false, nil
 	})
 }
 
-// restartByHandOver hands over from the primary, which restarts it as a replica.
-func restartByHandOver(ctx context.Context, n *node.Node, tell ops.Steps, async bool, name string) (to string, err error) {
+// restartBySwitchover switches over from the primary, which restarts it as a replica.
+func restartBySwitchover(ctx context.Context, n *node.Node, steps ops.Steps, async bool, name string) (to string, err error) {
 	m, err := n.Member(name)
 	if err != nil {
 		return "", err
@@ -441,10 +432,10 @@ func restartByHandOver(ctx context.Context, n *node.Node, tell ops.Steps, async 
 	if err != nil {
 		return "", fmt.Errorf("ask Patroni of %s: %w", name, err)
 	}
-	if err := waitSuccessor(ctx, n, tell); err != nil {
+	if err := waitSuccessor(ctx, n, steps); err != nil {
 		return "", err
 	}
-	r, err := switchover.Move(ctx, n, tell, "", true)
+	r, err := switchover.Move(ctx, n, steps, "", true)
 	if err != nil {
 		return r.To, err
 	}
@@ -453,30 +444,29 @@ func restartByHandOver(ctx context.Context, n *node.Node, tell ops.Steps, async 
 		return r.To, fmt.Errorf("ask Patroni of %s: %w", name, err)
 	}
 	if after.PostmasterStart != before.PostmasterStart {
-		tell.Report("%s: PostgreSQL has started again for its new role", name)
+		steps.Report("%s: PostgreSQL has started again for its new role", name)
 		return r.To, nil
 	}
-	return r.To, restartReplica(ctx, n, tell, async, r.To, name)
+	return r.To, restartReplica(ctx, n, steps, async, r.To, name)
 }
 
-// renewPrograms has a node start the Patroni and HAProxy that are on disk.
-func renewPrograms(ctx context.Context, n *node.Node, tell ops.Steps, name string) ([]string, error) {
+// restartProcesses asks a node to restart Patroni and HAProxy from the installed binaries.
+func restartProcesses(ctx context.Context, n *node.Node, steps ops.Steps, name string) ([]string, error) {
 	m, err := n.Member(name)
 	if err != nil {
 		return nil, err
 	}
-	r, err := RenewProgramsTask.RunOn(ctx, n, m, node.None{})
+	r, err := RestartProcessesTask.RunOn(ctx, n, m, node.None{})
 	if err != nil {
 		return nil, fmt.Errorf("start the new programs of %s: %w", name, err)
 	}
 	if len(r.Parts) > 0 {
-		tell.Report("%s: %s started again; PostgreSQL and sessions go on", name, strings.Join(r.Parts, " and "))
+		steps.Report("%s: %s started again; PostgreSQL and sessions go on", name, strings.Join(r.Parts, " and "))
 	}
 	return r.Parts, nil
 }
 
-// reloaded are the members that a request means.
-func reloaded(n *node.Node, req api.ReloadRequest) ([]cluster.Member, error) {
+func reloadTargets(n *node.Node, req api.ReloadRequest) ([]cluster.Member, error) {
 	var out []cluster.Member
 	for _, m := range n.World().Members {
 		switch {
@@ -492,16 +482,16 @@ func reloaded(n *node.Node, req api.ReloadRequest) ([]cluster.Member, error) {
 	return out, nil
 }
 
-// reload has data nodes read their configuration again.
+// reload makes data nodes reload their configuration.
 func reload(ctx context.Context, n *node.Node, op *ops.Run, req api.ReloadRequest) (api.ReloadResult, error) {
-	members, err := reloaded(n, req)
+	members, err := reloadTargets(n, req)
 	if err != nil {
 		return api.ReloadResult{}, err
 	}
 	out := api.ReloadResult{Reloaded: []string{}}
 	var errs []error
 	for _, m := range members {
-		// One that is down reads its configuration when it starts; the others need not wait for it.
+		// Continue after a failure: a node that is down reads its configuration at startup.
 		if _, err := ReloadTask.RunOn(ctx, n, m, node.None{}); err != nil {
 			op.IfAborted("reloaded: %s", strings.Join(append(out.Reloaded, "and no other"), ", "))
 			errs = append(errs, fmt.Errorf("reload %s: %w", m.Name, err))

@@ -18,8 +18,8 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// aPair is a primary n1 with a replica n2 in sync, and a witness.
-func aPair() restartObservation {
+// healthyCluster returns a primary n1, a synchronous replica n2 and a witness.
+func healthyCluster() restartObservation {
 	data := func(name, role string) switchover.Member {
 		return switchover.Member{MemberStatus: api.MemberStatus{Name: name, Role: cluster.RoleData, Reachable: true, Postgres: role, State: "running", Timeline: 3, Sync: role == api.Replica}, Streaming: role == api.Replica}
 	}
@@ -28,44 +28,44 @@ func aPair() restartObservation {
 			data("n1", api.Primary), data("n2", api.Replica),
 			{MemberStatus: api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Reachable: true}},
 		}},
-		pending: map[string]string{}, programs: map[string][]string{},
+		pending: map[string]string{}, pendingProcesses: map[string][]string{},
 	}
 }
 
-// wants checks a decision: a refusal that says why, or none.
-func wants(t *testing.T, what string, err error, why string) {
+// checkError checks that err contains wantErr, or is nil if wantErr is "".
+func checkError(t *testing.T, name string, err error, wantErr string) {
 	t.Helper()
-	if why == "" && err != nil || why != "" && (err == nil || !strings.Contains(err.Error(), why)) {
-		t.Errorf("%s: error is %v, want one that says %q", what, err, why)
+	if wantErr == "" && err != nil || wantErr != "" && (err == nil || !strings.Contains(err.Error(), wantErr)) {
+		t.Errorf("%s: error is %v, want one that says %q", name, err, wantErr)
 	}
 }
 
 func TestDecideRestart(t *testing.T) {
 	all := api.RestartRequest{Rolling: true}
-	for what, tc := range map[string]struct {
-		change func(*restartObservation)
-		req    api.RestartRequest
-		want   restartPlan
-		why    string
+	for name, tc := range map[string]struct {
+		change  func(*restartObservation)
+		req     api.RestartRequest
+		want    restartPlan
+		wantErr string
 	}{
-		"all, rolling":            {req: all, want: restartPlan{replicas: []string{"n2"}, primary: "n1", handOver: true}},
+		"all, rolling":            {req: all, want: restartPlan{replicas: []string{"n2"}, primary: "n1", switchOver: true}},
 		"a replica":               {req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
 		"the primary, in place":   {req: api.RestartRequest{Node: "n1"}, want: restartPlan{primary: "n1"}},
-		"the primary, rolling":    {req: api.RestartRequest{Node: "n1", Rolling: true}, want: restartPlan{primary: "n1", handOver: true}},
-		"nothing named":           {req: api.RestartRequest{Pending: true}, why: "Name one of n1, n2, or restart all, one after the other, with --rolling"},
-		"an unknown node":         {req: api.RestartRequest{Node: "n9"}, why: "the cluster has n1, n2, w"},
-		"a witness":               {req: api.RestartRequest{Node: "w"}, why: "w is a witness and has no PostgreSQL: the data nodes are n1, n2"},
-		"no primary":              {change: func(o *restartObservation) { o.Leader = "" }, req: all, why: "no primary"},
-		"a switchover under way":  {change: func(o *restartObservation) { o.UnderWay = "a switchover" }, req: api.RestartRequest{Node: "n2"}, why: "already"},
-		"paused, rolling":         {change: func(o *restartObservation) { o.Paused = true }, req: all, why: "pgha resume first"},
+		"the primary, rolling":    {req: api.RestartRequest{Node: "n1", Rolling: true}, want: restartPlan{primary: "n1", switchOver: true}},
+		"nothing named":           {req: api.RestartRequest{Pending: true}, wantErr: "Name one of n1, n2, or restart all, one after the other, with --rolling"},
+		"an unknown node":         {req: api.RestartRequest{Node: "n9"}, wantErr: "the cluster has n1, n2, w"},
+		"a witness":               {req: api.RestartRequest{Node: "w"}, wantErr: "w is a witness and has no PostgreSQL: the data nodes are n1, n2"},
+		"no primary":              {change: func(o *restartObservation) { o.Leader = "" }, req: all, wantErr: "no primary"},
+		"a switchover under way":  {change: func(o *restartObservation) { o.UnderWay = "a switchover" }, req: api.RestartRequest{Node: "n2"}, wantErr: "already"},
+		"paused, rolling":         {change: func(o *restartObservation) { o.Paused = true }, req: all, wantErr: "pgha resume first"},
 		"paused, one by name":     {change: func(o *restartObservation) { o.Paused = true }, req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
-		"a replica that is away":  {change: func(o *restartObservation) { o.Members[1].Reachable = false }, req: all, why: "the pgha of n2 does not answer"},
-		"a replica that lags":     {change: func(o *restartObservation) { o.Members[1].Streaming = false }, req: all, why: "n2 does not stream from n1"},
+		"a replica that is away":  {change: func(o *restartObservation) { o.Members[1].Reachable = false }, req: all, wantErr: "the pgha of n2 does not answer"},
+		"a replica that lags":     {change: func(o *restartObservation) { o.Members[1].Streaming = false }, req: all, wantErr: "n2 does not stream from n1"},
 		"one that lags, by name":  {change: func(o *restartObservation) { o.Members[1].Streaming = false }, req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
-		"nobody to hand over to":  {change: func(o *restartObservation) { o.Members[1].Sync = false }, req: all, why: "it is not in sync yet"},
-		"a way without hand-over": {change: func(o *restartObservation) { o.Members[1].NoFailover = true }, req: api.RestartRequest{Node: "n1", Rolling: true}, why: "pgha restart n1 restarts it in place"},
+		"nobody to hand over to":  {change: func(o *restartObservation) { o.Members[1].Sync = false }, req: all, wantErr: "it is not in sync yet"},
+		"a way without hand-over": {change: func(o *restartObservation) { o.Members[1].NoFailover = true }, req: api.RestartRequest{Node: "n1", Rolling: true}, wantErr: "pgha restart n1 restarts it in place"},
 		"a single node, rolling": {
-			change: func(o *restartObservation) { o.Members = o.Members[:1] }, req: all, why: "nobody can take over from n1: there is no replica",
+			change: func(o *restartObservation) { o.Members = o.Members[:1] }, req: all, wantErr: "nobody can take over from n1: there is no replica",
 		},
 		"nothing pending": {req: api.RestartRequest{Rolling: true, Pending: true}},
 		"a replica's pending": {
@@ -74,88 +74,88 @@ func TestDecideRestart(t *testing.T) {
 		},
 		"the primary's pending": {
 			change: func(o *restartObservation) { o.pending["n1"] = "changed settings" },
-			req:    api.RestartRequest{Rolling: true, Pending: true}, want: restartPlan{primary: "n1", handOver: true},
+			req:    api.RestartRequest{Rolling: true, Pending: true}, want: restartPlan{primary: "n1", switchOver: true},
 		},
 		"a smaller value": {
 			change: func(o *restartObservation) {
-				o.pending["n1"], o.pending["n2"], o.smaller = "changed settings", "changed settings", []string{"max_connections"}
+				o.pending["n1"], o.pending["n2"], o.decreased = "changed settings", "changed settings", []string{"max_connections"}
 			},
-			req: api.RestartRequest{Rolling: true, Pending: true}, want: restartPlan{primary: "n1", smaller: []string{"max_connections"}, after: []string{"n2"}},
+			req: api.RestartRequest{Rolling: true, Pending: true}, want: restartPlan{primary: "n1", decreased: []string{"max_connections"}, replicasAfter: []string{"n2"}},
 		},
 		"a smaller and a larger value": {
 			change: func(o *restartObservation) {
 				o.pending["n1"], o.pending["n2"] = "changed settings", "changed settings"
-				o.smaller, o.larger = []string{"max_connections"}, []string{"max_wal_senders"}
+				o.decreased, o.increased = []string{"max_connections"}, []string{"max_wal_senders"}
 			},
 			req:  api.RestartRequest{Rolling: true, Pending: true},
-			want: restartPlan{replicas: []string{"n2"}, primary: "n1", smaller: []string{"max_connections"}, after: []string{"n2"}},
+			want: restartPlan{replicas: []string{"n2"}, primary: "n1", decreased: []string{"max_connections"}, replicasAfter: []string{"n2"}},
 		},
 		"a smaller value, the primary alone": {
 			change: func(o *restartObservation) {
-				o.pending["n1"], o.smaller = "changed settings", []string{"max_connections"}
+				o.pending["n1"], o.decreased = "changed settings", []string{"max_connections"}
 			},
-			req: api.RestartRequest{Node: "n1", Rolling: true, Pending: true}, want: restartPlan{primary: "n1", handOver: true},
+			req: api.RestartRequest{Node: "n1", Rolling: true, Pending: true}, want: restartPlan{primary: "n1", switchOver: true},
 		},
 		"other programs": {
-			change: func(o *restartObservation) { o.programs["n1"] = []string{api.PartHAProxy} },
-			req:    api.RestartRequest{Rolling: true, Pending: true}, want: restartPlan{renew: []string{"n1"}},
+			change: func(o *restartObservation) { o.pendingProcesses["n1"] = []string{api.PartHAProxy} },
+			req:    api.RestartRequest{Rolling: true, Pending: true}, want: restartPlan{processNodes: []string{"n1"}},
 		},
 		"other programs stay without --pending": {
-			change: func(o *restartObservation) { o.programs["n2"] = []string{api.PartHAProxy} },
+			change: func(o *restartObservation) { o.pendingProcesses["n2"] = []string{api.PartHAProxy} },
 			req:    api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}},
 		},
 	} {
-		o := aPair()
+		o := healthyCluster()
 		if tc.change != nil {
 			tc.change(&o)
 		}
 		got, err := decideRestart(o, tc.req)
-		wants(t, what, err, tc.why)
+		checkError(t, name, err, tc.wantErr)
 		if d := cmp.Diff(tc.want, got, cmp.AllowUnexported(restartPlan{})); err == nil && d != "" {
-			t.Errorf("%s: plan (-want +got):\n%s", what, d)
+			t.Errorf("%s: plan (-want +got):\n%s", name, d)
 		}
 	}
 }
 
 func TestDecideReinit(t *testing.T) {
-	for what, tc := range map[string]struct {
-		change func(*switchover.Observation)
-		name   string
-		why    string
+	for name, tc := range map[string]struct {
+		change  func(*switchover.Observation)
+		name    string
+		wantErr string
 	}{
 		"a replica":              {name: "n2"},
 		"a replica that is down": {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Postgres, o.Members[1].Streaming = "", false }},
-		"the primary":            {name: "n1", why: "switch over first with pgha switchover"},
-		"a witness":              {name: "w", why: "is a witness"},
-		"an unknown node":        {name: "n9", why: "the cluster has n1, n2, w"},
-		"the last copy":          {name: "n2", change: func(o *switchover.Observation) { o.Leader = "" }, why: "may be the last copy"},
-		"a silent pgha":          {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Reachable = false }, why: "does not answer"},
-		"paused":                 {name: "n2", change: func(o *switchover.Observation) { o.Paused = true }, why: "pgha resume"},
-		"a switchover under way": {name: "n2", change: func(o *switchover.Observation) { o.UnderWay = "a switchover" }, why: "wait"},
+		"the primary":            {name: "n1", wantErr: "switch over first with pgha switchover"},
+		"a witness":              {name: "w", wantErr: "is a witness"},
+		"an unknown node":        {name: "n9", wantErr: "the cluster has n1, n2, w"},
+		"the last copy":          {name: "n2", change: func(o *switchover.Observation) { o.Leader = "" }, wantErr: "may be the last copy"},
+		"a silent pgha":          {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Reachable = false }, wantErr: "does not answer"},
+		"paused":                 {name: "n2", change: func(o *switchover.Observation) { o.Paused = true }, wantErr: "pgha resume"},
+		"a switchover under way": {name: "n2", change: func(o *switchover.Observation) { o.UnderWay = "a switchover" }, wantErr: "wait"},
 	} {
-		o := aPair().Observation
+		o := healthyCluster().Observation
 		if tc.change != nil {
 			tc.change(&o)
 		}
-		wants(t, what, decideReinit(o, tc.name), tc.why)
+		checkError(t, name, decideReinit(o, tc.name), tc.wantErr)
 	}
 }
 
-func TestCopyWatch(t *testing.T) {
+func TestProgressThrottle(t *testing.T) {
 	start := time.Now()
-	c := copyWatch{at: start}
+	c := progressThrottle{at: start}
 	const total = 1000
-	var said []int64
-	for _, look := range []struct {
+	var reported []int64
+	for _, sample := range []struct {
 		after time.Duration
 		done  int64
 	}{{1, 100}, {3, 100}, {4, 150}, {6, 100}, {6, 160}, {6, 170}, {9, 171}, {36, 172}, {60, 172}} {
-		if c.due(start.Add(look.after*time.Second), look.done, total) {
-			said = append(said, look.done)
+		if c.allow(start.Add(sample.after*time.Second), sample.done, total) {
+			reported = append(reported, sample.done)
 		}
 	}
-	// Not before 3 s; then what is 2% more; then anything new after half a minute.
-	if d := cmp.Diff([]int64{100, 160, 172}, said); d != "" {
+	// Nothing within 3 s, then gains of 2%, and any gain after 30 s.
+	if d := cmp.Diff([]int64{100, 160, 172}, reported); d != "" {
 		t.Errorf("words about a copy (-want +got):\n%s", d)
 	}
 }
@@ -164,68 +164,68 @@ func TestDecideUpgradePostgres(t *testing.T) {
 	pg := func(name string, major int, pkg, installed, available string) api.PackagesReport {
 		return api.PackagesReport{Node: name, Major: major, Packages: []api.PackageVersion{{Part: api.PartPostgres, Package: pkg, Installed: installed, Available: available}}}
 	}
-	for what, tc := range map[string]struct {
-		nodes []api.PackagesReport
-		no    bool // --no-download
-		why   string
+	for name, tc := range map[string]struct {
+		nodes      []api.PackagesReport
+		noDownload bool
+		wantErr    string
 	}{
 		"a new minor version": {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "15.15-1"), pg("n2", 15, "postgresql-15", "15.15-1", "15.15-1")}},
 		"apt knows none":      {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "")}},
-		"another major":       {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "16.1-1")}, why: "pgha upgrades minor versions only"},
-		"with an epoch":       {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "1:17.1-1")}, why: "pgha upgrades minor versions only"},
-		"two majors":          {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", ""), pg("n2", 17, "postgresql-17", "17.1-1", "")}, why: "n1 has PostgreSQL 15 and n2 has 17"},
-		"on disk already":     {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "16.0-1", "")}, no: true, why: "its data is of PostgreSQL 15"},
-		"no package":          {nodes: []api.PackagesReport{pg("n1", 15, "", "", "")}, why: "--no-download"},
-		"no package, on disk": {nodes: []api.PackagesReport{pg("n1", 15, "", "", "")}, no: true},
+		"another major":       {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "16.1-1")}, wantErr: "pgha upgrades minor versions only"},
+		"with an epoch":       {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", "1:17.1-1")}, wantErr: "pgha upgrades minor versions only"},
+		"two majors":          {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "15.14-1", ""), pg("n2", 17, "postgresql-17", "17.1-1", "")}, wantErr: "n1 has PostgreSQL 15 and n2 has 17"},
+		"on disk already":     {nodes: []api.PackagesReport{pg("n1", 15, "postgresql-15", "16.0-1", "")}, noDownload: true, wantErr: "its data is of PostgreSQL 15"},
+		"no package":          {nodes: []api.PackagesReport{pg("n1", 15, "", "", "")}, wantErr: "--no-download"},
+		"no package, on disk": {nodes: []api.PackagesReport{pg("n1", 15, "", "", "")}, noDownload: true},
 	} {
-		wants(t, what, decideUpgradePostgres(tc.nodes, tc.no), tc.why)
+		checkError(t, name, decideUpgradePostgres(tc.nodes, tc.noDownload), tc.wantErr)
 	}
 }
 
 func TestDecideUpgradeOrder(t *testing.T) {
-	o := aPair()
+	o := healthyCluster()
 	got, err := decideUpgradeOrder(o)
 	if d := cmp.Diff([]string{"n2", "n1"}, got); err != nil || d != "" {
 		t.Errorf("order (-want +got): %v\n%s", err, d)
 	}
 	o.Members[1].Reachable = false
 	_, err = decideUpgradeOrder(o)
-	wants(t, "a node that is away", err, "so that no node is left behind")
-	o = aPair()
+	checkError(t, "a node that is away", err, "so that no node is left behind")
+	o = healthyCluster()
 	o.Members[1].Streaming = false
 	_, err = decideUpgradeOrder(o)
-	wants(t, "a replica that lags", err, "does not stream")
+	checkError(t, "a replica that lags", err, "does not stream")
 }
 
 func TestDecideMaintenance(t *testing.T) {
-	away := &cluster.Maintenance{By: "root@n1"}
-	nobody := cluster.Errorf(cluster.CodeConflict, "nobody can take over")
+	inMaintenance := &cluster.Maintenance{By: "root@n1"}
+	errNoSuccessor := cluster.Errorf(cluster.CodeConflict, "nobody can take over")
 	for _, c := range []struct {
-		name string
-		with func(*maintenanceObservation)
-		want maintenanceAction
-		why  string
+		name    string
+		change  func(*maintenanceObservation)
+		want    maintenanceAction
+		wantErr string
 	}{
 		{"a replica", func(*maintenanceObservation) {}, maintenanceMark, ""},
 		{"a witness", func(o *maintenanceObservation) { o.node = "w" }, maintenanceMark, ""},
 		{"unknown", func(o *maintenanceObservation) { o.node = "n9" }, "", "no node"},
-		{"the primary", func(o *maintenanceObservation) { o.node = "n1" }, maintenanceHandOver, ""},
-		{"the primary without a successor", func(o *maintenanceObservation) { o.node, o.refusal = "n1", nobody }, "", "--force"},
-		{"forced", func(o *maintenanceObservation) { o.node, o.refusal, o.force = "n1", nobody, true }, maintenanceKeep, ""},
-		{"forced without need", func(o *maintenanceObservation) { o.node, o.force = "n1", true }, maintenanceHandOver, ""},
-		{"again", func(o *maintenanceObservation) { o.members[1].Maintenance = away }, "", ""},
-		{"another is", func(o *maintenanceObservation) { o.members[2].Maintenance = away }, "", "w is in maintenance already"},
-		{"both data nodes, forced", func(o *maintenanceObservation) { o.node, o.force, o.members[1].Maintenance = "n1", true, away }, "", "n2 is in maintenance already"},
-		{"out", func(o *maintenanceObservation) { o.leave, o.members[1].Maintenance = true, away }, maintenanceUnmark, ""},
+		{"the primary", func(o *maintenanceObservation) { o.node = "n1" }, maintenanceSwitchover, ""},
+		{"the primary without a successor", func(o *maintenanceObservation) { o.node, o.switchoverErr = "n1", errNoSuccessor }, "", "--force"},
+		{"forced", func(o *maintenanceObservation) { o.node, o.switchoverErr, o.force = "n1", errNoSuccessor, true }, maintenanceKeepPrimary, ""},
+		{"forced without need", func(o *maintenanceObservation) { o.node, o.force = "n1", true }, maintenanceSwitchover, ""},
+		{"again", func(o *maintenanceObservation) { o.members[1].Maintenance = inMaintenance }, "", ""},
+		{"another is", func(o *maintenanceObservation) { o.members[2].Maintenance = inMaintenance }, "", "w is in maintenance already"},
+		{"both data nodes, forced", func(o *maintenanceObservation) { o.node, o.force, o.members[1].Maintenance = "n1", true, inMaintenance }, "", "n2 is in maintenance already"},
+		{"out", func(o *maintenanceObservation) { o.leave, o.members[1].Maintenance = true, inMaintenance }, maintenanceUnmark, ""},
 		{"out, again", func(o *maintenanceObservation) { o.leave = true }, "", ""},
 		{"out, unknown", func(o *maintenanceObservation) { o.leave, o.node = true, "n9" }, "", "no node"},
 		{"without a primary", func(o *maintenanceObservation) { o.leader = "" }, maintenanceMark, ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := maintenanceObservation{node: "n2", leader: "n1", members: fitMembers()}
-			c.with(&o)
+			o := maintenanceObservation{node: "n2", leader: "n1", members: healthyMembers()}
+			c.change(&o)
 			got, err := decideMaintenance(o)
-			refusedWith(t, err, c.why)
+			checkRefusal(t, err, c.wantErr)
 			if got != c.want {
 				t.Errorf("%q, want %q", got, c.want)
 			}
@@ -233,8 +233,8 @@ func TestDecideMaintenance(t *testing.T) {
 	}
 }
 
-// fitMembers are a primary n1, a replica n2 in sync, and a witness.
-func fitMembers() []switchover.Member {
+// healthyMembers returns a primary n1, a synchronous replica n2 and a witness.
+func healthyMembers() []switchover.Member {
 	return []switchover.Member{
 		{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, Timeline: 3}},
 		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
@@ -242,19 +242,19 @@ func fitMembers() []switchover.Member {
 	}
 }
 
-// refusedWith checks that err is a refusal that says why, or nil for "".
-func refusedWith(t *testing.T, err error, why string) {
+// checkRefusal checks that err is a refusal containing wantErr, or nil if wantErr is "".
+func checkRefusal(t *testing.T, err error, wantErr string) {
 	t.Helper()
 	var refusal *cluster.Error
 	switch {
-	case why == "" && err == nil:
-	case why == "" || !errors.As(err, &refusal) || !strings.Contains(err.Error(), why):
-		t.Errorf("error %v, want a refusal with %q", err, why)
+	case wantErr == "" && err == nil:
+	case wantErr == "" || !errors.As(err, &refusal) || !strings.Contains(err.Error(), wantErr):
+		t.Errorf("error %v, want a refusal with %q", err, wantErr)
 	}
 }
 
-func TestSortShrinking(t *testing.T) {
-	smaller, larger := sortShrinking([]postgres.Pending{
+func TestClassifyLimitChanges(t *testing.T) {
+	smaller, larger := classifyLimitChanges([]postgres.Pending{
 		{Name: "max_connections", Value: "100", Next: "60"}, {Name: "max_wal_senders", Value: "9", Next: "10"},
 		{Name: "shared_buffers", Value: "16384", Next: "128MB"}, {Name: "max_replication_slots", Value: "10", Next: "9"}, {Name: "max_worker_processes", Value: "8", Next: "8"},
 	})
@@ -263,20 +263,20 @@ func TestSortShrinking(t *testing.T) {
 	}
 }
 
-// A lost primary, and no etcd that tells who it was, keep no node in maintenance.
-func TestLeaveMaintenance(t *testing.T) {
+// A node can leave maintenance even if the primary is lost and etcd cannot name it.
+func TestLeaveMaintenanceWithoutPrimary(t *testing.T) {
 	n := node.New(config.Paths{}, config.File{Name: "n2"}, config.State{}, slog.New(slog.DiscardHandler), node.Host{})
 	n.SetWorld(node.World{Members: []cluster.Member{{Name: "n1"}, {Name: "n2", Maintenance: &cluster.Maintenance{}}}})
 	req := api.MaintenanceRequest{Leave: true}
-	if what, _, err := judgeMaintenance(t.Context(), n, &req); err != nil || what != maintenanceUnmark || req.Node != "n2" {
-		t.Errorf("%q, %v", what, err)
+	if action, _, err := evaluateMaintenance(t.Context(), n, &req); err != nil || action != maintenanceUnmark || req.Node != "n2" {
+		t.Errorf("%q, %v", action, err)
 	}
 	for _, tc := range []struct {
-		name    string
-		leader  string
-		sync    []string
-		answers bool
-		want    string
+		name      string
+		leader    string
+		sync      []string
+		reachable bool
+		want      string
 	}{
 		{"in sync", "n1", []string{"n2"}, true, " and takes its part again"},
 		{"not yet", "n1", nil, true, ""},
@@ -284,7 +284,7 @@ func TestLeaveMaintenance(t *testing.T) {
 		{"its key too", "", nil, false, " and takes its part again"},
 	} {
 		v := patroni.ClusterView{Leader: tc.leader, Sync: patroni.SyncState{Standbys: tc.sync}, Config: map[string]any{"synchronous_mode": true}}
-		if got := backText("n2", v, tc.answers); got != tc.want {
+		if got := inServiceText("n2", v, tc.reachable); got != tc.want {
 			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
 		}
 	}

@@ -5,50 +5,47 @@ import (
 	"pgha/internal/node"
 )
 
-// What a node does on its host.
+// Tasks that a node runs on its own host.
 var (
-	// ReloadTask has Patroni, PostgreSQL and HAProxy read their configuration again.
+	// ReloadTask reloads the configuration of Patroni, PostgreSQL and HAProxy.
 	ReloadTask = node.Task[node.None, node.None]{Name: "reload"}
 	// RestartTask restarts PostgreSQL.
 	RestartTask = node.Task[node.None, node.None]{Name: "restart"}
-	// RenewProgramsTask starts what is on disk in the place of the Patroni, HAProxy and
-	// PgBouncer that run, where they are not the same.
-	RenewProgramsTask = node.Task[node.None, Renewed]{Name: "renew-programs"}
-	// PackagesTask tells which versions run, are installed and could be had.
+	// RestartProcessesTask restarts Patroni, HAProxy and PgBouncer if they differ from the installed binaries.
+	RestartProcessesTask = node.Task[node.None, RestartedProcesses]{Name: "renew-programs"}
+	// PackagesTask reports the running, installed and available versions.
 	PackagesTask = node.Task[node.None, api.PackagesReport]{Name: "packages"}
 	// UpgradePackagesTask upgrades the packages on disk, and restarts nothing.
 	UpgradePackagesTask = node.Task[node.None, UpgradedPackages]{Name: "upgrade-packages"}
 	// SetAsideTask stops PostgreSQL, moves its data aside, and lets Patroni copy the
 	// primary's.
-	SetAsideTask = node.Task[SetAsideRequest, SetAsideAnswer]{Name: "set-data-aside"}
-	// DiscardTask does the same, and deletes the data. It is for where Patroni does not answer,
-	// which else does it by itself.
+	SetAsideTask = node.Task[SetAsideRequest, SetAsideResult]{Name: "set-data-aside"}
+	// DiscardTask is like SetAsideTask but deletes the data. It is used when Patroni, which normally does this, is unreachable.
 	DiscardTask = node.Task[DiscardRequest, node.None]{Name: "discard-data"}
 )
 
-// Renewed lists the parts that were started anew.
-type Renewed struct {
+// RestartedProcesses lists the restarted components.
+type RestartedProcesses struct {
 	Parts []string `json:"parts"`
 }
 
-// UpgradedPackages are the packages that an upgrade has changed, as
-// "postgresql-15 15.14-0+deb12u1 -> 15.15-0+deb12u1".
+// UpgradedPackages lists package changes in the form "postgresql-15 15.14-0+deb12u1 -> 15.15-0+deb12u1".
 type UpgradedPackages struct {
 	Changed []string `json:"changed"`
 }
 
-// SetAsideRequest says for what there must be room.
+// SetAsideRequest is the input to SetAsideTask.
 type SetAsideRequest struct {
-	Bytes   uint64 `json:"bytes"`   // that the copy will take
-	Primary string `json:"primary"` // as whoever asks knows it
+	Bytes   uint64 `json:"bytes"`   // free space needed for the copy
+	Primary string `json:"primary"` // in the caller's view
 }
 
-// DiscardRequest says whose data is to be copied.
+// DiscardRequest names the primary to copy from.
 type DiscardRequest struct {
-	Primary string `json:"primary"` // as whoever asks knows it
+	Primary string `json:"primary"` // in the caller's view
 }
 
-// SetAsideAnswer says where the old data is.
-type SetAsideAnswer struct {
+// SetAsideResult holds the location of the old data.
+type SetAsideResult struct {
 	Path string `json:"path"` // "" if there was none
 }

@@ -28,7 +28,7 @@ func Packages(ctx context.Context, n *node.Node) (api.PackagesResult, error) {
 	return out, nil
 }
 
-// decideUpgradePostgres refuses an upgrade that would be none to a minor version.
+// decideUpgradePostgres refuses anything but a minor version upgrade.
 func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
 	for _, node := range nodes {
 		if node.Major != nodes[0].Major {
@@ -51,27 +51,26 @@ func decideUpgradePostgres(nodes []api.PackagesReport, noDownload bool) error {
 	return nil
 }
 
-// judgeUpgrade says which packages there are, and in what order the nodes have their turn.
-func judgeUpgrade(ctx context.Context, n *node.Node, req api.UpgradePostgresRequest) (api.PackagesResult, []string, error) {
-	known, err := Packages(ctx, n)
+// evaluateUpgrade returns the package versions and the order in which to upgrade the nodes.
+func evaluateUpgrade(ctx context.Context, n *node.Node, req api.UpgradePostgresRequest) (api.PackagesResult, []string, error) {
+	packages, err := Packages(ctx, n)
 	if err != nil {
-		return known, nil, err
+		return packages, nil, err
 	}
-	if err := decideUpgradePostgres(known.Nodes, req.NoDownload); err != nil {
-		return known, nil, err
+	if err := decideUpgradePostgres(packages.Nodes, req.NoDownload); err != nil {
+		return packages, nil, err
 	}
 	o, err := observeRestart(ctx, n)
 	if err != nil {
-		return known, nil, err
+		return packages, nil, err
 	}
 	order, err := decideUpgradeOrder(o)
-	return known, order, err
+	return packages, order, err
 }
 
-// upgradePostgres upgrades the packages node by node and restarts what they have
-// replaced, the primary last. What was done before is not done again.
+// upgradePostgres upgrades packages and restarts the affected processes node by node, the primary last. It skips completed steps.
 func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.UpgradePostgresRequest) (api.UpgradePostgresResult, error) {
-	_, order, err := judgeUpgrade(ctx, n, req)
+	_, order, err := evaluateUpgrade(ctx, n, req)
 	if err != nil {
 		return api.UpgradePostgresResult{}, err
 	}
@@ -79,7 +78,7 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 	out.Restarted, out.Renewed = []string{}, map[string][]string{}
 	for _, name := range order {
 		if !req.NoDownload {
-			if err := upgradePackagesOf(ctx, n, op, name, out.Changed); err != nil {
+			if err := upgradeNodePackages(ctx, n, op, name, out.Changed); err != nil {
 				return out, err
 			}
 		}
@@ -93,8 +92,7 @@ func upgradePostgres(ctx context.Context, n *node.Node, op *ops.Run, req api.Upg
 	return out, nil
 }
 
-// decideUpgradeOrder lists the data nodes, the primary last, if each can have its
-// turn.
+// decideUpgradeOrder lists the data nodes, the primary last. It fails unless all can be restarted.
 func decideUpgradeOrder(o restartObservation) ([]string, error) {
 	var order []string
 	for _, m := range o.Members {
@@ -106,15 +104,15 @@ func decideUpgradeOrder(o restartObservation) ([]string, error) {
 			order = append(order, m.Name)
 		}
 	}
-	// A rolling restart of all must be possible before anything is touched.
+	// A full rolling restart must be possible before any change.
 	if _, err := decideRestart(o, api.RestartRequest{Rolling: true}); err != nil {
 		return nil, err
 	}
 	return append(order, o.Leader), nil
 }
 
-// upgradePackagesOf upgrades the packages of a node, on disk alone.
-func upgradePackagesOf(ctx context.Context, n *node.Node, op *ops.Run, name string, changed map[string][]string) error {
+// upgradeNodePackages upgrades a node's packages without restarting anything.
+func upgradeNodePackages(ctx context.Context, n *node.Node, op *ops.Run, name string, changed map[string][]string) error {
 	m, err := n.Member(name)
 	if err != nil {
 		return err
@@ -135,22 +133,22 @@ func upgradePackagesOf(ctx context.Context, n *node.Node, op *ops.Run, name stri
 	return nil
 }
 
-// restartPending restarts what waits for it on one node.
+// restartPending performs the pending restarts of one node.
 func restartPending(ctx context.Context, n *node.Node, op *ops.Run, name string, r *api.RestartResult) error {
 	o, err := observeRestart(ctx, n)
 	if err != nil {
 		return err
 	}
-	// Whoever leads by now is handed over from.
+	// Switch over if the node is the primary at this point.
 	p, err := decideRestart(o, api.RestartRequest{Node: name, Rolling: true, Pending: true})
 	if err != nil || p.empty() {
 		return err
 	}
-	done, err := restartAll(ctx, n, op, o, p)
+	done, err := executePlan(ctx, n, op, o, p)
 	r.Restarted = append(r.Restarted, done.Restarted...)
 	r.StillPending = append(r.StillPending, done.StillPending...)
-	for name, parts := range done.Renewed {
-		r.Renewed[name] = parts
+	for name, components := range done.Renewed {
+		r.Renewed[name] = components
 	}
 	if done.HandedOver != "" {
 		r.HandedOver = done.HandedOver
