@@ -82,7 +82,7 @@ type Daemon struct {
 	firewall      *perimeter.Firewall
 	members       *member.Manager
 	secrets       *secrets.Manager
-	settings      *settings.Settings
+	settings      *settings.Manager
 	upgrades      *upgrade.Upgrades
 	backups       *backup.Manager
 	restores      *restore.Manager

@@ -20,22 +20,20 @@ import (
 )
 
 const (
-	// settingsWait is how long the nodes have for taking changed settings.
-	settingsWait = 2 * time.Minute
-	// settingsRetries is how often a change is worked out anew because another
-	// one came first.
-	settingsRetries = 5
+	// applyTimeout is how long the nodes have to apply a change.
+	applyTimeout = 2 * time.Minute
+	// maxStoreAttempts limits replanning after concurrent changes.
+	maxStoreAttempts = 5
 )
 
-// change changes the settings of all nodes and waits until they have
-// taken them.
-func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.SettingsRequest) (api.SettingsResult, error) {
+// change stores new settings and waits until the nodes have applied them.
+func (n *Manager) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.SettingsRequest) (api.SettingsResult, error) {
 	p, change, rev, err := n.storeConfig(ctx, o, r)
 	if err != nil {
 		return api.SettingsResult{}, err
 	}
 	result := api.SettingsResult{SettingsPlan: p.SettingsPlan, Change: change.ID}
-	if err := n.reassert(ctx, o, r); err != nil {
+	if err := n.revertPatroniDrift(ctx, o, r); err != nil {
 		return api.SettingsResult{}, err
 	}
 	if len(p.Diff) == 0 {
@@ -43,30 +41,30 @@ func (n *Settings) change(ctx context.Context, _ *node.Node, o *ops.Run, r api.S
 		return result, nil
 	}
 	o.IfAborted("change %d is stored, and the nodes follow it by themselves; pgha config rollback %d takes it back", change.ID, change.ID)
-	refused, err := n.awaitConfig(ctx, o, p, &result, rev)
+	rejection, err := n.awaitConfig(ctx, o, p, &result, rev)
 	if err != nil {
 		return api.SettingsResult{}, err
 	}
-	if refused == "" {
-		refused = n.refusedRules(ctx, p)
+	if rejection == "" {
+		rejection = n.hbaRejection(ctx, p)
 	}
-	if refused != "" {
-		return api.SettingsResult{}, n.takeBack(ctx, o, p, change, rev, refused)
+	if rejection != "" {
+		return api.SettingsResult{}, n.rollBack(ctx, o, p, change, rev, rejection)
 	}
 	o.IfAborted("")
 	return result, nil
 }
 
-// reassert puts shared parameters that are set to what pgha has already, and were
-// changed in Patroni's configuration behind its back, there again.
-func (n *Settings) reassert(ctx context.Context, o *ops.Run, r api.SettingsRequest) error {
+// revertPatroniDrift restores shared parameters that were edited directly in Patroni's configuration, if the request sets them to
+// the value that pgha already has.
+func (n *Manager) revertPatroniDrift(ctx context.Context, o *ops.Run, r api.SettingsRequest) error {
 	w := n.World()
 	cfg := n.programs.PatroniConfig(w)
-	values, foreign := patroni.SharedParameters(w.View.Config, cfg)
+	values, drifted := patroni.SharedParameters(w.View.Config, cfg)
 	parameters := map[string]any{}
 	for _, c := range r.Changes {
 		name := strings.ToLower(strings.TrimPrefix(c.Key, config.ParameterPrefix))
-		if c.Op == config.ChangeSet && foreign[name] && cfg.Postgres[name] == c.Value {
+		if c.Op == config.ChangeSet && drifted[name] && cfg.Postgres[name] == c.Value {
 			o.Report("%s was changed to %s in Patroni's configuration: putting it back to %s", name, values[name], c.Value)
 			parameters[name] = c.Value
 		}
@@ -77,10 +75,9 @@ func (n *Settings) reassert(ctx context.Context, o *ops.Run, r api.SettingsReque
 	return n.PatroniAt(w, n.Config.Address, n.Config.Ports.Patroni).PatchConfig(ctx, map[string]any{"postgresql": map[string]any{"parameters": parameters}})
 }
 
-// storeConfig plans and stores a change. A change that came first makes it plan
-// anew, unless the request was for the state before that.
-func (n *Settings) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRequest) (*plan, cluster.SettingsChange, int64, error) {
-	for try := 1; ; try++ {
+// storeConfig plans and stores a change. After a concurrent change it plans again, unless the request is tied to the earlier revision.
+func (n *Manager) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRequest) (*plan, cluster.SettingsChange, int64, error) {
+	for attempt := 1; ; attempt++ {
 		p, err := n.planConfig(ctx, r)
 		if err != nil || len(p.Diff) == 0 {
 			return p, cluster.SettingsChange{}, 0, err
@@ -88,74 +85,73 @@ func (n *Settings) storeConfig(ctx context.Context, o *ops.Run, r api.SettingsRe
 		if err := n.preparePoolers(ctx, o, p); err != nil {
 			return nil, cluster.SettingsChange{}, 0, err
 		}
-		what := config.FormatDiffs(p.Diff)
+		lines := config.FormatDiffs(p.Diff)
 		if r.Rollback != 0 {
-			what = append(what, fmt.Sprintf("(back to before change %d)", r.Rollback))
+			lines = append(lines, fmt.Sprintf("(back to before change %d)", r.Rollback))
 		}
 		store, err := n.Store()
 		if err != nil {
 			return nil, cluster.SettingsChange{}, 0, err
 		}
-		change, rev, err := store.ChangeSettings(ctx, p.before, p.next, p.Rev, cluster.SettingsChange{Actor: o.Actor(), What: what})
-		if errors.Is(err, cluster.ErrConflict) && try < settingsRetries {
+		change, rev, err := store.ChangeSettings(ctx, p.before, p.next, p.Rev, cluster.SettingsChange{Actor: o.Actor(), What: lines})
+		if errors.Is(err, cluster.ErrConflict) && attempt < maxStoreAttempts {
 			continue
 		}
 		if err != nil {
 			return nil, change, 0, err
 		}
-		for _, line := range what {
+		for _, line := range lines {
 			o.Report("%s", line)
 		}
 		for _, w := range p.Warnings {
 			o.Report("note: %s", w)
 		}
-		n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(what, "; "))
+		n.Event(api.EventConfig, "", o.Actor(), "change %d of the settings: %s", change.ID, strings.Join(lines, "; "))
 		n.Wake()
 		return p, change, rev, nil
 	}
 }
 
-// awaitConfig waits until every data node that answers has taken the settings, and says
-// why a PostgreSQL cannot live with them.
-func (n *Settings) awaitConfig(ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64) (refused string, err error) {
-	end := time.Now().Add(settingsWait)
+// awaitConfig waits until every reachable data node has applied the settings. rejection is set if they break a PostgreSQL server.
+func (n *Manager) awaitConfig(ctx context.Context, o *ops.Run, p *plan, result *api.SettingsResult, rev int64) (rejection string, err error) {
+	deadline := time.Now().Add(applyTimeout)
 	err = ops.PollUntil(ctx, o, 300*time.Millisecond, "wait until the settings are taken", func(ctx context.Context) (string, bool, error) {
-		states := n.states(ctx)
-		missing, late := n.notFollowed(states, p, result, rev), time.Now().After(end)
-		refused = p.ended(states, rev, late)
+		states := n.nodeStates(ctx)
+		missing, timedOut := n.describePendingNodes(states, p, result, rev), time.Now().After(deadline)
+		rejection = p.outageReason(states, rev, timedOut)
 		switch {
-		case refused != "":
+		case rejection != "":
 			return "", true, nil
 		case missing == "":
 			o.Report("taken by %s", strings.Join(result.Taken, " and "))
 			return "", true, nil
-		case late:
-			return "", false, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("not within %s: %s", settingsWait, missing)}
+		case timedOut:
+			return "", false, &cluster.Error{Code: cluster.CodeUnavailable, Message: fmt.Sprintf("not within %s: %s", applyTimeout, missing)}
 		}
 		return "for " + missing, false, nil
 	})
-	return refused, err
+	return rejection, err
 }
 
-// ended says whose PostgreSQL served before the change, and does not with it. One that is
-// silent may be starting again, until the wait is over.
-func (p *plan) ended(states map[string]api.SettingsState, rev int64, late bool) string {
+// outageReason describes a PostgreSQL server that stopped serving with the change, or returns "". An unresponsive server may be
+// restarting, so it counts only after the timeout.
+func (p *plan) outageReason(states map[string]api.SettingsState, rev int64, timedOut bool) string {
 	for _, name := range slices.Sorted(maps.Keys(states)) {
 		s := states[name]
 		switch {
-		case !p.served[name] || len(s.Settings) > 0 || s.Rev < rev:
+		case !p.wasServing[name] || len(s.Settings) > 0 || s.Rev < rev:
 		case s.Shut != "":
 			return fmt.Sprintf("PostgreSQL on %s lets nobody in with it: %s", name, s.Shut)
-		case late:
+		case timedOut:
 			return fmt.Sprintf("PostgreSQL on %s has not answered since (%s)", name, strings.Join(s.Problems, "; "))
 		}
 	}
 	return ""
 }
 
-// notFollowed says who has not taken the settings yet, and why, or "" when all that
-// answer have. It notes in result who has.
-func (n *Settings) notFollowed(states map[string]api.SettingsState, p *plan, result *api.SettingsResult, rev int64) string {
+// describePendingNodes lists the reachable nodes that have not applied the settings, with reasons, or returns "". It records each
+// node's progress in result.
+func (n *Manager) describePendingNodes(states map[string]api.SettingsState, p *plan, result *api.SettingsResult, rev int64) string {
 	var missing []string
 	result.Taken, result.Silent, result.Pending = nil, nil, nil
 	for _, name := range n.DataNodes() {
@@ -164,13 +160,13 @@ func (n *Settings) notFollowed(states map[string]api.SettingsState, p *plan, res
 			result.Silent = append(result.Silent, name)
 			continue
 		}
-		if why := lacks(s, rev, p.wanted[name], p.served[name]); why != "" {
-			missing = append(missing, fmt.Sprintf("%s (%s)", name, why))
+		if reason := pendingReason(s, rev, p.wanted[name], p.wasServing[name]); reason != "" {
+			missing = append(missing, fmt.Sprintf("%s (%s)", name, reason))
 			continue
 		}
 		if row, ok := s.Parameter("synchronous_standby_names"); ok && s.Primary {
-			if why := pendingReplicationMode(p.next, row.Setting); why != "" {
-				missing = append(missing, fmt.Sprintf("%s (%s)", name, why))
+			if reason := pendingReplicationMode(p.next, row.Setting); reason != "" {
+				missing = append(missing, fmt.Sprintf("%s (%s)", name, reason))
 				continue
 			}
 		}
@@ -182,8 +178,8 @@ func (n *Settings) notFollowed(states map[string]api.SettingsState, p *plan, res
 			result.Pending = append(result.Pending, name)
 		}
 	}
-	if why := n.dynamicMissing(); why != "" {
-		missing = append(missing, fmt.Sprintf("Patroni's configuration (%s)", why))
+	if reason := n.pendingDynamicConfig(); reason != "" {
+		missing = append(missing, fmt.Sprintf("Patroni's configuration (%s)", reason))
 	}
 	return strings.Join(missing, ", ")
 }
@@ -199,9 +195,9 @@ func pendingReplicationMode(s cluster.Settings, standbyNames string) string {
 	return ""
 }
 
-// lacks says what a node has not taken yet, or "". served is whether its PostgreSQL
-// answered before the change.
-func lacks(s api.SettingsState, rev int64, wanted map[string]string, served bool) string {
+// pendingReason explains why a node has not applied the settings yet, or returns "". wasServing is whether its PostgreSQL
+// responded before the change.
+func pendingReason(s api.SettingsState, rev int64, wanted map[string]string, wasServing bool) string {
 	if s.Rev < rev {
 		if len(s.Problems) > 0 {
 			return strings.Join(s.Problems, "; ")
@@ -209,10 +205,10 @@ func lacks(s api.SettingsState, rev int64, wanted map[string]string, served bool
 		return "it is about to"
 	}
 	if len(s.Settings) == 0 {
-		if served {
+		if wasServing {
 			return "its PostgreSQL does not answer any more"
 		}
-		return "" // its PostgreSQL does not run: it starts with them
+		return "" // PostgreSQL is down and applies them at startup
 	}
 	if !s.HBALoaded {
 		return "it has not loaded its pg_hba.conf yet"
@@ -223,7 +219,7 @@ func lacks(s api.SettingsState, rev int64, wanted map[string]string, served bool
 		case !ok || row.Setting == wanted[name] || row.Pending:
 		case strings.HasSuffix(row.File, "/postgresql.auto.conf"):
 			return fmt.Sprintf("%s is %s there by ALTER SYSTEM, which goes first: ALTER SYSTEM RESET %s", name, row.Shown, name)
-		case differsForGood(row, wanted[name]):
+		case mayNeverMatch(row, wanted[name]):
 		default:
 			return fmt.Sprintf("%s is still %s there", name, row.Shown)
 		}
@@ -231,14 +227,13 @@ func lacks(s api.SettingsState, rev int64, wanted map[string]string, served bool
 	return ""
 }
 
-// differsForGood says whether pgha's session may never show a parameter as it is in the
-// configuration.
-func differsForGood(row api.PostgresSetting, wanted string) bool {
+// mayNeverMatch reports whether pgha's session may never show a parameter's configured value.
+func mayNeverMatch(row api.PostgresSetting, wanted string) bool {
 	switch {
-	case row.Source == "override": // PostgreSQL has worked it out at its start
-	case row.Context == "postmaster" && wanted == "-1": // it does, and has not changed its mind
-	case slices.Contains([]string{"user", "database", "database user"}, row.Source): // the superuser's own goes first
-	case strings.Contains(row.Name, "."): // an extension writes it in its own way
+	case row.Source == "override": // computed at startup
+	case row.Context == "postmaster" && wanted == "-1": // likewise, with an unchanged result
+	case slices.Contains([]string{"user", "database", "database user"}, row.Source): // the superuser's own setting takes precedence
+	case strings.Contains(row.Name, "."): // extensions have their own formats
 	case row.Setting == "(disabled)": // archive_command, as an older pgha reads it
 	default:
 		return false
@@ -246,9 +241,8 @@ func differsForGood(row api.PostgresSetting, wanted string) bool {
 	return true
 }
 
-// dynamicMissing says whether Patroni's configuration is not yet as the settings
-// want it.
-func (n *Settings) dynamicMissing() string {
+// pendingDynamicConfig explains why Patroni's dynamic configuration does not match the settings yet, or returns "".
+func (n *Manager) pendingDynamicConfig() string {
 	w := n.World()
 	if !w.ViewFresh || w.View.Config == nil {
 		return "it cannot be read now"
@@ -259,13 +253,12 @@ func (n *Settings) dynamicMissing() string {
 	return ""
 }
 
-// refusedRules returns what a PostgreSQL says against its pg_hba.conf: it goes on
-// with the one before.
-func (n *Settings) refusedRules(ctx context.Context, p *plan) string {
+// hbaRejection returns the errors of a server that rejected the new pg_hba.conf and so keeps the old rules.
+func (n *Manager) hbaRejection(ctx context.Context, p *plan) string {
 	if !slices.ContainsFunc(p.Diff, func(d config.Diff) bool { return d.Key == "hba" || d.Key == "clients" }) {
 		return ""
 	}
-	states := n.states(ctx)
+	states := n.nodeStates(ctx)
 	for _, name := range slices.Sorted(maps.Keys(states)) {
 		if errs := states[name].HBAErrors; len(errs) > 0 {
 			return fmt.Sprintf("%s refuses pg_hba.conf: %s", name, strings.Join(errs, "; "))
@@ -274,30 +267,29 @@ func (n *Settings) refusedRules(ctx context.Context, p *plan) string {
 	return ""
 }
 
-// takeBack undoes a change that a PostgreSQL refused after all, unless somebody
-// else has changed the settings meanwhile.
-func (n *Settings) takeBack(ctx context.Context, o *ops.Run, p *plan, c cluster.SettingsChange, rev int64, why string) error {
+// rollBack undoes a stored change that PostgreSQL rejected, unless the settings have changed again.
+func (n *Manager) rollBack(ctx context.Context, o *ops.Run, p *plan, c cluster.SettingsChange, rev int64, reason string) error {
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 10*time.Second)
 	defer cancel()
 	after := p.next
 	after.Change = c.ID
 	store, err := n.Store()
 	if err != nil {
-		return fmt.Errorf("%s; it could not be taken back: %w", why, err)
+		return fmt.Errorf("%s; it could not be taken back: %w", reason, err)
 	}
 	undo, _, err := store.ChangeSettings(ctx, after, p.before, rev, cluster.SettingsChange{
-		Actor: api.ActorPgha, What: []string{fmt.Sprintf("(back to before change %d: %s)", c.ID, why)},
+		Actor: api.ActorPgha, What: []string{fmt.Sprintf("(back to before change %d: %s)", c.ID, reason)},
 	})
 	if err != nil {
-		return fmt.Errorf("%s; it could not be taken back: %w", why, err)
+		return fmt.Errorf("%s; it could not be taken back: %w", reason, err)
 	}
-	n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings takes change %d back: %s", undo.ID, c.ID, why)
+	n.Event(api.EventConfig, "", api.ActorPgha, "change %d of the settings takes change %d back: %s", undo.ID, c.ID, reason)
 	n.Wake()
 	o.IfAborted("the settings are as before (change %d took change %d back)", undo.ID, c.ID)
-	return &cluster.Error{Code: cluster.CodeBadRequest, Message: why}
+	return &cluster.Error{Code: cluster.CodeBadRequest, Message: reason}
 }
 
-func (n *Settings) configHistoryHandler(w http.ResponseWriter, r *http.Request) {
+func (n *Manager) configHistoryHandler(w http.ResponseWriter, r *http.Request) {
 	ctx, cancel := context.WithTimeout(r.Context(), 10*time.Second)
 	defer cancel()
 	h, err := func() (h api.SettingsHistory, err error) {
@@ -314,7 +306,7 @@ func (n *Settings) configHistoryHandler(w http.ResponseWriter, r *http.Request) 
 	api.Reply(w, h, err)
 }
 
-// poolerWarnings tell whom the pooler locks out when it is switched on.
+// poolerWarnings warns about clients that the pooler would lock out or break.
 func poolerWarnings(before, next cluster.Settings) (warnings []string) {
 	if next.Pooler == "transaction" && before.Pooler != next.Pooler {
 		warnings = append(warnings, "the pooler resets each session after every transaction: pg_dump can write an incomplete dump, "+
@@ -337,18 +329,17 @@ func poolerWarnings(before, next cluster.Settings) (warnings []string) {
 // PreparePoolerTask makes sure that PgBouncer can run on a node.
 var PreparePoolerTask = node.Task[node.None, node.None]{Name: "prepare-pooler", Timeout: programs.PackagesTimeout}
 
-// preparePoolers has every data node that answers get ready before the pooler is
-// switched on. One that cannot run it refuses for all; one that is away follows
-// when it is back.
-func (n *Settings) preparePoolers(ctx context.Context, o *ops.Run, p *plan) error {
+// preparePoolers prepares every reachable data node before the pooler is enabled. A node that cannot run it fails the change. An
+// unreachable node catches up later.
+func (n *Manager) preparePoolers(ctx context.Context, o *ops.Run, p *plan) error {
 	if p.next.Pooler == "" || p.before.Pooler != "" {
 		return nil
 	}
 	o.Report("preparing PgBouncer on the data nodes")
 	for name, a := range PreparePoolerTask.RunOnAll(ctx, n.Node, node.None{}) {
-		var no *cluster.Error
-		if errors.As(a.Err, &no) {
-			return no
+		var refusal *cluster.Error
+		if errors.As(a.Err, &refusal) {
+			return refusal
 		}
 		if a.Err != nil {
 			o.Report("%s does not answer, and follows when it is back", name)

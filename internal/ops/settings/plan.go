@@ -20,28 +20,27 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// readTimeout bounds the reading of the settings that a plan begins with.
+// readTimeout bounds the initial read of the settings.
 const readTimeout = 30 * time.Second
 
-// plan is a plan with what it was made of.
+// plan is an api.SettingsPlan with its inputs.
 type plan struct {
 	api.SettingsPlan
 	before, next cluster.Settings
 	wanted       map[string]map[string]string // by node: parameters as pg_settings will show them
 	contexts     map[string]string            // by parameter in lower case
-	served       map[string]bool              // by node: its PostgreSQL answered before the change
+	wasServing   map[string]bool              // by node: PostgreSQL responded before the change
 }
 
-// planConfig works out what a request changes, and has everything checked by
-// whom it concerns.
-func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*plan, error) {
+// planConfig computes the changes of a request and validates them on the affected nodes.
+func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*plan, error) {
 	store, err := n.Store()
 	if err != nil {
 		return nil, err
 	}
-	reading, cancel := context.WithTimeout(ctx, readTimeout) // the trial has limits of its own
+	readCtx, cancel := context.WithTimeout(ctx, readTimeout) // the trial run has its own timeouts
 	defer cancel()
-	before, rev, err := store.Settings(reading)
+	before, rev, err := store.Settings(readCtx)
 	if err != nil {
 		return nil, err
 	}
@@ -49,14 +48,14 @@ func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*pl
 		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("somebody else has changed the settings meanwhile (change %d): look at pgha config history and try again", before.Change)}
 	}
 	p := &plan{SettingsPlan: api.SettingsPlan{Rev: rev}, before: before}
-	if p.next, err = n.requested(reading, store, before, req); err != nil {
+	if p.next, err = n.requestedSettings(readCtx, store, before, req); err != nil {
 		return nil, err
 	}
 	w := n.World()
 	backups := n.programs.PatroniConfig(w).Archive != ""
-	archives := backups && (w.Backups == nil || !w.Backups.Default) // others give way to another tool
+	archives := backups && (w.Backups == nil || !w.Backups.Default) // default backups yield to another archiver
 	if req.Rollback != 0 && archives || req.Document != "" && backups {
-		if err := p.keepArchiving(req.Document != ""); err != nil {
+		if err := p.preserveArchiving(req.Document != ""); err != nil {
 			return nil, err
 		}
 	}
@@ -64,7 +63,7 @@ func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*pl
 	if err := p.next.Validate(); err != nil {
 		return nil, config.BadRequest(err)
 	}
-	if err := cmp.Or(newProfile(before.Profile, p.next.Profile, w.Members), checkStrict(before, p.next, w)); err != nil {
+	if err := cmp.Or(checkProfile(before.Profile, p.next.Profile, w.Members), checkStrict(before, p.next, w)); err != nil {
 		return nil, config.BadRequest(err)
 	}
 	if req.Rollback == 0 {
@@ -84,7 +83,7 @@ func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*pl
 		return p, nil
 	}
 	p.Warnings = append(p.Warnings, poolerWarnings(before, p.next)...)
-	if err := ofBackups(p.changedParameters(), archives); err != nil {
+	if err := checkArchiveChanges(p.changedParameters(), archives); err != nil {
 		return nil, config.BadRequest(err)
 	}
 	if err := n.checkSlots(p); err != nil {
@@ -96,9 +95,9 @@ func (n *Settings) planConfig(ctx context.Context, req api.SettingsRequest) (*pl
 	return p, n.checkParameters(ctx, p)
 }
 
-// newProfile refuses the profile instant while another version runs somewhere: one that
-// does not know it could not follow the settings any more.
-func newProfile(before, next string, members []cluster.Member) error {
+// checkProfile refuses the "instant" profile in a mixed-version cluster. A version without that profile could no longer apply any
+// settings.
+func checkProfile(before, next string, members []cluster.Member) error {
 	if next != patroni.ProfileInstant || before == next {
 		return nil
 	}
@@ -125,40 +124,38 @@ func requireSameVersion(feature string, members []cluster.Member) error {
 	return nil
 }
 
-// requested are the settings that a request asks for.
-func (n *Settings) requested(ctx context.Context, store *cluster.Store, now cluster.Settings, req api.SettingsRequest) (cluster.Settings, error) {
+func (n *Manager) requestedSettings(ctx context.Context, store *cluster.Store, current cluster.Settings, req api.SettingsRequest) (cluster.Settings, error) {
 	switch {
 	case req.Document != "":
-		return config.ParseDocument(now, req.Document)
+		return config.ParseDocument(current, req.Document)
 	case req.Rollback != 0:
 		history, err := store.SettingsHistory(ctx)
 		if err != nil {
-			return now, err
+			return current, err
 		}
 		c, err := findChange(history, req.Rollback)
 		return c.Before, err
 	case len(req.Changes) == 0:
-		return now, config.BadRequest(errors.New("the request names no setting"))
+		return current, config.BadRequest(errors.New("the request names no setting"))
 	}
-	return config.Apply(now, req.Node, req.Changes)
+	return config.Apply(current, req.Node, req.Changes)
 }
 
-// findChange returns a change by its number.
 func findChange(history []cluster.SettingsChange, id int64) (cluster.SettingsChange, error) {
 	for _, c := range history {
 		if c.ID == id {
 			return c, nil
 		}
 	}
-	kept := "there was none yet"
+	retained := "there was none yet"
 	if len(history) > 0 {
-		kept = fmt.Sprintf("changes %d to %d are kept", history[0].ID, history[len(history)-1].ID)
+		retained = fmt.Sprintf("changes %d to %d are kept", history[0].ID, history[len(history)-1].ID)
 	}
-	return cluster.SettingsChange{}, config.BadRequest(fmt.Errorf("there is no change %d: %s", id, kept))
+	return cluster.SettingsChange{}, config.BadRequest(fmt.Errorf("there is no change %d: %s", id, retained))
 }
 
-// checkNodes refuses settings for a node that the cluster has not.
-func (n *Settings) checkNodes(p *plan) error {
+// checkNodes refuses settings for unknown nodes.
+func (n *Manager) checkNodes(p *plan) error {
 	data := n.DataNodes()
 	for _, d := range p.Diff {
 		switch {
@@ -171,8 +168,8 @@ func (n *Settings) checkNodes(p *plan) error {
 	return nil
 }
 
-// changedParameters are the names of the parameters that a plan changes; what
-// pgha sizes to memory or moves with the profile is checked with them.
+// changedParameters returns the names of the changed parameters. Values derived from memory size or the profile are checked along
+// with them.
 func (p *plan) changedParameters() []string {
 	var out []string
 	for _, d := range p.Diff {
@@ -184,25 +181,24 @@ func (p *plan) changedParameters() []string {
 	return out
 }
 
-// checkParameters has every data node that answers try the new settings, and
-// tells which need a restart where. There must be one at least: nothing that
-// PostgreSQL has not seen is stored.
-func (n *Settings) checkParameters(ctx context.Context, p *plan) error {
-	states := n.states(ctx)
-	p.served = map[string]bool{}
+// checkParameters tries the new settings on every reachable data node and records the required restarts. At least one node must
+// try them: settings are never stored unchecked by PostgreSQL.
+func (n *Manager) checkParameters(ctx context.Context, p *plan) error {
+	states := n.nodeStates(ctx)
+	p.wasServing = map[string]bool{}
 	for name, s := range states {
-		p.served[name] = len(s.Settings) > 0
+		p.wasServing[name] = len(s.Settings) > 0
 	}
 	names := p.changedParameters()
-	if err := p.useCatalogue(names, states); err != nil {
+	if err := p.resolveParameters(names, states); err != nil {
 		return config.BadRequest(err)
 	}
-	names = p.changedParameters() // by PostgreSQL's own spelling now
+	names = p.changedParameters() // in PostgreSQL's spelling
 	trial := programs.SettingsTrial{Settings: p.next, Names: names}
-	answers := programs.TrySettings(ctx, n.Node, trial)
+	results := programs.TrySettings(ctx, n.Node, trial)
 	p.wanted = map[string]map[string]string{}
-	for _, name := range slices.Sorted(maps.Keys(answers)) {
-		a := answers[name]
+	for _, name := range slices.Sorted(maps.Keys(results)) {
+		a := results[name]
 		if a.Err != nil {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s does not answer: nothing was tried there, and it follows when it is back", name))
 			continue
@@ -212,10 +208,10 @@ func (n *Settings) checkParameters(ctx context.Context, p *plan) error {
 			continue
 		}
 		if a.Value.Refusal != "" {
-			return config.BadRequest(fmt.Errorf("%s refuses: %s", name, p.hint(a.Value.Refusal, states)))
+			return config.BadRequest(fmt.Errorf("%s refuses: %s", name, p.addUnitHint(a.Value.Refusal, states)))
 		}
 		logical := states[name].LogicalSlots
-		if err := cmp.Or(levelForSlots(name, a.Value.Values["wal_level"], logical), notLogical(name, p.before.Slots, p.next.Slots, logical), roomForKept(name, a.Value.Values, states[name])); err != nil {
+		if err := cmp.Or(checkWALLevel(name, a.Value.Values["wal_level"], logical), checkLogicalSlotConflict(name, p.before.Slots, p.next.Slots, logical), checkCapacity(name, a.Value.Values, states[name])); err != nil {
 			return config.BadRequest(err)
 		}
 		p.wanted[name] = a.Value.Values
@@ -231,28 +227,27 @@ func (n *Settings) checkParameters(ctx context.Context, p *plan) error {
 	if len(p.wanted) == 0 {
 		return &cluster.Error{Code: cluster.CodeUnavailable, Message: "no data node could try the settings: see pgha status"}
 	}
-	p.tellRestarts(names, states)
+	p.recordRestarts(names, states)
 	return nil
 }
 
-// useCatalogue refuses parameters that PostgreSQL does not know, and takes its
-// spelling for those that it does. While no server answers, the trial judges alone: a
-// setting may be why.
-func (p *plan) useCatalogue(names []string, states map[string]api.SettingsState) error {
+// resolveParameters refuses parameters missing from pg_settings and normalizes the spelling of the rest. If no server responds,
+// possibly because of a setting, only the trial run validates them.
+func (p *plan) resolveParameters(names []string, states map[string]api.SettingsState) error {
 	p.contexts = map[string]string{}
 	for _, name := range names {
 		var found api.PostgresSetting
-		asked, ok := false, false
+		haveCatalog, ok := false, false
 		for _, node := range slices.Sorted(maps.Keys(states)) {
 			s := states[node]
-			asked = asked || len(s.Settings) > 0
+			haveCatalog = haveCatalog || len(s.Settings) > 0
 			row, has := s.Parameter(name)
 			if has && (!ok || s.Primary) {
 				found, ok = row, true
 			}
 		}
 		switch {
-		case !asked: // the trial asks the program
+		case !haveCatalog: // the trial run asks the postgres binary
 		case ok && found.Context == "internal":
 			return fmt.Errorf("%s cannot be set: it tells how PostgreSQL was built or made", found.Name)
 		case ok:
@@ -260,7 +255,7 @@ func (p *plan) useCatalogue(names []string, states map[string]api.SettingsState)
 			p.rename(name, found.Name)
 		case strings.Contains(name, "."):
 			p.Warnings = append(p.Warnings, fmt.Sprintf("PostgreSQL does not know %s now: it counts once the extension is loaded", name))
-		case !p.isSet(name): // taken away, whatever it was
+		case !p.isSet(name): // any name may be unset
 		default:
 			return unknownParameter(name, states)
 		}
@@ -312,8 +307,8 @@ func unknownParameter(name string, states map[string]api.SettingsState) error {
 	return fmt.Errorf("PostgreSQL has no parameter %q: SELECT name FROM pg_settings lists them", name)
 }
 
-// hint adds the unit to PostgreSQL's complaint about a range, which is in it.
-func (p *plan) hint(text string, states map[string]api.SettingsState) string {
+// addUnitHint appends the parameter's unit to an out-of-range error.
+func (p *plan) addUnitHint(text string, states map[string]api.SettingsState) string {
 	if !strings.Contains(text, "outside the valid range") {
 		return text
 	}
@@ -327,10 +322,9 @@ func (p *plan) hint(text string, states map[string]api.SettingsState) string {
 	return text
 }
 
-// tellRestarts says which parameters need a restart on which nodes, and what to
-// know about it.
-func (p *plan) tellRestarts(names []string, states map[string]api.SettingsState) {
-	on := map[string]bool{}
+// recordRestarts records which parameters need a restart on which nodes, with any warnings.
+func (p *plan) recordRestarts(names []string, states map[string]api.SettingsState) {
+	nodes := map[string]bool{}
 	for _, name := range names {
 		if p.contexts[strings.ToLower(name)] != "postmaster" {
 			continue
@@ -345,22 +339,22 @@ func (p *plan) tellRestarts(names []string, states map[string]api.SettingsState)
 					p.Smaller = append(p.Smaller, name)
 				}
 			}
-			needed, on[node] = true, true
+			needed, nodes[node] = true, true
 		}
 		if needed {
 			p.Restart = append(p.Restart, name)
 		}
 	}
-	p.On = slices.Sorted(maps.Keys(on))
+	p.On = slices.Sorted(maps.Keys(nodes))
 	if len(p.Smaller) > 0 {
 		p.Warnings = append(p.Warnings, fmt.Sprintf("replicas can have a smaller %s only after the primary, which so does not switch over, but restarts in its place", strings.Join(p.Smaller, ", ")))
 	}
 }
 
-func (n *Settings) configPlanHandler(w http.ResponseWriter, r *http.Request) {
+func (n *Manager) configPlanHandler(w http.ResponseWriter, r *http.Request) {
 	var req api.SettingsRequest
 	err := api.Read(w, r, &req)
-	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the trial takes longer than a request may to arrive
+	_ = http.NewResponseController(w).SetReadDeadline(time.Time{}) // the trial run outlasts the read timeout
 	if err == nil {
 		err = n.RequireDataNode("has no PostgreSQL to ask")
 	}
@@ -371,28 +365,27 @@ func (n *Settings) configPlanHandler(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, p, err)
 }
 
-// ofBackups refuses to change how WAL is archived while pgha's backups rest on it.
-func ofBackups(parameters []string, on bool) error {
+// checkArchiveChanges refuses changes to WAL archiving while pgha's backups depend on it.
+func checkArchiveChanges(parameters []string, backupsEnabled bool) error {
 	for _, name := range parameters {
-		if on && archiving(name) {
+		if backupsEnabled && isArchiveParameter(name) {
 			return fmt.Errorf("%s cannot be changed while pgha makes backups, which rest on it: pgha backup off ends them", name)
 		}
 	}
 	return nil
 }
 
-// archiving says whether a parameter is about how WAL is archived.
-func archiving(name string) bool {
+func isArchiveParameter(name string) bool {
 	name = strings.ToLower(name)
 	return strings.HasPrefix(name, "archive_") && !strings.HasPrefix(name, "archive_cleanup")
 }
 
-// keepArchiving has a way back leave how WAL is archived as it is now: backups may have
-// begun since. So has a document what it does not name: pgha init has set it.
-func (p *plan) keepArchiving(document bool) (err error) {
+// preserveArchiving excludes WAL archiving parameters from a rollback, because backups may have been enabled since. For a
+// document it preserves only omitted parameters, which pgha init has set.
+func (p *plan) preserveArchiving(document bool) (err error) {
 	for _, d := range config.Compare(p.before, p.next) {
-		name, is := strings.CutPrefix(d.Key, config.ParameterPrefix)
-		if !is || !archiving(name) || document && d.New != "" {
+		name, ok := strings.CutPrefix(d.Key, config.ParameterPrefix)
+		if !ok || !isArchiveParameter(name) || document && d.New != "" {
 			continue
 		}
 		keep := config.Change{Key: d.Key, Value: d.Old}

@@ -1,5 +1,5 @@
-// Package settings changes the cluster's settings and shows them: each change is tried by
-// PostgreSQL before it is stored, and taken back when the nodes cannot follow it.
+// Package settings shows and changes the cluster's settings. PostgreSQL validates each change before it is stored, and a change
+// that the nodes cannot apply is rolled back.
 package settings
 
 import (
@@ -11,24 +11,24 @@ import (
 	"pgha/internal/ops"
 )
 
-// Settings are those of the cluster, as a data node can change them.
-type Settings struct {
+// Manager reads the cluster's settings and, on a data node, changes them.
+type Manager struct {
 	*node.Node
 	programs *programs.Manager
 }
 
 // New returns the component that changes settings. programs is nil on a witness.
-func New(n *node.Node, programs *programs.Manager) *Settings {
-	return &Settings{Node: n, programs: programs}
+func New(n *node.Node, programs *programs.Manager) *Manager {
+	return &Manager{Node: n, programs: programs}
 }
 
-// Operations are all that can be asked for.
-func (n *Settings) Operations() []ops.Spec {
-	return []ops.Spec{ops.Implement(api.OpConfig, ops.Lock|ops.DataNode, n.foretell, n.change)}
+// Operations lists the settings operations.
+func (n *Manager) Operations() []ops.Spec {
+	return []ops.Spec{ops.Implement(api.OpConfig, ops.Lock|ops.DataNode, n.planChange, n.change)}
 }
 
-// Endpoints are what the command line asks about them.
-func (n *Settings) Endpoints() []node.Endpoint {
+// Endpoints lists the settings endpoints for the CLI.
+func (n *Manager) Endpoints() []node.Endpoint {
 	return []node.Endpoint{
 		node.Operator.Allow("GET /v1/config", n.configHandler),
 		node.Operator.Allow("GET /v1/config/history", n.configHistoryHandler),
@@ -37,8 +37,7 @@ func (n *Settings) Endpoints() []node.Endpoint {
 	}
 }
 
-// foretell says what a change would come to.
-func (n *Settings) foretell(ctx context.Context, _ *node.Node, req api.SettingsRequest) (api.Plan, error) {
+func (n *Manager) planChange(ctx context.Context, _ *node.Node, req api.SettingsRequest) (api.Plan, error) {
 	p, err := n.planConfig(ctx, req)
 	if err != nil {
 		return api.Plan{}, err
@@ -46,8 +45,8 @@ func (n *Settings) foretell(ctx context.Context, _ *node.Node, req api.SettingsR
 	return p.Plan(), nil
 }
 
-// states asks every data node how far it is; who does not answer is not in the map.
-func (n *Settings) states(ctx context.Context) map[string]api.SettingsState {
+// nodeStates returns the settings state of each reachable data node.
+func (n *Manager) nodeStates(ctx context.Context) map[string]api.SettingsState {
 	out := map[string]api.SettingsState{}
 	for name, a := range programs.SettingsStateTask.RunOnAll(ctx, n.Node, node.None{}) {
 		if a.Err == nil {

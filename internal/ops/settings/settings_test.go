@@ -14,7 +14,7 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-func TestLacks(t *testing.T) {
+func TestPendingReason(t *testing.T) {
 	state := func(change func(*api.SettingsState)) api.SettingsState {
 		s := api.SettingsState{Rev: 5, HBALoaded: true, Settings: []api.PostgresSetting{
 			{Name: "work_mem", Setting: "9216", Shown: "9MB", Source: "configuration file"}, {Name: "max_connections", Setting: "100"},
@@ -27,7 +27,7 @@ func TestLacks(t *testing.T) {
 		name   string
 		state  api.SettingsState
 		wanted map[string]string
-		want   string // "" = it has taken them
+		want   string // "" if applied
 	}{
 		{"taken", state(func(*api.SettingsState) {}), wanted, ""},
 		{"an older round", state(func(s *api.SettingsState) { s.Rev = 4 }), wanted, "about to"},
@@ -46,14 +46,14 @@ func TestLacks(t *testing.T) {
 		}), wanted, "ALTER SYSTEM RESET work_mem"},
 		{"unknown to it", state(func(*api.SettingsState) {}), map[string]string{"ext.x": "1"}, ""},
 	} {
-		if got := lacks(c.state, 5, c.wanted, false); c.want == "" && got != "" || !strings.Contains(got, c.want) {
+		if got := pendingReason(c.state, 5, c.wanted, false); c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
-// While no PostgreSQL answers, its program alone says what it knows.
-func TestUseCatalogue(t *testing.T) {
+// If no server responds, validation is left to the postgres binary.
+func TestResolveParameters(t *testing.T) {
 	up := map[string]api.SettingsState{"n1": {Settings: []api.PostgresSetting{{Name: "DateStyle", Context: "user"}}}, "n2": {}}
 	for _, c := range []struct {
 		name, parameter string
@@ -65,7 +65,7 @@ func TestUseCatalogue(t *testing.T) {
 		{"all are down", "datestile", map[string]api.SettingsState{"n1": {}, "n2": {}}, "datestile", ""},
 	} {
 		p := plan{next: cluster.Settings{Postgres: map[string]string{c.parameter: "iso"}}}
-		err := p.useCatalogue([]string{c.parameter}, c.states)
+		err := p.resolveParameters([]string{c.parameter}, c.states)
 		if c.refusal != "" {
 			if err == nil || !strings.Contains(err.Error(), c.refusal) {
 				t.Errorf("%s: %v, want %q", c.name, err, c.refusal)
@@ -76,8 +76,8 @@ func TestUseCatalogue(t *testing.T) {
 	}
 }
 
-// The way back leaves alone what backups rest on, and brings back the rest.
-func TestKeepArchiving(t *testing.T) {
+// A rollback reverts everything except the parameters that backups depend on.
+func TestPreserveArchiving(t *testing.T) {
 	settings := func(postgres, n1 map[string]string) cluster.Settings {
 		return cluster.Settings{Postgres: postgres, Nodes: map[string]cluster.NodeSettings{"n1": {Postgres: n1}}}
 	}
@@ -86,7 +86,7 @@ func TestKeepArchiving(t *testing.T) {
 		next:   settings(map[string]string{"Archive_Command": "cp %p /x"}, map[string]string{"archive_timeout": "1h", "jit": "off"}),
 	}
 	document := p
-	if err := errors.Join(p.keepArchiving(false), document.keepArchiving(true)); err != nil {
+	if err := errors.Join(p.preserveArchiving(false), document.preserveArchiving(true)); err != nil {
 		t.Fatal(err)
 	}
 	want := settings(map[string]string{"archive_mode": "on", "Archive_Command": "cp %p /x"}, map[string]string{"archive_timeout": "1h", "jit": "off"})
@@ -99,18 +99,18 @@ func TestKeepArchiving(t *testing.T) {
 	if len(p.Warnings) != 3 || !strings.HasPrefix(p.Warnings[1], "archive_mode stays") {
 		t.Errorf("it says %q", p.Warnings)
 	}
-	if err := ofBackups(p.changedParameters(), true); err != nil {
+	if err := checkArchiveChanges(p.changedParameters(), true); err != nil {
 		t.Error(err)
 	}
 }
 
-// A PostgreSQL that served before the change has to serve with it.
-func TestEnded(t *testing.T) {
+// A server that was serving before the change must still serve after it.
+func TestOutageReason(t *testing.T) {
 	for _, c := range []struct {
-		name         string
-		state        api.SettingsState
-		served, late bool
-		lacks, want  string
+		name                 string
+		state                api.SettingsState
+		wasServing, timedOut bool
+		wantPending, want    string
 	}{
 		{"lets nobody in", api.SettingsState{Rev: 5, Shut: `could not access file "x"`}, true, false, "not answer", `n1 lets nobody in with it: could not access file "x"`},
 		{"let nobody in before", api.SettingsState{Rev: 5, Shut: `could not access file "x"`}, false, true, "", ""},
@@ -119,11 +119,11 @@ func TestEnded(t *testing.T) {
 		{"ended for another reason", api.SettingsState{Rev: 4, Shut: "x"}, true, true, "about to", ""},
 		{"serves", api.SettingsState{Rev: 5, HBALoaded: true, Settings: []api.PostgresSetting{{}}}, true, true, "", ""},
 	} {
-		if got := lacks(c.state, 5, nil, c.served); c.lacks == "" && got != "" || !strings.Contains(got, c.lacks) {
-			t.Errorf("%s: it lacks %q, want %q", c.name, got, c.lacks)
+		if got := pendingReason(c.state, 5, nil, c.wasServing); c.wantPending == "" && got != "" || !strings.Contains(got, c.wantPending) {
+			t.Errorf("%s: it lacks %q, want %q", c.name, got, c.wantPending)
 		}
-		p := plan{served: map[string]bool{"n1": c.served}}
-		if got := p.ended(map[string]api.SettingsState{"n1": c.state}, 5, c.late); c.want == "" && got != "" || !strings.Contains(got, c.want) {
+		p := plan{wasServing: map[string]bool{"n1": c.wasServing}}
+		if got := p.outageReason(map[string]api.SettingsState{"n1": c.state}, 5, c.timedOut); c.want == "" && got != "" || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
@@ -144,7 +144,7 @@ func TestPoolerWarnings(t *testing.T) {
 	}
 }
 
-// Rows of the nodes become one where they are alike.
+// Rows that are equal on all nodes are merged.
 func TestMergeParameters(t *testing.T) {
 	node := func(sized, own string, pending bool) api.SettingsState {
 		return api.SettingsState{

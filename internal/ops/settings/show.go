@@ -14,12 +14,10 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// lookTimeout bounds the look at PostgreSQL's settings.
-const lookTimeout = 5 * time.Second
+const queryTimeout = 5 * time.Second
 
-// config returns the settings: the cluster's as they are stored, PostgreSQL's as
-// the data nodes have them. A witness knows the stored ones alone.
-func (n *Settings) config(ctx context.Context) (api.SettingsView, error) {
+// view returns the stored cluster settings and the data nodes' effective PostgreSQL parameters. A witness knows only the stored settings.
+func (n *Manager) view(ctx context.Context) (api.SettingsView, error) {
 	var v api.SettingsView
 	store, err := n.Store()
 	if err != nil {
@@ -35,7 +33,7 @@ func (n *Settings) config(ctx context.Context) (api.SettingsView, error) {
 		v.Values = append(v.Values, config.StoredValues(s)...)
 		return v, nil
 	}
-	states := n.states(ctx)
+	states := n.nodeStates(ctx)
 	for _, name := range n.DataNodes() {
 		if _, ok := states[name]; !ok {
 			v.Silent = append(v.Silent, name)
@@ -43,8 +41,8 @@ func (n *Settings) config(ctx context.Context) (api.SettingsView, error) {
 	}
 	for _, name := range slices.Sorted(maps.Keys(states)) {
 		c := config.Value{Key: config.KeyMemory, Node: name, Value: config.FormatBytes(states[name].Memory), Where: "node " + name + " (pgha.yml, or all of the host's)"}
-		if own := s.Nodes[name].Memory; own != "" {
-			c.Value, c.Where = own, "node "+name
+		if override := s.Nodes[name].Memory; override != "" {
+			c.Value, c.Where = override, "node "+name
 		}
 		v.Values = append(v.Values, c)
 	}
@@ -53,8 +51,7 @@ func (n *Settings) config(ctx context.Context) (api.SettingsView, error) {
 	return v, nil
 }
 
-// mergeParameters makes one row of what all nodes have alike, and a row a node of
-// what differs.
+// mergeParameters returns one row for a parameter that is equal on all nodes, and otherwise one row per node.
 func mergeParameters(states map[string]api.SettingsState) []config.Value {
 	rows := map[string]map[string]config.Value{} // by key and node
 	put := func(node string, c config.Value) {
@@ -68,14 +65,14 @@ func mergeParameters(states map[string]api.SettingsState) []config.Value {
 			put(node, config.Value{Key: config.ParameterPrefix + row.Name, Value: row.Shown, Where: "PostgreSQL's default", Quiet: true})
 		}
 		for _, p := range s.Parameters {
-			put(node, valueOf(s, node, p))
+			put(node, managedValue(s, node, p))
 		}
 		for _, f := range s.Foreign {
 			c := config.Value{Key: config.ParameterPrefix + f.Name, Value: f.Value, Where: "not by pgha: " + f.Where, Quiet: f.Where == "postgresql.base.conf"}
 			if row, ok := s.Parameter(f.Name); ok && row.Pending {
 				c.Restart = []string{node}
 			} else if ok {
-				c.Value = row.Shown // Patroni's key may have it as true where PostgreSQL has on
+				c.Value = row.Shown // Patroni may store "true" where PostgreSQL shows "on"
 			}
 			put(node, c)
 		}
@@ -87,15 +84,15 @@ func mergeParameters(states map[string]api.SettingsState) []config.Value {
 	return out
 }
 
-// valueOf is a parameter that pgha sets, with the name that PostgreSQL uses.
-func valueOf(s api.SettingsState, node string, p patroni.Parameter) config.Value {
+// managedValue returns the row for a parameter that pgha sets, in PostgreSQL's spelling.
+func managedValue(s api.SettingsState, node string, p patroni.Parameter) config.Value {
 	c := config.Value{Key: config.ParameterPrefix + p.Name, Value: p.Value, Where: string(p.Origin), Quiet: p.Owned || p.Origin == patroni.OriginDefault}
 	if p.Origin == patroni.OriginNode {
 		c.Where = "node " + node
 	}
 	if row, ok := s.Parameter(p.Name); ok {
 		c.Key = config.ParameterPrefix + row.Name
-		// A replica is started with no less than its primary has.
+		// A replica starts with at least the primary's value.
 		if row.Pending || patroni.MustNotShrink(row.Name) && row.Setting != p.Value {
 			c.Restart = []string{node}
 		}
@@ -103,10 +100,10 @@ func valueOf(s api.SettingsState, node string, p patroni.Parameter) config.Value
 	return c
 }
 
-func mergeRows(nodes map[string]config.Value, all int) []config.Value {
+func mergeRows(nodes map[string]config.Value, nodeCount int) []config.Value {
 	names := slices.Sorted(maps.Keys(nodes))
 	first := nodes[names[0]]
-	same := len(names) == all
+	same := len(names) == nodeCount
 	var restart []string
 	for _, name := range names {
 		same = same && nodes[name].Value == first.Value && nodes[name].Where == first.Where
@@ -125,15 +122,15 @@ func mergeRows(nodes map[string]config.Value, all int) []config.Value {
 	return out
 }
 
-func (n *Settings) configHandler(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), 3*lookTimeout)
+func (n *Manager) configHandler(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), 3*queryTimeout)
 	defer cancel()
-	v, err := n.config(ctx)
+	v, err := n.view(ctx)
 	api.Reply(w, v, err)
 }
 
-func (n *Settings) configDocumentHandler(w http.ResponseWriter, r *http.Request) {
-	ctx, cancel := context.WithTimeout(r.Context(), 3*lookTimeout)
+func (n *Manager) configDocumentHandler(w http.ResponseWriter, r *http.Request) {
+	ctx, cancel := context.WithTimeout(r.Context(), 3*queryTimeout)
 	defer cancel()
 	d, err := func() (d api.SettingsDocument, err error) {
 		store, err := n.Store()
@@ -144,7 +141,7 @@ func (n *Settings) configDocumentHandler(w http.ResponseWriter, r *http.Request)
 		if err != nil {
 			return d, err
 		}
-		v, err := n.config(ctx)
+		v, err := n.view(ctx)
 		if err != nil {
 			return d, err
 		}

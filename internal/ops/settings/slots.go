@@ -10,9 +10,8 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// levelForSlots refuses a wal_level with which a node's PostgreSQL would not start,
-// for it has logical slots. level is "" when it does not change.
-func levelForSlots(node, level string, slots []string) error {
+// checkWALLevel refuses a wal_level at which a node with logical slots would not start. level is "" if unchanged.
+func checkWALLevel(node, level string, slots []string) error {
 	if level == "" || level == "logical" || len(slots) == 0 {
 		return nil
 	}
@@ -20,21 +19,20 @@ func levelForSlots(node, level string, slots []string) error {
 		node, level, strings.Join(slots, ", "), slots[0])
 }
 
-// roomForKept refuses fewer slots or prepared transactions than a node has, with which
-// its PostgreSQL would not start.
-func roomForKept(node string, wanted map[string]string, s api.SettingsState) error {
-	if most, err := strconv.Atoi(wanted["max_replication_slots"]); err == nil && most < s.Slots {
-		return fmt.Errorf("%s would not start with max_replication_slots=%d, because it has %d replication slots: pgha psql --node %s -c \"SELECT slot_name, active FROM pg_replication_slots\" lists them", node, most, s.Slots, node)
+// checkCapacity refuses limits below a node's number of slots or prepared transactions, because PostgreSQL would not start.
+func checkCapacity(node string, wanted map[string]string, s api.SettingsState) error {
+	if limit, err := strconv.Atoi(wanted["max_replication_slots"]); err == nil && limit < s.Slots {
+		return fmt.Errorf("%s would not start with max_replication_slots=%d, because it has %d replication slots: pgha psql --node %s -c \"SELECT slot_name, active FROM pg_replication_slots\" lists them", node, limit, s.Slots, node)
 	}
-	if most, err := strconv.Atoi(wanted["max_prepared_transactions"]); err == nil && most < s.Prepared {
-		return fmt.Errorf("%s would not start with max_prepared_transactions=%d, because it has %d: COMMIT PREPARED or ROLLBACK PREPARED what pgha psql -c \"SELECT gid, database FROM pg_prepared_xacts\" lists", node, most, s.Prepared)
+	if limit, err := strconv.Atoi(wanted["max_prepared_transactions"]); err == nil && limit < s.Prepared {
+		return fmt.Errorf("%s would not start with max_prepared_transactions=%d, because it has %d: COMMIT PREPARED or ROLLBACK PREPARED what pgha psql -c \"SELECT gid, database FROM pg_prepared_xacts\" lists", node, limit, s.Prepared)
 	}
 	return nil
 }
 
-// notLogical refuses a new physical slot by the name of a logical one that a node has:
-// Patroni would drop that for it, with all that its reader has not read.
-func notLogical(node string, before, next, logical []string) error {
+// checkLogicalSlotConflict refuses a new physical slot named like an existing logical slot. Patroni would drop the logical slot,
+// and its unconsumed changes would be lost.
+func checkLogicalSlotConflict(node string, before, next, logical []string) error {
 	for _, slot := range next {
 		if slices.Contains(logical, slot) && !slices.Contains(before, slot) {
 			return fmt.Errorf("slot %s is a logical one on %s, which goes with the primary without a setting: choose another name for a physical slot", slot, node)
@@ -43,9 +41,8 @@ func notLogical(node string, before, next, logical []string) error {
 	return nil
 }
 
-// checkSlots refuses slots that have a member's name, and says what becomes of those
-// that are taken out.
-func (n *Settings) checkSlots(p *plan) error {
+// checkSlots refuses slots named like a member, and warns that slots removed from the settings are not dropped.
+func (n *Manager) checkSlots(p *plan) error {
 	for _, slot := range p.next.Slots {
 		for _, m := range n.World().Members {
 			if patroni.SlotName(m.Name) == slot {

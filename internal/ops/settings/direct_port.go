@@ -12,15 +12,15 @@ import (
 )
 
 // checkDirectPort refuses a new direct port that a data node cannot open.
-func (n *Settings) checkDirectPort(ctx context.Context, p *plan) error {
+func (n *Manager) checkDirectPort(ctx context.Context, p *plan) error {
 	port := p.next.DirectPort
 	if port == 0 || port == p.before.DirectPort {
 		return nil
 	}
-	answers := programs.CheckDirectPortTask.RunOnAll(ctx, n.Node, programs.DirectPortRequest{Port: port})
-	for _, name := range slices.Sorted(maps.Keys(answers)) {
+	results := programs.CheckDirectPortTask.RunOnAll(ctx, n.Node, programs.DirectPortRequest{Port: port})
+	for _, name := range slices.Sorted(maps.Keys(results)) {
 		var refusal *cluster.Error
-		if err := answers[name].Err; errors.As(err, &refusal) {
+		if err := results[name].Err; errors.As(err, &refusal) {
 			return refusal
 		} else if err != nil {
 			p.Warnings = append(p.Warnings, fmt.Sprintf("%s does not answer: port %d was not checked there", name, port))
