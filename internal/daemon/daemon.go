@@ -320,7 +320,7 @@ func (n *Daemon) components() []component {
 			component{"remove what restores have moved aside", n.restores.RunFormerDataCleanup},
 			component{"check that backups can be restored", func(ctx context.Context) error { return n.restores.RunCheckScheduler(ctx, n.runner) }},
 			component{"carry out switchovers", func(ctx context.Context) error {
-				return switchover.CarryOut(ctx, n.Node, n.runner, n.keeper.IsPrimary)
+				return switchover.RunScheduler(ctx, n.Node, n.runner, n.keeper.IsPrimary)
 			}},
 			component{"carry on a major upgrade", n.majorUpgrades.RunPhaseLoop},
 			component{"replace the CA in its last days", func(ctx context.Context) error { return n.secrets.RunAutoRotation(ctx, n.runner, n.keeper.IsPrimary) }},

@@ -137,7 +137,7 @@ func (n *Daemon) observe(ctx context.Context) (node.World, error) {
 		}
 		w.JoinOpen = w.Tokens > 0
 		w.Members, w.Settings, w.SettingsRev = members, settings, rev
-		if w.Planned, err = switchover.Planned(ctx, store); err != nil {
+		if w.Planned, err = switchover.ReadSchedule(ctx, store); err != nil {
 			return err
 		}
 		for _, read := range []func(context.Context, *cluster.Reader, *node.World) error{

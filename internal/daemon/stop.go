@@ -62,7 +62,7 @@ func (n *Daemon) switchOverBeforeStop(ctx context.Context, reason systemd.StopRe
 			return nil
 		}
 		n.Event(api.EventRole, n.Config.Name, api.ActorPgha, "the node is to stop (%s): handing the primary over to %s first", reason, target)
-		_, err = switchover.Move(ctx, n.Node, ops.NewLogReporter(n.Log, "hand-over before the stop"), target, false)
+		_, err = switchover.Execute(ctx, n.Node, ops.NewLogReporter(n.Log, "hand-over before the stop"), target, false)
 		return err
 	})
 	if err != nil {

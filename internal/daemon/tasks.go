@@ -46,7 +46,7 @@ func (n *Daemon) registerTasks() {
 	switchover.HoldTask.Register(n.Node, func(ctx context.Context, req switchover.HoldRequest) (node.None, error) {
 		return n.keeper.PrepareStop(ctx, req)
 	})
-	switchover.LetGoTask.Register(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
+	switchover.ReleaseTask.Register(n.Node, func(ctx context.Context, _ node.None) (switchover.HoldResult, error) {
 		return n.keeper.ReleaseHold(ctx)
 	})
 	settings.PreparePoolerTask.Register(n.Node, func(ctx context.Context, _ node.None) (none node.None, err error) {

@@ -21,7 +21,7 @@ import (
 
 const (
 	// plannedStopTimeout is how long Patroni may take to stop PostgreSQL. It writes a checkpoint first.
-	plannedStopTimeout = switchover.CheckpointTimeout + switchover.HeldFor
+	plannedStopTimeout = switchover.CheckpointTimeout + switchover.HoldTimeout
 	// longTransaction is the age from which a transaction is drained before the hold, so that other clients need not wait for it.
 	longTransaction = 300 * time.Millisecond
 	// maxHold limits how long new connections wait for a transaction that began just before the hold.
@@ -175,7 +175,7 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 	// PgBouncer needs up to a third of a second, so empty it once while clients still run. The second call has almost nothing
 	// left to close.
 	g.host.Programs.DrainPoolers(ctx)
-	if err := g.Kernel.HoldConnections(ctx, maxHold+switchover.HeldFor); err != nil {
+	if err := g.Kernel.HoldConnections(ctx, maxHold+switchover.HoldTimeout); err != nil {
 		return err
 	}
 	g.host.Programs.DrainPoolers(ctx)
@@ -190,7 +190,7 @@ func (g *Keeper) quiesce(ctx context.Context, c *pgx.Conn) error {
 
 // drain waits for long transactions or, once new connections are held, for all clients.
 func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bool) (r switchover.HoldResult, err error) {
-	ctx, cancel := context.WithTimeoutCause(ctx, p.drainTimeout+maxOneShotAge+switchover.HeldFor, errors.New("the sessions have not ended in time"))
+	ctx, cancel := context.WithTimeoutCause(ctx, p.drainTimeout+maxOneShotAge+switchover.HoldTimeout, errors.New("the sessions have not ended in time"))
 	defer cancel()
 	o := drainObservation{drainTimeout: p.drainTimeout, held: held}
 	start, emptyPolls := time.Now(), 0
@@ -227,7 +227,7 @@ func (g *Keeper) drain(ctx context.Context, c *pgx.Conn, p *plannedStop, held bo
 
 // releaseAfterSwitchover releases the hold as soon as another node is the primary, because new connections are then meant for a replica.
 func (g *Keeper) releaseAfterSwitchover() {
-	ctx, cancel := context.WithTimeout(context.Background(), switchover.HeldFor)
+	ctx, cancel := context.WithTimeout(context.Background(), switchover.HoldTimeout)
 	defer cancel()
 	for g.Gate.Status().Self && node.Sleep(ctx, 50*time.Millisecond) {
 	}

@@ -83,7 +83,7 @@ func hookScript(p config.Paths) string { return filepath.Join(p.PatroniDir(), "h
 const promoteHookTimeout = restartLeaseTTL + 30*time.Second
 
 // stopHookTimeout is how long Patroni waits at most before stopping PostgreSQL; see [Keeper.quiesce].
-const stopHookTimeout = maxHold + switchover.HeldFor
+const stopHookTimeout = maxHold + switchover.HoldTimeout
 
 // InstallHooks writes the hook script and returns the commands for Patroni to run.
 func InstallHooks(p config.Paths) (programs.Hooks, error) {

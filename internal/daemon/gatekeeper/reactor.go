@@ -370,7 +370,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 			ctx, cancel := context.WithTimeout(ctx, time.Minute)
 			defer cancel()
 			run := ops.NewLogReporter(r.g.n.Log, api.CodeDiskSwitchover.Label())
-			_, err := switchover.Move(ctx, r.g.n, run, candidate, false)
+			_, err := switchover.Execute(ctx, r.g.n, run, candidate, false)
 			r.g.n.ProblemContext(ctx, api.CodeDiskSwitchover, err)
 			if err != nil && run.AbortState == "" { // never started (for example, no replica is in sync), and the disk keeps filling
 				switchedAt = now - minSwitchoverInterval + switchoverRetryDelay

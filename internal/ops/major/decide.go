@@ -71,8 +71,8 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 		return refuse("PostgreSQL %d runs, and no data goes back to %d by itself: where it came from there, pgha upgrade postgres --back", from, to)
 	case o.Paused:
 		return refuse("automatic failover is paused: pgha resume first")
-	case o.UnderWay != "":
-		return refuse("Patroni has been asked for %s already: wait until it is over", o.UnderWay)
+	case o.PendingRequest != "":
+		return refuse("Patroni has been asked for %s already: wait until it is over", o.PendingRequest)
 	case o.health != api.Healthy:
 		return refuse("the cluster is %s, and an upgrade takes a healthy one: %s", o.health, o.verdict)
 	}

@@ -65,7 +65,7 @@ func TestDecideReady(t *testing.T) {
 		{"it runs already", 17, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "runs already"},
 		{"down", 16, func(o *observation) { editFacts(o, "n1", func(f *Facts) { f.Major = 17 }) }, "no data goes back"},
 		{"paused", 17, func(o *observation) { o.Paused = true }, "pgha resume"},
-		{"asked for something else", 17, func(o *observation) { o.UnderWay = "a restart" }, "a restart"},
+		{"asked for something else", 17, func(o *observation) { o.PendingRequest = "a restart" }, "a restart"},
 		{"not healthy", 17, func(o *observation) { o.health, o.verdict = api.Degraded, "w does not answer" }, "w does not answer"},
 		{"nobody to keep the old data", 17, func(o *observation) { o.Members[1].Sync = false }, "not in sync"},
 		{"two versions", 17, func(o *observation) { editFacts(o, "n2", func(f *Facts) { f.Major = 14 }) }, "one major version"},

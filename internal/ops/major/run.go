@@ -258,7 +258,7 @@ func (m *Upgrader) cutOver(ctx context.Context, n *node.Node, run *ops.Run, prim
 			return fmt.Errorf("prepare %s: %w", name, a.Err)
 		}
 	}
-	releaseClients := switchover.Hold(ctx, n, run, primary)
+	releaseClients := switchover.HoldConnections(ctx, n, run, primary)
 	defer releaseClients()
 	state, err := m.transition(ctx, phasePrepare, func(state *upgradeState) { state.Phase, state.Cutover = phaseHalt, time.Now().UTC() })
 	if err != nil {
@@ -354,7 +354,7 @@ func (m *Upgrader) abortAndWait(ctx context.Context, run *ops.Run, cause error) 
 
 // waitForCompletion reports progress until the upgrade or rollback ends, or this daemon must restart.
 func (m *Upgrader) waitForCompletion(ctx context.Context, run *ops.Run, out *api.MajorResult) error {
-	wake := switchover.Waker(m.n)
+	wake := switchover.NewPatroniWaker(m.n)
 	served := false
 	return ops.PollUntil(ctx, run, outagePollInterval, "wait for the upgrade of PostgreSQL", func(ctx context.Context) (string, bool, error) {
 		state, _, err := m.state.Fetch(ctx)
@@ -409,7 +409,7 @@ func (m *Upgrader) rollBack(ctx context.Context, run *ops.Run, o preflight, disc
 	}
 	if l.Serving() != "" {
 		if primary, err := m.n.Member(l.Serving()); err == nil {
-			defer switchover.Hold(ctx, m.n, run, primary)()
+			defer switchover.HoldConnections(ctx, m.n, run, primary)()
 		}
 	}
 	if state, err = m.transition(ctx, phasePrepareRollback, func(state *upgradeState) { state.Phase, state.LastPrimary = phaseRollbackHalt, l.Record.Owner }); err != nil {

@@ -121,7 +121,7 @@ func (ms *Manager) deleteNodeState(ctx context.Context, store *cluster.Store, d 
 	}
 	// A witness may not call Patroni, which then sees the change in its next cycle.
 	if w := ms.n.World(); w.Secrets != nil {
-		switchover.Waker(ms.n)(ctx, w.View.Leader)
+		switchover.NewPatroniWaker(ms.n)(ctx, w.View.Leader)
 	}
 	return nil
 }

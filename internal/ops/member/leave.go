@@ -83,7 +83,7 @@ func (ms *Manager) leave(ctx context.Context, steps ops.Steps, r leaveOptions) e
 		return nil
 	}
 	if o.leader {
-		if err := switchover.HandOver(ctx, ms.n, steps.Report, ""); err != nil {
+		if err := switchover.Run(ctx, ms.n, steps.Report, ""); err != nil {
 			return err
 		}
 	}

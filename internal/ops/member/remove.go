@@ -88,7 +88,7 @@ func (ms *Manager) remove(ctx context.Context, _ *node.Node, o *ops.Run, req api
 func (ms *Manager) retire(ctx context.Context, o *ops.Run, m cluster.Member, obs removeObservation, allowEven bool) (notified bool, err error) {
 	if obs.leader {
 		o.Report("%s is the primary: switching over first", m.Name)
-		if err := switchover.HandOver(ctx, ms.n, o.Report, ""); err != nil {
+		if err := switchover.Run(ctx, ms.n, o.Report, ""); err != nil {
 			return false, err
 		}
 	}

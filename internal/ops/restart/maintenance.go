@@ -108,7 +108,7 @@ func runMaintenance(ctx context.Context, n *node.Node, o *ops.Run, req api.Maint
 	}
 	switch action {
 	case maintenanceSwitchover:
-		if _, err := switchover.Move(ctx, n, o, "", true); err != nil {
+		if _, err := switchover.Execute(ctx, n, o, "", true); err != nil {
 			return nil, err
 		}
 		o.IfAborted("the primary has switched over; %s is not in maintenance yet: repeat the command", req.Node)
@@ -168,7 +168,7 @@ func checkPatroniTags(v patroni.ClusterView, m cluster.Member) (applied, running
 
 // waitInMaintenance waits until Patroni has applied a node's maintenance tags and no commit waits for the node.
 func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
-	wake := switchover.Waker(n)
+	wake := switchover.NewPatroniWaker(n)
 	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" has taken notice", func(ctx context.Context) (string, bool, error) {
 		m, l, err := readMember(ctx, n, name)
 		applied, running := checkPatroniTags(l.View, m)
@@ -198,7 +198,7 @@ func waitInMaintenance(ctx context.Context, n *node.Node, o *ops.Run, name strin
 
 // waitInService waits until a node has resumed its role after maintenance.
 func waitInService(ctx context.Context, n *node.Node, o *ops.Run, name string) error {
-	wake := switchover.Waker(n)
+	wake := switchover.NewPatroniWaker(n)
 	return ops.PollUntil(ctx, o, 100*time.Millisecond, "wait until "+name+" takes its part again", func(ctx context.Context) (string, bool, error) {
 		m, l, err := readMember(ctx, n, name)
 		applied, running := checkPatroniTags(l.View, m)

@@ -37,8 +37,8 @@ func decideReinit(o switchover.Observation, name string) error {
 		return cluster.Errorf(cluster.CodeConflict, "the pgha of %s does not answer: bring it back first", name)
 	case o.Paused:
 		return cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and Patroni copies nothing meanwhile: pgha resume first")
-	case o.UnderWay != "":
-		return cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.UnderWay)
+	case o.PendingRequest != "":
+		return cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.PendingRequest)
 	}
 	return nil
 }
@@ -115,7 +115,7 @@ func reinit(ctx context.Context, n *node.Node, op *ops.Run, req api.ReinitReques
 	if err := watchCopy(ctx, n, op, from, m, before.PostmasterStart); err != nil {
 		return api.ReinitResult{}, err
 	}
-	if err := switchover.WaitFollows(ctx, n, op, from.Async, req.Node, from.Leader); err != nil {
+	if err := switchover.WaitFollowing(ctx, n, op, from.Async, req.Node, from.Leader); err != nil {
 		return api.ReinitResult{}, err
 	}
 	if r.Aside != "" {

@@ -78,8 +78,8 @@ func decideRestart(o restartObservation, req api.RestartRequest) (restartPlan, e
 		return p, cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: the data nodes are %s", req.Node, strings.Join(data, ", "))
 	case o.Leader == "":
 		return p, cluster.Errorf(cluster.CodeConflict, "there is no primary now, and no restart can fix that: see pgha status")
-	case o.UnderWay != "":
-		return p, cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.UnderWay)
+	case o.PendingRequest != "":
+		return p, cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over", o.PendingRequest)
 	case req.Rolling && o.Paused:
 		return p, cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody can take over meanwhile: pgha resume first, or restart the nodes one by one by their names")
 	}
@@ -312,7 +312,7 @@ func requestRestart(ctx context.Context, n *node.Node, steps ops.Steps, leader s
 		steps.Report("%s: without it: %v", m.Name, err)
 	}
 	if m.Name == leader {
-		defer switchover.Hold(ctx, n, steps, m)()
+		defer switchover.HoldConnections(ctx, n, steps, m)()
 	}
 	steps.Report("%s: restarting PostgreSQL", m.Name)
 	steps.IfAborted("PostgreSQL on %s was asked to restart, and does it by itself: pgha status", m.Name)
@@ -353,7 +353,7 @@ func restartReplica(ctx context.Context, n *node.Node, steps ops.Steps, async bo
 	if err := requestRestart(ctx, n, steps, leader, m); err != nil {
 		return err
 	}
-	return switchover.WaitFollows(ctx, n, steps, async, name, leader)
+	return switchover.WaitFollowing(ctx, n, steps, async, name, leader)
 }
 
 // restartPrimary restarts the primary in place and waits until it accepts writes.
@@ -367,7 +367,7 @@ func restartPrimary(ctx context.Context, n *node.Node, steps ops.Steps, name str
 		return err
 	}
 	return ops.PollUntil(ctx, steps, 200*time.Millisecond, "wait until "+name+" takes writes", func(ctx context.Context) (string, bool, error) {
-		if r, err := n.FetchReport(ctx, m); err == nil && switchover.TakesWrites(r) {
+		if r, err := n.FetchReport(ctx, m); err == nil && switchover.AcceptsWrites(r) {
 			steps.Report("%s takes writes again; the restart took %s", name, time.Since(start).Round(100*time.Millisecond))
 			steps.IfAborted("PostgreSQL on %s has restarted", name)
 			return "", true, nil
@@ -435,7 +435,7 @@ func restartBySwitchover(ctx context.Context, n *node.Node, steps ops.Steps, asy
 	if err := waitSuccessor(ctx, n, steps); err != nil {
 		return "", err
 	}
-	r, err := switchover.Move(ctx, n, steps, "", true)
+	r, err := switchover.Execute(ctx, n, steps, "", true)
 	if err != nil {
 		return r.To, err
 	}

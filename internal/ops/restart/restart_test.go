@@ -56,7 +56,7 @@ func TestDecideRestart(t *testing.T) {
 		"an unknown node":         {req: api.RestartRequest{Node: "n9"}, wantErr: "the cluster has n1, n2, w"},
 		"a witness":               {req: api.RestartRequest{Node: "w"}, wantErr: "w is a witness and has no PostgreSQL: the data nodes are n1, n2"},
 		"no primary":              {change: func(o *restartObservation) { o.Leader = "" }, req: all, wantErr: "no primary"},
-		"a switchover under way":  {change: func(o *restartObservation) { o.UnderWay = "a switchover" }, req: api.RestartRequest{Node: "n2"}, wantErr: "already"},
+		"a switchover under way":  {change: func(o *restartObservation) { o.PendingRequest = "a switchover" }, req: api.RestartRequest{Node: "n2"}, wantErr: "already"},
 		"paused, rolling":         {change: func(o *restartObservation) { o.Paused = true }, req: all, wantErr: "pgha resume first"},
 		"paused, one by name":     {change: func(o *restartObservation) { o.Paused = true }, req: api.RestartRequest{Node: "n2"}, want: restartPlan{replicas: []string{"n2"}}},
 		"a replica that is away":  {change: func(o *restartObservation) { o.Members[1].Reachable = false }, req: all, wantErr: "the pgha of n2 does not answer"},
@@ -131,7 +131,7 @@ func TestDecideReinit(t *testing.T) {
 		"the last copy":          {name: "n2", change: func(o *switchover.Observation) { o.Leader = "" }, wantErr: "may be the last copy"},
 		"a silent pgha":          {name: "n2", change: func(o *switchover.Observation) { o.Members[1].Reachable = false }, wantErr: "does not answer"},
 		"paused":                 {name: "n2", change: func(o *switchover.Observation) { o.Paused = true }, wantErr: "pgha resume"},
-		"a switchover under way": {name: "n2", change: func(o *switchover.Observation) { o.UnderWay = "a switchover" }, wantErr: "wait"},
+		"a switchover under way": {name: "n2", change: func(o *switchover.Observation) { o.PendingRequest = "a switchover" }, wantErr: "wait"},
 	} {
 		o := healthyCluster().Observation
 		if tc.change != nil {

@@ -621,7 +621,7 @@ func (r *Manager) abort(ctx context.Context, n *node.Node, run *ops.Run, nodeRem
 
 // awaitPrimary waits until the named node serves clients.
 func awaitPrimary(ctx context.Context, n *node.Node, run *ops.Run, name string) error {
-	wake, since := switchover.Waker(n), time.Now()
+	wake, since := switchover.NewPatroniWaker(n), time.Now()
 	return ops.PollUntil(ctx, run, 200*time.Millisecond, "wait for PostgreSQL on "+name, func(ctx context.Context) (string, bool, error) {
 		if l, err := n.Leadership(ctx); err == nil && l.Serving() == name {
 			return "", true, nil
@@ -655,7 +655,7 @@ func (r *Manager) finish(ctx context.Context, n *node.Node, run *ops.Run, m clus
 			continue
 		}
 		waitCtx, cancel := context.WithTimeoutCause(ctx, replicaFollowTimeout, fmt.Errorf("not within %s", replicaFollowTimeout))
-		err := switchover.WaitFollows(waitCtx, n, run, n.World().Settings.Async, other.Name, op.Node)
+		err := switchover.WaitFollowing(waitCtx, n, run, n.World().Settings.Async, other.Name, op.Node)
 		cancel()
 		if ctx.Err() != nil {
 			return out, err

@@ -21,45 +21,45 @@ import (
 // forcedTimelineDistance leaves room for promotions that a lost node made but could not record in etcd.
 const forcedTimelineDistance = 10
 
-// failoverObservation is what decideFailover looks at.
+// failoverObservation is the input to decideFailover.
 type failoverObservation struct {
-	serving string // a primary that serves; "" = there is none
-	paused  bool
-	async   bool
-	last    string   // the node that had every acknowledged commit last
-	syncOf  string   // whose sync key it is
-	standby []string // who is in it, each with every acknowledged commit; nil when that is not sure
-	optime  uint64   // the last primary's position as it reported it last
-	system  string   // the identifier of the cluster's database; "" = not known
-	members []api.MemberStatus
+	serving      string // the serving primary, or ""
+	paused       bool
+	async        bool
+	lastPrimary  string   // the last node that had every acknowledged commit
+	syncLeader   string   // the leader named in Patroni's sync key
+	syncStandbys []string // each has every acknowledged commit; nil if not guaranteed
+	optime       uint64   // the last primary's last reported LSN
+	systemID     string   // database system identifier; "" if unknown
+	members      []api.MemberStatus
 }
 
-// candidates judges each data node, the best first.
+// candidates evaluates the data nodes and returns the best first.
 func (o failoverObservation) candidates() []api.Candidate {
 	head := o.optime
 	for _, m := range o.members {
 		head = max(head, m.LSN)
 	}
-	last := cmp.Or(o.last, "the last primary")
+	last := cmp.Or(o.lastPrimary, "the last primary")
 	var out []api.Candidate
 	for _, m := range o.members {
 		if m.Role != cluster.RoleData {
 			continue
 		}
-		c := api.Candidate{Name: m.Name, State: m.State, Timeline: m.Timeline, LSN: m.LSN, LagBytes: -1, Sync: slices.Contains(o.standby, m.Name)}
+		c := api.Candidate{Name: m.Name, State: m.State, Timeline: m.Timeline, LSN: m.LSN, LagBytes: -1, Sync: slices.Contains(o.syncStandbys, m.Name)}
 		if m.LSN > 0 && m.Reachable {
 			c.LagBytes = int64(head - m.LSN)
 		}
-		if c.Unfit = unfit(m); c.Unfit == "" && o.system != "" && m.SystemID != "" && m.SystemID != o.system {
-			// Its timeline may be higher, and says nothing.
-			c.Unfit = fmt.Sprintf("its data is of another system (%s) than the cluster's (%s), as that from before a major upgrade is", m.SystemID, o.system)
+		if c.Unfit = promotionBlocker(m); c.Unfit == "" && o.systemID != "" && m.SystemID != "" && m.SystemID != o.systemID {
+			// Its timeline may be higher but is not comparable.
+			c.Unfit = fmt.Sprintf("its data is of another system (%s) than the cluster's (%s), as that from before a major upgrade is", m.SystemID, o.systemID)
 		}
 		switch {
 		case c.Unfit != "":
-		case m.LacksCommits && (c.Sync || m.Name == o.last):
+		case m.LacksCommits && (c.Sync || m.Name == o.lastPrimary):
 			c.Loss = "loses acknowledged commits, which are missing from its WAL"
-		case m.Name == o.last:
-		case c.Sync && o.syncOf == o.last && !o.async:
+		case m.Name == o.lastPrimary:
+		case c.Sync && o.syncLeader == o.lastPrimary && !o.async:
 		case o.async:
 			c.Loss = fmt.Sprintf("may lose what %s acknowledged and had not sent: %s of what is known, and all since its last report", last, api.LagText(c.LagBytes))
 		default:
@@ -82,7 +82,7 @@ func (o failoverObservation) candidates() []api.Candidate {
 	return out
 }
 
-// decideFailover names the node to promote where there is no primary.
+// decideFailover selects the node to promote when there is no primary.
 func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candidate, error) {
 	all := o.candidates()
 	i := 0
@@ -110,13 +110,13 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 	case c.Unfit != "" && req.Target != "":
 		return c, cluster.Errorf(cluster.CodeConflict, "%s cannot be promoted: %s", c.Name, c.Unfit)
 	case c.Unfit != "":
-		var why []string
+		var reasons []string
 		for _, c := range all {
-			why = append(why, c.Name+": "+c.Unfit)
+			reasons = append(reasons, c.Name+": "+c.Unfit)
 		}
-		return c, cluster.Errorf(cluster.CodeConflict, "nobody can be promoted: %s", strings.Join(why, "; "))
+		return c, cluster.Errorf(cluster.CodeConflict, "nobody can be promoted: %s", strings.Join(reasons, "; "))
 	case c.Loss != "" && !req.AllowDataLoss:
-		source := cmp.Or(o.last, "the last primary")
+		source := cmp.Or(o.lastPrimary, "the last primary")
 		if source == c.Name {
 			source = "a node with these commits"
 		}
@@ -125,35 +125,35 @@ func decideFailover(o failoverObservation, req api.FailoverRequest) (api.Candida
 	return c, nil
 }
 
-// observeFailover looks at whoever could be promoted. One that is silent while its Patroni holds its
-// session may have what all others lack, and is waited for a while.
+// observeFailover observes the candidates. It waits briefly for an unreachable node whose Patroni session is alive, because that
+// node may have commits that all others lack.
 func observeFailover(ctx context.Context, n *node.Node, l node.Leadership, serving string) failoverObservation {
 	o := failoverObservation{
 		serving: serving, paused: l.View.Paused, async: !l.View.Synchronous(),
-		last: cmp.Or(l.Record.LastOpened, l.Record.Owner), syncOf: l.View.Sync.Leader, optime: l.View.Status.Optime, system: l.View.SystemID,
+		lastPrimary: cmp.Or(l.Record.LastOpened, l.Record.Owner), syncLeader: l.View.Sync.Leader, optime: l.View.Status.Optime, systemID: l.View.SystemID,
 	}
 	if l.View.Sync.Quorum == 0 {
-		o.standby = l.View.Sync.Standbys
+		o.syncStandbys = l.View.Sync.Standbys
 	}
-	for began := time.Now(); ; {
+	for start := time.Now(); ; {
 		o.members = n.Status(ctx).Members
-		if !silentAlive(o.members, l) || time.Since(began) > hushed || !node.Sleep(ctx, time.Second) {
+		if !hasUnreachableLiveNode(o.members, l) || time.Since(start) > busyMemberTimeout || !node.Sleep(ctx, time.Second) {
 			return o
 		}
 	}
 }
 
-// silentAlive says whether a data node does not answer that may be alive. The last primary, or who
-// was to follow it, is the one that was lost.
-func silentAlive(members []api.MemberStatus, l node.Leadership) bool {
+// hasUnreachableLiveNode reports whether an unreachable data node may be alive. It ignores the last primary and its designated
+// successor, which are presumed lost.
+func hasUnreachableLiveNode(members []api.MemberStatus, l node.Leadership) bool {
 	return slices.ContainsFunc(members, func(m api.MemberStatus) bool {
 		_, session := l.View.Member(m.Name)
 		return session && !m.Reachable && m.Name != l.Record.Owner && m.Name != l.Record.LastOpened
 	})
 }
 
-// PlanFailover looks at everything and changes nothing. It does not wait until a
-// primary that has gone silent is surely shut: the failover does, and decides anew.
+// PlanFailover is a dry run of a failover. It does not wait until an unreachable primary is certainly fenced; the real failover
+// does, and then decides again.
 func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (api.FailoverPlan, error) {
 	if err := n.RequireDataNode("cannot judge the data nodes"); err != nil {
 		return api.FailoverPlan{}, err
@@ -163,10 +163,10 @@ func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (a
 		return api.FailoverPlan{}, err
 	}
 	if l.Record.Owner == "" {
-		return api.FailoverPlan{}, noPrimaryEver()
+		return api.FailoverPlan{}, neverHadPrimaryError()
 	}
 	serving := ""
-	if l.Record.State != gate.Closed && serves(ctx, n, l.Record.Owner) {
+	if l.Record.State != gate.Closed && isServing(ctx, n, l.Record.Owner) {
 		serving = l.Record.Owner
 	}
 	o := observeFailover(ctx, n, l, serving)
@@ -174,13 +174,13 @@ func PlanFailover(ctx context.Context, n *node.Node, req api.FailoverRequest) (a
 	return api.FailoverPlan{Promotes: c, Candidates: o.candidates()}, err
 }
 
-func noPrimaryEver() error {
+func neverHadPrimaryError() error {
 	return cluster.Errorf(cluster.CodeConflict, "this cluster has never had a primary: see pgha status")
 }
 
-// failover promotes a replica where there is no primary and none comes by itself.
+// failover promotes a replica when there is no primary and none is promoted automatically.
 func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverRequest) (api.HandOverResult, error) {
-	l, serving, err := waitSilent(ctx, n, o)
+	l, serving, err := waitFenced(ctx, n, o)
 	if err != nil {
 		return api.HandOverResult{}, err
 	}
@@ -194,16 +194,16 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 	if err != nil {
 		return api.HandOverResult{}, err
 	}
-	if err := appoint(ctx, n, l, c, req.AllowDataLoss); err != nil {
+	if err := assignLeaderKey(ctx, n, l, c, req.AllowDataLoss); err != nil {
 		return api.HandOverResult{}, err
 	}
 	o.Report("%s is appointed", c.Name)
 	o.IfAborted("%s was appointed and is promoted by itself if it can be: pgha status", c.Name)
-	h := &handing{n: n, tell: o, r: api.HandOverResult{From: l.Record.Owner, To: c.Name}}
-	err = ops.PollUntil(ctx, o, handOverPoll, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
-		now, err := n.Leadership(ctx)
-		h.r.Epoch = now.Record.Epoch
-		return "", err == nil && now.Serving() == c.Name, nil
+	h := &tracker{n: n, steps: o, result: api.HandOverResult{From: l.Record.Owner, To: c.Name}}
+	err = ops.PollUntil(ctx, o, pollInterval, "promote "+c.Name, func(ctx context.Context) (string, bool, error) {
+		current, err := n.Leadership(ctx)
+		h.result.Epoch = current.Record.Epoch
+		return "", err == nil && current.Serving() == c.Name, nil
 	})
 	if err != nil {
 		return api.HandOverResult{}, fmt.Errorf("%w: pgha logs patroni on %s says why", err, c.Name)
@@ -212,72 +212,68 @@ func failover(ctx context.Context, n *node.Node, o *ops.Run, req api.FailoverReq
 		return api.HandOverResult{}, err
 	}
 	n.Event(api.EventRole, c.Name, o.Actor(), "%s was promoted by hand; %s", c.Name, c)
-	return h.r, nil
+	return h.result, nil
 }
 
-// waitSilent waits until the last owner's gate is surely shut, or somebody
-// serves.
-func waitSilent(ctx context.Context, n *node.Node, tell ops.Steps) (l node.Leadership, serving string, err error) {
+// waitFenced waits until the last owner's gate is certainly closed or a primary is serving.
+func waitFenced(ctx context.Context, n *node.Node, steps ops.Steps) (l node.Leadership, serving string, err error) {
 	if l, err = n.Leadership(ctx); err != nil {
 		return l, "", err
 	}
 	if l.Record.Owner == "" {
-		return l, "", noPrimaryEver()
+		return l, "", neverHadPrimaryError()
 	}
-	began := time.Now()
-	for told := false; l.Record.State != gate.Closed; told = true {
-		if serves(ctx, n, l.Record.Owner) {
+	start := time.Now()
+	for reported := false; l.Record.State != gate.Closed; reported = true {
+		if isServing(ctx, n, l.Record.Owner) {
 			return l, l.Record.Owner, nil
 		}
-		need := l.Record.Promise() + gate.Margin(l.Record.Promise())
-		if time.Since(began) >= need {
+		fenceDelay := l.Record.Promise() + gate.Margin(l.Record.Promise())
+		if time.Since(start) >= fenceDelay {
 			return l, "", nil
 		}
-		if !told {
-			tell.Report("waiting until the gate of %s is surely shut (%s)", l.Record.Owner, need.Round(100*time.Millisecond))
+		if !reported {
+			steps.Report("waiting until the gate of %s is surely shut (%s)", l.Record.Owner, fenceDelay.Round(100*time.Millisecond))
 		}
-		if !node.Sleep(ctx, 2*handOverPoll) {
+		if !node.Sleep(ctx, 2*pollInterval) {
 			return l, "", context.Cause(ctx)
 		}
-		now, err := n.Leadership(ctx)
+		current, err := n.Leadership(ctx)
 		if err != nil {
 			return l, "", err
 		}
-		moved := now.Rev != l.Rev
-		l = now // who is in sync may have changed although the record has not
-		if moved {
-			began = time.Now()
+		changed := current.Rev != l.Rev
+		l = current // the sync state can change independently of the record
+		if changed {
+			start = time.Now()
 			if owner := l.Serving(); owner != "" {
-				return l, owner, nil // it renews its promise, whether or not it answers this node
+				return l, owner, nil // it renews its lease, even if unreachable from here
 			}
 		}
 	}
 	return l, "", nil
 }
 
-// serves says whether a node passes clients to a PostgreSQL that takes writes, by
-// its own word.
-func serves(ctx context.Context, n *node.Node, name string) bool {
+// isServing asks a node whether it accepts writes.
+func isServing(ctx context.Context, n *node.Node, name string) bool {
 	m, err := n.Member(name)
 	if err != nil {
 		return false
 	}
 	r, err := n.FetchReport(ctx, m)
-	return err == nil && TakesWrites(r)
+	return err == nil && AcceptsWrites(r)
 }
 
-// TakesWrites says whether the node's kernel passes clients to a PostgreSQL that
-// takes writes.
-func TakesWrites(r api.Report) bool {
+// AcceptsWrites reports whether the node's gate passes clients to a writable PostgreSQL.
+func AcceptsWrites(r api.Report) bool {
 	return r.Gate.AdmitsWriters() && r.Postgres.Role == api.Primary
 }
 
-// appoint overwrites Patroni's leader key with a member's name, on its own
-// session, if nothing has changed since l was read. The member's Patroni promotes
-// it after the gate's admission. The key is never deleted: docs/gate.md.
+// assignLeaderKey overwrites Patroni's leader key with the candidate's name and etcd lease, if nothing has changed since l was
+// read. The candidate's Patroni promotes it once the gate admits it. The key is never deleted; see docs/gate.md.
 //
-// Unless loss was allowed, it must also still be in sync as it was then.
-func appoint(ctx context.Context, n *node.Node, l node.Leadership, candidate api.Candidate, allowLoss bool) error {
+// Unless allowLoss is set, the sync state must also be unchanged.
+func assignLeaderKey(ctx context.Context, n *node.Node, l node.Leadership, candidate api.Candidate, allowLoss bool) error {
 	name := candidate.Name
 	c, err := n.Etcd()
 	if err != nil {
@@ -289,18 +285,18 @@ func appoint(ctx context.Context, n *node.Node, l node.Leadership, candidate api
 	}
 	prefix := patroni.Prefix(n.Config.Cluster)
 	leader := prefix + patroni.KeyLeader
-	same := clientv3.Compare(clientv3.CreateRevision(leader), "=", 0)
+	leaderUnchanged := clientv3.Compare(clientv3.CreateRevision(leader), "=", 0)
 	if l.View.Leader != "" {
-		same = clientv3.Compare(clientv3.Value(leader), "=", l.View.Leader)
+		leaderUnchanged = clientv3.Compare(clientv3.Value(leader), "=", l.View.Leader)
 	}
-	as := []clientv3.Cmp{
-		same,
+	conditions := []clientv3.Cmp{
+		leaderUnchanged,
 		clientv3.Compare(clientv3.ModRevision(n.GateKey()), "=", l.Rev),
 		clientv3.Compare(clientv3.ModRevision(prefix+patroni.KeyConfig), "=", l.View.ModRevisions[patroni.KeyConfig]),
 		clientv3.Compare(clientv3.LeaseValue(prefix+patroni.KeyMembers+name), "=", m.LeaseID),
 	}
 	if !allowLoss {
-		as = append(as, clientv3.Compare(clientv3.ModRevision(prefix+patroni.KeySync), "=", l.View.ModRevisions[patroni.KeySync]))
+		conditions = append(conditions, clientv3.Compare(clientv3.ModRevision(prefix+patroni.KeySync), "=", l.View.ModRevisions[patroni.KeySync]))
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 	defer cancel()
@@ -319,7 +315,7 @@ func appoint(ctx context.Context, n *node.Node, l node.Leadership, candidate api
 		record.Seq, record.Acked = record.Seq+1, gate.Watermark{}
 		writes = append(writes, clientv3.OpPut(n.GateKey(), record.Encode()))
 	}
-	r, err := c.Txn(ctx).If(as...).Then(writes...).Commit()
+	r, err := c.Txn(ctx).If(conditions...).Then(writes...).Commit()
 	switch {
 	case err != nil:
 		return fmt.Errorf("appoint %s: %w", name, err)

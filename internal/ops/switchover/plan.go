@@ -14,7 +14,7 @@ import (
 func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest) (api.Plan, error) {
 	switch {
 	case req.Cancel:
-		plans, err := cancellable(ctx, n)
+		plans, err := pendingSwitchovers(ctx, n)
 		if err != nil {
 			return api.Plan{}, err
 		}
@@ -24,14 +24,14 @@ func planSwitchover(ctx context.Context, n *node.Node, req api.SwitchoverRequest
 		}
 		return api.Plan{Title: "Cancel the " + strings.Join(names, " and the "), Steps: []string{"Nothing happens at that time."}}, nil
 	case !req.At.IsZero():
-		if err := decidePlan(observePlan(n.Status(ctx), req, n.World().Planned)); err != nil {
+		if err := decideSchedule(observeSchedule(n.Status(ctx), req, n.World().Planned)); err != nil {
 			return api.Plan{}, err
 		}
 		p := api.SwitchoverPlan("Whoever is the primary then", cmp.Or(req.Target, "The best replica"))
 		p.Title = "Switch over at " + req.At.UTC().Format(time.RFC3339)
 		return p, nil
 	}
-	o, _, to, err := choose(ctx, n, req.Target)
+	o, _, to, err := chooseTarget(ctx, n, req.Target)
 	if err != nil {
 		return api.Plan{}, err
 	}

@@ -1,9 +1,8 @@
-// Package switchover hands PostgreSQL's leadership over: to a replica while the primary
-// runs, now or at a planned time, or to the best that is left when there is no primary.
+// Package switchover moves the primary role to a replica: by an immediate or scheduled switchover, or by a manual failover when
+// there is no primary.
 //
-// [Move] is the one place where a primary that runs gives way; everything that does so on
-// purpose goes through it. Who can take over is decided by pure functions of an
-// [Observation].
+// Every deliberate demotion of a running primary goes through [Execute]. Pure functions of an [Observation] decide which replica
+// is eligible.
 package switchover
 
 import (
@@ -16,7 +15,7 @@ import (
 	"pgha/internal/ops"
 )
 
-// Operations are all that can be asked for.
+// Operations lists the operations of this package.
 var Operations = []ops.Spec{
 	ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode|ops.ReplicaOutage, planSwitchover, switchover),
 	ops.Implement(api.OpFailover, ops.Lock|ops.DataNode, planPromotion, failover),
@@ -24,69 +23,68 @@ var Operations = []ops.Spec{
 	ops.Implement(api.OpResume, ops.Lock|ops.DataNode, planPause, pause),
 }
 
-// switchover hands the leadership over, plans that, or cancels the plan.
+// switchover runs, schedules or cancels a switchover.
 func switchover(ctx context.Context, n *node.Node, o *ops.Run, req api.SwitchoverRequest) (any, error) {
 	switch {
 	case req.Cancel:
 		return cancelSwitchover(ctx, n, o)
 	case !req.At.IsZero():
-		return schedule(ctx, n, o, req)
+		return scheduleSwitchover(ctx, n, o, req)
 	}
-	return Move(ctx, n, o, req.Target, true)
+	return Execute(ctx, n, o, req.Target, true)
 }
 
-// pause switches automatic failover off, and resume on again; it waits until
-// every Patroni has taken notice.
+// pause disables or re-enables automatic failover and waits until every Patroni has applied the change.
 func pause(ctx context.Context, n *node.Node, o *ops.Run, req api.PauseRequest) (map[string]bool, error) {
-	word, value := "resumed", any(nil)
+	state, value := "resumed", any(nil)
 	if req.Pause {
-		word, value = "paused", true
+		state, value = "paused", true
 	}
 	l, err := n.Leadership(ctx)
 	if err != nil {
 		return nil, err
 	}
 	if l.View.Paused == req.Pause {
-		o.Report("automatic failover is %s already", word)
+		o.Report("automatic failover is %s already", state)
 	} else {
 		self, err := n.Member(n.Config.Name)
 		if err != nil {
 			return nil, err
 		}
 		o.Report("telling Patroni")
-		o.IfAborted("whether automatic failover is %s is not known: see pgha status", word)
+		o.IfAborted("whether automatic failover is %s is not known: see pgha status", state)
 		if err := n.Patroni(self).PatchConfig(ctx, map[string]any{"pause": value}); err != nil {
 			return nil, err
 		}
-		o.IfAborted("automatic failover is %s, but not every node has taken notice yet", word)
+		o.IfAborted("automatic failover is %s, but not every node has taken notice yet", state)
 	}
-	waits := ""
+	waitingFor := ""
 	for {
 		l, err := n.Leadership(ctx)
 		if err == nil {
-			var deaf []string
+			var pending []string
 			for _, m := range l.View.Members {
 				if m.Paused != req.Pause {
-					deaf = append(deaf, m.Name)
+					pending = append(pending, m.Name)
 				}
 			}
-			if len(deaf) == 0 && l.View.Paused == req.Pause {
+			if len(pending) == 0 && l.View.Paused == req.Pause {
 				for _, name := range n.DataNodes() {
 					if _, ok := l.View.Member(name); !ok {
 						o.Report("the Patroni of %s does not run; it takes notice when it starts", name)
 					}
 				}
-				o.Report("automatic failover is %s", word)
+				o.Report("automatic failover is %s", state)
 				n.Wake()
 				return map[string]bool{"paused": req.Pause}, nil
 			}
-			if text := strings.Join(deaf, ", "); text != waits && text != "" {
-				waits = text
-				o.Report("waiting for %s to take notice", waits)
+			if text := strings.Join(pending, ", "); text != waitingFor && text != "" {
+				waitingFor = text
+				o.Report("waiting for %s to take notice", waitingFor)
 			}
 		}
-		if !node.Sleep(ctx, 2*handOverPoll) {
-			return nil, fmt.Errorf("wait for %s to take notice: %w", waits, context.Cause(ctx))
+		if !node.Sleep(ctx, 2*pollInterval) {
+			return nil, fmt.Errorf("wait for %s to take notice: %w", waitingFor, context.Cause(ctx))
 		}
 	}
 }

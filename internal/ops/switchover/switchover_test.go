@@ -16,8 +16,8 @@ import (
 	"pgha/internal/pg/patroni"
 )
 
-// fitMembers are a primary n1, a replica n2 in sync, and a witness.
-func fitMembers() []Member {
+// healthyMembers returns a primary n1, a synchronous replica n2 and a witness.
+func healthyMembers() []Member {
 	return []Member{
 		{MemberStatus: api.MemberStatus{Name: "n1", Role: cluster.RoleData, Reachable: true, Postgres: api.Primary, Timeline: 3}},
 		{MemberStatus: api.MemberStatus{Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, Timeline: 3, Sync: true}, Streaming: true},
@@ -25,8 +25,8 @@ func fitMembers() []Member {
 	}
 }
 
-func TestDecideHandOver(t *testing.T) {
-	third := func(o *Observation) *Member {
+func TestDecideSwitchover(t *testing.T) {
+	addReplica := func(o *Observation) *Member {
 		m := o.Members[1]
 		m.Name = "n3"
 		o.Members = append(o.Members, m)
@@ -34,10 +34,10 @@ func TestDecideHandOver(t *testing.T) {
 	}
 	for _, c := range []struct {
 		name   string
-		with   func(*Observation)
+		change func(*Observation)
 		target string
 		want   string
-		why    string
+		reason string
 	}{
 		{"to the best", func(*Observation) {}, "", "n2", ""},
 		{"to a named one", func(*Observation) {}, "n2", "n2", ""},
@@ -46,7 +46,7 @@ func TestDecideHandOver(t *testing.T) {
 		{"the primary", func(*Observation) {}, "n1", "", "n1 is the primary already"},
 		{"no primary", func(o *Observation) { o.Leader = "" }, "", "", "pgha failover"},
 		{"paused", func(o *Observation) { o.Paused = true }, "", "", "pgha resume"},
-		{"a request to Patroni", func(o *Observation) { o.UnderWay = "a switchover to n2" }, "", "", "asked for a switchover to n2 already"},
+		{"a request to Patroni", func(o *Observation) { o.PendingRequest = "a switchover to n2" }, "", "", "asked for a switchover to n2 already"},
 		{"no answer", func(o *Observation) { o.Members[1].Reachable = false }, "n2", "", "does not answer"},
 		{"maintenance", func(o *Observation) { o.Members[1].Maintenance = &cluster.Maintenance{} }, "n2", "", "pgha maintenance leave n2"},
 		{"not running", func(o *Observation) { o.Members[1].Postgres, o.Members[1].State = "", "starting" }, "n2", "", "not a running replica (starting)"},
@@ -64,20 +64,20 @@ func TestDecideHandOver(t *testing.T) {
 		{"nobody fit", func(o *Observation) { o.Members[1].Sync = false }, "", "", "nobody can take over from n1: n2: it is not in sync"},
 		{"no replica at all", func(o *Observation) { o.Members = o.Members[:1] }, "", "", "there is no replica"},
 		{"the one in sync", func(o *Observation) {
-			m := third(o)
+			m := addReplica(o)
 			o.Async, o.MaxLag = true, 100
 			o.Members[1].Sync = false
 			m.LagBytes = 5
 		}, "", "n3", ""},
-		{"the one that lags least", func(o *Observation) { third(o); o.Members[1].LagBytes = 5 }, "", "n3", ""},
-		{"the first of equals", func(o *Observation) { third(o) }, "", "n2", ""},
-		{"the fit one", func(o *Observation) { third(o); o.Members[1].Streaming = false }, "", "n3", ""},
+		{"the one that lags least", func(o *Observation) { addReplica(o); o.Members[1].LagBytes = 5 }, "", "n3", ""},
+		{"the first of equals", func(o *Observation) { addReplica(o) }, "", "n2", ""},
+		{"the fit one", func(o *Observation) { addReplica(o); o.Members[1].Streaming = false }, "", "n3", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := Observation{Leader: "n1", Members: fitMembers()}
-			c.with(&o)
+			o := Observation{Leader: "n1", Members: healthyMembers()}
+			c.change(&o)
 			got, err := Decide(o, c.target)
-			refusedWith(t, err, c.why)
+			checkRefusal(t, err, c.reason)
 			if got != c.want {
 				t.Errorf("%q, want %q", got, c.want)
 			}
@@ -85,42 +85,42 @@ func TestDecideHandOver(t *testing.T) {
 	}
 }
 
-// refusedWith checks that err is a refusal that says why, or nil for "".
-func refusedWith(t *testing.T, err error, why string) {
+// checkRefusal checks that err is a refusal containing reason, or nil if reason is "".
+func checkRefusal(t *testing.T, err error, reason string) {
 	t.Helper()
 	var refusal *cluster.Error
 	switch {
-	case why == "" && err == nil:
-	case why == "" || !errors.As(err, &refusal) || !strings.Contains(err.Error(), why):
-		t.Errorf("error %v, want a refusal with %q", err, why)
+	case reason == "" && err == nil:
+	case reason == "" || !errors.As(err, &refusal) || !strings.Contains(err.Error(), reason):
+		t.Errorf("error %v, want a refusal with %q", err, reason)
 	}
 }
 
-func TestDecidePlan(t *testing.T) {
+func TestDecideSchedule(t *testing.T) {
 	now := time.Date(2026, 11, 23, 12, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
-		name string
-		with func(*planObservation)
-		why  string
+		name   string
+		change func(*scheduleObservation)
+		reason string
 	}{
-		{"to the best", func(o *planObservation) { o.target = "" }, ""},
-		{"to a replica", func(*planObservation) {}, ""},
-		{"one that is not fit now", func(o *planObservation) { o.members[1].Reachable = false }, ""},
-		{"no primary now", func(o *planObservation) { o.leader = "" }, ""},
-		{"another is planned", func(o *planObservation) {
+		{"to the best", func(o *scheduleObservation) { o.target = "" }, ""},
+		{"to a replica", func(*scheduleObservation) {}, ""},
+		{"one that is not fit now", func(o *scheduleObservation) { o.members[1].Reachable = false }, ""},
+		{"no primary now", func(o *scheduleObservation) { o.leader = "" }, ""},
+		{"another is planned", func(o *scheduleObservation) {
 			o.planned = &node.ScheduledSwitchover{PlannedSwitchover: api.PlannedSwitchover{By: "root@n1"}}
 		}, "--cancel first"},
-		{"now", func(o *planObservation) { o.at = now }, "not in the future"},
-		{"the past", func(o *planObservation) { o.at = now.Add(-time.Hour) }, "not in the future"},
-		{"unknown", func(o *planObservation) { o.target = "n9" }, "no node"},
-		{"a witness", func(o *planObservation) { o.target = "w" }, "witness"},
-		{"maintenance", func(o *planObservation) { o.members[1].Maintenance = &cluster.Maintenance{} }, "in maintenance"},
-		{"the primary", func(o *planObservation) { o.target = "n1" }, "already"},
+		{"now", func(o *scheduleObservation) { o.at = now }, "not in the future"},
+		{"the past", func(o *scheduleObservation) { o.at = now.Add(-time.Hour) }, "not in the future"},
+		{"unknown", func(o *scheduleObservation) { o.target = "n9" }, "no node"},
+		{"a witness", func(o *scheduleObservation) { o.target = "w" }, "witness"},
+		{"maintenance", func(o *scheduleObservation) { o.members[1].Maintenance = &cluster.Maintenance{} }, "in maintenance"},
+		{"the primary", func(o *scheduleObservation) { o.target = "n1" }, "already"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := planObservation{now: now, at: now.Add(time.Hour), target: "n2", leader: "n1", members: fitMembers()}
-			c.with(&o)
-			refusedWith(t, decidePlan(o), c.why)
+			o := scheduleObservation{now: now, at: now.Add(time.Hour), target: "n2", leader: "n1", members: healthyMembers()}
+			c.change(&o)
+			checkRefusal(t, decideSchedule(o), c.reason)
 		})
 	}
 }
@@ -133,24 +133,24 @@ func TestDecideDue(t *testing.T) {
 		from    string
 		primary string
 		now     time.Time
-		want    planAction
+		want    scheduleAction
 	}{
-		{"due", "", "n1", "n1", at, planDo},
-		{"due, of a version that did not note the primary", "", "", "n1", at, planDo},
-		{"due, to another", "n2", "n1", "n1", at, planDo},
-		{"early", "", "n1", "n1", at.Add(-time.Second), planWait},
-		{"another is the primary", "", "n1", "n2", at, planWait},
-		{"nobody is", "", "n1", "", at, planWait},
-		{"late", "", "n1", "n1", at.Add(scheduleLate), planDo},
-		{"too late", "", "n1", "n1", at.Add(scheduleLate + time.Second), planDrop},
-		{"done already", "n1", "n2", "n1", at, planDrop},
-		{"done already, and early", "n1", "n2", "n1", at.Add(-time.Second), planWait},
-		{"a failover came first", "", "n2", "n1", at, planDrop},
-		{"a failover came first, and a third is named", "n3", "n2", "n1", at, planDo},
+		{"due", "", "n1", "n1", at, scheduleRun},
+		{"due, of a version that did not note the primary", "", "", "n1", at, scheduleRun},
+		{"due, to another", "n2", "n1", "n1", at, scheduleRun},
+		{"early", "", "n1", "n1", at.Add(-time.Second), scheduleWait},
+		{"another is the primary", "", "n1", "n2", at, scheduleWait},
+		{"nobody is", "", "n1", "", at, scheduleWait},
+		{"late", "", "n1", "n1", at.Add(maxScheduleDelay), scheduleRun},
+		{"too late", "", "n1", "n1", at.Add(maxScheduleDelay + time.Second), scheduleDrop},
+		{"done already", "n1", "n2", "n1", at, scheduleDrop},
+		{"done already, and early", "n1", "n2", "n1", at.Add(-time.Second), scheduleWait},
+		{"a failover came first", "", "n2", "n1", at, scheduleDrop},
+		{"a failover came first, and a third is named", "n3", "n2", "n1", at, scheduleRun},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			if got, why := decideDue(api.PlannedSwitchover{At: at, Target: c.target, From: c.from}, "n1", c.primary, c.now); got != c.want || why == "" {
-				t.Errorf("%q, %q; want %q", got, why, c.want)
+			if got, reason := decideDue(api.PlannedSwitchover{At: at, Target: c.target, From: c.from}, "n1", c.primary, c.now); got != c.want || reason == "" {
+				t.Errorf("%q, %q; want %q", got, reason, c.want)
 			}
 		})
 	}
@@ -158,11 +158,11 @@ func TestDecideDue(t *testing.T) {
 
 func TestDecideFailover(t *testing.T) {
 	for _, c := range []struct {
-		name string
-		with func(*failoverObservation)
-		req  api.FailoverRequest
-		want string
-		why  string
+		name   string
+		change func(*failoverObservation)
+		req    api.FailoverRequest
+		want   string
+		reason string
 	}{
 		{"in sync", func(*failoverObservation) {}, api.FailoverRequest{}, "n2", ""},
 		{"a primary serves", func(o *failoverObservation) { o.serving = "n1" }, api.FailoverRequest{AllowDataLoss: true}, "", "pgha switchover"},
@@ -173,116 +173,117 @@ func TestDecideFailover(t *testing.T) {
 		{"nobody is up", func(o *failoverObservation) { o.members[1].Reachable = false }, api.FailoverRequest{AllowDataLoss: true}, "", "nobody can be promoted: n2: it does not answer"},
 		{"in maintenance", func(o *failoverObservation) { o.members[1].Maintenance = &cluster.Maintenance{} }, api.FailoverRequest{AllowDataLoss: true}, "", "in maintenance"},
 		{"tagged", func(o *failoverObservation) { o.members[1].NoFailover = true }, api.FailoverRequest{AllowDataLoss: true}, "", "nofailover"},
-		{"not in sync", func(o *failoverObservation) { o.standby = nil }, api.FailoverRequest{}, "", "may lose what n1 acknowledged alone: 100 B of what is known"},
-		{"not in sync, allowed", func(o *failoverObservation) { o.standby = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
-		{"in another's sync key", func(o *failoverObservation) { o.syncOf = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
+		{"not in sync", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{}, "", "may lose what n1 acknowledged alone: 100 B of what is known"},
+		{"not in sync, allowed", func(o *failoverObservation) { o.syncStandbys = nil }, api.FailoverRequest{AllowDataLoss: true}, "n2", ""},
+		{"in another's sync key", func(o *failoverObservation) { o.syncLeader = "n3" }, api.FailoverRequest{}, "", "--allow-data-loss"},
 		{"asynchronous", func(o *failoverObservation) { o.async = true }, api.FailoverRequest{}, "", "had not sent: 100 B"},
-		{"it was the last primary itself", func(o *failoverObservation) { o.last, o.standby = "n2", nil }, api.FailoverRequest{}, "n2", ""},
+		{"it was the last primary itself", func(o *failoverObservation) { o.lastPrimary, o.syncStandbys = "n2", nil }, api.FailoverRequest{}, "n2", ""},
 		{"in sync, on an older disk", func(o *failoverObservation) { o.members[1].LacksCommits = true }, api.FailoverRequest{}, "", "loses acknowledged commits"},
 		{"the last primary, on an older disk", func(o *failoverObservation) {
-			o.last, o.standby, o.members[1].LacksCommits = "n2", nil, true
+			o.lastPrimary, o.syncStandbys, o.members[1].LacksCommits = "n2", nil, true
 		}, api.FailoverRequest{}, "", "bring a node with these commits back"},
 		{"the one with most", func(o *failoverObservation) {
-			o.standby, o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = nil, true, api.Replica, 950
+			o.syncStandbys, o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = nil, true, api.Replica, 950
 		}, api.FailoverRequest{AllowDataLoss: true}, "n1", ""},
 		{"one with the data from before a major upgrade", func(o *failoverObservation) {
-			o.system, o.members[1].SystemID, o.members[1].Timeline = "7", "8", 9
+			o.systemID, o.members[1].SystemID, o.members[1].Timeline = "7", "8", 9
 		}, api.FailoverRequest{AllowDataLoss: true}, "", "of another system (8)"},
 		{"the one that loses nothing, though behind", func(o *failoverObservation) {
-			o.last, o.syncOf = "n3", "n3"
+			o.lastPrimary, o.syncLeader = "n3", "n3"
 			o.members[0].Reachable, o.members[0].Postgres, o.members[0].LSN = true, api.Replica, 950
 		}, api.FailoverRequest{}, "n2", ""},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			o := failoverObservation{last: "n1", syncOf: "n1", standby: []string{"n2"}, optime: 1000, members: []api.MemberStatus{
+			o := failoverObservation{lastPrimary: "n1", syncLeader: "n1", syncStandbys: []string{"n2"}, optime: 1000, members: []api.MemberStatus{
 				{Name: "n1", Role: cluster.RoleData}, {Name: "n2", Role: cluster.RoleData, Reachable: true, Postgres: api.Replica, LSN: 900},
 				{Name: "w", Role: cluster.RoleWitness, Reachable: true},
 			}}
-			c.with(&o)
+			c.change(&o)
 			got, err := decideFailover(o, c.req)
-			refusedWith(t, err, c.why)
-			if c.why == "" && got.Name != c.want {
+			checkRefusal(t, err, c.reason)
+			if c.reason == "" && got.Name != c.want {
 				t.Errorf("%s, want %s", got, c.want)
 			}
 		})
 	}
 }
 
-// told takes the steps of a hand-over.
-type told struct{ said, left string }
+type stepRecorder struct{ message, abortNote string }
 
-func (s *told) Report(format string, args ...any)    { s.said = fmt.Sprintf(format, args...) }
-func (s *told) IfAborted(format string, args ...any) { s.left = fmt.Sprintf(format, args...) }
+func (s *stepRecorder) Report(format string, args ...any) { s.message = fmt.Sprintf(format, args...) }
+func (s *stepRecorder) IfAborted(format string, args ...any) {
+	s.abortNote = fmt.Sprintf(format, args...)
+}
 
-// What Patroni refuses because the other node was busy for a moment is asked again.
-func TestHandOverAskedAgain(t *testing.T) {
-	h := handing{tell: &told{}, r: api.HandOverResult{From: "n1"}, asked: make(chan error, 1), ask: func() {}}
+// Patroni may refuse only because the target was briefly busy.
+func TestRefusedRequestIsRetried(t *testing.T) {
+	h := tracker{steps: &stepRecorder{}, result: api.HandOverResult{From: "n1"}, responses: make(chan error, 1), sendRequest: func() {}}
 	open := node.Leadership{Record: gate.Record{Owner: "n1", Epoch: 1, State: gate.Open}}
 	for i := range 3 {
-		h.asked <- &patroni.StatusError{Code: 412, Message: "no good candidates have been found"}
-		if _, err := h.look(open, "n2"); (err != nil) != (i == 2) {
+		h.responses <- &patroni.StatusError{Code: 412, Message: "no good candidates have been found"}
+		if _, err := h.advance(open, "n2"); (err != nil) != (i == 2) {
 			t.Errorf("refusal %d: %v", i+1, err)
 		}
 	}
 }
 
-// TestHandOverLook goes through what may become of a hand-over from n1 to n2.
-func TestHandOverLook(t *testing.T) {
+// TestTrackerAdvance covers the outcomes of a switchover from n1 to n2.
+func TestTrackerAdvance(t *testing.T) {
 	at := func(owner string, epoch uint64, state gate.State) node.Leadership {
 		return node.Leadership{Record: gate.Record{Owner: owner, Epoch: epoch, State: state}}
 	}
-	asked := at("n1", 1, gate.Open)
-	asked.View.Request = patroni.Request{Leader: "n1", Member: "n2"}
-	no := &patroni.StatusError{Code: 412, Message: "no good candidates have been found"}
+	requested := at("n1", 1, gate.Open)
+	requested.View.Request = patroni.Request{Leader: "n1", Member: "n2"}
+	refusal := &patroni.StatusError{Code: 412, Message: "no good candidates have been found"}
 	for _, c := range []struct {
-		name   string
-		answer error // Patroni's, before the first look
-		looks  []node.Leadership
-		done   bool
-		err    string
-		left   string
+		name     string
+		response error // from Patroni, before the first sample
+		samples  []node.Leadership
+		done     bool
+		err      string
+		left     string
 	}{
-		{"nothing yet", nil, []node.Leadership{asked}, false, "", ""},
-		{"through", nil, []node.Leadership{asked, at("n1", 1, gate.Closed), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)}, true, "", "by itself"},
+		{"nothing yet", nil, []node.Leadership{requested}, false, "", ""},
+		{"through", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n2", 2, gate.Promoting), at("n2", 2, gate.Open)}, true, "", "by itself"},
 		{"through at once", nil, []node.Leadership{at("n2", 2, gate.Open)}, true, "", "by itself"},
-		{"Patroni refuses", no, []node.Leadership{at("n1", 1, gate.Open)}, false, "Patroni does not switch over from n1 to n2: no good candidates", ""},
+		{"Patroni refuses", refusal, []node.Leadership{at("n1", 1, gate.Open)}, false, "Patroni does not switch over from n1 to n2: no good candidates", ""},
 		{"Patroni cannot be asked", errors.New("refused"), []node.Leadership{at("n1", 1, gate.Open)}, false, "could not be asked", ""},
-		{"a bad answer, and it goes on", no, []node.Leadership{asked}, false, "", ""},
-		{"a bad answer, when it has stopped", no, []node.Leadership{at("n1", 1, gate.Closed)}, false, "", "n1 has stopped for n2"},
-		{"half way, and back", nil, []node.Leadership{asked, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
-		{"another is faster", nil, []node.Leadership{asked, at("n1", 1, gate.Closed), at("n3", 2, gate.Promoting)}, false, "n3 has taken over instead of n2", "n3 is the primary"},
+		{"a bad answer, and it goes on", refusal, []node.Leadership{requested}, false, "", ""},
+		{"a bad answer, when it has stopped", refusal, []node.Leadership{at("n1", 1, gate.Closed)}, false, "", "n1 has stopped for n2"},
+		{"half way, and back", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n1", 1, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
+		{"another is faster", nil, []node.Leadership{requested, at("n1", 1, gate.Closed), at("n3", 2, gate.Promoting)}, false, "n3 has taken over instead of n2", "n3 is the primary"},
 		{"it goes back afterwards", nil, []node.Leadership{at("n2", 2, gate.Promoting), at("n1", 3, gate.Promoting)}, false, "n2 did not take over", "n1 is the primary again"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			var s told
-			h := handing{tell: &s, r: api.HandOverResult{From: "n1"}, asked: make(chan error, 1), seen: time.Now()}
-			if c.answer != nil {
-				h.asked <- c.answer
+			var s stepRecorder
+			h := tracker{steps: &s, result: api.HandOverResult{From: "n1"}, responses: make(chan error, 1), lastSeenOpen: time.Now()}
+			if c.response != nil {
+				h.responses <- c.response
 			}
 			var done bool
 			var err error
-			for i, l := range c.looks {
-				if done, err = h.look(l, "n2"); (done || err != nil) && i < len(c.looks)-1 {
+			for i, l := range c.samples {
+				if done, err = h.advance(l, "n2"); (done || err != nil) && i < len(c.samples)-1 {
 					t.Fatalf("it has ended after look %d: %t, %v", i, done, err)
 				}
 			}
 			if done != c.done || (err == nil) != (c.err == "") || (err != nil && !strings.Contains(err.Error(), c.err)) {
 				t.Errorf("%t, %v; want %t, %q", done, err, c.done, c.err)
 			}
-			if !strings.Contains(s.left, c.left) || (c.left == "") != (s.left == "") {
-				t.Errorf("it leaves %q, want %q", s.left, c.left)
+			if !strings.Contains(s.abortNote, c.left) || (c.left == "") != (s.abortNote == "") {
+				t.Errorf("it leaves %q, want %q", s.abortNote, c.left)
 			}
 		})
 	}
 }
 
-// What Patroni was asked for can be taken back until it is over.
-func TestAsked(t *testing.T) {
+// A request to Patroni can be canceled until it completes.
+func TestPendingPatroniRequest(t *testing.T) {
 	later, due := time.Now().Add(time.Hour), time.Now().Add(-time.Minute)
 	for _, tc := range []struct {
 		name string
 		view patroni.ClusterView
-		want string // whom it names
+		want string // the target
 	}{
 		{"nothing", patroni.ClusterView{}, ""},
 		{"for later", patroni.ClusterView{Later: patroni.Request{Leader: "n1", Member: "n2", At: later}}, "n2"},
@@ -291,31 +292,31 @@ func TestAsked(t *testing.T) {
 		{"due", patroni.ClusterView{Request: patroni.Request{Leader: "n1", Member: "n2", At: due}}, "n2"},
 		{"over", patroni.ClusterView{Request: patroni.Request{Leader: "n2", Member: "n1"}}, ""},
 	} {
-		p := asked(node.Leadership{View: tc.view, Record: gate.Record{Owner: "n1"}})
+		p := pendingPatroniRequest(node.Leadership{View: tc.view, Record: gate.Record{Owner: "n1"}})
 		if (p == nil) != (tc.want == "") || p != nil && (p.Target != tc.want || p.At.IsZero()) {
 			t.Errorf("%s: %v", tc.name, p)
 		}
 	}
 }
 
-// However long clients may take, there is time to ask Patroni.
-func TestSpare(t *testing.T) {
+// Even a long drain leaves time to call Patroni.
+func TestTimeBudget(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if got := spare(ctx, time.Minute); got != 15*time.Second {
+		if got := timeBudget(ctx, time.Minute); got != 15*time.Second {
 			t.Errorf("a minute within half of one: %s", got)
 		}
-		if got := spare(ctx, 5*time.Second); got != 5*time.Second {
+		if got := timeBudget(ctx, 5*time.Second); got != 5*time.Second {
 			t.Errorf("what is short anyway: %s", got)
 		}
-		if got := spare(t.Context(), time.Minute); got != time.Minute {
+		if got := timeBudget(t.Context(), time.Minute); got != time.Minute {
 			t.Errorf("without a limit: %s", got)
 		}
 	})
 }
 
-func TestBusy(t *testing.T) {
+func TestHasBusyMember(t *testing.T) {
 	for name, c := range map[string]struct {
 		m    Member
 		want bool
@@ -326,7 +327,7 @@ func TestBusy(t *testing.T) {
 		"the primary, whose Patroni has answered": {Member{MemberStatus: api.MemberStatus{Name: "n1"}}, true},
 		"it answers, and lags":                    {Member{MemberStatus: api.MemberStatus{Reachable: true}}, false},
 	} {
-		if got := (Observation{Leader: "n1", Members: []Member{c.m}}).busy(); got != c.want {
+		if got := (Observation{Leader: "n1", Members: []Member{c.m}}).hasBusyMember(); got != c.want {
 			t.Errorf("%s: %t", name, got)
 		}
 	}

@@ -18,18 +18,17 @@ import (
 )
 
 const (
-	// scheduleEvery is how often it is looked whether a planned switchover is due.
-	scheduleEvery = time.Second
-	// scheduleLate is how late a planned switchover may still be carried out, as
-	// after a failover at that very time. Later nobody expects it any more.
-	scheduleLate = 5 * time.Minute
+	scheduleCheckInterval = time.Second
+	// maxScheduleDelay is how late a scheduled switchover may still run, for example after a failover at the scheduled time. A
+	// later switchover would be unexpected.
+	maxScheduleDelay = 5 * time.Minute
 
-	// KeySchedule is where the plan stands, below the cluster's own prefix.
+	// KeySchedule is the etcd key of the scheduled switchover, relative to the cluster prefix.
 	KeySchedule = "switchover"
 )
 
-// planObservation is what decidePlan looks at.
-type planObservation struct {
+// scheduleObservation is the input to decideSchedule.
+type scheduleObservation struct {
 	now, at time.Time
 	target  string
 	planned *node.ScheduledSwitchover
@@ -37,9 +36,8 @@ type planObservation struct {
 	members []Member
 }
 
-// decidePlan says why a switchover cannot be planned, or nil. What may change
-// until then is looked at when the time has come.
-func decidePlan(o planObservation) error {
+// decideSchedule returns an error if a switchover cannot be scheduled. Transient conditions are checked when it is due.
+func decideSchedule(o scheduleObservation) error {
 	i := slices.IndexFunc(o.members, func(m Member) bool { return m.Name == o.target })
 	switch {
 	case o.planned != nil:
@@ -60,29 +58,28 @@ func decidePlan(o planObservation) error {
 	return nil
 }
 
-func observePlan(s api.Status, req api.SwitchoverRequest, planned *node.ScheduledSwitchover) planObservation {
-	o := planObservation{now: time.Now(), at: req.At, target: req.Target, planned: planned, leader: s.Leader}
+func observeSchedule(s api.Status, req api.SwitchoverRequest, planned *node.ScheduledSwitchover) scheduleObservation {
+	o := scheduleObservation{now: time.Now(), at: req.At, target: req.Target, planned: planned, leader: s.Leader}
 	for _, m := range s.Members {
 		o.members = append(o.members, Member{MemberStatus: m})
 	}
 	return o
 }
 
-// schedule plans a switchover.
-func schedule(ctx context.Context, n *node.Node, o *ops.Run, req api.SwitchoverRequest) (any, error) {
+func scheduleSwitchover(ctx context.Context, n *node.Node, o *ops.Run, req api.SwitchoverRequest) (any, error) {
 	store, err := n.Store()
 	if err != nil {
 		return nil, err
 	}
-	planned, err := Planned(ctx, &store.Reader)
+	planned, err := ReadSchedule(ctx, &store.Reader)
 	if err != nil {
 		return nil, err
 	}
-	seen := observePlan(n.Status(ctx), req, planned)
-	if err := decidePlan(seen); err != nil {
+	obs := observeSchedule(n.Status(ctx), req, planned)
+	if err := decideSchedule(obs); err != nil {
 		return nil, err
 	}
-	p := api.PlannedSwitchover{At: req.At.UTC().Truncate(time.Second), Target: req.Target, From: seen.leader, By: o.Actor()}
+	p := api.PlannedSwitchover{At: req.At.UTC().Truncate(time.Second), Target: req.Target, From: obs.leader, By: o.Actor()}
 	value, err := json.Marshal(p)
 	if err != nil {
 		return nil, fmt.Errorf("encode planned switchover: %w", err)
@@ -100,12 +97,12 @@ func schedule(ctx context.Context, n *node.Node, o *ops.Run, req api.SwitchoverR
 }
 
 func cancelSwitchover(ctx context.Context, n *node.Node, o *ops.Run) (any, error) {
-	plans, err := cancellable(ctx, n)
+	plans, err := pendingSwitchovers(ctx, n)
 	if err != nil {
 		return nil, err
 	}
 	for _, p := range plans {
-		if ok, err := takePlan(ctx, n, *p); err != nil || !ok {
+		if ok, err := claimSchedule(ctx, n, *p); err != nil || !ok {
 			return nil, errors.Join(err, cluster.Errorf(cluster.CodeConflict, "the %s has just been carried out", p))
 		}
 		o.Report("cancelled: %s", p)
@@ -113,14 +110,13 @@ func cancelSwitchover(ctx context.Context, n *node.Node, o *ops.Run) (any, error
 	return plans[0], nil
 }
 
-// cancellable are the planned switchover, and what Patroni itself was asked for. It is a
-// refusal that there is neither.
-func cancellable(ctx context.Context, n *node.Node) (plans []*node.ScheduledSwitchover, err error) {
+// pendingSwitchovers returns the scheduled switchover and any request pending in Patroni. It refuses if there is neither.
+func pendingSwitchovers(ctx context.Context, n *node.Node) (plans []*node.ScheduledSwitchover, err error) {
 	store, err := n.Store()
 	if err != nil {
 		return nil, err
 	}
-	planned, err := Planned(ctx, &store.Reader)
+	planned, err := ReadSchedule(ctx, &store.Reader)
 	if err != nil {
 		return nil, err
 	}
@@ -131,7 +127,7 @@ func cancellable(ctx context.Context, n *node.Node) (plans []*node.ScheduledSwit
 	if planned != nil {
 		plans = append(plans, planned)
 	}
-	if p := asked(l); p != nil {
+	if p := pendingPatroniRequest(l); p != nil {
 		p.Key = patroni.Prefix(n.Config.Cluster) + patroni.KeyFailover
 		plans = append(plans, p)
 	}
@@ -141,9 +137,9 @@ func cancellable(ctx context.Context, n *node.Node) (plans []*node.ScheduledSwit
 	return plans, nil
 }
 
-// asked is what Patroni was asked for and has not done, nil for nothing: with patronictl,
-// or by somebody who has given up.
-func asked(l node.Leadership) *node.ScheduledSwitchover {
+// pendingPatroniRequest returns Patroni's unfinished switchover request, or nil. Such a request comes from patronictl or an
+// abandoned operation.
+func pendingPatroniRequest(l node.Leadership) *node.ScheduledSwitchover {
 	r := l.View.Later
 	if l.View.Request.Pending(l.Record.Owner) != "" {
 		r = l.View.Request
@@ -161,8 +157,8 @@ func scheduleKey(n *node.Node) string {
 	return cluster.NewStore(nil, n.State.ClusterID).Prefix() + KeySchedule
 }
 
-// Planned reads the plan, nil for none.
-func Planned(ctx context.Context, store *cluster.Reader) (*node.ScheduledSwitchover, error) {
+// ReadSchedule returns the scheduled switchover, or nil.
+func ReadSchedule(ctx context.Context, store *cluster.Reader) (*node.ScheduledSwitchover, error) {
 	var p node.ScheduledSwitchover
 	rev, ok, err := store.Value(ctx, KeySchedule, &p.PlannedSwitchover)
 	if err != nil {
@@ -175,9 +171,8 @@ func Planned(ctx context.Context, store *cluster.Reader) (*node.ScheduledSwitcho
 	return &p, nil
 }
 
-// takePlan deletes a plan, and says whether it was there: whoever has deleted it
-// carries it out.
-func takePlan(ctx context.Context, n *node.Node, p node.ScheduledSwitchover) (bool, error) {
+// claimSchedule deletes a schedule and reports whether it still existed. Only the node that deleted it may execute it.
+func claimSchedule(ctx context.Context, n *node.Node, p node.ScheduledSwitchover) (bool, error) {
 	c, err := n.Etcd()
 	if err != nil {
 		return false, err
@@ -190,83 +185,81 @@ func takePlan(ctx context.Context, n *node.Node, p node.ScheduledSwitchover) (bo
 	return r.Succeeded, nil
 }
 
-type planAction string
+type scheduleAction string
 
 const (
-	planWait planAction = ""
-	planDo   planAction = "carry it out"
-	planDrop planAction = "drop it"
+	scheduleWait scheduleAction = ""
+	scheduleRun  scheduleAction = "carry it out"
+	scheduleDrop scheduleAction = "drop it"
 )
 
-// decideDue says what this node does about a planned switchover.
-func decideDue(p api.PlannedSwitchover, self, primary string, now time.Time) (planAction, string) {
+// decideDue returns this node's action for a scheduled switchover.
+func decideDue(p api.PlannedSwitchover, self, primary string, now time.Time) (scheduleAction, string) {
 	switch {
 	case primary != self:
-		return planWait, "another node is the primary"
+		return scheduleWait, "another node is the primary"
 	case now.Before(p.At):
-		return planWait, "it is not due"
-	case now.After(p.At.Add(scheduleLate)):
-		return planDrop, fmt.Sprintf("nobody could carry it out within %s", scheduleLate)
+		return scheduleWait, "it is not due"
+	case now.After(p.At.Add(maxScheduleDelay)):
+		return scheduleDrop, fmt.Sprintf("nobody could carry it out within %s", maxScheduleDelay)
 	case p.Target == self:
-		return planDrop, self + " is the primary already"
-	case p.Target == "" && p.From != "" && p.From != self: // after a failover it would lead back to who was lost
-		return planDrop, fmt.Sprintf("it was to take %s from its place, and %s is the primary now", p.From, self)
+		return scheduleDrop, self + " is the primary already"
+	case p.Target == "" && p.From != "" && p.From != self: // after a failover it would switch back to the failed node
+		return scheduleDrop, fmt.Sprintf("it was to take %s from its place, and %s is the primary now", p.From, self)
 	}
-	return planDo, "it is due"
+	return scheduleRun, "it is due"
 }
 
-// CarryOut carries planned switchovers out, on the node that is the primary when
-// the time has come: primary says whether this one is.
-func CarryOut(ctx context.Context, n *node.Node, runner *ops.Runner, primary func() bool) error {
-	var refused struct {
-		rev int64
-		why error // the last time
+// RunScheduler executes a scheduled switchover if this node is the primary when it is due.
+func RunScheduler(ctx context.Context, n *node.Node, runner *ops.Runner, isPrimary func() bool) error {
+	var lastFailure struct {
+		rev    int64
+		reason error
 	}
-	for node.WaitTick(ctx, scheduleEvery) {
+	for node.WaitTick(ctx, scheduleCheckInterval) {
 		p := n.World().Planned
 		if p == nil {
 			continue
 		}
 		leader := ""
-		if primary() {
+		if isPrimary() {
 			leader = n.Config.Name
 		}
-		switch what, why := decideDue(p.PlannedSwitchover, n.Config.Name, leader, time.Now()); what {
-		case planDrop:
-			if refused.rev == p.Rev {
-				why = fmt.Sprintf("%s: %v", why, refused.why)
+		switch action, reason := decideDue(p.PlannedSwitchover, n.Config.Name, leader, time.Now()); action {
+		case scheduleDrop:
+			if lastFailure.rev == p.Rev {
+				reason = fmt.Sprintf("%s: %v", reason, lastFailure.reason)
 			}
-			if ok, err := takePlan(ctx, n, *p); err == nil && ok {
-				n.Event(api.EventOperation, p.Target, api.ActorPgha, "the %s is dropped: %s", p, why)
+			if ok, err := claimSchedule(ctx, n, *p); err == nil && ok {
+				n.Event(api.EventOperation, p.Target, api.ActorPgha, "the %s is dropped: %s", p, reason)
 			}
-		case planDo:
-			_, _, _, err := choose(ctx, n, p.Target) // what is refused now may be possible in a moment
+		case scheduleRun:
+			_, _, _, err := chooseTarget(ctx, n, p.Target) // a refusal may be transient
 			if err == nil {
-				req := api.OperationRequest{ID: "planned", Actor: "planned", Timeout: scheduleLate}
-				end := runner.Do(ctx, due(p), req, func(api.OperationLine) {})
-				if end.Error == nil {
+				req := api.OperationRequest{ID: "planned", Actor: "planned", Timeout: maxScheduleDelay}
+				result := runner.Do(ctx, scheduledOperation(p), req, func(api.OperationLine) {})
+				if result.Error == nil {
 					continue
 				}
-				err = end.Error
+				err = result.Error
 			}
-			if refused.rev != p.Rev { // it is tried again until it is too late
+			if lastFailure.rev != p.Rev { // log once, but retry until maxScheduleDelay
 				n.Log.Warn("planned switchover not carried out", "plan", p.String(), "err", err)
 			}
-			refused.rev, refused.why = p.Rev, err
+			lastFailure.rev, lastFailure.reason = p.Rev, err
 		}
 	}
 	return nil
 }
 
-// due is the operation that carries a plan out.
-func due(p *node.ScheduledSwitchover) ops.Spec {
+func scheduledOperation(p *node.ScheduledSwitchover) ops.Spec {
 	return ops.Implement(api.OpSwitchover, ops.Lock|ops.DataNode, nil,
 		func(ctx context.Context, n *node.Node, o *ops.Run, _ api.SwitchoverRequest) (any, error) {
-			if ok, err := takePlan(ctx, n, *p); err != nil || !ok {
+			if ok, err := claimSchedule(ctx, n, *p); err != nil || !ok {
 				return nil, errors.Join(err, errors.New("somebody else has taken it"))
 			}
 			n.Event(api.EventOperation, p.Target, p.By, "carrying out the planned %s", p)
-			r, err := Move(ctx, n, o, p.Target, true)
+			r, err := Execute(ctx, n, o, p.Target, true)
 			if err != nil {
 				n.Event(api.EventOperation, p.Target, p.By, "the planned %s has failed: %v", p, err)
 			}

@@ -1,0 +1,466 @@
+package switchover
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/gate"
+	"pgha/internal/model/cluster"
+	"pgha/internal/model/config"
+	"pgha/internal/node"
+	"pgha/internal/ops"
+	"pgha/internal/pg/patroni"
+)
+
+const (
+	pollInterval = 50 * time.Millisecond
+)
+
+// Run switches over to target, or to the best replica if target is "", and reports each step. It works on any data node. It
+// returns when the new primary accepts writes and the old primary follows it, in sync if commits wait for it. A refusal is a
+// [cluster.Error] and means that nothing changed; any other error describes the resulting state.
+func Run(ctx context.Context, n *node.Node, report func(string, ...any), target string) error {
+	s := &ops.Reporter{Printf: report}
+	_, err := Execute(ctx, n, s, target, true)
+	if err != nil && s.AbortState != "" {
+		err = fmt.Errorf("%w; %s", err, s.AbortState)
+	}
+	return err
+}
+
+// Member is a member's state as input to [Decide].
+type Member struct {
+	api.MemberStatus
+	Streaming bool // as reported by the primary
+}
+
+// Observation is the input to [Decide].
+type Observation struct {
+	Leader         string // holds the open gate and Patroni's leader key; "" if none
+	Paused         bool
+	PendingRequest string // describes an unfinished request to Patroni, if any
+	Async          bool
+	MaxLag         uint64 // in bytes, for asynchronous replication
+	Members        []Member
+}
+
+// Member looks up a member by name.
+func (o Observation) Member(name string) (Member, bool) {
+	i := slices.IndexFunc(o.Members, func(m Member) bool { return m.Name == name })
+	if i < 0 {
+		return Member{}, false
+	}
+	return o.Members[i], true
+}
+
+// Decide returns the replica to switch over to: target, or the best replica if target is "". A refusal gives the cause and the remedy.
+func Decide(o Observation, target string) (string, error) {
+	m, known := o.Member(target)
+	switch {
+	case target != "" && !known:
+		return "", node.UnknownNodeError(target, Names(o.Members))
+	case target != "" && m.Role == cluster.RoleWitness:
+		return "", cluster.Errorf(cluster.CodeBadRequest, "%s is a witness and has no PostgreSQL: name a data node", target)
+	case o.Leader == "":
+		return "", cluster.Errorf(cluster.CodeConflict, "there is no primary that could switch over: see pgha status; if no replica takes over by itself: pgha failover")
+	case target == o.Leader:
+		return "", cluster.Errorf(cluster.CodeConflict, "%s is the primary already", target)
+	case o.Paused:
+		return "", cluster.Errorf(cluster.CodeConflict, "automatic failover is paused, and nobody is promoted meanwhile: pgha resume, then repeat")
+	case o.PendingRequest != "":
+		return "", cluster.Errorf(cluster.CodeConflict, "Patroni has been asked for %s already: wait until it is over, or take it back: pgha switchover --cancel", o.PendingRequest)
+	case target != "":
+		if reason := o.switchoverBlocker(m); reason != "" {
+			return "", cluster.Errorf(cluster.CodeConflict, "%s cannot take over: %s", target, reason)
+		}
+		return target, nil
+	}
+	var eligible []Member
+	var reasons []string
+	for _, m := range o.Members {
+		if m.Role != cluster.RoleData || m.Name == o.Leader {
+			continue
+		}
+		if reason := o.switchoverBlocker(m); reason != "" {
+			reasons = append(reasons, m.Name+": "+reason)
+			continue
+		}
+		eligible = append(eligible, m)
+	}
+	if len(eligible) == 0 {
+		if len(reasons) == 0 {
+			reasons = []string{"there is no replica"}
+		}
+		return "", cluster.Errorf(cluster.CodeConflict, "nobody can take over from %s: %s", o.Leader, strings.Join(reasons, "; "))
+	}
+	best := slices.MinFunc(eligible, func(a, b Member) int {
+		return cmp.Or(-compareBool(a.Sync, b.Sync), cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
+	})
+	return best.Name, nil
+}
+
+func compareBool(a, b bool) int {
+	switch {
+	case a == b:
+		return 0
+	case a:
+		return 1
+	}
+	return -1
+}
+
+// promotionBlocker explains, with a remedy, why a member cannot be promoted at all, or returns "".
+func promotionBlocker(m api.MemberStatus) string {
+	switch reason := m.Unfit("it"); {
+	case reason != "" && m.Maintenance != nil:
+		return reason + " (pgha maintenance leave " + m.Name + ")"
+	case reason != "" && (m.EtcdDiffers || m.EtcdUnsure):
+		return reason + ": pgha status"
+	default:
+		return reason
+	}
+}
+
+// switchoverBlocker explains why a member cannot take over from the current primary, or returns "".
+func (o Observation) switchoverBlocker(m Member) string {
+	leader, _ := o.Member(o.Leader)
+	switch reason := promotionBlocker(m.MemberStatus); {
+	case reason != "":
+		return reason
+	case m.Replays != "":
+		return m.Replays
+	case !m.Streaming:
+		return "it does not stream from " + o.Leader
+	case m.Timeline != 0 && leader.Timeline != 0 && m.Timeline != leader.Timeline:
+		return fmt.Sprintf("it is on timeline %d, and %s on %d", m.Timeline, o.Leader, leader.Timeline)
+	case !o.Async && !m.Sync:
+		return fmt.Sprintf("it is not in sync yet (lag %s), and could lack acknowledged commits", api.LagText(m.LagBytes))
+	case o.Async && (m.LagBytes < 0 || uint64(m.LagBytes) > o.MaxLag):
+		return fmt.Sprintf("it lags too far behind (%s, and %s are allowed)", api.LagText(m.LagBytes), config.FormatBytes(o.MaxLag))
+	}
+	return ""
+}
+
+// Names returns the members' names.
+func Names(members []Member) []string {
+	var out []string
+	for _, m := range members {
+		out = append(out, m.Name)
+	}
+	return out
+}
+
+func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, error) {
+	l, err := n.StableLeadership(ctx)
+	if err != nil {
+		return Observation{}, l, err
+	}
+	o := Observation{Leader: l.Serving(), Paused: l.View.Paused, Async: !l.View.Synchronous(), MaxLag: l.View.MaxLag()}
+	o.PendingRequest = l.View.Request.Pending(o.Leader)
+	streaming := map[string]bool{}
+	if o.Leader != "" {
+		m, err := n.Member(o.Leader)
+		if err != nil {
+			return o, l, err
+		}
+		st, err := n.PatroniStatus(ctx, m)
+		if err != nil {
+			return o, l, cluster.Errorf(cluster.CodeUnavailable, "the primary %s does not answer (%v): if it is lost and no replica takes over by itself: pgha failover", o.Leader, err)
+		}
+		for _, r := range st.Replication {
+			streaming[r.ApplicationName] = streaming[r.ApplicationName] || r.State == "streaming"
+		}
+	}
+	for _, m := range n.Status(ctx).Members {
+		m.Sync = slices.Contains(l.View.Sync.Standbys, m.Name)
+		o.Members = append(o.Members, Member{MemberStatus: m, Streaming: streaming[m.Name]})
+	}
+	return o, l, nil
+}
+
+// busyMemberTimeout bounds the wait for a member that is alive but too busy to respond.
+const busyMemberTimeout = 10 * time.Second
+
+// Observe collects the state that a switchover depends on.
+func Observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, error) {
+	return observeUntil(ctx, n, func(o Observation) bool { return !o.hasBusyMember() })
+}
+
+// observeUntil retries for up to busyMemberTimeout until accept returns true, so that one missed response causes no refusal.
+func observeUntil(ctx context.Context, n *node.Node, accept func(Observation) bool) (o Observation, l node.Leadership, err error) {
+	for start := time.Now(); ; {
+		o, l, err = observe(ctx, n)
+		retry := err == nil && !accept(o) || err != nil && l.Serving() != "" // the primary's Patroni did not respond
+		if !retry || time.Since(start) > busyMemberTimeout || !node.Sleep(ctx, time.Second) {
+			return o, l, err
+		}
+	}
+}
+
+func chooseTarget(ctx context.Context, n *node.Node, target string) (o Observation, l node.Leadership, to string, err error) {
+	o, l, err = observeUntil(ctx, n, func(o Observation) bool {
+		_, refusal := Decide(o, target)
+		return refusal == nil || !o.hasBusyMember()
+	})
+	if err == nil {
+		to, err = Decide(o, target)
+	}
+	return o, l, to, err
+}
+
+// hasBusyMember reports whether an unresponsive member is known to be up: it streams, or its Patroni has just responded.
+func (o Observation) hasBusyMember() bool {
+	return slices.ContainsFunc(o.Members, func(m Member) bool { return !m.Reachable && (m.Streaming || m.Name == o.Leader) })
+}
+
+// tracker follows a switchover in progress.
+type tracker struct {
+	n           *node.Node
+	steps       ops.Steps
+	result      api.HandOverResult
+	responses   chan error // from Patroni
+	sendRequest func()     // calls Patroni and sends to responses; nil disables retries
+	async       bool
+
+	requestErr     error
+	retries        int
+	oldGateClosed  bool
+	targetOwnsGate bool
+	lastSeenOpen   time.Time
+}
+
+// Execute is like [Run] but reports to an operation's steps. It waits for the old primary to return only if follow is set.
+func Execute(ctx context.Context, n *node.Node, steps ops.Steps, target string, follow bool) (api.HandOverResult, error) {
+	o, l, to, err := chooseTarget(ctx, n, target)
+	if err != nil {
+		return api.HandOverResult{}, err
+	}
+	h := &tracker{n: n, steps: steps, async: o.Async, responses: make(chan error, 1), result: api.HandOverResult{From: o.Leader, Epoch: l.Record.Epoch}}
+	m, _ := o.Member(to)
+	steps.Report("switching over from %s to %s (lag %s)", o.Leader, to, api.LagText(m.LagBytes))
+	old, err := n.Member(o.Leader)
+	if err != nil {
+		return h.result, err
+	}
+	steps.Report("checkpoint on %s, so that it stops quickly", o.Leader)
+	checkpointCtx, cancel := context.WithTimeout(ctx, timeBudget(ctx, CheckpointTimeout))
+	_, err = CheckpointTask.RunOn(checkpointCtx, n, old, node.None{})
+	cancel()
+	if err != nil {
+		if ctx.Err() != nil {
+			return h.result, err
+		}
+		steps.Report("without it: %v", err)
+	}
+	release := HoldConnections(ctx, n, steps, old)
+	if ctx.Err() != nil {
+		release()
+		return h.result, fmt.Errorf("switch over to %s: %w", to, context.Cause(ctx))
+	}
+	steps.Report("asking Patroni")
+	steps.IfAborted("Patroni was asked to switch over from %s to %s and may still do so: pgha status shows who is the primary", o.Leader, to)
+	requestCtx, cancelRequest := context.WithCancel(ctx)
+	defer cancelRequest()
+	h.sendRequest = func() { h.responses <- n.Patroni(old).Switchover(requestCtx, o.Leader, to) }
+	go h.sendRequest()
+	err = h.waitGateOpen(ctx, to)
+	release()
+	if err != nil {
+		return h.result, err
+	}
+	h.result.To = to
+	if err := h.waitWritable(ctx); err != nil {
+		return h.result, err
+	}
+	if !follow {
+		return h.result, nil
+	}
+	return h.result, h.waitFollowing(ctx)
+}
+
+// waitGateOpen waits until the gate record shows the new owner's gate as open.
+func (h *tracker) waitGateOpen(ctx context.Context, to string) error {
+	last := "Patroni has not begun"
+	h.lastSeenOpen = time.Now()
+	for {
+		l, err := h.n.Leadership(ctx)
+		if err == nil {
+			var done bool
+			last = fmt.Sprintf("the gate's record names %s, %s", l.Record.Owner, l.Record.State)
+			done, err = h.advance(l, to)
+			if done || err != nil {
+				return err
+			}
+		} else if ctx.Err() == nil {
+			last = err.Error() // an etcd election may be in progress
+		}
+		if !node.Sleep(ctx, pollInterval) {
+			return fmt.Errorf("switch over to %s: %w; last seen: %s", to, context.Cause(ctx), last)
+		}
+	}
+}
+
+// advance processes one leadership sample, reports progress and returns whether the switchover is done.
+func (h *tracker) advance(l node.Leadership, to string) (done bool, err error) {
+	from, rec := h.result.From, l.Record
+	select {
+	case h.requestErr = <-h.responses:
+	default:
+	}
+	switch {
+	case rec.Owner == from && rec.State != gate.Closed && h.oldGateClosed:
+		h.steps.IfAborted("%s is the primary again, and no acknowledged write is lost", from)
+		return false, fmt.Errorf("%s did not take over from %s: pgha logs patroni on %s says why", to, from, to)
+	case rec.Owner == from && rec.State != gate.Closed:
+		h.lastSeenOpen = time.Now()
+		switch {
+		case h.requestErr == nil || l.View.Request.Pending(from) != "":
+		case h.sendRequest != nil && h.retries < 2: // Patroni probes the target only once, and it may have been busy
+			h.requestErr = nil
+			h.retries++
+			time.AfterFunc(time.Second, h.sendRequest)
+		default:
+			h.steps.IfAborted("") // nothing has changed
+			return false, patroniRefusal(h.requestErr, from, to)
+		}
+	case rec.Owner == from && !h.oldGateClosed:
+		h.oldGateClosed = true
+		h.steps.Report("%s has stopped and shut its gate", from)
+		h.steps.IfAborted("%s has stopped for %s to take over, which goes on by itself: pgha status shows who is the primary", from, to)
+	case rec.Owner == from: // no new owner yet
+	case rec.Owner != to:
+		h.steps.IfAborted("%s is the primary, or about to be: see pgha status", rec.Owner)
+		return false, fmt.Errorf("%s has taken over instead of %s", rec.Owner, to)
+	default:
+		if !h.targetOwnsGate {
+			h.targetOwnsGate, h.oldGateClosed = true, true
+			h.result.Epoch = rec.Epoch
+			h.steps.Report("%s owns the gate (epoch %d) and is promoted", to, rec.Epoch)
+			h.steps.IfAborted("%s is being promoted and goes on by itself: pgha status", to)
+		}
+		if rec.State == gate.Open {
+			h.result.Paused = time.Since(h.lastSeenOpen).Round(10 * time.Millisecond)
+			return true, nil
+		}
+	}
+	return false, nil
+}
+
+// patroniRefusal converts a failed switchover request into a refusal.
+func patroniRefusal(err error, from, to string) error {
+	var status *patroni.StatusError
+	if errors.As(err, &status) {
+		return cluster.Errorf(cluster.CodeConflict, "Patroni does not switch over from %s to %s: %s", from, to, status.Message)
+	}
+	return cluster.Errorf(cluster.CodeUnavailable, "the Patroni of %s could not be asked to switch over: %v", from, err)
+}
+
+// waitWritable waits until the new primary accepts writes through its gate.
+func (h *tracker) waitWritable(ctx context.Context) error {
+	m, err := h.n.Member(h.result.To)
+	if err != nil {
+		return err
+	}
+	return ops.PollUntil(ctx, h.steps, pollInterval, "wait until "+h.result.To+" takes writes", func(ctx context.Context) (string, bool, error) {
+		r, err := h.n.FetchReport(ctx, m)
+		if err != nil || !AcceptsWrites(r) {
+			return "", false, nil
+		}
+		if h.n.World().Settings.Strict {
+			h.steps.Report("%s is the primary after about %s; in strict mode its commits wait until a replica is in sync", h.result.To, h.result.Paused)
+		} else {
+			h.steps.Report("%s takes writes; for about %s nobody did", h.result.To, h.result.Paused)
+		}
+		h.steps.IfAborted("%s is the primary; %s is still coming back as its replica, by itself", h.result.To, h.result.From)
+		return "", true, nil
+	})
+}
+
+// waitFollowing waits until the old primary replicates from the new primary.
+func (h *tracker) waitFollowing(ctx context.Context) error {
+	h.steps.Report("waiting for %s to follow as a replica", h.result.From)
+	m, err := h.n.Member(h.result.To)
+	if err != nil {
+		return err
+	}
+	wake := NewPatroniWaker(h.n)
+	last := "it does not stream yet"
+	for streamingPolls := 0; ; {
+		st, err := h.n.PatroniStatus(ctx, m)
+		l, lerr := h.n.Leadership(ctx)
+		i := slices.IndexFunc(st.Replication, func(r patroni.ReplicaStatus) bool {
+			return r.ApplicationName == h.result.From && r.State == "streaming"
+		})
+		old, _ := l.View.Member(h.result.From)
+		switch {
+		case err != nil || lerr != nil:
+			last = errors.Join(err, lerr).Error()
+		case l.Record.Owner != h.result.To:
+			h.steps.IfAborted("%s is the primary, or about to be: see pgha status", l.Record.Owner)
+			return fmt.Errorf("%s has lost the leadership again, to %s", h.result.To, l.Record.Owner)
+		case i < 0:
+			streamingPolls = 0
+		case l.View.Request != patroni.Request{}:
+			last = "Patroni has not cleared the request away yet"
+		case streamingPolls < 5:
+			// A Patroni cycle that began before streaming started may still remove the replica from the synchronous standbys.
+			streamingPolls++
+		case !h.async && old.Tags["nosync"] != true && len(l.View.Sync.Standbys) == 0: // any one synchronous standby suffices
+			last = "it streams, and is not in sync yet"
+		case old.Tags["nosync"] != true && !h.isStatusCurrent(ctx):
+			last = "the status of " + h.n.Config.Name + " does not show it yet"
+		default:
+			h.steps.Report("%s follows as a replica", h.result.From)
+			h.steps.IfAborted("%s is the primary, and %s its replica", h.result.To, h.result.From)
+			return nil
+		}
+		// Patroni creates the old primary's slot and picks a synchronous standby in its next cycle.
+		wake(ctx, h.result.To)
+		if !node.Sleep(ctx, 4*pollInterval) {
+			return fmt.Errorf("wait until %s follows: %w; %s", h.result.From, context.Cause(ctx), last)
+		}
+	}
+}
+
+// WaitFollowing waits until a restarted replica follows the primary again and, with synchronous replication, a standby is in sync.
+func WaitFollowing(ctx context.Context, n *node.Node, steps ops.Steps, async bool, replica, primary string) error {
+	h := &tracker{n: n, steps: steps, async: async, result: api.HandOverResult{From: replica, To: primary}}
+	return h.waitFollowing(ctx)
+}
+
+const (
+	wakeTimeout     = 3 * time.Second
+	minWakeInterval = time.Second
+)
+
+// NewPatroniWaker returns a rate-limited function that triggers a cycle of a member's Patroni.
+func NewPatroniWaker(n *node.Node) func(ctx context.Context, name string) {
+	last := map[string]time.Time{}
+	return func(ctx context.Context, name string) {
+		m, err := n.Member(name)
+		if err != nil || time.Since(last[name]) < minWakeInterval {
+			return
+		}
+		last[name] = time.Now()
+		callCtx, cancel := context.WithTimeout(ctx, wakeTimeout)
+		defer cancel()
+		_ = n.Patroni(m).Wake(callCtx) // otherwise it acts in its next cycle
+	}
+}
+
+// isStatusCurrent reports whether the operator's next status will show the new primary with its commits replicated. Status can
+// lag, because it combines reconcile passes of several nodes.
+func (h *tracker) isStatusCurrent(ctx context.Context) bool {
+	s := h.n.Status(ctx)
+	if s.Leader == h.result.To && s.Gate != nil && s.Gate.Owner == h.result.To && s.Gate.Open && (s.Promise.Holds || len(s.Promise.Weakened) > 0) {
+		return true
+	}
+	h.n.Wake()
+	return false
+}
