@@ -71,7 +71,7 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 		consoleHandler = logs.NewJournal(level, consoleHandler)
 	}
 	log := slog.New(slog.NewMultiHandler(consoleHandler, fileHandler))
-	image, err := upgrade.Begin(ctx, paths, log)
+	image, err := upgrade.LoadImage(ctx, paths, log)
 	if err != nil {
 		return err
 	}
@@ -89,9 +89,9 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 	if err != nil {
 		// The caller prints the error. Log it only to the file, for pgha status.
 		slog.New(fileHandler).Error("cannot start", "component", "pgha", "err", err)
-		return image.Ended(ctx, err)
+		return image.HandleExit(ctx, err)
 	}
-	return image.Ended(ctx, n.Run(ctx))
+	return image.HandleExit(ctx, n.Run(ctx))
 }
 
 // daemonDoctor gives the daemon access to package doctor.

@@ -83,7 +83,7 @@ type Daemon struct {
 	members       *member.Manager
 	secrets       *secrets.Manager
 	settings      *settings.Manager
-	upgrades      *upgrade.Upgrades
+	upgrades      *upgrade.Manager
 	backups       *backup.Manager
 	restores      *restore.Manager
 	majorUpgrades *major.Upgrader
@@ -291,8 +291,8 @@ func (n *Daemon) components() []component {
 		{"watch firewall", n.firewall.Watch},
 		{"look after the firewall", n.firewall.Run},
 		{"keep events", n.RunEventWriter},
-		{"prove this version", n.upgrades.Prove},
-		{"renew the unit", n.upgrades.RenewUnit},
+		{"prove this version", n.upgrades.RunTrial},
+		{"renew the unit", n.upgrades.MaintainUnit},
 		{"watch the installed program", n.upgrades.WatchInstalled},
 		{"keep a history", n.sampleLoop},
 	}

@@ -11,7 +11,7 @@ import (
 func (n *Daemon) majorHost() major.Host {
 	return major.Host{
 		LocalPostgres: n.programs, Holds: &n.holds, OwnsGate: func() bool { return n.keeper.IsPrimary() },
-		UpgradeRepo: n.backups.UpgradeStanza, AllowLongPass: n.beginLongStep, Restart: n.upgrades.StartAnew,
+		UpgradeRepo: n.backups.UpgradeStanza, AllowLongPass: n.beginLongStep, Restart: n.upgrades.RestartDaemon,
 		SuspectCollations: func(ctx context.Context) ([]string, error) { return reindex.SuspectCollations(ctx, n.Node) },
 	}
 }

@@ -27,7 +27,7 @@ func (n *Daemon) upgradeHost() upgrade.Host {
 			}
 			return n.keeper.Report(ctx)
 		},
-		LastRound: func() time.Time {
+		LastReconcile: func() time.Time {
 			n.mu.Lock()
 			defer n.mu.Unlock()
 			return n.lastReconcile
@@ -39,7 +39,7 @@ func (n *Daemon) upgradeHost() upgrade.Host {
 			}
 			return keys
 		},
-		PromiseRestart: func() error { return n.keeper.ExtendLeaseForRestart() }, GiveWay: n.reexec,
+		ExtendLeaseForRestart: func() error { return n.keeper.ExtendLeaseForRestart() }, RequestReexec: n.reexec,
 	}
 }
 

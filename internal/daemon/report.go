@@ -51,7 +51,7 @@ func (n *Daemon) cachedReport(ctx context.Context) api.Recent {
 
 // report collects this node's state. It needs no quorum and no peer, and returns within a second or two even if a component hangs.
 func (n *Daemon) report(ctx context.Context) api.Report {
-	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.Installed(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.WaitReason(), Etcd: api.EtcdReport{State: n.EtcdState()}}
+	r := api.Report{Name: n.Config.Name, Role: n.Config.Role, Version: api.Version, Installed: n.upgrades.InstalledVersion(), PID: os.Getpid(), At: time.Now(), Started: n.started, Upgrade: n.image.Report(), Waiting: n.WaitReason(), Etcd: api.EtcdReport{State: n.EtcdState()}}
 	n.mu.Lock()
 	r.Unconfirmed = n.secrets.WaitReason()
 	mismatch := n.hashMismatch != ""

@@ -1,12 +1,10 @@
-// Package upgrade has a cluster run another pgha, one node after the other, while PostgreSQL,
-// Patroni and HAProxy go on. The new program runs in the process of the old one, and is
-// installed once it has proved itself: until then the one before can take its place again.
+// Package upgrade performs a rolling upgrade of pgha while PostgreSQL, Patroni and HAProxy keep running. The daemon execs the new
+// binary for a trial and installs it once it is healthy. Until then the previous version can take over again.
 //
 // Invariants:
 //
-//   - At no moment is there no installed program, and what is installed has run here.
-//   - A version on trial that is not healthy in time, that ends or that hangs gives way to
-//     the installed one, without anybody's help.
-//   - The next node is touched only when the cluster is whole again, and the primary last.
-//   - One program at a time comes to a node or begins there.
+//   - A binary is installed at all times, and it has already run on this node.
+//   - A version on trial that exits, hangs or is not healthy in time is rolled back automatically.
+//   - The next node is upgraded only when the cluster is healthy again, and the primary last.
+//   - A node receives or starts only one binary at a time.
 package upgrade

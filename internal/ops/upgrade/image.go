@@ -21,85 +21,77 @@ import (
 )
 
 const (
-	// imageEnv hands a new image what the one before it in the same process knew.
+	// imageEnv carries the execState across an exec.
 	imageEnv = "PGHA_IMAGE"
-	// ownImage is the program that this process runs, also when its file was
-	// replaced.
-	ownImage = "/proc/self/exe"
+	// selfExe is the running binary, even if its file was replaced.
+	selfExe = "/proc/self/exe"
 
-	// trialTime is how long a new version has to show that it is healthy.
-	trialTime = time.Minute
-	// trialGrace is how long after that its own end may take, before it is replaced
-	// without one.
-	trialGrace = 20 * time.Second
+	// trialTimeout is how long a new version has to become healthy.
+	trialTimeout = time.Minute
+	// trialShutdownTimeout is the additional time for a clean shutdown before a forced rollback.
+	trialShutdownTimeout = 20 * time.Second
 )
 
-// handed is what a program hands to the next one in its process.
-type handed struct {
-	// Installed is the path of the installed program: what a service manager
-	// starts. The program that runs may be another, on trial.
+// execState is passed to the next binary in the same process.
+type execState struct {
+	// Installed is the path that the service manager starts. A different binary runs during a trial.
 	Installed string `json:"installed"`
-	// Trial names the trial that the program is.
+	// Trial is the trial ID if the next binary is on trial.
 	Trial string `json:"trial,omitempty"`
-	// Why the image before gave way, where that was not planned.
-	Why string `json:"why,omitempty"`
-	// Stop says that a signal to stop came too late for the image before.
+	// Reason explains an unplanned exec.
+	Reason string `json:"why,omitempty"`
+	// Stop is set if a stop signal arrived too late for the previous binary.
 	Stop bool `json:"stop,omitempty"`
-	// Replica says that the gate's kernel half was last opened for a replica, and
-	// never since for an owner.
+	// Replica is set if the gate was last opened in the kernel for a replica, and not since for an owner.
 	Replica bool `json:"replica,omitempty"`
 }
 
-// Image is the program that this process runs, with what it was handed by the one
-// that ran in the process before, if there was one.
+// Image is the running process image, with any state inherited across an exec.
 type Image struct {
-	handed
-	inPlace bool // there was one before
-	log     *slog.Logger
-	trial   *trial      // this image is on trial
-	failed  *trial      // the last one, if it has failed
-	news    bool        // nobody was told of that yet
-	guard   *time.Timer // ends a trial that does not even end by itself
+	execState
+	reexecuted   bool // another image ran in this process before
+	log          *slog.Logger
+	trial        *trial      // this image is on trial
+	failed       *trial      // the last trial, if it failed
+	failureIsNew bool        // not reported yet
+	watchdog     *time.Timer // rolls back a hung trial
 
 	mu        sync.Mutex
 	confirmed bool
 }
 
-// trial is a version that has to prove itself, on disk from before its start
-// until it has.
+// trial records the trial run of a new version. It is on disk from before the exec until the version is confirmed.
 type trial struct {
 	ID        string    `json:"id"`
 	Version   string    `json:"version"`
-	From      string    `json:"from"` // the version before
+	From      string    `json:"from"` // the previous version
 	Actor     string    `json:"actor"`
 	Installed string    `json:"installed"`
 	PID       int       `json:"pid"`
 	Started   time.Time `json:"started"`
-	// Before is how the node was, which is what it has to be again.
+	// Before is the health that the node must regain.
 	Before health `json:"before"`
-	// Failed says why it did not prove itself; "" while it may still.
+	// Failed is the failure reason, or "" while the trial runs.
 	Failed   string    `json:"failed,omitempty"`
 	FailedAt time.Time `json:"failed_at,omitzero"`
 }
 
-// candidate is where the program of a trial lies: beside the installed one, so
-// that a rename installs it.
-func candidate(installed string) string { return installed + ".new" }
+// candidatePath is next to the installed binary, so that a rename installs it.
+func candidatePath(installed string) string { return installed + ".new" }
 
-// previous is where the program that was replaced is kept.
-func previous(installed string) string { return installed + ".previous" }
+// previousPath is where the replaced binary is kept.
+func previousPath(installed string) string { return installed + ".previous" }
 
-// Begin says what this process was handed. It must be called once, before
-// Open. A trial that has begun and that this process is not has failed; if it is
-// this process, it is replaced when it is neither healthy in time nor ends. ctx is the
-// process's own.
-func Begin(ctx context.Context, p config.Paths, log *slog.Logger) (*Image, error) {
+// LoadImage reads the inherited state and the trial record. Call it once, before the daemon is opened, with the process's
+// context. A recorded trial has failed unless this process is running it; if it is, a watchdog rolls it back when it neither
+// becomes healthy nor exits in time.
+func LoadImage(ctx context.Context, p config.Paths, log *slog.Logger) (*Image, error) {
 	im := &Image{log: log.With("component", "pgha")}
 	if text, ok := os.LookupEnv(imageEnv); ok {
-		if err := errors.Join(json.Unmarshal([]byte(text), &im.handed), os.Unsetenv(imageEnv)); err != nil {
+		if err := errors.Join(json.Unmarshal([]byte(text), &im.execState), os.Unsetenv(imageEnv)); err != nil {
 			return nil, fmt.Errorf("read %s: %w", imageEnv, err)
 		}
-		im.inPlace = true
+		im.reexecuted = true
 	}
 	if im.Installed == "" {
 		path, err := os.Executable()
@@ -109,7 +101,7 @@ func Begin(ctx context.Context, p config.Paths, log *slog.Logger) (*Image, error
 		im.Installed = path
 	}
 	if im.Stop {
-		// It is caught like the one that came too late.
+		// Raise the signal again so that it is handled normally.
 		if err := syscall.Kill(os.Getpid(), syscall.SIGTERM); err != nil {
 			return nil, fmt.Errorf("repeat the signal to stop: %w", err)
 		}
@@ -128,67 +120,65 @@ func (im *Image) readTrial(ctx context.Context, p config.Paths) error {
 	}
 	switch {
 	case t.Failed != "" && t.From != api.Version:
-		return forget(p) // another version has replaced the one that went on then
+		return removeTrialFile(p) // the version that it rolled back to has been replaced
 	case t.Failed != "":
 		im.failed = &t
-	case im.inPlace && im.Trial == t.ID && t.PID == os.Getpid():
+	case im.reexecuted && im.Trial == t.ID && t.PID == os.Getpid():
 		im.trial = &t
-		im.guard = time.AfterFunc(trialTime+trialGrace, func() {
-			if next := im.overdue(ctx); next != nil {
+		im.watchdog = time.AfterFunc(trialTimeout+trialShutdownTimeout, func() {
+			if next := im.timeoutRollback(ctx); next != nil {
 				im.log.Error("the new version has failed", "version", t.Version, "err", next.Exec(ctx))
 			}
 		})
 	case t.Version == api.Version:
-		return forget(p) // it was installed, and ended before it could note that
+		return removeTrialFile(p) // installed, but exited before removing the record
 	default:
-		t.Failed, t.FailedAt = im.Why, time.Now().UTC()
+		t.Failed, t.FailedAt = im.Reason, time.Now().UTC()
 		if t.Failed == "" {
 			t.Failed = "it ended before it had shown that it is healthy"
 		}
-		im.failed, im.news = &t, true
+		im.failed, im.failureIsNew = &t, true
 		im.log.Error("the new version has failed; the one before it runs again", "version", t.Version, "why", t.Failed)
 		return fsx.WriteJSON(p.Trial(), t, 0o600)
 	}
 	return nil
 }
 
-// Ended says how this process ends after its node has: a trial that ends by
-// itself, and was not asked to, gives way to the installed program. ctx is the
-// process's own.
-func (im *Image) Ended(ctx context.Context, err error) error {
+// HandleExit maps the daemon's exit error to the process's. An unrequested exit during a trial becomes a [Reexec] of the
+// installed binary. ctx is the process's context.
+func (im *Image) HandleExit(ctx context.Context, err error) error {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	if im.trial == nil || im.confirmed {
 		return err
 	}
-	im.guard.Stop()
+	im.watchdog.Stop()
 	var next *Reexec
 	if errors.As(err, &next) || ctx.Err() != nil {
 		return err
 	}
-	why := "it ended by itself"
+	reason := "it ended by itself"
 	if err != nil {
-		why = err.Error()
+		reason = err.Error()
 	}
-	return im.back(why)
+	return im.rollback(reason)
 }
 
-// overdue is what a trial gives way to that was not healthy in time and has not ended
-// either; nil for nothing.
-func (im *Image) overdue(ctx context.Context) *Reexec {
+// timeoutRollback returns the rollback for a hung trial, or nil during shutdown.
+func (im *Image) timeoutRollback(ctx context.Context) *Reexec {
 	if ctx.Err() != nil {
-		return nil // it was asked to stop, and the installed program would start the node again
+		return nil // the installed binary would restart the node
 	}
-	return im.back("it was not healthy in time, and did not end either")
+	return im.rollback("it was not healthy in time, and did not end either")
 }
 
-// back is the way back to the installed program.
-func (im *Image) back(why string) *Reexec {
-	return &Reexec{Path: im.Installed, hand: handed{Installed: im.Installed, Why: why}}
+// rollback returns a Reexec of the installed binary.
+func (im *Image) rollback(reason string) *Reexec {
+	return &Reexec{Path: im.Installed, state: execState{Installed: im.Installed, Reason: reason}}
 }
 
-// onTrial returns the trial that this image is, if it has not proved itself.
-func (im *Image) onTrial() *trial {
+// activeTrial returns this image's unconfirmed trial, or nil.
+func (im *Image) activeTrial() *trial {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	if im.confirmed {
@@ -197,50 +187,47 @@ func (im *Image) onTrial() *trial {
 	return im.trial
 }
 
-// confirm ends the trial well.
+// confirm marks the trial as successful.
 func (im *Image) confirm() {
 	im.mu.Lock()
 	defer im.mu.Unlock()
 	im.confirmed = true
-	im.guard.Stop()
+	im.watchdog.Stop()
 }
 
-// Reexec ends a daemon in order to run another program in its process: the error
-// that Run returns then, on which the process has to call Exec.
+// Reexec is the error that the daemon's Run returns to request an exec. The caller must then call Exec.
 type Reexec struct {
-	Path string // of the program
-	hand handed
-	// AsReplica is asked last, when nothing of this image runs any more.
+	Path  string // the binary to run
+	state execState
+	// AsReplica is called last, after all components have stopped.
 	AsReplica func() bool
 }
 
 // Error implements error.
 func (r *Reexec) Error() string { return "run " + r.Path + " in this process" }
 
-// Exec replaces this process's program, and returns only where that fails. ctx is
-// that of the process: if it has ended, the next program stops at once.
+// Exec replaces the process image and returns only on failure. If ctx, the process's context, is done, the next binary stops immediately.
 func (r *Reexec) Exec(ctx context.Context) error {
-	h := r.hand
+	h := r.state
 	h.Stop = ctx.Err() != nil
 	h.Replica = r.AsReplica != nil && r.AsReplica()
 	err := execImage(r.Path, h)
-	// What this process ran until now can go on.
-	h.Trial, h.Why = "", "it cannot be executed: "+err.Error()
-	return errors.Join(fmt.Errorf("run %s in this process: %w", r.Path, err), execImage(ownImage, h))
+	// Fall back to the current binary.
+	h.Trial, h.Reason = "", "it cannot be executed: "+err.Error()
+	return errors.Join(fmt.Errorf("run %s in this process: %w", r.Path, err), execImage(selfExe, h))
 }
 
-func execImage(path string, h handed) error {
+func execImage(path string, h execState) error {
 	text, err := json.Marshal(h)
 	if err != nil {
 		return fmt.Errorf("encode image: %w", err)
 	}
 	env := slices.DeleteFunc(os.Environ(), func(e string) bool { return strings.HasPrefix(e, imageEnv+"=") })
-	// No file but the standard ones stays open, and so no lock is kept: Go opens
-	// all files so.
+	// Go opens files close-on-exec, so only the standard streams survive and all locks are released.
 	return syscall.Exec(path, []string{h.Installed, "run"}, append(env, imageEnv+"="+string(text)))
 }
 
-// Report tells of the trial; nil for none.
+// Report describes the trial. It returns nil if t is nil.
 func (t *trial) Report() *api.UpgradeReport {
 	if t == nil {
 		return nil
@@ -248,67 +235,62 @@ func (t *trial) Report() *api.UpgradeReport {
 	return &api.UpgradeReport{ID: t.ID, Version: t.Version, From: t.From, Started: t.Started, Failed: t.Failed}
 }
 
-// Report tells of the trial that this image is or, if it is none, of the last
-// one that has failed; nil for neither.
+// Report describes the active trial, or else the last failed trial, or returns nil.
 func (im *Image) Report() *api.UpgradeReport {
-	if t := im.onTrial(); t != nil {
+	if t := im.activeTrial(); t != nil {
 		return t.Report()
 	}
 	return im.failed.Report()
 }
 
-// health is what a new version must leave as it was.
+// health is the node state that a new version must preserve.
 type health struct {
-	Problems   []string       `json:"problems,omitempty"` // the parts that have one
-	Children   map[string]int `json:"children,omitempty"` // process ids of those that run
+	Problems   []string       `json:"problems,omitempty"` // component names
+	Children   map[string]int `json:"children,omitempty"` // PIDs of running processes
 	Postgres   string         `json:"postgres,omitempty"` // primary, replica or "" for none
 	Postmaster int            `json:"postmaster,omitempty"`
 }
 
-// swap puts the program on trial in the place of the installed one, which
-// it keeps beside. At no moment is there none.
-func swap(installed string) error {
-	// The way back may be started from the program that is kept: repeated, it has to
-	// find the same one.
-	if !sameProgram(candidate(installed), previous(installed)) {
-		if err := keepBefore(installed); err != nil {
+// installCandidate atomically replaces the installed binary with the candidate and keeps the old binary.
+func installCandidate(installed string) error {
+	// A downgrade may be started from the saved binary, and a retry must find that file unchanged.
+	if !sameContent(candidatePath(installed), previousPath(installed)) {
+		if err := savePrevious(installed); err != nil {
 			return fmt.Errorf("keep the program before: %w", err)
 		}
 	}
-	if err := os.Rename(candidate(installed), installed); err != nil {
+	if err := os.Rename(candidatePath(installed), installed); err != nil {
 		return fmt.Errorf("install the new program: %w", err)
 	}
 	return fsx.SyncDir(filepath.Dir(installed))
 }
 
-// keepBefore keeps the installed program beside, as the one before.
-func keepBefore(installed string) error {
-	aside := previous(installed) + ".tmp"
-	if err := os.Remove(aside); err != nil && !errors.Is(err, fs.ErrNotExist) {
+func savePrevious(installed string) error {
+	tmp := previousPath(installed) + ".tmp"
+	if err := os.Remove(tmp); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove leftover: %w", err)
 	}
-	err := os.Link(installed, aside)
+	err := os.Link(installed, tmp)
 	if err == nil {
-		err = os.Rename(aside, previous(installed))
+		err = os.Rename(tmp, previousPath(installed))
 	}
-	if errors.Is(err, fs.ErrPermission) { // it is not root's, and a witness has no capability to link it
-		err = copyProgram(installed, previous(installed))
+	if errors.Is(err, fs.ErrPermission) { // a witness lacks the capability to link a file that root does not own
+		err = copyBinary(installed, previousPath(installed))
 	}
 	return err
 }
 
-// sameProgram says whether two files are there and have the same content.
-func sameProgram(a, b string) bool {
-	one, err := fileSum(a)
+// sameContent reports whether both files exist and are identical.
+func sameContent(a, b string) bool {
+	sumA, err := fileSHA256(a)
 	if err != nil {
 		return false
 	}
-	other, err := fileSum(b)
-	return err == nil && one == other
+	sumB, err := fileSHA256(b)
+	return err == nil && sumA == sumB
 }
 
-// forget removes what is on disk of a trial that is over.
-func forget(p config.Paths) error {
+func removeTrialFile(p config.Paths) error {
 	if err := os.Remove(p.Trial()); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("remove trial: %w", err)
 	}

@@ -18,35 +18,35 @@ import (
 	"pgha/internal/model/config"
 )
 
-func TestReceiveAndSwap(t *testing.T) {
+func TestStoreAndInstallCandidate(t *testing.T) {
 	installed := filepath.Join(t.TempDir(), "pgha")
 	if err := os.WriteFile(installed, []byte("one"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	if err := receive(installed, sumOf("two"), strings.NewReader("tw")); err == nil || !strings.Contains(err.Error(), "checksum") {
+	if err := storeCandidate(installed, sha256Hex("two"), strings.NewReader("tw")); err == nil || !strings.Contains(err.Error(), "checksum") {
 		t.Errorf("half a program was taken: %v", err)
 	}
-	if err := swap(installed); err == nil {
+	if err := installCandidate(installed); err == nil {
 		t.Error("a program that is not there was installed")
 	}
-	if got := content(t, installed); got != "one" {
+	if got := readContent(t, installed); got != "one" {
 		t.Errorf("after that %q is installed", got)
 	}
 	for _, step := range []struct{ next, before string }{
 		{"two", "one"}, {"three", "two"},
-		{"two", "two"}, // the way back: what it was started from stays
+		{"two", "two"}, // a downgrade keeps the file that it was started from
 	} {
-		if err := receive(installed, sumOf(step.next), strings.NewReader(step.next)); err != nil {
+		if err := storeCandidate(installed, sha256Hex(step.next), strings.NewReader(step.next)); err != nil {
 			t.Fatal(err)
 		}
-		if st, err := os.Stat(candidate(installed)); err != nil || st.Mode().Perm() != 0o755 {
+		if st, err := os.Stat(candidatePath(installed)); err != nil || st.Mode().Perm() != 0o755 {
 			t.Errorf("the new program's mode: %v, %v", st.Mode(), err)
 		}
-		if err := swap(installed); err != nil {
+		if err := installCandidate(installed); err != nil {
 			t.Fatal(err)
 		}
-		if now, was := content(t, installed), content(t, previous(installed)); now != step.next || was != step.before {
-			t.Errorf("%q is installed and %q kept, want %q and %q", now, was, step.next, step.before)
+		if current, saved := readContent(t, installed), readContent(t, previousPath(installed)); current != step.next || saved != step.before {
+			t.Errorf("%q is installed and %q kept, want %q and %q", current, saved, step.next, step.before)
 		}
 	}
 	if left, err := os.ReadDir(filepath.Dir(installed)); err != nil || len(left) != 2 {
@@ -54,11 +54,10 @@ func TestReceiveAndSwap(t *testing.T) {
 	}
 }
 
-// TestKeepInstalled: what a trial that fails falls back to is the program that
-// runs, although an operator has replaced its file.
-func TestKeepInstalled(t *testing.T) {
+// A failed trial falls back to the running binary even if an operator has replaced its file.
+func TestInstallRunningBinary(t *testing.T) {
 	installed := filepath.Join(t.TempDir(), "pgha")
-	own, err := fileSum(ownImage)
+	self, err := fileSHA256(selfExe)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -68,10 +67,10 @@ func TestKeepInstalled(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		if err := keepInstalled(installed); err != nil {
+		if err := installRunningBinary(installed); err != nil {
 			t.Fatal(err)
 		}
-		if sum, err := fileSum(installed); err != nil || sum != own {
+		if sum, err := fileSHA256(installed); err != nil || sum != self {
 			t.Errorf("with %q there, the program that runs is not installed: %v", text, err)
 		}
 	}
@@ -83,17 +82,17 @@ func TestInspectRefuses(t *testing.T) {
 	if err := os.WriteFile(script, []byte("#!/bin/sh\necho '{\"program\":\"pgha\",\"version\":\"v9\"}'\n"), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	// This program for the other architecture, as far as its header tells.
-	own, err := os.ReadFile(ownImage)
+	// Copy this binary and change the architecture in its ELF header.
+	self, err := os.ReadFile(selfExe)
 	if err != nil {
 		t.Fatal(err)
 	}
 	foreign, plain := filepath.Join(dir, "foreign"), filepath.Join(dir, "plain")
-	if err := os.WriteFile(plain, own, 0o644); err != nil {
+	if err := os.WriteFile(plain, self, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	own[18] ^= 0xff // e_machine
-	if err := os.WriteFile(foreign, own, 0o755); err != nil {
+	self[18] ^= 0xff // e_machine
+	if err := os.WriteFile(foreign, self, 0o755); err != nil {
 		t.Fatal(err)
 	}
 	for path, want := range map[string]string{
@@ -111,10 +110,10 @@ func TestInspectRefuses(t *testing.T) {
 	}
 }
 
-func TestBegin(t *testing.T) {
+func TestLoadImage(t *testing.T) {
 	old := trial{ID: "one", Version: "v9.9.9", From: api.Version, Installed: "/x/pgha", PID: os.Getpid(), Started: time.Now().UTC()}
-	gone := old
-	gone.PID++
+	otherProcess := old
+	otherProcess.PID++
 	installed := old
 	installed.Version = api.Version
 	failed := old
@@ -122,19 +121,19 @@ func TestBegin(t *testing.T) {
 	replaced := failed
 	replaced.From = "v0.0.1"
 	for _, c := range []struct {
-		name    string
-		file    *trial
-		env     string
-		trial   bool
-		failed  string // why
-		news    bool
-		removed bool
+		name       string
+		file       *trial
+		env        string
+		trial      bool
+		failed     string // the reason
+		newFailure bool
+		removed    bool
 	}{
 		{name: "none"},
 		{name: "this image", file: &old, env: `{"installed":"/x/pgha","trial":"one"}`, trial: true},
-		{name: "started by a service manager", file: &old, failed: "it ended before", news: true},
-		{name: "another process", file: &gone, env: `{"installed":"/x/pgha","trial":"one"}`, failed: "it ended before", news: true},
-		{name: "gave way", file: &old, env: `{"installed":"/x/pgha","why":"no etcd"}`, failed: "no etcd", news: true},
+		{name: "started by a service manager", file: &old, failed: "it ended before", newFailure: true},
+		{name: "another process", file: &otherProcess, env: `{"installed":"/x/pgha","trial":"one"}`, failed: "it ended before", newFailure: true},
+		{name: "gave way", file: &old, env: `{"installed":"/x/pgha","why":"no etcd"}`, failed: "no etcd", newFailure: true},
 		{name: "failed earlier", file: &failed, failed: "before"},
 		{name: "failed under a version that was replaced", file: &replaced, removed: true},
 		{name: "was installed", file: &installed, removed: true},
@@ -149,77 +148,76 @@ func TestBegin(t *testing.T) {
 			if c.env != "" {
 				t.Setenv(imageEnv, c.env)
 			}
-			im, err := Begin(t.Context(), p, slog.New(slog.DiscardHandler))
+			im, err := LoadImage(t.Context(), p, slog.New(slog.DiscardHandler))
 			if err != nil {
 				t.Fatal(err)
 			}
-			if im.guard != nil {
-				im.guard.Stop()
+			if im.watchdog != nil {
+				im.watchdog.Stop()
 			}
 			if _, left := os.LookupEnv(imageEnv); left {
 				t.Error("the next process would inherit what was handed over")
 			}
-			why := ""
+			reason := ""
 			if im.failed != nil {
-				why = im.failed.Failed
+				reason = im.failed.Failed
 			}
-			if (im.onTrial() != nil) != c.trial || !strings.HasPrefix(why, c.failed) || (why == "") != (c.failed == "") || im.news != c.news {
-				t.Errorf("trial %v, failed %q, news %t", im.onTrial(), why, im.news)
+			if (im.activeTrial() != nil) != c.trial || !strings.HasPrefix(reason, c.failed) || (reason == "") != (c.failed == "") || im.failureIsNew != c.newFailure {
+				t.Errorf("trial %v, failed %q, news %t", im.activeTrial(), reason, im.failureIsNew)
 			}
 			if c.file == nil {
 				return
 			}
 			var after trial
 			err = fsx.ReadJSON(p.Trial(), &after)
-			if c.removed != errors.Is(err, fs.ErrNotExist) || !c.removed && (err != nil || after.Failed != why) {
+			if c.removed != errors.Is(err, fs.ErrNotExist) || !c.removed && (err != nil || after.Failed != reason) {
 				t.Errorf("on disk: %+v, %v", after, err)
 			}
 		})
 	}
 }
 
-func TestEndedTrialGivesWay(t *testing.T) {
-	end := errors.New("etcd met a fatal error")
-	begin := func() *Image {
-		im := &Image{handed: handed{Installed: "/x/pgha"}, trial: &trial{ID: "one"}, guard: time.NewTimer(time.Hour)}
-		t.Cleanup(func() { im.guard.Stop() })
+func TestExitedTrialRollsBack(t *testing.T) {
+	exitErr := errors.New("etcd met a fatal error")
+	newImage := func() *Image {
+		im := &Image{execState: execState{Installed: "/x/pgha"}, trial: &trial{ID: "one"}, watchdog: time.NewTimer(time.Hour)}
+		t.Cleanup(func() { im.watchdog.Stop() })
 		return im
 	}
 	var next *Reexec
-	if err := begin().Ended(t.Context(), end); !errors.As(err, &next) || next.Path != "/x/pgha" || next.hand.Why != end.Error() {
+	if err := newImage().HandleExit(t.Context(), exitErr); !errors.As(err, &next) || next.Path != "/x/pgha" || next.state.Reason != exitErr.Error() {
 		t.Errorf("a trial that ended by itself: %v", err)
 	}
-	im := begin()
+	im := newImage()
 	im.confirm()
-	if err := im.Ended(t.Context(), end); !errors.Is(err, end) {
+	if err := im.HandleExit(t.Context(), exitErr); !errors.Is(err, exitErr) {
 		t.Errorf("a version that has proved itself: %v", err)
 	}
-	if err := (&Image{}).Ended(t.Context(), end); !errors.Is(err, end) {
+	if err := (&Image{}).HandleExit(t.Context(), exitErr); !errors.Is(err, exitErr) {
 		t.Errorf("no trial: %v", err)
 	}
 }
 
-// TestOverdueTrial: one that hangs is replaced, but not while it stops, which may take
-// longer: the installed program would start the node again.
-func TestOverdueTrial(t *testing.T) {
-	im := &Image{handed: handed{Installed: "/x/pgha"}, trial: &trial{ID: "one"}}
+// A hung trial is rolled back, but not during a slow shutdown: the installed binary would restart the node.
+func TestHungTrialRollsBack(t *testing.T) {
+	im := &Image{execState: execState{Installed: "/x/pgha"}, trial: &trial{ID: "one"}}
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	if next := im.overdue(ctx); next == nil || next.Path != "/x/pgha" {
+	if next := im.timeoutRollback(ctx); next == nil || next.Path != "/x/pgha" {
 		t.Errorf("a trial that hangs gives way to %v", next)
 	}
 	stop()
-	if next := im.overdue(ctx); next != nil {
+	if next := im.timeoutRollback(ctx); next != nil {
 		t.Errorf("while it stops, it gives way to %v", next)
 	}
 }
 
-func sumOf(s string) string {
+func sha256Hex(s string) string {
 	sum := sha256.Sum256([]byte(s))
 	return hex.EncodeToString(sum[:])
 }
 
-func content(t *testing.T, path string) string {
+func readContent(t *testing.T, path string) string {
 	t.Helper()
 	b, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {

@@ -9,53 +9,51 @@ import (
 	"pgha/internal/node"
 )
 
-// installedLooked is how often it is looked whether somebody, as a package does, has
-// installed another program.
-const installedLooked = 5 * time.Second
+const installedCheckInterval = 5 * time.Second
 
-// WatchInstalled notices another program in the place of the installed one. It runs with
-// the next start, or by an upgrade; nothing is started for it.
-func (n *Upgrades) WatchInstalled(ctx context.Context) error {
+// WatchInstalled detects that the installed binary was replaced, for example by a package. It restarts nothing: the new binary
+// runs after the next start or upgrade.
+func (n *Manager) WatchInstalled(ctx context.Context) error {
 	var last os.FileInfo
 	for {
-		last = n.lookInstalled(ctx, last)
-		if !node.Sleep(ctx, installedLooked) {
+		last = n.checkInstalled(ctx, last)
+		if !node.Sleep(ctx, installedCheckInterval) {
 			return nil
 		}
 	}
 }
 
-// lookInstalled notes the version of the installed program if it is another one than
-// runs. It asks each file once: last is the one that it has asked.
-func (n *Upgrades) lookInstalled(ctx context.Context, last os.FileInfo) os.FileInfo {
-	mine, err := os.Stat(ownImage)
+// checkInstalled records the installed version if it differs from the running version. It inspects each file once; last is the
+// previously inspected file.
+func (n *Manager) checkInstalled(ctx context.Context, last os.FileInfo) os.FileInfo {
+	running, err := os.Stat(selfExe)
 	if err != nil {
 		return last
 	}
-	now, err := os.Stat(n.image.Installed)
-	if err != nil || os.SameFile(mine, now) || n.image.onTrial() != nil {
-		n.installed.Store("")
+	current, err := os.Stat(n.image.Installed)
+	if err != nil || os.SameFile(running, current) || n.image.activeTrial() != nil {
+		n.installedVersion.Store("")
 		return nil
 	}
-	if last != nil && os.SameFile(last, now) && last.ModTime().Equal(now.ModTime()) {
+	if last != nil && os.SameFile(last, current) && last.ModTime().Equal(current.ModTime()) {
 		return last
 	}
 	info, _, err := Inspect(ctx, n.image.Installed)
 	switch {
 	case err != nil:
 		n.Log.Debug("cannot tell the version of the installed program", "err", err)
-		return nil // it may be on its way
+		return nil // the file may still be incomplete
 	case info.Version == api.Version:
-		n.installed.Store("")
+		n.installedVersion.Store("")
 	default:
 		n.Log.Info("another version is installed", "version", info.Version, "runs", api.Version)
-		n.installed.Store(info.Version)
+		n.installedVersion.Store(info.Version)
 	}
-	return now
+	return current
 }
 
-// Installed is the version of the installed program where another one runs; else "".
-func (n *Upgrades) Installed() string {
-	v, _ := n.installed.Load().(string)
+// InstalledVersion returns the installed version if another version is running, or "".
+func (n *Manager) InstalledVersion() string {
+	v, _ := n.installedVersion.Load().(string)
 	return v
 }

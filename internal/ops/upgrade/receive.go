@@ -17,59 +17,57 @@ import (
 	"pgha/internal/ops"
 )
 
-// What a node does with a program that comes to it: it takes it in, tries what can
-// be tried, and gives way to it.
+// The receiving side of an upgrade: a node stores a binary, checks it and execs it.
 
-// trialRequest asks a node to run a program that it has.
+// trialRequest asks a node to run an uploaded binary.
 type trialRequest struct {
 	SHA256 string `json:"sha256"`
 	Actor  string `json:"actor"`
 }
 
-// checkProgram tries what can be tried of a program that was brought here.
-func (n *Upgrades) checkProgram(ctx context.Context, sum string) programState {
-	path := candidate(n.image.Installed)
-	if have, err := fileSum(path); err != nil || have != sum {
-		return programState{}
+// checkCandidate runs the preflight checks of an uploaded binary.
+func (n *Manager) checkCandidate(ctx context.Context, sum string) candidateState {
+	path := candidatePath(n.image.Installed)
+	if have, err := fileSHA256(path); err != nil || have != sum {
+		return candidateState{}
 	}
 	info, _, err := Inspect(ctx, path)
 	if err == nil {
-		_, err = askProgram(ctx, path, "run", "--check")
+		_, err = probeBinary(ctx, path, "run", "--check")
 	}
 	if err != nil {
-		return programState{There: true, Refused: err.Error()}
+		return candidateState{Present: true, Refused: err.Error()}
 	}
-	return programState{There: true, Version: info.Version}
+	return candidateState{Present: true, Version: info.Version}
 }
 
-// prepareTrial makes all ready for this daemon to give way to a program that was
-// brought here. try has to follow once whoever asked has the answer.
-func (n *Upgrades) prepareTrial(ctx context.Context, sum, actor string) (_ *trial, err error) {
+// prepareTrial prepares the exec of an uploaded binary. The caller must call startTrial after responding to the requester.
+func (n *Manager) prepareTrial(ctx context.Context, sum, actor string) (_ *trial, err error) {
 	conflict := func(format string, args ...any) (*trial, error) {
 		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf(format, args...)}
 	}
-	if !n.changing.TryLock() {
+	if !n.binaryMu.TryLock() {
 		return conflict("%s is about to change its program already", n.Config.Name)
 	}
 	defer func() {
-		if err != nil { // else nothing is to begin any more
-			n.changing.Unlock()
+		if err != nil { // on success, stay locked until the exec
+			n.binaryMu.Unlock()
 		}
 	}()
-	if t := n.image.onTrial(); t != nil {
+	if t := n.image.activeTrial(); t != nil {
 		return conflict("%s has %s on trial: wait until that is over", n.Config.Name, t.Version)
 	}
 	if n.host.Holds.StartsBlocked() {
 		return conflict("%s is being stopped", n.Config.Name)
 	}
-	st := n.checkProgram(ctx, sum)
+	st := n.checkCandidate(ctx, sum)
 	switch {
 	case st.Refused != "":
 		return conflict("%s", st.Refused)
-	case !st.There:
+	case !st.Present:
 		return conflict("the program is not on %s any more: run the command again", n.Config.Name)
 	}
-	if err := keepInstalled(n.image.Installed); err != nil {
+	if err := installRunningBinary(n.image.Installed); err != nil {
 		return nil, err
 	}
 	id, err := uuid.NewRandom()
@@ -83,75 +81,72 @@ func (n *Upgrades) prepareTrial(ctx context.Context, sum, actor string) (_ *tria
 	if err := fsx.WriteJSON(n.Paths.Trial(), t, 0o600); err != nil {
 		return nil, err
 	}
-	if err := n.host.PromiseRestart(); err != nil { // last: it is not taken back
-		return nil, errors.Join(err, forget(n.Paths))
+	if err := n.host.ExtendLeaseForRestart(); err != nil { // last, because it cannot be undone
+		return nil, errors.Join(err, removeTrialFile(n.Paths))
 	}
 	n.Event(api.EventUpgrade, n.Config.Name, actor, "pgha %s is on trial", t.Version)
 	return &t, nil
 }
 
-// try ends this daemon for the program that a trial was prepared for. It returns at once.
-func (n *Upgrades) try(t *trial) {
-	n.host.GiveWay(&Reexec{Path: candidate(t.Installed), hand: handed{Installed: t.Installed, Trial: t.ID}})
+// startTrial requests the exec of the candidate and returns immediately.
+func (n *Manager) startTrial(t *trial) {
+	n.host.RequestReexec(&Reexec{Path: candidatePath(t.Installed), state: execState{Installed: t.Installed, Trial: t.ID}})
 }
 
-// runAnew is the operation that has this daemon give way to the program that it
-// runs.
-func (n *Upgrades) runAnew(_ context.Context, _ *node.Node, o *ops.Run, _ node.None) (node.None, error) {
+// runRestart is the operation that re-executes the running binary.
+func (n *Manager) runRestart(_ context.Context, _ *node.Node, o *ops.Run, _ node.None) (node.None, error) {
 	conflict := func(text string) (node.None, error) {
 		return node.None{}, &cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + text}
 	}
-	if !n.changing.TryLock() {
+	if !n.binaryMu.TryLock() {
 		return conflict(" is about to change its program already")
 	}
-	if n.image.onTrial() != nil {
-		n.changing.Unlock()
+	if n.image.activeTrial() != nil {
+		n.binaryMu.Unlock()
 		return conflict(" has a new version on trial: wait until that is over")
 	}
-	if err := n.host.PromiseRestart(); err != nil {
-		n.changing.Unlock()
+	if err := n.host.ExtendLeaseForRestart(); err != nil {
+		n.binaryMu.Unlock()
 		return node.None{}, err
 	}
 	o.Report("%s: pgha alone starts again", n.Config.Name)
-	o.AfterReply(n.StartAnew)
+	o.AfterReply(n.RestartDaemon)
 	return struct{}{}, nil
 }
 
-// StartAnew has this daemon run its own program once more, as its configuration has changed. It
-// returns at once.
-func (n *Upgrades) StartAnew() {
-	n.host.GiveWay(&Reexec{Path: ownImage, hand: handed{Installed: n.image.Installed}})
+// RestartDaemon re-executes the running binary to apply a configuration change. It returns immediately.
+func (n *Manager) RestartDaemon() {
+	n.host.RequestReexec(&Reexec{Path: selfExe, state: execState{Installed: n.image.Installed}})
 }
 
-// programHandler takes a program in. Its sender waits for the answer, so that it
-// may take as long as the network needs.
-func (n *Upgrades) programHandler(w http.ResponseWriter, r *http.Request) {
+// serveUpload receives a binary. The sender waits for the response, so the read deadline is extended for slow networks.
+func (n *Manager) serveUpload(w http.ResponseWriter, r *http.Request) {
 	control := http.NewResponseController(w)
-	_ = control.SetReadDeadline(time.Now().Add(programTransfer))
-	if !n.changing.TryLock() {
+	_ = control.SetReadDeadline(time.Now().Add(uploadTimeout))
+	if !n.binaryMu.TryLock() {
 		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: "another program is on its way to " + n.Config.Name})
 		return
 	}
-	defer n.changing.Unlock()
-	if n.image.onTrial() != nil {
+	defer n.binaryMu.Unlock()
+	if n.image.activeTrial() != nil {
 		api.Reply(w, nil, &cluster.Error{Code: cluster.CodeConflict, Message: n.Config.Name + " has a new version on trial: wait until that is over"})
 		return
 	}
-	api.Reply(w, struct{}{}, receive(n.image.Installed, r.URL.Query().Get("sha256"), r.Body))
+	api.Reply(w, struct{}{}, storeCandidate(n.image.Installed, r.URL.Query().Get("sha256"), r.Body))
 }
 
-func (n *Upgrades) programCheckHandler(w http.ResponseWriter, r *http.Request) {
-	var req programCheck
+func (n *Manager) serveCheck(w http.ResponseWriter, r *http.Request) {
+	var req candidateRequest
 	if err := api.Read(w, r, &req); err != nil {
 		api.Reply(w, nil, err)
 		return
 	}
-	// The answer takes longer than a request may to arrive.
+	// The check outlasts the read timeout.
 	_ = http.NewResponseController(w).SetReadDeadline(time.Time{})
-	api.Reply(w, n.checkProgram(r.Context(), req.SHA256), nil)
+	api.Reply(w, n.checkCandidate(r.Context(), req.SHA256), nil)
 }
 
-func (n *Upgrades) programTrialHandler(w http.ResponseWriter, r *http.Request) {
+func (n *Manager) serveTrial(w http.ResponseWriter, r *http.Request) {
 	var req trialRequest
 	if err := api.Read(w, r, &req); err != nil {
 		api.Reply(w, nil, err)
@@ -162,6 +157,6 @@ func (n *Upgrades) programTrialHandler(w http.ResponseWriter, r *http.Request) {
 	api.Reply(w, t.Report(), err)
 	if err == nil {
 		_ = http.NewResponseController(w).Flush()
-		n.try(t)
+		n.startTrial(t)
 	}
 }

@@ -21,18 +21,17 @@ import (
 	"pgha/systemd"
 )
 
-// trialEvery is how often a new version looks whether it has proved itself.
-const trialEvery = 250 * time.Millisecond
+const trialPollInterval = 250 * time.Millisecond
 
-// health looks at the parts of this node.
-func (n *Upgrades) health() health {
+// health samples this node's components.
+func (n *Manager) health() health {
 	h := health{Problems: slices.Sorted(maps.Keys(n.Problems())), Children: map[string]int{}}
 	if n.Config.Role != cluster.RoleData {
 		return h
 	}
 	ps := n.host.Programs
 	for _, p := range []*supervisor.Process{ps.Patroni, ps.HAProxy} {
-		// Patroni's program may run for a moment that the new version cannot start.
+		// Require a health check: a Patroni that the new version cannot start may still run briefly.
 		if st := p.Status(); st.State == supervisor.Running && st.Health.Err == "" && !st.Health.Checked.IsZero() {
 			h.Children[st.Name] = st.PID
 		}
@@ -46,14 +45,14 @@ func (n *Upgrades) health() health {
 	return h
 }
 
-// trialObservation is what decideTrial looks at.
+// trialObservation is the input to decideTrial.
 type trialObservation struct {
-	before, now health
-	etcd        bool // its member has a leader, and is none that only learns
-	read        bool // a round was done on the cluster's state, read by this version
-	owner, open bool // of the gate
-	elapsed     time.Duration
-	texts       map[string]string // of the problems now, by part
+	before, now        health
+	etcdHasLeader      bool
+	reconciled         bool // a pass has run on cluster state read by this version
+	ownsGate, gateOpen bool
+	elapsed            time.Duration
+	problemTexts       map[string]string // current problems by component
 }
 
 type trialAction int
@@ -61,16 +60,16 @@ type trialAction int
 const (
 	trialWait trialAction = iota
 	trialConfirm
-	trialBack
+	trialRollback
 )
 
-// decideTrial says what becomes of a new version, with what is missing.
+// decideTrial returns the action for a version on trial and the first unmet condition.
 func decideTrial(o trialObservation) (trialAction, string) {
 	missing := ""
 	switch {
-	case !o.etcd:
+	case !o.etcdHasLeader:
 		missing = "its etcd member has no leader"
-	case !o.read:
+	case !o.reconciled:
 		missing = "it has not read the cluster's state"
 	}
 	for _, name := range slices.Sorted(maps.Keys(o.before.Children)) {
@@ -82,12 +81,12 @@ func decideTrial(o trialObservation) (trialAction, string) {
 	case missing != "":
 	case o.before.Postgres != "" && o.now.Postgres == "":
 		missing = "PostgreSQL does not answer"
-	case o.owner && o.now.Postgres == api.Primary && !o.open:
+	case o.ownsGate && o.now.Postgres == api.Primary && !o.gateOpen:
 		missing = "the gate is shut"
 	default:
 		for _, p := range o.now.Problems {
 			if !slices.Contains(o.before.Problems, p) {
-				missing = "there is a problem with its " + p + api.Because(o.texts[p])
+				missing = "there is a problem with its " + p + api.Because(o.problemTexts[p])
 				break
 			}
 		}
@@ -95,93 +94,90 @@ func decideTrial(o trialObservation) (trialAction, string) {
 	switch {
 	case missing == "":
 		return trialConfirm, ""
-	case o.elapsed > trialTime:
-		return trialBack, fmt.Sprintf("%s, %s after its start", missing, trialTime)
+	case o.elapsed > trialTimeout:
+		return trialRollback, fmt.Sprintf("%s, %s after its start", missing, trialTimeout)
 	}
 	return trialWait, missing
 }
 
-// observeTrial looks at this node as the version on trial finds it. first is when
-// it first read the cluster's state, for the next look.
-func (n *Upgrades) observeTrial(ctx context.Context, t *trial, start time.Time, first *time.Time) trialObservation {
+// observeTrial samples this node during a trial. firstRead carries the time of the first cluster state read between calls.
+func (n *Manager) observeTrial(ctx context.Context, t *trial, start time.Time, firstRead *time.Time) trialObservation {
 	now := n.health()
-	hosts := n.host.HostProblems()
-	now.Problems = slices.DeleteFunc(now.Problems, func(part string) bool { return slices.Contains(hosts, part) })
-	o := trialObservation{before: t.Before, now: now, elapsed: time.Since(start), texts: n.Problems()}
+	hostProblems := n.host.HostProblems()
+	now.Problems = slices.DeleteFunc(now.Problems, func(component string) bool { return slices.Contains(hostProblems, component) })
+	o := trialObservation{before: t.Before, now: now, elapsed: time.Since(start), problemTexts: n.Problems()}
 	if st, err := n.EtcdStatus(ctx); err == nil {
-		o.etcd = st.HasLeader
+		o.etcdHasLeader = st.HasLeader
 	}
-	if w := n.World(); first.IsZero() && w.ViewReadAt.After(start) {
-		*first = w.ViewReadAt
+	if w := n.World(); firstRead.IsZero() && w.ViewReadAt.After(start) {
+		*firstRead = w.ViewReadAt
 	}
-	o.read = !first.IsZero() && n.host.LastRound().After(*first)
+	o.reconciled = !firstRead.IsZero() && n.host.LastReconcile().After(*firstRead)
 	if g := n.host.Gate(ctx); g != nil {
-		o.owner, o.open = g.Self, g.Open
+		o.ownsGate, o.gateOpen = g.Self, g.Open
 	}
 	return o
 }
 
-// Prove makes a version on trial the installed one when it is healthy, or gives
-// way to the one before. For any other it does nothing.
-func (n *Upgrades) Prove(ctx context.Context) error {
-	if f := n.image.failed; f != nil && n.image.news {
+// RunTrial installs the version on trial once it is healthy, or rolls it back. Without an active trial it only reports a new failure.
+func (n *Manager) RunTrial(ctx context.Context) error {
+	if f := n.image.failed; f != nil && n.image.failureIsNew {
 		n.Event(api.EventUpgrade, n.Config.Name, f.Actor, "the upgrade to %s has failed, %s runs again: %s", f.Version, api.Version, f.Failed)
 	}
-	t := n.image.onTrial()
+	t := n.image.activeTrial()
 	if t == nil {
 		return nil
 	}
-	start, first, last := time.Now(), time.Time{}, ""
+	start, firstRead, last := time.Now(), time.Time{}, ""
 	for {
-		what, why := decideTrial(n.observeTrial(ctx, t, start, &first))
-		if what == trialConfirm {
+		action, reason := decideTrial(n.observeTrial(ctx, t, start, &firstRead))
+		if action == trialConfirm {
 			err := n.install(ctx, t)
 			if err == nil {
 				return nil
 			}
-			what, why = trialBack, "it cannot be installed: "+err.Error()
+			action, reason = trialRollback, "it cannot be installed: "+err.Error()
 		}
-		if what == trialBack {
-			n.Log.Error("the new version gives way to the one before", "version", api.Version, "before", t.From, "why", why)
-			n.host.GiveWay(n.image.back(why))
+		if action == trialRollback {
+			n.Log.Error("the new version gives way to the one before", "version", api.Version, "before", t.From, "why", reason)
+			n.host.RequestReexec(n.image.rollback(reason))
 			return nil
 		}
-		if why != last {
-			last = why
-			n.Log.Info("this version is on trial", "version", api.Version, "waiting_for", why)
+		if reason != last {
+			last = reason
+			n.Log.Info("this version is on trial", "version", api.Version, "waiting_for", reason)
 		}
-		if !node.Sleep(ctx, trialEvery) {
+		if !node.Sleep(ctx, trialPollInterval) {
 			return nil
 		}
 	}
 }
 
-// install makes the program on trial the installed one. When a crash comes
-// between its steps, the next start finds the new version installed.
-func (n *Upgrades) install(ctx context.Context, t *trial) error {
-	if err := swap(t.Installed); err != nil {
+// install installs the binary on trial. After a crash between its steps, the next start finds the new version installed.
+func (n *Manager) install(ctx context.Context, t *trial) error {
+	if err := installCandidate(t.Installed); err != nil {
 		return err
 	}
 	n.image.confirm()
-	if err := forget(n.Paths); err != nil {
+	if err := removeTrialFile(n.Paths); err != nil {
 		n.Log.Error("cannot forget the trial that has gone well", "err", err)
 	}
-	if err := n.renewUnit(ctx, t.Installed); err != nil {
+	if err := n.writeUnit(ctx, t.Installed); err != nil {
 		n.Log.Error("cannot renew the unit file", "err", err)
 	}
 	now := n.health()
-	n.Event(api.EventUpgrade, n.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s", t.From, api.Version, went(t.Before, now))
+	n.Event(api.EventUpgrade, n.Config.Name, t.Actor, "pgha was upgraded from %s to %s; %s", t.From, api.Version, describeProcessChanges(t.Before, now))
 	return nil
 }
 
-// went says in words what became of the children.
-func went(before, now health) string {
-	var on, changed []string
-	add := func(name string, was, is int) {
+// describeProcessChanges lists which managed processes kept running and which restarted.
+func describeProcessChanges(before, now health) string {
+	var unchanged, changed []string
+	add := func(name string, oldPID, newPID int) {
 		switch {
-		case was == 0:
-		case was == is:
-			on = append(on, name)
+		case oldPID == 0:
+		case oldPID == newPID:
+			unchanged = append(unchanged, name)
 		default:
 			changed = append(changed, name)
 		}
@@ -191,8 +187,8 @@ func went(before, now health) string {
 		add(name, before.Children[name], now.Children[name])
 	}
 	text := "nothing ran beside it"
-	if len(on) > 0 {
-		text = strings.Join(on, ", ") + " went on"
+	if len(unchanged) > 0 {
+		text = strings.Join(unchanged, ", ") + " went on"
 	}
 	if len(changed) > 0 {
 		text += "; " + strings.Join(changed, ", ") + " was started again"
@@ -200,28 +196,25 @@ func went(before, now health) string {
 	return text
 }
 
-// unitLooked is how often it is looked whether the node needs another unit.
-const unitLooked = time.Minute
+const unitCheckInterval = time.Minute
 
-// RenewUnit follows what has changed in the configuration, with an upgrade that an
-// earlier version has made, or with a table space on a new disk: the unit has to know
-// that before the next boot.
-func (n *Upgrades) RenewUnit(ctx context.Context) error {
+// MaintainUnit updates the systemd unit after a configuration change, an upgrade performed by an older version, or a tablespace
+// on a new disk. The unit must be current before the next boot.
+func (n *Manager) MaintainUnit(ctx context.Context) error {
 	var last systemd.Unit
 	for {
-		last = n.lookUnit(ctx, last, n.renewUnit)
-		if !node.Sleep(ctx, unitLooked) {
+		last = n.reconcileUnit(ctx, last, n.writeUnit)
+		if !node.Sleep(ctx, unitCheckInterval) {
 			return nil
 		}
 	}
 }
 
-// lookUnit renews the unit if the node needs another one than last, and returns what it
-// has. What is the same is left alone: another program may be installed by now, and have
-// written the unit as it wants it.
-func (n *Upgrades) lookUnit(ctx context.Context, last systemd.Unit, renew func(context.Context, string) error) systemd.Unit {
+// reconcileUnit writes the unit if it differs from last, and returns the unit in effect. An unchanged unit is not rewritten,
+// because a newly installed binary may have written its own.
+func (n *Manager) reconcileUnit(ctx context.Context, last systemd.Unit, write func(context.Context, string) error) systemd.Unit {
 	installed := n.image.Installed
-	if n.image.onTrial() != nil { // it is renewed once this version has proved itself
+	if n.image.activeTrial() != nil { // written when the trial succeeds
 		return last
 	}
 	if installed == "" || strings.HasSuffix(installed, " (deleted)") {
@@ -229,15 +222,15 @@ func (n *Upgrades) lookUnit(ctx context.Context, last systemd.Unit, renew func(c
 	}
 	if data := n.Config.Postgres.DataDir; data != "" {
 		if _, err := os.Stat(filepath.Join(data, "PG_VERSION")); err != nil && last.Data != nil {
-			return last // it is copied anew: nobody knows yet where its table spaces are
+			return last // a copy is in progress, so the tablespaces are unknown
 		}
 	}
 	unit := install.BuildUnit(n.Paths, n.Config, installed)
-	// After a failure it may be half of another one, also if this one is wanted again.
+	// A failure may have left another unit half written, so rewrite even an unchanged unit.
 	if reflect.DeepEqual(unit, last) && len(n.ProblemsOf(api.CodeUnit)) == 0 {
 		return last
 	}
-	err := renew(ctx, installed)
+	err := write(ctx, installed)
 	n.ProblemContext(ctx, api.CodeUnit, err)
 	if err != nil {
 		return last
@@ -245,12 +238,12 @@ func (n *Upgrades) lookUnit(ctx context.Context, last systemd.Unit, renew func(c
 	return unit
 }
 
-// renewUnit renews the unit's files, where there is a unit.
-func (n *Upgrades) renewUnit(ctx context.Context, installed string) error {
+// writeUnit rewrites the unit files, unless the daemon runs in the foreground.
+func (n *Manager) writeUnit(ctx context.Context, installed string) error {
 	if n.host.Foreground {
 		return nil
 	}
-	n.renewing.Lock() // a trial may end just now
-	defer n.renewing.Unlock()
+	n.unitMu.Lock() // a trial may finish concurrently
+	defer n.unitMu.Unlock()
 	return programs.UpdateUnit(ctx, n.Node, installed)
 }

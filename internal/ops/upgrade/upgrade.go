@@ -19,33 +19,28 @@ import (
 )
 
 const (
-	// programTransfer bounds the sending of a program to a node.
-	programTransfer = 10 * time.Minute
-	// trialWatched is how long a node may take from the start of a trial until it
-	// answers as what it has become.
-	trialWatched = trialTime + trialGrace + time.Minute
-	// readyWithin is how long the cluster may take to be whole again after a node,
-	// readyAtFirst how long it may take before anything was changed.
-	readyWithin  = 5 * time.Minute
-	readyAtFirst = 20 * time.Second
+	uploadTimeout = 10 * time.Minute
+	// trialWatchTimeout bounds the wait for a node to report the outcome of a trial.
+	trialWatchTimeout = trialTimeout + trialShutdownTimeout + time.Minute
+	// readyTimeout bounds the wait for a healthy cluster after each node, and initialReadyTimeout before any change.
+	readyTimeout        = 5 * time.Minute
+	initialReadyTimeout = 20 * time.Second
 
-	pathProgram      = "/v1/program"       // PUT: a program comes in
-	pathProgramCheck = "/v1/program/check" // POST: is it there, and would it run?
+	pathProgram      = "/v1/program"       // PUT: upload a binary
+	pathProgramCheck = "/v1/program/check" // POST: check that it is present and would run
 	pathProgramTrial = "/v1/program/trial" // POST: run it
 )
 
 // upgradeNode is a node as planUpgrade sees it.
 type upgradeNode struct {
-	name            string
-	role            cluster.NodeRole
-	version         string
-	leader, answers bool
-	trial           bool // it tries the version already
+	name              string
+	role              cluster.NodeRole
+	version           string
+	leader, reachable bool
+	trial             bool // the target version is already on trial
 }
 
-// planUpgrade lists the nodes that have to change, in their order: a witness
-// first, the primary last, so that what is wrong with a version shows where it
-// costs least.
+// planUpgrade lists the nodes to upgrade, witnesses first and the primary last, so that a faulty version fails where it costs least.
 func planUpgrade(nodes []upgradeNode, req api.UpgradeRequest) ([]upgradeNode, error) {
 	refuse := func(c cluster.Code, format string, args ...any) ([]upgradeNode, error) {
 		return nil, &cluster.Error{Code: c, Message: fmt.Sprintf(format, args...)}
@@ -57,7 +52,7 @@ func planUpgrade(nodes []upgradeNode, req api.UpgradeRequest) ([]upgradeNode, er
 		if req.Node != "" && m.name != req.Node {
 			continue
 		}
-		if !m.answers {
+		if !m.reachable {
 			return refuse(cluster.CodeConflict, "%s does not answer: bring it back first, or upgrade the others with --node", m.name)
 		}
 		if m.version == req.Version && !m.trial {
@@ -89,8 +84,8 @@ func planUpgrade(nodes []upgradeNode, req api.UpgradeRequest) ([]upgradeNode, er
 	return plan, nil
 }
 
-// whyWait says why the next node must not be touched now, or "".
-func whyWait(s api.Status) string {
+// notReadyReason explains why the next node must not be upgraded yet, or returns "".
+func notReadyReason(s api.Status) string {
 	if s.Health == api.NoLeader || s.Health == api.Unknown {
 		return s.Verdict
 	}
@@ -122,9 +117,8 @@ func whyWait(s api.Status) string {
 	return ""
 }
 
-// upgrade is the operation. It changes the other nodes from here; its own part it
-// only begins, as it ends with this daemon.
-func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (api.UpgradeResult, error) {
+// upgrade coordinates the rolling upgrade. It only starts this node's own upgrade, because the exec ends the operation.
+func (n *Manager) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req api.UpgradeRequest) (api.UpgradeResult, error) {
 	s, reports := n.Status(ctx), n.reports(ctx)
 	plan, err := planUpgrade(upgradeNodes(s, reports, req.Version), req)
 	if err != nil {
@@ -136,9 +130,9 @@ func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 		return result, nil
 	}
 	if req.Node == "" {
-		limit := readyAtFirst
+		limit := initialReadyTimeout
 		if slices.ContainsFunc(plan, func(m upgradeNode) bool { return m.trial }) {
-			limit = readyWithin // what was begun before is still under way
+			limit = readyTimeout // an earlier trial is still running
 		}
 		if err := n.awaitReady(ctx, o, limit); err != nil {
 			return api.UpgradeResult{}, &cluster.Error{Code: cluster.CodeConflict, Message: err.Error() + ": an upgrade takes a whole cluster (to change one node of a broken one: --node)"}
@@ -146,37 +140,37 @@ func (n *Upgrades) upgrade(ctx context.Context, _ *node.Node, o *ops.Run, req ap
 	}
 	for _, m := range plan {
 		if m.trial {
-			continue // it has it
+			continue // already staged
 		}
-		if err := n.bringProgram(ctx, o, m.name, req); err != nil {
+		if err := n.stageBinary(ctx, o, m.name, req); err != nil {
 			return api.UpgradeResult{}, err
 		}
 	}
 	o.IfAborted("some nodes may run %s, the others what they ran before, which work together; repeat the command to go on", req.Version)
 	for _, m := range plan {
 		if req.Node == "" {
-			if err := n.awaitReady(ctx, o, readyWithin); err != nil {
+			if err := n.awaitReady(ctx, o, readyTimeout); err != nil {
 				return api.UpgradeResult{}, err
 			}
 		}
-		here, err := n.changeProgram(ctx, o, m, reports[m.name], req)
+		localTrial, err := n.activateBinary(ctx, o, m, reports[m.name], req)
 		if err != nil {
 			return api.UpgradeResult{}, err
 		}
 		result.Upgraded = append(result.Upgraded, m.name)
-		if here != nil {
-			result.Here = here
+		if localTrial != nil {
+			result.Here = localTrial
 			return result, nil
 		}
 	}
 	if req.Node == "" {
-		return result, n.awaitReady(ctx, o, readyWithin)
+		return result, n.awaitReady(ctx, o, readyTimeout)
 	}
 	return result, nil
 }
 
-// reports asks all members, this one too.
-func (n *Upgrades) reports(ctx context.Context) map[string]api.Report {
+// reports collects the reports of all members, including this node.
+func (n *Manager) reports(ctx context.Context) map[string]api.Report {
 	out := n.Peers.FetchReports(ctx, n.World().Members)
 	out[n.Config.Name] = n.Report(ctx)
 	return out
@@ -188,7 +182,7 @@ func upgradeNodes(s api.Status, reports map[string]api.Report, version string) [
 		r, ok := reports[m.Name]
 		u := r.Upgrade
 		out = append(out, upgradeNode{
-			name: m.Name, role: m.Role, version: r.Version, leader: m.Name == s.Leader, answers: ok,
+			name: m.Name, role: m.Role, version: r.Version, leader: m.Name == s.Leader, reachable: ok,
 			trial: u != nil && u.Failed == "" && u.Version == version,
 		})
 	}
@@ -196,58 +190,57 @@ func upgradeNodes(s api.Status, reports map[string]api.Report, version string) [
 }
 
 // awaitReady waits until the next node may be changed.
-func (n *Upgrades) awaitReady(ctx context.Context, o *ops.Run, limit time.Duration) error {
-	wait, cancel := context.WithTimeout(ctx, limit)
+func (n *Manager) awaitReady(ctx context.Context, o *ops.Run, limit time.Duration) error {
+	waitCtx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	for last := ""; ; {
-		why := whyWait(n.Status(wait))
-		if why != "" && why != last {
-			last = why
-			o.Report("waiting: %s", why)
+		reason := notReadyReason(n.Status(waitCtx))
+		if reason != "" && reason != last {
+			last = reason
+			o.Report("waiting: %s", reason)
 		}
 		switch {
-		case why == "":
+		case reason == "":
 			return nil
-		case node.Sleep(wait, time.Second):
+		case node.Sleep(waitCtx, time.Second):
 		case ctx.Err() != nil:
-			return fmt.Errorf("wait for the cluster to be whole: %s", why)
+			return fmt.Errorf("wait for the cluster to be whole: %s", reason)
 		default:
-			return &cluster.Error{Code: cluster.CodeConflict, Message: why}
+			return &cluster.Error{Code: cluster.CodeConflict, Message: reason}
 		}
 	}
 }
 
-// programCheck asks a node for a program that was brought to it.
-type programCheck struct {
+// candidateRequest asks a node to check an uploaded binary.
+type candidateRequest struct {
 	SHA256 string `json:"sha256"`
 }
 
-// programState is the answer: whether the program is there and would run.
-type programState struct {
-	There   bool   `json:"there"`
+// candidateState reports whether the binary is present and would run.
+type candidateState struct {
+	Present bool   `json:"there"`
 	Version string `json:"version,omitempty"`
 	Refused string `json:"refused,omitempty"` // why it would not
 }
 
-// bringProgram puts the program on a node, beside the one that is installed, and
-// has the node try all of it that can be tried while it runs.
-func (n *Upgrades) bringProgram(ctx context.Context, o *ops.Run, name string, req api.UpgradeRequest) error {
+// stageBinary uploads the binary to a node if needed and runs the preflight checks there.
+func (n *Manager) stageBinary(ctx context.Context, o *ops.Run, name string, req api.UpgradeRequest) error {
 	m, err := n.Member(name)
 	if err != nil {
 		return err
 	}
-	check := func() (st programState, err error) {
+	check := func() (st candidateState, err error) {
 		if name == n.Config.Name {
-			return n.checkProgram(ctx, req.SHA256), nil
+			return n.checkCandidate(ctx, req.SHA256), nil
 		}
-		ctx, cancel := context.WithTimeout(ctx, 3*askTimeout)
+		ctx, cancel := context.WithTimeout(ctx, 3*probeTimeout)
 		defer cancel()
-		return st, n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathProgramCheck, programCheck{req.SHA256}, &st)
+		return st, n.Peers.Call(ctx, http.MethodPost, m.APIAddr(), pathProgramCheck, candidateRequest{req.SHA256}, &st)
 	}
 	st, err := check()
-	if err == nil && !st.There {
+	if err == nil && !st.Present {
 		o.Report("bringing %s to %s", req.Version, name)
-		if err = n.sendProgram(ctx, m, req); err == nil {
+		if err = n.uploadBinary(ctx, m, req); err == nil {
 			st, err = check()
 		}
 	}
@@ -256,41 +249,40 @@ func (n *Upgrades) bringProgram(ctx context.Context, o *ops.Run, name string, re
 		return fmt.Errorf("bring the program to %s: %w", name, err)
 	case st.Refused != "":
 		return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("%s does not take %s, so nothing was changed: %s", name, req.Version, st.Refused)}
-	case !st.There || st.Version != req.Version:
+	case !st.Present || st.Version != req.Version:
 		return &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("%s has not got the program: run the command again", name)}
 	}
 	return nil
 }
 
-// sendProgram sends the program's file to a node.
-func (n *Upgrades) sendProgram(ctx context.Context, m cluster.Member, req api.UpgradeRequest) error {
+func (n *Manager) uploadBinary(ctx context.Context, m cluster.Member, req api.UpgradeRequest) error {
 	f, err := os.Open(req.File)
 	if err != nil {
 		return &cluster.Error{Code: cluster.CodeBadRequest, Message: fmt.Sprintf("the daemon cannot read %s: %v", req.File, err)}
 	}
 	defer func() { _ = f.Close() }()
 	if m.Name == n.Config.Name {
-		return receive(n.image.Installed, req.SHA256, f)
+		return storeCandidate(n.image.Installed, req.SHA256, f)
 	}
 	st, err := f.Stat()
 	if err != nil {
 		return fmt.Errorf("read program: %w", err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, programTransfer)
+	ctx, cancel := context.WithTimeout(ctx, uploadTimeout)
 	defer cancel()
-	whole := func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, st.Size())) }
-	r, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+m.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), whole())
+	newBody := func() io.ReadCloser { return io.NopCloser(io.NewSectionReader(f, 0, st.Size())) }
+	r, err := http.NewRequestWithContext(ctx, http.MethodPut, "https://"+m.APIAddr()+pathProgram+"?sha256="+url.QueryEscape(req.SHA256), newBody())
 	if err != nil {
 		return fmt.Errorf("make request: %w", err)
 	}
 	r.ContentLength = st.Size()
-	r.GetBody = func() (io.ReadCloser, error) { return whole(), nil } // if a kept connection ends under it
+	r.GetBody = func() (io.ReadCloser, error) { return newBody(), nil } // retry if a reused connection closes
 	return api.Do(n.Peers.Client, r, nil)
 }
 
-// changeProgram has a node run the program, and waits until it is the installed
-// one there. Its own part the daemon only begins; the trial is returned then.
-func (n *Upgrades) changeProgram(ctx context.Context, o *ops.Run, u upgradeNode, before api.Report, req api.UpgradeRequest) (*api.UpgradeReport, error) {
+// activateBinary starts the trial on a node and waits until the binary is installed. For this node it only schedules the trial
+// and returns it.
+func (n *Manager) activateBinary(ctx context.Context, o *ops.Run, u upgradeNode, before api.Report, req api.UpgradeRequest) (*api.UpgradeReport, error) {
 	if u.name == n.Config.Name {
 		if u.trial {
 			return n.image.Report(), nil
@@ -300,7 +292,7 @@ func (n *Upgrades) changeProgram(ctx context.Context, o *ops.Run, u upgradeNode,
 		if err != nil {
 			return nil, err
 		}
-		o.AfterReply(func() { n.try(t) })
+		o.AfterReply(func() { n.startTrial(t) })
 		return t.Report(), nil
 	}
 	m, err := n.Member(u.name)
@@ -310,7 +302,7 @@ func (n *Upgrades) changeProgram(ctx context.Context, o *ops.Run, u upgradeNode,
 	t := before.Upgrade
 	if !u.trial {
 		o.Report("%s: from %s to %s", u.name, u.version, req.Version)
-		start, cancel := context.WithTimeout(ctx, 3*askTimeout)
+		start, cancel := context.WithTimeout(ctx, 3*probeTimeout)
 		defer cancel()
 		t = &api.UpgradeReport{}
 		if err := n.Peers.Call(start, http.MethodPost, m.APIAddr(), pathProgramTrial, trialRequest{req.SHA256, o.Actor()}, t); err != nil {
@@ -324,12 +316,11 @@ func (n *Upgrades) changeProgram(ctx context.Context, o *ops.Run, u upgradeNode,
 	if a, b := before.Postgres.Postmaster, after.Postgres.Postmaster; a != 0 && a != b {
 		return nil, &cluster.Error{Code: cluster.CodeConflict, Message: fmt.Sprintf("PostgreSQL on %s was started again during the upgrade (process %d, then %d), which must not be: see pgha logs patroni there before you go on", u.name, a, b)}
 	}
-	o.Report("%s: runs %s; %s", u.name, req.Version, went(healthOf(before), healthOf(after)))
+	o.Report("%s: runs %s; %s", u.name, req.Version, describeProcessChanges(healthFromReport(before), healthFromReport(after)))
 	return nil, nil
 }
 
-// healthOf is what a report tells of a node's children.
-func healthOf(r api.Report) health {
+func healthFromReport(r api.Report) health {
 	h := health{Children: map[string]int{}, Postgres: r.Postgres.Role, Postmaster: r.Postgres.Postmaster}
 	for _, c := range r.Children {
 		if c.PID != 0 {
@@ -339,20 +330,20 @@ func healthOf(r api.Report) health {
 	return h
 }
 
-// watchTrial waits for the end of a trial on another node; runs says that its PostgreSQL has to run.
-func (n *Upgrades) watchTrial(ctx context.Context, m cluster.Member, t *api.UpgradeReport, runs bool) (api.Report, error) {
-	wait, cancel := context.WithTimeout(ctx, trialWatched)
+// watchTrial waits for a trial on another node to finish.
+func (n *Manager) watchTrial(ctx context.Context, m cluster.Member, t *api.UpgradeReport, needsPostgres bool) (api.Report, error) {
+	waitCtx, cancel := context.WithTimeout(ctx, trialWatchTimeout)
 	defer cancel()
 	var last error
 	for {
-		try, end := context.WithTimeout(wait, node.PeerTimeout)
+		callCtx, cancelCall := context.WithTimeout(waitCtx, node.PeerTimeout)
 		var r api.Report
-		err := n.Peers.Call(try, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
-		end()
+		err := n.Peers.Call(callCtx, http.MethodGet, m.APIAddr(), api.PathNode, nil, &r)
+		cancelCall()
 		switch {
 		case err != nil:
 			last = err
-		case r.Upgrade == nil && r.Version == t.Version && runs && r.Postgres.Postmaster == 0:
+		case r.Upgrade == nil && r.Version == t.Version && needsPostgres && r.Postgres.Postmaster == 0:
 			last = errors.New("its PostgreSQL does not answer")
 		case r.Upgrade == nil && r.Version == t.Version:
 			return r, nil
@@ -362,7 +353,7 @@ func (n *Upgrades) watchTrial(ctx context.Context, m cluster.Member, t *api.Upgr
 			last = fmt.Errorf("it runs %s, on trial", r.Version)
 		}
 		switch {
-		case node.Sleep(wait, trialEvery):
+		case node.Sleep(waitCtx, trialPollInterval):
 		case ctx.Err() != nil:
 			return api.Report{}, fmt.Errorf("wait for %s with %s: %w", m.Name, t.Version, last)
 		default:

@@ -11,9 +11,9 @@ import (
 
 func TestPlanUpgrade(t *testing.T) {
 	nodes := func(change func(n1, n2, w *upgradeNode)) []upgradeNode {
-		n1 := upgradeNode{name: "n1", role: cluster.RoleData, version: "v1.0.0", answers: true, leader: true}
-		n2 := upgradeNode{name: "n2", role: cluster.RoleData, version: "v1.0.0", answers: true}
-		w := upgradeNode{name: "witness", role: cluster.RoleWitness, version: "v1.0.0", answers: true}
+		n1 := upgradeNode{name: "n1", role: cluster.RoleData, version: "v1.0.0", reachable: true, leader: true}
+		n2 := upgradeNode{name: "n2", role: cluster.RoleData, version: "v1.0.0", reachable: true}
+		w := upgradeNode{name: "witness", role: cluster.RoleWitness, version: "v1.0.0", reachable: true}
 		if change != nil {
 			change(&n1, &n2, &w)
 		}
@@ -36,9 +36,9 @@ func TestPlanUpgrade(t *testing.T) {
 		{name: "older, and meant", nodes: nodes(nil), req: api.UpgradeRequest{Version: "v0.9.0", AllowOlder: true}, want: "witness n2 n1"},
 		{name: "of no known order", nodes: nodes(nil), req: api.UpgradeRequest{Version: "dev"}, refuse: "--allow-older"},
 		{name: "of no known order, and meant", nodes: nodes(nil), req: api.UpgradeRequest{Version: "dev", AllowOlder: true}, want: "witness n2 n1"},
-		{name: "a node does not answer", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.answers, n2.version = false, "" }), req: api.UpgradeRequest{Version: "v1.1.0"}, refuse: "n2 does not answer"},
-		{name: "one node", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.answers = false }), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, want: "n1"},
-		{name: "one node that does not answer", nodes: nodes(func(n1, _, _ *upgradeNode) { n1.answers = false }), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, refuse: "n1 does not answer"},
+		{name: "a node does not answer", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.reachable, n2.version = false, "" }), req: api.UpgradeRequest{Version: "v1.1.0"}, refuse: "n2 does not answer"},
+		{name: "one node", nodes: nodes(func(_, n2, _ *upgradeNode) { n2.reachable = false }), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, want: "n1"},
+		{name: "one node that does not answer", nodes: nodes(func(n1, _, _ *upgradeNode) { n1.reachable = false }), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n1"}, refuse: "n1 does not answer"},
 		{name: "an unknown node", nodes: nodes(nil), req: api.UpgradeRequest{Version: "v1.1.0", Node: "n9"}, refuse: "n1, n2, witness"},
 	} {
 		plan, err := planUpgrade(c.nodes, c.req)
@@ -58,7 +58,7 @@ func TestPlanUpgrade(t *testing.T) {
 	}
 }
 
-func TestWhyWait(t *testing.T) {
+func TestNotReadyReason(t *testing.T) {
 	status := func(change func(s *api.Status)) api.Status {
 		s := api.Status{Health: api.Healthy, Leader: "n1", Promise: api.Promise{Holds: true}, Members: []api.MemberStatus{
 			{Name: "n1", Role: cluster.RoleData, Reachable: true, Etcd: api.EtcdVoter, Postgres: api.Primary},
@@ -88,42 +88,42 @@ func TestWhyWait(t *testing.T) {
 		{"unknown lag", "n2 is behind", status(func(s *api.Status) { s.Members[1].LagBytes = -1 })},
 		{"not in sync", "alone", status(func(s *api.Status) { s.Promise = api.Promise{Text: "commits are on n1 alone"} })},
 	} {
-		if got := whyWait(c.s); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
+		if got := notReadyReason(c.s); (got == "") != (c.want == "") || !strings.Contains(got, c.want) {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}
 }
 
 func TestDecideTrial(t *testing.T) {
-	was := health{Problems: []string{"firewall"}, Children: map[string]int{"patroni": 1, "haproxy": 2}, Postgres: api.Primary, Postmaster: 3}
-	whole := trialObservation{before: was, now: was, etcd: true, read: true, owner: true, open: true}
+	baseline := health{Problems: []string{"firewall"}, Children: map[string]int{"patroni": 1, "haproxy": 2}, Postgres: api.Primary, Postmaster: 3}
+	healthy := trialObservation{before: baseline, now: baseline, etcdHasLeader: true, reconciled: true, ownsGate: true, gateOpen: true}
 	for _, c := range []struct {
 		name   string
 		change func(o *trialObservation)
 		want   trialAction
-		why    string
+		reason string
 	}{
 		{"as it was", func(*trialObservation) {}, trialConfirm, ""},
-		{"no leader of etcd", func(o *trialObservation) { o.etcd = false }, trialWait, "etcd"},
-		{"nothing read", func(o *trialObservation) { o.read = false }, trialWait, "state"},
+		{"no leader of etcd", func(o *trialObservation) { o.etcdHasLeader = false }, trialWait, "etcd"},
+		{"nothing read", func(o *trialObservation) { o.reconciled = false }, trialWait, "state"},
 		{"Patroni is gone", func(o *trialObservation) { o.now.Children = map[string]int{"haproxy": 2} }, trialWait, "patroni"},
 		{"Patroni was started again", func(o *trialObservation) { o.now.Children = map[string]int{"patroni": 9, "haproxy": 2} }, trialConfirm, ""},
 		{"Patroni did not run before", func(o *trialObservation) { o.before.Children, o.now.Children = nil, nil }, trialConfirm, ""},
 		{"PostgreSQL is gone", func(o *trialObservation) { o.now.Postgres = "" }, trialWait, "PostgreSQL"},
 		{"PostgreSQL did not run before", func(o *trialObservation) { o.before.Postgres, o.now.Postgres = "", "" }, trialConfirm, ""},
-		{"the primary's gate is shut", func(o *trialObservation) { o.open = false }, trialWait, "gate"},
-		{"a replica's gate is shut", func(o *trialObservation) { o.owner, o.open, o.now.Postgres = false, false, api.Replica }, trialConfirm, ""},
+		{"the primary's gate is shut", func(o *trialObservation) { o.gateOpen = false }, trialWait, "gate"},
+		{"a replica's gate is shut", func(o *trialObservation) { o.ownsGate, o.gateOpen, o.now.Postgres = false, false, api.Replica }, trialConfirm, ""},
 		{"a new problem", func(o *trialObservation) {
-			o.now.Problems, o.texts = []string{"firewall", "gate"}, map[string]string{"gate": "the kernel refuses it"}
+			o.now.Problems, o.problemTexts = []string{"firewall", "gate"}, map[string]string{"gate": "the kernel refuses it"}
 		}, trialWait, "a problem with its gate: the kernel refuses it"},
 		{"an old problem has gone", func(o *trialObservation) { o.now.Problems = nil }, trialConfirm, ""},
-		{"out of time", func(o *trialObservation) { o.etcd, o.elapsed = false, trialTime+time.Second }, trialBack, "etcd"},
-		{"just in time", func(o *trialObservation) { o.elapsed = trialTime + time.Second }, trialConfirm, ""},
+		{"out of time", func(o *trialObservation) { o.etcdHasLeader, o.elapsed = false, trialTimeout+time.Second }, trialRollback, "etcd"},
+		{"just in time", func(o *trialObservation) { o.elapsed = trialTimeout + time.Second }, trialConfirm, ""},
 	} {
-		o := whole
+		o := healthy
 		c.change(&o)
-		if got, why := decideTrial(o); got != c.want || !strings.Contains(why, c.why) {
-			t.Errorf("%s: %d, %q; want %d, %q", c.name, got, why, c.want, c.why)
+		if got, reason := decideTrial(o); got != c.want || !strings.Contains(reason, c.reason) {
+			t.Errorf("%s: %d, %q; want %d, %q", c.name, got, reason, c.want, c.reason)
 		}
 	}
 }

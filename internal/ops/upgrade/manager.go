@@ -1,0 +1,83 @@
+package upgrade
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"pgha/api"
+	"pgha/internal/node"
+	"pgha/internal/node/programs"
+	"pgha/internal/ops"
+	"pgha/internal/pg/postgres"
+)
+
+// Host holds the daemon state and functions that this package depends on.
+type Host struct {
+	// Foreground is true if no service manager supervises the daemon.
+	Foreground bool
+	Holds      *programs.Holds
+	// Programs and Watcher are nil on a witness, and Gate returns nil there.
+	Programs *programs.Manager
+	Watcher  func() *postgres.Watcher
+	Gate     func(context.Context) *api.GateReport
+	// LastReconcile returns when the last reconcile pass finished.
+	LastReconcile func() time.Time
+	// HostProblems names the problems of the host itself. No version causes them, and a newer version may detect more.
+	HostProblems func() []string
+	// ExtendLeaseForRestart keeps the gate open until the next binary has taken over.
+	ExtendLeaseForRestart func() error
+	// RequestReexec starts the daemon's shutdown for an exec and returns immediately.
+	RequestReexec func(*Reexec)
+}
+
+// Manager upgrades this node's binary and coordinates cluster upgrades.
+type Manager struct {
+	*node.Node
+	host     Host
+	image    *Image
+	binaryMu sync.Mutex // serializes receiving and starting binaries
+	unitMu   sync.Mutex // serializes writes of the systemd unit files
+	// installedVersion is "" unless the installed version differs from the running version.
+	installedVersion atomic.Value
+}
+
+// New returns the upgrade manager of a node that runs im.
+func New(n *node.Node, im *Image, host Host) *Manager {
+	return &Manager{Node: n, image: im, host: host}
+}
+
+// Operations lists the upgrade operations.
+func (n *Manager) Operations() []ops.Spec {
+	return []ops.Spec{
+		ops.Implement(api.OpUpgrade, ops.Lock|ops.DataNode, n.describeUpgrade, n.upgrade),
+		ops.Implement(api.OpRestartDaemon, ops.Lock, n.describeRestart, n.runRestart),
+	}
+}
+
+// Endpoints lists the endpoints that the coordinating node calls.
+func (n *Manager) Endpoints() []node.Endpoint {
+	return []node.Endpoint{
+		node.DataMembers.Allow("PUT "+pathProgram, n.serveUpload),
+		node.DataMembers.Allow("POST "+pathProgramCheck, n.serveCheck),
+		node.DataMembers.Allow("POST "+pathProgramTrial, n.serveTrial),
+	}
+}
+
+func (n *Manager) describeUpgrade(ctx context.Context, _ *node.Node, req api.UpgradeRequest) (api.Plan, error) {
+	nodes, err := planUpgrade(upgradeNodes(n.Status(ctx), n.reports(ctx), req.Version), req)
+	if err != nil {
+		return api.Plan{}, err
+	}
+	p := api.Plan{Title: fmt.Sprintf("Run pgha %s", req.Version)}
+	for _, m := range nodes {
+		p.Steps = append(p.Steps, fmt.Sprintf("%s: in the place of %s. PostgreSQL, Patroni and HAProxy go on.", m.name, m.version))
+	}
+	return p, nil
+}
+
+func (n *Manager) describeRestart(context.Context, *node.Node, node.None) (api.Plan, error) {
+	return api.Plan{Title: fmt.Sprintf("Start pgha again on %s", n.Config.Name), Steps: []string{"PostgreSQL, Patroni and HAProxy go on."}}, nil
+}
