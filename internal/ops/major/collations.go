@@ -18,9 +18,9 @@ func collationsFile(dir string) string { return filepath.Join(workDir(dir), "ord
 
 // saveCollationVersions records the versions that the new collation catalog will lack.
 func (m *Upgrader) saveCollationVersions(ctx context.Context, p paths) error {
-	all := map[string][]collation.Recorded{}
+	all := map[string][]collation.ICUVersion{}
 	err := m.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
-		versions, err := collation.Note(ctx, conn)
+		versions, err := collation.ReadICUVersions(ctx, conn)
 		if len(versions) > 0 {
 			all[name] = versions
 		}
@@ -36,14 +36,14 @@ func (m *Upgrader) saveCollationVersions(ctx context.Context, p paths) error {
 // differently. It runs only once, because reindexing updates the versions.
 func (m *Upgrader) restoreCollationVersions(ctx context.Context, data string) error {
 	file := collationsFile(data)
-	var all map[string][]collation.Recorded
+	var all map[string][]collation.ICUVersion
 	if err := fsx.ReadJSON(file, &all); errors.Is(err, fs.ErrNotExist) || err == nil && len(all) == 0 {
 		return nil
 	} else if err != nil {
 		return err
 	}
 	err := m.eachDatabase(ctx, func(ctx context.Context, name string, conn *pgx.Conn) error {
-		return collation.PutBack(ctx, conn, all[name])
+		return collation.RestoreICUVersions(ctx, conn, all[name])
 	})
 	if err != nil {
 		return err
@@ -67,13 +67,13 @@ func (m *Upgrader) reindexChangedCollations(ctx context.Context, data string) er
 		if err := collation.Prepare(ctx, conn); err != nil {
 			return err
 		}
-		d, err := collation.Look(ctx, conn)
-		if err != nil || len(d.Orders) == 0 {
+		d, err := collation.Inspect(ctx, conn)
+		if err != nil || len(d.Mismatches) == 0 {
 			return err
 		}
 		dial := func(ctx context.Context) (*pgx.Conn, error) { return m.n.ConnectPostgres(ctx, self, name) }
-		faults, err := collation.Remaking{
-			Dial: dial, Skip: func(collation.Index) bool { return false }, Made: func(collation.Index) {}, Doing: func(collation.Index, float64, string) {},
+		faults, err := collation.Reindexer{
+			Dial: dial, Skip: func(collation.Index) bool { return false }, OnDone: func(collation.Index) {}, OnProgress: func(collation.Index, float64, string) {},
 		}.Run(ctx, d)
 		if err == nil {
 			_, _, err = collation.Refresh(ctx, dial, d, true, faults)

@@ -97,7 +97,7 @@ func inspectDatabases(ctx context.Context, n *node.Node, m cluster.Member, names
 		}
 		err = collation.Prepare(ctx, conn)
 		if err == nil {
-			out[name], err = collation.Look(ctx, conn)
+			out[name], err = collation.Inspect(ctx, conn)
 		}
 		_ = conn.Close(context.WithoutCancel(ctx))
 		if err != nil {
@@ -112,7 +112,7 @@ func (o observation) versions(database string, coll collation.Order) map[string]
 	out := map[string]string{}
 	for name, found := range o.nodes {
 		out[name] = coll.Recorded
-		for _, other := range found[database].Orders {
+		for _, other := range found[database].Mismatches {
 			if other.Name == coll.Name {
 				out[name] = other.Version
 			}
@@ -127,7 +127,7 @@ func (o observation) list() []api.Collation {
 	for _, database := range o.databases {
 		seen := map[string]bool{}
 		for _, name := range append([]string{o.primary}, slices.Sorted(maps.Keys(o.nodes))...) {
-			for _, coll := range o.nodes[name][database].Used() {
+			for _, coll := range o.nodes[name][database].UsedMismatches() {
 				if !seen[coll.Name] {
 					seen[coll.Name] = true
 					out = append(out, api.Collation{Database: database, Order: coll, Nodes: o.versions(database, coll)})

@@ -39,7 +39,7 @@ func planRefresh(ctx context.Context, n *node.Node, req api.CollationRequest) (a
 	p := api.Plan{Title: "Put on record by which versions text is sorted"}
 	var skipped []string
 	for _, name := range o.databases {
-		for _, coll := range o.nodes[o.primary][name].Used() {
+		for _, coll := range o.nodes[o.primary][name].UsedMismatches() {
 			if coll.Doubtful() {
 				skipped = append(skipped, fmt.Sprintf("%s: %s.", name, describeMismatch(coll)))
 			} else {
@@ -70,7 +70,7 @@ func (o observation) reindexPlan() api.Plan {
 	var locks, rules []string
 	for _, name := range o.databases {
 		d := o.nodes[o.primary][name]
-		for _, coll := range d.Used() {
+		for _, coll := range d.UsedMismatches() {
 			step := fmt.Sprintf("%s: %s.", name, describeMismatch(coll))
 			if coll.Doubtful() {
 				step += fmt.Sprintf(" %d indexes (%s) are made again, one after the other.", coll.Indexes, config.FormatBytes(uint64(coll.Bytes)))
@@ -81,7 +81,7 @@ func (o observation) reindexPlan() api.Plan {
 			}
 		}
 		for _, i := range d.Indexes {
-			if largest = max(largest, i.Bytes); i.Locks {
+			if largest = max(largest, i.Bytes); i.BlocksWrites {
 				locks = append(locks, i.Table)
 			}
 		}

@@ -15,9 +15,9 @@ import (
 // newObservation returns one database with the given collation versions on n1 and n2.
 func newObservation(change collation.Change, n1, n2 string) observation {
 	nodeView := func(version string) map[string]collation.Database {
-		d := collation.Database{Name: "riga", Indexes: []collation.Index{{Name: "public.words_pkey", Table: "public.words", Bytes: 1 << 20, Locks: true}}}
+		d := collation.Database{Name: "riga", Indexes: []collation.Index{{Name: "public.words_pkey", Table: "public.words", Bytes: 1 << 20, BlocksWrites: true}}}
 		if version != "2.36" {
-			d.Orders = []collation.Order{{Locale: "lv_LV", Library: collation.Glibc, Recorded: "2.36", Version: version, Change: change, Indexes: 1, Bytes: 1 << 20, Used: true}}
+			d.Mismatches = []collation.Order{{Locale: "lv_LV", Library: collation.Glibc, Recorded: "2.36", Version: version, Change: change, Indexes: 1, Bytes: 1 << 20, Used: true}}
 		}
 		return map[string]collation.Database{"riga": d}
 	}
@@ -84,7 +84,7 @@ func TestResumeState(t *testing.T) {
 		if m.has(i) || m.add(i) || !m.has(i) {
 			t.Errorf("it remembers %+v", m)
 		}
-		if m.add(collation.Index{OID: 8, Locks: true}); len(m.Indexes) != 1 {
+		if m.add(collation.Index{OID: 8, BlocksWrites: true}); len(m.Indexes) != 1 {
 			t.Error("it remembers an index that keeps its number, whenever it is made")
 		}
 	})

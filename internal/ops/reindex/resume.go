@@ -39,7 +39,7 @@ func resumeKey(n *node.Node, d collation.Database) string {
 // loadResumeState returns the progress of earlier runs, unless it has expired or the versions have changed.
 func loadResumeState(ctx context.Context, n *node.Node, d collation.Database) (*resumeState, error) {
 	fresh := &resumeState{At: time.Now().UTC(), Versions: map[string]string{}, key: resumeKey(n, d), savedAt: time.Now()}
-	for _, o := range d.Orders {
+	for _, o := range d.Mismatches {
 		fresh.Versions[o.Name] = o.Version
 	}
 	c, err := n.Etcd()
@@ -70,7 +70,7 @@ func (m *resumeState) has(i collation.Index) bool { return slices.Contains(m.Ind
 
 // add records an index and reports whether a save is due.
 func (m *resumeState) add(i collation.Index) bool {
-	if !m.has(i) && !i.Locks { // a locking rebuild keeps the OID
+	if !m.has(i) && !i.BlocksWrites { // a locking rebuild keeps the OID
 		m.Indexes = append(m.Indexes, i.OID)
 	}
 	return time.Since(m.savedAt) > minSaveInterval

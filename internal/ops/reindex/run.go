@@ -24,7 +24,7 @@ var Operations = []ops.Spec{
 	ops.Implement(api.OpCollationReindex, ops.DataNode, planReindex, reindex),
 }
 
-func primaryDialer(n *node.Node, primary, database string) collation.Session {
+func primaryDialer(n *node.Node, primary, database string) collation.DialFunc {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		m, err := n.Member(primary)
 		if err != nil {
@@ -50,7 +50,7 @@ func refresh(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 	var refused error
 	for _, name := range o.databases {
 		d := o.nodes[o.primary][name]
-		if len(d.Orders) == 0 {
+		if len(d.Mismatches) == 0 {
 			continue
 		}
 		refreshed, remaining, err := collation.Refresh(ctx, primaryDialer(n, o.primary, name), d, false, nil)
@@ -81,11 +81,11 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 	}
 	out.Databases = []string{}
 	prog := newProgress(r, o)
-	var allFaults []collation.Fault
+	var allFaults []collation.Violation
 	var firstFaultyDB string
 	for _, name := range o.databases {
 		d := o.nodes[o.primary][name]
-		if len(d.Orders) == 0 {
+		if len(d.Mismatches) == 0 {
 			continue
 		}
 		r.IfAborted("%d indexes are made again; repeat the command, and it goes on from there", prog.rebuilt)
@@ -98,7 +98,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 			return out, err
 		}
 		for _, f := range faults {
-			r.Report("database %s: %s. See them: pgha psql -d %s -c %s", name, f.What, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.Mend))
+			r.Report("database %s: %s. See them: pgha psql -d %s -c %s", name, f.Description, sqladmin.QuoteShell(name), sqladmin.QuoteShell(f.RowsSQL))
 		}
 		if len(faults) > 0 && firstFaultyDB == "" {
 			firstFaultyDB = name
@@ -118,7 +118,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 	if len(allFaults) > 0 {
 		r.IfAborted("all other indexes are made again")
 		return out, cluster.Errorf(cluster.CodeConflict, "%d things have to be fixed by hand, the first in database %s: %s. Delete or change the rows that are wrong, then repeat: %s",
-			len(allFaults), firstFaultyDB, allFaults[0].What, reindexCommand(firstFaultyDB))
+			len(allFaults), firstFaultyDB, allFaults[0].Description, reindexCommand(firstFaultyDB))
 	}
 	if len(out.Databases) == 0 {
 		r.Report("there is nothing to do")
@@ -127,7 +127,7 @@ func reindex(ctx context.Context, n *node.Node, r *ops.Run, req api.CollationReq
 }
 
 // rebuildIndexes rebuilds a database's indexes, skipping any that an earlier run completed.
-func rebuildIndexes(ctx context.Context, n *node.Node, primary string, d collation.Database, p *progress) ([]collation.Fault, error) {
+func rebuildIndexes(ctx context.Context, n *node.Node, primary string, d collation.Database, p *progress) ([]collation.Violation, error) {
 	if len(d.Indexes) > 0 {
 		p.steps.Report("database %s: making %d indexes again", d.Name, len(d.Indexes))
 	}
@@ -135,16 +135,16 @@ func rebuildIndexes(ctx context.Context, n *node.Node, primary string, d collati
 	if err != nil {
 		return nil, err
 	}
-	m := collation.Remaking{
+	m := collation.Reindexer{
 		Dial: primaryDialer(n, primary, d.Name),
 		Skip: func(i collation.Index) bool { return state.has(i) },
-		Made: func(i collation.Index) {
+		OnDone: func(i collation.Index) {
 			p.indexDone(i)
 			if state.add(i) {
 				state.save(ctx, n)
 			}
 		},
-		Doing: p.update,
+		OnProgress: p.update,
 	}
 	defer func() { state.save(context.WithoutCancel(ctx), n) }()
 	return m.Run(ctx, d)

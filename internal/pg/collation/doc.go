@@ -1,11 +1,10 @@
-// Package collation finds the text in PostgreSQL that was sorted by other versions of the
-// C library and of ICU than the host has, knows which of them sort alike, and makes the
-// indexes anew that are in an order which is no longer valid.
+// Package collation finds data that was sorted by a different glibc or ICU version than the host has, knows which versions sort
+// identically, and rebuilds the indexes whose sort order is no longer valid.
 //
 // Invariants:
 //
-//   - PostgreSQL compares versions, and warns until the host's is on record. What is not
-//     known to be sorted as this host does it stays on record as it is.
-//   - Nothing is read through an index that may be in a wrong order.
-//   - What was interrupted can be repeated. An index that a cut REINDEX leaves is dropped.
+//   - PostgreSQL warns until the recorded collation version matches the host's. A version is refreshed only if the data is known
+//     to be in the host's sort order.
+//   - No query reads through an index that may be misordered.
+//   - An interrupted run can be repeated. Indexes left by an interrupted REINDEX are dropped.
 package collation

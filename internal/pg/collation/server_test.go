@@ -14,7 +14,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// server is a real PostgreSQL on a unix socket alone, with locales of its own.
+// server is a real PostgreSQL with private locales, listening only on a unix socket.
 type server struct{ dir string }
 
 func newServer(t *testing.T, locales ...string) server {
@@ -30,7 +30,7 @@ func newServer(t *testing.T, locales ...string) server {
 	return server{pg.Dir}
 }
 
-func (s server) session(database string) Session {
+func (s server) dialer(database string) DialFunc {
 	return func(ctx context.Context) (*pgx.Conn, error) {
 		c, err := pgx.ParseConfig("sslmode=disable")
 		if err != nil {
@@ -41,10 +41,10 @@ func (s server) session(database string) Session {
 	}
 }
 
-// do runs statements, each for itself, and returns the last one's first value as text.
-func (s server) do(t *testing.T, database string, statements ...string) string {
+// exec runs each statement separately and returns the first value of the last result as text.
+func (s server) exec(t *testing.T, database string, statements ...string) string {
 	t.Helper()
-	conn, err := s.session(database)(t.Context())
+	conn, err := s.dialer(database)(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}

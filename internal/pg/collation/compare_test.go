@@ -21,7 +21,7 @@ func TestCompare(t *testing.T) {
 	}
 }
 
-func TestShareOf(t *testing.T) {
+func TestFractionDone(t *testing.T) {
 	last := -1.0
 	for _, p := range []struct {
 		phase          string
@@ -31,7 +31,7 @@ func TestShareOf(t *testing.T) {
 		{"building index: loading tuples in tree", 1, 0.5}, {"waiting for writers before validation", 1, 1}, {"index validation: scanning index", 0.5, 0},
 		{"index validation: scanning table", 0.5, 0}, {"waiting for old snapshots", 0, 0},
 	} {
-		got := shareOf(p.phase, p.blocks, p.tuples)
+		got := fractionDone(p.phase, p.blocks, p.tuples)
 		if got <= last || got > 1 {
 			t.Errorf("%s: %.2f after %.2f", p.phase, got, last)
 		}
@@ -39,14 +39,14 @@ func TestShareOf(t *testing.T) {
 	}
 }
 
-// What cannot be known to be right stays on record as it is.
-func TestMayRefresh(t *testing.T) {
+// The recorded version stays unless the sort order is known to be valid.
+func TestCanRefresh(t *testing.T) {
 	for _, c := range []struct {
-		name   string
-		order  Order
-		remade bool
-		faults []Fault
-		want   bool
+		name       string
+		mismatch   Order
+		rebuilt    bool
+		violations []Violation
+		want       bool
 	}{
 		{"the same order", Order{Change: Same, Indexes: 3}, false, nil, true},
 		{"another order, and nothing in it", Order{Change: Changed}, false, nil, true},
@@ -54,10 +54,10 @@ func TestMayRefresh(t *testing.T) {
 		{"an unknown one", Order{Change: Unknown, Indexes: 1}, false, nil, false},
 		{"another order of partitions", Order{Change: Changed, Rules: []string{"x"}}, false, nil, false},
 		{"made again", Order{Change: Changed, Indexes: 1}, true, nil, true},
-		{"made again, with duplicates", Order{Change: Changed, Indexes: 2, oid: 7}, true, []Fault{{orders: []uint32{7}}}, false},
-		{"made again, with another's duplicates", Order{Change: Changed, Indexes: 2, oid: 7}, true, []Fault{{orders: []uint32{8}}}, true},
+		{"made again, with duplicates", Order{Change: Changed, Indexes: 2, oid: 7}, true, []Violation{{collationOIDs: []uint32{7}}}, false},
+		{"made again, with another's duplicates", Order{Change: Changed, Indexes: 2, oid: 7}, true, []Violation{{collationOIDs: []uint32{8}}}, true},
 	} {
-		if got := mayRefresh(c.order, c.remade, c.faults); got != c.want {
+		if got := canRefresh(c.mismatch, c.rebuilt, c.violations); got != c.want {
 			t.Errorf("%s: %t", c.name, got)
 		}
 	}

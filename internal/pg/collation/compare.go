@@ -5,10 +5,10 @@ import (
 	"strings"
 )
 
-// Change is what another version of a library does to the order of text.
+// Change is the effect of a library version change on sort order.
 type Change string
 
-// What is known of two versions.
+// The results of Compare.
 const (
 	Same    Change = "same"
 	Changed Change = "changed"
@@ -21,16 +21,15 @@ const (
 	ICU   = "ICU"
 )
 
-// resorted are the locales whose order differs between two releases of glibc. All
-// others were compared and sort alike: all characters, composed words and random
-// strings.
-var resorted = map[[2]string][]string{
+// changedLocales lists the locales whose sort order differs between two glibc releases. All other locales sorted identically in a
+// comparison of all characters, composed words and random strings.
+var changedLocales = map[[2]string][]string{
 	{"2.36", "2.41"}: {"cv_RU", "lv_LV", "th_TH", "thai"}, // Debian 12 and 13
 }
 
-// Compare says whether text in a locale is sorted otherwise by another version.
+// Compare reports whether versions a and b of a library sort a locale differently.
 func Compare(library, locale, a, b string) Change {
-	locales, known := resorted[[2]string{min(a, b), max(a, b)}]
+	locales, known := changedLocales[[2]string{min(a, b), max(a, b)}]
 	end := strings.IndexAny(locale+".", ".@") // lv_LV.utf8, lv_LV@euro
 	switch {
 	case library != Glibc || !known:
