@@ -95,7 +95,7 @@ func (r *router) loop(ctx context.Context) error {
 		} else if want.open && r.isOwnerServing() {
 			// Override the health checks: the owner's Patroni does not answer while it restarts, and the previous owner's briefly
 			// still claims to be the primary.
-			err = r.g.host.Programs.Runtime.Lead(ctx, want.owner, true, r.nonOwners(want.owner))
+			err = r.g.host.Programs.Runtime.RouteWrites(ctx, want.owner, true, r.nonOwners(want.owner))
 		}
 		if err == nil && !r.disconnectAt.IsZero() && !time.Now().Before(r.disconnectAt) {
 			if err = r.disconnectNonOwners(ctx, want.owner); err == nil {
@@ -139,12 +139,12 @@ func isOwnerCurrent(s gate.Status) bool {
 
 // apply makes HAProxy send new sessions only to the owner, once it accepts writes.
 func (r *router) apply(ctx context.Context, want route) error {
-	if err := r.g.host.Programs.Runtime.Lead(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
+	if err := r.g.host.Programs.Runtime.RouteWrites(ctx, want.owner, want.open, r.nonOwners(want.owner)); err != nil {
 		return err
 	}
 	if want.owner != r.applied.owner || want.epoch != r.applied.epoch {
 		// Spare clients that are still connecting to the old owner: they move to the new owner when the attempt times out.
-		r.disconnectAt = time.Now().Add(haproxy.AttemptOf(r.g.n.World().Settings.Profile) * 3 / 2)
+		r.disconnectAt = time.Now().Add(haproxy.AttemptTimeout(r.g.n.World().Settings.Profile) * 3 / 2)
 	}
 	r.applied = want
 	level := slog.LevelDebug

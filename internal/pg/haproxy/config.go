@@ -15,38 +15,38 @@ import (
 	"pgha/assets"
 )
 
-// Names of the backends, and of the frontends that lead to them.
+// Backend and frontend names.
 const (
-	BackendReadWrite = "be_rw" // the sessions to the primary
-	BackendReadOnly  = "be_ro" // the replicas
-	// BackendPrimary knows which server is the primary, and carries no sessions.
+	BackendReadWrite = "be_rw" // sessions to the primary
+	BackendReadOnly  = "be_ro" // sessions to the replicas
+	// BackendPrimary tracks which server is the primary. It carries no sessions.
 	BackendPrimary = "be_primary"
 
 	FrontendReadWrite = "fe_rw"
 	FrontendReadOnly  = "fe_ro"
 )
 
-// For the health endpoint alone.
+// Backends that only the health endpoint uses.
 const (
-	backendLive = "be_live" // its server is this node's pgha
-	backendHope = "be_hope" // its server is HAProxy itself, see patience
+	backendLive  = "be_live" // checks this node's pgha
+	backendGrace = "be_hope" // checks HAProxy itself; see graceSeconds
 )
 
-// waiting is where sessions wait for a primary. No node can have that name.
-const waiting = ".waiting"
+// placeholderServer holds the sessions that wait for a primary. Its name is not a valid node name.
+const placeholderServer = ".waiting"
 
-// Profiles move the timers of a cluster together.
+// A profile sets all timers of a cluster together.
 const (
 	ProfileFast    = "fast"
-	ProfileInstant = "instant" // fast here; the gate alone knows a difference
+	ProfileInstant = "instant" // differs from fast only in the gate
 	ProfileSteady  = "steady"
 	ProfileWide    = "wide"
 )
 
 const (
 	defaultMaxConn = 2000
-	// otherFiles are for all that are no clients' sessions, nor a pooler's for them.
-	otherFiles = 1000
+	// reservedFDs is the file descriptor budget on top of client and pooler sessions.
+	reservedFDs = 1000
 )
 
 // Server is a data node.
@@ -57,25 +57,24 @@ type Server struct {
 	Patroni  uint16 // the port of Patroni's REST API
 }
 
-// Ports are the ports that HAProxy listens on, and API, where it asks whether this
-// node's pgha serves.
+// Ports holds HAProxy's listen ports and the API port, on which it checks this node's pgha.
 type Ports struct {
 	ReadWrite uint16 // to the primary
-	ReadOnly  uint16 // to a replica, to the primary when there is none
+	ReadOnly  uint16 // to a replica, or to the primary if there is none
 	Stats     uint16 // status page and /metrics: TLS, password
 	Health    uint16 // /lb, /rw and others for load balancers, /live for a monitor: plain HTTP
 	API       uint16
 }
 
-// Config is all that HAProxy's configuration depends on.
+// Config is the input of [Render].
 type Config struct {
 	Servers []Server // all data nodes, this one included
 	Self    string
 	Ports   Ports
-	// Bind is the address to listen on. When it is zero, that is every address:
-	// of both families if this node's own is IPv6 or IPv6 is set, of IPv4 otherwise.
+	// Bind is the listen address. Zero means all IPv4 addresses, and also all IPv6 addresses if IPv6 is set or this node's
+	// address is IPv6.
 	Bind netip.Addr
-	IPv6 bool // the kernel has it
+	IPv6 bool // the kernel supports IPv6
 
 	// Bundle is one PEM file with key, certificate and CA: the client certificate
 	// of the health checks. HAProxy's user must be able to read it.
@@ -84,47 +83,43 @@ type Config struct {
 	StatsBundle string
 	CAFile      string
 
-	// SocketPath is where HAProxy makes its runtime socket; its directory must be
-	// HAProxy's user's.
+	// SocketPath is the runtime socket. HAProxy's user must own its directory.
 	SocketPath string
-	// StateFile keeps the servers' states over a reload, see Runtime.SaveState;
-	// SocketPath with ".state" when empty.
+	// StateFile preserves server states across a reload; see Runtime.SaveState. The default is SocketPath + ".state".
 	StateFile string
 
 	StatsUser     string
 	StatsPassword string
 
-	// Pooler is the port on loopback by which a pooler reaches the primary, at
-	// 127.0.0.1, and is reached itself, at 127.0.0.2; 0 when there is none.
+	// Pooler is the pooler's loopback port, or 0 without a pooler. The pooler listens on 127.0.0.2 and reaches the primary
+	// through 127.0.0.1.
 	Pooler uint16
-	// Pooled leads new read-write sessions to the pooler.
+	// Pooled routes new read-write sessions to the pooler.
 	Pooled bool
 	// CancelSocket is the Unix socket that gets unencrypted cancel requests while Pooled is set; optional.
 	CancelSocket string
-	// Direct is a port that leads to the primary without the pooler; 0 for none.
+	// Direct is a port to the primary that bypasses the pooler; 0 for none.
 	Direct uint16
 
-	// Patient has new sessions wait for as long as a planned stop may take.
+	// Patient makes new sessions wait as long as a planned stop may take.
 	Patient bool
 
-	MaxConn int    // clients at a time, to the primary and to read each; 2000 when 0
+	MaxConn int    // client limit for read-write and for read-only; default 2000
 	Profile string // ProfileFast when empty
-	// User makes HAProxy, started as root, become that user. Leave it empty when
-	// HAProxy is started as its user; no port of ours needs root.
+	// User is the user that HAProxy switches to when started as root. Leave it empty if HAProxy starts as its own user; none of
+	// the ports needs root.
 	User string
 }
 
-// timers of a profile, in HAProxy's notation.
+// timers holds the timeouts and intervals of a profile, in HAProxy's notation.
 type timers struct {
 	Connect, Check string
-	// A new session tries a primary that does not answer again after Attempt, at
-	// most Attempts times: longer than a failover takes.
+	// A new session retries an unresponsive primary after Attempt, at most Attempts times. The total is longer than a failover.
 	Attempt  time.Duration
 	Attempts int
-	// Inter is between two checks of a server by one HAProxy of two, and LostInter of
-	// one that may not be the primary. Of more, each checks less often: no Patroni has more
-	// to answer in a large cluster. Each check takes both a TLS handshake, and half of what
-	// an idle node costs; it matters where this host's pgha is down.
+	// Inter is the check interval, and LostInter the interval for a server that may not be the primary. Both grow with more than
+	// two data nodes, so the load on each Patroni stays constant. A check costs both ends a TLS handshake, and checks are half
+	// the load of an idle node. They matter while this host's pgha is down.
 	Inter, LostInter time.Duration
 	FastInter        string
 	Fall             int
@@ -132,99 +127,98 @@ type timers struct {
 	KeepIdle string
 }
 
-// plannedStop is longer than any planned stop of PostgreSQL everywhere.
-const plannedStop = 15 * time.Minute
+// plannedStopTimeout exceeds any planned cluster-wide stop of PostgreSQL.
+const plannedStopTimeout = 15 * time.Minute
 
 func (c Config) timers() timers {
 	t := c.profileTimers()
 	if c.Patient {
-		t.Attempts = int(plannedStop / t.Attempt)
+		t.Attempts = int(plannedStopTimeout / t.Attempt)
 	}
 	return t
 }
 
 func (c Config) profileTimers() timers {
-	every := func(d time.Duration) time.Duration { return d * time.Duration(max(2, len(c.Servers))) / 2 }
+	scaled := func(d time.Duration) time.Duration { return d * time.Duration(max(2, len(c.Servers))) / 2 }
 	switch c.Profile {
 	case ProfileSteady:
-		return timers{"1s", "4s", 250 * time.Millisecond, 60, every(2 * time.Second), every(4 * time.Second), "1s", 3, "10s"}
+		return timers{"1s", "4s", 250 * time.Millisecond, 60, scaled(2 * time.Second), scaled(4 * time.Second), "1s", 3, "10s"}
 	case ProfileWide:
-		return timers{"2s", "8s", time.Second, 30, every(3 * time.Second), every(6 * time.Second), "1s", 3, "20s"}
+		return timers{"2s", "8s", time.Second, 30, scaled(3 * time.Second), scaled(6 * time.Second), "1s", 3, "20s"}
 	default:
-		return timers{"500ms", "2s", 100 * time.Millisecond, 100, every(2 * time.Second), every(2 * time.Second), "500ms", 2, "5s"}
+		return timers{"500ms", "2s", 100 * time.Millisecond, 100, scaled(2 * time.Second), scaled(2 * time.Second), "500ms", 2, "5s"}
 	}
 }
 
-// patience is for how many seconds without a primary a load balancer is told that all
-// is well: somewhat longer than new sessions wait for the next one.
-func (t timers) patience() int {
+// graceSeconds returns how long the node still reports healthy to a load balancer without a primary: slightly longer than new
+// sessions wait for a primary.
+func (t timers) graceSeconds() int {
 	return int((t.Attempt * time.Duration(t.Attempts)).Seconds()) + 5
 }
 
-// AttemptOf is how long a new session, in a profile, waits for an answer of the
-// primary before it tries whoever is the primary then.
-func AttemptOf(profile string) time.Duration { return Config{Profile: profile}.timers().Attempt }
+// AttemptTimeout returns how long a new session waits for the primary to respond before it is retried on the then current primary.
+func AttemptTimeout(profile string) time.Duration { return Config{Profile: profile}.timers().Attempt }
 
 var (
 	namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
-	// HAProxy's file has its own quoting; nothing that would need it gets in.
+	// pathPattern rejects characters that would need quoting in HAProxy's file.
 	pathPattern = regexp.MustCompile(`^/[A-Za-z0-9._/+@-]+$`)
 )
 
 func (c Config) validate() error {
 	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	addErr := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 
 	if len(c.Servers) == 0 {
-		bad("there are no data nodes")
+		addErr("there are no data nodes")
 	}
 	seen := map[string]bool{}
 	for _, s := range c.Servers {
 		switch {
 		case !namePattern.MatchString(s.Name):
-			bad("server name %q must be letters, digits, '-', '_' and '.'", s.Name)
+			addErr("server name %q must be letters, digits, '-', '_' and '.'", s.Name)
 		case seen[s.Name]:
-			bad("server %q is named twice", s.Name)
+			addErr("server %q is named twice", s.Name)
 		case !s.Addr.IsValid() || s.Addr.Zone() != "" || s.Postgres == 0 || s.Patroni == 0:
-			bad("address %q and ports %d and %d of server %q are not all valid", s.Addr, s.Postgres, s.Patroni, s.Name)
+			addErr("address %q and ports %d and %d of server %q are not all valid", s.Addr, s.Postgres, s.Patroni, s.Name)
 		}
 		seen[s.Name] = true
 	}
 	if !namePattern.MatchString(c.Self) {
-		bad("own name %q must be letters, digits, '-', '_' and '.'", c.Self)
+		addErr("own name %q must be letters, digits, '-', '_' and '.'", c.Self)
 	}
 	ports := []uint16{c.Ports.ReadWrite, c.Ports.ReadOnly, c.Ports.Stats, c.Ports.Health, c.Ports.API}
 	slices.Sort(ports)
 	if ports[0] == 0 || len(slices.Compact(ports)) != 5 {
-		bad("the five ports must be set and different, not %+v", c.Ports)
+		addErr("the five ports must be set and different, not %+v", c.Ports)
 	}
 	if c.Pooler != 0 && slices.Contains(ports, c.Pooler) || c.Pooled && c.Pooler == 0 {
-		bad("the pooler's port must be set and another than the five, not %d", c.Pooler)
+		addErr("the pooler's port must be set and another than the five, not %d", c.Pooler)
 	}
 	if c.Direct != 0 && (slices.Contains(ports, c.Direct) || c.Direct == c.Pooler) {
-		bad("the direct port %d must differ from the other ports", c.Direct)
+		addErr("the direct port %d must differ from the other ports", c.Direct)
 	}
 	if c.CancelSocket != "" && !pathPattern.MatchString(c.CancelSocket) {
-		bad("path of the cancel socket must be absolute and plain, not %q", c.CancelSocket)
+		addErr("path of the cancel socket must be absolute and plain, not %q", c.CancelSocket)
 	}
-	for _, p := range []struct{ what, path string }{
+	for _, p := range []struct{ label, path string }{
 		{"certificate", c.Bundle}, {"status page's certificate", c.StatsBundle}, {"CA file", c.CAFile},
 		{"runtime socket", c.SocketPath}, {"state file", c.StateFile},
 	} {
 		if !pathPattern.MatchString(p.path) {
-			bad("path of the %s must be absolute and plain, not %q", p.what, p.path)
+			addErr("path of the %s must be absolute and plain, not %q", p.label, p.path)
 		}
 	}
 	if !namePattern.MatchString(c.StatsUser) || c.StatsPassword == "" {
-		bad("user and password of the status page must be set, and the user a plain name")
+		addErr("user and password of the status page must be set, and the user a plain name")
 	}
 	if c.User != "" && !namePattern.MatchString(c.User) {
-		bad("user %q is not a plain name", c.User)
+		addErr("user %q is not a plain name", c.User)
 	}
 	switch c.Profile {
 	case "", ProfileFast, ProfileInstant, ProfileSteady, ProfileWide:
 	default:
-		bad("profile %q is none of fast, instant, steady, wide", c.Profile)
+		addErr("profile %q is none of fast, instant, steady, wide", c.Profile)
 	}
 	return errors.Join(errs...)
 }
@@ -239,12 +233,12 @@ func (c Config) withDefaults() Config {
 	if c.MaxConn <= 0 {
 		c.MaxConn = defaultMaxConn
 	}
-	// In a fixed order, so that the same roster renders the same file.
+	// Sort, so that the same member list renders the same file.
 	c.Servers = slices.SortedFunc(slices.Values(c.Servers), func(a, b Server) int { return strings.Compare(a.Name, b.Name) })
 	return c
 }
 
-// configTemplate is parsed once: a configuration is rendered in every round.
+// configTemplate is parsed once, because every reconcile pass renders it.
 var configTemplate = sync.OnceValues(func() (*template.Template, error) {
 	return template.New("haproxy.cfg.tmpl").Funcs(template.FuncMap{
 		"hostport": func(a netip.Addr, port uint16) string {
@@ -263,9 +257,9 @@ func Render(c Config) ([]byte, error) {
 	t, loopback := c.timers(), netip.AddrFrom4([4]byte{127, 0, 0, 1})
 	type backend struct {
 		Name, Check string
-		Role        string        // what Patroni must say of PostgreSQL besides, as a pattern
-		Rise        int           // checks in a row that a server must pass to be up
-		DownInter   time.Duration // between two checks of one that is down
+		Role        string        // pattern that the role in Patroni's response must match
+		Rise        int           // consecutive successful checks until a server is up
+		DownInter   time.Duration // check interval while a server is down
 		CutWhenDown bool
 	}
 	data := struct {
@@ -279,22 +273,20 @@ func Render(c Config) ([]byte, error) {
 		Patience  int
 		Files     int
 		Loopback  netip.Addr
-		Here      netip.Addr // where the health endpoint listens
+		Here      netip.Addr // address of the health endpoint
 		On        func(port uint16) string
 	}{
-		Config: c, On: c.bind, T: t, StatsHash: statusHash(c.StatsUser, c.StatsPassword), Waiting: waiting,
-		Live: backendLive, Hope: backendHope, Patience: t.patience(), Files: 2*3*c.MaxConn + otherFiles, Loopback: loopback, Here: loopback,
+		Config: c, On: c.bind, T: t, StatsHash: statsPasswordHash(c.StatsUser, c.StatsPassword), Waiting: placeholderServer,
+		Live: backendLive, Hope: backendGrace, Patience: t.graceSeconds(), Files: 2*3*c.MaxConn + reservedFDs, Loopback: loopback, Here: loopback,
 		Backends: []backend{
-			// A Patroni that is being restarted, or hangs, fails its checks while
-			// PostgreSQL serves on: only Runtime.ShutdownSessions ends sessions to a
-			// primary, when another has taken over. A primary that is demoted ends
-			// them itself, and the keepalives find one that is gone.
+			// No CutWhenDown: a restarting or hung Patroni fails its checks while PostgreSQL keeps serving. Only
+			// Runtime.ShutdownSessions closes sessions to a primary, after another node has taken over. A demoted primary closes
+			// them itself, and keepalives detect a dead host.
 			//
-			// A primary that has just handed over says for a moment longer that it is
-			// one. Whoever runs pgha knows better, and says so before it counts again.
+			// Rise: just after a switchover the old primary briefly still reports as primary. pgha marks it down before enough
+			// checks have passed.
 			//
-			// Its successor's Patroni says 200 as soon as it has the leader key, while
-			// PostgreSQL there still serves readers and would refuse every write.
+			// Role: the new primary's Patroni returns 200 as soon as it holds the leader key, while its PostgreSQL is still read-only.
 			{Name: BackendPrimary, Check: "/primary", Role: "primary|master|promoted", Rise: 3, DownInter: t.LostInter},
 			{Name: BackendReadOnly, Check: "/replica", Rise: 1, DownInter: t.Inter, CutWhenDown: true},
 		},

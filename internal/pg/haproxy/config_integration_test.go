@@ -13,7 +13,7 @@ import (
 	"pgha/tests/cluster/testpki"
 )
 
-// TestValidate has real HAProxy read every profile, with a node of each family.
+// TestValidate checks every profile with a real HAProxy, for IPv4 and IPv6.
 func TestValidate(t *testing.T) {
 	dir := t.TempDir()
 	ca := testpki.NewDir(t, dir)
@@ -32,7 +32,7 @@ func TestValidate(t *testing.T) {
 			must(t, err)
 			must(t, os.WriteFile(file, data, 0o600))
 			must(t, Validate(t.Context(), bin, file))
-			// Warnings are not errors, and there should be none either.
+			// There must be no warnings either.
 			if out, err := exec.Command(bin, "-c", "-dW", "-f", file).CombinedOutput(); err != nil {
 				t.Errorf("profile %q, %s: %s", profile, addr, out)
 			}
@@ -40,13 +40,13 @@ func TestValidate(t *testing.T) {
 	}
 	data, err := os.ReadFile(file)
 	must(t, err)
-	for what, tc := range map[string]struct{ old, new, want string }{
+	for name, tc := range map[string]struct{ old, new, want string }{
 		"unknown keyword":      {"balance leastconn", "balancing leastconn", "'balancing'"},
 		"no such certificate":  {c.Bundle, dir + "/none.pem", "none.pem"},
 		"no such backend":      {"default_backend be_rw", "default_backend be_none", "be_none"},
 		"certificate unusable": {c.Bundle, ca.File, "ca.pem"},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			must(t, os.WriteFile(file, []byte(strings.ReplaceAll(string(data), tc.old, tc.new)), 0o600))
 			if err := Validate(t.Context(), bin, file); err == nil || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("error %v, want one with %q", err, tc.want)

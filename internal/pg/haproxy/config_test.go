@@ -26,12 +26,12 @@ func sampleConfig() Config {
 }
 
 func TestRenderGolden(t *testing.T) {
-	six := sampleConfig()
-	six.Servers[0].Addr, six.Servers[1].Addr = netip.MustParseAddr("fd00::2"), netip.MustParseAddr("fd00::1")
-	six.Profile, six.MaxConn, six.User = ProfileWide, 500, "haproxy"
+	ipv6 := sampleConfig()
+	ipv6.Servers[0].Addr, ipv6.Servers[1].Addr = netip.MustParseAddr("fd00::2"), netip.MustParseAddr("fd00::1")
+	ipv6.Profile, ipv6.MaxConn, ipv6.User = ProfileWide, 500, "haproxy"
 	pooled := sampleConfig()
 	pooled.Pooler, pooled.Pooled, pooled.IPv6 = 5443, true, true
-	for file, c := range map[string]Config{"fast.cfg": sampleConfig(), "wide-ipv6.cfg": six, "pooled.cfg": pooled} {
+	for file, c := range map[string]Config{"fast.cfg": sampleConfig(), "wide-ipv6.cfg": ipv6, "pooled.cfg": pooled} {
 		t.Run(file, func(t *testing.T) {
 			got, err := Render(c)
 			must(t, err)
@@ -48,8 +48,8 @@ func TestRenderGolden(t *testing.T) {
 	}
 }
 
-func TestRenderRefuses(t *testing.T) {
-	for what, tc := range map[string]struct {
+func TestRenderRejectsInvalidConfig(t *testing.T) {
+	for name, tc := range map[string]struct {
 		change func(*Config)
 		want   string
 	}{
@@ -71,7 +71,7 @@ func TestRenderRefuses(t *testing.T) {
 		"odd user":          {func(c *Config) { c.User = "a b" }, `user "a b"`},
 		"profile":           {func(c *Config) { c.Profile = "brisk" }, `profile "brisk" is none of`},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			c := sampleConfig()
 			tc.change(&c)
 			out, err := Render(c)
@@ -82,7 +82,7 @@ func TestRenderRefuses(t *testing.T) {
 	}
 }
 
-// TestSHA512Crypt compares with what openssl passwd -6 has given and gives.
+// TestSHA512Crypt uses test vectors from openssl passwd -6.
 func TestSHA512Crypt(t *testing.T) {
 	for _, tc := range []struct{ password, salt, want string }{
 		{"Hello world!", "saltstring", "$6$saltstring$svn8UoSVapNtMuq1ukKS4tPQd8iKwSMHWjl/O817G3uBnIFNjnQJuesI68u4OTLiBFdcbYEdFCoEOfaS35inz1"},
@@ -92,8 +92,8 @@ func TestSHA512Crypt(t *testing.T) {
 			t.Errorf("%q with %q:\n got %s\nwant %s", tc.password, tc.salt, got, tc.want)
 		}
 	}
-	a, b := statusHash("u", "p"), statusHash("u", "q")
-	if a != statusHash("u", "p") || a == b || strings.Split(a, "$")[2] == strings.Split(b, "$")[2] {
+	a, b := statsPasswordHash("u", "p"), statsPasswordHash("u", "q")
+	if a != statsPasswordHash("u", "p") || a == b || strings.Split(a, "$")[2] == strings.Split(b, "$")[2] {
 		t.Errorf("hashes %s and %s", a, b)
 	}
 }

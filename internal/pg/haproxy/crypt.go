@@ -8,15 +8,14 @@ import (
 	"pgha/internal/base/memo"
 )
 
-// hashes are costly on purpose, and a configuration is rendered in every round.
-var hashes memo.Cache[[sha512.Size]byte, string]
+// hashCache avoids a deliberately slow hash in every reconcile pass.
+var hashCache memo.Cache[[sha512.Size]byte, string]
 
-// statusHash returns a crypt(3) hash of password for a userlist. Its salt comes
-// from the password, so that the same input renders the same file and nothing is
-// reloaded for nothing; the password is long and random.
-func statusHash(user, password string) string {
+// statsPasswordHash returns a crypt(3) hash of password for a userlist. The salt is derived from the password, which is long and
+// random, so the same input renders the same file and causes no reload.
+func statsPasswordHash(user, password string) string {
 	sum := sha512.Sum512([]byte("pgha status page\x00" + user + "\x00" + password))
-	hash, _ := hashes.Get(sum, func() (string, error) {
+	hash, _ := hashCache.Get(sum, func() (string, error) {
 		salt := base64.RawURLEncoding.EncodeToString(sum[:12])
 		return sha512Crypt(password, strings.NewReplacer("-", ".", "_", "/").Replace(salt)), nil
 	})
@@ -25,8 +24,8 @@ func statusHash(user, password string) string {
 
 const cryptAlphabet = "./0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz"
 
-// sha512Crypt is the scheme $6$ of crypt(3) with its usual 5000 rounds, after
-// Drepper's specification. The salt has at most 16 characters.
+// sha512Crypt implements the $6$ scheme of crypt(3) with the default 5000 rounds, following Drepper's specification. The salt has
+// at most 16 characters.
 func sha512Crypt(password, salt string) string {
 	const rounds = 5000
 	p, s := []byte(password), []byte(salt)
@@ -85,7 +84,7 @@ func sha512Crypt(password, salt string) string {
 	return "$6$" + salt + "$" + cryptEncode(a)
 }
 
-// repeat returns n bytes of b, b, b...
+// repeat repeats b up to a length of n bytes.
 func repeat(b []byte, n int) []byte {
 	out := make([]byte, 0, n+len(b))
 	for len(out) < n {
@@ -94,8 +93,7 @@ func repeat(b []byte, n int) []byte {
 	return out[:n]
 }
 
-// cryptEncode writes three bytes in four characters, the bytes in the scheme's
-// own order.
+// cryptEncode encodes every three bytes as four characters, in the scheme's byte order.
 func cryptEncode(a []byte) string {
 	var out strings.Builder
 	put := func(v uint, n int) {

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-// FuzzAnswers: HAProxy's answers on its runtime and master sockets.
+// FuzzAnswers fuzzes the parsers of runtime and master socket responses.
 func FuzzAnswers(f *testing.F) {
 	for _, s := range []string{
 		"", "\n", "# pxname,svname,status,type\nbe_rw,n1,UP,2\n", "# pxname,svname,status,type,\nbe_rw,n1,UP,2,\nbe_rw,BACKEND,UP,1,\n",

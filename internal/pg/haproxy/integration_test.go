@@ -22,8 +22,8 @@ var discard = log.New(io.Discard, "", 0)
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// newPair returns a HAProxy before a primary n1 and a replica n2.
-func newPair(t *testing.T) (p *proxy, ca *testpki.Dir, n1, n2 *fakeNode) {
+// startProxyWithPair starts HAProxy in front of a primary n1 and a replica n2.
+func startProxyWithPair(t *testing.T) (p *proxy, ca *testpki.Dir, n1, n2 *fakeNode) {
 	t.Helper()
 	dir, uid, gid := newDir(t)
 	ca = testpki.NewDir(t, dir)
@@ -35,34 +35,32 @@ func newPair(t *testing.T) (p *proxy, ca *testpki.Dir, n1, n2 *fakeNode) {
 	return p, ca, n1, n2
 }
 
-// reload has HAProxy follow what was changed in p.conf, and keep what it knows of its servers.
+// reload applies p.conf and preserves the server states.
 func (p *proxy) reload(t *testing.T) {
 	t.Helper()
-	p.write(t)
+	p.writeConfig(t)
 	must(t, p.runtime.SaveState(t.Context(), p.conf.withDefaults().StateFile, p.conf.Servers))
 	must(t, p.master.Reload(t.Context()))
 }
 
-// newPooled is newPair's HAProxy with a pooler before the primary.
-func newPooled(t *testing.T, maxConn int) (p *proxy, pooler net.Listener) {
+// startPooledProxy is startProxyWithPair with a pooler in front of the primary.
+func startPooledProxy(t *testing.T, maxConn int) (p *proxy, pooler net.Listener) {
 	t.Helper()
-	p, _, _, _ = newPair(t)
+	p, _, _, _ = startProxyWithPair(t)
 	p.conf.Pooler, p.conf.Pooled, p.conf.MaxConn = freeport.Next(t), true, maxConn
-	pooler = listen(t, fmt.Sprintf("127.0.0.2:%d", p.conf.Pooler), "pooler")
+	pooler = startEchoServer(t, fmt.Sprintf("127.0.0.2:%d", p.conf.Pooler), "pooler")
 	p.reload(t)
 	p.waitStatus(t, map[string]bool{"be_pool/pgbouncer": true, "be_primary/n1": true})
 	return p, pooler
 }
 
-// TestCrowd: clients who use up what there is for them leave the pooler and the probes
-// theirs.
-func TestCrowd(t *testing.T) {
+func TestClientLimitSparesPoolerAndProbes(t *testing.T) {
 	t.Parallel()
-	p, _ := newPooled(t, 10)
+	p, _ := startPooledProxy(t, 10)
 	for range 10 {
-		open(t, p.conf.Ports.ReadWrite)
+		openSession(t, p.conf.Ports.ReadWrite)
 	}
-	if s := open(t, p.conf.Pooler); s.node != "n1" {
+	if s := openSession(t, p.conf.Pooler); s.node != "n1" {
 		t.Errorf("the pooler's way leads to %s", s.node)
 	}
 	if code := p.health(t, "/lb"); code != 200 {
@@ -71,13 +69,13 @@ func TestCrowd(t *testing.T) {
 	s, err := p.runtime.Stat(t.Context())
 	must(t, err)
 	for _, f := range s.Proxies {
-		if most := map[string]int{FrontendReadWrite: 10, FrontendReadOnly: 10}[f.Name]; most != 0 && f.SessionsMax != most {
-			t.Errorf("%s takes %d clients, want %d", f.Name, f.SessionsMax, most)
+		if limit := map[string]int{FrontendReadWrite: 10, FrontendReadOnly: 10}[f.Name]; limit != 0 && f.SessionsMax != limit {
+			t.Errorf("%s takes %d clients, want %d", f.Name, f.SessionsMax, limit)
 		}
 	}
 }
 
-func TestCheckWantsTheNodesName(t *testing.T) {
+func TestCheckVerifiesNodeName(t *testing.T) {
 	t.Parallel()
 	dir, uid, gid := newDir(t)
 	ca := testpki.NewDir(t, dir)
@@ -102,7 +100,7 @@ func TestCheckWantsTheNodesName(t *testing.T) {
 
 func TestStatusPage(t *testing.T) {
 	t.Parallel()
-	p, ca, _, _ := newPair(t)
+	p, ca, _, _ := startProxyWithPair(t)
 	cfg := ca.ClientTLS(t, "")
 	base := fmt.Sprintf("https://127.0.0.1:%d", p.conf.Ports.Stats)
 	for _, path := range []string{"/", "/metrics", "/;csv"} {
@@ -128,10 +126,10 @@ func TestStatusPage(t *testing.T) {
 // TestRoutingFollowsPatroni covers the states in between, which last for a limited time.
 func TestRouting(t *testing.T) {
 	t.Parallel()
-	p, _, n1, n2 := newPair(t)
+	p, _, n1, n2 := startProxyWithPair(t)
 	expect := func(primary, replica string) {
 		t.Helper()
-		rw, ro := open(t, p.conf.Ports.ReadWrite), open(t, p.conf.Ports.ReadOnly)
+		rw, ro := openSession(t, p.conf.Ports.ReadWrite), openSession(t, p.conf.Ports.ReadOnly)
 		if rw.node != primary || ro.node != replica {
 			t.Fatalf("read-write went to %s and read-only to %s, want %s and %s", rw.node, ro.node, primary, replica)
 		}

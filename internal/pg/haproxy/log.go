@@ -6,17 +6,16 @@ import (
 	"strings"
 )
 
-// printed is what a process of HAProxy writes to standard error.
-var printed = regexp.MustCompile(`^\[([A-Z]+)\] +\(\d+\) : (.*)$`)
+var stderrLinePattern = regexp.MustCompile(`^\[([A-Z]+)\] +\(\d+\) : (.*)$`)
 
-// ParseLogLine tells the level and the message of a line of HAProxy's output. What
-// it logs it also prints, with a level: of the two the printed one is news.
+// ParseLogLine returns the level and message of a line of HAProxy's output. Some messages are both logged and printed to stderr
+// with a level; the logged copy is demoted to debug.
 func ParseLogLine(line string) (slog.Level, string) {
 	line = strings.TrimRight(line, " \r")
-	m := printed.FindStringSubmatch(line)
+	m := stderrLinePattern.FindStringSubmatch(line)
 	if m == nil {
-		for _, twice := range []string{"Server ", "Proxy ", "backend ", "Backend "} {
-			if strings.HasPrefix(line, twice) {
+		for _, duplicatePrefix := range []string{"Server ", "Proxy ", "backend ", "Backend "} {
+			if strings.HasPrefix(line, duplicatePrefix) {
 				return slog.LevelDebug, line
 			}
 		}
@@ -24,9 +23,9 @@ func ParseLogLine(line string) (slog.Level, string) {
 	}
 	msg := m[2]
 	switch {
-	case strings.HasPrefix(msg, "Server "): // as most are once: only the primary is up for writes
+	case strings.HasPrefix(msg, "Server "): // routine: only the primary is up for writes
 		return slog.LevelInfo, msg
-	case strings.HasPrefix(msg, "Proxy "), // of a worker that a reload has replaced
+	case strings.HasPrefix(msg, "Proxy "), // from a worker that a reload replaced
 		strings.HasPrefix(msg, "Former worker ") && strings.Contains(msg, "exited with code 0 "),
 		strings.HasPrefix(msg, "config : ") && strings.Contains(msg, "server-state"), strings.Contains(msg, "server state file"):
 		return slog.LevelDebug, msg

@@ -10,45 +10,44 @@ import (
 	"time"
 )
 
-// ErrReloadFailed says that HAProxy did not take the new configuration and goes
-// on with the old one. Validate gives the reason.
+// ErrReloadFailed means that HAProxy rejected the new configuration and keeps running with the old configuration. Validate
+// returns the reason.
 var ErrReloadFailed = errors.New("haproxy refused the new configuration and goes on with the old one")
 
-// Master speaks to the master process of an HAProxy that was started with -W and
-// -S Socket.
+// Master is a client for the master process of an HAProxy started with -W and -S Socket.
 type Master struct{ Socket string }
 
 // Worker is a worker process.
 type Worker struct {
 	PID     int
-	Old     bool // replaced by a reload, and here until its last session ends
-	Reloads int  // since it was started
+	Old     bool // replaced by a reload; exits after its last session
+	Reloads int  // since the worker started
 }
 
-// processes is the answer to "show proc".
-type processes struct {
+// processList is the parsed output of "show proc".
+type processList struct {
 	reloads, failed int
 	workers         []Worker
 }
 
-func (m Master) processes(ctx context.Context) (processes, error) {
-	answer, err := command(ctx, m.Socket, "show proc")
+func (m Master) listProcesses(ctx context.Context) (processList, error) {
+	response, err := sendCommand(ctx, m.Socket, "show proc")
 	if err != nil {
-		return processes{}, fmt.Errorf("list HAProxy's processes: %w", err)
+		return processList{}, fmt.Errorf("list HAProxy's processes: %w", err)
 	}
-	p, err := parseProcesses(answer)
+	p, err := parseProcesses(response)
 	if err != nil {
-		return processes{}, fmt.Errorf("list HAProxy's processes: %w", err)
+		return processList{}, fmt.Errorf("list HAProxy's processes: %w", err)
 	}
 	return p, nil
 }
 
 var failedPattern = regexp.MustCompile(`\[failed: (\d+)\]`)
 
-func parseProcesses(answer string) (processes, error) {
-	var p processes
+func parseProcesses(response string) (processList, error) {
+	var p processList
 	var master, old bool
-	for line := range strings.Lines(answer) {
+	for line := range strings.Lines(response) {
 		line = strings.TrimSpace(line)
 		if strings.HasPrefix(line, "#") {
 			old = strings.Contains(line, "old workers")
@@ -60,11 +59,11 @@ func parseProcesses(answer string) (processes, error) {
 		}
 		pid, err := strconv.Atoi(f[0])
 		if err != nil {
-			return processes{}, fmt.Errorf("no process id in %q", line)
+			return processList{}, fmt.Errorf("no process id in %q", line)
 		}
 		reloads, err := strconv.Atoi(f[2])
 		if err != nil {
-			return processes{}, fmt.Errorf("no number of reloads in %q", line)
+			return processList{}, fmt.Errorf("no number of reloads in %q", line)
 		}
 		switch f[1] {
 		case "master":
@@ -78,33 +77,32 @@ func parseProcesses(answer string) (processes, error) {
 		}
 	}
 	if !master {
-		return processes{}, fmt.Errorf("no master in %q", answer)
+		return processList{}, fmt.Errorf("no master in %q", response)
 	}
 	return p, nil
 }
 
-// Reload makes HAProxy read its configuration file again, and waits until a new
-// worker serves or the attempt has failed, which is ErrReloadFailed. Sessions
-// stay with the old worker. Save the servers' states first.
+// Reload makes HAProxy reread its configuration and waits until a new worker is serving. It returns ErrReloadFailed if HAProxy
+// rejects the file. Existing sessions stay with the old worker. Call Runtime.SaveState first.
 func (m Master) Reload(ctx context.Context) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		before, err := m.processes(ctx)
+		before, err := m.listProcesses(ctx)
 		if err != nil {
 			return fmt.Errorf("reload HAProxy: %w", err)
 		}
 		// The master may close the connection before it has answered.
-		answer, sendErr := command(ctx, m.Socket, "reload")
-		switch outcomeOf(answer) {
-		case reloaded:
+		response, sendErr := sendCommand(ctx, m.Socket, "reload")
+		switch parseReloadOutcome(response) {
+		case reloadSucceeded:
 			return nil
-		case refusedReload:
+		case reloadRejected:
 			return fmt.Errorf("reload HAProxy: %w", ErrReloadFailed)
-		case untold:
+		case reloadUnknown:
 			return m.awaitReload(ctx, before, sendErr)
 		}
-		// Busy: another reload is under way, and this one was not begun.
+		// Another reload is in progress, so ours did not start.
 		select {
 		case <-ctx.Done():
 			return fmt.Errorf("reload HAProxy: another reload does not end: %w", ctx.Err())
@@ -113,41 +111,41 @@ func (m Master) Reload(ctx context.Context) error {
 	}
 }
 
-// reloadOutcome is what the master's answer to "reload" says.
+// reloadOutcome is the master's response to "reload".
 type reloadOutcome int
 
 const (
-	untold reloadOutcome = iota // before HAProxy 2.7, and when the connection was closed
-	reloaded
-	refusedReload
-	busyReloading // from 3.1 on
+	reloadUnknown reloadOutcome = iota // before HAProxy 2.7, or connection closed
+	reloadSucceeded
+	reloadRejected
+	reloadBusy // HAProxy 3.1 and later
 )
 
-func outcomeOf(answer string) reloadOutcome {
-	switch first, rest, _ := strings.Cut(answer, "\n"); strings.TrimSpace(first) {
+func parseReloadOutcome(response string) reloadOutcome {
+	switch first, rest, _ := strings.Cut(response, "\n"); strings.TrimSpace(first) {
 	case "Success=1":
-		return reloaded
+		return reloadSucceeded
 	case "Success=0":
 		if strings.Contains(rest, "reload is still in progress") {
-			return busyReloading
+			return reloadBusy
 		}
-		return refusedReload
+		return reloadRejected
 	}
-	return untold
+	return reloadUnknown
 }
 
-// awaitReload learns the outcome from the master's counters.
-func (m Master) awaitReload(ctx context.Context, before processes, sendErr error) error {
+// awaitReload polls the master's counters for the outcome of a reload.
+func (m Master) awaitReload(ctx context.Context, before processList, sendErr error) error {
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
 	for {
-		now, err := m.processes(ctx)
+		current, err := m.listProcesses(ctx)
 		switch {
 		case err != nil:
-			// The master executes itself anew and is away for a moment.
-		case now.failed > before.failed:
+			// The master is briefly unreachable while it re-executes itself.
+		case current.failed > before.failed:
 			return fmt.Errorf("reload HAProxy: %w", ErrReloadFailed)
-		case now.reloads > before.reloads && hasNewWorker(before, now):
+		case current.reloads > before.reloads && hasNewWorker(before, current):
 			return nil
 		}
 		select {
@@ -158,12 +156,12 @@ func (m Master) awaitReload(ctx context.Context, before processes, sendErr error
 	}
 }
 
-func hasNewWorker(before, now processes) bool {
+func hasNewWorker(before, current processList) bool {
 	known := map[int]bool{}
 	for _, w := range before.workers {
 		known[w.PID] = true
 	}
-	for _, w := range now.workers {
+	for _, w := range current.workers {
 		if !w.Old && !known[w.PID] {
 			return true
 		}

@@ -33,15 +33,15 @@ be_rw,BACKEND,4,2,10,30,400,5000,6,UP,70,1,,,,,,
 	if diff := cmp.Diff(wantSums, got.Proxies); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	for what, bad := range map[string]string{"nothing": "", "other columns": "# a,b\n1,2\n", "an open quote": "# pxname,svname,status,type\n\"a\n", "a refusal": "Permission denied\n"} {
+	for name, bad := range map[string]string{"nothing": "", "other columns": "# a,b\n1,2\n", "an open quote": "# pxname,svname,status,type\n\"a\n", "a refusal": "Permission denied\n"} {
 		if s, err := ParseStat([]byte(bad)); err == nil {
-			t.Errorf("%s gives %+v", what, s)
+			t.Errorf("%s gives %+v", name, s)
 		}
 	}
 }
 
 func TestParseProcesses(t *testing.T) {
-	const answer = `#<PID>          <type>          <reloads>       <uptime>        <version>
+	const response = `#<PID>          <type>          <reloads>       <uptime>        <version>
 1162            master          5 [failed: 1]   0d00h02m07s     3.0.11
 # workers
 1271            worker          0               0d00h00m00s     3.0.11
@@ -49,13 +49,13 @@ func TestParseProcesses(t *testing.T) {
 1233            worker          3               0d00h00m43s     2.6.12
 # programs
 `
-	got, err := parseProcesses(answer)
+	got, err := parseProcesses(response)
 	must(t, err)
-	want := processes{reloads: 5, failed: 1, workers: []Worker{{PID: 1271}, {PID: 1233, Old: true, Reloads: 3}}}
-	if diff := cmp.Diff(want, got, cmp.AllowUnexported(processes{})); diff != "" {
+	want := processList{reloads: 5, failed: 1, workers: []Worker{{PID: 1271}, {PID: 1233, Old: true, Reloads: 3}}}
+	if diff := cmp.Diff(want, got, cmp.AllowUnexported(processList{})); diff != "" {
 		t.Errorf("-want +got:\n%s", diff)
 	}
-	for _, bad := range []string{"", "Unknown command", strings.Replace(answer, "1162", "x", 1), strings.Replace(answer, "5 [", "x [", 1)} {
+	for _, bad := range []string{"", "Unknown command", strings.Replace(response, "1162", "x", 1), strings.Replace(response, "5 [", "x [", 1)} {
 		if p, err := parseProcesses(bad); err == nil {
 			t.Errorf("%q gives %+v", bad, p)
 		}
@@ -63,15 +63,15 @@ func TestParseProcesses(t *testing.T) {
 }
 
 func TestReloadOutcome(t *testing.T) {
-	for answer, want := range map[string]reloadOutcome{
-		"":            untold, // HAProxy 2.6
-		"Success=1\n": reloaded,
-		"Success=1\n--\n[NOTICE]   (49) : Loading success.\n":                    reloaded,
-		"Success=0\n--\n[ALERT]    (49) : config : unknown keyword 'nonsense'\n": refusedReload,
-		"Success=0\n--\nAnother reload is still in progress.\n":                  busyReloading, // 3.1
+	for response, want := range map[string]reloadOutcome{
+		"":            reloadUnknown, // HAProxy 2.6
+		"Success=1\n": reloadSucceeded,
+		"Success=1\n--\n[NOTICE]   (49) : Loading success.\n":                    reloadSucceeded,
+		"Success=0\n--\n[ALERT]    (49) : config : unknown keyword 'nonsense'\n": reloadRejected,
+		"Success=0\n--\nAnother reload is still in progress.\n":                  reloadBusy, // 3.1
 	} {
-		if got := outcomeOf(answer); got != want {
-			t.Errorf("%q is %d, want %d", answer, got, want)
+		if got := parseReloadOutcome(response); got != want {
+			t.Errorf("%q is %d, want %d", response, got, want)
 		}
 	}
 }

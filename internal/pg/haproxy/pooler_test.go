@@ -19,10 +19,10 @@ import (
 // TestCancelAndDirectRoutes checks the two routes that avoid the pooler.
 func TestCancelAndDirectRoutes(t *testing.T) {
 	t.Parallel()
-	p, _, _, _ := newPair(t)
+	p, _, _, _ := startProxyWithPair(t)
 	p.conf.Pooler, p.conf.Pooled, p.conf.Direct = freeport.Next(t), true, freeport.Next(t)
 	p.conf.CancelSocket = filepath.Join(filepath.Dir(p.conf.SocketPath), "cancel")
-	listen(t, fmt.Sprintf("127.0.0.2:%d", p.conf.Pooler), "pooler")
+	startEchoServer(t, fmt.Sprintf("127.0.0.2:%d", p.conf.Pooler), "pooler")
 	relay, err := net.Listen("unix", p.conf.CancelSocket)
 	must(t, err)
 	defer relay.Close()

@@ -15,19 +15,16 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// Runtime speaks to the newest worker of a running HAProxy. Sessions that older
-// workers still carry after a reload are out of its reach. It is safe for
-// concurrent use.
+// Runtime is a client for the newest worker of a running HAProxy. It cannot reach sessions that old workers still carry after a
+// reload. It is safe for concurrent use.
 type Runtime struct{ Socket string }
 
 // defaultTimeout bounds a command whose context has no deadline.
 const defaultTimeout = 10 * time.Second
 
-// maxAnswer bounds what is read of an answer.
-const maxAnswer = 16 << 20
+const maxResponseSize = 16 << 20
 
-// command sends one command and returns the answer.
-func command(ctx context.Context, socket, cmd string) (string, error) {
+func sendCommand(ctx context.Context, socket, cmd string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, defaultTimeout)
 	defer cancel()
 	conn, err := net.DialUnix("unix", nil, &net.UnixAddr{Name: socket, Net: "unix"})
@@ -40,61 +37,58 @@ func command(ctx context.Context, socket, cmd string) (string, error) {
 	if _, err := io.WriteString(conn, cmd+"\n"); err != nil {
 		return "", fmt.Errorf("send to HAProxy: %w", errors.Join(ctx.Err(), err))
 	}
-	// The master answers on the same connection for as long as it is open.
+	// The master keeps the connection open until the client closes its side.
 	if err := conn.CloseWrite(); err != nil {
 		return "", fmt.Errorf("send to HAProxy: %w", err)
 	}
 	var out bytes.Buffer
-	if _, err := io.Copy(&out, io.LimitReader(conn, maxAnswer)); err != nil {
+	if _, err := io.Copy(&out, io.LimitReader(conn, maxResponseSize)); err != nil {
 		return "", fmt.Errorf("read HAProxy's answer: %w", errors.Join(ctx.Err(), err))
 	}
 	return strings.TrimSpace(out.String()), nil
 }
 
-// ErrNoServer says that the running HAProxy does not know a server: its
-// configuration names others.
+// ErrNoServer means that a server is not in HAProxy's running configuration.
 var ErrNoServer = errors.New("no such server")
 
-// silent runs a command that answers nothing, or one of the given words, when it
-// is done.
-func (r Runtime) silent(ctx context.Context, cmd string, fine ...string) error {
-	answer, err := command(ctx, r.Socket, cmd)
+// exec runs a command. It succeeds if the response is empty or contains any of successTexts.
+func (r Runtime) exec(ctx context.Context, cmd string, successTexts ...string) error {
+	response, err := sendCommand(ctx, r.Socket, cmd)
 	if err != nil {
 		return err
 	}
-	if answer == "" {
+	if response == "" {
 		return nil
 	}
-	for _, f := range fine {
-		if strings.Contains(answer, f) {
+	for _, f := range successTexts {
+		if strings.Contains(response, f) {
 			return nil
 		}
 	}
-	if strings.Contains(answer, "No such server") {
+	if strings.Contains(response, "No such server") {
 		return fmt.Errorf("haproxy refused: %w", ErrNoServer)
 	}
-	return fmt.Errorf("haproxy refused: %s", strings.Join(strings.Fields(answer), " "))
+	return fmt.Errorf("haproxy refused: %s", strings.Join(strings.Fields(response), " "))
 }
 
-func target(backend, server string) (string, error) {
+func serverRef(backend, server string) (string, error) {
 	if !namePattern.MatchString(backend) || !namePattern.MatchString(server) {
 		return "", fmt.Errorf("%q and %q do not name a server", backend, server)
 	}
 	return backend + "/" + server, nil
 }
 
-// Lead has new read-write sessions go to owner, if it is open, and to none of the
-// others. The checks may find otherwise later. With ErrNoServer the servers that
-// HAProxy does know have been told.
-func (r Runtime) Lead(ctx context.Context, owner string, open bool, others []string) error {
+// RouteWrites stops routing new read-write sessions to others, and routes them to owner if its gate is open. Later checks may
+// override that. On ErrNoServer, the servers that HAProxy knows were still updated.
+func (r Runtime) RouteWrites(ctx context.Context, owner string, open bool, others []string) error {
 	var commands []string
 	add := func(name, health string) error {
-		t, err := target(BackendPrimary, name)
+		t, err := serverRef(BackendPrimary, name)
 		commands = append(commands, "set server "+t+" health "+health)
 		return err
 	}
 	var errs []error
-	for _, name := range others { // first: never are there two
+	for _, name := range others { // first, so that two are never up
 		errs = append(errs, add(name, "down"))
 	}
 	if open {
@@ -102,7 +96,7 @@ func (r Runtime) Lead(ctx context.Context, owner string, open bool, others []str
 	}
 	err := errors.Join(errs...)
 	if err == nil && len(commands) > 0 {
-		err = r.silent(ctx, strings.Join(commands, "; "))
+		err = r.exec(ctx, strings.Join(commands, "; "))
 	}
 	if err != nil {
 		return fmt.Errorf("lead new sessions to the primary: %w", err)
@@ -110,11 +104,11 @@ func (r Runtime) Lead(ctx context.Context, owner string, open bool, others []str
 	return nil
 }
 
-// ShutdownSessions cuts all sessions to a server.
+// ShutdownSessions closes all sessions to a server.
 func (r Runtime) ShutdownSessions(ctx context.Context, backend, server string) error {
-	t, err := target(backend, server)
+	t, err := serverRef(backend, server)
 	if err == nil {
-		err = r.silent(ctx, "shutdown sessions server "+t)
+		err = r.exec(ctx, "shutdown sessions server "+t)
 	}
 	if err != nil {
 		return fmt.Errorf("cut the sessions to a server: %w", err)
@@ -140,23 +134,21 @@ func (r Runtime) SetCert(ctx context.Context, path string, pem []byte) error {
 		}
 	}
 	set := fmt.Sprintf("set ssl cert %s <<\n%s\n", path, strings.Join(lines, "\n"))
-	if err := r.silent(ctx, set, "ransaction created", "ransaction updated"); err != nil {
+	if err := r.exec(ctx, set, "ransaction created", "ransaction updated"); err != nil {
 		return fmt.Errorf("replace %s in HAProxy: %w", path, err)
 	}
-	if err := r.silent(ctx, "commit ssl cert "+path, "Success!"); err != nil {
-		_, abort := command(ctx, r.Socket, "abort ssl cert "+path)
+	if err := r.exec(ctx, "commit ssl cert "+path, "Success!"); err != nil {
+		_, abort := sendCommand(ctx, r.Socket, "abort ssl cert "+path)
 		return fmt.Errorf("replace %s in HAProxy: %w", path, errors.Join(err, abort))
 	}
 	return nil
 }
 
-// SaveState writes the servers' states to Config.StateFile, where the next
-// worker reads them: call it before a reload. The servers are those that it will
-// have: one that is new is no primary until it has been checked, where HAProxy would
-// take it for a second one and turn clients away. The file can be read by all; it
-// holds addresses and states.
+// SaveState writes the server states to Config.StateFile for the next worker; call it before a reload. servers is the list after
+// the reload. New servers are saved as down until checked, or HAProxy would see a second primary and reject clients. The file is
+// world-readable; it holds addresses and states.
 func (r Runtime) SaveState(ctx context.Context, stateFile string, servers []Server) error {
-	states, err := command(ctx, r.Socket, "show servers state")
+	states, err := sendCommand(ctx, r.Socket, "show servers state")
 	if err != nil {
 		return fmt.Errorf("save the states of HAProxy's servers: %w", err)
 	}
@@ -180,12 +172,12 @@ func (r Runtime) SaveState(ctx context.Context, stateFile string, servers []Serv
 
 // Info returns the fields of "show info", such as "CurrConns" and "Uptime_sec".
 func (r Runtime) Info(ctx context.Context) (map[string]string, error) {
-	answer, err := command(ctx, r.Socket, "show info")
+	response, err := sendCommand(ctx, r.Socket, "show info")
 	if err != nil {
 		return nil, fmt.Errorf("read HAProxy's information: %w", err)
 	}
 	info := map[string]string{}
-	for line := range strings.Lines(answer) {
+	for line := range strings.Lines(response) {
 		if k, v, ok := strings.Cut(line, ":"); ok {
 			info[k] = strings.TrimSpace(v)
 		}
@@ -202,48 +194,48 @@ type ServerStat struct {
 	CheckStatus     string // "L7OK", "L4CON", "L6RSP", ...; empty before the first check, and in BackendReadWrite
 	CheckCode       int    // HTTP status of the last check, 0 when none
 	CheckDuration   time.Duration
-	CheckMessage    string        // why the last check failed, if HAProxy says
+	CheckMessage    string        // reason for the last failed check, if reported
 	LastChange      time.Duration // since the status changed
 	Queue           int           // sessions waiting
-	Sessions        int           // sessions now
+	Sessions        int           // current sessions
 	SessionsTotal   uint64
 	BytesIn         uint64 // from clients
 	BytesOut        uint64
 	ConnectErrors   uint64
 }
 
-// ProxyStat sums up what goes through a frontend, or through a backend.
+// ProxyStat holds the totals of a frontend or backend.
 type ProxyStat struct {
 	Name          string
 	Frontend      bool
-	Queue         int // sessions waiting; a backend's
-	Sessions      int // now
-	SessionsMax   int // how many there can be; a frontend's
+	Queue         int // sessions waiting; backends only
+	Sessions      int // current sessions
+	SessionsMax   int // session limit; frontends only
 	SessionsTotal uint64
 	BytesIn       uint64 // from clients
 	BytesOut      uint64
 }
 
-// Types of the lines of "show stat".
+// Values of the type column of "show stat".
 const (
 	typeFrontend = "0"
 	typeBackend  = "1"
 	typeServer   = "2"
 )
 
-// Stat is what HAProxy says of everything that it has.
+// Stat holds the statistics of all servers and proxies.
 type Stat struct {
 	Servers []ServerStat
 	Proxies []ProxyStat
 }
 
-// Stat asks for all statistics.
+// Stat returns all statistics.
 func (r Runtime) Stat(ctx context.Context) (Stat, error) {
-	answer, err := command(ctx, r.Socket, "show stat")
+	response, err := sendCommand(ctx, r.Socket, "show stat")
 	if err != nil {
 		return Stat{}, fmt.Errorf("read HAProxy's statistics: %w", err)
 	}
-	return ParseStat([]byte(answer))
+	return ParseStat([]byte(response))
 }
 
 // ShowStat returns the states of all servers.
@@ -254,7 +246,7 @@ func (r Runtime) ShowStat(ctx context.Context) ([]ServerStat, error) {
 
 // ParseStat reads the CSV of "show stat".
 func ParseStat(data []byte) (Stat, error) {
-	lines, err := statLines(data)
+	lines, err := parseStatLines(data)
 	if err != nil {
 		return Stat{}, fmt.Errorf("read HAProxy's statistics: %w", err)
 	}
@@ -262,8 +254,8 @@ func ParseStat(data []byte) (Stat, error) {
 	for _, l := range lines {
 		switch kind := l.text("type"); kind {
 		case typeServer:
-			if l.text("svname") == waiting {
-				continue // it is none
+			if l.text("svname") == placeholderServer {
+				continue // not a real server
 			}
 			s.Servers = append(s.Servers, l.server())
 		case typeFrontend, typeBackend:
@@ -278,11 +270,11 @@ func ParseStat(data []byte) (Stat, error) {
 
 // statLine is a line of "show stat".
 type statLine struct {
-	column map[string]int // by name
+	column map[string]int // index by column name
 	fields []string
 }
 
-func statLines(data []byte) ([]statLine, error) {
+func parseStatLines(data []byte) ([]statLine, error) {
 	rd := csv.NewReader(bytes.NewReader(bytes.TrimPrefix(data, []byte("# "))))
 	rd.FieldsPerRecord = -1 // lines end in a comma in some versions
 	rows, err := rd.ReadAll()
@@ -315,7 +307,7 @@ func (l statLine) text(name string) string {
 	return ""
 }
 
-// number is 0 for a field without a value.
+// number returns a numeric field, or 0 if it is empty.
 func (l statLine) number(name string) uint64 {
 	n, _ := strconv.ParseUint(l.text(name), 10, 64)
 	return n

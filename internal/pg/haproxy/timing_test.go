@@ -16,10 +16,10 @@ import (
 )
 
 func TestRoutingFollowsPatroni(t *testing.T) {
-	p, _, n1, n2 := newPair(t)
-	p.conf.Patient = true // else the steps without a primary would have to be done in 15 s
+	p, _, n1, n2 := startProxyWithPair(t)
+	p.conf.Patient = true // otherwise the steps without a primary must finish in 15 s
 	p.reload(t)
-	rw, ro := open(t, p.conf.Ports.ReadWrite), open(t, p.conf.Ports.ReadOnly)
+	rw, ro := openSession(t, p.conf.Ports.ReadWrite), openSession(t, p.conf.Ports.ReadOnly)
 	if rw.node != "n1" || ro.node != "n2" {
 		t.Fatalf("read-write went to %s, read-only to %s", rw.node, ro.node)
 	}
@@ -29,38 +29,38 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 		t.Errorf("health: /rw %d, /ro %d, / %d", a, b, c)
 	}
 
-	// The replica goes: its sessions are cut, and reads go to the primary.
+	// The replica goes down: its sessions are closed, and reads go to the primary.
 	n2.role.Store(roleNone)
 	p.waitStatus(t, map[string]bool{"be_ro/n1": false, "be_ro/n2": false})
 	if err := ro.echo(); err == nil {
 		t.Error("a session to a replica that is down lives on")
 	}
 	must(t, rw.echo())
-	if s := open(t, p.conf.Ports.ReadOnly); s.node != "n1" {
+	if s := openSession(t, p.conf.Ports.ReadOnly); s.node != "n1" {
 		t.Errorf("without a replica, read-only went to %s", s.node)
 	}
 	if code := p.health(t, "/ro"); code != 200 {
 		t.Errorf("health without a replica: /ro %d", code)
 	}
 
-	// Nobody is primary.
+	// There is no primary.
 	n1.role.Store(roleNone)
 	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": false})
-	must(t, rw.echo()) // it may be Patroni that is down: PostgreSQL ends its sessions itself
-	waits := later(t, p.conf.Ports.ReadWrite, p.conf.Ports.ReadWrite, p.conf.Ports.ReadOnly)
+	must(t, rw.echo()) // only Patroni may be down; PostgreSQL closes its own sessions
+	results := dialAsync(t, p.conf.Ports.ReadWrite, p.conf.Ports.ReadWrite, p.conf.Ports.ReadOnly)
 	if a, b := p.health(t, "/rw"), p.health(t, "/ro"); a != 503 || b != 503 {
 		t.Errorf("health without a primary: /rw %d, /ro %d", a, b)
 	}
-	// A load balancer goes on sending clients, who wait.
+	// A load balancer keeps sending clients, and they wait.
 	if a, b := p.health(t, "/lb"), p.health(t, "/lb/ro"); a != 200 || b != 200 {
 		t.Errorf("health without a primary: /lb %d, /lb/ro %d", a, b)
 	}
 
-	// The other one has the leader key, and is not promoted yet.
-	n2.role.Store(roleChosen)
-	asked := n2.askedPrimary.Load()
+	// n2 holds the leader key but is not promoted yet.
+	n2.role.Store(rolePromoting)
+	checksBefore := n2.primaryChecks.Load()
 	waitFor(t, "more checks than make a primary", func(context.Context) error {
-		if n := n2.askedPrimary.Load() - asked; n < 4 {
+		if n := n2.primaryChecks.Load() - checksBefore; n < 4 {
 			return fmt.Errorf("there were %d", n)
 		}
 		return nil
@@ -69,23 +69,23 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 		t.Errorf("health before the promotion: /rw %d", code)
 	}
 
-	// It takes over.
+	// n2 is promoted.
 	n2.role.Store(rolePrimary)
 	n1.role.Store(roleReplica)
 	p.waitStatus(t, map[string]bool{"be_primary/n1": false, "be_primary/n2": true, "be_ro/n1": true, "be_ro/n2": false})
-	if got := waits(); got != "n2 n2 n2" {
+	if got := results(); got != "n2 n2 n2" {
 		t.Errorf("sessions that were begun without a primary went to %q", got)
 	}
 	must(t, p.runtime.ShutdownSessions(t.Context(), BackendReadWrite, "n1"))
 	if err := rw.echo(); err == nil {
 		t.Error("a session to the old primary lives on")
 	}
-	rw, ro = open(t, p.conf.Ports.ReadWrite), open(t, p.conf.Ports.ReadOnly)
+	rw, ro = openSession(t, p.conf.Ports.ReadWrite), openSession(t, p.conf.Ports.ReadOnly)
 	if rw.node != "n2" || ro.node != "n1" {
 		t.Errorf("after the change, read-write went to %s, read-only to %s", rw.node, ro.node)
 	}
 
-	// Two say that they are.
+	// Both nodes claim to be primary.
 	n1.role.Store(rolePrimary)
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_primary/n2": true})
 	if s, err := dialPort(p.conf.Ports.ReadWrite); err == nil {
@@ -95,7 +95,7 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 		t.Errorf("health between two primaries: /rw %d", code)
 	}
 
-	// This node's pgha answers no more, and HAProxy serves on.
+	// This node's pgha stops responding, and HAProxy keeps serving.
 	if code := p.health(t, "/live"); code != 200 {
 		t.Errorf("/live %d", code)
 	}
@@ -106,19 +106,18 @@ func TestRoutingFollowsPatroni(t *testing.T) {
 	}
 }
 
-// TestNobodyIsPrimary is a cluster without a primary for so long that clients no longer
-// wait for one.
-func TestNobodyIsPrimary(t *testing.T) {
-	p, _, n1, n2 := newPair(t)
+// TestHealthFailsAfterGracePeriod leaves the cluster without a primary for longer than clients wait.
+func TestHealthFailsAfterGracePeriod(t *testing.T) {
+	p, _, n1, n2 := startProxyWithPair(t)
 	n1.role.Store(roleNone)
-	became := time.Now()
+	lostAt := time.Now()
 	waitFor(t, "a load balancer to be told", func(context.Context) error {
 		if code := p.health(t, "/lb"); code != 503 {
 			return fmt.Errorf("/lb %d", code)
 		}
 		return nil
 	})
-	if d := time.Since(became); d < 10*time.Second {
+	if d := time.Since(lostAt); d < 10*time.Second {
 		t.Errorf("a load balancer takes the node out after %s", d)
 	}
 	if a, b := p.health(t, "/rw"), p.health(t, "/lb/ro"); a != 503 || b != 200 {
@@ -131,42 +130,40 @@ func TestNobodyIsPrimary(t *testing.T) {
 	}
 }
 
-// TestPoolerAway: a crowd waits for a pooler that starts again, and passes by one that is
-// gone.
-func TestPoolerAway(t *testing.T) {
-	p, pooler := newPooled(t, 0)
+// TestPoolerOutage checks that clients wait for a restarting pooler and bypass a dead pooler.
+func TestPoolerOutage(t *testing.T) {
+	p, pooler := startPooledProxy(t, 0)
 	must(t, pooler.Close())
-	away := time.Now()
-	waits := later(t, slices.Repeat([]uint16{p.conf.Ports.ReadWrite}, 50)...)
+	stoppedAt := time.Now()
+	results := dialAsync(t, slices.Repeat([]uint16{p.conf.Ports.ReadWrite}, 50)...)
 	waitFor(t, "a second without a pooler", func(ctx context.Context) error {
 		s, err := p.runtime.Stat(ctx)
 		if err != nil {
 			return err
 		}
 		i := slices.IndexFunc(s.Proxies, func(p ProxyStat) bool { return p.Name == FrontendReadWrite })
-		if n, d := s.Proxies[i].Sessions, time.Since(away); n < 50 || d < time.Second {
+		if n, d := s.Proxies[i].Sessions, time.Since(stoppedAt); n < 50 || d < time.Second {
 			return fmt.Errorf("%d clients wait after %s", n, d)
 		}
 		return nil
 	})
-	pooler = listen(t, pooler.Addr().String(), "pooler")
-	if got := waits(); strings.Count(got, "pooler") != 50 {
+	pooler = startEchoServer(t, pooler.Addr().String(), "pooler")
+	if got := results(); strings.Count(got, "pooler") != 50 {
 		t.Errorf("sessions that were begun while the pooler was away for a second went to %q", got)
 	}
 	must(t, pooler.Close())
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
+	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("without a pooler, a session went to %s", s.node)
 	}
-	listen(t, pooler.Addr().String(), "pooler")
+	startEchoServer(t, pooler.Addr().String(), "pooler")
 	p.waitStatus(t, map[string]bool{"be_pool/pgbouncer": true})
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "pooler" {
+	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "pooler" {
 		t.Errorf("with the pooler back, a session went to %s", s.node)
 	}
 }
 
-// later begins sessions through the ports, and returns a function that waits for
-// them and says which nodes have answered.
-func later(t *testing.T, ports ...uint16) func() string {
+// dialAsync opens a session on each port. The returned function waits for them and lists the nodes that answered.
+func dialAsync(t *testing.T, ports ...uint16) func() string {
 	t.Helper()
 	answers := make(chan string, len(ports))
 	for _, port := range ports {
@@ -190,9 +187,9 @@ func later(t *testing.T, ports ...uint16) func() string {
 }
 
 func TestReplaceCertificates(t *testing.T) {
-	p, ca, n1, n2 := newPair(t)
+	p, ca, n1, n2 := startProxyWithPair(t)
 	ctx := t.Context()
-	session := open(t, p.conf.Ports.ReadWrite)
+	session := openSession(t, p.conf.Ports.ReadWrite)
 	workers, err := p.master.Workers(ctx)
 	must(t, err)
 
@@ -214,7 +211,7 @@ func TestReplaceCertificates(t *testing.T) {
 	must(t, p.runtime.SetCert(ctx, p.conf.Bundle, data))
 	for _, n := range []*fakeNode{n1, n2} {
 		waitFor(t, "checks with the new certificate", func(context.Context) error {
-			if got := n.client.Load(); got != serial {
+			if got := n.clientSerial.Load(); got != serial {
 				return fmt.Errorf("certificate %s, want %s", got, serial)
 			}
 			return nil
@@ -223,11 +220,11 @@ func TestReplaceCertificates(t *testing.T) {
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_ro/n2": true})
 	must(t, session.echo())
 
-	// What does not fit is refused, and the next good one is taken.
+	// Invalid certificates are rejected and do not block the next valid certificate.
 	block, _ := pem.Decode(data)
-	for what, bad := range map[string][]byte{"garbage": []byte("garbage"), "a key alone": pem.EncodeToMemory(block)} {
+	for name, bad := range map[string][]byte{"garbage": []byte("garbage"), "a key alone": pem.EncodeToMemory(block)} {
 		if err := p.runtime.SetCert(ctx, p.conf.StatsBundle, bad); err == nil {
-			t.Errorf("%s is taken for a certificate", what)
+			t.Errorf("%s is taken for a certificate", name)
 		}
 	}
 	if err := p.runtime.SetCert(ctx, "/nonexistent.pem", data); err == nil {
@@ -243,20 +240,20 @@ func TestReplaceCertificates(t *testing.T) {
 }
 
 func TestReload(t *testing.T) {
-	p, ca, n1, n2 := newPair(t)
+	p, ca, n1, n2 := startProxyWithPair(t)
 	ctx := t.Context()
-	s := open(t, p.conf.Ports.ReadWrite)
+	s := openSession(t, p.conf.Ports.ReadWrite)
 
-	// With checks that get no answer, the new worker knows only what was saved.
+	// With stalled checks, the new worker has only the saved state.
 	joined := newFakeNode(t, ca, "n3", "n3")
 	p.conf.Servers = append(p.conf.Servers, joined.Server)
-	p.write(t)
+	p.writeConfig(t)
 	must(t, p.runtime.SaveState(ctx, p.conf.withDefaults().StateFile, p.conf.Servers))
 	for _, n := range []*fakeNode{n1, n2, joined} {
 		n.stalled.Store(true)
 	}
 	must(t, p.master.Reload(ctx))
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
+	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("before any check, a new session went to %s", s.node)
 	}
 	stats, err := p.runtime.ShowStat(ctx)
@@ -270,25 +267,25 @@ func TestReload(t *testing.T) {
 	n2.stalled.Store(false)
 	must(t, s.echo())
 
-	// The other way to ask.
+	// Reload by signal.
 	before, err := p.master.Workers(ctx)
 	must(t, err)
 	must(t, p.cmd.Process.Signal(syscall.SIGUSR2))
 	waitFor(t, "another worker", func(ctx context.Context) error {
-		now, err := p.master.Workers(ctx)
+		current, err := p.master.Workers(ctx)
 		if err != nil {
 			return err
 		}
-		for _, w := range now {
+		for _, w := range current {
 			if !w.Old && w.PID != before[0].PID {
 				return nil
 			}
 		}
-		return fmt.Errorf("workers are %+v", now)
+		return fmt.Errorf("workers are %+v", current)
 	})
 	p.waitStatus(t, map[string]bool{"be_primary/n1": true, "be_primary/n2": false})
 	must(t, s.echo())
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
+	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("a new session went to %s", s.node)
 	}
 
@@ -301,7 +298,7 @@ func TestReload(t *testing.T) {
 		}
 	}
 	must(t, s.echo())
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
+	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("a new session went to %s", s.node)
 	}
 	must(t, os.WriteFile(p.file, good, 0o600))
@@ -310,45 +307,45 @@ func TestReload(t *testing.T) {
 }
 
 func TestRuntimeServers(t *testing.T) {
-	p, _, n1, n2 := newPair(t)
+	p, _, n1, n2 := startProxyWithPair(t)
 	ctx := t.Context()
-	s := open(t, p.conf.Ports.ReadWrite)
+	s := openSession(t, p.conf.Ports.ReadWrite)
 	must(t, p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n1"))
 	if err := s.echo(); err == nil {
 		t.Error("a session outlives ShutdownSessions")
 	}
 
-	// Faster than the checks: they do not answer, and the flip is done.
+	// The switch must work without the checks, so stall them.
 	n1.stalled.Store(true)
 	n2.stalled.Store(true)
 	for _, owner := range []string{"n1", "n2", "n1"} {
-		must(t, p.runtime.Lead(ctx, owner, true, []string{map[string]string{"n1": "n2", "n2": "n1"}[owner]}))
-		if s := open(t, p.conf.Ports.ReadWrite); s.node != owner {
+		must(t, p.runtime.RouteWrites(ctx, owner, true, []string{map[string]string{"n1": "n2", "n2": "n1"}[owner]}))
+		if s := openSession(t, p.conf.Ports.ReadWrite); s.node != owner {
 			t.Errorf("led to %s, read-write went to %s", owner, s.node)
 		}
 	}
-	if err := p.runtime.Lead(ctx, "n1", true, []string{"n9", "n2"}); !errors.Is(err, ErrNoServer) {
+	if err := p.runtime.RouteWrites(ctx, "n1", true, []string{"n9", "n2"}); !errors.Is(err, ErrNoServer) {
 		t.Errorf("leading away from a server that HAProxy does not know: %v", err)
 	}
-	if s := open(t, p.conf.Ports.ReadWrite); s.node != "n1" {
+	if s := openSession(t, p.conf.Ports.ReadWrite); s.node != "n1" {
 		t.Errorf("led to n1 beside an unknown server, read-write went to %s", s.node)
 	}
-	must(t, p.runtime.Lead(ctx, "n2", false, []string{"n1"}))
-	waits := later(t, p.conf.Ports.ReadWrite)
-	must(t, p.runtime.Lead(ctx, "n2", true, []string{"n1"}))
-	if got := waits(); got != "n2" {
+	must(t, p.runtime.RouteWrites(ctx, "n2", false, []string{"n1"}))
+	results := dialAsync(t, p.conf.Ports.ReadWrite)
+	must(t, p.runtime.RouteWrites(ctx, "n2", true, []string{"n1"}))
+	if got := results(); got != "n2" {
 		t.Errorf("a session that was begun before n2 was open went to %q", got)
 	}
 
-	for what, err := range map[string]error{
-		"leading to nobody":  p.runtime.Lead(ctx, "n9", true, []string{"n1"}),
+	for name, err := range map[string]error{
+		"leading to nobody":  p.runtime.RouteWrites(ctx, "n9", true, []string{"n1"}),
 		"an unknown server":  p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n9"),
 		"an unknown backend": p.runtime.ShutdownSessions(ctx, "be_x", "n1"),
 		"two commands":       p.runtime.ShutdownSessions(ctx, BackendReadWrite, "n1; show info"),
 		"a missing socket":   Runtime{p.dir + "/none"}.ShutdownSessions(ctx, BackendReadWrite, "n1"),
 	} {
 		if err == nil {
-			t.Errorf("%s gives no error", what)
+			t.Errorf("%s gives no error", name)
 		}
 	}
 	info, err := p.runtime.Info(ctx)

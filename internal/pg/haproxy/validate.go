@@ -8,8 +8,7 @@ import (
 	"strings"
 )
 
-// Validate has HAProxy check the configuration file at path, with the
-// certificates that it names. The error carries HAProxy's own words.
+// Validate runs HAProxy's check on the configuration file at path and its certificates. The error includes HAProxy's alerts.
 func Validate(ctx context.Context, bin, path string) error {
 	out, err := exec.CommandContext(ctx, bin, "-c", "-f", path).CombinedOutput()
 	if err == nil {
@@ -22,7 +21,7 @@ func Validate(ctx context.Context, bin, path string) error {
 	var alerts []string
 	for line := range strings.Lines(string(out)) {
 		line = strings.TrimSpace(line)
-		// The rest are notices, and a last alert that says only that there were some.
+		// Skip notices and the final summary alert.
 		if _, alert, ok := strings.Cut(line, "[ALERT]"); ok && !strings.Contains(line, "Fatal errors found") {
 			_, message, _ := strings.Cut(alert, " : ")
 			alerts = append(alerts, strings.TrimSpace(message))

@@ -31,19 +31,18 @@ const (
 	roleNone int32 = iota
 	rolePrimary
 	roleReplica
-	roleChosen // it has the leader key, and PostgreSQL is still in recovery
+	rolePromoting // holds the leader key, but is still in recovery
 )
 
-// fakeNode plays a data node: Patroni's REST API over mutual TLS, and a server
-// that says its name to every client and then echoes.
+// fakeNode simulates a data node with Patroni's REST API over mutual TLS and an echo server.
 type fakeNode struct {
 	Server
-	role    atomic.Int32
-	stalled atomic.Bool  // checks get no answer
-	client  atomic.Value // serial number of the last check's certificate, string
-	release chan struct{}
+	role         atomic.Int32
+	stalled      atomic.Bool  // checks get no answer
+	clientSerial atomic.Value // string; of the last check's certificate
+	release      chan struct{}
 
-	askedPrimary atomic.Int32 // how often
+	primaryChecks atomic.Int32
 }
 
 func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode {
@@ -63,7 +62,7 @@ func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode
 	var wg sync.WaitGroup
 	wg.Go(func() { _ = api.Serve(tls.NewListener(l, cfg)) })
 
-	pg := listen(t, "127.0.0.1:0", name)
+	pg := startEchoServer(t, "127.0.0.1:0", name)
 	n.Postgres = netip.MustParseAddrPort(pg.Addr().String()).Port()
 	t.Cleanup(func() {
 		close(n.release)
@@ -73,9 +72,9 @@ func newFakeNode(t *testing.T, ca *testpki.Dir, name, certName string) *fakeNode
 	return n
 }
 
-// listen begins a server that says its name to every client and then echoes. When its
-// listener is closed, those who are there stay.
-func listen(t *testing.T, addr, name string) net.Listener {
+// startEchoServer starts a server that sends its name to each client and then echoes. Closing the listener leaves existing
+// connections open.
+func startEchoServer(t *testing.T, addr, name string) net.Listener {
 	t.Helper()
 	l, err := net.Listen("tcp", addr)
 	must(t, err)
@@ -108,15 +107,15 @@ func (n *fakeNode) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		}
 		return
 	}
-	n.client.Store(r.TLS.PeerCertificates[0].SerialNumber.String())
+	n.clientSerial.Store(r.TLS.PeerCertificates[0].SerialNumber.String())
 	role := n.role.Load()
 	if r.URL.Path == "/primary" {
-		n.askedPrimary.Add(1)
+		n.primaryChecks.Add(1)
 	}
 	switch {
 	case r.URL.Path == "/primary" && role == rolePrimary:
 		_, _ = io.WriteString(w, `{"state": "running", "role": "master"}`)
-	case r.URL.Path == "/primary" && role == roleChosen, r.URL.Path == "/replica" && role == roleReplica:
+	case r.URL.Path == "/primary" && role == rolePromoting, r.URL.Path == "/replica" && role == roleReplica:
 		_, _ = io.WriteString(w, `{"state": "running", "role": "replica"}`)
 	default:
 		w.WriteHeader(http.StatusServiceUnavailable)
@@ -138,7 +137,7 @@ type proxy struct {
 
 const statusUser, statusPassword = "pgha", "correct-horse-battery"
 
-// newDir makes a directory that HAProxy's user can reach and owns.
+// newDir creates a directory that HAProxy's user owns and can reach.
 func newDir(t *testing.T) (dir string, uid, gid int) {
 	t.Helper()
 	u, err := user.Lookup("haproxy")
@@ -172,7 +171,7 @@ func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...
 		p.conf.Servers = append(p.conf.Servers, n.Server)
 	}
 	p.runtime, p.master = Runtime{p.conf.SocketPath}, Master{filepath.Join(dir, "master.sock")}
-	p.write(t)
+	p.writeConfig(t)
 	must(t, Validate(t.Context(), bin, p.file))
 
 	out, err := os.Create(filepath.Join(dir, "log"))
@@ -180,11 +179,11 @@ func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...
 	defer out.Close()
 	p.cmd = exec.Command(bin, "-W", "-S", p.master.Socket+",mode,600", "-f", p.file)
 	p.cmd.Stdout, p.cmd.Stderr = out, out
-	p.cmd.Dir = dir // the tests' own may be closed to its user
+	p.cmd.Dir = dir // HAProxy's user may lack access to the test directory
 	p.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: uint32(uid), Gid: uint32(gid)}, Setpgid: true}
 	must(t, p.cmd.Start())
 	t.Cleanup(func() {
-		// The group holds the workers too; older ones would wait for their sessions.
+		// Kill the process group: old workers would wait for their sessions.
 		_ = syscall.Kill(-p.cmd.Process.Pid, syscall.SIGKILL)
 		_ = p.cmd.Wait()
 		if t.Failed() {
@@ -194,13 +193,13 @@ func newProxy(t *testing.T, ca *testpki.Dir, dir string, uid, gid int, nodes ...
 	})
 	waitFor(t, "HAProxy to answer", func(ctx context.Context) error {
 		_, err := p.runtime.Info(ctx)
-		_, errMaster := p.master.Workers(ctx) // it listens after its worker does
+		_, errMaster := p.master.Workers(ctx) // the master listens later than its worker
 		return errors.Join(err, errMaster)
 	})
 	return p
 }
 
-func (p *proxy) write(t *testing.T) {
+func (p *proxy) writeConfig(t *testing.T) {
 	t.Helper()
 	data, err := Render(p.conf)
 	must(t, err)
@@ -208,8 +207,7 @@ func (p *proxy) write(t *testing.T) {
 	must(t, os.Chown(p.file, p.uid, p.gid))
 }
 
-// waitStatus waits until the servers' states are as wanted, such as
-// {"be_primary/n1": true}.
+// waitStatus waits until the server states match want, such as {"be_primary/n1": true}.
 func (p *proxy) waitStatus(t *testing.T, want map[string]bool) {
 	t.Helper()
 	waitFor(t, fmt.Sprint("servers to be ", want), func(ctx context.Context) error {
@@ -254,7 +252,7 @@ func dialPort(port uint16) (*session, error) {
 	}
 }
 
-func open(t *testing.T, port uint16) *session {
+func openSession(t *testing.T, port uint16) *session {
 	t.Helper()
 	s, err := dialPort(port)
 	must(t, err)
@@ -262,7 +260,7 @@ func open(t *testing.T, port uint16) *session {
 	return s
 }
 
-// echo reports whether the session is alive.
+// echo returns an error if the session is dead.
 func (s *session) echo() error {
 	if _, err := io.WriteString(s, "x"); err != nil {
 		return err
@@ -296,7 +294,7 @@ func (p *proxy) health(t *testing.T, path string) int {
 	return code
 }
 
-func waitFor(t *testing.T, what string, check func(context.Context) error) {
+func waitFor(t *testing.T, condition string, check func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -309,13 +307,12 @@ func waitFor(t *testing.T, what string, check func(context.Context) error) {
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("gave up waiting for %s: %v", what, err)
+			t.Fatalf("gave up waiting for %s: %v", condition, err)
 		case <-tick.C:
 		}
 	}
 }
 
-// freePorts are n different ones.
 func freePorts(t *testing.T, n int) []uint16 {
 	t.Helper()
 	var ports []uint16
@@ -327,6 +324,6 @@ func freePorts(t *testing.T, n int) []uint16 {
 
 // Workers returns the worker processes.
 func (m Master) Workers(ctx context.Context) ([]Worker, error) {
-	p, err := m.processes(ctx)
+	p, err := m.listProcesses(ctx)
 	return p.workers, err
 }
