@@ -174,7 +174,7 @@ func archiveChanges(current []config.Value) []config.Change {
 		}
 	}
 	if len(out) > 0 && !hasCustomCommand {
-		out = append(out, config.Change{Key: command, Value: patroni.ArchiveNothing})
+		out = append(out, config.Change{Key: command, Value: patroni.NoopArchiveCommand})
 	}
 	return out
 }

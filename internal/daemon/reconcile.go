@@ -188,7 +188,7 @@ func unverifiedMembersError(members []cluster.Member) error {
 
 // rejectAllHBARule returns the operator's pg_hba.conf rule that rejects all clients, or "".
 func rejectAllHBARule(w node.World) string {
-	return patroni.ShutsOut(w.Settings.HBA, w.DataAddrs())
+	return patroni.FindLockoutRule(w.Settings.HBA, w.DataAddrs())
 }
 
 // hbaLockoutError describes a rule that rejects all clients, and how to remove it.

@@ -99,14 +99,14 @@ func (s gateStore) parseView(gateKVs, patroniKVs []*mvccpb.KeyValue) (gate.View,
 	if v.Record != nil {
 		owner = v.Record.Owner
 	}
-	if c.Request.Pending(owner) != "" {
+	if c.Request.DescribePending(owner) != "" {
 		v.SwitchoverTarget = c.Request.Member
 	}
 	for _, m := range c.Members {
 		switch {
 		case m.Name == owner:
 			v.Timeline = m.Timeline
-		case patroni.Running(m.State):
+		case patroni.IsRunningState(m.State):
 			if m.Role == patroni.RoleReplica && m.Tags["nofailover"] != true && (!v.Synchronous || slices.Contains(v.Sync.Standbys, m.Name)) {
 				v.HasSuccessor = true
 			}

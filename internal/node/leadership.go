@@ -185,7 +185,7 @@ func (n *Node) PostgresReport(ctx context.Context, addr netip.Addr, port uint16)
 		return api.PostgresReport{State: StatePatroniUnreachable}
 	}
 	r := api.PostgresReport{State: st.State, Timeline: st.Timeline, LSN: max(st.Location, st.ReceivedLocation), PendingRestart: st.PendingRestart, SystemID: st.SystemID}
-	if patroni.Running(st.State) {
+	if patroni.IsRunningState(st.State) {
 		r.Role = api.Replica
 		if st.Role == patroni.RoleLeader {
 			r.Role = api.Primary

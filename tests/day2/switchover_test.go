@@ -96,8 +96,8 @@ func (r *rig) switchover(t *testing.T, w *testbed.Writer) {
 			return err
 		}
 		for _, kv := range got.Kvs {
-			var asked patroni.Request
-			if json.Unmarshal(kv.Value, &asked) == nil && asked != (patroni.Request{}) {
+			var asked patroni.FailoverRequest
+			if json.Unmarshal(kv.Value, &asked) == nil && asked != (patroni.FailoverRequest{}) {
 				return fmt.Errorf("it is to do %+v", asked)
 			}
 		}

@@ -21,7 +21,7 @@ func TestSlotPatch(t *testing.T) {
 	entry := func(plugin, by string) map[string]any {
 		e := map[string]any{"type": "logical", "database": "app", "plugin": plugin}
 		if by != "" {
-			e[patroni.SlotBy] = by
+			e[patroni.SlotOriginKey] = by
 		}
 		return e
 	}

@@ -133,7 +133,7 @@ func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found pos
 func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []postgres.Setting) error {
 	var reverted []postgres.Setting
 	for _, s := range system {
-		if !s.Written || !patroni.TakenBack(s.Name) {
+		if !s.Written || !patroni.IsAutoReverted(s.Name) {
 			continue
 		}
 		if _, err := c.Exec(ctx, "ALTER SYSTEM RESET "+pgx.Identifier{s.Name}.Sanitize()); err != nil {
@@ -155,7 +155,7 @@ func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []p
 }
 
 func (d *Manager) recordReverted(name, value string) {
-	reason, _ := patroni.Owned(name)
+	reason, _ := patroni.ReservedReason(name)
 	if name == "synchronous_standby_names" {
 		reason = "it says whom commits wait for, and who may take over; pgha config set async=on has them wait for nobody"
 	}
@@ -230,7 +230,7 @@ func undoCommand(s postgres.Setting, system []postgres.Setting, node string, par
 func unsafeSettings(found postgres.Evidence, node string, async, primary bool, parameters []patroni.Parameter) []api.Danger {
 	var out []api.Danger
 	for _, s := range found.Server {
-		harm, commits := patroni.Harm(s.Name, s.Value, async)
+		harm, commits := patroni.DurabilityRisk(s.Name, s.Value, async)
 		if harm == "" {
 			continue
 		}
@@ -242,10 +242,10 @@ func unsafeSettings(found postgres.Evidence, node string, async, primary bool, p
 		if !s.Written || slices.ContainsFunc(out, func(d api.Danger) bool { return d.Name == s.Name }) {
 			continue
 		}
-		harm, _ := patroni.Harm(s.Name, s.Value, async)
+		harm, _ := patroni.DurabilityRisk(s.Name, s.Value, async)
 		if harm != "" {
 			harm = "from the next reload or restart on " + harm
-		} else if reason, ok := patroni.Overridden(s.Name); ok && !patroni.TakenBack(s.Name) &&
+		} else if reason, ok := patroni.AlterSystemRestriction(s.Name); ok && !patroni.IsAutoReverted(s.Name) &&
 			!slices.ContainsFunc(parameters, func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, s.Name) && p.Value == s.Value }) {
 			harm = "ALTER SYSTEM goes before pgha's value, and " + reason
 		}
@@ -258,7 +258,7 @@ func unsafeSettings(found postgres.Evidence, node string, async, primary bool, p
 	}
 	var overrides []api.Danger
 	for _, s := range found.Own {
-		harm, commits := patroni.Harm(s.Name, s.Value, async)
+		harm, commits := patroni.DurabilityRisk(s.Name, s.Value, async)
 		if harm == "" {
 			continue
 		}
@@ -278,7 +278,7 @@ func unsafeSubscriptions(subscriptions []postgres.Subscription) []api.Danger {
 	var out []api.Danger
 	for _, s := range subscriptions {
 		const name = "synchronous_commit"
-		if harm, _ := patroni.Harm(name, s.Commit, false); harm == "" {
+		if harm, _ := patroni.DurabilityRisk(name, s.Commit, false); harm == "" {
 			continue
 		}
 		out = append(out, api.Danger{Name: name, Value: s.Commit, Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,

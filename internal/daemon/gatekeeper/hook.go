@@ -90,7 +90,7 @@ func InstallHooks(p config.Paths) (programs.Hooks, error) {
 	if err := fsx.WriteIfChanged(hookScript(p), patroni.Hook(), 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return programs.Hooks{}, err
 	}
-	path, args, err := patroni.Interpreter(patroni.Program)
+	path, args, err := patroni.Interpreter(patroni.BinaryPath)
 	if err != nil {
 		return programs.Hooks{}, err
 	}

@@ -112,7 +112,7 @@ func (r *reactor) forceSyncRecheck(ctx context.Context, v patroni.ClusterView) (
 	if err != nil {
 		return false, err
 	}
-	value, err := patroni.UnsureSync(r.g.n.Config.Name)
+	value, err := patroni.LeaderOnlySync(r.g.n.Config.Name)
 	if err != nil {
 		return false, err
 	}
@@ -132,7 +132,7 @@ func (r *reactor) forceSyncRecheck(ctx context.Context, v patroni.ClusterView) (
 // syncCandidate returns a streaming replica that may become a synchronous standby, or "".
 func syncCandidate(p postgres.Probe, v patroni.ClusterView) string {
 	for _, s := range p.Replicas {
-		if m, ok := v.Member(s.Name); ok && s.State == "streaming" && patroni.Running(m.State) && m.Tags["nosync"] != true {
+		if m, ok := v.Member(s.Name); ok && s.State == "streaming" && patroni.IsRunningState(m.State) && m.Tags["nosync"] != true {
 			return s.Name
 		}
 	}
@@ -264,7 +264,7 @@ func (r *reactor) newPostgresCheck(ctx context.Context) func() {
 		m, _ := r.g.n.World().View.Member(r.g.n.Config.Name)
 		o := serverObservation{
 			kind: p.Kind, self: r.g.n.Config.Name, owner: s.Owner, leader: s.Leader, downFor: now - lastUp,
-			streaming: p.Kind == postgres.Recovery && p.Streaming, reportedRunning: patroni.Running(m.State),
+			streaming: p.Kind == postgres.Recovery && p.Streaming, reportedRunning: patroni.IsRunningState(m.State),
 			// Do not wake Patroni while it is blocked from starting or promoting PostgreSQL.
 			stopping:  r.g.host.Holds.StartsBlocked() || r.g.host.Holds.Reason() != "" || !r.g.host.EtcdVerified(),
 			sinceWake: now - wokenAt,
@@ -345,7 +345,7 @@ func (r *reactor) newDiskCheck(ctx context.Context) func() {
 
 		w := r.g.n.World()
 		o := diskObservation{
-			primary: s.Self && p.Kind == postgres.Primary, paused: w.View.Paused, switchoverPending: w.View.Request.Pending(r.g.n.Config.Name) != "",
+			primary: s.Self && p.Kind == postgres.Primary, paused: w.View.Paused, switchoverPending: w.View.Request.DescribePending(r.g.n.Config.Name) != "",
 			free: p.DiskFree, total: p.DiskTotal, sinceSwitchover: now - switchedAt,
 		}
 		for name, report := range r.g.n.Peers.RecentReports() {

@@ -405,7 +405,7 @@ func unknownKey(key string) error {
 	hint := ""
 	if strings.EqualFold(key, "logical") {
 		hint = fmt.Sprintf(" (did you mean %swal_level=logical)", ParameterPrefix)
-	} else if _, owned := patroni.Owned(key); owned || patroni.Adjustable(key) {
+	} else if _, owned := patroni.ReservedReason(key); owned || patroni.IsAdjustable(key) {
 		hint = fmt.Sprintf(" (did you mean %s%s)", ParameterPrefix, strings.ToLower(key))
 	} else if near := ClosestMatch(key, keys); near != "" {
 		hint = fmt.Sprintf(" (did you mean %s)", near)

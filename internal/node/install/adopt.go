@@ -90,7 +90,7 @@ func PrecheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 	case info.Standby:
 		return info, fmt.Errorf("%s belongs to a standby: adopt the primary's data directory; if the primary is lost, promote this one first (pg_ctl promote) and stop it", dir)
 	}
-	if err := patroni.SupportedPostgres(info.Major); err != nil {
+	if err := patroni.CheckPostgresVersion(info.Major); err != nil {
 		return info, fmt.Errorf("%s is of PostgreSQL %d: bring it to a version that pgha runs with pg_upgrade first: %w", dir, info.Major, err)
 	}
 	owner, err := postgresUser()
@@ -126,11 +126,11 @@ func CheckAdoptable(dir string) (patroni.DataDirInfo, error) {
 		return info, err
 	case info.Running:
 		return info, fmt.Errorf("a PostgreSQL runs on %s (pid %d): stop it first (systemctl stop postgresql)", dir, info.PID)
-	case info.CleanShutdown && !info.Backup:
+	case info.CleanShutdown && !info.HasBackupLabel:
 		return info, nil
 	}
 	reason := "the PostgreSQL of " + dir + " was not shut down in order"
-	if info.Backup {
+	if info.HasBackupLabel {
 		reason = dir + " is a backup that was restored and has not been recovered"
 	}
 	pg, err := ChoosePostgres(info.Major)

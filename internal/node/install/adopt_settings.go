@@ -69,7 +69,7 @@ func classifySettings(list []fileSetting) adoptedSettings {
 	var generated map[string]bool // non-nil for a former pgha cluster
 	if last["unix_socket_directories"].Value == config.DefaultPaths().PostgresSocket() {
 		generated = generatedSettings()
-		if command := last["archive_command"].Value; command == patroni.ArchiveNothing || strings.Contains(command, config.DefaultPaths().BackupConf()) {
+		if command := last["archive_command"].Value; command == patroni.NoopArchiveCommand || strings.Contains(command, config.DefaultPaths().BackupConf()) {
 			// Do not inherit the former cluster's backups.
 			generated["archive_mode"], generated["archive_command"], generated["archive_timeout"] = true, true, true
 		}
@@ -83,7 +83,7 @@ func classifySettings(list []fileSetting) adoptedSettings {
 		if stock, ok := stockSettings[name]; ok && s.Value == stock {
 			continue
 		}
-		reason, owned := patroni.Owned(name)
+		reason, owned := patroni.ReservedReason(name)
 		err := patroni.CheckParameter(name, s.Value)
 		if err == nil {
 			err = patroni.CheckShared(name, s.Value, s.Base)
@@ -92,18 +92,18 @@ func classifySettings(list []fileSetting) adoptedSettings {
 		case owned && generated != nil: // pgha had set it
 		case owned:
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, reason})
-		case patroni.Adjustable(name) && !utf8.ValidString(s.Value):
+		case patroni.IsAdjustable(name) && !utf8.ValidString(s.Value):
 			out.Dropped = append(out.Dropped, droppedSetting{name, fmt.Sprintf("%q", s.Value), "the settings of a cluster are UTF-8: set it again with pgha config set"})
 		case err != nil:
 			out.Dropped = append(out.Dropped, droppedSetting{name, s.Value, err.Error()})
 		default:
 			out.Retained[name] = s.Value
-			if patroni.Adjustable(name) {
+			if patroni.IsAdjustable(name) {
 				out.ClusterWide[name] = s.Value
 			}
 		}
 	}
-	if patroni.WantsCronWorkers(out.Retained) {
+	if patroni.NeedsCronWorkers(out.Retained) {
 		out.Retained[patroni.CronWorkers] = "on"
 	}
 	return out

@@ -167,11 +167,11 @@ func MissingPackages(role cluster.NodeRole, major int) []host.Package {
 func CheckPatroni(ctx context.Context, major int) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	v, err := patroni.InstalledVersion(ctx, patroni.Program)
+	v, err := patroni.InstalledVersion(ctx, patroni.BinaryPath)
 	if err != nil {
 		return fmt.Errorf("ask Patroni for its version: %w", err)
 	}
-	return cmp.Or(v.Supported(), v.Runs(major))
+	return cmp.Or(v.CheckSupported(), v.CheckCompatible(major))
 }
 
 // ChoosePostgres returns the PostgreSQL installation of the given major version, or the newest supported version if major is 0.
@@ -190,7 +190,7 @@ func choosePostgres(found []host.PG, major int) (host.PG, error) {
 		if major != 0 && pg.Major != major {
 			continue
 		}
-		err := patroni.SupportedPostgres(pg.Major)
+		err := patroni.CheckPostgresVersion(pg.Major)
 		if err == nil {
 			return pg, nil
 		}

@@ -85,7 +85,7 @@ func withArchivingEnabled(parameters, configured map[string]string) map[string]s
 		out = map[string]string{}
 	}
 	// An empty command would keep all WAL for ever.
-	out["archive_mode"], out["archive_command"] = "on", patroni.ArchiveNothing
+	out["archive_mode"], out["archive_command"] = "on", patroni.NoopArchiveCommand
 	return out
 }
 

@@ -26,7 +26,7 @@ func (ps *Manager) cleanAutoConf() error {
 	if err != nil {
 		return fmt.Errorf("read what ALTER SYSTEM has set: %w", err)
 	}
-	cleaned, names := patroni.WithoutTakenBack(string(old))
+	cleaned, names := patroni.StripAutoReverted(string(old))
 	if len(names) == 0 {
 		return nil
 	}

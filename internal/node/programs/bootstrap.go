@@ -106,7 +106,7 @@ func (ps *Manager) clearBootstrapMarker() error {
 
 func (ps *Manager) undoBootstrap(ctx context.Context, w node.World, dir patroni.DataDirState) error {
 	if dir != patroni.DataDirEmpty {
-		to, err := patroni.MoveAside(ps.n.Config.Postgres.DataDir)
+		to, err := patroni.MoveAsideFailed(ps.n.Config.Postgres.DataDir)
 		if err != nil {
 			return err
 		}

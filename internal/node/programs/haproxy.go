@@ -58,7 +58,7 @@ const minClientLimit = 2000
 // can accept reaches it.
 func (ps *Manager) clientLimit(w node.World) int {
 	cfg := ps.PatroniConfig(w)
-	shared, _ := patroni.SharedParameters(patroni.Patched(w.View.Config, cfg), cfg)
+	shared, _ := patroni.SharedParameters(patroni.PatchedDynamic(w.View.Config, cfg), cfg)
 	n, _ := strconv.Atoi(shared["max_connections"]) // "" before there is a database
 	return max(minClientLimit, n)
 }

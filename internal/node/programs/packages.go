@@ -125,7 +125,7 @@ func (ps *Manager) runningProcesses(ctx context.Context) []runningProcess {
 
 // patroniFiles change whenever Patroni's package is unpacked: the program, and
 // dpkg's list of the package's files.
-var patroniFiles = []string{patroni.Program, "/var/lib/dpkg/info/patroni.list"}
+var patroniFiles = []string{patroni.BinaryPath, "/var/lib/dpkg/info/patroni.list"}
 
 // replacedOnDisk describes which of a process's files was replaced since it started, or returns "". It fails if the process has exited.
 func replacedOnDisk(proc string, r runningProcess) (string, error) {

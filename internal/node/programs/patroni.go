@@ -25,7 +25,7 @@ func (ps *Manager) patroniCommand() (path string, args []string, err error) {
 	if err := patroni.WriteLauncher(ps.n.Paths.PatroniDir()); err != nil {
 		return "", nil, err
 	}
-	path, args, err = patroni.Interpreter(patroni.Program)
+	path, args, err = patroni.Interpreter(patroni.BinaryPath)
 	return path, append(args, launcher, ps.n.Paths.PatroniYML()), err
 }
 
@@ -45,7 +45,7 @@ func (ps *Manager) patroniSpec(path string, args []string) supervisor.Spec {
 		OOMScoreAdj: oomScore(patroniOOM), Confine: ps.databasePolicy(),
 		User: ps.host.Owners.Postgres, Marker: ps.n.State.ClusterID + "/patroni",
 		RunDir: ps.n.Paths.Run, LogFile: filepath.Join(ps.n.Paths.Log, "patroni.log"), LogMax: logMax, LogKeep: logKeep,
-		ParseLine: patroni.ParseLogLine, Continues: patroni.ContinuesLog,
+		ParseLine: patroni.ParseLogLine, Continues: patroni.IsLogContinuation,
 		StopSignal: syscall.SIGTERM, Grace: 90 * time.Second,
 		// SIGTERM would stop PostgreSQL. After SIGKILL, the new Patroni takes over the running server.
 		ReplaceSignal: syscall.SIGKILL,
@@ -186,7 +186,7 @@ func (ps *Manager) validatePatroni(ctx context.Context, cfg patroni.Config, path
 	if err := fsx.WriteFile(path, text, 0o640, 0, int(ps.host.Owners.Postgres.GID)); err != nil {
 		return err
 	}
-	return errors.Join(patroni.Validate(ctx, patroni.Program, path), os.Remove(path))
+	return errors.Join(patroni.Validate(ctx, patroni.BinaryPath, path), os.Remove(path))
 }
 
 // configKeys returns the top two levels of keys in a rendered configuration, one per line. The only deeper keys that change are

@@ -46,7 +46,7 @@ func decideSetAside(o setAsideObservation) error {
 		return cluster.Errorf(cluster.CodeConflict, "%s sees no primary %s to copy from: see pgha status", o.self, o.primary)
 	case o.info.State == patroni.DataDirEmpty, o.discard:
 		return nil
-	case o.info.Tablespaces:
+	case o.info.HasTablespaces:
 		return cluster.Errorf(cluster.CodeConflict,
 			"the data of %s has tablespaces outside of %s, which cannot be moved aside: repeat with --discard, which "+
 				"deletes them too"+discardRisk,

@@ -25,12 +25,12 @@ func TestDecideSetAside(t *testing.T) {
 		"the leader key's holder":  {change: func(o *setAsideObservation) { o.leader = "n2" }, wantErr: "is the primary"},
 		"another primary than his": {change: func(o *setAsideObservation) { o.leader = "n3" }, wantErr: "no primary n1"},
 		"no primary":               {change: func(o *setAsideObservation) { o.leader = "" }, wantErr: "no primary n1"},
-		"tablespaces":              {change: func(o *setAsideObservation) { o.info.Tablespaces = true }, wantErr: "--discard"},
+		"tablespaces":              {change: func(o *setAsideObservation) { o.info.HasTablespaces = true }, wantErr: "--discard"},
 		"a read-only parent":       {change: func(o *setAsideObservation) { o.parentReadOnly, o.mountPoint = true, true }, wantErr: "ReadWritePaths=/data under"},
 		"a mount point":            {change: func(o *setAsideObservation) { o.mountPoint = true }, wantErr: "/data/pg is where a file system is mounted: repeat with --discard"},
 		"nothing to move":          {change: func(o *setAsideObservation) { o.info.State, o.parentReadOnly = patroni.DataDirEmpty, true }},
 		"discarded where it is": {change: func(o *setAsideObservation) {
-			o.discard, o.info.Tablespaces, o.parentReadOnly, o.mountPoint, o.free = true, true, true, true, 0
+			o.discard, o.info.HasTablespaces, o.parentReadOnly, o.mountPoint, o.free = true, true, true, true, 0
 		}},
 		"the gate's owner's, discarded": {change: func(o *setAsideObservation) { o.discard, o.owner = true, true }, wantErr: "is the primary"},
 		"without a primary, discarded":  {change: func(o *setAsideObservation) { o.discard, o.leader = true, "" }, wantErr: "no primary n1"},

@@ -140,7 +140,7 @@ func addSharedParameters(s *api.SettingsState, config map[string]any, cfg patron
 			continue
 		}
 		if !seen[strings.ToLower(name)] {
-			_, owned := patroni.Owned(name)
+			_, owned := patroni.ReservedReason(name)
 			s.Parameters = append(s.Parameters, patroni.Parameter{Name: name, Value: values[name], Origin: patroni.OriginSized, Owned: owned})
 			seen[strings.ToLower(name)] = true
 		}

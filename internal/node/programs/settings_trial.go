@@ -210,7 +210,7 @@ func trialParameters(cfg patroni.Config, config map[string]any) []patroni.Parame
 	for _, p := range params {
 		have[strings.ToLower(p.Name)] = true
 	}
-	shared, _ := patroni.SharedParameters(patroni.Patched(config, cfg), cfg)
+	shared, _ := patroni.SharedParameters(patroni.PatchedDynamic(config, cfg), cfg)
 	for name, value := range shared {
 		if !have[strings.ToLower(name)] {
 			params = append(params, patroni.Parameter{Name: name, Value: value})

@@ -73,7 +73,7 @@ func overridesArchiving(parameters map[string]string) bool {
 	for name, value := range parameters {
 		switch strings.ToLower(name) {
 		case "archive_command":
-			if value != "" && value != patroni.ArchiveNothing {
+			if value != "" && value != patroni.NoopArchiveCommand {
 				return true
 			}
 		case "archive_library":

@@ -71,8 +71,8 @@ func decideEnable(leader string, a archiveSettings, conf string) error {
 		return cluster.Errorf(cluster.CodeConflict, "archive_mode is %s here, and backups need it to be on, which takes one restart of PostgreSQL: repeat the command with --restart, which does that first", a.Mode)
 	case a.Library != "":
 		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_library is %s), and only one can: pgha config unset postgresql.archive_library, then repeat", a.Library)
-	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.ArchiveNothing:
-		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat", a.Command, patroni.ArchiveNothing)
+	case a.Command != "" && !pgbackrest.IsPushCommand(a.Command, conf) && a.Command != patroni.NoopArchiveCommand:
+		return cluster.Errorf(cluster.CodeConflict, "another tool archives the WAL (archive_command is %s), and only one can: to end that, pgha config set postgresql.archive_command=%s, then repeat", a.Command, patroni.NoopArchiveCommand)
 	}
 	return nil
 }

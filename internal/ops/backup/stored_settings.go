@@ -232,7 +232,7 @@ func (b *Manager) ArchiveCommand(parameters map[string]string) string {
 	case !v.On, v.Default && overridesArchiving(parameters):
 		return ""
 	case v.Paused:
-		return patroni.ArchiveNothing
+		return patroni.NoopArchiveCommand
 	}
 	return pgbackrest.PushCommand(b.n.Paths.BackupConf())
 }

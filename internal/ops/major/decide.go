@@ -45,7 +45,7 @@ func checkPatroniSupport(version string, major int) error {
 	if err != nil {
 		return err
 	}
-	return v.Runs(major)
+	return v.CheckCompatible(major)
 }
 
 // decideReady refuses an upgrade that is known to fail without a rehearsal. It returns the running version and the replica that
@@ -54,7 +54,7 @@ func decideReady(o observation, to int) (from int, rollbackNode string, err erro
 	refuse := func(format string, args ...any) (int, string, error) {
 		return from, rollbackNode, cluster.Errorf(cluster.CodeConflict, format, args...)
 	}
-	if err := patroni.SupportedPostgres(to); err != nil || to < 16 {
+	if err := patroni.CheckPostgresVersion(to); err != nil || to < 16 {
 		return 0, "", cluster.Errorf(cluster.CodeBadRequest, "pgha upgrades to PostgreSQL 16, 17 or 18, and not to %d", to)
 	}
 	for name, err := range o.unreachable {

@@ -142,7 +142,7 @@ func (m *Upgrader) checkNewDataDir(req Request) error {
 	if err != nil {
 		return err
 	}
-	if info.Tablespaces {
+	if info.HasTablespaces {
 		return errors.New("it has table spaces, which pgha does not upgrade yet")
 	}
 	parent := filepath.Dir(other)

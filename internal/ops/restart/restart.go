@@ -197,7 +197,7 @@ func classifyLimitChanges(waiting []postgres.Pending) (decreased, increased []st
 		now, err := strconv.Atoi(p.Value)
 		next, err2 := strconv.Atoi(p.Next)
 		switch {
-		case err != nil || err2 != nil || !patroni.MustNotShrink(p.Name):
+		case err != nil || err2 != nil || !patroni.StandbyNeedsAtLeastPrimary(p.Name):
 		case next < now:
 			decreased = append(decreased, p.Name)
 		case next > now:

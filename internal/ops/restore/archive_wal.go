@@ -56,7 +56,7 @@ func switchAndArchiveWAL(ctx context.Context, conn *pgx.Conn) error {
 	if err := conn.QueryRow(ctx, "SELECT pg_walfile_name(pg_switch_wal()), current_setting('archive_command')").Scan(&file, &command); err != nil {
 		return err
 	}
-	if command == patroni.ArchiveNothing {
+	if command == patroni.NoopArchiveCommand {
 		return errWALDiscarded
 	}
 	for archived := false; !archived; {

@@ -109,7 +109,7 @@ func TestFreshHostRetryReusesCopy(t *testing.T) {
 	must(t, err)
 	_, err = b.Restore(ctx, f, report)
 	must(t, err)
-	if left, err := patroni.InspectDataDir(b.dataDir()); err != nil || !engine.last.Delta || !left.CleanShutdown || !left.Tablespaces {
+	if left, err := patroni.InspectDataDir(b.dataDir()); err != nil || !engine.last.Delta || !left.CleanShutdown || !left.HasTablespaces {
 		t.Errorf("the database is %+v, %v, copied as %+v", left, err, engine.last)
 	}
 	must(t, b.Clear(ctx))

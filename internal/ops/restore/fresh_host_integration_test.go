@@ -49,7 +49,7 @@ func TestFreshHostRestoresLostDatabase(t *testing.T) {
 	}
 	info, err := patroni.InspectDataDir(p.dataDir())
 	must(t, err)
-	if !info.CleanShutdown || info.Standby || info.Running || info.Backup {
+	if !info.CleanShutdown || info.Standby || info.Running || info.HasBackupLabel {
 		t.Errorf("the database is left as %+v", info)
 	}
 	conf, err := os.ReadFile(filepath.Join(p.dataDir(), patroni.AutoConf))

@@ -68,7 +68,7 @@ func (n *Manager) planConfig(ctx context.Context, req api.SettingsRequest) (*pla
 	}
 	if req.Rollback == 0 {
 		added := slices.DeleteFunc(slices.Clone(p.next.HBA), func(r string) bool { return slices.Contains(before.HBA, r) })
-		if err := cmp.Or(patroni.NeverFits(added, n.World().DataAddrs()), patroni.NeverDecides(p.next.HBA, added)); err != nil {
+		if err := cmp.Or(patroni.CheckHBAAddresses(added, n.World().DataAddrs()), patroni.CheckHBAShadowing(p.next.HBA, added)); err != nil {
 			return nil, config.BadRequest(err)
 		}
 	}
@@ -334,7 +334,7 @@ func (p *plan) recordRestarts(names []string, states map[string]api.SettingsStat
 			row, known := states[node].Parameter(name)
 			if want, ok := wanted[name]; !ok || known && row.Setting == want {
 				continue
-			} else if have, err := strconv.Atoi(row.Setting); err == nil && patroni.MustNotShrink(name) {
+			} else if have, err := strconv.Atoi(row.Setting); err == nil && patroni.StandbyNeedsAtLeastPrimary(name) {
 				if lower, err := strconv.Atoi(want); err == nil && lower < have && !slices.Contains(p.Smaller, name) {
 					p.Smaller = append(p.Smaller, name)
 				}

@@ -93,7 +93,7 @@ func managedValue(s api.SettingsState, node string, p patroni.Parameter) config.
 	if row, ok := s.Parameter(p.Name); ok {
 		c.Key = config.ParameterPrefix + row.Name
 		// A replica starts with at least the primary's value.
-		if row.Pending || patroni.MustNotShrink(row.Name) && row.Setting != p.Value {
+		if row.Pending || patroni.StandbyNeedsAtLeastPrimary(row.Name) && row.Setting != p.Value {
 			c.Restart = []string{node}
 		}
 	}

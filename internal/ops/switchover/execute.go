@@ -162,7 +162,7 @@ func observe(ctx context.Context, n *node.Node) (Observation, node.Leadership, e
 		return Observation{}, l, err
 	}
 	o := Observation{Leader: l.Serving(), Paused: l.View.Paused, Async: !l.View.Synchronous(), MaxLag: l.View.MaxLag()}
-	o.PendingRequest = l.View.Request.Pending(o.Leader)
+	o.PendingRequest = l.View.Request.DescribePending(o.Leader)
 	streaming := map[string]bool{}
 	if o.Leader != "" {
 		m, err := n.Member(o.Leader)
@@ -320,7 +320,7 @@ func (h *tracker) advance(l node.Leadership, to string) (done bool, err error) {
 	case rec.Owner == from && rec.State != gate.Closed:
 		h.lastSeenOpen = time.Now()
 		switch {
-		case h.requestErr == nil || l.View.Request.Pending(from) != "":
+		case h.requestErr == nil || l.View.Request.DescribePending(from) != "":
 		case h.sendRequest != nil && h.retries < 2: // Patroni probes the target only once, and it may have been busy
 			h.requestErr = nil
 			h.retries++
@@ -406,7 +406,7 @@ func (h *tracker) waitFollowing(ctx context.Context) error {
 			return fmt.Errorf("%s has lost the leadership again, to %s", h.result.To, l.Record.Owner)
 		case i < 0:
 			streamingPolls = 0
-		case l.View.Request != patroni.Request{}:
+		case l.View.Request != patroni.FailoverRequest{}:
 			last = "Patroni has not cleared the request away yet"
 		case streamingPolls < 5:
 			// A Patroni cycle that began before streaming started may still remove the replica from the synchronous standbys.

@@ -140,11 +140,11 @@ func pendingSwitchovers(ctx context.Context, n *node.Node) (plans []*node.Schedu
 // pendingPatroniRequest returns Patroni's unfinished switchover request, or nil. Such a request comes from patronictl or an
 // abandoned operation.
 func pendingPatroniRequest(l node.Leadership) *node.ScheduledSwitchover {
-	r := l.View.Later
-	if l.View.Request.Pending(l.Record.Owner) != "" {
+	r := l.View.Scheduled
+	if l.View.Request.DescribePending(l.Record.Owner) != "" {
 		r = l.View.Request
 	}
-	if r == (patroni.Request{}) {
+	if r == (patroni.FailoverRequest{}) {
 		return nil
 	}
 	if r.At.IsZero() {

@@ -233,7 +233,7 @@ func TestTrackerAdvance(t *testing.T) {
 		return node.Leadership{Record: gate.Record{Owner: owner, Epoch: epoch, State: state}}
 	}
 	requested := at("n1", 1, gate.Open)
-	requested.View.Request = patroni.Request{Leader: "n1", Member: "n2"}
+	requested.View.Request = patroni.FailoverRequest{Leader: "n1", Member: "n2"}
 	refusal := &patroni.StatusError{Code: 412, Message: "no good candidates have been found"}
 	for _, c := range []struct {
 		name     string
@@ -286,11 +286,11 @@ func TestPendingPatroniRequest(t *testing.T) {
 		want string // the target
 	}{
 		{"nothing", patroni.ClusterView{}, ""},
-		{"for later", patroni.ClusterView{Later: patroni.Request{Leader: "n1", Member: "n2", At: later}}, "n2"},
-		{"for later, from another", patroni.ClusterView{Later: patroni.Request{Leader: "n2", Member: "n1", At: later}}, "n1"},
-		{"under way", patroni.ClusterView{Request: patroni.Request{Leader: "n1", Member: "n2"}}, "n2"},
-		{"due", patroni.ClusterView{Request: patroni.Request{Leader: "n1", Member: "n2", At: due}}, "n2"},
-		{"over", patroni.ClusterView{Request: patroni.Request{Leader: "n2", Member: "n1"}}, ""},
+		{"for later", patroni.ClusterView{Scheduled: patroni.FailoverRequest{Leader: "n1", Member: "n2", At: later}}, "n2"},
+		{"for later, from another", patroni.ClusterView{Scheduled: patroni.FailoverRequest{Leader: "n2", Member: "n1", At: later}}, "n1"},
+		{"under way", patroni.ClusterView{Request: patroni.FailoverRequest{Leader: "n1", Member: "n2"}}, "n2"},
+		{"due", patroni.ClusterView{Request: patroni.FailoverRequest{Leader: "n1", Member: "n2", At: due}}, "n2"},
+		{"over", patroni.ClusterView{Request: patroni.FailoverRequest{Leader: "n2", Member: "n1"}}, ""},
 	} {
 		p := pendingPatroniRequest(node.Leadership{View: tc.view, Record: gate.Record{Owner: "n1"}})
 		if (p == nil) != (tc.want == "") || p != nil && (p.Target != tc.want || p.At.IsZero()) {

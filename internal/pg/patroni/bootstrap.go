@@ -11,26 +11,25 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// BootstrapAction is what to do about a bootstrap that may have been cut off.
+// BootstrapAction is the next step for a bootstrap that may have been interrupted.
 type BootstrapAction int
 
-// The actions. They are to be done while Patroni does not run on this node, and
-// decided again afterwards.
+// Perform an action only while Patroni is stopped on this node, then decide again.
 const (
 	// BootstrapNothing: Patroni may start.
 	BootstrapNothing BootstrapAction = iota
-	// BootstrapWait: someone is at work; look again later.
+	// BootstrapWait: a bootstrap may be in progress; check again later.
 	BootstrapWait
 	// BootstrapStopPostgres: stop the PostgreSQL that runs in the data directory.
 	BootstrapStopPostgres
 	// BootstrapRepair: move the data directory aside if it is not empty, then
 	// delete the initialize key on condition that its value is still empty.
 	BootstrapRepair
-	// BootstrapRefuse: do not start Patroni; a person must look.
+	// BootstrapRefuse: do not start Patroni; an operator must intervene.
 	BootstrapRefuse
 )
 
-// DataDirState is how much of a database a directory holds.
+// DataDirState classifies the contents of a data directory.
 type DataDirState int
 
 // The states of a data directory.
@@ -45,17 +44,16 @@ func (s DataDirState) String() string {
 	return [...]string{"empty", "partial", "valid"}[s]
 }
 
-// BootstrapObservation is what DecideBootstrapRepair looks at.
+// BootstrapObservation is the input of DecideBootstrapRepair.
 type BootstrapObservation struct {
 	Initialized bool   // the initialize key exists
-	SystemID    string // its value; empty from the start of a bootstrap to its end
+	SystemID    string // its value; empty during a bootstrap
 	Leader      string // the leader key's value, empty when absent
 
-	BootstrapNode bool // this node is the one that makes the cluster
-	// Pending is this node's own record on disk: it let Patroni bootstrap into an
-	// empty directory and has never seen the cluster initialised since. Only this
-	// tells an initdb that was cut off late, and has a valid pg_control, from a
-	// database.
+	BootstrapNode bool // this node bootstraps the cluster
+	// Pending is this node's on-disk record that it let Patroni bootstrap into an empty directory and has not seen the cluster
+	// initialised since. Nothing else distinguishes a real database from an initdb that was interrupted after writing a valid
+	// pg_control.
 	Pending bool
 
 	PatroniRunning  bool // on this node
@@ -63,9 +61,8 @@ type BootstrapObservation struct {
 	DataDir         DataDirState
 }
 
-// DecideBootstrapRepair says whether a bootstrap was cut off and must be undone.
-// Patroni's initialize key has no lease: when its maker dies during initdb, the
-// key stays empty and every node waits for ever.
+// DecideBootstrapRepair decides whether an interrupted bootstrap must be undone, and returns the reason. Patroni's initialize key
+// has no lease: if its creator dies during initdb, the key stays empty and every node waits forever.
 func DecideBootstrapRepair(o BootstrapObservation) (BootstrapAction, string) {
 	switch {
 	case o.Leader != "":
@@ -91,12 +88,11 @@ func DecideBootstrapRepair(o BootstrapObservation) (BootstrapAction, string) {
 	}
 }
 
-// MoveAside renames dir to a free name beside it and returns that name. The
-// parent must exist; a dir that does not exist is an error that is
-// fs.ErrNotExist.
-func MoveAside(dir string) (string, error) { return moveAside(dir, ".failed-") }
+// MoveAsideFailed renames dir to an unused sibling name with the suffix ".failed-TIME" and returns that name. The parent must
+// exist. If dir does not, the error wraps fs.ErrNotExist.
+func MoveAsideFailed(dir string) (string, error) { return moveAside(dir, ".failed-") }
 
-// SetAside is MoveAside for a directory that was as it should be.
+// SetAside is like MoveAsideFailed for an intact directory. The suffix is ".aside-TIME".
 func SetAside(dir string) (string, error) { return moveAside(dir, ".aside-") }
 
 func moveAside(dir, suffix string) (string, error) {

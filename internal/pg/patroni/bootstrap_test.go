@@ -10,10 +10,10 @@ import (
 )
 
 func TestDecideBootstrapRepair(t *testing.T) {
-	// Each row differs from cut, a bootstrap that was cut off during initdb.
-	cut := BootstrapObservation{Initialized: true, BootstrapNode: true, Pending: true, DataDir: DataDirPartial}
+	// Each case modifies this bootstrap, which was interrupted during initdb.
+	interrupted := BootstrapObservation{Initialized: true, BootstrapNode: true, Pending: true, DataDir: DataDirPartial}
 	for _, tc := range []struct {
-		what   string
+		name   string
 		change func(*BootstrapObservation)
 		want   BootstrapAction
 		reason string
@@ -36,8 +36,8 @@ func TestDecideBootstrapRepair(t *testing.T) {
 		{"nothing begun", func(o *BootstrapObservation) { o.Initialized, o.DataDir = false, DataDirEmpty }, BootstrapNothing, "nothing has been begun"},
 		{"someone's files", func(o *BootstrapObservation) { o.Initialized, o.Pending = false, false }, BootstrapRefuse, "empty it or move it away"},
 	} {
-		t.Run(tc.what, func(t *testing.T) {
-			o := cut
+		t.Run(tc.name, func(t *testing.T) {
+			o := interrupted
 			tc.change(&o)
 			got, reason := DecideBootstrapRepair(o)
 			if got != tc.want || !strings.Contains(reason, tc.reason) {
@@ -47,10 +47,9 @@ func TestDecideBootstrapRepair(t *testing.T) {
 	}
 }
 
-// TestDecideBootstrapRepairSpares tries every observation: a database that this
-// node has no record of having begun is never touched, nor anything in a
-// cluster that is made or is being made.
-func TestDecideBootstrapRepairSpares(t *testing.T) {
+// TestBootstrapRepairPreservesExistingData tries every observation. Repair never touches a database that this node has no record
+// of creating, or a cluster whose bootstrap is complete or in progress.
+func TestBootstrapRepairPreservesExistingData(t *testing.T) {
 	bools := []bool{false, true}
 	for _, initialized := range bools {
 		for _, id := range []string{"", "7391234567890123456"} {
@@ -61,7 +60,7 @@ func TestDecideBootstrapRepairSpares(t *testing.T) {
 							for _, postgres := range bools {
 								for _, dir := range []DataDirState{DataDirEmpty, DataDirPartial, DataDirValid} {
 									o := BootstrapObservation{initialized, id, leader, boot, pending, patroni, postgres, dir}
-									made := initialized && id != ""
+									bootstrapped := initialized && id != ""
 									a, reason := DecideBootstrapRepair(o)
 									if reason == "" {
 										t.Errorf("%+v: %v without a reason", o, a)
@@ -69,7 +68,7 @@ func TestDecideBootstrapRepairSpares(t *testing.T) {
 									if a != BootstrapRepair && a != BootstrapStopPostgres {
 										continue
 									}
-									if made || leader != "" || !boot || patroni || dir == DataDirValid && !pending ||
+									if bootstrapped || leader != "" || !boot || patroni || dir == DataDirValid && !pending ||
 										a == BootstrapRepair && postgres {
 										t.Errorf("%+v: %v, %s", o, a, reason)
 									}
@@ -83,7 +82,7 @@ func TestDecideBootstrapRepairSpares(t *testing.T) {
 	}
 }
 
-func TestMoveAside(t *testing.T) {
+func TestMoveAsideFailed(t *testing.T) {
 	parent := t.TempDir()
 	dir := filepath.Join(parent, "data")
 	moved := map[string]bool{}
@@ -91,7 +90,7 @@ func TestMoveAside(t *testing.T) {
 	for i := range 2 {
 		must(t, os.Mkdir(dir, 0o700))
 		must(t, os.WriteFile(filepath.Join(dir, "file"), []byte{byte(i)}, 0o600))
-		to, err := MoveAside(dir + "/")
+		to, err := MoveAsideFailed(dir + "/")
 		must(t, err)
 		moved[to] = true
 		if data, err := os.ReadFile(filepath.Join(to, "file")); err != nil || data[0] != byte(i) || filepath.Dir(to) != parent {
@@ -101,7 +100,7 @@ func TestMoveAside(t *testing.T) {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) || len(moved) != 2 {
 		t.Errorf("left behind: %v; moved to %v", err, moved)
 	}
-	if _, err := MoveAside(dir); !errors.Is(err, fs.ErrNotExist) {
+	if _, err := MoveAsideFailed(dir); !errors.Is(err, fs.ErrNotExist) {
 		t.Errorf("moving nothing: %v", err)
 	}
 }

@@ -19,25 +19,25 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// TestCluster runs real Patronis with the rendered configuration: the first
-// makes the cluster, the second joins. The steps build on one another.
+// TestCluster runs two real Patroni nodes with the rendered configuration: the first bootstraps, the second joins. Each step
+// depends on the previous steps.
 func TestCluster(t *testing.T) {
-	l := newLab(t)
-	m1, m2 := l.member(t, "node-1", "127.0.0.1"), l.member(t, "n2", "127.0.0.2")
-	n1, n2 := l.node(t, m1, m1), l.node(t, m2, m1, m2)
+	l := newTestEnv(t)
+	m1, m2 := l.newMember(t, "node-1", "127.0.0.1"), l.newMember(t, "n2", "127.0.0.2")
+	n1, n2 := l.newNode(t, m1, m1), l.newNode(t, m2, m1, m2)
 
 	n1.testBootstrap(t)
 
-	// The roster grows: the first node lets the second in before it comes.
+	// Add the second node to the first node's member list before starting it.
 	n1.conf.Members = n2.conf.Members
-	n1.write(t)
+	n1.writeConfig(t)
 	must(t, n1.client(t).Reload(t.Context()))
 	patch := DynamicPatch(l.view(t).Config, n1.conf)
 	if diff := cmp.Diff(map[string]any{"slots": map[string]any{"n2": map[string]any{"type": "physical"}}}, patch); diff != "" {
 		t.Errorf("patch for a new member (-want +got):\n%s", diff)
 	}
 	must(t, n1.client(t).PatchConfig(t.Context(), patch))
-	n2.write(t)
+	n2.writeConfig(t)
 	n2.start(t)
 	n2.waitRole(t, RoleReplica)
 	waitStreaming(t, n1, n2)
@@ -61,7 +61,7 @@ func waitStreaming(t *testing.T, leader, standby *node) {
 		}
 		for _, r := range s.Replication {
 			if r.ApplicationName == standby.conf.Name && r.User == ReplicationUser && r.State == "streaming" && r.SyncState == "sync" {
-				if sync := leader.lab.view(t).Sync; !slices.Contains(sync.Standbys, standby.conf.Name) {
+				if sync := leader.env.view(t).Sync; !slices.Contains(sync.Standbys, standby.conf.Name) {
 					return fmt.Errorf("the sync key says %+v", sync)
 				}
 				return nil
@@ -71,20 +71,20 @@ func waitStreaming(t *testing.T, leader, standby *node) {
 	})
 }
 
-func (l *lab) view(t *testing.T) ClusterView {
+func (l *testEnv) view(t *testing.T) ClusterView {
 	t.Helper()
-	resp, err := l.etcd.Get(t.Context(), Prefix(labScope), clientv3.WithPrefix())
+	resp, err := l.etcd.Get(t.Context(), Prefix(testScope), clientv3.WithPrefix())
 	must(t, err)
 	var kvs []KV
 	for _, kv := range resp.Kvs {
 		kvs = append(kvs, KV{Key: string(kv.Key), Value: kv.Value, ModRevision: kv.ModRevision, Lease: kv.Lease})
 	}
-	v, err := ParseView(labScope, kvs)
+	v, err := ParseView(testScope, kvs)
 	must(t, err)
 	return v
 }
 
-func (l *lab) testView(t *testing.T, leader, standby *node) {
+func (l *testEnv) testView(t *testing.T, leader, standby *node) {
 	t.Helper()
 	var v ClusterView
 	waitFor(t, "both members' keys to be complete", func(context.Context) error {
@@ -124,8 +124,8 @@ func (l *lab) testView(t *testing.T, leader, standby *node) {
 
 func (n *node) slots(t *testing.T) map[string]bool {
 	t.Helper()
-	conn := n.root(t)
-	defer conn.Close(context.Background()) // it is asked time and again
+	conn := n.connectSuperuser(t)
+	defer conn.Close(context.Background()) // this method is polled
 	rows, err := conn.Query(t.Context(), "SELECT slot_name::text, active FROM pg_replication_slots")
 	must(t, err)
 	got := map[string]bool{}
@@ -136,19 +136,18 @@ func (n *node) slots(t *testing.T) map[string]bool {
 	return got
 }
 
-// testSlotOutlivesMember takes the standby away and its key too, as the end of
-// its lease would.
-func (l *lab) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
+// testSlotOutlivesMember stops the standby and deletes its key, as lease expiry would.
+func (l *testEnv) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
 	t.Helper()
 	standby.stop(t)
-	_, err := l.etcd.Delete(t.Context(), Prefix(labScope)+KeyMembers+standby.conf.Name)
+	_, err := l.etcd.Delete(t.Context(), Prefix(testScope)+KeyMembers+standby.conf.Name)
 	must(t, err)
-	// Twice: the first run of the loop may have begun before.
+	// Twice, because the first iteration may have started before the deletion.
 	for range 2 {
-		seen := leader.lastRun(t)
+		seen := leader.loopCount(t)
 		must(t, leader.client(t).Wake(t.Context()))
 		waitFor(t, "the leader's loop", func(context.Context) error {
-			if leader.lastRun(t) == seen {
+			if leader.loopCount(t) == seen {
 				return errors.New("it has not run")
 			}
 			return nil
@@ -160,19 +159,18 @@ func (l *lab) testSlotOutlivesMember(t *testing.T, leader, standby *node) {
 	if diff := cmp.Diff(map[string]bool{SlotName(standby.conf.Name): false}, leader.slots(t)); diff != "" {
 		t.Errorf("slots on the leader (-want +got):\n%s", diff)
 	}
-	l.testSyncOnceCommitsWait(t, leader, standby)
+	l.testSyncKeyRequiresWaitingCommits(t, leader, standby)
 }
 
-// lastRun returns the number of times that the main loop of Patroni has said
-// what it did.
-func (n *node) lastRun(t *testing.T) int {
+// loopCount returns the number of idle main loop iterations that Patroni has logged.
+func (n *node) loopCount(t *testing.T) int {
 	t.Helper()
 	data, err := os.ReadFile(n.log)
 	must(t, err)
 	return bytes.Count(data, []byte("INFO: no action."))
 }
 
-func (l *lab) testSwitchover(t *testing.T, leader, standby *node) {
+func (l *testEnv) testSwitchover(t *testing.T, leader, standby *node) {
 	t.Helper()
 	must(t, leader.client(t).Switchover(t.Context(), leader.conf.Name, standby.conf.Name))
 	standby.waitRole(t, RoleLeader)
@@ -193,7 +191,7 @@ func (l *lab) testSwitchover(t *testing.T, leader, standby *node) {
 		t.Errorf("history after one switchover: %+v", v.History)
 	}
 
-	// A third node comes and goes.
+	// Add and remove a third node.
 	conf := standby.conf
 	conf.Members = append(conf.Members, Member{Name: "n3", Addr: netip.MustParseAddr("127.0.0.3"), Postgres: 1, Patroni: 1})
 	patch := DynamicPatch(l.view(t).Config, conf)
@@ -204,14 +202,14 @@ func (l *lab) testSwitchover(t *testing.T, leader, standby *node) {
 		}
 		return nil
 	})
-	// pgha drops the slot itself: Patroni leaves alone what it does not know.
+	// pgha drops the slot itself: Patroni leaves unknown slots alone.
 	must(t, standby.client(t).PatchConfig(t.Context(), DynamicPatch(l.view(t).Config, standby.conf, "n3")))
 	if slots, _ := l.view(t).Config["slots"].(map[string]any); len(slots) != 2 || slots["n3"] != nil {
 		t.Errorf("the configuration still has the slots %v", slots)
 	}
 }
 
-// testLogClean looks for complaints about slots, settings and certificates.
+// testLogClean checks the log for errors about slots, settings and certificates.
 func (n *node) testLogClean(t *testing.T) {
 	t.Helper()
 	data, err := os.ReadFile(n.log)

@@ -16,7 +16,7 @@ const (
 	Superuser       = "postgres"
 	ReplicationUser = "replicator"
 	RewindUser      = "rewinder"
-	// MonitorUser reads PostgreSQL's statistics, through the unix socket alone.
+	// MonitorUser reads PostgreSQL's statistics, only through the unix socket.
 	MonitorUser = "pgha_monitor"
 
 	// OSUser runs Patroni and PostgreSQL.
@@ -28,10 +28,10 @@ const (
 	CNAdmin = "pgha-admin"
 )
 
-// Profiles move the timers of a cluster together.
+// A profile selects a consistent set of timeouts for the cluster.
 const (
 	ProfileFast    = "fast"
-	ProfileInstant = "instant" // fast here; the gate alone knows a difference
+	ProfileInstant = "instant" // differs from fast only in the gate
 	ProfileSteady  = "steady"
 	ProfileWide    = "wide"
 )
@@ -42,7 +42,7 @@ const (
 	newestPostgres = 18
 )
 
-// Member is a data node as the others see it.
+// Member is the name and endpoints of a data node.
 type Member struct {
 	Name     string
 	Addr     netip.Addr
@@ -50,8 +50,7 @@ type Member struct {
 	Patroni  uint16 // the port of Patroni's REST API
 }
 
-// Ports are the ports of this node's own PostgreSQL and REST API. Both listen
-// on Config.Addr alone.
+// Ports are the ports of this node's PostgreSQL and REST API. Both listen only on Config.Addr.
 type Ports struct{ Postgres, Patroni uint16 }
 
 // Tags are Patroni's tags of a node.
@@ -62,7 +61,7 @@ type Tags struct {
 	CloneFrom     bool // preferred source of base backups
 }
 
-// Config is all that Patroni's configuration depends on.
+// Config holds all inputs of Patroni's configuration.
 type Config struct {
 	Version Version // the installed Patroni
 	Scope   string  // the cluster's name; the keys are under Prefix(Scope)
@@ -71,7 +70,7 @@ type Config struct {
 	Ports   Ports
 
 	DataDir string // PostgreSQL's data directory
-	BinDir  string // PostgreSQL's programs
+	BinDir  string // PostgreSQL's binaries
 	PGMajor int    // PostgreSQL's major version, 14 to 18
 
 	SocketDir string // holds PostgreSQL's socket; 0750, owned by OSUser
@@ -97,7 +96,7 @@ type Config struct {
 	ClientNets []netip.Prefix
 
 	Strict  bool   // commits wait while no replica is synchronous
-	Async   bool   // replication without waiting: what had not been sent is lost with the primary
+	Async   bool   // asynchronous replication: unsent commits are lost with the primary
 	Profile string // ProfileFast when empty
 
 	MemoryBytes uint64 // of the host
@@ -109,24 +108,22 @@ type Config struct {
 	Postgres     map[string]string // the operator's parameters for all nodes
 	NodePostgres map[string]string // the operator's parameters for this node
 	HBA          []string          // the operator's lines of pg_hba.conf; see ParseHBARule
-	MD5          bool              // let in roles whose password is stored as MD5, too
+	MD5          bool              // also accept roles with an MD5 password hash
 
-	Slots []string // physical replication slots that are no member's
+	Slots []string // physical replication slots for non-members
 
-	// PoolerUser is the role as which a pooler asks for users, with a certificate of
-	// the common name PoolerCN; none when empty.
+	// PoolerUser is the role that the pooler uses to look up users, with a certificate whose common name is PoolerCN. Empty means
+	// no pooler.
 	PoolerUser, PoolerCN string
 
-	// Archive is the archive_command of the cluster's backups, which goes before the
-	// operator's; none when empty.
+	// Archive is the archive_command for the cluster's backups, or empty. It overrides the operator's.
 	Archive string
 
 	Tags Tags
 	// PrePromote is a command that must exit 0 before this node is promoted;
 	// none when empty.
 	PrePromote string
-	// BeforeStop is a command that Patroni waits for before it stops PostgreSQL,
-	// whatever its exit status; none when empty.
+	// BeforeStop is an optional command that Patroni waits for before it stops PostgreSQL. Its exit status is ignored.
 	BeforeStop string
 }
 
@@ -135,9 +132,8 @@ var namePattern = regexp.MustCompile(`^[a-z0-9](?:[a-z0-9_.-]{0,61}[a-z0-9])?$`)
 // NewestPostgres is the newest supported major version of PostgreSQL.
 const NewestPostgres = newestPostgres
 
-// SupportedPostgres returns an error when pgha cannot run this major version of
-// PostgreSQL.
-func SupportedPostgres(major int) error {
+// CheckPostgresVersion returns an error if pgha does not support this PostgreSQL major version.
+func CheckPostgresVersion(major int) error {
 	if major < oldestPostgres || major > newestPostgres {
 		return fmt.Errorf("PostgreSQL %d is not supported: install %d to %d", major, oldestPostgres, newestPostgres)
 	}
@@ -146,43 +142,43 @@ func SupportedPostgres(major int) error {
 
 func (c Config) validate() error {
 	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	addError := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 
-	if err := c.Version.Supported(); err != nil {
+	if err := c.Version.CheckSupported(); err != nil {
 		errs = append(errs, err)
 	}
-	if err := SupportedPostgres(c.PGMajor); err != nil {
+	if err := CheckPostgresVersion(c.PGMajor); err != nil {
 		errs = append(errs, err)
 	}
-	for what, name := range map[string]string{"scope": c.Scope, "name": c.Name} {
+	for label, name := range map[string]string{"scope": c.Scope, "name": c.Name} {
 		if !namePattern.MatchString(name) {
-			bad("%s %q must be lower-case letters, digits, '-', '_' and '.', at most 63", what, name)
+			addError("%s %q must be lower-case letters, digits, '-', '_' and '.', at most 63", label, name)
 		}
 	}
 	if !c.Addr.IsValid() || c.Addr.IsUnspecified() {
-		bad("address %q is not one that other nodes can reach", c.Addr)
+		addError("address %q is not one that other nodes can reach", c.Addr)
 	}
 	if c.Ports.Postgres == 0 || c.Ports.Patroni == 0 {
-		bad("ports of PostgreSQL and Patroni must be set")
+		addError("ports of PostgreSQL and Patroni must be set")
 	}
-	for what, path := range map[string]string{
+	for label, path := range map[string]string{
 		"data directory": c.DataDir, "program directory": c.BinDir, "socket directory": c.SocketDir,
 		"log directory": c.LogDir, "certificate": c.Bundle, "PostgreSQL certificate": c.PostgresBundle, "CA file": c.CAFile,
 	} {
 		if !filepath.IsAbs(path) {
-			bad("path of the %s must be absolute, not %q", what, path)
+			addError("path of the %s must be absolute, not %q", label, path)
 		}
 	}
 	if _, err := netip.ParseAddrPort(c.EtcdAddr); err != nil {
-		bad("etcd address must be IP:PORT: %w", err)
+		addError("etcd address must be IP:PORT: %w", err)
 	}
 	if c.RESTUser == "" || c.RESTPassword == "" || strings.Contains(c.RESTUser, ":") {
-		bad("user and password of the REST API must be set, and the user may hold no ':'")
+		addError("user and password of the REST API must be set, and the user may hold no ':'")
 	}
 	switch c.Profile {
 	case "", ProfileFast, ProfileInstant, ProfileSteady, ProfileWide:
 	default:
-		bad("profile %q is none of fast, instant, steady, wide", c.Profile)
+		addError("profile %q is none of fast, instant, steady, wide", c.Profile)
 	}
 	errs = append(errs, validateMembers(c.Members, c.Name)...)
 	slices.SortFunc(errs, func(a, b error) int { return strings.Compare(a.Error(), b.Error()) })

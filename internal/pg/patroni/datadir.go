@@ -17,28 +17,28 @@ import (
 	"pgha/internal/base/pgdata"
 )
 
-// DataDirInfo is what can be told of a data directory from its files.
+// DataDirInfo describes a data directory, based on its files.
 type DataDirInfo struct {
 	State    DataDirState
 	Major    int    // of PostgreSQL; 0 when there is no PG_VERSION
 	SystemID string // as Patroni writes it; empty unless State is DataDirValid
-	// CleanShutdown: PostgreSQL was stopped in order, and needs no recovery.
+	// CleanShutdown: PostgreSQL shut down cleanly and needs no recovery.
 	CleanShutdown bool
-	// Running: the process in postmaster.pid lives and works in this directory.
+	// Running: the process in postmaster.pid is alive and has this working directory.
 	Running bool
 	PID     int // of that process
 	// Standby: a signal file tells PostgreSQL to start as a standby or in recovery.
 	Standby bool
-	// Recovery: that file is recovery.signal, of a backup that was restored.
+	// Recovery: the signal file is recovery.signal, left by a restore.
 	Recovery bool
-	// Backup: it is the copy of a running server, and has not been recovered yet.
-	Backup bool
-	// Config: postgresql.conf (or Patroni's copy of it) is in the directory.
-	// Patroni needs it there; Debian's packages keep it in /etc/postgresql.
-	Config bool
-	// Tablespaces: some data lies outside the directory.
-	Tablespaces bool
-	UID, GID    int // owner of the directory
+	// HasBackupLabel: the directory is a base backup that has not been recovered yet.
+	HasBackupLabel bool
+	// HasConfig: postgresql.conf (or Patroni's copy) is in the directory. Patroni needs it there; Debian's packages keep it in
+	// /etc/postgresql.
+	HasConfig bool
+	// HasTablespaces: some data is stored outside the directory.
+	HasTablespaces bool
+	UID, GID       int // owner of the directory
 }
 
 // controlFile is the start of global/pg_control, the same in every release.
@@ -49,13 +49,13 @@ type controlFile struct {
 	state    uint32
 }
 
-// States in pg_control of a PostgreSQL that was stopped in order.
+// States in pg_control after a clean shutdown.
 const (
 	controlShutDown           = 1
 	controlShutDownInRecovery = 2
 )
 
-// readControl reads global/pg_control; ok says that it is there and makes sense.
+// readControl reads global/pg_control; ok reports whether the file exists and is plausible.
 func readControl(dir string) (c controlFile, ok bool) {
 	f, err := fsx.Open(filepath.Join(dir, "global", "pg_control"))
 	if err != nil {
@@ -72,13 +72,12 @@ func readControl(dir string) (c controlFile, ok bool) {
 		catalog:  binary.NativeEndian.Uint32(b[12:]),
 		state:    binary.NativeEndian.Uint32(b[16:]),
 	}
-	// Versions run from 900 to 1800 and on; catalogs are dates, as 202209061.
+	// Versions range from 900 to 1800 and beyond; catalog versions are dates, such as 202209061.
 	return c, validSystemID(strconv.FormatUint(c.systemID, 10)) && c.version >= 900 && c.version <= 9999 &&
 		c.catalog >= 200000000 && c.catalog <= 299999999
 }
 
-// SystemID is the system identifier of the data in dir, as Patroni writes it; "" where
-// there is none.
+// SystemID returns the system identifier of the data in dir in Patroni's format, or "" if there is none.
 func SystemID(dir string) string {
 	c, ok := readControl(dir)
 	if !ok {
@@ -87,8 +86,7 @@ func SystemID(dir string) string {
 	return strconv.FormatUint(c.systemID, 10)
 }
 
-// InspectDataDir tells what dir is. An absent or empty one is DataDirEmpty, not
-// an error. Nothing is changed.
+// InspectDataDir describes dir without modifying it. A missing or empty directory is DataDirEmpty, not an error.
 func InspectDataDir(dir string) (DataDirInfo, error) {
 	var info DataDirInfo
 	stat, err := os.Stat(dir)
@@ -112,11 +110,11 @@ func InspectDataDir(dir string) (DataDirInfo, error) {
 		case "standby.signal", "recovery.signal":
 			info.Standby, info.Recovery = true, info.Recovery || e.Name() == "recovery.signal"
 		case "backup_label":
-			info.Backup = true
+			info.HasBackupLabel = true
 		case "postgresql.conf", "postgresql.base.conf":
-			info.Config = true
+			info.HasConfig = true
 		}
-		// Patroni too takes a directory with nothing but these for empty.
+		// Patroni also treats a directory with only these entries as empty.
 		if e.Name() != "lost+found" && !strings.HasPrefix(e.Name(), ".") {
 			info.State = DataDirPartial
 		}
@@ -136,56 +134,55 @@ func InspectDataDir(dir string) (DataDirInfo, error) {
 		info.SystemID = strconv.FormatUint(c.systemID, 10)
 		info.CleanShutdown = c.state == controlShutDown || c.state == controlShutDownInRecovery
 	}
-	spaces, err := os.ReadDir(filepath.Join(dir, "pg_tblspc"))
-	info.Tablespaces = err == nil && len(spaces) > 0
-	info.PID, info.Running = postmaster(dir)
+	tablespaces, err := os.ReadDir(filepath.Join(dir, "pg_tblspc"))
+	info.HasTablespaces = err == nil && len(tablespaces) > 0
+	info.PID, info.Running = runningPostmaster(dir)
 	return info, nil
 }
 
-// postmaster returns the process named in dir/postmaster.pid, and whether it
-// lives and is at work in dir. A pid that was given to another program since
-// does not count.
-func postmaster(dir string) (int, bool) {
+// runningPostmaster returns the PID in dir/postmaster.pid and whether that process is running in dir. A PID reused by another
+// program does not count.
+func runningPostmaster(dir string) (int, bool) {
 	file, err := pgdata.ReadPIDFile(dir)
 	if err != nil || file.PID < 0 {
 		return 0, false
 	}
-	works, err := pgdata.HasCwd(file.PID, dir)
+	inDir, err := pgdata.HasCwd(file.PID, dir)
 	if err != nil {
-		// Not ours to look at: it may be the postmaster, so say so.
+		// The process cannot be inspected, so assume that it is the postmaster.
 		return file.PID, true
 	}
-	if !works {
+	if !inDir {
 		return 0, false
 	}
 	return file.PID, true
 }
 
-// EmptyDataDir deletes the data in dir, with its table spaces and a WAL that lies elsewhere. The
-// directories stay: a file system may be mounted there, and PostgreSQL's user may not be able to
-// make them again. Nothing may run on the data. It can be repeated.
+// EmptyDataDir deletes the data in dir, including tablespaces and an external WAL directory. The directories themselves remain:
+// they may be mount points, and PostgreSQL's user may be unable to recreate them. No process may be using the data. It is
+// idempotent.
 func EmptyDataDir(dir string) error {
-	places, err := placesOf(dir)
+	roots, err := openDataRoots(dir)
 	defer func() {
-		for _, place := range places {
-			_ = place.Close()
+		for _, root := range roots {
+			_ = root.Close()
 		}
 	}()
 	if err != nil {
 		return fmt.Errorf("empty data directory: %w", err)
 	}
-	// Without this file no PostgreSQL starts from what is left, if the power is cut meanwhile.
-	err = places[0].Remove(filepath.Join("global", "pg_control"))
+	// Delete pg_control first, so that PostgreSQL cannot start on partial data after a power failure.
+	err = roots[0].Remove(filepath.Join("global", "pg_control"))
 	if err == nil {
 		err = fsx.SyncDir(filepath.Join(dir, "global"))
 	}
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("empty data directory: %w", err)
 	}
-	for _, place := range slices.Backward(places) { // the links to the others go last
-		entries, err := fs.ReadDir(place.FS(), ".")
+	for _, root := range slices.Backward(roots) { // delete the links to the other roots last
+		entries, err := fs.ReadDir(root.FS(), ".")
 		for _, e := range entries {
-			err = errors.Join(err, place.RemoveAll(e.Name()))
+			err = errors.Join(err, root.RemoveAll(e.Name()))
 		}
 		if err != nil {
 			return fmt.Errorf("empty data directory: %w", err)
@@ -194,9 +191,8 @@ func EmptyDataDir(dir string) error {
 	return nil
 }
 
-// placesOf opens a data directory and, after it, those elsewhere that belong to it. They are to be
-// closed, also after an error.
-func placesOf(dir string) (places []*os.Root, err error) {
+// openDataRoots opens dir, followed by its external WAL and tablespace directories. The caller must close the roots, even after an error.
+func openDataRoots(dir string) (roots []*os.Root, err error) {
 	links, err := filepath.Glob(filepath.Join(dir, "pg_tblspc", "*"))
 	if err != nil {
 		return nil, err
@@ -204,26 +200,26 @@ func placesOf(dir string) (places []*os.Root, err error) {
 	var owner uint32
 	for _, path := range append([]string{dir, filepath.Join(dir, "pg_wal")}, links...) {
 		if st, err := os.Lstat(path); path != dir && (err != nil || st.Mode()&fs.ModeSymlink == 0) {
-			continue // it lies in the data directory
+			continue // inside the data directory
 		}
-		place, err := fsx.OpenRoot(path)
+		root, err := fsx.OpenRoot(path)
 		if path != dir && errors.Is(err, fs.ErrNotExist) {
 			continue
 		}
 		if err != nil {
-			return places, err
+			return roots, err
 		}
-		places = append(places, place)
-		info, err := place.Stat(".")
+		roots = append(roots, root)
+		info, err := root.Stat(".")
 		if err != nil {
-			return places, err
+			return roots, err
 		}
 		switch st, ok := info.Sys().(*syscall.Stat_t); {
 		case ok && path == dir:
 			owner = st.Uid
 		case !ok || st.Uid != owner: // PostgreSQL's user may have put any link there
-			return places, fmt.Errorf("%s leads to a directory that is not its owner's", path)
+			return roots, fmt.Errorf("%s leads to a directory that is not its owner's", path)
 		}
 	}
-	return places, nil
+	return roots, nil
 }

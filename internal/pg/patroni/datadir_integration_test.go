@@ -12,9 +12,9 @@ import (
 	"testing"
 )
 
-// TestDataDir looks at a data directory from real initdb and spoils it.
+// TestDataDir inspects a data directory from a real initdb, before and after corrupting it.
 func TestDataDir(t *testing.T) {
-	l := &lab{}
+	l := &testEnv{}
 	for major := newestPostgres; major >= oldestPostgres && l.pgBin == ""; major-- {
 		if path := fmt.Sprintf("/usr/lib/postgresql/%d/bin", major); fileExists(path + "/initdb") {
 			l.pgBin, l.pgMajor = path, major
@@ -49,7 +49,7 @@ func TestDataDir(t *testing.T) {
 	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", dir).Output(); err != nil || info.SystemID == "" || !strings.Contains(string(out), info.SystemID) {
 		t.Errorf("system identifier %q, pg_controldata says %s, %v", info.SystemID, out, err)
 	}
-	if info.Major != l.pgMajor || !info.CleanShutdown || info.Running || info.Standby || !info.Config || info.Tablespaces || info.UID != int(cred.Uid) {
+	if info.Major != l.pgMajor || !info.CleanShutdown || info.Running || info.Standby || !info.HasConfig || info.HasTablespaces || info.UID != int(cred.Uid) {
 		t.Errorf("after initdb: %+v", info)
 	}
 
@@ -57,9 +57,9 @@ func TestDataDir(t *testing.T) {
 
 	must(t, os.WriteFile(dir+"/standby.signal", nil, 0o600))
 	must(t, os.Symlink("/nonexistent", dir+"/pg_tblspc/16384"))
-	// A pid that lives, but of a process elsewhere.
+	// A live PID with a different working directory.
 	must(t, os.WriteFile(dir+"/postmaster.pid", fmt.Appendf(nil, "%d\n%s\n", os.Getpid(), dir), 0o600))
-	if info := inspect(DataDirValid); !info.Standby || !info.Tablespaces || info.Running {
+	if info := inspect(DataDirValid); !info.Standby || !info.HasTablespaces || info.Running {
 		t.Errorf("as a standby with a stale pid: %+v", info)
 	}
 
@@ -79,23 +79,23 @@ func fileExists(path string) bool {
 	return err == nil
 }
 
-// TestEmptyDataDir deletes what is elsewhere, too, and leaves the directories.
+// TestEmptyDataDir checks that external data is deleted too and that the directories remain.
 func TestEmptyDataDir(t *testing.T) {
 	root := t.TempDir()
-	dir, space, wal, other := root+"/data", root+"/space", root+"/wal", root+"/other"
-	for _, d := range []string{dir + "/global", dir + "/pg_tblspc", dir + "/base/1", space + "/PG_15_202209061/5", wal + "/archive_status", other} {
+	dir, tablespace, wal, other := root+"/data", root+"/space", root+"/wal", root+"/other"
+	for _, d := range []string{dir + "/global", dir + "/pg_tblspc", dir + "/base/1", tablespace + "/PG_15_202209061/5", wal + "/archive_status", other} {
 		must(t, os.MkdirAll(d, 0o700))
 	}
-	files := []string{dir + "/global/pg_control", dir + "/PG_VERSION", dir + "/base/1/2", space + "/PG_15_202209061/5/6", wal + "/000000010000000000000001", other + "/file"}
+	files := []string{dir + "/global/pg_control", dir + "/PG_VERSION", dir + "/base/1/2", tablespace + "/PG_15_202209061/5/6", wal + "/000000010000000000000001", other + "/file"}
 	for _, f := range files {
 		must(t, os.WriteFile(f, nil, 0o600))
 	}
-	must(t, os.Symlink(space, dir+"/pg_tblspc/16384"))
+	must(t, os.Symlink(tablespace, dir+"/pg_tblspc/16384"))
 	must(t, os.Symlink(root+"/gone", dir+"/pg_tblspc/16385"))
 	must(t, os.Symlink(other, dir+"/base/link"))
 	must(t, os.Symlink(wal, dir+"/pg_wal"))
 
-	must(t, os.Chown(space, 12345, -1))
+	must(t, os.Chown(tablespace, 12345, -1))
 	if err := EmptyDataDir(dir); err == nil || !strings.Contains(err.Error(), "not its owner's") {
 		t.Errorf("a link to what is another's: %v", err)
 	}
@@ -104,10 +104,10 @@ func TestEmptyDataDir(t *testing.T) {
 			t.Errorf("%s was deleted all the same", f)
 		}
 	}
-	must(t, os.Chown(space, os.Getuid(), -1))
+	must(t, os.Chown(tablespace, os.Getuid(), -1))
 	for range 2 {
 		must(t, EmptyDataDir(dir))
-		for _, d := range []string{dir, space, wal} {
+		for _, d := range []string{dir, tablespace, wal} {
 			if left, err := os.ReadDir(d); err != nil || len(left) > 0 {
 				t.Errorf("%s has %v, %v", d, left, err)
 			}

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestInspectDataDirOddities(t *testing.T) {
+func TestInspectDataDirEdgeCases(t *testing.T) {
 	dir := t.TempDir()
 	must(t, os.Mkdir(dir+"/lost+found", 0o700))
 	must(t, os.WriteFile(dir+"/.hidden", nil, 0o600))

@@ -5,17 +5,17 @@ import (
 	"path/filepath"
 )
 
-// timers of a profile, in seconds.
+// timers holds the timeouts of a profile, in seconds.
 type timers struct {
 	ttl, loopWait, retryTimeout int
-	replication                 int // a replication peer is lost after this
+	replication                 int // timeout for a replication peer
 }
 
-// The gate finds and replaces a lost primary long before ttl has run out; ttl
-// bounds what Patroni does by itself, and is long because a short one only adds
-// needless demotions. retry_timeout is how long etcd may be away before a healthy
-// primary is demoted: a restart of pgha, and with it of the embedded etcd, must
-// stay well below it. loop_wait + 2*retry_timeout must not exceed ttl.
+// timers returns the timeouts of c's profile.
+//
+// The gate detects and replaces a failed primary long before ttl expires. ttl only bounds Patroni's own failover, and a short
+// value would add needless demotions. retry_timeout is how long etcd may be unreachable before a healthy primary is demoted: a
+// restart of pgha and its embedded etcd must take much less. loop_wait + 2*retry_timeout must not exceed ttl.
 func (c Config) timers() timers {
 	switch c.Profile {
 	case ProfileSteady:
@@ -27,16 +27,15 @@ func (c Config) timers() timers {
 	}
 }
 
-// tls12Ciphers are OpenSSL's names of what TLS 1.2 may use: forward secrecy and
-// authenticated encryption. TLS 1.3 has nothing else.
+// tls12Ciphers restricts TLS 1.2 to ciphers with forward secrecy and authenticated encryption, in OpenSSL syntax. TLS 1.3 has no others.
 const tls12Ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20"
 
-// profileParameters are those of defaultParameters that move with the profile.
+// profileParameters names the default parameters that depend on the profile.
 var profileParameters = []string{
 	"wal_sender_timeout", "wal_receiver_timeout", "tcp_keepalives_idle",
 }
 
-// defaultParameters are what pgha sets on every node alike.
+// defaultParameters returns the parameters that pgha sets identically on every node.
 func (c Config) defaultParameters() map[string]any {
 	t := c.timers()
 	seconds := func(n int) string { return itoa(n) + "s" }
@@ -55,21 +54,19 @@ func (c Config) defaultParameters() map[string]any {
 		"wal_sender_timeout":           seconds(t.replication),
 		"wal_receiver_timeout":         seconds(t.replication),
 		"wal_receiver_status_interval": "1s",
-		// A query of some minutes on a replica, such as pg_dump's, is not cancelled when the
-		// primary removes rows that it still needs. For a replica that is away, pgha takes
-		// that back.
+		// Keeps long queries on a replica, such as pg_dump's, from being cancelled when the primary vacuums rows that they need.
+		// pgha clears the feedback of an unreachable replica.
 		"hot_standby_feedback": "on",
-		// An old primary that comes back finds its slot a moment later.
+		// The slot of a rejoining former primary appears a moment late.
 		"wal_retrieve_retry_interval": "500ms",
 
 		// A client or HAProxy that vanished must not hold locks for long.
 		"tcp_keepalives_idle":     seconds(t.replication),
 		"tcp_keepalives_interval": "2s",
 		"tcp_keepalives_count":    "2",
-		// Who is gone in the middle of a long statement is not noticed else.
+		// Detects a client that disconnects during a long statement.
 		"client_connection_check_interval": "10s",
-		// Any other would also end a client that lives and reads slowly. Those that are
-		// gone while something is on its way to them are found by pgha.
+		// A timeout would also disconnect live clients that read slowly. pgha itself detects dead clients with data in flight.
 		"tcp_user_timeout": "0",
 
 		"superuser_reserved_connections": "5",
@@ -77,7 +74,7 @@ func (c Config) defaultParameters() map[string]any {
 
 		"logging_collector": "on",
 		"log_directory":     filepath.Join(c.LogDir, "postgres"),
-		// One file a weekday, overwritten a week later.
+		// One file per weekday, overwritten a week later.
 		"log_filename":             "postgresql-%a.log",
 		"log_rotation_age":         "1d",
 		"log_rotation_size":        "0",

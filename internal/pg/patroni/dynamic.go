@@ -9,20 +9,18 @@ import (
 // promoted when replication is asynchronous.
 const MaxLagOnFailover = mib
 
-// archivingLag is MaxLagOnFailover while WAL is archived. Each archive_timeout moves the
-// position in the WAL by up to a file of 16 MB at once, and a replica that has not received
-// the rest of it yet lacks no commit, but would be refused for ever if the primary is lost
-// just then.
-const archivingLag = 32 * mib
+// maxLagWithArchiving replaces MaxLagOnFailover while WAL is archived. Each archive_timeout advances the WAL position by up to
+// one 16 MB segment at once. A replica that has not received this padding lacks no commit, but would never be promoted if the
+// primary failed at that moment.
+const maxLagWithArchiving = 32 * mib
 
 // BootstrapDynamic is the dynamic configuration of a new cluster. Patroni
 // writes it at its own bootstrap; for an adopted data directory it has to be
 // written before Patroni starts.
 func BootstrapDynamic(c Config) map[string]any { return bootstrapDCS(c) }
 
-// DesiredDynamic returns the settings in Patroni's config key that must stay as
-// pgha wants them: safety depends on some, and the slots follow the roster.
-// Everything else in that key is the operator's.
+// DesiredDynamic returns the settings that pgha enforces in Patroni's config key: safety depends on some, and the slots follow
+// the member list. The rest of the key belongs to the operator.
 func DesiredDynamic(c Config) map[string]any {
 	t := c.timers()
 	// A slot for each member, so that it outlives the member's key: otherwise the
@@ -30,7 +28,7 @@ func DesiredDynamic(c Config) map[string]any {
 	// its return. Patroni itself leaves out the slot of the node it runs on.
 	slots := map[string]any{}
 	for _, name := range c.Slots {
-		slots[name] = map[string]any{"type": "physical", SlotBy: slotBySetting}
+		slots[name] = map[string]any{"type": "physical", SlotOriginKey: slotOriginSetting}
 	}
 	for _, m := range c.Members {
 		slots[SlotName(m.Name)] = map[string]any{"type": "physical"}
@@ -53,10 +51,9 @@ func DesiredDynamic(c Config) map[string]any {
 	}
 }
 
-// DynamicPatch returns what must be patched into current, the config key's
-// value, to get DesiredDynamic; it is empty when nothing must. The slots of the
-// nodes in removed are taken out, and those that the settings have no more; slots
-// of unknown names are the operator's.
+// DynamicPatch returns the patch that brings current, the config key's value, in line with DesiredDynamic. It is empty if no
+// change is needed. It deletes the slots of the nodes in removed and slots dropped from the settings; unknown slots belong to the
+// operator.
 func DynamicPatch(current map[string]any, c Config, removed ...string) map[string]any {
 	patch := diff(current, DesiredDynamic(c))
 	merge(patch, SharedPatch(current, c.Postgres))
@@ -65,14 +62,14 @@ func DynamicPatch(current map[string]any, c Config, removed ...string) map[strin
 	merge(patch, strictPatch(current, c.Strict))
 	slots, _ := current["slots"].(map[string]any)
 	for name := range slots {
-		if by(slots, name) == slotBySetting && !slices.Contains(c.Slots, name) {
+		if slotOrigin(slots, name) == slotOriginSetting && !slices.Contains(c.Slots, name) {
 			removed = append(slices.Clone(removed), name)
 		}
 	}
 	for _, name := range removed {
 		slot := SlotName(name)
-		inRoster := slices.ContainsFunc(c.Members, func(m Member) bool { return SlotName(m.Name) == slot })
-		if _, ok := slots[slot]; !ok || inRoster {
+		isMember := slices.ContainsFunc(c.Members, func(m Member) bool { return SlotName(m.Name) == slot })
+		if _, ok := slots[slot]; !ok || isMember {
 			continue
 		}
 		sub, ok := patch["slots"].(map[string]any)
@@ -85,15 +82,15 @@ func DynamicPatch(current map[string]any, c Config, removed ...string) map[strin
 	return patch
 }
 
-// lagPatch has an asynchronous replica lack more while WAL is archived. A value that is
-// none of pgha's two is the operator's.
+// lagPatch raises the lag limit of asynchronous replicas while WAL is archived. A value other than pgha's two was set by the
+// operator and is kept.
 func lagPatch(current map[string]any, c Config) map[string]any {
 	want := MaxLagOnFailover
 	if c.Async && c.Archive != "" {
-		want = archivingLag
+		want = maxLagWithArchiving
 	}
 	have, _ := current["maximum_lag_on_failover"].(float64)
-	if have != MaxLagOnFailover && have != archivingLag || int(have) == want {
+	if have != MaxLagOnFailover && have != maxLagWithArchiving || int(have) == want {
 		return nil
 	}
 	return map[string]any{"maximum_lag_on_failover": want}
@@ -118,12 +115,12 @@ func diff(have, want map[string]any) map[string]any {
 	return out
 }
 
-// merge puts what is in from into to, level by level.
+// merge recursively merges its second argument into its first.
 func merge(to, from map[string]any) {
 	for k, v := range from {
 		sub, ok := v.(map[string]any)
-		have, both := to[k].(map[string]any)
-		if ok && both {
+		have, isMap := to[k].(map[string]any)
+		if ok && isMap {
 			merge(have, sub)
 			continue
 		}
@@ -131,14 +128,14 @@ func merge(to, from map[string]any) {
 	}
 }
 
-// bootstrapDCS is the config key's first value. It is used once.
+// bootstrapDCS returns the config key's initial value, which is applied only once.
 func bootstrapDCS(c Config) map[string]any {
 	dcs := DesiredDynamic(c)
 	dcs["maximum_lag_on_failover"] = mib
 	dcs["primary_start_timeout"] = 30
 	dcs["postgresql"].(map[string]any)["parameters"] = c.sharedSizing()
 	merge(dcs, strictPatch(dcs, c.Strict))
-	// As a patch would be: JSON's own merge, with what was there before.
+	// Apply the shared parameters as a patch, which also records their previous values.
 	if patch := SharedPatch(dcs, c.Postgres); patch != nil {
 		merge(dcs, patch)
 	}

@@ -8,19 +8,18 @@ import (
 	"testing"
 )
 
-// said answers every request with a status and a body.
-type said struct {
+type fixedResponse struct {
 	code int
 	body string
 }
 
-func (s said) RoundTrip(r *http.Request) (*http.Response, error) {
+func (s fixedResponse) RoundTrip(r *http.Request) (*http.Response, error) {
 	return &http.Response{StatusCode: s.code, Header: http.Header{}, Body: io.NopCloser(strings.NewReader(s.body)), Request: r}, nil
 }
 
-// FuzzAnswers: what a Patroni answers, here or on another host.
+// FuzzAnswers fuzzes the REST responses of a local or remote Patroni.
 func FuzzAnswers(f *testing.F) {
-	for _, s := range []said{
+	for _, s := range []fixedResponse{
 		{200, `{"state":"running","role":"primary","server_version":150004,"xlog":{"location":67108960},"timeline":3,"tags":{"nofailover":true},"dcs_last_seen":1767323045,"patroni":{"version":"4.1.0"},"replication":[{"usename":"replicator","sync_state":"sync"}]}`},
 		{503, `{"state":"stopped","role":"replica"}`},
 		{200, `{"members":[{"name":"n1","role":"leader","lag":"unknown","port":5432,"timeline":1},{"name":"n2","role":"sync_standby","lag":0}]}`},
@@ -31,24 +30,23 @@ func FuzzAnswers(f *testing.F) {
 	}
 	f.Fuzz(func(t *testing.T, code int, body string) {
 		c := NewClient("https://127.0.0.1:1", nil, "user", "password", "former")
-		c.http.Transport = said{code, body}
+		c.http.Transport = fixedResponse{code, body}
 		ok := code >= 200 && code <= 299
-		status := func(what string, err error) {
+		checkStatus := func(call string, err error) {
 			var s *StatusError
 			if !ok && (!errors.As(err, &s) || s.Code != code) && !errors.Is(err, ErrHung) && !errors.Is(err, ErrConflict) {
-				t.Errorf("%s: an answer of status %d gives %v", what, code, err)
+				t.Errorf("%s: an answer of status %d gives %v", call, code, err)
 			}
 		}
 		_, err := c.Status(t.Context())
-		status("status", err)
+		checkStatus("status", err)
 		_, err = c.Cluster(t.Context())
-		status("cluster", err)
-		status("liveness", c.Liveness(t.Context()))
-		status("patch", c.PatchConfig(t.Context(), map[string]any{"ttl": 60}))
+		checkStatus("cluster", err)
+		checkStatus("liveness", c.Liveness(t.Context()))
+		checkStatus("patch", c.PatchConfig(t.Context(), map[string]any{"ttl": 60}))
 	})
 }
 
-// FuzzParseView: Patroni's keys in etcd.
 func FuzzParseView(f *testing.F) {
 	for _, kv := range [][2]string{
 		{KeyInitialize, "7391234567890123456"}, {KeyLeader, "n1"}, {KeyConfig, `{"ttl":60,"slots":{"n1":{"type":"physical"}},"pause":true}`},
@@ -65,7 +63,7 @@ func FuzzParseView(f *testing.F) {
 		if v.ModRevisions[key] != 1 {
 			t.Errorf("the key %q was not seen", key)
 		}
-		// What is made of the cluster's configuration, which an operator may change.
+		// An operator can put arbitrary values into the dynamic configuration.
 		DynamicPatch(v.Config, cfg, "gone")
 	})
 }

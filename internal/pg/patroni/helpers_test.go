@@ -3,9 +3,9 @@ package patroni
 import "testing"
 
 const (
-	labScope = "lab-one"
-	labUser  = "pgha"
-	labPass  = `p"a'ss: #{on} \1`
+	testScope    = "lab-one"
+	testUser     = "pgha"
+	testPassword = `p"a'ss: #{on} \1`
 )
 
 func must(t *testing.T, err error) {

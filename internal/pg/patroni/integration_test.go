@@ -22,9 +22,9 @@ import (
 
 // TestSingleNode starts a cluster of one real Patroni with the rendered configuration.
 func TestSingleNode(t *testing.T) {
-	l := newLab(t)
-	m := l.member(t, "node-1", "127.0.0.1")
-	n := l.node(t, m, m)
+	l := newTestEnv(t)
+	m := l.newMember(t, "node-1", "127.0.0.1")
+	n := l.newNode(t, m, m)
 	n.testBootstrap(t)
 	n.testRoleSQL(t)
 }
@@ -32,15 +32,15 @@ func TestSingleNode(t *testing.T) {
 // testBootstrap starts the first node and checks its API, logins and data directory.
 func (n *node) testBootstrap(t *testing.T) {
 	t.Helper()
-	l := n.lab
-	n.write(t)
+	l := n.env
+	n.writeConfig(t)
 	must(t, Validate(t.Context(), l.bin, n.yaml))
 	if entries, err := os.ReadDir(filepath.Dir(n.conf.DataDir)); err != nil || len(entries) > 0 {
 		t.Fatalf("validation left %v in the data directory, error %v", entries, err)
 	}
 	n.start(t)
 	status := n.waitRole(t, RoleLeader)
-	if status.Scope != labScope || status.PatroniVersion != l.version.String() {
+	if status.Scope != testScope || status.PatroniVersion != l.version.String() {
 		t.Errorf("status is of %s, Patroni %s", status.Scope, status.PatroniVersion)
 	}
 	must(t, Validate(t.Context(), l.bin, n.yaml)) // with its ports in use
@@ -51,7 +51,7 @@ func (n *node) testBootstrap(t *testing.T) {
 	info, err := InspectDataDir(n.conf.DataDir)
 	must(t, err)
 	if info.State != DataDirValid || !info.Running || info.Major != l.pgMajor || info.SystemID != status.SystemID ||
-		info.CleanShutdown || info.Standby || !info.Config || info.UID != l.uid {
+		info.CleanShutdown || info.Standby || !info.HasConfig || info.UID != l.uid {
 		t.Errorf("InspectDataDir: %+v, want that of the running %s", info, status.SystemID)
 	}
 	if out, err := exec.Command(l.pgBin+"/pg_controldata", "-D", n.conf.DataDir).Output(); err != nil || !regexp.MustCompile(`checksum version: +[1-9]`).Match(out) {
@@ -62,14 +62,14 @@ func (n *node) testBootstrap(t *testing.T) {
 func (n *node) testRESTAuth(t *testing.T) {
 	t.Helper()
 	base := "https://" + hostPort(n.conf.Addr, n.conf.Ports.Patroni)
-	if _, err := NewClient(base, n.lab.ca.ClientTLS(t, ""), labUser, labPass).Status(t.Context()); err == nil {
+	if _, err := NewClient(base, n.env.ca.ClientTLS(t, ""), testUser, testPassword).Status(t.Context()); err == nil {
 		t.Error("the REST API answers without a client certificate")
 	}
 	if resp, err := http.Get("http" + strings.TrimPrefix(base, "https")); err == nil {
 		resp.Body.Close()
 		t.Error("the REST API answers without TLS")
 	}
-	err := NewClient(base, n.lab.ca.ClientTLS(t, n.lab.other), labUser, "wrong").Wake(t.Context())
+	err := NewClient(base, n.env.ca.ClientTLS(t, n.env.unprivilegedBundle), testUser, "wrong").Wake(t.Context())
 	var status *StatusError
 	if !errors.As(err, &status) || status.Code != http.StatusUnauthorized {
 		t.Errorf("a wrong password gives %v, want 401", err)
@@ -97,8 +97,8 @@ func (n *node) connect(t *testing.T, user, password, database string, tlsConfig 
 	return pgx.ConnectConfig(t.Context(), cfg)
 }
 
-// root logs in as the superuser over the socket, by the OS user alone.
-func (n *node) root(t *testing.T) *pgx.Conn {
+// connectSuperuser logs in over the socket with peer authentication.
+func (n *node) connectSuperuser(t *testing.T) *pgx.Conn {
 	t.Helper()
 	conn, err := pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=%s database=postgres", n.conf.SocketDir, n.conf.Ports.Postgres, Superuser))
 	must(t, err)
@@ -110,47 +110,47 @@ func (n *node) testLogins(t *testing.T) {
 	t.Helper()
 	for _, sql := range []string{
 		"CREATE ROLE app LOGIN PASSWORD 'secret'",
-		// What an operator must not be able to open by mistake.
+		// A password set by mistake must not enable password logins for these roles.
 		"ALTER ROLE postgres PASSWORD 'secret'", "ALTER ROLE replicator PASSWORD 'secret'",
 	} {
-		_, err := n.root(t).Exec(t.Context(), sql)
+		_, err := n.connectSuperuser(t).Exec(t.Context(), sql)
 		must(t, err)
 	}
-	none := n.lab.ca.ClientTLS(t, "")
-	patroni := n.lab.ca.ClientTLS(t, n.conf.Bundle)
-	admin := n.lab.ca.ClientTLS(t, n.lab.admin)
-	other := n.lab.ca.ClientTLS(t, n.lab.other)
+	noCert := n.env.ca.ClientTLS(t, "")
+	patroni := n.env.ca.ClientTLS(t, n.conf.Bundle)
+	admin := n.env.ca.ClientTLS(t, n.env.adminBundle)
+	other := n.env.ca.ClientTLS(t, n.env.unprivilegedBundle)
 	for _, tc := range []struct {
-		what, user, password, database string
+		name, user, password, database string
 		tls                            *tls.Config
 		replication                    bool
-		refusal                        string // empty: let in
+		wantErr                        string // empty if the login succeeds
 	}{
-		{"app by password", "app", "secret", "postgres", none, false, ""},
-		{"app with a wrong password", "app", "wrong", "postgres", none, false, "password authentication failed"},
+		{"app by password", "app", "secret", "postgres", noCert, false, ""},
+		{"app with a wrong password", "app", "wrong", "postgres", noCert, false, "password authentication failed"},
 		{"app in plain text", "app", "secret", "postgres", nil, false, "no encryption"},
 		{"superuser in plain text", "postgres", "secret", "postgres", nil, false, "no encryption"},
-		{"superuser by password", "postgres", "secret", "postgres", none, false, "client certificate"},
+		{"superuser by password", "postgres", "secret", "postgres", noCert, false, "client certificate"},
 		{"superuser by the admin's certificate", "postgres", "", "postgres", admin, false, ""},
 		{"superuser by Patroni's certificate", "postgres", "", "postgres", patroni, false, "authentication failed"},
 		{"replication by certificate", "replicator", "", "", patroni, true, ""},
 		{"replication by another's certificate", "replicator", "", "", other, true, "authentication failed"},
-		{"replication by password", "replicator", "secret", "", none, true, "client certificate"},
-		{"replication as app", "app", "secret", "", none, true, "no pg_hba.conf entry"},
+		{"replication by password", "replicator", "secret", "", noCert, true, "client certificate"},
+		{"replication as app", "app", "secret", "", noCert, true, "no pg_hba.conf entry"},
 		{"replicator into a database", "replicator", "secret", "postgres", patroni, false, "rejects connection"},
 		{"rewinder by certificate", "rewinder", "", "postgres", patroni, false, ""},
 		{"rewinder by the admin's certificate", "rewinder", "", "postgres", admin, false, "authentication failed"},
 	} {
-		t.Run(tc.what, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			conn, err := n.connect(t, tc.user, tc.password, tc.database, tc.tls, tc.replication)
 			if err == nil {
 				defer conn.Close(context.Background())
 			}
 			switch {
-			case tc.refusal == "" && err != nil:
+			case tc.wantErr == "" && err != nil:
 				t.Fatalf("refused: %v", err)
-			case tc.refusal != "" && (err == nil || !strings.Contains(err.Error(), tc.refusal)):
-				t.Fatalf("error %v, want one with %q", err, tc.refusal)
+			case tc.wantErr != "" && (err == nil || !strings.Contains(err.Error(), tc.wantErr)):
+				t.Fatalf("error %v, want one with %q", err, tc.wantErr)
 			case tc.replication && err == nil:
 				_, err := conn.Exec(t.Context(), "IDENTIFY_SYSTEM")
 				must(t, err)
@@ -159,34 +159,32 @@ func (n *node) testLogins(t *testing.T) {
 	}
 }
 
-// testEnvironment has PostgreSQL run programs: they find what they would on a Debian host,
-// and this server if they ask for none.
+// testEnvironment checks that programs run by PostgreSQL get the usual Debian environment and connect to this server by default.
 func (n *node) testEnvironment(t *testing.T) {
 	t.Helper()
-	own, err := user.LookupId(strconv.Itoa(n.lab.uid))
+	osUser, err := user.LookupId(strconv.Itoa(n.env.uid))
 	must(t, err)
 	const program = `echo "$HOME $ORACLE_HOME ${PGPORT-none}"; psql -XAtc "SHOW port" postgres`
-	conn := n.root(t)
+	conn := n.connectSuperuser(t)
 	_, err = conn.Exec(t.Context(), "CREATE TEMP TABLE said (line text); COPY said FROM PROGRAM '"+program+"'")
 	must(t, err)
-	var said string
-	must(t, conn.QueryRow(t.Context(), "SELECT string_agg(line, ' ') FROM said").Scan(&said))
-	if want := fmt.Sprintf("%s /opt/it's none %d", own.HomeDir, n.conf.Ports.Postgres); said != want {
-		t.Errorf("programs in PostgreSQL see %q, want %q", said, want)
+	var output string
+	must(t, conn.QueryRow(t.Context(), "SELECT string_agg(line, ' ') FROM said").Scan(&output))
+	if want := fmt.Sprintf("%s /opt/it's none %d", osUser.HomeDir, n.conf.Ports.Postgres); output != want {
+		t.Errorf("programs in PostgreSQL see %q, want %q", output, want)
 	}
 }
 
-// testRoleSQL runs the statements on a database that has the roles already, and
-// looks at what is left: no password. Each change by hand is found.
+// testRoleSQL checks that RoleSQL repairs existing roles and removes their passwords, and that RoleDriftSQL detects each manual change.
 func (n *node) testRoleSQL(t *testing.T) {
 	t.Helper()
-	conn := n.root(t)
+	conn := n.connectSuperuser(t)
 	drift := func() string {
 		var found string
 		must(t, conn.QueryRow(t.Context(), "SELECT coalesce(string_agg(w, '; '), '') FROM ("+RoleDriftSQL()+") AS v (w)").Scan(&found))
 		return found
 	}
-	// The password is of the test of who may log in.
+	// testLogins set the password.
 	if got := drift(); got != "replicator has a password; pgha_monitor does not exist" {
 		t.Errorf("after Patroni's bootstrap the query finds %q", got)
 	}
@@ -209,7 +207,7 @@ func (n *node) testRoleSQL(t *testing.T) {
 		{"REVOKE CONNECT ON DATABASE postgres FROM pgha_monitor", "pgha_monitor may not connect to the database postgres"},
 		{"REVOKE USAGE ON SCHEMA pg_catalog FROM PUBLIC, rewinder", "rewinder may not use the schema pg_catalog"},
 		{"REVOKE EXECUTE ON FUNCTION pg_is_in_recovery() FROM PUBLIC, rewinder", "rewinder may not call pg_catalog.pg_is_in_recovery()"},
-		// What hardening takes from everybody, pgha's roles keep.
+		// pgha's roles keep privileges that hardening revokes from PUBLIC.
 		{"REVOKE EXECUTE ON FUNCTION pg_current_wal_insert_lsn(), current_setting(text) FROM PUBLIC", ""},
 		{"ALTER ROLE pgha_monitor CREATEDB", "pgha_monitor has rights that it needs not"},
 		{"REVOKE pg_monitor FROM pgha_monitor", "pgha_monitor is no member of pg_monitor"},

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestInterpreterOfAProgramThatIsNoScript(t *testing.T) {
+func TestInterpreterRejectsBinary(t *testing.T) {
 	bin := filepath.Join(t.TempDir(), "patroni")
 	if err := os.WriteFile(bin, []byte("\x7fELF"), 0o755); err != nil {
 		t.Fatal(err)

@@ -12,9 +12,8 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// Launcher is a program in Python that starts Patroni. It takes the path of the
-// configuration file. Methods at fault in an older version are replaced, and it
-// refuses to start Patroni when it cannot prove that the replacements work.
+// Launcher returns the Python script that starts Patroni, given the path of the configuration file. The script patches faulty
+// methods of older versions and refuses to start Patroni unless it can verify the patches.
 func Launcher() []byte { return assets.PatroniLauncher }
 
 // launcherFiles returns the launcher and its modules, by file name.
@@ -42,9 +41,8 @@ func LauncherDigest() [sha256.Size]byte {
 	return sha256.Sum256(fmt.Appendf(nil, "%s", launcherFiles())) // fmt sorts the keys
 }
 
-// Hook is a program in Python that speaks to the daemon for Patroni. PROGRAM SOCKET
-// SECONDS promote exits 0 only when PostgreSQL may be promoted; with stop it exits
-// when PostgreSQL may be stopped, and in any case after SECONDS.
+// Hook returns the Python script through which Patroni calls the daemon. "PROGRAM SOCKET SECONDS promote" exits 0 only if
+// PostgreSQL may be promoted. With "stop", it exits when PostgreSQL may be stopped, or after SECONDS at the latest.
 func Hook() []byte { return assets.PatroniHook }
 
 // Interpreter returns the Python that runs patroniBin, and its arguments.

@@ -4,9 +4,9 @@ package patroni
 
 import "testing"
 
-// clockSet has a server run whose start was noted by a clock that has been set since, and
-// a Patroni that ran last an hour from now.
-const clockSet = `
+// clockStepScript simulates a server whose start time was recorded before a clock step, and a Patroni whose last loop is an hour
+// in the future.
+const clockStepScript = `
 import subprocess, time
 from patroni import __main__
 from patroni.postgresql import postmaster
@@ -36,6 +36,6 @@ Patroni().schedule_next_run()
 launcher.os.kill(pid, 9)
 `
 
-func TestLauncherBearsWithTheClock(t *testing.T) {
-	launch(t, clockSet, "\nreplaced: True\nof another directory: False\npauses for 5\n")
+func TestLauncherToleratesClockSteps(t *testing.T) {
+	runLauncherScript(t, clockStepScript, "\nreplaced: True\nof another directory: False\npauses for 5\n")
 }

@@ -7,7 +7,7 @@ import "testing"
 // Debian has no Patroni 4.1 yet, so the test sends that version's filters through the installed one.
 func TestLauncherCopiesFailoverSlots(t *testing.T) {
 	const flag = "(failover AND pg_catalog.current_setting('sync_replication_slots')::boolean)"
-	launch(t, `
+	runLauncherScript(t, `
 import contextlib
 from patroni.postgresql import Postgresql, slots
 class Cursor(list):

@@ -11,8 +11,7 @@ import (
 	"pgha/tests/cache"
 )
 
-// TestLauncherStarts starts each Patroni that Debian has. The launcher proves what it
-// replaces, and says nothing when all is as expected.
+// TestLauncherStarts starts each Patroni version that Debian ships. The launcher verifies its patches and is silent on success.
 func TestLauncherStarts(t *testing.T) {
 	installed, err := ModuleVersion()
 	must(t, err)
@@ -31,7 +30,7 @@ func TestLauncherStarts(t *testing.T) {
 				t.Fatalf("%v, and it complains: %s", err, &stderr)
 			}
 			v, err := ParseVersion(stdout.String())
-			if err != nil || v.Supported() != nil || modules == "" && v != installed || modules != "" && v.Major < 4 {
+			if err != nil || v.CheckSupported() != nil || modules == "" && v != installed || modules != "" && v.Major < 4 {
 				t.Errorf("it says %q, %v", &stdout, err)
 			}
 		})

@@ -61,7 +61,7 @@ case('interrupted', outcome='interrupted')
 `
 
 func TestLauncherKeepsDivergedData(t *testing.T) {
-	launch(t, divergedNode,
+	runLauncherScript(t, divergedNode,
 		"\nsynchronous: rewind data\n",
 		"\nasynchronous: data.aside\n",
 		"\nasynchronous, no commit lost: rewind data\n",
@@ -102,8 +102,8 @@ runner.call(hang + [top + '/data'])
 print(runner.last_error)
 `
 
-func TestLauncherEndsHungTransfers(t *testing.T) {
-	launch(t, hungTransfers, "\norphan -9 other None\n", "\nstatus: the last copy from the primary failed and is retried: error: True\n",
+func TestLauncherKillsHungTransfers(t *testing.T) {
+	runLauncherScript(t, hungTransfers, "\norphan -9 other None\n", "\nstatus: the last copy from the primary failed and is retried: error: True\n",
 		"\npg_rewind made no progress for 1 s\n")
 }
 
@@ -118,7 +118,7 @@ for step in (lambda: pgha_timeline.reserve(wal, 1, 6), lambda: pgha_timeline.rel
 `
 
 func TestLauncherSkipsTimelines(t *testing.T) {
-	launch(t, skippedTimelines, "\n[5, 4, 3, 2]\n[3, 2]\n")
+	runLauncherScript(t, skippedTimelines, "\n[5, 4, 3, 2]\n[3, 2]\n")
 }
 
 const rolledBackAfterFailover = `
@@ -135,5 +135,5 @@ for end in (400, 600):
 `
 
 func TestLauncherKeepsRolledBackWALAfterFailover(t *testing.T) {
-	launch(t, rolledBackAfterFailover, "\n400 standby\n", "\n600 crash recovery\n")
+	runLauncherScript(t, rolledBackAfterFailover, "\n400 standby\n", "\n600 crash recovery\n")
 }

@@ -28,6 +28,6 @@ print('end')
 `
 
 func TestLauncherOverridesApplicationDefaults(t *testing.T) {
-	launch(t, sessionOptions,
+	runLauncherScript(t, sessionOptions,
 		"\nconnect -c lock_timeout=0 -c a=1\n/bin/pg_rewind -c lock_timeout=0 -c b=2\n/bin/postgres None\nwrite\nreload\nend\n")
 }

@@ -4,8 +4,8 @@ package patroni
 
 import "testing"
 
-// dropSlots has Patroni put the slots of a server right, as a primary and as a replica.
-const dropSlots = `
+// dropSlotsScript makes Patroni reconcile the slots of a primary and of a replica.
+const dropSlotsScript = `
 import inspect
 from patroni.postgresql import slots as module
 args = [False] if 'paused' in inspect.signature(module.SlotsHandler._drop_incorrect_slots).parameters else []
@@ -40,8 +40,8 @@ for leads in (True, False):
     print('leads' if leads else 'follows', 'drops', *sorted(h.dropped), 'and wants', *sorted(slots))
 `
 
-// What clients made on the primary is theirs: Patroni drops none of it, and makes
-// nothing anew that they have dropped. On a replica it does as it always has.
+// On the primary, Patroni neither drops slots that clients created nor recreates slots that they dropped. Its behaviour on a
+// replica is unchanged.
 func TestLauncherKeepsClientsSlots(t *testing.T) {
-	launch(t, dropSlots, "\nleads drops and wants cdc declared n2\n", "\nfollows drops barman new other and wants cdc declared gone n2 other\n")
+	runLauncherScript(t, dropSlotsScript, "\nleads drops and wants cdc declared n2\n", "\nfollows drops barman new other and wants cdc declared gone n2 other\n")
 }

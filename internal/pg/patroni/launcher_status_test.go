@@ -4,8 +4,8 @@ package patroni
 
 import "testing"
 
-// statuses has a Patroni write its status, each time after it has read the one before.
-const statuses = `
+// statusWriteScript makes Patroni write its status, each time after reading the previous value.
+const statusWriteScript = `
 from patroni import dcs
 launcher.write_less()
 class Store:
@@ -24,6 +24,6 @@ for read, value in (({'optime': 1, 'slots': None}, {'optime': 1}), ({'optime': 1
     print('done')
 `
 
-func TestLauncherWritesOnlyWhatIsNew(t *testing.T) {
-	launch(t, statuses, "\ndone\nwrites {\"optime\":2}\ndone\nwrites {\"optime\":2,\"slots\":{\"a\":1}}\ndone\n")
+func TestLauncherSkipsUnchangedStatus(t *testing.T) {
+	runLauncherScript(t, statusWriteScript, "\ndone\nwrites {\"optime\":2}\ndone\nwrites {\"optime\":2,\"slots\":{\"a\":1}}\ndone\n")
 }

@@ -8,16 +8,16 @@ import (
 	"testing"
 )
 
-// load begins what is run with the launcher and the installed Patroni.
-const load = `
+// scriptPrelude imports the launcher. Test scripts use the installed Patroni.
+const scriptPrelude = `
 import sys
 sys.path.insert(0, sys.argv[1])
 sys.dont_write_bytecode = True
 import launcher
 `
 
-// drive asks the proof about the method as it came and as it is replaced.
-const drive = `
+// verifyPatchesScript runs the launcher's self-checks on the original and the patched methods.
+const verifyPatchesScript = `
 from patroni.dcs import etcd3
 try:
     launcher.prove(etcd3)
@@ -48,15 +48,15 @@ with open(sys.argv[1] + '/own.conf', 'w') as f:
 print('of others:', launcher.written_standby_names(sys.argv[1] + '/own.conf'), launcher.written_standby_names('/nowhere'))
 `
 
-// rules tells of which versions what is replaced.
-const rules = `
+// patchedVersionsScript prints which patches apply to which versions.
+const patchedVersionsScript = `
 for text in ('3.0.2', '3.0.3', '3.1.1', '3.1.2', '4.0.0'):
     v = launcher.version_of(text)
     print(text, v < launcher.FIXED_IN, v < launcher.STANDBYS_FIXED_IN)
 `
 
-// hurry asks for what every version loses less time with.
-const hurry = `
+// latencyScript exercises the patches that shorten delays in every version.
+const latencyScript = `
 import socket
 launcher.look_sooner()
 from patroni import ha
@@ -93,8 +93,8 @@ with socket.socket() as s:
 print('api:', api.RestApiHandler.disable_nagle_algorithm)
 `
 
-// launch runs a program after load, and looks for words in what it says.
-func launch(t *testing.T, program string, words ...string) {
+// runLauncherScript runs program after scriptPrelude and checks that it prints each string in wantOutput.
+func runLauncherScript(t *testing.T, program string, wantOutput ...string) {
 	t.Helper()
 	dir := t.TempDir()
 	if err := WriteLauncher(dir); err != nil {
@@ -104,18 +104,18 @@ func launch(t *testing.T, program string, words ...string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, err := exec.Command(python, append(args, "-c", load+program, dir)...).CombinedOutput()
+	out, err := exec.Command(python, append(args, "-c", scriptPrelude+program, dir)...).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
-	for _, want := range words {
+	for _, want := range wantOutput {
 		if !strings.Contains("\n"+string(out), want) {
 			t.Errorf("the launcher said %q, want %q in it", out, want)
 		}
 	}
 }
 
-func TestLauncherProvesTheReplacement(t *testing.T) {
+func TestLauncherVerifiesPatches(t *testing.T) {
 	v, err := InstalledVersion(t.Context(), "/usr/bin/patroni")
 	if err != nil {
 		t.Fatal(err)
@@ -124,16 +124,16 @@ func TestLauncherProvesTheReplacement(t *testing.T) {
 		t.Logf("Patroni %s keeps its leader key by itself", v)
 		return
 	}
-	launch(t, drive, "\nas it came: refused with 70", "\nreplaced: safe", "\nstops:\nasked\nprepared\n",
+	runLauncherScript(t, verifyPatchesScript, "\nas it came: refused with 70", "\nreplaced: safe", "\nstops:\nasked\nprepared\n",
 		"\nstandbys, as it came: refused with 70", "\nstandbys, replaced: safe", "\nof others: None None")
 }
 
-func TestLauncherKnowsWhichVersions(t *testing.T) {
-	launch(t, rules, "\n3.0.2 True True\n3.0.3 False True\n3.1.1 False True\n3.1.2 False False\n4.0.0 False False\n")
+func TestLauncherSelectsPatchesByVersion(t *testing.T) {
+	runLauncherScript(t, patchedVersionsScript, "\n3.0.2 True True\n3.0.3 False True\n3.1.1 False True\n3.1.2 False False\n4.0.0 False False\n")
 }
 
-// starts has Patroni start a program in PostgreSQL's place, and one that is not there.
-const starts = `
+// startPostgresScript makes Patroni start a missing and a fake postgres binary.
+const startPostgresScript = `
 from patroni.postgresql import postmaster
 launcher.start_sooner()
 print(postmaster.pg_ctl_start.__name__)
@@ -148,11 +148,11 @@ server.kill()
 `
 
 func TestLauncherStartsPostgres(t *testing.T) {
-	launch(t, starts, "start_postmaster\n", "pgha: cannot start ", "none: None\n", "its own: True True\n")
+	runLauncherScript(t, startPostgresScript, "start_postmaster\n", "pgha: cannot start ", "none: None\n", "its own: True True\n")
 }
 
-func TestLauncherLosesNoTime(t *testing.T) {
-	launch(t, hurry, "\nslept 0.5\nslept 7\nof the clock\nslept 0.1\nhanded over at 7\n", "\netcd: 1 1\napi: True\n")
+func TestLauncherReducesLatency(t *testing.T) {
+	runLauncherScript(t, latencyScript, "\nslept 0.5\nslept 7\nof the clock\nslept 0.1\nhanded over at 7\n", "\netcd: 1 1\napi: True\n")
 }
 
 func TestLauncherNeedsItsModulesOnlyUnderPgha(t *testing.T) {

@@ -7,21 +7,20 @@ import (
 	"strings"
 )
 
-// logLine is Patroni's own format: time, level, message.
-var logLine = regexp.MustCompile(`^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ ([A-Z]+): (.*)$`)
+// logLinePattern matches Patroni's log format: time, level, message.
+var logLinePattern = regexp.MustCompile(`^\d{4}-\d\d-\d\d \d\d:\d\d:\d\d,\d+ ([A-Z]+): (.*)$`)
 
 const traceback = "Traceback (most recent call last):"
 
-// chained lines stand between the tracebacks of exceptions that led to each
-// other.
-var chained = []string{
+// exceptionChainLines separate the tracebacks of chained exceptions.
+var exceptionChainLines = []string{
 	"During handling of the above exception, another exception occurred:",
 	"The above exception was the direct cause of the following exception:",
 }
 
-// routine are messages of Patroni's loop while nothing changes, and the small steps
-// of a change that it tells in one line besides. Its own file has them.
-var routine = []string{
+// routineMessages are prefixes of messages from Patroni's idle loop, and of minor steps of a change that Patroni also summarises
+// in one line. They remain in Patroni's own log file.
+var routineMessages = []string{
 	"no action.", "Lock owner: ", "bootstrap in progress", "manual failover: demote in progress", "server signaled",
 	"Got response from ", "Local timeline=", "primary_timeline=", "primary: history=", "cleared rewind state", "updated leader lock during promote",
 	"closed patroni connection", "establishing a new patroni connection", "postmaster pid=", "Selected new etcd server ",
@@ -29,14 +28,13 @@ var routine = []string{
 }
 
 var (
-	// steps are lines of the programs that Patroni runs: pg_isready's answers, what
-	// initdb has got done, and PostgreSQL's first words before it logs to its file.
-	steps = regexp.MustCompile(` \.\.\. \S+ *$|:\d+ - (no response|rejecting connections|accepting connections) *$|^server signaled *$|\] (LOG|HINT):  `)
-	// failures are those that say what has gone wrong.
-	failures = regexp.MustCompile(`^(pg_\w+|initdb): error: |\] (FATAL|PANIC):  `)
-	// hungUp are the exceptions of a server whose client has closed the connection, as
-	// health checks do once they know enough.
-	hungUp = regexp.MustCompile(`^(ssl\.SSLEOFError|ssl\.SSLZeroReturnError|ConnectionResetError|BrokenPipeError)\b`)
+	// progressPattern matches routine output of Patroni's subprocesses: pg_isready results, initdb progress, and PostgreSQL's
+	// messages before it switches to its log file.
+	progressPattern = regexp.MustCompile(` \.\.\. \S+ *$|:\d+ - (no response|rejecting connections|accepting connections) *$|^server signaled *$|\] (LOG|HINT):  `)
+	// failurePattern matches their error messages.
+	failurePattern = regexp.MustCompile(`^(pg_\w+|initdb): error: |\] (FATAL|PANIC):  `)
+	// disconnectPattern matches the exceptions raised when a client closes its connection early, as health checks do.
+	disconnectPattern = regexp.MustCompile(`^(ssl\.SSLEOFError|ssl\.SSLZeroReturnError|ConnectionResetError|BrokenPipeError)\b`)
 )
 
 const (
@@ -44,25 +42,25 @@ const (
 	threadFailed  = "Exception in thread "
 )
 
-func indented(line string) bool { return strings.HasPrefix(line, " ") || strings.HasPrefix(line, "\t") }
+func isIndented(line string) bool {
+	return strings.HasPrefix(line, " ") || strings.HasPrefix(line, "\t")
+}
 
-// ContinuesLog says whether a line of Patroni's log belongs to those before it:
-// Python writes a traceback below the message that it is of.
-func ContinuesLog(lines []string, line string) bool {
+// IsLogContinuation reports whether line continues the log record in lines. Python writes a traceback below its message.
+func IsLogContinuation(lines []string, line string) bool {
 	last := lines[len(lines)-1]
 	if line == traceback {
-		return logLine.MatchString(last) || slices.Contains(chained, last) || strings.HasPrefix(last, threadFailed)
+		return logLinePattern.MatchString(last) || slices.Contains(exceptionChainLines, last) || strings.HasPrefix(last, threadFailed)
 	}
 	if lines[0] != traceback && !strings.HasSuffix(lines[0], " "+traceback) && !slices.Contains(lines, traceback) {
 		return false
 	}
-	// Below the calls, which Python indents by spaces, stands the exception.
-	return indented(line) || slices.Contains(chained, line) || strings.HasPrefix(last, " ") && !logLine.MatchString(line)
+	// The exception follows the stack frames, which Python indents with spaces.
+	return isIndented(line) || slices.Contains(exceptionChainLines, line) || strings.HasPrefix(last, " ") && !logLinePattern.MatchString(line)
 }
 
-// ParseLogLine splits a line of Patroni's log into its level and message. Of one
-// with a traceback, the message ends with the exception. Other lines, such as
-// those of pg_basebackup, are taken as information.
+// ParseLogLine splits a record of Patroni's log into its level and message. If the record has a traceback, the exception is
+// appended to the message. Other output, such as pg_basebackup's, defaults to the info level.
 func ParseLogLine(record string) (slog.Level, string) {
 	line, trace, _ := strings.Cut(record, "\n")
 	level, msg := parseLogLine(line)
@@ -70,38 +68,38 @@ func ParseLogLine(record string) (slog.Level, string) {
 		return level, msg
 	}
 	if line == traceback {
-		level = slog.LevelError // nobody has caught it
+		level = slog.LevelError // uncaught exception
 	}
 	exception := ""
 	for _, l := range strings.Split(trace, "\n") {
-		if !indented(l) && l != traceback && !slices.Contains(chained, l) {
+		if !isIndented(l) && l != traceback && !slices.Contains(exceptionChainLines, l) {
 			exception = l
 		}
 	}
 	if strings.HasPrefix(msg, threadFailed) {
 		level = slog.LevelError
 	}
-	if hungUp.MatchString(exception) && (msg == traceback || strings.HasPrefix(msg, threadFailed)) {
+	if disconnectPattern.MatchString(exception) && (msg == traceback || strings.HasPrefix(msg, threadFailed)) {
 		level = slog.LevelDebug
 	}
 	return level, strings.TrimPrefix(strings.TrimPrefix(strings.TrimSuffix(msg, ":")+": "+exception, strings.TrimSuffix(traceback, ":")), ": ")
 }
 
 func parseLogLine(line string) (slog.Level, string) {
-	m := logLine.FindStringSubmatch(line)
+	m := logLinePattern.FindStringSubmatch(line)
 	if m == nil {
 		level := slog.LevelInfo
 		switch {
-		case failures.MatchString(line):
+		case failurePattern.MatchString(line):
 			level = slog.LevelError
-		case steps.MatchString(line):
+		case progressPattern.MatchString(line):
 			level = slog.LevelDebug
 		}
 		return level, strings.TrimRight(line, " \r")
 	}
-	if m[1] == "INFO" && slices.ContainsFunc(routine, func(p string) bool { return strings.HasPrefix(m[2], p) }) ||
+	if m[1] == "INFO" && slices.ContainsFunc(routineMessages, func(p string) bool { return strings.HasPrefix(m[2], p) }) ||
 		m[1] == "INFO" && (strings.HasPrefix(m[2], "pre_promote script") || strings.HasPrefix(m[2], "before_stop script")) && strings.HasSuffix(strings.TrimSpace(m[2]), "exited with 0") ||
-		m[1] == "WARNING" && strings.HasPrefix(m[2], requestFailed) { // the exception follows, and tells how bad it is
+		m[1] == "WARNING" && strings.HasPrefix(m[2], requestFailed) { // the exception that follows sets the severity
 		return slog.LevelDebug, m[2]
 	}
 	switch m[1] {

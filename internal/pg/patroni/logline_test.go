@@ -31,7 +31,7 @@ func TestParseLogLine(t *testing.T) {
 	}
 }
 
-// What Patroni writes, and what is left of it.
+// patroniLog is sample output with tracebacks.
 const patroniLog = `2026-11-23 15:24:36,891 INFO: Lock owner: n1; I am n1
 /run/pgha/postgres:5442 - no response
 2026-11-23 15:24:36,891 WARNING: Exception happened during processing of request from 10.123.0.12:57052
@@ -72,9 +72,9 @@ Traceback (most recent call last):
 MemoryError
 2026-11-23 15:24:38,891 INFO: the end`
 
-func TestLogOfTracebacks(t *testing.T) {
+func TestParseLogTracebacks(t *testing.T) {
 	var record, got []string
-	tell := func() {
+	flush := func() {
 		if len(record) > 0 {
 			level, msg := ParseLogLine(strings.Join(record, "\n"))
 			got = append(got, level.String()+" "+msg)
@@ -82,12 +82,12 @@ func TestLogOfTracebacks(t *testing.T) {
 		record = nil
 	}
 	for _, line := range strings.Split(patroniLog, "\n") {
-		if len(record) == 0 || !ContinuesLog(record, line) {
-			tell()
+		if len(record) == 0 || !IsLogContinuation(record, line) {
+			flush()
 		}
 		record = append(record, line)
 	}
-	tell()
+	flush()
 	want := []string{
 		"DEBUG Lock owner: n1; I am n1",
 		"DEBUG /run/pgha/postgres:5442 - no response",

@@ -7,7 +7,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestOverridesAreTakenBack(t *testing.T) {
+func TestOverridesAreReverted(t *testing.T) {
 	c := sampleConfig()
 	current := BootstrapDynamic(c)
 	if patch := DynamicPatch(current, c); len(patch) > 0 {
@@ -21,7 +21,7 @@ func TestOverridesAreTakenBack(t *testing.T) {
 	}
 }
 
-// TestLagOnFailover: what the operator has chosen stays.
+// TestLagOnFailover also checks that an operator's value is preserved.
 func TestLagOnFailover(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
@@ -47,8 +47,7 @@ func TestLagOnFailover(t *testing.T) {
 	}
 }
 
-// TestIdleSlots: a slot is not given up for the time that its node is away.
-func TestIdleSlots(t *testing.T) {
+func TestIdleSlotsNeverExpire(t *testing.T) {
 	for major, want := range map[int]bool{17: false, 18: true} {
 		c := sampleConfig()
 		c.PGMajor = major

@@ -7,13 +7,13 @@ import (
 	"strings"
 )
 
-// Origin says where the value of a parameter comes from.
+// Origin is the source of a parameter's value.
 type Origin string
 
-// The origins, the weakest first.
+// The origins, in increasing order of precedence.
 const (
-	OriginDefault Origin = "default" // pgha's own, the same everywhere
-	OriginSized   Origin = "sized"   // follows from the host's size, or from the profile
+	OriginDefault Origin = "default" // pgha's default for all nodes
+	OriginSized   Origin = "sized"   // derived from the host's size or the profile
 	OriginCluster Origin = "cluster" // the operator's, for all nodes
 	OriginNode    Origin = "node"    // the operator's, for one node
 )
@@ -26,22 +26,21 @@ type Parameter struct {
 	Owned  bool   `json:"owned,omitempty"` // the operator cannot set it
 }
 
-// ArchiveNothing is the archive_command of a cluster without backups: PostgreSQL takes its
-// WAL for archived, and removes it when it needs it no more.
-const ArchiveNothing = "/bin/true"
+// NoopArchiveCommand is the archive_command of a cluster without backups: PostgreSQL treats its WAL as archived and removes it
+// when no longer needed.
+const NoopArchiveCommand = "/bin/true"
 
-// ArchiveTimeout is for how long a commit may be on the nodes alone, where there are
-// backups.
+// ArchiveTimeout is how long a commit may remain unarchived when backups are enabled.
 const ArchiveTimeout = "60s"
 
-// CronWorkers has pg_cron run its jobs inside of PostgreSQL.
+// CronWorkers is the parameter that makes pg_cron run jobs in background workers.
 const CronWorkers = "cron.use_background_workers"
 
-// WantsCronWorkers says whether settings preload pg_cron and leave open how its jobs run.
-// By default it would log in for each by localhost, where PostgreSQL does not listen.
-func WantsCronWorkers(set map[string]string) bool {
+// NeedsCronWorkers reports whether settings preload pg_cron without configuring how its jobs run. By default each job connects to
+// localhost, where PostgreSQL does not listen.
+func NeedsCronWorkers(settings map[string]string) bool {
 	preloaded := false
-	for name, value := range set {
+	for name, value := range settings {
 		switch strings.ToLower(name) {
 		case "shared_preload_libraries":
 			preloaded = strings.Contains(value, "pg_cron")
@@ -52,9 +51,8 @@ func WantsCronWorkers(set map[string]string) bool {
 	return preloaded
 }
 
-// Parameters returns what pgha sets on this node, in the order of names: those in
-// the node's own file, and those shared ones that it keeps in Patroni's config
-// key.
+// Parameters returns the parameters that pgha sets on this node, sorted by name. It includes the shared parameters that pgha
+// maintains in Patroni's config key.
 func (c Config) Parameters() []Parameter {
 	base, sized := c.defaultParameters(), c.localSizing()
 	maps.Copy(base, safetyParameters())
@@ -69,7 +67,7 @@ func (c Config) Parameters() []Parameter {
 		origin[name] = OriginSized
 	}
 	maps.Copy(base, sized)
-	if WantsCronWorkers(c.Postgres) {
+	if NeedsCronWorkers(c.Postgres) {
 		base[CronWorkers], origin[CronWorkers] = "on", OriginDefault
 	}
 	for _, l := range []struct {
@@ -77,13 +75,13 @@ func (c Config) Parameters() []Parameter {
 		origin Origin
 	}{{c.Postgres, OriginCluster}, {c.NodePostgres, OriginNode}} {
 		for name, value := range l.set {
-			if _, owned := Owned(name); owned || IsShared(name) && l.origin == OriginNode {
-				continue // refused where it is set; never let it through
+			if _, reserved := ReservedReason(name); reserved || IsShared(name) && l.origin == OriginNode {
+				continue // already rejected on input; never apply it
 			}
-			// A name is the same in any case to PostgreSQL, and only one may stand.
-			for have := range base {
-				if have != name && strings.EqualFold(have, name) {
-					delete(base, have)
+			// Parameter names are case-insensitive, so keep only one spelling.
+			for existing := range base {
+				if existing != name && strings.EqualFold(existing, name) {
+					delete(base, existing)
 				}
 			}
 			base[name], origin[name] = value, l.origin
@@ -91,32 +89,31 @@ func (c Config) Parameters() []Parameter {
 	}
 	if c.Archive != "" {
 		set := func(name, value string) {
-			maps.DeleteFunc(base, func(have string, _ any) bool { return strings.EqualFold(have, name) })
+			maps.DeleteFunc(base, func(existing string, _ any) bool { return strings.EqualFold(existing, name) })
 			base[name], origin[name] = value, OriginDefault
 		}
 		always := false
-		for have, value := range base {
-			always = always || strings.EqualFold(have, "archive_mode") && strings.EqualFold(fmt.Sprint(value), "always")
+		for existing, value := range base {
+			always = always || strings.EqualFold(existing, "archive_mode") && strings.EqualFold(fmt.Sprint(value), "always")
 		}
 		if !always {
 			set("archive_mode", "on")
 		}
 		set("archive_command", c.Archive)
-		// At most a minute is lost with all data nodes.
+		// If all data nodes are lost, at most a minute of commits is lost.
 		set("archive_timeout", ArchiveTimeout)
 	}
 	out := make([]Parameter, 0, len(base))
 	for _, name := range slices.Sorted(maps.Keys(base)) {
-		_, owned := Owned(name)
-		out = append(out, Parameter{Name: name, Value: fmt.Sprint(base[name]), Origin: origin[name], Owned: owned})
+		_, reserved := ReservedReason(name)
+		out = append(out, Parameter{Name: name, Value: fmt.Sprint(base[name]), Origin: origin[name], Owned: reserved})
 	}
 	return out
 }
 
-// parameters are PostgreSQL's settings in the node's file. They go before those
-// in the config key, but for the shared ones, which Patroni takes from there
-// alone.
-func (c Config) parameters() map[string]any {
+// localParameters returns the PostgreSQL settings for the node's own file, which override the config key. It omits shared
+// parameters, which Patroni reads only from that key.
+func (c Config) localParameters() map[string]any {
 	out := map[string]any{}
 	for _, p := range c.Parameters() {
 		if !IsShared(p.Name) {
@@ -126,10 +123,9 @@ func (c Config) parameters() map[string]any {
 	return out
 }
 
-// sharedMinimum holds the parameters that Patroni gives to PostgreSQL on its
-// command line, from the config key alone and thus the same on all nodes, and
-// which an operator may set. Patroni ignores a value below its minimum, without
-// a word; the unit is the parameter's own (MB for wal_keep_size).
+// sharedMinimum maps each shared parameter that an operator may set to its minimum, in the parameter's unit (MB for
+// wal_keep_size). Patroni reads these only from the config key and passes them on PostgreSQL's command line, so they are equal on
+// all nodes. It silently ignores a value below its minimum.
 var sharedMinimum = map[string]int{
 	"max_connections":           25,
 	"max_wal_senders":           5, // two for each standby, and a base backup
@@ -142,33 +138,31 @@ var sharedMinimum = map[string]int{
 	"wal_level":                 0,
 }
 
-// IsShared says whether a parameter has one value for all nodes.
+// IsShared reports whether a parameter has one value for all nodes.
 func IsShared(name string) bool {
 	_, ok := sharedMinimum[strings.ToLower(name)]
 	return ok
 }
 
-// Adjustable says whether a parameter is one that pgha sets to a value of its own
-// unless the operator has chosen another.
-func Adjustable(name string) bool {
+// IsAdjustable reports whether pgha gives a parameter a default that the operator may override.
+func IsAdjustable(name string) bool {
 	name = strings.ToLower(name)
-	if _, is := Owned(name); is {
+	if _, reserved := ReservedReason(name); reserved {
 		return false
 	}
 	c := Config{}
-	_, taste := c.defaultParameters()[name]
+	_, hasDefault := c.defaultParameters()[name]
 	_, safety := safetyParameters()[name]
 	_, sized := c.localSizing()[name]
 	_, shared := sharedMinimum[name]
-	return taste || safety || sized || shared
+	return hasDefault || safety || sized || shared
 }
 
-// CheckShared says what is wrong with the value of a shared parameter: Patroni
-// reads it too, and more strictly than PostgreSQL. base is the value in the
-// parameter's own unit, as PostgreSQL shows it in pg_settings.
+// CheckShared validates the value of a shared parameter, which Patroni parses more strictly than PostgreSQL. base is the value in
+// the parameter's unit, as shown in pg_settings.
 func CheckShared(name, value, base string) error {
 	name = strings.ToLower(name)
-	least, ok := sharedMinimum[name]
+	minimum, ok := sharedMinimum[name]
 	if !ok {
 		return nil
 	}
@@ -190,15 +184,15 @@ func CheckShared(name, value, base string) error {
 	if _, err := fmt.Sscan(base, &n); err != nil {
 		return fmt.Errorf("%s is %q, which is not a number", name, base)
 	}
-	if n < least {
-		return fmt.Errorf("%s is %s: the cluster needs %d at least", name, value, least)
+	if n < minimum {
+		return fmt.Errorf("%s is %s: the cluster needs %d at least", name, value, minimum)
 	}
 	return nil
 }
 
-// MustNotShrink says whether a standby cannot run with less of this parameter
-// than its primary had: a lower value is taken by the primary first.
-func MustNotShrink(name string) bool {
+// StandbyNeedsAtLeastPrimary reports whether a standby cannot run with a lower value of this parameter than its primary had. A
+// decrease must be applied to the primary first.
+func StandbyNeedsAtLeastPrimary(name string) bool {
 	switch strings.ToLower(name) {
 	case "max_connections", "max_wal_senders", "max_worker_processes", "max_locks_per_transaction", "max_prepared_transactions":
 		return true
@@ -206,52 +200,51 @@ func MustNotShrink(name string) bool {
 	return false
 }
 
-// Reasons for which a parameter is pgha's.
+// Reasons why pgha reserves a parameter.
 const (
-	ownsAddress  = "pgha sets where PostgreSQL listens: the gate, HAProxy and Patroni rely on it"
-	ownsTLS      = "the certificates and the TLS of PostgreSQL are pgha's"
-	ownsFiles    = "pgha and Patroni set where PostgreSQL's files are"
-	ownsHBA      = "pg_hba.conf is pgha's: add rules with pgha config set hba+=..."
-	ownsFailover = "replication and failover rely on it, and Patroni sets it"
-	ownsLog      = "pgha logs reads PostgreSQL's log files where and as pgha has them written"
-	ownsLogMode  = "the log may hold data: a log agent gets to read it as pgha help watch says"
-	ownsProfile  = "it moves with the timers of the whole cluster: pgha config set profile=..."
-	ownsSafety   = "without it a crash loses or damages data"
+	reasonAddress  = "pgha sets where PostgreSQL listens: the gate, HAProxy and Patroni rely on it"
+	reasonTLS      = "the certificates and the TLS of PostgreSQL are pgha's"
+	reasonFiles    = "pgha and Patroni set where PostgreSQL's files are"
+	reasonHBA      = "pg_hba.conf is pgha's: add rules with pgha config set hba+=..."
+	reasonFailover = "replication and failover rely on it, and Patroni sets it"
+	reasonLog      = "pgha logs reads PostgreSQL's log files where and as pgha has them written"
+	reasonLogMode  = "the log may hold data: a log agent gets to read it as pgha help watch says"
+	reasonProfile  = "it moves with the timers of the whole cluster: pgha config set profile=..."
+	reasonSafety   = "without it a crash loses or damages data"
 )
 
-var owned = map[string]string{
-	"listen_addresses": ownsAddress, "port": ownsAddress, "unix_socket_directories": ownsAddress,
-	"unix_socket_permissions": ownsAddress, "unix_socket_group": ownsAddress, "bonjour": ownsAddress,
-	"data_directory": ownsFiles, "config_file": ownsFiles, "external_pid_file": ownsFiles,
-	"hba_file": ownsHBA, "ident_file": ownsFiles, "cluster_name": ownsFailover,
-	"hot_standby": ownsFailover, "wal_log_hints": ownsFailover,
-	"synchronous_standby_names": ownsFailover, "primary_conninfo": ownsFailover, "primary_slot_name": ownsFailover,
-	"restart_after_crash": ownsFailover, "restore_command": ownsFailover, "promote_trigger_file": ownsFailover, "synchronized_standby_slots": ownsFailover,
-	"idle_replication_slot_timeout": ownsFailover,
-	"wal_sender_timeout":            ownsProfile, "wal_receiver_timeout": ownsProfile, "wal_receiver_status_interval": ownsProfile,
-	"logging_collector": ownsLog, "log_destination": ownsLog, "log_directory": ownsLog, "log_filename": ownsLog, "log_file_mode": ownsLogMode,
-	"log_rotation_age": ownsLog, "log_rotation_size": ownsLog, "log_truncate_on_rotation": ownsLog, "log_timezone": ownsLog,
+var reservedReasons = map[string]string{
+	"listen_addresses": reasonAddress, "port": reasonAddress, "unix_socket_directories": reasonAddress,
+	"unix_socket_permissions": reasonAddress, "unix_socket_group": reasonAddress, "bonjour": reasonAddress,
+	"data_directory": reasonFiles, "config_file": reasonFiles, "external_pid_file": reasonFiles,
+	"hba_file": reasonHBA, "ident_file": reasonFiles, "cluster_name": reasonFailover,
+	"hot_standby": reasonFailover, "wal_log_hints": reasonFailover,
+	"synchronous_standby_names": reasonFailover, "primary_conninfo": reasonFailover, "primary_slot_name": reasonFailover,
+	"restart_after_crash": reasonFailover, "restore_command": reasonFailover, "promote_trigger_file": reasonFailover, "synchronized_standby_slots": reasonFailover,
+	"idle_replication_slot_timeout": reasonFailover,
+	"wal_sender_timeout":            reasonProfile, "wal_receiver_timeout": reasonProfile, "wal_receiver_status_interval": reasonProfile,
+	"logging_collector": reasonLog, "log_destination": reasonLog, "log_directory": reasonLog, "log_filename": reasonLog, "log_file_mode": reasonLogMode,
+	"log_rotation_age": reasonLog, "log_rotation_size": reasonLog, "log_truncate_on_rotation": reasonLog, "log_timezone": reasonLog,
 	"password_encryption": "clients log in with scram-sha-256 alone",
-	"fsync":               ownsSafety, "full_page_writes": ownsSafety, "zero_damaged_pages": ownsSafety, "ignore_invalid_pages": ownsSafety,
+	"fsync":               reasonSafety, "full_page_writes": reasonSafety, "zero_damaged_pages": reasonSafety, "ignore_invalid_pages": reasonSafety,
 }
 
-// Owned says whether a parameter is pgha's own, and why.
-func Owned(name string) (reason string, is bool) {
+// ReservedReason reports whether only pgha may set a parameter, and why.
+func ReservedReason(name string) (reason string, reserved bool) {
 	name = strings.ToLower(name)
 	switch {
 	case strings.HasPrefix(name, "ssl"):
-		return ownsTLS, true
+		return reasonTLS, true
 	case strings.HasPrefix(name, "recovery_") && name != "recovery_init_sync_method" && name != "recovery_prefetch", strings.HasPrefix(name, "archive_cleanup"):
-		return ownsFailover, true
+		return reasonFailover, true
 	}
-	reason, is = owned[name]
-	return reason, is
+	reason, reserved = reservedReasons[name]
+	return reason, reserved
 }
 
-// CheckParameter says why the operator may not set a parameter to a value,
-// whatever PostgreSQL thinks of it.
+// CheckParameter returns an error if pgha forbids the operator this setting, even if PostgreSQL would accept it.
 func CheckParameter(name, value string) error {
-	if reason, is := Owned(name); is {
+	if reason, reserved := ReservedReason(name); reserved {
 		return fmt.Errorf("%s cannot be set: %s", strings.ToLower(name), reason)
 	}
 	if strings.EqualFold(name, "wal_level") && value != "replica" && value != "logical" {
@@ -263,10 +256,10 @@ func CheckParameter(name, value string) error {
 	return nil
 }
 
-// ConfLine is a parameter's line of postgresql.conf.
+// ConfLine formats a parameter as a line of postgresql.conf.
 func ConfLine(p Parameter) string { return p.Name + " = " + ConfQuote(p.Value) + "\n" }
 
-// ConfQuote writes a value as postgresql.conf wants it.
+// ConfQuote quotes a value for postgresql.conf.
 func ConfQuote(s string) string {
 	return "'" + strings.NewReplacer(`'`, `''`, `\`, `\\`, "\n", `\n`).Replace(s) + "'"
 }

@@ -49,8 +49,7 @@ func TestParseHBARule(t *testing.T) {
 	}
 }
 
-// An operator's rules stand behind the lines that the product's own roles need,
-// and before those for everyone.
+// An operator's rules follow the rules for pgha's roles and precede the catch-all rules.
 func TestHBARulesOrder(t *testing.T) {
 	c := sampleConfig()
 	c.HBA = []string{"hostssl all all all reject"}
@@ -60,8 +59,8 @@ func TestHBARulesOrder(t *testing.T) {
 		t.Fatalf("the rule is not there: %q", lines)
 	}
 	for i, line := range lines {
-		own := strings.Contains(line, ReplicationUser) || strings.Contains(line, RewindUser) || strings.Contains(line, " "+Superuser+" ")
-		if own != (i < at) && i != at {
+		internalRole := strings.Contains(line, ReplicationUser) || strings.Contains(line, RewindUser) || strings.Contains(line, " "+Superuser+" ")
+		if internalRole != (i < at) && i != at {
 			t.Errorf("line %d, %q, is on the wrong side of the operator's, %d", i, line, at)
 		}
 	}
@@ -73,7 +72,7 @@ func TestParameters(t *testing.T) {
 	c.NodePostgres = map[string]string{"work_mem": "12MB", "max_connections": "88", "listen_addresses": "*"}
 	got := map[string]Parameter{}
 	for _, p := range c.Parameters() {
-		if _, twice := got[strings.ToLower(p.Name)]; twice {
+		if _, duplicate := got[strings.ToLower(p.Name)]; duplicate {
 			t.Errorf("%s is there twice", p.Name)
 		}
 		got[strings.ToLower(p.Name)] = p
@@ -95,7 +94,7 @@ func TestParameters(t *testing.T) {
 			t.Errorf("%s was let through: %+v", name, p)
 		}
 	}
-	if _, ok := c.parameters()["max_connections"]; ok {
+	if _, ok := c.localParameters()["max_connections"]; ok {
 		t.Error("a shared parameter is in the node's file, where Patroni ignores it")
 	}
 }
@@ -120,8 +119,8 @@ func TestCronWorkers(t *testing.T) {
 	}
 }
 
-// The command of pgha's backups goes before an operator's, however that is spelt.
-func TestArchive(t *testing.T) {
+// pgha's archive_command overrides the operator's, in any letter case.
+func TestArchiveCommandPrecedence(t *testing.T) {
 	for mode, want := range map[string]string{"": "on", "off": "on", "on": "on", "always": "always"} {
 		c := Config{Archive: "ours %p", Postgres: map[string]string{"Archive_Command": "cp %p /x"}, NodePostgres: map[string]string{"archive_timeout": "1h"}}
 		if mode != "" {
@@ -165,7 +164,7 @@ func TestCheckParameter(t *testing.T) {
 	}
 }
 
-// Patroni ignores or chokes on what PostgreSQL would take.
+// Patroni ignores or fails on some values that PostgreSQL accepts.
 func TestCheckShared(t *testing.T) {
 	for _, c := range []struct{ name, value, base, want string }{
 		{"max_connections", "100", "100", ""},
@@ -187,8 +186,7 @@ func TestCheckShared(t *testing.T) {
 	}
 }
 
-// The shared parameters in Patroni's config key: each row is a step in the life of
-// a cluster, on the config key that the step before left.
+// Each step starts from the config key that the previous step left.
 func TestSharedParameters(t *testing.T) {
 	c := sampleConfig()
 	data, err := json.Marshal(bootstrapDCS(c))
@@ -199,13 +197,13 @@ func TestSharedParameters(t *testing.T) {
 	if err := json.Unmarshal(data, &config); err != nil {
 		t.Fatal(err)
 	}
-	sized := plain(c.sharedSizing()["max_connections"])
+	sized := formatValue(c.sharedSizing()["max_connections"])
 	for _, step := range []struct {
-		name    string
-		behind  map[string]any // put there behind pgha's back before the step
-		want    map[string]string
-		is      map[string]string // afterwards; "" = absent
-		foreign []string
+		name     string
+		external map[string]any // set outside pgha before the step
+		want     map[string]string
+		outcome  map[string]string // afterwards; "" = absent
+		foreign  []string
 	}{
 		{"as it was made", nil, nil, map[string]string{"max_connections": sized}, nil},
 		{"set", nil, map[string]string{"max_connections": "200", "max_locks_per_transaction": "128", "work_mem": "1MB"}, map[string]string{"max_connections": "200", "max_locks_per_transaction": "128", "work_mem": ""}, nil},
@@ -215,7 +213,7 @@ func TestSharedParameters(t *testing.T) {
 		{"unset", nil, map[string]string{"max_connections": "310"}, map[string]string{"max_connections": "310", "max_locks_per_transaction": ""}, []string{"log_duration"}},
 		{"all unset", nil, nil, map[string]string{"max_connections": sized}, []string{"log_duration"}},
 	} {
-		for k, v := range step.behind {
+		for k, v := range step.external {
 			config["postgresql"].(map[string]any)["parameters"].(map[string]any)[k] = v
 		}
 		c.Postgres = step.want
@@ -223,37 +221,36 @@ func TestSharedParameters(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		next := Patched(config, c)
+		next := PatchedDynamic(config, c)
 		if after, err := json.Marshal(config); err != nil || string(after) != string(before) {
 			t.Errorf("%s: the config key was changed in place (%v)", step.name, err)
 		}
-		apply(next, SharedPatch(config, c.Postgres))
-		if diff := cmp.Diff(Patched(config, c), next); diff != "" {
+		applyPatch(next, SharedPatch(config, c.Postgres))
+		if diff := cmp.Diff(PatchedDynamic(config, c), next); diff != "" {
 			t.Errorf("%s: two nodes at once make something else (-one +two):\n%s", step.name, diff)
 		}
 		config = next
 		values, foreign := SharedParameters(config, c)
-		for name, want := range step.is {
+		for name, want := range step.outcome {
 			if values[name] != want {
 				t.Errorf("%s: %s is %q, want %q", step.name, name, values[name], want)
 			}
 		}
-		for name, is := range foreign {
-			if is != slices.Contains(step.foreign, name) {
-				t.Errorf("%s: %s is foreign: %v", step.name, name, is)
+		for name, outcome := range foreign {
+			if outcome != slices.Contains(step.foreign, name) {
+				t.Errorf("%s: %s is foreign: %v", step.name, name, outcome)
 			}
 		}
 		if patch := DynamicPatch(config, c); len(patch) > 0 {
 			t.Errorf("%s: it is never done: %v", step.name, patch)
 		}
 	}
-	if notes := currentNotes(config); len(notes) > 0 {
+	if notes := currentRecords(config); len(notes) > 0 {
 		t.Errorf("notes are left: %v", notes)
 	}
 }
 
-// What an operator wants from the start needs no patch after the bootstrap, and
-// can be taken back.
+// A parameter set at bootstrap needs no patch afterwards and can be unset.
 func TestSharedAtBootstrap(t *testing.T) {
 	c := sampleConfig()
 	c.Postgres = map[string]string{"max_connections": "123"}
@@ -269,8 +266,8 @@ func TestSharedAtBootstrap(t *testing.T) {
 		t.Errorf("patched after the bootstrap: %v", patch)
 	}
 	c.Postgres = nil
-	values, _ := SharedParameters(Patched(config, c), c)
-	if want := plain(c.sharedSizing()["max_connections"]); values["max_connections"] != want {
+	values, _ := SharedParameters(PatchedDynamic(config, c), c)
+	if want := formatValue(c.sharedSizing()["max_connections"]); values["max_connections"] != want {
 		t.Errorf("max_connections is %s after it was taken back, want %s", values["max_connections"], want)
 	}
 }

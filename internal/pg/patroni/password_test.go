@@ -9,7 +9,7 @@ import (
 	"testing"
 )
 
-// TestFormerPasswords asks members that accept one password, as Patroni does.
+// TestFormerPasswords uses fake members that accept exactly one password, as Patroni does.
 func TestFormerPasswords(t *testing.T) {
 	for _, tc := range []struct {
 		name    string
@@ -47,7 +47,7 @@ func TestFormerPasswords(t *testing.T) {
 
 func TestCheckPassword(t *testing.T) {
 	for code, want := range map[int]int{http.StatusBadRequest: 0, http.StatusUnauthorized: http.StatusUnauthorized, http.StatusServiceUnavailable: http.StatusServiceUnavailable, http.StatusOK: -1} {
-		a, c := newAPI(t)
+		a, c := newFakeAPI(t)
 		a.code = code
 		err := c.CheckPassword(t.Context())
 		var status *StatusError
@@ -57,7 +57,7 @@ func TestCheckPassword(t *testing.T) {
 		} else if err != nil {
 			got = -1
 		}
-		if got != want || a.method != http.MethodPatch || a.got != "{}" || a.pass != labPass {
+		if got != want || a.method != http.MethodPatch || a.got != "{}" || a.pass != testPassword {
 			t.Errorf("answer %d: %v, after %s %s", code, err, a.method, a.got)
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	"pgha/assets"
 )
 
-// configTemplate is parsed once: a configuration is rendered in every round.
+// configTemplate is parsed once, because every reconcile pass renders the configuration.
 var configTemplate = sync.OnceValues(func() (*template.Template, error) {
-	return template.New("patroni.yml.tmpl").Funcs(template.FuncMap{"q": quote, "tree": tree}).ParseFS(assets.Templates, "patroni.yml.tmpl")
+	return template.New("patroni.yml.tmpl").Funcs(template.FuncMap{"q": yamlQuote, "tree": yamlBlock}).ParseFS(assets.Templates, "patroni.yml.tmpl")
 })
 
 // Render returns Patroni's configuration file. It holds the REST API's
@@ -43,8 +43,8 @@ func Render(c Config) ([]byte, error) {
 		HBA:          PGHBA(c),
 		Ident:        PGIdent(c),
 		DCS:          bootstrapDCS(c),
-		Parameters:   c.parameters(),
-		Tags:         c.Tags.tree(),
+		Parameters:   c.localParameters(),
+		Tags:         c.Tags.toMap(),
 	}
 	t, err := configTemplate()
 	if err != nil {
@@ -57,7 +57,7 @@ func Render(c Config) ([]byte, error) {
 	return out.Bytes(), nil
 }
 
-func (t Tags) tree() map[string]any {
+func (t Tags) toMap() map[string]any {
 	out := map[string]any{}
 	for name, on := range map[string]bool{
 		"nofailover": t.NoFailover, "noloadbalance": t.NoLoadBalance, "nosync": t.NoSync, "clonefrom": t.CloneFrom,
@@ -69,9 +69,8 @@ func (t Tags) tree() map[string]any {
 	return out
 }
 
-// quote returns s as a YAML scalar that is a string to every YAML version: a
-// bare "on" or "1:20" is not.
-func quote(s string) (string, error) {
+// yamlQuote returns s as a scalar that every YAML version reads as a string, unlike a bare "on" or "1:20".
+func yamlQuote(s string) (string, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	enc.SetEscapeHTML(false)
@@ -93,12 +92,11 @@ func yamlKey(k string) (string, error) {
 			return k, nil
 		}
 	}
-	return quote(k)
+	return yamlQuote(k)
 }
 
-// tree returns m as a YAML block with the given indent, keys in order. It
-// starts with a line break.
-func tree(indent int, m map[string]any) (string, error) {
+// yamlBlock returns m as a YAML block with the given indent and sorted keys. It starts with a line break.
+func yamlBlock(indent int, m map[string]any) (string, error) {
 	var b strings.Builder
 	for _, k := range slices.Sorted(maps.Keys(m)) {
 		key, err := yamlKey(k)
@@ -112,13 +110,13 @@ func tree(indent int, m map[string]any) (string, error) {
 				b.WriteString(" {}")
 				continue
 			}
-			sub, err := tree(indent+2, v)
+			sub, err := yamlBlock(indent+2, v)
 			if err != nil {
 				return "", err
 			}
 			b.WriteString(sub)
 		case string:
-			s, err := quote(v)
+			s, err := yamlQuote(v)
 			if err != nil {
 				return "", err
 			}

@@ -12,8 +12,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestRenderQuoting has the YAML library that Patroni uses read values and keys
-// that mean something to YAML.
+// TestRenderQuoting checks that Patroni's YAML library reads back keys and values that have a special meaning in YAML.
 func TestRenderQuoting(t *testing.T) {
 	c := sampleConfig()
 	c.RESTUser, c.RESTPassword = "on", "1:20 #{{x}} \"'\\\u00e9\u2028<&> %"
@@ -47,7 +46,7 @@ func TestRenderQuoting(t *testing.T) {
 	if diff := cmp.Diff(map[string]string{"username": c.RESTUser, "password": c.RESTPassword}, got.RestAPI.Authentication); diff != "" {
 		t.Errorf("authentication (-want +got):\n%s", diff)
 	}
-	if diff := cmp.Diff(c.parameters(), got.PostgreSQL.Parameters); diff != "" {
+	if diff := cmp.Diff(c.localParameters(), got.PostgreSQL.Parameters); diff != "" {
 		t.Errorf("parameters (-want +got):\n%s", diff)
 	}
 	if diff := cmp.Diff(PGHBA(c), got.PostgreSQL.HBA); diff != "" {

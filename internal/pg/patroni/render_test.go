@@ -32,14 +32,14 @@ func sampleConfig() Config {
 }
 
 func TestRenderGolden(t *testing.T) {
-	four := sampleConfig()
-	four.Version, four.PGMajor, four.BinDir = Version{4, 1, 0}, 17, "/usr/lib/postgresql/17/bin"
-	four.Addr = netip.MustParseAddr("fd00::1")
-	four.Members[0].Addr, four.Members[1].Addr = four.Addr, netip.MustParseAddr("fd00::2")
-	four.ClientNets = []netip.Prefix{netip.MustParsePrefix("fd00::7/64")}
-	four.Async, four.Profile, four.Tags = true, ProfileWide, Tags{NoFailover: true}
-	four.PrePromote, four.BeforeStop = "/usr/bin/pgha hook promote", "/usr/bin/pgha hook stop"
-	for file, c := range map[string]Config{"patroni-3.0.2.yml": sampleConfig(), "patroni-4.1.0.yml": four} {
+	v4 := sampleConfig()
+	v4.Version, v4.PGMajor, v4.BinDir = Version{4, 1, 0}, 17, "/usr/lib/postgresql/17/bin"
+	v4.Addr = netip.MustParseAddr("fd00::1")
+	v4.Members[0].Addr, v4.Members[1].Addr = v4.Addr, netip.MustParseAddr("fd00::2")
+	v4.ClientNets = []netip.Prefix{netip.MustParsePrefix("fd00::7/64")}
+	v4.Async, v4.Profile, v4.Tags = true, ProfileWide, Tags{NoFailover: true}
+	v4.PrePromote, v4.BeforeStop = "/usr/bin/pgha hook promote", "/usr/bin/pgha hook stop"
+	for file, c := range map[string]Config{"patroni-3.0.2.yml": sampleConfig(), "patroni-4.1.0.yml": v4} {
 		t.Run(file, func(t *testing.T) {
 			got, err := Render(c)
 			must(t, err)
@@ -56,9 +56,9 @@ func TestRenderGolden(t *testing.T) {
 	}
 }
 
-func TestRenderRefuses(t *testing.T) {
+func TestRenderRejectsInvalidConfig(t *testing.T) {
 	for _, tc := range []struct {
-		what   string
+		name   string
 		change func(*Config)
 		want   string
 	}{
@@ -80,7 +80,7 @@ func TestRenderRefuses(t *testing.T) {
 		}, `would share the replication slot "db_1"`},
 		{"member without address", func(c *Config) { c.Members = append(c.Members, Member{Name: "db-3"}) }, `member "db-3" with address`},
 	} {
-		t.Run(tc.what, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			c := sampleConfig()
 			tc.change(&c)
 			out, err := Render(c)
@@ -104,7 +104,7 @@ func TestDynamicPatch(t *testing.T) {
 	}
 	slots := func(m map[string]any) map[string]any { return m["slots"].(map[string]any) }
 	for _, tc := range []struct {
-		what    string
+		name    string
 		current map[string]any
 		removed []string
 		want    map[string]any
@@ -120,7 +120,7 @@ func TestDynamicPatch(t *testing.T) {
 		{"a safety setting changed", current(func(m map[string]any) { m["failsafe_mode"], m["ttl"] = true, 20 }), nil, map[string]any{"failsafe_mode": false, "ttl": 60}},
 		{"slots removed whole", current(func(m map[string]any) { m["slots"] = nil }), nil, map[string]any{"slots": map[string]any{"db_1": physical, "db_2": physical}}},
 	} {
-		t.Run(tc.what, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			if diff := cmp.Diff(tc.want, DynamicPatch(tc.current, c, tc.removed...)); diff != "" {
 				t.Errorf("-want +got:\n%s", diff)
 			}
@@ -128,7 +128,7 @@ func TestDynamicPatch(t *testing.T) {
 	}
 }
 
-func TestTimersFitPatronisRule(t *testing.T) {
+func TestTimersFitWithinTTL(t *testing.T) {
 	for _, p := range []string{"", ProfileFast, ProfileSteady, ProfileWide} {
 		if tm := (Config{Profile: p}).timers(); tm.loopWait+2*tm.retryTimeout > tm.ttl {
 			t.Errorf("profile %q: loop_wait %d + 2 * retry_timeout %d > ttl %d", p, tm.loopWait, tm.retryTimeout, tm.ttl)
@@ -138,7 +138,7 @@ func TestTimersFitPatronisRule(t *testing.T) {
 
 func TestSizing(t *testing.T) {
 	for _, tc := range []struct {
-		what         string
+		name         string
 		memory, disk uint64
 		cpus         int
 		want         map[string]any
@@ -155,7 +155,7 @@ func TestSizing(t *testing.T) {
 			"shared_buffers": "65536MB", "work_mem": "64MB", "maintenance_work_mem": "2048MB", "max_connections": "500",
 			"max_wal_size": "16384MB", "max_worker_processes": "96", "max_parallel_workers": "96"}},
 	} {
-		t.Run(tc.what, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			c := Config{MemoryBytes: tc.memory, DiskBytes: tc.disk, CPUs: tc.cpus}
 			all := c.localSizing()
 			for k, v := range c.sharedSizing() {
@@ -170,8 +170,7 @@ func TestSizing(t *testing.T) {
 	}
 }
 
-// TestHBAOrder: the first line that matches decides, so the lines that close
-// the product's roles come before those for everyone.
+// The first match wins, so the rules that restrict pgha's roles must precede the catch-all rules.
 func TestHBAOrder(t *testing.T) {
 	c := sampleConfig()
 	c.ClientNets = []netip.Prefix{netip.MustParsePrefix("192.168.7.9/24")}

@@ -15,16 +15,16 @@ import (
 
 // Errors that callers tell apart with errors.Is.
 var (
-	// ErrHung says that Patroni answers but its main loop stands still.
+	// ErrHung means that Patroni responds but its main loop is stalled.
 	ErrHung = errors.New("patroni's main loop has not run for longer than its ttl")
-	// ErrConflict says that another change came first; read again and retry.
+	// ErrConflict means that a concurrent change came first; read again and retry.
 	ErrConflict = errors.New("the configuration changed meanwhile")
 )
 
-// StatusError is an answer of the REST API other than the one hoped for.
+// StatusError is an unexpected HTTP status from the REST API.
 type StatusError struct {
 	Code    int
-	Message string // the body, which says why
+	Message string // the response body
 }
 
 // Error implements error.
@@ -32,34 +32,32 @@ func (e *StatusError) Error() string {
 	return fmt.Sprintf("patroni answered %d: %s", e.Code, e.Message)
 }
 
-// maxBody bounds what is read from a peer.
+// maxBody limits the size of a response body.
 const maxBody = 4 << 20
 
-// Client calls the REST API of one member. It is safe for concurrent use.
-// Every call ends with its context; none has a time limit of its own.
+// Client calls the REST API of one member. It is safe for concurrent use. Calls have no timeout other than their context's.
 type Client struct {
 	base, user string
 	passwords  []string // tried in this order
 	http       *http.Client
 }
 
-// NewClient returns a client for baseURL, such as https://10.0.0.1:8008. The
-// API wants a client certificate for every call, and the password besides for
-// those that change something. Former passwords are tried after it, in their
-// order: a member that has not taken the present one yet accepts one of those.
+// NewClient returns a client for baseURL, such as https://10.0.0.1:8008. The API requires a client certificate for every call,
+// and also the password for mutating calls. If pass is rejected, the former passwords are tried in order, because the member may
+// not have loaded the current password yet.
 func NewClient(baseURL string, tlsConfig *tls.Config, user, pass string, former ...string) *Client {
 	return &Client{
 		base: strings.TrimRight(baseURL, "/"), user: user, passwords: append([]string{pass}, former...),
 		http: &http.Client{Transport: &http.Transport{
 			TLSClientConfig: tlsConfig,
-			// Patroni speaks HTTP/1.0: there is no connection to keep.
+			// Patroni speaks HTTP/1.0, so connections cannot be reused.
 			DisableKeepAlives:   true,
 			TLSHandshakeTimeout: 10 * time.Second,
 		}},
 	}
 }
 
-// NodeStatus is what a member says of itself.
+// NodeStatus is the status that a member reports for itself.
 type NodeStatus struct {
 	State    string // "running", "starting", "stopped", "creating replica", ...
 	Role     Role
@@ -74,7 +72,7 @@ type NodeStatus struct {
 	SyncStandby      bool
 	PendingRestart   bool
 	Paused           bool // failover by Patroni is off
-	ClusterUnlocked  bool // nobody holds the leader key
+	ClusterUnlocked  bool // no member holds the leader key
 	DCSLastSeen      time.Time
 	SystemID         string
 	PatroniVersion   string
@@ -93,8 +91,7 @@ type ReplicaStatus struct {
 	SyncPriority    int    `json:"sync_priority"`
 }
 
-// Status asks the member for its status. A member whose PostgreSQL does not run
-// has a status too.
+// Status returns the member's status, even if its PostgreSQL is not running.
 func (c *Client) Status(ctx context.Context) (NodeStatus, error) {
 	var raw struct {
 		State           string          `json:"state"`
@@ -121,7 +118,7 @@ func (c *Client) Status(ctx context.Context) (NodeStatus, error) {
 			Scope   string `json:"scope"`
 		} `json:"patroni"`
 	}
-	if err := c.json(ctx, http.MethodGet, "/patroni", nil, &raw); err != nil {
+	if err := c.doJSON(ctx, http.MethodGet, "/patroni", nil, &raw); err != nil {
 		return NodeStatus{}, fmt.Errorf("read the status of %s: %w", c.base, err)
 	}
 	s := NodeStatus{
@@ -140,14 +137,13 @@ func (c *Client) Status(ctx context.Context) (NodeStatus, error) {
 	return s, nil
 }
 
-// State asks the member for the state of its PostgreSQL alone, as in NodeStatus. For a
-// PostgreSQL that has just ended the answer comes at once, where Status waits to see
+// State returns only NodeStatus.State. If PostgreSQL has just exited, State returns immediately, whereas Status waits to see
 // whether it comes back.
 func (c *Client) State(ctx context.Context) (string, error) {
 	data, err := c.do(ctx, http.MethodGet, "/health", nil)
 	var status *StatusError
 	if errors.As(err, &status) && status.Code == http.StatusServiceUnavailable {
-		data, err = []byte(status.Message), nil // the same answer for one that does not run
+		data, err = []byte(status.Message), nil // a stopped server has the same body format
 	}
 	var raw struct {
 		State string `json:"state"`
@@ -171,11 +167,11 @@ type ClusterMember struct {
 	Host     string
 	Port     int
 	Timeline int
-	// Lag is in bytes; -1 when the member or the leader does not say.
+	// Lag is in bytes; -1 if the member's or the leader's position is unknown.
 	Lag int64
 }
 
-// Cluster asks the member for the whole cluster as it sees it.
+// Cluster returns all members as this member sees them.
 func (c *Client) Cluster(ctx context.Context) ([]ClusterMember, error) {
 	var raw struct {
 		Members []struct {
@@ -189,7 +185,7 @@ func (c *Client) Cluster(ctx context.Context) ([]ClusterMember, error) {
 			Lag      json.RawMessage `json:"lag"` // a number or "unknown"
 		} `json:"members"`
 	}
-	if err := c.json(ctx, http.MethodGet, "/cluster", nil, &raw); err != nil {
+	if err := c.doJSON(ctx, http.MethodGet, "/cluster", nil, &raw); err != nil {
 		return nil, fmt.Errorf("read the cluster from %s: %w", c.base, err)
 	}
 	members := make([]ClusterMember, 0, len(raw.Members))
@@ -207,8 +203,7 @@ func (c *Client) Cluster(ctx context.Context) ([]ClusterMember, error) {
 	return members, nil
 }
 
-// Liveness returns nil when Patroni's main loop runs, an error that is ErrHung
-// when it stands still, and another when there is no answer.
+// Liveness returns nil if Patroni's main loop is running, ErrHung (wrapped) if it is stalled, and another error if there is no response.
 func (c *Client) Liveness(ctx context.Context) error {
 	_, err := c.do(ctx, http.MethodGet, "/liveness", nil)
 	var status *StatusError
@@ -221,8 +216,7 @@ func (c *Client) Liveness(ctx context.Context) error {
 	return nil
 }
 
-// Reload makes Patroni read its configuration file and certificates again, at
-// the next run of its main loop; Wake makes that now.
+// Reload makes Patroni reload its configuration file and certificates in the next iteration of its main loop, which Wake can trigger.
 func (c *Client) Reload(ctx context.Context) error {
 	if _, err := c.do(ctx, http.MethodPost, "/reload", nil); err != nil {
 		return fmt.Errorf("reload Patroni at %s: %w", c.base, err)
@@ -239,10 +233,9 @@ func (c *Client) Wake(ctx context.Context) error {
 	return nil
 }
 
-// CheckPassword asks whether the member accepts the password, and changes
-// nothing. If not, the error is a *StatusError of 401.
+// CheckPassword verifies, without side effects, that the member accepts the password. A rejection is a *StatusError with code 401.
 func (c *Client) CheckPassword(ctx context.Context) error {
-	// An empty patch is refused as such, after the password was checked.
+	// Patroni rejects an empty patch only after checking the password.
 	_, err := c.do(ctx, http.MethodPatch, "/config", map[string]any{})
 	var status *StatusError
 	if errors.As(err, &status) && status.Code == http.StatusBadRequest {
@@ -267,9 +260,8 @@ func (c *Client) Restart(ctx context.Context, pendingOnly bool) error {
 	return nil
 }
 
-// Switchover hands the leadership from leader to candidate, or to the best
-// candidate when that is empty, and waits for the outcome. Any member may be
-// asked.
+// Switchover switches over from leader to candidate, or to the best candidate if that is empty, and waits for the outcome. Any
+// member can serve the request.
 func (c *Client) Switchover(ctx context.Context, leader, candidate string) error {
 	body := map[string]any{"leader": leader}
 	if candidate != "" {
@@ -281,8 +273,8 @@ func (c *Client) Switchover(ctx context.Context, leader, candidate string) error
 	return nil
 }
 
-// PatchConfig merges patch into the cluster's dynamic configuration; a nil value
-// removes its key. ErrConflict when someone else changed it at the same time.
+// PatchConfig merges patch into the cluster's dynamic configuration; a nil value removes its key. It fails with ErrConflict after
+// a concurrent change.
 func (c *Client) PatchConfig(ctx context.Context, patch map[string]any) error {
 	_, err := c.do(ctx, http.MethodPatch, "/config", patch)
 	var status *StatusError
@@ -295,9 +287,8 @@ func (c *Client) PatchConfig(ctx context.Context, patch map[string]any) error {
 	return nil
 }
 
-// Reinitialize makes the member throw its data away and clone the leader's. It
-// returns when that has begun. With force, whatever the member does now is
-// cancelled.
+// Reinitialize makes the member delete its data and clone the leader. It returns once that has started. force cancels the
+// member's current action.
 func (c *Client) Reinitialize(ctx context.Context, force bool) error {
 	body := map[string]any{"force": force}
 	if _, err := c.do(ctx, http.MethodPost, "/reinitialize", body); err != nil {
@@ -306,7 +297,7 @@ func (c *Client) Reinitialize(ctx context.Context, force bool) error {
 	return nil
 }
 
-func (c *Client) json(ctx context.Context, method, path string, body, out any) error {
+func (c *Client) doJSON(ctx context.Context, method, path string, body, out any) error {
 	data, err := c.do(ctx, method, path, body)
 	if err != nil {
 		return err
@@ -317,7 +308,7 @@ func (c *Client) json(ctx context.Context, method, path string, body, out any) e
 	return nil
 }
 
-// do returns the body of a 2xx answer and a *StatusError for any other.
+// do returns the body of a 2xx response and a *StatusError for any other.
 func (c *Client) do(ctx context.Context, method, path string, body any) ([]byte, error) {
 	var data []byte
 	if body != nil {
@@ -327,21 +318,21 @@ func (c *Client) do(ctx context.Context, method, path string, body any) ([]byte,
 		}
 	}
 	if method == http.MethodGet {
-		return c.try(ctx, method, path, data, "")
+		return c.doOnce(ctx, method, path, data, "")
 	}
 	var out []byte
 	var err error
 	for _, password := range c.passwords {
 		var status *StatusError
-		if out, err = c.try(ctx, method, path, data, password); !errors.As(err, &status) || status.Code != http.StatusUnauthorized {
+		if out, err = c.doOnce(ctx, method, path, data, password); !errors.As(err, &status) || status.Code != http.StatusUnauthorized {
 			break
 		}
 	}
 	return out, err
 }
 
-// try makes one request, with one password.
-func (c *Client) try(ctx context.Context, method, path string, body []byte, password string) ([]byte, error) {
+// doOnce sends one request with one password.
+func (c *Client) doOnce(ctx context.Context, method, path string, body []byte, password string) ([]byte, error) {
 	var reader io.Reader
 	if body != nil {
 		reader = bytes.NewReader(body)

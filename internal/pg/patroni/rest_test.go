@@ -11,8 +11,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// api answers every request with code and body and keeps the last request.
-type api struct {
+// fakeAPI answers every request with code and body and records the last request.
+type fakeAPI struct {
 	code         int
 	body         string
 	method, path string
@@ -21,7 +21,7 @@ type api struct {
 	auth         bool
 }
 
-func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (a *fakeAPI) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	data, _ := io.ReadAll(r.Body)
 	a.method, a.path, a.got = r.Method, r.URL.Path, string(data)
 	a.user, a.pass, a.auth = r.BasicAuth()
@@ -29,16 +29,16 @@ func (a *api) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, a.body)
 }
 
-func newAPI(t *testing.T) (*api, *Client) {
+func newFakeAPI(t *testing.T) (*fakeAPI, *Client) {
 	t.Helper()
-	a := &api{code: http.StatusOK}
+	a := &fakeAPI{code: http.StatusOK}
 	srv := httptest.NewServer(a)
 	t.Cleanup(srv.Close)
-	return a, NewClient(srv.URL+"/", nil, labUser, labPass)
+	return a, NewClient(srv.URL+"/", nil, testUser, testPassword)
 }
 
 func TestStatus(t *testing.T) {
-	a, c := newAPI(t)
+	a, c := newFakeAPI(t)
 	a.body = `{"state":"running","postmaster_start_time":"2026-01-02 03:04:05+00:00","role":"primary","server_version":170002,
 		"xlog":{"location":67108960},"timeline":3,"pending_restart":true,"pause":true,"dcs_last_seen":1767323045,
 		"database_system_identifier":"7391234567890123456","patroni":{"version":"4.1.0","scope":"main","name":"n1"},
@@ -71,7 +71,7 @@ func TestStatus(t *testing.T) {
 }
 
 func TestState(t *testing.T) {
-	a, c := newAPI(t)
+	a, c := newFakeAPI(t)
 	for _, tc := range []struct {
 		code       int
 		body, want string
@@ -89,7 +89,7 @@ func TestState(t *testing.T) {
 }
 
 func TestClusterList(t *testing.T) {
-	a, c := newAPI(t)
+	a, c := newFakeAPI(t)
 	a.body = `{"members":[{"name":"n1","role":"leader","state":"running","api_url":"https://10.0.0.1:8008/patroni","host":"10.0.0.1","port":5442,"timeline":2},
 		{"name":"n2","role":"sync_standby","state":"streaming","host":"10.0.0.2","port":5442,"timeline":2,"lag":16},
 		{"name":"n3","role":"replica","state":"starting","lag":"unknown"}],"scope":"main"}`
@@ -104,11 +104,11 @@ func TestClusterList(t *testing.T) {
 	}
 }
 
-func TestVerbs(t *testing.T) {
-	a, c := newAPI(t)
+func TestMutatingRequests(t *testing.T) {
+	a, c := newFakeAPI(t)
 	ctx := t.Context()
 	for _, tc := range []struct {
-		what         string
+		name         string
 		call         func() error
 		method, path string
 		body         string
@@ -122,10 +122,10 @@ func TestVerbs(t *testing.T) {
 		{"reinitialize", func() error { return c.Reinitialize(ctx, true) }, "POST", "/reinitialize", `{"force":true}`},
 		{"patch", func() error { return c.PatchConfig(ctx, map[string]any{"ttl": 60}) }, "PATCH", "/config", `{"ttl":60}`},
 	} {
-		t.Run(tc.what, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			a.code, a.body = http.StatusAccepted, ""
 			must(t, tc.call())
-			if a.method != tc.method || a.path != tc.path || a.got != tc.body || a.user != labUser || a.pass != labPass {
+			if a.method != tc.method || a.path != tc.path || a.got != tc.body || a.user != testUser || a.pass != testPassword {
 				t.Errorf("request %s %s %s as %q", a.method, a.path, a.got, a.user)
 			}
 			a.code, a.body = http.StatusPreconditionFailed, "no good candidates\n"
@@ -142,7 +142,7 @@ func TestVerbs(t *testing.T) {
 }
 
 func TestLiveness(t *testing.T) {
-	a, c := newAPI(t)
+	a, c := newFakeAPI(t)
 	must(t, c.Liveness(t.Context()))
 	a.code = http.StatusServiceUnavailable
 	if err := c.Liveness(t.Context()); !errors.Is(err, ErrHung) {

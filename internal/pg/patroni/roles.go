@@ -6,14 +6,14 @@ import (
 	"strings"
 )
 
-// rewindFunctions are what pg_rewind calls.
+// rewindFunctions are the restricted functions that pg_rewind calls.
 var rewindFunctions = []string{
 	"pg_ls_dir(text, boolean, boolean)", "pg_stat_file(text, boolean)",
 	"pg_read_binary_file(text)", "pg_read_binary_file(text, bigint, bigint, boolean)",
 }
 
-// publicFunctions are what pg_rewind, Patroni and pgha's statistics call as a role that
-// is no superuser, and that everybody may call until somebody hardens the database.
+// publicFunctions lists, by role, the functions that pg_rewind, Patroni and pgha's statistics call without superuser rights.
+// PUBLIC may execute them unless the database has been hardened.
 var publicFunctions = map[string][]string{
 	RewindUser: {
 		"pg_is_in_recovery()", "pg_current_wal_insert_lsn()", "pg_tablespace_location(oid)", "set_config(text, text, boolean)",
@@ -25,24 +25,23 @@ var publicFunctions = map[string][]string{
 	},
 }
 
-// neededFunctions are those that a role must be able to call.
-func neededFunctions(role string) []string {
+// requiredFunctions returns the functions that role must be able to execute.
+func requiredFunctions(role string) []string {
 	if role == RewindUser {
 		return slices.Concat(rewindFunctions, publicFunctions[role])
 	}
 	return publicFunctions[role]
 }
 
-// monitorSettings bound what MonitorUser can do, should a session of its not ask
-// for the same itself.
+// monitorSettings restrict MonitorUser even if a session does not set these limits itself.
 var monitorSettings = []string{"default_transaction_read_only=on", "statement_timeout=5s", "lock_timeout=1s"}
 
-// RoleDriftSQL returns a query for what differs from [RoleSQL], a text a row.
-// Run it as Superuser: others may not see whether there are passwords.
+// RoleDriftSQL returns a query that lists deviations from [RoleSQL], one message per row. Run it as Superuser: other roles cannot
+// see whether passwords are set.
 func RoleDriftSQL() string {
 	var functions []string
 	for _, role := range []string{RewindUser, MonitorUser} {
-		for _, f := range neededFunctions(role) {
+		for _, f := range requiredFunctions(role) {
 			functions = append(functions, "('"+role+"', 'pg_catalog."+f+"')")
 		}
 	}
@@ -74,9 +73,8 @@ SELECT name || ' ' || what FROM role, LATERAL (VALUES
 		ReplicationUser, RewindUser, strings.Join(functions, ", "), MonitorUser, strings.Join(monitorSettings, ","))
 }
 
-// RoleSQL returns statements that make the roles of the product, and may be run
-// again. Patroni runs the like after initdb; an adopted data directory has not
-// seen it. Run them as Superuser in the database postgres of the primary.
+// RoleSQL returns idempotent statements that create pgha's roles. Patroni runs similar statements after initdb, but not on an
+// adopted data directory. Run them as Superuser in the primary's postgres database.
 func RoleSQL() []string {
 	role := func(name, options string) string {
 		return fmt.Sprintf(`DO $$BEGIN
@@ -84,12 +82,12 @@ IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname = '%[1]s') THEN CRE
 ALTER ROLE %[1]s LOGIN %[2]s PASSWORD NULL;
 END$$`, name, options)
 	}
-	const plain = "NOSUPERUSER NOCREATEDB NOCREATEROLE NOBYPASSRLS INHERIT CONNECTION LIMIT -1 "
-	sql := []string{role(ReplicationUser, plain+"REPLICATION"), role(RewindUser, plain+"NOREPLICATION"), role(MonitorUser, plain+"NOREPLICATION")}
-	// Also what PUBLIC may: benchmarks for hardening take that away.
+	const unprivileged = "NOSUPERUSER NOCREATEDB NOCREATEROLE NOBYPASSRLS INHERIT CONNECTION LIMIT -1 "
+	sql := []string{role(ReplicationUser, unprivileged+"REPLICATION"), role(RewindUser, unprivileged+"NOREPLICATION"), role(MonitorUser, unprivileged+"NOREPLICATION")}
+	// Also grant PUBLIC's default privileges, which hardening benchmarks revoke.
 	for _, name := range []string{RewindUser, MonitorUser} {
 		sql = append(sql, "GRANT CONNECT ON DATABASE postgres TO "+name, "GRANT USAGE ON SCHEMA pg_catalog TO "+name)
-		for _, f := range neededFunctions(name) {
+		for _, f := range requiredFunctions(name) {
 			sql = append(sql, fmt.Sprintf("GRANT EXECUTE ON FUNCTION pg_catalog.%s TO %s", f, name))
 		}
 	}

@@ -5,18 +5,16 @@ import (
 	"strings"
 )
 
-// safeguard is a parameter on which it rests that acknowledged commits are kept.
+// safeguard is a parameter on which the durability of acknowledged commits depends.
 type safeguard struct {
 	name, safe string
-	// harm is what another value does.
-	harm string
-	// commits says that acknowledged commits may be lost by it, and not only what is
-	// damaged already.
-	commits bool
+	// risk describes the effect of an unsafe value.
+	risk string
+	// losesCommits is set if an unsafe value can lose acknowledged commits, not just data that is already corrupt.
+	losesCommits bool
 }
 
-// safeguards are set on every node, so that no value of an adopted configuration
-// counts. Only synchronous_commit has other values that are safe.
+// safeguards are set on every node to override an adopted configuration. Only synchronous_commit has more than one safe value.
 var safeguards = []safeguard{
 	{"synchronous_commit", "on", "commits are acknowledged before a second node has them, and lost with the primary", true},
 	{"fsync", "on", "a power cut loses acknowledged commits and damages the data", true},
@@ -35,8 +33,7 @@ func safetyParameters() map[string]any {
 	return out
 }
 
-// Safeguards names the parameters on which it rests that acknowledged commits are
-// kept.
+// Safeguards returns the parameters on which the durability of acknowledged commits depends.
 func Safeguards() []string {
 	var out []string
 	for _, s := range safeguards {
@@ -45,10 +42,9 @@ func Safeguards() []string {
 	return out
 }
 
-// Harm says what a value of a parameter does to the data; "" if nothing, as for all
-// parameters that are no safeguards. commits tells whether acknowledged commits may
-// be lost by it. In async mode a commit has to be on the primary's disk alone.
-func Harm(name, value string, async bool) (harm string, commits bool) {
+// DurabilityRisk describes how a setting endangers data, or returns "" if it is safe or not a safeguard. losesCommits reports
+// whether acknowledged commits can be lost. In async mode a commit only has to reach the primary's disk.
+func DurabilityRisk(name, value string, async bool) (risk string, losesCommits bool) {
 	i := slices.IndexFunc(safeguards, func(s safeguard) bool { return strings.EqualFold(s.name, name) })
 	if i < 0 {
 		return "", false
@@ -56,26 +52,26 @@ func Harm(name, value string, async bool) (harm string, commits bool) {
 	s := safeguards[i]
 	switch {
 	case s.name != "synchronous_commit":
-		if boolean(value) == s.safe {
+		if normalizeBool(value) == s.safe {
 			return "", false
 		}
 	case !async:
-		if v := boolean(value); v == "on" || v == "remote_apply" {
+		if v := normalizeBool(value); v == "on" || v == "remote_apply" {
 			return "", false
 		}
-	case boolean(value) != "off":
+	case normalizeBool(value) != "off":
 		return "", false
 	default:
 		return "commits are acknowledged before they are on the primary's disk, and lost when it crashes", true
 	}
-	return s.harm, s.commits
+	return s.risk, s.losesCommits
 }
 
 // IsOn reports whether PostgreSQL reads a value as the Boolean true.
-func IsOn(value string) bool { return boolean(value) == "on" }
+func IsOn(value string) bool { return normalizeBool(value) == "on" }
 
-// boolean writes a value as SHOW does: a role's setting is kept as it was typed.
-func boolean(value string) string {
+// normalizeBool formats a Boolean as SHOW does. Role settings are stored as they were typed.
+func normalizeBool(value string) string {
 	v := strings.ToLower(strings.TrimSpace(value))
 	switch {
 	case v == "1" || v == "on" || v != "" && (strings.HasPrefix("true", v) || strings.HasPrefix("yes", v)):
@@ -86,36 +82,33 @@ func boolean(value string) string {
 	return v
 }
 
-// TakenBack says whether pgha takes a value back that ALTER SYSTEM has given to a
-// parameter. It does so where failover, replication or logins would end with it, and
-// with them the way to mend it by hand; of others it tells.
-func TakenBack(name string) bool {
-	if patroniTakesBack(name) {
+// IsAutoReverted reports whether pgha reverts an ALTER SYSTEM change of this parameter. It does so if the change could break
+// failover, replication or logins, and thereby prevent a manual repair. Other changes are only reported.
+func IsAutoReverted(name string) bool {
+	if isRevertedByPatroni(name) {
 		return false
 	}
 	switch strings.ToLower(name) {
 	case "ssl_ciphers", "ssl_min_protocol_version": // old clients may need them
 		return false
 	}
-	switch reason, _ := Owned(name); reason {
-	case ownsAddress, ownsTLS, ownsFiles, ownsFailover, ownsHBA:
+	switch reason, _ := ReservedReason(name); reason {
+	case reasonAddress, reasonTLS, reasonFiles, reasonFailover, reasonHBA:
 		return true
 	}
 	return false
 }
 
-// Overridden says whether ALTER SYSTEM must not set a parameter, and what rests on
-// it.
-func Overridden(name string) (why string, is bool) {
-	if patroniTakesBack(name) {
+// AlterSystemRestriction reports whether ALTER SYSTEM must not set a parameter, and why.
+func AlterSystemRestriction(name string) (reason string, forbidden bool) {
+	if isRevertedByPatroni(name) {
 		return "", false
 	}
-	return Owned(name)
+	return ReservedReason(name)
 }
 
-// patroniTakesBack says whether a parameter is of a recovery: Patroni takes those out
-// of postgresql.auto.conf itself.
-func patroniTakesBack(name string) bool {
+// isRevertedByPatroni reports whether name is a recovery parameter, which Patroni itself removes from postgresql.auto.conf.
+func isRevertedByPatroni(name string) bool {
 	switch name = strings.ToLower(name); name {
 	case "primary_conninfo", "primary_slot_name", "promote_trigger_file", "restore_command", "archive_cleanup_command":
 		return true
@@ -126,16 +119,16 @@ func patroniTakesBack(name string) bool {
 // AutoConf is the file in the data directory that ALTER SYSTEM writes.
 const AutoConf = "postgresql.auto.conf"
 
-// WithoutTakenBack returns a postgresql.auto.conf without the lines that set what
-// pgha takes back, and the names of what they set.
-func WithoutTakenBack(conf string) (kept string, names []string) {
+// StripAutoReverted returns the postgresql.auto.conf text conf without the parameters that pgha reverts, and the names of the
+// removed parameters.
+func StripAutoReverted(conf string) (stripped string, names []string) {
 	var out strings.Builder
 	for line := range strings.Lines(conf) {
 		name := strings.ToLower(strings.TrimSpace(line))
 		if i := strings.IndexAny(name, " \t="); i >= 0 {
 			name = name[:i]
 		}
-		if !TakenBack(name) {
+		if !IsAutoReverted(name) {
 			out.WriteString(line)
 		} else if !slices.Contains(names, name) {
 			names = append(names, name)

@@ -10,12 +10,12 @@ const (
 	gib = 1 << 30
 )
 
-// size returns n bytes in PostgreSQL's notation, in whole megabytes.
-func size(n uint64) string { return fmt.Sprintf("%dMB", n/mib) }
+// formatMB returns n bytes in PostgreSQL's notation, in whole megabytes.
+func formatMB(n uint64) string { return fmt.Sprintf("%dMB", n/mib) }
 
 func clamp[T int | uint64](n, lo, hi T) T { return max(lo, min(n, hi)) }
 
-// memory and disk stand in for a host whose size is not known.
+// memory and disk return the host's size, or a default if it is unknown.
 func (c Config) memory() uint64 {
 	if c.MemoryBytes == 0 {
 		return 2 * gib
@@ -41,29 +41,28 @@ func (c Config) localSizing() map[string]any {
 	mem, cpus := c.memory(), max(1, c.CPUs)
 	maxWAL := clamp(c.disk()/20, 128*mib, 16*gib)
 	out := map[string]any{
-		"shared_buffers":       size(clamp(mem/4, 64*mib, 64*gib)),
-		"effective_cache_size": size(max(mem*7/10, 128*mib)),
+		"shared_buffers":       formatMB(clamp(mem/4, 64*mib, 64*gib)),
+		"effective_cache_size": formatMB(max(mem*7/10, 128*mib)),
 		// A quarter of memory if every connection sorts at once.
-		"work_mem":             size(clamp(mem/4/uint64(c.maxConnections()), 4*mib, 64*mib)),
-		"maintenance_work_mem": size(clamp(mem/16, 64*mib, 2*gib)),
-		"min_wal_size":         size(clamp(maxWAL/4, 80*mib, gib)),
-		"max_wal_size":         size(maxWAL),
-		// A standby that is gone holds WAL back up to this, not until the disk is full.
-		"max_slot_wal_keep_size":          size(max(c.disk()/3, 128*mib)),
+		"work_mem":             formatMB(clamp(mem/4/uint64(c.maxConnections()), 4*mib, 64*mib)),
+		"maintenance_work_mem": formatMB(clamp(mem/16, 64*mib, 2*gib)),
+		"min_wal_size":         formatMB(clamp(maxWAL/4, 80*mib, gib)),
+		"max_wal_size":         formatMB(maxWAL),
+		// Keeps an unreachable standby's slot from filling the disk with WAL.
+		"max_slot_wal_keep_size":          formatMB(max(c.disk()/3, 128*mib)),
 		"max_parallel_workers":            itoa(cpus),
 		"max_parallel_workers_per_gather": itoa(clamp(cpus/2, 1, 4)),
 		// The limit is per process, and a parallel query has up to five. PostgreSQL accepts less than 2 TB.
-		"temp_file_limit": size(clamp(cmp.Or(c.DataDiskBytes, c.disk())/10, 128*mib, 1024*gib)),
+		"temp_file_limit": formatMB(clamp(cmp.Or(c.DataDiskBytes, c.disk())/10, 128*mib, 1024*gib)),
 	}
 	if c.PGMajor >= 18 {
-		// The slot of a node that is away keeps WAL by its size, however long it takes.
+		// The slot of an unreachable node is limited by size only, never by time.
 		out["idle_replication_slot_timeout"] = "0"
 	}
 	return out
 }
 
-// sharedSizing returns the parameters that a standby must not have smaller than
-// its primary. They are set once, when the cluster is made.
+// sharedSizing returns the parameters that must not be lower on a standby than on its primary. They are set once, at bootstrap.
 func (c Config) sharedSizing() map[string]any {
 	return map[string]any{
 		"max_connections":       itoa(c.maxConnections()),
@@ -75,6 +74,6 @@ func (c Config) sharedSizing() map[string]any {
 		"wal_level":     "logical",
 		"hot_standby":   "on",
 		"wal_log_hints": "on",
-		"wal_keep_size": size(clamp(c.disk()/20, 64*mib, gib)),
+		"wal_keep_size": formatMB(clamp(c.disk()/20, 64*mib, gib)),
 	}
 }

@@ -1,16 +1,16 @@
 package patroni
 
-// SlotBy is a key of a slot in Patroni's configuration, which Patroni ignores: who
-// asked for the slot. Without it, it is a member's, or was put there with patronictl.
+// SlotOriginKey is the key that records a slot's origin in Patroni's configuration; Patroni ignores it. A slot without it belongs
+// to a member or was added with patronictl.
 const (
-	SlotBy        = "by"
-	slotBySetting = "setting"
-	// SlotByClient is a logical slot that a client made. The launcher keeps Patroni
-	// from making it anew on the primary once its client has dropped it.
-	SlotByClient = "client"
+	SlotOriginKey     = "by"
+	slotOriginSetting = "setting"
+	// SlotOriginClient marks a logical slot created by a client. The launcher keeps Patroni from recreating it on the primary
+	// after the client drops it.
+	SlotOriginClient = "client"
 )
 
-func by(slots map[string]any, name string) any {
+func slotOrigin(slots map[string]any, name string) any {
 	slot, _ := slots[name].(map[string]any)
-	return slot[SlotBy]
+	return slot[SlotOriginKey]
 }

@@ -23,8 +23,8 @@ func CheckStartable(dir string) error {
 			}
 		}
 	}
-	spaces, _ := fs.Glob(os.DirFS(dir), "pg_tblspc/*") // the pattern is valid
-	for _, name := range spaces {
+	tablespaces, _ := fs.Glob(os.DirFS(dir), "pg_tblspc/*") // the pattern is valid
+	for _, name := range tablespaces {
 		if _, err := os.Stat(filepath.Join(dir, name)); err != nil {
 			return fmt.Errorf("a tablespace is missing: %w", err)
 		}

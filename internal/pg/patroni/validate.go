@@ -13,21 +13,19 @@ import (
 	"syscall"
 )
 
-// harmless are complaints of Patroni's validator about the moment, or about
-// itself, rather than about the configuration.
-var harmless = []string{
+// ignoredValidationErrors are validator messages caused by transient conditions or by the validator itself, not by the configuration.
+var ignoredValidationErrors = []string{
 	"is not reachable",               // etcd may start later
 	"is already in use",              // Patroni itself runs, on a reload
 	"must not contain \"127.0.0.1\"", // a loopback address is right where all nodes are on one host
 	"bootstrap.pg_hba",               // 3.x wants it; postgresql.pg_hba is used instead
 }
 
-// Validate has Patroni check the configuration file, as OSUser when this process
-// is root, and returns its complaints as one error. Complaints that do not speak
-// against the file are dropped. Nothing is created.
+// Validate runs Patroni's validator on the configuration file, as OSUser if this process is root, and returns the relevant
+// messages as one error. It creates no files.
 func Validate(ctx context.Context, patroniBin, yamlPath string) error {
 	cmd := exec.CommandContext(ctx, patroniBin, "--validate-config", yamlPath)
-	// Patroni takes settings from PATRONI_* variables too, and must not here.
+	// Keep Patroni from reading settings from PATRONI_* variables.
 	cmd.Env = []string{"PATH=" + os.Getenv("PATH"), "LC_ALL=C.UTF-8", "HOME=/", "PYTHONDONTWRITEBYTECODE=1"}
 	cmd.Dir = "/"
 	if os.Geteuid() == 0 {
@@ -45,28 +43,28 @@ func Validate(ctx context.Context, patroniBin, yamlPath string) error {
 	case !errors.As(err, &exit) || exit.ExitCode() != 1:
 		return fmt.Errorf("validate %s: run %s: %w: %s", yamlPath, patroniBin, err, lastLine(string(out)))
 	}
-	if complaints := realComplaints(string(out)); len(complaints) > 0 {
-		return fmt.Errorf("validate %s: %s", yamlPath, strings.Join(complaints, "; "))
+	if messages := validationErrors(string(out)); len(messages) > 0 {
+		return fmt.Errorf("validate %s: %s", yamlPath, strings.Join(messages, "; "))
 	}
 	return nil
 }
 
-// realComplaints returns the lines of the validator's output that are not
-// harmless. A traceback is one complaint: what follows the last stack frame.
-func realComplaints(out string) []string {
+// validationErrors returns the lines of the validator's output that are not ignored. A traceback yields one message: the text
+// after the last stack frame.
+func validationErrors(out string) []string {
 	if _, trace, ok := strings.Cut(out, "Traceback (most recent call last):\n"); ok {
 		lines := strings.Split(strings.TrimSpace(trace), "\n")
 		i := slices.IndexFunc(lines, func(l string) bool { return !strings.HasPrefix(l, " ") })
 		return []string{strings.Join(strings.Fields(strings.Join(lines[max(i, 0):], " ")), " ")}
 	}
-	var real []string
+	var messages []string
 	for line := range strings.Lines(out) {
 		line = strings.TrimSpace(line)
-		if line != "" && !slices.ContainsFunc(harmless, func(h string) bool { return strings.Contains(line, h) }) {
-			real = append(real, line)
+		if line != "" && !slices.ContainsFunc(ignoredValidationErrors, func(h string) bool { return strings.Contains(line, h) }) {
+			messages = append(messages, line)
 		}
 	}
-	return real
+	return messages
 }
 
 // osCredential returns the ids of PostgreSQL's OS user, with all its groups.

@@ -11,9 +11,9 @@ import (
 
 // TestValidate gives real Patroni a good file and bad ones.
 func TestValidate(t *testing.T) {
-	l := newLab(t)
-	m := l.member(t, "n1", "127.0.0.1")
-	n := l.node(t, m, m)
+	l := newTestEnv(t)
+	m := l.newMember(t, "n1", "127.0.0.1")
+	n := l.newNode(t, m, m)
 	write := func(content string) {
 		t.Helper()
 		must(t, os.WriteFile(n.yaml, []byte(content), 0o600))
@@ -25,11 +25,11 @@ func TestValidate(t *testing.T) {
 	write(good)
 	must(t, Validate(t.Context(), l.bin, n.yaml))
 
-	for what, tc := range map[string]struct{ old, new, want string }{
+	for name, tc := range map[string]struct{ old, new, want string }{
 		"program directory": {l.pgBin, "/nonexistent", "'/nonexistent' does not exist"},
 		"not YAML":          {"restapi:", "restapi: [", "while parsing"},
 	} {
-		t.Run(what, func(t *testing.T) {
+		t.Run(name, func(t *testing.T) {
 			if !strings.Contains(good, tc.old) {
 				t.Fatalf("the file has no %q", tc.old)
 			}

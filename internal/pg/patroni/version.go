@@ -38,7 +38,7 @@ func ParseVersion(s string) (Version, error) {
 	return Version{Major: n[0], Minor: n[1], Patch: n[2]}, nil
 }
 
-// InstalledVersion asks the program bin for its version, and so whether it runs at all.
+// InstalledVersion runs bin to get its version, which also verifies that it works.
 func InstalledVersion(ctx context.Context, bin string) (Version, error) {
 	out, err := exec.CommandContext(ctx, bin, "--version").CombinedOutput()
 	if err != nil {
@@ -51,13 +51,13 @@ func InstalledVersion(ctx context.Context, bin string) (Version, error) {
 	return v, nil
 }
 
-// modules are where Python looks for Patroni, in its order.
-var modules = []string{"/usr/local/lib/python3*/dist-packages", "/usr/lib/python3/dist-packages"}
+// moduleDirs are the directories that Python searches for Patroni, in order.
+var moduleDirs = []string{"/usr/local/lib/python3*/dist-packages", "/usr/lib/python3/dist-packages"}
 
-// ModuleVersion reads which version Python would load. To ask the program for it takes a
-// third of a second of a core.
+// ModuleVersion reads the version of the Patroni module that Python would load. Running Patroni instead would cost a third of a
+// CPU second.
 func ModuleVersion() (Version, error) {
-	for _, dir := range modules {
+	for _, dir := range moduleDirs {
 		found, err := filepath.Glob(filepath.Join(dir, "patroni", "version.py"))
 		if err != nil || len(found) == 0 {
 			continue
@@ -73,7 +73,7 @@ func ModuleVersion() (Version, error) {
 		}
 		return v, nil
 	}
-	return Version{}, errors.New("there is no Patroni in " + strings.Join(modules, " or ") + ": apt-get install patroni")
+	return Version{}, errors.New("there is no Patroni in " + strings.Join(moduleDirs, " or ") + ": apt-get install patroni")
 }
 
 // String returns the version as Patroni prints it.
@@ -86,36 +86,33 @@ func (v Version) Compare(w Version) int {
 	return cmp.Or(cmp.Compare(v.Major, w.Major), cmp.Compare(v.Minor, w.Minor), cmp.Compare(v.Patch, w.Patch))
 }
 
-// Patroni that pgha can run: Debian 12's, and each from the second one on. What is in
-// between refuses settings that pgha has to make, or does not start by the launcher.
-var debian12, modern = Version{3, 0, 2}, Version{3, 2, 0}
+// debian12Version and all versions from minModernVersion on are supported. Versions in between reject settings that pgha needs,
+// or do not start under the launcher.
+var debian12Version, minModernVersion = Version{3, 0, 2}, Version{3, 2, 0}
 
-// newerPostgres is the first PostgreSQL of which Debian 12's Patroni does not know all
-// parameters: it drops those that it does not know.
-const newerPostgres = 16
+// postgresNeedingModern is the first PostgreSQL version with parameters that Debian 12's Patroni does not know and therefore drops.
+const postgresNeedingModern = 16
 
-// asyncPostgres is the first PostgreSQL with processes for input and output, which a Patroni
-// before forAsync takes for sessions of clients.
-const asyncPostgres = 18
+// asyncIOPostgres is the first PostgreSQL version with I/O workers, which Patroni before minAsyncIOVersion mistakes for client sessions.
+const asyncIOPostgres = 18
 
-var forAsync = Version{4, 0, 7}
+var minAsyncIOVersion = Version{4, 0, 7}
 
-// Supported returns an error when pgha cannot run this version at all.
-func (v Version) Supported() error {
-	if v != debian12 && v.Compare(modern) < 0 {
-		return fmt.Errorf("patroni %s does not work with pgha: install %s or newer, or Debian 12's %s", v, modern, debian12)
+// CheckSupported returns an error if pgha cannot run this version at all.
+func (v Version) CheckSupported() error {
+	if v != debian12Version && v.Compare(minModernVersion) < 0 {
+		return fmt.Errorf("patroni %s does not work with pgha: install %s or newer, or Debian 12's %s", v, minModernVersion, debian12Version)
 	}
 	return nil
 }
 
-// Runs returns an error when this version should not run a PostgreSQL of a major
-// version in a new cluster.
-func (v Version) Runs(major int) error {
-	if major >= newerPostgres && v.Compare(modern) < 0 {
-		return fmt.Errorf("patroni %s does not know the parameters of PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d", v, major, modern, newerPostgres-1)
+// CheckCompatible returns an error if a new cluster should not combine this version with the given PostgreSQL major version.
+func (v Version) CheckCompatible(major int) error {
+	if major >= postgresNeedingModern && v.Compare(minModernVersion) < 0 {
+		return fmt.Errorf("patroni %s does not know the parameters of PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d", v, major, minModernVersion, postgresNeedingModern-1)
 	}
-	if major >= asyncPostgres && v.Compare(forAsync) < 0 {
-		return fmt.Errorf("patroni %s does not know PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d", v, major, forAsync, asyncPostgres-1)
+	if major >= asyncIOPostgres && v.Compare(minAsyncIOVersion) < 0 {
+		return fmt.Errorf("patroni %s does not know PostgreSQL %d: install Patroni %s or newer, or PostgreSQL %d", v, major, minAsyncIOVersion, asyncIOPostgres-1)
 	}
 	return nil
 }
@@ -126,5 +123,5 @@ func lastLine(s string) string {
 	return strings.TrimSpace(lines[len(lines)-1])
 }
 
-// Program is Patroni, where Debian's package has it.
-const Program = "/usr/bin/patroni"
+// BinaryPath is the path of Patroni in Debian's package.
+const BinaryPath = "/usr/bin/patroni"

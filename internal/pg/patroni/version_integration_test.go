@@ -4,11 +4,11 @@ package patroni
 
 import "testing"
 
-// What Python would load is what the program says.
+// The module's version must match the version that the binary prints.
 func TestModuleVersion(t *testing.T) {
-	want, err := InstalledVersion(t.Context(), Program)
+	want, err := InstalledVersion(t.Context(), BinaryPath)
 	must(t, err)
 	if got, err := ModuleVersion(); err != nil || got != want {
-		t.Errorf("got %v, %v; %s says %v", got, err, Program, want)
+		t.Errorf("got %v, %v; %s says %v", got, err, BinaryPath, want)
 	}
 }

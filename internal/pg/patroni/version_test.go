@@ -23,29 +23,29 @@ func TestParseVersion(t *testing.T) {
 	}
 }
 
-func TestSupported(t *testing.T) {
+func TestCheckSupported(t *testing.T) {
 	for v, want := range map[Version]bool{
 		{2, 1, 7}: false, {3, 0, 2}: true, {3, 0, 3}: false, {3, 1, 2}: false, {3, 2, 0}: true, {4, 0, 0}: true,
 	} {
-		if got := v.Supported() == nil; got != want {
+		if got := v.CheckSupported() == nil; got != want {
 			t.Errorf("%s supported: %v, want %v", v, got, want)
 		}
 	}
 }
 
-func TestRuns(t *testing.T) {
+func TestCheckCompatible(t *testing.T) {
 	for _, c := range []struct {
 		v     Version
 		major int
 		want  bool
 	}{{Version{3, 0, 2}, 15, true}, {Version{3, 0, 2}, 16, false}, {Version{3, 2, 0}, 16, true}, {Version{4, 0, 6}, 17, true}, {Version{4, 0, 6}, 18, false}, {Version{4, 0, 7}, 18, true}} {
-		if err := c.v.Runs(c.major); (err == nil) != c.want {
+		if err := c.v.CheckCompatible(c.major); (err == nil) != c.want {
 			t.Errorf("Patroni %s with PostgreSQL %d: %v", c.v, c.major, err)
 		}
 	}
 }
 
-func script(t *testing.T, body string) string {
+func writeScript(t *testing.T, body string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "program")
 	must(t, os.WriteFile(path, []byte(body), 0o755))
@@ -53,11 +53,11 @@ func script(t *testing.T, body string) string {
 }
 
 func TestInstalledVersion(t *testing.T) {
-	v, err := InstalledVersion(t.Context(), script(t, "#!/bin/sh\necho patroni 4.1.0"))
+	v, err := InstalledVersion(t.Context(), writeScript(t, "#!/bin/sh\necho patroni 4.1.0"))
 	if err != nil || v != (Version{4, 1, 0}) {
 		t.Errorf("got %v, %v", v, err)
 	}
-	if _, err := InstalledVersion(t.Context(), script(t, "#!/bin/sh\necho no module named patroni >&2; exit 1")); err == nil || !strings.Contains(err.Error(), "no module named patroni") {
+	if _, err := InstalledVersion(t.Context(), writeScript(t, "#!/bin/sh\necho no module named patroni >&2; exit 1")); err == nil || !strings.Contains(err.Error(), "no module named patroni") {
 		t.Errorf("error %v does not say why", err)
 	}
 	if _, err := InstalledVersion(t.Context(), "/nonexistent/patroni"); err == nil {

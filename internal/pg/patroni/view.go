@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-// Role is a member's role under one name for all versions of Patroni.
+// Role is a member's role, normalised across Patroni versions.
 type Role string
 
 // The roles. Any other text is Patroni's own, passed through.
@@ -57,7 +57,7 @@ const (
 // Prefix returns the prefix of all keys of the cluster called scope.
 func Prefix(scope string) string { return "/service/" + scope + "/" }
 
-// MemberKey is what a member writes about itself.
+// MemberKey is the state that a member publishes in etcd.
 type MemberKey struct {
 	Name           string
 	ConnURL        string
@@ -70,33 +70,31 @@ type MemberKey struct {
 	Tags           map[string]any
 	PendingRestart bool
 	Paused         bool
-	LeaseID        int64 // the Patroni process's session; the leader key hangs on the leader's
+	LeaseID        int64 // the Patroni process's lease; on the leader, also the leader key's
 	ModRevision    int64
 }
 
-// Running tells whether a state, of a MemberKey or a Status, is that of a PostgreSQL
-// that runs; since 3.1 a replica that follows is "streaming".
-func Running(state string) bool { return state == "running" || state == "streaming" }
+// IsRunningState reports whether a state from a MemberKey or NodeStatus means that PostgreSQL is running. Since Patroni 3.1, a
+// replica may be "streaming".
+func IsRunningState(state string) bool { return state == "running" || state == "streaming" }
 
 // StartFailed is the state of a PostgreSQL that Patroni could not start.
 const StartFailed = "start failed"
 
-// SyncState says who must confirm commits.
+// SyncState lists the standbys that must acknowledge commits.
 type SyncState struct {
 	Leader   string
 	Standbys []string
 	Quorum   int // 4.x: how many of Standbys must confirm; 0 when all named must
 }
 
-// noStandby is the name of a standby that there cannot be: no member may have it.
-const noStandby = "."
+// placeholderStandby is a standby name that no member can have.
+const placeholderStandby = "."
 
-// UnsureSync returns a value for the key KeySync by which nobody but leader may lead,
-// and which Patroni, as it names a standby that does not follow, replaces in its next
-// round: then it also takes back whom PostgreSQL waits for. ParseView reads no standby
-// in it.
-func UnsureSync(leader string) ([]byte, error) {
-	data, err := json.Marshal(map[string]string{"leader": leader, "sync_standby": noStandby})
+// LeaderOnlySync returns a value for KeySync that makes only leader eligible to lead. It names a nonexistent standby, so Patroni
+// replaces it in its next loop and also resets synchronous_standby_names. ParseView reports no standby for it.
+func LeaderOnlySync(leader string) ([]byte, error) {
+	data, err := json.Marshal(map[string]string{"leader": leader, "sync_standby": placeholderStandby})
 	if err != nil {
 		return nil, fmt.Errorf("encode who confirms commits: %w", err)
 	}
@@ -118,19 +116,18 @@ type HistoryEntry struct {
 	NewLeader string // empty when not known
 }
 
-// Request is what Patroni has been asked for: its failover key. Once it is done the
-// key may stay, with nothing in it.
-type Request struct {
-	Leader string    `json:"leader"` // from whom; "" = whoever it is
-	Member string    `json:"member"` // to whom; "" = the best
+// FailoverRequest is the content of Patroni's failover key. An empty key may remain after the request is done.
+type FailoverRequest struct {
+	Leader string    `json:"leader"` // source; "" means any leader
+	Member string    `json:"member"` // target; "" means the best candidate
 	At     time.Time `json:"scheduled_at"`
 }
 
-// Pending says in words what a request asks of the present leader, "" where there
-// is none, or one that is over: Patroni clears it away in its next round.
-func (r Request) Pending(leader string) string {
+// DescribePending describes the request if it applies to the current leader. It returns "" for an empty request or a completed
+// one, which Patroni clears in its next loop.
+func (r FailoverRequest) DescribePending(leader string) string {
 	switch {
-	case r == Request{}, r.Leader != "" && r.Leader != leader, r.Member == leader:
+	case r == FailoverRequest{}, r.Leader != "" && r.Leader != leader, r.Member == leader:
 		return ""
 	case r.Member != "":
 		return "a switchover to " + r.Member
@@ -138,21 +135,20 @@ func (r Request) Pending(leader string) string {
 	return "a switchover"
 }
 
-// ClusterView is a cluster's state as its keys tell it.
+// ClusterView is a cluster's state according to Patroni's keys in etcd.
 type ClusterView struct {
-	// Initialized is false before anyone began to make the cluster. With an
-	// empty SystemID the making has begun and is not finished.
+	// Initialized is false until bootstrap starts. SystemID stays empty until it finishes.
 	Initialized bool
 	SystemID    string
 	Leader      string // the holder of the leader key; empty when none
 	LeaderLease int64
-	Members     []MemberKey // in order of names
+	Members     []MemberKey // sorted by name
 	Sync        SyncState
 	Status      StatusState
 	Paused      bool
-	Request     Request
-	Later       Request        // instead, one whose time has not come: nobody waits for it
-	Config      map[string]any // nil when absent
+	Request     FailoverRequest
+	Scheduled   FailoverRequest // set instead of Request if not due yet; never waited for
+	Config      map[string]any  // nil when absent
 	History     []HistoryEntry
 	// ModRevisions is keyed by the key's name without the prefix, such as
 	// KeyLeader or KeyMembers+"n1"; a key that is absent has 0.
@@ -168,9 +164,8 @@ func (v ClusterView) Member(name string) (MemberKey, bool) {
 	return v.Members[i], true
 }
 
-// ParseView reads the keys below Prefix(scope); others are skipped. A value that
-// makes no sense is left at its zero and named in the error, and everything
-// else is in the view all the same.
+// ParseView parses the keys below Prefix(scope) and skips all others. An invalid value is left zero and reported in the error;
+// the rest of the view is still filled in.
 func ParseView(scope string, kvs []KV) (ClusterView, error) {
 	v := ClusterView{ModRevisions: map[string]int64{}}
 	var errs []error
@@ -180,7 +175,7 @@ func ParseView(scope string, kvs []KV) (ClusterView, error) {
 			continue
 		}
 		v.ModRevisions[key] = kv.ModRevision
-		if err := v.take(key, kv); err != nil {
+		if err := v.parseKey(key, kv); err != nil {
 			errs = append(errs, fmt.Errorf("read key %s: %w", kv.Key, err))
 		}
 	}
@@ -188,12 +183,12 @@ func ParseView(scope string, kvs []KV) (ClusterView, error) {
 	return v, errors.Join(errs...)
 }
 
-func (v *ClusterView) take(key string, kv KV) (err error) {
+func (v *ClusterView) parseKey(key string, kv KV) (err error) {
 	switch key {
 	case KeyInitialize:
 		v.Initialized = true
 		v.SystemID = string(kv.Value)
-		// Kept all the same: an empty one would mean an unfinished bootstrap.
+		// Keep an invalid identifier: an empty SystemID would mean an unfinished bootstrap.
 		if v.SystemID != "" && !validSystemID(v.SystemID) {
 			return fmt.Errorf("%q is not a system identifier", v.SystemID)
 		}
@@ -209,11 +204,11 @@ func (v *ClusterView) take(key string, kv KV) (err error) {
 	case KeyStatus:
 		v.Status, err = parseStatus(kv.Value)
 	case KeyFailover:
-		var r Request
+		var r FailoverRequest
 		switch err := json.Unmarshal(kv.Value, &r); {
-		case err != nil: // it is nothing to Patroni either
+		case err != nil: // Patroni ignores it too
 		case r.At.After(time.Now()):
-			v.Later = r
+			v.Scheduled = r
 		default:
 			v.Request = r
 		}
@@ -264,7 +259,7 @@ func parseSync(data []byte) (SyncState, error) {
 	}
 	s := SyncState{Leader: raw.Leader, Quorum: raw.Quorum}
 	for name := range strings.SplitSeq(raw.Standby, ",") {
-		if name = strings.TrimSpace(name); name != "" && name != noStandby {
+		if name = strings.TrimSpace(name); name != "" && name != placeholderStandby {
 			s.Standbys = append(s.Standbys, name)
 		}
 	}
@@ -327,13 +322,12 @@ func validSystemID(s string) bool {
 	return err == nil
 }
 
-// Synchronous says whether commits wait for a standby.
+// Synchronous reports whether commits wait for a standby.
 func (v ClusterView) Synchronous() bool {
 	return truthy(v.Config["synchronous_mode"]) || v.Config["synchronous_mode"] == "quorum"
 }
 
-// MaxLag is how many bytes an asynchronous replica may lack and still be
-// promoted.
+// MaxLag returns how many bytes an asynchronous replica may lag and still be promoted.
 func (v ClusterView) MaxLag() uint64 {
 	if n, ok := v.Config["maximum_lag_on_failover"].(float64); ok && n >= 0 {
 		return uint64(n)

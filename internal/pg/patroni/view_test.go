@@ -17,7 +17,7 @@ func TestParseView(t *testing.T) {
 		{Timeline: 2, LSN: 33554592, Reason: "no recovery target specified"},
 	}
 	for _, tc := range []struct {
-		what string
+		name string
 		kvs  []KV
 		want ClusterView
 	}{
@@ -59,7 +59,7 @@ func TestParseView(t *testing.T) {
 		{"no standby", []KV{kv("sync", `{"leader":"n1","sync_standby":null}`, 3, 0)},
 			ClusterView{Sync: SyncState{Leader: "n1"}, ModRevisions: map[string]int64{"sync": 3}}},
 	} {
-		t.Run(tc.what, func(t *testing.T) {
+		t.Run(tc.name, func(t *testing.T) {
 			got, err := ParseView("main", tc.kvs)
 			must(t, err)
 			if diff := cmp.Diff(tc.want, got); diff != "" {
@@ -104,28 +104,28 @@ func TestNormalizeRole(t *testing.T) {
 	}
 }
 
-func TestRequestPending(t *testing.T) {
-	for want, r := range map[string]Request{
+func TestDescribePending(t *testing.T) {
+	for want, r := range map[string]FailoverRequest{
 		"":                   {},
 		"a switchover to n2": {Leader: "n1", Member: "n2"},
 		"a switchover":       {Leader: "n1"},
 	} {
-		if got := r.Pending("n1"); got != want {
+		if got := r.DescribePending("n1"); got != want {
 			t.Errorf("%+v: %q, want %q", r, got, want)
 		}
 	}
-	for _, done := range []Request{{Leader: "n2", Member: "n1"}, {Leader: "n2"}, {Member: "n1"}} {
-		if got := done.Pending("n1"); got != "" {
+	for _, done := range []FailoverRequest{{Leader: "n2", Member: "n1"}, {Leader: "n2"}, {Member: "n1"}} {
+		if got := done.DescribePending("n1"); got != "" {
 			t.Errorf("%+v is over, but %q", done, got)
 		}
 	}
 }
 
-// A request counts from its time on.
-func TestRequestForLater(t *testing.T) {
+// A scheduled request becomes active when it is due.
+func TestScheduledFailoverRequest(t *testing.T) {
 	for _, tc := range []struct {
 		value      string
-		now, later string // whom it names
+		now, later string // the target member
 	}{
 		{`{}`, "", ""},
 		{`{"leader":"n1","member":"n2"}`, "n2", ""},
@@ -136,14 +136,14 @@ func TestRequestForLater(t *testing.T) {
 	} {
 		v, err := ParseView("main", []KV{{Key: Prefix("main") + KeyFailover, Value: []byte(tc.value)}})
 		must(t, err)
-		if v.Request.Member != tc.now || v.Later.Member != tc.later {
-			t.Errorf("%s: now to %q, later to %q", tc.value, v.Request.Member, v.Later.Member)
+		if v.Request.Member != tc.now || v.Scheduled.Member != tc.later {
+			t.Errorf("%s: now to %q, later to %q", tc.value, v.Request.Member, v.Scheduled.Member)
 		}
 	}
 }
 
-func TestUnsureSync(t *testing.T) {
-	data, err := UnsureSync("n1")
+func TestLeaderOnlySync(t *testing.T) {
+	data, err := LeaderOnlySync("n1")
 	must(t, err)
 	got, err := parseSync(data)
 	must(t, err)

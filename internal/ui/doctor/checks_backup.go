@@ -71,7 +71,7 @@ func decideBackups(o *Observation) verdict {
 	}
 	known := false
 	for _, f := range o.sortedFacts() {
-		if f.Postgres.ArchiveOn && f.Postgres.Archive != "" && f.Postgres.Archive != patroni.ArchiveNothing {
+		if f.Postgres.ArchiveOn && f.Postgres.Archive != "" && f.Postgres.Archive != patroni.NoopArchiveCommand {
 			return verdict{}
 		}
 		known = known || f.Role == cluster.RoleData && f.firstUnread([]string{srcPostgres}) == ""

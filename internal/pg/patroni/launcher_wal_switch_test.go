@@ -4,8 +4,8 @@ package patroni
 
 import "testing"
 
-// room promotes a server whose readers of changes may have more than it has.
-const room = `
+// walSwitchScript promotes a server whose logical replication consumers may be ahead of it.
+const walSwitchScript = `
 import contextlib
 class Cursor:
     def __init__(self, slots):
@@ -33,8 +33,7 @@ for slots in ([], [(1,)], None):
     Server()._wait_promote(slots)
 `
 
-// A new primary leaves room in its WAL, if anybody reads changes, and is promoted in
-// any case.
-func TestLauncherLeavesRoom(t *testing.T) {
-	launch(t, room, "\nwaited []\nSELECT pg_catalog.pg_switch_wal()\nSELECT pg_catalog.pg_create_restore_point('pgha')\nSELECT pg_catalog.pg_switch_wal()\nwaited [(1,)]\n", "\nwaited None\n")
+// A new primary skips ahead in its WAL if it has logical consumers. The promotion succeeds in any case.
+func TestLauncherSwitchesWALAfterPromotion(t *testing.T) {
+	runLauncherScript(t, walSwitchScript, "\nwaited []\nSELECT pg_catalog.pg_switch_wal()\nSELECT pg_catalog.pg_create_restore_point('pgha')\nSELECT pg_catalog.pg_switch_wal()\nwaited [(1,)]\n", "\nwaited None\n")
 }

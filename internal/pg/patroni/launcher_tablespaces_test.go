@@ -4,8 +4,8 @@ package patroni
 
 import "testing"
 
-// findPlaces has a copy made over and over beside data that was moved aside.
-const findPlaces = `
+// tablespaceMappingScript prepares repeated base backups next to data that was moved aside.
+const tablespaceMappingScript = `
 import os, tempfile
 with tempfile.TemporaryDirectory() as top:
     data, fast, disk = top + '/data', top + '/fast', top + '/disk'
@@ -31,10 +31,9 @@ with tempfile.TemporaryDirectory() as top:
     print('left:', sorted(os.listdir(disk)), os.listdir(fast + '/PG_15_2'))
 `
 
-// A copy finds empty places for its table spaces, and removes nothing but what an earlier
-// one has left.
-func TestLauncherFindsPlacesForCopies(t *testing.T) {
-	launch(t, findPlaces,
+// A base backup gets empty tablespace directories and deletes only the leftovers of an earlier attempt.
+func TestLauncherMapsTablespacesForBaseBackup(t *testing.T) {
+	runLauncherScript(t, tablespaceMappingScript,
 		"\nmoved aside: {'/fast': '/fast/pgha.now-7'}\n",
 		"\nagain: {'/fast': '/fast/pgha.now-7'}\nleft: ['PG_15_2', 'pgha.now-7'] []\n",
 		"\nagain: {}\n",

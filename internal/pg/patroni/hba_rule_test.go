@@ -6,33 +6,33 @@ import (
 	"testing"
 )
 
-func TestShutsOut(t *testing.T) {
+func TestFindLockoutRule(t *testing.T) {
 	members := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("10.0.0.2")}
-	const everybody = "hostssl all all all reject"
+	const rejectAll = "hostssl all all all reject"
 	for name, c := range map[string]struct {
 		rules []string
 		want  string
 	}{
 		"no rules":                         {nil, ""},
-		"everybody":                        {[]string{everybody}, everybody},
+		"everybody":                        {[]string{rejectAll}, rejectAll},
 		"one database":                     {[]string{"hostssl app all all reject"}, ""},
 		"one user":                         {[]string{"hostssl all app all reject"}, ""},
 		"the members' network":             {[]string{"hostssl all all 10.0.0.0/24 reject"}, "hostssl all all 10.0.0.0/24 reject"},
 		"one of the members":               {[]string{"hostssl all all 10.0.0.2/32 reject"}, "hostssl all all 10.0.0.2/32 reject"},
 		"another network":                  {[]string{"hostssl all all 10.9.0.0/24 reject"}, ""},
-		"after a rule that lets them in":   {[]string{"hostssl all all 10.0.0.0/8 scram-sha-256", everybody}, ""},
-		"after a rule for one of them":     {[]string{"hostssl all all 10.0.0.1/32 scram-sha-256", everybody}, everybody},
-		"after a rule for one application": {[]string{"hostssl app app all scram-sha-256", everybody}, everybody},
+		"after a rule that lets them in":   {[]string{"hostssl all all 10.0.0.0/8 scram-sha-256", rejectAll}, ""},
+		"after a rule for one of them":     {[]string{"hostssl all all 10.0.0.1/32 scram-sha-256", rejectAll}, rejectAll},
+		"after a rule for one application": {[]string{"hostssl app app all scram-sha-256", rejectAll}, rejectAll},
 		"the host's own addresses":         {[]string{"hostssl all all samehost reject"}, "hostssl all all samehost reject"},
 		"among several names":              {[]string{"hostssl app,all all all reject"}, "hostssl app,all all all reject"},
 	} {
-		if got := ShutsOut(c.rules, members); got != c.want {
+		if got := FindLockoutRule(c.rules, members); got != c.want {
 			t.Errorf("%s: %q, want %q", name, got, c.want)
 		}
 	}
 }
 
-func TestNeverFits(t *testing.T) {
+func TestCheckHBAAddresses(t *testing.T) {
 	members := []netip.Addr{netip.MustParseAddr("10.0.0.1"), netip.MustParseAddr("fd00::2")}
 	for rule, want := range map[string]string{
 		"hostssl app app all scram-sha-256":          "",
@@ -44,28 +44,28 @@ func TestNeverFits(t *testing.T) {
 		"hostssl app app fd00:9::/64 cert":           `"hostssl app app all cert"`,
 		"hostssl app app 10.0.0.77/32 scram-sha-256": "clients=",
 	} {
-		err := NeverFits([]string{"hostssl all all all reject", rule}, members)
+		err := CheckHBAAddresses([]string{"hostssl all all all reject", rule}, members)
 		if (err != nil) != (want != "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: %v, want %q", rule, err, want)
 		}
 	}
 }
 
-func TestNeverDecides(t *testing.T) {
+func TestCheckHBAShadowing(t *testing.T) {
 	for _, c := range []struct {
 		first, added string
-		never        bool
+		shadowed     bool
 	}{
 		{"payroll all all reject", "payroll anna all scram-sha-256", true},
 		{"payroll anna all scram-sha-256", "payroll all all reject", false},
 		{"all all all scram-sha-256", "payroll bob all reject", true},
 		{"payroll bob all reject", "all all all scram-sha-256", false},
-		{"payroll all all scram-sha-256", "payroll anna all scram-sha-256", false}, // it says the same
+		{"payroll all all scram-sha-256", "payroll anna all scram-sha-256", false}, // same method
 		{"payroll all all scram-sha-256", "payroll anna all scram-sha-256 clientcert=verify-full", true},
 		{"a,b anna,bob all reject", "b,a bob all cert", true},
 		{"a,b anna,bob all reject", "b,c bob all cert", false},
 		{"a,b anna,bob all reject", "a bob,carol all cert", false},
-		{"all +staff all reject", "all anna all cert", false}, // who knows whether she is staff
+		{"all +staff all reject", "all anna all cert", false}, // role membership is unknown
 		{"all all all reject", "replication barman all scram-sha-256", false},
 		{"replication,all all all reject", "replication barman all scram-sha-256", true},
 		{"all all all reject", "sameuser +staff samenet cert", true},
@@ -78,11 +78,11 @@ func TestNeverDecides(t *testing.T) {
 		{"all all samenet reject", "all anna 10.0.0.0/24 cert", false},
 	} {
 		first, added := "hostssl "+c.first, "hostssl "+c.added
-		err := NeverDecides([]string{first, added}, []string{added})
-		if (err != nil) != c.never || err != nil && !(strings.Contains(err.Error(), first) && strings.Contains(err.Error(), "pgha config edit")) {
+		err := CheckHBAShadowing([]string{first, added}, []string{added})
+		if (err != nil) != c.shadowed || err != nil && !(strings.Contains(err.Error(), first) && strings.Contains(err.Error(), "pgha config edit")) {
 			t.Errorf("%q behind %q: %v", added, first, err)
 		}
-		if err := NeverDecides([]string{first, added}, nil); err != nil {
+		if err := CheckHBAShadowing([]string{first, added}, nil); err != nil {
 			t.Errorf("nothing was added: %v", err)
 		}
 	}

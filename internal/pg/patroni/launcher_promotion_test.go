@@ -4,10 +4,9 @@ package patroni
 
 import "testing"
 
-// barred asks a Patroni with the leader key whether it promotes its replica, and one
-// without whether it stands for election: before a comparison of etcd's data, after one
-// that has found nothing, and after one that has.
-const barred = `
+// etcdMismatchScript prints whether Patroni runs for leader and whether it promotes once it has the leader key: before the etcd
+// hash check, after a clean check, and after a mismatch.
+const etcdMismatchScript = `
 from patroni import postgresql, ha  # Patroni 4 has an import cycle if ha comes first
 ha.Ha.enforce_primary_role = lambda self, *args: 'promoted'
 ha.Ha.is_healthiest_node = lambda self: True
@@ -32,12 +31,12 @@ for found in ('', 'it differs'):
 print('a primary', Node(True).is_healthiest_node(), Node(True).enforce_primary_role('', ''))
 `
 
-func TestLauncherLeavesTheLeadToOthers(t *testing.T) {
-	launch(t, barred, "\nbefore True waiting until", "\nfound  True promoted\n", "\ngives up the key\nfound it differs False not promoted: it differs\n", "\na primary True promoted\n")
+func TestLauncherBlocksPromotionOnEtcdMismatch(t *testing.T) {
+	runLauncherScript(t, etcdMismatchScript, "\nbefore True waiting until", "\nfound  True promoted\n", "\ngives up the key\nfound it differs False not promoted: it differs\n", "\na primary True promoted\n")
 }
 
-// walCheck lets a stand-in for the daemon give each possible answer, and then none.
-const walCheck = `
+// walCheckScript makes a fake daemon give each possible response, and then none.
+const walCheckScript = `
 import socket, threading
 from patroni import postgresql, ha
 ha.Ha.enforce_primary_role = lambda self, *args: 'promoted'
@@ -68,6 +67,6 @@ for status in (200, 409, 503, 0):
 `
 
 func TestLauncherRequiresAcknowledgedCommits(t *testing.T) {
-	launch(t, walCheck, "200 True promoted\nreleases the key\n409 False not promoted: reason\n"+
+	runLauncherScript(t, walCheckScript, "200 True promoted\nreleases the key\n409 False not promoted: reason\n"+
 		"503 True not promoted: reason\n0 True not promoted: pgha does not answer")
 }

@@ -4,9 +4,8 @@ package patroni
 
 import "testing"
 
-// recoverCrashed has Patroni see to a data directory that says "in production" and that
-// no server runs on, with and without the label that a copy begins with.
-const recoverCrashed = `
+// crashRecoveryScript runs Patroni's crash handling on a stopped data directory in state "in production", with and without a backup_label.
+const crashRecoveryScript = `
 import os, tempfile, types
 from patroni import postgresql, ha  # Patroni 4 has an import cycle if ha comes first
 launcher.start_copies_as_such()
@@ -25,8 +24,7 @@ for label in (True, False):
         print('a copy' if label else 'a crashed one', 'is started', 'by itself' if ha.Ha._handle_crash_recovery(node) else 'to follow')
 `
 
-// A copy of the primary that has not started yet never writes on its own: only a server
-// that has crashed is recovered without anybody to follow.
-func TestLauncherStartsCopiesAsSuch(t *testing.T) {
-	launch(t, recoverCrashed, "\na copy is started to follow\n", "\na crashed one is started by itself\n")
+// A base backup that has never started must not write on its own. Only a crashed server is recovered standalone.
+func TestLauncherStartsBaseBackupAsStandby(t *testing.T) {
+	runLauncherScript(t, crashRecoveryScript, "\na copy is started to follow\n", "\na crashed one is started by itself\n")
 }

@@ -15,19 +15,18 @@ import (
 	"pgha/tests/safety"
 )
 
-// testSyncOnceCommitsWait has a standby come back while the leader's checkpointer has
-// no time to read the settings, as during an immediate checkpoint: backends do not
-// wait for the standby yet, so the sync key may not name it.
-func (l *lab) testSyncOnceCommitsWait(t *testing.T, leader, standby *node) {
+// testSyncKeyRequiresWaitingCommits restarts a standby while the leader's checkpointer cannot reload the settings, as during an
+// immediate checkpoint. Backends do not wait for the standby yet, so the sync key must not name it.
+func (l *testEnv) testSyncKeyRequiresWaitingCommits(t *testing.T, leader, standby *node) {
 	t.Helper()
-	conn := leader.root(t)
-	_, err := conn.Exec(t.Context(), "CREATE TABLE alone AS SELECT 1 AS i") // returns once nobody has to confirm it
+	conn := leader.connectSuperuser(t)
+	_, err := conn.Exec(t.Context(), "CREATE TABLE alone AS SELECT 1 AS i") // returns once no standby is synchronous
 	must(t, err)
-	pause := func(of *node, backend string) (resume func()) {
+	pause := func(target *node, backend string) (resume func()) {
 		t.Helper()
 		var pid int
 		waitFor(t, "the "+backend, func(ctx context.Context) error {
-			return of.root(t).QueryRow(ctx, "SELECT pid FROM pg_stat_activity WHERE backend_type = $1", backend).Scan(&pid)
+			return target.connectSuperuser(t).QueryRow(ctx, "SELECT pid FROM pg_stat_activity WHERE backend_type = $1", backend).Scan(&pid)
 		})
 		must(t, syscall.Kill(pid, syscall.SIGSTOP))
 		resume = func() { _ = syscall.Kill(pid, syscall.SIGCONT) }
@@ -59,7 +58,7 @@ func (l *lab) testSyncOnceCommitsWait(t *testing.T, leader, standby *node) {
 		_, err := conn.Exec(t.Context(), "INSERT INTO alone VALUES (3)")
 		done <- err
 	}()
-	other := leader.root(t)
+	other := leader.connectSuperuser(t)
 	waitFor(t, "a commit to wait for the standby", func(ctx context.Context) error {
 		select {
 		case err := <-done:

@@ -23,25 +23,24 @@ import (
 	"pgha/tests/freeport"
 )
 
-// lab is one etcd and any number of Patronis on this host, all over TLS.
-type lab struct {
-	dir      string
-	ca       *testpki.Dir
-	uid, gid int
-	bin      string
-	version  Version
-	pgMajor  int
-	pgBin    string
-	etcdAddr string
-	etcd     *clientv3.Client
-	admin    string // bundle of the operator
-	other    string // bundle of the same CA with a name that may do nothing
+// testEnv is one etcd and any number of Patroni nodes on this host, all using TLS.
+type testEnv struct {
+	dir                string
+	ca                 *testpki.Dir
+	uid, gid           int
+	bin                string
+	version            Version
+	pgMajor            int
+	pgBin              string
+	etcdAddr           string
+	etcd               *clientv3.Client
+	adminBundle        string
+	unprivilegedBundle string
 }
 
-func newLab(t *testing.T) *lab {
+func newTestEnv(t *testing.T) *testEnv {
 	t.Helper()
-	// Not t.TempDir: PostgreSQL's user must be able to reach it, and a socket's
-	// path is short.
+	// Not t.TempDir: PostgreSQL's user needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghapt")
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
@@ -52,7 +51,7 @@ func newLab(t *testing.T) *lab {
 	must(t, err)
 	version, err := InstalledVersion(t.Context(), bin)
 	must(t, err)
-	l := &lab{dir: dir, ca: testpki.NewDir(t, dir), uid: int(cred.Uid), gid: int(cred.Gid), bin: bin, version: version}
+	l := &testEnv{dir: dir, ca: testpki.NewDir(t, dir), uid: int(cred.Uid), gid: int(cred.Gid), bin: bin, version: version}
 	for major := newestPostgres; major >= oldestPostgres && l.pgBin == ""; major-- {
 		path := fmt.Sprintf("/usr/lib/postgresql/%d/bin", major)
 		if _, err := os.Stat(filepath.Join(path, "postgres")); err == nil {
@@ -62,13 +61,13 @@ func newLab(t *testing.T) *lab {
 	if l.pgBin == "" {
 		t.Fatal("PostgreSQL is not installed")
 	}
-	l.admin = l.ca.WriteBundle(t, "admin.pem", CNAdmin, 0, 0)
-	l.other = l.ca.WriteBundle(t, "other.pem", "haproxy", 0, 0)
+	l.adminBundle = l.ca.WriteBundle(t, "admin.pem", CNAdmin, 0, 0)
+	l.unprivilegedBundle = l.ca.WriteBundle(t, "other.pem", "haproxy", 0, 0)
 	l.startEtcd(t)
 	return l
 }
 
-func (l *lab) startEtcd(t *testing.T) {
+func (l *testEnv) startEtcd(t *testing.T) {
 	t.Helper()
 	bundle := l.ca.WriteBundle(t, "etcd.pem", "etcd", 0, 0, "127.0.0.1")
 	l.etcdAddr = freeAddr(t, "127.0.0.1").String()
@@ -93,22 +92,22 @@ func (l *lab) startEtcd(t *testing.T) {
 	case <-time.After(2 * time.Minute):
 		t.Fatal("etcd is not ready after two minutes")
 	}
-	l.etcd, err = clientv3.New(clientv3.Config{Endpoints: []string{clientURL.String()}, TLS: l.ca.ClientTLS(t, l.other)})
+	l.etcd, err = clientv3.New(clientv3.Config{Endpoints: []string{clientURL.String()}, TLS: l.ca.ClientTLS(t, l.unprivilegedBundle)})
 	must(t, err)
 	t.Cleanup(func() { must(t, l.etcd.Close()) })
 }
 
-// member reserves the ports of a node on addr.
-func (l *lab) member(t *testing.T, name, addr string) Member {
+// newMember reserves the ports of a node on addr.
+func (l *testEnv) newMember(t *testing.T, name, addr string) Member {
 	return Member{
 		Name: name, Addr: netip.MustParseAddr(addr),
 		Postgres: freeAddr(t, addr).Port(), Patroni: freeAddr(t, addr).Port(),
 	}
 }
 
-// node is a Patroni of the lab.
+// node is one Patroni instance of a testEnv.
 type node struct {
-	lab  *lab
+	env  *testEnv
 	conf Config
 	yaml string
 	cmd  *exec.Cmd
@@ -116,7 +115,7 @@ type node struct {
 	log  string
 }
 
-func (l *lab) node(t *testing.T, m Member, members ...Member) *node {
+func (l *testEnv) newNode(t *testing.T, m Member, members ...Member) *node {
 	t.Helper()
 	dir := filepath.Join(l.dir, m.Name)
 	for _, d := range []string{dir, dir + "/data", dir + "/run", dir + "/log", dir + "/log/postgres"} {
@@ -125,27 +124,27 @@ func (l *lab) node(t *testing.T, m Member, members ...Member) *node {
 	}
 	must(t, os.Chmod(dir, 0o755))
 	return &node{
-		lab: l, yaml: filepath.Join(dir, "patroni.yml"), log: filepath.Join(dir, "patroni.log"),
+		env: l, yaml: filepath.Join(dir, "patroni.yml"), log: filepath.Join(dir, "patroni.log"),
 		conf: Config{
-			Version: l.version, Scope: labScope, Name: m.Name, Addr: m.Addr,
+			Version: l.version, Scope: testScope, Name: m.Name, Addr: m.Addr,
 			Ports:   Ports{Postgres: m.Postgres, Patroni: m.Patroni},
 			DataDir: dir + "/data/pg", BinDir: l.pgBin, PGMajor: l.pgMajor,
 			SocketDir: dir + "/run", LogDir: dir + "/log",
 			Bundle:         l.ca.WriteBundle(t, m.Name+"-patroni.pem", CNPatroni, l.uid, l.gid, m.Addr.String()),
 			PostgresBundle: l.ca.WriteBundle(t, m.Name+"-postgres.pem", m.Name, l.uid, l.gid, m.Addr.String()),
 			CAFile:         l.ca.File, EtcdAddr: l.etcdAddr,
-			RESTUser: labUser, RESTPassword: labPass, Members: members,
+			RESTUser: testUser, RESTPassword: testPassword, Members: members,
 			MemoryBytes: 256 * mib, CPUs: 2, DiskBytes: 4 * gib,
 		},
 	}
 }
 
-func (n *node) write(t *testing.T) {
+func (n *node) writeConfig(t *testing.T) {
 	t.Helper()
 	data, err := Render(n.conf)
 	must(t, err)
 	must(t, os.WriteFile(n.yaml, data, 0o600))
-	must(t, os.Chown(n.yaml, n.lab.uid, n.lab.gid))
+	must(t, os.Chown(n.yaml, n.env.uid, n.env.gid))
 }
 
 func (n *node) start(t *testing.T) {
@@ -155,9 +154,9 @@ func (n *node) start(t *testing.T) {
 	defer out.Close()
 	cred, err := osCredential()
 	must(t, err)
-	launcher := filepath.Join(n.lab.dir, "launcher.py")
+	launcher := filepath.Join(n.env.dir, "launcher.py")
 	must(t, WriteLauncher(filepath.Dir(launcher)))
-	python, args, err := Interpreter(n.lab.bin)
+	python, args, err := Interpreter(n.env.bin)
 	must(t, err)
 	n.cmd = exec.Command(python, append(args, launcher, n.yaml)...)
 	n.cmd.Stdout, n.cmd.Stderr = out, out
@@ -166,10 +165,10 @@ func (n *node) start(t *testing.T) {
 		"PGHA_SOCKET=" + fmt.Sprintf("%s/.s.PGSQL.%d", n.conf.SocketDir, n.conf.Ports.Postgres), `PGHA_ENVIRONMENT={"ORACLE_HOME":"/opt/it's"}`}
 	n.cmd.SysProcAttr = &syscall.SysProcAttr{Credential: cred, Setsid: true}
 	must(t, n.cmd.Start())
-	again := n.done != nil
+	restarted := n.done != nil
 	n.done = make(chan struct{})
 	go func(cmd *exec.Cmd, done chan struct{}) { _ = cmd.Wait(); close(done) }(n.cmd, n.done)
-	if again {
+	if restarted {
 		return
 	}
 	t.Cleanup(func() {
@@ -181,8 +180,7 @@ func (n *node) start(t *testing.T) {
 	})
 }
 
-// stop ends Patroni, which stops PostgreSQL, and makes sure that neither lives.
-// PostgreSQL is no child of Patroni's.
+// stop terminates Patroni, which stops PostgreSQL, and ensures that both have exited. PostgreSQL is not Patroni's child process.
 func (n *node) stop(t *testing.T) {
 	t.Helper()
 	_ = n.cmd.Process.Signal(syscall.SIGTERM)
@@ -193,10 +191,10 @@ func (n *node) stop(t *testing.T) {
 		_ = n.cmd.Process.Kill()
 		<-n.done
 	}
-	if pid, running := postmaster(n.conf.DataDir); running {
+	if pid, running := runningPostmaster(n.conf.DataDir); running {
 		_ = syscall.Kill(pid, syscall.SIGQUIT)
 		waitFor(t, "postmaster of "+n.conf.Name+" to end", func(context.Context) error {
-			if _, running := postmaster(n.conf.DataDir); running {
+			if _, running := runningPostmaster(n.conf.DataDir); running {
 				return fmt.Errorf("pid %d lives", pid)
 			}
 			return nil
@@ -205,7 +203,7 @@ func (n *node) stop(t *testing.T) {
 }
 
 func (n *node) client(t *testing.T) *Client {
-	return NewClient("https://"+hostPort(n.conf.Addr, n.conf.Ports.Patroni), n.lab.ca.ClientTLS(t, n.lab.other), labUser, labPass)
+	return NewClient("https://"+hostPort(n.conf.Addr, n.conf.Ports.Patroni), n.env.ca.ClientTLS(t, n.env.unprivilegedBundle), testUser, testPassword)
 }
 
 // waitRole waits until the node runs in the role.
@@ -224,7 +222,7 @@ func (n *node) waitRole(t *testing.T, role Role) NodeStatus {
 		if s.Role != role || s.State != "running" {
 			return fmt.Errorf("it is %s, %s", s.Role, s.State)
 		}
-		if s.SystemID == "" { // a new leader may be one before it has said so
+		if s.SystemID == "" { // a new leader may report it late
 			return errors.New("it tells no system identifier")
 		}
 		return nil
@@ -233,7 +231,7 @@ func (n *node) waitRole(t *testing.T, role Role) NodeStatus {
 }
 
 // waitFor polls check until it returns nil.
-func waitFor(t *testing.T, what string, check func(context.Context) error) {
+func waitFor(t *testing.T, desc string, check func(context.Context) error) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()
@@ -248,7 +246,7 @@ func waitFor(t *testing.T, what string, check func(context.Context) error) {
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("gave up waiting for %s: %v", what, err)
+			t.Fatalf("gave up waiting for %s: %v", desc, err)
 		case <-tick.C:
 		}
 	}
