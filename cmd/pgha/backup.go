@@ -254,7 +254,7 @@ func parseRepoKey(text string, kind pgbackrest.Kind) (id, secret string, err err
 		return "", "", nil
 	}
 	if kind == pgbackrest.Azure {
-		secret, err = pgbackrest.AzureKey(text)
+		secret, err = pgbackrest.ParseAzureKey(text)
 		return "", secret, err
 	}
 	id, text, ok := strings.Cut(text, ":")

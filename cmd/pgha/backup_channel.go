@@ -19,7 +19,7 @@ func backupChannelCommand() *cli.Command {
 			if !c.Args().Present() {
 				return errors.New("backup-channel is run by pgBackRest alone")
 			}
-			req, err := pgbackrest.ParseWish(c.Args().Tail())
+			req, err := pgbackrest.ParseRemoteRequest(c.Args().Tail())
 			if err != nil {
 				return err
 			}

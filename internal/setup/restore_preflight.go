@@ -59,7 +59,7 @@ func (r *restoreRun) inspectRepository(ctx context.Context, cfg config.File) err
 		}
 	}
 	var refusal *pgbackrest.Error
-	if errors.As(err, &refusal) && refusal.RefusesKey() {
+	if errors.As(err, &refusal) && refusal.IsKeyRejected() {
 		return fmt.Errorf("%w. Give one that it takes, with --key-file FILE", err)
 	}
 	if err != nil {

@@ -123,7 +123,7 @@ func SecretsOf(t *testing.T, b *testbed.Bed, host string) Secrets {
 		out["key "+string(role)] = keyLine(t, bundle.KeyPEM)
 	}
 	if conf, err := os.ReadFile(b.Host(host).Path("/var/lib/pgha/backup/pgbackrest.conf")); err == nil { // backups are on
-		for _, secret := range pgbackrest.SecretsOf(string(conf)) {
+		for _, secret := range pgbackrest.ExtractSecrets(string(conf)) {
 			out["secret of backups"] = []byte(secret) // in a directory there is one
 		}
 	}

@@ -362,7 +362,7 @@ func whole(t *testing.T, c *clustertest.Cluster, host string) {
 	if len(archive.Forks) == 0 {
 		t.Error("the history of the new timeline is not there")
 	}
-	if gaps := pgbackrest.Gaps(archive, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
+	if gaps := pgbackrest.FindGaps(archive, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("WAL is missing: %+v", gaps)
 	}
 	t.Logf("%d WAL files are in the store", len(archive.Segments))

@@ -45,7 +45,7 @@ func (s *fakeEngine) Backup(_ context.Context, repo int, full bool, progress pgb
 	if s.backupErr != nil {
 		return s.backupErr
 	}
-	b := pgbackrest.Backup{Label: fmt.Sprintf("%d%v", s.count, full), Repo: repo, Full: full, Stored: 100}
+	b := pgbackrest.Backup{Label: fmt.Sprintf("%d%v", s.count, full), Repo: repo, Full: full, StoredSize: 100}
 	s.count++
 	s.backups = append(s.backups, b)
 	return nil

@@ -60,7 +60,7 @@ func (b *Manager) ServeChannel(ctx context.Context) error {
 
 // forwardToPeer connects a local pgBackRest to another data node.
 func (b *Manager) forwardToPeer(w http.ResponseWriter, r *http.Request) {
-	var req pgbackrest.Wish
+	var req pgbackrest.RemoteRequest
 	err := api.ReadStrictly(w, r, &req)
 	if err == nil {
 		err = req.Validate()
@@ -86,7 +86,7 @@ func (b *Manager) forwardToPeer(w http.ResponseWriter, r *http.Request) {
 // handlePeerRequest starts a remote pgBackRest for another data node. The peer chooses only the kind of process; all paths are
 // this node's.
 func (b *Manager) handlePeerRequest(w http.ResponseWriter, r *http.Request) {
-	var req pgbackrest.Wish
+	var req pgbackrest.RemoteRequest
 	err := api.ReadStrictly(w, r, &req)
 	var s *remoteProcess
 	if err == nil {
@@ -114,7 +114,7 @@ type remoteProcess struct {
 }
 
 // startRemote starts a remoteProcess and waits for its first output.
-func (b *Manager) startRemote(ctx context.Context, req pgbackrest.Wish) (*remoteProcess, error) {
+func (b *Manager) startRemote(ctx context.Context, req pgbackrest.RemoteRequest) (*remoteProcess, error) {
 	v, _ := b.settings.get()
 	if v.isLocalRepoRead(b.n.Config.Name, req) {
 		v = storedSettings{Disks: v.Disks}
@@ -125,7 +125,7 @@ func (b *Manager) startRemote(ctx context.Context, req pgbackrest.Wish) (*remote
 	if err != nil {
 		return nil, err
 	}
-	argv, err := c.Serve(req)
+	argv, err := c.RemoteArgs(req)
 	if err != nil {
 		return nil, cluster.Errorf(cluster.CodeBadRequest, "%s: %s", b.n.Config.Name, err)
 	}

@@ -37,7 +37,7 @@ func decideProtected(backups []pgbackrest.Backup) []string {
 	}
 	for _, b := range slices.Backward(backups) {
 		if !b.Damaged {
-			return append([]string{b.Label}, b.Needs...)
+			return append([]string{b.Label}, b.DependsOn...)
 		}
 	}
 	return nil

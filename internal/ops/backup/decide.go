@@ -56,9 +56,9 @@ func decideFreeSpace(free, databaseSize int64, backups []pgbackrest.Backup, full
 	var largest, largestFull int64
 	for _, b := range backups {
 		if b.Full {
-			largestFull = max(largestFull, b.Stored)
+			largestFull = max(largestFull, b.StoredSize)
 		} else {
-			largest = max(largest, b.Stored)
+			largest = max(largest, b.StoredSize)
 		}
 	}
 	if full || largest == 0 {
@@ -74,8 +74,8 @@ func decideFreeSpace(free, databaseSize int64, backups []pgbackrest.Backup, full
 	if label := decideExpendable(backups); label != "" {
 		reclaimed := int64(0)
 		for _, b := range backups {
-			if b.Label == label || slices.Contains(b.Needs, label) {
-				reclaimed += b.Stored
+			if b.Label == label || slices.Contains(b.DependsOn, label) {
+				reclaimed += b.StoredSize
 			}
 		}
 		if free+reclaimed >= need {

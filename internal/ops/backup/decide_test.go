@@ -153,7 +153,7 @@ func TestDecideNode(t *testing.T) {
 
 func TestDecideFreeSpace(t *testing.T) {
 	two := []pgbackrest.Backup{
-		{Label: "A", Full: true, Stored: 100}, {Label: "Ai", Needs: []string{"A"}, Stored: 40}, {Label: "B", Full: true, Stored: 80}, {Label: "Bi", Needs: []string{"B"}, Stored: 10},
+		{Label: "A", Full: true, StoredSize: 100}, {Label: "Ai", DependsOn: []string{"A"}, StoredSize: 40}, {Label: "B", Full: true, StoredSize: 80}, {Label: "Bi", DependsOn: []string{"B"}, StoredSize: 10},
 	}
 	for _, tc := range []struct {
 		name            string
@@ -168,7 +168,7 @@ func TestDecideFreeSpace(t *testing.T) {
 		{name: "as large as the last full ones", free: 115, database: 1000, backups: two, full: true},
 		{name: "the oldest gives way, with what needs it", free: 0, database: 1000, backups: two, full: true, remove: "A"},
 		{name: "the last full one never gives way", free: 100, database: 1000, backups: two[:2], full: true, wantErr: "make room"},
-		{name: "the oldest would not be enough", free: 0, database: 1000, backups: []pgbackrest.Backup{{Label: "A", Full: true, Stored: 10}, {Label: "B", Full: true, Stored: 80}}, full: true, wantErr: "make room"},
+		{name: "the oldest would not be enough", free: 0, database: 1000, backups: []pgbackrest.Backup{{Label: "A", Full: true, StoredSize: 10}, {Label: "B", Full: true, StoredSize: 80}}, full: true, wantErr: "make room"},
 		{name: "as large as the largest change", free: 46, database: 1000, backups: two},
 		{name: "the first change, which may be of everything", free: 114, database: 1000, backups: two[:1], wantErr: "make room"},
 	} {

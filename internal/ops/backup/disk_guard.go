@@ -115,7 +115,7 @@ func (b *Manager) tryResumeArchiving(ctx context.Context, v storedSettings, rev 
 		if free, total, err := host.DiskFree(dir); err != nil || isDiskLow(free/2, total) { // require a margin, to avoid flapping
 			return
 		}
-	} else if _, err := b.runner(b.n.Paths.BackupConf()).Mark(ctx, externalRepo); err != nil {
+	} else if _, err := b.runner(b.n.Paths.BackupConf()).Fingerprint(ctx, externalRepo); err != nil {
 		return
 	}
 	v.Paused, v.Since = false, time.Now().UTC().Truncate(time.Second)

@@ -102,7 +102,7 @@ func (v storedSettings) applyRequest(req api.BackupOnRequest, now time.Time) (ne
 		next.Secrets.Key = pgbackrest.Key{}
 	case req.Key != "" && store.Kind == pgbackrest.Azure:
 		next.Secrets.Key.ID = ""
-		if next.Secrets.Key.Secret, err = pgbackrest.AzureKey(req.Key); err != nil {
+		if next.Secrets.Key.Secret, err = pgbackrest.ParseAzureKey(req.Key); err != nil {
 			return refuse("%s", err)
 		}
 	case req.Key != "":
@@ -478,7 +478,7 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 	}
 	defer func() { err = errors.Join(err, os.Remove(path)) }()
 	r := b.runner(path)
-	if err := r.Reach(ctx, repo); err != nil {
+	if err := r.Ping(ctx, repo); err != nil {
 		return out, toRefusal(err) // the next steps would take minutes to fail
 	}
 	if req.Create {
@@ -486,7 +486,7 @@ func (b *Manager) connectRepo(ctx context.Context, req ConnectRequest) (out Conn
 			return out, toRefusal(err)
 		}
 	}
-	out.Mark, err = r.Mark(ctx, repo)
+	out.Mark, err = r.Fingerprint(ctx, repo)
 	return out, toRefusal(err)
 }
 

@@ -115,7 +115,7 @@ func (b *Manager) removeForgottenConfigs(v storedSettings) error {
 
 // isLocalRepoRead reports whether a peer's request only reads the named node's local repository. Reads stay allowed when that
 // repository no longer receives WAL.
-func (v storedSettings) isLocalRepoRead(name string, req pgbackrest.Wish) bool {
-	return req.Of == pgbackrest.Repository && req.Repo == v.repoNumber(name) &&
+func (v storedSettings) isLocalRepoRead(name string, req pgbackrest.RemoteRequest) bool {
+	return req.Type == pgbackrest.RemoteRepo && req.Repo == v.repoNumber(name) &&
 		slices.Contains([]string{"archive-get", "info", "repo-get", "repo-ls", "restore", "verify"}, req.Verb)
 }

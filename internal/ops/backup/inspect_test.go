@@ -11,7 +11,7 @@ import (
 
 func TestInspectRepository(t *testing.T) {
 	full := func(label string) pgbackrest.Backup {
-		return pgbackrest.Backup{Label: label, Repo: 3, Full: true, Stored: 100}
+		return pgbackrest.Backup{Label: label, Repo: 3, Full: true, StoredSize: 100}
 	}
 	for _, tc := range []struct {
 		name                         string

@@ -63,7 +63,7 @@ func localRepos(n *node.Node, disks [localRepoCount]string, retentionDays int, i
 			continue
 		}
 		r := pgbackrest.Repo{
-			Number: i + 1, Host: name, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: localRepoDir(n)}, ID: n.State.ClusterID, KeepDays: retentionDays,
+			Number: i + 1, Host: name, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: localRepoDir(n)}, ID: n.State.ClusterID, RetentionDays: retentionDays,
 		}
 		if name == n.Config.Name {
 			r.Host = ""
@@ -306,15 +306,15 @@ func (b *Manager) prepareLocalRepo(ctx context.Context, v storedSettings, name s
 // createStanza initializes a repository for the running database. An existing stanza may predate a major upgrade that ran while
 // backups were off or the repository was unreachable. It is then upgraded, and holds the WAL of both versions.
 func (b *Manager) createStanza(ctx context.Context, r pgbackrest.Runner) error {
-	err := r.Create(ctx)
+	err := r.CreateStanza(ctx)
 	var e *pgbackrest.Error
-	if !errors.As(err, &e) || !strings.Contains(e.Said, "do not match") {
+	if !errors.As(err, &e) || !strings.Contains(e.Output, "do not match") {
 		return err
 	}
 	if info, infoErr := r.Info(ctx); infoErr != nil || !decideOwnsRepo(info.Backups, b.n.World().MajorChangedAt) {
 		return err
 	}
-	return r.Upgrade(ctx)
+	return r.UpgradeStanza(ctx)
 }
 
 // decideOwnsRepo reports whether a mismatching repository at this cluster's path holds the cluster's earlier database.
@@ -332,7 +332,7 @@ func (b *Manager) UpgradeStanza(ctx context.Context) error {
 	}
 	b.prepareMu.Lock()
 	defer b.prepareMu.Unlock()
-	if err := b.runner(b.n.Paths.BackupConf()).Upgrade(ctx); err != nil {
+	if err := b.runner(b.n.Paths.BackupConf()).UpgradeStanza(ctx); err != nil {
 		return fmt.Errorf("have the store take another database: %w", toRefusal(err))
 	}
 	return nil
@@ -519,7 +519,7 @@ func (m nodeEngine) Backup(ctx context.Context, repo int, full bool, progress pg
 		return err
 	}
 	m.Source, m.KeepExpired = m.b.n.Config.Name, decideProtected(info.Backups) != nil
-	if primary != nil && primary.Reads {
+	if primary != nil && primary.CopyFiles {
 		m.Source = primary.Host
 	}
 	if primary == nil && !v.usesLocalRepos() {
@@ -554,7 +554,7 @@ func (b *Manager) remotePrimary(ctx context.Context) (*pgbackrest.Primary, error
 	defer func() { _ = c.Close(context.WithoutCancel(ctx)) }()
 	p := pgbackrest.Primary{Host: m.Name}
 	err = c.QueryRow(ctx, "SELECT current_setting('data_directory'), NOT EXISTS (SELECT FROM pg_stat_replication WHERE application_name = $1 AND state = 'streaming')", b.n.Config.Name).
-		Scan(&p.DataDir, &p.Reads)
+		Scan(&p.DataDir, &p.CopyFiles)
 	if err != nil {
 		return nil, fmt.Errorf("ask PostgreSQL on %s: %w", m.Name, err)
 	}

@@ -30,7 +30,7 @@ import (
 // TestMain lets the test binary act as pgBackRest's SSH replacement.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == "backup-channel" {
-		req, err := pgbackrest.ParseWish(os.Args[3:])
+		req, err := pgbackrest.ParseRemoteRequest(os.Args[3:])
 		if err == nil {
 			err = api.PassBackup(context.Background(), os.Args[2], req, os.Stdin, os.Stdout)
 		}
@@ -132,7 +132,7 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 	// The other node backs up the primary's files.
 	file := other.n.Paths.BackupConf() + ".make"
 	_, err = other.writeConfig(file, v, func(c *pgbackrest.Config) {
-		c.Repos, c.Primary = c.Repos[1:], &pgbackrest.Primary{Host: "n1", DataDir: data, Reads: true}
+		c.Repos, c.Primary = c.Repos[1:], &pgbackrest.Primary{Host: "n1", DataDir: data, CopyFiles: true}
 	})
 	must(t, err)
 	must(t, other.runner(file).Backup(t.Context(), 2, true, nil))
@@ -177,9 +177,9 @@ func TestLocalReposBackfillAfterOutage(t *testing.T) {
 		t.Errorf("the former repositories: %+v, %v", info, err)
 	}
 	restored := filepath.Join(socket, "restored")
-	must(t, b.FormerRepositories()[0].Restore(t.Context(), pgbackrest.Restore{Repo: 2, Dir: restored}, nil))
+	must(t, b.FormerRepositories()[0].Restore(t.Context(), pgbackrest.RestoreOptions{Repo: 2, Dir: restored}, nil))
 	must(t, b.FormerRepositories()[0].Get(t.Context(), 2, missed.String(), filepath.Join(restored, "segment")))
-	_, err = other.startRemote(t.Context(), pgbackrest.Wish{Verb: "archive-push", Of: pgbackrest.Repository, Repo: 2, ID: "1-a"})
+	_, err = other.startRemote(t.Context(), pgbackrest.RemoteRequest{Verb: "archive-push", Type: pgbackrest.RemoteRepo, Repo: 2, ID: "1-a"})
 	checkError(t, "archiving to a former repository", err, "backups are off")
 }
 

@@ -102,18 +102,18 @@ func (b *Manager) probeRepo(ctx context.Context, req ProbeRequest) (none node.No
 	}
 	defer b.probeMu.Unlock()
 	file := b.n.Paths.BackupConf() + ".test"
-	probe := pgbackrest.Proof{Runner: b.runner(file)}
+	probe := pgbackrest.Probe{Runner: b.runner(file)}
 	_, err = b.writeConfig(file, storedSettings{Settings: req.Settings, Secrets: req.Secrets}, func(c *pgbackrest.Config) {
 		probe.Repo = c.Repos[0]
-		c.ForProof()
+		c.RedirectForProbe()
 	})
 	if err != nil {
 		return none, err
 	}
 	defer func() { err = errors.Join(err, os.Remove(file)) }()
-	if err = probe.Access(ctx); err == nil && req.Level > probeAccess {
+	if err = probe.CheckAccess(ctx); err == nil && req.Level > probeAccess {
 		defer b.running.setProgress(0)
-		err = probe.Backup(ctx, req.Level == probeFullBackup, b.running.setProgress)
+		err = probe.CheckBackup(ctx, req.Level == probeFullBackup, b.running.setProgress)
 	}
 	if err != nil {
 		return none, cluster.Errorf(cluster.CodeConflict, "%s", err)

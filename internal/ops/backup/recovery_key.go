@@ -89,7 +89,7 @@ func (k RecoveryKey) OpenRepository(dir, dataDir string, user *syscall.Credentia
 	}
 	locks := filepath.Join(dir, "locks")
 	text, err := pgbackrest.Config{
-		Repos:   []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: k.ClusterID, Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, KeepDays: maxRetentionDays}},
+		Repos:   []pgbackrest.Repo{{Number: externalRepo, Store: store, ID: k.ClusterID, Passphrase: k.Secrets.Passphrase, Key: k.Secrets.Key, RetentionDays: maxRetentionDays}},
 		DataDir: dataDir, SocketDir: dir, Port: config.Default().Ports.Postgres, LockDir: locks, Processes: host.CPUs(),
 	}.Render()
 	if err != nil {

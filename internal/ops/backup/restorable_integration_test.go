@@ -85,7 +85,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	t.Cleanup(func() { run("pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
 	mkdir(dir + "/first")
 	configure(true, "first")
-	must(t, b.runner(n.Paths.BackupConf()).Create(ctx))
+	must(t, b.runner(n.Paths.BackupConf()).CreateStanza(ctx))
 	sql("CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")
 	good := backUp(true)
 
@@ -122,7 +122,7 @@ func TestRepositoryLifecycle(t *testing.T) {
 	}
 	configure(true, "second")
 	restored := mkdir(dir + "/restored")
-	must(t, b.FormerRepositories()[0].Restore(ctx, pgbackrest.Restore{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
+	must(t, b.FormerRepositories()[0].Restore(ctx, pgbackrest.RestoreOptions{Repo: externalRepo, Dir: restored, Backup: good.Label}, nil))
 	if control, err := tools.ReadControl(ctx, restored); err != nil || control.SegmentSize != 1<<20 || !control.Checksums {
 		t.Errorf("restored from the former repository: %+v, %v", control, err)
 	}

@@ -46,9 +46,9 @@ func TestLastGoodBackupIsProtected(t *testing.T) {
 	} {
 		var backups []pgbackrest.Backup
 		for i, kind := range tc.backups {
-			b := pgbackrest.Backup{Label: strconv.Itoa(i), Full: kind == 'F' || kind == 'f', Damaged: kind >= 'a', Stored: 100}
+			b := pgbackrest.Backup{Label: strconv.Itoa(i), Full: kind == 'F' || kind == 'f', Damaged: kind >= 'a', StoredSize: 100}
 			if !b.Full {
-				b.Needs = []string{sinceLastFull(backups)[0].Label}
+				b.DependsOn = []string{sinceLastFull(backups)[0].Label}
 			}
 			backups = append(backups, b)
 		}

@@ -240,7 +240,7 @@ func findGaps(ctx context.Context, lister archiveLister, repo int, backups []pgb
 	if err != nil {
 		return nil, nil, err
 	}
-	gaps = pgbackrest.Gaps(a, last, size)
+	gaps = pgbackrest.FindGaps(a, last, size)
 	return gaps, contiguousBackups(a, backups, gaps, size), nil
 }
 
@@ -255,7 +255,7 @@ func contiguousBackups(a pgbackrest.Archive, backups []pgbackrest.Backup, gaps [
 		if !backup.Full {
 			continue
 		}
-		if slices.ContainsFunc(pgbackrest.Gaps(a, backups[i:], size), func(g pgbackrest.Gap) bool { return !slices.Contains(gaps, g) }) {
+		if slices.ContainsFunc(pgbackrest.FindGaps(a, backups[i:], size), func(g pgbackrest.Gap) bool { return !slices.Contains(gaps, g) }) {
 			break
 		}
 		out = backups[i:]

@@ -222,7 +222,7 @@ func (b *Manager) KeyExpiry() time.Time {
 	if !on {
 		return time.Time{}
 	}
-	return secrets.Key.Ends()
+	return secrets.Key.Expiry()
 }
 
 // ArchiveCommand returns archive_command, or "" while backups are off. It applies even before pgBackRest is set up, so that

@@ -26,7 +26,7 @@ const (
 
 // tablespaceLister is implemented by [pgbackrest.Runner].
 type tablespaceLister interface {
-	Spaces(ctx context.Context, repo int, label string) ([]pgbackrest.Space, error)
+	Tablespaces(ctx context.Context, repo int, label string) ([]pgbackrest.Tablespace, error)
 }
 
 // tablespaceLog remembers the tablespaces that this daemon has seen, including dropped ones.
@@ -65,12 +65,12 @@ func (l *tablespaceLog) read(ctx context.Context, from tablespaceLister, backups
 		value, _ := l.inBackup.Load(key)
 		oids, cached := value.([]string)
 		if !cached {
-			spaces, err := from.Spaces(ctx, b.Repo, b.Label)
+			spaces, err := from.Tablespaces(ctx, b.Repo, b.Label)
 			if err != nil {
 				return out, err
 			}
 			for _, s := range spaces {
-				oids = append(oids, s.ID)
+				oids = append(oids, s.OID)
 			}
 			l.inBackup.Store(key, oids)
 		}

@@ -155,7 +155,7 @@ func readRepoInfo(ctx context.Context, engine Engine, repo int) (pgbackrest.Info
 func toAPIBackup(b pgbackrest.Backup) api.Backup {
 	return api.Backup{
 		Label: b.Label, Full: b.Full, Started: b.Start, Ended: b.Stop, Timeline: b.From.Timeline,
-		Size: b.Size, Stored: b.Stored, Needs: b.Needs, Damaged: b.Damaged,
+		Size: b.Size, Stored: b.StoredSize, Needs: b.DependsOn, Damaged: b.Damaged,
 	}
 }
 

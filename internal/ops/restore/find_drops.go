@@ -131,7 +131,7 @@ func (s *dropSearch) list(ctx context.Context, engines []Engine, since time.Time
 			newest := backups[len(backups)-1:]
 			a, problem := e.Archive(ctx, repo.Number, newest[0].Archive)
 			err = cmp.Or(err, problem)
-			files.add(e, repo.Number, a, a.Newest(newest), s.segmentSize, since)
+			files.add(e, repo.Number, a, a.NewestTimeline(newest), s.segmentSize, since)
 		}
 		if len(info.Backups) > 0 && info.Backups[0].Start.Before(since) {
 			break

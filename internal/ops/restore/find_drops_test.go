@@ -12,7 +12,7 @@ func TestDropSearchFollowsTheTimeline(t *testing.T) {
 	const size = pgbackrest.DefaultSegmentSize
 	a := pgbackrest.Archive{
 		Segments: map[pgbackrest.Segment]time.Time{},
-		Forks:    map[uint32]pgbackrest.Fork{2: {Parent: 1, At: 5 * size}, 3: {Parent: 1, At: 3*size + 100}},
+		Forks:    map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 5 * size}, 3: {Parent: 1, LSN: 3*size + 100}},
 	}
 	for timeline, numbers := range map[uint32][]uint32{1: {1, 2, 3, 4}, 2: {5}, 3: {3}} {
 		for _, number := range numbers {

@@ -97,7 +97,7 @@ func newFixture(t *testing.T) *fixture {
 
 	data, socket := s.mkdir(t, "live"), s.mkdir(t, "socket")
 	text, err := pgbackrest.Config{
-		Repos:   []pgbackrest.Repo{{Number: 1, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: filepath.Join(dir, "store")}, ID: "shop", KeepDays: 1}},
+		Repos:   []pgbackrest.Repo{{Number: 1, Store: pgbackrest.Store{Kind: pgbackrest.Directory, Path: filepath.Join(dir, "store")}, ID: "shop", RetentionDays: 1}},
 		DataDir: data, SocketDir: socket, Port: scratchPort, LockDir: filepath.Join(dir, "lock"), Processes: 2,
 	}.Render()
 	must(t, err)
@@ -120,7 +120,7 @@ func newFixture(t *testing.T) *fixture {
 	s.live, err = pgx.ConnectConfig(t.Context(), c)
 	must(t, err)
 	t.Cleanup(func() { must(t, s.live.Close(context.Background())) })
-	must(t, s.engine.Create(t.Context()))
+	must(t, s.engine.CreateStanza(t.Context()))
 	return s
 }
 

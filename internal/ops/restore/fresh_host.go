@@ -246,7 +246,7 @@ func (h FreshHost) checkTablespaces(backupDirs []linkedDir) (currentDirs []linke
 }
 
 // prepareDirs creates the directories for a copy. An earlier attempt is reused for a delta restore or deleted.
-func (h FreshHost) prepareDirs(ctx context.Context, c candidate, opts *pgbackrest.Restore) error {
+func (h FreshHost) prepareDirs(ctx context.Context, c candidate, opts *pgbackrest.RestoreOptions) error {
 	backupDirs, err := c.linkedDirs(ctx, h.Engine, h.dataDir())
 	if err != nil {
 		return err

@@ -17,12 +17,12 @@ import (
 // flakyEngine records the last restore's options and can simulate an unreachable repository.
 type flakyEngine struct {
 	Engine
-	last        pgbackrest.Restore
+	last        pgbackrest.RestoreOptions
 	err         error
 	failMidCopy bool
 }
 
-func (c *flakyEngine) Restore(ctx context.Context, o pgbackrest.Restore, progress pgbackrest.Progress) error {
+func (c *flakyEngine) Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error {
 	if c.last = o; c.failMidCopy {
 		return errors.Join(c.err, os.WriteFile(filepath.Join(o.Dir, "backup.manifest"), nil, 0o600))
 	}

@@ -111,11 +111,11 @@ func TestReplayResumesAfterRepoFailure(t *testing.T) {
 	b := FreshHost{Workspace: s.workspace()}
 	must(t, b.mkdir(b.Dir))
 	must(t, b.mkdir(b.dataDir()))
-	must(t, s.engine.Restore(ctx, pgbackrest.Restore{Repo: 1, Dir: b.dataDir()}, nil))
+	must(t, s.engine.Restore(ctx, pgbackrest.RestoreOptions{Repo: 1, Dir: b.dataDir()}, nil))
 	unavailable := info.Backups[0].To
 	unavailable.File += 2
 	repoUpFile := filepath.Join(s.dir, "answers")
-	get := "[ %f != " + unavailable.String() + " ] || [ -e " + repoUpFile + " ] || exit 255; " + pgbackrest.GetCommand(s.engine.Config, b.dataDir())
+	get := "[ %f != " + unavailable.String() + " ] || [ -e " + repoUpFile + " ] || exit 255; " + pgbackrest.RestoreCommand(s.engine.Config, b.dataDir())
 	var messages []string
 	restored, err := b.newRecovery(func(format string, args ...any) {
 		if text := fmt.Sprintf(format, args...); !strings.HasPrefix(text, replayedText) {

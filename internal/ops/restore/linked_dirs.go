@@ -91,7 +91,7 @@ func (c candidate) linkedDirs(ctx context.Context, e Engine, data string) ([]lin
 	if err != nil {
 		return nil, err
 	}
-	tablespaces, err := e.Spaces(ctx, c.Repo, c.Label)
+	tablespaces, err := e.Tablespaces(ctx, c.Repo, c.Label)
 	if err != nil {
 		return nil, err
 	}
@@ -102,7 +102,7 @@ func (c candidate) linkedDirs(ctx context.Context, e Engine, data string) ([]lin
 		}
 	}
 	for _, s := range tablespaces {
-		p := linkedDir{filepath.Join(tablespaceLinkDir, s.ID), s.Place}
+		p := linkedDir{filepath.Join(tablespaceLinkDir, s.OID), s.Location}
 		if i := slices.IndexFunc(dirs, func(existing linkedDir) bool { return existing.link == p.link }); i >= 0 {
 			p = dirs[i]
 		}
@@ -125,15 +125,15 @@ func decidePathLengths(dirs []linkedDir) error {
 }
 
 // remap makes pgBackRest restore the linked directory into dir.
-func (p linkedDir) remap(opts *pgbackrest.Restore, dir string) {
+func (p linkedDir) remap(opts *pgbackrest.RestoreOptions, dir string) {
 	if p.link == walDir {
-		opts.WAL = dir
+		opts.WALDir = dir
 		return
 	}
-	if opts.Places == nil {
-		opts.Places = map[string]string{}
+	if opts.TablespaceMap == nil {
+		opts.TablespaceMap = map[string]string{}
 	}
-	opts.Places[filepath.Base(p.link)] = dir
+	opts.TablespaceMap[filepath.Base(p.link)] = dir
 }
 
 // finalizeLinkedDirs gives the restored data's linked directories their final names before the swap. It is idempotent.

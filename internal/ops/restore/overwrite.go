@@ -92,7 +92,7 @@ func decideOverwrite(currentDirs, backupDirs []linkedDir) error {
 
 // overwriteRecovery returns a recovery over existing data. pgBackRest copies only the files that differ.
 func (p Workspace) overwriteRecovery(plan recoveryPlan, hooks progressHooks) *recovery {
-	layout := func(ctx context.Context, c candidate, opts *pgbackrest.Restore) error {
+	layout := func(ctx context.Context, c candidate, opts *pgbackrest.RestoreOptions) error {
 		if err := p.killProcesses(ctx); err != nil {
 			return err
 		}

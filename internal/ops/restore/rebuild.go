@@ -148,7 +148,7 @@ func (r *Manager) resumeFormer(ctx context.Context, op operation) (Result, error
 	}
 	command := "/bin/false"
 	if r.host.Engine() != nil { // the data has all its WAL, so a failing repository does not block the undo
-		command = pgbackrest.GetCommand(r.n.Paths.BackupConf(), p.existingData)
+		command = pgbackrest.RestoreCommand(r.n.Paths.BackupConf(), p.existingData)
 	}
 	out, err := p.resume(ctx, command, r.trackProgress())
 	if err != nil {
@@ -248,7 +248,7 @@ func pushPendingWAL(ctx context.Context, e Engine, dataDir string) error {
 // replacementRecovery returns a recovery whose result will replace the data directory live. Tablespaces and WAL stay on their disks.
 func (p Workspace) replacementRecovery(live string, plan recoveryPlan, hooks progressHooks) *recovery {
 	r := &recovery{Workspace: p, durable: true, besideLive: true, strict: true, hooks: hooks}
-	r.layout = func(ctx context.Context, c candidate, opts *pgbackrest.Restore) error {
+	r.layout = func(ctx context.Context, c candidate, opts *pgbackrest.RestoreOptions) error {
 		dirs, err := c.linkedDirs(ctx, plan.engine, live)
 		if err != nil {
 			return err

@@ -127,7 +127,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	former := s.workspace()
 	former.Dir, former.existingData = "", live+".former"
 	for _, timeline := range []uint32{3, 3} { // idempotent
-		resumed, err := former.resume(ctx, pgbackrest.GetCommand(s.engine.Config, former.existingData), progressHooks{})
+		resumed, err := former.resume(ctx, pgbackrest.RestoreCommand(s.engine.Config, former.existingData), progressHooks{})
 		must(t, err)
 		if resumed.Timeline < timeline {
 			t.Errorf("the way back leads to timeline %d", resumed.Timeline)
@@ -154,7 +154,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 
 	stored, err := s.engine.Archive(ctx, 1, backup.Archive)
 	must(t, err)
-	if gaps := pgbackrest.Gaps(stored, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
+	if gaps := pgbackrest.FindGaps(stored, info.Backups, pgbackrest.DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("WAL seems to be missing: %+v", gaps)
 	}
 

@@ -22,7 +22,7 @@ import (
 type recovery struct {
 	Workspace
 	// layout prepares the directories for a backup, and adds them to pgBackRest's arguments.
-	layout func(context.Context, candidate, *pgbackrest.Restore) error
+	layout func(context.Context, candidate, *pgbackrest.RestoreOptions) error
 	// durable means that the result will serve clients. Other results are deleted after use.
 	durable  bool
 	readOnly bool
@@ -64,7 +64,7 @@ func isWorthTrying(next, failed candidate, to target, err error) bool {
 	}
 	text := err.Error()
 	if e := new(pgbackrest.Error); errors.As(err, &e) {
-		text = e.Said
+		text = e.Output
 	}
 	return errors.As(err, new(damagedBackupError)) && !strings.Contains(text, "No space left")
 }
@@ -204,7 +204,7 @@ func (r *recovery) attempt(ctx context.Context, plan recoveryPlan, c candidate) 
 // copyBackup has pgBackRest restore the files of a backup.
 func (r *recovery) copyBackup(ctx context.Context, e Engine, c candidate) error {
 	opts := c.restoreOptions()
-	opts.Dir, opts.Archives, opts.Background = r.dataDir(), r.durable, r.background
+	opts.Dir, opts.KeepArchiveMode, opts.LowPriority = r.dataDir(), r.durable, r.background
 	err := r.layout(ctx, c, &opts)
 	if err == nil {
 		err = e.Restore(ctx, opts, r.hooks.copied)

@@ -22,7 +22,7 @@ func TestWorthTrying(t *testing.T) {
 		want [3]bool // older, newer, other timeline
 	}{
 		"a missing file":        {err: damagedBackupError{cause}, want: [3]bool{true, true, false}},
-		"a full disk":           {err: damagedBackupError{&pgbackrest.Error{Said: "No space left on device"}}},
+		"a full disk":           {err: damagedBackupError{&pgbackrest.Error{Output: "No space left on device"}}},
 		"a missing library":     {err: cause},
 		"unreadable WAL":        {err: walFetchError{error: cause}, want: [3]bool{false, true, false}},
 		"a younger tablespace":  {err: lateTablespaceError{cause}, want: [3]bool{false, true, false}},

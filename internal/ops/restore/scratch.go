@@ -31,8 +31,8 @@ const (
 type Engine interface {
 	Info(ctx context.Context) (pgbackrest.Info, error)
 	Archive(ctx context.Context, repo int, archive string) (pgbackrest.Archive, error)
-	Spaces(ctx context.Context, repo int, label string) ([]pgbackrest.Space, error)
-	Restore(ctx context.Context, o pgbackrest.Restore, progress pgbackrest.Progress) error
+	Tablespaces(ctx context.Context, repo int, label string) ([]pgbackrest.Tablespace, error)
+	Restore(ctx context.Context, o pgbackrest.RestoreOptions, progress pgbackrest.Progress) error
 	Verify(ctx context.Context, repo int) error
 	Get(ctx context.Context, repo int, name, to string) error
 	Push(ctx context.Context, file string) error
@@ -112,8 +112,8 @@ type progressHooks struct {
 // restoreScratch restores the plan's target into a server that is thrown away after use. A failure leaves nothing behind.
 func (p Workspace) restoreScratch(ctx context.Context, plan recoveryPlan, readOnly bool, hooks progressHooks) (recovered, error) {
 	r := recovery{Workspace: p, readOnly: readOnly, background: true, besideLive: true, hooks: hooks}
-	r.layout = func(ctx context.Context, _ candidate, opts *pgbackrest.Restore) error {
-		opts.Spaces = p.tablespacesDir()
+	r.layout = func(ctx context.Context, _ candidate, opts *pgbackrest.RestoreOptions) error {
+		opts.TablespaceDir = p.tablespacesDir()
 		return p.recreate(ctx, p.Dir, p.dataDir(), p.tablespacesDir())
 	}
 	out, err := r.recoverTo(ctx, plan)

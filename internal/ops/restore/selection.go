@@ -53,9 +53,9 @@ type recoveryPlan struct {
 func (p recoveryPlan) first() candidate { return p.candidates[0] }
 
 // restoreOptions returns pgBackRest's options. They omit the target: see [target.settings].
-func (c candidate) restoreOptions() pgbackrest.Restore {
-	return pgbackrest.Restore{
-		Repo: c.Repo, Backup: c.Label, Timeline: c.timeline, Own: c.timeline == c.From.Timeline && c.timeline == c.To.Timeline,
+func (c candidate) restoreOptions() pgbackrest.RestoreOptions {
+	return pgbackrest.RestoreOptions{
+		Repo: c.Repo, Backup: c.Label, Timeline: c.timeline, CurrentTimeline: c.timeline == c.From.Timeline && c.timeline == c.To.Timeline,
 	}
 }
 
@@ -117,7 +117,7 @@ func (s selector) list(ctx context.Context, e Engine, info pgbackrest.Info, at t
 
 // addCandidates adds the backups of an archive that reach the target. The error says why none does.
 func (s selector) addCandidates(p *recoveryPlan, a *archive, at time.Time) error {
-	eras, last := a.Eras(a.backups, s.segmentSize), newestWAL(a.Archive)
+	eras, last := a.TimelineSpans(a.backups, s.segmentSize), newestWAL(a.Archive)
 	p.highestTimeline = max(p.highestTimeline, eras[len(eras)-1].Timeline)
 	if last.at.After(p.last.at) {
 		p.last = last
@@ -166,7 +166,7 @@ func (a *archive) coverageOf(timeline uint32, size uint64, advice string) (cover
 	path := a.PathTo(timeline)
 	_, known := a.Forks[timeline]
 	if !known { // without the history file PostgreSQL cannot get there from another timeline
-		path = pgbackrest.Path{timeline: math.MaxUint64}
+		path = pgbackrest.TimelinePath{timeline: math.MaxUint64}
 	}
 	k := coverage{backups: path.Backups(a.backups)}
 	switch {
@@ -178,7 +178,7 @@ func (a *archive) coverageOf(timeline uint32, size uint64, advice string) (cover
 		return k, cluster.Errorf(cluster.CodeConflict, "no retained backup leads to that state. %s",
 			cmp.Or(advice, "Choose another time; the oldest time is "+formatTime(restorableFrom(a.backups[0]))))
 	}
-	k.gaps = slices.DeleteFunc(path.Gaps(pgbackrest.Gaps(a.Archive, a.backups, size), size), func(g pgbackrest.Gap) bool { return g.History })
+	k.gaps = slices.DeleteFunc(path.Gaps(pgbackrest.FindGaps(a.Archive, a.backups, size), size), func(g pgbackrest.Gap) bool { return g.MissingHistory })
 	if a.closed { // later commits went to another archive, or to none
 		last := newestWAL(a.Archive)
 		k.gaps = append(k.gaps, pgbackrest.Gap{First: last.file, Last: pgbackrest.Segment{Log: math.MaxUint32}, After: last.at})

@@ -20,7 +20,7 @@ func TestSelection(t *testing.T) {
 	backup := func(label, stop string, timeline, n uint32) pgbackrest.Backup {
 		return pgbackrest.Backup{
 			Label: label, Repo: 1, Start: at(stop), Stop: at(stop), From: file(timeline, n), To: file(timeline, n),
-			End: uint64(n)*size + 99, Archive: "15-1",
+			StopLSN: uint64(n)*size + 99, Archive: "15-1",
 		}
 	}
 	type state struct {
@@ -31,10 +31,10 @@ func TestSelection(t *testing.T) {
 	restoredAt := func(clock string, from uint32) func(*state) {
 		return func(s *state) { s.forks = []timelineFork{{At: at(clock), From: from, To: from + 1}} }
 	}
-	failover := func(s *state) { s.Forks[3] = pgbackrest.Fork{Parent: 2, At: 4*size + 500} }
+	failover := func(s *state) { s.Forks[3] = pgbackrest.Fork{Parent: 2, LSN: 4*size + 500} }
 	copied := func(s *state) {
 		for file := range s.Segments {
-			s.Segments[file], s.Begun[file.Timeline] = at("23:00"), at("23:00")
+			s.Segments[file], s.HistoryTimes[file.Timeline] = at("23:00"), at("23:00")
 		}
 	}
 	noHistory := func(s *state) { delete(s.Forks, 3); s.backups = s.backups[:2] }
@@ -69,7 +69,7 @@ func TestSelection(t *testing.T) {
 		{name: "a former repository", to: "20:30", change: func(s *state) { s.closed = true }, want: "morning/3"},
 		{name: "latest is in no former repository", change: func(s *state) { s.closed = true }, refusal: "missing from 2026-12-21 21:00:00"},
 		{name: "skipped timeline numbers", want: "again/11 morning/11", other: true, change: func(s *state) {
-			s.Forks[11], s.Segments[file(11, 6)] = pgbackrest.Fork{Parent: 3, At: 6 * size}, at("22:00")
+			s.Forks[11], s.Segments[file(11, 6)] = pgbackrest.Fork{Parent: 3, LSN: 6 * size}, at("22:00")
 		}},
 	} {
 		s := state{selector{segmentSize: size}, pgbackrest.Archive{
@@ -77,8 +77,8 @@ func TestSelection(t *testing.T) {
 				file(1, 1): at("10:00"), file(1, 2): at("12:00"), file(2, 3): at("12:02"), file(2, 4): at("14:01"),
 				file(2, 5): at("17:00"), file(2, 6): at("17:59"), file(3, 4): at("20:01"), file(3, 5): at("21:00"),
 			},
-			Forks: map[uint32]pgbackrest.Fork{2: {Parent: 1, At: 3 * size}, 3: {Parent: 2, At: 4*size + 500, Back: true}},
-			Begun: map[uint32]time.Time{2: at("20:02"), 3: at("20:00")}, // a promotion archives all history files again
+			Forks:        map[uint32]pgbackrest.Fork{2: {Parent: 1, LSN: 3 * size}, 3: {Parent: 2, LSN: 4*size + 500, Targeted: true}},
+			HistoryTimes: map[uint32]time.Time{2: at("20:02"), 3: at("20:00")}, // a promotion archives all history files again
 		}, []pgbackrest.Backup{backup("morning", "10:00", 1, 1), backup("evening", "17:00", 2, 5), backup("again", "21:00", 3, 5)}}
 		if tc.change != nil {
 			tc.change(&s)

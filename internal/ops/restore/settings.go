@@ -141,7 +141,7 @@ func exitErrorFromLog(log string) error {
 		return err
 	}
 	if m := fetchFailedRE.FindStringSubmatch(log); m != nil {
-		reason := pgbackrest.WhyNoWAL(log)
+		reason := pgbackrest.ArchiveGetError(log)
 		if reason == nil {
 			reason = errors.New("pgBackRest does not say why")
 		}

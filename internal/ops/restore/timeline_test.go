@@ -7,7 +7,7 @@ import (
 )
 
 func TestDecideResumable(t *testing.T) {
-	fork := func(parent uint32, at uint64) pgbackrest.Fork { return pgbackrest.Fork{Parent: parent, At: at} }
+	fork := func(parent uint32, at uint64) pgbackrest.Fork { return pgbackrest.Fork{Parent: parent, LSN: at} }
 	stored := pgbackrest.Archive{Forks: map[uint32]pgbackrest.Fork{2: fork(1, 10), 5: fork(4, 70)}}
 	for _, tc := range []struct {
 		name  string

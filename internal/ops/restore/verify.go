@@ -97,7 +97,7 @@ func (s *scratchServer) newTimeline(ctx context.Context) (timeline uint32, start
 		return 0, 0, fmt.Errorf("read where the recovery ended: %w", err)
 	}
 	fork, err := pgbackrest.ParseHistory(text)
-	return file.Timeline, fork.At, err
+	return file.Timeline, fork.LSN, err
 }
 
 // relationFilesSQL takes no lock on the relations, because a prepared transaction may hold an exclusive one.

@@ -10,17 +10,17 @@ import (
 	"time"
 )
 
-// Segment is a WAL file, as its name tells it.
+// Segment is a parsed WAL segment name.
 type Segment struct {
 	Timeline uint32
 	Log      uint32 // 4 GB of WAL each
-	File     uint32 // in it
+	File     uint32 // index within Log
 }
 
-// DefaultSegmentSize is the size of a WAL file, if initdb was not told another.
+// DefaultSegmentSize is initdb's default WAL segment size.
 const DefaultSegmentSize = 16 << 20
 
-// ParseSegment reads the name of a WAL file.
+// ParseSegment parses a WAL segment name.
 func ParseSegment(name string) (Segment, error) {
 	n, err := strconv.ParseUint(name[:min(8, len(name))], 16, 32)
 	m, err2 := strconv.ParseUint(name[min(8, len(name)):], 16, 64)
@@ -30,49 +30,50 @@ func ParseSegment(name string) (Segment, error) {
 	return Segment{Timeline: uint32(n), Log: uint32(m >> 32), File: uint32(m)}, nil
 }
 
-// String is the file's name.
+// String returns the file name.
 func (s Segment) String() string { return fmt.Sprintf("%08X%08X%08X", s.Timeline, s.Log, s.File) }
 
-// number counts WAL files from the beginning of all WAL.
-func (s Segment) number(size uint64) uint64 { return uint64(s.Log)*perLog(size) + uint64(s.File) }
-
-// segment is the file with a number.
-func segment(timeline uint32, number, size uint64) Segment {
-	return Segment{Timeline: timeline, Log: uint32(number / perLog(size)), File: uint32(number % perLog(size))}
+// number returns the absolute segment number for a segment size.
+func (s Segment) number(size uint64) uint64 {
+	return uint64(s.Log)*segmentsPerLog(size) + uint64(s.File)
 }
 
-func perLog(size uint64) uint64 { return (1 << 32) / size }
+// segmentAt is the inverse of [Segment.number].
+func segmentAt(timeline uint32, number, size uint64) Segment {
+	return Segment{Timeline: timeline, Log: uint32(number / segmentsPerLog(size)), File: uint32(number % segmentsPerLog(size))}
+}
 
-// Fork is where a timeline has left another one.
+func segmentsPerLog(size uint64) uint64 { return (1 << 32) / size }
+
+// Fork is the point at which a timeline branches off its parent.
 type Fork struct {
 	Parent uint32
-	At     uint64 // in the WAL, in bytes
-	// Back says that somebody wanted to go there. Else all of the other's WAL was replayed that was
-	// there, as by a replica that takes over.
-	Back bool
+	LSN    uint64
+	// Targeted is true if recovery stopped at a target (PITR). Otherwise all available WAL of the parent was replayed, as in a failover.
+	Targeted bool
 }
 
-// Archive is the WAL that a repository has.
+// Archive lists the WAL in a repository.
 type Archive struct {
-	Segments map[Segment]time.Time // when each was stored
-	Forks    map[uint32]Fork       // of the timelines whose history file is there
-	Begun    map[uint32]time.Time  // when that was stored
+	Segments     map[Segment]time.Time // when each was archived
+	Forks        map[uint32]Fork       // by timeline, for each history file
+	HistoryTimes map[uint32]time.Time  // when each history file was archived
 }
 
 var (
-	storedSegment = regexp.MustCompile(`^(?:[0-9A-F]{16}/)?([0-9A-F]{24})-[0-9a-f]{40}(?:\.[a-z0-9]+)?$`)
-	storedHistory = regexp.MustCompile(`^([0-9A-F]{8})\.history$`)
+	archivedSegmentRE = regexp.MustCompile(`^(?:[0-9A-F]{16}/)?([0-9A-F]{24})-[0-9a-f]{40}(?:\.[a-z0-9]+)?$`)
+	archivedHistoryRE = regexp.MustCompile(`^([0-9A-F]{8})\.history$`)
 )
 
-// ParseArchive reads the answer of pgBackRest's repo-ls for an archive, as JSON. What
-// the history files say is not in it: the forks are empty.
+// ParseArchive parses the JSON output of repo-ls for an archive. The values in Forks are zero, because the listing lacks the
+// history files' contents.
 func ParseArchive(list io.Reader) (Archive, error) {
-	a := Archive{Segments: map[Segment]time.Time{}, Forks: map[uint32]Fork{}, Begun: map[uint32]time.Time{}}
-	// File by file: of a large database the text is many times as long as what is kept of it.
+	a := Archive{Segments: map[Segment]time.Time{}, Forks: map[uint32]Fork{}, HistoryTimes: map[uint32]time.Time{}}
+	// Decode as a stream: for a large database, the JSON is many times larger than the result.
 	d := json.NewDecoder(list)
-	begin, err := d.Token()
-	if err == nil && begin != json.Delim('{') {
-		err = fmt.Errorf("it begins with %v", begin)
+	first, err := d.Token()
+	if err == nil && first != json.Delim('{') {
+		err = fmt.Errorf("it begins with %v", first)
 	}
 	for err == nil && d.More() {
 		var name json.Token
@@ -84,14 +85,14 @@ func ParseArchive(list io.Reader) (Archive, error) {
 			err = d.Decode(&file)
 		}
 		if err == nil && name == "." && file.Type == "file" { // the directory itself is a blob, and pgBackRest lists nothing in it
-			return Archive{}, &Error{Verb: "repo-ls", Message: hierarchicalNamespace}
+			return Archive{}, &Error{Command: "repo-ls", Message: msgHierarchicalNamespace}
 		}
 		if err == nil {
 			err = a.add(name.(string), time.Unix(file.Time, 0).UTC())
 		}
 	}
 	if err == nil {
-		_, err = d.Token() // its end
+		_, err = d.Token() // closing brace
 	}
 	if err != nil {
 		return Archive{}, fmt.Errorf("read pgBackRest's list of WAL: %w", err)
@@ -99,45 +100,45 @@ func ParseArchive(list io.Reader) (Archive, error) {
 	return a, nil
 }
 
-// add notes a file, if it is WAL or the history of a timeline.
-func (a Archive) add(name string, stored time.Time) error {
-	if m := storedSegment.FindStringSubmatch(name); m != nil {
+// add records a WAL segment or history file and ignores other files.
+func (a Archive) add(name string, archivedAt time.Time) error {
+	if m := archivedSegmentRE.FindStringSubmatch(name); m != nil {
 		s, err := ParseSegment(m[1])
 		if err != nil {
 			return err
 		}
-		a.Segments[s] = stored
+		a.Segments[s] = archivedAt
 	}
-	if m := storedHistory.FindStringSubmatch(name); m != nil {
+	if m := archivedHistoryRE.FindStringSubmatch(name); m != nil {
 		timeline, err := strconv.ParseUint(m[1], 16, 32)
 		if err != nil {
 			return fmt.Errorf("read the name of a history file: %w", err)
 		}
 		a.Forks[uint32(timeline)] = Fork{}
-		a.Begun[uint32(timeline)] = stored
+		a.HistoryTimes[uint32(timeline)] = archivedAt
 	}
 	return nil
 }
 
-// ParseHistory reads where a timeline has begun, from its history file.
+// ParseHistory returns a timeline's fork point from its history file.
 func ParseHistory(data []byte) (Fork, error) {
 	var fork Fork
 	found := false
 	for line := range strings.Lines(string(data)) {
-		words := strings.Fields(line)
-		if len(words) == 0 || strings.HasPrefix(words[0], "#") {
+		fields := strings.Fields(line)
+		if len(fields) == 0 || strings.HasPrefix(fields[0], "#") {
 			continue
 		}
-		if len(words) < 2 {
+		if len(fields) < 2 {
 			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
 		}
-		parent, err := strconv.ParseUint(words[0], 10, 32)
-		at, err2 := ParseLSN(words[1])
+		parent, err := strconv.ParseUint(fields[0], 10, 32)
+		lsn, err2 := ParseLSN(fields[1])
 		if err != nil || err2 != nil {
 			return Fork{}, fmt.Errorf("%q is no line of a history file", line)
 		}
-		// Each line is a timeline that it has come through; the last is its parent.
-		fork, found = Fork{Parent: uint32(parent), At: at, Back: len(words) > 2 && !strings.Contains(line, "no recovery target specified")}, true
+		// Each line is an ancestor; the last is the parent.
+		fork, found = Fork{Parent: uint32(parent), LSN: lsn, Targeted: len(fields) > 2 && !strings.Contains(line, "no recovery target specified")}, true
 	}
 	if !found {
 		return Fork{}, fmt.Errorf("a history file says nothing")

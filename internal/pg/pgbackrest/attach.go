@@ -38,7 +38,7 @@ func (r Runner) Attach(ctx context.Context, name string, data []byte) error {
 	if err := fsx.WriteFile(file, data, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return err
 	}
-	return errors.Join(r.tell(ctx, short, nil, "archive-push", file), os.Remove(file))
+	return errors.Join(r.runLogged(ctx, shortTimeout, nil, "archive-push", file), os.Remove(file))
 }
 
 // Attachments lists the paths of the files that [Runner.Attach] stored, in the archives of all major versions.
@@ -60,7 +60,7 @@ func (r Runner) Attachments(ctx context.Context, repo int) ([]string, error) {
 
 // paths lists the entries of a repository's directory whose names match filter, except for unfinished files.
 func (r Runner) paths(ctx context.Context, repo int, dir, filter string) (paths []string, err error) {
-	out, err := r.ask(ctx, short, "repo-ls", at(repo), "--filter="+filter, dir)
+	out, err := r.output(ctx, shortTimeout, "repo-ls", repoFlag(repo), "--filter="+filter, dir)
 	for name := range strings.FieldsSeq(string(out)) {
 		if !strings.HasSuffix(name, ".tmp") {
 			paths = append(paths, path.Join(dir, name))
@@ -81,12 +81,12 @@ func (r Runner) BackupFile(ctx context.Context, repo int, backup, name string) (
 }
 
 func (r Runner) readFile(ctx context.Context, repo int, file string, options ...string) ([]byte, error) {
-	out, err := r.ask(ctx, short, "repo-get", append(options, at(repo), "--ignore-missing", file)...)
+	out, err := r.output(ctx, shortTimeout, "repo-get", append(options, repoFlag(repo), "--ignore-missing", file)...)
 	if e, ok := errors.AsType[*Error](err); ok {
 		switch {
 		case e.Code == codeMissing:
 			return nil, fmt.Errorf("read %s: %w", file, fs.ErrNotExist)
-		case e.Code == codeCrypto && !strings.Contains(e.Said, "certificate"): // TLS errors have the same code
+		case e.Code == codeCrypto && !strings.Contains(e.Output, "certificate"): // TLS errors have the same code
 			return nil, fmt.Errorf("read %s: %w", file, ErrDamaged)
 		}
 	}

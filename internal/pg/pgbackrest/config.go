@@ -9,17 +9,17 @@ import (
 )
 
 const (
-	// Program is pgBackRest, where Debian's package has it.
+	// Program is the path of pgBackRest in Debian's package.
 	Program = "/usr/bin/pgbackrest"
-	// Stanza is what a database is called in its store. There it is alone below its path.
+	// Stanza is the stanza name. It is constant, because each database has its own repository path.
 	Stanza = "main"
 
-	// pushLimit is the number of seconds for archiving one WAL file. Each attempt restarts at the first byte, so the
-	// limit must suit slow links: 16 MB need 0.25 Mbit/s. A stalled connection fails much earlier, see [Config.Render].
-	pushLimit = 600
+	// pushTimeoutSeconds limits the archiving of one WAL file. Each attempt restarts at the first byte, so the limit must suit
+	// slow links: 16 MB need 0.25 Mbit/s. A stalled connection fails much earlier, see [Config.Render].
+	pushTimeoutSeconds = 600
 )
 
-// Config is what pgBackRest is told on a host.
+// Config is the pgBackRest configuration of one host.
 type Config struct {
 	Repos []Repo
 
@@ -28,52 +28,49 @@ type Config struct {
 	Port      uint16
 
 	LockDir   string // belongs to the user that runs pgBackRest
-	Processes int    // that copy at once
+	Processes int    // parallel copy processes
 
-	// Connect is a program that is run as SSH would be, and connects pgBackRest with the one
-	// on another host; see [ParseWish].
-	Connect string
-	// Primary is where the database takes writes, for a replica's host that makes a backup.
+	// SSHCommand is the program that pgBackRest runs in place of SSH; see [ParseRemoteRequest].
+	SSHCommand string
+	// Primary is set for a backup on a replica's host.
 	Primary *Primary
 }
 
-// Primary is a PostgreSQL on another host. A backup begins and ends there.
+// Primary is the remote PostgreSQL on which a backup starts and stops.
 type Primary struct {
 	Host, DataDir string
-	// Reads has it also read there. Else the replica's own files are copied, and it has to
-	// stream.
-	Reads bool
+	// CopyFiles reads the files from the primary too. Otherwise they are read from the replica, which must be streaming.
+	CopyFiles bool
 }
 
-// Repo is a place in a store for one database.
+// Repo is one database's repository in a [Store].
 type Repo struct {
-	// Number names it in commands and answers. It means the same on each host.
+	// Number identifies the repository in commands and output. It is the same on all hosts.
 	Number int
 	Store  Store
-	// Host has the directory; "": this one, or none does.
+	// Host is the remote host that has the directory; "" for local or object storage.
 	Host string
-	// ID is the directory below the store's path that is this database's alone.
+	// ID is the database's subdirectory of the store's path.
 	ID string
-	// Passphrase encrypts it; it cannot be changed. "": not encrypted, for a host's own disk.
+	// Passphrase encrypts the repository and cannot be changed. It is empty for an unencrypted node-local repository.
 	Passphrase string
 	Key        Key
-	// KeepDays is for how long one can go back. A full backup is removed when another
-	// one is as old as that.
-	KeepDays int
+	// RetentionDays is the PITR window. A full backup expires when a newer full backup reaches this age.
+	RetentionDays int
 	// CIFS selects the repository type that creates no symbolic links; see [Store.NeedsCIFS].
 	CIFS bool
 }
 
-// Key lets one into a store.
+// Key is an access key for object storage.
 type Key struct {
-	ID     string // of S3
-	Secret string // S3's, an account's key of Azure, or its SAS token
+	ID     string // S3 only
+	Secret string // S3 secret, Azure account key or SAS token
 }
 
-// hostRE is a node's name.
+// hostRE matches a node name.
 var hostRE = regexp.MustCompile(`^[A-Za-z0-9]([A-Za-z0-9._-]*[A-Za-z0-9])?$`)
 
-// validate says what is wrong with the place. It repeats no secret.
+// validate checks the repository's settings. Errors contain no secrets.
 func (r Repo) validate() error {
 	errs := []error{r.Store.Validate()}
 	check := func(ok bool, text string) {
@@ -82,20 +79,19 @@ func (r Repo) validate() error {
 		}
 	}
 	check(r.Number > 0 && r.Number <= 256, "a repository has a number from 1 to 256")
-	check(r.KeepDays > 0, "backups are kept for a day at least")
-	check(plain(r.ID) && !strings.Contains(r.ID, "/"), "a repository has a directory of its own")
+	check(r.RetentionDays > 0, "backups are kept for a day at least")
+	check(isConfigValue(r.ID) && !strings.Contains(r.ID, "/"), "a repository has a directory of its own")
 	check(r.Host == "" || r.Store.Kind == Directory && hostRE.MatchString(r.Host), "another host has directories alone, and a name")
-	check(r.Passphrase == "" || plain(r.Passphrase), "the passphrase has a space at an end, or a control character")
+	check(r.Passphrase == "" || isConfigValue(r.Passphrase), "the passphrase has a space at an end, or a control character")
 	if r.Store.Kind != Directory {
 		check(r.Passphrase != "", "what leaves the host has to be encrypted: there is no passphrase")
-		check(plain(r.Key.Secret), "the key of the store is missing, or holds a line break")
-		check(r.Store.Kind != S3 || plain(r.Key.ID), "the ID of the store's key is missing, or holds a line break")
+		check(isConfigValue(r.Key.Secret), "the key of the store is missing, or holds a line break")
+		check(r.Store.Kind != S3 || isConfigValue(r.Key.ID), "the ID of the store's key is missing, or holds a line break")
 	}
 	return errors.Join(errs...)
 }
 
-// Render gives the configuration file. It holds secrets: root may write it, and
-// PostgreSQL's group read it.
+// Render returns the configuration file. It contains secrets: only root may write it, and only the PostgreSQL group read it.
 func (c Config) Render() (string, error) {
 	var errs []error
 	seen := map[int]bool{}
@@ -112,11 +108,11 @@ func (c Config) Render() (string, error) {
 		errs = append(errs, errors.New("there is no repository"))
 	}
 	for _, dir := range []string{c.DataDir, c.SocketDir, c.LockDir} {
-		if !path.IsAbs(dir) || !plain(dir) {
+		if !path.IsAbs(dir) || !isConfigValue(dir) {
 			errs = append(errs, fmt.Errorf("%q is not the absolute path of a directory", dir))
 		}
 	}
-	if p := c.Primary; p != nil && (!hostRE.MatchString(p.Host) || !path.IsAbs(p.DataDir) || !plain(p.DataDir)) {
+	if p := c.Primary; p != nil && (!hostRE.MatchString(p.Host) || !path.IsAbs(p.DataDir) || !isConfigValue(p.DataDir)) {
 		errs = append(errs, fmt.Errorf("%q has no primary in %q", p.Host, p.DataDir))
 	}
 	if err := errors.Join(errs...); err != nil {
@@ -133,18 +129,18 @@ func (c Config) Render() (string, error) {
 	for _, r := range c.Repos {
 		r.render(set)
 	}
-	set("cmd-ssh", c.Connect)
+	set("cmd-ssh", c.SSHCommand)
 	set("lock-path", c.LockDir)
 	set("process-max", max(1, c.Processes))
 	set("start-fast", "y")
 	set("compress-type", "zst")
-	// What is worth a line is in the log of whoever runs it.
+	// Relevant messages go to the caller's log.
 	set("log-level-file", "off")
-	if c.Primary != nil && !c.Primary.Reads {
+	if c.Primary != nil && !c.Primary.CopyFiles {
 		set("backup-standby", "y")
 	}
 	b.WriteString("\n[global:archive-push]\n")
-	// These end a push that makes no progress: to an object store, and to another node.
+	// These abort a stalled push to object storage and to another node, respectively.
 	set("io-timeout", 5)
 	set("protocol-timeout", 15)
 	set("log-level-console", "warn")
@@ -185,7 +181,7 @@ func (r Repo) render(set func(name string, value any)) {
 		option("type", "azure")
 		option("azure-account", s.Account)
 		option("azure-container", s.Bucket)
-		if r.Key.sas() {
+		if r.Key.isSAS() {
 			option("azure-key-type", "sas")
 		}
 		option("azure-key", strings.TrimPrefix(r.Key.Secret, "?"))
@@ -206,28 +202,27 @@ func (r Repo) render(set func(name string, value any)) {
 		option("cipher-pass", r.Passphrase)
 	}
 	option("retention-full-type", "time")
-	option("retention-full", r.KeepDays)
+	option("retention-full", r.RetentionDays)
 	option("bundle", "y")
 }
 
-// PushCommand is PostgreSQL's archive_command for a configuration file. It is of plain
-// words, as Patroni runs it too, without a shell.
-// Before 2.58, pgBackRest can deadlock on SIGTERM, so SIGKILL follows.
+// PushCommand returns archive_command for a configuration file. It uses no shell syntax, because Patroni also runs it, without a
+// shell. Before 2.58, pgBackRest can deadlock on SIGTERM, so SIGKILL follows.
 func PushCommand(config string) string {
-	return fmt.Sprintf("/usr/bin/timeout -k 5 %d %s", pushLimit, push(config))
+	return fmt.Sprintf("/usr/bin/timeout -k 5 %d %s", pushTimeoutSeconds, pushCommandLine(config))
 }
 
 // IsPushCommand reports whether command is the [PushCommand] of this or another version of pgha.
 func IsPushCommand(command, config string) bool {
-	return strings.HasPrefix(command, "/usr/bin/timeout ") && strings.HasSuffix(command, " "+push(config))
+	return strings.HasPrefix(command, "/usr/bin/timeout ") && strings.HasSuffix(command, " "+pushCommandLine(config))
 }
 
-func push(config string) string {
+func pushCommandLine(config string) string {
 	return fmt.Sprintf("%s --config=%s --stanza=%s archive-push %%p", Program, config, Stanza)
 }
 
-// SecretsOf are the secrets in a configuration file.
-func SecretsOf(file string) []string {
+// ExtractSecrets returns the secrets in the text of a configuration file.
+func ExtractSecrets(file string) []string {
 	var out []string
 	for line := range strings.Lines(file) {
 		name, value, _ := strings.Cut(strings.TrimSpace(line), "=")

@@ -8,8 +8,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// A token of Azure says when it ends, an account's key does not end.
-func TestKeyEnds(t *testing.T) {
+// A SAS token states its expiry; an account key has none.
+func TestKeyExpiry(t *testing.T) {
 	for secret, want := range map[string]string{
 		"a2V5c2U9MjAyNw==":                "",
 		"sv=2024-11-04&sr=c&sig=x%2Fy%3D": "",
@@ -19,7 +19,7 @@ func TestKeyEnds(t *testing.T) {
 		"se=soon&sig=x":                                                "",
 	} {
 		got := ""
-		if at := (Key{Secret: secret}).Ends(); !at.IsZero() {
+		if at := (Key{Secret: secret}).Expiry(); !at.IsZero() {
 			got = at.Format(time.RFC3339)
 		}
 		if got != want {
@@ -32,7 +32,7 @@ func TestParseStore(t *testing.T) {
 	for _, tc := range []struct {
 		text  string
 		store Store
-		want  string // what it is written as, if that is not the text
+		want  string // canonical form, if it differs from text
 		err   string
 	}{
 		{text: "file:///mnt/nfs", store: Store{Kind: Directory, Path: "/mnt/nfs"}},
@@ -85,8 +85,7 @@ func TestParseStore(t *testing.T) {
 	}
 }
 
-// store reads a store that is right.
-func store(t *testing.T, text string) Store {
+func mustParseStore(t *testing.T, text string) Store {
 	t.Helper()
 	s, err := ParseStore(text)
 	if err != nil {
@@ -101,13 +100,13 @@ func TestRender(t *testing.T) {
 		repo Repo
 		want string // the options of the repository
 	}{
-		{"a disk of this host", Repo{Store: store(t, "file:///var/lib/pgha/backup/repo"), KeepDays: 3}, `
+		{"a disk of this host", Repo{Store: mustParseStore(t, "file:///var/lib/pgha/backup/repo"), RetentionDays: 3}, `
 repo1-path=/var/lib/pgha/backup/repo/ID
 repo1-type=posix
 repo1-retention-full-type=time
 repo1-retention-full=3
 repo1-bundle=y`},
-		{"a mount", Repo{Store: store(t, "file:///mnt/nfs"), Passphrase: "open sesame", KeepDays: 14}, `
+		{"a mount", Repo{Store: mustParseStore(t, "file:///mnt/nfs"), Passphrase: "open sesame", RetentionDays: 14}, `
 repo1-path=/mnt/nfs/ID
 repo1-type=posix
 repo1-cipher-type=aes-256-cbc
@@ -115,7 +114,7 @@ repo1-cipher-pass=open sesame
 repo1-retention-full-type=time
 repo1-retention-full=14
 repo1-bundle=y`},
-		{"Azure", Repo{Store: store(t, "azure://acme/backups"), Passphrase: "p", Key: Key{Secret: "a2V5=="}, KeepDays: 14}, `
+		{"Azure", Repo{Store: mustParseStore(t, "azure://acme/backups"), Passphrase: "p", Key: Key{Secret: "a2V5=="}, RetentionDays: 14}, `
 repo1-path=/ID
 repo1-type=azure
 repo1-azure-account=acme
@@ -126,7 +125,7 @@ repo1-cipher-pass=p
 repo1-retention-full-type=time
 repo1-retention-full=14
 repo1-bundle=y`},
-		{"Azure with a token, in another cloud", Repo{Store: store(t, "azure://acme/backups/pg?endpoint=blob.core.chinacloudapi.cn"), Passphrase: "p", Key: Key{Secret: "?sv=2022&sig=x%3D"}, KeepDays: 14}, `
+		{"Azure with a token, in another cloud", Repo{Store: mustParseStore(t, "azure://acme/backups/pg?endpoint=blob.core.chinacloudapi.cn"), Passphrase: "p", Key: Key{Secret: "?sv=2022&sig=x%3D"}, RetentionDays: 14}, `
 repo1-path=/pg/ID
 repo1-type=azure
 repo1-azure-account=acme
@@ -139,7 +138,7 @@ repo1-cipher-pass=p
 repo1-retention-full-type=time
 repo1-retention-full=14
 repo1-bundle=y`},
-		{"S3", Repo{Store: store(t, "s3://acme/pg?region=eu-west-1"), Passphrase: "p", Key: Key{ID: "AKIA", Secret: "s"}, KeepDays: 14}, `
+		{"S3", Repo{Store: mustParseStore(t, "s3://acme/pg?region=eu-west-1"), Passphrase: "p", Key: Key{ID: "AKIA", Secret: "s"}, RetentionDays: 14}, `
 repo1-path=/pg/ID
 repo1-type=s3
 repo1-s3-bucket=acme
@@ -152,7 +151,7 @@ repo1-cipher-pass=p
 repo1-retention-full-type=time
 repo1-retention-full=14
 repo1-bundle=y`},
-		{"a server of one's own that speaks as S3", Repo{Store: store(t, "s3://acme?region=x&endpoint=minio:9000&style=path&ca=/etc/ca.pem"), Passphrase: "p", Key: Key{ID: "i", Secret: "s"}, KeepDays: 14}, `
+		{"a server of one's own that speaks as S3", Repo{Store: mustParseStore(t, "s3://acme?region=x&endpoint=minio:9000&style=path&ca=/etc/ca.pem"), Passphrase: "p", Key: Key{ID: "i", Secret: "s"}, RetentionDays: 14}, `
 repo1-path=/ID
 repo1-type=s3
 repo1-s3-bucket=acme
@@ -199,17 +198,17 @@ pg1-socket-path=/run/pg
 	}
 }
 
-// What is not right is refused before a file is written, without a word of a secret.
-func TestRenderRefuses(t *testing.T) {
+// The errors must not contain secrets.
+func TestRenderRejectsInvalidConfig(t *testing.T) {
 	for _, tc := range []struct {
-		name string
-		make func(c *Config)
-		want string
+		name   string
+		modify func(c *Config)
+		want   string
 	}{
 		{"no repository", func(c *Config) { c.Repos = nil }, "no repository"},
 		{"two of one number", func(c *Config) { c.Repos = append(c.Repos, c.Repos[0]) }, "two repositories 3"},
 		{"no number", func(c *Config) { c.Repos[0].Number = 0 }, "number"},
-		{"nothing is kept", func(c *Config) { c.Repos[0].KeepDays = 0 }, "for a day"},
+		{"nothing is kept", func(c *Config) { c.Repos[0].RetentionDays = 0 }, "for a day"},
 		{"no directory of its own", func(c *Config) { c.Repos[0].ID = "" }, "of its own"},
 		{"not encrypted", func(c *Config) { c.Repos[0].Passphrase = "" }, "encrypted"},
 		{"a passphrase with an option", func(c *Config) { c.Repos[0].Passphrase = "hunter2\nrepo1-path=/" }, "passphrase"},
@@ -219,13 +218,13 @@ func TestRenderRefuses(t *testing.T) {
 		{"a relative directory", func(c *Config) { c.DataDir = "data" }, `"data"`},
 	} {
 		c := Config{
-			Repos:   []Repo{{Number: 3, Store: store(t, "azure://acme/backups"), ID: "ID", Passphrase: "hunter2", Key: Key{Secret: "hunter2"}, KeepDays: 1}},
+			Repos:   []Repo{{Number: 3, Store: mustParseStore(t, "azure://acme/backups"), ID: "ID", Passphrase: "hunter2", Key: Key{Secret: "hunter2"}, RetentionDays: 1}},
 			DataDir: "/data", SocketDir: "/run", LockDir: "/lock",
 		}
 		if _, err := c.Render(); err != nil {
 			t.Fatal(err)
 		}
-		tc.make(&c)
+		tc.modify(&c)
 		if _, err := c.Render(); err == nil || !strings.Contains(err.Error(), tc.want) || strings.Contains(err.Error(), "hunter2") {
 			t.Errorf("%s: got the error %v, want one with %q", tc.name, err, tc.want)
 		}
@@ -233,7 +232,7 @@ func TestRenderRefuses(t *testing.T) {
 }
 
 // Patroni splits the command without a shell.
-func TestPushCommandIsPlain(t *testing.T) {
+func TestPushCommandNeedsNoShell(t *testing.T) {
 	got := PushCommand("/var/lib/pgha/backup/pgbackrest.conf")
 	if want := "/usr/bin/timeout -k 5 600 /usr/bin/pgbackrest --config=/var/lib/pgha/backup/pgbackrest.conf --stanza=main archive-push %p"; got != want {
 		t.Errorf("got  %s\nwant %s", got, want)

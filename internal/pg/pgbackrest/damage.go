@@ -17,7 +17,7 @@ type Damage struct {
 
 // Damage lists the files of a backup that have page checksum errors.
 func (r Runner) Damage(ctx context.Context, repo int, label string) (Damage, error) {
-	out, err := r.ask(ctx, short, "info", at(repo), "--set="+label, "--output=json")
+	out, err := r.output(ctx, shortTimeout, "info", repoFlag(repo), "--set="+label, "--output=json")
 	if err != nil {
 		return Damage{}, err
 	}

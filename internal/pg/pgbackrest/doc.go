@@ -1,14 +1,11 @@
-// Package pgbackrest runs pgBackRest, which copies a PostgreSQL with its WAL to a store
-// and back: its configuration, its verbs, and what it answers. It knows stores and one
-// PostgreSQL, and nothing of a cluster.
+// Package pgbackrest configures and runs pgBackRest, and parses its output. It deals with repositories and one PostgreSQL
+// instance, and knows nothing about clusters.
 //
 // Invariants:
 //
-//   - Who fails says so: pgBackRest ends with success for a damaged store, an unreadable
-//     one and one without the WAL that it should have. Here these are errors or gaps.
-//   - What leaves the host is encrypted before, and travels over verified TLS.
-//   - No secret is on a command line or in an error, and no bytes that a wrong passphrase
-//     has made of a file.
-//   - WAL is never dropped to make room: archive-push-queue-max is not set, as it reports
-//     success for what it has thrown away.
+//   - Failures are never silent. pgBackRest exits successfully for a damaged or unreadable repository and for missing WAL; this
+//     package reports errors or gaps.
+//   - Data is encrypted before it leaves the host, and sent over verified TLS.
+//   - Command lines and errors contain no secrets, and no bytes decrypted with a wrong passphrase.
+//   - WAL is never dropped to free space: archive-push-queue-max is not set, because it reports dropped WAL as archived.
 package pgbackrest

@@ -7,105 +7,103 @@ import (
 	"time"
 )
 
-// Gap is WAL that is missing: from a backup before it nobody gets beyond it.
+// Gap is a range of missing WAL. No earlier backup can be recovered past it.
 type Gap struct {
 	First, Last Segment
-	// After and Before are when the files beside it on its timeline were stored; zero
-	// where there are none.
+	// After and Before are the archive times of the adjacent segments on the timeline, or zero.
 	After, Before time.Time
-	// History says that the files are there, and the history of their timeline is not:
-	// only a backup of that timeline leads to them.
-	History bool
+	// MissingHistory means that the segments exist but their timeline's history file does not. Only a backup of that timeline can
+	// use them.
+	MissingHistory bool
 }
 
-// line is a timeline, with what is needed of it.
-type line struct {
-	files []uint64 // that are stored, in order
-	// Restores begin at first, and have to get to last.
+// timelineRange holds the archived and the required segments of one timeline.
+type timelineRange struct {
+	files []uint64 // archived, sorted
+	// If needed is set, restores require the segments from first to last.
 	needed      bool
 	first, last uint64
-	// reached is from where on it can be left for another timeline; see needed.
-	reached uint64
+	// earliestFork is the first segment at which a restore can switch to a child timeline. It is valid if needed is set.
+	earliestFork uint64
 }
 
-// need widens what is needed of a timeline.
-func (l *line) need(first, reached, last uint64) {
-	if !l.needed {
-		l.needed, l.first, l.reached = true, first, reached
+// require extends the required range.
+func (r *timelineRange) require(first, earliestFork, last uint64) {
+	if !r.needed {
+		r.needed, r.first, r.earliestFork = true, first, earliestFork
 	}
-	l.first, l.reached, l.last = min(l.first, first), min(l.reached, reached), max(l.last, last)
+	r.first, r.earliestFork, r.last = min(r.first, first), min(r.earliestFork, earliestFork), max(r.last, last)
 }
 
-// Gaps finds the WAL that is missing between the backups of an archive and the newest
-// file on each timeline that they lead to. Where a timeline has left another one, the
-// other has to be whole up to there: what a primary had not archived when it was lost is
-// a gap, until its successor has archived it. pgBackRest does not miss any of it.
-func Gaps(a Archive, backups []Backup, size uint64) []Gap {
-	lines := map[uint32]*line{}
-	at := func(timeline uint32) *line {
-		if lines[timeline] == nil {
-			lines[timeline] = &line{}
+// FindGaps returns the WAL that is missing between the backups and the newest segment of each timeline reachable from them. A
+// parent timeline must be complete up to the fork, so WAL that a lost primary had not archived is a gap until its successor
+// archives it. pgBackRest detects none of these gaps.
+func FindGaps(a Archive, backups []Backup, size uint64) []Gap {
+	ranges := map[uint32]*timelineRange{}
+	rangeOf := func(timeline uint32) *timelineRange {
+		if ranges[timeline] == nil {
+			ranges[timeline] = &timelineRange{}
 		}
-		return lines[timeline]
+		return ranges[timeline]
 	}
 	for s := range a.Segments {
-		l := at(s.Timeline)
-		l.files = append(l.files, s.number(size))
+		r := rangeOf(s.Timeline)
+		r.files = append(r.files, s.number(size))
 	}
 	for timeline := range a.Forks {
-		at(timeline)
+		rangeOf(timeline)
 	}
 	for _, b := range backups {
 		to := b.To.number(size)
-		at(b.From.Timeline).need(b.From.number(size), to, to)
+		rangeOf(b.From.Timeline).require(b.From.number(size), to, to)
 	}
 
 	var gaps []Gap
 	var oldest uint32 // timeline with a backup
-	// A timeline has a higher number than the one that it has left.
-	order := slices.Sorted(maps.Keys(lines))
+	// A timeline's number is higher than its parent's.
+	order := slices.Sorted(maps.Keys(ranges))
 	for _, timeline := range order {
-		l := lines[timeline]
-		slices.Sort(l.files)
+		r := ranges[timeline]
+		slices.Sort(r.files)
 		fork, known := a.Forks[timeline]
-		if parent := lines[fork.Parent]; known && parent != nil && parent.needed && fork.Parent < timeline {
-			if left := fork.At / size; parent.reached <= left {
-				l.need(left, left, 0)
-				parent.last = max(parent.last, left-min(left, 1))
+		if parent := ranges[fork.Parent]; known && parent != nil && parent.needed && fork.Parent < timeline {
+			if forkSegment := fork.LSN / size; parent.earliestFork <= forkSegment {
+				r.require(forkSegment, forkSegment, 0)
+				parent.last = max(parent.last, forkSegment-min(forkSegment, 1))
 			}
 		}
-		if !known && timeline > 1 && oldest != 0 && len(l.files) > 0 {
-			gaps = append(gaps, Gap{First: segment(timeline, l.files[0], size), Last: segment(timeline, l.files[len(l.files)-1], size), History: true})
+		if !known && timeline > 1 && oldest != 0 && len(r.files) > 0 {
+			gaps = append(gaps, Gap{First: segmentAt(timeline, r.files[0], size), Last: segmentAt(timeline, r.files[len(r.files)-1], size), MissingHistory: true})
 		}
-		if l.needed && oldest == 0 {
+		if r.needed && oldest == 0 {
 			oldest = timeline
 		}
 	}
 	for _, timeline := range order {
-		l := lines[timeline]
-		if !l.needed {
+		r := ranges[timeline]
+		if !r.needed {
 			continue
 		}
-		miss := func(first, last uint64) {
-			g := Gap{First: segment(timeline, first, size), Last: segment(timeline, last, size)}
+		addGap := func(first, last uint64) {
+			g := Gap{First: segmentAt(timeline, first, size), Last: segmentAt(timeline, last, size)}
 			if first > 0 {
-				g.After = a.Segments[segment(timeline, first-1, size)]
+				g.After = a.Segments[segmentAt(timeline, first-1, size)]
 			}
-			g.Before = a.Segments[segment(timeline, last+1, size)]
+			g.Before = a.Segments[segmentAt(timeline, last+1, size)]
 			gaps = append(gaps, g)
 		}
-		next := l.first
-		for _, n := range l.files {
+		next := r.first
+		for _, n := range r.files {
 			if n < next {
 				continue
 			}
 			if n > next {
-				miss(next, n-1)
+				addGap(next, n-1)
 			}
 			next = n + 1
 		}
-		if next <= l.last {
-			miss(next, l.last)
+		if next <= r.last {
+			addGap(next, r.last)
 		}
 	}
 	slices.SortStableFunc(gaps, func(a, b Gap) int {

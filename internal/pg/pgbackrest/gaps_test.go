@@ -14,15 +14,15 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// wal reads "1:3-5,8 2:5" as the files 3, 4, 5 and 8 of timeline 1, and 5 of timeline 2.
-func wal(t *testing.T, text string) map[Segment]time.Time {
+// parseSegments parses "1:3-5,8 2:5" as segments 3, 4, 5 and 8 of timeline 1, and 5 of timeline 2.
+func parseSegments(t *testing.T, text string) map[Segment]time.Time {
 	t.Helper()
 	all := map[Segment]time.Time{}
 	for _, word := range strings.Fields(text) {
 		timeline, ranges, _ := strings.Cut(word, ":")
 		for _, r := range strings.Split(ranges, ",") {
-			from, to, several := strings.Cut(r, "-")
-			if !several {
+			from, to, isRange := strings.Cut(r, "-")
+			if !isRange {
 				to = from
 			}
 			var tl uint32
@@ -31,7 +31,7 @@ func wal(t *testing.T, text string) map[Segment]time.Time {
 				t.Fatal(err)
 			}
 			for n := a; n <= b; n++ {
-				all[segment(tl, n, DefaultSegmentSize)] = time.Unix(int64(n)*60, 0).UTC()
+				all[segmentAt(tl, n, DefaultSegmentSize)] = time.Unix(int64(n)*60, 0).UTC()
 			}
 		}
 	}
@@ -40,11 +40,13 @@ func wal(t *testing.T, text string) map[Segment]time.Time {
 
 // backupOf is a backup with the WAL files from and to of a timeline.
 func backupOf(timeline uint32, from, to uint64) Backup {
-	return Backup{From: segment(timeline, from, DefaultSegmentSize), To: segment(timeline, to, DefaultSegmentSize)}
+	return Backup{From: segmentAt(timeline, from, DefaultSegmentSize), To: segmentAt(timeline, to, DefaultSegmentSize)}
 }
 
-func TestGaps(t *testing.T) {
-	fork := func(parent uint32, file uint64) Fork { return Fork{Parent: parent, At: file*DefaultSegmentSize + 4711} }
+func TestFindGaps(t *testing.T) {
+	fork := func(parent uint32, file uint64) Fork {
+		return Fork{Parent: parent, LSN: file*DefaultSegmentSize + 4711}
+	}
 	for _, tc := range []struct {
 		name    string
 		wal     string
@@ -72,9 +74,9 @@ func TestGaps(t *testing.T) {
 	} {
 		t.Run(tc.name, func(t *testing.T) {
 			var got []string
-			for _, g := range Gaps(Archive{Segments: wal(t, tc.wal), Forks: tc.forks}, tc.backups, DefaultSegmentSize) {
+			for _, g := range FindGaps(Archive{Segments: parseSegments(t, tc.wal), Forks: tc.forks}, tc.backups, DefaultSegmentSize) {
 				text := fmt.Sprintf("%d:%d-%d", g.First.Timeline, g.First.number(DefaultSegmentSize), g.Last.number(DefaultSegmentSize))
-				if g.History {
+				if g.MissingHistory {
 					text = "history " + text
 				}
 				got = append(got, text)
@@ -86,19 +88,17 @@ func TestGaps(t *testing.T) {
 	}
 }
 
-// A gap says between which times it is.
 func TestGapTimes(t *testing.T) {
-	got := Gaps(Archive{Segments: wal(t, "1:3-4,7-9")}, []Backup{backupOf(1, 3, 3)}, DefaultSegmentSize)
+	got := FindGaps(Archive{Segments: parseSegments(t, "1:3-4,7-9")}, []Backup{backupOf(1, 3, 3)}, DefaultSegmentSize)
 	want := []Gap{{First: Segment{1, 0, 5}, Last: Segment{1, 0, 6}, After: time.Unix(240, 0).UTC(), Before: time.Unix(420, 0).UTC()}}
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("gaps (-want +got):\n%s", diff)
 	}
 }
 
-// missed is what Gaps should find, looked for in another way: each restore is followed,
-// from each backup to the end of each timeline.
-func missed(a Archive, backups []Backup, size uint64) map[Segment]bool {
-	end := map[uint32]uint64{} // after the last file that there has been for sure
+// bruteForceMissing is the oracle for FindGaps. It follows every restore, from each backup to the end of each timeline.
+func bruteForceMissing(a Archive, backups []Backup, size uint64) map[Segment]bool {
+	end := map[uint32]uint64{} // after the last segment known to have existed
 	for s := range a.Segments {
 		end[s.Timeline] = max(end[s.Timeline], s.number(size)+1)
 	}
@@ -108,29 +108,29 @@ func missed(a Archive, backups []Backup, size uint64) map[Segment]bool {
 	missing := map[Segment]bool{}
 	for _, b := range backups {
 		for target := range uint32(20) {
-			// The way back from the target to the backup.
-			var way []Segment // that are needed
+			// Walk back from the target to the backup.
+			var required []Segment
 			to, timeline, possible := end[target], target, true
 			for timeline != b.From.Timeline {
 				fork, known := a.Forks[timeline]
-				left := fork.At / size
-				if !known || to < left && timeline != target {
+				forkSegment := fork.LSN / size
+				if !known || to < forkSegment && timeline != target {
 					possible = false
 					break
 				}
-				for n := left; n < to; n++ {
-					way = append(way, segment(timeline, n, size))
+				for n := forkSegment; n < to; n++ {
+					required = append(required, segmentAt(timeline, n, size))
 				}
-				timeline, to = fork.Parent, left
+				timeline, to = fork.Parent, forkSegment
 			}
 			if !possible || to < b.To.number(size) {
 				continue
 			}
 			for n := b.From.number(size); n < to; n++ {
-				way = append(way, segment(timeline, n, size))
+				required = append(required, segmentAt(timeline, n, size))
 			}
-			for _, s := range way {
-				if _, there := a.Segments[s]; !there {
+			for _, s := range required {
+				if _, ok := a.Segments[s]; !ok {
 					missing[s] = true
 				}
 			}
@@ -139,60 +139,60 @@ func missed(a Archive, backups []Backup, size uint64) map[Segment]bool {
 	return missing
 }
 
-// TestGapsOfMadeUpArchives compares Gaps with missed, of archives with several
-// timelines and holes, which go through the text that pgBackRest answers.
-func TestGapsOfMadeUpArchives(t *testing.T) {
+// TestFindGapsOnRandomArchives compares FindGaps with bruteForceMissing. The archives have several timelines and gaps, and
+// round-trip through pgBackRest's listing format.
+func TestFindGapsOnRandomArchives(t *testing.T) {
 	found := 0
 	for seed := range uint64(1000) {
 		rng := rand.New(rand.NewPCG(seed, 18))
 		size := uint64(1<<20) << rng.IntN(11)
-		a := Archive{Segments: map[Segment]time.Time{}, Forks: map[uint32]Fork{}, Begun: map[uint32]time.Time{}}
+		a := Archive{Segments: map[Segment]time.Time{}, Forks: map[uint32]Fork{}, HistoryTimes: map[uint32]time.Time{}}
 		base := rng.Uint64N(1 << 12)
 		for timeline := range uint32(1 + rng.IntN(5)) {
 			timeline++
 			first := base + rng.Uint64N(20)
 			if timeline > 1 {
-				a.Forks[timeline] = Fork{Parent: 1 + rng.Uint32N(timeline-1), At: first*size + rng.Uint64N(size), Back: timeline%2 == 0}
-				a.Begun[timeline] = time.Unix(int64(timeline), 0).UTC()
+				a.Forks[timeline] = Fork{Parent: 1 + rng.Uint32N(timeline-1), LSN: first*size + rng.Uint64N(size), Targeted: timeline%2 == 0}
+				a.HistoryTimes[timeline] = time.Unix(int64(timeline), 0).UTC()
 			}
 			for n := range rng.Uint64N(20) {
 				if rng.IntN(8) > 0 {
-					a.Segments[segment(timeline, first+n, size)] = time.Unix(rng.Int64N(1<<32), 0).UTC()
+					a.Segments[segmentAt(timeline, first+n, size)] = time.Unix(rng.Int64N(1<<32), 0).UTC()
 				}
 			}
 		}
 		var backups []Backup
 		for range rng.IntN(4) {
 			timeline, from := 1+rng.Uint32N(5), base+rng.Uint64N(20)
-			backups = append(backups, Backup{From: segment(timeline, from, size), To: segment(timeline, from+rng.Uint64N(3), size)})
+			backups = append(backups, Backup{From: segmentAt(timeline, from, size), To: segmentAt(timeline, from+rng.Uint64N(3), size)})
 		}
 
-		read, err := ParseArchive(bytes.NewReader(listing(t, rng, a)))
+		parsed, err := ParseArchive(bytes.NewReader(listing(t, rng, a)))
 		if err != nil {
 			t.Fatalf("seed %d: %v", seed, err)
 		}
-		for timeline := range read.Forks {
+		for timeline := range parsed.Forks {
 			f := a.Forks[timeline]
-			why := map[bool]string{false: "no recovery target specified", true: "before 2026-12-21 14:02:59.25+00"}[f.Back]
-			text := fmt.Sprintf("1\t0/0\tcame through\n\n# x\n%d\t%X/%X\t%s\n", f.Parent, f.At>>32, uint32(f.At), why)
-			if read.Forks[timeline], err = ParseHistory([]byte(text)); err != nil {
+			reason := map[bool]string{false: "no recovery target specified", true: "before 2026-12-21 14:02:59.25+00"}[f.Targeted]
+			text := fmt.Sprintf("1\t0/0\tcame through\n\n# x\n%d\t%X/%X\t%s\n", f.Parent, f.LSN>>32, uint32(f.LSN), reason)
+			if parsed.Forks[timeline], err = ParseHistory([]byte(text)); err != nil {
 				t.Fatalf("seed %d: %v", seed, err)
 			}
 		}
-		if diff := cmp.Diff(a, read); diff != "" {
+		if diff := cmp.Diff(a, parsed); diff != "" {
 			t.Fatalf("seed %d: the archive as it was read (-want +got):\n%s", seed, diff)
 		}
 		got := map[Segment]bool{}
-		for _, g := range Gaps(read, backups, size) {
-			if g.History {
+		for _, g := range FindGaps(parsed, backups, size) {
+			if g.MissingHistory {
 				continue
 			}
 			for n := g.First.number(size); n <= g.Last.number(size); n++ {
-				got[segment(g.First.Timeline, n, size)] = true
+				got[segmentAt(g.First.Timeline, n, size)] = true
 			}
 		}
-		want := missed(a, backups, size)
-		if diff := cmp.Diff(names(want), names(got)); diff != "" {
+		want := bruteForceMissing(a, backups, size)
+		if diff := cmp.Diff(sortedNames(want), sortedNames(got)); diff != "" {
 			t.Fatalf("seed %d: missing files (-want +got):\n%s", seed, diff)
 		}
 		found += len(got)
@@ -202,7 +202,7 @@ func TestGapsOfMadeUpArchives(t *testing.T) {
 	}
 }
 
-func names(segments map[Segment]bool) []string {
+func sortedNames(segments map[Segment]bool) []string {
 	all := []string{}
 	for s := range segments {
 		all = append(all, s.String())
@@ -225,8 +225,8 @@ func listing(t *testing.T, rng *rand.Rand, a Archive) []byte {
 		end := []string{"", ".zst", ".gz", ".lz4"}[rng.IntN(4)]
 		dir := name[:16] + "/"
 		files[fmt.Sprintf("%s%s-%040x%s", dir, name, rng.Uint64(), end)] = file{"file", 1 << 20, stored.Unix()}
-		files[fmt.Sprintf("%s%s.%08X.backup", dir, segment(s.Timeline, 1<<20, 1<<24), rng.Uint32())] = file{"file", 400, 1}
-		files[fmt.Sprintf("%s%s.partial-%040x%s", dir, segment(s.Timeline, 1<<20+1, 1<<24), rng.Uint64(), end)] = file{"file", 400, 1}
+		files[fmt.Sprintf("%s%s.%08X.backup", dir, segmentAt(s.Timeline, 1<<20, 1<<24), rng.Uint32())] = file{"file", 400, 1}
+		files[fmt.Sprintf("%s%s.partial-%040x%s", dir, segmentAt(s.Timeline, 1<<20+1, 1<<24), rng.Uint64(), end)] = file{"file", 400, 1}
 	}
 	for timeline := range maps.Keys(a.Forks) {
 		files[fmt.Sprintf("%08X.history", timeline)] = file{"file", 40, int64(timeline)}

@@ -9,8 +9,8 @@ import (
 	"go.uber.org/goleak"
 )
 
-// refused fails if err is not a refusal with these words.
-func refused(t *testing.T, err error, want string) {
+// checkError requires an [Error] whose message contains want.
+func checkError(t *testing.T, err error, want string) {
 	t.Helper()
 	var e *Error
 	if !errors.As(err, &e) || !strings.Contains(e.Message, want) {
@@ -18,8 +18,8 @@ func refused(t *testing.T, err error, want string) {
 	}
 }
 
-// patience is for what a busy machine takes long over.
-const patience = 2 * time.Minute
+// testTimeout allows for a busy machine.
+const testTimeout = 2 * time.Minute
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
@@ -31,11 +31,11 @@ func must(t *testing.T, err error) {
 }
 
 // waitFor polls until cond holds.
-func waitFor(t *testing.T, what string, cond func() bool) {
+func waitFor(t *testing.T, description string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !cond(); time.Sleep(50 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !cond(); time.Sleep(50 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %s", what)
+			t.Fatalf("gave up waiting for %s", description)
 		}
 	}
 }

@@ -10,42 +10,42 @@ import (
 	"time"
 )
 
-// Info is what the repositories have.
+// Info is the result of the info command.
 type Info struct {
 	Repos   []RepoInfo
 	Backups []Backup // the oldest first
-	// Running says that a backup is made, from this host.
+	// Running is true while this host takes a backup.
 	Running bool
 }
 
-// RepoInfo is a repository.
+// RepoInfo is a repository's status.
 type RepoInfo struct {
 	Number int
-	// Problem says why it cannot be read, with what to do; nil for one that is empty.
+	// Problem explains why the repository cannot be read, with a remedy. It is nil for an empty repository.
 	Problem error
 }
 
-// Backup is a backup that is whole.
+// Backup is a completed backup.
 type Backup struct {
 	Label string
 	Repo  int
 	Full  bool
-	// Needs are the labels of those that it cannot be restored without.
-	Needs       []string
+	// DependsOn lists the labels of the backups required to restore this backup.
+	DependsOn   []string
 	Start, Stop time.Time
 	// Archive names the archive with its WAL: there is one for each major version.
 	Archive string
-	// From and To are the WAL files that it cannot be restored without.
+	// From and To are the first and last WAL segments required for consistency.
 	From, To Segment
-	// End is where it is whole, in the WAL, in bytes; 0: not known.
-	End    uint64
-	Size   int64 // of the database, in bytes
-	Stored int64 // what it has added to the repository
-	// Damaged says that there were pages with a wrong checksum in the database.
+	// StopLSN is the position at which the backup is consistent; 0 if unknown.
+	StopLSN    uint64
+	Size       int64 // of the database, in bytes
+	StoredSize int64 // bytes added to the repository
+	// Damaged is true if the database had page checksum errors.
 	Damaged bool
 }
 
-// infoJSON is what pgBackRest answers, as far as it is read.
+// infoJSON is the subset of the info output that is used.
 type infoJSON struct {
 	Name    string
 	Archive []struct {
@@ -84,12 +84,11 @@ type infoJSON struct {
 	}
 }
 
-// unreadable is the status of a repository that cannot be read.
-const unreadable = 99
+const statusUnreadable = 99
 
-// ParseInfo reads the answer of pgBackRest's info, as JSON.
+// ParseInfo parses the JSON output of the info command.
 func ParseInfo(data []byte) (Info, error) {
-	// It repeats what it cannot decrypt, with control characters, which JSON may not have.
+	// pgBackRest quotes undecryptable data with control characters, which are invalid in JSON.
 	for i, c := range data {
 		if c < ' ' {
 			data[i] = ' '
@@ -107,20 +106,20 @@ func ParseInfo(data []byte) (Info, error) {
 	info := Info{Running: s.Status.Lock.Backup.Held}
 	for _, r := range s.Repo {
 		repo := RepoInfo{Number: r.Key}
-		if r.Status.Code == unreadable {
-			repo.Problem = failure("info", r.Status.Code, r.Status.Message)
+		if r.Status.Code == statusUnreadable {
+			repo.Problem = newError("info", r.Status.Code, r.Status.Message)
 		}
 		info.Repos = append(info.Repos, repo)
 	}
 	for _, b := range s.Backup {
 		backup := Backup{
-			Label: b.Label, Repo: b.Database.Repo, Full: b.Type == "full", Needs: b.Reference,
+			Label: b.Label, Repo: b.Database.Repo, Full: b.Type == "full", DependsOn: b.Reference,
 			Start: time.Unix(b.Timestamp.Start, 0).UTC(), Stop: time.Unix(b.Timestamp.Stop, 0).UTC(),
-			Size: b.Info.Size, Stored: b.Info.Repository.Delta, Damaged: b.Error,
+			Size: b.Info.Size, StoredSize: b.Info.Repository.Delta, Damaged: b.Error,
 		}
 		if b.LSN.Stop != "" {
 			var err error
-			if backup.End, err = ParseLSN(b.LSN.Stop); err != nil {
+			if backup.StopLSN, err = ParseLSN(b.LSN.Stop); err != nil {
 				return Info{}, fmt.Errorf("backup %s: %w", b.Label, err)
 			}
 		}
@@ -148,29 +147,29 @@ func ParseInfo(data []byte) (Info, error) {
 }
 
 var (
-	verifiedWAL    = regexp.MustCompile(`archiveId: ([^,]+), total WAL checked: (\d+), total valid WAL: (\d+)`)
-	verifiedBackup = regexp.MustCompile(`backup: ([^,]+), status: ([^,\n]+)`)
+	verifiedWALRE    = regexp.MustCompile(`archiveId: ([^,]+), total WAL checked: (\d+), total valid WAL: (\d+)`)
+	verifiedBackupRE = regexp.MustCompile(`backup: ([^,]+), status: ([^,\n]+)`)
 )
 
-// verdict reads what pgBackRest's verify has found. It ends with success whatever that is.
-func verdict(text string) error {
+// parseVerify returns an error if the verify output reports damage. The command itself exits successfully regardless.
+func parseVerify(text string) error {
 	if strings.Contains(text, "status: ok") {
 		return nil
 	}
 	var bad []string
-	for _, m := range verifiedWAL.FindAllStringSubmatch(text, -1) {
+	for _, m := range verifiedWALRE.FindAllStringSubmatch(text, -1) {
 		all, _ := strconv.Atoi(m[2])
 		if valid, _ := strconv.Atoi(m[3]); valid < all {
 			bad = append(bad, fmt.Sprintf("%d of %d WAL files", all-valid, all))
 		}
 	}
-	for _, m := range verifiedBackup.FindAllStringSubmatch(text, -1) {
+	for _, m := range verifiedBackupRE.FindAllStringSubmatch(text, -1) {
 		if m[2] != "valid" {
 			bad = append(bad, "the backup "+m[1])
 		}
 	}
 	if len(bad) == 0 {
-		return failure("verify", 0, text)
+		return newError("verify", 0, text)
 	}
-	return &Error{Verb: "verify", Said: printable(text), Message: "the store has damaged files (" + strings.Join(bad, ", ") + "): make a full backup, and look at the store's disk"}
+	return &Error{Command: "verify", Output: sanitize(text), Message: "the store has damaged files (" + strings.Join(bad, ", ") + "): make a full backup, and look at the store's disk"}
 }

@@ -16,85 +16,84 @@ import (
 	"pgha/tests/safety"
 )
 
-// TestRestoreToATime makes backups of a real PostgreSQL with the real pgBackRest, and goes
-// back to before an accident; then it damages the store.
-func TestRestoreToATime(t *testing.T) {
-	site := newSite(t)
-	// Each data directory has a configuration of its own: a server archives with no other.
+// TestPointInTimeRecovery backs up a real PostgreSQL, restores it to before a DROP TABLE, and then damages the repository.
+func TestPointInTimeRecovery(t *testing.T) {
+	env := newTestEnv(t)
+	// A server can archive only with a configuration for its own data directory.
 	config := Config{
-		Repos: []Repo{{Number: 1, Store: Store{Kind: Directory, Path: filepath.Join(site.dir, "store")}, ID: "shop", Passphrase: "open sesame", KeepDays: 1}},
-		Port:  testPort, LockDir: filepath.Join(site.dir, "lock"), Processes: 2,
+		Repos: []Repo{{Number: 1, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "store")}, ID: "shop", Passphrase: "open sesame", RetentionDays: 1}},
+		Port:  testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
 	}
-	live, r := site.archiving(t, "live", config)
+	live, r := env.startArchivingServer(t, "live", config)
 
 	ctx := t.Context()
-	refused(t, r.Backup(ctx, 1, false, nil), "the store is empty")
-	must(t, r.Create(ctx))
-	must(t, r.Create(ctx)) // can be repeated
+	checkError(t, r.Backup(ctx, 1, false, nil), "the store is empty")
+	must(t, r.CreateStanza(ctx))
+	must(t, r.CreateStanza(ctx)) // idempotent
 	must(t, r.Check(ctx))
 
 	const rows = "SELECT id::text FROM orders ORDER BY id"
-	live.ask(t, "CREATE TABLE orders (id int PRIMARY KEY)")
-	live.ask(t, "INSERT INTO orders SELECT generate_series(1, 100)")
-	var heard []float64
-	must(t, r.Backup(ctx, 1, true, func(done float64) { heard = append(heard, done) }))
-	if len(heard) < 100 || !slices.IsSorted(heard) || heard[len(heard)-1] != 1 {
-		t.Errorf("progress of the backup: %v", heard)
+	live.query(t, "CREATE TABLE orders (id int PRIMARY KEY)")
+	live.query(t, "INSERT INTO orders SELECT generate_series(1, 100)")
+	var progress []float64
+	must(t, r.Backup(ctx, 1, true, func(done float64) { progress = append(progress, done) }))
+	if len(progress) < 100 || !slices.IsSorted(progress) || progress[len(progress)-1] != 1 {
+		t.Errorf("progress of the backup: %v", progress)
 	}
-	made, err := r.Info(ctx)
+	initial, err := r.Info(ctx)
 	must(t, err)
-	// pgBackRest knows when a backup has ended to the second, and restores to later ones.
-	waitFor(t, "the second after the backup", func() bool { return time.Now().Unix() > made.Backups[0].Stop.Unix() })
-	live.ask(t, "INSERT INTO orders SELECT generate_series(101, 200)")
-	want := live.ask(t, rows)
-	before, err := time.Parse(time.RFC3339Nano, live.ask(t, `SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`))
+	// pgBackRest records a backup's end in whole seconds, and the target must be later.
+	waitFor(t, "the second after the backup", func() bool { return time.Now().Unix() > initial.Backups[0].Stop.Unix() })
+	live.query(t, "INSERT INTO orders SELECT generate_series(101, 200)")
+	want := live.query(t, rows)
+	before, err := time.Parse(time.RFC3339Nano, live.query(t, `SELECT to_char(clock_timestamp() AT TIME ZONE 'UTC', 'YYYY-MM-DD"T"HH24:MI:SS.US"Z"')`))
 	must(t, err)
-	live.ask(t, "DROP TABLE orders")
-	live.ask(t, "CREATE TABLE invoices AS SELECT 1 AS id")
+	live.query(t, "DROP TABLE orders")
+	live.query(t, "CREATE TABLE invoices AS SELECT 1 AS id")
 	must(t, r.Backup(ctx, 1, false, nil))
 
 	info, err := r.Info(ctx)
 	must(t, err)
-	if len(info.Backups) != 2 || !info.Backups[0].Full || info.Backups[1].Full || !slices.Equal(info.Backups[1].Needs, []string{info.Backups[0].Label}) || info.Running {
+	if len(info.Backups) != 2 || !info.Backups[0].Full || info.Backups[1].Full || !slices.Equal(info.Backups[1].DependsOn, []string{info.Backups[0].Label}) || info.Running {
 		t.Fatalf("backups: %+v", info)
 	}
 
 	// Attachments stay in the repository for the rest of the test: restore, verify and expire must ignore them.
 	attached := checkAttachment(t, r, 1)
-	site.write(t, "store/shop/"+attached, "damaged")
+	env.write(t, "store/shop/"+attached, "damaged")
 	if _, err := r.Attachment(ctx, 1, attached); !errors.Is(err, ErrDamaged) {
 		t.Errorf("reading a damaged attachment: %v", err)
 	}
-	site.write(t, "store/shop/backup/main/"+info.Backups[0].Label+"/note", "legacy")
+	env.write(t, "store/shop/backup/main/"+info.Backups[0].Label+"/note", "legacy")
 	if got, err := r.BackupFile(ctx, 1, info.Backups[0].Label, "note"); err != nil || string(got) != "legacy" {
 		t.Errorf("a file in a backup's directory reads as %q, %v", got, err)
 	}
 
-	// A server to look at, which archives nothing.
-	past := server{site, "past"}
-	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data(), Backup: made.Backups[0].Label}, nil))
+	// A side instance does not archive.
+	side := server{env, "past"}
+	must(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: side.dataDir(), Backup: initial.Backups[0].Label}, nil))
 	target := []string{"recovery_target_time=" + before.Format("2006-01-02 15:04:05.999999-07:00"), "recovery_target_action=promote"}
-	past.start(t, target...)
-	if got := past.ask(t, rows); got != want {
+	side.start(t, target...)
+	if got := side.query(t, rows); got != want {
 		safety.WrongRestoredData.Errorf(t, "the restored table has these rows: %s", strings.ReplaceAll(got, "\n", " "))
 	}
-	if got := past.ask(t, "SELECT current_setting('archive_mode')"); got != "off" {
+	if got := side.query(t, "SELECT current_setting('archive_mode')"); got != "off" {
 		t.Errorf("archive_mode is %s on a server to look at", got)
 	}
-	refused(t, r.Restore(ctx, Restore{Repo: 1, Dir: past.data()}, nil), "PostgreSQL runs")
+	checkError(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: side.dataDir()}, nil), "PostgreSQL runs")
 
-	// One that stays begins a timeline, which is archived from its first moment on.
-	next := server{site, "next"}
-	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: next.data(), Backup: made.Backups[0].Label, Archives: true}, nil))
+	// A permanent server starts a timeline, which is archived from its beginning.
+	next := server{env, "next"}
+	must(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: next.dataDir(), Backup: initial.Backups[0].Label, KeepArchiveMode: true}, nil))
 	next.start(t, append(target, "archive_command=/bin/false")...)
-	next.ask(t, "INSERT INTO orders VALUES (201)")
-	next.ask(t, "SELECT pg_switch_wal()::text")
-	config.DataDir, config.SocketDir = next.data(), next.socket()
-	r = site.runner(t, "next.conf", config)
-	next.ask(t, "ALTER SYSTEM SET archive_command = '"+PushCommand(r.Config)+"'")
-	next.run(t, "pg_ctl", "stop", "-D", next.data(), "-s")
+	next.query(t, "INSERT INTO orders VALUES (201)")
+	next.query(t, "SELECT pg_switch_wal()::text")
+	config.DataDir, config.SocketDir = next.dataDir(), next.socketDir()
+	r = env.runner(t, "next.conf", config)
+	next.query(t, "ALTER SYSTEM SET archive_command = '"+PushCommand(r.Config)+"'")
+	next.run(t, "pg_ctl", "stop", "-D", next.dataDir(), "-s")
 	next.start(t)
-	next.ask(t, "SELECT pg_switch_wal()::text")
+	next.query(t, "SELECT pg_switch_wal()::text")
 	archive := Archive{}
 	waitFor(t, "the new timeline in the store", func() bool {
 		archive, err = r.Archive(ctx, 1, info.Backups[0].Archive)
@@ -106,22 +105,22 @@ func TestRestoreToATime(t *testing.T) {
 		}
 		return false
 	})
-	if fork := archive.Forks[2]; fork.Parent != 1 || fork.At == 0 {
+	if fork := archive.Forks[2]; fork.Parent != 1 || fork.LSN == 0 {
 		t.Errorf("timeline 2 has left %+v", fork)
 	}
-	if gaps := Gaps(archive, info.Backups, DefaultSegmentSize); len(gaps) > 0 {
+	if gaps := FindGaps(archive, info.Backups, DefaultSegmentSize); len(gaps) > 0 {
 		t.Errorf("gaps in a whole archive: %+v", gaps)
 	}
 	must(t, r.Verify(ctx, 1))
-	refused(t, r.Remove(ctx, 1, info.Backups[0].Label), "the only full backup")
+	checkError(t, r.Remove(ctx, 1, info.Backups[0].Label), "the only full backup")
 
-	damage(t, site, r, info.Backups)
+	checkDamageDetection(t, env, r, info.Backups)
 	config.Repos[0].Passphrase = "open barley"
-	r = site.runner(t, "wrong.conf", config)
-	refused(t, r.Check(ctx), "passphrase")
+	r = env.runner(t, "wrong.conf", config)
+	checkError(t, r.Check(ctx), "passphrase")
 	info, err = r.Info(ctx)
 	must(t, err)
-	refused(t, info.Repos[0].Problem, "passphrase")
+	checkError(t, info.Repos[0].Problem, "passphrase")
 }
 
 // checkAttachment stores, replaces, lists and reads an attachment, and returns its path.
@@ -146,25 +145,24 @@ func checkAttachment(t *testing.T, r Runner, repo int) string {
 	return files[0]
 }
 
-// damage takes a WAL file out of the store, with which pgBackRest is content, and then
-// puts half of it back.
-func damage(t *testing.T, site *site, r Runner, backups []Backup) {
+// checkDamageDetection deletes an archived segment, which verify does not notice, and then restores half of it.
+func checkDamageDetection(t *testing.T, env *testEnv, r Runner, backups []Backup) {
 	t.Helper()
 	lost := backups[0].To
-	stored, err := filepath.Glob(filepath.Join(site.dir, "store/shop/archive/main/*/*", lost.String()+"-*"))
+	stored, err := filepath.Glob(filepath.Join(env.dir, "store/shop/archive/main/*/*", lost.String()+"-*"))
 	must(t, err)
 	if len(stored) != 1 {
 		t.Fatalf("%s is stored as %v", lost, stored)
 	}
-	kept, err := os.ReadFile(stored[0])
+	content, err := os.ReadFile(stored[0])
 	must(t, err)
 	must(t, os.Remove(stored[0]))
 	must(t, r.Verify(t.Context(), 1))
 	archive, err := r.Archive(t.Context(), 1, backups[0].Archive)
 	must(t, err)
-	if gaps := Gaps(archive, backups, DefaultSegmentSize); len(gaps) != 1 || gaps[0].First != lost || gaps[0].Last != lost {
+	if gaps := FindGaps(archive, backups, DefaultSegmentSize); len(gaps) != 1 || gaps[0].First != lost || gaps[0].Last != lost {
 		t.Errorf("gaps without %s: %+v", lost, gaps)
 	}
-	site.write(t, strings.TrimPrefix(stored[0], site.dir), string(kept[:len(kept)/2]))
-	refused(t, r.Verify(t.Context(), 1), "damaged")
+	env.write(t, strings.TrimPrefix(stored[0], env.dir), string(content[:len(content)/2]))
+	checkError(t, r.Verify(t.Context(), 1), "damaged")
 }

@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// maxKey limits a key's text. A connection string with a SAS has about 600 bytes.
-const maxKey = 8 << 10
+// maxKeyBytes limits a key's text. A connection string with a SAS has about 600 bytes.
+const maxKeyBytes = 8 << 10
 
 // secretRE matches the secret in a SAS or an Azure connection string, also if the text is URL-encoded.
 var secretRE = regexp.MustCompile(`(?i)((?:\bsig|%26sig|AccountKey)(?:=|%3D))[^&;'"\s]+`)
@@ -20,12 +20,12 @@ func LooksLikeKey(text string) bool {
 	return secretRE.MatchString(text) || strings.HasSuffix(text, "==")
 }
 
-// AzureKey extracts the account key or SAS token from any form that the Azure portal or CLI prints:
-// an account key, a SAS token, a SAS URL or a connection string. Errors never contain the text.
-func AzureKey(text string) (string, error) {
+// ParseAzureKey extracts the account key or SAS token from any form that the Azure portal or CLI prints: an account key, a SAS
+// token, a SAS URL or a connection string. Errors never contain the text.
+func ParseAzureKey(text string) (string, error) {
 	text = strings.Trim(strings.TrimSpace(text), `"'`)
-	if len(text) > maxKey || !plain(text) {
-		return "", fmt.Errorf("the Azure key must be one line of at most %d KB: copy it again from the portal", maxKey>>10)
+	if len(text) > maxKeyBytes || !isConfigValue(text) {
+		return "", fmt.Errorf("the Azure key must be one line of at most %d KB: copy it again from the portal", maxKeyBytes>>10)
 	}
 	for field := range strings.SplitSeq(text, ";") {
 		name, value, _ := strings.Cut(strings.TrimSpace(field), "=")
@@ -58,20 +58,22 @@ var (
 	tokenRE      = regexp.MustCompile(`^[a-z]+=[^&?'"\s]*(&[a-z]+=[^&?'"\s]*)+$`)
 )
 
-// sas reports whether the key is a SAS token. An account key can end with "sig==", but contains no "&".
-func (k Key) sas() bool { return strings.Contains(k.Secret, "sig=") && strings.Contains(k.Secret, "&") }
+// isSAS reports whether the key is a SAS token. An account key can end with "sig==", but contains no "&".
+func (k Key) isSAS() bool {
+	return strings.Contains(k.Secret, "sig=") && strings.Contains(k.Secret, "&")
+}
 
 // token returns the fields of a SAS token, or nil for another key.
 func (k Key) token() url.Values {
-	if !k.sas() {
+	if !k.isSAS() {
 		return nil
 	}
 	token, _ := url.ParseQuery(strings.TrimPrefix(k.Secret, "?")) // malformed fields are omitted
 	return token
 }
 
-// Ends returns the key's expiry time, or zero if the key states none.
-func (k Key) Ends() time.Time {
+// Expiry returns the key's expiry time, or zero if the key states none.
+func (k Key) Expiry() time.Time {
 	for _, layout := range []string{time.RFC3339, "2006-01-02T15:04Z07:00", time.DateOnly} { // the formats that Azure accepts
 		if at, err := time.Parse(layout, k.token().Get("se")); err == nil {
 			return at.UTC()
@@ -82,8 +84,8 @@ func (k Key) Ends() time.Time {
 
 // CheckForBackups refuses a SAS that has expired or lacks a permission that backups need.
 func (k Key) CheckForBackups(now time.Time) error {
-	if end := k.Ends(); !end.IsZero() && !now.Before(end) {
-		return fmt.Errorf("the SAS expired at %s UTC: create a new SAS and pass it with --key-file", end.Format(time.DateTime))
+	if expiry := k.Expiry(); !expiry.IsZero() && !now.Before(expiry) {
+		return fmt.Errorf("the SAS expired at %s UTC: create a new SAS and pass it with --key-file", expiry.Format(time.DateTime))
 	}
 	granted := k.token().Get("sp")
 	if granted == "" { // not a SAS, or a stored access policy holds the permissions

@@ -24,33 +24,33 @@ func TestAzureKeyForms(t *testing.T) {
 				"BlobEndpoint=https://acme.example/;FileEndpoint=https://file.example/;SharedAccessSignature=" + token},
 		} {
 			for _, form := range forms {
-				if got, err := AzureKey(form); got != want || err != nil {
+				if got, err := ParseAzureKey(form); got != want || err != nil {
 					t.Fatalf("%q gives %q, %v", form, got, err)
 				}
 				_, asStore := ParseStore(form)
-				_, twice := AzureKey(form + "\n" + form)
-				e := failure("repo-ls", 29, "ERROR: [029]: invalid key/value '"+strings.TrimSpace(form)+"' in query '"+form+"'")
-				for _, text := range []string{asStore.Error(), twice.Error(), e.Message, e.Said, printable("GET /pg?" + token)} {
+				_, twice := ParseAzureKey(form + "\n" + form)
+				e := newError("repo-ls", 29, "ERROR: [029]: invalid key/value '"+strings.TrimSpace(form)+"' in query '"+form+"'")
+				for _, text := range []string{asStore.Error(), twice.Error(), e.Message, e.Output, sanitize("GET /pg?" + token)} {
 					if strings.Contains(text, want[len(want)-16:len(want)-4]) {
 						t.Fatalf("the key is in %q", text)
 					}
 				}
 			}
 		}
-		got, err := AzureKey(fields + signature)
+		got, err := ParseAzureKey(fields + signature)
 		if err != nil || (Key{Secret: got}).token().Get("sig") != signature || strings.HasSuffix(got, "=") {
 			t.Fatalf("the unescaped signature %q gives %q, %v", signature, got, err)
 		}
 	}
 	for _, text := range []string{
 		"", "https://acme.example/pg", "AccountName=acme;AccountKey=", "sv=1&sp=rwld", "sv=1&sig=", "sv=1&sig=x%3", "two words",
-		strings.Repeat("a", maxKey+4),
+		strings.Repeat("a", maxKeyBytes+4),
 	} {
-		if got, err := AzureKey(text); err == nil {
+		if got, err := ParseAzureKey(text); err == nil {
 			t.Errorf("%q gives %q", text, got)
 		}
 	}
-	if (Key{Secret: "a2V5Asig=="}).sas() {
+	if (Key{Secret: "a2V5Asig=="}).isSAS() {
 		t.Error("an account key that ends with sig== counts as a SAS")
 	}
 }

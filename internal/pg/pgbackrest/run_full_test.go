@@ -10,9 +10,8 @@ import (
 	"testing"
 )
 
-// The list of a large database's WAL is longer than any other answer. Here spaces stand for most
-// of its files, which would take long to read.
-func TestLongArchive(t *testing.T) {
+// A large database's WAL listing exceeds maxOutputBytes. Padding replaces most entries here, which would be slow to parse.
+func TestLargeArchiveListing(t *testing.T) {
 	const files = 100_000
 	const file = `"0000000100000000/000000010000%012.0f-da39a3ee5e6b4b0d3255bfef95601890afd80709.zst":{"type":"file","size":16777216,"time":1797861418}`
 	for _, tc := range []struct {
@@ -20,7 +19,7 @@ func TestLongArchive(t *testing.T) {
 		files        int
 		err          string
 	}{
-		{"whole", fmt.Sprintf(`echo '{".":{"type":"path"}'; seq -f ',%s%s' %d; echo '}'`, file, strings.Repeat(" ", maxAnswer/files), files), files, ""},
+		{"whole", fmt.Sprintf(`echo '{".":{"type":"path"}'; seq -f ',%s%s' %d; echo '}'`, file, strings.Repeat(" ", maxOutputBytes/files), files), files, ""},
 		{"without an end", `echo '{".":{"type":"path"}'`, 0, "EOF"},
 		{"no list", "echo no; seq 100000", 0, "invalid character"},
 		{"refused", "echo '{'; echo 'ERROR: [032]: no' >&2; exit 32", 0, "(error 32)"},

@@ -9,8 +9,8 @@ import (
 	"testing"
 )
 
-// A program that is ended, dies or is not there is no refusal of pgBackRest's.
-func TestEndedFromOutside(t *testing.T) {
+// A cancelled, crashed or missing program is reported as such.
+func TestProcessFailures(t *testing.T) {
 	interrupted := errors.New("interrupted")
 	for _, tc := range []struct {
 		name, script string
@@ -28,8 +28,8 @@ func TestEndedFromOutside(t *testing.T) {
 			}
 			ctx, cancel := context.WithCancelCause(t.Context())
 			defer cancel(nil)
-			answer := make(chan error, 1)
-			go func() { answer <- r.Backup(ctx, 1, true, nil) }()
+			done := make(chan error, 1)
+			go func() { done <- r.Backup(ctx, 1, true, nil) }()
 			if tc.name == "ended" {
 				waitFor(t, "the program to begin", func() bool {
 					_, err := os.Stat(filepath.Join(dir, "begun"))
@@ -38,19 +38,19 @@ func TestEndedFromOutside(t *testing.T) {
 				cancel(interrupted)
 			}
 			if tc.script == "" {
-				refused(t, r.Create(ctx), tc.want)
+				checkError(t, r.CreateStanza(ctx), tc.want)
 			}
-			if err := <-answer; err == nil || !strings.Contains(err.Error(), tc.want) {
+			if err := <-done; err == nil || !strings.Contains(err.Error(), tc.want) {
 				t.Errorf("got the error %v, want one with %q", err, tc.want)
 			}
 		})
 	}
 }
 
-// A passphrase that is not the store's fails to decrypt nearly always, and else gives anything.
-func TestMarkWithAnotherPassphrase(t *testing.T) {
+// A wrong passphrase usually fails to decrypt, but occasionally yields garbage.
+func TestFingerprintWithWrongPassphrase(t *testing.T) {
 	r := Runner{Program: filepath.Join(t.TempDir(), "program")}
 	must(t, os.WriteFile(r.Program, []byte("#!/bin/sh\nprintf '\\201\\002x'\n"), 0o700))
-	_, err := r.Mark(t.Context(), 1)
-	refused(t, err, "passphrase does not open")
+	_, err := r.Fingerprint(t.Context(), 1)
+	checkError(t, err, "passphrase does not open")
 }

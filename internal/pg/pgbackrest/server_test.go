@@ -18,14 +18,14 @@ import (
 
 const testPort = 5442 // names the socket; nothing listens on it
 
-// site is a directory of PostgreSQL's user, with servers and a repository in it.
-type site struct {
+// testEnv is a directory for servers and repositories, owned by the PostgreSQL user.
+type testEnv struct {
 	dir  string
 	bin  string
 	user *syscall.Credential
 }
 
-func newSite(t *testing.T) *site {
+func newTestEnv(t *testing.T) *testEnv {
 	t.Helper()
 	for _, program := range []string{Program, "/usr/lib/postgresql"} {
 		if _, err := os.Stat(program); err != nil {
@@ -36,16 +36,16 @@ func newSite(t *testing.T) *site {
 	must(t, err)
 	uid, gid, groups, err := host.LookupUser("postgres")
 	must(t, err)
-	// Not t.TempDir: the servers' user must reach it, and a socket's path is short.
+	// Not t.TempDir: PostgreSQL needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghabackup")
 	must(t, err)
 	must(t, os.Chown(dir, int(uid), int(gid)))
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	return &site{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
+	return &testEnv{dir: dir, bin: versions[0].BinDir, user: &syscall.Credential{Uid: uid, Gid: gid, Groups: groups}}
 }
 
 // write writes a file that PostgreSQL's user may read.
-func (s *site) write(t *testing.T, name, text string) string {
+func (s *testEnv) write(t *testing.T, name, text string) string {
 	t.Helper()
 	path := filepath.Join(s.dir, name)
 	must(t, os.WriteFile(path, []byte(text), 0o600))
@@ -53,29 +53,29 @@ func (s *site) write(t *testing.T, name, text string) string {
 	return path
 }
 
-// runner runs pgBackRest with a configuration, which it writes.
-func (s *site) runner(t *testing.T, name string, c Config) Runner {
+// runner writes a configuration and returns its Runner.
+func (s *testEnv) runner(t *testing.T, name string, c Config) Runner {
 	t.Helper()
 	text, err := c.Render()
 	must(t, err)
 	return Runner{Config: s.write(t, name, text), User: s.user}
 }
 
-// server is a PostgreSQL on a unix socket alone.
+// server is a PostgreSQL that listens only on a Unix socket.
 type server struct {
-	*site
+	*testEnv
 	name string
 }
 
-func (s server) data() string   { return filepath.Join(s.dir, s.name) }
-func (s server) socket() string { return filepath.Join(s.dir, s.name+"-run") }
+func (s server) dataDir() string   { return filepath.Join(s.dir, s.name) }
+func (s server) socketDir() string { return filepath.Join(s.dir, s.name+"-run") }
 
-// archiving starts a new server that archives with a configuration, which gets its paths.
-func (s *site) archiving(t *testing.T, name string, c Config) (server, Runner) {
+// startArchivingServer starts a new server that archives with c, after filling in the server's paths.
+func (s *testEnv) startArchivingServer(t *testing.T, name string, c Config) (server, Runner) {
 	t.Helper()
 	live := server{s, name}
-	live.run(t, "initdb", "-D", live.data(), "--no-sync", "-U", "postgres", "-A", "trust")
-	c.DataDir, c.SocketDir = live.data(), live.socket()
+	live.run(t, "initdb", "-D", live.dataDir(), "--no-sync", "-U", "postgres", "-A", "trust")
+	c.DataDir, c.SocketDir = live.dataDir(), live.socketDir()
 	r := s.runner(t, name+".conf", c)
 	s.write(t, name+"/postgresql.auto.conf", "listen_addresses = ''\nport = 5442\nshared_buffers = 16MB\nfsync = off\narchive_mode = on\narchive_command = '"+PushCommand(r.Config)+"'\n")
 	live.start(t)
@@ -89,38 +89,37 @@ func (s server) run(t *testing.T, program string, args ...string) {
 	cmd.Dir = "/"
 	cmd.SysProcAttr = &syscall.SysProcAttr{Credential: s.user}
 	if out, err := cmd.CombinedOutput(); err != nil {
-		log, _ := os.ReadFile(s.data() + ".log")
+		log, _ := os.ReadFile(s.dataDir() + ".log")
 		t.Fatalf("%s %s: %v: %s\n%s", program, strings.Join(args, " "), err, out, log)
 	}
 }
 
-// start starts the server, with settings that stand before those in its files. It takes
-// writes when start returns.
+// start starts the server and waits until it accepts writes. settings override its configuration files.
 func (s server) start(t *testing.T, settings ...string) {
 	t.Helper()
-	must(t, os.MkdirAll(s.socket(), 0o700))
-	must(t, os.Chown(s.socket(), int(s.user.Uid), int(s.user.Gid)))
-	options := "-k " + s.socket()
+	must(t, os.MkdirAll(s.socketDir(), 0o700))
+	must(t, os.Chown(s.socketDir(), int(s.user.Uid), int(s.user.Gid)))
+	options := "-k " + s.socketDir()
 	for _, setting := range settings {
 		options += " -c '" + setting + "'"
 	}
 	t.Cleanup(func() {
 		if t.Failed() {
-			log, _ := os.ReadFile(s.data() + ".log")
+			log, _ := os.ReadFile(s.dataDir() + ".log")
 			t.Logf("log of %s:\n%s", s.name, log)
 		}
-		if _, err := os.Stat(filepath.Join(s.data(), "postmaster.pid")); err == nil {
-			s.run(t, "pg_ctl", "stop", "-D", s.data(), "-s", "-m", "immediate")
+		if _, err := os.Stat(filepath.Join(s.dataDir(), "postmaster.pid")); err == nil {
+			s.run(t, "pg_ctl", "stop", "-D", s.dataDir(), "-s", "-m", "immediate")
 		}
 	})
-	s.run(t, "pg_ctl", "start", "-D", s.data(), "-s", "-w", "-t", "120", "-l", s.data()+".log", "-o", options)
-	waitFor(t, s.name+" to take writes", func() bool { return s.ask(t, "SELECT pg_is_in_recovery()::text") == "false" })
+	s.run(t, "pg_ctl", "start", "-D", s.dataDir(), "-s", "-w", "-t", "120", "-l", s.dataDir()+".log", "-o", options)
+	waitFor(t, s.name+" to take writes", func() bool { return s.query(t, "SELECT pg_is_in_recovery()::text") == "false" })
 }
 
-// ask returns the rows of a query with one column, one to a line.
-func (s server) ask(t *testing.T, sql string) string {
+// query returns the rows of a single-column query as lines.
+func (s server) query(t *testing.T, sql string) string {
 	t.Helper()
-	conn, err := pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=postgres database=postgres sslmode=disable", s.socket(), testPort))
+	conn, err := pgx.Connect(t.Context(), fmt.Sprintf("host=%s port=%d user=postgres database=postgres sslmode=disable", s.socketDir(), testPort))
 	must(t, err)
 	defer func() { must(t, conn.Close(t.Context())) }()
 	rows, err := conn.Query(t.Context(), sql)

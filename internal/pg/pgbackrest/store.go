@@ -12,32 +12,30 @@ import (
 	"unicode"
 )
 
-// Kind is what a store is.
+// Kind is a storage type.
 type Kind string
 
-// The kinds of stores, by the scheme that names them.
+// The storage types, named by their URL scheme.
 const (
-	Directory Kind = "file"  // of this host, or mounted there
+	Directory Kind = "file"  // local or mounted
 	Azure     Kind = "azure" // Blob Storage
-	S3        Kind = "s3"    // Amazon's, or another server that speaks its protocol
+	S3        Kind = "s3"    // Amazon S3 or compatible
 )
 
-// Store says where backups and WAL go. It holds no secret.
+// Store is the storage location that holds repositories: a directory, container or bucket. It contains no secret.
 type Store struct {
 	Kind Kind
 	Path string // absolute, in the directory tree, the container or the bucket
 
-	Account string // of Azure
-	Bucket  string // of S3; Azure's container
-	Region  string // of S3
+	Account string // Azure only
+	Bucket  string // S3 bucket or Azure container
+	Region  string // S3 only
 
-	// Endpoint is the server's name, with a port if that is not 443; "": the provider's.
+	// Endpoint is the server's host name, with a port unless it is 443; "" means the provider's default.
 	Endpoint string
-	// PathStyle has the bucket or the account in the path of a request instead of in the
-	// server's name.
+	// PathStyle puts the bucket or account in the request path instead of the host name.
 	PathStyle bool
-	// CA is a file with the authorities that may have signed the server's certificate;
-	// "": those that the host trusts.
+	// CA is a file of CA certificates to verify the server with; "" means the system's CAs.
 	CA string
 }
 
@@ -45,13 +43,12 @@ var (
 	accountRE = regexp.MustCompile(`^[a-z0-9]{3,24}$`)
 	bucketRE  = regexp.MustCompile(`^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$`)
 	regionRE  = regexp.MustCompile(`^[a-z0-9-]{1,40}$`)
-	// A certificate's addresses are not looked at by Debian 12's pgBackRest: names only.
+	// Host names only: Debian 12's pgBackRest ignores IP addresses in certificates.
 	endpointRE = regexp.MustCompile(`^([A-Za-z0-9]([A-Za-z0-9-]*[A-Za-z0-9])?\.)*[A-Za-z]([A-Za-z0-9-]*[A-Za-z0-9])?(:[1-9][0-9]{0,4})?$`)
 )
 
-// ParseStore reads azure://ACCOUNT/CONTAINER[/PATH], s3://BUCKET[/PATH]?region=REGION or
-// file:///DIRECTORY. The first two may go on with endpoint=HOST[:PORT], style=path and
-// ca=FILE.
+// ParseStore parses azure://ACCOUNT/CONTAINER[/PATH], s3://BUCKET[/PATH]?region=REGION or file:///DIRECTORY. The first two also
+// accept endpoint=HOST[:PORT], style=path and ca=FILE.
 func ParseStore(text string) (Store, error) {
 	if !strings.HasPrefix(text, "file:") && LooksLikeKey(text) {
 		return Store{}, errors.New("a store is named without a key: use azure://ACCOUNT/CONTAINER, and pass the key with --key-file FILE")
@@ -78,11 +75,11 @@ func ParseStore(text string) (Store, error) {
 	case S3:
 		s.Bucket = u.Host
 	default:
-		not := fmt.Sprintf("not %q", u.Scheme+"://") // what follows may have a key in it
+		hint := fmt.Sprintf("not %q", u.Scheme+"://") // the rest may contain a key
 		if u.Scheme == "" {
-			not = fmt.Sprintf("as file:///%s", strings.TrimPrefix(cmp.Or(u.Path, "mnt/backups"), "/"))
+			hint = fmt.Sprintf("as file:///%s", strings.TrimPrefix(cmp.Or(u.Path, "mnt/backups"), "/"))
 		}
-		return Store{}, fmt.Errorf("stores are azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION and file:///DIRECTORY, %s", not)
+		return Store{}, fmt.Errorf("stores are azure://ACCOUNT/CONTAINER, s3://BUCKET?region=REGION and file:///DIRECTORY, %s", hint)
 	}
 	if s.Path == "" {
 		s.Path = "/"
@@ -112,7 +109,7 @@ func ParseStore(text string) (Store, error) {
 	return s, s.Validate()
 }
 
-// String is what ParseStore reads.
+// String is the inverse of [ParseStore].
 func (s Store) String() string {
 	u := url.URL{Scheme: string(s.Kind), Path: s.Path}
 	switch s.Kind {
@@ -134,7 +131,7 @@ func (s Store) String() string {
 	return u.String()
 }
 
-// Validate says what is wrong with the store.
+// Validate reports all invalid fields.
 func (s Store) Validate() error {
 	check := func(ok bool, format string, args ...any) error {
 		if ok {
@@ -142,7 +139,7 @@ func (s Store) Validate() error {
 		}
 		return fmt.Errorf(format, args...)
 	}
-	errs := []error{check(path.IsAbs(s.Path) && path.Clean(s.Path) == s.Path && plain(s.Path), "the path %q of the store is not possible", s.Path)}
+	errs := []error{check(path.IsAbs(s.Path) && path.Clean(s.Path) == s.Path && isConfigValue(s.Path), "the path %q of the store is not possible", s.Path)}
 	switch s.Kind {
 	case Directory:
 		errs = append(errs, check(s.Path != "/", "name a directory of its own for backups, as file:///mnt/backups"))
@@ -152,18 +149,17 @@ func (s Store) Validate() error {
 			check(bucketRE.MatchString(s.Bucket), "%q is not a container: name one, as azure://ACCOUNT/CONTAINER", s.Bucket))
 	case S3:
 		errs = append(errs, check(bucketRE.MatchString(s.Bucket), "%q is not a bucket: name one, as s3://BUCKET?region=REGION", s.Bucket),
-			check(s.PathStyle || !strings.Contains(s.Bucket, "."), "%q: %s", s.Bucket, bucketWithDots),
+			check(s.PathStyle || !strings.Contains(s.Bucket, "."), "%q: %s", s.Bucket, msgBucketWithDots),
 			check(regionRE.MatchString(s.Region), "%q is not a region: add ?region=REGION", s.Region))
 	default:
 		errs = append(errs, fmt.Errorf("there is no kind of store %q", s.Kind))
 	}
 	return errors.Join(append(errs,
 		check(s.Endpoint == "" || endpointRE.MatchString(s.Endpoint), "the endpoint %q is not HOST or HOST:PORT with the host's name: an address does not fit its certificate", s.Endpoint),
-		check(s.CA == "" || path.IsAbs(s.CA) && plain(s.CA), "ca=%s is not the absolute path of a file", s.CA))...)
+		check(s.CA == "" || path.IsAbs(s.CA) && isConfigValue(s.CA), "ca=%s is not the absolute path of a file", s.CA))...)
 }
 
-// plain says whether a text can be a value in pgBackRest's configuration, which knows no
-// quotes.
-func plain(s string) bool {
+// isConfigValue reports whether s is safe in pgBackRest's configuration file, which has no quoting.
+func isConfigValue(s string) bool {
 	return s != "" && strings.TrimSpace(s) == s && !slices.ContainsFunc([]rune(s), unicode.IsControl)
 }

@@ -14,19 +14,18 @@ import (
 	"pgha/tests/safety"
 )
 
-// TestRemove makes room in a store whose backups are all young.
-func TestRemove(t *testing.T) {
-	site := newSite(t)
-	live, r := site.archiving(t, "live", Config{
-		Repos: []Repo{{Number: 3, Store: Store{Kind: Directory, Path: filepath.Join(site.dir, "store")}, ID: "shop", KeepDays: 14}},
-		Port:  testPort, LockDir: filepath.Join(site.dir, "lock"), Processes: 2,
+func TestRemoveUnexpiredBackup(t *testing.T) {
+	env := newTestEnv(t)
+	live, r := env.startArchivingServer(t, "live", Config{
+		Repos: []Repo{{Number: 3, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "store")}, ID: "shop", RetentionDays: 14}},
+		Port:  testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
 	})
 	ctx := t.Context()
-	must(t, r.Create(ctx))
+	must(t, r.CreateStanza(ctx))
 	for range 3 {
 		must(t, r.Backup(ctx, 3, true, nil))
-		live.ask(t, "CREATE TABLE orders AS SELECT 7 AS id")
-		live.ask(t, "DROP TABLE orders")
+		live.query(t, "CREATE TABLE orders AS SELECT 7 AS id")
+		live.query(t, "DROP TABLE orders")
 		must(t, r.Check(ctx))
 	}
 	info, err := r.Info(ctx)
@@ -42,56 +41,55 @@ func TestRemove(t *testing.T) {
 				t.Errorf("without the backup %s there is still the WAL file %s", b.Label, s)
 			}
 		}
-		if gaps := Gaps(stored, all[i+1:], DefaultSegmentSize); len(gaps) > 0 {
+		if gaps := FindGaps(stored, all[i+1:], DefaultSegmentSize); len(gaps) > 0 {
 			t.Errorf("the other backups lack %+v", gaps)
 		}
 	}
-	refused(t, r.Remove(ctx, 3, all[2].Label), "the only full backup")
+	checkError(t, r.Remove(ctx, 3, all[2].Label), "the only full backup")
 }
 
-// TestStoreAway: a server that is restored gets all of the WAL, or stops. Another repository
-// that answers, and has none, is not the end of it.
-func TestStoreAway(t *testing.T) {
-	site := newSite(t)
-	store := filepath.Join(site.dir, "store")
+// A restored server replays all WAL or stops. A second, empty repository must not be mistaken for the end of the WAL.
+func TestRecoveryDuringRepoOutage(t *testing.T) {
+	env := newTestEnv(t)
+	store := filepath.Join(env.dir, "store")
 	config := Config{
-		Repos: []Repo{{Number: 1, Store: Store{Kind: Directory, Path: store}, ID: "shop", KeepDays: 1}},
-		Port:  testPort, LockDir: filepath.Join(site.dir, "lock"), Processes: 2,
+		Repos: []Repo{{Number: 1, Store: Store{Kind: Directory, Path: store}, ID: "shop", RetentionDays: 1}},
+		Port:  testPort, LockDir: filepath.Join(env.dir, "lock"), Processes: 2,
 	}
-	live, r := site.archiving(t, "live", config)
+	live, r := env.startArchivingServer(t, "live", config)
 	ctx := t.Context()
-	must(t, r.Create(ctx))
+	must(t, r.CreateStanza(ctx))
 	must(t, r.Backup(ctx, 1, true, nil))
-	live.ask(t, "CREATE TABLE orders AS SELECT 7 AS id")
-	must(t, r.Check(ctx)) // it is in the store
-	config.DataDir, config.SocketDir = live.data(), live.socket()
-	config.Repos = append(config.Repos, Repo{Number: 2, Store: Store{Kind: Directory, Path: filepath.Join(site.dir, "other")}, ID: "shop", KeepDays: 1})
-	r = site.runner(t, "both.conf", config)
-	must(t, r.Create(ctx))
+	live.query(t, "CREATE TABLE orders AS SELECT 7 AS id")
+	must(t, r.Check(ctx)) // wait until the change is archived
+	config.DataDir, config.SocketDir = live.dataDir(), live.socketDir()
+	config.Repos = append(config.Repos, Repo{Number: 2, Store: Store{Kind: Directory, Path: filepath.Join(env.dir, "other")}, ID: "shop", RetentionDays: 1})
+	r = env.runner(t, "both.conf", config)
+	must(t, r.CreateStanza(ctx))
 
-	next := server{site, "next"}
-	must(t, r.Restore(ctx, Restore{Repo: 1, Dir: next.data()}, nil))
-	// With this WAL at hand a recovery seems to be whole without the rest.
+	next := server{env, "next"}
+	must(t, r.Restore(ctx, RestoreOptions{Repo: 1, Dir: next.dataDir()}, nil))
+	// With this WAL present, recovery reaches consistency without the rest.
 	info, err := r.Info(ctx)
 	must(t, err)
 	for n := info.Backups[0].From.File; n <= info.Backups[0].To.File; n++ {
 		file := Segment{Timeline: 1, File: n}.String()
-		must(t, r.Get(ctx, 1, file, filepath.Join(next.data(), "pg_wal", file)))
+		must(t, r.Get(ctx, 1, file, filepath.Join(next.dataDir(), "pg_wal", file)))
 	}
 	must(t, os.Rename(store, store+".away"))
-	get := GetCommand(r.Config, next.data())
-	cmd := exec.Command(filepath.Join(site.bin, "postgres"), "-D", next.data(), "-k", site.dir, "-c", "restore_command="+insist(get+" --repo=1", get, "0"))
-	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: site.user}
+	get := RestoreCommand(r.Config, next.dataDir())
+	cmd := exec.Command(filepath.Join(env.bin, "postgres"), "-D", next.dataDir(), "-k", env.dir, "-c", "restore_command="+retryingRestoreCommand(get+" --repo=1", get, "0"))
+	cmd.Dir, cmd.SysProcAttr = "/", &syscall.SysProcAttr{Credential: env.user}
 	log, err := cmd.CombinedOutput()
 	if err == nil || !strings.Contains(string(log), "from archive: child process exited with exit code 255") {
 		t.Fatalf("without the store the server ended with %v: %s", err, log)
 	}
-	refused(t, WhyNoWAL(string(log)), "the store is empty")
+	checkError(t, ArchiveGetError(string(log)), "the store is empty")
 
-	back := time.AfterFunc(3*time.Second, func() { _ = os.Rename(store+".away", store) }) // the server tells
-	defer back.Stop()
+	timer := time.AfterFunc(3*time.Second, func() { _ = os.Rename(store+".away", store) }) // on error, the start fails
+	defer timer.Stop()
 	next.start(t)
-	if got := next.ask(t, "SELECT id::text FROM orders"); got != "7" {
+	if got := next.query(t, "SELECT id::text FROM orders"); got != "7" {
 		safety.WrongRestoredData.Errorf(t, "the restored table has %q", got)
 	}
 }

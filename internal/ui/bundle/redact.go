@@ -103,7 +103,7 @@ func passwordsOf(p config.Paths) (map[string]string, error) {
 	configs, _ := filepath.Glob(p.BackupConf() + "*") // includes former repositories; the pattern is valid
 	for _, file := range configs {
 		text, _ := os.ReadFile(file) // may just have been deleted
-		for _, secret := range pgbackrest.SecretsOf(string(text)) {
+		for _, secret := range pgbackrest.ExtractSecrets(string(text)) {
 			out[secret] = ""
 		}
 	}

@@ -11,16 +11,16 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// What pgBackRest 2.45 has said, each for its reason.
-func TestFailure(t *testing.T) {
+// The samples are output of pgBackRest 2.45.
+func TestErrorMessages(t *testing.T) {
 	const noArchive = `unable to load info file '/s/archive/main/archive.info' or '/s/archive/main/archive.info.copy':
        FileMissingError: unable to open missing file '/s/archive/main/archive.info' for read
        HINT: archive.info cannot be opened but is required to push/get WAL segments.`
 	const garbage = "unable to load info file '/s/archive/main/archive.info' or '/s/archive/main/archive.info.copy':\n       FormatError: key/value found outside of section at line 1: \x02b\x06SECRET\xb3\xff\n\x1a\n       FormatError: key/value found outside of section at line 1: SECRET\n       HINT: is archive_command configured correctly in postgresql.conf?"
 	for _, tc := range []struct {
-		code int
-		said string
-		want string
+		code   int
+		output string
+		want   string
 	}{
 		{103, "ERROR: [103]: unable to find a valid repository:\n       repo1: [FileMissingError] " + noArchive, "the store is empty"},
 		{55, "ERROR: [055]: " + noArchive, "the store is empty"},
@@ -54,12 +54,12 @@ func TestFailure(t *testing.T) {
 		{32, "2026-12-21 13:57:35.083 P00  ERROR: [032]: 'nfs' is not allowed for 'repo1-type' option\nx", "(error 32): 'nfs' is not allowed for 'repo1-type' option"},
 		{1, "", "(error 1)"},
 	} {
-		e := failure("check", tc.code, tc.said)
+		e := newError("check", tc.code, tc.output)
 		if !strings.Contains(e.Error(), tc.want) || e.Code != tc.code || strings.Contains(e.Error(), "\n") {
-			t.Errorf("%q is told as %q, want %q", tc.said, e, tc.want)
+			t.Errorf("%q is told as %q, want %q", tc.output, e, tc.want)
 		}
-		if strings.Contains(e.Said, "SECRET") || strings.ContainsAny(e.Said, "\x02\x1a") || !utf8.ValidString(e.Said) {
-			t.Errorf("%q is repeated as %q", tc.said, e.Said)
+		if strings.Contains(e.Output, "SECRET") || strings.ContainsAny(e.Output, "\x02\x1a") || !utf8.ValidString(e.Output) {
+			t.Errorf("%q is repeated as %q", tc.output, e.Output)
 		}
 	}
 }
@@ -69,19 +69,18 @@ const twoBackups = `[{"archive":[{"database":{"id":1,"repo-key":1},"id":"15-1","
 func TestParseInfo(t *testing.T) {
 	full := Backup{
 		Label: "20261221-135658F", Repo: 1, Full: true, Start: time.Unix(1797861418, 0).UTC(), Stop: time.Unix(1797861426, 0).UTC(),
-		Archive: "15-1", From: Segment{1, 0, 2}, To: Segment{1, 0, 3}, End: 0x3000050, Size: 22992591, Stored: 2833744,
+		Archive: "15-1", From: Segment{1, 0, 2}, To: Segment{1, 0, 3}, StopLSN: 0x3000050, Size: 22992591, StoredSize: 2833744,
 	}
 	incremental := Backup{
-		Label: "20261221-135658F_20261221-135707I", Repo: 1, Needs: []string{"20261221-135658F"}, Start: time.Unix(1797861427, 0).UTC(), Stop: time.Unix(1797861429, 0).UTC(),
-		Archive: "15-1", From: Segment{1, 0, 5}, To: Segment{1, 0, 5}, End: 0x5000100, Size: 22992591, Stored: 464, Damaged: true,
+		Label: "20261221-135658F_20261221-135707I", Repo: 1, DependsOn: []string{"20261221-135658F"}, Start: time.Unix(1797861427, 0).UTC(), Stop: time.Unix(1797861429, 0).UTC(),
+		Archive: "15-1", From: Segment{1, 0, 5}, To: Segment{1, 0, 5}, StopLSN: 0x5000100, Size: 22992591, StoredSize: 464, Damaged: true,
 	}
 	got, err := ParseInfo([]byte(twoBackups))
 	if diff := cmp.Diff(Info{Repos: []RepoInfo{{Number: 1}}, Backups: []Backup{full, incremental}, Running: true}, got); err != nil || diff != "" {
 		t.Errorf("%v (-want +got):\n%s", err, diff)
 	}
 
-	// A repository without a stanza, and one that the passphrase does not open: the bytes
-	// stand there as they are, and pgBackRest ends with success.
+	// One repository has no stanza, the other a different passphrase. pgBackRest prints the raw bytes and exits successfully.
 	got, err = ParseInfo([]byte(`[{"archive":[],"backup":[],"name":"main","repo":[{"key":1,"status":{"code":1,"message":"missing stanza path"}},` +
 		`{"key":2,"status":{"code":99,"message":"[FormatError] unable:\nFormatError: key/value found outside of section at line 1: ` + "\xb7\xf2\x18\x02\x1e" + `\"\\"}}],"status":{"code":4}}]`))
 	if err != nil || len(got.Repos) != 2 || got.Repos[0].Problem != nil || got.Repos[1].Problem == nil || !strings.Contains(got.Repos[1].Problem.Error(), "passphrase") {
@@ -96,36 +95,36 @@ func TestParseInfo(t *testing.T) {
 	}
 }
 
-func TestVerdict(t *testing.T) {
+func TestParseVerify(t *testing.T) {
 	for text, want := range map[string]string{
 		"stanza: main\nstatus: ok\n  archiveId: 15-1, total WAL checked: 6, total valid WAL: 6\n": "",
 		"stanza: main\nstatus: error\n  archiveId: 15-1, total WAL checked: 6, total valid WAL: 5\n    missing: 0, checksum invalid: 0, size invalid: 0, other: 1\n" +
 			"  backup: 20261221-135658F, status: valid, total files checked: 964, total valid files: 964\n  backup: 20261221-135734F, status: invalid, total files checked: 964, total valid files: 2\n": "(1 of 6 WAL files, the backup 20261221-135734F)",
 		"": "(error 0)",
 	} {
-		if err := verdict(text); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
+		if err := parseVerify(text); (err == nil) != (want == "") || err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("%q: %v, want %q", text, err, want)
 		}
 	}
 }
 
-// However the lines arrive, progress is told, and the rest is kept.
-func TestListener(t *testing.T) {
-	const said = "2026-12-21 13:59:27.501 P00   INFO: check archive for prior segment 000000010000000000000008\n" +
+// The result must not depend on how the output is split into writes.
+func TestProgressWriter(t *testing.T) {
+	const output = "2026-12-21 13:59:27.501 P00   INFO: check archive for prior segment 000000010000000000000008\n" +
 		"2026-12-21 13:59:28.977 P01 DETAIL: backup file /data/base/4/2659 (88KB, 48.38%) checksum bc89\n" +
 		"2026-12-21 13:59:29.929 P00 DETAIL: check '/data' exists\n" +
 		"2026-12-21 13:59:29.977 P01 DETAIL: restore file /data/a (50.00%) b (bundle 1/20, 1GB, 100.00%) checksum bc89\n" +
 		"2026-12-21 13:59:29.929 P00  ERROR: [040]: not\n    HINT: this"
-	want := said[:strings.Index(said, "2026-12-21 13:59:28")] + said[strings.LastIndex(said, "2026"):]
-	for size := 1; size < len(said); size += 7 {
-		var heard []float64
-		l := &listener{progress: func(done float64) { heard = append(heard, done) }, others: bounded{max: maxWords}}
-		for i := 0; i < len(said); i += size {
-			if _, err := fmt.Fprint(l, said[i:min(i+size, len(said))]); err != nil {
+	want := output[:strings.Index(output, "2026-12-21 13:59:28")] + output[strings.LastIndex(output, "2026"):]
+	for size := 1; size < len(output); size += 7 {
+		var progress []float64
+		l := &progressWriter{progress: func(done float64) { progress = append(progress, done) }, log: limitedBuffer{max: maxLogBytes}}
+		for i := 0; i < len(output); i += size {
+			if _, err := fmt.Fprint(l, output[i:min(i+size, len(output))]); err != nil {
 				t.Fatal(err)
 			}
 		}
-		if diff := cmp.Diff([]float64{0.4838, 1}, heard); diff != "" {
+		if diff := cmp.Diff([]float64{0.4838, 1}, progress); diff != "" {
 			t.Errorf("progress (-want +got):\n%s", diff)
 		}
 		if diff := cmp.Diff(want, l.String()); diff != "" {
@@ -134,9 +133,9 @@ func TestListener(t *testing.T) {
 	}
 }
 
-// FuzzAnswers: what a store that somebody else can write to has pgBackRest say.
+// FuzzAnswers parses output that an attacker with write access to the repository could cause.
 func FuzzAnswers(f *testing.F) {
-	// Short ones: the fuzzer spends a minute on shortening each that is long.
+	// Seeds are short, because the fuzzer spends a minute minimizing each long input.
 	for _, text := range []string{
 		`[{"name":"main","backup":[{"archive":{"start":"000000010000000000000002","stop":"000000010000000000000003"}}]}]`,
 		`{"000000010000000000000001-83f633f2b0d9a575b50ece4b45ca3e4a40bcbd2e.zst":{"time":1797},"00000002.history":{}}`,
@@ -151,21 +150,21 @@ func FuzzAnswers(f *testing.F) {
 		if err == nil && a.Forks != nil {
 			a.Forks[2] = fork
 		}
-		for _, g := range Gaps(a, info.Backups, DefaultSegmentSize) {
+		for _, g := range FindGaps(a, info.Backups, DefaultSegmentSize) {
 			if g.Last.number(DefaultSegmentSize) < g.First.number(DefaultSegmentSize) {
 				t.Errorf("a gap from %s to %s", g.First, g.Last)
 			}
 		}
-		_ = failure("info", 1, string(data))
+		_ = newError("info", 1, string(data))
 	})
 }
 
 func TestDamagedFileIsNoWrongPassphrase(t *testing.T) {
-	for said, want := range map[string]string{
+	for output, want := range map[string]string{
 		"ERROR: [042]: unable to get 000000010000000000000009:\n repo1: [CryptoError] unable to flush": "is damaged",
 		"ERROR: [103]: unable to load info file 'archive.info':\n CryptoError: unable to flush":        "passphrase",
 	} {
-		if err := WhyNoWAL(said); !strings.Contains(err.Error(), want) {
+		if err := ArchiveGetError(output); !strings.Contains(err.Error(), want) {
 			t.Errorf("got %q, want %q", err, want)
 		}
 	}

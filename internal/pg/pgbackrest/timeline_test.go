@@ -8,17 +8,16 @@ import (
 	"testing"
 )
 
-// TestPath: timeline 2 left 1 in its fifth file, as somebody went back; 3 has gone on from
-// 2, and 4 has gone back to the end of 1.
-func TestPath(t *testing.T) {
+// Timeline 2 forks from 1 in segment 5 after a PITR, 3 continues 2, and 4 forks from the end of 1.
+func TestTimelinePath(t *testing.T) {
 	const size = DefaultSegmentSize
-	a := Archive{Forks: map[uint32]Fork{2: {Parent: 1, At: 5*size + 100}, 3: {Parent: 2, At: 7 * size}, 4: {Parent: 1, At: 20 * size}}}
+	a := Archive{Forks: map[uint32]Fork{2: {Parent: 1, LSN: 5*size + 100}, 3: {Parent: 2, LSN: 7 * size}, 4: {Parent: 1, LSN: 20 * size}}}
 	at := func(timeline, file uint32) Segment { return Segment{Timeline: timeline, File: file} }
 	backup := func(label string, timeline, file uint32, end uint64) Backup {
-		return Backup{Label: label, From: at(timeline, file), To: at(timeline, file), End: end}
+		return Backup{Label: label, From: at(timeline, file), To: at(timeline, file), StopLSN: end}
 	}
 	all := []Backup{backup("first", 1, 2, 2*size+50), backup("undone", 1, 5, 5*size+200), backup("second", 2, 6, 6*size+50), backup("last", 4, 21, 21*size+50)}
-	if got := a.Newest(all); got != 4 {
+	if got := a.NewestTimeline(all); got != 4 {
 		t.Errorf("the newest timeline is %d", got)
 	}
 	gaps := []Gap{{First: at(1, 3), Last: at(1, 3)}, {First: at(1, 8), Last: at(1, 9)}, {First: at(2, 6), Last: at(2, 6)}}
@@ -49,11 +48,11 @@ func TestPath(t *testing.T) {
 	}
 }
 
-// TestInsist: PostgreSQL hears of the end of the WAL only where that is the end.
-func TestInsist(t *testing.T) {
+// The command must report the end of the WAL only at its real end.
+func TestRetryingRestoreCommand(t *testing.T) {
 	for _, tc := range []struct {
-		name, own, all string // how they end, one for each try
-		want           int
+		name, source, all string // exit status of each attempt
+		want              int
 	}{
 		{"it is there", "0", "", 0},
 		{"there is no more", "1", "1", 1},
@@ -67,13 +66,13 @@ func TestInsist(t *testing.T) {
 		{"pgBackRest is gone", "127 127 127", "127 127 127", 255},
 	} {
 		dir := t.TempDir()
-		ends := func(name, statuses string) string {
+		fakeCommand := func(name, statuses string) string {
 			script := filepath.Join(dir, name)
 			must(t, os.WriteFile(script, []byte("echo >>$0.tries; set -- "+statuses+"; shift $(($(wc -l <$0.tries) - 1)); exit $1"), 0o600))
 			return "sh " + script
 		}
-		cmd := exec.Command("/bin/sh", "-c", insist(ends("own", tc.own), ends("all", tc.all), "0 0"))
-		_ = cmd.Run() // its status says it
+		cmd := exec.Command("/bin/sh", "-c", retryingRestoreCommand(fakeCommand("own", tc.source), fakeCommand("all", tc.all), "0 0"))
+		_ = cmd.Run() // the exit status is checked below
 		if got := cmd.ProcessState.ExitCode(); got != tc.want {
 			t.Errorf("%s: status %d, want %d", tc.name, got, tc.want)
 		}

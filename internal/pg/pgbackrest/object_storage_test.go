@@ -13,9 +13,9 @@ import (
 	"pgha/tests/objectstore"
 )
 
-// TestObjectStores has one database in Azure's Blob Storage and in S3 at once.
+// TestObjectStores backs up one database to both Azure Blob Storage and S3.
 func TestObjectStores(t *testing.T) {
-	site := newSite(t)
+	env := newTestEnv(t)
 	cert, ca := objectstore.Authority(t)
 	azure, s3 := objectstore.New(t, objectstore.Azure, "/acme/backups/"), objectstore.New(t, objectstore.S3, "/acme/")
 	serve := func(o *objectstore.Store) string {
@@ -25,21 +25,21 @@ func TestObjectStores(t *testing.T) {
 		_, port, _ := net.SplitHostPort(l.Addr().String())
 		return port
 	}
-	trust := "&style=path&ca=" + site.write(t, "ca.pem", ca)
+	trust := "&style=path&ca=" + env.write(t, "ca.pem", ca)
 	config := Config{
 		Repos: []Repo{
-			{Number: 1, Store: store(t, "azure://acme/backups/pg?endpoint=localhost:"+serve(azure)+trust), ID: "shop", Passphrase: "p", Key: Key{Secret: "a2V5"}, KeepDays: 1},
-			{Number: 3, Store: store(t, "s3://acme?region=here&endpoint=localhost:"+serve(s3)+trust), ID: "shop", Passphrase: "q", Key: Key{ID: "me", Secret: "key"}, KeepDays: 1},
+			{Number: 1, Store: mustParseStore(t, "azure://acme/backups/pg?endpoint=localhost:"+serve(azure)+trust), ID: "shop", Passphrase: "p", Key: Key{Secret: "a2V5"}, RetentionDays: 1},
+			{Number: 3, Store: mustParseStore(t, "s3://acme?region=here&endpoint=localhost:"+serve(s3)+trust), ID: "shop", Passphrase: "q", Key: Key{ID: "me", Secret: "key"}, RetentionDays: 1},
 		},
-		LockDir: filepath.Join(site.dir, "lock"), Port: testPort,
+		LockDir: filepath.Join(env.dir, "lock"), Port: testPort,
 	}
-	live, r := site.archiving(t, "live", config)
+	live, r := env.startArchivingServer(t, "live", config)
 	ctx := t.Context()
-	must(t, r.Create(ctx))
+	must(t, r.CreateStanza(ctx))
 	must(t, r.Check(ctx))
 	for _, repo := range []int{1, 3} {
 		must(t, r.Backup(ctx, repo, true, nil))
-		must(t, r.Restore(ctx, Restore{Repo: repo, Dir: filepath.Join(site.dir, fmt.Sprint("copy", repo))}, nil))
+		must(t, r.Restore(ctx, RestoreOptions{Repo: repo, Dir: filepath.Join(env.dir, fmt.Sprint("copy", repo))}, nil))
 	}
 	info, err := r.Info(ctx)
 	must(t, err)
@@ -53,7 +53,7 @@ func TestObjectStores(t *testing.T) {
 		}
 		archive, err := r.Archive(ctx, b.Repo, b.Archive)
 		must(t, err)
-		if gaps := Gaps(archive, []Backup{b}, DefaultSegmentSize); len(archive.Segments) == 0 || len(gaps) > 0 {
+		if gaps := FindGaps(archive, []Backup{b}, DefaultSegmentSize); len(archive.Segments) == 0 || len(gaps) > 0 {
 			t.Errorf("repository %d: %d WAL files, gaps %+v", b.Repo, len(archive.Segments), gaps)
 		}
 	}
@@ -66,12 +66,12 @@ func TestObjectStores(t *testing.T) {
 		{s3, "SignatureDoesNotMatch", "refuses the key"}, {s3, "NoSuchBucket", "bucket does not exist"},
 	} {
 		tc.o.Refuse(tc.refuse)
-		refused(t, r.Create(ctx), tc.want)
+		checkError(t, r.CreateStanza(ctx), tc.want)
 		tc.o.Refuse("")
 	}
-	config.DataDir, config.SocketDir = live.data(), live.socket()
+	config.DataDir, config.SocketDir = live.dataDir(), live.socketDir()
 	config.Repos[0].Store.CA = ""
-	file := filepath.Join(live.data(), "pg_wal", live.ask(t, "SELECT pg_walfile_name(pg_switch_wal())"))
-	// Not with Push: of its 15 s pgBackRest tries this store for 5, and encrypts the file for the other.
-	refused(t, site.runner(t, "trust.conf", config).tell(ctx, short, nil, "archive-push", file), "unknown authority")
+	file := filepath.Join(live.dataDir(), "pg_wal", live.query(t, "SELECT pg_walfile_name(pg_switch_wal())"))
+	// pgBackRest retries this repository for 5 s, and encrypts the file for the other.
+	checkError(t, env.runner(t, "trust.conf", config).runLogged(ctx, shortTimeout, nil, "archive-push", file), "unknown authority")
 }

@@ -7,8 +7,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// What pgBackRest 2.45 gives SSH. Only what is asked for travels, and no place and no option.
-func TestWish(t *testing.T) {
+// The samples are the SSH arguments of pgBackRest 2.45. Paths and other options must not be forwarded.
+func TestRemoteRequestIgnoresPeerPaths(t *testing.T) {
 	c := Config{
 		Repos:   []Repo{{Number: 1, Host: "n1", Store: Store{Kind: Directory, Path: "/repo"}, ID: "ID"}, {Number: 2, Store: Store{Kind: Directory, Path: "/repo"}, ID: "ID"}},
 		DataDir: "/data", SocketDir: "/run/pg", Port: 5442, LockDir: "/lock",
@@ -18,7 +18,7 @@ func TestWish(t *testing.T) {
 	for _, tc := range []struct {
 		name, to, text string
 		want           string // the end of the command line
-		why            string
+		wantErr        string
 	}{
 		{
 			"a WAL file", "pgbackrest@n2", "/usr/bin/pgbackrest --config=/etc/shadow --exec-id=20608-9df2936a --io-timeout=5 " + logs + "--process=0 --remote-type=repo --repo=2 --repo2-path=/elsewhere --stanza=main archive-push:remote",
@@ -33,22 +33,22 @@ func TestWish(t *testing.T) {
 		{"a command", "pgbackrest@n2", "rm -r /", "", "nothing that pgBackRest asks"},
 		{"an impossible time", "pgbackrest@n2", "pgbackrest --io-timeout=-1 info:remote", "", "asks for"},
 	} {
-		w, err := ParseWish(append(ssh, tc.to, tc.text))
-		var line []string
+		req, err := ParseRemoteRequest(append(ssh, tc.to, tc.text))
+		var argv []string
 		if err == nil {
-			line, err = c.Serve(w)
+			argv, err = c.RemoteArgs(req)
 		}
-		if (err == nil) != (tc.why == "") || err != nil && !strings.Contains(err.Error(), tc.why) {
-			t.Errorf("%s: %v, want %q", tc.name, err, tc.why)
+		if (err == nil) != (tc.wantErr == "") || err != nil && !strings.Contains(err.Error(), tc.wantErr) {
+			t.Errorf("%s: %v, want %q", tc.name, err, tc.wantErr)
 		}
-		if _, end, _ := strings.Cut(strings.Join(line, " "), w.ID+" "); err == nil && end != tc.want {
+		if _, end, _ := strings.Cut(strings.Join(argv, " "), req.ID+" "); err == nil && end != tc.want {
 			t.Errorf("%s:\n%s", tc.name, cmp.Diff(tc.want, end))
 		}
-		if _, name, _ := strings.Cut(tc.to, "@"); w.Host != name {
-			t.Errorf("%s: it is for %q", tc.name, w.Host)
+		if _, name, _ := strings.Cut(tc.to, "@"); req.Host != name {
+			t.Errorf("%s: it is for %q", tc.name, req.Host)
 		}
 	}
-	if _, err := ParseWish(nil); err == nil {
+	if _, err := ParseRemoteRequest(nil); err == nil {
 		t.Error("nothing is a wish")
 	}
 }
