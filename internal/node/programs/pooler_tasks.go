@@ -140,7 +140,7 @@ func (ps *Manager) drainLocalPooler(ctx context.Context, _ node.None) (none node
 	defer cancel()
 	drainID := ps.pooler.drainCount.Add(1)
 	go ps.resumePoolerAfterSwitchover(drainID, ps.host.Gate().Owner)
-	return none, ps.poolerConsole().Empty(ctx)
+	return none, ps.poolerConsole().Drain(ctx)
 }
 
 // resumePoolerAfterSwitchover resumes pooling as soon as another node is the primary. If this daemon exits first, the next daemon does so.
@@ -166,5 +166,5 @@ func (ps *Manager) resumeLocalPooler(ctx context.Context, _ node.None) (none nod
 	}
 	ctx, cancel := context.WithTimeout(ctx, resumeTimeout)
 	defer cancel()
-	return none, ps.poolerConsole().Fill(ctx)
+	return none, ps.poolerConsole().Undrain(ctx)
 }

@@ -18,7 +18,7 @@ const (
 	// maxCancels limits the requests in progress: their senders are not authenticated.
 	maxCancels        = 256
 	cancelReadTimeout = 10 * time.Second
-	acceptRetry       = 100 * time.Millisecond
+	acceptRetryDelay  = 100 * time.Millisecond
 
 	maxPeerID = 16383
 	maxPID    = 1 << 22 // PID_MAX_LIMIT of Linux
@@ -75,7 +75,7 @@ func ServeCancels(l net.Listener, deliver func(CancelKey)) {
 			return
 		}
 		if err != nil { // out of file descriptors, for example
-			<-time.After(acceptRetry)
+			<-time.After(acceptRetryDelay)
 			continue
 		}
 		slots <- struct{}{}

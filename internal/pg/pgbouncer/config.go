@@ -12,24 +12,24 @@ import (
 	"pgha/assets"
 )
 
-// Mode says for how long a client has a connection to PostgreSQL.
+// Mode is the pool mode: how long a client holds a server connection.
 type Mode string
 
-// The modes.
+// The pool modes.
 const (
 	Transaction Mode = "transaction"
 	Session     Mode = "session"
 )
 
 const (
-	// consoleUser is who pgha is on the console.
+	// consoleUser is pgha's user on the admin console.
 	consoleUser = "pgha_console"
-	// lifetime is after how many seconds a connection to PostgreSQL is replaced.
-	lifetime = 3600
-	// ciphers are those of TLS 1.2; 1.3 has its own.
+	// serverLifetime is the age in seconds at which a server connection is replaced.
+	serverLifetime = 3600
+	// ciphers applies to TLS 1.2 only.
 	ciphers = "ECDHE+AESGCM:ECDHE+CHACHA20"
 
-	defaultClients = 2000
+	defaultMaxClients = 2000
 )
 
 // resetQuery does the work of DISCARD ALL, but keeps the cached plans of functions and foreign keys.
@@ -43,25 +43,23 @@ const resetQuery = "SET statement_timeout = 0; SET lock_timeout = 0; SET TRANSAC
 	"(SELECT pg_catalog.pg_terminate_backend(pg_catalog.pg_backend_pid()) FROM pg_catalog.pg_listening_channels() LIMIT 1); " +
 	"RESET ROLE; DEALLOCATE ALL; DISCARD TEMP; DISCARD SEQUENCES; RESET ALL"
 
-// Config is all that PgBouncer's configuration depends on.
+// Config is the input of [Render].
 type Config struct {
 	Self string // the node's name
 	Mode Mode
-	// Port is where PgBouncer listens, on 127.0.0.2, and where it finds the
-	// primary, on 127.0.0.1.
+	// Port is both the listen port on 127.0.0.2 and the port to the primary on 127.0.0.1.
 	Port uint16
-	// PoolSize is how many connections to PostgreSQL a user has in a database. With
-	// [Session] it does not count: each client needs one, and PostgreSQL is the limit.
+	// PoolSize is the number of server connections per user and database. It is ignored with [Session], where each client needs a
+	// connection and PostgreSQL sets the limit.
 	PoolSize int
-	Clients  int // at a time; 2000 when 0
+	Clients  int // client limit; default 2000
 
-	// Bundle is one PEM file with key, certificate and CA: what clients are shown,
-	// and PostgreSQL.
+	// Bundle is a PEM file with key, certificate and CA, used towards both clients and PostgreSQL.
 	Bundle string
 	CAFile string
-	// SocketDir is for the console; it must be PgBouncer's user's alone.
+	// SocketDir holds the console socket and must be private to PgBouncer's user.
 	SocketDir string
-	// HBAFile and UsersFile are where [HBA] and [Users] are written to.
+	// HBAFile and UsersFile hold the output of [HBA] and [Users].
 	HBAFile, UsersFile string
 
 	// Peers are the names of the data nodes; empty unless [HasPeering]. PgBouncer sends cancel requests
@@ -70,7 +68,7 @@ type Config struct {
 	RelayDir string
 }
 
-// PgBouncer's file has its own quoting; nothing that would need it gets in.
+// These patterns reject characters that would need quoting in PgBouncer's file.
 var (
 	pathPattern = regexp.MustCompile(`^/[A-Za-z0-9._/+@-]+$`)
 	namePattern = regexp.MustCompile(`^[A-Za-z0-9][A-Za-z0-9._-]{0,62}$`)
@@ -78,25 +76,25 @@ var (
 
 func (c Config) validate() error {
 	var errs []error
-	bad := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
+	addErr := func(format string, args ...any) { errs = append(errs, fmt.Errorf(format, args...)) }
 	if !namePattern.MatchString(c.Self) {
-		bad("own name %q must be letters, digits, '-', '_' and '.'", c.Self)
+		addErr("own name %q must be letters, digits, '-', '_' and '.'", c.Self)
 	}
 	if c.Mode != Transaction && c.Mode != Session {
-		bad("mode %q is neither %s nor %s", c.Mode, Transaction, Session)
+		addErr("mode %q is neither %s nor %s", c.Mode, Transaction, Session)
 	}
 	if c.Port == 0 || c.PoolSize < 1 || c.Clients < 0 {
-		bad("port %d, pool size %d and number of clients %d are not all valid", c.Port, c.PoolSize, c.Clients)
+		addErr("port %d, pool size %d and number of clients %d are not all valid", c.Port, c.PoolSize, c.Clients)
 	}
-	for _, p := range []struct{ what, path string }{
+	for _, p := range []struct{ label, path string }{
 		{"certificate", c.Bundle}, {"CA file", c.CAFile}, {"console", c.SocketDir}, {"rules", c.HBAFile}, {"users", c.UsersFile},
 	} {
 		if !pathPattern.MatchString(p.path) {
-			bad("path of the %s must be absolute and plain, not %q", p.what, p.path)
+			addErr("path of the %s must be absolute and plain, not %q", p.label, p.path)
 		}
 	}
 	if len(c.Peers) > 0 && !pathPattern.MatchString(c.RelayDir) {
-		bad("path of the cancel relay must be absolute and plain, not %q", c.RelayDir)
+		addErr("path of the cancel relay must be absolute and plain, not %q", c.RelayDir)
 	}
 	return errors.Join(errs...)
 }
@@ -104,7 +102,7 @@ func (c Config) validate() error {
 // Render returns PgBouncer's configuration file. It holds no secret.
 func Render(c Config) ([]byte, error) {
 	if c.Clients == 0 {
-		c.Clients = defaultClients
+		c.Clients = defaultMaxClients
 	}
 	if err := c.validate(); err != nil {
 		return nil, fmt.Errorf("render PgBouncer's configuration: %w", err)
@@ -128,30 +126,29 @@ func Render(c Config) ([]byte, error) {
 		Lifetime                                         int
 		PeerID                                           uint16
 		PeerIDs                                          []uint16
-	}{c, AuthUser, authQuery, consoleUser, ciphers, resetQuery, lifetime, PeerID(c.Self), slices.Compact(peers)})
+	}{c, AuthUser, authQuery, consoleUser, ciphers, resetQuery, serverLifetime, PeerID(c.Self), slices.Compact(peers)})
 	if err != nil {
 		return nil, fmt.Errorf("render PgBouncer's configuration: %w", err)
 	}
 	return out.Bytes(), nil
 }
 
-// HBA returns the rules of who may log in how: with scram-sha-256, or with md5 too,
-// which takes either, as the password is stored. reserved are roles that never come
-// through a pooler; the console's user and PgBouncer's own are among them.
+// HBA returns PgBouncer's authentication rules. The method is scram-sha-256, or md5, which accepts passwords stored in either
+// form. The reserved roles, the console user and [AuthUser] cannot log in through the pooler.
 func HBA(md5 bool, reserved ...string) []byte {
 	method := "scram-sha-256"
 	if md5 {
 		method = "md5"
 	}
-	never := strings.Join(append([]string{consoleUser, AuthUser}, reserved...), ",")
+	rejected := strings.Join(append([]string{consoleUser, AuthUser}, reserved...), ",")
 	return []byte(`# Written by pgha; changes made here are overwritten.
 local pgbouncer ` + consoleUser + ` trust
 local all all reject
 hostssl pgbouncer all 0.0.0.0/0 reject
-hostssl all ` + never + ` 0.0.0.0/0 reject
+hostssl all ` + rejected + ` 0.0.0.0/0 reject
 hostssl all all 0.0.0.0/0 ` + method + "\n")
 }
 
-// Users returns the list of users that PostgreSQL does not know: the console's,
-// who has no password, for the directory of its socket is the guard.
+// Users returns the list of users that do not exist in PostgreSQL: only the console user. It has no password, because the socket
+// directory restricts access.
 func Users() []byte { return []byte(`"` + consoleUser + `" ""` + "\n") }

@@ -12,37 +12,36 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-const emptyPoll = 20 * time.Millisecond
+const drainPollInterval = 20 * time.Millisecond
 
-// StopSignal has PgBouncer begin no more transactions, and end when those under way
-// have ended.
+// StopSignal makes PgBouncer start no new transactions and exit after the open transactions finish.
 const StopSignal = syscall.SIGINT
 
-// Console speaks to a running PgBouncer.
+// Console is a client for PgBouncer's admin console.
 type Console struct {
 	SocketDir string
 	Port      uint16
 }
 
-// Pools sums up what PgBouncer has to do.
+// Pools holds connection counts summed over all pools.
 type Pools struct {
-	Clients int // connected, the console's not counted
-	Waiting int // of them, for a connection to PostgreSQL
+	Clients int // connected clients, excluding the console
+	Waiting int // clients waiting for a server connection
 	Servers int // connections to PostgreSQL
-	idle    int // of them, with nobody who uses them
+	idle    int // unused server connections
 	Queues  []Queue
 }
 
-// Queue is of clients that wait for a connection to PostgreSQL.
+// Queue describes the clients of a pool that wait for a server connection.
 type Queue struct {
 	Database, User string
 	Waiting        int
-	Longest        time.Duration // that one of them has waited
-	Busy           int           // connections in use by others of the same user and database
+	Longest        time.Duration // longest wait
+	Busy           int           // server connections in use in this pool
 }
 
-// do runs commands one after the other, and returns the rows of the last.
-func (c Console) do(ctx context.Context, commands ...string) ([]map[string]string, error) {
+// query runs commands in order and returns the rows of the last command.
+func (c Console) query(ctx context.Context, commands ...string) ([]map[string]string, error) {
 	cfg, err := pgconn.ParseConfig("")
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection to PgBouncer: %w", err)
@@ -74,22 +73,22 @@ func (c Console) do(ctx context.Context, commands ...string) ([]map[string]strin
 	return rows, nil
 }
 
-// Pools asks what PgBouncer has to do. It answers while PgBouncer lives.
+// Pools returns the connection counts. It succeeds as long as PgBouncer is alive.
 func (c Console) Pools(ctx context.Context) (Pools, error) {
-	rows, err := c.do(ctx, "SHOW POOLS")
+	rows, err := c.query(ctx, "SHOW POOLS")
 	if err != nil {
 		return Pools{}, err
 	}
-	return sum(rows)
+	return sumPools(rows)
 }
 
-func sum(rows []map[string]string) (Pools, error) {
+func sumPools(rows []map[string]string) (Pools, error) {
 	var p Pools
 	for _, row := range rows {
 		if row["database"] == "pgbouncer" || row["user"] == AuthUser && row["database"] == "" {
 			continue
 		}
-		for column, to := range map[string][]*int{
+		for column, dst := range map[string][]*int{
 			"cl_active": {&p.Clients}, "cl_waiting": {&p.Clients, &p.Waiting},
 			"sv_active": {&p.Servers}, "sv_login": {&p.Servers},
 			"sv_idle": {&p.Servers, &p.idle}, "sv_used": {&p.Servers, &p.idle}, "sv_tested": {&p.Servers, &p.idle},
@@ -98,19 +97,19 @@ func sum(rows []map[string]string) (Pools, error) {
 			if err != nil {
 				return p, fmt.Errorf("read PgBouncer's pools: column %s: %w", column, err)
 			}
-			for _, t := range to {
+			for _, t := range dst {
 				*t += n
 			}
 		}
 		if row["cl_waiting"] != "0" {
 			q := Queue{Database: row["database"], User: row["user"]}
 			var seconds int
-			for column, to := range map[string]*int{"cl_waiting": &q.Waiting, "sv_active": &q.Busy, "maxwait": &seconds} {
+			for column, dst := range map[string]*int{"cl_waiting": &q.Waiting, "sv_active": &q.Busy, "maxwait": &seconds} {
 				n, err := strconv.Atoi(row[column])
 				if err != nil {
 					return p, fmt.Errorf("read PgBouncer's pools: column %s: %w", column, err)
 				}
-				*to = n
+				*dst = n
 			}
 			q.Longest = time.Duration(seconds) * time.Second
 			p.Queues = append(p.Queues, q)
@@ -122,7 +121,7 @@ func sum(rows []map[string]string) (Pools, error) {
 // CheckTools returns an error while pg_dump or pg_restore has a transaction open. Their settings do not outlive the reset
 // in the mode [Transaction], and they do not notice. A console that does not answer is left to the health check.
 func (c Console) CheckTools(ctx context.Context) error {
-	rows, _ := c.do(ctx, "SHOW SERVERS")
+	rows, _ := c.query(ctx, "SHOW SERVERS")
 	for _, row := range rows {
 		if tool := row["application_name"]; tool == "pg_dump" || tool == "pg_restore" {
 			return fmt.Errorf("%s of database %q runs through the pooler, which resets its settings, so the result may be incomplete: "+
@@ -132,9 +131,9 @@ func (c Console) CheckTools(ctx context.Context) error {
 	return nil
 }
 
-// Version asks PgBouncer for its version, such as 1.18.0.
+// Version returns PgBouncer's version, such as 1.18.0.
 func (c Console) Version(ctx context.Context) (string, error) {
-	rows, err := c.do(ctx, "SHOW VERSION")
+	rows, err := c.query(ctx, "SHOW VERSION")
 	if err != nil {
 		return "", err
 	}
@@ -144,24 +143,22 @@ func (c Console) Version(ctx context.Context) (string, error) {
 	return strings.TrimPrefix(rows[0]["version"], "PgBouncer "), nil
 }
 
-// Reload has PgBouncer read its files again, certificates too.
+// Reload makes PgBouncer reread its files, including certificates.
 func (c Console) Reload(ctx context.Context) error {
-	_, err := c.do(ctx, "RELOAD")
+	_, err := c.query(ctx, "RELOAD")
 	return err
 }
 
-// Empty has each connection to PostgreSQL closed after its transaction, and waits
-// until those that nobody uses are closed. New ones are made as they are needed,
-// and used once, until Fill is called.
+// Drain makes PgBouncer close each server connection after its transaction, and waits until the idle connections are closed.
+// Until Undrain, new connections are opened on demand and used once.
 //
-// PAUSE and RECONNECT are not used: both end the attempt to connect that is under
-// way, upon which PgBouncer takes PostgreSQL for gone, and answers clients with
-// errors.
-func (c Console) Empty(ctx context.Context) error {
-	if _, err := c.do(ctx, "SET server_lifetime = 0"); err != nil {
+// PAUSE and RECONNECT are avoided: both abort a pending connection attempt, after which PgBouncer considers PostgreSQL down and
+// returns errors to clients.
+func (c Console) Drain(ctx context.Context) error {
+	if _, err := c.query(ctx, "SET server_lifetime = 0"); err != nil {
 		return err
 	}
-	t := time.NewTicker(emptyPoll)
+	t := time.NewTicker(drainPollInterval)
 	defer t.Stop()
 	for {
 		p, err := c.Pools(ctx)
@@ -179,8 +176,8 @@ func (c Console) Empty(ctx context.Context) error {
 	}
 }
 
-// Fill ends what Empty has begun.
-func (c Console) Fill(ctx context.Context) error {
-	_, err := c.do(ctx, fmt.Sprintf("SET server_lifetime = %d", lifetime))
+// Undrain lets PgBouncer reuse server connections again after Drain.
+func (c Console) Undrain(ctx context.Context) error {
+	_, err := c.query(ctx, fmt.Sprintf("SET server_lifetime = %d", serverLifetime))
 	return err
 }

@@ -1,11 +1,9 @@
-// Package pgbouncer renders PgBouncer's configuration, speaks to its console, and
-// has the SQL by which it learns of PostgreSQL's users.
+// Package pgbouncer renders PgBouncer's configuration, controls it through its admin console, and provides the SQL for its auth_query.
 //
 // Invariants:
 //
-//   - Clients and PostgreSQL are spoken to over TLS alone. The console is reached
-//     through a unix socket in a directory that only PgBouncer's user and root may
-//     enter.
-//   - No password and no verifier is written to disk.
-//   - PgBouncer is never left paused: what holds clients back is not its business.
+//   - All client and server connections use TLS. The console is on a Unix socket in a directory that only PgBouncer's user and
+//     root can enter.
+//   - No password or verifier is written to disk.
+//   - PgBouncer is never left paused: holding clients back is not its job.
 package pgbouncer

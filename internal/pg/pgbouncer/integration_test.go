@@ -14,21 +14,20 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// TestLogin: PostgreSQL's users log in with their own passwords, and nobody else
-// does.
+// TestLogin checks that only PostgreSQL's users can log in, with their own passwords.
 func TestLogin(t *testing.T) {
-	b := newBed(t, Transaction)
+	b := newFixture(t, Transaction)
 	c, err := b.dial(t, "app", "secret", "postgres")
 	must(t, err)
-	var who string
+	var currentUser string
 	var encrypted bool
-	must(t, c.QueryRow(t.Context(), "SELECT current_user, ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").Scan(&who, &encrypted))
-	if who != "app" || !encrypted {
-		t.Errorf("logged in as %s, encrypted: %t", who, encrypted)
+	must(t, c.QueryRow(t.Context(), "SELECT current_user, ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()").Scan(&currentUser, &encrypted))
+	if currentUser != "app" || !encrypted {
+		t.Errorf("logged in as %s, encrypted: %t", currentUser, encrypted)
 	}
 	for _, sql := range []string{"SELECT * FROM pgha_pooler.login('app')", "SELECT * FROM pg_authid"} {
 		_, err := c.Exec(t.Context(), sql)
-		refused(t, err, "permission denied")
+		checkErrorContains(t, err, "permission denied")
 	}
 	for user, password := range map[string]string{
 		"app": "wrong", "old": "secret", "off": "secret", "nobody": "", AuthUser: "", consoleUser: "", "postgres": "",
@@ -37,31 +36,31 @@ func TestLogin(t *testing.T) {
 			t.Errorf("%s got in with %q", user, password)
 		}
 	}
-	// What the pages on the pooler and on connecting quote.
+	// The documentation quotes this error.
 	for _, page := range []string{"pooler.md", "connect.md"} {
 		const quoted = "unsupported startup parameter: search_path"
 		_, err := b.dial(t, "app", "secret", "postgres", "search_path=app")
-		refused(t, err, quoted)
+		checkErrorContains(t, err, quoted)
 		if text, err := os.ReadFile("../../../docs/" + page); err != nil || !strings.Contains(string(text), quoted) {
 			t.Errorf("%s does not name the refusal: %v", page, err)
 		}
 	}
-	// A database that is closed to all but its users.
+	// A database without privileges for PUBLIC.
 	for _, sql := range []string{`CREATE DATABASE "Own ""one"""`, `REVOKE ALL ON DATABASE "Own ""one""" FROM PUBLIC`, `GRANT CONNECT ON DATABASE "Own ""one""" TO app`} {
 		_, err := b.superuser(t).Exec(t.Context(), sql)
 		must(t, err)
 	}
-	own, err := pgx.Connect(t.Context(), fmt.Sprintf(`host=%s port=%d user=postgres dbname='Own "one"'`, b.pgDir, port))
+	privateDB, err := pgx.Connect(t.Context(), fmt.Sprintf(`host=%s port=%d user=postgres dbname='Own "one"'`, b.pgDir, testPort))
 	must(t, err)
-	_, err = own.Exec(t.Context(), strings.Join(FunctionSQL(), ";"))
+	_, err = privateDB.Exec(t.Context(), strings.Join(FunctionSQL(), ";"))
 	must(t, err)
-	must(t, own.Close(t.Context()))
+	must(t, privateDB.Close(t.Context()))
 	_, err = b.dial(t, "app", "secret", `Own "one"`)
 	must(t, err)
 	if _, err := b.dial(t, consoleUser, "", "pgbouncer"); err == nil {
 		t.Error("the console is open to the network")
 	}
-	// Another password counts at once.
+	// A password change takes effect immediately.
 	_, err = b.superuser(t).Exec(t.Context(), "ALTER ROLE app PASSWORD 'other'")
 	must(t, err)
 	if _, err := b.dial(t, "app", "secret", "postgres"); err == nil {
@@ -69,7 +68,7 @@ func TestLogin(t *testing.T) {
 	}
 	_, err = b.dial(t, "app", "other", "postgres")
 	must(t, err)
-	// So does one that is stored as MD5, where that is let in.
+	// A password stored as MD5 works only if the HBA rules allow it.
 	_, err = b.superuser(t).Exec(t.Context(), "SET password_encryption = md5; CREATE ROLE former LOGIN PASSWORD 'secret'")
 	must(t, err)
 	if _, err := b.dial(t, "former", "secret", "postgres"); err == nil {
@@ -83,37 +82,36 @@ func TestLogin(t *testing.T) {
 	must(t, err)
 }
 
-// TestEmpty: a client keeps its connection while those to PostgreSQL are replaced,
-// and what it has begun goes on where it was.
-func TestEmpty(t *testing.T) {
-	b := newBed(t, Transaction)
+// TestDrain checks that clients stay connected while server connections are replaced, and that an open transaction keeps its backend.
+func TestDrain(t *testing.T) {
+	b := newFixture(t, Transaction)
 	var clients []*pgx.Conn
 	before := map[int]bool{}
 	for range 2 {
 		c, err := b.dial(t, "app", "secret", "postgres")
 		must(t, err)
-		before[backend(t, c)] = true
+		before[backendPID(t, c)] = true
 		clients = append(clients, c)
 	}
 	busy, idle := clients[0], clients[1]
 	tx, err := busy.Begin(t.Context())
 	must(t, err)
-	mine := backend(t, tx.Conn())
-	must(t, b.console.Empty(t.Context()))
-	if pid := backend(t, idle); before[pid] {
+	txPID := backendPID(t, tx.Conn())
+	must(t, b.console.Drain(t.Context()))
+	if pid := backendPID(t, idle); before[pid] {
 		t.Error("a connection that nobody used is still there")
-	} else if pid == backend(t, idle) {
+	} else if pid == backendPID(t, idle) {
 		t.Error("a connection was used for two transactions")
 	}
-	if pid := backend(t, tx.Conn()); pid != mine {
+	if pid := backendPID(t, tx.Conn()); pid != txPID {
 		t.Error("a transaction has changed its connection")
 	}
 	must(t, tx.Commit(t.Context()))
-	if pid := backend(t, busy); before[pid] {
+	if pid := backendPID(t, busy); before[pid] {
 		t.Error("the connection has outlived its transaction")
 	}
-	must(t, b.console.Fill(t.Context()))
-	if pid := backend(t, busy); pid != backend(t, busy) {
+	must(t, b.console.Undrain(t.Context()))
+	if pid := backendPID(t, busy); pid != backendPID(t, busy) {
 		t.Error("connections are still replaced after each transaction")
 	}
 	p, err := b.console.Pools(t.Context())
@@ -121,23 +119,23 @@ func TestEmpty(t *testing.T) {
 	if p.Clients != 2 || p.Servers == 0 {
 		t.Errorf("pools: %+v", p)
 	}
-	// It may replace connections to PostgreSQL; clients keep theirs.
+	// A reload may replace server connections, but clients stay connected.
 	must(t, b.console.Reload(t.Context()))
-	backend(t, busy)
-	backend(t, idle)
+	backendPID(t, busy)
+	backendPID(t, idle)
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if err := b.console.Empty(ctx); err == nil {
+	if err := b.console.Drain(ctx); err == nil {
 		t.Error("no error when nobody waits")
 	}
 }
 
-// TestSession: each client has a connection for itself, and leaves it to others soon.
-func TestSession(t *testing.T) {
-	b := newBed(t, Session)
+// TestSessionMode checks that each client has its own server connection, which is closed soon after the client leaves.
+func TestSessionMode(t *testing.T) {
+	b := newFixture(t, Session)
 	seen := map[int]bool{}
 	var clients []*pgx.Conn
-	ctx, cancel := context.WithTimeout(t.Context(), wait)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for range b.conf.PoolSize + 3 {
 		c, err := b.dial(t, "app", "secret", "postgres")
@@ -161,9 +159,8 @@ func TestSession(t *testing.T) {
 	})
 }
 
-// TestStop: PgBouncer ends when what its clients have begun has ended.
-func TestStop(t *testing.T) {
-	b := newBed(t, Transaction)
+func TestStopWaitsForTransactions(t *testing.T) {
+	b := newFixture(t, Transaction)
 	if v, err := b.console.Version(t.Context()); err != nil || !strings.HasPrefix(v, "1.") {
 		t.Errorf("its version is %q: %v", v, err)
 	}
@@ -173,7 +170,7 @@ func TestStop(t *testing.T) {
 	must(t, err)
 	tx, err := busy.Begin(t.Context())
 	must(t, err)
-	backend(t, tx.Conn())
+	backendPID(t, tx.Conn())
 	must(t, b.pooler.Process.Signal(StopSignal))
 	b.await(t, "no transaction to begin", func(ctx context.Context) error {
 		ctx, cancel := context.WithTimeout(ctx, 300*time.Millisecond)
@@ -183,7 +180,7 @@ func TestStop(t *testing.T) {
 		}
 		return nil
 	})
-	backend(t, tx.Conn())
+	backendPID(t, tx.Conn())
 	must(t, tx.Commit(t.Context()))
 	must(t, b.pooler.Wait())
 }

@@ -6,12 +6,12 @@ import (
 	"strings"
 )
 
-// logged is a line of PgBouncer's: time, zone, process, level and message.
-var logged = regexp.MustCompile(`^\S+ \S+ \S+ \[\d+\] ([A-Z]+) (.*)$`)
+// logLinePattern matches time, zone, PID, level and message.
+var logLinePattern = regexp.MustCompile(`^\S+ \S+ \S+ \[\d+\] ([A-Z]+) (.*)$`)
 
-// ParseLogLine tells the level and the message of a line of PgBouncer's output.
+// ParseLogLine returns the level and message of a line of PgBouncer's output.
 func ParseLogLine(line string) (slog.Level, string) {
-	m := logged.FindStringSubmatch(strings.TrimRight(line, " \r"))
+	m := logLinePattern.FindStringSubmatch(strings.TrimRight(line, " \r"))
 	if m == nil {
 		return slog.LevelInfo, line
 	}

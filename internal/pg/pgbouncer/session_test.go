@@ -14,8 +14,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// reload has PgBouncer follow b.conf, with further lines for the section [pgbouncer].
-func (b *bed) reload(t *testing.T, extra string) {
+// reload applies b.conf, with extra lines for the [pgbouncer] section.
+func (b *fixture) reload(t *testing.T, extra string) {
 	t.Helper()
 	text, err := Render(b.conf)
 	must(t, err)
@@ -23,7 +23,7 @@ func (b *bed) reload(t *testing.T, extra string) {
 	must(t, b.console.Reload(t.Context()))
 }
 
-func (b *bed) app(t *testing.T) *pgx.Conn {
+func (b *fixture) dialApp(t *testing.T) *pgx.Conn {
 	t.Helper()
 	c, err := b.dial(t, "app", "secret", "postgres")
 	must(t, err)
@@ -31,13 +31,13 @@ func (b *bed) app(t *testing.T) *pgx.Conn {
 }
 
 func TestSessionStateIsNotInherited(t *testing.T) {
-	b := newBed(t, Transaction)
+	b := newFixture(t, Transaction)
 	b.conf.PoolSize = 1
 	b.reload(t, "server_idle_timeout = 0\n") // both clients must get the same session
 	_, err := b.superuser(t).Exec(t.Context(), "CREATE ROLE other ROLE app; CREATE SEQUENCE s; GRANT ALL ON s TO app")
 	must(t, err)
-	first, second := b.app(t), b.app(t)
-	pid := backend(t, first)
+	first, second := b.dialApp(t), b.dialApp(t)
+	pid := backendPID(t, first)
 	const temporary = "FROM pg_class WHERE relpersistence = 't'"
 	for _, c := range []struct{ leave, find string }{
 		{"SET synchronous_commit = off", "WHERE current_setting('synchronous_commit') = 'off'"},
@@ -60,13 +60,13 @@ func TestSessionStateIsNotInherited(t *testing.T) {
 	_, err = first.Exec(t.Context(), "SELECT nextval('public.s')")
 	must(t, err)
 	_, err = second.Exec(t.Context(), "SELECT lastval()")
-	refused(t, err, "not yet defined")
-	if backend(t, second) != pid {
+	checkErrorContains(t, err, "not yet defined")
+	if backendPID(t, second) != pid {
 		t.Error("the session was replaced, not reset")
 	}
 	_, err = first.Exec(t.Context(), "LISTEN news")
 	must(t, err)
-	if backend(t, second) == pid {
+	if backendPID(t, second) == pid {
 		t.Error("a session that listened was reused")
 	}
 
@@ -77,18 +77,18 @@ func TestSessionStateIsNotInherited(t *testing.T) {
 		must(t, err)
 		for i := range 3 {
 			must(t, first.QueryRow(t.Context(), "kept", i).Scan(new(int)))
-			backend(t, second)
+			backendPID(t, second)
 		}
 	}
 }
 
 func TestDumpIsReported(t *testing.T) {
-	b := newBed(t, Transaction)
+	b := newFixture(t, Transaction)
 	c, err := b.dial(t, "app", "secret", "postgres", "application_name=pg_dump")
 	must(t, err)
 	_, err = c.Exec(t.Context(), "BEGIN")
 	must(t, err)
-	refused(t, b.console.CheckTools(t.Context()), "direct port")
+	checkErrorContains(t, b.console.CheckTools(t.Context()), "direct port")
 	_, err = c.Exec(t.Context(), "COMMIT")
 	must(t, err)
 	b.await(t, "the report to end", b.console.CheckTools)
@@ -96,8 +96,8 @@ func TestDumpIsReported(t *testing.T) {
 
 // TestUnusedConnectionsClose checks the precondition of DROP DATABASE.
 func TestUnusedConnectionsClose(t *testing.T) {
-	b := newBed(t, Transaction)
-	backend(t, b.app(t))
+	b := newFixture(t, Transaction)
+	backendPID(t, b.dialApp(t))
 	admin := b.superuser(t)
 	b.await(t, "PgBouncer to disconnect", func(ctx context.Context) error {
 		return admin.QueryRow(ctx, "SELECT WHERE NOT EXISTS (SELECT FROM pg_stat_activity WHERE client_addr IS NOT NULL)").Scan()
@@ -106,8 +106,8 @@ func TestUnusedConnectionsClose(t *testing.T) {
 
 // TestRelayedCancel cancels a statement with a relayed key. With peering, the key comes from a request over TLS to another peer.
 func TestRelayedCancel(t *testing.T) {
-	b := newBed(t, Transaction)
-	ctx, cancel := context.WithTimeout(t.Context(), wait)
+	b := newFixture(t, Transaction)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	version, err := b.console.Version(ctx)
 	must(t, err)
@@ -115,7 +115,7 @@ func TestRelayedCancel(t *testing.T) {
 		b.conf.Peers, b.conf.RelayDir = []string{"n1", "n2"}, b.dir
 		b.reload(t, "")
 	}
-	c, admin := b.app(t), b.superuser(t)
+	c, admin := b.dialApp(t), b.superuser(t)
 	key := CancelKey(append(binary.BigEndian.AppendUint32(nil, c.PgConn().PID()), c.PgConn().SecretKey()...))
 	if HasPeering(version) {
 		key = b.cancelAtPeer(ctx, t, c)
@@ -127,18 +127,18 @@ func TestRelayedCancel(t *testing.T) {
 	b.await(t, "the statement to run", func(ctx context.Context) error {
 		return admin.QueryRow(ctx, "SELECT FROM pg_stat_activity WHERE wait_event = 'PgSleep'").Scan()
 	})
-	must(t, SendCancel(ctx, fmt.Sprintf("127.0.0.2:%d", port), key))
-	refused(t, result.Close(), "57014")
+	must(t, SendCancel(ctx, fmt.Sprintf("127.0.0.2:%d", testPort), key))
+	checkErrorContains(t, result.Close(), "57014")
 }
 
 // cancelAtPeer sends a client's cancel request while PgBouncer is configured as n2, and returns the key that reaches the relay.
-func (b *bed) cancelAtPeer(ctx context.Context, t *testing.T, c *pgx.Conn) (key CancelKey) {
+func (b *fixture) cancelAtPeer(ctx context.Context, t *testing.T, c *pgx.Conn) (key CancelKey) {
 	t.Helper()
-	path := filepath.Join(b.dir, fmt.Sprintf(".s.PGSQL.%d", port))
+	path := filepath.Join(b.dir, fmt.Sprintf(".s.PGSQL.%d", testPort))
 	l, err := net.Listen("unix", path)
 	must(t, err)
 	defer l.Close()
-	must(t, os.Chown(path, nobody, nobody))
+	must(t, os.Chown(path, unprivilegedID, unprivilegedID))
 	keys := make(chan CancelKey, 1)
 	go ServeCancels(l, func(key CancelKey) { keys <- key })
 	b.reload(t, fmt.Sprintf("peer_id = %d\n", PeerID("n2")))

@@ -3,15 +3,15 @@ package pgbouncer
 import "fmt"
 
 const (
-	// AuthUser is the role by which PgBouncer asks PostgreSQL for the verifier of
-	// who logs in. It may do nothing else, and logs in by certificate.
+	// AuthUser is the role that PgBouncer uses to fetch a client's password verifier. It has no other privileges and
+	// authenticates by certificate.
 	AuthUser = "pgha_pooler"
 
-	schema    = "pgha_pooler"
-	authQuery = "SELECT name, verifier FROM " + schema + ".login($1)"
+	authSchema = "pgha_pooler"
+	authQuery  = "SELECT name, verifier FROM " + authSchema + ".login($1)"
 )
 
-// RoleSQL returns statements that make [AuthUser], and may be run again.
+// RoleSQL returns idempotent statements that create [AuthUser].
 func RoleSQL() []string {
 	return []string{fmt.Sprintf(`DO $$BEGIN
 IF NOT EXISTS (SELECT FROM pg_catalog.pg_roles WHERE rolname OPERATOR(pg_catalog.=) '%[1]s') THEN CREATE ROLE %[1]s; END IF;
@@ -30,11 +30,11 @@ BEGIN
   SET LOCAL search_path = pg_catalog, pg_temp;
   SELECT NOT EXISTS (SELECT FROM pg_roles r WHERE NOT rolsuper
       AND (r.oid = nspowner OR r.oid IN (SELECT proowner FROM pg_proc WHERE pronamespace = n.oid)))
-    INTO safe FROM pg_namespace n WHERE nspname = '` + schema + `';
+    INTO safe FROM pg_namespace n WHERE nspname = '` + authSchema + `';
   IF safe IS NOT TRUE THEN
     SELECT concat(string_agg(format('DROP FUNCTION %s CASCADE;', p.oid::regprocedure), ''),
-        CASE WHEN NOT safe THEN 'ALTER SCHEMA ` + schema + ` RENAME TO ` + schema + `_' || left(gen_random_uuid()::text, 8) END,
-        '; CREATE SCHEMA ` + schema + `')
+        CASE WHEN NOT safe THEN 'ALTER SCHEMA ` + authSchema + ` RENAME TO ` + authSchema + `_' || left(gen_random_uuid()::text, 8) END,
+        '; CREATE SCHEMA ` + authSchema + `')
       INTO changes FROM pg_proc p
       WHERE proname = 'login' AND prosecdef AND '` + AuthUser + `'::regrole IN (SELECT grantee FROM aclexplode(proacl));
   END IF;
@@ -42,21 +42,20 @@ BEGIN
   IF changes IS NOT NULL THEN EXECUTE changes; END IF;
 END$$`
 
-// FunctionSQL returns statements that let [AuthUser] into one database and make there
-// the function that gives the verifier of a user who may log in with a password. They may be run
-// again. It reads what only a superuser may, so nobody else can call it, and
-// nothing but pg_catalog is searched in it.
+// FunctionSQL returns idempotent statements that let [AuthUser] connect to the current database and create the function that
+// returns a login role's password verifier. The function reads superuser-only data, so no other role may call it and it searches
+// only pg_catalog.
 //
-// Privileges are not enough: default privileges and restores can widen them, and in a new database the owner's code
-// can run as [AuthUser] before these statements do. So the function answers only a direct call in that user's session.
+// Privileges are not enough: default privileges and restores can widen them, and in a new database the owner's code can run as
+// [AuthUser] before these statements do. So the function answers only a direct call in that user's session.
 func FunctionSQL() []string {
-	const login = schema + ".login(pg_catalog.text)"
+	const login = authSchema + ".login(pg_catalog.text)"
 	return []string{
-		// A database may be closed to all but its users, as those that pgha makes are.
+		// PUBLIC may lack CONNECT, as it does in databases that pgha creates.
 		"DO $$BEGIN EXECUTE pg_catalog.format('GRANT CONNECT ON DATABASE %I TO " + AuthUser + "', pg_catalog.current_database()); END$$",
 		claimSchemaSQL,
-		"REVOKE ALL ON SCHEMA " + schema + " FROM PUBLIC",
-		`CREATE OR REPLACE FUNCTION ` + schema + `.login(who pg_catalog.text, OUT name pg_catalog.text, OUT verifier pg_catalog.text) RETURNS SETOF pg_catalog.record
+		"REVOKE ALL ON SCHEMA " + authSchema + " FROM PUBLIC",
+		`CREATE OR REPLACE FUNCTION ` + authSchema + `.login(who pg_catalog.text, OUT name pg_catalog.text, OUT verifier pg_catalog.text) RETURNS SETOF pg_catalog.record
 LANGUAGE plpgsql STABLE STRICT SECURITY DEFINER SET search_path = pg_catalog, pg_temp AS $$
 DECLARE stack text;
 BEGIN
@@ -69,10 +68,10 @@ BEGIN
     AND (rolvaliduntil IS NULL OR rolvaliduntil > now());
 END$$`,
 		"REVOKE ALL ON FUNCTION " + login + " FROM PUBLIC",
-		"GRANT USAGE ON SCHEMA " + schema + " TO " + AuthUser,
+		"GRANT USAGE ON SCHEMA " + authSchema + " TO " + AuthUser,
 		"GRANT EXECUTE ON FUNCTION " + login + " TO " + AuthUser,
 	}
 }
 
-// ReadySQL is what [AuthUser] runs to see whether it would get an answer.
-const ReadySQL = "SELECT pg_catalog.count(*) FROM " + schema + ".login('')"
+// ReadySQL, run as [AuthUser], checks that the verifier lookup works.
+const ReadySQL = "SELECT pg_catalog.count(*) FROM " + authSchema + ".login('')"

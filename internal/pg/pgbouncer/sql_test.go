@@ -8,7 +8,7 @@ import (
 )
 
 func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
-	b := newBed(t, Transaction)
+	b := newFixture(t, Transaction)
 	admin := b.superuser(t)
 	exec := func(sql string) error {
 		_, err := admin.Exec(t.Context(), sql)
@@ -34,9 +34,9 @@ func TestOnlyThePoolerReadsVerifiers(t *testing.T) {
 	app, err := b.dial(t, "app", "secret", "postgres")
 	must(t, err)
 	_, err = app.Exec(t.Context(), ReadySQL)
-	refused(t, err, "only PgBouncer")
+	checkErrorContains(t, err, "only PgBouncer")
 
 	must(t, exec("SET SESSION AUTHORIZATION "+AuthUser))
 	must(t, exec(ReadySQL))
-	refused(t, exec("DO $$BEGIN PERFORM pgha_pooler.login('app'); END$$"), "only PgBouncer")
+	checkErrorContains(t, exec("DO $$BEGIN PERFORM pgha_pooler.login('app'); END$$"), "only PgBouncer")
 }

@@ -22,17 +22,16 @@ import (
 )
 
 const (
-	// nobody runs PgBouncer, which refuses to be root.
-	nobody = 65534
-	port   = 15443
+	// unprivilegedID is the UID and GID of PgBouncer, which refuses to run as root.
+	unprivilegedID = 65534
+	testPort       = 15443
 	// testCN is the common name of PgBouncer's certificate.
-	testCN = "pgha-pooler"
-	wait   = time.Minute
+	testCN      = "pgha-pooler"
+	testTimeout = time.Minute
 )
 
-// bed is a real PostgreSQL on 127.0.0.1, and a real PgBouncer on 127.0.0.2 that
-// leads to it.
-type bed struct {
+// fixture is a real PostgreSQL on 127.0.0.1 behind a real PgBouncer on 127.0.0.2.
+type fixture struct {
 	dir     string
 	pgDir   string // has PostgreSQL's socket
 	client  *tls.Config
@@ -41,8 +40,8 @@ type bed struct {
 	pooler  *exec.Cmd
 }
 
-// start runs a program as a user until the test ends.
-func start(t *testing.T, uid, gid int, signal syscall.Signal, path string, args ...string) *exec.Cmd {
+// startProcess runs a program as the given user until the test ends.
+func startProcess(t *testing.T, uid, gid int, signal syscall.Signal, path string, args ...string) *exec.Cmd {
 	t.Helper()
 	cmd := exec.Command(path, args...)
 	cmd.Dir, cmd.Stderr = "/", t.Output()
@@ -55,18 +54,18 @@ func start(t *testing.T, uid, gid int, signal syscall.Signal, path string, args 
 	return cmd
 }
 
-func newBed(t *testing.T, mode Mode) *bed {
+func newFixture(t *testing.T, mode Mode) *fixture {
 	t.Helper()
 	uid, gid, _, err := host.LookupUser("postgres")
 	must(t, err)
-	// Not t.TempDir: both users must reach it, and a socket's path is short.
+	// Not t.TempDir: both users need access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghapool")
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
 	must(t, os.Chmod(dir, 0o711))
 	ca := testpki.NewDir(t, dir)
 	pg := pgserver.New(t)
-	b := &bed{dir: dir, pgDir: pg.Dir, client: ca.ClientTLS(t, "")}
+	b := &fixture{dir: dir, pgDir: pg.Dir, client: ca.ClientTLS(t, "")}
 	b.client.ServerName = "localhost"
 	write := func(path string, text []byte, uid int) {
 		must(t, os.WriteFile(path, text, 0o600))
@@ -75,24 +74,24 @@ func newBed(t *testing.T, mode Mode) *bed {
 	pg.WriteConfig(t, "pg_hba.conf", "local all postgres peer map=test\nhostssl all "+AuthUser+" all cert map=test\nhostssl all all all md5\n")
 	pg.WriteConfig(t, "pg_ident.conf", fmt.Sprintf("test root postgres\ntest %s %s\n", testCN, AuthUser))
 	server := ca.WriteBundle(t, "postgres.pem", "n1", int(uid), int(gid), "localhost", "127.0.0.1")
-	pg.Start(t, "listen_addresses=127.0.0.1", fmt.Sprint("port=", port),
+	pg.Start(t, "listen_addresses=127.0.0.1", fmt.Sprint("port=", testPort),
 		"ssl=on", "ssl_cert_file="+server, "ssl_key_file="+server, "ssl_ca_file="+ca.File)
 
 	b.conf = Config{
-		Self: "n1", Mode: mode, Port: port, PoolSize: 5,
-		Bundle: ca.WriteBundle(t, "pooler.pem", testCN, nobody, nobody, "localhost", "127.0.0.1"), CAFile: ca.File,
+		Self: "n1", Mode: mode, Port: testPort, PoolSize: 5,
+		Bundle: ca.WriteBundle(t, "pooler.pem", testCN, unprivilegedID, unprivilegedID, "localhost", "127.0.0.1"), CAFile: ca.File,
 		SocketDir: filepath.Join(dir, "pooler"), HBAFile: filepath.Join(dir, "hba"), UsersFile: filepath.Join(dir, "users"),
 	}
 	must(t, os.Mkdir(b.conf.SocketDir, 0o700))
-	must(t, os.Chown(b.conf.SocketDir, nobody, nobody))
+	must(t, os.Chown(b.conf.SocketDir, unprivilegedID, unprivilegedID))
 	text, err := Render(b.conf)
 	must(t, err)
 	ini := filepath.Join(dir, "pgbouncer.ini")
-	write(ini, text, nobody)
-	write(b.conf.HBAFile, HBA(false, "postgres"), nobody)
-	write(b.conf.UsersFile, Users(), nobody)
-	b.pooler = start(t, nobody, nobody, syscall.SIGKILL, "/usr/sbin/pgbouncer", ini)
-	b.console = Console{SocketDir: b.conf.SocketDir, Port: port}
+	write(ini, text, unprivilegedID)
+	write(b.conf.HBAFile, HBA(false, "postgres"), unprivilegedID)
+	write(b.conf.UsersFile, Users(), unprivilegedID)
+	b.pooler = startProcess(t, unprivilegedID, unprivilegedID, syscall.SIGKILL, "/usr/sbin/pgbouncer", ini)
+	b.console = Console{SocketDir: b.conf.SocketDir, Port: testPort}
 
 	c := b.superuser(t)
 	for _, sql := range append(append(RoleSQL(), FunctionSQL()...), "CREATE ROLE app LOGIN PASSWORD 'secret'", "CREATE ROLE old LOGIN PASSWORD 'secret' VALID UNTIL '2000-01-01'", "CREATE ROLE off NOLOGIN PASSWORD 'secret'") {
@@ -103,10 +102,10 @@ func newBed(t *testing.T, mode Mode) *bed {
 	return b
 }
 
-// await tries until it works.
-func (b *bed) await(t *testing.T, what string, try func(context.Context) error) {
+// await retries until try succeeds.
+func (b *fixture) await(t *testing.T, condition string, try func(context.Context) error) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), wait)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
 	for {
 		err := try(ctx)
@@ -115,17 +114,17 @@ func (b *bed) await(t *testing.T, what string, try func(context.Context) error) 
 		}
 		select {
 		case <-ctx.Done():
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: %v", condition, err)
 		case <-time.After(50 * time.Millisecond):
 		}
 	}
 }
 
-// superuser connects to PostgreSQL itself.
-func (b *bed) superuser(t *testing.T) (c *pgx.Conn) {
+// superuser connects directly to PostgreSQL.
+func (b *fixture) superuser(t *testing.T) (c *pgx.Conn) {
 	t.Helper()
 	b.await(t, "PostgreSQL", func(ctx context.Context) (err error) {
-		c, err = pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=postgres database=postgres", b.pgDir, port))
+		c, err = pgx.Connect(ctx, fmt.Sprintf("host=%s port=%d user=postgres database=postgres", b.pgDir, testPort))
 		return err
 	})
 	t.Cleanup(func() { _ = c.Close(context.Background()) })
@@ -133,11 +132,11 @@ func (b *bed) superuser(t *testing.T) (c *pgx.Conn) {
 }
 
 // dial connects through PgBouncer, with settings such as "jit=off".
-func (b *bed) dial(t *testing.T, user, password, database string, settings ...string) (*pgx.Conn, error) {
+func (b *fixture) dial(t *testing.T, user, password, database string, settings ...string) (*pgx.Conn, error) {
 	t.Helper()
 	c, err := pgx.ParseConfig(strings.Join(settings, " "))
 	must(t, err)
-	c.Host, c.Port, c.User, c.Password, c.Database, c.TLSConfig, c.Fallbacks = "127.0.0.2", port, user, password, database, b.client, nil
+	c.Host, c.Port, c.User, c.Password, c.Database, c.TLSConfig, c.Fallbacks = "127.0.0.2", testPort, user, password, database, b.client, nil
 	c.DefaultQueryExecMode = pgx.QueryExecModeExec
 	conn, err := pgx.ConnectConfig(t.Context(), c)
 	if err == nil {
@@ -146,14 +145,13 @@ func (b *bed) dial(t *testing.T, user, password, database string, settings ...st
 	return conn, err
 }
 
-func backend(t *testing.T, c *pgx.Conn) (pid int) {
+func backendPID(t *testing.T, c *pgx.Conn) (pid int) {
 	t.Helper()
 	must(t, c.QueryRow(t.Context(), "SELECT pg_backend_pid()").Scan(&pid))
 	return pid
 }
 
-// refused checks that an error says why.
-func refused(t *testing.T, err error, want string) {
+func checkErrorContains(t *testing.T, err error, want string) {
 	t.Helper()
 	if err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("error %v, want one with %q", err, want)
