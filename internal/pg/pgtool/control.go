@@ -44,9 +44,9 @@ func ParseControl(output string) (Control, error) {
 		}
 		return fields[name]
 	}
-	number := func(name string, least uint64) uint64 {
+	number := func(name string, minimum uint64) uint64 {
 		n, err := strconv.ParseUint(fields[name], 10, 32)
-		if err != nil || n < least {
+		if err != nil || n < minimum {
 			invalid = append(invalid, name)
 		}
 		return n

@@ -19,15 +19,15 @@ import (
 // KillGrace is the time between SIGQUIT and SIGKILL.
 const KillGrace = 10 * time.Second
 
-// KillAllIn ends all [Processes] of the data directories and waits until none is left.
+// KillAllIn terminates all [Processes] of the data directories and waits until none is left.
 func KillAllIn(ctx context.Context, dataDirs ...string) error {
-	for begun := time.Now(); ; {
+	for start := time.Now(); ; {
 		pids, err := Processes(dataDirs...)
 		if err != nil || len(pids) == 0 {
 			return err
 		}
 		sig := unix.SIGQUIT
-		if time.Since(begun) > KillGrace {
+		if time.Since(start) > KillGrace {
 			sig = unix.SIGKILL
 		}
 		for _, pid := range pids {
@@ -53,7 +53,7 @@ func signal(pid int, dataDirs []string, sig unix.Signal) error {
 		return err
 	}
 	defer func() { _ = unix.Close(fd) }()
-	if found, err := uses(pid, dataDirs); err != nil || !found {
+	if found, err := usesDataDir(pid, dataDirs); err != nil || !found {
 		return err
 	}
 	if err := unix.PidfdSendSignal(fd, sig, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {
@@ -73,7 +73,7 @@ func Processes(dataDirs ...string) (pids []int, err error) {
 		if err != nil || pid == os.Getpid() {
 			continue
 		}
-		found, err := uses(pid, dataDirs)
+		found, err := usesDataDir(pid, dataDirs)
 		if err != nil {
 			return nil, err
 		}
@@ -84,12 +84,12 @@ func Processes(dataDirs ...string) (pids []int, err error) {
 	return pids, nil
 }
 
-func uses(pid int, dataDirs []string) (bool, error) {
-	line, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty for a zombie
+func usesDataDir(pid int, dataDirs []string) (bool, error) {
+	cmdline, err := os.ReadFile(fmt.Sprintf("/proc/%d/cmdline", pid)) // empty for a zombie
 	if err != nil && !pgdata.IsProcessGone(err) {
 		return false, fmt.Errorf("list processes: %w", err)
 	}
-	args := strings.Split(string(line), "\x00")
+	args := strings.Split(string(cmdline), "\x00")
 	for _, dir := range dataDirs {
 		if slices.Contains(args, "--pg1-path="+dir) || slices.Contains(args, "--new-datadir="+dir) {
 			return true, nil
