@@ -132,7 +132,7 @@ type Report struct {
 	Unseen int      `json:"unseen_databases,omitempty"`
 	Silent []string `json:"silent_databases,omitempty"`
 	// Unlogged describes the unlogged tables, which a change of primary empties.
-	Unlogged postgres.Unlogged `json:"unlogged,omitzero"`
+	Unlogged postgres.UnloggedTables `json:"unlogged,omitzero"`
 }
 
 // PartEtcdData prefixes the problem of a node whose etcd data has diverged.
@@ -226,11 +226,11 @@ type ChildReport struct {
 
 // Lack is a database dependency that is missing on this host.
 type Lack struct {
-	Kind  postgres.NeedKind `json:"kind"`
-	What  string            `json:"what"`            // such as "locale de_DE.utf8"
-	Text  string            `json:"text"`            // the risk
-	Mend  string            `json:"mend"`            // commands that fix it
-	Fails string            `json:"fails,omitempty"` // functionality that would fail if this node were the primary
+	Kind  postgres.DependencyKind `json:"kind"`
+	What  string                  `json:"what"`            // such as "locale de_DE.utf8"
+	Text  string                  `json:"text"`            // the risk
+	Mend  string                  `json:"mend"`            // commands that fix it
+	Fails string                  `json:"fails,omitempty"` // functionality that would fail if this node were the primary
 }
 
 // UpgradeReport describes the pgha version on trial on a node, or the last version that failed there.

@@ -246,7 +246,7 @@ func (n *Daemon) openDataNode() error {
 	}
 	n.watcher = postgres.New(postgres.Config{
 		DataDir: n.Config.Postgres.DataDir, SocketDir: n.Paths.PostgresSocket(), Port: n.Config.Ports.Postgres, User: patroni.Superuser,
-		Pause: func(p postgres.Probe) time.Duration { return n.keeper.NextProbeDelay(p) }, Timeout: time.Second, HungAfter: 5 * time.Second,
+		NextDelay: func(p postgres.Probe) time.Duration { return n.keeper.NextProbeDelay(p) }, Timeout: time.Second, HangTimeout: 5 * time.Second,
 		Now: func() time.Duration { return gate.SystemClock{}.Now().Mono }, Log: n.opts.Log,
 	})
 	err = n.programs.Prepare(programs.Host{

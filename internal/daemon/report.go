@@ -106,7 +106,7 @@ func (n *Daemon) reportDataNode(ctx context.Context, r *api.Report) {
 	if n.keeper != nil {
 		if p := n.watcher.Latest(); p.Kind == postgres.Recovery && !p.Streaming {
 			r.Postgres.NotStreaming = true
-			r.Postgres.Astray = postgres.Astray(postgres.NewestLog(n.Paths.LogFiles().Postgres), time.Now())
+			r.Postgres.Astray = postgres.StuckReplicaReason(postgres.NewestLogTail(n.Paths.LogFiles().Postgres), time.Now())
 		}
 	}
 	if r.Postgres.State == patroni.StartFailed {

@@ -15,7 +15,7 @@ import (
 // ConnectLocalPostgres connects to the local PostgreSQL as the superuser through the private socket, where peer authentication
 // admits root.
 func (n *Node) ConnectLocalPostgres(ctx context.Context) (*pgx.Conn, error) {
-	c, err := postgres.AsSuperuser(n.Paths.PostgresSocket(), n.Config.Ports.Postgres)
+	c, err := postgres.SuperuserConfig(n.Paths.PostgresSocket(), n.Config.Ports.Postgres)
 	if err != nil {
 		return nil, err
 	}

@@ -31,7 +31,7 @@ type observation struct {
 	restoring *api.Restoring
 	major     *api.MajorUpgrade        // nil unless a major upgrade is in progress
 	evidence  map[string]*api.Evidence // observed commit behavior by node
-	unlogged  postgres.Unlogged        // the primary's unlogged tables
+	unlogged  postgres.UnloggedTables  // the primary's unlogged tables
 }
 
 type verdict struct {

@@ -25,7 +25,7 @@ func evaluateDurability(o observation) api.Promise {
 
 // unloggedText names the unlogged tables, which no guarantee covers. Their owners chose that, but on a single server the tables
 // would retain their rows.
-func unloggedText(u postgres.Unlogged) string {
+func unloggedText(u postgres.UnloggedTables) string {
 	if u.Count == 0 {
 		return ""
 	}
@@ -89,7 +89,7 @@ func (o *observation) applyEvidence(reports map[string]api.Report) {
 	}
 	for i := range o.members {
 		m := &o.members[i]
-		m.Sync = m.Sync && (m.Name == o.leader || postgres.WaitsFor(e.Standbys, m.Name))
+		m.Sync = m.Sync && (m.Name == o.leader || postgres.WaitsForStandby(e.Standbys, m.Name))
 	}
 }
 

@@ -37,10 +37,10 @@ func TestDurabilityFollowsEvidence(t *testing.T) {
 			n1.Dangers = []api.Danger{{Name: "log_directory", Value: "x"}}
 		}, api.Healthy, true, intact, nil},
 		{"an unlogged table", func(o *observation, _, _ *api.Evidence) {
-			o.unlogged = postgres.Unlogged{Count: 1, Names: []string{"app.public.cache"}}
+			o.unlogged = postgres.UnloggedTables{Count: 1, Names: []string{"app.public.cache"}}
 		}, api.Healthy, true, intact + "; 1 unlogged table is empty after each change of the primary: app.public.cache", nil},
 		{"many unlogged tables", func(o *observation, _, _ *api.Evidence) {
-			o.unlogged = postgres.Unlogged{Count: 9, Names: []string{"a.public.x", "b.public.x"}}
+			o.unlogged = postgres.UnloggedTables{Count: 9, Names: []string{"a.public.x", "b.public.x"}}
 		}, api.Healthy, true, intact + "; 9 unlogged tables are empty after each change of the primary: a.public.x, b.public.x, …", nil},
 		{"asynchronous", func(o *observation, n1, _ *api.Evidence) { o.async, n1.Dangers = true, []api.Danger{role} }, api.Degraded, false,
 			"asynchronous: the loss of the primary would lose what a replica has not received (now 0 B), and a crash commits of role batch (synchronous_commit=off)", []string{"synchronous_commit=off of role batch"}},

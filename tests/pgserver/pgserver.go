@@ -97,7 +97,7 @@ func (s *Server) SQL(t *testing.T, database string, commands ...string) string {
 
 // Connect opens a session as pgha does.
 func (s *Server) Connect(ctx context.Context, database string) (*pgx.Conn, error) {
-	c, err := postgres.AsSuperuser(s.Dir, 5432)
+	c, err := postgres.SuperuserConfig(s.Dir, 5432)
 	if err != nil {
 		return nil, err
 	}

@@ -12,7 +12,7 @@ import (
 
 // describeCollationMismatch describes the impact of a recorded collation version that differs from the host's. Only the primary
 // reports a harmless mismatch.
-func describeCollationMismatch(dep postgres.Need, replica bool) (l api.Lack, report bool) {
+func describeCollationMismatch(dep postgres.Dependency, replica bool) (l api.Lack, report bool) {
 	library := collation.Glibc
 	if dep.ICU {
 		library = collation.ICU

@@ -32,16 +32,16 @@ const (
 type dependencyState struct {
 	missing      []api.Lack
 	packages     map[string]string // local OS package of each library in use
-	unlogged     postgres.Unlogged
+	unlogged     postgres.UnloggedTables
 	unscanned    int      // number of databases
 	unresponsive []string // database names
 }
 
 // MonitorDependencies checks that this host has the locales, libraries and files that the databases need, before it has to serve them.
 func (d *Manager) MonitorDependencies(ctx context.Context) error {
-	surveyor := postgres.NewSurveyor(postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser})
+	surveyor := postgres.NewDependencyScanner(postgres.ReaderConfig{SocketDir: d.n.Paths.PostgresSocket(), Port: d.n.Config.Ports.Postgres, User: patroni.Superuser})
 	var next time.Time
-	var lastScan postgres.Survey
+	var lastScan postgres.DependencyReport
 	packages, peerPackages, reported := map[string]string{}, map[string]string{}, map[string]bool{}
 	for node.WaitTick(ctx, time.Second) {
 		if k := d.host.Watcher.Latest().Kind; k != postgres.Primary && k != postgres.Recovery {
@@ -49,9 +49,9 @@ func (d *Manager) MonitorDependencies(ctx context.Context) error {
 		}
 		if time.Now().After(next) {
 			start := time.Now()
-			found, err := surveyor.Look(ctx)
+			found, err := surveyor.Scan(ctx)
 			next = start.Add(dependencyScanInterval)
-			if len(reported) > 0 || found.Unseen > 0 {
+			if len(reported) > 0 || found.Unscanned > 0 {
 				next = start.Add(dependencyRescanInterval)
 			}
 			if ctx.Err() != nil {
@@ -61,14 +61,14 @@ func (d *Manager) MonitorDependencies(ctx context.Context) error {
 				d.n.Log.Debug("cannot see what the databases need", "err", err)
 				continue // keep the last result
 			}
-			findPackages(found.Needs, packages)
+			findPackages(found.Dependencies, packages)
 			lastScan = found
 		}
 		// Peers may report their package names only after the scan.
 		maps.Copy(peerPackages, d.peerPackages())
 		missing := missingDependencies(d.n.Config.Name, lastScan, peerPackages)
 		d.mu.Lock()
-		d.deps = dependencyState{missing, maps.Clone(packages), lastScan.Unlogged, lastScan.Unseen, lastScan.Silent}
+		d.deps = dependencyState{missing, maps.Clone(packages), lastScan.Unlogged, lastScan.Unscanned, lastScan.Unresponsive}
 		d.mu.Unlock()
 		d.reportMissing(ctx, missing, reported)
 	}
@@ -117,9 +117,9 @@ func (d *Manager) reportMissing(ctx context.Context, missing []api.Lack, recorde
 
 // missingDependencies describes the impact and remedy of each missing dependency. packages maps libraries and extensions to their
 // OS packages on other nodes.
-func missingDependencies(self string, s postgres.Survey, packages map[string]string) []api.Lack {
+func missingDependencies(self string, s postgres.DependencyReport, packages map[string]string) []api.Lack {
 	var out []api.Lack
-	for _, dep := range s.Needs {
+	for _, dep := range s.Dependencies {
 		if !dep.Missing {
 			continue
 		}
@@ -127,55 +127,55 @@ func missingDependencies(self string, s postgres.Survey, packages map[string]str
 		name := libraryName(dep.Name)
 		dbNames := formatDatabases(dep.Databases)
 		switch dep.Kind {
-		case postgres.NeedLocale:
+		case postgres.DependencyLocale:
 			l.What = "locale " + dep.Name
 			l.Fails = fmt.Sprintf("cannot open %s: it has no locale %s", dbNames, dep.Name)
 			l.Text = fmt.Sprintf("this host has no such locale, so nobody can open %s here", dbNames)
 			// The server reads the list of locales at startup.
 			l.Mend = localeRemedy(dep.Name) + "; pgha restart " + self
-		case postgres.NeedCollation:
+		case postgres.DependencyCollation:
 			l.What = "locale " + dep.Name
 			l.Fails = fmt.Sprintf("cannot sort or format by the locale %s in %s", dep.Name, dbNames)
 			l.Text = fmt.Sprintf("this host has no such locale, and what sorts or formats by it in %s fails here", dbNames)
 			l.Mend = localeRemedy(dep.Name) + "; pgha restart " + self
-		case postgres.NeedLibrary:
+		case postgres.DependencyLibrary:
 			l.What = "library " + name
 			l.Fails = fmt.Sprintf("has no library %s, which %s uses", name, dbNames)
 			l.Text = fmt.Sprintf("this host has no such library, and what %s calls of it fails here", dbNames)
 			l.Mend = libraryRemedy(dep.Name, packages)
-		case postgres.NeedPreload:
+		case postgres.DependencySessionPreload:
 			l.What = "library " + name
 			l.Fails = fmt.Sprintf("lets nobody into %s: it has no library %s", dbNames, name)
 			l.Text = fmt.Sprintf("this host has no such library, and without it no session of %s begins here", dbNames)
 			l.Mend = libraryRemedy(dep.Name, packages)
-		case postgres.NeedStart:
+		case postgres.DependencySharedPreload:
 			l.What = "library " + name
 			l.Text = "this host has no such library any more, and PostgreSQL does not start again without it (shared_preload_libraries)"
 			l.Mend = libraryRemedy(dep.Name, packages)
-		case postgres.NeedExtension:
-			if dep.Have == "" && slices.ContainsFunc(s.Needs, func(o postgres.Need) bool {
-				return o.Missing && o.Kind == postgres.NeedLibrary && strings.HasPrefix(libraryName(o.Name), dep.Name)
+		case postgres.DependencyExtension:
+			if dep.Have == "" && slices.ContainsFunc(s.Dependencies, func(o postgres.Dependency) bool {
+				return o.Missing && o.Kind == postgres.DependencyLibrary && strings.HasPrefix(libraryName(o.Name), dep.Name)
 			}) {
 				continue // already reported as a missing library
 			}
 			l = describeMissingExtension(l, dep, dbNames, packages)
-		case postgres.NeedDictionary:
+		case postgres.DependencyDictionary:
 			dir, file := filepath.Split(dep.Name)
 			l.What = "dictionary " + file
 			l.Fails = fmt.Sprintf("has no dictionary %s, by which %s searches text", file, dbNames)
 			l.Text = fmt.Sprintf("%s has no such file here, and what searches text by it in %s fails, writes to such tables too", filepath.Clean(dir), dbNames)
 			l.Mend = "copy it from the other data node, or install its package as there"
-		case postgres.NeedDirectory:
+		case postgres.DependencyTablespace:
 			l.What = "table space in " + dep.Name
 			l.Fails = "has no directory " + dep.Name + " of a table space"
 			l.Text = "this host has no such directory, in which a table space is"
 			l.Mend = "mount the disk that it is on, or make a new copy: pgha reinit " + self
-		case postgres.NeedAccess:
+		case postgres.DependencyAccess:
 			l.What = dbNames
 			l.Fails = fmt.Sprintf("cannot open %s: %s", dbNames, dep.Name)
 			l.Text = fmt.Sprintf("nobody can open %s here: %s", dbNames, dep.Name)
 			l.Mend = "pgha logs postgres"
-		case postgres.NeedOrder:
+		case postgres.DependencyCollationVersion:
 			var reported bool
 			if l, reported = describeCollationMismatch(dep, s.Recovery); !reported {
 				continue
@@ -195,7 +195,7 @@ func boolInt(b bool) int {
 	return 0
 }
 
-func describeMissingExtension(l api.Lack, dep postgres.Need, dbNames string, packages map[string]string) api.Lack {
+func describeMissingExtension(l api.Lack, dep postgres.Dependency, dbNames string, packages map[string]string) api.Lack {
 	l.What = "extension " + dep.Name
 	l.Mend = "install its package on this host, as on the other data node"
 	if p := packages[extensionKeyPrefix+dep.Name]; p != "" {
@@ -227,13 +227,13 @@ const extensionKeyPrefix = "extension "
 
 // findPackages looks up the OS package of each library and extension in dpkg's file lists, for the nodes that are missing it.
 // Known entries are skipped.
-func findPackages(used []postgres.Need, packages map[string]string) {
+func findPackages(used []postgres.Dependency, packages map[string]string) {
 	wanted := map[string]string{} // by path suffix
 	for _, dep := range used {
 		name, file := libraryName(dep.Name), "/lib/"+libraryName(dep.Name)+".so"
 		switch dep.Kind {
-		case postgres.NeedLibrary, postgres.NeedPreload, postgres.NeedStart:
-		case postgres.NeedExtension:
+		case postgres.DependencyLibrary, postgres.DependencySessionPreload, postgres.DependencySharedPreload:
+		case postgres.DependencyExtension:
 			name, file = extensionKeyPrefix+dep.Name, "/extension/"+dep.Name+".control"
 		default:
 			continue

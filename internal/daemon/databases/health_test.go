@@ -11,7 +11,7 @@ import (
 )
 
 // reportAfterSamples returns the report after two samples that are some time apart.
-func reportAfterSamples(first, second postgres.Probe, h postgres.Health, found postgres.Evidence) (api.Report, string) {
+func reportAfterSamples(first, second postgres.Probe, h postgres.Health, found postgres.EffectiveSettings) (api.Report, string) {
 	e := evidence{checkedAt: time.Now(), settings: found}
 	for _, p := range []postgres.Probe{first, second} {
 		p.At += time.Hour
@@ -24,13 +24,13 @@ func reportAfterSamples(first, second postgres.Probe, h postgres.Health, found p
 
 func TestPrimaryConditions(t *testing.T) {
 	type sample = postgres.Health
-	override := func(role, database, value string) postgres.Evidence {
-		return postgres.Evidence{Own: []postgres.OwnSetting{{Role: role, Database: database, Name: readOnlySetting, Value: value}}}
+	override := func(role, database, value string) postgres.EffectiveSettings {
+		return postgres.EffectiveSettings{Scoped: []postgres.ScopedSetting{{Role: role, Database: database, Name: readOnlySetting, Value: value}}}
 	}
-	on := []postgres.Setting{{Name: readOnlySetting, Value: "on", Written: true}}
+	on := []postgres.Setting{{Name: readOnlySetting, Value: "on", InAutoConf: true}}
 	for name, c := range map[string]struct {
 		h      sample
-		found  postgres.Evidence
+		found  postgres.EffectiveSettings
 		want   string
 		blocks bool
 	}{
@@ -43,8 +43,8 @@ func TestPrimaryConditions(t *testing.T) {
 		"stuck commit":     {h: sample{WaitingCommit: "a"}, want: "waited 15 s", blocks: true},
 		"damaged page":     {h: sample{ChecksumFailures: 1}, want: "checksum"},
 		"lost slot":        {h: sample{LostSlot: "cdc"}, want: "slot cdc"},
-		"read-only server": {found: postgres.Evidence{Server: on, System: on}, want: "ALTER SYSTEM RESET", blocks: true},
-		"overridden":       {found: postgres.Evidence{Server: on, Own: override("", "", "of").Own}},
+		"read-only server": {found: postgres.EffectiveSettings{Server: on, AlterSystem: on}, want: "ALTER SYSTEM RESET", blocks: true},
+		"overridden":       {found: postgres.EffectiveSettings{Server: on, Scoped: override("", "", "of").Scoped}},
 		"all roles":        {found: override("", "", "YES"), want: "ALTER ROLE ALL RESET", blocks: true},
 		"one role":         {h: sample{Databases: []string{"app"}}, found: override("reports", "app", "on")},
 		"one database":     {h: sample{Databases: []string{"app", "archive"}}, found: override("", "archive", "on")},
@@ -86,7 +86,7 @@ func TestStalledReplay(t *testing.T) {
 		first := postgres.Probe{Kind: postgres.Recovery, Streaming: true, ReceivedLSN: c.received, ReplayedLSN: 100}
 		second := first
 		second.At, second.ReplayedLSN = time.Duration(c.seconds)*time.Second, 100+c.advance
-		r, got := reportAfterSamples(first, second, c.h, postgres.Evidence{})
+		r, got := reportAfterSamples(first, second, c.h, postgres.EffectiveSettings{})
 		if c.want == "" {
 			c.seconds = 0
 		}

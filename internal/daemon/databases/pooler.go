@@ -59,7 +59,7 @@ func (d *Manager) ensurePoolerAuth(ctx context.Context, done map[uint32]bool) er
 }
 
 func (d *Manager) installAuthFunction(ctx context.Context, database string) error {
-	cfg, err := postgres.AsSuperuser(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
+	cfg, err := postgres.SuperuserConfig(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
 	if err != nil {
 		return err
 	}

@@ -12,9 +12,9 @@ import (
 const readOnlySetting = "default_transaction_read_only"
 
 // readOnlyDatabases returns the application's databases that are read-only by their own setting.
-func readOnlyDatabases(found postgres.Evidence, apps []string) []string {
+func readOnlyDatabases(found postgres.EffectiveSettings, apps []string) []string {
 	var names []string
-	for _, s := range found.Own {
+	for _, s := range found.Scoped {
 		if s.Name == readOnlySetting && patroni.IsOn(s.Value) && s.Role == "" && slices.Contains(apps, s.Database) {
 			names = append(names, s.Database)
 		}
@@ -24,7 +24,7 @@ func readOnlyDatabases(found postgres.Evidence, apps []string) []string {
 
 // readOnlyCondition reports a read-only default for the server, all roles or all of the application's databases.
 // A single read-only role or database is normal, as for reports or an archive.
-func readOnlyCondition(found postgres.Evidence, apps []string, node string, primary bool, set []patroni.Parameter) (api.Condition, bool) {
+func readOnlyCondition(found postgres.EffectiveSettings, apps []string, node string, primary bool, set []patroni.Parameter) (api.Condition, bool) {
 	condition := func(scope, remedy string) api.Condition {
 		text := readOnlySetting + "=on makes " + scope + " read-only"
 		if !primary {
@@ -40,7 +40,7 @@ func readOnlyCondition(found postgres.Evidence, apps []string, node string, prim
 		return "pgha psql -c 'SET " + readOnlySetting + " = off' -c " + sqladmin.QuoteShell(alter+" RESET "+readOnlySetting)
 	}
 	overridden := false
-	for _, s := range found.Own {
+	for _, s := range found.Scoped {
 		if s.Name == readOnlySetting && s.Role == "" && s.Database == "" {
 			if overridden = true; patroni.IsOn(s.Value) {
 				return condition("all roles", reset("")), primary // replicas have the same catalog
@@ -49,7 +49,7 @@ func readOnlyCondition(found postgres.Evidence, apps []string, node string, prim
 	}
 	for _, s := range found.Server {
 		if s.Name == readOnlySetting && patroni.IsOn(s.Value) && !overridden {
-			return condition("the server", undoCommand(s, found.System, node, set)), true
+			return condition("the server", undoCommand(s, found.AlterSystem, node, set)), true
 		}
 	}
 	if names := readOnlyDatabases(found, apps); primary && len(names) > 0 && len(names) == len(apps) {

@@ -39,7 +39,7 @@ const (
 type evidence struct {
 	mu           sync.Mutex
 	probe        postgres.Probe // the last successful probe
-	settings     postgres.Evidence
+	settings     postgres.EffectiveSettings
 	checkedProbe postgres.Probe // identifies the postmaster that settings came from
 	checkedAt    time.Time
 	err          error // of the last check
@@ -81,7 +81,7 @@ func (d *Manager) monitorSettings(ctx context.Context) {
 			return
 		}
 		e.recordProbe(p)
-		if samePostmaster(p, last) && p.Loaded.Equal(last.Loaded) && time.Now().Before(next) {
+		if samePostmaster(p, last) && p.ConfigLoadedAt.Equal(last.ConfigLoadedAt) && time.Now().Before(next) {
 			return
 		}
 		last, next = p, time.Now().Add(settingsCheckInterval)
@@ -110,7 +110,7 @@ func (d *Manager) monitorSettings(ctx context.Context) {
 
 // checkSettings reads the effective settings and reverts the forbidden ones. It connects if *conn is nil or broken, such as after
 // a PostgreSQL restart.
-func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found postgres.Evidence, err error) {
+func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found postgres.EffectiveSettings, err error) {
 	ctx, cancel := context.WithTimeout(ctx, settingsCheckTimeout)
 	defer cancel()
 	if *conn != nil && (*conn).Ping(ctx) != nil {
@@ -123,17 +123,17 @@ func (d *Manager) checkSettings(ctx context.Context, conn **pgx.Conn) (found pos
 			return found, fmt.Errorf("connect to PostgreSQL: %w", err)
 		}
 	}
-	if found, err = postgres.Look(ctx, *conn, append(patroni.Safeguards(), readOnlySetting)); err != nil {
+	if found, err = postgres.ReadSettings(ctx, *conn, append(patroni.Safeguards(), readOnlySetting)); err != nil {
 		return found, err
 	}
-	return found, d.revertAlterSystem(ctx, *conn, found.System)
+	return found, d.revertAlterSystem(ctx, *conn, found.AlterSystem)
 }
 
 // revertAlterSystem resets ALTER SYSTEM changes to the settings that failover, replication and logins depend on.
 func (d *Manager) revertAlterSystem(ctx context.Context, c *pgx.Conn, system []postgres.Setting) error {
 	var reverted []postgres.Setting
 	for _, s := range system {
-		if !s.Written || !patroni.IsAutoReverted(s.Name) {
+		if !s.InAutoConf || !patroni.IsAutoReverted(s.Name) {
 			continue
 		}
 		if _, err := c.Exec(ctx, "ALTER SYSTEM RESET "+pgx.Identifier{s.Name}.Sanitize()); err != nil {
@@ -214,9 +214,9 @@ func resetSystemCommand(node, name string) string {
 func undoCommand(s postgres.Setting, system []postgres.Setting, node string, parameters []patroni.Parameter) string {
 	i := slices.IndexFunc(parameters, func(p patroni.Parameter) bool { return strings.EqualFold(p.Name, s.Name) })
 	switch {
-	case slices.ContainsFunc(system, func(o postgres.Setting) bool { return o.Name == s.Name && (o.Written || !o.Pending) }):
+	case slices.ContainsFunc(system, func(o postgres.Setting) bool { return o.Name == s.Name && (o.InAutoConf || !o.PendingRestart) }):
 		return resetSystemCommand(node, s.Name)
-	case s.Pending:
+	case s.PendingRestart:
 		return "pgha restart " + node
 	case i >= 0 && parameters[i].Origin == patroni.OriginCluster:
 		return "pgha config unset " + config.ParameterPrefix + s.Name
@@ -227,7 +227,7 @@ func undoCommand(s postgres.Setting, system []postgres.Setting, node string, par
 }
 
 // unsafeSettings returns the harmful settings in found. parameters are the values that pgha configures on the node. It is pure.
-func unsafeSettings(found postgres.Evidence, node string, async, primary bool, parameters []patroni.Parameter) []api.Danger {
+func unsafeSettings(found postgres.EffectiveSettings, node string, async, primary bool, parameters []patroni.Parameter) []api.Danger {
 	var out []api.Danger
 	for _, s := range found.Server {
 		harm, commits := patroni.DurabilityRisk(s.Name, s.Value, async)
@@ -235,11 +235,11 @@ func unsafeSettings(found postgres.Evidence, node string, async, primary bool, p
 			continue
 		}
 		d := api.Danger{Name: s.Name, Value: s.Value, Harm: harm, Commits: commits}
-		d.Command = undoCommand(s, found.System, node, parameters)
+		d.Command = undoCommand(s, found.AlterSystem, node, parameters)
 		out = append(out, d)
 	}
-	for _, s := range found.System {
-		if !s.Written || slices.ContainsFunc(out, func(d api.Danger) bool { return d.Name == s.Name }) {
+	for _, s := range found.AlterSystem {
+		if !s.InAutoConf || slices.ContainsFunc(out, func(d api.Danger) bool { return d.Name == s.Name }) {
 			continue
 		}
 		harm, _ := patroni.DurabilityRisk(s.Name, s.Value, async)
@@ -257,7 +257,7 @@ func unsafeSettings(found postgres.Evidence, node string, async, primary bool, p
 		return out // role and database settings are replicated; the primary reports them
 	}
 	var overrides []api.Danger
-	for _, s := range found.Own {
+	for _, s := range found.Scoped {
 		harm, commits := patroni.DurabilityRisk(s.Name, s.Value, async)
 		if harm == "" {
 			continue
@@ -278,10 +278,10 @@ func unsafeSubscriptions(subscriptions []postgres.Subscription) []api.Danger {
 	var out []api.Danger
 	for _, s := range subscriptions {
 		const name = "synchronous_commit"
-		if harm, _ := patroni.DurabilityRisk(name, s.Commit, false); harm == "" {
+		if harm, _ := patroni.DurabilityRisk(name, s.SynchronousCommit, false); harm == "" {
 			continue
 		}
-		out = append(out, api.Danger{Name: name, Value: s.Commit, Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,
+		out = append(out, api.Danger{Name: name, Value: s.SynchronousCommit, Whose: fmt.Sprintf("subscription %s in database %s", s.Name, s.Database), Commits: true,
 			Harm: "changes are confirmed to the publisher before a second node has them, and are missing after the loss of the primary",
 			Command: fmt.Sprintf("pgha psql -d %s -c %s", sqladmin.QuoteShell(s.Database),
 				sqladmin.QuoteShell("ALTER SUBSCRIPTION "+pgx.Identifier{s.Name}.Sanitize()+" SET (synchronous_commit = on)"))})

@@ -11,24 +11,24 @@ import (
 
 func TestUnsafeSettings(t *testing.T) {
 	const reset = `pgha psql --node n1 -c "ALTER SYSTEM RESET %" -c "SELECT pg_reload_conf()"`
-	server := func(name, value string) postgres.Evidence {
-		return postgres.Evidence{Server: []postgres.Setting{{Name: name, Value: value}}}
+	server := func(name, value string) postgres.EffectiveSettings {
+		return postgres.EffectiveSettings{Server: []postgres.Setting{{Name: name, Value: value}}}
 	}
-	system := func(name, value string) postgres.Evidence {
-		return postgres.Evidence{System: []postgres.Setting{{Name: name, Value: value, Written: true}}}
+	system := func(name, value string) postgres.EffectiveSettings {
+		return postgres.EffectiveSettings{AlterSystem: []postgres.Setting{{Name: name, Value: value, InAutoConf: true}}}
 	}
-	override := func(role, database, value string) postgres.Evidence {
-		return postgres.Evidence{Own: []postgres.OwnSetting{{Role: role, Database: database, Name: "synchronous_commit", Value: value}}}
+	override := func(role, database, value string) postgres.EffectiveSettings {
+		return postgres.EffectiveSettings{Scoped: []postgres.ScopedSetting{{Role: role, Database: database, Name: "synchronous_commit", Value: value}}}
 	}
-	subscription := func(commit string) postgres.Evidence {
-		return postgres.Evidence{Subscriptions: []postgres.Subscription{{Database: "A b", Name: "o'Neil", Commit: commit}}}
+	subscription := func(commit string) postgres.EffectiveSettings {
+		return postgres.EffectiveSettings{Subscriptions: []postgres.Subscription{{Database: "A b", Name: "o'Neil", SynchronousCommit: commit}}}
 	}
 	set := func(origin patroni.Origin) []patroni.Parameter {
 		return []patroni.Parameter{{Name: "ignore_checksum_failure", Value: "on", Origin: origin}, {Name: "log_directory", Value: "/a"}}
 	}
 	for _, tc := range []struct {
 		name       string
-		found      postgres.Evidence
+		found      postgres.EffectiveSettings
 		parameters []patroni.Parameter
 		async      bool
 		replica    bool
@@ -38,12 +38,12 @@ func TestUnsafeSettings(t *testing.T) {
 	}{
 		{name: "as it should be", found: server("fsync", "on")},
 		{name: "safe in its own way", found: server("synchronous_commit", "remote_apply")},
-		{name: "in force by ALTER SYSTEM", found: postgres.Evidence{Server: []postgres.Setting{{Name: "fsync", Value: "off"}}, System: []postgres.Setting{{Name: "fsync", Value: "off", Written: true}}},
+		{name: "in force by ALTER SYSTEM", found: postgres.EffectiveSettings{Server: []postgres.Setting{{Name: "fsync", Value: "off"}}, AlterSystem: []postgres.Setting{{Name: "fsync", Value: "off", InAutoConf: true}}},
 			short: "fsync=off", commits: true, command: strings.ReplaceAll(reset, "%", "fsync")},
-		{name: "reset and still in force", found: postgres.Evidence{Server: []postgres.Setting{{Name: "fsync", Value: "off"}}, System: []postgres.Setting{{Name: "fsync", Value: "off"}}},
+		{name: "reset and still in force", found: postgres.EffectiveSettings{Server: []postgres.Setting{{Name: "fsync", Value: "off"}}, AlterSystem: []postgres.Setting{{Name: "fsync", Value: "off"}}},
 			short: "fsync=off", commits: true, command: strings.ReplaceAll(reset, "%", "fsync")},
 		{name: "in a file that was changed by hand", found: server("fsync", "off"), short: "fsync=off", commits: true, command: "pgha reload n1"},
-		{name: "until the next restart", found: postgres.Evidence{Server: []postgres.Setting{{Name: "ignore_invalid_pages", Value: "on", Pending: true}}},
+		{name: "until the next restart", found: postgres.EffectiveSettings{Server: []postgres.Setting{{Name: "ignore_invalid_pages", Value: "on", PendingRestart: true}}},
 			short: "ignore_invalid_pages=on", command: "pgha restart n1"},
 		{name: "from the next restart on", found: system("ignore_invalid_pages", "on"), short: "ignore_invalid_pages=on", command: strings.ReplaceAll(reset, "%", "ignore_invalid_pages")},
 		{name: "the operator's", found: server("ignore_checksum_failure", "on"), parameters: set(patroni.OriginCluster),
@@ -89,9 +89,9 @@ func TestUnsafeSettings(t *testing.T) {
 
 // An application has given each of its roles the same setting.
 func TestManyOverridesAreSummarized(t *testing.T) {
-	found := postgres.Evidence{Own: []postgres.OwnSetting{{Role: "a", Name: "ignore_checksum_failure", Value: "on"}}}
+	found := postgres.EffectiveSettings{Scoped: []postgres.ScopedSetting{{Role: "a", Name: "ignore_checksum_failure", Value: "on"}}}
 	for i := range 5000 {
-		found.Own = append(found.Own, postgres.OwnSetting{Role: fmt.Sprintf("tenant%d", i), Name: "synchronous_commit", Value: "off"})
+		found.Scoped = append(found.Scoped, postgres.ScopedSetting{Role: fmt.Sprintf("tenant%d", i), Name: "synchronous_commit", Value: "off"})
 	}
 	got := unsafeSettings(found, "n1", false, true, nil)
 	if len(got) != maxListedOverrides+1 {

@@ -41,7 +41,7 @@ func (d *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]ti
 		return err
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	holders, err := postgres.RowHolders(ctx, conn)
+	holders, err := postgres.InactiveXminSlots(ctx, conn)
 	if err != nil {
 		return err
 	}
@@ -55,12 +55,12 @@ func (d *Manager) releaseStaleXmins(ctx context.Context, firstSeen map[string]ti
 		if now.Sub(firstSeen[h.Slot]) < xminReleaseDelay {
 			continue
 		}
-		cfg, err := postgres.AsSuperuser(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
+		cfg, err := postgres.SuperuserConfig(d.n.Paths.PostgresSocket(), d.n.Config.Ports.Postgres)
 		if err != nil {
 			return err
 		}
 		cfg.User = patroni.ReplicationUser
-		if err := postgres.ReleaseRows(ctx, &cfg.Config, h); err != nil {
+		if err := postgres.ClearSlotXmin(ctx, &cfg.Config, h); err != nil {
 			errs = append(errs, err)
 			continue
 		}

@@ -56,7 +56,7 @@ func (d *Manager) dropInvalidatedSlots(ctx context.Context, slots []postgres.Slo
 		return fmt.Errorf("drop slots that were given up: %w", err)
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	dropped, err := postgres.DropSpent(ctx, conn, names)
+	dropped, err := postgres.DropLostSlots(ctx, conn, names)
 	for _, m := range members {
 		if slices.Contains(dropped, patroni.SlotName(m.Name)) {
 			d.n.Event(api.EventRecovery, m.Name, api.ActorPgha, "it was away for more WAL than is kept for it; if it does not follow once it is back: pgha reinit %s", m.Name)

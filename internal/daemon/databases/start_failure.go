@@ -50,7 +50,7 @@ func lastFatal(lines []postgres.LogLine) (reason, pid string) {
 // parseStartFailure finds why PostgreSQL's last start failed. Early output is in Patroni's log; once the logging collector runs,
 // it is in the server log.
 func parseStartFailure(patroniLog, serverLog string) string {
-	lines := postgres.LogLines(patroniLog)
+	lines := postgres.ParseLogLines(patroniLog)
 	if len(lines) == 0 {
 		return ""
 	}
@@ -65,7 +65,7 @@ func parseStartFailure(patroniLog, serverLog string) string {
 		return reason
 	}
 	var since []postgres.LogLine
-	for _, l := range postgres.LogLines(serverLog) {
+	for _, l := range postgres.ParseLogLines(serverLog) {
 		if l.At >= lines[0].At {
 			since = append(since, l)
 		}
@@ -76,7 +76,7 @@ func parseStartFailure(patroniLog, serverLog string) string {
 
 // StartFailure returns PostgreSQL's message about its last failed start, with a remedy, or "" if the logs have none.
 func (d *Manager) StartFailure() string {
-	reason := parseStartFailure(postgres.LogTail(filepath.Join(d.n.Paths.Log, "patroni.log")), postgres.NewestLog(d.n.Paths.LogFiles().Postgres))
+	reason := parseStartFailure(postgres.LogTail(filepath.Join(d.n.Paths.Log, "patroni.log")), postgres.NewestLogTail(d.n.Paths.LogFiles().Postgres))
 	if reason == "" {
 		return ""
 	}

@@ -114,7 +114,7 @@ func decideSyncRecheck(c syncObservation) (bool, string) {
 		return false, ""
 	}
 	for _, name := range c.listed {
-		if !postgres.WaitsFor(c.standbyNames, name) {
+		if !postgres.WaitsForStandby(c.standbyNames, name) {
 			return true, fmt.Sprintf("commits do not wait for %s, which could take over without them", name)
 		}
 	}

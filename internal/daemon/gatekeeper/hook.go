@@ -71,7 +71,7 @@ func (g *Keeper) hasPendingAdmission() bool {
 	if err := fsx.ReadJSON(g.admissionFile(), &p); err != nil {
 		return !errors.Is(err, fs.ErrNotExist)
 	}
-	running, err := postgres.Runs(p.PID, p.Started)
+	running, err := postgres.IsRunning(p.PID, p.Started)
 	return err != nil || running
 }
 

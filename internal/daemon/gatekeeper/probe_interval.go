@@ -38,5 +38,5 @@ func (g *Keeper) NextProbeDelay(p postgres.Probe) time.Duration {
 // speedUpPolling switches the node to fast polling, starting with a PostgreSQL probe.
 func (g *Keeper) speedUpPolling() {
 	g.n.Pacer.MarkActive()
-	g.host.Watcher.Hurry()
+	g.host.Watcher.TriggerProbe()
 }

@@ -151,7 +151,7 @@ func (r *reactor) applyStandbyAction(ctx context.Context, name string, s *standb
 		s.failedPings = 0 // start over if this does not help
 		ended, err := r.watcher.TerminateWalSenders(ctx, name)
 		r.g.n.Log.Warn("a synchronous replica is lost", "standby", name, "why", reason, "connections_ended", ended, "err", err)
-		r.watcher.Now(ctx) // probe the state that Patroni will see
+		r.watcher.ProbeNow(ctx) // probe the state that Patroni will see
 	case standbyWake:
 		s.wokenAt = monotonic()
 		r.wakePatroni(ctx, reason, "standby", name)

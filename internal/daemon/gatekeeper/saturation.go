@@ -18,7 +18,7 @@ import (
 
 const (
 	// starvingLoad is the number of runnable PostgreSQL processes per CPU at which a new Patroni cannot start in time.
-	starvingLoad = 4 * postgres.Saturated
+	starvingLoad = 4 * postgres.SaturationThreshold
 	// overloadedTimeout bounds a connection and one statement on a saturated server.
 	overloadedTimeout = time.Minute
 )
@@ -44,7 +44,7 @@ const (
 // decideOverload keeps saturated CPUs from causing a failover, and from preventing one. Fencing does not depend on Patroni.
 func decideOverload(o loadObservation) overloadAction {
 	switch {
-	case o.runnable < postgres.Saturated:
+	case o.runnable < postgres.SaturationThreshold:
 		return overloadNone
 	case o.primaryLost:
 		return overloadTerminateReaders
@@ -75,7 +75,7 @@ func (g *Keeper) watchOverload(ctx context.Context) {
 		case overloadRenew, overloadHold:
 			renewPatroniLease(ctx, g.n)
 			problem = fmt.Errorf("PostgreSQL runs %d or more queries per CPU, and Patroni gets no CPU time: reduce the load or add CPUs",
-				postgres.Saturated)
+				postgres.SaturationThreshold)
 		case overloadTerminateReaders:
 			g.n.Log.Warn("ending queries that leave this replica no CPU time to take over", "err", g.terminateReaders(ctx))
 		}

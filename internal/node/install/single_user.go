@@ -88,7 +88,7 @@ FROM unnest(f) WITH ORDINALITY AS u (v, n)) FROM (%s) AS q (f)) TO STDOUT`, i, q
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	err := cmd.Run()
 	// postgres exits with status 0 even if statements fail.
-	if text := postgres.SingleComplaint(stderr.String()); text != "" {
+	if text := postgres.ParseSingleUserError(stderr.String()); text != "" {
 		return nil, fmt.Errorf("PostgreSQL says: %s", text)
 	}
 	if err != nil {
@@ -131,7 +131,7 @@ func (s singleUser) showParameter(ctx context.Context, name string, options ...s
 	var out, stderr bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &stderr
 	if err := cmd.Run(); err != nil {
-		if text := postgres.Complaint(stderr.String()); text != "" {
+		if text := postgres.ParseStartupError(stderr.String()); text != "" {
 			return "", fmt.Errorf("PostgreSQL says: %s", text)
 		}
 		return "", fmt.Errorf("ask PostgreSQL for %s: %w", name, err)

@@ -70,7 +70,7 @@ func persistentLoginError(err error) string {
 }
 
 func (ps *Manager) readCatalog(ctx context.Context, s *api.SettingsState, cfg patroni.Config) error {
-	login, err := postgres.AsSuperuser(ps.n.Paths.PostgresSocket(), ps.n.Config.Ports.Postgres)
+	login, err := postgres.SuperuserConfig(ps.n.Paths.PostgresSocket(), ps.n.Config.Ports.Postgres)
 	if err != nil {
 		return err
 	}

@@ -282,7 +282,7 @@ func (ps *Manager) showTrialParameter(ctx context.Context, dir, name string) (st
 		if ctx.Err() != nil {
 			return "", errors.New("PostgreSQL has not read its configuration in time: this host is overloaded, try again later")
 		}
-		if text := postgres.Complaint(stderr.String()); text != "" {
+		if text := postgres.ParseStartupError(stderr.String()); text != "" {
 			return "", errors.New(text)
 		}
 		return "", fmt.Errorf("try PostgreSQL's configuration: %w", err)

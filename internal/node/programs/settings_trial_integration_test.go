@@ -229,7 +229,7 @@ func TestTrialDirFollowsNoLink(t *testing.T) {
 		},
 		"a pipe":           func(_, file string) error { return syscall.Mkfifo(file, 0o600) },
 		"a directory":      func(_, file string) error { return os.Mkdir(file, 0o700) },
-		"a far larger one": func(_, file string) error { return os.WriteFile(file, make([]byte, postgres.DataFileLimit+1), 0o600) },
+		"a far larger one": func(_, file string) error { return os.WriteFile(file, make([]byte, postgres.MaxDataFileSize+1), 0o600) },
 	} {
 		for _, file := range []string{"PG_VERSION", "global/pg_control"} {
 			t.Run(name+" for "+file, func(t *testing.T) {

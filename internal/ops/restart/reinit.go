@@ -169,7 +169,7 @@ func watchCopy(ctx context.Context, n *node.Node, steps ops.Steps, from copySour
 			steps.Report("%s: %s", m.Name, state)
 		}
 		// The old slot may have been invalidated, which makes it useless to the copy.
-		if _, err := postgres.DropSpent(ctx, from.conn, []string{patroni.SlotName(m.Name)}); err != nil {
+		if _, err := postgres.DropLostSlots(ctx, from.conn, []string{patroni.SlotName(m.Name)}); err != nil {
 			n.Log.Debug("cannot look at the slot of a new copy", "node", m.Name, "err", err)
 		}
 		if done, total, err := queryCopyProgress(ctx, from.conn, m); err == nil && throttle.allow(time.Now(), done, total) {

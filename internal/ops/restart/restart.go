@@ -172,7 +172,7 @@ func hasPendingRestart(ctx context.Context, n *node.Node, name string) (bool, er
 
 // pendingParameters returns the parameters that wait for a restart on a node. A node that does not answer has none, and
 // can still be restarted.
-func pendingParameters(ctx context.Context, n *node.Node, name string) []postgres.Pending {
+func pendingParameters(ctx context.Context, n *node.Node, name string) []postgres.PendingSetting {
 	ctx, cancel := context.WithTimeout(ctx, pendingQueryTimeout)
 	defer cancel()
 	m, err := n.Member(name)
@@ -184,7 +184,7 @@ func pendingParameters(ctx context.Context, n *node.Node, name string) []postgre
 		return nil
 	}
 	defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-	waiting, err := postgres.AwaitingRestart(ctx, conn)
+	waiting, err := postgres.ReadPendingSettings(ctx, conn)
 	if err != nil {
 		return nil
 	}
@@ -192,7 +192,7 @@ func pendingParameters(ctx context.Context, n *node.Node, name string) []postgre
 }
 
 // classifyLimitChanges selects the parameters that must not be lower on a replica than on the primary, by the direction of their change.
-func classifyLimitChanges(waiting []postgres.Pending) (decreased, increased []string) {
+func classifyLimitChanges(waiting []postgres.PendingSetting) (decreased, increased []string) {
 	for _, p := range waiting {
 		now, err := strconv.Atoi(p.Value)
 		next, err2 := strconv.Atoi(p.Next)

@@ -254,7 +254,7 @@ func checkRefusal(t *testing.T, err error, wantErr string) {
 }
 
 func TestClassifyLimitChanges(t *testing.T) {
-	smaller, larger := classifyLimitChanges([]postgres.Pending{
+	smaller, larger := classifyLimitChanges([]postgres.PendingSetting{
 		{Name: "max_connections", Value: "100", Next: "60"}, {Name: "max_wal_senders", Value: "9", Next: "10"},
 		{Name: "shared_buffers", Value: "16384", Next: "128MB"}, {Name: "max_replication_slots", Value: "10", Next: "9"}, {Name: "max_worker_processes", Value: "8", Next: "8"},
 	})

@@ -114,7 +114,7 @@ func newFixture(t *testing.T) *fixture {
 	must(t, os.Chown(filepath.Join(data, "postgresql.auto.conf"), int(uid), int(gid)))
 	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(dir, "live.log"))
 	t.Cleanup(func() { s.run(t, "pg_ctl", "stop", "-D", data, "-s", "-m", "immediate") })
-	c, err := postgres.AsSuperuser(socket, scratchPort)
+	c, err := postgres.SuperuserConfig(socket, scratchPort)
 	must(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	s.live, err = pgx.ConnectConfig(t.Context(), c)

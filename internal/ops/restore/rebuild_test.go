@@ -23,7 +23,7 @@ func (s *fixture) startLive(t *testing.T) (conn *pgx.Conn, stop func()) {
 	t.Helper()
 	data := filepath.Join(s.dir, "live")
 	s.run(t, "pg_ctl", "start", "-D", data, "-s", "-w", "-t", "120", "-l", filepath.Join(s.dir, "again.log"))
-	c, err := postgres.AsSuperuser(filepath.Join(s.dir, "socket"), scratchPort)
+	c, err := postgres.SuperuserConfig(filepath.Join(s.dir, "socket"), scratchPort)
 	must(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	conn, err = pgx.ConnectConfig(t.Context(), c)
@@ -45,7 +45,7 @@ func TestInPlaceRestoreAndUndo(t *testing.T) {
 	execSQL(t, s.live, "CREATE TABLE orders (id int) TABLESPACE fast")
 
 	// Write the first heartbeat while another session creates its table.
-	c, err := postgres.AsSuperuser(filepath.Join(s.dir, "socket"), scratchPort)
+	c, err := postgres.SuperuserConfig(filepath.Join(s.dir, "socket"), scratchPort)
 	must(t, err)
 	c.RuntimeParams["synchronous_commit"] = "local" // there is no standby
 	other, err := pgx.ConnectConfig(ctx, c)

@@ -271,7 +271,7 @@ func (s *scratchServer) isReady(ctx context.Context) (bool, error) {
 }
 
 func (s *scratchServer) connect(ctx context.Context, database string) (*pgx.Conn, error) {
-	c, err := postgres.AsSuperuser(s.SocketDir(), scratchPort)
+	c, err := postgres.SuperuserConfig(s.SocketDir(), scratchPort)
 	if err != nil {
 		return nil, err
 	}

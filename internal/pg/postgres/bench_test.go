@@ -2,8 +2,7 @@ package postgres
 
 import "testing"
 
-// BenchmarkProveGone is the price of a proof without a pid file: two looks at
-// every process of the host.
+// BenchmarkProveGone measures the case without a PID file: two scans of all processes.
 func BenchmarkProveGone(b *testing.B) {
 	dir := b.TempDir()
 	for b.Loop() {

@@ -10,12 +10,11 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// DataFileLimit is more bytes than the version or the control file has.
-const DataFileLimit = 1 << 16
+// MaxDataFileSize is a limit in bytes that exceeds the size of the version and control files.
+const MaxDataFileSize = 1 << 16
 
-// ReadDataFile reads one of PostgreSQL's small files. The directory belongs to
-// PostgreSQL's user, who could put there a link to what root alone may read, or
-// something that is no file.
+// ReadDataFile safely reads one of PostgreSQL's small files. PostgreSQL's user owns the directory and could plant a special file,
+// or a symlink to a file that only root may read.
 func ReadDataFile(dir, name string) (data []byte, err error) {
 	root, err := fsx.OpenRoot(dir)
 	if err != nil {
@@ -31,8 +30,8 @@ func ReadDataFile(dir, name string) (data []byte, err error) {
 	switch {
 	case err != nil:
 		return nil, err
-	case !st.Mode().IsRegular() || st.Size() > DataFileLimit:
+	case !st.Mode().IsRegular() || st.Size() > MaxDataFileSize:
 		return nil, fmt.Errorf("%s in %s is none of PostgreSQL's files", name, dir)
 	}
-	return io.ReadAll(io.LimitReader(f, DataFileLimit))
+	return io.ReadAll(io.LimitReader(f, MaxDataFileSize))
 }

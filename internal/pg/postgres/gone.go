@@ -13,35 +13,33 @@ import (
 	"pgha/internal/base/pgdata"
 )
 
-// ProveGone reports whether no PostgreSQL is left of the data directory: the
-// postmaster in its pid file does not live, no process holds the segment of
-// shared memory that the file names, and no process that works in the directory
-// holds any. Without a pid file, and without a directory, the last alone counts;
-// a server whose directory was moved away cannot be told then. False is no proof
-// of the opposite. An error means that it could not be told.
+// ProveGone reports whether all PostgreSQL processes of dataDir have exited: the postmaster in the PID file is dead, no process
+// is attached to the shared memory segment named there, and no process running in the directory holds any segment. Without a PID
+// file or directory only the last check applies, which misses a server whose directory was moved. False does not prove that a
+// server is running. An error means that the result is unknown.
 func ProveGone(dataDir string) (bool, error) {
-	_, left, err := proveGone(dataDir)
-	return err == nil && left == "", err
+	_, remaining, err := proveGone(dataDir)
+	return err == nil && remaining == "", err
 }
 
-// proveGone is ProveGone, and returns the pid file that the proof is of, and
-// what is left; nothing is, when that is empty.
+// proveGone implements ProveGone. It returns the PID file that it checked and a description of the remaining processes, or "" if
+// none remain.
 func proveGone(dataDir string) (pgdata.PIDFile, string, error) {
 	file, err := readPIDFile(dataDir)
 	if err != nil {
 		return file, "", err
 	}
 	if file.PID != 0 {
-		is, err := isPostmaster(file, dataDir)
+		running, err := isPostmaster(file, dataDir)
 		if err != nil {
 			return file, "", err
 		}
-		if is {
+		if running {
 			return file, fmt.Sprintf("process %d of the pid file is a server", max(file.PID, -file.PID)), nil
 		}
 	}
 	if file.HasShm {
-		n, err := attached(file.ShmKey, file.ShmID)
+		n, err := shmAttachCount(file.ShmKey, file.ShmID)
 		if err != nil {
 			return file, "", err
 		}
@@ -49,12 +47,11 @@ func proveGone(dataDir string) (pgdata.PIDFile, string, error) {
 			return file, fmt.Sprintf("the postmaster has ended; processes left on its shared memory: %d", n), nil
 		}
 	}
-	// The segment is enough, unless somebody has removed the pid file, or the
-	// segment (its id stays with its holders alone then), or lives in another IPC
-	// namespace. Twice, because a postmaster may make a child that the first look
-	// misses, and end before it comes to it; a child makes none.
+	// Checking the segment is not enough if the PID file or the segment was removed (only attached processes then retain its ID),
+	// or across IPC namespaces. Scan twice: a postmaster may fork a child that the first scan misses, and exit before the scan
+	// reaches it. Children do not fork.
 	for range 2 {
-		pid, err := holder(dataDir)
+		pid, err := findServerProcess(dataDir)
 		if err != nil {
 			return file, "", err
 		}
@@ -63,9 +60,9 @@ func proveGone(dataDir string) (pgdata.PIDFile, string, error) {
 		}
 	}
 	// A server that starts writes its pid file before it touches anything.
-	again, err := readPIDFile(dataDir)
-	if err == nil && again != file {
-		return again, "a server is starting", nil
+	reread, err := readPIDFile(dataDir)
+	if err == nil && reread != file {
+		return reread, "a server is starting", nil
 	}
 	return file, "", err
 }
@@ -79,16 +76,16 @@ func readPIDFile(dataDir string) (pgdata.PIDFile, error) {
 	return file, err
 }
 
-// attached returns how many processes have the segment attached. A segment of
-// that id with another key is somebody else's, made after a boot.
-func attached(key int32, id int) (uint64, error) {
+// shmAttachCount returns the number of processes attached to the segment. A segment with this ID but another key is unrelated and
+// was created after a reboot.
+func shmAttachCount(key int32, id int) (uint64, error) {
 	var desc unix.SysvShmDesc
 	_, err := unix.SysvShmCtl(id, unix.IPC_STAT, &desc)
 	if errors.Is(err, unix.EINVAL) || errors.Is(err, unix.EIDRM) {
 		return 0, nil
 	}
 	if errors.Is(err, unix.EACCES) { // without CAP_IPC_OWNER
-		return attachedByTable(key, id)
+		return shmAttachCountFromProc(key, id)
 	}
 	if err != nil {
 		return 0, fmt.Errorf("look at shared memory %d: %w", id, err)
@@ -99,9 +96,8 @@ func attached(key int32, id int) (uint64, error) {
 	return desc.Nattch, nil
 }
 
-// attachedByTable is attached for those who may not look at the segment itself:
-// the kernel's list of all segments tells everybody.
-func attachedByTable(key int32, id int) (uint64, error) {
+// shmAttachCountFromProc is the fallback without permission to stat the segment. It uses the kernel's world-readable segment list.
+func shmAttachCountFromProc(key int32, id int) (uint64, error) {
 	table, err := os.ReadFile("/proc/sysvipc/shm")
 	if err != nil {
 		return 0, fmt.Errorf("look at shared memory %d: %w", id, err)
@@ -121,19 +117,18 @@ func attachedByTable(key int32, id int) (uint64, error) {
 	return 0, nil
 }
 
-// holder returns a process that works in dataDir and holds shared memory, or 0.
-func holder(dataDir string) (found int, err error) {
-	err = holders(dataDir, func(pid int) bool {
+// findServerProcess returns the PID of a process that runs in dataDir and holds shared memory, or 0.
+func findServerProcess(dataDir string) (found int, err error) {
+	err = forEachServerProcess(dataDir, func(pid int) bool {
 		found = pid
 		return false
 	})
 	return found, err
 }
 
-// holders calls f for each process that works in dataDir and holds shared
-// memory, until f returns false. A process that cannot be looked at is an error,
-// and does not keep it from the others.
-func holders(dataDir string, f func(pid int) bool) error {
+// forEachServerProcess calls f for each process that runs in dataDir and holds shared memory, until f returns false. A process
+// that cannot be inspected causes an error but does not stop the scan.
+func forEachServerProcess(dataDir string, f func(pid int) bool) error {
 	dir, err := pgdata.StatDir(dataDir)
 	if err != nil {
 		return err
@@ -152,8 +147,8 @@ func holders(dataDir string, f func(pid int) bool) error {
 		if err != nil {
 			continue
 		}
-		works, err := dir.IsCwdOf(pid)
-		if err != nil || !works {
+		inDir, err := dir.IsCwdOf(pid)
+		if err != nil || !inDir {
 			errs = append(errs, err)
 			continue
 		}

@@ -27,8 +27,8 @@ func checkGone(t *testing.T, dir string, want bool) {
 	}
 }
 
-// removeSegment removes a server's segment, if its pid file names one, as ipcrm
-// does: it loses its key at once, and is freed when the last process lets go.
+// removeSegment removes the segment named in the PID file, if any, like ipcrm: it loses its key immediately and is freed when the
+// last process detaches.
 func removeSegment(t *testing.T, dir string) {
 	t.Helper()
 	f, err := readPIDFile(dir)
@@ -37,14 +37,14 @@ func removeSegment(t *testing.T, dir string) {
 	}
 	var desc unix.SysvShmDesc
 	if _, err := unix.SysvShmCtl(f.ShmID, unix.IPC_STAT, &desc); err != nil || desc.Perm.Key != f.ShmKey {
-		return // it has gone, and the id may be another's
+		return // already removed; the ID may have been reused
 	}
 	_, err = unix.SysvShmCtl(f.ShmID, unix.IPC_RMID, nil)
 	must(t, err)
 }
 
-// startIn starts a process that works in dir until the test ends.
-func startIn(t *testing.T, dir string) int {
+// startProcessIn runs a process in dir until the test ends.
+func startProcessIn(t *testing.T, dir string) int {
 	t.Helper()
 	cmd := exec.Command("cat")
 	cmd.Dir = dir
@@ -63,12 +63,12 @@ func TestProveGoneWithoutServer(t *testing.T) {
 	s := emptyServer(t)
 	checkGone(t, s.data, true) // absent
 	w := New(s.config(t))
-	if p := w.Now(t.Context()); p.Kind != Gone || p.DiskTotal != 0 {
+	if p := w.ProbeNow(t.Context()); p.Kind != Gone || p.DiskTotal != 0 {
 		t.Errorf("absent data directory: %+v", p)
 	}
 	must(t, os.Mkdir(s.data, 0o700))
 	checkGone(t, s.data, true) // empty
-	if p := w.Now(t.Context()); p.Kind != Gone || p.DiskTotal == 0 {
+	if p := w.ProbeNow(t.Context()); p.Kind != Gone || p.DiskTotal == 0 {
 		t.Errorf("empty data directory: %+v", p)
 	}
 
@@ -76,12 +76,12 @@ func TestProveGoneWithoutServer(t *testing.T) {
 	if gone, err := ProveGone(s.data); gone || err == nil {
 		t.Errorf("an empty pid file: %v, %v, want an error", gone, err)
 	}
-	if p := w.Now(t.Context()); p.Kind != Unknown || !strings.Contains(p.Err, "postmaster.pid") {
+	if p := w.ProbeNow(t.Context()); p.Kind != Unknown || !strings.Contains(p.Err, "postmaster.pid") {
 		t.Errorf("an empty pid file: %+v", p)
 	}
 
-	// A pid that has gone to another process.
-	here, elsewhere := startIn(t, s.data), startIn(t, "/")
+	// Reused PIDs.
+	here, elsewhere := startProcessIn(t, s.data), startProcessIn(t, "/")
 	for _, c := range []struct {
 		name  string
 		pid   int
@@ -103,17 +103,17 @@ func TestProveGoneWithoutServer(t *testing.T) {
 			if c.gone {
 				want = Gone
 			}
-			// Nothing listens; and no long silence turns doubt into more.
-			ctx, cancel := context.WithTimeout(t.Context(), patience)
+			// There is no listener, and the lack of a response must not turn Unknown into another state.
+			ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 			defer cancel()
-			if p := w.Now(ctx); p.Kind != want {
+			if p := w.ProbeNow(ctx); p.Kind != want {
 				t.Errorf("%+v, want %s", p, want)
 			}
 		})
 	}
 }
 
-// TestProveGoneSegment: a segment counts if it is the one in the pid file.
+// A segment counts if the PID file names it.
 func TestProveGoneSegment(t *testing.T) {
 	dir := t.TempDir()
 	const key = 0x70676861
@@ -130,16 +130,16 @@ func TestProveGoneSegment(t *testing.T) {
 		must(t, os.WriteFile(filepath.Join(dir, "postmaster.pid"), []byte(text), 0o600))
 	}
 	write(key, id)
-	checkGone(t, dir, true) // nobody holds it
+	checkGone(t, dir, true) // no process is attached
 	mem, err := unix.SysvShmAttach(id, 0, 0)
 	must(t, err)
 	checkGone(t, dir, false)
-	write(key+1, id) // the id was used again after a boot
+	write(key+1, id) // the ID was reused after a reboot
 	checkGone(t, dir, true)
 	write(key, id)
 	checkGone(t, dir, false)
 
-	// Held by a process in the directory, which is what a server's are: this one.
+	// Like a server process, this process holds the segment and runs in the directory.
 	write(key+1, id)
 	t.Chdir(dir)
 	checkGone(t, dir, false)
@@ -160,9 +160,8 @@ func TestProveGoneSegment(t *testing.T) {
 	checkGone(t, dir, true)
 }
 
-// TestClockWasSet has a living server whose start time in the pid file and by
-// the kernel do not agree, as after the wall clock was set.
-func TestClockWasSet(t *testing.T) {
+// After a clock step, the PID file and the kernel disagree on a running server's start time.
+func TestServerDetectedAfterClockStep(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
 	pid := s.postmaster(t)
@@ -173,36 +172,36 @@ func TestClockWasSet(t *testing.T) {
 	lines[2] = fmt.Sprint(time.Now().Add(-time.Hour).Unix())
 	s.write(t, "postmaster.pid", strings.Join(lines, "\n"))
 	checkGone(t, s.data, false)
-	if p := New(s.config(t)).Now(t.Context()); p.Kind != Primary || p.PID != pid {
+	if p := New(s.config(t)).ProbeNow(t.Context()); p.Kind != Primary || p.PID != pid {
 		t.Errorf("after the clock was set: %+v", p)
 	}
 
-	// Without its pid file a server ends within a minute; until then it is there.
+	// Without its PID file, a server keeps running for up to a minute.
 	w := watch(t, s.config(t))
-	w.kind(t, Primary)
+	w.waitKind(t, Primary)
 	must(t, os.Rename(path, path+".away"))
 	checkGone(t, s.data, false)
-	if p := New(s.config(t)).Now(t.Context()); p.Kind != Unknown || !strings.Contains(p.Err, "holds shared memory") {
+	if p := New(s.config(t)).ProbeNow(t.Context()); p.Kind != Unknown || !strings.Contains(p.Err, "holds shared memory") {
 		t.Errorf("without a pid file, to a newcomer: %+v", p)
 	}
-	w.kind(t, Primary, Gone)
+	w.waitKind(t, Primary, Gone)
 	must(t, os.Rename(path+".away", path))
 }
 
-// TestKill ends a server that hears nothing.
+// TestKill kills a suspended server.
 func TestKill(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
-	ctx, cancel := context.WithTimeout(t.Context(), patience)
+	ctx, cancel := context.WithTimeout(t.Context(), testTimeout)
 	defer cancel()
-	bystander := startIn(t, s.data)
+	bystander := startProcessIn(t, s.data)
 	s.signal(t, unix.SIGSTOP, s.pids(t)...)
 	s.signal(t, unix.SIGCONT, bystander)
 	must(t, Kill(ctx, s.data))
 	checkGone(t, s.data, true)
-	s.signal(t, unix.SIGCONT, s.pids(t)...) // the logger, which ends by itself
+	s.signal(t, unix.SIGCONT, s.pids(t)...) // the logger, which exits on its own
 	waitFor(t, "all but the bystander to end", func() bool { return slices.Equal(s.pids(t), []int{bystander}) })
-	must(t, Kill(ctx, s.data)) // nothing is left to end
+	must(t, Kill(ctx, s.data)) // no process is left
 
 	removeSegment(t, s.data)
 	s.write(t, "postmaster.pid", "")

@@ -11,9 +11,9 @@ func TestReadHealthNamesBlockers(t *testing.T) {
 	standby := primary.standby(t, "n2")
 	standby.ctl(t, "start")
 	conn, _ := standby.session(t)
-	await := func(what string, want func(Health) bool) {
+	await := func(desc string, want func(Health) bool) {
 		t.Helper()
-		waitFor(t, what, func() bool {
+		waitFor(t, desc, func() bool {
 			h, err := ReadHealth(t.Context(), conn)
 			must(t, err)
 			return want(h)

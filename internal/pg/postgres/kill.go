@@ -11,15 +11,13 @@ import (
 	"pgha/internal/base/pgdata"
 )
 
-// Kill ends the server of dataDir with SIGKILL to each of its processes, and
-// returns when ProveGone says that none is left. It is for a server that hangs:
-// one that was stopped hears of nothing else. What was committed is recovered at
-// the next start. It fails when ctx ends first.
+// Kill sends SIGKILL to every process of the server in dataDir and waits until ProveGone succeeds or ctx is done. It is meant for
+// a hung server: a suspended process reacts to no other termination signal. Committed data is recovered at the next start.
 func Kill(ctx context.Context, dataDir string) error {
 	for {
 		var errs []error
-		err := holders(dataDir, func(pid int) bool {
-			errs = append(errs, killHolder(pid, dataDir))
+		err := forEachServerProcess(dataDir, func(pid int) bool {
+			errs = append(errs, killServerProcess(pid, dataDir))
 			return true
 		})
 		gone := false
@@ -37,8 +35,8 @@ func Kill(ctx context.Context, dataDir string) error {
 	}
 }
 
-// killHolder kills a process, unless its pid has gone to another.
-func killHolder(pid int, dataDir string) error {
+// killServerProcess kills a process unless its PID has been reused.
+func killServerProcess(pid int, dataDir string) error {
 	fd, err := unix.PidfdOpen(pid, 0)
 	if errors.Is(err, unix.ESRCH) {
 		return nil
@@ -51,7 +49,7 @@ func killHolder(pid int, dataDir string) error {
 	if err != nil {
 		return err
 	}
-	if works, err := dir.IsCwdOf(pid); err != nil || !works {
+	if inDir, err := dir.IsCwdOf(pid); err != nil || !inDir {
 		return err
 	}
 	if err := unix.PidfdSendSignal(fd, unix.SIGKILL, nil, 0); err != nil && !errors.Is(err, unix.ESRCH) {

@@ -7,8 +7,8 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// Pending is a parameter whose new value waits for a restart.
-type Pending struct {
+// PendingSetting is a parameter whose new value needs a restart.
+type PendingSetting struct {
 	Name, Value, Next string
 }
 
@@ -19,13 +19,13 @@ SELECT lower(s.name), s.setting, f.setting
  WHERE s.pending_restart AND f.setting IS NOT NULL
  ORDER BY 1`
 
-// AwaitingRestart asks for all of them. Only a superuser sees what the files have.
-func AwaitingRestart(ctx context.Context, conn *pgx.Conn) ([]Pending, error) {
+// ReadPendingSettings returns all settings that need a restart. Only a superuser can read the values in the files.
+func ReadPendingSettings(ctx context.Context, conn *pgx.Conn) ([]PendingSetting, error) {
 	rows, err := conn.Query(ctx, pendingSQL)
 	if err != nil {
 		return nil, fmt.Errorf("ask PostgreSQL what waits for a restart: %w", err)
 	}
-	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[Pending])
+	out, err := pgx.CollectRows(rows, pgx.RowToStructByPos[PendingSetting])
 	if err != nil {
 		return nil, fmt.Errorf("ask PostgreSQL what waits for a restart: %w", err)
 	}

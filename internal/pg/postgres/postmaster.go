@@ -15,34 +15,32 @@ import (
 	"pgha/internal/base/procstat"
 )
 
-// startSlack is how far the start time in the pid file and the kernel's may lie
-// apart. Patroni allows the same.
-const startSlack = 3 * time.Second
+// maxStartTimeSkew is the allowed difference between the start times in the PID file and in the kernel. Patroni allows the same.
+const maxStartTimeSkew = 3 * time.Second
 
-// postmaster is a server's first process, held by its pidfd.
+// postmaster is a server's main process, tracked by a pidfd.
 type postmaster struct {
 	pid     int
 	started uint64 // clock ticks since boot
 	pidfd   *os.File
-	// life ends when the process does, or when it is let go.
-	life    context.Context
-	end     context.CancelFunc
-	watched chan struct{} // closed when nobody watches any more
+	// ctx is cancelled when the process exits or is released.
+	ctx       context.Context
+	cancel    context.CancelFunc
+	watchDone chan struct{} // closed when the watch goroutine exits
 
-	// How long it has left us without an answer, on the kept connection and on
-	// new ones.
-	kept, fresh silence
-	// The same of the disk of its WAL, which had so much when it was asked last.
-	disk    silence
-	flushed uint64
+	// Time without a response on the persistent connection and on new connections.
+	queryStall, connectStall stallTimer
+	// Time without WAL flush progress, and the flush LSN at the last probe.
+	diskStall stallTimer
+	flushed   uint64
 
-	saturated   bool // see noteSaturation
+	saturated   bool // see updateSaturation
 	loadChecked time.Duration
 }
 
-// holdPostmaster takes hold of the process in file and watches it. It returns
-// nil without an error when there is none, or when its pid has gone to another.
-func holdPostmaster(file pgdata.PIDFile, dataDir string) (*postmaster, error) {
+// watchPostmaster opens a pidfd for the process in file and watches for its exit. It returns nil, nil if the process does not
+// exist or its PID has been reused.
+func watchPostmaster(file pgdata.PIDFile, dataDir string) (*postmaster, error) {
 	fd, err := procstat.OpenPidfd(file.PID)
 	if errors.Is(err, unix.ESRCH) {
 		return nil, nil
@@ -50,15 +48,15 @@ func holdPostmaster(file pgdata.PIDFile, dataDir string) (*postmaster, error) {
 	if err != nil {
 		return nil, err
 	}
-	pm := &postmaster{pid: file.PID, pidfd: os.NewFile(uintptr(fd), "pidfd:"+strconv.Itoa(file.PID)), watched: make(chan struct{})}
-	is, err := isPostmaster(file, dataDir)
-	if err == nil && is {
+	pm := &postmaster{pid: file.PID, pidfd: os.NewFile(uintptr(fd), "pidfd:"+strconv.Itoa(file.PID)), watchDone: make(chan struct{})}
+	matches, err := isPostmaster(file, dataDir)
+	if err == nil && matches {
 		var st procstat.Stat
 		st, err = procstat.Read(pm.pid)
 		pm.started = st.Started
 	}
-	// What was read is of the process that we hold if that has not ended since.
-	if err != nil || !is || !pm.alive() {
+	// The data read from /proc describes the pidfd's process only if that is still alive.
+	if err != nil || !matches || !pm.alive() {
 		return nil, errors.Join(err, pm.pidfd.Close())
 	}
 	rc, err := pm.pidfd.SyscallConn()
@@ -68,46 +66,45 @@ func holdPostmaster(file pgdata.PIDFile, dataDir string) (*postmaster, error) {
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("watch process %d: %w", pm.pid, err), pm.pidfd.Close())
 	}
-	pm.life, pm.end = context.WithCancel(context.Background())
+	pm.ctx, pm.cancel = context.WithCancel(context.Background())
 	go func() {
-		defer close(pm.watched)
-		defer pm.end()
+		defer close(pm.watchDone)
+		defer pm.cancel()
 		// The runtime's poller wakes us; closing the pidfd ends the wait too.
-		_ = rc.Read(func(fd uintptr) bool { return ended(int(fd)) })
+		_ = rc.Read(func(fd uintptr) bool { return hasExited(int(fd)) })
 	}()
 	return pm, nil
 }
 
-// diskPatience is for how long the disk of the WAL may take nothing. A path to storage that fails
-// over takes half a minute, and the replica's disk may be behind the same one.
-const diskPatience = 45 * time.Second
+// diskStallTimeout is how long the WAL disk may make no progress. A storage path failover takes half a minute, and the replica's
+// disk may use the same path.
+const diskStallTimeout = 45 * time.Second
 
-// noteDisk takes an answer of a primary. A disk that is only slow has more of the WAL from
-// time to time.
-func (pm *postmaster) noteDisk(p Probe, now, most time.Duration) {
-	pm.disk.note(p.At, now, p.DiskWaiting == 0 || p.FlushLSN != pm.flushed, most)
+// recordDiskProgress updates diskStall from a primary's probe. A merely slow disk still advances the flush LSN occasionally.
+func (pm *postmaster) recordDiskProgress(p Probe, now, maxStep time.Duration) {
+	pm.diskStall.record(p.At, now, p.DiskWaiting == 0 || p.FlushLSN != pm.flushed, maxStep)
 	pm.flushed = p.FlushLSN
 }
 
-// alive reports whether the process lives, by asking the kernel.
+// alive reports whether the process is running, according to the kernel.
 func (pm *postmaster) alive() bool {
 	rc, err := pm.pidfd.SyscallConn()
 	if err != nil {
 		return false
 	}
-	gone := true
-	err = rc.Control(func(fd uintptr) { gone = ended(int(fd)) })
-	return err == nil && !gone
+	exited := true
+	err = rc.Control(func(fd uintptr) { exited = hasExited(int(fd)) })
+	return err == nil && !exited
 }
 
-// release lets go of the process without touching it.
+// release stops watching the process without affecting it.
 func (pm *postmaster) release() {
 	_ = pm.pidfd.Close()
-	<-pm.watched
+	<-pm.watchDone
 }
 
-// ended reports whether the process behind a pidfd has ended.
-func ended(fd int) bool {
+// hasExited reports whether the process of a pidfd has exited.
+func hasExited(fd int) bool {
 	fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 	for {
 		n, err := unix.Poll(fds, 0)
@@ -117,14 +114,12 @@ func ended(fd int) bool {
 	}
 }
 
-// isPostmaster reports whether the process in file lives and is the server of
-// dataDir. A pid may have gone to another process, even to one that works in
-// the same directory: what tells them apart is the start time, or if the wall
-// clock has been set since, that a server holds shared memory.
+// isPostmaster reports whether the process in file is the running server of dataDir. The PID may have been reused, even by a
+// process in the same directory. The server is recognised by its start time or, after a clock step, by its shared memory.
 func isPostmaster(file pgdata.PIDFile, dataDir string) (bool, error) {
 	pid := max(file.PID, -file.PID)
-	works, err := pgdata.HasCwd(pid, dataDir)
-	if err != nil || !works {
+	inDir, err := pgdata.HasCwd(pid, dataDir)
+	if err != nil || !inDir {
 		return false, err
 	}
 	st, err := procstat.Read(pid)
@@ -134,14 +129,13 @@ func isPostmaster(file pgdata.PIDFile, dataDir string) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	if file.Start == 0 || st.StartedAt().Sub(time.Unix(file.Start, 0)).Abs() <= startSlack {
+	if file.Start == 0 || st.StartedAt().Sub(time.Unix(file.Start, 0)).Abs() <= maxStartTimeSkew {
 		return true, nil
 	}
 	return holdsSharedMemory(pid)
 }
 
-// holdsSharedMemory reports whether a process has a System V segment attached,
-// as every process of a server has that can touch the database.
+// holdsSharedMemory reports whether a process has a System V segment attached. Every server process that can access the database does.
 func holdsSharedMemory(pid int) (bool, error) {
 	var maps []byte
 	err := procstat.Inspect(pid, func() (err error) { maps, err = os.ReadFile(fmt.Sprintf("/proc/%d/maps", pid)); return err })
@@ -154,9 +148,8 @@ func holdsSharedMemory(pid int) (bool, error) {
 	return bytes.Contains(maps, []byte(" /SYSV")), nil
 }
 
-// Runs reports whether the postmaster of a Probe, by its PID and Started, is
-// still there.
-func Runs(pid int, started uint64) (bool, error) {
+// IsRunning reports whether the postmaster identified by a Probe's PID and Started still exists.
+func IsRunning(pid int, started uint64) (bool, error) {
 	st, err := procstat.Read(pid)
 	if pgdata.IsProcessGone(err) {
 		return false, nil

@@ -21,9 +21,9 @@ SELECT count(*) FILTER (WHERE state = 'active' AND NOT own), count(*) FILTER (WH
        coalesce(extract(epoch FROM max(clock_timestamp() - xact_start) FILTER (WHERE NOT own)), 0)::float8,
        current_setting('max_connections')::int4,
        (SELECT max(greatest(age(datfrozenxid), mxid_age(datminmxid))) FROM pg_database)::int8
-  FROM (SELECT *, application_name = '` + ownName + `' AS own FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend') a`
+  FROM (SELECT *, application_name = '` + appName + `' AS own FROM pg_stat_get_activity(NULL) WHERE backend_type = 'client backend') a`
 
-	// In the row without a name are the objects that all databases share.
+	// The row without a database name covers shared objects.
 	countersSQL = `
 SELECT coalesce(sum(xact_commit) FILTER (WHERE datname <> 'postgres' OR alone), 0)::int8, sum(xact_rollback)::int8, sum(deadlocks)::int8,
        sum(blks_read)::int8, sum(blks_hit)::int8, sum(temp_bytes)::int8, coalesce(sum(checksum_failures), 0)::int8
@@ -32,8 +32,8 @@ SELECT coalesce(sum(xact_commit) FILTER (WHERE datname <> 'postgres' OR alone), 
 	archiverSQL = `
 SELECT archived_count, failed_count, coalesce(last_failed_time > coalesce(last_archived_time, '-infinity'), false) FROM pg_stat_archiver`
 
-	// A standby's copy of a logical slot may begin in WAL that the standby never had,
-	// and PostgreSQL calls it whole: the name of its first file tells.
+	// A standby's copy of a logical slot may start in WAL that the standby never had, yet PostgreSQL reports it as intact.
+	// Comparing with the oldest WAL file name detects this.
 	slotsSQL = `
 SELECT slot_name::text, active, greatest(coalesce(pg_wal_lsn_diff(w.lsn, restart_lsn), 0), 0)::int8,
        coalesce(database, '')::text, coalesce(plugin, '')::text, temporary,
@@ -51,7 +51,7 @@ SELECT slot_name::text, active, greatest(coalesce(pg_wal_lsn_diff(w.lsn, restart
 SELECT datname::text, coalesce(pg_database_size(oid), 0) AS size FROM pg_database WHERE datallowconn ORDER BY size DESC, datname LIMIT $1`
 )
 
-// checkpointsSQL asks the view that has them: another one from PostgreSQL 17 on.
+// checkpointsSQL returns the query for the checkpoint counters, which moved to another view in PostgreSQL 17.
 func checkpointsSQL(major int) string {
 	if major >= 17 {
 		return `SELECT num_timed, num_requested FROM pg_stat_checkpointer`
@@ -59,25 +59,25 @@ func checkpointsSQL(major int) string {
 	return `SELECT checkpoints_timed, checkpoints_req FROM pg_stat_bgwriter`
 }
 
-// ReaderConfig is what a Reader needs to know.
+// ReaderConfig configures a Reader.
 type ReaderConfig struct {
-	SocketDir string // with PostgreSQL's unix socket
-	Port      uint16 // which names the socket
+	SocketDir string // contains PostgreSQL's unix socket
+	Port      uint16 // part of the socket's name
 	User      string // a member of pg_monitor
-	// Timeout bounds a question for Stats, the connecting included; 2 s when 0.
+	// Timeout bounds one Stats call, including connecting; 2 s when 0.
 	Timeout time.Duration
 }
 
 // Reader reads the statistics of one PostgreSQL. It keeps one connection. Its
 // methods may be called from any goroutine.
 type Reader struct {
-	to      endpoint
-	asking  singleflight.Group
-	life    context.Context
-	endLife context.CancelFunc
+	target   endpoint
+	inFlight singleflight.Group
+	ctx      context.Context
+	cancel   context.CancelFunc
 
-	turn sync.Mutex // held by who asks
-	conn *pgx.Conn  // nil before the first question, and after a failed one
+	mu   sync.Mutex // held during a query
+	conn *pgx.Conn  // nil before the first query and after a failure
 }
 
 // NewReader returns a Reader. It does not connect yet.
@@ -85,27 +85,27 @@ func NewReader(cfg ReaderConfig) *Reader {
 	if cfg.Timeout <= 0 {
 		cfg.Timeout = 2 * time.Second
 	}
-	r := &Reader{to: endpoint{cfg.SocketDir, cfg.Port, cfg.User, cfg.Timeout}}
-	r.life, r.endLife = context.WithCancel(context.Background())
+	r := &Reader{target: endpoint{cfg.SocketDir, cfg.Port, cfg.User, cfg.Timeout}}
+	r.ctx, r.cancel = context.WithCancel(context.Background())
 	return r
 }
 
-// Close ends a question that is out, and the connection. Later questions fail.
+// Close cancels any query in flight and closes the connection. Later Stats calls fail.
 func (r *Reader) Close() {
-	r.endLife()
-	r.turn.Lock()
-	defer r.turn.Unlock()
-	r.drop()
+	r.cancel()
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	r.dropConn()
 }
 
-// Stats asks PostgreSQL now. Who asks while a question is out shares its answer.
-// It fails after the Timeout, or when ctx ends, if there is no answer.
+// Stats queries the current statistics. Concurrent callers share one result. It fails if there is no response within Timeout or
+// before ctx is done.
 func (r *Reader) Stats(ctx context.Context) (Stats, error) {
-	answer := r.asking.DoChan("", func() (any, error) { return r.stats() })
+	result := r.inFlight.DoChan("", func() (any, error) { return r.stats() })
 	select {
 	case <-ctx.Done():
 		return Stats{}, fmt.Errorf("read PostgreSQL's statistics: %w", ctx.Err())
-	case a := <-answer:
+	case a := <-result:
 		if a.Err != nil {
 			return Stats{}, fmt.Errorf("read PostgreSQL's statistics: %w", a.Err)
 		}
@@ -115,14 +115,14 @@ func (r *Reader) Stats(ctx context.Context) (Stats, error) {
 }
 
 func (r *Reader) stats() (Stats, error) {
-	r.turn.Lock()
-	defer r.turn.Unlock()
-	ctx, cancel := context.WithTimeout(r.life, r.to.timeout)
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	ctx, cancel := context.WithTimeout(r.ctx, r.target.timeout)
 	defer cancel()
 	for {
 		reused := r.conn != nil
 		if !reused {
-			conn, err := dial(ctx, r.to, anybody)
+			conn, err := dial(ctx, r.target, acceptAnyListener)
 			if err != nil {
 				return Stats{}, err
 			}
@@ -133,23 +133,23 @@ func (r *Reader) stats() (Stats, error) {
 			return s, nil
 		}
 		broken := r.conn.IsClosed()
-		r.drop()
-		// The server may have been started anew since the last question.
+		r.dropConn()
+		// Retry on a stale connection: the server may have restarted since the last query.
 		if !broken || !reused || ctx.Err() != nil {
 			return Stats{}, err
 		}
 	}
 }
 
-func (r *Reader) drop() {
+func (r *Reader) dropConn() {
 	if r.conn != nil {
-		discard(r.conn)
+		forceClose(r.conn)
 		r.conn = nil
 	}
 }
 
-// anybody may listen: only PostgreSQL's user can make the socket.
-func anybody(net.Conn) error { return nil }
+// acceptAnyListener is safe because only PostgreSQL's user can create the socket.
+func acceptAnyListener(net.Conn) error { return nil }
 
 func readStats(ctx context.Context, conn *pgx.Conn) (Stats, error) {
 	s := Stats{At: time.Now()}
@@ -166,7 +166,7 @@ func readStats(ctx context.Context, conn *pgx.Conn) (Stats, error) {
 	if err != nil {
 		return s, fmt.Errorf("databases: %w", err)
 	}
-	if err := conn.QueryRow(ctx, checkpointsSQL(majorOf(conn))).Scan(&s.CheckpointsTimed, &s.CheckpointsRequested); err != nil {
+	if err := conn.QueryRow(ctx, checkpointsSQL(serverMajor(conn))).Scan(&s.CheckpointsTimed, &s.CheckpointsRequested); err != nil {
 		return s, fmt.Errorf("checkpoints: %w", err)
 	}
 	if err := conn.QueryRow(ctx, archiverSQL).Scan(&s.Archived, &s.ArchiveFails, &s.ArchiveFailing); err != nil {
@@ -182,36 +182,34 @@ func readStats(ctx context.Context, conn *pgx.Conn) (Stats, error) {
 	return s, nil
 }
 
-// majorOf is the server's major version, as it has said when it was connected to:
-// "15.14 (Debian 15.14-0+deb12u1)", or "18beta1".
-func majorOf(conn *pgx.Conn) int {
+// serverMajor returns the major version from the server_version reported at login, such as "15.14 (Debian 15.14-0+deb12u1)" or "18beta1".
+func serverMajor(conn *pgx.Conn) int {
 	text := conn.PgConn().ParameterStatus("server_version")
 	end := strings.IndexFunc(text, func(r rune) bool { return r < '0' || r > '9' })
 	if end < 0 {
 		end = len(text)
 	}
-	major, _ := strconv.Atoi(text[:end]) // 0 asks as of old
+	major, _ := strconv.Atoi(text[:end]) // 0 selects the queries for old versions
 	return major
 }
 
-// Sizes asks for the size of the WAL and of the largest databases, at most most, on
-// a connection of its own. It may take as long as timeout, and costs the server a
-// look at every file: ask seldom.
-func (r *Reader) Sizes(ctx context.Context, most int, timeout time.Duration) (Sizes, error) {
+// Sizes returns the size of the WAL and of up to limit of the largest databases, using a separate connection. It may take as long
+// as timeout and makes the server stat every file, so call it rarely.
+func (r *Reader) Sizes(ctx context.Context, limit int, timeout time.Duration) (Sizes, error) {
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	to := r.to
-	to.timeout = timeout
-	conn, err := dial(ctx, to, anybody)
+	target := r.target
+	target.timeout = timeout
+	conn, err := dial(ctx, target, acceptAnyListener)
 	if err != nil {
 		return Sizes{}, fmt.Errorf("read PostgreSQL's sizes: %w", err)
 	}
-	defer discard(conn)
+	defer forceClose(conn)
 	s := Sizes{At: time.Now()}
 	if err := conn.QueryRow(ctx, walSizeSQL).Scan(&s.WAL); err != nil {
 		return Sizes{}, fmt.Errorf("read the size of PostgreSQL's WAL: %w", err)
 	}
-	rows, err := conn.Query(ctx, databaseSizesSQL, most)
+	rows, err := conn.Query(ctx, databaseSizesSQL, limit)
 	if err == nil {
 		s.Databases, err = pgx.CollectRows(rows, pgx.RowToStructByPos[DatabaseSize])
 	}

@@ -11,13 +11,13 @@ import (
 	"time"
 )
 
-// monitored lets root in as a role that may only read statistics.
-func (s *server) monitored(t *testing.T) *Reader {
+// startWithReader starts the server and returns a Reader that logs in as a statistics-only role.
+func (s *server) startWithReader(t *testing.T) *Reader {
 	t.Helper()
 	s.write(t, "pg_hba.conf", "local all postgres peer map=test\nlocal replication postgres peer map=test\nlocal postgres monitor peer map=test\n")
 	s.write(t, "pg_ident.conf", "test postgres postgres\ntest root postgres\ntest root monitor\n")
 	s.ctl(t, "start")
-	return s.reader(t, patience)
+	return s.reader(t, testTimeout)
 }
 
 func (s *server) reader(t *testing.T, timeout time.Duration) *Reader {
@@ -27,7 +27,7 @@ func (s *server) reader(t *testing.T, timeout time.Duration) *Reader {
 	return r
 }
 
-func stats(t *testing.T, r *Reader) Stats {
+func mustStats(t *testing.T, r *Reader) Stats {
 	t.Helper()
 	s, err := r.Stats(t.Context())
 	must(t, err)
@@ -36,7 +36,7 @@ func stats(t *testing.T, r *Reader) Stats {
 
 func TestStats(t *testing.T) {
 	s := newServer(t, "max_connections = 23", "archive_mode = on", "archive_command = 'false'")
-	r := s.monitored(t)
+	r := s.startWithReader(t)
 	if _, err := r.Stats(t.Context()); err == nil {
 		t.Fatal("no error although the role does not exist")
 	}
@@ -53,9 +53,9 @@ func TestStats(t *testing.T) {
 		waits <- err
 	}()
 	var got Stats
-	// The server may still end the sessions of what was executed before.
+	// The sessions of earlier statements may still be exiting.
 	waitFor(t, "a session that waits for a lock, one idle and one idle in a transaction", func() bool {
-		got = stats(t, r)
+		got = mustStats(t, r)
 		return got.LocksWaiting == 1 && got.Connections == Connections{Active: 1, Idle: 1, IdleInTransaction: 1}
 	})
 	if got.ConnectionsMax != 23 || got.OldestTransaction <= 0 || got.WraparoundAge <= 0 {
@@ -71,16 +71,16 @@ func TestStats(t *testing.T) {
 
 	// Commits of an application count, and pgha's own do not.
 	s.exec(t, "CREATE DATABASE app")
-	before := stats(t, r)
+	before := mustStats(t, r)
 	s.exec(t, "SELECT pg_switch_wal()")
 	s.exec(t, "CHECKPOINT")
 	s.run(t, "psql", "-h", s.dir, "-p", strconv.Itoa(testPort), "-d", "app", "-Xqc", "CREATE TABLE t AS SELECT generate_series(1, 1000)")
 	waitFor(t, "commits, checkpoints and a failed archiving to be counted", func() bool {
-		now := stats(t, r)
+		now := mustStats(t, r)
 		return now.Commits > before.Commits && now.CheckpointsRequested > before.CheckpointsRequested && now.ArchiveFails > 0 && now.ArchiveFailing && now.Archived == 0
 	})
 
-	sizes, err := r.Sizes(t.Context(), 1, patience)
+	sizes, err := r.Sizes(t.Context(), 1, testTimeout)
 	must(t, err)
 	if sizes.WAL < 16<<20 || len(sizes.Databases) != 1 || sizes.Databases[0].Bytes < 1<<20 {
 		t.Errorf("sizes are %+v", sizes)
@@ -89,7 +89,7 @@ func TestStats(t *testing.T) {
 
 func TestStatsOfStandby(t *testing.T) {
 	s := newServer(t, "wal_level = logical")
-	s.monitored(t)
+	s.startWithReader(t)
 	s.exec(t, "CREATE ROLE monitor LOGIN IN ROLE pg_monitor")
 	const slot = "pg_replslot/cdc/state"
 	s.exec(t, "SELECT pg_create_logical_replication_slot('cdc', 'test_decoding')")
@@ -106,7 +106,7 @@ func TestStatsOfStandby(t *testing.T) {
 	must(t, os.Chown(dir, int(b.cred.Uid), int(b.cred.Gid)))
 	b.write(t, slot, string(early))
 	b.ctl(t, "start")
-	r := b.reader(t, patience)
+	r := b.reader(t, testTimeout)
 	var got Stats
 	waitFor(t, "the role to arrive", func() (ok bool) {
 		got, err = r.Stats(t.Context())
@@ -116,7 +116,7 @@ func TestStatsOfStandby(t *testing.T) {
 		t.Errorf("a copy of a slot that begins before the standby's own WAL is %+v", got.Slots)
 	}
 
-	// Its reader catches up, and the copy is made anew.
+	// The consumer catches up, and the slot is copied again.
 	s.exec(t, "SELECT pg_replication_slot_advance('cdc', pg_current_wal_lsn())")
 	s.exec(t, "CHECKPOINT")
 	late, err := os.ReadFile(filepath.Join(s.data, slot))

@@ -7,28 +7,28 @@ import (
 )
 
 const (
-	// Saturated is the number of runnable PostgreSQL processes per CPU from which a late answer means overload, not a hang.
-	// A failover would only move that load to the other node.
-	Saturated = 10
-	// saturatedPatience multiplies the timeout of a probe. A probe that gives up needs a new backend, which costs far more CPU time.
-	saturatedPatience = 10
-	saturationRecheck = time.Second
+	// SaturationThreshold is the number of runnable PostgreSQL processes per CPU from which a late response means overload, not a
+	// hang. A failover would only move that load to the other node.
+	SaturationThreshold = 10
+	// saturatedTimeoutFactor multiplies the probe timeout. A probe that times out needs a new backend, which costs far more CPU time.
+	saturatedTimeoutFactor  = 10
+	saturationCheckInterval = time.Second
 )
 
-// noteSaturation excuses unanswered questions while queries saturate the CPUs. It reads /proc only while answers are late.
-func (pm *postmaster) noteSaturation(now time.Duration) {
-	late := pm.kept.count > 0 || pm.fresh.count > 0
-	if (late || pm.saturated) && now-pm.loadChecked >= saturationRecheck {
-		pm.saturated, pm.loadChecked = procstat.RunnablePerCPU(pm.pid) >= Saturated, now
+// updateSaturation resets the stall timers while queries saturate the CPUs. It starts reading /proc only when responses are late.
+func (pm *postmaster) updateSaturation(now time.Duration) {
+	late := pm.queryStall.count > 0 || pm.connectStall.count > 0
+	if (late || pm.saturated) && now-pm.loadChecked >= saturationCheckInterval {
+		pm.saturated, pm.loadChecked = procstat.RunnablePerCPU(pm.pid) >= SaturationThreshold, now
 	}
 	if pm.saturated {
-		pm.kept, pm.fresh = silence{}, silence{}
+		pm.queryStall, pm.connectStall = stallTimer{}, stallTimer{}
 	}
 }
 
 func (pm *postmaster) timeout(usual time.Duration) time.Duration {
 	if pm.saturated {
-		return saturatedPatience * usual
+		return saturatedTimeoutFactor * usual
 	}
 	return usual
 }

@@ -20,15 +20,15 @@ func TestSaturatedServerIsNotHung(t *testing.T) {
 	s := newServer(t, "max_connections = 40")
 	s.ctl(t, "start")
 	cfg := s.config(t)
-	cfg.Timeout, cfg.HungAfter = time.Second, time.Second
+	cfg.Timeout, cfg.HangTimeout = time.Second, time.Second
 	w := watch(t, cfg)
-	postmaster := w.kind(t, Primary).PID
+	postmaster := w.waitKind(t, Primary).PID
 	var oneCPU unix.CPUSet
 	for cpu := 0; unix.SchedSetaffinity(postmaster, &oneCPU) != nil && cpu < 1024; cpu++ { // the first that this process may use
 		oneCPU.Set(cpu)
 	}
 	var busy []int
-	for range Saturated + 2 {
+	for range SaturationThreshold + 2 {
 		conn, pid := s.session(t)
 		// Leave the CPU to other tests. A kernel without autogroups lacks the file.
 		must(t, unix.Setpriority(unix.PRIO_PROCESS, pid, 19))
@@ -39,9 +39,9 @@ func TestSaturatedServerIsNotHung(t *testing.T) {
 	}
 	waitFor(t, "the queries to run", func() bool { return procstat.RunnablePerCPU(postmaster) >= len(busy) })
 	s.signal(t, syscall.SIGSTOP, postmaster)
-	stopped := w.kind(t, Primary).At
-	w.until(t, "several unanswered connections", func(p Probe) bool { return p.At > stopped+8*time.Second }, Hung)
+	stopped := w.waitKind(t, Primary).At
+	w.waitUntil(t, "several unanswered connections", func(p Probe) bool { return p.At > stopped+8*time.Second }, Hung)
 	s.signal(t, syscall.SIGTERM, busy...)
-	w.kind(t, Hung)
+	w.waitKind(t, Hung)
 	s.signal(t, syscall.SIGCONT, postmaster)
 }

@@ -24,13 +24,13 @@ var ErrSequenceBroken = errors.New("nextval fails until the sequence is repaired
 // At the end of recovery it copies the fork's file to the main fork (ResetUnloggedRelations). Without a restartpoint
 // in between, the copy is a page of zeros, and every command that reads the sequence fails, including ALTER SEQUENCE.
 type SequenceRepair struct {
-	server  Surveyor
+	server  DependencyScanner
 	checked map[string]bool // by database
 }
 
 // NewSequenceRepair returns a SequenceRepair for a server that has left recovery. cfg.User must be a superuser.
 func NewSequenceRepair(cfg ReaderConfig) *SequenceRepair {
-	return &SequenceRepair{Surveyor{to: endpoint{cfg.SocketDir, cfg.Port, cfg.User, sequenceTimeout}}, map[string]bool{}}
+	return &SequenceRepair{DependencyScanner{target: endpoint{cfg.SocketDir, cfg.Port, cfg.User, sequenceTimeout}}, map[string]bool{}}
 }
 
 // Run restarts each broken sequence at its START value, and returns their names. It never changes a working sequence.
@@ -83,23 +83,23 @@ FROM pg_sequence JOIN pg_class c ON c.oid = seqrelid JOIN pg_namespace n ON n.oi
 	if err != nil {
 		return nil, fmt.Errorf("list the unlogged sequences of database %s: %w", database, err)
 	}
-	var unread, broken error
+	var readErr, repairErr error
 	for _, s := range sequences {
 		name := database + "." + s.Name
 		_, err := conn.Exec(ctx, "SELECT pg_sequence_last_value($1::oid)", s.OID)
 		if !isZeroedSequence(err) {
 			if err != nil {
-				unread = fmt.Errorf("read sequence %s: %w", name, err)
+				readErr = fmt.Errorf("read sequence %s: %w", name, err)
 			}
 			continue
 		}
 		if err := pgx.BeginFunc(ctx, conn, func(tx pgx.Tx) error { return s.replaceFile(ctx, tx) }); err != nil {
-			broken = fmt.Errorf("repair sequence %s: %w; %w", name, err, ErrSequenceBroken)
+			repairErr = fmt.Errorf("repair sequence %s: %w; %w", name, err, ErrSequenceBroken)
 			continue
 		}
 		repaired = append(repaired, name)
 	}
-	return repaired, errors.Join(broken, unread)
+	return repaired, errors.Join(repairErr, readErr)
 }
 
 // isZeroedSequence recognizes the error for a page of zeros. PostgreSQL does not translate this message.

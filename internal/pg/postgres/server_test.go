@@ -23,12 +23,11 @@ import (
 	"pgha/internal/base/pgdata"
 )
 
-// patience is for what a busy machine takes long over; nothing is expected to
-// need it.
-const patience = 2 * time.Minute
+// testTimeout allows for a very busy machine; no test is expected to reach it.
+const testTimeout = 2 * time.Minute
 
-// fresh is a new database as an archive, which takes a tenth of initdb's time to unpack.
-var fresh struct {
+// initdbCache is an archive of a new data directory. Unpacking takes a tenth of initdb's time.
+var initdbCache struct {
 	sync.Mutex
 	tar []byte
 }
@@ -36,21 +35,21 @@ var fresh struct {
 // initdb makes the server's data directory.
 func (s *server) initdb(t *testing.T) {
 	t.Helper()
-	fresh.Lock()
-	defer fresh.Unlock()
-	if fresh.tar != nil {
+	initdbCache.Lock()
+	defer initdbCache.Unlock()
+	if initdbCache.tar != nil {
 		unpack := exec.Command("tar", "-C", s.dir, "-xpf", "-")
-		unpack.Stdin = bytes.NewReader(fresh.tar)
+		unpack.Stdin = bytes.NewReader(initdbCache.tar)
 		must(t, unpack.Run())
 		return
 	}
 	s.run(t, "initdb", "-D", s.data, "--no-sync", "-U", "postgres")
 	packed, err := exec.Command("tar", "-C", s.dir, "-Scf", "-", filepath.Base(s.data)).Output()
 	must(t, err)
-	fresh.tar = packed
+	initdbCache.tar = packed
 }
 
-// server is a real PostgreSQL in a directory of its own, on a unix socket alone.
+// server is a real PostgreSQL in its own directory, listening only on a unix socket.
 type server struct {
 	dir, data string
 	bin       string
@@ -59,8 +58,7 @@ type server struct {
 
 const testPort = 5442 // names the socket; nothing listens on it
 
-// emptyServer returns a server without a data directory. What it starts is
-// killed in the end, stopped or not.
+// emptyServer returns a server without a data directory. Cleanup kills all its processes, even if suspended.
 func emptyServer(t *testing.T) *server {
 	t.Helper()
 	bins, err := filepath.Glob("/usr/lib/postgresql/*/bin/postgres")
@@ -74,7 +72,7 @@ func emptyServer(t *testing.T) *server {
 	must(t, err)
 	gid, err := strconv.ParseUint(u.Gid, 10, 32)
 	must(t, err)
-	// Not t.TempDir: the server's user must reach it, and a socket's path is short.
+	// Not t.TempDir: the server's user needs access, and socket paths must be short.
 	dir, err := os.MkdirTemp("", "pghapg")
 	must(t, err)
 	must(t, os.Chown(dir, int(uid), int(gid)))
@@ -88,7 +86,7 @@ func emptyServer(t *testing.T) *server {
 		}
 		waitFor(t, "the server to end", func() bool {
 			pids := s.pids(t)
-			s.signal(t, syscall.SIGKILL, pids...) // ends a stopped process too
+			s.signal(t, syscall.SIGKILL, pids...) // also kills suspended processes
 			return len(pids) == 0
 		})
 		removeSegment(t, s.data)
@@ -130,7 +128,7 @@ func (s *server) run(t *testing.T, name string, args ...string) {
 	}
 }
 
-// ctl runs pg_ctl; what it starts must not inherit our pipes.
+// ctl runs pg_ctl. The started server must not inherit the test's pipes.
 func (s *server) ctl(t *testing.T, verb string, args ...string) {
 	t.Helper()
 	args = append([]string{verb, "-D", s.data, "-s", "-t", "120"}, args...)
@@ -166,7 +164,7 @@ func (s *server) printLogs(t *testing.T) {
 	}
 }
 
-// pids returns every process that works in the data directory.
+// pids returns every process that runs in the data directory.
 func (s *server) pids(t *testing.T) []int {
 	t.Helper()
 	entries, err := os.ReadDir("/proc")
@@ -174,7 +172,7 @@ func (s *server) pids(t *testing.T) []int {
 	var pids []int
 	for _, e := range entries {
 		if pid, err := strconv.Atoi(e.Name()); err == nil {
-			if works, err := pgdata.HasCwd(pid, s.data); err == nil && works {
+			if inDir, err := pgdata.HasCwd(pid, s.data); err == nil && inDir {
 				pids = append(pids, pid)
 			}
 		}
@@ -208,7 +206,7 @@ func (s *server) session(t *testing.T) (*pgx.Conn, int) {
 	t.Helper()
 	conn, err := s.dial(t.Context())
 	must(t, err)
-	t.Cleanup(func() { discard(conn) })
+	t.Cleanup(func() { forceClose(conn) })
 	return conn, int(conn.PgConn().PID())
 }
 
@@ -216,31 +214,31 @@ func (s *server) exec(t *testing.T, sql string) {
 	t.Helper()
 	conn, err := s.dial(t.Context())
 	must(t, err)
-	defer discard(conn)
+	defer forceClose(conn)
 	_, err = conn.Exec(t.Context(), sql)
 	must(t, err)
 }
 
-// config is patient: only a server that is really silent is Hung by it.
+// config has long timeouts, so that a merely slow server is never Hung.
 func (s *server) config(t *testing.T) Config {
 	return Config{
-		DataDir: s.data, SocketDir: s.dir, Port: testPort, Every: 20 * time.Millisecond, Timeout: 20 * time.Second, HungAfter: time.Hour,
+		DataDir: s.data, SocketDir: s.dir, Port: testPort, Interval: 20 * time.Millisecond, Timeout: 20 * time.Second, HangTimeout: time.Hour,
 		Log: slog.New(slog.NewTextHandler(t.Output(), nil)),
 	}
 }
 
-// watching is a watcher that runs, with a subscription.
-type watching struct {
+// testWatcher is a running Watcher with a subscription.
+type testWatcher struct {
 	*Watcher
 	ch  <-chan Probe
 	now func() time.Duration
 }
 
 // watch runs a watcher until the test ends.
-func watch(t *testing.T, cfg Config) *watching {
+func watch(t *testing.T, cfg Config) *testWatcher {
 	t.Helper()
 	w := New(cfg)
-	w.tryNewEvery = 100 * time.Millisecond
+	w.connectCheckInterval = 100 * time.Millisecond
 	ctx, cancel := context.WithCancel(context.Background())
 	done := make(chan error, 1)
 	go func() { done <- w.Run(ctx) }()
@@ -252,44 +250,43 @@ func watch(t *testing.T, cfg Config) *watching {
 			t.Errorf("Run: %v", err)
 		}
 	})
-	return &watching{Watcher: w, ch: ch, now: w.cfg.Now}
+	return &testWatcher{Watcher: w, ch: ch, now: w.cfg.Now}
 }
 
-// until reads probes until one is as wanted, and fails if one comes before that
-// may not.
-func (w *watching) until(t *testing.T, what string, want func(Probe) bool, never ...Kind) Probe {
+// waitUntil returns the first probe that satisfies want. It fails on an earlier probe of a forbidden kind.
+func (w *testWatcher) waitUntil(t *testing.T, desc string, want func(Probe) bool, forbidden ...Kind) Probe {
 	t.Helper()
-	deadline := time.After(patience)
+	deadline := time.After(testTimeout)
 	for {
 		select {
 		case p := <-w.ch:
 			if want(p) {
 				return p
 			}
-			for _, k := range never {
+			for _, k := range forbidden {
 				if p.Kind == k {
-					t.Fatalf("%s while waiting for %s: %+v", k, what, p)
+					t.Fatalf("%s while waiting for %s: %+v", k, desc, p)
 				}
 			}
 		case <-deadline:
-			t.Fatalf("gave up waiting for %s; last seen %+v", what, w.Latest())
+			t.Fatalf("gave up waiting for %s; last seen %+v", desc, w.Latest())
 		}
 	}
 }
 
-// kind is until for a kind, in a probe that was begun after the call.
-func (w *watching) kind(t *testing.T, k Kind, never ...Kind) Probe {
+// waitKind waits for a probe of kind k that started after the call.
+func (w *testWatcher) waitKind(t *testing.T, k Kind, forbidden ...Kind) Probe {
 	t.Helper()
 	from := w.now()
-	return w.until(t, string(k), func(p Probe) bool { return p.Kind == k && p.At >= from }, never...)
+	return w.waitUntil(t, string(k), func(p Probe) bool { return p.Kind == k && p.At >= from }, forbidden...)
 }
 
 // waitFor polls until cond holds.
-func waitFor(t *testing.T, what string, cond func() bool) {
+func waitFor(t *testing.T, desc string, cond func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !cond(); time.Sleep(5 * time.Millisecond) {
+	for deadline := time.Now().Add(testTimeout); !cond(); time.Sleep(5 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting for %s", what)
+			t.Fatalf("gave up waiting for %s", desc)
 		}
 	}
 }

@@ -23,7 +23,7 @@ func TestSessionsIgnoreApplicationDefaults(t *testing.T) {
 	} {
 		s.exec(t, "ALTER DATABASE app SET "+setting)
 	}
-	cfg, err := AsSuperuser(s.dir, testPort)
+	cfg, err := SuperuserConfig(s.dir, testPort)
 	must(t, err)
 	cfg.Database = "app"
 	conn, err := pgx.ConnectConfig(t.Context(), cfg)
@@ -31,7 +31,7 @@ func TestSessionsIgnoreApplicationDefaults(t *testing.T) {
 	defer func() { _ = conn.Close(context.Background()) }()
 	// Both use the application's values for one statement only.
 	must(t, pgsession.ExecInDialect(t.Context(), conn, "CREATE TABLE formatted AS SELECT date '2001-02-03'::text AS day"))
-	_, err = Look(t.Context(), conn, []string{"synchronous_commit"})
+	_, err = ReadSettings(t.Context(), conn, []string{"synchronous_commit"})
 	must(t, err)
 	for expression, want := range map[string]string{
 		"current_user FROM pg_sleep(0.01)":      "postgres",
@@ -58,5 +58,5 @@ func TestStandbyAnswersWithSerializableDefault(t *testing.T) {
 	s.ctl(t, "start")
 	standby := s.standby(t, "s2")
 	standby.ctl(t, "start")
-	watch(t, standby.config(t)).kind(t, Recovery)
+	watch(t, standby.config(t)).waitKind(t, Recovery)
 }

@@ -5,17 +5,16 @@ import (
 	"strings"
 )
 
-// SingleComplaint finds the errors in what a PostgreSQL in single-user mode wrote;
-// "" is none.
-func SingleComplaint(text string) string {
+// ParseSingleUserError extracts the errors from the output of PostgreSQL in single-user mode, or returns "".
+func ParseSingleUserError(text string) string {
 	if !strings.Contains(text, "ERROR:") && !strings.Contains(text, "FATAL:") && !strings.Contains(text, "PANIC:") {
 		return ""
 	}
 	if strings.Contains(text, "contains errors") {
-		return Complaint(text) // the lines before say which
+		return ParseStartupError(text) // the preceding lines have the details
 	}
 	var lines []string
-	about := false
+	inError := false
 	for line := range strings.Lines(text) {
 		m := logRE.FindStringSubmatch(line)
 		switch {
@@ -23,21 +22,21 @@ func SingleComplaint(text string) string {
 			continue
 		case m[1] == "HINT" || m[1] == "DETAIL":
 		default:
-			about = m[1] != "LOG"
+			inError = m[1] != "LOG"
 		}
-		if about {
+		if inError {
 			lines = append(lines, line)
 		}
 	}
-	return Complaint(strings.Join(lines, ""))
+	return ParseStartupError(strings.Join(lines, ""))
 }
 
 var logRE = regexp.MustCompile(`(LOG|FATAL|ERROR|HINT|DETAIL|PANIC):\s+(.*)`)
 
-// Complaint finds in what PostgreSQL wrote why it did not start.
-func Complaint(text string) string {
+// ParseStartupError extracts the reason for a failed start from PostgreSQL's output.
+func ParseStartupError(text string) string {
 	var logged, fatal []string
-	last, about := "", &fatal // about takes a detail or a hint
+	last, current := "", &fatal // current receives DETAIL and HINT lines
 	for line := range strings.Lines(text) {
 		line = strings.TrimSpace(line)
 		m := logRE.FindStringSubmatch(line)
@@ -50,15 +49,15 @@ func Complaint(text string) string {
 			if !strings.Contains(m[2], "skipping missing configuration file") {
 				logged = append(logged, m[2])
 			}
-			about = &logged
-		case (m[1] == "HINT" || m[1] == "DETAIL") && len(*about) > 0:
-			(*about)[len(*about)-1] += ": " + strings.TrimSuffix(m[2], ".")
+			current = &logged
+		case (m[1] == "HINT" || m[1] == "DETAIL") && len(*current) > 0:
+			(*current)[len(*current)-1] += ": " + strings.TrimSuffix(m[2], ".")
 		default:
 			fatal = append(fatal, strings.TrimSuffix(m[2], "."))
-			about = &fatal
+			current = &fatal
 		}
 	}
-	if len(logged) > 0 { // that the file has errors says less than which
+	if len(logged) > 0 { // more specific than the FATAL "contains errors"
 		return strings.Join(logged, "; ")
 	}
 	if len(fatal) > 0 {

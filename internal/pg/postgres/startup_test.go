@@ -2,7 +2,7 @@ package postgres
 
 import "testing"
 
-func TestComplaintOf(t *testing.T) {
+func TestParseStartupError(t *testing.T) {
 	for _, c := range []struct{ name, text, want string }{
 		{"a wrong value", "2026-11-23 15:21:19.478 GMT [15892] FATAL:  invalid value for parameter \"work_mem\": \"64XB\"\n2026-11-23 15:21:19.478 GMT [15892] HINT:  Valid units for this parameter are \"B\", \"kB\".\n",
 			`invalid value for parameter "work_mem": "64XB": Valid units for this parameter are "B", "kB"`},
@@ -14,7 +14,7 @@ func TestComplaintOf(t *testing.T) {
 			"postgres: superuser_reserved_connections (5) must be less than max_connections (4)"},
 		{"nothing", "", ""},
 	} {
-		if got := Complaint(c.text); got != c.want {
+		if got := ParseStartupError(c.text); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

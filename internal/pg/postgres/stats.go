@@ -2,36 +2,31 @@ package postgres
 
 import "time"
 
-// Stats is what the local PostgreSQL counts. What it is, and how far it has come,
-// stands in a [Probe]. Counters begin anew when its statistics are reset, which a
-// crash does too.
+// Stats holds the local PostgreSQL's statistics; its role and WAL position are in a [Probe]. Counters restart after a statistics
+// reset or a crash.
 type Stats struct {
-	At time.Time // before it was asked
+	At time.Time // taken before the query
 
-	// Connections are the clients' sessions, by what they do. pgha's own count as
-	// idle.
+	// Connections counts client sessions by state. pgha's own count as idle.
 	Connections    Connections
 	ConnectionsMax int // the setting max_connections
 	// LocksWaiting is how many of them wait for a lock.
 	LocksWaiting int
-	// OldestTransaction is for how long the oldest transaction of a client has been
-	// open; 0 when there is none.
+	// OldestTransaction is the age of the oldest open client transaction, or 0.
 	OldestTransaction time.Duration
-	// WraparoundAge is the age of the oldest unfrozen transaction id, in the worst
-	// database. Near 2^31 PostgreSQL stops to take writes.
+	// WraparoundAge is the age of the oldest unfrozen transaction ID in any database. Near 2^31, PostgreSQL stops accepting writes.
 	WraparoundAge int64
 
-	// Commits leaves out the database postgres, in which pgha and Patroni ask many
-	// times a second, unless that is the only one.
+	// Commits excludes the postgres database, which pgha and Patroni query many times a second, unless it is the only database.
 	Commits                uint64
 	Rollbacks, Deadlocks   uint64
-	BlocksRead, BlocksHit  uint64 // not found, and found, in shared buffers
+	BlocksRead, BlocksHit  uint64 // shared buffer misses and hits
 	TempBytes              uint64 // written to temporary files
 	ChecksumFailures       uint64 // 0 also without checksums
 	CheckpointsTimed       uint64
-	CheckpointsRequested   uint64 // by WAL that grew too fast, or by somebody
+	CheckpointsRequested   uint64 // by WAL growth or an explicit request
 	Archived, ArchiveFails uint64 // WAL files
-	// ArchiveFailing: the last try to archive a WAL file has failed.
+	// ArchiveFailing is set if the last attempt to archive a WAL file failed.
 	ArchiveFailing bool
 
 	Slots []Slot // by name
@@ -43,23 +38,23 @@ type Connections struct{ Active, Idle, IdleInTransaction, Other int }
 // Slot is a replication slot.
 type Slot struct {
 	Name   string
-	Active bool // somebody streams from it
+	Active bool // a consumer is connected
 	// Retained is how much WAL it keeps from being recycled, in bytes.
 	Retained uint64
-	// Database and Plugin are a logical slot's; both are empty of a physical one.
+	// Database and Plugin are empty for a physical slot.
 	Database, Plugin string
-	Temporary        bool // it ends with the session that made it
-	// Lost: WAL that its reader needs is gone, or has never been on this standby. It
-	// cannot be read from, there unless its reader catches up on the primary.
+	Temporary        bool // dropped when its session ends
+	// Lost is set if WAL that the consumer needs was removed or was never on this standby. The slot is unusable; on a standby,
+	// only until the consumer catches up on the primary.
 	Lost bool
 }
 
-// Logical says whether the slot is for changes of rows, not for WAL as it is.
+// Logical reports whether the slot is logical rather than physical.
 func (s Slot) Logical() bool { return s.Plugin != "" }
 
-// Sizes is what takes PostgreSQL longer to tell: it looks at every file.
+// Sizes holds disk usage, which is slow to query because PostgreSQL stats every file.
 type Sizes struct {
-	At        time.Time // before it was asked
+	At        time.Time // taken before the query
 	WAL       uint64    // of the files in pg_wal, in bytes
 	Databases []DatabaseSize
 }

@@ -8,9 +8,9 @@ import (
 	"pgha/internal/base/pgsession"
 )
 
-// AsSuperuser is how root connects to this host's PostgreSQL: through the unix socket
-// in a directory that nobody else can enter.
-func AsSuperuser(socketDir string, port uint16) (*pgx.ConnConfig, error) {
+// SuperuserConfig returns the configuration with which root connects to the local PostgreSQL, through the unix socket in a
+// private directory.
+func SuperuserConfig(socketDir string, port uint16) (*pgx.ConnConfig, error) {
 	c, err := pgx.ParseConfig("")
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)

@@ -13,124 +13,121 @@ import (
 )
 
 const (
-	// tryNewEvery is how often it is tried whether new connections are served, once one
-	// was not. Each costs PostgreSQL a process; while all are, trialsSaved in between are
-	// left out.
-	tryNewEvery = 2 * time.Second
-	trialsSaved = 4
-	// lastPoll is how often it is looked whether the last process of a server
-	// without postmaster has gone, unless the look costs much.
-	lastPoll = 5 * time.Millisecond
-	// mostPause is the longest pause after a look that took long.
-	mostPause = 100 * time.Millisecond
-	// reproveEvery is how long a proof of Gone holds while the pid file stays as it
-	// was in the proof: a server that starts writes it first.
-	reproveEvery = time.Second
+	// connectCheckInterval is the interval for testing new connections after a failure. Each check costs PostgreSQL a process, so
+	// maxSkippedConnectChecks are skipped after each success.
+	connectCheckInterval    = 2 * time.Second
+	maxSkippedConnectChecks = 4
+	// exitPollInterval is the interval for checking whether the last process of a dead postmaster has exited. Slow checks are throttled.
+	exitPollInterval = 5 * time.Millisecond
+	// maxThrottleDelay caps the delay imposed after a slow probe.
+	maxThrottleDelay = 100 * time.Millisecond
+	// goneProofTTL is how long a proof of Gone stays valid while the PID file is unchanged. A starting server writes that file first.
+	goneProofTTL = time.Second
 )
 
-// ErrRunning says that Run runs already.
+// ErrRunning means that Run is already running.
 var ErrRunning = errors.New("already running")
 
-// ErrNoServer says that there is no PostgreSQL to ask.
+// ErrNoServer means that PostgreSQL is not running.
 var ErrNoServer = errors.New("PostgreSQL is not running")
 
 // Watcher watches one PostgreSQL. Its methods may be called from any goroutine.
 type Watcher struct {
-	cfg         Config
-	tryNewEvery time.Duration
+	cfg                  Config
+	connectCheckInterval time.Duration
 
-	hurry      chan struct{} // has the next probe made at once
-	turn       chan struct{} // held by who asks; guards what follows
+	trigger    chan struct{} // requests an immediate probe
+	sem        chan struct{} // held during a query; guards the fields below
 	running    bool
 	pm         *postmaster
 	conn       *pgx.Conn // to a child of pm
-	proof      proof
+	proof      goneProof
 	streamedAt time.Duration
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	latest Probe
 	subs   map[chan Probe]struct{}
 }
 
-// proof is one of Gone.
-type proof struct {
+// goneProof is a cached result of proveGone.
+type goneProof struct {
 	valid bool
 	at    time.Duration
 	file  pgdata.PIDFile
 }
 
-// New returns a watcher. It does nothing before Run or Now is called.
+// New returns a Watcher. It is idle until Run or ProbeNow is called.
 func New(cfg Config) *Watcher {
 	cfg = cfg.withDefaults()
 	return &Watcher{
-		cfg:         cfg,
-		tryNewEvery: tryNewEvery,
-		hurry:       make(chan struct{}, 1),
-		turn:        make(chan struct{}, 1),
-		latest:      Probe{At: cfg.Now(), Kind: Unknown, Err: "not asked yet"},
-		subs:        map[chan Probe]struct{}{},
+		cfg:                  cfg,
+		connectCheckInterval: connectCheckInterval,
+		trigger:              make(chan struct{}, 1),
+		sem:                  make(chan struct{}, 1),
+		latest:               Probe{At: cfg.Now(), Kind: Unknown, Err: "not asked yet"},
+		subs:                 map[chan Probe]struct{}{},
 	}
 }
 
-// Run probes until ctx ends, and returns nil then. It fails with ErrRunning.
+// Run probes until ctx is done and then returns nil. A concurrent call fails with ErrRunning.
 func (w *Watcher) Run(ctx context.Context) error {
-	if err := w.take(ctx); err != nil {
+	if err := w.lock(ctx); err != nil {
 		return nil
 	}
 	if w.running {
-		w.give()
+		w.unlock()
 		return fmt.Errorf("watch PostgreSQL: %w", ErrRunning)
 	}
 	w.running = true
-	w.give()
+	w.unlock()
 
 	var wg sync.WaitGroup
-	wg.Go(func() { w.tryNew(ctx) })
+	wg.Go(func() { w.connectCheckLoop(ctx) })
 	w.loop(ctx)
 	wg.Wait()
 
-	w.turn <- struct{}{}
+	w.sem <- struct{}{}
 	w.running = false
-	w.give()
+	w.unlock()
 	return nil
 }
 
 func (w *Watcher) loop(ctx context.Context) {
 	t := time.NewTimer(0)
 	defer t.Stop()
-	var ended <-chan struct{} // of the postmaster that was seen last
+	var exited <-chan struct{} // closed when the last seen postmaster exits
 	for {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
-		case <-ended:
-		case <-w.hurry:
+		case <-exited:
+		case <-w.trigger:
 		}
-		if w.take(ctx) != nil {
+		if w.lock(ctx) != nil {
 			return
 		}
 		from := w.cfg.Now()
 		p := w.probe(ctx)
-		took := w.cfg.Now() - from
-		ended = nil
+		elapsed := w.cfg.Now() - from
+		exited = nil
 		if w.pm != nil {
-			ended = w.pm.life.Done()
+			exited = w.pm.ctx.Done()
 		}
 		dying := w.pm == nil && p.Kind == Unknown
-		w.give()
-		next := w.cfg.Pause(p)
+		w.unlock()
+		next := w.cfg.NextDelay(p)
 		if dying {
-			next = min(next, lastPoll)
+			next = min(next, exitPollInterval)
 		}
-		t.Reset(max(next, min(9*took, mostPause))) // a tenth of one processor at most
+		t.Reset(max(next, min(9*elapsed, maxThrottleDelay))) // use at most a tenth of one CPU
 	}
 }
 
-// Hurry has the next probe made at once. It does not wait for that.
-func (w *Watcher) Hurry() {
+// TriggerProbe requests an immediate probe without waiting for it.
+func (w *Watcher) TriggerProbe() {
 	select {
-	case w.hurry <- struct{}{}:
+	case w.trigger <- struct{}{}:
 	default:
 	}
 }
@@ -142,9 +139,8 @@ func (w *Watcher) Latest() Probe {
 	return w.latest
 }
 
-// Subscribe returns a channel with the last probe and then each one that is
-// made, and a function that ends the subscription and closes the channel. To a
-// reader that is slow the newest is kept and the ones before are lost.
+// Subscribe returns a channel that delivers the latest probe and all later probes, and a function that unsubscribes and closes
+// the channel. A slow reader gets only the newest probe.
 func (w *Watcher) Subscribe() (<-chan Probe, func()) {
 	ch := make(chan Probe, 1)
 	w.mu.Lock()
@@ -161,35 +157,33 @@ func (w *Watcher) Subscribe() (<-chan Probe, func()) {
 	}
 }
 
-// Follow hands each the last probe and then those that are made, as
-// [Watcher.Subscribe] does, until ctx ends.
-func (w *Watcher) Follow(ctx context.Context, each func(Probe)) {
-	news, stop := w.Subscribe()
+// Follow calls fn for each probe that [Watcher.Subscribe] delivers, until ctx is done.
+func (w *Watcher) Follow(ctx context.Context, fn func(Probe)) {
+	probes, stop := w.Subscribe()
 	defer stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return
-		case p := <-news:
-			each(p)
+		case p := <-probes:
+			fn(p)
 		}
 	}
 }
 
-// Now makes one fresh probe: its At is later than the call. It may be used
-// without Run. When ctx ends before the answer comes, the probe is Unknown.
-func (w *Watcher) Now(ctx context.Context) Probe {
-	if err := w.take(ctx); err != nil {
+// ProbeNow runs a fresh probe, whose At is later than the call. It works without Run. If ctx is done before the response, the
+// probe is Unknown.
+func (w *Watcher) ProbeNow(ctx context.Context) Probe {
+	if err := w.lock(ctx); err != nil {
 		return Probe{At: w.cfg.Now(), Kind: Unknown, Err: fmt.Sprintf("ask PostgreSQL: %v", err)}
 	}
-	defer w.give()
+	defer w.unlock()
 	return w.probe(ctx)
 }
 
-// TerminateWalSenders ends the replication connections of the standby that calls
-// itself applicationName, and returns how many there were. Commits that wait for
-// a synchronous standby that is lost wait no longer once it is not in the list of
-// synchronous standbys either. It fails with ErrNoServer.
+// TerminateWalSenders terminates the replication connections with the given application name and returns their number. Commits
+// waiting for a failed synchronous standby are released once it is also removed from the list of synchronous standbys. Without a
+// server, it fails with ErrNoServer.
 func (w *Watcher) TerminateWalSenders(ctx context.Context, applicationName string) (int, error) {
 	n := 0
 	err := w.withConn(ctx, func(ctx context.Context, conn *pgx.Conn) error {
@@ -203,10 +197,10 @@ func (w *Watcher) TerminateWalSenders(ctx context.Context, applicationName strin
 
 // withConn runs f on the probes' connection, between two probes.
 func (w *Watcher) withConn(ctx context.Context, f func(context.Context, *pgx.Conn) error) error {
-	if err := w.take(ctx); err != nil {
+	if err := w.lock(ctx); err != nil {
 		return err
 	}
-	defer w.give()
+	defer w.unlock()
 	pm, err := w.findPostmaster()
 	if err != nil {
 		return err
@@ -214,26 +208,26 @@ func (w *Watcher) withConn(ctx context.Context, f func(context.Context, *pgx.Con
 	if pm == nil {
 		return ErrNoServer
 	}
-	return w.use(ctx, pm, f)
+	return w.withConnLocked(ctx, pm, f)
 }
 
-func (w *Watcher) take(ctx context.Context) error {
+func (w *Watcher) lock(ctx context.Context) error {
 	select {
-	case w.turn <- struct{}{}:
+	case w.sem <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (w *Watcher) give() {
+func (w *Watcher) unlock() {
 	if !w.running {
-		w.letGo()
+		w.releaseServer()
 	}
-	<-w.turn
+	<-w.sem
 }
 
-func (w *Watcher) letGo() {
+func (w *Watcher) releaseServer() {
 	w.dropConn()
 	if w.pm != nil {
 		w.pm.release()
@@ -241,9 +235,9 @@ func (w *Watcher) letGo() {
 	}
 }
 
-// probe looks once and publishes what it saw, unless ctx cut it short.
+// probe runs one probe and publishes the result, unless ctx was cancelled.
 func (w *Watcher) probe(ctx context.Context) Probe {
-	p := w.look(ctx, Probe{At: w.cfg.Now(), Kind: Unknown, StreamedAt: w.streamedAt})
+	p := w.observe(ctx, Probe{At: w.cfg.Now(), Kind: Unknown, StreamedAt: w.streamedAt})
 	p.DiskFree, p.DiskTotal = diskSpace(w.cfg.DataDir)
 	w.streamedAt = p.StreamedAt
 	if ctx.Err() == nil {
@@ -252,62 +246,62 @@ func (w *Watcher) probe(ctx context.Context) Probe {
 	return p
 }
 
-func (w *Watcher) look(ctx context.Context, p Probe) Probe {
+func (w *Watcher) observe(ctx context.Context, p Probe) Probe {
 	pm, err := w.findPostmaster()
 	if err != nil {
 		p.Err = err.Error()
 		return p
 	}
 	if pm != nil {
-		q := w.ask(ctx, pm, p)
+		q := w.queryServer(ctx, pm, p)
 		if pm.alive() {
 			w.proof.valid = false
 			return q
 		}
-		// It has ended meanwhile: whatever it said is over.
+		// The postmaster has exited meanwhile, so its response is stale.
 		p.StreamedAt = q.StreamedAt
-		w.letGo()
+		w.releaseServer()
 	}
 	file, err := readPIDFile(w.cfg.DataDir)
-	if err == nil && w.proof.valid && w.proof.file == file && p.At-w.proof.at < reproveEvery {
+	if err == nil && w.proof.valid && w.proof.file == file && p.At-w.proof.at < goneProofTTL {
 		p.Kind = Gone
 		return p
 	}
 	w.proof.valid = false
-	file, left, err := proveGone(w.cfg.DataDir)
+	file, remaining, err := proveGone(w.cfg.DataDir)
 	switch {
 	case err != nil:
 		p.Err = fmt.Sprintf("see whether PostgreSQL is gone: %v", err)
-	case left != "":
-		p.Err = left
+	case remaining != "":
+		p.Err = remaining
 	default:
-		p.Kind, w.proof = Gone, proof{valid: true, at: p.At, file: file}
+		p.Kind, w.proof = Gone, goneProof{valid: true, at: p.At, file: file}
 	}
 	return p
 }
 
-// findPostmaster returns the living postmaster of the data directory, or nil.
+// findPostmaster returns the running postmaster of the data directory, or nil.
 func (w *Watcher) findPostmaster() (*postmaster, error) {
 	if w.pm != nil {
 		if w.pm.alive() {
 			return w.pm, nil
 		}
-		w.letGo()
+		w.releaseServer()
 	}
 	file, err := readPIDFile(w.cfg.DataDir)
 	if err != nil || file.PID <= 0 {
 		return nil, err
 	}
-	w.pm, err = holdPostmaster(file, w.cfg.DataDir)
+	w.pm, err = watchPostmaster(file, w.cfg.DataDir)
 	return w.pm, err
 }
 
-// ask asks the server of a postmaster for its role and judges the answer.
-func (w *Watcher) ask(ctx context.Context, pm *postmaster, p Probe) Probe {
+// queryServer queries the server's role and classifies the outcome.
+func (w *Watcher) queryServer(ctx context.Context, pm *postmaster, p Probe) Probe {
 	p.PID, p.Started = pm.pid, pm.started
 	empty := p
-	err := w.use(ctx, pm, func(ctx context.Context, conn *pgx.Conn) error {
-		q, err := question(ctx, conn, empty)
+	err := w.withConnLocked(ctx, pm, func(ctx context.Context, conn *pgx.Conn) error {
+		q, err := queryRole(ctx, conn, empty)
 		if q.Kind != Unknown {
 			p = q
 		}
@@ -317,94 +311,94 @@ func (w *Watcher) ask(ctx context.Context, pm *postmaster, p Probe) Probe {
 		p.Err = err.Error()
 	}
 	if ctx.Err() != nil {
-		return p // cut short by the caller: no fault of the server
+		return p // cancelled by the caller: not a stall
 	}
-	now, most := w.cfg.Now(), w.cfg.Every+2*w.cfg.Timeout
-	pm.kept.note(p.At, now, err == nil || answered(err) || p.Kind != Unknown, most)
-	pm.noteSaturation(now)
+	now, maxStep := w.cfg.Now(), w.cfg.Interval+2*w.cfg.Timeout
+	pm.queryStall.record(p.At, now, err == nil || isServerError(err) || p.Kind != Unknown, maxStep)
+	pm.updateSaturation(now)
 	if p.Kind == Primary && err == nil {
-		pm.noteDisk(p, now, most)
+		pm.recordDiskProgress(p, now, maxStep)
 	}
 	switch {
-	case pm.kept.hung(w.cfg.HungAfter):
-		p.Kind, p.Err = Hung, fmt.Sprintf("no answer for %v: %s", pm.kept.total.Round(time.Millisecond), p.Err)
-	case pm.fresh.hung(w.cfg.HungAfter):
-		p.Kind, p.Err = Hung, fmt.Sprintf("new connections get no answer for %v", pm.fresh.total.Round(time.Millisecond))
-	case pm.disk.hung(diskPatience) && !refused(err): // what it answers comes from memory
-		p.Kind, p.Err = Hung, fmt.Sprintf("no WAL has reached its disk for %v, though it is waited for", pm.disk.total.Round(time.Millisecond))
-	case p.Kind == Unknown && refused(err):
-		file, _ := readPIDFile(w.cfg.DataDir) // it is for somebody who does not mind a doubt
+	case pm.queryStall.hasReached(w.cfg.HangTimeout):
+		p.Kind, p.Err = Hung, fmt.Sprintf("no answer for %v: %s", pm.queryStall.total.Round(time.Millisecond), p.Err)
+	case pm.connectStall.hasReached(w.cfg.HangTimeout):
+		p.Kind, p.Err = Hung, fmt.Sprintf("new connections get no answer for %v", pm.connectStall.total.Round(time.Millisecond))
+	case pm.diskStall.hasReached(diskStallTimeout) && !isCannotConnectNow(err): // probes are answered from memory
+		p.Kind, p.Err = Hung, fmt.Sprintf("no WAL has reached its disk for %v, though it is waited for", pm.diskStall.total.Round(time.Millisecond))
+	case p.Kind == Unknown && isCannotConnectNow(err):
+		file, _ := readPIDFile(w.cfg.DataDir) // Stopping is best effort
 		p.Kind, p.Stopping = Starting, file.Stopping
 	}
 	return p
 }
 
-// tryNew tries time and again whether a new connection is served. While the
-// kept one is silent, that one is made anew, which is trial enough.
-func (w *Watcher) tryNew(ctx context.Context) {
-	t := time.NewTicker(w.tryNewEvery)
+// connectCheckLoop periodically checks that new connections get a response. It pauses while the persistent connection is stalled,
+// because probes then reconnect anyway.
+func (w *Watcher) connectCheckLoop(ctx context.Context) {
+	t := time.NewTicker(w.connectCheckInterval)
 	defer t.Stop()
-	var served *postmaster // by which the last was
-	for saved := 0; ; {
+	var lastResponder *postmaster // answered the last check
+	for skipped := 0; ; {
 		select {
 		case <-ctx.Done():
 			return
 		case <-t.C:
 		}
-		if w.take(ctx) != nil {
+		if w.lock(ctx) != nil {
 			return
 		}
 		pm := w.pm
-		if pm != nil && (pm.kept.count > 0 || pm.saturated) {
+		if pm != nil && (pm.queryStall.count > 0 || pm.saturated) {
 			pm = nil
 		}
-		w.give()
+		w.unlock()
 		if pm == nil {
 			continue
 		}
-		if pm == served && saved < trialsSaved {
-			saved++
+		if pm == lastResponder && skipped < maxSkippedConnectChecks {
+			skipped++
 			continue
 		}
 		from := w.cfg.Now()
-		ok := w.served(ctx, pm)
+		ok := w.respondsToConnect(ctx, pm)
 		to := w.cfg.Now()
-		if w.take(ctx) != nil {
+		if w.lock(ctx) != nil {
 			return
 		}
-		pm.fresh.note(from, to, ok, w.tryNewEvery+2*w.cfg.Timeout)
-		w.give()
-		saved, served = 0, nil
+		pm.connectStall.record(from, to, ok, w.connectCheckInterval+2*w.cfg.Timeout)
+		w.unlock()
+		skipped, lastResponder = 0, nil
 		if ok {
-			served = pm
+			lastResponder = pm
 		}
 	}
 }
 
-// served reports whether a new connection gets any answer.
-func (w *Watcher) served(ctx context.Context, pm *postmaster) bool {
+// respondsToConnect reports whether a new connection gets any response, even an error.
+func (w *Watcher) respondsToConnect(ctx context.Context, pm *postmaster) bool {
 	ctx, cancel := context.WithTimeout(ctx, w.cfg.Timeout)
 	defer cancel()
-	defer context.AfterFunc(pm.life, cancel)()
+	defer context.AfterFunc(pm.ctx, cancel)()
 	conn, err := w.connect(ctx, pm)
 	if err != nil {
-		return answered(err)
+		return isServerError(err)
 	}
-	discard(conn)
+	forceClose(conn)
 	return true
 }
 
-// publish is called with the turn held, so that probes come in order.
+// publish must be called with w.sem held, so that probes arrive in order.
 func (w *Watcher) publish(p Probe) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if was := w.latest; was.Kind != p.Kind || was.PID != p.PID {
-		w.cfg.Log.Debug("PostgreSQL is "+string(p.Kind), "was", string(was.Kind), "pid", p.PID, "timeline", p.Timeline, "err", p.Err)
+	if previous := w.latest; previous.Kind != p.Kind || previous.PID != p.PID {
+		w.cfg.Log.Debug("PostgreSQL is "+string(p.Kind), "was", string(previous.Kind), "pid", p.PID, "timeline", p.Timeline, "err", p.Err)
 	}
 	w.latest = p
 	for ch := range w.subs {
 		select {
-		case <-ch: // an older one that nobody has read
+		case <-ch: // drop an unread older probe
 		default:
 		}
 		ch <- p

@@ -21,7 +21,7 @@ func TestPrimaryAndStandby(t *testing.T) {
 	s := newServer(t, "synchronous_standby_names = 's2'", "synchronous_commit = local")
 	s.ctl(t, "start")
 	w := watch(t, s.config(t))
-	p := w.kind(t, Primary)
+	p := w.waitKind(t, Primary)
 	if p.PID != s.postmaster(t) || p.Started == 0 || p.Timeline != 1 || p.WriteLSN == 0 || p.DiskTotal == 0 || p.DiskFree > p.DiskTotal ||
 		p.Streaming || p.Replicas != nil || p.SyncStandbys != nil || p.Err != "" {
 		t.Errorf("primary: %+v", p)
@@ -30,17 +30,17 @@ func TestPrimaryAndStandby(t *testing.T) {
 	b := s.standby(t, "s2")
 	b.ctl(t, "start")
 	wb := watch(t, b.config(t))
-	p = wb.until(t, "the standby to stream", func(p Probe) bool { return p.Streaming })
+	p = wb.waitUntil(t, "the standby to stream", func(p Probe) bool { return p.Streaming })
 	if p.Kind != Recovery || p.PID != b.postmaster(t) || p.Timeline != 1 || p.StreamedAt != p.At || p.WriteLSN != 0 || p.Err != "" {
 		t.Errorf("standby: %+v", p)
 	}
 	s.exec(t, "CREATE TABLE t AS SELECT generate_series(1, 10000)")
-	written := w.Now(t.Context()).WriteLSN
-	p = wb.until(t, "the standby to catch up", func(p Probe) bool { return p.ReplayedLSN >= written })
+	written := w.ProbeNow(t.Context()).WriteLSN
+	p = wb.waitUntil(t, "the standby to catch up", func(p Probe) bool { return p.ReplayedLSN >= written })
 	if p.ReceivedLSN < p.ReplayedLSN {
 		t.Errorf("received less than replayed: %+v", p)
 	}
-	p = w.until(t, "the standby to be synchronous and up to date", func(p Probe) bool {
+	p = w.waitUntil(t, "the standby to be synchronous and up to date", func(p Probe) bool {
 		return len(p.SyncStandbys) == 1 && len(p.Replicas) == 1 && p.Replicas[0].LagBytes == 0
 	})
 	if p.Replicas[0].ReplyTime.IsZero() {
@@ -54,17 +54,16 @@ func TestPrimaryAndStandby(t *testing.T) {
 
 	testTerminateWalSenders(t, b, w)
 
-	streamed := wb.until(t, "the standby to stream again", func(p Probe) bool { return p.Streaming })
+	streamed := wb.waitUntil(t, "the standby to stream again", func(p Probe) bool { return p.Streaming })
 	b.ctl(t, "promote")
-	p = wb.kind(t, Primary, Unknown, Gone, Starting, Hung)
+	p = wb.waitKind(t, Primary, Unknown, Gone, Starting, Hung)
 	if p.PID != streamed.PID || p.Started != streamed.Started || p.Timeline != 2 || p.Streaming || p.StreamedAt < streamed.StreamedAt || p.ReceivedLSN != 0 {
 		t.Errorf("promoted: %+v, last streaming %+v", p, streamed)
 	}
 }
 
-// testTerminateWalSenders freezes the standby, which leaves the primary with a
-// connection that nobody answers on.
-func testTerminateWalSenders(t *testing.T, b *server, w *watching) {
+// testTerminateWalSenders suspends the standby, leaving the primary with an unresponsive replication connection.
+func testTerminateWalSenders(t *testing.T, b *server, w *testWatcher) {
 	t.Helper()
 	if n, err := w.TerminateWalSenders(t.Context(), "nobody"); n != 0 || err != nil {
 		t.Errorf("terminate nobody's walsenders: %d, %v", n, err)
@@ -75,23 +74,22 @@ func testTerminateWalSenders(t *testing.T, b *server, w *watching) {
 	if n != 1 || err != nil {
 		t.Errorf("terminate the standby's walsenders: %d, %v, want 1", n, err)
 	}
-	p := w.until(t, "the standby's connection to end", func(p Probe) bool { return p.Kind == Primary && len(p.Replicas) == 0 })
+	p := w.waitUntil(t, "the standby's connection to end", func(p Probe) bool { return p.Kind == Primary && len(p.Replicas) == 0 })
 	if len(p.SyncStandbys) > 0 {
 		t.Errorf("synchronous without a connection: %+v", p)
 	}
 	b.signal(t, syscall.SIGCONT, frozen...)
-	w.until(t, "the standby to come back", func(p Probe) bool { return len(p.Replicas) == 1 && p.Replicas[0].State == "streaming" })
+	w.waitUntil(t, "the standby to come back", func(p Probe) bool { return len(p.Replicas) == 1 && p.Replicas[0].State == "streaming" })
 }
 
-// TestPostmasterKilled has a session at work when the postmaster is killed: it
-// goes on, and can commit, until it next waits for something.
+// TestPostmasterKilled kills the postmaster while a session is busy. The session keeps running, and can commit, until its next wait.
 func TestPostmasterKilled(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
 	cfg := s.config(t)
-	cfg.Every = time.Hour // what is seen is seen by the pidfd
+	cfg.Interval = time.Hour // only the pidfd triggers probes
 	w := watch(t, cfg)
-	w.until(t, "the primary", func(p Probe) bool { return p.Kind == Primary })
+	w.waitUntil(t, "the primary", func(p Probe) bool { return p.Kind == Primary })
 
 	conn, busy := s.session(t)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -104,7 +102,7 @@ func TestPostmasterKilled(t *testing.T) {
 	waitFor(t, "the session to be at work", func() bool {
 		c, err := s.dial(t.Context())
 		must(t, err)
-		defer discard(c)
+		defer forceClose(c)
 		var active bool
 		must(t, c.QueryRow(t.Context(), "SELECT state = 'active' FROM pg_stat_activity WHERE pid = $1", busy).Scan(&active))
 		return active
@@ -112,7 +110,7 @@ func TestPostmasterKilled(t *testing.T) {
 	pid := s.postmaster(t)
 	killed := time.Now()
 	s.signal(t, syscall.SIGKILL, pid)
-	p := w.until(t, "the end of the postmaster", func(p Probe) bool { return p.Kind != Primary }, Gone)
+	p := w.waitUntil(t, "the end of the postmaster", func(p Probe) bool { return p.Kind != Primary }, Gone)
 	t.Logf("the postmaster's end was seen after %v", time.Since(killed))
 	if p.Kind != Unknown || p.PID != 0 {
 		t.Errorf("after the postmaster's end: %+v", p)
@@ -120,16 +118,16 @@ func TestPostmasterKilled(t *testing.T) {
 	waitFor(t, "the busy session to be alone", func() bool {
 		return slices.Equal(slices.DeleteFunc(s.pids(t), func(pid int) bool {
 			holds, err := holdsSharedMemory(pid)
-			return err == nil && !holds // the logger stays until the last has gone
+			return err == nil && !holds // the logger exits last
 		}), []int{busy})
 	})
 	for range 20 {
-		w.until(t, "a look at the busy session", func(p Probe) bool {
+		w.waitUntil(t, "a look at the busy session", func(p Probe) bool {
 			return p.Kind == Unknown && strings.HasSuffix(p.Err, "processes left on its shared memory: 1")
 		}, Gone)
 	}
 	checkGone(t, s.data, false)
-	// Whatever somebody takes away, the session is still there.
+	// The session is still detected without the segment and the PID file.
 	removeSegment(t, s.data)
 	checkGone(t, s.data, false)
 	must(t, os.Remove(filepath.Join(s.data, "postmaster.pid")))
@@ -137,32 +135,31 @@ func TestPostmasterKilled(t *testing.T) {
 
 	killed = time.Now()
 	s.signal(t, syscall.SIGKILL, busy)
-	w.until(t, "the server to be gone", func(p Probe) bool { return p.Kind == Gone })
+	w.waitUntil(t, "the server to be gone", func(p Probe) bool { return p.Kind == Gone })
 	t.Logf("the last session's end was seen after %v", time.Since(killed))
 	checkGone(t, s.data, true)
 }
 
-// TestKilledWhileStopped kills a postmaster while a question is out that will
-// not be answered: the pidfd must cut it short.
+// TestKilledWhileStopped kills a suspended postmaster during a probe. The pidfd must interrupt the probe.
 func TestKilledWhileStopped(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
 	cfg := s.config(t)
 	cfg.Timeout = time.Hour
 	w := watch(t, cfg)
-	p := w.kind(t, Primary)
+	p := w.waitKind(t, Primary)
 	pids := s.pids(t)
 	s.signal(t, syscall.SIGSTOP, pids...)
 	waitFor(t, "a question to be out", func() bool { // the last probe gets old
-		return w.now()-w.Latest().At > 10*cfg.Every
+		return w.now()-w.Latest().At > 10*cfg.Interval
 	})
 	s.signal(t, syscall.SIGKILL, p.PID)
-	w.until(t, "the postmaster's end", func(p Probe) bool { return p.Kind == Unknown && p.PID == 0 }, Gone, Hung)
+	w.waitUntil(t, "the postmaster's end", func(p Probe) bool { return p.Kind == Unknown && p.PID == 0 }, Gone, Hung)
 	s.signal(t, syscall.SIGKILL, pids...)
-	w.kind(t, Gone)
+	w.waitKind(t, Gone)
 }
 
-// TestKilledAfterAnswer kills the postmaster between its answer and the verdict.
+// TestKilledAfterAnswer kills the postmaster after it responds but before the response is evaluated.
 func TestKilledAfterAnswer(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
@@ -173,13 +170,13 @@ func TestKilledAfterAnswer(t *testing.T) {
 	cfg := s.config(t)
 	now, reading := New(cfg).cfg.Now, 0
 	cfg.Now = func() time.Duration {
-		if reading++; reading == 3 { // New has read it once, and the probe before it asked
+		if reading++; reading == 3 { // after the readings by New and before the query
 			s.signal(t, syscall.SIGKILL, pid)
-			waitFor(t, "the postmaster to end", func() bool { return ended(pidfd) })
+			waitFor(t, "the postmaster to end", func() bool { return hasExited(pidfd) })
 		}
 		return now()
 	}
-	if p := New(cfg).Now(t.Context()); p.Kind != Unknown && p.Kind != Gone || p.PID != 0 || p.Timeline != 0 {
+	if p := New(cfg).ProbeNow(t.Context()); p.Kind != Unknown && p.Kind != Gone || p.PID != 0 || p.Timeline != 0 {
 		t.Errorf("of a server that has just ended: %+v", p)
 	}
 	if reading < 3 {
@@ -191,9 +188,9 @@ func TestStopAndStart(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
 	w := watch(t, s.config(t))
-	first := w.kind(t, Primary)
+	first := w.waitKind(t, Primary)
 	s.ctl(t, "restart", "-m", "fast")
-	second := w.until(t, "the next server", func(p Probe) bool { return p.Kind == Primary && p.PID != first.PID }, Hung)
+	second := w.waitUntil(t, "the next server", func(p Probe) bool { return p.Kind == Primary && p.PID != first.PID }, Hung)
 	if second.PID != s.postmaster(t) || second.Started == first.Started && second.PID == first.PID {
 		t.Errorf("restarted: %+v, before %+v", second, first)
 	}
@@ -201,11 +198,11 @@ func TestStopAndStart(t *testing.T) {
 	_, stopped := s.session(t)
 	s.signal(t, syscall.SIGSTOP, stopped) // holds the shutdown up
 	s.ctl(t, "stop", "-m", "fast", "--no-wait")
-	if p := w.kind(t, Starting, Gone, Hung); p.PID != second.PID {
+	if p := w.waitKind(t, Starting, Gone, Hung); p.PID != second.PID {
 		t.Errorf("shutting down: %+v", p)
 	}
 	s.signal(t, syscall.SIGCONT, stopped)
-	if p := w.kind(t, Gone, Hung); p.PID != 0 || p.Started != 0 || p.Err != "" || p.DiskTotal == 0 {
+	if p := w.waitKind(t, Gone, Hung); p.PID != 0 || p.Started != 0 || p.Err != "" || p.DiskTotal == 0 {
 		t.Errorf("stopped: %+v", p)
 	}
 	checkGone(t, s.data, true)
@@ -213,27 +210,27 @@ func TestStopAndStart(t *testing.T) {
 		t.Errorf("terminate walsenders of a stopped server: %v", err)
 	}
 
-	// In recovery, and letting nobody in.
+	// In recovery and refusing connections.
 	s.write(t, "standby.signal", "")
 	s.set(t, "hot_standby = off")
 	s.ctl(t, "start", "-W")
-	w.kind(t, Starting, Hung)
+	w.waitKind(t, Starting, Hung)
 	s.ctl(t, "stop", "-m", "immediate")
-	w.kind(t, Gone)
+	w.waitKind(t, Gone)
 }
 
-// TestNow uses a watcher that does not run, as a command would.
-func TestNow(t *testing.T) {
+// TestProbeNow uses a Watcher without Run, as a CLI command would.
+func TestProbeNow(t *testing.T) {
 	s := newServer(t)
 	w := New(s.config(t))
 	if p := w.Latest(); p.Kind != Unknown || p.Err == "" {
 		t.Errorf("before the first probe: %+v", p)
 	}
-	if p := w.Now(t.Context()); p.Kind != Gone {
+	if p := w.ProbeNow(t.Context()); p.Kind != Gone {
 		t.Errorf("not started: %+v", p)
 	}
 	s.ctl(t, "start")
-	p := w.Now(t.Context())
+	p := w.ProbeNow(t.Context())
 	if p.Kind != Primary {
 		t.Errorf("started: %+v", p)
 	}
@@ -242,7 +239,7 @@ func TestNow(t *testing.T) {
 	}
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
-	if p := w.Now(ctx); p.Kind != Unknown || !strings.Contains(p.Err, "canceled") {
+	if p := w.ProbeNow(ctx); p.Kind != Unknown || !strings.Contains(p.Err, "canceled") {
 		t.Errorf("cancelled: %+v", p)
 	}
 	if p := w.Latest(); p.Kind != Primary {
@@ -252,14 +249,14 @@ func TestNow(t *testing.T) {
 		t.Errorf("terminate walsenders: %d, %v", n, err)
 	}
 
-	// A server of another directory at the socket is not ours.
+	// The listener on the socket belongs to a different data directory.
 	other := emptyServer(t)
 	must(t, os.Mkdir(other.data, 0o700))
-	stranger := startIn(t, other.data)
+	stranger := startProcessIn(t, other.data)
 	other.write(t, "postmaster.pid", pidFile(stranger, startTime(t, stranger)))
 	cfg := s.config(t)
 	cfg.DataDir = other.data
-	if p := New(cfg).Now(t.Context()); p.Kind != Unknown || !strings.Contains(p.Err, "listens on the socket") {
+	if p := New(cfg).ProbeNow(t.Context()); p.Kind != Unknown || !strings.Contains(p.Err, "listens on the socket") {
 		t.Errorf("another server's socket: %+v", p)
 	}
 }

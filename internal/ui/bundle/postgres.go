@@ -124,7 +124,7 @@ func connect(ctx context.Context, p config.Paths) (*pgx.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := postgres.AsSuperuser(p.PostgresSocket(), cfg.Ports.Postgres)
+	c, err := postgres.SuperuserConfig(p.PostgresSocket(), cfg.Ports.Postgres)
 	if err != nil {
 		return nil, err
 	}

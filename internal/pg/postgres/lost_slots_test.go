@@ -9,9 +9,9 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestDropSpent(t *testing.T) {
+func TestDropLostSlots(t *testing.T) {
 	s := newServer(t, "max_slot_wal_keep_size = 1MB", "min_wal_size = 32MB", "max_wal_size = 32MB", "wal_keep_size = 0")
-	r := s.monitored(t)
+	r := s.startWithReader(t)
 	s.exec(t, "CREATE ROLE monitor LOGIN IN ROLE pg_monitor")
 	for _, name := range []string{"away", "other"} {
 		s.exec(t, "SELECT pg_create_physical_replication_slot('"+name+"', true)")
@@ -21,17 +21,17 @@ func TestDropSpent(t *testing.T) {
 		s.exec(t, "CREATE TABLE IF NOT EXISTS t AS SELECT 1 AS i")
 		s.exec(t, "INSERT INTO t VALUES (1)")
 		s.exec(t, "CHECKPOINT")
-		return !slices.ContainsFunc(stats(t, r).Slots, func(s Slot) bool { return !s.Lost })
+		return !slices.ContainsFunc(mustStats(t, r).Slots, func(s Slot) bool { return !s.Lost })
 	})
 	s.exec(t, "SELECT pg_create_physical_replication_slot('fresh', true)")
 	conn, _ := s.session(t)
-	got, err := DropSpent(t.Context(), conn, []string{"away", "fresh", "gone"})
+	got, err := DropLostSlots(t.Context(), conn, []string{"away", "fresh", "gone"})
 	must(t, err)
 	if diff := cmp.Diff([]string{"away"}, got); diff != "" {
 		t.Errorf("dropped (-want +got):\n%s", diff)
 	}
 	var left []string
-	for _, s := range stats(t, r).Slots {
+	for _, s := range mustStats(t, r).Slots {
 		left = append(left, s.Name)
 	}
 	if diff := cmp.Diff([]string{"fresh", "other"}, left); diff != "" {

@@ -7,16 +7,15 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// dropSpentSQL looks again: the standby may be back, and hold its slot.
-const dropSpentSQL = `
+// dropLostSlotsSQL rechecks the slot's state, because the standby may have reconnected.
+const dropLostSlotsSQL = `
 SELECT slot_name::text, pg_drop_replication_slot(slot_name)::text FROM pg_replication_slots
  WHERE slot_name = ANY($1) AND NOT active AND slot_type = 'physical' AND wal_status = 'lost'`
 
-// DropSpent drops those of the named slots of standbys that hold nothing any more, as
-// more WAL was needed than a slot may keep, and returns their names. A standby whose
-// slot somebody makes anew can use that.
-func DropSpent(ctx context.Context, conn *pgx.Conn, names []string) ([]string, error) {
-	rows, err := conn.Query(ctx, dropSpentSQL, names)
+// DropLostSlots drops each named standby slot that was invalidated for exceeding the WAL retention limit, and returns the dropped
+// names. A standby can use its slot again once it is recreated.
+func DropLostSlots(ctx context.Context, conn *pgx.Conn, names []string) ([]string, error) {
+	rows, err := conn.Query(ctx, dropLostSlotsSQL, names)
 	if err != nil {
 		return nil, fmt.Errorf("drop slots that were given up: %w", err)
 	}

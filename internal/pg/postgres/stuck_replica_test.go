@@ -6,31 +6,31 @@ import (
 	"time"
 )
 
-func TestAstray(t *testing.T) {
+func TestStuckReplicaReason(t *testing.T) {
 	const removed = "requested WAL segment 00000001000000000000000B has already been removed"
 	now := time.Date(2026, 3, 1, 10, 1, 0, 0, time.UTC)
 	log := func(text string, seconds ...int) string {
 		var b strings.Builder
 		for _, s := range seconds {
-			b.WriteString(now.Add(-time.Duration(s)*time.Second).Format(logTime) + " UTC [60] " + text + "\n")
+			b.WriteString(now.Add(-time.Duration(s)*time.Second).Format(logTimeLayout) + " UTC [60] " + text + "\n")
 		}
 		return b.String()
 	}
-	gone := "FATAL:  could not receive data from WAL stream: ERROR:  " + removed
+	removedLine := "FATAL:  could not receive data from WAL stream: ERROR:  " + removed
 	for _, c := range []struct{ name, log, want string }{
 		{"nothing said", "", ""},
-		{"refused for long", log(gone, 40, 35, 30, 25, 20, 15, 10, 5), removed},
-		{"refused for a moment", log(gone, 10, 5), ""},
-		{"it has found its way", log(gone, 55, 50, 45, 40, 35, 30, 25, 20), ""},
-		{"long ago", log(gone, 300, 200, 100), ""},
+		{"refused for long", log(removedLine, 40, 35, 30, 25, 20, 15, 10, 5), removed},
+		{"refused for a moment", log(removedLine, 10, 5), ""},
+		{"it has found its way", log(removedLine, 55, 50, 45, 40, 35, 30, 25, 20), ""},
+		{"long ago", log(removedLine, 300, 200, 100), ""},
 		{"its primary is away", log("FATAL:  could not connect to the primary server", 40, 20, 5), ""},
 		{"another timeline", log("LOG:  new timeline 3 forked off current database system timeline 2 before current recovery point 0/5000098", 40, 20, 5),
 			"new timeline 3 forked off current database system timeline 2 before current recovery point 0/5000098"},
 		{"its own WAL has diverged", log("LOG:  record with incorrect prev-link 0/1 at 0/30000A0", 40, 20, 5),
 			"record with incorrect prev-link 0/1 at 0/30000A0"},
-		{"a client says so", now.Format(logTime) + " UTC [60] app@app/x 10.0.0.3 ERROR:  " + removed + "\n", ""},
+		{"a client says so", now.Format(logTimeLayout) + " UTC [60] app@app/x 10.0.0.3 ERROR:  " + removed + "\n", ""},
 	} {
-		if got := Astray(c.log, now); got != c.want {
+		if got := StuckReplicaReason(c.log, now); got != c.want {
 			t.Errorf("%s: %q, want %q", c.name, got, c.want)
 		}
 	}

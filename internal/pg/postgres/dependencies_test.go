@@ -68,47 +68,46 @@ func TestDictionaryFiles(t *testing.T) {
 	}
 }
 
-func TestNewer(t *testing.T) {
+func TestIsNewerVersion(t *testing.T) {
 	for _, c := range []struct {
 		a, b string
 		want bool
 	}{{"1.10", "1.9", true}, {"1.9", "1.10", false}, {"1.1", "1.1", false}, {"1.1.1", "1.1", true}, {"2.0", "", false}, {"1.0dev", "0.9", true}, {"x", "1", false}} {
-		if got := newer(c.a, c.b); got != c.want {
+		if got := isNewerVersion(c.a, c.b); got != c.want {
 			t.Errorf("newer(%q, %q) is %t", c.a, c.b, got)
 		}
 	}
 }
 
-// TestSurveyTurn: what nobody has seen yet may lack something, so all of that comes
-// first; then a few at a time.
-func TestSurveyTurn(t *testing.T) {
+// All new databases come first, because they may have missing dependencies. The rest are rescanned in batches.
+func TestDueDatabases(t *testing.T) {
 	var all []database
-	for i := range uint32(3 * needsAtOnce) {
-		all = append(all, database{OID: i, Open: i > 0})
+	for i := range uint32(3 * maxRescansPerPass) {
+		all = append(all, database{OID: i, AllowConn: i > 0})
 	}
-	s, now := NewSurveyor(ReaderConfig{}), time.Now()
-	s.known[4711] = &databaseNeeds{} // was dropped
-	if got := len(s.turn(all, &hostNeeds{})); got != len(all)-1 || len(s.known) > 0 {
-		t.Errorf("of %d new ones, one of them closed, it looks at %d, and knows %d", len(all), got, len(s.known))
+	s, now := NewDependencyScanner(ReaderConfig{}), time.Now()
+	s.cache[4711] = &databaseScan{} // was dropped
+	if got := len(s.dueDatabases(all, &hostChecker{})); got != len(all)-1 || len(s.cache) > 0 {
+		t.Errorf("of %d new ones, one of them closed, it looks at %d, and knows %d", len(all), got, len(s.cache))
 	}
 	for _, d := range all[2:] {
-		s.known[d.OID] = &databaseNeeds{at: now.Add(-time.Duration(d.OID) * time.Minute)}
+		s.cache[d.OID] = &databaseScan{at: now.Add(-time.Duration(d.OID) * time.Minute)}
 	}
-	s.known[59].due = now.Add(time.Hour)
-	if got := s.turn(all, &hostNeeds{}); len(got) != needsAtOnce || got[0].OID != 1 || got[1].OID != 58 {
+	s.cache[59].due = now.Add(time.Hour)
+	if got := s.dueDatabases(all, &hostChecker{}); len(got) != maxRescansPerPass || got[0].OID != 1 || got[1].OID != 58 {
 		t.Errorf("it looks at %+v", got)
 	}
 }
 
-// TestSurveyMissed: what is not known of a database is told, unless nobody can open it.
-func TestSurveyMissed(t *testing.T) {
-	s := NewSurveyor(ReaderConfig{})
-	s.known[1], s.known[2], s.known[4] = &databaseNeeds{}, &databaseNeeds{vain: needsTries}, &databaseNeeds{vain: 1}
-	unseen, silent := s.missed([]database{
-		{OID: 1, Name: "known", Open: true}, {OID: 2, Name: "slow", Open: true}, {OID: 3, Name: "new", Open: true}, {OID: 4, Name: "newer", Open: true},
-		{OID: 5, Name: "closed"}, {OID: 6, Name: "far", Open: true, Collate: "xx"},
-	}, &hostNeeds{files: map[string]bool{"locale xx": false}})
-	if unseen != 2 || !slices.Equal(silent, []string{"slow"}) {
-		t.Errorf("nobody has looked at %d, and %q are silent", unseen, silent)
+// An unscanned database is reported unless connecting to it is impossible.
+func TestUnscannedDatabases(t *testing.T) {
+	s := NewDependencyScanner(ReaderConfig{})
+	s.cache[1], s.cache[2], s.cache[4] = &databaseScan{}, &databaseScan{failures: maxScanFailures}, &databaseScan{failures: 1}
+	pending, unresponsive := s.unscanned([]database{
+		{OID: 1, Name: "known", AllowConn: true}, {OID: 2, Name: "slow", AllowConn: true}, {OID: 3, Name: "new", AllowConn: true}, {OID: 4, Name: "newer", AllowConn: true},
+		{OID: 5, Name: "closed"}, {OID: 6, Name: "far", AllowConn: true, Collate: "xx"},
+	}, &hostChecker{files: map[string]bool{"locale xx": false}})
+	if pending != 2 || !slices.Equal(unresponsive, []string{"slow"}) {
+		t.Errorf("nobody has looked at %d, and %q are silent", pending, unresponsive)
 	}
 }

@@ -2,7 +2,7 @@ package postgres
 
 import "testing"
 
-func TestWaitsFor(t *testing.T) {
+func TestWaitsForStandby(t *testing.T) {
 	for _, tc := range []struct {
 		names string
 		want  bool
@@ -10,7 +10,7 @@ func TestWaitsFor(t *testing.T) {
 		{"", false}, {"n2", true}, {`"n2"`, true}, {"N2", true}, {"n22", false}, {"*", true}, {`"n 2"`, false},
 		{"2 (n3, n2)", true}, {`ANY 1 ("n3","n2")`, true}, {"FIRST 1 (n3)", false}, {`"`, false},
 	} {
-		if got := WaitsFor(tc.names, "n2"); got != tc.want {
+		if got := WaitsForStandby(tc.names, "n2"); got != tc.want {
 			t.Errorf("%q: %v", tc.names, got)
 		}
 	}

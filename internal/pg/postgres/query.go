@@ -20,13 +20,13 @@ import (
 const (
 	sqlCannotConnectNow = "57P03"
 
-	// ownName is the application_name of pgha's own sessions.
-	ownName = "pgha"
+	// appName is the application_name of pgha's own sessions.
+	appName = "pgha"
 
 	roleSQL = `SELECT pg_is_in_recovery(), pg_conf_load_time(), current_setting('synchronous_standby_names')`
 
-	// Without a WAL receiver the control file tells the timeline. Each position is read once:
-	// what is replayed never seems to be ahead of what there is.
+	// Without a WAL receiver, the timeline comes from the control file. Each position is read once, so the replayed LSN never
+	// appears ahead of the received LSN.
 	recoverySQL = `
 SELECT coalesce(pg_wal_lsn_diff(greatest(w.received, w.replayed), '0/0'), 0)::int8,
        coalesce(pg_wal_lsn_diff(w.replayed, '0/0'), 0)::int8,
@@ -36,9 +36,8 @@ SELECT coalesce(pg_wal_lsn_diff(greatest(w.received, w.replayed), '0/0'), 0)::in
   FROM (SELECT pg_last_wal_receive_lsn() AS received, pg_last_wal_replay_lsn() AS replayed) w
   LEFT JOIN pg_stat_wal_receiver r ON true`
 
-	// The name of the WAL file tells the timeline at once after a promotion; the
-	// control file would at the next checkpoint. PostgreSQL has written the names of waits
-	// in several ways.
+	// The WAL file name shows the new timeline right after a promotion; the control file lags until the next checkpoint. The
+	// letter case of wait events varies between versions.
 	primarySQL = `
 SELECT pg_wal_lsn_diff(w.lsn, '0/0')::int8,
        ('x' || substr(pg_walfile_name(w.lsn), 1, 8))::bit(32)::int4,
@@ -56,39 +55,38 @@ SELECT pg_wal_lsn_diff(w.lsn, '0/0')::int8,
 SELECT count(*) FILTER (WHERE pg_terminate_backend(pid)) FROM pg_stat_replication WHERE application_name = $1`
 )
 
-// errDialedOnce keeps pgx from dialing again to cancel a statement: the server
-// ends that itself, and a stopped one is not to be burdened with more.
+// errDialedOnce keeps pgx from dialing again to cancel a statement. The server times the statement out itself, and a suspended
+// server should not get more connections.
 var errDialedOnce = errors.New("connection is used up")
 
-// connect makes a new connection, and sees to it that pm is what listens.
+// connect opens a connection and verifies that pm is the listener.
 func (w *Watcher) connect(ctx context.Context, pm *postmaster) (*pgx.Conn, error) {
-	return dial(ctx, endpoint{w.cfg.SocketDir, w.cfg.Port, w.cfg.User, w.cfg.Timeout}, func(conn net.Conn) error { return listensAs(conn, pm.pid) })
+	return dial(ctx, endpoint{w.cfg.SocketDir, w.cfg.Port, w.cfg.User, w.cfg.Timeout}, func(conn net.Conn) error { return verifyListenerPID(conn, pm.pid) })
 }
 
-// endpoint is a server's unix socket, and as whom to log in.
+// endpoint is a server's unix socket and the user to log in as.
 type endpoint struct {
 	dir     string
 	port    uint16
 	user    string
-	timeout time.Duration // of a statement
+	timeout time.Duration // statement timeout
 }
 
-// dial makes a new connection to the database postgres. check may refuse whoever
-// listens.
-func dial(ctx context.Context, to endpoint, check func(net.Conn) error) (*pgx.Conn, error) {
+// dial connects to the postgres database. check may reject the listener.
+func dial(ctx context.Context, target endpoint, check func(net.Conn) error) (*pgx.Conn, error) {
 	c, err := pgx.ParseConfig("sslmode=disable")
 	if err != nil {
 		return nil, fmt.Errorf("prepare connection: %w", err)
 	}
-	// The environment, which ParseConfig reads too, has no say.
-	c.Host, c.Port, c.User, c.Database, c.Password = to.dir, to.port, to.user, "postgres", ""
+	// Override the environment variables that ParseConfig reads.
+	c.Host, c.Port, c.User, c.Database, c.Password = target.dir, target.port, target.user, "postgres", ""
 	c.TLSConfig, c.Fallbacks, c.ValidateConnect, c.AfterConnect = nil, nil, nil, nil
 	c.ConnectTimeout = 0 // ctx bounds it
 	c.RuntimeParams = map[string]string{
-		"application_name":  ownName,
-		"statement_timeout": strconv.FormatInt(to.timeout.Milliseconds(), 10),
+		"application_name":  appName,
+		"statement_timeout": strconv.FormatInt(target.timeout.Milliseconds(), 10),
 	}
-	if to.user != "postgres" { // keep the limits of the monitoring role
+	if target.user != "postgres" { // keep the limits of the monitoring role
 		c.RuntimeParams["default_transaction_read_only"], c.RuntimeParams["lock_timeout"] = "on", "1s"
 	}
 	pgsession.Apply(c)
@@ -115,8 +113,8 @@ func dial(ctx context.Context, to endpoint, check func(net.Conn) error) (*pgx.Co
 	return conn, nil
 }
 
-// listensAs returns an error unless process pid is what conn was made to.
-func listensAs(conn net.Conn, pid int) error {
+// verifyListenerPID returns an error unless process pid is the peer of conn.
+func verifyListenerPID(conn net.Conn, pid int) error {
 	unixConn, ok := conn.(*net.UnixConn)
 	if !ok {
 		return fmt.Errorf("see who listens: %s is not a unix socket", conn.RemoteAddr().Network())
@@ -139,27 +137,25 @@ func listensAs(conn net.Conn, pid int) error {
 	return nil
 }
 
-// discard closes a connection in whatever state it is, without waiting for the
-// server.
-func discard(conn *pgx.Conn) {
+// forceClose closes a connection in any state without waiting for the server.
+func forceClose(conn *pgx.Conn) {
 	_ = conn.PgConn().Conn().Close()
 	_ = conn.Close(context.Background())
 	<-conn.PgConn().CleanupDone()
 }
 
-// use runs f on the kept connection, or on a new one if there is none or it has
-// broken meanwhile. It must be called with the turn held. ctx ends early when
-// the postmaster does.
-func (w *Watcher) use(ctx context.Context, pm *postmaster, f func(context.Context, *pgx.Conn) error) error {
+// withConnLocked runs f on the persistent connection, reconnecting if it is missing or broken. The caller must hold w.sem. f's
+// context is cancelled if the postmaster exits.
+func (w *Watcher) withConnLocked(ctx context.Context, pm *postmaster, f func(context.Context, *pgx.Conn) error) error {
 	ctx, cancel := context.WithTimeout(ctx, pm.timeout(w.cfg.Timeout))
 	defer cancel()
-	defer context.AfterFunc(pm.life, cancel)()
+	defer context.AfterFunc(pm.ctx, cancel)()
 	for {
 		reused := w.conn != nil
 		if !reused {
 			conn, err := w.connect(ctx, pm)
-			if err == nil || answered(err) {
-				pm.fresh = silence{} // as good as any other new connection
+			if err == nil || isServerError(err) {
+				pm.connectStall = stallTimer{} // counts as a successful connection check
 			}
 			if err != nil {
 				return err
@@ -179,27 +175,27 @@ func (w *Watcher) use(ctx context.Context, pm *postmaster, f func(context.Contex
 
 func (w *Watcher) dropConn() {
 	if w.conn != nil {
-		discard(w.conn)
+		forceClose(w.conn)
 		w.conn = nil
 	}
 }
 
-// question asks the server what it is, and then what it does in that role. With
-// Kind set in the probe that it returns, an error is of the second part.
-func question(ctx context.Context, conn *pgx.Conn, p Probe) (Probe, error) {
+// queryRole queries the server's role and then the details for that role. If the returned probe has Kind set, any error is from
+// the second query.
+func queryRole(ctx context.Context, conn *pgx.Conn, p Probe) (Probe, error) {
 	var recovery bool
-	if err := conn.QueryRow(ctx, roleSQL).Scan(&recovery, &p.Loaded, &p.StandbyNames); err != nil {
+	if err := conn.QueryRow(ctx, roleSQL).Scan(&recovery, &p.ConfigLoadedAt, &p.StandbyNames); err != nil {
 		return p, fmt.Errorf("ask PostgreSQL for its role: %w", err)
 	}
 	if recovery {
 		p.Kind = Recovery
-		return p, askRecovery(ctx, conn, &p)
+		return p, queryRecovery(ctx, conn, &p)
 	}
 	p.Kind = Primary
-	return p, askPrimary(ctx, conn, &p)
+	return p, queryPrimary(ctx, conn, &p)
 }
 
-func askRecovery(ctx context.Context, conn *pgx.Conn, p *Probe) error {
+func queryRecovery(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	err := conn.QueryRow(ctx, recoverySQL).Scan(&p.ReceivedLSN, &p.ReplayedLSN, &p.Streaming, &p.Timeline)
 	if err != nil {
 		return fmt.Errorf("ask PostgreSQL how far it has recovered: %w", err)
@@ -210,16 +206,16 @@ func askRecovery(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	return nil
 }
 
-func askPrimary(ctx context.Context, conn *pgx.Conn, p *Probe) error {
+func queryPrimary(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	rows, err := conn.Query(ctx, primarySQL)
 	if err != nil {
 		return fmt.Errorf("ask PostgreSQL for its replicas: %w", err)
 	}
 	var r Replica
-	var is bool
+	var hasReplica bool
 	var reply *time.Time
-	_, err = pgx.ForEachRow(rows, []any{&p.WriteLSN, &p.Timeline, &is, &r.Name, &r.State, &r.SyncState, &r.LagBytes, &reply, &p.SyncWaiting, &p.DiskWaiting, &p.FlushLSN, &r.User}, func() error {
-		if !is {
+	_, err = pgx.ForEachRow(rows, []any{&p.WriteLSN, &p.Timeline, &hasReplica, &r.Name, &r.State, &r.SyncState, &r.LagBytes, &reply, &p.SyncWaiting, &p.DiskWaiting, &p.FlushLSN, &r.User}, func() error {
+		if !hasReplica {
 			return nil
 		}
 		r.ReplyTime = time.Time{}
@@ -238,19 +234,19 @@ func askPrimary(ctx context.Context, conn *pgx.Conn, p *Probe) error {
 	return nil
 }
 
-// answered reports whether an error came from the server, which lives then.
-func answered(err error) bool {
+// isServerError reports whether err came from the server, which is therefore alive.
+func isServerError(err error) bool {
 	var pgErr *pgconn.PgError
 	return errors.As(err, &pgErr)
 }
 
-// refused reports whether the server is there and lets nobody in yet, or no more.
-func refused(err error) bool {
+// isCannotConnectNow reports whether the server is running but not yet, or no longer, accepting connections.
+func isCannotConnectNow(err error) bool {
 	var pgErr *pgconn.PgError
 	return errors.As(err, &pgErr) && pgErr.Code == sqlCannotConnectNow
 }
 
-// diskSpace measures the file system of the WAL; zeros when it cannot.
+// diskSpace returns the free and total bytes of the WAL's file system, or zeros on error.
 func diskSpace(dataDir string) (free, total uint64) {
 	var st unix.Statfs_t
 	err := unix.Statfs(filepath.Join(dataDir, "pg_wal"), &st)

@@ -10,9 +10,9 @@ import (
 func TestRunTwice(t *testing.T) {
 	s := emptyServer(t)
 	w := watch(t, s.config(t))
-	w.kind(t, Gone)
+	w.waitKind(t, Gone)
 	if err := w.Run(t.Context()); !errors.Is(err, ErrRunning) {
 		t.Errorf("a second Run: %v", err)
 	}
-	w.kind(t, Gone)
+	w.waitKind(t, Gone)
 }

@@ -11,8 +11,8 @@ import (
 	"pgha/internal/base/pgsession"
 )
 
-// TestReleaseRows loses a replica whose slot remembers what its queries needed.
-func TestReleaseRows(t *testing.T) {
+// TestClearSlotXmin stops a replica whose slot retains an xmin.
+func TestClearSlotXmin(t *testing.T) {
 	s := newServer(t)
 	s.ctl(t, "start")
 	s.exec(t, "SELECT pg_create_physical_replication_slot('n2', true), pg_create_physical_replication_slot('away', true)")
@@ -27,15 +27,15 @@ func TestReleaseRows(t *testing.T) {
 	}
 	const held = "SELECT (xmin IS NOT NULL)::text FROM pg_replication_slots WHERE slot_name = 'n2'"
 	waitFor(t, "the replica to say what it needs", func() bool { return text(held) == "true" })
-	if found, err := RowHolders(t.Context(), conn); err != nil || len(found) != 0 {
+	if found, err := InactiveXminSlots(t.Context(), conn); err != nil || len(found) != 0 {
 		t.Errorf("while the replica is there: %v, %v", found, err)
 	}
 	b.ctl(t, "stop", "-m", "fast")
 
-	var found []RowHolder
+	var found []XminSlot
 	waitFor(t, "the slot to be inactive", func() bool {
 		var err error
-		found, err = RowHolders(t.Context(), conn)
+		found, err = InactiveXminSlots(t.Context(), conn)
 		must(t, err)
 		return len(found) == 1
 	})
@@ -45,37 +45,37 @@ func TestReleaseRows(t *testing.T) {
 	s.exec(t, "DELETE FROM t")
 	cfg, err := pgx.ParseConfig("host=" + s.dir + " port=5442 user=postgres sslmode=disable")
 	must(t, err)
-	pgsession.RevealTimeouts(pgsession.Apply(cfg))                // as the daemon's
-	s.exec(t, "ALTER ROLE postgres SET statement_timeout = '1h'") // is for others
-	mine, err := pgx.ConnectConfig(t.Context(), cfg)
+	pgsession.RevealTimeouts(pgsession.Apply(cfg))                // like the daemon
+	s.exec(t, "ALTER ROLE postgres SET statement_timeout = '1h'") // must affect only other sessions
+	daemonConn, err := pgx.ConnectConfig(t.Context(), cfg)
 	must(t, err)
-	var limit, theirs string
-	err = mine.QueryRow(t.Context(), "SELECT setting, reset_val FROM pg_settings WHERE name = 'statement_timeout'").Scan(&limit, &theirs)
-	must(t, errors.Join(err, mine.Close(t.Context())))
-	if limit != "0" || theirs != "3600000" {
-		t.Errorf("the daemon's statements are ended after %s ms, those of others after %s ms", limit, theirs)
+	var limit, roleLimit string
+	err = daemonConn.QueryRow(t.Context(), "SELECT setting, reset_val FROM pg_settings WHERE name = 'statement_timeout'").Scan(&limit, &roleLimit)
+	must(t, errors.Join(err, daemonConn.Close(t.Context())))
+	if limit != "0" || roleLimit != "3600000" {
+		t.Errorf("the daemon's statements are ended after %s ms, those of others after %s ms", limit, roleLimit)
 	}
-	must(t, ReleaseRows(t.Context(), &cfg.Config, found[0]))
-	if found, err := RowHolders(t.Context(), conn); err != nil || len(found) != 0 {
+	must(t, ClearSlotXmin(t.Context(), &cfg.Config, found[0]))
+	if found, err := InactiveXminSlots(t.Context(), conn); err != nil || len(found) != 0 {
 		t.Errorf("afterwards: %v, %v", found, err)
 	}
 	if after := text(wal); after != before {
 		t.Errorf("the slot kept WAL from %s on, and keeps it from %s on", before, after)
 	}
-	waitFor(t, "VACUUM to empty the table", func() bool { // an ANALYZE of PostgreSQL's own may be in its way
+	waitFor(t, "VACUUM to empty the table", func() bool { // an automatic ANALYZE may delay it
 		s.exec(t, "VACUUM t")
 		return text("SELECT pg_relation_size('t')::text") == "0"
 	})
 
 	// With logical slots on the replica.
-	catalogue := RowHolder{Slot: "n2", Catalogue: 700}
-	must(t, ReleaseRows(t.Context(), &cfg.Config, catalogue))
+	catalogue := XminSlot{Slot: "n2", CatalogXmin: 700}
+	must(t, ClearSlotXmin(t.Context(), &cfg.Config, catalogue))
 	if got := text("SELECT catalog_xmin::text FROM pg_replication_slots WHERE slot_name = 'n2'"); got != "700" {
 		t.Errorf("of the catalogue it needs rows from %s on", got)
 	}
 	b.ctl(t, "start")
 	waitFor(t, "the replica to be back", func() bool { return text(held) == "true" })
-	if err := ReleaseRows(t.Context(), &cfg.Config, RowHolder{Slot: "n2"}); err == nil {
+	if err := ClearSlotXmin(t.Context(), &cfg.Config, XminSlot{Slot: "n2"}); err == nil {
 		t.Error("the slot of a replica that is there is touched")
 	}
 }

@@ -10,14 +10,14 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestLook(t *testing.T) {
-	s := newServer(t) // whose fsync is off, by a line that ALTER SYSTEM could have written
+func TestReadSettings(t *testing.T) {
+	s := newServer(t) // sets fsync = off in postgresql.auto.conf
 	s.ctl(t, "start")
 	names := []string{"fsync", "synchronous_commit", "ignore_invalid_pages"}
 	conn, _ := s.session(t)
-	look := func() Evidence {
+	read := func() EffectiveSettings {
 		t.Helper()
-		e, err := Look(t.Context(), conn, names)
+		e, err := ReadSettings(t.Context(), conn, names)
 		must(t, err)
 		return e
 	}
@@ -28,16 +28,16 @@ func TestLook(t *testing.T) {
 		}
 		return settings[i], true
 	}
-	e := look()
+	e := read()
 	want := []Setting{{Name: "fsync", Value: "off"}, {Name: "ignore_invalid_pages", Value: "off"}, {Name: "synchronous_commit", Value: "on"}}
-	if diff := cmp.Diff(want, e.Server); diff != "" || len(e.Own) > 0 {
-		t.Errorf("%s, of their own: %+v", diff, e.Own)
+	if diff := cmp.Diff(want, e.Server); diff != "" || len(e.Scoped) > 0 {
+		t.Errorf("%s, of their own: %+v", diff, e.Scoped)
 	}
-	if got, _ := value(e.System, "fsync"); !got.Written {
-		t.Errorf("ALTER SYSTEM has set %+v", e.System)
+	if got, _ := value(e.AlterSystem, "fsync"); !got.InAutoConf {
+		t.Errorf("ALTER SYSTEM has set %+v", e.AlterSystem)
 	}
 
-	// The role that asks has a value of its own, which is not everybody's.
+	// The querying role's override must not be reported as server-wide.
 	for _, sql := range []string{
 		"ALTER ROLE postgres SET synchronous_commit = local",
 		`CREATE ROLE "Ba tch" LOGIN`, `ALTER ROLE "Ba tch" SET Synchronous_Commit = FALSE`,
@@ -53,42 +53,42 @@ func TestLook(t *testing.T) {
 		s.exec(t, sql)
 	}
 	conn, _ = s.session(t)
-	e = look()
+	e = read()
 	if got, _ := value(e.Server, "synchronous_commit"); got.Value != "on" {
 		t.Errorf("synchronous_commit of all is %+v", got)
 	}
-	own := []OwnSetting{
+	scoped := []ScopedSetting{
 		{"", "", "synchronous_commit", "off"},
 		{"", "x'y", "synchronous_commit", "remote_write"},
 		{"Ba tch", "", "synchronous_commit", "false"},
 		{"Ba tch", "x'y", "synchronous_commit", "on"},
 		{"postgres", "", "synchronous_commit", "local"},
 	}
-	if diff := cmp.Diff(own, e.Own); diff != "" {
+	if diff := cmp.Diff(scoped, e.Scoped); diff != "" {
 		t.Error(diff)
 	}
 	if diff := cmp.Diff([]Subscription{{"postgres", "Mo ve", "off"}}, e.Subscriptions); diff != "" {
 		t.Error(diff)
 	}
-	if got, ok := value(e.System, "fsync"); !ok || got.Written || got.Value != "off" {
+	if got, ok := value(e.AlterSystem, "fsync"); !ok || got.InAutoConf || got.Value != "off" {
 		t.Errorf("what was reset and is still in force: %+v", got)
 	}
-	if got, _ := value(e.System, "ignore_invalid_pages"); !got.Written || got.Value != "on" {
+	if got, _ := value(e.AlterSystem, "ignore_invalid_pages"); !got.InAutoConf || got.Value != "on" {
 		t.Errorf("what comes with the next restart: %+v", got)
 	}
 
 	w := New(s.config(t))
-	before := w.Now(t.Context())
+	before := w.ProbeNow(t.Context())
 	s.exec(t, "SELECT pg_reload_conf()")
-	waitFor(t, "the watcher to see that the configuration was read again", func() bool { return w.Now(t.Context()).Loaded.After(before.Loaded) })
-	if before.Loaded.IsZero() || time.Since(before.Loaded) > time.Hour {
-		t.Errorf("loaded at %s", before.Loaded)
+	waitFor(t, "the watcher to see that the configuration was read again", func() bool { return w.ProbeNow(t.Context()).ConfigLoadedAt.After(before.ConfigLoadedAt) })
+	if before.ConfigLoadedAt.IsZero() || time.Since(before.ConfigLoadedAt) > time.Hour {
+		t.Errorf("loaded at %s", before.ConfigLoadedAt)
 	}
 	waitFor(t, "the reset to be in force", func() bool {
-		got, _ := value(look().Server, "fsync")
+		got, _ := value(read().Server, "fsync")
 		return got.Value == "on"
 	})
-	if got, _ := value(look().Server, "ignore_invalid_pages"); got.Value != "off" || !got.Pending {
+	if got, _ := value(read().Server, "ignore_invalid_pages"); got.Value != "off" || !got.PendingRestart {
 		t.Errorf("what waits for a restart: %+v", got)
 	}
 }

@@ -12,44 +12,42 @@ import (
 	"pgha/internal/base/pgsession"
 )
 
-// Evidence is what a server really goes by, wherever it was set.
-type Evidence struct {
-	// Server are the values for all sessions that have no other.
+// EffectiveSettings holds the settings in effect on a server, from all sources.
+type EffectiveSettings struct {
+	// Server holds the server-wide values.
 	Server []Setting
-	// System are those that ALTER SYSTEM has set.
-	System []Setting
-	// Own are those that roles and databases have of their own.
-	Own []OwnSetting
-	// Subscriptions are those that are enabled.
+	// AlterSystem holds the values set by ALTER SYSTEM.
+	AlterSystem []Setting
+	// Scoped holds the overrides of roles and databases.
+	Scoped []ScopedSetting
+	// Subscriptions holds the enabled subscriptions.
 	Subscriptions []Subscription
 }
 
 // Setting is a parameter with its value.
 type Setting struct {
 	Name, Value string
-	// Pending says that the files have another value, which waits for a restart.
-	Pending bool
-	// Written says of a value of ALTER SYSTEM that postgresql.auto.conf still has it.
-	Written bool
+	// PendingRestart is set if the configuration files have a different value that needs a restart.
+	PendingRestart bool
+	// InAutoConf is set if postgresql.auto.conf still contains this ALTER SYSTEM value.
+	InAutoConf bool
 }
 
-// OwnSetting is a value that holds for the sessions of a role, in a database, or of a
-// role in a database; of all when both are "".
-type OwnSetting struct {
+// ScopedSetting is an override for a role, a database, or a role in a database. If both are "", it applies to all sessions.
+type ScopedSetting struct {
 	Role, Database string
 	Name, Value    string
 }
 
-// Subscription brings changes from another server into a database. Its workers commit
-// by its own synchronous_commit, over that of the server, the role and the database.
+// Subscription is a logical replication subscription. Its workers use its own synchronous_commit, which overrides the server,
+// role and database settings.
 type Subscription struct {
-	Database, Name string
-	Commit         string
+	Database, Name    string
+	SynchronousCommit string
 }
 
 const (
-	// pg_settings shows what holds in the session that asks: its role and its database
-	// may have a value of their own.
+	// pg_settings shows the current session's values, including overrides of its role and database.
 	serverSQL = `
 SELECT lower(name), setting, boot_val, pending_restart,
        source IN ('global', 'database', 'user', 'database user', 'client', 'session', 'interactive'),
@@ -61,8 +59,8 @@ SELECT lower(name), setting, boot_val, pending_restart,
 SELECT lower(name), coalesce(setting, ''), sourcefile LIKE '%/postgresql.auto.conf'
   FROM pg_file_settings WHERE name IS NOT NULL ORDER BY seqno`
 
-	// Roles that cannot log in, and databases that take nobody, have no sessions.
-	ownSQL = `
+	// Skip roles that cannot log in and databases that allow no connections: they have no sessions.
+	scopedSettingsSQL = `
 SELECT coalesce(r.rolname, '')::text, coalesce(d.datname, '')::text, split_part(lower(c), '=', 1), substr(c, strpos(c, '=') + 1)
   FROM pg_db_role_setting s CROSS JOIN unnest(s.setconfig) c
   LEFT JOIN pg_roles r ON r.oid = s.setrole LEFT JOIN pg_database d ON d.oid = s.setdatabase
@@ -75,40 +73,39 @@ SELECT d.datname::text, s.subname::text, s.subsynccommit
  WHERE s.subenabled ORDER BY 1, 2`
 )
 
-// Look asks for the evidence about some parameters, and for everything that ALTER
-// SYSTEM has set. Only a superuser sees all of it.
-func Look(ctx context.Context, conn *pgx.Conn, names []string) (Evidence, error) {
+// ReadSettings returns the effective values of the named parameters and all values set by ALTER SYSTEM. Only a superuser sees all of them.
+func ReadSettings(ctx context.Context, conn *pgx.Conn, names []string) (EffectiveSettings, error) {
 	rows, err := conn.Query(ctx, serverSQL, names)
 	if err != nil {
-		return Evidence{}, fmt.Errorf("ask PostgreSQL for its settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its settings: %w", err)
 	}
 	loaded, err := pgx.CollectRows(rows, pgx.RowToStructByPos[loadedRow])
 	if err != nil {
-		return Evidence{}, fmt.Errorf("ask PostgreSQL for its settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its settings: %w", err)
 	}
 	rows, err = conn.Query(ctx, filesSQL)
 	if err != nil {
-		return Evidence{}, fmt.Errorf("ask PostgreSQL for its files' settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its files' settings: %w", err)
 	}
 	files, err := pgx.CollectRows(rows, pgx.RowToStructByPos[fileRow])
 	if err != nil {
-		return Evidence{}, fmt.Errorf("ask PostgreSQL for its files' settings: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for its files' settings: %w", err)
 	}
-	e := weigh(loaded, files, names)
-	rows, err = conn.Query(ctx, ownSQL, names)
+	e := mergeSettings(loaded, files, names)
+	rows, err = conn.Query(ctx, scopedSettingsSQL, names)
 	if err != nil {
-		return Evidence{}, fmt.Errorf("ask PostgreSQL for the settings of roles and databases: %w", err)
+		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for the settings of roles and databases: %w", err)
 	}
-	if e.Own, err = pgx.CollectRows(rows, pgx.RowToStructByPos[OwnSetting]); err != nil {
-		return Evidence{}, fmt.Errorf("ask PostgreSQL for the settings of roles and databases: %w", err)
+	if e.Scoped, err = pgx.CollectRows(rows, pgx.RowToStructByPos[ScopedSetting]); err != nil {
+		return EffectiveSettings{}, fmt.Errorf("ask PostgreSQL for the settings of roles and databases: %w", err)
 	}
 	if e.Subscriptions, err = Subscriptions(ctx, conn); err != nil {
-		return Evidence{}, err
+		return EffectiveSettings{}, err
 	}
 	return e, nil
 }
 
-// Subscriptions are those that are enabled, in all databases.
+// Subscriptions returns the enabled subscriptions of all databases.
 func Subscriptions(ctx context.Context, conn *pgx.Conn) ([]Subscription, error) {
 	rows, err := conn.Query(ctx, subscriptionSQL)
 	if err != nil {
@@ -125,7 +122,7 @@ func Subscriptions(ctx context.Context, conn *pgx.Conn) ([]Subscription, error) 
 type loadedRow struct {
 	Name, Value, Default string
 	Pending              bool
-	Own                  bool // of the session, its role or its database
+	Scoped               bool // set for the session, its role or its database
 	System               bool // from postgresql.auto.conf
 }
 
@@ -135,41 +132,40 @@ type fileRow struct {
 	System      bool // in postgresql.auto.conf
 }
 
-// weigh puts together what is in force and what the files say. It is pure.
-func weigh(loaded []loadedRow, files []fileRow, names []string) Evidence {
-	var e Evidence
+// mergeSettings combines the values in effect with the values in the configuration files. It is pure.
+func mergeSettings(loaded []loadedRow, files []fileRow, names []string) EffectiveSettings {
+	var e EffectiveSettings
 	last := map[string]fileRow{}
-	written := map[string]string{}
+	autoConf := map[string]string{}
 	for _, f := range files {
 		last[f.Name] = f
 		if f.System {
-			written[f.Name] = f.Value
+			autoConf[f.Name] = f.Value
 		}
 	}
 	for _, l := range loaded {
-		if l.Own {
+		if l.Scoped {
 			l.Value = l.Default
 			if f, ok := last[l.Name]; ok {
 				l.Value, l.System = f.Value, f.System
 			}
 		}
 		if slices.Contains(names, l.Name) {
-			e.Server = append(e.Server, Setting{Name: l.Name, Value: l.Value, Pending: l.Pending})
+			e.Server = append(e.Server, Setting{Name: l.Name, Value: l.Value, PendingRestart: l.Pending})
 		}
-		if _, ok := written[l.Name]; l.System && !ok {
-			e.System = append(e.System, Setting{Name: l.Name, Value: l.Value, Pending: l.Pending})
+		if _, ok := autoConf[l.Name]; l.System && !ok {
+			e.AlterSystem = append(e.AlterSystem, Setting{Name: l.Name, Value: l.Value, PendingRestart: l.Pending})
 		}
 	}
-	for name, value := range written {
-		e.System = append(e.System, Setting{Name: name, Value: value, Written: true})
+	for name, value := range autoConf {
+		e.AlterSystem = append(e.AlterSystem, Setting{Name: name, Value: value, InAutoConf: true})
 	}
-	slices.SortFunc(e.System, func(a, b Setting) int { return cmp.Compare(a.Name, b.Name) })
+	slices.SortFunc(e.AlterSystem, func(a, b Setting) int { return cmp.Compare(a.Name, b.Name) })
 	return e
 }
 
-// WaitsFor reports whether commits wait for a standby by a value of
-// synchronous_standby_names.
-func WaitsFor(names, standby string) bool {
+// WaitsForStandby reports whether names, a value of synchronous_standby_names, makes commits wait for standby.
+func WaitsForStandby(names, standby string) bool {
 	if i := strings.IndexByte(names, '('); i >= 0 {
 		names = strings.TrimSuffix(strings.TrimSpace(names[i+1:]), ")")
 	}
