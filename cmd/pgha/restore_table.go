@@ -107,8 +107,8 @@ func printDrops(out io.Writer, found api.Drops) {
 		fmt.Fprintf(w, "%s\t%s\t%s\t%s\n", to, d.Statement, api.Printable(d.Database), api.Printable(table))
 	}
 	_ = w.Flush() // write errors are ignored, as for Println
-	if len(found.Drops) == drops.Limit {
-		fmt.Fprintf(out, "Only the newest %d are listed: give a name to find older ones.\n", drops.Limit)
+	if len(found.Drops) == drops.MaxDrops {
+		fmt.Fprintf(out, "Only the newest %d are listed: give a name to find older ones.\n", drops.MaxDrops)
 	}
 	fmt.Fprintf(out, "\nTo restore the last one:\n  %s\n", api.Printable(command))
 }

@@ -87,7 +87,7 @@ func (s *dropSearch) readPrimary(ctx context.Context, n *node.Node, primary clus
 	for _, database := range databases {
 		conn, err := n.ConnectPostgres(ctx, primary, database)
 		if err == nil {
-			err = errors.Join(s.scanner.Learn(ctx, conn), conn.Close(ctx))
+			err = errors.Join(s.scanner.LoadCatalog(ctx, conn), conn.Close(ctx))
 		}
 		if err != nil {
 			return fmt.Errorf("read the schemas of database %q: %w", database, err)

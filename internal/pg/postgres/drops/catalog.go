@@ -55,8 +55,8 @@ type object struct {
 	schema uint32
 }
 
-// Learn reads from a live database the names that the WAL may not mention, and the files of its catalogs.
-func (s *Scanner) Learn(ctx context.Context, conn *pgx.Conn) error {
+// LoadCatalog reads from a live database the names that the WAL may not mention, and the files of its catalogs.
+func (s *Scanner) LoadCatalog(ctx context.Context, conn *pgx.Conn) error {
 	var id objectID
 	var o object
 	var file uint32

@@ -18,9 +18,9 @@ func (b block) rows() map[int]row {
 	rows, image := map[int]row{}, b.image
 	switch {
 	case b.imageFlags&imagePGLZ != 0:
-		image = expandPGLZ(image)
+		image = decompressPGLZ(image)
 	case b.imageFlags&imageLZ4 != 0:
-		image = expandLZ4(image)
+		image = decompressLZ4(image)
 	case b.imageFlags&imageZstd != 0:
 		return rows
 	}
@@ -39,15 +39,15 @@ func (b block) rows() map[int]row {
 	return rows
 }
 
-// repeat appends bytes that begin at a distance from the end, and may overlap the appended ones.
-func repeat(out []byte, distance, length int) []byte {
+// appendMatch appends length bytes copied from distance bytes before the end. Source and destination may overlap.
+func appendMatch(out []byte, distance, length int) []byte {
 	for ; length > 0 && distance > 0 && distance <= len(out) && len(out) <= pageSize; length-- {
 		out = append(out, out[len(out)-distance])
 	}
 	return out
 }
 
-func expandPGLZ(in cursor) (out []byte) {
+func decompressPGLZ(in cursor) (out []byte) {
 	for len(in) > 0 {
 		for control := in.u8() | 0x100; control > 1 && len(in) > 0; control >>= 1 {
 			first := in.u8()
@@ -59,13 +59,13 @@ func expandPGLZ(in cursor) (out []byte) {
 			if length == 18 {
 				length += in.u8()
 			}
-			out = repeat(out, distance, length)
+			out = appendMatch(out, distance, length)
 		}
 	}
 	return out
 }
 
-func expandLZ4(in cursor) (out []byte) {
+func decompressLZ4(in cursor) (out []byte) {
 	length := func(n int) int {
 		for more := n == 15; more; {
 			next := in.u8()
@@ -77,7 +77,7 @@ func expandLZ4(in cursor) (out []byte) {
 		token := in.u8()
 		out = append(out, in.take(length(token>>4))...)
 		distance := in.u8() | in.u8()<<8 // 0 after the last literals
-		out = repeat(out, distance, length(token&15)+4)
+		out = appendMatch(out, distance, length(token&15)+4)
 	}
 	return out
 }

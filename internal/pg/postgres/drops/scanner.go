@@ -14,8 +14,8 @@ const (
 	DropUnknown  = "DROP (name unknown)" // any relation whose catalog page could not be read
 )
 
-// Limit is the number of drops that a scanner keeps: the newest ones.
-const Limit = 1000
+// MaxDrops is the number of most recent drops that a Scanner retains.
+const MaxDrops = 1000
 
 // Drop is a committed statement that deleted a table, its rows or a database.
 type Drop struct {
@@ -44,10 +44,10 @@ type Scanner struct {
 	filter  string
 	partial []byte // the record that continues on the next page
 
-	files   map[[2]uint32]uint32 // catalogs by database and file number
-	objects map[objectID]object
-	pages   map[pageID]map[int]row
-	open    map[uint32][]change // by transaction
+	files       map[[2]uint32]uint32 // catalogs by database and file number
+	objects     map[objectID]object
+	pages       map[pageID]map[int]row
+	uncommitted map[uint32][]change // by transaction
 	// DROP DATABASE marks the database invalid in place, long before its commit. Recovery must stop ahead of the next commit.
 	marked     []uint32
 	validUntil map[uint32]time.Time
@@ -58,7 +58,7 @@ type Scanner struct {
 func NewScanner(major int, since time.Time, filter string) *Scanner {
 	return &Scanner{
 		major: major, since: since, filter: strings.ToLower(filter), files: map[[2]uint32]uint32{}, objects: map[objectID]object{},
-		pages: map[pageID]map[int]row{}, open: map[uint32][]change{}, validUntil: map[uint32]time.Time{},
+		pages: map[pageID]map[int]row{}, uncommitted: map[uint32][]change{}, validUntil: map[uint32]time.Time{},
 	}
 }
 
@@ -66,12 +66,12 @@ func NewScanner(major int, since time.Time, filter string) *Scanner {
 func (s *Scanner) Drops() []Drop {
 	all := []Drop{}
 	for _, c := range s.found {
-		all = append(all, s.named(c))
+		all = append(all, s.resolveNames(c))
 	}
 	return all
 }
 
-func (s *Scanner) named(c change) Drop {
+func (s *Scanner) resolveNames(c change) Drop {
 	d := Drop{Before: c.before, Statement: c.statement, Database: s.nameOf(objectID{0, pgDatabase, c.database}), Table: c.name}
 	if c.name != "" {
 		d.Schema = s.nameOf(objectID{c.database, pgNamespace, c.schema})
@@ -96,12 +96,12 @@ func (s *Scanner) apply(r record) {
 	}
 	switch op := r.info & operationMask; {
 	case r.manager == managerTransaction && (op == commit || op == abort || op == commitPrepared || op == abortPrepared):
-		s.finish(r, op == commit || op == commitPrepared)
+		s.endTransaction(r, op == commit || op == commitPrepared)
 	case r.manager != managerHeap:
 	case op == heapTruncate: // only with wal_level=logical; the only trace of a partitioned table, which has no file
 		for c, database := at(r.main, 12), at(r.main, 0).u32(); len(*c) > 0; {
 			if o, ok := s.objects[objectID{database, pgClass, c.u32()}]; ok {
-				s.note(r, change{object: o, statement: Truncate, database: database})
+				s.recordChange(r, change{object: o, statement: Truncate, database: database})
 			}
 		}
 	case len(r.blocks) > 0 && s.catalogOf(r.blocks[0]) != 0:
@@ -109,7 +109,9 @@ func (s *Scanner) apply(r record) {
 	}
 }
 
-func (s *Scanner) note(r record, c change) { s.open[r.xid] = append(s.open[r.xid], c) }
+func (s *Scanner) recordChange(r record, c change) {
+	s.uncommitted[r.xid] = append(s.uncommitted[r.xid], c)
+}
 
 func (s *Scanner) applyToCatalog(r record, b block) {
 	page, catalog := s.pages[b.pageID], s.catalogOf(b)
@@ -123,9 +125,9 @@ func (s *Scanner) applyToCatalog(r record, b block) {
 		if b.dataSize > 0 {
 			page[item] = newRow(b.data, old, at(r.main, 7).u8())
 		}
-		was, is := old.class(s.major), page[item].class(s.major)
-		if catalog == pgClass && was.table && is.table && was.rewrites == 0 && was.file != is.file && was.tablespace == is.tablespace {
-			s.note(r, change{object: object{old.name(), was.schema}, statement: Truncate, database: b.database, oid: old.oid()})
+		oldClass, newClass := old.class(s.major), page[item].class(s.major)
+		if catalog == pgClass && oldClass.table && newClass.table && oldClass.rewrites == 0 && oldClass.file != newClass.file && oldClass.tablespace == newClass.tablespace {
+			s.recordChange(r, change{object: object{old.name(), oldClass.schema}, statement: Truncate, database: b.database, oid: old.oid()})
 		}
 	case heapInPlace:
 		if catalog == pgDatabase {
@@ -133,7 +135,7 @@ func (s *Scanner) applyToCatalog(r record, b block) {
 			s.marked = append(s.marked, oid)
 		}
 	case heapDelete:
-		s.deleted(r, objectID{database: b.database, catalog: catalog}, page[at(r.main, 4).u16()])
+		s.applyDelete(r, objectID{database: b.database, catalog: catalog}, page[at(r.main, 4).u16()])
 	}
 }
 
@@ -155,25 +157,25 @@ func newRow(data cursor, old row, flags int) row {
 	return slices.Concat(old[:prefix], row(data), old[len(old)-suffix:])
 }
 
-func (s *Scanner) deleted(r record, id objectID, old row) {
+func (s *Scanner) applyDelete(r record, id objectID, old row) {
 	if id.oid = old.oid(); id.catalog != pgClass && old != nil {
 		s.objects[id] = object{name: old.name()}
 	}
 	switch c := old.class(s.major); {
 	case id.catalog == pgDatabase:
-		s.note(r, change{statement: DropDatabase, database: id.oid})
+		s.recordChange(r, change{statement: DropDatabase, database: id.oid})
 	case id.catalog != pgClass:
 	case old == nil:
-		s.note(r, change{statement: DropUnknown, database: id.database})
+		s.recordChange(r, change{statement: DropUnknown, database: id.database})
 	case c.rewrites != 0:
-		s.note(r, change{statement: rewrite, oid: c.rewrites})
+		s.recordChange(r, change{statement: rewrite, oid: c.rewrites})
 	case c.table:
-		s.note(r, change{object: object{old.name(), c.schema}, statement: DropTable, database: id.database})
+		s.recordChange(r, change{object: object{old.name(), c.schema}, statement: DropTable, database: id.database})
 	}
 }
 
-// finish handles the end of a transaction.
-func (s *Scanner) finish(r record, committed bool) {
+// endTransaction handles a commit or abort record.
+func (s *Scanner) endTransaction(r record, committed bool) {
 	const epoch = 946684800e6 // 2000-01-01 in microseconds
 	before := time.UnixMicro(epoch + int64(at(r.main, 0).u64()) - 1).UTC()
 	for _, database := range s.marked {
@@ -182,8 +184,8 @@ func (s *Scanner) finish(r record, committed bool) {
 	s.marked = nil
 	var changes []change
 	for _, xid := range s.transactions(r) {
-		changes = append(changes, s.open[xid]...)
-		delete(s.open, xid)
+		changes = append(changes, s.uncommitted[xid]...)
+		delete(s.uncommitted, xid)
 	}
 	if !committed || before.Before(s.since) {
 		return
@@ -196,10 +198,10 @@ func (s *Scanner) finish(r record, committed bool) {
 		if until, ok := s.validUntil[c.database]; ok && c.statement == DropDatabase {
 			c.before = until
 		}
-		d := s.named(c)
+		d := s.resolveNames(c)
 		unknown := c.statement == DropUnknown || c.database == 0
 		if unknown || strings.Contains(strings.ToLower(d.Database+"."+d.Schema+"."+d.Table), s.filter) {
-			s.found = append(s.found[max(0, len(s.found)+1-Limit):], c)
+			s.found = append(s.found[max(0, len(s.found)+1-MaxDrops):], c)
 		}
 	}
 }

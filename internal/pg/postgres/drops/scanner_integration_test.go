@@ -36,7 +36,7 @@ func scan(t *testing.T, server *pgserver.Server, since time.Time, filter string,
 	conn, err := server.Connect(t.Context(), "postgres")
 	must(t, err)
 	defer conn.Close(t.Context())
-	must(t, s.Learn(t.Context(), conn))
+	must(t, s.LoadCatalog(t.Context(), conn))
 	files, err := filepath.Glob(filepath.Join(server.Dir, "data/pg_wal/0*"))
 	must(t, err)
 	for _, file := range files {

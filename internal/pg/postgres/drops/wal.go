@@ -70,14 +70,14 @@ func (s *Scanner) readPage(page []byte) {
 		if s.partial = append(s.partial, part...); len(part) < remaining {
 			return
 		}
-		if intact(s.partial) {
+		if hasValidCRC(s.partial) {
 			s.apply(decode(s.partial, s.major))
 		}
 		s.partial = s.partial[:0]
 	}
 }
 
-func intact(raw []byte) bool {
+func hasValidCRC(raw []byte) bool {
 	table := crc32.MakeTable(crc32.Castagnoli)
 	return crc32.Update(crc32.Checksum(raw[recordHeader:], table), table, raw[:20]) == at(raw, 20).u32()
 }
@@ -115,7 +115,7 @@ func decode(raw []byte, major int) record {
 		case topLevelXID:
 			c.take(4)
 		default:
-			last = blockHeader(c, last.pageID, major)
+			last = readBlockHeader(c, last.pageID, major)
 			r.blocks = append(r.blocks, last)
 			payload += uint64(last.imageSize + last.dataSize)
 		}
@@ -127,7 +127,7 @@ func decode(raw []byte, major int) record {
 	return r
 }
 
-func blockHeader(c *cursor, previous pageID, major int) block {
+func readBlockHeader(c *cursor, previous pageID, major int) block {
 	const hasImage, sameRelation = 0x10, 0x80
 	flags := c.u8()
 	b := block{pageID: previous, fork: flags & 0x0f, dataSize: c.u16()}
