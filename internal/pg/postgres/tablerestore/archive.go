@@ -20,12 +20,12 @@ const pgClass = 1259
 // Catalog is 0 for an item that is no object of its own, such as a grant or the attachment of a partition.
 type entry struct {
 	address
-	id    int
-	label string // kind, schema, name and owner, unquoted
-	needs []int
+	id        int
+	label     string // kind, schema, name and owner, unquoted
+	dependsOn []int
 }
 
-func (e entry) is(kinds ...string) bool {
+func (e entry) hasKind(kinds ...string) bool {
 	for _, kind := range kinds {
 		if strings.HasPrefix(e.label, kind+" ") {
 			return true
@@ -34,8 +34,8 @@ func (e entry) is(kinds ...string) bool {
 	return false
 }
 
-// parseContents reads the output of pg_restore --list --verbose, which replaces line breaks in names by spaces.
-func parseContents(text string) ([]entry, error) {
+// parseTOC parses the output of pg_restore --list --verbose, which replaces line breaks in names with spaces.
+func parseTOC(text string) ([]entry, error) {
 	var all []entry
 	for line := range strings.Lines(text) {
 		if ids, ok := strings.CutPrefix(line, ";\tdepends on:"); ok && len(all) > 0 {
@@ -44,7 +44,7 @@ func parseContents(text string) ([]entry, error) {
 				if err != nil {
 					return nil, fmt.Errorf("unexpected line from pg_restore: %q", line)
 				}
-				all[len(all)-1].needs = append(all[len(all)-1].needs, id)
+				all[len(all)-1].dependsOn = append(all[len(all)-1].dependsOn, id)
 			}
 		}
 		if line[0] == ';' {
@@ -61,7 +61,7 @@ func parseContents(text string) ([]entry, error) {
 	return all, nil
 }
 
-func (j *job) archive() string { return filepath.Join(j.WorkDir, "schema.dump") }
+func (j *job) archivePath() string { return filepath.Join(j.WorkDir, "schema.dump") }
 
 // dumpSchema dumps all definitions, because pg_dump --table omits types, functions and dependent objects.
 func (j *job) dumpSchema(ctx context.Context) ([]entry, error) {
@@ -69,16 +69,16 @@ func (j *job) dumpSchema(ctx context.Context) ([]entry, error) {
 	quote := strings.NewReplacer(`\`, `\\`, `'`, `\'`).Replace
 	// A prepared transaction never releases its locks on the recovered server.
 	_, err := j.run(ctx, "pg_dump", "--schema-only", "--format=custom", "--no-sync", "--no-subscriptions", "--lock-wait-timeout=60s",
-		"--encoding="+encodingOf(j.source), "--file="+j.archive(),
+		"--encoding="+encodingOf(j.source), "--file="+j.archivePath(),
 		fmt.Sprintf("--dbname=host='%s' port=%d user='%s' dbname='%s'", quote(c.Host), c.Port, quote(c.User), quote(c.Database)))
 	if err != nil {
 		return nil, err
 	}
-	contents, err := j.run(ctx, "pg_restore", "--list", "--verbose", j.archive())
+	contents, err := j.run(ctx, "pg_restore", "--list", "--verbose", j.archivePath())
 	if err != nil {
 		return nil, err
 	}
-	return parseContents(contents)
+	return parseTOC(contents)
 }
 
 // script returns the psql script that creates the entries.
@@ -94,7 +94,7 @@ func (j *job) script(ctx context.Context, entries []entry, options ...string) (s
 	if err := fsx.WriteFile(list, ids, 0o644, fsx.KeepOwner, fsx.KeepOwner); err != nil {
 		return "", err
 	}
-	return j.run(ctx, "pg_restore", append(options, "--use-list="+list, "--file=-", j.archive())...)
+	return j.run(ctx, "pg_restore", append(options, "--use-list="+list, "--file=-", j.archivePath())...)
 }
 
 var restrictRE = regexp.MustCompile(`\A(?:--.*\n|\n)*\\restrict (\w+)\n`)

@@ -122,8 +122,8 @@ const partsSQL = withTree + `
 const publicationsSQL = `SELECT array_agg(DISTINCT pubname) FROM pg_publication_tables
 	WHERE format('%I.%I', schemaname, tablename) = ANY ($1)`
 
-// missing reports whether the live database lacks an object with the same name. It must run outside a transaction.
-func (j *job) missing(ctx context.Context, a address) (bool, error) {
+// isMissing reports whether the live database lacks an object with the same name. It must run outside a transaction.
+func (j *job) isMissing(ctx context.Context, a address) (bool, error) {
 	var kind string
 	var names, args []string
 	err := j.source.QueryRow(ctx, "SELECT * FROM pg_identify_object_as_address($1, $2, 0)", a.Catalog, a.OID).Scan(&kind, &names, &args)
@@ -139,7 +139,7 @@ func (j *job) missing(ctx context.Context, a address) (bool, error) {
 
 // describe names an object as PostgreSQL's messages do.
 func (j *job) describe(ctx context.Context, e entry) string {
-	name := e.label // for entries that are no objects
+	name := e.label // for entries that are not objects
 	if e.Catalog != 0 {
 		_ = j.source.QueryRow(ctx, "SELECT pg_describe_object($1, $2, 0)", e.Catalog, e.OID).Scan(&name) // the label is good enough
 	}

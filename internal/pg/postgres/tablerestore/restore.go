@@ -20,12 +20,12 @@ type Request struct {
 	Databases    []string // exactly one of them must have the table
 	Schema       string   // receives the rows if the table's name is in use; see [SchemaFor]
 	Source, Live Connect
-	BinDir       string // PostgreSQL's programs
+	BinDir       string // PostgreSQL's binaries
 	WorkDir      string // a private directory that the programs can write
 	Command      func(ctx context.Context, path string, args ...string) *exec.Cmd
 }
 
-// SchemaFor names the schema for the rows of a time.
+// SchemaFor returns the name of the schema for rows restored to the given time.
 func SchemaFor(at time.Time) string { return "restored_" + at.UTC().Format("20060102_150405") }
 
 // Result describes a restored table. The names of tables are quoted for SQL.
@@ -61,7 +61,7 @@ type job struct {
 	result       Result
 }
 
-func (j *job) separate() bool { return j.result.InUse != "" }
+func (j *job) usesSeparateTable() bool { return j.result.InUse != "" }
 
 func (j *job) exec(ctx context.Context, sql string) error {
 	return j.live.PgConn().Exec(ctx, sql).Close()
@@ -141,15 +141,15 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 	if err != nil && !errors.Is(err, pgx.ErrNoRows) {
 		return s, err
 	}
-	if j.separate() {
+	if j.usesSeparateTable() {
 		j.result.Into = j.Schema + "." + j.table.Bare
 		j.relations = []string{j.result.Into}
 	}
 	if j.entries, err = j.dumpSchema(ctx); err != nil {
 		return s, err
 	}
-	s = decideEntries(j.entries, parts, j.separate(), func(a address) bool {
-		missing, failure := j.missing(ctx, a)
+	s = decideEntries(j.entries, parts, j.usesSeparateTable(), func(a address) bool {
+		missing, failure := j.isMissing(ctx, a)
 		err = cmp.Or(err, failure)
 		return missing
 	})
@@ -158,7 +158,7 @@ func (j *job) plan(ctx context.Context) (s selection, err error) {
 		return s, err
 	case len(s.blocked) > 0:
 		return s, fmt.Errorf("the table needs %s, which no longer exists: restore that first", j.describe(ctx, s.blocked[0]))
-	case !j.separate() && !slices.ContainsFunc(s.create, func(e entry) bool { return e.address == address{pgClass, j.table.OID} }):
+	case !j.usesSeparateTable() && !slices.ContainsFunc(s.create, func(e entry) bool { return e.address == address{pgClass, j.table.OID} }):
 		return s, errors.New("the table belongs to an extension: create the extension and repeat the command")
 	}
 	for _, e := range s.create {
@@ -191,29 +191,29 @@ func (j *job) load(ctx context.Context, s selection) error {
 	for _, e := range s.leftOut {
 		j.result.LeftOut = append(j.result.LeftOut, Omitted{j.describe(ctx, e), "depends on the table"})
 	}
-	failed, err := j.link(ctx, s.links)
+	failed, err := j.createLinks(ctx, s.links)
 	if err != nil {
 		return err
 	}
-	script, err := j.script(ctx, j.annotated(append(failed, s.leftOut...)...))
+	script, err := j.script(ctx, j.withAnnotations(append(failed, s.leftOut...)...))
 	if len(script) <= maxScript {
 		j.result.LeftOutSQL = script
 	}
 	return err
 }
 
-func (j *job) annotated(objects ...entry) []entry {
+func (j *job) withAnnotations(objects ...entry) []entry {
 	return slices.Concat(objects, annotations(j.entries, objects))
 }
 
-// link creates the links that the live database accepts, and returns the others.
-func (j *job) link(ctx context.Context, links []entry) (failed []entry, err error) {
+// createLinks creates the links that the live database accepts, and returns the others.
+func (j *job) createLinks(ctx context.Context, links []entry) (failed []entry, err error) {
 	for _, e := range links {
 		if err := j.exec(ctx, "SAVEPOINT link"); err != nil {
 			return nil, err
 		}
 		end := "RELEASE link"
-		if err := j.create(ctx, j.annotated(e)); sqlState(err) != "" {
+		if err := j.create(ctx, j.withAnnotations(e)); sqlState(err) != "" {
 			failed, end = append(failed, e), "ROLLBACK TO link; RELEASE link"
 			j.result.LeftOut = append(j.result.LeftOut, Omitted{j.describe(ctx, e), err.Error()})
 		} else if err != nil {
@@ -229,7 +229,7 @@ func (j *job) link(ctx context.Context, links []entry) (failed []entry, err erro
 // createSeparate creates a plain table for the old rows. Defaults, triggers and foreign keys would tie it to live objects,
 // and grants without the row security policies would expose rows.
 func (j *job) createSeparate(ctx context.Context) error {
-	if !j.separate() {
+	if !j.usesSeparateTable() {
 		return nil
 	}
 	var columns string

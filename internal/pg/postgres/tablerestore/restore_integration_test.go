@@ -21,11 +21,11 @@ import (
 var shop string
 
 const (
-	past   = `p'a "s\t`
-	orders = `"s ""q\".orders`
+	sourceDB = `p'a "s\t`
+	orders   = `"s ""q\".orders`
 )
 
-// servers has the databases past and "live" in place of two servers.
+// servers uses the databases sourceDB and "live" in place of two servers.
 type servers struct{ *pgserver.Server }
 
 func (s servers) damage(t *testing.T, sql string) {
@@ -35,7 +35,7 @@ func (s servers) damage(t *testing.T, sql string) {
 
 func (s servers) restore(t *testing.T, table string) (Result, error) {
 	return Request{
-		Table: table, Databases: []string{"postgres", past}, Schema: "old", BinDir: s.BinDir, WorkDir: s.Dir, Command: s.Command,
+		Table: table, Databases: []string{"postgres", sourceDB}, Schema: "old", BinDir: s.BinDir, WorkDir: s.Dir, Command: s.Command,
 		Source: s.Connect, Live: func(ctx context.Context, _ string) (*pgx.Conn, error) { return s.Connect(ctx, "live") },
 	}.Run(t.Context())
 }
@@ -53,7 +53,7 @@ func (s servers) dump(t *testing.T, args ...string) string {
 	return regexp.MustCompile(`restrict \w{20,}`).ReplaceAllString(s.Run(t, "pg_dump", args...), "")
 }
 
-func same[T any](t *testing.T, want, got T) {
+func assertEqual[T any](t *testing.T, want, got T) {
 	t.Helper()
 	if diff := cmp.Diff(want, got); diff != "" {
 		t.Errorf("(-want +got):\n%s", diff)
@@ -64,8 +64,8 @@ func TestRestore(t *testing.T) {
 	s := servers{pgserver.Start(t)}
 	s.SQL(t, "postgres", "CREATE DATABASE original TEMPLATE template0 ENCODING LATIN1")
 	s.SQL(t, "original", shop)
-	s.SQL(t, "postgres", "CREATE DATABASE "+pgx.Identifier{past}.Sanitize()+" TEMPLATE original")
-	original := s.dump(t, past)
+	s.SQL(t, "postgres", "CREATE DATABASE "+pgx.Identifier{sourceDB}.Sanitize()+" TEMPLATE original")
+	original := s.dump(t, sourceDB)
 
 	for _, c := range []struct {
 		name, damage, table string
@@ -81,10 +81,10 @@ func TestRestore(t *testing.T) {
 			s.damage(t, c.damage+"; ALTER DEFAULT PRIVILEGES GRANT ALL ON TABLES TO stranger")
 			r := s.mustRestore(t, c.table)
 			s.SQL(t, "live", "ALTER DEFAULT PRIVILEGES REVOKE ALL ON TABLES FROM stranger")
-			same(t, c.rows, r.Rows)
-			same(t, nil, r.LeftOut)
-			same(t, original, s.dump(t, "live"))
-			same(t, "", s.SQL(t, "live", "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid"))
+			assertEqual(t, c.rows, r.Rows)
+			assertEqual(t, nil, r.LeftOut)
+			assertEqual(t, original, s.dump(t, "live"))
+			assertEqual(t, "", s.SQL(t, "live", "SELECT indexrelid::regclass FROM pg_index WHERE NOT indisvalid"))
 		})
 	}
 	t.Run("dependent objects", func(t *testing.T) {
@@ -94,9 +94,9 @@ func TestRestore(t *testing.T) {
 			t.Errorf("want two views, two foreign keys and the publication, got %q", r.LeftOut)
 		}
 		script := filepath.Join(s.Dir, "left.sql")
-		same(t, nil, os.WriteFile(script, []byte(r.LeftOutSQL), 0o644))
+		assertEqual(t, nil, os.WriteFile(script, []byte(r.LeftOutSQL), 0o644))
 		s.Run(t, "psql", "-X1", "-v", "ON_ERROR_STOP=1", "-f", script, "live")
-		same(t, original, s.dump(t, "live"))
+		assertEqual(t, original, s.dump(t, "live"))
 	})
 	t.Run("violated foreign key", func(t *testing.T) {
 		s.damage(t, "DROP TABLE "+orders+"; DELETE FROM customers WHERE id = 7; CREATE PUBLICATION everything FOR ALL TABLES")
@@ -104,8 +104,8 @@ func TestRestore(t *testing.T) {
 		if len(r.LeftOut) != 1 || !strings.Contains(r.LeftOut[0].Reason, "23503") {
 			t.Errorf("left out: %q", r.LeftOut)
 		}
-		same(t, []string{"everything"}, r.Publications)
-		same(t, "1000", s.SQL(t, "live", "SELECT count(*) FROM "+orders))
+		assertEqual(t, []string{"everything"}, r.Publications)
+		assertEqual(t, "1000", s.SQL(t, "live", "SELECT count(*) FROM "+orders))
 	})
 	for name, sql := range map[string]string{
 		"existing table": "DELETE FROM " + orders + " WHERE id > 5; SELECT nextval('" + orders + "_id_seq')",
@@ -115,13 +115,13 @@ func TestRestore(t *testing.T) {
 			s.damage(t, sql)
 			before := s.dump(t, "live")
 			r := s.mustRestore(t, "orders")
-			same(t, "old.orders", r.Into)
-			same(t, nil, r.LeftOut)
-			same(t, before, s.dump(t, "--exclude-schema=old", "live"))
+			assertEqual(t, "old.orders", r.Into)
+			assertEqual(t, nil, r.LeftOut)
+			assertEqual(t, before, s.dump(t, "--exclude-schema=old", "live"))
 			if _, err := s.restore(t, "orders"); err == nil || !strings.Contains(err.Error(), "earlier restore") {
 				t.Errorf("second restore: %v", err)
 			}
-			same(t, s.SQL(t, past, "TABLE "+orders+" ORDER BY id"), s.SQL(t, "live", `SET ROLE "o'wner\"`, "TABLE old.orders ORDER BY id"))
+			assertEqual(t, s.SQL(t, sourceDB, "TABLE "+orders+" ORDER BY id"), s.SQL(t, "live", `SET ROLE "o'wner\"`, "TABLE old.orders ORDER BY id"))
 		})
 	}
 	t.Run("a failure changes nothing", func(t *testing.T) {
@@ -139,7 +139,7 @@ func TestRestore(t *testing.T) {
 				t.Errorf("%s: got %v, want %q", table, err, want)
 			}
 		}
-		same(t, before, s.dump(t, "live"))
+		assertEqual(t, before, s.dump(t, "live"))
 	})
 }
 
@@ -149,11 +149,11 @@ func TestFunctionThatNeedsSearchPath(t *testing.T) {
 	s.SQL(t, "original", `CREATE FUNCTION one() RETURNS int IMMUTABLE LANGUAGE sql AS 'SELECT 1';
 		CREATE FUNCTION plus(int) RETURNS int IMMUTABLE LANGUAGE plpgsql AS 'BEGIN RETURN $1 + one(); END';
 		CREATE TABLE sums (a int, b int GENERATED ALWAYS AS (plus(a)) STORED); INSERT INTO sums VALUES (1)`)
-	s.SQL(t, "postgres", "CREATE DATABASE "+pgx.Identifier{past}.Sanitize()+" TEMPLATE original")
+	s.SQL(t, "postgres", "CREATE DATABASE "+pgx.Identifier{sourceDB}.Sanitize()+" TEMPLATE original")
 	s.damage(t, "DROP TABLE sums")
 	if _, err := s.restore(t, "sums"); err == nil || !regexp.MustCompile(`public.plus.*ALTER FUNCTION`).MatchString(err.Error()) {
 		t.Errorf("the error names no function or remedy: %v", err)
 	}
 	s.SQL(t, "live", "ALTER FUNCTION plus SET search_path = public")
-	same(t, 1, s.mustRestore(t, "sums").Rows)
+	assertEqual(t, 1, s.mustRestore(t, "sums").Rows)
 }

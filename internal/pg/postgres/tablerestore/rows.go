@@ -25,14 +25,14 @@ const heapsSQL = withTree + `
 
 // loadRows copies all rows and compares the counts of both servers.
 func (j *job) loadRows(ctx context.Context) error {
-	heaps, err := query[heap](ctx, j.source, heapsSQL, j.table.OID, j.separate())
+	heaps, err := query[heap](ctx, j.source, heapsSQL, j.table.OID, j.usesSeparateTable())
 	if err != nil {
 		return err
 	}
 	expected := map[string]int64{}
 	for _, h := range heaps {
 		into := h.Name
-		if j.separate() {
+		if j.usesSeparateTable() {
 			into = j.result.Into
 		}
 		if h.Unlogged {
@@ -85,7 +85,7 @@ func (j *job) stream(ctx context.Context, from heap, into string) error {
 // setSequences gives the new sequences their former values.
 func (j *job) setSequences(ctx context.Context, created []entry) error {
 	for _, e := range created {
-		if e.Catalog != pgClass || !e.is("SEQUENCE") {
+		if e.Catalog != pgClass || !e.hasKind("SEQUENCE") {
 			continue
 		}
 		var name string

@@ -25,43 +25,43 @@ func decideEntries(all []entry, parts map[address]bool, rowsOnly bool, missing f
 			return
 		}
 		chosen[e.id] = true
-		if e.Catalog == pgClass && !e.is("SEQUENCE") {
+		if e.Catalog == pgClass && !e.hasKind("SEQUENCE") {
 			s.blocked = append(s.blocked, e)
 			return
 		}
-		for _, id := range e.needs {
+		for _, id := range e.dependsOn {
 			require(byID[id])
 		}
 	}
 	for _, e := range all {
-		if !parts[e.address] || e.is("FK CONSTRAINT") {
+		if !parts[e.address] || e.hasKind("FK CONSTRAINT") {
 			continue
 		}
 		chosen[e.id] = !rowsOnly
-		for _, id := range e.needs {
-			if !rowsOnly || e.is("TABLE") && byID[id].is("TYPE", "DOMAIN", "COLLATION", "EXTENSION") {
+		for _, id := range e.dependsOn {
+			if !rowsOnly || e.hasKind("TABLE") && byID[id].hasKind("TYPE", "DOMAIN", "COLLATION", "EXTENSION") {
 				require(byID[id])
 			}
 		}
 	}
 	lost := map[int]bool{}
 	isPart := func(id int) bool { return parts[byID[id].address] }
-	isOtherTable := func(id int) bool { return byID[id].Catalog == pgClass && byID[id].is("TABLE") && !isPart(id) }
+	isOtherTable := func(id int) bool { return byID[id].Catalog == pgClass && byID[id].hasKind("TABLE") && !isPart(id) }
 	for _, e := range all {
-		ofTable := slices.ContainsFunc(e.needs, isPart)
+		ofTable := slices.ContainsFunc(e.dependsOn, isPart)
 		switch {
 		case chosen[e.id]:
 			s.create = append(s.create, e)
 		case e.Catalog != 0 && !parts[e.address]:
-			if (ofTable || slices.ContainsFunc(e.needs, func(id int) bool { return lost[id] })) && missing(e.address) {
+			if (ofTable || slices.ContainsFunc(e.dependsOn, func(id int) bool { return lost[id] })) && missing(e.address) {
 				lost[e.id] = true
 				s.leftOut = append(s.leftOut, e)
 			}
 		case rowsOnly || e.isAnnotation():
 		case parts[e.address]:
 			s.links = append(s.links, e)
-		case ofTable && e.is("TABLE ATTACH", "INDEX ATTACH") && slices.ContainsFunc(e.needs, isOtherTable):
-			if e.is("TABLE ATTACH") { // PostgreSQL then attaches the indexes
+		case ofTable && e.hasKind("TABLE ATTACH", "INDEX ATTACH") && slices.ContainsFunc(e.dependsOn, isOtherTable):
+			if e.hasKind("TABLE ATTACH") { // PostgreSQL then attaches the indexes
 				s.links = append(s.links, e)
 			}
 		case ofTable:
@@ -71,7 +71,7 @@ func decideEntries(all []entry, parts map[address]bool, rowsOnly bool, missing f
 	return s
 }
 
-func (e entry) isAnnotation() bool { return e.is("ACL", "COMMENT", "SECURITY LABEL") }
+func (e entry) isAnnotation() bool { return e.hasKind("ACL", "COMMENT", "SECURITY LABEL") }
 
 // annotations returns the grants, comments and security labels of the objects.
 func annotations(all, objects []entry) (out []entry) {
@@ -80,7 +80,7 @@ func annotations(all, objects []entry) (out []entry) {
 		ids[e.id] = true
 	}
 	for _, e := range all {
-		if e.isAnnotation() && len(e.needs) > 0 && ids[e.needs[0]] {
+		if e.isAnnotation() && len(e.dependsOn) > 0 && ids[e.dependsOn[0]] {
 			out = append(out, e)
 		}
 	}

@@ -45,7 +45,7 @@ func TestDecideEntries(t *testing.T) {
 	}
 }
 
-func TestContentsWithAnyName(t *testing.T) {
+func TestParseTOCWithArbitraryNames(t *testing.T) {
 	random := rand.New(rand.NewPCG(1, 2))
 	pieces := []string{" ", ";", "\t", ";\tdepends on: 7", "1; 2 3", `"`, `\`, "ä"}
 	for range 500 {
@@ -53,10 +53,10 @@ func TestContentsWithAnyName(t *testing.T) {
 		for range random.IntN(8) {
 			want.label += pieces[random.IntN(len(pieces))]
 		}
-		text := fmt.Sprintf("; header\n%d; %d %d %s\n;\tdepends on: %d\n", want.id, want.Catalog, want.OID, want.label, want.needs[0])
-		if got, err := parseContents(text); err != nil || !reflect.DeepEqual(got, []entry{want}) {
+		text := fmt.Sprintf("; header\n%d; %d %d %s\n;\tdepends on: %d\n", want.id, want.Catalog, want.OID, want.label, want.dependsOn[0])
+		if got, err := parseTOC(text); err != nil || !reflect.DeepEqual(got, []entry{want}) {
 			t.Fatalf("%q: got %+v, %v", text, got, err)
 		}
-		_, _ = parseContents(text[random.IntN(len(text)):]) // must not panic
+		_, _ = parseTOC(text[random.IntN(len(text)):]) // must not panic
 	}
 }
