@@ -74,6 +74,6 @@ func (d *Manager) installAuthFunction(ctx context.Context, database string) erro
 
 // execAll runs statements in one transaction that does not wait for a standby.
 func execAll(ctx context.Context, c *pgx.Conn, sql []string) error {
-	_, err := c.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; "+sqladmin.UsualPath+strings.Join(sql, "; ")+"; COMMIT")
+	_, err := c.Exec(ctx, "BEGIN; SET LOCAL synchronous_commit = local; "+sqladmin.DefaultSearchPath+strings.Join(sql, "; ")+"; COMMIT")
 	return err
 }

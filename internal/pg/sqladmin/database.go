@@ -9,15 +9,13 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// Dial connects to a database of the primary as the superuser. The caller of
-// what takes a Dial closes nothing: each connection is closed where it was made.
+// Dial connects to a database on the primary as the superuser. Functions that take a Dial close the connections they open.
 type Dial func(ctx context.Context, database string) (*pgx.Conn, error)
 
-// maintenance is the database that is always there.
-const maintenance = "postgres"
+// maintenanceDB always exists.
+const maintenanceDB = "postgres"
 
-// Refusal is why something is not done, in words for the operator. Nothing was
-// changed.
+// Refusal is an error that tells the operator why a request was rejected. Nothing was changed.
 type Refusal struct{ Message string }
 
 // Error implements error.
@@ -25,8 +23,8 @@ func (r *Refusal) Error() string { return r.Message }
 
 func refuse(format string, args ...any) error { return &Refusal{fmt.Sprintf(format, args...)} }
 
-// with runs f on a connection to a database.
-func (dial Dial) with(ctx context.Context, database string, f func(*pgx.Conn) error) error {
+// withConn runs f on a new connection to database.
+func (dial Dial) withConn(ctx context.Context, database string, f func(*pgx.Conn) error) error {
 	conn, err := dial(ctx, database)
 	if err != nil {
 		return fmt.Errorf("connect to database %s: %w", database, err)
@@ -35,77 +33,75 @@ func (dial Dial) with(ctx context.Context, database string, f func(*pgx.Conn) er
 	return f(conn)
 }
 
-// CreateDatabase makes a database that belongs to owner, or to the superuser if
-// that is empty, and in which nobody but the owner and whom [CreateUser] lets in
-// may do anything. It refuses with a [Refusal] a name that is taken and an owner
-// that is not there. A creation that was interrupted is completed by the next.
+// CreateDatabase creates a database for owner, or for the superuser if owner is empty. Only the owner and users granted access by
+// [CreateUser] can use it. It returns a [Refusal] if the name is taken or the owner does not exist. Calling it again completes an
+// interrupted creation.
 func CreateDatabase(ctx context.Context, dial Dial, name, owner string) error {
 	if err := CheckNewDatabase(name); err != nil {
 		return &Refusal{err.Error()}
 	}
-	err := dial.with(ctx, maintenance, func(conn *pgx.Conn) error { return createDatabase(ctx, conn, name, owner) })
+	err := dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error { return createDatabase(ctx, conn, name, owner) })
 	if err != nil {
 		return err
 	}
-	// Before PostgreSQL 15 everybody may make tables in the schema public.
-	return dial.with(ctx, name, func(conn *pgx.Conn) error {
-		if _, err := conn.Exec(ctx, UsualPath+"REVOKE CREATE ON SCHEMA public FROM PUBLIC"); err != nil {
+	// Before PostgreSQL 15, any role may create tables in the public schema.
+	return dial.withConn(ctx, name, func(conn *pgx.Conn) error {
+		if _, err := conn.Exec(ctx, DefaultSearchPath+"REVOKE CREATE ON SCHEMA public FROM PUBLIC"); err != nil {
 			return fmt.Errorf("close the schema public of %s: %w", name, err)
 		}
 		return nil
 	})
 }
 
-// CanCreateDatabase refuses what [CreateDatabase] would refuse.
+// CanCreateDatabase runs the checks of [CreateDatabase] without making changes.
 func CanCreateDatabase(ctx context.Context, dial Dial, name, owner string) error {
 	if err := CheckNewDatabase(name); err != nil {
 		return &Refusal{err.Error()}
 	}
-	return dial.with(ctx, maintenance, func(conn *pgx.Conn) error {
-		_, _, err := databaseToMake(ctx, conn, name, owner)
+	return dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
+		_, _, err := checkCreateDatabase(ctx, conn, name, owner)
 		return err
 	})
 }
 
-// databaseToMake says whether a database is half made already, and who is to own it.
-func databaseToMake(ctx context.Context, conn *pgx.Conn, name, owner string) (begun bool, of string, err error) {
+// checkCreateDatabase resolves the owner and reports whether an interrupted creation left the database behind.
+func checkCreateDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) (exists bool, newOwner string, err error) {
 	if owner == "" {
 		owner = "postgres"
 	} else if _, err := lookupRole(ctx, conn, owner); err != nil {
 		return false, owner, err
 	}
-	var has string
-	var open bool
-	err = conn.QueryRow(ctx, "SELECT pg_get_userbyid(datdba), datallowconn FROM pg_database WHERE datname = $1", name).Scan(&has, &open)
+	var currentOwner string
+	var allowsConn bool
+	err = conn.QueryRow(ctx, "SELECT pg_get_userbyid(datdba), datallowconn FROM pg_database WHERE datname = $1", name).Scan(&currentOwner, &allowsConn)
 	switch {
 	case errors.Is(err, pgx.ErrNoRows):
 		return false, owner, nil
 	case err != nil:
 		return false, owner, fmt.Errorf("look for database %s: %w", name, err)
-	case open:
-		return true, owner, refuse("there is a database %q already, of %s: choose another name", name, has)
-	case has != owner:
-		return true, owner, refuse("there is a database %q already, of %s, that takes no connections: choose another name, or give the owner it has", name, has)
+	case allowsConn:
+		return true, owner, refuse("there is a database %q already, of %s: choose another name", name, currentOwner)
+	case currentOwner != owner:
+		return true, owner, refuse("there is a database %q already, of %s, that takes no connections: choose another name, or give the owner it has", name, currentOwner)
 	}
 	return true, owner, nil
 }
 
-// UsualPath goes before a statement for which a database may have event triggers: they look
-// for their tables where every session does. The statement itself has no operator that
-// somebody else could have made.
-const UsualPath = "SET LOCAL search_path TO DEFAULT; "
+// DefaultSearchPath prefixes a statement that may fire event triggers, which expect the default search path. The statement itself
+// must use no operator that another role could have defined.
+const DefaultSearchPath = "SET LOCAL search_path TO DEFAULT; "
 
 func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) error {
-	begun, owner, err := databaseToMake(ctx, conn, name, owner)
+	exists, owner, err := checkCreateDatabase(ctx, conn, name, owner)
 	if err != nil {
 		return err
 	}
-	if !begun {
-		// Until everybody is locked out of it, nobody can connect.
-		create := "CREATE DATABASE " + quote(name) + " OWNER " + quote(owner) + " ALLOW_CONNECTIONS false"
+	if !exists {
+		// Allow no connections until the privileges of PUBLIC are revoked.
+		create := "CREATE DATABASE " + quoteIdent(name) + " OWNER " + quoteIdent(owner) + " ALLOW_CONNECTIONS false"
 		_, err := conn.Exec(ctx, create)
-		if failed := (*pgconn.PgError)(nil); errors.As(err, &failed) && failed.Code == "XX000" { // which it gives that
-			// PostgreSQL refuses to copy template1 once the host's collations are of another version.
+		if pgErr := (*pgconn.PgError)(nil); errors.As(err, &pgErr) && pgErr.Code == "XX000" { // internal_error
+			// PostgreSQL refuses to copy template1 after a collation version change.
 			_, err = conn.Exec(ctx, create+" TEMPLATE template0")
 		}
 		if err != nil {
@@ -113,8 +109,8 @@ func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) err
 		}
 	}
 	for _, sql := range []string{
-		"REVOKE ALL ON DATABASE " + quote(name) + " FROM PUBLIC",
-		"ALTER DATABASE " + quote(name) + " ALLOW_CONNECTIONS true",
+		"REVOKE ALL ON DATABASE " + quoteIdent(name) + " FROM PUBLIC",
+		"ALTER DATABASE " + quoteIdent(name) + " ALLOW_CONNECTIONS true",
 	} {
 		if _, err := conn.Exec(ctx, sql); err != nil {
 			return fmt.Errorf("complete database %s: %w", name, err)
@@ -123,19 +119,19 @@ func createDatabase(ctx context.Context, conn *pgx.Conn, name, owner string) err
 	return nil
 }
 
-// Database is one of the cluster's, as List shows it.
+// Database is an entry of [Databases].
 type Database struct {
 	Name        string `json:"name"`
 	Owner       string `json:"owner"`
 	Bytes       int64  `json:"bytes"`
-	Connections int    `json:"connections"` // now
-	// Public says that every user of the cluster may connect.
+	Connections int    `json:"connections"` // currently open
+	// Public is set if every user of the cluster may connect.
 	Public bool `json:"public,omitempty"`
 }
 
-// Databases lists the databases, without templates, by name.
+// Databases lists the non-template databases, sorted by name.
 func Databases(ctx context.Context, dial Dial) (out []Database, err error) {
-	err = dial.with(ctx, maintenance, func(conn *pgx.Conn) error {
+	err = dial.withConn(ctx, maintenanceDB, func(conn *pgx.Conn) error {
 		rows, err := conn.Query(ctx, `
 SELECT d.datname, pg_get_userbyid(d.datdba), pg_database_size(d.oid),
   (SELECT count(*)::int FROM pg_stat_activity a WHERE a.datid = d.oid AND a.pid <> pg_backend_pid()),
@@ -152,8 +148,7 @@ FROM pg_database d WHERE NOT d.datistemplate ORDER BY 1`)
 	return out, err
 }
 
-// Size returns how many bytes a copy of the whole server takes, its WAL
-// included.
+// Size returns the size in bytes of a full copy of the server, including WAL.
 func Size(ctx context.Context, conn *pgx.Conn) (bytes int64, err error) {
 	err = conn.QueryRow(ctx, `
 SELECT (SELECT coalesce(sum(pg_tablespace_size(oid)), 0) FROM pg_tablespace)::bigint

@@ -1,13 +1,11 @@
-// Package sqladmin makes, lists and drops databases and login roles for
-// applications, on a connection that the caller opens as the superuser.
+// Package sqladmin creates, lists and drops application databases and login roles, over superuser connections that the caller provides.
 //
 // Invariants:
 //
-//   - The server never sees a password: its SCRAM-SHA-256 verifier is computed
-//     here, so that no log of statements can hold more than that.
-//   - Names are checked before anything is sent and quoted in every statement.
-//     The roles and databases that the product or PostgreSQL needs are refused.
-//   - Nothing that a role owns is ever dropped with it.
-//   - What was interrupted can be repeated: a database takes connections only
-//     once it is complete, and a user is made in one transaction.
+//   - The server never sees a password. The SCRAM-SHA-256 verifier is computed here, so a statement log holds at most the verifier.
+//   - Names are validated before they are sent, and quoted in every statement. Roles and databases that pgha or PostgreSQL needs
+//     are refused.
+//   - Objects that a role owns are never dropped with it.
+//   - An interrupted call can be retried: a database accepts connections only once it is complete, and a user is created in a
+//     single transaction.
 package sqladmin

@@ -9,37 +9,35 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// maxName is the length of a name in PostgreSQL, in bytes.
-const maxName = 63
+// maxNameLen is PostgreSQL's identifier limit in bytes.
+const maxNameLen = 63
 
-// newName is what a new name may be: what needs no quotes but for the hyphen.
-var newName = regexp.MustCompile(`^[a-z][a-z0-9_-]*$`)
+// newNamePattern allows the characters that need no quoting, plus the hyphen.
+var newNamePattern = regexp.MustCompile(`^[a-z][a-z0-9_-]*$`)
 
-// reservedRoles are the product's own and those that PostgreSQL keeps.
+// reservedRoles are reserved by pgha or PostgreSQL.
 var reservedRoles = []string{"postgres", "replicator", "rewinder", "public", "none", "all"}
 
-// reservedDatabases are PostgreSQL's own and words of pg_hba.conf.
+// reservedDatabases are PostgreSQL's built-in databases and pg_hba.conf keywords.
 var reservedDatabases = []string{"postgres", "template0", "template1", "replication", "all", "sameuser", "samerole", "samegroup"}
 
-// CheckNewRole says what is wrong with the name of a role to be made, or nil.
-func CheckNewRole(name string) error { return checkNew("user", name, CheckRole) }
+// CheckNewRole validates the name of a new role.
+func CheckNewRole(name string) error { return checkNewName("user", name, CheckRole) }
 
-// CheckNewDatabase says what is wrong with the name of a database to be made, or
-// nil.
-func CheckNewDatabase(name string) error { return checkNew("database", name, checkDatabase) }
+// CheckNewDatabase validates the name of a new database.
+func CheckNewDatabase(name string) error { return checkNewName("database", name, checkDatabase) }
 
-func checkNew(what, name string, check func(string) error) error {
+func checkNewName(kind, name string, check func(string) error) error {
 	if err := check(name); err != nil {
 		return err
 	}
-	if !newName.MatchString(name) {
-		return fmt.Errorf("%q cannot be the name of a %s: use lower-case letters, digits, _ and -, beginning with a letter", name, what)
+	if !newNamePattern.MatchString(name) {
+		return fmt.Errorf("%q cannot be the name of a %s: use lower-case letters, digits, _ and -, beginning with a letter", name, kind)
 	}
 	return nil
 }
 
-// CheckRole says why a role of that name is not an application's, or nil. The
-// name may be any that an existing database has.
+// CheckRole returns an error if name cannot be an application's role. It allows any characters that an existing role may have.
 func CheckRole(name string) error {
 	switch {
 	case slices.Contains(reservedRoles, name), strings.HasPrefix(name, "pg_"), strings.HasPrefix(name, "pgha"):
@@ -55,16 +53,16 @@ func checkDatabase(name string) error {
 	return checkLength("database", name)
 }
 
-func checkLength(what, name string) error {
+func checkLength(kind, name string) error {
 	switch {
 	case name == "":
-		return fmt.Errorf("the name of the %s is empty", what)
-	case len(name) > maxName:
-		return fmt.Errorf("the name of the %s has %d bytes: PostgreSQL keeps %d", what, len(name), maxName)
+		return fmt.Errorf("the name of the %s is empty", kind)
+	case len(name) > maxNameLen:
+		return fmt.Errorf("the name of the %s has %d bytes: PostgreSQL keeps %d", kind, len(name), maxNameLen)
 	case strings.ContainsRune(name, 0):
-		return fmt.Errorf("the name of the %s holds a zero byte", what)
+		return fmt.Errorf("the name of the %s holds a zero byte", kind)
 	}
 	return nil
 }
 
-func quote(name string) string { return pgx.Identifier{name}.Sanitize() }
+func quoteIdent(name string) string { return pgx.Identifier{name}.Sanitize() }

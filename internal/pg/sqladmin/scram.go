@@ -12,41 +12,37 @@ import (
 )
 
 const (
-	// scramIterations and scramSalt are PostgreSQL's own choices, salt in bytes.
+	// scramIterations and scramSaltLen (in bytes) match PostgreSQL's defaults.
 	scramIterations = 4096
-	scramSalt       = 16
+	scramSaltLen    = 16
 
-	minPassword = 8
-	maxPassword = 256
+	minPasswordLen = 8
+	maxPasswordLen = 256
 
-	// generatedLength is the number of characters of a generated password, of
-	// generatedAlphabet: 62^32 are more than 190 bits. It needs no quoting in a
-	// URL, a shell or a service file.
+	// generatedLength and generatedAlphabet give 62^32 passwords, over 190 bits. They need no quoting in a URL, a shell or a service file.
 	generatedLength   = 32
 	generatedAlphabet = "ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789"
 )
 
-// Verifier returns what PostgreSQL stores of a password for SCRAM-SHA-256, with
-// a new salt. It refuses a password that is shorter than 8 or longer than 256
-// characters or holds others than printable ASCII, which clients would encode in
-// different ways.
+// Verifier returns the SCRAM-SHA-256 verifier of password, with a new salt. The password must be 8 to 256 printable ASCII
+// characters, because clients differ in how they encode other characters.
 func Verifier(password string) (string, error) {
-	if len(password) < minPassword || len(password) > maxPassword {
-		return "", fmt.Errorf("the password has %d characters: use %d to %d", len(password), minPassword, maxPassword)
+	if len(password) < minPasswordLen || len(password) > maxPasswordLen {
+		return "", fmt.Errorf("the password has %d characters: use %d to %d", len(password), minPasswordLen, maxPasswordLen)
 	}
 	for _, r := range password {
 		if r < ' ' || r > '~' {
 			return "", errors.New("the password holds characters that clients encode in different ways: use printable ASCII")
 		}
 	}
-	salt := make([]byte, scramSalt)
+	salt := make([]byte, scramSaltLen)
 	if _, err := rand.Read(salt); err != nil {
 		return "", fmt.Errorf("make salt: %w", err)
 	}
-	return verifier(password, salt)
+	return verifierWithSalt(password, salt)
 }
 
-func verifier(password string, salt []byte) (string, error) {
+func verifierWithSalt(password string, salt []byte) (string, error) {
 	salted, err := pbkdf2.Key(sha256.New, password, salt, scramIterations, sha256.Size)
 	if err != nil {
 		return "", fmt.Errorf("derive key of the password: %w", err)
@@ -63,8 +59,7 @@ func verifier(password string, salt []byte) (string, error) {
 
 var verifierPattern = regexp.MustCompile(`^SCRAM-SHA-256\$[0-9]{4,9}:[A-Za-z0-9+/=]{8,}\$[A-Za-z0-9+/=]{44}:[A-Za-z0-9+/=]{44}$`)
 
-// checkVerifier refuses what Verifier does not make: PostgreSQL would take it
-// for a password in the clear.
+// checkVerifier rejects a malformed verifier, which PostgreSQL would treat as a cleartext password.
 func checkVerifier(s string) error {
 	if !verifierPattern.MatchString(s) {
 		return errors.New("this is no SCRAM-SHA-256 verifier")

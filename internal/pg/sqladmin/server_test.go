@@ -11,8 +11,7 @@ import (
 	"github.com/jackc/pgx/v5"
 )
 
-// server is a real PostgreSQL on a unix socket alone. Its superuser may come from
-// root too; everybody else needs a password.
+// server is a real PostgreSQL that listens only on a Unix socket. root may connect as the superuser; other roles need a password.
 type server struct{ dir string }
 
 func newServer(t *testing.T) server {
@@ -37,8 +36,8 @@ func (s server) login(ctx context.Context, user, password, database string) (*pg
 	return pgx.ConnectConfig(ctx, c)
 }
 
-// as runs a statement in a session of its own.
-func (s server) as(t *testing.T, user, password, database, sql string) error {
+// execAs runs a statement in a new session.
+func (s server) execAs(t *testing.T, user, password, database, sql string) error {
 	t.Helper()
 	conn, err := s.login(t.Context(), user, password, database)
 	if err != nil {
@@ -49,9 +48,9 @@ func (s server) as(t *testing.T, user, password, database, sql string) error {
 	return err
 }
 
-func (s server) must(t *testing.T, user, password, database, sql string) {
+func (s server) mustExecAs(t *testing.T, user, password, database, sql string) {
 	t.Helper()
-	if err := s.as(t, user, password, database, sql); err != nil {
+	if err := s.execAs(t, user, password, database, sql); err != nil {
 		t.Fatalf("%s in %s: %s: %v", user, database, sql, err)
 	}
 }

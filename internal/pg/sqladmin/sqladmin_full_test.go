@@ -8,26 +8,26 @@ import (
 	"time"
 )
 
-// A thousand databases that have let in two hundred users each are listed while one waits.
-func TestManyDatabases(t *testing.T) {
+// TestUsersScalesToManyDatabases uses 1000 databases with 200 grants each.
+func TestUsersScalesToManyDatabases(t *testing.T) {
 	s := newServer(t)
-	s.must(t, "postgres", "", "postgres", `SET allow_system_table_mods = on; SET log_statement = none;
+	s.mustExecAs(t, "postgres", "", "postgres", `SET allow_system_table_mods = on; SET log_statement = none;
 DO $$ BEGIN FOR i IN 1..500 LOOP EXECUTE format('CREATE ROLE user%s LOGIN', i); END LOOP; END $$;
 CREATE TEMP TABLE shop AS SELECT * FROM pg_database WHERE datname = 'postgres';
 UPDATE shop SET datallowconn = false, datacl = ARRAY(SELECT format('user%s=c/postgres', i)::aclitem FROM generate_series(1, 200) i);
 INSERT INTO pg_database SELECT (jsonb_populate_record(shop, jsonb_build_object('oid', 100000 + i, 'datname', 'shop' || i))).* FROM shop, generate_series(1, 1000) i`)
-	// It takes some seconds on a busy machine, and ten minutes if each user is looked up alone.
+	// This takes seconds on a busy machine, but ten minutes with a lookup per user.
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	users, err := Users(ctx, s.dial)
 	if err != nil {
 		t.Fatal(err)
 	}
-	let := 0
+	total := 0
 	for _, u := range users {
-		let += len(u.Databases)
+		total += len(u.Databases)
 	}
-	if want := 200*1000 + 1001; let != want { // the superuser owns them all
-		t.Errorf("%d users were let in %d times, want %d", len(users), let, want)
+	if want := 200*1000 + 1001; total != want { // the superuser owns them all
+		t.Errorf("%d users were let in %d times, want %d", len(users), total, want)
 	}
 }

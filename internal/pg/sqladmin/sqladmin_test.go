@@ -21,26 +21,26 @@ func TestNames(t *testing.T) {
 		}
 	}
 	for name, want := range map[string]string{
-		"shop": "", "replicator": "", // a role's name, not a database's
+		"shop": "", "replicator": "", // reserved only as a role name
 		"template1": "own", "postgres": "own", "all": "own", "replication": "own", "Shop": "lower-case", "": "is empty", long: "64 bytes",
 	} {
 		if err := CheckNewDatabase(name); want == "" && err != nil || want != "" && (err == nil || !strings.Contains(err.Error(), want)) {
 			t.Errorf("CheckNewDatabase(%q) = %v, want %q", name, err, want)
 		}
 	}
-	// What an adopted server has can be given a new password and dropped.
+	// Existing roles of an adopted server must allow a password change or a drop.
 	if err := CheckRole("Müller & Co"); err != nil {
 		t.Error(err)
 	}
 }
 
-// TestVerifier takes the example of RFC 7677.
+// TestVerifier uses the example from RFC 7677.
 func TestVerifier(t *testing.T) {
 	salt, err := base64.StdEncoding.DecodeString("W22ZaJ0SNY7soEsUEjb6gQ==")
 	if err != nil {
 		t.Fatal(err)
 	}
-	got, err := verifier("pencil", salt)
+	got, err := verifierWithSalt("pencil", salt)
 	if err != nil {
 		t.Fatal(err)
 	}
