@@ -60,12 +60,12 @@ func Open(ctx context.Context, paths config.Paths, apply ApplyFunc) harden.Postg
 	return p
 }
 
-// Rows implements harden.Postgres.
+// Query implements harden.Postgres.
 func (p *clusterPostgres) Query(ctx context.Context, database, query string) ([][]string, error) {
 	return p.queryNode(ctx, p.nodes[p.self], database, query)
 }
 
-// Everywhere implements harden.Postgres.
+// QueryAllNodes implements harden.Postgres.
 func (p *clusterPostgres) QueryAllNodes(ctx context.Context, query string) (map[string][][]string, error) {
 	out := map[string][][]string{}
 	var errs []error
@@ -128,7 +128,7 @@ func (p *clusterPostgres) Parameters(ctx context.Context) (map[string]string, er
 	return h.Now.Postgres, err
 }
 
-// Change implements harden.Postgres.
+// SetParameters implements harden.Postgres.
 func (p *clusterPostgres) SetParameters(ctx context.Context, parameters map[string]*string) error {
 	var req api.SettingsRequest
 	for _, name := range slices.Sorted(maps.Keys(parameters)) {
