@@ -57,7 +57,7 @@ func writeReport(c *cli.Context) (err error) {
 	}
 	p := newProgress()
 	index, err := bundle.Write(c.Context, bundle.Request{
-		Paths: paths, Dir: name, Since: since, Alone: c.Bool("this-node"), Files: reportFiles(paths), Say: func(s string) { p.printf("%s", s) },
+		Paths: paths, Dir: name, Since: since, LocalOnly: c.Bool("this-node"), Files: reportFiles(paths), Progress: func(s string) { p.printf("%s", s) },
 	}, f)
 	if err = errors.Join(err, f.Close()); err != nil {
 		return errors.Join(fmt.Errorf("write the report: %w", err), os.Remove(path))
@@ -85,7 +85,7 @@ func writeReport(c *cli.Context) (err error) {
 func reportFiles(paths config.Paths) []bundle.File {
 	local := api.NewLocal(paths)
 	return []bundle.File{
-		{Name: "status.txt", What: "pgha status", Get: func(ctx context.Context) ([]byte, error) {
+		{Name: "status.txt", Description: "pgha status", Get: func(ctx context.Context) ([]byte, error) {
 			s, err := local.Status(ctx)
 			if err != nil {
 				return nil, err
@@ -94,7 +94,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 			printStatus(&b, s)
 			return b.Bytes(), nil
 		}},
-		{Name: "status.json", What: "the same for programs, with more in it", Get: func(ctx context.Context) ([]byte, error) {
+		{Name: "status.json", Description: "the same for programs, with more in it", Get: func(ctx context.Context) ([]byte, error) {
 			s, err := local.Status(ctx)
 			if err != nil {
 				return nil, err
@@ -103,7 +103,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 			err = printJSON(&b, s)
 			return b.Bytes(), err
 		}},
-		{Name: "doctor.txt", What: "pgha doctor: what is wrong with the nodes, and what fixes it", Get: func(ctx context.Context) ([]byte, error) {
+		{Name: "doctor.txt", Description: "pgha doctor: what is wrong with the nodes, and what fixes it", Get: func(ctx context.Context) ([]byte, error) {
 			r, err := doctor.RunLocal(ctx, paths)
 			if err != nil {
 				return nil, err
@@ -112,7 +112,7 @@ func reportFiles(paths config.Paths) []bundle.File {
 			doctor.Print(&b, r, true)
 			return b.Bytes(), nil
 		}},
-		{Name: "events.txt", What: "what has happened in the cluster, and who did it", Get: func(ctx context.Context) ([]byte, error) {
+		{Name: "events.txt", Description: "what has happened in the cluster, and who did it", Get: func(ctx context.Context) ([]byte, error) {
 			var b bytes.Buffer
 			err := local.Events(ctx, time.Time{}, 0, false, func(e api.Event) { fmt.Fprintln(&b, e.Line()) })
 			return b.Bytes(), err

@@ -77,7 +77,7 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 	}
 	n, err := daemon.Open(daemon.Options{
 		Paths: paths, Log: log, Foreground: !systemd.Available() || os.Getenv("INVOCATION_ID") == "", Image: image, Doctor: daemonDoctor{},
-		Bundle: func(ctx context.Context, w io.Writer) error { return bundle.WritePart(ctx, paths, w) },
+		Bundle: func(ctx context.Context, w io.Writer) error { return bundle.WriteNodeArchive(ctx, paths, w) },
 		// The web page uses the same local API as the command line.
 		Page: func(n *daemon.Daemon) (http.Handler, error) {
 			return web.New(web.Options{

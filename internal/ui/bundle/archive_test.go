@@ -37,62 +37,62 @@ func unpack(t *testing.T, data []byte) map[string]string {
 	}
 }
 
-func TestAdopt(t *testing.T) {
+func TestMergeNode(t *testing.T) {
 	none := newRedactor(nil)
-	var part bytes.Buffer
-	p := newArchive(&part, "", none)
+	var nodeArchive bytes.Buffer
+	p := newArchive(&nodeArchive, "", none)
 	p.add("a.txt", "an a", []byte("hello 0123456789abcdef"))
-	p.put("../../etc/passwd", []byte("root"))
-	p.put("unannounced", []byte("x"))
-	p.miss("b.txt", "a b", errors.New("no\nb"))
+	p.writeRaw("../../etc/passwd", []byte("root"))
+	p.writeRaw("unannounced", []byte("x"))
+	p.addMissing("b.txt", "a b", errors.New("no\nb"))
 	index, err := json.Marshal(append(p.index, Entry{Name: "../../etc/passwd"}))
 	if err != nil {
 		t.Fatal(err)
 	}
-	p.put(partIndex, index)
+	p.writeRaw(nodeIndexFile, index)
 	if err := p.close(); err != nil {
 		t.Fatal(err)
 	}
 
-	var whole bytes.Buffer
-	a := newArchive(&whole, "report", newRedactor(map[string]string{"0123456789abcdef": ""}))
-	if err := a.adopt("n2", bytes.NewReader(part.Bytes())); err != nil {
+	var report bytes.Buffer
+	a := newArchive(&report, "report", newRedactor(map[string]string{"0123456789abcdef": ""}))
+	if err := a.mergeNode("n2", bytes.NewReader(nodeArchive.Bytes())); err != nil {
 		t.Fatal(err)
 	}
-	if err := a.adopt("n3", bytes.NewReader(part.Bytes()[:part.Len()/2])); err == nil {
+	if err := a.mergeNode("n3", bytes.NewReader(nodeArchive.Bytes()[:nodeArchive.Len()/2])); err == nil {
 		t.Error("half a part was taken for a whole one")
 	}
 	if err := a.close(); err != nil {
 		t.Fatal(err)
 	}
-	if diff := cmp.Diff(map[string]string{"report/n2/a.txt": "hello [redacted]"}, unpack(t, whole.Bytes())); diff != "" {
+	if diff := cmp.Diff(map[string]string{"report/n2/a.txt": "hello [redacted]"}, unpack(t, report.Bytes())); diff != "" {
 		t.Errorf("files (-want +got):\n%s", diff)
 	}
 	if diff := cmp.Diff([]Entry{{"n2/a.txt", "an a", ""}, {"n2/b.txt", "a b", "no b"}}, a.index); diff != "" {
 		t.Errorf("index (-want +got):\n%s", diff)
 	}
-	text := indexText("Head.\n", append(a.index, Entry{Name: "status.txt", What: "the status"}))
+	text := formatIndex("Head.\n", append(a.index, Entry{Name: "status.txt", What: "the status"}))
 	want := "Head.\n\nFILES\nstatus.txt  the status\nn2/a.txt    an a\n\nMISSING\nn2/b.txt    a b: no b\n"
 	if diff := cmp.Diff(want, text); diff != "" {
 		t.Errorf("index for people (-want +got):\n%s", diff)
 	}
 }
 
-func TestBounds(t *testing.T) {
-	if got := string(cut([]byte("short\n"), 6)); got != "short\n" {
+func TestSizeLimits(t *testing.T) {
+	if got := string(keepTail([]byte("short\n"), 6)); got != "short\n" {
 		t.Errorf("what fits became %q", got)
 	}
 	long := strings.Repeat("a line\n", 100)
-	got := string(cut([]byte(long), 100))
+	got := string(keepTail([]byte(long), 100))
 	if len(got) > 100 || !strings.HasPrefix(got, "(the beginning was left out") || !strings.HasSuffix(got, ")\n"+strings.Repeat("a line\n", 7)) {
 		t.Errorf("cut to %q", got)
 	}
 	a := newArchive(io.Discard, "", newRedactor(nil))
-	a.most, a.left["n1"] = 1000, 2500
+	a.fileLimit, a.budget["n1"] = 1000, 2500
 	for range 4 {
 		a.add("n1/x", "", []byte(strings.Repeat(long, 2)))
 	}
-	if left := a.left["n1"]; left < 0 || left > 100 {
+	if left := a.budget["n1"]; left < 0 || left > 100 {
 		t.Errorf("a part may still take %d bytes after four files that are too long", left)
 	}
 	if err := a.close(); err != nil {

@@ -1,13 +1,9 @@
-// Package bundle makes the archive of pgha report: what somebody has to see who is
-// to find out, without access to the hosts, what has happened to a cluster.
+// Package bundle builds the support archive of pgha report, for diagnosing a cluster without access to its hosts.
 //
 // Invariants:
 //
-//   - What could not be had never keeps the rest from being had; the index says what
-//     is missing, and why.
-//   - Each node takes the secrets that it knows out of its part before it sends it,
-//     and whoever puts the archive together does so again. Files that hold keys are
-//     not read at all.
-//   - Every file, every part and so the archive is bounded in size; of a log that is
-//     too long the end stays.
+//   - A failure to collect an item never blocks the rest; the index lists each missing item and the reason.
+//   - Each node redacts the secrets that it knows before sending its node archive, and the assembling node redacts again. Key
+//     files are never collected.
+//   - Every file and node archive has a size limit, and so has the report. An oversized log keeps its tail.
 package bundle

@@ -20,31 +20,30 @@ import (
 	"pgha/systemd"
 )
 
-// packages are those whose versions matter.
-var packages = []string{"postgresql*", "patroni", "python3-etcd", "haproxy", "nftables", "systemd", "linux-image-*", "python3"}
+var reportedPackages = []string{"postgresql*", "patroni", "python3-etcd", "haproxy", "nftables", "systemd", "linux-image-*", "python3"}
 
-func hostItems(p config.Paths) []File {
+func hostFiles(p config.Paths) []File {
 	return []File{
-		{"host.txt", "the machine: system, memory, load, disks, addresses, clock", func(context.Context) ([]byte, error) { return hostFacts(p), nil }},
-		{"packages.txt", "versions of the packages that matter", command("dpkg-query", append([]string{"-W", "-f", "${db:Status-Abbrev} ${Package} ${Version}\n"}, packages...)...)},
-		{"unit.txt", "pgha's unit: state, file and what was changed of it", unitText},
-		{"systemd.txt", "what systemd has said of pgha: starts, crashes, watchdog", command("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "UNIT="+systemd.UnitName)},
-		{"kernel.txt", "the kernel's warnings: memory, disks, network", command("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "--dmesg", "--priority=warning")},
-		{"nftables.txt", "all rules of the kernel's packet filter, the gate's among them", command("nft", "list", "ruleset")},
-		{"files.txt", "pgha's files, with owners, modes and sizes", func(context.Context) ([]byte, error) { return fileList(p) }},
+		{"host.txt", "the machine: system, memory, load, disks, addresses, clock", func(context.Context) ([]byte, error) { return describeHost(p), nil }},
+		{"packages.txt", "versions of the packages that matter", commandOutput("dpkg-query", append([]string{"-W", "-f", "${db:Status-Abbrev} ${Package} ${Version}\n"}, reportedPackages...)...)},
+		{"unit.txt", "pgha's unit: state, file and what was changed of it", describeUnit},
+		{"systemd.txt", "what systemd has said of pgha: starts, crashes, watchdog", commandOutput("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "UNIT="+systemd.UnitName)},
+		{"kernel.txt", "the kernel's warnings: memory, disks, network", commandOutput("journalctl", "--no-pager", "--quiet", "--output=short-iso-precise", "--lines=1000", "--dmesg", "--priority=warning")},
+		{"nftables.txt", "all rules of the kernel's packet filter, the gate's among them", commandOutput("nft", "list", "ruleset")},
+		{"files.txt", "pgha's files, with owners, modes and sizes", func(context.Context) ([]byte, error) { return listFiles(p) }},
 	}
 }
 
-// command runs a program of the host, for what has no library.
-func command(name string, args ...string) func(context.Context) ([]byte, error) {
+// commandOutput returns a collector that runs a host command, for data that no library provides.
+func commandOutput(name string, args ...string) func(context.Context) ([]byte, error) {
 	return func(ctx context.Context) ([]byte, error) {
-		var out, errs bytes.Buffer
+		var out, stderr bytes.Buffer
 		cmd := exec.CommandContext(ctx, name, args...)
 		cmd.Env = append(os.Environ(), "LC_ALL=C.UTF-8")
-		cmd.Stdout, cmd.Stderr = &out, &errs
+		cmd.Stdout, cmd.Stderr = &out, &stderr
 		cmd.WaitDelay = time.Second
-		if err := cmd.Run(); err != nil && out.Len() == 0 { // dpkg-query fails when one of many is not there
-			return nil, fmt.Errorf("run %s: %w: %s", name, err, strings.TrimSpace(errs.String()))
+		if err := cmd.Run(); err != nil && out.Len() == 0 { // dpkg-query fails if any package is missing
+			return nil, fmt.Errorf("run %s: %w: %s", name, err, strings.TrimSpace(stderr.String()))
 		}
 		if out.Len() == 0 {
 			return []byte("(nothing)\n"), nil
@@ -53,8 +52,8 @@ func command(name string, args ...string) func(context.Context) ([]byte, error) 
 	}
 }
 
-// hostFacts are from the kernel's own files, which need no program.
-func hostFacts(p config.Paths) []byte {
+// describeHost summarizes the host from kernel files, without running commands.
+func describeHost(p config.Paths) []byte {
 	var b bytes.Buffer
 	section := func(name, text string) { fmt.Fprintf(&b, "== %s\n%s\n\n", name, strings.TrimSpace(text)) }
 	_, _, pretty, err := host.OSRelease()
@@ -83,12 +82,12 @@ func hostFacts(p config.Paths) []byte {
 		fmt.Fprintf(&disks, "%s: %s free of %s\n", dir, config.FormatBytes(free), config.FormatBytes(total))
 	}
 	section("disks", disks.String())
-	section("addresses", addresses())
-	section("clock", clock())
+	section("addresses", describeInterfaces())
+	section("clock", describeClock())
 	return b.Bytes()
 }
 
-func addresses() string {
+func describeInterfaces() string {
 	all, err := net.Interfaces()
 	if err != nil {
 		return err.Error()
@@ -105,8 +104,8 @@ func addresses() string {
 	return b.String()
 }
 
-// clock says what the kernel thinks of its time.
-func clock() string {
+// describeClock returns the time and the kernel's synchronization status.
+func describeClock() string {
 	var t unix.Timex
 	state, err := unix.Adjtimex(&t)
 	now := time.Now()
@@ -120,18 +119,18 @@ func clock() string {
 	return fmt.Sprintf("%s: kept in step, error at most %s", text, time.Duration(t.Maxerror)*time.Microsecond)
 }
 
-func unitText(ctx context.Context) ([]byte, error) {
+func describeUnit(ctx context.Context) ([]byte, error) {
 	var b bytes.Buffer
 	st, err := systemd.State(ctx)
 	if err != nil {
 		return nil, err
 	}
 	fmt.Fprintf(&b, "%+v\n", st)
-	drops, err := filepath.Glob(systemd.UnitPath + ".d/*.conf")
+	dropIns, err := filepath.Glob(systemd.UnitPath + ".d/*.conf")
 	if err != nil {
 		return nil, err
 	}
-	for _, path := range append([]string{systemd.UnitPath}, drops...) {
+	for _, path := range append([]string{systemd.UnitPath}, dropIns...) {
 		data, err := os.ReadFile(path)
 		if err != nil {
 			data = []byte(err.Error())
@@ -141,8 +140,8 @@ func unitText(ctx context.Context) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// fileList goes two directories deep: what is below is the databases' own.
-func fileList(p config.Paths) ([]byte, error) {
+// listFiles lists pgha's files two directories deep. Deeper files belong to the databases.
+func listFiles(p config.Paths) ([]byte, error) {
 	var b bytes.Buffer
 	for _, top := range []string{p.Etc, p.Lib, p.Log, p.Run} {
 		err := filepath.WalkDir(top, func(path string, d fs.DirEntry, err error) error {
@@ -159,7 +158,7 @@ func fileList(p config.Paths) ([]byte, error) {
 			}
 			var st unix.Stat_t
 			if err := unix.Lstat(path, &st); err != nil {
-				return nil // gone meanwhile
+				return nil // deleted concurrently
 			}
 			fmt.Fprintf(&b, "%s %5d:%-5d %12d %s %s\n", info.Mode(), st.Uid, st.Gid, info.Size(), info.ModTime().UTC().Format(time.DateTime), path)
 			if rel, err := filepath.Rel(top, path); err == nil && d.IsDir() && strings.Count(rel, "/") >= 2 {

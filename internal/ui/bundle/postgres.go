@@ -15,15 +15,14 @@ import (
 	"pgha/internal/pg/postgres"
 )
 
-// view is a question to the local PostgreSQL.
-type view struct {
-	name, what, sql string
-	clean           string // a column with statements, whose literals go
+type diagnosticQuery struct {
+	name, description, sql string
+	redactColumn           string // holds statements whose literals are redacted
 }
 
-// views are answered by a primary and by a replica. None has a column for passwords,
-// and settings that can hold one are shown by name alone.
-var views = []view{
+// diagnosticQueries work on both primaries and replicas. None selects a password column, and settings that may hold a password
+// are shown by name only.
+var diagnosticQueries = []diagnosticQuery{
 	{"activity", "sessions, their waits and statements without literals", `
 		SELECT pid, usename, datname, application_name, client_addr, backend_type, state, wait_event_type, wait_event,
 		  date_trunc('second', backend_start) AS started, now() - xact_start AS transaction_for, now() - state_change AS state_for,
@@ -56,10 +55,10 @@ var views = []view{
 		FROM pg_locks l WHERE NOT l.granted ORDER BY l.waitstart LIMIT 1000`, ""},
 }
 
-func postgresItems(p config.Paths) []File {
+func postgresFiles(p config.Paths) []File {
 	var out []File
-	for _, v := range views {
-		out = append(out, File{"postgres-" + v.name + ".txt", "PostgreSQL: " + v.what, func(ctx context.Context) ([]byte, error) {
+	for _, v := range diagnosticQueries {
+		out = append(out, File{"postgres-" + v.name + ".txt", "PostgreSQL: " + v.description, func(ctx context.Context) ([]byte, error) {
 			ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 			defer cancel()
 			conn, err := connect(ctx, p)
@@ -67,14 +66,14 @@ func postgresItems(p config.Paths) []File {
 				return nil, err
 			}
 			defer func() { _ = conn.Close(context.WithoutCancel(ctx)) }()
-			return v.ask(ctx, conn)
+			return v.run(ctx, conn)
 		}})
 	}
 	return out
 }
 
-func (v view) ask(ctx context.Context, conn *pgx.Conn) ([]byte, error) {
-	// As text, in PostgreSQL's own form, whatever the type.
+func (v diagnosticQuery) run(ctx context.Context, conn *pgx.Conn) ([]byte, error) {
+	// The simple protocol returns every type in PostgreSQL's text format.
 	rows, err := conn.Query(ctx, v.sql, pgx.QueryExecModeSimpleProtocol)
 	if err != nil {
 		return nil, fmt.Errorf("ask PostgreSQL: %w", err)
@@ -93,8 +92,8 @@ func (v view) ask(ctx context.Context, conn *pgx.Conn) ([]byte, error) {
 	for rows.Next() {
 		for i, raw := range rows.RawValues() {
 			text := string(raw)
-			if rows.FieldDescriptions()[i].Name == v.clean {
-				text = withoutLiterals(text)
+			if rows.FieldDescriptions()[i].Name == v.redactColumn {
+				text = redactLiterals(text)
 			}
 			if text = strings.Join(strings.Fields(text), " "); text == "" {
 				text = "-"
@@ -117,8 +116,7 @@ func (v view) ask(ctx context.Context, conn *pgx.Conn) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// connect connects to this host's PostgreSQL through its private socket, as
-// the superuser. It needs root, and no daemon.
+// connect opens a superuser connection over the local PostgreSQL's private socket. It needs root, but not the daemon.
 func connect(ctx context.Context, p config.Paths) (*pgx.Conn, error) {
 	cfg, err := config.Load(p.Config())
 	if err != nil {

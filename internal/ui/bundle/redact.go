@@ -17,43 +17,42 @@ import (
 	"pgha/internal/pg/pgbackrest"
 )
 
-const hidden = "[redacted]"
+const redactedText = "[redacted]"
 
-// shape is what a secret looks like, wherever it comes from. What is kept of the text
-// is the first group.
-type shape struct {
-	hints []string // lower case: without any of them on a line there is no need to look
+// secretPattern recognizes a secret by its form. Only the first group of a match is kept.
+type secretPattern struct {
+	hints []string // lowercase; lines with none of these are skipped
 	*regexp.Regexp
 }
 
-var shapes = []shape{
+var secretPatterns = []secretPattern{
 	{[]string{"pgha1_"}, regexp.MustCompile(`()\bpgha1_[a-zA-Z0-9]+`)},                                                   // join tokens
 	{[]string{"scram-sha-256$"}, regexp.MustCompile(`()\bSCRAM-SHA-256\$[^\s"']+`)},                                      // PostgreSQL's verifiers
-	{[]string{"$2", "$5$", "$6$", "$y$", "$argon2"}, regexp.MustCompile(`()\$(?:2[aby]|5|6|y|argon2id?)\$[^\s"']{12,}`)}, // hashes of passwords
+	{[]string{"$2", "$5$", "$6$", "$y$", "$argon2"}, regexp.MustCompile(`()\$(?:2[aby]|5|6|y|argon2id?)\$[^\s"']{12,}`)}, // password hashes
 	{[]string{"://"}, regexp.MustCompile(`(\w://[^\s:/@]*:)[^\s@/]+@`)},
 	{[]string{"basic ", "bearer "}, regexp.MustCompile(`(?i)(\b(?:basic|bearer) )[a-z0-9+/_=.-]{12,}`)},
 	// name: value and name=value, in files, JSON and messages; PASSWORD 'x' in SQL.
 	{[]string{"passw", "passphrase", "secret", "token"}, regexp.MustCompile(
 		`(?i)((?:password|passwd|passphrase|secrets?|token)["']?\s*[:=]\s*)(?:"(?:[^"\\]|\\.)*"|'[^']*'|[^\s,;&"'{}\[\]]+)`)},
 	{[]string{"password"}, regexp.MustCompile(`(?i)(\bpassword\s+)(?:E?'[^']*'?)`)},
-	// Keys of stores in commands that archive WAL: in the environment, in options, in addresses.
+	// Repository keys in WAL archive commands: environment variables, options and URLs.
 	{[]string{"secret", "access", "_key=", "-key=", "cipher", "sig=", "--"}, regexp.MustCompile(
 		`(?i)((?:[\w-]*(?:secret|access[-_]?key|(?:account|storage)[-_]?key|cipher-pass)[\w-]*|(?:[?&]|\\u0026)sig)=|--[\w-]*(?:secret|key|pass|token)[\w-]*\s+)(?:\\*"[^"]*"|'[^']*'|[^\s,;&"'{}\[\]]+)`)},
 }
 
-// privateKey goes over several lines.
-var privateKey = regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)`)
+// privateKeyPattern spans several lines.
+var privateKeyPattern = regexp.MustCompile(`(?s)-----BEGIN [A-Z ]*PRIVATE KEY-----.*?(?:-----END [A-Z ]*PRIVATE KEY-----|\z)`)
 
-// redactor takes secrets out of texts.
+// redactor removes secrets from text.
 type redactor struct{ known [][]byte }
 
-// newRedactor returns one that knows these passwords too, in whatever form they are
-// sent.
+// newRedactor returns a redactor that also removes the given passwords, in plain, base64 and basic-auth form. passwords maps each
+// password to its user.
 func newRedactor(passwords map[string]string) *redactor {
 	r := &redactor{}
 	for password, user := range passwords {
 		if len(password) < 8 {
-			continue // it would be found in half of all words
+			continue // would match ordinary words
 		}
 		basic := base64.StdEncoding.EncodeToString([]byte(user + ":" + password))
 		r.known = append(r.known, []byte(password), []byte(basic), []byte(base64.StdEncoding.EncodeToString([]byte(password))))
@@ -61,19 +60,19 @@ func newRedactor(passwords map[string]string) *redactor {
 	return r
 }
 
-func (r *redactor) hide(text []byte) []byte {
+func (r *redactor) redact(text []byte) []byte {
 	for _, k := range r.known {
-		text = bytes.ReplaceAll(text, k, []byte(hidden))
+		text = bytes.ReplaceAll(text, k, []byte(redactedText))
 	}
 	if bytes.Contains(text, []byte("PRIVATE KEY")) {
-		text = privateKey.ReplaceAllLiteral(text, []byte(hidden))
+		text = privateKeyPattern.ReplaceAllLiteral(text, []byte(redactedText))
 	}
 	out := make([]byte, 0, len(text))
 	for line := range bytes.Lines(text) {
 		lower := bytes.ToLower(line)
-		for _, s := range shapes {
+		for _, s := range secretPatterns {
 			if slices.ContainsFunc(s.hints, func(h string) bool { return bytes.Contains(lower, []byte(h)) }) {
-				line = s.ReplaceAll(line, []byte("${1}"+hidden))
+				line = s.ReplaceAll(line, []byte("${1}"+redactedText))
 			}
 		}
 		out = append(out, line...)
@@ -81,9 +80,8 @@ func (r *redactor) hide(text []byte) []byte {
 	return out
 }
 
-// passwordsOf are those that are on this host's disk, each with its user: so that they
-// can be taken out of what leaves the host.
-func passwordsOf(p config.Paths) (map[string]string, error) {
+// loadSecrets returns the secrets stored on this host, each mapped to its user, for redaction.
+func loadSecrets(p config.Paths) (map[string]string, error) {
 	out := map[string]string{}
 	state, err := config.LoadState(p)
 	if err != nil {
@@ -107,14 +105,14 @@ func passwordsOf(p config.Paths) (map[string]string, error) {
 			out[secret] = ""
 		}
 	}
-	sealed, err := os.ReadFile(p.Secrets())
+	encrypted, err := os.ReadFile(p.Secrets())
 	if errors.Is(err, fs.ErrNotExist) {
 		return out, nil
 	}
 	if err != nil {
 		return nil, fmt.Errorf("read secrets: %w", err)
 	}
-	s, err := cluster.DecryptSecrets(key, state.ClusterID, sealed)
+	s, err := cluster.DecryptSecrets(key, state.ClusterID, encrypted)
 	if err != nil {
 		return nil, fmt.Errorf("open secrets: %w", err)
 	}

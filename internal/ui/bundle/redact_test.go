@@ -9,7 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-func TestHide(t *testing.T) {
+func TestRedact(t *testing.T) {
 	const password = "0123456789abcdefGHIJ"
 	r := newRedactor(map[string]string{password: "patroni", "short": "x", "": ""})
 	for _, tc := range []struct{ name, in, want string }{
@@ -36,14 +36,14 @@ func TestHide(t *testing.T) {
 		{"half a private key", "a\n-----BEGIN PRIVATE KEY-----\nMHc", "a\n[redacted]"},
 	} {
 		t.Run(tc.name, func(t *testing.T) {
-			if diff := cmp.Diff(tc.want, string(r.hide([]byte(tc.in)))); diff != "" {
+			if diff := cmp.Diff(tc.want, string(r.redact([]byte(tc.in)))); diff != "" {
 				t.Errorf("(-want +got):\n%s", diff)
 			}
 		})
 	}
 }
 
-func TestWithoutLiterals(t *testing.T) {
+func TestRedactLiterals(t *testing.T) {
 	for in, want := range map[string]string{
 		"":                                       "",
 		"SELECT a1, $2 FROM t":                   "SELECT a1, $2 FROM t",
@@ -56,28 +56,28 @@ func TestWithoutLiterals(t *testing.T) {
 		"SELECT a /* secret */ FROM t -- secret\n": "SELECT a  FROM t \n",
 		"INSERT INTO t VALUES (-7, 'x')":           "INSERT INTO t VALUES (-?, ?)",
 	} {
-		if got := withoutLiterals(in); got != want {
+		if got := redactLiterals(in); got != want {
 			t.Errorf("%q became %q, want %q", in, got, want)
 		}
 	}
 }
 
-func TestWithoutData(t *testing.T) {
+func TestRedactClientData(t *testing.T) {
 	in := logs.Record{Msg: `invalid input syntax for type integer: "secret"`, Fields: map[string]any{
 		"session": "app@app", "statement": "SELECT 'x'", "detail": "Key (a)=(secret) exists.", "context": "secret", "severity": "ERROR",
 	}}
 	want := logs.Record{Msg: `invalid input syntax for type integer: "?"`, Fields: map[string]any{"session": "app@app", "statement": "SELECT ?", "severity": "ERROR"}}
 	same := cmp.Comparer(func(a, b logs.Record) bool { return a.Msg == b.Msg && cmp.Equal(a.Fields, b.Fields) })
-	if got := withoutData(in); !cmp.Equal(want, got, same) {
+	if got := redactClientData(in); !cmp.Equal(want, got, same) {
 		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
 	}
 	in = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT 7`, Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8.\nProcess 7: SELECT 'x'"}}
 	want = logs.Record{Msg: `duration: 7.5 ms  statement: SELECT ?`, Fields: map[string]any{"session": "app@app", "detail": "Process 7 waits for 8."}}
-	if got := withoutData(in); !cmp.Equal(want, got, same) {
+	if got := redactClientData(in); !cmp.Equal(want, got, same) {
 		t.Errorf("%q %v, want %q %v", got.Msg, got.Fields, want.Msg, want.Fields)
 	}
 	in = logs.Record{Msg: `could not open file "x"`, Fields: map[string]any{"detail": "of the server's own"}}
-	if got := withoutData(in); !cmp.Equal(in, got, same) {
+	if got := redactClientData(in); !cmp.Equal(in, got, same) {
 		t.Errorf("the server's own words became %q %v", got.Msg, got.Fields)
 	}
 }

@@ -16,29 +16,29 @@ import (
 	"pgha/internal/model/config"
 )
 
-// partTimeout bounds the wait for another node's part.
-const partTimeout = 2 * time.Minute
+// nodeTimeout bounds the wait for another node's archive.
+const nodeTimeout = 2 * time.Minute
 
-// File is one of a report, and how it is had.
+// File is a report file and the function that collects it.
 type File struct {
-	Name, What string
-	Get        func(ctx context.Context) ([]byte, error)
+	Name, Description string
+	Get               func(ctx context.Context) ([]byte, error)
 }
 
-// Request says what a report is to hold.
+// Request specifies the contents of a report.
 type Request struct {
-	Paths config.Paths
-	Dir   string       // name of the directory in the archive
-	Since time.Time    // from when on logs are wanted
-	Files []File       // of the whole cluster; they go first
-	Say   func(string) // told of each step
-	Alone bool         // ask no other node
+	Paths     config.Paths
+	Dir       string       // name of the directory in the archive
+	Since     time.Time    // start of the logs
+	Files     []File       // cluster-wide files; written first
+	Progress  func(string) // called at each step
+	LocalOnly bool         // do not query other nodes
 }
 
-// Write writes a report to w, and returns what is in it. The nodes that can be
-// reached tell of themselves; of this one it has all that needs no daemon.
+// Write writes a report to w and returns its index. Every reachable node contributes its own files. Local files that need no
+// daemon are always included.
 func Write(ctx context.Context, r Request, w io.Writer) ([]Entry, error) {
-	hide, err := redactorOf(r.Paths)
+	red, err := loadRedactor(r.Paths)
 	if err != nil {
 		return nil, err
 	}
@@ -46,41 +46,41 @@ func Write(ctx context.Context, r Request, w io.Writer) ([]Entry, error) {
 	if err != nil {
 		return nil, err
 	}
-	a := newArchive(w, r.Dir, hide)
-	others := members.Names()[1:]
-	if r.Alone {
-		others = nil
+	a := newArchive(w, r.Dir, red)
+	peers := members.Names()[1:]
+	if r.LocalOnly {
+		peers = nil
 	}
-	r.Say("asking the cluster")
+	r.Progress("asking the cluster")
 	local := api.NewLocal(r.Paths)
-	a.gather(ctx, append(slices.Clone(r.Files),
+	a.collect(ctx, append(slices.Clone(r.Files),
 		File{"settings.json", "the cluster's settings", asJSON(local.Settings)},
 		File{"firewalls.json", "the firewall of each node: rules, counters, other firewalls", asJSON(local.Firewall)},
 	))
-	r.Say("reading logs")
-	a.logs(ctx, r, members, others)
+	r.Progress("reading logs")
+	a.addLogs(ctx, r, members, peers)
 
 	var wg sync.WaitGroup
-	parts := make([]bytes.Buffer, len(others))
-	errs := make([]error, len(others))
-	for i, name := range others {
-		wg.Go(func() { errs[i] = fetch(ctx, members, name, &parts[i]) })
+	nodeArchives := make([]bytes.Buffer, len(peers))
+	errs := make([]error, len(peers))
+	for i, name := range peers {
+		wg.Go(func() { errs[i] = fetchNodeArchive(ctx, members, name, &nodeArchives[i]) })
 	}
-	r.Say("looking at " + members.Self)
-	for _, i := range ownItems(r.Paths) {
+	r.Progress("looking at " + members.Self)
+	for _, i := range localFiles(r.Paths) {
 		i.Name = members.Self + "/" + i.Name
-		a.gather(ctx, []File{i})
+		a.collect(ctx, []File{i})
 	}
-	if len(others) > 0 {
-		r.Say("waiting for the other nodes")
+	if len(peers) > 0 {
+		r.Progress("waiting for the other nodes")
 	}
 	wg.Wait()
-	for i, name := range others {
+	for i, name := range peers {
 		if errs[i] == nil {
-			errs[i] = a.adopt(name, &parts[i])
+			errs[i] = a.mergeNode(name, &nodeArchives[i])
 		}
 		if errs[i] != nil {
-			a.miss(name+"/", "all of "+name+"'s own part", errs[i])
+			a.addMissing(name+"/", "all of "+name+"'s own part", errs[i])
 		}
 	}
 	if ctx.Err() != nil {
@@ -94,56 +94,54 @@ hosts, databases and users, and addresses, are in it.
 Begin with status.txt and events.txt, and read log.txt around the time in question.
 Their times are in the time zone %s. NODE/ holds what each node says of itself.
 `, api.Version, members.Self, time.Now().Format(time.RFC3339), time.Now().Format("MST (-07:00)"))
-	a.put("INDEX.txt", hide.hide([]byte(indexText(head, a.index))))
+	a.writeRaw("INDEX.txt", red.redact([]byte(formatIndex(head, a.index))))
 	return a.index, a.close()
 }
 
-// fetch asks another node for its part.
-func fetch(ctx context.Context, members *api.Members, name string, to *bytes.Buffer) error {
-	ctx, cancel := context.WithTimeout(ctx, partTimeout)
+func fetchNodeArchive(ctx context.Context, members *api.Members, name string, dst *bytes.Buffer) error {
+	ctx, cancel := context.WithTimeout(ctx, nodeTimeout)
 	defer cancel()
 	body, err := members.Get(ctx, name, api.PathBundle)
 	if err != nil {
 		return err
 	}
-	defer func() { _ = body.Close() }() // it was only read
-	if _, err := io.Copy(to, io.LimitReader(body, maxPart)); err != nil {
+	defer func() { _ = body.Close() }() // read-only
+	if _, err := io.Copy(dst, io.LimitReader(body, maxNodeSize)); err != nil {
 		return fmt.Errorf("read its part: %w", err)
 	}
 	return nil
 }
 
-// logs puts the logs of all nodes in, merged: what happened, and apart from it what
-// PostgreSQL says of clients too.
-func (a *archive) logs(ctx context.Context, r Request, members *api.Members, others []string) {
+// addLogs adds two merged logs of all nodes: the general log, and PostgreSQL's log including client sessions.
+func (a *archive) addLogs(ctx context.Context, r Request, members *api.Members, peers []string) {
 	sources := []logs.Source{{Node: members.Self, Read: r.Paths.LogFiles().Stream}}
-	for _, name := range others {
+	for _, name := range peers {
 		sources = append(sources, logs.Source{Node: name, Read: members.Logs(name)})
 	}
-	for _, l := range []struct{ name, what, component string }{
+	for _, l := range []struct{ name, description, component string }{
 		{"log.txt", "the logs of all nodes in the order of time", ""},
 		{"postgres.txt", "PostgreSQL's logs of all nodes, with its clients' errors but not their data", logs.Postgres},
 	} {
 		var b bytes.Buffer
-		asked := sources
+		selected := sources
 		if l.component == logs.Postgres {
-			asked = slices.DeleteFunc(slices.Clone(sources), func(s logs.Source) bool { return members.Witness(s.Node) })
+			selected = slices.DeleteFunc(slices.Clone(sources), func(s logs.Source) bool { return members.Witness(s.Node) })
 		}
 		missing := map[string]error{}
 		q := logs.Query{Component: l.component, Since: r.Since, Level: slog.LevelDebug, Lines: logs.MaxLines}
-		show := func(rec logs.Record) {
-			b.WriteString(withoutData(rec).Text())
+		emit := func(rec logs.Record) {
+			b.WriteString(redactClientData(rec).Text())
 			b.WriteByte('\n')
 		}
-		err := logs.Aggregate(ctx, asked, q, show, func(node string, err error) { missing[node] = err })
+		err := logs.Aggregate(ctx, selected, q, emit, func(node string, err error) { missing[node] = err })
 		if err != nil {
-			a.miss(l.name, l.what, err)
+			a.addMissing(l.name, l.description, err)
 			continue
 		}
-		a.add(l.name, l.what, b.Bytes())
+		a.add(l.name, l.description, b.Bytes())
 		for _, s := range sources {
 			if err := missing[s.Node]; err != nil {
-				a.miss(l.name, "the part of "+s.Node, err)
+				a.addMissing(l.name, "the part of "+s.Node, err)
 			}
 		}
 	}

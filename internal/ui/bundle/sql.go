@@ -7,9 +7,8 @@ import (
 	"pgha/internal/host/logs"
 )
 
-// tokens of a statement, as far as it takes to find its literals. What is cut off at
-// its end goes on to the end of the text.
-var tokens = regexp.MustCompile(`(?s)` +
+// sqlTokenPattern tokenizes SQL just enough to find literals. An unterminated token extends to the end of the text.
+var sqlTokenPattern = regexp.MustCompile(`(?s)` +
 	`(?P<comment>--[^\n]*|/\*.*?(?:\*/|\z))` +
 	`|(?P<escaped>\b[eE]'(?:[^'\\]|\\.|'')*(?:'|\\?\z))` +
 	`|(?P<text>'(?:[^']|'')*(?:'|\z))` +
@@ -17,12 +16,11 @@ var tokens = regexp.MustCompile(`(?s)` +
 	`|(?P<name>"(?:[^"]|"")*(?:"|\z)|[A-Za-z_][\w$]*|\$\d+)` +
 	`|(?P<number>\d[\w.]*)`)
 
-// withoutLiterals is a statement without what it says of the data: texts and numbers
-// become ?, comments go.
-func withoutLiterals(sql string) string {
+// redactLiterals replaces strings and numbers with ? and removes comments.
+func redactLiterals(sql string) string {
 	var b strings.Builder
 	for sql != "" {
-		m := tokens.FindStringSubmatchIndex(sql)
+		m := sqlTokenPattern.FindStringSubmatchIndex(sql)
 		if m == nil {
 			b.WriteString(sql)
 			break
@@ -32,11 +30,11 @@ func withoutLiterals(sql string) string {
 		switch {
 		case m[2] >= 0: // a comment
 		case m[8] >= 0:
-			// The end has to be the same mark as the beginning.
-			mark := found[:strings.Index(found[1:], "$")+2]
+			// A dollar-quoted string ends with its opening tag.
+			tag := found[:strings.Index(found[1:], "$")+2]
 			end = len(sql)
-			if i := strings.Index(found[len(mark):], mark); i >= 0 {
-				end = m[0] + 2*len(mark) + i
+			if i := strings.Index(found[len(tag):], tag); i >= 0 {
+				end = m[0] + 2*len(tag) + i
 			}
 			b.WriteByte('?')
 		case m[10] >= 0:
@@ -49,16 +47,14 @@ func withoutLiterals(sql string) string {
 	return b.String()
 }
 
-// quoted is a value at the end of a message, as in: invalid input syntax for type
-// integer: "x".
-var quoted = regexp.MustCompile(`(?s)(: )".*"`)
+// quotedValuePattern matches a value at the end of a message, as in: invalid input syntax for type integer: "x".
+var quotedValuePattern = regexp.MustCompile(`(?s)(: )".*"`)
 
-// logged comes before a statement that log_statement and its kin have written.
-var logged = regexp.MustCompile(`\b(?:statement|(?:parse|bind|execute) [^:]*): `)
+// statementPrefixPattern precedes a statement logged by log_statement or a similar setting.
+var statementPrefixPattern = regexp.MustCompile(`\b(?:statement|(?:parse|bind|execute) [^:]*): `)
 
-// withoutData is a record of PostgreSQL's log without what a client's session says of
-// the data.
-func withoutData(r logs.Record) logs.Record {
+// redactClientData removes user data from a PostgreSQL log record of a client session.
+func redactClientData(r logs.Record) logs.Record {
 	if r.Fields["session"] == nil {
 		return r
 	}
@@ -67,21 +63,21 @@ func withoutData(r logs.Record) logs.Record {
 		text, _ := v.(string)
 		switch k {
 		case "statement", "query":
-			v = withoutLiterals(text)
+			v = redactLiterals(text)
 		case "detail":
-			if !strings.HasPrefix(text, "Process ") { // who waits for whom
+			if !strings.HasPrefix(text, "Process ") { // keep only lock waits
 				continue
 			}
-			head, _, _ := strings.Cut(text, "\n") // then come their statements
+			head, _, _ := strings.Cut(text, "\n") // the other lines hold statements
 			v = head
 		case "context":
 			continue
 		}
 		fields[k] = v
 	}
-	msg := quoted.ReplaceAllString(r.Msg, `$1"?"`)
-	if m := logged.FindStringIndex(msg); m != nil {
-		msg = msg[:m[1]] + withoutLiterals(msg[m[1]:])
+	msg := quotedValuePattern.ReplaceAllString(r.Msg, `$1"?"`)
+	if m := statementPrefixPattern.FindStringIndex(msg); m != nil {
+		msg = msg[:m[1]] + redactLiterals(msg[m[1]:])
 	}
 	return logs.Record{Time: r.Time, Level: r.Level, Component: r.Component, Node: r.Node, Msg: msg, Fields: fields}
 }
