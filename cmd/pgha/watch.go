@@ -42,10 +42,10 @@ func watchCluster(c *cli.Context) error {
 		},
 	}
 	if c.Bool("json") || !isTerminal(os.Stdin) || !isTerminal(os.Stdout) || isDumbTerminal(os.Getenv("TERM")) {
-		watch.Lines(c.Context, o, c.App.Writer, c.Bool("json"))
+		watch.RunPlain(c.Context, o, c.App.Writer, c.Bool("json"))
 		return nil
 	}
-	return watch.Screen(c.Context, o, os.Stdin, os.Stdout, os.Environ())
+	return watch.RunTUI(c.Context, o, os.Stdin, os.Stdout, os.Environ())
 }
 
 func isDumbTerminal(term string) bool { return term == "" || term == "dumb" }

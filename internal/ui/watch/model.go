@@ -12,7 +12,7 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// page is what fills the screen.
+// page identifies a full-screen view.
 type page int
 
 const (
@@ -21,56 +21,58 @@ const (
 	pageHelp
 )
 
-// tick tells the time, once a second.
-type tick time.Time
+// tickMsg carries the current time, once a second.
+type tickMsg time.Time
 
-// model is everything that the screen shows.
+// model is the state of the screen.
 type model struct {
 	width, height int
 	palette       palette
 	now           time.Time
 
-	page   page
-	scroll int    // lines that the events are scrolled back
-	chosen string // a member's name
-	notice string // the answer to the last key, until the next
+	page     page
+	scroll   int    // scrollback offset of the events, in lines
+	selected string // member name
+	notice   string // feedback for the last key press
 
-	seen   *answered // the last status; nil before the first
-	silent *silence  // why there has been no answer since; nil while there is one
-	since  time.Time // the first question that was not answered
-	trail  trail
-	notes  recalled
-	events []api.Event // the oldest first
+	latest       *statusMsg    // nil before the first status
+	statusErr    *statusErrMsg // nil while the daemon responds
+	failingSince time.Time     // time of the first failed request
+	series       timeSeries
+	history      historyMsg
+	events       []api.Event // oldest first
 
-	ask *question
-	run *run
-	// start runs an operation and sends step and ended.
-	start func(ctx context.Context, q question)
+	prompt *prompt
+	op     *operation
+	// start runs an operation and sends stepMsg and doneMsg.
+	start func(ctx context.Context, q prompt)
 }
 
-// run is an operation that was begun here, until its end was read.
-type run struct {
-	question
-	began time.Time
-	steps []step
-	end   *ended // nil while it runs
-	stop  context.CancelFunc
+// operation tracks an operation started here, until the operator dismisses its result.
+type operation struct {
+	prompt
+	started time.Time
+	steps   []stepMsg
+	result  *doneMsg // nil while running
+	cancel  context.CancelFunc
 }
 
-type step struct {
+type stepMsg struct {
 	at   time.Time
 	text string
 }
 
-type ended struct {
+type doneMsg struct {
 	at  time.Time
 	err error
 }
 
 // Init implements tea.Model.
-func (m model) Init() tea.Cmd { return tea.Batch(tea.RequestBackgroundColor, ticking()) }
+func (m model) Init() tea.Cmd { return tea.Batch(tea.RequestBackgroundColor, nextTick()) }
 
-func ticking() tea.Cmd { return tea.Tick(time.Second, func(t time.Time) tea.Msg { return tick(t) }) }
+func nextTick() tea.Cmd {
+	return tea.Tick(time.Second, func(t time.Time) tea.Msg { return tickMsg(t) })
+}
 
 // Update implements tea.Model.
 func (m model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
@@ -79,59 +81,59 @@ func (m model) Update(msg tea.Msg) (tea.Model, tea.Cmd) {
 		m.width, m.height = msg.Width, msg.Height
 	case tea.BackgroundColorMsg:
 		m.palette.light = !msg.IsDark()
-	case tick:
+	case tickMsg:
 		m.now = time.Time(msg)
-		return m, ticking()
-	case answered:
-		m = m.answered(msg)
-	case silence:
+		return m, nextTick()
+	case statusMsg:
+		m = m.applyStatus(msg)
+	case statusErrMsg:
 		m.now = msg.at
-		if m.silent == nil {
-			m.since = msg.at
+		if m.statusErr == nil {
+			m.failingSince = msg.at
 		}
-		m.silent = &msg
-	case recalled:
-		m.notes = msg
-	case happened:
-		m = m.happened(msg.event)
-	case step:
-		if m.run != nil {
+		m.statusErr = &msg
+	case historyMsg:
+		m.history = msg
+	case eventMsg:
+		m = m.addEvent(msg.event)
+	case stepMsg:
+		if m.op != nil {
 			m.now = msg.at
-			r := *m.run
+			r := *m.op
 			r.steps = append(slices.Clone(r.steps), msg)
-			m.run = &r
+			m.op = &r
 		}
-	case ended:
-		if m.run != nil {
+	case doneMsg:
+		if m.op != nil {
 			m.now = msg.at
-			r := *m.run
-			r.end = &msg
-			m.run = &r
+			r := *m.op
+			r.result = &msg
+			m.op = &r
 		}
 	case tea.KeyPressMsg:
-		return m.key(msg.String())
+		return m.handleKey(msg.String())
 	}
 	return m, nil
 }
 
-func (m model) answered(a answered) model {
-	m.now, m.seen, m.silent = a.at, &a, nil
-	m.trail = m.trail.add(a.at, a.status)
-	names := m.names()
-	if !slices.Contains(names, m.chosen) {
-		m.chosen = a.status.SeenBy
+func (m model) applyStatus(a statusMsg) model {
+	m.now, m.latest, m.statusErr = a.at, &a, nil
+	m.series = m.series.add(a.at, a.status)
+	names := m.memberNames()
+	if !slices.Contains(names, m.selected) {
+		m.selected = a.status.SeenBy
 	}
-	if !slices.Contains(names, m.chosen) && len(names) > 0 {
-		m.chosen = names[0]
+	if !slices.Contains(names, m.selected) && len(names) > 0 {
+		m.selected = names[0]
 	}
-	if m.ask != nil && m.ask.leader != a.status.Leader {
-		m.ask, m.notice = nil, "The primary has changed meanwhile, and nothing was begun. Look again."
+	if m.prompt != nil && m.prompt.leader != a.status.Leader {
+		m.prompt, m.notice = nil, "The primary has changed meanwhile, and nothing was begun. Look again."
 	}
 	return m
 }
 
-// happened puts an event where its time says, unless it is there already.
-func (m model) happened(e api.Event) model {
+// addEvent inserts an event in time order, ignoring duplicates.
+func (m model) addEvent(e api.Event) model {
 	i, found := slices.BinarySearchFunc(m.events, e, func(a, b api.Event) int {
 		return cmp.Or(a.At.Compare(b.At), cmp.Compare(a.Node, b.Node))
 	})
@@ -139,30 +141,29 @@ func (m model) happened(e api.Event) model {
 		return m
 	}
 	m.events = slices.Insert(slices.Clone(m.events), i, e)
-	if m.scroll > 0 { // what is being read stays where it is
+	if m.scroll > 0 { // keep the visible lines in place
 		m.scroll += len(eventLines(e, m.width))
 	}
-	if over := len(m.events) - eventsKept; over > 0 {
-		m.events = m.events[over:]
+	if excess := len(m.events) - maxEvents; excess > 0 {
+		m.events = m.events[excess:]
 	}
 	return m
 }
 
-func (m model) names() []string {
+func (m model) memberNames() []string {
 	var out []string
-	if m.seen != nil {
-		for _, member := range m.seen.status.Members {
+	if m.latest != nil {
+		for _, member := range m.latest.status.Members {
 			out = append(out, member.Name)
 		}
 	}
 	return out
 }
 
-// member is the chosen one.
-func (m model) member() (api.MemberStatus, bool) {
-	if m.seen != nil {
-		for _, member := range m.seen.status.Members {
-			if member.Name == m.chosen {
+func (m model) selectedMember() (api.MemberStatus, bool) {
+	if m.latest != nil {
+		for _, member := range m.latest.status.Members {
+			if member.Name == m.selected {
 				return member, true
 			}
 		}
@@ -170,83 +171,82 @@ func (m model) member() (api.MemberStatus, bool) {
 	return api.MemberStatus{}, false
 }
 
-// key answers a key that was pressed.
-func (m model) key(key string) (tea.Model, tea.Cmd) {
+func (m model) handleKey(key string) (tea.Model, tea.Cmd) {
 	m.notice = ""
 	switch {
-	case m.ask != nil:
-		return m.answerKey(key)
-	case m.run != nil && m.page == pageCluster:
-		return m.runKey(key)
+	case m.prompt != nil:
+		return m.handlePromptKey(key)
+	case m.op != nil && m.page == pageCluster:
+		return m.handleOperationKey(key)
 	}
 	switch key {
 	case "q", "ctrl+c":
-		if m.run != nil && m.run.end == nil {
+		if m.op != nil && m.op.result == nil {
 			m.page = pageCluster
-			return m.runKey(key)
+			return m.handleOperationKey(key)
 		}
 		return m, tea.Quit
 	case "esc":
 		m.page, m.scroll = pageCluster, 0
 	case "?", "h":
-		m.page = toggled(m.page, pageHelp)
+		m.page = togglePage(m.page, pageHelp)
 	case "e":
-		m.page, m.scroll = toggled(m.page, pageEvents), 0
+		m.page, m.scroll = togglePage(m.page, pageEvents), 0
 	case "up", "k", "down", "j", "pgup", "pgdown", "home", "end":
 		return m.move(key), nil
 	case "s", "m":
 		m.page = pageCluster
-		m = m.asks(key)
+		m = m.openPrompt(key)
 	}
 	return m, nil
 }
 
-func toggled(now, to page) page {
-	if now == to {
+func togglePage(current, to page) page {
+	if current == to {
 		return pageCluster
 	}
 	return to
 }
 
-// asks puts the question that belongs to a key.
-func (m model) asks(key string) model {
-	if m.seen == nil || m.silent != nil {
+// openPrompt opens the prompt bound to key.
+func (m model) openPrompt(key string) model {
+	if m.latest == nil || m.statusErr != nil {
 		m.notice = "pgha does not answer on this host: nothing can be done from here."
 		return m
 	}
-	f := askSwitchover
+	f := promptSwitchover
 	if key == "m" {
-		f = askMaintenance
+		f = promptMaintenance
 	}
-	m.ask, m.notice = f(m.seen.status, m.chosen)
+	m.prompt, m.notice = f(m.latest.status, m.selected)
 	return m
 }
 
-// answerKey answers the question that is on the screen. Only y begins something.
-func (m model) answerKey(key string) (tea.Model, tea.Cmd) {
+// handlePromptKey handles a key while a prompt is open. Only y starts the operation.
+func (m model) handlePromptKey(key string) (tea.Model, tea.Cmd) {
 	switch key {
 	case "y", "Y":
 		ctx, stop := context.WithCancel(context.Background())
-		q, start := *m.ask, m.start
-		m.run, m.ask = &run{question: q, began: m.now, stop: stop}, nil
+		q, start := *m.prompt, m.start
+		m.op, m.prompt = &operation{prompt: q, started: m.now, cancel: stop}, nil
 		return m, func() tea.Msg { start(ctx, q); return nil }
 	case "n", "N", "esc", "q", "ctrl+c":
-		m.ask, m.notice = nil, "Nothing was changed."
+		m.prompt, m.notice = nil, "Nothing was changed."
 	}
 	return m, nil
 }
 
-// runKey is for while an operation runs, and until its end has been read.
-func (m model) runKey(key string) (tea.Model, tea.Cmd) {
+// handleOperationKey handles a key while an operation or its result is shown.
+func (m model) handleOperationKey(key string) (tea.Model, tea.Cmd) {
 	switch {
-	case m.run.end != nil:
-		m.run = nil // any key; what it means besides is looked at anew
+	case m.op.result != nil:
+		m.op = nil // any key dismisses the result, then has its usual effect
 		if key == "esc" || key == "enter" || key == "space" {
 			return m, nil
 		}
-		return m.key(key)
+		return m.handleKey(key)
 	case key == "ctrl+c":
-		m.run.stop()
+		m.op.cancel()
 		m.notice = "Asked to end: what state that leaves comes in a moment."
 	case key == "up" || key == "down":
 		return m.move(key), nil
@@ -256,31 +256,30 @@ func (m model) runKey(key string) (tea.Model, tea.Cmd) {
 			m.page = pageHelp
 		}
 	default:
-		m.notice = "The " + m.run.kind + " is under way: wait for its end, or Ctrl-C to interrupt it."
+		m.notice = "The " + m.op.kind + " is under way: wait for its end, or Ctrl-C to interrupt it."
 	}
 	return m, nil
 }
 
-// move chooses another node, or scrolls.
+// move selects another node, or scrolls the events.
 func (m model) move(key string) model {
 	if m.page == pageEvents {
-		by := map[string]int{"up": 1, "k": 1, "down": -1, "j": -1, "pgup": m.height - 4, "pgdown": 4 - m.height, "home": 1 << 20, "end": -1 << 20}
-		m.scroll = min(max(0, m.scroll+by[key]), max(0, len(m.story())-m.room()))
+		delta := map[string]int{"up": 1, "k": 1, "down": -1, "j": -1, "pgup": m.height - 4, "pgdown": 4 - m.height, "home": 1 << 20, "end": -1 << 20}
+		m.scroll = min(max(0, m.scroll+delta[key]), max(0, len(m.allEventLines())-m.eventsHeight()))
 		return m
 	}
-	names := m.names()
-	i := slices.Index(names, m.chosen)
+	names := m.memberNames()
+	i := slices.Index(names, m.selected)
 	switch {
 	case len(names) == 0:
 	case (key == "up" || key == "k") && i > 0:
-		m.chosen = names[i-1]
+		m.selected = names[i-1]
 	case (key == "down" || key == "j") && i < len(names)-1:
-		m.chosen = names[i+1]
+		m.selected = names[i+1]
 	}
 	return m
 }
 
-// isWitness says whether the named member holds no PostgreSQL.
 func isWitness(s api.Status, name string) bool {
 	return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == name && m.Role == cluster.RoleWitness })
 }

@@ -9,63 +9,61 @@ import (
 	"pgha/api"
 )
 
-// question shows what is asked.
-func (m model) question() []string {
-	out := headed(m.palette.warn().Bold(), "QUESTION:", m.ask.plan.Title+"?", m.width)
-	for _, t := range m.ask.plan.Lines() {
+func (m model) renderPrompt() []string {
+	out := wrapLabeled(m.palette.warn().Bold(), "QUESTION:", m.prompt.plan.Title+"?", m.width)
+	for _, t := range m.prompt.plan.Lines() {
 		out = append(out, wrap("  ", t, m.width)...)
 	}
-	return append(out, "", m.palette.bold().Styled(cut("  y: yes, do it    n: no, change nothing", m.width)))
+	return append(out, "", m.palette.bold().Styled(truncate("  y: yes, do it    n: no, change nothing", m.width)))
 }
 
-// steps shows an operation as it goes.
-func (m model) steps() []string {
-	r := m.run
-	since := func(t time.Time) string { return fmt.Sprintf("  %5.1fs  ", max(0, t.Sub(r.began).Seconds())) }
-	out := []string{m.palette.bold().Styled(cut(fmt.Sprintf("pgha %s, begun %s", r.words, clock(r.began)), m.width))}
+// renderSteps renders the progress of the operation.
+func (m model) renderSteps() []string {
+	r := m.op
+	since := func(t time.Time) string { return fmt.Sprintf("  %5.1fs  ", max(0, t.Sub(r.started).Seconds())) }
+	out := []string{m.palette.bold().Styled(truncate(fmt.Sprintf("pgha %s, begun %s", r.command, formatTime(r.started)), m.width))}
 	for _, s := range r.steps {
 		out = append(out, wrap(since(s.at), s.text, m.width)...)
 	}
 	switch {
-	case r.end == nil:
-		return append(out, cut(since(m.now)+"…", m.width))
-	case r.end.err != nil:
-		return append(out, headed(m.palette.bad(), "FAILED:", r.end.err.Error(), m.width)...)
+	case r.result == nil:
+		return append(out, truncate(since(m.now)+"…", m.width))
+	case r.result.err != nil:
+		return append(out, wrapLabeled(m.palette.bad(), "FAILED:", r.result.err.Error(), m.width)...)
 	}
-	return append(out, headed(m.palette.good(), "DONE", "after "+fmt.Sprintf("%.1fs", r.end.at.Sub(r.began).Seconds()), m.width)...)
+	return append(out, wrapLabeled(m.palette.good(), "DONE", "after "+fmt.Sprintf("%.1fs", r.result.at.Sub(r.started).Seconds()), m.width)...)
 }
 
-// eventLines writes an event in as many lines as it takes.
+// eventLines renders an event, wrapped to width.
 func eventLines(e api.Event, width int) []string {
 	text := e.Text
 	if e.Actor != "pgha" {
 		text += " (" + e.Actor + ")"
 	}
-	return wrap(eventHead(e, "01-02 15:04:05"), text, width)
+	return wrap(eventPrefix(e, "01-02 15:04:05"), text, width)
 }
 
-func eventHead(e api.Event, layout string) string {
-	about := e.Subject
-	if about == "" {
-		about = "-"
+func eventPrefix(e api.Event, layout string) string {
+	subject := e.Subject
+	if subject == "" {
+		subject = "-"
 	}
-	return e.At.Local().Format(layout) + "  " + pad(about, min(12, max(8, ansi.StringWidth(about)))) + "  "
+	return e.At.Local().Format(layout) + "  " + pad(subject, min(12, max(8, ansi.StringWidth(subject)))) + "  "
 }
 
-// lastEvents are the newest events, a line each.
-func (m model) lastEvents() []string {
+// renderRecentEvents renders the newest events, truncated to a line each.
+func (m model) renderRecentEvents() []string {
 	if len(m.events) == 0 {
 		return nil
 	}
 	var out []string
 	for _, e := range m.events[max(0, len(m.events)-m.height):] {
-		out = append(out, cut(eventHead(e, time.TimeOnly)+e.Text, m.width))
+		out = append(out, truncate(eventPrefix(e, time.TimeOnly)+e.Text, m.width))
 	}
 	return out
 }
 
-// story is all events, each in full.
-func (m model) story() []string {
+func (m model) allEventLines() []string {
 	var out []string
 	for _, e := range m.events {
 		out = append(out, eventLines(e, m.width)...)
@@ -73,25 +71,25 @@ func (m model) story() []string {
 	return out
 }
 
-// room is how many lines of the story the events' page shows.
-func (m model) room() int { return max(1, m.height-3) }
+// eventsHeight returns the number of event lines that fit on the events page.
+func (m model) eventsHeight() int { return max(1, m.height-3) }
 
-func (m model) eventsPage(room int) []string {
-	all := m.story()
+func (m model) renderEventsPage(height int) []string {
+	all := m.allEventLines()
 	if len(all) == 0 {
 		return []string{"No events yet."}
 	}
-	room = max(1, room-2)
-	last := max(min(len(all), room), len(all)-m.scroll)
-	first := max(0, last-room)
+	height = max(1, height-2)
+	last := max(min(len(all), height), len(all)-m.scroll)
+	first := max(0, last-height)
 	title := fmt.Sprintf("EVENTS, the newest last: lines %d to %d of %d", first+1, last, len(all))
 	if last < len(all) {
 		title += "; End goes to the newest"
 	}
-	return append([]string{m.palette.bold().Styled(cut(title, m.width)), ""}, all[first:last]...)
+	return append([]string{m.palette.bold().Styled(truncate(title, m.width)), ""}, all[first:last]...)
 }
 
-func (m model) help() []string {
+func (m model) renderHelp() []string {
 	out := []string{m.palette.bold().Styled("KEYS")}
 	for _, l := range [][2]string{
 		{"up, down", "choose a node; its processes, certificates and problems are below the table"},

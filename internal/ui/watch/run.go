@@ -12,32 +12,30 @@ import (
 	"github.com/charmbracelet/colorprofile"
 )
 
-// Options say what is watched, and what an operator can do there.
+// Options configures [RunPlain] and [RunTUI].
 type Options struct {
 	Daemon Daemon
-	// Explain says why the daemon has not answered, and what to do about it.
-	Explain func(ctx context.Context, err error) (why string, todo []string)
-	// Operate has the daemon run an operation to its end and tells its steps; when
-	// ctx ends the operation is asked to end.
+	// Explain returns the reason for a failed daemon request and the suggested remedies.
+	Explain func(ctx context.Context, err error) (reason string, todo []string)
+	// Operate runs an operation on the daemon to completion and reports its steps. Canceling ctx asks the operation to stop.
 	Operate func(ctx context.Context, kind string, request any, step func(string)) error
 }
 
-// Lines writes a line for each change of state and each event to out until ctx
-// ends, for a log or a program.
-func Lines(ctx context.Context, o Options, out io.Writer, asJSON bool) {
-	p := &plain{out: out, asJSON: asJSON}
+// RunPlain prints a line for each state change and each event until ctx is done, for logs and scripts.
+func RunPlain(ctx context.Context, o Options, out io.Writer, asJSON bool) {
+	p := &linePrinter{out: out, asJSON: asJSON}
 	var mu sync.Mutex
-	f := feeder{daemon: o.Daemon, explain: o.Explain, send: func(msg any) {
+	f := poller{daemon: o.Daemon, explain: o.Explain, send: func(msg any) {
 		mu.Lock()
 		defer mu.Unlock()
 		p.write(msg)
 	}}
-	f.feed(ctx, time.Now(), 0)
+	f.run(ctx, time.Now(), 0)
 }
 
-// Screen shows the cluster on a terminal until the operator quits or ctx ends. An
-// operation that still runs then is asked to end, and what it leaves is the error.
-func Screen(ctx context.Context, o Options, in io.Reader, out io.Writer, environ []string, more ...tea.ProgramOption) error {
+// RunTUI shows the cluster on a terminal until the operator quits or ctx is done. An operation that is still running is canceled,
+// and the error describes the state that it left.
+func RunTUI(ctx context.Context, o Options, in io.Reader, out io.Writer, environ []string, extra ...tea.ProgramOption) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
 	options := []tea.ProgramOption{tea.WithContext(ctx), tea.WithInput(in), tea.WithOutput(out), tea.WithEnvironment(environ), tea.WithoutSignalHandler()}
@@ -45,40 +43,40 @@ func Screen(ctx context.Context, o Options, in io.Reader, out io.Writer, environ
 		options = append(options, tea.WithColorProfile(colorprofile.ASCII))
 	}
 	var (
-		p          *tea.Program
-		operations sync.WaitGroup
-		left       error // of the last operation
-		late       bool  // it ended when nobody looked any more
+		p              *tea.Program
+		operations     sync.WaitGroup
+		opErr          error // from the last operation
+		endedAfterExit bool  // its result was never displayed
 	)
-	m := model{now: time.Now(), start: func(asked context.Context, q question) {
+	m := model{now: time.Now(), start: func(opCtx context.Context, q prompt) {
 		operations.Add(1)
 		defer operations.Done()
-		asked, stop := context.WithCancel(asked)
+		opCtx, stop := context.WithCancel(opCtx)
 		defer stop()
 		defer context.AfterFunc(ctx, stop)()
-		left = o.Operate(asked, q.kind, q.request, func(text string) { p.Send(step{at: time.Now(), text: text}) })
-		late = ctx.Err() != nil
-		p.Send(ended{at: time.Now(), err: left})
+		opErr = o.Operate(opCtx, q.kind, q.request, func(text string) { p.Send(stepMsg{at: time.Now(), text: text}) })
+		endedAfterExit = ctx.Err() != nil
+		p.Send(doneMsg{at: time.Now(), err: opErr})
 	}}
-	p = tea.NewProgram(m, append(options, more...)...)
-	f := feeder{daemon: o.Daemon, history: true, explain: o.Explain, send: func(msg any) { p.Send(msg) }}
-	var feeding sync.WaitGroup
-	feeding.Go(func() { f.feed(ctx, time.Time{}, eventsKept) })
+	p = tea.NewProgram(m, append(options, extra...)...)
+	f := poller{daemon: o.Daemon, withHistory: true, explain: o.Explain, send: func(msg any) { p.Send(msg) }}
+	var polling sync.WaitGroup
+	polling.Go(func() { f.run(ctx, time.Time{}, maxEvents) })
 	last, err := p.Run()
-	cut := ctx.Err() != nil
+	canceled := ctx.Err() != nil
 	cancel()
-	feeding.Wait()
+	polling.Wait()
 	operations.Wait()
-	if m, ok := last.(model); ok && m.run != nil && (m.run.end == nil || late) && left != nil {
-		return fmt.Errorf("%s: %w", m.run.words, left)
+	if m, ok := last.(model); ok && m.op != nil && (m.op.result == nil || endedAfterExit) && opErr != nil {
+		return fmt.Errorf("%s: %w", m.op.command, opErr)
 	}
-	if err != nil && !cut {
+	if err != nil && !canceled {
 		return fmt.Errorf("show the cluster: %w", err)
 	}
 	return nil
 }
 
-// noColour says whether NO_COLOR is set to anything, as https://no-color.org asks.
+// noColour reports whether NO_COLOR is non-empty; see https://no-color.org.
 func noColour(environ []string) bool {
 	for _, e := range environ {
 		if value, ok := strings.CutPrefix(e, "NO_COLOR="); ok && value != "" {

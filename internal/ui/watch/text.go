@@ -8,8 +8,7 @@ import (
 	"pgha/api"
 )
 
-// palette holds the colours. Each also looks different without colour, or stands
-// beside a word that says the same.
+// palette holds the styles. Each is distinguishable without colour, or accompanies a word with the same meaning.
 type palette struct{ light bool }
 
 func (palette) good() ansi.Style { return ansi.NewStyle().ForegroundColor(ansi.Green) }
@@ -19,7 +18,7 @@ func (palette) faint() ansi.Style {
 	return ansi.NewStyle().Faint()
 }
 
-// warn is yellow, which cannot be read on white.
+// warn returns yellow, or a darker colour that is readable on a light background.
 func (p palette) warn() ansi.Style {
 	if p.light {
 		return ansi.NewStyle().ForegroundColor(ansi.IndexedColor(130))
@@ -37,28 +36,29 @@ func (p palette) health(h api.Health) ansi.Style {
 	return p.bad()
 }
 
-// cut shortens a text without styles to width columns.
-func cut(s string, width int) string { return ansi.Truncate(api.Printable(s), max(width, 0), "…") }
+// truncate shortens unstyled text to width columns.
+func truncate(s string, width int) string {
+	return ansi.Truncate(api.Printable(s), max(width, 0), "…")
+}
 
-// pad is cut, filled up with spaces.
+// pad truncates or pads s to exactly width columns.
 func pad(s string, width int) string {
-	s = cut(s, width)
+	s = truncate(s, width)
 	return s + strings.Repeat(" ", max(0, width-ansi.StringWidth(s)))
 }
 
-// wrap breaks a text without styles into lines of width columns. The first begins
-// with head, the others with as many spaces.
-func wrap(head, s string, width int) []string {
-	indent := ansi.StringWidth(head)
-	if width < indent+10 { // nothing can be read there anyway
-		return []string{cut(head+s, width)}
+// wrap wraps unstyled text to width columns. The first line starts with prefix, and the others are indented to match.
+func wrap(prefix, s string, width int) []string {
+	indent := ansi.StringWidth(prefix)
+	if width < indent+10 { // too narrow to be readable
+		return []string{truncate(prefix+s, width)}
 	}
 	lines := strings.Split(ansi.Wrap(api.Printable(s), width-indent, ""), "\n")
 	for i, l := range lines {
 		if i > 0 {
-			head = strings.Repeat(" ", indent)
+			prefix = strings.Repeat(" ", indent)
 		}
-		lines[i] = head + strings.TrimRight(l, " ")
+		lines[i] = prefix + strings.TrimRight(l, " ")
 	}
 	return lines
 }
@@ -72,60 +72,59 @@ func styled(st ansi.Style, lines []string) []string {
 	return out
 }
 
-// block is a part of the screen.
+// block is a section of the screen.
 type block struct {
-	lines []string
-	least int  // lines without which it is left out
-	wish  int  // lines that it gets before any block gets more than its least
-	rank  int  // blocks of a low rank get their lines first
-	tail  bool // of too many lines the last are shown, not the first
+	lines          []string
+	minLines       int  // the block is omitted if fewer lines fit
+	preferredLines int  // granted once all blocks have their minimum
+	rank           int  // lower ranks get their lines first
+	tail           bool // keep the last lines when truncating
 }
 
-// fit lays blocks below each other with an empty line between them, in height
-// lines. Where there is no room for all, those of a high rank lose lines first.
-func fit(blocks []block, height int) []string {
-	room := make([]int, len(blocks))
-	give := func(want func(block) int) {
-		for rank := 0; rank <= lastRank; rank++ {
+// layoutBlocks stacks blocks within height lines, separated by blank lines. Higher ranks lose lines first.
+func layoutBlocks(blocks []block, height int) []string {
+	heights := make([]int, len(blocks))
+	allocate := func(want func(block) int) {
+		for rank := 0; rank <= maxRank; rank++ {
 			for i, b := range blocks {
 				if b.rank != rank || len(b.lines) == 0 {
 					continue
 				}
-				need := min(want(b), len(b.lines)) - room[i]
-				if room[i] == 0 && need > 0 {
-					need++ // the empty line before it
+				need := min(want(b), len(b.lines)) - heights[i]
+				if heights[i] == 0 && need > 0 {
+					need++ // separator
 				}
 				switch {
 				case need <= 0:
 				case need <= height:
 					height -= need
-					room[i] = min(want(b), len(b.lines))
-				case room[i] > 0: // what is left
-					room[i] += height
+					heights[i] = min(want(b), len(b.lines))
+				case heights[i] > 0: // take the remaining lines
+					heights[i] += height
 					height = 0
 				}
 			}
 		}
 	}
-	height++ // there is no empty line before the first
-	give(func(b block) int { return b.least })
-	give(func(b block) int { return b.wish })
-	give(func(b block) int { return len(b.lines) })
+	height++ // the first block has no separator
+	allocate(func(b block) int { return b.minLines })
+	allocate(func(b block) int { return b.preferredLines })
+	allocate(func(b block) int { return len(b.lines) })
 	var out []string
 	for i, b := range blocks {
-		if room[i] == 0 {
+		if heights[i] == 0 {
 			continue
 		}
 		if len(out) > 0 {
 			out = append(out, "")
 		}
 		if b.tail {
-			out = append(out, b.lines[len(b.lines)-room[i]:]...)
+			out = append(out, b.lines[len(b.lines)-heights[i]:]...)
 		} else {
-			out = append(out, b.lines[:room[i]]...)
+			out = append(out, b.lines[:heights[i]]...)
 		}
 	}
 	return out
 }
 
-const lastRank = 5
+const maxRank = 5

@@ -11,120 +11,119 @@ import (
 	"pgha/api"
 )
 
-// late is how old a status may be before the screen says so.
-const late = 5 * time.Second
+// maxStatusAge is the age at which a status is marked as stale.
+const maxStatusAge = 5 * time.Second
 
 // View implements tea.Model.
 func (m model) View() tea.View {
-	v := tea.NewView(strings.Join(m.lines(), "\n"))
+	v := tea.NewView(strings.Join(m.render(), "\n"))
 	v.AltScreen = true
-	if m.seen != nil {
-		v.WindowTitle = "pgha " + api.Printable(m.seen.status.Cluster) + ": " + m.seen.status.Health.String()
+	if m.latest != nil {
+		v.WindowTitle = "pgha " + api.Printable(m.latest.status.Cluster) + ": " + m.latest.status.Health.String()
 	}
 	return v
 }
 
-// lines fills the screen; the last one names the keys.
-func (m model) lines() []string {
+// render returns all lines of the screen, ending with the footer.
+func (m model) render() []string {
 	if m.width <= 0 || m.height <= 0 {
 		return nil
 	}
-	foot := []string{m.footer()}
+	footer := []string{m.renderFooter()}
 	if m.notice != "" {
-		foot = append(styled(m.palette.bold(), wrap("", m.notice, m.width)), foot...)
+		footer = append(styled(m.palette.bold(), wrap("", m.notice, m.width)), footer...)
 	}
-	room := max(0, m.height-len(foot))
+	bodyHeight := max(0, m.height-len(footer))
 	var body []string
 	switch m.page {
 	case pageEvents:
-		body = m.eventsPage(room)
+		body = m.renderEventsPage(bodyHeight)
 	case pageHelp:
-		body = fit([]block{{lines: m.help(), least: 1}}, room)
+		body = layoutBlocks([]block{{lines: m.renderHelp(), minLines: 1}}, bodyHeight)
 	default:
-		body = fit(m.blocks(), room)
+		body = layoutBlocks(m.blocks(), bodyHeight)
 	}
-	for len(body) < room {
+	for len(body) < bodyHeight {
 		body = append(body, "")
 	}
-	return append(body, foot...)
+	return append(body, footer...)
 }
 
-// blocks are the parts of the first page.
+// blocks returns the sections of the cluster page.
 func (m model) blocks() []block {
-	top := m.verdict()
-	out := []block{{lines: top, least: max(1, min(len(top), m.height/2)), rank: 0}}
-	if m.seen == nil {
+	top := m.renderSummary()
+	out := []block{{lines: top, minLines: max(1, min(len(top), m.height/2)), rank: 0}}
+	if m.latest == nil {
 		return out
 	}
-	table := m.table()
-	out = append(out, block{lines: table, least: len(table), rank: 1})
+	table := m.renderTable()
+	out = append(out, block{lines: table, minLines: len(table), rank: 1})
 	switch {
-	case m.ask != nil:
-		ask := m.question()
-		return append(out, block{lines: ask, least: len(ask), rank: 0})
-	case m.run != nil:
-		steps := m.steps()
-		return append(out, block{lines: steps, least: min(4, len(steps)), rank: 0, tail: true})
+	case m.prompt != nil:
+		promptLines := m.renderPrompt()
+		return append(out, block{lines: promptLines, minLines: len(promptLines), rank: 0})
+	case m.op != nil:
+		steps := m.renderSteps()
+		return append(out, block{lines: steps, minLines: min(4, len(steps)), rank: 0, tail: true})
 	}
-	details, curves, facts := m.details(), m.trail.with(m.notes, m.now).curves(m.width, m.now), m.facts()
+	details, sparklines, gateLines := m.renderDetails(), m.series.withHistory(m.history, m.now).sparklines(m.width, m.now), m.renderGate()
 	return append(out,
-		block{lines: details, least: min(2, len(details)), rank: 2},
-		block{lines: curves, least: max(1, len(curves)), rank: 4},
-		block{lines: facts, least: max(1, len(facts)), rank: 5},
-		block{lines: m.lastEvents(), least: 2, wish: 6, rank: 3, tail: true})
+		block{lines: details, minLines: min(2, len(details)), rank: 2},
+		block{lines: sparklines, minLines: max(1, len(sparklines)), rank: 4},
+		block{lines: gateLines, minLines: max(1, len(gateLines)), rank: 5},
+		block{lines: m.renderRecentEvents(), minLines: 2, preferredLines: 6, rank: 3, tail: true})
 }
 
-// headed is wrap with a style for the head.
-func headed(st ansi.Style, head, text string, width int) []string {
-	lines := wrap(head+" ", text, width)
-	if rest, ok := strings.CutPrefix(lines[0], head); ok {
-		lines[0] = st.Styled(head) + rest
+// wrapLabeled is wrap with a styled label as the prefix.
+func wrapLabeled(st ansi.Style, label, text string, width int) []string {
+	lines := wrap(label+" ", text, width)
+	if rest, ok := strings.CutPrefix(lines[0], label); ok {
+		lines[0] = st.Styled(label) + rest
 	}
 	return lines
 }
 
-// verdict says first what state the cluster is in, then what that means for the
-// data, then what to do.
-func (m model) verdict() []string {
+// renderSummary renders the cluster's health, then the risk to data, then the remedies.
+func (m model) renderSummary() []string {
 	var out []string
 	switch {
-	case m.silent != nil:
-		text := fmt.Sprintf("since %s (%s): %s", clock(m.since), api.Age(m.now.Sub(m.since)), m.silent.why)
-		out = headed(m.palette.bad(), "NO ANSWER", text, m.width)
-		out = append(out, m.todo(append([]string{"this page goes on trying"}, m.silent.todo...))...)
-		if m.seen != nil {
-			out = append(out, "", m.palette.bold().Styled(cut("What follows is of "+clock(m.seen.at)+", and may be wrong by now.", m.width)))
+	case m.statusErr != nil:
+		text := fmt.Sprintf("since %s (%s): %s", formatTime(m.failingSince), api.Age(m.now.Sub(m.failingSince)), m.statusErr.reason)
+		out = wrapLabeled(m.palette.bad(), "NO ANSWER", text, m.width)
+		out = append(out, m.renderToDo(append([]string{"this page goes on trying"}, m.statusErr.todo...))...)
+		if m.latest != nil {
+			out = append(out, "", m.palette.bold().Styled(truncate("What follows is of "+formatTime(m.latest.at)+", and may be wrong by now.", m.width)))
 		}
 		return out
-	case m.seen == nil:
-		return []string{cut("Asking pgha on this host…", m.width)}
+	case m.latest == nil:
+		return []string{truncate("Asking pgha on this host…", m.width)}
 	}
-	s := m.seen.status
-	if old := m.now.Sub(m.seen.at); old > late {
-		out = headed(m.palette.bad(), "WAITING:", fmt.Sprintf("pgha on this host has not answered for %s; this is of %s", api.Age(old), clock(m.seen.at)), m.width)
+	s := m.latest.status
+	if age := m.now.Sub(m.latest.at); age > maxStatusAge {
+		out = wrapLabeled(m.palette.bad(), "WAITING:", fmt.Sprintf("pgha on this host has not answered for %s; this is of %s", api.Age(age), formatTime(m.latest.at)), m.width)
 	}
-	out = append(out, headed(m.palette.health(s.Health), strings.ToUpper(s.Health.String())+":", s.Verdict, m.width)...)
+	out = append(out, wrapLabeled(m.palette.health(s.Health), strings.ToUpper(s.Health.String())+":", s.Verdict, m.width)...)
 	data := m.palette.bold()
 	if s.Promise.AtRisk {
 		data = m.palette.bad()
 	}
-	out = append(out, headed(data, "Data:", s.Promise.DataText(), m.width)...)
+	out = append(out, wrapLabeled(data, "Data:", s.Promise.DataText(), m.width)...)
 	if s.Waiting != "" {
-		out = append(out, headed(m.palette.bold(), "This node is starting:", s.Waiting, m.width)...)
+		out = append(out, wrapLabeled(m.palette.bold(), "This node is starting:", s.Waiting, m.width)...)
 	}
 	if lines := s.Backups.Lines(s.At); len(lines) > 0 {
-		out = append(out, headed(m.palette.bold(), "Backups:", lines[0], m.width)...)
+		out = append(out, wrapLabeled(m.palette.bold(), "Backups:", lines[0], m.width)...)
 		if s.Backups.LastFull != nil {
-			out = append(out, headed(m.palette.bold(), "Restore check:", s.Backups.CheckText(), m.width)...)
+			out = append(out, wrapLabeled(m.palette.bold(), "Restore check:", s.Backups.CheckText(), m.width)...)
 		}
 	}
 	if s.Planned != nil {
-		out = append(out, headed(m.palette.bold(), "Planned:", s.Planned.String()+" (pgha switchover --cancel)", m.width)...)
+		out = append(out, wrapLabeled(m.palette.bold(), "Planned:", s.Planned.String()+" (pgha switchover --cancel)", m.width)...)
 	}
-	return append(out, m.todo(s.ToDo)...)
+	return append(out, m.renderToDo(s.ToDo)...)
 }
 
-func (m model) todo(todo []string) []string {
+func (m model) renderToDo(todo []string) []string {
 	var out []string
 	for _, t := range todo {
 		out = append(out, wrap("  -> ", t, m.width)...)
@@ -132,15 +131,15 @@ func (m model) todo(todo []string) []string {
 	return out
 }
 
-// column of the table of members.
+// column is a column of the member table.
 type column struct {
 	title string
 	text  func(api.MemberStatus) string
-	rank  int // those of a high rank are left out first where it is narrow
+	rank  int // higher ranks are dropped first on narrow screens
 }
 
-// table shows the members, the chosen one with a mark.
-func (m model) table() []string {
+// renderTable renders the members and marks the selection.
+func (m model) renderTable() []string {
 	columns := []column{
 		{"NODE", func(s api.MemberStatus) string { return s.Name }, 0},
 		{"ADDRESS", func(s api.MemberStatus) string { return s.Addr.String() }, 3},
@@ -151,7 +150,7 @@ func (m model) table() []string {
 		{"ETCD", api.MemberStatus.EtcdText, 2},
 		{"PGHA", func(s api.MemberStatus) string { return s.Version }, 5},
 	}
-	members := m.seen.status.Members
+	members := m.latest.status.Members
 	widths := make([]int, len(columns))
 	total := 2
 	for i, c := range columns {
@@ -176,12 +175,12 @@ func (m model) table() []string {
 				line += pad(text(c), widths[i]) + "  "
 			}
 		}
-		return cut(strings.TrimRight(line, " "), m.width)
+		return truncate(strings.TrimRight(line, " "), m.width)
 	}
 	out := []string{m.palette.faint().Styled(row("  ", func(c column) string { return c.title }))}
 	for _, member := range members {
 		mark, st := "  ", ansi.NewStyle()
-		if member.Name == m.chosen {
+		if member.Name == m.selected {
 			mark, st = "> ", m.palette.bold()
 		}
 		if !member.Reachable && member.Waiting == "" || len(member.Problems) > 0 {
@@ -192,21 +191,20 @@ func (m model) table() []string {
 	return out
 }
 
-// details tells of the chosen member what the table has no room for: the worst
-// first.
-func (m model) details() []string {
-	s, ok := m.member()
+// renderDetails renders the details of the selected member, most severe first.
+func (m model) renderDetails() []string {
+	s, ok := m.selectedMember()
 	if !ok {
 		return nil
 	}
 	var out []string
 	for _, p := range s.Problems {
-		out = append(out, headed(m.palette.bad(), s.Name+", problem:", p, m.width)...)
+		out = append(out, wrapLabeled(m.palette.bad(), s.Name+", problem:", p, m.width)...)
 	}
 	if !s.Reachable {
 		return append(out, wrap(s.Name+": ", "its pgha does not answer, so nothing more is known", m.width)...)
 	}
-	var runs []string
+	var processes []string
 	for _, c := range s.Children {
 		text := fmt.Sprintf("%s %s for %s", c.Name, c.State, api.Age(m.now.Sub(c.Since)))
 		if c.Restarts > 0 {
@@ -215,10 +213,10 @@ func (m model) details() []string {
 		if c.Reason != "" && c.State != "running" {
 			text += " (" + c.Reason + ")"
 		}
-		runs = append(runs, text)
+		processes = append(processes, text)
 	}
-	if len(runs) > 0 {
-		out = append(out, wrap(s.Name+": ", strings.Join(runs, "; "), m.width)...)
+	if len(processes) > 0 {
+		out = append(out, wrap(s.Name+": ", strings.Join(processes, "; "), m.width)...)
 	}
 	for _, p := range s.RestartPending {
 		out = append(out, wrap(s.Name+": ", fmt.Sprintf("%s was replaced on disk and waits for a restart", p.Part), m.width)...)
@@ -235,9 +233,9 @@ func (m model) details() []string {
 	return out
 }
 
-// facts are for those who want to know how it works.
-func (m model) facts() []string {
-	g := m.seen.status.Gate
+// renderGate renders the gate state and the last failover.
+func (m model) renderGate() []string {
+	g := m.latest.status.Gate
 	if g == nil {
 		return nil
 	}
@@ -248,35 +246,35 @@ func (m model) facts() []string {
 	return out
 }
 
-func clock(t time.Time) string { return t.Local().Format(time.TimeOnly) }
+func formatTime(t time.Time) string { return t.Local().Format(time.TimeOnly) }
 
-// footer names the keys, and what is being looked at.
-func (m model) footer() string {
+// renderFooter renders the key bindings, the cluster, the observing node and the time.
+func (m model) renderFooter() string {
 	keys := "s switchover  m maintenance  e events  ? help  q quit"
 	switch {
-	case m.ask != nil:
+	case m.prompt != nil:
 		keys = "y yes, do it  n no"
 	case m.page == pageEvents:
 		keys = "up, down, PgUp, PgDn scroll  esc back  q quit"
 	case m.page == pageHelp:
 		keys = "esc back  q quit"
-	case m.run != nil && m.run.end == nil:
+	case m.op != nil && m.op.result == nil:
 		keys = "Ctrl-C interrupt  e events  ? help"
-	case m.run != nil:
+	case m.op != nil:
 		keys = "esc back  q quit"
 	}
-	where := clock(m.now)
-	if m.seen != nil {
-		where = fmt.Sprintf("%s, seen by %s  %s", m.seen.status.Cluster, m.seen.status.SeenBy, where)
+	info := formatTime(m.now)
+	if m.latest != nil {
+		info = fmt.Sprintf("%s, seen by %s  %s", m.latest.status.Cluster, m.latest.status.SeenBy, info)
 	}
-	keys, where = cut(keys, m.width), api.Printable(where)
-	gap := m.width - ansi.StringWidth(keys) - ansi.StringWidth(where)
+	keys, info = truncate(keys, m.width), api.Printable(info)
+	gap := m.width - ansi.StringWidth(keys) - ansi.StringWidth(info)
 	if gap < 2 {
-		where = clock(m.now)
-		gap = m.width - ansi.StringWidth(keys) - ansi.StringWidth(where)
+		info = formatTime(m.now)
+		gap = m.width - ansi.StringWidth(keys) - ansi.StringWidth(info)
 	}
 	if gap < 2 {
 		return m.palette.bold().Styled(keys)
 	}
-	return m.palette.bold().Styled(keys) + strings.Repeat(" ", gap) + m.palette.faint().Styled(where)
+	return m.palette.bold().Styled(keys) + strings.Repeat(" ", gap) + m.palette.faint().Styled(info)
 }

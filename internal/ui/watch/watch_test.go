@@ -21,10 +21,10 @@ import (
 
 var update = flag.Bool("update", false, "rewrite the golden files")
 
-// noon is when the tests look. Local, so that what they see is the same anywhere.
+// noon is the current time in the tests. It is local, so the output is the same in every time zone.
 var noon = time.Date(2026, 3, 4, 12, 0, 0, 0, time.Local)
 
-// healthy is a cluster of three as its first node sees it.
+// healthy returns the status of a three-node cluster as n1 sees it.
 func healthy() api.Status {
 	member := func(name, addr string, role cluster.NodeRole) api.MemberStatus {
 		m := api.MemberStatus{
@@ -80,8 +80,8 @@ func noLeader() api.Status {
 	return s
 }
 
-// screen is a model that has got messages.
-func screen(width, height int, msgs ...tea.Msg) model {
+// newTestModel returns a model that has processed msgs.
+func newTestModel(width, height int, msgs ...tea.Msg) model {
 	m := model{now: noon}
 	for _, msg := range append([]tea.Msg{tea.WindowSizeMsg{Width: width, Height: height}}, msgs...) {
 		next, _ := m.Update(msg)
@@ -90,8 +90,7 @@ func screen(width, height int, msgs ...tea.Msg) model {
 	return m
 }
 
-// press is a key as bubbletea reports it.
-func press(key string) tea.KeyPressMsg {
+func keyPress(key string) tea.KeyPressMsg {
 	for code, name := range map[rune]string{tea.KeyUp: "up", tea.KeyDown: "down", tea.KeyEscape: "esc", tea.KeyPgUp: "pgup", tea.KeyEnd: "end", tea.KeyHome: "home"} {
 		if key == name {
 			return tea.KeyPressMsg{Code: code}
@@ -103,8 +102,7 @@ func press(key string) tea.KeyPressMsg {
 	return tea.KeyPressMsg{Code: []rune(key)[0], Text: key}
 }
 
-// past is what has happened before noon.
-func past() []tea.Msg {
+func pastEvents() []tea.Msg {
 	var out []tea.Msg
 	for i, e := range []api.Event{
 		{Kind: api.EventMembership, Subject: "witness", Text: "its etcd member votes now"},
@@ -117,33 +115,33 @@ func past() []tea.Msg {
 		if e.Actor == "" {
 			e.Actor = "pgha"
 		}
-		out = append(out, happened{e})
+		out = append(out, eventMsg{e})
 	}
 	return out
 }
 
-// minutes are statuses of the last two, with some load.
-func minutes(s api.Status) []tea.Msg {
+// recentStatuses returns two minutes of statuses under load.
+func recentStatuses(s api.Status) []tea.Msg {
 	var out []tea.Msg
 	for i := range 120 {
 		s.Members = append([]api.MemberStatus(nil), s.Members...)
 		s.Members[0].LSN += uint64(i%30) << 12
 		s.Members[1].LagBytes = int64(i % 7 * 100)
-		out = append(out, answered{at: noon.Add(time.Duration(i-119) * time.Second), status: s})
+		out = append(out, statusMsg{at: noon.Add(time.Duration(i-119) * time.Second), status: s})
 	}
 	return out
 }
 
-// notes are what a primary's daemon has noted in the last ten minutes.
-func notes() recalled {
-	var out recalled
+// sampleHistory returns ten minutes of a primary's samples.
+func sampleHistory() historyMsg {
+	var out historyMsg
 	for i := range 120 {
 		out = append(out, api.Sample{At: noon.Add(time.Duration(i-119) * 5 * time.Second), Role: "primary", Commits: float64(400 + 10*(i%20)), LagBytes: 512, BeatMS: 3})
 	}
 	return out
 }
 
-// backedUp is a healthy cluster whose backups were restored lately.
+// backedUp returns a healthy cluster with a recent restore check.
 func backedUp() api.Status {
 	s := healthy()
 	full := api.Backup{Full: true, Started: noon.Add(-10 * time.Hour), Ended: noon.Add(-9 * time.Hour)}
@@ -155,32 +153,32 @@ func backedUp() api.Status {
 	return s
 }
 
-func TestScreens(t *testing.T) {
-	down := silence{at: noon, why: `pgha is not running on this host, which is the data node "n1" of cluster "shop"`, todo: []string{
+func TestRenderGolden(t *testing.T) {
+	down := statusErrMsg{at: noon, reason: `pgha is not running on this host, which is the data node "n1" of cluster "shop"`, todo: []string{
 		"the unit is failed (failed): systemctl start pgha, then journalctl -u pgha", "ask another node: the rest of the cluster may well be up",
 	}}
 	for name, msgs := range map[string][]tea.Msg{
 		"first":       {},
-		"healthy":     append(past(), minutes(healthy())...),
-		"notes":       {notes(), answered{noon.Add(-time.Second), healthy()}, answered{noon, healthy()}},
-		"degraded":    append(past(), answered{noon, degraded()}),
-		"backed-up":   append(past(), answered{noon, backedUp()}),
-		"no-leader":   append(past(), answered{noon, noLeader()}, press("up"), press("up")),
-		"down":        append(past(), answered{noon.Add(-time.Minute), healthy()}, down, silence{at: noon.Add(42 * time.Second), why: down.why, todo: down.todo}),
+		"healthy":     append(pastEvents(), recentStatuses(healthy())...),
+		"notes":       {sampleHistory(), statusMsg{noon.Add(-time.Second), healthy()}, statusMsg{noon, healthy()}},
+		"degraded":    append(pastEvents(), statusMsg{noon, degraded()}),
+		"backed-up":   append(pastEvents(), statusMsg{noon, backedUp()}),
+		"no-leader":   append(pastEvents(), statusMsg{noon, noLeader()}, keyPress("up"), keyPress("up")),
+		"down":        append(pastEvents(), statusMsg{noon.Add(-time.Minute), healthy()}, down, statusErrMsg{at: noon.Add(42 * time.Second), reason: down.reason, todo: down.todo}),
 		"never-up":    {down},
-		"late":        {answered{noon, healthy()}, tick(noon.Add(9 * time.Second))},
-		"switchover":  append(past(), answered{noon, healthy()}, press("s")),
-		"maintenance": append(past(), answered{noon, healthy()}, press("m")),
-		"help":        {answered{noon, healthy()}, press("?")},
-		"events":      append(past(), answered{noon, healthy()}, press("e")),
-		"steps": append(past(), answered{noon, healthy()}, press("s"), press("y"), step{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
-			step{noon.Add(700 * time.Millisecond), "n2 owns the gate (epoch 2) and is promoted"}),
-		"failed": append(past(), answered{noon, healthy()}, press("s"), press("y"), step{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
-			ended{noon.Add(time.Minute), &api.OperationError{Err: errors.New("n2 did not take over from n1: pgha logs patroni on n2 says why"), Left: "n1 is the primary again, and no acknowledged write is lost"}}),
+		"late":        {statusMsg{noon, healthy()}, tickMsg(noon.Add(9 * time.Second))},
+		"switchover":  append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s")),
+		"maintenance": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("m")),
+		"help":        {statusMsg{noon, healthy()}, keyPress("?")},
+		"events":      append(pastEvents(), statusMsg{noon, healthy()}, keyPress("e")),
+		"steps": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s"), keyPress("y"), stepMsg{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
+			stepMsg{noon.Add(700 * time.Millisecond), "n2 owns the gate (epoch 2) and is promoted"}),
+		"failed": append(pastEvents(), statusMsg{noon, healthy()}, keyPress("s"), keyPress("y"), stepMsg{noon.Add(100 * time.Millisecond), "switching over from n1 to n2 (lag 0 B)"},
+			doneMsg{noon.Add(time.Minute), &api.OperationError{Err: errors.New("n2 did not take over from n1: pgha logs patroni on n2 says why"), Left: "n1 is the primary again, and no acknowledged write is lost"}}),
 	} {
 		for size, wh := range map[string][2]int{"80x24": {80, 24}, "120x40": {120, 40}} {
 			t.Run(name+"-"+size, func(t *testing.T) {
-				lines := screen(wh[0], wh[1], msgs...).lines()
+				lines := newTestModel(wh[0], wh[1], msgs...).render()
 				if len(lines) != wh[1] {
 					t.Errorf("%d lines, want %d", len(lines), wh[1])
 				}
@@ -209,14 +207,13 @@ func TestScreens(t *testing.T) {
 	}
 }
 
-// At any size the screen is full and no wider than the terminal, and begins with
-// the verdict.
-func TestSizes(t *testing.T) {
+// TestRenderFitsAnySize checks that the output fills the terminal without overflow and starts with the verdict.
+func TestRenderFitsAnySize(t *testing.T) {
 	for _, s := range []api.Status{healthy(), degraded(), noLeader()} {
-		msgs := append(past(), answered{noon, s})
+		msgs := append(pastEvents(), statusMsg{noon, s})
 		for width := 1; width < 200; width += 13 {
 			for height := 1; height < 60; height += 3 {
-				lines := screen(width, height, msgs...).lines()
+				lines := newTestModel(width, height, msgs...).render()
 				if len(lines) != height {
 					t.Fatalf("%dx%d: %d lines", width, height, len(lines))
 				}
@@ -233,7 +230,7 @@ func TestSizes(t *testing.T) {
 	}
 }
 
-func TestFit(t *testing.T) {
+func TestLayoutBlocks(t *testing.T) {
 	a, b, c := []string{"a1", "a2"}, []string{"b1", "b2", "b3"}, []string{"c1", "c2", "c3"}
 	for _, tc := range []struct {
 		name   string
@@ -248,16 +245,16 @@ func TestFit(t *testing.T) {
 		{"the first stays", 3, "a1 a2"},
 		{"nothing", 0, ""},
 	} {
-		blocks := []block{{lines: a, least: 2, rank: 0}, {lines: b, least: 1, rank: 2}, {lines: c, least: 2, rank: 1, tail: true}}
-		if got := strings.Join(fit(blocks, tc.height), " "); got != tc.want {
+		blocks := []block{{lines: a, minLines: 2, rank: 0}, {lines: b, minLines: 1, rank: 2}, {lines: c, minLines: 2, rank: 1, tail: true}}
+		if got := strings.Join(layoutBlocks(blocks, tc.height), " "); got != tc.want {
 			t.Errorf("%s: %q, want %q", tc.name, got, tc.want)
 		}
 	}
 }
 
-func TestTrail(t *testing.T) {
-	var tr trail
-	for i := range 400 { // more than is kept
+func TestTimeSeries(t *testing.T) {
+	var tr timeSeries
+	for i := range 400 { // longer than seriesWindow
 		s := healthy()
 		s.Members[0].LSN += uint64(i * 1000)
 		s.Members[1].LagBytes = 100
@@ -267,19 +264,19 @@ func TestTrail(t *testing.T) {
 		tr = tr.add(noon.Add(time.Duration(i)*time.Second), s)
 	}
 	now := noon.Add(399 * time.Second)
-	if len(tr) != 301 || tr[300].wal != 1000 || tr[300].beat != 0.002 {
+	if len(tr) != 301 || tr[300].wal != 1000 || tr[300].renewal != 0.002 {
 		t.Errorf("%d points, the last %+v", len(tr), tr[len(tr)-1])
 	}
-	if got, want := tr.curve(10, now, func(p point) float64 { return p.lag }), "▂▂▂▂▂▂▂▂▂█"; got != want {
+	if got, want := tr.sparkline(10, now, func(p point) float64 { return p.lag }), "▂▂▂▂▂▂▂▂▂█"; got != want {
 		t.Errorf("the lag is drawn as %q, want %q", got, want)
 	}
-	// Another primary counts from elsewhere, and nobody knows its rate yet.
+	// After a failover the WAL positions are not comparable, so the rate is unknown.
 	s := healthy()
 	s.Members[0].Timeline, s.Members[0].LSN = 3, 10<<30
 	if tr = tr.add(now.Add(time.Second), s); tr[len(tr)-1].wal == tr[len(tr)-1].wal { // not NaN
 		t.Errorf("after a failover: %+v", tr[len(tr)-1])
 	}
-	if got := (trail{tr[len(tr)-1]}).curve(3, now.Add(time.Second), func(p point) float64 { return p.wal }); got != "···" {
+	if got := (timeSeries{tr[len(tr)-1]}).sparkline(3, now.Add(time.Second), func(p point) float64 { return p.wal }); got != "···" {
 		t.Errorf("nothing is drawn as %q", got)
 	}
 }

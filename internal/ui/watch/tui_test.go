@@ -14,12 +14,12 @@ import (
 	"pgha/api"
 )
 
-// TestScreen drives the whole program as a terminal does.
-func TestScreen(t *testing.T) {
-	daemon := newFake()
-	keys, typed := io.Pipe()
-	out := &sink{}
-	goOn := make(chan struct{})
+// TestRunTUI drives the program end to end through terminal input.
+func TestRunTUI(t *testing.T) {
+	daemon := newFakeDaemon()
+	keys, keyboard := io.Pipe()
+	out := &syncBuffer{}
+	proceed := make(chan struct{})
 	o := Options{Daemon: daemon, Explain: explain, Operate: func(ctx context.Context, kind string, request any, step func(string)) error {
 		if kind != "switchover" || request != (api.SwitchoverRequest{Target: "n2"}) {
 			t.Errorf("asked for %s %+v", kind, request)
@@ -28,17 +28,17 @@ func TestScreen(t *testing.T) {
 		select {
 		case <-ctx.Done():
 			return ctx.Err()
-		case <-goOn:
+		case <-proceed:
 			return errors.New("n2 did not want to")
 		}
 	}}
 	done := make(chan error, 1)
 	go func() {
-		done <- Screen(t.Context(), o, keys, out, []string{"TERM=xterm-256color", "NO_COLOR=yes"}, tea.WithWindowSize(100, 30))
+		done <- RunTUI(t.Context(), o, keys, out, []string{"TERM=xterm-256color", "NO_COLOR=yes"}, tea.WithWindowSize(100, 30))
 	}()
 	press := func(s string) {
 		t.Helper()
-		if _, err := typed.Write([]byte(s)); err != nil {
+		if _, err := keyboard.Write([]byte(s)); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -49,7 +49,7 @@ func TestScreen(t *testing.T) {
 	out.waitFor(t, "Hand the primary over from n1 to n2?")
 	press("y")
 	out.waitFor(t, "switching over")
-	close(goOn)
+	close(proceed)
 	out.waitFor(t, "n2 did not want to")
 	press("\x1b")
 	daemon.set(api.Status{}, errors.New("it is gone"))
@@ -63,24 +63,23 @@ func TestScreen(t *testing.T) {
 	}
 }
 
-// When the terminal goes away, an operation is asked to end, and what it leaves is
-// the error.
-func TestScreenEnds(t *testing.T) {
-	keys, typed := io.Pipe()
-	out := &sink{}
+// TestRunTUICancelsOperation checks that losing the terminal cancels a running operation and returns its error.
+func TestRunTUICancelsOperation(t *testing.T) {
+	keys, keyboard := io.Pipe()
+	out := &syncBuffer{}
 	ctx, cancel := context.WithCancel(t.Context())
-	o := Options{Daemon: newFake(), Explain: explain, Operate: func(ctx context.Context, _ string, _ any, step func(string)) error {
+	o := Options{Daemon: newFakeDaemon(), Explain: explain, Operate: func(ctx context.Context, _ string, _ any, step func(string)) error {
 		step("begun")
 		<-ctx.Done()
 		return errors.New("interrupted. State now: half way")
 	}}
 	done := make(chan error, 1)
 	go func() {
-		done <- Screen(ctx, o, keys, out, []string{"TERM=xterm"}, tea.WithWindowSize(80, 24))
+		done <- RunTUI(ctx, o, keys, out, []string{"TERM=xterm"}, tea.WithWindowSize(80, 24))
 	}()
 	out.waitFor(t, "survivable now")
 	for _, s := range []string{"s", "y"} {
-		if _, err := typed.Write([]byte(s)); err != nil {
+		if _, err := keyboard.Write([]byte(s)); err != nil {
 			t.Fatal(err)
 		}
 	}

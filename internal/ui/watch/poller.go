@@ -1,0 +1,109 @@
+package watch
+
+import (
+	"context"
+	"errors"
+	"sync"
+	"time"
+
+	"pgha/api"
+)
+
+const (
+	statusInterval = time.Second
+	// requestTimeout is well above the few seconds that the daemon itself waits for a peer.
+	requestTimeout = 15 * time.Second
+	// maxEvents limits the event scrollback.
+	maxEvents = 500
+)
+
+// Daemon is the subset of [*api.Local] that this package uses.
+type Daemon interface {
+	Status(ctx context.Context) (api.Status, error)
+	Events(ctx context.Context, since time.Time, limit int, follow bool, each func(api.Event)) error
+	History(ctx context.Context) ([]api.Sample, error)
+}
+
+type statusMsg struct {
+	at     time.Time
+	status api.Status
+}
+
+// statusErrMsg reports a failed status request.
+type statusErrMsg struct {
+	at     time.Time
+	reason string
+	todo   []string
+}
+
+type eventMsg struct{ event api.Event }
+
+// historyMsg carries the daemon's samples of this host.
+type historyMsg []api.Sample
+
+// poller polls the daemon and sends statusMsg, statusErrMsg, eventMsg and historyMsg.
+type poller struct {
+	daemon      Daemon
+	withHistory bool
+	explain     func(context.Context, error) (reason string, todo []string)
+	send        func(any)
+}
+
+// historyInterval matches the daemon's sampling interval.
+const historyInterval = 5 * time.Second
+
+// run polls until ctx is done. It starts with at most limit past events after since.
+func (f poller) run(ctx context.Context, since time.Time, limit int) {
+	var wg sync.WaitGroup
+	wg.Go(func() { f.pollStatus(ctx) })
+	wg.Go(func() { f.followEvents(ctx, since, limit) })
+	if f.withHistory {
+		wg.Go(func() { f.pollHistory(ctx) })
+	}
+	wg.Wait()
+}
+
+func (f poller) pollStatus(ctx context.Context) {
+	for {
+		next := time.After(statusInterval)
+		reqCtx, cancel := context.WithTimeoutCause(ctx, requestTimeout, errors.New("no answer within "+requestTimeout.String()))
+		s, err := f.daemon.Status(reqCtx)
+		cancel()
+		switch {
+		case ctx.Err() != nil:
+			return
+		case err != nil:
+			reason, todo := f.explain(ctx, err)
+			f.send(statusErrMsg{at: time.Now(), reason: reason, todo: todo})
+		default:
+			f.send(statusMsg{at: time.Now(), status: s})
+		}
+		select {
+		case <-ctx.Done():
+			return
+		case <-next:
+		}
+	}
+}
+
+func (f poller) pollHistory(ctx context.Context) {
+	for {
+		reqCtx, cancel := context.WithTimeout(ctx, requestTimeout)
+		// pollStatus already reports errors.
+		if s, err := f.daemon.History(reqCtx); err == nil {
+			f.send(historyMsg(s))
+		}
+		cancel()
+		select {
+		case <-ctx.Done():
+			return
+		case <-time.After(historyInterval):
+		}
+	}
+}
+
+func (f poller) followEvents(ctx context.Context, since time.Time, limit int) {
+	_ = api.FollowEvents(ctx, f.daemon, since, limit, func(e api.Event) { f.send(eventMsg{e}) }, func(error) error {
+		return nil // pollStatus already reports an unreachable daemon
+	})
+}

@@ -1,0 +1,97 @@
+package watch
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"pgha/api"
+	"pgha/internal/model/cluster"
+)
+
+// prompt asks the operator to confirm an operation.
+type prompt struct {
+	kind    string // for api.Local.Operate
+	command string // equivalent CLI command
+	request any
+	plan    api.Plan
+	leader  string // the primary when the prompt was shown
+}
+
+// promptSwitchover builds the prompt for a switchover to the selected node or, if that is ineligible, to the best replica. If no
+// switchover is possible, notice gives the reason. The daemon checks again before it acts.
+func promptSwitchover(s api.Status, selected string) (q *prompt, notice string) {
+	switch {
+	case isWitness(s, s.SeenBy):
+		return nil, witnessNotice(s)
+	case s.Leader == "":
+		return nil, "There is no primary that could switch over. If no replica takes over by itself: pgha failover"
+	case s.Paused:
+		return nil, "Automatic failover is paused, and nobody is promoted meanwhile: pgha resume"
+	}
+	eligible := slices.DeleteFunc(slices.Clone(s.Members), func(m api.MemberStatus) bool {
+		return m.Role != cluster.RoleData || m.Name == s.Leader || m.Unfit("it") != ""
+	})
+	if len(eligible) == 0 {
+		return nil, fmt.Sprintf("No replica can take over from %s now.", s.Leader)
+	}
+	target := slices.MinFunc(eligible, func(a, b api.MemberStatus) int {
+		return cmp.Or(-cmp.Compare(candidateRank(a, selected), candidateRank(b, selected)), cmp.Compare(a.LagBytes, b.LagBytes), cmp.Compare(a.Name, b.Name))
+	}).Name
+	return &prompt{
+		kind: string(api.OpSwitchover), command: "switchover " + target, request: api.SwitchoverRequest{Target: target}, leader: s.Leader,
+		plan: api.SwitchoverPlan(s.Leader, target),
+	}, ""
+}
+
+// candidateRank ranks the selected replica highest, then synchronous replicas.
+func candidateRank(m api.MemberStatus, selected string) int {
+	switch {
+	case m.Name == selected:
+		return 2
+	case m.Sync:
+		return 1
+	}
+	return 0
+}
+
+// promptMaintenance builds the prompt for the selected node to enter or leave maintenance.
+func promptMaintenance(s api.Status, selected string) (q *prompt, notice string) {
+	if isWitness(s, s.SeenBy) {
+		return nil, witnessNotice(s)
+	}
+	q = &prompt{kind: string(api.OpMaintenance), leader: s.Leader}
+	for _, m := range s.Members {
+		switch {
+		case m.Name != selected && m.Maintenance != nil:
+			return nil, fmt.Sprintf("%s is in maintenance, and the cluster cannot do without two nodes: choose it and press m first.", m.Name)
+		case m.Name != selected:
+		case m.Maintenance != nil:
+			q.command, q.request = "maintenance leave "+selected, api.MaintenanceRequest{Node: selected, Leave: true}
+			q.plan = api.MaintenanceEndPlan(selected)
+		default:
+			q.command, q.request = "maintenance enter "+selected, api.MaintenanceRequest{Node: selected}
+			target := ""
+			if selected == s.Leader {
+				target = "the best replica"
+			}
+			q.plan = api.MaintenancePlan(selected, target, false, m.Role == cluster.RoleWitness)
+		}
+	}
+	if q.request == nil {
+		return nil, "Choose a node with the arrows first."
+	}
+	return q, ""
+}
+
+// witnessNotice directs the operator from a witness to the data nodes.
+func witnessNotice(s api.Status) string {
+	var data []string
+	for _, m := range s.Members {
+		if m.Role == cluster.RoleData {
+			data = append(data, m.Name)
+		}
+	}
+	return fmt.Sprintf("%s is a witness and cannot do this: run pgha watch on %s.", s.SeenBy, strings.Join(data, " or "))
+}
