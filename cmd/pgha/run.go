@@ -82,7 +82,7 @@ func runNode(ctx context.Context, paths config.Paths, w io.Writer) error {
 		Page: func(n *daemon.Daemon) (http.Handler, error) {
 			return web.New(web.Options{
 				Source: api.NewLocal(paths), Access: n.Server, Log: log,
-				Examine: func(ctx context.Context) ([]web.Finding, error) { return collectWebFindings(ctx, n) },
+				Doctor: func(ctx context.Context) ([]web.Finding, error) { return collectWebFindings(ctx, n) },
 			})
 		},
 	})

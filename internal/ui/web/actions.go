@@ -11,90 +11,89 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// plan says what an action would do, before anything is done.
-type plan struct {
+// actionPlan is the content of an action's confirmation page.
+type actionPlan struct {
 	api.Plan
 	Action  string
-	Nodes   []string // to choose from; the first is the best
-	Ask     string   // what the choice means
-	Reason  bool     // may be given
+	Nodes   []string // candidates, best first
+	Ask     string   // label of the node selector
+	Reason  bool     // offer a field for a reason
 	Button  string
-	Refused string // why it cannot be done here; the rest does not count
-	Links   []link // where it can
-	Seen    string // the primary that the plan was made for
-	Command string // which does the same on a data node
+	Refused string // why the action is unavailable here; overrides the rest
+	Links   []link // nodes where it is available
+	Seen    string // the primary at planning time
+	Command string // equivalent CLI command on a data node
 }
 
-// planOf describes an action on the cluster as it is. It is pure; ok is false for
-// an action that there is not.
-func planOf(action string, s api.Status) (p plan, ok bool) {
-	var others []string
-	resting := ""
+// planAction describes an action on the current cluster. It is pure; ok is false for an unknown action.
+func planAction(action string, s api.Status) (p actionPlan, ok bool) {
+	var replicas []string
+	inMaintenance := ""
 	for _, m := range s.Members {
 		if m.Maintenance != nil {
-			resting = m.Name
+			inMaintenance = m.Name
 		}
 		if m.Role != cluster.RoleData {
 			continue
 		}
 		if m.Name != s.Leader {
-			others = append(others, m.Name)
+			replicas = append(replicas, m.Name)
 		}
 	}
-	p = plan{Action: action, Seen: s.Leader}
+	p = actionPlan{Action: action, Seen: s.Leader}
 	switch action {
 	case "switchover":
 		p.Plan = api.SwitchoverPlan(s.Leader, "The new primary")
-		p.Title, p.Button, p.Nodes, p.Ask, p.Command = "Switch over", "Switch over", others, "New primary", "pgha switchover"
+		p.Title, p.Button, p.Nodes, p.Ask, p.Command = "Switch over", "Switch over", replicas, "New primary", "pgha switchover"
 		if s.Leader == "" {
 			p.Refused = "There is no primary to switch over from. A replica takes over by itself; if none does, see pgha failover."
-		} else if len(others) == 0 {
+		} else if len(replicas) == 0 {
 			p.Refused = "There is no replica to switch over to."
 		}
 	case "maintenance-enter":
 		p.Plan = api.MaintenancePlan("the node", "", false, false)
-		p.Title, p.Button, p.Nodes, p.Ask, p.Reason = "Begin maintenance", "Begin maintenance", append(others, notEmpty(s.Leader)...), "Node", true
+		p.Title, p.Button, p.Nodes, p.Ask, p.Reason = "Begin maintenance", "Begin maintenance", append(replicas, sliceIfSet(s.Leader)...), "Node", true
 		p.Command = "pgha maintenance enter NODE"
 		if s.Leader != "" {
 			p.Steps = append([]string{fmt.Sprintf("If it is %s, the primary, it switches over first.", s.Leader)}, p.Steps...)
 			p.Clients = "Nothing, unless the node is the primary: then sessions end, and clients connect again."
 		}
-		if resting != "" {
-			p.Refused = resting + " is in maintenance already. End that first."
+		if inMaintenance != "" {
+			p.Refused = inMaintenance + " is in maintenance already. End that first."
 		}
 	case "maintenance-leave":
-		p.Plan = api.MaintenanceEndPlan(resting)
-		p.Title, p.Button, p.Nodes, p.Ask = "End maintenance", "End maintenance", notEmpty(resting), "Node"
-		p.Command = "pgha maintenance leave " + resting
-		if resting == "" {
+		p.Plan = api.MaintenanceEndPlan(inMaintenance)
+		p.Title, p.Button, p.Nodes, p.Ask = "End maintenance", "End maintenance", sliceIfSet(inMaintenance), "Node"
+		p.Command = "pgha maintenance leave " + inMaintenance
+		if inMaintenance == "" {
 			p.Refused = "No node is in maintenance."
 		}
 	case "reload":
 		p.Plan = api.ReloadPlan("")
 		p.Button, p.Command = "Reload", "pgha reload"
 	default:
-		return plan{}, false
+		return actionPlan{}, false
 	}
 	if s.Health == api.Degraded && p.Warning == "" && action == "switchover" {
-		p.Warning = "The cluster is degraded: " + sentence(s.Verdict)
+		p.Warning = "The cluster is degraded: " + formatSentence(s.Verdict)
 	}
 	for _, m := range s.Members {
 		if m.Name == s.SeenBy && m.Role == cluster.RoleWitness {
 			p.Refused = fmt.Sprintf("%s is a witness and cannot do this. Open the page of a data node:", m.Name)
-			p.Links = dataLinks(s)
+			p.Links = dataNodeLinks(s)
 		}
 	}
 	return p, true
 }
 
-func notEmpty(s string) []string {
+func sliceIfSet(s string) []string {
 	if s == "" {
 		return nil
 	}
 	return []string{s}
 }
 
-func dataLinks(s api.Status) []link {
+func dataNodeLinks(s api.Status) []link {
 	var out []link
 	for _, m := range s.Members {
 		if m.Role == cluster.RoleData && m.API != "" {
@@ -104,73 +103,73 @@ func dataLinks(s api.Status) []link {
 	return out
 }
 
-// ask shows what an action would do.
-func (s *Server) ask(w http.ResponseWriter, r *http.Request, v visitor) {
-	s.askAgain(w, r, v, http.StatusOK, "")
+// handleConfirm serves an action's confirmation page.
+func (s *Server) handleConfirm(w http.ResponseWriter, r *http.Request, v visitor) {
+	s.renderConfirm(w, r, v, http.StatusOK, "")
 }
 
-func (s *Server) askAgain(w http.ResponseWriter, r *http.Request, v visitor, status int, because string) {
-	l, err := s.watch.look(r.Context())
+func (s *Server) renderConfirm(w http.ResponseWriter, r *http.Request, v visitor, status int, warning string) {
+	snap, err := s.cache.get(r.Context())
 	if err != nil {
-		s.unwell(w, r, v, err)
+		s.renderUnavailable(w, r, v, err)
 		return
 	}
-	p, ok := planOf(r.PathValue("action"), l.status)
+	p, ok := planAction(r.PathValue("action"), snap.status)
 	if !ok {
-		s.fail(w, http.StatusNotFound, "There is no such action.")
+		s.renderError(w, http.StatusNotFound, "There is no such action.")
 		return
 	}
-	if because != "" {
-		p.Warning = because
+	if warning != "" {
+		p.Warning = warning
 	}
-	out := s.pageFor(v, l.status)
+	out := s.newPage(v, snap.status)
 	out.Title, out.Body, out.Operator = p.Title, p, v.Operator
-	s.show(w, status, "ask", out)
+	s.render(w, status, "ask", out)
 }
 
-// do begins an action that was confirmed.
-func (s *Server) do(w http.ResponseWriter, r *http.Request, v visitor) {
-	l, err := s.watch.look(r.Context())
+// handleAction starts a confirmed action.
+func (s *Server) handleAction(w http.ResponseWriter, r *http.Request, v visitor) {
+	snap, err := s.cache.get(r.Context())
 	if err != nil {
-		s.unwell(w, r, v, err)
+		s.renderUnavailable(w, r, v, err)
 		return
 	}
-	p, ok := planOf(r.PathValue("action"), l.status)
+	p, ok := planAction(r.PathValue("action"), snap.status)
 	target := r.PostForm.Get("node")
 	switch {
 	case !v.Operator:
-		s.askAgain(w, r, v, http.StatusForbidden, "")
+		s.renderConfirm(w, r, v, http.StatusForbidden, "")
 		return
 	case !ok || p.Refused != "":
-		s.ask(w, r, v)
+		s.handleConfirm(w, r, v)
 		return
 	case p.Seen != r.PostForm.Get("seen"):
-		s.askAgain(w, r, v, http.StatusConflict, "The primary has changed since you were asked. Nothing was done: look again.")
+		s.renderConfirm(w, r, v, http.StatusConflict, "The primary has changed since you were asked. Nothing was done: look again.")
 		return
 	case len(p.Nodes) > 0 && !slices.Contains(p.Nodes, target):
-		s.askAgain(w, r, v, http.StatusBadRequest, "Choose one of "+strings.Join(p.Nodes, ", ")+". Nothing was done.")
+		s.renderConfirm(w, r, v, http.StatusBadRequest, "Choose one of "+strings.Join(p.Nodes, ", ")+". Nothing was done.")
 		return
 	}
-	kind, req := order(p.Action, target, r.PostForm.Get("reason"))
-	id, err := s.runs.begin(r.Context(), kind, title(p, target), actor(v.Name, l.status.SeenBy), req)
+	kind, req := buildRequest(p.Action, target, r.PostForm.Get("reason"))
+	id, err := s.runs.start(r.Context(), kind, actionTitle(p, target), actorName(v.Name, snap.status.SeenBy), req)
 	if err != nil {
-		s.askAgain(w, r, v, http.StatusConflict, sentence(err.Error()))
+		s.renderConfirm(w, r, v, http.StatusConflict, formatSentence(err.Error()))
 		return
 	}
 	s.log.Info("operation asked for on the page", "kind", kind, "node", target, "actor", v.Name)
 	http.Redirect(w, r, pagePrefix+"runs/"+id, http.StatusSeeOther)
 }
 
-// actor is who asks, as an operation of this node knows it, which adds its own name.
-func actor(name, here string) string {
-	user, at, ok := strings.Cut(name, "@")
-	if !ok || at == here {
+// actorName returns the caller's name for an operation request. The operation appends the local node's name itself.
+func actorName(name, localNode string) string {
+	user, node, ok := strings.Cut(name, "@")
+	if !ok || node == localNode {
 		return user
 	}
-	return user + " of " + at
+	return user + " of " + node
 }
 
-func title(p plan, target string) string {
+func actionTitle(p actionPlan, target string) string {
 	switch p.Action {
 	case "switchover":
 		return "Switch over to " + target
@@ -182,8 +181,8 @@ func title(p plan, target string) string {
 	return p.Title
 }
 
-// order is the operation behind an action, and its request.
-func order(action, target, reason string) (kind string, req json.RawMessage) {
+// buildRequest returns the operation kind and request for an action.
+func buildRequest(action, target, reason string) (kind string, req json.RawMessage) {
 	var v any
 	switch action {
 	case "switchover":
@@ -197,7 +196,7 @@ func order(action, target, reason string) (kind string, req json.RawMessage) {
 	}
 	data, err := json.Marshal(v)
 	if err != nil {
-		return kind, nil // a string and a bool can be written
+		return kind, nil // unreachable: strings and bools always marshal
 	}
 	return kind, data
 }

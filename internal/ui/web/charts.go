@@ -9,43 +9,42 @@ import (
 	"pgha/internal/model/config"
 )
 
-// chart is a curve of the last hour, and what it is now.
+// chart is the heading of a chart of the last hour, with the current value.
 type chart struct {
 	Key, Title, Now string
 }
 
-// curve makes a chart of the samples.
-type curve struct {
+// chartSpec defines how a chart is derived from samples.
+type chartSpec struct {
 	key, title string
-	unit       string                   // how values are written: rate, ms, bytes or count
-	of         func(api.Sample) float64 // below 0: not known
+	unit       string                   // rate, ms, bytes or count
+	value      func(api.Sample) float64 // negative if unknown
 }
 
-// curves are the charts, in their order.
-var curves = []curve{
+// chartSpecs is in display order.
+var chartSpecs = []chartSpec{
 	{"commits", "Commits a second", "rate", func(s api.Sample) float64 { return s.Commits }},
 	{"active", "Clients at work", "count", func(s api.Sample) float64 { return float64(s.Active) }},
 	{"lag", "Replication lag", "bytes", func(s api.Sample) float64 { return float64(s.LagBytes) }},
 	{"beat", "Renewal of the gate", "ms", func(s api.Sample) float64 { return s.BeatMS }},
 }
 
-// charts are those of which anything is known.
-func charts(samples []api.Sample) []chart {
+// buildCharts returns the charts that have data.
+func buildCharts(samples []api.Sample) []chart {
 	var out []chart
-	for _, c := range curves {
+	for _, c := range chartSpecs {
 		known := false
 		for _, s := range samples {
-			known = known || c.of(s) >= 0
+			known = known || c.value(s) >= 0
 		}
 		if known {
-			out = append(out, chart{c.key, c.title, figure(c.of(samples[len(samples)-1]), c.unit)})
+			out = append(out, chart{c.key, c.title, formatValue(c.value(samples[len(samples)-1]), c.unit)})
 		}
 	}
 	return out
 }
 
-// figure writes one value.
-func figure(v float64, unit string) string {
+func formatValue(v float64, unit string) string {
 	switch {
 	case v < 0:
 		return "–"
@@ -59,29 +58,29 @@ func figure(v float64, unit string) string {
 	return fmt.Sprintf("%.0f", v)
 }
 
-// drawings are the curves as the script gets them.
-type drawings struct {
-	Times  []int64   `json:"times"` // Unix seconds
-	Charts []drawing `json:"charts"`
-	Marks  []int64   `json:"marks"` // changes of the primary
+// chartData is the JSON that the page's script plots.
+type chartData struct {
+	Times  []int64       `json:"times"` // Unix seconds
+	Charts []chartSeries `json:"charts"`
+	Marks  []int64       `json:"marks"` // changes of the primary
 }
 
-type drawing struct {
+type chartSeries struct {
 	Key    string     `json:"key"`
 	Unit   string     `json:"unit"`
-	Values []*float64 `json:"values"` // null: not known
+	Values []*float64 `json:"values"` // null if unknown
 }
 
-// drawingsOf turns samples into columns.
-func drawingsOf(samples []api.Sample, g *api.GateStatus) drawings {
-	out := drawings{Times: []int64{}, Charts: []drawing{}, Marks: []int64{}}
+// buildChartData converts samples to columns.
+func buildChartData(samples []api.Sample, g *api.GateStatus) chartData {
+	out := chartData{Times: []int64{}, Charts: []chartSeries{}, Marks: []int64{}}
 	for _, s := range samples {
 		out.Times = append(out.Times, s.At.Unix())
 	}
-	for _, c := range curves {
-		d := drawing{Key: c.key, Unit: c.unit, Values: []*float64{}}
+	for _, c := range chartSpecs {
+		d := chartSeries{Key: c.key, Unit: c.unit, Values: []*float64{}}
 		for _, s := range samples {
-			v := c.of(s)
+			v := c.value(s)
 			if v < 0 {
 				d.Values = append(d.Values, nil)
 			} else {
@@ -98,9 +97,8 @@ func drawingsOf(samples []api.Sample, g *api.GateStatus) drawings {
 	return out
 }
 
-// history answers the script with the curves.
-func (s *Server) history(w http.ResponseWriter, r *http.Request, _ visitor) {
+func (s *Server) handleHistory(w http.ResponseWriter, r *http.Request, _ visitor) {
 	w.Header().Set("Content-Type", "application/json")
-	out := drawingsOf(s.watch.measured(r.Context()), s.watch.known().Gate)
-	_ = json.NewEncoder(w).Encode(out) // the browser has gone; nobody to tell
+	out := buildChartData(s.cache.samples(r.Context()), s.cache.lastStatus().Gate)
+	_ = json.NewEncoder(w).Encode(out) // fails only if the client disconnected
 }

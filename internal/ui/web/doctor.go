@@ -7,66 +7,64 @@ import (
 	"time"
 )
 
-// Finding is what an examination of the nodes has found wrong.
+// Finding is a result of the doctor checks.
 type Finding struct {
 	Tone    string   // good, warn or bad
-	Nodes   []string // none: the whole cluster
+	Nodes   []string // empty if cluster-wide
 	Found   string
 	Why     string
-	Command string // mends it, or says in words what does
+	Command string // repair command or instructions
 	On      []string
 }
 
 const (
-	// examinedFresh is how long an examination is shown to others who ask: it looks
-	// at all nodes' disks.
-	examinedFresh = 15 * time.Second
-	// examineTimeout is less than the answer may take.
-	examineTimeout = 25 * time.Second
+	// doctorCacheTTL limits how often the checks run, because they inspect every node's disks.
+	doctorCacheTTL = 15 * time.Second
+	// doctorTimeout is shorter than writeTimeout.
+	doctorTimeout = 25 * time.Second
 )
 
-// examiner has the nodes examined, once for all who ask at the same time.
-type examiner struct {
-	look func(context.Context) ([]Finding, error) // nil: there is none
+// doctorCache shares a run of the doctor checks among concurrent requests.
+type doctorCache struct {
+	check func(context.Context) ([]Finding, error) // nil if disabled
 
-	mu    sync.Mutex
-	found []Finding
-	at    time.Time
+	mu        sync.Mutex
+	findings  []Finding
+	checkedAt time.Time
 }
 
-func (e *examiner) examine(ctx context.Context) ([]Finding, time.Time, error) {
+func (e *doctorCache) get(ctx context.Context) ([]Finding, time.Time, error) {
 	e.mu.Lock()
 	defer e.mu.Unlock()
-	if time.Since(e.at) < examinedFresh {
-		return e.found, e.at, nil
+	if time.Since(e.checkedAt) < doctorCacheTTL {
+		return e.findings, e.checkedAt, nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, examineTimeout)
+	ctx, cancel := context.WithTimeout(ctx, doctorTimeout)
 	defer cancel()
-	found, err := e.look(ctx)
+	findings, err := e.check(ctx)
 	if err != nil {
 		return nil, time.Time{}, err
 	}
-	e.found, e.at = found, time.Now()
-	return e.found, e.at, nil
+	e.findings, e.checkedAt = findings, time.Now()
+	return e.findings, e.checkedAt, nil
 }
 
-type examination struct {
+type doctorPage struct {
 	At       time.Time
 	Findings []Finding
 }
 
-// doctor shows what an examination finds now.
-func (s *Server) doctor(w http.ResponseWriter, r *http.Request, v visitor) {
-	if s.examiner.look == nil {
-		s.fail(w, http.StatusNotFound, "There is no such page.")
+func (s *Server) handleDoctor(w http.ResponseWriter, r *http.Request, v visitor) {
+	if s.checks.check == nil {
+		s.renderError(w, http.StatusNotFound, "There is no such page.")
 		return
 	}
-	found, at, err := s.examiner.examine(r.Context())
+	findings, at, err := s.checks.get(r.Context())
 	if err != nil {
-		s.unwell(w, r, v, err)
+		s.renderUnavailable(w, r, v, err)
 		return
 	}
-	p := s.pageFor(v, s.watch.known())
-	p.Title, p.Body = "Check", examination{at, found}
-	s.show(w, http.StatusOK, "doctor", p)
+	p := s.newPage(v, s.cache.lastStatus())
+	p.Title, p.Body = "Check", doctorPage{at, findings}
+	s.render(w, http.StatusOK, "doctor", p)
 }

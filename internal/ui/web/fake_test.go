@@ -19,15 +19,14 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// now is the moment of all made-up states.
-var now = time.Date(2026, 3, 14, 2, 41, 7, 0, time.UTC)
+var testTime = time.Date(2026, 3, 14, 2, 41, 7, 0, time.UTC)
 
-// healthy is a cluster of n1, the primary, n2 and a witness, as n1 sees it.
+// healthy returns a cluster of primary n1, replica n2 and a witness, as n1 sees it.
 func healthy() api.Status {
 	data := func(name, addr, role string) api.MemberStatus {
 		return api.MemberStatus{
 			Name: name, Role: cluster.RoleData, Addr: netip.MustParseAddr(addr), API: addr + ":8432", Reachable: true, Postgres: role, State: "streaming",
-			Timeline: 4, Etcd: "voter", Version: "0.6.0", CertExpires: now.Add(80 * 24 * time.Hour),
+			Timeline: 4, Etcd: "voter", Version: "0.6.0", CertExpires: testTime.Add(80 * 24 * time.Hour),
 		}
 	}
 	n1, n2, w := data("n1", "10.0.0.11", "primary"), data("n2", "10.0.0.12", "replica"), data("witness", "10.0.0.13", "")
@@ -42,22 +41,22 @@ func healthy() api.Status {
 	n1.State, n2.Sync = "running", true
 	w.Role, w.EtcdLeader, w.State, w.Timeline = cluster.RoleWitness, true, "", 0
 	return api.Status{
-		Cluster: "orders", ClusterID: "3f1d", SeenBy: "n1", At: now, Health: api.Healthy, Leader: "n1", Survives: true,
+		Cluster: "orders", ClusterID: "3f1d", SeenBy: "n1", At: testTime, Health: api.Healthy, Leader: "n1", Survives: true,
 		Promise: api.Promise{Mode: "sync", Holds: true, Text: "synchronous: every acknowledged commit is on n1 and n2"},
 		Verdict: "the loss of any one node is survivable now", Members: []api.MemberStatus{n1, n2, w},
 		ReadWrite: []string{"10.0.0.11:5432", "10.0.0.12:5432"}, ReadOnly: []string{"10.0.0.11:5433", "10.0.0.12:5433"},
 		Gate: &api.GateStatus{
 			Owner: "n1", Epoch: 4, Open: true, Remaining: 2310 * time.Millisecond, Promise: 2500 * time.Millisecond, Beat: 3 * time.Millisecond,
 			Failovers: []gate.Failover{
-				{At: now.Add(-3 * time.Hour), From: "n2", To: "n1", Epoch: 4, Kind: gate.Takeover, Detect: 500 * time.Millisecond, Fence: 2280 * time.Millisecond, Admit: 12 * time.Millisecond, Promote: 410 * time.Millisecond, Route: 180 * time.Millisecond},
-				{At: now.Add(-50 * time.Hour), From: "n1", To: "n2", Epoch: 3, Kind: gate.Claim, Admit: 9 * time.Millisecond, Promote: 390 * time.Millisecond, Route: 150 * time.Millisecond},
+				{At: testTime.Add(-3 * time.Hour), From: "n2", To: "n1", Epoch: 4, Kind: gate.Takeover, Detect: 500 * time.Millisecond, Fence: 2280 * time.Millisecond, Admit: 12 * time.Millisecond, Promote: 410 * time.Millisecond, Route: 180 * time.Millisecond},
+				{At: testTime.Add(-50 * time.Hour), From: "n1", To: "n2", Epoch: 3, Kind: gate.Claim, Admit: 9 * time.Millisecond, Promote: 390 * time.Millisecond, Route: 150 * time.Millisecond},
 			},
 		},
 	}
 }
 
-// failing is the same cluster just after n1 has lost its power, as n2 sees it.
-func failing() api.Status {
+// primaryDown returns the cluster just after n1 lost power, as n2 sees it.
+func primaryDown() api.Status {
 	s := healthy()
 	s.SeenBy, s.Health, s.Leader, s.Survives = "n2", api.NoLeader, "", false
 	s.Members[0].Reachable, s.Members[0].State, s.Members[0].Postgres = false, "", ""
@@ -68,7 +67,7 @@ func failing() api.Status {
 	return s
 }
 
-// degraded is the cluster after n2 has taken over.
+// degraded returns the cluster after the failover to n2.
 func degraded() api.Status {
 	s := healthy()
 	s.SeenBy, s.Health, s.Leader, s.Survives = "n2", api.Degraded, "n2", false
@@ -82,74 +81,74 @@ func degraded() api.Status {
 	return s
 }
 
-// fake is a daemon and its access in memory.
-type fake struct {
-	mu       sync.Mutex
-	status   api.Status
-	err      error
-	asked    int
-	operated []string
-	actor    string
-	hold     chan struct{} // an operation waits for it; nil: for nothing
-	fails    error
+// fakeDaemon implements Source and Access in memory.
+type fakeDaemon struct {
+	mu          sync.Mutex
+	status      api.Status
+	err         error
+	statusCalls int
+	operations  []string
+	actor       string
+	hold        chan struct{} // if set, blocks operations until closed
+	opErr       error
 }
 
-func (f *fake) Status(context.Context) (api.Status, error) {
+func (f *fakeDaemon) Status(context.Context) (api.Status, error) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	f.asked++
+	f.statusCalls++
 	return f.status, f.err
 }
 
-func (f *fake) Events(_ context.Context, _ time.Time, _ int, _ bool, each func(api.Event)) error {
+func (f *fakeDaemon) Events(_ context.Context, _ time.Time, _ int, _ bool, each func(api.Event)) error {
 	for _, e := range []api.Event{
-		{At: now.Add(-50 * time.Hour), Node: "n2", Kind: api.EventOperation, Actor: "root@n1", Text: "switchover is done"},
-		{At: now.Add(-3 * time.Hour), Node: "n1", Kind: api.EventRole, Subject: "n1", Actor: "pgha", Text: "has taken over from n2 and takes writes (epoch 4)"},
-		{At: now.Add(-179 * time.Minute), Node: "n2", Kind: api.EventRestart, Subject: "n2", Actor: "pgha", Text: "pgha 0.6.0 has started"},
-		{At: now.Add(-30 * time.Minute), Node: "n1", Kind: api.EventConfig, Actor: "anna@n1", Text: "work_mem: 4MB -> 16MB <b>"},
-		{At: now.Add(-12 * time.Minute), Node: "n1", Kind: api.EventFault, Subject: "n1", Actor: "pgha", Text: "snapshots: all right again"},
+		{At: testTime.Add(-50 * time.Hour), Node: "n2", Kind: api.EventOperation, Actor: "root@n1", Text: "switchover is done"},
+		{At: testTime.Add(-3 * time.Hour), Node: "n1", Kind: api.EventRole, Subject: "n1", Actor: "pgha", Text: "has taken over from n2 and takes writes (epoch 4)"},
+		{At: testTime.Add(-179 * time.Minute), Node: "n2", Kind: api.EventRestart, Subject: "n2", Actor: "pgha", Text: "pgha 0.6.0 has started"},
+		{At: testTime.Add(-30 * time.Minute), Node: "n1", Kind: api.EventConfig, Actor: "anna@n1", Text: "work_mem: 4MB -> 16MB <b>"},
+		{At: testTime.Add(-12 * time.Minute), Node: "n1", Kind: api.EventFault, Subject: "n1", Actor: "pgha", Text: "snapshots: all right again"},
 	} {
 		each(e)
 	}
 	return nil
 }
 
-func (f *fake) Operate(_ context.Context, kind string, req api.OperationRequest, _ any, step func(string)) error {
+func (f *fakeDaemon) Operate(_ context.Context, kind string, req api.OperationRequest, _ any, step func(string)) error {
 	f.mu.Lock()
-	f.operated, f.actor = append(f.operated, kind+" "+string(req.Request)), req.Actor
-	hold, fails := f.hold, f.fails
+	f.operations, f.actor = append(f.operations, kind+" "+string(req.Request)), req.Actor
+	hold, opErr := f.hold, f.opErr
 	f.mu.Unlock()
 	step("switching over from n1 to n2 (lag 0 B)")
 	if hold != nil {
 		<-hold
 	}
-	return fails
+	return opErr
 }
 
 const password = "kq2m-7hvd-x4np-w9rt-3bcs"
 
-func (f *fake) Authenticate(r *http.Request) (api.Caller, error) {
+func (f *fakeDaemon) Authenticate(r *http.Request) (api.Caller, error) {
 	if r.Header.Get("X-Certificate") != "" {
 		return api.Caller{Name: r.Header.Get("X-Certificate"), Operator: true}, nil
 	}
 	return api.Caller{}, errors.New("nobody")
 }
 
-func (f *fake) CheckPassword(_ context.Context, _ netip.Addr, user, given string) (api.Caller, error) {
+func (f *fakeDaemon) CheckPassword(_ context.Context, _ netip.Addr, user, given string) (api.Caller, error) {
 	if user != cluster.AdminUser || given != password {
 		return api.Caller{}, &cluster.Error{Code: cluster.CodeUnauthenticated, Message: "the user or the password is wrong"}
 	}
 	return api.Caller{Name: user}, nil
 }
 
-func (f *fake) RedeemPageLink(key string) (api.Caller, error) {
+func (f *fakeDaemon) RedeemPageLink(key string) (api.Caller, error) {
 	if key != "good" {
 		return api.Caller{}, errors.New("unknown")
 	}
 	return api.Caller{Name: "anna@n1", Admin: true, Operator: true}, nil
 }
 
-func (f *fake) History(context.Context) ([]api.Sample, error) {
+func (f *fakeDaemon) History(context.Context) ([]api.Sample, error) {
 	var out []api.Sample
 	for i := range 720 {
 		x := float64(i)
@@ -166,16 +165,16 @@ func (f *fake) History(context.Context) ([]api.Sample, error) {
 	return out, nil
 }
 
-func (f *fake) SignSession(c api.Caller, _ time.Duration) (string, error) {
+func (f *fakeDaemon) SignSession(c api.Caller, _ time.Duration) (string, error) {
 	data, err := json.Marshal(c)
 	return strings.ReplaceAll(string(data), `"`, "'"), err
 }
 
-func (f *fake) VerifySession(token string) (c api.Caller, err error) {
+func (f *fakeDaemon) VerifySession(token string) (c api.Caller, err error) {
 	return c, json.Unmarshal([]byte(strings.ReplaceAll(token, "'", `"`)), &c)
 }
 
-func serverOf(t *testing.T, f *fake) *Server {
+func newTestServer(t *testing.T, f *fakeDaemon) *Server {
 	t.Helper()
 	s, err := New(Options{Source: f, Access: f, Log: slog.New(slog.DiscardHandler)})
 	if err != nil {

@@ -14,23 +14,22 @@ import (
 	"pgha/api"
 )
 
-// sealed is a fake whose sessions nobody can make up.
-type sealed struct{ *fake }
+// strictAccess is a fakeDaemon that accepts only goodSession.
+type strictAccess struct{ *fakeDaemon }
 
 const goodSession = "good-session"
 
-func (sealed) SignSession(api.Caller, time.Duration) (string, error) { return goodSession, nil }
+func (strictAccess) SignSession(api.Caller, time.Duration) (string, error) { return goodSession, nil }
 
-func (sealed) VerifySession(token string) (api.Caller, error) {
+func (strictAccess) VerifySession(token string) (api.Caller, error) {
 	if token != goodSession {
 		return api.Caller{}, errors.New("unknown")
 	}
 	return api.Caller{Name: "anna@n1", Admin: true, Operator: true}, nil
 }
 
-// FuzzPage: any page, asked for with any cookie, query and form. A stranger sees
-// nothing of the cluster, and nothing is done but what a page of this session has
-// posted. TOKEN in a form stands for what such a page carries.
+// FuzzPage requests any page with any cookie, query and form. Anonymous clients must see no cluster data, and only a POST with
+// the session's CSRF token may start an operation. TOKEN in a form stands for that token.
 func FuzzPage(f *testing.F) {
 	const get, post = false, true
 	form := "token=TOKEN&node=n2&seen=n1&reason=x"
@@ -41,20 +40,20 @@ func FuzzPage(f *testing.F) {
 			f.Add(post, path, "", cookie, "https://10.0.0.12:8432", "pass="+goodSession)
 		}
 	}
-	for _, body := range []string{"%", "a;b", "user=admin&password=" + password, "user=admin&password=wrong&to=//example.com", "token=%00&node=n9", strings.Repeat("a=b&", formLimit), "pass=x"} {
+	for _, body := range []string{"%", "a;b", "user=admin&password=" + password, "user=admin&password=wrong&to=//example.com", "token=%00&node=n9", strings.Repeat("a=b&", maxFormSize), "pass=x"} {
 		f.Add(post, "/page/login", "", "", "null", body)
 		f.Add(post, "/page/do/maintenance-enter", "node=n2", goodSession, "https://example.com", body)
 	}
-	f.Fuzz(func(t *testing.T, posts bool, path, query, cookie, origin, body string) {
-		daemon := &fake{status: healthy()}
-		s, err := New(Options{Source: daemon, Access: sealed{daemon}, Log: slog.New(slog.DiscardHandler)})
+	f.Fuzz(func(t *testing.T, isPost bool, path, query, cookie, origin, body string) {
+		daemon := &fakeDaemon{status: healthy()}
+		s, err := New(Options{Source: daemon, Access: strictAccess{daemon}, Log: slog.New(slog.DiscardHandler)})
 		if err != nil {
 			t.Fatal(err)
 		}
-		token := visitor{session: goodSession}.token()
+		token := visitor{session: goodSession}.csrfToken()
 		body = strings.ReplaceAll(body, "TOKEN", token)
 		method := http.MethodGet
-		if posts {
+		if isPost {
 			method = http.MethodPost
 		}
 		r := httptest.NewRequestWithContext(t.Context(), method, "/", strings.NewReader(body))
@@ -65,7 +64,7 @@ func FuzzPage(f *testing.F) {
 			r.Header.Set("Origin", origin)
 		}
 		sent, _ := r.Cookie(api.SessionCookie)
-		known := sent != nil && sent.Value == goodSession
+		loggedIn := sent != nil && sent.Value == goodSession
 		w := httptest.NewRecorder()
 		s.ServeHTTP(w, r)
 
@@ -75,13 +74,13 @@ func FuzzPage(f *testing.F) {
 		if to := w.Header().Get("Location"); strings.HasPrefix(to, "//") || strings.Contains(to, ":") && !strings.HasPrefix(to, "/") {
 			t.Errorf("%s %s leads to another host: %q", method, path, to)
 		}
-		if !known && !strings.Contains(query+body, goodSession) && strings.Contains(w.Body.String(), daemon.status.Cluster) && !strings.Contains(query+body, daemon.status.Cluster) {
+		if !loggedIn && !strings.Contains(query+body, goodSession) && strings.Contains(w.Body.String(), daemon.status.Cluster) && !strings.Contains(query+body, daemon.status.Cluster) {
 			t.Errorf("%s %s shows a stranger the cluster: %s", method, path, w.Body)
 		}
 		s.runs.mu.Lock()
-		begun := len(s.runs.all)
+		started := len(s.runs.runs)
 		s.runs.mu.Unlock()
-		if begun > 0 && (!posts || !known || !strings.Contains(body+query, token)) {
+		if started > 0 && (!isPost || !loggedIn || !strings.Contains(body+query, token)) {
 			shown, _ := json.Marshal([]string{path, query, cookie, body})
 			t.Errorf("an operation was begun by %s", shown)
 		}

@@ -10,67 +10,65 @@ import (
 )
 
 const (
-	// liveEvery is how often an open page looks again, in seconds.
-	liveEvery = 2
-	// passLife is for how long an open page may ask the other members.
-	passLife = sessionLife
+	refreshSeconds = 2
+	// viewTokenTTL is how long an open page may query other members.
+	viewTokenTTL = sessionTTL
 )
 
-// overview shows the first page.
-func (s *Server) overview(w http.ResponseWriter, r *http.Request, v visitor) {
-	l, err := s.watch.look(r.Context())
+func (s *Server) handleOverview(w http.ResponseWriter, r *http.Request, v visitor) {
+	snap, err := s.cache.get(r.Context())
 	if err != nil {
-		s.unwell(w, r, v, err)
+		s.renderUnavailable(w, r, v, err)
 		return
 	}
-	body := viewOf(l.status, l.events, s.watch.measured(r.Context()), time.Now())
-	body.Examines = s.examiner.look != nil
-	p := s.pageFor(v, l.status)
-	p.Title, p.Live, p.Body = body.Headline+" · "+l.status.Cluster, liveEvery, body
-	if v.session == "" { // another member's page shows this
+	body := buildOverview(snap.status, snap.events, s.cache.samples(r.Context()), time.Now())
+	body.Examines = s.checks.check != nil
+	p := s.newPage(v, snap.status)
+	p.Title, p.Live, p.Body = body.Headline+" · "+snap.status.Cluster, refreshSeconds, body
+	if v.session == "" { // embedded in another member's page
 		p.Base = "https://" + r.Host
 	}
-	s.show(w, http.StatusOK, "overview", p)
+	s.render(w, http.StatusOK, "overview", p)
 }
 
-// pageFor fills in what a page needs to know of the visitor and the cluster.
-func (s *Server) pageFor(v visitor, st api.Status) page {
-	p := page{Health: class(st.Health), User: v.Name}
+// newPage returns a page with the visitor and cluster fields set.
+func (s *Server) newPage(v visitor, st api.Status) page {
+	p := page{Health: healthClass(st.Health), User: v.Name}
 	for _, m := range st.Members {
 		switch {
 		case m.Name == st.SeenBy || m.API == "":
-		case m.Role == cluster.RoleWitness: // it cannot open what the data nodes have signed
+		case m.Role == cluster.RoleWitness: // cannot verify the data nodes' tokens
 			p.Witnesses = append(p.Witnesses, link{m.Name, "https://" + m.API})
 		default:
 			p.Members = append(p.Members, link{m.Name, "https://" + m.API})
 		}
 	}
 	if v.session != "" {
-		p.Token = v.token()
-		p.Pass, _ = s.access.SignSession(api.Caller{Name: v.Name}, passLife) // without it the others are linked only
+		p.Token = v.csrfToken()
+		p.Pass, _ = s.access.SignSession(api.Caller{Name: v.Name}, viewTokenTTL) // on failure, other members are only linked
 	}
 	return p
 }
 
-// unwell says that the daemon has not told its status.
-func (s *Server) unwell(w http.ResponseWriter, r *http.Request, v visitor, err error) {
+// renderUnavailable serves the error page for a failed daemon request.
+func (s *Server) renderUnavailable(w http.ResponseWriter, r *http.Request, v visitor, err error) {
 	if r.Context().Err() != nil {
-		return // the browser has gone
+		return // the client disconnected
 	}
 	s.log.Warn("cannot read the status for the page", "err", err)
-	p := s.pageFor(v, s.watch.known())
+	p := s.newPage(v, s.cache.lastStatus())
 	text := "This node cannot tell the cluster's status now. Ask another one, or see why: pgha logs."
 	var refusal *cluster.Error
 	if errors.As(err, &refusal) {
-		text = sentence(refusal.Message)
+		text = formatSentence(refusal.Message)
 	}
-	p.Title, p.Health, p.Live, p.Body = "Cannot tell", "unknown", liveEvery, text
-	s.show(w, http.StatusServiceUnavailable, "message", p)
+	p.Title, p.Health, p.Live, p.Body = "Cannot tell", "unknown", refreshSeconds, text
+	s.render(w, http.StatusServiceUnavailable, "message", p)
 }
 
-// known is the last status that was read; empty before the first.
-func (w *watcher) known() api.Status {
+// lastStatus returns the last successfully read status, or the zero value.
+func (w *statusCache) lastStatus() api.Status {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	return w.good
+	return w.lastGood
 }

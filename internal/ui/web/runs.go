@@ -16,13 +16,13 @@ import (
 )
 
 const (
-	// runTimeout bounds an operation, as the command line does by default.
-	runTimeout = 2 * time.Minute
-	runsKept   = 20
-	runsAtOnce = 3
+	// runTimeout matches the CLI's default operation timeout.
+	runTimeout        = 2 * time.Minute
+	maxRetainedRuns   = 20
+	maxConcurrentRuns = 3
 )
 
-// run is an operation that was begun on this page, as far as it is.
+// run is the progress of an operation started from the web UI.
 type run struct {
 	ID, Title, Actor string
 	Began, Ended     time.Time
@@ -32,92 +32,91 @@ type run struct {
 }
 
 type step struct {
-	After string // since the beginning
+	After string // time since the start
 	Text  string
 }
 
-// runs are the operations that this node's page has begun, the newest last.
-type runs struct {
+// runTracker holds the operations started from this node's web UI, newest last.
+type runTracker struct {
 	source Source
 
-	mu  sync.Mutex
-	all []*run
+	mu   sync.Mutex
+	runs []*run
 }
 
-// begin starts an operation, which goes on when ctx ends, and returns its id.
-func (r *runs) begin(ctx context.Context, kind, title, actor string, req json.RawMessage) (string, error) {
+// start starts an operation and returns its ID. The operation outlives ctx.
+func (r *runTracker) start(ctx context.Context, kind, title, actor string, req json.RawMessage) (string, error) {
 	id, err := uuid.NewRandom()
 	if err != nil {
 		return "", fmt.Errorf("make id of operation: %w", err)
 	}
-	now := &run{ID: id.String(), Title: title, Actor: actor, Began: time.Now()}
+	op := &run{ID: id.String(), Title: title, Actor: actor, Began: time.Now()}
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	busy := 0
-	for _, old := range r.all {
+	active := 0
+	for _, old := range r.runs {
 		if !old.Done {
-			busy++
+			active++
 		}
 	}
-	if busy >= runsAtOnce {
+	if active >= maxConcurrentRuns {
 		return "", errors.New("other operations that were begun on this page are still under way: wait until they have ended")
 	}
-	r.all = append(r.all, now)
-	if over := len(r.all) - runsKept; over > 0 {
-		r.all = slices.Delete(r.all, 0, over)
+	r.runs = append(r.runs, op)
+	if excess := len(r.runs) - maxRetainedRuns; excess > 0 {
+		r.runs = slices.Delete(r.runs, 0, excess)
 	}
-	go r.carryOut(context.WithoutCancel(ctx), now, kind, req)
-	return now.ID, nil
+	go r.execute(context.WithoutCancel(ctx), op, kind, req)
+	return op.ID, nil
 }
 
-func (r *runs) carryOut(ctx context.Context, now *run, kind string, req json.RawMessage) {
-	// The daemon ends it in time and says what is left; this is for a daemon that
-	// has gone.
+func (r *runTracker) execute(ctx context.Context, op *run, kind string, req json.RawMessage) {
+	// The daemon enforces runTimeout and reports the resulting state. This timeout covers an unresponsive daemon.
 	ctx, cancel := context.WithTimeout(ctx, runTimeout+30*time.Second)
 	defer cancel()
-	o := api.OperationRequest{ID: now.ID, Actor: now.Actor, Timeout: runTimeout, Request: req}
+	o := api.OperationRequest{ID: op.ID, Actor: op.Actor, Timeout: runTimeout, Request: req}
 	err := r.source.Operate(ctx, kind, o, nil, func(text string) {
 		r.mu.Lock()
 		defer r.mu.Unlock()
-		now.Steps = append(now.Steps, step{seconds(time.Since(now.Began)), text})
+		op.Steps = append(op.Steps, step{formatSeconds(time.Since(op.Began)), text})
 	})
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	now.Done, now.Ended = true, time.Now()
-	var failed *api.OperationError
+	op.Done, op.Ended = true, time.Now()
+	var opErr *api.OperationError
 	switch {
-	case errors.As(err, &failed):
-		now.Error, now.Left = failed.Err.Error(), failed.Left
+	case errors.As(err, &opErr):
+		op.Error, op.Left = opErr.Err.Error(), opErr.Left
 	case err != nil:
-		now.Error, now.Left = err.Error(), "look at the cluster's status and events"
+		op.Error, op.Left = err.Error(), "look at the cluster's status and events"
 	}
 }
 
-// get returns a copy.
-func (r *runs) get(id string) (run, bool) {
+// get returns a copy of a run.
+func (r *runTracker) get(id string) (run, bool) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, now := range r.all {
-		if now.ID == id {
-			c := *now
-			c.Steps = slices.Clone(now.Steps)
+	for _, op := range r.runs {
+		if op.ID == id {
+			c := *op
+			c.Steps = slices.Clone(op.Steps)
 			return c, true
 		}
 	}
 	return run{}, false
 }
 
-// run shows an operation and its steps.
-func (s *Server) run(w http.ResponseWriter, r *http.Request, v visitor) {
-	now, ok := s.runs.get(r.PathValue("id"))
+// handleRun serves the progress page of an operation.
+func (s *Server) handleRun(w http.ResponseWriter, r *http.Request, v visitor) {
+	op, ok := s.runs.get(r.PathValue("id"))
 	if !ok {
-		s.fail(w, http.StatusNotFound, "This page has begun no such operation, or pgha has started again since. The events say how it ended.")
+		s.renderError(w, http.StatusNotFound, "This page has begun no such operation, or pgha has started again since. The events say how it ended.")
 		return
 	}
-	p := s.pageFor(v, s.watch.known())
-	p.Title, p.Body = now.Title, now
-	if !now.Done {
+	p := s.newPage(v, s.cache.lastStatus())
+	p.Title, p.Body = op.Title, op
+	if !op.Done {
 		p.Live = 1
 	}
-	s.show(w, http.StatusOK, "run", p)
+	s.render(w, http.StatusOK, "run", p)
 }

@@ -21,78 +21,77 @@ import (
 )
 
 const (
-	// formLimit bounds a form, in bytes; the longest has a session and a reason.
-	formLimit = 16 << 10
-	// writeTimeout ends an answer that nobody takes.
+	// maxFormSize is in bytes. The largest form holds a session token and a reason.
+	maxFormSize = 16 << 10
+	// writeTimeout aborts a response that the client does not read.
 	writeTimeout = 30 * time.Second
-	// pagePrefix is where everything but the first page is; the API has the rest.
+	// pagePrefix prefixes all pages but the overview. Other paths belong to the API.
 	pagePrefix = api.PagePath
 )
 
-// Options make a [Server].
+// Options configures a [Server].
 type Options struct {
 	Source Source
 	Access Access
 	Log    *slog.Logger
-	// Examine looks at all nodes for what is wrong, the worst first; nil: nobody does.
-	Examine func(ctx context.Context) ([]Finding, error)
+	// Doctor checks all nodes and returns the findings, most severe first. Nil disables the doctor page.
+	Doctor func(ctx context.Context) ([]Finding, error)
 }
 
-// Server answers browsers.
+// Server serves the web UI.
 type Server struct {
-	access   Access
-	log      *slog.Logger
-	watch    watcher
-	runs     runs
-	examiner examiner
-	mux      *http.ServeMux
-	pages    map[string]*template.Template
-	files    map[string]file
-	cross    *http.CrossOriginProtection
+	access      Access
+	log         *slog.Logger
+	cache       statusCache
+	runs        runTracker
+	checks      doctorCache
+	mux         *http.ServeMux
+	pages       map[string]*template.Template
+	files       map[string]staticFile
+	crossOrigin *http.CrossOriginProtection
 }
 
-// file is one that every page needs. It never changes under its address.
-type file struct {
-	data []byte
-	kind string
+// staticFile is an asset whose content never changes for a given URL.
+type staticFile struct {
+	data        []byte
+	contentType string
 }
 
-// New returns the page of one node. It asks nothing before somebody looks at it.
+// New returns the web UI of a node. It queries the daemon only on demand.
 func New(o Options) (*Server, error) {
-	s := &Server{access: o.Access, log: o.Log.With("component", "page"), watch: watcher{from: o.Source}, mux: http.NewServeMux(), cross: http.NewCrossOriginProtection()}
-	s.runs.source, s.examiner.look = o.Source, o.Examine
-	if err := s.load(assets.Web); err != nil {
+	s := &Server{access: o.Access, log: o.Log.With("component", "page"), cache: statusCache{source: o.Source}, mux: http.NewServeMux(), crossOrigin: http.NewCrossOriginProtection()}
+	s.runs.source, s.checks.check = o.Source, o.Doctor
+	if err := s.loadAssets(assets.Web); err != nil {
 		return nil, fmt.Errorf("load page: %w", err)
 	}
-	s.mux.HandleFunc("GET /{$}", s.loggedIn(s.overview))
-	s.mux.HandleFunc("GET "+pagePrefix+"assets/{version}/{name}", s.asset)
-	s.mux.HandleFunc("GET "+pagePrefix+"login", s.loginForm)
-	s.mux.HandleFunc("POST "+pagePrefix+"login", s.login)
-	s.mux.HandleFunc("POST "+pagePrefix+"logout", s.loggedIn(s.confirmed(s.logout)))
-	s.mux.HandleFunc("GET "+api.PageEnter, s.enter)
-	s.mux.HandleFunc("GET "+pagePrefix+"doctor", s.loggedIn(s.doctor))
-	s.mux.HandleFunc("GET "+pagePrefix+"history", s.loggedIn(s.history))
-	s.mux.HandleFunc("POST "+pagePrefix+"view", s.fromMember(s.overview))
-	s.mux.HandleFunc("GET "+pagePrefix+"do/{action}", s.loggedIn(s.ask))
-	s.mux.HandleFunc("POST "+pagePrefix+"do/{action}", s.loggedIn(s.confirmed(s.do)))
-	s.mux.HandleFunc("GET "+pagePrefix+"runs/{id}", s.loggedIn(s.run))
+	s.mux.HandleFunc("GET /{$}", s.requireLogin(s.handleOverview))
+	s.mux.HandleFunc("GET "+pagePrefix+"assets/{version}/{name}", s.handleAsset)
+	s.mux.HandleFunc("GET "+pagePrefix+"login", s.handleLoginForm)
+	s.mux.HandleFunc("POST "+pagePrefix+"login", s.handleLogin)
+	s.mux.HandleFunc("POST "+pagePrefix+"logout", s.requireLogin(s.requireCSRFToken(s.handleLogout)))
+	s.mux.HandleFunc("GET "+api.PageEnter, s.handleLoginLink)
+	s.mux.HandleFunc("GET "+pagePrefix+"doctor", s.requireLogin(s.handleDoctor))
+	s.mux.HandleFunc("GET "+pagePrefix+"history", s.requireLogin(s.handleHistory))
+	s.mux.HandleFunc("POST "+pagePrefix+"view", s.requireMemberOrigin(s.handleOverview))
+	s.mux.HandleFunc("GET "+pagePrefix+"do/{action}", s.requireLogin(s.handleConfirm))
+	s.mux.HandleFunc("POST "+pagePrefix+"do/{action}", s.requireLogin(s.requireCSRFToken(s.handleAction)))
+	s.mux.HandleFunc("GET "+pagePrefix+"runs/{id}", s.requireLogin(s.handleRun))
 	s.mux.HandleFunc("/", func(w http.ResponseWriter, r *http.Request) {
-		s.fail(w, http.StatusNotFound, "There is no such page.")
+		s.renderError(w, http.StatusNotFound, "There is no such page.")
 	})
 	return s, nil
 }
 
-// load reads the files and parses the pages, whose addresses carry a mark of what
-// is in them.
-func (s *Server) load(from fs.FS) error {
-	s.files, s.pages = map[string]file{}, map[string]*template.Template{}
+// loadAssets reads the static files and parses the templates. Asset URLs include a content hash.
+func (s *Server) loadAssets(fsys fs.FS) error {
+	s.files, s.pages = map[string]staticFile{}, map[string]*template.Template{}
 	sum := sha256.New()
 	var pages []string
-	err := fs.WalkDir(from, ".", func(name string, d fs.DirEntry, err error) error {
+	err := fs.WalkDir(fsys, ".", func(name string, d fs.DirEntry, err error) error {
 		if err != nil || d.IsDir() {
 			return err
 		}
-		data, err := fs.ReadFile(from, name)
+		data, err := fs.ReadFile(fsys, name)
 		if err != nil {
 			return err
 		}
@@ -104,11 +103,11 @@ func (s *Server) load(from fs.FS) error {
 			return nil
 		}
 		sum.Write(data)
-		kind := mime.TypeByExtension(path.Ext(base))
+		contentType := mime.TypeByExtension(path.Ext(base))
 		if path.Ext(base) == ".woff2" {
-			kind = "font/woff2"
+			contentType = "font/woff2"
 		}
-		s.files[base] = file{data, kind}
+		s.files[base] = staticFile{data, contentType}
 		return nil
 	})
 	if err != nil {
@@ -125,7 +124,7 @@ func (s *Server) load(from fs.FS) error {
 		"join":  strings.Join,
 	}
 	for _, name := range pages {
-		t, err := template.New("layout.html").Funcs(funcs).ParseFS(from, path.Join(path.Dir(name), "layout.html"), name)
+		t, err := template.New("layout.html").Funcs(funcs).ParseFS(fsys, path.Join(path.Dir(name), "layout.html"), name)
 		if err != nil {
 			return err
 		}
@@ -134,14 +133,14 @@ func (s *Server) load(from fs.FS) error {
 	return nil
 }
 
-// ServeHTTP answers a browser.
+// ServeHTTP implements http.Handler.
 func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	// Who reads slowly holds nothing for longer than this.
+	// Limit how long a slow client can hold resources.
 	_ = http.NewResponseController(w).SetWriteDeadline(time.Now().Add(writeTimeout))
-	r.Body = http.MaxBytesReader(w, r.Body, formLimit)
+	r.Body = http.MaxBytesReader(w, r.Body, maxFormSize)
 	h := w.Header()
 	h.Set("Cache-Control", "no-store")
-	h.Set("Content-Security-Policy", s.policy())
+	h.Set("Content-Security-Policy", s.contentSecurityPolicy())
 	h.Set("X-Content-Type-Options", "nosniff")
 	h.Set("X-Frame-Options", "DENY")
 	h.Set("Referrer-Policy", "same-origin")
@@ -150,16 +149,15 @@ func (s *Server) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	s.mux.ServeHTTP(w, r)
 }
 
-// policy lets the page have what this node serves, and ask the other members.
-func (s *Server) policy() string {
+// contentSecurityPolicy allows only this node's resources and requests to other members.
+func (s *Server) contentSecurityPolicy() string {
 	return "default-src 'none'; script-src 'self'; style-src 'self'; font-src 'self'; img-src 'self'; connect-src " +
-		strings.Join(append([]string{"'self'"}, origins(s.watch.known())...), " ") +
+		strings.Join(append([]string{"'self'"}, memberOrigins(s.cache.lastStatus())...), " ") +
 		"; form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 }
 
-// origins are where a cluster's members have their pages, as a policy can name them: browsers
-// know no IPv6 address there, and then https as such has to do.
-func origins(s api.Status) []string {
+// memberOrigins returns the members' origins as CSP sources. Browsers accept no IPv6 address there, so IPv6 falls back to "https:".
+func memberOrigins(s api.Status) []string {
 	var out []string
 	for _, m := range s.Members {
 		switch {
@@ -173,55 +171,54 @@ func origins(s api.Status) []string {
 	return out
 }
 
-func (s *Server) asset(w http.ResponseWriter, r *http.Request) {
+func (s *Server) handleAsset(w http.ResponseWriter, r *http.Request) {
 	f, ok := s.files[r.PathValue("name")]
 	if !ok {
-		s.fail(w, http.StatusNotFound, "There is no such file.")
+		s.renderError(w, http.StatusNotFound, "There is no such file.")
 		return
 	}
 	w.Header().Set("Cache-Control", "public, max-age=31536000, immutable")
-	w.Header().Set("Content-Type", f.kind)
-	_, _ = w.Write(f.data) // the browser has gone; nobody to tell
+	w.Header().Set("Content-Type", f.contentType)
+	_, _ = w.Write(f.data) // fails only if the client disconnected
 }
 
-// page is what every template gets.
+// page is the data passed to every template.
 type page struct {
 	Title     string
 	Health    string // colours the icon
-	Live      int    // seconds between two looks; 0: the page does not change
-	User      string // "" for a stranger
-	Token     string // for forms
-	Operator  bool   // may have things done
-	Pass      string // lets the other members show what they see
+	Live      int    // refresh interval in seconds; 0 for a static page
+	User      string // "" if not logged in
+	Token     string // CSRF token
+	Operator  bool   // may start operations
+	Pass      string // read-only token for other members' views
 	Members   []link // the other data nodes' pages
 	Witnesses []link
-	Base      string // "" or, for a page that another member's shows, where this one is
+	Base      string // this node's origin, if embedded in another member's page
 	Body      any
 }
 
 type link struct{ Name, Origin string }
 
-// show writes a page, whole or not at all.
-func (s *Server) show(w http.ResponseWriter, status int, name string, p page) {
+// render writes a page. It buffers the output, so a template error sends no partial page.
+func (s *Server) render(w http.ResponseWriter, status int, name string, p page) {
 	var b bytes.Buffer
 	if err := s.pages[name].Execute(&b, p); err != nil {
 		s.log.Error("cannot write page", "page", name, "err", err)
 		http.Error(w, "This page cannot be shown: pgha logs says why.", http.StatusInternalServerError)
 		return
 	}
-	w.Header().Set("Content-Security-Policy", s.policy()) // the members may be known only now
+	w.Header().Set("Content-Security-Policy", s.contentSecurityPolicy()) // the members may have just been loaded
 	w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	w.WriteHeader(status)
-	_, _ = w.Write(b.Bytes()) // the browser has gone; nobody to tell
+	_, _ = w.Write(b.Bytes()) // fails only if the client disconnected
 }
 
-// fail shows one sentence, without anything that a stranger must not know.
-func (s *Server) fail(w http.ResponseWriter, status int, text string) {
-	s.show(w, status, "message", page{Title: text, Health: "unknown", Body: text})
+// renderError serves a message without cluster data, so it is safe before a login.
+func (s *Server) renderError(w http.ResponseWriter, status int, text string) {
+	s.render(w, status, "message", page{Title: text, Health: "unknown", Body: text})
 }
 
-// tooLarge tells whether a form was cut off.
-func tooLarge(err error) bool {
+func isBodyTooLarge(err error) bool {
 	var e *http.MaxBytesError
 	return errors.As(err, &e)
 }

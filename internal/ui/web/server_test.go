@@ -20,7 +20,7 @@ import (
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// browser keeps cookies, and follows nothing by itself.
+// browser is a test client that stores cookies and follows no redirects.
 type browser struct {
 	t *testing.T
 	s *Server
@@ -65,8 +65,8 @@ func (b *browser) post(path string, form url.Values) (int, string, http.Header) 
 	return b.send(r)
 }
 
-// token finds what the page's forms carry.
-func (b *browser) token(page string) string {
+// csrfToken extracts the token from a page's forms.
+func (b *browser) csrfToken(page string) string {
 	b.t.Helper()
 	_, rest, ok := strings.Cut(page, `name="token" value="`)
 	token, _, _ := strings.Cut(rest, `"`)
@@ -76,14 +76,13 @@ func (b *browser) token(page string) string {
 	return token
 }
 
-func newBrowser(t *testing.T, f *fake) *browser {
+func newBrowser(t *testing.T, f *fakeDaemon) *browser {
 	t.Helper()
-	return &browser{t: t, s: serverOf(t, f)}
+	return &browser{t: t, s: newTestServer(t, f)}
 }
 
-// TestStrangers: who has not logged in sees the form for it and nothing else.
-func TestStrangers(t *testing.T) {
-	f := &fake{status: healthy()}
+func TestAnonymousSeesOnlyLogin(t *testing.T) {
+	f := &fakeDaemon{status: healthy()}
 	b := newBrowser(t, f)
 	for _, path := range []string{"/", "/page/history", "/page/do/switchover", "/page/runs/x"} {
 		if code, text, r := b.get(path); code != http.StatusSeeOther || !strings.HasPrefix(r.Get("Location"), "/page/login") || strings.Contains(text, "orders") {
@@ -98,13 +97,13 @@ func TestStrangers(t *testing.T) {
 	if code, text, _ := b.post("/page/view", nil); code != http.StatusForbidden || strings.Contains(text, "orders") {
 		t.Errorf("another site's page gets %d %s", code, text)
 	}
-	if f.asked != 0 || len(f.operated) != 0 {
-		t.Errorf("strangers had the daemon asked %d times, and %v done", f.asked, f.operated)
+	if f.statusCalls != 0 || len(f.operations) != 0 {
+		t.Errorf("strangers had the daemon asked %d times, and %v done", f.statusCalls, f.operations)
 	}
 }
 
-func TestHeaders(t *testing.T) {
-	b := newBrowser(t, &fake{status: healthy()})
+func TestSecurityHeaders(t *testing.T) {
+	b := newBrowser(t, &fakeDaemon{status: healthy()})
 	b.header = map[string]string{"X-Certificate": "root@n1"}
 	for _, path := range []string{"/", "/page/login", "/page/nothing", "/page/history"} {
 		_, _, r := b.get(path)
@@ -118,9 +117,9 @@ func TestHeaders(t *testing.T) {
 			t.Errorf("%s: %v", path, r)
 		}
 	}
-	six := healthy()
-	six.Members[1].Addr, six.Members[1].API = netip.MustParseAddr("fd00::12"), "[fd00::12]:8432"
-	b6 := newBrowser(t, &fake{status: six})
+	ipv6 := healthy()
+	ipv6.Members[1].Addr, ipv6.Members[1].API = netip.MustParseAddr("fd00::12"), "[fd00::12]:8432"
+	b6 := newBrowser(t, &fakeDaemon{status: ipv6})
 	b6.header = b.header
 	_, _, r := b6.get("/")
 	if csp := r.Get("Content-Security-Policy"); !strings.Contains(csp, "connect-src 'self' https:;") {
@@ -135,20 +134,20 @@ func TestHeaders(t *testing.T) {
 			t.Errorf("%s: %d %v", part, code, r)
 		}
 	}
-	// The policy forbids what would not work then.
-	for _, no := range []string{"<script>", " style=", " onclick=", "http://"} {
-		if strings.Contains(page, no) {
-			t.Errorf("the page has %q", no)
+	// The CSP would block these.
+	for _, forbidden := range []string{"<script>", " style=", " onclick=", "http://"} {
+		if strings.Contains(page, forbidden) {
+			t.Errorf("the page has %q", forbidden)
 		}
 	}
 }
 
 func TestLogin(t *testing.T) {
-	for what, tc := range map[string]struct {
+	for name, tc := range map[string]struct {
 		user, password, to string
 		header             map[string]string
 		code               int
-		says               string // the place to go to, or a word of the page
+		wantText           string // redirect target, or text on the page
 	}{
 		"right":                         {"admin", password, "", nil, 303, "/"},
 		"right, back to where it began": {"admin", password, "/page/do/switchover", nil, 303, "/page/do/switchover"},
@@ -160,11 +159,11 @@ func TestLogin(t *testing.T) {
 		"from another site":             {"admin", password, "", map[string]string{"Sec-Fetch-Site": "cross-site"}, 400, "Try again"},
 		"far too long":                  {"admin", strings.Repeat("x", 1<<20), "", nil, 400, "Try again"},
 	} {
-		t.Run(what, func(t *testing.T) {
-			b := newBrowser(t, &fake{status: healthy()})
+		t.Run(name, func(t *testing.T) {
+			b := newBrowser(t, &fakeDaemon{status: healthy()})
 			b.header = tc.header
 			code, text, r := b.post("/page/login", url.Values{"user": {tc.user}, "password": {tc.password}, "to": {tc.to}})
-			if code != tc.code || code == 303 && r.Get("Location") != tc.says || code != 303 && !strings.Contains(text, tc.says) {
+			if code != tc.code || code == 303 && r.Get("Location") != tc.wantText || code != 303 && !strings.Contains(text, tc.wantText) {
 				t.Fatalf("%d %s", code, text)
 			}
 			if (b.cookie != nil) != (code == 303) {
@@ -180,9 +179,9 @@ func TestLogin(t *testing.T) {
 	}
 }
 
-// TestLink: a link opens the page as an operator's, once used or wrong as nobody's.
-func TestLink(t *testing.T) {
-	b := newBrowser(t, &fake{status: healthy()})
+// TestLoginLink checks that a valid link starts an operator session and an invalid link starts none.
+func TestLoginLink(t *testing.T) {
+	b := newBrowser(t, &fakeDaemon{status: healthy()})
 	if code, text, _ := b.get("/page/enter?key=bad"); code != http.StatusForbidden || !strings.Contains(text, "pgha page") || b.cookie != nil {
 		t.Errorf("a wrong link: %d %s", code, text)
 	}
@@ -194,9 +193,9 @@ func TestLink(t *testing.T) {
 	}
 }
 
-// TestActions tries to have something done, rightly and otherwise.
+// TestActions posts valid and invalid action requests.
 func TestActions(t *testing.T) {
-	right := url.Values{"node": {"n2"}, "seen": {"n1"}}
+	validForm := url.Values{"node": {"n2"}, "seen": {"n1"}}
 	with := func(k, v string) url.Values {
 		out := url.Values{"node": {"n2"}, "seen": {"n1"}}
 		out.Set(k, v)
@@ -204,37 +203,37 @@ func TestActions(t *testing.T) {
 	}
 	witness := healthy()
 	witness.SeenBy = "witness"
-	for what, tc := range map[string]struct {
-		status api.Status
-		as     string // a way to log in
-		action string
-		form   url.Values
-		header map[string]string
-		code   int
-		says   string
-		does   string
+	for name, tc := range map[string]struct {
+		status      api.Status
+		loginMethod string
+		action      string
+		form        url.Values
+		header      map[string]string
+		code        int
+		wantText    string
+		wantOp      string
 	}{
-		"switchover":                   {healthy(), "link", "switchover", right, nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
+		"switchover":                   {healthy(), "link", "switchover", validForm, nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
 		"maintenance":                  {healthy(), "link", "maintenance-enter", with("reason", " new disk "), nil, 303, "/page/runs/", `maintenance {"node":"n2","reason":"new disk"}`},
 		"reload":                       {healthy(), "link", "reload", with("node", ""), nil, 303, "/page/runs/", "reload {}"},
-		"by certificate":               {healthy(), "certificate", "switchover", right, nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
-		"by password":                  {healthy(), "password", "switchover", right, nil, 403, "for looking only", ""},
+		"by certificate":               {healthy(), "certificate", "switchover", validForm, nil, 303, "/page/runs/", `switchover {"target":"n2"}`},
+		"by password":                  {healthy(), "password", "switchover", validForm, nil, 403, "for looking only", ""},
 		"without a token":              {healthy(), "link", "switchover", with("token", ""), nil, 403, "Nothing was done", ""},
 		"with another's token":         {healthy(), "link", "switchover", with("token", strings.Repeat("0", 64)), nil, 403, "Nothing was done", ""},
-		"from another site":            {healthy(), "link", "switchover", right, map[string]string{"Sec-Fetch-Site": "cross-site"}, 403, "Nothing was done", ""},
+		"from another site":            {healthy(), "link", "switchover", validForm, map[string]string{"Sec-Fetch-Site": "cross-site"}, 403, "Nothing was done", ""},
 		"to a node that there is not":  {healthy(), "link", "switchover", with("node", "n9"), nil, 400, "Choose one of n2", ""},
 		"to the primary":               {healthy(), "link", "switchover", with("node", "n1"), nil, 400, "Choose one of n2", ""},
 		"after a failover":             {healthy(), "link", "switchover", with("seen", "n2"), nil, 409, "has changed since", ""},
-		"without a primary":            {failing(), "link", "switchover", with("seen", ""), nil, 200, "There is no primary", ""},
-		"on a witness":                 {witness, "link", "switchover", right, nil, 200, "https://10.0.0.12:8432/page/do/switchover", ""},
-		"what there is not":            {healthy(), "link", "explode", right, nil, 404, "no such action", ""},
-		"the end of no maintenance":    {healthy(), "link", "maintenance-leave", right, nil, 200, "No node is in maintenance", ""},
+		"without a primary":            {primaryDown(), "link", "switchover", with("seen", ""), nil, 200, "There is no primary", ""},
+		"on a witness":                 {witness, "link", "switchover", validForm, nil, 200, "https://10.0.0.12:8432/page/do/switchover", ""},
+		"what there is not":            {healthy(), "link", "explode", validForm, nil, 404, "no such action", ""},
+		"the end of no maintenance":    {healthy(), "link", "maintenance-leave", validForm, nil, 200, "No node is in maintenance", ""},
 		"with a reason beyond measure": {healthy(), "link", "maintenance-enter", with("reason", strings.Repeat("x", 1<<20)), nil, 413, "Nothing was done", ""},
 	} {
-		t.Run(what, func(t *testing.T) {
-			f := &fake{status: tc.status}
+		t.Run(name, func(t *testing.T) {
+			f := &fakeDaemon{status: tc.status}
 			b := newBrowser(t, f)
-			switch tc.as {
+			switch tc.loginMethod {
 			case "link":
 				b.get("/page/enter?key=good")
 			case "certificate":
@@ -243,32 +242,32 @@ func TestActions(t *testing.T) {
 				b.post("/page/login", url.Values{"user": {"admin"}, "password": {password}})
 			}
 			_, page, _ := b.get("/")
-			form := url.Values{"token": {b.token(page)}}
+			form := url.Values{"token": {b.csrfToken(page)}}
 			for k, v := range tc.form {
 				form[k] = v
 			}
 			b.header = tc.header
 			code, text, r := b.post("/page/do/"+tc.action, form)
-			if code != tc.code || !strings.Contains(text+r.Get("Location"), tc.says) {
+			if code != tc.code || !strings.Contains(text+r.Get("Location"), tc.wantText) {
 				t.Fatalf("%d %s", code, text)
 			}
 			if code == http.StatusSeeOther {
-				ended(t, b, r.Get("Location"), "Done.")
+				waitForRun(t, b, r.Get("Location"), "Done.")
 			}
 			f.mu.Lock()
 			defer f.mu.Unlock()
-			if got := strings.Join(f.operated, "; "); got != tc.does {
-				t.Errorf("done was %q, want %q", got, tc.does)
+			if got := strings.Join(f.operations, "; "); got != tc.wantOp {
+				t.Errorf("done was %q, want %q", got, tc.wantOp)
 			}
-			if tc.does != "" && f.actor != map[string]string{"link": "anna", "certificate": "root"}[tc.as] {
+			if tc.wantOp != "" && f.actor != map[string]string{"link": "anna", "certificate": "root"}[tc.loginMethod] {
 				t.Errorf("it was done by %q", f.actor)
 			}
 		})
 	}
 }
 
-// ended waits for the end of an operation, and a word about it.
-func ended(t *testing.T, b *browser, path, want string) {
+// waitForRun waits for an operation to finish and checks that its page contains want.
+func waitForRun(t *testing.T, b *browser, path, want string) {
 	t.Helper()
 	for end := time.Now().Add(time.Minute); time.Now().Before(end); time.Sleep(5 * time.Millisecond) {
 		_, text, _ := b.get(path)
@@ -283,16 +282,15 @@ func ended(t *testing.T, b *browser, path, want string) {
 	t.Error("the operation has not ended within a minute")
 }
 
-// TestRun: an operation goes on while nobody looks, shows its steps, and its end.
-func TestRun(t *testing.T) {
-	f := &fake{status: healthy(), hold: make(chan struct{}), fails: &api.OperationError{Err: errors.New("n2 is not in sync"), Left: "n1 is the primary"}}
+func TestRunOutlivesRequest(t *testing.T) {
+	f := &fakeDaemon{status: healthy(), hold: make(chan struct{}), opErr: &api.OperationError{Err: errors.New("n2 is not in sync"), Left: "n1 is the primary"}}
 	b := newBrowser(t, f)
 	b.get("/page/enter?key=good")
 	_, page, _ := b.get("/")
-	form := url.Values{"token": {b.token(page)}, "node": {"n2"}, "seen": {"n1"}}
+	form := url.Values{"token": {b.csrfToken(page)}, "node": {"n2"}, "seen": {"n1"}}
 	_, _, r := b.post("/page/do/switchover", form)
 	at := r.Get("Location")
-	for range runsAtOnce - 1 {
+	for range maxConcurrentRuns - 1 {
 		b.post("/page/do/switchover", form)
 	}
 	if code, text, _ := b.post("/page/do/switchover", form); code != http.StatusConflict || !strings.Contains(text, "still under way") {
@@ -302,15 +300,14 @@ func TestRun(t *testing.T) {
 		t.Errorf("the operation is not shown: %s", text)
 	}
 	close(f.hold)
-	ended(t, b, at, "Not done: n2 is not in sync <br>State now: n1 is the primary")
+	waitForRun(t, b, at, "Not done: n2 is not in sync <br>State now: n1 is the primary")
 	if code, text, _ := b.get("/page/runs/unknown"); code != http.StatusNotFound || !strings.Contains(text, "The events say") {
 		t.Errorf("an unknown operation: %d %s", code, text)
 	}
 }
 
-// TestFromMember: the page of another member gets what this node sees, to look at.
-func TestFromMember(t *testing.T) {
-	f := &fake{status: healthy()}
+func TestMemberViewIsReadOnly(t *testing.T) {
+	f := &fakeDaemon{status: healthy()}
 	b := newBrowser(t, f)
 	b.get("/page/enter?key=good")
 	_, page, _ := b.get("/")
@@ -331,11 +328,11 @@ func TestFromMember(t *testing.T) {
 	if code, _, _ := other.post("/page/view", url.Values{"pass": {"x"}}); code != http.StatusForbidden {
 		t.Errorf("a wrong pass: %d", code)
 	}
-	// Whoever takes the pass for a session may look, and no more.
+	// Used as a session cookie, the view token is still read-only.
 	thief := &browser{t: t, s: b.s, cookie: &http.Cookie{Name: api.SessionCookie, Value: pass}}
 	_, page, _ = thief.get("/")
-	if code, _, _ := thief.post("/page/do/switchover", url.Values{"token": {thief.token(page)}, "node": {"n2"}, "seen": {"n1"}}); code != http.StatusForbidden || len(f.operated) > 0 {
-		t.Errorf("the pass has done %v", f.operated)
+	if code, _, _ := thief.post("/page/do/switchover", url.Values{"token": {thief.csrfToken(page)}, "node": {"n2"}, "seen": {"n1"}}); code != http.StatusForbidden || len(f.operations) > 0 {
+		t.Errorf("the pass has done %v", f.operations)
 	}
 	other.header["Origin"] = "https://evil.example"
 	if code, _, r := other.post("/page/view", url.Values{"pass": {pass}}); code != http.StatusForbidden || r.Get("Access-Control-Allow-Origin") != "" {
@@ -343,34 +340,32 @@ func TestFromMember(t *testing.T) {
 	}
 }
 
-// TestUnwell: a daemon that tells nothing, or refuses, is said in words.
-func TestUnwell(t *testing.T) {
-	for what, tc := range map[string]struct {
-		err  error
-		says string
+func TestStatusErrorPage(t *testing.T) {
+	for name, tc := range map[string]struct {
+		err      error
+		wantText string
 	}{
 		"an error":  {errors.New("dial unix /run/pgha/pgha.sock"), "cannot tell the cluster"},
 		"a refusal": {&cluster.Error{Code: cluster.CodeUnavailable, Message: "this node is starting"}, "This node is starting."},
 	} {
-		b := newBrowser(t, &fake{err: tc.err})
+		b := newBrowser(t, &fakeDaemon{err: tc.err})
 		b.header = map[string]string{"X-Certificate": "root@n1"}
-		if code, text, _ := b.get("/"); code != http.StatusServiceUnavailable || !strings.Contains(text, tc.says) || strings.Contains(text, "dial unix") {
-			t.Errorf("%s: %d %s", what, code, text)
+		if code, text, _ := b.get("/"); code != http.StatusServiceUnavailable || !strings.Contains(text, tc.wantText) || strings.Contains(text, "dial unix") {
+			t.Errorf("%s: %d %s", name, code, text)
 		}
 	}
 }
 
-// TestDoctor: an examination is shown, and made once for those who ask at a time.
-func TestDoctor(t *testing.T) {
+func TestDoctorPageIsCached(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBrowser(t, &fake{status: healthy()})
+		b := newBrowser(t, &fakeDaemon{status: healthy()})
 		b.get("/page/enter?key=good")
 		if code, _, _ := b.get("/page/doctor"); code != http.StatusNotFound {
 			t.Errorf("without an examiner: %d", code)
 		}
-		made := 0
-		b.s.examiner.look = func(context.Context) ([]Finding, error) {
-			made++
+		calls := 0
+		b.s.checks.check = func(context.Context) ([]Finding, error) {
+			calls++
 			return []Finding{{Tone: "bad", Nodes: []string{"n1", "n2"}, Found: "the disk is full", Why: "Nobody can write.", Command: "df -h", On: []string{"n1"}}}, nil
 		}
 		for range 2 {
@@ -378,16 +373,15 @@ func TestDoctor(t *testing.T) {
 				t.Errorf("%d %s", code, text)
 			}
 		}
-		if _, text, _ := b.get("/"); made != 1 || !strings.Contains(text, `href="/page/doctor"`) {
-			t.Errorf("%d examinations, and the first page is %s", made, text)
+		if _, text, _ := b.get("/"); calls != 1 || !strings.Contains(text, `href="/page/doctor"`) {
+			t.Errorf("%d examinations, and the first page is %s", calls, text)
 		}
 	})
 }
 
-// TestOneQuestion: however many look at once, the daemon is asked once.
-func TestOneQuestion(t *testing.T) {
+func TestConcurrentRequestsShareStatus(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		f := &fake{status: healthy()}
+		f := &fakeDaemon{status: healthy()}
 		b := newBrowser(t, f)
 		b.get("/page/enter?key=good")
 		done := make(chan int)
@@ -405,8 +399,8 @@ func TestOneQuestion(t *testing.T) {
 				t.Errorf("one got %d", code)
 			}
 		}
-		if f.asked > 5 {
-			t.Errorf("the daemon was asked %d times", f.asked)
+		if f.statusCalls > 5 {
+			t.Errorf("the daemon was asked %d times", f.statusCalls)
 		}
 	})
 }

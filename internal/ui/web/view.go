@@ -11,33 +11,32 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-// view is the first page: what a person wants to know, in the order in which it is
-// wanted.
-type view struct {
+// overviewPage is the data of the main page, in order of importance.
+type overviewPage struct {
 	Cluster, SeenBy string
 	At              time.Time
-	Health          string // a class: healthy, degraded, no-leader or unknown
+	Health          string // CSS class: healthy, degraded, no-leader or unknown
 	Headline        string
 	Verdict         string
-	Facts           []fact
+	Facts           []summaryItem
 	ToDo            []advice
-	Pictures        []picture
+	Pictures        []diagram
 	ReadWrite       []string
 	ReadOnly        []string
 	Charts          []chart
-	Failovers       []failover
+	Failovers       []failoverView
 	Events          []api.Event
-	Members         []member
+	Members         []memberView
 	Buttons         []button
-	Examines        bool // there is a page that examines the nodes
+	Examines        bool // the doctor page is enabled
 }
 
-// fact answers one question about the cluster.
-type fact struct {
+// summaryItem is a line of the cluster summary.
+type summaryItem struct {
 	Tone, Label, Text string
 }
 
-type failover struct {
+type failoverView struct {
 	At       time.Time
 	From, To string
 	How      string
@@ -45,24 +44,24 @@ type failover struct {
 	Phases   []phase
 }
 
-type member struct {
+type memberView struct {
 	Name, Role, Tone, State string
-	Facts                   []pair
-	Problems                [][]bit
-	Certificates            []certificate
+	Facts                   []labeledValue
+	Problems                [][]textSpan
+	Certificates            []certificateView
 }
 
-type pair struct{ Label, Value string }
+type labeledValue struct{ Label, Value string }
 
-type certificate struct {
+type certificateView struct {
 	Role, Ends, Tone string
 	NotAfter         time.Time
 }
 
-// button leads to the page that asks before anything is done.
+// button links to an action's confirmation page.
 type button struct{ Path, Text string }
 
-func class(h api.Health) string { return strings.ReplaceAll(h.String(), " ", "-") }
+func healthClass(h api.Health) string { return strings.ReplaceAll(h.String(), " ", "-") }
 
 func headline(h api.Health) string {
 	switch h {
@@ -76,33 +75,33 @@ func headline(h api.Health) string {
 	return "Cannot tell"
 }
 
-// viewOf says all that the page shows. It is pure.
-func viewOf(s api.Status, events []api.Event, h []api.Sample, now time.Time) view {
+// buildOverview returns the content of the main page. It is pure.
+func buildOverview(s api.Status, events []api.Event, samples []api.Sample, now time.Time) overviewPage {
 	var names []string
 	for _, m := range s.Members {
 		names = append(names, m.Name)
 	}
-	v := view{
-		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Health: class(s.Health), Headline: headline(s.Health), Verdict: sentence(s.Verdict),
-		Facts: facts(s), ReadWrite: s.ReadWrite, ReadOnly: s.ReadOnly, Events: events, Buttons: buttons(s), Charts: charts(h),
+	v := overviewPage{
+		Cluster: s.Cluster, SeenBy: s.SeenBy, At: s.At, Health: healthClass(s.Health), Headline: headline(s.Health), Verdict: formatSentence(s.Verdict),
+		Facts: buildSummary(s), ReadWrite: s.ReadWrite, ReadOnly: s.ReadOnly, Events: events, Buttons: actionButtons(s), Charts: buildCharts(samples),
 	}
 	for _, t := range s.ToDo {
-		a := advice{Text: bits(t, names)}
+		a := advice{Text: splitCommands(t, names)}
 		if i := slices.IndexFunc(s.Conditions, func(c api.Condition) bool { return c.String() == t }); i >= 0 {
 			a.Severity = s.Conditions[i].Severity
 		}
 		v.ToDo = append(v.ToDo, a)
 	}
 	if len(s.Members) > 0 {
-		v.Pictures = []picture{draw(s, true), draw(s, false)}
+		v.Pictures = []diagram{buildDiagram(s, true), buildDiagram(s, false)}
 	}
 	if s.Gate != nil {
 		for _, f := range s.Gate.Failovers {
-			v.Failovers = append(v.Failovers, failoverOf(f))
+			v.Failovers = append(v.Failovers, buildFailover(f))
 		}
 	}
 	for _, m := range s.Members {
-		v.Members = append(v.Members, memberOf(s, m, names, now))
+		v.Members = append(v.Members, buildMember(s, m, names, now))
 	}
 	return v
 }
@@ -110,11 +109,11 @@ func viewOf(s api.Status, events []api.Event, h []api.Sample, now time.Time) vie
 // advice is a line of the to-do list, with the severity of its condition if it has one.
 type advice struct {
 	Severity api.Severity
-	Text     []bit
+	Text     []textSpan
 }
 
-// sentence writes a message as one. What begins with a name stays small.
-func sentence(text string) string {
+// formatSentence adds a period and capitalizes common first words. A leading name stays lowercase.
+func formatSentence(text string) string {
 	text = strings.TrimSuffix(text, ".")
 	if text == "" {
 		return ""
@@ -126,67 +125,67 @@ func sentence(text string) string {
 	return text + "."
 }
 
-// facts say whether clients can write, and whether data is at risk.
-func facts(s api.Status) []fact {
-	writes := fact{"bad", "Writes", "nobody can write"}
+// buildSummary describes whether clients can write and whether data is at risk.
+func buildSummary(s api.Status) []summaryItem {
+	writes := summaryItem{"bad", "Writes", "nobody can write"}
 	switch g := s.Gate; {
 	case s.Health == api.Unknown:
-		writes = fact{"idle", "Writes", "not known here"}
+		writes = summaryItem{"idle", "Writes", "not known here"}
 	case s.Leader == "":
 	case g != nil && !g.Unknown && !g.Open:
 		writes.Text = fmt.Sprintf("%s is the primary, and its gate is shut: %s", s.Leader, g.Why)
 	case g != nil && g.Unknown:
-		writes = fact{"warn", "Writes", fmt.Sprintf("%s is the primary; its pgha does not answer", s.Leader)}
+		writes = summaryItem{"warn", "Writes", fmt.Sprintf("%s is the primary; its pgha does not answer", s.Leader)}
 	default:
-		writes = fact{"good", "Writes", s.Leader + " takes them"}
+		writes = summaryItem{"good", "Writes", s.Leader + " takes them"}
 	}
-	data := fact{"good", "Data", s.Promise.Text}
+	data := summaryItem{"good", "Data", s.Promise.Text}
 	switch {
 	case s.Promise.AtRisk:
-		data = fact{"bad", "Data at risk", s.Promise.Text}
+		data = summaryItem{"bad", "Data at risk", s.Promise.Text}
 	case !s.Promise.Holds:
 		data.Tone = "warn"
 	}
-	out := []fact{writes}
+	out := []summaryItem{writes}
 	if s.Promise.Text != "" {
 		out = append(out, data)
 	}
 	if s.Waiting != "" {
-		out = append(out, fact{"warn", "This node", "is starting: " + s.Waiting})
+		out = append(out, summaryItem{"warn", "This node", "is starting: " + s.Waiting})
 	}
 	if lines := s.Backups.Lines(s.At); len(lines) > 0 {
 		tone := "good"
 		if s.Backups.LastFull == nil || len(s.Backups.Conditions(s.At)) > 0 {
 			tone = "warn"
 		}
-		out = append(out, fact{tone, "Backups", lines[0]})
+		out = append(out, summaryItem{tone, "Backups", lines[0]})
 		if c := s.Backups.Check; s.Backups.LastFull != nil {
 			tone := "good"
 			if c == nil || c.Problem != "" || c.FilesOnly != "" {
 				tone = "warn"
 			}
-			out = append(out, fact{tone, "Restore check", s.Backups.CheckText()})
+			out = append(out, summaryItem{tone, "Restore check", s.Backups.CheckText()})
 		}
 	}
 	if s.Planned != nil {
-		out = append(out, fact{"idle", "Planned", s.Planned.String()})
+		out = append(out, summaryItem{"idle", "Planned", s.Planned.String()})
 	}
 	return out
 }
 
-func failoverOf(f gate.Failover) failover {
-	how := "failover"
+func buildFailover(f gate.Failover) failoverView {
+	kind := "failover"
 	if f.Detect == 0 && f.Fence == 0 {
-		how = "switchover" // nobody had to wait for a promise
+		kind = "switchover" // no wait for a write lease to expire
 	}
-	return failover{
-		At: f.At, From: f.From, To: f.To, How: how, Total: milliseconds(f.Total()),
-		Phases: phases([]string{"detect", "fence", "admit", "promote", "route"}, []time.Duration{f.Detect, f.Fence, f.Admit, f.Promote, f.Route}),
+	return failoverView{
+		At: f.At, From: f.From, To: f.To, How: kind, Total: formatMillis(f.Total()),
+		Phases: layoutPhases([]string{"detect", "fence", "admit", "promote", "route"}, []time.Duration{f.Detect, f.Fence, f.Admit, f.Promote, f.Route}),
 	}
 }
 
-func memberOf(s api.Status, m api.MemberStatus, names []string, now time.Time) member {
-	out := member{Name: m.Name, Role: "replica", Tone: "good", State: m.State}
+func buildMember(s api.Status, m api.MemberStatus, names []string, now time.Time) memberView {
+	out := memberView{Name: m.Name, Role: "replica", Tone: "good", State: m.State}
 	switch {
 	case m.Role == cluster.RoleWitness:
 		out.Role, out.State = "witness", "running"
@@ -209,7 +208,7 @@ func memberOf(s api.Status, m api.MemberStatus, names []string, now time.Time) m
 	}
 	add := func(label, value string) {
 		if value != "" {
-			out.Facts = append(out.Facts, pair{label, value})
+			out.Facts = append(out.Facts, labeledValue{label, value})
 		}
 	}
 	add("Address", m.Addr.String())
@@ -218,7 +217,7 @@ func memberOf(s api.Status, m api.MemberStatus, names []string, now time.Time) m
 			add("Timeline", fmt.Sprint(m.Timeline))
 		}
 		if m.Name != s.Leader {
-			add("Lag", lag(m))
+			add("Lag", formatLag(m))
 		}
 	}
 	add("etcd", voteText(m))
@@ -230,10 +229,10 @@ func memberOf(s api.Status, m api.MemberStatus, names []string, now time.Time) m
 		add("Maintenance", m.Maintenance.Reason)
 	}
 	for _, p := range m.Problems {
-		out.Problems = append(out.Problems, bits(p, names))
+		out.Problems = append(out.Problems, splitCommands(p, names))
 	}
 	for _, c := range m.Certificates {
-		out.Certificates = append(out.Certificates, certificateOf(c, now))
+		out.Certificates = append(out.Certificates, buildCertificate(c, now))
 	}
 	return out
 }
@@ -245,7 +244,7 @@ func childName(name string) string {
 	return strings.ToUpper(name[:1]) + name[1:]
 }
 
-// childText says how a process is, and how often it had to be started again.
+// childText describes a process's state and restart count.
 func childText(c api.ChildReport) string {
 	text := c.State
 	if c.Reason != "" && c.State != "running" {
@@ -261,9 +260,9 @@ func childText(c api.ChildReport) string {
 	return text
 }
 
-// certificateOf warns of one that should have been renewed.
-func certificateOf(c api.CertReport, now time.Time) certificate {
-	out := certificate{Role: string(c.Role), Ends: days(c.NotAfter.Sub(now)), Tone: "good", NotAfter: c.NotAfter}
+// buildCertificate describes a certificate, with a warning if its renewal is overdue.
+func buildCertificate(c api.CertReport, now time.Time) certificateView {
+	out := certificateView{Role: string(c.Role), Ends: formatDaysLeft(c.NotAfter.Sub(now)), Tone: "good", NotAfter: c.NotAfter}
 	switch {
 	case now.After(c.NotAfter):
 		out.Tone = "bad"
@@ -273,8 +272,8 @@ func certificateOf(c api.CertReport, now time.Time) certificate {
 	return out
 }
 
-// buttons are what can be asked for now.
-func buttons(s api.Status) []button {
+// actionButtons returns the currently available actions.
+func actionButtons(s api.Status) []button {
 	var out []button
 	if s.Health == api.Unknown {
 		return nil
@@ -282,14 +281,14 @@ func buttons(s api.Status) []button {
 	if s.Leader != "" {
 		out = append(out, button{"switchover", "Switch over"})
 	}
-	resting := ""
+	inMaintenance := ""
 	for _, m := range s.Members {
 		if m.Maintenance != nil {
-			resting = m.Name
+			inMaintenance = m.Name
 		}
 	}
-	if resting != "" {
-		out = append(out, button{"maintenance-leave", "End maintenance of " + resting})
+	if inMaintenance != "" {
+		out = append(out, button{"maintenance-leave", "End maintenance of " + inMaintenance})
 	} else {
 		out = append(out, button{"maintenance-enter", "Maintenance"})
 	}

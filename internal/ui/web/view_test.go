@@ -9,7 +9,7 @@ import (
 	"pgha/internal/model/cluster"
 )
 
-func TestBits(t *testing.T) {
+func TestSplitCommands(t *testing.T) {
 	names := []string{"n1", "n2"}
 	for text, want := range map[string]string{
 		"bring back n1 (its pgha does not answer): start its host if that is down, then on it: systemctl start pgha": "bring back n1 (its pgha does not answer): start its host if that is down, then on it: [systemctl start pgha]",
@@ -27,7 +27,7 @@ func TestBits(t *testing.T) {
 		"pgha":                                                                      "pgha", "": "", "pgha status.": "[pgha status].", "the pgha of n1 is old": "the pgha of n1 is old",
 	} {
 		var b strings.Builder
-		for _, x := range bits(text, names) {
+		for _, x := range splitCommands(text, names) {
 			if x.Command {
 				b.WriteString("[" + x.Text + "]")
 			} else {
@@ -40,59 +40,59 @@ func TestBits(t *testing.T) {
 	}
 }
 
-func TestSentence(t *testing.T) {
+func TestFormatSentence(t *testing.T) {
 	for text, want := range map[string]string{
 		"the loss of n1 is not covered": "The loss of n1 is not covered.", "there is no primary": "There is no primary.",
 		"n1 is in maintenance": "n1 is in maintenance.", "etcd has no majority": "etcd has no majority.", "wait.": "Wait.", "": "",
 	} {
-		if got := sentence(text); got != want {
+		if got := formatSentence(text); got != want {
 			t.Errorf("%q becomes %q", text, got)
 		}
 	}
 }
 
-func TestOfMember(t *testing.T) {
+func TestIsMemberOrigin(t *testing.T) {
 	for origin, want := range map[string]bool{
 		"https://10.0.0.12:8432": true, "https://n2:8432": true, "https://n2.db.example:8432": true, "https://10.0.0.99:8432": false,
 		"https://10.0.0.12": false, "https://10.0.0.12:443": false, "http://10.0.0.12:8432": false, "https://evil.example:8432": false, "null": false, "": false, "https://[": false,
 	} {
-		if got := ofMember(healthy(), origin); got != want {
+		if got := isMemberOrigin(healthy(), origin); got != want {
 			t.Errorf("%q is a member's page: %v", origin, got)
 		}
 	}
 }
 
-func TestFacts(t *testing.T) {
-	shut, silent, unknown := healthy(), healthy(), api.Status{Health: api.Unknown}
-	shut.Gate.Open, shut.Gate.Why = false, "no commit within the promise"
-	silent.Gate.Unknown = true
+func TestBuildSummary(t *testing.T) {
+	closed, unreachable, unknown := healthy(), healthy(), api.Status{Health: api.Unknown}
+	closed.Gate.Open, closed.Gate.Why = false, "no commit within the promise"
+	unreachable.Gate.Unknown = true
 	backedUp := healthy()
 	backedUp.Backups = &api.Backups{On: true, Store: "file:///mnt", Since: backedUp.At, LastFull: &api.Backup{}, Check: &api.RestoreCheck{Node: "n2", Problem: "x"}}
-	for what, tc := range map[string]struct {
+	for name, tc := range map[string]struct {
 		s    api.Status
 		want string
 	}{
 		"healthy":                {healthy(), "good Writes: n1 takes them; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"no primary":             {failing(), "bad Writes: nobody can write; warn Data: synchronous; there is no primary now"},
+		"no primary":             {primaryDown(), "bad Writes: nobody can write; warn Data: synchronous; there is no primary now"},
 		"one node left":          {degraded(), "good Writes: n2 takes them; bad Data at risk: synchronous, but no replica is in sync now: commits are on n2 alone"},
-		"a shut gate":            {shut, "bad Writes: n1 is the primary, and its gate is shut: no commit within the promise; good Data: synchronous: every acknowledged commit is on n1 and n2"},
-		"a primary without pgha": {silent, "warn Writes: n1 is the primary; its pgha does not answer; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"a shut gate":            {closed, "bad Writes: n1 is the primary, and its gate is shut: no commit within the promise; good Data: synchronous: every acknowledged commit is on n1 and n2"},
+		"a primary without pgha": {unreachable, "warn Writes: n1 is the primary; its pgha does not answer; good Data: synchronous: every acknowledged commit is on n1 and n2"},
 		"a restore that failed": {backedUp, "good Writes: n1 takes them; good Data: synchronous: every acknowledged commit is on n1 and n2; " +
 			"warn Backups: " + backedUp.Backups.Lines(backedUp.At)[0] + "; warn Restore check: " + backedUp.Backups.CheckText()},
 		"a node that starts": {unknown, "idle Writes: not known here"},
 	} {
 		var got []string
-		for _, f := range facts(tc.s) {
+		for _, f := range buildSummary(tc.s) {
 			got = append(got, f.Tone+" "+f.Label+": "+f.Text)
 		}
 		if strings.Join(got, "; ") != tc.want {
-			t.Errorf("%s: %s", what, strings.Join(got, "; "))
+			t.Errorf("%s: %s", name, strings.Join(got, "; "))
 		}
 	}
 }
 
-// TestDraw: whatever the cluster, no card leaves the picture or lies on another.
-func TestDraw(t *testing.T) {
+// TestDiagramLayout checks that cards stay within the diagram and never overlap.
+func TestDiagramLayout(t *testing.T) {
 	for data := range 5 {
 		for witnesses := range 3 {
 			s := healthy()
@@ -104,7 +104,7 @@ func TestDraw(t *testing.T) {
 				s.Members = append(s.Members, api.MemberStatus{Name: "w", Role: cluster.RoleWitness, Reachable: true})
 			}
 			for _, wide := range []bool{true, false} {
-				p := draw(s, wide)
+				p := buildDiagram(s, wide)
 				if len(p.Cards) != data+witnesses || p.Led != (data > 0) {
 					t.Errorf("%d data nodes and %d witnesses: %d cards, led %v", data, witnesses, len(p.Cards), p.Led)
 				}
@@ -123,30 +123,30 @@ func TestDraw(t *testing.T) {
 	}
 }
 
-func TestPhases(t *testing.T) {
-	got := phases([]string{"detect", "fence", "route"}, []time.Duration{time.Second, 0, 3 * time.Second})
+func TestLayoutPhases(t *testing.T) {
+	got := layoutPhases([]string{"detect", "fence", "route"}, []time.Duration{time.Second, 0, 3 * time.Second})
 	if len(got) != 2 || got[0].W != 250 || got[1].X != 250 || got[1].W != 750 || got[1].Text != "3.0 s" {
 		t.Errorf("%+v", got)
 	}
-	if got := phases([]string{"route"}, []time.Duration{0}); len(got) != 0 {
+	if got := layoutPhases([]string{"route"}, []time.Duration{0}); len(got) != 0 {
 		t.Errorf("of nothing: %+v", got)
 	}
 }
 
-func TestDrawings(t *testing.T) {
-	samples := []api.Sample{{At: now, Commits: 3, Active: -1, LagBytes: 5, BeatMS: -1}, {At: now.Add(5 * time.Second), Commits: -1, Active: -1, LagBytes: 0, BeatMS: -1}}
+func TestChartData(t *testing.T) {
+	samples := []api.Sample{{At: testTime, Commits: 3, Active: -1, LagBytes: 5, BeatMS: -1}, {At: testTime.Add(5 * time.Second), Commits: -1, Active: -1, LagBytes: 0, BeatMS: -1}}
 	var keys []string
-	for _, c := range charts(samples) {
+	for _, c := range buildCharts(samples) {
 		keys = append(keys, c.Key+" "+c.Now)
 	}
 	if got := strings.Join(keys, ", "); got != "commits –, lag 0 B" {
 		t.Errorf("charts: %s", got)
 	}
-	d := drawingsOf(samples, healthy().Gate)
+	d := buildChartData(samples, healthy().Gate)
 	if len(d.Times) != 2 || len(d.Marks) != 2 || *d.Charts[0].Values[0] != 3 || d.Charts[0].Values[1] != nil {
 		t.Errorf("%+v", d)
 	}
-	if charts(nil) != nil {
+	if buildCharts(nil) != nil {
 		t.Error("there are charts of nothing")
 	}
 }
@@ -156,7 +156,7 @@ func TestAdviceShowsSeverity(t *testing.T) {
 	s.Conditions = api.Conditions{api.LostSlot("n1", "cdc")}
 	s.ToDo = append(s.Conditions.Lines(), "wait")
 	var history []api.Sample
-	got := viewOf(s, nil, history, s.At).ToDo
+	got := buildOverview(s, nil, history, s.At).ToDo
 	if len(got) != 2 || got[0].Severity != api.SeverityCritical || got[1].Severity != "" {
 		t.Errorf("to-do list = %+v, want a critical line and a line without severity", got)
 	}

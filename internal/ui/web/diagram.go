@@ -10,33 +10,33 @@ import (
 	"pgha/internal/model/config"
 )
 
-// picture is the cluster as boxes and lines, in units of its own width.
-type picture struct {
+// diagram shows the cluster as boxes and lines. Coordinates are relative to Width.
+type diagram struct {
 	Class         string // wide or narrow
 	Width, Height int
-	Says          string // the same in words, for whoever does not see it
+	Says          string // alternative text
 	Clients       box
 	Cards         []card
 	Lines         []line
-	Ring          box // around the primary; it moves when the primary does
+	Ring          box // highlight that follows the primary
 	Led           bool
 }
 
 type box struct{ X, Y, W, H int }
 
-// card is a node.
+// card represents a node.
 type card struct {
 	box
 	Name, Address, Tone string
-	Mark                string // in a word, what is special about it
+	Mark                string // short status badge
 	Small               bool   // a witness: a single row
 	Rows                []row
-	Path                string // what runs through the primary, from HAProxy to PostgreSQL
+	Path                string // SVG path from HAProxy to PostgreSQL, on the primary
 }
 
-// row is a part of a node.
+// row represents a component of a node.
 type row struct {
-	Y                  int // its middle
+	Y                  int // vertical center
 	Icon, Title, Value string
 	Tone               string
 }
@@ -45,23 +45,22 @@ type row struct {
 type line struct {
 	Path, Tone string
 	Label      string
-	X, Y       int    // of the label's middle
+	X, Y       int    // center of the label
 	Anchor     string // SVG's text-anchor
 }
 
 const (
-	rowFirst = 72 // the middle of a card's first row, from its top
-	rowStep  = 46
-	cardHigh = rowFirst + 3*rowStep + 30
-	plainCut = 20 // characters of a name that fit into a card
+	firstRowY      = 72 // from a card's top to the center of its first row
+	rowHeight      = 46
+	cardHeight     = firstRowY + 3*rowHeight + 30
+	maxCardNameLen = 20 // in characters
 )
 
-// draw lays the cluster out, side by side or for a narrow screen one below the
-// other. Each node keeps its place whatever its role is.
-func draw(s api.Status, wide bool) picture {
-	p := picture{Class: "narrow", Width: 360, Says: describe(s), Clients: box{0, 0, 360, 42}}
+// buildDiagram lays out the nodes side by side, or stacked for a narrow screen. A node keeps its position when its role changes.
+func buildDiagram(s api.Status, wide bool) diagram {
+	p := diagram{Class: "narrow", Width: 360, Says: altText(s), Clients: box{0, 0, 360, 42}}
 	if wide {
-		p = picture{Class: "wide", Width: 1000, Says: p.Says, Clients: box{350, 0, 300, 42}}
+		p = diagram{Class: "wide", Width: 1000, Says: p.Says, Clients: box{350, 0, 300, 42}}
 	}
 	var data, witnesses []api.MemberStatus
 	for _, m := range s.Members {
@@ -71,9 +70,9 @@ func draw(s api.Status, wide bool) picture {
 			data = append(data, m)
 		}
 	}
-	at := places(len(data), len(witnesses), wide)
+	boxes := layoutCards(len(data), len(witnesses), wide)
 	for i, m := range append(data, witnesses...) {
-		c := cardOf(s, m, at[i])
+		c := buildCard(s, m, boxes[i])
 		if m.Name == s.Leader && s.Leader != "" {
 			p.Ring, p.Led = c.box, true
 		}
@@ -83,26 +82,26 @@ func draw(s api.Status, wide bool) picture {
 	if !p.Led && len(p.Cards) > 0 {
 		p.Ring = p.Cards[0].box
 	}
-	p.Lines = linesOf(s, p, data)
+	p.Lines = buildLines(s, p, data)
 	return p
 }
 
-// places are where the cards of data nodes, then of witnesses go.
-func places(data, witnesses int, wide bool) []box {
-	const witnessHigh = 48
+// layoutCards returns the boxes of the data nodes, then of the witnesses.
+func layoutCards(data, witnesses int, wide bool) []box {
+	const witnessHeight = 48
 	var out []box
 	if !wide {
 		y := 66
 		for range data {
-			out = append(out, box{22, y, 336, cardHigh})
-			y += cardHigh + 58
+			out = append(out, box{22, y, 336, cardHeight})
+			y += cardHeight + 58
 		}
 		if data > 0 {
 			y -= 34
 		}
 		for range witnesses {
-			out = append(out, box{22, y, 336, witnessHigh})
-			y += witnessHigh + 14
+			out = append(out, box{22, y, 336, witnessHeight})
+			y += witnessHeight + 14
 		}
 		return out
 	}
@@ -114,24 +113,24 @@ func places(data, witnesses int, wide bool) []box {
 	}
 	x := (width - data*w - max(data-1, 0)*gap) / 2
 	for range data {
-		out = append(out, box{x, top, w, cardHigh})
+		out = append(out, box{x, top, w, cardHeight})
 		x += w + gap
 	}
-	y := top + cardHigh + 40
-	if data == 2 && witnesses == 1 { // between them, at the height of etcd's rows
-		y = top + rowFirst + 3*rowStep - witnessHigh/2
+	y := top + cardHeight + 40
+	if data == 2 && witnesses == 1 { // between the data nodes, level with their etcd rows
+		y = top + firstRowY + 3*rowHeight - witnessHeight/2
 	}
-	const ww = 220
-	x = (width - witnesses*ww - max(witnesses-1, 0)*30) / 2
+	const witnessWidth = 220
+	x = (width - witnesses*witnessWidth - max(witnesses-1, 0)*30) / 2
 	for range witnesses {
-		out = append(out, box{x, y, ww, witnessHigh})
-		x += ww + 30
+		out = append(out, box{x, y, witnessWidth, witnessHeight})
+		x += witnessWidth + 30
 	}
 	return out
 }
 
-func cardOf(s api.Status, m api.MemberStatus, at box) card {
-	c := card{box: at, Name: short(m.Name, plainCut), Address: m.Addr.String(), Tone: "plain"}
+func buildCard(s api.Status, m api.MemberStatus, bounds box) card {
+	c := card{box: bounds, Name: truncate(m.Name, maxCardNameLen), Address: m.Addr.String(), Tone: "plain"}
 	switch {
 	case !m.Reachable && m.Waiting != "":
 		c.Tone, c.Mark = "warn", "joining"
@@ -153,14 +152,14 @@ func cardOf(s api.Status, m api.MemberStatus, at box) card {
 		vote.Value, vote.Tone = m.EtcdAway, "bad"
 	}
 	if m.Role == cluster.RoleWitness {
-		vote.Y, c.Small = at.Y+at.H/2, true
+		vote.Y, c.Small = bounds.Y+bounds.H/2, true
 		c.Rows = []row{vote}
 		return c
 	}
 	proxy := row{Icon: "proxy", Title: "HAProxy", Value: "passes clients on", Tone: "good"}
 	for _, child := range m.Children {
 		if child.Name == "haproxy" && child.State != "running" {
-			proxy.Value, proxy.Tone = short(child.State, 18), "bad"
+			proxy.Value, proxy.Tone = truncate(child.State, 18), "bad"
 		}
 	}
 	if !m.Reachable {
@@ -168,10 +167,10 @@ func cardOf(s api.Status, m api.MemberStatus, at box) card {
 	}
 	c.Rows = []row{proxy, gateRow(s, m), postgresRow(m), vote}
 	for i := range c.Rows {
-		c.Rows[i].Y = at.Y + rowFirst + i*rowStep
+		c.Rows[i].Y = bounds.Y + firstRowY + i*rowHeight
 	}
 	if m.Name == s.Leader && m.Reachable {
-		c.Path = fmt.Sprintf("M%d %dV%d", at.X+30, c.Rows[0].Y, c.Rows[2].Y)
+		c.Path = fmt.Sprintf("M%d %dV%d", bounds.X+30, c.Rows[0].Y, c.Rows[2].Y)
 	}
 	return c
 }
@@ -188,7 +187,7 @@ func voteText(m api.MemberStatus) string {
 	return "no member"
 }
 
-// gateRow says what the kernel does with clients of this node's PostgreSQL.
+// gateRow shows whether the node's gate admits writes.
 func gateRow(s api.Status, m api.MemberStatus) row {
 	r := row{Icon: "shut", Title: "Gate", Value: "shut to writes", Tone: "idle"}
 	g := s.Gate
@@ -199,7 +198,7 @@ func gateRow(s api.Status, m api.MemberStatus) row {
 	case g.Unknown:
 		r.Value, r.Tone = "shuts by itself", "bad"
 	case g.Open:
-		r.Icon, r.Value, r.Tone = "open", "open, "+seconds(g.Remaining)+" left", "good"
+		r.Icon, r.Value, r.Tone = "open", "open, "+formatSeconds(g.Remaining)+" left", "good"
 	default:
 		r.Value, r.Tone = "shut", "bad"
 	}
@@ -218,54 +217,54 @@ func postgresRow(m api.MemberStatus) row {
 	case m.Postgres == "replica":
 		r.Value, r.Tone = "replica", "warn"
 	case m.State != "":
-		r.Value, r.Tone = short(m.State, 18), "bad"
+		r.Value, r.Tone = truncate(m.State, 18), "bad"
 	default:
 		r.Value, r.Tone = "does not run", "bad"
 	}
 	return r
 }
 
-// linesOf draws the ways of clients, of the WAL and of votes.
-func linesOf(s api.Status, p picture, data []api.MemberStatus) []line {
+// buildLines returns the client, replication and etcd connections.
+func buildLines(s api.Status, p diagram, data []api.MemberStatus) []line {
 	var out []line
-	lead := -1
+	primary := -1
 	for i, m := range data {
 		if m.Name == s.Leader && s.Leader != "" {
-			lead = i
+			primary = i
 		}
 	}
 	wide := p.Class == "wide"
 	for i, m := range data {
 		c := p.Cards[i]
-		out = append(out, line{Path: fromClients(p.Clients, c, wide), Tone: reach(m.Reachable, "client")})
-		if lead < 0 || i == lead {
+		out = append(out, line{Path: clientPath(p.Clients, c, wide), Tone: lineTone(m.Reachable, "client")})
+		if primary < 0 || i == primary {
 			continue
 		}
-		l := p.Cards[lead]
+		l := p.Cards[primary]
 		if wide && m.Reachable {
-			out = append(out, line{Path: across(c, c.Rows[0].Y, l, l.Rows[1].Y), Tone: "client"})
+			out = append(out, line{Path: connectorPath(c, c.Rows[0].Y, l, l.Rows[1].Y), Tone: "client"})
 		}
-		out = append(out, replication(m, c, l, wide))
+		out = append(out, replicationLine(m, c, l, wide))
 	}
 	for _, w := range p.Cards[len(data):] {
 		for i, m := range data {
-			if wide && w.Y < p.Cards[i].Y+cardHigh {
+			if wide && w.Y < p.Cards[i].Y+cardHeight {
 				y := p.Cards[i].Rows[3].Y
-				out = append(out, line{Path: across(p.Cards[i], y, w, y), Tone: reach(m.Reachable && w.Tone != "bad", "vote")})
+				out = append(out, line{Path: connectorPath(p.Cards[i], y, w, y), Tone: lineTone(m.Reachable && w.Tone != "bad", "vote")})
 			}
 		}
 	}
 	return out
 }
 
-func reach(ok bool, tone string) string {
+func lineTone(ok bool, tone string) string {
 	if ok {
 		return tone
 	}
 	return "cut"
 }
 
-func fromClients(from box, c card, wide bool) string {
+func clientPath(from box, c card, wide bool) string {
 	if !wide {
 		return fmt.Sprintf("M8 %dV%dH%d", from.H-12, c.Rows[0].Y, c.X)
 	}
@@ -280,8 +279,8 @@ func fromClients(from box, c card, wide bool) string {
 	return fmt.Sprintf("M%d %dV%d", x, from.H, c.Y-1)
 }
 
-// across joins the sides of two cards that face each other.
-func across(a card, ya int, b card, yb int) string {
+// connectorPath returns an SVG path between the facing sides of two cards.
+func connectorPath(a card, ya int, b card, yb int) string {
 	xa, xb := a.X+a.W, b.X
 	if a.X > b.X {
 		xa, xb = a.X, b.X+b.W
@@ -293,9 +292,9 @@ func across(a card, ya int, b card, yb int) string {
 	return fmt.Sprintf("M%d %dC%d %d %d %d %d %d", xa, ya, mid, ya, mid, yb, xb, yb)
 }
 
-// replication is the way of the WAL from the primary l to the replica c.
-func replication(m api.MemberStatus, c, l card, wide bool) line {
-	out := line{Tone: "wal", Label: "replicates, lag " + lag(m), Anchor: "middle"}
+// replicationLine returns the line from the primary l to the replica c.
+func replicationLine(m api.MemberStatus, c, l card, wide bool) line {
+	out := line{Tone: "wal", Label: "replicates, lag " + formatLag(m), Anchor: "middle"}
 	switch {
 	case !m.Reachable || m.Postgres != "replica":
 		out.Tone, out.Label = "cut", "no replication"
@@ -317,21 +316,20 @@ func replication(m api.MemberStatus, c, l card, wide bool) line {
 		from, to = l.X, c.X+c.W+7
 	}
 	out.Path, out.X, out.Y = fmt.Sprintf("M%d %dH%d", from, y, to), (from+to)/2, y-11
-	if c.W < 300 { // cards stand close
-		out.Label = "lag " + lag(m)
+	if c.W < 300 { // little space between cards
+		out.Label = "lag " + formatLag(m)
 	}
 	return out
 }
 
-func lag(m api.MemberStatus) string {
+func formatLag(m api.MemberStatus) string {
 	if m.LagBytes < 0 {
 		return "unknown"
 	}
 	return config.FormatBytes(uint64(m.LagBytes))
 }
 
-// describe says in words what the picture shows.
-func describe(s api.Status) string {
+func altText(s api.Status) string {
 	var parts []string
 	for _, m := range s.Members {
 		text := m.Name
@@ -343,7 +341,7 @@ func describe(s api.Status) string {
 		case m.Name == s.Leader:
 			text += " is the primary"
 		case m.Postgres == "replica":
-			text += " is a replica with a lag of " + lag(m)
+			text += " is a replica with a lag of " + formatLag(m)
 		default:
 			text += " has no running PostgreSQL"
 		}
@@ -358,26 +356,26 @@ func describe(s api.Status) string {
 	return strings.Join(parts, "; ") + "."
 }
 
-// phase is a part of a failover, drawn to scale.
+// phase is a failover phase, drawn to scale.
 type phase struct {
 	Name, Text string
-	X, W       float64 // of 1000
+	X, W       float64 // out of 1000
 }
 
-// phases divides a bar of 1000 units among those that took any time.
-func phases(names []string, took []time.Duration) []phase {
+// layoutPhases divides a bar of 1000 units among the phases with a positive duration.
+func layoutPhases(names []string, durations []time.Duration) []phase {
 	var total time.Duration
-	for _, d := range took {
+	for _, d := range durations {
 		total += max(d, 0)
 	}
 	var out []phase
 	x := 0.0
-	for i, d := range took {
+	for i, d := range durations {
 		if d <= 0 || total == 0 {
 			continue
 		}
 		w := 1000 * float64(d) / float64(total)
-		out = append(out, phase{Name: names[i], Text: milliseconds(d), X: x, W: w})
+		out = append(out, phase{Name: names[i], Text: formatMillis(d), X: x, W: w})
 		x += w
 	}
 	return out
