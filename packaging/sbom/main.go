@@ -1,8 +1,8 @@
-// Command sbom prints what a program in Go is made of, as CycloneDX in JSON:
+// Command sbom prints the modules of a Go binary as CycloneDX JSON:
 //
 //	sbom PROGRAM VERSION
 //
-// It reads the program itself, so that the list is that of the very file.
+// It reads the binary's build information, so the list matches that exact file.
 package main
 
 import (
