@@ -19,22 +19,20 @@ import (
 	"pgha/supervisor/confine"
 )
 
-// child is a living process, held by its pidfd, so that nothing done to it can
-// hit another process with the same pid.
+// child is a process referenced by a pidfd, which makes it safe against PID reuse.
 type child struct {
 	pid       int
 	start     uint64 // ticks since boot
 	startedAt time.Time
 	adopted   bool
 	pidfd     *os.File
-	exited    chan ExitStatus // receives once, when the process has ended
-	// confined is how it was started; nil where that is not recorded.
+	exited    chan ExitStatus // receives once, on exit
+	// confined is the sandbox state at startup; nil if not recorded.
 	confined *confine.State
 }
 
-// holdPID opens a pidfd for pid, which may be anybody's. A process that has gone
-// gives an error that satisfies errors.Is(err, unix.ESRCH).
-func holdPID(pid int) (*child, error) {
+// openPID opens a pidfd for any process. The error wraps unix.ESRCH if the process no longer exists.
+func openPID(pid int) (*child, error) {
 	fd, err := procstat.OpenPidfd(pid)
 	if err != nil {
 		return nil, err
@@ -56,11 +54,10 @@ func (c *child) identify() (procstat.Stat, error) {
 	return st, nil
 }
 
-// alive reports whether the process behind the pidfd has not ended. Having read
-// something about the pid, alive afterwards proves that it was about this one.
-func (c *child) alive() bool {
+// isAlive reports whether the process is still running. If so, data read earlier by PID belongs to this process.
+func (c *child) isAlive() bool {
 	alive := false
-	_ = c.control(func(fd int) error { alive = !readable(fd); return nil })
+	_ = c.control(func(fd int) error { alive = !hasExited(fd); return nil })
 	return alive
 }
 
@@ -73,7 +70,7 @@ func (c *child) control(f func(fd int) error) error {
 	return errors.Join(rc.Control(func(fd uintptr) { ferr = f(int(fd)) }), ferr)
 }
 
-// signal sends sig. A process that has ended already gives unix.ESRCH.
+// signal sends sig. It returns unix.ESRCH if the process has exited.
 func (c *child) signal(sig syscall.Signal) error {
 	if err := c.control(func(fd int) error { return unix.PidfdSendSignal(fd, sig, nil, 0) }); err != nil {
 		return fmt.Errorf("send %s to process %d: %w", unix.SignalName(sig), c.pid, err)
@@ -81,7 +78,7 @@ func (c *child) signal(sig syscall.Signal) error {
 	return nil
 }
 
-// watch waits in a goroutine for the process to end. It must be called once.
+// watch waits in a goroutine for the process to exit. It must be called once.
 func (c *child) watch() error {
 	rc, err := c.pidfd.SyscallConn()
 	if err != nil {
@@ -95,7 +92,7 @@ func (c *child) watch() error {
 		// The runtime's poller wakes us, so that no thread is held; closing the
 		// pidfd ends the wait.
 		err := rc.Read(func(fd uintptr) bool {
-			if !readable(int(fd)) {
+			if !hasExited(int(fd)) {
 				return false
 			}
 			reap(int(fd), &st)
@@ -111,11 +108,11 @@ func (c *child) watch() error {
 	return nil
 }
 
-// release lets go of the process without touching it.
+// release closes the pidfd without affecting the process.
 func (c *child) release() { _ = c.pidfd.Close() }
 
-// readable reports whether the process behind a pidfd has ended.
-func readable(fd int) bool {
+// hasExited reports whether the process behind a pidfd has exited.
+func hasExited(fd int) bool {
 	fds := []unix.PollFd{{Fd: int32(fd), Events: unix.POLLIN}}
 	for {
 		n, err := unix.Poll(fds, 0)
@@ -134,16 +131,15 @@ type siginfoChild struct {
 	_                     [128 - 28]byte
 }
 
-// Values of si_code for an ended child.
+// Values of si_code for a terminated child.
 const (
 	cldExited = 1
 	cldKilled = 2
 	cldDumped = 3
 )
 
-// reap collects the exit status of an ended process if it is our child; after a
-// restart of the supervisor in place an adopted process may be. Only this very
-// process is waited for: other parts of the program have children too.
+// reap collects the exit status if the process is our child, which an adopted process can be after the supervisor re-executes
+// itself. It waits only for this process, because other packages have children too.
 func reap(pidfd int, st *ExitStatus) {
 	var si siginfoChild
 	for {
@@ -165,12 +161,11 @@ func reap(pidfd int, st *ExitStatus) {
 	}
 }
 
-// rlimitMu guards the moments in which this process's own limit is changed.
+// rlimitMu serializes temporary changes to this process's limit.
 var rlimitMu sync.Mutex
 
-// withNoFile runs start with this process's limit of open files set to n: a child
-// takes its limits at the fork, and may read them before they could be changed
-// from outside.
+// withNoFile runs start with this process's RLIMIT_NOFILE set to n. A child inherits limits at the fork, and may read them before
+// they could be changed from outside.
 func withNoFile(n uint64, start func() error) error {
 	if n == 0 {
 		return start()
@@ -203,11 +198,11 @@ func spawn(s Spec, out *os.File) (*child, error) {
 	}
 	defer func() { _ = null.Close() }()
 	pidfd := -1
-	// Its own session: no terminal, no signal meant for us reaches it.
+	// A new session detaches the child from our terminal and signals.
 	sys := &syscall.SysProcAttr{Setsid: true, PidFD: &pidfd}
 	attr := &syscall.ProcAttr{Dir: s.Dir, Env: s.Env, Files: []uintptr{null.Fd(), out.Fd(), out.Fd()}, Sys: sys}
 	path, argv := cmp.Or(s.Image, s.Path), append([]string{s.Path}, s.Args...)
-	var report *confining
+	var report *confineReport
 	if s.Confine != nil {
 		if report, path, argv, err = prepareConfined(s, attr); err != nil {
 			return nil, fmt.Errorf("start %s: %w", s.Path, err)
@@ -224,7 +219,7 @@ func spawn(s Spec, out *os.File) (*child, error) {
 	if pid == 0 {
 		return nil, fmt.Errorf("start %s: %w", s.Path, err)
 	}
-	// From here on the child exists: until we reap it its pid is not given away.
+	// The child exists from here on, and its PID is not reused until we reap it.
 	if pidfd < 0 {
 		return nil, errors.Join(fmt.Errorf("start %s: no pidfd (Linux 5.4 or later is needed)", s.Path), syscall.Kill(pid, syscall.SIGKILL))
 	}
@@ -232,7 +227,7 @@ func spawn(s Spec, out *os.File) (*child, error) {
 	c := newChild(pid, pidfd)
 	_, ierr := c.identify()
 	if err == nil && report != nil {
-		c.confined, err = report.outcome()
+		c.confined, err = report.wait()
 	}
 	if err := errors.Join(err, nerr, ierr); err != nil {
 		return nil, errors.Join(fmt.Errorf("start %s: %w", s.Path, err), c.discard())
@@ -262,9 +257,8 @@ func setOOMScore(pid, adj int) error {
 	return nil
 }
 
-// killGroup kills what is left of the process group that leader led, and waits a
-// short while until it is gone. It goes member by member through pidfds: the
-// number of the group may by now belong to someone else.
+// killGroup kills the remaining members of leader's process group and briefly waits for them to exit. It signals each through a
+// pidfd, because the group ID may have been reused.
 func killGroup(leader *child, marker string) error {
 	var errs []error
 	for range 200 {
@@ -289,7 +283,7 @@ func killGroup(leader *child, marker string) error {
 
 func groupMembers(leader *child, marker string) ([]*child, error) {
 	if st, err := procstat.Read(leader.pid); err == nil && st.Started != leader.start {
-		return nil, nil // the number has a new owner, so the group was empty
+		return nil, nil // the PID was reused, so the group was empty
 	}
 	pids, err := allPIDs()
 	if err != nil {
@@ -297,19 +291,19 @@ func groupMembers(leader *child, marker string) ([]*child, error) {
 	}
 	var members []*child
 	for _, pid := range pids {
-		// Cheap look first; what counts is read again under a pidfd.
+		// Cheap filter; the check is repeated with a pidfd open.
 		if st, err := procstat.Read(pid); err != nil || st.Group != leader.pid || pid == leader.pid {
 			continue
 		}
-		c, err := holdPID(pid)
+		c, err := openPID(pid)
 		if err != nil {
 			continue
 		}
 		st, err := procstat.Read(pid)
 		mark, _ := readMarker(pid, marker)
-		ours := err == nil && st.Group == leader.pid && st.Session == leader.pid && st.Started >= leader.start &&
+		isMember := err == nil && st.Group == leader.pid && st.Session == leader.pid && st.Started >= leader.start &&
 			st.State != 'Z' && slices.Contains([]markerState{markerSame, markerUnreadable}, mark)
-		if !ours || !c.alive() {
+		if !isMember || !c.isAlive() {
 			c.release()
 			continue
 		}

@@ -16,14 +16,13 @@ import (
 // program is executed.
 const confineTimeout = 30 * time.Second
 
-// confining is a start that is to be reported by the process itself.
-type confining struct {
-	ours, theirs *os.File // the ends of a socket
+// confineReport is the socket pair on which the shim reports its outcome.
+type confineReport struct {
+	parentEnd, childEnd *os.File
 }
 
-// prepareConfined returns what to execute instead of the program of s, so that it
-// is confined, and gives attr the descriptor on which that is reported.
-func prepareConfined(s Spec, attr *syscall.ProcAttr) (c *confining, path string, argv []string, err error) {
+// prepareConfined returns the shim command that runs s confined, and adds the report descriptor to attr.
+func prepareConfined(s Spec, attr *syscall.ProcAttr) (c *confineReport, path string, argv []string, err error) {
 	p := *s.Confine
 	p.Report = true
 	if u := s.User; u != nil {
@@ -36,34 +35,33 @@ func prepareConfined(s Spec, attr *syscall.ProcAttr) (c *confining, path string,
 	if err != nil {
 		return nil, "", nil, fmt.Errorf("make socket pair: %w", err)
 	}
-	// The shim writes without a poller: its end must wait.
+	// The shim writes without a poller, so its end must block.
 	err = unix.SetNonblock(fds[1], false)
-	c = &confining{ours: os.NewFile(uintptr(fds[0]), "confine:ours"), theirs: os.NewFile(uintptr(fds[1]), "confine:theirs")}
+	c = &confineReport{parentEnd: os.NewFile(uintptr(fds[0]), "confine:ours"), childEnd: os.NewFile(uintptr(fds[1]), "confine:theirs")}
 	if err != nil {
 		c.close()
 		return nil, "", nil, fmt.Errorf("make socket pair: %w", err)
 	}
-	attr.Files = append(attr.Files, c.theirs.Fd()) // confine.ReportFD
+	attr.Files = append(attr.Files, c.childEnd.Fd()) // confine.ReportFD
 	return c, path, argv, nil
 }
 
-// outcome waits until the program of a process that was forked is executed, and
-// returns how it is confined, or why it was not executed.
-func (c *confining) outcome() (*confine.State, error) {
-	if err := errors.Join(c.theirs.Close(), c.ours.SetReadDeadline(time.Now().Add(confineTimeout))); err != nil {
+// wait blocks until the shim has executed the program, and returns the sandbox state or the shim's error.
+func (c *confineReport) wait() (*confine.State, error) {
+	if err := errors.Join(c.childEnd.Close(), c.parentEnd.SetReadDeadline(time.Now().Add(confineTimeout))); err != nil {
 		return nil, fmt.Errorf("wait until it is confined: %w", err)
 	}
-	state, err := confine.ReadReport(c.ours)
+	state, err := confine.ReadReport(c.parentEnd)
 	return &state, err
 }
 
-func (c *confining) close() { _, _ = c.ours.Close(), c.theirs.Close() }
+func (c *confineReport) close() { _, _ = c.parentEnd.Close(), c.childEnd.Close() }
 
-// confinement is how a child is confined, for its status.
-func confinement(c *child) *confine.State {
+// observeConfinement returns the child's sandbox state.
+func observeConfinement(c *child) *confine.State {
 	s, err := confine.Observe(c.pid, c.confined)
 	if err != nil {
-		return nil // it has ended
+		return nil // the child has exited
 	}
 	return &s
 }

@@ -17,19 +17,18 @@ import (
 	"pgha/supervisor/confine"
 )
 
-// TestProxyRuns has the HAProxy of this host run confined, reload itself and
-// answer.
-func TestProxyRuns(t *testing.T) {
+// The host's HAProxy must start, reload and respond while confined.
+func TestHAProxyRunsConfined(t *testing.T) {
 	dir := t.TempDir()
 	for d := dir; d != os.TempDir(); d = filepath.Dir(d) {
 		if err := os.Chmod(d, 0o755); err != nil {
 			t.Fatal(err)
 		}
 	}
-	own := filepath.Join(dir, "own")
+	runDir := filepath.Join(dir, "own")
 	conf := filepath.Join(dir, "conf")
 	const uid, gid = 61004, 61005
-	for _, d := range []string{own, conf} {
+	for _, d := range []string{runDir, conf} {
 		if err := errors.Join(os.Mkdir(d, 0o700), os.Chown(d, uid, gid)); err != nil {
 			t.Fatal(err)
 		}
@@ -46,19 +45,19 @@ defaults
 frontend f
   bind %[1]s/front.sock
   http-request return status 200
-`, own, runtime.NumCPU())
+`, runDir, runtime.NumCPU())
 	cfg := filepath.Join(conf, "haproxy.cfg")
 	if err := errors.Join(os.WriteFile(cfg, []byte(text), 0o600), os.Chown(cfg, uid, gid)); err != nil {
 		t.Fatal(err)
 	}
 	s := testSpec(t, "")
-	s.Path, s.Args, s.KillGroup = "/usr/sbin/haproxy", []string{"-W", "-S", own + "/master.sock", "-f", cfg}, true
+	s.Path, s.Args, s.KillGroup = "/usr/sbin/haproxy", []string{"-W", "-S", runDir + "/master.sock", "-f", cfg}, true
 	s.User = &User{UID: uid, GID: gid}
-	s.Confine = &confine.Policy{Profile: confine.Proxy, Read: []string{conf}, Write: []string{own}}
-	p, logs := started(t, s)
-	fully(t, p.Status(), confine.Full)
+	s.Confine = &confine.Policy{Profile: confine.Proxy, Read: []string{conf}, Write: []string{runDir}}
+	p, logs := startProcess(t, s)
+	assertConfinement(t, p.Status(), confine.Full)
 	// HAProxy may let a connection to its master hang while it reloads.
-	ask := func(socket, command string) string {
+	query := func(socket, command string) string {
 		conn, err := net.DialTimeout("unix", socket, time.Second)
 		if err != nil {
 			return ""
@@ -76,7 +75,7 @@ frontend f
 	var old string
 	t.Cleanup(func() { out := logs.output(); t.Logf("%q", out[max(0, len(out)-10):]) })
 	waitFor(t, "HAProxy to answer", func() bool {
-		old = ask(own+"/admin.sock", "show info")
+		old = query(runDir+"/admin.sock", "show info")
 		return strings.Contains(old, "Pid:")
 	})
 	pidOf := func(info string) string {
@@ -85,11 +84,11 @@ frontend f
 		return l
 	}
 	first := pidOf(old)
-	waitFor(t, "HAProxy's master to know its worker", func() bool { return strings.Contains(ask(own+"/master.sock", "show proc"), first) })
-	ask(own+"/master.sock", "reload")
+	waitFor(t, "HAProxy's master to know its worker", func() bool { return strings.Contains(query(runDir+"/master.sock", "show proc"), first) })
+	query(runDir+"/master.sock", "reload")
 	waitFor(t, "another worker", func() bool {
-		now := pidOf(ask(own+"/admin.sock", "show info"))
-		return now != "" && now != first
+		pid := pidOf(query(runDir+"/admin.sock", "show info"))
+		return pid != "" && pid != first
 	})
 	if st := p.Status(); st.Restarts != 0 {
 		t.Errorf("HAProxy was started again: %+v", st)

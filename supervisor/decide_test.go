@@ -10,35 +10,35 @@ import (
 )
 
 func TestDecideLeftover(t *testing.T) {
-	recorded := sighting{recorded: true, alive: true, sameBoot: true, sameStart: true, sameHash: true, marker: markerSame, sameArgv: true}
-	scanned := sighting{alive: true, marker: markerSame, sameArgv: true, sameProgram: true, sameUser: true, leader: true}
+	recorded := observation{recorded: true, alive: true, sameBoot: true, sameStart: true, sameHash: true, marker: markerSame, sameArgv: true}
+	scanned := observation{alive: true, marker: markerSame, sameArgv: true, sameProgram: true, sameUser: true, leader: true}
 	for name, c := range map[string]struct {
-		from   sighting
-		change func(*sighting)
+		from   observation
+		change func(*observation)
 		want   action
 	}{
-		"recorded":                      {recorded, func(*sighting) {}, actAdopt},
-		"recorded, marker unreadable":   {recorded, func(o *sighting) { o.marker = markerUnreadable }, actAdopt},
-		"recorded, dead":                {recorded, func(o *sighting) { o.alive = false }, actIgnore},
-		"recorded, other boot":          {recorded, func(o *sighting) { o.sameBoot = false }, actIgnore},
-		"recorded, other start":         {recorded, func(o *sighting) { o.sameStart = false }, actIgnore},
-		"recorded, other start, marker": {recorded, func(o *sighting) { o.sameStart = false; o.marker = markerOther }, actIgnore},
-		"recorded, no marker":           {recorded, func(o *sighting) { o.marker = markerAbsent }, actIgnore},
-		"recorded, other marker":        {recorded, func(o *sighting) { o.marker = markerOther }, actRefuse},
-		"recorded, other configuration": {recorded, func(o *sighting) { o.sameHash = false }, actReplace},
-		"recorded, other command line":  {recorded, func(o *sighting) { o.sameArgv = false }, actReplace},
-		"scanned":                       {scanned, func(*sighting) {}, actAdopt},
-		"scanned, dead":                 {scanned, func(o *sighting) { o.alive = false }, actIgnore},
-		"scanned, no leader":            {scanned, func(o *sighting) { o.leader = false }, actIgnore},
-		"scanned, descendant":           {scanned, func(o *sighting) { o.descendant = true }, actIgnore},
-		"scanned, no marker":            {scanned, func(o *sighting) { o.marker = markerAbsent }, actIgnore},
-		"scanned, other marker":         {scanned, func(o *sighting) { o.marker = markerOther }, actIgnore},
-		"scanned, unreadable":           {scanned, func(o *sighting) { o.marker = markerUnreadable }, actAdopt},
-		"scanned, unreadable, user":     {scanned, func(o *sighting) { o.marker = markerUnreadable; o.sameUser = false }, actIgnore},
-		"scanned, unreadable, argv":     {scanned, func(o *sighting) { o.marker = markerUnreadable; o.sameArgv = false }, actIgnore},
-		"scanned, other program":        {scanned, func(o *sighting) { o.sameProgram, o.sameArgv = false, false }, actIgnore},
-		"scanned, other command line":   {scanned, func(o *sighting) { o.sameArgv = false }, actReplace},
-		"scanned, other user":           {scanned, func(o *sighting) { o.sameUser = false }, actReplace},
+		"recorded":                      {recorded, func(*observation) {}, actAdopt},
+		"recorded, marker unreadable":   {recorded, func(o *observation) { o.marker = markerUnreadable }, actAdopt},
+		"recorded, dead":                {recorded, func(o *observation) { o.alive = false }, actIgnore},
+		"recorded, other boot":          {recorded, func(o *observation) { o.sameBoot = false }, actIgnore},
+		"recorded, other start":         {recorded, func(o *observation) { o.sameStart = false }, actIgnore},
+		"recorded, other start, marker": {recorded, func(o *observation) { o.sameStart = false; o.marker = markerOther }, actIgnore},
+		"recorded, no marker":           {recorded, func(o *observation) { o.marker = markerAbsent }, actIgnore},
+		"recorded, other marker":        {recorded, func(o *observation) { o.marker = markerOther }, actRefuse},
+		"recorded, other configuration": {recorded, func(o *observation) { o.sameHash = false }, actReplace},
+		"recorded, other command line":  {recorded, func(o *observation) { o.sameArgv = false }, actReplace},
+		"scanned":                       {scanned, func(*observation) {}, actAdopt},
+		"scanned, dead":                 {scanned, func(o *observation) { o.alive = false }, actIgnore},
+		"scanned, no leader":            {scanned, func(o *observation) { o.leader = false }, actIgnore},
+		"scanned, descendant":           {scanned, func(o *observation) { o.descendant = true }, actIgnore},
+		"scanned, no marker":            {scanned, func(o *observation) { o.marker = markerAbsent }, actIgnore},
+		"scanned, other marker":         {scanned, func(o *observation) { o.marker = markerOther }, actIgnore},
+		"scanned, unreadable":           {scanned, func(o *observation) { o.marker = markerUnreadable }, actAdopt},
+		"scanned, unreadable, user":     {scanned, func(o *observation) { o.marker = markerUnreadable; o.sameUser = false }, actIgnore},
+		"scanned, unreadable, argv":     {scanned, func(o *observation) { o.marker = markerUnreadable; o.sameArgv = false }, actIgnore},
+		"scanned, other program":        {scanned, func(o *observation) { o.sameProgram, o.sameArgv = false, false }, actIgnore},
+		"scanned, other command line":   {scanned, func(o *observation) { o.sameArgv = false }, actReplace},
+		"scanned, other user":           {scanned, func(o *observation) { o.sameUser = false }, actReplace},
 	} {
 		o := c.from
 		c.change(&o)
@@ -78,9 +78,9 @@ func TestBudget(t *testing.T) {
 	p := RestartPolicy{MinBackoff: time.Second, MaxBackoff: 10 * time.Second, Budget: Budget{Failures: 3, HalfLife: time.Minute}}
 	now := time.Unix(0, 0)
 	type step struct {
-		after time.Duration
-		wait  time.Duration
-		spent bool
+		after     time.Duration
+		wait      time.Duration
+		exhausted bool
 	}
 	for name, steps := range map[string][]step{
 		"in a burst":          {{0, time.Second, false}, {0, 2 * time.Second, false}, {0, 4 * time.Second, false}, {0, 10 * time.Second, true}},
@@ -94,22 +94,22 @@ func TestBudget(t *testing.T) {
 		for i, s := range steps {
 			at = at.Add(s.after)
 			var wait time.Duration
-			var spent bool
-			b, wait, spent = b.fail(p, at, 0)
-			if wait.Round(time.Millisecond) != s.wait || spent != s.spent {
-				t.Errorf("%s, failure %d: wait %v, spent %v; want %v, %v", name, i+1, wait, spent, s.wait, s.spent)
+			var exhausted bool
+			b, wait, exhausted = b.recordFailure(p, at, 0)
+			if wait.Round(time.Millisecond) != s.wait || exhausted != s.exhausted {
+				t.Errorf("%s, failure %d: wait %v, spent %v; want %v, %v", name, i+1, wait, exhausted, s.wait, s.exhausted)
 			}
 		}
 	}
-	if _, wait, _ := (budget{}).fail(p, now, 0.999); wait < 750*time.Millisecond || wait > 751*time.Millisecond {
+	if _, wait, _ := (budget{}).recordFailure(p, now, 0.999); wait < 750*time.Millisecond || wait > 751*time.Millisecond {
 		t.Errorf("wait with the greatest jitter %v, want three quarters of a second", wait)
 	}
-	if _, wait, _ := (budget{count: 1e9, last: now}).fail(p, now, 0); wait != p.MaxBackoff {
+	if _, wait, _ := (budget{count: 1e9, last: now}).recordFailure(p, now, 0); wait != p.MaxBackoff {
 		t.Errorf("wait %v after very many failures, want the greatest", wait)
 	}
 }
 
-func TestNewNamesAllThatIsWrong(t *testing.T) {
+func TestNewReportsAllSpecErrors(t *testing.T) {
 	adj := 2000
 	_, err := New(Spec{
 		Name: "Bad Name", Path: "sh", Args: []string{"a\x00b"}, Env: []string{"NOVALUE", "KEY=hush\x00"}, Dir: "x", RunDir: "run", LogFile: "log",
@@ -131,7 +131,7 @@ func TestNewNamesAllThatIsWrong(t *testing.T) {
 	}
 }
 
-func TestHashSeesTheConfiguration(t *testing.T) {
+func TestHashCoversConfiguration(t *testing.T) {
 	base := func() Spec { return specIn("/x", "true") }
 	first, err := base().hash()
 	if err != nil {
@@ -172,12 +172,12 @@ func TestExitStatusString(t *testing.T) {
 	}
 }
 
-func TestStateAsText(t *testing.T) {
+func TestStateTextRoundTrip(t *testing.T) {
 	for s := Stopped; s <= Failed; s++ {
 		data, err := json.Marshal(s)
-		var back State
-		if err2 := json.Unmarshal(data, &back); err != nil || err2 != nil || back != s {
-			t.Errorf("%v becomes %s and %v, %v, %v", s, data, back, err, err2)
+		var decoded State
+		if err2 := json.Unmarshal(data, &decoded); err != nil || err2 != nil || decoded != s {
+			t.Errorf("%v becomes %s and %v, %v, %v", s, data, decoded, err, err2)
 		}
 	}
 	var s State

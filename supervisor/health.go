@@ -7,14 +7,13 @@ import (
 	"time"
 )
 
-// healthLoop says when the next check is due and counts failures. It belongs to
-// the goroutine of the loop.
-type healthLoop struct {
-	timer    *time.Timer
-	began    time.Time // start of the child
-	healthy  bool      // there has been a success
-	failures int       // in a row
-	checking bool      // a check runs; its result may concern an earlier child
+// healthMonitor schedules checks and counts failures. The loop's goroutine owns it.
+type healthMonitor struct {
+	timer        *time.Timer
+	childStarted time.Time
+	healthy      bool // at least one check has succeeded
+	failures     int  // consecutive
+	checking     bool // a check runs; its result may concern an earlier child
 }
 
 type healthResult struct {
@@ -22,12 +21,12 @@ type healthResult struct {
 	err   error
 }
 
-// begin starts over for a new child.
-func (h *healthLoop) begin(s Spec, childStarted time.Time) {
+// reset starts over for a new child.
+func (h *healthMonitor) reset(s Spec, childStarted time.Time) {
 	if s.Health == nil {
 		return
 	}
-	h.healthy, h.failures, h.began = false, 0, childStarted
+	h.healthy, h.failures, h.childStarted = false, 0, childStarted
 	if h.timer == nil {
 		h.timer = time.NewTimer(s.HealthEvery)
 		return
@@ -35,21 +34,20 @@ func (h *healthLoop) begin(s Spec, childStarted time.Time) {
 	h.timer.Reset(s.HealthEvery)
 }
 
-func (h *healthLoop) end() {
+func (h *healthMonitor) stop() {
 	if h.timer != nil {
 		h.timer.Stop()
 	}
 }
 
-func (h *healthLoop) due() <-chan time.Time {
+func (h *healthMonitor) due() <-chan time.Time {
 	if h.timer == nil {
 		return nil
 	}
 	return h.timer.C
 }
 
-// checkHealth starts one check. It is over after HealthTimeout even if the
-// callback is not.
+// checkHealth starts one check, which fails after HealthTimeout even if the callback has not returned.
 func (l *loop) checkHealth() {
 	if l.child == nil || l.health.checking {
 		return
@@ -67,11 +65,11 @@ func (l *loop) checkHealth() {
 		case <-ctx.Done():
 			err = fmt.Errorf("no answer within %v", timeout)
 		}
-		l.healthRes <- healthResult{c, err} // one check at a time: there is room
+		l.healthRes <- healthResult{c, err} // never blocks: only one check runs at a time
 	}()
 }
 
-func (l *loop) healthResult(r healthResult) {
+func (l *loop) handleHealthResult(r healthResult) {
 	l.health.checking = false
 	if l.child == nil {
 		return
@@ -99,17 +97,17 @@ func (l *loop) healthResult(r healthResult) {
 		l.health.healthy, l.health.failures = true, 0
 		return
 	}
-	if !l.health.healthy && now.Sub(l.health.began) < l.p.spec.HealthGrace {
+	if !l.health.healthy && now.Sub(l.health.childStarted) < l.p.spec.HealthGrace {
 		return
 	}
 	l.health.failures++
-	if l.health.failures < l.p.spec.HealthFailures || l.hung != "" {
+	if l.health.failures < l.p.spec.HealthFailures || l.hungReason != "" {
 		return
 	}
-	l.hung = fmt.Sprintf("%d health checks failed in a row: %s", l.health.failures, msg)
-	l.p.log.Warn("killing a hung process", "pid", l.child.pid, "reason", l.hung)
+	l.hungReason = fmt.Sprintf("%d health checks failed in a row: %s", l.health.failures, msg)
+	l.p.log.Warn("killing a hung process", "pid", l.child.pid, "reason", l.hungReason)
 	if err := l.child.signal(syscall.SIGKILL); err != nil {
 		l.p.log.Error("cannot kill a hung process", "err", err)
-		l.hung = "" // try again with the next failure
+		l.hungReason = "" // try again with the next failure
 	}
 }

@@ -19,7 +19,7 @@ import (
 	"pgha/internal/base/procstat"
 )
 
-// TestMain lets the test binary be a supervisor in another process, to be killed.
+// TestMain also lets the test binary run as a separate supervisor that tests can kill.
 func TestMain(m *testing.M) {
 	if len(os.Args) == 4 && os.Args[1] == "supervise" {
 		fmt.Fprintln(os.Stderr, superviseForever(os.Args[2], os.Args[3]))
@@ -40,11 +40,10 @@ func superviseForever(dir, script string) error {
 	select {}
 }
 
-// forever is a script that runs until a signal ends it.
-const forever = "while :; do sleep 0.05; done"
+// loopScript runs until a signal terminates it.
+const loopScript = "while :; do sleep 0.05; done"
 
-// specIn is a Spec for a shell script with all its files in dir. The marker is
-// unique to dir.
+// specIn returns a Spec for a shell script with all its files in dir. The marker is unique to dir.
 func specIn(dir, script string) Spec {
 	return Spec{
 		Name: "worker", Path: "/bin/sh", Args: []string{"-c", script},
@@ -62,16 +61,16 @@ func testSpec(t *testing.T, script string) Spec {
 	return s
 }
 
-// killMarked kills what a failed test has left behind.
+// killMarked kills the processes left by a failed test.
 func killMarked(t *testing.T, marker string) {
 	t.Helper()
-	for _, pid := range marked(t, marker) {
+	for _, pid := range markedPIDs(t, marker) {
 		_ = syscall.Kill(pid, syscall.SIGKILL)
 	}
 }
 
-// marked lists the living processes that carry marker.
-func marked(t *testing.T, marker string) (found []int) {
+// markedPIDs lists the running processes that carry marker.
+func markedPIDs(t *testing.T, marker string) (found []int) {
 	t.Helper()
 	pids, err := allPIDs()
 	if err != nil {
@@ -85,16 +84,16 @@ func marked(t *testing.T, marker string) (found []int) {
 	return found
 }
 
-// capture is a slog.Handler that keeps messages with their level and stream.
-type capture struct {
+// logCapture is a slog.Handler that records messages with their level and stream.
+type logCapture struct {
 	mu    sync.Mutex
 	lines []string // "LEVEL component/stream: message"
 	attrs string
 }
 
-func (c *capture) Enabled(context.Context, slog.Level) bool { return true }
-func (c *capture) WithGroup(string) slog.Handler            { return c }
-func (c *capture) WithAttrs(as []slog.Attr) slog.Handler {
+func (c *logCapture) Enabled(context.Context, slog.Level) bool { return true }
+func (c *logCapture) WithGroup(string) slog.Handler            { return c }
+func (c *logCapture) WithAttrs(as []slog.Attr) slog.Handler {
 	for _, a := range as {
 		if a.Key == "component" {
 			c.mu.Lock()
@@ -105,7 +104,7 @@ func (c *capture) WithAttrs(as []slog.Attr) slog.Handler {
 	return c
 }
 
-func (c *capture) Handle(_ context.Context, r slog.Record) error {
+func (c *logCapture) Handle(_ context.Context, r slog.Record) error {
 	stream := ""
 	r.Attrs(func(a slog.Attr) bool {
 		if a.Key == "stream" {
@@ -120,7 +119,7 @@ func (c *capture) Handle(_ context.Context, r slog.Record) error {
 }
 
 // output returns the messages of the child.
-func (c *capture) output() (out []string) {
+func (c *logCapture) output() (out []string) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	for _, l := range c.lines {
@@ -131,24 +130,24 @@ func (c *capture) output() (out []string) {
 	return out
 }
 
-func (c *capture) has(line string) bool {
+func (c *logCapture) has(line string) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return slices.Contains(c.lines, line)
 }
 
-func newProcess(t *testing.T, s Spec) (*Process, *capture) {
+func newProcess(t *testing.T, s Spec) (*Process, *logCapture) {
 	t.Helper()
-	logs := &capture{}
+	logs := &logCapture{}
 	p, err := New(s, slog.New(logs))
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { stop(t, p) })
+	t.Cleanup(func() { stopProcess(t, p) })
 	return p, logs
 }
 
-func started(t *testing.T, s Spec) (*Process, *capture) {
+func startProcess(t *testing.T, s Spec) (*Process, *logCapture) {
 	t.Helper()
 	p, logs := newProcess(t, s)
 	mustStart(t, p)
@@ -162,7 +161,7 @@ func mustStart(t *testing.T, p *Process) {
 	}
 }
 
-func stop(t *testing.T, p *Process) {
+func stopProcess(t *testing.T, p *Process) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), time.Minute)
 	defer cancel()
@@ -171,12 +170,12 @@ func stop(t *testing.T, p *Process) {
 	}
 }
 
-func waitFor(t *testing.T, what string, cond func() bool) {
+func waitFor(t *testing.T, description string, cond func() bool) {
 	t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for !cond() {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited in vain for: %s", what)
+			t.Fatalf("waited in vain for: %s", description)
 		}
 		time.Sleep(5 * time.Millisecond)
 	}
@@ -189,7 +188,7 @@ func waitState(t *testing.T, p *Process, want State) Status {
 }
 
 // waitOutput waits until the child has written line.
-func waitOutput(t *testing.T, logs *capture, line string) {
+func waitOutput(t *testing.T, logs *logCapture, line string) {
 	t.Helper()
 	waitFor(t, "output "+line, func() bool { return slices.Contains(logs.output(), line) })
 }

@@ -26,8 +26,7 @@ type pidFile struct {
 	ArgvHash  string   `json:"argv_hash"` // of the specification it was started with
 	Argv      []string `json:"argv"`      // as /proc showed it after the start
 	StartedAt string   `json:"started_at"`
-	// Confinement is how it was started; absent if it was not confined, or by a
-	// program that did not do that yet.
+	// Confinement is the sandbox state at startup. It is absent if the child is unconfined or was started by an older version.
 	Confinement *confine.State `json:"confinement,omitempty"`
 }
 
@@ -50,8 +49,7 @@ func writePIDFile(s Spec, c *child) error {
 	}, 0o644)
 }
 
-// Lookup returns the pid of the living process that the pid file of name in
-// runDir records, or 0 when there is none. It needs no supervisor.
+// Lookup returns the PID in name's PID file in runDir, or 0 if that process is not running. It needs no supervisor.
 func Lookup(runDir, name string) (pid int, err error) {
 	var pf pidFile
 	if err := fsx.ReadJSON(filepath.Join(runDir, name+".pid"), &pf); err != nil {
@@ -71,18 +69,18 @@ func Lookup(runDir, name string) (pid int, err error) {
 	return pf.PID, nil
 }
 
-// action is what to do about a process that may be a leftover of ours.
+// action is the decision on a possible leftover.
 type action int
 
 const (
 	actIgnore  action = iota // not ours, or gone: leave it alone
-	actAdopt                 // ours and as wanted: supervise it
-	actReplace               // ours but not as wanted: end it, then start
-	actRefuse                // cannot be told: start nothing
+	actAdopt                 // ours and matches the Spec: supervise it
+	actReplace               // ours but differs from the Spec: terminate it, then start
+	actRefuse                // ownership is unclear: start nothing
 )
 
-// sighting is what is known of a process that may be a leftover.
-type sighting struct {
+// observation describes a possible leftover.
+type observation struct {
 	recorded           bool // the pid file names it; otherwise the scan found it
 	alive              bool
 	sameBoot           bool // recorded only: boot id
@@ -92,12 +90,12 @@ type sighting struct {
 	sameArgv           bool
 	sameProgram        bool
 	sameUser           bool
-	leader, descendant bool // of its session; of another candidate
+	leader, descendant bool // session leader; descendant of another candidate
 }
 
-// decideLeftover says what to do about a process. A child's own children inherit
-// its marker, so that a process which is not recorded needs more than that.
-func decideLeftover(o sighting) (action, string) {
+// decideLeftover returns the action for a process and the reason. Descendants inherit the marker, so the marker alone does not
+// identify a process without a PID file.
+func decideLeftover(o observation) (action, string) {
 	switch {
 	case o.recorded && !o.sameBoot:
 		return actIgnore, "the pid file is from another boot"
@@ -132,18 +130,16 @@ func decideLeftover(o sighting) (action, string) {
 	}
 }
 
-// interpreters is how many arguments an interpreter may put before the path of
-// the script it runs, plus one.
-const interpreters = 4
+// maxProgramPosition is the number of arguments that an interpreter may put before the script's path, plus one.
+const maxProgramPosition = 4
 
-// sameArgv reports whether a command line read from /proc is the one of s, or
-// starts with recorded. More arguments may follow: HAProxy appends its own when
-// it executes itself again.
+// sameArgv reports whether a command line from /proc matches s or starts with recorded. Extra arguments are allowed, because
+// HAProxy appends some when it re-executes itself.
 func sameArgv(cmdline, recorded []string, s Spec) bool {
 	if len(recorded) > 0 && hasPrefix(cmdline, recorded) {
 		return true
 	}
-	for i := range min(len(cmdline), interpreters) {
+	for i := range min(len(cmdline), maxProgramPosition) {
 		if cmdline[i] == s.Path && hasPrefix(cmdline[i+1:], s.Args) {
 			return true
 		}
@@ -152,7 +148,7 @@ func sameArgv(cmdline, recorded []string, s Spec) bool {
 }
 
 func sameProgram(cmdline []string, path string) bool {
-	return slices.ContainsFunc(cmdline[:min(len(cmdline), interpreters)], func(a string) bool {
+	return slices.ContainsFunc(cmdline[:min(len(cmdline), maxProgramPosition)], func(a string) bool {
 		return filepath.Base(a) == filepath.Base(path)
 	})
 }
@@ -169,9 +165,8 @@ type leftover struct {
 	recorded bool
 }
 
-// findLeftovers returns the processes to adopt or to replace: the one of the pid
-// file if that is valid, otherwise what a scan of /proc brings. The caller
-// releases them.
+// findLeftovers returns the processes to adopt or replace, from the PID file if it is valid and otherwise from a scan of /proc.
+// The caller must release them.
 func findLeftovers(s Spec, log *slog.Logger) ([]leftover, error) {
 	found, err := recordedLeftover(s, log)
 	if err != nil || found != nil {
@@ -196,20 +191,20 @@ func recordedLeftover(s Spec, log *slog.Logger) ([]leftover, error) {
 	if err != nil {
 		return nil, err
 	}
-	o := sighting{recorded: true, sameBoot: pf.BootID == boot, sameHash: pf.ArgvHash == hash}
-	c, err := holdPID(pf.PID)
-	if noProcess(err) {
+	o := observation{recorded: true, sameBoot: pf.BootID == boot, sameHash: pf.ArgvHash == hash}
+	c, err := openPID(pf.PID)
+	if isNoSuchProcess(err) {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	other := look(c, s, pf.Argv, &o)
+	other := inspectProcess(c, s, pf.Argv, &o)
 	if o.marker == markerUnreadable && pf.Marker != s.Marker {
 		o.marker, other = markerOther, pf.Marker
 	}
 	if o.sameStart = c.start == pf.Start; o.sameBoot && o.sameStart && !o.alive {
-		// After a restart in place it is our child still, and must be reaped.
+		// After a re-exec of the supervisor it is still our child and must be reaped.
 		var st ExitStatus
 		_ = c.control(func(fd int) error { reap(fd, &st); return nil })
 	}
@@ -229,14 +224,14 @@ func recordedLeftover(s Spec, log *slog.Logger) ([]leftover, error) {
 	return []leftover{{c, act, reason, true}}, nil
 }
 
-// noProcess reports whether err of holdPID says that there is no such process;
-// other errors (no file descriptors left) do not allow that conclusion.
-func noProcess(err error) bool {
+// isNoSuchProcess reports whether an error from openPID proves that the process does not exist. Other errors, such as running out
+// of descriptors, do not.
+func isNoSuchProcess(err error) bool {
 	return errors.Is(err, unix.ESRCH) || errors.Is(err, unix.EINVAL) || errors.Is(err, unix.ENOENT)
 }
 
-// look fills in what /proc tells about c and returns the marker that it carries.
-func look(c *child, s Spec, recorded []string, o *sighting) (marker string) {
+// inspectProcess fills in o from /proc and returns the marker of c.
+func inspectProcess(c *child, s Spec, recorded []string, o *observation) (marker string) {
 	st, err := c.identify()
 	o.marker, marker = readMarker(c.pid, s.Marker)
 	cmdline, cerr := readCmdline(c.pid)
@@ -250,12 +245,12 @@ func look(c *child, s Spec, recorded []string, o *sighting) (marker string) {
 	o.sameProgram = sameProgram(cmdline, s.Path)
 	o.sameUser = uid == want
 	// Last: it proves that all of the above was about this process.
-	o.alive = err == nil && cerr == nil && uerr == nil && st.State != 'Z' && c.alive()
+	o.alive = err == nil && cerr == nil && uerr == nil && st.State != 'Z' && c.isAlive()
 	return marker
 }
 
-// scanLeftovers looks for children that no pid file records: a supervisor that
-// died between fork and writing it left one, and so does a lost run directory.
+// scanLeftovers finds children without a PID file, left by a crash between the fork and writing the file, or by the loss of the
+// run directory.
 func scanLeftovers(s Spec) ([]leftover, error) {
 	pids, err := allPIDs()
 	if err != nil {
@@ -263,15 +258,15 @@ func scanLeftovers(s Spec) ([]leftover, error) {
 	}
 	type candidate struct {
 		c *child
-		o sighting
+		o observation
 	}
 	candidates := map[int]candidate{}
 	for _, pid := range pids {
 		if mark, _ := readMarker(pid, s.Marker); mark != markerSame && mark != markerUnreadable || pid == os.Getpid() {
 			continue
 		}
-		c, err := holdPID(pid)
-		if noProcess(err) {
+		c, err := openPID(pid)
+		if isNoSuchProcess(err) {
 			continue
 		}
 		if err != nil {
@@ -280,8 +275,8 @@ func scanLeftovers(s Spec) ([]leftover, error) {
 			}
 			return nil, err
 		}
-		var o sighting
-		look(c, s, nil, &o)
+		var o observation
+		inspectProcess(c, s, nil, &o)
 		if act, _ := decideLeftover(o); act == actIgnore {
 			c.release()
 			continue
@@ -299,7 +294,7 @@ func scanLeftovers(s Spec) ([]leftover, error) {
 		found = append(found, leftover{cand.c, act, reason, false})
 	}
 	if len(found) > 1 {
-		// Which of them is the right one cannot be told.
+		// There is no way to tell which process to adopt.
 		for i := range found {
 			found[i].action, found[i].reason = actReplace, "there is more than one"
 		}
@@ -307,7 +302,7 @@ func scanLeftovers(s Spec) ([]leftover, error) {
 	return found, nil
 }
 
-// hasAncestor reports whether a forebear of pid satisfies match.
+// hasAncestor reports whether an ancestor of pid satisfies match.
 func hasAncestor(pid int, match func(int) bool) bool {
 	for range 64 {
 		st, err := procstat.Read(pid)

@@ -10,15 +10,14 @@ import (
 	"pgha/internal/base/procstat"
 )
 
-// A daemon that a child started in a session of its own carries our marker, and
-// is none of our business.
+// A daemon that a child started in its own session inherits our marker but must not be touched.
 func TestDaemonOfAChildIsLeftAlone(t *testing.T) {
 	s := testSpec(t, `setsid sleep 600 & while :; do sleep 0.05; done`)
 	s.KillGroup = true
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	pid, daemon := p.Status().PID, 0
 	waitFor(t, "the daemon", func() bool {
-		for _, m := range marked(t, s.Marker) {
+		for _, m := range markedPIDs(t, s.Marker) {
 			if st, err := procstat.Read(m); err == nil && st.Session == m && m != pid {
 				if args, err := readCmdline(m); err == nil && slices.Equal(args, []string{"sleep", "600"}) {
 					daemon = m
@@ -27,12 +26,12 @@ func TestDaemonOfAChildIsLeftAlone(t *testing.T) {
 		}
 		return daemon != 0
 	})
-	stop(t, p)
+	stopProcess(t, p)
 	if !isAlive(daemon) {
 		t.Fatal("stop ended the daemon of the child")
 	}
-	s.Args = []string{"-c", forever}
-	next, _ := started(t, s)
+	s.Args = []string{"-c", loopScript}
+	next, _ := startProcess(t, s)
 	if st := next.Status(); st.Adopted || st.PID == daemon {
 		t.Errorf("status %+v", st)
 	}
@@ -42,9 +41,9 @@ func TestDaemonOfAChildIsLeftAlone(t *testing.T) {
 }
 
 func TestAdoptionOfAnotherUsersProcess(t *testing.T) {
-	s := testSpec(t, forever)
+	s := testSpec(t, loopScript)
 	s.User, s.KillGroup = &User{UID: 12345, GID: 12345}, true
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	pid := p.Status().PID
 	for _, file := range []string{"with", "without"} {
 		if err := p.Detach(); err != nil {
@@ -64,7 +63,7 @@ func TestAdoptionOfAnotherUsersProcess(t *testing.T) {
 		t.Fatal(err)
 	}
 	s.User = nil
-	p, _ = started(t, s)
+	p, _ = startProcess(t, s)
 	if st := waitState(t, p, Running); st.PID == pid || isAlive(pid) {
 		t.Errorf("process of the wrong user: status %+v, alive %v", st, isAlive(pid))
 	}
@@ -72,11 +71,11 @@ func TestAdoptionOfAnotherUsersProcess(t *testing.T) {
 
 // A helper of a child may be the same program in a session of its own.
 func TestHelperOfALeftoverIsLeftAlone(t *testing.T) {
-	s := testSpec(t, `setsid /bin/sh -c '`+forever+`' & echo ready; `+forever)
-	pid := crashWindow(t, s)
+	s := testSpec(t, `setsid /bin/sh -c '`+loopScript+`' & echo ready; `+loopScript)
+	pid := spawnWithoutPIDFile(t, s)
 	helper := 0
 	waitFor(t, "the helper", func() bool {
-		for _, m := range marked(t, s.Marker) {
+		for _, m := range markedPIDs(t, s.Marker) {
 			args, err := readCmdline(m)
 			if st, serr := procstat.Read(m); err == nil && serr == nil && st.Session == m && m != pid && len(args) > 0 && args[0] == "/bin/sh" {
 				helper = m
@@ -84,7 +83,7 @@ func TestHelperOfALeftoverIsLeftAlone(t *testing.T) {
 		}
 		return helper != 0
 	})
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	if st := p.Status(); st.PID != pid || !st.Adopted {
 		t.Errorf("status %+v, want pid %d adopted", st, pid)
 	}

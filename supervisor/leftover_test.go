@@ -15,30 +15,30 @@ import (
 	"pgha/internal/base/procstat"
 )
 
-const ticking = `i=0; while :; do i=$((i+1)); echo "tick $i"; sleep 0.05; done`
+const tickScript = `i=0; while :; do i=$((i+1)); echo "tick $i"; sleep 0.05; done`
 
 func TestAdoptionAfterTheSupervisorWasKilled(t *testing.T) {
-	s := testSpec(t, ticking)
+	s := testSpec(t, tickScript)
 	dir := filepath.Dir(s.RunDir)
 	exe, err := os.Executable()
 	if err != nil {
 		t.Fatal(err)
 	}
-	sup := exec.Command(exe, "supervise", dir, ticking)
+	sup := exec.Command(exe, "supervise", dir, tickScript)
 	sup.Stderr = os.Stderr
 	if err := sup.Start(); err != nil {
 		t.Fatal(err)
 	}
 	pid := 0
 	waitFor(t, "the other supervisor's child", func() bool { pid, err = Lookup(s.RunDir, s.Name); return pid != 0 })
-	// Until it has read something, it has not saved how far.
+	// The offset is saved only after the first read.
 	waitFor(t, "its position", func() bool { _, err := os.Stat(s.file(".tail")); return err == nil })
 	if err := sup.Process.Kill(); err != nil {
 		t.Fatal(err)
 	}
 	_ = sup.Wait() // killed
 
-	p, logs := started(t, s)
+	p, logs := startProcess(t, s)
 	st := p.Status()
 	if st.State != Running || st.PID != pid || !st.Adopted || st.StartedAt.IsZero() {
 		t.Fatalf("status %+v, want pid %d adopted", st, pid)
@@ -66,8 +66,8 @@ func TestAdoptionAfterTheSupervisorWasKilled(t *testing.T) {
 }
 
 func TestDetachAndAdoptInTheSameProcess(t *testing.T) {
-	s := testSpec(t, "trap 'exit 5' TERM; echo ready; "+forever)
-	p, logs := started(t, s)
+	s := testSpec(t, "trap 'exit 5' TERM; echo ready; "+loopScript)
+	p, logs := startProcess(t, s)
 	waitOutput(t, logs, "ready")
 	pid := p.Status().PID
 	if err := p.Detach(); err != nil {
@@ -83,7 +83,7 @@ func TestDetachAndAdoptInTheSameProcess(t *testing.T) {
 	if ok, err := other.Adopt(t.Context()); !ok || err != nil || other.Status().PID != pid {
 		t.Fatalf("adopt: %v, %v, %+v", ok, err, other.Status())
 	}
-	stop(t, other)
+	stopProcess(t, other)
 	// It is our own child still: its status is known and no zombie is left.
 	if e := other.Status().LastExit; e == nil || !e.Known || e.Code != 5 {
 		t.Errorf("exit %+v, want code 5", e)
@@ -96,8 +96,8 @@ func TestDetachAndAdoptInTheSameProcess(t *testing.T) {
 	}
 }
 
-func TestZombieOfOursIsReaped(t *testing.T) {
-	p, _ := started(t, testSpec(t, forever))
+func TestZombieChildIsReaped(t *testing.T) {
+	p, _ := startProcess(t, testSpec(t, loopScript))
 	pid := p.Status().PID
 	if err := p.Detach(); err != nil {
 		t.Fatal(err)
@@ -115,8 +115,7 @@ func TestZombieOfOursIsReaped(t *testing.T) {
 	}
 }
 
-// stray starts a process that is not ours.
-func stray(t *testing.T, env ...string) int {
+func startForeignProcess(t *testing.T, env ...string) int {
 	t.Helper()
 	cmd := exec.Command("/bin/sleep", "600")
 	cmd.Env = env
@@ -140,8 +139,8 @@ func TestForeignProcessIsNeitherAdoptedNorTouched(t *testing.T) {
 		"not a pid":            func(f *pidFile) { f.PID = 0 },
 	} {
 		t.Run(name, func(t *testing.T) {
-			s := testSpec(t, forever)
-			pid := stray(t)
+			s := testSpec(t, loopScript)
+			pid := startForeignProcess(t)
 			st, err := procstat.Read(pid)
 			if err != nil {
 				t.Fatal(err)
@@ -153,7 +152,7 @@ func TestForeignProcessIsNeitherAdoptedNorTouched(t *testing.T) {
 			}
 			pf := pidFile{PID: pid, Start: st.Started, BootID: boot, Marker: s.Marker, ArgvHash: hash, Argv: []string{"/bin/sleep", "600"}}
 			change(&pf)
-			writePF(t, s, pf)
+			writeTestPIDFile(t, s, pf)
 			if name != "no marker" {
 				if got, err := Lookup(s.RunDir, s.Name); got != 0 || err != nil {
 					t.Errorf("lookup gives %d, %v", got, err)
@@ -163,7 +162,7 @@ func TestForeignProcessIsNeitherAdoptedNorTouched(t *testing.T) {
 			if st := p.Status(); st.State != Running || st.Adopted || st.PID == pid {
 				t.Errorf("status %+v", st)
 			}
-			stop(t, p)
+			stopProcess(t, p)
 			if !isAlive(pid) {
 				t.Error("a process that is not ours was killed")
 			}
@@ -171,7 +170,7 @@ func TestForeignProcessIsNeitherAdoptedNorTouched(t *testing.T) {
 	}
 }
 
-func writePF(t *testing.T, s Spec, v any) {
+func writeTestPIDFile(t *testing.T, s Spec, v any) {
 	t.Helper()
 	if err := os.MkdirAll(s.RunDir, 0o755); err != nil {
 		t.Fatal(err)
@@ -182,8 +181,8 @@ func writePF(t *testing.T, s Spec, v any) {
 }
 
 func TestOtherMarkerIsRefused(t *testing.T) {
-	s := testSpec(t, forever)
-	p, _ := started(t, s)
+	s := testSpec(t, loopScript)
+	p, _ := startProcess(t, s)
 	pid := p.Status().PID
 	if err := p.Detach(); err != nil {
 		t.Fatal(err)
@@ -200,9 +199,8 @@ func TestOtherMarkerIsRefused(t *testing.T) {
 	mustStart(t, p) // adopts, so that the end of the test stops it
 }
 
-// crashWindow starts a child as a supervisor that dies before it writes the pid
-// file.
-func crashWindow(t *testing.T, s Spec) int {
+// spawnWithoutPIDFile simulates a supervisor that dies before writing the PID file.
+func spawnWithoutPIDFile(t *testing.T, s Spec) int {
 	t.Helper()
 	s, err := s.withDefaults()
 	if err != nil {
@@ -222,10 +220,10 @@ func crashWindow(t *testing.T, s Spec) int {
 }
 
 func TestCrashBeforeThePIDFileWasWritten(t *testing.T) {
-	s := testSpec(t, forever)
-	pid := crashWindow(t, s)
-	writePF(t, s, "not what it should be")
-	p, _ := started(t, s)
+	s := testSpec(t, loopScript)
+	pid := spawnWithoutPIDFile(t, s)
+	writeTestPIDFile(t, s, "not what it should be")
+	p, _ := startProcess(t, s)
 	if st := p.Status(); st.PID != pid || !st.Adopted {
 		t.Errorf("status %+v, want pid %d adopted", st, pid)
 	}
@@ -234,10 +232,10 @@ func TestCrashBeforeThePIDFileWasWritten(t *testing.T) {
 	}
 }
 
-func TestTwoLeftoversAreBothEnded(t *testing.T) {
-	s := testSpec(t, forever)
-	a, b := crashWindow(t, s), crashWindow(t, s)
-	p, _ := started(t, s)
+func TestTwoLeftoversAreBothTerminated(t *testing.T) {
+	s := testSpec(t, loopScript)
+	a, b := spawnWithoutPIDFile(t, s), spawnWithoutPIDFile(t, s)
+	p, _ := startProcess(t, s)
 	st := waitState(t, p, Running)
 	if st.PID == a || st.PID == b || isAlive(a) || isAlive(b) {
 		t.Errorf("status %+v, %d alive %v, %d alive %v", st, a, isAlive(a), b, isAlive(b))
@@ -248,8 +246,8 @@ func TestTwoLeftoversAreBothEnded(t *testing.T) {
 func TestLeftoverWithAnotherConfigurationIsReplaced(t *testing.T) {
 	for _, recorded := range []bool{true, false} {
 		t.Run(fmt.Sprintf("recorded %v", recorded), func(t *testing.T) {
-			s := testSpec(t, "trap 'echo asked to end; exit 0' USR1; trap '' TERM; echo ready; "+forever)
-			old, logs := started(t, s)
+			s := testSpec(t, "trap 'echo asked to end; exit 0' USR1; trap '' TERM; echo ready; "+loopScript)
+			old, logs := startProcess(t, s)
 			waitOutput(t, logs, "ready")
 			pid := old.Status().PID
 			if err := old.Detach(); err != nil {
@@ -260,7 +258,7 @@ func TestLeftoverWithAnotherConfigurationIsReplaced(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			s.Args = []string{"-c", forever}
+			s.Args = []string{"-c", loopScript}
 			s.ReplaceSignal = syscall.SIGUSR1
 			p, logs := newProcess(t, s)
 			if ok, err := p.Adopt(t.Context()); ok || err != nil || !isAlive(pid) {
@@ -278,29 +276,28 @@ func TestLeftoverWithAnotherConfigurationIsReplaced(t *testing.T) {
 }
 
 func TestStopLeftover(t *testing.T) {
-	s := testSpec(t, forever)
+	s := testSpec(t, loopScript)
 	p, _ := newProcess(t, s)
 	if err := p.StopLeftover(t.Context()); err != nil || p.Status().State != Stopped {
 		t.Fatalf("nothing left over: %v, %v", err, p.Status().State)
 	}
-	pid := crashWindow(t, s)
+	pid := spawnWithoutPIDFile(t, s)
 	if err := p.StopLeftover(t.Context()); err != nil || isAlive(pid) {
 		t.Errorf("%v, alive %v", err, isAlive(pid))
 	}
-	waitFor(t, "the end of all its children", func() bool { return len(marked(t, s.Marker)) == 0 })
+	waitFor(t, "the end of all its children", func() bool { return len(markedPIDs(t, s.Marker)) == 0 })
 }
 
-// A program behind "#!" has another argv[0] than its path, and one that executes
-// itself again may add arguments.
+// A "#!" script's argv[0] differs from its path, and a program that re-executes itself may add arguments.
 func TestAdoptionOfAScriptThatReexecutesItself(t *testing.T) {
 	s := testSpec(t, "")
 	script := filepath.Join(t.TempDir(), "program")
-	text := "#!/bin/sh\ntrap 'exec \"$0\" -f x -sf 99' USR2\necho \"started $*\"\n" + forever + "\n"
+	text := "#!/bin/sh\ntrap 'exec \"$0\" -f x -sf 99' USR2\necho \"started $*\"\n" + loopScript + "\n"
 	if err := os.WriteFile(script, []byte(text), 0o755); err != nil {
 		t.Fatal(err)
 	}
 	s.Path, s.Args = script, []string{"-f", "x"}
-	p, logs := started(t, s)
+	p, logs := startProcess(t, s)
 	waitOutput(t, logs, "started -f x")
 	pid := p.Status().PID
 	if err := p.Signal(syscall.SIGUSR2); err != nil {

@@ -32,19 +32,18 @@ type command struct {
 	restarted chan error // opRestart: the outcome
 }
 
-// intent is what the loop is to do when the child has ended.
+// intent selects the loop's next step after the child exits.
 type intent int
 
 const (
 	intentRun     intent = iota // decide by verdict and budget
-	intentStop                  // end
+	intentStop                  // stop supervising
 	intentRestart               // start again at once
-	intentReplace               // the child is a leftover: on to the next, or start
-	intentAdopt                 // of newLoop only: run what can be adopted, or nothing
+	intentReplace               // the child is a leftover: terminate the next leftover, or start
+	intentAdopt                 // newLoop only: adopt a leftover or do nothing
 )
 
-// loop is one time of supervision, from Start to Stop. All its fields belong to
-// the goroutine that runs it, except the channels and tail.
+// loop supervises a process from Start to Stop. Its goroutine owns all fields except the channels and tail.
 type loop struct {
 	p    *Process
 	cmds chan command
@@ -52,29 +51,29 @@ type loop struct {
 	tail *tail
 	lock *os.File
 
-	ctx    context.Context // ends Before and Health
+	ctx    context.Context // cancels Before and Health
 	cancel context.CancelFunc
 
-	child    *child // nil when none runs
-	intent   intent
-	replace  []leftover // to be ended before the first start
-	before   chan error // non-nil while Before runs
-	started  bool       // there has been a start or an adoption
-	hung     string     // why we killed the child, if a health check did
-	why      string     // of intentRestart
-	budget   budget
-	timer    *time.Timer // back-off, or grace when Stopping
-	waiters  []chan error
-	finished bool
+	child         *child // nil when none runs
+	intent        intent
+	toReplace     []leftover // terminated before the first start
+	beforeResult  chan error // non-nil while Before runs
+	started       bool       // there has been a start or an adoption
+	hungReason    string     // set if failed health checks killed the child
+	restartReason string     // for intentRestart
+	budget        budget
+	timer         *time.Timer // back-off, or grace when Stopping
+	waiters       []chan error
+	finished      bool
 
-	health    healthLoop
+	health    healthMonitor
 	healthRes chan healthResult
 }
 
-// newLoop takes the lock and looks for leftovers. On error nothing is left of
-// it; it is nil when there is nothing to adopt and want asks for no more.
+// newLoop takes the lock and finds leftovers. On error it releases everything. It returns nil for intentAdopt if there is nothing
+// to adopt.
 func newLoop(p *Process, want intent) (*loop, error) {
-	lk, err := lock(p.spec)
+	lk, err := acquireLockFile(p.spec)
 	if err != nil {
 		return nil, err
 	}
@@ -85,8 +84,8 @@ func newLoop(p *Process, want intent) (*loop, error) {
 	adopt := want != intentStop && len(found) == 1 && found[0].action == actAdopt
 	if want == intentAdopt {
 		if !adopt {
-			for _, left := range found {
-				left.release()
+			for _, stale := range found {
+				stale.release()
 			}
 			return nil, lk.Close()
 		}
@@ -104,31 +103,30 @@ func newLoop(p *Process, want intent) (*loop, error) {
 		l.child.adopted = true
 		p.log.Info("adopting a process", "pid", l.child.pid, "reason", found[0].reason)
 		if !found[0].recorded {
-			l.record(l.child)
+			l.savePIDFile(l.child)
 		}
 	} else {
-		l.replace = found
+		l.toReplace = found
 	}
 	return l, nil
 }
 
-// first makes the first step, before the goroutine runs, so that an adoption is
-// seen as soon as Start returns.
-func (l *loop) first() {
+// initialize runs the first step before the goroutine starts, so that an adoption is visible as soon as Start returns.
+func (l *loop) initialize() {
 	l.tail.poll(false)
 	if c := l.child; c != nil {
 		l.child = nil
-		l.took(c, fmt.Sprintf("adopted pid %d", c.pid))
+		l.attach(c, fmt.Sprintf("adopted pid %d", c.pid))
 		return
 	}
-	l.next()
+	l.advance()
 }
 
-// next ends the next leftover, or else does what is intended.
-func (l *loop) next() {
-	if len(l.replace) > 0 {
-		old := l.replace[0]
-		l.replace = l.replace[1:]
+// advance terminates the next leftover or, if none remains, acts on the intent.
+func (l *loop) advance() {
+	if len(l.toReplace) > 0 {
+		old := l.toReplace[0]
+		l.toReplace = l.toReplace[1:]
 		l.child = old.child
 		if l.intent != intentStop {
 			l.intent = intentReplace
@@ -160,18 +158,18 @@ func (l *loop) run() {
 		}
 		select {
 		case c := <-l.cmds:
-			c.reply <- l.command(c)
-		case err := <-l.before:
-			l.before = nil
+			c.reply <- l.handleCommand(c)
+		case err := <-l.beforeResult:
+			l.beforeResult = nil
 			l.launch(err)
 		case st := <-exited:
-			l.ended(st)
+			l.handleExit(st)
 		case <-l.timer.C:
-			l.timeout()
+			l.handleTimer()
 		case <-l.health.due():
 			l.checkHealth()
 		case r := <-l.healthRes:
-			l.healthResult(r)
+			l.handleHealthResult(r)
 		}
 	}
 	close(l.done)
@@ -188,7 +186,7 @@ func (l *loop) send(c command) error {
 	}
 }
 
-func (l *loop) command(c command) error {
+func (l *loop) handleCommand(c command) error {
 	switch c.op {
 	case opStop:
 		l.stop(c.sig)
@@ -209,7 +207,7 @@ func (l *loop) command(c command) error {
 			return err
 		}
 		if l.intent == intentRun {
-			l.intent, l.why = intentRestart, "killed: "+c.reason
+			l.intent, l.restartReason = intentRestart, "killed: "+c.reason
 		}
 	case opSignal:
 		if l.child == nil {
@@ -221,16 +219,16 @@ func (l *loop) command(c command) error {
 }
 
 func (l *loop) stop(sig syscall.Signal) {
-	was := l.intent
+	previous := l.intent
 	l.intent = intentStop
 	switch {
-	case was == intentStop:
-	case l.child != nil && was != intentRun: // its end is under way
+	case previous == intentStop:
+	case l.child != nil && previous != intentRun: // already terminating
 		l.p.setState(Stopping, "stop asked for")
 	case l.child != nil:
 		l.terminate(sig, "stop asked for")
-	case l.before != nil:
-		l.cancel() // launch goes on when Before has returned
+	case l.beforeResult != nil:
+		l.cancel() // launch finishes the stop once Before returns
 		l.p.setState(Stopping, "stop asked for")
 	default:
 		l.finish(Stopped, "stopped")
@@ -244,16 +242,16 @@ func (l *loop) restart(c command) {
 	}
 	l.waiters = append(l.waiters, c.restarted)
 	switch {
-	case l.child == nil && l.before == nil:
+	case l.child == nil && l.beforeResult == nil:
 		l.prepare("restart: " + c.reason)
 	case l.child != nil && l.intent == intentRun:
-		l.intent, l.why = intentRestart, "restart: "+c.reason
+		l.intent, l.restartReason = intentRestart, "restart: "+c.reason
 		l.terminate(l.p.spec.StopSignal, "restart: "+c.reason)
 	}
 	// Otherwise a start is under way already.
 }
 
-// terminate asks the child to end and sets the time after which it is killed.
+// terminate sends sig to the child and starts the grace period, after which it is killed.
 func (l *loop) terminate(sig syscall.Signal, reason string) {
 	l.p.setState(Stopping, reason)
 	l.timer.Reset(l.p.spec.Grace)
@@ -267,10 +265,10 @@ func (l *loop) terminate(sig syscall.Signal, reason string) {
 	}
 }
 
-// timeout follows the timer.
-func (l *loop) timeout() {
+// handleTimer restarts the child after the backoff, or kills it after the grace period.
+func (l *loop) handleTimer() {
 	if l.child == nil {
-		if l.before == nil && l.intent == intentRun {
+		if l.beforeResult == nil && l.intent == intentRun {
 			l.prepare("")
 		}
 		return
@@ -282,7 +280,7 @@ func (l *loop) timeout() {
 	l.p.setState(Stopping, reason)
 }
 
-// prepare runs Before, if there is one, and then launches the child.
+// prepare runs Before, if set, and then launches the child.
 func (l *loop) prepare(reason string) {
 	l.timer.Stop()
 	l.p.setState(Starting, reason)
@@ -292,11 +290,11 @@ func (l *loop) prepare(reason string) {
 		return
 	}
 	ch, ctx := make(chan error, 1), l.ctx
-	l.before = ch
+	l.beforeResult = ch
 	go func() { ch <- before(ctx) }()
 }
 
-// launch starts the child after Before has given err.
+// launch starts the child. err is the result of Before.
 func (l *loop) launch(err error) {
 	if l.intent == intentStop {
 		l.finish(Stopped, "stopped")
@@ -304,25 +302,24 @@ func (l *loop) launch(err error) {
 	}
 	l.intent = intentRun
 	if err != nil {
-		l.failed(fmt.Sprintf("prepare: %v", err))
+		l.handleFailure(fmt.Sprintf("prepare: %v", err))
 		return
 	}
 	c, err := l.spawn()
 	if err != nil {
-		l.failed(err.Error())
+		l.handleFailure(err.Error())
 		return
 	}
 	if l.started {
 		l.p.update(func(s *Status) { s.Restarts++ })
 	}
-	l.record(c)
-	l.took(c, fmt.Sprintf("pid %d", c.pid))
+	l.savePIDFile(c)
+	l.attach(c, fmt.Sprintf("pid %d", c.pid))
 }
 
-// record writes the pid file of c.
-func (l *loop) record(c *child) {
-	if err := writePIDFile(l.p.spec, c); err != nil && c.alive() {
-		// The child is worth more than the file: a scan would find it as well.
+func (l *loop) savePIDFile(c *child) {
+	if err := writePIDFile(l.p.spec, c); err != nil && c.isAlive() {
+		// Keep the child running: a scan finds it without the file.
 		l.p.log.Warn("cannot write pid file", "err", err)
 	}
 }
@@ -333,43 +330,42 @@ func (l *loop) spawn() (*child, error) {
 		return nil, err
 	}
 	defer func() { _ = out.Close() }()
-	l.tail.poll(true) // finds its position before the child writes
-	l.tail.begin()
+	l.tail.poll(true) // set the read offset before the child writes
+	l.tail.clearRecent()
 	return spawn(l.p.spec, out)
 }
 
-// took makes c, started or adopted, the running child.
-func (l *loop) took(c *child, reason string) {
-	l.child, l.hung, l.started = c, "", true
+// attach makes c, started or adopted, the running child.
+func (l *loop) attach(c *child, reason string) {
+	l.child, l.hungReason, l.started = c, "", true
 	if adj := l.p.spec.OOMScoreAdj; adj != nil {
-		if err := setOOMScore(c.pid, *adj); err != nil && c.alive() {
+		if err := setOOMScore(c.pid, *adj); err != nil && c.isAlive() {
 			l.p.log.Warn("cannot protect the process from the OOM killer as wished", "err", err)
 		}
 	}
 	if err := c.watch(); err != nil {
 		l.p.log.Error("cannot watch the process", "err", err)
 	}
-	l.health.begin(l.p.spec, c.startedAt)
-	confined := confinement(c)
+	l.health.reset(l.p.spec, c.startedAt)
+	confined := observeConfinement(c)
 	l.p.update(func(s *Status) {
 		s.PID, s.Adopted, s.StartedAt, s.Health, s.Confinement = c.pid, c.adopted, c.startedAt, HealthStatus{}, confined
 	})
 	l.p.setState(Running, reason)
-	l.answer(nil)
+	l.notifyWaiters(nil)
 }
 
-// ended follows the end of the child.
-func (l *loop) ended(st ExitStatus) {
+func (l *loop) handleExit(st ExitStatus) {
 	c := l.child
 	l.timer.Stop()
-	l.health.end()
+	l.health.stop()
 	if l.p.spec.KillGroup {
 		if err := killGroup(c, l.p.spec.Marker); err != nil {
 			l.p.log.Warn("cannot end the rest of the process group", "err", err)
 		}
 	}
 	l.tail.poll(true)
-	st.LastLog = l.tail.last()
+	st.LastLog = l.tail.recentLines()
 	c.release()
 	l.child = nil
 	if err := os.Remove(l.p.spec.file(".pid")); err != nil && !errors.Is(err, fs.ErrNotExist) {
@@ -381,49 +377,48 @@ func (l *loop) ended(st ExitStatus) {
 
 	switch l.intent {
 	case intentReplace:
-		l.next()
+		l.advance()
 	case intentStop:
-		if len(l.replace) > 0 {
-			l.next()
+		if len(l.toReplace) > 0 {
+			l.advance()
 			return
 		}
 		l.finish(Stopped, "stopped: "+st.String())
 	case intentRestart:
-		l.prepare(l.why)
+		l.prepare(l.restartReason)
 	case intentRun:
-		l.judge(st)
+		l.handleUnexpectedExit(st)
 	}
 }
 
-// judge decides about an exit that nobody asked for.
-func (l *loop) judge(st ExitStatus) {
+func (l *loop) handleUnexpectedExit(st ExitStatus) {
 	reason := st.String()
 	if st.Signal == syscall.SIGKILL {
 		reason = "killed from outside, by an operator or by the kernel for want of memory: " + reason
 	}
 	switch {
-	case l.hung != "":
-		reason = "hung, was killed: " + l.hung
+	case l.hungReason != "":
+		reason = "hung, was killed: " + l.hungReason
 	case l.p.spec.Exit != nil:
 		if v := l.p.spec.Exit(st); v.Stop {
 			l.finish(Failed, fmt.Sprintf("not restarted: %s (%s)", v.Reason, reason))
 			return
 		}
 	}
-	l.failed(reason)
+	l.handleFailure(reason)
 }
 
-// failed counts a failure and sets the time of the next attempt.
-func (l *loop) failed(reason string) {
-	l.answer(errors.New(reason))
+// handleFailure counts a failure and schedules the next attempt.
+func (l *loop) handleFailure(reason string) {
+	l.notifyWaiters(errors.New(reason))
 	var wait time.Duration
-	var spent bool
-	l.budget, wait, spent = l.budget.fail(l.p.spec.Restart, time.Now(), rand.Float64())
+	var exhausted bool
+	l.budget, wait, exhausted = l.budget.recordFailure(l.p.spec.Restart, time.Now(), rand.Float64())
 	switch {
-	case spent && l.p.spec.Restart.GiveUp:
+	case exhausted && l.p.spec.Restart.GiveUp:
 		l.finish(Failed, fmt.Sprintf("given up, more than %d failures: %s", l.p.spec.Restart.Budget.Failures, reason))
 		return
-	case spent:
+	case exhausted:
 		l.p.setState(Failed, fmt.Sprintf("more than %d failures, next attempt in %v: %s",
 			l.p.spec.Restart.Budget.Failures, wait.Round(time.Millisecond), reason))
 	default:
@@ -432,8 +427,8 @@ func (l *loop) failed(reason string) {
 	l.timer.Reset(wait)
 }
 
-// answer tells those who wait for a restart how it went.
-func (l *loop) answer(err error) {
+// notifyWaiters sends the outcome to pending Restart calls.
+func (l *loop) notifyWaiters(err error) {
 	for _, w := range l.waiters {
 		w <- err
 	}
@@ -445,19 +440,19 @@ func (l *loop) finish(to State, reason string) {
 	l.finished = true
 	l.timer.Stop()
 	l.cancel()
-	l.health.end()
-	l.tail.end()
+	l.health.stop()
+	l.tail.shutdown()
 	if l.child != nil {
 		l.child.release()
 		l.child = nil
 	}
-	for _, left := range l.replace {
-		left.release()
+	for _, stale := range l.toReplace {
+		stale.release()
 	}
 	if err := l.lock.Close(); err != nil {
 		l.p.log.Warn("cannot release the lock", "err", err)
 	}
-	l.answer(errors.New(reason))
+	l.notifyWaiters(errors.New(reason))
 	l.p.update(func(s *Status) {
 		s.PID, s.Adopted, s.StartedAt, s.Health, s.Confinement = 0, false, time.Time{}, HealthStatus{}, nil
 	})

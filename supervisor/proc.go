@@ -25,13 +25,13 @@ func readCmdline(pid int) ([]string, error) {
 	return strings.Split(strings.TrimSuffix(string(data), "\x00"), "\x00"), nil
 }
 
-// markerState says what /proc/PID/environ tells about a marker.
+// markerState is the result of searching /proc/PID/environ for a marker.
 type markerState int
 
 const (
 	markerAbsent     markerState = iota // readable, and no marker in it
-	markerSame                          // it is the one asked for
-	markerOther                         // it holds another marker
+	markerSame                          // the expected marker
+	markerOther                         // a different marker
 	markerUnreadable                    // not permitted: without CAP_SYS_PTRACE, for other users' processes
 )
 

@@ -18,12 +18,12 @@ import (
 var (
 	ErrStarted    = errors.New("already started")
 	ErrNotRunning = errors.New("not running")
-	// ErrLocked means that a living process supervises the same name already.
+	// ErrLocked means that another process already supervises the same name.
 	ErrLocked = errors.New("supervised by another process")
 )
 
 const (
-	eventRing     = 64
+	maxEvents     = 64
 	subscriberBuf = 64
 )
 
@@ -33,10 +33,10 @@ type Process struct {
 	spec Spec
 	log  *slog.Logger
 
-	op chan struct{} // held by the method that starts or ends supervision
+	lifecycle chan struct{} // semaphore held while starting or stopping supervision
 
-	mu     sync.Mutex // guards what follows
-	loop   *loop      // the last one started; may have ended
+	mu     sync.Mutex // guards the fields below
+	loop   *loop      // most recent loop; may have finished
 	status Status
 	events []Event
 	subs   map[chan Event]struct{}
@@ -50,34 +50,29 @@ func New(spec Spec, log *slog.Logger) (*Process, error) {
 		return nil, err
 	}
 	return &Process{
-		spec:   spec,
-		log:    log.With("component", spec.Name),
-		op:     make(chan struct{}, 1),
-		status: Status{Name: spec.Name, Since: time.Now()},
-		subs:   map[chan Event]struct{}{},
+		spec:      spec,
+		log:       log.With("component", spec.Name),
+		lifecycle: make(chan struct{}, 1),
+		status:    Status{Name: spec.Name, Since: time.Now()},
+		subs:      map[chan Event]struct{}{},
 	}, nil
 }
 
-// Start begins to supervise. A living leftover of an earlier supervisor is
-// adopted when it is what the Spec asks for, and otherwise ended first. Start
-// returns as soon as that is decided and the loop runs; whether the child comes
-// up is seen in Status. ctx bounds this call alone: only Stop and Detach end the
-// supervision.
+// Start begins supervision. A leftover of an earlier supervisor is adopted if it matches the Spec, and otherwise terminated
+// first. Start returns once that is decided and the loop runs; Status shows whether the child comes up. ctx bounds only this
+// call: supervision lasts until Stop or Detach.
 //
-// It fails with ErrStarted, with ErrLocked, or when it cannot be told whether a
-// leftover is ours; then nothing has been started or ended.
+// It fails with ErrStarted or ErrLocked, or if a leftover's ownership is unclear. No process has then been started or terminated.
 func (p *Process) Start(ctx context.Context) error {
 	_, err := p.start(ctx, intentRun)
 	return err
 }
 
-// Adopt is Start if there is a leftover that can be adopted, and reports whether
-// there was. Otherwise it starts nothing, ends nothing and changes no state.
+// Adopt is like Start if a leftover can be adopted, and otherwise has no effect. It reports whether it adopted a process.
 func (p *Process) Adopt(ctx context.Context) (bool, error) { return p.start(ctx, intentAdopt) }
 
-// StopLeftover ends what an earlier supervisor left running, without starting
-// anything, and waits for it. It is Start for those who want nothing to run, and
-// fails as Start does.
+// StopLeftover terminates the leftovers of an earlier supervisor and waits for them to exit, without starting a child. It fails
+// like Start.
 func (p *Process) StopLeftover(ctx context.Context) error {
 	if _, err := p.start(ctx, intentStop); err != nil {
 		return err
@@ -86,11 +81,11 @@ func (p *Process) StopLeftover(ctx context.Context) error {
 }
 
 func (p *Process) start(ctx context.Context, want intent) (bool, error) {
-	if err := p.begin(ctx); err != nil {
+	if err := p.lockLifecycle(ctx); err != nil {
 		return false, fmt.Errorf("start %s: %w", p.spec.Name, err)
 	}
-	defer p.end()
-	if p.running() != nil {
+	defer p.unlockLifecycle()
+	if p.activeLoop() != nil {
 		return false, fmt.Errorf("start %s: %w", p.spec.Name, ErrStarted)
 	}
 	l, err := newLoop(p, want)
@@ -104,25 +99,22 @@ func (p *Process) start(ctx context.Context, want intent) (bool, error) {
 	p.loop = l
 	p.status.Restarts, p.status.LastExit = 0, nil
 	p.mu.Unlock()
-	l.first()
+	l.initialize()
 	go l.run()
 	return true, nil
 }
 
-// Stop asks the child to end with StopSignal, kills it after Grace, and waits
-// until it is gone. A process that is not started is left as it is, except that
-// Waiting and Failed become Stopped. If ctx ends first, Stop returns its error
-// and the stopping goes on.
+// Stop sends StopSignal, kills the child after Grace, and waits for it to exit. If the process is not started, Stop only changes
+// Waiting and Failed to Stopped. If ctx is done first, Stop returns its error and the shutdown continues.
 func (p *Process) Stop(ctx context.Context) error { return p.StopBy(ctx, p.spec.StopSignal) }
 
-// StopBy is Stop with another signal: with SIGKILL the child has no say in what
-// its end does.
+// StopBy is like Stop but sends sig. SIGKILL keeps the child from running its shutdown logic.
 func (p *Process) StopBy(ctx context.Context, sig syscall.Signal) error {
-	if err := p.begin(ctx); err != nil {
+	if err := p.lockLifecycle(ctx); err != nil {
 		return fmt.Errorf("stop %s: %w", p.spec.Name, err)
 	}
-	defer p.end()
-	l := p.running()
+	defer p.unlockLifecycle()
+	l := p.activeLoop()
 	if l == nil {
 		if p.Status().State != Stopped {
 			p.setState(Stopped, "stopped")
@@ -137,7 +129,7 @@ func (p *Process) StopBy(ctx context.Context, sig syscall.Signal) error {
 	case <-ctx.Done():
 		return fmt.Errorf("stop %s: it is still %s: %w", p.spec.Name, p.Status().State, ctx.Err())
 	}
-	if p.Status().State == Failed { // it ended just before by itself
+	if p.Status().State == Failed { // it exited on its own just before
 		p.setState(Stopped, "stopped")
 	}
 	return nil
@@ -146,9 +138,9 @@ func (p *Process) StopBy(ctx context.Context, sig syscall.Signal) error {
 // Detach ends the supervision and leaves the child running, to be adopted by the
 // next Start, in this program or in another. It is a no-op when not started.
 func (p *Process) Detach() error {
-	_ = p.begin(context.Background()) // cannot fail
-	defer p.end()
-	l := p.running()
+	_ = p.lockLifecycle(context.Background()) // cannot fail
+	defer p.unlockLifecycle()
+	l := p.activeLoop()
 	if l == nil {
 		return nil
 	}
@@ -159,34 +151,33 @@ func (p *Process) Detach() error {
 	return nil
 }
 
-// Kill sends SIGKILL at once. The child is restarted without a wait and without
-// a charge to the budget. It fails with ErrNotRunning when there is no child.
+// Kill sends SIGKILL. The child is restarted without backoff, and the exit does not count as a failure. It returns ErrNotRunning
+// if there is no child.
 func (p *Process) Kill(reason string) error {
-	return p.command("kill", command{op: opKill, reason: reason})
+	return p.sendCommand("kill", command{op: opKill, reason: reason})
 }
 
 // Signal sends sig to the child. It fails with ErrNotRunning when there is none.
 func (p *Process) Signal(sig syscall.Signal) error {
-	return p.command("signal", command{op: opSignal, sig: sig})
+	return p.sendCommand("signal", command{op: opSignal, sig: sig})
 }
 
-func (p *Process) command(what string, c command) error {
-	l := p.running()
+func (p *Process) sendCommand(verb string, c command) error {
+	l := p.activeLoop()
 	if l == nil {
-		return fmt.Errorf("%s %s: %w", what, p.spec.Name, ErrNotRunning)
+		return fmt.Errorf("%s %s: %w", verb, p.spec.Name, ErrNotRunning)
 	}
 	if err := l.send(c); err != nil {
-		return fmt.Errorf("%s %s: %w", what, p.spec.Name, err)
+		return fmt.Errorf("%s %s: %w", verb, p.spec.Name, err)
 	}
 	return nil
 }
 
-// Restart stops the child as Stop does and starts it again, at once and without
-// a charge to the budget; it returns when the new child runs or could not be
-// started (attempts then go on). A process that is not started is started. If
-// ctx ends first, Restart returns its error and the restart goes on.
+// Restart stops the child like Stop and starts it again without backoff or counting a failure. It returns when the new child runs
+// or has failed to start, in which case retries continue. A process that is not started is started. If ctx is done first, Restart
+// returns its error and the restart continues.
 func (p *Process) Restart(ctx context.Context, reason string) error {
-	l := p.running()
+	l := p.activeLoop()
 	if l == nil {
 		return p.Start(ctx)
 	}
@@ -212,12 +203,11 @@ func (p *Process) Restart(ctx context.Context, reason string) error {
 	return nil
 }
 
-// SetWaiting shows that the process is not started yet and what it waits for. It
-// has no effect on one that is started.
+// SetWaiting sets the state to Waiting with the given reason. It has no effect on a started process.
 func (p *Process) SetWaiting(reason string) {
-	_ = p.begin(context.Background()) // cannot fail
-	defer p.end()
-	if st := p.Status(); p.running() != nil || st.State == Waiting && st.Reason == reason {
+	_ = p.lockLifecycle(context.Background()) // cannot fail
+	defer p.unlockLifecycle()
+	if st := p.Status(); p.activeLoop() != nil || st.State == Waiting && st.Reason == reason {
 		return
 	}
 	p.setState(Waiting, reason)
@@ -233,7 +223,7 @@ func (p *Process) Status() Status {
 		st.LastExit = &last
 	}
 	if l != nil {
-		st.LastLog = l.tail.last()
+		st.LastLog = l.tail.recentLines()
 	}
 	return st
 }
@@ -263,8 +253,7 @@ func (p *Process) Subscribe() (<-chan Event, func()) {
 	}
 }
 
-// setState is the only place where the state changes. It is called by the loop,
-// or while none runs by the holder of op.
+// setState makes every state change. It is called by the loop or, while no loop runs, with the lifecycle lock held.
 func (p *Process) setState(to State, reason string) {
 	p.mu.Lock()
 	e := Event{At: time.Now(), Name: p.spec.Name, From: p.status.State, To: to, Reason: reason}
@@ -273,7 +262,7 @@ func (p *Process) setState(to State, reason string) {
 	}
 	p.status.State, p.status.Reason = to, reason
 	pid := p.status.PID
-	if p.events = append(p.events, e); len(p.events) > eventRing {
+	if p.events = append(p.events, e); len(p.events) > maxEvents {
 		p.events = p.events[1:]
 	}
 	for ch := range p.subs {
@@ -282,7 +271,7 @@ func (p *Process) setState(to State, reason string) {
 			continue
 		default:
 		}
-		select { // full, and we are the only sender: make room
+		select { // full, and we are the only sender: drop the oldest
 		case <-ch:
 		default:
 		}
@@ -291,7 +280,7 @@ func (p *Process) setState(to State, reason string) {
 	p.mu.Unlock()
 	level := slog.LevelInfo
 	switch to {
-	case Starting: // what comes of it is news
+	case Starting: // only the outcome is of interest
 		level = slog.LevelDebug
 	case Failed:
 		level = slog.LevelError
@@ -308,8 +297,8 @@ func (p *Process) update(f func(*Status)) {
 	f(&p.status)
 }
 
-// running returns the loop if it has not ended.
-func (p *Process) running() *loop {
+// activeLoop returns the running loop, or nil.
+func (p *Process) activeLoop() *loop {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.loop == nil {
@@ -323,25 +312,25 @@ func (p *Process) running() *loop {
 	}
 }
 
-func (p *Process) begin(ctx context.Context) error {
+func (p *Process) lockLifecycle(ctx context.Context) error {
 	select {
-	case p.op <- struct{}{}: // even when ctx has ended
+	case p.lifecycle <- struct{}{}: // even if ctx is done
 		return nil
 	default:
 	}
 	select {
-	case p.op <- struct{}{}:
+	case p.lifecycle <- struct{}{}:
 		return nil
 	case <-ctx.Done():
 		return ctx.Err()
 	}
 }
 
-func (p *Process) end() { <-p.op }
+func (p *Process) unlockLifecycle() { <-p.lifecycle }
 
-// lock makes sure that no other living process supervises the same name. The
-// lock ends with the file, and so with this process.
-func lock(s Spec) (*os.File, error) {
+// acquireLockFile ensures that no other process supervises the same name. The lock is released when the file is closed or this
+// process exits.
+func acquireLockFile(s Spec) (*os.File, error) {
 	if err := os.MkdirAll(s.RunDir, 0o755); err != nil {
 		return nil, fmt.Errorf("make run directory: %w", err)
 	}
@@ -353,8 +342,7 @@ func lock(s Spec) (*os.File, error) {
 		if err = unix.Flock(int(f.Fd()), unix.LOCK_EX|unix.LOCK_NB); err == nil {
 			return f, nil
 		}
-		// A supervisor that was killed while it forked has its lock held by the
-		// fork until that has executed its program: wait a moment for it.
+		// If a supervisor was killed while forking, the fork holds the lock until it calls exec. Wait briefly for that.
 		if !errors.Is(err, unix.EWOULDBLOCK) || i == 20 {
 			break
 		}

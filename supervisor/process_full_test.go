@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-func TestHungIsKilledAndRestarted(t *testing.T) {
-	s := testSpec(t, forever)
+func TestHungChildIsKilledAndRestarted(t *testing.T) {
+	s := testSpec(t, loopScript)
 	var hung atomic.Bool
 	s.Health = func(ctx context.Context) error {
 		if hung.Load() {
@@ -21,7 +21,7 @@ func TestHungIsKilledAndRestarted(t *testing.T) {
 	}
 	s.HealthEvery, s.HealthTimeout, s.HealthFailures = 5*time.Millisecond, 100*time.Millisecond, 2
 	s.HealthGrace = time.Hour // ends with the first success
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	waitFor(t, "a healthy check", func() bool { h := p.Status().Health; return !h.Checked.IsZero() && h.Err == "" })
 	pid := p.Status().PID
 	hung.Store(true)

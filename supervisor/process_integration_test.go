@@ -18,7 +18,7 @@ func TestChildIsIndependentAndClean(t *testing.T) {
 	for _, k := range []string{"NOTIFY_SOCKET", "SECRET_OF_PARENT"} {
 		t.Setenv(k, "leaked")
 	}
-	s := testSpec(t, `echo "uid $(id -u) gid $(id -g) groups $(id -G)"; env; echo "nofile $(ulimit -n)"; echo ready; `+forever)
+	s := testSpec(t, `echo "uid $(id -u) gid $(id -g) groups $(id -G)"; env; echo "nofile $(ulimit -n)"; echo ready; `+loopScript)
 	s.Env = append(s.Env, "A=1", "NOTIFY_SOCKET=x", "WATCHDOG_USEC=1", "WATCHDOG_PID=1", "LISTEN_FDS=1", "INVOCATION_ID=x", "JOURNAL_STREAM=x", MarkerEnv+"=forged")
 	s.User = &User{UID: 12345, GID: 23456, Groups: []uint32{34567, 45678}}
 	s.Limits.NoFile = 777
@@ -28,7 +28,7 @@ func TestChildIsIndependentAndClean(t *testing.T) {
 	if err := unix.Getrlimit(unix.RLIMIT_NOFILE, &before); err != nil {
 		t.Fatal(err)
 	}
-	p, logs := started(t, s)
+	p, logs := startProcess(t, s)
 	waitOutput(t, logs, "ready")
 	out := logs.output()
 	for _, want := range []string{"uid 12345 gid 23456 groups 23456 34567 45678", "A=1", "nofile 777", MarkerEnv + "=" + s.Marker} {

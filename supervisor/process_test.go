@@ -15,11 +15,11 @@ import (
 	"time"
 )
 
-func TestStopAsksFirst(t *testing.T) {
-	p, logs := started(t, testSpec(t, "trap 'echo bye; exit 3' TERM; echo ready; "+forever))
+func TestStopSendsSIGTERMFirst(t *testing.T) {
+	p, logs := startProcess(t, testSpec(t, "trap 'echo bye; exit 3' TERM; echo ready; "+loopScript))
 	waitOutput(t, logs, "ready")
 	pid := p.Status().PID
-	stop(t, p)
+	stopProcess(t, p)
 	assertStates(t, p, Starting, Running, Stopping, Stopped)
 	st := p.Status()
 	if st.PID != 0 || st.LastExit == nil || !st.LastExit.Known || st.LastExit.Code != 3 || st.LastExit.PID != pid {
@@ -31,24 +31,24 @@ func TestStopAsksFirst(t *testing.T) {
 	if _, err := os.Stat(p.spec.file(".pid")); !errors.Is(err, os.ErrNotExist) {
 		t.Errorf("pid file after stop: %v", err)
 	}
-	stop(t, p) // idempotent
+	stopProcess(t, p) // idempotent
 	assertStates(t, p, Starting, Running, Stopping, Stopped)
 }
 
-func TestStopKillsWhatIgnoresTERM(t *testing.T) {
-	s := testSpec(t, "trap '' TERM; echo ready; "+forever)
+func TestStopKillsChildIgnoringSIGTERM(t *testing.T) {
+	s := testSpec(t, "trap '' TERM; echo ready; "+loopScript)
 	s.Grace = 100 * time.Millisecond
-	p, logs := started(t, s)
+	p, logs := startProcess(t, s)
 	waitOutput(t, logs, "ready")
-	stop(t, p)
+	stopProcess(t, p)
 	assertStates(t, p, Starting, Running, Stopping, Stopping, Stopped)
 	if e := p.Status().LastExit; e == nil || e.Signal != syscall.SIGKILL || e.Code != -1 {
 		t.Errorf("exit %+v, want by SIGKILL", e)
 	}
 }
 
-func TestStopByKillDoesNotAsk(t *testing.T) {
-	p, logs := started(t, testSpec(t, "trap 'echo asked; exit' TERM; echo ready; "+forever))
+func TestStopBySIGKILLSkipsSIGTERM(t *testing.T) {
+	p, logs := startProcess(t, testSpec(t, "trap 'echo asked; exit' TERM; echo ready; "+loopScript))
 	waitOutput(t, logs, "ready")
 	if err := p.StopBy(t.Context(), syscall.SIGKILL); err != nil {
 		t.Fatal(err)
@@ -59,8 +59,8 @@ func TestStopByKillDoesNotAsk(t *testing.T) {
 	}
 }
 
-func TestStopGoesOnAfterItsContext(t *testing.T) {
-	p, logs := started(t, testSpec(t, "trap 'while [ ! -e "+filepath.Join(t.TempDir(), "never")+" ]; do sleep 0.05; done' TERM; echo ready; "+forever))
+func TestStopContinuesAfterContextCancel(t *testing.T) {
+	p, logs := startProcess(t, testSpec(t, "trap 'while [ ! -e "+filepath.Join(t.TempDir(), "never")+" ]; do sleep 0.05; done' TERM; echo ready; "+loopScript))
 	waitOutput(t, logs, "ready")
 	ctx, cancel := context.WithCancel(t.Context())
 	cancel()
@@ -77,12 +77,12 @@ func TestStopGoesOnAfterItsContext(t *testing.T) {
 }
 
 func TestStopOfAFrozenProcess(t *testing.T) {
-	p, logs := started(t, testSpec(t, "echo ready; "+forever))
+	p, logs := startProcess(t, testSpec(t, "echo ready; "+loopScript))
 	waitOutput(t, logs, "ready")
 	if err := p.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	stop(t, p)
+	stopProcess(t, p)
 	if e := p.Status().LastExit; e == nil || e.Signal != syscall.SIGTERM {
 		t.Errorf("exit %+v, want by SIGTERM", e)
 	}
@@ -91,15 +91,15 @@ func TestStopOfAFrozenProcess(t *testing.T) {
 func TestKillGroupLeavesNothing(t *testing.T) {
 	for _, group := range []bool{true, false} {
 		t.Run(fmt.Sprint(group), func(t *testing.T) {
-			s := testSpec(t, `sh -c 'trap "" TERM; while :; do sleep 0.05; done' & echo $!; trap 'exit 0' TERM; echo ready; `+forever)
+			s := testSpec(t, `sh -c 'trap "" TERM; while :; do sleep 0.05; done' & echo $!; trap 'exit 0' TERM; echo ready; `+loopScript)
 			s.KillGroup = group
-			p, logs := started(t, s)
+			p, logs := startProcess(t, s)
 			waitOutput(t, logs, "ready")
 			other, err := strconv.Atoi(logs.output()[0])
 			if err != nil {
 				t.Fatal(err)
 			}
-			stop(t, p)
+			stopProcess(t, p)
 			if isAlive(other) == group {
 				t.Errorf("other member of the group alive: %v with KillGroup %v", !group, group)
 			}
@@ -107,12 +107,12 @@ func TestKillGroupLeavesNothing(t *testing.T) {
 	}
 }
 
-func TestExitIsRestartedUntilTheBudgetIsSpent(t *testing.T) {
+func TestRestartsUntilBudgetIsExhausted(t *testing.T) {
 	s := testSpec(t, "echo one; echo boom >&2; exit 3")
 	s.Restart.Budget.Failures = 2
 	s.Restart.Budget.HalfLife = time.Hour
 	s.Restart.GiveUp = true
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	st := waitState(t, p, Failed)
 	assertStates(t, p, Starting, Running, BackingOff, Starting, Running, BackingOff, Starting, Running, Failed)
 	if want := "given up, more than 2 failures: exit code 3; last output: one | boom"; st.Reason != want {
@@ -121,21 +121,21 @@ func TestExitIsRestartedUntilTheBudgetIsSpent(t *testing.T) {
 	if st.Restarts != 2 {
 		t.Errorf("%d restarts, want 2", st.Restarts)
 	}
-	waitFor(t, "end of the loop", func() bool { return p.running() == nil })
+	waitFor(t, "end of the loop", func() bool { return p.activeLoop() == nil })
 	if err := p.Kill("x"); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("kill after giving up: %v", err)
 	}
-	mustStart(t, p) // a new start is a new budget
+	mustStart(t, p) // Start resets the budget
 	waitState(t, p, Failed)
-	stop(t, p)
+	stopProcess(t, p)
 	if st := p.Status(); st.State != Stopped {
 		t.Errorf("state after stop: %v", st.State)
 	}
 }
 
-func TestFailedIsTriedOn(t *testing.T) {
+func TestRetriesContinueInFailedState(t *testing.T) {
 	flag := filepath.Join(t.TempDir(), "ok")
-	s := testSpec(t, "[ -e "+flag+" ] || exit 1; "+forever)
+	s := testSpec(t, "[ -e "+flag+" ] || exit 1; "+loopScript)
 	s.Restart.Budget = Budget{Failures: 1, HalfLife: time.Hour}
 	p, _ := newProcess(t, s)
 	ch, cancel := p.Subscribe()
@@ -159,7 +159,7 @@ func TestMissingProgram(t *testing.T) {
 	s := testSpec(t, "")
 	s.Path = "/nonexistent/program"
 	s.Restart.Budget.Failures, s.Restart.GiveUp = 1, true
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	st := waitState(t, p, Failed)
 	if !strings.Contains(st.Reason, "start /nonexistent/program: no such file") {
 		t.Errorf("reason %q", st.Reason)
@@ -175,7 +175,7 @@ func TestVerdictStop(t *testing.T) {
 		}
 		return VerdictRestart
 	}
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	st := waitState(t, p, Failed)
 	assertStates(t, p, Starting, Running, Failed)
 	if st.Reason != "not restarted: seven is final (exit code 7)" {
@@ -183,8 +183,8 @@ func TestVerdictStop(t *testing.T) {
 	}
 }
 
-func TestBeforeIsRunAndShown(t *testing.T) {
-	s := testSpec(t, forever)
+func TestBeforeErrorIsReportedAndRetried(t *testing.T) {
+	s := testSpec(t, loopScript)
 	var calls atomic.Int32
 	s.Before = func(context.Context) error {
 		if calls.Add(1) == 1 {
@@ -192,7 +192,7 @@ func TestBeforeIsRunAndShown(t *testing.T) {
 		}
 		return nil
 	}
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	waitState(t, p, Running)
 	assertStates(t, p, Starting, BackingOff, Starting, Running)
 	if r := p.Events()[1].Reason; !strings.Contains(r, "prepare: config is bad") {
@@ -201,33 +201,33 @@ func TestBeforeIsRunAndShown(t *testing.T) {
 }
 
 func TestStopInterruptsBefore(t *testing.T) {
-	s := testSpec(t, forever)
+	s := testSpec(t, loopScript)
 	in := make(chan struct{})
 	s.Before = func(ctx context.Context) error { close(in); <-ctx.Done(); return ctx.Err() }
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	<-in
-	stop(t, p)
+	stopProcess(t, p)
 	assertStates(t, p, Starting, Stopping, Stopped)
 }
 
 func TestHealthGrace(t *testing.T) {
-	s := testSpec(t, forever)
+	s := testSpec(t, loopScript)
 	var checks atomic.Int32
 	s.Health = func(context.Context) error { checks.Add(1); return errors.New("not up yet") }
 	s.HealthEvery, s.HealthFailures, s.HealthGrace = time.Millisecond, 1, time.Hour
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	waitFor(t, "some checks", func() bool { return checks.Load() > 5 })
 	if st := p.Status(); st.State != Running || st.Health.Err != "not up yet" || st.Health.Since.IsZero() {
 		t.Errorf("status %+v", st)
 	}
-	stop(t, p)
+	stopProcess(t, p)
 	assertStates(t, p, Starting, Running, Stopping, Stopped)
 }
 
 func TestKillRestartSignal(t *testing.T) {
-	s := testSpec(t, "trap 'echo usr1' USR1; echo ready; "+forever)
-	s.Restart.MinBackoff, s.Restart.MaxBackoff = time.Hour, time.Hour // neither may wait for it
-	p, logs := started(t, s)
+	s := testSpec(t, "trap 'echo usr1' USR1; echo ready; "+loopScript)
+	s.Restart.MinBackoff, s.Restart.MaxBackoff = time.Hour, time.Hour // Kill and Restart must skip the backoff
+	p, logs := startProcess(t, s)
 	waitOutput(t, logs, "ready")
 	if err := p.Signal(syscall.SIGUSR1); err != nil {
 		t.Fatal(err)
@@ -250,7 +250,7 @@ func TestKillRestartSignal(t *testing.T) {
 	if ev := p.Events(); ev[2].Reason != "killed: test" || ev[4].Reason != "restart: new config" {
 		t.Errorf("reasons %q and %q", ev[2].Reason, ev[4].Reason)
 	}
-	stop(t, p)
+	stopProcess(t, p)
 	if err := p.Signal(syscall.SIGUSR1); !errors.Is(err, ErrNotRunning) {
 		t.Errorf("signal when stopped: %v", err)
 	}
@@ -259,8 +259,8 @@ func TestKillRestartSignal(t *testing.T) {
 	}
 }
 
-func TestRestartTellsOfAFailedStart(t *testing.T) {
-	s := testSpec(t, forever)
+func TestRestartReportsFailedStart(t *testing.T) {
+	s := testSpec(t, loopScript)
 	var bad atomic.Bool
 	s.Before = func(context.Context) error {
 		if bad.Load() {
@@ -268,7 +268,7 @@ func TestRestartTellsOfAFailedStart(t *testing.T) {
 		}
 		return nil
 	}
-	p, _ := started(t, s)
+	p, _ := startProcess(t, s)
 	waitState(t, p, Running)
 	bad.Store(true)
 	if err := p.Restart(t.Context(), "test"); err == nil || !strings.Contains(err.Error(), "config is bad") {
@@ -277,8 +277,8 @@ func TestRestartTellsOfAFailedStart(t *testing.T) {
 }
 
 func TestOnlyOneSupervisor(t *testing.T) {
-	s := testSpec(t, forever)
-	p, _ := started(t, s)
+	s := testSpec(t, loopScript)
+	p, _ := startProcess(t, s)
 	if err := p.Start(t.Context()); !errors.Is(err, ErrStarted) {
 		t.Errorf("second start: %v", err)
 	}
@@ -300,7 +300,7 @@ func TestParseLine(t *testing.T) {
 		}
 		return slog.LevelDebug, line
 	}
-	p, logs := started(t, s)
+	p, logs := startProcess(t, s)
 	waitState(t, p, Failed)
 	for _, want := range []string{"ERROR worker/output: bad", "DEBUG worker/output: unfinished"} {
 		if !logs.has(want) {
@@ -309,7 +309,7 @@ func TestParseLine(t *testing.T) {
 	}
 }
 
-func TestLinesThatBelongTogether(t *testing.T) {
+func TestMultilineRecords(t *testing.T) {
 	s := testSpec(t, "printf 'one\ntwo\n more\n and more\nthree\n'; exit 1")
 	s.Restart.Budget.Failures, s.Restart.GiveUp = 1, true
 	s.Continues = func(lines []string, line string) bool { return lines[0] == "two" && line[0] == ' ' }
@@ -320,7 +320,7 @@ func TestLinesThatBelongTogether(t *testing.T) {
 		}
 		return slog.LevelInfo, first
 	}
-	p, logs := started(t, s)
+	p, logs := startProcess(t, s)
 	waitState(t, p, Failed)
 	for _, want := range []string{"INFO worker/output: one", "WARN worker/output: two…", "DEBUG worker/output: two\n more\n and more", "INFO worker/output: three"} {
 		if !logs.has(want) {
@@ -333,7 +333,7 @@ func TestLinesThatBelongTogether(t *testing.T) {
 }
 
 func TestWaitingSubscribersAndRing(t *testing.T) {
-	p, _ := newProcess(t, testSpec(t, forever))
+	p, _ := newProcess(t, testSpec(t, loopScript))
 	ch, cancel := p.Subscribe()
 	p.SetWaiting("for etcd")
 	p.SetWaiting("for etcd")
@@ -344,17 +344,17 @@ func TestWaitingSubscribersAndRing(t *testing.T) {
 	}
 	mustStart(t, p)
 	p.SetWaiting("too late")
-	stop(t, p)
+	stopProcess(t, p)
 	for _, want := range []State{Waiting, Waiting, Starting, Running, Stopping, Stopped} {
 		if e := <-ch; e.To != want || e.Name != "worker" || e.At.IsZero() {
 			t.Errorf("event %+v, want to %v", e, want)
 		}
 	}
-	for i := range 2 * eventRing {
+	for i := range 2 * maxEvents {
 		p.SetWaiting(strconv.Itoa(i))
 	}
 	ev := p.Events()
-	if len(ev) != eventRing || ev[len(ev)-1].Reason != strconv.Itoa(2*eventRing-1) {
+	if len(ev) != maxEvents || ev[len(ev)-1].Reason != strconv.Itoa(2*maxEvents-1) {
 		t.Errorf("%d events, last %+v", len(ev), ev[len(ev)-1])
 	}
 	var last Event

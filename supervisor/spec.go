@@ -47,8 +47,7 @@ type Spec struct {
 	// argv[0]. Neither may hold a secret: every user of the host can read them.
 	Path string
 	Args []string
-	// Image, if not "", is the file that is executed as Path, for a program that is not
-	// installed yet. It is no part of what a leftover is compared by.
+	// Image, if set, is executed in place of Path, for a program that is not installed yet. It is ignored when matching leftovers.
 	Image string
 	// Env is the child's complete environment as KEY=value; nothing is inherited.
 	// Variables of the supervisor's own service (NOTIFY_SOCKET, WATCHDOG_*,
@@ -57,17 +56,15 @@ type Spec struct {
 	Env []string
 	// Dir is the working directory; empty means "/".
 	Dir string
-	// User is whom the child runs as; nil means as this process.
+	// User is the identity that the child runs as; nil inherits this process's.
 	User *User
-	// Confine, if not nil, is what the child is started without; its User is set
-	// from User. It is no part of what a leftover is compared by: one that an
-	// earlier program has started with less or more is adopted all the same.
+	// Confine, if not nil, is the child's sandbox policy; its User is set from User. It is ignored when matching leftovers, so a
+	// child started under another policy is still adopted.
 	Confine *confine.Policy
-	// Marker is what proves, in /proc/PID/environ, that a leftover is ours. It
-	// must be unique to this component of this installation.
+	// Marker identifies a leftover as ours through /proc/PID/environ. It must be unique to this component of this installation.
 	Marker string
 
-	// RunDir holds the pid file and its companions. It is made if missing.
+	// RunDir holds the PID, lock and offset files. It is created if missing.
 	RunDir string
 
 	// LogFile receives the child's standard output and error, appended. The
@@ -76,40 +73,33 @@ type Spec struct {
 	LogFile string
 	LogMax  int64
 	LogKeep int
-	// ParseLine may give a line of output its level and shorten its text. Nil
-	// logs the line as it is at Info.
+	// ParseLine returns the level and message for a line of output. If nil, lines are logged unchanged at Info.
 	ParseLine func(line string) (level slog.Level, msg string)
-	// Continues, if not nil, says whether a line belongs to those before it, which
-	// ParseLine then gets all at once, with newlines between them. They have to be
-	// written at once too.
+	// Continues, if not nil, reports whether line continues a multi-line record. ParseLine receives such a record joined with
+	// newlines. The child must write the record all at once.
 	Continues func(lines []string, line string) bool
 
-	// StopSignal asks the child to end (default SIGTERM); after Grace it is
-	// killed.
+	// StopSignal asks the child to exit (default SIGTERM); after Grace it is killed.
 	StopSignal syscall.Signal
 	Grace      time.Duration
 	// ReplaceSignal is sent instead of StopSignal to a leftover that runs with
 	// another configuration than this Spec, so that an upgrade need not do all
 	// that a stop does. Zero means StopSignal.
 	ReplaceSignal syscall.Signal
-	// KillGroup makes the end of the child the end of its whole process group:
-	// what is left of the group after the child itself has ended is killed.
+	// KillGroup kills the rest of the child's process group after the child exits.
 	KillGroup bool
 
-	// OOMScoreAdj is written to /proc/PID/oom_score_adj after the start; nil
-	// leaves what the child inherits from this process.
+	// OOMScoreAdj is written to /proc/PID/oom_score_adj after the start; nil keeps the inherited value.
 	OOMScoreAdj *int
 	Limits      Limits
 
 	Restart RestartPolicy
-	// Exit may classify an exit that nobody asked for. Nil restarts always.
+	// Exit classifies an unexpected exit. If nil, the child is always restarted.
 	Exit func(ExitStatus) Verdict
 
-	// Health, if not nil, is called every HealthEvery while the child runs and
-	// must obey its context, which ends after HealthTimeout. HealthFailures
-	// failures in a row mean that the child hangs: it is killed and restarted.
-	// Until the first success, but for HealthGrace at most, failures are shown
-	// and not counted.
+	// Health, if not nil, is called every HealthEvery while the child runs and must honor its context, which expires after
+	// HealthTimeout. After HealthFailures consecutive failures the child counts as hung and is killed and restarted. Until the
+	// first success, for at most HealthGrace, failures are shown but not counted.
 	Health         func(ctx context.Context) error
 	HealthEvery    time.Duration
 	HealthTimeout  time.Duration
@@ -135,28 +125,25 @@ type Limits struct {
 	NoFile uint64
 }
 
-// RestartPolicy says when an ended child is started again. Zero fields take the
-// Default constants.
+// RestartPolicy controls when an exited child is restarted. Zero fields take the Default constants.
 type RestartPolicy struct {
 	// The wait before a restart starts at MinBackoff and doubles up to MaxBackoff
 	// as recent failures add up; up to a quarter of it is taken off at random.
 	MinBackoff, MaxBackoff time.Duration
 	Budget                 Budget
-	// GiveUp ends the attempts when the budget is spent. Otherwise they go on,
-	// in state Failed, every MaxBackoff.
+	// GiveUp stops restarting once the budget is exhausted. Otherwise attempts continue every MaxBackoff, in state Failed.
 	GiveUp bool
 }
 
-// Budget is how many failures are borne: a counter that each failure raises by
-// one and that halves every HalfLife. Above Failures the state is Failed.
+// Budget limits the tolerated failures. Each failure increments a counter that halves every HalfLife. Above Failures the state is Failed.
 type Budget struct {
 	Failures int
 	HalfLife time.Duration
 }
 
-// Verdict is what Spec.Exit says about an exit.
+// Verdict is the result of Spec.Exit.
 type Verdict struct {
-	// Stop means: do not restart. The state becomes Failed with Reason.
+	// Stop prevents a restart. The state becomes Failed with Reason.
 	Stop   bool
 	Reason string
 }
@@ -164,13 +151,12 @@ type Verdict struct {
 // VerdictRestart is the Verdict that leaves the exit to the RestartPolicy.
 var VerdictRestart = Verdict{}
 
-// VerdictStop is the Verdict that a restart would be useless or harmful.
+// VerdictStop returns the Verdict for an exit after which a restart would be useless or harmful.
 func VerdictStop(reason string) Verdict { return Verdict{Stop: true, Reason: reason} }
 
 var nameRE = regexp.MustCompile(`^[a-z0-9][a-z0-9_-]*$`)
 
-// withDefaults returns a copy of s in which every zero field with a default has
-// it, or all that is wrong with s.
+// withDefaults returns a copy of s with defaults applied, or all validation errors.
 func (s Spec) withDefaults() (Spec, error) {
 	var errs []error
 	check := func(ok bool, format string, args ...any) {
@@ -229,8 +215,8 @@ func (s *Spec) setDefaults() {
 	r.Budget.HalfLife = cmp.Or(r.Budget.HalfLife, DefaultBudgetHalfLife)
 }
 
-// childEnv drops from env what belongs to the supervisor's own service: a child
-// that saw it would report its state to systemd in the supervisor's name.
+// childEnv adds the marker and drops the variables of the supervisor's own service, with which a child would notify systemd on
+// the supervisor's behalf.
 func childEnv(env []string, marker string) []string {
 	out := make([]string, 0, len(env)+1)
 	for _, e := range env {
@@ -245,7 +231,7 @@ func childEnv(env []string, marker string) []string {
 	return append(out, MarkerEnv+"="+marker)
 }
 
-// hash identifies what a running child was started with.
+// hash returns a digest of the configuration that a child is started with.
 func (s Spec) hash() (string, error) {
 	env := slices.Sorted(slices.Values(s.Env))
 	data, err := json.Marshal([]any{s.Path, s.Args, env, s.Dir, s.User, s.Limits})

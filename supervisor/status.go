@@ -11,17 +11,17 @@ import (
 	"pgha/supervisor/confine"
 )
 
-// State is where a supervised process is in its life.
+// State is the lifecycle state of a supervised process.
 type State int
 
 // The states. Stopped is the zero value.
 const (
 	Stopped    State = iota // not supervised and, unless detached, not running
-	Waiting                 // not started yet: the reason says what it waits for
+	Waiting                 // not started yet; see Status.Reason
 	Starting                // being prepared or started
-	Running                 // the process lives; see Status.Health for how well
-	BackingOff              // ended; a restart is due after a short wait
-	Stopping                // asked to end
+	Running                 // running; see also Status.Health
+	BackingOff              // exited; restarts after a short delay
+	Stopping                // asked to exit
 	Failed                  // failed too often, or the exit forbids a restart
 )
 
@@ -62,8 +62,7 @@ type Status struct {
 	LastExit  *ExitStatus  `json:"last_exit,omitempty"`
 	LastLog   []string     `json:"last_log,omitempty"` // last lines of output
 	Health    HealthStatus `json:"health,omitzero"`
-	// Confinement tells what the running child was started without; nil while
-	// none runs, or if that cannot be seen.
+	// Confinement is the running child's sandbox state; nil if there is no child or the state is unreadable.
 	Confinement *confine.State `json:"confinement,omitempty"`
 }
 
@@ -83,13 +82,12 @@ type Event struct {
 	Reason string    `json:"reason,omitempty"`
 }
 
-// ExitStatus says how a child ended.
+// ExitStatus describes how a child exited.
 type ExitStatus struct {
-	// Known is false for an adopted child that was not ours to wait for: that it
-	// ended is all that the kernel tells.
+	// Known is false for an adopted process with another parent, for which the kernel reports only that it exited.
 	Known   bool           `json:"known"`
 	Code    int            `json:"code"`             // exit code, -1 when Signal is set or Known is false
-	Signal  syscall.Signal `json:"signal,omitempty"` // what killed it, or 0
+	Signal  syscall.Signal `json:"signal,omitempty"` // terminating signal, or 0
 	Core    bool           `json:"core,omitempty"`   // it dumped core
 	PID     int            `json:"pid"`
 	At      time.Time      `json:"at"`
@@ -97,13 +95,13 @@ type ExitStatus struct {
 	LastLog []string       `json:"last_log,omitempty"` // its last lines of output
 }
 
-// quoteLines is how many lines of output String quotes, quoteMax their length.
+// Limits on the output that ExitStatus.String quotes.
 const (
-	quoteLines = 3
-	quoteMax   = 300
+	maxQuotedLines     = 3
+	maxQuotedLineBytes = 300
 )
 
-// String tells how the child ended, with its last lines of output.
+// String describes the exit and quotes the last lines of output.
 func (e ExitStatus) String() string {
 	var b strings.Builder
 	switch {
@@ -117,14 +115,14 @@ func (e ExitStatus) String() string {
 	default:
 		fmt.Fprintf(&b, "exit code %d", e.Code)
 	}
-	last := e.LastLog[max(0, len(e.LastLog)-quoteLines):]
+	last := e.LastLog[max(0, len(e.LastLog)-maxQuotedLines):]
 	for i, line := range last {
 		sep := " | "
 		if i == 0 {
 			sep = "; last output: "
 		}
-		if len(line) > quoteMax {
-			line = line[:quoteMax] + "…"
+		if len(line) > maxQuotedLineBytes {
+			line = line[:maxQuotedLineBytes] + "…"
 		}
 		b.WriteString(sep + strings.ToValidUTF8(line, "\uFFFD"))
 	}

@@ -20,20 +20,19 @@ import (
 )
 
 const (
-	tailEvery = 500 * time.Millisecond
-	saveEvery = 2 * time.Second
-	lastLines = 20
-	maxLine   = 64 << 10 // a longer line is split
-	readChunk = 64 << 10
+	tailPollInterval   = 500 * time.Millisecond
+	offsetSaveInterval = 2 * time.Second
+	maxRecentLines     = 20
+	maxLine            = 64 << 10 // a longer line is split
+	readChunk          = 64 << 10
 	// Bounds on one poll, so that a flood does not keep the lock for ever.
 	maxRead      = 16 << 20
 	maxRecord    = 500 // lines
 	maxRotations = 8
 )
 
-// tail follows the file that a child writes its output to and logs it line by
-// line. Where it stands is saved, so that the next supervisor goes on there:
-// after a crash lines may be logged twice, but none is left out.
+// tail follows a child's output file and logs it line by line. The offset is saved so that the next supervisor resumes there:
+// after a crash lines may be logged twice, but none is skipped.
 type tail struct {
 	spec Spec
 	log  *slog.Logger
@@ -46,7 +45,7 @@ type tail struct {
 	ring     []string // last lines of this child
 	saved    tailPos
 	savedAt  time.Time
-	collapse bool // the file system can cut off the start of a file
+	collapse bool // the file system supports FALLOC_FL_COLLAPSE_RANGE
 	failing  bool // the last poll failed, and that has been logged
 
 	stop chan struct{}
@@ -60,8 +59,7 @@ type tailPos struct {
 	Offset int64  `json:"offset"`
 }
 
-// openOutput opens LogFile for appending, as the child's output. It belongs to
-// the child's user, who may want to open it again as /dev/stderr.
+// openOutput opens LogFile for appending, as the child's output. The child's user owns it, so that the child can reopen it as /dev/stderr.
 func openOutput(s Spec) (*os.File, error) {
 	if err := os.MkdirAll(filepath.Dir(s.LogFile), 0o755); err != nil {
 		return nil, fmt.Errorf("make directory of log file: %w", err)
@@ -85,7 +83,7 @@ func newTail(s Spec, log *slog.Logger) *tail {
 		defer close(t.done)
 		for {
 			select {
-			case <-time.After(tick.Until(tailEvery)):
+			case <-time.After(tick.Until(tailPollInterval)):
 				t.poll(false)
 			case <-t.stop:
 				t.close()
@@ -96,30 +94,28 @@ func newTail(s Spec, log *slog.Logger) *tail {
 	return t
 }
 
-// end reads what there is, saves the position and ends the goroutine.
-func (t *tail) end() { close(t.stop); <-t.done }
+// shutdown reads the remaining output, saves the offset and stops the goroutine.
+func (t *tail) shutdown() { close(t.stop); <-t.done }
 
-// begin forgets the last lines of the previous child.
-func (t *tail) begin() {
+// clearRecent discards the previous child's lines.
+func (t *tail) clearRecent() {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	t.ring = nil
 }
 
-// last returns the last lines of the child's output.
-func (t *tail) last() []string {
+func (t *tail) recentLines() []string {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	return append([]string(nil), t.ring...)
 }
 
-// poll reads what has been written since the last time. final says that the
-// writer is gone, so that an unfinished line is a line.
+// poll reads new output. final means that the writer has exited, so an unterminated line is logged too.
 func (t *tail) poll(final bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	err := t.read(final)
-	t.tell()
+	t.logRecord()
 	if err != nil && !t.failing {
 		t.log.Warn("cannot follow the output", "file", t.spec.LogFile, "err", err)
 	}
@@ -135,10 +131,10 @@ func (t *tail) read(final bool) error {
 		return fmt.Errorf("read size: %w", err)
 	}
 	if st.Size() < t.off {
-		t.off, t.partial = 0, nil // somebody truncated it
+		t.off, t.partial = 0, nil // truncated externally
 	}
 	for range maxRotations {
-		if err := t.readOn(max(t.spec.LogMax-t.off, readChunk)); err != nil {
+		if err := t.readMore(max(t.spec.LogMax-t.off, readChunk)); err != nil {
 			return err
 		}
 		if t.off < t.spec.LogMax {
@@ -149,16 +145,16 @@ func (t *tail) read(final bool) error {
 		}
 	}
 	if final {
-		t.flush()
+		t.flushPartial()
 	}
-	if time.Since(t.savedAt) >= saveEvery {
+	if time.Since(t.savedAt) >= offsetSaveInterval {
 		return t.save()
 	}
 	return nil
 }
 
-// readOn reads to the end of the file, or about limit bytes.
-func (t *tail) readOn(limit int64) error {
+// readMore reads to the end of the file, or about limit bytes.
+func (t *tail) readMore(limit int64) error {
 	buf := make([]byte, readChunk)
 	for end := t.off + limit; t.off < end; {
 		n, err := t.f.ReadAt(buf, t.off)
@@ -174,8 +170,8 @@ func (t *tail) readOn(limit int64) error {
 	return nil
 }
 
-// flush takes an unfinished line for a whole one.
-func (t *tail) flush() {
+// flushPartial treats an unterminated line as complete.
+func (t *tail) flushPartial() {
 	t.emit(t.partial)
 	t.partial = nil
 }
@@ -186,7 +182,7 @@ func (t *tail) split(data []byte) {
 		if i < 0 {
 			t.partial = append(t.partial, data...)
 			if len(t.partial) > maxLine {
-				t.flush()
+				t.flushPartial()
 			}
 			return
 		}
@@ -204,33 +200,32 @@ func (t *tail) emit(raw []byte) {
 	if line == "" {
 		return
 	}
-	t.remember(line)
-	if next := t.spec.Continues; len(t.record) == 0 || len(t.record) == maxRecord || next == nil || !next(t.record, line) {
-		t.tell()
+	t.addRecent(line)
+	if continues := t.spec.Continues; len(t.record) == 0 || len(t.record) == maxRecord || continues == nil || !continues(t.record, line) {
+		t.logRecord()
 	}
 	t.record = append(t.record, line)
 }
 
-// tell logs what has been read. Of several lines that belong together, the log
-// has a summary, and all of them at Debug.
-func (t *tail) tell() {
+// logRecord logs the pending record. A multi-line record is logged as a summary, and in full at Debug.
+func (t *tail) logRecord() {
 	if len(t.record) == 0 {
 		return
 	}
-	all := strings.Join(t.record, "\n")
-	level, msg := slog.LevelInfo, all
+	text := strings.Join(t.record, "\n")
+	level, msg := slog.LevelInfo, text
 	if t.spec.ParseLine != nil {
-		level, msg = t.spec.ParseLine(all)
+		level, msg = t.spec.ParseLine(text)
 	}
 	t.log.Log(context.Background(), level, msg, "stream", "output")
 	if len(t.record) > 1 {
-		t.log.Debug(all, "stream", "output")
+		t.log.Debug(text, "stream", "output")
 	}
 	t.record = nil
 }
 
-func (t *tail) remember(line string) {
-	if t.ring = append(t.ring, line); len(t.ring) > lastLines {
+func (t *tail) addRecent(line string) {
+	if t.ring = append(t.ring, line); len(t.ring) > maxRecentLines {
 		t.ring = t.ring[1:]
 	}
 }
@@ -241,7 +236,7 @@ func (t *tail) open() error {
 	st, err := os.Lstat(t.spec.LogFile)
 	if err != nil {
 		if t.f != nil || errors.Is(err, fs.ErrNotExist) {
-			return nil // the child still has the old one
+			return nil // the child still has the old file open
 		}
 		return fmt.Errorf("find log file: %w", err)
 	}
@@ -249,8 +244,8 @@ func (t *tail) open() error {
 		if cur, err := t.f.Stat(); err == nil && os.SameFile(cur, st) {
 			return nil
 		}
-		// Read the old one to its end before turning to the new one.
-		if err := t.readOn(maxRead); err != nil {
+		// Drain the old file before switching.
+		if err := t.readMore(maxRead); err != nil {
 			return err
 		}
 	}
@@ -259,7 +254,7 @@ func (t *tail) open() error {
 		return fmt.Errorf("open log file: %w", err)
 	}
 	if t.f != nil {
-		t.flush()
+		t.flushPartial()
 		_ = t.f.Close()
 		t.f, t.off = f, 0
 		return nil
@@ -268,8 +263,7 @@ func (t *tail) open() error {
 	return t.resume(f)
 }
 
-// resume finds where to go on in a file that was there before us: where the last
-// supervisor stood, or else at its end.
+// resume sets the offset in an existing file to the previous supervisor's saved position, or else to the end.
 func (t *tail) resume(f *os.File) error {
 	st, err := f.Stat()
 	if err != nil {
@@ -285,13 +279,13 @@ func (t *tail) resume(f *os.File) error {
 			}
 		}
 	}
-	// What came before is not logged again, but is worth showing.
+	// Earlier lines are not logged again, but are shown in the status.
 	buf := make([]byte, min(t.off, 4096))
 	if n, err := f.ReadAt(buf, t.off-int64(len(buf))); err == nil || errors.Is(err, io.EOF) {
 		lines := strings.Split(strings.ToValidUTF8(string(buf[:n]), "\uFFFD"), "\n")
 		for i, line := range lines {
 			if line != "" && (i > 0 || int64(len(buf)) == t.off) {
-				t.remember(line)
+				t.addRecent(line)
 			}
 		}
 	}
@@ -305,7 +299,7 @@ func fileID(st fs.FileInfo) (dev, ino uint64) {
 	return 0, 0
 }
 
-// save writes down where to go on: at the start of an unfinished line.
+// save persists the offset, rewound to the start of an unterminated line.
 func (t *tail) save() error { return t.saveAt(t.off - int64(len(t.partial))) }
 
 func (t *tail) saveAt(off int64) error {

@@ -13,8 +13,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// canCollapse reports whether the file system of dir can cut off the start of a
-// file.
+// canCollapse reports whether dir's file system supports FALLOC_FL_COLLAPSE_RANGE.
 func canCollapse(t *testing.T, dir string) bool {
 	t.Helper()
 	f, err := os.CreateTemp(dir, "")
@@ -30,9 +29,8 @@ func canCollapse(t *testing.T, dir string) bool {
 	return unix.Fallocate(int(f.Fd()), unix.FALLOC_FL_COLLAPSE_RANGE, 0, sfs.Bsize) == nil
 }
 
-// A writer that never pauses loses no line where the start of a file can be cut
-// off; elsewhere it must not write in the moment of the truncation, and does not
-// here. Either way the files together are what was written.
+// With collapse support, a writer that never pauses loses no line. Without it, the test pauses the writer during truncation.
+// Either way the files together must hold all output.
 func TestRotationLosesNothing(t *testing.T) {
 	const lines = 60_000
 	for _, collapse := range []bool{true, false} {
@@ -41,17 +39,17 @@ func TestRotationLosesNothing(t *testing.T) {
 			s.LogMax, s.LogKeep = minLogMax, 1000
 			tl, out, logs := testTail(t, s)
 			tl.collapse = collapse
-			free := collapse && canCollapse(t, filepath.Dir(s.LogFile))
+			concurrent := collapse && canCollapse(t, filepath.Dir(s.LogFile))
 			var pause sync.Mutex
 			written := make(chan error, 1)
 			go func() {
 				var err error
 				for i := 0; i < lines && err == nil; i++ {
-					if !free {
+					if !concurrent {
 						pause.Lock()
 					}
 					_, err = fmt.Fprintf(out, "line %d of the output, with some more text to it\n", i)
-					if !free {
+					if !concurrent {
 						pause.Unlock()
 					}
 				}
@@ -84,8 +82,8 @@ func TestRotationLosesNothing(t *testing.T) {
 				}
 			}
 			checkFiles(t, s, strings.Join(got, "\n")+"\n")
-			if tl.collapse != free {
-				t.Errorf("cutting off the start: %v, want %v", tl.collapse, free)
+			if tl.collapse != concurrent {
+				t.Errorf("cutting off the start: %v, want %v", tl.collapse, concurrent)
 			}
 		})
 	}

@@ -12,8 +12,8 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// testTail is a tail without its goroutine, and the writer's end of its file.
-func testTail(t *testing.T, s Spec) (*tail, *os.File, *capture) {
+// testTail returns a tail without its goroutine, and its file opened for writing.
+func testTail(t *testing.T, s Spec) (*tail, *os.File, *logCapture) {
 	t.Helper()
 	s, err := s.withDefaults()
 	if err != nil {
@@ -26,7 +26,7 @@ func testTail(t *testing.T, s Spec) (*tail, *os.File, *capture) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	logs := &capture{}
+	logs := &logCapture{}
 	tl := &tail{spec: s, log: slog.New(logs), collapse: true}
 	tl.poll(false)
 	t.Cleanup(func() { tl.close(); _ = out.Close() })
@@ -40,7 +40,7 @@ func write(t *testing.T, w io.Writer, text string) {
 	}
 }
 
-func TestRotationKeepsSoMany(t *testing.T) {
+func TestRotationHonorsLogKeep(t *testing.T) {
 	s := testSpec(t, "")
 	s.LogMax, s.LogKeep = minLogMax, 2
 	tl, out, _ := testTail(t, s)
@@ -57,7 +57,7 @@ func TestRotationKeepsSoMany(t *testing.T) {
 	}
 }
 
-func TestTailGoesOnWhereTheLastOneStood(t *testing.T) {
+func TestTailResumesAtSavedOffset(t *testing.T) {
 	s := testSpec(t, "")
 	tl, out, logs := testTail(t, s)
 	write(t, out, "one\ntwo\nhal")
@@ -72,7 +72,7 @@ func TestTailGoesOnWhereTheLastOneStood(t *testing.T) {
 	if d := cmp.Diff([]string{"half", "four"}, nextLogs.output()); d != "" {
 		t.Errorf("next (-want +got):\n%s", d)
 	}
-	if d := cmp.Diff([]string{"one", "two", "half", "four"}, next.last()); d != "" {
+	if d := cmp.Diff([]string{"one", "two", "half", "four"}, next.recentLines()); d != "" {
 		t.Errorf("last lines (-want +got):\n%s", d)
 	}
 }
@@ -128,17 +128,17 @@ func TestTailSplitsAndCleansLines(t *testing.T) {
 	if d := cmp.Diff(want, logs.output()); d != "" {
 		t.Errorf("lines (-want +got):\n%s", d)
 	}
-	for i := range 3 * lastLines {
+	for i := range 3 * maxRecentLines {
 		write(t, out, fmt.Sprintln(i))
 	}
 	tl.poll(false)
-	if l := tl.last(); len(l) != lastLines || l[lastLines-1] != fmt.Sprint(3*lastLines-1) {
+	if l := tl.recentLines(); len(l) != maxRecentLines || l[maxRecentLines-1] != fmt.Sprint(3*maxRecentLines-1) {
 		t.Errorf("last lines %q", l)
 	}
 }
 
-// Whoever may write to the directory must not make us open another file.
-func TestOutputIsNoSymlink(t *testing.T) {
+// Write access to the log directory must not allow redirecting output to another file.
+func TestOpenOutputRejectsSymlink(t *testing.T) {
 	s := testSpec(t, "")
 	target := filepath.Join(t.TempDir(), "shadow")
 	if err := os.MkdirAll(filepath.Dir(s.LogFile), 0o755); err != nil {

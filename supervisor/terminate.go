@@ -9,14 +9,14 @@ import (
 )
 
 // Terminate sends sig and waits until the process is gone.
-func Terminate(ctx context.Context, pid int, sig syscall.Signal, limit time.Duration) error {
+func Terminate(ctx context.Context, pid int, sig syscall.Signal, timeout time.Duration) error {
 	if err := syscall.Kill(pid, sig); err != nil {
 		if errors.Is(err, syscall.ESRCH) {
 			return nil
 		}
 		return fmt.Errorf("signal process %d: %w", pid, err)
 	}
-	ctx, cancel := context.WithTimeout(ctx, limit)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	for {
 		if err := syscall.Kill(pid, 0); errors.Is(err, syscall.ESRCH) {
@@ -24,7 +24,7 @@ func Terminate(ctx context.Context, pid int, sig syscall.Signal, limit time.Dura
 		}
 		select {
 		case <-ctx.Done():
-			return fmt.Errorf("process %d did not end within %s", pid, limit)
+			return fmt.Errorf("process %d did not end within %s", pid, timeout)
 		case <-time.After(100 * time.Millisecond):
 		}
 	}
