@@ -23,10 +23,9 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// nobody is who confined helpers run as.
-const nobody = 61001
+const testUID = 61001
 
-// TestMain lets the test binary be a program that is confined, and tries things.
+// TestMain also lets the test binary run as the confined helper.
 func TestMain(m *testing.M) {
 	if len(os.Args) > 2 && os.Args[1] == "try" {
 		if err := json.NewEncoder(os.Stdout).Encode(tryAll(os.Args[2])); err != nil {
@@ -38,8 +37,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// attempts are what a confined program tries, in dir. Those of their names that
-// begin with "may" are in bounds.
+// attempts are the operations that the helper tries in dir. Names that begin with "may" must be allowed.
 var attempts = map[string]func(dir string) error{
 	"may write below its own directory": func(dir string) error {
 		return os.WriteFile(filepath.Join(dir, "own", "new"), []byte("x"), 0o666)
@@ -64,9 +62,9 @@ var attempts = map[string]func(dir string) error{
 	"write a file elsewhere": func(dir string) error { return os.WriteFile(filepath.Join(dir, "other", "new"), nil, 0o666) },
 	"read a file elsewhere":  func(dir string) error { _, err := os.ReadFile(filepath.Join(dir, "other", "file")); return err },
 	"mount":                  func(dir string) error { return unix.Mount("none", filepath.Join(dir, "own"), "tmpfs", 0, "") },
-	"make a user namespace":  func(string) error { return call(unix.SYS_CLONE, unix.CLONE_NEWUSER|uintptr(unix.SIGCHLD)) },
+	"make a user namespace":  func(string) error { return rawSyscall(unix.SYS_CLONE, unix.CLONE_NEWUSER|uintptr(unix.SIGCHLD)) },
 	"leave its namespaces":   func(string) error { return unix.Unshare(unix.CLONE_NEWUSER) },
-	"trace":                  trace,
+	"trace":                  tryPtrace,
 	"read memory": func(string) error {
 		b, c := []byte{1}, []byte{2}
 		_, err := unix.ProcessVMReadv(os.Getpid(), []unix.Iovec{{Base: &b[0], Len: 1}}, []unix.RemoteIovec{{Base: uintptr(unsafe.Pointer(&c[0])), Len: 1}}, 0)
@@ -74,8 +72,8 @@ var attempts = map[string]func(dir string) error{
 	},
 	"use keys":        func(string) error { _, err := unix.KeyctlGetKeyringID(unix.KEY_SPEC_PROCESS_KEYRING, true); return err },
 	"use io_uring":    func(string) error { return ioUringSetup() },
-	"handle faults":   func(string) error { return call(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|1) },
-	"load a program":  func(string) error { return call(unix.SYS_BPF, 0, 0, 0) },
+	"handle faults":   func(string) error { return rawSyscall(unix.SYS_USERFAULTFD, unix.O_CLOEXEC|1) },
+	"load a program":  func(string) error { return rawSyscall(unix.SYS_BPF, 0, 0, 0) },
 	"become root":     func(string) error { return syscall.Setuid(0) },
 	"raise its limit": func(string) error { return unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{Cur: 1, Max: 1}) },
 	"be raised by a file": func(dir string) error {
@@ -87,14 +85,14 @@ var attempts = map[string]func(dir string) error{
 	},
 }
 
-// trace seizes a child, which goes on undisturbed.
-func trace(string) error {
+// tryPtrace seizes a child without stopping it.
+func tryPtrace(string) error {
 	cmd := exec.Command("/bin/sleep", "60")
 	if err := cmd.Start(); err != nil {
 		return err
 	}
 	const seize = 0x4206
-	err := call(unix.SYS_PTRACE, seize, uintptr(cmd.Process.Pid))
+	err := rawSyscall(unix.SYS_PTRACE, seize, uintptr(cmd.Process.Pid))
 	_ = cmd.Process.Kill()
 	_ = cmd.Wait()
 	return err
@@ -109,7 +107,7 @@ func ioUringSetup() error {
 	return unix.Close(int(fd))
 }
 
-func call(nr uintptr, args ...uintptr) error {
+func rawSyscall(nr uintptr, args ...uintptr) error {
 	var a [5]uintptr
 	copy(a[:], args)
 	r, _, errno := unix.RawSyscall6(nr, a[0], a[1], a[2], a[3], a[4], 0)
@@ -122,7 +120,7 @@ func call(nr uintptr, args ...uintptr) error {
 	return nil
 }
 
-// tryAll returns what came of each attempt: "" if it was let.
+// tryAll returns the error text of each attempt, or "" on success.
 func tryAll(dir string) map[string]string {
 	got := map[string]string{}
 	for _, name := range slices.Sorted(maps.Keys(attempts)) {
@@ -134,9 +132,8 @@ func tryAll(dir string) map[string]string {
 	return got
 }
 
-// playground makes a directory with what the attempts need, and a copy of this
-// program that everybody may execute.
-func playground(t *testing.T) (dir, program string) {
+// setupTestDir creates the files for the attempts and a world-executable copy of the test binary.
+func setupTestDir(t *testing.T) (dir, program string) {
 	t.Helper()
 	dir = t.TempDir()
 	must := func(err error) {
@@ -164,12 +161,12 @@ func playground(t *testing.T) (dir, program string) {
 	return dir, program
 }
 
-func try(t *testing.T, cmd *exec.Cmd) map[string]string {
+func runAttempts(t *testing.T, cmd *exec.Cmd) map[string]string {
 	t.Helper()
-	var out, complaint bytes.Buffer
-	cmd.Stdout, cmd.Stderr, cmd.Env = &out, &complaint, []string{"PATH=/usr/bin:/bin"}
+	var out, stderr bytes.Buffer
+	cmd.Stdout, cmd.Stderr, cmd.Env = &out, &stderr, []string{"PATH=/usr/bin:/bin"}
 	if err := cmd.Run(); err != nil {
-		t.Fatalf("%v: %s", err, complaint.String())
+		t.Fatalf("%v: %s", err, stderr.String())
 	}
 	var got map[string]string
 	if err := json.Unmarshal(out.Bytes(), &got); err != nil {
@@ -178,39 +175,38 @@ func try(t *testing.T, cmd *exec.Cmd) map[string]string {
 	return got
 }
 
-// TestConfined has a program try what is out of bounds, and what is in bounds.
-// Another that is not confined shows what there was to take away.
-func TestConfined(t *testing.T) {
-	dir, program := playground(t)
-	free := exec.Command(program, "try", dir)
-	free.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: nobody, Gid: nobody}}
-	before := try(t, free)
+// The helper tries allowed and denied operations. An unconfined run is the control.
+func TestPolicyIsEnforced(t *testing.T) {
+	dir, program := setupTestDir(t)
+	unconfined := exec.Command(program, "try", dir)
+	unconfined.SysProcAttr = &syscall.SysProcAttr{Credential: &syscall.Credential{Uid: testUID, Gid: testUID}}
+	before := runAttempts(t, unconfined)
 	var core unix.Rlimit
 	if err := unix.Getrlimit(unix.RLIMIT_CORE, &core); err == nil && core.Max == 0 {
 		t.Log("the inherited hard limit for core dumps is 0, as under sudo: an unconfined process cannot raise it either")
 		delete(before, "raise its limit")
 	}
-	for name, what := range before {
-		always := slices.Contains([]string{"mount", "load a program", "become root", "make a user namespace", "leave its namespaces"}, name)
-		if what != "" && !always {
-			t.Errorf("unconfined: %s: %s, so that the test shows nothing", name, what)
+	for name, errText := range before {
+		privileged := slices.Contains([]string{"mount", "load a program", "become root", "make a user namespace", "leave its namespaces"}, name)
+		if errText != "" && !privileged {
+			t.Errorf("unconfined: %s: %s, so that the test shows nothing", name, errText)
 		}
 	}
-	user := &User{UID: nobody, GID: nobody}
+	user := &User{UID: testUID, GID: testUID}
 	files := []string{"write a file elsewhere", "read a file elsewhere"}
 	for name, c := range map[string]struct {
-		policy Policy
-		let    []string
+		policy  Policy
+		allowed []string
 	}{
 		"database":               {Policy{Profile: Database, User: user}, files},
 		"database with io_uring": {Policy{Profile: Database, User: user, IOUring: true}, append([]string{"use io_uring"}, files...)},
 		"proxy":                  {Policy{Profile: Proxy, User: user, Read: []string{filepath.Join(dir, "bin")}, Write: []string{filepath.Join(dir, "own")}}, nil},
 	} {
 		t.Run(name, func(t *testing.T) {
-			for name, what := range try(t, c.policy.Command(t.Context(), program, "try", dir)) {
-				may := strings.HasPrefix(name, "may ") || slices.Contains(c.let, name)
-				if may != (what == "") {
-					t.Errorf("%s: %q", name, what)
+			for name, errText := range runAttempts(t, c.policy.Command(t.Context(), program, "try", dir)) {
+				wantAllowed := strings.HasPrefix(name, "may ") || slices.Contains(c.allowed, name)
+				if wantAllowed != (errText == "") {
+					t.Errorf("%s: %q", name, errText)
 				}
 			}
 			if err := os.Remove(filepath.Join(dir, "own", "new")); err != nil {
@@ -220,8 +216,8 @@ func TestConfined(t *testing.T) {
 	}
 }
 
-// status returns lines of /proc/PID/status.
-func status(t *testing.T, text string, keys ...string) map[string]string {
+// parseProcStatus extracts the given fields of /proc/PID/status.
+func parseProcStatus(t *testing.T, text string, keys ...string) map[string]string {
 	t.Helper()
 	got := map[string]string{}
 	for line := range strings.Lines(text) {
@@ -233,7 +229,7 @@ func status(t *testing.T, text string, keys ...string) map[string]string {
 }
 
 func TestStatusOfConfined(t *testing.T) {
-	p := Policy{Profile: Database, User: &User{UID: nobody, GID: nobody + 1, Groups: []uint32{nobody + 2}}}
+	p := Policy{Profile: Database, User: &User{UID: testUID, GID: testUID + 1, Groups: []uint32{testUID + 2}}}
 	cmd := p.Command(t.Context(), "/bin/sh", "-c", "umask; ulimit -Hc; tr '\\0' ' ' </proc/self/cmdline; echo; env; exec cat /proc/self/status")
 	cmd.Env = []string{"A=b"}
 	out, err := cmd.CombinedOutput()
@@ -246,7 +242,7 @@ func TestStatusOfConfined(t *testing.T) {
 	for _, k := range []string{"CapInh", "CapPrm", "CapEff", "CapBnd", "CapAmb"} {
 		want[k] = "0000000000000000"
 	}
-	if d := cmp.Diff(want, status(t, string(out), slices.Collect(maps.Keys(want))...)); d != "" {
+	if d := cmp.Diff(want, parseProcStatus(t, string(out), slices.Collect(maps.Keys(want))...)); d != "" {
 		t.Errorf("status (-want +got):\n%s", d)
 	}
 	if head := "0077\n0\ntr \\0   \n"; !strings.HasPrefix(string(out), head) && !strings.HasPrefix(string(out), "0077\n0\n") {
@@ -257,10 +253,9 @@ func TestStatusOfConfined(t *testing.T) {
 	}
 }
 
-// TestRefused: what cannot be taken away although it should be keeps the program
-// from running; what is of no use any more does not.
-func TestRefused(t *testing.T) {
-	runtime.LockOSThread() // loses capabilities, and ends with the test
+// A failed essential step keeps the program from running; a redundant restriction may be skipped.
+func TestOnlyEssentialFailuresPreventExec(t *testing.T) {
+	runtime.LockOSThread() // the thread drops capabilities and exits with the test
 	drop := func(c uint) {
 		head := unix.CapUserHeader{Version: unix.LINUX_CAPABILITY_VERSION_3}
 		var caps [2]unix.CapUserData
@@ -281,7 +276,7 @@ func TestRefused(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p := Policy{Profile: Database, User: &User{UID: nobody, GID: nobody}}
+	p := Policy{Profile: Database, User: &User{UID: testUID, GID: testUID}}
 	drop(unix.CAP_SYS_RESOURCE)
 	drop(unix.CAP_SETPCAP)
 	if out, err := p.Command(t.Context(), "/bin/true").CombinedOutput(); err != nil {

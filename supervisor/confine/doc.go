@@ -1,19 +1,14 @@
-// Package confine starts programs with less than they would have: another user,
-// no capabilities, no way to gain any, no core dumps, a filter of system calls
-// and, where the kernel has landlock, their own files alone.
+// Package confine starts programs in a sandbox: as another user, without capabilities, new privileges or core dumps, under a
+// seccomp filter and, if the kernel has Landlock, with access to their own files only.
 //
-// A process can only take these things from itself, and not all of them between
-// fork and exec in Go. So the program is started through this program's own
-// image: it takes everything off and then executes the real program in its
-// place. Process id, environment and open files stay what the starter has made
-// them, and the command line is the program's own as soon as it runs.
+// A process can apply these restrictions only to itself, and Go cannot apply them all between fork and exec. The current binary
+// therefore runs as a shim that applies them and then executes the real program. PID, environment and open files are preserved,
+// and the command line becomes the program's own.
 //
 // Invariants:
 //
-//   - What the kernel does not have is left out, and named in [State.Missing].
-//     What it has and refuses keeps the program from being executed.
-//   - The filter is the last thing that is set, and nothing but the execution of
-//     the program comes after it.
-//   - Every program that imports this package can be that image: it never comes to
-//     its main then.
+//   - A restriction that the kernel does not support is skipped and listed in [State.Missing]. If a supported restriction fails,
+//     the program is not executed.
+//   - The seccomp filter is applied last, immediately before exec.
+//   - Any binary that imports this package can act as the shim; its main then never runs.
 package confine

@@ -13,20 +13,19 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// filters are the policies of the profiles.
+// filters maps each profile to its seccomp policy.
 var filters = map[Profile]func(Policy) seccomp.Policy{Database: databaseFilter, Proxy: proxyFilter}
 
-// namespaces are the flags of clone(2) that make namespaces.
-const namespaces = unix.CLONE_NEWNS | unix.CLONE_NEWCGROUP | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC |
+// namespaceFlags are the clone(2) flags that create namespaces.
+const namespaceFlags = unix.CLONE_NEWNS | unix.CLONE_NEWCGROUP | unix.CLONE_NEWUTS | unix.CLONE_NEWIPC |
 	unix.CLONE_NEWUSER | unix.CLONE_NEWPID | unix.CLONE_NEWNET
 
-// noSuchCall has a system call answered as an old kernel would.
-const noSuchCall = seccomp.ActionErrno | seccomp.Action(unix.ENOSYS)
+// actionENOSYS fails a system call as an old kernel would.
+const actionENOSYS = seccomp.ActionErrno | seccomp.Action(unix.ENOSYS)
 
-// denied is what no database and no tool of its archive needs: mounts and
-// namespaces, other processes' memory, the kernel and its modules, its keys, the
-// clock, the host's name, and interfaces with a history of holes.
-const denied = `
+// deniedSyscalls are needed by neither the database nor its archiving tools: mounts and namespaces, other processes' memory, the
+// kernel with its modules and keyrings, the clock, the hostname, and interfaces with a history of vulnerabilities.
+const deniedSyscalls = `
 	mount umount2 pivot_root chroot fsopen fsconfig fsmount fspick move_mount open_tree mount_setattr
 	unshare setns
 	ptrace process_vm_readv process_vm_writev process_madvise kcmp pidfd_getfd perf_event_open
@@ -38,12 +37,11 @@ const denied = `
 	sethostname setdomainname syslog vhangup iopl ioperm modify_ldt
 	uselib ustat sysfs _sysctl vserver afs_syscall tuxcall security getpmsg putpmsg epoll_ctl_old epoll_wait_old`
 
-const ioUring = `io_uring_setup io_uring_enter io_uring_register`
+const ioUringSyscalls = `io_uring_setup io_uring_enter io_uring_register`
 
-// proxied is what HAProxy uses, from 2.6 to 3.0, with its C library and OpenSSL:
-// files, sockets, timers, threads, and the execution of itself on a reload. The
-// Go runtime, which executes it, needs no more.
-const proxied = `
+// proxySyscalls are used by HAProxy 2.6 to 3.0, its C library and OpenSSL: files, sockets, timers, threads, and the re-exec on
+// reload. The shim's Go runtime needs no others.
+const proxySyscalls = `
 	read write readv writev pread64 pwrite64 preadv pwritev lseek open openat close close_range
 	stat fstat lstat newfstatat statx statfs fstatfs access faccessat faccessat2 readlink readlinkat getcwd chdir getdents getdents64
 	rename renameat renameat2 link linkat unlink unlinkat chmod fchmod fchmodat chown fchown fchownat lchown umask truncate ftruncate fsync fdatasync
@@ -63,43 +61,41 @@ const proxied = `
 	getrlimit setrlimit prlimit64 getrusage sysinfo uname prctl arch_prctl getrandom`
 
 func databaseFilter(p Policy) seccomp.Policy {
-	names := known(denied)
+	names := archSyscalls(deniedSyscalls)
 	if !p.IOUring {
-		names = append(names, known(ioUring)...)
+		names = append(names, archSyscalls(ioUringSyscalls)...)
 	}
 	return seccomp.Policy{DefaultAction: seccomp.ActionAllow, Syscalls: []seccomp.SyscallGroup{
-		// Its flags lie in memory, where no filter sees them; every C library goes
-		// on with clone.
-		{Action: noSuchCall, Names: known("clone3")},
+		// seccomp cannot inspect clone3's flags, which are in memory. Every C library falls back to clone.
+		{Action: actionENOSYS, Names: archSyscalls("clone3")},
 		{Action: seccomp.ActionErrno, Names: names},
 		{Action: seccomp.ActionErrno, NamesWithCondtions: []seccomp.NameWithConditions{
-			{Name: "clone", Conditions: seccomp.ArgumentConditions{{Argument: 0, Operation: seccomp.BitsSet, Value: namespaces}}},
+			{Name: "clone", Conditions: seccomp.ArgumentConditions{{Argument: 0, Operation: seccomp.BitsSet, Value: namespaceFlags}}},
 		}},
 	}}
 }
 
 func proxyFilter(Policy) seccomp.Policy {
 	return seccomp.Policy{DefaultAction: seccomp.ActionErrno, Syscalls: []seccomp.SyscallGroup{
-		{Action: noSuchCall, Names: known("clone3")},
-		{Action: seccomp.ActionAllow, Names: known(proxied)},
+		{Action: actionENOSYS, Names: archSyscalls("clone3")},
+		{Action: seccomp.ActionAllow, Names: archSyscalls(proxySyscalls)},
 		{Action: seccomp.ActionAllow, NamesWithCondtions: []seccomp.NameWithConditions{
-			{Name: "clone", Conditions: seccomp.ArgumentConditions{{Argument: 0, Operation: seccomp.BitsNotSet, Value: namespaces}}},
+			{Name: "clone", Conditions: seccomp.ArgumentConditions{{Argument: 0, Operation: seccomp.BitsNotSet, Value: namespaceFlags}}},
 		}},
 	}}
 }
 
-// known leaves of names what this architecture has.
-func known(names string) []string {
+// archSyscalls returns the listed system calls that exist on this architecture.
+func archSyscalls(names string) []string {
 	info, err := arch.GetInfo("")
 	if err != nil {
-		return nil // assemble says so
+		return nil // assemble reports the error
 	}
 	return slices.DeleteFunc(strings.Fields(names), func(n string) bool { _, ok := info.SyscallNames[n]; return !ok })
 }
 
-// assemble makes a profile's filter. The library lets calls of another
-// architecture, which this kernel may serve as well, pass a list of what is
-// denied: they are refused before it.
+// assemble compiles a profile's filter. It first rejects system calls of other architectures, which the kernel may support and
+// the library would let bypass a denylist.
 func assemble(p Policy) ([]bpf.RawInstruction, error) {
 	info, err := arch.GetInfo("")
 	if err != nil {
@@ -114,7 +110,7 @@ func assemble(p Policy) ([]bpf.RawInstruction, error) {
 	program := append([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: archOffset, Size: size},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(info.ID), SkipTrue: 1},
-		bpf.RetConstant{Val: uint32(noSuchCall)},
+		bpf.RetConstant{Val: uint32(actionENOSYS)},
 	}, body...)
 	raw, err := bpf.Assemble(program)
 	if err != nil {
@@ -123,10 +119,10 @@ func assemble(p Policy) ([]bpf.RawInstruction, error) {
 	return raw, nil
 }
 
-// loadFilter sets the filter for this thread, which is the one that executes.
+// loadFilter installs the filter on the current thread, which later calls exec.
 func loadFilter(p Policy) error {
 	if !seccomp.Supported() {
-		return errMissing{"this kernel has none"}
+		return unsupportedError{"this kernel has none"}
 	}
 	raw, err := assemble(p)
 	if err != nil {

@@ -11,8 +11,8 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// answer is what a filter says to a system call.
-func answer(t *testing.T, p Policy, audit, nr uint32, arg0 uint64) uint32 {
+// evalFilter returns the filter's verdict on a system call.
+func evalFilter(t *testing.T, p Policy, audit, nr uint32, arg0 uint64) uint32 {
 	t.Helper()
 	raw, err := assemble(p)
 	if err != nil {
@@ -26,7 +26,7 @@ func answer(t *testing.T, p Policy, audit, nr uint32, arg0 uint64) uint32 {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// struct seccomp_data, in the byte order of packets, as this machine reads it.
+	// struct seccomp_data, in network byte order as the BPF VM expects.
 	data := make([]byte, 64)
 	binary.BigEndian.PutUint32(data, nr)
 	binary.BigEndian.PutUint32(data[4:], audit)
@@ -51,21 +51,21 @@ func TestFilters(t *testing.T) {
 	const allow, refuse, absent = unix.SECCOMP_RET_ALLOW, uint32(unix.SECCOMP_RET_ERRNO) | uint32(unix.EPERM), uint32(unix.SECCOMP_RET_ERRNO) | uint32(unix.ENOSYS)
 	for _, p := range []Policy{{Profile: Database}, {Profile: Database, IOUring: true}, {Profile: Proxy}} {
 		for name, nr := range info.SyscallNames {
-			var let bool
+			var allowed bool
 			switch p.Profile {
 			case Database:
-				let = !slices.Contains(known(denied), name) && (p.IOUring || !slices.Contains(known(ioUring), name))
+				allowed = !slices.Contains(archSyscalls(deniedSyscalls), name) && (p.IOUring || !slices.Contains(archSyscalls(ioUringSyscalls), name))
 			case Proxy:
-				let = slices.Contains(known(proxied), name) || name == "clone"
+				allowed = slices.Contains(archSyscalls(proxySyscalls), name) || name == "clone"
 			}
 			want := refuse
 			switch {
 			case name == "clone3":
 				want = absent
-			case let:
+			case allowed:
 				want = allow
 			}
-			if got := answer(t, p, uint32(info.ID), uint32(nr), 0); got != want {
+			if got := evalFilter(t, p, uint32(info.ID), uint32(nr), 0); got != want {
 				t.Errorf("%+v: %s: %#x, want %#x", p, name, got, want)
 			}
 		}
@@ -73,23 +73,22 @@ func TestFilters(t *testing.T) {
 		for flags, want := range map[uint64]uint32{
 			unix.CLONE_VM | unix.CLONE_THREAD: allow, unix.CLONE_NEWUSER: refuse, unix.CLONE_NEWNS | unix.CLONE_VM: refuse, unix.CLONE_NEWNET: refuse,
 		} {
-			if got := answer(t, p, uint32(info.ID), clone, flags); got != want {
+			if got := evalFilter(t, p, uint32(info.ID), clone, flags); got != want {
 				t.Errorf("%+v: clone with %#x: %#x, want %#x", p, flags, got, want)
 			}
 		}
 		read := uint32(info.SyscallNames["read"])
-		if got := answer(t, p, unix.AUDIT_ARCH_I386, read, 0); got != absent {
+		if got := evalFilter(t, p, unix.AUDIT_ARCH_I386, read, 0); got != absent {
 			t.Errorf("%+v: a call of another architecture: %#x", p, got)
 		}
-		if got := answer(t, p, uint32(info.ID), read|0x40000000, 0); info.ID == unix.AUDIT_ARCH_X86_64 && got != absent {
+		if got := evalFilter(t, p, uint32(info.ID), read|0x40000000, 0); info.ID == unix.AUDIT_ARCH_X86_64 && got != absent {
 			t.Errorf("%+v: a call of the x32 ABI: %#x", p, got)
 		}
 	}
 }
 
-// TestNamesAreKnown finds names that are misspelt: each has to be one on some
-// architecture.
-func TestNamesAreKnown(t *testing.T) {
+// Catch typos: each name must exist on some architecture.
+func TestSyscallNamesExist(t *testing.T) {
 	all := map[string]bool{"process_madvise": true}
 	for _, a := range []string{"amd64", "386", "arm64", "arm"} {
 		info, err := arch.GetInfo(a)
@@ -100,7 +99,7 @@ func TestNamesAreKnown(t *testing.T) {
 			all[name] = true
 		}
 	}
-	for _, list := range []string{denied, ioUring, proxied, "clone clone3"} {
+	for _, list := range []string{deniedSyscalls, ioUringSyscalls, proxySyscalls, "clone clone3"} {
 		for _, name := range strings.Fields(list) {
 			if !all[name] {
 				t.Errorf("there is no system call %s", name)

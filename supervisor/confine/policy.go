@@ -11,52 +11,47 @@ import (
 type Profile string
 
 const (
-	// Database is for Patroni and all that it starts: PostgreSQL, Python, and
-	// whatever an operator's archive command runs. It leaves out what belongs to
-	// administrators and debuggers alone.
+	// Database is for Patroni and its descendants: PostgreSQL, Python and the operator's archive command. It denies system calls
+	// that only administrators and debuggers need.
 	Database Profile = "database"
-	// Proxy is for HAProxy. It has what HAProxy needs, and nothing else.
+	// Proxy allows only the system calls that HAProxy needs.
 	Proxy Profile = "proxy"
 )
 
-// User is whom a program runs as.
+// User is the identity that a program runs as.
 type User struct {
 	UID    uint32   `json:"uid"`
 	GID    uint32   `json:"gid"`
-	Groups []uint32 `json:"groups,omitempty"` // supplementary ones
+	Groups []uint32 `json:"groups,omitempty"` // supplementary groups
 }
 
-// Policy says what is taken from a program before it is executed. Capabilities,
-// the way to new privileges and core dumps always are.
+// Policy describes a program's sandbox. Capabilities, new privileges and core dumps are always disabled.
 type Policy struct {
 	Profile Profile `json:"profile"`
-	// User is whom it runs as; nil stays what this process is.
+	// User is the identity to run as; nil inherits this process's.
 	User *User `json:"user,omitempty"`
-	// Read and Write are the directories that it may use below, where the kernel
-	// has landlock. Those of Write it may read too. Without any, files are left to
-	// their permissions. Ones that do not exist are left out.
+	// Read and Write are the read-only and read-write directory trees, enforced if the kernel has Landlock. If both are empty,
+	// only file permissions apply. Missing directories are ignored.
 	Read  []string `json:"read,omitempty"`
 	Write []string `json:"write,omitempty"`
-	// IOUring leaves io_uring to the Database profile. What is done through it
-	// passes the filter by.
+	// IOUring allows io_uring in the Database profile. Its operations bypass the seccomp filter.
 	IOUring bool `json:"io_uring,omitempty"`
-	// Report has the outcome told on file descriptor 3, for the supervisor.
+	// Report makes the shim write its outcome to ReportFD, for the supervisor.
 	Report bool `json:"report,omitempty"`
 }
 
 const (
-	// shimName is the name under which this program prepares another.
+	// shimName is the argv[0] that makes this binary act as the shim.
 	shimName = "pgha-confine"
-	// image is this program, also when its file was replaced.
-	image = "/proc/self/exe"
-	// ReportFD is where the outcome is told.
+	// selfExe is the running binary, even if its file was replaced.
+	selfExe = "/proc/self/exe"
+	// ReportFD is the descriptor on which the shim reports its outcome.
 	ReportFD = 3
 	// FailedExit is the exit status of a program that could not be confined.
 	FailedExit = 126
 )
 
-// Start returns the program and the whole argument vector that execute path with
-// args, confined as p says.
+// Start returns the program and full argv that run path with args under p.
 func (p Policy) Start(path string, args []string) (program string, argv []string, err error) {
 	if _, ok := filters[p.Profile]; !ok {
 		return "", nil, fmt.Errorf("there is no profile %q", p.Profile)
@@ -65,11 +60,11 @@ func (p Policy) Start(path string, args []string) (program string, argv []string
 	if err != nil {
 		return "", nil, fmt.Errorf("encode policy: %w", err)
 	}
-	return image, append([]string{shimName, string(text), path}, args...), nil
+	return selfExe, append([]string{shimName, string(text), path}, args...), nil
 }
 
-// Command is exec.CommandContext for a program that is confined. That it could
-// not be is told on its standard error, and by the status FailedExit.
+// Command is like exec.CommandContext but confines the program. If that fails, the process prints the error to standard error and
+// exits with FailedExit.
 func (p Policy) Command(ctx context.Context, path string, args ...string) *exec.Cmd {
 	program, argv, err := p.Start(path, args)
 	if err != nil {

@@ -14,9 +14,8 @@ import (
 	"time"
 )
 
-// TestPostgresRuns has the PostgreSQL of this host run as a child does, with JIT,
-// parallel workers, and an archive command that starts other programs.
-func TestPostgresRuns(t *testing.T) {
+// The host's PostgreSQL must run confined with JIT, parallel workers, and an archive command that starts other programs.
+func TestPostgresRunsConfined(t *testing.T) {
 	u, err := user.Lookup("postgres")
 	if err != nil {
 		t.Fatal(err)
@@ -34,9 +33,9 @@ func TestPostgresRuns(t *testing.T) {
 		t.Fatalf("no PostgreSQL on this host: %v", err)
 	}
 	bin := filepath.Dir(slices.Max(found))
-	dir, _ := playground(t)
-	own := filepath.Join(dir, "own")
-	data := filepath.Join(own, "data")
+	dir, _ := setupTestDir(t)
+	workDir := filepath.Join(dir, "own")
+	data := filepath.Join(workDir, "data")
 	policy := Policy{Profile: Database, User: &User{UID: uint32(uid), GID: uint32(gid)}}
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
@@ -44,7 +43,7 @@ func TestPostgresRuns(t *testing.T) {
 		t.Helper()
 		cmd := policy.Command(ctx, path, args...)
 		cmd.Env, cmd.Dir = []string{"PATH=/usr/bin:/bin", "LC_ALL=C.UTF-8"}, "/"
-		// A file, for the postmaster would keep a pipe open.
+		// Use a file, because the postmaster would keep a pipe open.
 		out, err := os.Create(filepath.Join(t.TempDir(), "out"))
 		if err != nil {
 			t.Fatal(err)
@@ -59,22 +58,22 @@ func TestPostgresRuns(t *testing.T) {
 		return string(text)
 	}
 	run(filepath.Join(bin, "initdb"), "--no-sync", "--auth=peer", "-D", data)
-	archive := filepath.Join(own, "archive")
+	archive := filepath.Join(workDir, "archive")
 	command := "mkdir -p " + archive + " && cp %p " + archive + "/%f && python3 -c 'import ctypes, sqlite3, subprocess; subprocess.run([\"true\"], check=True)'"
 	conf, err := os.OpenFile(filepath.Join(data, "postgresql.conf"), os.O_APPEND|os.O_WRONLY, 0)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if _, err := conf.WriteString("listen_addresses = ''\nunix_socket_directories = '" + own + "'\narchive_mode = on\narchive_command = '" + strings.ReplaceAll(command, "'", "''") +
+	if _, err := conf.WriteString("listen_addresses = ''\nunix_socket_directories = '" + workDir + "'\narchive_mode = on\narchive_command = '" + strings.ReplaceAll(command, "'", "''") +
 		"'\njit_above_cost = 0\njit_inline_above_cost = 0\njit_optimize_above_cost = 0\n"); err != nil {
 		t.Fatal(err)
 	}
 	if err := conf.Close(); err != nil {
 		t.Fatal(err)
 	}
-	run(filepath.Join(bin, "pg_ctl"), "start", "-w", "-s", "-D", data, "-l", filepath.Join(own, "log"))
+	run(filepath.Join(bin, "pg_ctl"), "start", "-w", "-s", "-D", data, "-l", filepath.Join(workDir, "log"))
 	defer func() {
-		text, _ := os.ReadFile(filepath.Join(own, "log"))
+		text, _ := os.ReadFile(filepath.Join(workDir, "log"))
 		if t.Failed() {
 			t.Logf("%s", text)
 		}
@@ -94,7 +93,7 @@ func TestPostgresRuns(t *testing.T) {
 	}
 	psql := func(statements ...string) string {
 		t.Helper()
-		args := []string{"-XAt", "-v", "ON_ERROR_STOP=1", "-h", own, "-d", "postgres"}
+		args := []string{"-XAt", "-v", "ON_ERROR_STOP=1", "-h", workDir, "-d", "postgres"}
 		for _, s := range statements {
 			args = append(args, "-c", s)
 		}
@@ -114,9 +113,9 @@ func TestPostgresRuns(t *testing.T) {
 			t.Fatalf("nothing was archived: %s", psql("SELECT * FROM pg_stat_archiver"))
 		}
 	}
-	// What PostgreSQL starts is as confined as it is.
+	// PostgreSQL's children inherit the confinement.
 	for command, want := range map[string]bool{"true": true, "unshare --user true": false} {
-		cmd := policy.Command(ctx, filepath.Join(bin, "psql"), "-XAt", "-v", "ON_ERROR_STOP=1", "-h", own, "-d", "postgres",
+		cmd := policy.Command(ctx, filepath.Join(bin, "psql"), "-XAt", "-v", "ON_ERROR_STOP=1", "-h", workDir, "-d", "postgres",
 			"-c", "COPY (SELECT 1) TO PROGRAM 'cat >/dev/null; "+command+"'")
 		if out, err := cmd.CombinedOutput(); (err == nil) != want {
 			t.Errorf("%s: %v: %s", command, err, out)

@@ -11,23 +11,22 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// In a process that Policy has started, init confines that and executes the program. It is
-// not left to main: by then etcd and all else have set themselves up, which takes longer
-// than most of what is started this way.
+// init runs the shim in a process started through a Policy. It does not wait for main, because initializing etcd and the other
+// packages takes longer than most confined commands run.
 func init() {
 	if len(os.Args) > 0 && os.Args[0] == shimName {
-		fmt.Fprintln(os.Stderr, "pgha: "+run(os.Args[1:]).Error())
+		fmt.Fprintln(os.Stderr, "pgha: "+runShim(os.Args[1:]).Error())
 		os.Exit(FailedExit)
 	}
 }
 
-// outcome is what is told on ReportFD.
+// outcome is the message written to ReportFD.
 type outcome struct {
 	State State  `json:"state"`
 	Error string `json:"error,omitempty"`
 }
 
-func run(args []string) error {
+func runShim(args []string) error {
 	if len(args) < 2 {
 		return errors.New("confine: there is no program to start")
 	}
@@ -39,23 +38,22 @@ func run(args []string) error {
 	if p.Report {
 		unix.CloseOnExec(ReportFD)
 	}
-	// Some of it belongs to the thread, and the one that executes is what counts.
+	// Some restrictions are per thread and must be set on the thread that calls exec.
 	runtime.LockOSThread()
 	state, err := apply(p)
 	if err != nil {
 		err = fmt.Errorf("confine %s: %w", path, err)
-		p.tell(outcome{Error: err.Error()})
+		p.sendReport(outcome{Error: err.Error()})
 		return err
 	}
-	p.tell(outcome{State: state})
+	p.sendReport(outcome{State: state})
 	err = fmt.Errorf("execute %s: %w", path, syscall.Exec(path, argv, os.Environ()))
-	p.tell(outcome{Error: err.Error()})
+	p.sendReport(outcome{Error: err.Error()})
 	return err
 }
 
-// tell reports an outcome, one a line. That nobody listens any more is no reason
-// not to go on: the program outlives who started it.
-func (p Policy) tell(o outcome) {
+// sendReport writes o as one line. Errors are ignored, because the program must outlive its parent.
+func (p Policy) sendReport(o outcome) {
 	if !p.Report {
 		return
 	}
@@ -64,25 +62,24 @@ func (p Policy) tell(o outcome) {
 	}
 }
 
-// layer is one thing that is taken away. It fails with errMissing where the
-// kernel does not have it.
+// layer is one restriction. apply returns an unsupportedError if the kernel lacks it.
 type layer struct {
 	name  string
 	apply func(Policy) error
 }
 
-// errMissing says why a layer is left out.
-type errMissing struct{ why string }
+// unsupportedError explains why a layer is skipped.
+type unsupportedError struct{ reason string }
 
-func (e errMissing) Error() string { return e.why }
+func (e unsupportedError) Error() string { return e.reason }
 
-// layers are in the order in which each leaves what the next needs.
+// layers are ordered so that none drops a privilege that a later layer needs.
 var layers = []layer{
 	{"umask", func(Policy) error { unix.Umask(0o077); return nil }},
 	{"no core dumps", func(Policy) error {
 		return unix.Setrlimit(unix.RLIMIT_CORE, &unix.Rlimit{})
 	}},
-	{"bounding set", dropBounding},
+	{"bounding set", dropBoundingSet},
 	{"user", switchUser},
 	{"capabilities", dropCapabilities},
 	{"no new privileges", func(Policy) error { return unix.Prctl(unix.PR_SET_NO_NEW_PRIVS, 1, 0, 0, 0) }},
@@ -97,37 +94,37 @@ func apply(p Policy) (State, error) {
 			continue
 		}
 		err := l.apply(p)
-		var missing errMissing
+		var missing unsupportedError
 		switch {
 		case errors.As(err, &missing):
-			s.Missing = append(s.Missing, l.name+": "+missing.why)
+			s.Missing = append(s.Missing, l.name+": "+missing.reason)
 		case err != nil:
 			return s, fmt.Errorf("set %s: %w", l.name, err)
 		default:
 			s.Layers = append(s.Layers, l.name)
 		}
 	}
-	s.sum()
+	s.updateLevel()
 	return s, nil
 }
 
-// dropBounding empties the bounding set. Without the right to do so it stays:
-// with no new privileges there is no way to get at what is in it.
-func dropBounding(Policy) error {
+// dropBoundingSet empties the capability bounding set. Skipping it for lack of permission is safe, because no_new_privs prevents
+// gaining its capabilities.
+func dropBoundingSet(Policy) error {
 	for c := uintptr(0); ; c++ {
-		in, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, c, 0, 0, 0)
+		present, err := unix.PrctlRetInt(unix.PR_CAPBSET_READ, c, 0, 0, 0)
 		if errors.Is(err, unix.EINVAL) {
-			return nil // past the last
+			return nil // past the last capability
 		}
 		if err != nil {
 			return err
 		}
-		if in == 0 {
+		if present == 0 {
 			continue
 		}
 		err = unix.Prctl(unix.PR_CAPBSET_DROP, c, 0, 0, 0)
 		if errors.Is(err, unix.EPERM) {
-			return errMissing{"this process may not change it (CAP_SETPCAP)"}
+			return unsupportedError{"this process may not change it (CAP_SETPCAP)"}
 		}
 		if err != nil {
 			return err

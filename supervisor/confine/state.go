@@ -12,27 +12,27 @@ import (
 	"strings"
 )
 
-// Level sums a State up.
+// Level summarizes a State.
 type Level string
 
 const (
-	// Full is everything that the policy asks for.
+	// Full means that the entire policy is in force.
 	Full Level = "full"
-	// Partial is less than that: see State.Missing.
+	// Partial means that some layers are not in force; see State.Missing.
 	Partial Level = "partial"
-	// None is a program that was started as it is.
+	// None means that the program is unconfined.
 	None Level = "none"
 )
 
-// State tells how a program is confined.
+// State describes how a program is confined.
 type State struct {
 	Level  Level    `json:"level"`
-	Layers []string `json:"layers,omitempty"` // what is in force
-	// Missing names what is not, each with why.
+	Layers []string `json:"layers,omitempty"` // restrictions in force
+	// Missing lists the restrictions not in force, each with the reason.
 	Missing []string `json:"missing,omitempty"`
 }
 
-func (s *State) sum() {
+func (s *State) updateLevel() {
 	switch {
 	case len(s.Layers) == 0:
 		s.Level = None
@@ -43,10 +43,9 @@ func (s *State) sum() {
 	}
 }
 
-// Observe returns the state of a process as far as the kernel shows it, which is
-// what cannot be taken back: capabilities, new privileges and the filter of
-// system calls. want is what its starter has recorded, nil for nothing.
-func Observe(pid int, want *State) (State, error) {
+// Observe returns the state of a process, checked against the irreversible restrictions that the kernel exposes: capabilities,
+// no_new_privs and seccomp. recorded is the state saved at startup, or nil.
+func Observe(pid int, recorded *State) (State, error) {
 	status, err := os.ReadFile(fmt.Sprintf("/proc/%d/status", pid))
 	if err != nil {
 		return State{}, fmt.Errorf("read status of process %d: %w", pid, err)
@@ -66,33 +65,33 @@ func Observe(pid int, want *State) (State, error) {
 		"seccomp":           has("Seccomp", "2"),
 	}
 	var s State
-	if want == nil && !seen["bounding set"] {
+	if recorded == nil && !seen["bounding set"] {
 		return State{Level: None, Missing: []string{"it was started by a pgha that did not confine it, or with that turned off: its next start does"}}, nil
 	}
-	if want == nil {
-		want = &State{Layers: slices.Sorted(maps.Keys(seen)), Missing: []string{"whether there is more is not recorded"}}
+	if recorded == nil {
+		recorded = &State{Layers: slices.Sorted(maps.Keys(seen)), Missing: []string{"whether there is more is not recorded"}}
 	}
-	s.Missing = slices.Clone(want.Missing)
-	for _, l := range want.Layers {
-		if in, visible := seen[l]; visible && !in {
+	s.Missing = slices.Clone(recorded.Missing)
+	for _, l := range recorded.Layers {
+		if active, visible := seen[l]; visible && !active {
 			s.Missing = append(s.Missing, l+": the kernel shows that it is not in force")
 			continue
 		}
 		s.Layers = append(s.Layers, l)
 	}
-	s.sum()
+	s.updateLevel()
 	return s, nil
 }
 
-// ReadReport returns the outcome that a process started with Policy.Report tells
-// on r: its state once the program was executed, or why it was not.
+// ReadReport reads the report of a process started with Policy.Report. It returns the state once the program has been executed,
+// or the shim's error.
 func ReadReport(r io.Reader) (State, error) {
 	var s State
-	told := false
-	for dec := json.NewDecoder(r); ; told = true {
+	received := false
+	for dec := json.NewDecoder(r); ; received = true {
 		var o outcome
 		switch err := dec.Decode(&o); {
-		case errors.Is(err, io.EOF) && told:
+		case errors.Is(err, io.EOF) && received:
 			return s, nil
 		case errors.Is(err, io.EOF):
 			return s, errors.New("it ended before it was confined")
