@@ -21,11 +21,11 @@ import (
 )
 
 const (
-	insideBin  = "/pgha-test"       // the test binary, as the container sees it
-	insideDir  = "/pgha-out"        // shared with the host
-	whyFile    = insideDir + "/why" // one line for each end of the daemon
-	bootTime   = 5 * time.Minute
-	insideTime = 2 * time.Minute
+	containerBin     = "/pgha-test"          // the test binary, as the container sees it
+	containerDir     = "/pgha-out"           // shared with the host
+	stopReasonFile   = containerDir + "/why" // a line per daemon exit
+	bootTimeout      = 5 * time.Minute
+	containerTimeout = 2 * time.Minute
 )
 
 func TestMain(m *testing.M) {
@@ -41,8 +41,7 @@ func TestMain(m *testing.M) {
 	os.Exit(m.Run())
 }
 
-// daemonMain is a small pgha: it is ready, feeds the watchdog, and writes down
-// why it was stopped.
+// daemonMain is a minimal daemon: it signals readiness, feeds the watchdog and records why it was stopped.
 func daemonMain() error {
 	terminated := make(chan os.Signal, 1)
 	signal.Notify(terminated, syscall.SIGTERM)
@@ -61,9 +60,9 @@ func daemonMain() error {
 				return err
 			}
 		case <-terminated:
-			ctx, cancel := context.WithTimeout(context.Background(), insideTime)
+			ctx, cancel := context.WithTimeout(context.Background(), containerTimeout)
 			defer cancel()
-			f, err := os.OpenFile(whyFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
+			f, err := os.OpenFile(stopReasonFile, os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 			if err != nil {
 				return err
 			}
@@ -76,7 +75,7 @@ func daemonMain() error {
 // TestBooted runs the tests of this file in the container.
 func TestBooted(t *testing.T) {
 	if os.Getenv(insideEnv) == t.Name() {
-		inside(t)
+		runContainerTests(t)
 		return
 	}
 	out := t.TempDir()
@@ -85,19 +84,19 @@ func TestBooted(t *testing.T) {
 		t.Fatal(err)
 	}
 	script := fmt.Sprintf("#!/bin/sh\n%s=%s exec %s -test.v -test.run '^%s$' >%s/log 2>&1\n",
-		insideEnv, t.Name(), insideBin, t.Name(), insideDir)
+		insideEnv, t.Name(), containerBin, t.Name(), containerDir)
 	if err := os.WriteFile(filepath.Join(out, "main"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), bootTime)
+	ctx, cancel := context.WithTimeout(context.Background(), bootTimeout)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, "systemd-nspawn", "--quiet", "--directory=/", "--volatile=yes", "--boot",
 		"--register=no", "--keep-unit", "--private-network", "--console=pipe",
 		fmt.Sprintf("--machine=pgha-systemd-test-%d", os.Getpid()),
-		"--bind-ro="+self+":"+insideBin, "--bind="+out+":"+insideDir,
+		"--bind-ro="+self+":"+containerBin, "--bind="+out+":"+containerDir,
 		// There is no network to wait for.
 		"systemd.mask=systemd-networkd-wait-online.service",
-		"systemd.run="+insideDir+"/main", "systemd.run_success_action=exit", "systemd.run_failure_action=exit")
+		"systemd.run="+containerDir+"/main", "systemd.run_success_action=exit", "systemd.run_failure_action=exit")
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = 30 * time.Second
 	console, err := cmd.CombinedOutput()
@@ -109,30 +108,30 @@ func TestBooted(t *testing.T) {
 	if !bytes.Contains(log, []byte("--- PASS: "+t.Name())) {
 		t.Error("the tests did not run in the container")
 	}
-	// The daemon that the tests leave running ends with the container.
-	why, err := os.ReadFile(filepath.Join(out, filepath.Base(whyFile)))
+	// The daemon that the tests leave running stops with the container.
+	reasons, err := os.ReadFile(filepath.Join(out, filepath.Base(stopReasonFile)))
 	if err != nil {
 		t.Fatal(err)
 	}
-	if d := cmp.Diff("stop\nrestart\nunknown\nstop\nshutdown\n", string(why)); d != "" {
+	if d := cmp.Diff("stop\nrestart\nunknown\nstop\nshutdown\n", string(reasons)); d != "" {
 		t.Errorf("reasons for stopping (-want +got):\n%s", d)
 	}
 }
 
 func tail(b []byte, n int) []byte { return b[max(0, len(b)-n):] }
 
-// inside is the part of TestBooted that runs in the container.
-func inside(t *testing.T) {
-	ctx, cancel := context.WithTimeout(context.Background(), insideTime)
+// runContainerTests is the part of TestBooted that runs in the container.
+func runContainerTests(t *testing.T) {
+	ctx, cancel := context.WithTimeout(context.Background(), containerTimeout)
 	defer cancel()
 	if !Available() {
 		t.Fatal("systemd is not available")
 	}
-	t.Run("Quiesce", func(t *testing.T) { insideQuiesce(ctx, t) })
-	t.Run("Unit", func(t *testing.T) { insideUnit(ctx, t) })
+	t.Run("Quiesce", func(t *testing.T) { testQuiesceAndRestore(ctx, t) })
+	t.Run("Unit", func(t *testing.T) { testUnitLifecycle(ctx, t) })
 }
 
-func insideUnit(ctx context.Context, t *testing.T) {
+func testUnitLifecycle(ctx context.Context, t *testing.T) {
 	must := func(err error) {
 		t.Helper()
 		if err != nil {
@@ -152,8 +151,8 @@ func insideUnit(ctx context.Context, t *testing.T) {
 	if err := Start(ctx); err == nil || !strings.Contains(err.Error(), "start pgha.service") {
 		t.Errorf("start without a unit: %v", err)
 	}
-	must(Install(ctx, Unit{Binary: insideBin, Writable: []string{insideDir}}))
-	must(Install(ctx, Unit{Binary: insideBin, Writable: []string{insideDir}}))
+	must(Install(ctx, Unit{Binary: containerBin, Writable: []string{containerDir}}))
+	must(Install(ctx, Unit{Binary: containerBin, Writable: []string{containerDir}}))
 	if s := state(); s.LoadState != "loaded" || s.UnitFileState != "enabled" || s.ActiveState != "inactive" {
 		t.Errorf("after Install: %+v", s)
 	}
@@ -163,7 +162,7 @@ func insideUnit(ctx context.Context, t *testing.T) {
 		t.Errorf("after Start: %+v", first)
 	}
 	eventually(t, "the status text", func() bool { return state().StatusText == "watchdog every 5s" })
-	for _, dir := range []string{"/run/pgha", "/var/log/pgha"} { // the unit makes them; /var/lib/pgha is what makes a node
+	for _, dir := range []string{"/run/pgha", "/var/log/pgha"} { // created by the unit, unlike /var/lib/pgha, which marks a node
 		if _, err := os.Stat(dir); err != nil {
 			t.Error(err)
 		}
@@ -182,7 +181,7 @@ func insideUnit(ctx context.Context, t *testing.T) {
 	if second.MainPID == first.MainPID || second.ActiveState != "active" {
 		t.Errorf("after restart: %+v", second)
 	}
-	// A kill by hand is no job, and the unit comes back by itself.
+	// A manual kill creates no job, and the unit restarts automatically.
 	must(syscall.Kill(second.MainPID, syscall.SIGTERM)) // writes "unknown"
 	eventually(t, "the automatic restart", func() bool {
 		s := state()
@@ -195,13 +194,12 @@ func insideUnit(ctx context.Context, t *testing.T) {
 	if _, err := os.Stat(UnitPath); err == nil {
 		t.Error("the unit file is still there")
 	}
-	must(Install(ctx, Unit{Binary: insideBin, Writable: []string{insideDir}}))
+	must(Install(ctx, Unit{Binary: containerBin, Writable: []string{containerDir}}))
 	must(Start(ctx)) // left for the shutdown
 }
 
-func insideQuiesce(ctx context.Context, t *testing.T) {
-	// Stand-ins below /run, which may be masked, and one that an administrator
-	// has written, which may not.
+func testQuiesceAndRestore(ctx context.Context, t *testing.T) {
+	// Stub units in /run can be masked; the administrator's unit in /etc cannot.
 	units := map[string]string{
 		"/run/systemd/system/haproxy.service":     "enabled, running",
 		"/run/systemd/system/patroni@.service":    "a template with a running instance",
@@ -213,7 +211,7 @@ func insideQuiesce(ctx context.Context, t *testing.T) {
 	}
 	for path, description := range units {
 		text := fmt.Sprintf("[Unit]\nDescription=%s\n[Service]\nExecStart=/usr/bin/sleep infinity\n"+
-			"ExecStop=/usr/bin/touch %s/stopped-%%p\n[Install]\nWantedBy=multi-user.target\n", description, insideDir)
+			"ExecStop=/usr/bin/touch %s/stopped-%%p\n[Install]\nWantedBy=multi-user.target\n", description, containerDir)
 		if err := os.MkdirAll(filepath.Dir(path), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -259,7 +257,7 @@ func insideQuiesce(ctx context.Context, t *testing.T) {
 		t.Errorf("after Quiesce (-want +got):\n%s\nchanges: %+v", d, changes)
 	}
 	for _, unit := range []string{"haproxy", "patroni", "etcd"} {
-		if _, err := os.Stat(filepath.Join(insideDir, "stopped-"+unit)); err != nil {
+		if _, err := os.Stat(filepath.Join(containerDir, "stopped-"+unit)); err != nil {
 			t.Errorf("%s was not stopped by its own ExecStop: %v", unit, err)
 		}
 	}
@@ -274,11 +272,11 @@ func insideQuiesce(ctx context.Context, t *testing.T) {
 	if d := cmp.Diff(changes, recorded); d != "" {
 		t.Errorf("record (-returned +recorded):\n%s", d)
 	}
-	// Again: there is nothing left to do, and the record stands.
+	// A second call changes nothing and keeps the record.
 	if again, err := Quiesce(ctx, statePath); err != nil || len(again) != 0 {
 		t.Errorf("second Quiesce: %+v, %v", again, err)
 	}
-	// A unit that somebody starts again goes down again, and is not forgotten.
+	// A unit that was restarted is stopped again and stays recorded.
 	systemctl(t, "enable", "--now", "etcd.service")
 	if again, err := Quiesce(ctx, statePath); err != nil || len(again) != 1 || again[0].Unit != "etcd.service" {
 		t.Errorf("third Quiesce: %+v, %v", again, err)
@@ -313,11 +311,11 @@ func systemctl(t *testing.T, args ...string) {
 }
 
 // eventually polls until ok, or fails the test after a generous time.
-func eventually(t *testing.T, what string, ok func() bool) {
+func eventually(t *testing.T, condition string, ok func() bool) {
 	t.Helper()
 	for deadline := time.Now().Add(2 * time.Minute); !ok(); time.Sleep(20 * time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("gave up waiting: %s", what)
+			t.Fatalf("gave up waiting: %s", condition)
 		}
 	}
 }

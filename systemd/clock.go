@@ -7,9 +7,8 @@ import (
 	"github.com/godbus/dbus/v5"
 )
 
-// ClockSynchronised reports whether the kernel knows of a time service that keeps
-// the clock. It asks systemd-timedated, for a sandbox keeps the daemon from asking
-// the kernel itself. It fails with ErrNoSystemd where there is no systemd.
+// ClockSynchronised reports whether the kernel considers the clock synchronised by a time service. It queries systemd-timedated,
+// because the sandbox keeps the daemon from querying the kernel. It returns ErrNoSystemd without systemd.
 func ClockSynchronised(ctx context.Context) (bool, error) {
 	if !Available() {
 		return false, ErrNoSystemd
@@ -18,12 +17,12 @@ func ClockSynchronised(ctx context.Context) (bool, error) {
 	if err != nil {
 		return false, fmt.Errorf("connect to the system's bus: %w", err)
 	}
-	defer func() { _ = conn.Close() }() // nothing was written that could be lost
-	var yes bool
+	defer func() { _ = conn.Close() }() // read-only
+	var synced bool
 	timedate := conn.Object("org.freedesktop.timedate1", "/org/freedesktop/timedate1")
-	err = timedate.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, "org.freedesktop.timedate1", "NTPSynchronized").Store(&yes)
+	err = timedate.CallWithContext(ctx, "org.freedesktop.DBus.Properties.Get", 0, "org.freedesktop.timedate1", "NTPSynchronized").Store(&synced)
 	if err != nil {
 		return false, fmt.Errorf("ask systemd-timedated: %w", err)
 	}
-	return yes, nil
+	return synced, nil
 }

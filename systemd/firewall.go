@@ -17,13 +17,12 @@ import (
 )
 
 const (
-	// FirewallUnitName is the name of the unit that keeps the node shut from boot
-	// until pgha is up.
+	// FirewallUnitName is the unit that keeps the node firewalled from boot until pgha is up.
 	FirewallUnitName = "pgha-firewall.service"
-	// FirewallUnitPath is where InstallFirewall writes it.
+	// FirewallUnitPath is where InstallFirewall writes the unit.
 	FirewallUnitPath = "/etc/systemd/system/" + FirewallUnitName
-	// FirewallDropInPath is what InstallFirewall adds to Debian's nftables.service,
-	// whether or not that is installed: it may be later.
+	// FirewallDropInPath is the drop-in for Debian's nftables.service. InstallFirewall always writes it, because that service may
+	// be installed later.
 	FirewallDropInPath = "/etc/systemd/system/nftables.service.d/pgha.conf"
 )
 
@@ -37,12 +36,11 @@ var (
 	firewallDropInTemplate = template.Must(template.New("nftables.service").Parse(firewallDropInSource))
 )
 
-// FirewallUnitText gives the files at FirewallUnitPath and FirewallDropInPath, for
-// the program at binPath and the policy that the daemon keeps at policyPath. It
-// fails if one is not an absolute, clean path of letters, digits and "/._+-".
+// FirewallUnitText renders the files for FirewallUnitPath and FirewallDropInPath, given the pgha binary and the daemon's policy
+// file. Both paths must be absolute, clean, and made of letters, digits and "/._+-".
 func FirewallUnitText(binPath, policyPath string) (unit, dropIn []byte, err error) {
 	for _, path := range []string{binPath, policyPath} {
-		if !plainPath.MatchString(path) || filepath.Clean(path) != path {
+		if !safePathPattern.MatchString(path) || filepath.Clean(path) != path {
 			return nil, nil, fmt.Errorf("path %q cannot stand in a unit file: "+
 				"use an absolute path of letters, digits and . _ + -", path)
 		}
@@ -55,11 +53,9 @@ func FirewallUnitText(binPath, policyPath string) (unit, dropIn []byte, err erro
 	return u.Bytes(), d.Bytes(), nil
 }
 
-// InstallFirewall writes and enables the unit that shuts the node at boot, before
-// the network is up, and has nftables.service do the same after it has removed all
-// tables; neither does anything while pgha's table is in force or there is no file
-// at policyPath. It starts nothing and may be repeated. It fails with ErrNoSystemd
-// where there is none.
+// InstallFirewall writes and enables the unit that firewalls the node at boot, before the network is up. It makes
+// nftables.service do the same after flushing all tables. Neither acts while pgha's table is loaded or policyPath is missing.
+// InstallFirewall is idempotent and starts no unit. It returns ErrNoSystemd without systemd.
 func InstallFirewall(ctx context.Context, binPath, policyPath string) error {
 	unit, dropIn, err := FirewallUnitText(binPath, policyPath)
 	if err != nil {
@@ -76,20 +72,18 @@ func InstallFirewall(ctx context.Context, binPath, policyPath string) error {
 		if err != nil {
 			return fmt.Errorf("install %s: %w", FirewallUnitName, err)
 		}
-		return enable(ctx, conn, FirewallUnitName)
+		return enableUnit(ctx, conn, FirewallUnitName)
 	})
 }
 
-// UninstallFirewall takes back what InstallFirewall did; the table in the kernel
-// stays. It may be repeated, and does nothing where nothing is installed. It fails
-// with ErrNoSystemd where there is no systemd.
+// UninstallFirewall undoes InstallFirewall, but leaves the table in the kernel. It is idempotent and returns ErrNoSystemd without systemd.
 func UninstallFirewall(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
 		if err := os.Remove(FirewallDropInPath); err != nil && !errors.Is(err, fs.ErrNotExist) {
 			return fmt.Errorf("remove drop-in of nftables.service: %w", err)
 		}
-		// The directory may hold others' files; this call fails then.
+		// Fails harmlessly if the directory holds other files.
 		_ = os.Remove(filepath.Dir(FirewallDropInPath))
-		return remove(ctx, conn, FirewallUnitName, FirewallUnitPath)
+		return removeUnit(ctx, conn, FirewallUnitName, FirewallUnitPath)
 	})
 }

@@ -37,7 +37,7 @@ func TestFirewallUnitText(t *testing.T) {
 		if err != nil {
 			t.Errorf("systemd-analyze verify %s: %v\n%s", name, err, out)
 		}
-		// It exits 0 on keys that it does not know, but speaks of them.
+		// systemd-analyze only warns about unknown keys and exits 0.
 		if strings.Contains(string(out), dir) {
 			t.Errorf("systemd-analyze verify complains:\n%s", out)
 		}

@@ -10,38 +10,37 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// NeedrestartPath is the file that keeps needrestart, which Debian and Ubuntu run
-// after package upgrades, from restarting what pgha runs.
+// NeedrestartPath is the file that keeps needrestart, which Debian and Ubuntu run after package upgrades, from restarting pgha
+// and its managed processes.
 const NeedrestartPath = "/etc/needrestart/conf.d/pgha.conf"
 
-// NeedrestartText is what is in that file.
-const NeedrestartText = needrestart
+// NeedrestartText is the content of NeedrestartPath.
+const NeedrestartText = needrestartConfig
 
-const needrestart = `# Written by pgha; pgha reset removes it.
+const needrestartConfig = `# Written by pgha; pgha reset removes it.
 # An upgrade of a package must not restart the database behind the cluster's
 # back. pgha status says what waits for a restart, and pgha upgrade postgres
 # restarts it, one node after the other.
 push(@{$nrconf{blacklist_rc}}, qr(^pgha), qr(^postgresql), qr(^patroni), qr(^haproxy));
 `
 
-// KeepNeedrestartAway writes the file at NeedrestartPath, whether or not
-// needrestart is installed: it may be later. It may be repeated.
-func KeepNeedrestartAway() error { return keepNeedrestartAway(NeedrestartPath) }
+// KeepNeedrestartAway writes NeedrestartPath, even without needrestart, which may be installed later. It is idempotent.
+func KeepNeedrestartAway() error { return writeNeedrestartConfig(NeedrestartPath) }
 
-// NeedrestartKept reports whether the file is there as this version writes it.
+// NeedrestartKept reports whether NeedrestartPath exists and matches NeedrestartText.
 func NeedrestartKept() bool {
 	text, err := os.ReadFile(NeedrestartPath)
-	return err == nil && string(text) == needrestart
+	return err == nil && string(text) == needrestartConfig
 }
 
-func keepNeedrestartAway(path string) error {
+func writeNeedrestartConfig(path string) error {
 	old, err := os.ReadFile(path)
-	if err == nil && string(old) == needrestart {
+	if err == nil && string(old) == needrestartConfig {
 		return nil
 	}
 	err = os.MkdirAll(filepath.Dir(path), 0o755)
 	if err == nil {
-		err = fsx.WriteFile(path, []byte(needrestart), 0o644, fsx.KeepOwner, fsx.KeepOwner)
+		err = fsx.WriteFile(path, []byte(needrestartConfig), 0o644, fsx.KeepOwner, fsx.KeepOwner)
 	}
 	if err != nil {
 		return fmt.Errorf("keep needrestart away: %w", err)
@@ -49,15 +48,14 @@ func keepNeedrestartAway(path string) error {
 	return nil
 }
 
-// LetNeedrestart takes back what KeepNeedrestartAway has written. A file that is
-// not there is no error.
-func LetNeedrestart() error { return letNeedrestart(NeedrestartPath) }
+// LetNeedrestart removes NeedrestartPath. A missing file is not an error.
+func LetNeedrestart() error { return removeNeedrestartConfig(NeedrestartPath) }
 
-func letNeedrestart(path string) error {
+func removeNeedrestartConfig(path string) error {
 	if err := os.Remove(path); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("let needrestart do its work: %w", err)
 	}
-	// The directories are needrestart's, if it is there; these calls fail then.
+	// These fail harmlessly if needrestart has its own files in the directories.
 	_ = os.Remove(filepath.Dir(path))
 	_ = os.Remove(filepath.Dir(filepath.Dir(path)))
 	return nil

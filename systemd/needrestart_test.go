@@ -14,12 +14,12 @@ import (
 func TestNeedrestart(t *testing.T) {
 	root := t.TempDir()
 	path := filepath.Join(root, "needrestart", "conf.d", "pgha.conf")
-	for range 2 { // it may be repeated
-		if err := keepNeedrestartAway(path); err != nil {
+	for range 2 { // idempotent
+		if err := writeNeedrestartConfig(path); err != nil {
 			t.Fatal(err)
 		}
 	}
-	// As needrestart reads it, and matches the names of services.
+	// Load the file and match service names the way needrestart does.
 	out, err := exec.Command("perl", "-e", `
 use strict; use warnings;
 our %nrconf = (blacklist_rc => [qr(^theirs)]);
@@ -35,25 +35,25 @@ foreach my $rc (qw(pgha.service postgresql@15-main.service haproxy.service patro
 		t.Errorf("services that needrestart leaves alone (-want +got):\n%s", d)
 	}
 	for range 2 {
-		if err := letNeedrestart(path); err != nil {
+		if err := removeNeedrestartConfig(path); err != nil {
 			t.Fatal(err)
 		}
 	}
 	if left, err := os.ReadDir(root); err != nil || len(left) > 0 {
 		t.Errorf("left behind: %v (%v)", left, err)
 	}
-	// What is needrestart's stays.
-	if err := keepNeedrestartAway(path); err != nil {
+	// needrestart's own files are kept.
+	if err := writeNeedrestartConfig(path); err != nil {
 		t.Fatal(err)
 	}
-	theirs := filepath.Join(filepath.Dir(path), "theirs.conf")
-	if err := os.WriteFile(theirs, nil, 0o644); err != nil {
+	otherConf := filepath.Join(filepath.Dir(path), "theirs.conf")
+	if err := os.WriteFile(otherConf, nil, 0o644); err != nil {
 		t.Fatal(err)
 	}
-	if err := letNeedrestart(path); err != nil {
+	if err := removeNeedrestartConfig(path); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := os.Stat(theirs); err != nil {
+	if _, err := os.Stat(otherConf); err != nil {
 		t.Error(err)
 	}
 }

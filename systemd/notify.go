@@ -7,8 +7,7 @@ import (
 	"github.com/coreos/go-systemd/v22/daemon"
 )
 
-// Notify sends a state to the service manager, in the notation of sd_notify(3).
-// Without a manager that listens it does nothing.
+// Notify sends an sd_notify(3) state to the service manager. Without a service manager it does nothing.
 func Notify(state string) error {
 	if _, err := daemon.SdNotify(false, state); err != nil {
 		return fmt.Errorf("notify service manager: %w", err)
@@ -19,21 +18,20 @@ func Notify(state string) error {
 // NotifyReady tells the service manager that the daemon has started.
 func NotifyReady() error { return Notify(daemon.SdNotifyReady) }
 
-// NotifyStopping tells the service manager that the daemon is on its way down.
+// NotifyStopping tells the service manager that the daemon is shutting down.
 func NotifyStopping() error { return Notify(daemon.SdNotifyStopping) }
 
-// NotifyWatchdog tells the service manager that the daemon is alive and well.
+// NotifyWatchdog sends a watchdog keep-alive to the service manager.
 func NotifyWatchdog() error { return Notify(daemon.SdNotifyWatchdog) }
 
 // NotifyStatus shows a line of text in "systemctl status".
 func NotifyStatus(text string) error { return Notify("STATUS=" + text) }
 
-// WatchdogInterval gives the time within which the service manager expects
-// NotifyWatchdog; call it at half of that. It is 0 where no watchdog runs.
+// WatchdogInterval returns the watchdog timeout, or 0 without a watchdog. Call NotifyWatchdog at half this interval.
 func WatchdogInterval() time.Duration {
 	interval, err := daemon.SdWatchdogEnabled(false)
 	if err != nil {
-		return 0 // a variable that cannot be read is none of a manager's
+		return 0 // a malformed variable is not from a service manager
 	}
 	return interval
 }

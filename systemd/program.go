@@ -7,28 +7,26 @@ import (
 	"slices"
 )
 
-// passing are directories that a boot or a clean-up empties.
-var passing = []string{"/tmp", "/var/tmp", "/run", "/dev/shm"}
+var volatileDirs = []string{"/tmp", "/var/tmp", "/run", "/dev/shm"}
 
-// Passing reports whether the file at path lies where a boot or a clean-up takes it away.
+// Passing reports whether path is in a volatile directory that a reboot or cleanup empties.
 func Passing(path string) bool {
-	return slices.ContainsFunc(passing, func(dir string) bool { return below(path, dir) })
+	return slices.ContainsFunc(volatileDirs, func(dir string) bool { return isWithin(path, dir) })
 }
 
-// view is what the program of a unit sees of the host.
-type view struct {
+// sandboxSettings are the unit settings that hide host paths.
+type sandboxSettings struct {
 	privateTmp  bool
-	protectHome string // as systemd says it
+	protectHome string // value of ProtectHome=
 }
 
-// whyNotStarted says why systemd cannot start the program at path for a unit with that
-// view, or could not after the next boot; "" if it can.
-func whyNotStarted(path string, v view) string {
+// unstartableReason returns why systemd cannot start the program at path, now or after the next boot, or "" if it can.
+func unstartableReason(path string, v sandboxSettings) string {
 	_, err := os.Stat(path)
-	switch hides := v.protectHome == "yes" || v.protectHome == "tmpfs"; {
+	switch hidesHome := v.protectHome == "yes" || v.protectHome == "tmpfs"; {
 	case path == "":
 		return ""
-	case v.privateTmp && (below(path, "/tmp") || below(path, "/var/tmp")), hides && Hidden(path):
+	case v.privateTmp && (isWithin(path, "/tmp") || isWithin(path, "/var/tmp")), hidesHome && Hidden(path):
 		return "the unit cannot see"
 	case errors.Is(err, fs.ErrNotExist):
 		return "is not there"

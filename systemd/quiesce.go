@@ -16,46 +16,41 @@ import (
 	"pgha/internal/base/fsx"
 )
 
-// CompetingUnits gives the patterns of the distribution's units that would
-// compete with a data node's children for ports and data directories.
+// CompetingUnits returns patterns for the distribution's units that would compete with a data node's children for ports and data
+// directories.
 func CompetingUnits() []string {
 	return append(append(CompetingWitnessUnits(), PostgresUnits()...),
 		"haproxy.service")
 }
 
-// PostgresUnits gives the patterns of those that start PostgreSQL.
+// PostgresUnits returns patterns for the units that start PostgreSQL.
 func PostgresUnits() []string {
 	return []string{"postgresql.service", "postgresql@*.service", "patroni.service", "patroni@*.service"}
 }
 
 // IsPostgresUnit reports whether a unit name matches [PostgresUnits].
-func IsPostgresUnit(name string) bool { return matches(name, PostgresUnits()) }
+func IsPostgresUnit(name string) bool { return matchesAny(name, PostgresUnits()) }
 
-// CompetingWitnessUnits gives the patterns for a witness: it runs etcd alone,
-// and the host may have a PostgreSQL or HAProxy of its own.
+// CompetingWitnessUnits is CompetingUnits for a witness, which runs only etcd. Its host may run an unrelated PostgreSQL or HAProxy.
 func CompetingWitnessUnits() []string {
 	return []string{"etcd.service"}
 }
 
-// UnitChange is a unit that Quiesce has found, as it was before.
+// UnitChange records the state of a unit before Quiesce changed it.
 type UnitChange struct {
 	// Unit is the unit's name.
 	Unit string `json:"unit"`
-	// WasActive says that it ran, or was about to.
+	// WasActive is set if the unit was running or starting.
 	WasActive bool `json:"was_active"`
-	// FileState is systemd's word for its file: "enabled", "disabled", "static",
-	// ...; empty for an instance of a template, which has no file.
+	// FileState is the unit file state, such as "enabled", "disabled" or "static". It is empty for a template instance, which has no file.
 	FileState string `json:"file_state,omitempty"`
-	// Masked says that Quiesce masks it. A file that an administrator has put
-	// into /etc/systemd/system cannot be masked, only disabled.
+	// Masked is set if Quiesce masks the unit. A unit that an administrator put into /etc/systemd/system cannot be masked, only disabled.
 	Masked bool `json:"masked"`
 }
 
-// Quiesce stops, disables and masks the units that match the patterns, those of
-// CompetingUnits if none are given, and returns what it has changed. What was
-// before is kept in statePath for Restore; a second call adds to it and never
-// overwrites the first record of a unit. Where there is no systemd there is
-// nothing to do, and no error.
+// Quiesce stops, disables and masks the units that match patterns (default: CompetingUnits) and returns the changes. It saves
+// their previous state in statePath for Restore; later calls append and never overwrite a unit's first record. Without systemd it
+// does nothing.
 func Quiesce(ctx context.Context, statePath string, patterns ...string) ([]UnitChange, error) {
 	if !Available() {
 		return nil, nil
@@ -65,10 +60,10 @@ func Quiesce(ctx context.Context, statePath string, patterns ...string) ([]UnitC
 	}
 	var changes []UnitChange
 	err := withConn(ctx, func(conn *dbus.Conn) (err error) {
-		if changes, err = competing(ctx, conn, patterns); err != nil || len(changes) == 0 {
+		if changes, err = findCompeting(ctx, conn, patterns); err != nil || len(changes) == 0 {
 			return err
 		}
-		if err := record(statePath, changes); err != nil {
+		if err := recordChanges(statePath, changes); err != nil {
 			return err
 		}
 		return quiesce(ctx, conn, changes)
@@ -79,14 +74,13 @@ func Quiesce(ctx context.Context, statePath string, patterns ...string) ([]UnitC
 	return changes, nil
 }
 
-// Competing names the units that match the patterns and run, or start at boot. It
-// changes nothing. It fails with ErrNoSystemd where there is none.
+// Competing lists the matching units that are active or enabled, without changing them. It returns ErrNoSystemd without systemd.
 func Competing(ctx context.Context, patterns ...string) ([]string, error) {
 	var names []string
 	err := withConn(ctx, func(conn *dbus.Conn) error {
-		found, err := competing(ctx, conn, patterns)
+		found, err := findCompeting(ctx, conn, patterns)
 		for _, c := range found {
-			if c.WasActive || c.enabled() {
+			if c.WasActive || c.wasEnabled() {
 				names = append(names, c.Unit)
 			}
 		}
@@ -95,8 +89,8 @@ func Competing(ctx context.Context, patterns ...string) ([]string, error) {
 	return names, err
 }
 
-// competing lists the units that match and are not out of the way already.
-func competing(ctx context.Context, conn *dbus.Conn, patterns []string) ([]UnitChange, error) {
+// findCompeting lists the matching units that are not yet quiesced.
+func findCompeting(ctx context.Context, conn *dbus.Conn, patterns []string) ([]UnitChange, error) {
 	found := map[string]UnitChange{}
 	files, err := conn.ListUnitFilesByPatternsContext(ctx, nil, patterns)
 	if err != nil {
@@ -121,7 +115,7 @@ func competing(ctx context.Context, conn *dbus.Conn, patterns []string) ([]UnitC
 	}
 	var changes []UnitChange
 	for _, name := range slices.Sorted(maps.Keys(found)) {
-		if c := found[name]; c.WasActive || c.Masked || c.enabled() {
+		if c := found[name]; c.WasActive || c.Masked || c.wasEnabled() {
 			changes = append(changes, c)
 		}
 	}
@@ -130,10 +124,10 @@ func competing(ctx context.Context, conn *dbus.Conn, patterns []string) ([]UnitC
 
 func isMasked(fileState string) bool { return strings.HasPrefix(fileState, "masked") }
 
-func (c UnitChange) enabled() bool { return c.FileState == "enabled" }
+func (c UnitChange) wasEnabled() bool { return c.FileState == "enabled" }
 
-// record adds the changes to the file at statePath.
-func record(statePath string, changes []UnitChange) error {
+// recordChanges adds the changes to the file at statePath.
+func recordChanges(statePath string, changes []UnitChange) error {
 	var known []UnitChange
 	if err := fsx.ReadJSON(statePath, &known); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -147,8 +141,7 @@ func record(statePath string, changes []UnitChange) error {
 }
 
 func quiesce(ctx context.Context, conn *dbus.Conn, changes []UnitChange) error {
-	// A masked unit has lost its ExecStop=, and PostgreSQL its clean shutdown:
-	// stopping comes before masking.
+	// Stop before masking: a masked unit has no ExecStop=, so PostgreSQL would not shut down cleanly.
 	for _, c := range changes {
 		if c.WasActive {
 			if err := runJob(ctx, conn.StopUnitContext, "stop", c.Unit); err != nil {
@@ -157,7 +150,7 @@ func quiesce(ctx context.Context, conn *dbus.Conn, changes []UnitChange) error {
 		}
 	}
 	for _, c := range changes {
-		if c.enabled() {
+		if c.wasEnabled() {
 			if _, err := conn.DisableUnitFilesContext(ctx, []string{c.Unit}, false); err != nil {
 				return fmt.Errorf("disable %s: %w", c.Unit, err)
 			}
@@ -174,12 +167,10 @@ func quiesce(ctx context.Context, conn *dbus.Conn, changes []UnitChange) error {
 	return nil
 }
 
-// Restore takes back what Quiesce has recorded in statePath: it unmasks,
-// enables and starts the units as they were, and removes the record. It goes
-// through all units and returns the errors joined; the record is then kept.
-// Without a record, or without systemd, there is nothing to do and no error. Units that
-// match a pattern in leave stay as they are.
-func Restore(ctx context.Context, statePath string, leave ...string) error {
+// Restore unmasks, enables and starts units as Quiesce recorded in statePath, then removes the record. Units that match a pattern
+// in skip are left alone. On failure it still tries all units, joins the errors and keeps the record. Without a record or without
+// systemd it does nothing.
+func Restore(ctx context.Context, statePath string, skip ...string) error {
 	var changes []UnitChange
 	err := fsx.ReadJSON(statePath, &changes)
 	if errors.Is(err, fs.ErrNotExist) || !Available() {
@@ -188,7 +179,7 @@ func Restore(ctx context.Context, statePath string, leave ...string) error {
 	if err != nil {
 		return fmt.Errorf("restore the distribution's units: %w", err)
 	}
-	changes = slices.DeleteFunc(changes, func(c UnitChange) bool { return matches(c.Unit, leave) })
+	changes = slices.DeleteFunc(changes, func(c UnitChange) bool { return matchesAny(c.Unit, skip) })
 	err = withConn(ctx, func(conn *dbus.Conn) error { return restore(ctx, conn, changes) })
 	if err != nil {
 		return fmt.Errorf("restore the distribution's units: %w", err)
@@ -199,7 +190,7 @@ func Restore(ctx context.Context, statePath string, leave ...string) error {
 	return fsx.SyncDir(filepath.Dir(statePath))
 }
 
-func matches(unit string, patterns []string) bool {
+func matchesAny(unit string, patterns []string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool {
 		ok, err := filepath.Match(p, unit)
 		return err == nil && ok
@@ -215,7 +206,7 @@ func restore(ctx context.Context, conn *dbus.Conn, changes []UnitChange) error {
 				continue
 			}
 		}
-		if c.enabled() {
+		if c.wasEnabled() {
 			if _, _, err := conn.EnableUnitFilesContext(ctx, []string{c.Unit}, false, false); err != nil {
 				errs = append(errs, fmt.Errorf("enable %s: %w", c.Unit, err))
 			}

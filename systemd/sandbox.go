@@ -10,54 +10,49 @@ import (
 	"strings"
 )
 
-// Unit is what the text of pgha's unit depends on.
+// Unit is the input of [UnitText].
 type Unit struct {
-	// Binary is the path of the program.
+	// Binary is the path of the pgha binary.
 	Binary string
-	// Witness is a node without a database: it gets far less.
+	// Witness selects the much tighter sandbox of a node without a database.
 	Witness bool
-	// Writable are the directories that the daemon and its children may write to,
-	// beside those of the unit itself and of the program. They need not exist.
+	// Writable lists directories that the daemon and its children may write to, in addition to the unit's own and the binary's.
+	// They need not exist.
 	Writable []string
-	// Data are directories whose disks have to be there first: on a mount point without
-	// its disk the node would begin its data anew.
+	// Data lists directories that must be mounted before the unit starts. On an empty mount point the node would reinitialize its data.
 	Data []string
-	// LowPorts says that the daemon itself listens on a port below 1024.
+	// LowPorts is set if the daemon itself listens on a port below 1024.
 	LowPorts bool
 }
 
-// dataWritable is what a data node may write to whatever its configuration is:
-// temporary files, the homes of PostgreSQL's packages and of what archives its
-// WAL, and the places that a host keeps its own data in, for table spaces and
-// archives. No program and no configuration of the host is among them.
-var dataWritable = []string{
+// dataNodeWritableDirs are writable on every data node: temporary directories, the directories of PostgreSQL's packages and of
+// WAL archivers, and the usual locations of tablespaces and archives. None holds host binaries or configuration.
+var dataNodeWritableDirs = []string{
 	"/tmp", "/var/tmp", "/var/lib/postgresql", "/var/log/postgresql",
 	"/var/lib/pgbackrest", "/var/log/pgbackrest", "/var/spool/pgbackrest", "/var/backups",
 	"/srv", "/mnt", "/media",
 }
 
-// homes are what ProtectHome hides.
-var homes = []string{"/home", "/root", "/run/user"}
+// homeDirs are hidden by ProtectHome.
+var homeDirs = []string{"/home", "/root", "/run/user"}
 
-// Hidden reports whether pgha's unit does not see the file at path, because it
-// lies in somebody's home.
+// Hidden reports whether path is in a home directory, which pgha's unit cannot see.
 func Hidden(path string) bool {
-	return slices.ContainsFunc(homes, func(h string) bool { return below(path, h) })
+	return slices.ContainsFunc(homeDirs, func(h string) bool { return isWithin(path, h) })
 }
 
-func below(path, dir string) bool {
+func isWithin(path, dir string) bool {
 	return path == dir || strings.HasPrefix(path, strings.TrimSuffix(dir, "/")+"/")
 }
 
-// unitValues are what the template shows.
-type unitValues struct {
+type unitTemplateData struct {
 	Unit
 	Capabilities, SystemCalls, ProtectHome string
 	Writable, Mounts                       []string
 }
 
-func (u Unit) values() (unitValues, error) {
-	v := unitValues{
+func (u Unit) templateData() (unitTemplateData, error) {
+	v := unitTemplateData{
 		Unit: u, ProtectHome: "yes",
 		// For the firewall and the gate.
 		Capabilities: "CAP_NET_ADMIN",
@@ -65,13 +60,11 @@ func (u Unit) values() (unitValues, error) {
 	}
 	dirs := append([]string{filepath.Dir(u.Binary)}, u.Writable...)
 	if !u.Witness {
-		// To start children as their users without capabilities, to hand them their
-		// files and read what is theirs, to signal them, and to protect them from the
-		// OOM killer. The calls are what the children's own confinement, and looking
-		// at them, take.
+		// The capabilities are needed to start children as unprivileged users, chown and read their files, signal them, and
+		// protect them from the OOM killer. The system calls are needed to sandbox and inspect them.
 		v.Capabilities += " CAP_SETUID CAP_SETGID CAP_SETPCAP CAP_CHOWN CAP_FOWNER CAP_DAC_OVERRIDE CAP_KILL CAP_SYS_RESOURCE"
 		v.SystemCalls += " seccomp landlock_create_ruleset landlock_add_rule landlock_restrict_self setfsuid setfsgid"
-		dirs = append(dirs, dataWritable...)
+		dirs = append(dirs, dataNodeWritableDirs...)
 	}
 	if u.LowPorts {
 		v.Capabilities += " CAP_NET_BIND_SERVICE"
@@ -87,18 +80,18 @@ func (u Unit) values() (unitValues, error) {
 	slices.Sort(dirs)
 	for _, d := range slices.Compact(dirs) {
 		if d == "/" {
-			continue // that is everything; a program that lies there cannot be replaced from inside
+			continue // would expose everything; a binary in / cannot replace itself
 		}
 		if Hidden(d) {
-			v.ProtectHome = "read-only" // hidden, it could not be made writable
+			v.ProtectHome = "read-only" // a hidden directory cannot be made writable
 		}
 		v.Writable = append(v.Writable, quote("-"+d))
 	}
 	return v, nil
 }
 
-// Writable reads from the unit file at path what its unit may write to: what stands
-// on lines of its own, as UnitText writes it. Without the file there is nothing.
+// Writable returns the ReadWritePaths of the unit file at path, or nil if the file is missing. It recognizes only a single path
+// per line, as UnitText writes them.
 func Writable(path string) ([]string, error) {
 	text, err := os.ReadFile(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -113,7 +106,7 @@ func Writable(path string) ([]string, error) {
 		if !ok {
 			continue
 		}
-		// Somebody may have written what UnitText does not.
+		// Skip hand-written values in other forms.
 		if dir, ok := unquote(value); ok && filepath.IsAbs(dir) {
 			dirs = append(dirs, filepath.Clean(dir))
 		}
@@ -121,7 +114,7 @@ func Writable(path string) ([]string, error) {
 	return dirs, nil
 }
 
-// unquote is the reverse of quote, without the sign before the path.
+// unquote reverses quote and strips the "-" prefix.
 func unquote(s string) (string, bool) {
 	want := s
 	if inner, ok := strings.CutPrefix(s, `"`); ok {
@@ -131,7 +124,7 @@ func unquote(s string) (string, bool) {
 	return strings.TrimPrefix(s, "-"), quote(s) == want
 }
 
-// quote writes a path as systemd reads it.
+// quote escapes a path for a unit file.
 func quote(s string) string {
 	s = strings.NewReplacer("%", "%%", `\`, `\\`, `"`, `\"`).Replace(s)
 	if strings.ContainsAny(s, " \t'\";#\\") {

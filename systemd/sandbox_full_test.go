@@ -11,9 +11,9 @@ import (
 	"testing"
 )
 
-// exposures are the most that systemd-analyze may find, from 0 to 10. They are
-// what docs/sandbox.md shows; whoever loosens the unit has to say why there.
-var exposures = map[string]struct {
+// maxExposures are the highest allowed systemd-analyze scores (0 to 10), as shown in docs/sandbox.md. Justify any loosening of
+// the unit there.
+var maxExposures = map[string]struct {
 	unit Unit
 	max  float64
 }{
@@ -24,7 +24,7 @@ var exposures = map[string]struct {
 var exposureRE = regexp.MustCompile(`Overall exposure level for pgha.service: ([0-9.]+)`)
 
 func TestExposure(t *testing.T) {
-	for name, e := range exposures {
+	for name, e := range maxExposures {
 		text, err := UnitText(e.unit)
 		if err != nil {
 			t.Fatal(err)

@@ -9,8 +9,7 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// TestWritable: what a unit file allows is read back as it was given.
-func TestWritable(t *testing.T) {
+func TestWritableRoundTrip(t *testing.T) {
 	path := filepath.Join(t.TempDir(), UnitName)
 	if got, err := Writable(path); got != nil || err != nil {
 		t.Errorf("no unit file: %q, %v", got, err)
@@ -54,9 +53,9 @@ func TestUnitByRole(t *testing.T) {
 				t.Errorf("%+v: no %q in\n%s", c.unit, want, text)
 			}
 		}
-		for _, not := range c.lacks {
-			if strings.Contains(string(text), not) {
-				t.Errorf("%+v: %q in\n%s", c.unit, not, text)
+		for _, unwanted := range c.lacks {
+			if strings.Contains(string(text), unwanted) {
+				t.Errorf("%+v: %q in\n%s", c.unit, unwanted, text)
 			}
 		}
 	}

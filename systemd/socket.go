@@ -10,9 +10,8 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// SocketPorts gives the TCP ports of a socket unit that is active, or is started at
-// the boot; none where there is no such unit. It fails with ErrNoSystemd where there
-// is no systemd.
+// SocketPorts returns the TCP ports of a socket unit that is active or enabled, or nil if there is no such unit. It returns
+// ErrNoSystemd without systemd.
 func SocketPorts(ctx context.Context, unit string) ([]uint16, error) {
 	var ports []uint16
 	err := withConn(ctx, func(conn *dbus.Conn) error {
@@ -33,8 +32,7 @@ func SocketPorts(ctx context.Context, unit string) ([]uint16, error) {
 	return ports, err
 }
 
-// listenPorts reads systemd's property Listen, which is pairs of a kind and an
-// address. A socket of another kind, or of the file system, has no port.
+// listenPorts extracts the TCP ports from systemd's Listen property, a list of (type, address) pairs.
 func listenPorts(listen any) []uint16 {
 	pairs, _ := listen.([][]any)
 	var ports []uint16
@@ -44,8 +42,8 @@ func listenPorts(listen any) []uint16 {
 		}
 		text, _ := pair[1].(string)
 		port := uint16(0)
-		if at, err := netip.ParseAddrPort(text); err == nil {
-			port = at.Port()
+		if addr, err := netip.ParseAddrPort(text); err == nil {
+			port = addr.Port()
 		} else if n, err := strconv.ParseUint(text, 10, 16); err == nil {
 			port = uint16(n)
 		}

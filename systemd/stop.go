@@ -6,21 +6,21 @@ import (
 	"github.com/coreos/go-systemd/v22/dbus"
 )
 
-// StopReason tells why the daemon was asked to end.
+// StopReason is the reason that the daemon was told to stop.
 type StopReason int
 
 const (
-	// Unknown means that systemd was not asked, could not be, or has nothing to do with it.
+	// Unknown means that systemd was not queried, was unreachable, or did not cause the stop.
 	Unknown StopReason = iota
-	// StopUnit means that the unit alone is being stopped.
+	// StopUnit means that only the unit is being stopped.
 	StopUnit
-	// RestartUnit means that the unit will be started again at once.
+	// RestartUnit means that the unit is being restarted.
 	RestartUnit
-	// Shutdown means that the whole system goes down: whatever still runs will be killed.
+	// Shutdown means that the system is shutting down and will kill all remaining processes.
 	Shutdown
 )
 
-// String gives the reason as a word.
+// String implements fmt.Stringer.
 func (r StopReason) String() string {
 	switch r {
 	case StopUnit:
@@ -34,9 +34,8 @@ func (r StopReason) String() string {
 	}
 }
 
-// WhyStopping asks systemd why the daemon was sent SIGTERM. It has to be called
-// before the daemon ends, for the answer is in the job that waits for that end.
-// It gives Unknown where systemd is absent or does not answer before ctx ends.
+// WhyStopping asks systemd why the daemon received SIGTERM. Call it before the daemon exits, because the reason comes from the
+// job that waits for the exit. It returns Unknown if systemd is absent or does not respond before ctx is done.
 func WhyStopping(ctx context.Context) StopReason {
 	reason := Unknown
 	err := withConn(ctx, func(conn *dbus.Conn) error {
@@ -58,10 +57,9 @@ func WhyStopping(ctx context.Context) StopReason {
 	return reason
 }
 
-// decideStop is the decision behind WhyStopping.
+// decideStop derives the reason from the system state and the queued jobs.
 func decideStop(system string, jobs []dbus.JobStatus) StopReason {
-	// At shutdown there is a stop job for every unit: the system's state comes
-	// first.
+	// Check the system state first: a shutdown queues a stop job for every unit.
 	if system == "stopping" {
 		return Shutdown
 	}

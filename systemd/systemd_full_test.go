@@ -15,7 +15,7 @@ func TestUnitText(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	// systemd-analyze wants the binary to exist, and a path without surprises.
+	// systemd-analyze needs an existing binary at a path without special characters.
 	bin := filepath.Join(t.TempDir(), "pgha")
 	if err := os.Symlink(self, bin); err != nil {
 		t.Fatal(err)
@@ -35,7 +35,7 @@ func TestUnitText(t *testing.T) {
 	if err != nil {
 		t.Errorf("systemd-analyze verify: %v\n%s", err, out)
 	}
-	// It exits 0 on keys that it does not know, but speaks of them.
+	// systemd-analyze only warns about unknown keys and exits 0.
 	if strings.Contains(string(out), UnitName) {
 		t.Errorf("systemd-analyze verify complains:\n%s", out)
 	}

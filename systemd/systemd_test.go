@@ -56,13 +56,13 @@ func TestNotify(t *testing.T) {
 }
 
 func TestWatchdogInterval(t *testing.T) {
-	me := strconv.Itoa(os.Getpid())
+	ownPID := strconv.Itoa(os.Getpid())
 	for _, tc := range []struct {
 		usec, pid string
 		want      time.Duration
 	}{
-		{"", "", 0}, {"10000000", "", 10 * time.Second}, {"10000000", me, 10 * time.Second},
-		{"10000000", "1", 0}, {"soon", me, 0},
+		{"", "", 0}, {"10000000", "", 10 * time.Second}, {"10000000", ownPID, 10 * time.Second},
+		{"10000000", "1", 0}, {"soon", ownPID, 0},
 	} {
 		t.Setenv("WATCHDOG_USEC", tc.usec)
 		t.Setenv("WATCHDOG_PID", tc.pid)
@@ -73,7 +73,7 @@ func TestWatchdogInterval(t *testing.T) {
 }
 
 func TestDecideStop(t *testing.T) {
-	ours := func(kind string) []dbus.JobStatus {
+	withJob := func(kind string) []dbus.JobStatus {
 		return []dbus.JobStatus{{Unit: "other.service", JobType: "start"}, {Unit: UnitName, JobType: kind}}
 	}
 	for name, tc := range map[string]struct {
@@ -83,13 +83,13 @@ func TestDecideStop(t *testing.T) {
 	}{
 		"nothing known":          {"running", nil, Unknown},
 		"another unit's job":     {"running", []dbus.JobStatus{{Unit: "other.service", JobType: "stop"}}, Unknown},
-		"stop":                   {"running", ours("stop"), StopUnit},
-		"stop, degraded":         {"degraded", ours("stop"), StopUnit},
-		"restart":                {"running", ours("restart"), RestartUnit},
-		"try-restart":            {"running", ours("try-restart"), RestartUnit},
-		"start":                  {"starting", ours("start"), Unknown},
-		"shutdown":               {"stopping", ours("stop"), Shutdown},
-		"shutdown in a restart":  {"stopping", ours("restart"), Shutdown},
+		"stop":                   {"running", withJob("stop"), StopUnit},
+		"stop, degraded":         {"degraded", withJob("stop"), StopUnit},
+		"restart":                {"running", withJob("restart"), RestartUnit},
+		"try-restart":            {"running", withJob("try-restart"), RestartUnit},
+		"start":                  {"starting", withJob("start"), Unknown},
+		"shutdown":               {"stopping", withJob("stop"), Shutdown},
+		"shutdown in a restart":  {"stopping", withJob("restart"), Shutdown},
 		"shutdown, jobs unknown": {"stopping", nil, Shutdown},
 	} {
 		if got := decideStop(tc.system, tc.jobs); got != tc.want {

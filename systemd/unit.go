@@ -20,11 +20,11 @@ import (
 const (
 	// UnitName is the name of pgha's unit.
 	UnitName = "pgha.service"
-	// UnitPath is where Install writes it.
+	// UnitPath is where Install writes the unit.
 	UnitPath = "/etc/systemd/system/" + UnitName
 )
 
-// ErrNoSystemd says that the host was not booted with systemd.
+// ErrNoSystemd means that the host was not booted with systemd.
 var ErrNoSystemd = errors.New("this host was not booted with systemd")
 
 //go:embed pgha.service.tmpl
@@ -32,24 +32,23 @@ var unitSource string
 
 var unitTemplate = template.Must(template.New(UnitName).Parse(unitSource))
 
-// plainPath keeps to characters that mean nothing to systemd's parser.
-var plainPath = regexp.MustCompile(`^/[A-Za-z0-9/._+-]+$`)
+// safePathPattern allows only characters that are not special to systemd's parser.
+var safePathPattern = regexp.MustCompile(`^/[A-Za-z0-9/._+-]+$`)
 
 // Available reports whether the host was booted with systemd.
 func Available() bool {
-	// sd_booted(3) looks at the same directory.
+	// sd_booted(3) checks the same directory.
 	info, err := os.Lstat("/run/systemd/system")
 	return err == nil && info.IsDir()
 }
 
-// UnitText gives the unit file. It fails if the program's path is not an absolute,
-// clean path of letters, digits and "/._+-".
+// UnitText renders the unit file. The binary's path must be absolute, clean, and made of letters, digits and "/._+-".
 func UnitText(u Unit) ([]byte, error) {
-	if !plainPath.MatchString(u.Binary) || filepath.Clean(u.Binary) != u.Binary {
+	if !safePathPattern.MatchString(u.Binary) || filepath.Clean(u.Binary) != u.Binary {
 		return nil, fmt.Errorf("path of the pgha binary %q cannot stand in a unit file: "+
 			"move it to an absolute path of letters, digits and . _ + -, as /usr/local/bin/pgha", u.Binary)
 	}
-	v, err := u.values()
+	v, err := u.templateData()
 	if err != nil {
 		return nil, err
 	}
@@ -60,9 +59,8 @@ func UnitText(u Unit) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// Install writes the unit file and enables the unit; it does not start it. It
-// also keeps needrestart away from it, as KeepNeedrestartAway does. It may be
-// repeated. It fails with ErrNoSystemd where there is none.
+// Install writes and enables the unit without starting it, and calls KeepNeedrestartAway. It is idempotent and returns
+// ErrNoSystemd without systemd.
 func Install(ctx context.Context, u Unit) error {
 	text, err := UnitText(u)
 	if err != nil {
@@ -75,13 +73,13 @@ func Install(ctx context.Context, u Unit) error {
 		if err := KeepNeedrestartAway(); err != nil {
 			return err
 		}
-		return enable(ctx, conn, UnitName)
+		return enableUnit(ctx, conn, UnitName)
 	})
 }
 
-// enable makes systemd read a unit's file and start it at boot.
-func enable(ctx context.Context, conn *dbus.Conn, unit string) error {
-	// The second reload makes the manager see the link that enabling has made.
+// enableUnit makes systemd load a unit file and start the unit at boot.
+func enableUnit(ctx context.Context, conn *dbus.Conn, unit string) error {
+	// The second reload picks up the symlink that enabling creates.
 	if err := conn.ReloadContext(ctx); err != nil {
 		return fmt.Errorf("reload systemd: %w", err)
 	}
@@ -94,20 +92,19 @@ func enable(ctx context.Context, conn *dbus.Conn, unit string) error {
 	return nil
 }
 
-// Uninstall stops and disables the unit and removes its file, and what Install
-// has told needrestart. It may be repeated, and does nothing where the unit is
-// not installed. It fails with ErrNoSystemd where there is no systemd.
+// Uninstall stops and disables the unit, and removes its file and the needrestart configuration. It is idempotent and returns
+// ErrNoSystemd without systemd.
 func Uninstall(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
 		if err := LetNeedrestart(); err != nil {
 			return err
 		}
-		return remove(ctx, conn, UnitName, UnitPath)
+		return removeUnit(ctx, conn, UnitName, UnitPath)
 	})
 }
 
-// remove stops and disables a unit and removes its file.
-func remove(ctx context.Context, conn *dbus.Conn, unit, path string) error {
+// removeUnit stops and disables a unit and removes its file.
+func removeUnit(ctx context.Context, conn *dbus.Conn, unit, path string) error {
 	state, err := unitState(ctx, conn, unit)
 	if err != nil {
 		return err
@@ -127,56 +124,51 @@ func remove(ctx context.Context, conn *dbus.Conn, unit, path string) error {
 	if err := conn.ReloadContext(ctx); err != nil {
 		return fmt.Errorf("reload systemd: %w", err)
 	}
-	// A unit that ended in failure would stay listed without a file. One that
-	// did not is forgotten already, and resetting it is an error.
+	// A failed unit would stay listed without a file. Any other unit is already unloaded, so an error is expected.
 	_ = conn.ResetFailedUnitContext(ctx, unit)
 	return nil
 }
 
-// Start starts the unit and waits until it is ready, has failed, or ctx ends.
+// Start starts the unit and waits until it is ready, it fails, or ctx is done.
 func Start(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
 		return runJob(ctx, conn.StartUnitContext, "start", UnitName)
 	})
 }
 
-// Stop stops the unit and waits until it has ended or ctx ends. A unit that
-// does not run is no error.
+// Stop stops the unit and waits until it has stopped or ctx is done. An inactive unit is not an error.
 func Stop(ctx context.Context) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
 		return runJob(ctx, conn.StopUnitContext, "stop", UnitName)
 	})
 }
 
-// UnitState is what systemd knows about the unit, in systemd's own words.
+// UnitState holds the unit's systemd properties.
 type UnitState struct {
-	// LoadState is "loaded", or "not-found" where the unit is not installed.
+	// LoadState is "loaded", or "not-found" if the unit is not installed.
 	LoadState string
 	// ActiveState is "active", "activating", "deactivating", "inactive" or "failed".
 	ActiveState string
-	// SubState is finer: "running", "auto-restart", "stop-sigterm", ...
+	// SubState refines ActiveState: "running", "auto-restart", "stop-sigterm", ...
 	SubState string
-	// UnitFileState is "enabled" where the unit starts at boot.
+	// UnitFileState is "enabled" if the unit starts at boot.
 	UnitFileState string
 	// Result is "success", or why the last run ended: "exit-code", "watchdog", ...
 	Result string
-	// StatusText is what the daemon has last said through NotifyStatus.
+	// StatusText is the last text sent with NotifyStatus.
 	StatusText string
-	// MainPID is the daemon's process id, 0 where none runs.
+	// MainPID is the daemon's PID, or 0 if it is not running.
 	MainPID int
-	// Restarts counts the automatic restarts since the last start by hand.
+	// Restarts counts automatic restarts since the last manual start.
 	Restarts int
-	// DropIns are the files that change the unit, and NeedReload says that systemd
-	// has not read what is on disk.
+	// DropIns are the unit's drop-in files. NeedReload is set if systemd has not loaded the current files.
 	DropIns    []string
 	NeedReload bool
-	// Program is what ExecStart= names, and Lost why it cannot be started, as in "is
-	// not there"; "" if it can.
+	// Program is the binary in ExecStart=. Lost is why it cannot be started, such as "is not there", or "" if it can.
 	Program, Lost string
 }
 
-// State asks systemd about the unit. It fails with ErrNoSystemd where there is
-// none.
+// State returns the state of pgha's unit, or ErrNoSystemd without systemd.
 func State(ctx context.Context) (UnitState, error) {
 	var s UnitState
 	err := withConn(ctx, func(conn *dbus.Conn) (err error) {
@@ -204,7 +196,7 @@ func unitState(ctx context.Context, conn *dbus.Conn, unit string) (UnitState, er
 		LoadState: text("LoadState"), ActiveState: text("ActiveState"), SubState: text("SubState"),
 		UnitFileState: text("UnitFileState"), Result: text("Result"), StatusText: text("StatusText"),
 		MainPID: number("MainPID"), Restarts: number("NRestarts"), DropIns: dropIns, NeedReload: reload,
-		Program: program, Lost: whyNotStarted(program, view{tmp, text("ProtectHome")}),
+		Program: program, Lost: unstartableReason(program, sandboxSettings{tmp, text("ProtectHome")}),
 	}, nil
 }
 
@@ -225,11 +217,11 @@ func withConn(ctx context.Context, do func(*dbus.Conn) error) error {
 	return do(conn)
 }
 
-// job is a method of dbus.Conn that queues a job for a unit.
-type job func(ctx context.Context, name, mode string, done chan<- string) (int, error)
+// jobFunc is a method of dbus.Conn that queues a job for a unit.
+type jobFunc func(ctx context.Context, name, mode string, done chan<- string) (int, error)
 
-// runJob queues a job and waits for its end.
-func runJob(ctx context.Context, queue job, verb, unit string) error {
+// runJob queues a job and waits for it to finish.
+func runJob(ctx context.Context, queue jobFunc, verb, unit string) error {
 	done := make(chan string, 1)
 	if _, err := queue(ctx, unit, "replace", done); err != nil {
 		return fmt.Errorf("%s %s: %w", verb, unit, err)

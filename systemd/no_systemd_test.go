@@ -12,16 +12,14 @@ import (
 	"testing"
 )
 
-// The tests of what systemd does run on a real one: the test binary boots a
-// container whose /usr is the host's and whose everything else is empty, and
-// runs itself in there. The container has no network.
+// Tests of systemd's behaviour use a real systemd. The test binary boots an empty container with the host's /usr and no network,
+// and runs itself inside.
 const insideEnv = "PGHA_TEST_INSIDE" // set in the container to the name of the test
 
-// TestWithoutSystemd runs withoutSystemd where /run is empty, so that the
-// result does not depend on what the host was booted with.
+// TestWithoutSystemd re-executes itself in a mount namespace with an empty /run, so the result does not depend on the host's init system.
 func TestWithoutSystemd(t *testing.T) {
 	if os.Getenv(insideEnv) == t.Name() {
-		withoutSystemd(t)
+		checkWithoutSystemd(t)
 		return
 	}
 	self, err := os.Executable()
@@ -37,9 +35,7 @@ func TestWithoutSystemd(t *testing.T) {
 	}
 }
 
-// withoutSystemd covers what happens on a host that runs something else. It
-// runs in a mount namespace where /run is empty.
-func withoutSystemd(t *testing.T) {
+func checkWithoutSystemd(t *testing.T) {
 	ctx := context.Background()
 	if Available() {
 		t.Fatal("systemd is available")

@@ -11,17 +11,15 @@ import (
 	godbus "github.com/godbus/dbus/v5"
 )
 
-// outputLimit bounds what is quoted of a program's output.
-const outputLimit = 4096
+// maxOutputSize limits the program output quoted in an error.
+const maxOutputSize = 4096
 
-// RunOutside runs a program as root outside of pgha's sandbox, in a transient
-// unit, and waits until it has ended. What it prints goes to the file at output,
-// and stands in the error if it fails. A unit of that name that runs already is an
-// error. When ctx ends first, the program goes on. It fails with ErrNoSystemd
-// where there is none.
+// RunOutside runs a program as root in a transient unit, outside pgha's sandbox, and waits for it to exit. Its output goes to the
+// file at output and, on failure, into the error. It fails if the unit is already running. If ctx is done first, the program
+// keeps running. It returns ErrNoSystemd without systemd.
 func RunOutside(ctx context.Context, unit, description, output string, argv ...string) error {
 	return withConn(ctx, func(conn *dbus.Conn) error {
-		// What the library calls "unclean is failure" has systemd ignore a failure.
+		// Despite its name, the library's uncleanIsFailure makes systemd ignore failures.
 		const ignoreFailure = false
 		start := func(ctx context.Context, name, _ string, done chan<- string) (int, error) {
 			return conn.StartTransientUnitContext(ctx, name, "fail", []dbus.Property{
@@ -36,7 +34,7 @@ func RunOutside(ctx context.Context, unit, description, output string, argv ...s
 			return err
 		}
 		if text, rerr := os.ReadFile(output); rerr == nil && len(text) > 0 {
-			text = text[max(0, len(text)-outputLimit):]
+			text = text[max(0, len(text)-maxOutputSize):]
 			return errors.New(strings.TrimPrefix(strings.TrimSpace(string(text)), "pgha: "))
 		}
 		return fmt.Errorf("run %s outside of the sandbox: %w", argv[0], err)
