@@ -16,11 +16,10 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestBackedUp: status and doctor know of a store that is out of reach and of a restore that
-// has failed, and backups go on through a
-// new program and a node that is taken out and joins again.
-func TestBackedUp(t *testing.T) {
-	r := three(t)
+// TestBackupHealth checks that status and doctor report an unreachable repository and a failed restore check, and that backups
+// continue after a pgha upgrade and after a node is reset and rejoins.
+func TestBackupHealth(t *testing.T) {
+	r := sharedRig(t)
 	defer r.withBackups(t)()
 	var s api.Status
 	var primary, replica string
@@ -30,19 +29,19 @@ func TestBackedUp(t *testing.T) {
 	})
 	r.Step(t, "the store is out of reach", func(t *testing.T, w *testbed.Writer) {
 		r.NothingWrong(t, "witness")
-		store := strings.TrimPrefix(s.Backups.Store, "file://")
-		clustertest.Must(t, os.Chmod(store, 0))
-		r.Finds(t, "witness", "backup-store", doctor.Warning, "cannot read the store", "pgha backup on file://"+store)
-		clustertest.Must(t, os.Chmod(store, 0o700))
-		r.NothingWrong(t, "witness") // two minutes if the primary was looking at the store just then: it looks again after those
+		repoDir := strings.TrimPrefix(s.Backups.Store, "file://")
+		clustertest.Must(t, os.Chmod(repoDir, 0))
+		r.Finds(t, "witness", "backup-store", doctor.Warning, "cannot read the store", "pgha backup on file://"+repoDir)
+		clustertest.Must(t, os.Chmod(repoDir, 0o700))
+		r.NothingWrong(t, "witness") // if a scan failed meanwhile, its retry takes two minutes
 		r.Unharmed(t, w)
 	})
 	r.Step(t, "a restore check has failed", func(t *testing.T, w *testbed.Writer) {
 		etcd, key := r.Etcd(t, primary), cluster.NewStore(nil, s.ClusterID).Prefix()+restore.KeyCheck
 		failed := api.RestoreCheck{Node: replica, Started: time.Now().UTC(), Problem: "the table orders is damaged"}
-		_, err := etcd.Put(within(t, wait), key, text(t, failed))
+		_, err := etcd.Put(timeoutCtx(t, waitTimeout), key, toJSON(t, failed))
 		clustertest.Must(t, err)
-		for _, node := range []string{"witness", "n1"} { // each reads it in its own rounds
+		for _, node := range []string{"witness", "n1"} { // each node reads it in its own reconcile pass
 			r.Await(t, node, "DEGRADED", func(s api.Status) bool {
 				return s.Health == api.Degraded && s.Conditions.Has(api.CodeRestoreCheckFailed)
 			})
@@ -50,7 +49,7 @@ func TestBackedUp(t *testing.T) {
 		r.Refused(t, "n1", []string{"status"}, "last restore check", "FAILED (pgha backup check)")
 		r.Refused(t, "n1", []string{"backup", "check"}, "the table orders is damaged")
 		r.Finds(t, "n1", "restore-check", doctor.Warning, "the table orders is damaged", "pgha backup check")
-		_, err = etcd.Delete(within(t, wait), key)
+		_, err = etcd.Delete(timeoutCtx(t, waitTimeout), key)
 		clustertest.Must(t, err)
 		r.Healthy(t)
 		r.Unharmed(t, w)

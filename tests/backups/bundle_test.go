@@ -26,20 +26,20 @@ import (
 // restores the cluster from a repository that was moved. All hosts run the pgBackRest of Debian testing.
 func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	program := newestPgBackRest(t)
-	r := rig{Cluster: clustertest.Empty(t, bin)}
+	r := testRig{Cluster: clustertest.Empty(t, bin)}
 	hosts := []string{"n1", "n2", "m1"}
-	clustertest.Must(t, r.AddHosts(within(t, wait), hosts...))
+	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), hosts...))
 	for _, name := range hosts { // each host has a private mount namespace
-		_, err := r.Host(name).Run(within(t, wait), "mount", "--bind", program, pgbackrest.Program)
+		_, err := r.Host(name).Run(timeoutCtx(t, waitTimeout), "mount", "--bind", program, pgbackrest.Program)
 		clustertest.Must(t, err)
 	}
-	founded, err := r.Init(within(t, wait), "n1", "--profile", "steady")
+	initResult, err := r.Init(timeoutCtx(t, waitTimeout), "n1", "--profile", "steady")
 	clustertest.Must(t, err)
-	_, err = r.Join(within(t, wait), "n2", founded.Data.Token)
+	_, err = r.Join(timeoutCtx(t, waitTimeout), "n2", initResult.Data.Token)
 	clustertest.Must(t, err)
-	clustertest.Must(t, r.CreateApp(within(t, wait), "n1"))
-	store, moved := clustertest.StoreDir(t), clustertest.StoreDir(t)
-	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+store)
+	clustertest.Must(t, r.CreateApp(timeoutCtx(t, waitTimeout), "n1"))
+	repoDir, movedDir := clustertest.StoreDir(t), clustertest.StoreDir(t)
+	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+repoDir)
 	key, err := backup.ParseRecoveryKey(r.Do(t, "n2", "backup", "key")) // n2's bundle stays in the repository, and becomes outdated
 	clustertest.Must(t, err)
 
@@ -50,11 +50,11 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	ca := r.Do(t, "n1", "cert", "ca")
 	r.Do(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
 	engine, repo := openRepository(t, key, program)
-	clustertest.Must(t, testbed.Until(within(t, wait), "a bundle with the new setting", func() error {
+	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "a bundle with the new setting", func() error {
 		bundles, _, err := key.Bundles(t.Context(), engine, repo, nil)
 		for _, b := range bundles {
-			left, err := recovery.OpenBundle(t.Context(), b.State, t.TempDir())
-			if err != nil || left.Settings.Postgres["work_mem"] == "7MB" {
+			contents, err := recovery.OpenBundle(t.Context(), b.State, t.TempDir())
+			if err != nil || contents.Settings.Postgres["work_mem"] == "7MB" {
 				return err
 			}
 		}
@@ -65,7 +65,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	clustertest.Must(t, r.PowerOff("n2"))
 
 	// Earlier versions of pgha stored the bundle in a backup's directory.
-	legacy := filepath.Join(store, key.ClusterID, "backup", pgbackrest.Stanza, "label")
+	legacy := filepath.Join(repoDir, key.ClusterID, "backup", pgbackrest.Stanza, "label")
 	clustertest.Must(t, os.Mkdir(legacy, 0o755))
 	clustertest.Must(t, os.WriteFile(filepath.Join(legacy, "file"), []byte("sealed"), 0o644))
 	if data, err := engine.BackupFile(t.Context(), repo, "label", "file"); err != nil || string(data) != "sealed" {
@@ -74,12 +74,12 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	clustertest.Must(t, os.RemoveAll(legacy))
 
 	restore := []string{"init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"),
-		"--restore", key.String(), "--store", "file://" + moved}
+		"--restore", key.String(), "--store", "file://" + movedDir}
 	r.Refused(t, "m1", restore, "has no backup of this cluster", key.ClusterID)
-	clustertest.Must(t, os.Rename(filepath.Join(store, key.ClusterID), filepath.Join(moved, key.ClusterID)))
-	hourAgo(t, moved)
-	clustertest.Must(t, r.Start(within(t, wait), "m1", restore...))
-	clustertest.Must(t, testbed.Until(within(t, wait), "the end of init", func() error {
+	clustertest.Must(t, os.Rename(filepath.Join(repoDir, key.ClusterID), filepath.Join(movedDir, key.ClusterID)))
+	backdateRepository(t, movedDir)
+	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", restore...))
+	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the end of init", func() error {
 		out, err := r.Output("m1")
 		if !strings.Contains(string(out), "users and passwords are restored") || strings.Contains(string(out), "pgha user create") {
 			return fmt.Errorf("init prints %s%s: %w", out, r.Stderr("m1"), err)
@@ -91,7 +91,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 		safety.WrongRestoredData.Errorf(t, "the CA or the passwords are older than the last change")
 	}
 	s := r.Await(t, "m1", "backups in the moved repository", func(s api.Status) bool {
-		return s.Gate != nil && s.Backups != nil && s.Backups.Store == "file://"+moved && len(s.Backups.KeyToDo()) > 0
+		return s.Gate != nil && s.Backups != nil && s.Backups.Store == "file://"+movedDir && len(s.Backups.KeyToDo()) > 0
 	})
 	for _, f := range s.Gate.Failovers {
 		if f.To == "m1" {
@@ -100,7 +100,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	}
 }
 
-func statsPassword(t *testing.T, r rig, name string) string {
+func statsPassword(t *testing.T, r testRig, name string) string {
 	t.Helper()
 	data, err := os.ReadFile(r.Host(name).Path("/var/lib/pgha/stats-password"))
 	clustertest.Must(t, err)

@@ -10,30 +10,28 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// wait bounds a wait for something that takes seconds on a machine that has
-// nothing else to do.
-const wait = clustertest.Wait
+// waitTimeout limits a wait that takes seconds on an idle machine.
+const waitTimeout = clustertest.Wait
 
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	return clustertest.Within(t, d)
 }
 
-// rig is a cluster of two data nodes, n1 and n2, and a witness, with an
-// application that writes.
-type rig struct {
+// testRig is a cluster of two data nodes, n1 and n2, and a witness, with a client that writes.
+type testRig struct {
 	*clustertest.Cluster
 }
 
 // withBackups turns backups on until off is called, also on a cluster that replaces a failed one.
-func (r *rig) withBackups(t *testing.T) (off func()) {
+func (r *testRig) withBackups(t *testing.T) (off func()) {
 	t.Helper()
 	r.Setup(t, func(t *testing.T) { off = r.BacksUp(t) })
 	return off
 }
 
-// three returns the healthy cluster that the tests of this package share.
-func three(t *testing.T) *rig {
+// sharedRig returns the healthy cluster that the tests of this package share.
+func sharedRig(t *testing.T) *testRig {
 	t.Helper()
-	return &rig{Cluster: clustertest.SharedWithFixture(t, bin)}
+	return &testRig{Cluster: clustertest.SharedWithFixture(t, bin)}
 }

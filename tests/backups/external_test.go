@@ -16,8 +16,8 @@ import (
 // It has its own node, because the fixture's prepared transaction blocks the creation of logical slots.
 func TestRestoreExternalState(t *testing.T) {
 	r := clustertest.Empty(t, bin)
-	clustertest.Must(t, r.AddHosts(within(t, wait), "n1"))
-	_, err := r.Init(within(t, wait), "n1")
+	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "n1"))
+	_, err := r.Init(timeoutCtx(t, waitTimeout), "n1")
 	clustertest.Must(t, err)
 	r.BacksUp(t)
 	r.Do(t, "n1", "psql", "-c", "CREATE DATABASE "+testbed.AppDatabase)
@@ -43,13 +43,13 @@ CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (co
 	awaitWarnings(true, true)
 	r.CheckData(t, safety.WrongRestoredData, "n1", state, "f|0")
 
-	out, err := r.Host("n1").Command(within(t, wait), bin, "restore", "undo", "--yes").CombinedOutput()
+	out, err := r.Host("n1").Command(timeoutCtx(t, waitTimeout), bin, "restore", "undo", "--yes").CombinedOutput()
 	_, load, found := strings.Cut(string(out), "delete the file: pgha ")
 	if err != nil || !found {
 		t.Fatalf("the undo did not save the unlogged rows (%v):\n%s", err, out)
 	}
 	load, _, _ = strings.Cut(load, "\n")
-	_, err = r.Host("n1").Run(within(t, wait), "sh", "-c", `"$0" `+load, bin)
+	_, err = r.Host("n1").Run(timeoutCtx(t, waitTimeout), "sh", "-c", `"$0" `+load, bin)
 	clustertest.Must(t, err)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM carts", "1000")
 	awaitWarnings(true, false)

@@ -19,31 +19,31 @@ import (
 	"pgha/tests/safety"
 )
 
-// TestTotalLoss loses all hosts of a cluster, and brings it back on others with the recovery
-// key. An application goes on with the CA, the user and the password that it had.
+// TestTotalLoss loses all hosts of a cluster and restores it on new hosts with the recovery key. The application must be able to
+// connect with its existing CA, user and password.
 func TestTotalLoss(t *testing.T) {
-	r := rig{Cluster: clustertest.Empty(t, bin)}
-	clustertest.Must(t, r.AddHosts(within(t, wait), "n1", "n2", "m1", "m2"))
+	r := testRig{Cluster: clustertest.Empty(t, bin)}
+	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "n1", "n2", "m1", "m2"))
 	r.Settings = clustertest.FixtureSettings()
-	founded, err := r.Init(within(t, wait), "n1")
+	initResult, err := r.Init(timeoutCtx(t, waitTimeout), "n1")
 	clustertest.Must(t, err)
-	_, err = r.Join(within(t, wait), "n2", founded.Data.Token)
+	_, err = r.Join(timeoutCtx(t, waitTimeout), "n2", initResult.Data.Token)
 	clustertest.Must(t, err)
-	clustertest.Must(t, r.CreateApp(within(t, wait), "n1"))
+	clustertest.Must(t, r.CreateApp(timeoutCtx(t, waitTimeout), "n1"))
 	fixture := clustertest.LoadFixture(t, r.Bed, bin)
 	r.Refused(t, "n1", []string{"backup", "key"}, "backups are off")
-	store := clustertest.StoreDir(t)
-	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+store)
+	repoDir := clustertest.StoreDir(t)
+	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+repoDir)
 	r.Do(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
-	const space = "/var/lib/pgha/fast"
-	room := func(host string) {
+	const tablespaceDir = "/var/lib/pgha/fast"
+	createTablespaceDir := func(host string) {
 		t.Helper()
-		_, err := r.Host(host).Run(within(t, wait), "install", "--directory", "--owner=postgres", "--group=postgres", "--mode=700", space)
+		_, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "install", "--directory", "--owner=postgres", "--group=postgres", "--mode=700", tablespaceDir)
 		clustertest.Must(t, err)
 	}
-	room("n1")
-	room("n2")
-	r.Do(t, "n1", "psql", "-c", "CREATE TABLESPACE fast LOCATION '"+space+"'")
+	createTablespaceDir("n1")
+	createTablespaceDir("n2")
+	r.Do(t, "n1", "psql", "-c", "CREATE TABLESPACE fast LOCATION '"+tablespaceDir+"'")
 	r.Do(t, "n1", "psql", "-d", testbed.AppDatabase, "-c", "CREATE TABLE parcels TABLESPACE fast AS SELECT generate_series(1, 1000) AS id")
 	r.Do(t, "n1", "backup", "now")
 	if s := r.AwaitCondition(t, "n1", api.CodeRecoveryKeyUnsaved); s.Backups.LastFull == nil {
@@ -57,18 +57,18 @@ func TestTotalLoss(t *testing.T) {
 	_, err = old.Exec(t.Context(), "INSERT INTO t SELECT generate_series(1, 1000)")
 	clustertest.Must(t, err)
 	clustertest.Must(t, old.Close(t.Context()))
-	r.Do(t, "n1", "backup", "point", "written") // once it is stored, so is all before it
-	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the table space in "+space+" has no directory")
-	room("m1")
-	room("m2")
+	r.Do(t, "n1", "backup", "point", "written") // waits until the WAL is archived
+	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the table space in "+tablespaceDir+" has no directory")
+	createTablespaceDir("m1")
+	createTablespaceDir("m2")
 	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the cluster is not lost", "n1 answers")
 
 	clustertest.Must(t, r.PowerOff("n1"))
 	clustertest.Must(t, r.PowerOff("n2"))
-	hourAgo(t, store)
-	// A first attempt ends with its terminal, in the middle.
-	clustertest.Must(t, r.Start(within(t, wait), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
-	clustertest.Must(t, testbed.Until(within(t, wait), "the copy to begin", func() error {
+	backdateRepository(t, repoDir)
+	// Kill the first attempt midway, as if its terminal had closed.
+	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", "init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key))
+	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the copy to begin", func() error {
 		if _, err := os.Stat(r.Host("m1").Path("/var/lib/pgha/postgres/15/data/base")); err != nil {
 			return fmt.Errorf("%w; it says %s", err, r.Stderr("m1"))
 		}
@@ -76,13 +76,13 @@ func TestTotalLoss(t *testing.T) {
 	}))
 	clustertest.Must(t, r.Kill("m1"))
 	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")}, "pgha init --restore was interrupted")
-	begun := time.Now()
-	restored, err := r.Restore(within(t, wait), "m1", key)
+	start := time.Now()
+	restored, err := r.Restore(timeoutCtx(t, waitTimeout), "m1", key)
 	t.Logf("%s", r.Stderr("m1"))
 	clustertest.Must(t, err)
-	t.Logf("the cluster is back after %s", time.Since(begun).Round(time.Second))
-	if restored.ClusterID != founded.ClusterID {
-		t.Errorf("the cluster was %s, and is %s", founded.ClusterID, restored.ClusterID)
+	t.Logf("the cluster is back after %s", time.Since(start).Round(time.Second))
+	if restored.ClusterID != initResult.ClusterID {
+		t.Errorf("the cluster was %s, and is %s", initResult.ClusterID, restored.ClusterID)
 	}
 	for _, want := range []string{`found cluster "main"`, "n1 (" + r.Addr("n1") + ")", "of PostgreSQL", "its last commit is of"} {
 		if !strings.Contains(r.Stderr("m1"), want) {
@@ -92,7 +92,7 @@ func TestTotalLoss(t *testing.T) {
 
 	c, err := testbed.AppConfig(r.Lab, ca, r.Addr("m1"), config.Default().Ports.ReadWrite)
 	clustertest.Must(t, err)
-	conn, err := pgx.ConnectConfig(within(t, wait), c)
+	conn, err := pgx.ConnectConfig(timeoutCtx(t, waitTimeout), c)
 	clustertest.Must(t, err)
 	var rows int
 	var setting string
@@ -106,32 +106,32 @@ func TestTotalLoss(t *testing.T) {
 	clustertest.Must(t, err)
 	clustertest.Must(t, conn.Close(t.Context()))
 
-	_, err = r.Join(within(t, wait), "m2", restored.Data.Token)
+	_, err = r.Join(timeoutCtx(t, waitTimeout), "m2", restored.Data.Token)
 	clustertest.Must(t, err)
 	r.Await(t, "m1", "a full backup by itself", func(s api.Status) bool {
-		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(begun)
+		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(start)
 	})
-	// It can be lost again.
+	// The new backups must be restorable too.
 	var check api.RestoreCheck
 	clustertest.Decode(t, r.Do(t, "m2", "backup", "check", "--now", "--json"), &check)
-	if check.Problem != "" || check.Newest.Before(begun) {
+	if check.Problem != "" || check.Newest.Before(start) {
 		t.Errorf("the backups after that: %+v", check)
 	}
-	s, err := r.Status(within(t, wait), "m2")
+	s, err := r.Status(timeoutCtx(t, waitTimeout), "m2")
 	clustertest.Must(t, err)
 	if s.Generation != 2 || len(s.Members) != 2 || s.Backups == nil || !s.Backups.On {
 		t.Errorf("the cluster is %+v with the backups %+v", testbed.FormatMembers(s), s.Backups)
 	}
-	// A lost host starts again, and nobody there knows of the new ones but the store.
-	clustertest.Must(t, r.PowerOn(within(t, wait), "n1"))
+	// A lost host boots. It can learn of its replacement only from the repository.
+	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), "n1"))
 	r.AwaitCondition(t, "n1", api.CodeGenerationReplaced)
 }
 
-// hourAgo has all that is in a store be from an hour ago, as when hosts are lost at night.
-func hourAgo(t *testing.T, store string) {
+// backdateRepository makes all files in the repository one hour old, as if the hosts had been lost a while ago.
+func backdateRepository(t *testing.T, repoDir string) {
 	t.Helper()
 	at := time.Now().Add(-time.Hour)
-	clustertest.Must(t, filepath.Walk(store, func(path string, _ os.FileInfo, err error) error {
+	clustertest.Must(t, filepath.Walk(repoDir, func(path string, _ os.FileInfo, err error) error {
 		if err != nil {
 			return err
 		}
@@ -139,29 +139,28 @@ func hourAgo(t *testing.T, store string) {
 	}))
 }
 
-// TestClone makes a copy of a cluster from its backups while it lives, which goes ways of its
-// own from the first moment on.
+// TestClone clones a running cluster from its backups. The clone must be independent from the start.
 func TestClone(t *testing.T) {
-	r := three(t)
+	r := sharedRig(t)
 	defer r.BacksUp(t)()
 	key := r.RecoveryKeyFile(t, "n1")
 	r.Refused(t, "witness", []string{"backup", "key"}, "a witness has no key to the store: run it on n1 or n2")
-	clustertest.Must(t, r.AddHosts(within(t, wait), "copy"))
+	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "copy"))
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		r.Query(t, "n1", "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false); CREATE TABLE copied AS SELECT generate_series(1, 100) AS id")
-		before := r.RestoreTarget(t, "n1")
+		target := r.RestoreTarget(t, "n1")
 		r.Query(t, "n1", "DROP TABLE copied; ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed")
-		r.Do(t, "n1", "backup", "point", "dropped") // once it is stored, so is all before it
-		made, err := r.Restore(within(t, wait), "copy", key, "--as", "staging", "--to", before)
+		r.Do(t, "n1", "backup", "point", "dropped") // waits until the WAL is archived
+		clone, err := r.Restore(timeoutCtx(t, waitTimeout), "copy", key, "--as", "staging", "--to", target)
 		t.Logf("%s", r.Stderr("copy"))
 		clustertest.Must(t, err)
 		s := r.Healthy(t)
-		if made.Cluster != "staging" || made.ClusterID == s.ClusterID {
-			t.Errorf("the copy is cluster %s (%s)", made.Cluster, made.ClusterID)
+		if clone.Cluster != "staging" || clone.ClusterID == s.ClusterID {
+			t.Errorf("the copy is cluster %s (%s)", clone.Cluster, clone.ClusterID)
 		}
 		r.CheckData(t, safety.WrongRestoredData, "copy", "SELECT count(*), current_setting('archive_command'), (SELECT count(*) FROM pg_subscription WHERE subenabled OR subslotname IS NOT NULL) FROM copied", "100|/bin/true|0")
 		r.Query(t, "copy", "INSERT INTO copied VALUES (101)")
-		if s, err := r.Status(within(t, wait), "copy"); err != nil || len(s.Members) != 1 || s.Backups != nil && s.Backups.On {
+		if s, err := r.Status(timeoutCtx(t, waitTimeout), "copy"); err != nil || len(s.Members) != 1 || s.Backups != nil && s.Backups.On {
 			t.Errorf("the copy is %+v, %v", s, err)
 		}
 		r.Unharmed(t, w)

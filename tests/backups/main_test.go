@@ -1,7 +1,6 @@
 //go:build full
 
-// Package backups tests backups and restores on whole clusters, under the load of a client
-// that writes all the time. The tests share a cluster, one after the other.
+// Package backups tests backups and restores on real clusters under continuous write load. The tests run sequentially on a shared cluster.
 package backups
 
 import (
@@ -12,7 +11,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// bin is the program under test: PGHA_BIN, or one that is built here.
+// bin is the binary under test: PGHA_BIN, or one built by TestMain.
 var bin string
 
 func TestMain(m *testing.M) {

@@ -17,7 +17,7 @@ import (
 
 // TestRestoreTable drops the fixture's partitioned table, and restores it with the commands that pgha prints.
 func TestRestoreTable(t *testing.T) {
-	r := three(t)
+	r := sharedRig(t)
 	defer r.withBackups(t)()
 	r.Step(t, "a dropped table", func(t *testing.T, w *testbed.Writer) {
 		primary := r.Healthy(t).Leader
@@ -69,13 +69,13 @@ func TestRestoreTable(t *testing.T) {
 }
 
 // runLastLine pastes the command at the end of pgha's output into a shell.
-func (r *rig) runLastLine(t *testing.T, host, output, flag string) string {
+func (r *testRig) runLastLine(t *testing.T, host, output, flag string) string {
 	t.Helper()
 	t.Log(output)
 	_, args, _ := strings.Cut(output, "\n  pgha ")
 	// The options disable the short timeouts of the fixture's database.
 	line := `TMPDIR="$1" PGOPTIONS="$2" "$0" ` + strings.TrimSpace(args) + " " + flag
-	out, err := r.Host(host).Run(within(t, wait), "/bin/sh", "-c", line, bin, t.TempDir(), pgsession.Options(0))
+	out, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "/bin/sh", "-c", line, bin, t.TempDir(), pgsession.Options(0))
 	clustertest.Must(t, err)
 	return out
 }

@@ -18,21 +18,23 @@ import (
 	"pgha/tests/safety"
 )
 
-// TestRestoreWhole puts the whole cluster back in time, under writes: to before a table
-// was dropped, over the data; once more beside it, with a power cut on the way; and back again.
-// The table is in a table space. In the end it loses a host on the way for good.
-func TestRestoreWhole(t *testing.T) {
-	r := three(t)
+// TestRestoreWholeCluster runs point-in-time recovery of the cluster under write load, with a table in a tablespace:
+//  1. Restore to before the table was dropped, overwriting the data.
+//  2. Restore again, keeping the old data, with a power cut midway.
+//  3. Undo that restore.
+//  4. Lose a host permanently during a restore.
+func TestRestoreWholeCluster(t *testing.T) {
+	r := sharedRig(t)
 	sql := func(query string) string {
 		t.Helper()
 		return r.Query(t, "n1", query)
 	}
-	const space = "/var/lib/pgha/fast"
+	const tablespaceDir = "/var/lib/pgha/fast"
 	for _, host := range []string{"n1", "n2"} {
-		_, err := r.Host(host).Run(within(t, wait), "install", "--directory", "--owner=postgres", "--mode=700", space)
+		_, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "install", "--directory", "--owner=postgres", "--mode=700", tablespaceDir)
 		clustertest.Must(t, err)
 	}
-	sql("CREATE TABLESPACE fast LOCATION '" + space + "'")
+	sql("CREATE TABLESPACE fast LOCATION '" + tablespaceDir + "'")
 	defer r.BacksUp(t)()
 	now := func() time.Time {
 		t.Helper()
@@ -58,35 +60,34 @@ func TestRestoreWhole(t *testing.T) {
 		t.Errorf("the dry run says: %s", out)
 	}
 	primary := r.Healthy(t).Leader
-	out, err := r.Host(clustertest.Other(primary)).Command(within(t, wait), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
+	out, err := r.Host(clustertest.Other(primary)).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
 	t.Logf("%s", out)
 	clustertest.Must(t, err)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")
 	r.Fixture.Check(t, safety.WrongRestoredData, "n1")
-	served := time.Now()
+	resumedAt := time.Now()
 	r.GoesOn(t, w)
-	r.was(t, w, span{to: before})
+	r.checkCommitsPresent(t, w, timeRange{to: before})
 
-	r.restoreLatest(t, w, served)
+	r.checkRestoreToLatest(t, w, resumedAt)
 
-	// Once more, to a restore point of the new history. On the way the primary's host loses
-	// its power, and the other daemon is killed.
+	// Restore to a restore point on the new timeline. Midway, power off the primary and kill the other daemon.
 	var point api.Point
 	clustertest.Decode(t, r.Do(t, "n2", "backup", "point", "release 7", "--json"), &point)
 	r.Refused(t, "n1", []string{"backup", "point", "release 7"}, "already", "choose another name")
 	r.GoesOn(t, w)
 	sql("DELETE FROM invoices")
-	again := []string{"restore", "--to", "point:release 7", "--yes"}
+	restoreArgs := []string{"restore", "--to", "point:release 7", "--yes"}
 	primary = r.Healthy(t).Leader
-	cut := r.Host(primary).Command(within(t, wait), bin, again...)
-	clustertest.Must(t, cut.Start())
+	interrupted := r.Host(primary).Command(timeoutCtx(t, waitTimeout), bin, restoreArgs...)
+	clustertest.Must(t, interrupted.Start())
 	r.Await(t, "witness", "the restore", func(s api.Status) bool { return s.Restoring != nil && !s.Restoring.Serves })
-	stopped := time.Now()
+	stoppedAt := time.Now()
 	clustertest.Must(t, r.PowerOff(primary))
 	clustertest.Must(t, r.Kill(clustertest.Other(primary)))
-	clustertest.Must(t, r.Run(within(t, wait), clustertest.Other(primary)))
-	clustertest.Must(t, r.PowerOn(within(t, wait), primary))
-	if err := cut.Wait(); err == nil {
+	clustertest.Must(t, r.Run(timeoutCtx(t, waitTimeout), clustertest.Other(primary)))
+	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), primary))
+	if err := interrupted.Wait(); err == nil {
 		t.Error("the command that was cut off says that all went well")
 	}
 	s := r.Await(t, "n1", "how to go on with the restore that was cut off", func(s api.Status) bool {
@@ -95,53 +96,53 @@ func TestRestoreWhole(t *testing.T) {
 	if s.Leader != "" {
 		t.Errorf("%s leads while it is under way: %s", s.Leader, s.Verdict)
 	}
-	clustertest.Must(t, testbed.Until(within(t, wait), "the end of the killed daemon's lock", func() error {
-		out, err := r.Host("n1").Command(within(t, wait), bin, "restore", "--to", to, "--yes").CombinedOutput()
+	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "the end of the killed daemon's lock", func() error {
+		out, err := r.Host("n1").Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", to, "--yes").CombinedOutput()
 		if err == nil || !strings.Contains(string(out), "has not ended: go on with pgha restore --to \"point:release 7\", or go back with pgha restore undo") {
 			return fmt.Errorf("another restore meanwhile: %w: %s", err, out)
 		}
 		return nil
 	}))
-	t.Logf("%s", r.Do(t, "n2", again...))
+	t.Logf("%s", r.Do(t, "n2", restoreArgs...))
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")
-	r.was(t, w, span{to: before}, span{served, point.At})
+	r.checkCommitsPresent(t, w, timeRange{to: before}, timeRange{resumedAt, point.At})
 
-	// The node that has the former data is copied anew, and keeps it: also in the table space.
+	// Reinitializing the node that holds the pre-restore data must preserve that data, including its tablespace.
 	former := r.Healthy(t).Leader
 	r.Do(t, former, "switchover")
 	r.Do(t, former, "reinit", "--yes", "--discard", former)
 	r.Healthy(t)
 
-	// And back to before that, which status offers.
+	// Undo the restore, as status offers.
 	if s := r.Await(t, "witness", "the way back", func(s api.Status) bool { return s.Undo != nil }); s.Undo.To != "point:release 7" {
 		t.Errorf("the way back is shown as %+v", s.Undo)
 	}
 	r.Do(t, "n1", "restore", "undo", "--yes")
-	r.Do(t, "n2", "restore", "undo", "--yes") // can be repeated
-	undone := time.Now()
+	r.Do(t, "n2", "restore", "undo", "--yes") // idempotent
+	undoneAt := time.Now()
 	r.GoesOn(t, w)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "0")
-	r.was(t, w, span{to: before}, span{served, stopped})
+	r.checkCommitsPresent(t, w, timeRange{to: before}, timeRange{resumedAt, stoppedAt})
 	w.Stop()
 	r.Fixture.Check(t, safety.WrongRestoredData, "n1")
 	sql("DROP TABLE invoices")
 	sql("DROP TABLESPACE fast")
 	r.Await(t, "n1", "a full backup of the new history", func(s api.Status) bool {
-		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(undone)
+		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(undoneAt)
 	})
-	r.hostOfRestoreLost(t)
+	r.checkHostLossDuringRestore(t)
 	for _, host := range []string{"n1", "n2"} {
 		aside, err := filepath.Glob(r.Host(host).Path("/var/lib/pgha/postgres/15/data.*"))
 		clustertest.Must(t, err)
 		t.Logf("%s has %q", host, aside)
-		for _, dir := range append(aside, r.Host(host).Path(space)) {
+		for _, dir := range append(aside, r.Host(host).Path(tablespaceDir)) {
 			clustertest.Must(t, os.RemoveAll(dir))
 		}
 	}
 }
 
-// restoreLatest checks that the cluster serves during the copy, and that those writes are kept.
-func (r *rig) restoreLatest(t *testing.T, w *testbed.Writer, since time.Time) {
+// checkRestoreToLatest checks that the cluster accepts writes during the copy and keeps them.
+func (r *testRig) checkRestoreToLatest(t *testing.T, w *testbed.Writer, since time.Time) {
 	t.Helper()
 	started := r.Query(t, "n1", "SELECT pg_postmaster_start_time()")
 	r.Refused(t, "n1", []string{"restore", "--to", "point:absent", "--yes"}, "there is no restore point")
@@ -153,69 +154,68 @@ func (r *rig) restoreLatest(t *testing.T, w *testbed.Writer, since time.Time) {
 	}
 	r.Do(t, "n1", "restore", "--to", "latest", "--yes")
 	r.GoesOn(t, w)
-	r.was(t, w, span{since, time.Now()})
+	r.checkCommitsPresent(t, w, timeRange{since, time.Now()})
 }
 
-// hostOfRestoreLost loses the primary's host for good while its data is overwritten. The replica
-// has the former data.
-func (r *rig) hostOfRestoreLost(t *testing.T) {
+// checkHostLossDuringRestore permanently loses the primary's host while its data is being overwritten. The replica still has the
+// pre-restore data.
+func (r *testRig) checkHostLossDuringRestore(t *testing.T) {
 	t.Helper()
 	lost := r.Healthy(t).Leader
-	left := clustertest.Other(lost)
-	r.Do(t, left, "psql", "-d", testbed.AppDatabase, "-Xqc", "CREATE TABLE kept AS SELECT 1 AS id")
-	restore := r.Host(left).Command(within(t, wait), bin, "restore", "--to", "latest", "--yes", "--discard")
+	survivor := clustertest.Other(lost)
+	r.Do(t, survivor, "psql", "-d", testbed.AppDatabase, "-Xqc", "CREATE TABLE kept AS SELECT 1 AS id")
+	restore := r.Host(survivor).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", "latest", "--yes", "--discard")
 	out, err := restore.StderrPipe()
 	clustertest.Must(t, err)
 	clustertest.Must(t, restore.Start())
-	said, begun := bufio.NewScanner(out), false
-	for said.Scan() {
-		t.Log(said.Text())
-		if !begun && strings.Contains(said.Text(), "making the present data into the state of") {
-			begun = true
+	scanner, overwriting := bufio.NewScanner(out), false
+	for scanner.Scan() {
+		t.Log(scanner.Text())
+		if !overwriting && strings.Contains(scanner.Text(), "making the present data into the state of") {
+			overwriting = true
 			clustertest.Must(t, r.PowerOff(lost))
 		}
 	}
-	if err := restore.Wait(); err == nil || !begun {
+	if err := restore.Wait(); err == nil || !overwriting {
 		t.Fatalf("the restore has ended without %s: %v", lost, err)
 	}
 	remove := "pgha member remove " + lost + " --allow-even"
-	r.Await(t, left, "what to do", func(s api.Status) bool {
+	r.Await(t, survivor, "what to do", func(s api.Status) bool {
 		return s.Conditions.On(lost).Has(api.CodeMemberUnreachable) &&
 			strings.Contains(strings.Join(s.ToDo, " "), remove+", then pgha restore undo")
 	})
-	r.Refused(t, left, []string{"member", "replace", lost}, remove)
-	r.Do(t, left, "member", "remove", lost, "--allow-even", "--yes")
-	t.Logf("%s", r.Do(t, left, "restore", "undo", "--yes"))
-	r.CheckData(t, safety.WrongRestoredData, left, "SELECT id FROM kept", "1")
-	r.Query(t, left, "DROP TABLE kept")
+	r.Refused(t, survivor, []string{"member", "replace", lost}, remove)
+	r.Do(t, survivor, "member", "remove", lost, "--allow-even", "--yes")
+	t.Logf("%s", r.Do(t, survivor, "restore", "undo", "--yes"))
+	r.CheckData(t, safety.WrongRestoredData, survivor, "SELECT id FROM kept", "1")
+	r.Query(t, survivor, "DROP TABLE kept")
 
-	clustertest.Must(t, r.PowerOn(within(t, wait), lost))
-	r.KnowsRemoved(t, lost, "by root@"+left)
+	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), lost))
+	r.KnowsRemoved(t, lost, "by root@"+survivor)
 	r.Do(t, lost, "reset", "--yes")
-	r.Joins(t, lost, r.Token(t, left, "token", "create", "--json"))
+	r.Joins(t, lost, r.Token(t, survivor, "token", "create", "--json"))
 	r.Healthy(t)
 }
 
-// span is a time in which clients have written.
-type span struct{ from, to time.Time }
+type timeRange struct{ from, to time.Time }
 
-// was checks that the database has all that was acknowledged in some spans.
-func (r *rig) was(t *testing.T, w *testbed.Writer, spans ...span) {
+// checkCommitsPresent checks that the database has every write that was sent and acknowledged within one of the ranges.
+func (r *testRig) checkCommitsPresent(t *testing.T, w *testbed.Writer, ranges ...timeRange) {
 	t.Helper()
 	w.WaitLateAttempts()
-	var kept []testbed.Write
+	var want []testbed.Write
 	for _, x := range w.Writes() {
-		if x.Err == nil && slices.ContainsFunc(spans, func(s span) bool { return x.Sent.After(s.from) && x.At.Before(s.to) }) {
-			kept = append(kept, x)
+		if x.Err == nil && slices.ContainsFunc(ranges, func(s timeRange) bool { return x.Sent.After(s.from) && x.At.Before(s.to) }) {
+			want = append(want, x)
 		}
 	}
-	lost, err := r.LostCommits(within(t, wait), "n1", kept)
+	lost, err := r.LostCommits(timeoutCtx(t, waitTimeout), "n1", want)
 	clustertest.Must(t, err)
-	t.Logf("%d commits were to be there, %d are not", len(kept), len(lost))
-	if len(kept) == 0 {
+	t.Logf("%d commits were to be there, %d are not", len(want), len(lost))
+	if len(want) == 0 {
 		t.Error("no commit was acknowledged in these spans")
 	}
 	if len(lost) > 0 {
-		safety.WrongRestoredData.Errorf(t, "%d of %d acknowledged commits are lost", len(lost), len(kept))
+		safety.WrongRestoredData.Errorf(t, "%d of %d acknowledged commits are lost", len(lost), len(want))
 	}
 }

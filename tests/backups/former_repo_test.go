@@ -14,7 +14,7 @@ import (
 
 // TestRestoreFromFormerRepository restores a dropped table after backup off, and again after a change of the repository.
 func TestRestoreFromFormerRepository(t *testing.T) {
-	r := three(t)
+	r := sharedRig(t)
 	off := r.BacksUp(t)
 	r.Query(t, "n1", "CREATE TABLE receipts AS SELECT generate_series(1, 100) AS id")
 	target := r.RestoreTarget(t, "n1")
@@ -25,9 +25,9 @@ func TestRestoreFromFormerRepository(t *testing.T) {
 	r.Do(t, "n1", "backup", "point", "receipts dropped") // waits until the WAL is archived
 	restore := func() {
 		t.Helper()
-		var beside api.Beside
-		clustertest.Decode(t, r.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
-		r.CheckData(t, safety.WrongRestoredData, beside.Node, "SELECT count(*) FROM receipts", "100", "--beside")
+		var side api.Beside
+		clustertest.Decode(t, r.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &side)
+		r.CheckData(t, safety.WrongRestoredData, side.Node, "SELECT count(*) FROM receipts", "100", "--beside")
 		r.Do(t, "n1", "restore", "drop")
 	}
 	off()
