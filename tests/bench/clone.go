@@ -17,29 +17,29 @@ import (
 	"time"
 )
 
-// ofClone names the run in which a node joins a large database.
-const ofClone = "clone"
+// cloneStep names the run in which a node clones a large database.
+const cloneStep = "clone"
 
-// Clone is what a node's joining took, and what the owner of the gate has felt of it.
+// Clone is the duration of a join and its effect on the gate owner's lease renewals.
 type Clone struct {
 	GB   int     `json:"gb"`
-	Took float64 `json:"seconds"` // from pgha join until the cluster was whole
-	// Slowest is the bound that no heartbeat of the primary's gate was above that was
-	// answered, and Promise the time without any after which the gate would have shut.
-	Slowest Millis `json:"slowest_heartbeat_ms"`
-	Promise Millis `json:"promise_ms"`
-	Beats   int    `json:"heartbeats"` // answered
-	Failed  int    `json:"failed_heartbeats"`
-	Fenced  int    `json:"fenced"` // how often the gate has shut
+	Took float64 `json:"seconds"` // from pgha join until the cluster is healthy
+	// Slowest is an upper bound on the latency of successful lease renewals. Lease is the time without a renewal after which the
+	// gate closes.
+	Slowest  Millis `json:"slowest_heartbeat_ms"`
+	Lease    Millis `json:"promise_ms"`
+	Renewals int    `json:"heartbeats"` // successful
+	Failed   int    `json:"failed_heartbeats"`
+	Fenced   int    `json:"fenced"` // how often the gate closed
 }
 
-// String is the line that the progress shows.
+// String formats the result for the progress log.
 func (c Clone) String() string {
-	return fmt.Sprintf("%d GB in %.0f s; %d heartbeats within %s s, %d without an answer; the gate shut %d times", c.GB, c.Took, c.Beats,
-		seconds(float64(c.Slowest)), c.Failed, c.Fenced)
+	return fmt.Sprintf("%d GB in %.0f s; %d heartbeats within %s s, %d without an answer; the gate shut %d times", c.GB, c.Took, c.Renewals,
+		formatSeconds(float64(c.Slowest)), c.Failed, c.Fenced)
 }
 
-// cloneSize reads how many GB a node is to copy.
+// cloneSize returns the database size in GB from SIZE.
 func cloneSize() (int, error) {
 	size := os.Getenv("SIZE")
 	if size == "" {
@@ -52,27 +52,27 @@ func cloneSize() (int, error) {
 	return gb, nil
 }
 
-// cloneWithin bounds the filling of a database, and the copying, for each GB.
-const cloneWithin = time.Minute
+// cloneTimeoutPerGB covers filling and cloning the database.
+const cloneTimeoutPerGB = time.Minute
 
-// clone has a second data node join a primary that is large, while clients write. A
-// witness is there before, so that heartbeats go from host to host.
-func (f *field) clone(ctx context.Context, gb int) (g Grown, err error) {
+// measureClone joins a second data node to a large primary while clients write. The witness joins first, so that lease renewals
+// cross the network.
+func (f *harness) measureClone(ctx context.Context, gb int) (g ScaleRun, err error) {
 	if err := f.close(); err != nil {
 		return g, err
 	}
-	ctx, cancel := context.WithTimeout(ctx, 2*patience+time.Duration(gb)*cloneWithin)
+	ctx, cancel := context.WithTimeout(ctx, 2*waitTimeout+time.Duration(gb)*cloneTimeoutPerGB)
 	defer cancel()
-	const primary, joins = "n1", "n2"
+	const primary, joiner = "n1", "n2"
 	c, err := f.bringUp(ctx, "pgha", []string{primary, witness})
 	if err != nil {
 		return g, err
 	}
-	defer func() { err = errors.Join(err, f.drop("pgha"), c.discard()) }()
-	if err := c.prepare(ctx, primary); err != nil {
+	defer func() { err = errors.Join(err, f.drop("pgha"), c.deleteData()) }()
+	if err := c.createTables(ctx, primary); err != nil {
 		return g, err
 	}
-	if err := c.fill(ctx, primary, gb, alike); err != nil {
+	if err := c.fill(ctx, primary, gb, repetitiveContent); err != nil {
 		return g, err
 	}
 	s := c.system.(*pghaSystem)
@@ -81,69 +81,68 @@ func (f *field) clone(ctx context.Context, gb int) (g Grown, err error) {
 		return g, err
 	}
 	first := c.ids.Add(1)
-	w, err := c.startCrowd(ctx)
+	w, err := c.startWorkload(ctx)
 	if err != nil {
 		return g, err
 	}
 	defer w.stop()
-	if err := w.served(ctx, false); err != nil {
+	if err := w.awaitServed(ctx, false); err != nil {
 		return g, err
 	}
-	g = Grown{Of: ofClone, Run: Run{System: c.name, Row: ofClone, Date: time.Now().UTC()}, Clone: &Clone{GB: gb}}
-	began := w.history.Now()
-	if err := s.AddHosts(ctx, joins); err != nil {
+	g = ScaleRun{Step: cloneStep, Run: Run{System: c.name, Row: cloneStep, Date: time.Now().UTC()}, Clone: &Clone{GB: gb}}
+	start := w.history.Now()
+	if err := s.AddHosts(ctx, joiner); err != nil {
 		return g, err
 	}
-	if err := s.join(ctx, joins); err != nil {
+	if err := s.join(ctx, joiner); err != nil {
 		return g, err
 	}
-	s.with = append(s.with, joins)
-	now, err := c.healthy(ctx)
+	s.hostNames = append(s.hostNames, joiner)
+	newPrimary, err := c.awaitHealthy(ctx)
 	if err != nil {
 		return g, err
 	}
-	ended := w.history.Now()
+	end := w.history.Now()
 	w.stop()
-	have, err := c.rows(ctx, now, first)
+	have, err := c.rowIDs(ctx, newPrimary, first)
 	if err != nil {
 		return g, err
 	}
 	ops := w.history.Ops()
-	g.judge(row{}, primary, ops, have, began, ended)
-	if err := appendLines(filepath.Join(c.dir, ofClone+".jsonl"), ops...); err != nil {
+	g.evaluate(scenario{}, primary, ops, have, start, end)
+	if err := appendLines(filepath.Join(c.dir, cloneStep+".jsonl"), ops...); err != nil {
 		return g, err
 	}
-	g.Clone.Took = (ended - began).Seconds()
+	g.Clone.Took = (end - start).Seconds()
 	after, err := s.metrics(ctx, primary)
 	if err != nil {
 		return g, err
 	}
-	g.Clone.felt(before, after)
+	g.Clone.recordGateMetrics(before, after)
 	st, err := s.Status(ctx, primary)
 	if err == nil && st.Gate != nil {
-		g.Clone.Promise = ms(st.Gate.Promise)
+		g.Clone.Lease = ms(st.Gate.Promise)
 	}
 	return g, err
 }
 
-// What a database can be filled with, 1 MB a row: the same again and again, which is quick
-// to make, or what can be compressed to half of its size.
+// SQL expressions for 1 MB rows. repetitiveContent is quick to generate; mixedContent compresses to half its size.
 const (
-	alike = "repeat(md5(i::text), 31250)"
-	mixed = "(SELECT string_agg(md5((i * 31250 + j)::text), '') FROM generate_series(1, 31250) j)"
+	repetitiveContent = "repeat(md5(i::text), 31250)"
+	mixedContent      = "(SELECT string_agg(md5((i * 31250 + j)::text), '') FROM generate_series(1, 31250) j)"
 )
 
-// fill writes that much into a table, uncompressed, in two sessions.
+// fill writes gb gigabytes of uncompressed rows, in two sessions.
 func (c *cluster) fill(ctx context.Context, host string, gb int, content string) error {
-	began := time.Now()
+	start := time.Now()
 	errs := make([]error, 2)
 	var all sync.WaitGroup
 	for i := range errs {
 		all.Go(func() { errs[i] = c.fillPart(ctx, host, i, gb*1000/len(errs), content) })
 	}
 	all.Wait()
-	syscall.Sync() // what is still to be written of it is not the copy's doing
-	say("the primary has %d GB after %s", gb, time.Since(began).Round(time.Second))
+	syscall.Sync() // keep pending writeback out of the measurement
+	logf("the primary has %d GB after %s", gb, time.Since(start).Round(time.Second))
 	return errors.Join(errs...)
 }
 
@@ -166,8 +165,8 @@ func (c *cluster) fillPart(ctx context.Context, host string, part, mb int, conte
 	return nil
 }
 
-// discard gives the room on disk back that the hosts of a large database took.
-func (c *cluster) discard() error {
+// deleteData frees the disk space of a large database.
+func (c *cluster) deleteData() error {
 	var errs []error
 	for _, h := range c.hosts().Hosts() {
 		errs = append(errs, os.RemoveAll(filepath.Join(h.Dir(), "lib")))
@@ -175,18 +174,17 @@ func (c *cluster) discard() error {
 	return errors.Join(errs...)
 }
 
-// felt tells what the gate's heartbeats have been like between two looks at its
-// metrics.
-func (c *Clone) felt(before, after map[string]float64) {
+// recordGateMetrics derives the lease renewal statistics from two scrapes.
+func (c *Clone) recordGateMetrics(before, after map[string]float64) {
 	const took, results = "pgha_gate_heartbeat_duration_seconds", "pgha_gate_heartbeats_total"
-	since := func(name string) int { return int(after[name] - before[name]) }
-	c.Beats = since(took + "_count")
-	c.Failed = since(results+`{result="failed"}`) + since(results+`{result="refused"}`)
-	c.Fenced = since("pgha_gate_fencings_total")
+	delta := func(name string) int { return int(after[name] - before[name]) }
+	c.Renewals = delta(took + "_count")
+	c.Failed = delta(results+`{result="failed"}`) + delta(results+`{result="refused"}`)
+	c.Fenced = delta("pgha_gate_fencings_total")
 	slowest := math.Inf(1)
 	for name := range after {
 		_, bound, ok := strings.Cut(name, took+`_bucket{le="`)
-		if !ok || since(name) < c.Beats {
+		if !ok || delta(name) < c.Renewals {
 			continue
 		}
 		if le, err := strconv.ParseFloat(strings.TrimSuffix(bound, `"}`), 64); err == nil {
@@ -198,7 +196,7 @@ func (c *Clone) felt(before, after map[string]float64) {
 	}
 }
 
-// metrics are what a node tells a monitoring system, by name and labels.
+// metrics scrapes a node's metrics, keyed by name and labels.
 func (s *pghaSystem) metrics(ctx context.Context, host string) (map[string]float64, error) {
 	token, err := s.Pgha(ctx, host, "scrape-token")
 	if err != nil {
@@ -220,7 +218,7 @@ func (s *pghaSystem) metrics(ctx context.Context, host string) (map[string]float
 	if resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("ask for metrics: %s", resp.Status)
 	}
-	figures := map[string]float64{}
+	values := map[string]float64{}
 	scan := bufio.NewScanner(resp.Body)
 	for scan.Scan() {
 		line := scan.Text()
@@ -228,12 +226,12 @@ func (s *pghaSystem) metrics(ctx context.Context, host string) (map[string]float
 		if i < 0 || line[0] == '#' {
 			continue
 		}
-		if figures[line[:i]], err = strconv.ParseFloat(line[i+1:], 64); err != nil {
+		if values[line[:i]], err = strconv.ParseFloat(line[i+1:], 64); err != nil {
 			return nil, fmt.Errorf("read metrics: %w", err)
 		}
 	}
 	if err := scan.Err(); err != nil {
 		return nil, fmt.Errorf("read metrics: %w", err)
 	}
-	return figures, nil
+	return values, nil
 }

@@ -20,32 +20,29 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// Cost is one figure of what a system takes: a line of the results.
+// Cost is a single resource or performance measurement, stored as a line of the results.
 type Cost struct {
-	System string    `json:"system"`
-	What   string    `json:"what"`
-	Of     string    `json:"of,omitempty"`
-	Value  float64   `json:"value"`
-	Date   time.Time `json:"date"`
-	On     string    `json:"on"`
+	System  string    `json:"system"`
+	Metric  string    `json:"what"`
+	Subject string    `json:"of,omitempty"`
+	Value   float64   `json:"value"`
+	Date    time.Time `json:"date"`
+	On      string    `json:"on"`
 }
 
 const (
-	// settleTime is how long a new cluster is left alone before it counts as idle: pgha's
-	// nodes look more often at everything for 30 s after something has happened, and keep
-	// their first snapshot after a minute.
+	// settleTime is the wait before a new cluster counts as idle: nodes poll faster for 30 s after an event, and save their first
+	// snapshot after a minute.
 	settleTime = 75 * time.Second
-	// idleTime is how long an idle cluster is watched for one figure: etcd writes its
-	// database every 30 s and a snapshot every 50 s, so a shorter time has too many of them
-	// or too few. loadTime is how long pgbench runs for one.
+	// idleTime is the sampling period for an idle cluster. etcd writes its database every 30 s and a snapshot every 50 s, which
+	// would skew a shorter period. loadTime is the duration of a pgbench run.
 	idleTime, loadTime = 150 * time.Second, 10 * time.Second
-	// loadClients keep their sessions: what is measured is the way, not the log-in.
+	// loadClients keep their sessions, to measure the route rather than the login.
 	loadClients = 8
 	loadScale   = 10
 )
 
-// What is measured: of a host, of the cluster, of the program, and of a load and
-// its way.
+// Values of Cost.Metric.
 const (
 	costMemory, costCPU         = "memory_mb", "cpu_percent"
 	costOwnMemory               = "own_memory_mb"
@@ -55,29 +52,29 @@ const (
 	costTPS, costP50, costP99   = "tps", "p50_ms", "p99_ms"
 )
 
-// Hosts by what they are for.
+// Host roles.
 const onPrimary, onReplica, onWitness = "primary", "replica", "witness"
 
-// figures are the rows of the page's table of costs.
-var figures = []struct {
+// costRows defines the page's cost table.
+var costRows = []struct {
 	title, unit string
-	what, of    string
+	metric, of  string
 }{
-	{"writes a second, straight to PostgreSQL", "", costTPS, loadOf("writes", "straight")},
-	{"writes a second, through HAProxy", "", costTPS, loadOf("writes", "through HAProxy")},
-	{"a write straight to PostgreSQL, median", " ms", costP50, loadOf("writes", "straight")},
-	{"a write straight to PostgreSQL, 99th percentile", " ms", costP99, loadOf("writes", "straight")},
-	{"a write through HAProxy, median", " ms", costP50, loadOf("writes", "through HAProxy")},
-	{"a write through HAProxy, 99th percentile", " ms", costP99, loadOf("writes", "through HAProxy")},
-	{"reads a second, straight to PostgreSQL", "", costTPS, loadOf("reads", "straight")},
-	{"reads a second, through HAProxy", "", costTPS, loadOf("reads", "through HAProxy")},
+	{"writes a second, straight to PostgreSQL", "", costTPS, loadName("writes", "straight")},
+	{"writes a second, through HAProxy", "", costTPS, loadName("writes", "through HAProxy")},
+	{"a write straight to PostgreSQL, median", " ms", costP50, loadName("writes", "straight")},
+	{"a write straight to PostgreSQL, 99th percentile", " ms", costP99, loadName("writes", "straight")},
+	{"a write through HAProxy, median", " ms", costP50, loadName("writes", "through HAProxy")},
+	{"a write through HAProxy, 99th percentile", " ms", costP99, loadName("writes", "through HAProxy")},
+	{"reads a second, straight to PostgreSQL", "", costTPS, loadName("reads", "straight")},
+	{"reads a second, through HAProxy", "", costTPS, loadName("reads", "through HAProxy")},
 	{"CPU on the idle primary, of one core", " %", costCPU, onPrimary},
 	{"CPU on the idle replica", " %", costCPU, onReplica},
 	{"CPU on the witness", " %", costCPU, onWitness},
-	{"CPU on the primary under writes through HAProxy", " %", costCPU, onPrimary + under(loadOf("writes", "through HAProxy"))},
-	{"CPU on the witness meanwhile", " %", costCPU, onWitness + under(loadOf("writes", "through HAProxy"))},
+	{"CPU on the primary under writes through HAProxy", " %", costCPU, onPrimary + underLoad(loadName("writes", "through HAProxy"))},
+	{"CPU on the witness meanwhile", " %", costCPU, onWitness + underLoad(loadName("writes", "through HAProxy"))},
 	{"memory on the primary", " MB", costMemory, onPrimary},
-	{"memory on the primary under writes through HAProxy", " MB", costMemory, onPrimary + under(loadOf("writes", "through HAProxy"))},
+	{"memory on the primary under writes through HAProxy", " MB", costMemory, onPrimary + underLoad(loadName("writes", "through HAProxy"))},
 	{"memory on the replica", " MB", costMemory, onReplica},
 	{"memory on the witness", " MB", costMemory, onWitness},
 	{"memory without the pages of programs' files, on the primary", " MB", costOwnMemory, onPrimary},
@@ -89,80 +86,79 @@ var figures = []struct {
 	{"both `pgha join`, until any node may be lost", " s", costJoin, ""},
 }
 
-// costs is the table of what the systems take.
-func (r results) costs() string {
+func (r results) costTable() string {
 	var b strings.Builder
 	b.WriteString("| cost | pgha | packages |\n|---|--:|--:|\n")
-	for _, f := range figures {
-		ours, stock := r.cost("pgha", f.what, f.of), r.cost("stock", f.what, f.of)
+	for _, f := range costRows {
+		ours, stock := r.cost("pgha", f.metric, f.of), r.cost("stock", f.metric, f.of)
 		if len(ours)+len(stock) == 0 {
 			continue
 		}
-		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.title, ours.show(f.unit, short), stock.show(f.unit, short))
+		fmt.Fprintf(&b, "| %s | %s | %s |\n", f.title, ours.summary(f.unit, formatShort), stock.summary(f.unit, formatShort))
 	}
 	return b.String()
 }
 
 const mega = 1e6
 
-// usage is what a cluster and its hosts have taken so far, PostgreSQL excepted.
+// usage is a cluster's cumulative resource usage, excluding PostgreSQL.
 type usage struct {
-	at      time.Time
-	cpu     map[string]time.Duration // by what the host is for
-	memory  map[string]float64       // now, in MB
-	own     map[string]float64       // of that, what no file holds
-	etcd    float64                  // written by the processes that have etcd in them, in MB
-	network float64                  // sent by all hosts, in MB
+	at         time.Time
+	cpu        map[string]time.Duration // by host role
+	memory     map[string]float64       // current, in MB
+	anonMemory map[string]float64       // the part that is not file-backed
+	etcd       float64                  // disk writes of the processes that run etcd, in MB
+	network    float64                  // sent by all hosts, in MB
 }
 
-// hasEtcd says whether a process has an etcd member in it.
+// hasEtcd reports whether a process runs an etcd member.
 func hasEtcd(p lab.Proc) bool { return p.Comm == "etcd" || isDaemon(p) }
 
-// isDaemon matches pgha, and not its commands that come and go.
-func isDaemon(p lab.Proc) bool { return runs(p, "run", "init", "join") }
+// isDaemon matches the pgha daemon, but not short-lived commands.
+func isDaemon(p lab.Proc) bool { return runsSubcommand(p, "run", "init", "join") }
 
-// isHeart matches the part of pgha that outlives the daemon.
-func isHeart(p lab.Proc) bool { return runs(p, "heart") }
+// isHeartbeat matches the heartbeat process, which outlives the daemon.
+func isHeartbeat(p lab.Proc) bool { return runsSubcommand(p, "heart") }
 
-func runs(p lab.Proc, commands ...string) bool {
+func runsSubcommand(p lab.Proc, commands ...string) bool {
 	return p.Comm == "pgha" && len(p.Cmdline) > 1 && slices.Contains(commands, p.Cmdline[1])
 }
 
 func (c *cluster) usage(primary string) (usage, error) {
-	u := usage{at: time.Now(), cpu: map[string]time.Duration{}, memory: map[string]float64{}, own: map[string]float64{}}
+	u := usage{at: time.Now(), cpu: map[string]time.Duration{}, memory: map[string]float64{}, anonMemory: map[string]float64{}}
 	for _, h := range c.hosts().Hosts() {
 		procs, err := h.Processes()
 		if err != nil {
 			return u, err
 		}
-		place := map[string]string{primary: onPrimary, other(primary): onReplica, witness: onWitness}[h.Name()]
+		role := map[string]string{primary: onPrimary, otherDataNode(primary): onReplica, witness: onWitness}[h.Name()]
 		for _, p := range procs {
-			if !hasEtcd(p) && !isHeart(p) && !isPatroni(p) && p.Comm != "haproxy" {
+			if !hasEtcd(p) && !isHeartbeat(p) && !isPatroni(p) && p.Comm != "haproxy" {
 				continue
 			}
-			of, err := procstat.ReadUsage(p.PID, 0)
+			procUsage, err := procstat.ReadUsage(p.PID, 0)
 			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-				continue // it has just ended
+				continue // the process just exited
 			}
 			if err != nil {
 				return u, err
 			}
-			u.cpu[place] += of.CPU
-			u.own[place] += float64(of.Memory-of.Shared) / mega
-			if isHeart(p) { // the daemon's program once more
-				of.Memory -= of.Shared
+			u.cpu[role] += procUsage.CPU
+			u.anonMemory[role] += float64(procUsage.Memory-procUsage.Shared) / mega
+			if isHeartbeat(p) { // shares the daemon's binary
+				procUsage.Memory -= procUsage.Shared
 			}
-			u.memory[place] += float64(of.Memory) / mega
+			u.memory[role] += float64(procUsage.Memory) / mega
 			if !hasEtcd(p) {
 				continue
 			}
-			n, err := written(p.PID)
+			n, err := diskWrittenMB(p.PID)
 			if err != nil {
 				return u, err
 			}
 			u.etcd += n
 		}
-		sent, err := sent(h)
+		sent, err := networkSentMB(h)
 		if err != nil {
 			return u, err
 		}
@@ -171,8 +167,7 @@ func (c *cluster) usage(primary string) (usage, error) {
 	return u, nil
 }
 
-// written is what a process has had the disk write, in MB.
-func written(pid int) (float64, error) {
+func diskWrittenMB(pid int) (float64, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/io", pid))
 	if err != nil {
 		return 0, fmt.Errorf("read what was written: %w", err)
@@ -186,8 +181,7 @@ func written(pid int) (float64, error) {
 	return n / mega, nil
 }
 
-// sent is what a host has sent to others, in MB.
-func sent(h *lab.Host) (float64, error) {
+func networkSentMB(h *lab.Host) (float64, error) {
 	data, err := os.ReadFile(fmt.Sprintf("/proc/%d/net/dev", h.PID()))
 	if err != nil {
 		return 0, fmt.Errorf("read traffic of %s: %w", h.Name(), err)
@@ -197,32 +191,31 @@ func sent(h *lab.Host) (float64, error) {
 	if len(fields) < 9 {
 		return 0, fmt.Errorf("read traffic of %s: no eth0 in %q", h.Name(), data)
 	}
-	n, err := strconv.ParseFloat(fields[8], 64) // after eight of what was received
+	n, err := strconv.ParseFloat(fields[8], 64) // follows the eight receive counters
 	if err != nil {
 		return 0, fmt.Errorf("read traffic of %s: %w", h.Name(), err)
 	}
 	return n / mega, nil
 }
 
-// cost returns what was measured of one thing.
-func (r results) cost(system, what, of string) sample {
+// cost returns all measurements of a metric.
+func (r results) cost(system, metric, subject string) sample {
 	var values []float64
 	for _, c := range r.Costs {
-		if c.System == system && c.What == what && c.Of == of {
+		if c.System == system && c.Metric == metric && c.Subject == subject {
 			values = append(values, c.Value)
 		}
 	}
 	return newSample(values)
 }
 
-// idle watches a cluster that nobody uses.
-func (c *cluster) idle(ctx context.Context, primary string) ([]Cost, error) {
-	if err := wait(ctx, settleTime); err != nil {
+func (c *cluster) measureIdle(ctx context.Context, primary string) ([]Cost, error) {
+	if err := sleep(ctx, settleTime); err != nil {
 		return nil, err
 	}
 	before, err := c.usage(primary)
 	if err == nil {
-		err = wait(ctx, idleTime)
+		err = sleep(ctx, idleTime)
 	}
 	if err != nil {
 		return nil, err
@@ -232,48 +225,47 @@ func (c *cluster) idle(ctx context.Context, primary string) ([]Cost, error) {
 		return nil, err
 	}
 	d := after.at.Sub(before.at)
-	return append(after.hosts(before, ""),
-		Cost{What: costEtcdWrites, Value: (after.etcd - before.etcd) / d.Hours()},
-		Cost{What: costNetwork, Value: (after.network - before.network) / d.Hours()}), nil
+	return append(after.hostCosts(before, ""),
+		Cost{Metric: costEtcdWrites, Value: (after.etcd - before.etcd) / d.Hours()},
+		Cost{Metric: costNetwork, Value: (after.network - before.network) / d.Hours()}), nil
 }
 
-// hosts is what each host has taken since before, idle or under a load.
-func (u usage) hosts(before usage, load string) (costs []Cost) {
+// hostCosts returns each host's usage since before. load is empty for an idle cluster.
+func (u usage) hostCosts(before usage, load string) (costs []Cost) {
 	for _, h := range []string{onPrimary, onReplica, onWitness} {
-		costs = append(costs, Cost{What: costMemory, Of: h + load, Value: u.memory[h]}, Cost{What: costOwnMemory, Of: h + load, Value: u.own[h]},
-			Cost{What: costCPU, Of: h + load, Value: 100 * (u.cpu[h] - before.cpu[h]).Seconds() / u.at.Sub(before.at).Seconds()})
+		costs = append(costs, Cost{Metric: costMemory, Subject: h + load, Value: u.memory[h]}, Cost{Metric: costOwnMemory, Subject: h + load, Value: u.anonMemory[h]},
+			Cost{Metric: costCPU, Subject: h + load, Value: 100 * (u.cpu[h] - before.cpu[h]).Seconds() / u.at.Sub(before.at).Seconds()})
 	}
 	return costs
 }
 
-// ways lead from a client to PostgreSQL.
-var ways = []struct {
+// routes lead from a client to PostgreSQL.
+var routes = []struct {
 	name string
 	port int
 }{{"through HAProxy", readWritePort}, {"straight", postgresPort}}
 
-// loads are pgbench's own.
+// loads are pgbench's built-in scripts.
 var loads = []struct {
 	name string
 	args []string
 }{{"reads", []string{"--select-only"}}, {"writes", nil}}
 
-func loadOf(load, way string) string { return load + " " + way }
+func loadName(load, route string) string { return load + " " + route }
 
-func under(load string) string { return " under " + load }
+func underLoad(load string) string { return " under " + load }
 
-// load has pgbench work on the primary by each way in turns, from the witness's
-// host, which the firewall lets through to PostgreSQL.
-func (c *cluster) load(ctx context.Context, primary string) ([]Cost, error) {
+// measureLoad runs pgbench against the primary over each route. It runs on the witness, which the firewall allows to reach PostgreSQL.
+func (c *cluster) measureLoad(ctx context.Context, primary string) ([]Cost, error) {
 	if err := c.pgbench(ctx, primary, postgresPort, "--initialize", "--quiet", "--scale", strconv.Itoa(loadScale)); err != nil {
 		return nil, err
 	}
 	var costs []Cost
 	for _, l := range loads {
-		for _, w := range ways {
-			args := append([]string{"--client", strconv.Itoa(loadClients), "--jobs", "2", "--time", whole(loadTime.Seconds()), "--no-vacuum",
+		for _, w := range routes {
+			args := append([]string{"--client", strconv.Itoa(loadClients), "--jobs", "2", "--time", formatInt(loadTime.Seconds()), "--no-vacuum",
 				"--log", "--log-prefix", benchLog}, l.args...)
-			of := loadOf(l.name, w.name)
+			subject := loadName(l.name, w.name)
 			before, err := c.usage(primary)
 			if err == nil {
 				err = c.pgbench(ctx, primary, w.port, args...)
@@ -285,13 +277,13 @@ func (c *cluster) load(ctx context.Context, primary string) ([]Cost, error) {
 			if err != nil {
 				return nil, err
 			}
-			costs = append(costs, after.hosts(before, under(of))...)
+			costs = append(costs, after.hostCosts(before, underLoad(subject))...)
 			took, err := c.latencies()
 			if err != nil {
 				return nil, err
 			}
-			costs = append(costs, Cost{What: costTPS, Of: of, Value: float64(len(took)) / loadTime.Seconds()},
-				Cost{What: costP50, Of: of, Value: took.part(0.5)}, Cost{What: costP99, Of: of, Value: took.part(0.99)})
+			costs = append(costs, Cost{Metric: costTPS, Subject: subject, Value: float64(len(took)) / loadTime.Seconds()},
+				Cost{Metric: costP50, Subject: subject, Value: took.quantile(0.5)}, Cost{Metric: costP99, Subject: subject, Value: took.quantile(0.99)})
 		}
 	}
 	return costs, nil

@@ -18,7 +18,7 @@ import (
 	"pgha/internal/lab"
 )
 
-// Where the results go, from the root of the module.
+// Output paths, relative to the module root.
 const (
 	resultsDir = "tests/bench/results"
 	runsFile   = "outages.jsonl"
@@ -28,9 +28,8 @@ const (
 	plotFile   = "docs/benchmarks/outages.svg"
 )
 
-// fullRuns of each row are done unless RUNS says otherwise. Fewer than fewestRuns
-// are no result to keep.
-const fullRuns, fewestRuns = 5, 3
+// defaultRuns applies unless RUNS is set. Results of fewer than minRuns are not saved.
+const defaultRuns, minRuns = 5, 3
 
 func main() {
 	lab.MaybeInit()
@@ -42,31 +41,31 @@ func main() {
 	}
 }
 
-// order is what was asked for in the environment.
-type order struct {
-	bin   string // the pgha to measure
-	on    string // what is measured, and where
-	rows  []row
-	costs bool
-	grow  []string // names of steps
-	size  int      // GB that a node copies when it joins
-	runs  int
-	keep  bool // what the clusters and the clients wrote
+// options holds the settings from environment variables.
+type options struct {
+	bin         string // the pgha to measure
+	environment string // versions and machine
+	scenarios   []scenario
+	costs       bool
+	scaleSteps  []string
+	sizeGB      int // size of the large database
+	runs        int
+	keep        bool // keep host logs and client histories
 
-	systems  []string // that take turns
+	systems  []string
 	stresses []stress
 }
 
-// costRow stands for all costs among the names of rows.
+// costRow selects all cost measurements in ROWS.
 const costRow = "cost"
 
-func readOrder(ctx context.Context) (order, error) {
-	o := order{bin: os.Getenv("PGHA_BIN"), rows: rows, costs: true, runs: fullRuns, keep: os.Getenv("KEEP") != "", systems: systemNames}
+func readOptions(ctx context.Context) (options, error) {
+	o := options{bin: os.Getenv("PGHA_BIN"), scenarios: scenarios, costs: true, runs: defaultRuns, keep: os.Getenv("KEEP") != "", systems: systemNames}
 	if o.bin == "" {
 		return o, errors.New("set PGHA_BIN to the program to measure")
 	}
 	if names := strings.Fields(strings.ReplaceAll(os.Getenv("ROWS"), ",", " ")); len(names) > 0 {
-		o.rows, o.costs = nil, false
+		o.scenarios, o.costs = nil, false
 		for _, name := range names {
 			if name == costRow {
 				o.costs = true
@@ -77,14 +76,14 @@ func readOrder(ctx context.Context) (order, error) {
 				continue
 			}
 			if steps := stepNames(name); len(steps) > 0 {
-				o.grow = append(o.grow, steps...)
+				o.scaleSteps = append(o.scaleSteps, steps...)
 				continue
 			}
-			i := slices.IndexFunc(rows, func(r row) bool { return r.name == name })
+			i := slices.IndexFunc(scenarios, func(r scenario) bool { return r.name == name })
 			if i < 0 {
 				return o, fmt.Errorf("there is no row %q; there are %s", name, strings.Join(rowNames(), ", "))
 			}
-			o.rows = append(o.rows, rows[i])
+			o.scenarios = append(o.scenarios, scenarios[i])
 		}
 	}
 	if names := strings.Fields(os.Getenv("SYSTEMS")); len(names) > 0 {
@@ -102,19 +101,19 @@ func readOrder(ctx context.Context) (order, error) {
 		}
 	}
 	var err error
-	if o.size, err = cloneSize(); err != nil {
+	if o.sizeGB, err = cloneSize(); err != nil {
 		return o, err
 	}
 	packages := []string{"patroni", "haproxy"}
 	if slices.Contains(o.systems, "stock") {
 		packages = append(packages, "etcd-server")
 	}
-	o.on, err = about(ctx, o.bin, packages)
+	o.environment, err = describeEnvironment(ctx, o.bin, packages)
 	return o, err
 }
 
-// about says in a line what is measured, and on what.
-func about(ctx context.Context, bin string, packages []string) (string, error) {
+// describeEnvironment returns the software versions and core count as a line.
+func describeEnvironment(ctx context.Context, bin string, packages []string) (string, error) {
 	out, err := exec.CommandContext(ctx, bin, "version").Output()
 	if err != nil {
 		return "", fmt.Errorf("ask pgha for its version: %w", err)
@@ -136,23 +135,23 @@ var errNoPostgres = errors.New("no PostgreSQL is installed")
 
 func rowNames() []string {
 	names := append([]string{costRow, stressRow, scaleRow}, stepNames(scaleRow)...)
-	for _, r := range rows {
+	for _, r := range scenarios {
 		names = append(names, r.name)
 	}
 	return names
 }
 
-// run measures what is not measured yet, and shows or writes the result.
+// run takes the pending measurements and publishes the results.
 func run(ctx context.Context) error {
-	o, err := readOrder(ctx)
+	o, err := readOptions(ctx)
 	if err != nil {
 		return err
 	}
-	p, err := begin(o)
+	p, err := loadProgress(o)
 	if err != nil {
 		return err
 	}
-	// What has failed is tried once more when all others are done.
+	// Failed tasks are retried once, after all others.
 	for range 2 {
 		if err = p.measure(ctx, o); err == nil || ctx.Err() != nil {
 			break
@@ -167,38 +166,38 @@ func run(ctx context.Context) error {
 // systemNames are in the order in which they take turns.
 var systemNames = []string{"pgha", "stock"}
 
-// measure does what is left to do. The error tells of what could not be measured.
-func (p *progress) measure(ctx context.Context, o order) (err error) {
+// measure runs the pending tasks and returns their combined errors.
+func (p *progress) measure(ctx context.Context, o options) (err error) {
 	dir, err := os.MkdirTemp("", "pgha-bench-")
 	if err != nil {
 		return fmt.Errorf("make directory: %w", err)
 	}
-	// PostgreSQL's user has to pass through it.
+	// The postgres user must be able to traverse it.
 	if err := os.Chmod(dir, 0o711); err != nil {
 		return fmt.Errorf("set mode of directory: %w", err)
 	}
-	field := &field{dir: dir, bin: o.bin, up: map[string]*cluster{}}
+	h := &harness{dir: dir, bin: o.bin, clusters: map[string]*cluster{}}
 	defer func() {
-		err = errors.Join(err, field.close())
+		err = errors.Join(err, h.close())
 		if o.keep {
-			say("kept: %s", dir)
+			logf("kept: %s", dir)
 			return
 		}
 		err = errors.Join(err, os.RemoveAll(dir))
 	}()
 	var failed []error
 	for i := range o.runs {
-		for _, t := range p.left(o, i) {
-			began := time.Now()
-			said, err := t.do(ctx, field)
+		for _, t := range p.pendingTasks(o, i) {
+			start := time.Now()
+			summary, err := t.do(ctx, h)
 			if ctx.Err() != nil {
 				return err
 			}
 			if err != nil {
-				said = "failed: " + err.Error()
+				summary = "failed: " + err.Error()
 				failed = append(failed, fmt.Errorf("%s: %s: %w", t.system, t.row, err))
 			}
-			say("%-5s %-18s run %d: %s (took %s)", t.system, t.row, i+1, said, time.Since(began).Round(time.Second))
+			logf("%-5s %-18s run %d: %s (took %s)", t.system, t.row, i+1, summary, time.Since(start).Round(time.Second))
 		}
 	}
 	return errors.Join(failed...)
@@ -207,37 +206,36 @@ func (p *progress) measure(ctx context.Context, o order) (err error) {
 // task is one measurement of one system.
 type task struct {
 	system, row string
-	do          func(context.Context, *field) (said string, err error)
+	do          func(context.Context, *harness) (summary string, err error)
 }
 
-// left returns what is to be done in a round: each fault and then the costs, with
-// the systems in turns.
-func (p *progress) left(o order, round int) []task {
+// pendingTasks returns the remaining tasks of a round: each fault and then the costs, alternating between systems.
+func (p *progress) pendingTasks(o options, round int) []task {
 	var tasks []task
-	for _, f := range o.rows {
+	for _, f := range o.scenarios {
 		for _, name := range o.systems {
-			if f.own && name != "pgha" || len(p.of(name, f.name)) > round {
+			if f.pghaOnly && name != "pgha" || len(p.runsFor(name, f.name)) > round {
 				continue
 			}
-			tasks = append(tasks, task{name, f.name, func(ctx context.Context, field *field) (string, error) {
-				r, err := field.measure(ctx, name, f)
+			tasks = append(tasks, task{name, f.name, func(ctx context.Context, h *harness) (string, error) {
+				r, err := h.measure(ctx, name, f)
 				if err != nil {
 					return "", err
 				}
-				r.On = o.on
+				r.On = o.environment
 				return r.String(), p.add(r)
 			}})
 		}
 	}
 	for _, name := range o.systems {
-		if !o.costs || len(p.cost(name, costTPS, loadOf(loads[0].name, ways[0].name))) > round {
+		if !o.costs || len(p.cost(name, costTPS, loadName(loads[0].name, routes[0].name))) > round {
 			continue
 		}
-		tasks = append(tasks, task{name, costRow, func(ctx context.Context, field *field) (string, error) {
-			began := time.Now().UTC()
-			costs, err := field.costs(ctx, name)
+		tasks = append(tasks, task{name, costRow, func(ctx context.Context, h *harness) (string, error) {
+			start := time.Now().UTC()
+			costs, err := h.measureCosts(ctx, name)
 			for i := range costs {
-				costs[i].System, costs[i].Date, costs[i].On = name, began, o.on
+				costs[i].System, costs[i].Date, costs[i].On = name, start, o.environment
 			}
 			if err != nil {
 				return "", err
@@ -245,13 +243,13 @@ func (p *progress) left(o order, round int) []task {
 			return fmt.Sprintf("%d figures", len(costs)), p.addCosts(costs)
 		}})
 	}
-	if round == o.runs-1 { // others need clusters of the usual size
-		tasks = append(tasks, p.leftStresses(o)...)
-		tasks = append(tasks, p.leftToGrow(o)...)
+	if round == o.runs-1 { // last, since other tasks need default-size clusters
+		tasks = append(tasks, p.pendingStressTasks(o)...)
+		tasks = append(tasks, p.pendingScaleTasks(o)...)
 	}
 	return tasks
 }
 
-func say(format string, args ...any) {
+func logf(format string, args ...any) {
 	fmt.Printf("%s  %s\n", time.Now().Format(time.TimeOnly), fmt.Sprintf(format, args...))
 }

@@ -16,68 +16,66 @@ import (
 )
 
 const (
-	// visitors is how many clients come through the HAProxies of all data nodes, and
-	// visitorEvery how often each of them does: together they connect every 62 ms.
-	// Many seldom rather than few often, as one that waits for an answer misses its
-	// turns, and a gap would tell of the patience of few.
-	visitors     = 48
-	visitorEvery = 3 * time.Second
-	// visitorPatience is the connect_timeout that the README gives to applications.
-	visitorPatience = 3 * time.Second
-	// proberPause is that of the client inside each data node that holds a session
-	// with PostgreSQL itself: it shows a second primary that nobody is led to.
-	proberPause = 100 * time.Millisecond
+	// defaultClients connect through the HAProxies of all data nodes, each once per clientInterval: together every 62 ms. A
+	// blocked client misses its turns, so with few, frequent clients a gap would only reflect their timeout.
+	defaultClients = 48
+	clientInterval = 3 * time.Second
+	// clientTimeout is the connect_timeout that the README recommends.
+	clientTimeout = 3 * time.Second
+	// probeInterval applies to the client on each data node that holds a direct PostgreSQL session. It detects a second primary
+	// to which no client is routed.
+	probeInterval = 100 * time.Millisecond
 
-	// patience bounds each wait; a cluster that is not whole by then stays broken.
-	patience = 4 * time.Minute
+	// waitTimeout bounds each wait. A cluster that is not healthy by then counts as broken.
+	waitTimeout = 4 * time.Minute
 )
 
-// crowd is what works on a cluster during a run.
-type crowd struct {
+// workload is the set of clients during a run.
+type workload struct {
 	history *faults.History
 	clients []*faults.Client
-	nodes   []string // by way of which they come
+	nodes   []string // the nodes through which clients connect
 }
 
-func (c *cluster) startCrowd(ctx context.Context) (*crowd, error) {
-	w := &crowd{history: faults.NewHistory(), nodes: c.dataNodes()}
-	n := cmp.Or(c.demand.visitors, visitors)
+func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
+	w := &workload{history: faults.NewHistory(), nodes: c.dataNodes()}
+	n := cmp.Or(c.demand.clients, defaultClients)
 	add := func(name string, t faults.Target) {
 		w.clients = append(w.clients, faults.StartClient(name, t, w.history, &c.ids, uint64(len(w.clients))))
 	}
-	// First, so that their sessions are as old as a pool's when something happens.
+	// Start the probers first, so that their sessions are as old as a pool's when the fault occurs.
 	for _, h := range w.nodes {
 		prober, err := c.target(h, postgresPort, c.hosts().Host(h).Dial)
 		if err != nil {
 			w.stop()
 			return nil, err
 		}
-		prober.Pause = proberPause
+		prober.Pause = probeInterval
 		add(h+" prober", prober)
 	}
 	for i := range n {
 		h := w.nodes[i%len(w.nodes)]
-		visitor, err := c.target(h, readWritePort, c.hosts().Dial)
+		client, err := c.target(h, readWritePort, c.hosts().Dial)
 		if err == nil {
-			err = wait(ctx, visitorEvery/time.Duration(n))
+			err = sleep(ctx, clientInterval/time.Duration(n))
 		}
-		if err == nil && c.demand.stay && i%atOnce == 0 { // all at once would be a storm before the fault
-			err = w.settled(ctx, i)
+		if err == nil && c.demand.keepSessions && i%connectBatchSize == 0 { // avoid a connection storm before the fault
+			err = w.awaitSessions(ctx, i)
 		}
 		if err != nil {
 			w.stop()
 			return nil, err
 		}
-		visitor.Visits, visitor.Patience, visitor.Config.ConnectTimeout = visitorEvery, visitorPatience, visitorPatience
-		if c.demand.stay {
-			visitor.Visits, visitor.Pause = 0, visitorEvery
+		client.Visits, client.Patience, client.Config.ConnectTimeout = clientInterval, clientTimeout, clientTimeout
+		if c.demand.keepSessions {
+			client.Visits, client.Pause = 0, clientInterval
 		}
-		add(fmt.Sprintf("%s visitor %d", h, i/len(w.nodes)+1), visitor)
+		add(fmt.Sprintf("%s visitor %d", h, i/len(w.nodes)+1), client)
 	}
 	return w, nil
 }
 
-func (w *crowd) stop() {
+func (w *workload) stop() {
 	var all sync.WaitGroup
 	for _, c := range w.clients {
 		all.Go(c.Stop)
@@ -86,11 +84,11 @@ func (w *crowd) stop() {
 	w.clients = nil
 }
 
-// atOnce is how many sessions that stay are opened at a time.
-const atOnce = 25
+// connectBatchSize is the number of persistent sessions opened at a time.
+const connectBatchSize = 25
 
-// settled waits until so many clients have had a write acknowledged.
-func (w *crowd) settled(ctx context.Context, clients int) error {
+// awaitSessions waits until the given number of clients have an acknowledged write.
+func (w *workload) awaitSessions(ctx context.Context, clients int) error {
 	return testbed.Until(ctx, "sessions", func() error {
 		got := map[string]bool{}
 		for _, op := range w.history.Ops() {
@@ -105,33 +103,32 @@ func (w *crowd) settled(ctx context.Context, clients int) error {
 	})
 }
 
-// rate is how many writes of theirs are acknowledged in a second, and which part of
-// the processors' time all takes. All have their turn once meanwhile.
-func (w *crowd) rate(ctx context.Context) (writes, busy float64, err error) {
+// measureRate returns the acknowledged writes per second and the CPU utilization over an interval in which each client writes once.
+func (w *workload) measureRate(ctx context.Context) (writes, busy float64, err error) {
 	from := w.history.Now()
-	before, err := readProcessors()
+	before, err := readCPUTicks()
 	if err == nil {
-		err = wait(ctx, visitorEvery)
+		err = sleep(ctx, clientInterval)
 	}
 	if err != nil {
 		return 0, 0, err
 	}
-	after, err := readProcessors()
+	after, err := readCPUTicks()
 	n := 0
 	for _, op := range w.history.Ops() {
 		if op.Routed && op.Outcome == faults.Done && op.Return >= from {
 			n++
 		}
 	}
-	return float64(n) / (w.history.Now() - from).Seconds(), after.since(before), err
+	return float64(n) / (w.history.Now() - from).Seconds(), after.busySince(before), err
 }
 
-// via says whether an operation came by way of a host.
-func via(op faults.Op, host string) bool { return op.Routed && strings.HasPrefix(op.Client, host+" ") }
+func isRoutedVia(op faults.Op, host string) bool {
+	return op.Routed && strings.HasPrefix(op.Client, host+" ")
+}
 
-// served waits until a row is acknowledged by way of each data node that was sent
-// from now on; any node is enough if one is asked for.
-func (w *crowd) served(ctx context.Context, any bool) error {
+// awaitServed waits until a new write is acknowledged through every data node, or through any if anyNode is set.
+func (w *workload) awaitServed(ctx context.Context, anyNode bool) error {
 	since := w.history.Now()
 	return testbed.Until(ctx, "clients to be served", func() error {
 		got, last := map[string]bool{}, ""
@@ -144,106 +141,103 @@ func (w *crowd) served(ctx context.Context, any bool) error {
 				last = op.Err
 			}
 		}
-		if want := len(w.nodes); len(got) < want && (!any || len(got) == 0) {
+		if want := len(w.nodes); len(got) < want && (!anyNode || len(got) == 0) {
 			return fmt.Errorf("they are by way of %d of %d hosts; last error: %s", len(got), want, last)
 		}
 		return nil
 	})
 }
 
-// errNotServed says that clients were not served before anything was done to the
-// cluster.
+// errNotServed means that clients failed even before the fault.
 var errNotServed = errors.New("clients are not served without any fault")
 
-// measure does a fault once and tells what clients have seen of it. A cluster that
-// does not get over it is a result too.
-func (c *cluster) measure(whole context.Context, f row) (Run, error) {
-	within := cmp.Or(c.patience, patience)
-	ctx, cancel := context.WithTimeoutCause(whole, within, fmt.Errorf("not within %s", within))
+// measure injects a fault once and returns its effect on clients. A failure to recover is a result, not an error.
+func (c *cluster) measure(parent context.Context, f scenario) (Run, error) {
+	timeout := cmp.Or(c.runTimeout, waitTimeout)
+	ctx, cancel := context.WithTimeoutCause(parent, timeout, fmt.Errorf("not within %s", timeout))
 	defer cancel()
-	primary, err := c.healthy(ctx)
+	primary, err := c.awaitHealthy(ctx)
 	if err != nil {
 		return Run{}, err
 	}
 	if c.async != f.async {
-		if err := c.replicate(ctx, primary, !f.async); err != nil {
+		if err := c.setSynchronous(ctx, primary, !f.async); err != nil {
 			return Run{}, err
 		}
 		c.async = f.async
-		if primary, err = c.healthy(ctx); err != nil {
+		if primary, err = c.awaitHealthy(ctx); err != nil {
 			return Run{}, err
 		}
 	}
 	if c.instant || f.instant {
-		if err := c.system.(*pghaSystem).beInstant(ctx, primary, f.instant); err != nil {
+		if err := c.system.(*pghaSystem).setInstantProfile(ctx, primary, f.instant); err != nil {
 			return Run{}, err
 		}
 		c.instant = f.instant
-		if primary, err = c.healthy(ctx); err != nil {
+		if primary, err = c.awaitHealthy(ctx); err != nil {
 			return Run{}, err
 		}
 	}
-	if f.before != nil {
-		if err := f.before(ctx, c); err != nil {
+	if f.setup != nil {
+		if err := f.setup(ctx, c); err != nil {
 			return Run{}, err
 		}
 	}
-	if err := c.prepare(ctx, primary); err != nil {
+	if err := c.createTables(ctx, primary); err != nil {
 		return Run{}, err
 	}
 	first := c.ids.Add(1)
-	w, err := c.startCrowd(ctx)
+	w, err := c.startWorkload(ctx)
 	if err != nil {
 		return Run{}, err
 	}
 	defer w.stop()
-	if err := w.served(ctx, false); err != nil {
+	if err := w.awaitServed(ctx, false); err != nil {
 		return Run{}, fmt.Errorf("%w: %w", errNotServed, err)
 	}
 	r := Run{System: c.name, Row: f.name, Date: time.Now().UTC()}
-	if c.demand.visitors > 0 {
-		if r.Rate, r.Busy, err = w.rate(ctx); err != nil {
+	if c.demand.clients > 0 {
+		if r.Rate, r.Busy, err = w.measureRate(ctx); err != nil {
 			return Run{}, err
 		}
 	}
 	injected := w.history.Now()
-	now, err := c.goThrough(ctx, w, f, primary)
-	ended := w.history.Now()
+	newPrimary, err := c.injectAndRecover(ctx, w, f, primary)
+	end := w.history.Now()
 	w.stop()
 	var have map[int64]bool
 	if err == nil {
-		have, err = c.rows(ctx, now, first)
+		have, err = c.rowIDs(ctx, newPrimary, first)
 	}
 	if err != nil {
-		if whole.Err() != nil { // it was interrupted, and tells nothing
+		if parent.Err() != nil { // an interrupted run is meaningless
 			return Run{}, err
 		}
 		r.Broken = err.Error()
 	}
 	ops := w.history.Ops()
-	r.judge(f, primary, ops, have, injected, ended)
-	// For whoever keeps the directory and asks why.
+	r.evaluate(f, primary, ops, have, injected, end)
+	// Saved for debugging with KEEP=1.
 	if err := appendLines(filepath.Join(c.dir, f.name+".jsonl"), ops...); err != nil {
 		return Run{}, err
 	}
 	if r.Broken == "" && r.Moved {
-		if r.Phases, err = c.phases(ctx, now); err != nil {
+		if r.Phases, err = c.phases(ctx, newPrimary); err != nil {
 			return Run{}, err
 		}
 	}
 	return r, nil
 }
 
-// goThrough does the fault, undoes it once clients write again, and waits until
-// nothing is left of it. It returns the primary then.
-func (c *cluster) goThrough(ctx context.Context, w *crowd, f row, primary string) (now string, err error) {
-	begun := w.history.Now()
+// injectAndRecover injects the fault, undoes it once clients can write again, and waits for full recovery.
+func (c *cluster) injectAndRecover(ctx context.Context, w *workload, f scenario, primary string) (newPrimary string, err error) {
+	start := w.history.Now()
 	undo, err := f.inject(ctx, c, primary)
 	if err == nil {
-		err = wait(ctx, f.lasts-(w.history.Now()-begun))
+		err = sleep(ctx, f.minDuration-(w.history.Now()-start))
 	}
 	if err == nil {
-		err = w.served(ctx, true)
+		err = w.awaitServed(ctx, true)
 	}
 	if undo != nil {
 		err = errors.Join(err, undo())
@@ -251,64 +245,63 @@ func (c *cluster) goThrough(ctx context.Context, w *crowd, f row, primary string
 	if err != nil {
 		return "", err
 	}
-	if now, err = c.healthy(ctx); err != nil {
+	if newPrimary, err = c.awaitHealthy(ctx); err != nil {
 		return "", err
 	}
-	return now, w.served(ctx, false)
+	return newPrimary, w.awaitServed(ctx, false)
 }
 
-// judge fills in what the operations of a run tell. have are the rows that are
-// there in the end, if that could be asked.
-func (r *Run) judge(f row, primary string, ops []faults.Op, have map[int64]bool, from, to time.Duration) {
-	mine := ops
-	if f.through {
-		mine = slices.DeleteFunc(slices.Clone(ops), func(op faults.Op) bool { return !via(op, primary) })
+// evaluate computes a run's results from its operations. have holds the final row IDs, or nil if they could not be read.
+func (r *Run) evaluate(f scenario, primary string, ops []faults.Op, have map[int64]bool, from, to time.Duration) {
+	relevant := ops
+	if f.viaPrimaryOnly {
+		relevant = slices.DeleteFunc(slices.Clone(ops), func(op faults.Op) bool { return !isRoutedVia(op, primary) })
 	}
-	gap, at := faults.Gap(mine, from, to)
+	gap, at := faults.Gap(relevant, from, to)
 	r.Gap, r.After = ms(gap), ms(at-from)
 	if have != nil {
 		r.Lost = len(faults.Lost(ops, have))
 	}
 	r.Moved = slices.ContainsFunc(ops, func(op faults.Op) bool { return op.Outcome == faults.Done && op.Server != primary })
-	r.Two = ms(twoPrimaries(ops))
+	r.SplitBrain = ms(splitBrainDuration(ops))
 	kinds := map[string]int{}
-	for _, op := range mine {
+	for _, op := range relevant {
 		if !op.Routed || op.Outcome == faults.Done || op.Return < from || op.Return > to {
 			continue
 		}
-		// Who comes through a host that is away would go to the other one.
-		if f.away && via(op, primary) {
+		// A real client of an unreachable host would switch to the other host.
+		if f.primaryUnreachable && isRoutedVia(op, primary) {
 			continue
 		}
 		r.Errors++
-		kinds[kind(op.Err)]++
+		kinds[errorKind(op.Err)]++
 	}
 	if len(kinds) > 0 {
 		r.Kinds = kinds
 	}
 }
 
-// twoPrimaries is for how long two servers took writes in turns.
-func twoPrimaries(ops []faults.Op) (longest time.Duration) {
+// splitBrainDuration returns the longest time during which two servers accepted writes.
+func splitBrainDuration(ops []faults.Op) (longest time.Duration) {
 	type place struct {
 		server   string
 		timeline int
 	}
-	reigns := map[place]faults.Reign{}
+	terms := map[place]faults.Reign{}
 	for _, op := range ops {
 		if op.Outcome != faults.Done {
 			continue
 		}
 		at := place{op.Server, op.Timeline}
-		r, ok := reigns[at]
+		r, ok := terms[at]
 		if !ok {
 			r.FirstAck = op.Return
 		}
 		r.FirstAck, r.LastCall = min(r.FirstAck, op.Return), max(r.LastCall, op.Invoke)
-		reigns[at] = r
+		terms[at] = r
 	}
-	for at, a := range reigns {
-		for other, b := range reigns {
+	for at, a := range terms {
+		for other, b := range terms {
 			if at.server != other.server {
 				longest = max(longest, min(a.LastCall, b.LastCall)-max(a.FirstAck, b.FirstAck))
 			}
@@ -317,8 +310,8 @@ func twoPrimaries(ops []faults.Op) (longest time.Duration) {
 	return longest
 }
 
-// kind is an error without what differs from one client to the next.
-func kind(err string) string {
+// errorKind strips the client-specific prefix from an error.
+func errorKind(err string) string {
 	parts := strings.Split(err, ": ")
 	return strings.TrimSpace(parts[len(parts)-1])
 }

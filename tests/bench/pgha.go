@@ -15,27 +15,27 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// restartDelay is that of pgha's unit.
+// restartDelay matches pgha's systemd unit.
 const restartDelay = time.Second
 
-// pghaSystem is pgha with its defaults, but for initArgs.
+// pghaSystem is pgha with default settings, except for initArgs.
 type pghaSystem struct {
 	*testbed.Bed
-	bin  string
-	with []string // its hosts; all but the witness have PostgreSQL
-	pool *x509.CertPool
-	took []Cost
+	bin       string
+	hostNames []string // all but the witness run PostgreSQL
+	pool      *x509.CertPool
+	costs     []Cost
 
 	options  lab.HostOptions
 	initArgs []string
 }
 
-func newPgha(ctx context.Context, dir, bin string, with []string) (*pghaSystem, error) {
+func newPgha(ctx context.Context, dir, bin string, hostNames []string) (*pghaSystem, error) {
 	bed, err := testbed.New(ctx, dir, bin)
 	if err != nil {
 		return nil, err
 	}
-	s := &pghaSystem{Bed: bed, bin: bin, with: with}
+	s := &pghaSystem{Bed: bed, bin: bin, hostNames: hostNames}
 	if profile := os.Getenv("PROFILE"); profile != "" {
 		s.initArgs = []string{"--profile", profile}
 	}
@@ -46,36 +46,36 @@ func (s *pghaSystem) close() error       { return s.Close() }
 func (s *pghaSystem) hosts() *lab.Lab    { return s.Lab }
 func (s *pghaSystem) ca() *x509.CertPool { return s.pool }
 
-func (s *pghaSystem) made() []Cost { return s.took }
+func (s *pghaSystem) setupCosts() []Cost { return s.costs }
 
 func (s *pghaSystem) up(ctx context.Context) (err error) {
 	program, err := os.Stat(s.bin)
 	if err != nil {
 		return fmt.Errorf("look at program: %w", err)
 	}
-	for _, h := range s.with {
+	for _, h := range s.hostNames {
 		if err := addHost(ctx, s.Lab, h, s.options); err != nil {
 			return err
 		}
 	}
-	began := time.Now()
-	if _, err := s.Init(ctx, s.with[0], s.initArgs...); err != nil {
+	start := time.Now()
+	if _, err := s.Init(ctx, s.hostNames[0], s.initArgs...); err != nil {
 		return err
 	}
 	writable := time.Now()
-	for _, h := range s.with[1:] {
+	for _, h := range s.hostNames[1:] {
 		if err := s.join(ctx, h); err != nil {
 			return err
 		}
 	}
-	if len(s.with) >= len(allHosts) { // fewer are never
-		if _, err := s.WaitHealthy(ctx, s.with[0]); err != nil {
+	if len(s.hostNames) >= len(allHosts) { // smaller clusters are never healthy
+		if _, err := s.WaitHealthy(ctx, s.hostNames[0]); err != nil {
 			return err
 		}
 	}
-	s.took = []Cost{
-		{What: costBinary, Value: float64(program.Size()) / mega},
-		{What: costInit, Value: writable.Sub(began).Seconds()}, {What: costJoin, Value: time.Since(writable).Seconds()},
+	s.costs = []Cost{
+		{Metric: costBinary, Value: float64(program.Size()) / mega},
+		{Metric: costInit, Value: writable.Sub(start).Seconds()}, {Metric: costJoin, Value: time.Since(writable).Seconds()},
 	}
 	if err := s.CreateApp(ctx, "n1"); err != nil {
 		return err
@@ -84,13 +84,13 @@ func (s *pghaSystem) up(ctx context.Context) (err error) {
 	return err
 }
 
-// join makes a host a node of the first one's cluster.
+// join adds host to the first host's cluster.
 func (s *pghaSystem) join(ctx context.Context, host string) error {
 	var role []string
 	if host == witness {
 		role = []string{"--witness"}
 	}
-	out, err := s.Pgha(ctx, s.with[0], append([]string{"token", "create", "--json"}, role...)...)
+	out, err := s.Pgha(ctx, s.hostNames[0], append([]string{"token", "create", "--json"}, role...)...)
 	if err != nil {
 		return err
 	}
@@ -102,8 +102,8 @@ func (s *pghaSystem) join(ctx context.Context, host string) error {
 	return err
 }
 
-func (s *pghaSystem) look(ctx context.Context) (primary string, err error) {
-	for _, h := range s.with {
+func (s *pghaSystem) checkHealth(ctx context.Context) (primary string, err error) {
+	for _, h := range s.hostNames {
 		st, err := s.Status(ctx, h)
 		switch {
 		case err != nil:
@@ -118,27 +118,27 @@ func (s *pghaSystem) look(ctx context.Context) (primary string, err error) {
 	return primary, nil
 }
 
-// switchover leaves it to pgha who takes over: of several replicas, one has all commits.
+// switchover lets pgha choose the replica that has all commits.
 func (s *pghaSystem) switchover(ctx context.Context, from string) error {
 	_, err := s.Pgha(ctx, from, "switchover")
 	return err
 }
 
-func (s *pghaSystem) replicate(ctx context.Context, primary string, synchronous bool) error {
+func (s *pghaSystem) setSynchronous(ctx context.Context, primary string, synchronous bool) error {
 	async := "async=on"
 	if synchronous {
 		async = "async=off"
 	}
-	return s.set(ctx, primary, async)
+	return s.setConfig(ctx, primary, async)
 }
 
-// beInstant switches to the profile instant or back, and waits until the gate goes by it.
-func (s *pghaSystem) beInstant(ctx context.Context, primary string, instant bool) error {
+// setInstantProfile switches to or from the instant profile and waits until the gate applies it.
+func (s *pghaSystem) setInstantProfile(ctx context.Context, primary string, instant bool) error {
 	profile := cmp.Or(os.Getenv("PROFILE"), "fast")
 	if instant {
 		profile = "instant"
 	}
-	if err := s.set(ctx, primary, "profile="+profile); err != nil {
+	if err := s.setConfig(ctx, primary, "profile="+profile); err != nil {
 		return err
 	}
 	return testbed.Until(ctx, "the profile "+profile, func() error {
@@ -150,8 +150,7 @@ func (s *pghaSystem) beInstant(ctx context.Context, primary string, instant bool
 	})
 }
 
-// set changes settings of the cluster by way of a host.
-func (s *pghaSystem) set(ctx context.Context, host string, args ...string) error {
+func (s *pghaSystem) setConfig(ctx context.Context, host string, args ...string) error {
 	_, err := s.Pgha(ctx, host, append([]string{"config", "set", "--yes"}, args...)...)
 	return err
 }
@@ -162,14 +161,14 @@ func (s *pghaSystem) killEtcd(ctx context.Context, host string) error {
 	if err := s.Kill(host); err != nil {
 		return err
 	}
-	if err := wait(ctx, restartDelay); err != nil {
+	if err := sleep(ctx, restartDelay); err != nil {
 		return err
 	}
 	return s.Run(ctx, host)
 }
 
-// leadEtcd waits: pgha itself keeps etcd's leader on the witness.
-func (s *pghaSystem) leadEtcd(ctx context.Context, host string) error {
+// moveEtcdLeader only waits, because pgha itself keeps etcd's leader on the witness.
+func (s *pghaSystem) moveEtcdLeader(ctx context.Context, host string) error {
 	_, err := s.WaitStatus(ctx, host, "etcd's leader to be on "+host, func(st api.Status) bool {
 		return slices.ContainsFunc(st.Members, func(m api.MemberStatus) bool { return m.Name == host && m.EtcdLeader })
 	})
@@ -187,7 +186,7 @@ func (s *pghaSystem) phases(ctx context.Context, primary string) (*Phases, error
 	}, nil
 }
 
-func wait(ctx context.Context, d time.Duration) error {
+func sleep(ctx context.Context, d time.Duration) error {
 	select {
 	case <-ctx.Done():
 		return context.Cause(ctx)
@@ -196,7 +195,7 @@ func wait(ctx context.Context, d time.Duration) error {
 	}
 }
 
-// restart has the daemon begin anew in its process, as after an upgrade.
+// restart re-executes the daemon in place, as after an upgrade.
 func (s *pghaSystem) restart(ctx context.Context, host string) error {
 	_, err := s.Pgha(ctx, host, "upgrade", "--restart")
 	return err

@@ -12,28 +12,25 @@ import (
 	"gonum.org/v1/plot/vg/draw"
 )
 
-// shortest is the left end of the plot's axis, in seconds: what is shorter is
-// drawn there.
-const shortest = 0.01
+// minPlotSeconds is the left end of the axis. Shorter gaps are drawn there.
+const minPlotSeconds = 0.01
 
-// looks are the colours and shapes of the systems.
-var looks = map[string]draw.GlyphStyle{
+var glyphStyles = map[string]draw.GlyphStyle{
 	"pgha":  {Color: color.RGBA{R: 0x1b, G: 0x6e, B: 0xc2, A: 0xff}, Radius: vg.Points(3.5), Shape: draw.CircleGlyph{}},
 	"stock": {Color: color.RGBA{R: 0xd9, G: 0x5f, B: 0x02, A: 0xff}, Radius: vg.Points(3.5), Shape: draw.BoxGlyph{}},
 	"goal":  {Color: color.Gray{Y: 0x60}, Radius: vg.Points(4), Shape: draw.PlusGlyph{}},
 }
 
-// plot draws the gap of each run, on a scale on which 0.1 s and 40 s can both be
-// told.
+// plot draws each run's gap on a log scale, so that both 0.1 s and 40 s are readable.
 func (r results) plot() ([]byte, error) {
 	plot.DefaultFont.Variant = "Sans"
 	p := plot.New()
 	p.X.Label.Text = "longest time without a write, seconds"
 	p.X.Scale, p.X.Tick.Marker = plot.LogScale{}, plot.LogTicks{Prec: -1}
-	p.X.Min, p.X.Max = shortest, 100
+	p.X.Min, p.X.Max = minPlotSeconds, 100
 	p.Legend.Top, p.Legend.Padding, p.Legend.XOffs = true, vg.Points(3), vg.Points(-10)
 	p.Add(plotter.NewGrid())
-	measured := slices.DeleteFunc(slices.Clone(rows), func(f row) bool { return len(r.of("pgha", f.name)) == 0 })
+	measured := slices.DeleteFunc(slices.Clone(scenarios), func(f scenario) bool { return len(r.runsFor("pgha", f.name)) == 0 })
 	slices.Reverse(measured) // the first at the top
 	points := map[string]plotter.XYs{}
 	var titles []string
@@ -41,8 +38,8 @@ func (r results) plot() ([]byte, error) {
 		titles = append(titles, f.title)
 		points["goal"] = append(points["goal"], plotter.XY{X: f.goal.Seconds(), Y: float64(y)})
 		for i, system := range systemNames {
-			for _, one := range r.of(system, f.name) {
-				points[system] = append(points[system], plotter.XY{X: max(float64(one.Gap)/1000, shortest), Y: float64(y) + 0.12 - 0.24*float64(i)})
+			for _, item := range r.runsFor(system, f.name) {
+				points[system] = append(points[system], plotter.XY{X: max(float64(item.Gap)/1000, minPlotSeconds), Y: float64(y) + 0.12 - 0.24*float64(i)})
 			}
 		}
 	}
@@ -54,7 +51,7 @@ func (r results) plot() ([]byte, error) {
 		if err != nil {
 			return nil, fmt.Errorf("plot %s: %w", series.key, err)
 		}
-		s.GlyphStyle = looks[series.key]
+		s.GlyphStyle = glyphStyles[series.key]
 		p.Add(s)
 		p.Legend.Add(series.legend, s)
 	}
@@ -68,6 +65,6 @@ func (r results) plot() ([]byte, error) {
 	if _, err := w.WriteTo(&b); err != nil {
 		return nil, fmt.Errorf("write plot: %w", err)
 	}
-	// The fonts that measure the same, for whoever has not that one.
+	// Add metric-compatible fallback fonts.
 	return bytes.ReplaceAll(b.Bytes(), []byte("font-family:Liberation Sans"), []byte("font-family:Liberation Sans,Arial,Helvetica,sans-serif")), nil
 }

@@ -13,59 +13,58 @@ import (
 	"slices"
 )
 
-// cacheDir is where progress is kept, from the root of the module.
+// cacheDir stores progress, relative to the module root.
 const cacheDir = ".cache"
 
-// progress is what was measured so far of one order. It is kept until all is
-// measured, so that the same command goes on with the same program.
+// progress holds the results so far for a set of options. It is kept until completion, so that the same command resumes with the
+// same binary.
 type progress struct {
 	dir string
 	results
 }
 
-func begin(o order) (*progress, error) {
+func loadProgress(o options) (*progress, error) {
 	program, err := os.ReadFile(o.bin)
 	if err != nil {
 		return nil, fmt.Errorf("read program: %w", err)
 	}
-	for _, f := range o.rows {
+	for _, f := range o.scenarios {
 		program = append(program, f.name...)
 	}
 	for _, s := range o.stresses {
 		program = append(program, s.name...)
 	}
-	program = fmt.Append(program, o.costs, o.runs, o.grow, o.size, o.systems, os.Getenv("PROFILE"))
+	program = fmt.Append(program, o.costs, o.runs, o.scaleSteps, o.sizeGB, o.systems, os.Getenv("PROFILE"))
 	p := &progress{dir: filepath.Join(cacheDir, fmt.Sprintf("bench-%.6x", sha256.Sum256(program)))}
 	if err := os.MkdirAll(p.dir, 0o755); err != nil {
 		return nil, fmt.Errorf("make directory of progress: %w", err)
 	}
-	if p.results, err = loadResults(p.dir); err == nil && len(p.Runs)+len(p.Costs)+len(p.Stresses)+len(p.Grown) > 0 {
-		say("go on with the %d runs in %s", len(p.Runs)+len(p.Stresses)+len(p.Grown), p.dir)
+	if p.results, err = loadResults(p.dir); err == nil && len(p.Runs)+len(p.Costs)+len(p.Stresses)+len(p.ScaleRuns) > 0 {
+		logf("go on with the %d runs in %s", len(p.Runs)+len(p.Stresses)+len(p.ScaleRuns), p.dir)
 	}
 	return p, err
 }
 
-// add keeps a run at once.
+// add saves a run immediately.
 func (p *progress) add(r Run) error {
 	p.Runs = append(p.Runs, r)
 	return appendLines(filepath.Join(p.dir, runsFile), r)
 }
 
-// addCosts keeps the costs of one round at once.
+// addCosts saves the costs of a round immediately.
 func (p *progress) addCosts(costs []Cost) error {
 	p.Costs = append(p.Costs, costs...)
 	return appendLines(filepath.Join(p.dir, costsFile), costs...)
 }
 
-// publish prints what was measured, and writes it if that are enough runs. It ends
-// the progress if all is done.
-func (p *progress) publish(o order, done bool) error {
-	fmt.Println(p.measured())
+// publish prints the results and writes them if there are enough runs. If done, it deletes the progress.
+func (p *progress) publish(o options, done bool) error {
+	fmt.Println(p.render())
 	switch {
-	case o.runs < fewestRuns:
-		say("nothing is written for fewer than %d runs", fewestRuns)
+	case o.runs < minRuns:
+		logf("nothing is written for fewer than %d runs", minRuns)
 	case os.Getenv("PROFILE") != "":
-		say("nothing is written with PROFILE: the page's rows say which profile they are of")
+		logf("nothing is written with PROFILE: the page's rows say which profile they are of")
 	default:
 		if err := p.write(); err != nil {
 			return err
@@ -80,31 +79,30 @@ func (p *progress) publish(o order, done bool) error {
 	return nil
 }
 
-// write puts what was measured in the place of earlier results of the same rows.
+// write replaces earlier results of the same scenarios.
 func (p *progress) write() error {
 	all, err := loadResults(resultsDir)
 	if err != nil {
 		return err
 	}
-	all.Runs = slices.DeleteFunc(all.Runs, func(r Run) bool { return len(p.of(r.System, r.Row)) > 0 })
+	all.Runs = slices.DeleteFunc(all.Runs, func(r Run) bool { return len(p.runsFor(r.System, r.Row)) > 0 })
 	all.Runs = append(all.Runs, p.Runs...)
-	all.Costs = slices.DeleteFunc(all.Costs, func(c Cost) bool { return len(p.cost(c.System, c.What, c.Of)) > 0 })
+	all.Costs = slices.DeleteFunc(all.Costs, func(c Cost) bool { return len(p.cost(c.System, c.Metric, c.Subject)) > 0 })
 	all.Costs = append(all.Costs, p.Costs...)
-	all.Stresses = slices.DeleteFunc(all.Stresses, func(s Stress) bool { return p.stress(s.System, s.Row) != nil })
+	all.Stresses = slices.DeleteFunc(all.Stresses, func(s Stress) bool { return p.stressResult(s.System, s.Row) != nil })
 	all.Stresses = append(all.Stresses, p.Stresses...)
-	all.Grown = slices.DeleteFunc(all.Grown, func(old Grown) bool { // a step is one row of the page
-		return slices.ContainsFunc(p.Grown, func(g Grown) bool { return g.Of == old.Of })
+	all.ScaleRuns = slices.DeleteFunc(all.ScaleRuns, func(old ScaleRun) bool { // a step is one row of the page
+		return slices.ContainsFunc(p.ScaleRuns, func(g ScaleRun) bool { return g.Step == old.Step })
 	})
-	all.Grown = append(all.Grown, p.Grown...)
+	all.ScaleRuns = append(all.ScaleRuns, p.ScaleRuns...)
 	if err := all.write(); err != nil {
 		return err
 	}
-	say("written: %s", pageFile)
+	logf("written: %s", pageFile)
 	return nil
 }
 
-// readLines reads a file with a value of JSON on each line. One that is not there
-// has none.
+// readLines reads a JSON Lines file. A missing file counts as empty.
 func readLines[T any](file string) ([]T, error) {
 	f, err := os.Open(file)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -130,8 +128,8 @@ func readLines[T any](file string) ([]T, error) {
 	return all, nil
 }
 
-// lines encodes each value in a line.
-func lines[T any](values []T) ([]byte, error) {
+// encodeLines encodes values as JSON Lines.
+func encodeLines[T any](values []T) ([]byte, error) {
 	var b bytes.Buffer
 	enc := json.NewEncoder(&b)
 	for _, v := range values {
@@ -142,9 +140,9 @@ func lines[T any](values []T) ([]byte, error) {
 	return b.Bytes(), nil
 }
 
-// appendLines adds them with one call: all or, after a crash, none.
+// appendLines appends values in a single write, so that a crash leaves all or none.
 func appendLines[T any](file string, values ...T) error {
-	text, err := lines(values)
+	text, err := encodeLines(values)
 	if err != nil {
 		return err
 	}

@@ -2,26 +2,25 @@ package main
 
 import "time"
 
-// Run is one fault, done once to one system: a line of the results.
+// Run is the result of injecting a fault once into a system, stored as a line of the results.
 type Run struct {
 	System string    `json:"system"`
 	Row    string    `json:"row"`
 	Date   time.Time `json:"date"`
 	On     string    `json:"on"` // the versions and the machine
 
-	Gap    Millis         `json:"gap_ms"`   // the longest time without an acknowledged write
-	After  Millis         `json:"after_ms"` // when it began, after the fault
-	Errors int            `json:"errors"`   // that clients have seen
-	Kinds  map[string]int `json:"kinds,omitempty"`
-	Lost   int            `json:"lost"` // acknowledged commits that are not there in the end
-	Moved  bool           `json:"moved"`
-	Two    Millis         `json:"two_primaries_ms"` // for how long two servers acknowledged writes
-	Phases *Phases        `json:"phases,omitempty"`
-	// Rate is how many writes a second were acknowledged before the fault, and Busy
-	// the part of the processors' time that was taken then; of steps alone.
+	Gap        Millis         `json:"gap_ms"`   // the longest time without an acknowledged write
+	After      Millis         `json:"after_ms"` // start of the gap, relative to the fault
+	Errors     int            `json:"errors"`   // seen by clients
+	Kinds      map[string]int `json:"kinds,omitempty"`
+	Lost       int            `json:"lost"` // acknowledged commits missing at the end
+	Moved      bool           `json:"moved"`
+	SplitBrain Millis         `json:"two_primaries_ms"` // for how long two servers acknowledged writes
+	Phases     *Phases        `json:"phases,omitempty"`
+	// Rate and Busy are the acknowledged writes per second and the CPU utilization before the fault. Only scaling steps set them.
 	Rate float64 `json:"rate,omitempty"`
 	Busy float64 `json:"busy,omitempty"`
-	// Broken says why the cluster was not whole again by itself, if it was not.
+	// Broken is the reason why the cluster did not recover automatically, if any.
 	Broken string `json:"broken,omitempty"`
 }
 
@@ -30,8 +29,7 @@ type Millis float64
 
 func ms(d time.Duration) Millis { return Millis(d.Round(10*time.Microsecond).Microseconds()) / 1000 }
 
-// Phases are those of a failover, as pgha records them, each from the end of the
-// one before.
+// Phases holds the durations of a failover's consecutive phases, as recorded by pgha.
 type Phases struct {
 	At      time.Time `json:"at"`
 	Detect  Millis    `json:"detect_ms"`

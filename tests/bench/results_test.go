@@ -13,10 +13,10 @@ import (
 	"pgha/tests/faults"
 )
 
-// fromRoot is a file of the module, as seen from this package's directory.
+// fromRoot resolves a path relative to the module root.
 func fromRoot(file string) string { return filepath.Join("..", "..", file) }
 
-func TestPageHoldsTheResults(t *testing.T) {
+func TestPageMatchesResults(t *testing.T) {
 	r, err := loadResults("results")
 	if err != nil {
 		t.Fatal(err)
@@ -25,7 +25,7 @@ func TestPageHoldsTheResults(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	want, err := r.fill(page)
+	want, err := r.fillPage(page)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -48,8 +48,7 @@ func TestPageHoldsTheResults(t *testing.T) {
 	}
 }
 
-// some makes runs of a row, with these gaps in milliseconds.
-func some(system, row string, gaps ...Millis) []Run {
+func runsWithGaps(system, row string, gaps ...Millis) []Run {
 	var runs []Run
 	for _, g := range gaps {
 		runs = append(runs, Run{System: system, Row: row, Gap: g})
@@ -58,33 +57,33 @@ func some(system, row string, gaps ...Millis) []Run {
 }
 
 func TestGoals(t *testing.T) {
-	slow := some("pgha", "power-off", 3100, 2900, 6100)
+	slow := runsWithGaps("pgha", "power-off", 3100, 2900, 6100)
 	slow[0].Phases = &Phases{Detect: 500, Fence: 2200, Admit: 10, Promote: 300, Route: 50}
-	wrong := some("pgha", "switchover", 400, 300, 300)
-	wrong[1].Errors = 2
-	moved := some("pgha", "patroni-hung", 100, 100)
+	withErrors := runsWithGaps("pgha", "switchover", 400, 300, 300)
+	withErrors[1].Errors = 2
+	moved := runsWithGaps("pgha", "patroni-hung", 100, 100)
 	moved[1].Moved = true
 	for _, c := range []struct {
 		runs []Run
 		want string
 	}{
-		{some("pgha", "power-off", 2900, 2800, 5900), "| ≤ 3.00 s | reached | – | – | – | – | – |"},
+		{runsWithGaps("pgha", "power-off", 2900, 2800, 5900), "| ≤ 3.00 s | reached | – | – | – | – | – |"},
 		{slow, "| **missed**: the median is above it; the longest is above 6.00 s | 0.50 s | 2.20 s | 0.01 s | 0.30 s | 0.05 s |"},
-		{wrong, "clients saw up to 2 errors"},
+		{withErrors, "clients saw up to 2 errors"},
 		{moved, "there was a failover"},
-		{append(some("pgha", "partition", 3000), some("stock", "partition", 2000)...), "**missed**: the packages do it in 2.00 s"},
-		{append(some("pgha", "witness-lost", 140), some("stock", "witness-lost", 90)...), "| ≤ 0.20 s | reached |"},
+		{append(runsWithGaps("pgha", "partition", 3000), runsWithGaps("stock", "partition", 2000)...), "**missed**: the packages do it in 2.00 s"},
+		{append(runsWithGaps("pgha", "witness-lost", 140), runsWithGaps("stock", "witness-lost", 90)...), "| ≤ 0.20 s | reached |"},
 	} {
-		if got := (results{Runs: c.runs}).goals(); !strings.Contains(got, c.want) {
+		if got := (results{Runs: c.runs}).goalTable(); !strings.Contains(got, c.want) {
 			t.Errorf("%s: it lacks %q:\n%s", c.runs[0].Row, c.want, got)
 		}
 	}
 }
 
 func TestOutages(t *testing.T) {
-	r := results{Runs: append(some("pgha", "partition", 3000, 2000, 2500, 2400), some("stock", "partition", 40000)...)}
-	r.Runs[1].Lost, r.Runs[4].Two = 3, 7000
-	got := r.outages()
+	r := results{Runs: append(runsWithGaps("pgha", "partition", 3000, 2000, 2500, 2400), runsWithGaps("stock", "partition", 40000)...)}
+	r.Runs[1].Lost, r.Runs[4].SplitBrain = 3, 7000
+	got := r.outageTable()
 	for _, want := range []string{
 		"| **pgha** | 4 | 2.45 s (2.00–3.00) | 0 (0–0) | 0 (0–3) writes lost |",
 		"| packages | 1 | 40.00 s | 0 | two primaries for 7.00 s |",
@@ -95,7 +94,7 @@ func TestOutages(t *testing.T) {
 	}
 }
 
-func TestTwoPrimaries(t *testing.T) {
+func TestSplitBrainDuration(t *testing.T) {
 	op := func(server string, timeline int, at time.Duration) faults.Op {
 		return faults.Op{Server: server, Timeline: timeline, Invoke: at, Return: at + 1, Outcome: faults.Done}
 	}
@@ -108,13 +107,13 @@ func TestTwoPrimaries(t *testing.T) {
 		{"the old one goes on", []faults.Op{op("n1", 1, 10), op("n2", 2, 30), op("n1", 1, 40), op("n2", 2, 50), op("n1", 1, 70), op("n2", 2, 90)}, 39},
 		{"on one timeline", []faults.Op{op("n1", 1, 10), op("n2", 1, 20), op("n1", 1, 30), op("n2", 1, 40)}, 9},
 	} {
-		if got := twoPrimaries(c.ops); got != c.want {
+		if got := splitBrainDuration(c.ops); got != c.want {
 			t.Errorf("%s: %d, want %d", c.name, got, c.want)
 		}
 	}
 }
 
-func TestJudge(t *testing.T) {
+func TestEvaluate(t *testing.T) {
 	op := func(id int64, client string, at time.Duration, server string, outcome faults.Outcome) faults.Op {
 		o := faults.Op{Client: client, Routed: true, ID: id, Kind: faults.Append, Invoke: at - 1, Return: at, Outcome: outcome, Server: server, Timeline: 1}
 		if server == "n2" {
@@ -133,15 +132,15 @@ func TestJudge(t *testing.T) {
 	have := map[int64]bool{1: true, 4: true}
 	for _, c := range []struct {
 		name string
-		row  row
+		row  scenario
 		want Run
 	}{
-		{"all clients", row{}, Run{Gap: 4000, Errors: 2, Lost: 1, Moved: true}},
-		{"the primary's host is away", row{away: true}, Run{Gap: 4000, Errors: 1, Lost: 1, Moved: true}},
-		{"through the primary's host", row{through: true}, Run{Gap: 7000, Errors: 1, Lost: 1, Moved: true}},
+		{"all clients", scenario{}, Run{Gap: 4000, Errors: 2, Lost: 1, Moved: true}},
+		{"the primary's host is away", scenario{primaryUnreachable: true}, Run{Gap: 4000, Errors: 1, Lost: 1, Moved: true}},
+		{"through the primary's host", scenario{viaPrimaryOnly: true}, Run{Gap: 7000, Errors: 1, Lost: 1, Moved: true}},
 	} {
 		var got Run
-		got.judge(c.row, "n1", ops, have, s, 9*s)
+		got.evaluate(c.row, "n1", ops, have, s, 9*s)
 		got.Kinds = nil
 		if d := cmp.Diff(c.want, got); d != "" {
 			t.Errorf("%s (-want +got):\n%s", c.name, d)
@@ -149,16 +148,16 @@ func TestJudge(t *testing.T) {
 	}
 }
 
-func TestUnderStress(t *testing.T) {
-	one := func(profile, row string, gap Millis, a Alarms) Stress {
-		return Stress{Run{System: underStress + profile, Row: row, Gap: gap}, a}
+func TestStressTable(t *testing.T) {
+	newResult := func(profile, row string, gap Millis, a Alarms) Stress {
+		return Stress{Run{System: stressPrefix + profile, Row: row, Gap: gap}, a}
 	}
 	r := results{Stresses: []Stress{
-		one("fast", "etcd-stalled-500", 300, Alarms{}), one("steady", "etcd-stalled-500", 4000, Alarms{Promotions: 1, Shut: 2}),
-		one("fast", "all-etcd-stalled-3000", 5000, Alarms{Promotions: 1}),
+		newResult("fast", "etcd-stalled-500", 300, Alarms{}), newResult("steady", "etcd-stalled-500", 4000, Alarms{Promotions: 1, GateClosures: 2}),
+		newResult("fast", "all-etcd-stalled-3000", 5000, Alarms{Promotions: 1}),
 	}}
-	r.Stresses[0].Lost, r.Stresses[0].Two, r.Stresses[2].Broken = 2, 100, "it hangs"
-	got := r.underStress()
+	r.Stresses[0].Lost, r.Stresses[0].SplitBrain, r.Stresses[2].Broken = 2, 100, "it hangs"
+	got := r.stressTable()
 	for _, want := range []string{
 		"3 times for 0.5 s | none; 0.30 s; **2 writes lost**; **two primaries** for 0.10 s | – | **missed**: failover, 2× gate shut; 4.00 s | – |\n",
 		"3 times for 3 s | **not whole again** within 4m0s | – | – | – |\n",
@@ -172,7 +171,7 @@ func TestUnderStress(t *testing.T) {
 	}
 }
 
-func TestNamesOfRows(t *testing.T) {
+func TestScenariosAreCompleteAndUnique(t *testing.T) {
 	seen := map[string]bool{}
 	for _, s := range stresses {
 		if seen[s.name] || s.name == "" || s.title == "" || s.inject == nil {
@@ -180,7 +179,7 @@ func TestNamesOfRows(t *testing.T) {
 		}
 		seen[s.name] = true
 	}
-	for _, f := range rows {
+	for _, f := range scenarios {
 		if seen[f.name] || f.name == "" || f.title == "" || f.goal == 0 || f.inject == nil {
 			t.Errorf("row %q is not whole, or not the only one of its name", f.name)
 		}
@@ -189,7 +188,7 @@ func TestNamesOfRows(t *testing.T) {
 }
 
 func TestPlot(t *testing.T) {
-	r := results{Runs: append(some("pgha", "switchover", 400, 5), some("stock", "switchover", 6300)...)}
+	r := results{Runs: append(runsWithGaps("pgha", "switchover", 400, 5), runsWithGaps("stock", "switchover", 6300)...)}
 	svg, err := r.plot()
 	if err != nil {
 		t.Fatal(err)
@@ -217,19 +216,19 @@ func TestProgressAndPublish(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	// What was there before of another row stays, of the same row it goes.
+	// Earlier results are replaced only for the same scenario.
 	old := results{
-		Runs:     append(some("pgha", "power-off", 2800), some("pgha", "switchover", 9900)...),
-		Stresses: []Stress{{Run{System: underStress + "fast", Row: "starved"}, Alarms{Promotions: 1}}},
+		Runs:     append(runsWithGaps("pgha", "power-off", 2800), runsWithGaps("pgha", "switchover", 9900)...),
+		Stresses: []Stress{{Run{System: stressPrefix + "fast", Row: "starved"}, Alarms{Promotions: 1}}},
 	}
 	for _, r := range []results{{Stresses: old.Stresses}, old} { // the first has nothing to draw
 		if err := r.write(); err != nil {
 			t.Fatal(err)
 		}
 	}
-	o := order{bin: "pgha", rows: rows[:1], runs: fewestRuns}
-	for _, r := range some("pgha", "switchover", 400, 500, 600) {
-		p, err := begin(o) // as if each were interrupted after a run
+	o := options{bin: "pgha", scenarios: scenarios[:1], runs: minRuns}
+	for _, r := range runsWithGaps("pgha", "switchover", 400, 500, 600) {
+		p, err := loadProgress(o) // simulates an interruption after each run
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -237,7 +236,7 @@ func TestProgressAndPublish(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	p, err := begin(o)
+	p, err := loadProgress(o)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -248,36 +247,36 @@ func TestProgressAndPublish(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	if got := gaps(r.of("pgha", "switchover")).show(" s", seconds); got != "0.50 s (0.40–0.60)" || len(r.Runs) != 4 {
+	if got := gaps(r.runsFor("pgha", "switchover")).summary(" s", formatSeconds); got != "0.50 s (0.40–0.60)" || len(r.Runs) != 4 {
 		t.Errorf("%d runs are kept, switchovers of %s", len(r.Runs), got)
 	}
-	if s := r.stress(underStress+"fast", "starved"); s == nil || s.Promotions != 1 {
+	if s := r.stressResult(stressPrefix+"fast", "starved"); s == nil || s.Promotions != 1 {
 		t.Errorf("of a stress is kept: %v", s)
 	}
 	if text, err := os.ReadFile(pageFile); err != nil || !strings.Contains(string(text), "0.50 s (0.40–0.60)") {
 		t.Errorf("the page does not have it: %v\n%s", err, text)
 	}
-	if p, err = begin(o); err != nil || len(p.Runs) != 0 {
+	if p, err = loadProgress(o); err != nil || len(p.Runs) != 0 {
 		t.Errorf("a measurement that is done goes on with %d runs: %v", len(p.Runs), err)
 	}
 }
 
-func TestGrowth(t *testing.T) {
-	of := func(step, row string, run Run) Grown {
+func TestScaleSection(t *testing.T) {
+	newRun := func(step, row string, run Run) ScaleRun {
 		run.System, run.Row = "pgha", row
-		return Grown{Of: step, Run: run}
+		return ScaleRun{Step: step, Run: run}
 	}
-	r := results{Grown: []Grown{
-		of("nodes-5", ofIdle, Run{Busy: 0.7}),
-		of("nodes-5", "switchover", Run{Gap: 400, Rate: 16, Busy: 0.8}),
-		of("nodes-5", "power-off", Run{Gap: 3000, Errors: 4, Rate: 15.8, Busy: 0.82}),
-		of("connections-200", "switchover", Run{Gap: 500, Rate: 120, Busy: 1}),
-		of("nodes-7", ofIdle, Run{Busy: 0.99, Broken: "no room"}),
-		{Of: ofBackup, Run: Run{Row: "full", Gap: 210, Errors: 1}, Backup: &Backup{GB: 1, Took: 27.8, MB: 512, Write: 9.5, Slow: 41.2}},
-		{Of: ofBackup, Run: Run{Row: "whole", Gap: 30500}, Backup: &Backup{GB: 1, Took: 35}},
-		{Of: ofClone, Run: Run{Row: ofClone, Gap: 250}, Clone: &Clone{GB: 10, Took: 90.2, Beats: 180, Slowest: 100, Promise: 2500}},
+	r := results{ScaleRuns: []ScaleRun{
+		newRun("nodes-5", idleRow, Run{Busy: 0.7}),
+		newRun("nodes-5", "switchover", Run{Gap: 400, Rate: 16, Busy: 0.8}),
+		newRun("nodes-5", "power-off", Run{Gap: 3000, Errors: 4, Rate: 15.8, Busy: 0.82}),
+		newRun("connections-200", "switchover", Run{Gap: 500, Rate: 120, Busy: 1}),
+		newRun("nodes-7", idleRow, Run{Busy: 0.99, Broken: "no room"}),
+		{Step: backupStep, Run: Run{Row: "full", Gap: 210, Errors: 1}, Backup: &Backup{GB: 1, Took: 27.8, MB: 512, Write: 9.5, Slow: 41.2}},
+		{Step: backupStep, Run: Run{Row: "whole", Gap: 30500}, Backup: &Backup{GB: 1, Took: 35}},
+		{Step: cloneStep, Run: Run{Row: cloneStep, Gap: 250}, Clone: &Clone{GB: 10, Took: 90.2, Renewals: 180, Slowest: 100, Lease: 2500}},
 	}}
-	got := r.growth()
+	got := r.scaleSection()
 	for _, want := range []string{
 		"| 5 data nodes | 16 | 16 (16–16) | 70 % | 81 % | 2 | 0.40 s | 0 | 3.00 s | 4 |\n",
 		"| 200 new connections a second | 200 | 120 | – | 100 % | 1 | 0.50 s | 0 | – | – |\n",
@@ -297,7 +296,7 @@ func TestGrowth(t *testing.T) {
 	if strings.Contains(got, "5 data nodes: ") {
 		t.Errorf("it complains about what was measured well:\n%s", got)
 	}
-	if p := (&progress{results: r}); len(p.leftToGrow(order{grow: []string{"nodes-5", "nodes-7", ofClone}, runs: 1})) != 0 {
+	if p := (&progress{results: r}); len(p.pendingScaleTasks(options{scaleSteps: []string{"nodes-5", "nodes-7", cloneStep}, runs: 1})) != 0 {
 		t.Error("it goes on with what is done")
 	}
 }

@@ -5,7 +5,7 @@ import (
 	"slices"
 )
 
-// sample is what was measured of one thing, in order of size.
+// sample is a sorted list of measurements.
 type sample []float64
 
 func newSample[T ~float64 | ~int](values []T) sample {
@@ -31,8 +31,8 @@ func (s sample) max() float64 {
 	return s[len(s)-1]
 }
 
-// show writes the median and, in brackets, the least and the most.
-func (s sample) show(unit string, format func(float64) string) string {
+// summary formats the median, with the range in parentheses.
+func (s sample) summary(unit string, format func(float64) string) string {
 	switch len(s) {
 	case 0:
 		return "–"
@@ -42,21 +42,20 @@ func (s sample) show(unit string, format func(float64) string) string {
 	return fmt.Sprintf("%s%s (%s–%s)", format(s.median()), unit, format(s[0]), format(s.max()))
 }
 
-// seconds writes milliseconds as seconds.
-func seconds(ms float64) string { return fmt.Sprintf("%.2f", ms/1000) }
+// formatSeconds formats milliseconds as seconds.
+func formatSeconds(ms float64) string { return fmt.Sprintf("%.2f", ms/1000) }
 
-// short writes three digits that matter, or all before the point.
-func short(v float64) string {
+// formatShort formats three significant digits, or all integer digits.
+func formatShort(v float64) string {
 	switch {
 	case v >= 100:
-		return whole(v)
+		return formatInt(v)
 	case v >= 10:
 		return fmt.Sprintf("%.1f", v)
 	}
 	return fmt.Sprintf("%.2f", v)
 }
 
-func whole(v float64) string { return fmt.Sprintf("%.0f", v) }
+func formatInt(v float64) string { return fmt.Sprintf("%.0f", v) }
 
-// part returns the value below which that part of the sample is.
-func (s sample) part(of float64) float64 { return s[min(int(of*float64(len(s))), len(s)-1)] }
+func (s sample) quantile(q float64) float64 { return s[min(int(q*float64(len(s))), len(s)-1)] }

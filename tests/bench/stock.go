@@ -32,8 +32,7 @@ import (
 // The ports that the packages use.
 const etcdPort, patroniPort = 2379, 8008
 
-// Patroni's configuration and HAProxy's, after the examples that come with
-// Patroni, with their timers.
+// Patroni and HAProxy configurations, based on Patroni's examples and their timers.
 var (
 	//go:embed stock/patroni.yml
 	patroniYML string
@@ -41,16 +40,16 @@ var (
 	haproxyCfg string
 )
 
-// stockSystem is the distribution's Patroni, etcd and HAProxy. What their units
-// say of restarts is done by a shell, as a lab's host has no systemd.
+// stockSystem is the distribution's Patroni, etcd and HAProxy. Lab hosts have no systemd, so a shell loop emulates the units'
+// restart policy.
 type stockSystem struct {
-	lab  *lab.Lab
-	dir  string
-	auth *pki.CA
-	pool *x509.CertPool
-	http *http.Client
+	lab    *lab.Lab
+	dir    string
+	signer *pki.CA
+	pool   *x509.CertPool
+	http   *http.Client
 
-	standby string // the role that the replica is to have
+	standby string // the replica's expected role
 }
 
 // syncStandby is the role of a replica that commits wait for.
@@ -69,11 +68,11 @@ func (s *stockSystem) hosts() *lab.Lab    { return s.lab }
 func (s *stockSystem) ca() *x509.CertPool { return s.pool }
 
 func (s *stockSystem) up(ctx context.Context) (err error) {
-	if s.auth, err = pki.NewCA("00000000-0000-4000-8000-000000000000", "stock", time.Now()); err != nil {
+	if s.signer, err = pki.NewCA("00000000-0000-4000-8000-000000000000", "stock", time.Now()); err != nil {
 		return err
 	}
 	s.pool = x509.NewCertPool()
-	s.pool.AppendCertsFromPEM(s.auth.CertPEM())
+	s.pool.AppendCertsFromPEM(s.signer.CertPEM())
 	for _, name := range allHosts {
 		if err := addHost(ctx, s.lab, name, lab.HostOptions{}); err != nil {
 			return err
@@ -86,7 +85,7 @@ func (s *stockSystem) up(ctx context.Context) (err error) {
 	}
 	var primary string
 	err = testbed.Until(ctx, "Patroni and its replica", func() error {
-		primary, err = s.look(ctx)
+		primary, err = s.checkHealth(ctx)
 		return err
 	})
 	if err != nil {
@@ -102,7 +101,7 @@ func (s *stockSystem) up(ctx context.Context) (err error) {
 	return nil
 }
 
-// configure writes what a data node's programs read.
+// configure writes a data node's configuration files.
 func (s *stockSystem) configure(name string) error {
 	if name == witness {
 		return nil
@@ -118,7 +117,7 @@ func (s *stockSystem) configure(name string) error {
 		Nodes                      map[string]string
 	}{Name: name, Addr: h.Addr().String(), Subnet: lab.Subnet().String(), BinDir: servers[0].BinDir, Nodes: map[string]string{}}
 	for _, n := range allHosts {
-		values.Etcd = append(values.Etcd, at(s.lab.Host(n), etcdPort))
+		values.Etcd = append(values.Etcd, hostPort(s.lab.Host(n), etcdPort))
 	}
 	for _, n := range dataHosts {
 		values.Nodes[n] = s.lab.Host(n).Addr().String()
@@ -161,30 +160,30 @@ func (s *stockSystem) configure(name string) error {
 	return nil
 }
 
-// certificate makes one for a PostgreSQL that is reached through either HAProxy.
+// certificate issues a PostgreSQL certificate that is valid through either HAProxy.
 func (s *stockSystem) certificate(name string) ([]byte, error) {
 	key, csr, err := pki.NewKeyAndCSR(name)
 	if err != nil {
 		return nil, err
 	}
-	spec := pki.LeafSpec{Identity: pki.Identity{ClusterID: s.auth.ClusterID(), Node: name, Role: pki.RolePostgres}, CommonName: name}
+	spec := pki.LeafSpec{Identity: pki.Identity{ClusterID: s.signer.ClusterID(), Node: name, Role: pki.RolePostgres}, CommonName: name}
 	for _, n := range dataHosts {
 		spec.IPs = append(spec.IPs, s.lab.Host(n).Addr())
 	}
-	cert, err := s.auth.Sign(csr, spec, time.Now())
+	cert, err := s.signer.Sign(csr, spec, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	return pki.Bundle{KeyPEM: key, CertPEM: cert, CAPEM: s.auth.CertPEM()}.Encode(), nil
+	return pki.Bundle{KeyPEM: key, CertPEM: cert, CAPEM: s.signer.CertPEM()}.Encode(), nil
 }
 
 func (s *stockSystem) boot(ctx context.Context, name string) error {
 	h := s.lab.Host(name)
 	var peers []string
 	for _, n := range allHosts {
-		peers = append(peers, n+"=http://"+at(s.lab.Host(n), etcdPort+1))
+		peers = append(peers, n+"=http://"+hostPort(s.lab.Host(n), etcdPort+1))
 	}
-	client, peer := "http://"+at(h, etcdPort), "http://"+at(h, etcdPort+1)
+	client, peer := "http://"+hostPort(h, etcdPort), "http://"+hostPort(h, etcdPort+1)
 	err := s.start(ctx, name, "root", "etcd", "--name", name, "--data-dir", "/var/lib/pgha/etcd",
 		"--listen-client-urls", client, "--advertise-client-urls", client,
 		"--listen-peer-urls", peer, "--initial-advertise-peer-urls", peer, "--initial-cluster", strings.Join(peers, ","))
@@ -199,27 +198,26 @@ func (s *stockSystem) boot(ctx context.Context, name string) error {
 		s.start(ctx, name, "root", "haproxy", "-W", "-db", "-f", "/etc/pgha/haproxy.cfg"))
 }
 
-// start runs a program on a host for as long as that has power. All three units
-// start again what was killed, after systemd's 0.1 s.
-func (s *stockSystem) start(ctx context.Context, host, as, program string, args ...string) error {
+// start runs a program until the host is powered off. Like all three units, it restarts the program after systemd's 0.1 s delay.
+func (s *stockSystem) start(ctx context.Context, host, username, program string, args ...string) error {
 	out, err := os.OpenFile(filepath.Join(s.dir, host+"-"+program+".log"), os.O_CREATE|os.O_WRONLY|os.O_APPEND, 0o600)
 	if err != nil {
 		return fmt.Errorf("make log file: %w", err)
 	}
 	args = append([]string{"-c", `while :; do "$@"; sleep 0.1; done`, "unit", program}, args...)
-	cmd := s.lab.Host(host).CommandAs(context.WithoutCancel(ctx), as, "/bin/sh", args...)
+	cmd := s.lab.Host(host).CommandAs(context.WithoutCancel(ctx), username, "/bin/sh", args...)
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		return errors.Join(fmt.Errorf("start %s on %s: %w", program, host, err), out.Close())
 	}
 	go func() {
-		_ = cmd.Wait() // it ends with its host
+		_ = cmd.Wait() // exits with its host
 		_ = out.Close()
 	}()
 	return nil
 }
 
-// member is one of Patroni's GET /cluster.
+// member is an entry in Patroni's GET /cluster response.
 type member struct {
 	Name     string `json:"name"`
 	Role     string `json:"role"`
@@ -228,12 +226,12 @@ type member struct {
 	Lag      any    `json:"lag"` // bytes or "unknown"
 }
 
-func (s *stockSystem) look(ctx context.Context) (string, error) {
+func (s *stockSystem) checkHealth(ctx context.Context) (string, error) {
 	for _, name := range allHosts {
 		var health struct {
 			Health string `json:"health"`
 		}
-		if err := s.ask(ctx, http.MethodGet, name, etcdPort, "/health", nil, &health); err != nil {
+		if err := s.request(ctx, http.MethodGet, name, etcdPort, "/health", nil, &health); err != nil {
 			return "", err
 		}
 		if health.Health != "true" {
@@ -245,7 +243,7 @@ func (s *stockSystem) look(ctx context.Context) (string, error) {
 		var c struct {
 			Members []member `json:"members"`
 		}
-		if err := s.ask(ctx, http.MethodGet, name, patroniPort, "/cluster", nil, &c); err != nil {
+		if err := s.request(ctx, http.MethodGet, name, patroniPort, "/cluster", nil, &c); err != nil {
 			return "", err
 		}
 		for _, m := range c.Members {
@@ -265,15 +263,15 @@ func (s *stockSystem) look(ctx context.Context) (string, error) {
 	return leader.Name, nil
 }
 
-// ask does a request to a host and decodes its answer into v, unless that is nil.
-func (s *stockSystem) ask(ctx context.Context, method, host string, port int, path string, body, v any) error {
+// request sends an HTTP request to a host and decodes the response into v, unless v is nil.
+func (s *stockSystem) request(ctx context.Context, method, host string, port int, path string, body, v any) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	sent, err := json.Marshal(body)
+	reqBody, err := json.Marshal(body)
 	if err != nil {
 		return fmt.Errorf("encode request: %w", err)
 	}
-	req, err := http.NewRequestWithContext(ctx, method, "http://"+at(s.lab.Host(host), port)+path, bytes.NewReader(sent))
+	req, err := http.NewRequestWithContext(ctx, method, "http://"+hostPort(s.lab.Host(host), port)+path, bytes.NewReader(reqBody))
 	if err != nil {
 		return fmt.Errorf("make request: %w", err)
 	}
@@ -282,30 +280,30 @@ func (s *stockSystem) ask(ctx context.Context, method, host string, port int, pa
 		return fmt.Errorf("ask %s: %w", host, err)
 	}
 	defer func() { _ = resp.Body.Close() }()
-	answer, err := io.ReadAll(resp.Body)
+	respBody, err := io.ReadAll(resp.Body)
 	if err != nil {
 		return fmt.Errorf("ask %s: %w", host, err)
 	}
 	if resp.StatusCode != http.StatusOK {
-		return fmt.Errorf("ask %s for %s: %s: %s", host, path, resp.Status, answer)
+		return fmt.Errorf("ask %s for %s: %s: %s", host, path, resp.Status, respBody)
 	}
 	if v == nil {
 		return nil
 	}
-	if err := json.Unmarshal(answer, v); err != nil {
+	if err := json.Unmarshal(respBody, v); err != nil {
 		return fmt.Errorf("read what %s says: %w", host, err)
 	}
 	return nil
 }
 
-// switchover asks Patroni's API, as patronictl does.
+// switchover calls Patroni's API, as patronictl does.
 func (s *stockSystem) switchover(ctx context.Context, from string) error {
-	return s.ask(ctx, http.MethodPost, from, patroniPort, "/switchover", map[string]string{"leader": from, "candidate": other(from)}, nil)
+	return s.request(ctx, http.MethodPost, from, patroniPort, "/switchover", map[string]string{"leader": from, "candidate": otherDataNode(from)}, nil)
 }
 
-func (s *stockSystem) replicate(ctx context.Context, primary string, synchronous bool) error {
+func (s *stockSystem) setSynchronous(ctx context.Context, primary string, synchronous bool) error {
 	s.standby = map[bool]string{true: syncStandby, false: "replica"}[synchronous]
-	return s.ask(ctx, http.MethodPatch, primary, patroniPort, "/config", map[string]bool{"synchronous_mode": synchronous}, nil)
+	return s.request(ctx, http.MethodPatch, primary, patroniPort, "/config", map[string]bool{"synchronous_mode": synchronous}, nil)
 }
 
 func (s *stockSystem) killEtcd(_ context.Context, host string) error {
@@ -316,7 +314,7 @@ func (s *stockSystem) killEtcd(_ context.Context, host string) error {
 	return err
 }
 
-func (s *stockSystem) leadEtcd(ctx context.Context, host string) error {
+func (s *stockSystem) moveEtcdLeader(ctx context.Context, host string) error {
 	return testbed.Until(ctx, "etcd's leader to be on "+host, func() error {
 		ctx, cancel := context.WithTimeout(ctx, 5*time.Second)
 		defer cancel()
@@ -341,10 +339,10 @@ func (s *stockSystem) leadEtcd(ctx context.Context, host string) error {
 	})
 }
 
-// etcdStatus asks a member how it is. The client is the caller's to close.
+// etcdStatus returns a member's status and a client, which the caller must close.
 func (s *stockSystem) etcdStatus(ctx context.Context, host string) (*clientv3.StatusResponse, *clientv3.Client, error) {
 	client, err := clientv3.New(clientv3.Config{
-		Endpoints:   []string{"http://" + at(s.lab.Host(host), etcdPort)},
+		Endpoints:   []string{"http://" + hostPort(s.lab.Host(host), etcdPort)},
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, a string) (net.Conn, error) { return s.lab.Dial(ctx, "tcp", a) })},
 	})
 	if err != nil {
@@ -357,8 +355,8 @@ func (s *stockSystem) etcdStatus(ctx context.Context, host string) (*clientv3.St
 	return st, client, nil
 }
 
-// made is nothing: who sets it up by hand takes longer than the machine.
-func (s *stockSystem) made() []Cost { return nil }
+// setupCosts returns nil: manual setup takes longer than the measurable machine time.
+func (s *stockSystem) setupCosts() []Cost { return nil }
 
-// phases: Patroni keeps none.
+// phases returns nil because Patroni does not record them.
 func (s *stockSystem) phases(context.Context, string) (*Phases, error) { return nil, nil }

@@ -15,33 +15,31 @@ import (
 )
 
 const (
-	// stressRow stands for all stresses among the names of rows.
+	// stressRow selects all stress scenarios in ROWS.
 	stressRow = "stress"
 
-	// underStress begins the names of clusters that are put through stresses; the
-	// profile of their timers follows.
-	underStress = "pgha-"
+	// stressPrefix, followed by a timing profile, names a cluster for stress runs.
+	stressPrefix = "pgha-"
 
 	etcdVolume = "/var/lib/pgha/etcd"
 )
 
-// profiles of pgha's timers.
+// profiles lists pgha's timing profiles.
 var profiles = settings.Profiles
 
-// Stress is a stress, done once to a cluster with one profile, which its system
-// names: a line of the results.
+// Stress is the result of a stress run, stored as a line of the results. System includes the profile.
 type Stress struct {
 	Run
 	Alarms
 }
 
-// Alarms are what a cluster has taken for a loss so far.
+// Alarms counts a cluster's reactions to perceived failures.
 type Alarms struct {
-	Promotions int `json:"promotions"` // of a PostgreSQL to the primary
-	Shut       int `json:"gate_shut"`  // how often a kernel has shut clients out of one
+	Promotions   int `json:"promotions"` // of a replica to primary
+	GateClosures int `json:"gate_shut"`  // how often the kernel fenced a primary
 }
 
-// String is the line that the progress shows.
+// String formats the result for the progress log.
 func (s Stress) String() string { return fmt.Sprintf("%s; %s", s.Alarms, s.Run) }
 
 // String names the kinds of alarms, or says that there are none.
@@ -51,22 +49,21 @@ func (a Alarms) String() string {
 	}
 	var parts []string
 	for _, p := range []struct {
-		n    int
-		what string
-	}{{a.Promotions, "failover"}, {a.Shut, "gate shut"}} {
+		n     int
+		label string
+	}{{a.Promotions, "failover"}, {a.GateClosures, "gate shut"}} {
 		switch {
 		case p.n == 1:
-			parts = append(parts, p.what)
+			parts = append(parts, p.label)
 		case p.n > 1:
-			parts = append(parts, fmt.Sprintf("%d× %s", p.n, p.what))
+			parts = append(parts, fmt.Sprintf("%d× %s", p.n, p.label))
 		}
 	}
 	return strings.Join(parts, ", ")
 }
 
-// newStressed is pgha with one of its profiles, on hosts whose etcd has a disk of
-// its own.
-func newStressed(ctx context.Context, dir, bin, profile string) (system, error) {
+// newStressSystem returns pgha with a timing profile, on hosts with a dedicated etcd disk.
+func newStressSystem(ctx context.Context, dir, bin, profile string) (system, error) {
 	s, err := newPgha(ctx, dir, bin, allHosts)
 	if err != nil {
 		return nil, err
@@ -76,7 +73,7 @@ func newStressed(ctx context.Context, dir, bin, profile string) (system, error) 
 	return s, nil
 }
 
-// alarms adds up what the data nodes have counted.
+// alarms aggregates the data nodes' counters.
 func (c *cluster) alarms(ctx context.Context) (Alarms, error) {
 	var a Alarms
 	for _, h := range dataHosts {
@@ -86,16 +83,15 @@ func (c *cluster) alarms(ctx context.Context) (Alarms, error) {
 		}
 		a.Promotions = max(a.Promotions, r.Postgres.Timeline)
 		if r.Gate != nil {
-			a.Shut += int(r.Gate.Fenced)
+			a.GateClosures += int(r.Gate.Fenced)
 		}
 	}
 	return a, nil
 }
 
-// stress does one to a cluster that is alone on the machine: another would add to
-// it.
-func (f *field) stress(ctx context.Context, name string, s stress) (Stress, error) {
-	for other := range f.up {
+// measureStress runs a stress scenario after destroying other clusters, which would add load.
+func (f *harness) measureStress(ctx context.Context, name string, s stress) (Stress, error) {
+	for other := range f.clusters {
 		if other != name {
 			if err := f.drop(other); err != nil {
 				return Stress{}, err
@@ -110,7 +106,7 @@ func (f *field) stress(ctx context.Context, name string, s stress) (Stress, erro
 	if err != nil {
 		return Stress{}, errors.Join(err, f.drop(name))
 	}
-	r, err := c.measure(ctx, s.row)
+	r, err := c.measure(ctx, s.scenario)
 	if err != nil {
 		return Stress{}, errors.Join(err, f.drop(name))
 	}
@@ -119,25 +115,24 @@ func (f *field) stress(ctx context.Context, name string, s stress) (Stress, erro
 		// That is the result, whether or not all nodes answer.
 		return Stress{Run: r}, f.drop(name)
 	}
-	return Stress{r, Alarms{after.Promotions - before.Promotions, after.Shut - before.Shut}}, err
+	return Stress{r, Alarms{after.Promotions - before.Promotions, after.GateClosures - before.GateClosures}}, err
 }
 
-// leftStresses are the tasks that are left, profile by profile. Each is done once,
-// however many runs there are of the rest.
-func (p *progress) leftStresses(o order) []task {
+// pendingStressTasks returns the remaining tasks, by profile. Each runs once, regardless of RUNS.
+func (p *progress) pendingStressTasks(o options) []task {
 	var tasks []task
 	for _, profile := range profiles {
-		name := underStress + profile
+		name := stressPrefix + profile
 		for _, s := range o.stresses {
-			if p.stress(name, s.name) != nil {
+			if p.stressResult(name, s.name) != nil {
 				continue
 			}
-			tasks = append(tasks, task{name, s.name, func(ctx context.Context, field *field) (string, error) {
-				r, err := field.stress(ctx, name, s)
+			tasks = append(tasks, task{name, s.name, func(ctx context.Context, h *harness) (string, error) {
+				r, err := h.measureStress(ctx, name, s)
 				if err != nil {
 					return "", err
 				}
-				r.On = o.on
+				r.On = o.environment
 				p.Stresses = append(p.Stresses, r)
 				return r.String(), appendLines(filepath.Join(p.dir, stressFile), r)
 			}})
@@ -146,8 +141,8 @@ func (p *progress) leftStresses(o order) []task {
 	return tasks
 }
 
-// stress returns what was measured of one, nil if nothing was.
-func (r results) stress(system, row string) *Stress {
+// stressResult returns nil if the scenario has not been measured.
+func (r results) stressResult(system, row string) *Stress {
 	for i, s := range r.Stresses {
 		if s.System == system && s.Row == row {
 			return &r.Stresses[i]
@@ -156,8 +151,8 @@ func (r results) stress(system, row string) *Stress {
 	return nil
 }
 
-// underStress is the table of false alarms.
-func (r results) underStress() string {
+// stressTable renders the false alarms.
+func (r results) stressTable() string {
 	var b strings.Builder
 	b.WriteString("| what is slow, and nothing is lost |")
 	for _, profile := range profiles {
@@ -165,39 +160,39 @@ func (r results) underStress() string {
 	}
 	b.WriteString("\n|---|" + strings.Repeat("---|", len(profiles)) + "\n")
 	for _, s := range stresses {
-		cells, some := "", false
+		cells, hasResults := "", false
 		for _, profile := range profiles {
-			one := r.stress(underStress+profile, s.name)
-			some = some || one != nil
-			cells += " " + s.cell(profile, one) + " |"
+			result := r.stressResult(stressPrefix+profile, s.name)
+			hasResults = hasResults || result != nil
+			cells += " " + s.cell(profile, result) + " |"
 		}
-		if some {
+		if hasResults {
 			fmt.Fprintf(&b, "| %s |%s\n", s.title, cells)
 		}
 	}
 	return b.String()
 }
 
-// cell says what a profile has made of a stress, and for how long nobody wrote.
-func (s stress) cell(profile string, one *Stress) string {
+// cell formats a profile's alarms and write outage under a stress.
+func (s stress) cell(profile string, result *Stress) string {
 	switch {
-	case one == nil:
+	case result == nil:
 		return "–"
-	case one.Broken != "":
-		return fmt.Sprintf("**not whole again** within %s", patience)
+	case result.Broken != "":
+		return fmt.Sprintf("**not whole again** within %s", waitTimeout)
 	}
-	text := fmt.Sprintf("%s; %s s", one.Alarms, seconds(float64(one.Gap)))
-	if one.Lost > 0 {
-		text += fmt.Sprintf("; **%d writes lost**", one.Lost)
+	text := fmt.Sprintf("%s; %s s", result.Alarms, formatSeconds(float64(result.Gap)))
+	if result.Lost > 0 {
+		text += fmt.Sprintf("; **%d writes lost**", result.Lost)
 	}
-	if one.Two > 0 {
-		text += fmt.Sprintf("; **two primaries** for %s s", seconds(float64(one.Two)))
+	if result.SplitBrain > 0 {
+		text += fmt.Sprintf("; **two primaries** for %s s", formatSeconds(float64(result.SplitBrain)))
 	}
-	if one.Alarms != (Alarms{}) && s.stall > 0 && s.stall < calm[profile] {
+	if result.Alarms != (Alarms{}) && s.stall > 0 && s.stall < toleratedStall[profile] {
 		return "**missed**: " + text
 	}
 	return text
 }
 
-// calm is below which stall of etcd's disks a profile is to see no loss.
-var calm = map[string]time.Duration{"fast": time.Second, "steady": 3 * time.Second}
+// toleratedStall is the etcd disk stall below which a profile must raise no alarm.
+var toleratedStall = map[string]time.Duration{"fast": time.Second, "steady": 3 * time.Second}

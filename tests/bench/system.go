@@ -30,7 +30,7 @@ var (
 	allHosts  = []string{"n1", "n2", witness}
 )
 
-// system is one of the two that are measured, on a lab of its own.
+// system is a system under test, pgha or stock, in its own lab.
 type system interface {
 	// up makes the cluster, with the application's user and database.
 	up(ctx context.Context) error
@@ -38,28 +38,26 @@ type system interface {
 	hosts() *lab.Lab
 	ca() *x509.CertPool // of PostgreSQL's certificates
 
-	// made tells what it took to make the cluster.
-	made() []Cost
+	// setupCosts returns the costs of creating the cluster.
+	setupCosts() []Cost
 
-	// look returns the primary's host if the cluster is whole, and otherwise an
-	// error that says what is missing.
-	look(ctx context.Context) (primary string, err error)
+	// checkHealth returns the primary's host, or an error that explains why the cluster is unhealthy.
+	checkHealth(ctx context.Context) (primary string, err error)
 	switchover(ctx context.Context, from string) error
-	// replicate says whether commits are to wait for the replica, as they do at first.
-	replicate(ctx context.Context, primary string, synchronous bool) error
-	// boot starts, on a host that was just powered on, what its units would.
+	// setSynchronous switches synchronous replication, which is initially on.
+	setSynchronous(ctx context.Context, primary string, synchronous bool) error
+	// boot starts the services of a host after power-on, as systemd would.
 	boot(ctx context.Context, host string) error
-	// killEtcd kills the process that has the etcd member of a host in it. It is
-	// started again as its unit would.
+	// killEtcd kills the process that runs a host's etcd member. It is restarted as systemd would.
 	killEtcd(ctx context.Context, host string) error
-	// leadEtcd makes the host's member etcd's leader.
-	leadEtcd(ctx context.Context, host string) error
-	// phases of the last failover, where the system keeps them.
+	// moveEtcdLeader makes the host's member the etcd leader.
+	moveEtcdLeader(ctx context.Context, host string) error
+	// phases returns the phases of the last failover, if the system records them.
 	phases(ctx context.Context, primary string) (*Phases, error)
 }
 
-// addHost adds one on which OpenSSL goes by what is built in. With the curves that a
-// hardened machine may prefer, a connection costs several times as much.
+// addHost adds a host on which OpenSSL uses its built-in defaults. The curves that a hardened machine may prefer make connections
+// several times as expensive.
 func addHost(ctx context.Context, l *lab.Lab, name string, options lab.HostOptions) error {
 	h, err := l.AddHost(ctx, name, options)
 	if err == nil {
@@ -68,43 +66,38 @@ func addHost(ctx context.Context, l *lab.Lab, name string, options lab.HostOptio
 	return err
 }
 
-// cluster is a system that is up, and what clients have written to it.
+// cluster is a running system and its benchmark state.
 type cluster struct {
 	system
 	name string
 	ids  atomic.Int64
-	// async: commits do not wait for the replica.
-	async bool
-	// instant: a row has switched to that profile.
+	// async, instant and pooled track the current replication mode, profile and pooler setting.
+	async   bool
 	instant bool
-	// pooled: clients come by way of the pooler.
-	pooled bool
-	// demand is that of the clients.
-	demand demand
-	// patience bounds a run; the usual when zero.
-	patience time.Duration
-	// restored is when the whole cluster was put back last.
-	restored time.Time
-	dir      string // for the histories of runs, if they are to be kept
+	pooled  bool
+	demand  demand
+	// runTimeout defaults to waitTimeout.
+	runTimeout  time.Duration
+	lastRestore time.Time
+	dir         string // holds the client histories
 }
 
-// demand is what clients do; the usual when zero.
+// demand describes the client load. The zero value is the default load.
 type demand struct {
-	visitors int  // each with a write every visitorEvery
-	stay     bool // they keep their sessions
-	pooled   bool // with the pooler switched on
+	clients      int // each writes once per clientInterval
+	keepSessions bool
+	pooled       bool // with the pooler switched on
 }
 
-// healthy waits until the cluster is whole.
-func (c *cluster) healthy(ctx context.Context) (primary string, err error) {
+func (c *cluster) awaitHealthy(ctx context.Context) (primary string, err error) {
 	err = testbed.Until(ctx, "a whole cluster", func() error {
-		primary, err = c.look(ctx)
+		primary, err = c.checkHealth(ctx)
 		return err
 	})
 	return primary, err
 }
 
-// target is what a client works on: a port of a host, from where dial dials.
+// target returns a client target for a host's port, reached with dial.
 func (c *cluster) target(host string, port uint16, dial func(context.Context, string, string) (net.Conn, error)) (faults.Target, error) {
 	cfg, err := testbed.AppConfig(c.hosts(), c.ca(), c.hosts().Host(host).Addr().String(), port)
 	if err != nil {
@@ -127,8 +120,7 @@ func (c *cluster) session(ctx context.Context, host string) (*pgx.Conn, error) {
 	return pgx.ConnectConfig(ctx, t.Config)
 }
 
-// prepare makes the tables that clients write to.
-func (c *cluster) prepare(ctx context.Context, primary string) error {
+func (c *cluster) createTables(ctx context.Context, primary string) error {
 	conn, err := c.session(ctx, primary)
 	if err != nil {
 		return err
@@ -140,8 +132,8 @@ func (c *cluster) prepare(ctx context.Context, primary string) error {
 	return nil
 }
 
-// rows returns the ids that a host's PostgreSQL has, from first on.
-func (c *cluster) rows(ctx context.Context, host string, first int64) (map[int64]bool, error) {
+// rowIDs returns the IDs stored on a host, starting at first.
+func (c *cluster) rowIDs(ctx context.Context, host string, first int64) (map[int64]bool, error) {
 	conn, err := c.session(ctx, host)
 	if err != nil {
 		return nil, err
@@ -162,8 +154,9 @@ func (c *cluster) rows(ctx context.Context, host string, first int64) (map[int64
 	return have, nil
 }
 
-// at is a port of a host.
-func at(h *lab.Host, port int) string { return net.JoinHostPort(h.Addr().String(), strconv.Itoa(port)) }
+func hostPort(h *lab.Host, port int) string {
+	return net.JoinHostPort(h.Addr().String(), strconv.Itoa(port))
+}
 
 // dataNodes are the cluster's hosts with PostgreSQL.
 func (c *cluster) dataNodes() (names []string) {
@@ -175,7 +168,7 @@ func (c *cluster) dataNodes() (names []string) {
 	return names
 }
 
-func other(host string) string {
+func otherDataNode(host string) string {
 	if host == dataHosts[0] {
 		return dataHosts[1]
 	}

@@ -1,0 +1,111 @@
+package main
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"slices"
+	"sync"
+	"time"
+)
+
+// stress is a fault that slows down hosts, processes or links without removing any.
+type stress struct {
+	scenario
+	stall time.Duration // duration of each etcd disk stall
+}
+
+var stresses = slices.Concat(
+	stallScenarios("etcd-stalled", "etcd's disk on the primary's host stalls", func(primary string) []string { return []string{primary} }),
+	stallScenarios("all-etcd-stalled", "etcd's disks on all three hosts stall", func(string) []string { return allHosts }),
+	[]stress{
+		{scenario: scenario{name: "starved", title: "all of the primary's host has a tenth of a core for 20 s", inject: starveCPU}},
+		{scenario: scenario{name: "loss-5", title: "5 % of the packets between the hosts are lost for 15 s", inject: dropPackets(5)}},
+		{scenario: scenario{name: "loss-20", title: "20 % of them", inject: dropPackets(20)}},
+		{scenario: scenario{name: "loss-40", title: "40 % of them", inject: dropPackets(40)}},
+		{scenario: scenario{name: "out-of-memory", title: "a query takes all memory of the primary's host, and the kernel kills", minDuration: 5 * time.Second, inject: exhaustMemory}},
+	},
+)
+
+const (
+	// stallCount is the number of consecutive stalls, each followed by stallPause.
+	stallCount, stallPause = 3, time.Second
+
+	starveDuration, starveCores = 20 * time.Second, 0.1
+	lossDuration                = 15 * time.Second
+)
+
+// stallScenarios returns etcd disk stalls of increasing length.
+func stallScenarios(name, title string, hosts func(primary string) []string) []stress {
+	var all []stress
+	for _, d := range []time.Duration{200 * time.Millisecond, 500 * time.Millisecond, time.Second, 2 * time.Second, 3 * time.Second} {
+		all = append(all, stress{stall: d, scenario: scenario{
+			name: fmt.Sprintf("%s-%d", name, d.Milliseconds()), title: fmt.Sprintf("%s %d times for %g s", title, stallCount, d.Seconds()),
+			inject: func(ctx context.Context, c *cluster, primary string) (func() error, error) {
+				for range stallCount {
+					if err := errors.Join(c.stall(d, hosts(primary)), sleep(ctx, stallPause)); err != nil {
+						return nil, err
+					}
+				}
+				return nil, nil
+			},
+		}})
+	}
+	return all
+}
+
+// stall stalls the hosts' etcd disks concurrently and waits until they resume.
+func (c *cluster) stall(d time.Duration, hosts []string) error {
+	errs := make([]error, len(hosts))
+	var all sync.WaitGroup
+	for i, h := range hosts {
+		all.Go(func() { errs[i] = c.hosts().Host(h).StallDisk(etcdVolume, d) })
+	}
+	all.Wait()
+	return errors.Join(errs...)
+}
+
+func starveCPU(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	undo, err := c.hosts().Host(primary).LimitCPU(starveCores)
+	if err != nil {
+		return nil, err
+	}
+	return nil, errors.Join(sleep(ctx, starveDuration), undo())
+}
+
+func dropPackets(percent uint32) func(context.Context, *cluster, string) (func() error, error) {
+	return func(ctx context.Context, c *cluster, _ string) (func() error, error) {
+		if err := c.hosts().Lose(percent); err != nil {
+			return nil, err
+		}
+		return nil, errors.Join(sleep(ctx, lossDuration), c.hosts().Lose(0))
+	}
+}
+
+// memoryHeadroom is the memory left on the primary's host, less than exhaustMemory's query needs.
+const memoryHeadroom = 256 << 20
+
+func exhaustMemory(ctx context.Context, c *cluster, primary string) (func() error, error) {
+	conn, err := c.session(ctx, primary)
+	if err != nil {
+		return nil, err
+	}
+	defer func() { _ = conn.Close(ctx) }()
+	undo, err := c.hosts().Host(primary).LimitMemory(memoryHeadroom)
+	if err != nil {
+		return nil, err
+	}
+	_, err = conn.Exec(ctx, "SELECT length(string_agg(repeat('x', 1000000), '')) FROM generate_series(1, 1000)")
+	if !conn.IsClosed() {
+		return undo, errors.Join(errors.New("the kernel has not killed the query"), err)
+	}
+	return undo, nil
+}
+
+// stressesNamed returns the named stress, or all for stressRow.
+func stressesNamed(name string) []stress {
+	if name == stressRow {
+		return stresses
+	}
+	return slices.DeleteFunc(slices.Clone(stresses), func(s stress) bool { return s.name != name })
+}
