@@ -1,5 +1,5 @@
-// Package cache says where tests keep what takes them minutes to make: Debian's root file
-// systems and packages. As with Go's own caches, every copy of the repository finds it there.
+// Package cache stores test artifacts that take minutes to build: Debian root file systems and packages. Like Go's caches, it is
+// shared by all checkouts.
 package cache
 
 import (
@@ -9,13 +9,13 @@ import (
 	"time"
 )
 
-// Env names the environment variable with another directory.
+// Env names the environment variable that overrides the cache directory.
 const Env = "PGHA_CACHE"
 
-// keptFor is how long what comes from Debian's mirror is used: it has updates.
-const keptFor = 30 * 24 * time.Hour
+// ttl expires downloads so that updates from Debian's mirror are picked up.
+const ttl = 30 * 24 * time.Hour
 
-// Dir is the absolute path of that directory, for mounts too. It may not be there yet.
+// Dir returns the cache directory as an absolute path, suitable for mounts. It may not exist yet.
 func Dir() string {
 	dir := cmp.Or(os.Getenv(Env), "/var/cache/pgha-tests")
 	if abs, err := filepath.Abs(dir); err == nil {
@@ -24,8 +24,8 @@ func Dir() string {
 	return dir
 }
 
-// Fresh says whether there is something at a path that need not be made again yet.
-func Fresh(path string) bool {
-	made, err := os.Stat(path)
-	return err == nil && time.Since(made.ModTime()) < keptFor
+// IsFresh reports whether path exists and has not expired.
+func IsFresh(path string) bool {
+	info, err := os.Stat(path)
+	return err == nil && time.Since(info.ModTime()) < ttl
 }

@@ -19,7 +19,7 @@ var unpackScript string
 func DebianPackage(t *testing.T, suite, name string, withLibraries bool) string {
 	t.Helper()
 	dir := filepath.Join(Dir(), name+"-"+suite)
-	if Fresh(dir + ".made") {
+	if IsFresh(dir + ".made") {
 		return dir
 	}
 	var err error
@@ -28,7 +28,7 @@ func DebianPackage(t *testing.T, suite, name string, withLibraries bool) string 
 			return dir
 		}
 	}
-	if _, missing := os.Stat(dir); missing != nil {
+	if _, statErr := os.Stat(dir); statErr != nil {
 		t.Fatalf("download %s from Debian %s: %v", name, suite, err)
 	}
 	t.Logf("using an outdated %s: %v", dir, err)

@@ -79,7 +79,7 @@ func rootOf(ctx context.Context, suite string, also ...string) (string, error) {
 		return "", err
 	}
 	defer held.Close()
-	if cache.Fresh(root) {
+	if cache.IsFresh(root) {
 		return root, nil
 	}
 	if err := os.RemoveAll(root); err != nil {
