@@ -56,7 +56,7 @@ func startChild(t *testing.T, cfg embedded.Config) *os.Process {
 	cmd := exec.Command(os.Args[0])
 	cmd.Env = append(os.Environ(), memberDirEnv+"="+dir)
 	cmd.Stderr = &testLog{t: t, name: "child"}
-	stdin, err := cmd.StdinPipe() // ends with us, should we be killed
+	stdin, err := cmd.StdinPipe() // closes if this process is killed
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -65,7 +65,7 @@ func startChild(t *testing.T, cfg embedded.Config) *os.Process {
 	}
 	t.Cleanup(func() {
 		stdin.Close()
-		_ = cmd.Process.Kill() // it may have ended
+		_ = cmd.Process.Kill() // may have exited already
 		_ = cmd.Wait()
 	})
 	return cmd.Process

@@ -28,25 +28,24 @@ import (
 	"pgha/embedded"
 )
 
-// TestQuotaReached: the history takes the room. Each member makes room for itself,
-// and the leader lets writes in again.
+// TestQuotaReached fills the quota with old revisions. Each member frees its own space, and the leader re-enables writes.
 func TestQuotaReached(t *testing.T) {
 	c := newCluster(t)
 	c.quota = 8 << 20
-	all := c.grow(t)
-	fill(t, all[0].Server, func(int) string { return "big" })
-	// A member may see only later that it is full, and raise its alarm then.
+	all := c.startThreeVoters(t)
+	exceedQuota(t, all[0].Server, func(int) string { return "big" })
+	// A member may notice that it is full, and raise its alarm, only later.
 	eventually(t, "writes, and room on all", func() bool {
-		room := true
+		haveSpace := true
 		for _, m := range all {
-			_, err := m.Relieve(within(t), false) // which a change of etcd's leader ends, and the daemon repeats
+			_, err := m.Relieve(testCtx(t), false) // fails on a leader change; the daemon retries too
 			if errors.Is(err, embedded.ErrFull) {
 				t.Fatal(err)
 			}
-			room = room && err == nil && status(t, m.Server).DBSize < c.quota/2
+			haveSpace = haveSpace && err == nil && status(t, m.Server).DBSize < c.quota/2
 		}
-		_, err := all[1].Client().Put(within(t), "k", "v")
-		return err == nil && room && len(status(t, all[1].Server).Alarms) == 0
+		_, err := all[1].Client().Put(testCtx(t), "k", "v")
+		return err == nil && haveSpace && len(status(t, all[1].Server).Alarms) == 0
 	})
 	for _, m := range all {
 		if got := get(t, m.Client(), "big"); len(got) != 128<<10 {
@@ -55,47 +54,47 @@ func TestQuotaReached(t *testing.T) {
 	}
 }
 
-// TestOneDiffers: a member's database is damaged in a way that etcd does not notice.
-// Writes go on, it is named, and it knows that it is the one.
-func TestOneDiffers(t *testing.T) {
-	t.Run("a value is another", func(t *testing.T) { oneDiffers(t, "snide", "snide") })
-	t.Run("a write is lost", func(t *testing.T) { oneDiffers(t, "", "first") })
+// TestCorruptMemberIsIdentified corrupts a member's database without etcd noticing. Writes continue, and all members, including
+// the corrupt member, identify it.
+func TestCorruptMemberIsIdentified(t *testing.T) {
+	t.Run("a value is another", func(t *testing.T) { testCorruptMember(t, "snide", "snide") })
+	t.Run("a write is lost", func(t *testing.T) { testCorruptMember(t, "", "first") })
 }
 
-func oneDiffers(t *testing.T, to, reads string) {
-	all := newCluster(t).grow(t)
+func testCorruptMember(t *testing.T, replacement, wantRead string) {
+	all := newCluster(t).startThreeVoters(t)
 	put(t, all[0].Client(), "k", "first")
 	put(t, all[0].Client(), "k", "sound")
 	for _, m := range all {
-		found(t, m, embedded.Alike, "")
+		awaitComparison(t, m, embedded.Alike, "")
 	}
 	n2 := all[1]
 	n2.Stop()
-	spoil(t, filepath.Join(n2.cfg.DataDir, "member", "snap", "db"), "sound", to)
+	corruptValue(t, filepath.Join(n2.cfg.DataDir, "member", "snap", "db"), "sound", replacement)
 	n2.Server = start(t, n2.cfg)
-	ready(t, n2.Server)
-	if got := get(t, n2.Client(), "k"); got != reads {
+	awaitReady(t, n2.Server)
+	if got := get(t, n2.Client(), "k"); got != wantRead {
 		t.Fatalf("n2 reads %q: this test shows nothing", got)
 	}
 	put(t, all[0].Client(), "another", "x")
 	for _, m := range all {
-		own := embedded.Alike
+		wantState := embedded.Alike
 		if m == n2 {
-			own = embedded.Apart
+			wantState = embedded.Apart
 		}
-		found(t, m, own, "that of n2 is not that of n1 and n3")
-		taken(t, "a write on "+m.cfg.Name, func() (*clientv3.LeaseGrantResponse, error) { return m.Client().Grant(within(t), 60) })
+		awaitComparison(t, m, wantState, "that of n2 is not that of n1 and n3")
+		retryUnavailable(t, "a write on "+m.cfg.Name, func() (*clientv3.LeaseGrantResponse, error) { return m.Client().Grant(testCtx(t), 60) })
 	}
 	all[2].Stop()
-	// Nobody can tell any more which of two is right.
-	found(t, all[0], embedded.Unsure, "that of n2 is not that of n1")
-	found(t, n2, embedded.Unsure, "which is right shows when there are more to compare")
+	// With two members left, neither can tell which is right.
+	awaitComparison(t, all[0], embedded.Unsure, "that of n2 is not that of n1")
+	awaitComparison(t, n2, embedded.Unsure, "which is right shows when there are more to compare")
 }
 
-// TestLostWrite: the disk of n2 loses the last write. Nobody has written since, so what
-// n2 holds is what the others held before.
-func TestLostWrite(t *testing.T) {
-	all := newCluster(t).grow(t)
+// TestLostWriteIsDetected drops the last write from n2's disk. With no later writes, n2's state equals an earlier state of the
+// other members.
+func TestLostWriteIsDetected(t *testing.T) {
+	all := newCluster(t).startThreeVoters(t)
 	put(t, all[0].Client(), "k", "last")
 	eventually(t, "n2 to have it", func() bool { return get(t, all[1].Client(), "k") == "last" })
 	n2 := all[1]
@@ -113,47 +112,46 @@ func TestLostWrite(t *testing.T) {
 		t.Fatal(err)
 	}
 	n2.Server = start(t, n2.cfg)
-	ready(t, n2.Server)
+	awaitReady(t, n2.Server)
 	if got := get(t, n2.Client(), "k"); got == "last" {
 		t.Fatal("n2 has what it should lack: this test shows nothing")
 	}
-	found(t, n2, embedded.Apart, "that of n2 is not that of n1 and n3")
+	awaitComparison(t, n2, embedded.Apart, "that of n2 is not that of n1 and n3")
 
-	all[2].Stop() // one alone shows it too, and not who is right
-	found(t, n2, embedded.Unsure, "is not that of")
+	all[2].Stop() // a single peer shows the mismatch, but not which side is right
+	awaitComparison(t, n2, embedded.Unsure, "is not that of")
 }
 
-// TestLostWriteBesideSlow: the same, and more was written since. A learner that has only
-// begun to copy is asked too, and holds what n2 held then.
-func TestLostWriteBesideSlow(t *testing.T) {
+// TestLostWriteIsDetectedWithSlowLearner adds later writes and a learner that has only begun to replicate, whose old revision
+// matches n2's.
+func TestLostWriteIsDetectedWithSlowLearner(t *testing.T) {
 	c := newCluster(t)
-	all := c.grow(t)
+	all := c.startThreeVoters(t)
 	n2, learner := all[1], c.config(4, true)
-	if _, _, err := all[0].AddLearner(within(t), learner.PeerURL); err != nil {
+	if _, _, err := all[0].AddLearner(testCtx(t), learner.PeerURL); err != nil {
 		t.Fatal(err)
 	}
-	stayAtFirst(t, learner, all[0].cfg.PeerURL)
+	serveFirstRevision(t, learner, all[0].cfg.PeerURL)
 	put(t, all[0].Client(), "k", "lost")
 	eventually(t, "n2 to have it", func() bool { return get(t, n2.Client(), "k") == "lost" })
 	n2.Stop()
-	spoil(t, filepath.Join(n2.cfg.DataDir, "member", "snap", "db"), "lost", "")
+	corruptValue(t, filepath.Join(n2.cfg.DataDir, "member", "snap", "db"), "lost", "")
 	n2.Server = start(t, n2.cfg)
-	ready(t, n2.Server)
+	awaitReady(t, n2.Server)
 	put(t, all[0].Client(), "another", "x")
 	eventually(t, "n2 to compare itself", func() bool {
-		got, err := n2.Compare(within(t))
+		got, err := n2.Compare(testCtx(t))
 		if err == nil && got.Own == embedded.Alike {
 			t.Fatalf("the first comparison of n2: %+v", got)
 		}
 		return err == nil
 	})
-	found(t, n2, embedded.Apart, "that of n2 is not that of n1 and n3")
-	found(t, all[0], embedded.Alike, "that of n2 is not that of n1 and n3")
+	awaitComparison(t, n2, embedded.Apart, "that of n2 is not that of n1 and n3")
+	awaitComparison(t, all[0], embedded.Alike, "that of n2 is not that of n1 and n3")
 }
 
-// stayAtFirst answers for a member that has nothing but the first revision, whose hash is
-// that of from.
-func stayAtFirst(t *testing.T, m embedded.Config, from string) {
+// serveFirstRevision fakes a member that is stuck at revision 1. It fetches that revision's hash from the peer URL from.
+func serveFirstRevision(t *testing.T, m embedded.Config, from string) {
 	t.Helper()
 	pair, err := tls.LoadX509KeyPair(m.CertFile, m.KeyFile)
 	if err != nil {
@@ -177,8 +175,8 @@ func stayAtFirst(t *testing.T, m embedded.Config, from string) {
 		t.Fatal(err)
 	}
 	srv := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		var asked struct{ Revision int64 }
-		if r.URL.Path != etcdserver.PeerHashKVPath || json.NewDecoder(r.Body).Decode(&asked) != nil || asked.Revision > 1 {
+		var req struct{ Revision int64 }
+		if r.URL.Path != etcdserver.PeerHashKVPath || json.NewDecoder(r.Body).Decode(&req) != nil || req.Revision > 1 {
 			http.Error(w, mvcc.ErrFutureRev.Error(), http.StatusBadRequest)
 			return
 		}
@@ -187,35 +185,34 @@ func stayAtFirst(t *testing.T, m embedded.Config, from string) {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		answer, err := etcdserver.HashByRev(r.Context(), id, client, from, 1)
+		resp, err := etcdserver.HashByRev(r.Context(), id, client, from, 1)
 		if err != nil {
 			http.Error(w, err.Error(), http.StatusBadGateway)
 			return
 		}
-		answer.Header.Revision = 1
-		_ = json.NewEncoder(w).Encode(answer)
+		resp.Header.Revision = 1
+		_ = json.NewEncoder(w).Encode(resp)
 	}))
 	srv.Listener = l
 	srv.Start()
 	t.Cleanup(srv.Close)
 }
 
-// found waits until a member finds that. One that is too busy to answer in time is
-// left out.
-func found(t *testing.T, m *member, own embedded.Likeness, differs string) {
+// awaitComparison waits until a member's hash comparison has the expected result. A comparison skips peers that are too busy to
+// answer in time.
+func awaitComparison(t *testing.T, m *member, wantState embedded.Likeness, wantMismatch string) {
 	t.Helper()
-	eventually(t, fmt.Sprintf("%s to find %d, %q", m.cfg.Name, own, differs), func() bool {
-		c, err := m.Compare(within(t))
-		return err == nil && c.Own == own && strings.Contains(c.Differs, differs) && (c.Differs == "") == (differs == "")
+	eventually(t, fmt.Sprintf("%s to find %d, %q", m.cfg.Name, wantState, wantMismatch), func() bool {
+		c, err := m.Compare(testCtx(t))
+		return err == nil && c.Own == wantState && strings.Contains(c.Differs, wantMismatch) && (c.Differs == "") == (wantMismatch == "")
 	})
 }
 
-// TestNoneDiffers: members that are sound never seem to differ, whatever is done to
-// them.
-func TestNoneDiffers(t *testing.T) {
+// TestIntactMembersNeverMismatch checks for false mismatches during writes, compaction, restarts, defragmentation and a join.
+func TestIntactMembersNeverMismatch(t *testing.T) {
 	c := newCluster(t)
-	all := c.grow(t)
-	var mu sync.RWMutex // held while a member is exchanged
+	all := c.startThreeVoters(t)
+	var mu sync.RWMutex // held while a member's server is replaced
 	done := make(chan struct{})
 	var wg sync.WaitGroup
 	repeat := func(f func(i int)) {
@@ -231,41 +228,41 @@ func TestNoneDiffers(t *testing.T) {
 		})
 	}
 	client := all[0].Client()
-	repeat(func(i int) { // what fails meanwhile fails: this is about what is there
+	repeat(func(i int) { // errors are irrelevant: only stored data is compared
 		key := fmt.Sprint("k", i%50)
-		_, _ = client.Put(within(t), key, fmt.Sprint(i))
+		_, _ = client.Put(testCtx(t), key, fmt.Sprint(i))
 		if i%7 == 0 {
-			_, _ = client.Delete(within(t), key)
+			_, _ = client.Delete(testCtx(t), key)
 		}
 		if i%100 == 99 {
-			if r, err := client.Get(within(t), key); err == nil {
-				_, _ = client.Compact(within(t), r.Header.Revision-int64(i%50))
+			if r, err := client.Get(testCtx(t), key); err == nil {
+				_, _ = client.Compact(testCtx(t), r.Header.Revision-int64(i%50))
 			}
 		}
 	})
-	var sure atomic.Int32
+	var matches atomic.Int32
 	compare := func(m *member) {
 		repeat(func(int) {
 			mu.RLock()
 			defer mu.RUnlock()
-			got, err := m.Compare(within(t))
+			got, err := m.Compare(testCtx(t))
 			if got.Differs != "" || got.Own == embedded.Apart {
 				t.Errorf("%s: %+v", m.cfg.Name, got)
 			}
 			if err == nil && got.Own == embedded.Alike {
-				sure.Add(1)
+				matches.Add(1)
 			}
 		})
 	}
 	for _, m := range all {
 		compare(m)
 	}
-	compared := func() {
+	awaitMatches := func() {
 		t.Helper()
-		before := sure.Load()
-		eventually(t, "more comparisons", func() bool { return sure.Load() >= before+20 })
+		before := matches.Load()
+		eventually(t, "more comparisons", func() bool { return matches.Load() >= before+20 })
 	}
-	compared()
+	awaitMatches()
 	for _, m := range all[1:] {
 		mu.Lock()
 		m.Stop()
@@ -274,26 +271,25 @@ func TestNoneDiffers(t *testing.T) {
 		mu.Lock()
 		m.Server = s
 		mu.Unlock()
-		compared()
+		awaitMatches()
 	}
-	if err := all[1].Defragment(within(t)); err != nil {
+	if err := all[1].Defragment(testCtx(t)); err != nil {
 		t.Fatal(err)
 	}
 	n4 := &member{cfg: c.config(4, true)}
-	if _, _, err := all[0].AddLearner(within(t), n4.cfg.PeerURL); err != nil {
+	if _, _, err := all[0].AddLearner(testCtx(t), n4.cfg.PeerURL); err != nil {
 		t.Fatal(err)
 	}
-	compared()
+	awaitMatches()
 	n4.Server = start(t, n4.cfg)
 	compare(n4)
-	compared()
+	awaitMatches()
 	close(done)
 	wg.Wait()
 }
 
-// spoil replaces a value in the database of a member that does not run; with an empty
-// one it takes the whole write out.
-func spoil(t *testing.T, path, from, to string) {
+// corruptValue replaces a value in a stopped member's database. An empty replacement deletes the whole write.
+func corruptValue(t *testing.T, path, from, to string) {
 	t.Helper()
 	db, err := bbolt.Open(path, 0o600, nil)
 	if err != nil {
@@ -326,25 +322,25 @@ func spoil(t *testing.T, path, from, to string) {
 	}
 }
 
-// TestReadWhileItEnds: who reads a member's data is told when it ends, by order or
-// because it was removed; the data is not closed under his hands.
-func TestReadWhileItEnds(t *testing.T) {
-	all := newCluster(t).grow(t)
+// TestReadDuringShutdown checks that readers get an error when a member is stopped or removed, and that its database is not
+// closed during a read.
+func TestReadDuringShutdown(t *testing.T) {
+	all := newCluster(t).startThreeVoters(t)
 	for _, c := range []struct {
 		m    *member
-		end  func(m *member)
+		stop func(m *member)
 		want error
 	}{
 		{all[2], func(m *member) {
-			if err := all[0].Remove(within(t), status(t, m.Server).MemberID); err != nil {
+			if err := all[0].Remove(testCtx(t), status(t, m.Server).MemberID); err != nil {
 				t.Error(err)
 			}
 		}, embedded.ErrRemoved},
 		{all[1], func(m *member) { m.Stop() }, embedded.ErrStopped},
 	} {
 		reads := make(chan error, 2)
-		begun := make(chan struct{}, 2)
-		reading := func(read func(i int) error) {
+		started := make(chan struct{}, 2)
+		readLoop := func(read func(i int) error) {
 			for i := 0; ; i++ {
 				if err := read(i); errors.Is(err, c.want) {
 					reads <- nil
@@ -354,17 +350,17 @@ func TestReadWhileItEnds(t *testing.T) {
 					return
 				}
 				if i == 1 {
-					begun <- struct{}{}
+					started <- struct{}{}
 				}
 			}
 		}
-		go reading(func(int) error { _, err := c.m.Compare(within(t)); return err })
+		go readLoop(func(int) error { _, err := c.m.Compare(testCtx(t)); return err })
 		dir := t.TempDir()
-		go reading(func(i int) error { return c.m.SaveSnapshot(within(t), filepath.Join(dir, fmt.Sprint(i)), nil) })
-		for range cap(begun) {
-			<-begun
+		go readLoop(func(i int) error { return c.m.SaveSnapshot(testCtx(t), filepath.Join(dir, fmt.Sprint(i)), nil) })
+		for range cap(started) {
+			<-started
 		}
-		c.end(c.m)
+		c.stop(c.m)
 		for range cap(reads) {
 			if err := <-reads; err != nil {
 				t.Errorf("%s has ended with %v, and a reader is told %v", c.m.cfg.Name, c.m.Err(), err)

@@ -17,13 +17,12 @@ import (
 	"pgha/embedded"
 )
 
-// fillDirEnv makes this test binary fill the disk under an etcd member instead.
-// That ends the process that does it, so it is not this one.
+// fillDirEnv makes this test binary fill the disk under an etcd member. That is fatal, so it runs in a child process.
 const fillDirEnv = "PGHA_TEST_FILL_DIR"
 
 const (
-	fillDiskFull = 10 // etcd failed, and named the full disk
-	fillOther    = 11
+	exitDiskFull   = 10 // etcd failed and reported the full disk
+	exitOtherError = 11
 )
 
 // fillDisk starts the member whose configuration is in dir, fills the disk and
@@ -32,22 +31,22 @@ func fillDisk(dir string) int {
 	cfg, err := readConfig(dir)
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		return fillOther
+		return exitOtherError
 	}
 	fatal := make(chan error, 1)
 	cfg.OnFatal = func(err error) { fatal <- err }
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	defer cancel()
 	s, err := embedded.Start(ctx, cfg)
 	if err == nil {
 		err = s.WaitReady(ctx)
 	}
 	if err == nil {
-		err = fillWith(filepath.Join(filepath.Dir(cfg.DataDir), "ballast"))
+		err = writeBallast(filepath.Join(filepath.Dir(cfg.DataDir), "ballast"))
 	}
 	if err != nil {
 		fmt.Fprintln(os.Stderr, err)
-		return fillOther
+		return exitOtherError
 	}
 	go func() {
 		for i := 0; ctx.Err() == nil; i++ {
@@ -58,21 +57,21 @@ func fillDisk(dir string) int {
 	case err = <-fatal:
 	case <-ctx.Done():
 		fmt.Fprintln(os.Stderr, "etcd survived a full disk")
-		return fillOther
+		return exitOtherError
 	}
 	<-s.Done()
 	if _, serr := s.Status(ctx); !errors.Is(serr, embedded.ErrDiskFull) || !errors.Is(s.Err(), embedded.ErrDiskFull) {
 		err = fmt.Errorf("status %w, err %w", serr, s.Err())
 	}
-	s.Stop() // must return: its goroutines do not
+	s.Stop() // must return although etcd's goroutines hang
 	fmt.Fprintln(os.Stderr, err)
 	if errors.Is(err, embedded.ErrDiskFull) {
-		return fillDiskFull
+		return exitDiskFull
 	}
-	return fillOther
+	return exitOtherError
 }
 
-func fillWith(path string) (err error) {
+func writeBallast(path string) (err error) {
 	f, err := os.Create(path)
 	if err != nil {
 		return err
@@ -110,12 +109,12 @@ func TestDiskFull(t *testing.T) {
 			cmd.Env = append(os.Environ(), fillDirEnv+"="+dir)
 			out, err := cmd.CombinedOutput()
 			t.Logf("child: %s", out)
-			if cmd.ProcessState.ExitCode() != fillDiskFull {
+			if cmd.ProcessState.ExitCode() != exitDiskFull {
 				t.Fatalf("child ended with %v", err)
 			}
 
-			for range 2 { // refused, not tried and failed again
-				if _, err := embedded.Start(within(t), cfg); !errors.Is(err, embedded.ErrDiskFull) {
+			for range 2 { // refused up front, without crashing again
+				if _, err := embedded.Start(testCtx(t), cfg); !errors.Is(err, embedded.ErrDiskFull) {
 					t.Fatalf("start on the full disk gives %v, want ErrDiskFull", err)
 				}
 			}
@@ -123,7 +122,7 @@ func TestDiskFull(t *testing.T) {
 				t.Fatal(err)
 			}
 			s := start(t, cfg)
-			ready(t, s)
+			awaitReady(t, s)
 			if got := get(t, s.Client(), "k0"); got == "" {
 				t.Error("acknowledged write lost")
 			}

@@ -23,12 +23,12 @@ func TestMain(m *testing.M) {
 	wait.ExitWithoutLeaks(m.Run())
 }
 
-func leaderOf(t *testing.T, all []*member) *member {
+func awaitLeader(t *testing.T, all []*member) *member {
 	t.Helper()
 	var leader *member
 	eventually(t, "a leader", func() bool {
 		for _, m := range all {
-			if st, err := m.Status(within(t)); err == nil && st.IsLeader {
+			if st, err := m.Status(testCtx(t)); err == nil && st.IsLeader {
 				leader = m
 				return true
 			}

@@ -20,23 +20,23 @@ import (
 	"pgha/tests/freeport"
 )
 
-// patience bounds every wait. It is no measure: a busy machine may need it.
-const patience = 90 * time.Second
+// waitTimeout bounds every wait, generously enough for a busy machine.
+const waitTimeout = 90 * time.Second
 
 // testCluster makes the configurations of members that share a CA.
 type testCluster struct {
-	t      *testing.T
-	ca     *testpki.CA
-	dir    string
-	caFile string
-	made   map[string]string // name -> peer URL
-	quota  int64             // 0: the default
+	t        *testing.T
+	ca       *testpki.CA
+	dir      string
+	caFile   string
+	peerURLs map[string]string // name -> peer URL
+	quota    int64             // 0: the default
 }
 
 func newCluster(t *testing.T) *testCluster {
 	t.Helper()
 	ca, dir := testpki.New(t), t.TempDir()
-	return &testCluster{t: t, ca: ca, dir: dir, caFile: ca.WriteCA(t, dir), made: map[string]string{}}
+	return &testCluster{t: t, ca: ca, dir: dir, caFile: ca.WriteCA(t, dir), peerURLs: map[string]string{}}
 }
 
 // config returns the configuration of member i, named n<i>; a witness has no
@@ -54,15 +54,14 @@ func (c *testCluster) config(i int, witness bool) embedded.Config {
 	if !witness {
 		cfg.ClientURL = freeURL(c.t, ip)
 	}
-	for name, u := range c.made {
+	for name, u := range c.peerURLs {
 		cfg.InitialCluster[name] = u
 	}
-	c.made[name] = cfg.PeerURL
+	c.peerURLs[name] = cfg.PeerURL
 	return cfg
 }
 
-// testLog writes to the test's log as long as the test runs: what is left of a
-// stopped member may have a last word.
+// testLog writes to the test's log until the test ends. A stopped member's goroutines may still log after that.
 type testLog struct {
 	t    *testing.T
 	name string
@@ -80,22 +79,21 @@ func freeURL(t *testing.T, ip string) string {
 	return fmt.Sprintf("https://%s:%d", ip, freeport.Next(t))
 }
 
-func within(t *testing.T) context.Context {
+func testCtx(t *testing.T) context.Context {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.Background(), patience)
+	ctx, cancel := context.WithTimeout(context.Background(), waitTimeout)
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// start starts a member and stops it at the end of the test. Like the daemon it tries
-// again while those that could answer are too busy, or have not heard of it yet, and while a
-// member whose end a busy disk holds up has its data.
+// start starts a member and stops it when the test ends. Like the daemon, it retries while peers are busy or do not know the
+// member yet, and while a slowly stopping predecessor still locks the data.
 func start(t *testing.T, cfg embedded.Config) *embedded.Server {
 	t.Helper()
 	var s *embedded.Server
 	eventually(t, "start of "+cfg.Name, func() (started bool) {
 		var err error
-		s, err = embedded.Start(within(t), cfg)
+		s, err = embedded.Start(testCtx(t), cfg)
 		if err != nil && !errors.Is(err, embedded.ErrNoPeer) && !errors.Is(err, embedded.ErrNotMember) && !errors.Is(err, embedded.ErrInUse) {
 			t.Fatalf("start %s: %v", cfg.Name, err)
 		}
@@ -105,21 +103,21 @@ func start(t *testing.T, cfg embedded.Config) *embedded.Server {
 	return s
 }
 
-func ready(t *testing.T, servers ...*embedded.Server) {
+func awaitReady(t *testing.T, servers ...*embedded.Server) {
 	t.Helper()
 	for _, s := range servers {
-		if err := s.WaitReady(within(t)); err != nil {
+		if err := s.WaitReady(testCtx(t)); err != nil {
 			t.Fatal(err)
 		}
 	}
 }
 
-func eventually(t *testing.T, what string, ok func() bool) {
+func eventually(t *testing.T, desc string, ok func() bool) {
 	t.Helper()
-	deadline := time.Now().Add(patience)
+	deadline := time.Now().Add(waitTimeout)
 	for !ok() {
 		if time.Now().After(deadline) {
-			t.Fatalf("not in time: %s", what)
+			t.Fatalf("not in time: %s", desc)
 		}
 		time.Sleep(20 * time.Millisecond)
 	}
@@ -127,27 +125,26 @@ func eventually(t *testing.T, what string, ok func() bool) {
 
 func status(t *testing.T, s *embedded.Server) embedded.Status {
 	t.Helper()
-	st, err := s.Status(within(t))
+	st, err := s.Status(testCtx(t))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return st
 }
 
-// later says whether etcd asks to try a request again: its leader has changed meanwhile, or a
-// disk that others keep busy held it up.
-func later(err error) bool {
-	var own rpctypes.EtcdError // which has no status
-	return errors.As(err, &own) && own.Code() == codes.Unavailable || grpcstatus.Code(err) == codes.Unavailable
+// isUnavailable reports whether a request should be retried, such as after a leader change or a disk stall.
+func isUnavailable(err error) bool {
+	var etcdErr rpctypes.EtcdError // carries no gRPC status
+	return errors.As(err, &etcdErr) && etcdErr.Code() == codes.Unavailable || grpcstatus.Code(err) == codes.Unavailable
 }
 
-// taken makes a request until etcd takes it, as Patroni and pgha do.
-func taken[T any](t *testing.T, what string, request func() (T, error)) (resp T) {
+// retryUnavailable repeats a request while etcd is unavailable, as Patroni and pgha do.
+func retryUnavailable[T any](t *testing.T, desc string, request func() (T, error)) (resp T) {
 	t.Helper()
-	eventually(t, what, func() bool {
+	eventually(t, desc, func() bool {
 		var err error
-		if resp, err = request(); err != nil && !later(err) {
-			t.Fatalf("%s: %v", what, err)
+		if resp, err = request(); err != nil && !isUnavailable(err) {
+			t.Fatalf("%s: %v", desc, err)
 		}
 		return err == nil
 	})
@@ -156,12 +153,12 @@ func taken[T any](t *testing.T, what string, request func() (T, error)) (resp T)
 
 func put(t *testing.T, c *clientv3.Client, key, value string) {
 	t.Helper()
-	taken(t, "put "+key, func() (*clientv3.PutResponse, error) { return c.Put(within(t), key, value) })
+	retryUnavailable(t, "put "+key, func() (*clientv3.PutResponse, error) { return c.Put(testCtx(t), key, value) })
 }
 
 func get(t *testing.T, c *clientv3.Client, key string) string {
 	t.Helper()
-	resp := taken(t, "get "+key, func() (*clientv3.GetResponse, error) { return c.Get(within(t), key) })
+	resp := retryUnavailable(t, "get "+key, func() (*clientv3.GetResponse, error) { return c.Get(testCtx(t), key) })
 	if len(resp.Kvs) == 0 {
 		return ""
 	}
@@ -174,7 +171,7 @@ type member struct {
 	*embedded.Server
 }
 
-// observe builds what the node on the leader would know of the others.
+// observe builds the leader's view of the membership.
 func observe(t *testing.T, leader *member, all ...*member) embedded.MembershipObservation {
 	t.Helper()
 	st := status(t, leader.Server)
@@ -188,40 +185,39 @@ func observe(t *testing.T, leader *member, all ...*member) embedded.MembershipOb
 		if m.Server == nil {
 			continue
 		}
-		if st, err := m.Status(within(t)); err == nil {
+		if st, err := m.Status(testCtx(t)); err == nil {
 			o.Reachable[st.MemberID], o.Applied[st.MemberID] = true, st.Applied
 		}
 	}
 	return o
 }
 
-// grow brings up a cluster of three voters, the third one a witness.
-func (c *testCluster) grow(t *testing.T) []*member {
+// startThreeVoters starts a cluster whose third voter is a witness.
+func (c *testCluster) startThreeVoters(t *testing.T) []*member {
 	t.Helper()
 	var all []*member
 	for i := 1; i <= 3; i++ {
 		m := &member{cfg: c.config(i, i == 3)}
 		m.cfg.Bootstrap = i == 1
 		if i > 1 {
-			if _, _, err := all[0].AddLearner(within(t), m.cfg.PeerURL); err != nil {
+			if _, _, err := all[0].AddLearner(testCtx(t), m.cfg.PeerURL); err != nil {
 				t.Fatal(err)
 			}
 		}
 		m.Server = start(t, m.cfg)
 		if i == 1 {
-			ready(t, m.Server)
+			awaitReady(t, m.Server)
 		}
 		all = append(all, m)
 	}
 	promote(t, all[0], all...)
 	for _, m := range all {
-		ready(t, m.Server)
+		awaitReady(t, m.Server)
 	}
 	return all
 }
 
-// promote follows DecideMembership until it wants to promote, does it, and waits
-// until every member knows.
+// promote polls embedded.DecideMembership until it proposes a promotion, applies it, and waits until all members see it.
 func promote(t *testing.T, leader *member, all ...*member) embedded.MembershipAction {
 	t.Helper()
 	var action embedded.MembershipAction
@@ -231,7 +227,7 @@ func promote(t *testing.T, leader *member, all ...*member) embedded.MembershipAc
 		return len(action.Promote) > 0
 	})
 	t.Log(reason)
-	if err := leader.Apply(within(t), action); err != nil {
+	if err := leader.Apply(testCtx(t), action); err != nil {
 		t.Fatal(err)
 	}
 	for _, m := range all {

@@ -12,19 +12,19 @@ import (
 	clientv3 "go.etcd.io/etcd/client/v3"
 )
 
-// TestLearnerServes: two nodes without a witness. The second is a learner, and
-// its daemon (in process) and its Patroni (through the port) must work.
+// TestLearnerServes runs two nodes without a witness. The learner must serve both its daemon (in process) and Patroni (through
+// the client port).
 func TestLearnerServes(t *testing.T) {
 	c := newCluster(t)
 	n1, n2 := &member{cfg: c.config(1, false)}, &member{cfg: c.config(2, false)}
 	n1.cfg.Bootstrap = true
 	n1.Server = start(t, n1.cfg)
-	ready(t, n1.Server)
-	if _, _, err := n1.AddLearner(within(t), n2.cfg.PeerURL); err != nil {
+	awaitReady(t, n1.Server)
+	if _, _, err := n1.AddLearner(testCtx(t), n2.cfg.PeerURL); err != nil {
 		t.Fatal(err)
 	}
 	n2.Server = start(t, n2.cfg)
-	ready(t, n2.Server)
+	awaitReady(t, n2.Server)
 	if !status(t, n2.Server).Learner {
 		t.Fatal("n2 is no learner")
 	}
@@ -38,7 +38,7 @@ func TestLearnerServes(t *testing.T) {
 		return cl
 	}
 	for name, cl := range map[string]*clientv3.Client{"in-process": n2.Client(), "grpc": dial(n2.cfg.ClientURL)} {
-		t.Run(name, func(t *testing.T) { exercise(t, cl, n1.Client()) })
+		t.Run(name, func(t *testing.T) { exerciseClient(t, cl, n1.Client()) })
 	}
 	t.Run("gateway", func(t *testing.T) {
 		put(t, n1.Client(), "foo", "bar")
@@ -63,13 +63,13 @@ func TestLearnerServes(t *testing.T) {
 			t.Errorf("foo is %q on n1", got)
 		}
 	})
-	// Not in the part above: the client of a watch goes away at the end of its test.
-	timeStop(t, "learner with a watch", n2.Server, gatewayWatch(t, c, n2.cfg.ClientURL))
+	// Not in the subtest above, whose cleanup would close the watch.
+	requireFastStop(t, "learner with a watch", n2.Server, gatewayWatch(t, c, n2.cfg.ClientURL))
 }
 
-// exercise uses what Patroni and pgha use. leader tells what really happened.
-func exercise(t *testing.T, cl, leader *clientv3.Client) {
-	ctx, cancel := context.WithCancel(within(t))
+// exerciseClient makes the calls that Patroni and pgha use, and verifies them on the leader.
+func exerciseClient(t *testing.T, cl, leader *clientv3.Client) {
+	ctx, cancel := context.WithCancel(testCtx(t))
 	defer cancel()
 	events := cl.Watch(ctx, "k", clientv3.WithCreatedNotify())
 	if resp := <-events; !resp.Created {

@@ -36,8 +36,8 @@ func startWriter(c *clientv3.Client) *writer {
 			if ctx.Err() != nil {
 				return
 			}
-			if later(err) {
-				continue // the same key again
+			if isUnavailable(err) {
+				continue // retry the same key
 			}
 			if err != nil {
 				w.err = err
@@ -60,18 +60,18 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 	n1 := &member{cfg: c.config(1, false)}
 	n1.cfg.Bootstrap = true
 	n1.Server = start(t, n1.cfg)
-	ready(t, n1.Server)
+	awaitReady(t, n1.Server)
 	w := startWriter(n1.Client())
-	defer func() { _, _ = w.stop() }() // if the test ends before it asks
+	defer func() { _, _ = w.stop() }() // in case the test fails early
 
 	n2, n3 := &member{cfg: c.config(2, false)}, &member{cfg: c.config(3, true)}
-	added, _, err := n1.AddLearner(within(t), n2.cfg.PeerURL)
+	added, _, err := n1.AddLearner(testCtx(t), n2.cfg.PeerURL)
 	if err != nil {
 		t.Fatal(err)
 	}
-	again, members, err := n1.AddLearner(within(t), n2.cfg.PeerURL)
-	if err != nil || again != added || len(members) != 2 {
-		t.Fatalf("adding again: %+v of %d members, %v; want %+v", again, len(members), err, added)
+	readded, members, err := n1.AddLearner(testCtx(t), n2.cfg.PeerURL)
+	if err != nil || readded != added || len(members) != 2 {
+		t.Fatalf("adding again: %+v of %d members, %v; want %+v", readded, len(members), err, added)
 	}
 	n2.Server = start(t, n2.cfg)
 	eventually(t, "held back for want of a third member", func() bool {
@@ -79,7 +79,7 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 		return action.None() && strings.HasSuffix(reason, "add a witness (pgha token create --witness)")
 	})
 
-	if _, _, err := n1.AddLearner(within(t), n3.cfg.PeerURL); err != nil {
+	if _, _, err := n1.AddLearner(testCtx(t), n3.cfg.PeerURL); err != nil {
 		t.Fatal(err)
 	}
 	if action, reason := embedded.DecideMembership(observe(t, n1, n1, n2, n3)); !action.None() || !strings.Contains(reason, n3.cfg.PeerURL) {
@@ -91,7 +91,7 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 		t.Fatalf("promoted %v, want both together", action.Promote)
 	}
 	for _, m := range all {
-		ready(t, m.Server)
+		awaitReady(t, m.Server)
 	}
 	count, err := w.stop()
 	if err != nil || count == 0 {
@@ -99,29 +99,29 @@ func TestGrowFromOneToThreeUnderWrites(t *testing.T) {
 	}
 	t.Logf("%d writes while growing", count)
 	for _, m := range all {
-		resp := taken(t, "count keys", func() (*clientv3.GetResponse, error) {
-			return m.Client().Get(within(t), "w/", clientv3.WithPrefix(), clientv3.WithCountOnly())
+		resp := retryUnavailable(t, "count keys", func() (*clientv3.GetResponse, error) {
+			return m.Client().Get(testCtx(t), "w/", clientv3.WithPrefix(), clientv3.WithCountOnly())
 		})
 		if resp.Count < int64(count) {
 			safety.LostCommits.Errorf(t, "%s has %d of %d keys", m.cfg.Name, resp.Count, count)
 		}
 	}
-	if later, _, err := n1.AddLearner(within(t), n2.cfg.PeerURL); err != nil || later.Learner || later.ID != added.ID {
-		t.Errorf("adding a voter again: %+v, %v; want voter %x", later, err, added.ID)
+	if voter, _, err := n1.AddLearner(testCtx(t), n2.cfg.PeerURL); err != nil || voter.Learner || voter.ID != added.ID {
+		t.Errorf("adding a voter again: %+v, %v; want voter %x", voter, err, added.ID)
 	}
 	if action, reason := embedded.DecideMembership(observe(t, n1, all...)); !action.None() || reason != "" {
 		t.Errorf("three voters: %+v, %q; want nothing", action, reason)
 	}
 }
 
-func TestThirdLearnerIsRefusedByName(t *testing.T) {
+func TestThirdLearnerIsRejectedWithCause(t *testing.T) {
 	c := newCluster(t)
 	cfg := c.config(1, true)
 	cfg.Bootstrap = true
 	s := start(t, cfg)
-	ready(t, s)
+	awaitReady(t, s)
 	for i := 2; i <= 3; i++ {
-		if _, _, err := s.AddLearner(within(t), c.config(i, true).PeerURL); err != nil {
+		if _, _, err := s.AddLearner(testCtx(t), c.config(i, true).PeerURL); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -134,11 +134,11 @@ func TestThirdLearnerIsRefusedByName(t *testing.T) {
 }
 
 func TestRemovedWhileRunning(t *testing.T) {
-	all := newCluster(t).grow(t)
+	all := newCluster(t).startThreeVoters(t)
 	n1, n2 := all[0], all[1]
 	id := status(t, n2.Server).MemberID
-	for range 2 { // repeatable
-		if err := n1.Remove(within(t), id); err != nil {
+	for range 2 { // idempotent
+		if err := n1.Remove(testCtx(t), id); err != nil {
 			t.Fatal(err)
 		}
 	}
@@ -146,15 +146,15 @@ func TestRemovedWhileRunning(t *testing.T) {
 	if err := n2.Err(); !errors.Is(err, embedded.ErrRemoved) {
 		t.Fatalf("Err is %v, want ErrRemoved", err)
 	}
-	if _, err := n2.Status(within(t)); !errors.Is(err, embedded.ErrRemoved) {
+	if _, err := n2.Status(testCtx(t)); !errors.Is(err, embedded.ErrRemoved) {
 		t.Errorf("Status gives %v, want ErrRemoved", err)
 	}
-	if err := n2.WaitReady(within(t)); !errors.Is(err, embedded.ErrRemoved) {
+	if err := n2.WaitReady(testCtx(t)); !errors.Is(err, embedded.ErrRemoved) {
 		t.Errorf("WaitReady gives %v, want ErrRemoved", err)
 	}
 	record := filepath.Join(filepath.Dir(n2.cfg.DataDir), "etcd-fatal.json")
-	for range 2 { // no loop: each try is refused at once
-		s, err := embedded.Start(within(t), n2.cfg)
+	for range 2 { // no crash loop: each start is refused immediately
+		s, err := embedded.Start(testCtx(t), n2.cfg)
 		if err == nil {
 			<-s.Done()
 			err = s.Err()
@@ -162,8 +162,8 @@ func TestRemovedWhileRunning(t *testing.T) {
 		if !errors.Is(err, embedded.ErrRemoved) {
 			t.Fatalf("restart gives %v, want ErrRemoved", err)
 		}
-		// The second time its own database has to tell, or a peer: one that was faster
-		// than the log may have turned it away.
+		// Without the record, the member must learn of its removal from its database or from a peer, which may have rejected it
+		// before the log entry arrived.
 		if err := os.RemoveAll(record); err != nil {
 			t.Fatal(err)
 		}
@@ -171,103 +171,103 @@ func TestRemovedWhileRunning(t *testing.T) {
 	put(t, n1.Client(), "k", "v")
 }
 
-func TestRemovedWhileAway(t *testing.T) {
-	all := newCluster(t).grow(t)
+func TestRemovedWhileStopped(t *testing.T) {
+	all := newCluster(t).startThreeVoters(t)
 	n1, n2 := all[0], all[1]
 	id := status(t, n2.Server).MemberID
 	n2.Stop()
 	if err := n2.Err(); err != nil {
 		t.Fatalf("Err after Stop: %v", err)
 	}
-	if err := n1.Remove(within(t), id); err != nil {
+	if err := n1.Remove(testCtx(t), id); err != nil {
 		t.Fatal(err)
 	}
-	// Its own log does not know: it learns from the first peer that it calls.
-	back := start(t, n2.cfg)
-	<-back.Done()
-	if err := back.Err(); !errors.Is(err, embedded.ErrRemoved) {
+	// The removal is not in the member's log; the first peer it contacts reports it.
+	restarted := start(t, n2.cfg)
+	<-restarted.Done()
+	if err := restarted.Err(); !errors.Is(err, embedded.ErrRemoved) {
 		t.Fatalf("Err is %v, want ErrRemoved", err)
 	}
-	if _, err := embedded.Start(within(t), n2.cfg); !errors.Is(err, embedded.ErrRemoved) {
+	if _, err := embedded.Start(testCtx(t), n2.cfg); !errors.Is(err, embedded.ErrRemoved) {
 		t.Fatalf("restart gives %v, want ErrRemoved", err)
 	}
 	// With the data out of the way the node joins as a new member.
 	if err := os.RemoveAll(n2.cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := embedded.Start(within(t), n2.cfg); !errors.Is(err, embedded.ErrNotMember) {
+	if _, err := embedded.Start(testCtx(t), n2.cfg); !errors.Is(err, embedded.ErrNotMember) {
 		t.Fatalf("start before it was added gives %v, want ErrNotMember", err)
 	}
-	if _, _, err := n1.AddLearner(within(t), n2.cfg.PeerURL); err != nil {
+	if _, _, err := n1.AddLearner(testCtx(t), n2.cfg.PeerURL); err != nil {
 		t.Fatal(err)
 	}
 	n2.Server = start(t, n2.cfg)
-	if action := promote(t, leaderOf(t, all), all...); len(action.Promote) != 1 {
+	if action := promote(t, awaitLeader(t, all), all...); len(action.Promote) != 1 {
 		t.Errorf("promoted %v, want the one that makes two voters three", action.Promote)
 	}
 }
 
 func TestWipedDirectoryMustRejoin(t *testing.T) {
-	all := newCluster(t).grow(t)
+	all := newCluster(t).startThreeVoters(t)
 	n1, n3 := all[0], all[2]
 	old := status(t, n3.Server).MemberID
 	n3.Stop()
 	if err := os.RemoveAll(n3.cfg.DataDir); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := embedded.Start(within(t), n3.cfg); !errors.Is(err, embedded.ErrNeedsRejoin) {
+	if _, err := embedded.Start(testCtx(t), n3.cfg); !errors.Is(err, embedded.ErrNeedsRejoin) {
 		t.Fatalf("start on a wiped directory gives %v, want ErrNeedsRejoin", err)
 	}
 	n3.cfg.Bootstrap = true
-	if _, err := embedded.Start(within(t), n3.cfg); !errors.Is(err, embedded.ErrNeedsRejoin) {
+	if _, err := embedded.Start(testCtx(t), n3.cfg); !errors.Is(err, embedded.ErrNeedsRejoin) {
 		t.Fatalf("bootstrap on a wiped directory gives %v, want ErrNeedsRejoin", err)
 	}
 	n3.cfg.Bootstrap = false
-	if err := n1.Remove(within(t), old); err != nil {
+	if err := n1.Remove(testCtx(t), old); err != nil {
 		t.Fatal(err)
 	}
-	if _, _, err := n1.AddLearner(within(t), n3.cfg.PeerURL); err != nil {
+	if _, _, err := n1.AddLearner(testCtx(t), n3.cfg.PeerURL); err != nil {
 		t.Fatal(err)
 	}
 	n3.Server = start(t, n3.cfg)
-	promote(t, leaderOf(t, all), all...)
+	promote(t, awaitLeader(t, all), all...)
 	if id := status(t, n3.Server).MemberID; id == old {
 		t.Errorf("rejoined as member %x again", id)
 	}
 }
 
-func TestStartRefusesWhatIsNotItsCluster(t *testing.T) {
+func TestStartRejectsForeignCluster(t *testing.T) {
 	c := newCluster(t)
 	first := c.config(1, true)
 	first.Bootstrap = true
 	n1 := start(t, first)
-	ready(t, n1)
+	awaitReady(t, n1)
 
 	joiner := c.config(2, true)
-	if _, err := embedded.Start(within(t), joiner); !errors.Is(err, embedded.ErrNotMember) {
+	if _, err := embedded.Start(testCtx(t), joiner); !errors.Is(err, embedded.ErrNotMember) {
 		t.Errorf("not added: %v, want ErrNotMember", err)
 	}
 	second := joiner
 	second.Bootstrap = true
-	if _, err := embedded.Start(within(t), second); !errors.Is(err, embedded.ErrOtherCluster) {
+	if _, err := embedded.Start(testCtx(t), second); !errors.Is(err, embedded.ErrOtherCluster) {
 		t.Errorf("bootstrap beside a cluster: %v, want ErrOtherCluster", err)
 	}
-	stranger := newCluster(t).config(2, true) // another CA
-	stranger.InitialCluster = map[string]string{first.Name: first.PeerURL}
-	if _, err := embedded.Start(within(t), stranger); !errors.Is(err, embedded.ErrOtherCluster) {
+	foreign := newCluster(t).config(2, true) // another CA
+	foreign.InitialCluster = map[string]string{first.Name: first.PeerURL}
+	if _, err := embedded.Start(testCtx(t), foreign); !errors.Is(err, embedded.ErrOtherCluster) {
 		t.Errorf("another CA: %v, want ErrOtherCluster", err)
 	}
 	n1.Stop()
-	if _, err := embedded.Start(within(t), joiner); !errors.Is(err, embedded.ErrNoPeer) {
+	if _, err := embedded.Start(testCtx(t), joiner); !errors.Is(err, embedded.ErrNoPeer) {
 		t.Errorf("nobody there: %v, want ErrNoPeer", err)
 	}
 	moved := first
 	moved.Token = "another"
-	if _, err := embedded.Start(within(t), moved); !errors.Is(err, embedded.ErrOtherCluster) ||
+	if _, err := embedded.Start(testCtx(t), moved); !errors.Is(err, embedded.ErrOtherCluster) ||
 		!strings.Contains(err.Error(), first.Token) || !strings.Contains(err.Error(), moved.Token) {
 		t.Errorf("another token: %v, want ErrOtherCluster with both", err)
 	}
-	// Its own data it takes, whatever the initial cluster says now.
+	// With existing data, the initial cluster setting is ignored.
 	first.InitialCluster = map[string]string{"x": "https://127.0.0.9:1"}
-	ready(t, start(t, first))
+	awaitReady(t, start(t, first))
 }

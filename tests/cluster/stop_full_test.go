@@ -17,11 +17,11 @@ import (
 	"pgha/tests/safety"
 )
 
-// stopBound is far from what a stop takes and well below etcd's own 7 s.
-const stopBound = 5 * time.Second
+// maxStopDuration is far above a normal stop and well below etcd's own 7 s timeout.
+const maxStopDuration = 5 * time.Second
 
-// gatewayWatch opens a watch over the HTTP gateway, as Patroni does, and returns
-// when etcd has confirmed it. What it says after that comes when the watch ends.
+// gatewayWatch opens a watch over the HTTP gateway, as Patroni does, and waits for etcd's confirmation. The channel receives the
+// rest of the stream when the watch ends.
 func gatewayWatch(t *testing.T, c *testCluster, url string) <-chan string {
 	t.Helper()
 	transport := &http.Transport{TLSClientConfig: c.ca.Client(t, "patroni")}
@@ -37,63 +37,63 @@ func gatewayWatch(t *testing.T, c *testCluster, url string) <-chan string {
 	if err != nil || !strings.Contains(line, `"created":true`) {
 		t.Fatalf("watch: %q, %v", line, err)
 	}
-	ended := make(chan string, 1)
+	remainder := make(chan string, 1)
 	go func() {
 		rest, _ := io.ReadAll(body) // it may be cut off
-		ended <- string(rest)
+		remainder <- string(rest)
 	}()
-	return ended
+	return remainder
 }
 
-// timeStop stops a member and wants its clients' streams to end with it. Of all that
-// etcd may say then, Patroni tries again after "unavailable" alone.
-func timeStop(t *testing.T, what string, s *embedded.Server, watches ...<-chan string) {
+// requireFastStop stops a member and checks that its client streams close with it. "Unavailable" is the only acceptable error,
+// because Patroni retries no other.
+func requireFastStop(t *testing.T, desc string, s *embedded.Server, watches ...<-chan string) {
 	t.Helper()
 	begin := time.Now()
 	s.Stop()
-	for _, ended := range watches {
-		if ended == nil {
+	for _, remainder := range watches {
+		if remainder == nil {
 			continue
 		}
-		if last := <-ended; last != "" && !strings.Contains(last, `"grpc_code":14`) {
-			t.Errorf("%s: a stream has ended with %s", what, last)
+		if last := <-remainder; last != "" && !strings.Contains(last, `"grpc_code":14`) {
+			t.Errorf("%s: a stream has ended with %s", desc, last)
 		}
 	}
 	took := time.Since(begin)
-	t.Logf("%s: stopped in %s", what, took)
-	if took > stopBound {
-		t.Errorf("%s: stop took %s", what, took)
+	t.Logf("%s: stopped in %s", desc, took)
+	if took > maxStopDuration {
+		t.Errorf("%s: stop took %s", desc, took)
 	}
 	if err := s.Err(); err != nil {
-		t.Errorf("%s: Err is %v after Stop", what, err)
+		t.Errorf("%s: Err is %v after Stop", desc, err)
 	}
-	if _, err := s.Status(within(t)); !errors.Is(err, embedded.ErrStopped) {
-		t.Errorf("%s: Status gives %v, want ErrStopped", what, err)
+	if _, err := s.Status(testCtx(t)); !errors.Is(err, embedded.ErrStopped) {
+		t.Errorf("%s: Status gives %v, want ErrStopped", desc, err)
 	}
 }
 
 func TestStopWithOpenWatches(t *testing.T) {
 	c := newCluster(t)
-	all := c.grow(t)
+	all := c.startThreeVoters(t)
 	watches := map[*member]<-chan string{}
 	for _, m := range all[:2] {
 		watches[m] = gatewayWatch(t, c, m.cfg.ClientURL)
 		m.Client().Watch(context.Background(), "foo")
 	}
-	lead := leaderOf(t, all)
-	timeStop(t, "leader", lead.Server, watches[lead])
-	rest := leaderOf(t, all)
-	timeStop(t, "second, without another for quorum after it", rest.Server, watches[rest])
+	leader := awaitLeader(t, all)
+	requireFastStop(t, "leader", leader.Server, watches[leader])
+	nextLeader := awaitLeader(t, all)
+	requireFastStop(t, "second, without another for quorum after it", nextLeader.Server, watches[nextLeader])
 	for _, m := range all {
-		if m != lead && m != rest {
-			timeStop(t, "last, without quorum", m.Server, watches[m])
+		if m != leader && m != nextLeader {
+			requireFastStop(t, "last, without quorum", m.Server, watches[m])
 		}
 	}
 }
 
 func TestStopWithoutQuorum(t *testing.T) {
 	c := newCluster(t)
-	all := c.grow(t)
+	all := c.startThreeVoters(t)
 	n1 := all[0]
 	watch := gatewayWatch(t, c, n1.cfg.ClientURL)
 	all[1].Stop()
@@ -104,12 +104,12 @@ func TestStopWithoutQuorum(t *testing.T) {
 		_, err := n1.Client().Put(context.Background(), "k", "v")
 		pending <- err
 	}()
-	timeStop(t, "without quorum", n1.Server, watch)
+	requireFastStop(t, "without quorum", n1.Server, watch)
 	if err := <-pending; err == nil {
 		t.Error("a write without quorum succeeded")
 	}
 
-	// Started with two of three away it never gets ready, and stops all the same.
+	// With two of three members down, n1 never becomes ready but must still stop.
 	n1.Server = start(t, n1.cfg)
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
@@ -117,48 +117,47 @@ func TestStopWithoutQuorum(t *testing.T) {
 	if !errors.Is(err, context.DeadlineExceeded) || !strings.Contains(err.Error(), "no leader yet: a majority of the 3 voters") {
 		t.Errorf("WaitReady gives %v, want the deadline and what it waits for", err)
 	}
-	timeStop(t, "before it was ready", n1.Server)
+	requireFastStop(t, "before it was ready", n1.Server)
 }
 
-// TestStopWithFrozenPeer: the leader hands over to a member that is connected
-// and does not move any more.
+// TestStopWithFrozenPeer makes a stopping leader transfer leadership to a member that is connected but frozen.
 func TestStopWithFrozenPeer(t *testing.T) {
 	c := newCluster(t)
 	first := c.config(1, true)
 	first.Bootstrap = true
 	n1 := start(t, first)
-	ready(t, n1)
+	awaitReady(t, n1)
 	second := c.config(2, true)
-	added, _, err := n1.AddLearner(within(t), second.PeerURL)
+	added, _, err := n1.AddLearner(testCtx(t), second.PeerURL)
 	if err != nil {
 		t.Fatal(err)
 	}
 	child := startChild(t, second)
-	if err := n1.Promote(within(t), added.ID); err != nil {
+	if err := n1.Promote(testCtx(t), added.ID); err != nil {
 		t.Fatal(err)
 	}
-	put(t, n1.Client(), "k", "v") // with the child's vote
-	if !status(t, n1).IsLeader {  // it does not for long beside a frozen one
+	put(t, n1.Client(), "k", "v") // needs the child's vote
+	if !status(t, n1).IsLeader {  // check first: n1 steps down soon after the freeze
 		t.Fatal("n1 does not lead")
 	}
 	if err := child.Signal(syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	timeStop(t, "leader beside a frozen peer", n1)
+	requireFastStop(t, "leader beside a frozen peer", n1)
 }
 
 func TestLeaderLossAndMove(t *testing.T) {
-	all := newCluster(t).grow(t)
-	lead := leaderOf(t, all)
+	all := newCluster(t).startThreeVoters(t)
+	leader := awaitLeader(t, all)
 	var next *member
 	for _, m := range all {
-		if m != lead && m.cfg.ClientURL != "" {
+		if m != leader && m.cfg.ClientURL != "" {
 			next = m
 		}
 	}
 	changed := next.LeaderChanged()
-	// Asked of a follower on purpose: any member may.
-	if err := next.MoveLeader(within(t), status(t, next.Server).MemberID); err != nil {
+	// Deliberately called on a follower: any member may request the transfer.
+	if err := next.MoveLeader(testCtx(t), status(t, next.Server).MemberID); err != nil {
 		t.Fatal(err)
 	}
 	<-changed
@@ -178,14 +177,14 @@ func TestLeaderLossAndMove(t *testing.T) {
 	if want := status(t, all[2].Server).MemberID; target != want {
 		t.Fatalf("placement %x (%s), want the witness %x", target, reason, want)
 	}
-	if err := next.MoveLeader(within(t), target); err != nil {
+	if err := next.MoveLeader(testCtx(t), target); err != nil {
 		t.Fatal(err)
 	}
-	if err := next.MoveLeader(within(t), 42); err == nil {
+	if err := next.MoveLeader(testCtx(t), 42); err == nil {
 		t.Error("moved the leader to a member that does not exist")
 	}
 	all[2].Stop()
-	put(t, leaderOf(t, all[:2]).Client(), "after", "loss")
+	put(t, awaitLeader(t, all[:2]).Client(), "after", "loss")
 	for _, m := range all[:2] {
 		if got := get(t, m.Client(), "after"); got != "loss" {
 			safety.LostCommits.Errorf(t, "%s reads %q", m.cfg.Name, got)

@@ -15,17 +15,17 @@ func TestStopLeavesNothingAndRestarts(t *testing.T) {
 	cfg := c.config(1, false)
 	cfg.Bootstrap = true
 	for range 3 {
-		s, err := embedded.Start(within(t), cfg)
+		s, err := embedded.Start(testCtx(t), cfg)
 		if err != nil {
 			t.Fatal(err)
 		}
-		ready(t, s)
+		awaitReady(t, s)
 		put(t, s.Client(), "k", get(t, s.Client(), "k")+"x")
 		s.Stop()
 		s.Stop()
 	}
 	s := start(t, cfg)
-	ready(t, s)
+	awaitReady(t, s)
 	if got := get(t, s.Client(), "k"); got != "xxx" {
 		safety.LostCommits.Errorf(t, "after three starts k is %q", got)
 	}
@@ -36,13 +36,13 @@ func TestStopLeavesNothingAndRestarts(t *testing.T) {
 	s.Stop()
 }
 
-// TestSnapshotOnDisk: a member whose log begins with its first entry has a moment at each
-// start in which an election ends it, see SnapshotCount in package embedded.
+// TestSnapshotOnDisk checks that a snapshot is taken early. While a member's log still starts at its first entry, an election
+// during startup can crash it: see SnapshotCount in package embedded.
 func TestSnapshotOnDisk(t *testing.T) {
 	cfg := newCluster(t).config(1, false)
 	cfg.Bootstrap = true
 	s := start(t, cfg)
-	ready(t, s)
+	awaitReady(t, s)
 	for range 110 {
 		put(t, s.Client(), "k", "v")
 	}

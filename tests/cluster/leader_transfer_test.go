@@ -11,22 +11,21 @@ import (
 	"testing"
 )
 
-// TestWritesWhileLeaderMoves: pgha moves etcd's leadership itself, at each planned stop.
-// A client such as Patroni, which asks any member, must meet nothing but success and
-// "try again", and so must pgha itself, in process.
+// TestWritesWhileLeaderMoves covers the etcd leadership transfer at each planned stop. Clients of any member, such as Patroni or
+// pgha's in-process client, must see only success or a retryable error.
 func TestWritesWhileLeaderMoves(t *testing.T) {
 	c := newCluster(t)
-	all := c.grow(t)
+	all := c.startThreeVoters(t)
 	transport := &http.Transport{TLSClientConfig: c.ca.Client(t, "patroni"), MaxIdleConnsPerHost: 8}
 	defer transport.CloseIdleConnections()
 	client := &http.Client{Transport: transport}
 
 	var mu sync.Mutex
 	got := map[string]int{}
-	note := func(what string) {
+	record := func(outcome string) {
 		mu.Lock()
 		defer mu.Unlock()
-		got[what]++
+		got[outcome]++
 	}
 	done := make(chan struct{})
 	var wg sync.WaitGroup
@@ -47,39 +46,39 @@ func TestWritesWhileLeaderMoves(t *testing.T) {
 			repeat(func() {
 				resp, err := client.Post(m.cfg.ClientURL+path, "application/json", strings.NewReader(body))
 				if err != nil {
-					note("no answer: " + err.Error())
+					record("no answer: " + err.Error())
 					return
 				}
 				defer resp.Body.Close()
-				said, _ := io.ReadAll(resp.Body)
+				respBody, _ := io.ReadAll(resp.Body)
 				switch {
 				case resp.StatusCode == http.StatusOK:
-					note("ok")
-				case strings.Contains(string(said), `"code":14`):
-					note("again")
+					record("ok")
+				case strings.Contains(string(respBody), `"code":14`):
+					record("again")
 				default:
-					note(fmt.Sprintf("%d %s", resp.StatusCode, said))
+					record(fmt.Sprintf("%d %s", resp.StatusCode, respBody))
 				}
 			})
 		}
 	}
 	repeat(func() {
-		_, err := all[2].Client().Put(within(t), "own", "x")
-		if err != nil && !later(err) {
-			note("in process: " + err.Error())
+		_, err := all[2].Client().Put(testCtx(t), "own", "x")
+		if err != nil && !isUnavailable(err) {
+			record("in process: " + err.Error())
 		}
 	})
 	for i := range 24 {
-		if err := all[0].MoveLeader(within(t), status(t, all[i%3].Server).MemberID); err != nil {
+		if err := all[0].MoveLeader(testCtx(t), status(t, all[i%3].Server).MemberID); err != nil {
 			t.Log(err)
 		}
 	}
 	close(done)
 	wg.Wait()
 	t.Logf("%v", got)
-	for what, n := range got {
-		if what != "ok" && what != "again" {
-			t.Errorf("%d times %s", n, what)
+	for outcome, n := range got {
+		if outcome != "ok" && outcome != "again" {
+			t.Errorf("%d times %s", n, outcome)
 		}
 	}
 	if got["ok"] == 0 {
