@@ -24,50 +24,50 @@ func TestBackupHealth(t *testing.T) {
 	var s api.Status
 	var primary, replica string
 	r.Setup(t, func(t *testing.T) {
-		s = r.Healthy(t)
-		primary, replica = s.Leader, clustertest.Other(s.Leader)
+		s = r.AwaitHealthy(t)
+		primary, replica = s.Leader, clustertest.OtherDataNode(s.Leader)
 	})
 	r.Step(t, "the store is out of reach", func(t *testing.T, w *testbed.Writer) {
-		r.NothingWrong(t, "witness")
+		r.AwaitNoFindings(t, "witness")
 		repoDir := strings.TrimPrefix(s.Backups.Store, "file://")
 		clustertest.Must(t, os.Chmod(repoDir, 0))
-		r.Finds(t, "witness", "backup-store", doctor.Warning, "cannot read the store", "pgha backup on file://"+repoDir)
+		r.AwaitFinding(t, "witness", "backup-store", doctor.Warning, "cannot read the store", "pgha backup on file://"+repoDir)
 		clustertest.Must(t, os.Chmod(repoDir, 0o700))
-		r.NothingWrong(t, "witness") // if a scan failed meanwhile, its retry takes two minutes
-		r.Unharmed(t, w)
+		r.AwaitNoFindings(t, "witness") // if a scan failed meanwhile, its retry takes two minutes
+		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "a restore check has failed", func(t *testing.T, w *testbed.Writer) {
-		etcd, key := r.Etcd(t, primary), cluster.NewStore(nil, s.ClusterID).Prefix()+restore.KeyCheck
+		etcd, key := r.EtcdClient(t, primary), cluster.NewStore(nil, s.ClusterID).Prefix()+restore.KeyCheck
 		failed := api.RestoreCheck{Node: replica, Started: time.Now().UTC(), Problem: "the table orders is damaged"}
 		_, err := etcd.Put(timeoutCtx(t, waitTimeout), key, toJSON(t, failed))
 		clustertest.Must(t, err)
 		for _, node := range []string{"witness", "n1"} { // each node reads it in its own reconcile pass
-			r.Await(t, node, "DEGRADED", func(s api.Status) bool {
+			r.AwaitStatus(t, node, "DEGRADED", func(s api.Status) bool {
 				return s.Health == api.Degraded && s.Conditions.Has(api.CodeRestoreCheckFailed)
 			})
 		}
-		r.Refused(t, "n1", []string{"status"}, "last restore check", "FAILED (pgha backup check)")
-		r.Refused(t, "n1", []string{"backup", "check"}, "the table orders is damaged")
-		r.Finds(t, "n1", "restore-check", doctor.Warning, "the table orders is damaged", "pgha backup check")
+		r.MustFail(t, "n1", []string{"status"}, "last restore check", "FAILED (pgha backup check)")
+		r.MustFail(t, "n1", []string{"backup", "check"}, "the table orders is damaged")
+		r.AwaitFinding(t, "n1", "restore-check", doctor.Warning, "the table orders is damaged", "pgha backup check")
 		_, err = etcd.Delete(timeoutCtx(t, waitTimeout), key)
 		clustertest.Must(t, err)
-		r.Healthy(t)
-		r.Unharmed(t, w)
+		r.AwaitHealthy(t)
+		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "pgha restarts", func(t *testing.T, w *testbed.Writer) {
-		r.Do(t, primary, "upgrade", "--restart")
-		r.Healthy(t)
-		r.Do(t, primary, "backup", "now")
-		r.Unharmed(t, w)
+		r.MustRun(t, primary, "upgrade", "--restart")
+		r.AwaitHealthy(t)
+		r.MustRun(t, primary, "backup", "now")
+		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "a node joins", func(t *testing.T, w *testbed.Writer) {
-		r.Do(t, replica, "reset", "--yes")
-		r.Joins(t, replica, r.Token(t, primary, "token", "create", "--json"))
-		r.Healthy(t)
-		r.NothingWrong(t, replica)
-		r.Do(t, primary, "switchover", "--yes")
-		r.Healthy(t)
-		t.Logf("%s", r.Do(t, replica, "backup", "now"))
-		r.GoesOn(t, w)
+		r.MustRun(t, replica, "reset", "--yes")
+		r.MustJoin(t, replica, r.JoinToken(t, primary, "token", "create", "--json"))
+		r.AwaitHealthy(t)
+		r.AwaitNoFindings(t, replica)
+		r.MustRun(t, primary, "switchover", "--yes")
+		r.AwaitHealthy(t)
+		t.Logf("%s", r.MustRun(t, replica, "backup", "now"))
+		r.AwaitCommit(t, w)
 	})
 }

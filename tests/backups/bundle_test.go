@@ -26,7 +26,7 @@ import (
 // restores the cluster from a repository that was moved. All hosts run the pgBackRest of Debian testing.
 func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	program := newestPgBackRest(t)
-	r := testRig{Cluster: clustertest.Empty(t, bin)}
+	r := testRig{Cluster: clustertest.NewEmpty(t, bin)}
 	hosts := []string{"n1", "n2", "m1"}
 	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), hosts...))
 	for _, name := range hosts { // each host has a private mount namespace
@@ -38,17 +38,17 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 	_, err = r.Join(timeoutCtx(t, waitTimeout), "n2", initResult.Data.Token)
 	clustertest.Must(t, err)
 	clustertest.Must(t, r.CreateApp(timeoutCtx(t, waitTimeout), "n1"))
-	repoDir, movedDir := clustertest.StoreDir(t), clustertest.StoreDir(t)
-	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+repoDir)
-	key, err := backup.ParseRecoveryKey(r.Do(t, "n2", "backup", "key")) // n2's bundle stays in the repository, and becomes outdated
+	repoDir, movedDir := clustertest.RepositoryDir(t), clustertest.RepositoryDir(t)
+	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime(), "file://"+repoDir)
+	key, err := backup.ParseRecoveryKey(r.MustRun(t, "n2", "backup", "key")) // n2's bundle stays in the repository, and becomes outdated
 	clustertest.Must(t, err)
 
 	r.Query(t, "n1", "CREATE TABLE orders AS SELECT generate_series(1, 100) AS id")
-	r.Do(t, "n1", "backup", "point", "written")
-	r.Do(t, "n1", "rotate", "passwords", "--yes")
-	r.Do(t, "n1", "rotate", "ca", "--yes")
-	ca := r.Do(t, "n1", "cert", "ca")
-	r.Do(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
+	r.MustRun(t, "n1", "backup", "point", "written")
+	r.MustRun(t, "n1", "rotate", "passwords", "--yes")
+	r.MustRun(t, "n1", "rotate", "ca", "--yes")
+	ca := r.MustRun(t, "n1", "cert", "ca")
+	r.MustRun(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
 	engine, repo := openRepository(t, key, program)
 	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "a bundle with the new setting", func() error {
 		bundles, _, err := key.Bundles(t.Context(), engine, repo, nil)
@@ -75,7 +75,7 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 
 	restore := []string{"init", "--no-service", "--yes", "--memory", testbed.Memory, "--name", "m1", "--address", r.Addr("m1"),
 		"--restore", key.String(), "--store", "file://" + movedDir}
-	r.Refused(t, "m1", restore, "has no backup of this cluster", key.ClusterID)
+	r.MustFail(t, "m1", restore, "has no backup of this cluster", key.ClusterID)
 	clustertest.Must(t, os.Rename(filepath.Join(repoDir, key.ClusterID), filepath.Join(movedDir, key.ClusterID)))
 	backdateRepository(t, movedDir)
 	clustertest.Must(t, r.Start(timeoutCtx(t, waitTimeout), "m1", restore...))
@@ -87,10 +87,10 @@ func TestRecoveryWithNewestPgBackRest(t *testing.T) {
 		return nil
 	}))
 	r.CheckData(t, safety.WrongRestoredData, "m1", "SELECT count(*), current_setting('work_mem') FROM orders", "100|7MB")
-	if r.Do(t, "m1", "cert", "ca") != ca || statsPassword(t, r, "m1") != password {
+	if r.MustRun(t, "m1", "cert", "ca") != ca || statsPassword(t, r, "m1") != password {
 		safety.WrongRestoredData.Errorf(t, "the CA or the passwords are older than the last change")
 	}
-	s := r.Await(t, "m1", "backups in the moved repository", func(s api.Status) bool {
+	s := r.AwaitStatus(t, "m1", "backups in the moved repository", func(s api.Status) bool {
 		return s.Gate != nil && s.Backups != nil && s.Backups.Store == "file://"+movedDir && len(s.Backups.KeyToDo()) > 0
 	})
 	for _, f := range s.Gate.Failovers {
@@ -123,7 +123,7 @@ func openRepository(t *testing.T, key backup.RecoveryKey, program string) (pgbac
 // Debian unstable is a few days ahead, but its packages cannot always be installed.
 func newestPgBackRest(t *testing.T) string {
 	t.Helper()
-	dir := clustertest.StoreDir(t) // PostgreSQL's user may have no access to the cache
+	dir := clustertest.RepositoryDir(t) // PostgreSQL's user may have no access to the cache
 	run := func(name string, args ...string) []byte {
 		out, err := exec.CommandContext(t.Context(), name, args...).CombinedOutput()
 		if err != nil {

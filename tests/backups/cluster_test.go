@@ -11,7 +11,7 @@ import (
 )
 
 // waitTimeout limits a wait that takes seconds on an idle machine.
-const waitTimeout = clustertest.Wait
+const waitTimeout = clustertest.Timeout
 
 func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
@@ -26,7 +26,7 @@ type testRig struct {
 // withBackups turns backups on until off is called, also on a cluster that replaces a failed one.
 func (r *testRig) withBackups(t *testing.T) (off func()) {
 	t.Helper()
-	r.Setup(t, func(t *testing.T) { off = r.BacksUp(t) })
+	r.Setup(t, func(t *testing.T) { off = r.EnableBackups(t) })
 	return off
 }
 

@@ -15,17 +15,17 @@ import (
 // TestRestoreExternalState follows a subscription, a logical slot and an unlogged table through a restore and its undo.
 // It has its own node, because the fixture's prepared transaction blocks the creation of logical slots.
 func TestRestoreExternalState(t *testing.T) {
-	r := clustertest.Empty(t, bin)
+	r := clustertest.NewEmpty(t, bin)
 	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "n1"))
 	_, err := r.Init(timeoutCtx(t, waitTimeout), "n1")
 	clustertest.Must(t, err)
-	r.BacksUp(t)
-	r.Do(t, "n1", "psql", "-c", "CREATE DATABASE "+testbed.AppDatabase)
+	r.EnableBackups(t)
+	r.MustRun(t, "n1", "psql", "-c", "CREATE DATABASE "+testbed.AppDatabase)
 	r.Query(t, "n1", "SELECT pg_create_logical_replication_slot('warehouse', 'pgoutput')")
 	r.Query(t, "n1", `CREATE UNLOGGED TABLE carts AS SELECT generate_series(1, 1000) AS id;
 CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (connect = false); ALTER SUBSCRIPTION prices ENABLE`)
-	r.Do(t, "n1", "backup", "point", "subscribed")
-	plan := r.Do(t, "n1", "restore", "--to", "point:subscribed", "--dry-run")
+	r.MustRun(t, "n1", "backup", "point", "subscribed")
+	plan := r.MustRun(t, "n1", "restore", "--to", "point:subscribed", "--dry-run")
 	for _, want := range []string{"app.public.carts", "warehouse", "app.prices", "passwords"} {
 		if !strings.Contains(plan, want) {
 			t.Errorf("the plan lacks %q:\n%s", want, plan)
@@ -33,13 +33,13 @@ CREATE SUBSCRIPTION prices CONNECTION 'host=/nonexistent' PUBLICATION p WITH (co
 	}
 	awaitWarnings := func(subscription, slot bool) {
 		t.Helper()
-		r.Await(t, "n1", "the expected warnings", func(s api.Status) bool {
+		r.AwaitStatus(t, "n1", "the expected warnings", func(s api.Status) bool {
 			todo := strings.Join(s.Conditions.With(api.CodeLogicalReplication).Lines(), "\n")
 			return strings.Contains(todo, "copied again (app.prices)") == subscription && strings.Contains(todo, "restore (warehouse)") == slot
 		})
 	}
 	const state = "SELECT subenabled, (SELECT count(*) FROM pg_replication_slots WHERE slot_name = 'warehouse') FROM pg_subscription"
-	r.Do(t, "n1", "restore", "--to", "point:subscribed", "--yes")
+	r.MustRun(t, "n1", "restore", "--to", "point:subscribed", "--yes")
 	awaitWarnings(true, true)
 	r.CheckData(t, safety.WrongRestoredData, "n1", state, "f|0")
 

@@ -15,28 +15,28 @@ import (
 // TestRestoreFromFormerRepository restores a dropped table after backup off, and again after a change of the repository.
 func TestRestoreFromFormerRepository(t *testing.T) {
 	r := sharedRig(t)
-	off := r.BacksUp(t)
+	off := r.EnableBackups(t)
 	r.Query(t, "n1", "CREATE TABLE receipts AS SELECT generate_series(1, 100) AS id")
 	target := r.RestoreTarget(t, "n1")
 	// The end of a former repository is known only to the second.
 	later := time.Now().Add(time.Second)
-	r.Await(t, "n1", "the next second", func(api.Status) bool { return time.Now().After(later) })
+	r.AwaitStatus(t, "n1", "the next second", func(api.Status) bool { return time.Now().After(later) })
 	r.Query(t, "n1", "DROP TABLE receipts")
-	r.Do(t, "n1", "backup", "point", "receipts dropped") // waits until the WAL is archived
+	r.MustRun(t, "n1", "backup", "point", "receipts dropped") // waits until the WAL is archived
 	restore := func() {
 		t.Helper()
 		var side api.Beside
-		clustertest.Decode(t, r.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &side)
+		clustertest.Decode(t, r.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &side)
 		r.CheckData(t, safety.WrongRestoredData, side.Node, "SELECT count(*) FROM receipts", "100", "--beside")
-		r.Do(t, "n1", "restore", "drop")
+		r.MustRun(t, "n1", "restore", "drop")
 	}
 	off()
-	r.Await(t, "n2", "backups to be off", func(s api.Status) bool { return !s.Backups.On })
+	r.AwaitStatus(t, "n2", "backups to be off", func(s api.Status) bool { return !s.Backups.On })
 	restore()
-	r.Refused(t, "n1", []string{"restore", "--to", "latest", "--beside"}, "backups are off")
-	defer r.BacksUp(t)()
+	r.MustFail(t, "n1", []string{"restore", "--to", "latest", "--beside"}, "backups are off")
+	defer r.EnableBackups(t)()
 	restore()
-	if out := r.Do(t, "n1", "restore", "find", "receipts"); !strings.Contains(out, "public.receipts") {
+	if out := r.MustRun(t, "n1", "restore", "find", "receipts"); !strings.Contains(out, "public.receipts") {
 		t.Errorf("restore find does not read the former repository: %s", out)
 	}
 }

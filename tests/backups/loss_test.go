@@ -22,7 +22,7 @@ import (
 // TestTotalLoss loses all hosts of a cluster and restores it on new hosts with the recovery key. The application must be able to
 // connect with its existing CA, user and password.
 func TestTotalLoss(t *testing.T) {
-	r := testRig{Cluster: clustertest.Empty(t, bin)}
+	r := testRig{Cluster: clustertest.NewEmpty(t, bin)}
 	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "n1", "n2", "m1", "m2"))
 	r.Settings = clustertest.FixtureSettings()
 	initResult, err := r.Init(timeoutCtx(t, waitTimeout), "n1")
@@ -31,10 +31,10 @@ func TestTotalLoss(t *testing.T) {
 	clustertest.Must(t, err)
 	clustertest.Must(t, r.CreateApp(timeoutCtx(t, waitTimeout), "n1"))
 	fixture := clustertest.LoadFixture(t, r.Bed, bin)
-	r.Refused(t, "n1", []string{"backup", "key"}, "backups are off")
-	repoDir := clustertest.StoreDir(t)
-	r.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+repoDir)
-	r.Do(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
+	r.MustFail(t, "n1", []string{"backup", "key"}, "backups are off")
+	repoDir := clustertest.RepositoryDir(t)
+	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime(), "file://"+repoDir)
+	r.MustRun(t, "n1", "config", "set", "--yes", "postgresql.work_mem=7MB")
 	const tablespaceDir = "/var/lib/pgha/fast"
 	createTablespaceDir := func(host string) {
 		t.Helper()
@@ -43,25 +43,25 @@ func TestTotalLoss(t *testing.T) {
 	}
 	createTablespaceDir("n1")
 	createTablespaceDir("n2")
-	r.Do(t, "n1", "psql", "-c", "CREATE TABLESPACE fast LOCATION '"+tablespaceDir+"'")
-	r.Do(t, "n1", "psql", "-d", testbed.AppDatabase, "-c", "CREATE TABLE parcels TABLESPACE fast AS SELECT generate_series(1, 1000) AS id")
-	r.Do(t, "n1", "backup", "now")
+	r.MustRun(t, "n1", "psql", "-c", "CREATE TABLESPACE fast LOCATION '"+tablespaceDir+"'")
+	r.MustRun(t, "n1", "psql", "-d", testbed.AppDatabase, "-c", "CREATE TABLE parcels TABLESPACE fast AS SELECT generate_series(1, 1000) AS id")
+	r.MustRun(t, "n1", "backup", "now")
 	if s := r.AwaitCondition(t, "n1", api.CodeRecoveryKeyUnsaved); s.Backups.LastFull == nil {
 		t.Errorf("the backups: %+v", s.Backups)
 	}
 	key := r.RecoveryKeyFile(t, "n2")
-	r.Await(t, "n1", "no more question for the key", func(s api.Status) bool { return !s.Conditions.Has(api.CodeRecoveryKeyUnsaved) })
+	r.AwaitStatus(t, "n1", "no more question for the key", func(s api.Status) bool { return !s.Conditions.Has(api.CodeRecoveryKeyUnsaved) })
 
 	old := r.Session(t, "n1", config.Default().Ports.ReadWrite)
 	ca := old.Config().TLSConfig.RootCAs
 	_, err = old.Exec(t.Context(), "INSERT INTO t SELECT generate_series(1, 1000)")
 	clustertest.Must(t, err)
 	clustertest.Must(t, old.Close(t.Context()))
-	r.Do(t, "n1", "backup", "point", "written") // waits until the WAL is archived
-	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the table space in "+tablespaceDir+" has no directory")
+	r.MustRun(t, "n1", "backup", "point", "written") // waits until the WAL is archived
+	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the table space in "+tablespaceDir+" has no directory")
 	createTablespaceDir("m1")
 	createTablespaceDir("m2")
-	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the cluster is not lost", "n1 answers")
+	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1"), "--restore-file", key}, "the cluster is not lost", "n1 answers")
 
 	clustertest.Must(t, r.PowerOff("n1"))
 	clustertest.Must(t, r.PowerOff("n2"))
@@ -75,7 +75,7 @@ func TestTotalLoss(t *testing.T) {
 		return nil
 	}))
 	clustertest.Must(t, r.Kill("m1"))
-	r.Refused(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")}, "pgha init --restore was interrupted")
+	r.MustFail(t, "m1", []string{"init", "--no-service", "--yes", "--name", "m1", "--address", r.Addr("m1")}, "pgha init --restore was interrupted")
 	start := time.Now()
 	restored, err := r.Restore(timeoutCtx(t, waitTimeout), "m1", key)
 	t.Logf("%s", r.Stderr("m1"))
@@ -108,12 +108,12 @@ func TestTotalLoss(t *testing.T) {
 
 	_, err = r.Join(timeoutCtx(t, waitTimeout), "m2", restored.Data.Token)
 	clustertest.Must(t, err)
-	r.Await(t, "m1", "a full backup by itself", func(s api.Status) bool {
+	r.AwaitStatus(t, "m1", "a full backup by itself", func(s api.Status) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(start)
 	})
 	// The new backups must be restorable too.
 	var check api.RestoreCheck
-	clustertest.Decode(t, r.Do(t, "m2", "backup", "check", "--now", "--json"), &check)
+	clustertest.Decode(t, r.MustRun(t, "m2", "backup", "check", "--now", "--json"), &check)
 	if check.Problem != "" || check.Newest.Before(start) {
 		t.Errorf("the backups after that: %+v", check)
 	}
@@ -142,19 +142,19 @@ func backdateRepository(t *testing.T, repoDir string) {
 // TestClone clones a running cluster from its backups. The clone must be independent from the start.
 func TestClone(t *testing.T) {
 	r := sharedRig(t)
-	defer r.BacksUp(t)()
+	defer r.EnableBackups(t)()
 	key := r.RecoveryKeyFile(t, "n1")
-	r.Refused(t, "witness", []string{"backup", "key"}, "a witness has no key to the store: run it on n1 or n2")
+	r.MustFail(t, "witness", []string{"backup", "key"}, "a witness has no key to the store: run it on n1 or n2")
 	clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "copy"))
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		r.Query(t, "n1", "CREATE SUBSCRIPTION feed CONNECTION 'host=nowhere' PUBLICATION p WITH (connect = false); CREATE TABLE copied AS SELECT generate_series(1, 100) AS id")
 		target := r.RestoreTarget(t, "n1")
 		r.Query(t, "n1", "DROP TABLE copied; ALTER SUBSCRIPTION feed SET (slot_name = NONE); DROP SUBSCRIPTION feed")
-		r.Do(t, "n1", "backup", "point", "dropped") // waits until the WAL is archived
+		r.MustRun(t, "n1", "backup", "point", "dropped") // waits until the WAL is archived
 		clone, err := r.Restore(timeoutCtx(t, waitTimeout), "copy", key, "--as", "staging", "--to", target)
 		t.Logf("%s", r.Stderr("copy"))
 		clustertest.Must(t, err)
-		s := r.Healthy(t)
+		s := r.AwaitHealthy(t)
 		if clone.Cluster != "staging" || clone.ClusterID == s.ClusterID {
 			t.Errorf("the copy is cluster %s (%s)", clone.Cluster, clone.ClusterID)
 		}
@@ -163,7 +163,7 @@ func TestClone(t *testing.T) {
 		if s, err := r.Status(timeoutCtx(t, waitTimeout), "copy"); err != nil || len(s.Members) != 1 || s.Backups != nil && s.Backups.On {
 			t.Errorf("the copy is %+v, %v", s, err)
 		}
-		r.Unharmed(t, w)
+		r.RequireNoClientErrors(t, w)
 	})
 	clustertest.Must(t, r.PowerOff("copy"))
 }

@@ -35,62 +35,62 @@ func TestRestoreWholeCluster(t *testing.T) {
 		clustertest.Must(t, err)
 	}
 	sql("CREATE TABLESPACE fast LOCATION '" + tablespaceDir + "'")
-	defer r.BacksUp(t)()
+	defer r.EnableBackups(t)()
 	now := func() time.Time {
 		t.Helper()
 		at, err := time.Parse("2006-01-02 15:04:05.999999-07", r.RestoreTarget(t, "n1"))
 		clustertest.Must(t, err)
 		return at
 	}
-	r.Refused(t, "n1", []string{"restore", "undo", "--yes"}, "there is no restore to take back")
-	r.Refused(t, "n1", []string{"restore", "--to", "latest"}, "run it with --yes")
+	r.MustFail(t, "n1", []string{"restore", "undo", "--yes"}, "there is no restore to take back")
+	r.MustFail(t, "n1", []string{"restore", "--to", "latest"}, "run it with --yes")
 	w, err := r.StartWriter(t.Context(), r.NextID(), "n1", "n2")
 	clustertest.Must(t, err)
 	t.Cleanup(func() { w.Stop() })
 
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	sql("CREATE TABLE invoices TABLESPACE fast AS SELECT generate_series(1, 1000) AS id")
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	before := now()
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	sql("DROP TABLE invoices")
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	to := before.Format("2006-01-02 15:04:05.999999-07")
-	if out := r.Do(t, "n2", "restore", "--to", to, "--dry-run"); !strings.Contains(out, "is taken back") || !strings.Contains(out, "Nothing was changed") {
+	if out := r.MustRun(t, "n2", "restore", "--to", to, "--dry-run"); !strings.Contains(out, "is taken back") || !strings.Contains(out, "Nothing was changed") {
 		t.Errorf("the dry run says: %s", out)
 	}
-	primary := r.Healthy(t).Leader
-	out, err := r.Host(clustertest.Other(primary)).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
+	primary := r.AwaitHealthy(t).Leader
+	out, err := r.Host(clustertest.OtherDataNode(primary)).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", to, "--yes", "--discard").CombinedOutput()
 	t.Logf("%s", out)
 	clustertest.Must(t, err)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")
 	r.Fixture.Check(t, safety.WrongRestoredData, "n1")
 	resumedAt := time.Now()
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	r.checkCommitsPresent(t, w, timeRange{to: before})
 
 	r.checkRestoreToLatest(t, w, resumedAt)
 
 	// Restore to a restore point on the new timeline. Midway, power off the primary and kill the other daemon.
 	var point api.Point
-	clustertest.Decode(t, r.Do(t, "n2", "backup", "point", "release 7", "--json"), &point)
-	r.Refused(t, "n1", []string{"backup", "point", "release 7"}, "already", "choose another name")
-	r.GoesOn(t, w)
+	clustertest.Decode(t, r.MustRun(t, "n2", "backup", "point", "release 7", "--json"), &point)
+	r.MustFail(t, "n1", []string{"backup", "point", "release 7"}, "already", "choose another name")
+	r.AwaitCommit(t, w)
 	sql("DELETE FROM invoices")
 	restoreArgs := []string{"restore", "--to", "point:release 7", "--yes"}
-	primary = r.Healthy(t).Leader
+	primary = r.AwaitHealthy(t).Leader
 	interrupted := r.Host(primary).Command(timeoutCtx(t, waitTimeout), bin, restoreArgs...)
 	clustertest.Must(t, interrupted.Start())
-	r.Await(t, "witness", "the restore", func(s api.Status) bool { return s.Restoring != nil && !s.Restoring.Serves })
+	r.AwaitStatus(t, "witness", "the restore", func(s api.Status) bool { return s.Restoring != nil && !s.Restoring.Serves })
 	stoppedAt := time.Now()
 	clustertest.Must(t, r.PowerOff(primary))
-	clustertest.Must(t, r.Kill(clustertest.Other(primary)))
-	clustertest.Must(t, r.Run(timeoutCtx(t, waitTimeout), clustertest.Other(primary)))
+	clustertest.Must(t, r.Kill(clustertest.OtherDataNode(primary)))
+	clustertest.Must(t, r.Run(timeoutCtx(t, waitTimeout), clustertest.OtherDataNode(primary)))
 	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), primary))
 	if err := interrupted.Wait(); err == nil {
 		t.Error("the command that was cut off says that all went well")
 	}
-	s := r.Await(t, "n1", "how to go on with the restore that was cut off", func(s api.Status) bool {
+	s := r.AwaitStatus(t, "n1", "how to go on with the restore that was cut off", func(s api.Status) bool {
 		return s.Restoring != nil && strings.Contains(strings.Join(s.ToDo, " "), `pgha restore --to "point:release 7"`)
 	})
 	if s.Leader != "" {
@@ -103,31 +103,31 @@ func TestRestoreWholeCluster(t *testing.T) {
 		}
 		return nil
 	}))
-	t.Logf("%s", r.Do(t, "n2", restoreArgs...))
+	t.Logf("%s", r.MustRun(t, "n2", restoreArgs...))
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "1000")
 	r.checkCommitsPresent(t, w, timeRange{to: before}, timeRange{resumedAt, point.At})
 
 	// Reinitializing the node that holds the pre-restore data must preserve that data, including its tablespace.
-	former := r.Healthy(t).Leader
-	r.Do(t, former, "switchover")
-	r.Do(t, former, "reinit", "--yes", "--discard", former)
-	r.Healthy(t)
+	former := r.AwaitHealthy(t).Leader
+	r.MustRun(t, former, "switchover")
+	r.MustRun(t, former, "reinit", "--yes", "--discard", former)
+	r.AwaitHealthy(t)
 
 	// Undo the restore, as status offers.
-	if s := r.Await(t, "witness", "the way back", func(s api.Status) bool { return s.Undo != nil }); s.Undo.To != "point:release 7" {
+	if s := r.AwaitStatus(t, "witness", "the way back", func(s api.Status) bool { return s.Undo != nil }); s.Undo.To != "point:release 7" {
 		t.Errorf("the way back is shown as %+v", s.Undo)
 	}
-	r.Do(t, "n1", "restore", "undo", "--yes")
-	r.Do(t, "n2", "restore", "undo", "--yes") // idempotent
+	r.MustRun(t, "n1", "restore", "undo", "--yes")
+	r.MustRun(t, "n2", "restore", "undo", "--yes") // idempotent
 	undoneAt := time.Now()
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	r.CheckData(t, safety.WrongRestoredData, "n1", "SELECT count(*) FROM invoices", "0")
 	r.checkCommitsPresent(t, w, timeRange{to: before}, timeRange{resumedAt, stoppedAt})
 	w.Stop()
 	r.Fixture.Check(t, safety.WrongRestoredData, "n1")
 	sql("DROP TABLE invoices")
 	sql("DROP TABLESPACE fast")
-	r.Await(t, "n1", "a full backup of the new history", func(s api.Status) bool {
+	r.AwaitStatus(t, "n1", "a full backup of the new history", func(s api.Status) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(undoneAt)
 	})
 	r.checkHostLossDuringRestore(t)
@@ -145,15 +145,15 @@ func TestRestoreWholeCluster(t *testing.T) {
 func (r *testRig) checkRestoreToLatest(t *testing.T, w *testbed.Writer, since time.Time) {
 	t.Helper()
 	started := r.Query(t, "n1", "SELECT pg_postmaster_start_time()")
-	r.Refused(t, "n1", []string{"restore", "--to", "point:absent", "--yes"}, "there is no restore point")
+	r.MustFail(t, "n1", []string{"restore", "--to", "point:absent", "--yes"}, "there is no restore point")
 	if got := r.Query(t, "n1", "SELECT pg_postmaster_start_time()"); got != started {
 		t.Errorf("a restore that failed during its copy restarted PostgreSQL at %s", got)
 	}
-	if out := r.Do(t, "n1", "restore", "--to", "latest", "--dry-run"); !strings.Contains(out, "during the copy are kept") {
+	if out := r.MustRun(t, "n1", "restore", "--to", "latest", "--dry-run"); !strings.Contains(out, "during the copy are kept") {
 		t.Errorf("the plan says: %s", out)
 	}
-	r.Do(t, "n1", "restore", "--to", "latest", "--yes")
-	r.GoesOn(t, w)
+	r.MustRun(t, "n1", "restore", "--to", "latest", "--yes")
+	r.AwaitCommit(t, w)
 	r.checkCommitsPresent(t, w, timeRange{since, time.Now()})
 }
 
@@ -161,9 +161,9 @@ func (r *testRig) checkRestoreToLatest(t *testing.T, w *testbed.Writer, since ti
 // pre-restore data.
 func (r *testRig) checkHostLossDuringRestore(t *testing.T) {
 	t.Helper()
-	lost := r.Healthy(t).Leader
-	survivor := clustertest.Other(lost)
-	r.Do(t, survivor, "psql", "-d", testbed.AppDatabase, "-Xqc", "CREATE TABLE kept AS SELECT 1 AS id")
+	lost := r.AwaitHealthy(t).Leader
+	survivor := clustertest.OtherDataNode(lost)
+	r.MustRun(t, survivor, "psql", "-d", testbed.AppDatabase, "-Xqc", "CREATE TABLE kept AS SELECT 1 AS id")
 	restore := r.Host(survivor).Command(timeoutCtx(t, waitTimeout), bin, "restore", "--to", "latest", "--yes", "--discard")
 	out, err := restore.StderrPipe()
 	clustertest.Must(t, err)
@@ -180,21 +180,21 @@ func (r *testRig) checkHostLossDuringRestore(t *testing.T) {
 		t.Fatalf("the restore has ended without %s: %v", lost, err)
 	}
 	remove := "pgha member remove " + lost + " --allow-even"
-	r.Await(t, survivor, "what to do", func(s api.Status) bool {
+	r.AwaitStatus(t, survivor, "what to do", func(s api.Status) bool {
 		return s.Conditions.On(lost).Has(api.CodeMemberUnreachable) &&
 			strings.Contains(strings.Join(s.ToDo, " "), remove+", then pgha restore undo")
 	})
-	r.Refused(t, survivor, []string{"member", "replace", lost}, remove)
-	r.Do(t, survivor, "member", "remove", lost, "--allow-even", "--yes")
-	t.Logf("%s", r.Do(t, survivor, "restore", "undo", "--yes"))
+	r.MustFail(t, survivor, []string{"member", "replace", lost}, remove)
+	r.MustRun(t, survivor, "member", "remove", lost, "--allow-even", "--yes")
+	t.Logf("%s", r.MustRun(t, survivor, "restore", "undo", "--yes"))
 	r.CheckData(t, safety.WrongRestoredData, survivor, "SELECT id FROM kept", "1")
 	r.Query(t, survivor, "DROP TABLE kept")
 
 	clustertest.Must(t, r.PowerOn(timeoutCtx(t, waitTimeout), lost))
-	r.KnowsRemoved(t, lost, "by root@"+survivor)
-	r.Do(t, lost, "reset", "--yes")
-	r.Joins(t, lost, r.Token(t, survivor, "token", "create", "--json"))
-	r.Healthy(t)
+	r.AwaitRemoved(t, lost, "by root@"+survivor)
+	r.MustRun(t, lost, "reset", "--yes")
+	r.MustJoin(t, lost, r.JoinToken(t, survivor, "token", "create", "--json"))
+	r.AwaitHealthy(t)
 }
 
 type timeRange struct{ from, to time.Time }

@@ -20,14 +20,14 @@ func TestRestoreTable(t *testing.T) {
 	r := sharedRig(t)
 	defer r.withBackups(t)()
 	r.Step(t, "a dropped table", func(t *testing.T, w *testbed.Writer) {
-		primary := r.Healthy(t).Leader
-		replica := clustertest.Other(primary)
+		primary := r.AwaitHealthy(t).Leader
+		replica := clustertest.OtherDataNode(primary)
 		r.Fixture.Exec(t, "DROP TABLE orders CASCADE; DROP TYPE state")
-		r.Refused(t, "witness", []string{"restore", "--to", "latest", "--table", "orders", "--yes"}, "run it on n1 or n2")
-		r.Refused(t, primary, []string{"restore", "--to", "latest", "--table", "", "--yes"}, "needs the name of a table")
-		r.Refused(t, primary, []string{"restore", "--to", "latest", "--table", "orders", "-d", "typo", "--yes"}, `"typo" does not exist`)
+		r.MustFail(t, "witness", []string{"restore", "--to", "latest", "--table", "orders", "--yes"}, "run it on n1 or n2")
+		r.MustFail(t, primary, []string{"restore", "--to", "latest", "--table", "", "--yes"}, "needs the name of a table")
+		r.MustFail(t, primary, []string{"restore", "--to", "latest", "--table", "orders", "-d", "typo", "--yes"}, `"typo" does not exist`)
 
-		found := r.Do(t, replica, "restore", "find", "orders")
+		found := r.MustRun(t, replica, "restore", "find", "orders")
 		r.runLastLine(t, primary, found, "--dry-run")
 		restored := r.runLastLine(t, primary, found, "--yes")
 		for _, want := range []string{"Also created: type", "Left out: view", "Left out: publication"} {
@@ -37,33 +37,33 @@ func TestRestoreTable(t *testing.T) {
 		}
 		r.runLastLine(t, primary, restored, "-Xq")
 		r.Fixture.Check(t, safety.WrongRestoredData, primary)
-		r.Refused(t, replica, []string{"psql", "--beside"}, "there is nothing beside")
-		r.Unharmed(t, w)
+		r.MustFail(t, replica, []string{"psql", "--beside"}, "there is nothing beside")
+		r.RequireNoClientErrors(t, w)
 	})
 	r.Scenario(t, "a truncated table from the user's copy", func(t *testing.T) {
-		primary := r.Healthy(t).Leader
+		primary := r.AwaitHealthy(t).Leader
 		r.Query(t, primary, "CREATE TABLE notes AS SELECT generate_series(1, 100) id")
 		r.Query(t, primary, "TRUNCATE notes; INSERT INTO notes VALUES (7)")
 		var found api.Drops
-		clustertest.Decode(t, r.Do(t, primary, "restore", "find", "public.notes", "--json"), &found)
+		clustertest.Decode(t, r.MustRun(t, primary, "restore", "find", "public.notes", "--json"), &found)
 		if len(found.Drops) != 1 {
 			t.Fatalf("found %+v", found)
 		}
 		to := found.Drops[0].Before.Format(time.RFC3339Nano)
-		r.Do(t, primary, "restore", "--to", to, "--beside")
+		r.MustRun(t, primary, "restore", "--to", to, "--beside")
 		var table api.RestoredTable
-		clustertest.Decode(t, r.Do(t, primary, "restore", "--to", to, "--table", "notes", "--yes", "--json"), &table)
+		clustertest.Decode(t, r.MustRun(t, primary, "restore", "--to", to, "--table", "notes", "--yes", "--json"), &table)
 		r.CheckData(t, safety.WrongRestoredData, primary, "SELECT sum(id) FROM "+table.Into, "5050")
 		r.CheckData(t, safety.LostCommits, primary, "TABLE notes", "7")
 
 		for _, host := range []string{"n1", "n2"} {
 			r.CheckData(t, safety.WrongRestoredData, host, "SELECT sum(id) FROM notes", "5050", "--beside")
 		}
-		r.Refused(t, "witness", []string{"psql", "--beside"}, "witness")
+		r.MustFail(t, "witness", []string{"psql", "--beside"}, "witness")
 		if dir, err := os.Stat(r.Host(primary).Path("/run/pgha/relay")); err != nil || dir.Mode().Perm() != 0o700 {
 			t.Errorf("the relay's socket is not private: %v, %v", dir, err)
 		}
-		r.Do(t, primary, "restore", "drop")
+		r.MustRun(t, primary, "restore", "drop")
 		r.Query(t, primary, "DROP TABLE notes; DROP SCHEMA "+strings.TrimSuffix(table.Into, ".notes")+" CASCADE")
 	})
 }

@@ -12,28 +12,28 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// BacksUp turns backups on, into a directory, until off is called.
-func (r *Cluster) BacksUp(t *testing.T) (off func()) {
+// EnableBackups enables backups to a temporary directory.
+func (r *Cluster) EnableBackups(t *testing.T) (disable func()) {
 	t.Helper()
-	r.Do(t, "n1", "backup", "on", "--yes", "--at", MuchLater(), "file://"+StoreDir(t))
-	r.Restorable(t, "n1")
-	return func() { r.Do(t, "n1", "backup", "off", "--yes") }
+	r.MustRun(t, "n1", "backup", "on", "--yes", "--at", DistantBackupTime(), "file://"+RepositoryDir(t))
+	r.AwaitRestorable(t, "n1")
+	return func() { r.MustRun(t, "n1", "backup", "off", "--yes") }
 }
 
-// Restorable waits until one can go back to the present. A backup counts from the next full second.
-func (r *Cluster) Restorable(t *testing.T, host string) {
+// AwaitRestorable waits until the current time is a valid PITR target. A backup is usable from the next full second.
+func (r *Cluster) AwaitRestorable(t *testing.T, host string) {
 	t.Helper()
-	r.Await(t, host, "a time to go back to", func(s api.Status) bool {
+	r.AwaitStatus(t, host, "a time to go back to", func(s api.Status) bool {
 		return s.Backups != nil && !s.Backups.From.IsZero() && time.Now().After(s.Backups.From)
 	})
 }
 
-// MuchLater is a time of the day for backups that no test is to meet. It is a full hour, as
-// the time that is usual: by how much later they begin shows in the minutes.
-func MuchLater() string { return time.Now().Add(12*time.Hour).Format("15") + ":00" }
+// DistantBackupTime returns a daily backup time that no test will reach. Like the default it is a full hour, so the minutes show
+// any start delay.
+func DistantBackupTime() string { return time.Now().Add(12*time.Hour).Format("15") + ":00" }
 
-// StoreDir makes a directory for backups, which all hosts of a lab reach.
-func StoreDir(t *testing.T) string {
+// RepositoryDir creates a backup directory that all lab hosts can access.
+func RepositoryDir(t *testing.T) string {
 	t.Helper()
 	uid, gid, _, err := host.LookupUser("postgres")
 	if err != nil {
@@ -45,7 +45,7 @@ func StoreDir(t *testing.T) string {
 	}
 	t.Cleanup(func() {
 		// A cluster that still archives WAL may create a file during the removal.
-		ctx, cancel := context.WithTimeout(context.Background(), Wait)
+		ctx, cancel := context.WithTimeout(context.Background(), Timeout)
 		defer cancel()
 		if err := testbed.Until(ctx, "the removal of the repository", func() error { return os.RemoveAll(dir) }); err != nil {
 			t.Error(err)
@@ -61,7 +61,7 @@ func StoreDir(t *testing.T) string {
 func (r *Cluster) RecoveryKeyFile(t *testing.T, host string) string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "key")
-	Must(t, os.WriteFile(path, []byte(r.Do(t, host, "backup", "key")), 0o600))
+	Must(t, os.WriteFile(path, []byte(r.MustRun(t, host, "backup", "key")), 0o600))
 	return path
 }
 

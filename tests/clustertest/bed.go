@@ -15,12 +15,12 @@ import (
 	"pgha/tests/safety"
 )
 
-// Empty creates a lab without hosts, which will run the program bin. The lab is destroyed when
-// the test ends; if the test has failed, the end of each host's log is printed first.
-func Empty(t *testing.T, bin string, options ...func(*lab.Options)) *Cluster {
+// NewEmpty creates a lab without hosts, which will run the program bin. The lab is destroyed when the test ends; if the test has
+// failed, the end of each host's log is printed first.
+func NewEmpty(t *testing.T, bin string, options ...func(*lab.Options)) *Cluster {
 	t.Helper()
 	r := &Cluster{bin: bin, options: options}
-	r.open(t)
+	r.createLab(t)
 	t.Cleanup(func() {
 		r.showLogsIfFailed(t)
 		Must(t, r.destroy())
@@ -28,14 +28,13 @@ func Empty(t *testing.T, bin string, options ...func(*lab.Options)) *Cluster {
 	return r
 }
 
-// Bed is Empty for a test that needs only the hosts.
-func Bed(t *testing.T, bin string, options ...func(*lab.Options)) *testbed.Bed {
+// NewBed is NewEmpty for a test that needs only the hosts.
+func NewBed(t *testing.T, bin string, options ...func(*lab.Options)) *testbed.Bed {
 	t.Helper()
-	return Empty(t, bin, options...).Bed
+	return NewEmpty(t, bin, options...).Bed
 }
 
-// open gives the cluster a new, empty lab.
-func (r *Cluster) open(t *testing.T) {
+func (r *Cluster) createLab(t *testing.T) {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgha-bed-")
 	Must(t, err)
@@ -81,8 +80,7 @@ func ShowLogs(t *testing.T, dir string) {
 	}
 }
 
-// Within bounds one wait of a test, generously: it is there to end a test that
-// hangs, not to measure.
+// Within returns a context that times out after d. Choose d generously: it should catch hangs, not measure speed.
 func Within(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), d, fmt.Errorf("not within %s", d))
@@ -90,7 +88,7 @@ func Within(t *testing.T, d time.Duration) context.Context {
 	return ctx
 }
 
-// Must ends the test if there is an error.
+// Must fails the test immediately if err is not nil.
 func Must(t *testing.T, err error) {
 	t.Helper()
 	if err != nil {

@@ -1,4 +1,4 @@
-// Package clustertest provides the program under test to the suites that run it.
+// Package clustertest provides the pgha binary, lab clusters and assertions for the cluster test suites.
 package clustertest
 
 import (
@@ -10,8 +10,7 @@ import (
 	"testing"
 )
 
-// Main runs the tests of m with *bin set to the program under test: a copy of PGHA_BIN, or
-// one that is built for this run. It returns the exit status.
+// Main runs the tests with *bin set to the program under test: a copy of PGHA_BIN, or a fresh build. It returns the exit status.
 func Main(m *testing.M, bin *string) int {
 	code, err := run(m, bin)
 	if err != nil {
@@ -33,9 +32,9 @@ func run(m *testing.M, bin *string) (code int, err error) {
 	*bin = filepath.Join(dir, "pgha")
 	cmd := exec.Command("go", "build", "-trimpath", "-o", *bin, "pgha/cmd/pgha")
 	cmd.Env = append(os.Environ(), "CGO_ENABLED=0")
-	if given := os.Getenv("PGHA_BIN"); given != "" {
-		// pgBackRest runs pgha as the user postgres, who cannot enter a private home directory.
-		cmd = exec.Command("install", "-m", "755", given, *bin)
+	if prebuilt := os.Getenv("PGHA_BIN"); prebuilt != "" {
+		// pgBackRest runs pgha as the postgres user, which cannot enter a private home directory.
+		cmd = exec.Command("install", "-m", "755", prebuilt, *bin)
 	}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return 0, fmt.Errorf("%s: %w: %s", cmd, err, out)
@@ -43,7 +42,7 @@ func run(m *testing.M, bin *string) (code int, err error) {
 	return runAll(m)
 }
 
-// runAll runs the tests, and ends the cluster that they have shared.
+// runAll runs the tests and destroys their shared cluster.
 func runAll(m *testing.M) (code int, err error) {
 	code = m.Run()
 	if err := destroyShared(); err != nil {

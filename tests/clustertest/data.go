@@ -21,7 +21,7 @@ func (r *Cluster) Query(t *testing.T, host, sql string, flags ...string) string 
 
 func (r *Cluster) query(t *testing.T, host, sql string, flags []string) (string, error) {
 	args := slices.Concat([]string{"psql"}, flags, []string{"-d", testbed.AppDatabase, "-v", "VERBOSITY=verbose", "-XAtqc", sql})
-	out, err := r.Pgha(Within(t, Wait), host, args...)
+	out, err := r.Pgha(Within(t, Timeout), host, args...)
 	return strings.TrimSpace(out), err
 }
 

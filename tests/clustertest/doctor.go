@@ -13,22 +13,20 @@ import (
 	"pgha/internal/ui/doctor"
 )
 
-// busy are the checks that a machine on which many tests run fails with reason.
-var busy = []string{"load", "disk-speed", "latency", "memory", "disk-space", "swap"}
+// loadSensitiveChecks may legitimately fail on a machine that runs many tests.
+var loadSensitiveChecks = []string{"load", "disk-speed", "latency", "memory", "disk-space", "swap"}
 
-// Wrong returns what a doctor's report finds wrong, but for what may be so of the
-// machine that runs the tests.
-func Wrong(r doctor.Report) []doctor.Finding {
+// SignificantFindings returns the findings more severe than a note, except for checks that depend on the test machine's load.
+func SignificantFindings(r doctor.Report) []doctor.Finding {
 	return slices.DeleteFunc(slices.Clone(r.Findings), func(f doctor.Finding) bool {
-		return f.Severity <= doctor.Note || slices.Contains(busy, f.ID)
+		return f.Severity <= doctor.Note || slices.Contains(loadSensitiveChecks, f.ID)
 	})
 }
 
-// Diagnose runs pgha doctor on a host, whose exit status has to be that of the
-// worst finding.
-func (r *Cluster) Diagnose(t *testing.T, host string, args ...string) doctor.Report {
+// RunDoctor runs pgha doctor on a host and checks that the exit status matches the worst finding.
+func (r *Cluster) RunDoctor(t *testing.T, host string, args ...string) doctor.Report {
 	t.Helper()
-	cmd := r.Host(host).Command(Within(t, Wait), r.bin, append([]string{"doctor", "--json"}, args...)...)
+	cmd := r.Host(host).Command(Within(t, Timeout), r.bin, append([]string{"doctor", "--json"}, args...)...)
 	var out, errs bytes.Buffer
 	cmd.Stdout, cmd.Stderr = &out, &errs
 	code := 0
@@ -49,27 +47,26 @@ func (r *Cluster) Diagnose(t *testing.T, host string, args ...string) doctor.Rep
 	return report
 }
 
-// Finds waits until pgha doctor on a host has a finding that says all the words: a
-// fault takes a moment to show.
-func (r *Cluster) Finds(t *testing.T, host, id string, s doctor.Severity, words ...string) doctor.Finding {
+// AwaitFinding waits until pgha doctor on a host reports a finding that contains each string in wants. Faults take a moment to show.
+func (r *Cluster) AwaitFinding(t *testing.T, host, id string, s doctor.Severity, wants ...string) doctor.Finding {
 	t.Helper()
 	var found doctor.Finding
-	err := testbed.Until(Within(t, Wait), "a finding about "+id, func() error {
-		report := r.Diagnose(t, host)
+	err := testbed.Until(Within(t, Timeout), "a finding about "+id, func() error {
+		report := r.RunDoctor(t, host)
 		for _, f := range report.Findings {
 			if f.ID != id || f.Severity != s {
 				continue
 			}
-			text, whole := f.Found+" -> "+f.Command, true
-			for _, w := range words {
-				whole = whole && strings.Contains(text, w)
+			text, matches := f.Found+" -> "+f.Command, true
+			for _, w := range wants {
+				matches = matches && strings.Contains(text, w)
 			}
-			if whole {
+			if matches {
 				found = f
 				return nil
 			}
 		}
-		return errors.New(Printed(report))
+		return errors.New(FormatReport(report))
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -77,13 +74,12 @@ func (r *Cluster) Finds(t *testing.T, host, id string, s doctor.Severity, words 
 	return found
 }
 
-// NothingWrong waits until pgha doctor finds nothing on a host, whatever the machine
-// that runs the test is like.
-func (r *Cluster) NothingWrong(t *testing.T, host string) {
+// AwaitNoFindings waits until pgha doctor on a host reports no SignificantFindings.
+func (r *Cluster) AwaitNoFindings(t *testing.T, host string) {
 	t.Helper()
-	err := testbed.Until(Within(t, Wait), "pgha doctor to find nothing", func() error {
-		if report := r.Diagnose(t, host); len(Wrong(report)) > 0 {
-			return errors.New(Printed(report))
+	err := testbed.Until(Within(t, Timeout), "pgha doctor to find nothing", func() error {
+		if report := r.RunDoctor(t, host); len(SignificantFindings(report)) > 0 {
+			return errors.New(FormatReport(report))
 		}
 		return nil
 	})
@@ -92,8 +88,8 @@ func (r *Cluster) NothingWrong(t *testing.T, host string) {
 	}
 }
 
-// Printed is a report as pgha doctor --all prints it.
-func Printed(report doctor.Report) string {
+// FormatReport formats a report like pgha doctor --all.
+func FormatReport(report doctor.Report) string {
 	var b strings.Builder
 	doctor.Print(&b, report, true)
 	return b.String()

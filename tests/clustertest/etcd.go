@@ -17,8 +17,8 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// Etcd is a client of a data node's etcd, with the node's own certificate.
-func (r *Cluster) Etcd(t *testing.T, host string) *clientv3.Client {
+// EtcdClient connects to a data node's etcd with the node's own certificate.
+func (r *Cluster) EtcdClient(t *testing.T, host string) *clientv3.Client {
 	t.Helper()
 	h := r.Host(host)
 	b, err := pki.Dir{Path: h.Path("/var/lib/pgha/pki")}.Bundle(pki.RoleNode)
@@ -33,29 +33,28 @@ func (r *Cluster) Etcd(t *testing.T, host string) *clientv3.Client {
 	if !pool.AppendCertsFromPEM(b.CAPEM) {
 		t.Fatal("the node's certificate has no CA")
 	}
-	const addr = "127.0.0.1:2379" // etcd serves nobody else
+	const addr = "127.0.0.1:2379" // etcd serves only local clients
 	c, err := clientv3.New(clientv3.Config{
 		Endpoints: []string{"https://" + addr}, Logger: zap.NewNop(), DialTimeout: 10 * time.Second,
 		TLS: &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: pool, ServerName: h.Addr().String(), MinVersion: tls.VersionTLS13},
-		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(EtcdAgain), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		DialOptions: []grpc.DialOption{grpc.WithChainUnaryInterceptor(RetryEtcdUnavailable), grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
 			return h.Dial(ctx, "tcp", addr)
 		})},
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	t.Cleanup(func() { _ = c.Close() }) // the cluster ends as well
+	t.Cleanup(func() { _ = c.Close() }) // the cluster is shutting down too
 	return c
 }
 
-// EtcdTries is how often a request is made that etcd does not answer, or asks for again, since
-// its leader has changed meanwhile.
-const EtcdTries = 4
+// MaxEtcdAttempts limits the attempts of an etcd request that times out or is rejected because of a leader change.
+const MaxEtcdAttempts = 4
 
-// EtcdAgain makes the requests of a client so often.
-func EtcdAgain(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+// RetryEtcdUnavailable is a gRPC interceptor that tries a request up to MaxEtcdAttempts times while etcd is unavailable.
+func RetryEtcdUnavailable(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	err := invoke(ctx, method, req, reply, cc, opts...)
-	for tries := 1; status.Code(err) == codes.Unavailable && tries < EtcdTries; tries++ {
+	for tries := 1; status.Code(err) == codes.Unavailable && tries < MaxEtcdAttempts; tries++ {
 		err = invoke(ctx, method, req, reply, cc, opts...)
 	}
 	return err

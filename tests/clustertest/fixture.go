@@ -57,7 +57,7 @@ func (r *Cluster) CreateWithFixture(t *testing.T, initArgs ...string) {
 // LoadFixture creates the fixture in a cluster that has FixtureSettings and a data node n1.
 func LoadFixture(t *testing.T, bed *testbed.Bed, bin string) *Fixture {
 	t.Helper()
-	_, err := bed.Pgha(Within(t, Wait), "n1", "psql", "-Xqc", "CREATE DATABASE "+pgx.Identifier{fixtureDatabase}.Sanitize())
+	_, err := bed.Pgha(Within(t, Timeout), "n1", "psql", "-Xqc", "CREATE DATABASE "+pgx.Identifier{fixtureDatabase}.Sanitize())
 	Must(t, err)
 	f := &Fixture{bed: bed, bin: bin, prepared: "payment"}
 	f.Exec(t, fixtureObjects)
@@ -106,7 +106,7 @@ func (f *Fixture) Check(t *testing.T, v safety.Violation, host string, flags ...
 		v.Errorf(t, "prepared transactions on %s %v: got %q, want %q", host, flags, got, f.prepared)
 	}
 	// Recovery empties unlogged tables, and pgha repairs their sequences shortly after a promotion.
-	Must(t, testbed.Until(Within(t, Wait), "the unlogged table to accept a row", func() error {
+	Must(t, testbed.Until(Within(t, Timeout), "the unlogged table to accept a row", func() error {
 		_, err := f.run(t, host, `BEGIN READ WRITE; INSERT INTO "visitor's ""cart\items""" DEFAULT VALUES; ROLLBACK`, flags)
 		return err
 	}))
@@ -114,7 +114,7 @@ func (f *Fixture) Check(t *testing.T, v safety.Violation, host string, flags ...
 
 func (f *Fixture) run(t *testing.T, host, sql string, flags []string) (string, error) {
 	args := slices.Concat([]string{"psql"}, flags, []string{"-d", fixtureSession, "-v", "VERBOSITY=verbose", "-v", "ON_ERROR_STOP=1", "-XAtq"})
-	cmd := f.bed.Host(host).Command(Within(t, Wait), f.bin, args...)
+	cmd := f.bed.Host(host).Command(Within(t, Timeout), f.bin, args...)
 	var stderr strings.Builder
 	cmd.Stdin, cmd.Stderr = strings.NewReader(sql), &stderr
 	out, err := cmd.Output()

@@ -9,8 +9,8 @@ import (
 // Database returns the name of the fixture's database.
 func (f *Fixture) Database() string { return fixtureDatabase }
 
-// Changed runs SQL on the primary and returns a fixture that expects the result. f still expects the earlier state.
-func (f *Fixture) Changed(t *testing.T, sql string) *Fixture {
+// WithChange runs SQL on the primary and returns a fixture that expects the result. f still expects the earlier state.
+func (f *Fixture) WithChange(t *testing.T, sql string) *Fixture {
 	t.Helper()
 	next := *f
 	next.state = f.Exec(t, sql+";\n"+fixtureState)

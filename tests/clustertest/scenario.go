@@ -30,7 +30,7 @@ func (r *Cluster) Scenario(t *testing.T, name string, run func(*testing.T)) {
 		return
 	}
 	Must(t, r.destroy())
-	r.open(t)
+	r.createLab(t)
 	for _, prepare := range r.setups {
 		prepare(t)
 	}
@@ -46,19 +46,19 @@ func (r *Cluster) Step(t *testing.T, name string, run func(*testing.T, *testbed.
 // before and after, and must still have every acknowledged commit. The longest outage is logged.
 func (r *Cluster) UnderWrites(t *testing.T, run func(*testing.T, *testbed.Writer)) {
 	t.Helper()
-	r.Healthy(t)
+	r.AwaitHealthy(t)
 	w, err := r.StartWriter(t.Context(), r.NextID(), "n1", "n2")
 	Must(t, err)
 	t.Cleanup(func() { w.Stop() })
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	run(t, w)
-	r.Healthy(t)
-	r.GoesOn(t, w)
+	r.AwaitHealthy(t)
+	r.AwaitCommit(t, w)
 	writes := w.Stop()
 	outage, _, _ := testbed.LongestOutage(writes)
 	t.Logf("%d commits, %d errors, longest outage %s", len(testbed.Acked(writes)), len(testbed.Failed(writes)), outage.Round(time.Millisecond))
 	r.Writes = append(r.Writes, writes...)
-	r.NothingLost(t)
+	r.RequireNoLostCommits(t)
 	if r.Fixture != nil {
 		r.Fixture.Check(t, safety.LostCommits, "n1")
 	}

@@ -27,7 +27,7 @@ func PKI(b *testbed.Bed, host string) pki.Dir {
 	return pki.Dir{Path: b.Host(host).Path("/var/lib/pgha/pki")}
 }
 
-// Decode reads JSON that a command has printed.
+// Decode parses the JSON output of a command.
 func Decode(t *testing.T, text string, v any) {
 	t.Helper()
 	if err := json.Unmarshal([]byte(text), v); err != nil {
@@ -35,14 +35,14 @@ func Decode(t *testing.T, text string, v any) {
 	}
 }
 
-// sealed is what a data node has sealed on its disk, and the key for it.
-type sealed struct {
+// encryptionKey decrypts the secrets on a data node's disk.
+type encryptionKey struct {
 	key       cluster.SealingKey
 	clusterID string
 	keyText   []byte
 }
 
-func sealingOf(t *testing.T, b *testbed.Bed, host string) sealed {
+func loadEncryptionKey(t *testing.T, b *testbed.Bed, host string) encryptionKey {
 	t.Helper()
 	file := b.Host(host).Path("/var/lib/pgha/pki/sealing.key")
 	key, err := cluster.LoadSealingKey(file)
@@ -57,10 +57,10 @@ func sealingOf(t *testing.T, b *testbed.Bed, host string) sealed {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return sealed{key, id, bytes.TrimSpace(read(t, file))}
+	return encryptionKey{key, id, bytes.TrimSpace(readFile(t, file))}
 }
 
-func read(t *testing.T, file string) []byte {
+func readFile(t *testing.T, file string) []byte {
 	t.Helper()
 	data, err := os.ReadFile(file)
 	if err != nil {
@@ -69,11 +69,11 @@ func read(t *testing.T, file string) []byte {
 	return data
 }
 
-// CAOf opens the cluster's CA as a data node can.
-func CAOf(t *testing.T, b *testbed.Bed, host string) *pki.CA {
+// LoadCA decrypts the cluster's CA with a data node's key.
+func LoadCA(t *testing.T, b *testbed.Bed, host string) *pki.CA {
 	t.Helper()
-	s := sealingOf(t, b, host)
-	key, err := cluster.DecryptCAKey(s.key, s.clusterID, read(t, b.Host(host).Path("/var/lib/pgha/pki/ca.key.sealed")))
+	s := loadEncryptionKey(t, b, host)
+	key, err := cluster.DecryptCAKey(s.key, s.clusterID, readFile(t, b.Host(host).Path("/var/lib/pgha/pki/ca.key.sealed")))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,29 +88,28 @@ func CAOf(t *testing.T, b *testbed.Bed, host string) *pki.CA {
 	return ca
 }
 
-// Secrets are what a cluster must keep to itself, by its name in messages.
+// Secrets maps a name for failure messages to a value that must not leak.
 type Secrets map[string][]byte
 
-// SecretsOf returns those that the data node host holds: the passwords of the
-// cluster, all of them, the sealing key, the CA's key and the node's own.
-func SecretsOf(t *testing.T, b *testbed.Bed, host string) Secrets {
+// LoadSecrets returns a data node's secrets: all cluster passwords, the encryption key, the CA key and the node's private keys.
+func LoadSecrets(t *testing.T, b *testbed.Bed, host string) Secrets {
 	t.Helper()
-	s := sealingOf(t, b, host)
-	plain, err := cluster.Decrypt(s.key, s.clusterID, "secrets", read(t, b.Host(host).Path("/var/lib/pgha/secrets.sealed")))
+	s := loadEncryptionKey(t, b, host)
+	plain, err := cluster.Decrypt(s.key, s.clusterID, "secrets", readFile(t, b.Host(host).Path("/var/lib/pgha/secrets.sealed")))
 	if err != nil {
 		t.Fatal(err)
 	}
 	var fields map[string]any
 	Decode(t, string(plain), &fields)
 	out := Secrets{"the sealing key": s.keyText, "the sealing key, raw": s.key[:]}
-	passwords(out, "password", fields)
+	collectPasswords(out, "password", fields)
 	if len(out["password patroni_rest"]) < 20 || len(out["password stats_page"]) < 20 {
 		t.Fatalf("the secrets are not what they were: %d fields", len(fields))
 	}
 	for user, name := range map[string]string{cluster.PatroniRESTUser: "password patroni_rest", cluster.StatsPageUser: "password stats_page"} {
 		out[name+", as it is sent"] = base64.StdEncoding.AppendEncode(nil, append([]byte(user+":"), out[name]...))
 	}
-	key, err := CAOf(t, b, host).KeyPEM()
+	key, err := LoadCA(t, b, host).KeyPEM()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -124,22 +123,22 @@ func SecretsOf(t *testing.T, b *testbed.Bed, host string) Secrets {
 	}
 	if conf, err := os.ReadFile(b.Host(host).Path("/var/lib/pgha/backup/pgbackrest.conf")); err == nil { // backups are on
 		for _, secret := range pgbackrest.ExtractSecrets(string(conf)) {
-			out["secret of backups"] = []byte(secret) // in a directory there is one
+			out["secret of backups"] = []byte(secret) // a directory repository has a single secret
 		}
 	}
 	return out
 }
 
-// passwords collects every text of a JSON value that is long enough to be one.
-func passwords(out Secrets, name string, v any) {
+// collectPasswords adds every string in a JSON value that is long enough to be a password.
+func collectPasswords(out Secrets, name string, v any) {
 	switch v := v.(type) {
 	case map[string]any:
 		for k, x := range v {
-			passwords(out, name+" "+k, x)
+			collectPasswords(out, name+" "+k, x)
 		}
 	case []any:
 		for i, x := range v {
-			passwords(out, fmt.Sprint(name, " ", i), x)
+			collectPasswords(out, fmt.Sprint(name, " ", i), x)
 		}
 	case string:
 		if len(v) >= 16 {
@@ -148,14 +147,14 @@ func passwords(out Secrets, name string, v any) {
 	}
 }
 
-// keyLine is a line of a private key's PEM form that no other file has.
+// keyLine returns a line that is unique to a PEM-encoded private key.
 func keyLine(t *testing.T, data []byte) []byte {
 	t.Helper()
 	block, _ := pem.Decode(data)
 	if block == nil {
 		t.Fatal("a key is not PEM")
 	}
-	return []byte(strings.Split(string(pem.EncodeToMemory(block)), "\n")[2]) // the first of its lines is the same for all keys of a kind
+	return []byte(strings.Split(string(pem.EncodeToMemory(block)), "\n")[2]) // keys of the same type share the first line
 }
 
 // AddToken adds a join token.
@@ -168,36 +167,34 @@ func (s Secrets) AddToken(t *testing.T, name, text string) {
 	s[name], s[name+"'s secret"] = []byte(text), []byte(tok.Secret)
 }
 
-// places say which file of a data node may hold which secret, and the most that
-// its mode may allow. No other file holds any, on a witness none at all.
-var places = []struct {
+// allowedLocations lists which files of a data node may contain which secret, with the most permissive mode allowed. A witness
+// may store none of the secrets.
+var allowedLocations = []struct {
 	path, secret string
 	mode         fs.FileMode
 }{
 	{"/var/lib/pgha/pki/sealing.key", "the sealing key", 0o600},
 	{"/var/lib/pgha/pki/*.pem", "key *", 0o600},
-	{"/var/lib/pgha/patroni/patroni.yml*", "password *", 0o640}, // of root and PostgreSQL's group
+	{"/var/lib/pgha/patroni/patroni.yml*", "password *", 0o640}, // owned by root and PostgreSQL's group
 	{"/var/lib/pgha/stats-password", "password stats_page", 0o600},
 	{"/var/lib/pgha/backup/pgbackrest.conf", "secret of backups", 0o640},
 	{"/var/lib/pgha/backup/pgbackrest.conf.former-*", "secret of backups", 0o640},
 }
 
-// roots is what a host has of its own.
-var roots = []string{"/var/lib/pgha", "/etc/pgha", "/var/log/pgha", "/run", "/dev/shm"}
+// hostDirs are the directories that are private to a lab host.
+var hostDirs = []string{"/var/lib/pgha", "/etc/pgha", "/var/log/pgha", "/run", "/dev/shm"}
 
-// FindSecrets looks for secrets in all files of a host, in the command lines and
-// environments of its processes and in what its daemons have printed. It returns
-// where they are that they should not be; in its own places a data node's own
-// count as hidden.
+// FindSecrets returns the leaks of secrets in a host's files, process command lines and environments, and daemon output. On a
+// data node, allowedLocations are not leaks.
 func FindSecrets(t *testing.T, b *testbed.Bed, host string, isData bool, secrets Secrets) []string {
 	t.Helper()
 	var found []string
-	files, wanted := 0, newSearch(secrets)
+	files, scanner := 0, newSecretScanner(secrets)
 	base := b.Host(host).Path("/")
-	for _, dir := range roots {
+	for _, dir := range hostDirs {
 		err := filepath.WalkDir(filepath.Join(base, dir), func(file string, d fs.DirEntry, err error) error {
 			if errors.Is(err, fs.ErrNotExist) || errors.Is(err, syscall.ESRCH) {
-				return nil // a draft that became a file
+				return nil // a temporary file was renamed
 			}
 			if err != nil || !d.Type().IsRegular() {
 				return err
@@ -218,9 +215,9 @@ func FindSecrets(t *testing.T, b *testbed.Bed, host string, isData bool, secrets
 				return err
 			}
 			name := "/" + strings.TrimPrefix(strings.TrimPrefix(file, base), "/")
-			for _, what := range wanted.in(data) {
-				if !(isData && belongs(name, what, info.Mode())) {
-					found = append(found, fmt.Sprintf("%s (mode %04o) of %s holds %s", name, info.Mode().Perm(), host, what))
+			for _, secretName := range scanner.scan(data) {
+				if !(isData && isAllowedLocation(name, secretName, info.Mode())) {
+					found = append(found, fmt.Sprintf("%s (mode %04o) of %s holds %s", name, info.Mode().Perm(), host, secretName))
 				}
 			}
 			return nil
@@ -233,97 +230,97 @@ func FindSecrets(t *testing.T, b *testbed.Bed, host string, isData bool, secrets
 		t.Fatalf("there are %d files on %s to search", files, host)
 	}
 	found = append(found, findInProcesses(t, b, host, secrets)...)
-	said, err := b.Output(host)
+	stdout, err := b.Output(host)
 	if err != nil {
 		t.Fatal(err)
 	}
-	for what, v := range secrets {
-		if bytes.Contains([]byte(b.Stderr(host)), v) || bytes.Contains(said, v) && !bytes.Contains(said, []byte(`"join_token"`)) {
-			found = append(found, "pgha on "+host+" has printed "+what)
+	for secretName, v := range secrets {
+		if bytes.Contains([]byte(b.Stderr(host)), v) || bytes.Contains(stdout, v) && !bytes.Contains(stdout, []byte(`"join_token"`)) {
+			found = append(found, "pgha on "+host+" has printed "+secretName)
 		}
 	}
 	slices.Sort(found)
 	return found
 }
 
-// In returns the names of those that are in data.
-func (s Secrets) In(data []byte) []string { return newSearch(s).in(data) }
+// FoundIn returns the names of the secrets that occur in data.
+func (s Secrets) FoundIn(data []byte) []string { return newSecretScanner(s).scan(data) }
 
-// search finds many texts in one pass: a database's files are large.
-type search struct {
-	secrets Secrets
-	begins  [1 << 16][]string // by the first two bytes: whose they are
+// secretScanner finds all secrets in a single pass, because database files are large.
+type secretScanner struct {
+	secrets  Secrets
+	byPrefix [1 << 16][]string // secret names by the value's first two bytes
 }
 
-func newSearch(secrets Secrets) *search {
-	s := &search{secrets: secrets}
-	for what, v := range secrets {
+func newSecretScanner(secrets Secrets) *secretScanner {
+	s := &secretScanner{secrets: secrets}
+	for secretName, v := range secrets {
 		i := int(v[0])<<8 | int(v[1])
-		s.begins[i] = append(s.begins[i], what)
+		s.byPrefix[i] = append(s.byPrefix[i], secretName)
 	}
 	return s
 }
 
-// in returns the names of those that are in data.
-func (s *search) in(data []byte) (found []string) {
+// scan returns the names of the secrets that occur in data.
+func (s *secretScanner) scan(data []byte) (found []string) {
 	for i := 0; i+1 < len(data); i++ {
-		for _, what := range s.begins[int(data[i])<<8|int(data[i+1])] {
-			if bytes.HasPrefix(data[i:], s.secrets[what]) && !slices.Contains(found, what) {
-				found = append(found, what)
+		for _, secretName := range s.byPrefix[int(data[i])<<8|int(data[i+1])] {
+			if bytes.HasPrefix(data[i:], s.secrets[secretName]) && !slices.Contains(found, secretName) {
+				found = append(found, secretName)
 			}
 		}
 	}
 	return found
 }
 
-// Drafted is the file that a draft is about to become, and any other as it is.
-func Drafted(name string) string {
-	if draft, _, ok := strings.Cut(path.Base(name), ".tmp-"); ok {
-		return path.Join(path.Dir(name), strings.TrimPrefix(draft, "."))
+// FinalPath returns the path to which a temporary file will be renamed. Other paths are returned unchanged.
+func FinalPath(name string) string {
+	if base, _, ok := strings.Cut(path.Base(name), ".tmp-"); ok {
+		return path.Join(path.Dir(name), strings.TrimPrefix(base, "."))
 	}
 	return name
 }
 
-func belongs(name, what string, mode fs.FileMode) bool {
-	name = Drafted(name)
-	for _, p := range places {
+func isAllowedLocation(name, secretName string, mode fs.FileMode) bool {
+	name = FinalPath(name)
+	for _, p := range allowedLocations {
 		if ok, _ := path.Match(p.path, name); !ok {
 			continue
 		}
-		if ok, _ := path.Match(p.secret, what); ok && mode.Perm()&^p.mode == 0 {
+		if ok, _ := path.Match(p.secret, secretName); ok && mode.Perm()&^p.mode == 0 {
 			return true
 		}
 	}
 	return false
 }
 
-// findInProcesses looks at what those see who may list processes, and root.
+// findInProcesses searches command lines, which process listings show, and environments, which root can read.
 func findInProcesses(t *testing.T, b *testbed.Bed, host string, secrets Secrets) (found []string) {
 	t.Helper()
 	procs, err := b.Host(host).Processes()
 	if err != nil {
 		t.Fatal(err)
 	}
-	looked := 0
+	inspected := 0
 	for _, p := range procs {
 		env, err := os.ReadFile(fmt.Sprintf("/proc/%d/environ", p.PID))
 		if err != nil {
-			continue // it has ended
+			continue // the process exited
 		}
-		looked++
+		inspected++
 		args := p.Cmdline
 		if len(args) > 1 && args[1] == "join" {
-			args = args[:len(args)-1] // in the foreground it lives on with the token, which is used up
+			args = args[:len(args)-1] // a foreground join still shows its spent token
 		}
-		shown := append([]byte(strings.Join(args, "\x00")+"\x00"), env...)
-		for what, v := range secrets {
-			if bytes.Contains(shown, v) {
-				found = append(found, fmt.Sprintf("process %s of %s shows %s", p.Comm, host, what))
+		visible := append([]byte(strings.Join(args, "\x00")+"\x00"), env...)
+		for secretName, v := range secrets {
+			if bytes.Contains(visible, v) {
+				found = append(found, fmt.Sprintf("process %s of %s shows %s", p.Comm, host, secretName))
 			}
 		}
 	}
-	if looked < 2 {
-		t.Errorf("only %d processes of %s could be looked at", looked, host)
+	if inspected < 2 {
+		t.Errorf("only %d processes of %s could be looked at", inspected, host)
 	}
 	return found
 }

@@ -7,8 +7,8 @@ import (
 // shared is the cluster of a package's tests, which run sequentially.
 var shared *Cluster
 
-// Shared returns a healthy cluster like that of Three, which the tests of a package reuse.
-// Each test undoes its changes. After a failed test the next one gets a new cluster.
+// Shared returns a healthy cluster like that of New, which the tests of a package reuse. Each test undoes its changes. After a
+// failed test the next test gets a new cluster.
 func Shared(t *testing.T, bin string) *Cluster {
 	t.Helper()
 	return share(t, bin, func(t *testing.T, c *Cluster) { c.Create(t) })
@@ -32,11 +32,11 @@ func share(t *testing.T, bin string, create func(*testing.T, *Cluster)) *Cluster
 	if shared == nil {
 		c := &Cluster{bin: bin}
 		c.setups = append(c.setups, func(t *testing.T) { create(t, c) })
-		c.open(t)
+		c.createLab(t)
 		shared = c
 		create(t, c)
 	}
-	shared.Healthy(t)
+	shared.AwaitHealthy(t)
 	return shared
 }
 

@@ -15,15 +15,14 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// Terminal is a terminal with a pgha command in it, as an operator sees it.
+// Terminal is an emulated terminal that runs a pgha command.
 type Terminal struct {
 	screen *vt.SafeEmulator
 	pty    *os.File
 	cmd    *exec.Cmd
 }
 
-// Terminal runs a pgha command on a host in a terminal of 80 by 24, and ends it with
-// the test.
+// Terminal runs a pgha command on a host in an 80x24 terminal until the test ends.
 func (r *Cluster) Terminal(t *testing.T, host string, args ...string) *Terminal {
 	t.Helper()
 	master, tty, err := pty.Open()
@@ -40,9 +39,9 @@ func (r *Cluster) Terminal(t *testing.T, host string, args ...string) *Terminal 
 	if err := term.cmd.Start(); err != nil {
 		t.Fatal(errors.Join(err, master.Close()))
 	}
-	// Both end with the terminal.
+	// Both goroutines exit when the terminal is closed.
 	go func() { _, _ = io.Copy(term.screen, master) }()
-	go func() { _, _ = io.Copy(master, term.screen) }() // what a terminal answers when it is asked
+	go func() { _, _ = io.Copy(master, term.screen) }() // replies to terminal queries
 	t.Cleanup(func() {
 		_ = master.Close()
 		if answers, ok := term.screen.InputPipe().(io.Closer); ok {
@@ -60,17 +59,17 @@ func (term *Terminal) Type(t *testing.T, keys string) {
 	}
 }
 
-// Screen is what can be read now.
+// Screen returns the visible text.
 func (term *Terminal) Screen() string { return ansi.Strip(term.screen.Render()) }
 
-// Shows waits until all words can be read.
-func (term *Terminal) Shows(t *testing.T, words ...string) {
+// AwaitText waits until the screen shows each string in wants.
+func (term *Terminal) AwaitText(t *testing.T, wants ...string) {
 	t.Helper()
-	err := testbed.Until(Within(t, Wait), "the screen to show "+strings.Join(words, ", "), func() error {
-		now := term.Screen()
-		for _, w := range words {
-			if !strings.Contains(now, w) {
-				return errors.New("it shows\n" + now)
+	err := testbed.Until(Within(t, Timeout), "the screen to show "+strings.Join(wants, ", "), func() error {
+		screen := term.Screen()
+		for _, w := range wants {
+			if !strings.Contains(screen, w) {
+				return errors.New("it shows\n" + screen)
 			}
 		}
 		return nil
@@ -80,8 +79,8 @@ func (term *Terminal) Shows(t *testing.T, words ...string) {
 	}
 }
 
-// Ends waits for the command's end.
-func (term *Terminal) Ends(t *testing.T) {
+// AwaitExit waits for the command to exit successfully.
+func (term *Terminal) AwaitExit(t *testing.T) {
 	t.Helper()
 	if err := term.cmd.Wait(); err != nil {
 		t.Errorf("%v; the screen shows\n%s", err, term.Screen())

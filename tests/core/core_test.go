@@ -26,7 +26,7 @@ type cluster struct {
 }
 
 func TestCore(t *testing.T) {
-	c := &cluster{Cluster: clustertest.Empty(t, bin)}
+	c := &cluster{Cluster: clustertest.NewEmpty(t, bin)}
 	c.Setup(t, func(t *testing.T) { c.CreateWithFixture(t, clustertest.TolerantProfile) })
 	c.Scenario(t, "install", c.checkInstallation)
 	c.Step(t, "re-clone", c.cloneReplica)
@@ -37,15 +37,15 @@ func TestCore(t *testing.T) {
 // checkInstallation verifies the result of init and two joins: three voters, synchronous replication,
 // and both client ports on both data nodes, with verified TLS.
 func (c *cluster) checkInstallation(t *testing.T) {
-	s := c.Healthy(t)
+	s := c.AwaitHealthy(t)
 	if len(s.Members) != 3 || !s.Survives || s.Promise.Mode != "sync" {
 		t.Errorf("want three members and synchronous replication, got %+v", s)
 	}
 	for _, host := range []string{"n1", "n2"} {
-		ctx, id := clustertest.Within(t, clustertest.Wait), c.NextID()
+		ctx, id := clustertest.Within(t, clustertest.Timeout), c.NextID()
 		_, err := c.Session(t, host, 5432).Exec(ctx, "INSERT INTO t (id) VALUES ($1)", id)
 		clustertest.Must(t, err)
-		replica := c.Reader(t, host)
+		replica := c.ReplicaSession(t, host)
 		clustertest.Must(t, testbed.Until(ctx, "the row on the replica", func() error {
 			return replica.QueryRow(ctx, "SELECT FROM t WHERE id = $1", id).Scan()
 		}))
@@ -53,18 +53,18 @@ func (c *cluster) checkInstallation(t *testing.T) {
 }
 
 func (c *cluster) cloneReplica(t *testing.T, _ *testbed.Writer) {
-	replica := clustertest.Other(c.Healthy(t).Leader)
-	c.Do(t, "n1", "reinit", "--yes", "--discard", replica)
-	c.Healthy(t)
+	replica := clustertest.OtherDataNode(c.AwaitHealthy(t).Leader)
+	c.MustRun(t, "n1", "reinit", "--yes", "--discard", replica)
+	c.AwaitHealthy(t)
 	c.Fixture.Check(t, safety.LostCommits, replica, "--node", replica)
 }
 
 func (c *cluster) switchOverAndBack(t *testing.T, w *testbed.Writer) {
 	for range 2 {
-		next := clustertest.Other(c.Healthy(t).Leader)
-		c.Do(t, "n1", "switchover", next)
-		c.Await(t, "n1", next+" to be the primary", func(s api.Status) bool { return s.Leader == next })
-		c.GoesOn(t, w)
+		next := clustertest.OtherDataNode(c.AwaitHealthy(t).Leader)
+		c.MustRun(t, "n1", "switchover", next)
+		c.AwaitStatus(t, "n1", next+" to be the primary", func(s api.Status) bool { return s.Leader == next })
+		c.AwaitCommit(t, w)
 		c.Fixture.Check(t, safety.LostCommits, next)
 	}
 }
@@ -72,18 +72,18 @@ func (c *cluster) switchOverAndBack(t *testing.T, w *testbed.Writer) {
 // backUpAndRestore recovers deleted rows by PITR, first beside the database and then in place.
 // The rows are newer than the backup, so both restores need the WAL archive.
 func (c *cluster) backUpAndRestore(t *testing.T) {
-	c.BacksUp(t)
+	c.EnableBackups(t)
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) { c.Fixture.AddOrders(t) })
 	target := c.RestoreTarget(t, "n1")
 	c.Fixture.Exec(t, "DELETE FROM orders WHERE id % 2 = 0; SELECT lo_unlink(contract) FROM contracts; ROLLBACK PREPARED 'payment'")
 
 	var beside api.Beside
-	clustertest.Decode(t, c.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
+	clustertest.Decode(t, c.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
 	c.Fixture.Check(t, safety.WrongRestoredData, beside.Node, "--beside")
-	c.Do(t, "n1", "restore", "drop")
+	c.MustRun(t, "n1", "restore", "drop")
 
-	c.Healthy(t)
-	c.Do(t, "n1", "restore", "--to", target, "--yes")
+	c.AwaitHealthy(t)
+	c.MustRun(t, "n1", "restore", "--to", target, "--yes")
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
 		for _, host := range []string{"n1", "n2"} {
 			c.Fixture.Check(t, safety.WrongRestoredData, host, "--node", host)

@@ -43,7 +43,7 @@ func openBrowser(t *testing.T, r *rig) *browser {
 		chromedp.ExecPath(path), chromedp.ProxyServer("http://"+r.proxy(t)), chromedp.Flag("proxy-bypass-list", "<-loopback>"),
 		chromedp.Flag("disable-quic", true), chromedp.Flag("disable-component-update", true), chromedp.Flag("disable-gpu", true),
 		chromedp.Flag("ignore-certificate-errors", true), // its CA is the cluster's own
-		chromedp.WindowSize(1240, 1000), chromedp.WSURLReadTimeout(clustertest.Wait),
+		chromedp.WindowSize(1240, 1000), chromedp.WSURLReadTimeout(clustertest.Timeout),
 	)
 	if os.Geteuid() == 0 { // it starts as root only without
 		opts = append(opts, chromedp.NoSandbox)
@@ -121,7 +121,7 @@ func (b *browser) do(steps ...chromedp.Action[chromedp.Void]) {
 // run is do for what has a result.
 func run[T any](b *browser, a chromedp.Action[T]) T {
 	b.t.Helper()
-	ctx, cancel := context.WithTimeout(b.ctx, clustertest.Wait)
+	ctx, cancel := context.WithTimeout(b.ctx, clustertest.Timeout)
 	defer cancel()
 	v, err := chromedp.Run(ctx, a)
 	if err != nil {
@@ -141,7 +141,7 @@ func (b *browser) open(url string) {
 func (b *browser) sees(selector, text string) {
 	b.t.Helper()
 	var last string
-	for end := time.Now().Add(clustertest.Wait); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
+	for end := time.Now().Add(clustertest.Timeout); time.Now().Before(end); time.Sleep(50 * time.Millisecond) {
 		last = run(b, chromedp.Evaluate[string](fmt.Sprintf(`document.querySelector(%q)?.innerText ?? ""`, selector)))
 		if strings.Contains(last, text) {
 			return
@@ -171,7 +171,7 @@ func (b *browser) keep(name string) {
 	if name != failed && os.Getenv("PGHA_SCREENSHOTS") == "" {
 		return
 	}
-	ctx, cancel := context.WithTimeout(b.ctx, clustertest.Wait)
+	ctx, cancel := context.WithTimeout(b.ctx, clustertest.Timeout)
 	defer cancel()
 	image, err := chromedp.Run(ctx, chromedp.FullScreenshot(100))
 	if err != nil {
@@ -203,7 +203,7 @@ func (b *browser) looks(name string) {
 	b.keep(name + "-dark")
 	b.do(scheme("light"), chromedp.EmulateViewport(360, 740, chromedp.EmulateScale(2), chromedp.EmulateMobile))
 	// The curves keep their width until the browser's next frame.
-	err := testbed.Until(within(b.t, clustertest.Wait), "the page "+name+" to fit a phone of 360 pixels", func() error {
+	err := testbed.Until(within(b.t, clustertest.Timeout), "the page "+name+" to fit a phone of 360 pixels", func() error {
 		if wide := run(b, chromedp.Evaluate[int](`document.documentElement.scrollWidth`)); wide > 360 {
 			return fmt.Errorf("it is %d wide", wide)
 		}

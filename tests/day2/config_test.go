@@ -57,7 +57,7 @@ func TestConfig(t *testing.T) {
 func (r *rig) ensureMaxConnections(t *testing.T) {
 	t.Helper()
 	if r.show(t, "n1", "max_connections") != "111" {
-		r.Do(t, "n1", "config", "set", "--restart", "--yes", "postgresql.max_connections=111")
+		r.MustRun(t, "n1", "config", "set", "--restart", "--yes", "postgresql.max_connections=111")
 	}
 }
 
@@ -67,7 +67,7 @@ func (r *rig) setConfig(t *testing.T, args ...string) api.SettingsResult {
 	var out struct {
 		Result api.SettingsResult `json:"result"`
 	}
-	if err := json.Unmarshal([]byte(r.Do(t, "n1", append([]string{"config"}, args...)...)), &out); err != nil {
+	if err := json.Unmarshal([]byte(r.MustRun(t, "n1", append([]string{"config"}, args...)...)), &out); err != nil {
 		t.Fatal(err)
 	}
 	return out.Result
@@ -76,7 +76,7 @@ func (r *rig) setConfig(t *testing.T, args ...string) api.SettingsResult {
 // show asks PostgreSQL on a node for a parameter, in a new session.
 func (r *rig) show(t *testing.T, host, name string) string {
 	t.Helper()
-	return strings.TrimSpace(r.Do(t, "n1", "psql", "--node", host, "-XAtqc", "SHOW "+name))
+	return strings.TrimSpace(r.MustRun(t, "n1", "psql", "--node", host, "-XAtqc", "SHOW "+name))
 }
 
 func (r *rig) wantShown(t *testing.T, name string, want map[string]string) {
@@ -94,7 +94,7 @@ func both(value string) map[string]string { return map[string]string{"n1": value
 func (r *rig) shown(t *testing.T, key string) []config.Value {
 	t.Helper()
 	var v api.SettingsView
-	if err := json.Unmarshal([]byte(r.Do(t, "n2", "config", "show", "--all", "--json")), &v); err != nil {
+	if err := json.Unmarshal([]byte(r.MustRun(t, "n2", "config", "show", "--all", "--json")), &v); err != nil {
 		t.Fatal(err)
 	}
 	return slices.DeleteFunc(v.Values, func(x config.Value) bool { return x.Key != key })
@@ -133,7 +133,7 @@ func (r *rig) configParameters(t *testing.T, w *testbed.Writer) {
 	r.setConfig(t, "unset", "--json", "--node", "n2", "postgresql.work_mem")
 	r.setConfig(t, "unset", "--json", "postgresql.work_mem")
 	r.wantShown(t, "work_mem", both(sized))
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 }
 
 func (r *rig) configRefusals(t *testing.T, w *testbed.Writer) {
@@ -169,15 +169,15 @@ func (r *rig) configRefusals(t *testing.T, w *testbed.Writer) {
 		// One wrong among right ones: nothing is changed.
 		{[]string{"postgresql.work_mem=9MB", "postgresql.nosuch=1"}, []string{`no parameter "nosuch"`}},
 	} {
-		r.Refused(t, "n1", append([]string{"config", "set"}, c.args...), c.words...)
+		r.MustFail(t, "n1", append([]string{"config", "set"}, c.args...), c.words...)
 	}
-	r.Refused(t, "witness", []string{"config", "set", "postgresql.work_mem=9MB"}, "run it on n1 or n2")
-	out := r.Do(t, "n1", "config", "set", "--dry-run", "postgresql.work_mem=9MB", "postgresql.max_connections=150")
+	r.MustFail(t, "witness", []string{"config", "set", "postgresql.work_mem=9MB"}, "run it on n1 or n2")
+	out := r.MustRun(t, "n1", "config", "set", "--dry-run", "postgresql.work_mem=9MB", "postgresql.max_connections=150")
 	if !strings.Contains(out, "max_connections needs a restart of PostgreSQL on n1, n2") || !strings.Contains(out, "dry run") {
 		t.Errorf("a dry run says %s", out)
 	}
 	for _, args := range [][]string{{"show"}, {"get", "postgresql.work_mem"}} {
-		r.Refused(t, "n1", append([]string{"config"}, append(args, "--node", "n9")...), `no data node "n9"`, "n1, n2")
+		r.MustFail(t, "n1", append([]string{"config"}, append(args, "--node", "n9")...), `no data node "n9"`, "n1, n2")
 	}
 	if after := r.history(t); len(after) != len(before) {
 		t.Errorf("%d changes after refusals, %d before", len(after), len(before))
@@ -189,15 +189,15 @@ func (r *rig) configRefusals(t *testing.T, w *testbed.Writer) {
 			t.Fatal(err)
 		}
 	}
-	r.Refused(t, "n1", []string{"config", "set", "postgresql.session_preload_libraries=" + broken}, "lets nobody in", broken)
+	r.MustFail(t, "n1", []string{"config", "set", "postgresql.session_preload_libraries=" + broken}, "lets nobody in", broken)
 	r.awaitRow(t, "postgresql.session_preload_libraries", func(x config.Value) bool { return x.Node == "" && x.Value == "" })
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 }
 
 func (r *rig) history(t *testing.T) []cluster.SettingsChange {
 	t.Helper()
 	var h []cluster.SettingsChange
-	if err := json.Unmarshal([]byte(r.Do(t, "witness", "config", "history", "-n", "0", "--json")), &h); err != nil {
+	if err := json.Unmarshal([]byte(r.MustRun(t, "witness", "config", "history", "-n", "0", "--json")), &h); err != nil {
 		t.Fatal(err)
 	}
 	return h
@@ -254,7 +254,7 @@ func (r *rig) configClients(t *testing.T, w *testbed.Writer) {
 		t.Fatalf("before the change: %v", err)
 	}
 	only := "clients=" + lab.ClientAddr().String() + "/32"
-	r.Refused(t, "n1", []string{"config", "set", only}, "cannot connect any more", "--yes")
+	r.MustFail(t, "n1", []string{"config", "set", only}, "cannot connect any more", "--yes")
 	if err := r.reaches(t, "outside"); err != nil {
 		t.Fatalf("before it was confirmed: %v", err)
 	}
@@ -281,7 +281,7 @@ func (r *rig) configClients(t *testing.T, w *testbed.Writer) {
 		}
 	}
 
-	r.Do(t, "n1", "psql", "-XAtqc", "CREATE ROLE bob LOGIN PASSWORD '"+testbed.AppPassword+"'")
+	r.MustRun(t, "n1", "psql", "-XAtqc", "CREATE ROLE bob LOGIN PASSWORD '"+testbed.AppPassword+"'")
 	if err := r.login(t, "bob"); err != nil {
 		t.Fatalf("before the rule: %v", err)
 	}
@@ -292,21 +292,21 @@ func (r *rig) configClients(t *testing.T, w *testbed.Writer) {
 	}
 	// The product's own roles cannot be shut out.
 	r.setConfig(t, "set", "--json", "--yes", "hba+=hostssl all alice all reject;hostssl payroll all all reject")
-	r.Refused(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl payroll anna all scram-sha-256"}, `"hostssl payroll all all reject"`, "pgha config edit")
-	r.Refused(t, "n1", []string{"config", "set", "hba-=hostssl all carol all reject"}, "does not hold")
+	r.MustFail(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl payroll anna all scram-sha-256"}, `"hostssl payroll all all reject"`, "pgha config edit")
+	r.MustFail(t, "n1", []string{"config", "set", "hba-=hostssl all carol all reject"}, "does not hold")
 	r.setConfig(t, "set", "--json", "--yes", "hba-="+rule)
 	if err := r.login(t, "bob"); err != nil {
 		t.Errorf("after the rule was taken away: %v", err)
 	}
 	r.setConfig(t, "unset", "--json", "--yes", "hba")
 	r.setConfig(t, "set", "--json", "--yes", "clients="+r.Lab.Subnet().String())
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 }
 
 // postgresFile is where the machine sees a file of a host's data directory.
 func (r *rig) postgresFile(t *testing.T, host, name string) string {
 	t.Helper()
-	dir := strings.TrimSpace(r.Do(t, "n1", "psql", "--node", host, "-XAtqc", "SHOW data_directory"))
+	dir := strings.TrimSpace(r.MustRun(t, "n1", "psql", "--node", host, "-XAtqc", "SHOW data_directory"))
 	return r.Host(host).Path(dir + "/" + name)
 }
 
@@ -331,12 +331,12 @@ func (r *rig) login(t *testing.T, user string) error {
 
 func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 	r.setConfig(t, "set", "--json", "--yes", "async=on")
-	s := r.Await(t, "n1", "asynchronous replication", func(s api.Status) bool { return s.Promise.Mode == "async" && s.Leader != "" })
+	s := r.AwaitStatus(t, "n1", "asynchronous replication", func(s api.Status) bool { return s.Promise.Mode == "async" && s.Leader != "" })
 	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != "" {
 		t.Errorf("commits still wait for %s", got)
 	}
 	// A replica that runs, lacks next to nothing, and does not stream: nobody begins that again.
-	replica := clustertest.Other(s.Leader)
+	replica := clustertest.OtherDataNode(s.Leader)
 	signal := func(process string, sig syscall.Signal) {
 		t.Helper()
 		n, err := r.Host(replica).SignalAll(func(p lab.Proc) bool {
@@ -346,22 +346,22 @@ func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 			t.Fatalf("signal %d processes %s: %v", n, process, err)
 		}
 	}
-	r.Healthy(t)
+	r.AwaitHealthy(t)
 	signal(" startup ", syscall.SIGSTOP)
 	signal(" walreceiver ", syscall.SIGTERM)
-	r.Await(t, "witness", "word that "+replica+" does not stream", func(s api.Status) bool {
+	r.AwaitStatus(t, "witness", "word that "+replica+" does not stream", func(s api.Status) bool {
 		return s.Health == api.Degraded && s.Promise.AtRisk && !s.Survives && s.Conditions.On(replica).Has(api.CodeReplicaNotStreaming)
 	})
 	signal(" startup ", syscall.SIGCONT)
-	r.Healthy(t)
+	r.AwaitHealthy(t)
 	r.setConfig(t, "set", "--json", "async=off")
-	r.Await(t, "n1", "synchronous replication", func(s api.Status) bool {
+	r.AwaitStatus(t, "n1", "synchronous replication", func(s api.Status) bool {
 		return s.Promise.Mode == "sync" && s.Promise.Holds
 	})
-	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != clustertest.Other(s.Leader) && got != `"`+clustertest.Other(s.Leader)+`"` {
-		t.Errorf("commits wait for %q, want %s", got, clustertest.Other(s.Leader))
+	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != clustertest.OtherDataNode(s.Leader) && got != `"`+clustertest.OtherDataNode(s.Leader)+`"` {
+		t.Errorf("commits wait for %q, want %s", got, clustertest.OtherDataNode(s.Leader))
 	}
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 }
 
 // The editor comes back with the mistake on top until the text is right.
@@ -391,7 +391,7 @@ fi
 	if err != nil || !strings.Contains(string(out), "Nothing was changed") {
 		t.Errorf("an editor that was left at once: %v: %s", err, out)
 	}
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 }
 
 func (r *rig) configHistory(t *testing.T, w *testbed.Writer) {
@@ -400,29 +400,29 @@ func (r *rig) configHistory(t *testing.T, w *testbed.Writer) {
 	if last.Actor != "root@n1" || !slices.Contains(last.What, "postgresql.seq_page_cost: (not set) -> 1.50") {
 		t.Errorf("the last change: %+v", last)
 	}
-	if out := r.Do(t, "witness", "config", "diff"); !strings.Contains(out, "postgresql.maintenance_work_mem: (not set) -> 9MB") {
+	if out := r.MustRun(t, "witness", "config", "diff"); !strings.Contains(out, "postgresql.maintenance_work_mem: (not set) -> 9MB") {
 		t.Errorf("the difference to before the last change: %s", out)
 	}
-	if out := r.Do(t, "n2", "config", "diff", "1"); !strings.Contains(out, "postgresql.max_connections: (not set) -> 111") {
+	if out := r.MustRun(t, "n2", "config", "diff", "1"); !strings.Contains(out, "postgresql.max_connections: (not set) -> 111") {
 		t.Errorf("the difference to before change 1: %s", out)
 	}
-	r.Refused(t, "n2", []string{"config", "rollback", "--yes", "9999"}, "there is no change 9999", "are kept")
-	r.Do(t, "n2", "config", "rollback", "--yes", fmt.Sprint(last.ID))
+	r.MustFail(t, "n2", []string{"config", "rollback", "--yes", "9999"}, "there is no change 9999", "are kept")
+	r.MustRun(t, "n2", "config", "rollback", "--yes", fmt.Sprint(last.ID))
 	r.wantShown(t, "seq_page_cost", both("1"))
 	if after := r.history(t)[0]; after.ID != last.ID+1 || after.Actor != "root@n2" || !slices.Contains(after.What, fmt.Sprintf("(back to before change %d)", last.ID)) {
 		t.Errorf("the rollback in the history: %+v", after)
 	}
-	if out := r.Do(t, "n1", "config", "diff", fmt.Sprint(last.ID)); !strings.Contains(out, "as before change") {
+	if out := r.MustRun(t, "n1", "config", "diff", fmt.Sprint(last.ID)); !strings.Contains(out, "as before change") {
 		t.Errorf("after the rollback: %s", out)
 	}
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 }
 
 // What somebody sets behind pgha's back is told, and not overwritten.
 func (r *rig) configForeign(t *testing.T, w *testbed.Writer) {
-	primary := r.Healthy(t).Leader
-	r.Do(t, "n1", "psql", "--node", primary, "-XAtqc", "ALTER SYSTEM SET commit_delay = 7")
-	r.Do(t, "n1", "psql", "--node", primary, "-XAtqc", "SELECT pg_reload_conf()")
+	primary := r.AwaitHealthy(t).Leader
+	r.MustRun(t, "n1", "psql", "--node", primary, "-XAtqc", "ALTER SYSTEM SET commit_delay = 7")
+	r.MustRun(t, "n1", "psql", "--node", primary, "-XAtqc", "SELECT pg_reload_conf()")
 	r.awaitRow(t, "postgresql.commit_delay", func(x config.Value) bool {
 		return x.Node == primary && x.Where == "not by pgha: ALTER SYSTEM" && x.Value == "7"
 	})
@@ -437,9 +437,9 @@ func (r *rig) configForeign(t *testing.T, w *testbed.Writer) {
 	r.awaitRow(t, "postgresql.max_connections", func(x config.Value) bool { return x.Where == "cluster" && x.Value == "111" })
 
 	// As it was, for the tests that follow.
-	r.Do(t, "n1", "psql", "--node", primary, "-XAtqc", "ALTER SYSTEM RESET commit_delay")
+	r.MustRun(t, "n1", "psql", "--node", primary, "-XAtqc", "ALTER SYSTEM RESET commit_delay")
 	r.patroniConfig(t, "postgresql.parameters.log_duration=null")
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 }
 
 // A setting with which PostgreSQL starts nowhere can be taken back without one.
@@ -459,7 +459,7 @@ func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
 			t.Fatal(err)
 		}
 	}
-	r.Do(t, "n1", "config", "set", "--restart", "--yes", "postgresql.shared_preload_libraries="+library, "postgresql.track_commit_timestamp=on")
+	r.MustRun(t, "n1", "config", "set", "--restart", "--yes", "postgresql.shared_preload_libraries="+library, "postgresql.track_commit_timestamp=on")
 	r.wantShown(t, "track_commit_timestamp", both("on"))
 	change := r.history(t)[0].ID
 	for _, host := range hosts {
@@ -467,13 +467,13 @@ func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
 			t.Fatal(err)
 		}
 	}
-	primary := r.Await(t, "n1", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
-	for _, host := range []string{clustertest.Other(primary), primary} { // or the replica may take over in between
+	primary := r.AwaitStatus(t, "n1", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
+	for _, host := range []string{clustertest.OtherDataNode(primary), primary} { // or the replica may take over in between
 		if _, err := r.Host(host).SignalAll(func(p lab.Proc) bool { return p.Comm == "postgres" }, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 	}
-	etcd := r.Etcd(t, "n1")
+	etcd := r.EtcdClient(t, "n1")
 	err = testbed.Until(within(t, wait), "nobody to lead", func() error {
 		got, err := etcd.Get(within(t, wait), "/service/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
 		if err == nil && slices.ContainsFunc(got.Kvs, func(kv *mvccpb.KeyValue) bool { return strings.HasSuffix(string(kv.Key), "/leader") }) {
@@ -484,8 +484,8 @@ func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.Do(t, "n1", "config", "rollback", "--yes", fmt.Sprint(change))
-	r.Healthy(t)
+	r.MustRun(t, "n1", "config", "rollback", "--yes", fmt.Sprint(change))
+	r.AwaitHealthy(t)
 	r.wantShown(t, "track_commit_timestamp", both("off"))
 }
 

@@ -22,23 +22,23 @@ const directPort = 5434
 func TestBesideThePooler(t *testing.T) {
 	r := three(t)
 	l := r.listen(t, "n2", ":5434")
-	r.Refused(t, "n1", []string{"config", "set", "direct_port=5434"}, "n2", "already in use")
+	r.MustFail(t, "n1", []string{"config", "set", "direct_port=5434"}, "n2", "already in use")
 	clustertest.Must(t, l.Close())
-	r.Refused(t, "n1", []string{"config", "set", "direct_port=5443"}, "reserves")
+	r.MustFail(t, "n1", []string{"config", "set", "direct_port=5443"}, "reserves")
 
 	older := r.Session(t, "n1", 5432)
 	r.setConfig(t, "set", "--json", "pooler=transaction", "direct_port=5434")
 	r.cancelThrough(t, older, "n2:5432")
 	r.cancelThrough(t, r.Session(t, "n1", directPort), "n2:5434")
 	for _, host := range []string{"n1", "n2"} {
-		r.cancelThrough(t, r.Session(t, host, 5432), clustertest.Other(host)+":5432")
+		r.cancelThrough(t, r.Session(t, host, 5432), clustertest.OtherDataNode(host)+":5432")
 	}
 
-	status := r.Healthy(t)
+	status := r.AwaitHealthy(t)
 	if len(status.Direct) != 2 {
 		t.Errorf("status lists the direct addresses %v", status.Direct)
 	}
-	for _, leader := range []string{clustertest.Other(status.Leader), status.Leader} {
+	for _, leader := range []string{clustertest.OtherDataNode(status.Leader), status.Leader} {
 		r.switchedTo(t, r.operate(t, "n1", "switchover"), leader)
 		for _, host := range []string{"n1", "n2"} {
 			c := r.Session(t, host, directPort)
@@ -47,7 +47,7 @@ func TestBesideThePooler(t *testing.T) {
 				clustertest.Must(t, err)
 			}
 		}
-		r.Healthy(t)
+		r.AwaitHealthy(t)
 	}
 	r.setConfig(t, "set", "--json", "pooler=off", "direct_port=off")
 	r.noPooler(t)

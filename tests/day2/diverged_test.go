@@ -14,7 +14,7 @@ import (
 // skippedTimelines verifies that the primary's timeline is at least distance above its parent.
 func (r *rig) skippedTimelines(t *testing.T, primary string, distance int) {
 	t.Helper()
-	out := r.Do(t, primary, "psql", "-XAtc", `SELECT ('x' || name)::bit(32)::int - max(parent[1]::int)
+	out := r.MustRun(t, primary, "psql", "-XAtc", `SELECT ('x' || name)::bit(32)::int - max(parent[1]::int)
 		FROM left(pg_walfile_name(pg_current_wal_lsn()), 8) name,
 			regexp_matches(pg_read_file('pg_wal/' || name || '.history'), '^\d+', 'gn') parent GROUP BY name`)
 	if got, err := strconv.Atoi(strings.TrimSpace(out)); err != nil || got < distance {

@@ -19,63 +19,63 @@ import (
 func (r *rig) doctorSteps(t *testing.T) {
 	r.Scenario(t, "the doctor finds nothing in a healthy cluster", func(t *testing.T) {
 		for _, host := range []string{"n1", "witness"} {
-			r.NothingWrong(t, host)
+			r.AwaitNoFindings(t, host)
 		}
 	})
 	r.Step(t, "the doctor finds what is set wrong", func(t *testing.T, _ *testbed.Writer) {
-		s := r.Healthy(t)
-		r.Do(t, "n1", "pause")
-		r.Finds(t, "witness", "paused", doctor.Warning, "pgha resume")
-		r.Do(t, "n1", "resume")
+		s := r.AwaitHealthy(t)
+		r.MustRun(t, "n1", "pause")
+		r.AwaitFinding(t, "witness", "paused", doctor.Warning, "pgha resume")
+		r.MustRun(t, "n1", "resume")
 
-		r.Do(t, "n1", "psql", "-c", "SELECT pg_create_physical_replication_slot('forgotten', true)")
-		r.Do(t, "n1", "psql", "-c", "ALTER SYSTEM SET log_min_duration_statement = 4711")
-		r.Do(t, "n1", "psql", "-c", "SELECT pg_reload_conf()")
-		r.Finds(t, "n2", "settings-foreign", doctor.Note, "log_min_duration_statement", "ALTER SYSTEM")
-		r.Do(t, "n1", "psql", "-c", "ALTER SYSTEM RESET log_min_duration_statement")
-		r.Do(t, "n1", "psql", "-c", "SELECT pg_reload_conf()")
-		r.Do(t, "n1", "psql", "-c", "SELECT pg_drop_replication_slot('forgotten')")
+		r.MustRun(t, "n1", "psql", "-c", "SELECT pg_create_physical_replication_slot('forgotten', true)")
+		r.MustRun(t, "n1", "psql", "-c", "ALTER SYSTEM SET log_min_duration_statement = 4711")
+		r.MustRun(t, "n1", "psql", "-c", "SELECT pg_reload_conf()")
+		r.AwaitFinding(t, "n2", "settings-foreign", doctor.Note, "log_min_duration_statement", "ALTER SYSTEM")
+		r.MustRun(t, "n1", "psql", "-c", "ALTER SYSTEM RESET log_min_duration_statement")
+		r.MustRun(t, "n1", "psql", "-c", "SELECT pg_reload_conf()")
+		r.MustRun(t, "n1", "psql", "-c", "SELECT pg_drop_replication_slot('forgotten')")
 
 		// It lets the members' own HAProxies in no more, and so nobody.
-		r.Do(t, "n1", "config", "set", "--yes", "hba+=hostssl all all all reject")
-		r.Finds(t, "witness", "pg-hba", doctor.Critical, "refuses all clients", "rejects them")
-		r.Do(t, "n1", "config", "unset", "--yes", "hba")
+		r.MustRun(t, "n1", "config", "set", "--yes", "hba+=hostssl all all all reject")
+		r.AwaitFinding(t, "witness", "pg-hba", doctor.Critical, "refuses all clients", "rejects them")
+		r.MustRun(t, "n1", "config", "unset", "--yes", "hba")
 
-		replica := clustertest.Other(s.Leader)
+		replica := clustertest.OtherDataNode(s.Leader)
 		cut := []string{"add table inet cut", "add chain inet cut in { type filter hook input priority -300 ; }",
 			"add rule inet cut in ip saddr " + r.Addr(s.Leader) + " tcp dport 8008 drop"}
 		for _, c := range cut {
 			r.nft(t, replica, strings.Fields(c)...)
 		}
-		r.Finds(t, "witness", "network", doctor.Critical, s.Leader+" cannot reach "+replica+": Patroni (8008), the other way it works", "let TCP 8008 through")
+		r.AwaitFinding(t, "witness", "network", doctor.Critical, s.Leader+" cannot reach "+replica+": Patroni (8008), the other way it works", "let TCP 8008 through")
 		r.nft(t, replica, "delete", "table", "inet", "cut")
-		r.NothingWrong(t, "n2")
+		r.AwaitNoFindings(t, "n2")
 	})
 	r.Step(t, "the doctor finds a daemon that is down", func(t *testing.T, _ *testbed.Writer) {
-		replica := clustertest.Other(r.Healthy(t).Leader)
+		replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 		if err := r.Kill(replica); err != nil {
 			t.Fatal(err)
 		}
-		r.Finds(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, its host does", "on "+replica+": systemctl start pgha")
-		report := r.Diagnose(t, replica)
+		r.AwaitFinding(t, "witness", "members", doctor.Critical, "pgha on "+replica+" does not answer, its host does", "on "+replica+": systemctl start pgha")
+		report := r.RunDoctor(t, replica)
 		if first := report.Findings[0]; first.ID != "daemon" || !strings.Contains(first.Command, "pgha run") || len(report.Passed) < 10 {
-			t.Errorf("on the host itself it does not say first why the daemon is down, or looks at little else:\n%s", clustertest.Printed(report))
+			t.Errorf("on the host itself it does not say first why the daemon is down, or looks at little else:\n%s", clustertest.FormatReport(report))
 		}
 		if err := r.Run(within(t, time.Minute), replica); err != nil {
 			t.Fatal(err)
 		}
-		r.NothingWrong(t, replica)
+		r.AwaitNoFindings(t, replica)
 	})
 	r.Step(t, "the doctor finds who has taken ports", r.takenPorts)
 	r.Scenario(t, "the doctor refuses unknown names", func(t *testing.T) {
-		r.Refused(t, "n1", []string{"doctor", "--node", "n9"}, `no member "n9"`, "n1, n2, witness")
-		r.Refused(t, "n1", []string{"doctor", "explain", "x"}, `no check "x"`)
+		r.MustFail(t, "n1", []string{"doctor", "--node", "n9"}, `no member "n9"`, "n1, n2, witness")
+		r.MustFail(t, "n1", []string{"doctor", "explain", "x"}, `no check "x"`)
 	})
 }
 
 // takenPorts boots a replica on which another program is faster.
 func (r *rig) takenPorts(t *testing.T, _ *testbed.Writer) {
-	replica := clustertest.Other(r.Healthy(t).Leader)
+	replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 	if err := errors.Join(r.PowerOff(replica), r.Host(replica).PowerOn(t.Context())); err != nil {
 		t.Fatal(err)
 	}
@@ -87,7 +87,7 @@ func (r *rig) takenPorts(t *testing.T, _ *testbed.Writer) {
 		t.Fatal(err)
 	}
 	for port, part := range parts {
-		r.Finds(t, "witness", "ports", doctor.Critical, "port "+port+" is taken by ", part+" cannot start without it", "stop that program")
+		r.AwaitFinding(t, "witness", "ports", doctor.Critical, "port "+port+" is taken by ", part+" cannot start without it", "stop that program")
 	}
 }
 

@@ -20,7 +20,7 @@ import (
 func (r *rig) story(t *testing.T, host string) []api.Event {
 	t.Helper()
 	var out []api.Event
-	for line := range strings.Lines(r.Do(t, host, "events", "--lines", "0", "--json")) {
+	for line := range strings.Lines(r.MustRun(t, host, "events", "--lines", "0", "--json")) {
 		var e api.Event
 		if err := json.Unmarshal([]byte(line), &e); err != nil {
 			t.Fatal(err)
@@ -62,8 +62,8 @@ func (r *rig) failoverIsReported(t *testing.T) {
 	p := r.prometheus(t)
 	p.sees(t)
 	r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		lost := r.Healthy(t).Leader
-		next := clustertest.Other(lost)
+		lost := r.AwaitHealthy(t).Leader
+		next := clustertest.OtherDataNode(lost)
 		for _, e := range []struct{ kind, subject, text string }{
 			{"membership", "n2", "joined"}, {"membership", "witness", "votes now"}, {"role", lost, "is the primary"},
 		} {
@@ -75,12 +75,12 @@ func (r *rig) failoverIsReported(t *testing.T) {
 		r.told(t, "witness", api.EventFault, lost, "does not answer")
 		r.told(t, "witness", api.EventRole, next, "is the primary")
 		r.told(t, "witness", api.EventRole, next, lost+" -> "+next)
-		r.GoesOn(t, w)
+		r.AwaitCommit(t, w)
 		r.mergedLog(t, lost, next)
 		if err := r.PowerOn(t.Context(), lost); err != nil {
 			t.Fatal(err)
 		}
-		r.Healthy(t)
+		r.AwaitHealthy(t)
 		r.told(t, lost, api.EventFault, lost, "answers again")
 		stories := map[string][]api.Event{}
 		err := testbed.Until(within(t, wait), "all nodes to tell the same", func() error {

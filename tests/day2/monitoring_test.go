@@ -29,7 +29,7 @@ const prometheusAddr = "127.0.0.1:9090"
 func (r *rig) prometheus(t *testing.T) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
-	t.Log(r.Do(t, "n1", "monitoring", "export", "--at", dir, dir))
+	t.Log(r.MustRun(t, "n1", "monitoring", "export", "--at", dir, dir))
 	scrape, err := os.ReadFile(filepath.Join(dir, "scrape-main.yml"))
 	if err != nil {
 		t.Fatal(err)

@@ -17,9 +17,9 @@ import (
 // page does in a browser what a person does who is woken at night: log in, look,
 // hand the primary over, and go on looking while the host of the page is lost.
 func (r *rig) page(t *testing.T, w *testbed.Writer) {
-	from := r.Healthy(t).Leader
-	to := clustertest.Other(from)
-	password := strings.TrimSpace(r.Do(t, from, "admin-password"))
+	from := r.AwaitHealthy(t).Leader
+	to := clustertest.OtherDataNode(from)
+	password := strings.TrimSpace(r.MustRun(t, from, "admin-password"))
 	b := openBrowser(t, r)
 	at := func(host string) string { return "https://" + r.Addr(host) + ":8432/" }
 
@@ -45,7 +45,7 @@ func (r *rig) page(t *testing.T, w *testbed.Writer) {
 	b.click("Switch over")
 	b.sees(".warning", "for looking only")
 	var link api.PageLink
-	clustertest.Decode(t, r.Do(t, from, "page", "--json"), &link)
+	clustertest.Decode(t, r.MustRun(t, from, "page", "--json"), &link)
 	b.open(link.URL)
 	b.click("Switch over")
 	b.sees("main", "What clients notice")
@@ -57,7 +57,7 @@ func (r *rig) page(t *testing.T, w *testbed.Writer) {
 	b.click("The cluster's page")
 	b.sees(".facts", to+" takes them")
 	r.told(t, "witness", api.EventOperation, "", "switchover is done")
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 
 	// The page of the primary, whose host is lost.
 	b.open(at(to))
@@ -72,7 +72,7 @@ func (r *rig) page(t *testing.T, w *testbed.Writer) {
 	b.sees("h1", "Degraded")
 	b.sees(".todo", "bring back "+to)
 	b.looks("degraded")
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	if err := r.PowerOn(t.Context(), to); err != nil {
 		t.Fatal(err)
 	}

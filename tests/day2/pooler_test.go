@@ -25,9 +25,9 @@ var poolerAddrs = []string{"127.0.0.1:5443", "127.0.0.2:5443"}
 // pooler switches PgBouncer on and switches over, there and back. Connections that are
 // held see no error, whether they write or wait, and none is left when it is off.
 func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
-	r.Refused(t, "n1", []string{"config", "set", "pooler=on"}, "off, transaction or session")
+	r.MustFail(t, "n1", []string{"config", "set", "pooler=on"}, "off, transaction or session")
 	l := r.listen(t, "n2", poolerAddrs[1])
-	r.Refused(t, "n1", []string{"config", "set", "pooler=transaction"}, "port 5443 of 127.0.0.2 on n2", "taken")
+	r.MustFail(t, "n1", []string{"config", "set", "pooler=transaction"}, "port 5443 of 127.0.0.2 on n2", "taken")
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -44,12 +44,12 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 		t.Cleanup(func() { w.Stop() })
 		holders, idle = append(holders, w), append(idle, r.Session(t, host, 5432))
 	}
-	leader := r.Healthy(t).Leader
+	leader := r.AwaitHealthy(t).Leader
 	for range 2 {
 		for _, w := range holders {
-			r.GoesOn(t, w)
+			r.AwaitCommit(t, w)
 		}
-		leader = clustertest.Other(leader)
+		leader = clustertest.OtherDataNode(leader)
 		r.switchedTo(t, r.operate(t, "n1", "switchover"), leader)
 		for i, c := range idle {
 			var addr string
@@ -58,7 +58,7 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 			}
 		}
 		for _, w := range holders {
-			r.Unharmed(t, w)
+			r.RequireNoClientErrors(t, w)
 		}
 		if t.Failed() {
 			t.FailNow()
@@ -72,7 +72,7 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 		t.Logf("one connection through PgBouncer: %d commits, the longest time without one %s", len(testbed.Acked(writes)), gap.Round(time.Millisecond))
 	}
 	r.poolerUpgraded(t)
-	r.poolerAfterBoot(t, clustertest.Other(leader))
+	r.poolerAfterBoot(t, clustertest.OtherDataNode(leader))
 	r.poolerBySession(t, leader)
 	r.setConfig(t, "set", "--json", "pooler=off")
 	r.noPooler(t)
@@ -82,10 +82,10 @@ func (r *rig) pooler(t *testing.T, _ *testbed.Writer) {
 // it keeps its connections to PostgreSQL again at once.
 func (r *rig) poolerInPlace(t *testing.T, leader string, holders []*testbed.Writer) {
 	t.Helper()
-	r.Do(t, "n1", "restart", "--yes", leader)
+	r.MustRun(t, "n1", "restart", "--yes", leader)
 	for _, w := range holders {
-		r.GoesOn(t, w)
-		r.Unharmed(t, w)
+		r.AwaitCommit(t, w)
+		r.RequireNoClientErrors(t, w)
 	}
 	// By itself, it would half a minute after the restart began.
 	r.poolersTell(t, 15*time.Second, "server_lifetime|3600")
@@ -129,7 +129,7 @@ func (r *rig) poolerBySession(t *testing.T, leader string) {
 			t.Errorf("connection %d of 25 at a time: %v", i+1, err)
 		}
 	}
-	r.switchedTo(t, r.operate(t, "n1", "switchover"), clustertest.Other(leader))
+	r.switchedTo(t, r.operate(t, "n1", "switchover"), clustertest.OtherDataNode(leader))
 	for i, c := range clients {
 		if _, err := c.Exec(within(t, wait), "TABLE mine"); err == nil {
 			t.Errorf("connection %d has kept its session", i)
@@ -149,11 +149,11 @@ func (r *rig) poolerUpgraded(t *testing.T) {
 	for _, host := range []string{"n1", "n2"} {
 		r.replaceOnDisk(t, host, "/usr/sbin/pgbouncer")
 	}
-	r.Await(t, "n1", "both to wait for a restart", func(s api.Status) bool {
+	r.AwaitStatus(t, "n1", "both to wait for a restart", func(s api.Status) bool {
 		return clustertest.PendingPrograms(s, "n1") == "pgbouncer" && clustertest.PendingPrograms(s, "n2") == "pgbouncer"
 	})
-	r.Do(t, "n1", "upgrade", "postgres", "--yes", "--no-download")
-	r.Await(t, "n1", "nothing to wait", func(s api.Status) bool {
+	r.MustRun(t, "n1", "upgrade", "postgres", "--yes", "--no-download")
+	r.AwaitStatus(t, "n1", "nothing to wait", func(s api.Status) bool {
 		return s.Health == api.Healthy && !s.Conditions.Has(api.CodePackagesPending)
 	})
 	for host, pid := range r.children(t, "pgbouncer") {
@@ -182,7 +182,7 @@ func (r *rig) poolerAfterBoot(t *testing.T, host string) {
 	if err := errors.Join(r.PowerOff(host), r.PowerOn(within(t, wait), host)); err != nil {
 		t.Fatal(err)
 	}
-	r.Healthy(t)
+	r.AwaitHealthy(t)
 	if !os.SameFile(before, stat()) {
 		t.Errorf("HAProxy on %s was configured anew: for a while it led clients past PgBouncer", host)
 	}
@@ -192,7 +192,7 @@ func (r *rig) poolerAfterBoot(t *testing.T, host string) {
 func (r *rig) noPooler(t *testing.T) {
 	t.Helper()
 	for _, host := range []string{"n1", "n2"} {
-		r.Await(t, host, "no PgBouncer", func(s api.Status) bool {
+		r.AwaitStatus(t, host, "no PgBouncer", func(s api.Status) bool {
 			return !strings.Contains(fmt.Sprintf("%+v", s.Members), "pgbouncer")
 		})
 		for _, addr := range poolerAddrs {

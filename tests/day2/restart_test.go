@@ -25,32 +25,32 @@ func TestRestart(t *testing.T) {
 	r := three(t)
 	r.doctorSteps(t)
 	r.Step(t, "refusals", func(t *testing.T, _ *testbed.Writer) {
-		s := r.Healthy(t)
-		r.Refused(t, "n1", []string{"restart"}, "Name one of n1, n2", "--rolling")
-		r.Refused(t, "n1", []string{"restart", "n9"}, `no node "n9"`, "n1, n2, witness")
-		r.Refused(t, "n1", []string{"restart", "witness"}, "witness is a witness")
-		r.Refused(t, "witness", []string{"restart", "--rolling"}, "run it on n1 or n2")
-		r.Refused(t, "n1", []string{"restart", s.Leader}, s.Leader+" is the primary", "--yes")
-		r.Refused(t, "n1", []string{"reinit"}, "name of a replica")
-		r.Refused(t, "n1", []string{"reinit", "--yes", s.Leader}, s.Leader+" is the primary", "pgha switchover")
-		r.Refused(t, "n1", []string{"reinit", clustertest.Other(s.Leader)}, "--yes")
-		r.Refused(t, "n1", []string{"reload", "witness"}, "nothing to reload")
+		s := r.AwaitHealthy(t)
+		r.MustFail(t, "n1", []string{"restart"}, "Name one of n1, n2", "--rolling")
+		r.MustFail(t, "n1", []string{"restart", "n9"}, `no node "n9"`, "n1, n2, witness")
+		r.MustFail(t, "n1", []string{"restart", "witness"}, "witness is a witness")
+		r.MustFail(t, "witness", []string{"restart", "--rolling"}, "run it on n1 or n2")
+		r.MustFail(t, "n1", []string{"restart", s.Leader}, s.Leader+" is the primary", "--yes")
+		r.MustFail(t, "n1", []string{"reinit"}, "name of a replica")
+		r.MustFail(t, "n1", []string{"reinit", "--yes", s.Leader}, s.Leader+" is the primary", "pgha switchover")
+		r.MustFail(t, "n1", []string{"reinit", clustertest.OtherDataNode(s.Leader)}, "--yes")
+		r.MustFail(t, "n1", []string{"reload", "witness"}, "nothing to reload")
 	})
 	r.Step(t, "a replica restarts", func(t *testing.T, w *testbed.Writer) {
-		replica := clustertest.Other(r.Healthy(t).Leader)
+		replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 		before := r.postmasters(t)
-		r.Do(t, "n1", "restart", replica)
+		r.MustRun(t, "n1", "restart", replica)
 		after := r.postmasters(t)
-		if before[replica] == after[replica] || before[clustertest.Other(replica)] != after[clustertest.Other(replica)] {
+		if before[replica] == after[replica] || before[clustertest.OtherDataNode(replica)] != after[clustertest.OtherDataNode(replica)] {
 			t.Errorf("postmasters before %v and after %v, and %s was to restart", before, after, replica)
 		}
-		r.Unharmed(t, w)
+		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "all read their configuration again", func(t *testing.T, w *testbed.Writer) {
 		before := r.postmasters(t)
 		s := r.Session(t, "n1", 5432)
 		workers := r.processes(t, "n1", "haproxy")
-		r.Do(t, "n2", "reload")
+		r.MustRun(t, "n2", "reload")
 		if now := r.processes(t, "n1", "haproxy"); slices.Equal(workers, now) {
 			t.Errorf("HAProxy on n1 has the processes %v, as before", now)
 		}
@@ -60,13 +60,13 @@ func TestRestart(t *testing.T) {
 		if err := s.Ping(within(t, wait)); err != nil {
 			t.Errorf("a session did not survive: %v", err)
 		}
-		r.Unharmed(t, w)
+		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "the primary restarts in its place", func(t *testing.T, _ *testbed.Writer) {
-		leader := r.Healthy(t).Leader
+		leader := r.AwaitHealthy(t).Leader
 		before := r.postmasters(t)
-		r.Do(t, "n1", "restart", "--yes", leader)
-		if s := r.Healthy(t); s.Leader != leader {
+		r.MustRun(t, "n1", "restart", "--yes", leader)
+		if s := r.AwaitHealthy(t); s.Leader != leader {
 			t.Errorf("%s leads after %s has restarted", s.Leader, leader)
 		}
 		if after := r.postmasters(t); before[leader] == after[leader] {
@@ -75,7 +75,7 @@ func TestRestart(t *testing.T) {
 	})
 	r.Step(t, "packages are upgraded", r.newPackages)
 	r.Step(t, "a replica is copied again", func(t *testing.T, w *testbed.Writer) {
-		replica := clustertest.Other(r.Healthy(t).Leader)
+		replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 		var out struct {
 			Result api.ReinitResult `json:"result"`
 		}
@@ -83,41 +83,41 @@ func TestRestart(t *testing.T) {
 		if out.Result.Aside == "" || out.Result.Bytes == 0 {
 			t.Fatalf("reinit says %+v", out.Result)
 		}
-		r.Do(t, replica, "version") // the host is as it was
+		r.MustRun(t, replica, "version") // the host is as it was
 		if _, err := r.Host(replica).Run(within(t, wait), "test", "-f", filepath.Join(out.Result.Aside, "PG_VERSION")); err != nil {
 			t.Errorf("the old data is not in %s: %v", out.Result.Aside, err)
 		}
-		r.Unharmed(t, w)
+		r.RequireNoClientErrors(t, w)
 
 		out.Result.Aside = ""
-		r.read(t, &out, clustertest.Other(replica), "reinit", "--yes", "--json", "--discard", replica)
+		r.read(t, &out, clustertest.OtherDataNode(replica), "reinit", "--yes", "--json", "--discard", replica)
 		if out.Result.Aside != "" {
 			t.Errorf("data that was to be deleted is in %s", out.Result.Aside)
 		}
-		r.Unharmed(t, w)
+		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "databases and users", r.users)
 	r.Step(t, "a rolling restart brings a setting in", func(t *testing.T, _ *testbed.Writer) {
-		leader := r.Healthy(t).Leader
+		leader := r.AwaitHealthy(t).Leader
 		before := r.postmasters(t)
-		r.Do(t, "n1", "config", "set", "--yes", "postgresql.max_connections=150")
-		r.Await(t, "n1", "both nodes to wait for a restart", func(s api.Status) bool {
+		r.MustRun(t, "n1", "config", "set", "--yes", "postgresql.max_connections=150")
+		r.AwaitStatus(t, "n1", "both nodes to wait for a restart", func(s api.Status) bool {
 			return strings.Contains(strings.Join(s.ToDo, "\n"), "restart of PostgreSQL on n1 and n2: pgha restart --rolling --pending") && s.Health == api.Healthy
 		})
-		t.Log(r.Do(t, "n1", "restart", "--rolling", "--pending", "--json"))
-		r.Await(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
-			return s.Leader == clustertest.Other(leader) && len(s.ToDo) == 0
+		t.Log(r.MustRun(t, "n1", "restart", "--rolling", "--pending", "--json"))
+		r.AwaitStatus(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
+			return s.Leader == clustertest.OtherDataNode(leader) && len(s.ToDo) == 0
 		})
 		after := r.postmasters(t)
 		for _, h := range []string{"n1", "n2"} {
 			if before[h] == after[h] {
 				t.Errorf("PostgreSQL on %s has not restarted", h)
 			}
-			if got := strings.TrimSpace(r.Do(t, "n1", "psql", "--node", h, "-XAtc", "SHOW max_connections")); got != "150" {
+			if got := strings.TrimSpace(r.MustRun(t, "n1", "psql", "--node", h, "-XAtc", "SHOW max_connections")); got != "150" {
 				t.Errorf("max_connections on %s is %s", h, got)
 			}
 		}
-		r.Do(t, "n2", "restart", "--rolling", "--pending") // there is nothing left to do
+		r.MustRun(t, "n2", "restart", "--rolling", "--pending") // there is nothing left to do
 		if now := r.postmasters(t); fmt.Sprint(now) != fmt.Sprint(after) {
 			t.Errorf("a restart of what is pending, and nothing was: postmasters before %v and after %v", after, now)
 		}
@@ -127,7 +127,7 @@ func TestRestart(t *testing.T) {
 // read runs a pgha command and decodes what it prints.
 func (r *rig) read(t *testing.T, v any, host string, args ...string) {
 	t.Helper()
-	out := r.Do(t, host, args...)
+	out := r.MustRun(t, host, args...)
 	if err := json.Unmarshal([]byte(out), v); err != nil {
 		t.Fatalf("pgha %s printed %q: %v", strings.Join(args, " "), out, err)
 	}
@@ -138,7 +138,7 @@ func (r *rig) postmasters(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for _, h := range []string{"n1", "n2"} {
-		out[h] = strings.TrimSpace(r.Do(t, "n1", "psql", "--node", h, "-XAtc", "SELECT pg_postmaster_start_time()"))
+		out[h] = strings.TrimSpace(r.MustRun(t, "n1", "psql", "--node", h, "-XAtc", "SELECT pg_postmaster_start_time()"))
 	}
 	return out
 }
@@ -158,7 +158,7 @@ func (r *rig) processes(t *testing.T, host, program string) []string {
 // newPackages puts copies of the programs in their places on both hosts, as an
 // upgrade of their packages does. Nothing may restart by itself.
 func (r *rig) newPackages(t *testing.T, _ *testbed.Writer) {
-	leader := r.Healthy(t).Leader
+	leader := r.AwaitHealthy(t).Leader
 	before := r.postmasters(t)
 	patronis := r.children(t, "patroni")
 	out, err := r.Host("n1").Run(within(t, wait), "sh", "-c", "ls /usr/lib/postgresql/*/bin/postgres | tail -n1")
@@ -170,7 +170,7 @@ func (r *rig) newPackages(t *testing.T, _ *testbed.Writer) {
 			r.replaceOnDisk(t, h, file)
 		}
 	}
-	s := r.Await(t, "witness", "all parts of both nodes to wait for a restart, and no harm", func(s api.Status) bool {
+	s := r.AwaitStatus(t, "witness", "all parts of both nodes to wait for a restart, and no harm", func(s api.Status) bool {
 		return s.Health == api.Healthy && clustertest.PendingPrograms(s, "n1") == "postgresql patroni haproxy" &&
 			clustertest.PendingPrograms(s, "n2") == "postgresql patroni haproxy"
 	})
@@ -178,10 +178,10 @@ func (r *rig) newPackages(t *testing.T, _ *testbed.Writer) {
 	if now := r.postmasters(t); fmt.Sprint(now) != fmt.Sprint(before) {
 		t.Errorf("PostgreSQL restarted by itself: %v, then %v", before, now)
 	}
-	r.Refused(t, "witness", []string{"upgrade", "postgres", "--yes"}, "run it on n1 or n2")
-	r.Do(t, "n1", "upgrade", "postgres", "--yes", "--no-download")
-	r.Await(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
-		return s.Leader == clustertest.Other(leader) && len(s.ToDo) == 0
+	r.MustFail(t, "witness", []string{"upgrade", "postgres", "--yes"}, "run it on n1 or n2")
+	r.MustRun(t, "n1", "upgrade", "postgres", "--yes", "--no-download")
+	r.AwaitStatus(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
+		return s.Leader == clustertest.OtherDataNode(leader) && len(s.ToDo) == 0
 	})
 	after := r.postmasters(t)
 	for h, pid := range r.children(t, "patroni") {
@@ -226,9 +226,9 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 	var owner, reader struct {
 		User, URL, Password string
 	}
-	replica := clustertest.Other(r.Healthy(t).Leader)
+	replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 	r.read(t, &owner, replica, "user", "create", "--json", "shop") // not where the primary is
-	r.Do(t, "n1", "db", "create", "--owner", "shop", "shop")
+	r.MustRun(t, "n1", "db", "create", "--owner", "shop", "shop")
 	login := func(host string, port uint16, user, password, sql string) error {
 		return r.asUser(t, host, port, user, password, sql)
 	}
@@ -259,7 +259,7 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 	if _, err := r.Host("n1").Run(within(t, wait), "sh", "-c", "echo 'chosen by an operator' >"+file); err != nil {
 		t.Fatal(err)
 	}
-	if out := r.Do(t, "n1", "user", "passwd", "--password-file", file, "shop"); strings.Contains(out, "chosen") {
+	if out := r.MustRun(t, "n1", "user", "passwd", "--password-file", file, "shop"); strings.Contains(out, "chosen") {
 		t.Errorf("a password that was given is shown: %s", out)
 	}
 	if err := login("n1", 5432, "shop", owner.Password, "SELECT"); err == nil {
@@ -268,16 +268,16 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 	if err := login("n1", 5432, "shop", "chosen by an operator", "SELECT"); err != nil {
 		t.Errorf("the new password: %v", err)
 	}
-	r.Refused(t, "n1", []string{"user", "create", "shop"}, "already", "pgha user passwd shop")
-	r.Refused(t, "n1", []string{"user", "create", "replicator"}, "own")
-	r.Refused(t, "n1", []string{"db", "create", "Shop"}, "lower-case")
-	r.Refused(t, "witness", []string{"user", "list"}, "run it on n1 or n2")
-	r.Refused(t, "n1", []string{"user", "drop", "--yes", "shop"}, "owns", "goods", "REASSIGN OWNED")
-	r.Do(t, "n1", "user", "drop", "--yes", "auditor")
-	if out := r.Do(t, "n2", "user", "list"); strings.Contains(out, "auditor") || !strings.Contains(out, "shop") {
+	r.MustFail(t, "n1", []string{"user", "create", "shop"}, "already", "pgha user passwd shop")
+	r.MustFail(t, "n1", []string{"user", "create", "replicator"}, "own")
+	r.MustFail(t, "n1", []string{"db", "create", "Shop"}, "lower-case")
+	r.MustFail(t, "witness", []string{"user", "list"}, "run it on n1 or n2")
+	r.MustFail(t, "n1", []string{"user", "drop", "--yes", "shop"}, "owns", "goods", "REASSIGN OWNED")
+	r.MustRun(t, "n1", "user", "drop", "--yes", "auditor")
+	if out := r.MustRun(t, "n2", "user", "list"); strings.Contains(out, "auditor") || !strings.Contains(out, "shop") {
 		t.Errorf("the users are:\n%s", out)
 	}
-	t.Log("\n" + r.Do(t, "n2", "user", "list") + "\n" + r.Do(t, "n2", "db", "list"))
+	t.Log("\n" + r.MustRun(t, "n2", "user", "list") + "\n" + r.MustRun(t, "n2", "db", "list"))
 	for _, h := range []string{"n1", "n2"} {
 		out, err := r.Host(h).Run(within(t, wait), "sh", "-c", "cat /var/log/pgha/*.log /var/log/pgha/postgres/*")
 		if err != nil {

@@ -30,7 +30,7 @@ import (
 func TestSecrets(t *testing.T) {
 	r := three(t)
 	r.Step(t, "roles changed by hand are put right", func(t *testing.T, _ *testbed.Writer) {
-		before := r.Healthy(t)
+		before := r.AwaitHealthy(t)
 		r.rolesPutRight(t, before.Leader)
 		r.samePrimary(t, before)
 	})
@@ -38,13 +38,13 @@ func TestSecrets(t *testing.T) {
 	var before api.Status
 	var held *holding
 	r.Setup(t, func(t *testing.T) {
-		before = r.Healthy(t)
+		before = r.AwaitHealthy(t)
 		held = r.hold(t)
 	})
 	undisturbed := func(t *testing.T, w *testbed.Writer) {
 		t.Helper()
 		held.check(t)
-		r.Unharmed(t, w)
+		r.RequireNoClientErrors(t, w)
 		r.samePrimary(t, before)
 	}
 	r.Step(t, "certificates are listed and renewed", func(t *testing.T, w *testbed.Writer) {
@@ -56,7 +56,7 @@ func TestSecrets(t *testing.T) {
 		undisturbed(t, w)
 	})
 	r.Step(t, "passwords are rotated while a node is off", func(t *testing.T, _ *testbed.Writer) {
-		replica := clustertest.Other(before.Leader)
+		replica := clustertest.OtherDataNode(before.Leader)
 		held.forget(replica)
 		r.rotatePasswords(t, before.Leader, replica)
 		held.check(t)
@@ -66,7 +66,7 @@ func TestSecrets(t *testing.T) {
 // samePrimary fails if the primary or the epoch of its gate has changed.
 func (r *rig) samePrimary(t *testing.T, before api.Status) {
 	t.Helper()
-	if now := r.Healthy(t); now.Gate.Epoch != before.Gate.Epoch || now.Leader != before.Leader {
+	if now := r.AwaitHealthy(t); now.Gate.Epoch != before.Gate.Epoch || now.Leader != before.Leader {
 		t.Errorf("the primary was %s in epoch %d and is %s in epoch %d", before.Leader, before.Gate.Epoch, now.Leader, now.Gate.Epoch)
 	}
 }
@@ -84,7 +84,7 @@ func (r *rig) hold(t *testing.T) *holding {
 	t.Helper()
 	h := &holding{r: r, sessions: map[string]*pgx.Conn{}, backends: map[string]int{}, pids: map[string][]int{}}
 	for _, host := range []string{"n1", "n2"} {
-		r.Reader(t, host) // in a new cluster, HAProxy may not have noticed the replica yet
+		r.ReplicaSession(t, host) // in a new cluster, HAProxy may not have noticed the replica yet
 		h.pids[host] = r.pids(t, host)
 		for _, port := range []uint16{5432, 5433, 5442} {
 			key := fmt.Sprintf("%s:%d", host, port)
@@ -116,7 +116,7 @@ func (r *rig) connect(t *testing.T, host string, port uint16, p *x509.CertPool) 
 	t.Helper()
 	var from testbed.Dialer = r.Lab
 	if port == 5442 {
-		from = r.Host(clustertest.Other(host))
+		from = r.Host(clustertest.OtherDataNode(host))
 	}
 	cfg, err := testbed.AppConfig(from, p, r.Addr(host), port)
 	if err != nil {
@@ -202,7 +202,7 @@ func (r *rig) rolesPutRight(t *testing.T, leader string) {
 		"ALTER ROLE rewinder NOLOGIN CREATEDB",
 		"REVOKE EXECUTE ON FUNCTION pg_read_binary_file(text) FROM rewinder",
 	} {
-		r.Do(t, leader, "psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-c", sql)
+		r.MustRun(t, leader, "psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-c", sql)
 	}
 	// It may look between two of them, and again after half a minute.
 	err := testbed.Until(within(t, wait), "the roles to be put right", func() error {
@@ -244,7 +244,7 @@ func (r *rig) certs(t *testing.T, host string) map[string]api.CertsReport {
 	out := map[string]api.CertsReport{}
 	err := testbed.Until(within(t, wait), "the certificates of all nodes", func() error {
 		var all []api.CertsReport
-		if err := json.Unmarshal([]byte(r.Do(t, host, "cert", "list", "--json")), &all); err != nil {
+		if err := json.Unmarshal([]byte(r.MustRun(t, host, "cert", "list", "--json")), &all); err != nil {
 			return testbed.Permanent(err)
 		}
 		for _, n := range all {
@@ -275,11 +275,11 @@ func serials(n api.CertsReport) map[pki.Role]string {
 
 func (r *rig) certificatesRenewed(t *testing.T, leader string) {
 	before := r.certs(t, leader)
-	r.Refused(t, leader, []string{"cert", "renew", "n9"}, "n9", "n1, n2, witness")
-	r.Refused(t, "witness", []string{"cert", "renew", "--all"}, "n1")
-	r.Do(t, leader, "cert", "renew", "witness")
+	r.MustFail(t, leader, []string{"cert", "renew", "n9"}, "n9", "n1, n2, witness")
+	r.MustFail(t, "witness", []string{"cert", "renew", "--all"}, "n1")
+	r.MustRun(t, leader, "cert", "renew", "witness")
 	one := r.certs(t, leader)
-	r.Do(t, leader, "cert", "renew", "--all")
+	r.MustRun(t, leader, "cert", "renew", "--all")
 	all := r.certs(t, "witness")
 	for _, host := range []string{"n1", "n2", "witness"} {
 		for role, was := range serials(before[host]) {
@@ -300,42 +300,42 @@ func (r *rig) replaceCA(t *testing.T, leader string, held *holding) {
 		t.Fatal(err)
 	}
 	r.accepts(t, "before", old, true)
-	r.Refused(t, leader, []string{"rotate", "ca", "--sign", "--yes"}, "begin one with pgha rotate ca")
-	r.Refused(t, "witness", []string{"rotate", "ca"}, "n1", "n2")
+	r.MustFail(t, leader, []string{"rotate", "ca", "--sign", "--yes"}, "begin one with pgha rotate ca")
+	r.MustFail(t, "witness", []string{"rotate", "ca"}, "n1", "n2")
 
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
 	// It has led etcd: until there is another leader nothing can begin.
-	r.Await(t, leader, "another to lead etcd", func(s api.Status) bool {
+	r.AwaitStatus(t, leader, "another to lead etcd", func(s api.Status) bool {
 		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.EtcdLeader && m.Name != "witness" })
 	})
-	r.Refused(t, leader, []string{"rotate", "ca", "--timeout", "15s"}, "witness does not answer", "pgha rotate ca goes on waiting")
-	r.Refused(t, leader, []string{"rotate", "ca", "--sign", "--yes"}, "confirmed the step before (", "witness)")
+	r.MustFail(t, leader, []string{"rotate", "ca", "--timeout", "15s"}, "witness does not answer", "pgha rotate ca goes on waiting")
+	r.MustFail(t, leader, []string{"rotate", "ca", "--sign", "--yes"}, "confirmed the step before (", "witness)")
 	if err := r.PowerOn(t.Context(), "witness"); err != nil {
 		t.Fatal(err)
 	}
-	r.Do(t, leader, "rotate", "ca")
+	r.MustRun(t, leader, "rotate", "ca")
 	both := r.caFile(t, leader, 2)
 	r.accepts(t, "both trusted, the file of the former", old, true)
 	r.accepts(t, "both trusted, the file of both", pool(both), true)
 	held.check(t)
-	r.Await(t, "witness", "a reminder in status, and no harm", func(s api.Status) bool {
+	r.AwaitStatus(t, "witness", "a reminder in status, and no harm", func(s api.Status) bool {
 		return s.Health == api.Healthy && strings.Contains(strings.Join(s.ToDo, " "), "--sign")
 	})
-	r.Refused(t, leader, []string{"rotate", "ca", "--finish", "--yes"}, "does not sign yet")
+	r.MustFail(t, leader, []string{"rotate", "ca", "--finish", "--yes"}, "does not sign yet")
 
 	next := pool(pem2(t, both)[1:])
-	r.Do(t, leader, "rotate", "ca", "--sign", "--yes")
+	r.MustRun(t, leader, "rotate", "ca", "--sign", "--yes")
 	r.accepts(t, "the next signs, the file of the former", old, false)
 	r.accepts(t, "the next signs, the file of both", pool(both), true)
 	r.accepts(t, "the next signs, its own file", next, true)
 	held.check(t)
-	r.Do(t, clustertest.Other(leader), "rotate", "ca", "--back", "--yes")
+	r.MustRun(t, clustertest.OtherDataNode(leader), "rotate", "ca", "--back", "--yes")
 	r.accepts(t, "back, the file of the former", old, true)
-	r.Do(t, clustertest.Other(leader), "rotate", "ca", "--sign", "--yes")
+	r.MustRun(t, clustertest.OtherDataNode(leader), "rotate", "ca", "--sign", "--yes")
 
-	r.Do(t, leader, "rotate", "ca", "--finish", "--yes")
+	r.MustRun(t, leader, "rotate", "ca", "--finish", "--yes")
 	last := r.caFile(t, leader, 1)
 	r.accepts(t, "the end, the file of the former", old, false)
 	r.accepts(t, "the end, the new file", pool(last), true)
@@ -346,18 +346,18 @@ func (r *rig) replaceCA(t *testing.T, leader string, held *holding) {
 			}
 		}
 	}
-	r.Refused(t, leader, []string{"rotate", "ca", "--back", "--yes"}, "nothing to go back from")
+	r.MustFail(t, leader, []string{"rotate", "ca", "--back", "--yes"}, "nothing to go back from")
 	// Whatever is made from now on stands on the new CA.
-	r.Do(t, leader, "psql", "-X", "-c", "SELECT 1")
-	r.Do(t, leader, "token", "create")
+	r.MustRun(t, leader, "psql", "-X", "-c", "SELECT 1")
+	r.MustRun(t, leader, "token", "create")
 	// Replication has to connect again some day: it can.
-	r.Do(t, leader, "psql", "-X", "-c", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
+	r.MustRun(t, leader, "psql", "-X", "-c", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
 }
 
 // caFile is what pgha cert ca prints, by certificate.
 func (r *rig) caFile(t *testing.T, host string, want int) [][]byte {
 	t.Helper()
-	out := pem2(t, [][]byte{[]byte(r.Do(t, host, "cert", "ca"))})
+	out := pem2(t, [][]byte{[]byte(r.MustRun(t, host, "cert", "ca"))})
 	if len(out) != want {
 		t.Fatalf("pgha cert ca on %s prints %d certificates, want %d", host, len(out), want)
 	}
@@ -404,7 +404,7 @@ func (r *rig) rotatePasswords(t *testing.T, leader, off string) {
 	if err := r.PowerOff(off); err != nil {
 		t.Fatal(err)
 	}
-	r.Do(t, leader, "rotate", "passwords", "--json")
+	r.MustRun(t, leader, "rotate", "passwords", "--json")
 	now := r.secrets(t, leader)
 	if now.PatroniREST == before.PatroniREST || now.StatsPage == before.StatsPage || now.FormerPasswords()[0] != before.PatroniREST {
 		t.Error("the passwords were not rotated, or the former one is not known any more while a node is off")

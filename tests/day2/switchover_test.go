@@ -46,7 +46,7 @@ type operated struct {
 func (r *rig) operate(t *testing.T, host, command string, args ...string) operated {
 	t.Helper()
 	var o operated
-	if err := json.Unmarshal([]byte(r.Do(t, host, append([]string{command, "--json"}, args...)...)), &o); err != nil {
+	if err := json.Unmarshal([]byte(r.MustRun(t, host, append([]string{command, "--json"}, args...)...)), &o); err != nil {
 		t.Fatal(err)
 	}
 	return o
@@ -63,7 +63,7 @@ func (r *rig) switchedTo(t *testing.T, o operated, want string) {
 		return s.Leader == want && s.Gate != nil && s.Gate.Owner == want && s.Gate.Open && s.Promise.Holds
 	}
 	if slices.ContainsFunc(s.Members, late) { // too busy to answer in time: it says nothing of them
-		s = r.Await(t, want, "all nodes to answer, and "+want+" to lead", func(s api.Status) bool { return !slices.ContainsFunc(s.Members, late) && done(s) })
+		s = r.AwaitStatus(t, want, "all nodes to answer, and "+want+" to lead", func(s api.Status) bool { return !slices.ContainsFunc(s.Members, late) && done(s) })
 	}
 	if o.Result.To != want || !done(s) {
 		t.Errorf("the command has ended with %+v, primary %s, gate %+v, %s; want %s", o.Result, s.Leader, s.Gate, s.Promise.Text, want)
@@ -71,25 +71,25 @@ func (r *rig) switchedTo(t *testing.T, o operated, want string) {
 }
 
 func (r *rig) switchover(t *testing.T, w *testbed.Writer) {
-	from := r.Healthy(t).Leader
-	r.Refused(t, from, []string{"switchover", "n9"}, "no node \"n9\"", "n1, n2, witness")
-	r.Refused(t, from, []string{"switchover", from}, from+" is the primary already")
-	r.Refused(t, from, []string{"switchover", "witness"}, "is a witness")
-	r.Refused(t, "witness", []string{"switchover"}, "run it on n1 or n2")
-	r.Refused(t, from, []string{"switchover", "--cancel"}, "no switchover is planned")
-	r.Refused(t, from, []string{"failover", "--timeout", "1m"}, from+" is the primary and serves", "pgha switchover")
+	from := r.AwaitHealthy(t).Leader
+	r.MustFail(t, from, []string{"switchover", "n9"}, "no node \"n9\"", "n1, n2, witness")
+	r.MustFail(t, from, []string{"switchover", from}, from+" is the primary already")
+	r.MustFail(t, from, []string{"switchover", "witness"}, "is a witness")
+	r.MustFail(t, "witness", []string{"switchover"}, "run it on n1 or n2")
+	r.MustFail(t, from, []string{"switchover", "--cancel"}, "no switchover is planned")
+	r.MustFail(t, from, []string{"failover", "--timeout", "1m"}, from+" is the primary and serves", "pgha switchover")
 
-	r.Report(t, clustertest.Other(from))
-	r.switchedTo(t, r.operate(t, from, "switchover"), clustertest.Other(from))
-	r.Brief(t, w)
+	r.BlockReplay(t, clustertest.OtherDataNode(from))
+	r.switchedTo(t, r.operate(t, from, "switchover"), clustertest.OtherDataNode(from))
+	r.RequireShortOutage(t, w)
 	// From the node that is not the primary, to a named one.
 	r.switchedTo(t, r.operate(t, from, "switchover", from), from)
 	r.told(t, "witness", api.EventOperation, "", "switchover is done")
 
 	// Whatever an operator who does not wait has left, it is said, and it is whole.
-	r.Refused(t, from, []string{"switchover", "--timeout", "700ms"}, "not done within 700ms")
+	r.MustFail(t, from, []string{"switchover", "--timeout", "700ms"}, "not done within 700ms")
 	// Patroni may still do what it was asked for: the next step is to meet the primary that stays.
-	etcd := r.Etcd(t, from)
+	etcd := r.EtcdClient(t, from)
 	clustertest.Must(t, testbed.Until(within(t, wait), "Patroni to have done what it was asked for", func() error {
 		got, err := etcd.Get(within(t, wait), patroni.Prefix("main")+patroni.KeyFailover)
 		if err != nil {
@@ -107,35 +107,35 @@ func (r *rig) switchover(t *testing.T, w *testbed.Writer) {
 
 // watch does in a terminal what the commands do.
 func (r *rig) watch(t *testing.T, w *testbed.Writer) {
-	from := r.Healthy(t).Leader
-	to := clustertest.Other(from)
+	from := r.AwaitHealthy(t).Leader
+	to := clustertest.OtherDataNode(from)
 	term := r.Terminal(t, from, "watch")
-	term.Shows(t, "HEALTHY: the loss of any one node is survivable now", "> "+from, "replica (sync)", "s switchover", "patroni running")
+	term.AwaitText(t, "HEALTHY: the loss of any one node is survivable now", "> "+from, "replica (sync)", "s switchover", "patroni running")
 	term.Type(t, "s")
-	term.Shows(t, "Hand the primary over from "+from+" to "+to+"?")
+	term.AwaitText(t, "Hand the primary over from "+from+" to "+to+"?")
 	term.Type(t, "n")
-	term.Shows(t, "Nothing was changed.")
+	term.AwaitText(t, "Nothing was changed.")
 	term.Type(t, "s")
-	term.Shows(t, "Hand the primary over from "+from+" to "+to+"?")
+	term.AwaitText(t, "Hand the primary over from "+from+" to "+to+"?")
 	term.Type(t, "y")
-	term.Shows(t, "switching over from "+from+" to "+to)
-	term.Shows(t, from+" follows as a replica", "DONE") // by now the first steps may have left the screen
-	r.GoesOn(t, w)
-	if s := r.Healthy(t); s.Leader != to {
+	term.AwaitText(t, "switching over from "+from+" to "+to)
+	term.AwaitText(t, from+" follows as a replica", "DONE") // by now the first steps may have left the screen
+	r.AwaitCommit(t, w)
+	if s := r.AwaitHealthy(t); s.Leader != to {
 		t.Errorf("the primary is %s, want %s", s.Leader, to)
 	}
 	term.Type(t, "\x1b") // Escape, which is told from an arrow by the time after it
-	term.Shows(t, "switchover is done")
+	term.AwaitText(t, "switchover is done")
 	term.Type(t, "m")
-	term.Shows(t, "Take "+from+" out of service for maintenance?")
+	term.AwaitText(t, "Take "+from+" out of service for maintenance?")
 	term.Type(t, "y")
-	term.Shows(t, "DONE")
+	term.AwaitText(t, "DONE")
 	term.Type(t, "m")
-	term.Shows(t, "Bring "+from+" back from maintenance?")
+	term.AwaitText(t, "Bring "+from+" back from maintenance?")
 	term.Type(t, "y")
-	term.Shows(t, from+" is out of maintenance and takes its part again", "DONE")
+	term.AwaitText(t, from+" is out of maintenance and takes its part again", "DONE")
 	term.Type(t, "q")
-	term.Ends(t)
+	term.AwaitExit(t)
 }
 
 // holdAndRelease switches over three times, or in the soak ten times. Clients that connect for each transaction,
@@ -151,22 +151,22 @@ func (r *rig) holdAndRelease(t *testing.T, _ *testbed.Writer) {
 		t.Cleanup(func() { w.Stop() })
 		visitors = append(visitors, w)
 	}
-	leader := r.Healthy(t).Leader
+	leader := r.AwaitHealthy(t).Leader
 	rounds := 3
 	if os.Getenv("PGHA_SOAK") != "" {
 		rounds = 10
 	}
 	for i := range rounds {
-		idle := r.Session(t, clustertest.Other(leader), 5432)
+		idle := r.Session(t, clustertest.OtherDataNode(leader), 5432)
 		time.Sleep(time.Second) // by then it is a pool's
-		leader = clustertest.Other(leader)
+		leader = clustertest.OtherDataNode(leader)
 		r.switchedTo(t, r.operate(t, []string{"n1", "n2"}[i%2], "switchover"), leader)
 		var pg *pgconn.PgError
 		if err := idle.Ping(t.Context()); !errors.As(err, &pg) || pg.Code != "57P01" {
 			t.Errorf("an idle session has ended with %v, want 57P01", err)
 		}
 		for _, w := range visitors {
-			r.Unharmed(t, w)
+			r.RequireNoClientErrors(t, w)
 		}
 		if t.Failed() {
 			return
@@ -181,36 +181,36 @@ func (r *rig) holdAndRelease(t *testing.T, _ *testbed.Writer) {
 }
 
 func (r *rig) plannedSwitchover(t *testing.T, w *testbed.Writer) {
-	from := r.Healthy(t).Leader
-	r.Refused(t, from, []string{"switchover", "--at", "yesterday"}, "is no time")
-	r.Refused(t, from, []string{"switchover", "--at", "2020-01-01T00:00:00Z"}, "is not in the future")
-	r.Do(t, from, "switchover", "--at", "+2h", clustertest.Other(from))
-	r.Refused(t, clustertest.Other(from), []string{"switchover", "--at", "+3h"}, "already", "--cancel")
-	s := r.Await(t, "witness", "the plan, and no harm", func(s api.Status) bool { return s.Planned != nil && s.Health == api.Healthy })
-	if s.Planned.Target != clustertest.Other(from) {
+	from := r.AwaitHealthy(t).Leader
+	r.MustFail(t, from, []string{"switchover", "--at", "yesterday"}, "is no time")
+	r.MustFail(t, from, []string{"switchover", "--at", "2020-01-01T00:00:00Z"}, "is not in the future")
+	r.MustRun(t, from, "switchover", "--at", "+2h", clustertest.OtherDataNode(from))
+	r.MustFail(t, clustertest.OtherDataNode(from), []string{"switchover", "--at", "+3h"}, "already", "--cancel")
+	s := r.AwaitStatus(t, "witness", "the plan, and no harm", func(s api.Status) bool { return s.Planned != nil && s.Health == api.Healthy })
+	if s.Planned.Target != clustertest.OtherDataNode(from) {
 		t.Errorf("the plan is %+v", s.Planned)
 	}
-	r.Do(t, clustertest.Other(from), "switchover", "--cancel")
-	r.Await(t, "witness", "no plan", func(s api.Status) bool { return s.Planned == nil })
+	r.MustRun(t, clustertest.OtherDataNode(from), "switchover", "--cancel")
+	r.AwaitStatus(t, "witness", "no plan", func(s api.Status) bool { return s.Planned == nil })
 
 	// Patroni's own is taken back too, and otherwise in nobody's way.
 	patronictl := func() {
 		t.Helper()
-		if _, err := r.Host(from).Run(clustertest.Within(t, clustertest.Wait), "patronictl", "-c", "/var/lib/pgha/patroni/patroni.yml",
-			"switchover", "--leader", from, "--candidate", clustertest.Other(from), "--scheduled", "2999-01-01T00:00:00+00:00", "--force"); err != nil {
+		if _, err := r.Host(from).Run(clustertest.Within(t, clustertest.Timeout), "patronictl", "-c", "/var/lib/pgha/patroni/patroni.yml",
+			"switchover", "--leader", from, "--candidate", clustertest.OtherDataNode(from), "--scheduled", "2999-01-01T00:00:00+00:00", "--force"); err != nil {
 			t.Fatal(err)
 		}
 	}
 	patronictl()
-	r.Do(t, clustertest.Other(from), "switchover", "--cancel")
-	r.Refused(t, from, []string{"switchover", "--cancel"}, "no switchover is planned")
+	r.MustRun(t, clustertest.OtherDataNode(from), "switchover", "--cancel")
+	r.MustFail(t, from, []string{"switchover", "--cancel"}, "no switchover is planned")
 	patronictl()
 
 	// A daemon that starts late on a busy machine must not cost the primary its place first:
 	// the next one would carry the plan out, back to here.
-	r.Do(t, from, "config", "set", "profile=wide")
-	r.Await(t, from, "a long promise", func(s api.Status) bool { return s.Gate != nil && s.Gate.Promise == 15*time.Second })
-	r.Do(t, from, "switchover", "--at", "+8s")
+	r.MustRun(t, from, "config", "set", "profile=wide")
+	r.AwaitStatus(t, from, "a long promise", func(s api.Status) bool { return s.Gate != nil && s.Gate.Promise == 15*time.Second })
+	r.MustRun(t, from, "switchover", "--at", "+8s")
 	// The plan outlives the daemon.
 	if err := r.Kill(from); err != nil {
 		t.Fatal(err)
@@ -218,7 +218,7 @@ func (r *rig) plannedSwitchover(t *testing.T, w *testbed.Writer) {
 	if err := r.Run(t.Context(), from); err != nil {
 		t.Fatal(err)
 	}
-	r.Await(t, "witness", "the planned switchover", func(s api.Status) bool { return s.Planned == nil && s.Leader == clustertest.Other(from) })
+	r.AwaitStatus(t, "witness", "the planned switchover", func(s api.Status) bool { return s.Planned == nil && s.Leader == clustertest.OtherDataNode(from) })
 	r.told(t, "witness", api.EventOperation, "", "planned switchover")
 	// Nothing else can be done before its end, which comes after the cluster is healthy.
 	clustertest.Must(t, testbed.Until(within(t, wait), "the end of the planned switchover", func() error {
@@ -230,48 +230,48 @@ func (r *rig) plannedSwitchover(t *testing.T, w *testbed.Writer) {
 		}
 		return nil
 	}))
-	r.Healthy(t)
-	r.Do(t, from, "config", "set", "profile=fast")
+	r.AwaitHealthy(t)
+	r.MustRun(t, from, "config", "set", "profile=fast")
 }
 
 func (r *rig) pause(t *testing.T, w *testbed.Writer) {
-	from := r.Healthy(t).Leader
-	r.Do(t, clustertest.Other(from), "pause")
-	s := r.Await(t, "witness", "the pause", func(s api.Status) bool { return s.Paused })
+	from := r.AwaitHealthy(t).Leader
+	r.MustRun(t, clustertest.OtherDataNode(from), "pause")
+	s := r.AwaitStatus(t, "witness", "the pause", func(s api.Status) bool { return s.Paused })
 	if s.Survives {
 		t.Error("status says that any node may be lost while automatic failover is off")
 	}
-	r.Refused(t, from, []string{"switchover"}, "is paused", "pgha resume")
-	r.Do(t, from, "pause") // again
-	r.GoesOn(t, w)
-	r.Do(t, from, "resume")
-	r.Await(t, "witness", "no pause", func(s api.Status) bool { return !s.Paused })
+	r.MustFail(t, from, []string{"switchover"}, "is paused", "pgha resume")
+	r.MustRun(t, from, "pause") // again
+	r.AwaitCommit(t, w)
+	r.MustRun(t, from, "resume")
+	r.AwaitStatus(t, "witness", "no pause", func(s api.Status) bool { return !s.Paused })
 }
 
 func (r *rig) maintenance(t *testing.T, w *testbed.Writer) {
-	from := r.Healthy(t).Leader
-	to := clustertest.Other(from)
-	r.Refused(t, from, []string{"maintenance", "enter", "n9"}, "no node \"n9\"")
-	r.Do(t, from, "maintenance", "enter", "--reason", "kernel update")
-	s := r.Await(t, "witness", "maintenance", func(s api.Status) bool { // it comes after the other leads
+	from := r.AwaitHealthy(t).Leader
+	to := clustertest.OtherDataNode(from)
+	r.MustFail(t, from, []string{"maintenance", "enter", "n9"}, "no node \"n9\"")
+	r.MustRun(t, from, "maintenance", "enter", "--reason", "kernel update")
+	s := r.AwaitStatus(t, "witness", "maintenance", func(s api.Status) bool { // it comes after the other leads
 		return s.Leader == to && s.Conditions.On(from).Has(api.CodeMaintenance) && s.Health == api.Degraded
 	})
 	todo := strings.Join(s.ToDo, "; ")
 	if s.Survives || !strings.Contains(todo, "kernel update") || !strings.Contains(todo, "pgha maintenance leave "+from) {
 		t.Errorf("status in maintenance: survives %t, to do %s", s.Survives, todo)
 	}
-	r.Refused(t, to, []string{"switchover", from}, "is in maintenance")
-	r.Refused(t, to, []string{"maintenance", "enter"}, from+" is in maintenance already")
-	r.Refused(t, to, []string{"maintenance", "enter", "--force"}, from+" is in maintenance already")
+	r.MustFail(t, to, []string{"switchover", from}, "is in maintenance")
+	r.MustFail(t, to, []string{"maintenance", "enter"}, from+" is in maintenance already")
+	r.MustFail(t, to, []string{"maintenance", "enter", "--force"}, from+" is in maintenance already")
 	// A reboot in between; no commit waits for it.
 	if err := r.Signal(from, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	if err := r.Run(t.Context(), from); err != nil {
 		t.Fatal(err)
 	}
-	r.Await(t, "witness", "the node in maintenance", func(s api.Status) bool {
+	r.AwaitStatus(t, "witness", "the node in maintenance", func(s api.Status) bool {
 		for _, m := range s.Members {
 			if m.Name == from {
 				return m.Maintenance != nil && m.Postgres == "replica" && m.NoFailover && !m.Sync
@@ -279,47 +279,47 @@ func (r *rig) maintenance(t *testing.T, w *testbed.Writer) {
 		}
 		return false
 	})
-	r.Do(t, to, "maintenance", "leave", from)
-	if s := r.Healthy(t); s.Leader != to {
+	r.MustRun(t, to, "maintenance", "leave", from)
+	if s := r.AwaitHealthy(t); s.Leader != to {
 		t.Errorf("the primary is %s after maintenance, want %s", s.Leader, to)
 	}
 }
 
 func (r *rig) stopPrimary(t *testing.T, w *testbed.Writer) {
-	from := r.Healthy(t).Leader
+	from := r.AwaitHealthy(t).Leader
 	began := time.Now()
 	if err := r.Signal(from, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
 	t.Logf("%s has stopped in %s", from, time.Since(began).Round(time.Millisecond))
-	r.GoesOn(t, w)
-	r.told(t, "witness", api.EventRole, from, "handing the primary over to "+clustertest.Other(from))
+	r.AwaitCommit(t, w)
+	r.told(t, "witness", api.EventRole, from, "handing the primary over to "+clustertest.OtherDataNode(from))
 	if err := r.Run(t.Context(), from); err != nil {
 		t.Fatal(err)
 	}
-	if s := r.Healthy(t); s.Leader != clustertest.Other(from) {
-		t.Errorf("the primary is %s, want %s", s.Leader, clustertest.Other(from))
+	if s := r.AwaitHealthy(t); s.Leader != clustertest.OtherDataNode(from) {
+		t.Errorf("the primary is %s, want %s", s.Leader, clustertest.OtherDataNode(from))
 	}
 }
 
 // failover loses a primary that had gone on without its replica: nobody takes over
 // by itself, and an operator decides what that is worth.
 func (r *rig) failover(t *testing.T) {
-	lost := r.Healthy(t).Leader
-	next := clustertest.Other(lost)
+	lost := r.AwaitHealthy(t).Leader
+	next := clustertest.OtherDataNode(lost)
 	w, err := r.StartWriter(t.Context(), r.NextID(), lost)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { w.Stop() })
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	if err := r.Signal(next, syscall.SIGTERM); err != nil {
 		t.Fatal(err)
 	}
-	r.Unharmed(t, w)
+	r.RequireNoClientErrors(t, w)
 	gap, _, _ := testbed.LongestOutage(w.Stop())
 	t.Logf("stop of the replica: the longest time without a commit %s", gap.Round(time.Millisecond))
-	r.Await(t, "witness", "the primary alone", func(s api.Status) bool { return s.Leader == lost && !s.Promise.Holds })
+	r.AwaitStatus(t, "witness", "the primary alone", func(s api.Status) bool { return s.Leader == lost && !s.Promise.Holds })
 	r.insert(t, lost, -1) // which no replica has
 	if err := r.PowerOff(lost); err != nil {
 		t.Fatal(err)
@@ -327,7 +327,7 @@ func (r *rig) failover(t *testing.T) {
 	if err := r.Run(t.Context(), next); err != nil {
 		t.Fatal(err)
 	}
-	r.Await(t, next, "a replica without a primary", func(s api.Status) bool {
+	r.AwaitStatus(t, next, "a replica without a primary", func(s api.Status) bool {
 		for _, m := range s.Members {
 			if m.Name == next {
 				return m.Postgres == "replica" && s.Leader == ""
@@ -335,10 +335,10 @@ func (r *rig) failover(t *testing.T) {
 		}
 		return false
 	})
-	r.Refused(t, next, []string{"switchover"}, "pgha failover")
-	r.Refused(t, next, []string{"failover", lost}, lost+" cannot be promoted")
-	r.Refused(t, next, []string{"failover"}, next+": timeline", "may lose what "+lost+" acknowledged", "--allow-data-loss")
-	r.Refused(t, next, []string{"failover", "--allow-data-loss"}, "--yes")
+	r.MustFail(t, next, []string{"switchover"}, "pgha failover")
+	r.MustFail(t, next, []string{"failover", lost}, lost+" cannot be promoted")
+	r.MustFail(t, next, []string{"failover"}, next+": timeline", "may lose what "+lost+" acknowledged", "--allow-data-loss")
+	r.MustFail(t, next, []string{"failover", "--allow-data-loss"}, "--yes")
 	o := r.operate(t, next, "failover", "--allow-data-loss", "--yes")
 	if o.Status.Leader != next {
 		t.Errorf("the primary is %q, want %s", o.Status.Leader, next)
@@ -346,10 +346,10 @@ func (r *rig) failover(t *testing.T) {
 	if err := r.PowerOn(t.Context(), lost); err != nil {
 		t.Fatal(err)
 	}
-	if s := r.Healthy(t); s.Leader != next {
+	if s := r.AwaitHealthy(t); s.Leader != next {
 		t.Errorf("the primary is %s, want %s", s.Leader, next)
 	}
-	r.NothingLost(t) // of what both had
+	r.RequireNoLostCommits(t) // of what both had
 	r.skippedTimelines(t, next, 10)
 	r.keptAside(t, lost, -1)
 }
@@ -357,5 +357,5 @@ func (r *rig) failover(t *testing.T) {
 // insert commits one row on a host.
 func (r *rig) insert(t *testing.T, host string, id int64) {
 	t.Helper()
-	r.Do(t, host, "psql", "-d", testbed.AppDatabase, "-X", "-q", "-v", "ON_ERROR_STOP=1", "-c", fmt.Sprintf("INSERT INTO t (id) VALUES (%d)", id))
+	r.MustRun(t, host, "psql", "-d", testbed.AppDatabase, "-X", "-q", "-v", "ON_ERROR_STOP=1", "-c", fmt.Sprintf("INSERT INTO t (id) VALUES (%d)", id))
 }

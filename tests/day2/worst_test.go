@@ -60,11 +60,11 @@ func (r *recovery) snapshotsAreKept(t *testing.T) {
 			return errors.New("there is none")
 		})
 	}
-	r.Do(t, "n1", "snapshot", "save", "/var/lib/pgha/mine.snap")
-	r.Refused(t, "n1", []string{"snapshot", "save", "/var/lib/pgha/mine.snap"}, "is there already")
-	r.Refused(t, "n1", []string{"snapshot", "restore", "--yes", "/var/lib/pgha/mine.snap"}, "n2 answers on", "witness answers on")
-	r.Refused(t, "n1", []string{"recover", "quorum", "--yes"}, "there is nothing to recover")
-	r.Refused(t, "witness", []string{"recover", "quorum", "--yes"}, "this is a witness", "n1, n2")
+	r.MustRun(t, "n1", "snapshot", "save", "/var/lib/pgha/mine.snap")
+	r.MustFail(t, "n1", []string{"snapshot", "save", "/var/lib/pgha/mine.snap"}, "is there already")
+	r.MustFail(t, "n1", []string{"snapshot", "restore", "--yes", "/var/lib/pgha/mine.snap"}, "n2 answers on", "witness answers on")
+	r.MustFail(t, "n1", []string{"recover", "quorum", "--yes"}, "there is nothing to recover")
+	r.MustFail(t, "witness", []string{"recover", "quorum", "--yes"}, "this is a witness", "n1, n2")
 	path := r.Host("n1").Path("/var/lib/pgha/mine.snap")
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -74,26 +74,26 @@ func (r *recovery) snapshotsAreKept(t *testing.T) {
 	if err := os.WriteFile(path, data, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	r.Refused(t, "n1", []string{"snapshot", "restore", "--yes", "/var/lib/pgha/mine.snap"}, "damaged snapshot")
+	r.MustFail(t, "n1", []string{"snapshot", "restore", "--yes", "/var/lib/pgha/mine.snap"}, "damaged snapshot")
 }
 
 // vmIsPutBack: docs/runbooks/recover.md, with the worst of disks: one of a
 // primary that was replaced since.
 func (r *recovery) vmIsPutBack(t *testing.T, w *testbed.Writer) {
-	old := r.Await(t, "n2", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
-	survivor := clustertest.Other(old)
+	old := r.AwaitStatus(t, "n2", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
+	survivor := clustertest.OtherDataNode(old)
 	r.off(t, old)
 	disk := r.copyDisk(t, old)
-	r.Await(t, survivor, "the new primary", func(s api.Status) bool { return s.Leader == survivor })
+	r.AwaitStatus(t, survivor, "the new primary", func(s api.Status) bool { return s.Leader == survivor })
 	r.on(t, old)
-	r.Healthy(t)
+	r.AwaitHealthy(t)
 	r.until(t, survivor+" has seen "+old+" since", func() error { return r.seenSince(survivor, old) })
 	r.off(t, old)
 	r.putDiskBack(t, old, disk)
 	r.on(t, old)
 	said := func() {
 		t.Helper()
-		s := r.Await(t, old, "refusal to serve", func(s api.Status) bool {
+		s := r.AwaitStatus(t, old, "refusal to serve", func(s api.Status) bool {
 			return s.Conditions.Has(api.CodeDiskRolledBack) && strings.Contains(strings.Join(s.ToDo, " "), "pgha reset --force")
 		})
 		if s.Health != api.Unknown {
@@ -101,7 +101,7 @@ func (r *recovery) vmIsPutBack(t *testing.T, w *testbed.Writer) {
 		}
 	}
 	said()
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	r.noPostgres(t, old)
 	// It stays so when there is nobody left to ask.
 	r.off(t, old)
@@ -113,15 +113,15 @@ func (r *recovery) vmIsPutBack(t *testing.T, w *testbed.Writer) {
 	if err := r.Host(survivor).LinkUp(); err != nil {
 		t.Fatal(err)
 	}
-	r.GoesOn(t, w)
-	r.Do(t, old, "reset", "--force", "--yes")
+	r.AwaitCommit(t, w)
+	r.MustRun(t, old, "reset", "--force", "--yes")
 	r.joinAnew(t, old, survivor)
 }
 
 // diskIsWiped: docs/runbooks/replace-a-vm.md.
 func (r *recovery) diskIsWiped(t *testing.T, w *testbed.Writer) {
-	leader := r.Healthy(t).Leader
-	gone := clustertest.Other(leader)
+	leader := r.AwaitHealthy(t).Leader
+	gone := clustertest.OtherDataNode(leader)
 	r.off(t, gone)
 	for _, dir := range []string{"lib", "etc"} {
 		all, err := filepath.Glob(filepath.Join(r.Host(gone).Dir(), dir, "*"))
@@ -137,27 +137,27 @@ func (r *recovery) diskIsWiped(t *testing.T, w *testbed.Writer) {
 	if err := r.Host(gone).PowerOn(within(t, wait)); err != nil {
 		t.Fatal(err)
 	}
-	r.Refused(t, gone, []string{"recover", "quorum", "--yes"}, "not a node")
-	r.GoesOn(t, w)
+	r.MustFail(t, gone, []string{"recover", "quorum", "--yes"}, "not a node")
+	r.AwaitCommit(t, w)
 	r.joinAnew(t, gone, leader)
 }
 
 // oneNodeAfterPowerCut: docs/runbooks/recover.md.
 func (r *recovery) oneNodeAfterPowerCut(t *testing.T) {
-	s := r.Healthy(t)
+	s := r.AwaitHealthy(t)
 	w, err := r.StartWriter(t.Context(), r.NextID(), "n1", "n2")
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { w.Stop() })
-	r.GoesOn(t, w)
-	r.lost, r.left = s.Leader, clustertest.Other(s.Leader)
+	r.AwaitCommit(t, w)
+	r.lost, r.left = s.Leader, clustertest.OtherDataNode(s.Leader)
 	for _, host := range []string{"witness", r.lost, r.left} { // in this order nobody can take over meanwhile
 		r.off(t, host)
 	}
 	r.Writes = append(r.Writes, w.Stop()...)
 	r.on(t, r.left)
-	s = r.Await(t, r.left, "what it waits for", func(s api.Status) bool {
+	s = r.AwaitStatus(t, r.left, "what it waits for", func(s api.Status) bool {
 		return s.Health != api.Healthy && strings.Contains(strings.Join(s.ToDo, "; "), "pgha recover quorum")
 	})
 	todo := strings.Join(s.ToDo, "; ")
@@ -179,19 +179,19 @@ func (r *recovery) oneNodeAfterPowerCut(t *testing.T) {
 
 // quorumIsRecovered: docs/runbooks/recover.md.
 func (r *recovery) quorumIsRecovered(t *testing.T) {
-	r.Refused(t, r.left, []string{"recover", "quorum"}, "--yes")
+	r.MustFail(t, r.left, []string{"recover", "quorum"}, "--yes")
 	// A member that is alive must be used. Something else answers in its place: with
 	// it there would be a quorum, and this node would take over in generation 1.
 	if err := r.Host("witness").PowerOn(within(t, wait)); err != nil {
 		t.Fatal(err)
 	}
 	l := r.listen(t, "witness", ":8432")
-	r.Refused(t, r.left, []string{"recover", "quorum", "--yes"}, "witness answers on")
+	r.MustFail(t, r.left, []string{"recover", "quorum", "--yes"}, "witness answers on")
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
 	r.off(t, "witness")
-	out := r.Do(t, r.left, "recover", "quorum", "--yes", "--json")
+	out := r.MustRun(t, r.left, "recover", "quorum", "--yes", "--json")
 	var result struct {
 		Result api.RecoverResult `json:"result"`
 	}
@@ -203,7 +203,7 @@ func (r *recovery) quorumIsRecovered(t *testing.T) {
 	if got.Generation != 2 || len(got.Lost) != 2 || got.Leader != r.left || got.Snapshot == "" || got.OldEtcd == "" {
 		t.Errorf("recovered as %+v", got)
 	}
-	r.Await(t, r.left, "a primary that is alone", func(s api.Status) bool { return s.Leader == r.left && len(s.Members) == 1 })
+	r.AwaitStatus(t, r.left, "a primary that is alone", func(s api.Status) bool { return s.Leader == r.left && len(s.Members) == 1 })
 	r.takesWrites(t)
 	r.skippedTimelines(t, r.left, 100)
 	r.eventSays(t, r.left, "generation 2 was begun on "+r.left)
@@ -217,7 +217,7 @@ func (r *recovery) lostComeBack(t *testing.T) {
 	}
 	r.on(t, r.lost)
 	r.on(t, "witness")
-	r.Await(t, r.lost, "the old primary to serve", func(s api.Status) bool { return s.Leader == r.lost })
+	r.AwaitStatus(t, r.lost, "the old primary to serve", func(s api.Status) bool { return s.Leader == r.lost })
 	if err := r.Host(r.left).LinkUp(); err != nil {
 		t.Fatal(err)
 	}
@@ -228,7 +228,7 @@ func (r *recovery) lostComeBack(t *testing.T) {
 		}
 	}
 	r.noPostgres(t, r.lost)
-	r.Await(t, r.left, "the new primary", func(s api.Status) bool { return s.Leader == r.left })
+	r.AwaitStatus(t, r.left, "the new primary", func(s api.Status) bool { return s.Leader == r.left })
 	// It stays so after a restart, also where the new generation is silent.
 	r.off(t, r.lost)
 	if err := r.Host(r.left).LinkDown(); err != nil {
@@ -244,7 +244,7 @@ func (r *recovery) lostComeBack(t *testing.T) {
 
 func (r *recovery) lostJoinAgain(t *testing.T) {
 	for _, host := range []string{r.lost, "witness"} {
-		r.Do(t, host, "reset", "--yes")
+		r.MustRun(t, host, "reset", "--yes")
 	}
 	if _, err := r.Join(within(t, 2*wait), r.lost, r.token(t, r.left)); err != nil {
 		t.Fatal(err)
@@ -252,7 +252,7 @@ func (r *recovery) lostJoinAgain(t *testing.T) {
 	if _, err := r.Join(within(t, 2*wait), "witness", r.token(t, r.left, "--witness"), "--witness"); err != nil {
 		t.Fatal(err)
 	}
-	if leader := r.Healthy(t).Leader; leader != r.left {
+	if leader := r.AwaitHealthy(t).Leader; leader != r.left {
 		t.Errorf("%s leads, not %s", leader, r.left)
 	}
 	r.nothingLostOn(t, r.left)
@@ -260,13 +260,13 @@ func (r *recovery) lostJoinAgain(t *testing.T) {
 
 // snapshotIsRestored: docs/runbooks/recover.md, its second half.
 func (r *recovery) snapshotIsRestored(t *testing.T) {
-	r.left = r.Healthy(t).Leader
-	r.lost = clustertest.Other(r.left)
+	r.left = r.AwaitHealthy(t).Leader
+	r.lost = clustertest.OtherDataNode(r.left)
 	r.takesWrites(t) // these commits must survive the restore
-	r.Do(t, r.left, "snapshot", "save", "/var/lib/pgha/two.snap")
+	r.MustRun(t, r.left, "snapshot", "save", "/var/lib/pgha/two.snap")
 	r.off(t, r.lost)
 	r.off(t, "witness")
-	out := r.Do(t, r.left, "snapshot", "restore", "--yes", "--json", "/var/lib/pgha/two.snap")
+	out := r.MustRun(t, r.left, "snapshot", "restore", "--yes", "--json", "/var/lib/pgha/two.snap")
 	var result struct {
 		Result api.RecoverResult `json:"result"`
 	}
@@ -284,7 +284,7 @@ func (r *recovery) snapshotIsRestored(t *testing.T) {
 // address that another one had.
 func (r *recovery) addressesAreNew(t *testing.T) {
 	r.on(t, "witness")
-	r.Do(t, "witness", "reset", "--force", "--yes")
+	r.MustRun(t, "witness", "reset", "--force", "--yes")
 	if _, err := r.Join(within(t, wait), "witness", r.token(t, r.left, "--witness"), "--witness"); err != nil {
 		t.Fatal(err)
 	}
@@ -295,7 +295,7 @@ func (r *recovery) addressesAreNew(t *testing.T) {
 			t.Fatal(err)
 		}
 	}
-	r.Await(t, r.left, "the way out", func(s api.Status) bool {
+	r.AwaitStatus(t, r.left, "the way out", func(s api.Status) bool {
 		return strings.Contains(strings.Join(s.ToDo, " "), "if all hosts have new ones: pgha help all-hosts-have-new-addresses")
 	})
 	if err := r.Signal(r.left, syscall.SIGTERM); err != nil {
@@ -312,9 +312,9 @@ func (r *recovery) addressesAreNew(t *testing.T) {
 	if err := r.Run(within(t, wait), r.left); err != nil {
 		t.Fatal(err)
 	}
-	r.Await(t, r.left, "the daemon", func(s api.Status) bool { return s.SeenBy != "" })
-	r.Do(t, r.left, "recover", "quorum", "--yes")
-	s := r.Await(t, r.left, "the primary at its new address", func(s api.Status) bool { return s.Leader == r.left && len(s.ReadWrite) == 1 })
+	r.AwaitStatus(t, r.left, "the daemon", func(s api.Status) bool { return s.SeenBy != "" })
+	r.MustRun(t, r.left, "recover", "quorum", "--yes")
+	s := r.AwaitStatus(t, r.left, "the primary at its new address", func(s api.Status) bool { return s.Leader == r.left && len(s.ReadWrite) == 1 })
 	if s.ReadWrite[0] != next+":5432" || s.Members[0].Addr.String() != next {
 		t.Errorf("the cluster is at %v, want %s", s.ReadWrite, next)
 	}
@@ -327,7 +327,7 @@ func (r *recovery) takesWrites(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.GoesOn(t, w)
+	r.AwaitCommit(t, w)
 	r.Writes = append(r.Writes, w.Stop()...)
 	r.nothingLostOn(t, r.left)
 }
@@ -356,7 +356,7 @@ func (r *recovery) until(t *testing.T, what string, f func() error) {
 func (r *recovery) snapshots(t *testing.T, host string) []api.SnapshotInfo {
 	t.Helper()
 	var all []api.SnapshotInfo
-	if err := json.Unmarshal([]byte(r.Do(t, host, "snapshot", "list", "--json")), &all); err != nil {
+	if err := json.Unmarshal([]byte(r.MustRun(t, host, "snapshot", "list", "--json")), &all); err != nil {
 		t.Fatal(err)
 	}
 	return all
@@ -364,7 +364,7 @@ func (r *recovery) snapshots(t *testing.T, host string) []api.SnapshotInfo {
 
 func (r *recovery) token(t *testing.T, host string, args ...string) string {
 	t.Helper()
-	return r.Token(t, host, append([]string{"token", "create", "--json"}, args...)...)
+	return r.JoinToken(t, host, append([]string{"token", "create", "--json"}, args...)...)
 }
 
 // joinAnew takes a host whose data is gone into the cluster under its old name.
@@ -372,8 +372,8 @@ func (r *recovery) token(t *testing.T, host string, args ...string) string {
 func (r *recovery) joinAnew(t *testing.T, host, helper string) {
 	t.Helper()
 	join := []string{"join", "--no-service", "--yes", "--memory", testbed.Memory, "--name", host, "--address", r.Addr(host), r.token(t, helper)}
-	r.Refused(t, host, join, "pgha member replace "+host)
-	token := r.Token(t, helper, "member", "replace", "--json", host)
+	r.MustFail(t, host, join, "pgha member replace "+host)
+	token := r.JoinToken(t, helper, "member", "replace", "--json", host)
 	if _, err := r.Join(within(t, 2*wait), host, token); err != nil {
 		t.Fatal(err)
 	}

@@ -15,7 +15,7 @@ import (
 // etcd is a client of a data node's etcd until the test ends.
 func (e edge) etcd(host string) *clientv3.Client {
 	e.t.Helper()
-	return (&clustertest.Cluster{Bed: e.bed}).Etcd(e.t, host)
+	return (&clustertest.Cluster{Bed: e.bed}).EtcdClient(e.t, host)
 }
 
 // etcdMembers lists etcd's members by name; learners have a question mark. It waits for the

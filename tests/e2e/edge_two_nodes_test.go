@@ -19,7 +19,7 @@ import (
 // gets its witness later, and what an operator does to it then. Its hosts have
 // addresses of IPv6 alone.
 func TestTwoNodes(t *testing.T) {
-	c := clustertest.Empty(t, bin, lab.IPv6)
+	c := clustertest.NewEmpty(t, bin, lab.IPv6)
 	g := &growingCluster{}
 	c.Setup(t, func(t *testing.T) {
 		e := edge{t, c.Bed}

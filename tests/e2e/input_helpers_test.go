@@ -107,7 +107,7 @@ func inputRun(t *testing.T, h *lab.Host, user string, args ...string) (out, errs
 // seen of the others, whose silence on a busy machine is noted too, and how far its
 // children's logs have been read.
 func changesAnyway(path string) bool {
-	path = clustertest.Drafted(path)
+	path = clustertest.FinalPath(path)
 	switch path {
 	case "/var/lib/pgha/etcd", "/var/lib/pgha/postgres", "/var/lib/pgha/marks.json", "/var/lib/pgha/last-known.json", "/var/lib/pgha/contact.json":
 		return true

@@ -39,7 +39,7 @@ type inputClusters struct {
 
 // TestInputJoin gives bad input to nodes, and to a host that wants to be one.
 func TestInputJoin(t *testing.T) {
-	r := clustertest.Empty(t, bin)
+	r := clustertest.NewEmpty(t, bin)
 	c := &inputClusters{}
 	r.Setup(t, func(t *testing.T) { c.create(t, r.Bed) })
 

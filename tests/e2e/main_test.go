@@ -27,7 +27,7 @@ func TestMain(m *testing.M) {
 // newBed makes an empty lab that ends with the test.
 func newBed(t *testing.T, opts ...func(*lab.Options)) *testbed.Bed {
 	t.Helper()
-	return clustertest.Bed(t, bin, opts...)
+	return clustertest.NewBed(t, bin, opts...)
 }
 
 // within bounds one wait of a test, generously: it is there to end a test that

@@ -65,11 +65,11 @@ func (c *trio) atNight(t *testing.T) {
 	c.Setup(t, func(t *testing.T) { n = c.wake(t) })
 	for _, x := range troubles {
 		c.scenario(t, x.name, func(t *testing.T) {
-			n.Healthy(t)
+			n.AwaitHealthy(t)
 			k := x.cause(n, t)
 			n.sees(t, k)
 			n.mend(t, k)
-			n.Healthy(t)
+			n.AwaitHealthy(t)
 			n.quiet(t, k)
 		})
 	}
@@ -317,7 +317,7 @@ func (n *night) certificateEnds(t *testing.T) clue {
 	key, csr, err := pki.NewKeyAndCSR(spec.CommonName)
 	if err == nil {
 		b.KeyPEM = key
-		b.CertPEM, err = clustertest.CAOf(t, n.Bed, "n2").Sign(csr, spec, time.Now())
+		b.CertPEM, err = clustertest.LoadCA(t, n.Bed, "n2").Sign(csr, spec, time.Now())
 	}
 	if err == nil {
 		err = dir.WriteBundle(pki.RoleNode, b)
@@ -379,7 +379,7 @@ func (n *night) diskFullOfOldData(t *testing.T) clue {
 	}
 	fill("16384")
 	next := replicaOf(api.Status{Leader: leader})
-	n.Await(t, "witness", next+" to lead", func(s api.Status) bool {
+	n.AwaitStatus(t, "witness", next+" to lead", func(s api.Status) bool {
 		return s.Leader == next && trioMember(t, s, leader).Postgres == "replica"
 	})
 	fill("16385")

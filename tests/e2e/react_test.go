@@ -85,8 +85,8 @@ func (c *trio) profileChanged(t *testing.T) {
 		{"fast", 2300 * time.Millisecond, 5, "5s"},
 	} {
 		c.setProfile(t, p.name, p.promise, p.loop, p.replication)
-		c.GoesOn(t, near)
-		c.GoesOn(t, far)
+		c.AwaitCommit(t, near)
+		c.AwaitCommit(t, far)
 	}
 	now := c.sameReign(t, before)
 	for _, h := range []string{"n1", "n2"} {
@@ -95,8 +95,8 @@ func (c *trio) profileChanged(t *testing.T) {
 		}
 	}
 	commit()
-	c.Unharmed(t, near)
-	c.Unharmed(t, far)
+	c.RequireNoClientErrors(t, near)
+	c.RequireNoClientErrors(t, far)
 	gap(t, "profiles changed", near)
 }
 
@@ -147,9 +147,9 @@ func (c *trio) postgresCrashed(t *testing.T) {
 	if err := c.Host(before.leader).Kill(before.data[before.leader].Postmaster, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	c.Await(t, "witness", next+" to lead", func(s api.Status) bool { return s.Leader == next })
-	c.GoesOn(t, w)
-	s := c.Healthy(t)
+	c.AwaitStatus(t, "witness", next+" to lead", func(s api.Status) bool { return s.Leader == next })
+	c.AwaitCommit(t, w)
+	s := c.AwaitHealthy(t)
 	gap(t, "PostgreSQL crashed", w)
 	if s.Leader != next {
 		t.Errorf("the primary is %s, want %s", s.Leader, next)
@@ -164,11 +164,11 @@ func (c *trio) postgresHung(t *testing.T) {
 	w := c.writer(t, next)
 	skip := len(c.log(t, before.leader))
 	c.signalAll(t, before.leader, syscall.SIGSTOP, isPostgres)
-	c.Await(t, "witness", next+" to lead", func(s api.Status) bool { return s.Leader == next })
-	c.GoesOn(t, w)
+	c.AwaitStatus(t, "witness", next+" to lead", func(s api.Status) bool { return s.Leader == next })
+	c.AwaitCommit(t, w)
 	gap(t, "PostgreSQL hung", w)
 	c.said(t, before.leader, "killing PostgreSQL", skip)
-	s := c.Healthy(t)
+	s := c.AwaitHealthy(t)
 	if m := trioMember(t, s, before.leader); s.Leader != next || m.Postgres != "replica" || !m.Sync {
 		t.Errorf("%s has not become a replica of %s: %+v", before.leader, next, m)
 	}
@@ -199,13 +199,13 @@ func (c *trio) diskFills(t *testing.T) {
 	next := replicaOf(api.Status{Leader: before.leader})
 	w := c.writer(t, next)
 	empty := c.fill(t, before.leader, 56<<20)
-	c.Await(t, "witness", next+" to lead", func(s api.Status) bool {
+	c.AwaitStatus(t, "witness", next+" to lead", func(s api.Status) bool {
 		return s.Leader == next && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == before.leader && m.Postgres == "replica" })
 	})
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	gap(t, "disk filling up", w)
 	empty()
-	if s := c.Healthy(t); s.Leader != next {
+	if s := c.AwaitHealthy(t); s.Leader != next {
 		t.Errorf("the primary is %s, want %s", s.Leader, next)
 	}
 }
@@ -220,7 +220,7 @@ func (c *trio) diskFull(t *testing.T) {
 	if err := c.PowerOff(other); err != nil {
 		t.Fatal(err)
 	}
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	empty := c.fill(t, before.leader, 0)
 	ctx, stop := context.WithCancel(t.Context())
 	var wg sync.WaitGroup
@@ -235,17 +235,17 @@ func (c *trio) diskFull(t *testing.T) {
 			}
 		}
 	})
-	c.Await(t, "witness", before.leader+" to say that its disk is full", func(s api.Status) bool {
+	c.AwaitStatus(t, "witness", before.leader+" to say that its disk is full", func(s api.Status) bool {
 		return s.Conditions.On(before.leader).Has(api.CodeDiskFull)
 	})
 	stop()
 	wg.Wait()
 	empty()
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	if err := c.PowerOn(t.Context(), other); err != nil {
 		t.Fatal(err)
 	}
-	if s := c.Healthy(t); s.Leader != before.leader {
+	if s := c.AwaitHealthy(t); s.Leader != before.leader {
 		t.Errorf("the primary is %s, was %s", s.Leader, before.leader)
 	}
 }
@@ -264,14 +264,14 @@ func (c *trio) replicaFull(t *testing.T) {
 	if err := c.Host(replica).Kill(before.data[replica].Postmaster, syscall.SIGKILL); err != nil && !strings.Contains(err.Error(), "no such process") {
 		t.Fatal(err)
 	}
-	c.Await(t, "witness", replica+" to say that its disk is full", func(s api.Status) bool {
+	c.AwaitStatus(t, "witness", replica+" to say that its disk is full", func(s api.Status) bool {
 		return s.Conditions.On(replica).Has(api.CodeDiskFull)
 	})
 	if _, err := c.Pgha(within(t, trioWait), before.leader, "reinit", "--yes", "--discard", replica); err != nil {
 		t.Fatal(err)
 	}
-	c.GoesOn(t, w)
-	if s := c.Healthy(t); s.Leader != before.leader {
+	c.AwaitCommit(t, w)
+	if s := c.AwaitHealthy(t); s.Leader != before.leader {
 		t.Errorf("the primary is %s, was %s", s.Leader, before.leader)
 	}
 }

@@ -108,8 +108,8 @@ func (c *trio) certificatesRenewed(t *testing.T) {
 		if _, err := c.Pgha(within(t, trioWait), h, "cert", "renew"); err != nil {
 			t.Fatal(err)
 		}
-		c.GoesOn(t, near)
-		c.GoesOn(t, far)
+		c.AwaitCommit(t, near)
+		c.AwaitCommit(t, far)
 	}
 	for _, h := range trioHosts {
 		for port := range servedRoles(h) {
@@ -140,11 +140,11 @@ func (c *trio) certificatesRenewed(t *testing.T) {
 		}
 	}
 	commit()
-	c.Unharmed(t, near)
-	c.Unharmed(t, far)
+	c.RequireNoClientErrors(t, near)
+	c.RequireNoClientErrors(t, far)
 	// New sessions, and the administrator's, stand on the new ones.
 	for _, h := range []string{"n1", "n2"} {
-		c.Unharmed(t, c.writer(t, h))
+		c.RequireNoClientErrors(t, c.writer(t, h))
 		if out, err := c.Pgha(within(t, trioWait), h, "psql", "-X", "-A", "-t", "-c", "SELECT current_user"); err != nil || strings.TrimSpace(out) != "postgres" {
 			t.Errorf("pgha psql on %s: %v: %s", h, err, out)
 		}

@@ -27,11 +27,11 @@ func (c *trio) replicaLost(t *testing.T) {
 	if err := c.PowerOff(lost); err != nil {
 		t.Fatal(err)
 	}
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	gap(t, "standby lost", w)
 	c.said(t, before.leader, "a synchronous replica is lost", skip) // before PostgreSQL itself gives it up
 	for _, h := range []string{before.leader, "witness"} {
-		c.Await(t, h, "the loss of "+lost+" to be told", func(s api.Status) bool { // with another that is late, in other words
+		c.AwaitStatus(t, h, "the loss of "+lost+" to be told", func(s api.Status) bool { // with another that is late, in other words
 			return s.Health == api.Degraded && s.Leader == before.leader && !trioMember(t, s, lost).Reachable && !s.Promise.Holds && !s.Survives &&
 				s.Conditions.On(before.leader).Has(api.CodeNodeLossUncovered) && s.Conditions.On(lost).Has(api.CodeMemberUnreachable)
 		})
@@ -55,11 +55,11 @@ func (c *trio) replicaLost(t *testing.T) {
 	if err := c.PowerOn(t.Context(), lost); err != nil {
 		t.Fatal(err)
 	}
-	s := c.Healthy(t)
+	s := c.AwaitHealthy(t)
 	if m := trioMember(t, s, lost); s.Leader != before.leader || !m.Sync || m.Postgres != "replica" {
 		t.Errorf("%s has not returned as synchronous replica of %s: %+v", lost, before.leader, m)
 	}
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 }
 
 // crashedAlone: without a standby, a PostgreSQL that crashes is started again where it is.
@@ -70,10 +70,10 @@ func (c *trio) crashedAlone(t *testing.T, before trioState) {
 	if err := c.Host(before.leader).Kill(old, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
-	c.Await(t, before.leader, "PostgreSQL to be started again", func(s api.Status) bool {
+	c.AwaitStatus(t, before.leader, "PostgreSQL to be started again", func(s api.Status) bool {
 		return s.Leader == before.leader && s.Gate != nil && s.Gate.Open && s.Gate.Owner == before.leader
 	})
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	gap(t, "PostgreSQL crashed, no replica", w)
 	// Patroni goes on, unless a busy machine makes it so slow that the gate rightly starts another.
 	now := c.pids(t, before.leader)
@@ -92,19 +92,19 @@ func (c *trio) witnessLost(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, h := range []string{"n1", "n2"} {
-		c.Await(t, h, "the loss of the witness to be told", func(s api.Status) bool {
+		c.AwaitStatus(t, h, "the loss of the witness to be told", func(s api.Status) bool {
 			return s.Health == api.Degraded && s.Leader == before.leader && !trioMember(t, s, "witness").Reachable && s.Promise.Holds && !s.Survives &&
 				s.Conditions.On("witness").Has(api.CodeMemberUnreachable)
 		})
 	}
-	c.Unharmed(t, w)
-	c.Unharmed(t, far)
+	c.RequireNoClientErrors(t, w)
+	c.RequireNoClientErrors(t, far)
 	if err := c.PowerOn(t.Context(), "witness"); err != nil {
 		t.Fatal(err)
 	}
 	c.sameReign(t, before)
-	c.Unharmed(t, w)
-	c.Unharmed(t, far)
+	c.RequireNoClientErrors(t, w)
+	c.RequireNoClientErrors(t, far)
 }
 
 // haproxyKilled: a node's HAProxy is started again, and nothing else is.
@@ -122,8 +122,8 @@ func (c *trio) haproxyKilled(t *testing.T) {
 	c.child(t, hit, "haproxy", "to be started again", func(k api.ChildReport) bool {
 		return k.PID != before.data[hit].HAProxy && k.Restarts == 1
 	})
-	c.GoesOn(t, w)
-	c.Unharmed(t, other)
+	c.AwaitCommit(t, w)
+	c.RequireNoClientErrors(t, other)
 	now := c.sameReign(t, before)
 	if !samePIDs(now.data[before.leader], before.data[before.leader]) {
 		t.Errorf("on %s, where nothing was killed: %+v, before %+v", before.leader, now.data[before.leader], before.data[before.leader])
@@ -148,8 +148,8 @@ func (c *trio) patroniStopped(t *testing.T) {
 		return k.PID != before.data[before.leader].Patroni
 	})
 	c.said(t, before.leader, "it has been stopped by a signal", skip)
-	c.GoesOn(t, near)
-	c.GoesOn(t, far)
+	c.AwaitCommit(t, near)
+	c.AwaitCommit(t, far)
 	now := c.sameReign(t, before)
 	got, want := now.data[before.leader], before.data[before.leader]
 	want.Patroni = got.Patroni
@@ -160,8 +160,8 @@ func (c *trio) patroniStopped(t *testing.T) {
 		t.Errorf("on %s, where nothing was wrong: %+v, before %+v", replica, now.data[replica], before.data[replica])
 	}
 	commit()
-	c.Unharmed(t, near)
-	c.Unharmed(t, far)
+	c.RequireNoClientErrors(t, near)
+	c.RequireNoClientErrors(t, far)
 	gap(t, "Patroni stopped", near)
 	// A new Patroni must not make commits wait for nobody.
 	out, err := c.Pgha(t.Context(), before.leader, "psql", "-X", "-A", "-t", "-c", "SELECT sync_state FROM pg_stat_replication")
@@ -183,7 +183,7 @@ func (c *trio) settingsCutOff(t *testing.T) {
 	}
 	c.child(t, leader, "patroni", "to be replaced", func(k api.ChildReport) bool { return k.PID != patroni })
 	c.said(t, leader, "could take over without them", skip)
-	c.Await(t, leader, "commits to wait for the replica", func(s api.Status) bool { return s.Promise.Holds })
+	c.AwaitStatus(t, leader, "commits to wait for the replica", func(s api.Status) bool { return s.Promise.Holds })
 }
 
 func samePIDs(a, b trioPIDs) bool {
@@ -223,8 +223,8 @@ func (c *trio) daemonsKilled(t *testing.T) {
 		if err := c.Kill(h); err != nil {
 			t.Fatal(err)
 		}
-		c.GoesOn(t, near)
-		c.GoesOn(t, far)
+		c.AwaitCommit(t, near)
+		c.AwaitCommit(t, far)
 		if err := c.Run(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
@@ -244,8 +244,8 @@ func (c *trio) daemonsKilled(t *testing.T) {
 		}
 	}
 	commit()
-	c.Unharmed(t, near)
-	c.Unharmed(t, far)
+	c.RequireNoClientErrors(t, near)
+	c.RequireNoClientErrors(t, far)
 	c.nothingLost(t) // which ends the sessions
 	c.reloads(t, func() { c.setProfile(t, "fast", 2300*time.Millisecond, 5, "5s") })
 }
@@ -261,11 +261,11 @@ func (c *trio) triangle(t *testing.T) {
 	if err := c.Lab.Cut("n1", "n2"); err != nil {
 		t.Fatal(err)
 	}
-	c.Await(t, "witness", "the replica to be given up", func(s api.Status) bool {
+	c.AwaitStatus(t, "witness", "the replica to be given up", func(s api.Status) bool {
 		return s.Health == api.Degraded && s.Leader == before.leader && !s.Promise.Holds
 	})
-	c.GoesOn(t, w)
-	s := c.Await(t, before.leader, "a status from the primary", func(s api.Status) bool { return s.Leader != "" })
+	c.AwaitCommit(t, w)
+	s := c.AwaitStatus(t, before.leader, "a status from the primary", func(s api.Status) bool { return s.Leader != "" })
 	if m := trioMember(t, s, before.leader); s.Leader != before.leader || m.Timeline != before.timeline || s.Survives {
 		t.Errorf("with the link cut: %s; %s", s.Verdict, testbed.FormatMembers(s))
 	}
@@ -273,7 +273,7 @@ func (c *trio) triangle(t *testing.T) {
 		t.Fatal(err)
 	}
 	c.sameReign(t, before)
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	if got, want := r.reigns(t, turn{before.leader, before.timeline}), []turn{{before.leader, before.timeline}}; !slices.Equal(got, want) {
 		t.Errorf("rows were taken by %v, want %v alone", got, want)
 	}
@@ -292,27 +292,27 @@ func (c *trio) leaderLost(t *testing.T) {
 	if err := c.PowerOff(before.leader); err != nil {
 		t.Fatal(err)
 	}
-	c.Await(t, "witness", next+" to become the primary", func(s api.Status) bool { return s.Leader == next })
-	c.GoesOn(t, w)
+	c.AwaitStatus(t, "witness", next+" to become the primary", func(s api.Status) bool { return s.Leader == next })
+	c.AwaitCommit(t, w)
 	if _, err := idle.Exec(within(t, trioWait), "SELECT 1"); err == nil || t.Context().Err() != nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a session to the lost primary has not ended: %v", err)
 	}
-	s := c.Await(t, next, "a degraded cluster", func(s api.Status) bool { return s.Health == api.Degraded && s.Leader == next })
+	s := c.AwaitStatus(t, next, "a degraded cluster", func(s api.Status) bool { return s.Health == api.Degraded && s.Leader == next })
 	if m := trioMember(t, s, next); m.Timeline != before.timeline+1 || s.Survives || s.Promise.Holds {
 		t.Errorf("%s took over on timeline %d after %d; %s", next, m.Timeline, before.timeline, s.Verdict)
 	}
 	if err := c.PowerOn(t.Context(), before.leader); err != nil {
 		t.Fatal(err)
 	}
-	s = c.Healthy(t)
+	s = c.AwaitHealthy(t)
 	for _, h := range []string{"n1", "n2"} {
 		if m := trioMember(t, s, h); m.Timeline != before.timeline+1 || (m.Postgres == "primary") != (h == next) {
 			t.Errorf("after the return: %s is %+v", h, m)
 		}
 	}
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	// The writer may go by way of the returned node as well.
-	c.GoesOn(t, c.writer(t, before.leader))
+	c.AwaitCommit(t, c.writer(t, before.leader))
 	want := []turn{{before.leader, before.timeline}, {next, before.timeline + 1}}
 	if got := r.reigns(t, want[1]); !slices.Equal(got, want) {
 		t.Errorf("rows were taken by %v, want %v", got, want)
@@ -321,12 +321,12 @@ func (c *trio) leaderLost(t *testing.T) {
 
 // allLost: the power of the whole cluster fails, and returns.
 func (c *trio) allLost(t *testing.T) {
-	s := c.Healthy(t)
+	s := c.AwaitHealthy(t)
 	r := c.record(t)
 	w := c.writer(t, "n1", "n2")
 	c.powerCycle(t, trioHosts...)
-	c.Healthy(t)
-	c.GoesOn(t, w)
+	c.AwaitHealthy(t)
+	c.AwaitCommit(t, w)
 	c.fromTo(t, r, s.Leader)
 }
 
@@ -334,7 +334,7 @@ func (c *trio) allLost(t *testing.T) {
 // one that is it now, by its timeline too.
 func (c *trio) fromTo(t *testing.T, r *recorder, first string) {
 	t.Helper()
-	s := c.Healthy(t)
+	s := c.AwaitHealthy(t)
 	now := turn{s.Leader, trioMember(t, s, s.Leader).Timeline}
 	order := r.reigns(t, now)
 	t.Logf("rows were taken by %v", order)

@@ -66,7 +66,7 @@ func (c *trio) writer(t *testing.T, hosts ...string) *testbed.Writer {
 	}
 	c.writers = append(c.writers, w)
 	t.Cleanup(func() { w.Stop() })
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	return w
 }
 
@@ -84,7 +84,7 @@ func (c *trio) nothingLost(t *testing.T) {
 		}
 	}
 	c.writers, c.recorders = nil, nil
-	c.NothingLost(t)
+	c.RequireNoLostCommits(t)
 }
 
 // connect opens a session as the application, with a connection configuration

@@ -131,10 +131,10 @@ func (n numbers) lacks(witness bool, not ...string) error {
 // metrics: what the nodes tell is so, and comes also while PostgreSQL hangs.
 func (c *trio) metrics(t *testing.T) {
 	s := c.scraper(t)
-	leader := c.Healthy(t).Leader
+	leader := c.AwaitHealthy(t).Leader
 	replica := map[string]string{"n1": "n2", "n2": "n1"}[leader]
 	w := c.writer(t, "n1", "n2")
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	for _, h := range trioHosts {
 		want := numbers{
 			`pgha_cluster_health{state="healthy"}`: 1, `pgha_cluster_health{state="no_leader"}`: 0, "pgha_cluster_survives_node_loss": 1,
@@ -175,7 +175,7 @@ func (c *trio) metrics(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.GoesOn(t, w)
+	c.AwaitCommit(t, w)
 	s.until(t, leader, "more commits and heartbeats", func(n numbers) error {
 		for _, name := range []string{"pgha_postgres_commits_total", `pgha_gate_heartbeats_total{result="ok"}`, "pgha_postgres_wal_position_bytes"} {
 			if n[name] <= before[name] {

@@ -22,10 +22,10 @@ func (c *trio) secrets(t *testing.T) {
 		found := clustertest.FindSecrets(t, c.Bed, h, false, tokens)
 		if h == "witness" {
 			for _, owner := range []string{"n1", "n2"} {
-				found = append(found, clustertest.FindSecrets(t, c.Bed, h, false, clustertest.SecretsOf(t, c.Bed, owner))...)
+				found = append(found, clustertest.FindSecrets(t, c.Bed, h, false, clustertest.LoadSecrets(t, c.Bed, owner))...)
 			}
 		} else {
-			found = append(found, clustertest.FindSecrets(t, c.Bed, h, true, clustertest.SecretsOf(t, c.Bed, h))...)
+			found = append(found, clustertest.FindSecrets(t, c.Bed, h, true, clustertest.LoadSecrets(t, c.Bed, h))...)
 		}
 		for _, f := range found {
 			t.Error(f)

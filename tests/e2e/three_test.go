@@ -24,7 +24,7 @@ import (
 // The gaps that clients saw are printed.
 func TestThree(t *testing.T) {
 	began := time.Now()
-	c := &trio{Cluster: clustertest.Empty(t, bin)}
+	c := &trio{Cluster: clustertest.NewEmpty(t, bin)}
 	c.Setup(t, c.create)
 	t.Logf("three commands and an application's database: %s", time.Since(began).Round(100*time.Millisecond))
 	for _, s := range []struct {
@@ -62,7 +62,7 @@ func (c *trio) scenario(t *testing.T, name string, run func(*testing.T)) {
 	t.Helper()
 	c.Scenario(t, name, func(t *testing.T) {
 		run(t)
-		c.Healthy(t)
+		c.AwaitHealthy(t)
 		c.nothingLost(t)
 	})
 }
@@ -85,7 +85,7 @@ func (c *trio) create(t *testing.T) {
 	if err := c.Bootstrap(ctx); err != nil {
 		t.Fatal(err)
 	}
-	c.Healthy(t)
+	c.AwaitHealthy(t)
 	if err := c.CreateApp(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
@@ -109,13 +109,13 @@ func (c *trio) journey(t *testing.T) {
 		t.Errorf("a row that nobody wrote is not missed: %v, %v", lost, err)
 	}
 	for _, h := range []string{"n1", "n2"} {
-		c.Unharmed(t, c.writer(t, h))
-		c.Reader(t, h)
+		c.RequireNoClientErrors(t, c.writer(t, h))
+		c.ReplicaSession(t, h)
 		c.psqlByName(t, h)
 	}
 	for _, h := range trioHosts {
 		c.witnessLeads(t, h)
-		s := c.Await(t, h, "nothing to do", func(s api.Status) bool { return s.Health == api.Healthy && len(s.ToDo)+len(s.Problems) == 0 })
+		s := c.AwaitStatus(t, h, "nothing to do", func(s api.Status) bool { return s.Health == api.Healthy && len(s.ToDo)+len(s.Problems) == 0 })
 		if s.Leader != "n1" || s.SeenBy != h || !s.Survives || !s.Promise.Holds || s.Promise.Mode != "sync" {
 			t.Errorf("status of %s: %+v", h, s)
 		}
@@ -140,7 +140,7 @@ func (c *trio) journey(t *testing.T) {
 // loss and no cut between the two can stop it.
 func (c *trio) witnessLeads(t *testing.T, host string) {
 	t.Helper()
-	c.Await(t, host, "the witness to lead etcd", func(s api.Status) bool {
+	c.AwaitStatus(t, host, "the witness to lead etcd", func(s api.Status) bool {
 		return s.Health == api.Healthy && trioMember(t, s, "witness").EtcdLeader
 	})
 }
@@ -177,7 +177,7 @@ type trioState struct {
 
 func (c *trio) state(t *testing.T) trioState {
 	t.Helper()
-	s := c.Healthy(t)
+	s := c.AwaitHealthy(t)
 	return trioState{
 		leader: s.Leader, timeline: trioMember(t, s, s.Leader).Timeline,
 		data: map[string]trioPIDs{"n1": c.pids(t, "n1"), "n2": c.pids(t, "n2")},

@@ -16,7 +16,7 @@ import (
 var allHosts = []string{"n1", "n2", "witness"}
 
 func (r *run) act(t *testing.T, s step) {
-	primary := r.Healthy(t).Leader
+	primary := r.AwaitHealthy(t).Leader
 	switch s.action {
 	case bulkWrite:
 		r.changeFixture(t, 2000)
@@ -27,8 +27,8 @@ func (r *run) act(t *testing.T, s step) {
 		r.loseNode(t, primary)
 		r.powerOn(t, primary)
 	case cutReplica:
-		r.loseNode(t, clustertest.Other(primary))
-		r.powerOn(t, clustertest.Other(primary))
+		r.loseNode(t, clustertest.OtherDataNode(primary))
+		r.powerOn(t, clustertest.OtherDataNode(primary))
 	case cutAll:
 		r.powerOff(t, allHosts...)
 		r.powerOn(t, allHosts...)
@@ -44,10 +44,10 @@ func (r *run) act(t *testing.T, s step) {
 		}
 		r.set(t, s.host, name, 128+len(r.starts), "--restart")
 	case replaceNode:
-		lost := clustertest.Other(s.host)
+		lost := clustertest.OtherDataNode(s.host)
 		r.loseNode(t, lost)
 		r.reinstall(t, lost)
-		r.Joins(t, lost, r.Token(t, s.host, "member", "replace", "--json", lost))
+		r.MustJoin(t, lost, r.JoinToken(t, s.host, "member", "replace", "--json", lost))
 	case beside:
 		r.restoreBeside(t, s.host, r.target(t, s))
 	case inPlace, discard, undo:
@@ -73,12 +73,12 @@ func (r *run) set(t *testing.T, host, name string, value int, flags ...string) {
 // loseNode cuts a data node's power, and waits until the other one is the primary and has noticed the loss.
 func (r *run) loseNode(t *testing.T, host string) {
 	r.powerOff(t, host)
-	other := clustertest.Other(host)
-	r.Await(t, other, "the loss of "+host, func(s api.Status) bool {
+	other := clustertest.OtherDataNode(host)
+	r.AwaitStatus(t, other, "the loss of "+host, func(s api.Status) bool {
 		return s.Leader == other && slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == host && !m.Reachable })
 	})
 	if r.writer != nil {
-		r.GoesOn(t, r.writer.Writer)
+		r.AwaitCommit(t, r.writer.Writer)
 	}
 }
 
@@ -92,7 +92,7 @@ func (r *run) powerOff(t *testing.T, hosts ...string) {
 func (r *run) powerOn(t *testing.T, hosts ...string) {
 	r.note(t, "  power on %v", hosts)
 	for _, host := range hosts {
-		clustertest.Must(t, r.PowerOn(clustertest.Within(t, clustertest.Wait), host))
+		clustertest.Must(t, r.PowerOn(clustertest.Within(t, clustertest.Timeout), host))
 	}
 }
 
@@ -109,6 +109,6 @@ func (r *run) reinstall(t *testing.T, hosts ...string) {
 				clustertest.Must(t, os.RemoveAll(filepath.Join(dir, entry.Name())))
 			}
 		}
-		clustertest.Must(t, host.PowerOn(clustertest.Within(t, clustertest.Wait)))
+		clustertest.Must(t, host.PowerOn(clustertest.Within(t, clustertest.Timeout)))
 	}
 }

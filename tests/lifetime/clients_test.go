@@ -30,7 +30,7 @@ func (r *run) startWrites(t *testing.T) {
 		clustertest.Must(t, err)
 		r.writer = &writer{w, id, now}
 	}
-	r.GoesOn(t, r.writer.Writer)
+	r.AwaitCommit(t, r.writer.Writer)
 }
 
 // stopWrites stops the writer and adds its transactions to the model.
@@ -72,7 +72,7 @@ func ordersChecksum(table string) string {
 func (r *run) changeFixture(t *testing.T, n int) {
 	count, sent := len(r.versions)+1, time.Now()
 	id := -int64(count)
-	next := version{changes: rows{id: true}, fixture: r.Fixture.Changed(t, fmt.Sprintf(`BEGIN;
+	next := version{changes: rows{id: true}, fixture: r.Fixture.WithChange(t, fmt.Sprintf(`BEGIN;
 		DELETE FROM orders WHERE id %% 499 = %[1]d;
 		UPDATE orders SET details = details || '{"change": %[1]d}' WHERE id %% 199 = %[1]d;
 		INSERT INTO orders (customer, state, details)

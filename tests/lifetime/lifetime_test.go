@@ -85,7 +85,7 @@ func (r *run) execute(t *testing.T, p plan, probes int) {
 			r.stopWrites()
 		}
 		r.act(t, s)
-		r.Healthy(t)
+		r.AwaitHealthy(t)
 		r.startWrites(t)
 		if s.point {
 			r.points[i] = r.makePoint(t, s.host, fmt.Sprintf("step %d's end", i))
@@ -104,18 +104,18 @@ func (r *run) execute(t *testing.T, p plan, probes int) {
 
 func (r *run) create(t *testing.T, ownDisks bool) {
 	r.note(t, "create the cluster")
-	on := []string{"backup", "on", "--yes", "--at", clustertest.MuchLater()}
+	on := []string{"backup", "on", "--yes", "--at", clustertest.DistantBackupTime()}
 	if !ownDisks {
-		on = append(on, "file://"+clustertest.StoreDir(t))
+		on = append(on, "file://"+clustertest.RepositoryDir(t))
 	}
-	r.Cluster = clustertest.Empty(t, bin)
+	r.Cluster = clustertest.NewEmpty(t, bin)
 	t.Cleanup(r.stopWrites)
 	r.CreateWithFixture(t, clustertest.TolerantProfile)
 	r.Query(t, "n1", "ALTER TABLE t ADD server_start timestamptz DEFAULT pg_postmaster_start_time()")
 	r.version.fixture = r.Fixture
 	r.changeFixture(t, 20)
 	r.pgha(t, "n1", on...)
-	r.Restorable(t, "n1")
+	r.AwaitRestorable(t, "n1")
 	if !ownDisks {
 		r.keyFile = r.RecoveryKeyFile(t, "n1")
 	}
@@ -133,7 +133,7 @@ func (r *run) note(t *testing.T, format string, args ...any) {
 func (r *run) pgha(t *testing.T, host string, args ...string) string {
 	t.Helper()
 	r.note(t, "  %s: pgha %q", host, args)
-	return r.Do(t, host, args...)
+	return r.MustRun(t, host, args...)
 }
 
 // checkPrimary checks that the primary has all commits of the current branch, and the current settings.
@@ -152,7 +152,7 @@ func (r *run) checkPrimary(t *testing.T) {
 
 // restorable returns the range that status reports.
 func (r *run) restorable(t *testing.T, host string) (from, to time.Time) {
-	b := r.Await(t, host, "a restorable range", func(s api.Status) bool {
+	b := r.AwaitStatus(t, host, "a restorable range", func(s api.Status) bool {
 		return s.Backups != nil && !s.Backups.From.IsZero() && !s.Backups.To.IsZero() && time.Now().After(s.Backups.From)
 	}).Backups
 	r.note(t, "  %s: restorable from %s to %s", host, timestamp(b.From), timestamp(b.To))

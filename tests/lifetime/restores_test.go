@@ -58,7 +58,7 @@ func (r *run) restoreBeside(t *testing.T, host string, goal target) {
 	r.note(t, "    %d rows on %s from backup %s", len(got), b.Node, b.Backup)
 	checkRestored(t, r.model, got, goal)
 	v.fixture.Check(t, wrongData, b.Node, "--beside")
-	r.Do(t, host, "restore", "drop")
+	r.MustRun(t, host, "restore", "drop")
 }
 
 func (r *run) restoreCluster(t *testing.T, s step) {
@@ -143,7 +143,7 @@ func (r *run) archivedTarget(t *testing.T, s step) (target, time.Time) {
 
 func (r *run) initFromKey(t *testing.T, host string, args ...string) testbed.InitResult {
 	r.note(t, "  %s: pgha init --restore-file %q", host, args)
-	result, err := r.Restore(clustertest.Within(t, 2*clustertest.Wait), host, r.keyFile, args...)
+	result, err := r.Restore(clustertest.Within(t, 2*clustertest.Timeout), host, r.keyFile, args...)
 	clustertest.Must(t, err)
 	return result
 }
@@ -151,7 +151,7 @@ func (r *run) initFromKey(t *testing.T, host string, args ...string) testbed.Ini
 func (r *run) stagingCopy(t *testing.T, s step) {
 	const host = "copy"
 	if r.Host(host) == nil {
-		clustertest.Must(t, r.AddHosts(clustertest.Within(t, clustertest.Wait), host))
+		clustertest.Must(t, r.AddHosts(clustertest.Within(t, clustertest.Timeout), host))
 	} else {
 		r.reinstall(t, host)
 	}
@@ -175,7 +175,7 @@ func (r *run) totalLoss(t *testing.T, s step) {
 	r.reinstall(t, allHosts...)
 	begun := time.Now()
 	tokens := r.initFromKey(t, s.host, "--to", goal.to)
-	r.Joins(t, clustertest.Other(s.host), tokens.Data.Token)
-	r.Joins(t, "witness", tokens.Witness.Token, "--witness")
+	r.MustJoin(t, clustertest.OtherDataNode(s.host), tokens.Data.Token)
+	r.MustJoin(t, "witness", tokens.Witness.Token, "--witness")
 	r.checkNewBranch(t, begun, goal)
 }

@@ -17,34 +17,34 @@ import (
 
 // TestBegin: a cluster that begins with the newer version does what every cluster does.
 func TestBegin(t *testing.T) {
-	c := clustertest.Three(t, bin)
+	c := clustertest.New(t, bin)
 	runs(t, c, to, "n1", "n2")
 	set(t, c, fresh)
-	c.Do(t, "n1", "restart", "--rolling", "--pending", "--yes")
+	c.MustRun(t, "n1", "restart", "--rolling", "--pending", "--yes")
 	for range 2 {
 		c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-			c.Do(t, "n1", "switchover", "--yes")
-			c.GoesOn(t, w)
+			c.MustRun(t, "n1", "switchover", "--yes")
+			c.AwaitCommit(t, w)
 		})
 	}
-	c.Do(t, "n1", "backup", "on", "--yes")
-	c.Await(t, "n1", "a backup", func(s api.Status) bool {
+	c.MustRun(t, "n1", "backup", "on", "--yes")
+	c.AwaitStatus(t, "n1", "a backup", func(s api.Status) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.Problem == ""
 	})
-	c.Do(t, "n1", "psql", "-Xqc", "CREATE TABLE parcels AS SELECT generate_series(1, 1000) AS id")
-	c.Do(t, "n1", "restore", "--yes", "--beside", "--to", "latest")
-	if got := strings.TrimSpace(c.Do(t, clustertest.Other(c.Healthy(t).Leader), "psql", "--beside", "-XAtc", "SELECT count(*) FROM parcels")); got != "1000" {
+	c.MustRun(t, "n1", "psql", "-Xqc", "CREATE TABLE parcels AS SELECT generate_series(1, 1000) AS id")
+	c.MustRun(t, "n1", "restore", "--yes", "--beside", "--to", "latest")
+	if got := strings.TrimSpace(c.MustRun(t, clustertest.OtherDataNode(c.AwaitHealthy(t).Leader), "psql", "--beside", "-XAtc", "SELECT count(*) FROM parcels")); got != "1000" {
 		t.Errorf("the copy beside the database has %s rows", got)
 	}
-	c.Do(t, "n1", "restore", "drop", "--yes")
-	c.Healthy(t)
+	c.MustRun(t, "n1", "restore", "drop", "--yes")
+	c.AwaitHealthy(t)
 	fine(t, c, "n1")
 }
 
 // set changes a setting. A busy host may ask to try again later.
 func set(t *testing.T, c *clustertest.Cluster, what string) {
 	t.Helper()
-	err := testbed.Until(clustertest.Within(t, clustertest.Wait), what, func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), what, func() error {
 		_, err := c.Pgha(t.Context(), "n1", "config", "set", "--yes", what)
 		if err != nil && !strings.Contains(err.Error(), "try again later") {
 			err = testbed.Permanent(err)
@@ -59,14 +59,14 @@ func set(t *testing.T, c *clustertest.Cluster, what string) {
 // fine waits until the doctor finds nothing wrong.
 func fine(t *testing.T, c *clustertest.Cluster, host string) {
 	t.Helper()
-	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "pgha doctor to find nothing", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "pgha doctor to find nothing", func() error {
 		out, _ := c.Pgha(t.Context(), host, "doctor", "--json") // its exit status is that of the worst finding
 		var r doctor.Report
 		if err := json.Unmarshal([]byte(out), &r); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}
 		var errs []error
-		for _, f := range clustertest.Wrong(r) {
+		for _, f := range clustertest.SignificantFindings(r) {
 			errs = append(errs, fmt.Errorf("%+v", f))
 		}
 		return errors.Join(errs...)
@@ -79,7 +79,7 @@ func fine(t *testing.T, c *clustertest.Cluster, host string) {
 // TestAdopted: a database from before pgha, without checksums and with settings of its own, is
 // taken to the newer version and back with three data nodes.
 func TestAdopted(t *testing.T) {
-	c, back := clustertest.Empty(t, bin), withoutNewer(t)
+	c, back := clustertest.NewEmpty(t, bin), withoutNewer(t)
 	defer back()
 	ctx := clustertest.Within(t, patience)
 	if err := c.AddHosts(ctx, "n1", "n2", "n3"); err != nil {
@@ -100,7 +100,7 @@ printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresq
 		t.Fatal(err)
 	}
 	var token struct{ Token string }
-	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
+	clustertest.Decode(t, c.MustRun(t, "n1", "token", "create", "--json"), &token)
 	if _, err := c.Join(ctx, "n3", token.Token); err != nil {
 		t.Fatal(err)
 	}
@@ -121,7 +121,7 @@ printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresq
 		t.Helper()
 		runs(t, c, major, "n1", "n2", "n3")
 		want := "off\nISO, DMY\nAsia/Tokyo\n"
-		if got := c.Do(t, "n1", "psql", "-XAtc", "SHOW data_checksums", "-c", "SHOW datestyle", "-c", "SHOW timezone"); got != want {
+		if got := c.MustRun(t, "n1", "psql", "-XAtc", "SHOW data_checksums", "-c", "SHOW datestyle", "-c", "SHOW timezone"); got != want {
 			t.Errorf("checksums, dates and time zone are %q with PostgreSQL %s, want %q", got, major, want)
 		}
 	}

@@ -17,7 +17,7 @@ import (
 func TestMajorUpgrade(t *testing.T) {
 	c := onOlder(t, clustertest.FixtureSettings()...)
 	fixture := clustertest.LoadFixture(t, c.Bed, bin)
-	c.Refused(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", to}, "COMMIT PREPARED")
+	c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", to}, "COMMIT PREPARED")
 	fixture.CommitPrepared(t)
 	runs(t, c, from, "n1", "n2")
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
@@ -27,19 +27,19 @@ func TestMajorUpgrade(t *testing.T) {
 	runs(t, c, to, "n1", "n2")
 	fixture.Check(t, safety.LostCommits, "n1")
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
-		c.Do(t, "n1", "upgrade", "postgres", "--yes", "--finish")
-		c.Do(t, "n1", "switchover", "--yes")
+		c.MustRun(t, "n1", "upgrade", "postgres", "--yes", "--finish")
+		c.MustRun(t, "n1", "switchover", "--yes")
 	})
 	fixture.Check(t, safety.LostCommits, "n1")
 }
 
 // patience is for a whole upgrade, of which there are several parts that take a minute.
-const patience = 4 * clustertest.Wait
+const patience = 4 * clustertest.Timeout
 
 // onOlder makes a cluster of the older version.
 func onOlder(t *testing.T, settings ...string) *clustertest.Cluster {
 	t.Helper()
-	c := clustertest.Empty(t, bin)
+	c := clustertest.NewEmpty(t, bin)
 	c.Setup(t, func(t *testing.T) {
 		defer withoutNewer(t)()
 		c.Settings = settings
@@ -68,7 +68,7 @@ func withoutNewer(t testing.TB) (back func()) {
 func runs(t *testing.T, c *clustertest.Cluster, major string, hosts ...string) {
 	t.Helper()
 	for _, host := range hosts {
-		if got := strings.TrimSpace(c.Do(t, host, "psql", "--node", host, "-XAtc", "SHOW server_version_num")); !strings.HasPrefix(got, major) {
+		if got := strings.TrimSpace(c.MustRun(t, host, "psql", "--node", host, "-XAtc", "SHOW server_version_num")); !strings.HasPrefix(got, major) {
 			t.Errorf("%s runs %s, want %s", host, got, major)
 		}
 	}

@@ -37,8 +37,8 @@ func backups(t *testing.T, c *clustertest.Cluster) {
 			return
 		}
 		createStore(t, c, store)
-		c.Do(t, "n1", "backup", "on", "--yes", "--at", clustertest.MuchLater(), "file://"+store)
-		c.Await(t, "n1", "the time of the next backup", func(s api.Status) bool { return s.Backups != nil && !s.Backups.Next.IsZero() })
+		c.MustRun(t, "n1", "backup", "on", "--yes", "--at", clustertest.DistantBackupTime(), "file://"+store)
+		c.AwaitStatus(t, "n1", "the time of the next backup", func(s api.Status) bool { return s.Backups != nil && !s.Backups.Next.IsZero() })
 		enabled = true
 	}
 	c.Scenario(t, "enable and lose the primary", func(t *testing.T) {
@@ -52,13 +52,13 @@ func backups(t *testing.T, c *clustertest.Cluster) {
 	c.Step(t, "object stores", func(t *testing.T, w *testbed.Writer) {
 		ensureEnabled(t)
 		last := objectStores(t, c)
-		c.Unharmed(t, w)
+		c.RequireNoClientErrors(t, w)
 		withoutStore(t, c, w, last)
 	})
 	c.Scenario(t, "disable", func(t *testing.T) {
 		ensureEnabled(t)
-		c.Do(t, "n2", "backup", "off", "--yes")
-		c.Await(t, "witness", "no backups", func(s api.Status) bool { return s.Backups != nil && !s.Backups.On })
+		c.MustRun(t, "n2", "backup", "off", "--yes")
+		c.AwaitStatus(t, "witness", "no backups", func(s api.Status) bool { return s.Backups != nil && !s.Backups.On })
 		if _, err := os.Stat(store); err != nil {
 			t.Errorf("the backups are gone: %v", err)
 		}
@@ -67,24 +67,24 @@ func backups(t *testing.T, c *clustertest.Cluster) {
 
 func createStore(t *testing.T, c *clustertest.Cluster, store string) {
 	t.Helper()
-	_, err := c.Host("n1").Run(clustertest.Within(t, clustertest.Wait), "install", "--directory", "--owner=postgres", store)
+	_, err := c.Host("n1").Run(clustertest.Within(t, clustertest.Timeout), "install", "--directory", "--owner=postgres", store)
 	clustertest.Must(t, err)
 }
 
 // enableAndLosePrimary: backups go to a directory that all hosts see. The primary is lost with WAL that the
 // store does not have: its successor brings it there, and nothing is missing.
 func enableAndLosePrimary(t *testing.T, c *clustertest.Cluster, store string) {
-	c.Refused(t, "n1", []string{"backup", "now"}, "backups are off", "pgha backup on")
-	c.Refused(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "there is no directory "+store)
-	c.Refused(t, "n1", []string{"backup", "on", "--yes", store}, "stores are")
+	c.MustFail(t, "n1", []string{"backup", "now"}, "backups are off", "pgha backup on")
+	c.MustFail(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "there is no directory "+store)
+	c.MustFail(t, "n1", []string{"backup", "on", "--yes", store}, "stores are")
 	createStore(t, c, store)
 	// A cluster that an older pgha has made does not archive.
-	c.Do(t, "n1", "config", "unset", "--yes", "--restart", "postgresql.archive_mode", "postgresql.archive_command")
-	c.Refused(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "archive_mode is off", "--restart")
-	c.Do(t, "n1", "backup", "on", "--yes", "--restart", "--at", clustertest.MuchLater(), "file://"+store)
-	c.Do(t, "n1", "backup", "off", "--yes")
-	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "n2 to hear that backups are off, and to plan anew", func() error {
-		if plan := c.Do(t, "n2", "backup", "on", "--dry-run", "file://"+store); !strings.Contains(plan, "It is not restarted") {
+	c.MustRun(t, "n1", "config", "unset", "--yes", "--restart", "postgresql.archive_mode", "postgresql.archive_command")
+	c.MustFail(t, "n1", []string{"backup", "on", "--yes", "file://" + store}, "archive_mode is off", "--restart")
+	c.MustRun(t, "n1", "backup", "on", "--yes", "--restart", "--at", clustertest.DistantBackupTime(), "file://"+store)
+	c.MustRun(t, "n1", "backup", "off", "--yes")
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "n2 to hear that backups are off, and to plan anew", func() error {
+		if plan := c.MustRun(t, "n2", "backup", "on", "--dry-run", "file://"+store); !strings.Contains(plan, "It is not restarted") {
 			return fmt.Errorf("the plan: %s", plan)
 		}
 		return nil
@@ -94,73 +94,73 @@ func enableAndLosePrimary(t *testing.T, c *clustertest.Cluster, store string) {
 	}
 
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		t.Logf("%s", c.Do(t, "n2", "backup", "on", "--yes", "file://"+store))
-		c.Unharmed(t, w)
-		c.Do(t, "n2", "backup", "on", "--yes", "file://"+store)
-		c.Refused(t, "n1", []string{"config", "set", "--yes", "postgresql.archive_command=cp %p /x"}, "pgha backup off")
+		t.Logf("%s", c.MustRun(t, "n2", "backup", "on", "--yes", "file://"+store))
+		c.RequireNoClientErrors(t, w)
+		c.MustRun(t, "n2", "backup", "on", "--yes", "file://"+store)
+		c.MustFail(t, "n1", []string{"config", "set", "--yes", "postgresql.archive_command=cp %p /x"}, "pgha backup off")
 	})
 
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		lost := c.Healthy(t).Leader
+		lost := c.AwaitHealthy(t).Leader
 		as := func(owner string) {
-			if _, err := c.Host(clustertest.Other(lost)).Run(clustertest.Within(t, clustertest.Wait), "chown", "--recursive", owner, store); err != nil {
+			if _, err := c.Host(clustertest.OtherDataNode(lost)).Run(clustertest.Within(t, clustertest.Timeout), "chown", "--recursive", owner, store); err != nil {
 				t.Fatal(err)
 			}
 		}
 		as("root") // the store is away
 		for range 3 {
-			c.Do(t, lost, "psql", "-c", "SELECT pg_switch_wal()")
-			c.GoesOn(t, w)
+			c.MustRun(t, lost, "psql", "-c", "SELECT pg_switch_wal()")
+			c.AwaitCommit(t, w)
 		}
-		s := c.Await(t, lost, "WAL that waits", func(s api.Status) bool { return s.Backups != nil && s.Backups.Waiting >= 3 })
+		s := c.AwaitStatus(t, lost, "WAL that waits", func(s api.Status) bool { return s.Backups != nil && s.Backups.Waiting >= 3 })
 		t.Logf("%d WAL files wait", s.Backups.Waiting)
 		if err := c.PowerOff(lost); err != nil {
 			t.Fatal(err)
 		}
-		c.GoesOn(t, w)
+		c.AwaitCommit(t, w)
 		as("postgres")
-		next := clustertest.Other(lost)
-		c.Await(t, next, "WAL that is stored", func(s api.Status) bool { return s.Leader == next && s.Backups != nil && s.Backups.Waiting == 0 })
+		next := clustertest.OtherDataNode(lost)
+		c.AwaitStatus(t, next, "WAL that is stored", func(s api.Status) bool { return s.Leader == next && s.Backups != nil && s.Backups.Waiting == 0 })
 		whole(t, c, next)
-		t.Logf("%s", c.Do(t, next, "backup", "now"))
-		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
+		t.Logf("%s", c.MustRun(t, next, "backup", "now"))
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost); err != nil {
 			t.Fatal(err)
 		}
 	})
 
 	var list []api.Backup
-	clustertest.Decode(t, c.Do(t, "n1", "backup", "list", "--json"), &list)
+	clustertest.Decode(t, c.MustRun(t, "n1", "backup", "list", "--json"), &list)
 	// The first one is from before they were off.
 	if len(list) != 3 || !list[0].Full || !list[1].Full || list[2].Full || list[2].Timeline <= list[1].Timeline {
 		t.Errorf("the backups: %+v", list)
 	}
-	t.Logf("%s%s", c.Do(t, "n1", "backup"), c.Do(t, "n1", "backup", "list"))
+	t.Logf("%s%s", c.MustRun(t, "n1", "backup"), c.MustRun(t, "n1", "backup", "list"))
 }
 
 // scheduled has a backup and a restore check begin by themselves. The primary is lost before
 // the backup, and hands over after the check: each is made once.
 func scheduled(t *testing.T, c *clustertest.Cluster, store string) {
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		s := c.Healthy(t)
-		old, next, began := s.Leader, clustertest.Other(s.Leader), time.Now()
+		s := c.AwaitHealthy(t)
+		old, next, began := s.Leader, clustertest.OtherDataNode(s.Leader), time.Now()
 		// They are later than the time that is set, by the same part of an hour each day.
 		late := time.Duration(s.Backups.Next.Minute()) * time.Minute
 		due := began.Add(90 * time.Second).Truncate(time.Minute)
-		c.Do(t, old, "backup", "on", "--yes", "--at", due.Add(-late).Local().Format("15:04"), "file://"+store)
+		c.MustRun(t, old, "backup", "on", "--yes", "--at", due.Add(-late).Local().Format("15:04"), "file://"+store)
 		if err := c.PowerOff(old); err != nil {
 			t.Fatal(err)
 		}
-		c.GoesOn(t, w)
-		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), old); err != nil {
+		c.AwaitCommit(t, w)
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), old); err != nil {
 			t.Fatal(err)
 		}
-		c.Await(t, next, "the backup that is due", func(s api.Status) bool {
+		c.AwaitStatus(t, next, "the backup that is due", func(s api.Status) bool {
 			return s.Leader == next && s.Backups.Last.Started.After(due.Add(-time.Second)) && s.Backups.Next.After(due.Add(time.Hour))
 		})
 		// The primary looks at the store once more then, and in an hour again: that would undo
 		// what follows.
 		var done time.Time
-		err := testbed.Until(clustertest.Within(t, clustertest.Wait), "the schedule to be done with it", func() error {
+		err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "the schedule to be done with it", func() error {
 			made := scheduledSince(t, c, next, began)["backup-now is done"]
 			if len(made) == 0 {
 				return errors.New("it is not")
@@ -171,7 +171,7 @@ func scheduled(t *testing.T, c *clustertest.Cluster, store string) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		s = c.Await(t, next, "a look at the store after the backup", func(s api.Status) bool { return s.Backups.Looked.After(done) })
+		s = c.AwaitStatus(t, next, "a look at the store after the backup", func(s api.Status) bool { return s.Backups.Looked.After(done) })
 
 		// As if there had been backups for longer, and the last check was made a week ago.
 		seen := *s.Backups
@@ -181,25 +181,25 @@ func scheduled(t *testing.T, c *clustertest.Cluster, store string) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			if _, err := c.Etcd(t, next).Put(clustertest.Within(t, clustertest.Wait), cluster.NewStore(nil, s.ClusterID).Prefix()+key, string(data)); err != nil {
+			if _, err := c.EtcdClient(t, next).Put(clustertest.Within(t, clustertest.Timeout), cluster.NewStore(nil, s.ClusterID).Prefix()+key, string(data)); err != nil {
 				t.Fatal(err)
 			}
 		}
 		put(restore.KeyCheck, api.RestoreCheck{Node: old, Started: began.AddDate(0, 0, -8)})
 		put(backup.KeyStatus, seen)
-		s = c.Await(t, next, "the restore check that is due", func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(began) })
+		s = c.AwaitStatus(t, next, "the restore check that is due", func(s api.Status) bool { return s.Backups.Check != nil && s.Backups.Check.Started.After(began) })
 		if s.Backups.Check.Problem != "" || s.Backups.Check.Size == 0 {
 			t.Errorf("the restore check: %+v", s.Backups.Check)
 		}
 
-		c.Healthy(t)
+		c.AwaitHealthy(t)
 		moved := time.Now()
-		c.Do(t, next, "switchover", "--yes")
-		c.Await(t, old, "a look at the store by the next primary", func(s api.Status) bool { return s.Leader == old && s.Backups.Looked.After(moved) })
+		c.MustRun(t, next, "switchover", "--yes")
+		c.AwaitStatus(t, old, "a look at the store by the next primary", func(s api.Status) bool { return s.Leader == old && s.Backups.Looked.After(moved) })
 		if made := scheduledSince(t, c, old, began); len(made["backup-now is done"]) != 1 || len(made["backup-check is done"]) != 1 {
 			t.Errorf("made by the schedule: %v", made)
 		}
-		t.Logf("%s", c.Do(t, old, "backup"))
+		t.Logf("%s", c.MustRun(t, old, "backup"))
 	})
 }
 
@@ -208,7 +208,7 @@ func scheduled(t *testing.T, c *clustertest.Cluster, store string) {
 func scheduledSince(t *testing.T, c *clustertest.Cluster, host string, since time.Time) map[string][]time.Time {
 	t.Helper()
 	made := map[string][]time.Time{}
-	for line := range strings.Lines(c.Do(t, host, "events", "--json", "--lines", "0")) {
+	for line := range strings.Lines(c.MustRun(t, host, "events", "--json", "--lines", "0")) {
 		var e api.Event
 		clustertest.Decode(t, line, &e)
 		if strings.HasPrefix(e.Actor, "schedule@") && e.At.After(since) {
@@ -245,27 +245,27 @@ func withoutStore(t *testing.T, c *clustertest.Cluster, w *testbed.Writer, store
 	const held = 90 * time.Second
 	answer := store.Hang()
 	defer answer()
-	from := c.Healthy(t).Leader
-	c.Do(t, from, "psql", "-c", "SELECT pg_switch_wal()")
-	c.Await(t, from, "WAL that waits", func(s api.Status) bool { return s.Backups.Waiting > 0 })
+	from := c.AwaitHealthy(t).Leader
+	c.MustRun(t, from, "psql", "-c", "SELECT pg_switch_wal()")
+	c.AwaitStatus(t, from, "WAL that waits", func(s api.Status) bool { return s.Backups.Waiting > 0 })
 	begun := time.Now()
-	c.Do(t, from, "switchover")
+	c.MustRun(t, from, "switchover")
 	t.Logf("handed over in %s", time.Since(begun).Round(time.Millisecond))
-	c.GoesOn(t, w)
-	c.Healthy(t)
+	c.AwaitCommit(t, w)
+	c.AwaitHealthy(t)
 	took := time.Since(begun)
 	t.Logf("the former primary is a replica again after %s", took.Round(time.Millisecond))
 	if took > held {
 		t.Errorf("the former primary was no replica for %s", took)
 	}
 	begun = time.Now()
-	c.Refused(t, from, []string{"backup", "on", "--yes", c.Healthy(t).Backups.Store}, "does not answer")
+	c.MustFail(t, from, []string{"backup", "on", "--yes", c.AwaitHealthy(t).Backups.Store}, "does not answer")
 	if took := time.Since(begun); took > held {
 		t.Errorf("a store that does not answer was refused after %s", took)
 	}
 	answer()
-	next := clustertest.Other(from)
-	c.Await(t, next, "WAL that is stored", func(s api.Status) bool { return s.Leader == next && s.Backups.Waiting == 0 })
+	next := clustertest.OtherDataNode(from)
+	c.AwaitStatus(t, next, "WAL that is stored", func(s api.Status) bool { return s.Leader == next && s.Backups.Waiting == 0 })
 	whole(t, c, next)
 }
 
@@ -307,22 +307,22 @@ func objectStores(t *testing.T, c *clustertest.Cluster) (last *objectstore.Store
 				o.Serve(l, cert)
 			}
 		}
-		before := c.Healthy(t).Backups.Store
+		before := c.AwaitHealthy(t).Backups.Store
 		on := []string{"backup", "on", "--yes", "--key-file", file("key", s.key), s.store}
 		o.Refuse(s.refusal)
-		c.Refused(t, "n1", on, s.inEnglish)
+		c.MustFail(t, "n1", on, s.inEnglish)
 		o.Refuse("")
 		if s.kind == objectstore.Azure { // only the end of a backup fails
 			o.Override(http.MethodPut, "/backup.manifest", http.StatusForbidden)
-			c.Refused(t, "n1", on, "cannot make a backup", "settings are unchanged")
+			c.MustFail(t, "n1", on, "cannot make a backup", "settings are unchanged")
 			o.Override("", "", 0)
 		}
-		if got := c.Healthy(t).Backups.Store; got != before {
+		if got := c.AwaitHealthy(t).Backups.Store; got != before {
 			t.Errorf("after a refusal the backups go to %s", got)
 		}
-		t.Logf("%s", c.Do(t, "n1", on...))
+		t.Logf("%s", c.MustRun(t, "n1", on...))
 		var list []api.Backup
-		clustertest.Decode(t, c.Do(t, "n2", "backup", "list", "--json"), &list)
+		clustertest.Decode(t, c.MustRun(t, "n2", "backup", "list", "--json"), &list)
 		if len(list) != 1 || !list[0].Full {
 			t.Errorf("the backups in %s: %+v", s.store, list)
 		}
@@ -333,7 +333,7 @@ func objectStores(t *testing.T, c *clustertest.Cluster) (last *objectstore.Store
 // whole checks that no WAL is missing in the store, as a node sees it.
 func whole(t *testing.T, c *clustertest.Cluster, host string) {
 	t.Helper()
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	ask := func(ctx context.Context, args ...string) []byte {
 		out, err := c.Host(host).RunAs(ctx, "postgres", pgbackrest.Program, append([]string{"--config=/var/lib/pgha/backup/pgbackrest.conf", "--stanza=" + pgbackrest.Stanza, "--log-level-console=off", "--log-level-stderr=warn"}, args...)...)
 		if err != nil {

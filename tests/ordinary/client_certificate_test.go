@@ -16,18 +16,18 @@ func TestClientCertificate(t *testing.T) { onSharedCluster(t, clientCertificate)
 
 func clientCertificate(t *testing.T, c *clustertest.Cluster) {
 	const out, rule = "/var/lib/pgha/clerk-cert", "hostssl all clerk,colleague all cert"
-	replica := clustertest.Other(c.Healthy(t).Leader)
-	c.Do(t, "n1", "psql", "-c", "CREATE USER clerk; CREATE USER colleague; CREATE USER boss SUPERUSER; CREATE USER patroni")
-	defer c.Do(t, "n1", "psql", "-c", "DROP ROLE clerk, colleague, boss, patroni")
-	c.Do(t, "n1", "config", "set", "--yes", "hba+="+rule)
-	defer c.Do(t, "n1", "config", "set", "--yes", "hba-="+rule)
+	replica := clustertest.OtherDataNode(c.AwaitHealthy(t).Leader)
+	c.MustRun(t, "n1", "psql", "-c", "CREATE USER clerk; CREATE USER colleague; CREATE USER boss SUPERUSER; CREATE USER patroni")
+	defer c.MustRun(t, "n1", "psql", "-c", "DROP ROLE clerk, colleague, boss, patroni")
+	c.MustRun(t, "n1", "config", "set", "--yes", "hba+="+rule)
+	defer c.MustRun(t, "n1", "config", "set", "--yes", "hba-="+rule)
 	for user, reason := range map[string]string{"missing": "no user", "boss": "SUPERUSER", "patroni": "belongs to"} {
-		c.Refused(t, replica, []string{"cert", "issue", "--out", out, user}, reason)
+		c.MustFail(t, replica, []string{"cert", "issue", "--out", out, user}, reason)
 	}
-	c.Do(t, replica, "cert", "issue", "--out", out, "clerk")
+	c.MustRun(t, replica, "cert", "issue", "--out", out, "clerk")
 	dir := c.Host(replica).Path(out)
 	defer func() { _ = os.RemoveAll(dir) }()
-	c.Refused(t, replica, []string{"cert", "issue", "--out", out, "clerk"}, "exists")
+	c.MustFail(t, replica, []string{"cert", "issue", "--out", out, "clerk"}, "exists")
 
 	script, err := filepath.Abs("testdata/jdbc.bsh")
 	if err != nil {
@@ -40,7 +40,7 @@ func clientCertificate(t *testing.T, c *clustertest.Cluster) {
 	}
 	expect := func(want, program string, args ...string) {
 		t.Helper()
-		got, err := c.Lab.Command(clustertest.Within(t, clustertest.Wait), program, append(args, "SELECT 'I am ' || user")...).CombinedOutput()
+		got, err := c.Lab.Command(clustertest.Within(t, clustertest.Timeout), program, append(args, "SELECT 'I am ' || user")...).CombinedOutput()
 		if !strings.Contains(string(got), want) {
 			t.Errorf("%s %q: %v: %s; want %q", program, args, err, got, want)
 		}

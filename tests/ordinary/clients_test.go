@@ -31,7 +31,7 @@ const pause = "15 seconds"
 // slowClients take a result late, through each port, and send rows to a table that is
 // locked. All of them live.
 func slowClients(t *testing.T, c *clustertest.Cluster) {
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	const rows = 200_000
 	exec := func(conn *pgx.Conn, sql string) {
 		t.Helper()
@@ -57,7 +57,7 @@ func slowClients(t *testing.T, c *clustertest.Cluster) {
 		results <- err
 	}
 	read := make(chan struct{})
-	for from, conn := range map[string]*pgx.Conn{"n1:5432": c.Session(t, "n1", 5432), "n2:5432": c.Session(t, "n2", 5432), "n1:5433": c.Reader(t, "n1")} {
+	for from, conn := range map[string]*pgx.Conn{"n1:5432": c.Session(t, "n1", 5432), "n2:5432": c.Session(t, "n2", 5432), "n1:5433": c.ReplicaSession(t, "n1")} {
 		// A replica has a commit before it shows it.
 		if err := testbed.Until(ctx, "the table", func() error { _, err := conn.Exec(ctx, "SELECT FROM big LIMIT 1"); return err }); err != nil {
 			t.Fatal(err)
@@ -90,7 +90,7 @@ func slowClients(t *testing.T, c *clustertest.Cluster) {
 		}
 	}
 	waiting(watch, 3)
-	waiting(c.Reader(t, "n2"), 1)
+	waiting(c.ReplicaSession(t, "n2"), 1)
 	close(read)
 	exec(lock, "COMMIT")
 	released()
@@ -105,7 +105,7 @@ func slowClients(t *testing.T, c *clustertest.Cluster) {
 // that a session can be in. The function that it returns waits until they are free.
 func loseClient(t *testing.T, c *clustertest.Cluster, watch *pgx.Conn) (released func()) {
 	t.Helper()
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	const host = "laptop"
 	if err := c.AddHosts(ctx, host); err != nil {
 		t.Fatal(err)
@@ -163,17 +163,17 @@ func (r *lateReader) Write(p []byte) (int, error) {
 // oldSessions are with processes of HAProxy that two reloads have replaced. They must
 // end when the primary's host has lost its power, like new ones.
 func oldSessions(t *testing.T, c *clustertest.Cluster) {
-	before := c.Healthy(t)
+	before := c.AwaitHealthy(t)
 	lost := before.Leader
-	via := clustertest.Other(lost)
+	via := clustertest.OtherDataNode(lost)
 	kinds := map[string]*pgx.Conn{}
 	open := func(when string) {
 		kinds["busy "+when], kinds["listening "+when] = c.Session(t, via, 5432), c.Session(t, via, 5432)
 	}
 	open("before two reloads")
-	c.Do(t, via, "reload")
+	c.MustRun(t, via, "reload")
 	open("before one")
-	c.Do(t, via, "reload")
+	c.MustRun(t, via, "reload")
 	open("after them")
 
 	type end struct {
@@ -182,7 +182,7 @@ func oldSessions(t *testing.T, c *clustertest.Cluster) {
 		after time.Duration
 	}
 	ends := make(chan end, len(kinds))
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	var off time.Time
 	started := make(chan struct{})
 	for name, conn := range kinds {

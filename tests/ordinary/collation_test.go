@@ -13,7 +13,7 @@ import (
 // TestCollationOfAnotherRelease upgrades the C library to a release that sorts text differently, and follows
 // pgha's advice to repair the indexes. The hosts keep the new library, so the test has its own cluster.
 func TestCollationOfAnotherRelease(t *testing.T) {
-	c := newNodePair(t, clustertest.Three(t, bin))
+	c := newNodePair(t, clustertest.New(t, bin))
 	next := nextDebian(t)
 	// All of it at once: its parts work with each other alone.
 	upgrade := "cp -a " + next + "/usr/lib/x86_64-linux-gnu /run/glibc; " +
@@ -21,24 +21,24 @@ func TestCollationOfAnotherRelease(t *testing.T) {
 		"I18NPATH=" + next + "/usr/share/i18n localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8"
 	for _, host := range []string{c.primary, c.replica} { // PostgreSQL reads their list when it starts
 		c.on(t, host, "localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8")
-		c.Do(t, host, "restart", "--yes", host)
-		c.Healthy(t)
+		c.MustRun(t, host, "restart", "--yes", host)
+		c.AwaitHealthy(t)
 	}
 	c.sql(t, "postgres", "CREATE DATABASE riga LOCALE 'lv_LV.utf8' TEMPLATE template0")
 	c.sql(t, "riga", "CREATE TABLE words AS SELECT chr(i) || chr(j) AS word FROM generate_series(97, 122) i, generate_series(97, 122) j",
 		"CREATE UNIQUE INDEX ON words (word)")
 
 	c.on(t, c.replica, upgrade)
-	c.Do(t, c.primary, "restart", c.replica)
+	c.MustRun(t, c.primary, "restart", c.replica)
 	const what = "the order has changed, so that indexes miss rows here and let duplicates in: "
 	mend := c.told(t, c.replica+" sorts lv_LV.utf8 otherwise than database riga", what,
 		"bring both data nodes to the same release of the system, then: pgha collation reindex riga")
 	c.on(t, c.primary, upgrade)
-	c.Do(t, c.primary, "restart", "--yes", c.primary)
-	c.Refused(t, c.primary, []string{"collation", "refresh", "riga"}, "pgha collation reindex riga")
+	c.MustRun(t, c.primary, "restart", "--yes", c.primary)
+	c.MustFail(t, c.primary, []string{"collation", "refresh", "riga"}, "pgha collation reindex riga")
 	_, mend, _ = strings.Cut(mend, "then: pgha ")
-	c.Do(t, c.primary, append(strings.Fields(mend), "--yes")...)
-	c.Healthy(t)
+	c.MustRun(t, c.primary, append(strings.Fields(mend), "--yes")...)
+	c.AwaitHealthy(t)
 	c.sql(t, "riga", "CREATE EXTENSION amcheck", "SELECT bt_index_check('words_word_idx', true)")
 	c.sql(t, "postgres", "DROP DATABASE riga")
 }
@@ -58,7 +58,7 @@ apt update
 apt download libc6 locales
 for package in *.deb; do dpkg-deb -x "$package" .; done
 chmod 755 .`
-	cmd := exec.CommandContext(clustertest.Within(t, clustertest.Wait), "sh", "-ec", script)
+	cmd := exec.CommandContext(clustertest.Within(t, clustertest.Timeout), "sh", "-ec", script)
 	cmd.Dir = dir
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("fetch the C library of the next release: %v: %s", err, out)

@@ -19,16 +19,16 @@ import (
 // and goes back in time on the other. The one that was lost holds copies again afterwards.
 func disks(t *testing.T, c *clustertest.Cluster) {
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		t.Logf("%s", c.Do(t, "n1", "backup", "on", "--yes"))
-		c.Unharmed(t, w)
+		t.Logf("%s", c.MustRun(t, "n1", "backup", "on", "--yes"))
+		c.RequireNoClientErrors(t, w)
 	})
 	// onBoth waits until a node lists a full backup on each disk: a disk whose node was away is
 	// listed once it takes WAL again.
 	onBoth := func(t *testing.T, host string) {
 		t.Helper()
-		err := testbed.Until(clustertest.Within(t, clustertest.Wait), "a full backup on each disk", func() error {
+		err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "a full backup on each disk", func() error {
 			var list []api.Backup
-			clustertest.Decode(t, c.Do(t, host, "backup", "list", "--json"), &list)
+			clustertest.Decode(t, c.MustRun(t, host, "backup", "list", "--json"), &list)
 			var nodes []string
 			for _, b := range list {
 				if b.Full && time.Now().After(b.Ended) { // one can go back to the present
@@ -47,41 +47,41 @@ func disks(t *testing.T, c *clustertest.Cluster) {
 	onBoth(t, "n2")
 	sql := func(host, query string, where ...string) string {
 		t.Helper()
-		return strings.TrimSpace(c.Do(t, host, append(append([]string{"psql"}, where...), "-d", testbed.AppDatabase, "-XAtqc", query)...))
+		return strings.TrimSpace(c.MustRun(t, host, append(append([]string{"psql"}, where...), "-d", testbed.AppDatabase, "-XAtqc", query)...))
 	}
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		lost := c.Healthy(t).Leader
-		left := clustertest.Other(lost)
+		lost := c.AwaitHealthy(t).Leader
+		left := clustertest.OtherDataNode(lost)
 		sql(left, "CREATE TABLE parcels AS SELECT generate_series(1, 1000) AS id")
 		before := sql(left, "SELECT clock_timestamp() AT TIME ZONE 'UTC'") + "+00"
 		sql(left, "DROP TABLE parcels")
 		if err := c.PowerOff(lost); err != nil {
 			t.Fatal(err)
 		}
-		c.GoesOn(t, w)
-		t.Logf("%s", c.Do(t, left, "restore", "--to", before, "--beside"))
+		c.AwaitCommit(t, w)
+		t.Logf("%s", c.MustRun(t, left, "restore", "--to", before, "--beside"))
 		if got := sql(left, "SELECT count(*) FROM parcels", "--beside"); got != "1000" {
 			safety.WrongRestoredData.Errorf(t, "the dropped table has %s rows in the past", got)
 		}
-		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost); err != nil {
 			t.Fatal(err)
 		}
-		c.Healthy(t)
-		c.Do(t, left, "restore", "drop")
-		c.Do(t, left, "backup", "now")
+		c.AwaitHealthy(t)
+		c.MustRun(t, left, "restore", "drop")
+		c.MustRun(t, left, "backup", "now")
 		onBoth(t, left)
-		t.Logf("%s%s", c.Do(t, lost, "backup"), c.Do(t, lost, "backup", "list"))
+		t.Logf("%s%s", c.MustRun(t, lost, "backup"), c.MustRun(t, lost, "backup", "list"))
 	})
-	c.Do(t, "n1", "backup", "off", "--yes")
+	c.MustRun(t, "n1", "backup", "off", "--yes")
 }
 
 // TestFirstBackups: a cluster that was told so at its beginning has backups by itself. They
 // end when another tool is to archive.
 func TestFirstBackups(t *testing.T) {
-	c := clustertest.Three(t, bin, "--backups")
-	c.Await(t, "n1", "backups by themselves", func(s api.Status) bool { return s.Backups != nil && s.Backups.On && s.Backups.LastFull != nil })
-	c.Healthy(t)
-	c.Do(t, "n1", "config", "set", "--yes", "postgresql.archive_command=test -f %p")
-	c.Await(t, "n1", "their end", func(s api.Status) bool { return !s.Backups.On })
-	c.Healthy(t)
+	c := clustertest.New(t, bin, "--backups")
+	c.AwaitStatus(t, "n1", "backups by themselves", func(s api.Status) bool { return s.Backups != nil && s.Backups.On && s.Backups.LastFull != nil })
+	c.AwaitHealthy(t)
+	c.MustRun(t, "n1", "config", "set", "--yes", "postgresql.archive_command=test -f %p")
+	c.AwaitStatus(t, "n1", "their end", func(s api.Status) bool { return !s.Backups.On })
+	c.AwaitHealthy(t)
 }

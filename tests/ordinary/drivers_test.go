@@ -18,9 +18,9 @@ import (
 // drivers connect with exactly what pgha prints for each.
 func drivers(t *testing.T, c *clustertest.Cluster) {
 	var made struct{ Password string }
-	clustertest.Decode(t, c.Do(t, "n1", "user", "create", "--json", "driver"), &made)
-	defer c.Do(t, "n1", "psql", "-c", "DROP DATABASE driver", "-c", "DROP ROLE driver")
-	printed := regexp.MustCompile(`(?m)^    (\S+)$`).FindAllStringSubmatch(c.Do(t, "n1", "db", "create", "--owner", "driver", "driver"), -1)
+	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "--json", "driver"), &made)
+	defer c.MustRun(t, "n1", "psql", "-c", "DROP DATABASE driver", "-c", "DROP ROLE driver")
+	printed := regexp.MustCompile(`(?m)^    (\S+)$`).FindAllStringSubmatch(c.MustRun(t, "n1", "db", "create", "--owner", "driver", "driver"), -1)
 	if len(printed) != 4 {
 		t.Fatalf("%d ways to connect are printed: %q", len(printed), printed)
 	}
@@ -32,7 +32,7 @@ func drivers(t *testing.T, c *clustertest.Cluster) {
 	}
 	modules := nodePostgresModules(t)
 	t.Chdir(t.TempDir())
-	if err := os.WriteFile("pgha-ca.crt", []byte(c.Do(t, "n1", "cert", "ca")), 0o600); err != nil {
+	if err := os.WriteFile("pgha-ca.crt", []byte(c.MustRun(t, "n1", "cert", "ca")), 0o600); err != nil {
 		t.Fatal(err)
 	}
 	t.Setenv("PGPASSWORD", made.Password)
@@ -44,7 +44,7 @@ func drivers(t *testing.T, c *clustertest.Cluster) {
 		"JDBC":          {"java", "-cp", "/usr/share/java/bsh.jar:/usr/share/java/postgresql.jar", "bsh.Interpreter", data + "/jdbc.bsh", jdbc, sql},
 		"node-postgres": {"env", "NODE_PATH=" + modules, "node", data + "/node-postgres.js", nodePostgres, sql},
 	} {
-		out, err := c.Lab.Command(clustertest.Within(t, clustertest.Wait), args[0], args[1:]...).CombinedOutput()
+		out, err := c.Lab.Command(clustertest.Within(t, clustertest.Timeout), args[0], args[1:]...).CombinedOutput()
 		if err != nil || strings.TrimSpace(string(out)) != want {
 			t.Errorf("%s: %v: %s", name, err, out)
 		}
@@ -54,7 +54,7 @@ func drivers(t *testing.T, c *clustertest.Cluster) {
 		t.Fatal(err)
 	}
 	cfg.DialFunc = c.Lab.Dial
-	conn, err := pgx.ConnectConfig(clustertest.Within(t, clustertest.Wait), cfg)
+	conn, err := pgx.ConnectConfig(clustertest.Within(t, clustertest.Timeout), cfg)
 	if err != nil {
 		t.Fatalf("pgx: %v", err)
 	}
@@ -74,7 +74,7 @@ func nodePostgresModules(t *testing.T) string {
 		{"apt-get", "download", "-o", "APT::Sandbox::User=root", "-o", "Acquire::Retries=5", "node-pg", "node-split2"},
 		{"sh", "-c", "for package in *.deb; do dpkg -x $package . || exit; done"},
 	} {
-		cmd := exec.CommandContext(clustertest.Within(t, clustertest.Wait), args[0], args[1:]...)
+		cmd := exec.CommandContext(clustertest.Within(t, clustertest.Timeout), args[0], args[1:]...)
 		cmd.Dir = dir
 		if out, err := cmd.CombinedOutput(); err != nil {
 			t.Fatalf("%s: %v: %s", args[0], err, out)

@@ -16,7 +16,7 @@ import (
 func TestLogLimit(t *testing.T) { onSharedCluster(t, logLimit) }
 
 func logLimit(t *testing.T, c *clustertest.Cluster) {
-	dir := c.Host(c.Healthy(t).Leader).Path("/var/log/pgha/postgres")
+	dir := c.Host(c.AwaitHealthy(t).Leader).Path("/var/log/pgha/postgres")
 	today := func() string { return filepath.Join(dir, time.Now().UTC().Format("postgresql-Mon.log")) }
 	const huge = 11 << 30 // sparse, and above the default limit of any disk
 	if err := os.Truncate(today(), huge); err != nil {

@@ -47,7 +47,7 @@ func logical(t *testing.T, c *clustertest.Cluster) {
 	if left := m.left(); len(left) > 0 {
 		t.Errorf("nobody has tried what the manual says: %q", left)
 	}
-	awaitSlots(t, m, clustertest.Other(c.Healthy(t).Leader), "changes", "warehouse")
+	awaitSlots(t, m, clustertest.OtherDataNode(c.AwaitHealthy(t).Leader), "changes", "warehouse")
 
 	namesakes(t, c)
 
@@ -61,39 +61,39 @@ func logical(t *testing.T, c *clustertest.Cluster) {
 			}
 		}
 		signal(syscall.SIGSTOP) // it holds nobody up, with more to take than is on its way
-		c.Do(t, "n1", "psql", "-d", "app", "-Xqc", "CREATE TABLE bulk AS SELECT repeat('x', 1000) FROM generate_series(1, 20000); DROP TABLE bulk")
-		awaitRow(t, m, c.Healthy(t).Leader, "a reader that takes nothing", "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'WalSenderWriteData'")
-		c.Do(t, "n1", "switchover")
+		c.MustRun(t, "n1", "psql", "-d", "app", "-Xqc", "CREATE TABLE bulk AS SELECT repeat('x', 1000) FROM generate_series(1, 20000); DROP TABLE bulk")
+		awaitRow(t, m, c.AwaitHealthy(t).Leader, "a reader that takes nothing", "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'WalSenderWriteData'")
+		c.MustRun(t, "n1", "switchover")
 		signal(syscall.SIGCONT)
-		c.Brief(t, w)
+		c.RequireShortOutage(t, w)
 	})
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-		lost := c.Healthy(t).Leader
-		awaitSlots(t, m, clustertest.Other(lost), "changes", "warehouse")
-		c.Report(t, clustertest.Other(lost))
-		c.GoesOn(t, w)
+		lost := c.AwaitHealthy(t).Leader
+		awaitSlots(t, m, clustertest.OtherDataNode(lost), "changes", "warehouse")
+		c.BlockReplay(t, clustertest.OtherDataNode(lost))
+		c.AwaitCommit(t, w)
 		if err := c.PowerOff(lost); err != nil {
 			t.Fatal(err)
 		}
-		c.Await(t, clustertest.Other(lost), "another primary", func(s api.Status) bool { return s.Leader == clustertest.Other(lost) })
-		c.Brief(t, w)
-		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
+		c.AwaitStatus(t, clustertest.OtherDataNode(lost), "another primary", func(s api.Status) bool { return s.Leader == clustertest.OtherDataNode(lost) })
+		c.RequireShortOutage(t, w)
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost); err != nil {
 			t.Fatal(err)
 		}
 	})
 	changes.has(t, c.Writes[first:])
 	inWarehouse(t, m, c.Writes[first:])
 	m.sql(t, "witness", "psql", "DROP SUBSCRIPTION warehouse")
-	primary := c.Healthy(t).Leader
+	primary := c.AwaitHealthy(t).Leader
 	awaitRow(t, m, primary, "barman's WAL to flow again", "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'barman' AND active")
 
 	stop()
 	stopWAL()
-	c.Do(t, "n1", "config", "unset", "--yes", "hba", "slots", "postgresql.wal_level")
+	c.MustRun(t, "n1", "config", "unset", "--yes", "hba", "slots", "postgresql.wal_level")
 	awaitRow(t, m, primary, "readers to have gone", "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes') AND active)")
 	m.sql(t, "n1", "pgha psql", "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes')")
 	// The replica's copy goes too, and nobody makes the slots anew.
-	for _, n := range []string{clustertest.Other(primary), primary} {
+	for _, n := range []string{clustertest.OtherDataNode(primary), primary} {
 		awaitRow(t, m, n, "no slot of a client", "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes', 'warehouse'))")
 	}
 	m.sql(t, "n1", "pgha psql -d app", "DROP PUBLICATION warehouse; DROP OWNED BY cdc; DROP ROLE cdc, barman")
@@ -102,27 +102,27 @@ func logical(t *testing.T, c *clustertest.Cluster) {
 // namesakes: a node and a client cannot have a replication slot of the same name.
 func namesakes(t *testing.T, c *clustertest.Cluster) {
 	t.Helper()
-	if err := c.AddHosts(clustertest.Within(t, clustertest.Wait), "n3"); err != nil {
+	if err := c.AddHosts(clustertest.Within(t, clustertest.Timeout), "n3"); err != nil {
 		t.Fatal(err)
 	}
 	var token api.TokenAnswer
-	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
-	c.Refused(t, "n3", []string{"join", "--no-service", "--yes", "--name", "changes", "--address", c.Addr("n3"), token.Token}, "a client has the replication slot changes", "--name")
-	if _, err := c.Host("n3").Run(clustertest.Within(t, clustertest.Wait), "test", "!", "-e", "/var/lib/pgha/state.json"); err != nil {
+	clustertest.Decode(t, c.MustRun(t, "n1", "token", "create", "--json"), &token)
+	c.MustFail(t, "n3", []string{"join", "--no-service", "--yes", "--name", "changes", "--address", c.Addr("n3"), token.Token}, "a client has the replication slot changes", "--name")
+	if _, err := c.Host("n3").Run(clustertest.Within(t, clustertest.Timeout), "test", "!", "-e", "/var/lib/pgha/state.json"); err != nil {
 		t.Errorf("a join that was refused has left its state: %v", err)
 	}
-	c.Do(t, "n1", "token", "revoke", token.ID)
+	c.MustRun(t, "n1", "token", "revoke", token.ID)
 
-	primary := c.Healthy(t).Leader
-	c.Do(t, "n1", "psql", "-c", "SELECT pg_create_logical_replication_slot('"+primary+"', 'pgoutput')")
-	s := c.Await(t, "witness", "a client's slot by a node's name", func(s api.Status) bool {
+	primary := c.AwaitHealthy(t).Leader
+	c.MustRun(t, "n1", "psql", "-c", "SELECT pg_create_logical_replication_slot('"+primary+"', 'pgoutput')")
+	s := c.AwaitStatus(t, "witness", "a client's slot by a node's name", func(s api.Status) bool {
 		return s.Health == api.Degraded && todo(s, "a client made the logical slot "+primary) != ""
 	})
 	_, mend, _ := strings.Cut(todo(s, "a client made"), "drop it: pgha ")
-	if _, err := c.Host(primary).Run(clustertest.Within(t, clustertest.Wait), "sh", "-c", bin+" "+mend); err != nil {
+	if _, err := c.Host(primary).Run(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+mend); err != nil {
 		t.Fatal(err)
 	}
-	c.Healthy(t)
+	c.AwaitHealthy(t)
 }
 
 // manual holds the commands of a page, and which of them were typed.
@@ -145,7 +145,7 @@ func readManual(t *testing.T, c *clustertest.Cluster) *manual {
 			m.lines = append(m.lines, strings.TrimSpace(command))
 		}
 	}
-	ca := c.Do(t, "n1", "cert", "ca")
+	ca := c.MustRun(t, "n1", "cert", "ca")
 	if m.dir, err = os.MkdirTemp("", "pgha-clients-"); err != nil {
 		t.Fatal(err)
 	}
@@ -173,7 +173,7 @@ func (m *manual) command(t *testing.T, host string, words ...string) *exec.Cmd {
 	}
 	m.typed[m.lines[i]] = true
 	line := strings.NewReplacer("10.0.0.11", m.c.Addr("n1"), "10.0.0.12", m.c.Addr("n2"), "/etc/ssl/certs/app-ca.crt", m.dir+"/ca.crt").Replace(m.lines[i])
-	return m.shell(clustertest.Within(t, 5*clustertest.Wait), host, "exec "+line)
+	return m.shell(clustertest.Within(t, 5*clustertest.Timeout), host, "exec "+line)
 }
 
 func (m *manual) run(t *testing.T, host string, words ...string) {
@@ -195,7 +195,7 @@ func (m *manual) shell(ctx context.Context, host, line string) *exec.Cmd {
 
 func (m *manual) sql(t *testing.T, host, program, statement string) string {
 	t.Helper()
-	out, err := m.shell(clustertest.Within(t, clustertest.Wait), host, program+` -XAtq -v ON_ERROR_STOP=1 -c "`+statement+`"`).CombinedOutput()
+	out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host, program+` -XAtq -v ON_ERROR_STOP=1 -c "`+statement+`"`).CombinedOutput()
 	if err != nil {
 		t.Fatalf("%s: %v: %s", statement, err, out)
 	}
@@ -219,7 +219,7 @@ func (m *manual) start(t *testing.T, words ...string) (*output, func()) {
 		_ = m.c.Host("witness").Signal(cmd, syscall.SIGINT) // it may have ended
 		select {
 		case <-ended:
-		case <-time.After(clustertest.Wait):
+		case <-time.After(clustertest.Timeout):
 			t.Errorf("%q does not end", words)
 			_ = cmd.Process.Kill()
 		}
@@ -266,7 +266,7 @@ func (o *output) has(t *testing.T, writes []testbed.Write) {
 	t.Helper()
 	acked := slices.DeleteFunc(slices.Clone(writes), func(w testbed.Write) bool { return w.Err != nil })
 	var at map[int64]int
-	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "every change to arrive", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "every change to arrive", func() error {
 		at = o.positions()
 		for _, w := range acked {
 			if _, ok := at[w.ID]; !ok {
@@ -303,7 +303,7 @@ initdb -D %[1]s/data >/dev/null
 pg_ctl -D %[1]s/data -w -s -l %[1]s/log -o "-c listen_addresses= -k %[1]s" start
 psql -h %[1]s -X -q -c "CREATE TABLE t (id bigint PRIMARY KEY, at timestamptz)"`, m.dir)
 	host := m.c.Host("witness")
-	if _, err := host.RunAs(clustertest.Within(t, clustertest.Wait), "postgres", "/bin/sh", "-c", script); err != nil {
+	if _, err := host.RunAs(clustertest.Within(t, clustertest.Timeout), "postgres", "/bin/sh", "-c", script); err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
@@ -318,7 +318,7 @@ psql -h %[1]s -X -q -c "CREATE TABLE t (id bigint PRIMARY KEY, at timestamptz)"`
 // more, which the lost primary had sent before anybody else had it.
 func inWarehouse(t *testing.T, m *manual, writes []testbed.Write) {
 	t.Helper()
-	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "the subscriber to have all rows", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "the subscriber to have all rows", func() error {
 		rows := map[string]bool{}
 		for id := range strings.Lines(m.sql(t, "witness", "psql", "SELECT id FROM t")) {
 			rows[strings.TrimSpace(id)] = true
@@ -345,8 +345,8 @@ func awaitSlots(t *testing.T, m *manual, host string, names ...string) {
 // awaitRow waits until a query gives a row on a node, which may be restarted meanwhile.
 func awaitRow(t *testing.T, m *manual, host, what, query string) {
 	t.Helper()
-	err := testbed.Until(clustertest.Within(t, clustertest.Wait), what+" on "+host, func() error {
-		out, err := m.shell(clustertest.Within(t, clustertest.Wait), host, "pgha psql --node "+host+` -XAtqc "`+query+`" | grep 1`).CombinedOutput()
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), what+" on "+host, func() error {
+		out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host, "pgha psql --node "+host+` -XAtqc "`+query+`" | grep 1`).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)
 		}

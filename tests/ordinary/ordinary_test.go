@@ -33,5 +33,5 @@ func onSharedCluster(t *testing.T, test func(*testing.T, *clustertest.Cluster)) 
 	t.Helper()
 	c := clustertest.Shared(t, bin)
 	test(t, c)
-	c.Healthy(t)
+	c.AwaitHealthy(t)
 }

@@ -23,8 +23,8 @@ import (
 // switchover from its end, and learn of the loss of the primary.
 func pooled(t *testing.T, c *clustertest.Cluster) {
 	c.Setup(t, func(t *testing.T) {
-		c.Do(t, "n1", "config", "set", "--yes", "pooler=transaction")
-		c.Do(t, "n1", "psql", "-d", "app", "-c",
+		c.MustRun(t, "n1", "config", "set", "--yes", "pooler=transaction")
+		c.MustRun(t, "n1", "psql", "-d", "app", "-c",
 			"CREATE TABLE wide AS SELECT repeat(md5(i::text), 8) AS pad FROM generate_series(1, 200000) i; GRANT SELECT ON wide TO app")
 	})
 
@@ -35,51 +35,51 @@ func pooled(t *testing.T, c *clustertest.Cluster) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { w.Stop() })
-		c.GoesOn(t, w)
+		c.AwaitCommit(t, w)
 		const told = "clients of app wait for a connection to database app"
-		s := c.Await(t, "witness", "the ones that wait", func(s api.Status) bool { return s.Health == api.Degraded && todo(s, told) != "" })
-		steps, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Wait), bin, "switchover").CombinedOutput()
+		s := c.AwaitStatus(t, "witness", "the ones that wait", func(s api.Status) bool { return s.Health == api.Degraded && todo(s, told) != "" })
+		steps, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout), bin, "switchover").CombinedOutput()
 		if err != nil {
 			t.Fatalf("the switchover: %v: %s", err, steps)
 		}
 		t.Logf("%s", steps)
-		c.Unharmed(t, w)
+		c.RequireNoClientErrors(t, w)
 		_, mend, _ := strings.Cut(todo(s, told), ": pgha ")
 		ends.all(t, func() { // those that waited are in the places of others, and do no more
-			if out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Wait), "sh", "-c", bin+" "+mend).CombinedOutput(); err != nil {
+			if out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+mend).CombinedOutput(); err != nil {
 				t.Errorf("pgha %s: %v: %s", mend, err, out)
 			}
 		})
 		c.Writes = append(c.Writes, w.Stop()...)
-		c.Healthy(t)
-		c.NothingLost(t)
+		c.AwaitHealthy(t)
+		c.RequireNoLostCommits(t)
 	})
 
 	c.Scenario(t, "loss of the primary", func(t *testing.T) {
-		lost := c.Healthy(t).Leader
-		via := clustertest.Other(lost)
+		lost := c.AwaitHealthy(t).Leader
+		via := clustertest.OtherDataNode(lost)
 		ends := hold(t, c, via, 3)
 		w, err := c.StartSessionWriter(t.Context(), c.NextID(), via)
 		if err != nil {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { w.Stop() })
-		c.GoesOn(t, w)
+		c.AwaitCommit(t, w)
 		if err := c.PowerOff(lost); err != nil {
 			t.Fatal(err)
 		}
 		ends.all(t, func() {})
-		c.GoesOn(t, w)
-		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), lost); err != nil {
+		c.AwaitCommit(t, w)
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), lost); err != nil {
 			t.Fatal(err)
 		}
-		c.Healthy(t)
+		c.AwaitHealthy(t)
 		c.Writes = append(c.Writes, w.Stop()...)
-		c.NothingLost(t)
+		c.RequireNoLostCommits(t)
 	})
 
-	c.Do(t, "n1", "psql", "-d", "app", "-c", "DROP TABLE wide")
-	c.Do(t, "n1", "config", "set", "--yes", "pooler=off")
+	c.MustRun(t, "n1", "psql", "-d", "app", "-c", "DROP TABLE wide")
+	c.MustRun(t, "n1", "config", "set", "--yes", "pooler=off")
 }
 
 // held are clients that keep a connection to PostgreSQL, or wait for one.
@@ -98,7 +98,7 @@ type end struct {
 // a query, and some that do nothing in their transactions.
 func hold(t *testing.T, c *clustertest.Cluster, host string, idle int) *held {
 	t.Helper()
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	h := &held{read: make(chan struct{}), ends: make(chan end, idle+2), n: idle + 2}
 	slow := c.Session(t, host, 5432)
 	go func() {
@@ -123,7 +123,7 @@ func hold(t *testing.T, c *clustertest.Cluster, host string, idle int) *held {
 		<-h.read
 		_, err := half.Conn.Write(message[len(message)/2:])
 		if err == nil {
-			err = half.Conn.SetReadDeadline(time.Now().Add(clustertest.Wait))
+			err = half.Conn.SetReadDeadline(time.Now().Add(clustertest.Timeout))
 		}
 		if err == nil {
 			_, err = half.Conn.Read(make([]byte, 1))
@@ -148,7 +148,7 @@ func sit(ctx context.Context, conn *pgx.Conn) error {
 		return err
 	}
 	nc := conn.PgConn().Conn()
-	if err := nc.SetReadDeadline(time.Now().Add(clustertest.Wait)); err != nil {
+	if err := nc.SetReadDeadline(time.Now().Add(clustertest.Timeout)); err != nil {
 		return err
 	}
 	if _, err := nc.Read(make([]byte, 1)); err != nil && !errors.Is(err, io.EOF) {

@@ -19,8 +19,8 @@ import (
 func promise(t *testing.T, c *clustertest.Cluster) {
 	var primary, replica string
 	c.Setup(t, func(t *testing.T) {
-		primary = c.Healthy(t).Leader
-		replica = clustertest.Other(primary)
+		primary = c.AwaitHealthy(t).Leader
+		replica = clustertest.OtherDataNode(primary)
 	})
 	sql := func(t *testing.T, node string, statements ...string) string {
 		t.Helper()
@@ -28,7 +28,7 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 		for _, s := range statements {
 			args = append(args, "-c", s)
 		}
-		return strings.TrimSpace(c.Do(t, node, args...))
+		return strings.TrimSpace(c.MustRun(t, node, args...))
 	}
 	reload := "SELECT pg_reload_conf()"
 
@@ -43,7 +43,7 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 			"synchronous_commit=remote_write of database it's: ", "synchronous_commit=local of role Night Run: ",
 			"synchronous_commit=false of role Night Run in database it's: ",
 		}
-		s := c.Await(t, "witness", "everything that is wrong", func(s api.Status) bool {
+		s := c.AwaitStatus(t, "witness", "everything that is wrong", func(s api.Status) bool {
 			return !slices.ContainsFunc(wrong, func(w string) bool { return todo(s, w) == "" })
 		})
 		if s.Health != api.Degraded || s.Promise.Holds || !s.Promise.AtRisk || !strings.Contains(s.Promise.Text, "synchronous_commit=off on "+primary) {
@@ -58,17 +58,17 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 		for i, w := range wrong {
 			line := todo(s, w)
 			command := line[strings.LastIndex(line, ": pgha ")+len(": pgha "):]
-			if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Wait), "sh", "-c", bin+" "+command).CombinedOutput(); err != nil {
+			if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+command).CombinedOutput(); err != nil {
 				t.Fatalf("pgha %s: %v: %s", command, err, out)
 			}
 			if i == 2 {
-				c.Await(t, "witness", "the promise to name those who are left out", func(s api.Status) bool {
+				c.AwaitStatus(t, "witness", "the promise to name those who are left out", func(s api.Status) bool {
 					return strings.Contains(s.Promise.Text, "every acknowledged commit is on "+primary+" and "+replica+", but those of database it's (synchronous_commit=remote_write), role Night Run") &&
 						s.Health == api.Degraded && !s.Promise.Holds
 				})
 			}
 		}
-		if s := c.Healthy(t); !s.Promise.Holds || len(s.Promise.Weakened) > 0 {
+		if s := c.AwaitHealthy(t); !s.Promise.Holds || len(s.Promise.Weakened) > 0 {
 			t.Errorf("healthy, and the promise is %+v", s.Promise)
 		}
 		sql(t, primary, `DROP DATABASE "it's"`, `DROP ROLE "Night Run"`)
@@ -79,11 +79,11 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 		sql(t, primary, "ALTER SYSTEM SET synchronous_standby_names = ''",
 			"ALTER SYSTEM SET ssl_cert_file = '/etc/ssl/certs/ssl-cert-snakeoil.pem'",
 			"ALTER SYSTEM SET ssl_key_file = '/etc/ssl/private/ssl-cert-snakeoil.key'", "ALTER SYSTEM SET unix_socket_directories = '/tmp'", reload)
-		c.Await(t, "witness", "what was taken back", func(s api.Status) bool {
+		c.AwaitStatus(t, "witness", "what was taken back", func(s api.Status) bool {
 			return !slices.ContainsFunc(told, func(text string) bool { return todo(s, text) == "" })
 		})
 		examined(t, c, doctor.Note, told...)
-		c.Healthy(t)
+		c.AwaitHealthy(t)
 		if got := strings.Trim(sql(t, primary, "SHOW synchronous_standby_names"), `"`); got != replica {
 			t.Errorf("commits wait for %q, not for %s", got, replica)
 		}
@@ -93,9 +93,9 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 		// What ALTER SYSTEM had set would have counted from this restart on, and Patroni
 		// not found PostgreSQL.
 		args := []string{"config", "set", "--restart", "postgresql.max_connections=50", "postgresql.max_prepared_transactions=5"}
-		c.Refused(t, replica, args, "--yes")
-		c.Do(t, replica, append(args, "--yes")...)
-		if s := c.Healthy(t); s.Leader != primary || todo(s, "restart") != "" {
+		c.MustFail(t, replica, args, "--yes")
+		c.MustRun(t, replica, append(args, "--yes")...)
+		if s := c.AwaitHealthy(t); s.Leader != primary || todo(s, "restart") != "" {
 			t.Errorf("%s leads, and there is to do: %q", s.Leader, s.ToDo)
 		}
 		for _, node := range []string{primary, replica} {
@@ -105,7 +105,7 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 			}
 		}
 		sql(t, primary, "BEGIN; CREATE TABLE prepared (); PREPARE TRANSACTION 'it'")
-		c.Refused(t, primary, []string{"config", "unset", "postgresql.max_prepared_transactions"}, primary+" would not start", "ROLLBACK PREPARED")
+		c.MustFail(t, primary, []string{"config", "unset", "postgresql.max_prepared_transactions"}, primary+" would not start", "ROLLBACK PREPARED")
 		sql(t, primary, "ROLLBACK PREPARED 'it'")
 	})
 }
@@ -123,10 +123,10 @@ func todo(s api.Status, text string) string {
 // takes it for as bad at least. An examination leaves out what a busy host tells too late.
 func examined(t *testing.T, c *clustertest.Cluster, least doctor.Severity, texts ...string) {
 	t.Helper()
-	err := testbed.Until(clustertest.Within(t, clustertest.Wait), "pgha doctor to find it", func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "pgha doctor to find it", func() error {
 		var r doctor.Report
 		// Its exit status tells how bad it is.
-		out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Wait), bin, "doctor", "--json").Output()
+		out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout), bin, "doctor", "--json").Output()
 		if len(out) == 0 {
 			return testbed.Permanent(fmt.Errorf("it says nothing: %w", err))
 		}

@@ -23,8 +23,8 @@ func newNodePair(t *testing.T, cluster *clustertest.Cluster) *nodePair {
 	t.Helper()
 	c := &nodePair{Cluster: cluster}
 	c.Setup(t, func(t *testing.T) {
-		c.primary = c.Healthy(t).Leader
-		c.replica = clustertest.Other(c.primary)
+		c.primary = c.AwaitHealthy(t).Leader
+		c.replica = clustertest.OtherDataNode(c.primary)
 		for _, host := range []string{c.primary, c.replica} {
 			c.on(t, host, "mkdir /run/locale; cp -a /usr/lib/locale/. /run/locale; mount --bind /run/locale /usr/lib/locale; "+
 				"cp /etc/locale.gen /run; mount --bind /run/locale.gen /etc/locale.gen")
@@ -39,12 +39,12 @@ func (c *nodePair) sql(t *testing.T, database string, statements ...string) {
 	for _, s := range statements {
 		args = append(args, "-c", s)
 	}
-	c.Do(t, c.replica, args...)
+	c.MustRun(t, c.replica, args...)
 }
 
 func (c *nodePair) on(t *testing.T, host, script string) {
 	t.Helper()
-	if _, err := c.Host(host).Run(clustertest.Within(t, clustertest.Wait), "sh", "-ec", script); err != nil {
+	if _, err := c.Host(host).Run(clustertest.Within(t, clustertest.Timeout), "sh", "-ec", script); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -53,7 +53,7 @@ func (c *nodePair) on(t *testing.T, host, script string) {
 func (c *nodePair) told(t *testing.T, verdict, what, command string) string {
 	t.Helper()
 	var mend string
-	c.Await(t, c.primary, what, func(s api.Status) bool {
+	c.AwaitStatus(t, c.primary, what, func(s api.Status) bool {
 		i := slices.IndexFunc(s.ToDo, func(line string) bool { return strings.Contains(line, what) })
 		if i < 0 || s.Health != api.Degraded || !strings.Contains(s.Verdict, verdict) {
 			return false
@@ -73,8 +73,8 @@ func successor(t *testing.T, cluster *clustertest.Cluster) {
 		c.sql(t, "postgres", `CREATE DATABASE "La ""den" LOCALE 'de_DE.utf8' TEMPLATE template0`)
 		mend := c.told(t, c.replica+` cannot open database La "den: it has no locale de_DE.utf8`,
 			`nobody can open database La "den here: `, "apt install locales; ")
-		err := testbed.Until(clustertest.Within(t, clustertest.Wait), "pgha doctor to name the locale", func() error {
-			out, err := c.Host(c.primary).Command(clustertest.Within(t, clustertest.Wait), bin, "doctor").CombinedOutput()
+		err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "pgha doctor to name the locale", func() error {
+			out, err := c.Host(c.primary).Command(clustertest.Within(t, clustertest.Timeout), bin, "doctor").CombinedOutput()
 			if said := string(out); err == nil || !strings.Contains(said, "locale de_DE.utf8") || !strings.Contains(said, "locale-gen") {
 				return errors.Join(errors.New(said), err)
 			}
@@ -88,8 +88,8 @@ func successor(t *testing.T, cluster *clustertest.Cluster) {
 			t.Fatalf("to do: %s", mend)
 		}
 		c.on(t, c.replica, mend)
-		c.Do(t, c.primary, "restart", c.replica)
-		c.Healthy(t)
+		c.MustRun(t, c.primary, "restart", c.replica)
+		c.AwaitHealthy(t)
 		c.sql(t, "postgres", `DROP DATABASE "La ""den"`)
 	})
 
@@ -100,7 +100,7 @@ func successor(t *testing.T, cluster *clustertest.Cluster) {
 		c.told(t, c.replica+" has no library pg_trgm, which database app uses",
 			"what database app calls of it fails here: ", "apt install postgresql-")
 		c.on(t, c.replica, "umount -l $(dirname $(ls -d /usr/lib/postgresql/*/lib/pgxs | tail -n 1))")
-		c.Healthy(t)
+		c.AwaitHealthy(t)
 		c.sql(t, "app", "DROP EXTENSION pg_trgm")
 	})
 
@@ -109,11 +109,11 @@ func successor(t *testing.T, cluster *clustertest.Cluster) {
 		c.sql(t, "postgres", "SET synchronous_commit = local", "CREATE TABLESPACE fast LOCATION '/var/lib/pgha/fast'")
 		c.on(t, c.replica, c.told(t, c.replica+" is not a running replica",
 			`directory "/var/lib/pgha/fast" does not exist: `, "install -d "))
-		c.Healthy(t)
+		c.AwaitHealthy(t)
 		c.sql(t, "postgres", "DROP TABLESPACE fast")
-		c.Healthy(t)
+		c.AwaitHealthy(t)
 		for _, host := range []string{c.primary, c.replica} {
-			c.Do(t, host, "psql", "--node", host, "-c", "CHECKPOINT") // no recovery looks for it any more
+			c.MustRun(t, host, "psql", "--node", host, "-c", "CHECKPOINT") // no recovery looks for it any more
 			c.on(t, host, "rm -r /var/lib/pgha/fast")
 		}
 	})
@@ -125,18 +125,18 @@ func successor(t *testing.T, cluster *clustertest.Cluster) {
 			t.Fatal(err)
 		}
 		t.Cleanup(func() { w.Stop() })
-		c.GoesOn(t, w)
+		c.AwaitCommit(t, w)
 		if err := c.PowerOff(c.primary); err != nil {
 			t.Fatal(err)
 		}
-		c.Await(t, c.replica, c.replica+" to take over", func(s api.Status) bool { return s.Leader == c.replica })
-		c.GoesOn(t, w)
-		if err := c.PowerOn(clustertest.Within(t, clustertest.Wait), c.primary); err != nil {
+		c.AwaitStatus(t, c.replica, c.replica+" to take over", func(s api.Status) bool { return s.Leader == c.replica })
+		c.AwaitCommit(t, w)
+		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), c.primary); err != nil {
 			t.Fatal(err)
 		}
-		c.Healthy(t) // the old primary was rewound
+		c.AwaitHealthy(t) // the old primary was rewound
 		c.Writes = append(c.Writes, w.Stop()...)
-		c.NothingLost(t)
+		c.RequireNoLostCommits(t)
 		c.sql(t, "postgres", "GRANT CONNECT ON DATABASE postgres TO PUBLIC")
 	})
 }

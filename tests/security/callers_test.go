@@ -93,7 +93,7 @@ func newCallers(t *testing.T, c *clustertest.Cluster, nodeName, otherName string
 
 	id := identityOf(t, k.certs[data])
 	now := time.Now()
-	ca := clustertest.CAOf(t, c.Bed, nodeName)
+	ca := clustertest.LoadCA(t, c.Bed, nodeName)
 	spec := func(node string) pki.LeafSpec {
 		return pki.LeafSpec{
 			Identity: pki.Identity{ClusterID: id.ClusterID, Node: node, Role: pki.RoleNode}, CommonName: node,
@@ -290,8 +290,8 @@ func formerMember(t *testing.T, c *clustertest.Cluster) pki.Dir {
 		t.Fatal(err)
 	}
 	var token struct{ Token string }
-	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--witness", "--json"), &token)
-	if _, err := c.Join(clustertest.Within(t, clustertest.Wait), "w2", token.Token, "--witness"); err != nil {
+	clustertest.Decode(t, c.MustRun(t, "n1", "token", "create", "--witness", "--json"), &token)
+	if _, err := c.Join(clustertest.Within(t, clustertest.Timeout), "w2", token.Token, "--witness"); err != nil {
 		t.Fatal(err)
 	}
 	kept := pki.Dir{Path: t.TempDir()}
@@ -304,7 +304,7 @@ func formerMember(t *testing.T, c *clustertest.Cluster) pki.Dir {
 			t.Fatal(err)
 		}
 	}
-	c.Do(t, "w2", "leave", "--yes")
+	c.MustRun(t, "w2", "leave", "--yes")
 	return kept
 }
 

@@ -38,14 +38,14 @@ func token(secret string) func(*http.Request) {
 func (k *callers) secret(t *testing.T, host string, args ...string) string {
 	t.Helper()
 	var a api.CredentialAnswer
-	clustertest.Decode(t, k.c.Do(t, host, append(args, "--json")...), &a)
+	clustertest.Decode(t, k.c.MustRun(t, host, append(args, "--json")...), &a)
 	return a.Secret
 }
 
 // await asks for metrics until the answer is the one that is to come.
 func (k *callers) await(t *testing.T, host string, who caller, with func(*http.Request), want int) {
 	t.Helper()
-	c, ctx := client(k.c.Lab.Dial, k.config(nobody, host)), clustertest.Within(t, clustertest.Wait)
+	c, ctx := client(k.c.Lab.Dial, k.config(nobody, host)), clustertest.Within(t, clustertest.Timeout)
 	for {
 		status, text := ask(t, c, http.MethodGet, "https://"+k.c.Addr(host)+":8432/metrics", "", with)
 		if status == want {
@@ -85,7 +85,7 @@ func (k *callers) wrongSecrets(t *testing.T) {
 		if status, text := ask(t, client(k.c.Lab.Dial, k.config(data, host)), http.MethodGet, target, "", token("guessed-secret")); status != 200 {
 			t.Errorf("%s holds up a member: %d %s", host, status, text)
 		}
-		if log := k.c.Do(t, host, "logs", "--since", "1h"); strings.Contains(log, "guessed-secret") || !strings.Contains(log, "refused a caller") {
+		if log := k.c.MustRun(t, host, "logs", "--since", "1h"); strings.Contains(log, "guessed-secret") || !strings.Contains(log, "refused a caller") {
 			t.Errorf("the log of %s says nothing of them, or too much", host)
 		}
 	}

@@ -132,15 +132,15 @@ func (e *etcdTest) other(t *testing.T, addr netip.Addr) *tls.Config {
 // works is what Patroni does all day, and what it does when pgha, and with it
 // etcd, is away for a moment.
 func (e *etcdTest) works(t *testing.T, _ *testbed.Writer) {
-	leader := e.Healthy(t).Leader
-	e.Do(t, leader, "switchover")
-	e.Healthy(t)
-	e.Do(t, "n1", "config", "set", "postgresql.work_mem=9MB")
-	e.Do(t, "n1", "restart", leader)
-	e.Healthy(t)
+	leader := e.AwaitHealthy(t).Leader
+	e.MustRun(t, leader, "switchover")
+	e.AwaitHealthy(t)
+	e.MustRun(t, "n1", "config", "set", "postgresql.work_mem=9MB")
+	e.MustRun(t, "n1", "restart", leader)
+	e.AwaitHealthy(t)
 	etcdMust(t, e.Kill(leader))
-	etcdMust(t, e.Run(clustertest.Within(t, clustertest.Wait), leader))
-	e.Healthy(t)
+	etcdMust(t, e.Run(clustertest.Within(t, clustertest.Timeout), leader))
+	e.AwaitHealthy(t)
 	for _, h := range []string{"n1", "n2", "witness"} {
 		if log := e.logOf(t, h); strings.Contains(log, "etcd has refused") {
 			t.Errorf("etcd on %s has refused something that the cluster needs:\n%s", h, etcdLinesWith(log, "etcd has refused"))
@@ -201,12 +201,12 @@ func (e *etcdTest) clients(t *testing.T, w *testbed.Writer) {
 	for _, host := range []string{"n1", "n2"} {
 		root, err := clientv3.New(clientv3.Config{
 			Endpoints: []string{"https://" + etcdClients}, TLS: e.onDisk(t, host, pki.RoleNode), Logger: zap.NewNop(),
-			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)), grpc.WithChainUnaryInterceptor(clustertest.EtcdAgain)},
+			DialOptions: []grpc.DialOption{grpc.WithContextDialer(e.dial(host)), grpc.WithChainUnaryInterceptor(clustertest.RetryEtcdUnavailable)},
 		})
 		etcdMust(t, err)
 		t.Cleanup(func() { _ = root.Close() })
 		e.nodes[host] = root
-		loop, elsewhere := netip.MustParseAddr("127.0.0.1"), clustertest.Other(host)
+		loop, elsewhere := netip.MustParseAddr("127.0.0.1"), clustertest.OtherDataNode(host)
 		for _, c := range []etcdCaller{
 			{"own node", e.onDisk(t, host, pki.RoleNode), etcdServed},
 			{"Patroni", e.onDisk(t, host, pki.RolePatroni), etcdLimited},
@@ -238,7 +238,7 @@ func (e *etcdTest) clients(t *testing.T, w *testbed.Writer) {
 			}
 		}
 	}
-	e.Unharmed(t, w)
+	e.RequireNoClientErrors(t, w)
 }
 
 func (e *etcdTest) dial(host string) func(context.Context, string) (net.Conn, error) {
@@ -249,7 +249,7 @@ func (e *etcdTest) dial(host string) func(context.Context, string) (net.Conn, er
 
 // tries has c carry out every operation, by both protocols.
 func (e *etcdTest) tries(t *testing.T, host string, c etcdCaller) {
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	root := e.nodes[host]
 	const foreign = "/test/foreign"
 	_, err := root.Put(ctx, foreign, "untouched")
@@ -285,7 +285,7 @@ func (e *etcdTest) tries(t *testing.T, host string, c etcdCaller) {
 			got, detail := call(r)
 			// A change of the members that was on its way when etcd's leader changed is
 			// answered by nobody.
-			for tries := 1; got == etcdLost && tries < clustertest.EtcdTries; tries++ {
+			for tries := 1; got == etcdLost && tries < clustertest.MaxEtcdAttempts; tries++ {
 				got, detail = call(r)
 			}
 			if got != want {
@@ -502,5 +502,5 @@ func (e *etcdTest) peers(t *testing.T, w *testbed.Writer) {
 			tr.CloseIdleConnections()
 		}
 	}
-	e.Unharmed(t, w)
+	e.RequireNoClientErrors(t, w)
 }

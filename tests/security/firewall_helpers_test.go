@@ -49,7 +49,7 @@ func (g *guarded) v6(host string) string {
 func (g *guarded) prepare(t *testing.T) {
 	t.Helper()
 	g.dir = t.TempDir()
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	if err := g.AddHosts(ctx, "desk", "probe", "stranger"); err != nil {
 		t.Fatal(err)
 	}
@@ -68,7 +68,7 @@ func (g *guarded) prepare(t *testing.T) {
 		g.serve(t, h)
 	}
 	// The lab's whole network are clients by default; here only the writer is one.
-	g.Do(t, "n1", "config", "set", "--yes", "clients=10.123.0.1/32", "probes="+g.Addr("probe"))
+	g.MustRun(t, "n1", "config", "set", "--yes", "clients=10.123.0.1/32", "probes="+g.Addr("probe"))
 	g.shuts(t, "stranger", g.Addr("witness"), 8432) // the command waits for the data nodes alone
 }
 
@@ -101,7 +101,7 @@ func (g *guarded) path(name string) string { return filepath.Join(g.dir, name) }
 
 func (g *guarded) run(t *testing.T, host, path string, args ...string) string {
 	t.Helper()
-	out, err := g.Host(host).Run(clustertest.Within(t, clustertest.Wait), path, args...)
+	out, err := g.Host(host).Run(clustertest.Within(t, clustertest.Timeout), path, args...)
 	if err != nil {
 		t.Fatalf("%s %s: %v", path, strings.Join(args, " "), err)
 	}
@@ -110,7 +110,7 @@ func (g *guarded) run(t *testing.T, host, path string, args ...string) string {
 
 func (g *guarded) until(t *testing.T, what string, f func() error) {
 	t.Helper()
-	if err := testbed.Until(clustertest.Within(t, clustertest.Wait), what, f); err != nil {
+	if err := testbed.Until(clustertest.Within(t, clustertest.Timeout), what, f); err != nil {
 		t.Fatal(err)
 	}
 }
@@ -180,7 +180,7 @@ func (g *guarded) ssh(t *testing.T, from, to, connection string, args ...string)
 	options := []string{"-i", g.path("key"), "-p", strconv.Itoa(sshPort), "-o", "StrictHostKeyChecking=no", "-o", "UserKnownHostsFile=/dev/null",
 		"-o", "LogLevel=ERROR", "-o", "BatchMode=yes", "-o", "ConnectTimeout=20", "-o", "ControlMaster=auto", "-o", "ControlPersist=120",
 		"-o", "ControlPath=" + g.path("control-"+connection), "root@" + g.Addr(to), strings.Join(quoted, " ")}
-	return g.Host(from).Run(clustertest.Within(t, clustertest.Wait), "ssh", options...)
+	return g.Host(from).Run(clustertest.Within(t, clustertest.Timeout), "ssh", options...)
 }
 
 // sshDo is ssh for what must succeed, sshRefused for what must not.
@@ -210,7 +210,7 @@ func (g *guarded) sshRefused(t *testing.T, from, to, connection string, args []s
 func (g *guarded) firewall(t *testing.T, host string) map[string]api.FirewallState {
 	t.Helper()
 	var v api.FirewallView
-	if err := json.Unmarshal([]byte(g.Do(t, host, "firewall", "show", "--json")), &v); err != nil {
+	if err := json.Unmarshal([]byte(g.MustRun(t, host, "firewall", "show", "--json")), &v); err != nil {
 		t.Fatal(err)
 	}
 	out := map[string]api.FirewallState{}
@@ -261,7 +261,7 @@ func (g *guarded) metrics(t *testing.T, host string) string {
 		TLSClientConfig:   &tls.Config{RootCAs: pool, Certificates: []tls.Certificate{cert}, MinVersion: tls.VersionTLS12},
 		DisableKeepAlives: true,
 	}}
-	req, err := http.NewRequestWithContext(clustertest.Within(t, clustertest.Wait), http.MethodGet, "https://"+g.Addr(host)+":8432/metrics", nil)
+	req, err := http.NewRequestWithContext(clustertest.Within(t, clustertest.Timeout), http.MethodGet, "https://"+g.Addr(host)+":8432/metrics", nil)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -296,7 +296,7 @@ func metric(t *testing.T, scraped, name string) float64 {
 func kernelLog(t *testing.T) string {
 	t.Helper()
 	var out bytes.Buffer
-	cmd := exec.CommandContext(clustertest.Within(t, clustertest.Wait), "dmesg")
+	cmd := exec.CommandContext(clustertest.Within(t, clustertest.Timeout), "dmesg")
 	cmd.Stdout = &out
 	if err := cmd.Run(); err != nil {
 		t.Fatalf("read the kernel's log: %v", err)

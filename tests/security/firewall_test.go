@@ -54,7 +54,7 @@ func (g *guarded) ports(t *testing.T, w *testbed.Writer) {
 	if got := g.scanned(t, "n1", g.Addr("witness")); got != "2222 2380 8432 9100" {
 		t.Errorf("a member finds %q open on the witness", got)
 	}
-	g.Unharmed(t, w)
+	g.RequireNoClientErrors(t, w)
 }
 
 func (g *guarded) refusals(t *testing.T, w *testbed.Writer) {
@@ -80,11 +80,11 @@ func (g *guarded) refusals(t *testing.T, w *testbed.Writer) {
 		{[]string{"confirm"}, []string{"nothing waits for a confirmation"}},
 		{[]string{"cancel"}, []string{"nothing waits for a confirmation"}},
 	} {
-		g.Refused(t, "n1", append([]string{"firewall"}, c.args...), c.words...)
+		g.MustFail(t, "n1", append([]string{"firewall"}, c.args...), c.words...)
 	}
-	g.Refused(t, "witness", []string{"firewall", "apply", "--mode", "host"}, "run it on n1 or n2")
-	g.Refused(t, "n1", []string{"config", "set", "--yes", "firewall.mode=host"}, "could shut you out", "pgha firewall apply")
-	g.Refused(t, "n1", []string{"config", "set", "--yes", "firewall.rules=allow tcp/0"}, "port 0 is out of range")
+	g.MustFail(t, "witness", []string{"firewall", "apply", "--mode", "host"}, "run it on n1 or n2")
+	g.MustFail(t, "n1", []string{"config", "set", "--yes", "firewall.mode=host"}, "could shut you out", "pgha firewall apply")
+	g.MustFail(t, "n1", []string{"config", "set", "--yes", "firewall.rules=allow tcp/0"}, "port 0 is out of range")
 	// The session in use.
 	g.sshRefused(t, "desk", "n1", "desk", []string{"firewall", "apply", "--mode", "host", "--managers", "10.99.0.0/16"}, "you are logged in from "+g.Addr("desk"), "--force")
 	g.sshRefused(t, "desk", "n1", "desk", []string{"firewall", "deny", "tcp/2222 from " + g.Addr("desk")}, "you are logged in from "+g.Addr("desk"))
@@ -96,12 +96,12 @@ func (g *guarded) refusals(t *testing.T, w *testbed.Writer) {
 			t.Errorf("%s has changed: %+v", name, s)
 		}
 	}
-	g.Unharmed(t, w)
+	g.RequireNoClientErrors(t, w)
 }
 
 func (g *guarded) history(t *testing.T) string {
 	t.Helper()
-	return g.Do(t, "n1", "config", "history", "--json")
+	return g.MustRun(t, "n1", "config", "history", "--json")
 }
 
 func (g *guarded) notConfirmed(t *testing.T, w *testbed.Writer) {
@@ -121,27 +121,27 @@ func (g *guarded) notConfirmed(t *testing.T, w *testbed.Writer) {
 	if err := g.connects("desk", g.v6("n2"), sshPort); err != nil {
 		t.Errorf("the manager cannot reach SSH over IPv6: %v", err)
 	}
-	g.Await(t, "n2", "status to tell of the trial", func(s api.Status) bool {
+	g.AwaitStatus(t, "n2", "status to tell of the trial", func(s api.Status) bool {
 		return strings.Contains(strings.Join(s.ToDo, "\n"), "unless it is confirmed: pgha firewall confirm")
 	})
 	g.sshRefused(t, "desk", "n1", "desk", []string{"firewall", "confirm"}, "proves nothing", "log in again")
-	g.Refused(t, "n2", []string{"firewall", "allow", "tcp/9100"}, "waits for its confirmation")
-	g.Do(t, "n1", "firewall", "cancel")
+	g.MustFail(t, "n2", []string{"firewall", "allow", "tcp/9100"}, "waits for its confirmation")
+	g.MustRun(t, "n1", "firewall", "cancel")
 	g.awaitMode(t, "n1", config.FirewallPorts, false, nodes...)
 	// Nobody confirms. All that takes time on a busy machine was looked at before.
-	g.Do(t, "n2", "firewall", "apply", "--mode", "host", "--confirm-within", "20s", "--yes")
+	g.MustRun(t, "n2", "firewall", "apply", "--mode", "host", "--confirm-within", "20s", "--yes")
 	g.awaitMode(t, "n1", config.FirewallPorts, false, nodes...)
 	g.opens(t, "stranger", g.Addr("n2"), otherPort)
 	g.wantScan(t, "stranger", "witness", openOnHost)
-	g.Refused(t, "n1", []string{"firewall", "confirm"}, "was taken back at", "apply it again")
+	g.MustFail(t, "n1", []string{"firewall", "confirm"}, "was taken back at", "apply it again")
 	if s := g.firewall(t, "n1")["n1"]; !strings.Contains(s.Returned, "nobody has confirmed it within 20s") {
 		t.Errorf("show says %q of the trial", s.Returned)
 	}
-	g.Unharmed(t, w)
+	g.RequireNoClientErrors(t, w)
 }
 
 func (g *guarded) daemonKilled(t *testing.T, w *testbed.Writer) {
-	g.Do(t, "n1", "firewall", "apply", "--mode", "host", "--confirm-within", "1m", "--yes")
+	g.MustRun(t, "n1", "firewall", "apply", "--mode", "host", "--confirm-within", "1m", "--yes")
 	g.shuts(t, "stranger", g.Addr("n2"), otherPort)
 	g.restart(t, "n2")
 	// The next daemon goes on with the trial, and with its end.
@@ -154,10 +154,10 @@ func (g *guarded) daemonKilled(t *testing.T, w *testbed.Writer) {
 	}
 	g.awaitMode(t, "n2", config.FirewallPorts, false, "n2", "n1", "witness")
 	g.opens(t, "stranger", g.Addr("n2"), otherPort)
-	g.Healthy(t)
+	g.AwaitHealthy(t)
 
 	// Nobody starts the daemon again: the host returns all the same.
-	g.Do(t, "n1", "firewall", "apply", "--mode", "host", "--node", "witness", "--confirm-within", "30s", "--yes")
+	g.MustRun(t, "n1", "firewall", "apply", "--mode", "host", "--node", "witness", "--confirm-within", "30s", "--yes")
 	g.shuts(t, "stranger", g.Addr("witness"), otherPort)
 	if err := g.Kill("witness"); err != nil {
 		t.Fatal(err)
@@ -168,7 +168,7 @@ func (g *guarded) daemonKilled(t *testing.T, w *testbed.Writer) {
 	}
 	g.awaitMode(t, "n1", config.FirewallPorts, false, nodes...)
 	g.wantScan(t, "stranger", "witness", openOnHost)
-	g.GoesOn(t, w) // without a third voter, a busy machine may keep the primary from its promise for a moment
+	g.AwaitCommit(t, w) // without a third voter, a busy machine may keep the primary from its promise for a moment
 }
 
 func (g *guarded) confirmed(t *testing.T, w *testbed.Writer) {
@@ -178,9 +178,9 @@ func (g *guarded) confirmed(t *testing.T, w *testbed.Writer) {
 		t.Errorf("confirm says %s", out)
 	}
 	g.awaitMode(t, "n1", config.FirewallHost, false, nodes...)
-	g.Unharmed(t, w)
+	g.RequireNoClientErrors(t, w)
 	g.restart(t, "n1")
-	g.Healthy(t)
+	g.AwaitHealthy(t)
 	for _, h := range nodes {
 		g.wantScan(t, "stranger", h, "")
 	}
@@ -203,8 +203,8 @@ func (g *guarded) ensureHostMode(t *testing.T) {
 	if g.firewall(t, "n1")["n1"].Settings.Mode == config.FirewallHost {
 		return
 	}
-	g.Do(t, "n1", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.v6("desk"), "--confirm-within", "10m", "--yes")
-	g.Do(t, "n1", "firewall", "confirm")
+	g.MustRun(t, "n1", "firewall", "apply", "--mode", "host", "--managers", g.Addr("desk")+","+g.v6("desk"), "--confirm-within", "10m", "--yes")
+	g.MustRun(t, "n1", "firewall", "confirm")
 	g.awaitMode(t, "n1", config.FirewallHost, false, nodes...)
 }
 
@@ -219,7 +219,7 @@ func (g *guarded) restart(t *testing.T, host string) {
 func (g *guarded) rules(t *testing.T, w *testbed.Writer) {
 	g.ensureHostMode(t)
 	for _, a := range []string{g.Addr("stranger"), "fd00:123::/64"} {
-		g.Do(t, "n1", "firewall", "allow", "--yes", "tcp/9100", "from", a, "# of the test")
+		g.MustRun(t, "n1", "firewall", "allow", "--yes", "tcp/9100", "from", a, "# of the test")
 	}
 	for _, h := range nodes {
 		g.wantScan(t, "stranger", h, "9100")
@@ -233,37 +233,37 @@ func (g *guarded) rules(t *testing.T, w *testbed.Writer) {
 		}
 		return nil
 	})
-	g.Refused(t, "n1", []string{"firewall", "deny", "tcp/9100 from " + g.Addr("stranger")}, "contradicts", "leave one out")
+	g.MustFail(t, "n1", []string{"firewall", "deny", "tcp/9100 from " + g.Addr("stranger")}, "contradicts", "leave one out")
 	// A deny goes before what lets in, and is tried: it could shut somebody out.
-	g.Do(t, "n1", "firewall", "deny", "--yes", "tcp/9000-9200", "from", g.v6("stranger"))
-	g.Do(t, "n1", "firewall", "confirm")
+	g.MustRun(t, "n1", "firewall", "deny", "--yes", "tcp/9000-9200", "from", g.v6("stranger"))
+	g.MustRun(t, "n1", "firewall", "confirm")
 	g.shuts(t, "stranger", g.v6("n1"), otherPort)
 	g.opens(t, "stranger", g.Addr("n1"), otherPort)
-	g.Do(t, "n1", "firewall", "deny", "--remove", "--yes", "tcp/9000-9200 from "+g.v6("stranger"))
+	g.MustRun(t, "n1", "firewall", "deny", "--remove", "--yes", "tcp/9000-9200 from "+g.v6("stranger"))
 	g.opens(t, "stranger", g.v6("n1"), otherPort)
 	// A monitoring system outside of the clients' networks reaches what it reads, and no more.
 	monitor := "tcp/8432 from " + g.Addr("stranger")
-	g.Do(t, "n1", "firewall", "allow", "--yes", monitor, "# Prometheus")
+	g.MustRun(t, "n1", "firewall", "allow", "--yes", monitor, "# Prometheus")
 	for _, h := range nodes {
 		g.opens(t, "stranger", g.Addr(h), 8432)
 	}
 	if err := g.connects("stranger", g.Addr("n1"), 8404); err == nil {
 		t.Error("the rule for 8432 opens 8404")
 	}
-	g.Do(t, "n1", "firewall", "allow", "--remove", "--yes", monitor, "# Prometheus")
-	g.Do(t, "n1", "firewall", "confirm")
+	g.MustRun(t, "n1", "firewall", "allow", "--remove", "--yes", monitor, "# Prometheus")
+	g.MustRun(t, "n1", "firewall", "confirm")
 	g.shuts(t, "stranger", g.Addr("n1"), 8432)
 	// Of one node alone.
-	g.Do(t, "n1", "firewall", "allow", "--yes", "--node", "witness", "tcp/2222 from "+g.Addr("stranger"))
+	g.MustRun(t, "n1", "firewall", "allow", "--yes", "--node", "witness", "tcp/2222 from "+g.Addr("stranger"))
 	g.opens(t, "stranger", g.Addr("witness"), sshPort)
 	g.shuts(t, "stranger", g.Addr("n1"), sshPort)
-	g.Do(t, "n1", "firewall", "apply", "--yes", "--remove", "allow tcp/9100 from "+g.Addr("stranger"), "--remove", "allow tcp/9100 from fd00:123::/64")
-	g.Do(t, "n1", "firewall", "confirm")
+	g.MustRun(t, "n1", "firewall", "apply", "--yes", "--remove", "allow tcp/9100 from "+g.Addr("stranger"), "--remove", "allow tcp/9100 from fd00:123::/64")
+	g.MustRun(t, "n1", "firewall", "confirm")
 	g.shuts(t, "stranger", g.v6("n1"), otherPort)
 	g.shuts(t, "stranger", g.Addr("n2"), otherPort)
-	g.Do(t, "n1", "firewall", "apply", "--yes", "--node", "witness", "--remove", "allow tcp/2222 from "+g.Addr("stranger"))
-	g.Do(t, "n1", "firewall", "confirm")
-	g.Unharmed(t, w)
+	g.MustRun(t, "n1", "firewall", "apply", "--yes", "--node", "witness", "--remove", "allow tcp/2222 from "+g.Addr("stranger"))
+	g.MustRun(t, "n1", "firewall", "confirm")
+	g.RequireNoClientErrors(t, w)
 }
 
 func (g *guarded) counted(t *testing.T, w *testbed.Writer) {
@@ -299,7 +299,7 @@ func (g *guarded) counted(t *testing.T, w *testbed.Writer) {
 		}
 		return os.ErrNotExist
 	})
-	g.Unharmed(t, w)
+	g.RequireNoClientErrors(t, w)
 }
 
 func (g *guarded) putBack(t *testing.T, w *testbed.Writer) {
@@ -317,13 +317,13 @@ func (g *guarded) putBack(t *testing.T, w *testbed.Writer) {
 	}
 	g.wantScan(t, "stranger", "n1", "")
 	g.AwaitCondition(t, "n2", api.CodeFirewallDrift, "n1")
-	g.Unharmed(t, w)
+	g.RequireNoClientErrors(t, w)
 	g.restart(t, "n1") // it tells for a while; a daemon that starts anew has seen nothing yet
 }
 
 func (g *guarded) offAndBack(t *testing.T, w *testbed.Writer) {
 	g.ensureHostMode(t)
-	g.Do(t, "n1", "firewall", "apply", "--mode", "off", "--yes")
+	g.MustRun(t, "n1", "firewall", "apply", "--mode", "off", "--yes")
 	for _, h := range nodes {
 		if out := g.run(t, h, "nft", "list", "tables"); strings.Contains(out, "inet pgha\n") {
 			t.Errorf("off leaves the table on %s: %s", h, out)
@@ -332,14 +332,14 @@ func (g *guarded) offAndBack(t *testing.T, w *testbed.Writer) {
 	if err := g.connects("stranger", g.Addr("n2"), 2380); err != nil {
 		t.Errorf("the firewall is off, and shut: %v", err)
 	}
-	g.Do(t, "n1", "firewall", "apply", "--mode", "ports", "--yes")
+	g.MustRun(t, "n1", "firewall", "apply", "--mode", "ports", "--yes")
 	g.wantScan(t, "stranger", "n2", openOnHost)
-	g.Do(t, "n1", "config", "rollback", "--yes", "1")
+	g.MustRun(t, "n1", "config", "rollback", "--yes", "1")
 	if s := g.firewall(t, "n1")["n1"]; len(s.Settings.Managers)+len(s.Settings.Rules) > 0 || s.Settings.Mode != config.FirewallPorts {
 		t.Errorf("a rollback leaves %+v", s.Settings)
 	}
-	g.Do(t, "n1", "config", "set", "--yes", "clients=10.123.0.1/32")
+	g.MustRun(t, "n1", "config", "set", "--yes", "clients=10.123.0.1/32")
 	g.wantScan(t, "stranger", "n1", openOnHost)
-	g.Do(t, "n1", "config", "set", "--yes", "clients="+g.Lab.Subnet().String()) // as it was
-	g.Unharmed(t, w)
+	g.MustRun(t, "n1", "config", "set", "--yes", "clients="+g.Lab.Subnet().String()) // as it was
+	g.RequireNoClientErrors(t, w)
 }

@@ -31,19 +31,19 @@ func TestFlood(t *testing.T) {
 	c := clustertest.Shared(t, bin)
 	c.Step(t, "malformed", func(t *testing.T, w *testbed.Writer) {
 		malformed(t, c)
-		c.Unharmed(t, w)
+		c.RequireNoClientErrors(t, w)
 	})
 	c.Step(t, "bad requests from members", func(t *testing.T, w *testbed.Writer) {
 		before := fenced(t, c)
 		spoilt(t, c)
 		// Without a third voter, a busy machine may keep the primary from its promise for a moment.
 		if fenced(t, c) == before {
-			c.Unharmed(t, w)
+			c.RequireNoClientErrors(t, w)
 		}
 	})
 	c.Step(t, "many slow connections", func(t *testing.T, w *testbed.Writer) {
 		slow(t, c)
-		c.Unharmed(t, w)
+		c.RequireNoClientErrors(t, w)
 	})
 }
 
@@ -51,7 +51,7 @@ func TestFlood(t *testing.T) {
 func fenced(t *testing.T, c *clustertest.Cluster) (times uint64) {
 	t.Helper()
 	for _, host := range []string{"n1", "n2"} {
-		r, err := api.NewLocal(config.Paths{Run: c.Host(host).Path("/run/pgha")}).Report(clustertest.Within(t, clustertest.Wait))
+		r, err := api.NewLocal(config.Paths{Run: c.Host(host).Path("/run/pgha")}).Report(clustertest.Within(t, clustertest.Timeout))
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -199,7 +199,7 @@ func slow(t *testing.T, c *clustertest.Cluster) {
 		})
 	}
 	for round := 0; ; round++ {
-		c.Await(t, "n2", "all to be well", func(s api.Status) bool {
+		c.AwaitStatus(t, "n2", "all to be well", func(s api.Status) bool {
 			return s.Health == api.Healthy && !slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return !m.Reachable })
 		})
 		mu.Lock()

@@ -31,7 +31,7 @@ func TestEndpoints(t *testing.T) {
 	left := formerMember(t, c)
 	k := newCallers(t, c, "n1", "n2", left)
 	k.askForSecrets(t)
-	s := clustertest.SecretsOf(t, c.Bed, "n1")
+	s := clustertest.LoadSecrets(t, c.Bed, "n1")
 	// A failed subtest leaves the cluster usable, so the next one needs no new lab.
 	t.Run("8432 API", k.api)
 	t.Run("8432 with wrong secrets", k.wrongSecrets)
@@ -41,8 +41,8 @@ func TestEndpoints(t *testing.T) {
 	t.Run("8404 status page", func(t *testing.T) { k.statusPage(t, string(s["password stats_page"])) })
 	t.Run("8405 health", k.health)
 	t.Run("5432 5433 5442 PostgreSQL", k.postgres)
-	c.Healthy(t)
-	c.NothingLost(t)
+	c.AwaitHealthy(t)
+	c.RequireNoLostCommits(t)
 }
 
 // skipped stands for what would do something: that its owner may do it is shown
@@ -147,7 +147,7 @@ func (k *callers) api(t *testing.T) {
 	if have := slices.Sorted(slices.Values(daemon.Endpoints())); !slices.Equal(have, rows) {
 		t.Fatalf("the product has the endpoints %v, the table %v", have, rows)
 	}
-	k.c.Refused(t, "witness", []string{"admin-password"}, "n1", "n2")
+	k.c.MustFail(t, "witness", []string{"admin-password"}, "n1", "n2")
 	for _, host := range []string{k.node, "witness"} {
 		base := "https://" + k.c.Addr(host) + ":8432"
 		for _, who := range append([]caller{password, scraper}, good...) {
@@ -353,7 +353,7 @@ func (k *callers) health(t *testing.T) {
 	c := client(k.c.Lab.Dial, nil)
 	for path, want := range map[string]int{"/rw": 200, "/ro": 200, "/live": 200, "/": 404, "/metrics": 404, "/;csv": 404} {
 		for _, method := range []string{"GET", "POST"} {
-			err := testbed.Until(clustertest.Within(t, clustertest.Wait), "an answer to "+method+" :8405"+path, func() error { // HAProxy's checks may miss a busy node
+			err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "an answer to "+method+" :8405"+path, func() error { // HAProxy's checks may miss a busy node
 				if status, text := ask(t, c, method, "http://"+k.c.Addr(k.node)+":8405"+path, "", nil); status != want || len(text) > 20 {
 					return fmt.Errorf("it is %d %s, want %d", status, text, want)
 				}

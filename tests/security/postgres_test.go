@@ -41,13 +41,13 @@ func TestHardenPostgres(t *testing.T) {
 	var applied bool
 	c.Setup(t, func(t *testing.T) {
 		// What an operator had set before, of the parameters that rules are about.
-		c.Do(t, "n1", "config", "set", "--yes", "postgresql.log_disconnections=off", "postgresql.log_statement=none")
-		was, leader, applied = pgParameters(t, c), c.Healthy(t).Leader, false
+		c.MustRun(t, "n1", "config", "set", "--yes", "postgresql.log_disconnections=off", "postgresql.log_statement=none")
+		was, leader, applied = pgParameters(t, c), c.AwaitHealthy(t).Leader, false
 	})
 	ensureApplied := func(t *testing.T) {
 		t.Helper()
 		if !applied {
-			c.Do(t, leader, append([]string{"harden", "apply", "--profile", "strict", "--yes"}, rules...)...)
+			c.MustRun(t, leader, append([]string{"harden", "apply", "--profile", "strict", "--yes"}, rules...)...)
 			applied = true
 		}
 	}
@@ -56,18 +56,18 @@ func TestHardenPostgres(t *testing.T) {
 		for _, host := range []string{"n1", "n2"} {
 			pgWrong(t, c, host, rules, slices.Sorted(maps.Keys(pgSet)))
 		}
-		if out := c.Do(t, "witness", append([]string{"harden", "check", "--json"}, rules...)...); strings.Contains(out, `"ok"`) {
+		if out := c.MustRun(t, "witness", append([]string{"harden", "check", "--json"}, rules...)...); strings.Contains(out, `"ok"`) {
 			t.Errorf("a witness says something of PostgreSQL: %s", out)
 		}
 	})
 	c.Step(t, "apply", func(t *testing.T, w *testbed.Writer) {
 		ensureApplied(t)
-		c.Unharmed(t, w)
+		c.RequireNoClientErrors(t, w)
 		for _, host := range []string{"n1", "n2"} {
 			pgWrong(t, c, host, rules, nil)
 			for _, parameters := range pgSet {
 				for name, want := range parameters {
-					if got := strings.TrimSpace(c.Do(t, host, "psql", "--node", host, "-XAtqc", "SHOW "+name)); got != want {
+					if got := strings.TrimSpace(c.MustRun(t, host, "psql", "--node", host, "-XAtqc", "SHOW "+name)); got != want {
 						t.Errorf("%s on %s is %s, want %s", name, host, got, want)
 					}
 				}
@@ -78,7 +78,7 @@ func TestHardenPostgres(t *testing.T) {
 		ensureApplied(t)
 		before := pgHistory(t, c)
 		for _, host := range []string{"n1", "n2"} {
-			c.Do(t, host, append([]string{"harden", "apply", "--profile", "strict", "--yes"}, rules...)...)
+			c.MustRun(t, host, append([]string{"harden", "apply", "--profile", "strict", "--yes"}, rules...)...)
 		}
 		if after := pgHistory(t, c); after != before {
 			t.Errorf("the settings went from change %d to %d, although nothing was to change", before, after)
@@ -86,7 +86,7 @@ func TestHardenPostgres(t *testing.T) {
 	})
 	c.Step(t, "manual changes are detected", func(t *testing.T, _ *testbed.Writer) {
 		ensureApplied(t)
-		sql := func(text string) { c.Do(t, leader, "psql", "-XAtqc", text) }
+		sql := func(text string) { c.MustRun(t, leader, "psql", "-XAtqc", text) }
 		sql("CREATE ROLE boss SUPERUSER LOGIN PASSWORD 'x'")
 		sql("CREATE ROLE copier REPLICATION")
 		sql("CREATE FUNCTION escalate() RETURNS int LANGUAGE sql SECURITY DEFINER AS 'SELECT 1'")
@@ -100,13 +100,13 @@ func TestHardenPostgres(t *testing.T) {
 	})
 	c.Step(t, "revert", func(t *testing.T, w *testbed.Writer) {
 		ensureApplied(t)
-		c.Do(t, leader, "harden", "revert", "--yes")
-		c.Unharmed(t, w)
+		c.MustRun(t, leader, "harden", "revert", "--yes")
+		c.RequireNoClientErrors(t, w)
 		if diff := cmp.Diff(was, pgParameters(t, c)); diff != "" {
 			t.Errorf("after revert the parameters are not as before (-before +after):\n%s", diff)
 		}
 		pgWrong(t, c, leader, rules, slices.Sorted(maps.Keys(pgSet)))
-		c.Refused(t, leader, []string{"harden", "revert", "--yes"}, "nothing to revert")
+		c.MustFail(t, leader, []string{"harden", "revert", "--yes"}, "nothing to revert")
 	})
 }
 
@@ -126,7 +126,7 @@ func pgRules() []string {
 // then, and with 0 when all hold.
 func pgWrong(t *testing.T, c *clustertest.Cluster, host string, rules, want []string) {
 	t.Helper()
-	out, err := c.Host(host).Command(clustertest.Within(t, clustertest.Wait), bin, append([]string{"harden", "check", "--json"}, rules...)...).Output()
+	out, err := c.Host(host).Command(clustertest.Within(t, clustertest.Timeout), bin, append([]string{"harden", "check", "--json"}, rules...)...).Output()
 	if code := exitCode(err); code != 0 && len(want) == 0 || code != 2 && len(want) > 0 {
 		t.Errorf("check on %s: %v", host, err)
 	}
@@ -165,7 +165,7 @@ func exitCode(err error) int {
 func pgParameters(t *testing.T, c *clustertest.Cluster) map[string]string {
 	t.Helper()
 	var v api.SettingsView
-	if err := json.Unmarshal([]byte(c.Do(t, "n1", "config", "show", "--json")), &v); err != nil {
+	if err := json.Unmarshal([]byte(c.MustRun(t, "n1", "config", "show", "--json")), &v); err != nil {
 		t.Fatal(err)
 	}
 	own := map[string]string{}
@@ -181,7 +181,7 @@ func pgParameters(t *testing.T, c *clustertest.Cluster) map[string]string {
 func pgHistory(t *testing.T, c *clustertest.Cluster) int64 {
 	t.Helper()
 	var changes []cluster.SettingsChange
-	if err := json.Unmarshal([]byte(c.Do(t, "n1", "config", "history", "--json")), &changes); err != nil {
+	if err := json.Unmarshal([]byte(c.MustRun(t, "n1", "config", "history", "--json")), &changes); err != nil {
 		t.Fatal(err)
 	}
 	return changes[0].ID

@@ -21,7 +21,7 @@ import (
 func report(t *testing.T, c *clustertest.Cluster, host string, args ...string) map[string]string {
 	t.Helper()
 	const file = "/var/log/pgha/report.tar.gz"
-	c.Do(t, host, append([]string{"report", "--output", file}, args...)...)
+	c.MustRun(t, host, append([]string{"report", "--output", file}, args...)...)
 	name := c.Host(host).Path(file)
 	f, err := os.Open(name)
 	if err != nil {
@@ -62,18 +62,18 @@ func report(t *testing.T, c *clustertest.Cluster, host string, args ...string) m
 func reported(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	all := maps.Clone(typed)
 	for _, host := range []string{"n1", "n2"} {
-		for what, v := range clustertest.SecretsOf(t, c.Bed, host) {
+		for what, v := range clustertest.LoadSecrets(t, c.Bed, host) {
 			all[what+", "+host] = v
 		}
 	}
 	const mistyped, row = "Tr0ub4dor&3-mistyped", "row-of-a-customer"
 	all["a password in a statement with an error"], all["data in a statement with an error"] = []byte(mistyped), []byte(row)
-	leader := c.Healthy(t).Leader
-	c.Refused(t, leader, []string{"psql", "-X", "-c", "ALTER ROLE alice PASSWORD '" + mistyped + "' NONSENSE"}, "NONSENSE")
-	c.Refused(t, leader, []string{"psql", "-X", "-c", "SELECT '" + row + "'::integer"}, row)
+	leader := c.AwaitHealthy(t).Leader
+	c.MustFail(t, leader, []string{"psql", "-X", "-c", "ALTER ROLE alice PASSWORD '" + mistyped + "' NONSENSE"}, "NONSENSE")
+	c.MustFail(t, leader, []string{"psql", "-X", "-c", "SELECT '" + row + "'::integer"}, row)
 
 	var files map[string]string
-	err := testbed.Until(clustertest.Within(t, 2*clustertest.Wait), "a report whose status has met no node that was late", func() error {
+	err := testbed.Until(clustertest.Within(t, 2*clustertest.Timeout), "a report whose status has met no node that was late", func() error {
 		files = report(t, c, "n1")
 		if text, ok := files["status.txt"]; ok && !strings.Contains(text, "HEALTHY") {
 			return errors.New(text)
@@ -84,7 +84,7 @@ func reported(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 		t.Error(err)
 	}
 	for name, text := range files {
-		for _, what := range all.In([]byte(text)) {
+		for _, what := range all.FoundIn([]byte(text)) {
 			t.Errorf("%s of the report holds %s", name, what)
 		}
 	}
@@ -102,7 +102,7 @@ func reported(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 		"n2/metrics.txt":                     {"pgha_"},
 		"n1/host.txt":                        {"MemTotal", "free of"},
 		"witness/node.json":                  {`"role": "witness"`},
-		leader + "/postgres-slots.txt":       {clustertest.Other(leader)},
+		leader + "/postgres-slots.txt":       {clustertest.OtherDataNode(leader)},
 		leader + "/postgres-replication.txt": {"streaming"},
 		leader + "/postgres-activity.txt":    {"client backend"},
 		"n1/postgres-settings.txt":           {"wal_level", "(set; not shown)"},

@@ -35,9 +35,9 @@ func TestSecrets(t *testing.T) {
 		typed = clustertest.Secrets{}
 		typed.AddToken(t, "n2's token", c.BootstrapResult.Data.Token)
 		typed.AddToken(t, "the witness's token", c.BootstrapResult.Witness.Token)
-		backupsOff = c.BacksUp(t)
+		backupsOff = c.EnableBackups(t)
 		c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
-			maps.Copy(typed, clustertest.SecretsOf(t, c.Bed, "n1")) // those that are replaced now
+			maps.Copy(typed, clustertest.LoadSecrets(t, c.Bed, "n1")) // those that are replaced now
 			delete(typed, "the sealing key")
 			delete(typed, "the sealing key, raw")
 			delete(typed, "secret of backups") // it opens what was stored with it
@@ -52,7 +52,7 @@ func TestSecrets(t *testing.T) {
 // TestWrongFileModes checks that a starting daemon verifies the modes and owners of its files.
 func TestWrongFileModes(t *testing.T) {
 	c := clustertest.Shared(t, bin)
-	c.Do(t, "n2", "snapshot", "save") // a new node may not have the snapshot directory yet
+	c.MustRun(t, "n2", "snapshot", "save") // a new node may not have the snapshot directory yet
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) { modes(t, c) })
 }
 
@@ -61,9 +61,9 @@ func work(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	var made struct {
 		Password string `json:"password"`
 	}
-	clustertest.Decode(t, c.Do(t, "n1", "user", "create", "alice", "--json"), &made)
+	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "alice", "--json"), &made)
 	typed["alice's password"] = []byte(made.Password)
-	clustertest.Decode(t, c.Do(t, "n2", "user", "passwd", "alice", "--json"), &made)
+	clustertest.Decode(t, c.MustRun(t, "n2", "user", "passwd", "alice", "--json"), &made)
 	typed["alice's new password"] = []byte(made.Password)
 	for what, v := range typed {
 		if len(v) < 16 {
@@ -71,31 +71,31 @@ func work(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 		}
 	}
 	var token struct{ Token string }
-	clustertest.Decode(t, c.Do(t, "n1", "token", "create", "--json"), &token)
+	clustertest.Decode(t, c.MustRun(t, "n1", "token", "create", "--json"), &token)
 	typed.AddToken(t, "an open token", token.Token)
 	for _, command := range []string{"admin-password", "scrape-token"} {
 		for i, args := range [][]string{{command, "--json"}, {command, "--new", "--json"}} {
 			var a api.CredentialAnswer
-			clustertest.Decode(t, c.Do(t, hosts[i], args...), &a)
+			clustertest.Decode(t, c.MustRun(t, hosts[i], args...), &a)
 			typed[strings.Join(args, " ")] = []byte(a.Secret)
 		}
 	}
-	c.Do(t, "n1", "rotate", "passwords")
-	c.Do(t, "n1", "cert", "renew")
-	c.Do(t, "n1", "snapshot", "save")
-	c.Do(t, "n2", "psql", "-X", "-c", "SELECT 1")
-	c.Do(t, "n1", "config", "set", "postgresql.work_mem=5MB")
+	c.MustRun(t, "n1", "rotate", "passwords")
+	c.MustRun(t, "n1", "cert", "renew")
+	c.MustRun(t, "n1", "snapshot", "save")
+	c.MustRun(t, "n2", "psql", "-X", "-c", "SELECT 1")
+	c.MustRun(t, "n1", "config", "set", "postgresql.work_mem=5MB")
 }
 
 func searched(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	all := maps.Clone(typed)
 	for _, host := range []string{"n1", "n2"} {
-		for what, v := range clustertest.SecretsOf(t, c.Bed, host) {
+		for what, v := range clustertest.LoadSecrets(t, c.Bed, host) {
 			all[what+" now, "+host] = v
 		}
 	}
 	// The search finds what is there to be found.
-	own := clustertest.SecretsOf(t, c.Bed, "n1")
+	own := clustertest.LoadSecrets(t, c.Bed, "n1")
 	inOwnPlaces := clustertest.FindSecrets(t, c.Bed, "n1", false, own)
 	for _, want := range []string{"/var/lib/pgha/patroni/patroni.yml (mode 0640) of n1 holds password patroni_rest", "/var/lib/pgha/pki/sealing.key (mode 0600) of n1 holds the sealing key",
 		"/var/lib/pgha/pki/postgres.pem (mode 0600) of n1 holds key postgres", "/var/lib/pgha/stats-password (mode 0600) of n1 holds password stats_page",
@@ -105,7 +105,7 @@ func searched(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 		}
 	}
 	for _, host := range []string{"n1", "n2"} {
-		for _, found := range clustertest.FindSecrets(t, c.Bed, host, true, clustertest.SecretsOf(t, c.Bed, host)) {
+		for _, found := range clustertest.FindSecrets(t, c.Bed, host, true, clustertest.LoadSecrets(t, c.Bed, host)) {
 			t.Error(found)
 		}
 	}
@@ -121,7 +121,7 @@ func searched(t *testing.T, c *clustertest.Cluster, typed clustertest.Secrets) {
 	// What is shown to whoever asks.
 	for _, host := range hosts {
 		for _, args := range [][]string{{"events", "--json"}, {"status", "--json"}, {"member", "list", "--json"}, {"config", "show"}, {"cert", "list"}, {"token", "list", "--json"}, {"logs"}} {
-			out, err := c.Pgha(clustertest.Within(t, clustertest.Wait), host, args...)
+			out, err := c.Pgha(clustertest.Within(t, clustertest.Timeout), host, args...)
 			if err != nil && (args[0] != "status" || out == "") { // its exit status tells how the cluster is
 				t.Fatalf("pgha %s on %s: %v", strings.Join(args, " "), host, err)
 			}
@@ -149,9 +149,9 @@ func modes(t *testing.T, c *clustertest.Cluster) {
 		}
 	}
 	chmod(key, 0o644)
-	c.Refused(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem can be read by others (mode 0644)", "chmod 0600 /var/lib/pgha/pki/patroni.pem", "pgha cert renew")
+	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem can be read by others (mode 0644)", "chmod 0600 /var/lib/pgha/pki/patroni.pem", "pgha cert renew")
 	// Without its daemon, a node still shows its log and the others', and tells of itself.
-	if out := c.Do(t, "n2", "logs", "--all-nodes", "--since", "1h"); !strings.Contains(out, "\nn1 ") || !strings.Contains(out, "\nn2 ") || !strings.Contains(out, "\nwitness ") {
+	if out := c.MustRun(t, "n2", "logs", "--all-nodes", "--since", "1h"); !strings.Contains(out, "\nn1 ") || !strings.Contains(out, "\nn2 ") || !strings.Contains(out, "\nwitness ") {
 		t.Errorf("the logs of all nodes without a daemon:\n%s", out)
 	}
 	if files := report(t, c, "n2", "--this-node"); !strings.Contains(files["n2/patroni.log"], "I am") || !strings.Contains(files["INDEX.txt"], "the daemon is not running") {
@@ -160,7 +160,7 @@ func modes(t *testing.T, c *clustertest.Cluster) {
 	if err := os.Chown(key, 0, 0); err != nil {
 		t.Fatal(err)
 	}
-	c.Refused(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem belongs to user 0")
+	c.MustFail(t, "n2", []string{"run"}, "/var/lib/pgha/pki/patroni.pem belongs to user 0")
 	// What it says to do is enough.
 	pg := n2.Path("/var/lib/pgha/pki/postgres.pem")
 	st, err := os.Stat(pg)
@@ -177,17 +177,17 @@ func modes(t *testing.T, c *clustertest.Cluster) {
 		chmod(n2.Path(path), 0o644)
 	}
 	chmod(n2.Path("/var/lib/pgha/snapshots"), 0o755)
-	if err := c.Run(clustertest.Within(t, clustertest.Wait), "n2"); err != nil {
+	if err := c.Run(clustertest.Within(t, clustertest.Timeout), "n2"); err != nil {
 		t.Fatal(err)
 	}
-	c.Await(t, "n2", "n2 to be back", func(s api.Status) bool { return s.Health == api.Healthy })
+	c.AwaitStatus(t, "n2", "n2 to be back", func(s api.Status) bool { return s.Health == api.Healthy })
 	for _, path := range mended {
 		if st, err := os.Stat(n2.Path(path)); err != nil || st.Mode().Perm()&0o007 != 0 {
 			t.Errorf("%s was left with mode %v, %v", path, st.Mode(), err)
 		}
 	}
-	err = testbed.Until(clustertest.Within(t, clustertest.Wait), "the events to tell of it", func() error {
-		events := c.Do(t, "n2", "events")
+	err = testbed.Until(clustertest.Within(t, clustertest.Timeout), "the events to tell of it", func() error {
+		events := c.MustRun(t, "n2", "events")
 		for _, text := range append(mended, "/var/lib/pgha/snapshots had mode 0755", "pgha rotate passwords") {
 			if !strings.Contains(events, text) {
 				return fmt.Errorf("there is nothing of %s in\n%s", text, events)

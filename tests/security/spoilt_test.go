@@ -37,7 +37,7 @@ func spoilt(t *testing.T, c *clustertest.Cluster) {
 	before := goroutines(t, http1, base)
 	ended := silent(t, c, target, cfg)
 
-	secrets := clustertest.SecretsOf(t, c.Bed, target)
+	secrets := clustertest.LoadSecrets(t, c.Bed, target)
 	for _, pattern := range daemon.Endpoints() {
 		method, path, _ := strings.Cut(pattern, " ")
 		if !strings.HasPrefix(path, "/v1/") || pattern == "POST /v1/certificates" { // which reads no body, and does what it is for
@@ -77,7 +77,7 @@ func spoilt(t *testing.T, c *clustertest.Cluster) {
 			t.Fatal(err)
 		}
 	}
-	c.Await(t, target, "the witness to be missed", func(s api.Status) bool { return s.Health != api.Healthy })
+	c.AwaitStatus(t, target, "the witness to be missed", func(s api.Status) bool { return s.Health != api.Healthy })
 	var wg sync.WaitGroup
 	for range 8 {
 		wg.Go(func() {
@@ -94,11 +94,11 @@ func spoilt(t *testing.T, c *clustertest.Cluster) {
 			t.Fatal(err)
 		}
 	}
-	c.Healthy(t)
+	c.AwaitHealthy(t)
 
 	// People who ask and do not read hold nothing for ever; nor does any of the above.
 	ended()
-	ctx := clustertest.Within(t, clustertest.Wait)
+	ctx := clustertest.Within(t, clustertest.Timeout)
 	for {
 		now := goroutines(t, http1, base)
 		if now <= before+25 {
@@ -118,7 +118,7 @@ func spoilt(t *testing.T, c *clustertest.Cluster) {
 func silent(t *testing.T, c *clustertest.Cluster, target string, cfg *tls.Config) (ended func()) {
 	t.Helper()
 	var token api.CredentialAnswer
-	clustertest.Decode(t, c.Do(t, target, "scrape-token", "--json"), &token)
+	clustertest.Decode(t, c.MustRun(t, target, "scrape-token", "--json"), &token)
 	cfg = cfg.Clone()
 	cfg.Certificates = nil
 	var wg sync.WaitGroup

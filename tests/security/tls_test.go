@@ -88,7 +88,7 @@ func TestTLS(t *testing.T) {
 	for _, p := range ports {
 		t.Run(names.Replace(p.target), func(t *testing.T) {
 			args := append(append([]string{"--no-colour", "--xml=-", "--timeout=20", "--connect-timeout=20"}, p.args...), p.target)
-			ctx := clustertest.Within(t, clustertest.Wait)
+			ctx := clustertest.Within(t, clustertest.Timeout)
 			cmd := c.Lab.Command(ctx, "/usr/bin/sslscan", args...)
 			if p.host != "" {
 				cmd = c.Host(p.host).Command(ctx, "/usr/bin/sslscan", args...)
@@ -101,7 +101,7 @@ func TestTLS(t *testing.T) {
 	// ours may have.
 	t.Run("a bad server", func(t *testing.T) {
 		addr := badServer(t, c)
-		s := scan(t, c.Lab.Command(clustertest.Within(t, clustertest.Wait), "/usr/bin/sslscan", "--no-colour", "--xml=-", addr))
+		s := scan(t, c.Lab.Command(clustertest.Within(t, clustertest.Timeout), "/usr/bin/sslscan", "--no-colour", "--xml=-", addr))
 		wrong := wrongWith(s, true)
 		for _, want := range []string{"TLS 1.2 with ECDHE-ECDSA-AES128-SHA", "certificate: "} {
 			if !slices.ContainsFunc(wrong, func(w string) bool { return strings.HasPrefix(w, want) }) {
@@ -109,7 +109,7 @@ func TestTLS(t *testing.T) {
 			}
 		}
 	})
-	c.Healthy(t)
+	c.AwaitHealthy(t)
 }
 
 func scan(t *testing.T, cmd *exec.Cmd) scanned {

@@ -426,7 +426,7 @@ func (j *journey) doctor(t *testing.T) {
 	for _, m := range j.all() {
 		err := testbed.Until(ctx, "pgha doctor to find nothing", func() error {
 			r, err := examine(m)
-			if wrong := clustertest.Wrong(r); err == nil && len(wrong) > 0 {
+			if wrong := clustertest.SignificantFindings(r); err == nil && len(wrong) > 0 {
 				err = fmt.Errorf("%+v", wrong)
 			}
 			return err

@@ -29,7 +29,7 @@ type upgrading struct {
 // withPrograms makes a lab for a cluster of other versions.
 func withPrograms(t *testing.T) *upgrading {
 	t.Helper()
-	u := &upgrading{Cluster: clustertest.Empty(t, installedPgha), dir: t.TempDir()}
+	u := &upgrading{Cluster: clustertest.NewEmpty(t, installedPgha), dir: t.TempDir()}
 	// Programs are run by what is no child of this test's directories' owner alone.
 	if err := os.Chmod(u.dir, 0o755); err != nil {
 		t.Fatal(err)
@@ -63,7 +63,7 @@ func (u *upgrading) create(t *testing.T, version string, initArgs ...string) {
 	if err := u.CreateApp(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
-	u.Healthy(t)
+	u.AwaitHealthy(t)
 }
 
 // heldSession is a session that is opened once and has to live on.
@@ -84,7 +84,7 @@ func versions(s api.Status) map[string]string {
 
 func (u *upgrading) run(t *testing.T, host string, want map[string]string) {
 	t.Helper()
-	u.Await(t, host, fmt.Sprintf("the versions %v", want), func(s api.Status) bool { return cmp.Equal(want, versions(s)) })
+	u.AwaitStatus(t, host, fmt.Sprintf("the versions %v", want), func(s api.Status) bool { return cmp.Equal(want, versions(s)) })
 }
 
 func all(version string) map[string]string {

@@ -24,7 +24,7 @@ func TestMain(m *testing.M) {
 
 // wait bounds a wait for something that takes seconds on a machine that has
 // nothing else to do.
-const wait = clustertest.Wait
+const wait = clustertest.Timeout
 
 func within(t *testing.T, d time.Duration) context.Context {
 	t.Helper()

@@ -41,11 +41,11 @@ func TestReleased(t *testing.T) {
 	u.buildRelease(t, released)
 	u.create(t, released.version, clustertest.TolerantProfile)
 	password, token := u.fill(t)
-	u.BacksUp(t)
+	u.EnableBackups(t)
 	sales := u.LoadSales(t)
 	target := u.RestoreTarget(t, "n1")
 	u.Query(t, "n1", "DELETE FROM sales")
-	u.Do(t, "n1", "backup", "point", "deleted") // returns when the WAL is archived
+	u.MustRun(t, "n1", "backup", "point", "deleted") // returns when the WAL is archived
 
 	// Before the upgrade, only the released version has written to the repository.
 	t.Run("restore on a new host", func(t *testing.T) {
@@ -60,11 +60,11 @@ func TestReleased(t *testing.T) {
 		u.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) {
 			commands := append([]string{"backup list"}, storedState...)
 			u.upgradeKeeping(t, u.facts(t, commands), commands)
-			u.Healthy(t)
+			u.AwaitHealthy(t)
 			var beside api.Beside
-			clustertest.Decode(t, u.Do(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
+			clustertest.Decode(t, u.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
 			u.CheckSales(t, safety.WrongRestoredData, beside.Node, sales, "--beside")
-			u.Do(t, "n1", "restore", "drop")
+			u.MustRun(t, "n1", "restore", "drop")
 			u.useStoredState(t, password, token)
 		})
 	})
@@ -89,10 +89,10 @@ func (u *upgrading) useStoredState(t *testing.T, password, token string) {
 	t.Helper()
 	u.logIn(t, "clerk", password, "shop")
 	u.useToken(t, token)
-	leader := u.Healthy(t).Leader
-	for _, to := range []string{clustertest.Other(leader), leader} {
-		u.Do(t, "n1", "switchover", to)
-		if now := u.Healthy(t).Leader; now != to {
+	leader := u.AwaitHealthy(t).Leader
+	for _, to := range []string{clustertest.OtherDataNode(leader), leader} {
+		u.MustRun(t, "n1", "switchover", to)
+		if now := u.AwaitHealthy(t).Leader; now != to {
 			t.Errorf("the primary is %s, want %s", now, to)
 		}
 	}
@@ -134,9 +134,9 @@ func (u *upgrading) buildRelease(t *testing.T, r release) {
 func (u *upgrading) fill(t *testing.T) (password, token string) {
 	t.Helper()
 	var user struct{ Password string }
-	clustertest.Decode(t, u.Do(t, "n1", "user", "create", "--json", "clerk"), &user)
+	clustertest.Decode(t, u.MustRun(t, "n1", "user", "create", "--json", "clerk"), &user)
 	var join struct{ Token string }
-	clustertest.Decode(t, u.Do(t, "n1", "token", "create", "--json", "--witness"), &join)
+	clustertest.Decode(t, u.MustRun(t, "n1", "token", "create", "--json", "--witness"), &join)
 	for _, args := range [][]string{
 		{"db", "create", "--owner", "clerk", "shop"},
 		{"user", "create", "--db", "shop", "--read-only", "reader"},
@@ -149,7 +149,7 @@ func (u *upgrading) fill(t *testing.T) (password, token string) {
 		{"admin-password"}, // which makes it
 		{"scrape-token"},
 	} {
-		u.Do(t, "n1", args...)
+		u.MustRun(t, "n1", args...)
 	}
 	return user.Password, join.Token
 }

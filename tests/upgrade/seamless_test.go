@@ -27,14 +27,14 @@ func upgradeSeamlessly(t *testing.T, from release, settings ...string) {
 	u := withPrograms(t)
 	u.buildRelease(t, from)
 	u.create(t, from.version)
-	u.Do(t, "n1", append([]string{"config", "set", "--yes", "profile=steady"}, settings...)...)
+	u.MustRun(t, "n1", append([]string{"config", "set", "--yes", "profile=steady"}, settings...)...)
 	password, token := u.fill(t)
 	commands := append([]string{"member list", "status", "events -n 0"}, storedState...)
 	u.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
 		visitor, err := u.StartConnPerWriteWriter(t.Context(), u.NextID(), "n2")
 		clustertest.Must(t, err)
 		t.Cleanup(func() { visitor.Stop() })
-		u.Do(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
+		u.MustRun(t, "n1", "maintenance", "enter", "--reason", "new disks", "witness")
 		var before map[string]any
 		clustertest.Must(t, testbed.Until(within(t, wait), "status to report only the maintenance", func() error {
 			before = u.facts(t, commands)
@@ -49,10 +49,10 @@ func upgradeSeamlessly(t *testing.T, from release, settings ...string) {
 			return nil
 		}))
 		u.upgradeKeeping(t, before, commands)
-		u.Unharmed(t, w)
-		u.Do(t, "n1", "maintenance", "leave", "witness")
+		u.RequireNoClientErrors(t, w)
+		u.MustRun(t, "n1", "maintenance", "leave", "witness")
 		u.useStoredState(t, password, token)
-		u.Unharmed(t, visitor)
+		u.RequireNoClientErrors(t, visitor)
 		u.Writes = append(u.Writes, visitor.Stop()...)
 	})
 }

@@ -75,7 +75,7 @@ func (u *upgrading) hold(t *testing.T, host string, port uint16) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	cfg, err := testbed.AppConfig(u.Host(clustertest.Other(host)), pool, u.Addr(host), port)
+	cfg, err := testbed.AppConfig(u.Host(clustertest.OtherDataNode(host)), pool, u.Addr(host), port)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -164,14 +164,14 @@ func (u *upgrading) restartInPlace(t *testing.T, w *testbed.Writer) {
 	before := u.processes(t)
 	for _, h := range []string{"n1", "n2", "witness"} {
 		started := u.report(t, h).Started
-		u.Do(t, h, "upgrade", "--restart")
+		u.MustRun(t, h, "upgrade", "--restart")
 		if now := u.report(t, h); !now.Started.After(started) {
 			t.Errorf("%s has not started again: it runs since %s", h, now.Started)
 		}
-		u.Healthy(t)
+		u.AwaitHealthy(t)
 		u.unchanged(t, before)
 	}
-	u.Unharmed(t, w)
+	u.RequireNoClientErrors(t, w)
 }
 
 // crashes: a service manager starts the installed version again, which says what
@@ -187,14 +187,14 @@ func (u *upgrading) crashes(t *testing.T, w *testbed.Writer) {
 		}
 		restarted <- err
 	}()
-	u.Refused(t, "n2", []string{"upgrade", "--yes", "--binary", u.program("v1.0.1")}, "witness runs v1.0.0 again", "v1.0.1 has failed", "it ended before")
+	u.MustFail(t, "n2", []string{"upgrade", "--yes", "--binary", u.program("v1.0.1")}, "witness runs v1.0.0 again", "v1.0.1 has failed", "it ended before")
 	if err := <-restarted; err != nil {
 		t.Fatal(err)
 	}
-	u.Healthy(t)
+	u.AwaitHealthy(t)
 	u.run(t, "n1", all("v1.0.0"))
 	u.unchanged(t, before, "witness")
-	u.Unharmed(t, w)
+	u.RequireNoClientErrors(t, w)
 }
 
 // neverHealthy: it gives way to the version before by itself. Whoever has started
@@ -216,11 +216,11 @@ func (u *upgrading) neverHealthy(t *testing.T, w *testbed.Writer) {
 	if r.Version != "v1.0.0" || r.Upgrade.Version != "v1.0.2" || !strings.Contains(r.Upgrade.Failed, "etcd") {
 		t.Errorf("the witness runs %s, and says of its upgrade: %+v", r.Version, r.Upgrade)
 	}
-	u.Healthy(t)
+	u.AwaitHealthy(t)
 	u.unchanged(t, before)
-	u.Unharmed(t, w)
+	u.RequireNoClientErrors(t, w)
 	err = testbed.Until(within(t, wait), "the events to tell", func() error {
-		if out := u.Do(t, "n2", "events"); !strings.Contains(out, "the upgrade to v1.0.2 has failed, v1.0.0 runs again") {
+		if out := u.MustRun(t, "n2", "events"); !strings.Contains(out, "the upgrade to v1.0.2 has failed, v1.0.0 runs again") {
 			return errors.New(out)
 		}
 		return nil
@@ -259,7 +259,7 @@ func (u *upgrading) refusals(t *testing.T) {
 		{"witness", []string{"--binary", next}, []string{"n1 or n2"}},
 		{"n1", []string{"--restart", "--node", "n2"}, []string{"--restart"}},
 	} {
-		u.Refused(t, c.host, append([]string{"upgrade", "--yes"}, c.args...), c.words...)
+		u.MustFail(t, c.host, append([]string{"upgrade", "--yes"}, c.args...), c.words...)
 	}
 }
 
@@ -304,8 +304,8 @@ func killed(err error) error {
 // interrupted: the command is killed when the first node has changed. Repeated on
 // the replica, it changes the rest, that host's own daemon in the middle.
 func (u *upgrading) interrupted(t *testing.T, w *testbed.Writer) {
-	before, leader := u.processes(t), u.Healthy(t).Leader
-	from := clustertest.Other(leader)
+	before, leader := u.processes(t), u.AwaitHealthy(t).Leader
+	from := clustertest.OtherDataNode(leader)
 	u.cutShort(t, from, "v1.1.0", "--binary", u.program("v1.1.0"))
 	s := u.AwaitCondition(t, leader, api.CodeMixedVersions)
 	t.Logf("killed at %v: %v", versions(s), s.ToDo)
@@ -322,9 +322,9 @@ func (u *upgrading) interrupted(t *testing.T, w *testbed.Writer) {
 		t.Fatal(err)
 	}
 	u.run(t, "witness", all("v1.1.0"))
-	u.Healthy(t)
+	u.AwaitHealthy(t)
 	u.unchanged(t, before)
-	u.Unharmed(t, w)
+	u.RequireNoClientErrors(t, w)
 	for _, h := range []string{"n1", "n2", "witness"} {
 		for path, want := range map[string]string{installedPgha: "v1.1.0", installedPgha + ".previous": "v1.0.0"} {
 			if out, err := u.Host(h).Run(within(t, wait), path, "version"); err != nil || !strings.Contains(out, want) {
@@ -350,12 +350,12 @@ func (u *upgrading) interrupted(t *testing.T, w *testbed.Writer) {
 // back: to the version before, when that is asked for. The command runs on the
 // primary, whose own daemon is the last.
 func (u *upgrading) back(t *testing.T, w *testbed.Writer) {
-	before, leader := u.processes(t), u.Healthy(t).Leader
+	before, leader := u.processes(t), u.AwaitHealthy(t).Leader
 	args := []string{"upgrade", "--yes", "--binary", installedPgha + ".previous"}
-	u.Refused(t, leader, args, "--allow-older")
-	u.Do(t, leader, append(args, "--allow-older")...)
+	u.MustFail(t, leader, args, "--allow-older")
+	u.MustRun(t, leader, append(args, "--allow-older")...)
 	u.run(t, "witness", all("v1.0.0"))
-	u.Healthy(t)
+	u.AwaitHealthy(t)
 	u.unchanged(t, before)
-	u.Unharmed(t, w)
+	u.RequireNoClientErrors(t, w)
 }
