@@ -69,17 +69,17 @@ func (c *cluster) switchOverAndBack(t *testing.T, w *testbed.Writer) {
 	}
 }
 
-// backUpAndRestore recovers deleted rows by PITR, first beside the database and then in place.
-// The rows are newer than the backup, so both restores need the WAL archive.
+// backUpAndRestore recovers deleted rows by PITR, first in a side instance and then in place. The rows are newer than the backup,
+// so both restores need the WAL archive.
 func (c *cluster) backUpAndRestore(t *testing.T) {
 	c.EnableBackups(t)
 	c.UnderWrites(t, func(t *testing.T, _ *testbed.Writer) { c.Fixture.AddOrders(t) })
 	target := c.RestoreTarget(t, "n1")
 	c.Fixture.Exec(t, "DELETE FROM orders WHERE id % 2 = 0; SELECT lo_unlink(contract) FROM contracts; ROLLBACK PREPARED 'payment'")
 
-	var beside api.Beside
-	clustertest.Decode(t, c.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &beside)
-	c.Fixture.Check(t, safety.WrongRestoredData, beside.Node, "--beside")
+	var side api.Beside
+	clustertest.Decode(t, c.MustRun(t, "n1", "restore", "--to", target, "--beside", "--json"), &side)
+	c.Fixture.Check(t, safety.WrongRestoredData, side.Node, "--beside")
 	c.MustRun(t, "n1", "restore", "drop")
 
 	c.AwaitHealthy(t)
