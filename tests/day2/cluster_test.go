@@ -10,23 +10,21 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// wait bounds a wait for something that takes seconds on a machine that has
-// nothing else to do.
-const wait = clustertest.Timeout
+// waitTimeout limits a wait that takes seconds on an idle machine.
+const waitTimeout = clustertest.Timeout
 
-func within(t *testing.T, d time.Duration) context.Context {
+func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	return clustertest.Within(t, d)
 }
 
-// rig is a cluster of two data nodes, n1 and n2, and a witness, with an
-// application that writes.
-type rig struct {
+// testRig is a cluster of two data nodes, n1 and n2, and a witness, with a client that writes.
+type testRig struct {
 	*clustertest.Cluster
 }
 
-// three returns the healthy cluster that the tests of this package share.
-func three(t *testing.T) *rig {
+// sharedRig returns the healthy cluster that the tests of this package share.
+func sharedRig(t *testing.T) *testRig {
 	t.Helper()
-	return &rig{Cluster: clustertest.Shared(t, bin)}
+	return &testRig{Cluster: clustertest.Shared(t, bin)}
 }

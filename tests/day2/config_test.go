@@ -28,41 +28,40 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestConfig changes settings of a cluster under load: what PostgreSQL would not
-// take is refused before anything is stored, the nodes follow what is stored, and
-// every change can be taken back.
+// TestConfig changes settings under load. Invalid values must be rejected before they are stored, nodes must apply stored
+// settings, and every change must be reversible.
 func TestConfig(t *testing.T) {
-	r := three(t)
-	r.Setup(t, func(t *testing.T) { clustertest.Must(t, r.AddHosts(within(t, wait), "outside")) })
-	r.Step(t, "parameters", r.configParameters)
-	r.Step(t, "refusals", r.configRefusals)
-	r.Step(t, "clients and rules", r.configClients)
-	r.Step(t, "asynchronous and back", r.configAsync)
-	r.Step(t, "restart", r.configRestart)
+	r := sharedRig(t)
+	r.Setup(t, func(t *testing.T) { clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "outside")) })
+	r.Step(t, "parameters", r.testConfigParameters)
+	r.Step(t, "refusals", r.testConfigValidation)
+	r.Step(t, "clients and rules", r.testClientAccessRules)
+	r.Step(t, "asynchronous and back", r.testAsyncReplication)
+	r.Step(t, "restart", r.testConfigRestart)
 	r.Scenario(t, "edit and roll back", func(t *testing.T) {
 		r.ensureMaxConnections(t)
 		r.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
-			r.configEditor(t, w)
-			r.configHistory(t, w)
+			r.testConfigEditor(t, w)
+			r.testConfigHistory(t, w)
 		})
 	})
 	r.Scenario(t, "changes made outside pgha", func(t *testing.T) {
 		r.ensureMaxConnections(t)
-		r.UnderWrites(t, r.configForeign)
+		r.UnderWrites(t, r.testExternalConfigChanges)
 	})
-	r.Step(t, "no PostgreSQL starts", r.configDown)
+	r.Step(t, "no PostgreSQL starts", r.testRollbackWithPostgresDown)
 }
 
-// ensureMaxConnections sets max_connections to 111, unless configRestart has done so.
-func (r *rig) ensureMaxConnections(t *testing.T) {
+// ensureMaxConnections sets max_connections to 111, unless testConfigRestart has done so.
+func (r *testRig) ensureMaxConnections(t *testing.T) {
 	t.Helper()
-	if r.show(t, "n1", "max_connections") != "111" {
+	if r.showParameter(t, "n1", "max_connections") != "111" {
 		r.MustRun(t, "n1", "config", "set", "--restart", "--yes", "postgresql.max_connections=111")
 	}
 }
 
-// setConfig changes settings and returns what came of it.
-func (r *rig) setConfig(t *testing.T, args ...string) api.SettingsResult {
+// setConfig runs pgha config and returns the decoded result.
+func (r *testRig) setConfig(t *testing.T, args ...string) api.SettingsResult {
 	t.Helper()
 	var out struct {
 		Result api.SettingsResult `json:"result"`
@@ -73,25 +72,25 @@ func (r *rig) setConfig(t *testing.T, args ...string) api.SettingsResult {
 	return out.Result
 }
 
-// show asks PostgreSQL on a node for a parameter, in a new session.
-func (r *rig) show(t *testing.T, host, name string) string {
+// showParameter runs SHOW on a node in a new session.
+func (r *testRig) showParameter(t *testing.T, host, name string) string {
 	t.Helper()
 	return strings.TrimSpace(r.MustRun(t, "n1", "psql", "--node", host, "-XAtqc", "SHOW "+name))
 }
 
-func (r *rig) wantShown(t *testing.T, name string, want map[string]string) {
+func (r *testRig) checkParameter(t *testing.T, name string, want map[string]string) {
 	t.Helper()
 	for _, host := range []string{"n1", "n2"} {
-		if got := r.show(t, host, name); got != want[host] {
+		if got := r.showParameter(t, host, name); got != want[host] {
 			t.Errorf("%s on %s is %s, want %s", name, host, got, want[host])
 		}
 	}
 }
 
-func both(value string) map[string]string { return map[string]string{"n1": value, "n2": value} }
+func onBothNodes(value string) map[string]string { return map[string]string{"n1": value, "n2": value} }
 
-// shown returns a setting's rows of config show.
-func (r *rig) shown(t *testing.T, key string) []config.Value {
+// configRows returns the rows of pgha config show for key.
+func (r *testRig) configRows(t *testing.T, key string) []config.Value {
 	t.Helper()
 	var v api.SettingsView
 	if err := json.Unmarshal([]byte(r.MustRun(t, "n2", "config", "show", "--all", "--json")), &v); err != nil {
@@ -100,30 +99,30 @@ func (r *rig) shown(t *testing.T, key string) []config.Value {
 	return slices.DeleteFunc(v.Values, func(x config.Value) bool { return x.Key != key })
 }
 
-func (r *rig) configParameters(t *testing.T, w *testbed.Writer) {
-	sized := r.show(t, "n1", "work_mem")
+func (r *testRig) testConfigParameters(t *testing.T, w *testbed.Writer) {
+	autoTuned := r.showParameter(t, "n1", "work_mem")
 	got := r.setConfig(t, "set", "--json", "postgresql.work_mem=9MB", "postgresql.datestyle=iso, dmy")
 	if got.Change != 1 || len(got.Restart) > 0 || !slices.Equal(got.Taken, []string{"n1", "n2"}) {
 		t.Errorf("%+v", got)
 	}
-	r.wantShown(t, "work_mem", both("9MB"))
-	r.wantShown(t, "DateStyle", both("ISO, DMY"))
-	if rows := r.shown(t, "postgresql.DateStyle"); len(rows) != 1 || rows[0].Where != "cluster" || rows[0].Node != "" {
+	r.checkParameter(t, "work_mem", onBothNodes("9MB"))
+	r.checkParameter(t, "DateStyle", onBothNodes("ISO, DMY"))
+	if rows := r.configRows(t, "postgresql.DateStyle"); len(rows) != 1 || rows[0].Where != "cluster" || rows[0].Node != "" {
 		t.Errorf("the parameter under PostgreSQL's own name: %+v", rows)
 	}
-	// What pgha's own sessions have otherwise.
-	own := []string{"postgresql.search_path", "postgresql.tcp_keepalives_idle", "postgresql.statement_timeout"}
-	r.setConfig(t, "set", "--json", own[0]+`="$user", public, app`, own[1]+"=60", own[2]+"=1h")
-	if rows := r.shown(t, own[0]); len(rows) != 1 || rows[0].Value != `"$user", public, app` {
+	// pgha overrides these parameters in its own sessions.
+	sessionParams := []string{"postgresql.search_path", "postgresql.tcp_keepalives_idle", "postgresql.statement_timeout"}
+	r.setConfig(t, "set", "--json", sessionParams[0]+`="$user", public, app`, sessionParams[1]+"=60", sessionParams[2]+"=1h")
+	if rows := r.configRows(t, sessionParams[0]); len(rows) != 1 || rows[0].Value != `"$user", public, app` {
 		t.Errorf("the search path: %+v", rows)
 	}
-	r.setConfig(t, append([]string{"unset", "--json"}, own...)...)
-	if rows := r.shown(t, own[0]); len(rows) != 1 || rows[0].Value != `"$user", public` {
+	r.setConfig(t, append([]string{"unset", "--json"}, sessionParams...)...)
+	if rows := r.configRows(t, sessionParams[0]); len(rows) != 1 || rows[0].Value != `"$user", public` {
 		t.Errorf("the search path without a setting: %+v", rows)
 	}
 	r.setConfig(t, "set", "--json", "--node", "n2", "postgresql.work_mem=10MB")
-	r.wantShown(t, "work_mem", map[string]string{"n1": "9MB", "n2": "10MB"})
-	rows := r.shown(t, "postgresql.work_mem")
+	r.checkParameter(t, "work_mem", map[string]string{"n1": "9MB", "n2": "10MB"})
+	rows := r.configRows(t, "postgresql.work_mem")
 	if len(rows) != 2 || rows[0].Where != "cluster" || rows[1].Where != "node n2" || rows[1].Value != "10MB" {
 		t.Errorf("node-local and cluster-wide are not told apart: %+v", rows)
 	}
@@ -132,15 +131,15 @@ func (r *rig) configParameters(t *testing.T, w *testbed.Writer) {
 	}
 	r.setConfig(t, "unset", "--json", "--node", "n2", "postgresql.work_mem")
 	r.setConfig(t, "unset", "--json", "postgresql.work_mem")
-	r.wantShown(t, "work_mem", both(sized))
+	r.checkParameter(t, "work_mem", onBothNodes(autoTuned))
 	r.RequireNoClientErrors(t, w)
 }
 
-func (r *rig) configRefusals(t *testing.T, w *testbed.Writer) {
-	before := r.history(t)
+func (r *testRig) testConfigValidation(t *testing.T, w *testbed.Writer) {
+	before := r.settingsHistory(t)
 	for _, c := range []struct {
-		args  []string
-		words []string
+		args    []string
+		wantErr []string
 	}{
 		{[]string{"postgresql.work_men=9MB"}, []string{`no parameter "work_men"`, "did you mean postgresql.work_mem"}},
 		{[]string{"postgresql.work_mem=9XB"}, []string{`invalid value for parameter "work_mem"`, "Valid units"}},
@@ -166,10 +165,10 @@ func (r *rig) configRefusals(t *testing.T, w *testbed.Writer) {
 		{[]string{"clients=10.0.0.1/8"}, []string{"did you mean 10.0.0.0/8"}},
 		{[]string{"hba+=host all all all trust"}, []string{"only hostssl"}},
 		{[]string{"hba+=hostssl all all all trust"}, []string{"trust would let anybody in"}},
-		// One wrong among right ones: nothing is changed.
+		// One invalid setting rejects the whole change.
 		{[]string{"postgresql.work_mem=9MB", "postgresql.nosuch=1"}, []string{`no parameter "nosuch"`}},
 	} {
-		r.MustFail(t, "n1", append([]string{"config", "set"}, c.args...), c.words...)
+		r.MustFail(t, "n1", append([]string{"config", "set"}, c.args...), c.wantErr...)
 	}
 	r.MustFail(t, "witness", []string{"config", "set", "postgresql.work_mem=9MB"}, "run it on n1 or n2")
 	out := r.MustRun(t, "n1", "config", "set", "--dry-run", "postgresql.work_mem=9MB", "postgresql.max_connections=150")
@@ -179,10 +178,10 @@ func (r *rig) configRefusals(t *testing.T, w *testbed.Writer) {
 	for _, args := range [][]string{{"show"}, {"get", "postgresql.work_mem"}} {
 		r.MustFail(t, "n1", append([]string{"config"}, append(args, "--node", "n9")...), `no data node "n9"`, "n1, n2")
 	}
-	if after := r.history(t); len(after) != len(before) {
+	if after := r.settingsHistory(t); len(after) != len(before) {
 		t.Errorf("%d changes after refusals, %d before", len(after), len(before))
 	}
-	// A library that is there and cannot be loaded is found out by the first session.
+	// A library that exists but cannot be loaded is detected only by the first session.
 	const broken = "/var/lib/pgha/broken.so"
 	for _, host := range []string{"n1", "n2"} {
 		if err := os.WriteFile(r.Host(host).Path(broken), []byte("x"), 0o644); err != nil {
@@ -190,11 +189,11 @@ func (r *rig) configRefusals(t *testing.T, w *testbed.Writer) {
 		}
 	}
 	r.MustFail(t, "n1", []string{"config", "set", "postgresql.session_preload_libraries=" + broken}, "lets nobody in", broken)
-	r.awaitRow(t, "postgresql.session_preload_libraries", func(x config.Value) bool { return x.Node == "" && x.Value == "" })
+	r.awaitConfigRow(t, "postgresql.session_preload_libraries", func(x config.Value) bool { return x.Node == "" && x.Value == "" })
 	r.RequireNoClientErrors(t, w)
 }
 
-func (r *rig) history(t *testing.T) []cluster.SettingsChange {
+func (r *testRig) settingsHistory(t *testing.T) []cluster.SettingsChange {
 	t.Helper()
 	var h []cluster.SettingsChange
 	if err := json.Unmarshal([]byte(r.MustRun(t, "witness", "config", "history", "-n", "0", "--json")), &h); err != nil {
@@ -203,42 +202,42 @@ func (r *rig) history(t *testing.T) []cluster.SettingsChange {
 	return h
 }
 
-// A parameter that needs a restart waits for it, and config set --restart does it.
-func (r *rig) configRestart(t *testing.T, _ *testbed.Writer) {
+// testConfigRestart checks that a parameter stays pending until a restart, and that config set --restart performs one.
+func (r *testRig) testConfigRestart(t *testing.T, _ *testbed.Writer) {
 	got := r.setConfig(t, "set", "--json", "postgresql.max_locks_per_transaction=96")
 	if !slices.Equal(got.Restart, []string{"max_locks_per_transaction"}) || !slices.Equal(got.Pending, []string{"n1", "n2"}) {
 		t.Errorf("%+v", got)
 	}
-	if rows := r.shown(t, "postgresql.max_locks_per_transaction"); len(rows) != 1 || rows[0].Value != "96" || !slices.Equal(rows[0].Restart, []string{"n1", "n2"}) {
+	if rows := r.configRows(t, "postgresql.max_locks_per_transaction"); len(rows) != 1 || rows[0].Value != "96" || !slices.Equal(rows[0].Restart, []string{"n1", "n2"}) {
 		t.Errorf("before the restart: %+v", rows)
 	}
-	r.wantShown(t, "max_locks_per_transaction", both("64"))
+	r.checkParameter(t, "max_locks_per_transaction", onBothNodes("64"))
 	var out struct {
 		Result  api.SettingsResult `json:"result"`
 		Restart json.RawMessage    `json:"restart"`
 		Status  api.Status         `json:"status"`
 	}
-	r.read(t, &out, "n1", "config", "set", "--restart", "--yes", "--json", "postgresql.max_connections=111")
+	r.runJSON(t, &out, "n1", "config", "set", "--restart", "--yes", "--json", "postgresql.max_connections=111")
 	if len(out.Result.Pending) != 2 || len(out.Restart) == 0 || out.Status.Leader == "" {
 		t.Errorf("config set --restart --json says %+v", out)
 	}
-	r.wantShown(t, "max_connections", both("111"))
-	r.wantShown(t, "max_locks_per_transaction", both("96"))
-	if rows := r.shown(t, "postgresql.max_connections"); len(rows) != 1 || rows[0].Where != "cluster" || len(rows[0].Restart) > 0 {
+	r.checkParameter(t, "max_connections", onBothNodes("111"))
+	r.checkParameter(t, "max_locks_per_transaction", onBothNodes("96"))
+	if rows := r.configRows(t, "postgresql.max_connections"); len(rows) != 1 || rows[0].Where != "cluster" || len(rows[0].Restart) > 0 {
 		t.Errorf("after the restart: %+v", rows)
 	}
 }
 
-// overIPv6 is an address of n1 beside the one that the cluster knows.
-const overIPv6 = "fd00:9::1"
+// extraIPv6Addr is a second address of n1, unknown to the cluster.
+const extraIPv6Addr = "fd00:9::1"
 
-// reaches says whether a host gets a connection to HAProxy on n1.
-func (r *rig) reaches(t *testing.T, host string) error {
+// dialN1 tries to connect from host to HAProxy on n1.
+func (r *testRig) dialN1(t *testing.T, host string) error {
 	t.Helper()
-	return r.connects(t, host, r.Addr("n1"))
+	return r.dialHAProxy(t, host, r.Addr("n1"))
 }
 
-func (r *rig) connects(t *testing.T, host, addr string) error {
+func (r *testRig) dialHAProxy(t *testing.T, host, addr string) error {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 3*time.Second)
 	defer cancel()
@@ -249,33 +248,33 @@ func (r *rig) connects(t *testing.T, host, addr string) error {
 	return err
 }
 
-func (r *rig) configClients(t *testing.T, w *testbed.Writer) {
-	if err := r.reaches(t, "outside"); err != nil {
+func (r *testRig) testClientAccessRules(t *testing.T, w *testbed.Writer) {
+	if err := r.dialN1(t, "outside"); err != nil {
 		t.Fatalf("before the change: %v", err)
 	}
-	only := "clients=" + lab.ClientAddr().String() + "/32"
-	r.MustFail(t, "n1", []string{"config", "set", only}, "cannot connect any more", "--yes")
-	if err := r.reaches(t, "outside"); err != nil {
+	singleClient := "clients=" + lab.ClientAddr().String() + "/32"
+	r.MustFail(t, "n1", []string{"config", "set", singleClient}, "cannot connect any more", "--yes")
+	if err := r.dialN1(t, "outside"); err != nil {
 		t.Fatalf("before it was confirmed: %v", err)
 	}
-	r.setConfig(t, "set", "--json", "--yes", only)
-	if r.reaches(t, "outside") == nil {
+	r.setConfig(t, "set", "--json", "--yes", singleClient)
+	if r.dialN1(t, "outside") == nil {
 		t.Error("a host outside of clients reaches the database")
 	}
-	// The hosts speak IPv6, too, which the cluster itself does not.
-	for host, addr := range map[string]string{"n1": overIPv6, "outside": "fd00:9::2"} {
+	// Clients may use IPv6 even though the cluster does not.
+	for host, addr := range map[string]string{"n1": extraIPv6Addr, "outside": "fd00:9::2"} {
 		if out, err := r.Host(host).Run(t.Context(), "ip", "address", "add", addr+"/64", "dev", "eth0", "nodad"); err != nil {
 			t.Fatalf("%v: %s", err, out)
 		}
 	}
 	r.setConfig(t, "set", "--json", "--yes", "clients+="+r.Addr("outside")+"/32,fd00:9::/64")
-	for _, addr := range []string{r.Addr("n1"), overIPv6} {
-		if err := r.connects(t, "outside", addr); err != nil {
+	for _, addr := range []string{r.Addr("n1"), extraIPv6Addr} {
+		if err := r.dialHAProxy(t, "outside", addr); err != nil {
 			t.Errorf("a host that was let in, to %s: %v", addr, err)
 		}
 	}
 	for _, host := range []string{"n1", "n2"} {
-		data, err := os.ReadFile(r.postgresFile(t, host, "pg_hba.conf"))
+		data, err := os.ReadFile(r.dataFilePath(t, host, "pg_hba.conf"))
 		if err != nil || !strings.Contains(string(data), "hostssl all all "+r.Addr("outside")+"/32 scram-sha-256") {
 			t.Errorf("pg_hba.conf of %s does not follow (%v):\n%s", host, err, data)
 		}
@@ -290,7 +289,7 @@ func (r *rig) configClients(t *testing.T, w *testbed.Writer) {
 	if err := r.login(t, "bob"); err == nil || !strings.Contains(err.Error(), "pg_hba.conf rejects") {
 		t.Errorf("a login against the rule: %v", err)
 	}
-	// The product's own roles cannot be shut out.
+	// pgha's own roles cannot be locked out.
 	r.setConfig(t, "set", "--json", "--yes", "hba+=hostssl all alice all reject;hostssl payroll all all reject")
 	r.MustFail(t, "n1", []string{"config", "set", "--yes", "hba+=hostssl payroll anna all scram-sha-256"}, `"hostssl payroll all all reject"`, "pgha config edit")
 	r.MustFail(t, "n1", []string{"config", "set", "hba-=hostssl all carol all reject"}, "does not hold")
@@ -303,15 +302,15 @@ func (r *rig) configClients(t *testing.T, w *testbed.Writer) {
 	r.RequireNoClientErrors(t, w)
 }
 
-// postgresFile is where the machine sees a file of a host's data directory.
-func (r *rig) postgresFile(t *testing.T, host, name string) string {
+// dataFilePath returns the path, as seen from the test process, of a file in the host's data directory.
+func (r *testRig) dataFilePath(t *testing.T, host, name string) string {
 	t.Helper()
 	dir := strings.TrimSpace(r.MustRun(t, "n1", "psql", "--node", host, "-XAtqc", "SHOW data_directory"))
 	return r.Host(host).Path(dir + "/" + name)
 }
 
-// login tries a role through the HAProxy of n1.
-func (r *rig) login(t *testing.T, user string) error {
+// login tries to connect as user through HAProxy on n1.
+func (r *testRig) login(t *testing.T, user string) error {
 	t.Helper()
 	pool, err := r.CA("n1")
 	if err != nil {
@@ -322,20 +321,20 @@ func (r *rig) login(t *testing.T, user string) error {
 		t.Fatal(err)
 	}
 	cfg.User = user
-	conn, err := pgx.ConnectConfig(within(t, wait), cfg)
+	conn, err := pgx.ConnectConfig(timeoutCtx(t, waitTimeout), cfg)
 	if err == nil {
-		err = conn.Close(within(t, wait))
+		err = conn.Close(timeoutCtx(t, waitTimeout))
 	}
 	return err
 }
 
-func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
+func (r *testRig) testAsyncReplication(t *testing.T, w *testbed.Writer) {
 	r.setConfig(t, "set", "--json", "--yes", "async=on")
 	s := r.AwaitStatus(t, "n1", "asynchronous replication", func(s api.Status) bool { return s.Promise.Mode == "async" && s.Leader != "" })
-	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != "" {
+	if got := r.showParameter(t, s.Leader, "synchronous_standby_names"); got != "" {
 		t.Errorf("commits still wait for %s", got)
 	}
-	// A replica that runs, lacks next to nothing, and does not stream: nobody begins that again.
+	// Create a running replica that barely lags but does not stream. With the startup process frozen, the WAL receiver is not restarted.
 	replica := clustertest.OtherDataNode(s.Leader)
 	signal := func(process string, sig syscall.Signal) {
 		t.Helper()
@@ -358,14 +357,14 @@ func (r *rig) configAsync(t *testing.T, w *testbed.Writer) {
 	r.AwaitStatus(t, "n1", "synchronous replication", func(s api.Status) bool {
 		return s.Promise.Mode == "sync" && s.Promise.Holds
 	})
-	if got := r.show(t, s.Leader, "synchronous_standby_names"); got != clustertest.OtherDataNode(s.Leader) && got != `"`+clustertest.OtherDataNode(s.Leader)+`"` {
+	if got := r.showParameter(t, s.Leader, "synchronous_standby_names"); got != clustertest.OtherDataNode(s.Leader) && got != `"`+clustertest.OtherDataNode(s.Leader)+`"` {
 		t.Errorf("commits wait for %q, want %s", got, clustertest.OtherDataNode(s.Leader))
 	}
 	r.RequireNoClientErrors(t, w)
 }
 
-// The editor comes back with the mistake on top until the text is right.
-func (r *rig) configEditor(t *testing.T, w *testbed.Writer) {
+// testConfigEditor checks that the editor reopens with the error at the top until the text is valid.
+func (r *testRig) testConfigEditor(t *testing.T, w *testbed.Writer) {
 	script := `#!/bin/sh
 if grep -q '^# MISTAKE: .*9XB' "$1"; then
 	sed -i 's/9XB/9MB/' "$1"
@@ -376,7 +375,7 @@ fi
 	if err := os.WriteFile(r.Host("n1").Path("/var/lib/pgha/editor"), []byte(script), 0o755); err != nil {
 		t.Fatal(err)
 	}
-	out, err := r.Host("n1").Command(within(t, wait), "/usr/bin/env", "EDITOR=/var/lib/pgha/editor", bin, "config", "edit", "--yes").CombinedOutput()
+	out, err := r.Host("n1").Command(timeoutCtx(t, waitTimeout), "/usr/bin/env", "EDITOR=/var/lib/pgha/editor", bin, "config", "edit", "--yes").CombinedOutput()
 	if err != nil {
 		t.Fatalf("%v: %s", err, out)
 	}
@@ -385,17 +384,17 @@ fi
 			t.Errorf("it does not say %q: %s", want, out)
 		}
 	}
-	r.wantShown(t, "maintenance_work_mem", both("9MB"))
-	r.wantShown(t, "seq_page_cost", both("1.5"))
-	out, err = r.Host("n1").Command(within(t, wait), "/usr/bin/env", "EDITOR=true", bin, "config", "edit").CombinedOutput()
+	r.checkParameter(t, "maintenance_work_mem", onBothNodes("9MB"))
+	r.checkParameter(t, "seq_page_cost", onBothNodes("1.5"))
+	out, err = r.Host("n1").Command(timeoutCtx(t, waitTimeout), "/usr/bin/env", "EDITOR=true", bin, "config", "edit").CombinedOutput()
 	if err != nil || !strings.Contains(string(out), "Nothing was changed") {
 		t.Errorf("an editor that was left at once: %v: %s", err, out)
 	}
 	r.RequireNoClientErrors(t, w)
 }
 
-func (r *rig) configHistory(t *testing.T, w *testbed.Writer) {
-	h := r.history(t)
+func (r *testRig) testConfigHistory(t *testing.T, w *testbed.Writer) {
+	h := r.settingsHistory(t)
 	last := h[0]
 	if last.Actor != "root@n1" || !slices.Contains(last.What, "postgresql.seq_page_cost: (not set) -> 1.50") {
 		t.Errorf("the last change: %+v", last)
@@ -408,8 +407,8 @@ func (r *rig) configHistory(t *testing.T, w *testbed.Writer) {
 	}
 	r.MustFail(t, "n2", []string{"config", "rollback", "--yes", "9999"}, "there is no change 9999", "are kept")
 	r.MustRun(t, "n2", "config", "rollback", "--yes", fmt.Sprint(last.ID))
-	r.wantShown(t, "seq_page_cost", both("1"))
-	if after := r.history(t)[0]; after.ID != last.ID+1 || after.Actor != "root@n2" || !slices.Contains(after.What, fmt.Sprintf("(back to before change %d)", last.ID)) {
+	r.checkParameter(t, "seq_page_cost", onBothNodes("1"))
+	if after := r.settingsHistory(t)[0]; after.ID != last.ID+1 || after.Actor != "root@n2" || !slices.Contains(after.What, fmt.Sprintf("(back to before change %d)", last.ID)) {
 		t.Errorf("the rollback in the history: %+v", after)
 	}
 	if out := r.MustRun(t, "n1", "config", "diff", fmt.Sprint(last.ID)); !strings.Contains(out, "as before change") {
@@ -418,32 +417,32 @@ func (r *rig) configHistory(t *testing.T, w *testbed.Writer) {
 	r.RequireNoClientErrors(t, w)
 }
 
-// What somebody sets behind pgha's back is told, and not overwritten.
-func (r *rig) configForeign(t *testing.T, w *testbed.Writer) {
+// testExternalConfigChanges checks that settings changed outside pgha are reported and not overwritten.
+func (r *testRig) testExternalConfigChanges(t *testing.T, w *testbed.Writer) {
 	primary := r.AwaitHealthy(t).Leader
 	r.MustRun(t, "n1", "psql", "--node", primary, "-XAtqc", "ALTER SYSTEM SET commit_delay = 7")
 	r.MustRun(t, "n1", "psql", "--node", primary, "-XAtqc", "SELECT pg_reload_conf()")
-	r.awaitRow(t, "postgresql.commit_delay", func(x config.Value) bool {
+	r.awaitConfigRow(t, "postgresql.commit_delay", func(x config.Value) bool {
 		return x.Node == primary && x.Where == "not by pgha: ALTER SYSTEM" && x.Value == "7"
 	})
-	r.patroniConfig(t, "postgresql.parameters.max_connections=112", "postgresql.parameters.log_duration=on")
-	r.setConfig(t, "set", "--json", "postgresql.commit_siblings=6") // whatever else is changed
+	r.editPatroniConfig(t, "postgresql.parameters.max_connections=112", "postgresql.parameters.log_duration=on")
+	r.setConfig(t, "set", "--json", "postgresql.commit_siblings=6") // an unrelated change
 	for key, value := range map[string]string{"postgresql.max_connections": "112", "postgresql.log_duration": "on"} {
-		r.awaitRow(t, key, func(x config.Value) bool {
+		r.awaitConfigRow(t, key, func(x config.Value) bool {
 			return x.Node == "" && x.Where == "not by pgha: Patroni's configuration" && x.Value == value
 		})
 	}
 	r.setConfig(t, "set", "--json", "postgresql.max_connections=111")
-	r.awaitRow(t, "postgresql.max_connections", func(x config.Value) bool { return x.Where == "cluster" && x.Value == "111" })
+	r.awaitConfigRow(t, "postgresql.max_connections", func(x config.Value) bool { return x.Where == "cluster" && x.Value == "111" })
 
-	// As it was, for the tests that follow.
+	// Restore the settings for later tests.
 	r.MustRun(t, "n1", "psql", "--node", primary, "-XAtqc", "ALTER SYSTEM RESET commit_delay")
-	r.patroniConfig(t, "postgresql.parameters.log_duration=null")
+	r.editPatroniConfig(t, "postgresql.parameters.log_duration=null")
 	r.RequireNoClientErrors(t, w)
 }
 
-// A setting with which PostgreSQL starts nowhere can be taken back without one.
-func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
+// testRollbackWithPostgresDown rolls back a setting that prevents PostgreSQL from starting on any node.
+func (r *testRig) testRollbackWithPostgresDown(t *testing.T, _ *testbed.Writer) {
 	const library = "/var/lib/pgha/lost.so"
 	found, err := filepath.Glob("/usr/lib/postgresql/*/lib/auto_explain.so")
 	if err != nil || len(found) == 0 {
@@ -460,22 +459,22 @@ func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
 		}
 	}
 	r.MustRun(t, "n1", "config", "set", "--restart", "--yes", "postgresql.shared_preload_libraries="+library, "postgresql.track_commit_timestamp=on")
-	r.wantShown(t, "track_commit_timestamp", both("on"))
-	change := r.history(t)[0].ID
+	r.checkParameter(t, "track_commit_timestamp", onBothNodes("on"))
+	change := r.settingsHistory(t)[0].ID
 	for _, host := range hosts {
 		if err := os.Remove(r.Host(host).Path(library)); err != nil {
 			t.Fatal(err)
 		}
 	}
 	primary := r.AwaitStatus(t, "n1", "a primary", func(s api.Status) bool { return s.Leader != "" }).Leader
-	for _, host := range []string{clustertest.OtherDataNode(primary), primary} { // or the replica may take over in between
+	for _, host := range []string{clustertest.OtherDataNode(primary), primary} { // replica first, or it may take over
 		if _, err := r.Host(host).SignalAll(func(p lab.Proc) bool { return p.Comm == "postgres" }, syscall.SIGKILL); err != nil {
 			t.Fatal(err)
 		}
 	}
 	etcd := r.EtcdClient(t, "n1")
-	err = testbed.Until(within(t, wait), "nobody to lead", func() error {
-		got, err := etcd.Get(within(t, wait), "/service/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
+	err = testbed.Until(timeoutCtx(t, waitTimeout), "nobody to lead", func() error {
+		got, err := etcd.Get(timeoutCtx(t, waitTimeout), "/service/", clientv3.WithPrefix(), clientv3.WithKeysOnly())
 		if err == nil && slices.ContainsFunc(got.Kvs, func(kv *mvccpb.KeyValue) bool { return strings.HasSuffix(string(kv.Key), "/leader") }) {
 			err = errors.New("there is a leader")
 		}
@@ -486,26 +485,25 @@ func (r *rig) configDown(t *testing.T, _ *testbed.Writer) {
 	}
 	r.MustRun(t, "n1", "config", "rollback", "--yes", fmt.Sprint(change))
 	r.AwaitHealthy(t)
-	r.wantShown(t, "track_commit_timestamp", both("off"))
+	r.checkParameter(t, "track_commit_timestamp", onBothNodes("off"))
 }
 
-// patroniConfig changes Patroni's configuration behind pgha's back.
-func (r *rig) patroniConfig(t *testing.T, values ...string) {
+// editPatroniConfig changes Patroni's configuration directly, bypassing pgha.
+func (r *testRig) editPatroniConfig(t *testing.T, values ...string) {
 	t.Helper()
 	args := []string{"-c", "/var/lib/pgha/patroni/patroni.yml", "edit-config", "--force"}
 	for _, v := range values {
 		args = append(args, "-s", v)
 	}
-	if _, err := r.Host("n1").Run(within(t, wait), "/usr/bin/patronictl", args...); err != nil {
+	if _, err := r.Host("n1").Run(timeoutCtx(t, waitTimeout), "/usr/bin/patronictl", args...); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// awaitRow waits for a row of config show.
-func (r *rig) awaitRow(t *testing.T, key string, ok func(config.Value) bool) {
+func (r *testRig) awaitConfigRow(t *testing.T, key string, ok func(config.Value) bool) {
 	t.Helper()
-	err := testbed.Until(within(t, wait), key+" to be shown so", func() error {
-		if rows := r.shown(t, key); !slices.ContainsFunc(rows, ok) {
+	err := testbed.Until(timeoutCtx(t, waitTimeout), key+" to be shown so", func() error {
+		if rows := r.configRows(t, key); !slices.ContainsFunc(rows, ok) {
 			return fmt.Errorf("it is %+v", rows)
 		}
 		return nil

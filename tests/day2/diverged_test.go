@@ -11,8 +11,8 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// skippedTimelines verifies that the primary's timeline is at least distance above its parent.
-func (r *rig) skippedTimelines(t *testing.T, primary string, distance int) {
+// checkTimelineGap checks that the primary's timeline is at least distance above its parent.
+func (r *testRig) checkTimelineGap(t *testing.T, primary string, distance int) {
 	t.Helper()
 	out := r.MustRun(t, primary, "psql", "-XAtc", `SELECT ('x' || name)::bit(32)::int - max(parent[1]::int)
 		FROM left(pg_walfile_name(pg_current_wal_lsn()), 8) name,
@@ -22,15 +22,15 @@ func (r *rig) skippedTimelines(t *testing.T, primary string, distance int) {
 	}
 }
 
-// keptAside verifies that the newest data that a host has moved aside has a row, and deletes that data.
-func (r *rig) keptAside(t *testing.T, host string, id int64) {
+// checkRowInOldData checks that the data directory most recently moved aside contains row id, then deletes that directory.
+func (r *testRig) checkRowInOldData(t *testing.T, host string, id int64) {
 	t.Helper()
 	script := fmt.Sprintf(`cd "$(ls -d /var/lib/pgha/postgres/*/data.aside-* | tail -1)"
 		rm -f standby.signal
 		echo 'SELECT count(*) AS kept FROM t WHERE id = %d' |
 			runuser -u postgres -- "/usr/lib/postgresql/$(cat PG_VERSION)/bin/postgres" --single -D . -c shared_preload_libraries= %s`,
 		id, testbed.AppDatabase)
-	out, err := r.Host(host).Run(within(t, wait), "sh", "-ec", script+`; case $PWD in */data.aside-*) rm -r "$PWD"; esac`)
+	out, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "sh", "-ec", script+`; case $PWD in */data.aside-*) rm -r "$PWD"; esac`)
 	if err != nil || !strings.Contains(out, `kept = "1"`) {
 		t.Errorf("%s has not kept the only copy of row %d: %v: %s", host, id, err, out)
 	}

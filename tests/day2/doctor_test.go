@@ -14,9 +14,8 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// doctorSteps breaks things and has the doctor find them. A new cluster comes first:
-// about that it must say nothing.
-func (r *rig) doctorSteps(t *testing.T) {
+// testDoctor checks that pgha doctor reports nothing on a healthy cluster, then injects faults that it must find.
+func (r *testRig) testDoctor(t *testing.T) {
 	r.Scenario(t, "the doctor finds nothing in a healthy cluster", func(t *testing.T) {
 		for _, host := range []string{"n1", "witness"} {
 			r.AwaitNoFindings(t, host)
@@ -36,15 +35,15 @@ func (r *rig) doctorSteps(t *testing.T) {
 		r.MustRun(t, "n1", "psql", "-c", "SELECT pg_reload_conf()")
 		r.MustRun(t, "n1", "psql", "-c", "SELECT pg_drop_replication_slot('forgotten')")
 
-		// It lets the members' own HAProxies in no more, and so nobody.
+		// The rule also rejects the members' own HAProxies, and therefore all clients.
 		r.MustRun(t, "n1", "config", "set", "--yes", "hba+=hostssl all all all reject")
 		r.AwaitFinding(t, "witness", "pg-hba", doctor.Critical, "refuses all clients", "rejects them")
 		r.MustRun(t, "n1", "config", "unset", "--yes", "hba")
 
 		replica := clustertest.OtherDataNode(s.Leader)
-		cut := []string{"add table inet cut", "add chain inet cut in { type filter hook input priority -300 ; }",
+		dropRules := []string{"add table inet cut", "add chain inet cut in { type filter hook input priority -300 ; }",
 			"add rule inet cut in ip saddr " + r.Addr(s.Leader) + " tcp dport 8008 drop"}
-		for _, c := range cut {
+		for _, c := range dropRules {
 			r.nft(t, replica, strings.Fields(c)...)
 		}
 		r.AwaitFinding(t, "witness", "network", doctor.Critical, s.Leader+" cannot reach "+replica+": Patroni (8008), the other way it works", "let TCP 8008 through")
@@ -61,38 +60,38 @@ func (r *rig) doctorSteps(t *testing.T) {
 		if first := report.Findings[0]; first.ID != "daemon" || !strings.Contains(first.Command, "pgha run") || len(report.Passed) < 10 {
 			t.Errorf("on the host itself it does not say first why the daemon is down, or looks at little else:\n%s", clustertest.FormatReport(report))
 		}
-		if err := r.Run(within(t, time.Minute), replica); err != nil {
+		if err := r.Run(timeoutCtx(t, time.Minute), replica); err != nil {
 			t.Fatal(err)
 		}
 		r.AwaitNoFindings(t, replica)
 	})
-	r.Step(t, "the doctor finds who has taken ports", r.takenPorts)
+	r.Step(t, "the doctor finds who has taken ports", r.testPortConflicts)
 	r.Scenario(t, "the doctor refuses unknown names", func(t *testing.T) {
 		r.MustFail(t, "n1", []string{"doctor", "--node", "n9"}, `no member "n9"`, "n1, n2, witness")
 		r.MustFail(t, "n1", []string{"doctor", "explain", "x"}, `no check "x"`)
 	})
 }
 
-// takenPorts boots a replica on which another program is faster.
-func (r *rig) takenPorts(t *testing.T, _ *testbed.Writer) {
+// testPortConflicts boots a replica on which another program has already bound pgha's ports.
+func (r *testRig) testPortConflicts(t *testing.T, _ *testbed.Writer) {
 	replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 	if err := errors.Join(r.PowerOff(replica), r.Host(replica).PowerOn(t.Context())); err != nil {
 		t.Fatal(err)
 	}
-	parts := map[string]string{"5433": "haproxy", "5442": "postgres"}
-	for port := range parts {
-		defer r.listen(t, replica, ":"+port).Close() // pgha gets on by itself then
+	components := map[string]string{"5433": "haproxy", "5442": "postgres"}
+	for port := range components {
+		defer r.occupyPort(t, replica, ":"+port).Close() // pgha then recovers automatically
 	}
 	if err := r.Run(t.Context(), replica); err != nil {
 		t.Fatal(err)
 	}
-	for port, part := range parts {
-		r.AwaitFinding(t, "witness", "ports", doctor.Critical, "port "+port+" is taken by ", part+" cannot start without it", "stop that program")
+	for port, component := range components {
+		r.AwaitFinding(t, "witness", "ports", doctor.Critical, "port "+port+" is taken by ", component+" cannot start without it", "stop that program")
 	}
 }
 
-// listen has another program listen on a host.
-func (r *rig) listen(t *testing.T, host, addr string) (l net.Listener) {
+// occupyPort listens on addr in the host's network namespace.
+func (r *testRig) occupyPort(t *testing.T, host, addr string) (l net.Listener) {
 	t.Helper()
 	err := r.Host(host).InNetwork(func() (err error) {
 		l, err = (&net.ListenConfig{}).Listen(t.Context(), "tcp", addr)
@@ -104,9 +103,9 @@ func (r *rig) listen(t *testing.T, host, addr string) (l net.Listener) {
 	return l
 }
 
-func (r *rig) nft(t *testing.T, host string, args ...string) {
+func (r *testRig) nft(t *testing.T, host string, args ...string) {
 	t.Helper()
-	if out, err := r.Host(host).Command(within(t, wait), "nft", args...).CombinedOutput(); err != nil {
+	if out, err := r.Host(host).Command(timeoutCtx(t, waitTimeout), "nft", args...).CombinedOutput(); err != nil {
 		t.Fatalf("nft %v on %s: %v: %s", args, host, err, out)
 	}
 }

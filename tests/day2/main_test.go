@@ -1,8 +1,6 @@
 //go:build full
 
-// Package day2 tests what operators do with a cluster that runs, under the load of a
-// client that writes all the time. The tests share a cluster, one after
-// the other.
+// Package day2 tests operator tasks on a running cluster under continuous write load. The tests run sequentially on a shared cluster.
 package day2
 
 import (
@@ -13,7 +11,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// bin is the program under test: PGHA_BIN, or one that is built here.
+// bin is the binary under test: PGHA_BIN, or one built by TestMain.
 var bin string
 
 func TestMain(m *testing.M) {

@@ -19,45 +19,44 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestMember is what an operator does about the nodes of a cluster: it lists,
-// removes and replaces them, and has them leave.
+// TestMember covers listing, removing and replacing members, and leaving a cluster.
 func TestMember(t *testing.T) {
-	r := three(t)
-	r.Setup(t, func(t *testing.T) { clustertest.Must(t, r.AddHosts(within(t, wait), "spare")) })
-	r.Step(t, "refusals", r.memberRefusals)
-	r.Step(t, "ghosts", r.memberGhosts)
-	r.Step(t, "a dead data node is replaced", r.memberReplaced)
-	r.Step(t, "a dead witness is replaced", r.memberWitnessReplaced)
-	r.Step(t, "the primary is removed", r.memberPrimaryRemoved)
-	r.Step(t, "a host that was wiped joins again", r.memberWiped)
+	r := sharedRig(t)
+	r.Setup(t, func(t *testing.T) { clustertest.Must(t, r.AddHosts(timeoutCtx(t, waitTimeout), "spare")) })
+	r.Step(t, "refusals", r.testRejectedMemberChanges)
+	r.Step(t, "ghosts", r.testOrphanedEtcdMember)
+	r.Step(t, "a dead data node is replaced", r.testReplaceDataNode)
+	r.Step(t, "a dead witness is replaced", r.testReplaceWitness)
+	r.Step(t, "the primary is removed", r.testRemovePrimary)
+	r.Step(t, "a host that was wiped joins again", r.testRejoinWipedWitness)
 }
 
-func (r *rig) memberRefusals(t *testing.T, w *testbed.Writer) {
-	former := len(r.members(t, "n1").Former)
-	const even = "2 voters would remain"
+func (r *testRig) testRejectedMemberChanges(t *testing.T, w *testbed.Writer) {
+	formerCount := len(r.members(t, "n1").Former)
+	const evenVotersMsg = "2 voters would remain"
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n9"}, `there is no node "n9"`, "n1, n2, witness")
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n1"}, "n1 is this node", "pgha leave")
-	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "witness"}, even, "pgha member replace", "--allow-even")
-	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n2"}, even)
+	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "witness"}, evenVotersMsg, "pgha member replace", "--allow-even")
+	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n2"}, evenVotersMsg)
 	r.MustFail(t, "n1", []string{"member", "remove", "--allow-even", "n2"}, "no terminal")
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes"}, "needs one node's NAME")
-	r.MustFail(t, "n2", []string{"leave", "--yes"}, "this node cannot leave", even)
-	r.MustFail(t, "witness", []string{"leave", "--yes"}, even)
+	r.MustFail(t, "n2", []string{"leave", "--yes"}, "this node cannot leave", evenVotersMsg)
+	r.MustFail(t, "witness", []string{"leave", "--yes"}, evenVotersMsg)
 	r.MustFail(t, "n1", []string{"member", "replace", "n2"}, "n2 cannot be replaced: it answers")
 	r.MustFail(t, "n1", []string{"member", "replace", "--witness", "n2"}, "n2 is a data node")
 	r.MustFail(t, "witness", []string{"member", "remove", "--yes", "n2"}, "run it on n1 or n2")
 	r.MustFail(t, "n1", []string{"token", "create", "--replaces", "n2"}, "not defined")
 	var l api.MemberList
-	clustertest.Must(t, testbed.Until(within(t, wait), "all members to answer", func() error {
+	clustertest.Must(t, testbed.Until(timeoutCtx(t, waitTimeout), "all members to answer", func() error {
 		l = r.members(t, "n1")
 		for _, m := range l.Members {
-			if m.State != "member" { // or too busy to answer in time
+			if m.State != "member" { // a busy member may time out
 				return fmt.Errorf("%s is listed as %s", m.Name, m.State)
 			}
 		}
 		return nil
 	}))
-	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != former {
+	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != formerCount {
 		t.Errorf("refusals have left %+v", l)
 	}
 	for _, m := range l.Members {
@@ -68,7 +67,7 @@ func (r *rig) memberRefusals(t *testing.T, w *testbed.Writer) {
 	r.RequireNoClientErrors(t, w)
 }
 
-func (r *rig) members(t *testing.T, host string) api.MemberList {
+func (r *testRig) members(t *testing.T, host string) api.MemberList {
 	t.Helper()
 	var l api.MemberList
 	if err := json.Unmarshal([]byte(r.MustRun(t, host, "member", "list", "--json")), &l); err != nil {
@@ -77,10 +76,10 @@ func (r *rig) members(t *testing.T, host string) api.MemberList {
 	return l
 }
 
-// memberGhosts adds a voter of nobody behind pgha's back.
-func (r *rig) memberGhosts(t *testing.T, w *testbed.Writer) {
+// testOrphanedEtcdMember adds a voter that belongs to no node directly in etcd, then removes it with pgha.
+func (r *testRig) testOrphanedEtcdMember(t *testing.T, w *testbed.Writer) {
 	c := r.EtcdClient(t, "n1")
-	err := testbed.Until(within(t, wait), "etcd to take a fourth voter", func() error {
+	err := testbed.Until(timeoutCtx(t, waitTimeout), "etcd to take a fourth voter", func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 		defer cancel()
 		_, err := c.MemberAdd(ctx, []string{"https://10.99.99.99:2380"})
@@ -106,11 +105,11 @@ func (r *rig) memberGhosts(t *testing.T, w *testbed.Writer) {
 	r.RequireNoClientErrors(t, w)
 }
 
-// memberReplaced loses the replica's VM. A new one, of the same name, takes its
-// place; the old one comes back. Then the new one leaves, and the old one joins.
-func (r *rig) memberReplaced(t *testing.T, w *testbed.Writer) {
-	former := len(r.members(t, "n1").Former)
-	if s := r.AwaitHealthy(t); s.Leader != "n1" { // another test has left it so
+// testReplaceDataNode replaces a lost replica with a new host of the same name, after which the old host returns. Then the new
+// host leaves and the old one rejoins.
+func (r *testRig) testReplaceDataNode(t *testing.T, w *testbed.Writer) {
+	formerCount := len(r.members(t, "n1").Former)
+	if s := r.AwaitHealthy(t); s.Leader != "n1" { // an earlier test moved the primary
 		r.MustRun(t, "n1", "switchover", "n1")
 	}
 	if err := r.PowerOff("n2"); err != nil {
@@ -118,44 +117,44 @@ func (r *rig) memberReplaced(t *testing.T, w *testbed.Writer) {
 	}
 	r.AwaitStatus(t, "n1", "the loss of n2 to be seen", func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[1].Reachable })
 	r.MustFail(t, "n1", []string{"member", "remove", "--yes", "n2"}, "pgha member replace")
-	ordinary := r.JoinToken(t, "n1", "token", "create", "--json")
-	r.noneJoins(t, ordinary, "etcd takes nobody in while it lacks n2", "pgha member replace n2")
+	plainToken := r.JoinToken(t, "n1", "token", "create", "--json")
+	r.awaitJoinRejected(t, plainToken, "etcd takes nobody in while it lacks n2", "pgha member replace n2")
 	token := r.JoinToken(t, "n1", "member", "replace", "--json", "n2")
-	began := time.Now()
+	start := time.Now()
 	r.MustJoin(t, "spare", token, "--name", "n2")
 	s := r.AwaitStatus(t, "n1", "the new n2 to be in sync", func(s api.Status) bool { return s.Health == api.Healthy })
-	t.Logf("the cluster is healthy %s after pgha join", time.Since(began).Round(time.Second))
+	t.Logf("the cluster is healthy %s after pgha join", time.Since(start).Round(time.Second))
 	if len(s.Members) != 3 || s.Members[1].Name != "n2" || s.Members[1].Addr != r.Host("spare").Addr() || s.Members[1].Etcd != "voter" {
 		t.Errorf("members: %s", testbed.FormatMembers(s))
 	}
-	r.goneFrom(t, r.Addr("n2"))
+	r.awaitHBARulesRemoved(t, r.Addr("n2"))
 	l := r.members(t, "n1")
 	replaced := func(f cluster.FormerMember) bool {
 		return f.Addr.String() == r.Addr("n2") && strings.Contains(f.Why, "took its place")
 	}
-	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != former+1 || !slices.ContainsFunc(l.Former, replaced) {
+	if len(l.Members) != 3 || len(l.Ghosts) != 0 || len(l.Former) != formerCount+1 || !slices.ContainsFunc(l.Former, replaced) {
 		t.Errorf("listed: %+v", l)
 	}
-	if err := r.PowerOn(within(t, wait), "n2"); err != nil {
+	if err := r.PowerOn(timeoutCtx(t, waitTimeout), "n2"); err != nil {
 		t.Fatal(err)
 	}
 	r.AwaitRemoved(t, "n2", "by root@n1", "n2 at "+r.Addr("spare")+" took its place")
 	r.MustFail(t, "n2", []string{"leave", "--yes"}, "was removed", "pgha reset")
 	r.MustRun(t, "n2", "reset", "--yes")
 
-	began = time.Now()
+	start = time.Now()
 	r.MustRun(t, "spare", "leave", "--yes", "--allow-even")
 	r.MustFail(t, "spare", []string{"leave", "--yes"}, "not a node")
-	r.slotGone(t, "n2")
-	t.Logf("its slot is gone %s after the beginning of pgha leave", time.Since(began).Round(100*time.Millisecond))
-	r.MustJoin(t, "n2", ordinary) // the refusal has not used it up
-	if l := r.members(t, "n1"); len(l.Former) != former+2 {
-		t.Errorf("want %d former members, got %+v", former+2, l.Former)
+	r.awaitSlotDropped(t, "n2")
+	t.Logf("its slot is gone %s after the beginning of pgha leave", time.Since(start).Round(100*time.Millisecond))
+	r.MustJoin(t, "n2", plainToken) // the rejected join did not consume the token
+	if l := r.members(t, "n1"); len(l.Former) != formerCount+2 {
+		t.Errorf("want %d former members, got %+v", formerCount+2, l.Former)
 	}
 }
 
-// noneJoins waits until pgha join is refused with these words on a host that is no node.
-func (r *rig) noneJoins(t *testing.T, token string, words ...string) {
+// awaitJoinRejected waits until the join check for a new host fails with an error that contains words.
+func (r *testRig) awaitJoinRejected(t *testing.T, token string, words ...string) {
 	t.Helper()
 	tok, err := cluster.ParseToken(token)
 	if err != nil {
@@ -164,8 +163,8 @@ func (r *rig) noneJoins(t *testing.T, token string, words ...string) {
 	cfg := config.Default()
 	cfg.Name, cfg.Address = "n3", r.Host("spare").Addr()
 	j := install.NewJoiner(config.Paths{Lib: t.TempDir()}, cfg, tok, nil)
-	err = testbed.Until(within(t, wait), "a join to be refused", func() error {
-		err := cluster.CheckJoin(within(t, wait), tok, j.PreflightRequest, cluster.JoinOptions{Dial: r.Lab.Dial})
+	err = testbed.Until(timeoutCtx(t, waitTimeout), "a join to be refused", func() error {
+		err := cluster.CheckJoin(timeoutCtx(t, waitTimeout), tok, j.PreflightRequest, cluster.JoinOptions{Dial: r.Lab.Dial})
 		for _, word := range words {
 			if err == nil || !strings.Contains(err.Error(), word) {
 				return fmt.Errorf("the answer is %w, without %q", err, word)
@@ -178,10 +177,10 @@ func (r *rig) noneJoins(t *testing.T, token string, words ...string) {
 	}
 }
 
-// goneFrom checks that PostgreSQL on n1 lets nobody in from an address.
-func (r *rig) goneFrom(t *testing.T, addr string) {
+// awaitHBARulesRemoved waits until the primary has no pg_hba.conf rule for addr.
+func (r *testRig) awaitHBARulesRemoved(t *testing.T, addr string) {
 	t.Helper()
-	err := testbed.Until(within(t, wait), "PostgreSQL to refuse "+addr, func() error {
+	err := testbed.Until(timeoutCtx(t, waitTimeout), "PostgreSQL to refuse "+addr, func() error {
 		out := r.MustRun(t, "n1", "psql", "-X", "-A", "-t", "-c", "SELECT count(*) FROM pg_hba_file_rules WHERE address = '"+addr+"'")
 		if strings.TrimSpace(out) != "0" {
 			return fmt.Errorf("there are %s rules", out)
@@ -193,9 +192,9 @@ func (r *rig) goneFrom(t *testing.T, addr string) {
 	}
 }
 
-func (r *rig) slotGone(t *testing.T, name string) {
+func (r *testRig) awaitSlotDropped(t *testing.T, name string) {
 	t.Helper()
-	err := testbed.Until(within(t, wait), "the slot of "+name+" to be dropped", func() error {
+	err := testbed.Until(timeoutCtx(t, waitTimeout), "the slot of "+name+" to be dropped", func() error {
 		out := r.MustRun(t, "n1", "psql", "-X", "-A", "-t", "-c", "SELECT slot_name FROM pg_replication_slots")
 		if strings.Contains(out, name) {
 			return fmt.Errorf("there is %q", out)
@@ -207,10 +206,9 @@ func (r *rig) slotGone(t *testing.T, name string) {
 	}
 }
 
-// memberWitnessReplaced loses the witness; a new host takes its place under its
-// name. That one is removed while it runs, and the old one joins again.
-func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
-	former := len(r.members(t, "n1").Former)
+// testReplaceWitness replaces a lost witness with a new host, removes the replacement while it is running, and rejoins the old witness.
+func (r *testRig) testReplaceWitness(t *testing.T, w *testbed.Writer) {
+	formerCount := len(r.members(t, "n1").Former)
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
@@ -220,8 +218,8 @@ func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
 	if err != nil || parsed.Role != cluster.RoleWitness {
 		t.Errorf("the token is for a %s node, %v", parsed.Role, err)
 	}
-	// The old one is back before the new one has joined.
-	if err := r.PowerOn(within(t, wait), "witness"); err != nil {
+	// The old witness returns before its replacement has joined.
+	if err := r.PowerOn(timeoutCtx(t, waitTimeout), "witness"); err != nil {
 		t.Fatal(err)
 	}
 	r.AwaitStatus(t, "n1", "the witness to be back", func(s api.Status) bool { return s.Health == api.Healthy })
@@ -233,7 +231,7 @@ func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
 	r.MustJoin(t, "spare", token, "--witness", "--name", "w2")
 	r.AwaitStatus(t, "n1", "the new witness to vote", func(s api.Status) bool { return s.Health == api.Healthy })
 
-	if err := r.PowerOn(within(t, wait), "witness"); err != nil {
+	if err := r.PowerOn(timeoutCtx(t, waitTimeout), "witness"); err != nil {
 		t.Fatal(err)
 	}
 	r.AwaitRemoved(t, "witness", "by root@n2", "w2 at "+r.Addr("spare")+" took its place")
@@ -242,7 +240,7 @@ func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
 	r.MustRun(t, "n1", "member", "remove", "--yes", "--allow-even", "w2")
 	r.AwaitRemoved(t, "spare", "by root@n1", "it was removed")
 	r.MustRun(t, "spare", "reset", "--yes")
-	if l := r.members(t, "n2"); len(l.Members) != 2 || len(l.Ghosts) != 0 || len(l.Former) != former+2 {
+	if l := r.members(t, "n2"); len(l.Members) != 2 || len(l.Ghosts) != 0 || len(l.Former) != formerCount+2 {
 		t.Errorf("listed: %+v", l)
 	}
 	r.MustJoin(t, "witness", r.JoinToken(t, "n1", "token", "create", "--witness", "--json"), "--witness")
@@ -250,8 +248,8 @@ func (r *rig) memberWitnessReplaced(t *testing.T, w *testbed.Writer) {
 	r.RequireNoClientErrors(t, w)
 }
 
-// memberPrimaryRemoved removes the primary while it runs, and takes it in again.
-func (r *rig) memberPrimaryRemoved(t *testing.T, w *testbed.Writer) {
+// testRemovePrimary removes the running primary and joins it again.
+func (r *testRig) testRemovePrimary(t *testing.T, w *testbed.Writer) {
 	primary := r.AwaitHealthy(t).Leader
 	next := clustertest.OtherDataNode(primary)
 	r.MustFail(t, next, []string{"member", "remove", "--yes", primary}, "2 voters would remain")
@@ -263,16 +261,15 @@ func (r *rig) memberPrimaryRemoved(t *testing.T, w *testbed.Writer) {
 	r.MustJoin(t, primary, r.JoinToken(t, next, "token", "create", "--json"))
 }
 
-// memberWiped loses what is on the witness's disk: it joins again under its name
-// and address.
-func (r *rig) memberWiped(t *testing.T, w *testbed.Writer) {
+// testRejoinWipedWitness wipes the witness and rejoins it with the same name and address.
+func (r *testRig) testRejoinWipedWitness(t *testing.T, w *testbed.Writer) {
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
-	if err := r.Host("witness").PowerOn(within(t, wait)); err != nil {
+	if err := r.Host("witness").PowerOn(timeoutCtx(t, waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
-	r.MustRun(t, "witness", "reset", "--yes", "--force") // nobody is told
+	r.MustRun(t, "witness", "reset", "--yes", "--force") // the cluster is not notified
 	r.AwaitStatus(t, "n1", "the loss of the witness to be seen", func(s api.Status) bool { return len(s.Members) == 3 && !s.Members[2].Reachable })
 	r.MustJoin(t, "witness", r.JoinToken(t, "n1", "member", "replace", "--witness", "--json", "witness"), "--witness")
 	for _, m := range r.members(t, "n2").Members {

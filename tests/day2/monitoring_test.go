@@ -19,14 +19,13 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// prometheus is one that runs where clients are, with what pgha monitoring export
-// has written, and asks each two seconds instead of each 15.
+// prometheus is a Prometheus server on the client network. It uses the files from pgha monitoring export, but scrapes every 2 s
+// instead of every 15 s.
 type prometheus struct{ http *http.Client }
 
 const prometheusAddr = "127.0.0.1:9090"
 
-// prometheus starts a Prometheus that ends with the lab.
-func (r *rig) prometheus(t *testing.T) *prometheus {
+func (r *testRig) startPrometheus(t *testing.T) *prometheus {
 	t.Helper()
 	dir := t.TempDir()
 	t.Log(r.MustRun(t, "n1", "monitoring", "export", "--at", dir, dir))
@@ -34,9 +33,9 @@ func (r *rig) prometheus(t *testing.T) *prometheus {
 	if err != nil {
 		t.Fatal(err)
 	}
-	often := strings.NewReplacer("scrape_interval: 15s", "scrape_interval: 2s", "scrape_timeout: 10s", "scrape_timeout: 2s").Replace(string(scrape))
+	scrapeConfig := strings.NewReplacer("scrape_interval: 15s", "scrape_interval: 2s", "scrape_timeout: 10s", "scrape_timeout: 2s").Replace(string(scrape))
 	config := filepath.Join(dir, "prometheus.yml")
-	text := fmt.Sprintf("global: {evaluation_interval: 2s}\nrule_files: [%s/rules.yml]\n%s", dir, often)
+	text := fmt.Sprintf("global: {evaluation_interval: 2s}\nrule_files: [%s/rules.yml]\n%s", dir, scrapeConfig)
 	if err := os.WriteFile(config, []byte(text), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +50,7 @@ func (r *rig) prometheus(t *testing.T) *prometheus {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // it has ended already, or ends now
+		_ = cmd.Process.Kill() // it may have exited already
 		_ = cmd.Wait()
 		if text, err := os.ReadFile(log.Name()); t.Failed() && err == nil {
 			t.Logf("Prometheus:\n%s", text[max(0, len(text)-4000):])
@@ -61,7 +60,7 @@ func (r *rig) prometheus(t *testing.T) *prometheus {
 	return &prometheus{&http.Client{Transport: &http.Transport{DialContext: r.Lab.Dial}}}
 }
 
-// series is what Prometheus answers to a query: a series with its last value.
+// series is one result of a Prometheus query, with its latest value.
 type series struct {
 	Metric map[string]string `json:"metric"`
 	Value  [2]any            `json:"value"` // time, and the value as text
@@ -69,7 +68,7 @@ type series struct {
 
 func (s series) String() string { return fmt.Sprintf("%v=%v", s.Metric, s.Value[1]) }
 
-func (p *prometheus) ask(t *testing.T, expr string) ([]series, error) {
+func (p *prometheus) query(t *testing.T, expr string) ([]series, error) {
 	req, err := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+prometheusAddr+"/api/v1/query?"+url.Values{"query": {expr}}.Encode(), nil)
 	if err != nil {
 		return nil, err
@@ -95,18 +94,18 @@ func (p *prometheus) ask(t *testing.T, expr string) ([]series, error) {
 	return answer.Data.Result, nil
 }
 
-// firstPeerProbe is how long a new etcd member runs before it measures the round trip to its peers (embedded/probes.go).
-const firstPeerProbe = 5 * time.Minute
+// firstPeerProbeDelay is how long a new etcd member runs before it measures the round trip to its peers (see package embedded).
+const firstPeerProbeDelay = 5 * time.Minute
 
-// answers waits until an expression returns series that ok accepts.
-func (p *prometheus) answers(t *testing.T, what, expr string, ok func([]series) bool) {
+// awaitQuery waits until expr returns series that ok accepts.
+func (p *prometheus) awaitQuery(t *testing.T, desc, expr string, ok func([]series) bool) {
 	t.Helper()
-	limit := wait
+	timeout := waitTimeout
 	if strings.Contains(expr, "etcd_network_peer_round_trip_time") {
-		limit += firstPeerProbe
+		timeout += firstPeerProbeDelay
 	}
-	err := testbed.Until(within(t, limit), what, func() error {
-		found, err := p.ask(t, expr)
+	err := testbed.Until(timeoutCtx(t, timeout), desc, func() error {
+		found, err := p.query(t, expr)
 		if err == nil && !ok(found) {
 			err = fmt.Errorf("%s is %v", expr, found)
 		}
@@ -117,18 +116,18 @@ func (p *prometheus) answers(t *testing.T, what, expr string, ok func([]series) 
 	}
 }
 
-// slow are alerts that a slow or full machine under the tests may cause.
-const slow = "PghaEtcdSlowDisk|PghaGateNearlyExpires|PghaDiskFull|PghaDiskWillFill"
+// machineLoadAlerts matches the alerts that a slow or full test machine may trigger.
+const machineLoadAlerts = "PghaEtcdSlowDisk|PghaGateNearlyExpires|PghaDiskFull|PghaDiskWillFill"
 
-// sees waits until every node answers and no alert fires.
-func (p *prometheus) sees(t *testing.T) {
+// awaitHealthy waits until every node is scraped and no unexpected alert fires.
+func (p *prometheus) awaitHealthy(t *testing.T) {
 	t.Helper()
-	p.answers(t, "all nodes to answer Prometheus", `up{job="pgha",cluster="main",node=~"n1|n2|witness"} == 1`, func(s []series) bool { return len(s) == 3 })
-	p.answers(t, "no alert but that of a failover", `ALERTS{alertname!~"PghaFailover|`+slow+`",alertstate="firing"}`, func(s []series) bool { return len(s) == 0 })
+	p.awaitQuery(t, "all nodes to answer Prometheus", `up{job="pgha",cluster="main",node=~"n1|n2|witness"} == 1`, func(s []series) bool { return len(s) == 3 })
+	p.awaitQuery(t, "no alert but that of a failover", `ALERTS{alertname!~"PghaFailover|`+machineLoadAlerts+`",alertstate="firing"}`, func(s []series) bool { return len(s) == 0 })
 }
 
-// fillsDashboard runs the query of each panel, as Grafana would.
-func (p *prometheus) fillsDashboard(t *testing.T) {
+// checkDashboard runs each panel's queries, as Grafana would, and requires data.
+func (p *prometheus) checkDashboard(t *testing.T) {
 	t.Helper()
 	var d struct {
 		Panels []struct {
@@ -147,27 +146,26 @@ func (p *prometheus) fillsDashboard(t *testing.T) {
 		t.Fatal(err)
 	}
 	variables := strings.NewReplacer("$cluster", "main", "$node", ".*", "$__rate_interval", "20s")
-	asked := 0
+	queries := 0
 	for _, panel := range d.Panels {
 		for _, q := range panel.Targets {
-			asked++
-			p.answers(t, "data in the panel "+panel.Title, variables.Replace(q.Expr), func(s []series) bool {
+			queries++
+			p.awaitQuery(t, "data in the panel "+panel.Title, variables.Replace(q.Expr), func(s []series) bool {
 				return slices.ContainsFunc(s, func(s series) bool { return s.Value[1] != "NaN" })
 			})
 		}
 	}
-	if asked < 40 {
-		t.Errorf("only %d queries", asked)
+	if queries < 40 {
+		t.Errorf("only %d queries", queries)
 	}
-	for _, a := range d.Annotations.List { // between failovers there are none
-		if _, err := p.ask(t, variables.Replace(a.Expr)); err != nil {
+	for _, a := range d.Annotations.List { // results are empty between failovers
+		if _, err := p.query(t, variables.Replace(a.Expr)); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// tells waits for an alert.
-func (p *prometheus) tells(t *testing.T, alert string) {
+func (p *prometheus) awaitAlert(t *testing.T, alert string) {
 	t.Helper()
-	p.answers(t, alert, fmt.Sprintf(`ALERTS{alertname=%q,alertstate="firing"}`, alert), func(s []series) bool { return len(s) == 1 })
+	p.awaitQuery(t, alert, fmt.Sprintf(`ALERTS{alertname=%q,alertstate="firing"}`, alert), func(s []series) bool { return len(s) == 1 })
 }

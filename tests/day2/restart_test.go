@@ -22,8 +22,8 @@ import (
 
 // TestRestart restarts PostgreSQL in every way that an operator can ask for.
 func TestRestart(t *testing.T) {
-	r := three(t)
-	r.doctorSteps(t)
+	r := sharedRig(t)
+	r.testDoctor(t)
 	r.Step(t, "refusals", func(t *testing.T, _ *testbed.Writer) {
 		s := r.AwaitHealthy(t)
 		r.MustFail(t, "n1", []string{"restart"}, "Name one of n1, n2", "--rolling")
@@ -38,68 +38,68 @@ func TestRestart(t *testing.T) {
 	})
 	r.Step(t, "a replica restarts", func(t *testing.T, w *testbed.Writer) {
 		replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
-		before := r.postmasters(t)
+		before := r.postgresStartTimes(t)
 		r.MustRun(t, "n1", "restart", replica)
-		after := r.postmasters(t)
+		after := r.postgresStartTimes(t)
 		if before[replica] == after[replica] || before[clustertest.OtherDataNode(replica)] != after[clustertest.OtherDataNode(replica)] {
 			t.Errorf("postmasters before %v and after %v, and %s was to restart", before, after, replica)
 		}
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "all read their configuration again", func(t *testing.T, w *testbed.Writer) {
-		before := r.postmasters(t)
+		before := r.postgresStartTimes(t)
 		s := r.Session(t, "n1", 5432)
-		workers := r.processes(t, "n1", "haproxy")
+		workers := r.processPIDs(t, "n1", "haproxy")
 		r.MustRun(t, "n2", "reload")
-		if now := r.processes(t, "n1", "haproxy"); slices.Equal(workers, now) {
-			t.Errorf("HAProxy on n1 has the processes %v, as before", now)
+		if current := r.processPIDs(t, "n1", "haproxy"); slices.Equal(workers, current) {
+			t.Errorf("HAProxy on n1 has the processes %v, as before", current)
 		}
-		if after := r.postmasters(t); fmt.Sprint(before) != fmt.Sprint(after) {
+		if after := r.postgresStartTimes(t); fmt.Sprint(before) != fmt.Sprint(after) {
 			t.Errorf("postmasters before %v and after %v", before, after)
 		}
-		if err := s.Ping(within(t, wait)); err != nil {
+		if err := s.Ping(timeoutCtx(t, waitTimeout)); err != nil {
 			t.Errorf("a session did not survive: %v", err)
 		}
 		r.RequireNoClientErrors(t, w)
 	})
 	r.Step(t, "the primary restarts in its place", func(t *testing.T, _ *testbed.Writer) {
 		leader := r.AwaitHealthy(t).Leader
-		before := r.postmasters(t)
+		before := r.postgresStartTimes(t)
 		r.MustRun(t, "n1", "restart", "--yes", leader)
 		if s := r.AwaitHealthy(t); s.Leader != leader {
 			t.Errorf("%s leads after %s has restarted", s.Leader, leader)
 		}
-		if after := r.postmasters(t); before[leader] == after[leader] {
+		if after := r.postgresStartTimes(t); before[leader] == after[leader] {
 			t.Errorf("PostgreSQL on %s has not restarted", leader)
 		}
 	})
-	r.Step(t, "packages are upgraded", r.newPackages)
+	r.Step(t, "packages are upgraded", r.testPackageUpgrade)
 	r.Step(t, "a replica is copied again", func(t *testing.T, w *testbed.Writer) {
 		replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
 		var out struct {
 			Result api.ReinitResult `json:"result"`
 		}
-		r.read(t, &out, "n1", "reinit", "--yes", "--json", replica)
+		r.runJSON(t, &out, "n1", "reinit", "--yes", "--json", replica)
 		if out.Result.Aside == "" || out.Result.Bytes == 0 {
 			t.Fatalf("reinit says %+v", out.Result)
 		}
-		r.MustRun(t, replica, "version") // the host is as it was
-		if _, err := r.Host(replica).Run(within(t, wait), "test", "-f", filepath.Join(out.Result.Aside, "PG_VERSION")); err != nil {
+		r.MustRun(t, replica, "version") // the host still works
+		if _, err := r.Host(replica).Run(timeoutCtx(t, waitTimeout), "test", "-f", filepath.Join(out.Result.Aside, "PG_VERSION")); err != nil {
 			t.Errorf("the old data is not in %s: %v", out.Result.Aside, err)
 		}
 		r.RequireNoClientErrors(t, w)
 
 		out.Result.Aside = ""
-		r.read(t, &out, clustertest.OtherDataNode(replica), "reinit", "--yes", "--json", "--discard", replica)
+		r.runJSON(t, &out, clustertest.OtherDataNode(replica), "reinit", "--yes", "--json", "--discard", replica)
 		if out.Result.Aside != "" {
 			t.Errorf("data that was to be deleted is in %s", out.Result.Aside)
 		}
 		r.RequireNoClientErrors(t, w)
 	})
-	r.Step(t, "databases and users", r.users)
+	r.Step(t, "databases and users", r.testUsersAndDatabases)
 	r.Step(t, "a rolling restart brings a setting in", func(t *testing.T, _ *testbed.Writer) {
 		leader := r.AwaitHealthy(t).Leader
-		before := r.postmasters(t)
+		before := r.postgresStartTimes(t)
 		r.MustRun(t, "n1", "config", "set", "--yes", "postgresql.max_connections=150")
 		r.AwaitStatus(t, "n1", "both nodes to wait for a restart", func(s api.Status) bool {
 			return strings.Contains(strings.Join(s.ToDo, "\n"), "restart of PostgreSQL on n1 and n2: pgha restart --rolling --pending") && s.Health == api.Healthy
@@ -108,7 +108,7 @@ func TestRestart(t *testing.T) {
 		r.AwaitStatus(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
 			return s.Leader == clustertest.OtherDataNode(leader) && len(s.ToDo) == 0
 		})
-		after := r.postmasters(t)
+		after := r.postgresStartTimes(t)
 		for _, h := range []string{"n1", "n2"} {
 			if before[h] == after[h] {
 				t.Errorf("PostgreSQL on %s has not restarted", h)
@@ -118,14 +118,14 @@ func TestRestart(t *testing.T) {
 			}
 		}
 		r.MustRun(t, "n2", "restart", "--rolling", "--pending") // there is nothing left to do
-		if now := r.postmasters(t); fmt.Sprint(now) != fmt.Sprint(after) {
-			t.Errorf("a restart of what is pending, and nothing was: postmasters before %v and after %v", after, now)
+		if current := r.postgresStartTimes(t); fmt.Sprint(current) != fmt.Sprint(after) {
+			t.Errorf("a restart of what is pending, and nothing was: postmasters before %v and after %v", after, current)
 		}
 	})
 }
 
-// read runs a pgha command and decodes what it prints.
-func (r *rig) read(t *testing.T, v any, host string, args ...string) {
+// runJSON runs a pgha command and decodes its output into v.
+func (r *testRig) runJSON(t *testing.T, v any, host string, args ...string) {
 	t.Helper()
 	out := r.MustRun(t, host, args...)
 	if err := json.Unmarshal([]byte(out), v); err != nil {
@@ -133,8 +133,7 @@ func (r *rig) read(t *testing.T, v any, host string, args ...string) {
 	}
 }
 
-// postmasters tells by host when PostgreSQL started.
-func (r *rig) postmasters(t *testing.T) map[string]string {
+func (r *testRig) postgresStartTimes(t *testing.T) map[string]string {
 	t.Helper()
 	out := map[string]string{}
 	for _, h := range []string{"n1", "n2"} {
@@ -143,10 +142,10 @@ func (r *rig) postmasters(t *testing.T) map[string]string {
 	return out
 }
 
-// processes returns the ids of a program's processes on a host, in order.
-func (r *rig) processes(t *testing.T, host, program string) []string {
+// processPIDs returns the sorted PIDs of a program on host.
+func (r *testRig) processPIDs(t *testing.T, host, program string) []string {
 	t.Helper()
-	out, err := r.Host(host).Run(within(t, wait), "pgrep", "-x", program)
+	out, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "pgrep", "-x", program)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -155,13 +154,13 @@ func (r *rig) processes(t *testing.T, host, program string) []string {
 	return pids
 }
 
-// newPackages puts copies of the programs in their places on both hosts, as an
-// upgrade of their packages does. Nothing may restart by itself.
-func (r *rig) newPackages(t *testing.T, _ *testbed.Writer) {
+// testPackageUpgrade simulates a package upgrade by replacing the binaries on both hosts. Nothing may restart until the operator
+// requests it.
+func (r *testRig) testPackageUpgrade(t *testing.T, _ *testbed.Writer) {
 	leader := r.AwaitHealthy(t).Leader
-	before := r.postmasters(t)
-	patronis := r.children(t, "patroni")
-	out, err := r.Host("n1").Run(within(t, wait), "sh", "-c", "ls /usr/lib/postgresql/*/bin/postgres | tail -n1")
+	before := r.postgresStartTimes(t)
+	patroniPIDs := r.childPIDs(t, "patroni")
+	out, err := r.Host("n1").Run(timeoutCtx(t, waitTimeout), "sh", "-c", "ls /usr/lib/postgresql/*/bin/postgres | tail -n1")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -175,38 +174,38 @@ func (r *rig) newPackages(t *testing.T, _ *testbed.Writer) {
 			clustertest.PendingPrograms(s, "n2") == "postgresql patroni haproxy"
 	})
 	t.Log(s.ToDo)
-	if now := r.postmasters(t); fmt.Sprint(now) != fmt.Sprint(before) {
-		t.Errorf("PostgreSQL restarted by itself: %v, then %v", before, now)
+	if current := r.postgresStartTimes(t); fmt.Sprint(current) != fmt.Sprint(before) {
+		t.Errorf("PostgreSQL restarted by itself: %v, then %v", before, current)
 	}
 	r.MustFail(t, "witness", []string{"upgrade", "postgres", "--yes"}, "run it on n1 or n2")
 	r.MustRun(t, "n1", "upgrade", "postgres", "--yes", "--no-download")
 	r.AwaitStatus(t, "n1", "the other to lead, and nothing to wait", func(s api.Status) bool {
 		return s.Leader == clustertest.OtherDataNode(leader) && len(s.ToDo) == 0
 	})
-	after := r.postmasters(t)
-	for h, pid := range r.children(t, "patroni") {
-		if before[h] == after[h] || pid == patronis[h] {
-			t.Errorf("%s: PostgreSQL started at %s and then at %s, Patroni is %d and then %d", h, before[h], after[h], patronis[h], pid)
+	after := r.postgresStartTimes(t)
+	for h, pid := range r.childPIDs(t, "patroni") {
+		if before[h] == after[h] || pid == patroniPIDs[h] {
+			t.Errorf("%s: PostgreSQL started at %s and then at %s, Patroni is %d and then %d", h, before[h], after[h], patroniPIDs[h], pid)
 		}
 	}
 }
 
-// replaceOnDisk puts a copy of a file of the system in its place, on one host.
-func (r *rig) replaceOnDisk(t *testing.T, host, file string) {
+// replaceOnDisk bind-mounts a copy of a system file over the original on one host.
+func (r *testRig) replaceOnDisk(t *testing.T, host, file string) {
 	t.Helper()
 	copied := "/run/pgha/" + filepath.Base(file) + ".new"
 	script := fmt.Sprintf("cp -p %[1]s %[2]s && chmod o+rx %[2]s && mount --bind %[2]s %[1]s", file, copied)
-	if _, err := r.Host(host).Run(within(t, wait), "sh", "-c", script); err != nil {
+	if _, err := r.Host(host).Run(timeoutCtx(t, waitTimeout), "sh", "-c", script); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// children tells by host the process id of a child of the daemon.
-func (r *rig) children(t *testing.T, name string) map[string]int {
+// childPIDs returns the PID of the named managed process on each data node.
+func (r *testRig) childPIDs(t *testing.T, name string) map[string]int {
 	t.Helper()
 	out := map[string]int{}
 	for _, h := range []string{"n1", "n2"} {
-		pid, err := r.Host(h).Run(within(t, wait), "sh", "-c", "cat /run/pgha/"+name+".pid")
+		pid, err := r.Host(h).Run(timeoutCtx(t, waitTimeout), "sh", "-c", "cat /run/pgha/"+name+".pid")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -221,16 +220,16 @@ func (r *rig) children(t *testing.T, name string) map[string]int {
 	return out
 }
 
-// users makes a database with its users, and logs in as they would.
-func (r *rig) users(t *testing.T, _ *testbed.Writer) {
+// testUsersAndDatabases creates a database and users, and logs in as each user.
+func (r *testRig) testUsersAndDatabases(t *testing.T, _ *testbed.Writer) {
 	var owner, reader struct {
 		User, URL, Password string
 	}
 	replica := clustertest.OtherDataNode(r.AwaitHealthy(t).Leader)
-	r.read(t, &owner, replica, "user", "create", "--json", "shop") // not where the primary is
+	r.runJSON(t, &owner, replica, "user", "create", "--json", "shop") // must also work on a replica
 	r.MustRun(t, "n1", "db", "create", "--owner", "shop", "shop")
 	login := func(host string, port uint16, user, password, sql string) error {
-		return r.asUser(t, host, port, user, password, sql)
+		return r.execAsUser(t, host, port, user, password, sql)
 	}
 	for _, h := range []string{"n1", "n2"} {
 		if err := login(h, 5432, "shop", owner.Password, "CREATE TABLE IF NOT EXISTS goods (n int)"); err != nil {
@@ -240,8 +239,8 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 			t.Errorf("the URL is %s (%v)", owner.URL, err)
 		}
 	}
-	r.read(t, &reader, "n2", "user", "create", "--json", "--db", "shop", "--read-only", "auditor")
-	err := testbed.Until(within(t, wait), "the reader on a replica", func() error {
+	r.runJSON(t, &reader, "n2", "user", "create", "--json", "--db", "shop", "--read-only", "auditor")
+	err := testbed.Until(timeoutCtx(t, waitTimeout), "the reader on a replica", func() error {
 		return login("n2", 5433, "auditor", reader.Password, "SELECT * FROM goods")
 	})
 	if err != nil {
@@ -254,9 +253,9 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 		t.Error("another application's user connects to the database")
 	}
 
-	// A password of one's own comes from a file, and replaces the old one.
+	// A password supplied in a file replaces the old one.
 	file := "/run/pgha/password"
-	if _, err := r.Host("n1").Run(within(t, wait), "sh", "-c", "echo 'chosen by an operator' >"+file); err != nil {
+	if _, err := r.Host("n1").Run(timeoutCtx(t, waitTimeout), "sh", "-c", "echo 'chosen by an operator' >"+file); err != nil {
 		t.Fatal(err)
 	}
 	if out := r.MustRun(t, "n1", "user", "passwd", "--password-file", file, "shop"); strings.Contains(out, "chosen") {
@@ -279,7 +278,7 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 	}
 	t.Log("\n" + r.MustRun(t, "n2", "user", "list") + "\n" + r.MustRun(t, "n2", "db", "list"))
 	for _, h := range []string{"n1", "n2"} {
-		out, err := r.Host(h).Run(within(t, wait), "sh", "-c", "cat /var/log/pgha/*.log /var/log/pgha/postgres/*")
+		out, err := r.Host(h).Run(timeoutCtx(t, waitTimeout), "sh", "-c", "cat /var/log/pgha/*.log /var/log/pgha/postgres/*")
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -291,8 +290,8 @@ func (r *rig) users(t *testing.T, _ *testbed.Writer) {
 	}
 }
 
-// asUser runs a statement in the database shop with sslmode=verify-full.
-func (r *rig) asUser(t *testing.T, host string, port uint16, user, password, sql string) error {
+// execAsUser runs a statement in the database shop with sslmode=verify-full.
+func (r *testRig) execAsUser(t *testing.T, host string, port uint16, user, password, sql string) error {
 	t.Helper()
 	pool, err := r.CA("n1")
 	if err != nil {
@@ -303,7 +302,7 @@ func (r *rig) asUser(t *testing.T, host string, port uint16, user, password, sql
 		t.Fatal(err)
 	}
 	c.User, c.Password, c.Database = user, password, "shop"
-	ctx := within(t, wait)
+	ctx := timeoutCtx(t, waitTimeout)
 	conn, err := pgx.ConnectConfig(ctx, c)
 	if err != nil {
 		return fmt.Errorf("connect as %s: %w", user, err)

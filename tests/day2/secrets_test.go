@@ -25,80 +25,78 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestSecrets rotates everything that is secret, under load, with sessions that
-// are held open throughout: nothing restarts and no session ends.
-func TestSecrets(t *testing.T) {
-	r := three(t)
+// TestSecretRotation rotates all secrets under load. No process may restart and no open session may be closed.
+func TestSecretRotation(t *testing.T) {
+	r := sharedRig(t)
 	r.Step(t, "roles changed by hand are put right", func(t *testing.T, _ *testbed.Writer) {
 		before := r.AwaitHealthy(t)
-		r.rolesPutRight(t, before.Leader)
-		r.samePrimary(t, before)
+		r.checkRolesRepaired(t, before.Leader)
+		r.checkSamePrimary(t, before)
 	})
 
 	var before api.Status
-	var held *holding
+	var held *heldSessions
 	r.Setup(t, func(t *testing.T) {
 		before = r.AwaitHealthy(t)
-		held = r.hold(t)
+		held = r.holdSessions(t)
 	})
-	undisturbed := func(t *testing.T, w *testbed.Writer) {
+	checkUndisturbed := func(t *testing.T, w *testbed.Writer) {
 		t.Helper()
 		held.check(t)
 		r.RequireNoClientErrors(t, w)
-		r.samePrimary(t, before)
+		r.checkSamePrimary(t, before)
 	}
 	r.Step(t, "certificates are listed and renewed", func(t *testing.T, w *testbed.Writer) {
-		r.certificatesRenewed(t, before.Leader)
-		undisturbed(t, w)
+		r.checkCertRenewal(t, before.Leader)
+		checkUndisturbed(t, w)
 	})
 	r.Step(t, "the CA is replaced", func(t *testing.T, w *testbed.Writer) {
-		r.replaceCA(t, before.Leader, held)
-		undisturbed(t, w)
+		r.checkCARotation(t, before.Leader, held)
+		checkUndisturbed(t, w)
 	})
 	r.Step(t, "passwords are rotated while a node is off", func(t *testing.T, _ *testbed.Writer) {
 		replica := clustertest.OtherDataNode(before.Leader)
-		held.forget(replica)
-		r.rotatePasswords(t, before.Leader, replica)
+		held.forgetHost(replica)
+		r.checkPasswordRotation(t, before.Leader, replica)
 		held.check(t)
 	})
 }
 
-// samePrimary fails if the primary or the epoch of its gate has changed.
-func (r *rig) samePrimary(t *testing.T, before api.Status) {
+// checkSamePrimary fails if the primary or its gate epoch has changed.
+func (r *testRig) checkSamePrimary(t *testing.T, before api.Status) {
 	t.Helper()
-	if now := r.AwaitHealthy(t); now.Gate.Epoch != before.Gate.Epoch || now.Leader != before.Leader {
-		t.Errorf("the primary was %s in epoch %d and is %s in epoch %d", before.Leader, before.Gate.Epoch, now.Leader, now.Gate.Epoch)
+	if current := r.AwaitHealthy(t); current.Gate.Epoch != before.Gate.Epoch || current.Leader != before.Leader {
+		t.Errorf("the primary was %s in epoch %d and is %s in epoch %d", before.Leader, before.Gate.Epoch, current.Leader, current.Gate.Epoch)
 	}
 }
 
-// holding is what must outlive every rotation.
-type holding struct {
-	r        *rig
+// heldSessions tracks the sessions and processes that must survive every rotation.
+type heldSessions struct {
+	r        *testRig
 	sessions map[string]*pgx.Conn // by host and port
 	backends map[string]int
 	pids     map[string][]int // of PostgreSQL and HAProxy, by host
 }
 
-// hold opens sessions through HAProxy and past it, on both nodes.
-func (r *rig) hold(t *testing.T) *holding {
+// holdSessions opens sessions to both nodes, through HAProxy and directly.
+func (r *testRig) holdSessions(t *testing.T) *heldSessions {
 	t.Helper()
-	h := &holding{r: r, sessions: map[string]*pgx.Conn{}, backends: map[string]int{}, pids: map[string][]int{}}
+	h := &heldSessions{r: r, sessions: map[string]*pgx.Conn{}, backends: map[string]int{}, pids: map[string][]int{}}
 	for _, host := range []string{"n1", "n2"} {
 		r.ReplicaSession(t, host) // in a new cluster, HAProxy may not have noticed the replica yet
-		h.pids[host] = r.pids(t, host)
+		h.pids[host] = r.serverPIDs(t, host)
 		for _, port := range []uint16{5432, 5433, 5442} {
 			key := fmt.Sprintf("%s:%d", host, port)
-			h.sessions[key] = r.direct(t, host, port)
-			h.backends[key] = backend(t, h.sessions[key], key)
+			h.sessions[key] = r.openSession(t, host, port)
+			h.backends[key] = backendPID(t, h.sessions[key], key)
 		}
 	}
 	return h
 }
 
-// direct opens a session as the application: through HAProxy from where clients
-// are, and to PostgreSQL itself from the other data node, which the firewall lets
-// in.
-func (r *rig) direct(t *testing.T, host string, port uint16) *pgx.Conn {
+// openSession connects as the application. HAProxy is dialed from the client network, and PostgreSQL itself from the other data
+// node, which the firewall admits.
+func (r *testRig) openSession(t *testing.T, host string, port uint16) *pgx.Conn {
 	t.Helper()
 	p, err := r.CA(host)
 	if err != nil {
@@ -112,7 +110,7 @@ func (r *rig) direct(t *testing.T, host string, port uint16) *pgx.Conn {
 	return conn
 }
 
-func (r *rig) connect(t *testing.T, host string, port uint16, p *x509.CertPool) (*pgx.Conn, error) {
+func (r *testRig) connect(t *testing.T, host string, port uint16, p *x509.CertPool) (*pgx.Conn, error) {
 	t.Helper()
 	var from testbed.Dialer = r.Lab
 	if port == 5442 {
@@ -122,46 +120,45 @@ func (r *rig) connect(t *testing.T, host string, port uint16, p *x509.CertPool) 
 	if err != nil {
 		t.Fatal(err)
 	}
-	return pgx.ConnectConfig(within(t, wait), cfg)
+	return pgx.ConnectConfig(timeoutCtx(t, waitTimeout), cfg)
 }
 
-func backend(t *testing.T, c *pgx.Conn, key string) (pid int) {
+func backendPID(t *testing.T, c *pgx.Conn, key string) (pid int) {
 	t.Helper()
-	if err := c.QueryRow(within(t, wait), "SELECT pg_backend_pid()").Scan(&pid); err != nil {
+	if err := c.QueryRow(timeoutCtx(t, waitTimeout), "SELECT pg_backend_pid()").Scan(&pid); err != nil {
 		t.Errorf("the session to %s does not answer: %v", key, err)
 	}
 	return pid
 }
 
-// check asks every session, and whether anything was restarted.
-func (h *holding) check(t *testing.T) {
+// check verifies that every session still has its backend and that no process has restarted.
+func (h *heldSessions) check(t *testing.T) {
 	t.Helper()
 	for key, c := range h.sessions {
-		if got := backend(t, c, key); got != h.backends[key] {
+		if got := backendPID(t, c, key); got != h.backends[key] {
 			t.Errorf("the session to %s is with backend %d, it was %d", key, got, h.backends[key])
 		}
 	}
-	for host, was := range h.pids {
-		if now := h.r.pids(t, host); !slices.Equal(was, now) {
-			t.Errorf("PostgreSQL and HAProxy on %s were %v and are %v", host, was, now)
+	for host, previous := range h.pids {
+		if current := h.r.serverPIDs(t, host); !slices.Equal(previous, current) {
+			t.Errorf("PostgreSQL and HAProxy on %s were %v and are %v", host, previous, current)
 		}
 	}
 }
 
-// forget lets go of what a host has, which will be switched off.
-func (h *holding) forget(host string) {
+// forgetHost stops tracking the sessions and processes of a host that is about to be powered off.
+func (h *heldSessions) forgetHost(host string) {
 	delete(h.pids, host)
 	for key := range h.sessions {
-		// One through another host's HAProxy may end here, and one past HAProxy to
-		// the other host begins here.
+		// The other node's read-only port may route to this host, and the direct session to the other node originates here.
 		if strings.HasPrefix(key, host+":") || strings.HasSuffix(key, ":5433") || strings.HasSuffix(key, ":5442") {
 			delete(h.sessions, key)
 		}
 	}
 }
 
-// pids are those of the postmaster and of HAProxy's master.
-func (r *rig) pids(t *testing.T, host string) []int {
+// serverPIDs returns the PIDs of the postmaster and the HAProxy master.
+func (r *testRig) serverPIDs(t *testing.T, host string) []int {
 	t.Helper()
 	files, err := filepath.Glob(r.Host(host).Path("/var/lib/pgha/postgres/*/data/postmaster.pid"))
 	if err != nil || len(files) != 1 {
@@ -195,8 +192,8 @@ func (r *rig) pids(t *testing.T, host string) []int {
 	return nil
 }
 
-// rolesPutRight changes pgha's own database roles by hand.
-func (r *rig) rolesPutRight(t *testing.T, leader string) {
+// checkRolesRepaired alters pgha's own database roles and waits for the daemon to repair them.
+func (r *testRig) checkRolesRepaired(t *testing.T, leader string) {
 	for _, sql := range []string{
 		"ALTER ROLE replicator NOREPLICATION PASSWORD 'x'",
 		"ALTER ROLE rewinder NOLOGIN CREATEDB",
@@ -204,8 +201,8 @@ func (r *rig) rolesPutRight(t *testing.T, leader string) {
 	} {
 		r.MustRun(t, leader, "psql", "-X", "-q", "-v", "ON_ERROR_STOP=1", "-c", sql)
 	}
-	// It may look between two of them, and again after half a minute.
-	err := testbed.Until(within(t, wait), "the roles to be put right", func() error {
+	// The daemon may check between two of the statements, and then not again for 30 s.
+	err := testbed.Until(timeoutCtx(t, waitTimeout), "the roles to be put right", func() error {
 		out, err := r.Pgha(t.Context(), leader, "psql", "-X", "-A", "-t", "-c",
 			"SELECT rolname, rolcanlogin, rolreplication, rolcreatedb, rolpassword IS NULL, rolsuper OR has_function_privilege(oid, 'pg_read_binary_file(text)', 'EXECUTE')"+
 				" FROM pg_authid WHERE rolname IN ('replicator', 'rewinder') ORDER BY 1")
@@ -218,14 +215,13 @@ func (r *rig) rolesPutRight(t *testing.T, leader string) {
 		t.Error(err)
 	}
 	for _, word := range []string{"replicator has a password", "replicator may not replicate", "rewinder may not log in", "rewinder has rights", "rewinder may not call pg_catalog.pg_read_binary_file(text)"} {
-		r.eventSays(t, "witness", word)
+		r.awaitEventText(t, "witness", word)
 	}
 }
 
-// eventSays waits until a host tells an event with these words.
-func (r *rig) eventSays(t *testing.T, host, words string) {
+func (r *testRig) awaitEventText(t *testing.T, host, words string) {
 	t.Helper()
-	err := testbed.Until(within(t, wait), "an event on "+host, func() error {
+	err := testbed.Until(timeoutCtx(t, waitTimeout), "an event on "+host, func() error {
 		out, err := r.Pgha(t.Context(), host, "events", "-n", "0")
 		if err == nil && !strings.Contains(out, words) {
 			err = fmt.Errorf("none says %q: %s", words, out)
@@ -237,12 +233,11 @@ func (r *rig) eventSays(t *testing.T, host, words string) {
 	}
 }
 
-// certs are the certificates of all nodes as a host lists them. One that is too busy to
-// answer in time is asked again.
-func (r *rig) certs(t *testing.T, host string) map[string]api.CertsReport {
+// listCerts returns the certificates of all nodes as listed by host. It retries if a busy node times out.
+func (r *testRig) listCerts(t *testing.T, host string) map[string]api.CertsReport {
 	t.Helper()
 	out := map[string]api.CertsReport{}
-	err := testbed.Until(within(t, wait), "the certificates of all nodes", func() error {
+	err := testbed.Until(timeoutCtx(t, waitTimeout), "the certificates of all nodes", func() error {
 		var all []api.CertsReport
 		if err := json.Unmarshal([]byte(r.MustRun(t, host, "cert", "list", "--json")), &all); err != nil {
 			return testbed.Permanent(err)
@@ -264,8 +259,7 @@ func (r *rig) certs(t *testing.T, host string) map[string]api.CertsReport {
 	return out
 }
 
-// serials are the serial numbers of a node's certificates, by role.
-func serials(n api.CertsReport) map[pki.Role]string {
+func serialsByRole(n api.CertsReport) map[pki.Role]string {
 	out := map[pki.Role]string{}
 	for _, c := range n.Certs {
 		out[c.Role] = c.Serial
@@ -273,40 +267,40 @@ func serials(n api.CertsReport) map[pki.Role]string {
 	return out
 }
 
-func (r *rig) certificatesRenewed(t *testing.T, leader string) {
-	before := r.certs(t, leader)
+func (r *testRig) checkCertRenewal(t *testing.T, leader string) {
+	before := r.listCerts(t, leader)
 	r.MustFail(t, leader, []string{"cert", "renew", "n9"}, "n9", "n1, n2, witness")
 	r.MustFail(t, "witness", []string{"cert", "renew", "--all"}, "n1")
 	r.MustRun(t, leader, "cert", "renew", "witness")
-	one := r.certs(t, leader)
+	afterWitness := r.listCerts(t, leader)
 	r.MustRun(t, leader, "cert", "renew", "--all")
-	all := r.certs(t, "witness")
+	afterAll := r.listCerts(t, "witness")
 	for _, host := range []string{"n1", "n2", "witness"} {
-		for role, was := range serials(before[host]) {
-			if now := serials(one[host])[role]; (now != was) != (host == "witness") {
-				t.Errorf("renewing the witness alone: certificate %s of %s was %s, is %s", role, host, was, now)
+		for role, previous := range serialsByRole(before[host]) {
+			if current := serialsByRole(afterWitness[host])[role]; (current != previous) != (host == "witness") {
+				t.Errorf("renewing the witness alone: certificate %s of %s was %s, is %s", role, host, previous, current)
 			}
-			if now := serials(all[host])[role]; now == serials(one[host])[role] {
+			if current := serialsByRole(afterAll[host])[role]; current == serialsByRole(afterWitness[host])[role] {
 				t.Errorf("certificate %s of %s was not renewed with all", role, host)
 			}
 		}
 	}
 }
 
-// replaceCA goes through all steps, with the witness off at first, and once back.
-func (r *rig) replaceCA(t *testing.T, leader string, held *holding) {
+// checkCARotation runs all phases of a CA rotation, starting with the witness powered off and including one rollback.
+func (r *testRig) checkCARotation(t *testing.T, leader string, held *heldSessions) {
 	old, err := r.CA(leader)
 	if err != nil {
 		t.Fatal(err)
 	}
-	r.accepts(t, "before", old, true)
+	r.checkTrust(t, "before", old, true)
 	r.MustFail(t, leader, []string{"rotate", "ca", "--sign", "--yes"}, "begin one with pgha rotate ca")
 	r.MustFail(t, "witness", []string{"rotate", "ca"}, "n1", "n2")
 
 	if err := r.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
-	// It has led etcd: until there is another leader nothing can begin.
+	// The witness was the etcd leader. The rotation cannot start until another is elected.
 	r.AwaitStatus(t, leader, "another to lead etcd", func(s api.Status) bool {
 		return slices.ContainsFunc(s.Members, func(m api.MemberStatus) bool { return m.EtcdLeader && m.Name != "witness" })
 	})
@@ -316,30 +310,30 @@ func (r *rig) replaceCA(t *testing.T, leader string, held *holding) {
 		t.Fatal(err)
 	}
 	r.MustRun(t, leader, "rotate", "ca")
-	both := r.caFile(t, leader, 2)
-	r.accepts(t, "both trusted, the file of the former", old, true)
-	r.accepts(t, "both trusted, the file of both", pool(both), true)
+	bothCAs := r.trustedCAs(t, leader, 2)
+	r.checkTrust(t, "both trusted, the file of the former", old, true)
+	r.checkTrust(t, "both trusted, the file of both", newCertPool(bothCAs), true)
 	held.check(t)
 	r.AwaitStatus(t, "witness", "a reminder in status, and no harm", func(s api.Status) bool {
 		return s.Health == api.Healthy && strings.Contains(strings.Join(s.ToDo, " "), "--sign")
 	})
 	r.MustFail(t, leader, []string{"rotate", "ca", "--finish", "--yes"}, "does not sign yet")
 
-	next := pool(pem2(t, both)[1:])
+	next := newCertPool(splitPEM(t, bothCAs)[1:])
 	r.MustRun(t, leader, "rotate", "ca", "--sign", "--yes")
-	r.accepts(t, "the next signs, the file of the former", old, false)
-	r.accepts(t, "the next signs, the file of both", pool(both), true)
-	r.accepts(t, "the next signs, its own file", next, true)
+	r.checkTrust(t, "the next signs, the file of the former", old, false)
+	r.checkTrust(t, "the next signs, the file of both", newCertPool(bothCAs), true)
+	r.checkTrust(t, "the next signs, its own file", next, true)
 	held.check(t)
 	r.MustRun(t, clustertest.OtherDataNode(leader), "rotate", "ca", "--back", "--yes")
-	r.accepts(t, "back, the file of the former", old, true)
+	r.checkTrust(t, "back, the file of the former", old, true)
 	r.MustRun(t, clustertest.OtherDataNode(leader), "rotate", "ca", "--sign", "--yes")
 
 	r.MustRun(t, leader, "rotate", "ca", "--finish", "--yes")
-	last := r.caFile(t, leader, 1)
-	r.accepts(t, "the end, the file of the former", old, false)
-	r.accepts(t, "the end, the new file", pool(last), true)
-	for host, n := range r.certs(t, "witness") {
+	last := r.trustedCAs(t, leader, 1)
+	r.checkTrust(t, "the end, the file of the former", old, false)
+	r.checkTrust(t, "the end, the new file", newCertPool(last), true)
+	for host, n := range r.listCerts(t, "witness") {
 		for _, c := range n.Certs {
 			if want, err := pki.Fingerprint(last[0]); err != nil || c.Issuer != want || len(n.Trusted) != 1 || n.Trusted[0].Fingerprint != want {
 				t.Errorf("%s: certificate %s is of %s and it trusts %v, want %s (%v)", host, c.Role, c.Issuer, n.Trusted, want, err)
@@ -347,24 +341,24 @@ func (r *rig) replaceCA(t *testing.T, leader string, held *holding) {
 		}
 	}
 	r.MustFail(t, leader, []string{"rotate", "ca", "--back", "--yes"}, "nothing to go back from")
-	// Whatever is made from now on stands on the new CA.
+	// New sessions and tokens must work with the new CA.
 	r.MustRun(t, leader, "psql", "-X", "-c", "SELECT 1")
 	r.MustRun(t, leader, "token", "create")
-	// Replication has to connect again some day: it can.
+	// Replication must be able to reconnect.
 	r.MustRun(t, leader, "psql", "-X", "-c", "SELECT pg_terminate_backend(pid) FROM pg_stat_replication")
 }
 
-// caFile is what pgha cert ca prints, by certificate.
-func (r *rig) caFile(t *testing.T, host string, want int) [][]byte {
+// trustedCAs returns the certificates printed by pgha cert ca, and checks their number.
+func (r *testRig) trustedCAs(t *testing.T, host string, want int) [][]byte {
 	t.Helper()
-	out := pem2(t, [][]byte{[]byte(r.MustRun(t, host, "cert", "ca"))})
+	out := splitPEM(t, [][]byte{[]byte(r.MustRun(t, host, "cert", "ca"))})
 	if len(out) != want {
 		t.Fatalf("pgha cert ca on %s prints %d certificates, want %d", host, len(out), want)
 	}
 	return out
 }
 
-func pem2(t *testing.T, parts [][]byte) [][]byte {
+func splitPEM(t *testing.T, parts [][]byte) [][]byte {
 	t.Helper()
 	out, err := pki.SplitTrustFile(bytes.Join(parts, []byte("\n")))
 	if err != nil {
@@ -373,7 +367,7 @@ func pem2(t *testing.T, parts [][]byte) [][]byte {
 	return out
 }
 
-func pool(certs [][]byte) *x509.CertPool {
+func newCertPool(certs [][]byte) *x509.CertPool {
 	p := x509.NewCertPool()
 	for _, c := range certs {
 		p.AppendCertsFromPEM(c)
@@ -381,9 +375,8 @@ func pool(certs [][]byte) *x509.CertPool {
 	return p
 }
 
-// accepts tries a new session with a client's CA file, through HAProxy and past
-// it, on both nodes.
-func (r *rig) accepts(t *testing.T, when string, p *x509.CertPool, want bool) {
+// checkTrust checks whether a client that trusts p can connect to both nodes, through HAProxy and directly.
+func (r *testRig) checkTrust(t *testing.T, phase string, p *x509.CertPool, want bool) {
 	t.Helper()
 	for _, host := range []string{"n1", "n2"} {
 		for _, port := range []uint16{5432, 5442} {
@@ -392,30 +385,30 @@ func (r *rig) accepts(t *testing.T, when string, p *x509.CertPool, want bool) {
 				_ = conn.Close(context.Background())
 			}
 			if (err == nil) != want || err != nil && !strings.Contains(err.Error(), "certificate signed by unknown authority") {
-				t.Errorf("%s: a client at %s:%d gets %v", when, host, port, err)
+				t.Errorf("%s: a client at %s:%d gets %v", phase, host, port, err)
 			}
 		}
 	}
 }
 
-// rotatePasswords does so while a node is off.
-func (r *rig) rotatePasswords(t *testing.T, leader, off string) {
-	before := r.secrets(t, leader)
-	if err := r.PowerOff(off); err != nil {
+// checkPasswordRotation rotates the passwords while a node is powered off.
+func (r *testRig) checkPasswordRotation(t *testing.T, leader, offlineHost string) {
+	before := r.readSecrets(t, leader)
+	if err := r.PowerOff(offlineHost); err != nil {
 		t.Fatal(err)
 	}
 	r.MustRun(t, leader, "rotate", "passwords", "--json")
-	now := r.secrets(t, leader)
-	if now.PatroniREST == before.PatroniREST || now.StatsPage == before.StatsPage || now.FormerPasswords()[0] != before.PatroniREST {
+	current := r.readSecrets(t, leader)
+	if current.PatroniREST == before.PatroniREST || current.StatsPage == before.StatsPage || current.FormerPasswords()[0] != before.PatroniREST {
 		t.Error("the passwords were not rotated, or the former one is not known any more while a node is off")
 	}
-	r.usesPassword(t, leader, now)
-	if err := r.PowerOn(t.Context(), off); err != nil {
+	r.checkPasswordsApplied(t, leader, current)
+	if err := r.PowerOn(t.Context(), offlineHost); err != nil {
 		t.Fatal(err)
 	}
-	for _, host := range []string{off, leader} {
-		err := testbed.Until(within(t, wait), "the former passwords to be forgotten on "+host, func() error {
-			if n := len(r.secrets(t, host).FormerPasswords()); n > 0 {
+	for _, host := range []string{offlineHost, leader} {
+		err := testbed.Until(timeoutCtx(t, waitTimeout), "the former passwords to be forgotten on "+host, func() error {
+			if n := len(r.readSecrets(t, host).FormerPasswords()); n > 0 {
 				return fmt.Errorf("%d are still known", n)
 			}
 			return nil
@@ -424,15 +417,15 @@ func (r *rig) rotatePasswords(t *testing.T, leader, off string) {
 			t.Fatal(err)
 		}
 	}
-	if back := r.secrets(t, off); back.PatroniREST != now.PatroniREST || back.StatsPage != now.StatsPage {
-		t.Errorf("%s came back with other passwords", off)
+	if afterBoot := r.readSecrets(t, offlineHost); afterBoot.PatroniREST != current.PatroniREST || afterBoot.StatsPage != current.StatsPage {
+		t.Errorf("%s came back with other passwords", offlineHost)
 	}
-	r.usesPassword(t, off, now)
-	r.eventSays(t, "witness", "the former ones are forgotten")
+	r.checkPasswordsApplied(t, offlineHost, current)
+	r.awaitEventText(t, "witness", "the former ones are forgotten")
 }
 
-// usesPassword: what a node's children are configured with.
-func (r *rig) usesPassword(t *testing.T, host string, s cluster.Secrets) {
+// checkPasswordsApplied checks that Patroni and the stats page are configured with the passwords in s.
+func (r *testRig) checkPasswordsApplied(t *testing.T, host string, s cluster.Secrets) {
 	t.Helper()
 	yml, err := os.ReadFile(r.Host(host).Path("/var/lib/pgha/patroni/patroni.yml"))
 	if err != nil || !bytes.Contains(yml, []byte(s.PatroniREST)) {
@@ -444,8 +437,8 @@ func (r *rig) usesPassword(t *testing.T, host string, s cluster.Secrets) {
 	}
 }
 
-// secrets are the passwords as a host has them.
-func (r *rig) secrets(t *testing.T, host string) cluster.Secrets {
+// readSecrets decrypts the passwords stored on host.
+func (r *testRig) readSecrets(t *testing.T, host string) cluster.Secrets {
 	t.Helper()
 	read := func(path string) []byte {
 		data, err := os.ReadFile(r.Host(host).Path(path))
