@@ -159,8 +159,8 @@ func (b boundary) has(pinned string) bool {
 
 func TestBoundaryNamesAreStable(t *testing.T) {
 	found := boundary{}
-	for _, f := range tree(t) {
-		if f.test() || within(f.dir(), "internal/lab") {
+	for _, f := range moduleFiles(t) {
+		if f.isTest() || isWithin(f.dir(), "internal/lab") {
 			continue
 		}
 		for n := range ast.Preorder(f.ast) {

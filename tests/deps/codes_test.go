@@ -10,14 +10,14 @@ import (
 func TestProblemsUseDeclaredCodes(t *testing.T) {
 	isLiteral := func(e ast.Expr) bool { _, ok := e.(*ast.BasicLit); return ok }
 	methods := []string{"Problem", "PartProblem", "ProblemsOf", "Keep"}
-	for _, f := range tree(t) {
+	for _, f := range moduleFiles(t) {
 		ast.Inspect(f.ast, func(n ast.Node) bool {
 			if call, ok := n.(*ast.CallExpr); ok && slices.ContainsFunc(call.Args, isLiteral) {
 				if method, ok := call.Fun.(*ast.SelectorExpr); ok && slices.Contains(methods, method.Sel.Name) {
-					t.Errorf("%s: use a constant of api/codes.go", at(call))
+					t.Errorf("%s: use a constant of api/codes.go", position(call))
 				}
 			}
-			return !f.test()
+			return !f.isTest()
 		})
 	}
 }

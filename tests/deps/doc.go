@@ -1,5 +1,4 @@
-// Package deps holds what the compiler cannot check: which part of the tree may
-// import which, that every exported name and package is documented, that files
-// stay short, and that no package ends the process or waits by sleeping. It has
-// nothing but tests, which read every Go file of the module.
+// Package deps enforces rules that the compiler cannot: import layering, doc comments on exported names and packages, short
+// files, no process exit outside main, and no waiting by sleeping. It contains only tests, which parse every Go file of the
+// module.
 package deps

@@ -10,7 +10,7 @@ import (
 
 const module = "pgha/"
 
-// layer is a set of directories at one height. Its packages may import those of lower layers.
+// layer is a set of directories at the same level. Its packages may import packages of lower layers.
 type layer struct {
 	dirs []string
 	// shared lists the packages that others in this layer may import, lowest first. "*" allows all.
@@ -45,13 +45,13 @@ var restricted = map[string][]string{
 	"docs":         {"cmd/pgha"},
 }
 
-func within(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
+func isWithin(pkg, dir string) bool { return pkg == dir || strings.HasPrefix(pkg, dir+"/") }
 
 // layerOf returns the index of a package's layer and the layer's directory that contains it, or -1.
 func layerOf(pkg string) (int, string) {
 	for i, l := range layers {
 		for _, dir := range l.dirs {
-			if within(pkg, dir) {
+			if isWithin(pkg, dir) {
 				return i, dir
 			}
 		}
@@ -79,11 +79,11 @@ func mayImport(from, to string) bool {
 
 // mayImportInTest is mayImport for test files, which may also use the test kit.
 func mayImportInTest(from, to string) bool {
-	return from == to || mayImport(from, to) || within(to, "tests") || to == "internal/lab"
+	return from == to || mayImport(from, to) || isWithin(to, "tests") || to == "internal/lab"
 }
 
 func TestImportDirection(t *testing.T) {
-	for _, f := range tree(t) {
+	for _, f := range moduleFiles(t) {
 		if i, _ := layerOf(f.dir()); i < 0 {
 			t.Errorf("%s is in no layer", f.path)
 		}
@@ -92,8 +92,8 @@ func TestImportDirection(t *testing.T) {
 			allowed = mayImportInTest
 		}
 		for _, spec := range f.ast.Imports {
-			if to, ours := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), module); ours && !allowed(f.dir(), to) {
-				t.Errorf("%s: %s must not import %s", at(spec), f.dir(), to)
+			if to, inModule := strings.CutPrefix(strings.Trim(spec.Path.Value, `"`), module); inModule && !allowed(f.dir(), to) {
+				t.Errorf("%s: %s must not import %s", position(spec), f.dir(), to)
 			}
 		}
 	}

@@ -11,11 +11,11 @@ import (
 	"github.com/google/go-cmp/cmp"
 )
 
-// maxLines is for tests too: a longer file has more than one subject.
+// maxLines also applies to tests: a longer file has more than one subject.
 const maxLines = 800
 
 func TestFilesAreShort(t *testing.T) {
-	for _, f := range tree(t) {
+	for _, f := range moduleFiles(t) {
 		if f.lines > maxLines {
 			t.Errorf("%s has %d lines: split it by subject (at most %d)", f.path, f.lines, maxLines)
 		}
@@ -24,7 +24,7 @@ func TestFilesAreShort(t *testing.T) {
 
 func TestPackagesAreDocumented(t *testing.T) {
 	documented := map[string]bool{}
-	for _, f := range tree(t) {
+	for _, f := range moduleFiles(t) {
 		documented[f.dir()] = documented[f.dir()] || f.ast.Doc != nil
 	}
 	for dir, ok := range documented {
@@ -35,50 +35,49 @@ func TestPackagesAreDocumented(t *testing.T) {
 }
 
 func TestExportedNamesAreDocumented(t *testing.T) {
-	for _, f := range tree(t) {
+	for _, f := range moduleFiles(t) {
 		if strings.HasSuffix(f.path, "_test.go") {
 			continue
 		}
 		for _, name := range undocumented(f.ast) {
-			t.Errorf("%s: exported %s has no doc comment", at(name), name.Name)
+			t.Errorf("%s: exported %s has no doc comment", position(name), name.Name)
 		}
 	}
 }
 
-// undocumented gives the exported names of a file that have no comment. One
-// comment may serve a group of constants or variables.
+// undocumented returns the exported names of a file that have no comment. One comment may cover a group of constants or variables.
 func undocumented(file *ast.File) []*ast.Ident {
-	var bare []*ast.Ident
-	note := func(name *ast.Ident, docs ...*ast.CommentGroup) {
+	var missing []*ast.Ident
+	check := func(name *ast.Ident, docs ...*ast.CommentGroup) {
 		for _, doc := range docs {
 			if doc != nil {
 				return
 			}
 		}
 		if name.IsExported() {
-			bare = append(bare, name)
+			missing = append(missing, name)
 		}
 	}
 	for _, decl := range file.Decls {
 		switch d := decl.(type) {
 		case *ast.FuncDecl:
 			if d.Recv == nil || ast.IsExported(receiver(d)) {
-				note(d.Name, d.Doc)
+				check(d.Name, d.Doc)
 			}
 		case *ast.GenDecl:
 			for _, spec := range d.Specs {
 				switch s := spec.(type) {
 				case *ast.TypeSpec:
-					note(s.Name, s.Doc, d.Doc)
+					check(s.Name, s.Doc, d.Doc)
 				case *ast.ValueSpec:
 					for _, name := range s.Names {
-						note(name, s.Doc, s.Comment, d.Doc)
+						check(name, s.Doc, s.Comment, d.Doc)
 					}
 				}
 			}
 		}
 	}
-	return bare
+	return missing
 }
 
 // receiver is the name of a method's type.
@@ -100,7 +99,7 @@ func receiver(d *ast.FuncDecl) string {
 	}
 }
 
-// mayExit are the functions outside of tests that may end the process.
+// mayExit lists the non-test functions that may exit the process.
 var mayExit = map[string]string{
 	"cmd/pgha/main.go main":               "it returns the command's exit status",
 	"internal/lab/init.go MaybeInit":      "in a host's first process there is no main to return to",
@@ -114,8 +113,8 @@ var mayExit = map[string]string{
 	"tests/wait/wait.go ExitWithoutLeaks": "it ends a TestMain",
 }
 
-func TestNoPackageEndsTheProcess(t *testing.T) {
-	for _, f := range tree(t) {
+func TestNoPackageExitsProcess(t *testing.T) {
+	for _, f := range moduleFiles(t) {
 		if strings.HasSuffix(f.path, "_test.go") {
 			continue
 		}
@@ -125,8 +124,8 @@ func TestNoPackageEndsTheProcess(t *testing.T) {
 				continue
 			}
 			ast.Inspect(decl, func(n ast.Node) bool {
-				if call, ok := n.(*ast.CallExpr); ok && ends(callee(call)) {
-					t.Errorf("%s: %s: return an error instead", at(call), callee(call))
+				if call, ok := n.(*ast.CallExpr); ok && exitsProcess(callee(call)) {
+					t.Errorf("%s: %s: return an error instead", position(call), callee(call))
 				}
 				return true
 			})
@@ -134,39 +133,37 @@ func TestNoPackageEndsTheProcess(t *testing.T) {
 	}
 }
 
-func ends(callee string) bool {
+func exitsProcess(callee string) bool {
 	return callee == "panic" || callee == "os.Exit" || strings.HasPrefix(callee, "log.Fatal") || strings.HasPrefix(callee, "log.Panic")
 }
 
-var skips = regexp.MustCompile(`^(t|tb|b|m)\.Skip`)
+var skipCall = regexp.MustCompile(`^(t|tb|b|m)\.Skip`)
 
-// maySkip are the files whose tests need what cannot be installed.
+// maySkip lists the files whose tests have a prerequisite that cannot be installed.
 var maySkip = map[string]string{
 	"tests/upgrade/released_test.go": "a shallow clone has no released commit",
 }
 
-// TestTestsWaitForConditions refuses sleeping where it stands for a condition.
-// Between two looks at the condition, in a loop, it is in its place.
+// TestTestsWaitForConditions rejects time.Sleep in tests, except in polling loops.
 func TestTestsWaitForConditions(t *testing.T) {
-	for _, f := range tree(t) {
-		if !f.test() {
+	for _, f := range moduleFiles(t) {
+		if !f.isTest() {
 			continue
 		}
-		for _, call := range sleeps(f.ast) {
-			t.Errorf("%s: time.Sleep outside of a loop: wait for a condition, with a deadline", at(call))
+		for _, call := range findSleeps(f.ast) {
+			t.Errorf("%s: time.Sleep outside of a loop: wait for a condition, with a deadline", position(call))
 		}
 		ast.Inspect(f.ast, func(n ast.Node) bool {
-			if call, ok := n.(*ast.CallExpr); ok && skips.MatchString(callee(call)) && maySkip[f.path] == "" {
-				t.Errorf("%s: %s: what a test needs is installed for it", at(call), callee(call))
+			if call, ok := n.(*ast.CallExpr); ok && skipCall.MatchString(callee(call)) && maySkip[f.path] == "" {
+				t.Errorf("%s: %s: what a test needs is installed for it", position(call), callee(call))
 			}
 			return true
 		})
 	}
 }
 
-// sleeps gives the calls of time.Sleep in n that are in no loop, nor on synctest's clock,
-// where no real time passes.
-func sleeps(n ast.Node) []*ast.CallExpr {
+// findSleeps returns the time.Sleep calls in n outside loops and outside synctest, where no real time passes.
+func findSleeps(n ast.Node) []*ast.CallExpr {
 	var found []*ast.CallExpr
 	ast.Inspect(n, func(m ast.Node) bool {
 		switch m := m.(type) {
@@ -196,42 +193,41 @@ func callee(call *ast.CallExpr) string {
 	return ""
 }
 
-var leftForLater = regexp.MustCompile(`\b(TODO|FIXME|XXX|HACK)\b`)
+var todoMarker = regexp.MustCompile(`\b(TODO|FIXME|XXX|HACK)\b`)
 
-func TestNothingIsLeftForLater(t *testing.T) {
-	for _, f := range tree(t) {
+func TestNoTodoComments(t *testing.T) {
+	for _, f := range moduleFiles(t) {
 		for _, group := range f.ast.Comments {
-			if word := leftForLater.FindString(group.Text()); word != "" {
-				t.Errorf("%s: %s: do it, or file it", at(group), word)
+			if word := todoMarker.FindString(group.Text()); word != "" {
+				t.Errorf("%s: %s: do it, or file it", position(group), word)
 			}
 		}
 	}
 }
 
-// otherWords are those that the manual does not have, with the ones that it has instead.
-var otherWords = map[string]string{
+// bannedTerms maps terms that the manual does not use to their replacements.
+var bannedTerms = map[string]string{
 	`anew`: "again", `[Mm]end(s|ed)?`: "fix", `roster`: "node list", `hand(s|ed|ing)? over`: "switch over",
 	`(a|no|its|the) quorum`: "majority", `a?synchronous standby`: "replica",
 }
 
-// An operator finds in the manual the word that a message has.
-func TestMessagesHaveTheManualsWords(t *testing.T) {
-	for other, instead := range otherWords {
-		word := regexp.MustCompile(`\b` + other + `\b`)
-		for _, f := range tree(t) {
+// Operators must be able to find a message's terms in the manual.
+func TestMessagesUseManualTerms(t *testing.T) {
+	for banned, preferred := range bannedTerms {
+		word := regexp.MustCompile(`\b` + banned + `\b`)
+		for _, f := range moduleFiles(t) {
 			ast.Inspect(f.ast, func(n ast.Node) bool {
-				// What has no space is a name, which scripts and other versions know.
+				// A string without spaces is an identifier on which scripts and other versions rely.
 				if text, ok := n.(*ast.BasicLit); ok && strings.Contains(text.Value, " ") && word.MatchString(text.Value) {
-					t.Errorf("%s: say %q, not %q", at(text), instead, word.FindString(text.Value))
+					t.Errorf("%s: say %q, not %q", position(text), preferred, word.FindString(text.Value))
 				}
-				return !f.test()
+				return !f.isTest()
 			})
 		}
 	}
 }
 
-// TestRules shows that the rules find what they are for.
-func TestRules(t *testing.T) {
+func TestRulesDetectViolations(t *testing.T) {
 	const text = `package p
 
 import "time"
@@ -267,11 +263,11 @@ func wait() {
 	if diff := cmp.Diff([]string{"Bare", "Plain", "Two"}, names); diff != "" {
 		t.Errorf("undocumented names (-want +got):\n%s", diff)
 	}
-	if got := len(sleeps(file)); got != 1 {
+	if got := len(findSleeps(file)); got != 1 {
 		t.Errorf("%d sleeps outside of loops, want 1", got)
 	}
 	for name, want := range map[string]bool{"panic": true, "os.Exit": true, "log.Fatalf": true, "log.Print": false, "t.Fatal": false} {
-		if ends(name) != want {
+		if exitsProcess(name) != want {
 			t.Errorf("%s ends the process: %v, want %v", name, !want, want)
 		}
 	}

@@ -14,30 +14,29 @@ import (
 	"testing"
 )
 
-// root is the module's directory, as seen from this package's.
+// root is the module's directory, relative to this package.
 const root = "../.."
 
-// source is one parsed Go file.
-type source struct {
+type sourceFile struct {
 	path  string // below root, with slashes
 	lines int
 	ast   *ast.File
 }
 
 // dir is the directory that the file is in, which is its package's path in the module.
-func (s source) dir() string { return path.Dir(s.path) }
+func (s sourceFile) dir() string { return path.Dir(s.path) }
 
-// test reports whether the file is no part of the program.
-func (s source) test() bool {
+// isTest reports whether the file is test code.
+func (s sourceFile) isTest() bool {
 	return strings.HasSuffix(s.path, "_test.go") || strings.HasPrefix(s.path, "tests/")
 }
 
-// fset is shared by all files, so that a position tells its file.
+// fset is shared by all files, so that a position identifies its file.
 var fset = token.NewFileSet()
 
-// read parses the module once for all tests.
-var read = sync.OnceValues(func() ([]source, error) {
-	var all []source
+// parseModule parses the module once for all tests.
+var parseModule = sync.OnceValues(func() ([]sourceFile, error) {
+	var all []sourceFile
 	err := filepath.WalkDir(root, func(name string, d fs.DirEntry, err error) error {
 		if err != nil {
 			return err
@@ -64,16 +63,16 @@ var read = sync.OnceValues(func() ([]source, error) {
 		if err != nil {
 			return fmt.Errorf("parse: %w", err)
 		}
-		all = append(all, source{path: rel, lines: strings.Count(string(text), "\n"), ast: file})
+		all = append(all, sourceFile{path: rel, lines: strings.Count(string(text), "\n"), ast: file})
 		return nil
 	})
 	return all, err
 })
 
-// tree gives every Go file of the module.
-func tree(t *testing.T) []source {
+// moduleFiles returns every Go file of the module.
+func moduleFiles(t *testing.T) []sourceFile {
 	t.Helper()
-	all, err := read()
+	all, err := parseModule()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -83,8 +82,8 @@ func tree(t *testing.T) []source {
 	return all
 }
 
-// at gives a position as file:line.
-func at(n ast.Node) string {
+// position formats a node's position as file:line.
+func position(n ast.Node) string {
 	p := fset.Position(n.Pos())
 	return fmt.Sprintf("%s:%d", p.Filename, p.Line)
 }
