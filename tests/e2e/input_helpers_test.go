@@ -29,66 +29,64 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// inputWait bounds one command, on a machine that is busy with other clusters.
-const inputWait = 4 * time.Minute
+// commandTimeout limits one command. It allows for a machine that is busy with other clusters.
+const commandTimeout = 4 * time.Minute
 
-// refusal is bad input and how pgha answers it: with one error, an exit status
-// that is not 0, and nothing changed.
-type refusal struct {
-	name   string
-	args   []string
-	want   []string                        // all are in the error
-	before func(t *testing.T, h *lab.Host) // makes the trouble; its cleanup mends it
-	user   string                          // root if empty
+// badInputCase is a command that pgha must reject with one error and a nonzero exit code, without changing anything.
+type badInputCase struct {
+	name  string
+	args  []string
+	want  []string                        // substrings of the error
+	setup func(t *testing.T, h *lab.Host) // injects the fault until cleanup
+	user  string                          // root if empty
 }
 
-// refuses checks on host that each is refused. also gives more that must not
-// change, such as the cluster's roster.
-func refuses(t *testing.T, bed *testbed.Bed, host string, cases []refusal, also func(t *testing.T) any) {
+// checkRejected runs each case on host. extraState, if set, returns further state that must not change, such as the member list.
+func checkRejected(t *testing.T, bed *testbed.Bed, host string, cases []badInputCase, extraState func(t *testing.T) any) {
 	t.Helper()
 	for _, r := range cases {
 		t.Run(r.name, func(t *testing.T) {
 			h := bed.Host(host)
-			if r.before != nil {
-				r.before(t, h)
+			if r.setup != nil {
+				r.setup(t, h)
 			}
-			look := func() any {
-				all := []any{inputDisk(t, h)}
-				if also != nil {
-					all = append(all, also(t))
+			snapshot := func() any {
+				state := []any{snapshotHost(t, h)}
+				if extraState != nil {
+					state = append(state, extraState(t))
 				}
-				return all
+				return state
 			}
-			before := look()
-			out, said, code := inputRun(t, h, r.user, r.args...)
+			before := snapshot()
+			out, stderr, code := runPghaAs(t, h, r.user, r.args...)
 			if code != 1 {
 				t.Errorf("exit status %d, want 1", code)
 			}
 			if out != "" {
 				t.Errorf("it printed %q", out)
 			}
-			if n := strings.Count("\n"+said, "\npgha: "); n != 1 {
+			if n := strings.Count("\n"+stderr, "\npgha: "); n != 1 {
 				t.Errorf("%d errors, want one", n)
 			}
 			for _, w := range r.want {
-				if !strings.Contains(said, w) {
+				if !strings.Contains(stderr, w) {
 					t.Errorf("the error does not say %q", w)
 				}
 			}
 			if t.Failed() {
-				t.Logf("pgha %s said:\n%s", strings.Join(r.args, " "), said)
+				t.Logf("pgha %s said:\n%s", strings.Join(r.args, " "), stderr)
 			}
-			if diff := cmp.Diff(before, look()); diff != "" {
+			if diff := cmp.Diff(before, snapshot()); diff != "" {
 				t.Errorf("something was changed (-before +after):\n%s", diff)
 			}
 		})
 	}
 }
 
-// inputRun runs pgha on a host as a user, however it ends.
-func inputRun(t *testing.T, h *lab.Host, user string, args ...string) (out, errs string, code int) {
+// runPghaAs runs pgha on a host as user and accepts any exit code.
+func runPghaAs(t *testing.T, h *lab.Host, user string, args ...string) (out, errs string, code int) {
 	t.Helper()
-	ctx := within(t, inputWait)
+	ctx := timeoutCtx(t, commandTimeout)
 	cmd := h.Command(ctx, bin, args...)
 	if user != "" {
 		cmd = h.CommandAs(ctx, user, bin, args...)
@@ -103,10 +101,9 @@ func inputRun(t *testing.T, h *lab.Host, user string, args ...string) (out, errs
 	return stdout.String(), stderr.String(), cmd.ProcessState.ExitCode()
 }
 
-// changesAnyway tells what changes all the time while a node runs: its data, what it has
-// seen of the others, whose silence on a busy machine is noted too, and how far its
-// children's logs have been read.
-func changesAnyway(path string) bool {
+// isVolatilePath reports whether a running node changes path on its own. That applies to its data, its observations of peers
+// (including timeouts on a busy machine) and the read offsets of its children's logs.
+func isVolatilePath(path string) bool {
 	path = clustertest.FinalPath(path)
 	switch path {
 	case "/var/lib/pgha/etcd", "/var/lib/pgha/postgres", "/var/lib/pgha/marks.json", "/var/lib/pgha/last-known.json", "/var/lib/pgha/contact.json":
@@ -115,13 +112,11 @@ func changesAnyway(path string) bool {
 	return filepath.Ext(path) == ".tail"
 }
 
-// gateMoves matches what an owner's gate changes twice a second: the time in its
-// guard and its element.
-var gateMoves = regexp.MustCompile(`(?m)^\s*(meta time < .*|elements = \{ 5442 .*)$`)
+// volatileGateRulesRE matches the time guard and the set element, which the gate owner updates twice a second.
+var volatileGateRulesRE = regexp.MustCompile(`(?m)^\s*(meta time < .*|elements = \{ 5442 .*)$`)
 
-// inputDisk is everything of a host that bad input must leave alone: files with
-// their modes and contents, the firewall and the processes.
-func inputDisk(t *testing.T, h *lab.Host) map[string]string {
+// snapshotHost returns the host state that bad input must not change: file modes and contents, firewall rules and processes.
+func snapshotHost(t *testing.T, h *lab.Host) map[string]string {
 	t.Helper()
 	procs, err := h.Processes()
 	if err != nil {
@@ -132,25 +127,25 @@ func inputDisk(t *testing.T, h *lab.Host) map[string]string {
 		names = append(names, p.Comm)
 	}
 	program := filepath.Base(bin)
-	live := slices.Contains(names, program[:min(len(program), 15)]) // as the kernel cuts it
-	all := map[string]string{}
-	if !live { // a running node's come and go
+	daemonRunning := slices.Contains(names, program[:min(len(program), 15)]) // the kernel truncates the name
+	state := map[string]string{}
+	if !daemonRunning { // a running node's processes vary
 		slices.Sort(names)
-		all["processes"] = strings.Join(names, " ")
+		state["processes"] = strings.Join(names, " ")
 	}
-	rules, err := h.Run(within(t, inputWait), "nft", "-s", "list", "ruleset")
+	rules, err := h.Run(timeoutCtx(t, commandTimeout), "nft", "-s", "list", "ruleset")
 	if err != nil {
 		t.Fatal(err)
 	}
-	all["firewall"] = gateMoves.ReplaceAllString(rules, "")
+	state["firewall"] = volatileGateRulesRE.ReplaceAllString(rules, "")
 	for _, dir := range []string{"/etc/pgha", "/var/lib/pgha", "/run/pgha"} {
-		inputTree(t, h, dir, all, func(path string) bool { return live && changesAnyway(path) })
+		snapshotTree(t, h, dir, state, func(path string) bool { return daemonRunning && isVolatilePath(path) })
 	}
-	return all
+	return state
 }
 
-// inputTree adds the files below dir, but not those below what skip names.
-func inputTree(t *testing.T, h *lab.Host, dir string, all map[string]string, skip func(string) bool) {
+// snapshotTree adds the mode and hash of each file under dir to state, except for paths and subtrees that match skip.
+func snapshotTree(t *testing.T, h *lab.Host, dir string, state map[string]string, skip func(string) bool) {
 	t.Helper()
 	root := h.Path("/")
 	err := filepath.WalkDir(h.Path(dir), func(path string, d fs.DirEntry, err error) error {
@@ -171,13 +166,13 @@ func inputTree(t *testing.T, h *lab.Host, dir string, all map[string]string, ski
 		if err != nil {
 			return err
 		}
-		all[name] = info.Mode().String()
+		state[name] = info.Mode().String()
 		if info.Mode().IsRegular() {
 			data, err := os.ReadFile(path)
 			if err != nil {
 				return err
 			}
-			all[name] += fmt.Sprintf(" %x", sha256.Sum256(data))
+			state[name] += fmt.Sprintf(" %x", sha256.Sum256(data))
 		}
 		return nil
 	})
@@ -186,12 +181,11 @@ func inputTree(t *testing.T, h *lab.Host, dir string, all map[string]string, ski
 	}
 }
 
-// inputRoster is what the cluster itself keeps in etcd, each key with its last
-// revision.
-func inputRoster(c *clientv3.Client) func(t *testing.T) any {
+// etcdSnapshotter returns a function that maps each of the cluster's etcd keys to its modification revision.
+func etcdSnapshotter(c *clientv3.Client) func(t *testing.T) any {
 	return func(t *testing.T) any {
 		t.Helper()
-		resp, err := c.Get(within(t, inputWait), cluster.Root, clientv3.WithPrefix())
+		resp, err := c.Get(timeoutCtx(t, commandTimeout), cluster.Root, clientv3.WithPrefix())
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -203,32 +197,30 @@ func inputRoster(c *clientv3.Client) func(t *testing.T) any {
 	}
 }
 
-// hide puts another file, or an empty one, in the place of a program or a
-// directory of the host.
-func hide(path, by string) func(*testing.T, *lab.Host) {
+// mountOver hides path under a bind mount of source, or under an empty tmpfs if source is "".
+func mountOver(path, source string) func(*testing.T, *lab.Host) {
 	return func(t *testing.T, h *lab.Host) {
 		t.Helper()
-		args := []string{"--bind", by, path}
-		if by == "" {
+		args := []string{"--bind", source, path}
+		if source == "" {
 			args = []string{"-t", "tmpfs", "tmpfs", path}
 		}
-		inputDo(t, h, "mount", args...)
-		t.Cleanup(func() { inputDo(t, h, "umount", path) })
+		runOnHost(t, h, "mount", args...)
+		t.Cleanup(func() { runOnHost(t, h, "umount", path) })
 	}
 }
 
-// inputDo runs a program on the host; it must succeed. It serves cleanups too.
-func inputDo(t *testing.T, h *lab.Host, path string, args ...string) {
+// runOnHost runs a program that must succeed. It is safe to call during cleanup.
+func runOnHost(t *testing.T, h *lab.Host, path string, args ...string) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), inputWait)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), commandTimeout)
 	defer cancel()
 	if _, err := h.Run(ctx, path, args...); err != nil {
 		t.Errorf("run %s %v: %v", path, args, err)
 	}
 }
 
-// both does one thing after the other.
-func both(steps ...func(*testing.T, *lab.Host)) func(*testing.T, *lab.Host) {
+func chainSetups(steps ...func(*testing.T, *lab.Host)) func(*testing.T, *lab.Host) {
 	return func(t *testing.T, h *lab.Host) {
 		t.Helper()
 		for _, f := range steps {
@@ -237,11 +229,11 @@ func both(steps ...func(*testing.T, *lab.Host)) func(*testing.T, *lab.Host) {
 	}
 }
 
-// place writes a file on the host; a file that was there returns afterwards.
-func place(path, text string) func(*testing.T, *lab.Host) {
+// withFile writes a file on the host. Cleanup restores any original.
+func withFile(path, text string) func(*testing.T, *lab.Host) {
 	return func(t *testing.T, h *lab.Host) {
 		t.Helper()
-		restoreLater(t, h, path)
+		moveAsideUntilCleanup(t, h, path)
 		if err := os.MkdirAll(filepath.Dir(h.Path(path)), 0o755); err != nil {
 			t.Fatal(err)
 		}
@@ -251,56 +243,54 @@ func place(path, text string) func(*testing.T, *lab.Host) {
 	}
 }
 
-// change replaces a text in a file of the host.
-func change(path, old, with string) func(*testing.T, *lab.Host) {
+// withEditedFile replaces the only occurrence of old in a file until the test ends.
+func withEditedFile(path, old, replacement string) func(*testing.T, *lab.Host) {
 	return func(t *testing.T, h *lab.Host) {
 		t.Helper()
 		data, err := os.ReadFile(h.Path(path))
 		if err != nil || strings.Count(string(data), old) != 1 {
 			t.Fatalf("%s does not hold %q once (%v):\n%s", path, old, err, data)
 		}
-		place(path, strings.Replace(string(data), old, with, 1))(t, h)
+		withFile(path, strings.Replace(string(data), old, replacement, 1))(t, h)
 	}
 }
 
-// away takes a file or directory off the host, for a while.
-func away(path string) func(*testing.T, *lab.Host) {
+// withoutPath removes a file or directory until the test ends.
+func withoutPath(path string) func(*testing.T, *lab.Host) {
 	return func(t *testing.T, h *lab.Host) {
 		t.Helper()
-		restoreLater(t, h, path)
+		moveAsideUntilCleanup(t, h, path)
 	}
 }
 
-// restoreLater moves what is at path aside, if anything. When the test ends it
-// removes what has come there instead, and puts back what was there.
-func restoreLater(t *testing.T, h *lab.Host, path string) {
+// moveAsideUntilCleanup moves path aside if it exists. Cleanup deletes any replacement and restores the original.
+func moveAsideUntilCleanup(t *testing.T, h *lab.Host, path string) {
 	t.Helper()
 	aside := "/run/aside-" + filepath.Base(path)
 	_, err := os.Lstat(h.Path(path))
-	there := err == nil
-	undo := []string{path}
+	existed := err == nil
+	toRemove := []string{path}
 	for dir := filepath.Dir(path); dir != "/"; dir = filepath.Dir(dir) {
 		if _, err := os.Lstat(h.Path(dir)); errors.Is(err, fs.ErrNotExist) {
-			undo = append(undo, dir)
+			toRemove = append(toRemove, dir)
 		}
 	}
-	if there {
-		inputDo(t, h, "mv", path, aside)
+	if existed {
+		runOnHost(t, h, "mv", path, aside)
 	}
 	t.Cleanup(func() {
-		inputDo(t, h, "rm", append([]string{"-rf"}, undo...)...)
-		if there {
-			inputDo(t, h, "mv", aside, path)
+		runOnHost(t, h, "rm", append([]string{"-rf"}, toRemove...)...)
+		if existed {
+			runOnHost(t, h, "mv", aside, path)
 		}
 	})
 }
 
-// inputServing runs a server on the host until the test ends, and waits until it
-// answers at addr.
-func inputServing(addr, path string, args ...string) func(*testing.T, *lab.Host) {
+// withServer runs a server on the host until the test ends, and waits until it listens on addr.
+func withServer(addr, path string, args ...string) func(*testing.T, *lab.Host) {
 	return func(t *testing.T, h *lab.Host) {
 		t.Helper()
-		// It ends in the cleanup, which waits for that; t's context ends before.
+		// t's context is canceled before the cleanup that kills and waits for the server.
 		cmd := h.Command(context.WithoutCancel(t.Context()), path, args...)
 		if err := cmd.Start(); err != nil {
 			t.Fatal(err)
@@ -311,7 +301,7 @@ func inputServing(addr, path string, args ...string) func(*testing.T, *lab.Host)
 			}
 			_ = cmd.Wait() // it was killed
 		})
-		err := testbed.Until(within(t, inputWait), path+" to listen", func() error {
+		err := testbed.Until(timeoutCtx(t, commandTimeout), path+" to listen", func() error {
 			c, err := h.Dial(t.Context(), "tcp", addr)
 			if err != nil {
 				return err
@@ -324,14 +314,13 @@ func inputServing(addr, path string, args ...string) func(*testing.T, *lab.Host)
 	}
 }
 
-// alias gives the host another host's address.
-func alias(addr string) func(*testing.T, *lab.Host) {
+// withAddress assigns another host's address to the host until the test ends.
+func withAddress(addr string) func(*testing.T, *lab.Host) {
 	return func(t *testing.T, h *lab.Host) {
 		t.Helper()
-		inputDo(t, h, "ip", "addr", "add", addr+"/32", "dev", "lo")
-		t.Cleanup(func() { inputDo(t, h, "ip", "addr", "del", addr+"/32", "dev", "lo") })
+		runOnHost(t, h, "ip", "addr", "add", addr+"/32", "dev", "lo")
+		t.Cleanup(func() { runOnHost(t, h, "ip", "addr", "del", addr+"/32", "dev", "lo") })
 	}
 }
 
-// apiOf is host:port of a host's API.
-func apiOf(bed *testbed.Bed, host string) string { return net.JoinHostPort(bed.Addr(host), "8432") }
+func apiAddr(bed *testbed.Bed, host string) string { return net.JoinHostPort(bed.Addr(host), "8432") }

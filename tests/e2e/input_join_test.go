@@ -25,78 +25,77 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// inputClusters are a cluster of n1 and a witness, another cluster of o1, and a
-// host that is no node.
-type inputClusters struct {
-	bed  *testbed.Bed
-	mine testbed.InitResult
-	his  testbed.InitResult // o1's
-	etcd *clientv3.Client   // of n1
+// joinFixture has a main cluster (n1 and the witness w1), another cluster (o1) and a fresh host (x1).
+type joinFixture struct {
+	bed   *testbed.Bed
+	main  testbed.InitResult
+	other testbed.InitResult
+	etcd  *clientv3.Client // connected to n1
 
 	expiring     api.TokenAnswer // created during setup, so that its lifetime passes while other scenarios run
 	otherStopped bool            // the daemon of o1 does not run
 }
 
-// TestInputJoin gives bad input to nodes, and to a host that wants to be one.
-func TestInputJoin(t *testing.T) {
+// TestBadInputWithCluster checks that bad input is rejected on cluster nodes and on a joining host.
+func TestBadInputWithCluster(t *testing.T) {
 	r := clustertest.NewEmpty(t, bin)
-	c := &inputClusters{}
+	c := &joinFixture{}
 	r.Setup(t, func(t *testing.T) { c.create(t, r.Bed) })
 
-	r.Scenario(t, "bad joins", c.badJoins)
-	r.Scenario(t, "wrong server certificate", c.inTheMiddle)
-	r.Scenario(t, "on nodes", c.onNodes)
-	r.Scenario(t, "files", c.badFiles)
-	r.Scenario(t, "foreign etcd data", c.foreignEtcd)
-	r.Scenario(t, "unreachable", c.unreachable)
+	r.Scenario(t, "bad joins", c.testBadJoins)
+	r.Scenario(t, "wrong server certificate", c.testManInTheMiddle)
+	r.Scenario(t, "on nodes", c.testBadCommandsOnNodes)
+	r.Scenario(t, "files", c.testBadFiles)
+	r.Scenario(t, "foreign etcd data", c.testForeignEtcdData)
+	r.Scenario(t, "unreachable", c.testUnreachableCluster)
 	r.Scenario(t, "expired", func(t *testing.T) {
-		expiring, until := c.expiring.Token, c.expiring.Expires
-		err := testbed.Until(within(t, inputWait), "the token to expire", func() error {
-			if time.Now().After(until) {
+		expiring, expiry := c.expiring.Token, c.expiring.Expires
+		err := testbed.Until(timeoutCtx(t, commandTimeout), "the token to expire", func() error {
+			if time.Now().After(expiry) {
 				return nil
 			}
-			return fmt.Errorf("%s left", time.Until(until))
+			return fmt.Errorf("%s left", time.Until(expiry))
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		refuses(t, c.bed, "x1", []refusal{{name: "token", args: c.join("--witness", expiring), want: []string{"this token expired at", "pgha token create"}}}, inputRoster(c.etcd))
+		checkRejected(t, c.bed, "x1", []badInputCase{{name: "token", args: c.joinArgs("--witness", expiring), want: []string{"this token expired at", "pgha token create"}}}, etcdSnapshotter(c.etcd))
 	})
 	r.Scenario(t, "valid join", func(t *testing.T) {
-		// Nothing of all that stands in the way.
-		if _, err := c.bed.Join(within(t, inputWait), "x1", c.token(t, "n1", "--witness"), "--witness"); err != nil {
+		// The rejected attempts must not prevent a valid join.
+		if _, err := c.bed.Join(timeoutCtx(t, commandTimeout), "x1", c.createToken(t, "n1", "--witness"), "--witness"); err != nil {
 			t.Fatal(err)
 		}
 	})
 }
 
-func (c *inputClusters) create(t *testing.T, bed *testbed.Bed) {
+func (c *joinFixture) create(t *testing.T, bed *testbed.Bed) {
 	t.Helper()
-	*c = inputClusters{bed: bed}
-	ctx := within(t, 2*inputWait)
+	*c = joinFixture{bed: bed}
+	ctx := timeoutCtx(t, 2*commandTimeout)
 	if err := c.bed.AddHosts(ctx, "n1", "w1", "o1", "x1"); err != nil {
 		t.Fatal(err)
 	}
 	var wg sync.WaitGroup
-	var errMine, errHis error
+	var mainErr, otherErr error
 	wg.Go(func() {
-		if c.mine, errMine = c.bed.Init(ctx, "n1"); errMine == nil {
-			_, errMine = c.bed.Join(ctx, "w1", c.mine.Witness.Token, "--witness")
+		if c.main, mainErr = c.bed.Init(ctx, "n1"); mainErr == nil {
+			_, mainErr = c.bed.Join(ctx, "w1", c.main.Witness.Token, "--witness")
 		}
 	})
-	wg.Go(func() { c.his, errHis = c.bed.Init(ctx, "o1", "--cluster", "other", "--async") })
+	wg.Go(func() { c.other, otherErr = c.bed.Init(ctx, "o1", "--cluster", "other", "--async") })
 	wg.Wait()
-	err := errors.Join(errMine, errHis)
+	err := errors.Join(mainErr, otherErr)
 	if err == nil {
 		_, err = c.bed.WaitStatus(ctx, "o1", "an asynchronous cluster", func(s api.Status) bool { return s.Promise.Mode == "async" })
 	}
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.etcd = edge{t, c.bed}.etcd("n1")
-	// The last that a join writes comes after its command's end.
+	c.etcd = testEnv{t, c.bed}.etcdClient("n1")
+	// A join's last etcd write happens after the command has finished.
 	err = testbed.Until(ctx, "the witness to be a full member", func() error {
-		members, _, err := cluster.NewStore(c.etcd, c.mine.ClusterID).Members(ctx)
+		members, _, err := cluster.NewStore(c.etcd, c.main.ClusterID).Members(ctx)
 		for _, m := range members {
 			if m.State != cluster.StateMember {
 				err = errors.Join(err, fmt.Errorf("%s is %s", m.Name, m.State))
@@ -107,11 +106,11 @@ func (c *inputClusters) create(t *testing.T, bed *testbed.Bed) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	c.ask(t, &c.expiring, "n1", "token", "create", "--json", "--ttl", "1m", "--witness")
+	c.runJSON(t, &c.expiring, "n1", "token", "create", "--json", "--ttl", "1m", "--witness")
 }
 
 // stopOther stops the daemon of o1 if it runs.
-func (c *inputClusters) stopOther(t *testing.T) {
+func (c *joinFixture) stopOther(t *testing.T) {
 	t.Helper()
 	if !c.otherStopped {
 		clustertest.Must(t, c.bed.Signal("o1", syscall.SIGTERM))
@@ -119,27 +118,27 @@ func (c *inputClusters) stopOther(t *testing.T) {
 	}
 }
 
-// join are the arguments of a join of x1.
-func (c *inputClusters) join(more ...string) []string {
-	return append([]string{"join", "--no-service", "--yes", "--name", "x1", "--address", c.bed.Addr("x1")}, more...)
+// joinArgs returns the arguments for a join of x1.
+func (c *joinFixture) joinArgs(extraArgs ...string) []string {
+	return append([]string{"join", "--no-service", "--yes", "--name", "x1", "--address", c.bed.Addr("x1")}, extraArgs...)
 }
 
-// ask runs a command that has to succeed and decodes the JSON that it prints.
-func (c *inputClusters) ask(t *testing.T, v any, host string, args ...string) {
+// runJSON runs a command that must succeed and decodes its output into v.
+func (c *joinFixture) runJSON(t *testing.T, v any, host string, args ...string) {
 	t.Helper()
-	out, errs, code := inputRun(t, c.bed.Host(host), "", args...)
+	out, stderr, code := runPghaAs(t, c.bed.Host(host), "", args...)
 	if code != 0 {
-		t.Fatalf("pgha %v on %s: exit status %d: %s", args, host, code, errs)
+		t.Fatalf("pgha %v on %s: exit status %d: %s", args, host, code, stderr)
 	}
 	if err := json.Unmarshal([]byte(out), v); err != nil {
 		t.Fatalf("read the answer of pgha %v: %v: %s", args, err, out)
 	}
 }
 
-func (c *inputClusters) token(t *testing.T, host string, args ...string) string {
+func (c *joinFixture) createToken(t *testing.T, host string, args ...string) string {
 	t.Helper()
 	var a api.TokenAnswer
-	c.ask(t, &a, host, append([]string{"token", "create", "--json"}, args...)...)
+	c.runJSON(t, &a, host, append([]string{"token", "create", "--json"}, args...)...)
 	return a.Token
 }
 
@@ -153,57 +152,56 @@ func mistype(token string) string {
 	return string(b)
 }
 
-func (c *inputClusters) badJoins(t *testing.T) {
-	data, used := c.mine.Data.Token, c.mine.Witness.Token
-	free := c.token(t, "n1", "--witness", "--uses", "20")
+func (c *joinFixture) testBadJoins(t *testing.T) {
+	data, used := c.main.Data.Token, c.main.Witness.Token
+	unused := c.createToken(t, "n1", "--witness", "--uses", "20")
 	var revoked api.TokenAnswer
-	c.ask(t, &revoked, "n1", "token", "create", "--json", "--witness")
-	c.ask(t, &struct{}{}, "n1", "token", "revoke", "--json", revoked.ID)
-	preparing := fmt.Sprintf(`{"cluster_id":%q,"cluster_name":"other","node":"x1","role":"witness","phase":"preparing"}`, c.his.ClusterID)
+	c.runJSON(t, &revoked, "n1", "token", "create", "--json", "--witness")
+	c.runJSON(t, &struct{}{}, "n1", "token", "revoke", "--json", revoked.ID)
+	preparing := fmt.Sprintf(`{"cluster_id":%q,"cluster_name":"other","node":"x1","role":"witness","phase":"preparing"}`, c.other.ClusterID)
 	file := filepath.Join(c.bed.Host("x1").Dir(), "token")
 	if err := os.WriteFile(file, []byte(data[:len(data)-1]+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	apt := hide("/usr/bin/apt-get", "/dev/null")
-	refuses(t, c.bed, "x1", []refusal{
-		{name: "a letter is missing", args: c.join(data[:len(data)-1]), want: []string{"incomplete or mistyped: copy it again, whole"}},
-		{name: "a letter is missing in a file", args: c.join("--token-file", file), want: []string{"incomplete or mistyped"}},
-		{name: "a letter is wrong", args: c.join(mistype(data)), want: []string{"incomplete or mistyped"}},
-		{name: "cut in two", args: c.join(data[:50], data[50:]), want: []string{"join takes one token, but was given 2 arguments"}},
-		{name: "token of another version", args: c.join(strings.Replace(data, "pgha1_", "pgha2_", 1)),
+	apt := mountOver("/usr/bin/apt-get", "/dev/null")
+	checkRejected(t, c.bed, "x1", []badInputCase{
+		{name: "a letter is missing", args: c.joinArgs(data[:len(data)-1]), want: []string{"incomplete or mistyped: copy it again, whole"}},
+		{name: "a letter is missing in a file", args: c.joinArgs("--token-file", file), want: []string{"incomplete or mistyped"}},
+		{name: "a letter is wrong", args: c.joinArgs(mistype(data)), want: []string{"incomplete or mistyped"}},
+		{name: "cut in two", args: c.joinArgs(data[:50], data[50:]), want: []string{"join takes one token, but was given 2 arguments"}},
+		{name: "token of another version", args: c.joinArgs(strings.Replace(data, "pgha1_", "pgha2_", 1)),
 			want: []string{"of version 2, this pgha reads version 1"}},
-		{name: "data token for a witness", args: c.join("--witness", data), want: []string{"for a data node: run pgha join TOKEN, without --witness"}},
-		{name: "witness token for a data node", args: c.join(free), want: []string{"for a witness node: run pgha join --witness TOKEN"}},
-		{name: "two tokens", args: c.join(free, free), want: []string{"join takes one token"}},
-		{name: "used", args: c.join("--witness", used), want: []string{"has been used by w1 at", "pgha token create"}},
-		{name: "revoked", args: c.join("--witness", revoked.Token), want: []string{revoked.ID + " was revoked", "pgha token create"}},
-		{name: "for another node", args: c.join("--witness", c.token(t, "n1", "--witness", "--name", "y1")), want: []string{"is for the node y1, not for x1"}},
-		{name: "name of the witness", args: c.join("--witness", "--name", "w1", free), want: []string{"has a member w1 already (" + c.bed.Addr("w1"), "choose another name"}},
-		{name: "name of the first node", args: c.join("--name", "n1", data), want: []string{"has a member n1 already", "choose another name"}},
-		{name: "address of the witness", args: c.join("--witness", "--address", c.bed.Addr("w1"), free), before: alias(c.bed.Addr("w1")),
+		{name: "data token for a witness", args: c.joinArgs("--witness", data), want: []string{"for a data node: run pgha join TOKEN, without --witness"}},
+		{name: "witness token for a data node", args: c.joinArgs(unused), want: []string{"for a witness node: run pgha join --witness TOKEN"}},
+		{name: "two tokens", args: c.joinArgs(unused, unused), want: []string{"join takes one token"}},
+		{name: "used", args: c.joinArgs("--witness", used), want: []string{"has been used by w1 at", "pgha token create"}},
+		{name: "revoked", args: c.joinArgs("--witness", revoked.Token), want: []string{revoked.ID + " was revoked", "pgha token create"}},
+		{name: "for another node", args: c.joinArgs("--witness", c.createToken(t, "n1", "--witness", "--name", "y1")), want: []string{"is for the node y1, not for x1"}},
+		{name: "name of the witness", args: c.joinArgs("--witness", "--name", "w1", unused), want: []string{"has a member w1 already (" + c.bed.Addr("w1"), "choose another name"}},
+		{name: "name of the first node", args: c.joinArgs("--name", "n1", data), want: []string{"has a member n1 already", "choose another name"}},
+		{name: "address of the witness", args: c.joinArgs("--witness", "--address", c.bed.Addr("w1"), unused), setup: withAddress(c.bed.Addr("w1")),
 			want: []string{"member w1 has the address " + c.bed.Addr("w1") + " already"}},
-		{name: "address of nobody", args: c.join("--witness", "--address", "10.123.0.200", free), want: []string{"10.123.0.200 is not on this host"}},
-		{name: "reserved name", args: c.join("--witness", "--name", "admin", free), want: []string{`"admin" is reserved`}},
-		{name: "load balancer name", args: c.join("--san", "-", data), want: []string{"--san"}},
-		{name: "a flag of init", args: c.join("--cluster", "x", data), want: []string{"not defined: -cluster", "pgha join --help"}},
+		{name: "address of nobody", args: c.joinArgs("--witness", "--address", "10.123.0.200", unused), want: []string{"10.123.0.200 is not on this host"}},
+		{name: "reserved name", args: c.joinArgs("--witness", "--name", "admin", unused), want: []string{`"admin" is reserved`}},
+		{name: "load balancer name", args: c.joinArgs("--san", "-", data), want: []string{"--san"}},
+		{name: "a flag of init", args: c.joinArgs("--cluster", "x", data), want: []string{"not defined: -cluster", "pgha join --help"}},
 		{name: "nobody to ask", args: []string{"join", "--no-service", "--name", "x1", data}, want: []string{"no terminal to ask on", "--yes"}},
-		{name: "packages missing, install refused", args: []string{"join", "--no-service", "--name", "x1", data}, before: both(apt, hide("/usr/bin/patroni", "/dev/null")),
+		{name: "packages missing, install refused", args: []string{"join", "--no-service", "--name", "x1", data}, setup: chainSetups(apt, mountOver("/usr/bin/patroni", "/dev/null")),
 			want: []string{"patroni, python3-etcd, python3-idna must be installed", "--yes"}},
-		{name: "another PostgreSQL", args: c.join(data), before: both(apt, hide("/usr/lib/postgresql", ""), place("/usr/lib/postgresql/17/bin/postgres", "")),
+		{name: "another PostgreSQL", args: c.joinArgs(data), setup: chainSetups(apt, mountOver("/usr/lib/postgresql", ""), withFile("/usr/lib/postgresql/17/bin/postgres", "")),
 			want: []string{"no apt-get", "install postgresql-15"}},
-		{name: "port taken", args: c.join("--witness", free), before: listen(c.bed.Addr("x1"), "2380"), want: []string{"port 2380 (etcd_peer) is taken by python3 (pid "}},
-		{name: "data directory not empty", args: c.join(data), before: place("/var/lib/pgha/postgres/15/data/base", ""), want: []string{"is not empty"}},
-		{name: "half a join to another cluster", args: c.join("--witness", free), before: place("/var/lib/pgha/state.json", preparing),
-			want: []string{"unfinished join of this host is to cluster " + c.his.ClusterID, "of cluster " + c.mine.ClusterID, "pgha reset"}},
-	}, inputRoster(c.etcd))
+		{name: "port taken", args: c.joinArgs("--witness", unused), setup: occupyPort(c.bed.Addr("x1"), "2380"), want: []string{"port 2380 (etcd_peer) is taken by python3 (pid "}},
+		{name: "data directory not empty", args: c.joinArgs(data), setup: withFile("/var/lib/pgha/postgres/15/data/base", ""), want: []string{"is not empty"}},
+		{name: "half a join to another cluster", args: c.joinArgs("--witness", unused), setup: withFile("/var/lib/pgha/state.json", preparing),
+			want: []string{"unfinished join of this host is to cluster " + c.other.ClusterID, "of cluster " + c.main.ClusterID, "pgha reset"}},
+	}, etcdSnapshotter(c.etcd))
 }
 
-// inTheMiddle has somebody else answer at the address that the token names: he
-// learns nothing, and is found out.
-func (c *inputClusters) inTheMiddle(t *testing.T) {
+// testManInTheMiddle runs an impostor at the address in the token. The join must detect it and send it nothing.
+func (c *joinFixture) testManInTheMiddle(t *testing.T) {
 	x := c.bed.Host("x1")
 	key, cert := filepath.Join(x.Dir(), "mitm.key"), filepath.Join(x.Dir(), "mitm.crt")
-	inputDo(t, x, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
+	runOnHost(t, x, "openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2",
 		"-subj", "/CN=n1", "-addext", "subjectAltName=IP:"+c.bed.Addr("n1"), "-keyout", key, "-out", cert)
 	bundle := filepath.Join(x.Dir(), "o1.pem")
 	data, err := os.ReadFile(c.bed.Host("o1").Path("/var/lib/pgha/pki/node.pem"))
@@ -213,23 +211,23 @@ func (c *inputClusters) inTheMiddle(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer := func(cert, key string, more ...string) func(*testing.T, *lab.Host) {
-		args := append([]string{"s_server", "-accept", "8432", "-cert", cert, "-key", key, "-quiet"}, more...)
-		return both(alias(c.bed.Addr("n1")), inputServing(apiOf(c.bed, "n1"), "openssl", args...))
+	impersonate := func(cert, key string, extraArgs ...string) func(*testing.T, *lab.Host) {
+		args := append([]string{"s_server", "-accept", "8432", "-cert", cert, "-key", key, "-quiet"}, extraArgs...)
+		return chainSetups(withAddress(c.bed.Addr("n1")), withServer(apiAddr(c.bed, "n1"), "openssl", args...))
 	}
-	want := []string{apiOf(c.bed, "n1") + " does not prove that it is of the token's cluster", "someone in the middle", "nothing was sent"}
-	refuses(t, c.bed, "x1", []refusal{
-		{name: "self-signed", args: c.join(c.mine.Data.Token), before: answer(cert, key), want: want},
-		{name: "from another cluster", args: c.join(c.mine.Data.Token), before: answer(bundle, bundle, "-cert_chain", bundle), want: want},
-	}, inputRoster(c.etcd))
+	want := []string{apiAddr(c.bed, "n1") + " does not prove that it is of the token's cluster", "someone in the middle", "nothing was sent"}
+	checkRejected(t, c.bed, "x1", []badInputCase{
+		{name: "self-signed", args: c.joinArgs(c.main.Data.Token), setup: impersonate(cert, key), want: want},
+		{name: "from another cluster", args: c.joinArgs(c.main.Data.Token), setup: impersonate(bundle, bundle, "-cert_chain", bundle), want: want},
+	}, etcdSnapshotter(c.etcd))
 }
 
-func (c *inputClusters) onNodes(t *testing.T) {
-	roster := inputRoster(c.etcd)
+func (c *joinFixture) testBadCommandsOnNodes(t *testing.T) {
+	etcdState := etcdSnapshotter(c.etcd)
 	n1 := []string{"init", "--no-service", "--yes", "--name", "n1", "--address", c.bed.Addr("n1")}
-	refuses(t, c.bed, "n1", []refusal{
-		{name: "init of another cluster", args: append(slices.Clone(n1), "--cluster", "shop"), want: []string{`already node "n1" of cluster "main" (` + c.mine.ClusterID, "pgha status", "pgha reset"}},
-		{name: "join on a node", args: []string{"join", "--no-service", "--yes", c.his.Data.Token}, want: []string{`already node "n1" of cluster "main"`, "pgha reset"}},
+	checkRejected(t, c.bed, "n1", []badInputCase{
+		{name: "init of another cluster", args: append(slices.Clone(n1), "--cluster", "shop"), want: []string{`already node "n1" of cluster "main" (` + c.main.ClusterID, "pgha status", "pgha reset"}},
+		{name: "join on a node", args: []string{"join", "--no-service", "--yes", c.other.Data.Token}, want: []string{`already node "n1" of cluster "main"`, "pgha reset"}},
 		{name: "run beside the daemon", args: []string{"run"}, want: []string{"pgha runs on this host already (pid ", "pgha status"}},
 		{name: "token that lives too short", args: []string{"token", "create", "--ttl", "1s"}, want: []string{"a token lives 1m0s to 168h0m0s, not 1s"}},
 		{name: "token that lives too long", args: []string{"token", "create", "--ttl", "1000h"}, want: []string{"not 1000h0m0s"}},
@@ -245,126 +243,126 @@ func (c *inputClusters) onNodes(t *testing.T) {
 		{name: "logs of nothing", args: []string{"logs", "mysql"}, want: []string{`no component "mysql"`}},
 		{name: "tokens without root", args: []string{"token", "list"}, user: "nobody", want: []string{"this needs root: run it with sudo"}},
 		{name: "reset with nobody to ask", args: []string{"reset"}, want: []string{"--yes", "nothing was changed"}},
-	}, roster)
-	refuses(t, c.bed, "w1", []refusal{
-		{name: "join as something else", args: []string{"join", "--no-service", "--yes", c.mine.Data.Token}, want: []string{`already node "w1" of cluster "main"`}},
+	}, etcdState)
+	checkRejected(t, c.bed, "w1", []badInputCase{
+		{name: "join as something else", args: []string{"join", "--no-service", "--yes", c.main.Data.Token}, want: []string{`already node "w1" of cluster "main"`}},
 		{name: "init on a witness", args: []string{"init", "--no-service", "--yes"}, want: []string{`already node "w1"`}},
 		{name: "psql on a witness", args: []string{"psql"}, want: []string{"a witness holds no key to the data", "data node"}},
-	}, roster)
+	}, etcdState)
 	t.Run("the same again", func(t *testing.T) {
-		for host, args := range map[string][]string{"n1": n1, "w1": {"join", "--witness", "--no-service", "--yes", c.mine.Witness.Token}} {
-			out, said, code := inputRun(t, c.bed.Host(host), "root", append(slices.Clone(args), "--json")...)
-			if code != 0 || !strings.Contains(out, `"changed": false`) || !strings.Contains(out, c.mine.ClusterID) {
-				t.Errorf("%s on %s: exit status %d, %s%s", args[0], host, code, out, said)
+		for host, args := range map[string][]string{"n1": n1, "w1": {"join", "--witness", "--no-service", "--yes", c.main.Witness.Token}} {
+			out, stderr, code := runPghaAs(t, c.bed.Host(host), "root", append(slices.Clone(args), "--json")...)
+			if code != 0 || !strings.Contains(out, `"changed": false`) || !strings.Contains(out, c.main.ClusterID) {
+				t.Errorf("%s on %s: exit status %d, %s%s", args[0], host, code, out, stderr)
 			}
 		}
 	})
 	t.Run("status without root", func(t *testing.T) {
-		out, _, code := inputRun(t, c.bed.Host("n1"), "nobody", "status")
+		out, _, code := runPghaAs(t, c.bed.Host("n1"), "nobody", "status")
 		if code != 3 || !strings.Contains(out, "sudo pgha status") {
 			t.Errorf("exit status %d, %q", code, out)
 		}
 	})
 }
 
-// badFiles lets a node that is stopped start with files that are not its own.
-func (c *inputClusters) badFiles(t *testing.T) {
+// testBadFiles starts a node with invalid, missing or foreign files.
+func (c *joinFixture) testBadFiles(t *testing.T) {
 	c.stopOther(t)
 	const config, state, pki = "/etc/pgha/pgha.yml", "/var/lib/pgha/state.json", "/var/lib/pgha/pki"
 	run := []string{"run"}
 	addr := "address: " + c.bed.Addr("o1")
 	foreign := func(t *testing.T, h *lab.Host) {
 		t.Helper()
-		away(pki)(t, h)
+		withoutPath(pki)(t, h)
 		c.copyTree(t, "n1", h, pki)
 	}
-	refuses(t, c.bed, "o1", []refusal{
-		{name: "unknown key", args: run, before: change(config, addr, addr+"\nadress: x"), want: []string{config + ":", `key "adress": there is no such key`}},
-		{name: "wrong type", args: run, before: change(config, "stats: 8404", "stats: yes"), want: []string{config + ":", `key "ports.stats"`, "a number from 1 to 65535"}},
-		{name: "out of range", args: run, before: change(config, "stats: 8404", "stats: 84040"), want: []string{config + ":", `key "ports.stats": 84040 is out of range`}},
-		{name: "port twice", args: run, before: change(config, "stats: 8404", "stats: 8405"), want: []string{config + ":", "8405 is the port of both stats and health"}},
-		{name: "bad address", args: run, before: change(config, addr, "address: o1"), want: []string{config + ":", `key "address"`, "not an IP address"}},
-		{name: "wrong node name", args: run, before: change(config, "name: o1", "name: n1"),
+	checkRejected(t, c.bed, "o1", []badInputCase{
+		{name: "unknown key", args: run, setup: withEditedFile(config, addr, addr+"\nadress: x"), want: []string{config + ":", `key "adress": there is no such key`}},
+		{name: "wrong type", args: run, setup: withEditedFile(config, "stats: 8404", "stats: yes"), want: []string{config + ":", `key "ports.stats"`, "a number from 1 to 65535"}},
+		{name: "out of range", args: run, setup: withEditedFile(config, "stats: 8404", "stats: 84040"), want: []string{config + ":", `key "ports.stats": 84040 is out of range`}},
+		{name: "port twice", args: run, setup: withEditedFile(config, "stats: 8404", "stats: 8405"), want: []string{config + ":", "8405 is the port of both stats and health"}},
+		{name: "bad address", args: run, setup: withEditedFile(config, addr, "address: o1"), want: []string{config + ":", `key "address"`, "not an IP address"}},
+		{name: "wrong node name", args: run, setup: withEditedFile(config, "name: o1", "name: n1"),
 			want: []string{`data node "n1" of cluster "other"`, `data node "o1" of cluster "other"`, "pgha reset"}},
-		{name: "wrong cluster name", args: run, before: change(config, "cluster: other", "cluster: main"),
+		{name: "wrong cluster name", args: run, setup: withEditedFile(config, "cluster: other", "cluster: main"),
 			want: []string{`of cluster "main"`, `of cluster "other"`}},
-		{name: "no configuration", args: run, before: away(config), want: []string{config + " does not exist"}},
-		{name: "no state", args: run, before: away(state), want: []string{"not a node of a cluster"}},
-		{name: "init without the state", args: []string{"init", "--no-service", "--yes", "--name", "o1", "--address", c.bed.Addr("o1")}, before: away(state),
+		{name: "no configuration", args: run, setup: withoutPath(config), want: []string{config + " does not exist"}},
+		{name: "no state", args: run, setup: withoutPath(state), want: []string{"not a node of a cluster"}},
+		{name: "init without the state", args: []string{"init", "--no-service", "--yes", "--name", "o1", "--address", c.bed.Addr("o1")}, setup: withoutPath(state),
 			want: []string{state + " is missing: restore that file"}},
-		{name: "CA missing", args: run, before: away(pki + "/ca.crt"), want: []string{pki + "/ca.crt", "restore it from a backup"}},
-		{name: "all certificates missing", args: run, before: away(pki), want: []string{pki + "/ca.crt", "restore it from a backup"}},
-		{name: "foreign certificates", args: run, before: foreign,
-			want: []string{c.mine.ClusterID, c.his.ClusterID, "put this node's own files back"}},
+		{name: "CA missing", args: run, setup: withoutPath(pki + "/ca.crt"), want: []string{pki + "/ca.crt", "restore it from a backup"}},
+		{name: "all certificates missing", args: run, setup: withoutPath(pki), want: []string{pki + "/ca.crt", "restore it from a backup"}},
+		{name: "foreign certificates", args: run, setup: foreign,
+			want: []string{c.main.ClusterID, c.other.ClusterID, "put this node's own files back"}},
 	}, nil)
 }
 
-// copyTree copies a directory of one host to another, owners and all.
-func (c *inputClusters) copyTree(t *testing.T, from string, to *lab.Host, path string) {
+// copyTree copies a directory between hosts, preserving ownership.
+func (c *joinFixture) copyTree(t *testing.T, from string, to *lab.Host, path string) {
 	t.Helper()
-	// Both see the machine's /tmp, where the hosts' disks are.
-	bridge := filepath.Join(to.Dir(), "copy-"+filepath.Base(path))
-	inputDo(t, c.bed.Host(from), "cp", "-a", path, bridge)
-	inputDo(t, to, "mv", bridge, path)
+	// Both hosts share the machine's /tmp, which holds their disks.
+	staging := filepath.Join(to.Dir(), "copy-"+filepath.Base(path))
+	runOnHost(t, c.bed.Host(from), "cp", "-a", path, staging)
+	runOnHost(t, to, "mv", staging, path)
 }
 
-// foreignEtcd starts a node on another cluster's etcd data. The daemon stays up
-// to say what is wrong, with both clusters named, and does not touch the data.
-func (c *inputClusters) foreignEtcd(t *testing.T) {
+// testForeignEtcdData starts a node on another cluster's etcd data. The daemon must stay up, report the problem with both cluster
+// IDs, and leave the data unchanged.
+func (c *joinFixture) testForeignEtcdData(t *testing.T) {
 	const dir = "/var/lib/pgha/etcd"
 	o1 := c.bed.Host("o1")
 	c.stopOther(t)
 	t.Run("refused", func(t *testing.T) {
-		away(dir)(t, o1)
+		withoutPath(dir)(t, o1)
 		c.copyTree(t, "n1", o1, dir)
-		look := func() map[string]string {
+		snapshot := func() map[string]string {
 			all := map[string]string{}
-			inputTree(t, o1, dir, all, func(string) bool { return false })
+			snapshotTree(t, o1, dir, all, func(string) bool { return false })
 			return all
 		}
-		before := look()
-		if err := c.bed.Run(within(t, inputWait), "o1"); err != nil {
+		before := snapshot()
+		if err := c.bed.Run(timeoutCtx(t, commandTimeout), "o1"); err != nil {
 			t.Fatal(err)
 		}
-		both := func(s string) bool {
-			return strings.Contains(s, c.mine.ClusterID) && strings.Contains(s, c.his.ClusterID)
+		namesBothClusters := func(s string) bool {
+			return strings.Contains(s, c.main.ClusterID) && strings.Contains(s, c.other.ClusterID)
 		}
-		_, err := c.bed.WaitStatus(within(t, inputWait), "o1", "the refusal of the data", func(s api.Status) bool {
-			return both(strings.Join(s.Problems, "\n"))
+		_, err := c.bed.WaitStatus(timeoutCtx(t, commandTimeout), "o1", "the refusal of the data", func(s api.Status) bool {
+			return namesBothClusters(strings.Join(s.Problems, "\n"))
 		})
 		if err != nil {
 			t.Fatal(err)
 		}
-		out, _, code := inputRun(t, o1, "", "status")
-		if code != 3 || !both(out) || !strings.Contains(out, "move the directory aside") {
+		out, _, code := runPghaAs(t, o1, "", "status")
+		if code != 3 || !namesBothClusters(out) || !strings.Contains(out, "move the directory aside") {
 			t.Errorf("exit status %d; status does not say whose data this is:\n%s", code, out)
 		}
 		if err := c.bed.Signal("o1", syscall.SIGTERM); err != nil {
 			t.Fatal(err)
 		}
-		if diff := cmp.Diff(before, look()); diff != "" {
+		if diff := cmp.Diff(before, snapshot()); diff != "" {
 			t.Errorf("the data was changed (-before +after):\n%s", diff)
 		}
 	})
-	if err := c.bed.Run(within(t, inputWait), "o1"); err != nil {
+	if err := c.bed.Run(timeoutCtx(t, commandTimeout), "o1"); err != nil {
 		t.Fatal(err)
 	}
 	c.otherStopped = false
-	_, err := c.bed.WaitStatus(within(t, inputWait), "o1", "the node to serve again on its own data", func(s api.Status) bool { return s.Leader == "o1" })
+	_, err := c.bed.WaitStatus(timeoutCtx(t, commandTimeout), "o1", "the node to serve again on its own data", func(s api.Status) bool { return s.Leader == "o1" })
 	if err != nil {
 		t.Fatal(err)
 	}
 }
 
-// unreachable asks a cluster that does not answer: its daemon is stopped, then
-// its host is off. The join ends by itself, and names whom it has asked.
-func (c *inputClusters) unreachable(t *testing.T) {
-	args := c.join(c.his.Data.Token)
-	want := []string{"no member of the cluster can be reached", apiOf(c.bed, "o1")}
+// testUnreachableCluster joins a cluster whose daemon is stopped, and again with its host powered off. The join must fail without
+// hanging and name the address that it tried.
+func (c *joinFixture) testUnreachableCluster(t *testing.T) {
+	args := c.joinArgs(c.other.Data.Token)
+	want := []string{"no member of the cluster can be reached", apiAddr(c.bed, "o1")}
 	c.stopOther(t)
-	refuses(t, c.bed, "x1", []refusal{{name: "port closed", args: args, want: append(want, "refused")}}, nil)
+	checkRejected(t, c.bed, "x1", []badInputCase{{name: "port closed", args: args, want: append(want, "refused")}}, nil)
 	if err := c.bed.PowerOff("o1"); err != nil {
 		t.Fatal(err)
 	}
-	refuses(t, c.bed, "x1", []refusal{{name: "host off", args: args, want: append(want, "timeout")}}, nil)
+	checkRejected(t, c.bed, "x1", []badInputCase{{name: "host off", args: args, want: append(want, "timeout")}}, nil)
 }

@@ -16,7 +16,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// bin is the program under test: PGHA_BIN, or one that is built here.
+// bin is the binary under test: PGHA_BIN, or one built by TestMain.
 var bin string
 
 func TestMain(m *testing.M) {
@@ -24,15 +24,14 @@ func TestMain(m *testing.M) {
 	os.Exit(clustertest.Main(m, &bin))
 }
 
-// newBed makes an empty lab that ends with the test.
+// newBed creates an empty testbed that is torn down with the test.
 func newBed(t *testing.T, opts ...func(*lab.Options)) *testbed.Bed {
 	t.Helper()
 	return clustertest.NewBed(t, bin, opts...)
 }
 
-// within bounds one wait of a test, generously: it is there to end a test that
-// hangs, not to measure.
-func within(t *testing.T, d time.Duration) context.Context {
+// timeoutCtx returns a context for one wait. Timeouts are generous: they catch hangs and do not measure speed.
+func timeoutCtx(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	return clustertest.Within(t, d)
 }

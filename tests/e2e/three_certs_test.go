@@ -19,8 +19,7 @@ import (
 	"pgha/internal/model/pki"
 )
 
-// servedRoles says which certificate each port of a node serves.
-func servedRoles(host string) map[string]pki.Role {
+func certRolesByPort(host string) map[string]pki.Role {
 	if host == "witness" {
 		return map[string]pki.Role{"2380": pki.RoleWitness, "8432": pki.RoleWitness}
 	}
@@ -30,9 +29,8 @@ func servedRoles(host string) map[string]pki.Role {
 	}
 }
 
-// served returns the certificate that a port of host serves, to another member
-// or, where no other can ask, to the host itself.
-func (c *trio) served(ctx context.Context, host, port string) (*x509.Certificate, error) {
+// servedCert returns the certificate served on a port. It connects from another member or, for the loopback-only port, from host itself.
+func (c *threeNodeCluster) servedCert(ctx context.Context, host, port string) (*x509.Certificate, error) {
 	from := "witness"
 	if host == "witness" {
 		from = "n1"
@@ -53,11 +51,11 @@ func (c *trio) served(ctx context.Context, host, port string) (*x509.Certificate
 		return nil, err
 	}
 	if strings.HasPrefix(port, "54") {
-		if err := askPostgresForTLS(conn); err != nil {
+		if err := sendSSLRequest(conn); err != nil {
 			return nil, err
 		}
 	}
-	// What is served is looked at, not trusted.
+	// The certificate is only inspected, not trusted.
 	s := tls.Client(conn, &tls.Config{InsecureSkipVerify: true})
 	if err := s.HandshakeContext(ctx); err != nil {
 		return nil, fmt.Errorf("speak TLS to %s:%s: %w", host, port, err)
@@ -65,8 +63,7 @@ func (c *trio) served(ctx context.Context, host, port string) (*x509.Certificate
 	return s.ConnectionState().PeerCertificates[0], nil
 }
 
-// askPostgresForTLS sends an SSLRequest.
-func askPostgresForTLS(conn io.ReadWriter) error {
+func sendSSLRequest(conn io.ReadWriter) error {
 	req := binary.BigEndian.AppendUint32(binary.BigEndian.AppendUint32(nil, 8), 80877103)
 	if _, err := conn.Write(req); err != nil {
 		return fmt.Errorf("ask PostgreSQL for TLS: %w", err)
@@ -81,17 +78,16 @@ func askPostgresForTLS(conn io.ReadWriter) error {
 	return nil
 }
 
-// certificatesRenewed: every certificate is replaced, on the wire, under load,
-// with no restart and no error.
-func (c *trio) certificatesRenewed(t *testing.T) {
+// testCertRenewal checks that every served certificate is replaced under load, without restarts or client errors.
+func (c *threeNodeCluster) testCertRenewal(t *testing.T) {
 	before := c.state(t)
-	near, far := c.writer(t, before.leader), c.writer(t, replicaOf(api.Status{Leader: before.leader}))
-	commit := c.session(t, before.leader)
+	viaPrimary, viaReplica := c.startWriter(t, before.leader), c.startWriter(t, replicaOf(api.Status{Leader: before.leader}))
+	commit := c.beginTransaction(t, before.leader)
 	old := map[string]*x509.Certificate{}
-	admin := map[string]string{}
-	for _, h := range trioHosts {
-		for port, role := range servedRoles(h) {
-			cert, err := c.served(t.Context(), h, port)
+	adminSerials := map[string]string{}
+	for _, h := range clusterHosts {
+		for port, role := range certRolesByPort(h) {
+			cert, err := c.servedCert(t.Context(), h, port)
 			if err != nil {
 				t.Fatal(err)
 			}
@@ -101,27 +97,27 @@ func (c *trio) certificatesRenewed(t *testing.T) {
 			old[h+":"+port] = cert
 		}
 		if h != "witness" {
-			admin[h] = c.serialOnDisk(t, h, pki.RoleAdmin)
+			adminSerials[h] = c.serialOnDisk(t, h, pki.RoleAdmin)
 		}
 	}
-	for _, h := range trioHosts {
-		if _, err := c.Pgha(within(t, trioWait), h, "cert", "renew"); err != nil {
+	for _, h := range clusterHosts {
+		if _, err := c.Pgha(timeoutCtx(t, stepTimeout), h, "cert", "renew"); err != nil {
 			t.Fatal(err)
 		}
-		c.AwaitCommit(t, near)
-		c.AwaitCommit(t, far)
+		c.AwaitCommit(t, viaPrimary)
+		c.AwaitCommit(t, viaReplica)
 	}
-	for _, h := range trioHosts {
-		for port := range servedRoles(h) {
-			was := old[h+":"+port]
-			err := testbed.Until(within(t, trioWait), "a new certificate at "+h+":"+port, func() error {
+	for _, h := range clusterHosts {
+		for port := range certRolesByPort(h) {
+			previous := old[h+":"+port]
+			err := testbed.Until(timeoutCtx(t, stepTimeout), "a new certificate at "+h+":"+port, func() error {
 				// Through HAProxy the certificate is the primary's, as on 5442.
-				now, err := c.served(t.Context(), h, port)
-				if err == nil && now.SerialNumber.Cmp(was.SerialNumber) == 0 {
-					err = fmt.Errorf("it is still number %x", was.SerialNumber)
+				current, err := c.servedCert(t.Context(), h, port)
+				if err == nil && current.SerialNumber.Cmp(previous.SerialNumber) == 0 {
+					err = fmt.Errorf("it is still number %x", previous.SerialNumber)
 				}
-				if err == nil && now.URIs[0].String() != was.URIs[0].String() {
-					err = testbed.Permanent(fmt.Errorf("it is of %s, it was of %s", now.URIs[0], was.URIs[0]))
+				if err == nil && current.URIs[0].String() != previous.URIs[0].String() {
+					err = testbed.Permanent(fmt.Errorf("it is of %s, it was of %s", current.URIs[0], previous.URIs[0]))
 				}
 				return err
 			})
@@ -129,36 +125,36 @@ func (c *trio) certificatesRenewed(t *testing.T) {
 				t.Error(err)
 			}
 		}
-		if h != "witness" && c.serialOnDisk(t, h, pki.RoleAdmin) == admin[h] {
+		if h != "witness" && c.serialOnDisk(t, h, pki.RoleAdmin) == adminSerials[h] {
 			t.Errorf("the administrator's certificate on %s was not renewed", h)
 		}
 	}
-	now := c.sameReign(t, before)
+	current := c.checkNoFailover(t, before)
 	for _, h := range []string{"n1", "n2"} {
-		if !samePIDs(now.data[h], before.data[h]) {
-			t.Errorf("the renewal restarted something on %s: %+v, before %+v", h, now.data[h], before.data[h])
+		if !samePIDs(current.pids[h], before.pids[h]) {
+			t.Errorf("the renewal restarted something on %s: %+v, before %+v", h, current.pids[h], before.pids[h])
 		}
 	}
 	commit()
-	c.RequireNoClientErrors(t, near)
-	c.RequireNoClientErrors(t, far)
-	// New sessions, and the administrator's, stand on the new ones.
+	c.RequireNoClientErrors(t, viaPrimary)
+	c.RequireNoClientErrors(t, viaReplica)
+	// New application and admin sessions must work with the new certificates.
 	for _, h := range []string{"n1", "n2"} {
-		c.RequireNoClientErrors(t, c.writer(t, h))
-		if out, err := c.Pgha(within(t, trioWait), h, "psql", "-X", "-A", "-t", "-c", "SELECT current_user"); err != nil || strings.TrimSpace(out) != "postgres" {
+		c.RequireNoClientErrors(t, c.startWriter(t, h))
+		if out, err := c.Pgha(timeoutCtx(t, stepTimeout), h, "psql", "-X", "-A", "-t", "-c", "SELECT current_user"); err != nil || strings.TrimSpace(out) != "postgres" {
 			t.Errorf("pgha psql on %s: %v: %s", h, err, out)
 		}
 	}
 }
 
-// pkiOf is a host's certificate directory, seen from the test.
-func (c *trio) pkiOf(host string) pki.Dir {
+// pkiDir returns the host's certificate directory as seen from the test process.
+func (c *threeNodeCluster) pkiDir(host string) pki.Dir {
 	return pki.Dir{Path: c.Host(host).Path("/var/lib/pgha/pki")}
 }
 
-func (c *trio) serialOnDisk(t *testing.T, host string, role pki.Role) string {
+func (c *threeNodeCluster) serialOnDisk(t *testing.T, host string, role pki.Role) string {
 	t.Helper()
-	b, err := c.pkiOf(host).Bundle(role)
+	b, err := c.pkiDir(host).Bundle(role)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -17,28 +17,28 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// replicaLost: the primary goes on without its replica's host, says that its
-// promise does not hold meanwhile, and is whole again when the host returns.
-func (c *trio) replicaLost(t *testing.T) {
+// testReplicaLoss powers off the replica. The primary must keep serving and report that commits are not synchronously replicated.
+// The cluster must be healthy once the host returns.
+func (c *threeNodeCluster) testReplicaLoss(t *testing.T) {
 	before := c.state(t)
 	lost := replicaOf(api.Status{Leader: before.leader})
-	w := c.writer(t, before.leader)
-	skip := len(c.log(t, before.leader))
+	w := c.startWriter(t, before.leader)
+	logOffset := len(c.readLog(t, before.leader))
 	if err := c.PowerOff(lost); err != nil {
 		t.Fatal(err)
 	}
 	c.AwaitCommit(t, w)
-	gap(t, "standby lost", w)
-	c.said(t, before.leader, "a synchronous replica is lost", skip) // before PostgreSQL itself gives it up
+	logOutage(t, "standby lost", w)
+	c.awaitLog(t, before.leader, "a synchronous replica is lost", logOffset) // before PostgreSQL's own timeout
 	for _, h := range []string{before.leader, "witness"} {
-		c.AwaitStatus(t, h, "the loss of "+lost+" to be told", func(s api.Status) bool { // with another that is late, in other words
-			return s.Health == api.Degraded && s.Leader == before.leader && !trioMember(t, s, lost).Reachable && !s.Promise.Holds && !s.Survives &&
+		c.AwaitStatus(t, h, "the loss of "+lost+" to be told", func(s api.Status) bool { // the wording differs while another node is slow
+			return s.Health == api.Degraded && s.Leader == before.leader && !mustFindMember(t, s, lost).Reachable && !s.Promise.Holds && !s.Survives &&
 				s.Conditions.On(before.leader).Has(api.CodeNodeLossUncovered) && s.Conditions.On(lost).Has(api.CodeMemberUnreachable)
 		})
-		edge{t, c.Bed}.statusSays(h, int(api.Degraded))
+		testEnv{t, c.Bed}.awaitStatusOutput(h, int(api.Degraded))
 	}
 	// HAProxy notices the loss by its own checks.
-	err := testbed.Until(within(t, trioWait), "the read-only port to lead to the primary, without a replica", func() error {
+	err := testbed.Until(timeoutCtx(t, stepTimeout), "the read-only port to lead to the primary, without a replica", func() error {
 		conn, err := c.connect(t, before.leader, 5433, nil)
 		if err == nil {
 			err = conn.Ping(t.Context())
@@ -48,25 +48,25 @@ func (c *trio) replicaLost(t *testing.T) {
 	if err != nil {
 		t.Error(err)
 	}
-	if now := c.pids(t, before.leader); now.Postmaster != before.data[before.leader].Postmaster {
+	if current := c.pids(t, before.leader); current.Postmaster != before.pids[before.leader].Postmaster {
 		t.Error("the primary's PostgreSQL was restarted")
 	}
-	c.crashedAlone(t, before)
+	c.checkCrashWithoutStandby(t, before)
 	if err := c.PowerOn(t.Context(), lost); err != nil {
 		t.Fatal(err)
 	}
 	s := c.AwaitHealthy(t)
-	if m := trioMember(t, s, lost); s.Leader != before.leader || !m.Sync || m.Postgres != "replica" {
+	if m := mustFindMember(t, s, lost); s.Leader != before.leader || !m.Sync || m.Postgres != "replica" {
 		t.Errorf("%s has not returned as synchronous replica of %s: %+v", lost, before.leader, m)
 	}
 	c.AwaitCommit(t, w)
 }
 
-// crashedAlone: without a standby, a PostgreSQL that crashes is started again where it is.
-func (c *trio) crashedAlone(t *testing.T, before trioState) {
+// checkCrashWithoutStandby checks that a crashed primary without a standby restarts in place.
+func (c *threeNodeCluster) checkCrashWithoutStandby(t *testing.T, before clusterState) {
 	t.Helper()
-	w := c.writer(t, before.leader)
-	old, skip := before.data[before.leader].Postmaster, len(c.log(t, before.leader))
+	w := c.startWriter(t, before.leader)
+	old, logOffset := before.pids[before.leader].Postmaster, len(c.readLog(t, before.leader))
 	if err := c.Host(before.leader).Kill(old, syscall.SIGKILL); err != nil {
 		t.Fatal(err)
 	}
@@ -74,132 +74,130 @@ func (c *trio) crashedAlone(t *testing.T, before trioState) {
 		return s.Leader == before.leader && s.Gate != nil && s.Gate.Open && s.Gate.Owner == before.leader
 	})
 	c.AwaitCommit(t, w)
-	gap(t, "PostgreSQL crashed, no replica", w)
-	// Patroni goes on, unless a busy machine makes it so slow that the gate rightly starts another.
-	now := c.pids(t, before.leader)
-	helped := c.hasSaid(t, before.leader, "PostgreSQL has not been promoted within", skip)
-	if now.Postmaster == old || now.Patroni != before.data[before.leader].Patroni && !helped {
-		t.Errorf("on %s runs %+v, before %+v", before.leader, now, before.data[before.leader])
+	logOutage(t, "PostgreSQL crashed, no replica", w)
+	// Patroni must keep running, unless a busy machine slows it so much that the gate correctly restarts it.
+	current := c.pids(t, before.leader)
+	promotionTimedOut := c.logContains(t, before.leader, "PostgreSQL has not been promoted within", logOffset)
+	if current.Postmaster == old || current.Patroni != before.pids[before.leader].Patroni && !promotionTimedOut {
+		t.Errorf("on %s runs %+v, before %+v", before.leader, current, before.pids[before.leader])
 	}
 }
 
-// witnessLost: no client notices.
-func (c *trio) witnessLost(t *testing.T) {
+// testWitnessLoss checks that losing the witness does not affect clients.
+func (c *threeNodeCluster) testWitnessLoss(t *testing.T) {
 	before := c.state(t)
-	w := c.writer(t, before.leader)
-	far := c.writer(t, replicaOf(api.Status{Leader: before.leader}))
+	w := c.startWriter(t, before.leader)
+	viaReplica := c.startWriter(t, replicaOf(api.Status{Leader: before.leader}))
 	if err := c.PowerOff("witness"); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range []string{"n1", "n2"} {
 		c.AwaitStatus(t, h, "the loss of the witness to be told", func(s api.Status) bool {
-			return s.Health == api.Degraded && s.Leader == before.leader && !trioMember(t, s, "witness").Reachable && s.Promise.Holds && !s.Survives &&
+			return s.Health == api.Degraded && s.Leader == before.leader && !mustFindMember(t, s, "witness").Reachable && s.Promise.Holds && !s.Survives &&
 				s.Conditions.On("witness").Has(api.CodeMemberUnreachable)
 		})
 	}
 	c.RequireNoClientErrors(t, w)
-	c.RequireNoClientErrors(t, far)
+	c.RequireNoClientErrors(t, viaReplica)
 	if err := c.PowerOn(t.Context(), "witness"); err != nil {
 		t.Fatal(err)
 	}
-	c.sameReign(t, before)
+	c.checkNoFailover(t, before)
 	c.RequireNoClientErrors(t, w)
-	c.RequireNoClientErrors(t, far)
+	c.RequireNoClientErrors(t, viaReplica)
 }
 
-// haproxyKilled: a node's HAProxy is started again, and nothing else is.
-func (c *trio) haproxyKilled(t *testing.T) {
+// testHAProxyKilled checks that a killed HAProxy is restarted, and no other process is.
+func (c *threeNodeCluster) testHAProxyKilled(t *testing.T) {
 	before := c.state(t)
-	hit := replicaOf(api.Status{Leader: before.leader})
-	w := c.writer(t, hit)
-	other := c.writer(t, before.leader)
-	for _, pid := range append(before.data[hit].Workers, before.data[hit].HAProxy) {
-		// The master takes its worker with it, and the other way round.
-		if err := c.Host(hit).Kill(pid, syscall.SIGKILL); err != nil && !strings.Contains(err.Error(), "no such process") {
+	victim := replicaOf(api.Status{Leader: before.leader})
+	w := c.startWriter(t, victim)
+	other := c.startWriter(t, before.leader)
+	for _, pid := range append(before.pids[victim].Workers, before.pids[victim].HAProxy) {
+		// Killing the master also terminates its worker, and vice versa.
+		if err := c.Host(victim).Kill(pid, syscall.SIGKILL); err != nil && !strings.Contains(err.Error(), "no such process") {
 			t.Fatal(err)
 		}
 	}
-	c.child(t, hit, "haproxy", "to be started again", func(k api.ChildReport) bool {
-		return k.PID != before.data[hit].HAProxy && k.Restarts == 1
+	c.awaitChild(t, victim, "haproxy", "to be started again", func(k api.ChildReport) bool {
+		return k.PID != before.pids[victim].HAProxy && k.Restarts == 1
 	})
 	c.AwaitCommit(t, w)
 	c.RequireNoClientErrors(t, other)
-	now := c.sameReign(t, before)
-	if !samePIDs(now.data[before.leader], before.data[before.leader]) {
-		t.Errorf("on %s, where nothing was killed: %+v, before %+v", before.leader, now.data[before.leader], before.data[before.leader])
+	current := c.checkNoFailover(t, before)
+	if !samePIDs(current.pids[before.leader], before.pids[before.leader]) {
+		t.Errorf("on %s, where nothing was killed: %+v, before %+v", before.leader, current.pids[before.leader], before.pids[before.leader])
 	}
-	if now.data[hit].Patroni != before.data[hit].Patroni || now.data[hit].Postmaster != before.data[hit].Postmaster {
-		t.Errorf("with HAProxy, something else was started again: %+v, before %+v", now.data[hit], before.data[hit])
+	if current.pids[victim].Patroni != before.pids[victim].Patroni || current.pids[victim].Postmaster != before.pids[victim].Postmaster {
+		t.Errorf("with HAProxy, something else was started again: %+v, before %+v", current.pids[victim], before.pids[victim])
 	}
 }
 
-// patroniStopped: a Patroni that does nothing is as good as a dead one. It is replaced,
-// and PostgreSQL does not notice.
-func (c *trio) patroniStopped(t *testing.T) {
+// testPatroniStopped checks that a frozen Patroni is replaced without affecting PostgreSQL.
+func (c *threeNodeCluster) testPatroniStopped(t *testing.T) {
 	before := c.state(t)
 	replica := replicaOf(api.Status{Leader: before.leader})
-	near, far := c.writer(t, before.leader), c.writer(t, replica)
-	commit := c.session(t, replica)
-	skip := len(c.log(t, before.leader))
-	if err := c.Host(before.leader).Kill(before.data[before.leader].Patroni, syscall.SIGSTOP); err != nil {
+	viaPrimary, viaReplica := c.startWriter(t, before.leader), c.startWriter(t, replica)
+	commit := c.beginTransaction(t, replica)
+	logOffset := len(c.readLog(t, before.leader))
+	if err := c.Host(before.leader).Kill(before.pids[before.leader].Patroni, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	c.child(t, before.leader, "patroni", "to be replaced", func(k api.ChildReport) bool {
-		return k.PID != before.data[before.leader].Patroni
+	c.awaitChild(t, before.leader, "patroni", "to be replaced", func(k api.ChildReport) bool {
+		return k.PID != before.pids[before.leader].Patroni
 	})
-	c.said(t, before.leader, "it has been stopped by a signal", skip)
-	c.AwaitCommit(t, near)
-	c.AwaitCommit(t, far)
-	now := c.sameReign(t, before)
-	got, want := now.data[before.leader], before.data[before.leader]
+	c.awaitLog(t, before.leader, "it has been stopped by a signal", logOffset)
+	c.AwaitCommit(t, viaPrimary)
+	c.AwaitCommit(t, viaReplica)
+	current := c.checkNoFailover(t, before)
+	got, want := current.pids[before.leader], before.pids[before.leader]
 	want.Patroni = got.Patroni
 	if !samePIDs(got, want) {
 		t.Errorf("with Patroni, something else was replaced: %+v, before %+v", got, want)
 	}
-	if !samePIDs(now.data[replica], before.data[replica]) {
-		t.Errorf("on %s, where nothing was wrong: %+v, before %+v", replica, now.data[replica], before.data[replica])
+	if !samePIDs(current.pids[replica], before.pids[replica]) {
+		t.Errorf("on %s, where nothing was wrong: %+v, before %+v", replica, current.pids[replica], before.pids[replica])
 	}
 	commit()
-	c.RequireNoClientErrors(t, near)
-	c.RequireNoClientErrors(t, far)
-	gap(t, "Patroni stopped", near)
-	// A new Patroni must not make commits wait for nobody.
+	c.RequireNoClientErrors(t, viaPrimary)
+	c.RequireNoClientErrors(t, viaReplica)
+	logOutage(t, "Patroni stopped", viaPrimary)
+	// The new Patroni must keep replication synchronous.
 	out, err := c.Pgha(t.Context(), before.leader, "psql", "-X", "-A", "-t", "-c", "SELECT sync_state FROM pg_stat_replication")
 	if err != nil || strings.TrimSpace(out) != "sync" {
 		t.Errorf("with a new Patroni the standby is %q, %v", out, err)
 	}
 }
 
-// settingsCutOff: a Patroni that ends while it writes PostgreSQL's settings leaves a part
-// of them, without the standby. Commits wait for it again all the same.
-func (c *trio) settingsCutOff(t *testing.T) {
+// testTruncatedConfig simulates Patroni dying while it writes postgresql.conf, which drops the synchronous standby from the file.
+// Synchronous replication must resume.
+func (c *threeNodeCluster) testTruncatedConfig(t *testing.T) {
 	leader := c.state(t).leader
-	patroni, skip := c.pids(t, leader).Patroni, len(c.log(t, leader))
+	patroni, logOffset := c.pids(t, leader).Patroni, len(c.readLog(t, leader))
 	if err := c.Host(leader).Kill(patroni, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
 	}
-	if err := os.Truncate(c.Host(leader).Path(edgeDataDir+"/postgresql.conf"), 0); err != nil {
+	if err := os.Truncate(c.Host(leader).Path(pgDataDir+"/postgresql.conf"), 0); err != nil {
 		t.Fatal(err)
 	}
-	c.child(t, leader, "patroni", "to be replaced", func(k api.ChildReport) bool { return k.PID != patroni })
-	c.said(t, leader, "could take over without them", skip)
+	c.awaitChild(t, leader, "patroni", "to be replaced", func(k api.ChildReport) bool { return k.PID != patroni })
+	c.awaitLog(t, leader, "could take over without them", logOffset)
 	c.AwaitStatus(t, leader, "commits to wait for the replica", func(s api.Status) bool { return s.Promise.Holds })
 }
 
-func samePIDs(a, b trioPIDs) bool {
+func samePIDs(a, b nodePIDs) bool {
 	return a.Patroni == b.Patroni && a.Postmaster == b.Postmaster && a.HAProxy == b.HAProxy && slices.Equal(a.Workers, b.Workers)
 }
 
-// reloads waits until HAProxy on both data nodes has been reloaded by what change
-// does, and has no worker of before.
-func (c *trio) reloads(t *testing.T, change func()) {
+// awaitHAProxyReload calls change and waits until HAProxy on both data nodes has reloaded and its old workers have exited.
+func (c *threeNodeCluster) awaitHAProxyReload(t *testing.T, change func()) {
 	t.Helper()
 	before := map[string][]int{"n1": c.pids(t, "n1").Workers, "n2": c.pids(t, "n2").Workers}
 	change()
-	err := testbed.Until(within(t, trioWait), "HAProxy to be reloaded", func() error {
+	err := testbed.Until(timeoutCtx(t, stepTimeout), "HAProxy to be reloaded", func() error {
 		for h, old := range before {
-			if now := c.pids(t, h).Workers; len(now) != 1 || slices.Contains(old, now[0]) {
-				return fmt.Errorf("on %s it has the workers %v, and had %v", h, now, old)
+			if current := c.pids(t, h).Workers; len(current) != 1 || slices.Contains(old, current[0]) {
+				return fmt.Errorf("on %s it has the workers %v, and had %v", h, current, old)
 			}
 		}
 		return nil
@@ -209,55 +207,52 @@ func (c *trio) reloads(t *testing.T, change func()) {
 	}
 }
 
-// daemonsKilled: what pgha started lives on without it, and is taken over by
-// the next one; no client notices.
-func (c *trio) daemonsKilled(t *testing.T) {
-	// On a machine that is short of time pgha may start too late for the promise of the
-	// profile fast, and the primary would rightly be replaced.
-	c.reloads(t, func() { c.setProfile(t, "wide", 15*time.Second, 10, "20s") })
+// testDaemonsKilled checks that managed processes outlive the daemon and are adopted by the next one, without affecting clients.
+func (c *threeNodeCluster) testDaemonsKilled(t *testing.T) {
+	// On a busy machine pgha may restart too slowly for the fast profile's write lease, which would correctly cause a failover.
+	c.awaitHAProxyReload(t, func() { c.setProfile(t, "wide", 15*time.Second, 10, "20s") })
 	before := c.state(t)
 	replica := replicaOf(api.Status{Leader: before.leader})
-	near, far := c.writer(t, before.leader), c.writer(t, replica)
-	commit := c.session(t, before.leader)
+	viaPrimary, viaReplica := c.startWriter(t, before.leader), c.startWriter(t, replica)
+	commit := c.beginTransaction(t, before.leader)
 	for _, h := range []string{before.leader, replica, "witness"} {
 		if err := c.Kill(h); err != nil {
 			t.Fatal(err)
 		}
-		c.AwaitCommit(t, near)
-		c.AwaitCommit(t, far)
+		c.AwaitCommit(t, viaPrimary)
+		c.AwaitCommit(t, viaReplica)
 		if err := c.Run(t.Context(), h); err != nil {
 			t.Fatal(err)
 		}
 		if h != "witness" {
-			for name, pid := range map[string]int{"patroni": before.data[h].Patroni, "haproxy": before.data[h].HAProxy} {
-				k := c.child(t, h, name, "to be adopted", func(k api.ChildReport) bool { return k.Adopted })
+			for name, pid := range map[string]int{"patroni": before.pids[h].Patroni, "haproxy": before.pids[h].HAProxy} {
+				k := c.awaitChild(t, h, name, "to be adopted", func(k api.ChildReport) bool { return k.Adopted })
 				if k.PID != pid || k.Restarts != 0 {
 					t.Errorf("%s of %s was not adopted but is %+v; it had pid %d", name, h, k, pid)
 				}
 			}
 		}
-		now := c.sameReign(t, before)
+		current := c.checkNoFailover(t, before)
 		for _, d := range []string{"n1", "n2"} {
-			if !samePIDs(now.data[d], before.data[d]) {
-				t.Errorf("after pgha was killed on %s, on %s runs %+v, before %+v", h, d, now.data[d], before.data[d])
+			if !samePIDs(current.pids[d], before.pids[d]) {
+				t.Errorf("after pgha was killed on %s, on %s runs %+v, before %+v", h, d, current.pids[d], before.pids[d])
 			}
 		}
 	}
 	commit()
-	c.RequireNoClientErrors(t, near)
-	c.RequireNoClientErrors(t, far)
-	c.nothingLost(t) // which ends the sessions
-	c.reloads(t, func() { c.setProfile(t, "fast", 2300*time.Millisecond, 5, "5s") })
+	c.RequireNoClientErrors(t, viaPrimary)
+	c.RequireNoClientErrors(t, viaReplica)
+	c.stopAndCheckWrites(t) // also closes the sessions
+	c.awaitHAProxyReload(t, func() { c.setProfile(t, "fast", 2300*time.Millisecond, 5, "5s") })
 }
 
-// triangle: the data nodes lose each other, and both still see the witness.
-// Whoever was the primary stays it, alone, and commits go on once the replica
-// is known to be gone.
-func (c *trio) triangle(t *testing.T) {
+// testDataNodePartition cuts the link between the data nodes while both still reach the witness. The primary must remain the only
+// primary, and commits must resume once the replica is declared lost.
+func (c *threeNodeCluster) testDataNodePartition(t *testing.T) {
 	before := c.state(t)
-	c.witnessLeads(t, before.leader)
-	r := c.record(t)
-	w := c.writer(t, before.leader)
+	c.awaitWitnessLeadsEtcd(t, before.leader)
+	r := c.startRecorder(t)
+	w := c.startWriter(t, before.leader)
 	if err := c.Lab.Cut("n1", "n2"); err != nil {
 		t.Fatal(err)
 	}
@@ -266,25 +261,25 @@ func (c *trio) triangle(t *testing.T) {
 	})
 	c.AwaitCommit(t, w)
 	s := c.AwaitStatus(t, before.leader, "a status from the primary", func(s api.Status) bool { return s.Leader != "" })
-	if m := trioMember(t, s, before.leader); s.Leader != before.leader || m.Timeline != before.timeline || s.Survives {
+	if m := mustFindMember(t, s, before.leader); s.Leader != before.leader || m.Timeline != before.timeline || s.Survives {
 		t.Errorf("with the link cut: %s; %s", s.Verdict, testbed.FormatMembers(s))
 	}
 	if err := c.Lab.Heal("n1", "n2"); err != nil {
 		t.Fatal(err)
 	}
-	c.sameReign(t, before)
+	c.checkNoFailover(t, before)
 	c.AwaitCommit(t, w)
-	if got, want := r.reigns(t, turn{before.leader, before.timeline}), []turn{{before.leader, before.timeline}}; !slices.Equal(got, want) {
+	if got, want := r.finish(t, primaryTerm{before.leader, before.timeline}), []primaryTerm{{before.leader, before.timeline}}; !slices.Equal(got, want) {
 		t.Errorf("rows were taken by %v, want %v alone", got, want)
 	}
 }
 
-// leaderLost: the replica takes over, the old leader returns as its replica.
-func (c *trio) leaderLost(t *testing.T) {
+// testPrimaryLoss checks that the replica takes over and the old primary returns as its replica.
+func (c *threeNodeCluster) testPrimaryLoss(t *testing.T) {
 	before := c.state(t)
 	next := replicaOf(api.Status{Leader: before.leader})
-	r := c.record(t)
-	w := c.writer(t, before.leader, next)
+	r := c.startRecorder(t)
+	w := c.startWriter(t, before.leader, next)
 	idle, err := c.connect(t, next, 5432, nil)
 	if err != nil {
 		t.Fatal(err)
@@ -294,11 +289,11 @@ func (c *trio) leaderLost(t *testing.T) {
 	}
 	c.AwaitStatus(t, "witness", next+" to become the primary", func(s api.Status) bool { return s.Leader == next })
 	c.AwaitCommit(t, w)
-	if _, err := idle.Exec(within(t, trioWait), "SELECT 1"); err == nil || t.Context().Err() != nil || errors.Is(err, context.DeadlineExceeded) {
+	if _, err := idle.Exec(timeoutCtx(t, stepTimeout), "SELECT 1"); err == nil || t.Context().Err() != nil || errors.Is(err, context.DeadlineExceeded) {
 		t.Errorf("a session to the lost primary has not ended: %v", err)
 	}
 	s := c.AwaitStatus(t, next, "a degraded cluster", func(s api.Status) bool { return s.Health == api.Degraded && s.Leader == next })
-	if m := trioMember(t, s, next); m.Timeline != before.timeline+1 || s.Survives || s.Promise.Holds {
+	if m := mustFindMember(t, s, next); m.Timeline != before.timeline+1 || s.Survives || s.Promise.Holds {
 		t.Errorf("%s took over on timeline %d after %d; %s", next, m.Timeline, before.timeline, s.Verdict)
 	}
 	if err := c.PowerOn(t.Context(), before.leader); err != nil {
@@ -306,44 +301,42 @@ func (c *trio) leaderLost(t *testing.T) {
 	}
 	s = c.AwaitHealthy(t)
 	for _, h := range []string{"n1", "n2"} {
-		if m := trioMember(t, s, h); m.Timeline != before.timeline+1 || (m.Postgres == "primary") != (h == next) {
+		if m := mustFindMember(t, s, h); m.Timeline != before.timeline+1 || (m.Postgres == "primary") != (h == next) {
 			t.Errorf("after the return: %s is %+v", h, m)
 		}
 	}
 	c.AwaitCommit(t, w)
-	// The writer may go by way of the returned node as well.
-	c.AwaitCommit(t, c.writer(t, before.leader))
-	want := []turn{{before.leader, before.timeline}, {next, before.timeline + 1}}
-	if got := r.reigns(t, want[1]); !slices.Equal(got, want) {
+	// Writes must also work through the returned node.
+	c.AwaitCommit(t, c.startWriter(t, before.leader))
+	want := []primaryTerm{{before.leader, before.timeline}, {next, before.timeline + 1}}
+	if got := r.finish(t, want[1]); !slices.Equal(got, want) {
 		t.Errorf("rows were taken by %v, want %v", got, want)
 	}
 }
 
-// allLost: the power of the whole cluster fails, and returns.
-func (c *trio) allLost(t *testing.T) {
+func (c *threeNodeCluster) testClusterPowerCut(t *testing.T) {
 	s := c.AwaitHealthy(t)
-	r := c.record(t)
-	w := c.writer(t, "n1", "n2")
-	c.powerCycle(t, trioHosts...)
+	r := c.startRecorder(t)
+	w := c.startWriter(t, "n1", "n2")
+	c.powerCycle(t, clusterHosts...)
 	c.AwaitHealthy(t)
 	c.AwaitCommit(t, w)
-	c.fromTo(t, r, s.Leader)
+	c.checkPrimaryHistory(t, r, s.Leader)
 }
 
-// fromTo checks who was the primary: the first one first, and in the end the
-// one that is it now, by its timeline too.
-func (c *trio) fromTo(t *testing.T, r *recorder, first string) {
+// checkPrimaryHistory checks that the recorded history starts with first and ends with the current primary and timeline.
+func (c *threeNodeCluster) checkPrimaryHistory(t *testing.T, r *recorder, first string) {
 	t.Helper()
 	s := c.AwaitHealthy(t)
-	now := turn{s.Leader, trioMember(t, s, s.Leader).Timeline}
-	order := r.reigns(t, now)
+	current := primaryTerm{s.Leader, mustFindMember(t, s, s.Leader).Timeline}
+	order := r.finish(t, current)
 	t.Logf("rows were taken by %v", order)
-	if len(order) == 0 || order[0].host != first || order[len(order)-1] != now {
-		t.Errorf("rows were taken by %v, but %s was the primary at first and %v is now", order, first, now)
+	if len(order) == 0 || order[0].host != first || order[len(order)-1] != current {
+		t.Errorf("rows were taken by %v, but %s was the primary at first and %v is now", order, first, current)
 	}
 }
 
-func (c *trio) powerCycle(t *testing.T, hosts ...string) {
+func (c *threeNodeCluster) powerCycle(t *testing.T, hosts ...string) {
 	t.Helper()
 	for _, h := range hosts {
 		if err := c.PowerOff(h); err != nil {

@@ -25,21 +25,19 @@ import (
 	"pgha/tests/safety"
 )
 
-// trioWait bounds a wait for something that takes seconds on a machine that
-// has nothing else to do.
-const trioWait = 4 * time.Minute
+// stepTimeout limits a wait that takes seconds on an idle machine.
+const stepTimeout = 4 * time.Minute
 
-var trioHosts = []string{"n1", "n2", "witness"}
+var clusterHosts = []string{"n1", "n2", "witness"}
 
-// trio is the cluster of TestThree, with those who write to it in the step that runs.
-type trio struct {
+// threeNodeCluster is the cluster of TestThree, with the clients of the current scenario.
+type threeNodeCluster struct {
 	*clustertest.Cluster
 	writers   []*testbed.Writer
 	recorders []*recorder
 }
 
-// trioMember returns a member's entry.
-func trioMember(t *testing.T, s api.Status, name string) api.MemberStatus {
+func mustFindMember(t *testing.T, s api.Status, name string) api.MemberStatus {
 	t.Helper()
 	i := slices.IndexFunc(s.Members, func(m api.MemberStatus) bool { return m.Name == name })
 	if i < 0 {
@@ -48,7 +46,7 @@ func trioMember(t *testing.T, s api.Status, name string) api.MemberStatus {
 	return s.Members[i]
 }
 
-// replicaOf names the data node that is not the primary.
+// replicaOf returns the data node that is not the primary.
 func replicaOf(s api.Status) string {
 	if s.Leader == "n1" {
 		return "n2"
@@ -56,9 +54,8 @@ func replicaOf(s api.Status) string {
 	return "n1"
 }
 
-// writer starts an application that writes through the hosts' HAProxies, and
-// waits for its first commit.
-func (c *trio) writer(t *testing.T, hosts ...string) *testbed.Writer {
+// startWriter starts a client that writes through HAProxy on hosts, and waits for its first commit.
+func (c *threeNodeCluster) startWriter(t *testing.T, hosts ...string) *testbed.Writer {
 	t.Helper()
 	w, err := c.StartWriter(t.Context(), c.NextID(), hosts...)
 	if err != nil {
@@ -70,17 +67,16 @@ func (c *trio) writer(t *testing.T, hosts ...string) *testbed.Writer {
 	return w
 }
 
-// nothingLost ends all writers and recorders and checks that every commit that was ever
-// acknowledged is there.
-func (c *trio) nothingLost(t *testing.T) {
+// stopAndCheckWrites stops all writers and recorders and checks that every commit ever acknowledged is present.
+func (c *threeNodeCluster) stopAndCheckWrites(t *testing.T) {
 	t.Helper()
 	for _, w := range c.writers {
 		c.Writes = append(c.Writes, w.Stop()...)
 	}
 	for _, r := range c.recorders {
 		r.stop()
-		for _, k := range r.taken() {
-			c.Writes = append(c.Writes, testbed.Write{ID: k.id, Via: k.host, Sent: k.sent, At: k.at})
+		for _, row := range r.ackedRows() {
+			c.Writes = append(c.Writes, testbed.Write{ID: row.id, Via: row.host, Sent: row.sent, At: row.acked})
 		}
 	}
 	c.writers, c.recorders = nil, nil
@@ -89,7 +85,7 @@ func (c *trio) nothingLost(t *testing.T) {
 
 // connect opens a session as the application, with a connection configuration
 // that the caller may change.
-func (c *trio) connect(t *testing.T, host string, port uint16, change func(*pgx.ConnConfig)) (*pgx.Conn, error) {
+func (c *threeNodeCluster) connect(t *testing.T, host string, port uint16, configure func(*pgx.ConnConfig)) (*pgx.Conn, error) {
 	t.Helper()
 	pool, err := c.CA("n1")
 	if err != nil {
@@ -99,28 +95,28 @@ func (c *trio) connect(t *testing.T, host string, port uint16, change func(*pgx.
 	if err != nil {
 		t.Fatal(err)
 	}
-	if change != nil {
-		change(cfg)
+	if configure != nil {
+		configure(cfg)
 	}
-	conn, err := pgx.ConnectConfig(within(t, trioWait), cfg)
+	conn, err := pgx.ConnectConfig(timeoutCtx(t, stepTimeout), cfg)
 	if err == nil {
 		t.Cleanup(func() { _ = conn.Close(context.Background()) }) // its host may be off by then
 	}
 	return conn, err
 }
 
-// report asks the daemon of host what it knows of itself.
-func (c *trio) report(ctx context.Context, host string) (api.Report, error) {
+// report fetches a node's report from its daemon.
+func (c *threeNodeCluster) report(ctx context.Context, host string) (api.Report, error) {
 	paths := config.DefaultPaths()
 	paths.Run = c.Host(host).Path(paths.Run)
 	return api.NewLocal(paths).Report(ctx)
 }
 
-// child waits until the daemon of host says that its child runs and that ok.
-func (c *trio) child(t *testing.T, host, name, what string, ok func(api.ChildReport) bool) api.ChildReport {
+// awaitChild waits until the daemon reports that the named child is running and satisfies ok.
+func (c *threeNodeCluster) awaitChild(t *testing.T, host, name, desc string, ok func(api.ChildReport) bool) api.ChildReport {
 	t.Helper()
 	var found api.ChildReport
-	err := testbed.Until(within(t, trioWait), name+" on "+host+" "+what, func() error {
+	err := testbed.Until(timeoutCtx(t, stepTimeout), name+" on "+host+" "+desc, func() error {
 		r, err := c.report(t.Context(), host)
 		if err != nil {
 			return err
@@ -140,18 +136,18 @@ func (c *trio) child(t *testing.T, host, name, what string, ok func(api.ChildRep
 	return found
 }
 
-// trioPIDs are the process ids, on its own host, of what runs on a data node.
-type trioPIDs struct {
+// nodePIDs holds the PIDs of a data node's processes, in the host's PID namespace.
+type nodePIDs struct {
 	Patroni, Postmaster, HAProxy int
-	Workers                      []int // of HAProxy
+	Workers                      []int // HAProxy workers
 }
 
-func (c *trio) pids(t *testing.T, host string) trioPIDs {
+func (c *threeNodeCluster) pids(t *testing.T, host string) nodePIDs {
 	t.Helper()
 	alive := func(api.ChildReport) bool { return true }
-	p := trioPIDs{
-		Patroni: c.child(t, host, "patroni", "to run", alive).PID,
-		HAProxy: c.child(t, host, "haproxy", "to run", alive).PID,
+	p := nodePIDs{
+		Patroni: c.awaitChild(t, host, "patroni", "to run", alive).PID,
+		HAProxy: c.awaitChild(t, host, "haproxy", "to run", alive).PID,
 	}
 	files, err := filepath.Glob(c.Host(host).Path("/var/lib/pgha/postgres/*/data/postmaster.pid"))
 	if err != nil || len(files) != 1 {
@@ -170,15 +166,15 @@ func (c *trio) pids(t *testing.T, host string) trioPIDs {
 		t.Fatal(err)
 	}
 	master, postmaster := 0, false
-	for _, k := range procs {
-		if k.NSPID == p.HAProxy {
-			master = k.PID
+	for _, proc := range procs {
+		if proc.NSPID == p.HAProxy {
+			master = proc.PID
 		}
-		postmaster = postmaster || k.NSPID == p.Postmaster && k.Comm == "postgres"
+		postmaster = postmaster || proc.NSPID == p.Postmaster && proc.Comm == "postgres"
 	}
-	for _, k := range procs {
-		if k.PPID == master && k.Comm == "haproxy" {
-			p.Workers = append(p.Workers, k.NSPID)
+	for _, proc := range procs {
+		if proc.PPID == master && proc.Comm == "haproxy" {
+			p.Workers = append(p.Workers, proc.NSPID)
 		}
 	}
 	if !postmaster || len(p.Workers) == 0 {
@@ -187,18 +183,17 @@ func (c *trio) pids(t *testing.T, host string) trioPIDs {
 	return p
 }
 
-// recorder tries all the time to write to the PostgreSQL of each data node,
-// past HAProxy and from the node's own host, where no cut link is in the way:
-// what it was able to do is what somebody could have done.
+// recorder detects split-brain by continuously trying to write to PostgreSQL on each data node. It connects from the node's own
+// host, bypassing HAProxy and any partition. A real client could have made any write that succeeds.
 type recorder struct {
-	stop func() // waits for the end
+	stop func() // blocks until writing has stopped
 
 	mu   sync.Mutex
-	rows []took
+	rows []ackedRow
 }
 
-// record starts a recorder. Its rows are among those that must not be lost.
-func (c *trio) record(t *testing.T) *recorder {
+// startRecorder starts a recorder. Its rows are included in the check for lost commits.
+func (c *threeNodeCluster) startRecorder(t *testing.T) *recorder {
 	t.Helper()
 	pool, err := c.CA("n1")
 	if err != nil {
@@ -214,8 +209,8 @@ func (c *trio) record(t *testing.T) *recorder {
 		}
 		h := c.Host(name)
 		cfg.DialFunc = func(ctx context.Context, network, addr string) (net.Conn, error) { return h.Dial(ctx, network, addr) }
-		first := c.NextID()
-		wg.Go(func() { r.run(ctx, h.Name(), cfg, first) })
+		firstID := c.NextID()
+		wg.Go(func() { r.run(ctx, h.Name(), cfg, firstID) })
 	}
 	r.stop = func() {
 		cancel()
@@ -223,9 +218,9 @@ func (c *trio) record(t *testing.T) *recorder {
 	}
 	c.recorders = append(c.recorders, r)
 	t.Cleanup(r.stop)
-	// Who is the primary now is part of what is recorded.
-	err = testbed.Until(within(t, trioWait), "a recorded row", func() error {
-		if len(r.taken()) == 0 {
+	// The history must include the current primary.
+	err = testbed.Until(timeoutCtx(t, stepTimeout), "a recorded row", func() error {
+		if len(r.ackedRows()) == 0 {
 			return errors.New("there is none")
 		}
 		return nil
@@ -240,14 +235,14 @@ func (c *trio) record(t *testing.T) *recorder {
 func (r *recorder) run(ctx context.Context, host string, cfg *pgx.ConnConfig, id int64) {
 	var conn *pgx.Conn
 	for ; ctx.Err() == nil; id++ {
-		k := took{host: host, id: id, sent: time.Now()}
-		err := k.insert(ctx, &conn, cfg)
-		k.at = time.Now()
+		row := ackedRow{host: host, id: id, sent: time.Now()}
+		err := row.insert(ctx, &conn, cfg)
+		row.acked = time.Now()
 		pause := 50 * time.Millisecond
 		if err == nil {
 			pause = 10 * time.Millisecond
 			r.mu.Lock()
-			r.rows = append(r.rows, k)
+			r.rows = append(r.rows, row)
 			r.mu.Unlock()
 		}
 		select {
@@ -256,43 +251,43 @@ func (r *recorder) run(ctx context.Context, host string, cfg *pgx.ConnConfig, id
 		}
 	}
 	if conn != nil {
-		_ = conn.Close(context.WithoutCancel(ctx)) // its server may be gone
+		_ = conn.Close(context.WithoutCancel(ctx)) // the server may be down
 	}
 }
 
-// insert writes the row, on a connection that is kept until it fails.
-func (k *took) insert(ctx context.Context, conn **pgx.Conn, cfg *pgx.ConnConfig) (err error) {
+// insert writes the row, reusing *conn until it fails.
+func (row *ackedRow) insert(ctx context.Context, conn **pgx.Conn, cfg *pgx.ConnConfig) (err error) {
 	const insert = `INSERT INTO t (id) VALUES ($1) RETURNING ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int`
-	try, cancel := context.WithTimeout(ctx, 2*time.Second)
+	attemptCtx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()
 	if *conn == nil {
-		if *conn, err = pgx.ConnectConfig(try, cfg); err != nil {
+		if *conn, err = pgx.ConnectConfig(attemptCtx, cfg); err != nil {
 			*conn = nil
 			return err
 		}
 	}
-	if err = (*conn).QueryRow(try, insert, k.id).Scan(&k.timeline); err != nil {
-		end, cancel := context.WithTimeout(context.WithoutCancel(ctx), 100*time.Millisecond)
+	if err = (*conn).QueryRow(attemptCtx, insert, row.id).Scan(&row.timeline); err != nil {
+		closeCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), 100*time.Millisecond)
 		defer cancel()
-		_ = (*conn).Close(end) // likewise
+		_ = (*conn).Close(closeCtx) // the server may be down
 		*conn = nil
 	}
 	return err
 }
 
-func (r *recorder) taken() []took {
+func (r *recorder) ackedRows() []ackedRow {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return slices.Clone(r.rows)
 }
 
-// reigns waits until the primary of today has taken a row, ends the recorder
-// and returns who was the primary; it fails the test if two were at once.
-func (r *recorder) reigns(t *testing.T, today turn) []turn {
+// finish waits until the current primary has acknowledged a row, stops the recorder and returns the sequence of primaries. It
+// fails the test on split-brain.
+func (r *recorder) finish(t *testing.T, current primaryTerm) []primaryTerm {
 	t.Helper()
-	err := testbed.Until(within(t, trioWait), fmt.Sprintf("a row of %s on timeline %d", today.host, today.timeline), func() error {
-		rows := r.taken()
-		if !slices.ContainsFunc(rows, func(k took) bool { return k.host == today.host && k.timeline == today.timeline }) {
+	err := testbed.Until(timeoutCtx(t, stepTimeout), fmt.Sprintf("a row of %s on timeline %d", current.host, current.timeline), func() error {
+		rows := r.ackedRows()
+		if !slices.ContainsFunc(rows, func(row ackedRow) bool { return row.host == current.host && row.timeline == current.timeline }) {
 			return fmt.Errorf("none of %d rows is", len(rows))
 		}
 		return nil
@@ -301,12 +296,11 @@ func (r *recorder) reigns(t *testing.T, today turn) []turn {
 		t.Error(err)
 	}
 	r.stop()
-	order, err := turns(r.taken())
+	order, err := primaryHistory(r.ackedRows())
 	if err != nil {
 		safety.TwoPrimaries.Fatalf(t, "%v", err)
 	}
 	return order
 }
 
-// trioDial connects from some place of the lab.
-type trioDial func(ctx context.Context, network, addr string) (net.Conn, error)
+type dialFunc func(ctx context.Context, network, addr string) (net.Conn, error)

@@ -21,19 +21,19 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// numbers are a scrape: what stands before a value, and the value.
-type numbers map[string]float64
+// samples maps each series of a scrape (name and labels) to its value.
+type samples map[string]float64
 
-// scraper asks nodes for their metrics as a monitoring system does.
+// scraper fetches node metrics as a monitoring system would.
 type scraper struct {
-	c     *trio
+	c     *threeNodeCluster
 	http  *http.Client
 	token string
 }
 
-func (c *trio) scraper(t *testing.T) *scraper {
+func (c *threeNodeCluster) newScraper(t *testing.T) *scraper {
 	t.Helper()
-	out, err := c.Pgha(within(t, trioWait), "n1", "scrape-token", "--json")
+	out, err := c.Pgha(timeoutCtx(t, stepTimeout), "n1", "scrape-token", "--json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -51,7 +51,7 @@ func (c *trio) scraper(t *testing.T) *scraper {
 	}}
 }
 
-func (s *scraper) scrape(ctx context.Context, host string) (numbers, error) {
+func (s *scraper) scrape(ctx context.Context, host string) (samples, error) {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, "https://"+s.c.Addr(host)+":8432/metrics", nil)
 	if err != nil {
 		return nil, err
@@ -66,7 +66,7 @@ func (s *scraper) scrape(ctx context.Context, host string) (numbers, error) {
 	if err != nil || resp.StatusCode != http.StatusOK {
 		return nil, fmt.Errorf("%s answers %s: %.300s (%w)", host, resp.Status, text, err)
 	}
-	out := numbers{}
+	out := samples{}
 	for line := range strings.Lines(string(text)) {
 		i := strings.LastIndexByte(line, ' ')
 		if line[0] == '#' || i < 0 {
@@ -79,11 +79,11 @@ func (s *scraper) scrape(ctx context.Context, host string) (numbers, error) {
 	return out, nil
 }
 
-// until scrapes a host until its numbers are as they should be.
-func (s *scraper) until(t *testing.T, host, what string, check func(numbers) error) {
+// awaitSamples scrapes host until check passes.
+func (s *scraper) awaitSamples(t *testing.T, host, desc string, check func(samples) error) {
 	t.Helper()
-	ctx := within(t, trioWait)
-	err := testbed.Until(ctx, what+" on "+host, func() error {
+	ctx := timeoutCtx(t, stepTimeout)
+	err := testbed.Until(ctx, desc+" on "+host, func() error {
 		n, err := s.scrape(ctx, host)
 		if err != nil {
 			return err
@@ -95,8 +95,7 @@ func (s *scraper) until(t *testing.T, host, what string, check func(numbers) err
 	}
 }
 
-// are fails unless the numbers are the wanted ones.
-func (n numbers) are(want numbers) error {
+func (n samples) checkValues(want samples) error {
 	for name, v := range want {
 		if got, ok := n[name]; !ok || got != v {
 			return fmt.Errorf("%s is %v (there: %v), want %v", name, got, ok, v)
@@ -105,12 +104,12 @@ func (n numbers) are(want numbers) error {
 	return nil
 }
 
-// lacks names the metrics that a node should have and has not. Those of backups come with
-// the first.
-func (n numbers) lacks(witness bool, not ...string) error {
+// checkComplete returns an error that lists the missing metric families. It skips backup metrics, which appear only after the
+// first backup.
+func (n samples) checkComplete(witness bool, except ...string) error {
 	var missing []string
 	for _, f := range metrics.Families() {
-		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") || strings.Contains(strings.Join(not, " ")+" ", f.Name+" ") {
+		if f.DataNodeOnly && witness || strings.HasPrefix(f.Name, "pgha_backup_") || strings.Contains(strings.Join(except, " ")+" ", f.Name+" ") {
 			continue
 		}
 		found := f.Name == "pgha_conditions" // a healthy cluster has none
@@ -128,25 +127,25 @@ func (n numbers) lacks(witness bool, not ...string) error {
 	return nil
 }
 
-// metrics: what the nodes tell is so, and comes also while PostgreSQL hangs.
-func (c *trio) metrics(t *testing.T) {
-	s := c.scraper(t)
+// testMetrics checks that metrics are accurate, and are still served while PostgreSQL hangs.
+func (c *threeNodeCluster) testMetrics(t *testing.T) {
+	s := c.newScraper(t)
 	leader := c.AwaitHealthy(t).Leader
 	replica := map[string]string{"n1": "n2", "n2": "n1"}[leader]
-	w := c.writer(t, "n1", "n2")
+	w := c.startWriter(t, "n1", "n2")
 	c.AwaitCommit(t, w)
-	for _, h := range trioHosts {
-		want := numbers{
+	for _, h := range clusterHosts {
+		want := samples{
 			`pgha_cluster_health{state="healthy"}`: 1, `pgha_cluster_health{state="no_leader"}`: 0, "pgha_cluster_survives_node_loss": 1,
 			"pgha_cluster_promise_holds": 1, fmt.Sprintf("pgha_cluster_leader{member=%q}", leader): 1, fmt.Sprintf("pgha_cluster_leader{member=%q}", replica): 0,
 			`pgha_member_up{member="witness"}`: 1, "pgha_etcd_has_leader": 1, "pgha_etcd_voters": 3, "pgha_etcd_voters_up": 3, "pgha_etcd_quorum_margin": 1, "pgha_problems": 0,
 		}
-		// Nothing has failed over yet or been moved aside, and a replica need have no standby.
+		// No failover has happened and no data has been moved aside yet. A replica may have no standby.
 		missing := []string{"pgha_failover_phase_seconds", "pgha_failover_last_timestamp_seconds", "pgha_old_data"}
 		if h != "witness" {
-			is := func(x string) float64 { return map[bool]float64{true: 1}[h == x] }
+			oneIfHost := func(x string) float64 { return map[bool]float64{true: 1}[h == x] }
 			for name, v := range map[string]float64{
-				"pgha_gate_open": 1, "pgha_gate_owner": is(leader), `pgha_postgres_role{role="primary"}`: is(leader), `pgha_postgres_role{role="replica"}`: is(replica),
+				"pgha_gate_open": 1, "pgha_gate_owner": oneIfHost(leader), `pgha_postgres_role{role="primary"}`: oneIfHost(leader), `pgha_postgres_role{role="replica"}`: oneIfHost(replica),
 				"pgha_postgres_scrape_ok": 1, "pgha_postgres_timeline": 1, "pgha_proxy_up": 1, fmt.Sprintf("pgha_proxy_server_up{proxy=\"rw\",server=%q}", leader): 1,
 				fmt.Sprintf("pgha_proxy_server_up{proxy=\"rw\",server=%q}", replica): 0, `pgha_child_up{child="patroni"}`: 1, "pgha_gate_fencings_total": 0,
 			} {
@@ -156,7 +155,7 @@ func (c *trio) metrics(t *testing.T) {
 		if h != leader {
 			missing = append(missing, "pgha_postgres_standby_lag_bytes", "pgha_postgres_slot_active", "pgha_postgres_slot_retained_bytes")
 		}
-		s.until(t, h, "true metrics", func(n numbers) error {
+		s.awaitSamples(t, h, "true metrics", func(n samples) error {
 			for name, v := range n {
 				if strings.HasPrefix(name, "pgha_scrape_ok") && v != 1 {
 					return fmt.Errorf("%s is %v", name, v)
@@ -165,18 +164,18 @@ func (c *trio) metrics(t *testing.T) {
 			if n["etcd_disk_wal_fsync_duration_seconds_count"] == 0 || n["process_resident_memory_bytes"] == 0 {
 				return fmt.Errorf("etcd's metrics are missing, or those of the process")
 			}
-			if err := n.are(want); err != nil {
+			if err := n.checkValues(want); err != nil {
 				return err
 			}
-			return n.lacks(h == "witness", missing...)
+			return n.checkComplete(h == "witness", missing...)
 		})
 	}
-	before, err := s.scrape(within(t, trioWait), leader)
+	before, err := s.scrape(timeoutCtx(t, stepTimeout), leader)
 	if err != nil {
 		t.Fatal(err)
 	}
 	c.AwaitCommit(t, w)
-	s.until(t, leader, "more commits and heartbeats", func(n numbers) error {
+	s.awaitSamples(t, leader, "more commits and heartbeats", func(n samples) error {
 		for _, name := range []string{"pgha_postgres_commits_total", `pgha_gate_heartbeats_total{result="ok"}`, "pgha_postgres_wal_position_bytes"} {
 			if n[name] <= before[name] {
 				return fmt.Errorf("%s was %v and is %v", name, before[name], n[name])
@@ -184,12 +183,11 @@ func (c *trio) metrics(t *testing.T) {
 		}
 		return nil
 	})
-	c.postgresHangs(t, s, replica)
+	c.checkMetricsDuringHang(t, s, replica)
 }
 
-// postgresHangs stops all of a PostgreSQL: it takes connections then, and answers
-// nothing.
-func (c *trio) postgresHangs(t *testing.T, s *scraper, host string) {
+// checkMetricsDuringHang freezes all PostgreSQL processes, so that connections are accepted but never answered.
+func (c *threeNodeCluster) checkMetricsDuringHang(t *testing.T, s *scraper, host string) {
 	isPostgres := func(p lab.Proc) bool { return p.Comm == "postgres" }
 	if _, err := c.Host(host).SignalAll(isPostgres, syscall.SIGSTOP); err != nil {
 		t.Fatal(err)
@@ -199,15 +197,17 @@ func (c *trio) postgresHangs(t *testing.T, s *scraper, host string) {
 			t.Error(err)
 		}
 	}
-	defer resume() // also if the test ends here
-	s.until(t, host, "metrics without those of PostgreSQL", func(n numbers) error {
+	defer resume() // in case the test fails early
+	s.awaitSamples(t, host, "metrics without those of PostgreSQL", func(n samples) error {
 		for name := range n {
 			if strings.HasPrefix(name, "pgha_postgres_connections") {
 				return fmt.Errorf("%s is told by a PostgreSQL that is stopped", name)
 			}
 		}
-		return n.are(numbers{"pgha_postgres_scrape_ok": 0, `pgha_scrape_ok{part="gate"}`: 1, `pgha_scrape_ok{part="cluster"}`: 1, `pgha_child_up{child="haproxy"}`: 1})
+		return n.checkValues(samples{"pgha_postgres_scrape_ok": 0, `pgha_scrape_ok{part="gate"}`: 1, `pgha_scrape_ok{part="cluster"}`: 1, `pgha_child_up{child="haproxy"}`: 1})
 	})
 	resume()
-	s.until(t, host, "metrics of PostgreSQL", func(n numbers) error { return n.are(numbers{"pgha_postgres_scrape_ok": 1, "pgha_postgres_up": 1}) })
+	s.awaitSamples(t, host, "metrics of PostgreSQL", func(n samples) error {
+		return n.checkValues(samples{"pgha_postgres_scrape_ok": 1, "pgha_postgres_up": 1})
+	})
 }

@@ -12,13 +12,12 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// secrets: nothing secret is where it does not belong, whatever has happened: on
-// the witness nothing at all.
-func (c *trio) secrets(t *testing.T) {
-	tokens := clustertest.Secrets{} // which are only typed once
+// testNoLeakedSecrets checks that the earlier scenarios left no secret outside its proper place, and none on the witness.
+func (c *threeNodeCluster) testNoLeakedSecrets(t *testing.T) {
+	tokens := clustertest.Secrets{} // entered once, never stored
 	tokens.AddToken(t, "n2's token", c.BootstrapResult.Data.Token)
 	tokens.AddToken(t, "the witness's token", c.BootstrapResult.Witness.Token)
-	for _, h := range trioHosts {
+	for _, h := range clusterHosts {
 		found := clustertest.FindSecrets(t, c.Bed, h, false, tokens)
 		if h == "witness" {
 			for _, owner := range []string{"n1", "n2"} {

@@ -14,115 +14,113 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// upFile is where the hosts have the file that makes them a cluster.
-const upFile = "/etc/pgha/cluster.yml"
+// clusterFile is the path of the cluster definition for pgha up.
+const clusterFile = "/etc/pgha/cluster.yml"
 
 var upHosts = []string{"n1", "n2", "witness"}
 
-// giveFile gives a host the file, and the secrets that are for it.
-func (e edge) giveFile(host string) {
+// installClusterFile writes the cluster definition and the secrets for the host's role.
+func (e testEnv) installClusterFile(host string) {
 	e.t.Helper()
 	var b strings.Builder
-	b.WriteString("nodes:\r\n") // as somebody's editor has saved it
+	b.WriteString("nodes:\r\n") // CRLF, as some editors write
 	for _, n := range upHosts {
 		fmt.Fprintf(&b, "  - {name: %s, address: %s, role: %s}\r\n", n, e.bed.Addr(n), map[bool]string{true: "witness", false: "data"}[n == "witness"])
 	}
 	fmt.Fprintf(&b, "settings: {clients: [%s], drain: 7s}\r\n", e.bed.Lab.Subnet())
 	e.must(os.MkdirAll(e.bed.Host(host).Path("/etc/pgha"), 0o755))
-	e.give(host, upFile, b.String())
-	e.give(host, "/etc/pgha/witness.secret", "the secret of witnesses: 0123456789abcdef\n")
+	e.writeFile(host, clusterFile, b.String())
+	e.writeFile(host, "/etc/pgha/witness.secret", "the secret of witnesses: 0123456789abcdef\n")
 	if host != "witness" {
-		e.give(host, "/etc/pgha/join.secret", "the secret of data nodes: 0123456789abcdef\n")
+		e.writeFile(host, "/etc/pgha/join.secret", "the secret of data nodes: 0123456789abcdef\n")
 	}
 }
 
-func (e edge) give(host, path, text string) {
+func (e testEnv) writeFile(host, path, text string) {
 	e.t.Helper()
 	e.must(os.WriteFile(e.bed.Host(host).Path(path), []byte(text), 0o600))
 }
 
-// upTogether makes three blank hosts a cluster, by the same command at the same time.
-func (e edge) upTogether() {
+// checkConcurrentUp creates a cluster by running pgha up on three fresh hosts at once.
+func (e testEnv) checkConcurrentUp() {
 	e.t.Helper()
-	e.hosts(upHosts...)
-	ctx := e.long()
-	var all sync.WaitGroup
+	e.addHosts(upHosts...)
+	ctx := e.waitCtx()
+	var wg sync.WaitGroup
 	got, errs := make([]testbed.UpResult, len(upHosts)), make([]error, len(upHosts))
 	for i, host := range upHosts {
-		e.giveFile(host)
-		all.Go(func() { got[i], errs[i] = e.bed.Up(ctx, host, upFile) })
+		e.installClusterFile(host)
+		wg.Go(func() { got[i], errs[i] = e.bed.Up(ctx, host, clusterFile) })
 	}
-	all.Wait()
+	wg.Wait()
 	e.must(errors.Join(errs...))
-	e.healthy("n1")
+	e.awaitHealthy("n1")
 	for i, host := range upHosts {
 		if got[i].Node != host || !got[i].Changed || got[i].ClusterID != got[0].ClusterID {
 			e.t.Errorf("%s: %+v, n1: %+v", host, got[i], got[0])
 		}
-		left, err := os.ReadDir(e.bed.Host(host).Path("/etc/pgha"))
-		if e.must(err); strings.Contains(fmt.Sprint(left), ".secret") {
-			e.t.Errorf("%s still has its secrets: %v", host, left)
+		entries, err := os.ReadDir(e.bed.Host(host).Path("/etc/pgha"))
+		if e.must(err); strings.Contains(fmt.Sprint(entries), ".secret") {
+			e.t.Errorf("%s still has its secrets: %v", host, entries)
 		}
-		// Again, nothing is to do.
-		var again testbed.UpResult
-		e.json(e.done(host, "up", "--no-service", "--yes", "--json"), &again)
-		if again.Changed || again.ClusterID != got[0].ClusterID {
-			e.t.Errorf("%s, again: %+v", host, again)
+		// A second run must change nothing.
+		var rerun testbed.UpResult
+		e.decodeJSON(e.mustRun(host, "up", "--no-service", "--yes", "--json"), &rerun)
+		if rerun.Changed || rerun.ClusterID != got[0].ClusterID {
+			e.t.Errorf("%s, again: %+v", host, rerun)
 		}
 	}
-	if drain := e.done("n2", "config", "get", "drain"); strings.TrimSpace(drain) != "7s" {
+	if drain := e.mustRun("n2", "config", "get", "drain"); strings.TrimSpace(drain) != "7s" {
 		e.t.Errorf("drain is %s", drain)
 	}
-	if out := e.done("n1", "token", "list", "--json"); strings.Contains(out, `"valid"`) {
+	if out := e.mustRun("n1", "token", "list", "--json"); strings.Contains(out, `"valid"`) {
 		e.t.Errorf("a secret still lets hosts in: %s", out)
 	}
 }
 
-// upMadeAnew loses all that the first host has on its disk: by the file alone it would begin
-// another cluster.
-func (e edge) upMadeAnew() {
+// checkUpAfterDiskLoss wipes the first host. pgha up must refuse, although the file alone would make it bootstrap a second cluster.
+func (e testEnv) checkUpAfterDiskLoss() {
 	e.t.Helper()
 	e.must(e.bed.PowerOff("n1"))
-	e.must(e.bed.Host("n1").PowerOn(e.long()))
-	e.done("n1", "reset", "--yes", "--force") // nobody is told
-	e.giveFile("n1")
-	e.refused("n1", []string{"made again", "On n2: pgha member replace n1"}, "up", "--no-service", "--yes", "--wait", "1m")
+	e.must(e.bed.Host("n1").PowerOn(e.waitCtx()))
+	e.mustRun("n1", "reset", "--yes", "--force") // the cluster is not notified
+	e.installClusterFile("n1")
+	e.mustFail("n1", []string{"made again", "On n2: pgha member replace n1"}, "up", "--no-service", "--yes", "--wait", "1m")
 }
 
-// upEdited changes the file, and runs the same command again.
-func (e edge) upEdited() {
+func (e testEnv) checkUpAfterEdit() {
 	e.t.Helper()
-	file, err := os.ReadFile(e.bed.Host("n1").Path(upFile))
+	file, err := os.ReadFile(e.bed.Host("n1").Path(clusterFile))
 	e.must(err)
-	again := []string{"up", "--no-service", "--json"}
-	e.give("n1", upFile, strings.Replace(string(file), "drain: 7s", "drain: 8s", 1))
-	if plan := e.done("n1", "up", "--no-service", "--dry-run"); !strings.Contains(plan, "drain: 7s -> 8s") {
+	upArgs := []string{"up", "--no-service", "--json"}
+	e.writeFile("n1", clusterFile, strings.Replace(string(file), "drain: 7s", "drain: 8s", 1))
+	if plan := e.mustRun("n1", "up", "--no-service", "--dry-run"); !strings.Contains(plan, "drain: 7s -> 8s") {
 		e.t.Errorf("a dry run says %s", plan)
 	}
-	if s := e.tell("n1", again...); s.code != 1 || !strings.Contains(s.err, "drain: 7s -> 8s") || !strings.Contains(s.err, "--yes") {
-		e.t.Errorf("without --yes: exit status %d, %s", s.code, s.err)
+	if s := e.run("n1", upArgs...); s.code != 1 || !strings.Contains(s.stderr, "drain: 7s -> 8s") || !strings.Contains(s.stderr, "--yes") {
+		e.t.Errorf("without --yes: exit status %d, %s", s.code, s.stderr)
 	}
 	var r struct {
 		testbed.UpResult
 		Settings *api.SettingsResult
 	}
-	e.json(e.done("n1", append(again, "--yes")...), &r)
+	e.decodeJSON(e.mustRun("n1", append(upArgs, "--yes")...), &r)
 	if !r.Changed || r.Settings == nil || len(r.Settings.Diff) != 1 {
 		e.t.Errorf("with --yes: %+v", r)
 	}
 	for text, code := range map[string]int{"cluster: other\n" + string(file): 3, strings.Replace(string(file), e.bed.Addr("n1"), "10.99.99.99", 1): 2, "node: []\n": 2} {
-		e.give("n1", upFile, text)
-		if s := e.tell("n1", append(again, "--yes")...); s.code != code || !strings.Contains(s.out, `"error"`) {
-			e.t.Errorf("exit status %d, want %d: %s %s", s.code, code, s.out, s.err)
+		e.writeFile("n1", clusterFile, text)
+		if s := e.run("n1", append(upArgs, "--yes")...); s.code != code || !strings.Contains(s.stdout, `"error"`) {
+			e.t.Errorf("exit status %d, want %d: %s %s", s.code, code, s.stdout, s.stderr)
 		}
 	}
 }
 
-// TestUp makes a cluster of blank hosts by one file, runs the command again, edits the file,
-// and loses the first host's disk.
+// TestUp creates a cluster from a definition file, then reruns pgha up unchanged, after an edit, and after the loss of the first
+// host's disk.
 func TestUp(t *testing.T) {
-	e := edge{t, newBed(t)}
-	e.upTogether()
-	e.upEdited()
-	e.upMadeAnew()
+	e := testEnv{t, newBed(t)}
+	e.checkConcurrentUp()
+	e.checkUpAfterEdit()
+	e.checkUpAfterDiskLoss()
 }

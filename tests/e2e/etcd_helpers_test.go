@@ -12,19 +12,19 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// etcd is a client of a data node's etcd until the test ends.
-func (e edge) etcd(host string) *clientv3.Client {
+// etcdClient returns a client for a data node's etcd. It is closed when the test ends.
+func (e testEnv) etcdClient(host string) *clientv3.Client {
 	e.t.Helper()
 	return (&clustertest.Cluster{Bed: e.bed}).EtcdClient(e.t, host)
 }
 
-// etcdMembers lists etcd's members by name; learners have a question mark. It waits for the
-// names: a new member votes at once, and if its word of who it is gets lost, repeats it after 7 s.
-func (e edge) etcdMembers(c *clientv3.Client) string {
+// etcdMembers returns the sorted names of the etcd members, with "?" appended to learners. It waits until all have names: a new
+// member votes immediately, but if the message that publishes its name is lost, it retries only after 7 s.
+func (e testEnv) etcdMembers(c *clientv3.Client) string {
 	e.t.Helper()
 	var out []string
 	e.until("etcd's members to have names", func() error {
-		r, err := c.MemberList(e.long())
+		r, err := c.MemberList(e.waitCtx())
 		if err != nil {
 			return err
 		}
