@@ -215,7 +215,7 @@ func (c *cluster) measureDuring(ctx context.Context, primary string, g *ScaleRun
 	g.evaluate(scenario{}, primary, ops, have, start, end)
 	var took sample
 	for _, op := range ops {
-		if op.Outcome == faults.Done && op.Invoke >= start && op.Return <= end {
+		if op.Outcome == faults.Acknowledged && op.Invoke >= start && op.Return <= end {
 			took = append(took, float64(ms(op.Return-op.Invoke)))
 		}
 	}

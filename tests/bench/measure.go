@@ -50,7 +50,7 @@ func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
 			w.stop()
 			return nil, err
 		}
-		prober.Pause = probeInterval
+		prober.Delay = probeInterval
 		add(h+" prober", prober)
 	}
 	for i := range n {
@@ -66,9 +66,9 @@ func (c *cluster) startWorkload(ctx context.Context) (*workload, error) {
 			w.stop()
 			return nil, err
 		}
-		client.Visits, client.Patience, client.Config.ConnectTimeout = clientInterval, clientTimeout, clientTimeout
+		client.ReconnectInterval, client.Timeout, client.Config.ConnectTimeout = clientInterval, clientTimeout, clientTimeout
 		if c.demand.keepSessions {
-			client.Visits, client.Pause = 0, clientInterval
+			client.ReconnectInterval, client.Delay = 0, clientInterval
 		}
 		add(fmt.Sprintf("%s visitor %d", h, i/len(w.nodes)+1), client)
 	}
@@ -92,7 +92,7 @@ func (w *workload) awaitSessions(ctx context.Context, clients int) error {
 	return testbed.Until(ctx, "sessions", func() error {
 		got := map[string]bool{}
 		for _, op := range w.history.Ops() {
-			if op.Outcome == faults.Done {
+			if op.Outcome == faults.Acknowledged {
 				got[op.Client] = true
 			}
 		}
@@ -116,7 +116,7 @@ func (w *workload) measureRate(ctx context.Context) (writes, busy float64, err e
 	after, err := readCPUTicks()
 	n := 0
 	for _, op := range w.history.Ops() {
-		if op.Routed && op.Outcome == faults.Done && op.Return >= from {
+		if op.Routed && op.Outcome == faults.Acknowledged && op.Return >= from {
 			n++
 		}
 	}
@@ -135,7 +135,7 @@ func (w *workload) awaitServed(ctx context.Context, anyNode bool) error {
 		for _, op := range w.history.Ops() {
 			switch {
 			case !op.Routed || op.Invoke < since:
-			case op.Outcome == faults.Done:
+			case op.Outcome == faults.Acknowledged:
 				got[strings.Fields(op.Client)[0]] = true
 			default:
 				last = op.Err
@@ -257,16 +257,16 @@ func (r *Run) evaluate(f scenario, primary string, ops []faults.Op, have map[int
 	if f.viaPrimaryOnly {
 		relevant = slices.DeleteFunc(slices.Clone(ops), func(op faults.Op) bool { return !isRoutedVia(op, primary) })
 	}
-	gap, at := faults.Gap(relevant, from, to)
+	gap, at := faults.LongestWriteGap(relevant, from, to)
 	r.Gap, r.After = ms(gap), ms(at-from)
 	if have != nil {
-		r.Lost = len(faults.Lost(ops, have))
+		r.Lost = len(faults.LostRows(ops, have))
 	}
-	r.Moved = slices.ContainsFunc(ops, func(op faults.Op) bool { return op.Outcome == faults.Done && op.Server != primary })
+	r.Moved = slices.ContainsFunc(ops, func(op faults.Op) bool { return op.Outcome == faults.Acknowledged && op.Server != primary })
 	r.SplitBrain = ms(splitBrainDuration(ops))
 	kinds := map[string]int{}
 	for _, op := range relevant {
-		if !op.Routed || op.Outcome == faults.Done || op.Return < from || op.Return > to {
+		if !op.Routed || op.Outcome == faults.Acknowledged || op.Return < from || op.Return > to {
 			continue
 		}
 		// A real client of an unreachable host would switch to the other host.
@@ -287,9 +287,9 @@ func splitBrainDuration(ops []faults.Op) (longest time.Duration) {
 		server   string
 		timeline int
 	}
-	terms := map[place]faults.Reign{}
+	terms := map[place]faults.PrimaryTerm{}
 	for _, op := range ops {
-		if op.Outcome != faults.Done {
+		if op.Outcome != faults.Acknowledged {
 			continue
 		}
 		at := place{op.Server, op.Timeline}

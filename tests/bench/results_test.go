@@ -96,7 +96,7 @@ func TestOutages(t *testing.T) {
 
 func TestSplitBrainDuration(t *testing.T) {
 	op := func(server string, timeline int, at time.Duration) faults.Op {
-		return faults.Op{Server: server, Timeline: timeline, Invoke: at, Return: at + 1, Outcome: faults.Done}
+		return faults.Op{Server: server, Timeline: timeline, Invoke: at, Return: at + 1, Outcome: faults.Acknowledged}
 	}
 	for _, c := range []struct {
 		name string
@@ -119,15 +119,15 @@ func TestEvaluate(t *testing.T) {
 		if server == "n2" {
 			o.Timeline = 2
 		}
-		if outcome != faults.Done {
+		if outcome != faults.Acknowledged {
 			o.Server, o.Timeline, o.Err = "", 0, "failed to connect: refused"
 		}
 		return o
 	}
 	const s = time.Second
 	ops := []faults.Op{
-		op(1, "n1 visitor 1", 1*s, "n1", faults.Done), op(2, "n2 visitor 1", 2*s, "", faults.Refused), op(3, "n1 visitor 1", 3*s, "", faults.Refused),
-		op(4, "n2 visitor 1", 5*s, "n2", faults.Done), op(5, "n1 visitor 1", 8*s, "n2", faults.Done),
+		op(1, "n1 visitor 1", 1*s, "n1", faults.Acknowledged), op(2, "n2 visitor 1", 2*s, "", faults.Refused), op(3, "n1 visitor 1", 3*s, "", faults.Refused),
+		op(4, "n2 visitor 1", 5*s, "n2", faults.Acknowledged), op(5, "n1 visitor 1", 8*s, "n2", faults.Acknowledged),
 	}
 	have := map[int64]bool{1: true, 4: true}
 	for _, c := range []struct {

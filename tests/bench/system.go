@@ -104,9 +104,9 @@ func (c *cluster) target(host string, port uint16, dial func(context.Context, st
 		return faults.Target{}, err
 	}
 	cfg.DialFunc = dial
-	t := faults.Target{Config: cfg, Names: map[string]string{}, Routed: port == readWritePort}
+	t := faults.Target{Config: cfg, ServerNames: map[string]string{}, ViaHAProxy: port == readWritePort}
 	for _, h := range c.dataNodes() {
-		t.Names[c.hosts().Host(h).Addr().String()] = h
+		t.ServerNames[c.hosts().Host(h).Addr().String()] = h
 	}
 	return t, nil
 }

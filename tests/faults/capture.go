@@ -14,14 +14,13 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// Packet is a TCP segment that left a host, with content or as the answer to a
-// session's beginning.
+// Packet is an outgoing TCP segment that carries a payload or accepts a connection.
 type Packet struct {
-	At       time.Duration // when the kernel handed it to the link, since the history's beginning
+	At       time.Duration // when the kernel sent it, since the start of the history
 	Link     string        // eth0 or lo
 	From, To netip.AddrPort
-	Bytes    int  // of content
-	Begin    bool // of the session: the segment carries SYN
+	Bytes    int  // payload size
+	SYN      bool // the segment opens a session
 }
 
 // session is one TCP connection, as seen from the server.
@@ -29,14 +28,14 @@ type session struct{ from, to netip.AddrPort }
 
 func (p Packet) session() session { return session{p.From, p.To} }
 
-// Capture watches what leaves a host.
+// Capture records a host's outgoing packets.
 type Capture struct {
-	fd    int
-	links map[int]string
-	at    func(time.Time) time.Duration
-	stop  chan struct{}
-	done  chan struct{}
-	ended sync.Once
+	fd            int
+	links         map[int]string
+	toHistoryTime func(time.Time) time.Duration
+	stop          chan struct{}
+	done          chan struct{}
+	stopOnce      sync.Once
 
 	mu      sync.Mutex
 	packets []Packet
@@ -44,18 +43,17 @@ type Capture struct {
 }
 
 const (
-	capturePoll = 200 * time.Millisecond
-	// captureBuffer has room for a whole database, which a replica may copy while a busy machine
-	// lets nobody read: the kernel counts a packet whole, though it keeps the headers alone.
-	captureBuffer = 1<<30 - 1
-	etherLen      = 14
+	capturePollInterval = 200 * time.Millisecond
+	// captureBufferSize fits an entire database, which a replica may copy while a busy machine starves the reader. The kernel
+	// accounts for a packet's full size although it keeps only the headers.
+	captureBufferSize = 1<<30 - 1
+	ethernetHeaderLen = 14
 )
 
-// StartCapture watches TCP over IPv4 from a port on every link of the network
-// namespace that inNetwork calls a function in. The kernel takes a packet's
-// time after its output rules have let it pass; at converts it.
-func StartCapture(inNetwork func(func() error) error, port uint16, at func(time.Time) time.Duration) (*Capture, error) {
-	c := &Capture{at: at, links: map[int]string{}, stop: make(chan struct{}), done: make(chan struct{})}
+// StartCapture captures IPv4 TCP segments with the given source port on every link of the network namespace that inNetwork
+// enters. The kernel timestamps a packet after the output rules have accepted it.
+func StartCapture(inNetwork func(func() error) error, port uint16, toHistoryTime func(time.Time) time.Duration) (*Capture, error) {
+	c := &Capture{toHistoryTime: toHistoryTime, links: map[int]string{}, stop: make(chan struct{}), done: make(chan struct{})}
 	if err := inNetwork(func() error { return c.open(port) }); err != nil {
 		return nil, fmt.Errorf("capture packets: %w", err)
 	}
@@ -71,7 +69,7 @@ func (c *Capture) open(port uint16) (err error) {
 	for _, l := range links {
 		c.links[l.Index] = l.Name
 	}
-	// With protocol 0 nothing arrives before the filter is there.
+	// With protocol 0, no packet arrives before the filter is attached.
 	if c.fd, err = unix.Socket(unix.AF_PACKET, unix.SOCK_RAW|unix.SOCK_CLOEXEC, 0); err != nil {
 		return fmt.Errorf("open packet socket: %w", err)
 	}
@@ -80,42 +78,41 @@ func (c *Capture) open(port uint16) (err error) {
 			err = errors.Join(err, unix.Close(c.fd))
 		}
 	}()
-	filter, err := fromPort(port)
+	filter, err := sourcePortFilter(port)
 	if err != nil {
 		return err
 	}
 	prog := unix.SockFprog{Len: uint16(len(filter)), Filter: &filter[0]}
-	wait := unix.NsecToTimeval(capturePoll.Nanoseconds())
+	timeout := unix.NsecToTimeval(capturePollInterval.Nanoseconds())
 	err = errors.Join(
 		unix.SetsockoptSockFprog(c.fd, unix.SOL_SOCKET, unix.SO_ATTACH_FILTER, &prog),
 		unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_TIMESTAMPNS, 1),
-		unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, captureBuffer),
-		unix.SetsockoptTimeval(c.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &wait),
+		unix.SetsockoptInt(c.fd, unix.SOL_SOCKET, unix.SO_RCVBUFFORCE, captureBufferSize),
+		unix.SetsockoptTimeval(c.fd, unix.SOL_SOCKET, unix.SO_RCVTIMEO, &timeout),
 	)
 	if err != nil {
 		return fmt.Errorf("set up packet socket: %w", err)
 	}
-	all := uint16(unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8)
-	if err := unix.Bind(c.fd, &unix.SockaddrLinklayer{Protocol: all}); err != nil {
+	allProtocols := uint16(unix.ETH_P_ALL<<8&0xff00 | unix.ETH_P_ALL>>8)
+	if err := unix.Bind(c.fd, &unix.SockaddrLinklayer{Protocol: allProtocols}); err != nil {
 		return fmt.Errorf("bind packet socket: %w", err)
 	}
 	return nil
 }
 
-// fromPort lets TCP over IPv4 pass that has the source port, and is no later
-// fragment.
-func fromPort(port uint16) ([]unix.SockFilter, error) {
+// sourcePortFilter returns a BPF program that accepts IPv4 TCP packets from port, except non-initial fragments.
+func sourcePortFilter(port uint16) ([]unix.SockFilter, error) {
 	raw, err := bpf.Assemble([]bpf.Instruction{
 		bpf.LoadAbsolute{Off: 12, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.ETH_P_IP, SkipFalse: 8},
-		bpf.LoadAbsolute{Off: etherLen + 9, Size: 1},
+		bpf.LoadAbsolute{Off: ethernetHeaderLen + 9, Size: 1},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: unix.IPPROTO_TCP, SkipFalse: 6},
-		bpf.LoadAbsolute{Off: etherLen + 6, Size: 2},
+		bpf.LoadAbsolute{Off: ethernetHeaderLen + 6, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpBitsSet, Val: 0x1fff, SkipTrue: 4},
-		bpf.LoadMemShift{Off: etherLen},
-		bpf.LoadIndirect{Off: etherLen, Size: 2},
+		bpf.LoadMemShift{Off: ethernetHeaderLen},
+		bpf.LoadIndirect{Off: ethernetHeaderLen, Size: 2},
 		bpf.JumpIf{Cond: bpf.JumpEqual, Val: uint32(port), SkipFalse: 1},
-		bpf.RetConstant{Val: 160}, // the headers at their longest
+		bpf.RetConstant{Val: 160}, // enough for the longest headers
 		bpf.RetConstant{Val: 0},
 	})
 	if err != nil {
@@ -135,53 +132,52 @@ func (c *Capture) run() {
 		n, cn, _, from, err := unix.Recvmsg(c.fd, frame, control, 0)
 		switch {
 		case err == nil:
-			c.take(frame[:n], control[:cn], from)
+			c.recordFrame(frame[:n], control[:cn], from)
 			continue
-		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.ENETDOWN): // a link that goes down says so once
-			select { // only now, as everything that came before is read then
+		case errors.Is(err, unix.EAGAIN), errors.Is(err, unix.ENETDOWN): // ENETDOWN is reported once when a link goes down
+			select { // stop only after the socket is drained
 			case <-c.stop:
 				return
 			default:
 			}
 		case errors.Is(err, unix.EINTR):
 		default:
-			c.fail(fmt.Errorf("read packet socket: %w", err))
+			c.recordError(fmt.Errorf("read packet socket: %w", err))
 			return
 		}
 	}
 }
 
-func (c *Capture) fail(err error) {
+func (c *Capture) recordError(err error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.err = errors.Join(c.err, err)
 }
 
-func (c *Capture) take(frame, control []byte, from unix.Sockaddr) {
+func (c *Capture) recordFrame(frame, control []byte, from unix.Sockaddr) {
 	link, ok := from.(*unix.SockaddrLinklayer)
 	if !ok || link.Pkttype != unix.PACKET_OUTGOING {
-		return // on lo, the same packet once more as it comes in
+		return // lo delivers each packet a second time, as incoming
 	}
 	p, ok := parsePacket(frame)
-	if !ok || p.Bytes == 0 && !p.Begin {
+	if !ok || p.Bytes == 0 && !p.SYN {
 		return
 	}
-	sent, err := timestamp(control)
+	sent, err := parseTimestamp(control)
 	if err != nil {
-		c.fail(err)
+		c.recordError(err)
 		return
 	}
-	// The stamp is the wall clock's, which may have been set: only its distance
-	// from now is used.
+	// The timestamp comes from the wall clock, which may have been stepped, so use only the packet's age.
 	now := time.Now()
-	p.At = c.at(now) - time.Duration(now.UnixNano()-sent)
+	p.At = c.toHistoryTime(now) - time.Duration(now.UnixNano()-sent)
 	p.Link = c.links[link.Ifindex]
 	c.mu.Lock()
 	c.packets = append(c.packets, p)
 	c.mu.Unlock()
 }
 
-func timestamp(control []byte) (int64, error) {
+func parseTimestamp(control []byte) (int64, error) {
 	messages, err := unix.ParseSocketControlMessage(control)
 	if err != nil {
 		return 0, fmt.Errorf("read packet's time: %w", err)
@@ -196,10 +192,10 @@ func timestamp(control []byte) (int64, error) {
 
 // parsePacket reads the headers of a TCP segment over IPv4 over Ethernet.
 func parsePacket(frame []byte) (p Packet, ok bool) {
-	if len(frame) < etherLen+20 {
+	if len(frame) < ethernetHeaderLen+20 {
 		return p, false
 	}
-	ip := frame[etherLen:]
+	ip := frame[ethernetHeaderLen:]
 	ihl, total := int(ip[0]&15)*4, int(binary.BigEndian.Uint16(ip[2:]))
 	if len(ip) < ihl+20 {
 		return p, false
@@ -208,15 +204,14 @@ func parsePacket(frame []byte) (p Packet, ok bool) {
 	addr := func(b []byte) netip.Addr { a, _ := netip.AddrFromSlice(b); return a }
 	p.From = netip.AddrPortFrom(addr(ip[12:16]), binary.BigEndian.Uint16(tcp))
 	p.To = netip.AddrPortFrom(addr(ip[16:20]), binary.BigEndian.Uint16(tcp[2:]))
-	p.Begin = tcp[13]&0x02 != 0
+	p.SYN = tcp[13]&0x02 != 0
 	p.Bytes = total - ihl - int(tcp[12]>>4)*4
 	return p, true
 }
 
-// Stop ends the capture and returns its packets in the order of their times. It
-// fails if any may have been missed. It may be called again.
+// Stop stops the capture and returns the packets sorted by time. It fails if any packet may have been missed. It is idempotent.
 func (c *Capture) Stop() ([]Packet, error) {
-	c.ended.Do(func() {
+	c.stopOnce.Do(func() {
 		close(c.stop)
 		<-c.done
 		stats, err := unix.GetsockoptTpacketStats(c.fd, unix.SOL_PACKET, unix.PACKET_STATISTICS)

@@ -12,10 +12,10 @@ import (
 	"pgha/internal/lab"
 )
 
-// captured makes a host whose ports 5442 and 5443 answer by serve, and captures the first.
-func captured(t *testing.T, history *History, serve func(net.Conn)) (*lab.Lab, *lab.Host, *Capture) {
+// newCapturedHost creates a host that runs serve on ports 5442 and 5443, and captures port 5442.
+func newCapturedHost(t *testing.T, history *History, serve func(net.Conn)) (*lab.Lab, *lab.Host, *Capture) {
 	t.Helper()
-	ctx := within(t, patience)
+	ctx := timeoutContext(t, waitTimeout)
 	l, err := lab.New(ctx, lab.Options{Dir: t.TempDir()})
 	if err != nil {
 		t.Fatal(err)
@@ -56,16 +56,16 @@ func captured(t *testing.T, history *History, serve func(net.Conn)) (*lab.Lab, *
 	return l, h, c
 }
 
-// No packet is missed of a whole database that is copied while the capture gets no processor.
-func TestCaptureOfACopy(t *testing.T) {
+// The capture must miss no packet of a database copy, even while its reader gets no CPU.
+func TestCaptureBuffersDatabaseCopy(t *testing.T) {
 	const megabytes = 300
-	l, h, c := captured(t, NewHistory(), func(conn net.Conn) {
+	l, h, c := newCapturedHost(t, NewHistory(), func(conn net.Conn) {
 		block := make([]byte, 1<<20)
 		for range megabytes {
-			_, _ = conn.Write(block) // the other end counts
+			_, _ = conn.Write(block) // the receiver checks the byte count
 		}
 	})
-	conn, err := l.Dial(within(t, patience), "tcp", net.JoinHostPort(h.Addr().String(), "5442"))
+	conn, err := l.Dial(timeoutContext(t, waitTimeout), "tcp", net.JoinHostPort(h.Addr().String(), "5442"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -88,11 +88,10 @@ func TestCaptureOfACopy(t *testing.T) {
 	}
 }
 
-// What a server on a host says, to itself and to others, is seen as it leaves,
-// and nothing else is.
-func TestCapture(t *testing.T) {
-	ctx, history := within(t, patience), NewHistory()
-	l, h, c := captured(t, history, func(conn net.Conn) { _, _ = io.CopyN(conn, conn, 5) })
+// The capture must contain exactly the packets sent from its port, to both local and remote clients.
+func TestCaptureRecordsOutgoingPackets(t *testing.T) {
+	ctx, history := timeoutContext(t, waitTimeout), NewHistory()
+	l, h, c := newCapturedHost(t, history, func(conn net.Conn) { _, _ = io.CopyN(conn, conn, 5) })
 	var want []Packet
 	before := history.Now()
 	for link, dial := range map[string]func(context.Context, string, string) (net.Conn, error){"eth0": l.Dial, "lo": h.Dial} {
@@ -110,7 +109,7 @@ func TestCapture(t *testing.T) {
 			if port == "5442" {
 				to := conn.LocalAddr().(*net.TCPAddr).AddrPort()
 				from := netip.AddrPortFrom(h.Addr(), 5442)
-				want = append(want, Packet{Link: link, From: from, To: to, Begin: true}, Packet{Link: link, From: from, To: to, Bytes: 5})
+				want = append(want, Packet{Link: link, From: from, To: to, SYN: true}, Packet{Link: link, From: from, To: to, Bytes: 5})
 			}
 			_ = conn.Close()
 		}

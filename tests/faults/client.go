@@ -15,34 +15,31 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-// clientPatience bounds a connection, and then a statement. A client that waited
-// longer would hide an outage, and make one longer.
-const clientPatience = 1500 * time.Millisecond
+// defaultClientTimeout applies separately to connecting and to each statement. A longer timeout would hide some outages and
+// prolong others.
+const defaultClientTimeout = 1500 * time.Millisecond
 
-// Pauses between two operations, and after one that has failed.
+// Delays between operations, and after a failed operation.
 const (
-	clientPause      = 15 * time.Millisecond
-	clientPauseError = 50 * time.Millisecond
+	defaultClientDelay = 15 * time.Millisecond
+	clientErrorDelay   = 50 * time.Millisecond
 )
 
-// Target is what a client works on.
+// Target describes a client's server and workload.
 type Target struct {
-	Config *pgx.ConnConfig   // with the DialFunc of where the client is
-	Names  map[string]string // servers by address
-	Routed bool              // by way of HAProxy
-	Keys   []int             // registers to work on, every other time; none: rows alone
+	Config      *pgx.ConnConfig   // its DialFunc determines the client's host
+	ServerNames map[string]string // by address
+	ViaHAProxy  bool
+	Keys        []int // registers for every second operation; if empty, only appends
 
-	// Visits, unless it is 0, gives each operation a session of its own, as those of
-	// an application without a pool have, and begins one at that interval. What takes
-	// longer has the client miss turns, so that the turns of many stay spread.
-	Visits time.Duration
-	// Patience is for a connection, and again for a statement; Pause is between
-	// two operations. Both have a default.
-	Patience, Pause time.Duration
+	// ReconnectInterval, if nonzero, starts one operation per interval, each in a new session, like an application without a
+	// pool. After a slow operation the client skips the missed intervals, so that many clients stay staggered.
+	ReconnectInterval time.Duration
+	// Timeout applies separately to connecting and to each statement. Delay separates operations. Zero selects the default.
+	Timeout, Delay time.Duration
 }
 
-// Client does one operation after the other, each a statement of its own, and
-// records them.
+// Client runs single-statement operations sequentially and records them.
 type Client struct {
 	name    string
 	target  Target
@@ -50,14 +47,14 @@ type Client struct {
 	ids     *atomic.Int64
 	rng     *rand.Rand
 
-	conn *pgx.Conn
-	raw  net.Conn
-	last map[int]int // what it last knew of each register
-	stop context.CancelFunc
-	done chan struct{}
+	conn       *pgx.Conn
+	raw        net.Conn
+	lastValues map[int]int // by register
+	stop       context.CancelFunc
+	done       chan struct{}
 }
 
-// Schema returns the statements that make what clients work on.
+// Schema returns the statements that create the clients' tables and reset the registers.
 func Schema(registers int) []string {
 	return []string{
 		"CREATE TABLE IF NOT EXISTS fault_rows (id bigint PRIMARY KEY)",
@@ -66,20 +63,19 @@ func Schema(registers int) []string {
 	}
 }
 
-// StartClient begins to work, until Stop. Clients of one history share ids,
-// which gives each row its id and each register's write its value.
+// StartClient starts a client that runs until Stop. Clients of one history share ids, the source of row IDs and register values.
 func StartClient(name string, t Target, h *History, ids *atomic.Int64, seed uint64) *Client {
 	ctx, cancel := context.WithCancel(context.Background())
-	t.Patience, t.Pause = cmp.Or(t.Patience, clientPatience), cmp.Or(t.Pause, clientPause)
+	t.Timeout, t.Delay = cmp.Or(t.Timeout, defaultClientTimeout), cmp.Or(t.Delay, defaultClientDelay)
 	c := &Client{
 		name: name, target: t, history: h, ids: ids, rng: rand.New(rand.NewPCG(seed, seed)),
-		last: map[int]int{}, stop: cancel, done: make(chan struct{}),
+		lastValues: map[int]int{}, stop: cancel, done: make(chan struct{}),
 	}
 	go c.run(ctx)
 	return c
 }
 
-// Stop ends the client once its operation has ended.
+// Stop stops the client after its current operation.
 func (c *Client) Stop() {
 	c.stop()
 	<-c.done
@@ -87,35 +83,34 @@ func (c *Client) Stop() {
 
 func (c *Client) run(ctx context.Context) {
 	defer close(c.done)
-	defer c.hangUp()
-	begun := time.Now()
-	for turn := 0; ctx.Err() == nil; turn++ {
-		op := Op{Client: c.name, Routed: c.target.Routed, Kind: Append, ID: c.ids.Add(1)}
-		if turn%2 == 1 && len(c.target.Keys) > 0 {
-			c.choose(&op)
+	defer c.abortSession()
+	start := time.Now()
+	for i := 0; ctx.Err() == nil; i++ {
+		op := Op{Client: c.name, Routed: c.target.ViaHAProxy, Kind: Append, ID: c.ids.Add(1)}
+		if i%2 == 1 && len(c.target.Keys) > 0 {
+			c.chooseRegisterOp(&op)
 		}
 		op.Invoke = c.history.Now()
-		err := c.do(&op)
+		err := c.execute(&op)
 		op.Return = c.history.Now()
-		op.Outcome = outcome(err)
-		pause := c.target.Pause
+		op.Outcome = classifyOutcome(err)
+		delay := c.target.Delay
 		if err != nil {
-			op.Err, pause = err.Error(), max(pause, clientPauseError)
+			op.Err, delay = err.Error(), max(delay, clientErrorDelay)
 		}
 		c.history.add(op)
-		if every := c.target.Visits; every > 0 {
-			c.leave()
-			pause = every - time.Since(begun)%every
+		if interval := c.target.ReconnectInterval; interval > 0 {
+			c.closeSession()
+			delay = interval - time.Since(start)%interval
 		}
 		select {
 		case <-ctx.Done():
-		case <-time.After(pause):
+		case <-time.After(delay):
 		}
 	}
 }
 
-// choose picks an operation on a register.
-func (c *Client) choose(op *Op) {
+func (c *Client) chooseRegisterOp(op *Op) {
 	op.Key = c.target.Keys[c.rng.IntN(len(c.target.Keys))]
 	op.Value = int(op.ID)
 	switch c.rng.IntN(3) {
@@ -124,62 +119,59 @@ func (c *Client) choose(op *Op) {
 	case 1:
 		op.Kind = Write
 	default:
-		op.Kind, op.Old = CAS, c.last[op.Key]
+		op.Kind, op.Old = CAS, c.lastValues[op.Key]
 	}
 }
 
-// errDefinite is an error after which the operation certainly has no effect.
-type errDefinite struct{ error }
+// noEffectError marks an error after which the operation is known to have had no effect.
+type noEffectError struct{ error }
 
-func (e errDefinite) Unwrap() error { return e.error }
+func (e noEffectError) Unwrap() error { return e.error }
 
-var errRecovery = errDefinite{errors.New("the server is a replica")}
+var errInRecovery = noEffectError{errors.New("the server is a replica")}
 
-// outcome tells what an error leaves open. A server that answers a statement
-// with an error has undone it; one that ends the session (FATAL) may have
-// committed before.
-func outcome(err error) Outcome {
-	var definite errDefinite
-	var said *pgconn.PgError
+// classifyOutcome maps an operation's error to its outcome. ERROR means that the statement was rolled back; FATAL may arrive
+// after the commit.
+func classifyOutcome(err error) Outcome {
+	var noEffect noEffectError
+	var pgErr *pgconn.PgError
 	switch {
 	case err == nil:
-		return Done
-	case errors.As(err, &definite), pgconn.SafeToRetry(err):
+		return Acknowledged
+	case errors.As(err, &noEffect), pgconn.SafeToRetry(err):
 		return Refused
-	case errors.As(err, &said) && said.Severity == "ERROR":
+	case errors.As(err, &pgErr) && pgErr.Severity == "ERROR":
 		return Refused
 	}
 	return Unknown
 }
 
 const (
-	// where names the server that runs the statement, and the timeline that it
-	// writes to.
-	where     = ` RETURNING host(inet_server_addr()), ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int`
-	appendSQL = `INSERT INTO fault_rows (id) VALUES ($1)` + where
-	writeSQL  = `UPDATE fault_registers SET value = $2 WHERE key = $1` + where
-	casSQL    = `UPDATE fault_registers SET value = $2 WHERE key = $1 AND value = $3` + where
-	readSQL   = `SELECT host(inet_server_addr()), pg_is_in_recovery(), value FROM fault_registers WHERE key = $1`
+	// returningServerSQL makes a statement return the server's address and current timeline.
+	returningServerSQL = ` RETURNING host(inet_server_addr()), ('x' || substr(pg_walfile_name(pg_current_wal_lsn()), 1, 8))::bit(32)::int`
+	appendSQL          = `INSERT INTO fault_rows (id) VALUES ($1)` + returningServerSQL
+	writeSQL           = `UPDATE fault_registers SET value = $2 WHERE key = $1` + returningServerSQL
+	casSQL             = `UPDATE fault_registers SET value = $2 WHERE key = $1 AND value = $3` + returningServerSQL
+	readSQL            = `SELECT host(inet_server_addr()), pg_is_in_recovery(), value FROM fault_registers WHERE key = $1`
 )
 
-func (c *Client) do(op *Op) error {
+func (c *Client) execute(op *Op) error {
 	if err := c.connect(); err != nil {
-		return errDefinite{err}
+		return noEffectError{err}
 	}
-	// Not by a context: pgx would then have the server cancel the statement,
-	// and a commit that waits for its replica would become visible before it is
-	// there.
+	// Do not time out through a context: pgx would cancel the statement, and a commit that waits for the replica would become
+	// visible before it is replicated.
 	raw := c.raw
-	timer := time.AfterFunc(c.target.Patience, func() { _ = raw.Close() })
+	timer := time.AfterFunc(c.target.Timeout, func() { _ = raw.Close() })
 	defer timer.Stop()
-	err := c.ask(context.Background(), op)
+	err := c.query(context.Background(), op)
 	if c.conn.IsClosed() {
-		c.hangUp()
+		c.abortSession()
 	}
 	return err
 }
 
-func (c *Client) ask(ctx context.Context, op *Op) error {
+func (c *Client) query(ctx context.Context, op *Op) error {
 	var addr string
 	var err error
 	switch op.Kind {
@@ -196,29 +188,28 @@ func (c *Client) ask(ctx context.Context, op *Op) error {
 	case Read:
 		var recovery bool
 		if err = c.conn.QueryRow(ctx, readSQL, op.Key).Scan(&addr, &recovery, &op.Value); err == nil && recovery {
-			return errRecovery
+			return errInRecovery
 		}
 	}
 	if err != nil {
 		return err
 	}
-	op.Server = c.target.Names[addr]
+	op.Server = c.target.ServerNames[addr]
 	if op.Kind != Append {
-		c.last[op.Key] = op.Value
+		c.lastValues[op.Key] = op.Value
 	}
 	return nil
 }
 
-// connect makes a session if there is none. It is kept as long as it lives,
-// also with a replica: one that is promoted is then seen from within.
+// connect opens a session if there is none. Sessions on a replica are kept too, so that a promotion is observed from an existing session.
 func (c *Client) connect() error {
 	if c.conn != nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), c.target.Patience)
+	ctx, cancel := context.WithTimeout(context.Background(), c.target.Timeout)
 	defer cancel()
 	cfg := c.target.Config.Copy()
-	cfg.DefaultQueryExecMode = pgx.QueryExecModeExec // one round trip a statement
+	cfg.DefaultQueryExecMode = pgx.QueryExecModeExec // one round trip per statement
 	dial := cfg.DialFunc
 	var once sync.Once
 	cfg.DialFunc = func(ctx context.Context, network, addr string) (conn net.Conn, err error) {
@@ -237,22 +228,22 @@ func (c *Client) connect() error {
 	return nil
 }
 
-// leave ends a session in order.
-func (c *Client) leave() {
+// closeSession closes the session cleanly.
+func (c *Client) closeSession() {
 	if c.conn == nil {
 		return
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
-	_ = c.conn.Close(ctx) // what was to be done is done
+	_ = c.conn.Close(ctx) // the operation is already over
 	c.conn = nil
 }
 
-func (c *Client) hangUp() {
+func (c *Client) abortSession() {
 	if c.conn == nil {
 		return
 	}
-	_ = c.raw.Close() // before pgx says goodbye to a server that may be stopped
+	_ = c.raw.Close() // before pgx sends Terminate to a possibly frozen server
 	ctx, cancel := context.WithTimeout(context.Background(), time.Second)
 	defer cancel()
 	_ = c.conn.Close(ctx)

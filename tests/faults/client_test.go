@@ -7,19 +7,19 @@ import (
 	"github.com/jackc/pgx/v5/pgconn"
 )
 
-func TestOutcome(t *testing.T) {
+func TestClassifyOutcome(t *testing.T) {
 	for _, c := range []struct {
 		err  error
 		want Outcome
 	}{
-		{nil, Done},
-		{errRecovery, Refused},
-		{errDefinite{io.EOF}, Refused},
+		{nil, Acknowledged},
+		{errInRecovery, Refused},
+		{noEffectError{io.EOF}, Refused},
 		{&pgconn.PgError{Severity: "ERROR", Code: "25006"}, Refused},
 		{&pgconn.PgError{Severity: "FATAL", Code: "57P01"}, Unknown},
 		{io.ErrUnexpectedEOF, Unknown},
 	} {
-		if got := outcome(c.err); got != c.want {
+		if got := classifyOutcome(c.err); got != c.want {
 			t.Errorf("%v: %s, want %s", c.err, got, c.want)
 		}
 	}

@@ -29,9 +29,9 @@ import (
 )
 
 const (
-	// patience bounds a wait for what takes seconds on an idle machine.
-	patience  = 4 * time.Minute
-	registers = 3
+	// waitTimeout bounds waits that take seconds on an idle machine.
+	waitTimeout  = 4 * time.Minute
+	numRegisters = 3
 
 	postgresPort, readWritePort, etcdPort, etcdPeerPort = 5442, 5432, 2379, 2380
 
@@ -43,39 +43,38 @@ var (
 	dataHosts = hosts[:2]
 )
 
-// cluster is what the faults are done to, one after the other.
+// cluster is a lab cluster into which faults are injected sequentially.
 type cluster struct {
 	*testbed.Bed
-	dir  string
-	pool *x509.CertPool
-	ids  atomic.Int64
+	dir    string
+	caPool *x509.CertPool
+	ids    atomic.Int64
 
 	fixture *clustertest.Fixture // nil without the realistic database
 }
 
-// newCluster brings up two data nodes and a witness, each with disks of its own
-// for PostgreSQL and etcd, which end with the test.
+// newCluster starts two data nodes and a witness, with separate volumes for PostgreSQL and etcd. The hosts stop when the test ends.
 func newCluster(t *testing.T, initArgs ...string) *cluster {
 	t.Helper()
-	return newClusterWith(t, nil, initArgs...)
+	return newClusterWithSettings(t, nil, initArgs...)
 }
 
 // newRealisticCluster is newCluster with the realistic database, which each trial verifies at its end.
 func newRealisticCluster(t *testing.T, initArgs ...string) *cluster {
 	t.Helper()
-	c := newClusterWith(t, clustertest.FixtureSettings(), initArgs...)
+	c := newClusterWithSettings(t, clustertest.FixtureSettings(), initArgs...)
 	c.fixture = clustertest.LoadFixture(t, c.Bed, bin)
 	return c
 }
 
-// newClusterWith is newCluster with testbed.Bed.Settings.
-func newClusterWith(t *testing.T, settings []string, initArgs ...string) *cluster {
+// newClusterWithSettings is newCluster with testbed.Bed.Settings.
+func newClusterWithSettings(t *testing.T, settings []string, initArgs ...string) *cluster {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "pgha-faults-")
 	if err != nil {
 		t.Fatal(err)
 	}
-	// PostgreSQL's user has to pass through it.
+	// The postgres user must be able to traverse the directory.
 	if err := os.Chmod(dir, 0o711); err != nil {
 		t.Fatal(err)
 	}
@@ -86,7 +85,7 @@ func newClusterWith(t *testing.T, settings []string, initArgs ...string) *cluste
 	bed.Settings = settings
 	c := &cluster{Bed: bed, dir: dir}
 	t.Cleanup(func() { _ = bed.Close() })
-	if err := c.up(within(t, 3*patience), initArgs...); err != nil {
+	if err := c.bootstrap(timeoutContext(t, 3*waitTimeout), initArgs...); err != nil {
 		clustertest.ShowLogs(t, c.dir)
 		c.close(t)
 		t.Fatal(err)
@@ -94,14 +93,14 @@ func newClusterWith(t *testing.T, settings []string, initArgs ...string) *cluste
 	return c
 }
 
-// ownCluster is newCluster for a test that does not share its cluster.
-func ownCluster(t *testing.T, initArgs ...string) *cluster {
+// newDedicatedCluster is newCluster for a test that does not share its cluster.
+func newDedicatedCluster(t *testing.T, initArgs ...string) *cluster {
 	t.Helper()
-	return newCluster(t, initArgs...).closeAfter(t)
+	return newCluster(t, initArgs...).closeOnCleanup(t)
 }
 
-// closeAfter destroys the cluster when the test ends.
-func (c *cluster) closeAfter(t *testing.T) *cluster {
+// closeOnCleanup destroys the cluster when the test ends.
+func (c *cluster) closeOnCleanup(t *testing.T) *cluster {
 	t.Helper()
 	t.Cleanup(func() {
 		if t.Failed() {
@@ -112,8 +111,7 @@ func (c *cluster) closeAfter(t *testing.T) *cluster {
 	return c
 }
 
-// close ends the cluster. What a failed one has written is kept if that is
-// asked for.
+// close destroys the cluster. After a failure it keeps the files if PGHA_FAULTS_KEEP is set.
 func (c *cluster) close(t *testing.T) {
 	t.Helper()
 	err := c.Close()
@@ -127,7 +125,7 @@ func (c *cluster) close(t *testing.T) {
 	}
 }
 
-func (c *cluster) up(ctx context.Context, initArgs ...string) (err error) {
+func (c *cluster) bootstrap(ctx context.Context, initArgs ...string) (err error) {
 	for _, name := range hosts {
 		volumes := []lab.Volume{{Path: etcdVolume, Bytes: 512 << 20}}
 		if name != "witness" {
@@ -140,42 +138,41 @@ func (c *cluster) up(ctx context.Context, initArgs ...string) (err error) {
 	if err := c.Bootstrap(ctx, initArgs...); err != nil {
 		return err
 	}
-	if _, err := c.healthy(ctx); err != nil {
+	if _, err := c.waitAllHealthy(ctx); err != nil {
 		return err
 	}
 	if err := c.CreateApp(ctx, "n1"); err != nil {
 		return err
 	}
-	c.pool, err = c.CA("n1")
+	c.caPool, err = c.CA("n1")
 	return err
 }
 
-// sql runs statements as the application's user, on the server of the data node.
-func (c *cluster) sql(ctx context.Context, host string, statements ...string) (string, error) {
+// execSQL runs statements on a data node as the application's user.
+func (c *cluster) execSQL(ctx context.Context, host string, statements ...string) (string, error) {
 	return c.Pgha(ctx, host, "psql", "--node", host, "-d", testbed.AppDatabase, "-X", "-q", "-A", "-t", "-v", "ON_ERROR_STOP=1",
 		"-c", "SET ROLE "+testbed.AppUser+"; "+strings.Join(statements, "; "))
 }
 
-// rows returns the ids that the server of a data node has, from first on.
-func (c *cluster) rows(ctx context.Context, host string, first int64) (map[int64]bool, error) {
-	out, err := c.sql(ctx, host, fmt.Sprintf("SELECT id FROM fault_rows WHERE id >= %d", first))
+// readRowIDs returns a data node's row IDs, starting at first.
+func (c *cluster) readRowIDs(ctx context.Context, host string, first int64) (map[int64]bool, error) {
+	out, err := c.execSQL(ctx, host, fmt.Sprintf("SELECT id FROM fault_rows WHERE id >= %d", first))
 	if err != nil {
 		return nil, err
 	}
-	have := map[int64]bool{}
+	present := map[int64]bool{}
 	for line := range strings.Lines(out) {
 		id, err := strconv.ParseInt(strings.TrimSpace(line), 10, 64)
 		if err != nil {
 			return nil, fmt.Errorf("read rows back: %w", err)
 		}
-		have[id] = true
+		present[id] = true
 	}
-	return have, nil
+	return present, nil
 }
 
-// healthy waits until every node says that any one may be lost, and all agree
-// on the primary.
-func (c *cluster) healthy(ctx context.Context) (first api.Status, err error) {
+// waitAllHealthy waits until all nodes report a healthy cluster with the same primary.
+func (c *cluster) waitAllHealthy(ctx context.Context) (first api.Status, err error) {
 	err = testbed.Until(ctx, "a healthy cluster, as all nodes see it", func() error {
 		for i, h := range hosts {
 			s, err := c.WaitHealthy(ctx, h)
@@ -194,33 +191,32 @@ func (c *cluster) healthy(ctx context.Context) (first api.Status, err error) {
 	return first, err
 }
 
-// target is what a client there works on.
-func (c *cluster) target(host string, port uint16, dial func(context.Context, string, string) (net.Conn, error)) (Target, error) {
-	cfg, err := testbed.AppConfig(c.Lab, c.pool, c.Addr(host), port)
+func (c *cluster) newTarget(host string, port uint16, dial func(context.Context, string, string) (net.Conn, error)) (Target, error) {
+	cfg, err := testbed.AppConfig(c.Lab, c.caPool, c.Addr(host), port)
 	if err != nil {
 		return Target{}, err
 	}
 	cfg.DialFunc = dial
-	t := Target{Config: cfg, Names: map[string]string{}, Routed: port == readWritePort}
+	t := Target{Config: cfg, ServerNames: map[string]string{}, ViaHAProxy: port == readWritePort}
 	for _, h := range dataHosts {
-		t.Names[c.Addr(h)] = h
+		t.ServerNames[c.Addr(h)] = h
 	}
-	for k := range registers {
+	for k := range numRegisters {
 		t.Keys = append(t.Keys, k+1)
 	}
 	return t, nil
 }
 
-// leadEtcd makes the member of a data node etcd's leader. The witness, which is
-// for choice, has to be out of reach.
-func (c *cluster) leadEtcd(host string) error {
+// moveEtcdLeader transfers etcd leadership to a data node, and returns nil only if that node already leads. The witness is the
+// preferred leader, so it must be unreachable.
+func (c *cluster) moveEtcdLeader(host string) error {
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	byID := map[uint64]string{}
 	var target, leader uint64
 	clients := map[string]*clientv3.Client{}
 	for _, h := range dataHosts {
-		client, err := c.etcd(h)
+		client, err := c.newEtcdClient(h)
 		if err != nil {
 			return err
 		}
@@ -246,8 +242,8 @@ func (c *cluster) leadEtcd(host string) error {
 	return fmt.Errorf("etcd's leadership was just moved to %s", host)
 }
 
-// etcd opens a client of the member on a host, with that node's certificate.
-func (c *cluster) etcd(host string) (*clientv3.Client, error) {
+// newEtcdClient connects to a host's etcd member with that node's certificate.
+func (c *cluster) newEtcdClient(host string) (*clientv3.Client, error) {
 	h := c.Host(host)
 	dir := pki.Dir{Path: h.Path(config.DefaultPaths().PKI())}
 	bundle := dir.BundlePath(pki.RoleNode)
@@ -257,7 +253,7 @@ func (c *cluster) etcd(host string) (*clientv3.Client, error) {
 	}
 	client, err := clientv3.New(clientv3.Config{
 		Endpoints:   []string{"https://" + net.JoinHostPort("127.0.0.1", strconv.Itoa(etcdPort))},
-		TLS:         &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: c.pool, MinVersion: tls.VersionTLS12},
+		TLS:         &tls.Config{Certificates: []tls.Certificate{cert}, RootCAs: c.caPool, MinVersion: tls.VersionTLS12},
 		DialOptions: []grpc.DialOption{grpc.WithContextDialer(func(ctx context.Context, addr string) (net.Conn, error) { return h.Dial(ctx, "tcp", addr) })},
 	})
 	if err != nil {
@@ -266,16 +262,15 @@ func (c *cluster) etcd(host string) (*clientv3.Client, error) {
 	return client, nil
 }
 
-// within bounds one wait, generously: it ends a test that hangs and measures
-// nothing.
-func within(t *testing.T, d time.Duration) context.Context {
+// timeoutContext returns a context for one wait. Timeouts are generous: they stop a hung test and do not assert speed.
+func timeoutContext(t *testing.T, d time.Duration) context.Context {
 	t.Helper()
 	ctx, cancel := context.WithTimeoutCause(t.Context(), d, fmt.Errorf("not within %s", d))
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// Which processes a signal is for.
+// Matchers that select the processes to signal.
 var (
 	isPostgres = func(p lab.Proc) bool { return p.Comm == "postgres" }
 	isDaemon   = func(p lab.Proc) bool {
@@ -287,8 +282,8 @@ var (
 	isAny = func(lab.Proc) bool { return true }
 )
 
-// isPostmaster picks the server's first process, whose parent is no other.
-func (c *cluster) isPostmaster(t *testing.T, host string) func(lab.Proc) bool {
+// postmasterMatcher returns a matcher for the only postgres process whose parent is not a postgres process.
+func (c *cluster) postmasterMatcher(t *testing.T, host string) func(lab.Proc) bool {
 	t.Helper()
 	procs, err := c.Host(host).Processes()
 	if err != nil {
@@ -300,10 +295,10 @@ func (c *cluster) isPostmaster(t *testing.T, host string) func(lab.Proc) bool {
 			all[p.PID] = p
 		}
 	}
-	masters := maps.Clone(all)
-	maps.DeleteFunc(masters, func(_ int, p lab.Proc) bool { _, child := all[p.PPID]; return child })
-	if len(masters) != 1 {
-		t.Fatalf("%d of %d processes of PostgreSQL on %s have no other for their parent", len(masters), len(all), host)
+	postmasters := maps.Clone(all)
+	maps.DeleteFunc(postmasters, func(_ int, p lab.Proc) bool { _, child := all[p.PPID]; return child })
+	if len(postmasters) != 1 {
+		t.Fatalf("%d of %d processes of PostgreSQL on %s have no other for their parent", len(postmasters), len(all), host)
 	}
-	return func(p lab.Proc) bool { _, ok := masters[p.PID]; return ok }
+	return func(p lab.Proc) bool { _, ok := postmasters[p.PID]; return ok }
 }

@@ -1,17 +1,14 @@
-// Package faults breaks whole clusters in every way that a lab can, while real
-// clients write down what they did and the kernel what left each host.
+// Package faults injects faults into lab clusters while real clients record their operations and a packet capture records each
+// host's outgoing traffic.
 //
-// Invariants, checked after every fault by pure functions over the recordings:
+// After every fault, pure functions check these invariants on the recordings:
 //
-//   - what was acknowledged is there in the end (synchronous mode), and what
-//     was refused is not ([Lost], [Unwanted]);
-//   - no two servers take writes in turns: the reigns of primaries follow each
-//     other ([Reigns]);
-//   - the registers behave as if there were one copy of each ([Linearizable]);
-//   - no session of an old primary is answered once the new one has
-//     acknowledged a write, by packet capture and not by any log ([Shut]).
+//   - every acknowledged row survives (in synchronous mode), and no refused row appears ([LostRows], [UnexpectedRows]);
+//   - there is no split-brain: the terms of primaries do not overlap ([PrimaryTerms]);
+//   - the operations on registers are linearizable ([CheckLinearizable]);
+//   - an old primary answers none of its sessions once the new primary has acknowledged a write, according to the packet capture
+//     rather than logs ([CheckFencing]).
 //
-// Time is the test program's monotonic clock alone. An operation is known to
-// have taken effect between its call and its return, so that an order is
-// claimed only where one operation was called after another had returned.
+// All times come from the test process's monotonic clock. An operation takes effect between its call and its return, so two
+// operations are ordered only if the second was called after the first returned.
 package faults

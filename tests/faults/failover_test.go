@@ -17,25 +17,25 @@ func TestFailover(t *testing.T) {
 		inject func(*trial) (heal func())
 	}{
 		{"power cut", func(r *trial) func() {
-			r.powerOff(r.leader)
-			return func() { r.powerOn(r.leader) }
+			r.powerOff(r.primary)
+			return func() { r.powerOn(r.primary) }
 		}},
 		// Clients still reach the old primary, so only fencing prevents split-brain.
 		{"partition", func(r *trial) func() {
-			healWitness, healReplica := r.cut(r.leader, "witness"), r.cut(r.leader, r.replica)
+			healWitness, healReplica := r.partition(r.primary, "witness"), r.partition(r.primary, r.replica)
 			return func() { healWitness(); healReplica() }
 		}},
 	} {
 		t.Run(f.name, func(t *testing.T) {
-			c := newRealisticCluster(t, clustertest.TolerantProfile).closeAfter(t)
-			r := c.begin(t, 1)
+			c := newRealisticCluster(t, clustertest.TolerantProfile).closeOnCleanup(t)
+			r := c.startTrial(t, 1)
 			heal := f.inject(r)
-			r.servedBy(r.replica)
+			r.waitForWriteOn(r.replica)
 			heal()
 			rec := r.finish()
 			r.checkSynchronous(rec)
-			c.fixture.Check(t, safety.LostCommits, "n1", "--node", otherThan(rec.primary))
-			t.Logf("%d operations; %s", len(rec.ops), describeReigns(rec.reigns))
+			c.fixture.Check(t, safety.LostCommits, "n1", "--node", otherDataHost(rec.primary))
+			t.Logf("%d operations; %s", len(rec.ops), describeTerms(rec.terms))
 		})
 	}
 }

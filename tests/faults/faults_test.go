@@ -15,59 +15,58 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// fault is one kind of trial.
+// fault defines a failure scenario and its expected result.
 type fault struct {
-	name   string
-	what   string // in the report
-	quick  bool   // part of every test run, not of the soak alone: what tests/e2e leaves out
-	expect expectation
-	lasts  time.Duration // at least
-	bound  time.Duration // of the longest gap
-	// inject begins the fault and returns what ends it.
+	name        string
+	description string // for the report
+	quick       bool   // not covered by tests/e2e, so it also runs outside the soak
+	expect      expectation
+	minDuration time.Duration
+	maxGap      time.Duration // longest allowed time without an acknowledged write
+	// inject starts the fault and returns a function that heals it.
 	inject func(r *trial) (heal func())
-	// whole, if set, is all of the trial between its beginning and its end.
-	whole func(r *trial)
+	// script, if set, replaces inject and runs all steps between the trial's setup and its final checks.
+	script func(r *trial)
 }
 
-// run does the fault once.
-func (f fault) run(c *cluster, t *testing.T, seed uint64) result {
-	r := c.begin(t, seed)
-	t.Logf("primary %s, seed %d", r.leader, seed)
-	r.injected = r.history.Now()
-	if f.whole != nil {
-		f.whole(r)
-		return r.end(f.expect, f.bound)
+// run runs one trial of the fault.
+func (f fault) run(c *cluster, t *testing.T, seed uint64) trialResult {
+	r := c.startTrial(t, seed)
+	t.Logf("primary %s, seed %d", r.primary, seed)
+	r.injectedAt = r.history.Now()
+	if f.script != nil {
+		f.script(r)
+		return r.finishSynchronous(f.expect, f.maxGap)
 	}
 	heal := f.inject(r)
 	switch f.expect {
-	case moves:
-		r.servedBy(r.replica)
-		r.lasts(f.lasts)
-	case stays:
-		r.lasts(f.lasts)
-		r.servedBy(r.leader)
-	case either:
-		r.lasts(f.lasts)
-		r.ack("any row", r.history.Now(), func(Op) bool { return true })
+	case expectFailover:
+		r.waitForWriteOn(r.replica)
+		r.holdFault(f.minDuration)
+	case expectNoFailover:
+		r.holdFault(f.minDuration)
+		r.waitForWriteOn(r.primary)
+	case expectEither:
+		r.holdFault(f.minDuration)
+		r.waitForAck("any row", r.history.Now(), func(Op) bool { return true })
 	}
 	heal()
-	return r.end(f.expect, f.bound)
+	return r.finishSynchronous(f.expect, f.maxGap)
 }
 
-// TestFaults does each quick fault once, or with PGHA_SOAK=N every fault N times
-// and writes the report. -run can select any fault by name.
-// All share one cluster, until one of them breaks it.
+// TestFaults injects each quick fault once. With PGHA_SOAK=N it injects every fault N times and writes the report. -run can
+// select any fault by name. Trials share a cluster until a trial fails.
 func TestFaults(t *testing.T) {
-	rounds, all := 1, false
+	rounds, soak := 1, false
 	if n := os.Getenv("PGHA_SOAK"); n != "" {
 		var err error
 		if rounds, err = strconv.Atoi(n); err != nil {
 			t.Fatalf("PGHA_SOAK must be a number of rounds: %v", err)
 		}
-		all = true
+		soak = true
 	}
-	seed := uint64(1) // the same faults at each run, but for the soak
-	if all {
+	seed := uint64(1) // deterministic, except in the soak
+	if soak {
 		seed = uint64(time.Now().UnixNano())
 	}
 	if s := os.Getenv("PGHA_SEED"); s != "" {
@@ -89,14 +88,14 @@ func TestFaults(t *testing.T) {
 	for round := range rounds {
 		for _, f := range faults {
 			s := rng.Uint64()
-			if !all && !f.quick && !selected {
+			if !soak && !f.quick && !selected {
 				continue
 			}
 			if c == nil {
 				c = newRealisticCluster(t)
 			}
 			ok := t.Run(fmt.Sprintf("%s/%d", f.name, round+1), func(t *testing.T) {
-				var res result
+				var res trialResult
 				defer func() {
 					report.add(f, res, t.Failed())
 					if t.Failed() && os.Getenv("PGHA_FAULTS_KEEP") == "" {
@@ -105,13 +104,13 @@ func TestFaults(t *testing.T) {
 				}()
 				res = f.run(c, t, s)
 			})
-			if !ok { // it may be broken
+			if !ok { // the cluster may be broken
 				c.close(t)
 				c = nil
 			}
 		}
 	}
-	// The last, as the cluster stays so.
+	// This runs last because it leaves the cluster asynchronous.
 	t.Run("asynchronous", func(t *testing.T) {
 		if c == nil {
 			c = newRealisticCluster(t)
@@ -121,9 +120,9 @@ func TestFaults(t *testing.T) {
 				clustertest.ShowLogs(t, c.dir)
 			}
 		}()
-		c.asynchronous(t)
+		c.testAsyncFailover(t)
 	})
-	if all {
+	if soak {
 		if err := report.write(); err != nil {
 			t.Error(err)
 		}

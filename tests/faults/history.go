@@ -6,11 +6,10 @@ import (
 	"time"
 )
 
-// Kind is what an operation does.
+// Kind is the type of an operation.
 type Kind string
 
-// Kinds of operations. Append adds a row with an id of its own; the others work
-// on a register.
+// Kinds of operations. Append inserts a row with a unique ID; the others access a register.
 const (
 	Append Kind = "append"
 	Read   Kind = "read"
@@ -18,52 +17,50 @@ const (
 	CAS    Kind = "cas"
 )
 
-// Outcome is what the client knows of its operation.
+// Outcome is the result of an operation as the client saw it.
 type Outcome string
 
-// Outcomes. Only Done has a server and a result; Unknown may yet take effect at
-// any later time.
+// Outcomes. Only Acknowledged has a server and a result. An Unknown operation may still take effect at any later time.
 const (
-	Done    Outcome = "done"    // acknowledged
-	Refused Outcome = "refused" // certainly without effect
-	Unknown Outcome = "unknown"
+	Acknowledged Outcome = "done"
+	Refused      Outcome = "refused" // known to have had no effect
+	Unknown      Outcome = "unknown"
 )
 
 // Op is one operation of a client.
 type Op struct {
 	Client  string
-	Routed  bool  // by way of HAProxy; else straight to a PostgreSQL
-	ID      int64 // of the row that Append adds
+	Routed  bool  // sent through HAProxy, not directly to PostgreSQL
+	ID      int64 // ID of the appended row
 	Kind    Kind
 	Key     int
-	Old     int  // what CAS expects
-	Value   int  // what Write and CAS put, and Read found
-	Swapped bool // CAS found what it expected
+	Old     int  // value that CAS expects
+	Value   int  // value written or read
+	Swapped bool // CAS found the expected value
 
-	Invoke, Return time.Duration // since the history's beginning
+	Invoke, Return time.Duration // since the start of the history
 	Outcome        Outcome
-	Server         string // that took it
-	Timeline       int    // on which it did; 0 for Read and a CAS in vain
+	Server         string // server that ran the statement
+	Timeline       int    // 0 for a Read and for a CAS that did not swap
 	Err            string
 }
 
-// History collects operations. Its methods may be called from several
-// goroutines at once.
+// History collects operations. It is safe for concurrent use.
 type History struct {
-	begin time.Time
+	start time.Time
 
 	mu  sync.Mutex
 	ops []Op
 }
 
-// NewHistory begins an empty history now.
-func NewHistory() *History { return &History{begin: time.Now()} }
+// NewHistory returns an empty history that starts at the current time.
+func NewHistory() *History { return &History{start: time.Now()} }
 
-// Now is the time since the history's beginning, on the monotonic clock.
-func (h *History) Now() time.Duration { return time.Since(h.begin) }
+// Now returns the monotonic time since the start of the history.
+func (h *History) Now() time.Duration { return time.Since(h.start) }
 
-// At converts a reading of the clock.
-func (h *History) At(t time.Time) time.Duration { return t.Sub(h.begin) }
+// At converts t to the time since the start of the history.
+func (h *History) At(t time.Time) time.Duration { return t.Sub(h.start) }
 
 func (h *History) add(op Op) {
 	h.mu.Lock()
@@ -71,7 +68,7 @@ func (h *History) add(op Op) {
 	h.ops = append(h.ops, op)
 }
 
-// Ops returns what has ended so far, in that order.
+// Ops returns the finished operations in order of completion.
 func (h *History) Ops() []Op {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -16,19 +16,19 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// instantFaults are the faults that a cluster with the profile instant goes through.
+// instantFaults names the faults that are tested with the instant profile.
 var instantFaults = []string{"power-off", "link-silent"}
 
-// TestInstant: with the profile instant others follow a lost primary, and never beside it.
+// TestInstant checks that the instant profile fails over without split-brain.
 //
-// With PGHA_TIMES it does each fault so often, on a machine that has nothing else to do:
-// then they do not wait for the promise either, and a pgha that is killed is no lost primary.
+// PGHA_TIMES=N repeats each fault N times and requires an idle machine. The test then also checks that failover does not wait for
+// the write lease to expire, and adds a killed daemon, which should not count as a lost primary.
 func TestInstant(t *testing.T) {
 	times, instantFaults := 1, instantFaults
-	calm := os.Getenv("PGHA_TIMES")
-	if calm != "" {
+	timesEnv := os.Getenv("PGHA_TIMES")
+	if timesEnv != "" {
 		var err error
-		if times, err = strconv.Atoi(calm); err != nil {
+		if times, err = strconv.Atoi(timesEnv); err != nil {
 			t.Fatalf("PGHA_TIMES must be a number: %v", err)
 		}
 		instantFaults = append(slices.Clone(instantFaults), "pgha-killed")
@@ -38,9 +38,9 @@ func TestInstant(t *testing.T) {
 	for _, name := range instantFaults {
 		f := faults[slices.IndexFunc(faults, func(f fault) bool { return f.name == name })]
 		var gaps []time.Duration
-		quick := f.expect != moves || calm == ""
-		// A host that is busy may have lost contact just before: then the promise counts.
-		for i := 0; i < times || !quick && i < times+2; i++ {
+		fastEnough := f.expect != expectFailover || timesEnv == ""
+		// Allow two retries: a busy host may have just missed heartbeats, and then the full write lease applies.
+		for i := 0; i < times || !fastEnough && i < times+2; i++ {
 			passed := t.Run(fmt.Sprintf("%s/%d", name, i+1), func(t *testing.T) {
 				defer func() {
 					if t.Failed() {
@@ -50,12 +50,12 @@ func TestInstant(t *testing.T) {
 				epoch := uint64(0)
 				f, inject := f, f.inject
 				f.inject = func(r *trial) func() {
-					epoch = c.inContact(t, r.leader)
+					epoch = c.waitForHeartbeats(t, r.primary)
 					return inject(r)
 				}
 				gaps = append(gaps, f.run(c, t, uint64(i)).gap)
-				if f.expect == moves {
-					quick = c.followed(t, epoch) || quick
+				if f.expect == expectFailover {
+					fastEnough = c.wasFasterThanLease(t, epoch) || fastEnough
 				}
 			})
 			if !passed {
@@ -63,7 +63,7 @@ func TestInstant(t *testing.T) {
 				c = newCluster(t, "--profile", "instant")
 			}
 		}
-		if !quick && len(gaps) > 0 {
+		if !fastEnough && len(gaps) > 0 {
 			t.Errorf("%s: the next primary has always waited for the promise", name)
 		}
 		slices.Sort(gaps)
@@ -71,16 +71,15 @@ func TestInstant(t *testing.T) {
 	}
 }
 
-// inContact waits until the primary has been in contact with the others for a moment, and
-// returns the epoch.
-func (c *cluster) inContact(t *testing.T, leader string) uint64 {
+// waitForHeartbeats waits until the primary's heartbeats are established in three consecutive polls, and returns the epoch.
+func (c *cluster) waitForHeartbeats(t *testing.T, leader string) uint64 {
 	t.Helper()
-	in := 0
-	s, err := c.WaitStatus(within(t, patience), leader, "contact of the primary with the others", func(s api.Status) bool {
-		if in++; s.Gate == nil || !s.Gate.Open || s.Gate.Contact < 100*time.Millisecond {
-			in = 0
+	consecutive := 0
+	s, err := c.WaitStatus(timeoutContext(t, waitTimeout), leader, "contact of the primary with the others", func(s api.Status) bool {
+		if consecutive++; s.Gate == nil || !s.Gate.Open || s.Gate.Contact < 100*time.Millisecond {
+			consecutive = 0
 		}
-		return in >= 3
+		return consecutive >= 3
 	})
 	if err != nil {
 		t.Fatal(err)
@@ -89,11 +88,11 @@ func (c *cluster) inContact(t *testing.T, leader string) uint64 {
 	return s.Gate.Epoch
 }
 
-// followed says whether the failover after that epoch waited for less than a promise.
-func (c *cluster) followed(t *testing.T, epoch uint64) bool {
+// wasFasterThanLease reports whether the failover after epoch waited less than the write lease duration.
+func (c *cluster) wasFasterThanLease(t *testing.T, epoch uint64) bool {
 	t.Helper()
 	var s api.Status
-	err := testbed.Until(within(t, patience), "the record of the failover", func() (err error) {
+	err := testbed.Until(timeoutContext(t, waitTimeout), "the record of the failover", func() (err error) {
 		if s, err = c.Status(t.Context(), "n1"); err == nil && (s.Gate == nil || len(s.Gate.Failovers) == 0 || s.Gate.Failovers[0].Epoch <= epoch) {
 			err = fmt.Errorf("none after epoch %d", epoch)
 		}

@@ -12,20 +12,20 @@ import (
 	"time"
 )
 
-// report is what docs/FAULTS.md says.
+// report collects the results for docs/FAULTS.md.
 type report struct {
 	order []string
 	rows  map[string]*reportRow
 }
 
 type reportRow struct {
-	fault         fault
-	runs, failed  int
-	moved, stayed int
-	gaps          []time.Duration
+	fault                      fault
+	runs, failed               int
+	failovers, withoutFailover int
+	gaps                       []time.Duration
 }
 
-func (p *report) add(f fault, res result, failed bool) {
+func (p *report) add(f fault, res trialResult, failed bool) {
 	if p.rows == nil {
 		p.rows = map[string]*reportRow{}
 	}
@@ -40,15 +40,15 @@ func (p *report) add(f fault, res result, failed bool) {
 	case failed:
 		row.failed++
 		return
-	case res.moved:
-		row.moved++
+	case res.failedOver:
+		row.failovers++
 	default:
-		row.stayed++
+		row.withoutFailover++
 	}
 	row.gaps = append(row.gaps, res.gap)
 }
 
-const reportHead = `# Faults
+const reportHeader = `# Faults
 
 Written by ` + "`make soak`" + `: every fault that the tests know, done to two data nodes and a witness on one machine, with synchronous
 replication, while clients write through HAProxy on both nodes and straight to both PostgreSQLs. A run has failed if a confirmed write was
@@ -62,10 +62,9 @@ The last column is the longest time without a confirmed write, until the cluster
 |---|---|--:|--:|--:|--:|
 `
 
-// text renders the report.
-func (p *report) text() string {
+func (p *report) render() string {
 	var b strings.Builder
-	b.WriteString(reportHead)
+	b.WriteString(reportHeader)
 	for _, name := range p.order {
 		row := p.rows[name]
 		gap := "–"
@@ -75,30 +74,30 @@ func (p *report) text() string {
 				gap += fmt.Sprintf(" (%.2f–%.2f)", gaps[0].Seconds(), gaps[len(gaps)-1].Seconds())
 			}
 		}
-		fmt.Fprintf(&b, "| %s | %s | %d | %d | %d | %s |\n", name, row.fault.what, row.runs, row.failed, row.moved, gap)
+		fmt.Fprintf(&b, "| %s | %s | %d | %d | %d | %s |\n", name, row.fault.description, row.runs, row.failed, row.failovers, gap)
 	}
 	return b.String()
 }
 
-// write writes docs/FAULTS.md, or where PGHA_FAULTS_REPORT says.
+// write saves the report to PGHA_FAULTS_REPORT, by default docs/FAULTS.md.
 func (p *report) write() error {
 	path := cmp.Or(os.Getenv("PGHA_FAULTS_REPORT"), "../../docs/FAULTS.md")
-	if err := os.WriteFile(path, []byte(p.text()), 0o644); err != nil {
+	if err := os.WriteFile(path, []byte(p.render()), 0o644); err != nil {
 		return fmt.Errorf("write report: %w", err)
 	}
 	return nil
 }
 
-func TestReport(t *testing.T) {
+func TestReportRendersRows(t *testing.T) {
 	var p report
-	a, b := fault{name: "a", what: "A happens"}, fault{name: "b", what: "B happens"}
+	a, b := fault{name: "a", description: "A happens"}, fault{name: "b", description: "B happens"}
 	for _, gap := range []time.Duration{3 * time.Second, time.Second, 2500 * time.Millisecond} {
-		p.add(a, result{gap: gap, moved: true}, false)
+		p.add(a, trialResult{gap: gap, failedOver: true}, false)
 	}
-	p.add(a, result{}, true)
-	p.add(b, result{}, true)
+	p.add(a, trialResult{}, true)
+	p.add(b, trialResult{}, true)
 	want := "| a | A happens | 4 | 1 | 3 | 2.50 s (1.00–3.00) |\n| b | B happens | 1 | 1 | 0 | – |\n"
-	if got := p.text(); !strings.HasSuffix(got, "|\n"+want) {
+	if got := p.render(); !strings.HasSuffix(got, "|\n"+want) {
 		t.Errorf("report ends in\n%s\nwant\n%s", got[max(0, len(got)-len(want)-20):], want)
 	}
 }

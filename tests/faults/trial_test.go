@@ -18,72 +18,72 @@ import (
 	"pgha/tests/safety"
 )
 
-// expectation is what becomes of the primary.
+// expectation says whether a fault must cause a failover.
 type expectation string
 
 const (
-	moves  expectation = "failover"
-	stays  expectation = "no failover"
-	either expectation = "either"
+	expectFailover   expectation = "failover"
+	expectNoFailover expectation = "no failover"
+	expectEither     expectation = "either"
 )
 
-// trial is one fault, done once, with its clients and captures.
+// trial is one run of a fault, with its clients and packet captures.
 type trial struct {
 	*cluster
 	*testing.T
-	seed     uint64
-	history  *History
-	leader   string // at first
-	replica  string
-	clients  []*Client
-	captures map[string][]*Capture
-	first    int64         // id of the trial
-	injected time.Duration // when the fault began
-	ended    time.Duration // when the clients were stopped
+	seed             uint64
+	history          *History
+	primary          string // at the start of the trial
+	replica          string
+	clients          []*Client
+	captures         map[string][]*Capture
+	firstID          int64 // lowest row ID of the trial
+	injectedAt       time.Duration
+	clientsStoppedAt time.Duration
 }
 
-func (c *cluster) begin(t *testing.T, seed uint64) *trial {
+func (c *cluster) startTrial(t *testing.T, seed uint64) *trial {
 	t.Helper()
-	s, err := c.healthy(within(t, patience))
+	s, err := c.waitAllHealthy(timeoutContext(t, waitTimeout))
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &trial{cluster: c, T: t, seed: seed, history: NewHistory(), leader: s.Leader, replica: otherThan(s.Leader), captures: map[string][]*Capture{}}
-	// Ids serve as values as well, and a register holds 0 at first.
-	r.first = c.ids.Add(1)
-	if _, err := c.sql(within(t, time.Minute), s.Leader, Schema(registers)...); err != nil {
+	r := &trial{cluster: c, T: t, seed: seed, history: NewHistory(), primary: s.Leader, replica: otherDataHost(s.Leader), captures: map[string][]*Capture{}}
+	// IDs double as register values, so skip 0, the initial value.
+	r.firstID = c.ids.Add(1)
+	if _, err := c.execSQL(timeoutContext(t, time.Minute), s.Leader, Schema(numRegisters)...); err != nil {
 		t.Fatal(err)
 	}
 	for _, h := range dataHosts {
-		r.capture(h)
+		r.startCapture(h)
 	}
 	for _, h := range dataHosts {
 		for i := range 2 {
-			r.client(fmt.Sprintf("client %d of %s", i+1, h), r.target(h, readWritePort, c.Lab.Dial))
+			r.startClient(fmt.Sprintf("client %d of %s", i+1, h), r.mustTarget(h, readWritePort, c.Lab.Dial))
 		}
 		for _, from := range []string{h, "witness"} {
-			r.client(fmt.Sprintf("prober of %s from %s", h, from), r.target(h, postgresPort, c.Host(from).Dial))
+			r.startClient(fmt.Sprintf("prober of %s from %s", h, from), r.mustTarget(h, postgresPort, c.Host(from).Dial))
 		}
 	}
-	r.served(0)
+	r.waitForAllClients(0)
 	return r
 }
 
-func otherThan(data string) string {
-	if data == dataHosts[0] {
+func otherDataHost(host string) string {
+	if host == dataHosts[0] {
 		return dataHosts[1]
 	}
 	return dataHosts[0]
 }
 
-func (r *trial) target(host string, port uint16, dial func(context.Context, string, string) (net.Conn, error)) Target {
+func (r *trial) mustTarget(host string, port uint16, dial func(context.Context, string, string) (net.Conn, error)) Target {
 	r.Helper()
-	target, err := r.cluster.target(host, port, dial)
+	target, err := r.cluster.newTarget(host, port, dial)
 	r.must(err)
 	return target
 }
 
-func (r *trial) client(name string, target Target) {
+func (r *trial) startClient(name string, target Target) {
 	r.clients = append(r.clients, StartClient(name, target, r.history, &r.ids, r.seed+uint64(len(r.clients))))
 }
 
@@ -94,7 +94,7 @@ func (r *trial) stopClients() {
 	r.clients = nil
 }
 
-func (r *trial) capture(host string) {
+func (r *trial) startCapture(host string) {
 	r.Helper()
 	c, err := StartCapture(r.Host(host).InNetwork, postgresPort, r.history.At)
 	r.must(err)
@@ -112,22 +112,22 @@ func (r *trial) must(err error) {
 	}
 }
 
-// until waits for a condition.
-func (r *trial) until(what string, f func() error) {
+// waitFor polls f until it returns nil.
+func (r *trial) waitFor(description string, f func() error) {
 	r.Helper()
-	r.must(testbed.Until(within(r.T, patience), what, f))
+	r.must(testbed.Until(timeoutContext(r.T, waitTimeout), description, f))
 }
 
-// ack waits for a row that was sent after since, and that ok.
-func (r *trial) ack(what string, since time.Duration, ok func(Op) bool) {
+// waitForAck waits until a matching row, sent through HAProxy after since, is acknowledged.
+func (r *trial) waitForAck(description string, since time.Duration, match func(Op) bool) {
 	r.Helper()
-	r.until(what, func() error {
+	r.waitFor(description, func() error {
 		last := ""
 		for _, op := range slices.Backward(r.history.Ops()) {
 			if op.Kind != Append || !op.Routed || op.Invoke < since {
 				continue
 			}
-			if op.Outcome == Done && ok(op) {
+			if op.Outcome == Acknowledged && match(op) {
 				return nil
 			}
 			last = op.Server + op.Err
@@ -136,26 +136,25 @@ func (r *trial) ack(what string, since time.Duration, ok func(Op) bool) {
 	})
 }
 
-// servedBy waits until a server takes a row that is sent from now on.
-func (r *trial) servedBy(server string) {
+// waitForWriteOn waits until server acknowledges a newly sent row.
+func (r *trial) waitForWriteOn(server string) {
 	r.Helper()
-	r.ack("a row taken by "+server, r.history.Now(), func(op Op) bool { return op.Server == server })
+	r.waitForAck("a row taken by "+server, r.history.Now(), func(op Op) bool { return op.Server == server })
 }
 
-// served waits until each client has a row acknowledged that was sent after
-// since, by way of each node.
-func (r *trial) served(since time.Duration) {
+// waitForAllClients waits until every HAProxy client has an acknowledgement for a row sent after since.
+func (r *trial) waitForAllClients(since time.Duration) {
 	r.Helper()
 	for _, c := range r.clients {
-		if c.target.Routed {
-			r.ack("a row of "+c.name, since, func(op Op) bool { return op.Client == c.name })
+		if c.target.ViaHAProxy {
+			r.waitForAck("a row of "+c.name, since, func(op Op) bool { return op.Client == c.name })
 		}
 	}
 }
 
-// lasts keeps a fault up until it is d old.
-func (r *trial) lasts(d time.Duration) {
-	timer := time.NewTimer(r.injected + d - r.history.Now())
+// holdFault sleeps until d has passed since the fault was injected.
+func (r *trial) holdFault(d time.Duration) {
+	timer := time.NewTimer(r.injectedAt + d - r.history.Now())
 	defer timer.Stop()
 	select {
 	case <-timer.C:
@@ -163,7 +162,7 @@ func (r *trial) lasts(d time.Duration) {
 	}
 }
 
-func (r *trial) cut(a, b string) func() {
+func (r *trial) partition(a, b string) func() {
 	r.must(r.Lab.Cut(a, b))
 	return func() { r.must(r.Lab.Heal(a, b)) }
 }
@@ -173,18 +172,17 @@ func (r *trial) powerOff(host string) {
 	r.must(r.PowerOff(host))
 }
 
-// powerOn boots a host and starts its daemon, watched from its first packet on.
+// powerOn boots a host and starts its daemon. The capture starts first, so that it misses no packet.
 func (r *trial) powerOn(host string) {
 	r.Helper()
 	r.must(r.Host(host).PowerOn(r.Context()))
 	if slices.Contains(dataHosts, host) {
-		r.capture(host)
+		r.startCapture(host)
 	}
 	r.must(r.Bed.Run(r.Context(), host))
 }
 
-// signal sends a signal to all processes of a host that match; there must be
-// some.
+// signal sends sig to a host's matching processes, and fails the test if there are none.
 func (r *trial) signal(host string, match func(lab.Proc) bool, sig syscall.Signal) {
 	r.Helper()
 	n, err := r.Host(host).SignalAll(match, sig)
@@ -195,41 +193,39 @@ func (r *trial) signal(host string, match func(lab.Proc) bool, sig syscall.Signa
 	r.Logf("%v: sent to %d processes of %s", sig, n, host)
 }
 
-// result is what is reported of one trial.
-type result struct {
-	gap   time.Duration
-	moved bool
+type trialResult struct {
+	gap        time.Duration
+	failedOver bool
 }
 
-// recordings are what a trial has left.
+// recordings holds the data collected during a trial.
 type recordings struct {
-	primary string // in the end
-	ops     []Op
-	have    map[int64]bool // rows that the primary has in the end
-	reigns  []Reign
-	sent    map[string][]Packet // by host
+	primary     string // at the end of the trial
+	ops         []Op
+	presentRows map[int64]bool // on the final primary
+	terms       []PrimaryTerm
+	sent        map[string][]Packet // by host
 }
 
-// finish waits until the cluster is whole, ends the clients, and checks what
-// holds whatever was done: that primaries follow each other, and that none
-// answers after the next.
+// finish waits for a healthy cluster, stops the clients and checks the invariants common to all trials: primary terms do not
+// overlap, and each old primary was fenced in time.
 func (r *trial) finish() recordings {
 	r.Helper()
-	s, err := r.healthy(within(r.T, patience))
+	s, err := r.waitAllHealthy(timeoutContext(r.T, waitTimeout))
 	r.must(err)
-	r.served(r.history.Now())
-	r.ended = r.history.Now()
+	r.waitForAllClients(r.history.Now())
+	r.clientsStoppedAt = r.history.Now()
 	r.stopClients()
 	rec := recordings{primary: s.Leader, ops: r.history.Ops(), sent: map[string][]Packet{}}
-	rec.have, err = r.rows(within(r.T, time.Minute), s.Leader, r.first)
+	rec.presentRows, err = r.readRowIDs(timeoutContext(r.T, time.Minute), s.Leader, r.firstID)
 	r.must(err)
 	if r.fixture != nil {
 		r.fixture.Check(r.T, safety.LostCommits, s.Leader)
 	}
-	if unwanted := Unwanted(rec.ops, rec.have); len(unwanted) > 0 {
-		safety.WrongHistory.Errorf(r.T, "%d refused rows are there: %v", len(unwanted), describe(rec.ops, unwanted))
+	if unexpected := UnexpectedRows(rec.ops, rec.presentRows); len(unexpected) > 0 {
+		safety.WrongHistory.Errorf(r.T, "%d refused rows are there: %v", len(unexpected), describeRows(rec.ops, unexpected))
 	}
-	rec.reigns, err = Reigns(rec.ops)
+	rec.terms, err = PrimaryTerms(rec.ops)
 	if err != nil {
 		safety.TwoPrimaries.Errorf(r.T, "%v", err)
 	}
@@ -241,7 +237,7 @@ func (r *trial) finish() recordings {
 		}
 		slices.SortStableFunc(rec.sent[host], func(a, b Packet) int { return int(a.At - b.At) })
 	}
-	if err := Shut(rec.reigns, rec.sent); err != nil {
+	if err := CheckFencing(rec.terms, rec.sent); err != nil {
 		safety.TwoPrimaries.Errorf(r.T, "the gate was open for too long: %v", err)
 	}
 	return rec
@@ -251,53 +247,53 @@ func (r *trial) finish() recordings {
 // and the history is linearizable.
 func (r *trial) checkSynchronous(rec recordings) {
 	r.Helper()
-	if lost := Lost(rec.ops, rec.have); len(lost) > 0 {
-		safety.LostCommits.Errorf(r.T, "%d acknowledged rows are lost: %v", len(lost), describe(rec.ops, lost))
+	if lost := LostRows(rec.ops, rec.presentRows); len(lost) > 0 {
+		safety.LostCommits.Errorf(r.T, "%d acknowledged rows are lost: %v", len(lost), describeRows(rec.ops, lost))
 	}
-	if err := Linearizable(rec.ops, patience); errors.Is(err, errNotLinearizable) {
+	if err := CheckLinearizable(rec.ops, waitTimeout); errors.Is(err, errNotLinearizable) {
 		safety.WrongHistory.Errorf(r.T, "%v", err)
 	} else if err != nil {
 		r.Error(err)
 	}
 }
 
-// end finishes a trial of a synchronous cluster, in which nothing may be lost.
-func (r *trial) end(expect expectation, bound time.Duration) result {
+// finishSynchronous finishes a trial of a synchronous cluster, which must lose no acknowledged row.
+func (r *trial) finishSynchronous(expect expectation, maxGap time.Duration) trialResult {
 	r.Helper()
 	rec := r.finish()
-	ops, reigns, sent := rec.ops, rec.reigns, rec.sent
+	ops, terms, sent := rec.ops, rec.terms, rec.sent
 	r.checkSynchronous(rec)
-	res := result{moved: slices.ContainsFunc(reigns, func(g Reign) bool { return g.Server != reigns[0].Server })}
-	if expect == moves && len(reigns) > 0 && rec.primary == reigns[0].Server {
-		r.Errorf("%s has taken the primary's role back; reigns: %v", rec.primary, describeReigns(reigns))
+	res := trialResult{failedOver: slices.ContainsFunc(terms, func(term PrimaryTerm) bool { return term.Server != terms[0].Server })}
+	if expect == expectFailover && len(terms) > 0 && rec.primary == terms[0].Server {
+		r.Errorf("%s has taken the primary's role back; reigns: %v", rec.primary, describeTerms(terms))
 	}
-	if expect == stays && res.moved || expect == moves && !res.moved {
-		r.Errorf("the primary was %s at first; reigns: %v; want: %s", r.leader, describeReigns(reigns), expect)
+	if expect == expectNoFailover && res.failedOver || expect == expectFailover && !res.failedOver {
+		r.Errorf("the primary was %s at first; reigns: %v; want: %s", r.primary, describeTerms(terms), expect)
 	}
 	var at time.Duration
-	res.gap, at = Gap(ops, r.injected, r.ended)
-	if res.gap > bound {
-		r.Errorf("no row was acknowledged for %s, more than %s", res.gap.Round(time.Millisecond), bound)
+	res.gap, at = LongestWriteGap(ops, r.injectedAt, r.clientsStoppedAt)
+	if res.gap > maxGap {
+		r.Errorf("no row was acknowledged for %s, more than %s", res.gap.Round(time.Millisecond), maxGap)
 	}
-	r.Logf("%d operations; %s; longest gap %s, %s after the fault began; packets seen: n1 %d, n2 %d", len(ops), describeReigns(reigns),
-		res.gap.Round(time.Millisecond), (at - r.injected).Round(time.Millisecond), len(sent["n1"]), len(sent["n2"]))
-	r.dump(ops, sent)
+	r.Logf("%d operations; %s; longest gap %s, %s after the fault began; packets seen: n1 %d, n2 %d", len(ops), describeTerms(terms),
+		res.gap.Round(time.Millisecond), (at - r.injectedAt).Round(time.Millisecond), len(sent["n1"]), len(sent["n2"]))
+	r.dumpRecordings(ops, sent)
 	return res
 }
 
-func describeReigns(reigns []Reign) string {
+func describeTerms(terms []PrimaryTerm) string {
 	out := ""
-	for i, g := range reigns {
+	for i, term := range terms {
 		if i > 0 {
-			out += fmt.Sprintf(", %s later ", (g.FirstAck - reigns[i-1].LastCall).Round(time.Millisecond))
+			out += fmt.Sprintf(", %s later ", (term.FirstAck - terms[i-1].LastCall).Round(time.Millisecond))
 		}
-		out += fmt.Sprintf("%s on timeline %d", g.Server, g.Timeline)
+		out += fmt.Sprintf("%s on timeline %d", term.Server, term.Timeline)
 	}
 	return out
 }
 
-// describe tells of the first few rows.
-func describe(ops []Op, ids []int64) []string {
+// describeRows formats up to five of the given rows.
+func describeRows(ops []Op, ids []int64) []string {
 	var out []string
 	for _, op := range ops {
 		if op.Kind == Append && slices.Contains(ids, op.ID) && len(out) < 5 {
@@ -307,23 +303,22 @@ func describe(ops []Op, ids []int64) []string {
 	return out
 }
 
-// dump writes a failed trial's recordings beside the hosts' logs, if these are
-// kept.
-func (r *trial) dump(ops []Op, sent map[string][]Packet) {
+// dumpRecordings writes a failed trial's recordings next to the hosts' logs if PGHA_FAULTS_KEEP is set.
+func (r *trial) dumpRecordings(ops []Op, sent map[string][]Packet) {
 	if os.Getenv("PGHA_FAULTS_KEEP") == "" || !r.Failed() {
 		return
 	}
-	f, err := os.Create(r.dir + "/history-" + fmt.Sprint(r.first))
+	f, err := os.Create(r.dir + "/history-" + fmt.Sprint(r.firstID))
 	r.must(err)
-	fmt.Fprintf(f, "began %s, fault at %s\n", r.history.begin.Format(time.RFC3339Nano), r.injected)
+	fmt.Fprintf(f, "began %s, fault at %s\n", r.history.start.Format(time.RFC3339Nano), r.injectedAt)
 	for _, op := range ops {
-		fmt.Fprintf(f, "%s %+v\n", r.history.begin.Add(op.Return).Format("15:04:05.000000"), op)
+		fmt.Fprintf(f, "%s %+v\n", r.history.start.Add(op.Return).Format("15:04:05.000000"), op)
 	}
 	for host, packets := range sent {
 		for _, p := range packets {
-			fmt.Fprintf(f, "%s %s %+v\n", r.history.begin.Add(p.At).Format("15:04:05.000000"), host, p)
+			fmt.Fprintf(f, "%s %s %+v\n", r.history.start.Add(p.At).Format("15:04:05.000000"), host, p)
 		}
 	}
 	r.must(errors.Join(f.Close()))
-	r.Logf("recordings: %s; fault at %s", f.Name(), r.history.begin.Add(r.injected).Format("15:04:05.000"))
+	r.Logf("recordings: %s; fault at %s", f.Name(), r.history.start.Add(r.injectedAt).Format("15:04:05.000"))
 }

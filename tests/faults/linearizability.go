@@ -9,8 +9,8 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// register is the model of one register: its state is its value.
-var register = porcupine.Model{
+// registerModel models a single register, whose state is its value.
+var registerModel = porcupine.Model{
 	Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
 		byKey := map[int][]porcupine.Operation{}
 		for _, o := range history {
@@ -44,18 +44,17 @@ var register = porcupine.Model{
 	},
 }
 
-// errNotLinearizable tells a proven violation from a check that timed out.
+// errNotLinearizable distinguishes a proven violation from a check that timed out.
 var errNotLinearizable = errors.New("not linearizable")
 
-// Linearizable checks that the operations on registers, which all hold 0 at
-// first, could have been done one after the other, each between its call and
-// its return. One whose outcome is unknown may have been done at any time after
-// its call, or never. It gives up, with an error, after the time limit.
-func Linearizable(ops []Op, limit time.Duration) error {
+// CheckLinearizable verifies that the register operations have a sequential order in which each takes effect between its call and
+// its return. Registers start at 0. An operation with an unknown outcome may take effect at any time after its call, or never.
+// Exceeding timeout is also an error.
+func CheckLinearizable(ops []Op, timeout time.Duration) error {
 	var history []porcupine.Operation
 	clients := map[string]int{}
 	for _, op := range ops {
-		if op.Kind == Append || op.Outcome == Refused || op.Kind == Read && op.Outcome != Done {
+		if op.Kind == Append || op.Outcome == Refused || op.Kind == Read && op.Outcome != Acknowledged {
 			continue
 		}
 		client, ok := clients[op.Client]
@@ -69,11 +68,11 @@ func Linearizable(ops []Op, limit time.Duration) error {
 		}
 		history = append(history, porcupine.Operation{ClientId: client, Input: op, Call: int64(op.Invoke), Output: op, Return: end})
 	}
-	switch porcupine.CheckOperationsTimeout(register, history, limit) {
+	switch porcupine.CheckOperationsTimeout(registerModel, history, timeout) {
 	case porcupine.Ok:
 		return nil
 	case porcupine.Unknown:
-		return fmt.Errorf("cannot tell within %s whether %d operations are linearizable", limit, len(history))
+		return fmt.Errorf("cannot tell within %s whether %d operations are linearizable", timeout, len(history))
 	}
 	return fmt.Errorf("%d operations are %w: no order of them explains what was read", len(history), errNotLinearizable)
 }
