@@ -1,5 +1,4 @@
-// Package founder gives tests the first data node of a cluster, as init leaves it: with its
-// files, and nothing that runs.
+// Package founder provides tests with a cluster's bootstrap node: the files that init writes, without running processes.
 package founder
 
 import (
@@ -15,11 +14,10 @@ import (
 	"pgha/internal/node/install"
 )
 
-// Settings are those of its cluster.
+// Settings are the test cluster's settings.
 var Settings = cluster.Settings{Profile: "fast", ClientNets: []netip.Prefix{netip.MustParsePrefix("10.0.0.0/24")}}
 
-// New makes n1 of the cluster main, in a directory of the test's own. It has its certificates
-// and the key to the cluster's secrets.
+// New creates node n1 of cluster "main" in a temporary directory, with its certificates and the encryption key for the cluster's secrets.
 func New(t testing.TB, host node.Host) *node.Node {
 	t.Helper()
 	dir := t.TempDir()
@@ -33,7 +31,7 @@ func New(t testing.TB, host node.Host) *node.Node {
 	return Load(t, p, host)
 }
 
-// Load is the data node whose files are there.
+// Load loads a data node from existing files.
 func Load(t testing.TB, p config.Paths, host node.Host) *node.Node {
 	t.Helper()
 	state, cfg, err := config.LoadNode(p)
