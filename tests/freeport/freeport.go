@@ -1,4 +1,4 @@
-// Package freeport gives tests ports for what they start.
+// Package freeport allocates TCP ports for test servers.
 package freeport
 
 import (
@@ -10,20 +10,17 @@ import (
 	"testing"
 )
 
-// The ports lie below those that the kernel gives to outgoing connections, of which one
-// could come between the choice of a port and its use.
-const first, last = 20000, 32000
+// The range lies below the ephemeral ports, so an outgoing connection cannot take a port between its allocation and its use.
+const minPort, maxPort = 20000, 32000
 
 var (
 	mu   sync.Mutex
-	next = first + os.Getpid()%(last-first)
-	// kept are held until the process ends: one for each port, so that no other test's
-	// process is given it.
-	kept []net.Listener
+	next = minPort + os.Getpid()%(maxPort-minPort)
+	// reservations holds an abstract socket per port until exit, so that no other test process gets the port.
+	reservations []net.Listener
 )
 
-// Next returns a port on which nobody listens, at any address, and which no other test is
-// given.
+// Next returns a port that is free on all addresses and reserved against other tests.
 func Next(t testing.TB) uint16 {
 	t.Helper()
 	mu.Lock()
@@ -31,20 +28,20 @@ func Next(t testing.TB) uint16 {
 	// A child forked during the probe would keep the port bound until its exec.
 	syscall.ForkLock.RLock()
 	defer syscall.ForkLock.RUnlock()
-	for range last - first {
-		if next++; next > last {
-			next = first
+	for range maxPort - minPort {
+		if next++; next > maxPort {
+			next = minPort
 		}
-		mine, err := net.Listen("unix", fmt.Sprintf("@pgha-test-port-%d", next))
+		reservation, err := net.Listen("unix", fmt.Sprintf("@pgha-test-port-%d", next))
 		if err != nil {
 			continue
 		}
 		l, err := net.Listen("tcp", fmt.Sprintf(":%d", next))
 		if err != nil {
-			_ = mine.Close()
+			_ = reservation.Close()
 			continue
 		}
-		kept = append(kept, mine)
+		reservations = append(reservations, reservation)
 		if err := l.Close(); err != nil {
 			t.Fatal(err)
 		}

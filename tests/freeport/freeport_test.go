@@ -10,7 +10,7 @@ func TestNext(t *testing.T) {
 	seen := map[uint16]bool{}
 	for range 100 {
 		port := Next(t)
-		if seen[port] || port < first || port > last {
+		if seen[port] || port < minPort || port > maxPort {
 			t.Fatalf("port %d", port)
 		}
 		seen[port] = true
