@@ -15,7 +15,7 @@ import (
 
 var allHosts = []string{"n1", "n2", "witness"}
 
-func (r *run) act(t *testing.T, s step) {
+func (r *run) runAction(t *testing.T, s step) {
 	primary := r.AwaitHealthy(t).Leader
 	switch s.action {
 	case bulkWrite:
@@ -23,49 +23,49 @@ func (r *run) act(t *testing.T, s step) {
 		r.Fixture.Exec(t, "VACUUM FULL orders") // replaces files that earlier backups contain
 	case switchover:
 		r.pgha(t, s.host, "switchover", "--yes")
-	case cutPrimary:
+	case powerCutPrimary:
 		r.loseNode(t, primary)
 		r.powerOn(t, primary)
-	case cutReplica:
+	case powerCutReplica:
 		r.loseNode(t, clustertest.OtherDataNode(primary))
 		r.powerOn(t, clustertest.OtherDataNode(primary))
-	case cutAll:
+	case powerCutAll:
 		r.powerOff(t, allHosts...)
 		r.powerOn(t, allHosts...)
 	case backup:
 		r.pgha(t, s.host, "backup", "now", fmt.Sprint("--full=", s.variant))
 	case reloadSetting:
-		r.set(t, s.host, "work_mem", 5000+len(r.starts))
+		r.setParameter(t, s.host, "work_mem", 5000+len(r.stepStarts))
 	case restartSetting:
 		// Recovery depends on both limits, and earlier backups have a lower value.
 		name := "max_prepared_transactions"
 		if s.variant {
 			name = "max_locks_per_transaction"
 		}
-		r.set(t, s.host, name, 128+len(r.starts), "--restart")
+		r.setParameter(t, s.host, name, 128+len(r.stepStarts), "--restart")
 	case replaceNode:
 		lost := clustertest.OtherDataNode(s.host)
 		r.loseNode(t, lost)
 		r.reinstall(t, lost)
 		r.MustJoin(t, lost, r.JoinToken(t, s.host, "member", "replace", "--json", lost))
-	case beside:
-		r.restoreBeside(t, s.host, r.target(t, s))
-	case inPlace, discard, undo:
+	case restoreSideInstance:
+		r.restoreSideInstance(t, s.host, r.target(t, s))
+	case restoreInPlace, restoreDiscard, restoreUndo:
 		r.restoreCluster(t, s)
 	case restoreTable:
 		r.restoreTable(t, s)
 	case restoreCheck:
-		r.restoreCheck(t, s)
-	case staging:
-		r.stagingCopy(t, s)
+		r.runRestoreCheck(t, s)
+	case stagingCopy:
+		r.restoreStagingCopy(t, s)
 	case totalLoss:
-		r.totalLoss(t, s)
+		r.recoverFromTotalLoss(t, s)
 	default:
 		t.Fatalf("the action %q is not implemented", s.action)
 	}
 }
 
-func (r *run) set(t *testing.T, host, name string, value int, flags ...string) {
+func (r *run) setParameter(t *testing.T, host, name string, value int, flags ...string) {
 	r.pgha(t, host, slices.Concat([]string{"config", "set", "--yes"}, flags, []string{fmt.Sprintf("postgresql.%s=%d", name, value)})...)
 	r.settings[name] = value
 }
@@ -83,14 +83,14 @@ func (r *run) loseNode(t *testing.T, host string) {
 }
 
 func (r *run) powerOff(t *testing.T, hosts ...string) {
-	r.note(t, "  power off %v", hosts)
+	r.logf(t, "  power off %v", hosts)
 	for _, host := range hosts {
 		clustertest.Must(t, r.PowerOff(host))
 	}
 }
 
 func (r *run) powerOn(t *testing.T, hosts ...string) {
-	r.note(t, "  power on %v", hosts)
+	r.logf(t, "  power on %v", hosts)
 	for _, host := range hosts {
 		clustertest.Must(t, r.PowerOn(clustertest.Within(t, clustertest.Timeout), host))
 	}
@@ -99,7 +99,7 @@ func (r *run) powerOn(t *testing.T, hosts ...string) {
 // reinstall boots powered-off hosts with empty disks, because a lab has too few addresses for new hosts in a long run.
 // Only the logs are kept.
 func (r *run) reinstall(t *testing.T, hosts ...string) {
-	r.note(t, "  reinstall %v", hosts)
+	r.logf(t, "  reinstall %v", hosts)
 	for _, name := range hosts {
 		host := r.Host(name)
 		for _, dir := range []string{filepath.Join(host.Dir(), "etc"), filepath.Join(host.Dir(), "lib")} {

@@ -56,15 +56,15 @@ func (r *run) stopWrites() {
 	r.writer = nil
 }
 
-// version is a state of the fixture. The model treats each transaction that led to it as a row with a negative ID.
-type version struct {
+// fixtureVersion is a state of the fixture. The model treats each transaction that led to it as a row with a negative ID.
+type fixtureVersion struct {
 	fixture *clustertest.Fixture
 	changes rows
 }
 
 func isFixtureChange(id int64) bool { return id < 0 }
 
-func ordersChecksum(table string) string {
+func ordersChecksumSQL(table string) string {
 	return "SELECT md5(string_agg(o::text, ',' ORDER BY id)) FROM " + table + " o"
 }
 
@@ -72,7 +72,7 @@ func ordersChecksum(table string) string {
 func (r *run) changeFixture(t *testing.T, n int) {
 	count, sent := len(r.versions)+1, time.Now()
 	id := -int64(count)
-	next := version{changes: rows{id: true}, fixture: r.Fixture.WithChange(t, fmt.Sprintf(`BEGIN;
+	next := fixtureVersion{changes: rows{id: true}, fixture: r.Fixture.WithChange(t, fmt.Sprintf(`BEGIN;
 		DELETE FROM orders WHERE id %% 499 = %[1]d;
 		UPDATE orders SET details = details || '{"change": %[1]d}' WHERE id %% 199 = %[1]d;
 		INSERT INTO orders (customer, state, details)
@@ -80,11 +80,11 @@ func (r *run) changeFixture(t *testing.T, n int) {
 		COMMIT`, count, n))}
 	r.model.writes = append(r.model.writes, write{id, sent, time.Now(), true})
 	maps.Copy(next.changes, r.version.changes)
-	r.version, r.versions[r.Fixture.Exec(t, ordersChecksum("orders"))] = next, next
+	r.version, r.versions[r.Fixture.Exec(t, ordersChecksumSQL("orders"))] = next, next
 }
 
-// read returns the writes that a server has, and its version of the fixture. flags are for pgha psql.
-func (r *run) read(t *testing.T, v safety.Violation, host string, flags ...string) (rows, version) {
+// readState returns the writes that a server has, and its version of the fixture. flags are for pgha psql.
+func (r *run) readState(t *testing.T, v safety.Violation, host string, flags ...string) (rows, fixtureVersion) {
 	got, found := r.readIDs(t, v, host, "t", flags...), r.readOrders(t, v, host, "orders", flags...)
 	maps.Copy(got, found.changes)
 	return got, found
@@ -105,8 +105,8 @@ func (r *run) readIDs(t *testing.T, v safety.Violation, host, table string, flag
 	return got
 }
 
-func (r *run) readOrders(t *testing.T, v safety.Violation, host, table string, flags ...string) version {
-	found, ok := r.versions[r.Fixture.Read(t, v, host, ordersChecksum(table), flags...)]
+func (r *run) readOrders(t *testing.T, v safety.Violation, host, table string, flags ...string) fixtureVersion {
+	found, ok := r.versions[r.Fixture.Read(t, v, host, ordersChecksumSQL(table), flags...)]
 	if !ok {
 		v.Fatalf(t, "%s on %s %v matches no state that clients committed", table, host, flags)
 	}

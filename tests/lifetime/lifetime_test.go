@@ -19,7 +19,7 @@ import (
 // The run of make test-full: a restore in place, its undo, and a restore to a point on the abandoned timeline.
 const defaultSeed, defaultSteps = 234, 3
 
-// bin is the program under test.
+// bin is the binary under test.
 var bin string
 
 func TestMain(m *testing.M) {
@@ -30,12 +30,12 @@ func TestMain(m *testing.M) {
 // TestLifetime runs PGHA_SEEDS seeds from PGHA_SEED on, each with PGHA_STEPS steps on a new cluster.
 // PGHA_PROBES is the number of times in the restorable range that are restored between two steps.
 func TestLifetime(t *testing.T) {
-	first, steps := number(t, "PGHA_SEED", defaultSeed, 1), number(t, "PGHA_STEPS", defaultSteps, minSteps)
-	probes := number(t, "PGHA_PROBES", 1, 0)
-	for i := range number(t, "PGHA_SEEDS", 1, 1) {
+	first, steps := envInt(t, "PGHA_SEED", defaultSeed, 1), envInt(t, "PGHA_STEPS", defaultSteps, minSteps)
+	probes := envInt(t, "PGHA_PROBES", 1, 0)
+	for i := range envInt(t, "PGHA_SEEDS", 1, 1) {
 		seed := first + i
 		t.Run(fmt.Sprint("seed ", seed), func(t *testing.T) {
-			r := &run{model: newModel(), versions: map[string]version{}, points: map[int]target{}, settings: map[string]int{}}
+			r := &run{model: newModel(), versions: map[string]fixtureVersion{}, restorePoints: map[int]target{}, settings: map[string]int{}}
 			t.Cleanup(func() { // registered first, so that it prints after the hosts' logs
 				if t.Failed() {
 					t.Logf("seed %d failed after these steps:\n%s\nTo repeat: make lifetime SEEDS=1 SEED=%d STEPS=%d PROBES=%d",
@@ -47,15 +47,15 @@ func TestLifetime(t *testing.T) {
 	}
 }
 
-func number(t *testing.T, variable string, fallback, least int) int {
+func envInt(t *testing.T, variable string, fallback, minimum int) int {
 	t.Helper()
 	text := os.Getenv(variable)
 	if text == "" {
 		return fallback
 	}
 	n, err := strconv.Atoi(text)
-	if err != nil || n < least {
-		t.Fatalf("%s=%q: use an integer of at least %d", variable, text, least)
+	if err != nil || n < minimum {
+		t.Fatalf("%s=%q: use an integer of at least %d", variable, text, minimum)
 	}
 	return n
 }
@@ -63,32 +63,32 @@ func number(t *testing.T, variable string, fallback, least int) int {
 // run is the cluster and the history of one seed.
 type run struct {
 	*clustertest.Cluster
-	model    *model
-	writer   *writer            // nil while the database is idle
-	versions map[string]version // of the fixture, by the checksum of its orders
-	version  version            // on the primary
-	starts   []time.Time        // of the steps so far
-	points   map[int]target     // by step
-	settings map[string]int     // the PostgreSQL parameters that steps have set
-	keyFile  string
-	journal  []string
+	model         *model
+	writer        *writer                   // nil while the database is idle
+	versions      map[string]fixtureVersion // of the fixture, by the checksum of its orders
+	version       fixtureVersion            // on the primary
+	stepStarts    []time.Time
+	restorePoints map[int]target // by step
+	settings      map[string]int // the PostgreSQL parameters that steps have set
+	keyFile       string
+	journal       []string
 }
 
 func (r *run) execute(t *testing.T, p plan, probes int) {
-	r.create(t, p.ownDisks)
+	r.createCluster(t, p.localBackups)
 	for i, s := range p.steps {
-		r.note(t, "step %d: %s", i, s)
-		r.starts = append(r.starts, time.Now())
+		r.logf(t, "step %d: %s", i, s)
+		r.stepStarts = append(r.stepStarts, time.Now())
 		r.startWrites(t)
 		r.changeFixture(t, 20)
 		if s.idle {
 			r.stopWrites()
 		}
-		r.act(t, s)
+		r.runAction(t, s)
 		r.AwaitHealthy(t)
 		r.startWrites(t)
-		if s.point {
-			r.points[i] = r.makePoint(t, s.host, fmt.Sprintf("step %d's end", i))
+		if s.hasRestorePoint {
+			r.restorePoints[i] = r.createRestorePoint(t, s.host, fmt.Sprintf("step %d's end", i))
 		}
 		r.checkPrimary(t)
 		if i == len(p.steps)-1 {
@@ -102,11 +102,11 @@ func (r *run) execute(t *testing.T, p plan, probes int) {
 	}
 }
 
-func (r *run) create(t *testing.T, ownDisks bool) {
-	r.note(t, "create the cluster")
-	on := []string{"backup", "on", "--yes", "--at", clustertest.DistantBackupTime()}
-	if !ownDisks {
-		on = append(on, "file://"+clustertest.RepositoryDir(t))
+func (r *run) createCluster(t *testing.T, localBackups bool) {
+	r.logf(t, "create the cluster")
+	enableArgs := []string{"backup", "on", "--yes", "--at", clustertest.DistantBackupTime()}
+	if !localBackups {
+		enableArgs = append(enableArgs, "file://"+clustertest.RepositoryDir(t))
 	}
 	r.Cluster = clustertest.NewEmpty(t, bin)
 	t.Cleanup(r.stopWrites)
@@ -114,32 +114,32 @@ func (r *run) create(t *testing.T, ownDisks bool) {
 	r.Query(t, "n1", "ALTER TABLE t ADD server_start timestamptz DEFAULT pg_postmaster_start_time()")
 	r.version.fixture = r.Fixture
 	r.changeFixture(t, 20)
-	r.pgha(t, "n1", on...)
+	r.pgha(t, "n1", enableArgs...)
 	r.AwaitRestorable(t, "n1")
-	if !ownDisks {
+	if !localBackups {
 		r.keyFile = r.RecoveryKeyFile(t, "n1")
 	}
 }
 
-// note logs a line, and keeps it for the summary of a failure.
-func (r *run) note(t *testing.T, format string, args ...any) {
+// logf logs a line, and keeps it for the summary of a failure.
+func (r *run) logf(t *testing.T, format string, args ...any) {
 	t.Helper()
 	line := time.Now().UTC().Format("15:04:05.000 ") + fmt.Sprintf(format, args...)
 	r.journal = append(r.journal, line)
 	t.Log(line)
 }
 
-// pgha notes and runs a command that must succeed.
+// pgha logs and runs a command that must succeed.
 func (r *run) pgha(t *testing.T, host string, args ...string) string {
 	t.Helper()
-	r.note(t, "  %s: pgha %q", host, args)
+	r.logf(t, "  %s: pgha %q", host, args)
 	return r.MustRun(t, host, args...)
 }
 
 // checkPrimary checks that the primary has all commits of the current branch, and the current settings.
 func (r *run) checkPrimary(t *testing.T) {
-	got, v := r.read(t, safety.LostCommits, "n1")
-	if err := r.model.check(got, endOf(r.model.current())); err != nil {
+	got, v := r.readState(t, safety.LostCommits, "n1")
+	if err := r.model.check(got, finalState(r.model.currentBranch())); err != nil {
 		safety.LostCommits.Fatalf(t, "the primary: %v", err)
 	}
 	v.fixture.Check(t, safety.LostCommits, "n1")
@@ -150,35 +150,35 @@ func (r *run) checkPrimary(t *testing.T) {
 	}
 }
 
-// restorable returns the range that status reports.
-func (r *run) restorable(t *testing.T, host string) (from, to time.Time) {
+// restorableRange returns the range that status reports.
+func (r *run) restorableRange(t *testing.T, host string) (from, to time.Time) {
 	b := r.AwaitStatus(t, host, "a restorable range", func(s api.Status) bool {
 		return s.Backups != nil && !s.Backups.From.IsZero() && !s.Backups.To.IsZero() && time.Now().After(s.Backups.From)
 	}).Backups
-	r.note(t, "  %s: restorable from %s to %s", host, timestamp(b.From), timestamp(b.To))
+	r.logf(t, "  %s: restorable from %s to %s", host, formatTimestamp(b.From), formatTimestamp(b.To))
 	if b.To.Before(b.From) || b.To.After(time.Now()) {
 		t.Fatal("the restorable range ends before its start, or in the future")
 	}
 	return b.From, b.To
 }
 
-// checkRange restores the start, an inner point and the end of the restorable range. If probes is less than three,
-// these times take turns, and the others get a dry run.
+// checkRange restores the start, an inner point and the end of the restorable range. If probes is less than three, it rotates
+// through these times, and the others get a dry run.
 func (r *run) checkRange(t *testing.T, s step, probes int) {
-	from, to := r.restorable(t, s.host)
-	times := []time.Time{to, between(from, to, s.fraction), from}
+	from, to := r.restorableRange(t, s.host)
+	times := []time.Time{to, interpolate(from, to, s.fraction), from}
 	if from.Equal(to) {
 		times = times[:1]
 	}
 	for i, at := range times {
-		if (i+len(r.starts))%len(times) < probes {
-			r.restoreBeside(t, s.host, r.timeTarget(at))
+		if (i+len(r.stepStarts))%len(times) < probes {
+			r.restoreSideInstance(t, s.host, r.timeTarget(at))
 		} else {
-			r.pgha(t, s.host, "restore", "--beside", "--to", timestamp(at), "--dry-run")
+			r.pgha(t, s.host, "restore", "--beside", "--to", formatTimestamp(at), "--dry-run")
 		}
 	}
 }
 
-func between(from, to time.Time, fraction float64) time.Time {
+func interpolate(from, to time.Time, fraction float64) time.Time {
 	return from.Add(time.Duration(fraction * float64(to.Sub(from)))).Truncate(time.Microsecond)
 }

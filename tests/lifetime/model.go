@@ -22,8 +22,8 @@ type write struct {
 type branch struct {
 	start time.Time
 	base  rows // the restored rows
-	// archived is set after a total loss: later commits of the branch may be lost.
-	archived time.Time
+	// archivedUntil is set after a total loss: later commits of the branch may be lost.
+	archivedUntil time.Time
 }
 
 // model knows the rows that clients saw at each time. It uses the clients' clock, and neither LSNs nor timelines.
@@ -42,15 +42,15 @@ type state struct {
 
 var endOfTime = time.Date(9999, 1, 1, 0, 0, 0, 0, time.UTC)
 
-func (m *model) current() int { return len(m.branches) - 1 }
+func (m *model) currentBranch() int { return len(m.branches) - 1 }
 
-// endOf returns the state with all commits of a branch.
-func endOf(branch int) []state { return []state{{branch, endOfTime, endOfTime}} }
+// finalState returns the state with all commits of a branch.
+func finalState(branch int) []state { return []state{{branch, endOfTime, endOfTime}} }
 
-// at returns the correct results of a restore to a time. Between the last commit of a branch and the first commit
+// statesAt returns the correct results of a restore to a time. Between the last commit of a branch and the first commit
 // of the next one, clients cannot know which branch is current, so both are correct.
-func (m *model) at(t time.Time) []state {
-	before, after := 0, m.current()
+func (m *model) statesAt(t time.Time) []state {
+	before, after := 0, m.currentBranch()
 	for _, w := range m.writes {
 		if w.acknowledged && !w.ended.After(t) {
 			before = max(before, m.branchAt(w.ended))
@@ -67,15 +67,17 @@ func (m *model) at(t time.Time) []state {
 }
 
 func (m *model) branchAt(t time.Time) int {
-	b := m.current()
+	b := m.currentBranch()
 	for m.branches[b].start.After(t) {
 		b--
 	}
 	return b
 }
 
-// loseAfter records a total loss, before which the repository had all commits up to archived.
-func (m *model) loseAfter(archived time.Time) { m.branches[m.current()].archived = archived }
+// recordTotalLoss records a total loss, before which the repository had all commits up to archived.
+func (m *model) recordTotalLoss(archived time.Time) {
+	m.branches[m.currentBranch()].archivedUntil = archived
+}
 
 // fork records a restore of the cluster whose server started at start and now has the rows got.
 // It returns the restored rows, without those written since, for the caller to check.
@@ -90,15 +92,15 @@ func (m *model) fork(start time.Time, got rows) rows {
 	return base
 }
 
-// only returns the model of a subset of the writes, such as those to one table.
-func (m *model) only(keep func(id int64) bool) *model {
-	part := &model{writes: slices.DeleteFunc(slices.Clone(m.writes), func(w write) bool { return !keep(w.id) })}
+// filter returns the model of a subset of the writes, such as those to one table.
+func (m *model) filter(keep func(id int64) bool) *model {
+	subset := &model{writes: slices.DeleteFunc(slices.Clone(m.writes), func(w write) bool { return !keep(w.id) })}
 	for _, b := range m.branches {
 		b.base = maps.Clone(b.base)
 		maps.DeleteFunc(b.base, func(id int64, _ bool) bool { return !keep(id) })
-		part.branches = append(part.branches, b)
+		subset.branches = append(subset.branches, b)
 	}
-	return part
+	return subset
 }
 
 // check returns an error unless got is one of the states.
@@ -116,8 +118,8 @@ func (m *model) check(got rows, want []state) error {
 
 func (m *model) compare(got rows, s state) (missing, extra rows) {
 	b := m.branches[s.branch]
-	if !b.archived.IsZero() && b.archived.Before(s.from) {
-		s.from = b.archived
+	if !b.archivedUntil.IsZero() && b.archivedUntil.Before(s.from) {
+		s.from = b.archivedUntil
 	}
 	missing, extra = rows{}, maps.Clone(got)
 	expect := func(id int64, required bool) {
@@ -129,10 +131,10 @@ func (m *model) compare(got rows, s state) (missing, extra rows) {
 	for id := range b.base {
 		expect(id, true)
 	}
-	possible := slices.DeleteFunc(slices.Clone(m.writes), func(w write) bool { return w.sent.After(s.to) || !m.mayBeOn(w, s.branch) })
+	possible := slices.DeleteFunc(slices.Clone(m.writes), func(w write) bool { return w.sent.After(s.to) || !m.mayBeOnBranch(w, s.branch) })
 	for _, w := range possible {
 		if got[w.id] && w.sent.After(s.from) {
-			s.from = w.sent // recovery skips no commit, so this row proves that it came so far
+			s.from = w.sent // recovery skips no commit, so it got at least this far
 		}
 	}
 	for _, w := range possible {
@@ -141,12 +143,12 @@ func (m *model) compare(got rows, s state) (missing, extra rows) {
 	return missing, extra
 }
 
-func (m *model) mayBeOn(w write, branch int) bool {
+func (m *model) mayBeOnBranch(w write, branch int) bool {
 	last := m.branchAt(w.ended)
 	return branch == last || !w.acknowledged && m.branchAt(w.sent) <= branch && branch < last
 }
 
-// describe gives the number of rows and their times, which locate them in the logs.
+// describe formats the number of rows and their times, which locate them in the logs.
 func (m *model) describe(ids rows) string {
 	var times []time.Time
 	for _, w := range m.writes {
@@ -159,8 +161,8 @@ func (m *model) describe(ids rows) string {
 	}
 	first, last := slices.MinFunc(times, time.Time.Compare), slices.MaxFunc(times, time.Time.Compare)
 	return fmt.Sprintf("%d rows, written from %s (branch %d) to %s (branch %d)",
-		len(ids), timestamp(first), m.branchAt(first), timestamp(last), m.branchAt(last))
+		len(ids), formatTimestamp(first), m.branchAt(first), formatTimestamp(last), m.branchAt(last))
 }
 
-// timestamp formats a time for --to and for SQL.
-func timestamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.999999-07") }
+// formatTimestamp formats a time for --to and for SQL.
+func formatTimestamp(t time.Time) string { return t.UTC().Format("2006-01-02 15:04:05.999999-07") }

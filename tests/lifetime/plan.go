@@ -9,23 +9,23 @@ import (
 type action string
 
 const (
-	bulkWrite      action = "bulk write"
-	switchover     action = "switchover"
-	cutPrimary     action = "power cut of the primary"
-	cutReplica     action = "power cut of the replica"
-	cutAll         action = "power cut of all hosts"
-	backup         action = "backup"
-	reloadSetting  action = "setting change"
-	restartSetting action = "setting change with restart"
-	beside         action = "restore --beside"
-	inPlace        action = "restore in place"
-	discard        action = "restore --discard"
-	undo           action = "restore undo"
-	restoreTable   action = "restore --table"
-	restoreCheck   action = "restore check"
-	staging        action = "staging copy"
-	replaceNode    action = "node replacement"
-	totalLoss      action = "total loss"
+	bulkWrite           action = "bulk write"
+	switchover          action = "switchover"
+	powerCutPrimary     action = "power cut of the primary"
+	powerCutReplica     action = "power cut of the replica"
+	powerCutAll         action = "power cut of all hosts"
+	backup              action = "backup"
+	reloadSetting       action = "setting change"
+	restartSetting      action = "setting change with restart"
+	restoreSideInstance action = "restore --beside"
+	restoreInPlace      action = "restore in place"
+	restoreDiscard      action = "restore --discard"
+	restoreUndo         action = "restore undo"
+	restoreTable        action = "restore --table"
+	restoreCheck        action = "restore check"
+	stagingCopy         action = "staging copy"
+	replaceNode         action = "node replacement"
+	totalLoss           action = "total loss"
 )
 
 type targetKind string
@@ -49,25 +49,25 @@ var kinds = []struct {
 }{
 	{kind{totalLoss, toLatest}, 1},
 	{kind{totalLoss, toTime}, 1},
-	{kind{inPlace, toTime}, 16},
-	{kind{inPlace, toPoint}, 6},
-	{kind{inPlace, toLatest}, 6},
-	{kind{discard, toTime}, 6},
-	{kind{discard, toPoint}, 2},
-	{kind{discard, toLatest}, 2},
-	{kind{undo, ""}, 30}, // possible only after a restore
-	{kind{staging, toTime}, 4},
-	{kind{staging, toLatest}, 2},
+	{kind{restoreInPlace, toTime}, 16},
+	{kind{restoreInPlace, toPoint}, 6},
+	{kind{restoreInPlace, toLatest}, 6},
+	{kind{restoreDiscard, toTime}, 6},
+	{kind{restoreDiscard, toPoint}, 2},
+	{kind{restoreDiscard, toLatest}, 2},
+	{kind{restoreUndo, ""}, 30}, // possible only after a restore
+	{kind{stagingCopy, toTime}, 4},
+	{kind{stagingCopy, toLatest}, 2},
 	{kind{replaceNode, ""}, 5},
-	{kind{cutPrimary, ""}, 8},
-	{kind{cutReplica, ""}, 4},
-	{kind{cutAll, ""}, 4},
+	{kind{powerCutPrimary, ""}, 8},
+	{kind{powerCutReplica, ""}, 4},
+	{kind{powerCutAll, ""}, 4},
 	{kind{restartSetting, ""}, 6},
 	{kind{restoreCheck, ""}, 6},
 	{kind{restoreTable, toTime}, 12},
-	{kind{beside, toPoint}, 8},
-	{kind{beside, toLatest}, 8},
-	{kind{beside, toTime}, 12},
+	{kind{restoreSideInstance, toPoint}, 8},
+	{kind{restoreSideInstance, toLatest}, 8},
+	{kind{restoreSideInstance, toTime}, 12},
 	{kind{switchover, ""}, 18},
 	{kind{backup, ""}, 18},
 	{kind{reloadSetting, ""}, 10},
@@ -77,12 +77,12 @@ var kinds = []struct {
 // step holds all random choices of one step, so that a seed gives the same commands on a machine of any speed.
 type step struct {
 	kind
-	host     string  // the data node on which commands run
-	idle     bool    // no client writes during the action
-	variant  bool    // selects between two forms of the action, such as a full and an incremental backup
-	point    bool    // the step ends with a restore point
-	past     int     // the earlier step that contains the target
-	fraction float64 // the position of a target time in that step, and of the inner point in the restorable range
+	host            string  // the data node on which commands run
+	idle            bool    // no client writes during the action
+	variant         bool    // selects between two forms of the action, such as a full and an incremental backup
+	hasRestorePoint bool    // the step ends with a restore point
+	targetStep      int     // the earlier step that contains the target
+	fraction        float64 // the position of a target time in that step, and of the inner point in the restorable range
 }
 
 func (s step) String() string {
@@ -91,7 +91,7 @@ func (s step) String() string {
 	case toLatest:
 		text += " to latest"
 	case toTime, toPoint:
-		text += fmt.Sprintf(" to %s of step %d", s.to, s.past)
+		text += fmt.Sprintf(" to %s of step %d", s.to, s.targetStep)
 	}
 	if s.idle {
 		text += ", idle"
@@ -101,8 +101,8 @@ func (s step) String() string {
 
 type plan struct {
 	steps []step
-	// ownDisks keeps the backups on the data nodes instead of in a shared directory.
-	ownDisks bool
+	// localBackups keeps the backups on the data nodes instead of in a shared directory.
+	localBackups bool
 }
 
 // minSteps leaves room for a restore and its undo.
@@ -111,32 +111,32 @@ const minSteps = 2
 // newPlan returns n random steps. They follow step 0, a bulk write that gives the first restore a target.
 func newPlan(seed uint64, n int) plan {
 	random := rand.New(rand.NewPCG(seed, 0))
-	// Consecutive seeds take turns to include each kind, so that a few short runs also cover the rare ones.
+	// Consecutive seeds rotate through the kinds, so that a few short runs also cover rare kinds.
 	required, position := kinds[(seed-1)%uint64(len(kinds))].kind, minSteps+random.IntN(max(1, n-minSteps))
 	steps := []step{{kind: kind{action: bulkWrite}, host: "n1"}}
 	for i := 1; i <= n; i++ {
 		s := step{
 			kind: randomKind(random, canUndo(steps)), host: []string{"n1", "n2"}[random.IntN(2)],
-			idle: random.IntN(4) == 0, variant: random.IntN(2) == 0, past: random.IntN(i), fraction: random.Float64(),
+			idle: random.IntN(4) == 0, variant: random.IntN(2) == 0, targetStep: random.IntN(i), fraction: random.Float64(),
 		}
 		if i == position {
 			s.kind = required
-		} else if i == position-1 && required.action == undo {
-			s.kind = kind{inPlace, toTime}
+		} else if i == position-1 && required.action == restoreUndo {
+			s.kind = kind{restoreInPlace, toTime}
 		}
 		if s.to == toPoint {
-			steps[s.past].point = true
+			steps[s.targetStep].hasRestorePoint = true
 		}
 		steps = append(steps, s)
 	}
-	needsKey := slices.ContainsFunc(steps, func(s step) bool { return s.action == staging || s.action == totalLoss })
-	return plan{steps: steps, ownDisks: !needsKey && random.IntN(3) == 0}
+	needsKey := slices.ContainsFunc(steps, func(s step) bool { return s.action == stagingCopy || s.action == totalLoss })
+	return plan{steps: steps, localBackups: !needsKey && random.IntN(3) == 0}
 }
 
 func randomKind(random *rand.Rand, withUndo bool) kind {
 	var choices []kind
 	for _, k := range kinds {
-		if k.action != undo || withUndo {
+		if k.action != restoreUndo || withUndo {
 			choices = append(choices, slices.Repeat([]kind{k.kind}, k.weight)...)
 		}
 	}
@@ -146,9 +146,9 @@ func randomKind(random *rand.Rand, withUndo bool) kind {
 func canUndo(steps []step) bool {
 	for _, s := range slices.Backward(steps) {
 		switch s.action {
-		case inPlace, discard:
+		case restoreInPlace, restoreDiscard:
 			return true
-		case undo, totalLoss:
+		case restoreUndo, totalLoss:
 			return false
 		}
 	}

@@ -13,8 +13,8 @@ func TestPlansAreValidAndRepeatable(t *testing.T) {
 			t.Errorf("seed %d gives two plans", seed)
 		}
 		for i, s := range p.steps {
-			if s.to != "" && s.past >= i || s.to == toPoint && !p.steps[s.past].point ||
-				s.action == undo && !canUndo(p.steps[:i]) || p.ownDisks && (s.action == totalLoss || s.action == staging) {
+			if s.to != "" && s.targetStep >= i || s.to == toPoint && !p.steps[s.targetStep].hasRestorePoint ||
+				s.action == restoreUndo && !canUndo(p.steps[:i]) || p.localBackups && (s.action == totalLoss || s.action == stagingCopy) {
 				t.Errorf("seed %d: step %d (%s) is impossible", seed, i, s)
 			}
 		}
@@ -25,8 +25,8 @@ func TestTwentyShortPlansCoverEveryKind(t *testing.T) {
 	seen, repositories := map[kind]bool{}, map[bool]bool{}
 	for seed := uint64(1); seed <= 20; seed++ {
 		p := newPlan(seed, 6)
-		t.Logf("seed %d, own disks %t: %q", seed, p.ownDisks, p.steps[1:])
-		repositories[p.ownDisks] = true
+		t.Logf("seed %d, own disks %t: %q", seed, p.localBackups, p.steps[1:])
+		repositories[p.localBackups] = true
 		for _, s := range p.steps {
 			seen[s.kind] = true
 		}

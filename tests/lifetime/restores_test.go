@@ -22,26 +22,28 @@ type target struct {
 	want []state
 }
 
-func (r *run) timeTarget(at time.Time) target { return target{timestamp(at), r.model.at(at)} }
+func (r *run) timeTarget(at time.Time) target {
+	return target{formatTimestamp(at), r.model.statesAt(at)}
+}
 
 func (r *run) target(t *testing.T, s step) target {
 	switch s.to {
 	case toPoint:
-		return r.points[s.past]
+		return r.restorePoints[s.targetStep]
 	case toTime:
 		// No backup expires during a run, so every earlier step must stay restorable.
-		at := between(r.starts[s.past], r.starts[s.past+1], s.fraction)
-		r.note(t, "  the target is on branch %d", r.model.branchAt(at))
+		at := interpolate(r.stepStarts[s.targetStep], r.stepStarts[s.targetStep+1], s.fraction)
+		r.logf(t, "  the target is on branch %d", r.model.branchAt(at))
 		return r.timeTarget(at)
 	}
-	return target{"latest", []state{{r.model.current(), time.Now(), endOfTime}}}
+	return target{"latest", []state{{r.model.currentBranch(), time.Now(), endOfTime}}}
 }
 
-// makePoint creates a restore point. When it returns, the repository has all earlier commits.
-func (r *run) makePoint(t *testing.T, host, name string) target {
+// createRestorePoint creates a restore point. When it returns, the repository has all earlier commits.
+func (r *run) createRestorePoint(t *testing.T, host, name string) target {
 	before := time.Now()
 	r.pgha(t, host, "backup", "point", name)
-	return target{"point:" + name, []state{{r.model.current(), before, time.Now()}}}
+	return target{"point:" + name, []state{{r.model.currentBranch(), before, time.Now()}}}
 }
 
 func checkRestored(t *testing.T, m *model, got rows, goal target) {
@@ -51,43 +53,43 @@ func checkRestored(t *testing.T, m *model, got rows, goal target) {
 	}
 }
 
-func (r *run) restoreBeside(t *testing.T, host string, goal target) {
+func (r *run) restoreSideInstance(t *testing.T, host string, goal target) {
 	var b api.Beside
 	clustertest.Decode(t, r.pgha(t, host, "restore", "--beside", "--to", goal.to, "--json"), &b)
-	got, v := r.read(t, wrongData, b.Node, "--beside")
-	r.note(t, "    %d rows on %s from backup %s", len(got), b.Node, b.Backup)
+	got, v := r.readState(t, wrongData, b.Node, "--beside")
+	r.logf(t, "    %d rows on %s from backup %s", len(got), b.Node, b.Backup)
 	checkRestored(t, r.model, got, goal)
 	v.fixture.Check(t, wrongData, b.Node, "--beside")
 	r.MustRun(t, host, "restore", "drop")
 }
 
 func (r *run) restoreCluster(t *testing.T, s step) {
-	begun := time.Now()
-	if s.action == undo {
+	start := time.Now()
+	if s.action == restoreUndo {
 		r.pgha(t, s.host, "restore", "undo", "--yes", fmt.Sprint("--discard=", s.variant))
-		r.checkNewBranch(t, begun, target{"the state before the last restore", endOf(r.model.current() - 1)})
+		r.checkNewBranch(t, start, target{"the state before the last restore", finalState(r.model.currentBranch() - 1)})
 		return
 	}
 	goal := r.target(t, s)
 	if s.to == toLatest {
-		goal.want = endOf(r.model.current()) // includes the commits made during the copy
+		goal.want = finalState(r.model.currentBranch()) // includes the commits made during the copy
 	}
-	r.pgha(t, s.host, "restore", "--to", goal.to, "--yes", fmt.Sprint("--discard=", s.action == discard))
-	r.checkNewBranch(t, begun, goal)
+	r.pgha(t, s.host, "restore", "--to", goal.to, "--yes", fmt.Sprint("--discard=", s.action == restoreDiscard))
+	r.checkNewBranch(t, start, goal)
 }
 
-// checkNewBranch checks a restore of the cluster that started at begun, and adds it to the model.
-func (r *run) checkNewBranch(t *testing.T, begun time.Time, goal target) {
+// checkNewBranch checks a restore of the cluster that began at start, and adds it to the model.
+func (r *run) checkNewBranch(t *testing.T, start time.Time, goal target) {
 	r.startWrites(t)
-	got, v := r.read(t, wrongData, "n1")
+	got, v := r.readState(t, wrongData, "n1")
 	// The writer's commits before the start of the restored server belong to the previous branch.
 	micros, err := strconv.ParseInt(r.Query(t, "n1",
-		"SELECT (extract(epoch FROM min(server_start)) * 1e6)::bigint FROM t WHERE server_start > '"+timestamp(begun)+"'"), 10, 64)
+		"SELECT (extract(epoch FROM min(server_start)) * 1e6)::bigint FROM t WHERE server_start > '"+formatTimestamp(start)+"'"), 10, 64)
 	if err != nil {
 		wrongData.Fatalf(t, "restore to %s: no row was written by a restarted server: %v", goal.to, err)
 	}
 	restored := r.model.fork(time.UnixMicro(micros), got)
-	r.note(t, "    branch %d starts at %s with %d rows", r.model.current(), timestamp(time.UnixMicro(micros)), len(restored))
+	r.logf(t, "    branch %d starts at %s with %d rows", r.model.currentBranch(), formatTimestamp(time.UnixMicro(micros)), len(restored))
 	checkRestored(t, r.model, restored, goal)
 	r.version = v
 }
@@ -115,15 +117,15 @@ func (r *run) restoreTable(t *testing.T, s step) {
 	} else {
 		got = r.readIDs(t, wrongData, s.host, created)
 	}
-	checkRestored(t, r.model.only(func(id int64) bool { return isFixtureChange(id) == s.variant }), got, goal)
+	checkRestored(t, r.model.filter(func(id int64) bool { return isFixtureChange(id) == s.variant }), got, goal)
 }
 
-// restoreCheck can judge only the report, because pgha deletes the copy.
-func (r *run) restoreCheck(t *testing.T, s step) {
-	_, promised := r.restorable(t, s.host)
+// runRestoreCheck can verify only the report, because pgha deletes the restored copy.
+func (r *run) runRestoreCheck(t *testing.T, s step) {
+	_, restorableUntil := r.restorableRange(t, s.host)
 	var check api.RestoreCheck
 	clustertest.Decode(t, r.pgha(t, s.host, "backup", "check", "--now", "--json"), &check)
-	stale := check.Newest.Before(promised) || r.model.branchAt(check.Newest) != r.model.current()
+	stale := check.Newest.Before(restorableUntil) || r.model.branchAt(check.Newest) != r.model.currentBranch()
 	if check.Problem != "" || check.FilesOnly != "" || stale {
 		t.Fatalf("the restore check did not reach the current state: %+v", check)
 	}
@@ -133,22 +135,22 @@ func (r *run) restoreCheck(t *testing.T, s step) {
 // It also returns the time up to which the repository must have all commits.
 func (r *run) archivedTarget(t *testing.T, s step) (target, time.Time) {
 	if s.to == toLatest {
-		_, archived := r.restorable(t, s.host)
-		return target{"latest", []state{{r.model.current(), archived, endOfTime}}}, archived
+		_, archived := r.restorableRange(t, s.host)
+		return target{"latest", []state{{r.model.currentBranch(), archived, endOfTime}}}, archived
 	}
 	archived := time.Now()
-	r.makePoint(t, s.host, fmt.Sprint("archive ", len(r.starts)))
+	r.createRestorePoint(t, s.host, fmt.Sprint("archive ", len(r.stepStarts)))
 	return r.target(t, s), archived
 }
 
 func (r *run) initFromKey(t *testing.T, host string, args ...string) testbed.InitResult {
-	r.note(t, "  %s: pgha init --restore-file %q", host, args)
+	r.logf(t, "  %s: pgha init --restore-file %q", host, args)
 	result, err := r.Restore(clustertest.Within(t, 2*clustertest.Timeout), host, r.keyFile, args...)
 	clustertest.Must(t, err)
 	return result
 }
 
-func (r *run) stagingCopy(t *testing.T, s step) {
+func (r *run) restoreStagingCopy(t *testing.T, s step) {
 	const host = "copy"
 	if r.Host(host) == nil {
 		clustertest.Must(t, r.AddHosts(clustertest.Within(t, clustertest.Timeout), host))
@@ -157,7 +159,7 @@ func (r *run) stagingCopy(t *testing.T, s step) {
 	}
 	goal, _ := r.archivedTarget(t, s)
 	r.initFromKey(t, host, "--as", "staging", "--to", goal.to)
-	got, _ := r.read(t, wrongData, host) // no Fixture.Check: the copy's jobs and subscriptions are disabled
+	got, _ := r.readState(t, wrongData, host) // no Fixture.Check: the copy's jobs and subscriptions are disabled
 	checkRestored(t, r.model, got, goal)
 	// If the copy's WAL reached the repository, a later restore would lack these rows.
 	r.Query(t, host, "DELETE FROM t")
@@ -165,17 +167,17 @@ func (r *run) stagingCopy(t *testing.T, s step) {
 	r.powerOff(t, host)
 }
 
-// totalLoss takes two minutes, in which pgha init watches the repository for a surviving primary.
+// recoverFromTotalLoss takes two minutes, in which pgha init watches the repository for a surviving primary.
 // Backdating the files would end the wait, but pgha also uses their times to choose a timeline.
-func (r *run) totalLoss(t *testing.T, s step) {
+func (r *run) recoverFromTotalLoss(t *testing.T, s step) {
 	goal, archived := r.archivedTarget(t, s)
 	r.stopWrites()
 	r.powerOff(t, allHosts...)
-	r.model.loseAfter(archived)
+	r.model.recordTotalLoss(archived)
 	r.reinstall(t, allHosts...)
-	begun := time.Now()
+	start := time.Now()
 	tokens := r.initFromKey(t, s.host, "--to", goal.to)
 	r.MustJoin(t, clustertest.OtherDataNode(s.host), tokens.Data.Token)
 	r.MustJoin(t, "witness", tokens.Witness.Token, "--witness")
-	r.checkNewBranch(t, begun, goal)
+	r.checkNewBranch(t, start, goal)
 }
