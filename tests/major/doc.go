@@ -1,4 +1,3 @@
-// Package major upgrades a cluster's PostgreSQL to the next major version and back, under
-// writes. Its hosts have a root file system with both versions, which no release of Debian has
-// by itself: the tests run in one that is made and kept for them.
+// Package major tests PostgreSQL major upgrades and their rollback under writes. No Debian release ships both versions, so the
+// tests build and cache a root file system that has both.
 package major

@@ -29,21 +29,21 @@ var rootScript string
 //go:embed enter.sh
 var enterScript string
 
-// inRoot is set for the tests that run in the root file system.
-const inRoot = "PGHA_IN_ROOT"
+// inRootEnv is set once the tests run inside the root file system.
+const inRootEnv = "PGHA_IN_ROOT"
 
-// bin is the program under test: PGHA_BIN.
+// bin is the binary under test: PGHA_BIN.
 var bin string
 
-// The versions between which the tests go: PGHA_FROM and PGHA_TO.
-var from, to = cmp.Or(os.Getenv("PGHA_FROM"), "15"), cmp.Or(os.Getenv("PGHA_TO"), "17")
+// The PostgreSQL major versions under test.
+var oldVersion, newVersion = cmp.Or(os.Getenv("PGHA_FROM"), "15"), cmp.Or(os.Getenv("PGHA_TO"), "17")
 
 func TestMain(m *testing.M) {
 	lab.MaybeInit()
-	if os.Getenv(inRoot) != "" {
+	if os.Getenv(inRootEnv) != "" {
 		os.Exit(clustertest.Main(m, &bin))
 	}
-	code, err := enter()
+	code, err := reexecInRootFS()
 	if err != nil {
 		fmt.Fprintln(os.Stderr, "prepare hosts with two versions of PostgreSQL:", err)
 		code = 1
@@ -51,14 +51,13 @@ func TestMain(m *testing.M) {
 	os.Exit(code)
 }
 
-// enter runs this program in the root file system, which is made first if it is not there, and
-// returns its exit status.
-func enter() (code int, err error) {
-	program := os.Getenv("PGHA_BIN")
-	if program == "" {
+// reexecInRootFS runs the test binary inside the root file system, which it builds if necessary, and returns the exit status.
+func reexecInRootFS() (code int, err error) {
+	binary := os.Getenv("PGHA_BIN")
+	if binary == "" {
 		return 0, errors.New("PGHA_BIN names no program to test: make major")
 	}
-	root, err := makeRoot()
+	root, err := ensureRootFS()
 	if err != nil {
 		return 0, err
 	}
@@ -67,13 +66,13 @@ func enter() (code int, err error) {
 		return 0, fmt.Errorf("make directory: %w", err)
 	}
 	defer func() { err = errors.Join(err, os.RemoveAll(dir)) }()
-	own, err := os.Executable()
+	self, err := os.Executable()
 	if err != nil {
 		return 0, fmt.Errorf("find this program: %w", err)
 	}
-	// go's log of what a test has read is of no use in another root.
+	// go test's log of accessed files is useless under a different root.
 	args := slices.DeleteFunc(slices.Clone(os.Args[1:]), func(a string) bool { return strings.HasPrefix(a, "-test.testlogfile") })
-	cmd := exec.Command("/bin/sh", append([]string{"-c", enterScript, "enter", root, dir, own, program}, args...)...)
+	cmd := exec.Command("/bin/sh", append([]string{"-c", enterScript, "enter", root, dir, self, binary}, args...)...)
 	cmd.Stdout, cmd.Stderr = os.Stdout, os.Stderr
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
 	var exit *exec.ExitError
@@ -83,9 +82,9 @@ func enter() (code int, err error) {
 	return cmd.ProcessState.ExitCode(), nil
 }
 
-// makeRoot returns the root file system, which takes some minutes the first time.
-func makeRoot() (string, error) {
-	root := filepath.Join(cache.Dir(), "postgres-"+from+"-"+to+"-cron")
+// ensureRootFS returns the path of the cached root file system. The first build takes several minutes.
+func ensureRootFS() (string, error) {
+	root := filepath.Join(cache.Dir(), "postgres-"+oldVersion+"-"+newVersion+"-cron")
 	if _, err := os.Stat(root); !errors.Is(err, fs.ErrNotExist) {
 		return root, err
 	}
@@ -93,7 +92,7 @@ func makeRoot() (string, error) {
 	if err := errors.Join(os.MkdirAll(cache.Dir(), 0o755), os.RemoveAll(tmp)); err != nil {
 		return "", fmt.Errorf("make root file system cache: %w", err)
 	}
-	cmd := exec.Command("/bin/sh", "-c", rootScript, "root.sh", tmp, from, to)
+	cmd := exec.Command("/bin/sh", "-c", rootScript, "root.sh", tmp, oldVersion, newVersion)
 	cmd.SysProcAttr = &syscall.SysProcAttr{Unshareflags: unix.CLONE_NEWNS}
 	if out, err := cmd.CombinedOutput(); err != nil {
 		return "", fmt.Errorf("%w: %s", err, out[max(0, len(out)-4096):])

@@ -16,35 +16,35 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestBackups: they go on with the new version, and a restore to a time before it says what it takes.
-// When all hosts are lost, that time can be had back, and the backups go on from there.
-func TestBackups(t *testing.T) {
-	c := onOlder(t)
+// TestBackupsAcrossUpgrade checks that backups continue after an upgrade, and that a restore to an earlier time is refused with
+// instructions. After the loss of all hosts, that time can be restored and backups resume from there.
+func TestBackupsAcrossUpgrade(t *testing.T) {
+	c := newOldVersionCluster(t)
 	c.MustRun(t, "n1", "backup", "on", "--yes", "file://"+clustertest.RepositoryDir(t))
 	key := c.RecoveryKeyFile(t, "n1")
-	full := func(s api.Status, after time.Time) bool {
+	hasFullBackup := func(s api.Status, after time.Time) bool {
 		return s.Backups != nil && s.Backups.LastFull != nil && s.Backups.LastFull.Started.After(after) && s.Backups.Problem == ""
 	}
-	s := c.AwaitStatus(t, "n1", "a backup", func(s api.Status) bool { return full(s, time.Time{}) })
-	for time.Since(s.Backups.LastFull.Ended) < 3*time.Second { // it is told in whole seconds
+	s := c.AwaitStatus(t, "n1", "a backup", func(s api.Status) bool { return hasFullBackup(s, time.Time{}) })
+	for time.Since(s.Backups.LastFull.Ended) < 3*time.Second { // backup times have a resolution of one second
 		time.Sleep(100 * time.Millisecond)
 	}
-	// There is something to come back to between two commits: the next whole second.
+	// The recovery target is the next whole second, between two commits.
 	c.MustRun(t, "n1", "psql", "-Xqc", "CREATE TABLE later ()")
 	before := time.Now().UTC().Truncate(time.Second).Add(time.Second)
 	for !time.Now().After(before) {
 		time.Sleep(10 * time.Millisecond)
 	}
 	c.MustRun(t, "n1", "psql", "-Xqc", "DROP TABLE later")
-	if _, err := c.Pgha(clustertest.Within(t, patience), "n1", "upgrade", "postgres", "--to", to, "--yes"); err != nil {
+	if _, err := c.Pgha(clustertest.Within(t, upgradeTimeout), "n1", "upgrade", "postgres", "--to", newVersion, "--yes"); err != nil {
 		t.Fatal(err)
 	}
-	c.AwaitStatus(t, "n1", "a backup of the new version", func(s api.Status) bool { return full(s, before) })
-	c.MustFail(t, "n1", []string{"restore", "--yes", "--beside", "--to", before.Format("2006-01-02 15:04:05+00")}, "ran PostgreSQL "+from+" then", "pgbackrest --config=")
+	c.AwaitStatus(t, "n1", "a backup of the new version", func(s api.Status) bool { return hasFullBackup(s, before) })
+	c.MustFail(t, "n1", []string{"restore", "--yes", "--beside", "--to", before.Format("2006-01-02 15:04:05+00")}, "ran PostgreSQL "+oldVersion+" then", "pgbackrest --config=")
 	c.AwaitHealthy(t)
 
-	c.MustRun(t, "n1", "config", "set", "--yes", fresh)
-	c.MustRun(t, "n1", "backup", "now") // the state beside it is that of the new version
+	c.MustRun(t, "n1", "config", "set", "--yes", newVersionSetting)
+	c.MustRun(t, "n1", "backup", "now") // the recovery bundle is from the new version
 	for _, host := range []string{"n1", "n2", "witness"} {
 		if err := c.PowerOff(host); err != nil {
 			t.Fatal(err)
@@ -53,41 +53,40 @@ func TestBackups(t *testing.T) {
 	if err := c.AddHosts(clustertest.Within(t, clustertest.Timeout), "m1"); err != nil {
 		t.Fatal(err)
 	}
-	lost := time.Now()
-	if _, err := c.Restore(clustertest.Within(t, patience), "m1", key, "--to", before.Format("2006-01-02 15:04:05+00")); err != nil {
+	lostAt := time.Now()
+	if _, err := c.Restore(clustertest.Within(t, upgradeTimeout), "m1", key, "--to", before.Format("2006-01-02 15:04:05+00")); err != nil {
 		t.Fatalf("%v: %s", err, c.Stderr("m1"))
 	}
-	c.AwaitStatus(t, "m1", "the end of the return, and a backup", func(s api.Status) bool { return s.Major == nil && full(s, lost) })
-	if got := strings.TrimSpace(c.MustRun(t, "m1", "psql", "-XAtqc", "SELECT current_setting('server_version_num')::int / 10000")); got != from {
+	c.AwaitStatus(t, "m1", "the end of the return, and a backup", func(s api.Status) bool { return s.Major == nil && hasFullBackup(s, lostAt) })
+	if got := strings.TrimSpace(c.MustRun(t, "m1", "psql", "-XAtqc", "SELECT current_setting('server_version_num')::int / 10000")); got != oldVersion {
 		t.Errorf("it is PostgreSQL %s", got)
 	}
-	name, _, _ := strings.Cut(fresh, "=")
-	if set := c.MustRun(t, "m1", "config", "show"); strings.Contains(set, name) {
-		t.Errorf("a setting of PostgreSQL %s is left: %s", to, set)
+	name, _, _ := strings.Cut(newVersionSetting, "=")
+	if settings := c.MustRun(t, "m1", "config", "show"); strings.Contains(settings, name) {
+		t.Errorf("a setting of PostgreSQL %s is left: %s", newVersion, settings)
 	}
 }
 
-// gone is what the newer version has no longer, and fresh a setting that the older one has not.
-var gone, fresh = map[string]struct{ query, setting, value string }{
+// removedFeatures exist only in the old version, and newVersionSetting only in the new version.
+var removedFeatures, newVersionSetting = map[string]struct{ query, setting, value string }{
 	"15-17": {"SELECT buffers_backend FROM pg_stat_bgwriter", "postgresql.vacuum_defer_cleanup_age", "7"},
 	"15-18": {"SELECT buffers_backend FROM pg_stat_bgwriter", "postgresql.vacuum_defer_cleanup_age", "7"},
 	"17-18": {"SELECT wal_write FROM pg_stat_wal", "postgresql.extension_destdir", "/srv"},
-}[from+"-"+to], map[string]string{
+}[oldVersion+"-"+newVersion], map[string]string{
 	"17": "postgresql.transaction_timeout=1h",
 	"18": "postgresql.io_method=io_uring",
-}[to]
+}[newVersion]
 
-// TestMajor goes to the newer version, back, there again, and ends the way back, while an application
-// writes. The power of the primary's host is cut before and after the point from which on the old
-// data must not come back by itself.
-func TestMajor(t *testing.T) {
-	c := onOlder(t)
-	ask := func(t *testing.T, host string, args ...string) (string, error) {
-		return c.Pgha(clustertest.Within(t, patience), host, append([]string{"upgrade", "postgres", "--yes", "--json"}, args...)...)
+// TestUpgradeWithPowerCuts upgrades, rolls back, upgrades again and finishes, under writes. The primary loses power both before
+// and after the last point at which the old data may be put back into service automatically.
+func TestUpgradeWithPowerCuts(t *testing.T) {
+	c := newOldVersionCluster(t)
+	tryUpgrade := func(t *testing.T, host string, args ...string) (string, error) {
+		return c.Pgha(clustertest.Within(t, upgradeTimeout), host, append([]string{"upgrade", "postgres", "--yes", "--json"}, args...)...)
 	}
-	change := func(t *testing.T, host string, args ...string) (out struct{ Result api.MajorResult }) {
+	mustUpgrade := func(t *testing.T, host string, args ...string) (out struct{ Result api.MajorResult }) {
 		t.Helper()
-		text, err := ask(t, host, args...)
+		text, err := tryUpgrade(t, host, args...)
 		if err == nil {
 			err = json.Unmarshal([]byte(text), &out)
 		}
@@ -96,32 +95,32 @@ func TestMajor(t *testing.T) {
 		}
 		return out
 	}
-	// cut begins an upgrade, and cuts the power of the primary's host in a phase.
-	cut := func(t *testing.T, phase string) (off, other string) {
+	// powerOffInPhase starts an upgrade and powers off the primary in the given phase.
+	powerOffInPhase := func(t *testing.T, phase string) (primary, replica string) {
 		t.Helper()
-		off = c.AwaitHealthy(t).Leader
-		other = clustertest.OtherDataNode(off)
-		if phase == "ready" { // which lasts as long as a transaction that is waited for
-			if _, err := c.Session(t, off, 5432).Exec(t.Context(), "BEGIN; SELECT 1"); err != nil {
+		primary = c.AwaitHealthy(t).Leader
+		replica = clustertest.OtherDataNode(primary)
+		if phase == "ready" { // an open transaction prolongs this phase
+			if _, err := c.Session(t, primary, 5432).Exec(t.Context(), "BEGIN; SELECT 1"); err != nil {
 				t.Fatal(err)
 			}
 		}
-		ended := make(chan struct{})
+		done := make(chan struct{})
 		go func() {
-			defer close(ended)
-			_, _ = ask(t, other, "--to", to) // a host loses its power on the way
+			defer close(done)
+			_, _ = tryUpgrade(t, replica, "--to", newVersion) // may fail because of the power cut
 		}()
-		_, err := c.WaitStatus(clustertest.Within(t, patience), other, "phase "+phase, func(s api.Status) bool { return s.Major != nil && s.Major.Phase == phase })
+		_, err := c.WaitStatus(clustertest.Within(t, upgradeTimeout), replica, "phase "+phase, func(s api.Status) bool { return s.Major != nil && s.Major.Phase == phase })
 		if err != nil {
 			t.Fatal(err)
 		}
-		if err := c.PowerOff(off); err != nil {
+		if err := c.PowerOff(primary); err != nil {
 			t.Fatal(err)
 		}
-		t.Cleanup(func() { <-ended })
-		return off, other
+		t.Cleanup(func() { <-done })
+		return primary, replica
 	}
-	on := func(t *testing.T, host string) {
+	powerOn := func(t *testing.T, host string) {
 		t.Helper()
 		if err := c.PowerOn(clustertest.Within(t, clustertest.Timeout), host); err != nil {
 			t.Fatal(err)
@@ -131,52 +130,52 @@ func TestMajor(t *testing.T) {
 	c.Scenario(t, "refusals", func(t *testing.T) {
 		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "there is no way back")
 		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--to", "14"}, "and not to 14")
-		c.MustRun(t, "n1", "psql", "-d", "app", "-X", "-c", "CREATE VIEW gone AS "+gone.query)
-		if _, err := ask(t, "n1", "--to", to, "--check"); err == nil || !strings.Contains(err.Error(), "view public.gone in database app") {
+		c.MustRun(t, "n1", "psql", "-d", "app", "-X", "-c", "CREATE VIEW gone AS "+removedFeatures.query)
+		if _, err := tryUpgrade(t, "n1", "--to", newVersion, "--check"); err == nil || !strings.Contains(err.Error(), "view public.gone in database app") {
 			t.Errorf("a view that cannot be carried over was not found: %v", err)
 		}
 		c.MustRun(t, "n1", "psql", "-d", "app", "-X", "-c", "DROP VIEW gone")
-		runs(t, c, from, "n1", "n2")
+		checkMajorVersion(t, c, oldVersion, "n1", "n2")
 	})
-	index := func(t *testing.T) string {
+	indexFilenode := func(t *testing.T) string {
 		t.Helper()
 		return c.MustRun(t, "n1", "psql", "-d", "app", "-XAtc", "SELECT pg_relation_filenode('sorted_pkey')")
 	}
-	var sorted string
+	var oldFilenode string
 	c.Setup(t, func(t *testing.T) {
-		// The newer one sorts by another ICU.
+		// The new version uses a different ICU version for collation.
 		c.MustRun(t, "n1", "psql", "-d", "app", "-X", "-c", `CREATE TABLE sorted (name text COLLATE "de-x-icu" PRIMARY KEY)`)
-		sorted = index(t)
-		c.MustRun(t, "n1", "config", "set", "--yes", gone.setting+"="+gone.value)
+		oldFilenode = indexFilenode(t)
+		c.MustRun(t, "n1", "config", "set", "--yes", removedFeatures.setting+"="+removedFeatures.value)
 	})
 	for _, phase := range []string{"ready", "halt", "link"} {
 		c.Step(t, "a cut in phase "+phase, func(t *testing.T, w *testbed.Writer) {
-			off, other := cut(t, phase)
-			c.AwaitStatus(t, other, other+" to take over", func(s api.Status) bool { return s.Leader == other })
+			primary, replica := powerOffInPhase(t, phase)
+			c.AwaitStatus(t, replica, replica+" to take over", func(s api.Status) bool { return s.Leader == replica })
 			c.AwaitCommit(t, w)
-			on(t, off)
+			powerOn(t, primary)
 			c.AwaitHealthy(t)
-			runs(t, c, from, "n1", "n2")
+			checkMajorVersion(t, c, oldVersion, "n1", "n2")
 		})
 	}
-	var upgraded time.Time
-	starts := func(t *testing.T, w *testbed.Writer, phase string) {
-		off, other := cut(t, phase)
-		c.AwaitStatus(t, other, "nobody to take over", func(s api.Status) bool { return s.Leader == "" && s.Major != nil && s.Major.Phase == phase })
-		on(t, off)
+	var upgradedAt time.Time
+	checkResumesAfterPowerCut := func(t *testing.T, w *testbed.Writer, phase string) {
+		primary, replica := powerOffInPhase(t, phase)
+		c.AwaitStatus(t, replica, "nobody to take over", func(s api.Status) bool { return s.Leader == "" && s.Major != nil && s.Major.Phase == phase })
+		powerOn(t, primary)
 		c.AwaitCommit(t, w)
-		s := c.AwaitStatus(t, other, "a way back", func(s api.Status) bool { return s.Major != nil && s.Major.Done })
-		upgraded = s.Major.Cut
-		if s.Leader != off {
-			t.Errorf("%s is the primary, and %s has the data that was taken over", s.Leader, off)
+		s := c.AwaitStatus(t, replica, "a way back", func(s api.Status) bool { return s.Major != nil && s.Major.Done })
+		upgradedAt = s.Major.Cut
+		if s.Leader != primary {
+			t.Errorf("%s is the primary, and %s has the data that was taken over", s.Leader, primary)
 		}
 		c.AwaitHealthy(t)
-		runs(t, c, to, "n1", "n2")
-		err := testbed.Until(clustertest.Within(t, patience), "what has changed beside the data to be carried over", func() error {
-			if set := c.MustRun(t, "n1", "config", "show"); strings.Contains(set, gone.setting) {
-				return fmt.Errorf("the settings still have %s", gone.setting)
+		checkMajorVersion(t, c, newVersion, "n1", "n2")
+		err := testbed.Until(clustertest.Within(t, upgradeTimeout), "what has changed beside the data to be carried over", func() error {
+			if settings := c.MustRun(t, "n1", "config", "show"); strings.Contains(settings, removedFeatures.setting) {
+				return fmt.Errorf("the settings still have %s", removedFeatures.setting)
 			}
-			if index(t) == sorted {
+			if indexFilenode(t) == oldFilenode {
 				return errors.New("an index is as it was sorted by the former ICU")
 			}
 			return nil
@@ -185,28 +184,28 @@ func TestMajor(t *testing.T) {
 			t.Error(err)
 		}
 	}
-	back := func(t *testing.T) {
-		change(t, "n1", "--back")
+	rollBack := func(t *testing.T) {
+		mustUpgrade(t, "n1", "--back")
 		c.AwaitHealthy(t)
-		if set := c.MustRun(t, "n1", "config", "show"); !strings.Contains(set, gone.setting) {
-			t.Errorf("the way back has not brought %s again: %s", gone.setting, set)
+		if settings := c.MustRun(t, "n1", "config", "show"); !strings.Contains(settings, removedFeatures.setting) {
+			t.Errorf("the way back has not brought %s again: %s", removedFeatures.setting, settings)
 		}
-		runs(t, c, from, "n1", "n2")
-		c.Writes = slices.DeleteFunc(c.Writes, func(w testbed.Write) bool { return !w.At.Before(upgraded) })
+		checkMajorVersion(t, c, oldVersion, "n1", "n2")
+		c.Writes = slices.DeleteFunc(c.Writes, func(w testbed.Write) bool { return !w.At.Before(upgradedAt) })
 		c.RequireNoLostCommits(t)
 	}
 	for _, phase := range []string{"start", "copy"} {
 		c.Scenario(t, "a cut in phase "+phase+" and rollback", func(t *testing.T) {
-			c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) { starts(t, w, phase) })
-			back(t)
+			c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) { checkResumesAfterPowerCut(t, w, phase) })
+			rollBack(t)
 		})
 	}
 	c.Step(t, "again, and no way back", func(t *testing.T, w *testbed.Writer) {
-		out := change(t, c.AwaitHealthy(t).Leader, "--to", to)
+		out := mustUpgrade(t, c.AwaitHealthy(t).Leader, "--to", newVersion)
 		t.Logf("nobody could write for %s", out.Result.Pause)
-		runs(t, c, to, "n1", "n2")
-		change(t, "n1", "--finish")
+		checkMajorVersion(t, c, newVersion, "n1", "n2")
+		mustUpgrade(t, "n1", "--finish")
 		c.MustFail(t, "n1", []string{"upgrade", "postgres", "--yes", "--back"}, "there is no way back")
-		runs(t, c, to, "n1", "n2")
+		checkMajorVersion(t, c, newVersion, "n1", "n2")
 	})
 }

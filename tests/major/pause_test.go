@@ -14,18 +14,17 @@ import (
 	"pgha/internal/lab/testbed"
 )
 
-// tables is how many an ordinary application has, each with a key, an index and a sequence.
-const tables = `DO $$ BEGIN FOR i IN 1..200 LOOP
+// createTablesSQL creates as many tables as a typical application has, each with a key, an index and a sequence.
+const createTablesSQL = `DO $$ BEGIN FOR i IN 1..200 LOOP
   EXECUTE format('CREATE TABLE t%s (id bigserial PRIMARY KEY, name text UNIQUE, made timestamptz DEFAULT now())', i);
 END LOOP; END $$`
 
-// BenchmarkPause measures for how long nobody can write while a cluster with 200 tables goes
-// to another major version.
+// BenchmarkPause measures the write outage during a major upgrade of a cluster with 200 tables.
 func BenchmarkPause(b *testing.B) {
 	ctx, cancel := context.WithTimeout(context.Background(), time.Hour)
 	defer cancel()
 	dir := filepath.Dir(b.TempDir())
-	if err := os.Chmod(dir, 0o711); err != nil { // PostgreSQL's user has to pass through it
+	if err := os.Chmod(dir, 0o711); err != nil { // the postgres user must traverse it
 		b.Fatal(err)
 	}
 	bed, err := testbed.New(ctx, dir, bin)
@@ -33,10 +32,10 @@ func BenchmarkPause(b *testing.B) {
 		b.Fatal(err)
 	}
 	defer func() { _ = bed.Close() }()
-	back := withoutNewer(b)
+	unhide := hideNewVersion(b)
 	err = bed.Three(ctx)
-	back()
-	ask := func(args ...string) (out struct{ Result api.MajorResult }) {
+	unhide()
+	upgrade := func(args ...string) (out struct{ Result api.MajorResult }) {
 		text := ""
 		if err == nil {
 			text, err = bed.Pgha(ctx, "n1", append([]string{"upgrade", "postgres", "--yes", "--json"}, args...)...)
@@ -53,14 +52,14 @@ func BenchmarkPause(b *testing.B) {
 		return out
 	}
 	if err == nil {
-		_, err = bed.Pgha(ctx, "n1", "psql", "-X", "-q", "-c", tables)
+		_, err = bed.Pgha(ctx, "n1", "psql", "-X", "-q", "-c", createTablesSQL)
 	}
-	var all time.Duration
+	var total time.Duration
 	for range b.N {
-		pause := ask("--to", to).Result.Pause
+		pause := upgrade("--to", newVersion).Result.Pause
 		b.Logf("nobody could write for %s", pause.Round(100*time.Millisecond))
-		all += pause
-		ask("--back")
+		total += pause
+		upgrade("--back")
 	}
-	b.ReportMetric(all.Seconds()/float64(b.N), "s-pause/op")
+	b.ReportMetric(total.Seconds()/float64(b.N), "s-pause/op")
 }

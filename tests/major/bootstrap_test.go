@@ -15,11 +15,11 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// TestBegin: a cluster that begins with the newer version does what every cluster does.
-func TestBegin(t *testing.T) {
+// TestBootstrapOnNewVersion runs routine operations on a cluster that was created with the new version.
+func TestBootstrapOnNewVersion(t *testing.T) {
 	c := clustertest.New(t, bin)
-	runs(t, c, to, "n1", "n2")
-	set(t, c, fresh)
+	checkMajorVersion(t, c, newVersion, "n1", "n2")
+	setConfig(t, c, newVersionSetting)
 	c.MustRun(t, "n1", "restart", "--rolling", "--pending", "--yes")
 	for range 2 {
 		c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
@@ -38,14 +38,14 @@ func TestBegin(t *testing.T) {
 	}
 	c.MustRun(t, "n1", "restore", "drop", "--yes")
 	c.AwaitHealthy(t)
-	fine(t, c, "n1")
+	waitDoctorClean(t, c, "n1")
 }
 
-// set changes a setting. A busy host may ask to try again later.
-func set(t *testing.T, c *clustertest.Cluster, what string) {
+// setConfig changes a setting, retrying while a busy host answers "try again later".
+func setConfig(t *testing.T, c *clustertest.Cluster, assignment string) {
 	t.Helper()
-	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), what, func() error {
-		_, err := c.Pgha(t.Context(), "n1", "config", "set", "--yes", what)
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), assignment, func() error {
+		_, err := c.Pgha(t.Context(), "n1", "config", "set", "--yes", assignment)
 		if err != nil && !strings.Contains(err.Error(), "try again later") {
 			err = testbed.Permanent(err)
 		}
@@ -56,11 +56,11 @@ func set(t *testing.T, c *clustertest.Cluster, what string) {
 	}
 }
 
-// fine waits until the doctor finds nothing wrong.
-func fine(t *testing.T, c *clustertest.Cluster, host string) {
+// waitDoctorClean waits until pgha doctor reports no problem.
+func waitDoctorClean(t *testing.T, c *clustertest.Cluster, host string) {
 	t.Helper()
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "pgha doctor to find nothing", func() error {
-		out, _ := c.Pgha(t.Context(), host, "doctor", "--json") // its exit status is that of the worst finding
+		out, _ := c.Pgha(t.Context(), host, "doctor", "--json") // the exit status reflects the worst finding
 		var r doctor.Report
 		if err := json.Unmarshal([]byte(out), &r); err != nil {
 			return fmt.Errorf("%w: %s", err, out)
@@ -76,20 +76,20 @@ func fine(t *testing.T, c *clustertest.Cluster, host string) {
 	}
 }
 
-// TestAdopted: a database from before pgha, without checksums and with settings of its own, is
-// taken to the newer version and back with three data nodes.
-func TestAdopted(t *testing.T) {
-	c, back := clustertest.NewEmpty(t, bin), withoutNewer(t)
-	defer back()
-	ctx := clustertest.Within(t, patience)
+// TestUpgradeAdoptedDatabase upgrades and rolls back an adopted database on three data nodes. The database has custom settings
+// and no checksums.
+func TestUpgradeAdoptedDatabase(t *testing.T) {
+	c, unhide := clustertest.NewEmpty(t, bin), hideNewVersion(t)
+	defer unhide()
+	ctx := clustertest.Within(t, upgradeTimeout)
 	if err := c.AddHosts(ctx, "n1", "n2", "n3"); err != nil {
 		t.Fatal(err)
 	}
-	dir := "/var/lib/pgha/old/" + from + "/main"
+	dir := "/var/lib/pgha/old/" + oldVersion + "/main"
 	if _, err := c.Host("n1").Run(ctx, "sh", "-ec", `install -d -o postgres /var/lib/pgha/old
 cd /
 setpriv --reuid postgres --regid postgres --init-groups "$1/initdb" -D "$2" --no-sync
-printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresql.conf"`, "sh", "/usr/lib/postgresql/"+from+"/bin", dir); err != nil {
+printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresql.conf"`, "sh", "/usr/lib/postgresql/"+oldVersion+"/bin", dir); err != nil {
 		t.Fatal(err)
 	}
 	r, err := c.Init(ctx, "n1", "--adopt", dir)
@@ -104,35 +104,35 @@ printf '%s\n' "datestyle = 'iso, dmy'" "timezone = 'Asia/Tokyo'" >>"$2/postgresq
 	if _, err := c.Join(ctx, "n3", token.Token); err != nil {
 		t.Fatal(err)
 	}
-	back()
+	unhide()
 	if err := c.CreateApp(ctx, "n1"); err != nil {
 		t.Fatal(err)
 	}
-	change := func(args ...string) {
+	upgrade := func(args ...string) {
 		t.Helper()
-		if _, err := c.Pgha(clustertest.Within(t, patience), "n1", append([]string{"upgrade", "postgres", "--yes"}, args...)...); err != nil {
+		if _, err := c.Pgha(clustertest.Within(t, upgradeTimeout), "n1", append([]string{"upgrade", "postgres", "--yes"}, args...)...); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := c.WaitHealthy(clustertest.Within(t, patience), "n2"); err != nil {
+		if _, err := c.WaitHealthy(clustertest.Within(t, upgradeTimeout), "n2"); err != nil {
 			t.Fatal(err)
 		}
 	}
-	as := func(major string) {
+	checkState := func(major string) {
 		t.Helper()
-		runs(t, c, major, "n1", "n2", "n3")
+		checkMajorVersion(t, c, major, "n1", "n2", "n3")
 		want := "off\nISO, DMY\nAsia/Tokyo\n"
 		if got := c.MustRun(t, "n1", "psql", "-XAtc", "SHOW data_checksums", "-c", "SHOW datestyle", "-c", "SHOW timezone"); got != want {
 			t.Errorf("checksums, dates and time zone are %q with PostgreSQL %s, want %q", got, major, want)
 		}
 	}
-	as(from)
-	change("--to", to)
-	as(to)
-	set(t, c, fresh)
-	change("--back")
-	as(from)
-	// What the older version does not know is out of the way.
-	set(t, c, "postgresql.work_mem=5MB")
-	change("--to", to)
-	as(to)
+	checkState(oldVersion)
+	upgrade("--to", newVersion)
+	checkState(newVersion)
+	setConfig(t, c, newVersionSetting)
+	upgrade("--back")
+	checkState(oldVersion)
+	// The setting that the old version does not support must not block other changes.
+	setConfig(t, c, "postgresql.work_mem=5MB")
+	upgrade("--to", newVersion)
+	checkState(newVersion)
 }
