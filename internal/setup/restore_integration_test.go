@@ -22,7 +22,7 @@ func TestRestoreWithRotatedStoreKey(t *testing.T) {
 	dir, err := os.MkdirTemp("", "pghalost")
 	must(t, err)
 	t.Cleanup(func() { must(t, os.RemoveAll(dir)) })
-	cert, authority := objectstore.Authority(t)
+	cert, authority := objectstore.SelfSignedCert(t)
 	ca := filepath.Join(dir, "ca.pem")
 	must(t, errors.Join(os.Chmod(dir, 0o755), os.WriteFile(ca, []byte(authority), 0o644)))
 	l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -30,7 +30,7 @@ func TestRestoreWithRotatedStoreKey(t *testing.T) {
 	_, port, _ := net.SplitHostPort(l.Addr().String())
 	store := objectstore.New(t, objectstore.S3, "/acme/")
 	store.Serve(l, cert)
-	store.Take("new")
+	store.AcceptOnlyKey("new")
 	k := backup.RecoveryKey{Store: "s3://acme?region=here&style=path&endpoint=localhost:" + port + "&ca=" + ca, ClusterID: "ID",
 		Secrets: backup.Secrets{Passphrase: "open sesame", Key: pgbackrest.Key{ID: "old", Secret: "secret"}},
 		State:   make([]byte, len(cluster.SealingKey{}))}

@@ -1,5 +1,5 @@
-// Package objectstore is an object store for tests: as much of the protocols of Azure's Blob
-// Storage and of S3 as pgBackRest speaks. Of keys no more is checked than [Store.Take] says.
+// Package objectstore is a fake object store that implements the parts of Azure Blob Storage and S3 that pgBackRest uses.
+// Credentials are checked only as described in [Store.AcceptOnlyKey].
 package objectstore
 
 import (
@@ -24,26 +24,26 @@ import (
 	"time"
 )
 
-// Protocol is how a store is spoken to.
+// Protocol is an object store's API.
 type Protocol string
 
-// The protocols.
+// The supported protocols.
 const (
 	Azure Protocol = "azure"
 	S3    Protocol = "s3"
 )
 
-// Store is a store behind a network, of a test's own.
+// Store is an in-memory object store for a single test.
 type Store struct {
-	kind Protocol
-	base string // of the paths
-	t    *testing.T
+	protocol Protocol
+	base     string // path prefix
+	t        *testing.T
 
-	mu      sync.Mutex
-	hangs   chan struct{} // closed when it answers again; nil: it does
-	refuse  string        // the code with which all is refused; "": nothing is
-	takes   string        // the ID of the only key that it takes; "": any
-	objects map[string][]byte
+	mu            sync.Mutex
+	resumed       chan struct{} // closed when a hang ends; nil if not hanging
+	errorCode     string        // if set, all requests fail with it
+	acceptedKeyID string        // "" accepts any key
+	objects       map[string][]byte
 
 	override override
 }
@@ -53,16 +53,16 @@ type override struct {
 	status         int
 }
 
-// New makes an empty store. base begins the paths of all that is in it, as /ACCOUNT/CONTAINER/.
-func New(t *testing.T, kind Protocol, base string) *Store {
-	return &Store{kind: kind, base: base, t: t, objects: map[string][]byte{}}
+// New creates an empty store. base is the path prefix of all objects, such as /ACCOUNT/CONTAINER/.
+func New(t *testing.T, protocol Protocol, base string) *Store {
+	return &Store{protocol: protocol, base: base, t: t, objects: map[string][]byte{}}
 }
 
-// Refuse has the store refuse all with a code of its protocol; "": nothing any more.
-func (o *Store) Refuse(code string) {
+// FailWith makes all requests fail with a protocol error code. "" restores normal operation.
+func (o *Store) FailWith(code string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.refuse = code
+	o.errorCode = code
 }
 
 // Override answers requests with this method and path suffix with a fixed status and no body. An empty method ends that.
@@ -72,29 +72,29 @@ func (o *Store) Override(method, suffix string, status int) {
 	o.override = override{method, suffix, status}
 }
 
-// Take has a store of S3 refuse all keys but the one with this ID.
-func (o *Store) Take(id string) {
+// AcceptOnlyKey makes an S3 store reject all other access key IDs.
+func (o *Store) AcceptOnlyKey(id string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	o.takes = id
+	o.acceptedKeyID = id
 }
 
-// Hang has the store take what is asked, and not answer until answer is called.
-func (o *Store) Hang() (answer func()) {
+// Hang makes the store accept requests but not respond until resume is called.
+func (o *Store) Hang() (resume func()) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	hangs := make(chan struct{})
-	o.hangs = hangs
+	resumed := make(chan struct{})
+	o.resumed = resumed
 	return sync.OnceFunc(func() {
 		o.mu.Lock()
 		defer o.mu.Unlock()
-		o.hangs = nil
-		close(hangs)
+		o.resumed = nil
+		close(resumed)
 	})
 }
 
-// listed is an answer to a question for names. Each kind reads its part.
-type listed struct {
+// listResponse combines the S3 and Azure listing formats. Each client reads its own fields.
+type listResponse struct {
 	XMLName  xml.Name
 	Contents []struct {
 		Key, LastModified string
@@ -111,31 +111,31 @@ type listed struct {
 		}
 		BlobPrefix []struct{ Name string }
 	}
-	NextMarker, NextContinuationToken string // of a further answer: there is none
+	NextMarker, NextContinuationToken string // always empty: no pagination
 	IsTruncated                       bool
 }
 
-// ServeHTTP answers as the store.
+// ServeHTTP implements http.Handler.
 func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	body, err := io.ReadAll(r.Body)
 	if err != nil {
-		return // who asked has gone
+		return // the client disconnected
 	}
 	o.mu.Lock()
-	hangs := o.hangs
+	resumed := o.resumed
 	o.mu.Unlock()
-	if hangs != nil {
+	if resumed != nil {
 		select {
-		case <-hangs:
+		case <-resumed:
 		case <-r.Context().Done():
 			return
 		}
 	}
 	o.mu.Lock()
 	defer o.mu.Unlock()
-	refuse := o.refuse
-	if o.takes != "" && !strings.Contains(r.Header.Get("Authorization"), "Credential="+o.takes+"/") {
-		refuse = "InvalidAccessKeyId"
+	errorCode := o.errorCode
+	if o.acceptedKeyID != "" && !strings.Contains(r.Header.Get("Authorization"), "Credential="+o.acceptedKeyID+"/") {
+		errorCode = "InvalidAccessKeyId"
 	}
 	query := r.URL.Query()
 	name, inside := strings.CutPrefix(strings.TrimSuffix(r.URL.Path, "/")+"/", o.base)
@@ -145,16 +145,16 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		w.Header().Set("Content-Length", "0")
 		w.Header().Set("Last-Modified", time.Unix(1e9, 0).UTC().Format(http.TimeFormat))
 		w.WriteHeader(o.override.status)
-	case refuse != "":
+	case errorCode != "":
 		status := http.StatusForbidden
-		if strings.HasPrefix(refuse, "NoSuch") || strings.HasSuffix(refuse, "NotFound") {
+		if strings.HasPrefix(errorCode, "NoSuch") || strings.HasSuffix(errorCode, "NotFound") {
 			status = http.StatusNotFound
 		}
-		if o.kind == Azure {
-			w.Header().Set("X-Ms-Error-Code", refuse) // a response to HEAD has no body
+		if o.protocol == Azure {
+			w.Header().Set("X-Ms-Error-Code", errorCode) // a response to HEAD has no body
 		}
 		w.WriteHeader(status)
-		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", refuse)
+		_, _ = fmt.Fprintf(w, "<Error><Code>%s</Code><Message>no</Message></Error>", errorCode)
 	case !inside || r.Header.Get("Authorization") == "":
 		o.t.Errorf("%s %s: not in the bucket, or without a signature", r.Method, r.URL)
 		w.WriteHeader(http.StatusBadRequest)
@@ -178,8 +178,8 @@ func (o *Store) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		delete(o.objects, name)
 		w.WriteHeader(http.StatusAccepted)
 	case r.Method == http.MethodGet, r.Method == http.MethodHead:
-		data, there := o.objects[name]
-		if !there {
+		data, exists := o.objects[name]
+		if !exists {
 			w.WriteHeader(http.StatusNotFound)
 			return
 		}
@@ -204,8 +204,8 @@ func (o *Store) deleteBatch(w http.ResponseWriter, body string) {
 }
 
 func (o *Store) list(w io.Writer, prefix, delimiter string) {
-	var out listed
-	out.XMLName.Local = map[Protocol]string{S3: "ListBucketResult", Azure: "EnumerationResults"}[o.kind]
+	var out listResponse
+	out.XMLName.Local = map[Protocol]string{S3: "ListBucketResult", Azure: "EnumerationResults"}[o.protocol]
 	var dirs []string
 	for name, data := range o.objects {
 		rest, below := strings.CutPrefix(name, prefix)
@@ -235,12 +235,11 @@ func (o *Store) list(w io.Writer, prefix, delimiter string) {
 		out.CommonPrefixes = append(out.CommonPrefixes, struct{ Prefix string }{dir})
 		out.Blobs.BlobPrefix = append(out.Blobs.BlobPrefix, struct{ Name string }{dir})
 	}
-	_ = xml.NewEncoder(w).Encode(out) // who asked may have gone
+	_ = xml.NewEncoder(w).Encode(out) // the client may have disconnected
 }
 
-// Authority makes a certificate for localhost, which is its own authority, and gives that
-// as PEM too.
-func Authority(t *testing.T) (tls.Certificate, string) {
+// SelfSignedCert creates a self-signed CA certificate for localhost and also returns it as PEM.
+func SelfSignedCert(t *testing.T) (tls.Certificate, string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	if err != nil {
@@ -257,7 +256,7 @@ func Authority(t *testing.T) (tls.Certificate, string) {
 	return tls.Certificate{Certificate: [][]byte{der}, PrivateKey: key}, string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: der}))
 }
 
-// Serve has the store answer on a listener, each with the certificate.
+// Serve serves the store over TLS on a listener until the test ends.
 func (o *Store) Serve(l net.Listener, cert tls.Certificate) {
 	s := httptest.NewUnstartedServer(o)
 	_ = s.Listener.Close()

@@ -273,7 +273,7 @@ func withoutStore(t *testing.T, c *clustertest.Cluster, w *testbed.Writer, store
 // store that refuses leaves everything as it was.
 func objectStores(t *testing.T, c *clustertest.Cluster) (last *objectstore.Store) {
 	dir := reachable(t)
-	cert, ca := objectstore.Authority(t)
+	cert, ca := objectstore.SelfSignedCert(t)
 	file := func(name, text string) string {
 		path := filepath.Join(dir, name)
 		if err := os.WriteFile(path, []byte(text), 0o644); err != nil { // pgBackRest runs as postgres
@@ -309,9 +309,9 @@ func objectStores(t *testing.T, c *clustertest.Cluster) (last *objectstore.Store
 		}
 		before := c.AwaitHealthy(t).Backups.Store
 		on := []string{"backup", "on", "--yes", "--key-file", file("key", s.key), s.store}
-		o.Refuse(s.refusal)
+		o.FailWith(s.refusal)
 		c.MustFail(t, "n1", on, s.inEnglish)
-		o.Refuse("")
+		o.FailWith("")
 		if s.kind == objectstore.Azure { // only the end of a backup fails
 			o.Override(http.MethodPut, "/backup.manifest", http.StatusForbidden)
 			c.MustFail(t, "n1", on, "cannot make a backup", "settings are unchanged")

@@ -16,7 +16,7 @@ import (
 // TestObjectStores backs up one database to both Azure Blob Storage and S3.
 func TestObjectStores(t *testing.T) {
 	env := newTestEnv(t)
-	cert, ca := objectstore.Authority(t)
+	cert, ca := objectstore.SelfSignedCert(t)
 	azure, s3 := objectstore.New(t, objectstore.Azure, "/acme/backups/"), objectstore.New(t, objectstore.S3, "/acme/")
 	serve := func(o *objectstore.Store) string {
 		l, err := (&net.ListenConfig{}).Listen(t.Context(), "tcp", "127.0.0.1:0")
@@ -65,9 +65,9 @@ func TestObjectStores(t *testing.T) {
 		{azure, "AuthorizationFailure", "firewall"}, {azure, "ContainerNotFound", "container does not exist"},
 		{s3, "SignatureDoesNotMatch", "refuses the key"}, {s3, "NoSuchBucket", "bucket does not exist"},
 	} {
-		tc.o.Refuse(tc.refuse)
+		tc.o.FailWith(tc.refuse)
 		checkError(t, r.CreateStanza(ctx), tc.want)
-		tc.o.Refuse("")
+		tc.o.FailWith("")
 	}
 	config.DataDir, config.SocketDir = live.dataDir(), live.socketDir()
 	config.Repos[0].Store.CA = ""

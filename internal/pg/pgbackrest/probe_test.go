@@ -39,7 +39,7 @@ func TestProbe(t *testing.T) {
 	}
 	must(t, newProbe(inUse).CheckAccess(ctx))
 
-	cert, ca := objectstore.Authority(t)
+	cert, ca := objectstore.SelfSignedCert(t)
 	azure := objectstore.New(t, objectstore.Azure, "/acme/backups/")
 	l, err := (&net.ListenConfig{}).Listen(ctx, "tcp", "127.0.0.1:0")
 	must(t, err)
