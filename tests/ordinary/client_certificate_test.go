@@ -12,9 +12,9 @@ import (
 	"pgha/tests/clustertest"
 )
 
-func TestClientCertificate(t *testing.T) { onSharedCluster(t, clientCertificate) }
+func TestClientCertificate(t *testing.T) { onSharedCluster(t, testClientCertificate) }
 
-func clientCertificate(t *testing.T, c *clustertest.Cluster) {
+func testClientCertificate(t *testing.T, c *clustertest.Cluster) {
 	const out, rule = "/var/lib/pgha/clerk-cert", "hostssl all clerk,colleague all cert"
 	replica := clustertest.OtherDataNode(c.AwaitHealthy(t).Leader)
 	c.MustRun(t, "n1", "psql", "-c", "CREATE USER clerk; CREATE USER colleague; CREATE USER boss SUPERUSER; CREATE USER patroni")

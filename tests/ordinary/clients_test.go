@@ -17,20 +17,18 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// clients are slow, wait for locks, and have been there since before HAProxy's last
-// reload.
-func clients(t *testing.T, c *clustertest.Cluster) {
-	c.Scenario(t, "drivers", func(t *testing.T) { drivers(t, c) })
-	c.Scenario(t, "slow", func(t *testing.T) { slowClients(t, c) })
-	c.Scenario(t, "older than a reload", func(t *testing.T) { oldSessions(t, c) })
+// testClients covers drivers and clients that are slow, wait for locks, or predate an HAProxy reload.
+func testClients(t *testing.T, c *clustertest.Cluster) {
+	c.Scenario(t, "drivers", func(t *testing.T) { testDrivers(t, c) })
+	c.Scenario(t, "slow", func(t *testing.T) { testSlowClients(t, c) })
+	c.Scenario(t, "older than a reload", func(t *testing.T) { testSessionsAcrossReloads(t, c) })
 }
 
-// pause is longer than data may wait for a peer that answers nothing.
-const pause = "15 seconds"
+// stallDuration exceeds the timeout for sending data to an unresponsive peer.
+const stallDuration = "15 seconds"
 
-// slowClients take a result late, through each port, and send rows to a table that is
-// locked. All of them live.
-func slowClients(t *testing.T, c *clustertest.Cluster) {
+// testSlowClients stalls readers on each port and sends rows to a locked table. None of these clients may be disconnected.
+func testSlowClients(t *testing.T, c *clustertest.Cluster) {
 	ctx := clustertest.Within(t, clustertest.Timeout)
 	const rows = 200_000
 	exec := func(conn *pgx.Conn, sql string) {
@@ -39,49 +37,49 @@ func slowClients(t *testing.T, c *clustertest.Cluster) {
 			t.Fatalf("%s: %v", sql, err)
 		}
 	}
-	watch := c.Session(t, "n1", 5432)
-	exec(watch, fmt.Sprintf("CREATE TABLE big AS SELECT i, repeat(md5(i::text), 8) AS pad FROM generate_series(1, %d) i", rows))
-	exec(watch, "CREATE TABLE late (pad text)")
-	defer exec(watch, "DROP TABLE big, late")
+	observer := c.Session(t, "n1", 5432)
+	exec(observer, fmt.Sprintf("CREATE TABLE big AS SELECT i, repeat(md5(i::text), 8) AS pad FROM generate_series(1, %d) i", rows))
+	exec(observer, "CREATE TABLE late (pad text)")
+	defer exec(observer, "DROP TABLE big, late")
 	lock := c.Session(t, "n2", 5432)
 	exec(lock, "BEGIN; LOCK TABLE late")
 
 	results := make(chan error, 4)
-	count := func(what string, tag int64, err error) {
+	report := func(desc string, tag int64, err error) {
 		if err == nil && tag != rows {
 			err = fmt.Errorf("%d rows of %d", tag, rows)
 		}
 		if err != nil {
-			err = fmt.Errorf("%s: %w", what, err)
+			err = fmt.Errorf("%s: %w", desc, err)
 		}
 		results <- err
 	}
-	read := make(chan struct{})
+	unblock := make(chan struct{})
 	for from, conn := range map[string]*pgx.Conn{"n1:5432": c.Session(t, "n1", 5432), "n2:5432": c.Session(t, "n2", 5432), "n1:5433": c.ReplicaSession(t, "n1")} {
-		// A replica has a commit before it shows it.
+		// A replica receives a commit before it becomes visible there.
 		if err := testbed.Until(ctx, "the table", func() error { _, err := conn.Exec(ctx, "SELECT FROM big LIMIT 1"); return err }); err != nil {
 			t.Fatal(err)
 		}
 		go func() {
-			tag, err := conn.PgConn().CopyTo(ctx, &lateReader{from: read}, "COPY big TO STDOUT")
-			count("a slow reader through "+from, tag.RowsAffected(), err)
+			tag, err := conn.PgConn().CopyTo(ctx, &blockingWriter{unblock: unblock}, "COPY big TO STDOUT")
+			report("a slow reader through "+from, tag.RowsAffected(), err)
 		}()
 	}
 	sender := c.Session(t, "n2", 5432)
 	go func() {
 		line := "what has to wait on its way, as nobody takes it before the lock is gone\n"
 		tag, err := sender.PgConn().CopyFrom(ctx, strings.NewReader(strings.Repeat(line, rows)), "COPY late FROM STDIN")
-		count("rows for a locked table", tag.RowsAffected(), err)
+		report("rows for a locked table", tag.RowsAffected(), err)
 	}()
 
-	released := loseClient(t, c, watch)
-	waiting := func(conn *pgx.Conn, n int) {
+	awaitReleased := powerOffLockHolder(t, c, observer)
+	awaitStalled := func(conn *pgx.Conn, n int) {
 		t.Helper()
 		err := testbed.Until(ctx, "clients to have waited long enough", func() error {
-			var have int
-			err := conn.QueryRow(ctx, "SELECT count(*) FROM pg_stat_activity WHERE query ILIKE 'copy %' AND state = 'active' AND wait_event IS NOT NULL AND clock_timestamp() - query_start > '"+pause+"'").Scan(&have)
-			if err == nil && have < n {
-				err = fmt.Errorf("%d of %d", have, n)
+			var got int
+			err := conn.QueryRow(ctx, "SELECT count(*) FROM pg_stat_activity WHERE query ILIKE 'copy %' AND state = 'active' AND wait_event IS NOT NULL AND clock_timestamp() - query_start > '"+stallDuration+"'").Scan(&got)
+			if err == nil && got < n {
+				err = fmt.Errorf("%d of %d", got, n)
 			}
 			return err
 		})
@@ -89,11 +87,11 @@ func slowClients(t *testing.T, c *clustertest.Cluster) {
 			t.Error(err)
 		}
 	}
-	waiting(watch, 3)
-	waiting(c.ReplicaSession(t, "n2"), 1)
-	close(read)
+	awaitStalled(observer, 3)
+	awaitStalled(c.ReplicaSession(t, "n2"), 1)
+	close(unblock)
 	exec(lock, "COMMIT")
-	released()
+	awaitReleased()
 	for range cap(results) {
 		if err := <-results; err != nil {
 			t.Error(err)
@@ -101,16 +99,16 @@ func slowClients(t *testing.T, c *clustertest.Cluster) {
 	}
 }
 
-// loseClient takes the power from a client's host while it holds locks, in each state
-// that a session can be in. The function that it returns waits until they are free.
-func loseClient(t *testing.T, c *clustertest.Cluster, watch *pgx.Conn) (released func()) {
+// powerOffLockHolder powers off a client host whose idle, busy and reading sessions hold locks. The returned function waits until
+// the locks are released.
+func powerOffLockHolder(t *testing.T, c *clustertest.Cluster, observer *pgx.Conn) (awaitReleased func()) {
 	t.Helper()
 	ctx := clustertest.Within(t, clustertest.Timeout)
 	const host = "laptop"
 	if err := c.AddHosts(ctx, host); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := watch.Exec(ctx, "CREATE TABLE held_idle (); CREATE TABLE held_busy (); CREATE TABLE held_reading ()"); err != nil {
+	if _, err := observer.Exec(ctx, "CREATE TABLE held_idle (); CREATE TABLE held_busy (); CREATE TABLE held_reading ()"); err != nil {
 		t.Fatal(err)
 	}
 	url := fmt.Sprintf("host=%s user=%s dbname=%s password=%s sslmode=require", c.Addr("n2"), testbed.AppUser, testbed.AppDatabase, testbed.AppPassword)
@@ -123,11 +121,11 @@ func loseClient(t *testing.T, c *clustertest.Cluster, watch *pgx.Conn) (released
 			t.Fatal(err)
 		}
 	}
-	locks := func(want int) {
+	awaitLocks := func(want int) {
 		t.Helper()
 		err := testbed.Until(ctx, fmt.Sprintf("%d locks to be held", want), func() error {
 			var n int
-			err := watch.QueryRow(ctx, "SELECT count(*) FROM pg_locks JOIN pg_class ON pg_class.oid = relation WHERE relname LIKE 'held_%'").Scan(&n)
+			err := observer.QueryRow(ctx, "SELECT count(*) FROM pg_locks JOIN pg_class ON pg_class.oid = relation WHERE relname LIKE 'held_%'").Scan(&n)
 			if err == nil && n != want {
 				err = fmt.Errorf("there are %d", n)
 			}
@@ -137,38 +135,38 @@ func loseClient(t *testing.T, c *clustertest.Cluster, watch *pgx.Conn) (released
 			t.Error(err)
 		}
 	}
-	locks(3)
+	awaitLocks(3)
 	if err := c.PowerOff(host); err != nil {
 		t.Fatal(err)
 	}
-	off := time.Now()
+	poweredOffAt := time.Now()
 	return func() {
 		t.Helper()
-		locks(0)
-		t.Logf("the locks of a client whose host is gone are free %s later at the latest", time.Since(off).Round(time.Second))
-		if _, err := watch.Exec(ctx, "DROP TABLE held_idle, held_busy, held_reading"); err != nil {
+		awaitLocks(0)
+		t.Logf("the locks of a client whose host is gone are free %s later at the latest", time.Since(poweredOffAt).Round(time.Second))
+		if _, err := observer.Exec(ctx, "DROP TABLE held_idle, held_busy, held_reading"); err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-// lateReader takes nothing until it may.
-type lateReader struct{ from <-chan struct{} }
+// blockingWriter simulates a slow consumer: Write blocks until unblock is closed.
+type blockingWriter struct{ unblock <-chan struct{} }
 
-func (r *lateReader) Write(p []byte) (int, error) {
-	<-r.from
+func (r *blockingWriter) Write(p []byte) (int, error) {
+	<-r.unblock
 	return io.Discard.Write(p)
 }
 
-// oldSessions are with processes of HAProxy that two reloads have replaced. They must
-// end when the primary's host has lost its power, like new ones.
-func oldSessions(t *testing.T, c *clustertest.Cluster) {
+// testSessionsAcrossReloads checks that sessions on HAProxy workers from up to two reloads ago are closed, like new ones, when
+// the primary loses power.
+func testSessionsAcrossReloads(t *testing.T, c *clustertest.Cluster) {
 	before := c.AwaitHealthy(t)
 	lost := before.Leader
 	via := clustertest.OtherDataNode(lost)
-	kinds := map[string]*pgx.Conn{}
+	sessions := map[string]*pgx.Conn{}
 	open := func(when string) {
-		kinds["busy "+when], kinds["listening "+when] = c.Session(t, via, 5432), c.Session(t, via, 5432)
+		sessions["busy "+when], sessions["listening "+when] = c.Session(t, via, 5432), c.Session(t, via, 5432)
 	}
 	open("before two reloads")
 	c.MustRun(t, via, "reload")
@@ -176,16 +174,16 @@ func oldSessions(t *testing.T, c *clustertest.Cluster) {
 	c.MustRun(t, via, "reload")
 	open("after them")
 
-	type end struct {
+	type result struct {
 		name  string
 		err   error
 		after time.Duration
 	}
-	ends := make(chan end, len(kinds))
+	results := make(chan result, len(sessions))
 	ctx := clustertest.Within(t, clustertest.Timeout)
-	var off time.Time
+	var poweredOffAt time.Time
 	started := make(chan struct{})
-	for name, conn := range kinds {
+	for name, conn := range sessions {
 		go func() {
 			var err error
 			if name[0] == 'b' {
@@ -194,28 +192,28 @@ func oldSessions(t *testing.T, c *clustertest.Cluster) {
 				_, err = conn.WaitForNotification(ctx)
 			}
 			<-started
-			ends <- end{name, err, time.Since(off)}
+			results <- result{name, err, time.Since(poweredOffAt)}
 		}()
 	}
-	watch := c.Session(t, via, 5432)
+	observer := c.Session(t, via, 5432)
 	err := testbed.Until(ctx, "the sessions to be at it", func() error {
 		var n int
-		err := watch.QueryRow(ctx, "SELECT count(*) FROM pg_stat_activity WHERE query = 'LISTEN news' AND state = 'idle' OR query = 'SELECT pg_sleep(3600)'").Scan(&n)
-		if err == nil && n < len(kinds) {
-			err = fmt.Errorf("%d of %d", n, len(kinds))
+		err := observer.QueryRow(ctx, "SELECT count(*) FROM pg_stat_activity WHERE query = 'LISTEN news' AND state = 'idle' OR query = 'SELECT pg_sleep(3600)'").Scan(&n)
+		if err == nil && n < len(sessions) {
+			err = fmt.Errorf("%d of %d", n, len(sessions))
 		}
 		return err
 	})
 	if err != nil {
 		t.Fatal(err)
 	}
-	off = time.Now()
+	poweredOffAt = time.Now()
 	if err := c.PowerOff(lost); err != nil {
 		t.Fatal(err)
 	}
 	close(started)
-	for range kinds {
-		e := <-ends
+	for range sessions {
+		e := <-results
 		t.Logf("%s: ended %s after the loss: %v", e.name, e.after.Round(100*time.Millisecond), e.err)
 		if e.err == nil || errors.Is(e.err, context.DeadlineExceeded) {
 			t.Errorf("the session %s hangs", e.name)

@@ -14,37 +14,37 @@ import (
 // pgha's advice to repair the indexes. The hosts keep the new library, so the test has its own cluster.
 func TestCollationOfAnotherRelease(t *testing.T) {
 	c := newNodePair(t, clustertest.New(t, bin))
-	next := nextDebian(t)
-	// All of it at once: its parts work with each other alone.
-	upgrade := "cp -a " + next + "/usr/lib/x86_64-linux-gnu /run/glibc; " +
+	glibcDir := downloadNextGlibc(t)
+	// Replace all of glibc at once, because its libraries must match.
+	upgrade := "cp -a " + glibcDir + "/usr/lib/x86_64-linux-gnu /run/glibc; " +
 		"mount -t overlay overlay -o lowerdir=/run/glibc:/usr/lib/x86_64-linux-gnu /usr/lib/x86_64-linux-gnu; " +
-		"I18NPATH=" + next + "/usr/share/i18n localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8"
-	for _, host := range []string{c.primary, c.replica} { // PostgreSQL reads their list when it starts
-		c.on(t, host, "localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8")
+		"I18NPATH=" + glibcDir + "/usr/share/i18n localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8"
+	for _, host := range []string{c.primary, c.replica} { // PostgreSQL reads the locale list at startup
+		c.runScript(t, host, "localedef -i lv_LV -f UTF-8 /usr/lib/locale/lv_LV.utf8")
 		c.MustRun(t, host, "restart", "--yes", host)
 		c.AwaitHealthy(t)
 	}
-	c.sql(t, "postgres", "CREATE DATABASE riga LOCALE 'lv_LV.utf8' TEMPLATE template0")
-	c.sql(t, "riga", "CREATE TABLE words AS SELECT chr(i) || chr(j) AS word FROM generate_series(97, 122) i, generate_series(97, 122) j",
+	c.execSQL(t, "postgres", "CREATE DATABASE riga LOCALE 'lv_LV.utf8' TEMPLATE template0")
+	c.execSQL(t, "riga", "CREATE TABLE words AS SELECT chr(i) || chr(j) AS word FROM generate_series(97, 122) i, generate_series(97, 122) j",
 		"CREATE UNIQUE INDEX ON words (word)")
 
-	c.on(t, c.replica, upgrade)
+	c.runScript(t, c.replica, upgrade)
 	c.MustRun(t, c.primary, "restart", c.replica)
-	const what = "the order has changed, so that indexes miss rows here and let duplicates in: "
-	mend := c.told(t, c.replica+" sorts lv_LV.utf8 otherwise than database riga", what,
+	const problem = "the order has changed, so that indexes miss rows here and let duplicates in: "
+	remedy := c.awaitRemedy(t, c.replica+" sorts lv_LV.utf8 otherwise than database riga", problem,
 		"bring both data nodes to the same release of the system, then: pgha collation reindex riga")
-	c.on(t, c.primary, upgrade)
+	c.runScript(t, c.primary, upgrade)
 	c.MustRun(t, c.primary, "restart", "--yes", c.primary)
 	c.MustFail(t, c.primary, []string{"collation", "refresh", "riga"}, "pgha collation reindex riga")
-	_, mend, _ = strings.Cut(mend, "then: pgha ")
-	c.MustRun(t, c.primary, append(strings.Fields(mend), "--yes")...)
+	_, remedy, _ = strings.Cut(remedy, "then: pgha ")
+	c.MustRun(t, c.primary, append(strings.Fields(remedy), "--yes")...)
 	c.AwaitHealthy(t)
-	c.sql(t, "riga", "CREATE EXTENSION amcheck", "SELECT bt_index_check('words_word_idx', true)")
-	c.sql(t, "postgres", "DROP DATABASE riga")
+	c.execSQL(t, "riga", "CREATE EXTENSION amcheck", "SELECT bt_index_check('words_word_idx', true)")
+	c.execSQL(t, "postgres", "DROP DATABASE riga")
 }
 
-// nextDebian returns a directory with the C library of the release after this one.
-func nextDebian(t *testing.T) string {
+// downloadNextGlibc returns a directory with the C library of the next Debian release.
+func downloadNextGlibc(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
 	const script = `mirror=$(apt-get indextargets --format '$(REPO_URI) $(RELEASE) $(COMPONENT)' 'Identifier: Packages' | awk '$2 == "bookworm" && $3 == "main" { print $1; exit }')

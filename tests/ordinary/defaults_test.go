@@ -8,10 +8,10 @@ import (
 	"pgha/tests/clustertest"
 )
 
-func TestApplicationDefaults(t *testing.T) { onSharedCluster(t, applicationDefaults) }
+func TestApplicationDefaults(t *testing.T) { onSharedCluster(t, testApplicationDefaults) }
 
-// applicationDefaults runs a switchover and a backup under defaults that would break the sessions of Patroni and pgBackRest.
-func applicationDefaults(t *testing.T, c *clustertest.Cluster) {
+// testApplicationDefaults runs a switchover and a backup under defaults that would break the sessions of Patroni and pgBackRest.
+func testApplicationDefaults(t *testing.T, c *clustertest.Cluster) {
 	const isolation, idle = "postgresql.default_transaction_isolation", "postgresql.idle_session_timeout"
 	c.MustRun(t, "n1", "config", "set", "--yes", isolation+"=serializable")
 	for range 2 {

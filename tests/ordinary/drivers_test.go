@@ -15,10 +15,10 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// drivers connect with exactly what pgha prints for each.
-func drivers(t *testing.T, c *clustertest.Cluster) {
-	var made struct{ Password string }
-	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "--json", "driver"), &made)
+// testDrivers connects with each driver, using exactly the connection string that pgha prints for it.
+func testDrivers(t *testing.T, c *clustertest.Cluster) {
+	var user struct{ Password string }
+	clustertest.Decode(t, c.MustRun(t, "n1", "user", "create", "--json", "driver"), &user)
 	defer c.MustRun(t, "n1", "psql", "-c", "DROP DATABASE driver", "-c", "DROP ROLE driver")
 	printed := regexp.MustCompile(`(?m)^    (\S+)$`).FindAllStringSubmatch(c.MustRun(t, "n1", "db", "create", "--owner", "driver", "driver"), -1)
 	if len(printed) != 4 {
@@ -35,7 +35,7 @@ func drivers(t *testing.T, c *clustertest.Cluster) {
 	if err := os.WriteFile("pgha-ca.crt", []byte(c.MustRun(t, "n1", "cert", "ca")), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	t.Setenv("PGPASSWORD", made.Password)
+	t.Setenv("PGPASSWORD", user.Password)
 	const sql = "SELECT current_user || ' ' || ssl FROM pg_stat_ssl WHERE pid = pg_backend_pid()"
 	const want = "driver true"
 	for name, args := range map[string][]string{

@@ -12,9 +12,9 @@ import (
 	"pgha/tests/clustertest"
 )
 
-func TestHealthConditions(t *testing.T) { onSharedCluster(t, healthConditions) }
+func TestHealthConditions(t *testing.T) { onSharedCluster(t, testHealthConditions) }
 
-func healthConditions(t *testing.T, c *clustertest.Cluster) {
+func testHealthConditions(t *testing.T, c *clustertest.Cluster) {
 	primary := c.AwaitHealthy(t).Leader
 	replica := clustertest.OtherDataNode(primary)
 	c.MustRun(t, primary, "psql", "-c", "ALTER SYSTEM SET default_transaction_read_only = on", "-c", "SELECT pg_reload_conf()")

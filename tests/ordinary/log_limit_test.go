@@ -13,9 +13,9 @@ import (
 	"pgha/tests/wait"
 )
 
-func TestLogLimit(t *testing.T) { onSharedCluster(t, logLimit) }
+func TestLogLimit(t *testing.T) { onSharedCluster(t, testLogLimit) }
 
-func logLimit(t *testing.T, c *clustertest.Cluster) {
+func testLogLimit(t *testing.T, c *clustertest.Cluster) {
 	dir := c.Host(c.AwaitHealthy(t).Leader).Path("/var/log/pgha/postgres")
 	today := func() string { return filepath.Join(dir, time.Now().UTC().Format("postgresql-Mon.log")) }
 	const huge = 11 << 30 // sparse, and above the default limit of any disk

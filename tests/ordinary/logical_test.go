@@ -26,30 +26,29 @@ import (
 	"pgha/tests/safety"
 )
 
-// logical replicates from the cluster as docs/logical-replication.md has it: each of
-// its commands is typed. Readers of changes must miss none, whatever happens to the
-// primary.
-func logical(t *testing.T, c *clustertest.Cluster) {
+// testLogicalReplication runs every command in docs/logical-replication.md. Consumers must miss no change across a switchover and
+// a failover.
+func testLogicalReplication(t *testing.T, c *clustertest.Cluster) {
 	m := readManual(t, c)
 	for _, command := range []string{"pgha config set --restart", "pgha psql -d app -c \"CREATE ROLE", "pgha psql -d app -c \"GRANT", "pgha psql -d app -c \"CREATE PUBLICATION",
 		"pgha psql -c \"CREATE ROLE barman", "pgha config set --yes"} {
 		m.run(t, "n1", command)
 	}
-	// pgha would give its sessions that a little later, and the first may be there before.
+	// pgha sets this timeout itself, but possibly only after the role's first session has started.
 	m.sql(t, "n1", "pgha psql -d app", "ALTER ROLE cdc SET wal_sender_timeout = '1min'")
 	m.run(t, "witness", "pg_recvlogical", "--create-slot")
 	changes, stop := m.start(t, "pg_recvlogical", "--start")
-	subscriber(t, m)
+	startSubscriber(t, m)
 	m.run(t, "witness", `psql -c "CREATE SUBSCRIPTION`)
 	m.run(t, "witness", "pg_basebackup")
 	m.run(t, "witness", "mkdir wal")
 	_, stopWAL := m.start(t, "pg_receivewal")
-	if left := m.left(); len(left) > 0 {
-		t.Errorf("nobody has tried what the manual says: %q", left)
+	if unused := m.unusedCommands(); len(unused) > 0 {
+		t.Errorf("nobody has tried what the manual says: %q", unused)
 	}
 	awaitSlots(t, m, clustertest.OtherDataNode(c.AwaitHealthy(t).Leader), "changes", "warehouse")
 
-	namesakes(t, c)
+	checkSlotNameConflicts(t, c)
 
 	first := len(c.Writes)
 	c.UnderWrites(t, func(t *testing.T, w *testbed.Writer) {
@@ -60,7 +59,7 @@ func logical(t *testing.T, c *clustertest.Cluster) {
 				t.Fatalf("%s to %d readers: %v", sig, n, err)
 			}
 		}
-		signal(syscall.SIGSTOP) // it holds nobody up, with more to take than is on its way
+		signal(syscall.SIGSTOP) // a stalled consumer with a backlog must not block the switchover
 		c.MustRun(t, "n1", "psql", "-d", "app", "-Xqc", "CREATE TABLE bulk AS SELECT repeat('x', 1000) FROM generate_series(1, 20000); DROP TABLE bulk")
 		awaitRow(t, m, c.AwaitHealthy(t).Leader, "a reader that takes nothing", "SELECT 1 FROM pg_stat_activity WHERE wait_event = 'WalSenderWriteData'")
 		c.MustRun(t, "n1", "switchover")
@@ -81,8 +80,8 @@ func logical(t *testing.T, c *clustertest.Cluster) {
 			t.Fatal(err)
 		}
 	})
-	changes.has(t, c.Writes[first:])
-	inWarehouse(t, m, c.Writes[first:])
+	changes.checkChanges(t, c.Writes[first:])
+	awaitSubscriberRows(t, m, c.Writes[first:])
 	m.sql(t, "witness", "psql", "DROP SUBSCRIPTION warehouse")
 	primary := c.AwaitHealthy(t).Leader
 	awaitRow(t, m, primary, "barman's WAL to flow again", "SELECT 1 FROM pg_replication_slots WHERE slot_name = 'barman' AND active")
@@ -92,15 +91,15 @@ func logical(t *testing.T, c *clustertest.Cluster) {
 	c.MustRun(t, "n1", "config", "unset", "--yes", "hba", "slots", "postgresql.wal_level")
 	awaitRow(t, m, primary, "readers to have gone", "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes') AND active)")
 	m.sql(t, "n1", "pgha psql", "SELECT pg_drop_replication_slot(slot_name) FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes')")
-	// The replica's copy goes too, and nobody makes the slots anew.
+	// The replica's copies must be dropped too, and the slots must not be recreated.
 	for _, n := range []string{clustertest.OtherDataNode(primary), primary} {
 		awaitRow(t, m, n, "no slot of a client", "SELECT 1 WHERE NOT EXISTS (SELECT FROM pg_replication_slots WHERE slot_name IN ('barman', 'changes', 'warehouse'))")
 	}
 	m.sql(t, "n1", "pgha psql -d app", "DROP PUBLICATION warehouse; DROP OWNED BY cdc; DROP ROLE cdc, barman")
 }
 
-// namesakes: a node and a client cannot have a replication slot of the same name.
-func namesakes(t *testing.T, c *clustertest.Cluster) {
+// checkSlotNameConflicts checks that a node and a client cannot share a replication slot name.
+func checkSlotNameConflicts(t *testing.T, c *clustertest.Cluster) {
 	t.Helper()
 	if err := c.AddHosts(clustertest.Within(t, clustertest.Timeout), "n3"); err != nil {
 		t.Fatal(err)
@@ -116,21 +115,21 @@ func namesakes(t *testing.T, c *clustertest.Cluster) {
 	primary := c.AwaitHealthy(t).Leader
 	c.MustRun(t, "n1", "psql", "-c", "SELECT pg_create_logical_replication_slot('"+primary+"', 'pgoutput')")
 	s := c.AwaitStatus(t, "witness", "a client's slot by a node's name", func(s api.Status) bool {
-		return s.Health == api.Degraded && todo(s, "a client made the logical slot "+primary) != ""
+		return s.Health == api.Degraded && findToDo(s, "a client made the logical slot "+primary) != ""
 	})
-	_, mend, _ := strings.Cut(todo(s, "a client made"), "drop it: pgha ")
-	if _, err := c.Host(primary).Run(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+mend); err != nil {
+	_, remedy, _ := strings.Cut(findToDo(s, "a client made"), "drop it: pgha ")
+	if _, err := c.Host(primary).Run(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+remedy); err != nil {
 		t.Fatal(err)
 	}
 	c.AwaitHealthy(t)
 }
 
-// manual holds the commands of a page, and which of them were typed.
+// manual holds the commands of a documentation page and tracks which have been run.
 type manual struct {
-	c     *clustertest.Cluster
-	dir   string // where the clients work, the same on all hosts
-	lines []string
-	typed map[string]bool
+	c        *clustertest.Cluster
+	dir      string // the clients' working directory, shared by all hosts
+	lines    []string
+	executed map[string]bool
 }
 
 func readManual(t *testing.T, c *clustertest.Cluster) *manual {
@@ -139,7 +138,7 @@ func readManual(t *testing.T, c *clustertest.Cluster) *manual {
 	if err != nil {
 		t.Fatal(err)
 	}
-	m := &manual{c: c, typed: map[string]bool{}}
+	m := &manual{c: c, executed: map[string]bool{}}
 	for line := range strings.Lines(string(page)) {
 		if command, ok := strings.CutPrefix(line, "    "); ok {
 			m.lines = append(m.lines, strings.TrimSpace(command))
@@ -161,8 +160,7 @@ func readManual(t *testing.T, c *clustertest.Cluster) *manual {
 	return m
 }
 
-// command finds the one that begins with the first word and has the others, as it is
-// typed in this cluster.
+// command finds the documented command that starts with words[0] and contains the other words, and adapts it to this cluster.
 func (m *manual) command(t *testing.T, host string, words ...string) *exec.Cmd {
 	t.Helper()
 	i := slices.IndexFunc(m.lines, func(l string) bool {
@@ -171,7 +169,7 @@ func (m *manual) command(t *testing.T, host string, words ...string) *exec.Cmd {
 	if i < 0 {
 		t.Fatalf("the manual has no command %q", words)
 	}
-	m.typed[m.lines[i]] = true
+	m.executed[m.lines[i]] = true
 	line := strings.NewReplacer("10.0.0.11", m.c.Addr("n1"), "10.0.0.12", m.c.Addr("n2"), "/etc/ssl/certs/app-ca.crt", m.dir+"/ca.crt").Replace(m.lines[i])
 	return m.shell(clustertest.Within(t, 5*clustertest.Timeout), host, "exec "+line)
 }
@@ -183,11 +181,11 @@ func (m *manual) run(t *testing.T, host string, words ...string) {
 	}
 }
 
-func (m *manual) left() []string {
-	return slices.DeleteFunc(slices.Clone(m.lines), func(l string) bool { return m.typed[l] })
+func (m *manual) unusedCommands() []string {
+	return slices.DeleteFunc(slices.Clone(m.lines), func(l string) bool { return m.executed[l] })
 }
 
-// shell runs a line as a user would who has the programs at hand.
+// shell returns a command that runs line with pgha and the PostgreSQL tools in PATH.
 func (m *manual) shell(ctx context.Context, host, line string) *exec.Cmd {
 	const env = `PATH=%s:$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH PGPASSWORD=secret PGHOST=%[2]s PGUSER=postgres; export PATH PGPASSWORD PGHOST PGUSER; cd %[2]s 2>/dev/null; `
 	return m.c.Host(host).Command(ctx, "/bin/sh", "-c", fmt.Sprintf(env, filepath.Dir(bin), m.dir)+line)
@@ -202,23 +200,23 @@ func (m *manual) sql(t *testing.T, host, program, statement string) string {
 	return strings.TrimSpace(string(out))
 }
 
-// start runs a command that reads until it is stopped, as with Ctrl-C.
-func (m *manual) start(t *testing.T, words ...string) (*output, func()) {
+// start runs a documented command in the background. The returned function stops it with SIGINT.
+func (m *manual) start(t *testing.T, words ...string) (*outputBuffer, func()) {
 	t.Helper()
-	cmd, out := m.command(t, "witness", words...), &output{}
+	cmd, out := m.command(t, "witness", words...), &outputBuffer{}
 	cmd.Stdout, cmd.Stderr = out, out
 	if err := cmd.Start(); err != nil {
 		t.Fatal(err)
 	}
-	ended := make(chan struct{})
+	exited := make(chan struct{})
 	go func() {
-		defer close(ended)
-		_ = cmd.Wait() // what it has written counts
+		defer close(exited)
+		_ = cmd.Wait() // only the output matters
 	}()
 	stop := sync.OnceFunc(func() {
-		_ = m.c.Host("witness").Signal(cmd, syscall.SIGINT) // it may have ended
+		_ = m.c.Host("witness").Signal(cmd, syscall.SIGINT) // it may have exited already
 		select {
-		case <-ended:
+		case <-exited:
 		case <-time.After(clustertest.Timeout):
 			t.Errorf("%q does not end", words)
 			_ = cmd.Process.Kill()
@@ -228,19 +226,19 @@ func (m *manual) start(t *testing.T, words ...string) (*output, func()) {
 	return out, stop
 }
 
-// output is what a program has written so far.
-type output struct {
+// outputBuffer collects a program's output. It is safe for concurrent use.
+type outputBuffer struct {
 	mu  sync.Mutex
 	buf bytes.Buffer
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *outputBuffer) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.Write(p)
 }
 
-func (o *output) String() string {
+func (o *outputBuffer) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.String()
@@ -248,29 +246,28 @@ func (o *output) String() string {
 
 var insertRE = regexp.MustCompile(`(?m)^table public\.t: INSERT: id\[bigint\]:(\d+) `)
 
-// positions are where each row first appears.
-func (o *output) positions() map[int64]int {
+// positions maps each row ID to the index of its first appearance.
+func (o *outputBuffer) positions() map[int64]int {
 	first := map[int64]int{}
 	for i, m := range insertRE.FindAllStringSubmatch(o.String(), -1) {
 		id, err := strconv.ParseInt(m[1], 10, 64)
-		if _, again := first[id]; err == nil && !again {
+		if _, seen := first[id]; err == nil && !seen {
 			first[id] = i
 		}
 	}
 	return first
 }
 
-// has fails unless every acknowledged write is there, each behind those that were
-// acknowledged before it was sent.
-func (o *output) has(t *testing.T, writes []testbed.Write) {
+// checkChanges checks that every acknowledged write appears, and that it follows all writes acknowledged before it was sent.
+func (o *outputBuffer) checkChanges(t *testing.T, writes []testbed.Write) {
 	t.Helper()
 	acked := slices.DeleteFunc(slices.Clone(writes), func(w testbed.Write) bool { return w.Err != nil })
-	var at map[int64]int
+	var positions map[int64]int
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "every change to arrive", func() error {
-		at = o.positions()
+		positions = o.positions()
 		for _, w := range acked {
-			if _, ok := at[w.ID]; !ok {
-				return fmt.Errorf("%d is missing of %d writes; %d rows have come", w.ID, len(acked), len(at))
+			if _, ok := positions[w.ID]; !ok {
+				return fmt.Errorf("%d is missing of %d writes; %d rows have come", w.ID, len(acked), len(positions))
 			}
 		}
 		return nil
@@ -281,21 +278,20 @@ func (o *output) has(t *testing.T, writes []testbed.Write) {
 	sent := slices.Clone(acked)
 	slices.SortFunc(sent, func(a, b testbed.Write) int { return a.Sent.Compare(b.Sent) })
 	slices.SortFunc(acked, func(a, b testbed.Write) int { return a.At.Compare(b.At) })
-	last, before := -1, 0 // of those that were acknowledged before this one was sent
+	maxPos, next := -1, 0 // maxPos covers the writes acknowledged before w was sent
 	for _, w := range sent {
-		for ; before < len(acked) && acked[before].At.Before(w.Sent); before++ {
-			last = max(last, at[acked[before].ID])
+		for ; next < len(acked) && acked[next].At.Before(w.Sent); next++ {
+			maxPos = max(maxPos, positions[acked[next].ID])
 		}
-		if at[w.ID] < last {
+		if positions[w.ID] < maxPos {
 			safety.WrongHistory.Fatalf(t, "row %d came before one that was acknowledged earlier", w.ID)
 		}
 	}
 	t.Logf("%d changes came, in order", len(acked))
 }
 
-// subscriber starts another PostgreSQL on the witness's host, with the table that it
-// is to have.
-func subscriber(t *testing.T, m *manual) {
+// startSubscriber starts a separate PostgreSQL on the witness's host and creates the subscribed table.
+func startSubscriber(t *testing.T, m *manual) {
 	t.Helper()
 	script := fmt.Sprintf(`set -e
 PATH=$(ls -d /usr/lib/postgresql/*/bin | tail -n 1):$PATH
@@ -314,9 +310,9 @@ psql -h %[1]s -X -q -c "CREATE TABLE t (id bigint PRIMARY KEY, at timestamptz)"`
 	})
 }
 
-// inWarehouse waits until the subscriber has every acknowledged write. It may have one
-// more, which the lost primary had sent before anybody else had it.
-func inWarehouse(t *testing.T, m *manual, writes []testbed.Write) {
+// awaitSubscriberRows waits until the subscriber has every acknowledged write. It may have an extra row that the lost primary
+// sent before the replica received it.
+func awaitSubscriberRows(t *testing.T, m *manual, writes []testbed.Write) {
 	t.Helper()
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "the subscriber to have all rows", func() error {
 		rows := map[string]bool{}
@@ -335,17 +331,17 @@ func inWarehouse(t *testing.T, m *manual, writes []testbed.Write) {
 	}
 }
 
-// awaitSlots waits until a node has slots that can be read from.
+// awaitSlots waits until the named slots are usable on host.
 func awaitSlots(t *testing.T, m *manual, host string, names ...string) {
 	t.Helper()
 	list := "'" + strings.Join(names, "', '") + "'"
 	awaitRow(t, m, host, "the slots "+list, fmt.Sprintf("SELECT 1 FROM pg_replication_slots WHERE slot_name IN (%s) AND wal_status <> 'lost' HAVING count(*) = %d", list, len(names)))
 }
 
-// awaitRow waits until a query gives a row on a node, which may be restarted meanwhile.
-func awaitRow(t *testing.T, m *manual, host, what, query string) {
+// awaitRow waits until query returns a row on host, tolerating restarts.
+func awaitRow(t *testing.T, m *manual, host, desc, query string) {
 	t.Helper()
-	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), what+" on "+host, func() error {
+	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), desc+" on "+host, func() error {
 		out, err := m.shell(clustertest.Within(t, clustertest.Timeout), host, "pgha psql --node "+host+` -XAtqc "`+query+`" | grep 1`).CombinedOutput()
 		if err != nil {
 			return fmt.Errorf("%w: %s", err, out)

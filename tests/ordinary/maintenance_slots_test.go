@@ -10,10 +10,10 @@ import (
 	"pgha/tests/clustertest"
 )
 
-func TestSwitchoverAfterMaintenance(t *testing.T) { onSharedCluster(t, switchoverAfterMaintenance) }
+func TestSwitchoverAfterMaintenance(t *testing.T) { onSharedCluster(t, testSwitchoverAfterMaintenance) }
 
-// switchoverAfterMaintenance checks two objects that WAL replay alone does not keep: a logical slot and an unlogged sequence.
-func switchoverAfterMaintenance(t *testing.T, c *clustertest.Cluster) {
+// testSwitchoverAfterMaintenance checks two objects that WAL replay alone does not preserve: a logical slot and an unlogged sequence.
+func testSwitchoverAfterMaintenance(t *testing.T, c *clustertest.Cluster) {
 	m, primary := readManual(t, c), c.AwaitHealthy(t).Leader
 	replica := clustertest.OtherDataNode(primary)
 	query := func(statement string) string { return m.sql(t, "n1", "pgha psql", statement) }

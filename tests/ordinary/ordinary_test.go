@@ -1,7 +1,7 @@
 //go:build full
 
-// Package ordinary tries what ordinary databases and their clients bring: settings,
-// rights, locales, extensions, slots and drivers. Most tests share one cluster.
+// Package ordinary tests pgha with the features that typical databases and clients use: settings, privileges, locales,
+// extensions, slots and drivers. Most tests share one cluster.
 package ordinary
 
 import (
@@ -12,7 +12,7 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// bin is the program under test: PGHA_BIN, or one that is built here.
+// bin is the binary under test: PGHA_BIN, or one built by TestMain.
 var bin string
 
 func TestMain(m *testing.M) {
@@ -20,13 +20,13 @@ func TestMain(m *testing.M) {
 	os.Exit(clustertest.Main(m, &bin))
 }
 
-func TestClients(t *testing.T)             { onSharedCluster(t, clients) }
-func TestDurabilitySettings(t *testing.T)  { onSharedCluster(t, promise) }
-func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, logical) }
-func TestSuccessor(t *testing.T)           { onSharedCluster(t, successor) }
-func TestPooledClients(t *testing.T)       { onSharedCluster(t, pooled) }
-func TestBackupStores(t *testing.T)        { onSharedCluster(t, backups) }
-func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, disks) }
+func TestClients(t *testing.T)             { onSharedCluster(t, testClients) }
+func TestDurabilitySettings(t *testing.T)  { onSharedCluster(t, testDurabilitySettings) }
+func TestLogicalReplication(t *testing.T)  { onSharedCluster(t, testLogicalReplication) }
+func TestFailoverReadiness(t *testing.T)   { onSharedCluster(t, testFailoverReadiness) }
+func TestPooledClients(t *testing.T)       { onSharedCluster(t, testPooledClients) }
+func TestBackupRepositories(t *testing.T)  { onSharedCluster(t, testBackupRepositories) }
+func TestBackupsOnLocalDisks(t *testing.T) { onSharedCluster(t, testBackupsOnLocalDisks) }
 
 // onSharedCluster runs a test that must leave the shared cluster healthy.
 func onSharedCluster(t *testing.T, test func(*testing.T, *clustertest.Cluster)) {

@@ -14,9 +14,9 @@ import (
 	"pgha/tests/clustertest"
 )
 
-// promise sets what lets commits be acknowledged too early, or takes from pgha what
-// it relies on, in every place where PostgreSQL takes a setting.
-func promise(t *testing.T, c *clustertest.Cluster) {
+// testDurabilitySettings applies settings that acknowledge commits too early or break pgha's assumptions, at every level where
+// PostgreSQL accepts settings.
+func testDurabilitySettings(t *testing.T, c *clustertest.Cluster) {
 	var primary, replica string
 	c.Setup(t, func(t *testing.T) {
 		primary = c.AwaitHealthy(t).Leader
@@ -38,25 +38,25 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 			`CREATE ROLE "Night Run" LOGIN`, `ALTER ROLE "Night Run" SET synchronous_commit = local`,
 			`ALTER ROLE "Night Run" IN DATABASE "it's" SET synchronous_commit = false`)
 		sql(t, replica, "ALTER SYSTEM SET fsync = off", reload)
-		wrong := []string{
+		warnings := []string{
 			primary + ": synchronous_commit=off: ", primary + ": log_rotation_age=3d: ", replica + ": fsync=off: ",
 			"synchronous_commit=remote_write of database it's: ", "synchronous_commit=local of role Night Run: ",
 			"synchronous_commit=false of role Night Run in database it's: ",
 		}
 		s := c.AwaitStatus(t, "witness", "everything that is wrong", func(s api.Status) bool {
-			return !slices.ContainsFunc(wrong, func(w string) bool { return todo(s, w) == "" })
+			return !slices.ContainsFunc(warnings, func(w string) bool { return findToDo(s, w) == "" })
 		})
 		if s.Health != api.Degraded || s.Promise.Holds || !s.Promise.AtRisk || !strings.Contains(s.Promise.Text, "synchronous_commit=off on "+primary) {
 			t.Errorf("the cluster is %s, its promise %+v", s.Health, s.Promise)
 		}
 		var settings []string
-		for _, w := range wrong {
+		for _, w := range warnings {
 			settings = append(settings, strings.TrimSuffix(strings.TrimPrefix(strings.TrimPrefix(w, primary+": "), replica+": "), ": "))
 		}
-		examined(t, c, doctor.Warning, settings...)
-		// What is printed is typed as it is. First what concerns all.
-		for i, w := range wrong {
-			line := todo(s, w)
+		awaitSettingsFindings(t, c, doctor.Warning, settings...)
+		// Run each remedy exactly as printed, starting with the server-wide settings.
+		for i, w := range warnings {
+			line := findToDo(s, w)
 			command := line[strings.LastIndex(line, ": pgha ")+len(": pgha "):]
 			if out, err := c.Host(primary).Command(clustertest.Within(t, clustertest.Timeout), "sh", "-c", bin+" "+command).CombinedOutput(); err != nil {
 				t.Fatalf("pgha %s: %v: %s", command, err, out)
@@ -75,14 +75,14 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 	})
 
 	c.Scenario(t, "reserved settings are reverted", func(t *testing.T) {
-		told := []string{"ALTER SYSTEM had set synchronous_standby_names", "ALTER SYSTEM had set ssl_cert_file", "ALTER SYSTEM had set unix_socket_directories"}
+		notices := []string{"ALTER SYSTEM had set synchronous_standby_names", "ALTER SYSTEM had set ssl_cert_file", "ALTER SYSTEM had set unix_socket_directories"}
 		sql(t, primary, "ALTER SYSTEM SET synchronous_standby_names = ''",
 			"ALTER SYSTEM SET ssl_cert_file = '/etc/ssl/certs/ssl-cert-snakeoil.pem'",
 			"ALTER SYSTEM SET ssl_key_file = '/etc/ssl/private/ssl-cert-snakeoil.key'", "ALTER SYSTEM SET unix_socket_directories = '/tmp'", reload)
 		c.AwaitStatus(t, "witness", "what was taken back", func(s api.Status) bool {
-			return !slices.ContainsFunc(told, func(text string) bool { return todo(s, text) == "" })
+			return !slices.ContainsFunc(notices, func(text string) bool { return findToDo(s, text) == "" })
 		})
-		examined(t, c, doctor.Note, told...)
+		awaitSettingsFindings(t, c, doctor.Note, notices...)
 		c.AwaitHealthy(t)
 		if got := strings.Trim(sql(t, primary, "SHOW synchronous_standby_names"), `"`); got != replica {
 			t.Errorf("commits wait for %q, not for %s", got, replica)
@@ -90,12 +90,11 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 	})
 
 	c.Scenario(t, "limits are lowered", func(t *testing.T) {
-		// What ALTER SYSTEM had set would have counted from this restart on, and Patroni
-		// not found PostgreSQL.
+		// Had the ALTER SYSTEM values not been reverted, this restart would apply them and Patroni could not reach PostgreSQL.
 		args := []string{"config", "set", "--restart", "postgresql.max_connections=50", "postgresql.max_prepared_transactions=5"}
 		c.MustFail(t, replica, args, "--yes")
 		c.MustRun(t, replica, append(args, "--yes")...)
-		if s := c.AwaitHealthy(t); s.Leader != primary || todo(s, "restart") != "" {
+		if s := c.AwaitHealthy(t); s.Leader != primary || findToDo(s, "restart") != "" {
 			t.Errorf("%s leads, and there is to do: %q", s.Leader, s.ToDo)
 		}
 		for _, node := range []string{primary, replica} {
@@ -110,8 +109,8 @@ func promise(t *testing.T, c *clustertest.Cluster) {
 	})
 }
 
-// todo is the first line of what there is to do that contains text, or "".
-func todo(s api.Status, text string) string {
+// findToDo returns the first line of s.ToDo that contains text, or "".
+func findToDo(s api.Status, text string) string {
 	i := slices.IndexFunc(s.ToDo, func(line string) bool { return strings.Contains(line, text) })
 	if i < 0 {
 		return ""
@@ -119,13 +118,13 @@ func todo(s api.Status, text string) string {
 	return s.ToDo[i]
 }
 
-// examined waits until pgha doctor finds all of that about settings that endanger data, and
-// takes it for as bad at least. An examination leaves out what a busy host tells too late.
-func examined(t *testing.T, c *clustertest.Cluster, least doctor.Severity, texts ...string) {
+// awaitSettingsFindings waits until pgha doctor reports each text in a data-settings finding of at least minSeverity. It retries
+// because doctor omits the results of a busy host that times out.
+func awaitSettingsFindings(t *testing.T, c *clustertest.Cluster, minSeverity doctor.Severity, texts ...string) {
 	t.Helper()
 	err := testbed.Until(clustertest.Within(t, clustertest.Timeout), "pgha doctor to find it", func() error {
 		var r doctor.Report
-		// Its exit status tells how bad it is.
+		// The exit code reflects the severity, so an error is expected.
 		out, err := c.Host("n1").Command(clustertest.Within(t, clustertest.Timeout), bin, "doctor", "--json").Output()
 		if len(out) == 0 {
 			return testbed.Permanent(fmt.Errorf("it says nothing: %w", err))
@@ -133,7 +132,7 @@ func examined(t *testing.T, c *clustertest.Cluster, least doctor.Severity, texts
 		clustertest.Decode(t, string(out), &r)
 		for _, text := range texts {
 			if !slices.ContainsFunc(r.Findings, func(f doctor.Finding) bool {
-				return f.ID == "data-settings" && f.Severity >= least && strings.Contains(f.Found, text)
+				return f.ID == "data-settings" && f.Severity >= minSeverity && strings.Contains(f.Found, text)
 			}) {
 				return fmt.Errorf("it does not name %q: %+v", text, r.Findings)
 			}
