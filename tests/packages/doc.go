@@ -1,5 +1,3 @@
-// Command packages installs the Debian packages that it is given, where they are
-// missing, the way pgha itself does: no PostgreSQL cluster is made and none of
-// the services that would compete with the tests is started. It needs root only
-// if there is something to install.
+// Command packages installs the given Debian packages the way pgha does: it creates no PostgreSQL cluster and starts no service
+// that would compete with the tests. It needs root only if a package is missing.
 package main

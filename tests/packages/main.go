@@ -23,11 +23,11 @@ func main() {
 }
 
 func install(ctx context.Context, names []string) error {
-	present, err := installed(ctx)
+	present, err := installedPackages(ctx)
 	if err != nil {
 		return err
 	}
-	if host.NeedsLegacyZones() { // which pgha init would install on the hosts of a test
+	if host.NeedsLegacyZones() { // pgha init would otherwise install it on test hosts
 		names = append(names, host.LegacyZonesPackage)
 	}
 	var missing []host.Package
@@ -39,8 +39,7 @@ func install(ctx context.Context, names []string) error {
 	return host.InstallPackages(ctx, missing, os.Stderr)
 }
 
-// installed gives the names of the packages that are installed.
-func installed(ctx context.Context) (map[string]bool, error) {
+func installedPackages(ctx context.Context) (map[string]bool, error) {
 	out, err := exec.CommandContext(ctx, "dpkg-query", "--show", "--showformat", "${db:Status-Status} ${Package}\n").Output()
 	var exit *exec.ExitError
 	switch {
