@@ -49,7 +49,7 @@ func (j job) run(out io.Writer) (r *report, err error) {
 	if err := cmd.Start(); err != nil {
 		return r, fmt.Errorf("start go test: %w", err)
 	}
-	readErr := r.follow(events)
+	readErr := r.readEvents(events)
 	switch err := cmd.Wait(); {
 	case cmd.ProcessState.ExitCode() == 1 && len(r.failures) > 0:
 	case err != nil:

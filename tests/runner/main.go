@@ -31,14 +31,14 @@ func run(ctx context.Context, out io.Writer, args []string, retry bool) error {
 	if err != nil {
 		return err
 	}
-	before := processor()
+	before := readCPUTicks()
 	reports, errs := make([]*report, len(jobs)), make([]error, len(jobs))
 	var running sync.WaitGroup
 	for i, j := range jobs {
 		running.Go(func() { reports[i], errs[i] = j.run(out) })
 	}
 	running.Wait()
-	idle := processor().idleSince(before)
+	idle := readCPUTicks().idleSince(before)
 	for i, j := range jobs {
 		if retry && errs[i] == nil {
 			errs[i] = j.retryFailures(ctx, reports[i])

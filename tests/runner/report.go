@@ -12,25 +12,25 @@ import (
 	"time"
 )
 
-// lastLines limits the output of a package that failed outside of a test, as by a timeout.
-const lastLines = 60
+// maxTailLines limits the output of a package that failed outside a test, such as by a timeout.
+const maxTailLines = 60
 
-// event is one of go test -json: see go doc test2json.
+// event is a line of go test -json: see go doc test2json.
 type event struct {
 	Action, Package, Test, Output string
 	Elapsed                       float64
 }
 
-// name is a test, or with an empty test the rest of a package.
+// name identifies a test, or the package itself if test is empty.
 type name struct{ pkg, test string }
 
-// top is the test that a subtest belongs to.
-func (n name) top() name {
+// topLevel returns the top-level test of a subtest.
+func (n name) topLevel() name {
 	test, _, _ := strings.Cut(n.test, "/")
 	return name{n.pkg, test}
 }
 
-type ended struct {
+type timing struct {
 	name
 	took time.Duration
 }
@@ -39,7 +39,7 @@ type ended struct {
 type failure struct {
 	name
 	flaky  bool   // the retry passed
-	remark string // the result of the retry, or the reason against one
+	remark string // the result of the retry, or why there was none
 }
 
 // report collects the events of one go test command.
@@ -47,26 +47,26 @@ type report struct {
 	out, log      io.Writer
 	packageOutput map[name]*strings.Builder
 	output        map[name]*strings.Builder // of a top-level test with its subtests
-	own           map[name]*strings.Builder // of one test without its subtests
+	ownOutput     map[name]*strings.Builder // of one test without its subtests
 	failed        []name                    // tests and subtests, in the order in which they ended
 	failures      []*failure
 	skipped       []name
 	passed        int  // top-level tests
 	matched       bool // at least one test matched -run
-	tests         []ended
+	tests         []timing
 	parents       map[name]bool
-	packages      []ended
+	packages      []timing
 }
 
 func newReport(out, log io.Writer) *report {
 	return &report{
 		out: out, log: log, parents: map[name]bool{},
-		packageOutput: map[name]*strings.Builder{}, output: map[name]*strings.Builder{}, own: map[name]*strings.Builder{},
+		packageOutput: map[name]*strings.Builder{}, output: map[name]*strings.Builder{}, ownOutput: map[name]*strings.Builder{},
 	}
 }
 
-// follow reads events until EOF. Other lines are printed unchanged.
-func (r *report) follow(events io.Reader) error {
+// readEvents reads events until EOF. Other lines are printed unchanged.
+func (r *report) readEvents(events io.Reader) error {
 	in := bufio.NewReader(events)
 	for {
 		line, err := in.ReadBytes('\n')
@@ -76,7 +76,7 @@ func (r *report) follow(events io.Reader) error {
 		case json.Unmarshal(line, &e) != nil:
 			fmt.Fprintf(r.out, "%s", line)
 		default:
-			r.take(e)
+			r.handleEvent(e)
 		}
 		if errors.Is(err, io.EOF) {
 			return nil
@@ -87,23 +87,23 @@ func (r *report) follow(events io.Reader) error {
 	}
 }
 
-func add(to map[name]*strings.Builder, n name, text string) {
+func appendOutput(to map[name]*strings.Builder, n name, text string) {
 	if to[n] == nil {
 		to[n] = &strings.Builder{}
 	}
 	to[n].WriteString(text)
 }
 
-func (r *report) take(e event) {
+func (r *report) handleEvent(e event) {
 	n := name{e.Package, e.Test}
 	switch e.Action {
 	case "build-output":
 		fmt.Fprint(r.out, e.Output)
 	case "output":
 		fmt.Fprint(r.log, e.Output)
-		add(r.output, n.top(), e.Output)
-		add(r.own, n, e.Output)
-		add(r.packageOutput, name{pkg: n.pkg}, e.Output)
+		appendOutput(r.output, n.topLevel(), e.Output)
+		appendOutput(r.ownOutput, n, e.Output)
+		appendOutput(r.packageOutput, name{pkg: n.pkg}, e.Output)
 	case "pass", "fail", "skip":
 		took := time.Duration(e.Elapsed * float64(time.Second))
 		if e.Test == "" {
@@ -118,16 +118,16 @@ func (r *report) endTest(n name, action string, took time.Duration) {
 	if i := strings.LastIndex(n.test, "/"); i >= 0 {
 		r.parents[name{n.pkg, n.test[:i]}] = true
 	}
-	r.tests = append(r.tests, ended{n, took})
+	r.tests = append(r.tests, timing{n, took})
 	switch action {
 	case "fail":
 		r.failed = append(r.failed, n)
 	case "skip":
 		r.skipped = append(r.skipped, n)
 	default:
-		delete(r.own, n)
+		delete(r.ownOutput, n)
 	}
-	if n != n.top() {
+	if n != n.topLevel() {
 		return
 	}
 	switch action {
@@ -139,35 +139,34 @@ func (r *report) endTest(n name, action string, took time.Duration) {
 		r.passed++
 	}
 	if took >= time.Second {
-		fmt.Fprintf(r.out, "%s  %s %s %s\n", action, n.pkg, n.test, seconds(took))
+		fmt.Fprintf(r.out, "%s  %s %s %s\n", action, n.pkg, n.test, formatSeconds(took))
 	}
 	delete(r.output, n)
 }
 
 func (r *report) endPackage(n name, action string, took time.Duration) {
-	if action == "skip" || action == "pass" && strings.Contains(r.own[n].String(), "no tests to run") {
+	if action == "skip" || action == "pass" && strings.Contains(r.ownOutput[n].String(), "no tests to run") {
 		return
 	}
 	r.matched = true
-	r.packages = append(r.packages, ended{n, took})
+	r.packages = append(r.packages, timing{n, took})
 	if action == "pass" {
-		fmt.Fprintf(r.out, "ok  %s  %s\n", n.pkg, seconds(took))
+		fmt.Fprintf(r.out, "ok  %s  %s\n", n.pkg, formatSeconds(took))
 		return
 	}
 	unfinished := r.unfinished(n.pkg)
 	if len(unfinished) > 1 || !slices.ContainsFunc(r.failures, func(f *failure) bool { return f.pkg == n.pkg }) {
 		r.failed, r.failures = append(r.failed, n), append(r.failures, &failure{name: n})
-		for _, of := range unfinished {
-			text := r.output[of].String()
+		for _, test := range unfinished {
+			text := r.output[test].String()
 			fmt.Fprint(r.out, tail(text))
-			add(r.own, n, panicked(text))
+			appendOutput(r.ownOutput, n, panicHeader(text))
 		}
 	}
-	fmt.Fprintf(r.out, "FAIL  %s  %s\n", n.pkg, seconds(took))
+	fmt.Fprintf(r.out, "FAIL  %s  %s\n", n.pkg, formatSeconds(took))
 }
 
-// unfinished are the tests of a package that have printed something and not ended,
-// and the package itself last.
+// unfinished returns a package's tests that have output but no result, followed by the package itself.
 func (r *report) unfinished(pkg string) []name {
 	var out []name
 	for n := range r.output {
@@ -179,17 +178,17 @@ func (r *report) unfinished(pkg string) []name {
 	return out
 }
 
-// panicked is the beginning of a panic, which names the tests that ran too long.
-func panicked(text string) string {
+// panicHeader returns the first lines of a panic, which name the tests that timed out.
+func panicHeader(text string) string {
 	i := strings.Index(text, "panic: ")
 	if i < 0 {
 		return ""
 	}
-	lines := strings.SplitAfterN(text[i:], "\n", linesOfEach+1)
-	return strings.Join(lines[:min(linesOfEach, len(lines))], "")
+	lines := strings.SplitAfterN(text[i:], "\n", messageHeadLines+1)
+	return strings.Join(lines[:min(messageHeadLines, len(lines))], "")
 }
 
 func tail(text string) string {
 	lines := strings.SplitAfter(text, "\n")
-	return strings.Join(lines[max(0, len(lines)-lastLines-1):], "")
+	return strings.Join(lines[max(0, len(lines)-maxTailLines-1):], "")
 }

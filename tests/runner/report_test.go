@@ -27,7 +27,7 @@ not an event
 func TestReport(t *testing.T) {
 	var out, log strings.Builder
 	r := newReport(&out, &log)
-	if err := r.follow(strings.NewReader(events)); err != nil {
+	if err := r.readEvents(strings.NewReader(events)); err != nil {
 		t.Fatal(err)
 	}
 	if failed := printSummary(&out, []*report{r}, "idle"); failed != 3 {
@@ -57,22 +57,22 @@ func TestReport(t *testing.T) {
 	}
 }
 
-func TestSaidEnds(t *testing.T) {
-	text := said("    a_test.go:1: the end of a log:\n" + strings.Repeat("old\n", 50) + strings.Repeat("last\n", endOfEach))
-	if strings.Count(text, "last") != endOfEach || strings.Count(text, "old") != linesOfEach-1 || !strings.Contains(text, "the end of") {
+func TestAbridge(t *testing.T) {
+	text := abridge("    a_test.go:1: the end of a log:\n" + strings.Repeat("old\n", 50) + strings.Repeat("last\n", messageTailLines))
+	if strings.Count(text, "last") != messageTailLines || strings.Count(text, "old") != messageHeadLines-1 || !strings.Contains(text, "the end of") {
 		t.Errorf("a long message: %s", text)
 	}
-	text = said(strings.Repeat("    a_test.go:1: again\n", 100))
-	if n := strings.Count(text, "again"); n != messages || !strings.HasSuffix(text, "…\n") {
+	text = abridge(strings.Repeat("    a_test.go:1: again\n", 100))
+	if n := strings.Count(text, "again"); n != maxMessages || !strings.HasSuffix(text, "…\n") {
 		t.Errorf("%d messages: %s", n, text)
 	}
 }
 
-func TestIdle(t *testing.T) {
-	if got := (ticks{idle: 30, all: 200}).idleSince(ticks{idle: 5, all: 100}); got != "processors idle for 25 % of it" {
+func TestCPUIdleShare(t *testing.T) {
+	if got := (cpuTicks{idle: 30, total: 200}).idleSince(cpuTicks{idle: 5, total: 100}); got != "processors idle for 25 % of it" {
 		t.Error(got)
 	}
-	if now := processor(); now.all == 0 || now.idle > now.all {
+	if now := readCPUTicks(); now.total == 0 || now.idle > now.total {
 		t.Errorf("read %+v", now)
 	}
 }

@@ -13,10 +13,9 @@ import (
 // stackTrace also matches the panic of a child process that a test quotes in its message.
 var stackTrace = regexp.MustCompile(`(?m)^\s*panic: |goroutine \d+ .*\[running[],]`)
 
-// whyNoRetry returns the reason that forbids a retry of a failed test, or "" if there is none.
-// packageOutput is the output of all tests of the package: with parallel tests, go test may attribute
-// a race report to a test that passes.
-func whyNoRetry(testOutput, packageOutput string) string {
+// noRetryReason returns the reason that forbids a retry of a failed test, or "" if there is none. packageOutput is the output of
+// all tests of the package: with parallel tests, go test may attribute a race report to a test that passes.
+func noRetryReason(testOutput, packageOutput string) string {
 	switch {
 	case strings.Contains(packageOutput, safety.Marker):
 		return "safety violation"
@@ -36,22 +35,22 @@ func (j job) retryFailures(ctx context.Context, r *report) error {
 		if f.test == "" || ctx.Err() != nil {
 			continue
 		}
-		if reason := whyNoRetry(r.output[f.name].String(), r.packageOutput[name{pkg: f.pkg}].String()); reason != "" {
+		if reason := noRetryReason(r.output[f.name].String(), r.packageOutput[name{pkg: f.pkg}].String()); reason != "" {
 			f.remark = "not retried: " + reason
 			continue
 		}
 		fmt.Fprintf(r.out, "RETRY  %s %s\n", f.pkg, f.test)
-		alone := job{
+		retry := job{
 			log:      fmt.Sprintf("%s-retry-%d.log", strings.TrimSuffix(j.log, ".log"), i+1),
 			command:  append(slices.Clone(j.command), "-run", "^"+f.test+"$"),
 			packages: []string{f.pkg},
 		}
-		second, err := alone.run(r.out)
+		second, err := retry.run(r.out)
 		if err != nil {
 			return fmt.Errorf("retry %s: %w", f.test, err)
 		}
 		f.flaky = len(second.failures) == 0 && second.passed == 1
-		f.remark = "failed twice, see " + alone.log
+		f.remark = "failed twice, see " + retry.log
 		if f.flaky {
 			f.remark = "passed alone; the first failure follows, in full in " + j.log
 		}

@@ -13,7 +13,7 @@ import (
 	"pgha/tests/safety"
 )
 
-func TestWhyNoRetry(t *testing.T) {
+func TestNoRetryReason(t *testing.T) {
 	const complete = "\nFAIL\n"
 	for _, c := range []struct{ test, restOfPackage, want string }{
 		{"a_test.go:1: not within 4m0s", complete, ""},
@@ -24,7 +24,7 @@ func TestWhyNoRetry(t *testing.T) {
 		{"a_test.go:1: exit status 2: panic: nil map\n    goroutine 1 [running]:", complete, "panic"},
 		{"a_test.go:1: timeout", "\nsignal: killed\nFAIL\tp\t1s\n", "the test binary ended early"},
 	} {
-		if got := whyNoRetry(c.test, c.test+c.restOfPackage); got != c.want {
+		if got := noRetryReason(c.test, c.test+c.restOfPackage); got != c.want {
 			t.Errorf("%q, then %q: got %q, want %q", c.test, c.restOfPackage, got, c.want)
 		}
 	}

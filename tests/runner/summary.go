@@ -11,10 +11,10 @@ import (
 )
 
 const (
-	slowest = 10
+	maxSlowTests = 10
 	// The summary repeats a failed test's first messages, and of each the first and last lines:
 	// an error begins with its cause, and a quoted log ends with it.
-	messages, linesOfEach, endOfEach = 12, 4, 10
+	maxMessages, messageHeadLines, messageTailLines = 12, 4, 10
 )
 
 // printSummary prints times, skips, flaky tests and failures, and returns the number of failures.
@@ -24,7 +24,7 @@ func printSummary(out io.Writer, reports []*report, idle string) (failed int) {
 	for _, r := range reports {
 		passed, skipped = passed+r.passed, skipped+len(r.skipped)
 		for _, n := range r.skipped {
-			fmt.Fprintf(out, "SKIPPED  %s %s\n%s", n.pkg, n.test, said(r.own[n].String()))
+			fmt.Fprintf(out, "SKIPPED  %s %s\n%s", n.pkg, n.test, abridge(r.ownOutput[n].String()))
 		}
 		for _, f := range r.failures {
 			if f.flaky {
@@ -41,23 +41,23 @@ func printSummary(out io.Writer, reports []*report, idle string) (failed int) {
 }
 
 func printTimes(out io.Writer, reports []*report, idle string) {
-	var packages, leaves []ended
+	var packages, leaves []timing
 	for _, r := range reports {
 		packages = append(packages, r.packages...)
-		leaves = append(leaves, slices.DeleteFunc(slices.Clone(r.tests), func(t ended) bool { return r.parents[t.name] })...)
+		leaves = append(leaves, slices.DeleteFunc(slices.Clone(r.tests), func(t timing) bool { return r.parents[t.name] })...)
 	}
-	byTime := func(a, b ended) int { return cmp.Compare(b.took, a.took) }
+	byTime := func(a, b timing) int { return cmp.Compare(b.took, a.took) }
 	slices.SortStableFunc(packages, byTime)
 	fmt.Fprintf(out, "\nTime of each package (%s):\n", idle)
 	for _, p := range packages {
 		if p.took >= time.Second {
-			fmt.Fprintf(out, "%9s  %s\n", seconds(p.took), p.pkg)
+			fmt.Fprintf(out, "%9s  %s\n", formatSeconds(p.took), p.pkg)
 		}
 	}
 	slices.SortStableFunc(leaves, byTime)
 	fmt.Fprintln(out, "Slowest tests:")
-	for _, t := range leaves[:min(slowest, len(leaves))] {
-		fmt.Fprintf(out, "%9s  %s %s\n", seconds(t.took), t.pkg, t.test)
+	for _, t := range leaves[:min(maxSlowTests, len(leaves))] {
+		fmt.Fprintf(out, "%9s  %s %s\n", formatSeconds(t.took), t.pkg, t.test)
 	}
 }
 
@@ -65,39 +65,39 @@ func printTimes(out io.Writer, reports []*report, idle string) {
 func (r *report) printFailure(verdict string, f *failure) {
 	fmt.Fprintln(r.out, strings.TrimSpace(fmt.Sprintf("%s  %s %s  %s", verdict, f.pkg, f.test, f.remark)))
 	for _, n := range r.failed {
-		if n.top() == f.name && r.own[n] != nil {
-			fmt.Fprintf(r.out, "  %s %s\n%s", n.pkg, n.test, said(r.own[n].String()))
+		if n.topLevel() == f.name && r.ownOutput[n] != nil {
+			fmt.Fprintf(r.out, "  %s %s\n%s", n.pkg, n.test, abridge(r.ownOutput[n].String()))
 		}
 	}
 }
 
-// message begins what a test says by t.Log, t.Error and their like.
-var message = regexp.MustCompile(`^ +[\w.-]+\.go:\d+: `)
+// messagePrefix matches the start of a t.Log or t.Error message.
+var messagePrefix = regexp.MustCompile(`^ +[\w.-]+\.go:\d+: `)
 
-// said shortens a failed test's output to the beginnings and ends of its first messages.
-func said(output string) string {
+// abridge shortens a failed test's output to the heads and tails of its first messages.
+func abridge(output string) string {
 	var all [][]string
 	for text := range strings.Lines(output) {
 		if strings.HasPrefix(text, "=== ") || strings.HasPrefix(text, "--- ") {
 			continue
 		}
-		if message.MatchString(text) || len(all) == 0 {
+		if messagePrefix.MatchString(text) || len(all) == 0 {
 			all = append(all, nil)
 		}
 		all[len(all)-1] = append(all[len(all)-1], text)
 	}
 	var out strings.Builder
 	for i, lines := range all {
-		if i == messages {
+		if i == maxMessages {
 			out.WriteString("    …\n")
 			break
 		}
-		if cut := len(lines) - endOfEach; cut > linesOfEach {
-			lines = slices.Concat(lines[:linesOfEach], []string{"        …\n"}, lines[cut:])
+		if cut := len(lines) - messageTailLines; cut > messageHeadLines {
+			lines = slices.Concat(lines[:messageHeadLines], []string{"        …\n"}, lines[cut:])
 		}
 		out.WriteString(strings.Join(lines, ""))
 	}
 	return out.String()
 }
 
-func seconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
+func formatSeconds(d time.Duration) string { return fmt.Sprintf("%.1f s", d.Seconds()) }
