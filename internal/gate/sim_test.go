@@ -205,7 +205,7 @@ func reportViolation(t *testing.T, bad failure, trace string) {
 	text := fmt.Sprintf("PGHA_SEED=%d: %s\n%s", bad.seed, bad.violation, trace)
 	switch invariant, _, _ := strings.Cut(bad.violation, ":"); invariant {
 	case "I1", "I4", "I6":
-		safety.TwoPrimaries.Fatalf(t, "%s", text)
+		safety.SplitBrain.Fatalf(t, "%s", text)
 	case "I3":
 		safety.LostCommits.Fatalf(t, "%s", text)
 	default:

@@ -169,7 +169,7 @@ func (r *recoveryRig) testOneNodeAfterPowerCut(t *testing.T) {
 		t.Errorf("health is %s: %s", s.Health, s.Verdict)
 	}
 	if s.Leader == r.survivor {
-		safety.TwoPrimaries.Errorf(t, "%s leads without a majority", s.Leader)
+		safety.SplitBrain.Errorf(t, "%s leads without a majority", s.Leader)
 	} else if s.Leader != "" {
 		t.Errorf("status names %s as the primary, although its host is off", s.Leader)
 	}

@@ -112,7 +112,7 @@ func (e testEnv) testDamagedPrimary() {
 		openAs := []string{n1.Gate.OpenAs, n2.Gate.OpenAs}
 		switch {
 		case openAs[0] == openAs[1] && openAs[0] == string(gate.ModeOwner):
-			safety.TwoPrimaries.Fatalf(e.t, "n1 and n2 are both open for writing")
+			safety.SplitBrain.Fatalf(e.t, "n1 and n2 are both open for writing")
 		case openAs[1] != string(gate.ModeOwner) || !n1.Etcd.Differs:
 			return fmt.Errorf("n1 is open as %q, n2 as %q", openAs[0], openAs[1])
 		}
@@ -140,7 +140,7 @@ func (e testEnv) requireNoTakeover(host, reason string) {
 			return err
 		}
 		if r.Postgres.Role == "primary" || r.Gate.Self || r.Gate.OpenAs == string(gate.ModeOwner) {
-			safety.TwoPrimaries.Fatalf(e.t, "%s took over with damaged etcd data: role %s, gate %+v", host, r.Postgres.Role, r.Gate)
+			safety.SplitBrain.Fatalf(e.t, "%s took over with damaged etcd data: role %s, gate %+v", host, r.Postgres.Role, r.Gate)
 		}
 		if r.Postgres.Role != "replica" || !r.Gate.Quorum || r.Gate.Silent < 10*time.Second || !strings.Contains(r.Gate.Waits, reason) {
 			return fmt.Errorf("PostgreSQL is a %s, and the gate says %+v", r.Postgres.Role, r.Gate)

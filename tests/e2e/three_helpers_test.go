@@ -298,7 +298,7 @@ func (r *recorder) finish(t *testing.T, current primaryTerm) []primaryTerm {
 	r.stop()
 	order, err := primaryHistory(r.ackedRows())
 	if err != nil {
-		safety.TwoPrimaries.Fatalf(t, "%v", err)
+		safety.SplitBrain.Fatalf(t, "%v", err)
 	}
 	return order
 }

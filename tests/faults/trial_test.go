@@ -227,7 +227,7 @@ func (r *trial) finish() recordings {
 	}
 	rec.terms, err = PrimaryTerms(rec.ops)
 	if err != nil {
-		safety.TwoPrimaries.Errorf(r.T, "%v", err)
+		safety.SplitBrain.Errorf(r.T, "%v", err)
 	}
 	for host, captures := range r.captures {
 		for _, c := range captures {
@@ -238,7 +238,7 @@ func (r *trial) finish() recordings {
 		slices.SortStableFunc(rec.sent[host], func(a, b Packet) int { return int(a.At - b.At) })
 	}
 	if err := CheckFencing(rec.terms, rec.sent); err != nil {
-		safety.TwoPrimaries.Errorf(r.T, "the gate was open for too long: %v", err)
+		safety.SplitBrain.Errorf(r.T, "the gate was open for too long: %v", err)
 	}
 	return rec
 }

@@ -17,7 +17,7 @@ type Violation string
 // The violations that tests report. The Go runtime reports data races and panics of the test process.
 const (
 	LostCommits       Violation = "lost commits"
-	TwoPrimaries      Violation = "two primaries" // includes a fenced node that still serves clients
+	SplitBrain        Violation = "two primaries" // includes a fenced node that still serves clients
 	WrongHistory      Violation = "inconsistent history"
 	WrongRestoredData Violation = "wrong restored data"
 	Panic             Violation = "pgha panicked"

@@ -131,7 +131,7 @@ func TestLeaseGrantedAndRevoked(t *testing.T) {
 	n1.stop()
 	wait.Until(t, "the owner's record is closed", func() bool { return n2.report().Status.RevokedRev == 40 })
 	if left := n1.kernel.remaining(); left > 0 {
-		safety.TwoPrimaries.Errorf(t, "it is closed, and the gate open for %s", left)
+		safety.SplitBrain.Errorf(t, "it is closed, and the gate open for %s", left)
 	}
 }
 

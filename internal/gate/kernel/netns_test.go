@@ -354,7 +354,7 @@ func must(t testing.TB, err error) {
 func expectDropped(t *testing.T, traffic string, err error) {
 	t.Helper()
 	if err == nil {
-		safety.TwoPrimaries.Errorf(t, "%s passed the closed gate", traffic)
+		safety.SplitBrain.Errorf(t, "%s passed the closed gate", traffic)
 	} else if !timedOut(err) {
 		t.Errorf("%s failed with %v, want a timeout", traffic, err)
 	}

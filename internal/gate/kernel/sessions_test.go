@@ -33,7 +33,7 @@ func TestKillSessionsDiscardsReplies(t *testing.T) {
 				}
 				h.open(Replica, longTTL)
 				if err := receive(s.client, s.fromServer, "COMMIT\n", 8*shortTimeout); err == nil {
-					safety.TwoPrimaries.Errorf(t, "the client received the answer")
+					safety.SplitBrain.Errorf(t, "the client received the answer")
 				}
 				if name == "server living" {
 					if _, err := s.server.Write([]byte("COMMIT\n")); err == nil {
